@@ -37,16 +37,17 @@ say = $(if $(V),@:,@echo)
 
 # `daemon` is src/*.c: veenad.c, threads.c and what stands beside them. `gen` is what the build itself writes: the
 # Lua files the programs carry, and the version.
-FOLDERS := base model raft wal store bbolt fsm net node service http control cli daemon gen
+FOLDERS := base codec model raft wal store bbolt fsm net node service http control cli daemon gen
 VARIANTS := release asan tsan sim
 
-below_model := base
+below_codec := base
+below_model := codec base
 below_raft := base
 below_wal := base
-below_store := model base
-below_bbolt := model base
-below_fsm := raft wal store model base
-below_net := raft wal store model base
+below_store := model codec base
+below_bbolt := model codec base
+below_fsm := raft wal store model codec base
+below_net := raft wal store model codec base
 below_node := net $(below_fsm) fsm
 below_service := node $(below_node)
 below_http := service $(below_service) gen
@@ -54,7 +55,7 @@ below_control := service $(below_service) gen
 below_cli := bbolt control http $(below_control)
 below_daemon := control http $(below_control)
 
-sources_of = $(sort $(if $(filter daemon,$1),$(wildcard src/*.c),$(wildcard src/$1/*.c)))
+sources_of = $(sort $(wildcard src/$1/*.c src/$1/*/*.c))
 objects_of = $(if $(filter gen,$2),$(GEN:%=$(B)/$1/gen/%.o),$(patsubst src/%.c,$(B)/$1/obj/%.o,$(call sources_of,$2)))
 archives_of = $(foreach f,$2 $(below_$2),$(B)/$1/lib$f.a)
 
@@ -81,7 +82,7 @@ PIE_release := -pie
 LDFLAGS_asan := -fsanitize=address,undefined
 LDFLAGS_tsan := -fsanitize=thread
 
-LIBS_model := -lmsgpackc
+LIBS_codec := -lmsgpackc
 LIBS_store := -llmdb
 LIBS_fsm := -lxxhash
 LIBS_net := -lev -lssl -lcrypto -lmsgpackc
@@ -127,7 +128,7 @@ deps-fuzz:
 
 # ---- the programs ----
 
-HAVE_SPEC := $(wildcard src/control/spec.c)
+HAVE_SPEC := $(wildcard src/control/testkit/spec.c)
 
 .PHONY: all
 all: $(B)/veenad $(B)/veena $(if $(HAVE_SPEC),$(B)/lib/veena/spec.so) ## builds the daemon and the command
@@ -272,7 +273,7 @@ $(foreach v,$(VARIANTS),$(eval $(call variant_rules,$v)))
 # $1 variant, $2 folder. The list of objects is a prerequisite too, so that a removed source leaves the archive.
 define archive_rules
 $(B)/$1/lib$2.a: $(call objects_of,$1,$2) $(B)/$1/$2.list
-	$$(Q)rm -f $$@.tmp && ar rcs $$@.tmp $(call objects_of,$1,$2) && mv $$@.tmp $$@
+	$$(Q)rm -f $$@.tmp && ar qcs $$@.tmp $(call objects_of,$1,$2) && mv $$@.tmp $$@
 $(B)/$1/$2.list: .FORCE
 	$$(call keep,$$@,$(call objects_of,$1,$2))
 -include $(patsubst %.o,%.d,$(call objects_of,$1,$2))
@@ -281,15 +282,15 @@ $(foreach v,$(VARIANTS),$(foreach f,$(FOLDERS),$(eval $(call archive_rules,$v,$f
 
 # ---- unit tests: tests/unit/test_<folder>_<file>.c, each a program of its own ----
 
-unit_sources_of = $(sort $(wildcard tests/unit/test_$1_*.c))
-unit_programs_of = $(patsubst tests/unit/%.c,$(B)/$1/unit/%,$(call unit_sources_of,$2))
+unit_sources_of = $(sort $(wildcard tests/unit/$1/test_*.c))
+unit_programs_of = $(patsubst tests/unit/$2/%.c,$(B)/$1/unit/%,$(call unit_sources_of,$2))
 all_units_of = $(foreach f,$(FOLDERS),$(call unit_programs_of,$1,$f))
 # Only what crosses threads gains anything under TSan.
 TSAN_UNITS := $(patsubst tests/unit/%.c,$(B)/tsan/unit/%,$(shell grep -ls pthread_create tests/unit/test_*.c))
 
 # $1 variant, $2 folder
 define unit_rules
-$(call unit_programs_of,$1,$2): $(B)/$1/unit/%: $(B)/$1/tests/unit/%.o $(call archives_of,$1,$2)
+$(call unit_programs_of,$1,$2): $(B)/$1/unit/%: $(B)/$1/tests/unit/$2/%.o $(call archives_of,$1,$2)
 	@mkdir -p $$(@D)
 	$$(say) "LD $1 $$@"
 	$$(Q)$$(CC) $$(LDFLAGS_$1) -fno-lto -o $$@ $$< $$(call group,$$(filter %.a,$$^)) -lcmocka $$(call libs_of,$2)

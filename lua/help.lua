@@ -2,7 +2,7 @@
 
 local options = require "veena.options"
 local output = require "veena.output"
-local seat = require "veena.verbs_seat"
+local seat = require "veena.commands.watch_and_settings"
 local term = require "veena.term"
 local verbs = require "veena.verbs"
 

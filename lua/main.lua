@@ -1,6 +1,8 @@
 -- The `veena` command: reads the options, runs a verb, returns the exit code.
 -- 0 done, 1 refused or failed, 2 usage, 3 no node reachable, 4 the outcome of a write is unknown.
 
+require "veena.aliases"
+
 local client = require "veena.client"
 local help = require "veena.help"
 local options = require "veena.options"

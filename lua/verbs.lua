@@ -3,13 +3,13 @@
 --   name, args ("[X]" may be left out), options {name, kind = text|integer|boolean|flag|list, help}, about, example,
 --   run(client, call)
 
-local changes = require "veena.verbs_change"
+local changes = require "veena.commands.dry_run"
 local client = require "veena.client"
-local fanout = require "veena.verbs_fanout"
+local fanout = require "veena.commands.children_and_schemas"
 local http = require "veena.http"
 local json = require "veena.json"
 local output = require "veena.output"
-local seat = require "veena.verbs_seat"
+local seat = require "veena.commands.watch_and_settings"
 local term = require "veena.term"
 local version = require "veena.version"
 
@@ -469,13 +469,13 @@ verb{
 }
 
 fanout.add(verb)
-require "veena.verbs_members"(verb, { confirm = confirm })
-require "veena.verbs_remotes"(verb, { confirm = confirm })
-require "veena.verbs_users"(verb, { confirm = confirm })
-require "veena.verbs_cluster"(verb, { confirm = confirm })
-require "veena.verbs_policy"(verb)
-require "veena.verbs_author"(verb)
-require "veena.verbs_offline"(verb, { confirm = confirm })
+require "veena.commands.members"(verb, { confirm = confirm })
+require "veena.commands.remotes"(verb, { confirm = confirm })
+require "veena.commands.users"(verb, { confirm = confirm })
+require "veena.commands.cluster"(verb, { confirm = confirm })
+require "veena.commands.policy"(verb)
+require "veena.commands.policy_author"(verb)
+require "veena.commands.offline"(verb, { confirm = confirm })
 
 -- A script's own words are its own: they are not read as options. It finds the modules of this folder by require, those
 -- that lie beside it too, and in `client.current` the client that the options before `run` describe.
@@ -515,7 +515,7 @@ verb{
   end,
 }
 
-local dump = require "veena.verbs_dump"
+local dump = require "veena.commands.dump"
 verb(dump.dump)
 verb(dump.load)
 

@@ -1,8 +1,8 @@
 /* base/pool.h - the work pool: jobs that may wait for anything (bcrypt, file copies, name look-ups, disk syncs).
  *
  * A job is embedded in its maker's struct and belongs to the pool from pool_submit until its run function returns;
- * run reports its result itself (usually a queue_put) as its last act. The thread loops stand in src/threads.c; the
- * simulator calls pool_turn itself. Thread: submit any, turn a pool thread.
+ * run reports its result itself (usually a queue_put) as its last act. The thread loops stand in src/daemon/threads.c;
+ * the simulator calls pool_turn itself. Thread: submit any, turn a pool thread.
  */
 #ifndef BASE_POOL_H
 #define BASE_POOL_H

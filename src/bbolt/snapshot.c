@@ -12,8 +12,8 @@
 #include "base/buf.h"
 #include "base/bytes.h"
 #include "base/mem.h"
-#include "model/base64.h"
-#include "model/json.h"
+#include "codec/base64.h"
+#include "codec/json.h"
 
 #define COPY_BYTES (64u << 10)
 #define META_MAX (1u << 20)

@@ -4,8 +4,8 @@
  *
  * The file is read whole first: its SHA-256, the parts of the snapshot, what the image says of itself. Then the image
  * is copied into the directory under a name that a start removes, and becomes a snapshot that belongs to no cluster in
- * one rename (node/imported.c begins a cluster with it). So the directory may be there, as a mount point is, and a run
- * that was killed is simply repeated, also one that was killed behind its rename. */
+ * one rename (node/boot/imported.c begins a cluster with it). So the directory may be there, as a mount point is, and a
+ * run that was killed is simply repeated, also one that was killed behind its rename. */
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
@@ -17,8 +17,8 @@
 #include "base/mem.h"
 #include "cli/offline.h"
 #include "fsm/fsm.h"
-#include "node/snapshots.h"
-#include "service/backup.h"
+#include "node/snapshot/files.h"
+#include "service/cluster/backup.h"
 
 #define TEMP SNAPFILE_TEMP_PREFIX "restore"
 

@@ -1,7 +1,7 @@
 /* cli/cli.h - the `veena` command: a C host with a few small modules for the Lua of lua/.
  *
  *   veena.http  one HTTP exchange by libcurl          http.c
- *   veena.json  JSON text and Lua values              json.c, on control/lua_value.h
+ *   veena.json  JSON text and Lua values              json.c, on control/sandbox/lua_value.h
  *   veena.term  what the terminal is and can          term.c
  *   veena.edit  lines typed there, Ctrl-C             edit.c
  *   veena.progress  the line about long work          progress.c

@@ -18,10 +18,10 @@
 #include "bbolt/snapshot.h"
 #include "cli/offline.h"
 #include "fsm/fsm.h"
-#include "fsm/members.h"
-#include "fsm/topics.h"
+#include "fsm/members/members.h"
+#include "fsm/topics/topics.h"
 #include "model/commands.h"
-#include "node/snapshots.h"
+#include "node/snapshot/files.h"
 #include "raft/raft.h"
 #include "store/mark.h"
 

@@ -14,7 +14,7 @@
 #include "base/buf.h"
 #include "base/mem.h"
 #include "cli/cli.h"
-#include "control/lua_value.h"
+#include "control/sandbox/lua_value.h"
 
 #define HANDLE_TYPE "veena.http.handle"
 #define TIMEOUT_MS 60000

@@ -1,7 +1,7 @@
 /* `veena import`: a bbolt file of Narad's becomes a data directory.
  *
  * Everything is built beside the directory, as <data>.veena-import, and renamed when it is whole: a snapshot of the
- * imported index that belongs to no cluster (node/imported.c makes it one at the first start), and, if there were
+ * imported index that belongs to no cluster (node/boot/imported.c makes it one at the first start), and, if there were
  * buckets that nobody here knows, narad-other.db with those. The file is walked twice: whole, which is what checks it,
  * and bucket by bucket in the order in which fsm/load.h wants them. */
 #include <dirent.h>
@@ -20,7 +20,7 @@
 #include "fsm/fsm.h"
 #include "fsm/load.h"
 #include "model/commands.h"
-#include "node/snapshots.h"
+#include "node/snapshot/files.h"
 #include "raft/raft.h"
 #include "store/mark.h"
 
@@ -239,7 +239,7 @@ static int load_bucket(struct import *m, struct fsm_load *l, enum store_db db, s
 	return rc;
 }
 
-/* A configuration must name somebody; node/imported.c replaces it before anybody acts on it. */
+/* A configuration must name somebody; node/boot/imported.c replaces it before anybody acts on it. */
 static void nobody(struct raft_conf *out)
 {
 	*out = (struct raft_conf){ .count = 1 };

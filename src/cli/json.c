@@ -2,7 +2,7 @@
 
 #include "base/buf.h"
 #include "cli/cli.h"
-#include "control/lua_value.h"
+#include "control/sandbox/lua_value.h"
 
 /* ---- veena.json ---- */
 

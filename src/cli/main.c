@@ -11,8 +11,8 @@
 
 #include "base/embed.h"
 #include "cli/cli.h"
-#include "control/spec.h"
-#include "service/codes.h"
+#include "control/testkit/spec.h"
+#include "service/errors.h"
 
 #define EXIT_FAILED 1
 

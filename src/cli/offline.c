@@ -19,7 +19,7 @@
 #include "cli/cli.h"
 #include "cli/progress.h"
 #include "fsm/fsm.h"
-#include "node/salvage.h"
+#include "node/boot/salvage.h"
 
 /* ---- progress and interruption ---- */
 

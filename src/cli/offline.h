@@ -1,7 +1,7 @@
 /* cli/offline.h - work on files of a node that does not run: what `import`, `export`, `restore` and `recover` share.
  *
- * The work is C without Lua; what it found is a report, one JSON object, which lua/verbs_offline.lua prints. SIGINT and
- * SIGTERM end it between two records, as a failure that cleans up.   Thread: main.
+ * The work is C without Lua; what it found is a report, one JSON object, which lua/commands/offline.lua prints. SIGINT
+ * and SIGTERM end it between two records, as a failure that cleans up.   Thread: main.
  */
 #ifndef CLI_OFFLINE_H
 #define CLI_OFFLINE_H
@@ -10,8 +10,8 @@
 #include <stdint.h>
 
 #include "base/err.h"
-#include "model/field.h"
-#include "model/json.h"
+#include "codec/field.h"
+#include "codec/json.h"
 
 #define OFFLINE_PATH_MAX 4096
 
@@ -62,7 +62,7 @@ MUST_CHECK int offline_sync_dir_of(const char *path, struct err *e); /* the dire
 MUST_CHECK int offline_path(char out[OFFLINE_PATH_MAX], struct err *e, const char *fmt, ...) PRINTF_LIKE(3, 4);
 
 /* The image at `path`, in the data directory and all of its file, becomes the directory's snapshot, in one step, and
- * one that belongs to no cluster: node/imported.c makes it one. time_ms: newest time in it, 0 = not known. */
+ * one that belongs to no cluster: node/boot/imported.c makes it one. time_ms: newest time in it, 0 = not known. */
 MUST_CHECK int offline_publish_state(const char *data_dir, const char *path, uint64_t time_ms, struct err *e);
 
 #endif /* CLI_OFFLINE_H */

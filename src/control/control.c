@@ -6,9 +6,9 @@
 #include "base/log.h"
 #include "base/mem.h"
 #include "control/control_internal.h"
-#include "fsm/changes.h"
+#include "fsm/changes/changes.h"
 #include "fsm/fsm.h"
-#include "fsm/policies.h"
+#include "fsm/policies/policies.h"
 #include "fsm/settings.h"
 
 /* ---- what both lanes do ---- */

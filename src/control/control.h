@@ -5,7 +5,7 @@
  * has its own reader, policies and Lua states, so a long pass delays no create. Lanes act only while this node leads,
  * after its term's first entry is applied here, and every proposal carries the term it was decided in: nothing of an
  * old term takes effect. A lane's turn never blocks but for Lua, under a budget. The thread loops stand in
- * src/threads.c.
+ * src/daemon/threads.c.
  */
 #ifndef CONTROL_CONTROL_H
 #define CONTROL_CONTROL_H

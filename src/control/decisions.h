@@ -15,9 +15,9 @@
 
 #include "base/arena.h"
 #include "base/buf.h"
-#include "control/policy.h"
-#include "control/view.h"
-#include "model/field.h"
+#include "codec/field.h"
+#include "control/policy/policy.h"
+#include "control/view/view.h"
 #include "service/hooks.h"
 
 #define DECISIONS_MAX 10000

@@ -3,8 +3,8 @@
 #include <stdio.h>
 
 #include "base/prom.h"
+#include "codec/utf8.h"
 #include "control/control_internal.h"
-#include "model/utf8.h"
 
 _Static_assert(POLICY_FAULTS_MAX <= SVC_POLICY_FAULTS_MAX, "every fault is shown");
 

@@ -10,10 +10,10 @@
 #include "base/clock.h"
 #include "base/log.h"
 #include "base/mem.h"
+#include "control/calls/place.h"
 #include "control/control_internal.h"
-#include "control/place.h"
 #include "fsm/fsm.h"
-#include "fsm/topics.h"
+#include "fsm/topics/topics.h"
 
 #define FORMING_WAIT_MS 2000
 #define FILES_EVERY_MS 1000 /* a server that does not lead says what its files are, too */

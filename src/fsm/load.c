@@ -6,8 +6,8 @@
 #include <string.h>
 
 #include "base/mem.h"
+#include "codec/json.h"
 #include "fsm/fsm_internal.h"
-#include "model/json.h"
 #include "model/rules.h"
 
 #define BATCH_BYTES (256u << 10)

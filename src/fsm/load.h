@@ -18,7 +18,7 @@
 #include "base/bytes.h"
 #include "base/entry.h"
 #include "base/err.h"
-#include "model/field.h"
+#include "codec/field.h"
 #include "store/store.h"
 
 struct fsm_load;

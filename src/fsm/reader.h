@@ -15,7 +15,7 @@
 
 #include "base/entry.h"
 #include "base/err.h"
-#include "fsm/members.h"
+#include "fsm/members/members.h"
 #include "store/store.h"
 
 struct fsm;

@@ -1,7 +1,7 @@
 #include "http/backup.h"
 
 #include "http/conn.h"
-#include "service/backup.h"
+#include "service/cluster/backup.h"
 
 bool http_backup_has_room(const struct http_thread *t, struct svc_answer *a)
 {

@@ -13,7 +13,7 @@
 
 #include "base/clock.h"
 #include "base/log.h"
-#include "fsm/changes.h"
+#include "fsm/changes/changes.h"
 #include "http/forward.h"
 #include "http/thread.h"
 #include "model/rules.h"

@@ -12,7 +12,7 @@
 
 #include "base/arena.h"
 #include "http/head.h"
-#include "http/query.h"
+#include "http/params/query.h"
 #include "http/routes.h"
 #include "service/service.h"
 

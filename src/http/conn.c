@@ -12,7 +12,7 @@
 #include "base/clock.h"
 #include "base/mem.h"
 #include "http/backup.h"
-#include "http/watch.h"
+#include "http/watch/watch.h"
 #include "net/addr.h"
 
 #define READ_STEP (16u << 10) /* bytes asked for at once */

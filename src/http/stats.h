@@ -9,7 +9,7 @@
 #include "base/buf.h"
 #include "base/prom.h"
 #include "http/routes.h"
-#include "http/watch.h"
+#include "http/watch/watch.h"
 
 struct http_server;
 

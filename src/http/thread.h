@@ -16,11 +16,11 @@
 #include "base/log.h"
 #include "base/queue.h"
 #include "base/wake.h"
-#include "http/answer.h"
 #include "http/call.h"
+#include "http/response.h"
 #include "http/server.h"
 #include "http/stats.h"
-#include "http/watch.h"
+#include "http/watch/watch.h"
 #include "service/service.h"
 
 struct http_conn;

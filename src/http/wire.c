@@ -3,7 +3,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "model/mp.h"
+#include "codec/mp.h"
 
 #define WIRE_VERSION 1
 #define REQUEST_ITEMS 17

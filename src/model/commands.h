@@ -12,7 +12,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#include "model/field.h"
+#include "codec/field.h"
 #include "model/records.h"
 
 #define COMMAND_LEGACY_MAX 22 /* what a member that reports no entry types is taken to know */

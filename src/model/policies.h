@@ -8,7 +8,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#include "model/field.h"
+#include "codec/field.h"
 
 #define POLICY_KIND_MAP(X)                                                                                             \
 	X(PLACEMENT, "placement")                                                                                      \

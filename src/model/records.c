@@ -3,7 +3,7 @@
 
 #include <string.h>
 
-#include "model/field_internal.h"
+#include "codec/field_internal.h"
 
 #define OMIT FIELD_OMITEMPTY
 #define SECRET FIELD_SECRET

@@ -13,7 +13,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#include "model/field.h"
+#include "codec/field.h"
 
 /* ---- bucket "topics": key = name ---- */
 

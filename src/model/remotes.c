@@ -3,7 +3,7 @@
 #include <inttypes.h>
 #include <string.h>
 
-#include "model/base64.h"
+#include "codec/base64.h"
 
 /* ---- URLs ---- */
 

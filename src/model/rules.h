@@ -13,7 +13,7 @@
 
 #include "base/bytes.h"
 #include "base/err.h"
-#include "model/field.h"
+#include "codec/field.h"
 #include "model/records.h"
 
 /* ---- topics ---- */

@@ -4,8 +4,8 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "codec/utf8.h"
 #include "model/rules.h"
-#include "model/utf8.h"
 
 #define NAME_RULE "letters, digits, '.', '_' and '-', not '.' or '..'"
 

@@ -15,7 +15,7 @@
 
 #include "base/clock.h"
 #include "base/mem.h"
-#include "fsm/changes.h"
+#include "fsm/changes/changes.h"
 
 #define RETRY_FIRST_MS 100
 #define RETRY_LONGEST_MS 5000

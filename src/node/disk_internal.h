@@ -9,7 +9,7 @@
 #include "fsm/fsm.h"
 #include "fsm/reader.h"
 #include "node/node.h"
-#include "node/snapshots.h"
+#include "node/snapshot/files.h"
 #include "store/mark.h"
 #include "wal/wal.h"
 

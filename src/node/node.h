@@ -1,7 +1,7 @@
 /* node/node.h - the one place that joins raft, wal, fsm and net.
  *
- * A node is a set of turn functions, one per thread; the loops around them stand in src/threads.c, and the simulator
- * calls the same functions in an order drawn from its seed. Other threads talk to it through bounded queues.
+ * A node is a set of turn functions, one per thread; the loops around them stand in src/daemon/threads.c, and the
+ * simulator calls the same functions in an order drawn from its seed. Other threads talk to it through bounded queues.
  */
 #ifndef NODE_NODE_H
 #define NODE_NODE_H

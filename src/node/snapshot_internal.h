@@ -6,7 +6,7 @@
 #include "base/pool.h"
 #include "base/slab.h"
 #include "node/node.h"
-#include "node/snapshots.h"
+#include "node/snapshot/files.h"
 #include "raft/raft.h"
 
 struct node; /* node_internal.h, as the next */

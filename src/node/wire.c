@@ -11,7 +11,7 @@
 
 #include "base/mem.h"
 #include "base/slab.h"
-#include "model/mp.h"
+#include "codec/mp.h"
 
 #define MSG_FIELDS 17
 #define ENTRY_VALUES 3 /* term, kind, payload */

@@ -16,7 +16,7 @@
 #include "base/buf.h"
 #include "base/bytes.h"
 #include "base/err.h"
-#include "model/field.h"
+#include "codec/field.h"
 #include "net/peers.h"
 #include "raft/raft.h"
 

@@ -2,9 +2,9 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "fsm/changes.h"
+#include "fsm/changes/changes.h"
 #include "model/records.h"
-#include "service/auth.h"
+#include "service/auth/auth.h"
 
 typedef int (*read_fn)(struct svc *s, struct store_txn *txn, const struct svc_request *rq, struct svc_answer *a);
 

@@ -5,10 +5,10 @@
 
 #include "base/clock.h"
 #include "base/mem.h"
-#include "service/auth.h"
-#include "service/backup.h"
+#include "service/auth/auth.h"
+#include "service/cluster/backup.h"
 #include "service/idem.h"
-#include "service/leos.h"
+#include "service/partitions/log_ends.h"
 
 #define SCRATCH_KEEP (256u << 10) /* an answer's buffer that grew beyond this is given back */
 

@@ -20,11 +20,11 @@
 #include "base/bytes.h"
 #include "base/wake.h"
 #include "node/node.h"
-#include "service/keyring.h"
+#include "service/remotes/keyring.h"
 
 struct svc;
 struct svc_shared;
-struct svc_backup; /* service/backup.h */
+struct svc_backup; /* service/cluster/backup.h */
 
 enum svc_op {
 	SVC_TOPIC_CREATE = 1,

@@ -4,7 +4,7 @@
 
 #include "base/clock.h"
 #include "base/mem.h"
-#include "service/backup.h"
+#include "service/cluster/backup.h"
 #include "service/service_internal.h"
 
 #define ARENA_KEEP (16u << 10) /* a task that used more gives its memory back */

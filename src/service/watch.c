@@ -4,7 +4,7 @@
 
 #include "base/clock.h"
 #include "base/mem.h"
-#include "service/auth.h"
+#include "service/auth/auth.h"
 
 /* ---- who may ---- */
 

@@ -7,8 +7,8 @@
 #ifndef SERVICE_WATCH_H
 #define SERVICE_WATCH_H
 
-#include "fsm/changes.h"
-#include "fsm/watched.h"
+#include "fsm/changes/changes.h"
+#include "fsm/changes/initial_state.h"
 #include "service/service.h"
 
 #define SVC_WATCH_STALE_MS 5000 /* without contact for longer, a replica does not feed watches */

@@ -8,7 +8,7 @@
 
 #include "base/clock.h"
 #include "fsm/idem.h"
-#include "service/auth.h"
+#include "service/auth/auth.h"
 #include "service/idem.h"
 #include "store/store.h"
 

@@ -20,13 +20,13 @@
 #ifndef SERVICE_WRITE_H
 #define SERVICE_WRITE_H
 
-#include "fsm/members.h"
-#include "fsm/topics.h"
+#include "fsm/members/members.h"
+#include "fsm/topics/topics.h"
 #include "model/entry.h"
 #include "model/records.h"
 #include "model/rules.h"
-#include "service/bcrypt.h"
-#include "service/rights.h"
+#include "service/auth/bcrypt.h"
+#include "service/auth/permissions.h"
 #include "service/service_internal.h"
 
 /* What check found. */

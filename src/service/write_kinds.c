@@ -3,7 +3,7 @@
 #include <string.h>
 
 #include "base/clock.h"
-#include "service/auth.h"
+#include "service/auth/auth.h"
 #include "service/write.h"
 #include "store/store.h"
 

@@ -9,9 +9,9 @@
  * micro.lua runs it under cachegrind with two values of N; what they differ by is the thing itself. The node around the
  * service and the peers around the core are played, as in the unit tests.
  */
-#include "tests/unit/service_world.h"
+#include "tests/support/service_world.h"
 
-#include "tests/unit/raft_solo.h"
+#include "tests/support/raft_solo.h"
 
 #define TOPICS 100
 #define BATCH 16 /* entries of one commit under load */

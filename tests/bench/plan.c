@@ -17,8 +17,8 @@
 
 #include "base/clock.h"
 #include "base/mem.h"
-#include "control/place.h"
-#include "control/plan.h"
+#include "control/calls/place.h"
+#include "control/calls/plan.h"
 #include "fsm/fsm.h"
 #include "fsm/reader.h"
 #include "model/commands.h"

@@ -40,7 +40,7 @@ local function memory(node)
 	return 1024 * tonumber(harness.read(("/proc/%d/status"):format(node.pid)):match("RssAnon:%s*(%d+)"))
 end
 
--- Threads that a write goes through push nobody aside while many writes are under way (src/threads.c).
+-- Threads that a write goes through push nobody aside while many writes are under way (src/daemon/threads.c).
 local function is_batch(node, want)
 	local SCHED_BATCH, seen = 3, {}
 	for stat in io.popen(("cat /proc/%d/task/*/stat"):format(node.pid)):lines() do

@@ -7,7 +7,7 @@
 #include <string.h>
 
 #include "base/clock.h"
-#include "control/sandbox.h"
+#include "control/sandbox/sandbox.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

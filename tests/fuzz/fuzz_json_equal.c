@@ -8,8 +8,8 @@
 #include <string.h>
 
 #include "base/mem.h"
-#include "model/json.h"
-#include "model/json_equal.h"
+#include "codec/json.h"
+#include "codec/json_equal.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

@@ -13,11 +13,11 @@
  *
  * What must hold beside memory safety: the node goes on or says why it stopped; its state fits together whatever it was
  * sent; what it keeps can be opened again, or is refused in words. */
-#include "tests/unit/node_world.h"
+#include "tests/support/node_world.h"
 
 #include <fcntl.h>
 
-#include "node/snapshots.h"
+#include "node/snapshot/files.h"
 #include "node/wire.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);

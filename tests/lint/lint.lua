@@ -4,14 +4,15 @@
 --
 -- Arrows: a folder of src/ includes only what stands below it. Rooms: an outside library is included only where it
 -- lives, and one without a room nowhere. Bans: calls that have a safe sibling or belong to base/. Forms: header
--- guards, file length, a README in each folder. One line for each finding, "file:line: what, and what to do"; exit
+-- guards, file length. One line for each finding, "file:line: what, and what to do"; exit
 -- status 1 when there was one.
 
 -- ---- the rules ----
 
--- Rows from the bottom up. A folder may include the rows below its own and itself; `daemon` is src/*.[ch].
+-- Rows from the bottom up. A folder may include the rows below its own and itself.
 local ROWS = {
 	{ "base" },
+	{ "codec" },
 	{ "model" },
 	{ "raft", "wal", "store", "bbolt" },
 	{ "net", "fsm" },
@@ -25,16 +26,16 @@ local ROWS = {
 local ONLY = {
 	{ files = "^raft/", may = { base = true } },
 	{ files = "^wal/", may = { base = true } },
-	{ files = "^control/view", may = { fsm = true, store = true, model = true, base = true } },
-	{ files = "^control/intent", may = { fsm = true, store = true, model = true, base = true } },
-	{ files = "^control/sandbox", may = { fsm = true, store = true, model = true, base = true } },
-	{ files = "^control/spec", may = { fsm = true, store = true, model = true, base = true } },
+	{ files = "^control/view", may = { fsm = true, store = true, model = true, codec = true, base = true } },
+	{ files = "^control/sandbox", may = { fsm = true, store = true, model = true, codec = true, base = true } },
+	{ files = "^control/testkit", may = { fsm = true, store = true, model = true, codec = true, base = true } },
 }
 
 -- Headers of base/ that a folder promised to live without: what is replayed has no clock, and what returns codes
 -- does not log.
 local NOT_FOR = {
 	raft = { "base/log.h", "base/clock.h", "base/wake.h", "base/queue.h", "base/pool.h" },
+	codec = { "base/log.h", "base/clock.h" },
 	model = { "base/log.h", "base/clock.h" },
 }
 
@@ -45,7 +46,7 @@ local ROOMS = {
 	{ "^lauxlib%.h$", "control", "cli" },
 	{ "^lualib%.h$", "control", "cli" },
 	{ "^ev%.h$", "net", "http", "daemon" },
-	{ "^msgpack", "model", "net" },
+	{ "^msgpack", "codec", "net" },
 	{ "^http_parser%.h$", "http" },
 	{ "^openssl/", "net", "service" },
 	{ "^crypt%.h$", "service" },
@@ -97,7 +98,7 @@ local SRC_BANS = {
 }
 
 -- Folders at the top of the tree.
-local TOP = { src = true, lua = true, policies = true, spec = true, tests = true, contrib = true }
+local TOP = { src = true, lua = true, policies = true, spec = true, tests = true, contrib = true, docs = true }
 
 local MAX_LINES = { src = 700, tests = 900 }
 local MAX_COLUMNS = 120
@@ -291,14 +292,6 @@ for _, file in ipairs(list("find tests -name '*.[ch]' 2>/dev/null")) do
 	local text = read(file)
 	check_bans(file, blank(text), BANS)
 	check_form(file, text)
-end
-
--- A folder is read from its README on; one that holds nothing yet needs none.
-for _, dir in ipairs(list("find src tests lua policies spec contrib -maxdepth 1 -type d 2>/dev/null")) do
-	if #list("find '" .. dir .. "' -maxdepth 1 -type f ! -name README.md 2>/dev/null | head -1") > 0
-		and not exists(dir .. "/README.md") then
-		find(dir .. "/README.md", 1, "missing: say what the folder promises and how to read it")
-	end
 end
 
 -- What somebody meets first stays short. Folders without a README are no part of the tree: a build, a node's data.

@@ -252,7 +252,7 @@ components:
           enum:]]
 
 put(0, "%s", HEAD)
-for status, code in read("src/service/codes.c"):gmatch('{ (%d+), "([%w_]+)"') do put(6, "- %s # %s", code, status) end
+for status, code in read("src/service/errors.c"):gmatch('{ (%d+), "([%w_]+)"') do put(6, "- %s # %s", code, status) end
 local head = out
 out = {}
 put_paths()

@@ -17,7 +17,7 @@
 #include "control/control.h"
 #include "fsm/fsm.h"
 #include "fsm/settings.h"
-#include "fsm/topics.h"
+#include "fsm/topics/topics.h"
 #include "model/commands.h"
 #include "service/service.h"
 #include "sim.h"

@@ -8,7 +8,7 @@
 #include "base/mem.h"
 #include "base/queue.h"
 #include "fsm/fsm.h"
-#include "fsm/topics.h"
+#include "fsm/topics/topics.h"
 #include "model/commands.h"
 #include "model/entry.h"
 #include "model/records.h"

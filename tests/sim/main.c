@@ -212,7 +212,7 @@ static void check_types(struct tally *t)
 #define TYPE(name, number, text, tag, type)                                                                            \
 	rarest = applied_types[number] < applied_types[rarest] ? (number) : rarest;                                    \
 	if (!applied_types[number]) {                                                                                  \
-		printf("sim: CMD_" #name " was never applied: see tests/unit/command_random.h\n");                     \
+		printf("sim: CMD_" #name " was never applied: see tests/support/command_random.h\n");                  \
 		missing++;                                                                                             \
 	}
 	COMMAND_MAP(TYPE)

@@ -12,7 +12,7 @@
 #include "model/entry.h"
 #include "node/node_internal.h"
 #include "sim.h"
-#include "tests/unit/command_random.h"
+#include "tests/support/command_random.h"
 
 #define ONE_SEED_IN 4
 #define GIVE_UP_US 5000000

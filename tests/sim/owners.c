@@ -4,10 +4,10 @@
 #include <stdio.h>
 
 #include "base/arena.h"
-#include "fsm/assignments.h"
 #include "fsm/fsm.h"
-#include "fsm/members.h"
-#include "fsm/topics.h"
+#include "fsm/members/members.h"
+#include "fsm/partitions/assignments.h"
+#include "fsm/topics/topics.h"
 #include "model/commands.h"
 #include "model/entry.h"
 #include "sim.h"

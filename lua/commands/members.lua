@@ -1,0 +1,234 @@
+-- The verbs about members, servers and brokers alike. verbs.lua hands in how verbs are made.
+
+local changes = require "veena.commands.dry_run"
+local client = require "veena.client"
+local fanout = require "veena.commands.children_and_schemas"
+local http = require "veena.http"
+local output = require "veena.output"
+local progress = require "veena.progress"
+local term = require "veena.term"
+
+local MEMBERS = "/v1/cluster/members"
+local DRY_RUN = changes.DRY_RUN
+
+local function path_of(id, action)
+  return MEMBERS .. "/" .. http.escape(id) .. (action and "/" .. action or "")
+end
+
+local function row(m)
+  return {
+    m.id, m.kind, m.status, output.yes_no(m.placeable), output.yes_no(m.draining), m.owned_partitions,
+    m.leader and "leader" or m.voter and "voter" or nil,
+    m.heartbeat_age_seconds and output.age_s(m.heartbeat_age_seconds), m.addr,
+  }
+end
+local TITLES = { "ID", "KIND", "STATUS", "PLACEABLE", "DRAINING", "OWNED", "RAFT", "HEARD", "ADDR" }
+local SPARE = { 5, 4 } -- columns that can be missed where there is little room
+
+local function show_blocked(m)
+  for _, reason in ipairs(m.decommission_blocked or {}) do
+    print(("%s cannot leave yet: %s (%s)"):format(m.id, reason.message, reason.code))
+  end
+end
+
+local function show_list(body)
+  local rows = {}
+  for i, m in ipairs(body.members) do
+    rows[i] = row(m)
+  end
+  output.table(TITLES, rows, SPARE)
+  for _, m in ipairs(body.members) do
+    show_blocked(m)
+  end
+end
+
+local function show_one(m)
+  local facts, cells = {}, row(m)
+  for i, title in ipairs(TITLES) do
+    facts[i] = { title:lower(), cells[i] }
+  end
+  facts[#facts + 1] = { "tags", fanout.show_labels(m.tags) }
+  facts[#facts + 1] = { "labels", fanout.show_labels(m.labels) }
+  facts[#facts + 1] = { "store", m.store_id }
+  output.facts(facts)
+  show_blocked(m)
+end
+
+local ask = changes.asker(changes.show_would)
+
+local LOOK_EVERY_S = 0.5
+
+-- Until a draining member is gone, or somebody took the drain back. What holds it up is said once, when it is news.
+-- `since` is the index of the drain: no node that is behind it is believed.
+local function wait_gone(c, id, since, is_quiet)
+  local first, said
+  progress.begin("draining " .. id, "partitions")
+  while true do
+    local ok, m = pcall(c.call, c, "GET", client.path(path_of(id), { min_index = since }))
+    if not ok then
+      progress.finish()
+      if m.answer and m.answer.status == 404 then
+        if not is_quiet then
+          print(id .. " is drained and gone")
+        end
+        return
+      end
+      error(m, 0)
+    elseif not m.draining then
+      progress.finish()
+      client.fail(1, ("somebody took the decommission of %s back"):format(id))
+    end
+    first = math.max(first or 0, m.owned_partitions)
+    local why = m.decommission_blocked and m.decommission_blocked[1]
+    if why and why.message ~= said and not is_quiet then
+      progress.finish()
+      said = why.message
+      show_blocked(m)
+      progress.begin("draining " .. id, "partitions")
+    end
+    progress.show(first - m.owned_partitions, first)
+    term.sleep(LOOK_EVERY_S)
+  end
+end
+
+return function(verb, kit)
+  local function patch(c, call, body, done)
+    local id = call.args[1]
+    ask(c, call, "PATCH", path_of(id), body, nil, function()
+      print(done:format(id))
+    end)
+  end
+
+  verb{
+    name = "members list",
+    alias = "members",
+    options = { { name = "tag", kind = "text", help = "only members with this tag, K=V" } },
+    about = "servers and brokers: state, what they own",
+    example = "veena members",
+    run = function(c, call)
+      local body, answer = c:call("GET", client.path(MEMBERS, { tag = call.options.tag }))
+      output.answer(call, body, answer, show_list)
+    end,
+  }
+
+  verb{
+    name = "members get",
+    args = { "ID" },
+    about = "one member",
+    example = "veena members get n1",
+    run = function(c, call)
+      local body, answer = c:call("GET", path_of(call.args[1]))
+      output.answer(call, body, answer, show_one)
+    end,
+  }
+
+  verb{
+    name = "members label",
+    args = { "ID", "K=V[,K=V...]" },
+    about = "sets labels; K alone removes one",
+    example = "veena members label b7 rack=r1,old",
+    run = function(c, call)
+      patch(c, call, { labels = fanout.read_labels(call.args[2]) }, "labelled %s")
+    end,
+  }
+
+  verb{
+    name = "members cordon",
+    args = { "ID" },
+    about = "gives it no more partitions; it keeps what it has",
+    example = "veena members cordon b7",
+    run = function(c, call)
+      patch(c, call, { placeable = false }, "%s gets no more partitions; `veena members uncordon` takes it back")
+    end,
+  }
+
+  verb{
+    name = "members uncordon",
+    args = { "ID" },
+    about = "takes a cordon back",
+    example = "veena members uncordon b7",
+    run = function(c, call)
+      patch(c, call, { placeable = true }, "%s may be given partitions")
+    end,
+  }
+
+  for _, name in ipairs{ "members decommission", "decommission" } do
+    verb{
+      name = name,
+      args = { "ID" },
+      options = {
+        { name = "cancel", kind = "flag", help = "take it back; what was moved stays moved" },
+        { name = "wait", kind = "flag", help = "until it is gone, showing how far it is" }, DRY_RUN,
+      },
+      about = name == "decommission" and "the same as members decommission"
+        or "drains a member: moves all off it, then removes it",
+      example = ("veena %s b7"):format(name),
+      run = function(c, call)
+        local id = call.args[1]
+        local path = path_of(id, "decommission")
+        if call.options.cancel and call.options["dry-run"] then
+          client.fail(2, "decommission: --cancel has no --dry-run: it destroys nothing")
+        elseif call.options.cancel then
+          ask(c, call, "DELETE", path, nil, nil, function()
+            print(id .. " stays")
+          end)
+          return
+        elseif not call.options["dry-run"] then
+          kit.confirm(call, ("move everything off %q and remove it?"):format(id))
+        end
+        local answer = ask(c, call, "POST", path, nil, "decommissioning " .. id, function()
+          if not call.options.wait then
+            print(("%s is draining; --wait shows how far it is, --cancel takes it back"):format(id))
+          end
+        end)
+        if call.options.wait and not call.options["dry-run"] then
+          wait_gone(c, id, answer.headers["x-veena-index"], call.global.json)
+        end
+      end,
+    }
+  end
+
+  verb{
+    name = "members lost",
+    args = { "ID" },
+    options = {
+      { name = "accept-data-loss", kind = "flag", help = "what it alone held is gone, and placed anew, empty" },
+      { name = "reason", kind = "text", help = "for the log" }, DRY_RUN,
+    },
+    about = "gives up a dead member that will not come back",
+    example = "veena members lost b7 --accept-data-loss --reason 'disk burnt'",
+    run = function(c, call)
+      local id = call.args[1]
+      local path, accepts = path_of(id, "lost"), call.options["accept-data-loss"]
+      local body = { accept_data_loss = accepts, if_nothing_lost = not accepts, reason = call.options.reason }
+      -- What would be refused is no question.
+      if not call.options["dry-run"] and (accepts or c:call("POST", path .. "?dry_run=true", body).would) then
+        kit.confirm(call, (accepts and "give up %q and every partition that it alone holds?"
+          or "give up %q, which holds nothing that others lack?"):format(id))
+      end
+      ask(c, call, "POST", path, body, "giving up " .. id, function(lost)
+        print(("gave up %s: %d partitions are placed anew, empty; %d copies dropped, %d moves ended"):format(id,
+          lost.unplaced, lost.replicas_dropped, lost.moves_ended))
+      end)
+    end,
+  }
+
+  for _, name in ipairs{ "members forget", "forget" } do
+    verb{
+      name = name,
+      args = { "ID" },
+      options = { DRY_RUN },
+      about = name == "forget" and "the same as members forget" or "takes out a server that never registered",
+      example = ("veena %s n4"):format(name),
+      run = function(c, call)
+        local id = call.args[1]
+        if not call.options["dry-run"] then
+          kit.confirm(call, ("forget server %q?"):format(id))
+        end
+        ask(c, call, "POST", path_of(id, "forget"), nil, "forgetting " .. id, function(gone)
+          print(("forgot %s, a %s"):format(gone.id, gone.voter and "voter" or "learner"))
+        end)
+      end,
+    }
+  end
+end

@@ -1,0 +1,515 @@
+-- The verbs about policies: what is in force, pushing, trying, what they decided, why a partition is as it is, brakes.
+-- verbs.lua hands in how verbs are made.
+
+local changes = require "veena.commands.dry_run"
+local client = require "veena.client"
+local fanout = require "veena.commands.children_and_schemas"
+local files = require "veena.files"
+local http = require "veena.http"
+local output = require "veena.output"
+
+local EXIT_FAILED, EXIT_USAGE = 1, 2
+local POLICIES = "/v1/policies"
+local DRY_RUN = changes.DRY_RUN
+local NOTE = { name = "note", kind = "text", help = "why, for those who read the history" }
+local KIND = "KIND"
+
+local ask = changes.asker(changes.show_would)
+
+local function path_of(kind, action)
+  return POLICIES .. "/" .. http.escape(kind) .. (action and "/" .. action or "")
+end
+
+local function when(at)
+  return at and os.date("!%Y-%m-%d %H:%M:%S", at) or nil
+end
+
+-- A text of the server: the one in force, or of one version.
+local function text_of(c, kind, version, module)
+  local answer = c:send("GET", client.path(path_of(kind), { version = version, lib = module }))
+  if answer.status ~= 200 then
+    c:refuse(answer)
+  end
+  return answer.body, answer.headers.etag
+end
+
+-- ---- list, show, history ----
+
+local function show_list(body)
+  local rows, there, faults = {}, {}, {}
+  for i, p in ipairs(body.policies) do
+    rows[i] = { p.kind, p.source, p.version > 0 and p.version or nil, p.state, p.author, when(p.at), p.note }
+    there[p.kind] = true
+    if p.fault then
+      local instead = ""
+      if p.state == "fallback" then -- no admission policy is shipped
+        instead = p.kind == "admission" and ", and none stands in: changes are refused" or ", another stands in"
+      end
+      faults[#faults + 1] = ("%s fails%s: %s"):format(p.kind, instead, output.clean(p.fault.message))
+    end
+  end
+  for _, kind in ipairs(body.kinds) do
+    if not there[kind] then
+      rows[#rows + 1] = { kind, "none" }
+    end
+  end
+  output.table({ "KIND", "SOURCE", "VERSION", "STATE", "BY", "AT", "NOTE" }, rows)
+  for _, line in ipairs(faults) do
+    print(line)
+  end
+end
+
+local function show_history(body)
+  local rows = {}
+  for i, v in ipairs(body.versions) do
+    rows[i] = { v.version, v.source == "file" and "back to the file" or v.copy_of and "as version " .. v.copy_of
+      or "pushed", v.author, when(v.at), #v.lib > 0 and table.concat(v.lib, " ") or nil, v.note }
+  end
+  output.table({ "VERSION", "WHAT", "BY", "AT", "LIB", "NOTE" }, rows)
+end
+
+-- ---- rollback ----
+
+-- Where in a history, the newest first, the text of entry `i` was pushed; nil: that is no longer kept.
+local function push_of(versions, i)
+  local copy_of = versions[i].copy_of
+  if not copy_of then
+    return i
+  end
+  for k = i + 1, #versions do
+    if versions[k].version == copy_of then
+      return push_of(versions, k)
+    end
+  end
+end
+
+-- The version that was in force when the text in force was pushed; nil: it was the file. So, asked twice it goes back
+-- twice, and never forth to what was taken back.
+local function version_before(c, kind)
+  local versions = c:call("GET", path_of(kind, "history")).versions
+  if not versions[1] then
+    client.fail(EXIT_FAILED, ("rollback: no %s policy was pushed, so none can be taken back"):format(kind))
+  elseif versions[1].source == "file" then
+    client.fail(EXIT_FAILED, ("rollback: %s is the file's, or what is shipped: nothing pushed is in force; "
+      .. "name a version of `veena policy history %s`"):format(kind, kind))
+  end
+  local pushed = push_of(versions, 1)
+  if not pushed then
+    client.fail(EXIT_FAILED, ("rollback: the version before is no longer kept; name one of `veena policy history %s`, "
+      .. "or give --file"):format(kind))
+  end
+  local before = versions[pushed + 1]
+  return before and before.source ~= "file" and versions[push_of(versions, pushed + 1) or pushed + 1].version or nil
+end
+
+-- ---- diff ----
+
+local function write_temporary(text)
+  local name = os.tmpname()
+  files.write(name, text)
+  return name
+end
+
+-- `old` and `new` are { name, text }. diff(1) is on every Debian.
+local function show_difference(old, new)
+  local a, b = write_temporary(old[2]), write_temporary(new[2])
+  local quoted = files.quoted
+  local pipe = assert(io.popen(("diff -u --label %s --label %s %s %s"):format(quoted(old[1]), quoted(new[1]), a, b)))
+  local text = pipe:read("a")
+  pipe:close()
+  os.remove(a)
+  os.remove(b)
+  io.write(text ~= "" and text or "no difference\n")
+end
+
+-- ---- push, try ----
+
+local function read_several(call)
+  local kinds, lib, alone = files.policies(call.args)
+  if alone[1] then
+    client.fail(EXIT_USAGE, ("push: %q is no KIND=FILE"):format(alone[1]))
+  end
+  return { kinds = kinds, lib = next(lib) and lib or nil }
+end
+
+-- Whoever names members that are not there, or not to be given anything, learns it now and not from the next topic.
+local function warn_if_refused(c)
+  local ok, r = pcall(c.call, c, "POST", path_of("placement", "try"), {})
+  if ok and #r.intents == 0 and r.refused[1] then
+    print(("warning: all that it decides now is refused (%s): `veena policy try placement` shows it"):format(
+      r.refused[1].code))
+  end
+end
+
+local function push(c, call)
+  local kind, file = call.args[1], call.args[2]
+  local function done(body)
+    for _, p in ipairs(body.policies) do
+      print(("%s is at version %d; `veena policy rollback %s` takes it back"):format(p.kind, p.version, p.kind))
+      if p.kind == "placement" then
+        warn_if_refused(c)
+      end
+    end
+  end
+  local path, body
+  if kind:find("=", 1, true) then
+    path, body = POLICIES, read_several(call)
+  elseif file and #call.args == 2 then
+    path, body = path_of(kind), { source = files.read_policy(file) }
+  else
+    client.fail(EXIT_USAGE, "push: give KIND FILE, or KIND=FILE and lib/NAME=FILE for several at once")
+  end
+  body.note, body.expected_version = call.options.note, call.options.over
+  ask(c, call, "PUT", path, body, "the push", done)
+end
+
+local function intent_text(intent)
+  local what = intent.topic and ("%s/%s"):format(intent.topic, intent.partition) or intent.member
+  local does = intent.from and intent.to and ("from %s to %s"):format(intent.from, intent.to)
+    or intent.to and "to " .. intent.to or intent.from and "no more on " .. intent.from
+    or intent.leader and "led by " .. intent.leader or intent.abort and "stays, the move is taken back"
+    or intent.dead and "is dead" or intent.remove and "may go" or ""
+  return what or "the request", does
+end
+
+-- What it means that a policy names nothing to be done.
+local SAYS_NOTHING = {
+  placement = "nothing is placed", rebalance = "nothing is moved", liveness = "not dead", drain = "not finished",
+  failover = "nobody is chosen", schema = "compatible", admission = "admitted",
+}
+
+local function show_try(kind, r)
+  local rows, said = {}, { r.reason }
+  for _, intent in ipairs(r.intents) do
+    local what, does = intent_text(intent)
+    rows[#rows + 1] = { intent.pass, what, does, "yes", intent.reason }
+  end
+  for _, refused in ipairs(r.refused) do
+    local what, does = intent_text(refused.intent)
+    rows[#rows + 1] = { refused.pass, what, does, refused.code, refused.intent.reason }
+  end
+  if #rows > 0 then
+    output.table({ "PASS", "WHAT", "DOES", "ALLOWED", "REASON" }, rows)
+  else
+    table.insert(said, 1, SAYS_NOTHING[kind])
+  end
+  for _, line in ipairs(r.logs) do
+    print("log: " .. output.clean(line))
+  end
+  print(("%s; %d intents, %d refused, %d instructions, %d ms: nothing was changed"):format(
+    said[1] and output.clean(table.concat(said, ": ")) or "no reason given", #r.intents, #r.refused, r.instructions,
+    r.ms))
+end
+
+-- The options of a try as its body.
+local function try_body(call)
+  local o = call.options
+  local body = { topic = o.topic, assignment = o.assignment, passes = o.passes, member = o.member }
+  if o.dead or o.draining then
+    body.member = { id = o.dead or o.draining, status = o.dead and "dead" or nil,
+      draining = o.draining and true or nil }
+  end
+  if o.partitions or o.replicas then
+    body.topic = { name = o.topic, partitions = o.partitions, replicas = o.replicas }
+  end
+  if call.args[2] then
+    local kinds, lib, alone = files.policies(table.move(call.args, 2, #call.args, 1, {}))
+    if #alone ~= 1 or next(kinds) then
+      client.fail(EXIT_USAGE, "try: give one FILE, and lib/NAME=FILE for what it requires")
+    end
+    body.source, body.lib = files.read_policy(alone[1]), next(lib) and lib or nil
+  end
+  if o.request then
+    return fanout.with_document(body, fanout.read_document(o.request, "request"), "request")
+  end
+  if o.new then
+    return fanout.with_document(body, fanout.read_document(o.new), "new")
+  end
+  return body
+end
+
+-- ---- decisions, why ----
+
+local function show_decisions(body)
+  local rows = {}
+  for i, d in ipairs(body.decisions) do
+    local outcomes = {}
+    for _, intent in ipairs(d.intents) do
+      outcomes[intent.outcome] = (outcomes[intent.outcome] or 0) + 1
+    end
+    local parts = {}
+    for _, name in ipairs{ "applied", "refused", "dropped", "pending" } do
+      parts[#parts + 1] = outcomes[name] and ("%d %s"):format(outcomes[name], name) or nil
+    end
+    local did = #parts > 0 and table.concat(parts, ", ") or "nothing to do"
+    rows[i] = { d.id, when(d.at), d.kind, d.topic, did, d.reason }
+  end
+  output.table({ "ID", "AT", "KIND", "TOPIC", "INTENTS", "REASON" }, rows)
+end
+
+local function show_decision(d)
+  output.facts{
+    { "id", d.id }, { "kind", d.kind }, { "at", when(d.at) }, { "index", d.index }, { "trigger", d.trigger },
+    { "policy", d.policy_version > 0 and ("%s, version %d"):format(d.source, d.policy_version) or d.source },
+    { "took", ("%.1f ms"):format(d.duration_ms) }, { "reason", d.reason },
+    { "view", d.saw and "kept" or "not kept" },
+  }
+  local rows = {}
+  for i, intent in ipairs(d.intents) do
+    local what, does = intent_text(intent)
+    rows[i] = { what, does, intent.outcome, intent.code, intent.index, intent.reason }
+  end
+  if #rows > 0 then
+    print()
+    output.table({ "WHAT", "DOES", "OUTCOME", "CODE", "INDEX", "REASON" }, rows)
+  end
+end
+
+-- { 0, 1, 2, 5 } -> "0-2, 5"
+local function ranges(numbers)
+  local parts, first = {}, numbers[1]
+  for i, n in ipairs(numbers) do
+    if numbers[i + 1] ~= n + 1 then
+      parts[#parts + 1] = first == n and tostring(n) or ("%d-%d"):format(first, n)
+      first = numbers[i + 1]
+    end
+  end
+  return table.concat(parts, ", ")
+end
+
+-- Partitions of which the same is said are said once: a topic has many, and few stories.
+local function show_why(topic)
+  return function(body)
+    local stories, by_text = {}, {}
+    for _, p in ipairs(body.partitions) do
+      local facts = {
+        { "state", p.state }, { "since", when(p.since) }, { "why", p.reason ~= "" and p.reason or p.code },
+        { "blocked by", p.blocked_by and ("%s (%s)"):format(p.blocked_by.member, p.blocked_by.status) },
+        { "next", p.next }, { "decision", p.decision_id },
+      }
+      local text = ""
+      for _, fact in ipairs(facts) do
+        text = text .. tostring(fact[2]) .. "\n"
+      end
+      if not by_text[text] then
+        by_text[text] = { facts = facts, partitions = {} }
+        stories[#stories + 1] = by_text[text]
+      end
+      table.insert(by_text[text].partitions, p.partition)
+    end
+    for i, story in ipairs(stories) do
+      if i > 1 then
+        print()
+      end
+      table.insert(story.facts, 1, { "partition", topic .. "/" .. ranges(story.partitions) })
+      output.facts(story.facts)
+    end
+  end
+end
+
+-- ---- control ----
+
+local function show_control(body)
+  local rows = {}
+  for i, k in ipairs(body.control) do
+    rows[i] = { k.kind, k.paused and "paused" or "runs", k.author, when(k.since), when(k["until"]), k.reason }
+  end
+  output.table({ "KIND", "STATE", "BY", "SINCE", "UNTIL", "REASON" }, rows)
+end
+
+return function(verb)
+  local function get(c, call, path, show)
+    local body, answer = c:call("GET", path)
+    output.answer(call, body, answer, show)
+  end
+
+  verb{
+    name = "why",
+    args = { "TOPIC[/P]" },
+    about = "why partitions are as they are, and what is next",
+    example = "veena why orders/3",
+    run = function(c, call)
+      local topic, partition = changes.split_partition(call.args[1])
+      get(c, call, "/v1/why/topics/" .. http.escape(topic) .. (partition and "/partitions/" .. partition or ""),
+        show_why(topic))
+    end,
+  }
+
+  verb{
+    name = "policy list",
+    alias = "policy",
+    about = "which policies are in force, and whose",
+    example = "veena policy",
+    run = function(c, call)
+      get(c, call, POLICIES, show_list)
+    end,
+  }
+
+  verb{
+    name = "policy show",
+    args = { KIND, "[VERSION]" },
+    options = { { name = "lib", kind = "text", help = "a module that was pushed with it" } },
+    about = "the text of a policy: in force, or a version",
+    example = "veena policy show placement > placement.lua",
+    run = function(c, call)
+      io.write((text_of(c, call.args[1], call.args[2], call.options.lib)))
+    end,
+  }
+
+  verb{
+    name = "policy history",
+    args = { KIND },
+    about = "its pushed versions, the newest first",
+    example = "veena policy history placement",
+    run = function(c, call)
+      get(c, call, path_of(call.args[1], "history"), show_history)
+    end,
+  }
+
+  verb{
+    name = "policy diff",
+    args = { KIND, "[FILE]" },
+    options = { { name = "against", kind = "integer", help = "this version, not the one in force" } },
+    about = "what FILE changes in the policy in force, or that in an older one",
+    example = "veena policy diff placement my.lua",
+    run = function(c, call)
+      local kind, file, version = call.args[1], call.args[2], call.options.against
+      if not file and not version then
+        client.fail(EXIT_USAGE, "diff: give a FILE, or --against N to compare with the one in force")
+      end
+      show_difference({ version and ("%s, version %d"):format(kind, version) or kind .. ", in force",
+        (text_of(c, kind, version)) },
+        { file or kind .. ", in force", file and files.read(file) or (text_of(c, kind)) })
+    end,
+  }
+
+  verb{
+    name = "policy push",
+    args = { KIND, "[FILE...]" },
+    options = { NOTE, DRY_RUN,
+      { name = "over", kind = "integer", help = "only if this version is still the newest; 0: none is" } },
+    about = "puts a policy in force on all servers",
+    example = "veena policy push placement my.lua --note 'racks apart'",
+    run = push,
+  }
+
+  verb{
+    name = "policy try",
+    args = { KIND, "[FILE...]" },
+    options = {
+      { name = "topic", kind = "text", help = "for this topic, there or not" },
+      { name = "partitions", kind = "integer", help = "as if the topic had so many" },
+      { name = "replicas", kind = "integer", help = "as if each had so many copies" },
+      { name = "member", kind = "text", help = "liveness, drain: about this member" },
+      { name = "assignment", kind = "text", help = "failover: about this TOPIC/P" },
+      { name = "dead", kind = "text", help = "as if this member were dead" },
+      { name = "draining", kind = "text", help = "as if this member drained" },
+      { name = "passes", kind = "integer", help = "so many, each on what the one before did" },
+      { name = "new", kind = "text", help = "schema: the document, @FILE, or -" },
+      { name = "request", kind = "text", help = "admission: the request as JSON, @FILE, or -" },
+    },
+    about = "what a policy would do now, without effect",
+    example = "veena policy try rebalance my.lua --draining b7",
+    run = function(c, call)
+      ask(c, call, "POST", path_of(call.args[1], "try"), try_body(call), nil, function(answer)
+        show_try(call.args[1], answer)
+      end)
+    end,
+  }
+
+  verb{
+    name = "policy rollback",
+    args = { KIND, "[VERSION]" },
+    options = { NOTE, DRY_RUN, { name = "file", kind = "flag", help = "back to the file, or what is shipped" } },
+    about = "an older version again; without VERSION the last",
+    example = "veena policy rollback placement",
+    run = function(c, call)
+      local kind, version = call.args[1], math.tointeger(tonumber(call.args[2]))
+      if call.args[2] and not version then
+        client.fail(EXIT_USAGE, ("rollback: %q is no version"):format(call.args[2]))
+      end
+      local function done(body)
+        local p = body.policies[1]
+        print(p.source == "file" and ("%s is the file's, or what is shipped"):format(kind)
+          or ("%s is at version %d, which is version %d again"):format(kind, p.version, version))
+      end
+      if not version and not call.options.file then
+        version = version_before(c, kind)
+      end
+      if not version then
+        ask(c, call, "DELETE", path_of(kind), nil, "the rollback", done)
+        return
+      end
+      ask(c, call, "POST", path_of(kind, "rollback"), { version = version, note = call.options.note }, "the rollback",
+        done)
+    end,
+  }
+
+  verb{
+    name = "decisions",
+    args = { "[ID]" },
+    options = {
+      { name = "kind", kind = "text", help = "of this kind of policy" },
+      { name = "topic", kind = "text", help = "about this topic" },
+      { name = "partition", kind = "integer", help = "and this partition of it" },
+      { name = "member", kind = "text", help = "that name this member" },
+      { name = "since", kind = "integer", help = "made behind this index of the log" },
+      { name = "limit", kind = "integer", help = "at most so many; 100 if not given" },
+    },
+    about = "what policies decided, and what became of it",
+    example = "veena decisions --kind rebalance",
+    run = function(c, call)
+      if call.args[1] then
+        get(c, call, "/v1/decisions/" .. http.escape(call.args[1]), show_decision)
+        return
+      end
+      local o = call.options
+      get(c, call, client.path("/v1/decisions", { kind = o.kind, topic = o.topic, partition = o.partition,
+        member = o.member, since = o.since, limit = o.limit }), show_decisions)
+    end,
+  }
+
+  verb{
+    name = "control show",
+    alias = "control",
+    about = "which kinds of policies are paused, by whom",
+    example = "veena control",
+    run = function(c, call)
+      get(c, call, "/v1/control", show_control)
+    end,
+  }
+
+  verb{
+    name = "control pause",
+    args = { KIND, "REASON" },
+    options = {
+      { name = "for-s", kind = "integer", help = "goes on by itself after so many seconds" },
+      { name = "abort-moves", kind = "flag", help = "rebalance: takes back the moves under way" },
+    },
+    about = "stops a kind of policy on all servers",
+    example = "veena control pause rebalance 'disk swap' --for-s 3600",
+    run = function(c, call)
+      local kind = call.args[1]
+      local body = { reason = call.args[2], for_s = call.options["for-s"], abort_moves = call.options["abort-moves"] }
+      ask(c, call, "POST", "/v1/control/" .. http.escape(kind) .. "/pause", body, nil, function(answer)
+        print(("%s is paused; `veena control resume %s` lets it go on"):format(kind, kind))
+        if answer.aborted then
+          print(("%d moves were taken back%s"):format(answer.aborted,
+            answer.more and "; there are more, ask again" or ""))
+        end
+      end)
+    end,
+  }
+
+  verb{
+    name = "control resume",
+    args = { KIND },
+    about = "lets a paused kind go on",
+    example = "veena control resume rebalance",
+    run = function(c, call)
+      ask(c, call, "POST", "/v1/control/" .. http.escape(call.args[1]) .. "/resume", {}, nil, function()
+        print(call.args[1] .. " goes on")
+      end)
+    end,
+  }
+end

@@ -1,0 +1,97 @@
+/* What the core lets a plan do with the copies of a partition.
+ *
+ * Safe whatever the policy says: the leader and the last copy in sync stay, a copy goes without another in its place
+ * only when there are enough, a leader is in sync and was heard of a moment ago. One copy at a time is on its way to a
+ * partition, and no more partitions than max_moves are moving or copying. */
+#include "control/calls/place.h"
+#include "control/calls/plan.h"
+
+/* It lives by its record, and so it does until it is marked dead: before that only silence tells. */
+static bool is_silent(const struct cluster_view *v, struct str id)
+{
+	return cluster_view_watched_silence(v, id) >= (double)plan_setting(v, "failover_after_s");
+}
+
+static const char *refuse_member(const struct cluster_view *v, struct str id)
+{
+	const struct place_refusal *why = place_refusal(v->members, id);
+	return why ? why->code : is_silent(v, id) ? "target_silent" : NULL;
+}
+
+static const char *judge_leader(const struct cluster_view *v, const struct plan_intent *in,
+                                const struct fsm_replicas *set)
+{
+	const struct fsm_replica *r = fsm_replicas_find(set, in->leader);
+	if (!r || !r->in_sync)
+		return "not_in_sync";
+	return str_eq(in->leader, in->owner) ? "already_owner" : refuse_member(v, in->leader);
+}
+
+static bool is_copying(const struct fsm_replicas *set)
+{
+	for (size_t i = 0; i < set->count; i++) {
+		if (set->items[i].coming)
+			return true;
+	}
+	return false;
+}
+
+static const char *judge_more(const struct cluster_view *v, const struct plan_intent *in,
+                              const struct fsm_replicas *set, int64_t wanted)
+{
+	if (fsm_replicas_find(set, in->to))
+		return "already_owner";
+	if (is_copying(set))
+		return "move_in_flight";
+	if (set->count == FSM_REPLICAS_MAX || (in->from.len == 0 && (int64_t)set->count >= wanted))
+		return "enough_replicas";
+	if (in->owner.len == 0)
+		return "leaderless"; /* nobody to copy from */
+	return refuse_member(v, in->to);
+}
+
+/* How many copies are in sync but for the one on `id`. */
+static int64_t others_in_sync(const struct fsm_replicas *set, struct str id)
+{
+	int64_t n = 0;
+	for (size_t i = 0; i < set->count; i++)
+		n += set->items[i].in_sync && !str_eq(set->items[i].id, id);
+	return n;
+}
+
+static const char *judge_less(const struct cluster_view *v, const struct plan_intent *in,
+                              const struct fsm_replicas *set, int64_t wanted)
+{
+	const struct fsm_replica *r = fsm_replicas_find(set, in->from);
+	const struct fsm_member *m = fsm_members_find(v->members, in->from);
+	if (str_eq(in->from, in->owner) || others_in_sync(set, in->from) == 0)
+		return "last_in_sync";
+	if (r->coming || others_in_sync(set, in->from) >= wanted)
+		return NULL;
+	/* Where nobody else can take it, a member that leaves takes its copy along; the others must be whole. */
+	if (m && m->draining && others_in_sync(set, in->from) == (int64_t)set->count - 1)
+		return NULL;
+	return "below_replicas";
+}
+
+const char *plan_judge_copies(const struct cluster_view *v, const struct plan_intent *in,
+                              const struct fsm_replicas *set, int64_t wanted, int64_t *budget)
+{
+	const char *why = NULL;
+	if (set->count == 0)
+		return "partition_not_found";
+	if (in->from.len && !fsm_replicas_find(set, in->from))
+		return "not_in_sync";
+	if (in->leader.len)
+		why = judge_leader(v, in, set);
+	else if (in->to.len)
+		why = judge_more(v, in, set, wanted);
+	else
+		return judge_less(v, in, set, wanted);
+	if (why)
+		return why;
+	if (*budget <= 0)
+		return "move_budget_full";
+	(*budget)--;
+	return NULL;
+}

@@ -1,0 +1,76 @@
+/* Whether a request may be at all: the admission policy, asked while its client waits. */
+#include <lauxlib.h>
+#include <stdio.h>
+
+#include "codec/utf8.h"
+#include "control/control_internal.h"
+#include "control/sandbox/lua_value.h"
+
+struct admit_run {
+	struct cluster_view *view; /* first: policy_view_begin */
+	struct svc_policy_question *q;
+};
+
+static LUA_JUMPS int run_admit(lua_State *L)
+{
+	const struct admit_run *run = lua_touserdata(L, 1);
+	policy_push_function(L, "admit");
+	cluster_view_push(L, run->view);
+	lua_push_json(L, run->q->args);
+	lua_call(L, 2, 2);
+	/* A forgotten `return` must neither let everything pass nor refuse everything without a word. */
+	if (!lua_isboolean(L, -2))
+		return luaL_error(L, "admit: returns a %s, true or false is expected", luaL_typename(L, -2));
+	run->q->result = lua_toboolean(L, -2) ? SVC_POLICY_YES : SVC_POLICY_NO;
+	struct str reason = STR_LIT("");
+	if (lua_type(L, -1) == LUA_TSTRING)
+		reason.p = lua_tolstring(L, -1, &reason.len);
+	if (reason.len > PLAN_REASON_MAX)
+		reason.len = PLAN_REASON_MAX;
+	(void)utf8_copy_clean(run->q->reason, sizeof(run->q->reason), reason);
+	return 0;
+}
+
+static void admit(struct requests *r, struct svc_policy_question *q)
+{
+	struct sandbox_fault fault;
+	struct admit_run run = { .view = &r->lane.lv.view, .q = q };
+	const struct policy_call call = {
+		.kind = POLICY_ADMISSION,
+		.budget = &sandbox_budget_request,
+		.run = run_admit,
+		.before = policy_view_begin,
+		.after = policy_view_end,
+		.arg = &run,
+	};
+	q->index = r->lane.lv.view.index;
+	/* Taken back since the write looked: everything passes again. */
+	if (!policy_set_has(r->lane.policies, POLICY_ADMISSION)) {
+		q->result = SVC_POLICY_YES;
+		return;
+	}
+	if (policy_run(r->lane.policies, &call, &fault) != 0) {
+		q->result = SVC_POLICY_FAILED;
+		(void)utf8_copy_clean(q->reason, sizeof(q->reason), str_of(fault.message));
+	}
+}
+
+uint64_t admit_turn(struct requests *r, uint64_t now_ms)
+{
+	struct svc_policy_question *q;
+	if (queue_is_empty(r->admissions))
+		return UINT64_MAX;
+	if (atomic_load(&r->lane.control->leading) == 0) {
+		ask_refuse_all(r->admissions, "this node does not lead any more");
+		return UINT64_MAX;
+	}
+	lane_watch_applied(&r->lane);
+	if (!lane_open_view(&r->lane, now_ms))
+		return now_ms + LANE_RETRY_MS;
+	while (queue_take(r->admissions, &q)) {
+		admit(r, q);
+		ask_answer(q);
+	}
+	lane_close_view(&r->lane);
+	return UINT64_MAX;
+}

@@ -1,0 +1,123 @@
+/* Modules beside policy files: DIR/lib/NAME.lua is `require "lib.NAME"` for the files in DIR. When one of them changed,
+ * all are read anew, and the files get another chance with them. */
+#include <dirent.h>
+#include <errno.h>
+#include <fcntl.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "base/log.h"
+#include "control/policy/policy_internal.h"
+#include "fsm/changes/changes.h"
+
+/* NAME of NAME.lua, where that is a module. */
+static bool is_module(const char *file, struct str *name)
+{
+	static const char suffix[] = ".lua";
+	const size_t len = strlen(file), tail = sizeof(suffix) - 1;
+	*name = (struct str){ file, len > tail ? len - tail : 0 };
+	return name->len > 0 && strcmp(file + name->len, suffix) == 0 && rule_policy_module(*name);
+}
+
+/* What the folder looks like, whatever the order in it: another number when a module came, went or was written. */
+static uint64_t look(DIR *d)
+{
+	const struct dirent *e;
+	uint64_t sum = 0;
+	rewinddir(d);
+	while ((e = readdir(d)) != NULL) {
+		struct stat st;
+		struct str name;
+		if (!is_module(e->d_name, &name) || fstatat(dirfd(d), e->d_name, &st, 0) != 0)
+			continue;
+		const int64_t seen[] = { (int64_t)st.st_ino, st.st_size, st.st_mtim.tv_sec, st.st_mtim.tv_nsec };
+		sum += fsm_hash(name) ^ fsm_hash((struct str){ (const char *)seen, sizeof(seen) });
+	}
+	return sum;
+}
+
+static bool read_module(DIR *d, const char *file, struct buf *out)
+{
+	const int fd = openat(dirfd(d), file, O_RDONLY | O_CLOEXEC | O_NONBLOCK);
+	struct stat st;
+	const bool read = fd >= 0 && fstat(fd, &st) == 0 && S_ISREG(st.st_mode) &&
+	                  st.st_size <= (off_t)SANDBOX_SOURCE_MAX && policy_read_file(fd, st.st_size, out);
+	if (!read)
+		log_error("policy.module_unreadable", "file=lib/%s allowed=%u; policies that require it fail", file,
+		          SANDBOX_SOURCE_MAX);
+	if (fd >= 0)
+		close(fd);
+	return read;
+}
+
+static struct str_map read_all(DIR *d, struct arena *a)
+{
+	struct str_pair *items = arena_alloc(a, POLICY_MODULES_MAX * sizeof(*items));
+	const struct dirent *e;
+	struct buf text = { 0 };
+	struct str name;
+	size_t n = 0;
+	rewinddir(d);
+	while ((e = readdir(d)) != NULL) {
+		if (!is_module(e->d_name, &name))
+			continue;
+		if (n == POLICY_MODULES_MAX) {
+			log_error("policy.too_many_modules", "allowed=%d; the rest of lib/ is not there for policies",
+			          POLICY_MODULES_MAX);
+			break;
+		}
+		if (!read_module(d, e->d_name, &text))
+			continue;
+		items[n].key = arena_str(a, name);
+		items[n++].value = arena_str(a, (struct str){ (const char *)text.data, text.len });
+	}
+	buf_fini(&text);
+	return (struct str_map){ items, n };
+}
+
+static DIR *open_lib(const char *dir)
+{
+	struct buf path = { 0 };
+	buf_printf(&path, "%s/lib", dir);
+	DIR *d = opendir(buf_cstr(&path));
+	buf_fini(&path);
+	return d;
+}
+
+struct str_map policy_read_lib(const char *dir, struct arena *a)
+{
+	DIR *d = open_lib(dir);
+	if (!d)
+		return (struct str_map){ 0 };
+	const struct str_map modules = read_all(d, a);
+	closedir(d);
+	return modules;
+}
+
+bool policy_refresh_lib(struct policy_set *ps)
+{
+	DIR *d = open_lib(ps->dir);
+	const uint64_t stamp = d ? look(d) : 0;
+	const bool changed = stamp != ps->lib.stamp;
+	if (changed) {
+		ps->lib.stamp = stamp;
+		ps->lib.modules = (struct str_map){ 0 };
+		arena_reset(&ps->lib.memory);
+		if (d)
+			ps->lib.modules = read_all(d, &ps->lib.memory);
+		log_info("policy.modules", "dir=%s/lib count=%zu", ps->dir, ps->lib.modules.count);
+	}
+	if (d)
+		closedir(d);
+	return changed;
+}
+
+uint64_t policy_lib_digest(const struct policy_set *ps)
+{
+	uint64_t sum = 0;
+	for (size_t i = 0; i < ps->lib.modules.count; i++)
+		sum += fsm_hash(ps->lib.modules.items[i].key) * 0x9e3779b97f4a7c15u ^
+		       fsm_hash(ps->lib.modules.items[i].value);
+	return sum;
+}

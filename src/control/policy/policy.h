@@ -1,0 +1,136 @@
+/* control/policy/policy.h - which policy is in force, and what happens when it fails.
+ *
+ * In force: the version that was pushed last, else the file KIND.lua in --policy-dir, else the one shipped in this
+ * binary. A policy that faults is passed over for this call and the next one answers: behind a pushed one the newest
+ * pushed before it that is not benched, then the shipped. One that overran its budget or did not load is benched: not
+ * tried again until its text changes, of a pushed one until a new version comes. The shipped one has nothing behind it
+ * and is not benched for an overrun, which one client's documents may have caused. The fault is kept for status and
+ * logged once per version and line.
+ *
+ * `require "lib.NAME"` finds the modules that were pushed with the version, for a file those in --policy-dir/lib, else
+ * the shipped ones. Thread: a struct policy_set belongs to one lane; what is said to be for any thread is copied under
+ * a lock.
+ */
+#ifndef CONTROL_POLICY_POLICY_H
+#define CONTROL_POLICY_POLICY_H
+
+#include <stdbool.h>
+#include <stddef.h>
+#include <stdint.h>
+
+#include "base/bytes.h"
+#include "base/prom.h"
+#include "control/sandbox/sandbox.h"
+#include "control/view/view.h"
+#include "model/policies.h"
+
+/* In the order they are asked. POLICY_EARLIER is the pushed version before the one in force. */
+enum policy_source { POLICY_PUSHED, POLICY_EARLIER, POLICY_FILE, POLICY_SHIPPED, POLICY_SOURCE_COUNT };
+
+const char *policy_source_name(enum policy_source s); /* "pushed", "pushed", "file", "shipped" */
+
+/* A text and the modules that go with it. */
+struct policy_text {
+	const char *chunk; /* "placement.lua"; NULL: there is none */
+	struct str text;
+	const struct str_map *lib; /* NULL: none but those shipped */
+};
+
+/* The modules that `text` may require; its `lib` is borrowed while a sandbox has them. */
+struct sandbox_modules policy_modules_of(const struct policy_text *text);
+
+/* Those in DIR/lib, in the arena, for a policy file in DIR; none where there is no such folder. */
+struct str_map policy_read_lib(const char *dir, struct arena *a);
+
+struct policy_set;
+
+/* `dir` NULL: only what is shipped. A file that cannot be read counts as absent and is logged. */
+struct policy_set *policy_set_new(const char *dir);
+void policy_set_free(struct policy_set *ps); /* accepts NULL */
+/* Looks for changed files, at most once a second, or at once after policy_set_look_now. */
+void policy_set_refresh(struct policy_set *ps, uint64_t now_ms);
+void policy_set_look_now(struct policy_set *ps); /* any thread */
+/* Takes what is pushed from the state, if it changed since the last time; `version` is that of FSM_DOMAIN_POLICIES in
+ * `txn`. ERR_* of the store: what was in force stays. */
+bool policy_set_wants_pushed(const struct policy_set *ps, raft_index version);
+MUST_CHECK int policy_set_load_pushed(struct policy_set *ps, struct store_txn *txn, raft_index version);
+
+/* One call: `run` is a host function for sandbox_host_call that finds the struct behind `arg`, pushes the policy with
+ * policy_push_function and reads the results. It is called with each policy in force in turn until one does not fault.
+ * ERR_INVALID when all did; `fault` is the last one's. `before` (may be NULL) resets the caller's results before a try.
+ */
+struct policy_call {
+	enum policy_kind kind;
+	const struct sandbox_budget *budget;
+	lua_CFunction run;
+	void (*before)(void *arg, struct sandbox *sb);
+	void (*after)(void *arg, struct sandbox *sb); /* the sandbox is about to go; may be NULL */
+	void *arg;
+};
+MUST_CHECK int policy_run(struct policy_set *ps, const struct policy_call *call, struct sandbox_fault *fault);
+
+/* Who answered the last policy_run of the kind that answered 0. Thread: that of the set. */
+struct policy_answered {
+	enum policy_source source;
+	uint64_t version; /* of a pushed one; else 0 */
+};
+struct policy_answered policy_set_answered(const struct policy_set *ps, enum policy_kind k);
+
+/* `before` and `after` of calls whose struct behind `arg` begins with its struct cluster_view *: the view is charged to
+ * the sandbox of the try. */
+void policy_view_begin(void *arg, struct sandbox *sb);
+void policy_view_end(void *arg, struct sandbox *sb);
+
+/* Pushes what a policy's text returns; raises when that is no table. */
+LUA_JUMPS void policy_push_table(lua_State *L, const char *chunk, struct str text);
+
+/* For run functions: pushes the named function of the policy that is being tried; raises (a fault of loading) when the
+ * policy does not return a table with it. */
+LUA_JUMPS void policy_push_function(lua_State *L, const char *function);
+/* The same of a function that a policy may leave out: false, and nothing is pushed. */
+LUA_JUMPS bool policy_push_optional(lua_State *L, const char *function);
+
+/* The policy that would be tried first. Good until the set is refreshed, loaded or freed. `source` and `number` (0 =
+ * not pushed) may be NULL. */
+struct policy_text policy_in_force(const struct policy_set *ps, enum policy_kind k, enum policy_source *source,
+                                   uint64_t *number);
+bool policy_set_has(const struct policy_set *ps, enum policy_kind k); /* any, benched or not */
+struct view_placement policy_placement(const struct policy_set *ps);  /* the same of the placement, for views */
+
+/* Attempts, failed ones too. Any thread. */
+struct policy_stats {
+	struct prom_histogram runs;
+	_Atomic uint64_t faults;
+};
+const struct policy_stats *policy_set_stats(const struct policy_set *ps, enum policy_kind k);
+
+/* Most memory that a run of this set held so far. Thread: that of the set. */
+size_t policy_set_peak(const struct policy_set *ps);
+
+/* ---- faults, for status ---- */
+
+struct policy_fault_record {
+	enum policy_kind kind;
+	enum policy_source source;
+	uint64_t version; /* of a pushed one; else 0 */
+	uint64_t mark;    /* of its text */
+	struct sandbox_fault fault;
+	uint64_t since_ms; /* Unix, of the first of this version */
+	uint64_t at_ms;    /* of the latest */
+	uint64_t count;    /* of this version */
+	bool benched;
+};
+#define POLICY_FAULTS_MAX (POLICY_KIND_COUNT * POLICY_SOURCE_COUNT)
+/* Faults of the versions now in force, at most one a source. Returns how many. Any thread. */
+size_t policy_faults_copy(struct policy_fault_record out[POLICY_FAULTS_MAX]);
+
+/* ---- this server's own texts; any thread ---- */
+
+/* The file of the kind in --policy-dir as it was read last, appended. False: there is none. */
+bool policy_file_copy(enum policy_kind k, struct buf *out);
+bool policy_has_file(enum policy_kind k);
+/* Of all files there, the same on servers whose files are the same; 0 = there are none. */
+uint64_t policy_files_digest(void);
+struct str policy_shipped(enum policy_kind k); /* p NULL: none is shipped */
+
+#endif /* CONTROL_POLICY_POLICY_H */

@@ -1,0 +1,60 @@
+/* control/policy/policy_internal.h - a set of policies, for policy.c (which one answers), policy_texts.c (where they
+ * come from) and policy_lib.c (the modules of files). */
+#ifndef CONTROL_POLICY_POLICY_INTERNAL_H
+#define CONTROL_POLICY_POLICY_INTERNAL_H
+
+#include <stdatomic.h>
+#include <sys/types.h>
+#include <time.h>
+
+#include "base/arena.h"
+#include "base/buf.h"
+#include "control/policy/policy.h"
+
+/* One text of one kind, as a set holds it. */
+struct policy_held {
+	bool present;
+	bool benched;
+	bool is_new;           /* of a file: nobody has seen whether it loads */
+	uint64_t number;       /* of a pushed one */
+	uint64_t mark;         /* tells its text from others: by it faults are kept */
+	struct buf text;       /* owned copy */
+	char chunk[64];        /* "placement.lua" */
+	struct arena arena;    /* of a pushed one: its modules */
+	struct str_map lib;    /* in it */
+	struct timespec mtime; /* of the file this was read from */
+	off_t size;
+	bool unreadable; /* and said so */
+};
+
+struct policy_set {
+	char *dir;
+	uint64_t looked_at_ms;
+	_Atomic bool look_now;
+	raft_index pushed_at; /* version of the policies that were loaded last, plus 1; 0 = none */
+	bool wants_earlier;   /* one that was to stand in was benched */
+	struct {
+		uint64_t stamp; /* what the folder looked like */
+		struct arena memory;
+		struct str_map modules; /* of all files */
+	} lib;
+	struct policy_held versions[POLICY_KIND_COUNT][POLICY_SOURCE_COUNT];
+	struct codes *codes;     /* of these texts and their modules */
+	struct sandbox *sandbox; /* put back to new for each run; NULL before the first */
+	struct policy_stats stats[POLICY_KIND_COUNT];
+	size_t peak; /* bytes */
+	struct policy_answered answered[POLICY_KIND_COUNT];
+};
+
+void policy_load_shipped(struct policy_set *ps, enum policy_kind k);
+/* Whoever writes a file that does not load shall hear of it before it is needed. */
+void policy_try_file(struct policy_set *ps, enum policy_kind k);
+/* The whole file of `size` bytes; false: it shrank or cannot be read. */
+bool policy_read_file(int fd, off_t size, struct buf *out);
+/* Looks at DIR/lib; true: its modules are others than before. */
+bool policy_refresh_lib(struct policy_set *ps);
+uint64_t policy_lib_digest(const struct policy_set *ps);
+/* Unless it is one of the text `mark`: each lane loads a text for itself, and another may have seen it fail already. */
+void policy_forget_fault(enum policy_kind k, enum policy_source s, uint64_t mark);
+
+#endif /* CONTROL_POLICY_POLICY_INTERNAL_H */

@@ -1,0 +1,260 @@
+/* Questions about policies from outside: a smoke run of what is pushed, and trying one without effect.
+ *
+ * Both run what specs run: the cluster of now becomes a `veena.spec` cluster over the leader's own state, and what is
+ * to be different in it is changed in a copy. That happens in a Lua state of the host's own, trusted and thrown away
+ * behind each question; policies run in their sandboxes, as ever. They are answered between passes, so one at a time.
+ */
+#include <assert.h>
+#include <lauxlib.h>
+#include <lualib.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+
+#include "base/clock.h"
+#include "base/embed.h"
+#include "base/mem.h"
+#include "codec/utf8.h"
+#include "control/control_internal.h"
+#include "control/sandbox/lua_value.h"
+#include "control/testkit/spec.h"
+#include "control/testkit/spec_internal.h"
+
+#define ASK_MS 3000                 /* of all that one question runs: passes wait meanwhile */
+#define ASK_COPY_MAX (512ull << 20) /* bytes of a state that is copied to be changed */
+#define ASK_MEMORY_MAX (256u << 20) /* bytes of the host's Lua state, which holds copies of what policies return */
+#define HOOK_EVERY 1000             /* instructions */
+
+struct asking {
+	struct lane *lane;
+	struct svc_policy_question *q;
+	uint64_t deadline_ms;
+	size_t bytes; /* held by the Lua state */
+};
+
+static const char asking_key;
+
+/* A table that a policy returns may hold another many times, and that one a third: small there, endless as a copy. */
+static void *allocate(void *ud, void *p, size_t old_size, size_t new_size)
+{
+	struct asking *k = ud;
+	if (!p)
+		old_size = 0; /* Lua passes the kind of object here */
+	if (new_size > old_size && new_size - old_size > ASK_MEMORY_MAX - k->bytes)
+		return NULL;
+	void *q = NULL;
+	if (new_size == 0)
+		mem_free(p);
+	else if (!(q = realloc(p, new_size)))
+		return NULL;
+	k->bytes = k->bytes - old_size + new_size;
+	return q;
+}
+
+/* Between two runs of policies, which have budgets of their own. */
+static void on_count(lua_State *L, lua_Debug *ar)
+{
+	(void)ar;
+	lua_rawgetp(L, LUA_REGISTRYINDEX, &asking_key);
+	const struct asking *k = lua_touserdata(L, -1);
+	lua_pop(L, 1);
+	if (clock_mono_ms() > k->deadline_ms)
+		luaL_error(L, "this takes longer than %d ms: ask for fewer passes", ASK_MS);
+}
+
+/* The lane's view as a cluster of specs: over the node's own state, so nothing is copied before it is changed. */
+static LUA_JUMPS void push_live(lua_State *L, struct lane *l)
+{
+	const struct lane_view *lv = &l->lv;
+	struct spec_cluster *c = spec_push_cluster(L);
+	static_assert(SPEC_SETTINGS == SETTING_COUNT && SPEC_SERVERS_MAX >= RAFT_SERVERS_MAX, "a view fits in");
+	c->fsm = node_fsm(l->control->node);
+	c->is_borrowed = true;
+	c->view = lv->view;
+	memcpy(c->settings, lv->settings, sizeof(c->settings));
+	memcpy(c->servers, lv->view.servers, lv->view.server_count * sizeof(c->servers[0]));
+	c->view.settings = c->settings;
+	c->view.servers = c->servers;
+	c->view.scratch = &c->scratch;
+	c->view.log = &c->log;
+	spec_push_view(L, c, -1);
+	lua_remove(L, -2);
+}
+
+/* { source =, name =, lib = } for veena.policy. */
+static LUA_JUMPS void push_text(lua_State *L, const struct policy_text *t)
+{
+	lua_createtable(L, 0, 3);
+	lua_set_str(L, "source", t->text);
+	lua_set_str(L, "name", str_of(t->chunk));
+	lua_newtable(L);
+	for (size_t i = 0; t->lib && i < t->lib->count; i++) {
+		lua_push_str(L, t->lib->items[i].key);
+		lua_push_str(L, t->lib->items[i].value);
+		lua_rawset(L, -3);
+	}
+	lua_setfield(L, -2, "lib");
+}
+
+/* The texts by kind: those in force, and over them the ones that came with the question. */
+static LUA_JUMPS void push_texts(lua_State *L, const struct asking *k)
+{
+	const struct svc_policy_question *q = k->q;
+	lua_newtable(L);
+	for (int kind = 0; kind < POLICY_KIND_COUNT; kind++) {
+		const struct policy_text t = policy_in_force(k->lane->policies, (enum policy_kind)kind, NULL, NULL);
+		if (!t.chunk)
+			continue;
+		push_text(L, &t);
+		lua_setfield(L, -2, policy_kind_name((enum policy_kind)kind));
+	}
+	for (size_t i = 0; i < q->kinds.count; i++) {
+		const struct str kind = q->kinds.items[i].key;
+		const struct policy_text t = { lua_pushfstring(L, "%s.lua", kind.p), q->kinds.items[i].value, &q->lib };
+		push_text(L, &t);
+		lua_setfield(L, -3, kind.p);
+		lua_pop(L, 1);
+	}
+}
+
+static LUA_JUMPS void push_script(lua_State *L, const char *name)
+{
+	for (size_t i = 0; i < embedded_file_count; i++) {
+		const struct embedded_file *f = &embedded_files[i];
+		if (strcmp(f->name, name) != 0)
+			continue;
+		if (luaL_loadbufferx(L, f->data, f->len, "=ask.lua", "t") != LUA_OK)
+			lua_error(L);
+		lua_call(L, 0, 1);
+		return;
+	}
+	luaL_error(L, "%s is not in this build", name);
+}
+
+/* ask[what](veena, texts, cluster, kind or list of kinds, args) */
+static LUA_JUMPS int run(lua_State *L)
+{
+	struct asking *k = lua_touserdata(L, 1);
+	struct svc_policy_question *q = k->q;
+	luaL_requiref(L, LUA_GNAME, luaopen_base, 1);
+	luaL_requiref(L, LUA_TABLIBNAME, luaopen_table, 1);
+	luaL_requiref(L, LUA_STRLIBNAME, luaopen_string, 1);
+	lua_settop(L, 0);
+	push_script(L, "lua/spec/ask.lua");
+	lua_getfield(L, -1, q->ask == SVC_ASK_SMOKE ? "smoke" : "try");
+	lua_pushcfunction(L, luaopen_veena_spec);
+	lua_call(L, 0, 1);
+	push_texts(L, k);
+	push_live(L, k->lane);
+	if (q->ask == SVC_ASK_SMOKE) {
+		lua_createtable(L, (int)q->kinds.count, 0);
+		for (size_t i = 0; i < q->kinds.count; i++) {
+			lua_push_str(L, q->kinds.items[i].key);
+			lua_rawseti(L, -2, (lua_Integer)i + 1);
+		}
+	} else {
+		lua_pushstring(L, policy_kind_name(q->kind));
+	}
+	if (q->args.len > 0)
+		lua_push_json(L, q->args);
+	else
+		lua_newtable(L);
+	lua_call(L, 5, 1);
+	buf_clear(&q->json);
+	struct json_writer w = { .out = &q->json };
+	lua_write_json(L, -1, &w);
+	return 0;
+}
+
+static LUA_JUMPS int read_fault(lua_State *L)
+{
+	struct svc_policy_question *q = lua_touserdata(L, 2);
+	lua_getfield(L, 1, "message");
+	(void)utf8_copy_clean(q->reason, sizeof(q->reason), str_of(luaL_optstring(L, -1, "?")));
+	lua_getfield(L, 1, "line");
+	q->line = (int)luaL_optinteger(L, -1, 0);
+	lua_getfield(L, 1, "policy");
+	if (!policy_kind_find(str_of(luaL_optstring(L, -1, "")), &q->fault_kind))
+		q->fault_kind = q->kind;
+	return 0;
+}
+
+/* A fault of a policy is a table, what is wrong with the question a text. */
+static void take_error(lua_State *L, struct svc_policy_question *q)
+{
+	const char *text = lua_type(L, -1) == LUA_TSTRING ? lua_tostring(L, -1) : NULL;
+	if (text && strcmp(text, "not enough memory") == 0)
+		text = "this takes more memory than a question may: ask for less, or let the policy return less";
+	q->result = text ? SVC_POLICY_ARGS : SVC_POLICY_FAULT;
+	if (text) {
+		(void)utf8_copy_clean(q->reason, sizeof(q->reason), str_of(text));
+		return;
+	}
+	lua_pushcfunction(L, read_fault);
+	lua_insert(L, -2);
+	lua_pushlightuserdata(L, q);
+	if (lua_pcall(L, 2, 0, 0) != LUA_OK) {
+		q->result = SVC_POLICY_FAILED;
+		snprintf(q->reason, sizeof(q->reason), "the answer could not be read");
+	}
+}
+
+static void ask(struct passes *p, struct svc_policy_question *q)
+{
+	struct asking k = { .lane = &p->lane, .q = q, .deadline_ms = clock_mono_ms() + ASK_MS };
+	lua_State *L = lua_newstate(allocate, &k);
+	q->result = SVC_POLICY_FAILED;
+	snprintf(q->reason, sizeof(q->reason), "no memory for another Lua state");
+	if (!L)
+		return;
+	q->index = p->lane.lv.view.index;
+	lua_pushlightuserdata(L, &k);
+	lua_rawsetp(L, LUA_REGISTRYINDEX, &asking_key);
+	lua_sethook(L, on_count, LUA_MASKCOUNT, HOOK_EVERY);
+	lua_pushcfunction(L, run);
+	lua_pushlightuserdata(L, &k);
+	if (lua_pcall(L, 1, 0, 0) == LUA_OK) {
+		q->result = SVC_POLICY_YES;
+		q->reason[0] = '\0';
+	} else {
+		take_error(L, q);
+	}
+	lua_close(L);
+}
+
+/* ---- the queue ---- */
+
+void ask_answer(struct svc_policy_question *q)
+{
+	const struct node_completion done = { .slot = q->reply.slot, .generation = q->reply.generation };
+	const bool put = queue_put(q->reply.queue, &done);
+	assert(put); /* completion queues have a slot for each request that may be outstanding */
+	svc_policy_question_unref(q);
+}
+
+bool ask_take(void *arg, struct svc_policy_question *q)
+{
+	struct control *c = arg;
+	if (atomic_load(&c->leading) == 0)
+		return false;
+	return queue_put(q->ask == SVC_ASK_ADMIT ? c->requests.admissions : c->passes.questions, &q);
+}
+
+void ask_turn(struct passes *p)
+{
+	struct svc_policy_question *q;
+	if (!queue_take(p->questions, &q))
+		return;
+	ask(p, q);
+	ask_answer(q);
+}
+
+void ask_refuse_all(struct queue *questions, const char *reason)
+{
+	struct svc_policy_question *q;
+	while (queue_take(questions, &q)) {
+		q->result = SVC_POLICY_FAILED;
+		snprintf(q->reason, sizeof(q->reason), "%s", reason);
+		ask_answer(q);
+	}
+}

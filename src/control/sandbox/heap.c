@@ -1,0 +1,186 @@
+#include "control/sandbox/heap.h"
+
+#include <assert.h>
+#include <stdint.h>
+#include <string.h>
+
+#include "base/mem.h"
+
+/* Small blocks: up to 512 bytes in steps of 16, above in four steps from one power of two to the next. */
+#define STEP 16
+#define FINE 512
+#define CLASSES (FINE / STEP + 4 * 6)
+
+struct chunk {
+	struct chunk *next; /* an older one */
+	size_t used;
+	_Alignas(STEP) uint8_t data[REGION_MARK_MAX];
+};
+
+/* Before each large block. */
+struct large {
+	struct large *next, *before;
+};
+
+struct region {
+	struct chunk *newest, *first;
+	struct large larges; /* a ring */
+	void *free[CLASSES]; /* blocks that were given back; the next one lies in each */
+	size_t marked_used;
+	void *marked_free[CLASSES];
+	uint8_t *copy; /* of the marked_used bytes of `first` */
+};
+
+/* The class of blocks of `*size` bytes; `*size` becomes what they have. */
+static unsigned class_of(size_t *size)
+{
+	assert(*size > 0 && *size <= REGION_SMALL);
+	if (*size <= FINE) {
+		const size_t steps = (*size + STEP - 1) / STEP;
+		*size = steps * STEP;
+		return (unsigned)steps - 1;
+	}
+	const unsigned log = 63 - (unsigned)__builtin_clzll(*size - 1);
+	const size_t step = (size_t)1 << (log - 2), steps = (*size + step - 1) / step;
+	*size = steps * step;
+	return FINE / STEP + (log - 9) * 4 + (unsigned)steps - 5;
+}
+
+static struct chunk *chunk_new(struct chunk *next)
+{
+	struct chunk *c = mem_try_alloc(sizeof(*c));
+	if (c) {
+		c->next = next;
+		c->used = 0;
+	}
+	return c;
+}
+
+struct region *region_new(void)
+{
+	struct region *r = mem_zalloc(sizeof(*r));
+	r->newest = r->first = chunk_new(NULL);
+	if (!r->first)
+		mem_exhausted(sizeof(*r->first));
+	r->larges.next = r->larges.before = &r->larges;
+	return r;
+}
+
+/* All that came after the first chunk. */
+static void drop_later(struct region *r)
+{
+	while (r->newest != r->first) {
+		struct chunk *next = r->newest->next;
+		mem_free(r->newest);
+		r->newest = next;
+	}
+	while (r->larges.next != &r->larges) {
+		struct large *next = r->larges.next->next;
+		mem_free(r->larges.next);
+		r->larges.next = next;
+	}
+	r->larges.before = &r->larges;
+}
+
+void region_free(struct region *r)
+{
+	if (!r)
+		return;
+	drop_later(r);
+	mem_free(r->first);
+	mem_free(r->copy);
+	mem_free(r);
+}
+
+/* ---- blocks ---- */
+
+static void link_large(struct region *r, struct large *l)
+{
+	l->next = r->larges.next;
+	l->before = &r->larges;
+	l->next->before = r->larges.next = l;
+}
+
+static void unlink_large(struct large *l)
+{
+	l->next->before = l->before;
+	l->before->next = l->next;
+}
+
+static void *take_small(struct region *r, size_t size)
+{
+	void **head = &r->free[class_of(&size)];
+	void *p = *head;
+	if (p) {
+		memcpy(head, p, sizeof(*head));
+		return p;
+	}
+	if (size > sizeof(r->newest->data) - r->newest->used) {
+		struct chunk *c = chunk_new(r->newest);
+		if (!c)
+			return NULL;
+		r->newest = c;
+	}
+	p = r->newest->data + r->newest->used;
+	r->newest->used += size;
+	return p;
+}
+
+static void *take(struct region *r, size_t size)
+{
+	if (size <= REGION_SMALL)
+		return take_small(r, size);
+	struct large *l = mem_try_alloc(sizeof(*l) + size);
+	if (!l)
+		return NULL;
+	link_large(r, l);
+	return l + 1;
+}
+
+void region_give_back(struct region *r, void *p, size_t old)
+{
+	if (old > REGION_SMALL) {
+		struct large *l = (struct large *)p - 1;
+		unlink_large(l);
+		mem_free(l);
+		return;
+	}
+	void **head = &r->free[class_of(&old)];
+	memcpy(p, head, sizeof(*head));
+	*head = p;
+}
+
+void *region_resize(struct region *r, void *p, size_t old, size_t size)
+{
+	if (!p)
+		return take(r, size);
+	size_t has = old, wants = size;
+	if (old <= REGION_SMALL && size <= REGION_SMALL && class_of(&has) == class_of(&wants))
+		return p;
+	void *q = take(r, size);
+	if (q) {
+		memcpy(q, p, old < size ? old : size);
+		region_give_back(r, p, old);
+	}
+	return q;
+}
+
+/* ---- how it was ---- */
+
+void region_mark(struct region *r)
+{
+	assert(!r->copy && r->newest == r->first && r->larges.next == &r->larges);
+	r->marked_used = r->first->used;
+	memcpy(r->marked_free, r->free, sizeof(r->free));
+	r->copy = mem_alloc(r->marked_used);
+	memcpy(r->copy, r->first->data, r->marked_used);
+}
+
+void region_return(struct region *r)
+{
+	assert(r->copy);
+	drop_later(r);
+	r->first->used = r->marked_used;
+	memcpy(r->free, r->marked_free, sizeof(r->free));
+	memcpy(r->first->data, r->copy, r->marked_used);
+}

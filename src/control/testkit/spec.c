@@ -1,0 +1,304 @@
+/* veena.spec: the daemon's own view, sandbox and core rules as a Lua module for busted.
+ *
+ *   local veena = require "veena.spec"
+ *   local c = veena.cluster{ members = {...}, topics = {...}, assignments = {...} }
+ *   local p = veena.policy("policies/placement.lua")
+ *   p.place(c, "orders", {0, 1})        -- raises {kind=, message=, line=}
+ *   veena.try(p, c, { topic = "orders" })
+ *
+ * A cluster is a real store in an unlinked temporary file, filled by real commands through fsm_apply, so that a spec
+ * sees what a policy sees in the daemon. A policy runs in the daemon's sandbox under the daemon's budgets. */
+#include <assert.h>
+#include <inttypes.h>
+#include <lauxlib.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+#include "base/buf.h"
+#include "base/clock.h"
+#include "base/mem.h"
+#include "control/sandbox/lua_value.h"
+#include "control/testkit/spec.h"
+#include "control/testkit/spec_internal.h"
+#include "control/view/view.h"
+#include "fsm/fsm.h"
+#include "fsm/reader.h"
+#include "fsm/topics/topics.h"
+#include "model/commands.h"
+#include "model/entry.h"
+#include "model/records.h"
+#include "model/rules.h"
+
+#define CLUSTER_TYPE "veena.spec.cluster"
+#define INDEX_DEFAULT 1000
+#define NOW_DEFAULT 1700000000.0 /* Unix seconds */
+#define ENTRIES_MAX 65536
+
+const struct view_setting spec_default_settings[SPEC_SETTINGS] = {
+	{ "max_moves", 8 },  { "dead_after_s", 30 },          { "failover_after_s", 10 },
+	{ "min_voters", 3 }, { "member_heartbeat_ms", 5000 }, { "replica_lag", 4096 },
+};
+
+static struct slab *entry_at(const struct spec_cluster *c, size_t i)
+{
+	struct slab *s;
+	memcpy(&s, c->entries.data + i * sizeof(s),
+	       sizeof(s)); /* NOLINT(bugprone-sizeof-expression): pointers in a buf */
+	return s;
+}
+
+void spec_drop_entries(struct spec_cluster *c)
+{
+	for (size_t i = 0; i < c->entry_count; i++)
+		slab_unref(entry_at(c, i));
+	c->entry_count = 0;
+	buf_fini(&c->entries);
+	entry_builder_fini(&c->builder);
+}
+
+static int cluster_gc(lua_State *L)
+{
+	struct spec_cluster **box = luaL_checkudata(L, 1, CLUSTER_TYPE);
+	struct spec_cluster *c = *box;
+	*box = NULL;
+	if (!c)
+		return 0;
+	spec_drop_entries(c);
+	if (c->fsm && !c->is_borrowed) {
+		fsm_reader_fini(&c->reader);
+		(void)fsm_close(c->fsm, false, NULL); /* a scratch file: there is nothing to keep */
+	}
+	if (c->path)
+		unlink(c->path);
+	mem_free(c->path);
+	arena_fini(&c->arena);
+	arena_fini(&c->scratch);
+	buf_fini(&c->log);
+	buf_fini(&c->json);
+	mem_free(c);
+	return 0;
+}
+
+struct spec_cluster *spec_push_cluster(lua_State *L)
+{
+	struct spec_cluster **box = lua_newuserdatauv(L, sizeof(*box), 0);
+	*box = NULL;
+	if (luaL_newmetatable(L, CLUSTER_TYPE)) {
+		lua_pushcfunction(L, cluster_gc);
+		lua_setfield(L, -2, "__gc");
+	}
+	lua_setmetatable(L, -2);
+	*box = mem_zalloc(sizeof(**box));
+	return *box;
+}
+
+/* ---- what the files share ---- */
+
+void spec_check_fields(lua_State *L, int index, const char *what, const char *const *names)
+{
+	for (lua_pushnil(L); lua_next(L, index); lua_pop(L, 1)) {
+		const char *key = lua_type(L, -2) == LUA_TSTRING ? lua_tostring(L, -2) : NULL;
+		size_t i = 0;
+		while (key && names[i] && strcmp(names[i], key) != 0)
+			i++;
+		if (!key || !names[i])
+			luaL_error(L, "%s has no field '%s'", what, key ? key : luaL_typename(L, -2));
+	}
+}
+
+void spec_add_command(lua_State *L, struct spec_cluster *c, enum command_type type, const void *payload)
+{
+	if (c->entry_count == ENTRIES_MAX)
+		luaL_error(L, "a cluster of a spec takes at most %d records", ENTRIES_MAX);
+	entry_builder_clear(&c->builder);
+	entry_builder_add(&c->builder, type, payload);
+	const struct entry_header h = { .actor = STR_LIT("spec"), .origin = STR_LIT("spec") };
+	struct slab *entry;
+	struct err e;
+	if (entry_builder_finish(&c->builder, &h, &entry, &e) != 0)
+		luaL_error(L, "%s", e.msg);
+	buf_put(&c->entries, &entry, sizeof(entry)); /* NOLINT(bugprone-sizeof-expression) */
+	c->entry_count++;
+}
+
+/* ---- building the state ---- */
+
+void spec_open_store(lua_State *L, struct spec_cluster *c, struct spec_cluster *from, raft_index applied)
+{
+	const char *dir = getenv("TMPDIR");
+	struct store_space space = { 0 };
+	if (from && from->is_borrowed)
+		store_get_space(fsm_store(from->fsm), &space);
+	if (space.used_bytes > SPEC_COPY_MAX)
+		luaL_error(L, "the state has %I bytes: too many to copy and change", (LUAI_UACINT)space.used_bytes);
+	c->path = mem_strdup(arena_printf(&c->arena, "%s/veena-spec-XXXXXX", dir && *dir ? dir : "/tmp"));
+	const int fd = mkstemp(c->path);
+	if (fd < 0)
+		luaL_error(L, "no temporary file at %s", c->path);
+	struct err e;
+	const int rc = from ? store_copy(fsm_store(from->fsm), fd, &e) : 0;
+	close(fd);
+	if (rc != 0)
+		luaL_error(L, "%s", e.msg);
+	const struct fsm_options o = {
+		.store = { .scratch = c->path, .map_bytes = 1u << 30 },
+		.start_index = applied,
+		.changes_bytes = 1u << 20,
+	};
+	if (fsm_open(&o, &c->fsm, &e) != 0)
+		luaL_error(L, "%s", e.msg);
+	unlink(c->path);
+	mem_free(c->path);
+	c->path = NULL;
+	fsm_reader_init(&c->reader, c->fsm);
+}
+
+void spec_apply_entries(lua_State *L, struct spec_cluster *c)
+{
+	const raft_index before = fsm_applied_index(c->fsm);
+	struct entry *entries = arena_alloc(&c->scratch, (c->entry_count + 1) * sizeof(*entries));
+	struct fsm_result *results = arena_zalloc(&c->scratch, (c->entry_count + 1) * sizeof(*results));
+	for (size_t i = 0; i < c->entry_count; i++) {
+		struct slab *s = entry_at(c, i);
+		entry_stamp_time(s, (uint64_t)(c->view.now_s * 1000));
+		entries[i] = (struct entry){
+			.index = before + i + 1,
+			.term = 1,
+			.kind = ENTRY_COMMAND,
+			.len = (uint32_t)s->len,
+			.data = s->data,
+			.slab = s,
+		};
+	}
+	struct err e;
+	if (fsm_apply(c->fsm, entries, c->entry_count, results, &e) != 0)
+		luaL_error(L, "%s", e.msg);
+	for (size_t i = 0; i < c->entry_count; i++) {
+		if (results[i].refusal)
+			luaL_error(L, "record %d of the cluster was refused: %s", (int)i + 1,
+			           fsm_refusal_word(results[i].refusal));
+	}
+}
+
+void spec_open_view(lua_State *L, struct spec_cluster *c)
+{
+	struct store_txn *txn;
+	struct err e;
+	if (fsm_read(&c->reader, &txn, &e) != 0 || fsm_reader_members(&c->reader, &c->view.members, &e) != 0)
+		luaL_error(L, "%s", e.msg);
+	c->view.txn = txn;
+	c->view.index = fsm_reader_index(&c->reader) - (raft_index)c->ahead;
+	c->view.servers = c->servers;
+	c->view.scratch = &c->scratch;
+	c->view.log = &c->log;
+}
+
+void spec_push_view(lua_State *L, struct spec_cluster *c, int box)
+{
+	box = lua_absindex(L, box);
+	cluster_view_push(L, &c->view);
+	lua_pushvalue(L, box);
+	lua_setiuservalue(L, -2, 1);
+}
+
+struct spec_cluster *spec_check_cluster(lua_State *L, int arg)
+{
+	if (!cluster_view_at(L, arg) || lua_getiuservalue(L, arg, 1) != LUA_TUSERDATA)
+		luaL_error(L, "argument %d is a cluster made by veena.cluster{...}", arg);
+	struct spec_cluster **box = luaL_checkudata(L, -1, CLUSTER_TYPE);
+	lua_pop(L, 1); /* the view at `arg` keeps it alive */
+	return *box;
+}
+
+static LUA_JUMPS int spec_cluster_new(lua_State *L)
+{
+	static const char *const fields[] = { "now",     "index",  "leader",      "leader_for_s", "term",    "servers",
+		                              "members", "topics", "assignments", "settings",     "pending", NULL };
+	if (lua_isnoneornil(L, 1)) {
+		lua_settop(L, 0);
+		lua_newtable(L);
+	}
+	luaL_checktype(L, 1, LUA_TTABLE);
+	lua_settop(L, 1);
+	spec_check_fields(L, 1, "a cluster", fields);
+	struct spec_cluster *c = spec_push_cluster(L); /* 2: freed by the collector, whatever is raised from here on */
+	lua_getfield(L, 1, "now");
+	c->view.now_s = luaL_optnumber(L, -1, NOW_DEFAULT);
+	lua_getfield(L, 1, "index");
+	const lua_Integer index = luaL_optinteger(L, -1, INDEX_DEFAULT);
+	lua_getfield(L, 1, "leader_for_s");
+	c->view.leader_for_s = luaL_optnumber(L, -1, 3600);
+	lua_getfield(L, 1, "term");
+	c->view.term = (raft_term)luaL_optinteger(L, -1, 1);
+	lua_settop(L, 2);
+	spec_read_description(L, c);
+	/* A cluster's entries may hold many records each, so its index says nothing of how many there are. */
+	const lua_Integer least = (lua_Integer)c->entry_count + 1;
+	const lua_Integer last = index < least ? least : index;
+	c->ahead = last - index;
+	spec_open_store(L, c, NULL, (raft_index)last - c->entry_count);
+	spec_apply_entries(L, c);
+	spec_drop_entries(c);
+	spec_open_view(L, c);
+	spec_push_view(L, c, 2);
+	return 1;
+}
+
+/* The cluster as one JSON text: what veena.cluster{} makes the same cluster of, once veena.json has read it. */
+static LUA_JUMPS int spec_describe(lua_State *L)
+{
+	struct spec_cluster *c = spec_check_cluster(L, 1);
+	buf_clear(&c->json);
+	const int rc = view_describe(&c->view, SIZE_MAX, &c->json);
+	if (rc != 0)
+		luaL_error(L, "the cluster cannot be described: %s", err_text(rc));
+	lua_pushlstring(L, (const char *)c->json.data, c->json.len);
+	return 1;
+}
+
+/* A JSON text as policies get it: null is veena.null, and a list stays one when it is empty. */
+static LUA_JUMPS int spec_json(lua_State *L)
+{
+	struct str text;
+	text.p = luaL_checklstring(L, 1, &text.len);
+	lua_push_json(L, text);
+	return 1;
+}
+
+static LUA_JUMPS int spec_now_ms(lua_State *L)
+{
+	lua_pushinteger(L, (lua_Integer)clock_mono_ms());
+	return 1;
+}
+
+/* A list that stays one when it is empty. */
+static LUA_JUMPS int spec_list(lua_State *L)
+{
+	lua_newtable(L);
+	sandbox_mark_array(L, -1);
+	return 1;
+}
+
+int luaopen_veena_spec(lua_State *L)
+{
+	static const luaL_Reg functions[] = {
+		{ "cluster", spec_cluster_new },
+		{ "policy", spec_policy_new },
+		{ "try", spec_try },
+		{ "json", spec_json },
+		{ "functions", spec_functions },
+		{ "now_ms", spec_now_ms },
+		{ "list", spec_list },
+		{ "describe", spec_describe },
+		{ "fields", spec_fields },
+		{ NULL, NULL },
+	};
+	spec_add_methods(L);
+	luaL_newlib(L, functions);
+	spec_add_lua(L);
+	sandbox_push_null(L);
+	lua_setfield(L, -2, "null");
+	return 1;
+}

@@ -1,0 +1,11 @@
+/* control/testkit/spec.h - the policies' view and sandbox as a Lua module, `veena.spec`: for busted, the command, and
+ * the leader's own tries.
+ */
+#ifndef CONTROL_TESTKIT_SPEC_H
+#define CONTROL_TESTKIT_SPEC_H
+
+#include <lua.h>
+
+int luaopen_veena_spec(lua_State *L);
+
+#endif /* CONTROL_TESTKIT_SPEC_H */

@@ -1,0 +1,85 @@
+/* The half of veena.spec that is Lua: lua/spec/NAME.lua is `require "veena.spec.NAME"`, and returns a function. */
+#include <lauxlib.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "base/embed.h"
+#include "base/mem.h"
+#include "control/testkit/spec_internal.h"
+
+#define FOLDER "lua/spec/"
+
+/* Upvalue: the embedded file. */
+static LUA_JUMPS int load_module(lua_State *L)
+{
+	const struct embedded_file *f = lua_touserdata(L, lua_upvalueindex(1));
+	char chunk[96];
+	snprintf(chunk, sizeof(chunk), "=%s", f->name);
+	if (luaL_loadbufferx(L, f->data, f->len, chunk, "t") != LUA_OK)
+		return lua_error(L);
+	lua_call(L, 0, 1);
+	return 1;
+}
+
+/* Into package.preload, so that no file on LUA_PATH takes their place. */
+static LUA_JUMPS void offer_modules(lua_State *L)
+{
+	luaL_getsubtable(L, LUA_REGISTRYINDEX, LUA_PRELOAD_TABLE);
+	for (size_t i = 0; i < embedded_file_count; i++) {
+		const struct embedded_file *f = &embedded_files[i];
+		const size_t len = strlen(f->name), before = strlen(FOLDER), behind = strlen(".lua");
+		if (strncmp(f->name, FOLDER, before) != 0 || len <= before + behind)
+			continue;
+		lua_pushliteral(L, "veena.spec.");
+		lua_pushlstring(L, f->name + before, len - before - behind);
+		lua_concat(L, 2);
+		lua_pushlightuserdata(L, (void *)(uintptr_t)f);
+		lua_pushcclosure(L, load_module, 1);
+		lua_rawset(L, -3);
+	}
+	lua_pop(L, 1);
+}
+
+/* Upvalue: the name of the module. Loaded at the first call, since it requires veena.spec itself. */
+static LUA_JUMPS int call_module(lua_State *L)
+{
+	const int nargs = lua_gettop(L);
+	lua_getglobal(L, "require");
+	lua_pushvalue(L, lua_upvalueindex(1));
+	lua_call(L, 1, 1);
+	lua_insert(L, 1);
+	lua_call(L, nargs, LUA_MULTRET);
+	return lua_gettop(L);
+}
+
+/* veena.shipped(kind): that policy as this build carries it. */
+static LUA_JUMPS int shipped(lua_State *L)
+{
+	const char *name = lua_pushfstring(L, "policies/%s.lua", luaL_checkstring(L, 1));
+	lua_pushcfunction(L, spec_policy_new);
+	lua_createtable(L, 0, 2);
+	for (size_t i = 0; i < embedded_file_count; i++) {
+		if (strcmp(embedded_files[i].name, name) != 0)
+			continue;
+		lua_pushlstring(L, embedded_files[i].data, embedded_files[i].len);
+		lua_setfield(L, -2, "source");
+		lua_pushfstring(L, "%s.lua", lua_tostring(L, 1));
+		lua_setfield(L, -2, "name");
+		lua_call(L, 1, 1);
+		return 1;
+	}
+	return luaL_error(L, "no shipped policy '%s'", lua_tostring(L, 1));
+}
+
+void spec_add_lua(lua_State *L)
+{
+	static const char *const functions[] = { "settle", "check" };
+	offer_modules(L);
+	lua_pushcfunction(L, shipped);
+	lua_setfield(L, -2, "shipped");
+	for (size_t i = 0; i < ARRAY_LEN(functions); i++) {
+		lua_pushfstring(L, "veena.spec.%s", functions[i]);
+		lua_pushcclosure(L, call_module, 1);
+		lua_setfield(L, -2, functions[i]);
+	}
+}

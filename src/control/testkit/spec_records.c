@@ -1,0 +1,426 @@
+/* What veena.cluster{...} is given, read into commands: each record as the API shows it, in the order that commands
+ * need. view_describe.c writes the same form, so that what a decision saw can be made again. */
+#include <lauxlib.h>
+#include <string.h>
+
+#include "base/mem.h"
+#include "control/sandbox/lua_value.h"
+#include "control/testkit/spec_internal.h"
+#include "fsm/partitions/assignments.h"
+#include "model/commands.h"
+#include "model/records.h"
+#include "model/rules.h"
+
+/* Moves the named fields of the table on top, one by one, into a fresh table that is left on top of it. */
+static LUA_JUMPS void split_fields(lua_State *L, const char *const *names)
+{
+	const int from = lua_gettop(L);
+	lua_newtable(L);
+	for (; *names; names++) {
+		lua_getfield(L, from, *names);
+		lua_setfield(L, -2, *names);
+		lua_pushnil(L);
+		lua_setfield(L, from, *names);
+	}
+}
+
+/* The table at `index` as a record of type t: the strict reader names an unknown or ill-typed field. */
+static LUA_JUMPS void read_record(lua_State *L, struct spec_cluster *c, int index, const struct record_type *t,
+                                  void *out)
+{
+	buf_clear(&c->json);
+	struct json_writer w = { .out = &c->json };
+	lua_write_json(L, index, &w);
+	const struct str text = { arena_dup(&c->arena, c->json.data, c->json.len), c->json.len };
+	struct err e;
+	if (record_read_json(t, text, &c->arena, out, NULL, &e) != 0)
+		luaL_error(L, "%s", e.msg);
+}
+
+static LUA_JUMPS struct str field_text(lua_State *L, struct spec_cluster *c, int index, const char *name,
+                                       const char *otherwise)
+{
+	lua_getfield(L, index, name);
+	size_t len;
+	const char *s = luaL_optlstring(L, -1, otherwise, &len);
+	struct str out = { arena_strndup(&c->arena, s, len), len };
+	lua_pop(L, 1);
+	return out;
+}
+
+static LUA_JUMPS bool field_flag(lua_State *L, int index, const char *name, bool otherwise)
+{
+	const bool flag = lua_getfield(L, index, name) == LUA_TNIL ? otherwise : (bool)lua_toboolean(L, -1);
+	lua_pop(L, 1);
+	return flag;
+}
+
+/* Of the table on top, pushed: the description is the caller's. */
+static LUA_JUMPS void copy_table(lua_State *L)
+{
+	lua_newtable(L);
+	for (lua_pushnil(L); lua_next(L, -3); lua_pop(L, 1)) {
+		lua_pushvalue(L, -2);
+		lua_pushvalue(L, -2);
+		lua_rawset(L, -5);
+	}
+}
+
+/* Tags or labels; none when the field is not there. */
+static LUA_JUMPS struct str_map field_map(lua_State *L, struct spec_cluster *c, int index, const char *name)
+{
+	struct topic_extra x = { 0 };
+	if (lua_getfield(L, index, name) == LUA_TTABLE) {
+		lua_createtable(L, 0, 1);
+		lua_insert(L, -2);
+		lua_setfield(L, -2, "labels");
+		read_record(L, c, lua_gettop(L), &topic_extra_type, &x);
+	}
+	lua_pop(L, 1);
+	return x.labels;
+}
+
+/* For how long the leader itself has heard nothing of it. */
+static LUA_JUMPS void add_silence(lua_State *L, struct spec_cluster *c, int index, struct str id)
+{
+	if (lua_getfield(L, index, "silent_s") != LUA_TNIL) {
+		const size_t n = c->view.silence_count;
+		struct view_silence *all = arena_alloc(&c->arena, (n + 1) * sizeof(*all));
+		if (n > 0)
+			memcpy(all, c->view.silences, n * sizeof(*all));
+		all[n] = (struct view_silence){ id, luaL_checknumber(L, -1) };
+		c->view.silences = all;
+		c->view.silence_count = n + 1;
+	}
+	lua_pop(L, 1);
+}
+
+/* A member may be given as its id alone. */
+static LUA_JUMPS void add_member(lua_State *L, struct spec_cluster *c)
+{
+	static const char *const beyond[] = { "kind", "placeable", "tags", "labels", "silent_s", NULL };
+	if (lua_type(L, -1) == LUA_TSTRING) {
+		lua_newtable(L);
+		lua_pushvalue(L, -2);
+		lua_setfield(L, -2, "id");
+	} else {
+		luaL_checktype(L, -1, LUA_TTABLE);
+		copy_table(L);
+	}
+	split_fields(L, beyond);
+	const int extra_at = lua_gettop(L);
+	struct member m;
+	read_record(L, c, extra_at - 1, &member_type, &m);
+	if (m.id.len == 0)
+		luaL_error(L, "a member has no id");
+	if (m.status.len == 0)
+		m.status = STR_LIT(MEMBER_ALIVE);
+	if (m.addr.len == 0)
+		m.addr = STR_LIT("127.0.0.1:7942");
+	if (m.last_heartbeat == 0 && str_is(m.status, MEMBER_ALIVE))
+		m.last_heartbeat = (int64_t)c->view.now_s;
+	const bool draining = m.draining;
+	m.draining = false;
+	spec_add_command(L, c, CMD_MEMBER_JOIN, &m);
+	if (draining || c->follows)
+		spec_add_command(L, c, CMD_MEMBER_DRAINING,
+		                 &(struct cmd_member_draining){ .id = m.id, .draining = draining });
+	const struct member_extra x = {
+		.id = m.id,
+		.kind = field_text(L, c, extra_at, "kind", MEMBER_KIND_SERVER),
+		.placeable = field_flag(L, extra_at, "placeable", true),
+		.tags = field_map(L, c, extra_at, "tags"),
+	};
+	if (c->follows || !x.placeable || !str_is(x.kind, MEMBER_KIND_SERVER) || x.tags.count)
+		spec_add_command(L, c, CMD_MEMBER_EXTRA, &x);
+	const struct cmd_member_labels labels = { m.id, field_map(L, c, extra_at, "labels") };
+	if (labels.labels.count)
+		spec_add_command(L, c, CMD_MEMBER_LABELS, &labels);
+	add_silence(L, c, extra_at, m.id);
+}
+
+/* The id that add_topic gave or was given. */
+static LUA_JUMPS struct str find_id(lua_State *L, struct spec_cluster *c, struct str topic)
+{
+	for (size_t i = 0; i < c->topic_count; i++) {
+		if (str_eq(c->topics[i].name, topic))
+			return c->topics[i].id;
+	}
+	luaL_error(L, "the cluster has no topic '%s'", topic.p);
+	return STR_LIT("");
+}
+
+static LUA_JUMPS void remember_id(struct spec_cluster *c, const struct topic *t)
+{
+	struct spec_topic *more = arena_alloc(&c->arena, (c->topic_count + 1) * sizeof(*more));
+	if (c->topic_count > 0)
+		memcpy(more, c->topics, c->topic_count * sizeof(*more));
+	more[c->topic_count++] = (struct spec_topic){ t->name, t->id };
+	c->topics = more;
+}
+
+/* A topic may be given as its name alone. */
+static LUA_JUMPS void add_topic(lua_State *L, struct spec_cluster *c)
+{
+	if (lua_type(L, -1) == LUA_TSTRING) {
+		lua_newtable(L);
+		lua_pushvalue(L, -2);
+		lua_setfield(L, -2, "name");
+	}
+	luaL_checktype(L, -1, LUA_TTABLE);
+	static const char *const beyond[] = { "labels", "replicas", "unclean", "replica_lag", NULL };
+	copy_table(L);
+	split_fields(L, beyond);
+	struct topic t;
+	struct topic_extra extra;
+	read_record(L, c, lua_gettop(L) - 1, &topic_type, &t);
+	read_record(L, c, lua_gettop(L), &topic_extra_type, &extra);
+	if (t.name.len == 0)
+		luaL_error(L, "a topic has no name");
+	if (t.partitions == 0)
+		t.partitions = TOPIC_PARTITIONS_MIN;
+	if (t.id.len == 0)
+		t.id =
+		    (struct str){ arena_printf(&c->arena, "%016zx", (size_t)c->view.index + c->entry_count + 1), 16 };
+	if (t.created_at == 0)
+		t.created_at = (int64_t)c->view.now_s;
+	remember_id(c, &t);
+	spec_add_command(L, c, CMD_TOPIC_CREATE, &t);
+	if (extra.replicas > 1 || extra.unclean || extra.replica_lag)
+		spec_add_command(L, c, CMD_TOPIC_REPLICAS,
+		                 &(struct cmd_topic_replicas){
+				     .topic = t.name,
+				     .expect_id = t.id,
+				     .replicas = { .value = extra.replicas ? extra.replicas : 1, .set = true },
+				     .unclean = { .value = extra.unclean, .set = true },
+				     .replica_lag = { .value = extra.replica_lag, .set = extra.replica_lag != 0 },
+				 });
+	if (extra.labels.count)
+		spec_add_command(
+		    L, c, CMD_TOPIC_LABELS,
+		    &(struct cmd_topic_labels){ .topic = t.name, .expect_id = t.id, .labels = extra.labels });
+}
+
+LUA_JUMPS struct str_list spec_check_ids(lua_State *L, struct spec_cluster *c)
+{
+	const size_t n = lua_rawlen(L, -1);
+	struct str *ids = arena_alloc(&c->arena, (n + 1) * sizeof(*ids));
+	for (size_t i = 0; i < n; i++) {
+		lua_rawgeti(L, -1, (lua_Integer)i + 1);
+		ids[i].p = luaL_checklstring(L, -1, &ids[i].len);
+		ids[i] = arena_str(&c->arena, ids[i]);
+		lua_pop(L, 1);
+	}
+	return (struct str_list){ ids, n };
+}
+
+/* The copies of a partition: [{ id=, in_sync=, coming=, replaces= }], in sync when that is not said. */
+static LUA_JUMPS void read_copies(lua_State *L, struct spec_cluster *c, int index, struct fsm_replicas *out)
+{
+	static const char *const names[] = { "id", "in_sync", "coming", "replaces", NULL };
+	*out = (struct fsm_replicas){ 0 };
+	if (lua_getfield(L, index, "replicas") == LUA_TTABLE) {
+		const int list = lua_gettop(L);
+		for (; lua_rawgeti(L, list, (lua_Integer)out->count + 1) != LUA_TNIL; out->count++) {
+			luaL_checktype(L, -1, LUA_TTABLE);
+			spec_check_fields(L, lua_gettop(L), "a copy", names);
+			if (out->count == FSM_REPLICAS_MAX)
+				luaL_error(L, "a partition has at most %d copies", FSM_REPLICAS_MAX);
+			const bool coming = field_flag(L, list + 1, "coming", false);
+			out->items[out->count] = (struct fsm_replica){
+				.id = field_text(L, c, list + 1, "id", ""),
+				.in_sync = field_flag(L, list + 1, "in_sync", !coming),
+				.coming = coming,
+				.replaces = field_text(L, c, list + 1, "replaces", ""),
+			};
+			lua_settop(L, list);
+		}
+		lua_pop(L, 1);
+	}
+	lua_pop(L, 1);
+}
+
+static void put_owner_first(struct fsm_replicas *set, struct str owner)
+{
+	for (size_t i = 1; i < set->count && owner.len > 0; i++) {
+		const struct fsm_replica r = set->items[i];
+		if (!str_eq(r.id, owner))
+			continue;
+		set->items[i] = set->items[0];
+		set->items[0] = r;
+	}
+}
+
+/* Placed with its owner as leader (without one: the first), then brought to what is described. Epochs begin at 1. */
+static LUA_JUMPS void add_copies(lua_State *L, struct spec_cluster *c, const struct assignment *a,
+                                 struct fsm_replicas *set)
+{
+	const struct str topic_id = find_id(L, c, a->topic);
+	struct str ids[FSM_REPLICAS_MAX];
+	size_t n = 0;
+	put_owner_first(set, a->owner_id);
+	if (a->owner_id.len && !str_eq(set->items[0].id, a->owner_id))
+		luaL_error(L, "the owner of %s/%d has no copy", a->topic.p, (int)a->partition);
+	for (size_t i = 0; i < set->count; i++) {
+		if (!set->items[i].coming && set->items[i].replaces.len == 0)
+			ids[n++] = set->items[i].id;
+	}
+	spec_add_command(L, c, CMD_REPLICAS_PLACE,
+	                 &(struct cmd_replicas_place){ a->topic, topic_id, a->partition, { ids, n } });
+	for (size_t i = 1; i < set->count; i++) {
+		const struct fsm_replica *r = &set->items[i];
+		const bool added = r->coming || r->replaces.len > 0;
+		if (added)
+			spec_add_command(L, c, CMD_REPLICAS_CHANGE,
+			                 &(struct cmd_replicas_change){ .topic = a->topic,
+			                                                .expect_id = topic_id,
+			                                                .partition = a->partition,
+			                                                .expect_epoch = 1,
+			                                                .add = r->id,
+			                                                .remove = r->replaces,
+			                                                .reason = STR_LIT("") });
+		if (added == r->in_sync)
+			spec_add_command(
+			    L, c, CMD_IN_SYNC_CHANGE,
+			    &(struct cmd_in_sync_change){ a->topic, topic_id, a->partition, 1, r->id, r->in_sync });
+	}
+	if (a->owner_id.len == 0)
+		spec_add_command(
+		    L, c, CMD_LEADER_CHANGE,
+		    &(struct cmd_leader_change){
+			.topic = a->topic, .expect_id = topic_id, .partition = a->partition, .expect_epoch = 1 });
+}
+
+static LUA_JUMPS void add_assignment(lua_State *L, struct spec_cluster *c)
+{
+	luaL_checktype(L, -1, LUA_TTABLE);
+	static const char *const beyond[] = { "pinned", "replicas", NULL };
+	struct fsm_replicas set;
+	struct assignment a;
+	copy_table(L);
+	split_fields(L, beyond);
+	const int extra_at = lua_gettop(L);
+	const bool pinned = field_flag(L, extra_at, "pinned", false);
+	read_copies(L, c, extra_at, &set);
+	read_record(L, c, extra_at - 1, &assignment_type, &a);
+	const struct str target = a.target_id;
+	a.target_id = STR_LIT("");
+	if (set.count > 0)
+		add_copies(L, c, &a, &set);
+	else
+		spec_add_command(L, c, CMD_PARTITION_ASSIGN, &a);
+	if (target.len)
+		spec_add_command(
+		    L, c, CMD_MOVE_TARGET,
+		    &(struct cmd_move_target){ .topic = a.topic, .partition = a.partition, .target = target });
+	if (pinned)
+		spec_add_command(L, c, CMD_PARTITION_PIN,
+		                 &(struct cmd_partition_pin){ a.topic, a.partition, find_id(L, c, a.topic), true });
+}
+
+/* What was planned for a member and is not applied yet. */
+static LUA_JUMPS void add_pending(lua_State *L, struct spec_cluster *c)
+{
+	static const char *const names[] = { "member", "partitions", "copies", "leads", NULL };
+	luaL_checktype(L, -1, LUA_TTABLE);
+	const int at = lua_gettop(L);
+	const size_t n = c->view.pending_count;
+	struct view_pending *all = arena_alloc(&c->arena, (n + 1) * sizeof(*all));
+	spec_check_fields(L, at, "a plan", names);
+	if (n > 0)
+		memcpy(all, c->view.pending, n * sizeof(*all));
+	lua_getfield(L, at, "partitions");
+	lua_getfield(L, at, "copies");
+	lua_getfield(L, at, "leads");
+	all[n] = (struct view_pending){
+		.member = field_text(L, c, at, "member", ""),
+		.partitions = (uint32_t)luaL_optinteger(L, at + 1, 0),
+		.copies = (uint32_t)luaL_optinteger(L, at + 2, 0),
+		.leads = (uint32_t)luaL_optinteger(L, at + 3, 0),
+	};
+	c->view.pending = all;
+	c->view.pending_count = n + 1;
+}
+
+static LUA_JUMPS void add_server(lua_State *L, struct spec_cluster *c)
+{
+	static const char *const names[] = { "id", "voter", "leader", "alive", NULL };
+	luaL_checktype(L, -1, LUA_TTABLE);
+	const int at = lua_gettop(L);
+	spec_check_fields(L, at, "a server", names);
+	if (c->view.server_count == SPEC_SERVERS_MAX)
+		luaL_error(L, "a cluster has at most %d servers", SPEC_SERVERS_MAX);
+	c->servers[c->view.server_count++] = (struct view_server){
+		.id = field_text(L, c, at, "id", ""),
+		.voter = field_flag(L, at, "voter", true),
+		.leader = field_flag(L, at, "leader", false),
+		.alive = field_flag(L, at, "alive", true),
+	};
+}
+
+LUA_JUMPS void spec_each(lua_State *L, struct spec_cluster *c, int table, const char *name,
+                         void (*add)(lua_State *L, struct spec_cluster *c))
+{
+	if (lua_getfield(L, table, name) != LUA_TNIL) {
+		luaL_checktype(L, -1, LUA_TTABLE);
+		const int list = lua_gettop(L);
+		for (lua_Integer i = 1; lua_rawgeti(L, list, i) != LUA_TNIL; i++) {
+			add(L, c);
+			lua_settop(L, list);
+		}
+		if (lua_next(L, list)) { /* the nil that ended the loop is the first key */
+			if (!lua_isinteger(L, -2))
+				luaL_error(L, "'%s' is a list", name);
+		}
+		lua_settop(L, list);
+	}
+	lua_pop(L, 1);
+}
+
+static struct view_setting *find_setting(struct spec_cluster *c, const char *name)
+{
+	for (size_t i = 0; i < ARRAY_LEN(c->settings); i++) {
+		if (strcmp(name, c->settings[i].name) == 0)
+			return &c->settings[i];
+	}
+	return NULL;
+}
+
+static LUA_JUMPS void read_settings(lua_State *L, struct spec_cluster *c)
+{
+	memcpy(c->settings, spec_default_settings, sizeof(spec_default_settings));
+	c->view.settings = c->settings;
+	c->view.setting_count = SPEC_SETTINGS;
+	if (lua_getfield(L, 1, "settings") != LUA_TNIL) {
+		luaL_checktype(L, -1, LUA_TTABLE);
+		for (lua_pushnil(L); lua_next(L, -2); lua_pop(L, 1)) {
+			const char *key = luaL_checkstring(L, -2);
+			struct view_setting *setting = find_setting(c, key);
+			const lua_Integer value = luaL_checkinteger(L, -1);
+			if (setting)
+				setting->value = value;
+			else
+				luaL_error(L, "no setting '%s'", key);
+		}
+	}
+	lua_pop(L, 1);
+}
+
+void spec_read_description(lua_State *L, struct spec_cluster *c)
+{
+	c->view.leader = field_text(L, c, 1, "leader", "n1");
+	read_settings(L, c);
+	spec_each(L, c, 1, "servers", add_server);
+	spec_each(L, c, 1, "members", add_member);
+	spec_each(L, c, 1, "topics", add_topic);
+	spec_each(L, c, 1, "assignments", add_assignment);
+	spec_each(L, c, 1, "pending", add_pending);
+}
+
+void spec_read_changes(lua_State *L, struct spec_cluster *c, int index)
+{
+	static const char *const fields[] = { "members", "topics", NULL };
+	spec_check_fields(L, index, "with", fields);
+	spec_each(L, c, index, "members", add_member);
+	spec_each(L, c, index, "topics", add_topic);
+}

@@ -1,0 +1,108 @@
+/* Who leads next what a broker leads that says it restarts.
+ *
+ * It goes in the entry with which the broker is gone, so that no partition is without a leader for a moment; there is
+ * no time to ask the failover policy, so this is the rule that it ships with: the copy in sync on the living member
+ * that leads least. What the rule finds nobody for is left to the policy, which looks as soon as the broker is gone. */
+#include "fsm/partitions/assignments.h"
+#include "service/write.h"
+
+#define ENTRY_BYTES (1u << 20) /* of changes in the entry */
+#define CHANGE_BYTES 128       /* of one, beside its texts */
+
+struct choice {
+	const struct fsm_members *members;
+	uint32_t *leads; /* by their order; with what was chosen here */
+};
+
+static int count_leads(struct svc_task *t, struct store_txn *txn, struct choice *c)
+{
+	struct err e;
+	int rc = fsm_reader_members(&t->svc->reader, &c->members, &e);
+
+	if (rc != 0)
+		return rc;
+	c->leads = arena_zalloc(&t->arena, (c->members->count + 1) * sizeof(*c->leads));
+	for (size_t i = 0; i < c->members->count && rc == 0; i++) {
+		struct fsm_member_extra x;
+
+		rc = fsm_get_member_extra(txn, c->members->rows[i].id, &x);
+		if (rc == 0)
+			c->leads[i] = x.counts.leads;
+	}
+	return rc;
+}
+
+/* "" = nobody. */
+static struct str choose(struct choice *c, const struct fsm_replicas *set, struct str leader)
+{
+	const size_t none = c->members->count;
+	size_t best = none;
+
+	for (size_t i = 0; i < c->members->count; i++) {
+		const struct fsm_member *m = &c->members->rows[i];
+		const struct fsm_replica *r = fsm_replicas_find(set, m->id);
+
+		if (!r || !r->in_sync || !m->alive || m->draining || str_eq(m->id, leader))
+			continue;
+		if (best == none || c->leads[i] < c->leads[best])
+			best = i;
+	}
+	if (best == none)
+		return (struct str){ "", 0 };
+	c->leads[best]++;
+	return c->members->rows[best].id;
+}
+
+/* One partition. `out` stays as it is when nobody can lead it. */
+static int add_heir(struct svc_task *t, struct store_txn *txn, struct choice *c, const struct fsm_place *at,
+                    struct str member, const struct svc_heir **out)
+{
+	struct fsm_replicas set;
+	struct fsm_topic topic;
+	int rc = fsm_get_topic(txn, at->topic, &topic);
+
+	if (rc == 0)
+		rc = fsm_get_replicas(txn, at->topic, at->partition, &set);
+	if (rc != 0)
+		return rc == ERR_NOTFOUND ? 0 : rc; /* an orphan's row */
+
+	const struct str next = choose(c, &set, member);
+
+	if (next.len == 0)
+		return 0;
+
+	struct svc_heir *h = arena_zalloc(&t->arena, sizeof(*h));
+
+	h->change = (struct cmd_leader_change){
+		.topic = arena_str(&t->arena, at->topic),
+		.expect_id = arena_str(&t->arena, fsm_topic_id(topic.record)),
+		.partition = at->partition,
+		.expect_epoch = set.epoch,
+		.leader = arena_str(&t->arena, next),
+		.reason = STR_LIT("its leader restarts"),
+	};
+	h->next = *out;
+	*out = h;
+	return 0;
+}
+
+int svc_heirs_choose(struct svc_task *t, struct store_txn *txn, struct str member, const struct svc_heir **out)
+{
+	struct fsm_place_iter it = { 0 };
+	struct fsm_place at;
+	struct choice c;
+	size_t bytes = 0;
+	int rc = count_leads(t, txn, &c);
+
+	*out = NULL;
+	if (rc == 0)
+		rc = fsm_held_open(&it, txn, member, NULL);
+	while (rc == 0 && bytes < ENTRY_BYTES && (rc = fsm_place_next(&it, &at)) == 0) {
+		if ((at.roles & FSM_ROLE_OWNER) == 0 || (at.roles & FSM_ROLE_REPLICA) == 0)
+			continue;
+		rc = add_heir(t, txn, &c, &at, member, out);
+		bytes += CHANGE_BYTES + at.topic.len;
+	}
+	fsm_place_close(&it);
+	return rc == ERR_NOTFOUND ? 0 : rc;
+}

@@ -1,0 +1,104 @@
+/* Brakes: a kind of policy is paused, or goes on. A pause can take back the moves that are under way, in the same
+ * entry.
+ */
+#include <string.h>
+
+#include "service/partitions/moves.h"
+#include "service/write.h"
+
+static bool check_kind(struct svc_task *t, struct svc_answer *a)
+{
+	enum policy_kind kind;
+
+	if (!svc_policy_kind(&t->rq, &kind, a))
+		return false;
+	return kind != POLICY_SCHEMA ||
+	       svc_bad_field(a, "kind",
+	                     "kind: schema cannot be paused, for a document that nobody judged cannot be taken");
+}
+
+static bool pause_parse(struct svc_task *t, struct svc_answer *a)
+{
+	struct control_pause_body *b = &t->write->body.control_pause;
+
+	if (!check_kind(t, a) || !svc_write_read_body(t, &control_pause_body_type, b, a))
+		return false;
+	if (b->reason.len == 0 || b->reason.len > POLICY_REASON_MAX)
+		return svc_bad_field(a, "reason", "reason: 1 to 256 bytes, for those who wonder later");
+	if (b->for_s.set && (b->for_s.value < 1 || b->for_s.value > CONTROL_PAUSE_MAX_S))
+		return svc_bad_field(a, "for_s",
+		                     "for_s: 1 to 31536000 seconds; without it the pause lasts until resume");
+	return !b->abort_moves.value || str_is(t->rq.kind, "rebalance") ||
+	       svc_bad_field(a, "abort_moves", "abort_moves: goes with a pause of rebalance");
+}
+
+static struct cmd_control_pause command(const struct svc_task *t)
+{
+	const struct control_pause_body *b = &t->write->body.control_pause;
+
+	return (struct cmd_control_pause){
+		.kind = t->rq.kind,
+		.paused = t->rq.op == SVC_CONTROL_PAUSE,
+		.for_s = b->for_s.value,
+		.reason = b->reason.p ? b->reason : STR_LIT(""),
+		.author = svc_actor(&t->rq.principal),
+	};
+}
+
+static enum svc_verdict check(struct svc_task *t, struct store_txn *txn, struct svc_answer *a, int *rc)
+{
+	struct svc_write *w = t->write;
+	const struct cmd_control_pause cmd = command(t);
+	enum svc_verdict v = svc_write_judge(t, txn, CMD_CONTROL_PAUSE, &cmd, a, rc);
+
+	if (v == SVC_VERDICT_OK)
+		v = svc_write_needs(t, CMD_CONTROL_PAUSE, a);
+	w->move_count = 0;
+	if (v != SVC_VERDICT_OK || !w->body.control_pause.abort_moves.value)
+		return v;
+	*rc = svc_moves_read(txn, &t->arena, SVC_MOVES_PER_ENTRY, &w->moves, &w->move_count, &w->more_moves);
+	if (*rc)
+		return SVC_VERDICT_FAILED;
+	return w->move_count ? svc_write_needs(t, CMD_MOVE_ABORT_IF, a) : SVC_VERDICT_OK;
+}
+
+static void build(struct svc_task *t, struct entry_builder *b)
+{
+	const struct cmd_control_pause cmd = command(t);
+
+	entry_builder_add(b, CMD_CONTROL_PAUSE, &cmd);
+	svc_moves_build_abort(t, b);
+}
+
+static void answer(struct svc_task *t, raft_index index, struct svc_answer *a)
+{
+	const struct svc_write *sw = t->write;
+	struct json_writer w = { .out = &a->body };
+
+	json_begin_object(&w);
+	json_field_str(&w, "kind", t->rq.kind);
+	json_field_bool(&w, "paused", t->rq.op == SVC_CONTROL_PAUSE);
+	if (sw->body.control_pause.abort_moves.value) {
+		json_field_u64(&w, "aborted", sw->move_count);
+		json_field_bool(&w, "more", sw->more_moves);
+	}
+	json_end_object(&w);
+	svc_answer_json(a, 200);
+	a->index = index;
+}
+
+const struct svc_write_kind svc_control_pause_kind = {
+	.uses_reserve = true,
+	.parse = pause_parse,
+	.check = check,
+	.build = build,
+	.answer = answer,
+};
+
+const struct svc_write_kind svc_control_resume_kind = {
+	.uses_reserve = true,
+	.parse = check_kind,
+	.check = check,
+	.build = build,
+	.answer = answer,
+};

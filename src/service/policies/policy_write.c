@@ -1,0 +1,427 @@
+/* Policies from outside: pushed, taken back, tried.
+ *
+ * What is pushed runs once on the leader before it is written, on the cluster of now: a text that does not load, or
+ * fails there, is refused with its line. The entry names the number it makes, so two pushes at once never pass for one.
+ */
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "codec/utf8.h"
+#include "service/write.h"
+
+/* ---- bodies ---- */
+
+static bool check_texts(const struct str_map *texts, const char *field, struct svc_answer *a)
+{
+	for (size_t i = 0; i < texts->count; i++) {
+		if (texts->items[i].value.len <= POLICY_SOURCE_MAX)
+			continue;
+		svc_fail(a, 400, "bad_field", field, "%s: " STR_FMT " has %zu bytes, allowed are %u", field,
+		         STR_ARG(texts->items[i].key), texts->items[i].value.len, POLICY_SOURCE_MAX);
+		return false;
+	}
+	return true;
+}
+
+/* Of a push, whichever way it came. */
+static bool check_push(struct svc_task *t, struct svc_answer *a)
+{
+	const struct policies_put *p = &t->write->body.policies;
+	enum policy_kind kind;
+
+	if (p->kinds.count == 0)
+		return svc_bad_field(a, "kinds", "kinds: names no policy");
+	for (size_t i = 0; i < p->kinds.count; i++) {
+		if (policy_kind_find(p->kinds.items[i].key, &kind))
+			continue;
+		svc_fail(a, 400, "bad_field", "kinds", "kinds: there is no kind of policy '" STR_FMT "'",
+		         STR_ARG(p->kinds.items[i].key));
+		return false;
+	}
+	if (p->lib.count > POLICY_MODULES_MAX)
+		return svc_bad_field(a, "lib", "lib: a version has at most 32 modules");
+	for (size_t i = 0; i < p->lib.count; i++) {
+		if (!rule_policy_module(p->lib.items[i].key))
+			return svc_bad_field(a, "lib", "lib: a module's name is 1 to 48 of a-z 0-9 _");
+	}
+	if (p->note.len > POLICY_NOTE_MAX)
+		return svc_bad_field(a, "note", "note: at most 1024 bytes");
+	return check_texts(&p->kinds, "kinds", a) && check_texts(&p->lib, "lib", a);
+}
+
+static bool several_parse(struct svc_task *t, struct svc_answer *a)
+{
+	return svc_write_read_body(t, &policies_put_type, &t->write->body.policies, a) && check_push(t, a);
+}
+
+/* One text as it is, or in an object with what else is to be said. */
+static bool one_parse(struct svc_task *t, struct svc_answer *a)
+{
+	struct policies_put *p = &t->write->body.policies;
+	struct str_pair *kind = arena_zalloc(&t->arena, sizeof(*kind));
+	struct policy_put body = { .source = t->rq.body, .note = t->rq.note };
+	enum policy_kind unused;
+
+	if (!svc_policy_kind(&t->rq, &unused, a))
+		return false;
+	if (!t->rq.is_lua && !svc_write_read_body(t, &policy_put_type, &body, a))
+		return false;
+	if (!utf8_valid(body.source.p, body.source.len) ||
+	    (body.source.len && memchr(body.source.p, 0, body.source.len)))
+		return svc_bad_field(a, "source", "source: is no UTF-8 text");
+	*kind = (struct str_pair){ t->rq.kind, body.source.len ? body.source : STR_LIT("") };
+	*p = (struct policies_put){ .kinds = { kind, 1 },
+		                    .lib = body.lib,
+		                    .note = body.note.p ? body.note : t->rq.note,
+		                    .expected_version = body.expected_version };
+	return check_push(t, a);
+}
+
+/* ---- what it stands on ---- */
+
+/* Is the newest version of these kinds the one that the client means? */
+static enum svc_verdict check_expected(struct svc_task *t, struct store_txn *txn, const struct str_map *kinds,
+                                       const struct opt_u64 *expected, struct svc_answer *a, int *rc)
+{
+	enum svc_precondition met = SVC_PRECONDITION_MET;
+	uint64_t newest = 0;
+
+	for (size_t i = 0; i < kinds->count; i++) {
+		enum policy_kind kind;
+		uint64_t n = 0;
+
+		if (policy_kind_find(kinds->items[i].key, &kind))
+			*rc = fsm_get_policy_number(txn, kind, &n);
+		if (*rc)
+			return SVC_VERDICT_FAILED;
+		newest = n > newest ? n : newest;
+	}
+	if (t->rq.if_match.p)
+		met = svc_etag_if_number(t->rq.if_match, newest);
+	if (met == SVC_PRECONDITION_UNREADABLE) {
+		svc_fail(a, 400, "bad_parameter", "If-Match", "If-Match is * or a list of entity tags in quotes");
+		return SVC_VERDICT_FAILED;
+	}
+	if (met == SVC_PRECONDITION_MET && (!expected->set || expected->value == newest))
+		return SVC_VERDICT_OK;
+	svc_fail_write(a, 412, "changed", "none", fsm_reader_index(&t->svc->reader),
+	               "the policy is at version %" PRIu64 ", not the one that was read; look at it, then push again",
+	               newest);
+	return SVC_VERDICT_REFUSED;
+}
+
+static enum svc_verdict number_it(struct svc_task *t, struct store_txn *txn, int *rc)
+{
+	*rc = fsm_get_policy_newest(txn, &t->write->policy.version);
+	t->write->policy.version++;
+	return *rc ? SVC_VERDICT_FAILED : SVC_VERDICT_OK;
+}
+
+/* ---- the smoke run ---- */
+
+static struct str_map copy_map(struct arena *arena, const struct str_map *m)
+{
+	struct str_pair *items = arena_alloc(arena, (m->count + 1) * sizeof(*items));
+
+	for (size_t i = 0; i < m->count; i++)
+		items[i] = (struct str_pair){ arena_str(arena, m->items[i].key), arena_str(arena, m->items[i].value) };
+	return (struct str_map){ items, m->count };
+}
+
+static enum svc_verdict fail_policy(const struct svc_policy_question *q, struct svc_answer *a)
+{
+	struct json_writer w;
+
+	if (q->result == SVC_POLICY_ARGS) {
+		svc_fail(a, 400, "bad_field", NULL, "%s", q->reason);
+		return SVC_VERDICT_FAILED;
+	}
+	if (q->result != SVC_POLICY_FAULT) {
+		svc_fail_write(a, 503, "policy_failed", "none", 0, "%s; nothing was done, try again", q->reason);
+		return SVC_VERDICT_FAILED;
+	}
+	svc_fail(a, 422, "bad_policy", NULL, "the %s policy fails: %.400s", policy_kind_name(q->fault_kind), q->reason);
+	svc_fail_open(a, &w);
+	json_field_cstr(&w, "kind", policy_kind_name(q->fault_kind));
+	json_field_i64(&w, "line", q->line);
+	json_field_cstr(&w, "reason", q->reason);
+	svc_fail_close(a, &w);
+	return SVC_VERDICT_FAILED;
+}
+
+static enum svc_verdict check_smoke(struct svc_task *t, struct svc_answer *a)
+{
+	const struct policies_put *p = &t->write->body.policies;
+	const struct svc_policy_question *done = t->write->policy.question;
+
+	if (t->write->policy.answered)
+		return done->result == SVC_POLICY_YES ? SVC_VERDICT_OK : fail_policy(done, a);
+
+	struct svc_policy_question *q = svc_policy_question(t, SVC_ASK_SMOKE);
+
+	q->kinds = copy_map(&q->arena, &p->kinds);
+	q->lib = copy_map(&q->arena, &p->lib);
+	return SVC_VERDICT_POLICY;
+}
+
+/* ---- push ---- */
+
+/* One kind pushed alone keeps the modules it had. */
+static int inherit_lib(struct svc_task *t, struct store_txn *txn)
+{
+	struct policies_put *p = &t->write->body.policies;
+	struct policy_version last;
+	enum policy_kind kind;
+
+	if (t->rq.op != SVC_POLICY_PUT || p->lib.items || !policy_kind_find(t->rq.kind, &kind))
+		return 0;
+	int rc = fsm_get_policy(txn, kind, 0, &t->arena, &last);
+
+	if (rc == 0 && last.source.p)
+		p->lib = last.lib;
+	return rc == ERR_NOTFOUND ? 0 : rc;
+}
+
+static struct cmd_policy_push push_command(const struct svc_task *t)
+{
+	const struct policies_put *p = &t->write->body.policies;
+
+	return (struct cmd_policy_push){
+		.version = t->write->policy.version,
+		.kinds = p->kinds,
+		.lib = p->lib,
+		.author = svc_actor(&t->rq.principal),
+		.note = p->note.p ? p->note : STR_LIT(""),
+	};
+}
+
+static enum svc_verdict push_check(struct svc_task *t, struct store_txn *txn, struct svc_answer *a, int *rc)
+{
+	struct policies_put *p = &t->write->body.policies;
+	enum svc_verdict v = check_expected(t, txn, &p->kinds, &p->expected_version, a, rc);
+
+	if (v == SVC_VERDICT_OK)
+		v = number_it(t, txn, rc);
+	if (v != SVC_VERDICT_OK)
+		return v;
+	*rc = inherit_lib(t, txn);
+	if (*rc)
+		return SVC_VERDICT_FAILED;
+	v = svc_write_needs(t, CMD_POLICY_PUSH, a);
+	if (v == SVC_VERDICT_OK)
+		v = check_smoke(t, a);
+	if (v != SVC_VERDICT_OK)
+		return v;
+	const struct cmd_policy_push cmd = push_command(t);
+
+	return svc_write_judge(t, txn, CMD_POLICY_PUSH, &cmd, a, rc);
+}
+
+static void push_build(struct svc_task *t, struct entry_builder *b)
+{
+	const struct cmd_policy_push cmd = push_command(t);
+
+	entry_builder_add(b, CMD_POLICY_PUSH, &cmd);
+}
+
+static void put_intent(struct json_writer *w, struct str kind, const char *op, uint64_t version)
+{
+	json_begin_object(w);
+	json_field_cstr(w, "op", op);
+	json_field_str(w, "kind", kind);
+	json_field_u64(w, "version", version);
+	json_end_object(w);
+}
+
+static void push_intents(struct svc_task *t, struct json_writer *w)
+{
+	const struct policies_put *p = &t->write->body.policies;
+
+	for (size_t i = 0; i < p->kinds.count; i++)
+		put_intent(w, p->kinds.items[i].key, "push", t->write->policy.version);
+}
+
+static void put_answer(struct svc_task *t, const struct str_map *kinds, const char *source, raft_index index,
+                       struct svc_answer *a)
+{
+	struct json_writer w = { .out = &a->body };
+
+	json_begin_object(&w);
+	json_field_u64(&w, "version", t->write->policy.version);
+	json_key(&w, "policies");
+	json_begin_array(&w);
+	for (size_t i = 0; i < kinds->count; i++) {
+		json_begin_object(&w);
+		json_field_str(&w, "kind", kinds->items[i].key);
+		json_field_u64(&w, "version", t->write->policy.version);
+		json_field_cstr(&w, "source", source);
+		json_end_object(&w);
+	}
+	json_end_array(&w);
+	json_end_object(&w);
+	svc_answer_json(a, 200);
+	a->index = index;
+}
+
+static void push_answer(struct svc_task *t, raft_index index, struct svc_answer *a)
+{
+	put_answer(t, &t->write->body.policies.kinds, "pushed", index, a);
+}
+
+const struct svc_write_kind svc_policy_put_kind = {
+	.parse = one_parse,
+	.check = push_check,
+	.build = push_build,
+	.intents = push_intents,
+	.answer = push_answer,
+};
+
+const struct svc_write_kind svc_policies_put_kind = {
+	.parse = several_parse,
+	.check = push_check,
+	.build = push_build,
+	.intents = push_intents,
+	.answer = push_answer,
+};
+
+/* ---- back to the file, or to an older version ---- */
+
+static bool delete_parse(struct svc_task *t, struct svc_answer *a)
+{
+	enum policy_kind unused;
+
+	t->write->body.rollback = (struct policy_rollback){ .note = t->rq.note };
+	return svc_policy_kind(&t->rq, &unused, a);
+}
+
+static bool rollback_parse(struct svc_task *t, struct svc_answer *a)
+{
+	struct policy_rollback *b = &t->write->body.rollback;
+	enum policy_kind unused;
+
+	if (!svc_policy_kind(&t->rq, &unused, a) || !svc_write_read_body(t, &policy_rollback_type, b, a))
+		return false;
+	if (b->version.value == 0)
+		return svc_bad_field(a, "version", "version: a number from 1 on; DELETE returns to the file");
+	return b->note.len <= POLICY_NOTE_MAX || svc_bad_field(a, "note", "note: at most 1024 bytes");
+}
+
+static struct cmd_policy_return return_command(const struct svc_task *t)
+{
+	const struct policy_rollback *b = &t->write->body.rollback;
+
+	return (struct cmd_policy_return){
+		.version = t->write->policy.version,
+		.kind = t->rq.kind,
+		.to = b->version.value,
+		.author = svc_actor(&t->rq.principal),
+		.note = b->note.p ? b->note : STR_LIT(""),
+	};
+}
+
+static enum svc_verdict return_check(struct svc_task *t, struct store_txn *txn, struct svc_answer *a, int *rc)
+{
+	static const struct opt_u64 any;
+	const struct str_pair one = { t->rq.kind, STR_LIT("") };
+	const struct str_map kinds = { &one, 1 };
+	enum svc_verdict v = check_expected(t, txn, &kinds, &any, a, rc);
+
+	if (v == SVC_VERDICT_OK)
+		v = number_it(t, txn, rc);
+	if (v != SVC_VERDICT_OK)
+		return v;
+	const struct cmd_policy_return cmd = return_command(t);
+
+	v = svc_write_judge(t, txn, CMD_POLICY_RETURN, &cmd, a, rc);
+	return v == SVC_VERDICT_OK ? svc_write_needs(t, CMD_POLICY_RETURN, a) : v;
+}
+
+static void return_build(struct svc_task *t, struct entry_builder *b)
+{
+	const struct cmd_policy_return cmd = return_command(t);
+
+	entry_builder_add(b, CMD_POLICY_RETURN, &cmd);
+}
+
+static void return_intents(struct svc_task *t, struct json_writer *w)
+{
+	put_intent(w, t->rq.kind, t->write->body.rollback.version.value ? "rollback" : "delete",
+	           t->write->policy.version);
+}
+
+static void return_answer(struct svc_task *t, raft_index index, struct svc_answer *a)
+{
+	const struct str_pair one = { t->rq.kind, STR_LIT("") };
+	const struct str_map kinds = { &one, 1 };
+
+	put_answer(t, &kinds, t->write->body.rollback.version.value ? "pushed" : "file", index, a);
+}
+
+const struct svc_write_kind svc_policy_delete_kind = {
+	.uses_reserve = true,
+	.parse = delete_parse,
+	.check = return_check,
+	.build = return_build,
+	.intents = return_intents,
+	.answer = return_answer,
+};
+
+const struct svc_write_kind svc_policy_rollback_kind = {
+	.uses_reserve = true,
+	.parse = rollback_parse,
+	.check = return_check,
+	.build = return_build,
+	.intents = return_intents,
+	.answer = return_answer,
+};
+
+/* ---- try ---- */
+
+static bool try_parse(struct svc_task *t, struct svc_answer *a)
+{
+	enum policy_kind unused;
+	struct err e = { 0 };
+	size_t pos;
+
+	if (!svc_policy_kind(&t->rq, &unused, a))
+		return false;
+	if (t->rq.is_lua || t->rq.body.len == 0)
+		return true;
+	if (json_check(t->rq.body, JSON_DEPTH_DEFAULT, &t->arena, &pos, &e) == 0)
+		return true;
+	svc_fail(a, 400, "bad_json", NULL, "the body cannot be read at byte %zu: %s", pos, e.msg);
+	return false;
+}
+
+/* Its answer is the whole of it: nothing is ever proposed. */
+static enum svc_verdict try_check(struct svc_task *t, struct store_txn *txn, struct svc_answer *a, int *rc)
+{
+	struct svc_policy_question *q = t->write->policy.question;
+
+	(void)txn;
+	(void)rc;
+	if (!t->write->policy.answered) {
+		q = svc_policy_question(t, SVC_ASK_TRY);
+		(void)policy_kind_find(t->rq.kind, &q->kind); /* parse saw to it */
+		if (t->rq.is_lua) {
+			const struct str_pair one = { t->rq.kind, t->rq.body.len ? t->rq.body : STR_LIT("") };
+
+			q->kinds = copy_map(&q->arena, &(struct str_map){ &one, 1 });
+		} else if (t->rq.body.len > 0) {
+			q->args = arena_str(&q->arena, t->rq.body);
+		}
+		return SVC_VERDICT_POLICY;
+	}
+	if (q->result != SVC_POLICY_YES)
+		return fail_policy(q, a);
+	buf_put(&a->body, q->json.data, q->json.len);
+	svc_answer_json(a, 200);
+	a->index = q->index;
+	return SVC_VERDICT_FAILED; /* it depends on nothing that a confirmation could mend */
+}
+
+const struct svc_write_kind svc_policy_try_kind = {
+	.parse = try_parse,
+	.check = try_check,
+};

@@ -1,0 +1,249 @@
+/* What an operator should look at: one walk over all of it, for status and for metrics. */
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "base/clock.h"
+#include "fsm/partitions/assignments.h"
+#include "service/service_internal.h"
+
+const char *const svc_alarm_names[SVC_ALARM_COUNT] = {
+	[SVC_ALARM_POLICY_FAULT] = "policy_fault",       [SVC_ALARM_UNPLACED] = "unplaced",
+	[SVC_ALARM_LEADERLESS] = "leaderless",           [SVC_ALARM_LOG_HELD] = "log_held",
+	[SVC_ALARM_SNAPSHOT_FAILED] = "snapshot_failed", [SVC_ALARM_POLICY_FILES_DIFFER] = "policy_files_differ",
+	[SVC_ALARM_FLAGS_DIFFER] = "flags_differ",
+};
+
+/* Where the alarms go. */
+struct ear {
+	svc_alarm_fn *fn;
+	void *arg;
+};
+
+static void raise_alarm(const struct ear *to, enum svc_alarm code, const char *message, uint64_t since_ms)
+{
+	to->fn(to->arg, code, message, since_ms);
+}
+
+static uint64_t unix_ms(uint64_t mono_ms)
+{
+	return clock_wall_ms() - (clock_mono_ms() - mono_ms);
+}
+
+static void tell_policy_faults(const struct ear *to)
+{
+	struct svc_policy_fault faults[SVC_POLICY_FAULTS_MAX];
+	const size_t count = svc_control_faults(faults);
+	char text[640];
+
+	for (size_t i = 0; i < count; i++) {
+		snprintf(text, sizeof(text), "the %s policy (%s) fails%s: %.400s", faults[i].kind, faults[i].source,
+		         faults[i].benched ? " and is not tried again until its text changes" : "", faults[i].message);
+		raise_alarm(to, SVC_ALARM_POLICY_FAULT, text, faults[i].since_ms);
+	}
+}
+
+/* ---- partitions that nobody serves ---- */
+
+static int tell_unplaced(const struct ear *to, struct svc *s, struct store_txn *txn)
+{
+	struct fsm_topic t;
+	struct fsm_owner o;
+	struct str name;
+	uint64_t topics;
+	uint32_t p = 0;
+	char text[400];
+	int rc = fsm_next_unplaced(txn, STR_LIT(""), &name);
+
+	if (rc == 0)
+		rc = fsm_get_topic(txn, name, &t);
+	if (rc == 0)
+		rc = fsm_count_holed(txn, &topics);
+	if (rc != 0)
+		return rc == ERR_NOTFOUND ? 0 : rc;
+	do
+		fsm_topic_owner(&t, p, &o);
+	while ((o.owner.len > 0 || o.leaderless) && ++p < t.partition_count);
+	snprintf(text, sizeof(text),
+	         "%" PRIu64 " topic%s partitions without an owner: `veena why " STR_FMT "` says why", topics,
+	         topics == 1 ? " has" : "s have", STR_ARG(name));
+	raise_alarm(to, SVC_ALARM_UNPLACED, text, fsm_time_of(s->shared->fsm, o.version));
+	return 0;
+}
+
+static int tell_leaderless(const struct ear *to, struct svc *s, struct store_txn *txn)
+{
+	struct fsm_place_iter it = { 0 };
+	struct fsm_place first;
+	struct fsm_topic t;
+	struct fsm_owner o;
+	uint64_t count;
+	char text[400];
+	int rc = fsm_leaderless_open(&it, txn);
+
+	if (rc == 0)
+		rc = fsm_place_next(&it, &first);
+	if (rc == 0)
+		rc = fsm_get_topic(txn, first.topic, &t);
+	if (rc == 0)
+		rc = fsm_count_leaderless(txn, &count);
+	if (rc == 0) {
+		fsm_topic_owner(&t, first.partition, &o);
+		snprintf(text, sizeof(text),
+		         "%" PRIu64 " partition%s copies and nobody to lead them: `veena why " STR_FMT "/%" PRIu32
+		         "` says why",
+		         count, count == 1 ? " has" : "s have", STR_ARG(first.topic), first.partition);
+		raise_alarm(to, SVC_ALARM_LEADERLESS, text, fsm_time_of(s->shared->fsm, o.version));
+	}
+	fsm_place_close(&it);
+	return rc == ERR_NOTFOUND ? 0 : rc;
+}
+
+/* ---- servers that were started differently ---- */
+
+/* The value of a tag that servers give themselves; it needs no escapes. `mark` is its key as it is stored. */
+static struct str own_tag(const struct fsm_member *m, struct str mark)
+{
+	const char *at = m->tags.len ? memmem(m->tags.p, m->tags.len, mark.p, mark.len) : NULL;
+
+	return at ? (struct str){ at + mark.len, strcspn(at + mark.len, "\"") } : STR_LIT("");
+}
+
+/* The next living server from row `i` on, and the row behind it; NULL: there is none. */
+static const struct fsm_member *next_server(const struct fsm_members *members, size_t *i)
+{
+	while (*i < members->count) {
+		const struct fsm_member *m = &members->rows[(*i)++];
+
+		if (m->kind == FSM_KIND_SERVER && m->alive)
+			return m;
+	}
+	return NULL;
+}
+
+static bool policy_files_differ(const struct fsm_members *members, char *text, size_t cap)
+{
+	const struct str mark = STR_LIT("\"" NODE_POLICIES_TAG "\":\"");
+	size_t i = 0;
+	const struct fsm_member *m, *first = next_server(members, &i);
+
+	while ((m = next_server(members, &i)) != NULL) {
+		if (str_eq(own_tag(first, mark), own_tag(m, mark)))
+			continue;
+		snprintf(
+		    text, cap,
+		    "the policy files of " STR_FMT " and " STR_FMT
+		    " differ, so another leader may decide otherwise: make --policy-dir the same, or push the policies",
+		    STR_ARG(first->id), STR_ARG(m->id));
+		return true;
+	}
+	return false;
+}
+
+/* The flag that a server runs with: among those that it tells, else the default. */
+static int64_t flag_of(const struct fsm_member *m, enum fsm_setting s)
+{
+	struct str rest = own_tag(m, STR_LIT("\"" NODE_FLAGS_TAG "\":\""));
+	const struct str name = str_of(fsm_settings[s].name);
+
+	while (rest.len) {
+		const char *blank = memchr(rest.p, ' ', rest.len);
+		const struct str word = { rest.p, blank ? (size_t)(blank - rest.p) : rest.len };
+		int64_t value;
+
+		if (str_starts(word, name) && word.len > name.len && word.p[name.len] == '=' &&
+		    i64_parse((struct str){ word.p + name.len + 1, word.len - name.len - 1 }, &value))
+			return value;
+		rest = blank ? (struct str){ blank + 1, rest.len - word.len - 1 } : STR_LIT("");
+	}
+	return fsm_settings[s].value;
+}
+
+static bool flags_differ(const struct svc_shared *sh, const struct fsm_members *members, enum fsm_setting s, char *text,
+                         size_t cap)
+{
+	size_t i = 0;
+	const struct fsm_member *m, *first = next_server(members, &i);
+
+	if (fsm_setting_value(sh->fsm, s, -1) != -1)
+		return false; /* it was patched: no flag counts */
+	while ((m = next_server(members, &i)) != NULL) {
+		const int64_t one = flag_of(first, s), other = flag_of(m, s);
+
+		if (one == other)
+			continue;
+		snprintf(text, cap,
+		         "%s is %" PRId64 " on " STR_FMT " and %" PRId64 " on " STR_FMT
+		         ", and the leader's counts: start all servers with the same, or set it for all by `veena "
+		         "settings set %s=N`",
+		         fsm_settings[s].name, one, STR_ARG(first->id), other, STR_ARG(m->id), fsm_settings[s].name);
+		return true;
+	}
+	return false;
+}
+
+static void tell_differences(const struct ear *to, struct svc *s, const struct fsm_members *members)
+{
+	const uint64_t since_ms = fsm_time_of(s->shared->fsm, members->version);
+	char text[600];
+
+	if (policy_files_differ(members, text, sizeof(text)))
+		raise_alarm(to, SVC_ALARM_POLICY_FILES_DIFFER, text, since_ms);
+	for (int i = 0; i < FSM_SETTING_COUNT; i++) {
+		if (flags_differ(s->shared, members, (enum fsm_setting)i, text, sizeof(text)))
+			raise_alarm(to, SVC_ALARM_FLAGS_DIFFER, text, since_ms);
+	}
+}
+
+/* ---- logs that grow ---- */
+
+/* Followers for which this leader keeps its log: a disk that fills up has its reason there. A silent one is not waited
+ * for without end. */
+static void tell_holders(const struct ear *to, const struct node_status *st)
+{
+	char text[200];
+
+	for (size_t i = 0; i < st->peer_count; i++) {
+		const struct raft_peer_view *p = &st->peers[i];
+		const bool holds = p->holds && p->holds + 1 >= st->first_index;
+		const struct raft_server *s = holds ? raft_conf_find(&st->conf, p->id) : NULL;
+
+		if (!s)
+			continue;
+		snprintf(text, sizeof(text),
+		         "%s is behind: the log is kept from entry %" PRIu64 " on until it caught up", s->name,
+		         p->holds + 1);
+		raise_alarm(to, SVC_ALARM_LOG_HELD, text, unix_ms(p->holds_since_ms));
+	}
+}
+
+/* The log grows until one can be taken. */
+static void tell_snapshot_fault(const struct ear *to, const struct node_status *st)
+{
+	char text[200];
+
+	if (!st->snapshots.failing_ms)
+		return;
+	snprintf(text, sizeof(text),
+	         "%s cannot take a snapshot, so its log grows: its own log says why, and `veena snapshot` tries again",
+	         st->id);
+	raise_alarm(to, SVC_ALARM_SNAPSHOT_FAILED, text, unix_ms(st->snapshots.failing_ms));
+}
+
+int svc_each_alarm(struct svc *s, struct store_txn *txn, const struct fsm_members *members, svc_alarm_fn *fn, void *arg)
+{
+	const struct node_status *st = svc_node_status(s, NULL);
+	const struct ear to = { fn, arg };
+	int rc;
+
+	tell_policy_faults(&to);
+	rc = tell_unplaced(&to, s, txn);
+	if (rc == 0)
+		rc = tell_leaderless(&to, s, txn);
+	if (rc != 0)
+		return rc;
+	tell_holders(&to, st);
+	tell_snapshot_fault(&to, st);
+	tell_differences(&to, s, members);
+	return 0;
+}

@@ -1,0 +1,380 @@
+/* Why a partition is as it is: its state, the policies' last word on it, who stands in the way, and what happens next.
+ *
+ * The leader answers, since only it knows what policies said. */
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "base/clock.h"
+#include "fsm/partitions/assignments.h"
+#include "service/partitions/moves.h"
+
+struct why {
+	struct svc *svc;
+	struct store_txn *txn;
+	const struct fsm_members *members;
+	const struct fsm_topic *topic;
+	uint32_t partition;
+	struct fsm_owner o;
+	struct fsm_replicas set;
+	int64_t copies_wanted; /* by the topic */
+
+	/* the answer */
+	const char *code;
+	struct svc_last_word word; /* id "": no policy said anything of it */
+	char reason[400], next[400];
+	struct str blocker;
+	uint64_t since_ms; /* Unix; 0 = not known */
+};
+
+static const char *status_of(const struct why *y, struct str id)
+{
+	const struct fsm_member *m = fsm_members_find(y->members, id);
+
+	return !m ? "not_a_member" : !m->alive ? "dead" : m->draining ? "draining" : "alive";
+}
+
+static bool is_dead(const struct why *y, struct str id)
+{
+	const struct fsm_member *m = fsm_members_find(y->members, id);
+
+	return !m || !m->alive;
+}
+
+static void ask(struct why *y, enum policy_kind kind)
+{
+	(void)svc_control_last_word(kind, y->topic->name, y->partition, 0, &y->word);
+}
+
+/* What a later run said of the cluster is no reason for what was done before it. */
+static bool ask_who_did(struct why *y, enum policy_kind kind, raft_index index)
+{
+	return svc_control_last_word(kind, y->topic->name, y->partition, index, &y->word);
+}
+
+/* What comes next is the kind's business: unless somebody paused it. */
+static void set_next(struct why *y, enum policy_kind kind, const char *text)
+{
+	struct arena scratch = { 0 };
+	struct control_pause p;
+
+	if (fsm_get_pause(y->txn, kind, clock_wall_ms(), &scratch, &p) == 0)
+		snprintf(y->next, sizeof(y->next),
+		         "nothing: " STR_FMT " paused %s (" STR_FMT "); `veena control resume %s` lets it go on",
+		         STR_ARG(p.author), policy_kind_name(kind), STR_ARG(p.reason), policy_kind_name(kind));
+	else
+		snprintf(y->next, sizeof(y->next), "%s", text);
+	arena_fini(&scratch);
+}
+
+/* Is there a member that may be given partitions? `anew`: one without a copy of this. */
+static bool somebody_receives(const struct why *y, bool anew)
+{
+	for (size_t i = 0; i < y->members->count; i++) {
+		const struct str id = y->members->rows[i].id;
+
+		if (fsm_members_receiver(y->members, id) == 0 && !(anew && fsm_replicas_find(&y->set, id)))
+			return true;
+	}
+	return false;
+}
+
+static void explain_unplaced(struct why *y)
+{
+	const bool any = somebody_receives(y, false);
+
+	ask(y, POLICY_PLACEMENT);
+	y->code = !any ? "no_receivers" : y->word.code ? y->word.code : "not_placed";
+	if (!any)
+		snprintf(y->reason, sizeof(y->reason),
+		         "no member may be given partitions: each is dead, draining, or takes none");
+	set_next(y, POLICY_PLACEMENT,
+	         any ? "the placement policy is asked again, within 10 s"
+	             : "it is placed once a member comes: start one, or uncordon one");
+}
+
+static bool is_server(const struct why *y, struct str id)
+{
+	const struct fsm_member *m = fsm_members_find(y->members, id);
+
+	return m && m->kind == FSM_KIND_SERVER;
+}
+
+/* Of a server only the veenad is known to live, not the broker beside it that has the data. Until the target reports,
+ * that one may be who is missing. */
+static void explain_copying(struct why *y)
+{
+	const struct str to = y->o.target, from = y->o.owner;
+	const struct svc_move m = { .topic = y->topic->name, .partition = y->partition, .move_id = y->o.move_id };
+	struct svc_progress_report said;
+
+	y->blocker = to;
+	if (svc_progress_get(y->svc->shared->progress, &m, &said) || !(is_server(y, to) || is_server(y, from))) {
+		snprintf(y->next, sizeof(y->next),
+		         STR_FMT " copies it, then completes the move; `veena moves list` shows how far it is",
+		         STR_ARG(to));
+		return;
+	}
+	if (!is_server(y, to))
+		y->blocker = from;
+	snprintf(y->next, sizeof(y->next),
+	         STR_FMT " copies it from " STR_FMT " and has reported nothing yet: " STR_FMT
+	                 " is a veenad, which holds no data, and the broker beside it must run",
+	         STR_ARG(to), STR_ARG(from), STR_ARG(y->blocker));
+}
+
+static void explain_moving(struct why *y)
+{
+	const bool to_dead = is_dead(y, y->o.target), from_dead = is_dead(y, y->o.owner);
+
+	(void)ask_who_did(y, POLICY_REBALANCE, y->o.move_id);
+	y->code = to_dead ? "target_dead" : from_dead ? "source_dead" : "moving";
+	y->blocker = to_dead ? y->o.target : y->o.owner;
+	y->since_ms = fsm_time_of(y->svc->shared->fsm, y->o.move_id);
+	if (!y->word.id[0])
+		snprintf(y->reason, sizeof(y->reason), "the move from " STR_FMT " to " STR_FMT " is under way",
+		         STR_ARG(y->o.owner), STR_ARG(y->o.target));
+	if (to_dead)
+		set_next(y, POLICY_REBALANCE, "the rebalance takes the move back and plans another");
+	else if (from_dead)
+		snprintf(y->next, sizeof(y->next),
+		         "start " STR_FMT " again; if it never comes back, `veena members lost` gives its data up",
+		         STR_ARG(y->o.owner));
+	else
+		explain_copying(y);
+}
+
+static void since_last_heard(struct why *y, struct str member)
+{
+	struct arena scratch = { 0 };
+	struct str record;
+	struct member m;
+
+	if (fsm_get_member_record(y->txn, member, &record) == 0 &&
+	    record_read_json(&member_type, record, &scratch, &m, NULL, NULL) == 0)
+		y->since_ms = (uint64_t)m.last_heartbeat * 1000;
+	arena_fini(&scratch);
+}
+
+static void explain_dead_owner(struct why *y)
+{
+	const bool copies = y->set.count > 1;
+
+	y->code = "owner_dead";
+	y->blocker = y->o.owner;
+	since_last_heard(y, y->o.owner);
+	ask(y, copies ? POLICY_FAILOVER : POLICY_LIVENESS);
+	if (copies) {
+		set_next(y, POLICY_FAILOVER, "another copy that is in sync takes over");
+		return;
+	}
+	snprintf(y->reason, sizeof(y->reason), "its only copy is on " STR_FMT ", which is dead", STR_ARG(y->o.owner));
+	snprintf(y->next, sizeof(y->next),
+	         "start " STR_FMT
+	         " again: nobody else has the data; if it never comes back, `veena members lost " STR_FMT
+	         "` gives it up and places the partition anew, empty",
+	         STR_ARG(y->o.owner), STR_ARG(y->o.owner));
+}
+
+static void explain_leaderless(struct why *y)
+{
+	ask(y, POLICY_FAILOVER);
+	y->code = "no_copy_in_sync";
+	for (size_t i = 0; i < y->set.count && y->blocker.len == 0; i++) {
+		if (y->set.items[i].in_sync)
+			y->blocker = y->set.items[i].id;
+	}
+	if (!y->word.id[0])
+		snprintf(y->reason, sizeof(y->reason), "no member with a copy in sync is alive");
+	set_next(
+	    y, POLICY_FAILOVER,
+	    "it is led again as soon as a member with a copy in sync comes back; `unclean` of the topic lets another "
+	    "copy lead, without its newest records");
+}
+
+/* It is led, but a copy is missing or behind. False: neither. */
+static bool explain_copies(struct why *y)
+{
+	for (size_t i = 0; i < y->set.count; i++) {
+		const struct str id = y->set.items[i].id;
+
+		if (y->set.items[i].in_sync)
+			continue;
+		y->code = "copy_behind";
+		y->blocker = id;
+		snprintf(y->reason, sizeof(y->reason), "the copy on " STR_FMT " is not in sync", STR_ARG(id));
+		snprintf(y->next, sizeof(y->next),
+		         is_dead(y, id) ? "start " STR_FMT " again: its copy catches up"
+		                        : STR_FMT " copies what it lacks from the leader",
+		         STR_ARG(id));
+		return true;
+	}
+	if (y->set.count == 0 || (int64_t)y->set.count >= y->copies_wanted)
+		return false;
+	y->code = "copies_missing";
+	ask(y, POLICY_REBALANCE);
+	snprintf(y->reason, sizeof(y->reason), "it has %zu of %" PRId64 " copies", y->set.count, y->copies_wanted);
+	set_next(y, POLICY_REBALANCE,
+	         somebody_receives(y, true)
+	             ? "the rebalance adds one, at most max_moves at a time"
+	             : "one is added once a member without a copy may be given one: start one, or uncordon one");
+	return true;
+}
+
+static void explain_placed(struct why *y)
+{
+	const struct fsm_member *m = fsm_members_find(y->members, y->o.owner);
+
+	if (m && m->draining) {
+		y->code = "owner_draining";
+		y->blocker = m->id;
+		ask(y, y->set.count > 1 ? POLICY_FAILOVER : POLICY_REBALANCE);
+		set_next(y, y->set.count > 1 ? POLICY_FAILOVER : POLICY_REBALANCE,
+		         somebody_receives(y, false) ? "it moves to another member, at most max_moves at a time"
+		                                     : "it moves once another member may be given partitions");
+		return;
+	}
+	if (explain_copies(y))
+		return;
+	y->code = "placed";
+	if (!ask_who_did(y, POLICY_PLACEMENT, y->o.version)) {
+		ask(y, POLICY_REBALANCE);
+		if (!y->word.is_intent || y->word.code)
+			ask(y, POLICY_PLACEMENT);
+	}
+	if (y->o.pinned)
+		snprintf(y->next, sizeof(y->next), "nothing: it is pinned, the rebalance leaves it alone");
+	else
+		set_next(y, POLICY_REBALANCE, "nothing, unless the rebalance finds a better place");
+}
+
+static void put(const struct why *y, const char *state, struct json_writer *w)
+{
+	json_begin_object(w);
+	json_field_u64(w, "partition", y->partition);
+	json_field_cstr(w, "state", state);
+	if (y->since_ms)
+		json_field_u64(w, "since", y->since_ms / 1000);
+	json_field_cstr(w, "code", y->code);
+	json_field_cstr(w, "reason", y->reason[0] ? y->reason : y->word.reason);
+	if (y->blocker.len > 0) {
+		json_key(w, "blocked_by");
+		json_begin_object(w);
+		json_field_str(w, "member", y->blocker);
+		json_field_cstr(w, "status", status_of(y, y->blocker));
+		json_end_object(w);
+	}
+	if (y->word.id[0])
+		json_field_cstr(w, "decision_id", y->word.id);
+	json_field_cstr(w, "next", y->next);
+	json_end_object(w);
+}
+
+static int explain(struct why *y, struct json_writer *w)
+{
+	fsm_topic_owner(y->topic, y->partition, &y->o);
+
+	const char *state = svc_assignment_state(&y->o, y->members);
+	int rc = svc_get_copies(y->txn, y->topic, y->partition, &y->set);
+
+	if (rc != 0)
+		return rc;
+	y->since_ms = fsm_time_of(y->svc->shared->fsm, y->o.version);
+	if (strcmp(state, "unplaced") == 0)
+		explain_unplaced(y);
+	else if (strcmp(state, "leaderless") == 0)
+		explain_leaderless(y);
+	else if (strcmp(state, "moving") == 0 || y->o.target.len > 0)
+		explain_moving(y);
+	else if (strcmp(state, "owner_dead") == 0)
+		explain_dead_owner(y);
+	else
+		explain_placed(y);
+	put(y, state, w);
+	return 0;
+}
+
+int svc_why_get(struct svc *s, struct store_txn *txn, const struct svc_request *rq, struct svc_answer *a)
+{
+	struct json_writer w = { .out = &a->body };
+	const struct fsm_members *members;
+	struct topic_extra extra = { 0 };
+	struct arena scratch = { 0 };
+	struct fsm_topic t;
+	struct err e;
+	int rc = fsm_get_topic(txn, rq->topic, &t);
+
+	if (rc == ERR_NOTFOUND) {
+		svc_fail_topic_missing(a);
+		return 0;
+	}
+	if (rc != 0 || (rc = fsm_reader_members(&s->reader, &members, &e)) != 0)
+		return rc;
+	if (rq->partition >= (int64_t)t.partition_count) {
+		svc_fail(a, 404, "partition_not_found", NULL, "the topic has partitions 0 to %u",
+		         t.partition_count - 1);
+		return 0;
+	}
+	if (t.replicated) {
+		rc = fsm_get_topic_extra(txn, t.name, &scratch, &extra);
+		arena_fini(&scratch);
+	}
+	json_begin_object(&w);
+	json_field_u64(&w, "index", fsm_reader_index(&s->reader));
+	json_key(&w, "partitions");
+	json_begin_array(&w);
+	for (uint32_t p = 0; p < t.partition_count && rc == 0; p++) {
+		struct why y = { .svc = s,
+			         .txn = txn,
+			         .members = members,
+			         .topic = &t,
+			         .partition = p,
+			         .copies_wanted = extra.replicas };
+
+		if (rq->partition < 0 || rq->partition == (int64_t)p)
+			rc = explain(&y, &w);
+	}
+	json_end_array(&w);
+	json_end_object(&w);
+	svc_answer_json(a, 200);
+	return rc;
+}
+
+/* ---- decisions ---- */
+
+int svc_decision_list(struct svc *s, struct store_txn *txn, const struct svc_request *rq, struct svc_answer *a)
+{
+	struct json_writer w = { .out = &a->body };
+	struct svc_decision_query q = {
+		.has_kind = rq->kind.p != NULL,
+		.topic = rq->topic.p ? rq->topic : STR_LIT(""),
+		.member = rq->member.p ? rq->member : STR_LIT(""),
+		.partition = rq->partition,
+		.since = rq->since,
+		.limit = rq->limit ? rq->limit : SVC_LIMIT_DEFAULT,
+	};
+
+	(void)s;
+	(void)txn;
+	if (q.has_kind && !svc_policy_kind(rq, &q.kind, a))
+		return 0;
+	json_begin_object(&w);
+	svc_control_decisions(&q, &w);
+	json_end_object(&w);
+	svc_answer_json(a, 200);
+	return 0;
+}
+
+int svc_decision_get(struct svc *s, struct store_txn *txn, const struct svc_request *rq, struct svc_answer *a)
+{
+	struct json_writer w = { .out = &a->body };
+
+	(void)s;
+	(void)txn;
+	if (svc_control_decision(rq->id, &w))
+		svc_answer_json(a, 200);
+	else
+		svc_fail(a, 404, "decision_not_found", NULL,
+		         "the leader keeps no decision of this id: it is too old, or another server led then");
+	return 0;
+}

@@ -1,6 +1,6 @@
 -- tests/lint/lint.lua - what no compiler checks about the shape of the tree.
 --
---   lua5.4 tests/lint/lint.lua ROOT
+--   lua5.4 tests/lint/lint.lua ROOT [FILE...]
 --
 -- Arrows: a folder of src/ includes only what stands below it. Rooms: an outside library is included only where it
 -- lives, and one without a room nowhere. Bans: calls that have a safe sibling or belong to base/. Forms: header
@@ -107,7 +107,7 @@ local MAX_COLUMNS = 120
 
 local root = arg[1]
 if not root then
-	io.stderr:write("usage: lint.lua ROOT\n")
+	io.stderr:write("usage: lint.lua ROOT [FILE...]\n")
 	os.exit(2)
 end
 
@@ -272,7 +272,15 @@ local function check_form(file, text)
 	end
 end
 
-for _, file in ipairs(list("find src -name '*.[ch]' 2>/dev/null")) do
+-- The C files under `top`: all of them, or only those named on the command line.
+local function c_files(top)
+	if not arg[2] then return list("find " .. top .. " -name node_modules -prune -o -name '*.[ch]' -print 2>/dev/null") end
+	local files = {}
+	for i = 2, #arg do files[#files + 1] = arg[i]:match("^" .. top .. "/.*") end
+	return files
+end
+
+for _, file in ipairs(c_files("src")) do
 	local folder = file:match("^src/([^/]+)/") or "daemon"
 	local text = read(file)
 	if not row_of[folder] then
@@ -288,7 +296,7 @@ for _, file in ipairs(list("find src -name '*.[ch]' 2>/dev/null")) do
 	check_form(file, text)
 end
 
-for _, file in ipairs(list("find tests -name '*.[ch]' 2>/dev/null")) do
+for _, file in ipairs(c_files("tests")) do
 	local text = read(file)
 	check_bans(file, blank(text), BANS)
 	check_form(file, text)

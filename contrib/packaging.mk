@@ -1,0 +1,55 @@
+# Manual pages, installation, the source tarball and the Debian package.
+
+PREFIX ?= /usr/local
+DESTDIR ?=
+
+.PHONY: man
+man: $(B)/veena.1 $(B)/veenad.8 ## writes the manual pages
+$(B)/veena.1: src/cli/man.lua $(B)/veena
+	$(Q)$(B)/veena run $< veena >$@
+$(B)/veenad.8: src/cli/man.lua $(B)/veena $(B)/veenad
+	$(Q)$(B)/veenad --help | $(B)/veena run $< veenad >$@
+
+# What packages need beside the programs: units, users, completions. $(PREFIX)/lib is searched by systemd too.
+POLICY_FILES = $(shell find policies contrib/policies -type f)
+TO = $(DESTDIR)$(PREFIX)
+.PHONY: install
+install: all man ## installs into PREFIX (DESTDIR= for packages)
+	install -d $(TO)/bin $(TO)/share/man/man1 $(TO)/share/man/man8 $(TO)/share/doc/veena \
+		$(TO)/lib/systemd/system $(TO)/lib/sysusers.d $(TO)/lib/tmpfiles.d \
+		$(TO)/share/bash-completion/completions $(TO)/share/zsh/site-functions
+	install -m 755 $(B)/veenad $(B)/veena $(TO)/bin
+	install -m 644 $(B)/veena.1 $(TO)/share/man/man1
+	install -m 644 $(B)/veenad.8 $(TO)/share/man/man8
+	install -D -m 644 $(B)/lib/veena/spec.so $(TO)/lib/lua/5.4/veena/spec.so
+	set -e; for f in $(POLICY_FILES); do install -D -m 644 $$f $(TO)/share/veena/$$f; done
+	install -m 644 README.md LICENSE $(filter-out %/README.md,$(wildcard contrib/*.*)) $(TO)/share/doc/veena
+	install -m 755 contrib/three-nodes $(TO)/share/doc/veena
+	sed 's#@PREFIX@#$(PREFIX)#' contrib/systemd/veenad@.service >$(TO)/lib/systemd/system/veenad@.service
+	install -m 644 contrib/systemd/veena.sysusers $(TO)/lib/sysusers.d/veena.conf
+	install -m 644 contrib/systemd/veena.tmpfiles $(TO)/lib/tmpfiles.d/veena.conf
+	$(B)/veena completion bash >$(TO)/share/bash-completion/completions/veena
+	$(B)/veena completion zsh >$(TO)/share/zsh/site-functions/_veena
+	chmod 644 $(TO)/lib/systemd/system/veenad@.service $(TO)/share/bash-completion/completions/veena \
+		$(TO)/share/zsh/site-functions/_veena
+
+# A commit that has the release's tag is the release; any other one says which it is.
+DIST = $(if $(shell git tag --points-at HEAD 2>/dev/null | grep -x v$(RELEASE)),$(RELEASE),$(subst -dirty,,$(VERSION)))
+.PHONY: dist deb deps-deb
+dist: ## packs the commit that is checked out: build/dist/veena-VERSION.tar.gz
+	@rm -rf $(B)/dist && mkdir -p $(B)/dist
+	$(Q)git archive --prefix=veena-$(DIST)/ --add-virtual-file=veena-$(DIST)/.version:$(DIST) \
+		-o $(B)/dist/veena-$(DIST).tar.gz HEAD
+	@ls $(B)/dist/*.tar.gz
+deps-deb:
+	$(call install_debs,$(BUILD_DEBS) $(PACK_DEBS))
+# A tree of its own, as whoever packs the release has it.
+deb: deps-deb dist ## builds a Debian package of that: build/dist/*.deb
+	$(Q)cd $(B)/dist && tar xzf *.tar.gz && cd veena-*/ && cp -r contrib/debian debian && \
+		debian/rules debian/changelog && dpkg-buildpackage -b -us -uc
+	@ls $(B)/dist/*.deb
+
+.PHONY: deb-trial
+deb-trial: deb ## tries the package as a service on a Debian booted in a container: start, kill, upgrade, purge (as root)
+	$(call install_debs,$(TRIAL_DEBS))
+	contrib/debian/trial $(B)/dist/*.deb $(B)/debian

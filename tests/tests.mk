@@ -1,0 +1,149 @@
+# The test suites, each with its own target. check.mk runs them together.
+
+# Seconds for `make chaos`, `make soak` and each target of `make fuzz`.
+T ?= 30
+# Debian's /usr/bin/busted runs under the default `lua`, which is often 5.1.
+BUSTED := $(LUA) /usr/bin/busted
+
+# ---- unit tests: tests/unit/<folder>/test_<folder>_<file>.c, each a program of its own ----
+
+unit_sources_of = $(filter tests/unit/$1/%.c,$(FILES))
+unit_programs_of = $(patsubst tests/unit/$2/%.c,$(B)/$1/unit/%,$(call unit_sources_of,$2))
+all_units_of = $(foreach f,$(FOLDERS),$(call unit_programs_of,$1,$f))
+# Only what crosses threads gains anything under TSan.
+TSAN_UNITS := $(patsubst %.c,$(B)/tsan/unit/%,$(notdir $(shell grep -ls pthread_create tests/unit/*/*.c)))
+
+# $1 variant, $2 folder
+define unit_rules
+$(call unit_programs_of,$1,$2): $(B)/$1/unit/%: $(B)/$1/tests/unit/$2/%.o $(call archives_of,$1,$2)
+	@mkdir -p $$(@D)
+	$$(say) "LD $1 $$@"
+	$$(Q)$$(call linker,$1) -o $$@ $$< $$(call group,$$(filter %.a,$$^)) -lcmocka $$(call libs_of,$2)
+endef
+$(foreach v,$(VARIANTS),$(foreach f,$(FOLDERS),$(eval $(call unit_rules,$v,$f))))
+
+# cmocka catches SIGSEGV before ASan sees it, unless ASan insists. Sizes from outside go through mem_try_alloc, and its
+# refusal is what the tests want to see.
+export ASAN_OPTIONS := handle_segv=2:detect_leaks=1:allocator_may_return_null=1
+export UBSAN_OPTIONS := print_stacktrace=1
+export TSAN_OPTIONS := halt_on_error=1:allocator_may_return_null=1:history_size=4
+# gcc's TSan cannot live with the widest address randomisation; where setarch is not allowed it is not needed.
+NO_ASLR := $(if $(filter ok,$(shell setarch -R echo ok 2>/dev/null)),setarch -R)
+runner_tsan := $(NO_ASLR)
+
+# unit-<folder> builds and runs the tests of one folder, for VARIANT.
+define unit_target
+.PHONY: unit-$1
+unit-$1: $(filter $(or $(addprefix %/,$(ONLY)),%),$(call unit_programs_of,$(VARIANT),$1))
+	@status=0; for t in $$^; do \
+		$(runner_$(VARIANT)) $$$$t || { echo "$$$$t: failed" >&2; status=1; }; \
+	done; exit $$$$status
+endef
+$(foreach f,$(FOLDERS),$(eval $(call unit_target,$f)))
+
+.PHONY: unit
+unit: $(addprefix unit-,$(FOLDERS)) ## builds and runs all unit tests (VARIANT=asan or tsan: sanitized)
+
+# ---- interop: the real bbolt and bcrypt, in Go ----
+
+$(B)/interop/bolt $(B)/interop/htpasswd: $(B)/interop/%: tests/interop/%.go
+	@mkdir -p $(@D)
+	$(Q)GO111MODULE=off GOPATH=/usr/share/gocode GOCACHE=$(abspath $(B))/interop/cache go build -o $@ $<
+$(B)/interop/mirror: $(B)/release/tests/interop/mirror.o $(call archives_of,release,bbolt)
+	@mkdir -p $(@D)
+	$(Q)$(call linker,release) -o $@ $< $(call group,$(filter %.a,$^)) $(call libs_of,bbolt)
+
+TREES ?= 100
+TOPICS ?= 100000
+PARTS ?= 10
+.PHONY: interop deps-interop
+deps-interop:
+	$(call install_debs,$(BUILD_DEBS) $(INTEROP_DEBS))
+interop: deps-interop ## bbolt files to and from Debian's bbolt and etcd, Go's bcrypt (TREES=100 TOPICS=100000 PARTS=10)
+	@$(MAKE) $(B)/interop/bolt $(B)/interop/mirror $(B)/veena $(B)/interop/htpasswd \
+		$(B)/release/unit/test_service_bcrypt
+	@mkdir -p $(B)/interop/files
+	@DIR=$(B)/interop/files BOLT=$(B)/interop/bolt MIRROR=$(B)/interop/mirror VEENA=$(B)/veena \
+		HTPASSWD=$(B)/interop/htpasswd BCRYPT=$(B)/release/unit/test_service_bcrypt \
+		$(LUA) tests/interop/interop.lua
+export TREES TOPICS PARTS
+
+# ---- simulator: the daemon's objects with its own clock, network and disk ----
+
+SIM_SOURCES := $(filter tests/sim/%.c,$(FILES))
+# Every application passes the check of the committed prefix; a sync takes its time; several control planes register.
+$(B)/sim/simulator: $(SIM_SOURCES:%.c=$(B)/sim/%.o) $(call archives_of,sim,daemon)
+	$(say) "LD sim $@"
+	$(Q)$(call linker,sim) -o $@ -Wl,--wrap=fsm_apply,--wrap=wal_sync,--wrap=svc_set_control \
+		-Wl,--wrap=svc_set_placer,--wrap=svc_set_schema_judge \
+		$(filter %.o,$^) $(call group,$(filter-out %/libdaemon.a,$(filter %.a,$^))) $(call libs_of,daemon) -ldl
+
+.PHONY: sim sim-seed sim-faults
+sim: $(B)/sim/simulator ## simulates SEEDS clusters from FIRST on; a failing seed is printed
+	$(B)/sim/simulator run
+sim-seed: $(B)/sim/simulator ## replays one SEED with its trace; FAULT=NAME switches a deliberate fault on
+	$(B)/sim/simulator seed $(SEED)
+sim-faults: $(B)/sim/simulator ## searches a catching seed for each deliberate fault
+	$(B)/sim/simulator faults
+export FIRST SEEDS FAULT
+
+# ---- specs and cluster tests ----
+
+LUA_PATHS = LUA_PATH='lua/?.lua;tests/?.lua;;' LUA_CPATH='$(B)/$1/lib/?.so;$(B)/release/lib/?.so;;'
+SPECS := spec contrib/policies
+CLUSTER_SPECS := $(sort $(wildcard tests/cluster/*_spec.lua))
+# What the tree is checked with is tested too.
+TOOL_SPECS := $(sort $(wildcard tests/*_spec.lua tests/lint/*_spec.lua))
+
+# Spawning, signals, waiting, ports and clocks for the cluster tests: Debian has no lua-posix for 5.4.
+$(B)/release/lib/proc.so: $(B)/release/tests/cluster/proc.o
+	@mkdir -p $(@D)
+	$(Q)$(call linker,release) -shared -o $@ $<
+# Preloaded into a veenad: a cut network, a hanging or failing disk.
+$(B)/release/lib/faults.so: $(B)/release/tests/cluster/faults.o
+	@mkdir -p $(@D)
+	$(Q)$(call linker,release) -shared -o $@ $< -ldl
+# Writes and reads Narad's files.
+$(B)/release/lib/bolt.so: $(B)/release/tests/cluster/bolt.o $(call archives_of,release,bbolt)
+	@mkdir -p $(@D)
+	$(Q)$(call linker,release) -shared -o $@ $< $(call group,$(filter %.a,$^)) $(call libs_of,bbolt)
+CLUSTER_HELPERS := $(B)/release/lib/proc.so $(B)/release/lib/faults.so $(B)/release/lib/bolt.so
+
+# Upgrade tests run against the newest release in tests/releases.txt, built from git history. FROM=COMMIT selects
+# another commit, and OLD_TREE=DIR a tree that is already built. Without either, those tests report a skip.
+FROM ?= $(shell awk '/^[0-9]/ { commit = $$2 } END { print commit }' tests/releases.txt)
+OLD_COMMIT := $(shell git rev-parse -q --verify --short '$(FROM)^{commit}' 2>/dev/null)
+OLD_TREE ?= $(if $(OLD_COMMIT),$(B)/from/$(OLD_COMMIT))
+OLD_VEENAD := $(if $(OLD_TREE),$(OLD_TREE)/build/veenad)
+OLD_ENV := $(if $(OLD_TREE),VEENA_OLD_TREE=$(OLD_TREE) VEENAD_OLD=$(OLD_VEENAD) VEENA_OLD=$(OLD_TREE)/build/veena)
+# The overrides skip optimisation, and let 0.1.0 build with newer compilers and either name of msgpack-c.
+$(B)/from/%/build/veenad:
+	$(say) "BUILD $*"
+	$(Q)mkdir -p $(B)/from/$* && git archive $* | tar x -C $(B)/from/$*
+	$(Q)$(MAKE) -C $(B)/from/$* B=build VARIANT=release COMMIT=$* CC=$(call quote,$(CC)) WARNINGS=-w \
+		CFLAGS_release=-g0 LDFLAGS_release= PKG_INCLUDES='$(PKG_INCLUDES)' LIBS_net='$(LIBS_net)' \
+		LIBS_model='$(LIBS_codec) $(LIBS_model)' build/veena build/veenad >$(B)/from/$*.log
+
+# $1: the variant of the daemon. What several threads share is looked at by the thread sanitizer.
+cluster_run = $(call LUA_PATHS,release) VEENAD=$(B)/$1/veenad VEENA=$(B)/veena $(OLD_ENV) $(runner_$1) $(BUSTED)
+variant_of = $(if $(filter %/threads_spec.lua,$1),tsan,release)
+
+.PHONY: spec cluster
+spec: $(B)/release/lib/veena/spec.so ## runs the specs of the policies and of lua/
+	$(call LUA_PATHS,release) $(BUSTED) --output=TAP $(if $(FILTER),--filter='$(FILTER)') $(or $(SPEC),$(SPECS))
+cluster: all $(B)/$(VARIANT)/veenad $(CLUSTER_HELPERS) $(OLD_VEENAD) ## runs the cluster tests (SCALE=full, SPEC=file, FILTER=words, VARIANT=tsan)
+	$(call cluster_run,$(VARIANT)) --output=TAP $(if $(FILTER),--filter='$(FILTER)') $(or $(SPEC),tests/cluster)
+
+.PHONY: upgrade
+upgrade: all $(CLUSTER_HELPERS) $(OLD_VEENAD) ## replaces a cluster of the release before, or of FROM, node by node under load
+	@test -n "$(OLD_TREE)" || { echo "commit $(FROM) is not in this clone; fetch it or set OLD_TREE" >&2; exit 2; }
+	$(call cluster_run,release) --output=TAP --filter='earlier release' \
+		tests/cluster/upgrade_spec.lua
+
+.PHONY: chaos
+chaos: all $(CLUSTER_HELPERS) ## kills, freezes, cuts and slows a cluster under all kinds of clients for T seconds
+	CHAOS_S=$(T) $(call LUA_PATHS,release) VEENAD=$(B)/veenad VEENA=$(B)/veena $(BUSTED) --output=TAP tests/cluster/chaos_spec.lua
+
+.PHONY: soak
+soak: all $(CLUSTER_HELPERS) ## half of what three nodes can do for T seconds: prints what grows, and fails if anything does
+	$(call LUA_PATHS,release) VEENAD=$(B)/veenad $(LUA) tests/cluster/soak.lua $(T)

@@ -1,10 +1,11 @@
-/* The parser against the public suite of tests/data/json. */
+/* The parser against the public JSONTestSuite. JSON_TEST_SUITE names its test_parsing folder. */
 #include <dirent.h>
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
 #include <cmocka.h>
@@ -12,13 +13,22 @@
 #include "base/buf.h"
 #include "codec/json.h"
 
-#define SUITE "tests/data/json"
 #define SUITE_FILES 318
+
+static const char *suite_or_skip(void)
+{
+	const char *dir = getenv("JSON_TEST_SUITE");
+	if (dir && *dir)
+		return dir;
+	print_message("skipped: set JSON_TEST_SUITE to the test_parsing folder of JSONTestSuite\n");
+	skip();
+	return "";
+}
 
 static void read_file(const char *name, struct buf *out)
 {
 	char path[512];
-	(void)snprintf(path, sizeof(path), SUITE "/%s", name);
+	(void)snprintf(path, sizeof(path), "%s/%s", suite_or_skip(), name);
 	FILE *f = fopen(path, "rb");
 	assert_non_null(f);
 	size_t n;
@@ -61,9 +71,9 @@ static bool open_case_is_accepted(const char *name)
 static void test_suite_is_kept(void **state)
 {
 	(void)state;
-	DIR *dir = opendir(SUITE);
+	DIR *dir = opendir(suite_or_skip());
 	if (!dir)
-		fail_msg("run this from the top of the tree: no " SUITE);
+		fail_msg("cannot open the folder in JSON_TEST_SUITE");
 	int files = 0;
 	struct buf text = { 0 };
 	for (struct dirent *d = readdir(dir); d; d = readdir(dir)) {

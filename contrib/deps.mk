@@ -1,31 +1,31 @@
-# The Debian packages that each job needs.
+# The Debian packages that each job needs. contrib/install-deps installs the missing ones.
 
 BUILD_DEBS := curl gcc libc6-dev pkg-config lua5.4 liblua5.4-dev libev-dev liblmdb-dev libmsgpack-dev \
-	libhttp-parser-dev libssl-dev libcrypt-dev libcurl4-openssl-dev libedit-dev libxxhash-dev libzstd-dev
-TEST_DEBS := valgrind libcmocka-dev tmux apache2-utils lmdb-utils chromium chromium-driver fonts-dejavu-core lua-busted \
-	lua-check lua-socket lua-dkjson clang-format clang-tidy cppcheck strace systemd
-FUZZ_DEBS := clang libcmocka-dev
-# dpkg-buildpackage, and what it takes for granted.
+	libssl-dev libcrypt-dev libcurl4-openssl-dev libedit-dev libxxhash-dev libzstd-dev
+# `make test`
+TEST_DEBS := libcmocka-dev libhttp-parser-dev apache2-utils lmdb-utils openssl lua-busted lua-socket lua-dkjson \
+	lua-inspect
+# `make check`
+CHECK_DEBS := git valgrind tmux chromium chromium-driver fonts-dejavu-core lua-check clang-format clang-tidy cppcheck \
+	strace systemd procps
+FUZZ_DEBS := clang libclang-rt-dev libcmocka-dev
 PACK_DEBS := build-essential
-# A Debian to try the package on.
+# `make deb-trial` boots a Debian in a container.
 TRIAL_DEBS := debootstrap systemd-container
-# What `make bench-peers` measures against.
+# The systems that `make bench-peers` compares with.
 PEER_DEBS := lua-socket lua-dkjson etcd-server redis-server nginx-light nghttp2-client
-# Half a gigabyte of Go, for `make interop` alone.
+# Half a gigabyte of Go, only for `make interop`.
 INTEROP_DEBS := golang-go golang-github-coreos-bbolt-dev golang-golang-x-crypto-dev etcd-server curl
 
-# Does nothing when all is there. Only root may install, so others go through sudo.
-install_debs = @missing=; for p in $1; do \
-		dpkg-query -W -f '$${db:Status-Status}\n' $$p 2>/dev/null | grep -qx installed || missing="$$missing $$p"; done; \
-	test -n "$$missing" || exit 0; \
-	echo "installing:$$missing"; sudo=; test "$$(id -u)" = 0 || sudo=sudo; \
-	$$sudo apt-get update -q && $$sudo env DEBIAN_FRONTEND=noninteractive \
-		apt-get install -q -y --no-install-recommends $$missing
+install_debs = @PROBE_CC=$(call quote,$(CC) $(CPPFLAGS) $(CFLAGS) $(PKG_INCLUDES)) LUA=$(call quote,$(LUA)) \
+	contrib/install-deps $1
 
-.PHONY: deps deps-build deps-fuzz
-deps: ## installs the Debian packages that are missing
-	$(call install_debs,$(BUILD_DEBS) $(TEST_DEBS))
+.PHONY: deps deps-build deps-test deps-fuzz
+deps: ## Install the missing Debian packages for building and checking
+	$(call install_debs,$(BUILD_DEBS) $(TEST_DEBS) $(CHECK_DEBS))
 deps-build:
 	$(call install_debs,$(BUILD_DEBS))
+deps-test:
+	$(call install_debs,$(BUILD_DEBS) $(TEST_DEBS))
 deps-fuzz:
 	$(call install_debs,$(BUILD_DEBS) $(FUZZ_DEBS))

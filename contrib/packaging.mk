@@ -4,7 +4,7 @@ PREFIX ?= /usr/local
 DESTDIR ?=
 
 .PHONY: man
-man: $(B)/veena.1 $(B)/veenad.8 ## writes the manual pages
+man: $(B)/veena.1 $(B)/veenad.8 ## Build the manual pages
 $(B)/veena.1: src/cli/man.lua $(B)/veena
 	$(Q)$(B)/veena run $< veena >$@
 $(B)/veenad.8: src/cli/man.lua $(B)/veena $(B)/veenad
@@ -12,9 +12,11 @@ $(B)/veenad.8: src/cli/man.lua $(B)/veena $(B)/veenad
 
 # What packages need beside the programs: units, users, completions. $(PREFIX)/lib is searched by systemd too.
 POLICY_FILES = $(shell find policies contrib/policies -type f)
-TO = $(DESTDIR)$(PREFIX)
+TO = $(call quote,$(DESTDIR)$(PREFIX))
+# systemd needs quotes around a path with spaces.
+unit_quote = $(if $(word 2,$(PREFIX)),")
 .PHONY: install
-install: all man ## installs into PREFIX (DESTDIR= for packages)
+install: all man ## Install into PREFIX (DESTDIR= for packages)
 	install -d $(TO)/bin $(TO)/share/man/man1 $(TO)/share/man/man8 $(TO)/share/doc/veena \
 		$(TO)/lib/systemd/system $(TO)/lib/sysusers.d $(TO)/lib/tmpfiles.d \
 		$(TO)/share/bash-completion/completions $(TO)/share/zsh/site-functions
@@ -23,9 +25,11 @@ install: all man ## installs into PREFIX (DESTDIR= for packages)
 	install -m 644 $(B)/veenad.8 $(TO)/share/man/man8
 	install -D -m 644 $(B)/lib/veena/spec.so $(TO)/lib/lua/5.4/veena/spec.so
 	set -e; for f in $(POLICY_FILES); do install -D -m 644 $$f $(TO)/share/veena/$$f; done
-	install -m 644 README.md LICENSE $(filter-out %/README.md,$(wildcard contrib/*.*)) $(TO)/share/doc/veena
+	install -m 644 README.md LICENSE $(filter-out %/README.md %.mk,$(wildcard contrib/*.*)) $(TO)/share/doc/veena
+	set -e; for f in $$(find docs -type f); do install -D -m 644 $$f $(TO)/share/doc/veena/$$f; done
 	install -m 755 contrib/three-nodes $(TO)/share/doc/veena
-	sed 's#@PREFIX@#$(PREFIX)#' contrib/systemd/veenad@.service >$(TO)/lib/systemd/system/veenad@.service
+	sed $(call quote,s|@PREFIX@\([^ ]*\)|$(unit_quote)$(subst &,\&,$(PREFIX))\1$(unit_quote)|) \
+		contrib/systemd/veenad@.service >$(TO)/lib/systemd/system/veenad@.service
 	install -m 644 contrib/systemd/veena.sysusers $(TO)/lib/sysusers.d/veena.conf
 	install -m 644 contrib/systemd/veena.tmpfiles $(TO)/lib/tmpfiles.d/veena.conf
 	$(B)/veena completion bash >$(TO)/share/bash-completion/completions/veena
@@ -36,7 +40,7 @@ install: all man ## installs into PREFIX (DESTDIR= for packages)
 # A commit that has the release's tag is the release; any other one says which it is.
 DIST = $(if $(shell git tag --points-at HEAD 2>/dev/null | grep -x v$(RELEASE)),$(RELEASE),$(subst -dirty,,$(VERSION)))
 .PHONY: dist deb deps-deb
-dist: ## packs the commit that is checked out: build/dist/veena-VERSION.tar.gz
+dist: ## Pack the current commit as build/dist/veena-VERSION.tar.gz
 	@rm -rf $(B)/dist && mkdir -p $(B)/dist
 	$(Q)git archive --prefix=veena-$(DIST)/ --add-virtual-file=veena-$(DIST)/.version:$(DIST) \
 		-o $(B)/dist/veena-$(DIST).tar.gz HEAD
@@ -44,12 +48,12 @@ dist: ## packs the commit that is checked out: build/dist/veena-VERSION.tar.gz
 deps-deb:
 	$(call install_debs,$(BUILD_DEBS) $(PACK_DEBS))
 # A tree of its own, as whoever packs the release has it.
-deb: deps-deb dist ## builds a Debian package of that: build/dist/*.deb
+deb: deps-deb dist ## Build a Debian package in build/dist
 	$(Q)cd $(B)/dist && tar xzf *.tar.gz && cd veena-*/ && cp -r contrib/debian debian && \
 		debian/rules debian/changelog && dpkg-buildpackage -b -us -uc
 	@ls $(B)/dist/*.deb
 
 .PHONY: deb-trial
-deb-trial: deb ## tries the package as a service on a Debian booted in a container: start, kill, upgrade, purge (as root)
+deb-trial: deb ## Test the package as a service in a container (needs root)
 	$(call install_debs,$(TRIAL_DEBS))
 	contrib/debian/trial $(B)/dist/*.deb $(B)/debian

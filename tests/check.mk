@@ -1,66 +1,71 @@
-# ---- check and faults: everything, and one line of counts ----
+# `make test`, `make check` and `make faults`: each builds its programs, writes a plan and runs it with tests/tally.lua.
+# A plan has one line per program: KIND SECONDS SUITE/NAME COMMAND. tally.lua describes the kinds.
 
-# One line for each program: kind, seconds it may take, name, command. tests/tally.lua runs them and counts.
-# Kinds: `cmocka`, `busted` and `counts` must say what they did, `exit` counts as one; `!` behind a kind runs it alone.
-T_ASAN = LD_PRELOAD=$$(gcc -print-file-name=libasan.so)
-define plan_lines
-exit 60 build test -f $(B)/check/built
-exit 240 lint-arrows $(MAKE) B=$(B) lint-arrows
-exit 240 lint-format $(MAKE) B=$(B) lint-format
-exit! 600 lint-tidy $(MAKE) B=$(B) -k -j$(JOBS) lint-tidy
-exit! 600 lint-cppcheck $(MAKE) B=$(B) lint-cppcheck
-exit 240 lint-lua $(MAKE) B=$(B) lint-lua
-exit 60 edge-cases $(LUA) tests/lint/facts.lua .
-exit 60 hardened $(LUA) tests/lint/hardened.lua $(B)/veenad $(B)/veena
-$(if $(TOOL_SPECS),busted 300 tools $(call LUA_PATHS,release) $(BUSTED) $(TOOL_SPECS))
-$(foreach p,$(call all_units_of,release),cmocka 300 $p $p$(newline))
-$(foreach p,$(call all_units_of,asan),cmocka 300 $p $p$(newline))
-$(foreach p,$(TSAN_UNITS),cmocka 300 $p $(NO_ASLR) $p$(newline))
-$(foreach f,$(FUZZERS),counts 300 replay-$f $(B)/asan/fuzz/$f tests/fuzz/corpus/$(f:fuzz_%=%)$(newline))
-counts 300 micro BENCH=$(B)/release/bench $(LUA) tests/bench/micro.lua
-busted 300 spec $(call LUA_PATHS,release) $(BUSTED) $(SPECS)
-busted 300 spec-asan $(T_ASAN) $(call LUA_PATHS,asan) $(BUSTED) --filter-out=checker $(SPECS)
-endef
 define newline
 
 
 endef
-# In short they mostly wait, and go side by side, but for the one that takes all there is; in full some compare times.
-cluster_lines = $(foreach f,$(CLUSTER_SPECS),busted$(if $(filter full overload_spec,$2 $(basename $(notdir $f))),!) \
-	$1 $(basename $(notdir $f)) \
-	SCALE=$2 $(call cluster_run,$(call variant_of,$f)) $f$(newline))
 
-CHECK_PROGRAMS = $(call all_units_of,release) $(call all_units_of,asan) $(TSAN_UNITS) $(REPLAYS) \
-	$(B)/veenad $(B)/veena $(B)/tsan/veenad $(OLD_VEENAD) $(CLUSTER_HELPERS) $(MICRO_PROGRAMS) \
-	$(if 1,$(B)/sim/simulator) \
-	$(if 1,$(B)/lib/veena/spec.so $(B)/asan/lib/veena/spec.so)
+# $1 suite, $2 programs, $3 an optional wrapper command
+unit_lines = $(foreach p,$2,cmocka 300 $1/$(notdir $p) $3 $p$(newline))
+spec_line = busted 600 policies/spec $(call LUA_PATHS,release) $(BUSTED) $(SPECS)
+# $1 seconds, $2 scale, $3 specs. Short specs mostly wait, so they run side by side, except for the one that saturates
+# the machine. At full scale every spec runs alone.
+cluster_lines = $(foreach f,$3,busted$(if $(filter full %/overload_spec.lua,$2 $f),!) $1 \
+	cluster/$(basename $(notdir $f)) SCALE=$2 $(call cluster_run,$(call variant_of,$f)) $f$(newline))
 
-.PHONY: check check-run check-build faults faults-run
-check: deps ## everything once, short: builds, lint, units, fuzz corpora, specs, simulator, clusters
-	@$(MAKE) check-run
-faults: deps ## the same at full length, with the slow analyzers
-	@$(MAKE) faults-run
+define plan_test
+$(spec_line)
+$(call unit_lines,unit,$(call all_units_of,release))
+$(call cluster_lines,300,short,tests/cluster/replication_spec.lua)
+endef
 
-check-build: $(CHECK_PROGRAMS)
+define plan_common
+$(foreach t,$(LINTS),exit 900 lint/$(t:lint-%=%) $(MAKE) -k B=$(B) $t$(newline))
+exit 60 lint/edge-cases $(LUA) tests/lint/facts.lua .
+exit 60 lint/hardened $(LUA) tests/lint/hardened.lua $(B)/veenad $(B)/veena
+busted 300 tools/specs $(call LUA_PATHS,release) $(BUSTED) $(TOOL_SPECS)
+$(spec_line)
+busted 600 policies-asan/spec LD_PRELOAD=$$(gcc -print-file-name=libasan.so) $(call LUA_PATHS,asan) $(BUSTED) \
+	--filter-out=checker $(SPECS)
+counts 300 instructions/micro BENCH=$(B)/release/bench $(LUA) tests/bench/micro.lua
+$(call unit_lines,unit,$(call all_units_of,release))
+$(call unit_lines,unit-asan,$(call all_units_of,asan))
+$(call unit_lines,unit-tsan,$(TSAN_UNITS),$(NO_ASLR))
+$(foreach f,$(FUZZERS),counts 300 fuzz-corpus/$f $(B)/asan/fuzz/$f tests/fuzz/corpus/$(f:fuzz_%=%)$(newline))
+endef
 
-# What does not build is not there to be run, and so counts as failed; -k builds the rest.
-build_all = @rm -f $(B)/check/built; \
-	if $(MAKE) -k -j$(JOBS) check-build; then touch $(B)/check/built; fi
+define plan_check
+$(plan_common)
+counts! 900 simulator/sim $(B)/sim/simulator check
+jobs $(shell expr 2 \* $(JOBS))
+$(call cluster_lines,400,short,$(CLUSTER_SPECS))
+endef
+
+define plan_faults
+$(plan_common)
+exit! 3600 lint/analyze $(MAKE) -k -j$(JOBS) B=$(B) analyze
+counts! 7200 simulator/sim env SEEDS=3000 $(B)/sim/simulator check
+$(call cluster_lines,3600,full,$(CLUSTER_SPECS))
+endef
+
+.PHONY: test check faults test-build check-build faults-build test-run check-run faults-run
+test: deps-test ## Run the quick tests: unit tests, policy specs and one cluster smoke test
+	@$(MAKE) test-run
+check: deps ## Run every suite in its short form: lint, unit tests, specs, fuzz corpora, simulator, clusters
+	@$(MAKE) WERROR=1 check-run
+faults: deps ## Run every suite at full length, and the slow analyzers
+	@$(MAKE) WERROR=1 faults-run
+
+test-build: all $(call all_units_of,release) $(CLUSTER_HELPERS)
+check-build faults-build: test-build $(OLD_VEENAD) $(call all_units_of,asan) $(TSAN_UNITS) $(REPLAYS) \
+	$(B)/asan/lib/veena/spec.so $(B)/tsan/veenad $(MICRO_PROGRAMS) $(B)/sim/simulator
 
 $(B)/check/log:
 	@mkdir -p $@
 
-check-run: $(B)/check/log
-	$(build_all)
-	$(file >$(B)/check/plan,$(plan_lines))
-	$(if 1,$(file >>$(B)/check/plan,counts! 900 sim $(B)/sim/simulator check))
-	$(file >>$(B)/check/plan,$(call cluster_lines,300,short))
-	@MAKEFLAGS= VEENAD_OLD=$(OLD_VEENAD) $(LUA) tests/tally.lua -j $(JOBS) -o $(B)/check/log $(B)/check/plan
-
-faults-run: $(B)/check/log
-	$(build_all)
-	$(file >$(B)/check/plan,$(plan_lines))
-	$(file >>$(B)/check/plan,exit! 3600 analyze $(MAKE) -k -j$(JOBS) analyze B=$(B))
-	$(if 1,$(file >>$(B)/check/plan,counts! 7200 sim env SEEDS=3000 $(B)/sim/simulator check))
-	$(file >>$(B)/check/plan,$(call cluster_lines,3600,full))
-	@MAKEFLAGS= VEENAD_OLD=$(OLD_VEENAD) $(LUA) tests/tally.lua -j $(JOBS) -o $(B)/check/log $(B)/check/plan
+# A build failure counts as one failed test, and everything that did build still runs. SUITES='unit lint' selects suites.
+test-run check-run faults-run: %-run: $(B)/check/log
+	@rm -f $(B)/check/built; if $(MAKE) -k $(parallel) $*-build; then touch $(B)/check/built; fi
+	$(file >$(B)/check/plan,exit 60 build/programs test -f $(B)/check/built$(newline)$(plan_$*))
+	@MAKEFLAGS= $(LUA) tests/tally.lua -j $(JOBS) $(SUITES:%=-s %) -o $(B)/check/log $(B)/check/plan

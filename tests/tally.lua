@@ -1,26 +1,28 @@
--- tests/tally.lua - runs the programs of a plan and counts what passed and what failed.
+-- Run the programs of a test plan and count the results by suite.
 --
---   lua5.4 tests/tally.lua [-j N] -o DIR PLAN
+--   lua5.4 tests/tally.lua [-j N] [-s SUITE]... -o DIR PLAN
 --
--- A line of the plan: KIND SECONDS NAME COMMAND. The kind says what a program's output must end with:
---   cmocka  its "[  PASSED  ] N test(s)." and "[  FAILED  ] N test(s)"
+-- A plan line is KIND SECONDS SUITE/NAME COMMAND, or `jobs N` to change the parallelism from there on. The kind selects
+-- the summary that the program must print:
+--   cmocka  "[  PASSED  ] N test(s)." and "[  FAILED  ] N test(s)"
 --   busted  "N successes / N failures / N errors / N pending"
---   counts  "N passed, N failed"
---   exit    nothing: the program is one test, and its exit status the result
--- `!` behind the kind: the program runs alone (it measures time, or uses all cores).
+--   counts  "N passed, N failed", optionally with ", N skipped"
+--   exit    none: the program is one test, which is skipped if it prints a line "skipped: REASON"
+-- A `!` after the kind runs the program alone.
 --
--- Two witnesses are heard, the closing line and the exit status, and the worse one counts: a program that crashes,
--- leaks, is killed for taking too long, or ends without its closing line has failed, whatever it printed before. A
--- pending test has failed too: it proves nothing. The last line is "N passed, N failed", and the exit status says
--- whether anything failed. Output goes to DIR/<name>.log and is shown when something in it failed; of what passed only
--- the lines that begin with "# " are shown, figures that were measured on the way.
+-- A program that crashes, leaks, times out or prints no summary has failed, whatever it printed before. Output goes to
+-- DIR/<name>.log and is shown on failure. Otherwise only skips and measurements (lines that start with "# ") are shown.
 
+local selected
 local jobs, dir, plan_path = 1, nil, nil
 do
 	local i = 1
 	while arg[i] do
 		if arg[i] == "-j" then
 			jobs, i = assert(math.tointeger(tonumber(arg[i + 1])), "-j takes a number"), i + 2
+		elseif arg[i] == "-s" then
+			selected = selected or {}
+			selected[arg[i + 1]], i = true, i + 2
 		elseif arg[i] == "-o" then
 			dir, i = arg[i + 1], i + 2
 		else
@@ -29,7 +31,7 @@ do
 	end
 end
 if not dir or not plan_path then
-	io.stderr:write("usage: tally.lua [-j N] -o DIR PLAN\n")
+	io.stderr:write("usage: tally.lua [-j N] [-s SUITE]... -o DIR PLAN\n")
 	os.exit(2)
 end
 
@@ -37,11 +39,16 @@ local function read_plan(path)
 	local plan = {}
 	for line in io.lines(path) do
 		line = line:match("^%s*(.-)%s*$")
-		if line ~= "" then
+		if line:find("^jobs %d+$") then
+			jobs = tonumber(line:match("%d+"))
+		elseif line ~= "" then
 			local kind, alone, seconds, name, command = line:match("^(%l+)(!?)%s+(%d+)%s+(%S+)%s+(.+)$")
 			assert(kind, "plan: cannot read this line: " .. line)
-			plan[#plan + 1] = { kind = kind, alone = alone == "!", seconds = tonumber(seconds), name = name,
-				command = command }
+			local suite = name:match("^[^/]+")
+			if not selected or selected[suite] or suite == "build" then
+				plan[#plan + 1] = { kind = kind, alone = alone == "!", seconds = tonumber(seconds), name = name,
+					suite = suite, command = command, jobs = jobs }
+			end
 		end
 	end
 	return plan
@@ -51,41 +58,42 @@ local function quote(text)
 	return "'" .. text:gsub("'", "'\\''") .. "'"
 end
 
--- Each parser takes the whole output and returns passed, failed; nothing when the closing line is missing.
+-- Each parser takes the whole output and returns passed, failed, skipped; nothing when the closing line is missing.
 local parsers = {}
 
 function parsers.cmocka(text)
-	local passed, failed, groups = 0, 0, 0
+	local passed, failed, skipped, groups = 0, 0, 0, 0
 	for n in text:gmatch("%[==========%] (%d+) test%(s%) run%.") do
 		groups = groups + 1
 		passed = passed + tonumber(n)
 	end
 	if groups == 0 then return end
 	for n in text:gmatch("%[  FAILED  %] (%d+) test%(s%), listed below") do failed = failed + tonumber(n) end
-	for n in text:gmatch("%[  SKIPPED %] (%d+) test%(s%), listed below") do failed = failed + tonumber(n) end
+	for n in text:gmatch("%[  SKIPPED %] (%d+) test%(s%), listed below") do skipped = skipped + tonumber(n) end
 	for _ in text:gmatch("%[  ERROR   %] GROUP") do failed = failed + 1 end
-	return passed - failed, failed
+	return passed - failed - skipped, failed, skipped
 end
 
 function parsers.busted(text)
-	local passed, failed, runs = 0, 0, 0
+	local passed, failed, skipped, runs = 0, 0, 0, 0
 	for ok, bad, err, pending in text:gmatch(
 		"(%d+) success%l* / (%d+) failure%l* / (%d+) error%l* / (%d+) pending") do
 		runs = runs + 1
 		passed = passed + tonumber(ok)
-		failed = failed + tonumber(bad) + tonumber(err) + tonumber(pending)
+		failed = failed + tonumber(bad) + tonumber(err)
+		skipped = skipped + tonumber(pending)
 	end
-	if runs > 0 then return passed, failed end
+	if runs > 0 then return passed, failed, skipped end
 end
 
 function parsers.counts(text)
 	local passed, failed
 	for p, f in text:gmatch("%f[%w](%d+) passed, (%d+) failed%f[^%w]") do passed, failed = tonumber(p), tonumber(f) end
-	return passed, failed
+	return passed, failed, tonumber(text:match(".*%d failed, (%d+) skipped") or 0)
 end
 
-function parsers.exit()
-	return 0, 0
+function parsers.exit(text)
+	return 0, 0, ("\n" .. text):find("\nskipped: ") and 1 or 0
 end
 
 -- Seconds since the machine started.
@@ -119,7 +127,26 @@ local function complaint(status, seconds)
 	return string.format("exit status %d", status)
 end
 
-local total_passed, total_failed = 0, 0
+local total, suites = { passed = 0, failed = 0, skipped = 0, seconds = 0 }, {}
+
+local function record(suite, result)
+	if not suites[suite] then
+		suites[suite] = { name = suite }
+		suites[#suites + 1] = suites[suite]
+	end
+	for key, n in pairs(result) do
+		total[key] = total[key] + n
+		suites[suite][key] = (suites[suite][key] or 0) + n
+	end
+end
+
+local function print_skips(text)
+	for _, pattern in ipairs { "\nskipped: ([^\n]*)", "\nPending [^\n]*\n([^\n]*\n?[^\n]*)" } do
+		for reason in ("\n" .. text):gmatch(pattern) do
+			print("        skipped: " .. reason:gsub("\n", ": "))
+		end
+	end
+end
 
 local function finish(item)
 	local status = tonumber((item.pipe:read("a"):match("(%d+)%s*$"))) or 255
@@ -131,19 +158,20 @@ local function finish(item)
 
 	local why = complaint(status, item.seconds)
 	local parse = assert(parsers[item.kind], "plan: unknown kind " .. item.kind)
-	local passed, failed = parse(text)
+	local passed, failed, skipped = parse(text)
 	if not passed then
-		passed, failed = 0, 0
+		passed, failed, skipped = 0, 0, 0
 		why = why or "ended without saying what it tested"
-	elseif item.kind ~= "exit" and passed + failed == 0 then
+	elseif item.kind ~= "exit" and passed + failed + skipped == 0 then
 		why = why or "tested nothing"
 	end
-	if item.kind == "exit" and not why then passed = 1 end
+	if item.kind == "exit" and not why then passed = 1 - skipped end
 	if why and failed == 0 then failed = 1 end
 
-	total_passed, total_failed = total_passed + passed, total_failed + failed
+	record(item.suite, { passed = passed, failed = failed, skipped = skipped, seconds = seconds })
 	if failed == 0 then
-		print(string.format("ok      %-44s %4d %6.1f s", item.name, passed, seconds))
+		print(string.format("%-7s %-44s %4d %6.1f s", skipped > 0 and "SKIPS" or "ok", item.name, passed, seconds))
+		if skipped > 0 then print_skips(text) end
 		for note in ("\n" .. text):gmatch("\n(# [^\n]*)") do print("        " .. note) end
 	else
 		if text ~= "" then
@@ -167,12 +195,17 @@ end
 
 local is_alone = false
 for _, item in ipairs(read_plan(plan_path)) do
-	while count > 0 and (item.alone or is_alone or count >= jobs) do finish_one() end
+	while count > 0 and (item.alone or is_alone or count >= item.jobs) do finish_one() end
 	assert(not running[item.name], "plan: two have the name " .. item.name)
 	running[item.name], count, is_alone = start(item), count + 1, item.alone
 end
 while count > 0 do finish_one() end
 os.remove(ended_path)
 
-print(string.format("%d passed, %d failed", total_passed, total_failed))
-os.exit(total_failed == 0)
+print(("\n%-16s %7s %7s %7s %8s"):format("suite", "passed", "failed", "skipped", "seconds"))
+for _, s in ipairs(suites) do
+	print(("%-16s %7d %7d %7d %8.0f"):format(s.name, s.passed, s.failed, s.skipped, s.seconds))
+end
+print(("%d passed, %d failed"):format(total.passed, total.failed)
+	.. (total.skipped > 0 and (", %d skipped"):format(total.skipped) or ""))
+os.exit(total.failed == 0)

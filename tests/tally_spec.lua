@@ -42,12 +42,23 @@ describe("tally", function()
 		assert.is_nil(out:find("noise", 1, true))
 	end)
 
+	it("counts by suite and shows skips with their reasons", function()
+		local line, status, out = run(table.concat({
+			"cmocka 5 unit/a printf '[==========] 3 test(s) run.\\n[  SKIPPED ] 1 test(s), listed below:\\n'",
+			"cmocka 5 unit/b " .. CMOCKA,
+			"busted 5 cluster/c printf '0 successes / 0 failures / 0 errors / 1 pending\\n\\nPending -> c @ 1\\nno history\\n'",
+			"exit 5 lint/d echo 'skipped: no eslint'",
+		}, "\n"))
+		assert.same({ "5 passed, 0 failed, 3 skipped", "0" }, { line, status })
+		assert.matches("\nunit +5 +0 +1 ", out)
+		assert.matches("skipped: no history", out)
+		assert.matches("skipped: no eslint", out)
+	end)
+
 	-- One case for each way to fail: said by the output, by the status, or by what is missing.
 	local failures = {
 		["a failed cmocka test"] = { "cmocka 5 a printf '[==========] 3 test(s) run.\\n[  PASSED  ] 2 test(s).\\n"
 			.. "[  FAILED  ] 1 test(s), listed below:\\n'; exit 1", "2 passed, 1 failed" },
-		["a skipped cmocka test"] = { "cmocka 5 a printf '[==========] 3 test(s) run.\\n[  PASSED  ] 2 test(s).\\n"
-			.. "[  SKIPPED ] 1 test(s), listed below:\\n'", "2 passed, 1 failed" },
 		["a leak found after all tests passed"] = { "cmocka 5 a " .. CMOCKA .. "; exit 23", "3 passed, 1 failed" },
 		["a crash"] = { "cmocka 5 a kill -SEGV $$", "0 passed, 1 failed" },
 		["a program that says nothing"] = { "cmocka 5 a true", "0 passed, 1 failed" },
@@ -56,8 +67,6 @@ describe("tally", function()
 		["a program that hangs"] = { "cmocka 1 a " .. CMOCKA .. "; sleep 20", "3 passed, 1 failed" },
 		["a busted error"] = { "busted 5 a echo '2 successes / 1 failure / 1 error / 0 pending : 0 seconds'; exit 2",
 			"2 passed, 2 failed" },
-		["a pending busted test"] = { "busted 5 a echo '2 successes / 0 failures / 0 errors / 1 pending : 0 seconds'",
-			"2 passed, 1 failed" },
 		["a bad exit status"] = { "exit 5 a false", "0 passed, 1 failed" },
 	}
 	for what, case in pairs(failures) do

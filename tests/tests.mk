@@ -42,7 +42,7 @@ endef
 $(foreach f,$(FOLDERS),$(eval $(call unit_target,$f)))
 
 .PHONY: unit
-unit: $(addprefix unit-,$(FOLDERS)) ## builds and runs all unit tests (VARIANT=asan or tsan: sanitized)
+unit: $(addprefix unit-,$(FOLDERS)) ## Run the unit tests (ONLY=test_name, VARIANT=asan or tsan)
 
 # ---- interop: the real bbolt and bcrypt, in Go ----
 
@@ -59,7 +59,7 @@ PARTS ?= 10
 .PHONY: interop deps-interop
 deps-interop:
 	$(call install_debs,$(BUILD_DEBS) $(INTEROP_DEBS))
-interop: deps-interop ## bbolt files to and from Debian's bbolt and etcd, Go's bcrypt (TREES=100 TOPICS=100000 PARTS=10)
+interop: deps-interop ## Exchange files with Go's bbolt, etcd and bcrypt (TREES=100 TOPICS=100000 PARTS=10)
 	@$(MAKE) $(B)/interop/bolt $(B)/interop/mirror $(B)/veena $(B)/interop/htpasswd \
 		$(B)/release/unit/test_service_bcrypt
 	@mkdir -p $(B)/interop/files
@@ -79,11 +79,11 @@ $(B)/sim/simulator: $(SIM_SOURCES:%.c=$(B)/sim/%.o) $(call archives_of,sim,daemo
 		$(filter %.o,$^) $(call group,$(filter-out %/libdaemon.a,$(filter %.a,$^))) $(call libs_of,daemon) -ldl
 
 .PHONY: sim sim-seed sim-faults
-sim: $(B)/sim/simulator ## simulates SEEDS clusters from FIRST on; a failing seed is printed
+sim: $(B)/sim/simulator ## Simulate SEEDS clusters, starting at seed FIRST
 	$(B)/sim/simulator run
-sim-seed: $(B)/sim/simulator ## replays one SEED with its trace; FAULT=NAME switches a deliberate fault on
+sim-seed: $(B)/sim/simulator ## Replay one SEED with its trace (FAULT=NAME enables a deliberate fault)
 	$(B)/sim/simulator seed $(SEED)
-sim-faults: $(B)/sim/simulator ## searches a catching seed for each deliberate fault
+sim-faults: $(B)/sim/simulator ## Find a seed that catches each deliberate fault
 	$(B)/sim/simulator faults
 export FIRST SEEDS FAULT
 
@@ -129,21 +129,21 @@ cluster_run = $(call LUA_PATHS,release) VEENAD=$(B)/$1/veenad VEENA=$(B)/veena $
 variant_of = $(if $(filter %/threads_spec.lua,$1),tsan,release)
 
 .PHONY: spec cluster
-spec: $(B)/release/lib/veena/spec.so ## runs the specs of the policies and of lua/
+spec: $(B)/release/lib/veena/spec.so ## Run the policy specs (SPEC=file, FILTER=words)
 	$(call LUA_PATHS,release) $(BUSTED) --output=TAP $(if $(FILTER),--filter='$(FILTER)') $(or $(SPEC),$(SPECS))
-cluster: all $(B)/$(VARIANT)/veenad $(CLUSTER_HELPERS) $(OLD_VEENAD) ## runs the cluster tests (SCALE=full, SPEC=file, FILTER=words, VARIANT=tsan)
+cluster: all $(B)/$(VARIANT)/veenad $(CLUSTER_HELPERS) $(OLD_VEENAD) ## Run the cluster tests (SCALE=full, SPEC=file, FILTER=words, VARIANT=tsan)
 	$(call cluster_run,$(VARIANT)) --output=TAP $(if $(FILTER),--filter='$(FILTER)') $(or $(SPEC),tests/cluster)
 
 .PHONY: upgrade
-upgrade: all $(CLUSTER_HELPERS) $(OLD_VEENAD) ## replaces a cluster of the release before, or of FROM, node by node under load
+upgrade: all $(CLUSTER_HELPERS) $(OLD_VEENAD) ## Test a rolling upgrade from the last release (FROM=commit)
 	@test -n "$(OLD_TREE)" || { echo "commit $(FROM) is not in this clone; fetch it or set OLD_TREE" >&2; exit 2; }
 	$(call cluster_run,release) --output=TAP --filter='earlier release' \
 		tests/cluster/upgrade_spec.lua
 
 .PHONY: chaos
-chaos: all $(CLUSTER_HELPERS) ## kills, freezes, cuts and slows a cluster under all kinds of clients for T seconds
+chaos: all $(CLUSTER_HELPERS) ## Inject faults into a loaded cluster for T seconds
 	CHAOS_S=$(T) $(call LUA_PATHS,release) VEENAD=$(B)/veenad VEENA=$(B)/veena $(BUSTED) --output=TAP tests/cluster/chaos_spec.lua
 
 .PHONY: soak
-soak: all $(CLUSTER_HELPERS) ## half of what three nodes can do for T seconds: prints what grows, and fails if anything does
+soak: all $(CLUSTER_HELPERS) ## Load a cluster for T seconds and fail if its resource use grows
 	$(call LUA_PATHS,release) VEENAD=$(B)/veenad $(LUA) tests/cluster/soak.lua $(T)

@@ -29,7 +29,7 @@ $(B)/fuzz/fuzz_%: $(GEN:%=$(B)/gen/%.c) .FORCE
 		$(call libs_of,$(call fuzz_folder,fuzz_$*))
 
 .PHONY: fuzz
-fuzz: deps-fuzz ## fuzzes each decoder for T seconds (T=30), starting from the corpus
+fuzz: deps-fuzz ## Fuzz each parser for T seconds
 	@$(MAKE) $(FUZZERS:%=$(B)/fuzz/%)
 	@mkdir -p $(foreach f,$(FUZZERS),$(B)/fuzz/corpus/$(f:fuzz_%=%) tests/fuzz/corpus/$(f:fuzz_%=%))
 	@set -e; for f in $(FUZZERS:fuzz_%=%); do echo "fuzz_$$f: $(T) s"; \

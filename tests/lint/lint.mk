@@ -1,7 +1,9 @@
-# ---- lint ----
+# Linters, formatters and static analysis.
 
 C_FILES := $(filter %.c %.h,$(FILES))
 LUA_FILES := $(filter %.lua,$(FILES))
+# Run the command $2 if the optional tool $1 is installed, and report a skip otherwise.
+if_installed = $(Q)if command -v $1 >/dev/null; then $2; else echo "skipped: $1 is not installed"; fi
 TIDY_FLAGS = -std=c11 -D_GNU_SOURCE $(INCLUDES) -I.
 TIDIED := $(patsubst %.c,$(B)/lint/%.tidy,$(filter %.c,$(C_FILES)))
 
@@ -14,14 +16,17 @@ $(B)/lint/%.tidy: %.c .clang-tidy tests/.clang-tidy $(filter %.h,$(C_FILES))
 # It cannot follow a variable that a called function fills: gcc, clang and ASan do that better.
 CPPCHECK_NOT := --suppress=uninitvar --suppress=legacyUninitvar --suppress=ctuuninitvar --suppress=arrayIndexThenCheck
 
-.PHONY: lint lint-arrows lint-format lint-tidy lint-cppcheck lint-lua
-lint: lint-arrows lint-format lint-tidy lint-cppcheck lint-lua ## include arrows, rooms, bans, format, tidy, cppcheck
+LINTS := lint-tidy lint-cppcheck lint-arrows lint-format lint-lua lint-types lint-js
+.PHONY: lint $(LINTS)
+lint: $(LINTS) ## Run all linters
 lint-arrows:
 	$(Q)$(LUA) tests/lint/lint.lua .
 	$(Q)$(LUA) tests/lint/faults.lua .
 	$(Q)$(LUA) tests/lint/openapi.lua .
+# Each major version of clang-format formats a few constructs differently, so only one version can be the reference.
+CLANG_FORMAT ?= clang-format-14
 lint-format:
-	$(Q)clang-format --dry-run -Werror $(C_FILES)
+	$(call if_installed,$(CLANG_FORMAT),$(CLANG_FORMAT) --dry-run -Werror $(C_FILES))
 lint-tidy: $(TIDIED)
 lint-cppcheck:
 	@mkdir -p $(B)/lint/cppcheck
@@ -30,6 +35,16 @@ lint-cppcheck:
 		$(filter %.c,$(C_FILES))
 lint-lua:
 	$(Q)luacheck -q --no-color $(LUA_FILES)
+
+NEW_FILES = $(filter-out $(file <tests/lint/exempt.txt),$(FILES))
+export LUALS ?= lua-language-server
+NPM_BIN := tests/node_modules/.bin
+lint-types:
+	$(call if_installed,$(LUALS),tests/lint/types $(B)/lint/types \
+		$(filter-out tests/% spec/% %_spec.lua,$(filter %.lua,$(NEW_FILES))))
+lint-js:
+	$(call if_installed,$(NPM_BIN)/eslint,$(NPM_BIN)/eslint -c tests/lint/eslint.config.mjs \
+		$(filter %.js %.mjs,$(NEW_FILES)))
 
 # The slow analyzers, clang's and gcc's. Both follow a path through one file and guess what lies beyond; the findings
 # that were looked at and are none stand with their reasons in tests/lint/analyze_known.lua. gcc's finds more or less by
@@ -40,21 +55,21 @@ $(B)/analyze/%.log: %.c $(filter src/%.h,$(C_FILES))
 	@mkdir -p $(@D)
 	$(say) "ANALYZE $<"
 	$(Q)clang-tidy --quiet --config="{Checks: '$(ANALYZER_CHECKS)'}" $< -- $(TIDY_FLAGS) >$@.tmp 2>&1 && \
-		$(NO_ASLR) $(CC) $(filter-out -Werror,$(CFLAGS_common)) -O1 -fanalyzer -c -o /dev/null $< >>$@.tmp 2>&1 && \
+		$(NO_ASLR) $(CC) $(CFLAGS_common) -O1 -fanalyzer -c -o /dev/null $< >>$@.tmp 2>&1 && \
 		mv $@.tmp $@ || { cat $@.tmp; exit 1; }
 
 .PHONY: analyze
-analyze: $(ANALYZED) ## the slow analyzers: clang's, and gcc's -fanalyzer
+analyze: $(ANALYZED) ## Run the slow static analyzers of clang and gcc
 	$(Q)$(LUA) tests/lint/analyze.lua $(ANALYZED)
 
 .PHONY: fault-table
-fault-table: ## writes the table of known faults and their tests into tests/README.md
+fault-table: ## Regenerate the table of known faults and their tests
 	$(Q)$(LUA) tests/lint/faults.lua . --write
 
 .PHONY: openapi
-openapi: ## writes contrib/openapi.yaml from the routing table
+openapi: ## Regenerate contrib/openapi.yaml
 	$(Q)$(LUA) tests/lint/openapi.lua . --write
 
 .PHONY: fmt
-fmt: ## formats the C sources in place
-	$(Q)clang-format -i $(C_FILES)
+fmt: ## Format the C sources
+	$(Q)$(CLANG_FORMAT) -i $(C_FILES)

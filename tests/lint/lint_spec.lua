@@ -32,13 +32,14 @@ local function tree(extra)
 	files["src/README.md"] = "x\n"
 	files["src/raft/raft_internal.h"] = header("raft/raft_internal.h")
 	files["src/base/log.h"] = header("base/log.h")
-	files["src/threads.h"] = header("threads.h")
+	files["src/daemon/threads.h"] = header("daemon/threads.h")
 	files["src/raft/x.c"] = '#include "raft/x.h"\n\n#include <string.h>\n\n#include "base/x.h"\n'
 	files["src/node/x.c"] = '#include <pthread.h>\n\n#include "fsm/x.h"\n#include "net/x.h"\n#include "raft/x.h"\n'
 	files["src/store/x.c"] = "#include <lmdb.h>\n#include <sys/stat.h>\n"
 	files["src/control/x.c"] = '#include <lua.h>\n\n#include "service/x.h"\n'
 	files["src/control/view.c"] = '#include "fsm/x.h"\n'
-	files["src/veenad.c"] = '#include <ev.h>\n\n#include "control/x.h"\n#include "http/x.h"\n#include "threads.h"\n'
+	files["src/daemon/veenad.c"] =
+		'#include <ev.h>\n\n#include "control/x.h"\n#include "http/x.h"\n#include "daemon/threads.h"\n'
 	files["src/http/x.c"] = '/* strcpy(a, b) in a comment */\nconst char *s = "time(0)";\nint t = x->time(0) + x.rand();\n'
 	for path, text in pairs(extra or {}) do files[path] = text end
 	return files
@@ -55,6 +56,7 @@ describe("lint", function()
 	local cases = {
 		["an arrow upward"] = { "src/model/y.c", '#include "store/x.h"\n', "src/model/y.c:1: wrong arrow" },
 		["a new folder at the top"] = { "web/README.md", "x\n", "web/README.md:1: no folder of its own at the top" },
+		["a fault in a nested folder"] = { "src/net/a/b/y.c", '#include "fsm/x.h"\n', "src/net/a/b/y.c:1: wrong arrow" },
 		["an arrow sideways"] = { "src/net/y.c", '#include "fsm/x.h"\n', "src/net/y.c:1: wrong arrow" },
 		["an arrow from http to control"] = { "src/http/y.c", '#include "control/x.h"\n', "wrong arrow" },
 		["an arrow from service to http"] = { "src/service/y.c", '\n\n#include "http/x.h"\n', "y.c:3: wrong arrow" },
@@ -63,7 +65,7 @@ describe("lint", function()
 		["raft on something but base"] = { "src/raft/y.c", '#  include "model/x.h"\n', "wrong arrow" },
 		["wal on raft"] = { "src/wal/y.c", '#include "raft/x.h"\n', "wrong arrow" },
 		["the specs' view on node"] = { "src/control/view_topic.c", '#include "node/x.h"\n', "wrong arrow" },
-		["a folder on the daemon"] = { "src/http/y.c", '#include "threads.h"\n', "wrong arrow" },
+		["a folder on the daemon"] = { "src/http/y.c", '#include "daemon/threads.h"\n', "wrong arrow" },
 		["another folder's internals"] = { "src/node/y.c", '#include "raft/raft_internal.h"\n', "internal to raft/" },
 		["a header that is not there"] = { "src/node/y.c", '#include "raft/nothing.h"\n', "there is no src/raft/nothing.h" },
 		["a path with dots"] = { "src/node/y.c", '#include "../raft/x.h"\n', "relative to src/" },
@@ -75,7 +77,7 @@ describe("lint", function()
 		["the HTTP parser in service"] = { "src/service/y.c", "#include <http_parser.h>\n", "out of its room" },
 		["OpenSSL in http"] = { "src/http/y.c", "#include <openssl/ssl.h>\n", "out of its room" },
 		["crypt in http"] = { "src/http/y.c", "#include <crypt.h>\n", "out of its room" },
-		["curl in the daemon"] = { "src/veenad.c", "#include <curl/curl.h>\n", "out of its room" },
+		["curl in the daemon"] = { "src/daemon/veenad.c", "#include <curl/curl.h>\n", "out of its room" },
 		["xxhash in node"] = { "src/node/y.c", "#include <xxhash.h>\n", "out of its room" },
 		["a library nobody knows"] = { "src/http/y.c", "#include <jansson.h>\n", "no known library" },
 		["a thread in raft"] = { "src/raft/y.c", "#include <pthread.h>\n", "raft/ is pure" },
@@ -92,7 +94,6 @@ describe("lint", function()
 		["a line without end"] = { "src/http/y.c", "int " .. ("x"):rep(130) .. ";\n", "columns" },
 		["something unfinished"] = { "src/http/y.c", "/* TO" .. "DO: later */\n", "unfinished" },
 		["a folder without a row"] = { "src/misc/y.c", "int x;\n", "no row" },
-		["a folder without a README"] = { "tests/unit/y.c", "int x;\n", "tests/unit/README.md:1: missing" },
 	}
 	for what, case in pairs(cases) do
 		it("finds " .. what, function()

@@ -1,10 +1,9 @@
 -- Files that verbs read and write: a failure ends the verb with a sentence.
 
+local EXIT = require "veena.exit_codes"
 local client = require "veena.client"
 
 local files = {}
-
-local EXIT_FAILED = 1
 
 -- "-" is standard input.
 function files.read(name)
@@ -13,12 +12,12 @@ function files.read(name)
   end
   local file, why = io.open(name, "rb")
   if not file then
-    client.fail(EXIT_FAILED, why)
+    client.fail(EXIT.FAILED, why)
   end
   local text = file:read("a")
   file:close()
   if not text then
-    client.fail(EXIT_FAILED, name .. " cannot be read")
+    client.fail(EXIT.FAILED, name .. " cannot be read")
   end
   return text
 end
@@ -32,7 +31,7 @@ function files.write(name, text)
   local file, why = io.open(name, "wb")
   local ok = file and file:write(text)
   if not (ok and file:close()) then
-    client.fail(EXIT_FAILED, why or name .. " could not be written whole")
+    client.fail(EXIT.FAILED, why or name .. " could not be written whole")
   end
 end
 
@@ -45,7 +44,7 @@ end
 function files.read_policy(name)
   local text = files.read(name)
   if not utf8.len(text) or text:find("\0", 1, true) then
-    client.fail(EXIT_FAILED, name .. " is no text in UTF-8; save it as one")
+    client.fail(EXIT.FAILED, name .. " is no text in UTF-8; save it as one")
   end
   return text
 end

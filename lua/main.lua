@@ -3,14 +3,13 @@
 
 require "veena.aliases"
 
+local EXIT = require "veena.exit_codes"
 local client = require "veena.client"
 local help = require "veena.help"
 local options = require "veena.options"
 local repl = require "veena.repl"
 local term = require "veena.term"
 local version = require "veena.version"
-
-local EXIT_USAGE = 2
 
 local function complain(message)
   io.stderr:write("veena: ", message, "\n")
@@ -20,7 +19,7 @@ local function run(args)
   local global, rest, problem = options.read_global(args)
   if not global then
     complain(problem)
-    return EXIT_USAGE
+    return EXIT.USAGE
   end
   if global.version then
     print("veena " .. version)
@@ -29,7 +28,7 @@ local function run(args)
   if rest[1] == "-e" then
     if #rest ~= 2 then
       complain("-e takes one chunk of Lua")
-      return EXIT_USAGE
+      return EXIT.USAGE
     end
     return repl.evaluate(global, rest[2])
   end
@@ -42,10 +41,10 @@ local function run(args)
   end
   if #rest == 0 then
     complain("no command; `veena help` lists them, `veena repl` reads Lua from standard input")
-    return EXIT_USAGE
+    return EXIT.USAGE
   end
   if rest[1] == "help" then
-    return help.print({ table.unpack(rest, 2) }) and 0 or EXIT_USAGE
+    return help.print({ table.unpack(rest, 2) }) and 0 or EXIT.USAGE
   end
   if rest[1]:find("/", 1, true) then -- how a script that begins with `#!/usr/bin/env veena` is run
     table.insert(rest, 1, "run")
@@ -56,12 +55,12 @@ local function run(args)
   end
   if not verb then
     complain(help.unknown(rest))
-    return EXIT_USAGE
+    return EXIT.USAGE
   end
   local call, wrong = options.read_verb(verb, { table.unpack(rest, words + 1) })
   if not call then
     complain(verb.name .. ": " .. wrong .. "\nusage: veena " .. help.usage(verb))
-    return EXIT_USAGE
+    return EXIT.USAGE
   end
   call.global = global
   local ok, code = pcall(verb.run, client.new(global), call)

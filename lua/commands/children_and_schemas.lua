@@ -1,12 +1,11 @@
 -- The verbs about children and schemas.
 
+local EXIT = require "veena.exit_codes"
 local changes = require "veena.commands.dry_run"
 local client = require "veena.client"
 local http = require "veena.http"
 local json = require "veena.json"
 local output = require "veena.output"
-
-local EXIT_FAILED, EXIT_USAGE = 1, 2
 
 local fanout = {}
 
@@ -24,14 +23,14 @@ function fanout.read_document(given, what)
   elseif given:sub(1, 1) == "@" then
     local file, why = io.open(given:sub(2), "rb")
     if not file then
-      client.fail(EXIT_USAGE, what .. why)
+      client.fail(EXIT.USAGE, what .. why)
     end
     text = file:read("a")
     file:close()
   end
   local value, problem = json.decode(text or "")
   if value == nil then
-    client.fail(EXIT_USAGE, what .. (problem or "it is empty"))
+    client.fail(EXIT.USAGE, what .. (problem or "it is empty"))
   end
   return text
 end
@@ -47,7 +46,7 @@ function fanout.read_labels(given)
   if given:sub(1, 1) == "{" then
     local value, problem = json.decode(given)
     if type(value) ~= "table" then
-      client.fail(EXIT_USAGE, "labels: " .. (problem or "a JSON object is expected"))
+      client.fail(EXIT.USAGE, "labels: " .. (problem or "a JSON object is expected"))
     end
     return value
   end
@@ -122,7 +121,7 @@ local function get_schema(c, call)
   if not version then
     version = c:call("GET", topic_path(topic)).schema_version
     if version == 0 then
-      client.fail(EXIT_FAILED, ("%s has no schema"):format(topic))
+      client.fail(EXIT.FAILED, ("%s has no schema"):format(topic))
     end
   end
   local _, answer = c:call("GET", topic_path(topic, "schema", http.escape(tostring(version))))

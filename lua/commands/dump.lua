@@ -3,13 +3,12 @@
 -- A dump is of one index. What is no configuration is not in it: who owns topics and partitions, members, passwords of
 -- users and remotes.
 
+local EXIT = require "veena.exit_codes"
 local changes = require "veena.commands.dry_run"
 local client = require "veena.client"
 local http = require "veena.http"
 local json = require "veena.json"
 local seat = require "veena.commands.watch_and_settings"
-
-local EXIT_FAILED, EXIT_USAGE = 1, 2
 
 local dump = {}
 
@@ -153,7 +152,7 @@ local function read_file(path)
     local why
     file, why = io.open(path, "r")
     if not file then
-      client.fail(EXIT_FAILED, why)
+      client.fail(EXIT.FAILED, why)
     end
   end
   local entries, number = {}, 0
@@ -163,7 +162,7 @@ local function read_file(path)
       local entry, problem = json.decode(line)
       problem = problem or fault_of(entry)
       if problem then
-        client.fail(EXIT_USAGE, ("load: %s:%d: %s"):format(path, number, problem))
+        client.fail(EXIT.USAGE, ("load: %s:%d: %s"):format(path, number, problem))
       end
       entries[#entries + 1] = entry
     end
@@ -275,7 +274,7 @@ dump.load = {
     if #steps == 0 then
       print("nothing to do")
     end
-    return failed > 0 and EXIT_FAILED or 0
+    return failed > 0 and EXIT.FAILED or 0
   end,
 }
 

@@ -1,16 +1,15 @@
 -- The verbs that work on files of a node that does not run: from Narad's bbolt file, and back to it.
 
+local EXIT = require "veena.exit_codes"
 local client = require "veena.client"
 local json = require "veena.json"
 local offline = require "veena.offline"
 local output = require "veena.output"
 
-local EXIT_FAILED, EXIT_USAGE = 1, 2
-
 local function need_data(call)
   local dir = call.options.data
   if not dir or dir == "" then
-    client.fail(EXIT_USAGE, "--data names the data directory; it is missing")
+    client.fail(EXIT.USAGE, "--data names the data directory; it is missing")
   end
   return (dir:gsub("(.)/+$", "%1"))
 end
@@ -23,7 +22,7 @@ local function finish(call, report, problem, show)
     show(json.decode(report))
   end
   if problem then
-    client.fail(EXIT_FAILED, problem)
+    client.fail(EXIT.FAILED, problem)
   end
 end
 
@@ -79,9 +78,9 @@ local function read_map(call)
   for i, pair in ipairs(call.options.map or {}) do
     from[i], to[i] = pair:match("^([^=]+)=([^=]+)$")
     if not from[i] then
-      client.fail(EXIT_USAGE, ("--map is %q, OLD=NEW is expected"):format(pair))
+      client.fail(EXIT.USAGE, ("--map is %q, OLD=NEW is expected"):format(pair))
     elseif seen[from[i]] then
-      client.fail(EXIT_USAGE, ("--map says twice what %s becomes"):format(from[i]))
+      client.fail(EXIT.USAGE, ("--map says twice what %s becomes"):format(from[i]))
     end
     seen[from[i]] = true
   end

@@ -1,6 +1,7 @@
 -- The verbs about policies: what is in force, pushing, trying, what they decided, why a partition is as it is, brakes.
 -- verbs.lua hands in how verbs are made.
 
+local EXIT = require "veena.exit_codes"
 local changes = require "veena.commands.dry_run"
 local client = require "veena.client"
 local fanout = require "veena.commands.children_and_schemas"
@@ -8,7 +9,6 @@ local files = require "veena.files"
 local http = require "veena.http"
 local output = require "veena.output"
 
-local EXIT_FAILED, EXIT_USAGE = 1, 2
 local POLICIES = "/v1/policies"
 local DRY_RUN = changes.DRY_RUN
 local NOTE = { name = "note", kind = "text", help = "why, for those who read the history" }
@@ -88,14 +88,14 @@ end
 local function version_before(c, kind)
   local versions = c:call("GET", path_of(kind, "history")).versions
   if not versions[1] then
-    client.fail(EXIT_FAILED, ("rollback: no %s policy was pushed, so none can be taken back"):format(kind))
+    client.fail(EXIT.FAILED, ("rollback: no %s policy was pushed, so none can be taken back"):format(kind))
   elseif versions[1].source == "file" then
-    client.fail(EXIT_FAILED, ("rollback: %s is the file's, or what is shipped: nothing pushed is in force; "
+    client.fail(EXIT.FAILED, ("rollback: %s is the file's, or what is shipped: nothing pushed is in force; "
       .. "name a version of `veena policy history %s`"):format(kind, kind))
   end
   local pushed = push_of(versions, 1)
   if not pushed then
-    client.fail(EXIT_FAILED, ("rollback: the version before is no longer kept; name one of `veena policy history %s`, "
+    client.fail(EXIT.FAILED, ("rollback: the version before is no longer kept; name one of `veena policy history %s`, "
       .. "or give --file"):format(kind))
   end
   local before = versions[pushed + 1]
@@ -127,7 +127,7 @@ end
 local function read_several(call)
   local kinds, lib, alone = files.policies(call.args)
   if alone[1] then
-    client.fail(EXIT_USAGE, ("push: %q is no KIND=FILE"):format(alone[1]))
+    client.fail(EXIT.USAGE, ("push: %q is no KIND=FILE"):format(alone[1]))
   end
   return { kinds = kinds, lib = next(lib) and lib or nil }
 end
@@ -157,7 +157,7 @@ local function push(c, call)
   elseif file and #call.args == 2 then
     path, body = path_of(kind), { source = files.read_policy(file) }
   else
-    client.fail(EXIT_USAGE, "push: give KIND FILE, or KIND=FILE and lib/NAME=FILE for several at once")
+    client.fail(EXIT.USAGE, "push: give KIND FILE, or KIND=FILE and lib/NAME=FILE for several at once")
   end
   body.note, body.expected_version = call.options.note, call.options.over
   ask(c, call, "PUT", path, body, "the push", done)
@@ -215,7 +215,7 @@ local function try_body(call)
   if call.args[2] then
     local kinds, lib, alone = files.policies(table.move(call.args, 2, #call.args, 1, {}))
     if #alone ~= 1 or next(kinds) then
-      client.fail(EXIT_USAGE, "try: give one FILE, and lib/NAME=FILE for what it requires")
+      client.fail(EXIT.USAGE, "try: give one FILE, and lib/NAME=FILE for what it requires")
     end
     body.source, body.lib = files.read_policy(alone[1]), next(lib) and lib or nil
   end
@@ -375,7 +375,7 @@ return function(verb)
     run = function(c, call)
       local kind, file, version = call.args[1], call.args[2], call.options.against
       if not file and not version then
-        client.fail(EXIT_USAGE, "diff: give a FILE, or --against N to compare with the one in force")
+        client.fail(EXIT.USAGE, "diff: give a FILE, or --against N to compare with the one in force")
       end
       show_difference({ version and ("%s, version %d"):format(kind, version) or kind .. ", in force",
         (text_of(c, kind, version)) },
@@ -426,7 +426,7 @@ return function(verb)
     run = function(c, call)
       local kind, version = call.args[1], math.tointeger(tonumber(call.args[2]))
       if call.args[2] and not version then
-        client.fail(EXIT_USAGE, ("rollback: %q is no version"):format(call.args[2]))
+        client.fail(EXIT.USAGE, ("rollback: %q is no version"):format(call.args[2]))
       end
       local function done(body)
         local p = body.policies[1]

@@ -1,5 +1,6 @@
 -- The verbs of whoever writes policies: specs, the checker, a decision as a spec. Most need no server.
 
+local EXIT = require "veena.exit_codes"
 local client = require "veena.client"
 local files = require "veena.files"
 local http = require "veena.http"
@@ -10,7 +11,6 @@ local program = require "veena.program"
 local spec = require "veena.spec"
 local term = require "veena.term"
 
-local EXIT_FAILED = 1
 local MODULE = "veena/spec.so"
 
 -- ---- env, test ----
@@ -24,7 +24,7 @@ local function module_path()
       return place .. "?.so;;"
     end
   end
-  client.fail(EXIT_FAILED, ("%s is neither in %s nor in %s; `make install` puts it there"):format(MODULE, places[1],
+  client.fail(EXIT.FAILED, ("%s is neither in %s nor in %s; `make install` puts it there"):format(MODULE, places[1],
     places[2]))
 end
 
@@ -42,11 +42,11 @@ local function test(_, call)
   local folder = call.args[1] or "."
   local command = busted()
   if not command then
-    client.fail(EXIT_FAILED, "busted runs the specs, and it is missing; on Debian: apt-get install lua-busted")
+    client.fail(EXIT.FAILED, "busted runs the specs, and it is missing; on Debian: apt-get install lua-busted")
   end
   local _, _, code = os.execute(("cd %s && %s %s --pattern=_spec ."):format(files.quoted(folder), environment(),
     command))
-  return code == 0 and 0 or EXIT_FAILED
+  return code == 0 and 0 or EXIT.FAILED
 end
 
 local function print_environment()
@@ -60,7 +60,7 @@ end
 local function try(f, ...)
   local ok, result = pcall(f, ...)
   if not ok then
-    client.fail(EXIT_FAILED, type(result) == "table" and result.message or tostring(result))
+    client.fail(EXIT.FAILED, type(result) == "table" and result.message or tostring(result))
   end
   return result
 end
@@ -103,7 +103,7 @@ local function check(_, call)
   else
     show_check(r, call)
   end
-  return r.ok and 0 or EXIT_FAILED
+  return r.ok and 0 or EXIT.FAILED
 end
 
 -- ---- fixture ----
@@ -129,7 +129,7 @@ end
 -- shall choose neither.
 local function check_word(what, word, pattern)
   if type(word) ~= "string" or not word:find(pattern) then
-    client.fail(EXIT_FAILED, ("the answer names a %s that none has: %s"):format(what, output.clean(word)))
+    client.fail(EXIT.FAILED, ("the answer names a %s that none has: %s"):format(what, output.clean(word)))
   end
 end
 
@@ -261,7 +261,7 @@ local function remake(decision, texts)
     end
   end
   if said(all) ~= said(decision.intents) then
-    client.fail(EXIT_FAILED, ("made again, decision %s is another: the policy's text was changed since"):format(
+    client.fail(EXIT.FAILED, ("made again, decision %s is another: the policy's text was changed since"):format(
       decision.id))
   end
   return HEAD:format(decision.kind, decision.index, decision.id, os.date("!%Y-%m-%d %H:%M:%S", decision.at // 1),
@@ -289,7 +289,7 @@ local function fixture(c, call)
   check_word("decision", decision.id, "^%d+%-%d+$")
   check_word("kind of policy", decision.kind, "^%l+$")
   if not decision.saw then
-    client.fail(EXIT_FAILED, ("what decision %s saw was not kept, as it is of a sample; take one near it"):format(
+    client.fail(EXIT.FAILED, ("what decision %s saw was not kept, as it is of a sample; take one near it"):format(
       decision.id))
   end
   local texts = policies_of(c, decision)

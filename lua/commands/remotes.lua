@@ -2,12 +2,11 @@
 --
 -- The password of a remote is never a word of the command line: it comes from a file or from standard input.
 
+local EXIT = require "veena.exit_codes"
 local changes = require "veena.commands.dry_run"
 local client = require "veena.client"
 local http = require "veena.http"
 local output = require "veena.output"
-
-local EXIT_FAILED, EXIT_USAGE = 1, 2
 
 local LIMITS = {
   { name = "max-in-flight", kind = "integer", help = "requests to it at once, on each node" },
@@ -44,7 +43,7 @@ end
 local function read_file(option, path, how)
   local file, why = io.open(path, "rb")
   if not file then
-    client.fail(EXIT_USAGE, ("--%s: %s"):format(option, why))
+    client.fail(EXIT.USAGE, ("--%s: %s"):format(option, why))
   end
   local text = file:read(how) or ""
   file:close()
@@ -54,10 +53,10 @@ end
 local function read_password(call)
   local path, stdin = call.options["remote-password-file"], call.options["remote-password-stdin"]
   if path and stdin then
-    client.fail(EXIT_USAGE, "give --remote-password-file or --remote-password-stdin, not both")
+    client.fail(EXIT.USAGE, "give --remote-password-file or --remote-password-stdin, not both")
   end
   if stdin and call.global["password-stdin"] then
-    client.fail(EXIT_USAGE, "standard input holds one password: --password-stdin or --remote-password-stdin")
+    client.fail(EXIT.USAGE, "standard input holds one password: --password-stdin or --remote-password-stdin")
   end
   if path then
     return read_file("remote-password-file", path, "l")
@@ -117,7 +116,7 @@ local function create(c, call)
   local fields = read_fields(c, call)
   fields.name = call.args[1]
   if not fields.password then
-    client.fail(EXIT_USAGE, "a remote needs a password; give --remote-password-file or --remote-password-stdin")
+    client.fail(EXIT.USAGE, "a remote needs a password; give --remote-password-file or --remote-password-stdin")
   end
   local body, answer = c:call("POST", "/v1/remotes", fields)
   output.answer(call, body, answer, function()
@@ -128,7 +127,7 @@ end
 local function alter(c, call)
   local fields = read_fields(c, call)
   if not next(fields) then
-    client.fail(EXIT_USAGE, "nothing to change; `veena help remotes alter` lists what there is")
+    client.fail(EXIT.USAGE, "nothing to change; `veena help remotes alter` lists what there is")
   end
   local body, answer = c:call("PATCH", remote_path(call.args[1]), fields)
   output.answer(call, body, answer, function()
@@ -145,7 +144,7 @@ local function reencrypt(c, call)
     end
   end)
   if #body.failed > 0 then
-    client.fail(EXIT_FAILED, "some passwords could not be sealed anew")
+    client.fail(EXIT.FAILED, "some passwords could not be sealed anew")
   end
 end
 
@@ -180,7 +179,7 @@ return function(verb, shared)
     "veena children skip orders orders-eu --partition 2 --offset 7041",
     change_child("skip", "noted the skip for", function(o)
       if not o.partition or not o.offset then
-        client.fail(EXIT_USAGE, "both --partition and --offset are needed")
+        client.fail(EXIT.USAGE, "both --partition and --offset are needed")
       end
       return { partition = o.partition, offset = o.offset }
     end),

@@ -3,14 +3,13 @@
 -- A password is never a word of the command line, where others on the machine could read it: it is asked for on the
 -- terminal, or comes from a file or from standard input.
 
+local EXIT = require "veena.exit_codes"
 local changes = require "veena.commands.dry_run"
 local client = require "veena.client"
 local http = require "veena.http"
 local json = require "veena.json"
 local output = require "veena.output"
 local term = require "veena.term"
-
-local EXIT_FAILED, EXIT_USAGE = 1, 2
 
 local PASSWORD_OPTIONS = {
   { name = "user-password-file", kind = "text", help = "the user's password is this file's first line" },
@@ -32,7 +31,7 @@ local function read_grants(texts)
   for i, text in ipairs(texts or {}) do
     local action, list = text:match("^([^:]+):?(.*)$")
     if not action then
-      client.fail(EXIT_USAGE, ("--grant is %q, ACTION or ACTION:PATTERN[,PATTERN...] is expected"):format(text))
+      client.fail(EXIT.USAGE, ("--grant is %q, ACTION or ACTION:PATTERN[,PATTERN...] is expected"):format(text))
     end
     local patterns = {}
     for pattern in list:gmatch("[^,]+") do
@@ -68,11 +67,11 @@ end
 local function ask_twice(name)
   local one, why = term.secret(("new password of %s: "):format(name))
   if not one then
-    client.fail(EXIT_USAGE, (why or "no password was given")
+    client.fail(EXIT.USAGE, (why or "no password was given")
       .. "; give --user-password-file or --user-password-stdin")
   end
   if one ~= term.secret("once more: ") then
-    client.fail(EXIT_FAILED, "the two passwords differ; nothing was done")
+    client.fail(EXIT.FAILED, "the two passwords differ; nothing was done")
   end
   return one
 end
@@ -82,15 +81,15 @@ local function read_password(c, call, name)
   c:password()
   local path = call.options["user-password-file"]
   if path and call.options["user-password-stdin"] then
-    client.fail(EXIT_USAGE, "give --user-password-file or --user-password-stdin, not both")
+    client.fail(EXIT.USAGE, "give --user-password-file or --user-password-stdin, not both")
   end
   if call.options["user-password-stdin"] and call.global["password-stdin"] then
-    client.fail(EXIT_USAGE, "standard input holds one password: --password-stdin or --user-password-stdin")
+    client.fail(EXIT.USAGE, "standard input holds one password: --password-stdin or --user-password-stdin")
   end
   if path then
     local file, why = io.open(path, "r")
     if not file then
-      client.fail(EXIT_USAGE, ("--user-password-file: %s"):format(why))
+      client.fail(EXIT.USAGE, ("--user-password-file: %s"):format(why))
     end
     local line = first_line(file)
     file:close()
@@ -161,7 +160,7 @@ return function(verb, kit)
     run = function(c, call)
       local given = call.options.grant
       if (given == nil) == (call.options.none == nil) then
-        client.fail(EXIT_USAGE, "users grant: give all grants that the user shall have with --grant, or --none")
+        client.fail(EXIT.USAGE, "users grant: give all grants that the user shall have with --grant, or --none")
       end
       local user, answer = c:call("PUT", user_path(call.args[1], "grants"), { grants = read_grants(given) })
       output.answer(call, user, answer, function(u)

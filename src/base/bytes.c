@@ -25,11 +25,19 @@ int hex_digit(char c)
 	return -1;
 }
 
+void hex_encode(char *out, const void *bytes, size_t len)
+{
+	for (const uint8_t *p = bytes; len > 0; p++, len--) {
+		*out++ = HEX_DIGITS[*p >> 4];
+		*out++ = HEX_DIGITS[*p & 15];
+	}
+	*out = '\0';
+}
+
 void hex64(char out[HEX64_SIZE], uint64_t v)
 {
-	static const char digits[] = "0123456789abcdef";
 	for (int i = 15; i >= 0; i--, v >>= 4)
-		out[i] = digits[v & 15];
+		out[i] = HEX_DIGITS[v & 15];
 	out[16] = '\0';
 }
 

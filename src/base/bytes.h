@@ -99,7 +99,9 @@ static inline uint64_t get_be64(const void *p)
 	return (uint64_t)get_be32(p) << 32 | get_be32((const uint8_t *)p + 4);
 }
 
-int hex_digit(char c); /* 0..15 for a digit of either case, -1 for anything else */
+#define HEX_DIGITS "0123456789abcdef"
+void hex_encode(char *out, const void *bytes, size_t len); /* writes 2 * len digits and a NUL */
+int hex_digit(char c);                                     /* 0..15 for a digit of either case, -1 for anything else */
 /* Lower-case hex of a 64-bit number, 16 digits and a NUL. */
 #define HEX64_SIZE 17
 void hex64(char out[HEX64_SIZE], uint64_t v);

@@ -284,7 +284,6 @@ void log_write(enum log_level level, const char *event, const char *fmt, ...)
 
 const char *log_quote(char *out, size_t cap, const void *bytes, size_t len)
 {
-	static const char digits[] = "0123456789abcdef";
 	const uint8_t *p = bytes;
 	size_t n = 0;
 	for (size_t i = 0; i < len; i++) {
@@ -302,8 +301,8 @@ const char *log_quote(char *out, size_t cap, const void *bytes, size_t len)
 			out[n++] = (char)c;
 		} else {
 			memcpy(out + n, "\\u00", 4);
-			out[n + 4] = digits[c >> 4];
-			out[n + 5] = digits[c & 15];
+			out[n + 4] = HEX_DIGITS[c >> 4];
+			out[n + 5] = HEX_DIGITS[c & 15];
 			n += 6;
 		}
 	}

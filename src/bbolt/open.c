@@ -10,6 +10,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "base/fs.h"
 #include "base/mem.h"
 #include "bbolt/bbolt_internal.h"
 
@@ -49,20 +50,9 @@ int page_corrupt(const struct bbolt_file *f, uint64_t id, struct err *e, const c
 /* All of it, or *got bytes at the end of the file. */
 static int read_at(const struct bbolt_file *f, void *out, size_t len, uint64_t at, size_t *got, struct err *e)
 {
-	uint8_t *p = out;
-	*got = 0;
-	while (*got < len) {
-		const ssize_t n = pread(f->fd, p + *got, len - *got, (off_t)(at + *got));
-		if (n < 0 && errno == EINTR)
-			continue;
-		if (n < 0)
-			return err_set_errno(e, ERR_IO, errno, "%s: could not read at byte %" PRIu64, f->name,
-			                     at + *got);
-		if (n == 0)
-			break;
-		*got += (size_t)n;
-	}
-	return 0;
+	const ssize_t n = fs_read_at(f->fd, out, len, at);
+	*got = n < 0 ? 0 : (size_t)n;
+	return n < 0 ? fs_error(e, (int)-n, "read", f->name) : 0;
 }
 
 /* ---- pages ---- */

@@ -11,6 +11,7 @@
 #include "base/arena.h"
 #include "base/buf.h"
 #include "base/bytes.h"
+#include "base/fs.h"
 #include "base/mem.h"
 #include "codec/base64.h"
 #include "codec/json.h"
@@ -272,8 +273,5 @@ int bbolt_snapshot_write(const char *dir, const char *id, const char *from, uint
 	rc =
 	    fd < 0 ? fail(e, "create", path) : sync_and_close(fd, path, write_all(fd, meta.data, meta.len, path, e), e);
 	buf_fini(&meta);
-	if (rc)
-		return rc;
-	fd = open(dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-	return fd < 0 ? fail(e, "open", dir) : sync_and_close(fd, dir, 0, e);
+	return rc ? rc : fs_sync_dir(dir, e);
 }

@@ -15,6 +15,7 @@
 #include <unistd.h>
 
 #include "base/buf.h"
+#include "base/fs.h"
 #include "base/mem.h"
 #include "bbolt/bbolt_internal.h"
 
@@ -123,11 +124,8 @@ static int write_at(struct bbolt_writer *w, const void *bytes, size_t len, uint6
 		const ssize_t n = pwrite(w->fd, p, len, (off_t)at);
 		if (n < 0 && errno == EINTR)
 			continue;
-		if (n <= 0) {
-			const int errnum = n < 0 ? errno : ENOSPC;
-			const bool is_full = errnum == ENOSPC || errnum == EDQUOT || errnum == EFBIG;
-			return err_set_errno(e, is_full ? ERR_FULL : ERR_IO, errnum, "could not write %s", w->name);
-		}
+		if (n <= 0)
+			return fs_error(e, n < 0 ? errno : ENOSPC, "write", w->name);
 		p += n;
 		at += (uint64_t)n;
 		len -= (size_t)n;

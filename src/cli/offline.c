@@ -14,6 +14,7 @@
 #include <unistd.h>
 
 #include "base/arena.h"
+#include "base/fs.h"
 #include "base/log.h"
 #include "base/mem.h"
 #include "cli/cli.h"
@@ -118,14 +119,7 @@ int offline_sync_dir_of(const char *path, struct err *e)
 	char dir[OFFLINE_PATH_MAX];
 	const char *slash = strrchr(path, '/');
 	int rc = slash ? offline_path(dir, e, "%.*s/.", (int)(slash - path), path) : offline_path(dir, e, ".");
-	if (rc)
-		return rc;
-	const int fd = open(dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-	if (fd < 0)
-		return err_set_errno(e, ERR_IO, errno, "could not open %s", dir);
-	rc = fsync(fd) == 0 ? 0 : err_set_errno(e, ERR_IO, errno, "could not sync %s", dir);
-	close(fd);
-	return rc;
+	return rc ? rc : fs_sync_dir(dir, e);
 }
 
 int offline_publish_state(const char *data_dir, const char *path, uint64_t time_ms, struct err *e)

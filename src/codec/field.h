@@ -252,4 +252,7 @@ void record_visit(const struct record_type *t, const void *rec, unsigned flags, 
 void record_visit_fields(const struct record_type *t, const void *rec, unsigned flags, const struct record_visitor *v,
                          void *arg); /* without the outer begin_object and end_object */
 
+/* Decimal text of an integer, no NUL; `out` holds 20 bytes. Returns its length. */
+size_t decimal_text(char out[20], int64_t v);
+
 #endif /* CODEC_FIELD_H */

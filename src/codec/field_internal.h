@@ -47,7 +47,4 @@ bool str_map_is_sorted(const struct str_map *m);
 bool offsets_map_is_sorted(const struct offsets_map *m);
 bool record_map_is_sorted(const struct record_list *l, const struct record_type *t);
 
-/* Decimal text of an integer, no NUL; `out` holds 20 bytes. Returns its length. */
-size_t decimal_text(char out[20], int64_t v);
-
 #endif /* CODEC_FIELD_INTERNAL_H */

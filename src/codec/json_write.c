@@ -46,7 +46,6 @@ void json_end_array(struct json_writer *w)
 /* What replaces an ASCII byte inside a string; NULL: it stands for itself. `tmp` holds 7 bytes. */
 static const char *ascii_escape(uint8_t c, char tmp[7])
 {
-	static const char hex[] = "0123456789abcdef";
 	switch (c) {
 	case '"': return "\\\"";
 	case '\\': return "\\\\";
@@ -64,8 +63,8 @@ static const char *ascii_escape(uint8_t c, char tmp[7])
 		break;
 	}
 	memcpy(tmp, "\\u00", 4);
-	tmp[4] = hex[c >> 4];
-	tmp[5] = hex[c & 15];
+	tmp[4] = HEX_DIGITS[c >> 4];
+	tmp[5] = HEX_DIGITS[c & 15];
 	tmp[6] = '\0';
 	return tmp;
 }

@@ -21,7 +21,6 @@
 #include "control/testkit/spec_internal.h"
 
 #define ASK_MS 3000                 /* of all that one question runs: passes wait meanwhile */
-#define ASK_COPY_MAX (512ull << 20) /* bytes of a state that is copied to be changed */
 #define ASK_MEMORY_MAX (256u << 20) /* bytes of the host's Lua state, which holds copies of what policies return */
 #define HOOK_EVERY 1000             /* instructions */
 

@@ -3,8 +3,6 @@
 
 #include <string.h>
 
-#include "codec/field_internal.h"
-
 #define OMIT FIELD_OMITEMPTY
 #define SECRET FIELD_SECRET
 

@@ -1,6 +1,8 @@
 #include "model/remotes.h"
 
 #include <inttypes.h>
+#include <openssl/sha.h>
+#include <stdlib.h>
 #include <string.h>
 
 #include "codec/base64.h"
@@ -204,47 +206,45 @@ bool pem_next_certificate(struct str *text, struct buf *der)
 	return true;
 }
 
-static void add_certificate(struct sha512 *h, const struct buf *der)
+static void add_certificate(struct buf *pem, const struct buf *der)
 {
 	struct buf text = { 0 };
 	base64_encode((char *)buf_reserve(&text, base64_size(der->len)),
 	              (struct str){ (const char *)der->data, der->len });
 	const size_t len = base64_size(der->len);
-	sha512_add(h, PEM_BEGIN "\n", sizeof(PEM_BEGIN));
+	buf_put(pem, PEM_BEGIN "\n", sizeof(PEM_BEGIN));
 	for (size_t i = 0; i < len; i += PEM_LINE) {
-		sha512_add(h, text.data + i, len - i < PEM_LINE ? len - i : PEM_LINE);
-		sha512_add(h, "\n", 1);
+		buf_put(pem, text.data + i, len - i < PEM_LINE ? len - i : PEM_LINE);
+		buf_put(pem, "\n", 1);
 	}
-	sha512_add(h, PEM_END "\n", sizeof(PEM_END));
+	buf_put(pem, PEM_END "\n", sizeof(PEM_END));
 	buf_fini(&text);
 }
 
 bool remote_trust_anchor(struct str ca_pem, char out[REMOTE_ANCHOR_SIZE])
 {
-	static const char digits[] = "0123456789abcdef";
-	uint8_t digest[SHA512_SIZE];
+	uint8_t digest[SHA512_DIGEST_LENGTH];
 	struct buf der = { 0 };
-	struct sha512 h;
+	struct buf pem = { 0 };
 	size_t n = 0;
 	if (ca_pem.len == 0) {
 		memcpy(out, REMOTE_ANCHOR_SYSTEM, sizeof(REMOTE_ANCHOR_SYSTEM));
 		return true;
 	}
-	sha512_init(&h);
 	for (; pem_next_certificate(&ca_pem, &der); n++)
-		add_certificate(&h, &der);
+		add_certificate(&pem, &der);
 	buf_fini(&der);
 	while (ca_pem.len && is_space(*ca_pem.p))
 		ca_pem = (struct str){ ca_pem.p + 1, ca_pem.len - 1 };
-	if (n == 0 || ca_pem.len)
-		return false;
-	sha512_end(&h, digest);
-	for (size_t i = 0; i < SHA512_SIZE; i++) {
-		out[2 * i] = digits[digest[i] >> 4];
-		out[2 * i + 1] = digits[digest[i] & 15];
+	const bool is_valid = n > 0 && ca_pem.len == 0;
+	if (is_valid) {
+		/* The result enters replicated state, so a failure on one server must not become a refusal. */
+		if (!SHA512(pem.data, pem.len, digest))
+			abort();
+		hex_encode(out, digest, sizeof(digest));
 	}
-	out[2 * SHA512_SIZE] = '\0';
-	return true;
+	buf_fini(&pem);
+	return is_valid;
 }
 
 /* ---- credentials ---- */

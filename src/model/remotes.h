@@ -12,7 +12,6 @@
 
 #include "base/buf.h"
 #include "base/bytes.h"
-#include "base/sha512.h"
 #include "model/records.h"
 #include "model/rules.h"
 
@@ -50,7 +49,7 @@ MUST_CHECK int rules_check_remote_limits(const struct remote_limits_patch *p, st
 bool pem_next_certificate(struct str *text, struct buf *der);
 
 #define REMOTE_ANCHOR_SYSTEM "system-roots"
-#define REMOTE_ANCHOR_SIZE (2 * SHA512_SIZE + 1)
+#define REMOTE_ANCHOR_SIZE (128 + 1) /* a SHA-512 digest in hex */
 
 /* What a credential is bound to: the digest, in hex, of the certificates in order, each spelt anew, so that line
  * lengths and what stands between them do not count; of "" REMOTE_ANCHOR_SYSTEM. False: not a bundle. */

@@ -100,8 +100,6 @@ struct host_port {
 	bool is_v6;
 };
 
-#define HOST_PORT_MAX 261 /* host name of 253 bytes, or a bracketed IPv6, ':' and five digits, rounded up */
-
 /* "host:port" or "[v6]:port". False: anything else, an empty host, or a port that is not 1..65535. */
 bool host_port_parse(struct str s, struct host_port *out);
 bool rule_host_port(struct str s);

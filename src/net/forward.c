@@ -79,11 +79,6 @@ void net_forward_free(struct net_forward *f)
 	mem_free(f);
 }
 
-void net_forward_set_self(struct net_forward *f, const struct net_hello *self)
-{
-	net_dialler_set_self(f->dialler, self);
-}
-
 void net_forward_target(struct net_forward *f, const char *addr)
 {
 	if (strcmp(f->dial ? net_dial_addr(f->dial) : "", addr) == 0)

@@ -55,8 +55,6 @@ struct net_forward_options {
 struct net_forward *net_forward_new(const struct net_forward_options *o);
 void net_forward_free(struct net_forward *f); /* accepts NULL */
 
-void net_forward_set_self(struct net_forward *f, const struct net_hello *self); /* for hellos from here on */
-
 /* Where the leader listens (its cluster address); "" = nobody. Another address than before ends the link: the caller
  * treats what it sent and has no answer for as after on_down. The same address changes nothing. */
 void net_forward_target(struct net_forward *f, const char *addr);

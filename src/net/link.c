@@ -513,16 +513,6 @@ void net_link_set_frame_max(struct net_link *l, size_t frame_max)
 	l->frame_max = frame_max;
 }
 
-void net_link_set_hooks(struct net_link *l, const struct net_link_hooks *hooks)
-{
-	l->hooks = *hooks;
-}
-
-const struct net_stream *net_link_stream(const struct net_link *l)
-{
-	return &l->stream;
-}
-
 struct net_stream net_link_release(struct net_link *l)
 {
 	struct net_stream stream = net_stream_plain(-1);

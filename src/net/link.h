@@ -48,9 +48,6 @@ bool net_link_flush(struct net_link *l);
 /* While paused nothing more is read: back-pressure. Frames that came with the last read are still delivered. */
 void net_link_pause(struct net_link *l, bool paused);
 void net_link_set_frame_max(struct net_link *l, size_t frame_max);
-void net_link_set_hooks(struct net_link *l, const struct net_link_hooks *hooks);
-
-const struct net_stream *net_link_stream(const struct net_link *l); /* for questions; the link's */
 
 /* Frees the link and gives its stream away; one without a descriptor when that cannot be done cleanly: something is
  * unsent, or bytes of a further frame were read already. */

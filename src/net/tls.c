@@ -170,11 +170,6 @@ int net_tls_reload(struct net_tls *t, struct err *e)
 	return 0;
 }
 
-bool net_tls_is_mutual(const struct net_tls *t)
-{
-	return t->files.ca != NULL;
-}
-
 static SSL_CTX *current_context(struct net_tls *t)
 {
 	(void)pthread_mutex_lock(&t->lock);

@@ -34,7 +34,6 @@ MUST_CHECK int net_tls_new(const struct net_tls_files *files, struct net_tls **o
 void net_tls_free(struct net_tls *t); /* sessions may still live; accepts NULL */
 /* Reads the files again, for sessions from here on. After an error what was loaded before stays. */
 MUST_CHECK int net_tls_reload(struct net_tls *t, struct err *e);
-bool net_tls_is_mutual(const struct net_tls *t); /* it asks for certificates */
 /* Does the own certificate name this node or its address, for a server and for a client, as others will check it? */
 bool net_tls_names_self(struct net_tls *t, const char *id, const char *host);
 

@@ -35,16 +35,6 @@ static int join_path(char out[PATH_MAX], const char *dir, const char *name, stru
 	return n > 0 && n < PATH_MAX ? 0 : err_set(e, ERR_INVALID, "%s: the path is too long", dir);
 }
 
-int store_sync_dir(const char *dir, struct err *e)
-{
-	int fd = open(dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-	if (fd < 0)
-		return err_set_errno(e, ERR_IO, errno, "%s: cannot open", dir);
-	int rc = fsync(fd) == 0 ? 0 : err_set_errno(e, ERR_IO, errno, "%s: cannot sync the directory", dir);
-	close(fd);
-	return rc;
-}
-
 static int remove_file(const char *dir, const char *name, struct err *e)
 {
 	char path[PATH_MAX];
@@ -159,7 +149,7 @@ static int write_mark(const char *dir, const char *line, size_t len, struct err 
 	close(fd);
 	if (rc == 0 && rename(temp, path) != 0)
 		rc = err_set_errno(e, store_code(errno), errno, "%s: cannot rename to %s", temp, STORE_MARK_FILE);
-	return rc ? rc : store_sync_dir(dir, e);
+	return rc ? rc : fs_sync_dir(dir, e);
 }
 
 int store_mark_dirty(const char *dir, struct err *e)
@@ -189,7 +179,7 @@ int store_mark_clean(const char *dir, uint64_t txn_id, struct err *e)
 int store_mark_remove(const char *dir, struct err *e)
 {
 	int rc = remove_file(dir, STORE_MARK_FILE, e);
-	return rc ? rc : store_sync_dir(dir, e);
+	return rc ? rc : fs_sync_dir(dir, e);
 }
 
 /* ---- judging ---- */
@@ -281,5 +271,5 @@ int store_set_aside(const char *dir, struct err *e)
 		rc = remove_file(dir, STORE_LOCK_FILE, e);
 	if (rc == 0 && rename(from, to) != 0)
 		rc = err_set_errno(e, ERR_IO, errno, "%s: cannot rename to %s", from, STORE_STALE_FILE);
-	return rc ? rc : store_sync_dir(dir, e);
+	return rc ? rc : fs_sync_dir(dir, e);
 }

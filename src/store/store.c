@@ -226,7 +226,7 @@ static int create_file(const char *path, const char *dir, struct err *e)
 	if (fd < 0)
 		return err_set_errno(e, store_code(errno), errno, "%s: cannot create", path);
 	close(fd);
-	return store_sync_dir(dir, e);
+	return fs_sync_dir(dir, e);
 }
 
 static void unlink_scratch(const char *path)
@@ -429,7 +429,7 @@ static int swap_files(const char *dir, const char *file, const char *path, bool 
 	if (rename(path, file) != 0)
 		return err_set_errno(e, store_code(errno), errno, "%s: cannot rename to %s", path, file);
 	*swapped = true;
-	rc = store_sync_dir(dir, e);
+	rc = fs_sync_dir(dir, e);
 	return rc ? rc : store_mark_clean(dir, info.txn_id, e);
 }
 

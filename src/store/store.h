@@ -139,7 +139,6 @@ void store_abort(struct store_txn *t);                           /* takes t; rea
 
 /* Of the snapshot a read transaction sees; of a write transaction: the id its commit will have. */
 uint64_t store_txn_id(const struct store_txn *t);
-bool store_txn_writes(const struct store_txn *t);
 /* Why the last call on `t` that answered neither 0 nor ERR_NOTFOUND did so. Borrowed until `t` ends. */
 const struct err *store_txn_error(const struct store_txn *t);
 

@@ -9,6 +9,7 @@
 #include <stdint.h>
 #include <sys/types.h>
 
+#include "base/fs.h"
 #include "store/mark.h"
 #include "store/store.h"
 
@@ -83,6 +84,5 @@ MUST_CHECK int store_pad_image(int fd, off_t from, struct err *e);
 MUST_CHECK int store_mark_dirty(const char *dir, struct err *e);
 MUST_CHECK int store_mark_clean(const char *dir, uint64_t txn_id, struct err *e);
 int store_mark_remove(const char *dir, struct err *e);
-int store_sync_dir(const char *dir, struct err *e);
 
 #endif /* STORE_STORE_INTERNAL_H */

@@ -218,11 +218,6 @@ uint64_t store_txn_id(const struct store_txn *t)
 	return mdb_txn_id(t->txn);
 }
 
-bool store_txn_writes(const struct store_txn *t)
-{
-	return t->writes;
-}
-
 const struct err *store_txn_error(const struct store_txn *t)
 {
 	return &t->error;

@@ -3,7 +3,6 @@
 
 local FILLED = "the callee, in another file, fills it whenever it returns 0, which was asked"
 local NEVER_NULL = "the allocator, in another file, never returns NULL"
-local EXPANDED = "the loops before wrote all eighty words"
 local FILLED_BELOW = "written when the container was opened, at the same depth; the reader pairs the events"
 
 return {
@@ -16,10 +15,6 @@ return {
 	{ "src/base/buf.h", "clang-analyzer-core.NonNullParamChecker", "a frame of bbolt/walk.c has its page" },
 	{ "src/base/mem.c", "-Wanalyzer-possible-null-argument", "mem_alloc ends the program instead" },
 	{ "src/base/mem.c", "-Wanalyzer-possible-null-argument", "mem_alloc ends the program instead" },
-	{ "src/base/sha512.c", "-Wanalyzer-use-of-uninitialized-value", EXPANDED },
-	{ "src/base/sha512.c", "-Wanalyzer-use-of-uninitialized-value", EXPANDED },
-	{ "src/base/sha512.c", "-Wanalyzer-use-of-uninitialized-value", EXPANDED },
-	{ "src/base/sha512.c", "-Wanalyzer-use-of-uninitialized-value", EXPANDED },
 	{ "src/bbolt/open.c", "clang-analyzer-core.UndefinedBinaryOperatorResult", FILLED },
 	{ "src/bbolt/open.c", "clang-analyzer-core.UndefinedBinaryOperatorResult", FILLED },
 	{ "src/bbolt/open.c", "clang-analyzer-core.UndefinedBinaryOperatorResult", FILLED },
@@ -40,8 +35,6 @@ return {
 	{ "src/fsm/members/brokers.c", "-Wanalyzer-use-of-uninitialized-value", FILLED },
 	{ "src/fsm/topics/topic_state.c", "-Wanalyzer-null-dereference", NEVER_NULL },
 	{ "src/fsm/topics/topic_state.c", "clang-analyzer-core.CallAndMessage", FILLED },
-	{ "src/http/head.c", "-Wanalyzer-null-argument", "a target of a scanned head is never NULL" },
-	{ "src/http/head.c", "-Wanalyzer-null-dereference", "its length was asked first" },
 	{ "src/http/wire.c", "clang-analyzer-core.UndefinedBinaryOperatorResult", "open_head sets the count, or fails" },
 	{ "src/http/wire.c", "clang-analyzer-core.UndefinedBinaryOperatorResult", "open_head sets the count, or fails" },
 	{ "src/model/entry.c", "clang-analyzer-core.uninitialized.UndefReturn", FILLED },

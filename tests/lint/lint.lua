@@ -47,7 +47,7 @@ local ROOMS = {
 	{ "^lualib%.h$", "control", "cli" },
 	{ "^ev%.h$", "net", "http", "daemon" },
 	{ "^msgpack", "codec", "net" },
-	{ "^http_parser%.h$", "http" },
+	{ "^openssl/sha%.h$", "model", "net", "service" },
 	{ "^openssl/", "net", "service" },
 	{ "^crypt%.h$", "service" },
 	{ "^curl/", "cli" },
@@ -55,6 +55,7 @@ local ROOMS = {
 	{ "^editline/", "cli" },
 	{ "^xxhash%.h$", "fsm", "store" },
 	{ "^zstd%.h$", "control" },
+	{ "^arm_acle%.h$", "base" },
 	{ "^nmmintrin%.h$", "base" },
 }
 

@@ -18,7 +18,6 @@
 
 #define HEADER 10
 enum copy_state { COPY_BEHIND, COPY_IN_SYNC, COPY_COMING };
-#define ROW_MAX (HEADER + FSM_REPLICAS_MAX * (1 + 2 * 256))
 
 static const struct str nothing = { "", 0 };
 

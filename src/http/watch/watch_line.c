@@ -93,7 +93,6 @@ static void begin_line(struct http_watch *w)
 /* Closes the text that begin_line opened: the last brace, the frame of the stream, the length of the chunk. */
 static void end_line(struct http_watch *w, raft_index index, bool more)
 {
-	static const char digits[] = "0123456789abcdef";
 	struct buf *out = &w->conn->out;
 	size_t head = w->line_at + 10;
 
@@ -109,7 +108,7 @@ static void end_line(struct http_watch *w, raft_index index, bool more)
 	size_t n = out->len - head;
 
 	for (size_t i = 0; i < 8; i++, n >>= 4)
-		out->data[w->line_at + 7 - i] = (uint8_t)digits[n & 15];
+		out->data[w->line_at + 7 - i] = (uint8_t)HEX_DIGITS[n & 15];
 	buf_puts(out, "\r\n");
 }
 

@@ -15,6 +15,7 @@
 #include "base/bytes.h"
 #include "base/crc32c.h"
 #include "base/fault.h"
+#include "base/fs.h"
 #include "base/mem.h"
 #include "base/pages.h"
 #include "fsm/fsm.h"
@@ -26,41 +27,12 @@
 
 /* ---- small file calls ---- */
 
-static int code_of(int errnum)
-{
-	return errnum == ENOSPC || errnum == EDQUOT || errnum == EFBIG ? ERR_FULL : ERR_IO;
-}
-
-static int fail_errno(struct err *e, int errnum, const char *what, const char *path)
-{
-	return err_set_errno(e, code_of(errnum), errnum, "could not %s %s", what, path);
-}
-
 static int open_to_read(const char *path, int *fd, struct err *e)
 {
 	*fd = open(path, O_RDONLY | O_CLOEXEC | O_NOFOLLOW);
 	if (*fd >= 0)
 		return 0;
-	return errno == ENOENT ? err_set(e, ERR_NOTFOUND, "%s: no such file", path)
-	                       : fail_errno(e, errno, "open", path);
-}
-
-static int read_all(int fd, void *out, size_t len, uint64_t at, const char *path, struct err *e)
-{
-	uint8_t *p = out;
-	while (len > 0) {
-		const ssize_t n = pread(fd, p, len, (off_t)at);
-		if (n < 0 && errno == EINTR)
-			continue;
-		if (n < 0)
-			return fail_errno(e, errno, "read", path);
-		if (n == 0)
-			return err_set(e, ERR_CORRUPT, "%s: ends at byte %" PRIu64, path, at);
-		p += n;
-		at += (uint64_t)n;
-		len -= (size_t)n;
-	}
-	return 0;
+	return errno == ENOENT ? err_set(e, ERR_NOTFOUND, "%s: no such file", path) : fs_error(e, errno, "open", path);
 }
 
 static int write_all(int fd, const void *bytes, size_t len, uint64_t at, const char *path, struct err *e)
@@ -68,33 +40,28 @@ static int write_all(int fd, const void *bytes, size_t len, uint64_t at, const c
 	int errnum = pages_write(fd, bytes, len, at);
 	if (!errnum)
 		errnum = pages_hand_over_new(fd, at, at + len);
-	return errnum ? fail_errno(e, errnum, "write", path) : 0;
+	return errnum ? fs_error(e, errnum, "write", path) : 0;
 }
 
 static int size_of(int fd, const char *path, uint64_t *out, struct err *e)
 {
 	struct stat st;
 	if (fstat(fd, &st) != 0)
-		return fail_errno(e, errno, "look at", path);
+		return fs_error(e, errno, "look at", path);
 	if (!S_ISREG(st.st_mode))
 		return err_set(e, ERR_CORRUPT, "%s: not a regular file", path);
 	*out = (uint64_t)st.st_size;
 	return 0;
 }
 
-static int sync_path(const char *path, int flags, struct err *e)
-{
-	const int fd = open(path, flags | O_CLOEXEC);
-	if (fd < 0)
-		return fail_errno(e, errno, "open", path);
-	const int rc = fsync(fd) == 0 ? 0 : fail_errno(e, errno, "sync", path);
-	close(fd);
-	return rc;
-}
-
 int snapfile_sync(const char *path, struct err *e)
 {
-	return sync_path(path, O_RDWR, e);
+	const int fd = open(path, O_RDWR | O_CLOEXEC);
+	if (fd < 0)
+		return fs_error(e, errno, "open", path);
+	const int rc = fsync(fd) == 0 ? 0 : fs_error(e, errno, "sync", path);
+	close(fd);
+	return rc;
 }
 
 static void dir_path(const char *data_dir, char out[SNAPFILE_PATH_MAX])
@@ -114,15 +81,15 @@ int snapfile_make_dir(const char *data_dir, struct err *e)
 	char path[SNAPFILE_PATH_MAX];
 	dir_path(data_dir, path);
 	if (mkdir(path, 0700) != 0)
-		return errno == EEXIST ? 0 : fail_errno(e, errno, "create", path);
-	return sync_path(data_dir, O_RDONLY | O_DIRECTORY, e);
+		return errno == EEXIST ? 0 : fs_error(e, errno, "create", path);
+	return fs_sync_dir(data_dir, e);
 }
 
 int snapfile_check_room(const char *data_dir, uint64_t bytes, uint64_t reserve, struct err *e)
 {
 	struct statvfs st;
 	if (statvfs(data_dir, &st) != 0)
-		return fail_errno(e, errno, "look at the room in", data_dir);
+		return fs_error(e, errno, "look at the room in", data_dir);
 	const uint64_t free_bytes = (uint64_t)st.f_bavail * st.f_frsize;
 	if (free_bytes >= bytes && free_bytes - bytes >= reserve)
 		return 0;
@@ -196,7 +163,7 @@ static int read_info(int fd, const char *path, uint64_t behind, struct snapfile_
 	if (out->file_len < sizeof(f) + behind)
 		return err_set(e, ERR_CORRUPT, "%s: damaged: cut short to %" PRIu64 " bytes", path, out->file_len);
 	out->file_len -= behind;
-	rc = read_all(fd, f, sizeof(f), out->file_len - sizeof(f), path, e);
+	rc = fs_read_exact(fd, f, sizeof(f), out->file_len - sizeof(f), path, e);
 	if (rc == 0)
 		rc = check_footer(f, path, e);
 	if (rc)
@@ -205,7 +172,7 @@ static int read_info(int fd, const char *path, uint64_t behind, struct snapfile_
 	const uint64_t image_len = get_le64(f + 16);
 	if (conf_len > sizeof(conf) || image_len > out->file_len || out->file_len - image_len != conf_len + sizeof(f))
 		return err_set(e, ERR_CORRUPT, "%s: damaged: its parts do not add up to its length", path);
-	rc = read_all(fd, conf, conf_len, image_len, path, e);
+	rc = fs_read_exact(fd, conf, conf_len, image_len, path, e);
 	return rc ? rc : decode_footer(f, conf, conf_len, path, out, e);
 }
 
@@ -250,7 +217,7 @@ static int pump(int from, const char *from_path, int to, const char *to_path, ui
 		size_t n = len - at < COPY_BYTES ? (size_t)(len - at) : COPY_BYTES;
 		if (at < crc_len && crc_len - at < n)
 			n = (size_t)(crc_len - at);
-		rc = read_all(from, bytes, n, at, from_path, e);
+		rc = fs_read_exact(from, bytes, n, at, from_path, e);
 		if (rc == 0 && at < crc_len)
 			*crc = crc32c(*crc, bytes, n);
 		if (rc == 0 && to >= 0)
@@ -289,7 +256,7 @@ int snapfile_copy(const char *from, const struct snapfile_info *info, bool whole
 		return rc;
 	const int out = open(to, O_RDWR | O_CREAT | O_TRUNC | O_CLOEXEC | O_NOFOLLOW, 0600);
 	if (out < 0) {
-		rc = fail_errno(e, errno, "create", to);
+		rc = fs_error(e, errno, "create", to);
 		close(in);
 		return rc;
 	}
@@ -299,7 +266,7 @@ int snapfile_copy(const char *from, const struct snapfile_info *info, bool whole
 		rc = compare_crc(from, crc, info, e);
 	close(in);
 	if (close(out) != 0 && rc == 0)
-		rc = fail_errno(e, errno, "close", to);
+		rc = fs_error(e, errno, "close", to);
 	if (rc)
 		unlink(to);
 	return rc;
@@ -348,10 +315,10 @@ int snapfile_seal(const char *path, struct snapfile_info *info, struct err *e)
 {
 	const int fd = open(path, O_RDWR | O_CLOEXEC | O_NOFOLLOW);
 	if (fd < 0)
-		return fail_errno(e, errno, "open", path);
+		return fs_error(e, errno, "open", path);
 	int rc = seal(fd, path, info, e);
 	if (close(fd) != 0 && rc == 0)
-		rc = fail_errno(e, errno, "close", path);
+		rc = fs_error(e, errno, "close", path);
 	return rc;
 }
 
@@ -365,9 +332,9 @@ int snapfile_publish(const char *data_dir, const char *temp, const struct snapfi
 	if (rc)
 		return rc;
 	if (rename(temp, path) != 0)
-		return err_set_errno(e, code_of(errno), errno, "could not rename %s to %s", temp, path);
-	rc = sync_path(dir, O_RDONLY | O_DIRECTORY, e);
-	return rc ? rc : sync_path(data_dir, O_RDONLY | O_DIRECTORY, e);
+		return fs_error(e, errno, "rename the new snapshot to", path);
+	rc = fs_sync_dir(dir, e);
+	return rc ? rc : fs_sync_dir(data_dir, e);
 }
 
 /* ---- which there are ---- */
@@ -442,14 +409,14 @@ int snapfiles_list(const char *data_dir, struct snapfiles *out, struct err *e)
 	dir_path(data_dir, path);
 	DIR *dir = opendir(path);
 	if (!dir)
-		return errno == ENOENT ? 0 : fail_errno(e, errno, "open", path);
+		return errno == ENOENT ? 0 : fs_error(e, errno, "open", path);
 	int rc = 0;
 	for (;;) {
 		errno = 0;
 		const struct dirent *entry = readdir(dir);
 		if (!entry) {
 			if (errno != 0)
-				rc = fail_errno(e, errno, "read", path);
+				rc = fs_error(e, errno, "read", path);
 			break;
 		}
 		struct snapfile f;

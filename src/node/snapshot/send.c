@@ -13,6 +13,7 @@
 #include <inttypes.h>
 #include <unistd.h>
 
+#include "base/fs.h"
 #include "base/mem.h"
 
 /* ---- pool ---- */
@@ -25,17 +26,8 @@ static int read_chunk(struct node_send *s, const char *path, struct err *e)
 	if (fd < 0)
 		return err_set_errno(e, errno == ENOENT ? ERR_NOTFOUND : ERR_IO, errno, "could not open %s", path);
 	s->slab = slab_new(want);
-	int rc = 0;
-	while (rc == 0 && s->slab->len < want) {
-		const ssize_t n =
-		    pread(fd, s->slab->data + s->slab->len, want - s->slab->len, (off_t)(s->msg.offset + s->slab->len));
-		if (n > 0)
-			s->slab->len += (size_t)n;
-		else if (n == 0)
-			rc = err_set(e, ERR_CORRUPT, "%s: damaged: cut short", path);
-		else if (errno != EINTR)
-			rc = err_set_errno(e, ERR_IO, errno, "could not read %s", path);
-	}
+	s->slab->len = want;
+	const int rc = fs_read_exact(fd, s->slab->data, want, s->msg.offset, path, e);
 	close(fd);
 	return rc;
 }

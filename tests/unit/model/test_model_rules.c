@@ -162,7 +162,6 @@ static void test_host_port(void **state)
 	memset(longest, 'x', sizeof(longest));
 	memcpy(longest + 253, ":65535", 6);
 	assert_true(host_port_parse((struct str){ longest, 259 }, &hp));
-	assert_true(259 <= HOST_PORT_MAX);
 	memcpy(longest + 254, ":65535", 6);
 	assert_false(host_port_parse((struct str){ longest, 260 }, &hp));
 }

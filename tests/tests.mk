@@ -13,12 +13,15 @@ all_units_of = $(foreach f,$(FOLDERS),$(call unit_programs_of,$1,$f))
 # Only what crosses threads gains anything under TSan.
 TSAN_UNITS := $(patsubst %.c,$(B)/tsan/unit/%,$(notdir $(shell grep -ls pthread_create tests/unit/*/*.c)))
 
+# The reference that our HTTP parser is compared with.
+TEST_LIBS_http := -lhttp_parser
+
 # $1 variant, $2 folder
 define unit_rules
 $(call unit_programs_of,$1,$2): $(B)/$1/unit/%: $(B)/$1/tests/unit/$2/%.o $(call archives_of,$1,$2)
 	@mkdir -p $$(@D)
 	$$(say) "LD $1 $$@"
-	$$(Q)$$(call linker,$1) -o $$@ $$< $$(call group,$$(filter %.a,$$^)) -lcmocka $$(call libs_of,$2)
+	$$(Q)$$(call linker,$1) -o $$@ $$< $$(call group,$$(filter %.a,$$^)) -lcmocka $$(TEST_LIBS_$2) $$(call libs_of,$2)
 endef
 $(foreach v,$(VARIANTS),$(foreach f,$(FOLDERS),$(eval $(call unit_rules,$v,$f))))
 

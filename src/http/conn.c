@@ -369,12 +369,12 @@ static void run(struct http_conn *c)
 	const uint8_t *bytes = request_bytes(c);
 	struct http_call *call = &c->call;
 
-	call->verb = c->head.verb;
-	call->is_head = c->head.is_head;
+	call->verb = c->scan.head.verb;
+	call->is_head = c->scan.head.is_head;
 	call->overloaded = c->thread->unsent > HTTP_UNSENT_TOTAL;
-	call->target = http_span_str(bytes, c->head.target);
+	call->target = http_span_str(bytes, c->scan.head.target);
 	for (size_t i = 0; i < HTTP_FIELD_END; i++)
-		call->fields[i] = http_span_str(bytes, c->head.fields[i]);
+		call->fields[i] = http_span_str(bytes, c->scan.head.fields[i]);
 	call->rq.body = (struct str){ (const char *)bytes + c->scan.end, c->body_len };
 	c->state = HTTP_CONN_BUSY;
 	http_call_start(call);
@@ -395,13 +395,8 @@ static void begin_request(struct http_conn *c)
 static bool begin_body(struct http_conn *c)
 {
 	static const char go_on[] = "HTTP/1.1 100 Continue\r\n\r\n";
-	struct http_refusal why;
 	bool wants_body = c->scan.chunked || c->scan.length > 0;
 
-	if (!http_head_parse(&c->scan, request_bytes(c), &c->head, &why)) {
-		refuse(c, &why);
-		return false;
-	}
 	if (c->scan.length > HTTP_BODY_MAX) {
 		refuse(c, &(struct http_refusal){ 413, "too_large", "the body is longer than 1 MiB" });
 		return false;

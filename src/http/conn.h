@@ -21,7 +21,6 @@
 #include "base/buf.h"
 #include "http/call.h"
 #include "http/chunk.h"
-#include "http/head.h"
 #include "http/scan.h"
 #include "http/thread.h"
 #include "net/stream.h"
@@ -56,7 +55,6 @@ struct http_conn {
 	uint64_t written, sent, write_mark; /* bytes ever; the WRITE time ends when `sent` reaches the mark */
 
 	struct http_scan scan;
-	struct http_head head;
 	struct http_chunk chunk;
 	size_t body_len; /* decoded bytes so far; they stand behind the head */
 	bool body_done;

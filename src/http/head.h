@@ -1,8 +1,6 @@
-/* http/head.h - what a scanned head says: method, target, and the few header fields that the service wants.
+/* http/head.h - a parsed request head: the method, the target, and the header fields that the service uses.
  *
- * The bytes pass through http-parser, which sees heads only; framing comes from the scan (scan.h). Fields are offsets
- * into the head, since the buffer that holds it may move while the body arrives.
- * Thread: any.
+ * scan.h fills it. Values are offsets, because the buffer may move while the body arrives. Thread: any.
  */
 #ifndef HTTP_HEAD_H
 #define HTTP_HEAD_H
@@ -13,7 +11,11 @@
 
 #include "base/bytes.h"
 #include "http/routes.h"
-#include "http/scan.h"
+
+#define HTTP_HEAD_MAX (64u << 10)  /* bytes from the request line to the empty line */
+#define HTTP_TARGET_MAX (8u << 10) /* bytes of a request target */
+#define HTTP_FIELDS_MAX 100        /* header lines */
+#define HTTP_BODY_MAX (1u << 20)   /* bytes of a request's body */
 
 struct http_span {
 	uint32_t off, len;
@@ -44,9 +46,6 @@ struct http_head {
 	struct http_span target; /* origin form: path and query; an absolute form's scheme and host are cut off */
 	struct http_span fields[HTTP_FIELD_END];
 };
-
-/* `bytes` is the head that `s` found whole. False: *out is refused for the reason in `why`. */
-bool http_head_parse(const struct http_scan *s, const uint8_t *bytes, struct http_head *out, struct http_refusal *why);
 
 static inline struct str http_span_str(const uint8_t *bytes, struct http_span s)
 {

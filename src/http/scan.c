@@ -57,7 +57,56 @@ static struct str next_element(struct str *list)
 	return trim(e);
 }
 
+static struct http_span span_of(const uint8_t *bytes, struct str s)
+{
+	return (struct http_span){ (uint32_t)((const uint8_t *)s.p - bytes), (uint32_t)s.len, true };
+}
+
 /* ---- the request line ---- */
+
+static bool parse_method(struct http_scan *s, struct str method)
+{
+	static const struct {
+		const char *name;
+		enum http_verb verb;
+	} served[] = {
+		{ "GET", HTTP_VERB_GET }, { "POST", HTTP_VERB_POST },     { "PATCH", HTTP_VERB_PATCH },
+		{ "PUT", HTTP_VERB_PUT }, { "DELETE", HTTP_VERB_DELETE }, { "HEAD", HTTP_VERB_GET },
+	};
+	/* These reach the router and get 405 with an Allow header. Any other method gets 501. */
+	static const char known[] = "OPTIONS,TRACE,ACL,BIND,CHECKOUT,COPY,LINK,LOCK,M-SEARCH,MERGE,MKACTIVITY,"
+				    "MKCALENDAR,MKCOL,MOVE,NOTIFY,PROPFIND,PROPPATCH,PURGE,REBIND,REPORT,SEARCH,"
+				    "SOURCE,SUBSCRIBE,UNBIND,UNLINK,UNLOCK,UNSUBSCRIBE";
+
+	s->head.is_head = str_is(method, "HEAD");
+	for (size_t i = 0; i < sizeof(served) / sizeof(served[0]); i++) {
+		s->head.verb = served[i].verb;
+		if (str_is(method, served[i].name))
+			return true;
+	}
+	s->head.verb = HTTP_VERB_OTHER;
+	for (struct str list = { known, sizeof(known) - 1 }; list.len > 0;) {
+		if (str_eq(next_element(&list), method))
+			return true;
+	}
+	return refuse(s, 501, "not_supported", "unsupported method; use GET, HEAD, POST, PUT, PATCH or DELETE");
+}
+
+/* RFC 9112, 3.2.2: accept the absolute form and ignore its host. A space always follows the target. */
+static bool parse_target(struct http_scan *s, const uint8_t *bytes, struct str target)
+{
+	size_t skip = 0;
+
+	if (target.p[0] != '/') {
+		skip = strncasecmp(target.p, "http://", 7) == 0 ? 7 : strncasecmp(target.p, "https://", 8) == 0 ? 8 : 0;
+		while (skip > 0 && !strchr("/?# ", target.p[skip]))
+			skip++;
+	}
+	if (target.p[skip] != '/')
+		return refuse_bad(s, "the request target does not begin with a slash");
+	s->head.target = span_of(bytes, (struct str){ target.p + skip, target.len - skip });
+	return true;
+}
 
 static bool check_version(struct http_scan *s, struct str v)
 {
@@ -70,7 +119,7 @@ static bool check_version(struct http_scan *s, struct str v)
 	return true;
 }
 
-static bool check_request_line(struct http_scan *s, struct str line)
+static bool check_request_line(struct http_scan *s, const uint8_t *bytes, struct str line)
 {
 	const char *sp = memchr(line.p, ' ', line.len);
 	const char *sp2 = sp ? memchr(sp + 1, ' ', line.len - (size_t)(sp + 1 - line.p)) : NULL;
@@ -95,11 +144,7 @@ static bool check_request_line(struct http_scan *s, struct str line)
 		if (c < 0x21 || c > 0x7e)
 			return refuse_bad(s, "the request target holds a byte that must be percent-encoded");
 	}
-	if (!check_version(s, version))
-		return false;
-	if (str_is(method, "CONNECT"))
-		return refuse(s, 501, "not_supported", "this server is no proxy: CONNECT is not supported");
-	return true;
+	return check_version(s, version) && parse_method(s, method) && parse_target(s, bytes, target);
 }
 
 /* ---- header lines that decide framing ---- */
@@ -132,9 +177,6 @@ static bool check_coding(struct http_scan *s, struct str v)
 
 static bool check_host(struct http_scan *s, struct str v)
 {
-	s->hosts++;
-	if (s->hosts > 1)
-		return refuse_bad(s, "Host is given twice");
 	for (size_t i = 0; i < v.len; i++) {
 		uint8_t c = (uint8_t)v.p[i];
 
@@ -172,19 +214,37 @@ static bool check_upgrade(struct http_scan *s, struct str v)
 	              "this server speaks HTTP/1.1 only and does not upgrade; leave Upgrade out");
 }
 
-static const struct {
+#define NAME(text) text, sizeof(text) - 1
+
+static const struct known_field {
 	const char *name;
+	size_t name_len;
+	enum http_field slot; /* HTTP_FIELD_END: the value is not kept */
+	bool may_repeat;
 	bool (*check)(struct http_scan *s, struct str value);
-} framing_fields[] = {
-	{ "content-length", check_length },
-	{ "transfer-encoding", check_coding },
-	{ "host", check_host },
-	{ "connection", check_connection },
-	{ "expect", check_expect },
-	{ "upgrade", check_upgrade },
+} known_fields[] = {
+	{ NAME("host"), HTTP_FIELD_HOST, false, check_host },
+	{ NAME("content-length"), HTTP_FIELD_END, false, check_length },
+	{ NAME("transfer-encoding"), HTTP_FIELD_END, false, check_coding },
+	{ NAME("connection"), HTTP_FIELD_END, false, check_connection },
+	{ NAME("expect"), HTTP_FIELD_END, false, check_expect },
+	{ NAME("upgrade"), HTTP_FIELD_END, false, check_upgrade },
+	{ NAME("content-type"), HTTP_FIELD_CONTENT_TYPE, false, NULL },
+	{ NAME("x-veena-client"), HTTP_FIELD_CLIENT, true, NULL },
+	{ NAME("x-narad-client"), HTTP_FIELD_CLIENT, true, NULL },
+	{ NAME("if-match"), HTTP_FIELD_IF_MATCH, false, NULL },
+	{ NAME("if-none-match"), HTTP_FIELD_IF_NONE_MATCH, false, NULL },
+	{ NAME("idempotency-key"), HTTP_FIELD_IDEMPOTENCY_KEY, false, NULL },
+	{ NAME("authorization"), HTTP_FIELD_AUTHORIZATION, false, NULL },
+	{ NAME("accept"), HTTP_FIELD_ACCEPT, true, NULL },
+	{ NAME("last-event-id"), HTTP_FIELD_LAST_EVENT_ID, false, NULL },
+	{ NAME("x-veena-session"), HTTP_FIELD_SESSION, false, NULL },
+	{ NAME("origin"), HTTP_FIELD_ORIGIN, false, NULL },
+	{ NAME("accept-language"), HTTP_FIELD_LANGUAGE, true, NULL },
+	{ NAME("sec-fetch-mode"), HTTP_FIELD_FETCHED, false, NULL },
 };
 
-static bool check_field(struct http_scan *s, struct str line)
+static bool check_field(struct http_scan *s, const uint8_t *bytes, struct str line)
 {
 	size_t name_len = 0;
 
@@ -203,12 +263,19 @@ static bool check_field(struct http_scan *s, struct str line)
 			return refuse_bad(s, "a header line holds a control byte");
 	}
 
-	struct str name = { line.p, name_len };
 	struct str value = trim((struct str){ line.p + name_len + 1, line.len - name_len - 1 });
 
-	for (size_t i = 0; i < sizeof(framing_fields) / sizeof(framing_fields[0]); i++) {
-		if (is_nocase(name, framing_fields[i].name))
-			return framing_fields[i].check(s, value);
+	for (size_t i = 0; i < sizeof(known_fields) / sizeof(known_fields[0]); i++) {
+		const struct known_field *f = &known_fields[i];
+
+		if (f->name_len != name_len || strncasecmp(f->name, line.p, name_len) != 0)
+			continue;
+		if (f->slot != HTTP_FIELD_END) {
+			if (s->head.fields[f->slot].set && !f->may_repeat)
+				return refuse_bad(s, "a header field that may appear only once is given twice");
+			s->head.fields[f->slot] = span_of(bytes, value);
+		}
+		return !f->check || f->check(s, value);
 	}
 	return true;
 }
@@ -221,13 +288,13 @@ static bool check_head(struct http_scan *s)
 		return refuse_bad(s, "Content-Length and Transfer-Encoding stand together");
 	if (s->chunked && s->minor == 0)
 		return refuse_bad(s, "HTTP/1.0 knows no chunked coding");
-	if (s->hosts == 0 && s->minor >= 1)
+	if (!s->head.fields[HTTP_FIELD_HOST].set && s->minor >= 1)
 		return refuse_bad(s, "Host is missing");
 	return true;
 }
 
 /* `line` is without its CR LF. True: go on; the head's end sets s->end. */
-static bool take_line(struct http_scan *s, struct str line, size_t next)
+static bool take_line(struct http_scan *s, const uint8_t *bytes, struct str line, size_t next)
 {
 	if (!s->has_request_line) {
 		if (line.len == 0) {
@@ -238,13 +305,13 @@ static bool take_line(struct http_scan *s, struct str line, size_t next)
 			return true;
 		}
 		s->has_request_line = true;
-		return check_request_line(s, line);
+		return check_request_line(s, bytes, line);
 	}
 	if (line.len == 0) {
 		s->end = next;
 		return check_head(s);
 	}
-	return check_field(s, line);
+	return check_field(s, bytes, line);
 }
 
 enum http_scan_result http_scan_head(struct http_scan *s, const uint8_t *bytes, size_t len)
@@ -267,7 +334,7 @@ enum http_scan_result http_scan_head(struct http_scan *s, const uint8_t *bytes, 
 		}
 		line.len--;
 		s->seen = s->line = at + 1;
-		if (!take_line(s, line, at + 1))
+		if (!take_line(s, bytes, line, at + 1))
 			return HTTP_SCAN_REFUSED;
 	}
 	if (s->end != 0)

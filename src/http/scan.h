@@ -1,11 +1,10 @@
-/* http/scan.h - looks at each byte of a request's head once, before a parser sees it.
+/* http/scan.h - the parser of HTTP/1.x request heads.
  *
- * The HTTP parser of the distribution is its lenient build: it takes a bare LF for a line's end, folded lines, blanks
- * before a colon, a second Host, a length beside chunked coding. Whatever two programs could frame or read in two ways
- * is refused here, and the connection closed. What decides framing is taken from here as well, never from elsewhere.
+ * It is strict, to prevent request smuggling: it refuses anything that two programs could frame differently, such as a
+ * bare LF, a folded line, a space before the colon, a second Host, or a length together with chunked coding.
+ * It resumes where it stopped, so a head costs the same however it is split.
  *
- * The scan takes what has arrived and goes on where it stopped, so a head that comes byte by byte costs no more than
- * one that comes whole.   Thread: any.   Source: RFC 9112, sections 2.2, 3, 5, 6; RFC 9110, section 5.6.2.
+ * Thread: any.   Source: RFC 9112, sections 2.2, 3, 5 and 6; RFC 9110, section 5.6.2.
  */
 #ifndef HTTP_SCAN_H
 #define HTTP_SCAN_H
@@ -14,10 +13,7 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#define HTTP_HEAD_MAX (64u << 10)  /* bytes from the request line to the empty line */
-#define HTTP_TARGET_MAX (8u << 10) /* bytes of a request target */
-#define HTTP_FIELDS_MAX 100        /* header lines */
-#define HTTP_BODY_MAX (1u << 20)   /* bytes of a request's body */
+#include "http/head.h"
 
 /* A refusal: what the answer says. Zeroed: none. */
 struct http_refusal {
@@ -44,7 +40,7 @@ struct http_scan {
 	uint64_t length;        /* Content-Length */
 	bool close, keep_alive; /* Connection said so */
 	bool expects_continue;
-	unsigned hosts;
+	struct http_head head;
 	struct http_refusal refusal; /* set by HTTP_SCAN_REFUSED */
 };
 

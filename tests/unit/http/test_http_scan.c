@@ -225,14 +225,17 @@ static void test_scan_bounds(void **state)
 	}
 }
 
-/* ---- the parser behind the scan ---- */
+/* ---- method, target and fields ---- */
 
 static bool parse(const char *bytes, struct http_head *h, struct http_refusal *why)
 {
 	struct http_scan s;
+	const enum http_scan_result result = scan(bytes, strlen(bytes), &s);
 
-	assert_int_equal(scan(bytes, strlen(bytes), &s), HTTP_SCAN_DONE);
-	return http_head_parse(&s, (const uint8_t *)bytes, h, why);
+	assert_int_not_equal(result, HTTP_SCAN_MORE);
+	*h = s.head;
+	*why = s.refusal;
+	return result == HTTP_SCAN_DONE;
 }
 
 static void assert_span(const char *bytes, struct http_span span, const char *want)
@@ -307,7 +310,7 @@ static void test_head_reads_target_forms(void **state)
 		{ "/a?b", "/a?b" },      { "http://host:1/a?b", "/a?b" },
 		{ "HTTP://host/", "/" }, { "http://host", NULL },
 		{ "*", NULL },           { "a", NULL },
-		{ "//a", "//a" },
+		{ "//a", "//a" },        { "http://host?x=/a", NULL },
 	};
 
 	(void)state;

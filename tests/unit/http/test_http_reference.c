@@ -56,7 +56,7 @@ static int on_complete(http_parser *p)
 }
 
 /* Returns whether our parser accepted the head. */
-static bool compare(const char *text)
+static bool compare(char *text)
 {
 	static const http_parser_settings settings = {
 		.on_url = on_url,
@@ -71,6 +71,9 @@ static bool compare(const char *text)
 
 	if (http_scan_head(&s, bytes, strlen(text)) != HTTP_SCAN_DONE)
 		return false;
+	/* RFC 9110 allows tabs around a field value, but http-parser trims only spaces from its end. */
+	for (char *tab = text; (tab = strchr(tab, '\t'));)
+		*tab = ' ';
 	http_parser_init(&p, HTTP_REQUEST);
 	const size_t used = http_parser_execute(&p, &settings, text, strlen(text));
 

@@ -23,6 +23,26 @@ static bool has_hardware(void)
 {
 	return __builtin_cpu_supports("sse4.2");
 }
+#elif defined(__aarch64__) && !defined(__AARCH64EB__)
+#include <sys/auxv.h>
+
+/* Assembly, because gcc and clang enable the intrinsics in incompatible ways. */
+static uint32_t crc_hardware(uint32_t crc, const uint8_t *p, size_t len)
+{
+	for (; len >= 8; p += 8, len -= 8) {
+		uint64_t word;
+		memcpy(&word, p, 8);
+		__asm__ volatile(".arch_extension crc\n\tcrc32cx %w0, %w0, %x1" : "+r"(crc) : "r"(word));
+	}
+	for (; len; p++, len--)
+		__asm__ volatile(".arch_extension crc\n\tcrc32cb %w0, %w0, %w1" : "+r"(crc) : "r"((uint32_t)*p));
+	return crc;
+}
+
+static bool has_hardware(void)
+{
+	return getauxval(AT_HWCAP) & HWCAP_CRC32;
+}
 #else
 static uint32_t crc_hardware(uint32_t crc, const uint8_t *p, size_t len)
 {

@@ -30,7 +30,7 @@ static bool is_empty(const struct field *f, const void *m)
 	case FIELD_RECORD_LIST:
 	case FIELD_RECORD_MAP: return ((const struct record_list *)m)->count == 0;
 	}
-	assert(!"field kind");
+	assert(0 && "field kind");
 	return false;
 }
 

@@ -94,7 +94,7 @@ static void copy_value(const struct field *f, void *m, struct arena *a)
 	case FIELD_RECORD_LIST:
 	case FIELD_RECORD_MAP: copy_record_list(m, f, a); return;
 	}
-	assert(!"field kind");
+	assert(0 && "field kind");
 }
 
 void record_copy(const struct record_type *t, const void *src, void *dst, struct arena *a)

@@ -479,7 +479,7 @@ static int read_value(struct in *in, const struct field *f, void *m)
 	case FIELD_RECORD_LIST: return read_record_list(in, f->sub, ev, m);
 	case FIELD_RECORD_MAP: return read_record_map(in, f->sub, ev, m);
 	}
-	assert(!"field kind");
+	assert(0 && "field kind");
 	return ERR_INVALID;
 }
 

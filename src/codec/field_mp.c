@@ -89,7 +89,7 @@ static void write_value(const struct field *f, const void *m, struct mp_writer *
 	case FIELD_RECORD_LIST: write_record_list(m, f->sub, w); return;
 	case FIELD_RECORD_MAP: write_record_map(m, f->sub, w); return;
 	}
-	assert(!"field kind");
+	assert(0 && "field kind");
 }
 
 void record_write_mp(const struct record_type *t, const void *rec, struct mp_writer *w)
@@ -243,7 +243,7 @@ static void read_value(struct in *in, const struct field *f, void *m)
 	case FIELD_RECORD_LIST: read_record_list(in, f->sub, m); return;
 	case FIELD_RECORD_MAP: read_record_map(in, f->sub, m); return;
 	}
-	assert(!"field kind");
+	assert(0 && "field kind");
 }
 
 static void read_fields(struct in *in, const struct record_type *t, void *out)

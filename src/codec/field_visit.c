@@ -90,7 +90,7 @@ static void visit_value(const struct field *f, const void *m, unsigned flags, co
 	case FIELD_RECORD_LIST: visit_record_list(m, f, flags, v, arg); return;
 	case FIELD_RECORD_MAP: visit_record_map(m, f, flags, v, arg); return;
 	}
-	assert(!"field kind");
+	assert(0 && "field kind");
 }
 
 void record_visit_fields(const struct record_type *t, const void *rec, unsigned flags, const struct record_visitor *v,

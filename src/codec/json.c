@@ -290,7 +290,7 @@ enum json_event json_next(struct json_reader *r)
 	case DONE:
 	case FAILED: break;
 	}
-	assert(!"json reader state");
+	assert(0 && "json reader state");
 	return JSON_ERROR;
 }
 

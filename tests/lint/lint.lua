@@ -55,7 +55,6 @@ local ROOMS = {
 	{ "^editline/", "cli" },
 	{ "^xxhash%.h$", "fsm", "store" },
 	{ "^zstd%.h$", "control" },
-	{ "^arm_acle%.h$", "base" },
 	{ "^nmmintrin%.h$", "base" },
 }
 

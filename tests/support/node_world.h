@@ -302,13 +302,14 @@ static void world_init(struct world *w, size_t count)
 	assert_non_null(mkdtemp(w->root));
 	w->pool = pool_new();
 	w->count = count;
+	const char *root = strdupa(w->root); /* gcc cannot tell that the members of *w do not overlap */
 	for (size_t i = 0; i < count; i++) {
 		struct world_node *x = &w->nodes[i];
 		snprintf(x->name, sizeof(x->name), "n%c", (int)('1' + i));
 		snprintf(x->addr, sizeof(x->addr), "127.0.0.1:%zu", 7001 + i);
-		snprintf(x->dir, sizeof(x->dir), "%s/%s", w->root, x->name);
-		snprintf(w->peers[i].name, sizeof(w->peers[i].name), "%s", x->name);
-		snprintf(w->peers[i].addr, sizeof(w->peers[i].addr), "%s", x->addr);
+		snprintf(x->dir, sizeof(x->dir), "%s/n%zu", root, i + 1);
+		snprintf(w->peers[i].name, sizeof(w->peers[i].name), "n%zu", i + 1);
+		snprintf(w->peers[i].addr, sizeof(w->peers[i].addr), "127.0.0.1:%zu", 7001 + i);
 		x->options = (struct node_options){ .id = x->name,
 			                            .data_dir = x->dir,
 			                            .http_addr = "127.0.0.1:7942",

@@ -50,7 +50,7 @@ static void set_phase(struct node_install *in, enum node_install_phase phase)
 
 static enum node_install_phase phase_of(const struct node_install *in)
 {
-	return atomic_load_explicit(&in->phase, memory_order_acquire);
+	return (enum node_install_phase)atomic_load_explicit(&in->phase, memory_order_acquire);
 }
 
 /* ---- pool: chunks ---- */

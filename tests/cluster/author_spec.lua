@@ -2,6 +2,7 @@
 -- running cluster as a spec.
 
 local harness = require "cluster.harness"
+local page = require "docs.page"
 
 local VEENA = os.getenv("VEENA") or "build/veena"
 local MODULE = VEENA:gsub("[^/]*$", "") .. "lib/veena/spec.so"
@@ -35,32 +36,6 @@ describe("mine", function()
   end)
 end)
 ]]
-
--- The guide's `$ ` lines in order: { command with what it reads, what is printed below it }.
-local function steps_of(path)
-	local steps, reading = {}, nil
-	for line in io.lines(path) do
-		local text = line:match("^    (.*)") or line == "" and "" or nil
-		local step = steps[#steps]
-		if reading then
-			step.command = step.command .. "\n" .. text
-			reading = text ~= reading and reading or nil
-		elseif text and text:find("^%$ ") then
-			steps[#steps + 1] = { command = text:sub(3), prints = {}, is_open = true }
-			reading = text:match("<<'(%w+)'$")
-		elseif text and step and step.is_open then
-			step.prints[#step.prints + 1] = text
-		elseif step then
-			step.is_open = false
-		end
-	end
-	return steps
-end
-
--- Numbers differ from run to run, and so does the room that columns take.
-local function likeness(text)
-	return (text:gsub("%d[%d.:-]*", "#"):gsub("[ -]+", " "):gsub("%s+$", ""))
-end
 
 -- A server that lies, as `veena policy fixture` meets it: what came of each lie, a line each.
 local LIES = [[
@@ -142,7 +117,7 @@ describe("an author of policies", function()
 		local veena, mine = installed(c)
 		assert(veena("version") == 0)
 		local url, add, ids = "http://127.0.0.1:" .. node.http_port, "", {}
-		local steps = steps_of("policies/README.md")
+		local steps = page.steps("docs/policies.md")
 		assert(#steps > 20, "the guide has lost its commands")
 		for _, step in ipairs(steps) do
 			local command = step.command:gsub("http://127.0.0.1:7942", url):gsub("%d+%-%d+$", ids)
@@ -156,7 +131,7 @@ describe("an author of policies", function()
 			local printed = pipe:read("a")
 			pipe:close()
 			local expected = table.concat(step.prints, "\n")
-			assert.equal(likeness(expected), likeness(printed), step.command)
+			assert.equal(page.normalize(expected), page.normalize(printed), step.command)
 			ids[expected:match("\n(%d+%-%d+) ") or ""] = printed:match("\n(%d+%-%d+) ")
 		end
 	end)

@@ -1,106 +1,9 @@
--- What lies in contrib/ and is no program: the commands of operations.md run as printed, and what names the daemon's
--- paths, series and log lines names some that are there.
+-- Checks the files in contrib/, and the metric and log event names in the manual, against the daemon.
 
 local harness = require "cluster.harness"
 local proc, read = harness.proc, harness.read
 
-local VEENA = os.getenv("VEENA") or "build/veena"
-
-local function absolute(path)
-	local pipe = assert(io.popen("realpath " .. path))
-	local text = pipe:read("l")
-	pipe:close()
-	return text
-end
-
--- ---- operations.md ----
-
 local PASSWORD = "correct horse"
-
--- Its machines are nodes of this cluster: addresses, directories and the unit's work are translated, nothing else.
-local function translate(c, text)
-	local function port_of(field)
-		return function(i) return "127.0.0.1:" .. c.nodes[tonumber(i)][field] end
-	end
-	return (text:gsub("10%.0%.0%.(%d):7942", port_of("http_port")):gsub("10%.0%.0%.(%d):7943", port_of("cluster_port"))
-		:gsub("runuser %-u veena %-%- ", ""):gsub("/var/lib/veena/", c.dir .. "/"):gsub("/backup/", c.dir .. "/")
-		:gsub("/etc/veena/", c.dir .. "/etc/"))
-end
-
-local function write(path, text) assert(assert(io.open(path, "wb")):write(text)):close() end
-
--- /etc/veena of all machines: the settings that the page gives n2, and in `new` what another authority made.
-local function settle_in(c, page)
-	local etc = c.dir .. "/etc/"
-	assert(os.execute(("mkdir -p %snew"):format(etc)))
-	for _, to in ipairs { etc, etc .. "new/" } do
-		c:make_ca("ca")
-		for _, node in ipairs(c.nodes) do c:make_cert("ca", node.id, "IP:127.0.0.1,DNS:" .. node.id) end
-		assert(os.execute(("cd %s && mv ca.pem n?.pem n?.key %s"):format(c.dir, to)))
-	end
-	local settings = page:match("For n2:\n\n(.-)\n\n"):gsub("    ", "") .. "\n"
-	for i, node in ipairs(c.nodes) do
-		local own = settings:gsub("n2", node.id):gsub("10%.0%.0%.2", "10.0.0." .. i)
-		if i == 1 then
-			own = own:gsub("VEENA_JOIN=[^\n]*", "VEENA_BOOTSTRAP=on\nVEENA_ADMIN_PASSWORD_FILE=/etc/veena/admin")
-		end
-		write(etc .. node.id .. ".env", translate(c, own))
-	end
-	write(etc .. "secret", "as good as any other\n")
-	write(etc .. "admin", PASSWORD .. "\n")
-	write(c.dir .. "/session", ("export PATH='%s:%s'\n"):format(absolute(VEENA):match("^(.*)/"), os.getenv("PATH")))
-	c.peers, c.auth_flags, c.cacert, c.credentials = nil, {}, etc .. "ca.pem", "admin:" .. PASSWORD
-end
-
-local function reload(node)
-	local function count()
-		local n = 0
-		for what in node:log():gmatch("reload%.certificate([^\n]*)") do
-			assert(not what:find("error"), what)
-			n = n + 1
-		end
-		return n
-	end
-	local before = count()
-	node:signal(proc.SIGHUP)
-	harness.eventually(10000, node.id .. " has read its certificates", function() return count() == before + 2 end)
-end
-
-local function service(c, action, id)
-	for _, node in ipairs(c.nodes) do
-		if action == "reload" and node.pid and (id == "*" or id == node.id) then
-			reload(node)
-		elseif id == node.id then
-			if action ~= "start" then node:stop() end
-			node.env = {}
-			for line in io.lines(c.dir .. "/etc/" .. id .. ".env") do table.insert(node.env, line) end
-			if action ~= "stop" then node:start() end
-		end
-	end
-end
-
--- One session, as at a terminal. 3 means that a node does not answer yet; whoever reads the page tries again too.
-local function shell(c, command)
-	local out = c.dir .. "/out"
-	local script = (". %s/session\n%s\nstatus=$?\nexport -p >%s/session\nexit $status"):format(c.dir, command, c.dir)
-	harness.eventually(20000, command, function()
-		os.remove(out)
-		local code = proc.wait(assert(proc.spawn { "sh", "-c", script, out = out }), 30000)
-		if code == 3 then return nil, read(out) end
-		return assert(code == 0 and "done", ("%s: %s"):format(command, read(out)))
-	end)
-end
-
--- Each node that runs takes a write, whichever certificates and secrets it and the others have by now.
-local function writes_pass(c, name)
-	for _, node in ipairs(c.nodes) do
-		if node.pid then
-			harness.eventually(10000, node.id .. " takes a write", function()
-				return node:post("/v1/topics", { name = name .. node.id, partitions = 3 }, 201)
-			end)
-		end
-	end
-end
 
 -- ---- openapi.yaml ----
 
@@ -151,20 +54,6 @@ local function fits(api, schema, records, where)
 end
 
 describe("contrib", function()
-	harness.case("operations.md: each command as printed", { nodes = 4, start = false }, function(c)
-		local text, count, section = read("contrib/operations.md"), 0, nil
-		settle_in(c, text)
-		for line in text:gmatch("[^\n]+") do
-			section = line:match("^## (.*)") or section
-			local command = line:match("^    %$ (.*)")
-			local action, id = (command or ""):match("^systemctl (%a+) '?veenad@([%w*]+)'?$")
-			if action then service(c, action, id) elseif command then shell(c, translate(c, command)) end
-			if command then count = count + 1 end
-			if action and section == "Certificates and secrets" then writes_pass(c, ("t%d-"):format(count)) end
-		end
-		assert(count > 60, "commands were passed over")
-	end)
-
 	harness.case("openapi.yaml says what the daemon takes and answers", { nodes = 1, auth = PASSWORD }, function(c)
 		local node, api = c:leader(), read_api()
 		-- Records under the names that stand in the paths.
@@ -205,8 +94,8 @@ describe("contrib", function()
 		local node = c:leader()
 		node:post("/v1/topics", { name = "t", partitions = 3 }, 201)
 		local metrics = node:get("/metrics", 200).body
-		for _, file in ipairs { "grafana.json", "alerts.yml", "operations.md" } do
-			for name in read("contrib/" .. file):gmatch("veena_[%l_]+") do
+		for _, file in ipairs { "contrib/grafana.json", "contrib/alerts.yml", "docs/operations.md", "docs/monitoring.md" } do
+			for name in read(file):gmatch("veena_[%l_]+") do
 				assert(metrics:find("\n" .. name .. "[ {]"), file .. ": no series is called " .. name)
 			end
 		end
@@ -220,7 +109,7 @@ describe("contrib", function()
 		end
 
 		local known = {}
-		for cell in read("contrib/operations.md"):match("\n| in the log (.*)"):gmatch("\n| (`[^|]+) |") do
+		for cell in read("docs/monitoring.md"):match("\n| Event (.*)"):gmatch("\n| (`[^|]+) |") do
 			for name in cell:gsub(" exit=%d", ""):gmatch("`([%w:;,._ ]+)`") do
 				-- A line may go on behind a semicolon.
 				assert(os.execute(("grep -rqF -e '\"%s\"' -e '\"%s; ' src"):format(name, name)), "nothing logs " .. name)
@@ -230,7 +119,7 @@ describe("contrib", function()
 		local logged = assert(io.popen([[grep -rhoE 'log_(warn|error)\("[^"]*(refused|stopped)[^"]*"' src]]))
 		for line in logged:lines() do
 			local name = line:match('"(.*)"')
-			assert(known[name], "operations.md does not say what to do about " .. name)
+			assert(known[name], "docs/monitoring.md does not say what to do about " .. name)
 		end
 		logged:close()
 	end)

@@ -1,0 +1,59 @@
+-- Extracts commands and links from Markdown pages.
+
+local page = {}
+
+-- Returns the indented `$ ` commands of a page as { command, prints, section }. A command includes its continuation
+-- lines and here-document; `prints` lists the output lines shown below it.
+function page.steps(path)
+	local steps, step, section, terminator = {}, nil, nil, nil
+	for line in io.lines(path) do
+		local text = line:match("^    (.*)") or line == "" and "" or nil
+		section = line:match("^## (.*)") or section
+		if terminator or step and step.command:find("\\$") then
+			step.command = step.command .. "\n" .. text
+			if text == terminator then terminator = nil end
+		elseif text and text:find("^%$ ") then
+			step = { command = text:sub(3), prints = {}, section = section }
+			steps[#steps + 1] = step
+			terminator = text:match("<<'?(%w+)")
+		elseif text and step then
+			table.insert(step.prints, text)
+		else
+			step = nil
+		end
+	end
+	return steps
+end
+
+-- Masks what differs between runs: numbers and column widths.
+function page.normalize(output)
+	return (output:gsub("%d[%d.:-]*", "#"):gsub("[ -]+", " "):gsub("%s+$", ""))
+end
+
+local function without_code_blocks(text)
+	return (("\n" .. text):gsub("\n```.-\n```", ""):gsub("\n    [^\n]*", ""))
+end
+
+local function has_anchor(text, anchor)
+	for heading in without_code_blocks(text):gmatch("\n#+ ([^\n]+)") do
+		if heading:lower():gsub("[^%w _-]", ""):gsub(" ", "-") == anchor then return true end
+	end
+	return false
+end
+
+-- Lists the relative links in `text`, the contents of `path`, whose file or heading does not exist.
+function page.broken_links(path, text)
+	local broken = {}
+	for link in without_code_blocks(text):gsub("`[^`\n]*`", ""):gmatch("%]%(([^)]+)%)") do
+		local name, anchor = link:match("^([^#]*)#?(.*)$")
+		if not name:find("^https?://") then
+			local file <close> = io.open(name == "" and path or path:gsub("[^/]+$", "") .. name)
+			if not file or anchor ~= "" and not has_anchor(file:read("a") or "", anchor) then
+				broken[#broken + 1] = link
+			end
+		end
+	end
+	return broken
+end
+
+return page

@@ -111,11 +111,11 @@ end
 -- One request. Returns the answer, with its method; every refusal and failure is an error with an exit code.
 function client:send(method, path, body)
   local is_read = method == "GET" or method == "HEAD"
-  local silent, until_time = 0, os.time() + RETRY_FOR_S -- how many nodes in a row did not answer
+  local silent, until_time = 0, term.monotonic() + RETRY_FOR_S -- how many nodes in a row did not answer
   while true do
     local answer, kind, message = self:exchange(method, path, body)
     local wait_s = answer and wait_of(answer, is_read)
-    if answer and not (wait_s and os.time() + wait_s < until_time) then
+    if answer and not (wait_s and term.monotonic() + wait_s < until_time) then
       answer.method = method
       return answer
     elseif answer then

@@ -149,6 +149,20 @@ local function show_all(all)
   output.table({ "NODE", "ROLE", "TERM", "COMMITTED", "APPLIED", "CONTACT-MS", "READY", "DIGEST" }, rows)
 end
 
+local function check_one_cluster(all)
+  local first
+  for _, s in ipairs(all) do
+    if s.cluster_id and s.cluster_id:find("[^0]") then -- a server that is still joining has none
+      first = first or s
+      if s.cluster_id ~= first.cluster_id then
+        client.fail(EXIT_FAILED, ("%s belongs to cluster %s and %s to cluster %s; stop the server that was "
+          .. "bootstrapped again and let it join with an empty data directory")
+          :format(first.id, first.cluster_id, s.id, s.cluster_id))
+      end
+    end
+  end
+end
+
 verb{
   name = "status",
   options = { { name = "all", kind = "flag", help = "every server, one row each" } },
@@ -158,6 +172,7 @@ verb{
     if call.options.all then
       local all, raw = status_of_all(c)
       output.pages(call, all, raw, show_all)
+      check_one_cluster(all)
       return
     end
     local body, answer = c:call("GET", "/v1/status")

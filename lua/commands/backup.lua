@@ -13,7 +13,7 @@ local BARRIER_FOR_S = 15 -- an election takes one or two
 -- A node that has no majority still has its data, and that may be all that is left. But one that has just lost its
 -- leader says so at once, and soon has another.
 local function catch_up(c)
-  local until_time = os.time() + BARRIER_FOR_S
+  local until_time = term.monotonic() + BARRIER_FOR_S
   repeat
     local answer = c:exchange("POST", "/v1/barrier")
     if answer and answer.status == 200 then
@@ -25,7 +25,7 @@ local function catch_up(c)
     else
       c:next_node()
     end
-  until os.time() >= until_time
+  until term.monotonic() >= until_time
   return false
 end
 
@@ -106,6 +106,10 @@ return function(verb, kit)
       else
         print(("%s: %d bytes, index %d, from %s"):format(path, r.bytes, r.index, answer.headers["x-veena-node"]))
         print("sha256 " .. r.sha256)
+      end
+      if r.previous_kept_as then
+        io.stderr:write(("veena: %s held a backup of another cluster or of a later index; it was kept as %s\n")
+          :format(path, r.previous_kept_as))
       end
       if not is_current then
         io.stderr:write("veena: no majority answered: this is what ", answer.headers["x-veena-node"],

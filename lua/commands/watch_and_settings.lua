@@ -107,8 +107,8 @@ function seat.follow(c, query, on_event)
     elseif whole ~= true and (whole.code == "compacted" or whole.code == "forbidden") then
       client.fail(EXIT_FAILED, ("%s (%s)"):format(whole.error, whole.code))
     end
-    lost_at = lost_at or os.time()
-    if os.time() - lost_at > RETRY_S then
+    lost_at = lost_at or term.monotonic()
+    if term.monotonic() - lost_at > RETRY_S then
       if refused then
         c:refuse(refused) -- says more than the silence of the others
       end

@@ -9,6 +9,7 @@
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
 #include <sys/stat.h>
@@ -77,6 +78,25 @@ int cli_make_private(const char *path, struct err *e)
 	return rc;
 }
 
+/* The file at `path` may be the last good backup if it comes from another cluster, or from a later index of this one.
+ * Then it is renamed to PATH.CLUSTER-INDEX instead of being replaced. */
+static int keep_previous(const char *path, const struct snapfile_info *fresh, struct json_writer *report, struct err *e)
+{
+	char kept[OFFLINE_PATH_MAX];
+	struct snapfile_info old;
+	struct err not_a_backup;
+	if (snapfile_read_inner(path, BACKUP_TRAILER_BYTES, &old, &not_a_backup) != 0 ||
+	    (old.cluster_id == fresh->cluster_id && old.index <= fresh->index))
+		return 0;
+	const int rc = offline_path(kept, e, "%s.%016" PRIx64 "-%" PRIu64, path, old.cluster_id, old.index);
+	if (rc)
+		return rc;
+	if (rename(path, kept) != 0)
+		return err_set_errno(e, ERR_IO, errno, "could not keep the previous backup %s as %s", path, kept);
+	json_field_cstr(report, "previous_kept_as", kept);
+	return offline_sync_dir_of(kept, e);
+}
+
 int cli_keep_backup(const char *part, const char *path, struct json_writer *report, struct err *e)
 {
 	struct snapfile_info *info = mem_alloc(sizeof(*info));
@@ -84,6 +104,8 @@ int cli_keep_backup(const char *part, const char *path, struct json_writer *repo
 	int rc = backup_verify(part, offline_tick, info, hash, e);
 	if (rc == 0)
 		rc = snapfile_sync(part, e);
+	if (rc == 0)
+		rc = keep_previous(path, info, report, e);
 	if (rc == 0 && rename(part, path) != 0)
 		rc = err_set_errno(e, ERR_IO, errno, "could not rename %s to %s", part, path);
 	if (rc == 0)

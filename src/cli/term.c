@@ -97,16 +97,19 @@ static int term_now(lua_State *L)
 	return 1;
 }
 
+/* monotonic(): seconds from an arbitrary start, for timeouts. Setting the system clock does not affect it. */
+static int term_monotonic(lua_State *L)
+{
+	lua_pushnumber(L, (lua_Number)clock_mono_ms() / 1000);
+	return 1;
+}
+
 int cli_open_term(lua_State *L)
 {
 	static const luaL_Reg functions[] = {
-		{ "is_terminal", term_is_terminal },
-		{ "width", term_width },
-		{ "height", term_height },
-		{ "secret", term_secret },
-		{ "sleep", term_sleep },
-		{ "now", term_now },
-		{ NULL, NULL },
+		{ "is_terminal", term_is_terminal }, { "width", term_width }, { "height", term_height },
+		{ "secret", term_secret },           { "sleep", term_sleep }, { "now", term_now },
+		{ "monotonic", term_monotonic },     { NULL, NULL },
 	};
 	luaL_newlib(L, functions);
 	return 1;

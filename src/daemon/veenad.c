@@ -33,6 +33,8 @@
 #define LOOK_MS 100           /* how often the main thread looks whether the node still applies */
 #define DRAIN_LOOK_MS 10      /* likewise, whether leadership is handed over */
 #define STOPPED_GRACE_MS 5000 /* a node that stopped applying says why in /v1/status for so long before it ends */
+/* Peers redial within a second. A node without a secret or TLS is a trial on loopback, and does not wait. */
+#define FOUNDER_WAIT_MS 1500
 
 enum exit_status { EXIT_OK = 0, EXIT_FAILED = 1, EXIT_SETTINGS = 2, EXIT_DATA = 3, EXIT_STOPPED = STORE_EXIT_DAMAGED };
 
@@ -133,6 +135,7 @@ static int open_node(struct daemon *d, struct err *e)
 		.create_gate_s = (uint32_t)c->create_gate_s,
 		.map_gib = (uint32_t)c->map_gib,
 		.sync_fsm = c->sync == 1,
+		.founder_wait_ms = c->secret_len || c->cluster_tls ? FOUNDER_WAIT_MS : 0,
 		.room_reserve = NODE_ROOM_RESERVE,
 		.scrub = true,
 		.pool = d->pool,
@@ -326,6 +329,13 @@ static void reload_certificates(const char *what, struct net_tls *tls)
 		log_info("reload.certificate", "of=%s", what);
 }
 
+static enum exit_status stopped_status(const struct daemon *d)
+{
+	struct node_status s;
+	node_get_status(d->node, &s);
+	return s.wrong_identity ? EXIT_DATA : EXIT_STOPPED;
+}
+
 /* Until somebody asks for an end, or the node cannot go on. */
 static enum exit_status run(const struct daemon *d)
 {
@@ -342,10 +352,10 @@ static enum exit_status run(const struct daemon *d)
 			reload_certificates("cluster", d->config.cluster_tls);
 		} else if (sig) {
 			log_info("stop.begin", "signal=%s", sig == SIGTERM ? "TERM" : "INT");
-			return stopped_ms ? EXIT_STOPPED : EXIT_OK;
+			return stopped_ms ? stopped_status(d) : EXIT_OK;
 		}
 		if (stopped_ms && clock_mono_ms() - stopped_ms >= STOPPED_GRACE_MS)
-			return EXIT_STOPPED;
+			return stopped_status(d);
 	}
 }
 

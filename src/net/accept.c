@@ -84,11 +84,13 @@ static void drop_misfit(struct incoming *in, const struct err *why)
 
 /* ---- the hello ---- */
 
+/* The address counts too: a process on a copy of a server's data directory must not cut that server's link. */
 static void replace_older(struct net_acceptor *a, const struct net_hello *who)
 {
 	for (struct incoming *in = a->peers, *next; in; in = next) {
 		next = in->next;
-		if (in->exchange.peer.incarnation == who->incarnation && strcmp(in->exchange.peer.name, who->name) == 0)
+		if (in->exchange.peer.incarnation == who->incarnation &&
+		    strcmp(in->exchange.peer.name, who->name) == 0 && strcmp(in->exchange.peer.addr, who->addr) == 0)
 			drop(in);
 	}
 }
@@ -140,6 +142,8 @@ static void on_link_frame(void *arg, uint16_t type, struct slab *slab, const uin
 	}
 	if (rc) {
 		(void)net_link_flush(in->link); /* the other side's log is better for it, nothing else depends on it */
+		if (in->exchange.claimed)
+			a->hooks.on_other_cluster(a->hooks.arg, &in->exchange.peer);
 		drop_misfit(in, &e);
 	} else if (net_exchange_is_done(&in->exchange)) {
 		finish_hello(in);

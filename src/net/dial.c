@@ -23,7 +23,7 @@
 #define STEADY_MS 1000 /* a link that lived so long was a good one: begin with short waits again */
 
 enum dial_state { DIAL_WAITING, DIAL_LOOKING_UP, DIAL_CONNECTING, DIAL_HELLO, DIAL_UP };
-enum dial_report { REPORT_NONE, REPORT_UP, REPORT_DOWN, REPORT_REFUSED };
+enum dial_report { REPORT_NONE, REPORT_UP, REPORT_DOWN, REPORT_IDENTITY, REPORT_REFUSED };
 
 struct net_dialler {
 	struct ev_loop *loop;
@@ -95,7 +95,9 @@ static void fail(struct net_dial *d, bool refused, const struct err *why)
 	set_timer(d, d->delay_ms / 2 + rand_below(&d->m->rand, d->delay_ms + 1));
 	d->delay_ms = d->delay_ms * 2 < DELAY_MAX_MS ? d->delay_ms * 2 : DELAY_MAX_MS;
 
-	const enum dial_report report = refused ? REPORT_REFUSED : REPORT_DOWN;
+	const enum dial_report report = refused                     ? REPORT_REFUSED
+	                                : copy.code == ERR_IDENTITY ? REPORT_IDENTITY
+	                                                            : REPORT_DOWN;
 	const bool is_news = d->reported != report;
 	d->reported = report;
 	d->hooks.on_failed(d->hooks.arg, d, is_news, refused, &copy);
@@ -160,7 +162,9 @@ static void begin_hello(struct net_dial *d)
 	d->state = DIAL_HELLO;
 	set_timer(d, HELLO_MS);
 	struct net_hello_out out;
-	net_exchange_start(&d->exchange, true, d->purpose, &d->m->id, &out);
+	struct net_identity id = d->m->id;
+	id.self.guest = d->hooks.is_guest && d->hooks.is_guest(d->hooks.arg);
+	net_exchange_start(&d->exchange, true, d->purpose, &id, &out);
 	d->exchange.previous = d->by_previous;
 	net_exchange_set_tls(&d->exchange, stream.tls, d->addr.host);
 	send_out(d, &out);

@@ -27,9 +27,10 @@ struct net_dial_hooks {
 	void *arg;
 	void (*on_up)(void *arg, struct net_dial *d, const struct net_hello *hello);
 	/* An attempt failed or the link broke; refused: its address refuses connections. News: it was up, this is the
-	 * first attempt, or `refused` changed. A code of ERR_IDENTITY, ERR_VERSION, ERR_CORRUPT or ERR_TOO_LARGE is
-	 * about what the other side said (net_is_misfit). */
+	 * first attempt, or `refused` or "the code is ERR_IDENTITY" changed. A code of ERR_IDENTITY, ERR_VERSION,
+	 * ERR_CORRUPT or ERR_TOO_LARGE is about what the other side said (net_is_misfit). */
 	void (*on_failed)(void *arg, struct net_dial *d, bool is_news, bool refused, const struct err *why);
+	bool (*is_guest)(void *arg); /* optional: net_hello.guest of the next attempt */
 	/* A frame on a link that is up; see net_link_hooks. */
 	void (*on_frame)(void *arg, struct net_dial *d, uint16_t type, struct slab *slab, const uint8_t *body,
 	                 size_t len);

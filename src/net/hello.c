@@ -21,6 +21,7 @@
 #define FLAG_SECRET 2
 #define FLAG_LEARNER 4
 #define FLAG_AUTH 8
+#define FLAG_GUEST 128
 #define FIXED_SIZE (24 + NET_HELLO_NONCE + 4)
 #define LABEL "veena hello 1"
 #define REFUSED_SIZE 12
@@ -55,6 +56,18 @@ static int refuse_cluster(struct net_exchange *x, uint64_t theirs, struct err *e
 	               theirs, x->self.cluster_id);
 }
 
+static bool is_other_cluster(const struct net_exchange *x)
+{
+	return x->peer.cluster_id != 0 && x->self.cluster_id != 0 && x->peer.cluster_id != x->self.cluster_id;
+}
+
+/* A founder that another cluster dials as one of its servers may have lost its disk. It acts on that only if the
+ * dialler authenticates, so it withholds its cluster id and refuses the link after the proof instead of before. */
+static bool defers_cluster_check(const struct net_exchange *x)
+{
+	return !x->dialler && x->self.founder && !x->peer.guest && is_other_cluster(x);
+}
+
 /* ---- the bytes ---- */
 
 static size_t write_hello(const struct net_exchange *x, uint8_t *p)
@@ -65,8 +78,8 @@ static size_t write_hello(const struct net_exchange *x, uint8_t *p)
 	put_le16(p + 4, NET_PROTOCOL);
 	p[6] = (uint8_t)x->purpose;
 	p[7] = (uint8_t)((h->empty ? FLAG_EMPTY : 0) | (x->secrets.current ? FLAG_SECRET : 0) |
-	                 (h->learner ? FLAG_LEARNER : 0) | (h->auth ? FLAG_AUTH : 0));
-	put_le64(p + 8, h->cluster_id);
+	                 (h->learner ? FLAG_LEARNER : 0) | (h->auth ? FLAG_AUTH : 0) | (h->guest ? FLAG_GUEST : 0));
+	put_le64(p + 8, defers_cluster_check(x) ? 0 : h->cluster_id);
 	put_le64(p + 16, h->incarnation);
 	rand_secure(p + 24, NET_HELLO_NONCE);
 	put_le32(p + 24 + NET_HELLO_NONCE, h->entry_types);
@@ -106,6 +119,7 @@ static bool read_hello(const uint8_t *p, size_t len, struct net_hello *out, stru
 		.empty = (p[7] & FLAG_EMPTY) != 0,
 		.learner = (p[7] & FLAG_LEARNER) != 0,
 		.auth = (p[7] & FLAG_AUTH) != 0,
+		.guest = (p[7] & FLAG_GUEST) != 0,
 		.entry_types = get_le32(p + 24 + NET_HELLO_NONCE),
 	};
 	const size_t name_len = p[FIXED_SIZE];
@@ -196,7 +210,7 @@ static int check_hello(struct net_exchange *x, const uint8_t *body, size_t len, 
 		return refuse(x, NET_REFUSED_NAME, ERR_IDENTITY, e);
 	if (strcmp(h.name, x->self.name) == 0)
 		return refuse(x, NET_REFUSED_SELF, ERR_IDENTITY, e);
-	if (h.cluster_id != 0 && x->self.cluster_id != 0 && h.cluster_id != x->self.cluster_id)
+	if (is_other_cluster(x) && !defers_cluster_check(x))
 		return refuse_cluster(x, h.cluster_id, e);
 	if (x->dialler ? extra.purpose != x->purpose
 	               : extra.purpose != NET_PURPOSE_PEER && extra.purpose != NET_PURPOSE_FORWARD)
@@ -264,6 +278,10 @@ static int accept_step(struct net_exchange *x, const uint8_t *body, size_t len, 
 	}
 	if (!is_proof_right(x, body, len))
 		return refuse(x, NET_REFUSED_PROOF, ERR_IDENTITY, e);
+	if (is_other_cluster(x)) {
+		x->claimed = true;
+		return refuse_cluster(x, x->peer.cluster_id, e);
+	}
 	put_proof(x, out);
 	x->expected = 0;
 	return 0;

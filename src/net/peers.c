@@ -70,6 +70,12 @@ static void on_dial_frame(void *arg, struct net_dial *d, uint16_t type, struct s
 	log_debug("peer.unasked", "addr=%s type=%u bytes=%zu", net_dial_addr(d), type, len);
 }
 
+static bool is_guest(void *arg)
+{
+	const struct peer *p = arg;
+	return p->n->hooks.is_server && !p->n->hooks.is_server(p->n->hooks.arg, p->name);
+}
+
 static struct peer **find(struct net_peers *n, const char *name)
 {
 	struct peer **at = &n->peers;
@@ -105,6 +111,7 @@ void net_peers_set(struct net_peers *n, const char *name, const char *addr)
 		.on_up = on_dial_up,
 		.on_failed = on_dial_failed,
 		.on_frame = on_dial_frame,
+		.is_guest = is_guest,
 	};
 	struct err e;
 	if (net_dial_new(n->dialler, addr, NET_PURPOSE_PEER, &hooks, &p->dial, &e)) {
@@ -148,6 +155,12 @@ static void on_accept_forward(void *arg, const struct net_hello *from, struct ne
 	n->hooks.on_forward(n->hooks.forward_arg, from, stream);
 }
 
+static void on_accept_other_cluster(void *arg, const struct net_hello *from)
+{
+	struct net_peers *n = arg;
+	n->hooks.on_other_cluster(n->hooks.arg, from);
+}
+
 static void on_accept_misfit(void *arg, const char *who, const struct err *why)
 {
 	log_misfit(arg, who, why);
@@ -173,6 +186,7 @@ struct net_peers *net_peers_new(const struct net_options *o)
 		.arg = n,
 		.on_frame = on_accept_frame,
 		.on_forward = on_accept_forward,
+		.on_other_cluster = on_accept_other_cluster,
 		.on_misfit = on_accept_misfit,
 	};
 	n->dialler = net_dialler_new(o->loop, o->pool, &id);

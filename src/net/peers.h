@@ -43,7 +43,9 @@ struct net_hello {
 	bool empty;                  /* holds no Raft configuration */
 	bool learner;                /* --learner: never to be promoted */
 	bool auth;                   /* its clients must say who they are */
-	uint32_t entry_types;        /* newest entry type it applies */
+	bool guest;                  /* the dialler does not count the acceptor among the servers of its cluster */
+	bool founder;         /* not sent: this node runs with --bootstrap and wants net_hooks.on_other_cluster */
+	uint32_t entry_types; /* newest entry type it applies */
 };
 
 /* One piece of a frame's body; `slab` (may be NULL: the bytes are copied) keeps `p` alive until it was sent. */
@@ -68,6 +70,11 @@ struct net_hooks {
 	 * it has an argument of its own. */
 	void (*on_forward)(void *forward_arg, const struct net_hello *from, struct net_stream stream);
 	void *forward_arg;
+	/* Optional: is `peer`, which is about to be dialled, in this node's Raft configuration? */
+	bool (*is_server)(void *arg, const char *peer);
+	/* Needed by a founder: an authenticated node dialled this one as a server of another cluster, and was refused.
+	 */
+	void (*on_other_cluster)(void *arg, const struct net_hello *from);
 };
 
 struct net_options {

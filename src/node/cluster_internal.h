@@ -90,7 +90,12 @@ struct node_membership {
 	} keeping_up[RAFT_SERVERS_MAX];
 	char last_fault[RAFT_NAME_MAX + 256]; /* of the promotion tried last: logged once */
 	uint64_t next_promotion_ms;
-	struct log_limit refused_limit;
+	struct node_refused_joiner {
+		char id[RAFT_NAME_MAX + 1];
+		int code;
+		struct log_limit limit;
+	} refused[2 * RAFT_SERVERS_MAX]; /* a ring of the joiners refused last */
+	size_t refused_next;
 };
 
 uint64_t node_membership_turn(struct node *n); /* returns the next deadline */

@@ -41,6 +41,8 @@ MUST_CHECK int node_dir_sign_lock(struct node_dir *d, struct err *e);
 MUST_CHECK int node_dir_read_identity(const struct node_dir *d, struct node_identity *out, struct err *e);
 /* Whole and durable on return. Log thread once the threads run. */
 MUST_CHECK int node_dir_write_identity(const struct node_dir *d, const struct node_identity *id, struct err *e);
+/* Writes the file `second-cluster`, with which node_dir_open refuses the directory. */
+MUST_CHECK int node_dir_fence(const struct node_dir *d, struct err *e);
 void node_dir_remove_leftovers(const struct node_dir *d);
 
 /* ---- imported.c ---- */
@@ -80,6 +82,7 @@ struct node_log_batch {
 	uint64_t cluster_id; /* above 0: write it down before anything else */
 	bool minted;         /* of cluster_id */
 	bool admitted;
+	bool fence; /* call node_dir_fence */
 	bool hard_state;
 	raft_term term;
 	node_id vote;

@@ -52,9 +52,24 @@ static void on_frame(void *arg, const struct net_hello *from, uint16_t type, str
 	ev->len = len;
 }
 
+static void on_other_cluster(void *arg, const struct net_hello *from)
+{
+	inbox_add(arg, NODE_EVENT_OTHER_CLUSTER)->hello = *from;
+}
+
+static bool is_server(void *arg, const char *peer)
+{
+	return node_links_id(arg, peer) != 0;
+}
+
 struct net_hooks node_net_hooks(struct node *n)
 {
-	return (struct net_hooks){ .arg = n, .on_up = on_up, .on_down = on_down, .on_frame = on_frame };
+	return (struct net_hooks){ .arg = n,
+		                   .on_up = on_up,
+		                   .on_down = on_down,
+		                   .on_frame = on_frame,
+		                   .is_server = is_server,
+		                   .on_other_cluster = on_other_cluster };
 }
 
 /* ---- the turn ---- */
@@ -101,6 +116,9 @@ static void on_raft_frame(struct node *n, const struct node_event *ev)
 	if (m.to != n->self.incarnation && !SIM_FAULT("wiped-voter-counted")) {
 		log_debug("peer.for_another", "peer=%s",
 		          ev->hello.name); /* for whoever had this name and another disk */
+		/* The link was accepted before this node had a cluster id. */
+		if (n->o.bootstrap && n->self.minted && cluster_id != n->self.cluster_id)
+			node_identity_on_other_cluster(n, &ev->hello);
 		return;
 	}
 	if (n->self.cluster_id == 0)
@@ -117,6 +135,8 @@ static void on_raft_frame(struct node *n, const struct node_event *ev)
 
 static void on_frame_event(struct node *n, const struct node_event *ev)
 {
+	if (!node_identity_accepts(n, &ev->hello))
+		return;
 	switch (ev->type) {
 	case WIRE_RAFT: on_raft_frame(n, ev); break;
 	case WIRE_PROBE: node_bootstrap_on_probe(n, ev); break;
@@ -157,6 +177,7 @@ static void on_event(struct node *n, const struct node_event *ev)
 {
 	switch (ev->kind) {
 	case NODE_EVENT_FRAME: on_frame_event(n, ev); break;
+	case NODE_EVENT_OTHER_CLUSTER: node_identity_on_other_cluster(n, &ev->hello); break;
 	case NODE_EVENT_UP: on_up_event(n, ev); break;
 	case NODE_EVENT_DOWN: on_down_event(n, ev); break;
 	}

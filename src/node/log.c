@@ -151,6 +151,8 @@ static int write_all(struct node *n, const struct node_log_batch *first, struct 
 	for (const struct node_log_batch *b = first; b && rc == 0; b = b->next) {
 		if (b->cluster_id != 0)
 			rc = write_identity(n, b, e);
+		else if (b->fence)
+			rc = node_dir_fence(&n->dir, e);
 	}
 	if (rc == 0)
 		rc = write_hard_state(n, first, e);
@@ -167,6 +169,8 @@ static int write_all(struct node *n, const struct node_log_batch *first, struct 
 		const uint64_t from = clock_mono_ns();
 		rc = wal_sync(n->wal, e);
 		prom_observe(&n->stages.fsync, clock_mono_ns() - from);
+		if (rc == 0)
+			rc = wal_check_linked(n->wal, e);
 	}
 	return rc;
 }

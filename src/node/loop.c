@@ -9,6 +9,15 @@
 
 /* ---- what a change in raft's state means for the rest ---- */
 
+/* Logs each server of `a` that `b` lacks. */
+static void log_difference(const char *event, const struct raft_conf *a, const struct raft_conf *b)
+{
+	for (uint32_t i = 0; i < a->count; i++) {
+		if (!raft_conf_find_name(b, a->servers[i].name))
+			log_info(event, "node_id=%s", a->servers[i].name);
+	}
+}
+
 static void take_conf(struct node *n)
 {
 	const struct raft_conf *c = n->view.conf;
@@ -17,6 +26,10 @@ static void take_conf(struct node *n)
 	    (count == 0 || memcmp(c->servers, n->conf.servers, count * sizeof(c->servers[0])) == 0))
 		return;
 	const bool first = n->conf.count == 0;
+	if (c && n->office != 0) {
+		log_difference("raft peer added", c, &n->conf);
+		log_difference("raft peer removed", &n->conf, c);
+	}
 	memset(&n->conf, 0, sizeof(n->conf));
 	if (c)
 		n->conf = *c;
@@ -141,6 +154,7 @@ uint64_t node_turn(struct node *n, uint64_t now_ms)
 	next = node_sooner(next, node_install_turn(n));
 	next = node_sooner(next, node_room_turn(n));
 	next = node_sooner(next, node_scrub_turn(n));
+	node_identity_turn(n);
 	node_status_publish(n);
 	next = node_sooner(next, node_start_turn(n));
 	next = node_sooner(next, n->raft_deadline);

@@ -55,11 +55,12 @@ struct node_options {
 	uint32_t snapshot_interval_s; /* look every so often, default 120 */
 	uint32_t snapshots_kept;      /* default 2 */
 	uint32_t create_gate_s;       /* node_may_create, at the latest; default 60 */
-	uint32_t map_gib;             /* LMDB map, 0 = 1024 */
-	bool sync_fsm;                /* --sync fsm */
-	uint64_t room_reserve;        /* bytes of the disk that only deletes may use; 0 = the disk is not looked at */
-	bool scrub;                   /* compare fsm.mdb with its digests in the background */
-	size_t segment_bytes;         /* 0 = default */
+	uint32_t founder_wait_ms; /* an empty --bootstrap node listens this long for former peers before it serves */
+	uint32_t map_gib;         /* LMDB map, 0 = 1024 */
+	bool sync_fsm;            /* --sync fsm */
+	uint64_t room_reserve;    /* bytes of the disk that only deletes may use; 0 = the disk is not looked at */
+	bool scrub;               /* compare fsm.mdb with its digests in the background */
+	size_t segment_bytes;     /* 0 = default */
 	/* 0 = default; tests and the simulator use small ones: */
 	size_t append_bytes; /* payload in one append to a peer */
 	size_t log_slots;    /* writes with the log thread at a time, at most the default of 256 */
@@ -266,6 +267,23 @@ struct node_room {
 	bool out; /* this node takes no entries from its leader */
 };
 
+/* Faults of other servers that this node has observed. */
+enum node_alarm_kind {
+	NODE_ALARM_OTHER_CLUSTER, /* it takes this node for a server of the cluster `value` */
+	NODE_ALARM_REFUSED,       /* the process at its address has another cluster id, secret or certificate */
+	NODE_ALARM_ROLLED_BACK,   /* it lost entries up to `value`, which it had acknowledged */
+	NODE_ALARM_AHEAD,         /* it has committed up to `value`, beyond this leader's log */
+	NODE_ALARM_DUPLICATE,     /* a second process runs on a copy of its data directory */
+	NODE_ALARM_CLOCK_SKEW,    /* its wall clock is `value` milliseconds ahead of this node's */
+	NODE_ALARM_COUNT,
+};
+
+struct node_alarm {
+	uint64_t since_ms, until_ms; /* monotonic; active before until_ms */
+	char server[RAFT_NAME_MAX + 1];
+	int64_t value;
+};
+
 struct node_status {
 	char id[RAFT_NAME_MAX + 1];
 	node_id incarnation;
@@ -275,12 +293,14 @@ struct node_status {
 	char leader[RAFT_NAME_MAX + 1];      /* "" = unknown */
 	char leader_addr[RAFT_ADDR_MAX + 1]; /* cluster address */
 	raft_index commit_index, leader_commit, last_index, first_index, durable_index, handed_index, snapshot_index;
-	raft_index term_start;     /* leader: index of its no-op */
-	uint64_t contact_ms;       /* monotonic time of raft_view.contact_ms */
-	uint64_t leader_since_ms;  /* monotonic; 0 unless leader */
-	bool configured;           /* holds a Raft configuration */
-	bool stopping;             /* node_begin_stop was called */
-	char stopped[256];         /* why it stopped applying or lost its disk; "" = it did not */
+	raft_index term_start;    /* leader: index of its no-op */
+	uint64_t contact_ms;      /* monotonic time of raft_view.contact_ms */
+	uint64_t leader_since_ms; /* monotonic; 0 unless leader */
+	bool configured;          /* holds a Raft configuration */
+	bool stopping;            /* node_begin_stop was called */
+	char stopped[256];        /* why it stopped applying or lost its disk; "" = it did not */
+	bool wrong_identity;      /* it stopped because its data directory must not serve; a restart does not help */
+	struct node_alarm alarms[NODE_ALARM_COUNT];
 	uint32_t cluster_min_type; /* newest entry type all servers and members report */
 	/* The servers and members that report fewer types than everybody before them by id: whoever holds a type back
 	 * first is among them. Cut at the end, the fewest types stay. */
@@ -331,6 +351,9 @@ void node_get_status(const struct node *n, struct node_status *out);
 bool node_is_leader(const struct node *n); /* one atomic load */
 raft_term node_term(const struct node *n);
 int64_t node_contact_age_ms(const struct node *n); /* -1 = none; what X-Veena-Contact-Ms shows */
+/* How old this replica may be; -1 = unknown. It exceeds the contact age on a follower that hears its leader but cannot
+ * append what the leader commits. */
+int64_t node_staleness_ms(const struct node *n);
 /* The one test of "my replica is provably current": leader known, contact within 5 s, a commit index reported by a
  * leader, everything handed over applied. `why` (may be NULL, cap bytes) names the first failing condition. */
 bool node_is_caught_up(const struct node *n, char *why, size_t cap);

@@ -14,6 +14,7 @@
 #include "model/rules.h"
 #include "node/cluster_internal.h"
 #include "node/disk_internal.h"
+#include "node/membership/identity.h"
 #include "node/node.h"
 #include "node/peers_internal.h"
 #include "node/snapshot_internal.h"
@@ -99,6 +100,9 @@ struct node_status_board {
 	_Atomic bool leader;
 	_Atomic raft_term term;
 	_Atomic uint64_t contact_ms;
+	_Atomic uint64_t fresh_ms; /* the durable log holds all that the leader had committed at this time */
+	raft_index fresh_goal;     /* consensus thread: the leader's commit index at fresh_goal_ms */
+	uint64_t fresh_goal_ms;
 };
 
 void node_status_publish(struct node *n);
@@ -184,6 +188,7 @@ struct node {
 	struct node_registration registration;
 	struct node_membership membership;
 	struct node_join join;
+	struct node_identity_guard guard;
 	struct node_reports *reports; /* NULL = none yet */
 	uint32_t cluster_min_type;
 	struct node_blocker blockers[NODE_BLOCKERS_MAX];

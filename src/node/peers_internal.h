@@ -27,9 +27,11 @@ struct node_link {
 	struct net_hello heard;              /* on this link when it came up last; name "" = never */
 	int down_why;                        /* ERR_* of the last failure; 0 = it is up, or was not tried yet */
 	char down_text[192];
+	uint64_t home_ms;                /* last frame from the address that the configuration names */
+	uint64_t away_since_ms, away_ms; /* first and last of a run of frames from another address */
 };
 
-enum node_event_kind { NODE_EVENT_FRAME, NODE_EVENT_UP, NODE_EVENT_DOWN };
+enum node_event_kind { NODE_EVENT_FRAME, NODE_EVENT_UP, NODE_EVENT_DOWN, NODE_EVENT_OTHER_CLUSTER };
 
 /* What net told us since the last turn. Kept until raft was ticked: raft must know how late it is first. */
 struct node_event {
@@ -85,15 +87,17 @@ struct node_candidate { /* an initial member that the round asks */
 
 struct node_bootstrap {
 	enum {
-		NODE_BOOT_NEVER,   /* somebody else does, or nobody need: waits for a configuration */
-		NODE_BOOT_ASKING,  /* the smallest of --initial-members: asks the others */
-		NODE_BOOT_ALONE,   /* --bootstrap, --dev; asks first those of --peers, if there are any */
-		NODE_BOOT_WRITING, /* all said empty; the cluster id is on its way to the disk */
+		NODE_BOOT_NEVER,     /* somebody else does, or nobody need: waits for a configuration */
+		NODE_BOOT_ASKING,    /* the smallest of --initial-members: asks the others */
+		NODE_BOOT_ALONE,     /* --bootstrap, --dev; asks first those of --peers, if there are any */
+		NODE_BOOT_WRITING,   /* all said empty; the cluster id is on its way to the disk */
+		NODE_BOOT_LISTENING, /* the id is durable; former peers have until next_ms to dial in */
 		NODE_BOOT_DONE,
 	} state;
 	struct node_candidate candidates[RAFT_SERVERS_MAX]; /* without this node */
 	size_t count;
 	uint64_t round;
+	bool founded;     /* this process chose the cluster id */
 	uint64_t next_ms; /* of the next round */
 	uint64_t next_nag_ms;
 };

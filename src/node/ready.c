@@ -30,7 +30,7 @@ static const char *peer_name(const struct node *n, node_id id)
 	return name ? name : "?";
 }
 
-static void log_trace(const struct node *n, const struct raft_trace *t)
+static void on_trace(struct node *n, const struct raft_trace *t)
 {
 	static const char *const conf_steps[] = { "appended", "committed", "rolled back" };
 	static const char *const transfer_steps[] = { "begun", "sent", "given up" };
@@ -54,6 +54,9 @@ static void log_trace(const struct node *n, const struct raft_trace *t)
 	case RAFT_TRACE_REJECT:
 		log_debug("raft.reject", "peer=%s index=%" PRIu64 " hint=%" PRIu64, peer, t->a, t->b);
 		break;
+	case RAFT_TRACE_PEER_LOST_LOG: node_identity_on_lost_log(n, peer, t->a, t->b); break;
+	case RAFT_TRACE_PEER_AHEAD: node_identity_on_peer_ahead(n, peer, t->a, t->b); break;
+	case RAFT_TRACE_DIVERGED: node_identity_on_diverged(n, peer, t->a); break;
 	case RAFT_TRACE_SNAPSHOT:
 		log_info("raft.snapshot", "peer=%s index=%" PRIu64 " step=%" PRIu64, peer, t->a, t->b);
 		break;
@@ -92,7 +95,7 @@ static void effects_of(struct node *n, const struct raft_ready *r)
 	if (r->install.index != 0)
 		node_install_chunk(n, &r->install);
 	for (size_t i = 0; i < r->trace_count; i++)
-		log_trace(n, &r->traces[i]);
+		on_trace(n, &r->traces[i]);
 }
 
 void node_carry_out(struct node *n)

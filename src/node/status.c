@@ -58,11 +58,25 @@ static void fill(struct node *n, struct node_status *s)
 	s->undecodable = atomic_load_explicit(&n->undecodable, memory_order_relaxed);
 }
 
+/* Under steady writes a follower is always a little behind, so it works towards one reported commit index at a time. */
+static void publish_freshness(struct node *n)
+{
+	struct node_status_board *b = &n->board;
+	const struct node_status *s = &n->status;
+	const bool current = s->role == RAFT_LEADER || s->durable_index >= s->leader_commit;
+	if (!current && s->durable_index < b->fresh_goal)
+		return;
+	atomic_store_explicit(&b->fresh_ms, current ? s->contact_ms : b->fresh_goal_ms, memory_order_release);
+	b->fresh_goal = s->leader_commit;
+	b->fresh_goal_ms = s->contact_ms;
+}
+
 void node_status_publish(struct node *n)
 {
 	struct node_status_board *b = &n->board;
 	const void *now = &n->status; /* as bytes: what lies between its fields may say so once too often */
 	fill(n, &n->status);
+	publish_freshness(n);
 	if (memcmp(n->shown, now, sizeof(n->status)) == 0)
 		return;
 	memcpy(n->shown, now, sizeof(n->status));
@@ -90,6 +104,7 @@ static void put_hello(const struct node *n, uint64_t cluster_id, node_id incarna
 	out->empty = !configured;
 	out->learner = n->o.learner;
 	out->auth = n->o.auth;
+	out->founder = n->o.bootstrap;
 	out->entry_types = n->o.max_entry_type;
 }
 
@@ -137,13 +152,23 @@ raft_term node_term(const struct node *n)
 	return atomic_load_explicit(&n->board.term, memory_order_acquire);
 }
 
-int64_t node_contact_age_ms(const struct node *n)
+static int64_t age_of(const _Atomic uint64_t *time_ms)
 {
-	const uint64_t contact = atomic_load_explicit(&n->board.contact_ms, memory_order_acquire);
+	const uint64_t contact = atomic_load_explicit(time_ms, memory_order_acquire);
 	if (contact == 0)
 		return -1;
 	const uint64_t now = clock_mono_ms();
 	return now > contact ? (int64_t)(now - contact) : 0;
+}
+
+int64_t node_contact_age_ms(const struct node *n)
+{
+	return age_of(&n->board.contact_ms);
+}
+
+int64_t node_staleness_ms(const struct node *n)
+{
+	return age_of(&n->board.fresh_ms);
 }
 
 struct fsm *node_fsm(struct node *n)

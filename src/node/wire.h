@@ -98,7 +98,8 @@ enum wire_join_code {
 	WIRE_JOIN_ADMITTED = 0,
 	WIRE_JOIN_DEFERRED = 1, /* not now */
 	WIRE_JOIN_REFUSED = 2,
-	WIRE_JOIN_REMOVED = 3, /* it was a member and is none any more: it must not ask again by itself */
+	WIRE_JOIN_REMOVED = 3,   /* it was a member and is none any more: it must not ask again by itself */
+	WIRE_JOIN_DUPLICATE = 4, /* unsolicited: the receiver runs on a copy of the server at the address `text` */
 };
 
 struct wire_join_reply {

@@ -5,7 +5,8 @@
  * follow_reset at each change.
  *
  * What lies at or below the commit index agrees with every leader there will ever be (leader completeness), whatever
- * of it this log still holds: appends that begin before it are cut to it, not compared.
+ * of it this log still holds: appends that begin before it are cut to it. One term is compared, to detect a
+ * quorum whose data directories were rolled back.
  */
 #include "raft/raft_internal.h"
 
@@ -95,10 +96,28 @@ static bool agrees(const struct raft *r, const struct raft_msg *m)
 	return m->index == 0 || rlog_term_at(&r->log, m->index) == m->log_term || SIM_FAULT("no-log-matching");
 }
 
+/* Returns true if the append contradicts an entry that this node has committed. Raft excludes that unless a quorum lost
+ * its disks' contents. By log matching it is enough to compare the last index that both cover. */
+static bool contradicts_committed(struct raft *r, const struct raft_msg *m)
+{
+	const raft_index end = m->index + m->entry_count;
+	const raft_index at = end < r->log.commit ? end : r->log.commit;
+	if (at == 0 || at < m->index)
+		return false;
+	const raft_term theirs = at == m->index ? m->log_term : m->entries[at - m->index - 1].term;
+	const raft_term ours = rlog_term_at(&r->log, at);
+	/* The term of a compacted entry is unknown, but it is no higher than that of the commit index. */
+	if (ours != 0 ? theirs == ours : theirs <= rlog_term_at(&r->log, r->log.commit))
+		return false;
+	if (at <= m->commit)
+		out_trace(r, RAFT_TRACE_DIVERGED, m->from, at, 0);
+	return true;
+}
+
 void follow_on_append(struct raft *r, const struct raft_msg *m)
 {
 	struct follow *f = &r->follow;
-	if (!are_sound(m))
+	if (!are_sound(m) || contradicts_committed(r, m))
 		return;
 	if (m->commit > f->commit)
 		f->commit = m->commit;

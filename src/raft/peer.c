@@ -90,6 +90,7 @@ void peer_begin(struct raft *r, struct peer *p)
 	p->round = 0;
 	p->beat = false;
 	p->commit_sent = 0;
+	p->doubt_match = 0;
 	p->hold = 0;
 	peer_probe(p, r->log.last + 1);
 }

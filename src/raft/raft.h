@@ -244,15 +244,19 @@ struct raft_install {
 };
 
 enum raft_trace_kind {
-	RAFT_TRACE_ROLE = 1,  /* a = enum raft_role, b = term */
-	RAFT_TRACE_LEADER,    /* peer = leader, b = term */
-	RAFT_TRACE_VOTE,      /* peer = candidate, a = granted, b = term */
-	RAFT_TRACE_TRUNCATE,  /* a = first index cut off */
-	RAFT_TRACE_CONF,      /* a = index, b = 0 appended, 1 committed, 2 rolled back */
-	RAFT_TRACE_STEP_DOWN, /* a = enum raft_reason */
-	RAFT_TRACE_TRANSFER,  /* peer = target, a = 0 begun, 1 sent, 2 given up */
-	RAFT_TRACE_REJECT,    /* peer, a = index refused, b = hint */
-	RAFT_TRACE_SNAPSHOT,  /* peer, a = index, b = 0 begun, 1 done, 2 failed */
+	RAFT_TRACE_ROLE = 1,      /* a = enum raft_role, b = term */
+	RAFT_TRACE_LEADER,        /* peer = leader, b = term */
+	RAFT_TRACE_VOTE,          /* peer = candidate, a = granted, b = term */
+	RAFT_TRACE_TRUNCATE,      /* a = first index cut off */
+	RAFT_TRACE_CONF,          /* a = index, b = 0 appended, 1 committed, 2 rolled back */
+	RAFT_TRACE_STEP_DOWN,     /* a = enum raft_reason */
+	RAFT_TRACE_TRANSFER,      /* peer = target, a = 0 begun, 1 sent, 2 given up */
+	RAFT_TRACE_REJECT,        /* peer, a = index refused, b = hint */
+	RAFT_TRACE_SNAPSHOT,      /* peer, a = index, b = 0 begun, 1 done, 2 failed */
+	RAFT_TRACE_PEER_LOST_LOG, /* peer lost entries that it had acknowledged: a = its old match, b = its last index
+	                           */
+	RAFT_TRACE_PEER_AHEAD,    /* peer has committed up to a, beyond this leader's last index b */
+	RAFT_TRACE_DIVERGED,      /* peer = leader, which committed another entry at index a than this node did */
 };
 
 enum raft_reason {

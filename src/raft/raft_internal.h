@@ -193,6 +193,8 @@ struct peer {
 	bool beat;           /* owes it a message, even an empty one */
 	bool awaiting;       /* PROBE: one is out */
 	raft_index commit_sent;
+	raft_index doubt_match; /* its match when it last rejected an index that it had acknowledged; 0 = never */
+	uint64_t doubt_round;   /* the first round sent after that */
 	struct inflight window[RAFT_WINDOW_MAX]; /* STREAM: a ring */
 	size_t window_head, window_count, window_bytes;
 	struct fetch fetch;

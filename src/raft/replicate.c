@@ -130,8 +130,14 @@ static void move_hold(struct raft *r, struct peer *p)
 
 static void on_success(struct raft *r, struct peer *p, const struct raft_msg *m)
 {
-	if (m->index > r->log.last)
-		return; /* nobody holds more of this log than its leader */
+	if (m->index > r->log.last) {
+		/* Only a rolled-back quorum elects a leader that lacks committed entries. Probe with the last entry, so
+		 * that the peer sees the conflict. */
+		out_trace(r, RAFT_TRACE_PEER_AHEAD, p->id, m->index, r->log.last);
+		if (p->state == PEER_PROBE && p->next <= r->log.last)
+			peer_probe(p, r->log.last + 1);
+		return;
+	}
 	raft_index agreed = m->hint > m->index ? m->hint : m->index;
 	if (agreed > r->log.last)
 		agreed = r->log.last;
@@ -155,8 +161,29 @@ static void on_success(struct raft *r, struct peer *p, const struct raft_msg *m)
 		lead_try_commit(r);
 }
 
+/* A peer rejected an index that it has acknowledged. Usually the rejection is just older than the acknowledgement, so
+ * start a new round. A rejection that echoes that round was sent later, which proves that the peer lost entries, as
+ * after a restore from a volume snapshot. Replication then restarts from what the peer still has. */
+static void check_lost_log(struct raft *r, struct peer *p, const struct raft_msg *m)
+{
+	if (m->index > p->doubt_match) {
+		p->doubt_match = p->match;
+		p->doubt_round = ++r->lead.round;
+		return;
+	}
+	if (m->round < p->doubt_round)
+		return;
+	out_trace(r, RAFT_TRACE_PEER_LOST_LOG, p->id, p->match, m->commit);
+	p->match = p->doubt_match = 0;
+	peer_probe(p, m->hint < m->index ? m->hint + 1 : m->index);
+}
+
 static void on_reject(struct raft *r, struct peer *p, const struct raft_msg *m)
 {
+	if (p->state != PEER_SNAPSHOT && m->index > 0 && m->index <= p->match) {
+		check_lost_log(r, p, m);
+		return;
+	}
 	/* Late ones: about a place that meanwhile agreed, or that this peer is no longer asked about. */
 	if (p->state == PEER_SNAPSHOT || m->index <= p->match || m->index >= p->next)
 		return;

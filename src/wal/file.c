@@ -9,6 +9,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include "base/pages.h"
@@ -88,6 +89,24 @@ ssize_t wal_read_all(int fd, void *out, size_t len, uint64_t offset)
 		got += (size_t)n;
 	}
 	return (ssize_t)got;
+}
+
+int wal_check_linked(const struct wal *w, struct err *e)
+{
+	char name[WAL_NAME_BYTES];
+	char path[WAL_PATH_BYTES];
+	struct statx named, held;
+	wal_segment_name(w->end.segment, name);
+	wal_path(w, name, path);
+	/* Ask for the inode number alone: reading timestamps makes the kernel update them on the next write. */
+	if (statx(AT_FDCWD, path, 0, STATX_INO, &named) != 0) {
+		if (errno != ENOENT && errno != ENOTDIR)
+			return 0;
+	} else if (statx(w->fd, "", AT_EMPTY_PATH, STATX_INO, &held) != 0 || named.stx_ino == held.stx_ino) {
+		return 0;
+	}
+	return err_set(e, ERR_IO, "the data directory was deleted or replaced while veenad was running: %s is gone",
+	               path);
 }
 
 int wal_sync_parent(const char *dir)

@@ -57,6 +57,9 @@ void wal_recovered_fini(struct wal_recovered *rec);
 bool wal_is_there(const char *dir);
 void wal_close(struct wal *w); /* no sync; accepts NULL */
 
+/* ERR_IO if the segment being written was deleted, moved or replaced: a restart would not find what is synced to it. */
+MUST_CHECK int wal_check_linked(const struct wal *w, struct err *e);
+
 /* Cluster id for segments made from here on, once it is known. */
 void wal_set_cluster_id(struct wal *w, uint64_t cluster_id);
 

@@ -151,6 +151,9 @@ static inline void text_trace(struct buf *b, const struct raft_trace *t)
 		text_id(b, t->peer);
 		buf_printf(b, " at %" PRIu64 ", hint %" PRIu64, t->a, t->b);
 		break;
+	case RAFT_TRACE_PEER_LOST_LOG: buf_printf(b, "n%" PRIu64 " lost entries up to %" PRIu64, t->peer, t->a); break;
+	case RAFT_TRACE_PEER_AHEAD: buf_printf(b, "n%" PRIu64 " is ahead at %" PRIu64, t->peer, t->a); break;
+	case RAFT_TRACE_DIVERGED: buf_printf(b, "diverged from n%" PRIu64 " at %" PRIu64, t->peer, t->a); break;
 	case RAFT_TRACE_SNAPSHOT:
 		buf_printf(b, "snapshot %" PRIu64 " with ", t->a);
 		text_id(b, t->peer);

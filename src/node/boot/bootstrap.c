@@ -183,6 +183,7 @@ static void write_cluster_id(struct node *n)
 {
 	n->boot.state = NODE_BOOT_WRITING;
 	n->self.minted = true;
+	n->boot.founded = true;
 	while (n->self.cluster_id == 0) /* after a crash half-way the one already written is used */
 		rand_secure(&n->self.cluster_id, sizeof(n->self.cluster_id));
 	node_log_put_identity(n);
@@ -203,11 +204,9 @@ static void add_server(struct raft_conf *c, node_id id, const char *name, const 
 	snprintf(s->addr, sizeof(s->addr), "%s", addr);
 }
 
-void node_bootstrap_written(struct node *n)
+static void begin_cluster(struct node *n)
 {
 	struct node_bootstrap *b = &n->boot;
-	if (b->state != NODE_BOOT_WRITING)
-		return; /* the id of a cluster that told us of itself */
 	b->state = NODE_BOOT_DONE;
 	struct raft_conf c = { 0 };
 	add_server(&c, n->self.incarnation, n->o.id, n->o.cluster_addr);
@@ -222,6 +221,20 @@ void node_bootstrap_written(struct node *n)
 	}
 	log_info("bootstrap.begun", "cluster=%016" PRIx64 " servers=%u", n->self.cluster_id, c.count);
 	node_look(n);
+}
+
+void node_bootstrap_written(struct node *n)
+{
+	struct node_bootstrap *b = &n->boot;
+	if (b->state != NODE_BOOT_WRITING)
+		return; /* the id of a cluster that told us of itself */
+	if (!n->o.bootstrap || n->o.founder_wait_ms == 0) {
+		begin_cluster(n);
+		return;
+	}
+	b->state = NODE_BOOT_LISTENING;
+	b->next_ms = n->now + n->o.founder_wait_ms;
+	node_announce(n);
 }
 
 /* ---- alone ---- */
@@ -269,6 +282,11 @@ uint64_t node_bootstrap_turn(struct node *n)
 	if (node_is_configured(n)) {
 		b->state = NODE_BOOT_DONE;
 		return UINT64_MAX;
+	}
+	if (b->state == NODE_BOOT_LISTENING) {
+		if (n->now >= b->next_ms)
+			begin_cluster(n);
+		return b->next_ms;
 	}
 	if (!may_begin(n))
 		b->state = NODE_BOOT_NEVER;

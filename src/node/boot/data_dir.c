@@ -25,6 +25,7 @@
 #define LOCK_NAME "LOCK"
 #define NODE_NAME "node"
 #define NODE_TEMP_NAME "node.tmp"
+#define FENCE_NAME "second-cluster"
 #define NODE_LINE_MAX 256
 #define NODE_WORD "veena-node "
 #define NODE_FORMAT 1u
@@ -119,6 +120,17 @@ static int check_rights(const struct node_dir *d, struct err *e)
 	return rc ? rc : check_folder(d, SNAPFILE_DIR, e);
 }
 
+static int check_fence(const struct node_dir *d, struct err *e)
+{
+	if (access(path_of(d, FENCE_NAME).text, F_OK) != 0)
+		return 0;
+	return err_set(e, ERR_IDENTITY,
+	               "%s holds a second cluster, bootstrapped in place of a server of an existing one; empty the "
+	               "directory and start with --peers or --join instead of --bootstrap. To keep the new cluster, "
+	               "stop the old servers and delete the file " FENCE_NAME " in the directory",
+	               d->path);
+}
+
 int node_dir_open(struct node_dir *d, const char *path, struct err *e)
 {
 	*d = (struct node_dir){ .fd = -1, .lock_fd = -1 };
@@ -135,6 +147,8 @@ int node_dir_open(struct node_dir *d, const char *path, struct err *e)
 		rc = err_set_errno(e, ERR_IO, errno, "could not open the data directory %s", path);
 	if (rc == 0)
 		rc = check_rights(d, e);
+	if (rc == 0)
+		rc = check_fence(d, e);
 	if (rc == 0 && made)
 		rc = sync_parent(d, e);
 	if (rc == 0)
@@ -250,21 +264,33 @@ static int write_temp(const struct node_dir *d, const char *line, size_t len, st
 	return rc;
 }
 
-int node_dir_write_identity(const struct node_dir *d, const struct node_identity *id, struct err *e)
+static int replace_file(const struct node_dir *d, const char *name, const char *line, size_t len, struct err *e)
 {
-	char line[NODE_LINE_MAX];
-	const size_t len = render(id, line);
 	int rc = write_temp(d, line, len, e);
 	if (rc != 0) {
 		unlink(path_of(d, NODE_TEMP_NAME)
 		           .text); /* a leftover would only be in the way of space; the next start looks again */
 		return rc;
 	}
-	if (rename(path_of(d, NODE_TEMP_NAME).text, path_of(d, NODE_NAME).text) != 0)
+	if (rename(path_of(d, NODE_TEMP_NAME).text, path_of(d, name).text) != 0)
 		return err_set_errno(e, ERR_IO, errno, "could not rename %s/" NODE_TEMP_NAME, d->path);
 	if (fsync(d->fd) != 0)
 		return err_set_errno(e, ERR_IO, errno, "could not sync the directory %s", d->path);
 	return 0;
+}
+
+int node_dir_write_identity(const struct node_dir *d, const struct node_identity *id, struct err *e)
+{
+	char line[NODE_LINE_MAX];
+	const size_t len = render(id, line);
+	return replace_file(d, NODE_NAME, line, len, e);
+}
+
+int node_dir_fence(const struct node_dir *d, struct err *e)
+{
+	static const char text[] =
+	    "Another cluster counts this node as a server. veenad does not start while this file exists.\n";
+	return replace_file(d, FENCE_NAME, text, sizeof(text) - 1, e);
 }
 
 static void remove_leftover(const struct node_dir *d, const char *name)

@@ -212,6 +212,10 @@ void node_join_on_reply(struct node *n, const struct node_event *ev)
 		return;
 	}
 	log_quote(text, sizeof(text), r.text.p, r.text.len);
+	if (r.code == WIRE_JOIN_DUPLICATE) {
+		node_identity_on_duplicate(n, &ev->hello, text);
+		return;
+	}
 	if (r.code == WIRE_JOIN_REMOVED && !n->join.removed) {
 		node_join_note_removed(n, ev->hello.name);
 		return;

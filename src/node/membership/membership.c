@@ -72,6 +72,19 @@ static enum wire_join_code join_code(int code)
 	}
 }
 
+/* Each joiner's refusal is logged once a minute. */
+static bool may_log_refusal(struct node_membership *m, const char *id, int code)
+{
+	for (size_t i = 0; i < ARRAY_LEN(m->refused); i++) {
+		if (m->refused[i].code == code && strcmp(m->refused[i].id, id) == 0)
+			return log_allow(&m->refused[i].limit, REFUSED_QUIET_MS);
+	}
+	struct node_refused_joiner *j = &m->refused[m->refused_next++ % ARRAY_LEN(m->refused)];
+	*j = (struct node_refused_joiner){ .code = code };
+	snprintf(j->id, sizeof(j->id), "%s", id);
+	return log_allow(&j->limit, REFUSED_QUIET_MS);
+}
+
 static void answer_joiner(struct node *n, struct node_admission *a, int code, const char *why)
 {
 	const struct wire_join_reply r = { .code = join_code(code), .text = str_of(why) };
@@ -80,7 +93,12 @@ static void answer_joiner(struct node *n, struct node_admission *a, int code, co
 	if (code == 0)
 		log_info("member.admitted", "id=%s addr=%s incarnation=%016" PRIx64 " index=%" PRIu64, a->id, a->addr,
 		         a->incarnation, a->index);
-	else if (log_allow(&n->membership.refused_limit, REFUSED_QUIET_MS))
+	if (code == 0 || !may_log_refusal(&n->membership, a->id, code))
+		return;
+	if (code == NODE_CHANGE_OLDER)
+		log_error("member.not_admitted", "id=%s addr=%s reason=\"%s\" told=%s code=older_release", a->id,
+		          a->addr, why, heard ? "yes" : "no");
+	else
 		log_warn("member.not_admitted", "id=%s addr=%s reason=\"%s\" told=%s", a->id, a->addr, why,
 		         heard ? "yes" : "no");
 }

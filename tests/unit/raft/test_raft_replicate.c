@@ -246,8 +246,28 @@ static void test_refusal_of_acknowledged_entries_is_ignored(void **state)
 	STEP(s, .type = RAFT_MSG_APPEND_REPLY, .from = 2, .term = 2, .index = 3, .hint = 0, .hint_term = 0);
 	STEP(s, .type = RAFT_MSG_APPEND_REPLY, .from = 2, .term = 2, .index = 99, .hint = 0, .hint_term = 0);
 	STEP(s, .type = RAFT_MSG_APPEND_REPLY, .from = 2, .term = 2, .index = 99, .flag = true);
-	solo_expect(s, "");
+	solo_expect(s, "n2 is ahead at 99\n");
 	assert_int_equal(solo_view(s).peers[0].match, 6);
+	solo_free(s);
+}
+
+/* A rejection that echoes a round started after the acknowledgement cannot be a late one. */
+static void test_peer_that_lost_entries_is_probed_again(void **state)
+{
+	(void)state;
+	struct solo *s = leader_of_three();
+	solo_ack(s, 2, 2, 6);
+	solo_forget(s);
+	for (uint64_t round = 0; round < 2; round++) {
+		assert_int_equal(solo_view(s).peers[0].match, 6);
+		STEP(s, .type = RAFT_MSG_APPEND_REPLY, .from = 2, .term = 2, .index = 6, .commit = 3, .hint = 3,
+		     .hint_term = 1, .round = round);
+	}
+	const char *effects = solo_look(s);
+	assert_non_null(strstr(effects, "n2 lost entries up to 6"));
+	assert_non_null(strstr(effects, "> n2 append t2 prev 3 t1"));
+	assert_int_equal(solo_view(s).peers[0].match, 0);
+	assert_int_equal(solo_view(s).commit_index, 6);
 	solo_free(s);
 }
 
@@ -366,6 +386,7 @@ int main(void)
 		cmocka_unit_test(test_lost_link_goes_back_to_what_is_acknowledged),
 		cmocka_unit_test(test_back_off_skips_whole_terms),
 		cmocka_unit_test(test_refusal_of_acknowledged_entries_is_ignored),
+		cmocka_unit_test(test_peer_that_lost_entries_is_probed_again),
 		cmocka_unit_test(test_F01_older_terms_commit_only_with_the_noop),
 		cmocka_unit_test(test_peer_waits_for_a_fetch),
 		cmocka_unit_test(test_fetch_survives_failure_and_change),

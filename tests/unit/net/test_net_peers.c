@@ -506,6 +506,14 @@ static void test_newer_link_of_a_peer_replaces_the_older(void **state)
 
 	start(&same, loop, "n2", 7, NULL);
 	net_peers_set(same.peers, "n1", a.addr);
+	assert_true(run_until(loop, NULL, &same.ups, 1, 2000));
+	run_for(loop, NULL, 100);
+	assert_int_equal(b.downs, 0); /* another address: it may run on a copy of b's data directory */
+
+	other = options(&b, "n2", 7, NULL).self;
+	net_peers_set_self(same.peers, &other);
+	net_peers_drop(same.peers, "n1");
+	net_peers_set(same.peers, "n1", a.addr);
 	assert_true(run_until(loop, NULL, &b.downs, 1, 2000));
 	assert_int_equal(impostor.downs, 0);
 	net_peers_free(a.peers);

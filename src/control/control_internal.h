@@ -11,7 +11,7 @@
 #include "control/calls/place.h"
 #include "control/calls/plan.h"
 #include "control/control.h"
-#include "control/decisions.h"
+#include "control/lane/decisions.h"
 #include "control/policy/policy.h"
 #include "control/view/view.h"
 #include "fsm/reader.h"

@@ -3,7 +3,7 @@
 #include "tests/support/fsm_harness.h"
 
 #include "base/clock.h"
-#include "control/decisions.h"
+#include "control/lane/decisions.h"
 
 struct scene {
 	struct rig *r;

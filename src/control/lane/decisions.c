@@ -1,4 +1,4 @@
-#include "control/decisions.h"
+#include "control/lane/decisions.h"
 
 #include <assert.h>
 #include <inttypes.h>

@@ -1,4 +1,4 @@
-/* control/decisions.h - what policies decided on this leader, and what became of it.
+/* control/lane/decisions.h - what policies decided on this leader, and what became of it.
  *
  * The newest DECISIONS_MAX are kept in memory, as long as they need no more than DECISIONS_BYTES; each leader has its
  * own, and the log has what was carried out. A run that found nothing to do and says the same as the one before it is
@@ -6,8 +6,8 @@
  * most decisions.
  * Thread: any; a draft belongs to its lane.
  */
-#ifndef CONTROL_DECISIONS_H
-#define CONTROL_DECISIONS_H
+#ifndef CONTROL_LANE_DECISIONS_H
+#define CONTROL_LANE_DECISIONS_H
 
 #include <stdbool.h>
 #include <stddef.h>
@@ -78,4 +78,4 @@ bool decisions_get(struct decisions *d, struct str id, struct json_writer *w);
 bool decisions_last_word(struct decisions *d, enum policy_kind kind, struct str topic, int64_t partition,
                          raft_index applied, struct svc_last_word *out);
 
-#endif /* CONTROL_DECISIONS_H */
+#endif /* CONTROL_LANE_DECISIONS_H */

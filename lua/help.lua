@@ -161,9 +161,14 @@ function help.chunk(example)
   return chunk
 end
 
+local kinds = {}
+for i, kind in ipairs(require("veena.spec").kinds) do
+  kinds[i] = kind.name
+end
+
 -- What the words in capitals stand for, where it is not said by the verb.
 local WORDS = {
-  KIND = "placement, rebalance, liveness, drain, failover, schema or admission",
+  KIND = table.concat(kinds, ", ", 1, #kinds - 1) .. " or " .. kinds[#kinds],
   DOMAIN = seat.DOMAINS:gsub(" ", ", ") .. "; all if none is given",
   ["TOPIC/P"] = "a partition, counted from 0: orders/3",
 }

@@ -8,6 +8,7 @@ local fanout = require "veena.commands.children_and_schemas"
 local files = require "veena.files"
 local http = require "veena.http"
 local output = require "veena.output"
+local spec = require "veena.spec"
 
 local POLICIES = "/v1/policies"
 local DRY_RUN = changes.DRY_RUN
@@ -172,12 +173,6 @@ local function intent_text(intent)
   return what or "the request", does
 end
 
--- What it means that a policy names nothing to be done.
-local SAYS_NOTHING = {
-  placement = "nothing is placed", rebalance = "nothing is moved", liveness = "not dead", drain = "not finished",
-  failover = "nobody is chosen", schema = "compatible", admission = "admitted",
-}
-
 local function show_try(kind, r)
   local rows, said = {}, { r.reason }
   for _, intent in ipairs(r.intents) do
@@ -191,7 +186,7 @@ local function show_try(kind, r)
   if #rows > 0 then
     output.table({ "PASS", "WHAT", "DOES", "ALLOWED", "REASON" }, rows)
   else
-    table.insert(said, 1, SAYS_NOTHING[kind])
+    table.insert(said, 1, spec.kinds[kind] and spec.kinds[kind].idle or "nothing to do")
   end
   for _, line in ipairs(r.logs) do
     print("log: " .. output.clean(line))

@@ -3,6 +3,7 @@
 local client = require "veena.client"
 local json = require "veena.json"
 local output = require "veena.output"
+local spec = require "veena.spec"
 local term = require "veena.term"
 
 local EXIT_FAILED, EXIT_USAGE = 1, 2
@@ -152,11 +153,9 @@ seat.watch = {
 
 -- ---- settings ----
 
-local ORDER = { "max_moves", "dead_after_s", "failover_after_s", "member_heartbeat_ms", "min_voters", "replica_lag" }
-
 local function show_settings(body)
   local facts = {}
-  for i, name in ipairs(ORDER) do
+  for i, name in ipairs(spec.settings) do
     facts[i] = { name, body[name] }
   end
   output.facts(facts)

@@ -66,50 +66,44 @@ local function first_replicated(c)
   end
 end
 
--- Arguments for a run of each kind on the cluster of now; nil: there is nobody to ask about, and loading must do.
+-- Arguments for a smoke test, by the kind's subject. With nil the cluster has no such subject, and loading must do.
 local samples = {}
 
-function samples.placement(c)
+function samples.topic(c)
   local topic = sample_topic(c)
   return { topic = topic, partitions = indexes(topic.partitions) }
 end
 
-function samples.rebalance()
+function samples.cluster()
   return {}
 end
 
-function samples.liveness(c)
+function samples.member(c)
   local m = c:members()[1]
   return m and { member = m }
 end
-samples.drain = samples.liveness
 
-function samples.failover(c)
+function samples.assignment(c)
   local a = first_replicated(c)
   return a and { assignment = a }
 end
 
-function samples.schema(c)
+function samples.new(c)
   return { new = { type = "object" }, topic = sample_topic(c) }
 end
 
-function samples.admission()
+function samples.request()
   return { request = { op = "topic.create", user = "nobody", topic = SAMPLE, body = { name = SAMPLE },
     dry_run = true } }
 end
-
-local FUNCTIONS = {
-  placement = "place", rebalance = "plan", liveness = "judge", drain = "finished", failover = "elect",
-  schema = "compatible", admission = "admit",
-}
 
 -- Raises the first fault of the policies named in `kinds`.
 function ask.smoke(veena, texts, c, kinds)
   local placement = texts.placement and veena.policy(texts.placement)
   for _, kind in ipairs(kinds) do
     local policy = kind == "placement" and placement or veena.policy(texts[kind])
-    run(kind, veena.functions, policy, FUNCTIONS[kind])
-    local args = samples[kind](c)
+    run(kind, veena.functions, policy, veena.kinds[kind].fn)
+    local args = samples[veena.kinds[kind].subject](c)
     if args then
       args.kind = kind
       args.placement = kind == "rebalance" and placement or nil
@@ -154,8 +148,8 @@ local function over(stands, record, drop)
 end
 
 -- The cluster as the question describes it: a member that is different, a topic that is not there yet.
-local function given(c, kind, args)
-  if type(args.member) == "table" and kind ~= "liveness" and kind ~= "drain" then
+local function given(c, subject, args)
+  if type(args.member) == "table" and subject ~= "member" then
     local id = args.member.id or error("member: a record has an id", 0)
     if not c:member(id) and (args.member.draining or args.member.status == "dead") then
       error("there is no member " .. tostring(id), 0)
@@ -171,7 +165,7 @@ local function given(c, kind, args)
   end
   local stands = topic.name and c:topic(topic.name)
   local record = stands and over(stands, topic, {}) or sample_topic(c, topic)
-  if kind == "rebalance" or (args.passes or 1) > 1 then
+  if subject == "cluster" or (args.passes or 1) > 1 then
     if stands and record.partitions ~= stands.partitions then
       error("partitions: only one pass of a placement sees a topic grow; name one that is not there", 0)
     elseif not stands then
@@ -182,25 +176,25 @@ local function given(c, kind, args)
 end
 
 local function arguments(c, kind, args, topic)
-  local call = { kind = kind }
-  if kind == "placement" then
+  local call, subject = { kind = kind.name }, kind.subject
+  if subject == "topic" then
     call.topic = topic or sample_topic(c)
     call.partitions = args.partitions or without_owner(c, type(call.topic) == "table" and call.topic
       or c:topic(call.topic))
-  elseif kind == "liveness" or kind == "drain" then
+  elseif subject == "member" then
     local m = args.member or error("member: say which one", 0)
     local id = type(m) == "table" and m.id or m
     local stands = type(id) == "string" and c:member(id)
     call.member = type(m) == "table" and over(stands, m, {}) or stands or error("there is no member " .. tostring(m), 0)
-  elseif kind == "failover" then
+  elseif subject == "assignment" then
     call.assignment = args.assignment or error("assignment: say which one, as TOPIC/PARTITION", 0)
-  elseif kind == "schema" then
+  elseif subject == "new" then
     call.old, call.new, call.topic = args.old, args.new, topic or sample_topic(c)
     if call.new == nil then
       error("new: say which document", 0)
     end
-  elseif kind == "admission" then
-    call.request = args.request or samples.admission().request
+  elseif subject == "request" then
+    call.request = args.request or samples.request().request
   end
   return call
 end
@@ -229,14 +223,14 @@ function ask.try(veena, texts, c, kind, args)
   local policy = veena.policy(text)
   local placement = kind == "rebalance" and texts.placement and veena.policy(texts.placement) or nil
   local topic
-  run(kind, veena.functions, policy, FUNCTIONS[kind])
-  c, topic = given(c, kind, args)
+  run(kind, veena.functions, policy, veena.kinds[kind].fn)
+  c, topic = given(c, veena.kinds[kind].subject, args)
   local out = {
     intents = veena.list(), refused = veena.list(), logs = veena.list(), instructions = 0, index = c.index,
     view = args.view and veena.json(veena.describe(c)) or nil,
   }
   for pass = 1, passes do
-    local call = arguments(c, kind, args, topic)
+    local call = arguments(c, veena.kinds[kind], args, topic)
     call.placement = placement
     local r = run(kind, veena.try, policy, c, call)
     append(out.intents, r.intents, passes > 1 and pass or nil)

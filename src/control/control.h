@@ -24,10 +24,7 @@ struct control;
 struct control_options {
 	struct node *node;
 	const char *policy_dir; /* NULL: only what is shipped; borrowed for the call */
-	uint32_t max_moves;     /* what cluster:setting() says until settings are replicated */
-	uint32_t dead_after_s;
-	uint32_t member_heartbeat_ms;
-	uint32_t min_voters;
+	const int64_t *flags;   /* by enum fsm_setting: the values of settings that are not patched; copied */
 };
 
 /* Before the threads start: registers the placer, the judge and what it says of itself (service/hooks.h), a watcher of

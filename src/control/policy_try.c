@@ -66,13 +66,11 @@ static LUA_JUMPS void push_live(lua_State *L, struct lane *l)
 {
 	const struct lane_view *lv = &l->lv;
 	struct spec_cluster *c = spec_push_cluster(L);
-	static_assert(SPEC_SETTINGS == SETTING_COUNT && SPEC_SERVERS_MAX >= RAFT_SERVERS_MAX, "a view fits in");
-	c->fsm = node_fsm(l->control->node);
+	static_assert(SPEC_SERVERS_MAX >= RAFT_SERVERS_MAX, "a view fits in");
+	c->fsm = node_fsm(l->shared->node);
 	c->is_borrowed = true;
 	c->view = lv->view;
-	memcpy(c->settings, lv->settings, sizeof(c->settings));
 	memcpy(c->servers, lv->view.servers, lv->view.server_count * sizeof(c->servers[0]));
-	c->view.settings = c->settings;
 	c->view.servers = c->servers;
 	c->view.scratch = &c->scratch;
 	c->view.log = &c->log;
@@ -101,7 +99,7 @@ static LUA_JUMPS void push_texts(lua_State *L, const struct asking *k)
 	const struct svc_policy_question *q = k->q;
 	lua_newtable(L);
 	for (int kind = 0; kind < POLICY_KIND_COUNT; kind++) {
-		const struct policy_text t = policy_in_force(k->lane->policies, (enum policy_kind)kind, NULL, NULL);
+		const struct policy_text t = policy_active(k->lane->policies, (enum policy_kind)kind, NULL, NULL);
 		if (!t.chunk)
 			continue;
 		push_text(L, &t);
@@ -223,37 +221,12 @@ static void ask(struct passes *p, struct svc_policy_question *q)
 
 /* ---- the queue ---- */
 
-void ask_answer(struct svc_policy_question *q)
-{
-	const struct node_completion done = { .slot = q->reply.slot, .generation = q->reply.generation };
-	const bool put = queue_put(q->reply.queue, &done);
-	assert(put); /* completion queues have a slot for each request that may be outstanding */
-	svc_policy_question_unref(q);
-}
-
-bool ask_take(void *arg, struct svc_policy_question *q)
-{
-	struct control *c = arg;
-	if (atomic_load(&c->leading) == 0)
-		return false;
-	return queue_put(q->ask == SVC_ASK_ADMIT ? c->requests.admissions : c->passes.questions, &q);
-}
-
-void ask_turn(struct passes *p)
+void policy_try_turn(struct passes *p)
 {
 	struct svc_policy_question *q;
 	if (!queue_take(p->questions, &q))
 		return;
 	ask(p, q);
-	ask_answer(q);
-}
-
-void ask_refuse_all(struct queue *questions, const char *reason)
-{
-	struct svc_policy_question *q;
-	while (queue_take(questions, &q)) {
-		q->result = SVC_POLICY_FAILED;
-		snprintf(q->reason, sizeof(q->reason), "%s", reason);
-		ask_answer(q);
-	}
+	lane_reply(q->reply);
+	svc_policy_question_unref(q);
 }

@@ -8,35 +8,29 @@
 
 _Static_assert(POLICY_FAULTS_MAX <= SVC_POLICY_FAULTS_MAX, "every fault is shown");
 
-/* Any thread. */
-void report_intents(struct control *c, enum policy_kind k, enum svc_intent_outcome outcome, size_t count)
-{
-	atomic_fetch_add_explicit(&c->intents[k][outcome], count, memory_order_relaxed);
-}
-
 static void on_placed(void *arg, uint64_t decision, enum svc_intent_outcome outcome, size_t count, const char *code,
                       raft_index index)
 {
 	struct control *c = arg;
-	report_intents(c, POLICY_PLACEMENT, outcome, count);
+	lane_count_intents(&c->shared, POLICY_PLACEMENT, outcome, count);
 	if (decision)
-		decisions_settle(c->decisions, decision, 0, SIZE_MAX, outcome, code, index);
+		decisions_settle(c->shared.decisions, decision, 0, SIZE_MAX, outcome, code, index);
 }
 
 static void list_decisions(void *arg, const struct svc_decision_query *q, struct json_writer *w)
 {
-	decisions_list(((struct control *)arg)->decisions, q, w);
+	decisions_list(((struct control *)arg)->shared.decisions, q, w);
 }
 
 static bool get_decision(void *arg, struct str id, struct json_writer *w)
 {
-	return decisions_get(((struct control *)arg)->decisions, id, w);
+	return decisions_get(((struct control *)arg)->shared.decisions, id, w);
 }
 
 static bool last_word(void *arg, enum policy_kind kind, struct str topic, int64_t partition, raft_index applied,
                       struct svc_last_word *out)
 {
-	return decisions_last_word(((struct control *)arg)->decisions, kind, topic, partition, applied, out);
+	return decisions_find_latest(((struct control *)arg)->shared.decisions, kind, topic, partition, applied, out);
 }
 
 static size_t list_faults(void *arg, struct svc_policy_fault out[SVC_POLICY_FAULTS_MAX])
@@ -99,16 +93,16 @@ static void put_metrics(void *arg, struct buf *out)
 		for (int o = 0; o < SVC_INTENT_OUTCOME_COUNT && k != POLICY_SCHEMA; o++)
 			buf_printf(out, "veena_intents_total{kind=\"%s\",outcome=\"%s\"} %" PRIu64 "\n",
 			           policy_kind_name((enum policy_kind)k), outcomes[o],
-			           atomic_load_explicit(&c->intents[k][o], memory_order_relaxed));
+			           atomic_load_explicit(&c->shared.intents[k][o], memory_order_relaxed));
 	}
 	prom_put_head(out, "veena_dead_marking_refused", "gauge",
 	              "1 while marking the silent voters dead would break the quorum.");
-	buf_printf(out, "veena_dead_marking_refused %d\n", (int)atomic_load(&c->dead_refused));
+	buf_printf(out, "veena_dead_marking_refused %d\n", (int)atomic_load(&c->shared.dead_refused));
 	prom_put_head(out, "veena_moves_blocked", "gauge", "Moves under way that stand still, on the leader.");
 	buf_printf(out, "veena_moves_blocked{reason=\"source_dead\"} %" PRIu32 "\n",
-	           atomic_load(&c->moves_source_dead));
+	           atomic_load(&c->shared.moves_source_dead));
 	buf_printf(out, "veena_moves_blocked{reason=\"target_dead\"} %" PRIu32 "\n",
-	           atomic_load(&c->moves_target_dead));
+	           atomic_load(&c->shared.moves_target_dead));
 }
 
 static const char *own_text(void *arg, enum policy_kind kind, struct buf *out)
@@ -142,6 +136,11 @@ static void put_budget(struct json_writer *w, const char *name, const struct san
 static void put_sandbox(void *arg, struct json_writer *w)
 {
 	(void)arg;
+	json_key(w, "subjects");
+	json_begin_object(w);
+	for (int k = 0; k < POLICY_KIND_COUNT; k++)
+		json_field_cstr(w, policy_kinds[k].name, policy_kinds[k].subject);
+	json_end_object(w);
 	json_key(w, "globals");
 	json_begin_array(w);
 	for (size_t i = 0; sandbox_globals[i]; i++)

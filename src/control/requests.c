@@ -1,9 +1,8 @@
-/* The lane in which a client waits: owners for the partitions of a create or an increase; schemas are judge.c's.
+/* The lane in which a client waits: owners for the partitions of a create or an increase, schemas, admission.
  *
  * Questions are answered in order of arrival, each on the newest state. While the cluster forms (some voters have a
  * member row, others none) they wait up to two seconds for the rest, counted from when forming was first seen, so a
  * voter that never registers costs one wait and not one per create. */
-#include <assert.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -20,11 +19,11 @@
 
 void requests_init(struct requests *r, struct control *c, const char *policy_dir)
 {
-	lane_init(&r->lane, c, policy_dir);
+	lane_init(&r->lane, &c->shared, policy_dir);
 	r->queue = queue_new(REQUESTS_MAX, sizeof(struct svc_placement *), &r->lane.wake);
 	r->admissions = queue_new(REQUESTS_MAX, sizeof(struct svc_policy_question *), &r->lane.wake);
 	r->has_dir = policy_dir != NULL;
-	judge_init(r);
+	r->schemas = queue_new(REQUESTS_MAX, sizeof(struct svc_schema_question *), &r->lane.wake);
 }
 
 /* ---- answering ---- */
@@ -33,16 +32,13 @@ void requests_init(struct requests *r, struct control *c, const char *policy_dir
 static void settle_unheard(struct requests *r, const struct svc_placement *p)
 {
 	if (p->decision && atomic_load(&p->refs) == 1)
-		decisions_settle(r->lane.control->decisions, p->decision, 0, SIZE_MAX, SVC_INTENT_DROPPED, "gave_up",
-		                 0);
+		decisions_settle(r->lane.shared->decisions, p->decision, 0, SIZE_MAX, SVC_INTENT_DROPPED, "gave_up", 0);
 }
 
 static void answer(struct svc_placement *p, enum svc_place_result result)
 {
 	p->result = result;
-	const struct node_completion done = { .slot = p->reply.slot, .generation = p->reply.generation };
-	const bool put = queue_put(p->reply.queue, &done);
-	assert(put); /* completion queues have a slot for each request that may be outstanding */
+	lane_reply(p->reply);
 	svc_placement_unref(p);
 }
 
@@ -69,10 +65,9 @@ static void place(struct requests *r, struct svc_placement *p, uint64_t now_ms)
 		answer(p, who);
 		return;
 	}
-	struct plans *plans = &r->lane.control->plans;
 	const uint64_t began_ns = clock_mono_ns();
-	plans_begin(plans, &r->lane, now_ms);
-	const struct place_question q = {
+	pending_begin(&r->lane, now_ms);
+	const struct place_request q = {
 		.topic_json = p->topic_json,
 		.partitions = p->partitions,
 		.count = p->partition_count,
@@ -80,18 +75,18 @@ static void place(struct requests *r, struct svc_placement *p, uint64_t now_ms)
 		.avoid = p->avoid,
 		.avoid_count = p->avoid_count,
 	};
-	struct place_answer a;
+	struct place_result a;
 	struct sandbox_fault fault;
-	const int rc = place_ask(r->lane.policies, &sandbox_budget_request, v, &q, &p->arena, &a, &fault);
-	plans_end(plans, &r->lane, p->topic, p->partition_count, rc == 0 ? &a : NULL, now_ms);
+	const int rc = place_call(r->lane.policies, &sandbox_budget_request, v, &q, &p->arena, &a, &fault);
+	pending_end(&r->lane, p->topic, p->partition_count, rc == 0 ? &a : NULL, now_ms);
 	if (rc != 0) {
 		snprintf(p->reason, sizeof(p->reason), "%.255s", fault.message);
 		answer(p, SVC_PLACE_FAILED);
 		return;
 	}
-	report_intents(r->lane.control, POLICY_PLACEMENT, SVC_INTENT_REFUSED, a.refused);
-	struct decision_draft d = note_placement(&r->lane, p->topic, &q, &a, "request", began_ns);
-	p->decision = note_decision(&r->lane, &d);
+	lane_count_intents(r->lane.shared, POLICY_PLACEMENT, SVC_INTENT_REFUSED, a.refused);
+	struct decision_draft d = decision_draft_placement(&r->lane, p->topic, &q, &a, "request", began_ns);
+	p->decision = decision_record(&r->lane, &d);
 	p->owners = a.owners;
 	snprintf(p->reason, sizeof(p->reason), "%.255s", a.reason);
 	settle_unheard(r, p);
@@ -129,7 +124,7 @@ static uint64_t placements_turn(struct requests *r, uint64_t now_ms)
 	take_queued(r);
 	if (r->waiting_count == 0)
 		return UINT64_MAX;
-	if (atomic_load(&r->lane.control->leading) == 0) {
+	if (atomic_load(&r->lane.shared->leading) == 0) {
 		/* The entries would be refused anyway; the service knows what that means. */
 		answer_all(r, SVC_PLACE_FAILED);
 		return UINT64_MAX;
@@ -151,19 +146,20 @@ uint64_t requests_turn(struct requests *r, uint64_t now_ms)
 {
 	lane_refresh(&r->lane, now_ms);
 	if (r->has_dir)
-		node_set_policies(r->lane.control->node, policy_files_digest());
-	const uint64_t admit_ms = admit_turn(r, now_ms), place_ms = placements_turn(r, now_ms);
+		node_set_policies(r->lane.shared->node, policy_files_digest());
+	const uint64_t admit_ms = admission_turn(&r->lane, r->admissions, now_ms),
+		       place_ms = placements_turn(r, now_ms);
 	uint64_t next_ms = admit_ms < place_ms ? admit_ms : place_ms;
 	if (r->has_dir && next_ms > now_ms + FILES_EVERY_MS)
 		next_ms = now_ms + FILES_EVERY_MS;
 	/* One at a time, so that a create behind many documents does not wait for all of them. */
-	return judge_turn(r) ? now_ms : next_ms;
+	return schema_turn(&r->lane, r->schemas) ? now_ms : next_ms;
 }
 
 bool requests_place(void *arg, struct svc_placement *p)
 {
 	struct requests *r = arg;
-	return atomic_load(&r->lane.control->leading) != 0 && queue_put(r->queue, &p);
+	return atomic_load(&r->lane.shared->leading) != 0 && queue_put(r->queue, &p);
 }
 
 void requests_fini(struct requests *r)
@@ -176,6 +172,9 @@ void requests_fini(struct requests *r)
 	while (queue_take(r->admissions, &q))
 		svc_policy_question_unref(q);
 	queue_free(r->admissions);
-	judge_fini(r);
+	struct svc_schema_question *schema;
+	while (queue_take(r->schemas, &schema))
+		svc_schema_question_unref(schema);
+	queue_free(r->schemas);
 	lane_fini(&r->lane);
 }

@@ -33,7 +33,7 @@
 
 void passes_init(struct passes *p, struct control *c, const char *policy_dir)
 {
-	lane_init(&p->lane, c, policy_dir);
+	lane_init(&p->lane, &c->shared, policy_dir);
 	p->completions = queue_new(4 * PASS_PROPOSALS_MAX, sizeof(struct node_completion), &p->lane.wake);
 	p->questions = queue_new(REQUESTS_MAX, sizeof(struct svc_policy_question *), &p->lane.wake);
 }
@@ -47,56 +47,8 @@ void passes_fini(struct passes *p)
 	queue_free(p->completions);
 	buf_fini(&p->resume);
 	buf_fini(&p->receivers);
-	watch_forget(p);
+	liveness_reset(p);
 	lane_fini(&p->lane);
-}
-
-/* ---- proposing ---- */
-
-struct node_reply_to pass_reply(struct passes *p, unsigned kind, size_t intents)
-{
-	const uint32_t slot = p->sent_next++ % PASS_SENT_MAX;
-	p->sent[slot] = (struct pass_sent){ kind, intents, kind == PASS_PRUNE ? 0 : p->decision, p->said };
-	p->said += intents;
-	return (struct node_reply_to){ .queue = p->completions, .slot = slot, .generation = p->generation };
-}
-
-bool pass_propose_as(struct passes *p, const char *actor, unsigned kind, struct entry_builder *b, size_t intents)
-{
-	const struct entry_header h = { .actor = str_of(actor), .origin = p->lane.lv.view.leader };
-	struct node_proposal proposal = { .term = p->term, .max_type = b->max_type };
-	struct err e;
-	const int rc = entry_builder_finish(b, &h, &proposal.entry, &e);
-	entry_builder_fini(b);
-	if (rc != 0) {
-		log_error("pass.entry", "actor=%s error=\"%s\"", actor, e.msg);
-		return false;
-	}
-	proposal.reply = pass_reply(p, kind, intents);
-	if (!node_propose(p->lane.control->node, &proposal)) {
-		p->said -= intents;
-		return false;
-	}
-	p->outstanding++;
-	return true;
-}
-
-bool pass_propose(struct passes *p, enum policy_kind kind, struct entry_builder *b, size_t intents)
-{
-	static const char *const actors[POLICY_KIND_COUNT] = {
-		[POLICY_PLACEMENT] = "policy:placement", [POLICY_REBALANCE] = "policy:rebalance",
-		[POLICY_LIVENESS] = "policy:liveness",   [POLICY_DRAIN] = "policy:drain",
-		[POLICY_FAILOVER] = "policy:failover",
-	};
-	return pass_propose_as(p, actors[kind], kind, b, intents);
-}
-
-bool pass_held_back(struct passes *p, unsigned type, bool falls_back)
-{
-	const struct node_blocker *by = node_held_back_by(&p->lane.lv.status, type);
-	if (by)
-		node_note_held_back(p->lane.control->node, type, by, falls_back);
-	return by != NULL;
 }
 
 /* ---- what became of it ---- */
@@ -110,9 +62,9 @@ static void note_intents(struct passes *p, const struct pass_sent *sent, const s
 	                   : done->code > 0 ? fsm_refusal_word(done->code)
 	                                    : err_name(done->code);
 	if (sent->kind < POLICY_KIND_COUNT)
-		report_intents(p->lane.control, (enum policy_kind)sent->kind, outcome, sent->intents);
+		lane_count_intents(p->lane.shared, (enum policy_kind)sent->kind, outcome, sent->intents);
 	if (sent->decision)
-		decisions_settle(p->lane.control->decisions, sent->decision, sent->first, sent->intents, outcome, code,
+		decisions_settle(p->lane.shared->decisions, sent->decision, sent->first, sent->intents, outcome, code,
 		                 done->index);
 	if (code)
 		log_debug("pass.refused", "kind=%u reason=%s command=%llu", sent->kind, code,
@@ -129,19 +81,34 @@ static void take_completions(struct passes *p)
 		p->outstanding--;
 		/* A server that left the configuration, or leadership that moved: the drain goes on from there. */
 		if (sent->kind == PASS_CHANGE || sent->kind == PASS_TRANSFER)
-			p->drain_wanted = done.code == 0;
+			p->wanted[POLICY_DRAIN] = done.code == 0;
 		note_intents(p, sent, &done);
 		/* One partition changed meanwhile: the others' leaders are as gone as before. */
 		if (sent->kind == POLICY_FAILOVER && done.code > 0)
-			p->failover_wanted = true;
+			p->wanted[POLICY_FAILOVER] = true;
 	}
 }
 
 /* ---- when ---- */
 
+static const struct {
+	enum policy_kind kind;
+	void (*run)(struct passes *p);
+	unsigned triggers;
+} controllers[] = {
+#define PASS_ROW(kind, run, triggers) { POLICY_##kind, run, triggers },
+	PASS_MAP(PASS_ROW)
+};
+
+static void trigger(struct passes *p, enum pass_trigger event)
+{
+	for (size_t i = 0; i < ARRAY_LEN(controllers); i++)
+		p->wanted[controllers[i].kind] |= (controllers[i].triggers & event) != 0;
+}
+
 static void want_sweep(struct passes *p)
 {
-	p->sweep_wanted = true;
+	p->wanted[POLICY_PLACEMENT] = true;
 	p->sweep_due = false;
 	buf_clear(&p->resume);
 }
@@ -162,13 +129,13 @@ static void watch_members(struct passes *p, uint64_t now_ms)
 		if (place_receivers_grew(&p->receivers, m))
 			p->settle_until_ms = now_ms + SETTLE_MS;
 		else
-			p->plan_wanted = true;
-		p->drain_wanted = p->failover_wanted = true;
+			trigger(p, ON_SETTLED);
+		trigger(p, ON_MEMBERS);
 		p->members_seen = m->version;
 	}
 	if (p->settle_until_ms && (now_ms >= p->settle_until_ms || lane_voters_alive(&p->lane))) {
 		p->settle_until_ms = 0;
-		p->plan_wanted = true;
+		trigger(p, ON_SETTLED);
 		want_sweep(p);
 	}
 }
@@ -188,14 +155,14 @@ static raft_index last_change(const struct fsm *f)
 
 static void watch_state(struct passes *p, uint64_t now_ms)
 {
-	const raft_index change = last_change(node_fsm(p->lane.control->node));
+	const raft_index change = last_change(node_fsm(p->lane.shared->node));
 	if (p->sweep_due && now_ms >= p->next_sweep_ms)
 		want_sweep(p);
 	if (change == p->change_seen)
 		return;
 	p->trigger = "change";
 	p->change_seen = change;
-	p->plan_wanted = p->drain_wanted = true;
+	trigger(p, ON_STATE);
 	if (has_unplaced(p)) {
 		p->sweep_due = now_ms < p->next_sweep_ms;
 		if (!p->sweep_due)
@@ -211,13 +178,13 @@ static void watch_clock(struct passes *p, uint64_t now_ms)
 	}
 	if (now_ms >= p->next_tick_ms) {
 		p->next_tick_ms = now_ms + TICK_MS;
-		p->plan_wanted = p->drain_wanted = true;
+		trigger(p, ON_STATE);
 		want_sweep(p);
 	}
 }
 
 /* A new term begins: what the last one left is not ours. */
-static void take_office(struct passes *p, raft_term term, uint64_t now_ms)
+static void begin_term(struct passes *p, raft_term term, uint64_t now_ms)
 {
 	p->term = term;
 	p->decision = 0;
@@ -229,41 +196,39 @@ static void take_office(struct passes *p, raft_term term, uint64_t now_ms)
 	p->settle_until_ms = 0;
 	p->next_tick_ms = p->next_look_ms = p->next_prune_ms = p->next_sweep_ms = now_ms;
 	p->sweep_due = false;
-	p->prune_wanted = p->sweep_wanted = p->plan_wanted = p->drain_wanted = p->failover_wanted = false;
+	p->prune_wanted = false;
+	memset(p->wanted, 0, sizeof(p->wanted));
 	memset(p->blocked_said, 0, sizeof(p->blocked_said));
-	atomic_store(&p->lane.control->moves_source_dead, 0);
-	atomic_store(&p->lane.control->moves_target_dead, 0);
-	decisions_begin_term(p->lane.control->decisions, term);
-	watch_forget(p);
+	atomic_store(&p->lane.shared->moves_source_dead, 0);
+	atomic_store(&p->lane.shared->moves_target_dead, 0);
+	decisions_begin_term(p->lane.shared->decisions, term);
+	liveness_reset(p);
 }
 
 /* A paused kind stays wanted: it goes on as soon as it may. */
-static bool goes(struct passes *p, enum policy_kind kind)
+static bool is_due(struct passes *p, enum policy_kind kind)
 {
-	return !lane_is_paused(&p->lane, kind);
+	return p->wanted[kind] && p->outstanding == 0 && !lane_is_paused(&p->lane, kind);
 }
 
 /* Each waits for what those before it proposed. */
 static void run_passes(struct passes *p, uint64_t now_ms)
 {
 	if (p->prune_wanted && p->outstanding == 0)
-		prune_turn(p);
-	if (p->sweep_wanted && p->outstanding == 0 && goes(p, POLICY_PLACEMENT))
-		sweep_turn(p, now_ms);
+		placement_prune(p);
+	if (is_due(p, POLICY_PLACEMENT))
+		placement_sweep(p, now_ms);
 	if (now_ms >= p->next_look_ms && p->outstanding == 0) {
 		p->next_look_ms = now_ms + LOOK_MS;
 		liveness_turn(p, now_ms);
-		moves_look(p);
-		p->failover_wanted = true;
+		rebalance_check_blocked(p);
+		trigger(p, ON_SECOND);
 	}
-	if (p->failover_wanted && p->outstanding == 0 && goes(p, POLICY_FAILOVER))
-		failover_turn(p);
-	/* What is about to be placed may even members out, and moves copy data. */
-	if (p->plan_wanted && !p->sweep_due && p->outstanding == 0 && goes(p, POLICY_REBALANCE))
-		rebalance_turn(p);
-	if (p->drain_wanted && p->outstanding == 0 && goes(p, POLICY_DRAIN))
-		drain_turn(p);
-	if (!p->sweep_wanted && p->next_sweep_ms < now_ms)
+	for (size_t i = 0; i < ARRAY_LEN(controllers); i++) {
+		if (is_due(p, controllers[i].kind))
+			controllers[i].run(p);
+	}
+	if (!p->wanted[POLICY_PLACEMENT] && p->next_sweep_ms < now_ms)
 		p->next_sweep_ms = now_ms + SWEEP_AGAIN_MS;
 }
 
@@ -281,19 +246,19 @@ static uint64_t next_deadline(const struct passes *p, uint64_t now_ms)
 
 uint64_t passes_turn(struct passes *p, uint64_t now_ms)
 {
-	const raft_term term = atomic_load(&p->lane.control->leading);
+	const raft_term term = atomic_load(&p->lane.shared->leading);
 	take_completions(p);
 	if (term != p->term)
-		take_office(p, term, now_ms);
+		begin_term(p, term, now_ms);
 	if (term == 0) {
-		ask_refuse_all(p->questions, "this node does not lead any more");
+		lane_fail_requests(p->questions, "this node does not lead any more");
 		return UINT64_MAX;
 	}
 	lane_refresh(&p->lane, now_ms);
 	if (!lane_open_view(&p->lane, now_ms))
 		return now_ms + STATE_RETRY_MS;
-	watch_show(p, now_ms);
-	ask_turn(p);
+	liveness_publish_ages(p, now_ms);
+	policy_try_turn(p);
 	p->trigger = "timer";
 	watch_members(p, now_ms);
 	watch_state(p, now_ms);

@@ -184,14 +184,9 @@ static int open_http(struct daemon *d, struct err *e)
 static void open_control(struct daemon *d)
 {
 	const struct config *c = &d->config;
-	const struct control_options o = {
-		.node = d->node,
-		.policy_dir = c->policy_dir,
-		.max_moves = (uint32_t)c->max_moves,
-		.dead_after_s = (uint32_t)c->dead_after_s,
-		.member_heartbeat_ms = (uint32_t)c->member_heartbeat_ms,
-		.min_voters = (uint32_t)c->min_voters,
-	};
+	int64_t flags[FSM_SETTING_COUNT];
+	config_settings(c, flags);
+	const struct control_options o = { .node = d->node, .policy_dir = c->policy_dir, .flags = flags };
 	d->control = control_new(&o);
 }
 

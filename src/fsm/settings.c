@@ -12,6 +12,12 @@ const struct fsm_setting_info fsm_settings[FSM_SETTING_COUNT] = {
 #undef SETTING_ROW
 };
 
+void fsm_settings_default(int64_t out[FSM_SETTING_COUNT])
+{
+	for (int s = 0; s < FSM_SETTING_COUNT; s++)
+		out[s] = fsm_settings[s].value;
+}
+
 bool fsm_setting_find(struct str name, enum fsm_setting *out)
 {
 	for (int s = 0; s < FSM_SETTING_COUNT; s++) {

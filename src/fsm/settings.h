@@ -37,6 +37,7 @@ struct fsm_setting_info {
 };
 extern const struct fsm_setting_info fsm_settings[FSM_SETTING_COUNT];
 
+void fsm_settings_default(int64_t out[FSM_SETTING_COUNT]);
 bool fsm_setting_find(struct str name, enum fsm_setting *out);
 /* As patched, as published; else `otherwise`. One atomic load. */
 int64_t fsm_setting_value(const struct fsm *f, enum fsm_setting s, int64_t otherwise);

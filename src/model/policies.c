@@ -7,21 +7,21 @@
 #define OMIT FIELD_OMITEMPTY
 #define OPTIONAL FIELD_OPTIONAL
 
-static const char *const kind_names[POLICY_KIND_COUNT] = {
-#define POLICY_KIND_WORD(id, word) word,
-	POLICY_KIND_MAP(POLICY_KIND_WORD)
-#undef POLICY_KIND_WORD
+const struct policy_kind_info policy_kinds[POLICY_KIND_COUNT] = {
+#define POLICY_KIND_ROW(id, ...) { __VA_ARGS__ },
+	POLICY_KIND_MAP(POLICY_KIND_ROW)
+#undef POLICY_KIND_ROW
 };
 
 const char *policy_kind_name(enum policy_kind k)
 {
-	return kind_names[k];
+	return policy_kinds[k].name;
 }
 
 bool policy_kind_find(struct str name, enum policy_kind *out)
 {
 	for (int k = 0; k < POLICY_KIND_COUNT; k++) {
-		if (str_is(name, kind_names[k])) {
+		if (str_is(name, policy_kinds[k].name)) {
 			*out = (enum policy_kind)k;
 			return true;
 		}

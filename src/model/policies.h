@@ -10,21 +10,37 @@
 
 #include "codec/field.h"
 
+enum policy_kind_flag {
+	POLICY_PAUSABLE = 1,
+	POLICY_IN_REQUEST = 2, /* a client waits for it, so it gets the smaller budget */
+};
+
+/* The table of policy kinds; the columns are those of struct policy_kind_info. Add new kinds at the end. */
 #define POLICY_KIND_MAP(X)                                                                                             \
-	X(PLACEMENT, "placement")                                                                                      \
-	X(REBALANCE, "rebalance")                                                                                      \
-	X(LIVENESS, "liveness")                                                                                        \
-	X(DRAIN, "drain")                                                                                              \
-	X(FAILOVER, "failover")                                                                                        \
-	X(SCHEMA, "schema")                                                                                            \
-	X(ADMISSION, "admission") /* none is shipped: without one every request passes */
+	X(PLACEMENT, "placement", "place", "topic", "nothing is placed", POLICY_PAUSABLE | POLICY_IN_REQUEST)          \
+	X(REBALANCE, "rebalance", "plan", "cluster", "nothing is moved", POLICY_PAUSABLE)                              \
+	X(LIVENESS, "liveness", "judge", "member", "not dead", POLICY_PAUSABLE)                                        \
+	X(DRAIN, "drain", "finished", "member", "not finished", POLICY_PAUSABLE)                                       \
+	X(FAILOVER, "failover", "elect", "assignment", "no leader is chosen", POLICY_PAUSABLE)                         \
+	X(SCHEMA, "schema", "compatible", "new", "compatible", POLICY_IN_REQUEST)                                      \
+	X(ADMISSION, "admission", "admit", "request", "admitted", POLICY_PAUSABLE | POLICY_IN_REQUEST)
 
 enum policy_kind {
-#define POLICY_KIND_ENUM(id, word) POLICY_##id,
+#define POLICY_KIND_ENUM(id, ...) POLICY_##id,
 	POLICY_KIND_MAP(POLICY_KIND_ENUM)
 #undef POLICY_KIND_ENUM
 	    POLICY_KIND_COUNT
 };
+
+struct policy_kind_info {
+	const char *name;
+	const char *function; /* the Lua function that the policy must have */
+	const char *subject;  /* what one call is about: the field that names it in a trial run, or "cluster" */
+	const char *idle;     /* the meaning of a result without intents */
+	unsigned flags;       /* enum policy_kind_flag */
+};
+extern const struct policy_kind_info policy_kinds[POLICY_KIND_COUNT];
+
 const char *policy_kind_name(enum policy_kind k); /* "placement" */
 bool policy_kind_find(struct str name, enum policy_kind *out);
 

@@ -131,10 +131,6 @@ static void fill(struct bench *b, unsigned partitions, unsigned members)
 
 /* ---- measuring ---- */
 
-static const struct view_setting settings[] = {
-	{ "max_moves", 8 }, { "dead_after_s", 30 }, { "failover_after_s", 10 }, { "min_voters", 3 }
-};
-
 struct round {
 	struct bench *b;
 	struct policy_set *policies;
@@ -156,10 +152,9 @@ static void open_view(struct round *r)
 		.leader = STR_LIT("n1"),
 		.term = 1,
 		.leader_for_s = 60,
-		.settings = settings,
-		.setting_count = ARRAY_LEN(settings),
 		.scratch = &r->scratch,
 	};
+	fsm_settings_default(r->view.settings);
 	if (fsm_reader_members(&r->b->reader, &r->view.members, &e) != 0)
 		die("members", &e);
 }
@@ -175,12 +170,12 @@ static struct sandbox_budget patient(struct sandbox_budget budget)
 static void decide_plan(struct round *r, size_t want)
 {
 	const struct sandbox_budget budget = patient(sandbox_budget_pass);
-	struct plan_answer plan;
+	struct plan_result plan;
 	struct sandbox_fault fault;
 	open_view(r);
-	if (plan_ask(r->policies, &budget, &r->view, &r->arena, &plan, &fault) != 0)
+	if (plan_call(r->policies, &budget, &r->view, &r->arena, &plan, &fault) != 0)
 		die(fault.message, NULL);
-	plan_ask_allowed(r->policies, &budget, &r->view, &r->arena, &plan);
+	plan_check_allowed(r->policies, &budget, &r->view, &r->arena, &plan);
 	if (plan.count != want)
 		die("another number of moves than expected", NULL);
 	fsm_read_end(&r->b->reader);
@@ -202,16 +197,16 @@ static void decide_place(struct round *r)
 	uint32_t partitions[TOPIC_PARTITIONS];
 	for (uint32_t i = 0; i < TOPIC_PARTITIONS; i++)
 		partitions[i] = i;
-	const struct place_question q = {
+	const struct place_request q = {
 		.topic_json = STR_LIT("{\"name\":\"new\",\"partitions\":108}"),
 		.partitions = partitions,
 		.count = TOPIC_PARTITIONS,
 		.replicas = 1,
 	};
-	struct place_answer a;
+	struct place_result a;
 	struct sandbox_fault fault;
 	open_view(r);
-	if (place_ask(r->policies, &budget, &r->view, &q, &r->arena, &a, &fault) != 0)
+	if (place_call(r->policies, &budget, &r->view, &q, &r->arena, &a, &fault) != 0)
 		die(fault.message, NULL);
 	if (a.placed != TOPIC_PARTITIONS)
 		die("partitions were left out", NULL);

@@ -150,10 +150,7 @@ void api_node_up(int node)
 	u->svc = svc_new(u->shared, SLOTS, &u->wake);
 	u->control = control_new(&(struct control_options){
 	    .node = s->node,
-	    .max_moves = MOVES_MAX,
-	    .dead_after_s = SIM_DEAD_AFTER_S,
-	    .member_heartbeat_ms = SIM_MEMBER_HEARTBEAT_MS,
-	    .min_voters = VOTERS_MIN,
+	    .flags = flags,
 	});
 }
 

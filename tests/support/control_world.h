@@ -9,6 +9,7 @@
 #include "control/control.h"
 #include "fsm/members/members.h"
 #include "fsm/reader.h"
+#include "fsm/settings.h"
 #include "fsm/topics/topics.h"
 #include "model/commands.h"
 
@@ -62,7 +63,7 @@ static UNUSED unsigned run(uint64_t ms)
 }
 
 /* This node is elected, and its first entry is applied. */
-static UNUSED void take_office(void)
+static UNUSED void begin_term(void)
 {
 	lead(true);
 	on_office(on_office_arg, world.status.term);
@@ -157,8 +158,10 @@ static UNUSED int setup(void **state)
 	fsm_reader_init(&reader, world.fsm);
 	now = clock_mono_ms();
 	pushed = 0;
-	control = control_new(&(struct control_options){
-	    .node = &world, .max_moves = 0, .dead_after_s = 30, .member_heartbeat_ms = 5000, .min_voters = 3 });
+	int64_t flags[FSM_SETTING_COUNT];
+	fsm_settings_default(flags);
+	flags[FSM_SETTING_MAX_MOVES] = 0;
+	control = control_new(&(struct control_options){ .node = &world, .flags = flags });
 	return 0;
 }
 

@@ -9,10 +9,10 @@
 #include "fsm/partitions/assignments.h"
 
 struct place_run {
-	struct cluster_view *view; /* first: policy_view_begin */
-	const struct place_question *q;
+	struct cluster_view *view;
+	const struct place_request *q;
 	struct arena *arena;
-	struct place_answer *out;
+	struct place_result *out;
 };
 
 const struct place_refusal *place_refusal(const struct fsm_members *members, struct str id)
@@ -52,7 +52,7 @@ bool place_receivers_grew(struct buf *seen, const struct fsm_members *m)
 	return grew;
 }
 
-static LUA_JUMPS void push_partitions(lua_State *L, const struct place_question *q)
+static LUA_JUMPS void push_partitions(lua_State *L, const struct place_request *q)
 {
 	lua_createtable(L, (int)q->count, 0);
 	for (size_t i = 0; i < q->count; i++) {
@@ -62,7 +62,7 @@ static LUA_JUMPS void push_partitions(lua_State *L, const struct place_question 
 	sandbox_mark_array(L, -1);
 }
 
-static bool was_asked(const struct place_question *q, lua_Integer p)
+static bool was_asked(const struct place_request *q, lua_Integer p)
 {
 	for (size_t i = 0; i < q->count; i++) {
 		if ((lua_Integer)q->partitions[i] == p)
@@ -72,7 +72,7 @@ static bool was_asked(const struct place_question *q, lua_Integer p)
 }
 
 /* Every key must be a partition that was asked for: a table indexed from 1 by mistake is told so, not half obeyed. */
-static LUA_JUMPS void check_keys(lua_State *L, int index, const struct place_question *q)
+static LUA_JUMPS void check_keys(lua_State *L, int index, const struct place_request *q)
 {
 	for (lua_pushnil(L); lua_next(L, index); lua_pop(L, 1)) {
 		if (!lua_isinteger(L, -2) || !was_asked(q, lua_tointeger(L, -2))) {
@@ -83,7 +83,7 @@ static LUA_JUMPS void check_keys(lua_State *L, int index, const struct place_que
 	}
 }
 
-static LUA_JUMPS void read_reason(lua_State *L, int index, struct place_answer *out)
+static LUA_JUMPS void read_reason(lua_State *L, int index, struct place_result *out)
 {
 	if (lua_type(L, index) == LUA_TTABLE && lua_rawgeti(L, index, 0) != LUA_TSTRING)
 		return;
@@ -120,7 +120,7 @@ static LUA_JUMPS struct str_list read_copies(lua_State *L, int index, struct are
 	return (struct str_list){ ids, n };
 }
 
-void place_read(lua_State *L, int index, const struct place_question *q, struct arena *a, struct str_list *owners)
+void place_read(lua_State *L, int index, const struct place_request *q, struct arena *a, struct str_list *owners)
 {
 	if (!lua_istable(L, index))
 		luaL_error(L, "place: returns a %s, a table of partition = member id is expected",
@@ -136,6 +136,7 @@ void place_read(lua_State *L, int index, const struct place_question *q, struct 
 static LUA_JUMPS int run_place(lua_State *L)
 {
 	const struct place_run *run = lua_touserdata(L, 1);
+	memset(run->out->owners, 0, run->q->count * sizeof(*run->out->owners));
 	policy_push_function(L, "place");
 	cluster_view_push(L, run->view);
 	lua_push_json(L, run->q->topic_json);
@@ -147,17 +148,8 @@ static LUA_JUMPS int run_place(lua_State *L)
 	return 0;
 }
 
-static void begin_try(void *arg, struct sandbox *sb)
-{
-	const struct place_run *run = arg;
-	policy_view_begin(arg, sb);
-	for (size_t i = 0; i < run->q->count; i++)
-		run->out->owners[i] = (struct str_list){ 0 };
-	run->out->reason[0] = '\0';
-}
-
-const struct place_refusal *place_copy_refusal(const struct fsm_members *members, const struct place_question *q,
-                                               const struct str *ids, size_t at)
+const struct place_refusal *place_replica_refusal(const struct fsm_members *members, const struct place_request *q,
+                                                  const struct str *ids, size_t at)
 {
 	static const struct place_refusal again = { "refused_before", "was refused a moment ago" };
 	static const struct place_refusal twice = { "already_owner", "is named twice" };
@@ -174,12 +166,12 @@ const struct place_refusal *place_copy_refusal(const struct fsm_members *members
  * partition waits. */
 static void drop_unsafe_copies(const struct place_run *run, uint32_t partition, struct str_list *l)
 {
-	struct place_answer *out = run->out;
+	struct place_result *out = run->out;
 	struct str *kept = arena_alloc(run->arena, l->count * sizeof(*kept));
 	size_t n = 0;
 	bool leads = true;
 	for (size_t i = 0; i < l->count; i++) {
-		const struct place_refusal *why = place_copy_refusal(run->view->members, run->q, l->items, i);
+		const struct place_refusal *why = place_replica_refusal(run->view->members, run->q, l->items, i);
 		if (!why && leads) {
 			kept[n++] = l->items[i];
 			continue;
@@ -197,7 +189,7 @@ static void drop_unsafe_copies(const struct place_run *run, uint32_t partition, 
 /* What policies.md promises whatever a policy returns: targets are alive, placeable and not draining. */
 static void drop_unsafe(const struct place_run *run)
 {
-	struct place_answer *out = run->out;
+	struct place_result *out = run->out;
 	size_t named = 0;
 	for (size_t i = 0; i < run->q->count; i++)
 		named += out->owners[i].count;
@@ -209,19 +201,12 @@ static void drop_unsafe(const struct place_run *run)
 	}
 }
 
-int place_ask(struct policy_set *ps, const struct sandbox_budget *budget, struct cluster_view *view,
-              const struct place_question *q, struct arena *a, struct place_answer *out, struct sandbox_fault *fault)
+int place_call(struct policy_set *ps, const struct sandbox_budget *budget, struct cluster_view *view,
+               const struct place_request *q, struct arena *a, struct place_result *out, struct sandbox_fault *fault)
 {
-	*out = (struct place_answer){ .owners = arena_zalloc(a, (q->count ? q->count : 1) * sizeof(struct str_list)) };
+	*out = (struct place_result){ .owners = arena_zalloc(a, (q->count ? q->count : 1) * sizeof(struct str_list)) };
 	struct place_run run = { .view = view, .q = q, .arena = a, .out = out };
-	const struct policy_call call = {
-		.kind = POLICY_PLACEMENT,
-		.budget = budget,
-		.run = run_place,
-		.before = begin_try,
-		.after = policy_view_end,
-		.arg = &run,
-	};
+	const struct policy_call call = { POLICY_PLACEMENT, budget, run_place, run.view, &run };
 	const int rc = policy_run(ps, &call, fault);
 	if (rc == 0)
 		drop_unsafe(&run);

@@ -18,7 +18,7 @@
 
 #define PLACE_REASON_MAX 256 /* bytes */
 
-struct place_question {
+struct place_request {
 	struct str topic_json;      /* the topic as a GET shows it, stored or to be stored */
 	const uint32_t *partitions; /* without an owner, ascending */
 	size_t count;
@@ -33,7 +33,7 @@ struct place_refused {
 	const char *code; /* stable word */
 };
 
-struct place_answer {
+struct place_result {
 	struct str_list *owners;        /* one per partition: its owner, or the leader and then the other copies; none
 	                                 * = waits. In the caller's arena */
 	size_t placed;                  /* how many partitions have one */
@@ -50,20 +50,20 @@ struct place_refusal {
 const struct place_refusal *place_refusal(const struct fsm_members *members, struct str id);
 
 /* The same of the copy `at` of a partition's list; those behind it are not looked at. */
-const struct place_refusal *place_copy_refusal(const struct fsm_members *members, const struct place_question *q,
-                                               const struct str *ids, size_t at);
+const struct place_refusal *place_replica_refusal(const struct fsm_members *members, const struct place_request *q,
+                                                  const struct str *ids, size_t at);
 
 /* Is there a member that may be given partitions and that `seen` does not hold? `seen` becomes those of `m`. */
 bool place_receivers_grew(struct buf *seen, const struct fsm_members *m);
 
 /* What place() returned, at `index`: one entry in `owners` per partition that was asked for, in `a`. Raises what is
  * wrong with it. */
-LUA_JUMPS void place_read(lua_State *L, int index, const struct place_question *q, struct arena *a,
+LUA_JUMPS void place_read(lua_State *L, int index, const struct place_request *q, struct arena *a,
                           struct str_list *owners);
 
 /* `view` has no sandbox yet; results live in `a`. ERR_INVALID when no policy in force answered. */
-MUST_CHECK int place_ask(struct policy_set *ps, const struct sandbox_budget *budget, struct cluster_view *view,
-                         const struct place_question *q, struct arena *a, struct place_answer *out,
-                         struct sandbox_fault *fault);
+MUST_CHECK int place_call(struct policy_set *ps, const struct sandbox_budget *budget, struct cluster_view *view,
+                          const struct place_request *q, struct arena *a, struct place_result *out,
+                          struct sandbox_fault *fault);
 
 #endif /* CONTROL_CALLS_PLACE_H */

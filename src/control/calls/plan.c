@@ -57,7 +57,7 @@ static LUA_JUMPS void read_intent(lua_State *L, struct arena *a, struct plan_int
 		luaL_error(L, "plan: an intent has one of 'to', 'from' (or both), 'leader' and 'abort'");
 }
 
-void plan_read(lua_State *L, int list, struct arena *a, struct plan_answer *out)
+void plan_read(lua_State *L, int list, struct arena *a, struct plan_result *out)
 {
 	list = lua_absindex(L, list);
 	if (!lua_istable(L, list))
@@ -65,7 +65,7 @@ void plan_read(lua_State *L, int list, struct arena *a, struct plan_answer *out)
 	const lua_Integer n = (lua_Integer)lua_rawlen(L, list);
 	if (n > PLAN_INTENTS_MAX)
 		luaL_error(L, "plan: %d intents, at most %d are taken", (int)n, PLAN_INTENTS_MAX);
-	*out = (struct plan_answer){ .items = arena_zalloc(a, ((size_t)n + 1) * sizeof(*out->items)) };
+	*out = (struct plan_result){ .items = arena_zalloc(a, ((size_t)n + 1) * sizeof(*out->items)) };
 	for (lua_Integer i = 1; i <= n; i++) {
 		lua_rawgeti(L, list, i);
 		read_intent(L, a, &out->items[out->count++]);
@@ -81,7 +81,7 @@ void plan_read(lua_State *L, int list, struct arena *a, struct plan_answer *out)
 
 /* ---- what the core makes of it ---- */
 
-static bool is_planned(const struct plan_answer *plan, const struct plan_intent *in)
+static bool is_planned(const struct plan_result *plan, const struct plan_intent *in)
 {
 	for (const struct plan_intent *p = plan->items; p < in; p++) {
 		if (!p->refused && p->partition == in->partition && str_eq(p->topic, in->topic))
@@ -139,15 +139,6 @@ static const char *judge_move(const struct cluster_view *v, const struct plan_in
 	return NULL;
 }
 
-int64_t plan_setting(const struct cluster_view *v, const char *name)
-{
-	for (size_t i = 0; i < v->setting_count; i++) {
-		if (strcmp(v->settings[i].name, name) == 0)
-			return v->settings[i].value;
-	}
-	return 0;
-}
-
 static int judge_copies(const struct cluster_view *v, struct arena *a, struct plan_intent *in, int64_t *budget)
 {
 	struct topic_extra extra;
@@ -158,11 +149,11 @@ static int judge_copies(const struct cluster_view *v, struct arena *a, struct pl
 	if (rc)
 		return rc;
 	in->epoch = set.epoch;
-	in->refused = plan_judge_copies(v, in, &set, extra.replicas, budget);
+	in->refused = plan_validate_replicas(v, in, &set, extra.replicas, budget);
 	return 0;
 }
 
-int plan_judge(const struct cluster_view *v, struct arena *a, struct plan_answer *plan)
+int plan_validate(const struct cluster_view *v, struct arena *a, struct plan_result *plan)
 {
 	uint64_t moves, copying;
 	int rc = fsm_count_moves(v->txn, &moves);
@@ -170,7 +161,7 @@ int plan_judge(const struct cluster_view *v, struct arena *a, struct plan_answer
 		rc = fsm_count_copying(v->txn, &copying);
 	if (rc)
 		return rc;
-	int64_t budget = plan_setting(v, "max_moves") - (int64_t)(moves + copying);
+	int64_t budget = v->settings[FSM_SETTING_MAX_MOVES] - (int64_t)(moves + copying);
 	for (size_t i = 0; i < plan->count; i++) {
 		struct plan_intent *in = &plan->items[i];
 		rc = load(v, a, in, &in->refused);
@@ -197,9 +188,9 @@ int plan_judge(const struct cluster_view *v, struct arena *a, struct plan_answer
 /* ---- asking ---- */
 
 struct plan_run {
-	struct cluster_view *view; /* first: policy_view_begin */
+	struct cluster_view *view;
 	struct arena *arena;
-	struct plan_answer *out;
+	struct plan_result *out;
 };
 
 static LUA_JUMPS int run_plan(lua_State *L)
@@ -212,25 +203,18 @@ static LUA_JUMPS int run_plan(lua_State *L)
 	return 0;
 }
 
-int plan_ask(struct policy_set *ps, const struct sandbox_budget *budget, struct cluster_view *view, struct arena *a,
-             struct plan_answer *out, struct sandbox_fault *fault)
+int plan_call(struct policy_set *ps, const struct sandbox_budget *budget, struct cluster_view *view, struct arena *a,
+              struct plan_result *out, struct sandbox_fault *fault)
 {
 	struct plan_run run = { .view = view, .arena = a, .out = out };
-	const struct policy_call call = {
-		.kind = POLICY_REBALANCE,
-		.budget = budget,
-		.run = run_plan,
-		.before = policy_view_begin,
-		.after = policy_view_end,
-		.arg = &run,
-	};
+	const struct policy_call call = { POLICY_REBALANCE, budget, run_plan, run.view, &run };
 	view->placement = policy_placement(ps);
 	const int rc = policy_run(ps, &call, fault);
 	if (rc != 0) {
-		*out = (struct plan_answer){ 0 };
+		*out = (struct plan_result){ 0 };
 		return rc;
 	}
-	return plan_judge(view, a, out);
+	return plan_validate(view, a, out);
 }
 
 /* Does a member get something by it? */
@@ -263,18 +247,11 @@ static LUA_JUMPS int run_allowed(lua_State *L)
 	return 0;
 }
 
-void plan_ask_allowed(struct policy_set *ps, const struct sandbox_budget *budget, struct cluster_view *view,
-                      struct arena *a, struct plan_answer *plan)
+void plan_check_allowed(struct policy_set *ps, const struct sandbox_budget *budget, struct cluster_view *view,
+                        struct arena *a, struct plan_result *plan)
 {
 	struct plan_run run = { .view = view, .arena = a, .out = plan };
-	const struct policy_call call = {
-		.kind = POLICY_PLACEMENT,
-		.budget = budget,
-		.run = run_allowed,
-		.before = policy_view_begin,
-		.after = policy_view_end,
-		.arg = &run,
-	};
+	const struct policy_call call = { POLICY_PLACEMENT, budget, run_allowed, run.view, &run };
 	struct sandbox_fault fault;
 	bool any = false;
 	for (size_t i = 0; i < plan->count; i++)

@@ -22,7 +22,7 @@ struct plan_intent {
 	struct str to, from, leader; /* "" = not given; `from` and `leader` are for topics with copies: a copy more, one
 	                              * less, or both, and who leads */
 	struct str reason;           /* the policy's; "" = none */
-	/* filled by plan_judge */
+	/* filled by plan_validate */
 	const char *refused; /* stable word; NULL: to be proposed */
 	struct str topic_id, owner, target;
 	raft_index move_id;
@@ -31,29 +31,28 @@ struct plan_intent {
 };
 
 /* Everything in the arena. */
-struct plan_answer {
+struct plan_result {
 	struct plan_intent *items;
 	size_t count;
 	struct str reason;
 };
 
 /* Reads the list at `list` and the reason behind it. Raises on what is no plan. */
-LUA_JUMPS void plan_read(lua_State *L, int list, struct arena *a, struct plan_answer *out);
+LUA_JUMPS void plan_read(lua_State *L, int list, struct arena *a, struct plan_result *out);
 /* What stands against an intent about copies; NULL: nothing. `set` is what the partition has, `wanted` how many copies
  * its topic wants. Takes what it costs from the budget. plan_copies.c */
-const char *plan_judge_copies(const struct cluster_view *v, const struct plan_intent *in,
-                              const struct fsm_replicas *set, int64_t wanted, int64_t *budget);
-int64_t plan_setting(const struct cluster_view *v, const char *name);
+const char *plan_validate_replicas(const struct cluster_view *v, const struct plan_intent *in,
+                                   const struct fsm_replicas *set, int64_t wanted, int64_t *budget);
 
 /* Fills `refused` and what the entries compare with. ERR_* of the store. */
-MUST_CHECK int plan_judge(const struct cluster_view *v, struct arena *a, struct plan_answer *plan);
+MUST_CHECK int plan_validate(const struct cluster_view *v, struct arena *a, struct plan_result *plan);
 
 /* Asks and judges. ERR_INVALID when no policy in force answered, else ERR_* of the store. `view` has no sandbox yet. */
-MUST_CHECK int plan_ask(struct policy_set *ps, const struct sandbox_budget *budget, struct cluster_view *view,
-                        struct arena *a, struct plan_answer *out, struct sandbox_fault *fault);
+MUST_CHECK int plan_call(struct policy_set *ps, const struct sandbox_budget *budget, struct cluster_view *view,
+                         struct arena *a, struct plan_result *out, struct sandbox_fault *fault);
 /* Refuses moves that `allowed` of the placement policy forbids. A fault there refuses them too. */
-void plan_ask_allowed(struct policy_set *ps, const struct sandbox_budget *budget, struct cluster_view *view,
-                      struct arena *a, struct plan_answer *plan);
+void plan_check_allowed(struct policy_set *ps, const struct sandbox_budget *budget, struct cluster_view *view,
+                        struct arena *a, struct plan_result *plan);
 
 /* ---- one word about one member: judge and finished ---- */
 
@@ -66,9 +65,9 @@ struct verdict {
 /* What the policy said: judge "dead" or nothing, finished true or false; anything else raises. */
 LUA_JUMPS bool verdict_read(lua_State *L, int index, enum policy_kind kind);
 /* Asks about each of them in one run, in order. ERR_INVALID as above. */
-MUST_CHECK int verdict_ask(struct policy_set *ps, enum policy_kind kind, const struct sandbox_budget *budget,
-                           struct cluster_view *view, struct arena *a, struct verdict *v, size_t count,
-                           struct sandbox_fault *fault);
+MUST_CHECK int verdict_call(struct policy_set *ps, enum policy_kind kind, const struct sandbox_budget *budget,
+                            struct cluster_view *view, struct arena *a, struct verdict *v, size_t count,
+                            struct sandbox_fault *fault);
 
 /* Which of the dead verdicts would leave fewer living voters than a quorum? Those of voters are taken back; says how
  * many. The leader itself lives. */

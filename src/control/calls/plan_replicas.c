@@ -9,7 +9,7 @@
 /* It lives by its record, and so it does until it is marked dead: before that only silence tells. */
 static bool is_silent(const struct cluster_view *v, struct str id)
 {
-	return cluster_view_watched_silence(v, id) >= (double)plan_setting(v, "failover_after_s");
+	return cluster_view_watched_silence(v, id) >= (double)v->settings[FSM_SETTING_FAILOVER_AFTER_S];
 }
 
 static const char *refuse_member(const struct cluster_view *v, struct str id)
@@ -74,8 +74,8 @@ static const char *judge_less(const struct cluster_view *v, const struct plan_in
 	return "below_replicas";
 }
 
-const char *plan_judge_copies(const struct cluster_view *v, const struct plan_intent *in,
-                              const struct fsm_replicas *set, int64_t wanted, int64_t *budget)
+const char *plan_validate_replicas(const struct cluster_view *v, const struct plan_intent *in,
+                                   const struct fsm_replicas *set, int64_t wanted, int64_t *budget)
 {
 	const char *why = NULL;
 	if (set->count == 0)

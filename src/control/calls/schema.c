@@ -15,9 +15,9 @@
 
 #define NUMBER_SHOWN 40 /* bytes of a number in a reason */
 
-static void refuse(struct compat_answer *out, const char *fmt, ...) PRINTF_LIKE(2, 3);
+static void refuse(struct compat_result *out, const char *fmt, ...) PRINTF_LIKE(2, 3);
 
-static void refuse(struct compat_answer *out, const char *fmt, ...)
+static void refuse(struct compat_result *out, const char *fmt, ...)
 {
 	va_list args;
 	va_start(args, fmt);
@@ -93,7 +93,7 @@ static int by_value(const void *px, const void *py)
 }
 
 /* False with the reason when Lua would confuse two of the numbers. */
-static bool numbers_stay_apart(struct numbers *n, struct compat_answer *out)
+static bool numbers_stay_apart(struct numbers *n, struct compat_result *out)
 {
 	struct number *x = (struct number *)(void *)n->items.data;
 	const size_t count = n->items.len / sizeof(*x);
@@ -135,7 +135,7 @@ static bool exponent_fits(struct str token, long most)
 }
 
 /* False with the reason: a document that cannot be handed over. `what` names it. */
-static bool gather_numbers(struct numbers *n, const char *what, struct str text, struct compat_answer *out)
+static bool gather_numbers(struct numbers *n, const char *what, struct str text, struct compat_result *out)
 {
 	struct json_reader r;
 	json_reader_init(&r, text, COMPAT_DEPTH_MAX);
@@ -159,7 +159,7 @@ static bool gather_numbers(struct numbers *n, const char *what, struct str text,
 	}
 }
 
-static bool check_new(struct str text, struct arena *a, struct compat_answer *out)
+static bool check_new(struct str text, struct arena *a, struct compat_result *out)
 {
 	size_t pos;
 	struct err e;
@@ -172,7 +172,7 @@ static bool check_new(struct str text, struct arena *a, struct compat_answer *ou
 	return false;
 }
 
-static bool check_documents(const struct compat_question *q, struct arena *a, struct compat_answer *out)
+static bool check_documents(const struct compat_request *q, struct arena *a, struct compat_result *out)
 {
 	struct numbers n = { .a = a };
 	const bool ok = check_new(q->new_json, a, out) && gather_numbers(&n, "the document", q->new_json, out) &&
@@ -185,8 +185,8 @@ static bool check_documents(const struct compat_question *q, struct arena *a, st
 /* ---- asking ---- */
 
 struct compat_run {
-	const struct compat_question *q;
-	struct compat_answer *out;
+	const struct compat_request *q;
+	struct compat_result *out;
 };
 
 static LUA_JUMPS int run_compatible(lua_State *L)
@@ -209,42 +209,23 @@ static LUA_JUMPS int run_compatible(lua_State *L)
 	struct str reason = STR_LIT("");
 	if (lua_type(L, -1) == LUA_TSTRING)
 		reason.p = lua_tolstring(L, -1, &reason.len);
+	run->out->instructions = sandbox_instructions(sandbox_of(L));
+	run->out->bytes = sandbox_peak_bytes(sandbox_of(L));
 	run->out->compatible = lua_toboolean(L, -2);
 	run->out->unchanged = run->out->compatible && str_is(reason, "unchanged");
 	(void)utf8_copy_clean(run->out->reason, sizeof(run->out->reason), reason);
 	return 0;
 }
 
-static void begin_try(void *arg, struct sandbox *sb)
+int compat_call(struct policy_set *ps, const struct sandbox_budget *budget, const struct compat_request *q,
+                struct arena *scratch, struct compat_result *out, struct sandbox_fault *fault)
 {
-	(void)sb;
-	const struct compat_run *run = arg;
-	*run->out = (struct compat_answer){ 0 };
-}
-
-static void end_try(void *arg, struct sandbox *sb)
-{
-	const struct compat_run *run = arg;
-	run->out->instructions = sandbox_instructions(sb);
-	run->out->bytes = sandbox_peak_bytes(sb);
-}
-
-int compat_ask(struct policy_set *ps, const struct sandbox_budget *budget, const struct compat_question *q,
-               struct arena *scratch, struct compat_answer *out, struct sandbox_fault *fault)
-{
-	*out = (struct compat_answer){ 0 };
+	*out = (struct compat_result){ 0 };
 	*fault = (struct sandbox_fault){ 0 };
 	if (!check_documents(q, scratch, out))
 		return 0;
 	struct compat_run run = { .q = q, .out = out };
-	const struct policy_call call = {
-		.kind = POLICY_SCHEMA,
-		.budget = budget,
-		.run = run_compatible,
-		.before = begin_try,
-		.after = end_try,
-		.arg = &run,
-	};
+	const struct policy_call call = { POLICY_SCHEMA, budget, run_compatible, NULL, &run };
 	const int rc = policy_run(ps, &call, fault);
 	if (rc == 0 && !out->compatible && !out->reason[0])
 		snprintf(out->reason, sizeof(out->reason), "the schema policy refuses it and gives no reason");

@@ -23,13 +23,13 @@
 #define COMPAT_DEPTH_MAX 64
 #define COMPAT_EXPONENT_MAX 1000
 
-struct compat_question {
+struct compat_request {
 	struct str topic_json; /* the topic's record, stored or to be stored */
 	struct str old_json;   /* the current version; p NULL: there is none */
 	struct str new_json;   /* as it came from outside */
 };
 
-struct compat_answer {
+struct compat_result {
 	bool compatible;
 	bool unchanged; /* compatible, and the policy says that no new version is needed */
 	char reason[COMPAT_REASON_MAX +
@@ -40,7 +40,7 @@ struct compat_answer {
 
 /* ERR_INVALID when no policy in force answered: nothing is known of the documents, and the fault says why. `scratch`
  * takes what it likes until its owner resets it. */
-MUST_CHECK int compat_ask(struct policy_set *ps, const struct sandbox_budget *budget, const struct compat_question *q,
-                          struct arena *scratch, struct compat_answer *out, struct sandbox_fault *fault);
+MUST_CHECK int compat_call(struct policy_set *ps, const struct sandbox_budget *budget, const struct compat_request *q,
+                           struct arena *scratch, struct compat_result *out, struct sandbox_fault *fault);
 
 #endif /* CONTROL_CALLS_SCHEMA_H */

@@ -6,7 +6,7 @@
 #include "control/sandbox/lua_value.h"
 
 struct verdict_run {
-	struct cluster_view *view; /* first: policy_view_begin */
+	struct cluster_view *view;
 	enum policy_kind kind;
 	struct arena *arena;
 	struct verdict *items;
@@ -31,7 +31,7 @@ bool verdict_read(lua_State *L, int index, enum policy_kind kind)
 static LUA_JUMPS int run_verdicts(lua_State *L)
 {
 	const struct verdict_run *run = lua_touserdata(L, 1);
-	policy_push_function(L, run->kind == POLICY_DRAIN ? "finished" : "judge");
+	policy_push_function(L, policy_kinds[run->kind].function);
 	const int fn = lua_gettop(L);
 	cluster_view_push(L, run->view);
 	for (size_t i = 0; i < run->count; i++) {
@@ -47,19 +47,12 @@ static LUA_JUMPS int run_verdicts(lua_State *L)
 	return 0;
 }
 
-int verdict_ask(struct policy_set *ps, enum policy_kind kind, const struct sandbox_budget *budget,
-                struct cluster_view *view, struct arena *a, struct verdict *v, size_t count,
-                struct sandbox_fault *fault)
+int verdict_call(struct policy_set *ps, enum policy_kind kind, const struct sandbox_budget *budget,
+                 struct cluster_view *view, struct arena *a, struct verdict *v, size_t count,
+                 struct sandbox_fault *fault)
 {
 	struct verdict_run run = { .kind = kind, .view = view, .arena = a, .items = v, .count = count };
-	const struct policy_call call = {
-		.kind = kind,
-		.budget = budget,
-		.run = run_verdicts,
-		.before = policy_view_begin,
-		.after = policy_view_end,
-		.arg = &run,
-	};
+	const struct policy_call call = { kind, budget, run_verdicts, run.view, &run };
 	return policy_run(ps, &call, fault);
 }
 

@@ -3,11 +3,11 @@
 #include <stdio.h>
 
 #include "codec/utf8.h"
-#include "control/control_internal.h"
+#include "control/controllers/controllers.h"
 #include "control/sandbox/lua_value.h"
 
 struct admit_run {
-	struct cluster_view *view; /* first: policy_view_begin */
+	struct cluster_view *view;
 	struct svc_policy_question *q;
 };
 
@@ -31,46 +31,40 @@ static LUA_JUMPS int run_admit(lua_State *L)
 	return 0;
 }
 
-static void admit(struct requests *r, struct svc_policy_question *q)
+static void admit(struct lane *l, struct svc_policy_question *q)
 {
 	struct sandbox_fault fault;
-	struct admit_run run = { .view = &r->lane.lv.view, .q = q };
-	const struct policy_call call = {
-		.kind = POLICY_ADMISSION,
-		.budget = &sandbox_budget_request,
-		.run = run_admit,
-		.before = policy_view_begin,
-		.after = policy_view_end,
-		.arg = &run,
-	};
-	q->index = r->lane.lv.view.index;
+	struct admit_run run = { .view = &l->lv.view, .q = q };
+	const struct policy_call call = { POLICY_ADMISSION, &sandbox_budget_request, run_admit, run.view, &run };
+	q->index = l->lv.view.index;
 	/* Taken back since the write looked: everything passes again. */
-	if (!policy_set_has(r->lane.policies, POLICY_ADMISSION)) {
+	if (!policy_set_has(l->policies, POLICY_ADMISSION)) {
 		q->result = SVC_POLICY_YES;
 		return;
 	}
-	if (policy_run(r->lane.policies, &call, &fault) != 0) {
+	if (policy_run(l->policies, &call, &fault) != 0) {
 		q->result = SVC_POLICY_FAILED;
 		(void)utf8_copy_clean(q->reason, sizeof(q->reason), str_of(fault.message));
 	}
 }
 
-uint64_t admit_turn(struct requests *r, uint64_t now_ms)
+uint64_t admission_turn(struct lane *l, struct queue *admissions, uint64_t now_ms)
 {
 	struct svc_policy_question *q;
-	if (queue_is_empty(r->admissions))
+	if (queue_is_empty(admissions))
 		return UINT64_MAX;
-	if (atomic_load(&r->lane.control->leading) == 0) {
-		ask_refuse_all(r->admissions, "this node does not lead any more");
+	if (atomic_load(&l->shared->leading) == 0) {
+		lane_fail_requests(admissions, "this node does not lead any more");
 		return UINT64_MAX;
 	}
-	lane_watch_applied(&r->lane);
-	if (!lane_open_view(&r->lane, now_ms))
+	lane_watch_applied(l);
+	if (!lane_open_view(l, now_ms))
 		return now_ms + LANE_RETRY_MS;
-	while (queue_take(r->admissions, &q)) {
-		admit(r, q);
-		ask_answer(q);
+	while (queue_take(admissions, &q)) {
+		admit(l, q);
+		lane_reply(q->reply);
+		svc_policy_question_unref(q);
 	}
-	lane_close_view(&r->lane);
+	lane_close_view(l);
 	return UINT64_MAX;
 }

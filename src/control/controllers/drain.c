@@ -10,7 +10,7 @@
 
 #include "base/clock.h"
 #include "base/log.h"
-#include "control/control_internal.h"
+#include "control/controllers/controllers.h"
 #include "fsm/members/members.h"
 #include "model/commands.h"
 #include "model/entry.h"
@@ -29,8 +29,8 @@ static void say(struct passes *p, struct str member, const char *code, struct st
 
 static void refuse(struct passes *p, struct str member, const char *code, const char *reason)
 {
-	report_intents(p->lane.control, POLICY_DRAIN, SVC_INTENT_REFUSED, 1);
-	decisions_settle(p->lane.control->decisions, p->decision, p->said++, 1, SVC_INTENT_REFUSED, code,
+	lane_count_intents(p->lane.shared, POLICY_DRAIN, SVC_INTENT_REFUSED, 1);
+	decisions_settle(p->lane.shared->decisions, p->decision, p->said++, 1, SVC_INTENT_REFUSED, code,
 	                 p->lane.lv.view.index);
 	say(p, member, code, str_of(reason));
 }
@@ -64,9 +64,9 @@ static const char *judge_voters(const struct passes *p, const struct view_server
 		left++;
 		alive += s->leader || s->alive;
 	}
-	*code = left < (size_t)control_setting(p->lane.control, "min_voters") ? "below_min_voters"
-	        : alive * 2 <= left                                           ? "no_healthy_majority"
-	                                                                      : NULL;
+	*code = left < (size_t)p->lane.lv.view.settings[FSM_SETTING_MIN_VOTERS] ? "below_min_voters"
+	        : alive * 2 <= left                                             ? "no_healthy_majority"
+	                                                                        : NULL;
 	if (!*code)
 		return NULL;
 	return strcmp(*code, "below_min_voters") == 0 ? "fewer voters than min_voters would be left; add a server first"
@@ -76,7 +76,7 @@ static const char *judge_voters(const struct passes *p, const struct view_server
 static void hand_over(struct passes *p, struct str id)
 {
 	log_info("drain.hands_over", "member=" STR_FMT, STR_ARG(id));
-	if (node_ask_transfer(p->lane.control->node, "", false, pass_reply(p, PASS_TRANSFER, 1)))
+	if (node_ask_transfer(p->lane.shared->node, "", false, pass_reply(p, PASS_TRANSFER, 1)))
 		p->outstanding++;
 }
 
@@ -84,11 +84,11 @@ static void leave_configuration(struct passes *p, struct str id)
 {
 	struct node_change *c = node_change_new();
 	c->kind = NODE_CHANGE_REMOVE;
-	c->min_voters = (uint32_t)control_setting(p->lane.control, "min_voters");
+	c->min_voters = (uint32_t)p->lane.lv.view.settings[FSM_SETTING_MIN_VOTERS];
 	snprintf(c->id, sizeof(c->id), STR_FMT, STR_ARG(id));
 	c->reply = pass_reply(p, PASS_CHANGE, 1);
 	log_info("drain.leaves", "member=" STR_FMT, STR_ARG(id));
-	if (node_ask_change(p->lane.control->node, c))
+	if (node_ask_change(p->lane.shared->node, c))
 		p->outstanding++;
 	node_change_unref(c);
 }
@@ -133,21 +133,21 @@ void drain_turn(struct passes *p)
 	struct verdict *all = arena_zalloc(&lv->arena, (m->count + 1) * sizeof(*all));
 	struct sandbox_fault fault;
 	size_t n = 0;
-	p->drain_wanted = false;
+	p->wanted[POLICY_DRAIN] = false;
 	for (size_t i = 0; i < m->count; i++) {
 		if (m->rows[i].draining)
 			all[n++].member = m->rows[i].id;
 	}
 	const uint64_t began_ns = clock_mono_ns();
-	if (n == 0 || verdict_ask(p->lane.policies, POLICY_DRAIN, &sandbox_budget_pass, &lv->view, &lv->arena, all, n,
-	                          &fault) != 0)
+	if (n == 0 || verdict_call(p->lane.policies, POLICY_DRAIN, &sandbox_budget_pass, &lv->view, &lv->arena, all, n,
+	                           &fault) != 0)
 		return;
-	note_verdicts(p, POLICY_DRAIN, all, n, began_ns);
+	decision_begin_verdicts(p, POLICY_DRAIN, all, n, began_ns);
 	for (size_t i = 0; i < n; i++) {
 		if (!all[i].yes)
 			say(p, all[i].member, "waits", all[i].reason);
 		else if (step(p, &all[i]))
 			break;
 	}
-	note_end(p);
+	decision_end(p);
 }

@@ -10,7 +10,7 @@
 
 #include "base/clock.h"
 #include "base/log.h"
-#include "control/control_internal.h"
+#include "control/controllers/controllers.h"
 #include "control/sandbox/lua_value.h"
 #include "fsm/members/members.h"
 #include "fsm/partitions/assignments.h"
@@ -33,7 +33,7 @@ struct election {
 };
 
 struct election_run {
-	struct cluster_view *view; /* first: policy_view_begin */
+	struct cluster_view *view;
 	struct arena *arena;
 	struct election *items;
 	size_t count;
@@ -86,7 +86,7 @@ static LUA_JUMPS int run_elect(lua_State *L)
 
 static double failover_after_s(const struct passes *p)
 {
-	return (double)control_setting(p->lane.control, "failover_after_s");
+	return (double)p->lane.lv.view.settings[FSM_SETTING_FAILOVER_AFTER_S];
 }
 
 /* It was heard a moment ago. */
@@ -219,14 +219,14 @@ static bool cast(struct passes *p, struct ballot *ballot)
 	bool room = true;
 	if (ballot->asked.len == 0)
 		return true;
-	note_begin(p, &d);
+	decision_begin(p, &d);
 	if (ballot->changes > 0) {
 		room = p->outstanding < PASS_PROPOSALS_MAX &&
 		       pass_propose(p, POLICY_FAILOVER, &ballot->b, ballot->changes);
 		if (room)
 			log_info("failover.leaders", "partitions=%zu", ballot->changes);
 	}
-	note_end(p);
+	decision_end(p);
 	begin_ballot(ballot);
 	return room;
 }
@@ -249,7 +249,7 @@ static void gather(struct passes *p, const struct election *e, struct ballot *ba
 	if (changes)
 		entry_builder_add(&ballot->b, CMD_LEADER_CHANGE, &c);
 	else if (e->leader.len > 0)
-		report_intents(p->lane.control, POLICY_FAILOVER, SVC_INTENT_REFUSED, 1);
+		lane_count_intents(p->lane.shared, POLICY_FAILOVER, SVC_INTENT_REFUSED, 1);
 	else
 		return;
 	buf_put(&ballot->intents, &intent, sizeof(intent));
@@ -264,14 +264,7 @@ static bool ask(struct passes *p, struct election *items, size_t count, struct b
 	struct lane_view *lv = &p->lane.lv;
 	struct sandbox_fault fault;
 	struct election_run run = { .view = &lv->view, .arena = &lv->arena, .items = items, .count = count };
-	const struct policy_call call = {
-		.kind = POLICY_FAILOVER,
-		.budget = &sandbox_budget_pass,
-		.run = run_elect,
-		.before = policy_view_begin,
-		.after = policy_view_end,
-		.arg = &run,
-	};
+	const struct policy_call call = { POLICY_FAILOVER, &sandbox_budget_pass, run_elect, run.view, &run };
 	if (count == 0)
 		return true;
 	if (pass_held_back(p, CMD_LEADER_CHANGE, false) || policy_run(p->lane.policies, &call, &fault) != 0)
@@ -311,7 +304,7 @@ void failover_turn(struct passes *p)
 	struct fsm_place_iter it = { 0 };
 	struct ballot ballot = { 0 };
 	bool go_on = true;
-	p->failover_wanted = false;
+	p->wanted[POLICY_FAILOVER] = false;
 	begin_counting(&p->lane.lv);
 	begin_ballot(&ballot);
 	if (fsm_leaderless_open(&it, v->txn) == 0)

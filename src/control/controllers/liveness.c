@@ -10,14 +10,14 @@
 #include "base/clock.h"
 #include "base/log.h"
 #include "base/mem.h"
-#include "control/control_internal.h"
+#include "control/controllers/controllers.h"
 #include "fsm/members/members.h"
 #include "model/commands.h"
 #include "model/entry.h"
 
 #define STALL_MS 3000 /* longer between two looks is time in which nobody watched */
 
-void watch_forget(struct passes *p)
+void liveness_reset(struct passes *p)
 {
 	mem_free(p->heard);
 	p->heard = NULL;
@@ -25,7 +25,7 @@ void watch_forget(struct passes *p)
 	p->looked_ms = p->dead_after_ms = p->lowered_ms = 0;
 	p->dead_refused = false;
 	p->drain_said[0] = '\0';
-	atomic_store(&p->lane.control->dead_refused, false);
+	atomic_store(&p->lane.shared->dead_refused, false);
 }
 
 static struct heard *find(const struct passes *p, struct str id)
@@ -44,7 +44,7 @@ static struct heard *find(const struct passes *p, struct str id)
 	return NULL;
 }
 
-void watch_show(struct passes *p, uint64_t now_ms)
+void liveness_publish_ages(struct passes *p, uint64_t now_ms)
 {
 	struct cluster_view *v = &p->lane.lv.view;
 	struct view_silence *all = arena_alloc(&p->lane.lv.arena, (p->heard_count + 1) * sizeof(*all));
@@ -96,7 +96,7 @@ static void look(struct passes *p, uint64_t now_ms)
  * silence does not count. */
 static uint64_t dead_after_ms(struct passes *p, uint64_t now_ms)
 {
-	const uint64_t asked = (uint64_t)control_setting(p->lane.control, "dead_after_s") * 1000;
+	const uint64_t asked = (uint64_t)p->lane.lv.view.settings[FSM_SETTING_DEAD_AFTER_S] * 1000;
 	if (asked < p->dead_after_ms) {
 		if (p->lowered_ms == 0)
 			p->lowered_ms = now_ms;
@@ -104,7 +104,7 @@ static uint64_t dead_after_ms(struct passes *p, uint64_t now_ms)
 			return p->dead_after_ms;
 	}
 	p->lowered_ms = 0;
-	p->heartbeat_ms = (uint64_t)control_setting(p->lane.control, "member_heartbeat_ms");
+	p->heartbeat_ms = (uint64_t)p->lane.lv.view.settings[FSM_SETTING_MEMBER_HEARTBEAT_MS];
 	return p->dead_after_ms = asked;
 }
 
@@ -127,7 +127,7 @@ static size_t candidates(struct passes *p, uint64_t now_ms, struct verdict **out
 static void keep_quorum(struct passes *p, struct verdict *all, size_t count)
 {
 	const size_t taken_back = verdict_keep_quorum(&p->lane.lv.view, all, count);
-	report_intents(p->lane.control, POLICY_LIVENESS, SVC_INTENT_REFUSED, taken_back);
+	lane_count_intents(p->lane.shared, POLICY_LIVENESS, SVC_INTENT_REFUSED, taken_back);
 	const bool refused = taken_back > 0;
 	if (refused && !p->dead_refused)
 		log_error(
@@ -138,7 +138,7 @@ static void keep_quorum(struct passes *p, struct verdict *all, size_t count)
 	else if (!refused && p->dead_refused)
 		log_info("dead.refused_no_more", "term=%llu", (unsigned long long)p->term);
 	p->dead_refused = refused;
-	atomic_store(&p->lane.control->dead_refused, refused);
+	atomic_store(&p->lane.shared->dead_refused, refused);
 }
 
 static bool mark_dead(struct passes *p, const struct verdict *v)
@@ -186,21 +186,21 @@ void liveness_turn(struct passes *p, uint64_t now_ms)
 	struct verdict *all;
 	struct sandbox_fault fault;
 	look(p, now_ms);
-	watch_show(p, now_ms);
+	liveness_publish_ages(p, now_ms);
 	if (lane_is_paused(&p->lane, POLICY_LIVENESS))
 		return; /* it watched all the same, so that nobody is dead at once when it goes on */
 	mark_those_that_left(p);
 	const size_t n = candidates(p, now_ms, &all);
 	const uint64_t began_ns = clock_mono_ns();
-	if (n > 0 && verdict_ask(p->lane.policies, POLICY_LIVENESS, &sandbox_budget_pass, &lv->view, &lv->arena, all, n,
-	                         &fault) != 0)
+	if (n > 0 && verdict_call(p->lane.policies, POLICY_LIVENESS, &sandbox_budget_pass, &lv->view, &lv->arena, all,
+	                          n, &fault) != 0)
 		return; /* nobody is dead for a policy that failed */
 	keep_quorum(p, all, n);
 	if (n > 0)
-		note_verdicts(p, POLICY_LIVENESS, all, n, began_ns);
+		decision_begin_verdicts(p, POLICY_LIVENESS, all, n, began_ns);
 	for (size_t i = 0; i < n && p->outstanding < PASS_PROPOSALS_MAX; i++) {
 		if (all[i].yes && !mark_dead(p, &all[i]))
 			break;
 	}
-	note_end(p);
+	decision_end(p);
 }

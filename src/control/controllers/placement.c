@@ -4,7 +4,7 @@
  * partition that got an owner meanwhile refuses the entry, and the next sweep sees it. */
 #include "base/clock.h"
 #include "base/log.h"
-#include "control/control_internal.h"
+#include "control/controllers/controllers.h"
 #include "fsm/partitions/assignments.h"
 #include "fsm/topics/topics.h"
 #include "model/commands.h"
@@ -25,8 +25,8 @@ static size_t unplaced_partitions(const struct fsm_topic *t, uint32_t *out)
 }
 
 /* One entry with a placement per partition that got an owner. */
-static bool propose(struct passes *p, const struct topic *t, const struct place_question *q,
-                    const struct place_answer *a)
+static bool propose(struct passes *p, const struct topic *t, const struct place_request *q,
+                    const struct place_result *a)
 {
 	const bool copies = q->replicas > 1;
 	if (copies && pass_held_back(p, CMD_REPLICAS_PLACE, false))
@@ -48,7 +48,6 @@ static bool propose(struct passes *p, const struct topic *t, const struct place_
 static bool sweep_topic(struct passes *p, const struct fsm_topic *t, uint64_t now_ms)
 {
 	struct lane_view *lv = &p->lane.lv;
-	struct plans *plans = &p->lane.control->plans;
 	struct topic record;
 	struct err e;
 	if (record_read_json(&topic_type, t->record, &lv->arena, &record, NULL, &e) != 0) {
@@ -62,26 +61,26 @@ static bool sweep_topic(struct passes *p, const struct fsm_topic *t, uint64_t no
 		return true;
 	}
 	uint32_t *partitions = arena_alloc(&lv->arena, (t->partition_count + 1) * sizeof(*partitions));
-	const struct place_question q = {
+	const struct place_request q = {
 		.replicas = (uint32_t)extra.replicas,
 		.topic_json = fsm_topic_json(t, &lv->arena),
 		.partitions = partitions,
 		.count = unplaced_partitions(t, partitions),
 	};
-	struct place_answer a;
+	struct place_result a;
 	struct sandbox_fault fault;
 	const uint64_t began_ns = clock_mono_ns();
-	plans_begin(plans, &p->lane, now_ms);
+	pending_begin(&p->lane, now_ms);
 	/* Under a request's budget, since creates wait for the lock. */
-	rc = place_ask(p->lane.policies, &sandbox_budget_request, &lv->view, &q, &lv->arena, &a, &fault);
-	plans_end(plans, &p->lane, t->name, q.count, rc == 0 ? &a : NULL, now_ms);
+	rc = place_call(p->lane.policies, &sandbox_budget_request, &lv->view, &q, &lv->arena, &a, &fault);
+	pending_end(&p->lane, t->name, q.count, rc == 0 ? &a : NULL, now_ms);
 	if (rc != 0)
 		return false;
-	report_intents(p->lane.control, POLICY_PLACEMENT, SVC_INTENT_REFUSED, a.refused);
-	struct decision_draft d = note_placement(&p->lane, record.name, &q, &a, p->trigger, began_ns);
-	note_begin(p, &d);
+	lane_count_intents(p->lane.shared, POLICY_PLACEMENT, SVC_INTENT_REFUSED, a.refused);
+	struct decision_draft d = decision_draft_placement(&p->lane, record.name, &q, &a, p->trigger, began_ns);
+	decision_begin(p, &d);
 	const bool go_on = a.placed == 0 || propose(p, &record, &q, &a);
-	note_end(p);
+	decision_end(p);
 	return go_on;
 }
 
@@ -96,11 +95,11 @@ static bool somebody_can_receive(const struct fsm_members *m)
 
 /* Goes on from `resume` until the proposals in hand are as many as may be outstanding; the turn after their completion
  * goes on. */
-void sweep_turn(struct passes *p, uint64_t now_ms)
+void placement_sweep(struct passes *p, uint64_t now_ms)
 {
 	struct lane_view *lv = &p->lane.lv;
 	if (!somebody_can_receive(lv->view.members)) {
-		p->sweep_wanted = false;
+		p->wanted[POLICY_PLACEMENT] = false;
 		return;
 	}
 	while (p->outstanding < PASS_PROPOSALS_MAX) {
@@ -108,13 +107,13 @@ void sweep_turn(struct passes *p, uint64_t now_ms)
 		struct fsm_topic t;
 		const struct str after = { (const char *)p->resume.data, p->resume.len };
 		if (fsm_next_unplaced(lv->view.txn, after, &name) != 0 || fsm_get_topic(lv->view.txn, name, &t) != 0) {
-			p->sweep_wanted = false;
+			p->wanted[POLICY_PLACEMENT] = false;
 			return;
 		}
 		buf_clear(&p->resume);
 		buf_put(&p->resume, name.p, name.len);
 		if (!sweep_topic(p, &t, now_ms)) {
-			p->sweep_wanted = false;
+			p->wanted[POLICY_PLACEMENT] = false;
 			return;
 		}
 	}
@@ -123,12 +122,12 @@ void sweep_turn(struct passes *p, uint64_t now_ms)
 /* ---- orphans ---- */
 
 /* Rows of topics that are gone, or past a topic's partitions: the state machine looks again before it lets one go. */
-void prune_turn(struct passes *p)
+void placement_prune(struct passes *p)
 {
 	struct fsm_place_iter it = { 0 };
 	struct fsm_place at;
 	size_t pruned = 0;
-	if (!node_is_reconciled(p->lane.control->node))
+	if (!node_is_reconciled(p->lane.shared->node))
 		return; /* it stays wanted: a new leader may be looked at before its start is */
 	p->prune_wanted = false;
 	int rc = fsm_orphans_open(&it, p->lane.lv.view.txn, NULL);

@@ -3,7 +3,7 @@
  * The entries go out in the plan's order, since a move that is taken back makes room for another. */
 #include "base/clock.h"
 #include "base/log.h"
-#include "control/control_internal.h"
+#include "control/controllers/controllers.h"
 #include "fsm/members/members.h"
 #include "fsm/partitions/assignments.h"
 #include "fsm/topics/topics.h"
@@ -52,7 +52,7 @@ static void add_move(struct passes *p, struct entry_builder *b, const struct pla
 			.expect_id = in->topic_id,
 			.expected_owner = in->owner,
 			.target = in->to,
-			.max_moves = control_setting(p->lane.control, "max_moves"),
+			.max_moves = p->lane.lv.view.settings[FSM_SETTING_MAX_MOVES],
 		};
 		entry_builder_add(b, CMD_MOVE_SET_IF, &c);
 	}
@@ -75,7 +75,7 @@ static bool propose(struct passes *p, const struct plan_intent *in)
 
 static void note_refused(struct passes *p, const struct plan_intent *in, size_t *shown)
 {
-	report_intents(p->lane.control, POLICY_REBALANCE, SVC_INTENT_REFUSED, 1);
+	lane_count_intents(p->lane.shared, POLICY_REBALANCE, SVC_INTENT_REFUSED, 1);
 	if ((*shown)++ < 8)
 		log_info("move.refused", "topic=" STR_FMT " partition=%lld to=" STR_FMT " code=%s", STR_ARG(in->topic),
 		         (long long)in->partition, STR_ARG(in->to), in->refused);
@@ -102,7 +102,7 @@ static void say_blocked(struct passes *p, const struct fsm_place *at, const stru
 	          STR_ARG(at->topic), at->partition, STR_ARG(o->owner), STR_ARG(o->target), reason);
 }
 
-void moves_look(struct passes *p)
+void rebalance_check_blocked(struct passes *p)
 {
 	struct store_txn *txn = p->lane.lv.view.txn;
 	struct fsm_place_iter it = { 0 };
@@ -122,14 +122,14 @@ void moves_look(struct passes *p)
 			say_blocked(p, &at, &o, to_dead ? "target_dead" : "source_dead");
 	}
 	fsm_place_close(&it);
-	atomic_store(&p->lane.control->moves_source_dead, source);
-	atomic_store(&p->lane.control->moves_target_dead, target);
+	atomic_store(&p->lane.shared->moves_source_dead, source);
+	atomic_store(&p->lane.shared->moves_target_dead, target);
 }
 
 /* ---- the pass ---- */
 
 /* While a server cannot read what changes copies, the other moves go on. */
-static void hold_copies_back(struct passes *p, struct plan_answer *plan)
+static void hold_copies_back(struct passes *p, struct plan_result *plan)
 {
 	bool any = false;
 	for (size_t i = 0; i < plan->count; i++)
@@ -146,27 +146,29 @@ void rebalance_turn(struct passes *p)
 {
 	struct lane_view *lv = &p->lane.lv;
 	struct policy_set *ps = p->lane.policies;
-	struct plan_answer plan;
+	struct plan_result plan;
 	struct sandbox_fault fault;
 	size_t shown = 0;
-	p->plan_wanted = false;
-	if (control_setting(p->lane.control, "max_moves") <= 0 || pass_held_back(p, CMD_MOVE_ABORT_IF, false))
+	if (p->sweep_due)
+		return; /* Place first: that may even out the members without copying data. */
+	p->wanted[POLICY_REBALANCE] = false;
+	if (p->lane.lv.view.settings[FSM_SETTING_MAX_MOVES] <= 0 || pass_held_back(p, CMD_MOVE_ABORT_IF, false))
 		return;
 	const uint64_t began_ns = clock_mono_ns();
-	const int rc = plan_ask(ps, &sandbox_budget_pass, &lv->view, &lv->arena, &plan, &fault);
+	const int rc = plan_call(ps, &sandbox_budget_pass, &lv->view, &lv->arena, &plan, &fault);
 	if (rc != 0) {
 		if (rc != ERR_INVALID)
 			log_error("rebalance.state", "code=%s", err_name(rc));
 		return;
 	}
-	plan_ask_allowed(ps, &sandbox_budget_pass, &lv->view, &lv->arena, &plan);
+	plan_check_allowed(ps, &sandbox_budget_pass, &lv->view, &lv->arena, &plan);
 	hold_copies_back(p, &plan);
-	note_plan(p, &plan, began_ns);
+	decision_begin_plan(p, &plan, began_ns);
 	for (size_t i = 0; i < plan.count; i++) {
 		if (plan.items[i].refused)
 			note_refused(p, &plan.items[i], &shown);
 		else if (p->outstanding == PASS_PROPOSALS_MAX || !propose(p, &plan.items[i]))
 			break; /* the rest is planned anew once these are applied */
 	}
-	note_end(p);
+	decision_end(p);
 }

@@ -7,25 +7,20 @@
 
 #include "codec/utf8.h"
 #include "control/calls/schema.h"
-#include "control/control_internal.h"
+#include "control/controllers/controllers.h"
 
 static_assert(SVC_SCHEMA_REASON_MAX >= COMPAT_REASON_MAX, "a reason is passed on whole");
 
-void judge_init(struct requests *r)
+static void judge(struct lane *l, struct svc_schema_question *q)
 {
-	r->schemas = queue_new(REQUESTS_MAX, sizeof(struct svc_schema_question *), &r->lane.wake);
-}
-
-static void judge(struct requests *r, struct svc_schema_question *q)
-{
-	const struct compat_question ask = {
+	const struct compat_request ask = {
 		.topic_json = q->topic_json,
 		.old_json = q->current,
 		.new_json = q->document,
 	};
-	struct compat_answer a;
+	struct compat_result a;
 	struct sandbox_fault fault;
-	if (compat_ask(r->lane.policies, &sandbox_budget_request, &ask, &q->arena, &a, &fault) != 0) {
+	if (compat_call(l->policies, &sandbox_budget_request, &ask, &q->arena, &a, &fault) != 0) {
 		q->result = SVC_SCHEMA_FAILED;
 		(void)utf8_copy_clean(q->reason, sizeof(q->reason), str_of(fault.message));
 		return;
@@ -34,29 +29,13 @@ static void judge(struct requests *r, struct svc_schema_question *q)
 	snprintf(q->reason, sizeof(q->reason), "%s", a.reason);
 }
 
-bool judge_turn(struct requests *r)
+bool schema_turn(struct lane *l, struct queue *schemas)
 {
 	struct svc_schema_question *q;
-	if (!queue_take(r->schemas, &q))
+	if (!queue_take(schemas, &q))
 		return false;
-	judge(r, q);
-	const struct node_completion done = { .slot = q->reply.slot, .generation = q->reply.generation };
-	const bool put = queue_put(q->reply.queue, &done);
-	assert(put); /* completion queues have a slot for each request that may be outstanding */
+	judge(l, q);
+	lane_reply(q->reply);
 	svc_schema_question_unref(q);
-	return !queue_is_empty(r->schemas);
-}
-
-bool judge_schema(void *arg, struct svc_schema_question *q)
-{
-	struct requests *r = arg;
-	return queue_put(r->schemas, &q);
-}
-
-void judge_fini(struct requests *r)
-{
-	struct svc_schema_question *q;
-	while (queue_take(r->schemas, &q))
-		svc_schema_question_unref(q); /* the asking threads have ended */
-	queue_free(r->schemas);
+	return !queue_is_empty(schemas);
 }

@@ -1,24 +1,24 @@
 /* What the lanes decided, as decisions keep it. */
 #include "base/clock.h"
-#include "control/control_internal.h"
+#include "control/lane/pass.h"
 
-uint64_t note_decision(struct lane *l, struct decision_draft *d)
+uint64_t decision_record(struct lane *l, struct decision_draft *d)
 {
-	d->by = policy_set_answered(l->policies, d->kind);
+	d->by = policy_set_last_origin(l->policies, d->kind);
 	d->view = &l->lv.view;
-	return decisions_add(l->control->decisions, d);
+	return decisions_add(l->shared->decisions, d);
 }
 
-void note_begin(struct passes *p, struct decision_draft *d)
+void decision_begin(struct passes *p, struct decision_draft *d)
 {
-	p->decision = note_decision(&p->lane, d);
+	p->decision = decision_record(&p->lane, d);
 	p->said = 0;
 }
 
-void note_end(struct passes *p)
+void decision_end(struct passes *p)
 {
 	if (p->decision)
-		decisions_settle(p->lane.control->decisions, p->decision, p->said, SIZE_MAX, SVC_INTENT_DROPPED,
+		decisions_settle(p->lane.shared->decisions, p->decision, p->said, SIZE_MAX, SVC_INTENT_DROPPED,
 		                 "planned_anew", 0);
 	p->decision = 0;
 }
@@ -27,7 +27,7 @@ void note_end(struct passes *p)
 
 static void put_placement(const void *arg, struct json_writer *w)
 {
-	const struct place_question *q = arg;
+	const struct place_request *q = arg;
 	json_begin_object(w);
 	json_key(w, "topic");
 	json_put_raw(w, q->topic_json);
@@ -39,8 +39,8 @@ static void put_placement(const void *arg, struct json_writer *w)
 	json_end_object(w);
 }
 
-struct decision_draft note_placement(struct lane *l, struct str topic, const struct place_question *q,
-                                     const struct place_answer *a, const char *trigger, uint64_t began_ns)
+struct decision_draft decision_draft_placement(struct lane *l, struct str topic, const struct place_request *q,
+                                               const struct place_result *a, const char *trigger, uint64_t began_ns)
 {
 	struct decision_intent *items = arena_zalloc(&l->lv.arena, (q->count + a->refused + 1) * sizeof(*items));
 	const struct str reason = arena_str(&l->lv.arena, str_of(a->reason));
@@ -89,7 +89,7 @@ static void put_plan(const void *arg, struct json_writer *w)
 	json_end_object(w);
 }
 
-void note_plan(struct passes *p, const struct plan_answer *plan, uint64_t began_ns)
+void decision_begin_plan(struct passes *p, const struct plan_result *plan, uint64_t began_ns)
 {
 	struct decision_intent *items = arena_zalloc(&p->lane.lv.arena, (plan->count + 1) * sizeof(*items));
 	for (size_t i = 0; i < plan->count; i++) {
@@ -116,7 +116,7 @@ void note_plan(struct passes *p, const struct plan_answer *plan, uint64_t began_
 		.count = plan->count,
 		.put_calls = put_plan,
 	};
-	note_begin(p, &d);
+	decision_begin(p, &d);
 }
 
 /* ---- words about members ---- */
@@ -136,7 +136,8 @@ static void put_verdicts(const void *arg, struct json_writer *w)
 	}
 }
 
-void note_verdicts(struct passes *p, enum policy_kind kind, const struct verdict *all, size_t count, uint64_t began_ns)
+void decision_begin_verdicts(struct passes *p, enum policy_kind kind, const struct verdict *all, size_t count,
+                             uint64_t began_ns)
 {
 	struct decision_intent *items = arena_zalloc(&p->lane.lv.arena, (count + 1) * sizeof(*items));
 	const struct verdicts v = { all, count };
@@ -166,5 +167,5 @@ void note_verdicts(struct passes *p, enum policy_kind kind, const struct verdict
 		.put_calls = put_verdicts,
 		.arg = &v,
 	};
-	note_begin(p, &d);
+	decision_begin(p, &d);
 }

@@ -514,8 +514,8 @@ static const struct kept_intent *word_of(const struct decision *x, struct str to
 	return NULL;
 }
 
-bool decisions_last_word(struct decisions *d, enum policy_kind kind, struct str topic, int64_t partition,
-                         raft_index applied, struct svc_last_word *out)
+bool decisions_find_latest(struct decisions *d, enum policy_kind kind, struct str topic, int64_t partition,
+                           raft_index applied, struct svc_last_word *out)
 {
 	bool found = false;
 	pthread_mutex_lock(&d->lock);

@@ -44,7 +44,7 @@ struct decision_draft {
 	enum policy_kind kind;
 	const char *trigger; /* static: "request", "change", "timer" */
 	uint64_t began_ns;   /* monotonic */
-	struct policy_answered by;
+	struct policy_origin by;
 	struct str topic; /* that it is about; "" = the cluster */
 	struct str reason;
 	const struct decision_intent *items;
@@ -75,7 +75,7 @@ void decisions_list(struct decisions *d, const struct svc_decision_query *q, str
 bool decisions_get(struct decisions *d, struct str id, struct json_writer *w);
 /* The newest that says something of a partition (or of the topic, or of the whole cluster); with `applied`, the one
  * that made the change of that index. False: there is none. */
-bool decisions_last_word(struct decisions *d, enum policy_kind kind, struct str topic, int64_t partition,
-                         raft_index applied, struct svc_last_word *out);
+bool decisions_find_latest(struct decisions *d, enum policy_kind kind, struct str topic, int64_t partition,
+                           raft_index applied, struct svc_last_word *out);
 
 #endif /* CONTROL_LANE_DECISIONS_H */

@@ -6,34 +6,34 @@
 #include <string.h>
 
 #include "base/mem.h"
-#include "control/control_internal.h"
+#include "control/lane/lane.h"
 #include "fsm/topics/topics.h"
 
 #define PLANNED_FOR_MS 5000 /* an entry that is not applied by then was refused or lost */
 
-static void forget(struct planned *p)
+static void forget(struct pending_placement *p)
 {
 	for (size_t i = 0; i < p->count; i++)
 		mem_free((char *)(uintptr_t)p->members[i].member.p);
 	mem_free(p->members);
 	mem_free(p->topic);
-	*p = (struct planned){ 0 };
+	*p = (struct pending_placement){ 0 };
 }
 
-void plans_init(struct plans *plans)
+void pending_init(struct pending *plans)
 {
 	pthread_mutex_init(&plans->lock, NULL);
 }
 
-void plans_fini(struct plans *plans)
+void pending_fini(struct pending *plans)
 {
-	for (size_t i = 0; i < PLANNED_MAX; i++)
+	for (size_t i = 0; i < PENDING_MAX; i++)
 		forget(&plans->planned[i]);
 	pthread_mutex_destroy(&plans->lock);
 }
 
 /* A burst of creates asks again and again in one view: each plan is looked up once in it. */
-static bool is_applied(struct planned *p, const struct cluster_view *v)
+static bool is_applied(struct pending_placement *p, const struct cluster_view *v)
 {
 	struct fsm_topic t;
 	if (p->looked_at == v->index)
@@ -58,15 +58,16 @@ static struct view_pending *add_count(struct view_pending *sums, size_t *n, size
 	return &sums[(*n)++];
 }
 
-void plans_begin(struct plans *plans, struct lane *l, uint64_t now_ms)
+void pending_begin(struct lane *l, uint64_t now_ms)
 {
+	struct pending *plans = &l->shared->pending;
 	struct cluster_view *v = &l->lv.view;
 	const size_t cap = v->members->count;
 	struct view_pending *sums = arena_alloc(&l->lv.arena, (cap + 1) * sizeof(*sums));
 	size_t n = 0;
 	pthread_mutex_lock(&plans->lock);
-	for (size_t i = 0; i < PLANNED_MAX; i++) {
-		struct planned *p = &plans->planned[i];
+	for (size_t i = 0; i < PENDING_MAX; i++) {
+		struct pending_placement *p = &plans->planned[i];
 		if (!p->topic)
 			continue;
 		if (now_ms >= p->until_ms || is_applied(p, v)) {
@@ -83,7 +84,7 @@ void plans_begin(struct plans *plans, struct lane *l, uint64_t now_ms)
 	v->pending_count = n;
 }
 
-static void plan_copy(struct planned *slot, size_t cap, struct str member, bool leads)
+static void plan_copy(struct pending_placement *slot, size_t cap, struct str member, bool leads)
 {
 	const struct view_pending one = { .member = member, .partitions = leads, .copies = !leads };
 	struct view_pending *added = add_count(slot->members, &slot->count, cap, &one);
@@ -91,7 +92,7 @@ static void plan_copy(struct planned *slot, size_t cap, struct str member, bool 
 		added->member.p = mem_strndup(member.p, member.len);
 }
 
-static void remember(struct planned *slot, size_t asked, const struct place_answer *a)
+static void remember(struct pending_placement *slot, size_t asked, const struct place_result *a)
 {
 	size_t cap = 0;
 	for (size_t i = 0; i < asked; i++)
@@ -103,11 +104,11 @@ static void remember(struct planned *slot, size_t asked, const struct place_answ
 	}
 }
 
-void plans_end(struct plans *plans, const struct lane *l, struct str topic, size_t asked, const struct place_answer *a,
-               uint64_t now_ms)
+void pending_end(const struct lane *l, struct str topic, size_t asked, const struct place_result *a, uint64_t now_ms)
 {
+	struct pending *plans = &l->shared->pending;
 	if (a && a->placed > 0) {
-		struct planned *slot = &plans->planned[plans->next++ % PLANNED_MAX];
+		struct pending_placement *slot = &plans->planned[plans->next++ % PENDING_MAX];
 		forget(slot);
 		slot->topic = mem_strndup(topic.p, topic.len);
 		slot->index = slot->looked_at = l->lv.view.index;

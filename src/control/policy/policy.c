@@ -79,7 +79,7 @@ size_t policy_faults_copy(struct policy_fault_record out[POLICY_FAULTS_MAX])
 struct policy_set *policy_set_new(const char *dir)
 {
 	struct policy_set *ps = mem_zalloc(sizeof(*ps));
-	ps->codes = codes_new();
+	ps->codes = bytecode_cache_new();
 	if (dir)
 		ps->dir = mem_strdup(dir);
 	for (int k = 0; k < POLICY_KIND_COUNT; k++) {
@@ -102,7 +102,7 @@ void policy_set_free(struct policy_set *ps)
 		}
 	}
 	arena_fini(&ps->lib.memory);
-	codes_free(ps->codes);
+	bytecode_cache_free(ps->codes);
 	sandbox_free(ps->sandbox);
 	mem_free(ps->dir);
 	mem_free(ps);
@@ -113,7 +113,7 @@ const struct policy_stats *policy_set_stats(const struct policy_set *ps, enum po
 	return &ps->stats[k];
 }
 
-struct policy_answered policy_set_answered(const struct policy_set *ps, enum policy_kind k)
+struct policy_origin policy_set_last_origin(const struct policy_set *ps, enum policy_kind k)
 {
 	return ps->answered[k];
 }
@@ -182,8 +182,8 @@ static struct policy_text text_of(const struct policy_held *v)
 	return (struct policy_text){ v->chunk, { (const char *)v->text.data, v->text.len }, &v->lib };
 }
 
-struct policy_text policy_in_force(const struct policy_set *ps, enum policy_kind k, enum policy_source *source,
-                                   uint64_t *number)
+struct policy_text policy_active(const struct policy_set *ps, enum policy_kind k, enum policy_source *source,
+                                 uint64_t *number)
 {
 	for (int s = 0; s < POLICY_SOURCE_COUNT; s++) {
 		const struct policy_held *v = &ps->versions[k][s];
@@ -208,7 +208,7 @@ bool policy_set_has(const struct policy_set *ps, enum policy_kind k)
 
 struct view_placement policy_placement(const struct policy_set *ps)
 {
-	const struct policy_text t = policy_in_force(ps, POLICY_PLACEMENT, NULL, NULL);
+	const struct policy_text t = policy_active(ps, POLICY_PLACEMENT, NULL, NULL);
 	return (struct view_placement){ t.chunk, t.text, policy_modules_of(&t) };
 }
 
@@ -230,29 +230,17 @@ static int try_version(struct policy_set *ps, const struct policy_held *v, const
 	const struct policy_text text = text_of(v);
 	const struct sandbox_modules modules = policy_modules_of(&text);
 	struct sandbox *sb = ps->sandbox = sandbox_renew(ps->sandbox, call->budget, &modules);
-	sandbox_use_codes(sb, ps->codes);
-	if (call->before)
-		call->before(call->arg, sb);
+	sandbox_use_cache(sb, ps->codes);
+	if (call->view)
+		call->view->sb = sb;
 	const int rc = sandbox_host_call(sb, run_attempt, &at, 0, fault);
 	if (rc != 0 && at.loading)
 		sandbox_fault_in_load(fault);
-	if (call->after)
-		call->after(call->arg, sb);
+	if (call->view)
+		call->view->sb = NULL;
 	if (sandbox_peak_bytes(sb) > ps->peak)
 		ps->peak = sandbox_peak_bytes(sb);
 	return rc;
-}
-
-void policy_view_begin(void *arg, struct sandbox *sb)
-{
-	struct cluster_view **view = arg;
-	(*view)->sb = sb;
-}
-
-void policy_view_end(void *arg, struct sandbox *sb)
-{
-	(void)sb;
-	policy_view_begin(arg, NULL);
 }
 
 /* Keeps it for status, says it once, and decides whether this text is asked again. */
@@ -301,7 +289,7 @@ int policy_run(struct policy_set *ps, const struct policy_call *call, struct san
 		const int rc = try_version(ps, v, call, fault);
 		prom_observe(&ps->stats[call->kind].runs, clock_mono_ns() - began_ns);
 		if (rc == 0) {
-			ps->answered[call->kind] = (struct policy_answered){ (enum policy_source)s, v->number };
+			ps->answered[call->kind] = (struct policy_origin){ (enum policy_source)s, v->number };
 			return 0;
 		}
 		take_fault(ps, call->kind, (enum policy_source)s, fault);

@@ -47,9 +47,9 @@ struct policy_set;
 /* `dir` NULL: only what is shipped. A file that cannot be read counts as absent and is logged. */
 struct policy_set *policy_set_new(const char *dir);
 void policy_set_free(struct policy_set *ps); /* accepts NULL */
-/* Looks for changed files, at most once a second, or at once after policy_set_look_now. */
+/* Looks for changed files, at most once a second, or at once after policy_set_request_reload. */
 void policy_set_refresh(struct policy_set *ps, uint64_t now_ms);
-void policy_set_look_now(struct policy_set *ps); /* any thread */
+void policy_set_request_reload(struct policy_set *ps); /* any thread */
 /* Takes what is pushed from the state, if it changed since the last time; `version` is that of FSM_DOMAIN_POLICIES in
  * `txn`. ERR_* of the store: what was in force stays. */
 bool policy_set_wants_pushed(const struct policy_set *ps, raft_index version);
@@ -57,29 +57,23 @@ MUST_CHECK int policy_set_load_pushed(struct policy_set *ps, struct store_txn *t
 
 /* One call: `run` is a host function for sandbox_host_call that finds the struct behind `arg`, pushes the policy with
  * policy_push_function and reads the results. It is called with each policy in force in turn until one does not fault.
- * ERR_INVALID when all did; `fault` is the last one's. `before` (may be NULL) resets the caller's results before a try.
+ * ERR_INVALID when all did; `fault` is the last one's. `run` must reset its results first.
  */
 struct policy_call {
 	enum policy_kind kind;
 	const struct sandbox_budget *budget;
 	lua_CFunction run;
-	void (*before)(void *arg, struct sandbox *sb);
-	void (*after)(void *arg, struct sandbox *sb); /* the sandbox is about to go; may be NULL */
+	struct cluster_view *view; /* charged to the run; may be NULL */
 	void *arg;
 };
 MUST_CHECK int policy_run(struct policy_set *ps, const struct policy_call *call, struct sandbox_fault *fault);
 
 /* Who answered the last policy_run of the kind that answered 0. Thread: that of the set. */
-struct policy_answered {
+struct policy_origin {
 	enum policy_source source;
 	uint64_t version; /* of a pushed one; else 0 */
 };
-struct policy_answered policy_set_answered(const struct policy_set *ps, enum policy_kind k);
-
-/* `before` and `after` of calls whose struct behind `arg` begins with its struct cluster_view *: the view is charged to
- * the sandbox of the try. */
-void policy_view_begin(void *arg, struct sandbox *sb);
-void policy_view_end(void *arg, struct sandbox *sb);
+struct policy_origin policy_set_last_origin(const struct policy_set *ps, enum policy_kind k);
 
 /* Pushes what a policy's text returns; raises when that is no table. */
 LUA_JUMPS void policy_push_table(lua_State *L, const char *chunk, struct str text);
@@ -92,8 +86,8 @@ LUA_JUMPS bool policy_push_optional(lua_State *L, const char *function);
 
 /* The policy that would be tried first. Good until the set is refreshed, loaded or freed. `source` and `number` (0 =
  * not pushed) may be NULL. */
-struct policy_text policy_in_force(const struct policy_set *ps, enum policy_kind k, enum policy_source *source,
-                                   uint64_t *number);
+struct policy_text policy_active(const struct policy_set *ps, enum policy_kind k, enum policy_source *source,
+                                 uint64_t *number);
 bool policy_set_has(const struct policy_set *ps, enum policy_kind k); /* any, benched or not */
 struct view_placement policy_placement(const struct policy_set *ps);  /* the same of the placement, for views */
 

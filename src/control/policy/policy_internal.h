@@ -39,11 +39,11 @@ struct policy_set {
 		struct str_map modules; /* of all files */
 	} lib;
 	struct policy_held versions[POLICY_KIND_COUNT][POLICY_SOURCE_COUNT];
-	struct codes *codes;     /* of these texts and their modules */
-	struct sandbox *sandbox; /* put back to new for each run; NULL before the first */
+	struct bytecode_cache *codes; /* of these texts and their modules */
+	struct sandbox *sandbox;      /* put back to new for each run; NULL before the first */
 	struct policy_stats stats[POLICY_KIND_COUNT];
 	size_t peak; /* bytes */
-	struct policy_answered answered[POLICY_KIND_COUNT];
+	struct policy_origin answered[POLICY_KIND_COUNT];
 };
 
 void policy_load_shipped(struct policy_set *ps, enum policy_kind k);

@@ -244,7 +244,7 @@ void policy_set_refresh(struct policy_set *ps, uint64_t now_ms)
 			policy_try_file(ps, (enum policy_kind)k);
 }
 
-void policy_set_look_now(struct policy_set *ps)
+void policy_set_request_reload(struct policy_set *ps)
 {
 	atomic_store(&ps->look_now, true);
 }

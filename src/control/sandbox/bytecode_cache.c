@@ -12,19 +12,19 @@ struct code {
 	struct str name, source, code;
 };
 
-struct codes {
+struct bytecode_cache {
 	struct code items[CODES_MAX];
 	size_t count, bytes;
 	struct arena arena; /* of all texts */
 	struct buf dump;
 };
 
-struct codes *codes_new(void)
+struct bytecode_cache *bytecode_cache_new(void)
 {
-	return mem_zalloc(sizeof(struct codes));
+	return mem_zalloc(sizeof(struct bytecode_cache));
 }
 
-void codes_free(struct codes *c)
+void bytecode_cache_free(struct bytecode_cache *c)
 {
 	if (!c)
 		return;
@@ -33,7 +33,7 @@ void codes_free(struct codes *c)
 	mem_free(c);
 }
 
-bool codes_push(struct codes *c, lua_State *L, struct str name, struct str source)
+bool bytecode_cache_push(struct bytecode_cache *c, lua_State *L, struct str name, struct str source)
 {
 	for (size_t i = 0; i < c->count; i++) {
 		const struct code *k = &c->items[i];
@@ -53,14 +53,14 @@ static int write_code(lua_State *L, const void *bytes, size_t size, void *arg)
 	return 0;
 }
 
-void codes_keep(struct codes *c, lua_State *L, struct str name, struct str source)
+void bytecode_cache_add(struct bytecode_cache *c, lua_State *L, struct str name, struct str source)
 {
 	buf_clear(&c->dump);
 	lua_dump(L, write_code, &c->dump, 0);
 	const size_t bytes = name.len + source.len + c->dump.len;
-	if (bytes > CODES_BYTES)
+	if (bytes > BYTECODE_CACHE_BYTES)
 		return;
-	if (c->count == CODES_MAX || c->bytes + bytes > CODES_BYTES) {
+	if (c->count == CODES_MAX || c->bytes + bytes > BYTECODE_CACHE_BYTES) {
 		arena_fini(&c->arena);
 		c->count = c->bytes = 0;
 	}

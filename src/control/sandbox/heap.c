@@ -14,7 +14,7 @@
 struct chunk {
 	struct chunk *next; /* an older one */
 	size_t used;
-	_Alignas(STEP) uint8_t data[REGION_MARK_MAX];
+	_Alignas(STEP) uint8_t data[HEAP_SAVE_MAX];
 };
 
 /* Before each large block. */
@@ -22,7 +22,7 @@ struct large {
 	struct large *next, *before;
 };
 
-struct region {
+struct heap {
 	struct chunk *newest, *first;
 	struct large larges; /* a ring */
 	void *free[CLASSES]; /* blocks that were given back; the next one lies in each */
@@ -34,7 +34,7 @@ struct region {
 /* The class of blocks of `*size` bytes; `*size` becomes what they have. */
 static unsigned class_of(size_t *size)
 {
-	assert(*size > 0 && *size <= REGION_SMALL);
+	assert(*size > 0 && *size <= HEAP_SMALL);
 	if (*size <= FINE) {
 		const size_t steps = (*size + STEP - 1) / STEP;
 		*size = steps * STEP;
@@ -56,9 +56,9 @@ static struct chunk *chunk_new(struct chunk *next)
 	return c;
 }
 
-struct region *region_new(void)
+struct heap *heap_new(void)
 {
-	struct region *r = mem_zalloc(sizeof(*r));
+	struct heap *r = mem_zalloc(sizeof(*r));
 	r->newest = r->first = chunk_new(NULL);
 	if (!r->first)
 		mem_exhausted(sizeof(*r->first));
@@ -67,7 +67,7 @@ struct region *region_new(void)
 }
 
 /* All that came after the first chunk. */
-static void drop_later(struct region *r)
+static void drop_later(struct heap *r)
 {
 	while (r->newest != r->first) {
 		struct chunk *next = r->newest->next;
@@ -82,7 +82,7 @@ static void drop_later(struct region *r)
 	r->larges.before = &r->larges;
 }
 
-void region_free(struct region *r)
+void heap_free(struct heap *r)
 {
 	if (!r)
 		return;
@@ -94,7 +94,7 @@ void region_free(struct region *r)
 
 /* ---- blocks ---- */
 
-static void link_large(struct region *r, struct large *l)
+static void link_large(struct heap *r, struct large *l)
 {
 	l->next = r->larges.next;
 	l->before = &r->larges;
@@ -107,7 +107,7 @@ static void unlink_large(struct large *l)
 	l->before->next = l->next;
 }
 
-static void *take_small(struct region *r, size_t size)
+static void *take_small(struct heap *r, size_t size)
 {
 	void **head = &r->free[class_of(&size)];
 	void *p = *head;
@@ -126,9 +126,9 @@ static void *take_small(struct region *r, size_t size)
 	return p;
 }
 
-static void *take(struct region *r, size_t size)
+static void *take(struct heap *r, size_t size)
 {
-	if (size <= REGION_SMALL)
+	if (size <= HEAP_SMALL)
 		return take_small(r, size);
 	struct large *l = mem_try_alloc(sizeof(*l) + size);
 	if (!l)
@@ -137,9 +137,9 @@ static void *take(struct region *r, size_t size)
 	return l + 1;
 }
 
-void region_give_back(struct region *r, void *p, size_t old)
+void heap_free_block(struct heap *r, void *p, size_t old)
 {
-	if (old > REGION_SMALL) {
+	if (old > HEAP_SMALL) {
 		struct large *l = (struct large *)p - 1;
 		unlink_large(l);
 		mem_free(l);
@@ -150,24 +150,24 @@ void region_give_back(struct region *r, void *p, size_t old)
 	*head = p;
 }
 
-void *region_resize(struct region *r, void *p, size_t old, size_t size)
+void *heap_resize(struct heap *r, void *p, size_t old, size_t size)
 {
 	if (!p)
 		return take(r, size);
 	size_t has = old, wants = size;
-	if (old <= REGION_SMALL && size <= REGION_SMALL && class_of(&has) == class_of(&wants))
+	if (old <= HEAP_SMALL && size <= HEAP_SMALL && class_of(&has) == class_of(&wants))
 		return p;
 	void *q = take(r, size);
 	if (q) {
 		memcpy(q, p, old < size ? old : size);
-		region_give_back(r, p, old);
+		heap_free_block(r, p, old);
 	}
 	return q;
 }
 
 /* ---- how it was ---- */
 
-void region_mark(struct region *r)
+void heap_save(struct heap *r)
 {
 	assert(!r->copy && r->newest == r->first && r->larges.next == &r->larges);
 	r->marked_used = r->first->used;
@@ -176,7 +176,7 @@ void region_mark(struct region *r)
 	memcpy(r->copy, r->first->data, r->marked_used);
 }
 
-void region_return(struct region *r)
+void heap_restore(struct heap *r)
 {
 	assert(r->copy);
 	drop_later(r);

@@ -10,22 +10,22 @@
 
 #include <stddef.h>
 
-struct region;
+struct heap;
 
-struct region *region_new(void);
-void region_free(struct region *r); /* with all blocks; accepts NULL */
+struct heap *heap_new(void);
+void heap_free(struct heap *r); /* with all blocks; accepts NULL */
 
 /* As realloc: `old` bytes at `p` (NULL: none) become `size`, which is above 0. NULL: no memory, and `p` is as it was.
  */
-void *region_resize(struct region *r, void *p, size_t old, size_t size);
-void region_give_back(struct region *r, void *p, size_t old);
+void *heap_resize(struct heap *r, void *p, size_t old, size_t size);
+void heap_free_block(struct heap *r, void *p, size_t old);
 
-/* Keeps a copy of every block; once, and before there are more than REGION_MARK_MAX bytes or one block of more than
- * REGION_SMALL. */
-void region_mark(struct region *r);
-void region_return(struct region *r); /* every block is again where and what it was when marked */
+/* Keeps a copy of every block; once, and before there are more than HEAP_SAVE_MAX bytes or one block of more than
+ * HEAP_SMALL. */
+void heap_save(struct heap *r);
+void heap_restore(struct heap *r); /* every block is again where and what it was when marked */
 
-#define REGION_SMALL 32768
-#define REGION_MARK_MAX (256u << 10)
+#define HEAP_SMALL 32768
+#define HEAP_SAVE_MAX (256u << 10)
 
 #endif /* CONTROL_SANDBOX_HEAP_H */

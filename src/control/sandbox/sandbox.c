@@ -33,16 +33,16 @@ enum spent { SPENT_NOTHING, SPENT_INSTRUCTIONS, SPENT_MEMORY, SPENT_TIME };
 
 struct sandbox {
 	lua_State *L;
-	struct region *memory;
+	struct heap *memory;
 	size_t new_bytes; /* held by the state before its first run */
 	struct sandbox_budget budget;
 	struct sandbox_modules modules;
-	struct codes *codes;   /* NULL: everything is compiled */
-	bool limited;          /* false while the host builds the environment */
-	enum spent spent;      /* once set, every protected call inside the script raises again */
-	uint64_t instructions; /* spent */
-	uint64_t deadline_ns;  /* 0 = not yet started */
-	size_t bytes;          /* held by the state */
+	struct bytecode_cache *codes; /* NULL: everything is compiled */
+	bool limited;                 /* false while the host builds the environment */
+	enum spent spent;             /* once set, every protected call inside the script raises again */
+	uint64_t instructions;        /* spent */
+	uint64_t deadline_ns;         /* 0 = not yet started */
+	size_t bytes;                 /* held by the state */
 	size_t peak;
 	/* Lua tells no handler where memory ran out. Above a part of the budget the hook looks where the script is. */
 	bool looks;
@@ -92,7 +92,7 @@ static void *allocate(void *ud, void *p, size_t old_size, size_t new_size)
 		old_size = 0; /* Lua passes the kind of object here */
 	if (new_size == 0) {
 		if (p)
-			region_give_back(sb->memory, p, old_size);
+			heap_free_block(sb->memory, p, old_size);
 		sb->bytes -= old_size;
 		return NULL;
 	}
@@ -101,7 +101,7 @@ static void *allocate(void *ud, void *p, size_t old_size, size_t new_size)
 			return NULL;
 		sb->instructions += (new_size - old_size) / BYTES_PER_INSTRUCTION;
 	}
-	void *q = region_resize(sb->memory, p, old_size, new_size);
+	void *q = heap_resize(sb->memory, p, old_size, new_size);
 	if (!q)
 		return NULL;
 	sb->bytes += new_size - old_size;
@@ -309,16 +309,16 @@ static LUA_JUMPS void push_compiled(lua_State *L, const char *chunk_name, struct
 		           (int)SANDBOX_SOURCE_MAX);
 	if (source.len >= 3 && memcmp(source.p, "\xef\xbb\xbf", 3) == 0) /* editors on Windows write one */
 		source = (struct str){ source.p + 3, source.len - 3 };
-	struct codes *codes = sandbox_of(L)->codes;
+	struct bytecode_cache *codes = sandbox_of(L)->codes;
 	const struct str name = str_of(chunk_name);
-	if (!codes || !codes_push(codes, L, name, source)) {
+	if (!codes || !bytecode_cache_push(codes, L, name, source)) {
 		lua_pushfstring(L, "=%s", chunk_name);
 		/* "t": text only, since bytecode can lead out of the VM. */
 		if (luaL_loadbufferx(L, source.p, source.len, lua_tostring(L, -1), "t") != LUA_OK)
 			lua_error(L);
 		lua_remove(L, -2);
 		if (codes)
-			codes_keep(codes, L, name, source);
+			bytecode_cache_add(codes, L, name, source);
 	}
 	lua_getfield(L, LUA_REGISTRYINDEX, "veena.env");
 	lua_setupvalue(L, -2, 1);
@@ -453,7 +453,7 @@ static void begin(struct sandbox *sb, const struct sandbox_budget *budget, const
 struct sandbox *sandbox_new(const struct sandbox_budget *budget, const struct sandbox_modules *modules)
 {
 	struct sandbox *sb = mem_zalloc(sizeof(*sb));
-	sb->memory = region_new();
+	sb->memory = heap_new();
 	sb->L = lua_newstate(allocate, sb);
 	if (!sb->L)
 		mem_exhausted(sizeof(*sb));
@@ -463,7 +463,7 @@ struct sandbox *sandbox_new(const struct sandbox_budget *budget, const struct sa
 	assert(status == LUA_OK); /* nothing here depends on input, and memory is not limited yet */
 	lua_sethook(sb->L, on_count, LUA_MASKCOUNT, HOOK_EVERY);
 	sb->new_bytes = sb->bytes;
-	region_mark(sb->memory);
+	heap_save(sb->memory);
 	begin(sb, budget, modules);
 	return sb;
 }
@@ -473,12 +473,12 @@ struct sandbox *sandbox_renew(struct sandbox *sb, const struct sandbox_budget *b
 {
 	if (!sb)
 		return sandbox_new(budget, modules);
-	region_return(sb->memory);
+	heap_restore(sb->memory);
 	begin(sb, budget, modules);
 	return sb;
 }
 
-void sandbox_use_codes(struct sandbox *sb, struct codes *codes)
+void sandbox_use_cache(struct sandbox *sb, struct bytecode_cache *codes)
 {
 	sb->codes = codes;
 }
@@ -487,6 +487,6 @@ void sandbox_free(struct sandbox *sb)
 {
 	if (!sb)
 		return;
-	region_free(sb->memory); /* nothing in it wants to be told */
+	heap_free(sb->memory); /* nothing in it wants to be told */
 	mem_free(sb);
 }

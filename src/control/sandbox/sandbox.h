@@ -63,8 +63,8 @@ void sandbox_free(struct sandbox *sb); /* accepts NULL */
 
 /* Takes compiled chunks from there and leaves them there (control/sandbox/bytecode_cache.h); they outlive the sandbox.
  */
-struct codes;
-void sandbox_use_codes(struct sandbox *sb, struct codes *codes);
+struct bytecode_cache;
+void sandbox_use_cache(struct sandbox *sb, struct bytecode_cache *codes);
 
 lua_State *sandbox_lua(struct sandbox *sb);
 struct sandbox *sandbox_of(lua_State *L);

@@ -36,11 +36,6 @@
 #define NOW_DEFAULT 1700000000.0 /* Unix seconds */
 #define ENTRIES_MAX 65536
 
-const struct view_setting spec_default_settings[SPEC_SETTINGS] = {
-	{ "max_moves", 8 },  { "dead_after_s", 30 },          { "failover_after_s", 10 },
-	{ "min_voters", 3 }, { "member_heartbeat_ms", 5000 }, { "replica_lag", 4096 },
-};
-
 static struct slab *entry_at(const struct spec_cluster *c, size_t i)
 {
 	struct slab *s;

@@ -13,7 +13,6 @@
 #include "model/entry.h"
 
 #define SPEC_SERVERS_MAX 16
-#define SPEC_SETTINGS 6
 #define SPEC_COPY_MAX (512ull << 20) /* bytes of a node's state that is copied to be changed */
 
 struct spec_topic {
@@ -35,7 +34,6 @@ struct spec_cluster {
 	struct spec_topic *topics; /* while it is described */
 	size_t topic_count;
 	struct view_server servers[SPEC_SERVERS_MAX];
-	struct view_setting settings[SPEC_SETTINGS];
 	struct cluster_view view;
 	bool follows;     /* from another: records may be there already */
 	bool is_borrowed; /* fsm and view are a node's own: the cluster of now */
@@ -43,8 +41,6 @@ struct spec_cluster {
 };
 
 /* ---- spec.c ---- */
-
-extern const struct view_setting spec_default_settings[SPEC_SETTINGS];
 
 /* Every field of the table at `index` must be in `names`, which end with NULL. */
 LUA_JUMPS void spec_check_fields(lua_State *L, int index, const char *what, const char *const *names);

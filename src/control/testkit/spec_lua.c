@@ -5,6 +5,7 @@
 
 #include "base/embed.h"
 #include "base/mem.h"
+#include "control/sandbox/lua_value.h"
 #include "control/testkit/spec_internal.h"
 
 #define FOLDER "lua/spec/"
@@ -55,26 +56,47 @@ static LUA_JUMPS int call_module(lua_State *L)
 /* veena.shipped(kind): that policy as this build carries it. */
 static LUA_JUMPS int shipped(lua_State *L)
 {
-	const char *name = lua_pushfstring(L, "policies/%s.lua", luaL_checkstring(L, 1));
+	enum policy_kind kind;
+	const char *name = luaL_checkstring(L, 1);
+	if (!policy_kind_find(str_of(name), &kind) || !policy_shipped(kind).p)
+		return luaL_error(L, "no shipped policy '%s'", name);
 	lua_pushcfunction(L, spec_policy_new);
 	lua_createtable(L, 0, 2);
-	for (size_t i = 0; i < embedded_file_count; i++) {
-		if (strcmp(embedded_files[i].name, name) != 0)
-			continue;
-		lua_pushlstring(L, embedded_files[i].data, embedded_files[i].len);
-		lua_setfield(L, -2, "source");
-		lua_pushfstring(L, "%s.lua", lua_tostring(L, 1));
-		lua_setfield(L, -2, "name");
-		lua_call(L, 1, 1);
-		return 1;
+	lua_set_str(L, "source", policy_shipped(kind));
+	lua_pushfstring(L, "%s.lua", name);
+	lua_setfield(L, -2, "name");
+	lua_call(L, 1, 1);
+	return 1;
+}
+
+/* veena.kinds has the rows of the policy kind table by position and by name; veena.settings lists setting names. */
+static LUA_JUMPS void add_tables(lua_State *L)
+{
+	lua_newtable(L);
+	for (int k = 0; k < POLICY_KIND_COUNT; k++) {
+		lua_newtable(L);
+		lua_set_str(L, "name", str_of(policy_kinds[k].name));
+		lua_set_str(L, "fn", str_of(policy_kinds[k].function));
+		lua_set_str(L, "subject", str_of(policy_kinds[k].subject));
+		lua_set_str(L, "idle", str_of(policy_kinds[k].idle));
+		lua_pushvalue(L, -1);
+		lua_setfield(L, -3, policy_kinds[k].name);
+		lua_rawseti(L, -2, k + 1);
 	}
-	return luaL_error(L, "no shipped policy '%s'", lua_tostring(L, 1));
+	lua_setfield(L, -2, "kinds");
+	lua_newtable(L);
+	for (int s = 0; s < FSM_SETTING_COUNT; s++) {
+		lua_pushstring(L, fsm_settings[s].name);
+		lua_rawseti(L, -2, s + 1);
+	}
+	lua_setfield(L, -2, "settings");
 }
 
 void spec_add_lua(lua_State *L)
 {
 	static const char *const functions[] = { "settle", "check" };
 	offer_modules(L);
+	add_tables(L);
 	lua_pushcfunction(L, shipped);
 	lua_setfield(L, -2, "shipped");
 	for (size_t i = 0; i < ARRAY_LEN(functions); i++) {

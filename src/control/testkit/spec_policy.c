@@ -143,9 +143,8 @@ void spec_name_to_topic(lua_State *L, int view_at, int arg)
  * and under sanitizers. */
 static struct sandbox_budget budget_of(const char *function)
 {
-	static const char *const waited_for[] = { "place", "compatible", "admit" };
-	for (size_t i = 0; i < ARRAY_LEN(waited_for); i++) {
-		if (strcmp(function, waited_for[i]) == 0) {
+	for (int k = 0; k < POLICY_KIND_COUNT; k++) {
+		if ((policy_kinds[k].flags & POLICY_IN_REQUEST) && strcmp(function, policy_kinds[k].function) == 0) {
 			struct sandbox_budget b = sandbox_budget_request;
 			b.wall_ms = sandbox_budget_pass.wall_ms;
 			return b;

@@ -377,30 +377,17 @@ LUA_JUMPS void spec_each(lua_State *L, struct spec_cluster *c, int table, const 
 	lua_pop(L, 1);
 }
 
-static struct view_setting *find_setting(struct spec_cluster *c, const char *name)
-{
-	for (size_t i = 0; i < ARRAY_LEN(c->settings); i++) {
-		if (strcmp(name, c->settings[i].name) == 0)
-			return &c->settings[i];
-	}
-	return NULL;
-}
-
 static LUA_JUMPS void read_settings(lua_State *L, struct spec_cluster *c)
 {
-	memcpy(c->settings, spec_default_settings, sizeof(spec_default_settings));
-	c->view.settings = c->settings;
-	c->view.setting_count = SPEC_SETTINGS;
+	fsm_settings_default(c->view.settings);
 	if (lua_getfield(L, 1, "settings") != LUA_TNIL) {
 		luaL_checktype(L, -1, LUA_TTABLE);
 		for (lua_pushnil(L); lua_next(L, -2); lua_pop(L, 1)) {
 			const char *key = luaL_checkstring(L, -2);
-			struct view_setting *setting = find_setting(c, key);
-			const lua_Integer value = luaL_checkinteger(L, -1);
-			if (setting)
-				setting->value = value;
-			else
+			enum fsm_setting s;
+			if (!fsm_setting_find(str_of(key), &s))
 				luaL_error(L, "no setting '%s'", key);
+			c->view.settings[s] = luaL_checkinteger(L, -1);
 		}
 	}
 	lua_pop(L, 1);

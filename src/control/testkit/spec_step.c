@@ -16,14 +16,12 @@
 static LUA_JUMPS struct spec_cluster *push_copy(lua_State *L, const struct spec_cluster *from)
 {
 	struct spec_cluster *c = spec_push_cluster(L);
-	memcpy(c->settings, from->settings, sizeof(c->settings));
+	memcpy(c->view.settings, from->view.settings, sizeof(c->view.settings));
 	for (size_t i = 0; i < from->view.server_count; i++) {
 		c->servers[i] = from->servers[i];
 		c->servers[i].id = arena_str(&c->arena, from->servers[i].id);
 	}
 	c->view.server_count = from->view.server_count;
-	c->view.settings = c->settings;
-	c->view.setting_count = from->view.setting_count;
 	c->view.index = from->view.index;
 	c->view.now_s = from->view.now_s;
 	c->view.leader_for_s = from->view.leader_for_s;

@@ -94,13 +94,13 @@ static LUA_JUMPS void push_placement(lua_State *L, struct str topic, lua_Integer
 
 /* The members, the leader first, go among the intents or the refused as in place.c: copies that may not be are left
  * out, and without its leader the partition waits. */
-static LUA_JUMPS void judge_owner(lua_State *L, const struct spec_cluster *c, const struct place_question *q,
+static LUA_JUMPS void judge_owner(lua_State *L, const struct spec_cluster *c, const struct place_request *q,
                                   struct str topic, lua_Integer partition, struct str_list ids)
 {
 	bool leads = true;
 	lua_newtable(L);
 	for (size_t i = 0; i < ids.count; i++) {
-		const struct place_refusal *why = place_copy_refusal(c->view.members, q, ids.items, i);
+		const struct place_refusal *why = place_replica_refusal(c->view.members, q, ids.items, i);
 		leads = leads && (i > 0 || !why);
 		if (why) {
 			push_placement(L, topic, partition, ids.items[i]);
@@ -121,7 +121,7 @@ static LUA_JUMPS void judge_owner(lua_State *L, const struct spec_cluster *c, co
 }
 
 /* The list on top as the core has it. */
-static LUA_JUMPS void read_partitions(lua_State *L, struct arena *a, struct place_question *q)
+static LUA_JUMPS void read_partitions(lua_State *L, struct arena *a, struct place_request *q)
 {
 	q->count = lua_rawlen(L, -1);
 	uint32_t *partitions = arena_alloc(a, (q->count + 1) * sizeof(*partitions));
@@ -137,7 +137,7 @@ static LUA_JUMPS void read_partitions(lua_State *L, struct arena *a, struct plac
 }
 
 struct owners_reading {
-	const struct place_question *q;
+	const struct place_request *q;
 	struct arena *arena;
 	struct str_list *owners;
 };
@@ -153,7 +153,7 @@ static LUA_JUMPS int read_owners(lua_State *L)
 static LUA_JUMPS void try_place(lua_State *L, struct spec_cluster *c)
 {
 	const int topic_at = TRY_TOP + 1, list = TRY_TOP + 2;
-	struct place_question q = { .replicas = 1 };
+	struct place_request q = { .replicas = 1 };
 	struct str topic;
 	lua_getfield(L, TRY_ARGS, "topic");
 	spec_name_to_topic(L, TRY_CLUSTER, topic_at);
@@ -225,7 +225,7 @@ static LUA_JUMPS bool is_allowed(lua_State *L, int placement, const struct clust
 
 struct reading {
 	struct arena *arena;
-	struct plan_answer *out;
+	struct plan_result *out;
 };
 
 /* Arguments: what the policy returned, the reason, a struct reading. */
@@ -239,7 +239,7 @@ static LUA_JUMPS int read_plan(lua_State *L)
 static LUA_JUMPS void try_plan(lua_State *L, struct spec_cluster *c)
 {
 	struct cluster_view *v = &c->view;
-	struct plan_answer plan;
+	struct plan_result plan;
 	const int placement = TRY_TOP + 1;
 	v->placement = (struct view_placement){ 0 };
 	if (lua_getfield(L, TRY_ARGS, "placement") != LUA_TNIL) {
@@ -258,7 +258,7 @@ static LUA_JUMPS void try_plan(lua_State *L, struct spec_cluster *c)
 	lua_pushlightuserdata(L, &reading);
 	if (lua_pcall(L, 3, 0, 0) != LUA_OK)
 		spec_raise_answer(L);
-	if (plan_judge(v, &c->arena, &plan) != 0)
+	if (plan_validate(v, &c->arena, &plan) != 0)
 		luaL_error(L, "the state could not be read");
 	for (size_t i = 0; i < plan.count; i++) {
 		struct plan_intent *in = &plan.items[i];
@@ -314,10 +314,8 @@ static LUA_JUMPS const char *judge_dead(lua_State *L, const struct cluster_view 
 	lua_getfield(L, TRY_TOP + 1, "silent_s");
 	const double silent_s = lua_tonumber(L, -1);
 	lua_pop(L, 1);
-	for (size_t i = 0; i < v->setting_count; i++) {
-		if (strcmp(v->settings[i].name, "dead_after_s") == 0 && silent_s < (double)v->settings[i].value)
-			return "not_watched";
-	}
+	if (silent_s < (double)v->settings[FSM_SETTING_DEAD_AFTER_S])
+		return "not_watched";
 	return verdict_keep_quorum(v, &all, 1) ? "no_healthy_majority" : NULL;
 }
 
@@ -332,11 +330,7 @@ static LUA_JUMPS const char *judge_finished(const struct cluster_view *v, struct
 		votes = votes || (v->servers[i].voter && str_eq(v->servers[i].id, id));
 		left += v->servers[i].voter && !str_eq(v->servers[i].id, id);
 	}
-	for (size_t i = 0; votes && i < v->setting_count; i++) {
-		if (strcmp(v->settings[i].name, "min_voters") == 0 && (int64_t)left < v->settings[i].value)
-			return "below_min_voters";
-	}
-	return NULL;
+	return votes && (int64_t)left < v->settings[FSM_SETTING_MIN_VOTERS] ? "below_min_voters" : NULL;
 }
 
 /* Arguments: the word, and whether it is judge's. */
@@ -473,31 +467,26 @@ static LUA_JUMPS void try_admit(lua_State *L, struct spec_cluster *c)
 
 /* ---- the whole ---- */
 
-struct trial {
-	const char *function;
-	enum policy_kind kind;
-	LUA_JUMPS void (*run)(lua_State *L, struct spec_cluster *c);
+static LUA_JUMPS void (*const trials[])(lua_State *L, struct spec_cluster *c) = {
+	[POLICY_PLACEMENT] = try_place, [POLICY_REBALANCE] = try_plan, [POLICY_LIVENESS] = try_judge,
+	[POLICY_DRAIN] = try_finished,  [POLICY_FAILOVER] = try_elect, [POLICY_SCHEMA] = try_compatible,
+	[POLICY_ADMISSION] = try_admit,
 };
+_Static_assert(ARRAY_LEN(trials) == POLICY_KIND_COUNT, "every policy kind needs a trial function");
 
-/* The function that is asked: of the kind that the arguments name, else the first that the policy has. */
-static LUA_JUMPS const struct trial *choose(lua_State *L)
+/* The kind that the arguments name, else the first whose function the policy has; POLICY_KIND_COUNT if none fits. */
+static LUA_JUMPS enum policy_kind choose(lua_State *L)
 {
-	static const struct trial trials[] = {
-		{ "place", POLICY_PLACEMENT, try_place }, { "plan", POLICY_REBALANCE, try_plan },
-		{ "judge", POLICY_LIVENESS, try_judge },  { "finished", POLICY_DRAIN, try_finished },
-		{ "elect", POLICY_FAILOVER, try_elect },  { "compatible", POLICY_SCHEMA, try_compatible },
-		{ "admit", POLICY_ADMISSION, try_admit },
-	};
 	enum policy_kind kind = POLICY_KIND_COUNT;
 	if (lua_getfield(L, TRY_ARGS, "kind") == LUA_TSTRING && !policy_kind_find(str_of(lua_tostring(L, -1)), &kind))
 		luaL_error(L, "there is no kind of policy '%s'", lua_tostring(L, -1));
 	lua_pop(L, 1);
-	for (size_t i = 0; i < ARRAY_LEN(trials); i++) {
-		if ((kind == POLICY_KIND_COUNT || kind == trials[i].kind) &&
-		    spec_policy_has(L, TRY_POLICY, trials[i].function))
-			return &trials[i];
+	for (enum policy_kind k = 0; k < POLICY_KIND_COUNT; k++) {
+		if ((kind == POLICY_KIND_COUNT || kind == k) &&
+		    spec_policy_has(L, TRY_POLICY, policy_kinds[k].function))
+			return k;
 	}
-	return NULL;
+	return POLICY_KIND_COUNT;
 }
 
 static LUA_JUMPS void push_lines(lua_State *L, const struct buf *log)
@@ -529,10 +518,10 @@ int spec_try(lua_State *L)
 	push_new_list(L);
 	push_new_list(L);
 	lua_pushnil(L);
-	const struct trial *trial = choose(L);
-	if (!trial)
+	const enum policy_kind kind = choose(L);
+	if (kind == POLICY_KIND_COUNT)
 		return luaL_error(L, "%s has none of the functions of a policy", p->chunk);
-	trial->run(L, c);
+	trials[kind](L, c);
 	lua_createtable(L, 0, 6);
 	lua_pushvalue(L, TRY_INTENTS);
 	lua_setfield(L, -2, "intents");

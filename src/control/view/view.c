@@ -38,13 +38,11 @@ static LUA_JUMPS int view_setting(lua_State *L)
 {
 	const struct cluster_view *v = cluster_view_check(L);
 	const struct str name = view_check_name(L, 2);
-	for (size_t i = 0; i < v->setting_count; i++) {
-		if (str_is(name, v->settings[i].name)) {
-			lua_pushinteger(L, v->settings[i].value);
-			return 1;
-		}
-	}
-	return luaL_error(L, "no setting '%s'", name.p);
+	enum fsm_setting s;
+	if (!fsm_setting_find(name, &s))
+		return luaL_error(L, "no setting '%s'", name.p);
+	lua_pushinteger(L, v->settings[s]);
+	return 1;
 }
 
 /* random(n): 1..n, the same sequence at the same index. */

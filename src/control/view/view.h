@@ -20,6 +20,7 @@
 #include "base/rand.h"
 #include "control/sandbox/sandbox.h"
 #include "fsm/members/members.h"
+#include "fsm/settings.h"
 #include "store/store.h"
 
 #define VIEW_LOG_MAX (16u << 10) /* bytes that one run may log */
@@ -53,11 +54,6 @@ struct view_placement {
 	struct sandbox_modules modules;
 };
 
-struct view_setting {
-	const char *name; /* of GET /v1/settings */
-	int64_t value;
-};
-
 struct cluster_view {
 	struct store_txn *txn;
 	const struct fsm_members *members;
@@ -73,8 +69,7 @@ struct cluster_view {
 	const struct view_silence *silences; /* by member; NULL: told from heartbeats and leader_for_s */
 	size_t silence_count;
 	struct view_placement placement;
-	const struct view_setting *settings;
-	size_t setting_count;
+	int64_t settings[FSM_SETTING_COUNT];
 	struct arena *scratch; /* of one method call: reset when the next begins */
 	struct buf *log;       /* what cluster:log wrote, a line each; NULL = thrown away */
 	struct sandbox *sb;    /* charged for what methods do; NULL in specs that call the view themselves */

@@ -31,8 +31,8 @@ static void put_head(struct describing *d)
 	json_put_double(w, v->leader_for_s);
 	json_key(w, "settings");
 	json_begin_object(w);
-	for (size_t i = 0; i < v->setting_count; i++)
-		json_field_i64(w, v->settings[i].name, v->settings[i].value);
+	for (size_t i = 0; i < FSM_SETTING_COUNT; i++)
+		json_field_i64(w, fsm_settings[i].name, v->settings[i]);
 	json_end_object(w);
 	json_key(w, "servers");
 	json_begin_array(w);

@@ -34,11 +34,8 @@ export function policies(known) {
 
 // ---- the editor ----
 
-// What a try of a kind is about: the field of the request, and how somebody says it.
-const SUBJECTS = {
-  placement: ["topic", "a topic; empty: a sample"], liveness: ["member", "a member"], drain: ["member", "a member"],
-  failover: ["assignment", "TOPIC/PARTITION"], schema: ["new", "the new schema, JSON"],
-};
+// Prompts for the subject of a trial run, by the field of the request.
+const PROMPTS = { topic: "a topic; empty: a sample", member: "a member", assignment: "TOPIC/PARTITION", new: "the new schema, JSON" };
 const EMPTY = "-- No policy of this kind is in force.\n";
 
 const element = (name) => document.getElementById(`editor-${name}`);
@@ -54,6 +51,7 @@ export async function edit(kind) {
   let source = EMPTY;
   edited = { kind, etag: null };
   try {
+    edited.field = (await ask("GET", "/v1/policies")).subjects?.[kind];
     const answer = await exchange("GET", pathOf(kind));
     source = answer.value;
     edited.etag = answer.headers.get("ETag");
@@ -65,8 +63,8 @@ export async function edit(kind) {
   element("source").value = source;
   element("note").value = "";
   element("subject").value = "";
-  element("subject").hidden = !SUBJECTS[kind];
-  element("subject").placeholder = `Try for ${SUBJECTS[kind]?.[1]}`;
+  element("subject").hidden = !PROMPTS[edited.field];
+  element("subject").placeholder = `Try for ${PROMPTS[edited.field]}`;
   document.getElementById("editor").showModal();
   element("source").setSelectionRange(0, 0);
 }
@@ -76,7 +74,7 @@ const intent = ({ topic, partition, member, to, leader, reason }) =>
 
 async function tryIt() {
   const body = { source: element("source").value };
-  const [field] = SUBJECTS[edited.kind] ?? [];
+  const { field } = edited;
   const subject = element("subject").value.trim();
   if (subject) body[field] = field === "new" ? JSON.parse(subject) : subject;
   const result = await ask("POST", `${pathOf(edited.kind)}/try`, JSON.stringify(body), { "Content-Type": "application/json" });

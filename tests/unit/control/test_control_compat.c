@@ -23,7 +23,7 @@ struct world {
 	char dir[64];
 	struct policy_set *policies;
 	struct arena arena;
-	struct compat_answer answer;
+	struct compat_result answer;
 	struct sandbox_fault fault;
 };
 
@@ -60,12 +60,12 @@ static void world_close(struct world *w)
 static int ask_texts(struct world *w, struct str old, struct str new)
 {
 	arena_reset(&w->arena);
-	const struct compat_question q = { .topic_json = STR_LIT(TOPIC), .old_json = old, .new_json = new };
+	const struct compat_request q = { .topic_json = STR_LIT(TOPIC), .old_json = old, .new_json = new };
 	/* What it costs is counted in instructions and memory: the wall clock is a loaded machine's, under sanitizers.
 	 */
 	struct sandbox_budget budget = sandbox_budget_request;
 	budget.wall_ms = 60000;
-	return compat_ask(w->policies, &budget, &q, &w->arena, &w->answer, &w->fault);
+	return compat_call(w->policies, &budget, &q, &w->arena, &w->answer, &w->fault);
 }
 
 static int ask(struct world *w, const char *old, const char *new)
@@ -286,7 +286,7 @@ static void test_files_are_looked_at(void **state)
 	write_file(&w, "schema.lua", "return { compatible = function() return false, 'another' end }");
 	policy_set_refresh(w.policies, 5999);
 	refuses(&w, NULL, "{}", "first");
-	policy_set_look_now(w.policies);
+	policy_set_request_reload(w.policies);
 	policy_set_refresh(w.policies, 5999);
 	refuses(&w, NULL, "{}", "another");
 	write_file(&w, "schema.lua", "return { compatible = function() return false, 'the third' end }");
@@ -388,8 +388,8 @@ static void test_no_policy_answers(void **state)
 	struct world w;
 	world_open(&w, NULL);
 	const struct sandbox_budget tiny = { .instructions = 1000, .memory = 32u << 20, .wall_ms = 250 };
-	const struct compat_question q = { .topic_json = STR_LIT(TOPIC), .new_json = STR_LIT("{}") };
-	assert_int_equal(compat_ask(w.policies, &tiny, &q, &w.arena, &w.answer, &w.fault), ERR_INVALID);
+	const struct compat_request q = { .topic_json = STR_LIT(TOPIC), .new_json = STR_LIT("{}") };
+	assert_int_equal(compat_call(w.policies, &tiny, &q, &w.arena, &w.answer, &w.fault), ERR_INVALID);
 	assert_int_equal(w.fault.kind, SANDBOX_FAULT_BUDGET);
 	assert_false(w.answer.compatible);
 	struct policy_fault_record r;

@@ -98,16 +98,16 @@ static void test_intents_hear_what_became_of_them(void **state)
 	assert_int_equal(occurrences(list(&s, q), "\"id\""), 0);
 	q.member = S("b2"); /* who has a copy less */
 	assert_int_equal(occurrences(list(&s, q), "\"from\":\"b2\",\"to\":\"b1\""), 1);
-	assert_true(decisions_last_word(s.d, POLICY_PLACEMENT, S("orders"), 2, 0, &word));
+	assert_true(decisions_find_latest(s.d, POLICY_PLACEMENT, S("orders"), 2, 0, &word));
 	assert_string_equal(word.reason, "third");
 	assert_string_equal(word.id, "3-1");
-	assert_false(decisions_last_word(s.d, POLICY_PLACEMENT, S("audit"), 2, 0, &word));
-	assert_false(decisions_last_word(s.d, POLICY_DRAIN, S("orders"), 2, 0, &word));
+	assert_false(decisions_find_latest(s.d, POLICY_PLACEMENT, S("audit"), 2, 0, &word));
+	assert_false(decisions_find_latest(s.d, POLICY_DRAIN, S("orders"), 2, 0, &word));
 	/* Who made the change of an index: nobody who was refused, and no later run that had nothing to say of it. */
-	assert_false(decisions_last_word(s.d, POLICY_PLACEMENT, S("orders"), 2, 78, &word));
+	assert_false(decisions_find_latest(s.d, POLICY_PLACEMENT, S("orders"), 2, 78, &word));
 	decisions_settle(s.d, n, 1, 1, SVC_INTENT_APPLIED, NULL, 79);
 	add(&s, "nothing to do", NULL, 0);
-	assert_true(decisions_last_word(s.d, POLICY_PLACEMENT, S("orders"), 2, 79, &word));
+	assert_true(decisions_find_latest(s.d, POLICY_PLACEMENT, S("orders"), 2, 79, &word));
 	assert_string_equal(word.reason, "third");
 	scene_close(&s);
 }

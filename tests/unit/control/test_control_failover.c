@@ -28,7 +28,7 @@ static void replicate(bool unclean)
 	set_unclean(unclean);
 	assert_int_equal(apply_command(CMD_REPLICAS_PLACE, &place), 0);
 	assert_int_equal(apply_command(CMD_IN_SYNC_CHANGE, &lags), 0);
-	take_office();
+	begin_term();
 }
 
 /* Another broker gets a copy too, which is whole or has just begun. */

@@ -11,16 +11,16 @@ static void test_shown_plans_outlive_the_plan(void **state)
 	(void)state;
 	struct lane *shown = &control->passes.lane, *other = &control->requests.lane;
 	const struct str n1 = S("n1");
-	const struct place_answer a = { .owners = &(struct str_list){ &n1, 1 }, .placed = 1 };
+	const struct place_result a = { .owners = &(struct str_list){ &n1, 1 }, .placed = 1 };
 
-	take_office();
+	begin_term();
 	assert_true(lane_open_view(shown, now) && lane_open_view(other, now));
-	plans_begin(&control->plans, shown, now);
-	plans_end(&control->plans, shown, S("t"), 1, &a, now);
-	plans_begin(&control->plans, shown, now);
-	plans_end(&control->plans, shown, S("t"), 0, NULL, now);
-	plans_begin(&control->plans, other, now + 60000);
-	plans_end(&control->plans, other, S("t"), 0, NULL, now);
+	pending_begin(shown, now);
+	pending_end(shown, S("t"), 1, &a, now);
+	pending_begin(shown, now);
+	pending_end(shown, S("t"), 0, NULL, now);
+	pending_begin(other, now + 60000);
+	pending_end(other, S("t"), 0, NULL, now);
 	assert_int_equal(other->lv.view.pending_count, 0);
 	assert_int_equal(shown->lv.view.pending_count, 1);
 	assert_true(str_is(shown->lv.view.pending->member, "n1"));
@@ -38,7 +38,7 @@ static void test_cold_start_spreads(void **state)
 	voters(3);
 	remove_member("n1");
 	create("t", 6);
-	take_office();
+	begin_term();
 	assert_int_equal(run(500), 0);
 	assert_int_equal(apply_command(CMD_MEMBER_READMIT, &(struct cmd_member_at){ S("n1"), 0 }), 0);
 	add_member("n1", true);
@@ -58,7 +58,7 @@ static void test_arrivals_share(void **state)
 	voters(3);
 	remove_member("n1");
 	create("t", 6);
-	take_office();
+	begin_term();
 	assert_int_equal(run(500), 0);
 	assert_int_equal(apply_command(CMD_MEMBER_READMIT, &(struct cmd_member_at){ S("n1"), 0 }), 0);
 	add_member("n1", true);
@@ -80,7 +80,7 @@ static void test_first_member_owns_what_waited(void **state)
 	(void)state;
 	remove_member("n1");
 	create("t", 3);
-	take_office();
+	begin_term();
 	assert_int_equal(run(3000), 0);
 	add_broker("b1");
 	assert_int_equal(run(1100), 1);
@@ -94,12 +94,12 @@ static void test_lost_office_ends_passes(void **state)
 {
 	(void)state;
 	add_broker("b1");
-	take_office();
+	begin_term();
 	run(2000);
 	on_office(on_office_arg, 0);
 	create("t", 3);
 	assert_int_equal(run(60000), 0);
-	take_office();
+	begin_term();
 	assert_int_equal(run(100), 1);
 	assert_int_equal(owned("n1") + owned("b1"), 3);
 }
@@ -108,7 +108,7 @@ static void test_lost_office_ends_passes(void **state)
 static void test_members_are_watched(void **state)
 {
 	(void)state;
-	take_office();
+	begin_term();
 	for (int i = 0; i < 50; i++) {
 		const uint64_t next = control_turn(control, CONTROL_PASSES, now);
 
@@ -128,7 +128,7 @@ static void test_late_pass_replaces_nobody(void **state)
 
 	(void)state;
 	create("t", 3);
-	take_office();
+	begin_term();
 	pass();
 	assert_int_equal(world.proposal_count, 1);
 	assert_int_equal(apply_command(CMD_PARTITION_PLACE, &other), 0);
@@ -155,7 +155,7 @@ static void test_orphans_are_pruned(void **state)
 		assert_int_equal(apply_command(CMD_PARTITION_ASSIGN, &rows[i]), 0);
 	assert_int_equal(owned("n1"), 3);
 	world_hold_back(CMD_PARTITION_PRUNE - 1);
-	take_office();
+	begin_term();
 	world.status.term_start = world.index + 1; /* not applied yet: nothing is proven */
 	assert_int_equal(run(1000), 0);
 	assert_int_equal(world.held_back_said, 0);
@@ -176,7 +176,7 @@ static void test_pruning_is_put_off(void **state)
 
 	(void)state;
 	assert_int_equal(apply_command(CMD_PARTITION_ASSIGN, &row), 0);
-	take_office();
+	begin_term();
 	world.reconciled = false;
 	assert_int_equal(run(1000), 0);
 	world.reconciled = true;
@@ -192,7 +192,7 @@ static void test_max_moves_at_run_time(void **state)
 
 	(void)state;
 	create("t", 12);
-	take_office();
+	begin_term();
 	run(1000);
 	assert_int_equal(apply_command(CMD_SETTING, &c), 0);
 	add_broker("b1");
@@ -241,7 +241,7 @@ static void test_changes_start_a_pass(void **state)
 
 	(void)state;
 	create("t", 5);
-	take_office();
+	begin_term();
 	run(1000);
 	push("rebalance", GO("1"));
 	add_broker("b1");
@@ -262,7 +262,7 @@ static void test_dead_mark_names_its_heartbeat(void **state)
 {
 	(void)state;
 	add_broker("b1");
-	take_office();
+	begin_term();
 	run(29000);
 	assert_int_equal(world.proposal_count, 0);
 	for (int round = 0; round < 2; round++) {
@@ -292,7 +292,7 @@ static void test_who_left_the_configuration_is_dead(void **state)
 	add_member("n1", true);
 	add_member("n2", true);
 	add_broker("b1");
-	take_office();
+	begin_term();
 	run(2000);
 	assert_true(is_alive("n2"));
 	voters(1);
@@ -322,7 +322,7 @@ static void test_silent_voters_keep_a_quorum(void **state)
 		for (int i = 0; i < 5; i++)
 			add_member((const char[]){ 'n', (char)('1' + i), '\0' }, true);
 		add_broker("b1");
-		take_office();
+		begin_term();
 		for (int s = 0; s < 35; s++) {
 			for (int i = 0; i < 5 - silent; i++) {
 				const char id[] = { 'n', (char)('1' + i), '\0' };
@@ -350,7 +350,7 @@ static void test_a_shorter_silence_is_told_first(void **state)
 
 	(void)state;
 	add_broker("b1");
-	take_office();
+	begin_term();
 	run(1000);
 	assert_int_equal(apply_command(CMD_SETTING, &c), 0);
 	run(4900);
@@ -389,7 +389,7 @@ static void test_paused_kinds_wait(void **state)
 	brake("drain", true);
 	add_broker("b2");
 	assert_int_equal(apply_command(CMD_MEMBER_DRAINING, &leaves), 0);
-	take_office();
+	begin_term();
 	assert_int_equal(run(60000), 0);
 	assert_true(is_alive("b1"));
 	brake("liveness", false);

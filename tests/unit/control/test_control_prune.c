@@ -4,6 +4,7 @@
 
 #include "control/control.h"
 #include "fsm/partitions/assignments.h"
+#include "fsm/settings.h"
 
 struct side {
 	struct world world;
@@ -13,11 +14,9 @@ struct side {
 static void start(struct side *s)
 {
 	world_start(&s->world, 0);
-	const struct control_options o = { .node = s->world.nodes[0].node,
-		                           .max_moves = 8,
-		                           .dead_after_s = 30,
-		                           .member_heartbeat_ms = 5000,
-		                           .min_voters = 1 };
+	int64_t flags[FSM_SETTING_COUNT];
+	fsm_settings_default(flags);
+	const struct control_options o = { .node = s->world.nodes[0].node, .flags = flags };
 	s->control = control_new(&o);
 	world_until(&s->world, node_is_leader(s->world.nodes[0].node));
 }

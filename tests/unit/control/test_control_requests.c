@@ -78,7 +78,7 @@ static void test_forming_cluster_costs_one_wait(void **state)
 
 	(void)state;
 	voters(3);
-	take_office();
+	begin_term();
 	ask(SVC_TOPIC_CREATE, NULL, "{\"name\":\"a\"}", &a);
 	assert_int_equal(requests(), seen + 2000);
 	now = seen + 1500;
@@ -107,7 +107,7 @@ static void test_formed_cluster_ends_the_wait(void **state)
 
 	(void)state;
 	voters(3);
-	take_office();
+	begin_term();
 	ask(SVC_TOPIC_CREATE, NULL, "{\"name\":\"a\",\"partitions\":6}", &a);
 	requests();
 	add_member("n2", true);
@@ -126,9 +126,9 @@ static bool was_locked;
 
 static void try_lock(void)
 {
-	was_locked = pthread_mutex_trylock(&control->plans.lock) != 0;
+	was_locked = pthread_mutex_trylock(&control->shared.pending.lock) != 0;
 	if (!was_locked)
-		pthread_mutex_unlock(&control->plans.lock);
+		pthread_mutex_unlock(&control->shared.pending.lock);
 }
 
 /* Creates and the sweep choose owners under one lock, held while the policy thinks; and each sees what the other has
@@ -142,7 +142,7 @@ static void test_owners_are_chosen_under_one_lock(void **state)
 	add_member("n3", true);
 	create("swept", 3);
 	push("placement", EMPTIEST);
-	take_office();
+	begin_term();
 	ask(SVC_TOPIC_CREATE, NULL, "{\"name\":\"a\"}", &a);
 	in_a_long_run(try_lock);
 	requests();
@@ -180,7 +180,7 @@ static void test_long_plan_delays_no_create(void **state)
 
 	(void)state;
 	create("a", 3);
-	take_office();
+	begin_term();
 	run(1000);
 	assert_int_equal(apply_command(CMD_SETTING, &moves), 0);
 	push("rebalance", "return { plan = function()\n"

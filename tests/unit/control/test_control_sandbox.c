@@ -18,13 +18,13 @@
 
 static const struct sandbox_budget small_budget = { .instructions = 200000, .memory = 4u << 20, .wall_ms = 500 };
 
-static struct codes *codes; /* so a chunk that runs again is not compiled again */
+static struct bytecode_cache *codes; /* so a chunk that runs again is not compiled again */
 
 /* Runs `source` as a chunk; its result, as text, is copied to `out`. */
 static int run(const char *source, char *out, size_t cap, struct sandbox_fault *fault)
 {
 	struct sandbox *sb = sandbox_new(&small_budget, NULL);
-	sandbox_use_codes(sb, codes);
+	sandbox_use_cache(sb, codes);
 	const int rc = sandbox_load(sb, "t.lua", str_of(source), fault);
 	if (rc == 0 && out) {
 		const char *text = lua_tostring(sandbox_lua(sb), -1);
@@ -283,11 +283,11 @@ static void test_a_region_keeps_its_blocks_apart(void **state)
 	(void)state;
 	enum { BLOCKS = 300 };
 	static const size_t most[] = { 40, 600, 3000, 40000, 300000 };
-	struct region *r = region_new();
-	char *marked = region_resize(r, NULL, 0, 100);
+	struct heap *r = heap_new();
+	char *marked = heap_resize(r, NULL, 0, 100);
 	memset(marked, 'm', 100);
-	region_give_back(r, region_resize(r, NULL, 0, 700), 700);
-	region_mark(r);
+	heap_free_block(r, heap_resize(r, NULL, 0, 700), 700);
+	heap_save(r);
 	struct rand dice;
 	rand_seed(&dice, 7);
 	for (int round = 0; round < 5; round++) {
@@ -301,10 +301,10 @@ static void test_a_region_keeps_its_blocks_apart(void **state)
 			const size_t same = blocks[at].size < size ? blocks[at].size : size;
 			if (size == 0) {
 				if (blocks[at].p)
-					region_give_back(r, blocks[at].p, blocks[at].size);
+					heap_free_block(r, blocks[at].p, blocks[at].size);
 				blocks[at].p = NULL;
 			} else {
-				blocks[at].p = region_resize(r, blocks[at].p, blocks[at].size, size);
+				blocks[at].p = heap_resize(r, blocks[at].p, blocks[at].size, size);
 				assert_int_equal((uintptr_t)blocks[at].p % 16, 0);
 				for (size_t k = 0; k < same; k += 97)
 					assert_int_equal(blocks[at].p[k], (char)at);
@@ -313,11 +313,11 @@ static void test_a_region_keeps_its_blocks_apart(void **state)
 			blocks[at].size = size;
 		}
 		memset(marked, 'x', 100);
-		region_return(r);
+		heap_restore(r);
 		for (size_t k = 0; k < 100; k++)
 			assert_int_equal(marked[k], 'm');
 	}
-	region_free(r);
+	heap_free(r);
 }
 
 /* A sandbox that was renewed is a new one, whatever the run before did to it or died of: the same answer, with the same
@@ -418,7 +418,7 @@ static void test_compiled_chunks_are_told_apart(void **state)
 	(void)state;
 	static const size_t large = SANDBOX_SOURCE_MAX - 100;
 	char *text = mem_alloc(large + 100);
-	for (int turn = 0; turn < 20; turn++) { /* more than CODES_BYTES */
+	for (int turn = 0; turn < 20; turn++) { /* more than BYTECODE_CACHE_BYTES */
 		char want[16];
 		memset(text, ' ', large);
 		snprintf(text + large, 100, "return %d", turn);
@@ -431,7 +431,7 @@ static void test_compiled_chunks_are_told_apart(void **state)
 	for (int turn = 0; turn < 4; turn++) {
 		struct sandbox *sb = sandbox_new(&small_budget, NULL);
 		struct sandbox_fault fault;
-		sandbox_use_codes(sb, codes);
+		sandbox_use_cache(sb, codes);
 		assert_int_equal(sandbox_load(sb, names[turn % 2], STR_LIT("error('x')"), &fault), ERR_INVALID);
 		assert_non_null(strstr(fault.message, names[turn % 2]));
 		sandbox_free(sb);
@@ -440,7 +440,7 @@ static void test_compiled_chunks_are_told_apart(void **state)
 
 int main(void)
 {
-	codes = codes_new();
+	codes = bytecode_cache_new();
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(test_compiled_chunks_are_told_apart),
 		cmocka_unit_test(test_allowed_functions_work),
@@ -461,6 +461,6 @@ int main(void)
 		cmocka_unit_test(test_require_loads_modules),
 	};
 	const int failed = cmocka_run_group_tests(tests, NULL, NULL);
-	codes_free(codes);
+	bytecode_cache_free(codes);
 	return failed;
 }

@@ -1,0 +1,35 @@
+/* control/controllers/controllers.h - one controller per policy kind. A controller selects the subjects, calls the
+ * policy, validates its result, and then proposes entries or replies to the waiting request. */
+#ifndef CONTROL_CONTROLLERS_CONTROLLERS_H
+#define CONTROL_CONTROLLERS_CONTROLLERS_H
+
+#include "control/lane/pass.h"
+
+enum pass_trigger {
+	ON_MEMBERS = 1, /* a member changed */
+	ON_SETTLED = 2, /* the same, but after members that start together have all arrived */
+	ON_STATE = 4,   /* a topic, assignment, setting or policy changed; also every 10 s */
+	ON_SECOND = 8,
+};
+
+/* Passes that run after placement and liveness, in this order: policy kind, function, triggers. */
+#define PASS_MAP(X)                                                                                                    \
+	X(FAILOVER, failover_turn, ON_MEMBERS | ON_SECOND)                                                             \
+	X(REBALANCE, rebalance_turn, ON_SETTLED | ON_STATE)                                                            \
+	X(DRAIN, drain_turn, ON_MEMBERS | ON_STATE)
+
+#define PASS_DECLARE(kind, run, triggers) void run(struct passes *p);
+PASS_MAP(PASS_DECLARE)
+
+void placement_sweep(struct passes *p, uint64_t now_ms); /* places partitions that have no owner */
+void placement_prune(struct passes *p);                  /* deletes assignments of partitions that do not exist */
+void rebalance_check_blocked(struct passes *p);          /* counts blocked moves and logs each once */
+void liveness_turn(struct passes *p, uint64_t now_ms);
+void liveness_publish_ages(struct passes *p, uint64_t now_ms); /* adds heartbeat ages to the lane's view */
+void liveness_reset(struct passes *p);
+
+/* These run in the request lane. */
+bool schema_turn(struct lane *l, struct queue *schemas); /* serves one request; true if more wait */
+uint64_t admission_turn(struct lane *l, struct queue *admissions, uint64_t now_ms); /* returns the next deadline */
+
+#endif /* CONTROL_CONTROLLERS_CONTROLLERS_H */

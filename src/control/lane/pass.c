@@ -1,0 +1,45 @@
+#include "control/lane/pass.h"
+
+#include "base/log.h"
+
+struct node_reply_to pass_reply(struct passes *p, unsigned kind, size_t intents)
+{
+	const uint32_t slot = p->sent_next++ % PASS_SENT_MAX;
+	p->sent[slot] = (struct pass_sent){ kind, intents, kind == PASS_PRUNE ? 0 : p->decision, p->said };
+	p->said += intents;
+	return (struct node_reply_to){ .queue = p->completions, .slot = slot, .generation = p->generation };
+}
+
+bool pass_propose_as(struct passes *p, const char *actor, unsigned kind, struct entry_builder *b, size_t intents)
+{
+	const struct entry_header h = { .actor = str_of(actor), .origin = p->lane.lv.view.leader };
+	struct node_proposal proposal = { .term = p->term, .max_type = b->max_type };
+	struct err e;
+	const int rc = entry_builder_finish(b, &h, &proposal.entry, &e);
+	entry_builder_fini(b);
+	if (rc != 0) {
+		log_error("pass.entry", "actor=%s error=\"%s\"", actor, e.msg);
+		return false;
+	}
+	proposal.reply = pass_reply(p, kind, intents);
+	if (!node_propose(p->lane.shared->node, &proposal)) {
+		p->said -= intents;
+		return false;
+	}
+	p->outstanding++;
+	return true;
+}
+
+bool pass_propose(struct passes *p, enum policy_kind kind, struct entry_builder *b, size_t intents)
+{
+	const char *actor = arena_printf(&p->lane.lv.arena, "policy:%s", policy_kind_name(kind));
+	return pass_propose_as(p, actor, kind, b, intents);
+}
+
+bool pass_held_back(struct passes *p, unsigned type, bool falls_back)
+{
+	const struct node_blocker *by = node_held_back_by(&p->lane.lv.status, type);
+	if (by)
+		node_note_held_back(p->lane.shared->node, type, by, falls_back);
+	return by != NULL;
+}

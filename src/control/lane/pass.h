@@ -1,0 +1,79 @@
+/* control/lane/pass.h - the pass lane: the state of the background controllers, and how they propose entries. */
+#ifndef CONTROL_LANE_PASS_H
+#define CONTROL_LANE_PASS_H
+
+#include "control/calls/plan.h"
+#include "control/lane/lane.h"
+#include "model/entry.h"
+
+#define PASS_PROPOSALS_MAX 64 /* outstanding at once */
+
+#define BLOCKED_SAID_MAX 64
+
+/* Since when the leader itself has heard nothing of a member. */
+struct heard {
+	char id[RAFT_NAME_MAX + 1];
+	int64_t heartbeat; /* the stamp it had then, Unix seconds */
+	uint64_t since_ms; /* monotonic */
+};
+
+/* What a completion is about; found by its slot. */
+struct pass_sent {
+	unsigned kind; /* enum pass_kind */
+	size_t intents;
+	uint64_t decision; /* that they are of; 0 = none */
+	size_t first;      /* of them in it */
+};
+#define PASS_SENT_MAX 256 /* more than may be outstanding at once */
+
+struct passes {
+	struct lane lane;
+	struct queue *completions; /* of struct node_completion */
+	struct queue *questions;   /* of struct svc_policy_question *: smoke runs and tries */
+	raft_term term;            /* the one this lane acts in; 0 = none */
+	uint64_t next_tick_ms, next_look_ms, next_prune_ms, next_sweep_ms;
+	raft_index members_seen;  /* version of the members looked at last */
+	raft_index change_seen;   /* newest one of what else policies go by */
+	struct buf receivers;     /* those that could be given partitions then */
+	uint64_t settle_until_ms; /* 0: no arrival is waiting for its pass */
+	uint32_t outstanding;     /* proposals and changes of the configuration */
+	uint32_t generation;      /* of the pass whose completions count */
+	bool sweep_due;           /* a change left something unplaced; it is swept at next_sweep_ms */
+	bool prune_wanted, wanted[POLICY_KIND_COUNT]; /* passes that are due */
+	struct pass_sent sent[PASS_SENT_MAX];         /* ring */
+	uint32_t sent_next;
+	uint64_t decision;   /* whose intents are being proposed */
+	size_t said;         /* of them so far */
+	const char *trigger; /* why passes run: "change", "timer" */
+	struct buf resume;   /* topic after which the sweep goes on; empty: from the start */
+
+	struct heard *heard; /* by id */
+	size_t heard_count;
+	uint64_t looked_ms;                        /* at heartbeats, monotonic; 0: not in this term */
+	uint64_t dead_after_ms, heartbeat_ms;      /* what members were told */
+	uint64_t lowered_ms;                       /* since when they are to be told of a shorter silence; 0: not */
+	raft_index blocked_said[BLOCKED_SAID_MAX]; /* moves of which the log said that they are blocked; ring */
+	size_t blocked_next;
+	bool dead_refused;    /* the last verdict of who is dead would have broken the quorum, and that was said */
+	char drain_said[512]; /* what the log said last of what drains wait for */
+};
+
+/* Whose a proposal was; those below are policies'. */
+enum pass_kind { PASS_POLICY = 0, PASS_PRUNE = POLICY_KIND_COUNT, PASS_CHANGE, PASS_TRANSFER };
+
+/* Proposes the builder's entry under this term and ends the builder. False: not now. */
+bool pass_propose(struct passes *p, enum policy_kind kind, struct entry_builder *b, size_t intents);
+bool pass_propose_as(struct passes *p, const char *actor, unsigned kind, struct entry_builder *b, size_t intents);
+struct node_reply_to pass_reply(struct passes *p, unsigned kind, size_t intents);
+/* Is a type held back by a member? Says so in the log; `falls_back`: an older one takes its place. */
+bool pass_held_back(struct passes *p, unsigned type, bool falls_back);
+
+/* decision_record.c. The intents proposed between a begin and the end belong to that decision, in its order. Those
+ * that were not proposed by the end are recorded as dropped. */
+void decision_begin(struct passes *p, struct decision_draft *d);
+void decision_end(struct passes *p);
+void decision_begin_plan(struct passes *p, const struct plan_result *plan, uint64_t began_ns);
+void decision_begin_verdicts(struct passes *p, enum policy_kind kind, const struct verdict *all, size_t count,
+                             uint64_t began_ns);
+
+#endif /* CONTROL_LANE_PASS_H */

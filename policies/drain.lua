@@ -1,21 +1,20 @@
--- When a draining member may go.
+-- Decides when a draining member can be removed: once it has no partitions, replicas or incoming moves.
 --
--- It may go when nothing names it any more: no partition, no move towards it, no copy. The core sees to the rest: that
--- enough voters are left, and that a leader hands over first.
+-- The core also checks that enough voters remain, and transfers Raft leadership first.
 
 local drain = {}
 
--- Returns true, or false and what it waits for.
+-- Returns true or false, and the reason.
 function drain.finished(cluster, member)
   local n = cluster:counts(member.id)
   if n.owned > 0 then
-    return false, string.format("it owns %d partitions", n.owned)
+    return false, string.format("still owns %d partitions", n.owned)
   elseif n.coming > 0 then
-    return false, string.format("%d moves come to it", n.coming)
+    return false, string.format("still the target of %d moves", n.coming)
   elseif n.replicas > 0 then
-    return false, string.format("it holds %d copies", n.replicas)
+    return false, string.format("still holds %d replicas", n.replicas)
   end
-  return true, "nothing names it any more"
+  return true, "no assignments remain"
 end
 
 return drain

@@ -1,15 +1,16 @@
--- Who leads a replicated partition next, when its leader is gone or leaves.
+-- Elects a new leader for a replicated partition.
 --
--- A leader gets failover_after_s to come back. Then the in-sync copy on the living member that leads least takes over
--- (ties: the lower id), one that is draining only when there is no other. Without a living copy in sync the partition
--- waits, unless its topic is `unclean`: then a copy that may lack the newest records is better than none. One that
--- never was in sync is not: it may be empty, and all others would follow it.
+-- A silent leader has failover_after_s to return. Then the live in-sync replica that leads the fewest partitions takes
+-- over. Ties go to the lower id, and draining members come last.
 --
--- A leader that drains still does its work: it hands over at once, but only to a copy in sync on a member that stays.
+-- If no live replica is in sync, the partition waits, unless the topic is `unclean`. Even then, a replica that has
+-- never been in sync is not elected: it may be empty, and the others would truncate to match it.
+--
+-- A draining leader hands over immediately, but only to an in-sync replica on a member that is not draining.
 
 local failover = {}
 
--- The best copy on a member that lives and was heard, among those that `fits` takes, or nil.
+-- Returns the best replica that `fits` accepts and whose member has a recent heartbeat, or nil.
 local function best(cluster, assignment, fits)
   local chosen
   for _, replica in ipairs(assignment.replicas or {}) do
@@ -25,7 +26,7 @@ local function best(cluster, assignment, fits)
   return chosen and chosen.id
 end
 
--- A leader that is alive and was heard: it stays, or drains.
+-- A healthy leader is replaced only if it is draining.
 local function while_it_serves(cluster, assignment, leader)
   if not leader.draining then
     return nil, leader.id .. " is alive"
@@ -34,10 +35,10 @@ local function while_it_serves(cluster, assignment, leader)
     local m = cluster:member(r.id)
     return r.in_sync and m and not m.draining
   end)
-  return next_leader, next_leader and leader.id .. " drains" or "no copy in sync is on a member that stays"
+  return next_leader, next_leader and leader.id .. " is draining" or "no in-sync replica is on a non-draining member"
 end
 
--- A server that was taken out of the Raft configuration does not come back by itself.
+-- A server that was removed from Raft will not return, so there is no point in waiting for it.
 local function has_left(cluster, leader)
   local servers = cluster:servers()
   for _, server in ipairs(servers) do
@@ -60,16 +61,16 @@ function failover.elect(cluster, assignment)
   end
   local next_leader = best(cluster, assignment, function(r) return r.in_sync end)
   if next_leader then
-    return next_leader, "in sync, and leads least"
+    return next_leader, "in sync, and leads the fewest partitions"
   end
   local topic = cluster:topic(assignment.topic)
   if topic and topic.unclean then
     next_leader = best(cluster, assignment, function(r) return not r.coming end)
     if next_leader then
-      return next_leader, "not in sync: the topic is unclean"
+      return next_leader, "unclean election of an out-of-sync replica"
     end
   end
-  return nil, "no living copy is in sync"
+  return nil, "no live replica is in sync"
 end
 
 return failover

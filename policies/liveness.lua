@@ -1,8 +1,7 @@
--- Who is dead.
+-- Marks a member dead after dead_after_s without a heartbeat.
 --
--- A member is dead when this leader has heard nothing of it for longer than dead_after_s. `silent_s` counts only what
--- this leader has watched itself, by a clock that does not jump: a leader that is new, or whose wall clock was set,
--- calls nobody dead for what it has not seen. What a dead member owns stays its own; it may come back.
+-- `silent_s` counts only time that the current leader has observed, on a monotonic clock, so an election or a clock
+-- change cannot make a member look dead. A dead member keeps its partitions, because it may return.
 
 local liveness = {}
 
@@ -10,7 +9,7 @@ local liveness = {}
 function liveness.judge(cluster, member)
   local limit = cluster:setting("dead_after_s")
   if member.silent_s > limit then
-    return "dead", string.format("not heard of for %d s, %d are allowed", member.silent_s // 1, limit)
+    return "dead", string.format("no heartbeat for %d s; the limit is %d", member.silent_s // 1, limit)
   end
 end
 

@@ -1,20 +1,18 @@
--- Where new partitions go.
+-- Chooses owners for new partitions. The rebalance policy moves existing ones.
 --
--- Round robin over the members that can take partitions, by id: partition p goes to member p mod n. A topic therefore
--- spreads evenly, and the same cluster always gives the same answer. Partitions that have an owner are never touched
--- here; moving them is the work of the rebalance policy.
+-- An unreplicated topic goes round robin over the eligible members, sorted by id: partition p goes to member p mod n.
 --
--- A topic with replicas gets copies of each partition where there are fewest, in different racks (tag "rack") while
--- there are any: lib/spread.lua. With too few members there are fewer copies; more are added when members come.
+-- A replicated topic goes to the least loaded members, in different racks (the "rack" tag) where possible; see
+-- lib/spread.lua. With too few members, missing replicas are added later.
 --
--- A child topic is a copy of its parent, made to survive the loss of a disk: its partition p keeps away from the owner
--- of the parent's partition p, unless there is only one member.
+-- A child topic should survive the loss of its parent's disk, so its partition p avoids the owner of the parent's
+-- partition p, unless there is only one member.
 
 local spread = require "lib.spread"
 
 local placement = {}
 
--- The first member, going round from `start`, that is not `avoided`.
+-- Returns the first member from `start`, wrapping around, that is not `avoided`.
 local function next_apart(members, start, avoided)
   for i = 0, #members - 1 do
     local id = members[(start + i) % #members + 1].id
@@ -42,11 +40,11 @@ function placement.place(cluster, topic, partitions)
       owners[p] = members[p % #members + 1].id
     elseif beside.owner_id ~= "" then
       owners[p] = next_apart(members, p, beside.owner_id)
-    end -- else: the parent's partition has no owner yet, so there is nobody to keep away from
+    end -- otherwise, wait until the parent's partition has an owner
   end
   local reason = string.format("round robin over %d members", #members)
   if topic.parent then
-    reason = reason .. ", apart from the owners of " .. topic.parent
+    reason = reason .. ", avoiding the owners of " .. topic.parent
   end
   return owners, reason
 end

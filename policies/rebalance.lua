@@ -1,6 +1,6 @@
--- Which partitions move, so that every member has as many as the others and a draining one has none.
+-- Moves partitions to even out the load and to empty draining members.
 --
--- How that is planned stands in lib/balance.lua, and what may be asked of it: other weights, pools, calm hours.
+-- lib/balance.lua has the algorithm, and options for weights, pools and quiet hours.
 
 local balance = require "lib.balance"
 

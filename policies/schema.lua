@@ -1,16 +1,15 @@
--- Which schema documents a topic takes, and which change of one.
+-- Validates a topic's JSON Schema and each change to it.
 --
--- A document describes the payloads of a topic, and brokers check each message by it. The first version must be a sound
--- document; every later one must accept all that the version before it accepted, so that no consumer meets a payload it
--- was promised not to see and no producer is locked out. Judged are:
+-- Brokers validate messages against the schema. Each version must accept everything that the previous one accepted, so
+-- that existing producers keep working. The checks are in lib/:
 --
---   schema_document   the document: its draft, what keywords hold, references that stay inside
---   schema_pattern    its regular expressions
---   schema_shape      shapes that would make a validator's work explode
---   schema_change     what may change, keyword by keyword
+--   schema_document   the draft, keyword values and references
+--   schema_pattern    regular expressions
+--   schema_shape      structures that make validation too expensive
+--   schema_change     compatibility, keyword by keyword
 --
--- The core has looked at the bytes before: JSON with each key once, at most 64 levels and 256 KiB, and numbers that Lua
--- keeps apart.
+-- The core has already checked that the document is JSON with unique keys, at most 64 levels and 256 KiB, and that Lua
+-- can distinguish its numbers.
 
 local base = require "lib.schema_base"
 local change = require "lib.schema_change"

@@ -45,7 +45,7 @@ describe("copies", function()
     local intents = plan(c)
     assert.equal(2, #intents)
     assert.equal("c", intents[1].to)
-    assert.equal("it has 1 copies of 2", intents[1].reason)
+    assert.equal("has 1 of 2 replicas", intents[1].reason)
     c = c:apply(intents)
     assert.equal("a* c+", copies(c, 0))
     assert.same({}, plan(c)) -- they are on their way

@@ -1,51 +1,48 @@
--- Plans moves until members hold alike: balance.plan(cluster, options).
+-- Plans moves that even out the load: balance.plan(cluster, options).
 --
--- One by one, partitions go from who has most to who has fewest, until no move would even them out. Only what is needed
--- moves: a balanced cluster moves nothing, and a move counts at its destination from the moment it is planned. Members
--- that are dead are left alone (they may come back with the data), and so are partitions that are pinned or on their
--- way already. What `allowed` of the placement policy forbids is not planned; a child topic's partition keeps away from
--- its parent's where that is possible.
+-- Partitions move from the most loaded member to the least loaded until no move would help. A planned move counts at
+-- its target. The plan skips pinned and moving partitions, and dead members, which may return with their data. It
+-- respects the placement policy's `allowed`, and keeps a child's partition away from its parent's where possible.
 --
--- Moves that cannot come to an end are taken back, since they would keep others waiting: those to a member that is gone
--- or draining, and those with an end that is dead for long.
+-- Stuck moves are aborted to free their slots: those whose target is removed or draining, and those whose source or
+-- target has been dead for DEAD_S.
 --
--- Topics with replicas have copies, which are not moved but added and taken away: lib/copies.lua. Both share max_moves.
+-- lib/copies.lua handles replicated topics. Both share max_moves.
 --
--- Options; the first three are functions of a member's record:
+-- Options:
 --
---   weight   how much it shall have beside a member with 1
---   site     what is lost together, so that a child's partition avoids that of its parent's: itself if not given
---   pool     members are evened out only with those of the same pool
---   strays   a list of assignments that must go elsewhere, before all others
---   calm     true: what lacks copies gets them and draining members are emptied, nothing else moves
+--   weight(member)   relative capacity; default 1
+--   site(member)     failure domain, used to separate a child from its parent; default: the member itself
+--   pool(member)     members are balanced only within their pool
+--   strays           list of assignments to move before any others
+--   calm             if true, only restore missing replicas and empty draining members
 
 local copies = require "lib.copies"
 
 local balance = {}
 
-local DEAD_S = 120        -- either end of a move may restart; after this the move is given up
-local LOOKS = 20000       -- partitions looked at, before the plan is left as it is
-local REFUSED = 20        -- looks that one costs which nobody may take: all were asked about
-local PUT_OFF = 20        -- partitions of a member that wait for others, lest they stand beside their parent's
+local DEAD_S = 120        -- how long a move waits for a dead source or target
+local LOOKS = 20000       -- maximum partitions to examine per plan
+local REFUSED = 20        -- cost, in LOOKS, of a partition that no member may take
+local PUT_OFF = 20        -- maximum partitions per member to defer because they would join their parent's site
 
 local function is_lost(member)
   return member ~= nil and member.status == "dead" and member.silent_s >= DEAD_S
 end
 
--- Why a move under way will not come to its end, or nil.
+-- Returns the reason why a move cannot finish, or nil.
 local function hopeless(cluster, move)
   local owner, target = cluster:member(move.owner_id), cluster:member(move.target_id)
   if not target then
-    return move.target_id .. " is no member any more"
+    return move.target_id .. " is no longer a member"
   elseif target.draining then
     return move.target_id .. " is draining"
   end
   local lost = is_lost(target) and target or is_lost(owner) and owner
-  return lost and string.format("%s is dead for %d s", lost.id, lost.silent_s // 1) or nil
+  return lost and string.format("%s has been dead for %d s", lost.id, lost.silent_s // 1) or nil
 end
 
--- Into the plan: those that can take partitions, by pool; those that must give all they have; and what each holds or is
--- about to, but for what it leads.
+-- Records in the plan the eligible members by pool, the members to empty, and each member's unreplicated load.
 local function take_stock(cluster, plan, options)
   local by_pool = {}
   for _, m in ipairs(plan.members) do
@@ -64,15 +61,15 @@ local function take_stock(cluster, plan, options)
   end
 end
 
--- The site of the parent's partition, which a child's keeps away from.
+-- Returns the site of the parent's partition, which the child's should avoid.
 local function beside(cluster, a, plan)
   local topic = cluster:topic(a.topic)
   local parent = topic and topic.parent and cluster:assignment(topic.parent, a.partition)
   return parent and plan.site(parent.owner_id)
 end
 
--- Who of `receivers` would have fewest with it, and fewer than `limit`; of equals, one that is not beside the parent's.
--- The second result: there was none but such.
+-- Returns the receiver with the lowest resulting load below `limit`, preferring one outside the parent's site. The
+-- second result is true if the choice shares that site.
 local function choose(cluster, a, plan, receivers, limit)
   local avoided = beside(cluster, a, plan)
   local best, least, is_beside = nil, limit, false
@@ -90,7 +87,7 @@ local function is_movable(plan, a)
   return not (a.target_id or a.pinned or a.replicas or plan.planned[a.topic .. "/" .. a.partition])
 end
 
--- The next partition that a member can give; those that were put off come last.
+-- Returns the member's next movable partition. Deferred ones come last.
 local function next_to_give(plan, giver)
   while giver.owned and plan.looks > 0 do
     local a = giver.owned()
@@ -112,7 +109,7 @@ local function plan_move(plan, a, to, reason)
   plan.budget = plan.budget - 1
 end
 
--- Looks at one partition of a member and plans its move if somebody can take it. False: there is none left.
+-- Tries to move the member's next partition. Returns false when none is left.
 local function give(cluster, plan, id, receivers, limit, reason)
   local giver = plan.givers[id] or { owned = cluster:owned(id), put_off = {} }
   plan.givers[id] = giver
@@ -135,8 +132,8 @@ local function is_open(plan)
   return plan.budget > 0 and plan.looks > 0
 end
 
--- Who of a pool has most beside its weight and may still have something to give, and how much that is; nil when another
--- would not have less with one more.
+-- Returns the pool's most loaded member that may still have a movable partition, and its weighted load. Returns nil if
+-- no move would improve the balance.
 local function fullest(plan, pool)
   local most, share, least = nil, 0, math.huge
   for _, id in ipairs(pool) do
@@ -149,7 +146,7 @@ local function fullest(plan, pool)
   return least < share and most or nil, share
 end
 
--- All are reckoned as gone before the first gets its place, or those that come fill members that others are to leave.
+-- Subtract all strays from their owners first, so that targets are chosen by the load that will remain.
 local function send_away(cluster, plan, strays)
   local going = {}
   for _, a in ipairs(strays) do
@@ -163,7 +160,7 @@ local function send_away(cluster, plan, strays)
     plan.load[a.owner_id] = plan.load[a.owner_id] + 1 -- until its move is planned
     local to = is_open(plan) and choose(cluster, a, plan, plan.receivers, math.huge)
     if to then
-      plan_move(plan, a, to, a.owner_id .. " is no place for it")
+      plan_move(plan, a, to, a.owner_id .. " is not an allowed member for the partition")
       plan.planned[a.topic .. "/" .. a.partition] = true
     end
   end
@@ -177,8 +174,7 @@ local function even_out(cluster, plan, pool)
   end
 end
 
--- Returns a list of {topic=, partition=, to=} and {topic=, partition=, abort=true}, for topics with replicas {from=,
--- to=} and {leader=}, and the reason.
+-- Returns a list of rebalance intents and the reason.
 function balance.plan(cluster, options)
   options = options or {}
   local intents, moves, more = {}, cluster:moves(), {}
@@ -201,10 +197,10 @@ function balance.plan(cluster, options)
     copies.mend(cluster, plan)
   end
   if plan.budget <= 0 then
-    return intents, string.format("%d moves are under way", #moves + #plan.copying)
+    return intents, string.format("%d moves are in flight", #moves + #plan.copying)
   end
   take_stock(cluster, plan, options)
-  for id, count in pairs(more) do -- the view reckons them where they were going
+  for id, count in pairs(more) do -- the view still counts aborted moves at their targets
     plan.load[id] = plan.load[id] and plan.load[id] + count
   end
   if #plan.receivers == 0 then
@@ -222,9 +218,9 @@ function balance.plan(cluster, options)
     copies.spread(cluster, plan)
   end
   if #intents == 0 then
-    return intents, options.calm and "nobody drains" or "balanced"
+    return intents, options.calm and "no member is draining" or "balanced"
   end
-  return intents, string.format("%d moves, so that %d members have as many each", #intents, #plan.receivers)
+  return intents, string.format("%d moves to balance %d members", #intents, #plan.receivers)
 end
 
 return balance

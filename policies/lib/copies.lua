@@ -1,15 +1,13 @@
--- Copies of partitions, for the rebalance: how many there are, on whom, and who leads.
+-- Rebalances replicated topics.
 --
--- What is missing comes first: a partition with fewer copies than its topic wants gets another, one on a member that
--- drains gets one elsewhere in its place. Then copies are spread until all members have their share, give or take
--- one, and leaders until no two members that could hand over to each other differ by more than one. A copy goes into
--- a rack that has none, if there is one. One that leads is never taken away, and a leader is only replaced by a copy
--- that is in sync on a member that was heard a moment ago.
+-- Repairs come first: add missing replicas and replace those on draining members. Then even out replica counts, and
+-- leader counts, to within one. A new replica prefers a rack that has none. The leader's replica is never removed, and
+-- leadership goes only to an in-sync replica with a recent heartbeat.
 
 local copies = {}
 
-local DEAD_TARGET_S = 120 -- a member that is getting a copy may restart; after this another gets it
-local TRIES = 1000        -- partitions looked at in vain, before the plan is left as it is
+local DEAD_TARGET_S = 120 -- how long a new replica waits for its dead member
+local TRIES = 1000        -- maximum partitions to examine without finding a change
 
 local function plan_one(plan, a, intent, reason)
   intent.topic, intent.partition, intent.reason = a.topic, a.partition, reason
@@ -17,7 +15,7 @@ local function plan_one(plan, a, intent, reason)
   plan.planned[a.topic .. "/" .. a.partition] = true
 end
 
--- Is a copy on its way already, or one in another's place, or something planned?
+-- Returns true if a replica change is in flight or already planned for the partition.
 local function is_changing(plan, a)
   if plan.planned[a.topic .. "/" .. a.partition] then
     return true
@@ -30,7 +28,7 @@ local function is_changing(plan, a)
   return false
 end
 
--- Racks of the copies but for the one that goes.
+-- Returns the racks of all replicas except `gone`.
 local function racks_of(plan, a, gone)
   local racks = {}
   for _, r in ipairs(a.replicas) do
@@ -50,8 +48,8 @@ local function holds(a, id)
   return false
 end
 
--- Who is to get a copy: a rack without one first, then the fewest copies. `fits` (may be nil) narrows the choice,
--- `or_silent` widens it.
+-- Chooses the member for a new replica: an unused rack first, then the fewest replicas. The optional `fits` filters
+-- candidates, and `or_silent` admits members without a recent heartbeat.
 local function choose(cluster, plan, a, gone, fits, or_silent)
   local racks = racks_of(plan, a, gone)
   local best, best_near
@@ -85,20 +83,20 @@ local function is_spent(plan)
   return plan.budget <= 0 or plan.tries <= 0
 end
 
--- ---- what cannot come to its end, and what is too much ----
+-- ---- stuck and surplus replicas ----
 
 local function hopeless(cluster, id)
   local m = cluster:member(id)
   if not m then
-    return id .. " is no member any more"
+    return id .. " is no longer a member"
   elseif m.draining then
     return id .. " is draining"
   elseif m.status == "dead" and m.silent_s >= DEAD_TARGET_S then
-    return string.format("%s is dead for %d s", id, m.silent_s // 1)
+    return string.format("%s has been dead for %d s", id, m.silent_s // 1)
   end
 end
 
--- Somebody to copy from: a copy in sync, on a member that lives or may come back.
+-- Returns true if an in-sync replica is on a member that is alive or may return.
 local function has_source(cluster, a)
   for _, r in ipairs(a.replicas) do
     local m = r.in_sync and cluster:member(r.id)
@@ -113,16 +111,16 @@ local function take_back(cluster, plan)
   for _, a in ipairs(plan.copying) do
     local is_cut_off = not has_source(cluster, a)
     for _, r in ipairs(a.replicas) do
-      local why = r.coming and (hopeless(cluster, r.id) or is_cut_off and "nobody is left to copy it from")
+      local why = r.coming and (hopeless(cluster, r.id) or is_cut_off and "no replica is left to copy from")
       if why then
-        plan_one(plan, a, { from = r.id }, why) -- its place is free when it is gone, in the next pass
+        plan_one(plan, a, { from = r.id }, why) -- the slot becomes free in the next pass
         break
       end
     end
   end
 end
 
--- The copy that is missed least: not in sync, then on a member that leaves, then on the one that holds most.
+-- Chooses the replica to remove: out of sync first, then on a departing member, then on the most loaded one.
 local function dispensable(cluster, plan, a)
   local chosen, chosen_rank
   for _, r in ipairs(a.replicas) do
@@ -137,7 +135,7 @@ local function dispensable(cluster, plan, a)
   return chosen
 end
 
--- A copy more than the topic wants goes once as many as it wants are in sync without it.
+-- Removes a surplus replica once enough others are in sync.
 local function trim(cluster, plan)
   for a in cluster:surplus() do
     if plan.tries <= 0 then
@@ -150,12 +148,12 @@ local function trim(cluster, plan)
       left = left + (r.in_sync and r ~= extra and 1 or 0)
     end
     if extra and left >= topic.replicas then
-      plan_one(plan, a, { from = extra.id }, string.format("%s wants %d copies", a.topic, topic.replicas))
+      plan_one(plan, a, { from = extra.id }, string.format("%s needs only %d replicas", a.topic, topic.replicas))
     end
   end
 end
 
--- ---- what is missing ----
+-- ---- missing replicas ----
 
 local function others_are_whole(a, id)
   for _, r in ipairs(a.replicas) do
@@ -166,7 +164,7 @@ local function others_are_whole(a, id)
   return #a.replicas > 1
 end
 
--- Copies of a member that drains go elsewhere; where nobody can take one, it goes if the others are whole.
+-- Replaces a draining member's replicas. If no member can take one, drops it provided that the others are in sync.
 local function empty(cluster, plan, id)
   for a in cluster:copies(id) do
     if is_spent(plan) then
@@ -176,7 +174,7 @@ local function empty(cluster, plan, id)
       local planned = add(cluster, plan, a, id, id .. " is draining")
       if not planned and a.owner_id ~= id and others_are_whole(a, id)
         and not choose(cluster, plan, a, id, nil, true) then
-        plan_one(plan, a, { from = id }, id .. " is draining, and nobody else can take its copy")
+        plan_one(plan, a, { from = id }, id .. " is draining, and no other member can take its replica")
       end
     end
   end
@@ -188,7 +186,7 @@ local function complete(cluster, plan)
       return
     end
     if a.owner_id ~= "" and not is_changing(plan, a) and has_source(cluster, a) then
-      add(cluster, plan, a, nil, string.format("it has %d copies of %d", #a.replicas, cluster:topic(a.topic).replicas))
+      add(cluster, plan, a, nil, string.format("has %d of %d replicas", #a.replicas, cluster:topic(a.topic).replicas))
     else
       plan.tries = plan.tries - 1
     end
@@ -197,7 +195,7 @@ end
 
 -- ---- spreading ----
 
--- How many copies each shall have. Where the total does not divide, those that have most keep one more.
+-- Returns each member's target replica count. The most loaded members keep the remainder.
 local function shares(keepers, held)
   local total = 0
   for _, n in pairs(held) do
@@ -217,7 +215,7 @@ local function shares(keepers, held)
   return share
 end
 
--- Swaps copies away from a member that holds more than its share, to one that holds less, and into no worse a rack.
+-- Moves replicas from a member above its share to members below theirs, without reducing rack diversity.
 local function spread_copies(cluster, plan, id, share)
   for a in cluster:copies(id) do
     if plan.copies[id] <= share[id] or is_spent(plan) then
@@ -226,7 +224,7 @@ local function spread_copies(cluster, plan, id, share)
     if a.owner_id ~= id and a.owner_id ~= "" and not a.pinned and not is_changing(plan, a)
       and has_source(cluster, a) then
       local was_near = racks_of(plan, a, id)[plan.rack[id] or false]
-      add(cluster, plan, a, id, string.format("%s holds %d copies, its share is %d", id, plan.copies[id], share[id]),
+      add(cluster, plan, a, id, string.format("%s holds %d replicas; its share is %d", id, plan.copies[id], share[id]),
         function(to, near) return plan.copies[to] < share[to] and (was_near or not near) end)
     else
       plan.tries = plan.tries - 1
@@ -234,7 +232,7 @@ local function spread_copies(cluster, plan, id, share)
   end
 end
 
--- The copy in sync whose member leads least, if that is at least two fewer than `id` leads.
+-- Returns the in-sync replica whose member leads the fewest partitions, if that is at least two fewer than `id`.
 local function heir(plan, a, id)
   local best
   for _, r in ipairs(a.replicas) do
@@ -246,8 +244,8 @@ local function heir(plan, a, id)
   return best
 end
 
--- Each hand-over makes two members more alike, so that they come to an end. It need not lead to who leads least of all:
--- that one may have no copy of what `id` leads, and gets its share by way of others.
+-- Each transfer narrows the gap between two members, so the process terminates. The least loaded member may share no
+-- partition with `id`; it then gets its share through other members.
 local function spread_leaders(cluster, plan, id, least)
   for a in cluster:owned(id) do
     if plan.leads[id] < least + 2 or is_spent(plan) then
@@ -266,9 +264,9 @@ end
 
 -- ---- the plan ----
 
--- Who keeps copies, what each holds, and its rack; copies that are about to go do not count where they are. Whoever is
--- silent for a moment gets nothing but keeps its share, which others would give back later. False: there are none in
--- this cluster.
+-- Records the eligible members with their racks and replica counts, excluding replicas about to be removed. A briefly
+-- silent member receives nothing but keeps its share, to avoid moving replicas twice. Returns false if the cluster has
+-- no replicas.
 function copies.begin(cluster, plan, members)
   local held, wait = 0, cluster:setting("failover_after_s")
   plan.members, plan.planned, plan.copying, plan.tries = members, {}, cluster:copying(), TRIES
@@ -294,7 +292,7 @@ function copies.begin(cluster, plan, members)
   return held > 0
 end
 
--- Plans what is missing or too much.
+-- Plans additions for missing replicas and removals for surplus ones.
 function copies.mend(cluster, plan)
   take_back(cluster, plan)
   trim(cluster, plan)
@@ -306,7 +304,7 @@ function copies.mend(cluster, plan)
   complete(cluster, plan)
 end
 
--- Plans equal shares.
+-- Plans changes that even out replicas and leaders.
 function copies.spread(cluster, plan)
   local share = shares(plan.keepers, plan.copies)
   for _, id in ipairs(plan.keepers) do

@@ -1,10 +1,10 @@
--- What the modules of the schema policy share: refusing, counting work, and looking at JSON values.
+-- Shared helpers of the schema policy: rejections, work limits and JSON values.
 
 local base = {}
 
 -- ---- refusing ----
 
--- Cuts a text to at most n bytes, between two characters of UTF-8.
+-- Truncates a string to at most n bytes, at a UTF-8 character boundary.
 function base.cut(text, n)
   if #text <= n then
     return text
@@ -25,7 +25,7 @@ local function escape_token(token)
   return table.concat(out)
 end
 
--- A path is a list of names and indexes; `base` is the pointer it starts from. Long ones lose their middle.
+-- Formats a list of names and indexes as a JSON pointer, starting at `path.base`. Long pointers are shortened.
 function base.pointer(path)
   local out = path.base or ""
   for _, token in ipairs(path) do
@@ -41,20 +41,19 @@ function base.reason(path, keyword, text)
   return base.cut(base.pointer(path) .. ": " .. keyword .. ": " .. text, 256)
 end
 
--- Ends the judgement. Whoever called pcall finds the reason in the field `refused`.
+-- Rejects the document by raising an error whose `refused` field is the reason.
 function base.refuse(path, keyword, text)
   error({ refused = base.reason(path, keyword, text) })
 end
 
 -- ---- counting work ----
 
--- A client writes the documents, so a hostile one must end in an answer and not in the sandbox's budget: every module
--- counts its steps, of some twenty instructions each, and may take so many. Reading has its own allowance, so that
--- what was
--- accepted once can always be read again as the current version.
+-- Documents come from clients, so a hostile one must be rejected before it exhausts the sandbox's budget. Each module
+-- counts steps of about twenty instructions. Reading has its own limit, so that an accepted document can always be
+-- read again as the current version.
 base.READING = 80000
 base.COMPARING = 50000
--- References that may be followed one inside the other.
+-- Maximum depth of nested references.
 base.DEPTH_MAX = 100
 
 function base.meter()
@@ -68,11 +67,11 @@ end
 function base.spend(meter, steps)
   meter.left = meter.left - steps
   if meter.left < 0 then
-    error({ refused = "the document is too complex to be judged: too many subschemas, references or combinations" })
+    error({ refused = "the document is too complex to validate: too many subschemas, references or combinations" })
   end
 end
 
--- The keys of an object in their order, as a list that is made once: sorting them costs more than all else.
+-- Returns an object's sorted keys. The list is cached, because sorting dominates the cost.
 function base.keys(meter, object)
   local keys = meter.keys[object]
   if not keys then
@@ -86,7 +85,7 @@ function base.keys(meter, object)
   return keys
 end
 
--- Looks for a schema in a value. Returns its pointer, nil when it is not there.
+-- Returns the pointer to a schema within a value, or nil.
 local function find(meter, value, wanted, path)
   base.spend(meter, 1)
   if value == wanted then
@@ -107,21 +106,21 @@ local function find(meter, value, wanted, path)
   return nil
 end
 
--- Refuses a document for one of its schemas. Where that stands is looked up only now, since few are refused.
+-- Rejects a document because of a subschema. Rejections are rare, so its location is computed only here.
 function base.refuse_schema(doc, schema, keyword, text)
   error({ refused = base.cut(find(doc.meter, doc.root, schema, {}) .. ": " .. keyword .. ": " .. text, 256) })
 end
 
 -- ---- JSON values ----
 
--- A list that may be empty; an object that may be.
+-- These type tests also accept empty lists and objects.
 base.is_list = veena.is_array
 
 function base.is_object(value)
   return type(value) == "table" and not veena.is_array(value)
 end
 
--- Are two JSON values the same? Recursion ends with what the parser lets nest.
+-- Compares two JSON values. The parser's depth limit bounds the recursion.
 function base.equal(meter, a, b)
   if type(a) ~= "table" or type(b) ~= "table" then
     base.spend(meter, 1)
@@ -152,7 +151,7 @@ function base.equal(meter, a, b)
   return true
 end
 
--- A value as a person reads it in a reason.
+-- Formats a value for an error message.
 function base.show(value)
   if type(value) == "string" then
     return '"' .. base.cut(value, 40) .. '"'

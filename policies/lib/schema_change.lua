@@ -1,11 +1,9 @@
--- May one schema document replace another? Only if every value that the old one accepted stays valid.
+-- Checks that a new schema accepts every value that the old one accepted.
 --
--- The two are compared keyword by keyword, each with the same keyword of the other side; what is not understood may
--- stay
--- as it is, or go where its going can only widen. Two exceptions, both on purpose: a property may be added where
--- the old
--- schema let anything pass, and none may be removed. References are followed on both sides. A pair of schemas that is
--- being compared further up counts as compatible, as recursive types are compared.
+-- Schemas are compared keyword by keyword, following references on both sides. A keyword that cannot be analysed must
+-- stay unchanged, or may be removed if that only loosens the schema. There are two deliberate exceptions: a property
+-- may be added where the old schema allowed anything, and no property may be removed. As with recursive types, a pair
+-- that is already being compared is assumed compatible.
 
 local base = require "lib.schema_base"
 local document = require "lib.schema_document"
@@ -15,7 +13,7 @@ local same = require "lib.schema_same"
 local change = {}
 local reason = same.reason
 
--- ---- the rules: rule(s, old, new, name) looks at the keyword `name` of two schemas; a side may lack it ----
+-- ---- rules: rule(s, old, new, name) compares the keyword `name`, which either side may lack ----
 
 local covers
 local rules = {}
@@ -34,7 +32,7 @@ local function below(s, keyword, key, old, new)
   return why
 end
 
--- As it was, or gone.
+-- The keyword must be unchanged or removed.
 local function kept(s, old, new, name)
   if new[name] == nil or new[name] == old[name] then
     return nil
@@ -42,7 +40,7 @@ local function kept(s, old, new, name)
     return reason(s, name, "may not be added")
   end
   return same.parts_differ(s, s.keywords[name], old[name], new[name])
-    and reason(s, name, "may only stay as it is or go")
+    and reason(s, name, "may only be kept unchanged or removed")
 end
 for _, name in ipairs{
   "pattern", "format", "contentEncoding", "contentMediaType", "contentSchema", "oneOf", "not", "propertyNames",
@@ -51,9 +49,9 @@ for _, name in ipairs{
   rules[name] = kept
 end
 
--- Understood in an unchanged part only.
+-- The keyword is supported only in an unchanged subschema.
 local function frozen(s, old, new, name)
-  return same.differ(s, old, new) and reason(s, name, "is only understood where nothing changes")
+  return same.differ(s, old, new) and reason(s, name, "is supported only if unchanged")
 end
 for _, name in ipairs{ "unevaluatedProperties", "unevaluatedItems", "$dynamicRef", "$recursiveRef" } do
   rules[name] = frozen
@@ -77,7 +75,7 @@ function rules.type(s, old, new)
   return nil
 end
 
--- Is a value in a list? The place where it is expected is looked at first, since lists mostly grow at their end.
+-- Tests list membership. The expected position is tried first, since lists usually grow at the end.
 local function contains(s, list, value, place)
   if base.equal(s.meter, list[place], value) then
     return true
@@ -90,7 +88,7 @@ local function contains(s, list, value, place)
   return false
 end
 
--- The values that enum and const leave, nil: any. Both together leave what they have in common.
+-- Returns the values that both enum and const allow, or nil if neither is present.
 local function values_of(s, schema)
   local const = s.keywords.const and schema.const
   if schema.const == nil or not s.keywords.const then
@@ -142,7 +140,7 @@ local function bound_with_flag(s, old, new, name, flag, sign)
   return nil
 end
 
--- A lower bound that may only fall; `free` is the value that refuses nothing.
+-- A lower bound may only decrease. `free` is the value that imposes no constraint.
 local function at_least(s, old, new, name, free)
   if new[name] == nil or new[name] == free then
     return nil
@@ -186,7 +184,7 @@ local function upper_bound(s, old, new, name)
 end
 rules.maximum, rules.exclusiveMaximum = upper_bound, upper_bound
 
--- A number as digits x 10^exponent, or nil where that takes more digits than it was written with for sure.
+-- Splits a number into digits x 10^exponent. Returns nil if that might not be exact.
 local function decimal(number)
   if math.type(number) == "integer" then
     return number, 0
@@ -249,9 +247,7 @@ function rules.required(s, old, new)
   return nil
 end
 
--- A property that the old schema did not name: what its patterns and `additionalProperties` let pass must still
--- pass. Where
--- they let anything pass, it may be added all the same.
+-- A new property must accept what the old patterns and `additionalProperties` allowed, unless they allowed anything.
 local function property_added(s, old, name, schema)
   local patterns = old.patternProperties or {}
   for _, text in ipairs(base.keys(s.meter, patterns)) do
@@ -290,7 +286,7 @@ function rules.properties(s, old, new)
   return nil
 end
 
--- A schema for all that is left: absent means anything.
+-- Compares schemas for the remaining properties or items. An absent one accepts anything.
 local function rest_widens(s, old, new, name)
   if new[name] == nil then
     return nil
@@ -301,28 +297,28 @@ local function rest_widens(s, old, new, name)
 end
 rules.additionalProperties = rest_widens
 
--- Without the patterns their names fall to additionalProperties.
+-- If the patterns are removed, additionalProperties applies to the names that they matched.
 function rules.patternProperties(s, old, new)
   local before, after = old.patternProperties or {}, new.patternProperties or {}
   if #base.keys(s.meter, after) == 0 then
     local rest = new.additionalProperties
     local open = rest == nil or document.is_open(s.new, (document.resolve(s.new, rest)))
     return #base.keys(s.meter, before) > 0 and not open and
-      reason(s, "patternProperties", "may only go where additionalProperties is open")
+      reason(s, "patternProperties", "may only be removed if additionalProperties is open")
   elseif #base.keys(s.meter, before) == 0 then
     return reason(s, "patternProperties", "may not be added")
   end
   return kept(s, old, new, "patternProperties")
 end
 
--- items, prefixItems and additionalItems. A tuple in `items` (before 2020-12) may stay or go, and what follows it
--- with it.
+-- Compares items, prefixItems and additionalItems. A tuple in `items` (before 2020-12) may be kept, or removed
+-- together with additionalItems.
 local function items(s, old, new)
   if base.is_list(old.items) or base.is_list(new.items) then
     return new.items ~= nil and (kept(s, old, new, "items") or kept(s, old, new, "additionalItems"))
   elseif s.keywords.prefixItems and (old.prefixItems ~= nil or new.prefixItems ~= nil) then
     if new.prefixItems == nil then
-      return new.items ~= nil and reason(s, "prefixItems", "may only go together with items")
+      return new.items ~= nil and reason(s, "prefixItems", "may only be removed together with items")
     end
     local why = kept(s, old, new, "prefixItems")
     if why then
@@ -341,7 +337,7 @@ local function contained(s, old, new)
   local why = kept(s, old, new, "contains")
   for _, name in ipairs{ "minContains", "maxContains" } do
     if not why and s.keywords[name] and old[name] ~= new[name] then
-      why = reason(s, name, "may only stay as it is or go together with contains")
+      why = reason(s, name, "may only be kept unchanged or removed together with contains")
     end
   end
   return why
@@ -354,7 +350,7 @@ local function conditional(s, old, new)
 end
 rules["if"], rules["then"], rules["else"] = conditional, conditional, conditional
 
--- Is there one in the list that fits? The one at the same place is tried first.
+-- Returns true if any element fits. The element at the same position is tried first.
 local function one_fits(s, list, place, fits)
   s.quiet = s.quiet + 1
   local found = list[place] ~= nil and fits(list[place])
@@ -379,7 +375,7 @@ function rules.anyOf(s, old, new)
       return not covers(s, branch, candidate)
     end
     if not one_fits(s, new.anyOf, i, fits) then
-      return reason(s, "anyOf", "what branch " .. i - 1 .. " accepted, no branch accepts as a whole")
+      return reason(s, "anyOf", "old branch " .. i - 1 .. " is not fully covered by any new branch")
     end
   end
   return nil
@@ -396,7 +392,7 @@ function rules.allOf(s, old, new)
       return not covers(s, candidate, branch)
     end
     if not one_fits(s, old.allOf, i, fits) then
-      return reason(s, "allOf", "branch " .. i - 1 .. " demands what no branch did before")
+      return reason(s, "allOf", "branch " .. i - 1 .. " adds a constraint that no old branch had")
     end
   end
   return nil
@@ -422,10 +418,9 @@ local function compare(s, old, new)
   return nil
 end
 
-local ANYTHING = {} -- what `true` stands for
+local ANYTHING = {} -- equivalent to the schema `true`
 
--- Does the new schema accept every value that the old one accepts? Only below the root may it become one that
--- accepts all.
+-- Checks that `new` accepts every value that `old` accepts. Only a subschema may change to accept everything.
 function covers(s, old, new, is_root)
   base.spend(s.meter, 6)
   local reference
@@ -434,12 +429,12 @@ function covers(s, old, new, is_root)
   if old == false or not is_root and document.is_open(s.new, new) then
     return nil
   elseif new == false then
-    return reason(s, reference and "$ref" or "false", "accepts nothing any more")
+    return reason(s, reference and "$ref" or "false", "no longer accepts any value")
   end
   old, new = old == true and ANYTHING or old, new == true and ANYTHING or new
   if old["$ref"] ~= nil or new["$ref"] ~= nil then
     return same.differ(s, old, new) and
-      reason(s, "$ref", "with keywords beside it, or by name, is only understood where nothing changes")
+      reason(s, "$ref", "with sibling keywords or an anchor is supported only if unchanged")
   end
   local path = s.path
   s.path = reference and { base = string.sub(reference, 2) } or path
@@ -448,12 +443,12 @@ function covers(s, old, new, is_root)
   return why
 end
 
--- Compares two documents (schema_document). Returns the reason against the change, or nil and whether nothing but
--- annotations changed.
+-- Compares two documents from schema_document. Returns the reason for rejection, or nil and whether only annotations
+-- changed.
 function change.judge(old, new, meter)
   local s = same.begin(old, new, meter)
   if old.draft ~= new.draft then
-    return reason(s, "$schema", "may not become another draft")
+    return reason(s, "$schema", "may not change to another draft")
   elseif not same.differ(s, old.root, new.root) then
     return nil, true
   end

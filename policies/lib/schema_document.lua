@@ -1,12 +1,10 @@
--- One JSON Schema document: its draft, what its keywords hold, and where its references lead.
+-- Parses and validates one JSON Schema document. document.open(root, meter) returns:
 --
--- document.open(root, meter) reads a document and refuses it when a rule is broken. What it returns:
---
---   root, draft    the document; 4, 6, 7, 2019 or 2020
---   keywords       the keywords that the draft defines, by name (schema_keywords)
---   schemas        every schema of the document that is an object, in the order it was found
---   edges          of each of them: list of { keyword=, how=, key=, target= }, one for each schema in it or referred to
---   asserting      of each of them: how many of its keywords can refuse a value, $ref left out
+--   root, draft    the document, and 4, 6, 7, 2019 or 2020
+--   keywords       the draft's keywords by name (see schema_keywords)
+--   schemas        all object schemas, in discovery order
+--   edges          per schema: a list of { keyword=, how=, key=, target= } for its subschemas and references
+--   asserting      per schema: the number of keywords that can reject a value, excluding $ref
 
 local base = require "lib.schema_base"
 local keywords = require "lib.schema_keywords"
@@ -15,8 +13,8 @@ local document = {}
 
 local NESTING_MAX = 64
 
--- An $id below the root opens a resource of its own, in which "#" means something else. One that begins with "#" is but
--- a name for its place.
+-- An $id below the root starts a new resource, which changes the meaning of "#". An $id that starts with "#" is only
+-- an anchor.
 local function opens_resource(doc, schema)
   local id = base.is_object(schema) and schema[doc.id_name]
   return type(id) == "string" and schema ~= doc.root and id ~= "" and string.sub(id, 1, 1) ~= "#"
@@ -24,7 +22,7 @@ end
 
 -- ---- references ----
 
--- %xx in a fragment.
+-- Decodes %xx in a fragment.
 local function decode_percent(text)
   local out, i = {}, 1
   while i <= #text do
@@ -37,7 +35,7 @@ local function decode_percent(text)
   return table.concat(out)
 end
 
--- ~1 and ~0 in a pointer.
+-- Decodes ~1 and ~0 in a pointer.
 local function decode_tilde(text)
   local out, i = {}, 1
   while i <= #text do
@@ -75,7 +73,7 @@ local function follow_pointer(doc, text)
   return at, nested
 end
 
--- What a reference leads to; nil: nothing. Anchors are all known once the document was walked.
+-- Returns a reference's target, or nil. Anchors resolve only after the document has been walked.
 function document.target(doc, reference)
   if doc.pointers[reference] ~= nil then
     return doc.pointers[reference]
@@ -90,14 +88,13 @@ function document.target(doc, reference)
   return doc.pointers[reference]
 end
 
--- A reference by pointer, with nothing beside it that could refuse a value, stands for its target.
+-- A pointer reference without other constraints is an alias for its target.
 local function stands_for_another(doc, schema)
   local reference = type(schema) == "table" and schema["$ref"]
   return reference and doc.asserting[schema] == 0 and (reference == "#" or string.sub(reference, 2, 2) == "/")
 end
 
--- Follows references of that kind. Returns where they end, and the last one followed. A loop of nothing but references
--- accepts nothing: false.
+-- Follows aliases. Returns the final schema and the last reference followed. A cycle of aliases resolves to false.
 function document.resolve(doc, schema)
   if not stands_for_another(doc, schema) then
     return schema, nil
@@ -115,7 +112,7 @@ function document.resolve(doc, schema)
   return schema, last
 end
 
--- Does a schema, looked at where it stands, accept every value?
+-- Returns true if the schema accepts every value.
 function document.is_open(doc, schema)
   return schema == true or type(schema) == "table" and schema["$ref"] == nil and doc.asserting[schema] == 0
 end
@@ -124,12 +121,12 @@ end
 
 local function note_anchor(doc, at, keyword, name, schema)
   if doc.anchors[name] ~= nil then
-    base.refuse(at.path, keyword, "the same name stands twice")
+    base.refuse(at.path, keyword, "duplicate name")
   end
   doc.anchors[name] = schema
 end
 
--- Names a schema goes by in references: "#name".
+-- Records the schema's anchors, which references use as "#name".
 local function note_anchors(doc, at, schema)
   for _, keyword in ipairs{ "$anchor", "$dynamicAnchor" } do
     if doc.keywords[keyword] and schema[keyword] ~= nil then
@@ -146,7 +143,7 @@ local walk
 
 local function walk_reference(doc, at, name, keyword, schema, edges)
   if at.nested then
-    base.refuse(at.path, name, "a reference inside a schema with an $id of its own is not understood")
+    base.refuse(at.path, name, "references inside a subschema with its own $id are not supported")
   end
   base.spend(doc.meter, 4)
   local reference = schema[name]
@@ -155,11 +152,11 @@ local function walk_reference(doc, at, name, keyword, schema, edges)
   doc.references[#doc.references + 1] = { edge = edge, text = reference, schema = schema }
 end
 
--- One schema in a keyword; `token` is its name or its place there, nil for one alone.
+-- Walks one subschema of a keyword. `token` is its name or index, or nil if the keyword has only one.
 local function walk_part(doc, at, name, keyword, part, token, edges)
   if name == "dependencies" and base.is_list(part) then
     if not keywords.are_names(part, doc) then
-      base.refuse(at.path, name, "must hold schemas or lists of names")
+      base.refuse(at.path, name, "must contain schemas or lists of names")
     end
     return
   end
@@ -195,12 +192,12 @@ local function walk_parts(doc, at, name, keyword, value, edges)
   at.keyword, at.depth = outer, depth
 end
 
--- A schema that is an object.
+-- Walks an object schema.
 local function walk_object(doc, at, schema)
   local edges, asserting, known = {}, 0, doc.keywords
   doc.edges[schema] = edges
   doc.schemas[#doc.schemas + 1] = schema
-  -- Up to draft 7 validators look at nothing beside a $ref; definitions may stand there all the same.
+  -- Up to draft 7, validators ignore the siblings of $ref, but they may still contain definitions.
   local beside = schema["$ref"] ~= nil and doc.draft <= 7 and {} or edges
   local named = schema[doc.id_name] ~= nil
   local nested = at.nested
@@ -231,13 +228,12 @@ local function walk_object(doc, at, schema)
   end
 end
 
--- `at` is where the walk stands: the path, how many containers are open, the keyword that led here, and whether this is
--- inside a resource of its own.
+-- `at` is the current position: path, nesting depth, parent keyword, and whether it is inside a nested resource.
 function walk(doc, at, schema)
   base.spend(doc.meter, 5)
   if type(schema) == "boolean" then
     if doc.draft == 4 and at.keyword ~= "additionalProperties" and at.keyword ~= "additionalItems" then
-      base.refuse(at.path, at.keyword, "must be an object: boolean schemas came with draft 6")
+      base.refuse(at.path, at.keyword, "must be an object: boolean schemas require draft 6 or later")
     end
   elseif not base.is_object(schema) then
     base.refuse(at.path, at.keyword, "must be a schema: an object or a boolean")
@@ -248,12 +244,12 @@ function walk(doc, at, schema)
   end
 end
 
--- Gives one reference its target, and walks what stands only behind references.
+-- Resolves one reference, and walks its target if that has not been visited.
 local function settle(doc, reference)
   local text, edge = reference.text, reference.edge
   local target = document.target(doc, text)
   if target == nil then
-    base.refuse_schema(doc, reference.schema, edge.keyword, "leads to nothing")
+    base.refuse_schema(doc, reference.schema, edge.keyword, "cannot be resolved")
   elseif type(target) ~= "table" or not doc.edges[target] then
     local path = { base = string.sub(text, 2) }
     walk(doc, { path = path, depth = 1, keyword = edge.keyword, nested = doc.nested[text] }, target)
@@ -265,7 +261,7 @@ local function is_by_name(text)
   return text ~= "#" and string.sub(text, 2, 2) ~= "/"
 end
 
--- Those by name come last: by then all names are known. The list may grow while references are settled.
+-- Resolves anchors last, when all are known. The list may grow during the loop.
 local function settle_references(doc)
   local by_name, i = {}, 1
   while doc.references[i] do
@@ -281,7 +277,7 @@ local function settle_references(doc)
   end
 end
 
--- Reads a document. `accepted`: it is the current version, so its patterns are not judged again.
+-- Reads a document. `accepted` marks the current version, whose patterns are not validated again.
 function document.open(root, meter, accepted)
   if root ~= true and not base.is_object(root) then
     base.refuse({}, "schema", "must be an object or true")

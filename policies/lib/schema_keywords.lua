@@ -1,12 +1,12 @@
--- The keywords of JSON Schema: which drafts define them, what they may hold, and how the schemas in them are applied.
--- A keyword that the draft does not define is an annotation to a validator, and so it is here.
+-- JSON Schema keywords: their drafts, valid values, and how their subschemas apply. As in validators, a keyword that
+-- the draft does not define is an annotation.
 
 local base = require "lib.schema_base"
 local pattern = require "lib.schema_pattern"
 
 local keywords = {}
 
--- ---- what keywords hold: each function answers nil, or what was expected ----
+-- ---- value checks: each returns nil, or an error message ----
 
 local function is_text(value)
   return type(value) ~= "string" and "must be a string" or nil
@@ -16,12 +16,12 @@ local function is_flag(value)
   return type(value) ~= "boolean" and "must be true or false" or nil
 end
 
--- A number in Lua ends at 1e308: what is larger cannot be compared.
+-- Numbers above 1e308 overflow in Lua and cannot be compared.
 local function is_number(value)
   if type(value) ~= "number" then
     return "must be a number"
   end
-  return (value == math.huge or value == -math.huge) and "is too large a number" or nil
+  return (value == math.huge or value == -math.huge) and "is too large" or nil
 end
 
 local function is_positive(value)
@@ -29,10 +29,10 @@ local function is_positive(value)
 end
 
 local function is_count(value)
-  return is_number(value) or (value < 0 or value % 1 ~= 0) and "must be a whole number from 0 up" or nil
+  return is_number(value) or (value < 0 or value % 1 ~= 0) and "must be a non-negative integer" or nil
 end
 
--- Draft 4 has flags beside minimum and maximum, later drafts numbers of their own.
+-- Exclusive bounds are booleans in draft 4 and numbers in later drafts.
 local function is_exclusive(value, doc)
   if doc.draft == 4 then
     return is_flag(value)
@@ -56,7 +56,7 @@ local function is_names(value, doc)
   local seen = {}
   for _, name in ipairs(value) do
     if type(name) ~= "string" or seen[name] then
-      return "must be a list of names, each once"
+      return "must be a list of unique names"
     end
     seen[name] = true
   end
@@ -64,21 +64,21 @@ local function is_names(value, doc)
 end
 
 local function is_required(value, doc)
-  return is_names(value, doc) or doc.draft == 4 and #value == 0 and "must name something" or nil
+  return is_names(value, doc) or doc.draft == 4 and #value == 0 and "must not be empty" or nil
 end
 
 local TYPES = { null = true, boolean = true, object = true, array = true, number = true, string = true, integer = true }
 
 local function is_type(value)
   if type(value) == "string" then
-    return not TYPES[value] and "there is no type " .. base.show(value) or nil
+    return not TYPES[value] and "unknown type " .. base.show(value) or nil
   elseif not base.is_list(value) or #value == 0 then
     return "must be a type or a list of types"
   end
   local seen = {}
   for _, name in ipairs(value) do
     if not TYPES[name] or seen[name] then
-      return "must list types, each once; " .. base.show(name) .. " is none or stands twice"
+      return "must list unique types; " .. base.show(name) .. " is unknown or repeated"
     end
     seen[name] = true
   end
@@ -86,7 +86,7 @@ local function is_type(value)
 end
 
 local function is_enum(value, doc)
-  return is_list(value) or doc.draft <= 6 and #value == 0 and "must list something" or nil
+  return is_list(value) or doc.draft <= 6 and #value == 0 and "must not be empty" or nil
 end
 
 local function is_pattern(value, doc)
@@ -119,10 +119,10 @@ local function is_names_map(value, doc)
 end
 
 local function is_schema_list(value)
-  return (not base.is_list(value) or #value == 0) and "must be a list of schemas, not an empty one" or nil
+  return (not base.is_list(value) or #value == 0) and "must be a non-empty list of schemas" or nil
 end
 
--- The reference is never repeated in the answer: it may be anything.
+-- The reference is untrusted, so the error does not repeat it.
 local function is_reference(value)
   if type(value) ~= "string" or string.sub(value, 1, 1) ~= "#" then
     return "only a reference inside the document is allowed, '#...'"
@@ -136,7 +136,7 @@ local DRAFTS = {
   ["json-schema.org/draft-04/schema"] = 4,
 }
 
--- The draft that a $schema names, with http or https, with or without an empty fragment; nil: none.
+-- Returns the draft named by a $schema URL, or nil. Accepts http, https and an empty fragment.
 function keywords.draft(value)
   if type(value) ~= "string" or #value > 100 then
     return nil
@@ -151,38 +151,38 @@ function keywords.draft(value)
 end
 
 local function is_same_draft(value, doc)
-  return keywords.draft(value) ~= doc.draft and "names another draft than the root" or nil
+  return keywords.draft(value) ~= doc.draft and "must name the same draft as the root" or nil
 end
 
 -- ---- the keywords ----
 
--- Can refuse a value.
+-- Defines a keyword that can reject a value.
 local function asserts(check, since, till)
   return { check = check, asserts = true, since = since or 4, till = till or 2020 }
 end
 
--- Refuses nothing.
+-- Defines an annotation keyword.
 local function notes(check, since)
   return { check = check, since = since or 4, till = 2020 }
 end
 
--- Holds schemas: "one", a "list", a "map" by name, or "items", a list or one (see keywords.form). They are applied
--- to the same value ("here",
--- or "negated" where failing counts too), to values inside it ("child"), or not at all ("store").
+-- Defines a keyword with subschemas. `form` is "one", "list", "map" or "items" (one or a list). `how` says what they
+-- apply to: the same value ("here", or "negated" if failure matters too), nested values ("child") or nothing
+-- ("store").
 local function applies(form, how, check, since, till)
   local keyword = asserts(check, since, till)
   keyword.form, keyword.how = form, how
   return keyword
 end
 
--- Holds schemas that only a reference applies.
+-- Defines a keyword whose subschemas apply only through references.
 local function stores()
   local keyword = notes(is_object)
   keyword.form, keyword.how = "map", "store"
   return keyword
 end
 
--- Gives its schema a name for references.
+-- Defines an anchor keyword.
 local function names(since)
   local keyword = notes(is_text, since)
   keyword.names = true
@@ -234,7 +234,7 @@ local KEYWORDS = {
   dependentRequired = asserts(is_names_map, 2019),
   contentEncoding = asserts(is_text, 7),
   contentMediaType = asserts(is_text, 7),
-  contentSchema = applies("one", "store", nil, 2019), -- validators look at the bytes only if told to
+  contentSchema = applies("one", "store", nil, 2019), -- validators ignore it by default
 
   allOf = applies("list", "here", is_schema_list),
   anyOf = applies("list", "here", is_schema_list),
@@ -244,7 +244,7 @@ local KEYWORDS = {
   ["then"] = applies("one", "here", nil, 7),
   ["else"] = applies("one", "here", nil, 7),
   dependentSchemas = applies("map", "here", is_object, 2019),
-  dependencies = applies("map", "here", is_object), -- where a list of names may stand for a schema
+  dependencies = applies("map", "here", is_object), -- values may also be lists of names
   properties = applies("map", "child", is_object),
   patternProperties = applies("map", "child", is_pattern_map),
   additionalProperties = applies("one", "child"),
@@ -255,11 +255,11 @@ local KEYWORDS = {
   additionalItems = applies("one", "child", nil, 4, 2019),
   contains = applies("one", "child", nil, 6),
   unevaluatedItems = applies("one", "child", nil, 2019),
-  ["$defs"] = stores(), -- drafts before 2019-09 do not know it, and references into it work all the same
+  ["$defs"] = stores(), -- references into it also work in drafts before 2019-09
   definitions = stores(),
 }
 
--- How a keyword's value holds schemas: "one", "list" or "map"; nil: it holds none.
+-- Returns how the value contains subschemas: "one", "list", "map" or nil.
 function keywords.form(keyword, value)
   local form = keyword.form
   if form == "items" then

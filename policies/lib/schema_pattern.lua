@@ -1,19 +1,19 @@
--- Regular expressions of a schema. Brokers check them with RE2 (Go), in linear time; what RE2 does not have is refused.
+-- Validates a schema's regular expressions. Brokers match them with RE2, so other syntax is rejected.
 --
--- Linear time still pays for every partial match that is alive. Narad counts the steps that RE2 takes for a byte and
--- allows 32. The rule here is simpler: a pattern has at most 64 positions, those under a counted repetition taken as
--- often as it counts, or 2,000 when it is anchored with ^ and so begins at one place only; and at most 1,024 bytes.
+-- Matching takes linear time, but each live partial match adds to the cost per byte. Narad allows 32 steps per byte.
+-- The rule here is simpler: with counted repetitions expanded, a pattern may have 64 positions, or 2,000 if it is
+-- anchored with ^. Its source may have 1,024 bytes.
 
 local pattern = {}
 
 local LENGTH_MAX = 1024
 local POSITIONS_MAX = 64
 local ANCHORED_MAX = 2000
-local REPEAT_MAX = 1000 -- RE2's own
+local REPEAT_MAX = 1000 -- RE2's limit
 local GROUPS_MAX = 50
-local COSTS_TOO_MUCH = "matching costs too much: anchor it with ^ or shorten its repetitions"
+local COSTS_TOO_MUCH = "too expensive to match: anchor it with ^ or shorten its repetitions"
 
--- Bytes by name, for there is a number for each byte of the pattern below.
+-- Byte values by name.
 local B = {}
 for i = 32, 126 do
   B[string.char(i)] = i
@@ -21,10 +21,10 @@ end
 
 local BRACE = B["{"]
 
--- Bytes that are not literal. A brace is, unless a count is in it.
+-- Metacharacters. A brace is literal unless it contains a count.
 local SPECIAL = {}
 local REPEATS = {}
--- Letters and digits that may stand behind a backslash.
+-- Letters and digits that may follow a backslash.
 local ESCAPES = {}
 local function fill(set, text)
   for i = 1, #text do
@@ -64,7 +64,7 @@ local function skip_escape(p)
   if not byte then
     fault("ends with a backslash")
   elseif is_alnum(byte) and not ESCAPES[byte] then
-    fault("RE2 has no \\" .. string.char(byte))
+    fault("RE2 does not support \\" .. string.char(byte))
   end
   p.at = p.at + 2
   if byte == B["Q"] then
@@ -80,13 +80,13 @@ local function skip_escape(p)
   end
 end
 
--- The byte that ends a range which begins at the literal byte here; nil: there is none, or not of plain bytes.
+-- Returns the last byte of the range that starts here, or nil if this is not a range of literal bytes.
 local function range_end(p)
   local to = p[p.at + 1] == B["-"] and p[p.at + 2]
   return to and to ~= B["]"] and to ~= B["\\"] and to < 128 and p[p.at] < 128 and to or nil
 end
 
--- Steps over the class at the bracket. A bracket that closes is literal where the class begins.
+-- Skips a character class. A closing bracket at its start is literal.
 local function skip_class(p)
   p.at = p.at + (p[p.at + 1] == B["^"] and 2 or 1)
   local first = p.at
@@ -133,12 +133,12 @@ local function read_count(p)
   end
   p.at = p.at + 1
   if most > REPEAT_MAX or least > most then
-    fault("a repetition counts to at most " .. REPEAT_MAX .. ", the smaller number first")
+    fault("repetition counts must be at most " .. REPEAT_MAX .. ", the smaller number first")
   end
   return math.max(most, 1)
 end
 
--- Steps over what begins a group, to its body. True when it is flags alone, "(?i)", which has none.
+-- Skips to a group's body. Returns true for a flag group such as "(?i)", which has no body.
 local function skip_group_head(p)
   p.at = p.at + 1
   if p[p.at] ~= B["?"] then
@@ -146,16 +146,16 @@ local function skip_group_head(p)
   end
   local one, two = p[p.at + 1], p[p.at + 2]
   if one == B["="] or one == B["!"] or one == B["<"] and (two == B["="] or two == B["!"]) then
-    fault("RE2 has no lookaround")
+    fault("RE2 does not support lookaround")
   elseif one == B["<"] or one == B["P"] and two == B["<"] then
-    skip_past(p, B[">"], "a group's name does not end")
+    skip_past(p, B[">"], "unterminated group name")
     return false
   end
   p.at = p.at + 1
   while p[p.at] ~= B[":"] and p[p.at] ~= B[")"] do
     local flag = p[p.at] and string.char(p[p.at]) or "?"
     if not string.find("imsU-", flag) then
-      fault("there is no such kind of group")
+      fault("unknown group type")
     end
     p.at = p.at + 1
   end
@@ -183,13 +183,13 @@ end
 -- Reads up to the end of a group or of the pattern. Returns how many positions it has.
 function read_body(p, depth)
   local total = 0
-  local last = nil -- positions of what a repetition would repeat
+  local last = nil -- positions in the last repeatable item
   while p[p.at] do
     local byte = p[p.at]
     local count = byte == BRACE and read_count(p)
     if not SPECIAL[byte] and not count then
       p.at = p.at + 1
-      if byte < 0x80 or byte >= 0xC0 then -- else the rest of one character
+      if byte < 0x80 or byte >= 0xC0 then -- skip UTF-8 continuation bytes
         last = 1
         total = total + 1
       end
@@ -222,7 +222,7 @@ function read_body(p, depth)
   return total
 end
 
--- What is wrong with a pattern; nil: nothing.
+-- Returns an error message for an invalid pattern, or nil.
 function pattern.fault(text)
   if #text > LENGTH_MAX then
     return "a pattern has at most " .. LENGTH_MAX .. " bytes"
@@ -242,7 +242,7 @@ function pattern.fault(text)
   return p[p.at] and ") without (" or nil
 end
 
--- May a name match the pattern? True unless the pattern is plain text, with ^ before or $ behind, that is not there.
+-- Returns false only if the pattern is a literal, optionally anchored, that the name does not match.
 function pattern.may_match(text, name)
   if #text > LENGTH_MAX or #name > LENGTH_MAX then
     return true

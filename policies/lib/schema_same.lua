@@ -1,8 +1,7 @@
--- Comparing pairs of schemas, an old one and a new one: what was found before, and whether they are identical.
+-- Memoised equality of an old and a new schema.
 --
--- `s` is the state of one comparison, made by same.begin. Functions that compare answer nil or false when all is
--- well, else
--- the reason: a text, or true where nobody asks for one.
+-- `s` is the comparison state from same.begin. Comparisons return nil or false on success. Otherwise they return the
+-- reason, or true in quiet mode.
 
 local base = require "lib.schema_base"
 local document = require "lib.schema_document"
@@ -13,8 +12,8 @@ local same = {}
 function same.begin(old, new, meter)
   return {
     old = old, new = new, keywords = new.keywords, meter = meter,
-    path = {},      -- where the comparison stands
-    quiet = 0,      -- above 0: reasons are not asked for
+    path = {},      -- current position
+    quiet = 0,      -- above 0, reasons are not built
     literal = true, -- see same.differ
     depth = 0,
     refers = #old.references > 0 or #new.references > 0,
@@ -26,13 +25,11 @@ function same.reason(s, keyword, text)
   return s.quiet > 0 or base.reason(s.path, keyword, text)
 end
 
--- Looks a pair up in `memo` or has it judged by `run`, during which it counts as good. When a pair turns out bad,
--- all that
--- was found good meanwhile is forgotten, since it may rest on it. What was found bad stays bad: fewer assumptions make
--- nothing better.
+-- Returns the memoised result for a pair, or computes it with `run` while assuming that the pair is compatible. On
+-- failure, successes found under that assumption are discarded. Failures remain valid without it.
 function same.remember(s, memo, old, new, run)
   if not s.refers then
-    return run(s, old, new) -- without references no pair comes again
+    return run(s, old, new) -- without references, no pair repeats
   end
   local row = memo[old]
   if not row then
@@ -49,7 +46,7 @@ function same.remember(s, memo, old, new, run)
   row[new] = false
   s.depth = s.depth + 1
   if s.depth > base.DEPTH_MAX then
-    error({ refused = "references lead deeper than " .. base.DEPTH_MAX .. " schemas: too deep to be compared" })
+    error({ refused = "references are nested deeper than " .. base.DEPTH_MAX .. " schemas: too deep to be compared" })
   end
   why = run(s, old, new)
   s.depth = s.depth - 1
@@ -63,7 +60,7 @@ function same.remember(s, memo, old, new, run)
   return why or false
 end
 
--- May differ without a new version. Only of schemas: a property may have such a name.
+-- Keywords that may change without a new version. Properties with these names are not annotations.
 local ANNOTATIONS = {
   title = true, description = true, examples = true, ["$comment"] = true, default = true, deprecated = true,
   readOnly = true, writeOnly = true,
@@ -78,7 +75,7 @@ local function part_differs(s, old, new)
   return same.differ(s, old, new)
 end
 
--- The values of one keyword.
+-- Compares the values of one keyword.
 function same.parts_differ(s, keyword, old, new)
   local form = keyword and keyword.form and keywords.form(keyword, old)
   if keyword and keyword.reference and not s.literal then
@@ -109,7 +106,7 @@ function same.parts_differ(s, keyword, old, new)
   return same.differ(s, old, new)
 end
 
--- Does the keyword count? Taken literally all do but annotations, else those that can refuse a value.
+-- In literal mode, every keyword except annotations is compared. Otherwise only those that can reject a value are.
 local function counts(s, name)
   if s.literal then
     return not ANNOTATIONS[name]
@@ -131,8 +128,8 @@ local function objects_differ(s, old, new)
   return false
 end
 
--- Do two schemas differ in more than annotations? Taken literally (s.literal) in anything else, otherwise in what can
--- refuse a value, seen through references.
+-- Compares two schemas, ignoring annotations. Unless s.literal is set, it follows references and compares only
+-- constraints.
 function same.differ(s, old, new)
   base.spend(s.meter, 2)
   if s.literal then

@@ -1,13 +1,10 @@
--- Shapes of a document that a validator pays for, or stumbles over, beyond what a payload's size accounts for. Refused:
+-- Rejects schemas whose validation is exponential or ambiguous:
 --
---   - more than 64 ways from one value to one schema, counted over all levels: a chain of definitions that each apply
---     the next one twice doubles the work with every link;
---   - recursion that reaches the same inner value twice on one level, as allOf does with two branches that both recurse
---     through `items`: the work doubles with every level of the payload;
---   - a cycle of references that applies a schema to the same value again through not, if or oneOf: where failing
---     counts, the result would depend on where the cycle was entered.
+--   - more than 64 paths apply one schema to one value, as when each definition in a chain applies the next twice;
+--   - recursion reaches a nested value twice per level, as when two allOf branches both recurse through `items`;
+--   - a reference cycle passes through not, if or oneOf, so the result depends on where the cycle is entered.
 --
--- Only references make such shapes, so a document without any passes at once.
+-- All of these need references, so a document without any passes immediately.
 
 local base = require "lib.schema_base"
 local pattern = require "lib.schema_pattern"
@@ -20,7 +17,7 @@ local function refuse(doc, schema, text)
   base.refuse_schema(doc, schema, "$ref", text)
 end
 
--- A schema that is one reference and nothing else meets what its target meets; nil: a loop, or a boolean.
+-- Follows schemas that are only a reference. Returns nil for a cycle or a boolean schema.
 local function skip_references(doc, schema)
   local seen = {}
   base.spend(doc.meter, 2)
@@ -76,13 +73,13 @@ local function find_components(doc)
   return component
 end
 
--- ---- what is applied inside a value ----
+-- ---- schemas applied to nested values ----
 
 local OF_OBJECTS = {
   properties = true, patternProperties = true, additionalProperties = true, unevaluatedProperties = true,
 }
 
--- Can two schemas that are applied inside a value meet in the same inner value? When in doubt they can.
+-- Returns true if two subschemas might apply to the same nested value.
 local function can_meet(a, b)
   local one, two = a.edge.keyword, b.edge.keyword
   local key, other = a.edge.key, b.edge.key
@@ -91,17 +88,17 @@ local function can_meet(a, b)
   elseif OF_OBJECTS[one] ~= OF_OBJECTS[two] then
     return false
   elseif one == "properties" and two == "properties" or key and other and not OF_OBJECTS[one] then
-    return key == other -- of tuples the keys are places
+    return key == other -- tuple keys are indexes
   elseif one == "properties" and two == "patternProperties" then
     return pattern.may_match(other, key)
   elseif one == "patternProperties" and two == "properties" then
     return pattern.may_match(key, other)
   end
-  -- Within one schema, `additional` and `unevaluated` are what the others leave, and `items` what the tuple leaves.
+  -- Within one schema, `additional`, `unevaluated` and `items` apply only where the other keywords do not.
   return a.owner ~= b.owner or one == two or one == "contains" or two == "contains"
 end
 
--- From this inner schema the recursion comes back to the value's own.
+-- Records an edge through which recursion returns to the owner's schema.
 local function note_recursion(s, owner, edge)
   local met = { owner = owner, edge = edge }
   local by_name = edge.keyword == "properties"
@@ -140,19 +137,19 @@ local function note_inner(s, owner, edge)
   end
 end
 
--- ---- what one value meets ----
+-- ---- schemas applied to the same value ----
 
--- Goes every way from a schema to others that are applied to the same value. `depth` and `negated` count the steps and
--- the negations on the way here.
+-- Visits every path to schemas that apply to the same value. `depth` and `negated` count the path's steps and
+-- negations.
 local function follow(s, schema, depth, negated)
   base.spend(s.doc.meter, 2)
   s.ways[schema] = (s.ways[schema] or 0) + s.weight
   if s.ways[schema] > WAYS_MAX then
     refuse(s.doc, schema, "one value reaches this schema in more than " .. WAYS_MAX .. " ways")
   elseif depth > base.DEPTH_MAX then
-    refuse(s.doc, schema, "more than " .. base.DEPTH_MAX .. " schemas apply one through the other to one value")
+    refuse(s.doc, schema, "more than " .. base.DEPTH_MAX .. " chained schemas apply to one value")
   end
-  s.negated[schema] = negated -- while it is on the way
+  s.negated[schema] = negated -- set while the schema is on the current path
   for _, edge in ipairs(s.doc.edges[schema]) do
     local to = edge.target
     local inner = negated + (edge.how == "negated" and 1 or 0)
@@ -170,9 +167,7 @@ local function follow(s, schema, depth, negated)
   s.negated[schema] = nil
 end
 
--- The schemas that are applied to a value to begin with: the root's, those of inner values, and definitions, each
--- before
--- what it leads to.
+-- Lists the starting points in topological order: the root, the schemas of nested values, and definitions.
 local function find_entries(doc, component)
   local entries, seen = {}, {}
   local function enter(schema)
@@ -205,7 +200,7 @@ function shape.check(doc)
     return
   end
   local component = find_components(doc)
-  local weights = {} -- by component: in how many ways a value may meet its schemas from the levels above
+  local weights = {} -- per component: the number of paths that reach it from outer levels
   for _, entry in ipairs(find_entries(doc, component)) do
     local weight = weights[component[entry]] or 1
     if #doc.edges[entry] > 0 or weight > WAYS_MAX then

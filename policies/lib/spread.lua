@@ -1,13 +1,12 @@
--- Places partitions where there are fewest: spread.place(cluster, topic, partitions, options).
+-- Places partitions on the least loaded members: spread.place(cluster, topic, partitions, options).
 --
--- The leader goes to the member that leads and owns the fewest, the other copies to those that hold the fewest (ties:
--- the smallest id). Copies of one partition do not share a site while there is another, and the leader of a child
--- topic's partition keeps away from the site of its parent's. With too few members there are fewer copies. Options, all
--- functions of a member's record:
+-- The leader goes to the member that owns the fewest partitions, and the other replicas to those that hold the fewest.
+-- Ties go to the lower id. Where possible, replicas use different sites and a child's leader avoids its parent's site.
+-- With too few members, a partition gets fewer replicas. Options:
 --
---   weight   how much it shall have beside a member with 1
---   site     what is lost together: its rack, else itself, if not given
---   fits     may it have this topic at all
+--   weight(member)   relative capacity; default 1
+--   site(member)     failure domain; default: the "rack" tag, or else the member itself
+--   fits(member)     whether the member may hold this topic
 
 local spread = {}
 
@@ -15,7 +14,7 @@ local function site_of(member)
   return member.tags.rack or member.id
 end
 
--- What each member holds now, with what this call adds to it.
+-- Returns each eligible member's load. The caller adds its own placements.
 local function holdings(cluster, options)
   local held = {}
   for _, m in ipairs(cluster:members{ status = "alive", draining = false, placeable = true }) do
@@ -30,7 +29,7 @@ local function holdings(cluster, options)
   return held
 end
 
--- The first of `held` that may be taken: in a site that is not `shared` if there is one, and with the fewest of `what`.
+-- Returns the member not yet taken with the lowest count of `what`, preferring a site outside `shared`.
 local function fewest(held, taken, shared, what)
   local best, best_apart
   for _, h in ipairs(held) do
@@ -43,7 +42,7 @@ local function fewest(held, taken, shared, what)
   return best
 end
 
--- One partition: its leader and the other copies.
+-- Chooses one partition's replicas, leader first.
 local function copies_of(held, count, beside)
   local copies, taken, sites = {}, {}, {}
   for i = 1, math.min(count, #held) do
@@ -68,7 +67,7 @@ function spread.place(cluster, topic, partitions, options)
     local copies = copies_of(held, count, owner and (options.site or site_of)(owner) or "")
     owners[p] = count > 1 and copies or copies[1]
   end
-  return owners, string.format("%d of %d copies, leaders on the least loaded of %d members", math.min(count, #held),
+  return owners, string.format("%d of %d replicas, leaders on the least loaded of %d members", math.min(count, #held),
     count, #held)
 end
 

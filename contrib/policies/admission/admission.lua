@@ -1,18 +1,18 @@
--- Who may do what, beyond grants: protected topics, names, quotas. Keep the rules that you want.
+-- Example admission rules: protected topics, naming and quotas. Keep the ones that you need.
 --
--- Each rule gets the cluster and the request and returns why it refuses, or nothing. The user admin is never asked, so
--- nobody is locked out.
+-- Each rule returns a reason to reject the request, or nothing. The user admin bypasses admission, so a mistake here
+-- cannot lock you out.
 
-local TEAMS = { pay = true, shop = true } -- a topic's name begins with its team's
+local TEAMS = { pay = true, shop = true } -- allowed topic name prefixes
 local PARTITIONS_OF_TEAM = 500
-local PARTITIONS_DEFAULT = 3 -- of a topic whose maker names no number
+local PARTITIONS_DEFAULT = 3 -- used when the request has no partition count
 
 local function team_of(name)
-  local dot = string.find(name, ".") -- sandboxed: plain text, not a pattern
+  local dot = string.find(name, ".") -- the sandbox's find takes plain text, not a pattern
   return dot and string.sub(name, 1, dot - 1) or ""
 end
 
--- A topic with the label protected=yes is not deleted, and keeps the label.
+-- A topic labelled protected=yes cannot be deleted or lose that label.
 local function protected(cluster, request)
   local topic, labels = request.topic and cluster:topic(request.topic), request.body.labels
   if not topic or topic.labels.protected ~= "yes" then
@@ -20,17 +20,17 @@ local function protected(cluster, request)
   elseif request.op == "topic.delete" then
     return topic.name .. " is protected"
   elseif request.op == "topic.alter" and type(labels) == "table" and labels.protected ~= nil then
-    return "only admin changes the protection of " .. topic.name
+    return "only admin can change the protection of " .. topic.name
   end
 end
 
 local function well_named(_, request)
   if request.op == "topic.create" and not TEAMS[team_of(request.topic)] then
-    return "a topic's name begins with its team's: pay.orders, shop.carts"
+    return "topic names must start with a team prefix, such as pay.orders or shop.carts"
   end
 end
 
--- What a team has in all, with what it asks for.
+-- Limits a team's total partitions, including those in this request.
 local function quota(cluster, request)
   local is_new, asked = request.op == "topic.create", request.body.partitions
   if type(asked) ~= "number" then
@@ -44,7 +44,7 @@ local function quota(cluster, request)
     sum = sum + (topic.name == request.topic and 0 or topic.partitions)
   end
   if sum > PARTITIONS_OF_TEAM then
-    return string.format("%s would have %d partitions, %d are allowed", team, sum, PARTITIONS_OF_TEAM)
+    return string.format("%s would have %d partitions; the quota is %d", team, sum, PARTITIONS_OF_TEAM)
   end
 end
 

@@ -8,7 +8,7 @@ describe("admission", function()
     { name = "pay.orders", partitions = 300, labels = { protected = "yes" } }, { name = "pay.log", partitions = 100 },
   } }
 
-  -- Why the request is refused; nil: it is not.
+  -- Returns the reason for rejecting the request, or nil.
   local function refusal(op, request)
     request.op, request.user = op, "ann"
     request.body = request.body or {}
@@ -27,13 +27,13 @@ describe("admission", function()
   it("wants a team in front of a name", function()
     assert.is_nil(refusal("topic.create", { topic = "shop.carts", body = {} }))
     for _, name in ipairs{ "carts", "payments.x", ".x", "shop" } do
-      assert.matches("begins with its team's", refusal("topic.create", { topic = name, body = {} }))
+      assert.matches("start with a team prefix", refusal("topic.create", { topic = name, body = {} }))
     end
   end)
 
   it("counts what a team has", function()
     assert.is_nil(refusal("topic.create", { topic = "pay.new", body = { partitions = 100 } }))
-    assert.equal("pay would have 501 partitions, 500 are allowed",
+    assert.equal("pay would have 501 partitions; the quota is 500",
       refusal("topic.create", { topic = "pay.new", body = { partitions = 101 } }))
     assert.is_nil(refusal("topic.alter", { topic = "pay.log", body = { partitions = 200 } }))
     assert.matches("501", refusal("topic.alter", { topic = "pay.log", body = { partitions = 201 } }))

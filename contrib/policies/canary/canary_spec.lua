@@ -20,7 +20,7 @@ describe("the canary pool", function()
     local c = veena.cluster{ members = members, topics = topics }
     local yes, why = placement.allowed(c, c:topic("safe"), 0, c:member("x"))
     assert.is_false(yes)
-    assert.equal("safe is for the pool of all others, x is in canary", why)
+    assert.equal("safe belongs to pool (default), but x is in canary", why)
   end)
 
   it("is evened out by itself", function()
@@ -44,7 +44,7 @@ describe("the canary pool", function()
   it("passes the checker", function()
     local r = veena.check({ placement, rebalance }, { clusters = 30 })
     assert(r.ok, r.failures[1] and r.failures[1].message)
-    -- More are astray than may move at once: those that go first go where they stay.
+    -- More partitions are misplaced than may move at once. The first ones must not have to move again.
     r = veena.check({ placement, rebalance }, { seed = 80, clusters = 1 })
     assert(r.ok, r.failures[1] and r.failures[1].message)
   end)

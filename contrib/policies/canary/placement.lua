@@ -1,7 +1,8 @@
--- Pools: members with the tag pool=canary have the topics with the label pool=canary, and no others; so for any name.
+-- Member pools: a topic labelled pool=NAME is placed only on members tagged pool=NAME. Topics and members without a
+-- pool form the default pool.
 --
--- New releases go to the canaries first, and only topics that may be lost are there. Who has no pool has the topics
--- that have none. rebalance.lua beside it goes with this, and moves a topic whose label is changed.
+-- Use this to try a new broker release on expendable topics. Push it together with rebalance.lua, which moves a topic
+-- when its label changes.
 
 local spread = require "lib.spread"
 
@@ -9,12 +10,12 @@ local POOLS = { "canary" }
 
 local placement = { check = { tags = { pool = POOLS }, labels = { pool = POOLS } } }
 
--- The core asks this before every move, also those by hand.
+-- The core calls this before every move, including manual ones.
 function placement.allowed(_, topic, _, member)
   if topic.labels.pool == member.tags.pool then
     return true
   end
-  return false, string.format("%s is for the pool %s, %s is in %s", topic.name, topic.labels.pool or "of all others",
+  return false, string.format("%s belongs to pool %s, but %s is in %s", topic.name, topic.labels.pool or "(default)",
     member.id, member.tags.pool or "none")
 end
 

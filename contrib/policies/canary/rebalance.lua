@@ -1,11 +1,11 @@
--- Goes with placement.lua beside it: the members of a pool hold alike, and what is in the wrong pool leaves it.
+-- Balances each pool and moves partitions out of the wrong pool. Push it together with placement.lua.
 
 local balance = require "lib.balance"
 
 local rebalance = { check = { spread = 1 } }
 
--- Looked through are topics and members that name a pool, which are few: first the topics' partitions that are not
--- there, then what else the members have.
+-- Lists the partitions that are in the wrong pool. Only topics and members with a pool need checking, and they are
+-- few.
 local function strays(cluster)
   local found = {}
   for topic in cluster:topics() do

@@ -1,10 +1,10 @@
--- By the size of disks: a member with twice the disk gets twice the partitions.
+-- Weights members by their "disk_gib" tag: twice the disk gets twice the partitions.
 --
--- Members say their size by the tag "disk_gib". rebalance.lua beside it goes with this.
+-- Push it together with rebalance.lua.
 
 local spread = require "lib.spread"
 
-local DEFAULT_GIB = 1000 -- of who does not say
+local DEFAULT_GIB = 1000 -- for members without the tag
 
 local placement = { check = { tags = { disk_gib = { "500", "1000", "4000" } } } }
 

@@ -1,8 +1,8 @@
--- Goes with placement.lua beside it: partitions move until each disk is as full as the others.
+-- Balances partitions in proportion to disk size. Push it together with placement.lua.
 
 local balance = require "lib.balance"
 
-local DEFAULT_GIB = 1000 -- of who does not say
+local DEFAULT_GIB = 1000 -- for members without the tag
 
 local rebalance = {}
 

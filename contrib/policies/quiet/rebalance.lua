@@ -1,4 +1,4 @@
--- Quiet hours: while customers work, only members that drain are emptied; the rest is evened out at night.
+-- Quiet hours: during the day, only drain members and restore missing replicas. Balance the load at night.
 
 local balance = require "lib.balance"
 

@@ -1,12 +1,12 @@
--- Over racks: the loss of one takes an equal part of each topic, and one copy of a partition at most.
+-- Spreads each topic evenly over racks, so that losing a rack costs as little as possible.
 --
--- Members say where they stand by the tag "rack"; those without one stand in a rack together. A topic's partitions go
--- over the racks in turn, in each to the member that holds the fewest. Copies of a partition, and a child topic's
--- partition and its parent's, take different racks while there are any left. rebalance.lua beside it goes with this.
+-- A member's rack is its "rack" tag; untagged members share one rack. Partitions go round robin over the racks, and to
+-- the least loaded member in each. Where possible, the replicas of a partition use different racks, and a child's
+-- partition avoids its parent's rack. Push it together with rebalance.lua.
 
 local placement = { check = { tags = { rack = { "r1", "r2", "r3" } } } }
 
--- The racks that have members for new partitions. `used` counts what this call adds, `held` what there is in all.
+-- Lists the racks with eligible members. `used` counts this call's placements, and `held` the total.
 local function racks_of(cluster)
   local racks, by_name = {}, {}
   for _, m in ipairs(cluster:members{ status = "alive", draining = false, placeable = true }) do
@@ -24,7 +24,7 @@ local function racks_of(cluster)
   return racks
 end
 
--- Of racks, or of the members of one: the least used that is not taken.
+-- Returns the least used rack or member that is not taken.
 local function pick(list, taken)
   local best
   for _, item in ipairs(list) do
@@ -41,7 +41,7 @@ local function use(item, taken)
   taken[item.id] = true
 end
 
--- The members of one partition, the leader first. `avoided` is the rack of the parent's.
+-- Chooses a partition's members, leader first. `avoided` is the rack of the parent's partition.
 local function members_of(racks, count, avoided)
   local ids, members, full = {}, {}, {}
   local seen = { [avoided or false] = true }
@@ -56,7 +56,7 @@ local function members_of(racks, count, avoided)
       else
         seen[rack.id], full[rack.id] = true, true
       end
-    elseif next(seen) and pick(racks, full) then -- once round: there are more copies than racks
+    elseif next(seen) and pick(racks, full) then -- more replicas than racks: reuse racks
       seen = {}
       for id in pairs(full) do
         seen[id] = true
@@ -80,7 +80,7 @@ function placement.place(cluster, topic, partitions)
     local ids = members_of(racks, count, owner and (owner.tags.rack or ""))
     owners[p] = count > 1 and ids or ids[1]
   end
-  return owners, string.format("in turn over %d racks", #racks)
+  return owners, string.format("round robin over %d racks", #racks)
 end
 
 return placement

@@ -1,5 +1,5 @@
--- Goes with placement.lua beside it: racks hold alike, whatever number of members they have, and so do the members of
--- each. A child topic's partition keeps away from the rack of its parent's.
+-- Gives each rack an equal load, whatever its size, and balances the members within it. A child's partition avoids its
+-- parent's rack. Push it together with placement.lua.
 
 local balance = require "lib.balance"
 

@@ -118,7 +118,7 @@ FROM ?= $(shell awk '/^[0-9]/ { commit = $$2 } END { print commit }' tests/relea
 OLD_COMMIT := $(shell git rev-parse -q --verify --short '$(FROM)^{commit}' 2>/dev/null)
 OLD_TREE ?= $(if $(OLD_COMMIT),$(B)/from/$(OLD_COMMIT))
 OLD_VEENAD := $(if $(OLD_TREE),$(OLD_TREE)/build/veenad)
-OLD_ENV := $(if $(OLD_TREE),VEENA_OLD_TREE=$(OLD_TREE) VEENAD_OLD=$(OLD_VEENAD) VEENA_OLD=$(OLD_TREE)/build/veena)
+OLD_ENV := $(if $(OLD_TREE),OLD_TREE=$(OLD_TREE) VEENAD_OLD=$(OLD_VEENAD) OLD_VEENA=$(OLD_TREE)/build/veena)
 # The overrides skip optimisation, and let 0.1.0 build with newer compilers and either name of msgpack-c.
 $(B)/from/%/build/veenad:
 	$(say) "BUILD $*"
@@ -136,6 +136,10 @@ spec: $(B)/release/lib/veena/spec.so ## Run the policy specs (SPEC=file, FILTER=
 	$(call LUA_PATHS,release) $(BUSTED) --output=TAP $(if $(FILTER),--filter='$(FILTER)') $(or $(SPEC),$(SPECS))
 cluster: all $(B)/$(VARIANT)/veenad $(CLUSTER_HELPERS) $(OLD_VEENAD) ## Run the cluster tests (SCALE=full, SPEC=file, FILTER=words, VARIANT=tsan)
 	$(call cluster_run,$(VARIANT)) --output=TAP $(if $(FILTER),--filter='$(FILTER)') $(or $(SPEC),tests/cluster)
+
+.PHONY: docs
+docs: all $(CLUSTER_HELPERS) ## Regenerate docs/reference from the programs
+	REWRITE=1 $(call cluster_run,release) --output=TAP tests/cluster/reference_spec.lua
 
 .PHONY: upgrade
 upgrade: all $(CLUSTER_HELPERS) $(OLD_VEENAD) ## Test a rolling upgrade from the last release (FROM=commit)

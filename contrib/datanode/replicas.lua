@@ -1,6 +1,6 @@
 -- Partitions with copies: the leader writes and acknowledges, the others copy, reports say who is in sync.
 --
--- The rules that keep acknowledged records are those of src/service/README.md; the numbers in the comments are theirs.
+-- The rules that keep acknowledged records are in docs/brokers.md; the numbers in the comments are theirs.
 -- Brokers talk through files here as in datanode.lua: a follower asks by a file in its leader's folder and gets records
 -- by one in its own, so that a broker that is dead answers nobody.
 --

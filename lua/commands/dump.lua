@@ -127,7 +127,9 @@ dump.dump = {
 
 -- What is wrong with a line, if anything. A field that nobody reads would be lost without a word.
 local function fault_of(entry)
-  if type(entry) ~= "table" or not FIELDS[entry.kind] then
+  if type(entry) == "table" and type(entry.kind) == "string" and not FIELDS[entry.kind] then
+    return ("unknown kind %q; expected topic, schema or setting"):format(entry.kind)
+  elseif type(entry) ~= "table" or not FIELDS[entry.kind] then
     return "no line of a dump"
   end
   local known = { kind = true }

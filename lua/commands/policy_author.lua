@@ -175,8 +175,8 @@ local function policies_of(c, decision)
 end
 
 local HEAD = [[
--- What the %s policy decided at index %d of the log, made again: decision %s, %s.
--- `veena policy test` runs this, and fails when %s.lua says something else.
+-- Reproduces the %s policy's result at log index %d: decision %s, %s.
+-- `veena policy test` runs this, and fails if %s.lua decides differently.
 
 local veena = require "veena.spec"
 

@@ -39,12 +39,12 @@ local function put_exits(list)
 end
 
 local function veena()
-  title("veena", 1, "asks and changes a veena cluster")
+  title("veena", 1, "manage a veena cluster")
   put(".SH SYNOPSIS\n.B veena\n[options] COMMAND\n.br\n.B veena\n.br\n.B veena \\-e CHUNK")
   put(".SH DESCRIPTION")
-  put("Each command asks a node over HTTP, the next of \\fB\\-\\-url\\fR when one does not answer. Without a command")
-  put("on a terminal it is a Lua session with the same commands as functions; there \\fBhelp()\\fR helps.")
-  put("What may have reached a node is never sent again.")
+  put("veena sends requests over HTTP to the first reachable node in \\fB\\-\\-url\\fR. Without a command, it starts")
+  put("a Lua REPL in which the commands are functions; \\fBhelp()\\fR lists them.")
+  put("A write that may have reached a node is never resent.")
   put(".SH OPTIONS")
   put_options(options.GLOBAL)
   put(".SH COMMANDS")
@@ -66,37 +66,32 @@ local function veena()
     put(".fi")
   end
   put_exits(help.EXITS)
-  put(".SH FILES\n.TP\n.I ~/.veena_history\nlines of earlier sessions")
+  put(".SH FILES\n.TP\n.I ~/.veena_history\nREPL history")
   put(".SH SEE ALSO\n.BR veenad (8)")
 end
 
--- What `veenad --help` prints: ways to call it, one setting after the other, then paragraphs. A setting's line begins
--- with its flag; what is indented further goes on with it.
+-- Converts the output of `veenad --help`: usage lines, groups of options, then notes.
 local function veenad(text)
-  title("veenad", 8, "a node of a veena cluster")
+  title("veenad", 8, "run one node of a veena cluster")
   put(".SH SYNOPSIS")
-  local seen_options, seen_rest = false, false
-  for line in text:gmatch("([^\n]*)\n") do
-    local flag, about = line:match("^  (%-%-%S+ ?%S*)%s*(.*)$")
-    if line:find("^  veenad ") then
-      put(".B %s\n.br", plain(line:sub(3)))
-    elseif flag then
-      if not seen_options then
-        put(".SH DESCRIPTION")
-        put("Keeps this node's replica of the cluster's metadata, serves it over HTTP, and lets policies in Lua decide")
-        put("who owns what. SIGTERM hands leadership over and ends it; SIGHUP loads policies and certificates anew.")
-        put(".SH OPTIONS")
+  for usage in text:gmatch("\n  (veenad [^\n]*)") do
+    put(".B %s\n.br", plain(usage))
+  end
+  put(".SH DESCRIPTION")
+  put("veenad replicates cluster metadata with Raft, serves it over HTTP, and runs the Lua policies that place")
+  put("partitions. SIGTERM transfers leadership and exits. SIGHUP reloads policies and certificates.")
+  put(".SH OPTIONS")
+  local seen_rest = false
+  for paragraph in (text .. "\n"):gmatch("(.-)\n\n") do
+    local group = paragraph:match("^([^\n]*):\n  %-%-")
+    if group then
+      put(".SS %s", group)
+      for flag, about in paragraph:gsub("\n    +", "  "):gmatch("\n  (%-%-.-)  +([^\n]*)") do
+        put(".TP\n\\fB%s\\fR\n%s", plain(flag), plain(about:gsub(" +", " ")))
       end
-      seen_options = true
-      put(".TP\n\\fB%s\\fR", plain(flag))
-      if about ~= "" then
-        put("%s", plain(about))
-      end
-    elseif line == "" and seen_options then
-      put(seen_rest and ".PP" or ".SH NOTES")
+    elseif paragraph:find("^%u") then
+      put("%s\n%s", seen_rest and ".PP" or ".SH NOTES", plain(paragraph))
       seen_rest = true
-    elseif seen_options then
-      put("%s", plain(line:match("^%s*(.*)$")))
     end
   end
   assert(seen_rest, "standard input is not what veenad --help prints")

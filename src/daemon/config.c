@@ -29,11 +29,11 @@ static int read_flags(struct config *c, int argc, char *const *argv, struct flag
 		log_quote(shown, sizeof(shown), word, strlen(word));
 		if (strncmp(word, "--", 2) != 0 || !word[2])
 			return err_set(e, ERR_INVALID,
-			               "\"%s\" is no flag; veenad takes flags only, veenad --help lists them", shown);
+			               "unexpected argument \"%s\"; veenad takes only flags, see veenad --help", shown);
 		const size_t n = strcspn(word + 2, "=");
 		const struct setting *s = config_find((struct str){ word + 2, n });
 		if (!s)
-			return err_set(e, ERR_INVALID, "%s is no flag of veenad; veenad --help lists them", shown);
+			return err_set(e, ERR_INVALID, "unknown flag %s; see veenad --help", shown);
 		struct config_value *a = &out->items[out->count++];
 		*a = (struct config_value){ .s = s,
 			                    .layer = CONFIG_FLAG,
@@ -92,7 +92,7 @@ static int assign_environment(struct config *c, char *const *env, bool config_on
 		if (!s) {
 			char shown[128];
 			return err_set(e, ERR_INVALID,
-			               "the environment variable " ENV_PREFIX "%s is no setting of veenad; unset it",
+			               "unknown environment variable " ENV_PREFIX "%s; unset it, or see veenad --help",
 			               log_quote(shown, sizeof(shown), name.p, name.len));
 		}
 		if (config_only != config_is_file_setting(s))
@@ -126,7 +126,7 @@ static int assign_file(struct config *c, struct err *e)
 		if (!s || config_is_file_setting(s)) {
 			char shown[128];
 			return err_set(e, ERR_INVALID,
-			               "%s: \"%s\" is no setting; veenad --help lists them, with _ for -",
+			               "%s: unknown setting \"%s\"; use the names in veenad --help, with _ for -",
 			               c->config_file, log_quote(shown, sizeof(shown), item->name, strlen(item->name)));
 		}
 		if (item->count > 1 && !config_takes_many(s))
@@ -145,7 +145,7 @@ static int assign_file(struct config *c, struct err *e)
 	return rc;
 }
 
-static void set_defaults(struct config *c)
+void config_set_defaults(struct config *c)
 {
 	const long cores = sysconf(_SC_NPROCESSORS_ONLN);
 	c->http = "127.0.0.1:7942";
@@ -186,7 +186,7 @@ static int find_config_file(struct config *c, const struct flags *flags, char *c
 
 int config_load(struct config *c, int argc, char *const *argv, char *const *env, struct err *e)
 {
-	set_defaults(c);
+	config_set_defaults(c);
 	struct flags flags;
 	int rc = read_flags(c, argc, argv, &flags, e);
 	if (!rc)
@@ -226,7 +226,7 @@ int config_read_file(const char *path, void *out, size_t max, size_t *len, struc
 	if (errnum)
 		return err_set_errno(e, ERR_IO, errnum, "cannot read %s", path);
 	if (is_longer)
-		return err_set(e, ERR_TOO_LARGE, "%s is longer than the %zu bytes that are allowed", path, max);
+		return err_set(e, ERR_TOO_LARGE, "%s is longer than the limit of %zu bytes", path, max);
 	*len = n;
 	return 0;
 }

@@ -51,13 +51,13 @@ static int check_dev(struct config *c, struct err *e)
 		return 0;
 	for (size_t i = 0; i < sizeof(others) / sizeof(others[0]); i++) {
 		if (config_is_set(c, others[i]))
-			return err_set(e, ERR_INVALID, "--dev is one node by itself; --%s does not go with it",
+			return err_set(e, ERR_INVALID, "--dev runs a single node and cannot be combined with --%s",
 			               others[i]);
 	}
 	if (config_is_set(c, "auth") && c->auth)
-		return err_set(e, ERR_INVALID, "--dev is without auth; --auth on does not go with it");
+		return err_set(e, ERR_INVALID, "--dev disables authentication and cannot be combined with --auth on");
 	if (!is_loopback(c->http) || !is_loopback(c->cluster))
-		return err_set(e, ERR_INVALID, "--dev is for loopback only, and %s is not",
+		return err_set(e, ERR_INVALID, "--dev requires a loopback address, not %s",
 		               is_loopback(c->http) ? c->cluster : c->http);
 	c->auth = false;
 	c->bootstrap = true;
@@ -74,7 +74,8 @@ static int read_peers(struct config *c, struct err *e)
 {
 	const size_t n = c->peer_texts.count;
 	if (n > RAFT_SERVERS_MAX)
-		return err_set(e, ERR_INVALID, "--peers: %zu nodes, a cluster has at most %d", n, RAFT_SERVERS_MAX);
+		return err_set(e, ERR_INVALID, "--peers lists %zu nodes; a cluster has at most %d", n,
+		               RAFT_SERVERS_MAX);
 	c->peers = n ? arena_zalloc(&c->arena, n * sizeof(*c->peers)) : NULL;
 	for (size_t i = 0; i < n; i++) {
 		struct node_peer_addr *p = &c->peers[i];
@@ -85,12 +86,11 @@ static int read_peers(struct config *c, struct err *e)
 		if (net_addr_is_wildcard(&addr))
 			return err_set(
 			    e, ERR_INVALID,
-			    "--peers: %s is the address of every machine and of none; write the one where others "
-			    "reach %s",
-			    p->addr, p->name);
+			    "--peers: %s is a wildcard address; use the address at which other nodes reach %s", p->addr,
+			    p->name);
 		for (size_t j = 0; j < i; j++) {
 			if (strcmp(c->peers[j].name, p->name) == 0)
-				return err_set(e, ERR_INVALID, "--peers names the id %s twice; ids are unique",
+				return err_set(e, ERR_INVALID, "--peers names the id %s twice; ids must be unique",
 				               p->name);
 			if (strcmp(c->peers[j].addr, p->addr) == 0)
 				return err_set(e, ERR_INVALID, "--peers gives %s and %s the same address %s",
@@ -122,8 +122,8 @@ static bool is_initial_member(const struct config *c, const char *name)
 static int check_members(const struct config *c, struct err *e)
 {
 	if (c->peer_count > 0 && !find_peer(c, c->id))
-		return err_set(e, ERR_INVALID, "--peers does not hold this node's own id %s; add %s@HOST:PORT", c->id,
-		               c->id);
+		return err_set(e, ERR_INVALID, "--peers does not include this node's own id %s; add %s@HOST:PORT",
+		               c->id, c->id);
 	for (size_t i = 0; i < c->initial_members.count; i++) {
 		const char *name = c->initial_members.items[i];
 		if (!find_peer(c, name))
@@ -135,15 +135,14 @@ static int check_members(const struct config *c, struct err *e)
 	}
 	if (c->peer_count == 0 && c->join.count == 0 && !c->bootstrap)
 		return err_set(e, ERR_INVALID,
-		               "which cluster? give --peers with all its nodes, --join with addresses of a "
-		               "running one, --bootstrap for a new one, or --dev to try veena out");
+		               "no cluster specified; use --peers to list all nodes, --join to join a running cluster, "
+		               "--bootstrap to form a new one, or --dev to try veena");
 	if (c->bootstrap && c->join.count > 0)
 		return err_set(e, ERR_INVALID,
-		               "--bootstrap forms a new cluster and --join enters a running one; give one");
+		               "--bootstrap forms a new cluster and --join joins a running one; use only one of them");
 	if (c->learner && (c->bootstrap || is_initial_member(c, c->id)))
 		return err_set(e, ERR_INVALID,
-		               "--learner has no vote, so it cannot form a cluster: give --join, or leave %s "
-		               "out of --initial-members",
+		               "a --learner cannot form a cluster; use --join, or remove %s from --initial-members",
 		               c->id);
 	return 0;
 }
@@ -173,17 +172,16 @@ static int check_exposure(const struct config *c, struct err *e)
 {
 	const char *open = !is_loopback(c->http) ? "http" : !is_loopback(c->cluster) ? "cluster" : NULL;
 	if (open && !c->auth && !c->allow_insecure)
-		return err_set(
-		    e, ERR_INVALID,
-		    "--%s %s with --auth off: whoever reaches it may change everything; bind 127.0.0.1, or add "
-		    "--allow-insecure if only friends reach it",
-		    open, strcmp(open, "http") == 0 ? c->http : c->cluster);
+		return err_set(e, ERR_INVALID,
+		               "--%s %s with --auth off gives full access to the network; bind 127.0.0.1, or add "
+		               "--allow-insecure on a trusted network",
+		               open, strcmp(open, "http") == 0 ? c->http : c->cluster);
 	/* Without TLS company beyond loopback is open to listeners. */
 	if (!c->cluster_tls && has_company(c) && (remote_peer(c) || !is_loopback(c->cluster)) && !c->allow_insecure)
 		return err_set(e, ERR_INVALID,
-		               "--cluster %s: several nodes without TLS between them; give --cluster-tls-cert, "
-		               "--cluster-tls-key and --cluster-tls-ca, keep them on loopback, or add "
-		               "--allow-insecure if only friends reach that network",
+		               "--cluster %s: traffic between nodes would be sent without TLS; set --cluster-tls-cert, "
+		               "--cluster-tls-key and --cluster-tls-ca, use loopback, or add --allow-insecure on a "
+		               "trusted network",
 		               c->cluster);
 	return 0;
 }
@@ -199,8 +197,8 @@ static int read_secret_file(const char *flag, const char *path, uint8_t out[CONF
 	if (len > 0 && out[len - 1] == '\n') /* as echo and editors leave it */
 		len--;
 	if (len < CONFIG_SECRET_MIN)
-		return err_set(e, ERR_INVALID, "--%s: %s holds %zu bytes; a secret has %d to %d", flag, path, len,
-		               CONFIG_SECRET_MIN, CONFIG_SECRET_MAX);
+		return err_set(e, ERR_INVALID, "--%s: %s contains %zu bytes; a secret must have %d to %d", flag, path,
+		               len, CONFIG_SECRET_MIN, CONFIG_SECRET_MAX);
 	*out_len = len;
 	return 0;
 }
@@ -209,8 +207,7 @@ static int read_secrets(struct config *c, struct err *e)
 {
 	if (c->cluster_secret_previous_file && !c->cluster_secret_file)
 		return err_set(e, ERR_INVALID,
-		               "--cluster-secret-previous-file is for a rotation: give the new secret by "
-		               "--cluster-secret-file");
+		               "--cluster-secret-previous-file also requires the new secret in --cluster-secret-file");
 	if (!c->cluster_secret_file) {
 		/* Who may speak to the cluster port may do everything, so with auth on it is guarded as the other is;
 		 * by certificates, if not by a secret. */
@@ -218,8 +215,8 @@ static int read_secrets(struct config *c, struct err *e)
 		if (!c->cluster_tls &&
 		    (is_guarded || (has_company(c) && (c->auth || remote_peer(c) || !is_loopback(c->cluster)))))
 			return err_set(e, ERR_INVALID,
-			               "--cluster-secret-file is missing: nodes beyond loopback prove to each "
-			               "other that they belong together; give all of them the same file");
+			               "--cluster-secret-file is missing; give all nodes the same secret so that they "
+			               "can authenticate each other");
 		return 0;
 	}
 	int rc = read_secret_file("cluster-secret-file", c->cluster_secret_file, c->secret, &c->secret_len, e);
@@ -258,7 +255,7 @@ static int check_together(const char *const flags[], const char *const files[], 
 	}
 	if (!given || !missing)
 		return 0;
-	return err_set(e, ERR_INVALID, "--%s is missing: --%s was given, and they go together", missing, given);
+	return err_set(e, ERR_INVALID, "--%s is missing; it is required with --%s", missing, given);
 }
 
 static int load_certificates(struct config *c, struct err *e)
@@ -297,9 +294,10 @@ static int read_admin_password(struct config *c, struct err *e)
 		len--;
 	c->admin_password[len] = '\0';
 	if (!rule_password((struct str){ c->admin_password, len }) || strlen(c->admin_password) != len)
-		return err_set(e, ERR_INVALID,
-		               "--admin-password-file: %s holds %zu bytes; a password has 1 to %d, none of them NUL",
-		               c->admin_password_file, len, PASSWORD_MAX);
+		return err_set(
+		    e, ERR_INVALID,
+		    "--admin-password-file: %s contains %zu bytes; a password must have 1 to %d, without NUL bytes",
+		    c->admin_password_file, len, PASSWORD_MAX);
 	return 0;
 }
 
@@ -314,14 +312,14 @@ static int check_announced(const struct config *c, const char *flag, const char 
 	const char *verb = is_bound ? "add" : "correct";
 	if (is_wildcard(addr))
 		return err_set(e, ERR_INVALID,
-		               "--%s%s %s stands for every address of this machine, which is none that others "
-		               "could use; %s --advertise-%s HOST:PORT",
+		               "--%s%s %s is a wildcard address that other machines cannot connect to; %s "
+		               "--advertise-%s HOST:PORT",
 		               prefix, flag, addr, verb, flag);
 	const char *remote = remote_peer(c);
 	if (remote && is_loopback(addr))
 		return err_set(e, ERR_INVALID,
-		               "--%s%s %s is loopback, and the node at %s would find itself there; bind an "
-		               "address it can reach, or %s --advertise-%s HOST:PORT",
+		               "--%s%s %s is loopback, which the node at %s cannot reach; bind a reachable address, or "
+		               "%s --advertise-%s HOST:PORT",
 		               prefix, flag, addr, remote, verb, flag);
 	return 0;
 }
@@ -337,10 +335,9 @@ static int check_own_entry(const struct config *c, const struct node_peer_addr *
 	    net_addr_is_numeric(&own) && net_addr_is_numeric(&listed) && !net_addr_is_wildcard(&own);
 	if (own.port == listed.port && (!comparable || net_addr_equal(&own, &listed)))
 		return 0;
-	return err_set(e, ERR_INVALID,
-	               "--peers says that others reach %s at %s, but --%scluster is %s; make them the same%s", c->id,
+	return err_set(e, ERR_INVALID, "--peers lists %s at %s, but --%scluster is %s; make them the same%s", c->id,
 	               self->addr, told ? "advertise-" : "", text,
-	               told ? "" : ", or add --advertise-cluster if the address is translated on the way");
+	               told ? "" : ", or add --advertise-cluster if the node is behind NAT");
 }
 
 static int announce(struct config *c, struct err *e)
@@ -357,11 +354,11 @@ static int announce(struct config *c, struct err *e)
 	if (rc)
 		return rc;
 	if (is_same(c->http, c->cluster))
-		return err_set(e, ERR_INVALID, "--http and --cluster are both %s; give them two ports", c->http);
+		return err_set(e, ERR_INVALID, "--http and --cluster are both %s; use different ports", c->http);
 	for (size_t i = 0; i < c->join.count; i++) {
 		if (is_wildcard(c->join.items[i]) || is_same(c->join.items[i], c->advertise_cluster))
 			return err_set(e, ERR_INVALID,
-			               "--join %s leads back to this node; name a node of the running cluster",
+			               "--join %s is this node's own address; name a node of the running cluster",
 			               c->join.items[i]);
 	}
 	for (size_t i = 0; i < c->peer_count; i++) {
@@ -412,11 +409,11 @@ static int make_tags(struct config *c, struct err *e)
 		const struct str key = { text, strcspn(text, "=") };
 		for (size_t j = 0; !rc && j < i; j++) {
 			if (str_eq(key, (struct str){ c->tags.items[j], strcspn(c->tags.items[j], "=") }))
-				rc = err_set(e, ERR_INVALID, "--tag gives " STR_FMT " twice", STR_ARG(key));
+				rc = err_set(e, ERR_INVALID, "--tag sets " STR_FMT " twice", STR_ARG(key));
 		}
 		if (str_starts(key, STR_LIT("veena.")))
 			rc = err_set(e, ERR_INVALID,
-			             "--tag " STR_FMT ": tags that begin with veena. are the server's own",
+			             "--tag " STR_FMT ": the prefix veena. is reserved; choose another key",
 			             STR_ARG(key));
 		json_key_str(&w, key);
 		json_put_cstr(&w, text + key.len + 1);
@@ -433,13 +430,13 @@ static int check_numbers(const struct config *c, struct err *e)
 {
 	if (c->election_ms < 2 * c->heartbeat_ms)
 		return err_set(e, ERR_INVALID,
-		               "--election-ms %" PRIu64 " is less than twice --heartbeat-ms %" PRIu64
-		               ", so that one lost heartbeat would cost an election",
+		               "--election-ms %" PRIu64 " must be at least twice --heartbeat-ms %" PRIu64
+		               ", or one lost heartbeat would start an election",
 		               c->election_ms, c->heartbeat_ms);
 	if (c->dead_after_s * 1000 < 2 * c->member_heartbeat_ms)
 		return err_set(e, ERR_INVALID,
-		               "--dead-after-s %" PRIu64 " is less than twice --member-heartbeat-ms %" PRIu64
-		               ", so that one lost heartbeat would make a member dead",
+		               "--dead-after-s %" PRIu64 " must be at least twice --member-heartbeat-ms %" PRIu64
+		               ", or one lost heartbeat would mark a member dead",
 		               c->dead_after_s, c->member_heartbeat_ms);
 	return 0;
 }
@@ -448,16 +445,17 @@ static int check_policy_dir(const struct config *c, struct err *e)
 {
 	struct stat st;
 	if (c->policy_dir && (stat(c->policy_dir, &st) < 0 || !S_ISDIR(st.st_mode)))
-		return err_set(e, ERR_INVALID, "--policy-dir: %s is no directory that can be read", c->policy_dir);
+		return err_set(e, ERR_INVALID, "--policy-dir: %s is not a readable directory", c->policy_dir);
 	return 0;
 }
 
 static int check_required(const struct config *c, struct err *e)
 {
 	if (!c->id)
-		return err_set(e, ERR_INVALID, "--id is missing: this node's name, the same at every start");
+		return err_set(e, ERR_INVALID,
+		               "--id is missing; give this node a name that stays the same across restarts");
 	if (!c->data)
-		return err_set(e, ERR_INVALID, "--data is missing: the directory that holds this node's state");
+		return err_set(e, ERR_INVALID, "--data is missing; specify the directory for this node's data");
 	return 0;
 }
 

@@ -28,6 +28,8 @@ struct setting {
 	const char *const *words; /* NULL at the end */
 	const char *value;        /* for --help */
 	const char *help;
+	const char *group;        /* Starts a section of --help. */
+	const char *default_text; /* Describes a default that depends on the machine or on other options. */
 	bool flag_only;
 };
 
@@ -39,6 +41,7 @@ struct config_value {
 	const char *value;
 };
 
+void config_set_defaults(struct config *c);
 const struct setting *config_find(struct str name);   /* NULL: there is none */
 bool config_is_file_setting(const struct setting *s); /* --config itself */
 bool config_takes_many(const struct setting *s);

@@ -18,94 +18,109 @@ static const char *const format_words[] = { "text", "json", NULL };
 
 static const struct setting settings[] = {
 	{ "dev", KIND_SWITCH, AT(dev),
-	  .help = "one node on loopback, data in ./veena-data, no auth: the quickest start" },
-	{ "id", KIND_ID, AT(id), .value = "NAME", .help = "this node's name, the same at every start" },
-	{ "data", KIND_PATH, AT(data), .value = "DIR", .help = "this node's directory; made if absent" },
-	{ "http", KIND_ADDRESS, AT(http), .value = "HOST:PORT", .help = "where clients are served" },
-	{ "cluster", KIND_ADDRESS, AT(cluster), .value = "HOST:PORT", .help = "where the other nodes connect" },
+	  .help = "Run one node on loopback without authentication, with data in ./veena-data", .group = "Node" },
+	{ "id", KIND_ID, AT(id), .value = "NAME", .help = "Node name, stable across restarts; required without --dev" },
+	{ "data", KIND_PATH, AT(data), .value = "DIR",
+	  .help = "Data directory, created if missing; required without --dev" },
+	{ "http", KIND_ADDRESS, AT(http), .value = "HOST:PORT", .help = "Listen address for clients" },
+	{ "cluster", KIND_ADDRESS, AT(cluster), .value = "HOST:PORT", .help = "Listen address for other nodes" },
 	{ "advertise-http", KIND_ADDRESS, AT(advertise_http), .value = "HOST:PORT",
-	  .help = "announce this address to clients instead of the bound one" },
+	  .help = "Address announced to clients", .default_text = "same as --http" },
 	{ "advertise-cluster", KIND_ADDRESS, AT(advertise_cluster), .value = "HOST:PORT",
-	  .help = "announce this address to the other nodes" },
+	  .help = "Address announced to other nodes", .default_text = "same as --cluster" },
+
 	{ "peers", KIND_PEERS, AT(peer_texts), .value = "ID@HOST:PORT,...",
-	  .help = "the cluster that is to be: id and cluster address of each node, this one too" },
+	  .help = "Id and cluster address of every initial node, including this one", .group = "Cluster membership" },
 	{ "initial-members", KIND_IDS, AT(initial_members), .value = "ID,...",
-	  .help = "those of --peers that may form a new cluster; others join it (default: all)" },
+	  .help = "Peers that may form the cluster; the others join it", .default_text = "all peers" },
 	{ "join", KIND_ADDRESSES, AT(join), .value = "HOST:PORT,...",
-	  .help = "join a running cluster that listens at these cluster addresses" },
-	{ "learner", KIND_SWITCH, AT(learner), .help = "join without a vote, and never be promoted" },
-	{ "bootstrap", KIND_SWITCH, AT(bootstrap), .help = "form a new cluster of this one node; others join it" },
-	{ "own-partitions", KIND_ON_OFF, AT(own_partitions), .value = "on|off",
-	  .help = "may partitions be placed on this server, for a broker beside it" },
-	{ "tag", KIND_TAGS, AT(tags), .value = "KEY=VALUE", .help = "a tag of this server's member record; repeat it" },
-	{ "auth", KIND_ON_OFF, AT(auth), .value = "on|off", .help = "must clients say who they are" },
-	{ "admin-password-file", KIND_PATH, AT(admin_password_file), .value = "FILE",
-	  .help = "password of the user admin, whom the first leader makes; without it one is made and logged once" },
-	{ "cluster-secret-file", KIND_PATH, AT(cluster_secret_file), .value = "FILE",
-	  .help = "what the nodes prove to each other that they belong together" },
-	{ "cluster-secret-previous-file", KIND_PATH, AT(cluster_secret_previous_file), .value = "FILE",
-	  .help = "the secret before a rotation: nodes that still use it are let in, what it sealed is opened" },
-	{ "allow-insecure", KIND_SWITCH, AT(allow_insecure),
-	  .help = "start although anyone in reach of an address could change everything" },
-	{ "tls-cert", KIND_PATH, AT(tls_cert), .value = "FILE",
-	  .help = "serve HTTPS by this certificate (PEM, with its chain); read again at SIGHUP" },
-	{ "tls-key", KIND_PATH, AT(tls_key), .value = "FILE", .help = "its key" },
-	{ "cluster-tls-cert", KIND_PATH, AT(cluster_tls_cert), .value = "FILE",
-	  .help = "TLS between nodes: this one's certificate, which names its id or its address" },
-	{ "cluster-tls-key", KIND_PATH, AT(cluster_tls_key), .value = "FILE", .help = "its key" },
-	{ "cluster-tls-ca", KIND_PATH, AT(cluster_tls_ca), .value = "FILE",
-	  .help = "who signs the nodes' certificates, and nobody else's" },
-	{ "remote-hosts", KIND_HOSTS, AT(remote_hosts), .value = "HOST,...",
-	  .help = "other clusters may be named on these hosts only; *.example.com is all below it (default: any)" },
-	{ "remote-ports", KIND_PORTS, AT(remote_ports), .value = "PORT,...",
-	  .help = "and on these ports (default: 443)" },
-	{ "remote-hop-encrypted", KIND_ON_OFF, AT(remote_hop_encrypted), .value = "on|off",
-	  .help = "the proxy in front encrypts its way here, so that passwords of remotes may come over plain HTTP" },
-	{ "policy-dir", KIND_PATH, AT(policy_dir), .value = "DIR", .help = "policies here replace the shipped ones" },
-	{ "max-entry-type", KIND_NUMBER, AT(max_entry_type), 1, COMMAND_MAX, .value = "N",
-	  .help = "behave as a release that knows entry types up to N" },
-	{ "http-threads", KIND_NUMBER, AT(http_threads), 1, 64, .value = "N", .help = "threads that serve clients" },
-	{ "http-connections", KIND_NUMBER, AT(http_connections), 8, 1000000, .value = "N",
-	  .help = "clients at once, over all threads (default: what the limit of open files leaves, at most 16384)" },
-	{ "http-request-mib", KIND_NUMBER, AT(http_request_mib), 2, 65536, .value = "N",
-	  .help = "memory of all requests in hand; beyond it 503 overloaded" },
-	{ "http-request-ms", KIND_NUMBER, AT(http_request_ms), 100, 600000, .value = "N",
-	  .help = "from a request's first byte to its last, handshake included; then 408" },
-	{ "http-answer-ms", KIND_NUMBER, AT(http_answer_ms), 100, 600000, .value = "N",
-	  .help = "until a client has taken its answer; then the connection is closed" },
-	{ "http-idle-ms", KIND_NUMBER, AT(http_idle_ms), 100, 3600000, .value = "N",
-	  .help = "a connection without a request is kept for so long" },
-	{ "heartbeat-ms", KIND_NUMBER, AT(heartbeat_ms), 10, 10000, .value = "N", .help = "leader to followers" },
-	{ "election-ms", KIND_NUMBER, AT(election_ms), 50, 60000, .value = "N",
-	  .help = "silence of a leader, at least, before others stand for election" },
-	{ "snapshot-entries", KIND_NUMBER, AT(snapshot_entries), 10, 1000000000, .value = "N",
-	  .help = "take a snapshot after so many log entries" },
-	{ "snapshot-interval-s", KIND_NUMBER, AT(snapshot_interval_s), 1, 86400, .value = "N",
-	  .help = "look that often whether one is due" },
-	{ "snapshots-kept", KIND_NUMBER, AT(snapshots_kept), 2, 64, .value = "N", .help = "how many are kept" },
-	{ "create-gate-s", KIND_NUMBER, AT(create_gate_s), 1, 86400, .value = "N",
-	  .help = "after a start creates wait until this node's state has caught up, at most for so long" },
-	{ "member-heartbeat-ms", KIND_NUMBER, AT(member_heartbeat_ms), 50, 60000, .value = "N",
-	  .help = "how often a member says that it is alive" },
-	{ "dead-after-s", KIND_NUMBER, AT(dead_after_s), 1, 86400, .value = "N",
-	  .help = "silence after which a member counts as dead" },
-	{ "max-moves", KIND_NUMBER, AT(max_moves), 0, 1000, .value = "N", .help = "partitions moved at a time" },
+	  .help = "Join a running cluster at these cluster addresses" },
+	{ "learner", KIND_SWITCH, AT(learner), .help = "Join as a permanent non-voting member" },
+	{ "bootstrap", KIND_SWITCH, AT(bootstrap), .help = "Form a new one-node cluster that others can join" },
 	{ "min-voters", KIND_NUMBER, AT(min_voters), 1, RAFT_SERVERS_MAX, .value = "N",
-	  .help = "no removal takes the voters below this" },
+	  .help = "Refuse to remove a server if fewer voters would remain" },
+
+	{ "auth", KIND_ON_OFF, AT(auth), .value = "on|off", .help = "Require clients to authenticate",
+	  .group = "Security" },
+	{ "admin-password-file", KIND_PATH, AT(admin_password_file), .value = "FILE",
+	  .help = "Initial password of the user admin", .default_text = "generated and logged once" },
+	{ "cluster-secret-file", KIND_PATH, AT(cluster_secret_file), .value = "FILE",
+	  .help = "Shared secret that authenticates nodes to each other" },
+	{ "cluster-secret-previous-file", KIND_PATH, AT(cluster_secret_previous_file), .value = "FILE",
+	  .help = "Old cluster secret to accept during a rotation" },
+	{ "allow-insecure", KIND_SWITCH, AT(allow_insecure),
+	  .help = "Allow non-loopback addresses without authentication or mTLS" },
+	{ "tls-cert", KIND_PATH, AT(tls_cert), .value = "FILE",
+	  .help = "HTTPS certificate chain (PEM); reloaded on SIGHUP" },
+	{ "tls-key", KIND_PATH, AT(tls_key), .value = "FILE", .help = "Private key for --tls-cert" },
+	{ "cluster-tls-cert", KIND_PATH, AT(cluster_tls_cert), .value = "FILE",
+	  .help = "Certificate for mTLS between nodes; a SAN must match this node's id or address" },
+	{ "cluster-tls-key", KIND_PATH, AT(cluster_tls_key), .value = "FILE",
+	  .help = "Private key for --cluster-tls-cert" },
+	{ "cluster-tls-ca", KIND_PATH, AT(cluster_tls_ca), .value = "FILE",
+	  .help = "CA that signs this cluster's node certificates and no others" },
+
+	{ "own-partitions", KIND_ON_OFF, AT(own_partitions), .value = "on|off",
+	  .help = "Place partitions on this server, for a co-located broker", .group = "Partitions and policies" },
+	{ "tag", KIND_TAGS, AT(tags), .value = "KEY=VALUE", .help = "Tag for this server's member record; repeatable" },
+	{ "policy-dir", KIND_PATH, AT(policy_dir), .value = "DIR",
+	  .help = "Directory of policies that override the built-in ones" },
+	{ "member-heartbeat-ms", KIND_NUMBER, AT(member_heartbeat_ms), 50, 60000, .value = "N",
+	  .help = "Interval between member heartbeats" },
+	{ "dead-after-s", KIND_NUMBER, AT(dead_after_s), 1, 86400, .value = "N",
+	  .help = "Time without a heartbeat before a member is marked dead" },
+	{ "max-moves", KIND_NUMBER, AT(max_moves), 0, 1000, .value = "N", .help = "Maximum partition moves in flight" },
+	{ "create-gate-s", KIND_NUMBER, AT(create_gate_s), 1, 86400, .value = "N",
+	  .help = "Maximum time after startup that topic creation waits for this node to catch up" },
+
+	{ "remote-hosts", KIND_HOSTS, AT(remote_hosts), .value = "HOST,...",
+	  .help = "Hosts allowed in the URLs of remotes; *.example.com matches subdomains", .default_text = "any",
+	  .group = "Remotes" },
+	{ "remote-ports", KIND_PORTS, AT(remote_ports), .value = "PORT,...",
+	  .help = "Ports allowed in the URLs of remotes", .default_text = "443" },
+	{ "remote-hop-encrypted", KIND_ON_OFF, AT(remote_hop_encrypted), .value = "on|off",
+	  .help = "Accept passwords of remotes over plain HTTP, because the link from your proxy is encrypted" },
+
+	{ "http-threads", KIND_NUMBER, AT(http_threads), 1, 64, .value = "N", .help = "Number of HTTP threads",
+	  .default_text = "cores minus 1, within 1 to 4", .group = "HTTP limits" },
+	{ "http-connections", KIND_NUMBER, AT(http_connections), 8, 1000000, .value = "N",
+	  .help = "Maximum client connections", .default_text = "open file limit minus 128, at most 16384" },
+	{ "http-request-mib", KIND_NUMBER, AT(http_request_mib), 2, 65536, .value = "N",
+	  .help = "Memory for requests in flight; beyond it, respond with 503" },
+	{ "http-request-ms", KIND_NUMBER, AT(http_request_ms), 100, 600000, .value = "N",
+	  .help = "Timeout for receiving a request, including the TLS handshake" },
+	{ "http-answer-ms", KIND_NUMBER, AT(http_answer_ms), 100, 600000, .value = "N",
+	  .help = "Timeout for sending a response" },
+	{ "http-idle-ms", KIND_NUMBER, AT(http_idle_ms), 100, 3600000, .value = "N",
+	  .help = "Timeout for idle connections" },
+
+	{ "heartbeat-ms", KIND_NUMBER, AT(heartbeat_ms), 10, 10000, .value = "N", .help = "Raft heartbeat interval",
+	  .group = "Raft and storage" },
+	{ "election-ms", KIND_NUMBER, AT(election_ms), 50, 60000, .value = "N",
+	  .help = "Minimum Raft election timeout" },
+	{ "snapshot-entries", KIND_NUMBER, AT(snapshot_entries), 10, 1000000000, .value = "N",
+	  .help = "Log entries between snapshots" },
+	{ "snapshot-interval-s", KIND_NUMBER, AT(snapshot_interval_s), 1, 86400, .value = "N",
+	  .help = "Interval between checks for a due snapshot" },
+	{ "snapshots-kept", KIND_NUMBER, AT(snapshots_kept), 2, 64, .value = "N",
+	  .help = "Number of snapshots to keep" },
 	{ "map-gib", KIND_NUMBER, AT(map_gib), 1, 65536, .value = "N",
-	  .help = "address space for the database, in GiB; halved until the machine grants it" },
+	  .help = "Address space for the database, in GiB; halved until it can be mapped" },
 	{ "sync", KIND_WORD, AT(sync), .words = sync_words, .value = "log|fsm",
-	  .help = "log: only the log is synced at each write; fsm: the database too" },
+	  .help = "Sync only the log on each write (log), or the database too (fsm)" },
+	{ "max-entry-type", KIND_NUMBER, AT(max_entry_type), 1, COMMAND_MAX, .value = "N",
+	  .help = "Act as a release that supports entry types up to N, to rehearse upgrades" },
+
 	{ "log-level", KIND_WORD, AT(log_level), .words = level_words, .value = "error|warn|info|debug",
-	  .help = "what is logged" },
-	{ "log-format", KIND_WORD, AT(log_format), .words = format_words, .value = "text|json",
-	  .help = "how (default: text on a terminal, json else)" },
+	  .help = "Minimum severity to log", .group = "General" },
+	{ "log-format", KIND_WORD, AT(log_format), .words = format_words, .value = "text|json", .help = "Log format",
+	  .default_text = "text on a terminal, otherwise json" },
 	{ "config", KIND_PATH, AT(config_file), .value = "FILE",
-	  .help = "a Lua file that returns a table of these settings, - written as _" },
-	{ "check-config", KIND_SWITCH, AT(check_only), .help = "say what the settings come to, and end",
+	  .help = "Lua file that returns a table of these options, with _ for -" },
+	{ "check-config", KIND_SWITCH, AT(check_only), .help = "Validate and print the configuration, then exit",
 	  .flag_only = true },
-	{ "version", KIND_SWITCH, AT(version), .help = "say the version, and end", .flag_only = true },
-	{ "help", KIND_SWITCH, AT(help), .help = "say this, and end", .flag_only = true },
+	{ "version", KIND_SWITCH, AT(version), .help = "Print the version", .flag_only = true },
+	{ "help", KIND_SWITCH, AT(help), .help = "Show this help", .flag_only = true },
 };
 
 static_assert(ARRAY_LEN(settings) <= CONFIG_SETTINGS_MAX, "struct config counts layers for every setting");
@@ -166,7 +181,7 @@ void config_describe(const struct setting *s, char *out, size_t cap)
 	case KIND_ADDRESSES: (void)snprintf(out, cap, "host:port"); break;
 	case KIND_PATH: (void)snprintf(out, cap, "a path"); break;
 	case KIND_PEERS: (void)snprintf(out, cap, "id@host:port"); break;
-	case KIND_HOSTS: (void)snprintf(out, cap, "a host's name, or *. and a name"); break;
+	case KIND_HOSTS: (void)snprintf(out, cap, "a host name, or *.DOMAIN"); break;
 	case KIND_PORTS: (void)snprintf(out, cap, "a number from 1 to 65535"); break;
 	case KIND_TAGS:
 		(void)snprintf(out, cap,
@@ -201,7 +216,7 @@ static int set_number(const struct config_value *v, uint64_t *out, struct err *e
 {
 	uint64_t n;
 	if (!u64_parse(str_of(v->value), &n))
-		return refuse_value(v, v->value, "is no number", e);
+		return refuse_value(v, v->value, "is not a number", e);
 	if (n < v->s->min || n > v->s->max)
 		return refuse_value(v, v->value, "is out of range", e);
 	*out = n;
@@ -253,16 +268,16 @@ static int check_item(const struct config_value *v, const char *text, struct err
 {
 	const char *at;
 	switch (v->s->kind) {
-	case KIND_IDS: return rule_member_id(str_of(text)) ? 0 : refuse_value(v, text, "is no id", e);
+	case KIND_IDS: return rule_member_id(str_of(text)) ? 0 : refuse_value(v, text, "is not a valid id", e);
 	case KIND_ADDRESSES: return check_address(v, text, e);
 	case KIND_PEERS:
 		at = strchr(text, '@');
 		if (!at || !rule_member_id((struct str){ text, (size_t)(at - text) }))
-			return refuse_value(v, text, "is no peer", e);
+			return refuse_value(v, text, "is not a valid peer", e);
 		return check_address(v, at + 1, e);
-	case KIND_HOSTS: return is_host_pattern(text) ? 0 : refuse_value(v, text, "is no host", e);
-	case KIND_PORTS: return is_port(text) ? 0 : refuse_value(v, text, "is no port", e);
-	case KIND_TAGS: return is_tag(text) ? 0 : refuse_value(v, text, "is no tag", e);
+	case KIND_HOSTS: return is_host_pattern(text) ? 0 : refuse_value(v, text, "is not a valid host", e);
+	case KIND_PORTS: return is_port(text) ? 0 : refuse_value(v, text, "is not a valid port", e);
+	case KIND_TAGS: return is_tag(text) ? 0 : refuse_value(v, text, "is not a valid tag", e);
 	default: assert(false); return 0;
 	}
 }
@@ -304,7 +319,7 @@ static int set_text(struct config *c, const struct config_value *v, struct err *
 	if (!v->value[0])
 		return refuse_value(v, v->value, "is empty", e);
 	if (v->s->kind == KIND_ID && !rule_member_id(str_of(v->value)))
-		return refuse_value(v, v->value, "is no id", e);
+		return refuse_value(v, v->value, "is not a valid id", e);
 	if (v->s->kind == KIND_ADDRESS) {
 		const int rc = check_address(v, v->value, e);
 		if (rc)
@@ -339,7 +354,7 @@ int config_assign(struct config *c, const struct config_value *v, struct err *e)
 
 /* ---- for people ---- */
 
-static void print_value(const struct config *c, const struct setting *s, FILE *out)
+static void print_value(const struct config *c, const struct setting *s, const char *unset, FILE *out)
 {
 	const void *at = (const char *)c + s->offset;
 	const struct config_list *list = at;
@@ -350,14 +365,14 @@ static void print_value(const struct config *c, const struct setting *s, FILE *o
 	case KIND_WORD: (void)fputs(s->words[*(const uint64_t *)at], out); break;
 	case KIND_ID:
 	case KIND_ADDRESS:
-	case KIND_PATH: (void)fputs(*(const char *const *)at ? *(const char *const *)at : "-", out); break;
+	case KIND_PATH: (void)fputs(*(const char *const *)at ? *(const char *const *)at : unset, out); break;
 	case KIND_IDS:
 	case KIND_PEERS:
 	case KIND_ADDRESSES:
 	case KIND_HOSTS:
 	case KIND_PORTS:
 	case KIND_TAGS:
-		(void)fputs(list->count ? "" : "-", out);
+		(void)fputs(list->count ? "" : unset, out);
 		for (size_t i = 0; i < list->count; i++)
 			(void)fprintf(out, "%s%s", i ? "," : "", list->items[i]);
 		break;
@@ -377,10 +392,10 @@ void config_print(const struct config *c, FILE *out)
 		if (s->flag_only)
 			continue;
 		(void)fprintf(out, "%-20s ", s->name);
-		print_value(c, s, out);
+		print_value(c, s, "-", out);
 		(void)fprintf(out, "  (%s)\n", layers[c->layer[i]]);
 	}
-	(void)fputs("the settings are fine\n", out);
+	(void)fputs("the configuration is valid\n", out);
 }
 
 #define HELP_WIDTH 80
@@ -405,36 +420,47 @@ static void print_wrapped(FILE *out, int column, int at, const char *text)
 	(void)fputc('\n', out);
 }
 
-static void print_setting(FILE *out, const struct setting *s)
+static void print_setting(FILE *out, const struct config *defaults, const struct setting *s)
 {
-	char allowed[256] = "", text[512];
+	char range[64] = "", text[512];
+	if (s->group)
+		(void)fprintf(out, "\n%s:\n", s->group);
 	int column = fprintf(out, "  --%s%s%s", s->name, s->value ? " " : "", s->value ? s->value : "");
 	if (s->kind == KIND_NUMBER)
-		config_describe(s, allowed, sizeof(allowed));
-	(void)snprintf(text, sizeof(text), "%s%s%s%s", s->help, allowed[0] ? " (" : "", allowed, allowed[0] ? ")" : "");
+		(void)snprintf(range, sizeof(range), "; %" PRIu64 " to %" PRIu64, s->min, s->max);
+	(void)snprintf(text, sizeof(text), "%s%s", s->help, range);
 	if (column > HELP_AT - 2) {
 		(void)fputc('\n', out);
 		column = 0;
 	}
 	print_wrapped(out, column, HELP_AT, text);
+	if (s->flag_only)
+		return;
+	(void)fprintf(out, "%*s(default: ", HELP_AT, "");
+	if (s->default_text)
+		(void)fputs(s->default_text, out);
+	else
+		print_value(defaults, s, "none", out);
+	(void)fputs(")\n", out);
 }
 
-/* The manual page is made of this (cli/man.lua). */
+/* cli/man.lua and tests/docs/reference.lua parse this output. */
 void config_print_help(FILE *out)
 {
-	(void)fputs("veenad: one node of a veena cluster\n\n"
+	struct config defaults = { 0 };
+	config_set_defaults(&defaults);
+	(void)fputs("veenad: run one node of a veena cluster\n\n"
 	            "  veenad --dev\n"
-	            "  veenad --id n1 --data DIR --peers n1@H:P,n2@H:P,n3@H:P --auth off\n\n",
+	            "  veenad --id n1 --data DIR --peers n1@H:P,n2@H:P,n3@H:P [options]\n",
 	            out);
 	for (size_t i = 0; i < ARRAY_LEN(settings); i++)
-		print_setting(out, &settings[i]);
+		print_setting(out, &defaults, &settings[i]);
 	(void)fputc('\n', out);
 	print_wrapped(out, 0, 0,
-	              "Each may also stand in the environment (VEENA_HEARTBEAT_MS=200) or in the file of --config "
-	              "(heartbeat_ms = 200). Flags win over the environment, the environment over the file.");
+	              "Options can also be set in the environment (VEENA_HEARTBEAT_MS=200) or in the --config file "
+	              "(heartbeat_ms = 200). Flags override the environment, which overrides the file.");
 	(void)fputc('\n', out);
-	print_wrapped(
-	    out, 0, 0,
-	    "Exit status: 0 stopped as asked, 1 failed, 2 wrong settings, 3 refused to start to protect data, "
-	    "4 stopped applying.");
+	print_wrapped(out, 0, 0,
+	              "Exit status: 0 clean shutdown, 1 failure, 2 invalid configuration, 3 refused to start to "
+	              "protect data, 4 stopped applying the log.");
 }

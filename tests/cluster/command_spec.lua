@@ -590,7 +590,8 @@ describe("command", function()
 		assert(count > 50, chunks)
 		assert(chunks:find('\ntopics create=topics.create("orders", { partitions = 12 })\n', 1, true), chunks)
 		local daemon = shell_out(VEENAD .. " --help | " .. VEENA .. " run src/cli/man.lua veenad")
-		for _, words in ipairs { "\\fB\\-\\-election\\-ms N\\fR\nsilence of a leader", "\n.SH NOTES\nEach may also" } do
+		for _, words in ipairs { "\\fB\\-\\-election\\-ms N\\fR\nMinimum Raft election timeout",
+			"\n.SH NOTES\nOptions can also" } do
 			assert(daemon:find(words, 1, true), daemon)
 		end
 	end)

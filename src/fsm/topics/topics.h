@@ -2,7 +2,7 @@
  * each.
  *
  * A GET is: record minus its last brace, then tail, then what the caller formats from the owners and the member table,
- * then a brace. Nothing is parsed. The layout of x_topic is drawn in fsm/README.md.
+ * then a brace. Nothing is parsed. The layout of x_topic is drawn in packed.c.
  * Ownership: everything is borrowed from the transaction.   Thread: any, each with its own transaction.
  */
 #ifndef FSM_TOPICS_TOPICS_H

@@ -5,7 +5,7 @@ const url = (path) => location.origin + path;
 
 export class Refusal extends Error {
   constructor(status, body) {
-    super(body?.error ?? `answer ${status} without an explanation`);
+    super(body?.error ?? `HTTP ${status} without an error message`);
     this.status = status;
     this.body = body ?? {};
   }

@@ -14,14 +14,14 @@ function heard(member, server) {
   if (server && server.contact_ms >= 0) {
     return server.contact_ms < 1000 ? `${server.contact_ms} ms ago` : `${age(server.contact_ms / 1000)} ago`;
   }
-  return member.heartbeat_age_seconds === undefined ? "never heard" : `${age(member.heartbeat_age_seconds)} ago`;
+  return member.heartbeat_age_seconds === undefined ? "no heartbeat" : `${age(member.heartbeat_age_seconds)} ago`;
 }
 
 function notes(member, server) {
   return [
     member.status !== "alive" && member.status,
     member.draining && "draining",
-    !member.placeable && "takes no partitions",
+    !member.placeable && "not placeable",
     server?.lag > LAG_SAID && `${count(server.lag)} entries behind`,
     server?.reason,
   ].filter(Boolean).join(", ");

@@ -26,9 +26,9 @@ export function troubles(status, leader) {
   const list = [];
   if (status.stopped) list.push({ code: "stopped", message: `${status.id} stopped applying: ${status.stopped}`, bad: true });
   if (!status.leader) {
-    list.push({ code: "no_leader", message: "No leader is known: reads go on, writes are refused.", bad: true });
+    list.push({ code: "no_leader", message: "No leader is known: writes fail, and this page may be incomplete or stale.", bad: true });
   } else if (status.contact_ms > 5000) {
-    list.push({ code: "stale", message: `${status.id} last heard the leader ${age(status.contact_ms / 1000)} ago: what it shows is old.`, bad: true });
+    list.push({ code: "stale", message: `${status.id} last heard from the leader ${age(status.contact_ms / 1000)} ago: this page may be stale.`, bad: true });
   }
   for (const { code, message, since } of leader.id === status.id ? status.alarms : [...status.alarms, ...leader.alarms]) {
     if (!list.some((known) => known.code === code && known.message === message)) list.push({ code, message, since });

@@ -9,12 +9,12 @@ const LINE = 130; // characters of member names that fit side by side; more of t
 export function owners(cluster, members, filter, shown) {
   const wanted = filter.toLowerCase();
   const list = cluster.list().filter((topic) => topic.name.toLowerCase().includes(wanted));
-  if (!list.length) return h("p", { class: "fine" }, filter ? "No topic has this in its name" : "No topics yet");
+  if (!list.length) return h("p", { class: "fine" }, filter ? "No matching topics" : "No topics yet");
   const rest = list.length - shown;
   const hasTrouble = list.some((topic) => cluster.sumOf(topic).without > 0);
   const length = members.reduce((sum, member) => sum + member.id.length + 3, hasTrouble ? "not served".length + 3 : 0);
   return [
-    h("p", { class: "legend" }, "How many partitions of a topic each member owns; the darker, the greater its share."),
+    h("p", { class: "legend" }, "Partitions owned by each member. Darker cells show a larger share of the topic."),
     h("div", { class: "scroll", tabindex: "0", role: "region", "aria-label": "Partitions by topic and member" },
       h("table", { class: length > LINE ? "upright" : null },
         h("thead", {}, h("tr", {}, h("th", { scope: "col" }, "Topic"),

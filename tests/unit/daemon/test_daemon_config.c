@@ -65,7 +65,7 @@ static void test_wrong_settings_are_refused_by_name(void **state)
 	} cases[] = {
 		/* flags that are none */
 		{ GOOD "--nosuch 1", NULL, { "--nosuch", "--help" } },
-		{ GOOD "start", NULL, { "start", "flags only" } },
+		{ GOOD "start", NULL, { "start", "only flags" } },
 		{ GOOD "-x", NULL, { "-x" } },
 		{ GOOD "--", NULL, { "--" } },
 		{ GOOD "--bootstrap --heartbeat-ms", NULL, { "--heartbeat-ms", "needs a value", "10 to 10000" } },
@@ -92,7 +92,7 @@ static void test_wrong_settings_are_refused_by_name(void **state)
 		{ GOOD "--tag zone", NULL, { "--tag", "zone", "key=value" } },
 		{ GOOD "--tag z!=1", NULL, { "--tag", "z!=1" } },
 		{ GOOD "--bootstrap --tag zone=a --tag zone=b", NULL, { "--tag", "zone", "twice" } },
-		{ GOOD "--bootstrap --tag veena.flags=a", NULL, { "--tag", "veena.flags", "own" } },
+		{ GOOD "--bootstrap --tag veena.flags=a", NULL, { "--tag", "veena.flags", "reserved" } },
 		{ GOOD "--remote-hosts *.a.example,*", NULL, { "--remote-hosts", "\"*\"", "host" } },
 		{ GOOD "--remote-hosts a.*.example", NULL, { "--remote-hosts", "a.*.example" } },
 		{ GOOD "--remote-ports 443,0", NULL, { "--remote-ports", "\"0\"", "1 to 65535" } },
@@ -155,7 +155,7 @@ static void test_wrong_settings_are_refused_by_name(void **state)
 		{ "--dev --auth on", NULL, { "--dev", "--auth" } },
 		{ "--dev --http 10.0.0.1:80", NULL, { "--dev", "10.0.0.1:80" } },
 		{ "--dev --cluster 0.0.0.0:80", NULL, { "--dev", "0.0.0.0:80" } },
-		{ GOOD "--join 127.0.0.1:7943", NULL, { "--join", "127.0.0.1:7943", "back to this node" } },
+		{ GOOD "--join 127.0.0.1:7943", NULL, { "--join", "127.0.0.1:7943", "this node's own address" } },
 		{ GOOD "--bootstrap --http 127.0.0.1:7943", NULL, { "--http", "--cluster", "7943" } },
 		/* who may reach what */
 		{ GOOD "--bootstrap --http 0.0.0.0:7942",
@@ -476,6 +476,9 @@ static void test_help_and_version_need_no_settings(void **state)
 	assert_non_null(strstr(text, "--heartbeat-ms N"));
 	assert_non_null(strstr(text, "10 to 10000"));
 	assert_non_null(strstr(text, "--tls-cert FILE"));
+	assert_non_null(strstr(text, "\nSecurity:\n  --auth on|off"));
+	assert_non_null(strstr(text, "(default: 127.0.0.1:7942)"));
+	assert_non_null(strstr(text, "(default: 8192)"));
 	free(text);
 
 	assert_int_equal(load(&c, GOOD THREE "--check-config --sync fsm", "VEENA_LOG_FORMAT=json", &e), 0);

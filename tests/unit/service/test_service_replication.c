@@ -1,4 +1,4 @@
-/* Replication as service/README.md wants it of a partition's leader, run against the service and the real log: members
+/* Replication as docs/brokers.md wants it of a partition's leader, run against the service and the real log: members
  * die, pause and come back, messages are late or lost, leaders change hands, copies come and go.
  *
  * The cluster is one process and one seed. Five brokers keep a log each, believe what they heard last, and append,
@@ -8,7 +8,7 @@
  *   - a new leader was in sync;
  *   - every copy that the log says is in sync has every record that was ever acknowledged.
  *
- * Each of the README's rules is also broken on purpose, and then some seed must lose a record; what a late report does
+ * Each of that page's rules is also broken on purpose, and then some seed must lose a record; what a late report does
  * in a session that goes on is in test_service_copies.c. REPLICATION_SEEDS=n runs so many (default 2000; the sanitized
  * build runs few, and looks for other things). */
 #include "base/mem.h"

@@ -6,7 +6,6 @@
 #include "http/call.h"
 
 #include <inttypes.h>
-#include <stdarg.h>
 #include <stdio.h>
 #include <string.h>
 #include <strings.h>
@@ -38,7 +37,7 @@ void http_call_finish(struct http_call *c, struct svc_answer *a)
 	uint64_t ns = clock_mono_ns() - c->started_ns;
 
 	http_stats_answer(&c->thread->stats, c->match.route, a->status, ns);
-	if (c->match.route && c->match.route->flags & HTTP_WRITE)
+	if (c->match.route && c->match.route->flags & OP_WRITE)
 		svc_note_stage(c->thread->svc, SVC_STAGE_TOTAL, ns);
 	log_access(c, a, ns);
 	c->finish(c, a);
@@ -156,9 +155,9 @@ static bool check_fields(const struct http_call *c, struct svc_answer *a)
 		const char *name;
 		bool taken;
 	} some[] = {
-		{ HTTP_FIELD_IF_MATCH, "If-Match", c->match.route->flags & HTTP_IF_MATCH },
-		{ HTTP_FIELD_IF_NONE_MATCH, "If-None-Match", c->match.route->flags & HTTP_READ },
-		{ HTTP_FIELD_IDEMPOTENCY_KEY, "Idempotency-Key", svc_write_takes_key(c->match.route->op) },
+		{ HTTP_FIELD_IF_MATCH, "If-Match", c->match.route->flags & OP_IF_MATCH },
+		{ HTTP_FIELD_IF_NONE_MATCH, "If-None-Match", c->match.route->flags & OP_LOCAL },
+		{ HTTP_FIELD_IDEMPOTENCY_KEY, "Idempotency-Key", c->match.route->flags & OP_IDEM_KEY },
 	};
 
 	for (size_t i = 0; i < sizeof(some) / sizeof(some[0]); i++) {
@@ -168,90 +167,6 @@ static bool check_fields(const struct http_call *c, struct svc_answer *a)
 			return false;
 		}
 	}
-	return true;
-}
-
-static bool names_param(const char *list, struct str key)
-{
-	for (const char *p = list; *p;) {
-		size_t n = strcspn(p, " ");
-
-		if (n == key.len && memcmp(p, key.p, n) == 0)
-			return true;
-		p += n;
-		p += strspn(p, " ");
-	}
-	return false;
-}
-
-/* Text from outside inside a message: what is not printable is escaped, what is long is cut. */
-static const char *shown(char *out, size_t cap, struct str s)
-{
-	return log_quote(out, cap, s.p, s.len < 64 ? s.len : 64);
-}
-
-/* Which freshness a read of the replica asks for is the same for all of them. */
-#define READ_PARAMS "min_index consistency max_age_ms"
-
-static bool is_taken(const struct http_route *r, struct str key)
-{
-	return names_param(r->params, key) || (r->flags & HTTP_READ && names_param(READ_PARAMS, key));
-}
-
-static bool fail_query(struct svc_answer *a, enum http_query_fault fault, struct str bad)
-{
-	char name[96];
-
-	shown(name, sizeof(name), bad);
-	switch (fault) {
-	case HTTP_QUERY_NAMELESS: return http_call_bad_param(a, name, "a query parameter has a value and no name");
-	case HTTP_QUERY_TWICE: return http_call_bad_param(a, name, "the query parameter '%s' stands twice", name);
-	case HTTP_QUERY_TOO_MANY:
-		return http_call_bad_param(a, name, "the query has more than %d parameters; '%s' is one too many",
-		                           HTTP_PARAMS_MAX, name);
-	case HTTP_QUERY_ENCODING:
-	case HTTP_QUERY_FINE: break;
-	}
-	return http_call_bad_param(a, name, "the query parameter '%s' is not percent-encoded UTF-8", name);
-}
-
-static bool check_params(struct http_call *c, struct str query, struct svc_answer *a)
-{
-	struct str bad = { "", 0 };
-	char name[96];
-
-	enum http_query_fault fault = http_query_parse(query, &c->arena, c->params, &c->param_count, &bad);
-
-	if (fault != HTTP_QUERY_FINE)
-		return fail_query(a, fault, bad);
-	for (size_t i = 0; i < c->param_count; i++) {
-		if (!is_taken(c->match.route, c->params[i].key)) {
-			shown(name, sizeof(name), c->params[i].key);
-			return http_call_bad_param(a, name, "this path does not take the query parameter '%s'", name);
-		}
-	}
-	return true;
-}
-
-static bool read_freshness(struct http_call *c, struct svc_answer *a)
-{
-	struct str index = http_call_param(c, "min_index");
-	struct str consistency = http_call_param(c, "consistency");
-	struct str age = http_call_param(c, "max_age_ms");
-
-	if (index.p && !u64_parse(index, &c->rq.min_index))
-		return http_call_bad_param(a, "min_index", "min_index is a log index, a number without sign");
-	const bool at_leader = consistency.p && str_is(consistency, "leader");
-
-	if (consistency.p && !at_leader && !str_is(consistency, "strong") && !str_is(consistency, "local"))
-		return http_call_bad_param(a, "consistency", "consistency is strong, leader or local");
-	if (age.p && !u64_parse(age, &c->rq.max_age_ms))
-		return http_call_bad_param(a, "max_age_ms", "max_age_ms is a number of milliseconds without sign");
-	if (consistency.p && str_is(consistency, "strong") && !(c->match.route->flags & HTTP_READ))
-		return http_call_bad_param(a, "consistency", "of this path consistency is leader or local");
-	c->asks_leader = at_leader || c->match.route->flags & HTTP_LEADER;
-	c->rq.strong = consistency.p && str_is(consistency, "strong");
-	c->rq.has_max_age = age.p != NULL;
 	return true;
 }
 
@@ -280,21 +195,11 @@ static bool read_key(struct http_call *c, struct svc_answer *a)
 	return true;
 }
 
-static bool read_dry_run(struct http_call *c, struct svc_answer *a)
-{
-	struct str v = http_call_param(c, "dry_run");
-
-	if (v.p && !str_is(v, "true") && !str_is(v, "false"))
-		return http_call_bad_param(a, "dry_run", "dry_run is true or false");
-	c->rq.dry_run = v.p && str_is(v, "true");
-	return true;
-}
-
 static bool fail_no_route(const struct http_call *c, struct str path, struct svc_answer *a)
 {
 	char name[96];
 
-	shown(name, sizeof(name), path);
+	log_quote(name, sizeof(name), path.p, path.len < 64 ? path.len : 64);
 	if (c->match.path_known) {
 		char allow[64];
 
@@ -327,16 +232,15 @@ static bool prepare(struct http_call *c, struct svc_answer *a)
 		return fail_no_route(c, path, a);
 	c->rq.op = c->match.route->op;
 	c->rq.grant = c->match.route->grant;
-	c->rq.is_lua = c->match.route->flags & HTTP_LUA && is_lua_type(c->fields[HTTP_FIELD_CONTENT_TYPE]);
+	c->rq.is_lua = c->match.route->flags & OP_LUA && is_lua_type(c->fields[HTTP_FIELD_CONTENT_TYPE]);
 	if (c->overloaded) {
 		svc_fail_write(
 		    a, 503, "overloaded", "none", 0,
 		    "this node holds as much of requests and answers as it may; nothing was done, try again");
 		return false;
 	}
-	return check_origin(c, a) && check_content_type(c, a) && check_fields(c, a) && check_params(c, query, a) &&
-	       read_freshness(c, a) && read_dry_run(c, a) && read_key(c, a) &&
-	       (!c->match.route->read || c->match.route->read(c, a));
+	return check_origin(c, a) && check_content_type(c, a) && check_fields(c, a) && http_read_params(c, query, a) &&
+	       read_key(c, a);
 }
 
 /* ---- running ---- */
@@ -368,23 +272,23 @@ static void go_on(struct http_call *c)
 		finish_here(c, &a);
 		return;
 	}
-	if (c->match.route->flags & HTTP_PAGE) {
+	if (c->match.route->flags & OP_PAGE) {
 		http_page_answer(c, &a);
 		finish_here(c, &a);
 		return;
 	}
 	/* A node that stopped knows no leader and waits for none: it says itself what is wrong. */
 	const bool stopped =
-	    c->match.route->flags & HTTP_WRITE && svc_node_status(c->thread->svc, NULL)->stopped[0] != '\0';
+	    c->match.route->flags & OP_WRITE && svc_node_status(c->thread->svc, NULL)->stopped[0] != '\0';
 
-	const bool is_elsewhere = (c->match.route->flags & HTTP_WRITE || c->asks_leader) && !stopped &&
+	const bool is_elsewhere = (c->match.route->flags & OP_WRITE || c->asks_leader) && !stopped &&
 	                          !node_is_leader(c->thread->server->node);
 
 	if (is_elsewhere && !c->forwarded) {
 		http_forward_start(c);
 		return;
 	}
-	if (is_elsewhere && c->match.route->flags & HTTP_READ) { /* the service answers reads wherever it is */
+	if (is_elsewhere && c->match.route->flags & OP_LOCAL) { /* the service answers reads wherever it is */
 		svc_fail_not_confirmed(&a, c->match.route->op, "the leader has changed");
 		a.not_leader = true;
 		finish_here(c, &a);
@@ -448,72 +352,4 @@ void http_call_start(struct http_call *c)
 	} else {
 		svc_authenticate(c->thread->svc, login, c->rq.peer, on_authenticated, c);
 	}
-}
-
-/* ---- for the files of the resources ---- */
-
-struct str http_call_param(const struct http_call *c, const char *key)
-{
-	for (size_t i = 0; i < c->param_count; i++) {
-		if (str_is(c->params[i].key, key))
-			return c->params[i].value;
-	}
-	return (struct str){ NULL, 0 };
-}
-
-bool http_call_bad_param(struct svc_answer *a, const char *key, const char *fmt, ...)
-{
-	char text[256];
-	va_list args;
-
-	va_start(args, fmt);
-	vsnprintf(text, sizeof(text), fmt, args);
-	va_end(args);
-	svc_fail(a, 400, "bad_parameter", key, "%s", text);
-	return false;
-}
-
-bool http_call_arg(struct http_call *c, size_t i, struct str *out, struct svc_answer *a)
-{
-	if (i < c->match.arg_count && http_decode(c->match.args[i], false, &c->arena, out))
-		return true;
-	svc_fail(a, 400, "bad_request", NULL, "a segment of the path is not percent-encoded UTF-8");
-	return false;
-}
-
-bool http_call_flag(struct http_call *c, const char *key, struct svc_answer *a)
-{
-	struct str v = http_call_param(c, key);
-
-	if (!v.p || str_is(v, "true") || str_is(v, "false"))
-		return true;
-	return http_call_bad_param(a, key, "%s is true or false", key);
-}
-
-bool http_call_pair(struct http_call *c, const char *key, struct str *name, struct str *value, struct svc_answer *a)
-{
-	struct str v = http_call_param(c, key);
-	const char *eq = v.len ? memchr(v.p, '=', v.len) : NULL;
-
-	if (!v.p)
-		return true;
-	if (!eq || eq == v.p)
-		return http_call_bad_param(a, key, "%s is KEY=VALUE", key);
-	*name = (struct str){ v.p, (size_t)(eq - v.p) };
-	*value = (struct str){ eq + 1, v.len - name->len - 1 };
-	return true;
-}
-
-bool http_call_paging(struct http_call *c, struct svc_answer *a)
-{
-	struct str limit = http_call_param(c, "limit");
-	uint64_t n;
-
-	c->rq.page_token = http_call_param(c, "page_token");
-	if (!limit.p)
-		return true;
-	if (!u64_parse(limit, &n) || n == 0)
-		return http_call_bad_param(a, "limit", "limit must be a positive integer");
-	c->rq.limit = n > SVC_LIMIT_MAX ? SVC_LIMIT_MAX : (uint32_t)n;
-	return true;
 }

@@ -68,43 +68,16 @@ void http_call_clear(struct http_call *c);
 /* Counts and logs the answer, then hands it to the maker: every path ends here. */
 void http_call_finish(struct http_call *c, struct svc_answer *a);
 
-/* ---- for the files of the resources ---- */
+/* ---- params/ ---- */
 
 /* The parameter's value; p NULL: not given. */
 struct str http_call_param(const struct http_call *c, const char *key);
-/* Path argument i, decoded. False: it does not decode, `a` is filled. */
-bool http_call_arg(struct http_call *c, size_t i, struct str *out, struct svc_answer *a);
 bool http_call_bad_param(struct svc_answer *a, const char *key, const char *fmt, ...) PRINTF_LIKE(3, 4); /* false */
-/* A parameter that is true or false, if given. */
-bool http_call_flag(struct http_call *c, const char *key, struct svc_answer *a);
-/* A parameter KEY=VALUE, if given. */
-bool http_call_pair(struct http_call *c, const char *key, struct str *name, struct str *value, struct svc_answer *a);
-/* limit and page_token, as all lists take them. */
-bool http_call_paging(struct http_call *c, struct svc_answer *a);
+/* Read all parameters of the matched route into c->rq. False: `a` holds the error. */
+bool http_read_params(struct http_call *c, struct str query, struct svc_answer *a);
+bool http_read_watch(struct http_call *c, struct svc_answer *a);
 
 /* The dashboard: its page, or the file that the path names. */
 void http_page_answer(const struct http_call *c, struct svc_answer *a);
-
-bool http_read_topic(struct http_call *c, struct svc_answer *a);
-bool http_read_child(struct http_call *c, struct svc_answer *a);
-bool http_read_schema_version(struct http_call *c, struct svc_answer *a);
-bool http_read_confirm(struct http_call *c, struct svc_answer *a);
-bool http_read_confirm_partition(struct http_call *c, struct svc_answer *a);
-bool http_read_topic_list(struct http_call *c, struct svc_answer *a);
-bool http_read_topic_partition(struct http_call *c, struct svc_answer *a);
-bool http_read_moves(struct http_call *c, struct svc_answer *a);
-bool http_read_move_abort(struct http_call *c, struct svc_answer *a);
-bool http_read_assignment_list(struct http_call *c, struct svc_answer *a);
-bool http_read_log(struct http_call *c, struct svc_answer *a);
-bool http_read_watch(struct http_call *c, struct svc_answer *a);
-bool http_read_server(struct http_call *c, struct svc_answer *a);
-bool http_read_member_list(struct http_call *c, struct svc_answer *a);
-bool http_read_member(struct http_call *c, struct svc_answer *a);
-bool http_read_remotes(struct http_call *c, struct svc_answer *a);
-bool http_read_remote(struct http_call *c, struct svc_answer *a);
-bool http_read_decisions(struct http_call *c, struct svc_answer *a);
-bool http_read_decision(struct http_call *c, struct svc_answer *a);
-bool http_read_policy(struct http_call *c, struct svc_answer *a);
-bool http_read_user(struct http_call *c, struct svc_answer *a);
 
 #endif /* HTTP_CALL_H */

@@ -130,8 +130,8 @@ static void put_answer(struct http_conn *c, const struct svc_answer *a, bool is_
 		.is_stream = is_stream,
 		.close = c->closing,
 		.http10 = c->scan.minor == 0,
-		.is_page = a->status == 200 && c->call.match.route && c->call.match.route->flags & HTTP_PAGE,
-		.is_private = c->call.match.route && c->call.match.route->flags & HTTP_PRIVATE,
+		.is_page = a->status == 200 && c->call.match.route && c->call.match.route->flags & OP_PAGE,
+		.is_private = c->call.match.route && c->call.match.route->flags & OP_PRIVATE,
 		.shows_leader = shows_leader,
 	};
 	const struct node_status *st;

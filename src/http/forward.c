@@ -74,7 +74,7 @@ static void fail(struct http_call *c, const char *code, const char *outcome, con
 		svc_fail_not_confirmed(&a, c->match.route->op, "no leader could be asked");
 	else
 		svc_fail_write(&a, 503, code, outcome, 0, "%s", text);
-	if (c->match.route->flags & HTTP_WRITE && strcmp(outcome, "none") != 0)
+	if (c->match.route->flags & OP_WRITE && strcmp(outcome, "none") != 0)
 		svc_audit_lost(&c->rq, &a);
 	c->fwd.state = HTTP_FORWARD_NONE;
 	http_call_finish(c, &a);

@@ -18,9 +18,9 @@ static size_t status_row(int status)
 	return HTTP_STATUS_KINDS - 1;
 }
 
-void http_stats_answer(struct http_stats *s, const struct http_route *route, int status, uint64_t ns)
+void http_stats_answer(struct http_stats *s, const struct svc_operation *route, int status, uint64_t ns)
 {
-	struct http_route_stats *r = &s->routes[route ? (size_t)(route - http_routes) : HTTP_ROUTES_MAX];
+	struct http_route_stats *r = &s->routes[route ? route->op : SVC_OP_NONE];
 
 	prom_count(&r->by_status[status_row(status)], 1);
 	prom_observe(&r->latency, ns);
@@ -47,9 +47,8 @@ static void sum_route(const struct http_server *s, size_t row, struct http_route
 
 static void route_labels(size_t row, char *out, size_t cap)
 {
-	if (row < http_route_count)
-		snprintf(out, cap, "method=\"%s\",route=\"%s\"", http_verb_names[http_routes[row].verb],
-		         http_routes[row].path);
+	if (svc_ops[row].path)
+		snprintf(out, cap, "method=\"%s\",route=\"%s\"", http_verb_names[svc_ops[row].verb], svc_ops[row].path);
 	else
 		snprintf(out, cap, "method=\"\",route=\"unmatched\"");
 }
@@ -76,11 +75,9 @@ static void put_routes(const struct http_server *s, struct buf *out)
 	char labels[160];
 
 	prom_put_head(out, "veena_http_requests_total", "counter", "Requests answered.");
-	for (size_t row = 0; row <= http_route_count; row++) {
-		size_t at = row < http_route_count ? row : HTTP_ROUTES_MAX;
-
-		sum_route(s, at, &sum);
-		route_labels(at, labels, sizeof(labels));
+	for (size_t row = 0; row < SVC_OP_END; row++) {
+		sum_route(s, row, &sum);
+		route_labels(row, labels, sizeof(labels));
 		put_requests(out, &sum, labels);
 		for (size_t i = 0; i < HTTP_STATUS_KINDS - 1; i++)
 			failed += statuses[i] >= 500 ? load(&sum.by_status[i]) : 0;
@@ -89,7 +86,9 @@ static void put_routes(const struct http_server *s, struct buf *out)
 	buf_printf(out, "veena_errors_total{component=\"http\",kind=\"5xx\"} %" PRIu64 "\n", failed);
 	prom_put_head(out, "veena_http_request_duration_seconds", "histogram",
 	              "Time from a whole request to its answer.");
-	for (size_t row = 0; row < http_route_count; row++) {
+	for (size_t row = 0; row < SVC_OP_END; row++) {
+		if (!svc_ops[row].path)
+			continue;
 		sum_route(s, row, &sum);
 		route_labels(row, labels, sizeof(labels));
 		prom_put_histogram(out, "veena_http_request_duration_seconds", labels, &sum.latency);

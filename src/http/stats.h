@@ -13,8 +13,7 @@
 
 struct http_server;
 
-#define HTTP_STATUS_KINDS 26                    /* statuses this server sends, and one row for others */
-#define HTTP_STATS_ROUTES (HTTP_ROUTES_MAX + 1) /* the last row: no route */
+#define HTTP_STATUS_KINDS 26 /* statuses this server sends, and one row for others */
 
 struct http_route_stats {
 	_Atomic uint64_t by_status[HTTP_STATUS_KINDS];
@@ -22,7 +21,7 @@ struct http_route_stats {
 };
 
 struct http_stats {
-	struct http_route_stats routes[HTTP_STATS_ROUTES];
+	struct http_route_stats routes[SVC_OP_END]; /* SVC_OP_NONE: no route matched */
 	_Atomic uint64_t bytes_in, bytes_out;
 	_Atomic uint64_t connections; /* open now */
 	_Atomic uint64_t accepted;
@@ -35,7 +34,7 @@ struct http_stats {
 	_Atomic uint64_t watch_ended[HTTP_WATCH_ENDS];
 };
 
-void http_stats_answer(struct http_stats *s, const struct http_route *route, int status, uint64_t ns);
+void http_stats_answer(struct http_stats *s, const struct svc_operation *route, int status, uint64_t ns);
 /* Appends the server's series, all threads summed, in the text exposition format. */
 void http_stats_write(const struct http_server *s, struct buf *out);
 

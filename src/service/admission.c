@@ -32,64 +32,58 @@ void svc_policy_question_unref(struct svc_policy_question *q)
 	mem_free(q);
 }
 
-void svc_policy_drop(struct svc_task *t)
+void svc_policy_call_clear(struct svc_policy_call *call)
 {
-	svc_policy_question_unref(t->write->policy.question);
-	t->write->policy.question = NULL;
-	t->write->policy.answered = false;
+	svc_policy_question_unref(call->question);
+	call->question = NULL;
+	call->answered = false;
 }
 
-struct svc_policy_question *svc_policy_question(struct svc_task *t, enum svc_policy_ask ask)
+struct svc_policy_question *svc_policy_call_init(struct svc_policy_call *call, enum svc_policy_ask ask)
 {
 	struct svc_policy_question *q = mem_zalloc(sizeof(*q));
 
-	svc_policy_drop(t);
+	svc_policy_call_clear(call);
 	atomic_init(&q->refs, 1);
 	q->ask = ask;
-	t->write->policy.question = q;
+	call->question = q;
 	return q;
 }
 
-bool svc_policy_ask(struct svc_task *t)
+static void on_policy(struct svc_task *t, enum svc_wake why)
 {
-	struct svc_policy_question *q = t->write->policy.question;
-	struct svc *s = t->svc;
-
-	if (!registered.ask || s->asked_out >= s->slot_count)
-		return false;
-	t->asked_seq = ++s->asked_seq;
-	q->reply = (struct node_reply_to){ .queue = s->asked, .slot = t->slot, .generation = t->asked_seq };
-	atomic_store(&q->refs, 2);
-	if (registered.ask(registered.arg, q)) {
-		s->asked_out++;
-		return true;
+	svc_write_end_stage(t, SVC_STAGE_JUDGE);
+	if (why == SVC_WAKE_TIMEOUT) {
+		svc_write_fail(t, 503, "policy_failed", "none",
+		               "the control plane did not answer in time; nothing was done, try again");
+		return;
 	}
-	svc_policy_question_unref(q);
-	return false;
+	t->write->pending_call->answered = true;
+	svc_write_check(t);
+}
+
+static void send_call(struct svc_task *t)
+{
+	struct svc_policy_question *q = t->write->pending_call->question;
+
+	atomic_store(&q->refs, 2);
+	if (!registered.ask || !svc_task_prepare_ask(t, &q->reply) || !registered.ask(registered.arg, q)) {
+		atomic_store(&q->refs, 1);
+		svc_write_fail(t, 503, "policy_failed", "none",
+		               "nobody runs policies on the leader at the moment; nothing was done, try again");
+		return;
+	}
+	t->resume = on_policy;
+	svc_task_wait_asked(t, SVC_POLICY_WAIT_MS);
+}
+
+enum svc_verdict svc_policy_call_defer(struct svc_task *t, struct svc_policy_call *call)
+{
+	t->write->pending_call = call;
+	return svc_write_defer(t, send_call);
 }
 
 /* ---- admission ---- */
-
-/* NULL: nobody is asked about it. */
-static const char *admission_word(enum svc_op op)
-{
-	switch (op) {
-	case SVC_TOPIC_CREATE: return "topic.create";
-	case SVC_TOPIC_ALTER: return "topic.alter";
-	case SVC_TOPIC_DELETE: return "topic.delete";
-	case SVC_SCHEMA_PUT: return "schema.put";
-	case SVC_CHILD_ATTACH: return "children.attach";
-	case SVC_CHILD_DETACH: return "children.detach";
-	case SVC_MOVE_SET: return "move.set";
-	case SVC_MOVE_ABORT:
-	case SVC_MOVE_ABORT_ALL: return "move.abort";
-	case SVC_LEADER_SET: return "leader.set";
-	case SVC_MEMBER_DECOMMISSION: return "member.decommission";
-	case SVC_MEMBER_LOST: return "member.lost";
-	case SVC_MEMBER_PATCH: return "member.patch";
-	default: return NULL;
-	}
-}
 
 /* Looks into the state only when policies or pauses changed. */
 static int look(struct svc *s, struct store_txn *txn)
@@ -125,9 +119,9 @@ static bool is_in_force(const struct svc *s)
 
 static void put_request(struct svc_task *t, const char *word, struct buf *out)
 {
-	const struct svc_write *w = t->write;
+	const struct svc_operation *op = &svc_ops[t->rq.op];
 	const struct svc_request *rq = &t->rq;
-	const struct str topic = rq->op == SVC_TOPIC_CREATE ? w->body.create.name : rq->topic;
+	const struct str topic = rq->topic;
 	struct json_writer j = { .out = out };
 
 	json_begin_object(&j);
@@ -142,30 +136,29 @@ static void put_request(struct svc_task *t, const char *word, struct buf *out)
 	if (rq->member_id.len > 0)
 		json_field_str(&j, "member", rq->member_id);
 	json_key(&j, "body");
-	/* What the kind does not parse is no part of the request. */
-	json_put_doc(&j, w->kind->parse && rq->body.len > 0 ? rq->body : STR_LIT("{}"));
+	json_put_doc(&j, (op->body || op->document) && rq->body.len > 0 ? rq->body : STR_LIT("{}"));
 	json_field_bool(&j, "dry_run", rq->dry_run);
 	json_end_object(&j);
 }
 
 static enum svc_verdict ask_admission(struct svc_task *t, const char *word)
 {
-	struct svc_policy_question *q = svc_policy_question(t, SVC_ASK_ADMIT);
+	struct svc_policy_question *q = svc_policy_call_init(&t->write->admission, SVC_ASK_ADMIT);
 	struct buf request = { 0 };
 
 	put_request(t, word, &request);
 	q->kind = POLICY_ADMISSION;
 	q->args = (struct str){ arena_dup(&q->arena, request.data, request.len), request.len };
 	buf_fini(&request);
-	return SVC_VERDICT_POLICY;
+	return svc_policy_call_defer(t, &t->write->admission);
 }
 
 enum svc_verdict svc_policy_admit(struct svc_task *t, struct store_txn *txn, struct svc_answer *a, int *rc)
 {
 	struct svc *s = t->svc;
 	struct svc_write *w = t->write;
-	const struct svc_policy_question *q = w->policy.question;
-	const char *word = admission_word(t->rq.op);
+	const struct svc_policy_question *q = w->admission.question;
+	const char *word = svc_ops[t->rq.op].admission;
 
 	if (!word || (w->rights->user.root && !t->rq.principal.anonymous))
 		return SVC_VERDICT_OK;
@@ -177,7 +170,7 @@ enum svc_verdict svc_policy_admit(struct svc_task *t, struct store_txn *txn, str
 	}
 	if (!is_in_force(s))
 		return SVC_VERDICT_OK;
-	if (!w->policy.answered || (q->result == SVC_POLICY_NO && w->is_confirmed && q->index < w->confirmed))
+	if (!w->admission.answered || (q->result == SVC_POLICY_NO && w->is_confirmed && q->index < w->confirmed))
 		return ask_admission(t, word);
 	if (q->result == SVC_POLICY_YES)
 		return SVC_VERDICT_OK;

@@ -7,7 +7,7 @@
 #include <string.h>
 
 #include "base/clock.h"
-#include "service/service_internal.h"
+#include "service/reads.h"
 
 /* ---- what a read of the replica demands ---- */
 
@@ -47,7 +47,7 @@ static void fail_behind(struct svc_task *t, raft_index want)
 {
 	struct svc_answer a = { 0 };
 
-	if (svc_is_confirm(t->rq.op)) {
+	if (svc_ops[t->rq.op].flags & OP_CONFIRM) {
 		svc_fail_not_confirmed(&a, t->rq.op, "the leader did not apply everything committed in time");
 		svc_task_answer(t, &a);
 		return;
@@ -66,24 +66,14 @@ static void on_read_index(struct svc_task *t, enum svc_wake why)
 		fail_behind(t, t->want);
 		return;
 	}
-	if (t->rq.op == SVC_LOG) {
-		svc_log_begin(t);
+	if (svc_ops[t->rq.op].task) {
+		svc_ops[t->rq.op].task(t);
 		return;
 	}
 	svc_read_answer(t->svc, &t->rq, &a);
-	if (svc_is_confirm(t->rq.op) && a.status >= 500)
+	if (svc_ops[t->rq.op].flags & OP_CONFIRM && a.status >= 500)
 		svc_fail_not_confirmed(&a, t->rq.op, "the leader could not read its state");
 	svc_task_answer(t, &a);
-}
-
-void svc_read_at(struct svc *s, const struct svc_request *rq, svc_done done, void *arg)
-{
-	struct svc_task *t = svc_task_begin(s, rq, done, arg);
-
-	if (!t)
-		return;
-	t->resume = on_read_index;
-	svc_task_wait_applied(t, rq->min_index, SVC_MIN_INDEX_MS);
 }
 
 /* ---- a confirmed index: strong reads, the barrier, and what the leader is asked to confirm ---- */
@@ -96,7 +86,7 @@ static void fail_unconfirmed(struct svc_task *t, int code)
 	                   : code == ERR_STOPPED ? "this node stopped applying; ask another node"
 	                                         : "no leader with a majority behind it confirmed the index; try again";
 
-	if (svc_is_confirm(t->rq.op)) {
+	if (svc_ops[t->rq.op].flags & OP_CONFIRM) {
 		svc_fail_not_confirmed(&a, t->rq.op, text);
 		svc_task_answer(t, &a);
 		return;
@@ -142,12 +132,25 @@ static void on_confirmed(struct svc_task *t, enum svc_wake why)
 	svc_task_wait_applied(t, want, SVC_CONFIRM_MS - spent_ms);
 }
 
-void svc_confirm(struct svc *s, const struct svc_request *rq, svc_done done, void *arg)
+void svc_barrier(struct svc_task *t)
 {
-	struct svc_task *t = svc_task_begin(s, rq, done, arg);
-
-	if (!t)
-		return;
 	t->resume = on_confirmed;
 	svc_task_wait_read(t, SVC_CONFIRM_MS);
+}
+
+void svc_read_start(struct svc_task *t)
+{
+	const bool confirms = svc_ops[t->rq.op].flags & OP_CONFIRM;
+
+	if (confirms && !node_is_leader(t->svc->shared->node)) {
+		struct svc_answer a = { .not_leader = true };
+
+		svc_fail_not_confirmed(&a, t->rq.op, "this node is not the leader and no other one is known");
+		svc_task_answer(t, &a);
+	} else if (confirms || (t->rq.strong && svc_node_status(t->svc, NULL)->configured)) {
+		svc_barrier(t);
+	} else {
+		t->resume = on_read_index;
+		svc_task_wait_applied(t, t->rq.min_index, SVC_MIN_INDEX_MS);
+	}
 }

@@ -5,7 +5,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "service/service_internal.h"
+#include "service/task.h"
 
 #define HALF 16 /* hex digits of R and of T */
 

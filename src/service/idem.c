@@ -93,7 +93,7 @@ enum svc_verdict svc_idem_check(struct svc_task *t, struct store_txn *txn, struc
 		return SVC_VERDICT_OK;
 	r = fsm_get_idem(txn, svc_actor(&t->rq.principal), t->rq.idem_key, clock_wall_ms(), &kept);
 	if (r == ERR_NOTFOUND)
-		return svc_write_needs(t, FSM_IDEM_TYPE, a);
+		return svc_write_require_entry(t, FSM_IDEM_TYPE, a);
 	if (r != 0) {
 		*rc = r;
 		return SVC_VERDICT_FAILED;

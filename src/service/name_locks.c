@@ -19,7 +19,7 @@ static bool take(struct svc_name_stripe *s, uint64_t holder)
 }
 
 /* Mark first, then look again: either this thread sees the stripe free, or who frees it sees the mark. */
-bool svc_name_take(struct svc_names *n, uint32_t stripe, uint64_t holder, uint32_t number)
+bool svc_name_try_lock(struct svc_names *n, uint32_t stripe, uint64_t holder, uint32_t number)
 {
 	struct svc_name_stripe *s = &n->stripes[stripe];
 
@@ -30,7 +30,7 @@ bool svc_name_take(struct svc_names *n, uint32_t stripe, uint64_t holder, uint32
 	return take(s, holder);
 }
 
-void svc_name_give(struct svc_names *n, uint32_t stripe, uint64_t holder, struct wake *const *wakes, uint32_t count)
+void svc_name_unlock(struct svc_names *n, uint32_t stripe, uint64_t holder, struct wake *const *wakes, uint32_t count)
 {
 	struct svc_name_stripe *s = &n->stripes[stripe];
 	uint64_t held = atomic_exchange(&s->holder, 0);

@@ -30,9 +30,9 @@ struct svc_names {
 
 uint32_t svc_name_stripe(struct str name);
 /* True: `holder` (not 0) has it now. False: taken; thread `number` (0..63) will be woken when it is free. */
-bool svc_name_take(struct svc_names *n, uint32_t stripe, uint64_t holder, uint32_t number);
+bool svc_name_try_lock(struct svc_names *n, uint32_t stripe, uint64_t holder, uint32_t number);
 /* Ends the hold and wakes those who wait: wakes[i] is thread i's. */
-void svc_name_give(struct svc_names *n, uint32_t stripe, uint64_t holder, struct wake *const *wakes, uint32_t count);
+void svc_name_unlock(struct svc_names *n, uint32_t stripe, uint64_t holder, struct wake *const *wakes, uint32_t count);
 bool svc_name_is_free(const struct svc_names *n, uint32_t stripe);
 
 #endif /* SERVICE_NAME_LOCKS_H */

@@ -4,7 +4,7 @@
 #include <string.h>
 
 #include "service/errors.h"
-#include "service/service_internal.h"
+#include "service/task.h"
 
 static void put_error(struct svc_answer *a, const char *text, const char *field, const char *outcome, raft_index index)
 {
@@ -254,4 +254,24 @@ void svc_fail_refusal(struct svc_answer *a, int refusal, const char *hint, raft_
 	}
 	svc_fail_write(a, 500, "refused", "none", index, "the state machine refused the entry: %s",
 	               fsm_refusal_word(refusal));
+}
+
+void svc_fail_not_confirmed(struct svc_answer *a, enum svc_op op, const char *why)
+{
+	const char *what_now = svc_ops[op].flags & OP_CONFIRM
+	                           ? "this is neither yes nor no, keep the data and ask again"
+	                           : "only a leader can answer this, ask again";
+
+	buf_clear(&a->body);
+	a->index = 0;
+	a->etag[0] = '\0';
+	svc_fail(a, 503, "not_confirmed", NULL, "%s: %s", why, what_now);
+}
+
+bool svc_refusal_is_conflict(int refusal)
+{
+	return refusal == FSM_TOPIC_CHANGED || refusal == FSM_PARENT_CHANGED || refusal == FSM_CHILD_CHANGED ||
+	       refusal == FSM_SCHEMA_EXISTS || refusal == FSM_SCHEMA_GAP || refusal == FSM_MOVE_CHANGED ||
+	       refusal == FSM_MOVE_IN_FLIGHT || refusal == FSM_NO_MOVE || refusal == FSM_REMOTE_SALT_RACE ||
+	       refusal == FSM_POLICY_CHANGED || refusal == FSM_REMOTE_CHANGED || refusal == FSM_REMOTE_CHILD_STALE;
 }

@@ -6,9 +6,12 @@
 #include "base/clock.h"
 #include "base/mem.h"
 #include "service/auth/auth.h"
-#include "service/cluster/backup.h"
 #include "service/idem.h"
 #include "service/partitions/log_ends.h"
+#include "service/partitions/moves.h"
+#include "service/reads.h"
+#include "service/remotes/remotes.h"
+#include "service/users/root_user.h"
 
 #define SCRATCH_KEEP (256u << 10) /* an answer's buffer that grew beyond this is given back */
 
@@ -27,9 +30,9 @@ struct svc_shared *svc_shared_new(const struct svc_shared_options *o)
 	sh->admin_password = o->admin_password;
 	sh->secrets = o->secrets;
 	sh->remote_rules = o->remotes;
-	sh->remotes_pace = svc_remotes_pace_new();
+	sh->remote_limiter = svc_remote_limiter_new();
 	sh->progress = svc_progress_new();
-	sh->leos = svc_leos_new();
+	sh->leos = svc_log_ends_new();
 	sh->idem = svc_idem_new();
 	sh->pool = o->pool;
 	bcrypt_queue_init(&sh->bcrypt, o->pool);
@@ -44,9 +47,9 @@ void svc_shared_free(struct svc_shared *sh)
 		return;
 	auth_free(sh->auth);
 	svc_idem_free(sh->idem);
-	svc_leos_free(sh->leos);
+	svc_log_ends_free(sh->leos);
 	svc_progress_free(sh->progress);
-	svc_remotes_pace_free(sh->remotes_pace);
+	svc_remote_limiter_free(sh->remote_limiter);
 	bcrypt_queue_fini(&sh->bcrypt);
 	mem_free(sh);
 }
@@ -85,10 +88,8 @@ void svc_free(struct svc *s)
 
 		if (!t)
 			continue;
-		svc_write_drop(t);
-		node_change_unref(t->change);
-		svc_log_drop(t);
-		svc_backup_free(t->backup);
+		if (t->cleanup)
+			t->cleanup(t);
 		arena_fini(&t->arena);
 		mem_free(t);
 	}
@@ -104,26 +105,6 @@ void svc_free(struct svc *s)
 	mem_free(s->slots);
 	mem_free(s->free_slots);
 	mem_free(s);
-}
-
-/* ---- looking ---- */
-
-const struct node_status *svc_node_status(struct svc *s, uint64_t *version)
-{
-	uint64_t now = node_status_version(s->shared->node);
-
-	if (s->status_version != now + 1) {
-		node_get_status(s->shared->node, &s->status);
-		s->status_version = now + 1;
-	}
-	if (version)
-		*version = s->status_version - 1;
-	return &s->status;
-}
-
-raft_index svc_applied_index(const struct svc *s)
-{
-	return fsm_applied_index(s->shared->fsm);
 }
 
 void svc_follow(struct svc *s, raft_index index)
@@ -165,21 +146,6 @@ static void fail_overloaded(struct svc *s, svc_done done, void *arg)
 	end_answer(s, &a);
 }
 
-struct svc_task *svc_task_begin(struct svc *s, const struct svc_request *rq, svc_done done, void *arg)
-{
-	struct svc_task *t = svc_task_new(s);
-
-	if (!t) {
-		fail_overloaded(s, done, arg);
-		return NULL;
-	}
-	t->rq = *rq;
-	t->done = done;
-	t->arg = arg;
-	t->since_ns = clock_mono_ns();
-	return t;
-}
-
 static void read_now(struct svc *s, const struct svc_request *rq, svc_done done, void *arg)
 {
 	struct svc_answer a = begin_answer(s);
@@ -219,89 +185,37 @@ void svc_wait_index(struct svc *s, raft_index index, uint32_t timeout_ms, svc_re
 	svc_task_wait_applied(t, index, timeout_ms);
 }
 
-/* ---- the face ---- */
+/* ---- dispatch ---- */
 
 void svc_run(struct svc *s, const struct svc_request *rq, svc_done done, void *arg)
 {
-	switch (rq->op) {
-	case SVC_TOPIC_CREATE:
-	case SVC_TOPIC_ALTER:
-	case SVC_TOPIC_DELETE:
-	case SVC_USER_CREATE:
-	case SVC_USER_DELETE:
-	case SVC_USER_GRANTS:
-	case SVC_USER_PASSWORD:
-	case SVC_CHILD_ATTACH:
-	case SVC_CHILD_DETACH:
-	case SVC_CHILD_PAUSE:
-	case SVC_CHILD_RESUME:
-	case SVC_CHILD_SKIP:
-	case SVC_REMOTE_CREATE:
-	case SVC_REMOTE_ALTER:
-	case SVC_REMOTE_DELETE:
-	case SVC_REMOTE_REENCRYPT:
-	case SVC_SCHEMA_PUT:
-	case SVC_SETTINGS_SET:
-	case SVC_POLICY_PUT:
-	case SVC_POLICIES_PUT:
-	case SVC_POLICY_DELETE:
-	case SVC_POLICY_ROLLBACK:
-	case SVC_POLICY_TRY:
-	case SVC_CONTROL_PAUSE:
-	case SVC_CONTROL_RESUME:
-	case SVC_MOVE_SET:
-	case SVC_MOVE_PROGRESS:
-	case SVC_MOVE_COMPLETE:
-	case SVC_MOVE_ABORT:
-	case SVC_MOVE_ABORT_ALL:
-	case SVC_LEADER_SET:
-	case SVC_REPLICAS_SET:
-	case SVC_REPLICAS_FETCH:
-	case SVC_MEMBER_REGISTER:
-	case SVC_MEMBER_HEARTBEAT:
-	case SVC_MEMBER_LEAVE:
-	case SVC_MEMBER_PATCH:
-	case SVC_MEMBER_LOST:
-	case SVC_MEMBER_DECOMMISSION:
-	case SVC_MEMBER_RECOMMISSION:
-		if (!svc_write_run(s, rq, done, arg))
-			fail_overloaded(s, done, arg);
-		return;
-	case SVC_SERVER_SET:
-	case SVC_SERVER_REMOVE:
-	case SVC_MEMBER_FORGET:
-	case SVC_LEADER_TRANSFER: svc_cluster_run(s, rq, done, arg); return;
-	case SVC_SNAPSHOT:
-	case SVC_BACKUP: svc_snapshot_run(s, rq, done, arg); return;
-	case SVC_BARRIER: svc_confirm(s, rq, done, arg); return;
-	case SVC_CONFIRM_TOPIC:
-	case SVC_CONFIRM_PARTITION: svc_confirm_run(s, rq, done, arg); return;
-	default: break;
-	}
-	/* Where nothing can be read, no majority is asked. */
-	if (rq->strong && svc_node_status(s, NULL)->configured)
-		svc_confirm(s, rq, done, arg);
-	else if (rq->min_index > svc_applied_index(s) ||
-	         rq->op == SVC_LOG) /* the log waits for its files in any case */
-		svc_read_at(s, rq, done, arg);
-	else
+	const struct svc_operation *op = &svc_ops[rq->op];
+
+	if (op->read && !(op->flags & OP_CONFIRM) && !rq->strong && rq->min_index <= svc_applied_index(s)) {
 		read_now(s, rq, done, arg);
+		return;
+	}
+	struct svc_task *t = svc_task_begin(s, rq, done, arg);
+
+	if (!t)
+		fail_overloaded(s, done, arg);
+	else if (op->write)
+		svc_write_start(t);
+	else if (op->read || op->flags & OP_LOCAL)
+		svc_read_start(t);
+	else
+		op->task(t);
 }
 
 void svc_turn(struct svc *s, uint64_t now_ms)
 {
 	svc_tasks_turn(s, now_ms);
-	svc_seed_turn(s, now_ms);
+	svc_root_user_turn(s, now_ms);
 }
 
 bool svc_prepare_sleep(struct svc *s, uint64_t *next_ms)
 {
 	fsm_read_end(&s->reader);
-	svc_seed_deadline(s, next_ms);
+	svc_root_user_deadline(s, next_ms);
 	return svc_tasks_prepare_sleep(s, next_ms);
-}
-
-void svc_note_stage(struct svc *s, enum svc_stage stage, uint64_t ns)
-{
-	prom_observe(&s->stages[stage], ns);
 }

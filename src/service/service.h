@@ -20,108 +20,12 @@
 #include "base/bytes.h"
 #include "base/wake.h"
 #include "node/node.h"
+#include "service/ops.h"
 #include "service/remotes/keyring.h"
 
 struct svc;
 struct svc_shared;
 struct svc_backup; /* service/cluster/backup.h */
-
-enum svc_op {
-	SVC_TOPIC_CREATE = 1,
-	SVC_TOPIC_LIST,
-	SVC_TOPIC_GET,
-	SVC_TOPIC_ALTER,
-	SVC_TOPIC_DELETE,
-	SVC_CHILD_LIST,
-	SVC_CHILD_ATTACH,
-	SVC_CHILD_DETACH,
-	SVC_CHILD_PAUSE, /* of a child on another cluster, as the next two */
-	SVC_CHILD_RESUME,
-	SVC_CHILD_SKIP,
-	SVC_SCHEMA_LIST,
-	SVC_SCHEMA_GET,
-	SVC_SCHEMA_PUT,
-	SVC_TOPIC_ASSIGNMENTS,
-	SVC_TOPIC_ASSIGNMENT, /* one partition */
-	SVC_ASSIGNMENT_LIST,
-	SVC_MOVE_LIST,
-	SVC_MOVE_SET,
-	SVC_MOVE_PROGRESS, /* how far the target is; the leader remembers it, nothing is replicated */
-	SVC_MOVE_COMPLETE,
-	SVC_MOVE_ABORT,
-	SVC_MOVE_ABORT_ALL,
-	SVC_LEADER_SET,        /* of a replicated partition */
-	SVC_REPLICAS_SET,      /* its copies */
-	SVC_REPLICAS_FETCH,    /* leaders report how far their copies are */
-	SVC_CONFIRM_TOPIC,     /* does it still exist? Answered by the leader, or not at all */
-	SVC_CONFIRM_PARTITION, /* likewise: does a member still hold it? */
-	SVC_MEMBER_LIST,
-	SVC_MEMBER_GET,
-	SVC_MEMBER_REGISTER, /* this one and two of the next a broker does in its own name */
-	SVC_MEMBER_HEARTBEAT,
-	SVC_MEMBER_LEAVE,
-	SVC_MEMBER_PATCH,
-	SVC_MEMBER_LOST,
-	SVC_MEMBER_DECOMMISSION,
-	SVC_MEMBER_RECOMMISSION, /* takes a decommission back */
-	SVC_MEMBER_FORGET,       /* a server without a member record leaves the Raft configuration */
-	SVC_SERVER_LIST,
-	SVC_SERVER_SET,
-	SVC_SERVER_REMOVE,
-	SVC_LEADER_TRANSFER,
-	SVC_SNAPSHOT,
-	SVC_BACKUP,
-	SVC_LOG,
-	SVC_WATCH,
-	SVC_SETTINGS_GET,
-	SVC_SETTINGS_SET,
-	SVC_POLICY_LIST,
-	SVC_POLICY_GET,
-	SVC_POLICY_HISTORY,
-	SVC_POLICY_PUT,    /* one kind */
-	SVC_POLICIES_PUT,  /* several with their modules */
-	SVC_POLICY_DELETE, /* back to the file */
-	SVC_POLICY_ROLLBACK,
-	SVC_POLICY_TRY,
-	SVC_DECISION_LIST,
-	SVC_DECISION_GET,
-	SVC_WHY, /* of a topic's partitions, or of one */
-	SVC_CONTROL_GET,
-	SVC_CONTROL_PAUSE,
-	SVC_CONTROL_RESUME,
-	SVC_STATUS,
-	SVC_BARRIER,
-	SVC_HEALTHZ,
-	SVC_READYZ,
-	SVC_REMOTE_LIST,
-	SVC_REMOTE_GET,
-	SVC_REMOTE_CREATE,
-	SVC_REMOTE_ALTER,
-	SVC_REMOTE_DELETE,
-	SVC_REMOTE_TEST,
-	SVC_REMOTE_REENCRYPT,
-	SVC_USER_LIST,
-	SVC_USER_GET,
-	SVC_USER_CREATE,
-	SVC_USER_DELETE,
-	SVC_USER_GRANTS,
-	SVC_USER_PASSWORD,
-	SVC_USER_SEED, /* the service's own: the root user, made by the leader of a cluster without users */
-	SVC_METRICS,   /* the node's series only; the http floor adds its own */
-	SVC_OP_END,
-};
-
-/* What a caller must hold to run an operation. */
-enum svc_grant {
-	SVC_GRANT_NONE,    /* health and metrics: nobody is asked who they are */
-	SVC_GRANT_ANY,     /* any known user */
-	SVC_GRANT_READ,    /* may read this topic */
-	SVC_GRANT_CREATE,  /* may create a topic of this name */
-	SVC_GRANT_MANAGE,  /* owner of the topic, or admin */
-	SVC_GRANT_MEMBER,  /* acts as this member, or admin: looked at where its id is known */
-	SVC_GRANT_OBSERVE, /* admin, or observe */
-	SVC_GRANT_ADMIN,
-};
 
 #define SVC_USER_MAX 64
 #define SVC_PEER_MAX 64 /* an address and port as text */
@@ -169,7 +73,7 @@ struct svc_request {
 	int64_t version;      /* of the path a schema's, of the query a policy's; -1: none given */
 
 	/* query; an absent text has p == NULL */
-	uint32_t limit; /* 1..SVC_LIMIT_MAX */
+	uint64_t limit; /* 1..SVC_LIMIT_MAX */
 	struct str page_token, prefix, owner, role, target, replica, member, state;
 	struct str tag_key, tag_value;     /* tag=k=v */
 	struct str label_key, label_value; /* label=k=v */
@@ -266,9 +170,6 @@ struct svc_session {
 bool svc_session_is(const struct svc *s, const struct svc_session *session, struct str header);
 void svc_session_keep(struct svc_session *session, struct str header, const struct svc_principal *p);
 
-/* Does the operation take an Idempotency-Key? What is one entry of the log does. */
-bool svc_write_takes_key(enum svc_op op);
-
 void svc_run(struct svc *s, const struct svc_request *rq, svc_done done, void *arg);
 
 /* Carries on what waited. */
@@ -313,7 +214,6 @@ enum svc_stage {
 	SVC_STAGE_TOTAL,
 	SVC_STAGE_END,
 };
-bool svc_is_audited(enum svc_op op); /* each such request leaves a line in the audit log */
 /* The audit line of a write that was forwarded and whose outcome is not known here. */
 void svc_audit_lost(const struct svc_request *rq, const struct svc_answer *a);
 void svc_note_stage(struct svc *s, enum svc_stage stage, uint64_t ns);

@@ -4,8 +4,7 @@
 
 #include "base/clock.h"
 #include "base/mem.h"
-#include "service/cluster/backup.h"
-#include "service/service_internal.h"
+#include "service/task.h"
 
 #define ARENA_KEEP (16u << 10) /* a task that used more gives its memory back */
 
@@ -28,12 +27,22 @@ struct svc_task *svc_task_new(struct svc *s)
 	t->reached = NULL;
 	t->resume = NULL;
 	t->write = NULL;
-	t->change = NULL;
-	t->history = NULL;
-	t->log = NULL;
-	t->login = NULL;
-	t->backup = NULL;
+	t->data = NULL;
+	t->target = STR_LIT("");
 	s->outstanding++;
+	return t;
+}
+
+struct svc_task *svc_task_begin(struct svc *s, const struct svc_request *rq, svc_done done, void *arg)
+{
+	struct svc_task *t = svc_task_new(s);
+
+	if (!t)
+		return NULL;
+	t->rq = *rq;
+	t->done = done;
+	t->arg = arg;
+	t->since_ns = clock_mono_ns();
 	return t;
 }
 
@@ -76,8 +85,11 @@ void svc_task_release(struct svc_task *t)
 	struct svc *s = t->svc;
 
 	unlink_waiting(t);
+	if (t->cleanup)
+		t->cleanup(t);
+	t->cleanup = NULL;
 	t->write = NULL;
-	t->login = NULL;
+	t->data = NULL;
 	if (t->arena.used > ARENA_KEEP)
 		arena_fini(&t->arena);
 	else
@@ -99,7 +111,6 @@ void svc_task_answer(struct svc_task *t, struct svc_answer *a)
 	svc_task_release(t);
 	done(arg, a);
 	buf_fini(&a->body);
-	svc_backup_free(a->backup);
 }
 
 struct node_reply_to svc_task_reply_to(const struct svc_task *t)
@@ -137,7 +148,7 @@ static uint64_t name_holder(const struct svc_task *t)
 
 static bool take_name(struct svc_task *t)
 {
-	return svc_name_take(&t->svc->shared->names, t->stripe, name_holder(t), t->svc->number);
+	return svc_name_try_lock(&t->svc->shared->names, t->stripe, name_holder(t), t->svc->number);
 }
 
 void svc_task_wait_name(struct svc_task *t, struct str name, uint64_t timeout_ms)
@@ -151,18 +162,28 @@ void svc_task_wait_name(struct svc_task *t, struct str name, uint64_t timeout_ms
 	link_waiting(t, SVC_TASK_NAME, timeout_ms);
 }
 
-void svc_task_give_name(struct svc_task *t)
+void svc_task_unlock_name(struct svc_task *t)
 {
 	struct svc_shared *sh = t->svc->shared;
 
 	if (!t->holds_name)
 		return;
 	t->holds_name = false;
-	svc_name_give(&sh->names, t->stripe, name_holder(t), sh->wakes, (uint32_t)sh->thread_count);
+	svc_name_unlock(&sh->names, t->stripe, name_holder(t), sh->wakes, (uint32_t)sh->thread_count);
+}
+
+bool svc_task_prepare_ask(struct svc_task *t, struct node_reply_to *reply)
+{
+	struct svc *s = t->svc;
+
+	t->asked_seq = ++s->asked_seq;
+	*reply = (struct node_reply_to){ .queue = s->asked, .slot = t->slot, .generation = t->asked_seq };
+	return s->asked_out < s->slot_count;
 }
 
 void svc_task_wait_asked(struct svc_task *t, uint64_t timeout_ms)
 {
+	t->svc->asked_out++;
 	link_waiting(t, SVC_TASK_ASKED, timeout_ms);
 }
 
@@ -278,4 +299,34 @@ bool svc_tasks_prepare_sleep(struct svc *s, uint64_t *next_ms)
 	}
 	atomic_store(&s->watcher.want, want);
 	return !work && (want == 0 || svc_applied_index(s) < want);
+}
+
+/* ---- the node, as operations see it ---- */
+
+const struct node_status *svc_node_status(struct svc *s, uint64_t *version)
+{
+	uint64_t now = node_status_version(s->shared->node);
+
+	if (s->status_version != now + 1) {
+		node_get_status(s->shared->node, &s->status);
+		s->status_version = now + 1;
+	}
+	if (version)
+		*version = s->status_version - 1;
+	return &s->status;
+}
+
+raft_index svc_applied_index(const struct svc *s)
+{
+	return fsm_applied_index(s->shared->fsm);
+}
+
+void svc_note_stage(struct svc *s, enum svc_stage stage, uint64_t ns)
+{
+	prom_observe(&s->stages[stage], ns);
+}
+
+int64_t svc_setting(const struct svc_shared *sh, enum fsm_setting s)
+{
+	return fsm_setting_value(sh->fsm, s, sh->flags[s]);
 }

@@ -14,53 +14,44 @@
 
 #define PLANS_MAX 8 /* of a write that is planned anew without what the log refused */
 
-static void write_check(struct svc_task *t);
-static void write_propose(struct svc_task *t);
-
-static void note_stage(struct svc_task *t, enum svc_stage stage)
+void svc_write_end_stage(struct svc_task *t, enum svc_stage stage)
 {
 	uint64_t now = clock_mono_ns();
 
-	svc_note_stage(t->svc, stage, now - t->write->began_ns);
-	t->write->began_ns = now;
+	svc_note_stage(t->svc, stage, now - t->since_ns);
+	t->since_ns = now;
 }
 
 /* ---- ends ---- */
 
-void svc_write_drop(struct svc_task *t)
+static void cleanup(struct svc_task *t)
 {
-	if (t->write) {
-		svc_place_settle(t, ERR_CLOSED, 0);
-		svc_placement_unref(t->write->placement);
-		t->write->placement = NULL;
-		svc_schema_drop(t);
-		svc_policy_drop(t);
-		svc_hash_drop(t);
-	}
+	if (t->write->kind->cleanup)
+		t->write->kind->cleanup(t);
+	svc_policy_call_clear(&t->write->admission);
 	svc_idem_leave(t);
-	svc_task_give_name(t);
+	svc_task_unlock_name(t);
 }
 
-static void write_answer(struct svc_task *t, struct svc_answer *a)
+void svc_write_answer(struct svc_task *t, struct svc_answer *a)
 {
 	svc_audit(t, a);
 	if (t->write->kind->ended)
 		t->write->kind->ended(t, a);
-	svc_write_drop(t);
 	svc_task_answer(t, a);
 }
 
-static void write_fail(struct svc_task *t, int status, const char *code, const char *outcome, const char *text)
+void svc_write_fail(struct svc_task *t, int status, const char *code, const char *outcome, const char *text)
 {
 	struct svc_answer a = { 0 };
 
 	svc_fail_write(&a, status, code, outcome, 0, "%s", text);
-	write_answer(t, &a);
+	svc_write_answer(t, &a);
 }
 
 static void write_fail_stopped(struct svc_task *t)
 {
-	write_fail(t, 503, "stopped", "none", "this node stopped applying; nothing was done, ask another node");
+	svc_write_fail(t, 503, "stopped", "none", "this node stopped applying; nothing was done, ask another node");
 }
 
 static void write_fail_full(struct svc_task *t, const char *fmt, ...) PRINTF_LIKE(2, 3);
@@ -72,7 +63,7 @@ static void write_fail_full(struct svc_task *t, const char *fmt, ...)
 	va_start(ap, fmt);
 	vsnprintf(text, sizeof(text), fmt, ap);
 	va_end(ap);
-	write_fail(t, 503, "storage_full", "none", text);
+	svc_write_fail(t, 503, "storage_full", "none", text);
 }
 
 static void write_fail_not_leader(struct svc_task *t)
@@ -80,13 +71,14 @@ static void write_fail_not_leader(struct svc_task *t)
 	struct svc_answer a = { 0 };
 
 	svc_fail_not_leader(&a);
-	write_answer(t, &a);
+	svc_write_answer(t, &a);
 }
 
 static void write_fail_store(struct svc_task *t, int rc)
 {
-	log_error("svc.write", "op=%d code=%s error=\"the replica cannot be read\"", (int)t->rq.op, err_name(rc));
-	write_fail(t, 503, "not_ready", "none", "this node cannot read its replica; ask another node");
+	log_error("svc.write", "op=%s code=%s error=\"the replica cannot be read\"", svc_ops[t->rq.op].name,
+	          err_name(rc));
+	svc_write_fail(t, 503, "not_ready", "none", "this node cannot read its replica; ask another node");
 }
 
 /* ---- confirming a refusal ---- */
@@ -94,13 +86,13 @@ static void write_fail_store(struct svc_task *t, int rc)
 static void on_confirm_applied(struct svc_task *t, enum svc_wake why)
 {
 	if (why == SVC_WAKE_TIMEOUT) {
-		write_fail(t, 503, "no_leader", "none",
-		           "this node did not apply what is committed in time; nothing was done");
+		svc_write_fail(t, 503, "no_leader", "none",
+		               "this node did not apply what is committed in time; nothing was done");
 		return;
 	}
-	note_stage(t, SVC_STAGE_CONFIRM);
+	svc_write_end_stage(t, SVC_STAGE_CONFIRM);
 	t->write->is_confirmed = true;
-	write_check(t);
+	svc_write_check(t);
 }
 
 static void on_confirm_read(struct svc_task *t, enum svc_wake why)
@@ -108,8 +100,8 @@ static void on_confirm_read(struct svc_task *t, enum svc_wake why)
 	int code = why == SVC_WAKE_COMPLETED ? t->completion.code : ERR_TIMEOUT;
 
 	if (code == ERR_FULL) {
-		write_fail(t, 503, "overloaded", "none",
-		           "too many requests wait on the leader; nothing was done, try again");
+		svc_write_fail(t, 503, "overloaded", "none",
+		               "too many requests wait on the leader; nothing was done, try again");
 		return;
 	}
 	if (code == ERR_NOT_LEADER) {
@@ -117,8 +109,8 @@ static void on_confirm_read(struct svc_task *t, enum svc_wake why)
 		return;
 	}
 	if (code != 0) {
-		write_fail(t, 503, "no_leader", "none",
-		           "no majority confirmed that this node leads; nothing was done, try again");
+		svc_write_fail(t, 503, "no_leader", "none",
+		               "no majority confirmed that this node leads; nothing was done, try again");
 		return;
 	}
 	t->write->confirmed = t->completion.index;
@@ -163,91 +155,6 @@ static bool has_room(struct svc_task *t)
 	return false;
 }
 
-static void on_placed(struct svc_task *t, enum svc_wake why)
-{
-	struct svc_answer a = { 0 };
-
-	note_stage(t, SVC_STAGE_PLACE);
-	if (!svc_place_take(t, why == SVC_WAKE_REACHED, &a)) {
-		write_answer(t, &a);
-		return;
-	}
-	write_propose(t);
-}
-
-static void on_judged(struct svc_task *t, enum svc_wake why)
-{
-	struct svc_answer a = { 0 };
-
-	note_stage(t, SVC_STAGE_JUDGE);
-	if (!svc_schema_take(t, why == SVC_WAKE_REACHED, &a)) {
-		write_answer(t, &a);
-		return;
-	}
-	/* Much may have changed meanwhile: everything is checked again, whether the client may included. */
-	write_check(t);
-}
-
-static void write_judge(struct svc_task *t)
-{
-	note_stage(t, SVC_STAGE_CHECK);
-	if (!svc_schema_ask(t)) {
-		write_fail(t, 503, "policy_failed", "none",
-		           "nobody judges schemas on the leader at the moment; nothing was done, try again");
-		return;
-	}
-	t->resume = on_judged;
-	svc_task_wait_asked(t, SVC_SCHEMA_WAIT_MS);
-}
-
-static void on_policy(struct svc_task *t, enum svc_wake why)
-{
-	note_stage(t, SVC_STAGE_JUDGE);
-	if (why == SVC_WAKE_TIMEOUT) {
-		write_fail(t, 503, "policy_failed", "none",
-		           "the control plane did not answer in time; nothing was done, try again");
-		return;
-	}
-	t->write->policy.answered = true;
-	write_check(t);
-}
-
-static void write_ask_policy(struct svc_task *t)
-{
-	note_stage(t, SVC_STAGE_CHECK);
-	if (!svc_policy_ask(t)) {
-		write_fail(t, 503, "policy_failed", "none",
-		           "nobody runs policies on the leader at the moment; nothing was done, try again");
-		return;
-	}
-	t->resume = on_policy;
-	svc_task_wait_asked(t, SVC_POLICY_WAIT_MS);
-}
-
-static void on_hashed(struct svc_task *t, enum svc_wake why)
-{
-	note_stage(t, SVC_STAGE_HASH);
-	if (why == SVC_WAKE_TIMEOUT) {
-		write_fail(t, 503, "overloaded", "none",
-		           "too many passwords wait to be hashed; nothing was done, try again");
-		return;
-	}
-	svc_hash_take(t);
-	write_check(t);
-}
-
-static void write_hash(struct svc_task *t)
-{
-	note_stage(t, SVC_STAGE_CHECK);
-	if (!svc_hash_begin(t)) {
-		write_fail(t, 503, "overloaded", "none",
-		           "too many passwords wait to be hashed; nothing was done, try again");
-		return;
-	}
-	t->resume = on_hashed;
-	svc_task_wait_expected(t, BCRYPT_WAIT_MS);
-}
-
 static void answer_would(struct svc_task *t)
 {
 	struct svc_answer a = { .index = fsm_reader_index(&t->svc->reader) };
@@ -258,7 +165,7 @@ static void answer_would(struct svc_task *t)
 		t->write->kind->intents(t, &w);
 	svc_dry_run_end(&w, NULL, NULL);
 	svc_answer_json(&a, 200);
-	write_answer(t, &a);
+	svc_write_answer(t, &a);
 }
 
 /* `a` is as the state says. */
@@ -266,43 +173,42 @@ static void answer_refused(struct svc_task *t, struct svc_answer *a)
 {
 	if (t->rq.dry_run && a->status >= 400)
 		svc_dry_run_refused(a, &t->arena);
-	write_answer(t, a);
+	svc_write_answer(t, a);
 }
 
 static void write_go_on(struct svc_task *t)
 {
 	struct svc_write *w = t->write;
 
-	note_stage(t, SVC_STAGE_CHECK);
+	svc_write_end_stage(t, SVC_STAGE_CHECK);
 	if (t->rq.dry_run) {
 		answer_would(t);
 		return;
 	}
 	if (!has_room(t))
 		return;
-	if (w->want_count == 0 || !svc_place_ask(t)) {
-		write_propose(t);
-		return;
-	}
-	t->resume = on_placed;
-	svc_task_wait_asked(t, SVC_PLACE_WAIT_MS);
+	if (w->kind->prepare)
+		w->kind->prepare(t);
+	else
+		svc_write_propose(t);
 }
 
 /* Before its term's first entry is applied, a new leader's state may lack entries that are committed. */
 static void on_term_applied(struct svc_task *t, enum svc_wake why)
 {
 	if (why == SVC_WAKE_TIMEOUT) {
-		write_fail(t, 503, "not_ready", "none",
-		           "the new leader has not yet applied what came before its term; nothing was done, try again");
+		svc_write_fail(
+		    t, 503, "not_ready", "none",
+		    "the new leader has not yet applied what came before its term; nothing was done, try again");
 		return;
 	}
-	write_check(t);
+	svc_write_check(t);
 }
 
 static void on_start_looked(struct svc_task *t, enum svc_wake why)
 {
 	(void)why;
-	write_check(t);
+	svc_write_check(t);
 }
 
 /* Whoever asks is known here and holds what the route asks for: on the leader too, and again at each check. */
@@ -332,7 +238,7 @@ static enum svc_verdict check(struct svc_task *t, struct store_txn *txn, struct 
 	return v == SVC_VERDICT_OK ? svc_policy_admit(t, txn, a, rc) : v;
 }
 
-static void write_check(struct svc_task *t)
+void svc_write_check(struct svc_task *t)
 {
 	const struct node_status *st = svc_node_status(t->svc, NULL);
 	struct svc_write *w = t->write;
@@ -361,16 +267,17 @@ static void write_check(struct svc_task *t)
 		return;
 	}
 	if (fsm_read(&t->svc->reader, &txn, &e) != 0) {
-		write_fail(t, 503, "not_ready", "none", "the replica is being replaced; nothing was done, try again");
+		svc_write_fail(t, 503, "not_ready", "none",
+		               "the replica is being replaced; nothing was done, try again");
 		return;
 	}
-	w->want_count = 0;
-	w->unplaced[0] = '\0';
 	switch (check(t, txn, &a, &rc)) {
 	case SVC_VERDICT_OK: write_go_on(t); return;
-	case SVC_VERDICT_ASK: write_judge(t); return;
-	case SVC_VERDICT_POLICY: write_ask_policy(t); return;
-	case SVC_VERDICT_HASH: write_hash(t); return;
+	case SVC_VERDICT_DEFERRED:
+		svc_write_end_stage(t, SVC_STAGE_CHECK);
+		w->deferred(t);
+		return;
+	case SVC_VERDICT_UNCHANGED:
 	case SVC_VERDICT_REFUSED:
 		if (w->is_confirmed && fsm_reader_index(&t->svc->reader) >= w->confirmed)
 			answer_refused(t, &a);
@@ -380,7 +287,7 @@ static void write_check(struct svc_task *t)
 	case SVC_VERDICT_FAILED: break;
 	}
 	if (rc == 0) {
-		write_answer(t, &a);
+		svc_write_answer(t, &a);
 		return;
 	}
 	buf_fini(&a.body);
@@ -394,75 +301,26 @@ static void answer_applied(struct svc_task *t)
 	struct svc_answer a = { 0 };
 
 	t->write->kind->answer(t, t->completion.index, &a);
-	write_answer(t, &a);
-}
-
-/* Placements stand together behind the first commands of the write. An entry is refused whole. */
-static const struct svc_want *refused_want(const struct svc_write *w, uint64_t command)
-{
-	uint64_t at = w->lead;
-
-	for (size_t i = 0; i < w->want_count; i++) {
-		if (w->wants[i].owners.count > 0 && at++ == command)
-			return &w->wants[i];
-	}
-	return NULL;
-}
-
-/* Once the placer is asked again without that owner; after that whatever is refused is left to the sweep. */
-static void retry_placement(struct svc_task *t, const struct svc_want *refused, int refusal)
-{
-	struct svc_write *w = t->write;
-	uint32_t partition = refused->partition;
-
-	if (refusal == FSM_PARTITION_ASSIGNED) {
-		/* It has an owner: nothing is left to do for it. */
-		w->left_out[partition] = true;
-	} else {
-		for (size_t i = 0; i < refused->owners.count; i++) {
-			const struct str id = refused->owners.items[i];
-
-			if (w->avoid_count < TOPIC_PARTITIONS_MAX && !str_is_among(id, w->avoid, w->avoid_count))
-				w->avoid[w->avoid_count++] = id;
-		}
-		if (++w->place_tries > 1)
-			w->left_out[partition] = true;
-	}
-	write_check(t);
-}
-
-/* The write was planned on a state that is past: on today's it may be good. */
-static bool is_changed(int refusal)
-{
-	return refusal == FSM_TOPIC_CHANGED || refusal == FSM_PARENT_CHANGED || refusal == FSM_CHILD_CHANGED ||
-	       refusal == FSM_SCHEMA_EXISTS || refusal == FSM_SCHEMA_GAP || refusal == FSM_MOVE_CHANGED ||
-	       refusal == FSM_MOVE_IN_FLIGHT || refusal == FSM_NO_MOVE || refusal == FSM_REMOTE_SALT_RACE ||
-	       refusal == FSM_POLICY_CHANGED || refusal == FSM_REMOTE_CHANGED || refusal == FSM_REMOTE_CHILD_STALE;
+	svc_write_answer(t, &a);
 }
 
 static void refused_at_apply(struct svc_task *t)
 {
 	struct svc_write *w = t->write;
 	int refusal = t->completion.code;
-	const struct svc_want *want = refused_want(w, t->completion.detail);
 	struct svc_answer a = { 0 };
 
-	/* What is wrong with a placement is the owner, or that somebody was quicker; anything else is the topic. */
-	if (want && refusal != FSM_TOPIC_NOT_FOUND && refusal != FSM_TOPIC_CHANGED) {
-		retry_placement(t, want, refusal);
-		return;
-	}
 	/* Under a key that came to an end meanwhile an answer is kept: the check finds it. */
-	if ((is_changed(refusal) || refusal == FSM_IDEMPOTENT) && w->changed_tries++ == 0) {
-		write_check(t);
+	if ((svc_refusal_is_conflict(refusal) || refusal == FSM_IDEMPOTENT) && w->changed_tries++ == 0) {
+		svc_write_check(t);
 		return;
 	}
-	if (w->kind->plans_anew && w->changed_tries++ < PLANS_MAX) {
-		write_check(t);
+	if (w->kind->replans && w->changed_tries++ < PLANS_MAX) {
+		svc_write_check(t);
 		return;
 	}
 	svc_fail_refusal(&a, refusal, "", t->completion.index);
-	write_answer(t, &a);
+	svc_write_answer(t, &a);
 }
 
 /* An older server registered between check and append. Planned anew, the write may fall back to older entries. */
@@ -471,11 +329,11 @@ static void held_back_at_append(struct svc_task *t)
 	struct svc_answer a = { 0 };
 
 	if (t->write->changed_tries++ == 0) {
-		write_check(t);
+		svc_write_check(t);
 		return;
 	}
 	svc_write_fail_held_back(t, t->write->max_type, &a);
-	write_answer(t, &a);
+	svc_write_answer(t, &a);
 }
 
 static void on_proposed(struct svc_task *t, enum svc_wake why)
@@ -484,27 +342,28 @@ static void on_proposed(struct svc_task *t, enum svc_wake why)
 
 	assert(why == SVC_WAKE_COMPLETED);
 	(void)why;
-	note_stage(t, SVC_STAGE_COMMIT);
-	svc_place_settle(t, code, t->completion.index);
-	if (code == 0)
+	svc_write_end_stage(t, SVC_STAGE_COMMIT);
+	if (t->write->kind->completed && t->write->kind->completed(t))
+		svc_write_check(t);
+	else if (code == 0)
 		answer_applied(t);
 	else if (code > 0)
 		refused_at_apply(t);
 	else if (code == ERR_NOT_LEADER)
 		write_fail_not_leader(t);
 	else if (code == ERR_FULL)
-		write_fail(t, 503, "overloaded", "none",
-		           "too many writes wait on the leader; nothing was done, try again");
+		svc_write_fail(t, 503, "overloaded", "none",
+		               "too many writes wait on the leader; nothing was done, try again");
 	else if (code == ERR_VERSION)
 		held_back_at_append(t);
 	else if (code == ERR_STOPPED)
 		write_fail_stopped(t);
 	else
-		write_fail(t, 503, "outcome_unknown", "unknown",
-		           "leadership was lost while the write was under way; look before you repeat it");
+		svc_write_fail(t, 503, "outcome_unknown", "unknown",
+		               "leadership was lost while the write was under way; look before you repeat it");
 }
 
-static void write_propose(struct svc_task *t)
+void svc_write_propose(struct svc_task *t)
 {
 	struct svc_write *w = t->write;
 	struct entry_builder b;
@@ -512,7 +371,7 @@ static void write_propose(struct svc_task *t)
 		.actor = svc_actor(&t->rq.principal),
 		.origin = str_of(t->rq.origin),
 	};
-	struct node_proposal p = { .reply = svc_task_reply_to(t), .term = w->term, .urgent = w->kind->keeps_alive };
+	struct node_proposal p = { .reply = svc_task_reply_to(t), .term = w->term, .urgent = w->kind->urgent };
 	struct err e = { 0 };
 	int rc;
 
@@ -525,14 +384,14 @@ static void write_propose(struct svc_task *t)
 	if (rc != 0) {
 		/* A body of at most 1 MiB makes no entry of 2 MiB, and names were checked: this is a fault of this
 		 * program. */
-		log_error("svc.write", "op=%d code=%s error=\"%s\"", (int)t->rq.op, err_name(rc), e.msg);
-		write_fail(t, 413, "too_large", "none", "the write does not fit into one log entry");
+		log_error("svc.write", "op=%s code=%s error=\"%s\"", svc_ops[t->rq.op].name, err_name(rc), e.msg);
+		svc_write_fail(t, 413, "too_large", "none", "the write does not fit into one log entry");
 		return;
 	}
 	t->resume = on_proposed;
 	if (!node_propose(t->svc->shared->node, &p)) {
-		write_fail(t, 503, "overloaded", "none",
-		           "too many writes wait on the leader; nothing was done, try again");
+		svc_write_fail(t, 503, "overloaded", "none",
+		               "too many writes wait on the leader; nothing was done, try again");
 		return;
 	}
 	svc_task_wait_proposal(t);
@@ -543,98 +402,39 @@ static void write_propose(struct svc_task *t)
 static void on_name(struct svc_task *t, enum svc_wake why)
 {
 	if (why == SVC_WAKE_TIMEOUT) {
-		write_fail(t, 503, "overloaded", "none",
-		           "too many writes to this record wait for each other; nothing was done, try again");
+		svc_write_fail(t, 503, "overloaded", "none",
+		               "too many writes to this record wait for each other; nothing was done, try again");
 		return;
 	}
-	write_check(t);
+	svc_write_check(t);
 }
 
-static const struct svc_write_kind *kind_of(enum svc_op op)
+void svc_write_start(struct svc_task *t)
 {
-	switch (op) {
-	case SVC_TOPIC_CREATE: return &svc_topic_create_kind;
-	case SVC_TOPIC_ALTER: return &svc_topic_alter_kind;
-	case SVC_TOPIC_DELETE: return &svc_topic_delete_kind;
-	case SVC_CHILD_ATTACH: return &svc_child_attach_kind;
-	case SVC_CHILD_DETACH: return &svc_child_detach_kind;
-	case SVC_SCHEMA_PUT: return &svc_schema_put_kind;
-	case SVC_MOVE_SET: return &svc_move_set_kind;
-	case SVC_MOVE_PROGRESS: return &svc_move_progress_kind;
-	case SVC_MOVE_COMPLETE: return &svc_move_complete_kind;
-	case SVC_MOVE_ABORT: return &svc_move_abort_kind;
-	case SVC_MOVE_ABORT_ALL: return &svc_move_abort_all_kind;
-	case SVC_LEADER_SET: return &svc_leader_set_kind;
-	case SVC_REPLICAS_SET: return &svc_replicas_set_kind;
-	case SVC_REPLICAS_FETCH: return &svc_replicas_fetch_kind;
-	case SVC_MEMBER_REGISTER: return &svc_member_register_kind;
-	case SVC_MEMBER_HEARTBEAT: return &svc_member_heartbeat_kind;
-	case SVC_MEMBER_LEAVE: return &svc_member_leave_kind;
-	case SVC_MEMBER_PATCH: return &svc_member_patch_kind;
-	case SVC_MEMBER_LOST: return &svc_member_lost_kind;
-	case SVC_MEMBER_DECOMMISSION: return &svc_member_decommission_kind;
-	case SVC_MEMBER_RECOMMISSION: return &svc_member_recommission_kind;
-	case SVC_SETTINGS_SET: return &svc_settings_kind;
-	case SVC_POLICY_PUT: return &svc_policy_put_kind;
-	case SVC_POLICIES_PUT: return &svc_policies_put_kind;
-	case SVC_POLICY_DELETE: return &svc_policy_delete_kind;
-	case SVC_POLICY_ROLLBACK: return &svc_policy_rollback_kind;
-	case SVC_POLICY_TRY: return &svc_policy_try_kind;
-	case SVC_CONTROL_PAUSE: return &svc_control_pause_kind;
-	case SVC_CONTROL_RESUME: return &svc_control_resume_kind;
-	case SVC_CHILD_PAUSE: return &svc_child_pause_kind;
-	case SVC_CHILD_RESUME: return &svc_child_resume_kind;
-	case SVC_CHILD_SKIP: return &svc_child_skip_kind;
-	case SVC_REMOTE_CREATE: return &svc_remote_create_kind;
-	case SVC_REMOTE_ALTER: return &svc_remote_alter_kind;
-	case SVC_REMOTE_DELETE: return &svc_remote_delete_kind;
-	case SVC_REMOTE_REENCRYPT: return &svc_remote_reencrypt_kind;
-	case SVC_USER_CREATE: return &svc_user_create_kind;
-	case SVC_USER_DELETE: return &svc_user_delete_kind;
-	case SVC_USER_GRANTS: return &svc_user_grants_kind;
-	case SVC_USER_PASSWORD: return &svc_user_password_kind;
-	case SVC_USER_SEED: return &svc_user_seed_kind;
-	default: return NULL;
-	}
-}
-
-bool svc_write_takes_key(enum svc_op op)
-{
-	return op != SVC_USER_SEED && op != SVC_POLICY_TRY && kind_of(op) != NULL;
-}
-
-bool svc_write_run(struct svc *s, const struct svc_request *rq, svc_done done, void *arg)
-{
-	struct svc_task *t = svc_task_new(s);
+	struct svc *s = t->svc;
 	struct svc_answer a = { 0 };
 
-	if (!t)
-		return false;
-	t->rq = *rq;
-	t->done = done;
-	t->arg = arg;
 	t->write = arena_zalloc(&t->arena, sizeof(*t->write));
-	t->write->kind = kind_of(rq->op);
-	t->write->began_ns = clock_mono_ns();
-	assert(t->write->kind);
+	t->write->kind = svc_ops[t->rq.op].write;
+	t->data = arena_zalloc(&t->arena, t->write->kind->state_size);
+	t->cleanup = cleanup;
 	if (svc_node_status(s, NULL)->stopped[0] != '\0') {
 		write_fail_stopped(t);
-		return true;
+		return;
 	}
 	/* Elsewhere the body would be judged by another release than the leader's. */
 	if (!node_is_leader(s->shared->node)) {
 		write_fail_not_leader(t);
-		return true;
+		return;
 	}
 	if (!svc_idem_enter(t, &a) || !(t->write->kind->parse ? t->write->kind->parse : svc_write_no_body)(t, &a)) {
-		write_answer(t, &a);
-		return true;
+		svc_write_answer(t, &a);
+		return;
 	}
-	if (t->write->kind->takes_name) {
+	if (t->write->kind->locks_target) {
 		t->resume = on_name;
-		svc_task_wait_name(t, rq->user.len > 0 ? rq->user : rq->topic, SVC_NAME_WAIT_MS);
+		svc_task_wait_name(t, svc_request_target(&t->rq), SVC_NAME_WAIT_MS);
 	} else {
-		write_check(t);
+		svc_write_check(t);
 	}
-	return true;
 }

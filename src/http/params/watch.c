@@ -1,6 +1,6 @@
 /* Watches: the query of /v1/watch. */
-#include "http/call.h"
 #include "service/watch.h"
+#include "http/call.h"
 
 static bool read_domain(struct http_call *c, struct str word, struct svc_answer *a)
 {
@@ -50,17 +50,5 @@ static bool read_since(struct http_call *c, struct svc_answer *a)
 
 bool http_read_watch(struct http_call *c, struct svc_answer *a)
 {
-	struct str initial = http_call_param(c, "initial");
-
-	if (!http_call_flag(c, "initial", a))
-		return false;
-	c->rq.initial = initial.p && str_is(initial, "true");
-	c->rq.prefix = http_call_param(c, "prefix");
-	c->rq.member = http_call_param(c, "member");
-	c->rq.cluster = http_call_param(c, "cluster");
-	if (c->rq.prefix.len > FSM_CHANGE_KEY_MAX)
-		return http_call_bad_param(a, "prefix", "longer than any key");
-	if (c->rq.member.len > RAFT_NAME_MAX)
-		return http_call_bad_param(a, "member", "longer than any member's id");
 	return read_domains(c, a) && read_since(c, a);
 }

@@ -54,6 +54,11 @@ struct svc_login {
 	svc_auth_done done;
 };
 
+static const struct svc_login *login_of(const struct svc_task *t)
+{
+	return t->data;
+}
+
 struct auth *auth_new(struct bcrypt_queue *bcrypt)
 {
 	struct auth *au = mem_zalloc(sizeof(*au));
@@ -208,7 +213,7 @@ enum boarding { BOARDED, KNOWN, WRONG, THROTTLED, NO_ROOM };
 static enum boarding board(struct auth *au, struct svc_task *t, const char *peer, const struct auth_user *u,
                            struct str password, uint32_t *retry_s)
 {
-	const uint8_t *mac = t->login->mac;
+	const uint8_t *mac = login_of(t)->mac;
 	const uint64_t now_ms = clock_mono_ms();
 	struct flight *f = find_flight(au, u->name, mac);
 
@@ -372,7 +377,7 @@ static void keep_mac(struct auth_user *u, const uint8_t *mac)
 
 static void land(struct svc_task *t, const struct svc_principal *p, struct svc_answer *a)
 {
-	svc_auth_done done = t->login->done;
+	svc_auth_done done = login_of(t)->done;
 	void *arg = t->arg;
 
 	svc_task_release(t);
@@ -394,7 +399,7 @@ static void on_verified(struct svc_task *t, enum svc_wake why)
 		fail_credentials(&a);
 	} else if (find_user(t->svc, str_of(p.name), &u, &a) == 0) {
 		if (u->rights.credential == p.credential) {
-			keep_mac(u, t->login->mac);
+			keep_mac(u, login_of(t)->mac);
 			p = principal_of(u);
 			land(t, &p, &a);
 			return;
@@ -423,9 +428,11 @@ static void verify(struct svc *s, struct auth_user *u, const struct basic *b, co
 	t->resume = on_verified;
 	t->rq = (struct svc_request){ .principal = p };
 	snprintf(t->rq.peer, sizeof(t->rq.peer), "%s", peer);
-	t->login = arena_zalloc(&t->arena, sizeof(*t->login));
-	t->login->done = done;
-	memcpy(t->login->mac, mac, AUTH_MAC_SIZE);
+	struct svc_login *login = arena_zalloc(&t->arena, sizeof(*login));
+
+	t->data = login;
+	login->done = done;
+	memcpy(login->mac, mac, AUTH_MAC_SIZE);
 	pthread_mutex_lock(&au->lock);
 	const enum boarding how = board(au, t, peer, u, b->password, &retry_s);
 
@@ -551,7 +558,7 @@ int auth_check(struct svc *s, struct store_txn *txn, const struct svc_request *r
 	return 0;
 }
 
-bool svc_task_may(struct svc_task *t, struct svc_answer *a)
+bool svc_task_authorize(struct svc_task *t, struct svc_answer *a)
 {
 	struct svc *s = t->svc;
 	const struct rights *rights;

@@ -17,7 +17,7 @@
 
 #include "service/auth/bcrypt.h"
 #include "service/auth/permissions.h"
-#include "service/service_internal.h"
+#include "service/task.h"
 
 #define AUTH_MAC_SIZE 32
 #define AUTH_KNOWN_SETS 256 /* of four: users that one thread knows */

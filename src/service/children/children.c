@@ -2,7 +2,7 @@
 #include <string.h>
 
 #include "base/rand.h"
-#include "service/write.h"
+#include "service/children/children.h"
 
 /* ---- the list ---- */
 
@@ -71,7 +71,7 @@ int svc_child_list(struct svc *s, struct store_txn *txn, const struct svc_reques
 
 static bool attach_parse(struct svc_task *t, struct svc_answer *a)
 {
-	struct svc_write *w = t->write;
+	struct svc_child_write *w = t->data;
 	struct child_attach *b = &w->body.attach;
 	struct record_fault fault = { 0 };
 	struct err e = { 0 };
@@ -89,16 +89,16 @@ static bool attach_parse(struct svc_task *t, struct svc_answer *a)
 	return true;
 }
 
-static struct cmd_child_attach_if attach_command(const struct svc_write *w)
+static struct cmd_child_attach_if attach_command(const struct svc_child_write *w)
 {
 	return (struct cmd_child_attach_if){
 		.link = {
-			.parent = w->topic.name,
+			.parent = w->plan.topic.name,
 			.child = w->partner.name,
 			.epoch = str_of(w->epoch),
 			.delay_ms = w->body.attach.delay_ms.value,
 		},
-		.parent_id = w->expect_id,
+		.parent_id = w->plan.topic.id,
 		.child_id = w->partner.id,
 	};
 }
@@ -106,8 +106,8 @@ static struct cmd_child_attach_if attach_command(const struct svc_write *w)
 /* The parent as it will be. */
 static enum svc_verdict plan_parent(struct svc_task *t, struct store_txn *txn, int *rc)
 {
-	struct svc_write *w = t->write;
-	struct topic *p = &w->topic;
+	struct svc_child_write *w = t->data;
+	struct topic *p = &w->plan.topic;
 	const size_t n = p->children.count;
 	struct str *children = arena_alloc(&t->arena, (n + 1) * sizeof(*children));
 
@@ -116,12 +116,14 @@ static enum svc_verdict plan_parent(struct svc_task *t, struct store_txn *txn, i
 	children[n] = w->partner.name;
 	p->children = (struct str_list){ children, n + 1 };
 	p->role = STR_LIT(TOPIC_ROLE_PARENT);
-	return svc_write_plan_stored_tail(t, txn, rc);
+	return svc_topic_plan_stored_extra(t, txn, &w->plan, rc);
 }
 
 static enum svc_verdict is_expected_child(struct svc_task *t, struct svc_answer *a)
 {
-	if (t->rq.child_id.p && !str_eq(t->rq.child_id, t->write->partner.id))
+	struct svc_child_write *w = t->data;
+
+	if (t->rq.child_id.p && !str_eq(t->rq.child_id, w->partner.id))
 		return svc_write_refuse(t, FSM_CHILD_CHANGED, "", a);
 	return SVC_VERDICT_OK;
 }
@@ -129,38 +131,41 @@ static enum svc_verdict is_expected_child(struct svc_task *t, struct svc_answer 
 /* A child gets all that its parent gets: who links them must hold both. */
 static enum svc_verdict attach_check(struct svc_task *t, struct store_txn *txn, struct svc_answer *a, int *rc)
 {
-	struct svc_write *w = t->write;
+	struct svc_child_write *w = t->data;
 	struct cmd_child_attach_if cmd;
-	enum svc_verdict v = svc_write_load_topic(t, txn, NULL, a, rc);
+	enum svc_verdict v = svc_topic_load(t, txn, &w->plan, NULL, a, rc);
 
 	if (v == SVC_VERDICT_OK)
-		v = svc_write_may_manage(t, &w->topic, a);
+		v = svc_topic_authorize(t, &w->plan.topic, a);
 	if (v == SVC_VERDICT_OK)
-		v = svc_write_load_partner(t, txn, w->body.attach.child, FSM_CHILD_NOT_FOUND, a, rc);
+		v = svc_topic_load_record(t, txn, w->body.attach.child, FSM_CHILD_NOT_FOUND, &w->partner, a, rc);
 	if (v == SVC_VERDICT_OK)
-		v = svc_write_may_manage(t, &w->partner, a);
+		v = svc_topic_authorize(t, &w->partner, a);
 	if (v == SVC_VERDICT_OK)
 		v = is_expected_child(t, a);
 	if (v != SVC_VERDICT_OK)
 		return v;
 	cmd = attach_command(w);
-	v = svc_write_judge(t, txn, CMD_CHILD_ATTACH_IF, &cmd, a, rc);
+	v = svc_topic_validate(t, txn, &w->plan, CMD_CHILD_ATTACH_IF, &cmd, a, rc);
 	return v == SVC_VERDICT_OK ? plan_parent(t, txn, rc) : v;
 }
 
 static void attach_build(struct svc_task *t, struct entry_builder *b)
 {
-	struct cmd_child_attach_if cmd = attach_command(t->write);
+	struct cmd_child_attach_if cmd = attach_command(t->data);
 
 	svc_add_attach(t, b, &cmd);
 }
 
 static void attach_answer(struct svc_task *t, raft_index index, struct svc_answer *a)
 {
-	svc_write_answer_topic(t, 200, index, a);
+	struct svc_child_write *w = t->data;
+
+	svc_topic_respond(t, &w->plan, 200, index, a);
 }
 
 const struct svc_write_kind svc_child_attach_kind = {
+	.state_size = sizeof(struct svc_child_write),
 	.parse = attach_parse,
 	.check = attach_check,
 	.build = attach_build,
@@ -169,12 +174,12 @@ const struct svc_write_kind svc_child_attach_kind = {
 
 /* ---- detach ---- */
 
-static struct cmd_child_detach_if detach_command(const struct svc_write *w)
+static struct cmd_child_detach_if detach_command(const struct svc_child_write *w)
 {
 	return (struct cmd_child_detach_if){
-		.parent = w->topic.name,
+		.parent = w->plan.topic.name,
 		.child = w->partner.name,
-		.parent_id = w->expect_id,
+		.parent_id = w->plan.topic.id,
 		.child_id = w->partner.id,
 	};
 }
@@ -182,23 +187,24 @@ static struct cmd_child_detach_if detach_command(const struct svc_write *w)
 /* Either side may let go. */
 static enum svc_verdict may_detach(struct svc_task *t, struct svc_answer *a)
 {
-	enum svc_verdict v = svc_write_may_manage(t, &t->write->topic, a);
+	struct svc_child_write *w = t->data;
+	enum svc_verdict v = svc_topic_authorize(t, &w->plan.topic, a);
 
 	if (v == SVC_VERDICT_OK)
 		return v;
 	buf_fini(&a->body);
 	*a = (struct svc_answer){ 0 };
-	return svc_write_may_manage(t, &t->write->partner, a);
+	return svc_topic_authorize(t, &w->partner, a);
 }
 
 static enum svc_verdict detach_check(struct svc_task *t, struct store_txn *txn, struct svc_answer *a, int *rc)
 {
-	struct svc_write *w = t->write;
+	struct svc_child_write *w = t->data;
 	struct cmd_child_detach_if cmd;
-	enum svc_verdict v = svc_write_load_topic(t, txn, NULL, a, rc);
+	enum svc_verdict v = svc_topic_load(t, txn, &w->plan, NULL, a, rc);
 
 	if (v == SVC_VERDICT_OK)
-		v = svc_write_load_partner(t, txn, t->rq.child, FSM_CHILD_NOT_FOUND, a, rc);
+		v = svc_topic_load_record(t, txn, t->rq.child, FSM_CHILD_NOT_FOUND, &w->partner, a, rc);
 	if (v == SVC_VERDICT_OK)
 		v = may_detach(t, a);
 	if (v == SVC_VERDICT_OK)
@@ -206,12 +212,12 @@ static enum svc_verdict detach_check(struct svc_task *t, struct store_txn *txn, 
 	if (v != SVC_VERDICT_OK)
 		return v;
 	cmd = detach_command(w);
-	return svc_write_judge(t, txn, CMD_CHILD_DETACH_IF, &cmd, a, rc);
+	return svc_topic_validate(t, txn, &w->plan, CMD_CHILD_DETACH_IF, &cmd, a, rc);
 }
 
 static void detach_build(struct svc_task *t, struct entry_builder *b)
 {
-	struct cmd_child_detach_if cmd = detach_command(t->write);
+	struct cmd_child_detach_if cmd = detach_command(t->data);
 
 	svc_add_detach(t, b, &cmd);
 }
@@ -226,9 +232,10 @@ static void detach_intents(struct svc_task *t, struct json_writer *w)
 }
 
 const struct svc_write_kind svc_child_detach_kind = {
+	.state_size = sizeof(struct svc_child_write),
 	.uses_reserve = true,
 	.check = detach_check,
 	.build = detach_build,
 	.intents = detach_intents,
-	.answer = svc_write_answer_nothing,
+	.answer = svc_write_no_content,
 };

@@ -4,8 +4,8 @@
 
 #include "base/clock.h"
 #include "base/rand.h"
+#include "service/children/children.h"
 #include "service/remotes/remotes.h"
-#include "service/write.h"
 
 #define RETENTION_WARN_MS 259200000 /* 72 hours: a remote that is away for a long weekend */
 
@@ -24,22 +24,6 @@ static bool is_admin(struct svc_task *t, struct svc_answer *a)
 	return false;
 }
 
-bool svc_remote_attach_parse(struct svc_task *t, struct svc_answer *a)
-{
-	struct svc_write *w = t->write;
-	uint64_t n[2];
-
-	if (!svc_remotes_allowed(t->svc, a))
-		return false;
-	rand_secure(n, sizeof(n));
-	hex64(w->id, n[0]);
-	hex64(w->epoch, n[1]);
-	w->created_at = (int64_t)(clock_wall_ms() / 1000);
-	w->attach = arena_zalloc(&t->arena, sizeof(*w->attach));
-	w->kind = &svc_remote_attach_kind;
-	return true;
-}
-
 /* The place a remote's URL names. False: it cannot be read, so it is no place anybody else names. */
 static bool place_of(struct str record, struct arena *arena, struct remote_url *out)
 {
@@ -51,7 +35,8 @@ static bool place_of(struct str record, struct arena *arena, struct remote_url *
 /* Two names for one cluster would let everything be sent there twice: apply sees names, the leader looks at places. */
 static int linked_elsewhere(struct svc_task *t, struct store_txn *txn, struct str *child)
 {
-	const struct remote_link *link = &t->write->attach->cmd.remote;
+	struct svc_child_write *w = t->data;
+	const struct remote_link *link = &w->attach->cmd.remote;
 	struct fsm_remote_iter it = { 0 };
 	struct remote_url mine, other;
 	struct str name, record;
@@ -75,11 +60,12 @@ static int linked_elsewhere(struct svc_task *t, struct store_txn *txn, struct st
 
 static enum svc_verdict judge_names(struct svc_task *t, struct store_txn *txn, struct svc_answer *a, int *rc)
 {
+	struct svc_child_write *w = t->data;
 	char name[TOPIC_STORED_NAME_MAX + 1];
 	struct str found;
 	int refusal = FSM_TOPIC_TWIN;
 
-	*rc = fsm_find_twin(txn, t->write->attach->cmd.stub, &found);
+	*rc = fsm_find_twin(txn, w->attach->cmd.stub, &found);
 	if (*rc == ERR_NOTFOUND) {
 		refusal = FSM_REMOTE_TARGET_LINKED;
 		*rc = linked_elsewhere(t, txn, &found);
@@ -97,19 +83,19 @@ static enum svc_verdict judge_names(struct svc_task *t, struct store_txn *txn, s
 
 static void plan(struct svc_task *t)
 {
-	struct svc_write *w = t->write;
+	struct svc_child_write *w = t->data;
 	const struct child_attach *b = &w->body.attach;
 	struct svc_remote_attach *x = w->attach;
 
 	x->cmd = (struct cmd_remote_child_attach){
-		.parent = w->topic.name,
-		.parent_id = w->topic.id,
+		.parent = w->plan.topic.name,
+		.parent_id = w->plan.topic.id,
 		.stub = b->child,
 		.stub_id = str_of(w->id),
 		.epoch = str_of(w->epoch),
 		.delay_ms = b->delay_ms.value,
 		.remote = { .name = b->remote,
-		            .topic = b->remote_topic.len ? b->remote_topic : w->topic.name,
+		            .topic = b->remote_topic.len ? b->remote_topic : w->plan.topic.name,
 		            .from = b->from.len ? b->from : STR_LIT("attach"),
 		            .lanes = b->lanes.set ? b->lanes.value : REMOTE_LANES_MIN,
 		            .created_by = str_of(t->rq.principal.name) },
@@ -118,7 +104,7 @@ static void plan(struct svc_task *t)
 		.request_id = str_of(t->rq.origin),
 	};
 	x->warning =
-	    w->topic.retention_ms != 0 && w->topic.retention_ms < RETENTION_WARN_MS
+	    w->plan.topic.retention_ms != 0 && w->plan.topic.retention_ms < RETENTION_WARN_MS
 		? "the parent keeps its records for less than 72 hours: a remote that is away longer loses some"
 		: NULL;
 }
@@ -127,10 +113,10 @@ static void plan(struct svc_task *t)
 static void plan_stub(struct svc_task *t)
 {
 	const struct topic_extra nothing = TOPIC_EXTRA_DEFAULT;
-	struct svc_write *w = t->write;
+	struct svc_child_write *w = t->data;
 	const struct cmd_remote_child_attach *c = &w->attach->cmd;
 
-	w->topic = (struct topic){
+	w->plan.topic = (struct topic){
 		.name = c->stub,
 		.id = c->stub_id,
 		.created_at = c->created_at,
@@ -140,15 +126,17 @@ static void plan_stub(struct svc_task *t)
 		.fanout_delay_ms = c->delay_ms,
 		.remote = &c->remote,
 	};
-	svc_write_plan_tail(t, &nothing);
+	svc_topic_plan_extra(t, &w->plan, &nothing);
 }
 
 static void put_warnings(const struct svc_task *t, struct json_writer *w)
 {
+	struct svc_child_write *wr = t->data;
+
 	json_key(w, "warnings");
 	json_begin_array(w);
-	if (t->write->attach->warning)
-		json_put_cstr(w, t->write->attach->warning);
+	if (wr->attach->warning)
+		json_put_cstr(w, wr->attach->warning);
 	json_end_array(w);
 }
 
@@ -170,25 +158,25 @@ static enum svc_verdict answer_dry_run(struct svc_task *t, struct svc_answer *a)
 	json_end_object(&w);
 	svc_answer_json(a, 200);
 	a->index = fsm_reader_index(&t->svc->reader);
-	return SVC_VERDICT_REFUSED;
+	return SVC_VERDICT_UNCHANGED;
 }
 
 static enum svc_verdict attach_check(struct svc_task *t, struct store_txn *txn, struct svc_answer *a, int *rc)
 {
-	struct svc_write *w = t->write;
+	struct svc_child_write *w = t->data;
 	enum svc_verdict v;
 
 	if (!is_admin(t, a))
 		return SVC_VERDICT_REFUSED;
-	v = svc_write_needs(t, CMD_REMOTE_CHILD_ATTACH, a);
+	v = svc_write_require_entry(t, CMD_REMOTE_CHILD_ATTACH, a);
 	if (v == SVC_VERDICT_OK)
 		v = svc_remote_check_members(t, a);
 	if (v == SVC_VERDICT_OK)
-		v = svc_write_load_topic(t, txn, NULL, a, rc);
+		v = svc_topic_load(t, txn, &w->plan, NULL, a, rc);
 	if (v != SVC_VERDICT_OK)
 		return v;
 	plan(t);
-	v = svc_write_judge(t, txn, CMD_REMOTE_CHILD_ATTACH, &w->attach->cmd, a, rc);
+	v = svc_topic_validate(t, txn, &w->plan, CMD_REMOTE_CHILD_ATTACH, &w->attach->cmd, a, rc);
 	if (v == SVC_VERDICT_OK)
 		v = judge_names(t, txn, a, rc);
 	if (v != SVC_VERDICT_OK)
@@ -196,32 +184,52 @@ static enum svc_verdict attach_check(struct svc_task *t, struct store_txn *txn, 
 	if (w->body.attach.dry_run.value)
 		return answer_dry_run(t, a);
 	plan_stub(t);
-	return svc_remote_keep_pace(t, true, a);
+	return svc_remote_rate_limit(t, true, &w->counted, a);
 }
 
 static void attach_build(struct svc_task *t, struct entry_builder *b)
 {
-	entry_builder_add(b, CMD_REMOTE_CHILD_ATTACH, &t->write->attach->cmd);
+	struct svc_child_write *w = t->data;
+
+	entry_builder_add(b, CMD_REMOTE_CHILD_ATTACH, &w->attach->cmd);
 }
 
 static void attach_answer(struct svc_task *t, raft_index index, struct svc_answer *a)
 {
+	struct svc_child_write *wr = t->data;
 	struct json_writer w;
 
-	svc_write_answer_topic(t, 201, index, a);
-	if (!t->write->attach->warning)
+	svc_topic_respond(t, &wr->plan, 201, index, a);
+	if (!wr->attach->warning)
 		return;
 	svc_fail_open(a, &w); /* takes the last brace back, as it does of an error */
 	put_warnings(t, &w);
 	svc_fail_close(a, &w);
 }
 
-const struct svc_write_kind svc_remote_attach_kind = {
+static const struct svc_write_kind attach_kind = {
+	.state_size = sizeof(struct svc_child_write),
 	.creates = true,
 	.check = attach_check,
 	.build = attach_build,
 	.answer = attach_answer,
 };
+
+bool svc_remote_attach_parse(struct svc_task *t, struct svc_answer *a)
+{
+	struct svc_child_write *w = t->data;
+	uint64_t n[2];
+
+	if (!svc_remotes_allowed(t->svc, a))
+		return false;
+	rand_secure(n, sizeof(n));
+	hex64(w->id, n[0]);
+	hex64(w->epoch, n[1]);
+	w->created_at = (int64_t)(clock_wall_ms() / 1000);
+	w->attach = arena_zalloc(&t->arena, sizeof(*w->attach));
+	t->write->kind = &attach_kind;
+	return true;
+}
 
 /* ---- pause, resume, skip ---- */
 
@@ -233,22 +241,25 @@ static bool refuse_field(struct svc_answer *a, const char *field, const char *ru
 
 static bool pause_parse(struct svc_task *t, struct svc_answer *a)
 {
-	struct child_pause *b = &t->write->body.pause;
+	struct svc_child_write *w = t->data;
+	struct child_pause *b = &w->body.pause;
 
-	if (!svc_remotes_allowed(t->svc, a) || (t->rq.body.len > 0 && !svc_write_read_body(t, &child_pause_type, b, a)))
+	if (!svc_remotes_allowed(t->svc, a) || !svc_write_read_body(t, &child_pause_type, b, a))
 		return false;
 	return rule_pause_reason(b->reason) || refuse_field(a, "reason", "at most 256 bytes of printable text");
 }
 
 static bool resume_parse(struct svc_task *t, struct svc_answer *a)
 {
-	return svc_remotes_allowed(t->svc, a) &&
-	       (t->rq.body.len == 0 || svc_write_read_body(t, &child_resume_type, &t->write->body.resume, a));
+	struct svc_child_write *w = t->data;
+
+	return svc_remotes_allowed(t->svc, a) && svc_write_read_body(t, &child_resume_type, &w->body.resume, a);
 }
 
 static bool skip_parse(struct svc_task *t, struct svc_answer *a)
 {
-	struct child_skip *b = &t->write->body.skip;
+	struct svc_child_write *w = t->data;
+	struct child_skip *b = &w->body.skip;
 
 	if (!svc_remotes_allowed(t->svc, a) || !svc_write_read_body(t, &child_skip_type, b, a))
 		return false;
@@ -260,7 +271,7 @@ static bool skip_parse(struct svc_task *t, struct svc_answer *a)
 /* What the request changes, in the task's arena. */
 static struct cmd_remote_child_state *state_command(struct svc_task *t)
 {
-	struct svc_write *w = t->write;
+	struct svc_child_write *w = t->data;
 	struct cmd_remote_child_state *c = arena_zalloc(&t->arena, sizeof(*c));
 	struct cmd_remote_pause *p = arena_zalloc(&t->arena, sizeof(*p));
 	struct cmd_remote_skip *s = arena_zalloc(&t->arena, sizeof(*s));
@@ -289,51 +300,56 @@ static struct cmd_remote_child_state *state_command(struct svc_task *t)
 /* The stub as it will be: the answer's topic. */
 static enum svc_verdict plan_state(struct svc_task *t, struct store_txn *txn, int *rc)
 {
-	struct svc_write *w = t->write;
+	struct svc_child_write *w = t->data;
 	struct remote_link *link = arena_dup(&t->arena, w->partner.remote, sizeof(*link));
 
 	fsm_set_link_state(w->state, &t->arena, link);
-	w->topic = w->partner;
-	w->topic.remote = link;
-	return svc_write_plan_stored_tail(t, txn, rc);
+	w->plan.topic = w->partner;
+	w->plan.topic.remote = link;
+	return svc_topic_plan_stored_extra(t, txn, &w->plan, rc);
 }
 
 static enum svc_verdict state_check(struct svc_task *t, struct store_txn *txn, struct svc_answer *a, int *rc)
 {
-	struct svc_write *w = t->write;
-	enum svc_verdict v = svc_write_needs(t, CMD_REMOTE_CHILD_STATE, a);
+	struct svc_child_write *w = t->data;
+	enum svc_verdict v = svc_write_require_entry(t, CMD_REMOTE_CHILD_STATE, a);
 
 	/* Pausing and giving up work while a server is down. */
 	if (v == SVC_VERDICT_OK && t->rq.op == SVC_CHILD_RESUME)
 		v = svc_remote_check_members(t, a);
 	if (v == SVC_VERDICT_OK)
-		v = svc_write_load_topic(t, txn, NULL, a, rc);
+		v = svc_topic_load(t, txn, &w->plan, NULL, a, rc);
 	if (v == SVC_VERDICT_OK)
-		v = svc_write_load_partner(t, txn, t->rq.child, FSM_CHILD_NOT_FOUND, a, rc);
+		v = svc_topic_load_record(t, txn, t->rq.child, FSM_CHILD_NOT_FOUND, &w->partner, a, rc);
 	if (v != SVC_VERDICT_OK)
 		return v;
 	w->state = state_command(t);
-	if (w->state->skip && w->state->skip->partition >= w->topic.partitions) {
+	if (w->state->skip && w->state->skip->partition >= w->plan.topic.partitions) {
 		svc_fail_refusal(a, FSM_PARTITION_RANGE, "", fsm_reader_index(&t->svc->reader));
 		return SVC_VERDICT_REFUSED;
 	}
-	v = svc_write_judge(t, txn, CMD_REMOTE_CHILD_STATE, w->state, a, rc);
+	v = svc_topic_validate(t, txn, &w->plan, CMD_REMOTE_CHILD_STATE, w->state, a, rc);
 	if (v == SVC_VERDICT_OK)
 		v = plan_state(t, txn, rc);
-	return v == SVC_VERDICT_OK ? svc_remote_keep_pace(t, true, a) : v;
+	return v == SVC_VERDICT_OK ? svc_remote_rate_limit(t, true, &w->counted, a) : v;
 }
 
 static void state_build(struct svc_task *t, struct entry_builder *b)
 {
-	entry_builder_add(b, CMD_REMOTE_CHILD_STATE, t->write->state);
+	struct svc_child_write *w = t->data;
+
+	entry_builder_add(b, CMD_REMOTE_CHILD_STATE, w->state);
 }
 
 static void state_answer(struct svc_task *t, raft_index index, struct svc_answer *a)
 {
-	svc_write_answer_topic(t, 200, index, a);
+	struct svc_child_write *w = t->data;
+
+	svc_topic_respond(t, &w->plan, 200, index, a);
 }
 
 const struct svc_write_kind svc_child_pause_kind = {
+	.state_size = sizeof(struct svc_child_write),
 	.parse = pause_parse,
 	.check = state_check,
 	.build = state_build,
@@ -341,6 +357,7 @@ const struct svc_write_kind svc_child_pause_kind = {
 };
 
 const struct svc_write_kind svc_child_resume_kind = {
+	.state_size = sizeof(struct svc_child_write),
 	.parse = resume_parse,
 	.check = state_check,
 	.build = state_build,
@@ -348,6 +365,7 @@ const struct svc_write_kind svc_child_resume_kind = {
 };
 
 const struct svc_write_kind svc_child_skip_kind = {
+	.state_size = sizeof(struct svc_child_write),
 	.parse = skip_parse,
 	.check = state_check,
 	.build = state_build,

@@ -9,7 +9,7 @@
 #include <unistd.h>
 
 #include "base/mem.h"
-#include "service/service_internal.h"
+#include "service/task.h"
 
 #define READ_MS 60000 /* a disk that takes longer for one piece serves nobody */
 
@@ -208,9 +208,9 @@ void svc_backup_read(struct svc *s, struct svc_backup *b, svc_reached done, void
 
 static void on_opened(struct svc_task *t, enum svc_wake why)
 {
-	struct svc_answer a = { .backup = t->backup };
+	struct svc_answer a = { .backup = t->data };
 
-	t->backup = NULL;
+	t->data = NULL;
 	if (why == SVC_WAKE_COMPLETED && t->completion.code == 0) {
 		a.status = 200;
 		a.index = a.backup->index;
@@ -223,6 +223,12 @@ static void on_opened(struct svc_task *t, enum svc_wake why)
 	}
 	svc_audit(t, &a);
 	svc_task_answer(t, &a);
+	svc_backup_free(a.backup);
+}
+
+static void free_unsent(struct svc_task *t)
+{
+	svc_backup_free(t->data);
 }
 
 void svc_backup_begin(struct svc_task *t, raft_index index)
@@ -234,7 +240,8 @@ void svc_backup_begin(struct svc_task *t, raft_index index)
 	b->index = index;
 	b->fd = -1;
 	b->hash = hash_new();
-	t->backup = b;
+	t->data = b;
+	t->cleanup = free_unsent;
 	t->resume = on_opened;
 	read_for(t, b);
 }

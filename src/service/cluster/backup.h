@@ -24,7 +24,8 @@
 
 struct svc_backup;
 
-uint64_t svc_backup_bytes(const struct svc_backup *b); /* all that the client gets */
+void svc_backup_begin(struct svc_task *t, raft_index index); /* respond with the snapshot at `index` */
+uint64_t svc_backup_bytes(const struct svc_backup *b);       /* all that the client gets */
 /* The piece read last; one is there when the backup is answered. Empty: that was all. */
 struct str svc_backup_piece(const struct svc_backup *b);
 /* Reads the next one. `done` once, later: false = it could not be read. Nobody frees `b` before that. */

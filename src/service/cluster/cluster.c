@@ -14,7 +14,8 @@
 #include "model/records.h"
 #include "model/rules.h"
 #include "net/addr.h"
-#include "service/cluster/settings.h"
+#include "service/cluster/backup.h"
+#include "service/cluster/forget.h"
 #include "service/write.h"
 
 #define APPLY_WAIT_MS 3000 /* then the answer says X-Veena-Applied: no */
@@ -24,8 +25,6 @@
 static void end(struct svc_task *t, struct svc_answer *a)
 {
 	svc_audit(t, a);
-	node_change_unref(t->change);
-	t->change = NULL;
 	svc_task_answer(t, a);
 }
 
@@ -114,13 +113,14 @@ static const struct {
 
 static void refuse_change(struct svc_task *t, int code)
 {
+	const struct node_change *c = t->data;
 	struct svc_refusal r = { .status = 409, .code = "refused" };
 
 	if ((size_t)code < ARRAY_LEN(change_refusals) && change_refusals[code].code) {
 		r.status = change_refusals[code].status;
 		r.code = change_refusals[code].code;
 	}
-	snprintf(r.text, sizeof(r.text), "%s", t->change->why);
+	snprintf(r.text, sizeof(r.text), "%s", c->why);
 	answer_refusal(t, &r);
 }
 
@@ -135,7 +135,7 @@ static void put_server(struct json_writer *w, const struct raft_server *s)
 
 static void answer_would_change(struct svc_task *t)
 {
-	const struct node_change *c = t->change;
+	const struct node_change *c = t->data;
 	struct svc_answer a = { 0 };
 	struct json_writer w = { .out = &a.body };
 
@@ -157,7 +157,7 @@ static void answer_would_change(struct svc_task *t)
 
 static void on_change_applied(struct svc_task *t, enum svc_wake why)
 {
-	const struct node_change *c = t->change;
+	const struct node_change *c = t->data;
 	struct svc_answer a = { .index = t->completion.index, .not_applied = why != SVC_WAKE_REACHED };
 	struct json_writer w = { .out = &a.body };
 
@@ -197,7 +197,7 @@ static void on_changed(struct svc_task *t, enum svc_wake why)
 
 static void ask_change(struct svc_task *t)
 {
-	struct node_change *c = t->change;
+	struct node_change *c = t->data;
 
 	c->reply = svc_task_reply_to(t);
 	t->resume = on_changed;
@@ -220,7 +220,7 @@ static const char *server_name(struct svc *s, uint64_t incarnation)
 
 static void refuse_transfer(struct svc_task *t, enum raft_heir why)
 {
-	const char *to = t->to;
+	const char *to = t->target.p;
 	struct svc_refusal r = { .status = 409, .code = "refused" };
 
 	switch (why) {
@@ -275,7 +275,7 @@ static void on_transferred(struct svc_task *t, enum svc_wake why)
 	if (code == ERR_TIMEOUT) {
 		fail_503(t, "transfer_failed", "none",
 		         "%s did not take over in time; this node leads on, look at the servers and try again",
-		         t->to[0] ? t->to : "the chosen server");
+		         t->target.len ? t->target.p : "the chosen server");
 		return;
 	}
 	if (code < 0 || code == RAFT_HEIR_NOT_LEADER) {
@@ -305,7 +305,7 @@ static void on_transferred(struct svc_task *t, enum svc_wake why)
 static void ask_transfer(struct svc_task *t)
 {
 	t->resume = on_transferred;
-	if (!node_ask_transfer(t->svc->shared->node, t->to, t->rq.dry_run, svc_task_reply_to(t))) {
+	if (!node_ask_transfer(t->svc->shared->node, t->target.p, t->rq.dry_run, svc_task_reply_to(t))) {
 		fail_asked(t, ERR_FULL);
 		return;
 	}
@@ -325,11 +325,11 @@ static void on_applied(struct svc_task *t, enum svc_wake why)
 		return;
 	}
 	/* Of the state that was confirmed. */
-	if (!svc_task_may(t, &a))
+	if (!svc_task_authorize(t, &a))
 		end(t, &a);
-	else if (t->rq.op == SVC_MEMBER_FORGET && !svc_forget_judge(t, &why_not))
+	else if (t->rq.op == SVC_MEMBER_FORGET && !svc_forget_validate(t, t->data, &why_not))
 		answer_refusal(t, &why_not);
-	else if (t->change)
+	else if (t->rq.op != SVC_LEADER_TRANSFER)
 		ask_change(t);
 	else
 		ask_transfer(t);
@@ -374,7 +374,7 @@ static bool read_addr(struct str text, char out[RAFT_ADDR_MAX + 1], struct svc_a
 
 static bool parse_server_set(struct svc_task *t, struct svc_answer *a)
 {
-	struct node_change *c = t->change;
+	struct node_change *c = t->data;
 	struct server_set body;
 
 	if (!svc_write_read_body(t, &server_set_type, &body, a))
@@ -386,12 +386,13 @@ static bool parse_server_set(struct svc_task *t, struct svc_answer *a)
 	c->kind = NODE_CHANGE_SERVER;
 	c->voter = !body.voter.set || body.voter.value;
 	snprintf(c->id, sizeof(c->id), "%.*s", (int)body.id.len, body.id.p);
+	t->target = body.id;
 	return true;
 }
 
 static bool parse_server_remove(struct svc_task *t, struct svc_answer *a)
 {
-	struct node_change *c = t->change;
+	struct node_change *c = t->data;
 
 	const bool forgets = t->rq.op == SVC_MEMBER_FORGET;
 	const struct str id = forgets ? t->rq.member_id : t->rq.server;
@@ -413,36 +414,40 @@ static bool parse_transfer(struct svc_task *t, struct svc_answer *a)
 {
 	struct leader_transfer body = { .to = { NULL, 0 } };
 
-	t->to[0] = '\0';
-	if (t->rq.body.len > 0 && !svc_write_read_body(t, &leader_transfer_type, &body, a))
+	if (!svc_write_read_body(t, &leader_transfer_type, &body, a))
 		return false;
 	if (!body.to.p)
 		return true;
 	if (!rule_member_id(body.to))
 		return svc_bad_field(a, "to", "to is the id of a server: 1 to 63 of A-Z a-z 0-9 . _ -");
-	snprintf(t->to, sizeof(t->to), "%.*s", (int)body.to.len, body.to.p);
+	t->target = str_of(arena_strndup(&t->arena, body.to.p, body.to.len)); /* also used as a C string */
 	return true;
+}
+
+static void free_change(struct svc_task *t)
+{
+	node_change_unref(t->data);
 }
 
 static bool parse(struct svc_task *t, struct svc_answer *a)
 {
 	if (t->rq.op == SVC_LEADER_TRANSFER)
 		return parse_transfer(t, a);
-	t->change = node_change_new();
-	t->change->dry_run = t->rq.dry_run;
-	t->change->min_voters = (uint32_t)svc_setting(t->svc->shared, FSM_SETTING_MIN_VOTERS);
+	struct node_change *c = node_change_new();
+
+	t->data = c;
+	t->cleanup = free_change;
+	c->dry_run = t->rq.dry_run;
+	c->min_voters = (uint32_t)svc_setting(t->svc->shared, FSM_SETTING_MIN_VOTERS);
 	return t->rq.op == SVC_SERVER_SET ? parse_server_set(t, a) : parse_server_remove(t, a);
 }
 
-void svc_cluster_run(struct svc *s, const struct svc_request *rq, svc_done done, void *arg)
+void svc_cluster_change(struct svc_task *t)
 {
-	struct svc_task *t = svc_task_begin(s, rq, done, arg);
 	struct svc_answer a = { 0 };
 
-	if (!t)
-		return;
 	/* Elsewhere the body would be judged by another release than the leader's. */
-	if (!node_is_leader(s->shared->node)) {
+	if (!node_is_leader(t->svc->shared->node)) {
 		fail_not_leader(t);
 	} else if (!parse(t, &a)) {
 		end(t, &a);
@@ -490,19 +495,16 @@ static void on_snapshot(struct svc_task *t, enum svc_wake why)
 	end(t, &a);
 }
 
-void svc_snapshot_run(struct svc *s, const struct svc_request *rq, svc_done done, void *arg)
+void svc_snapshot_take(struct svc_task *t)
 {
-	struct svc_task *t = svc_task_begin(s, rq, done, arg);
 	struct svc_answer a = { 0 };
 
-	if (!t)
-		return;
-	if (!svc_task_may(t, &a)) {
+	if (!svc_task_authorize(t, &a)) {
 		end(t, &a);
 		return;
 	}
 	t->resume = on_snapshot;
-	if (!node_ask_snapshot(s->shared->node, svc_task_reply_to(t)))
+	if (!node_ask_snapshot(t->svc->shared->node, svc_task_reply_to(t)))
 		fail_503(t, "overloaded", "none", "too many requests wait on this node; try again");
 	else
 		svc_task_wait_proposal(t);

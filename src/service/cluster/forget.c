@@ -11,7 +11,7 @@
 
 #include "base/clock.h"
 #include "fsm/partitions/assignments.h"
-#include "service/service_internal.h"
+#include "service/cluster/forget.h"
 
 #define SETTLE_MS 12000 /* in office, before a leader knows who fails */
 
@@ -45,9 +45,8 @@ static bool is_named(struct store_txn *txn, const char *id, struct svc_refusal *
 	return rc != ERR_NOTFOUND;
 }
 
-static bool judge_record(struct svc_task *t, struct svc_refusal *r)
+static bool judge_record(struct svc_task *t, const char *id, struct svc_refusal *r)
 {
-	const char *id = t->change->id;
 	struct store_txn *txn;
 	struct str record;
 	struct err e;
@@ -65,18 +64,17 @@ static bool judge_record(struct svc_task *t, struct svc_refusal *r)
 	return !is_named(txn, id, r);
 }
 
-bool svc_forget_judge(struct svc_task *t, struct svc_refusal *why_not)
+bool svc_forget_validate(struct svc_task *t, struct node_change *change, struct svc_refusal *why_not)
 {
 	const struct node_status *st = svc_node_status(t->svc, NULL);
-	const struct raft_server *server = raft_conf_find_name(&st->conf, t->change->id);
+	const struct raft_server *server = raft_conf_find_name(&st->conf, change->id);
 
 	if (server && strcmp(server->name, st->id) == 0)
 		return refuse(why_not, 400, "bad_parameter", "%s leads; a leader does not forget itself", server->name);
 	if (!server)
-		return refuse(why_not, 404, "member_not_found", "no server %s in the Raft configuration",
-		              t->change->id);
-	t->change->voter = server->voter;
-	if (!judge_record(t, why_not))
+		return refuse(why_not, 404, "member_not_found", "no server %s in the Raft configuration", change->id);
+	change->voter = server->voter;
+	if (!judge_record(t, change->id, why_not))
 		return false;
 	if (server->voter && clock_mono_ms() < st->leader_since_ms + SETTLE_MS)
 		return refuse(why_not, 409, "no_healthy_majority",

@@ -12,13 +12,14 @@
 
 #include "base/mem.h"
 #include "model/entry.h"
-#include "service/service_internal.h"
+#include "service/reads.h"
 
 #define PIECE_BYTES (1u << 20)
 #define PAGE_BYTES (1u << 20) /* of answer, plus one entry */
 #define PAGE_SCANNED 16384    /* entries looked at */
 
 struct svc_log {
+	struct node_history *history;
 	struct buf body;
 	struct json_writer w;
 	raft_index at; /* next to look at; 0 = the first that is kept */
@@ -321,26 +322,18 @@ static void take_entry(struct svc_log *l, const struct entry *e, struct str topi
 
 /* ---- the page ---- */
 
-void svc_log_drop(struct svc_task *t)
+static void cleanup(struct svc_task *t)
 {
-	node_history_unref(t->history);
-	t->history = NULL;
-	if (!t->log)
-		return;
-	buf_fini(&t->log->body);
-	arena_fini(&t->log->scratch);
-	t->log = NULL;
-}
+	struct svc_log *l = t->data;
 
-static void end(struct svc_task *t, struct svc_answer *a)
-{
-	svc_log_drop(t);
-	svc_task_answer(t, a);
+	node_history_unref(l->history);
+	buf_fini(&l->body);
+	arena_fini(&l->scratch);
 }
 
 static void answer_page(struct svc_task *t)
 {
-	struct svc_log *l = t->log;
+	struct svc_log *l = t->data;
 	struct svc_answer a = { .index = l->hi };
 
 	json_end_array(&l->w);
@@ -352,12 +345,12 @@ static void answer_page(struct svc_task *t)
 	a.body = l->body;
 	l->body = (struct buf){ 0 };
 	svc_answer_json(&a, 200);
-	end(t, &a);
+	svc_task_answer(t, &a);
 }
 
 static void fail(struct svc_task *t, int code)
 {
-	struct svc_log *l = t->log;
+	struct svc_log *l = t->data;
 	struct svc_answer a = { 0 };
 
 	if (code == ERR_NOTFOUND)
@@ -368,22 +361,22 @@ static void fail(struct svc_task *t, int code)
 	else
 		svc_fail(&a, 503, "not_ready", NULL, "this node cannot read its log; ask another node");
 	a.index = 0;
-	end(t, &a);
+	svc_task_answer(t, &a);
 }
 
 static void ask_piece(struct svc_task *t);
 
 static bool is_full(const struct svc_task *t)
 {
-	const struct svc_log *l = t->log;
+	const struct svc_log *l = t->data;
 
 	return l->shown >= t->rq.limit || l->body.len >= PAGE_BYTES || l->scanned >= PAGE_SCANNED;
 }
 
 static void on_piece(struct svc_task *t, enum svc_wake why)
 {
-	struct svc_log *l = t->log;
-	const struct node_history *h = t->history;
+	struct svc_log *l = t->data;
+	const struct node_history *h = l->history;
 
 	(void)why; /* nothing but the completion ends this wait */
 	l->first = h->first;
@@ -405,34 +398,36 @@ static void on_piece(struct svc_task *t, enum svc_wake why)
 
 static void ask_piece(struct svc_task *t)
 {
+	struct svc_log *l = t->data;
 	struct node_history *h = node_history_new();
 
-	node_history_unref(t->history);
-	t->history = h;
+	node_history_unref(l->history);
+	l->history = h;
 	h->reply = svc_task_reply_to(t);
-	h->lo = t->log->at;
-	h->hi = t->log->hi;
+	h->lo = l->at;
+	h->hi = l->hi;
 	h->bytes_max = PIECE_BYTES;
 	t->resume = on_piece;
 	node_ask_history(t->svc->shared->node, h);
 	svc_task_wait_proposal(t);
 }
 
-void svc_log_begin(struct svc_task *t)
+void svc_log_read(struct svc_task *t)
 {
 	struct svc_log *l = arena_zalloc(&t->arena, sizeof(*l));
 	struct svc_answer a = { 0 };
 
-	t->log = l;
+	t->data = l;
+	t->cleanup = cleanup;
 	l->hi = svc_applied_index(t->svc);
 	if (t->rq.has_since)
 		l->at = t->rq.since < l->hi ? t->rq.since + 1 : l->hi + 1;
-	if (!svc_task_may(t, &a)) {
-		end(t, &a);
+	if (!svc_task_authorize(t, &a)) {
+		svc_task_answer(t, &a);
 		return;
 	}
 	if (!svc_may_read_replica(t->svc, &t->rq, &a)) {
-		end(t, &a);
+		svc_task_answer(t, &a);
 		return;
 	}
 	l->w.out = &l->body;

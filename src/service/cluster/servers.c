@@ -6,7 +6,7 @@
 
 #include "base/clock.h"
 #include "fsm/members/members.h"
-#include "service/service_internal.h"
+#include "service/task.h"
 
 struct progress {
 	bool known;

@@ -1,12 +1,6 @@
 /* Settings of the cluster: what was patched counts, else the leader's flags; so the leader answers. */
-#include "service/cluster/settings.h"
 
 #include "service/write.h"
-
-int64_t svc_setting(const struct svc_shared *sh, enum fsm_setting s)
-{
-	return fsm_setting_value(sh->fsm, s, sh->flags[s]);
-}
 
 static void put_settings(const struct svc *s, struct svc_answer *a)
 {
@@ -30,9 +24,8 @@ int svc_settings_get(struct svc *s, struct store_txn *txn, const struct svc_requ
 /* ---- PATCH ---- */
 
 /* In the order of enum fsm_setting. */
-static const struct opt_i64 *value_of(const struct svc_write *w, int i)
+static const struct opt_i64 *value_of(const struct settings_patch *p, int i)
 {
-	const struct settings_patch *p = &w->body.settings;
 	const struct opt_i64 *all[FSM_SETTING_COUNT] = {
 		[FSM_SETTING_MAX_MOVES] = &p->max_moves,
 		[FSM_SETTING_DEAD_AFTER_S] = &p->dead_after_s,
@@ -47,10 +40,10 @@ static const struct opt_i64 *value_of(const struct svc_write *w, int i)
 
 static bool parse(struct svc_task *t, struct svc_answer *a)
 {
-	if (!svc_write_read_body(t, &settings_patch_type, &t->write->body.settings, a))
+	if (!svc_write_read_body(t, &settings_patch_type, t->data, a))
 		return false;
 	for (int i = 0; i < FSM_SETTING_COUNT; i++) {
-		const struct opt_i64 *v = value_of(t->write, i);
+		const struct opt_i64 *v = value_of(t->data, i);
 		const struct fsm_setting_info *s = &fsm_settings[i];
 
 		if (v->set && (v->value < s->least || v->value > s->most)) {
@@ -65,7 +58,7 @@ static bool parse(struct svc_task *t, struct svc_answer *a)
 /* What it would be: patched by this request, by an earlier one, or the flag. */
 static int64_t planned(const struct svc_task *t, enum fsm_setting s)
 {
-	const struct opt_i64 *v = value_of(t->write, (int)s);
+	const struct opt_i64 *v = value_of(t->data, (int)s);
 
 	if (v->set)
 		return v->value;
@@ -79,11 +72,11 @@ static enum svc_verdict check(struct svc_task *t, struct store_txn *txn, struct 
 	(void)txn;
 	(void)rc;
 	for (int i = 0; i < FSM_SETTING_COUNT; i++)
-		any = any || value_of(t->write, i)->set || value_of(t->write, i)->null;
+		any = any || value_of(t->data, i)->set || value_of(t->data, i)->null;
 	if (!any) {
 		a->index = fsm_reader_index(&t->svc->reader);
 		put_settings(t->svc, a);
-		return SVC_VERDICT_REFUSED; /* nothing is to be done */
+		return SVC_VERDICT_UNCHANGED;
 	}
 	/* One lost heartbeat must not make a member dead. */
 	if (planned(t, FSM_SETTING_DEAD_AFTER_S) * 1000 < 2 * planned(t, FSM_SETTING_MEMBER_HEARTBEAT_MS)) {
@@ -93,13 +86,13 @@ static enum svc_verdict check(struct svc_task *t, struct store_txn *txn, struct 
 		a->index = fsm_reader_index(&t->svc->reader);
 		return SVC_VERDICT_REFUSED;
 	}
-	return svc_write_needs(t, CMD_SETTING, a);
+	return svc_write_require_entry(t, CMD_SETTING, a);
 }
 
 static void build(struct svc_task *t, struct entry_builder *b)
 {
 	for (int i = 0; i < FSM_SETTING_COUNT; i++) {
-		const struct opt_i64 *v = value_of(t->write, i);
+		const struct opt_i64 *v = value_of(t->data, i);
 		const struct cmd_setting c = { str_of(fsm_settings[i].name), { .value = v->value, .set = v->set } };
 
 		if (v->set || v->null)
@@ -120,6 +113,7 @@ static void answer(struct svc_task *t, raft_index index, struct svc_answer *a)
 }
 
 const struct svc_write_kind svc_settings_kind = {
+	.state_size = sizeof(struct settings_patch),
 	.parse = parse,
 	.check = check,
 	.build = build,

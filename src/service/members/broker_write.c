@@ -6,10 +6,21 @@
 
 #include "base/clock.h"
 #include "base/rand.h"
-#include "service/cluster/settings.h"
+#include "service/members/members.h"
 #include "service/write.h"
 
-enum svc_verdict svc_write_may_act_as(struct svc_task *t, struct str id, struct svc_answer *a)
+struct broker_write {
+	union {
+		struct member_register member_register;
+		struct member_leave member_leave;
+	} body;
+	struct member member;
+	char session[HEX64_SIZE];
+	int64_t created_at;
+	const struct svc_successor *successors;
+};
+
+enum svc_verdict svc_member_authorize(struct svc_task *t, struct str id, struct svc_answer *a)
 {
 	if (rights_may(t->write->rights, "member", id))
 		return SVC_VERDICT_OK;
@@ -22,22 +33,24 @@ enum svc_verdict svc_write_may_act_as(struct svc_task *t, struct str id, struct 
 
 static bool register_parse(struct svc_task *t, struct svc_answer *a)
 {
-	struct svc_write *w = t->write;
+	struct broker_write *w = t->data;
 	struct member_register *b = &w->body.member_register;
 	struct record_fault fault = { 0 };
 	struct err e = { 0 };
 	uint64_t session;
 
-	if (!svc_write_read_body(t, &member_register_type, b, a) ||
-	    !svc_write_check_rules(rules_check_member_register(b, &fault, &e), &fault, &e, a))
+	if (!svc_write_read_body(t, &member_register_type, b, a))
+		return false;
+	t->target = b->id;
+	if (!svc_write_check_rules(rules_check_member_register(b, &fault, &e), &fault, &e, a))
 		return false;
 	rand_secure(&session, sizeof(session));
-	hex64(w->id, session);
+	hex64(w->session, session);
 	w->created_at = (int64_t)(clock_wall_ms() / 1000);
 	return true;
 }
 
-static struct cmd_member_register register_command(const struct svc_write *w)
+static struct cmd_member_register register_command(const struct broker_write *w)
 {
 	const struct member_register *b = &w->body.member_register;
 
@@ -46,7 +59,7 @@ static struct cmd_member_register register_command(const struct svc_write *w)
 		.addr = b->addr,
 		.tags = b->tags,
 		.store_id = b->store_id.p ? b->store_id : (struct str){ "", 0 },
-		.session = str_of(w->id),
+		.session = str_of(w->session),
 		.at = w->created_at,
 		.fresh = b->fresh.value,
 		.accept_data_loss = b->accept_data_loss.value,
@@ -55,20 +68,20 @@ static struct cmd_member_register register_command(const struct svc_write *w)
 
 static enum svc_verdict register_check(struct svc_task *t, struct store_txn *txn, struct svc_answer *a, int *rc)
 {
-	const struct cmd_member_register cmd = register_command(t->write);
-	enum svc_verdict v = svc_write_may_act_as(t, cmd.id, a);
+	const struct cmd_member_register cmd = register_command(t->data);
+	enum svc_verdict v = svc_member_authorize(t, cmd.id, a);
 
 	if (v == SVC_VERDICT_OK)
-		v = svc_write_needs(t, CMD_MEMBER_REGISTER, a);
+		v = svc_write_require_entry(t, CMD_MEMBER_REGISTER, a);
 	/* A server that has not registered yet has no row that the state machine could see. */
-	if (v == SVC_VERDICT_OK && svc_write_is_configured(t, cmd.id))
+	if (v == SVC_VERDICT_OK && svc_is_raft_server(t, cmd.id))
 		return svc_write_refuse(t, FSM_MEMBER_IS_SERVER, "", a);
-	return v == SVC_VERDICT_OK ? svc_write_judge(t, txn, CMD_MEMBER_REGISTER, &cmd, a, rc) : v;
+	return v == SVC_VERDICT_OK ? svc_write_validate(t, txn, CMD_MEMBER_REGISTER, &cmd, a, rc) : v;
 }
 
 static void register_build(struct svc_task *t, struct entry_builder *b)
 {
-	const struct cmd_member_register cmd = register_command(t->write);
+	const struct cmd_member_register cmd = register_command(t->data);
 
 	entry_builder_add(b, CMD_MEMBER_REGISTER, &cmd);
 }
@@ -85,7 +98,7 @@ static void put_terms(const struct svc_task *t, struct json_writer *w)
 /* As fsm/members/brokers.c stores it. */
 static int put_planned(struct svc_task *t, struct store_txn *txn, struct svc_answer *a)
 {
-	const struct cmd_member_register c = register_command(t->write);
+	const struct cmd_member_register c = register_command(t->data);
 	struct member m = { .id = c.id, .addr = c.addr, .status = STR_LIT(MEMBER_ALIVE), .last_heartbeat = c.at };
 	struct fsm_member_extra x = { .labels = STR_LIT("{}") };
 	struct member old;
@@ -106,20 +119,21 @@ static int put_planned(struct svc_task *t, struct store_txn *txn, struct svc_ans
 
 static int put_registered(struct svc_task *t, raft_index index, struct svc_answer *a)
 {
+	struct broker_write *w = t->data;
 	struct svc_member_tag tag = { 0 };
 	struct store_txn *txn;
 	struct err e;
 	int rc = fsm_read(&t->svc->reader, &txn, &e);
 
 	if (rc == 0)
-		rc = index == SVC_INDEX_PLANNED
-		         ? put_planned(t, txn, a)
-		         : svc_put_member(t->svc, txn, t->write->body.member_register.id, a, &tag);
+		rc = index == SVC_INDEX_PLANNED ? put_planned(t, txn, a)
+		                                : svc_put_member(t->svc, txn, w->body.member_register.id, a, &tag);
 	return rc;
 }
 
 static void register_answer(struct svc_task *t, raft_index index, struct svc_answer *a)
 {
+	struct broker_write *wr = t->data;
 	struct json_writer w = { .out = &a->body };
 	char hex[HEX64_SIZE];
 
@@ -128,7 +142,7 @@ static void register_answer(struct svc_task *t, raft_index index, struct svc_ans
 	if (put_registered(t, index, a) != 0)
 		json_put_null(&w); /* removed again already */
 	w.comma = true;
-	json_field_cstr(&w, "session", t->write->id);
+	json_field_cstr(&w, "session", wr->session);
 	hex64(hex, svc_node_status(t->svc, NULL)->cluster_id);
 	json_field_cstr(&w, "cluster_id", hex);
 	put_terms(t, &w);
@@ -139,7 +153,8 @@ static void register_answer(struct svc_task *t, raft_index index, struct svc_ans
 }
 
 const struct svc_write_kind svc_member_register_kind = {
-	.keeps_alive = true,
+	.state_size = sizeof(struct broker_write),
+	.urgent = true,
 	.parse = register_parse,
 	.check = register_check,
 	.build = register_build,
@@ -170,23 +185,24 @@ static enum svc_verdict read_session(struct svc_task *t, struct str id, struct c
 
 static enum svc_verdict check_session(struct svc_task *t, struct store_txn *txn, struct svc_answer *a, int *rc)
 {
+	struct broker_write *w = t->data;
 	struct cmd_member_session session;
 	struct fsm_member_extra x;
-	enum svc_verdict v = svc_write_may_act_as(t, t->rq.member_id, a);
+	enum svc_verdict v = svc_member_authorize(t, t->rq.member_id, a);
 
 	/* Whoever is not known hears that first: it registers, whatever session it has. */
 	if (v == SVC_VERDICT_OK)
-		v = svc_write_load_member(t, txn, &x, a, rc);
+		v = svc_member_load(t, txn, &w->member, &x, a, rc);
 	if (v == SVC_VERDICT_OK && x.kind == FSM_KIND_SERVER)
 		return svc_write_refuse(t, FSM_MEMBER_IS_SERVER, "", a);
 	if (v == SVC_VERDICT_OK)
-		v = svc_write_needs(t, CMD_MEMBER_SESSION, a);
+		v = svc_write_require_entry(t, CMD_MEMBER_SESSION, a);
 	if (v == SVC_VERDICT_OK)
 		v = read_session(t, t->rq.member_id, &session, a);
-	return v == SVC_VERDICT_OK ? svc_write_judge(t, txn, CMD_MEMBER_SESSION, &session, a, rc) : v;
+	return v == SVC_VERDICT_OK ? svc_write_validate(t, txn, CMD_MEMBER_SESSION, &session, a, rc) : v;
 }
 
-void svc_write_build_session(struct svc_task *t, struct str id, struct entry_builder *b)
+void svc_session_build(struct svc_task *t, struct str id, struct entry_builder *b)
 {
 	struct svc_answer unused = { 0 };
 	struct cmd_member_session session;
@@ -198,15 +214,15 @@ void svc_write_build_session(struct svc_task *t, struct str id, struct entry_bui
 
 static void build_session(struct svc_task *t, struct entry_builder *b)
 {
-	svc_write_build_session(t, t->rq.member_id, b);
+	svc_session_build(t, t->rq.member_id, b);
 }
 
-enum svc_verdict svc_write_check_sender(struct svc_task *t, struct store_txn *txn, struct str id, struct svc_answer *a,
-                                        int *rc)
+enum svc_verdict svc_session_check(struct svc_task *t, struct store_txn *txn, struct str id, struct svc_answer *a,
+                                   int *rc)
 {
 	struct cmd_member_session session;
 	struct fsm_member_extra x;
-	enum svc_verdict v = svc_write_may_act_as(t, id, a);
+	enum svc_verdict v = svc_member_authorize(t, id, a);
 
 	if (v != SVC_VERDICT_OK)
 		return v;
@@ -218,11 +234,11 @@ enum svc_verdict svc_write_check_sender(struct svc_task *t, struct store_txn *tx
 		return SVC_VERDICT_OK;
 	v = read_session(t, id, &session, a);
 	if (v == SVC_VERDICT_OK)
-		v = svc_write_needs(t, CMD_MEMBER_SESSION, a);
-	return v == SVC_VERDICT_OK ? svc_write_judge(t, txn, CMD_MEMBER_SESSION, &session, a, rc) : v;
+		v = svc_write_require_entry(t, CMD_MEMBER_SESSION, a);
+	return v == SVC_VERDICT_OK ? svc_write_validate(t, txn, CMD_MEMBER_SESSION, &session, a, rc) : v;
 }
 
-static bool is_restart(const struct svc_write *w)
+static bool is_restart(const struct broker_write *w)
 {
 	return str_is(w->body.member_leave.mode, MEMBER_LEAVE_RESTART);
 }
@@ -230,9 +246,10 @@ static bool is_restart(const struct svc_write *w)
 /* How the member stands now: what a broker looks at after each of its requests. */
 static void answer_standing(struct svc_task *t, raft_index index, struct svc_answer *a)
 {
+	struct broker_write *wr = t->data;
 	struct json_writer w = { .out = &a->body };
 	struct fsm_member_extra x = { .placeable = false, .session = { "", 0 } };
-	struct member m = t->write->member;
+	struct member m = wr->member;
 	struct store_txn *txn;
 	struct str record;
 	struct err e;
@@ -247,7 +264,7 @@ static void answer_standing(struct svc_task *t, raft_index index, struct svc_ans
 	}
 	if (index == SVC_INDEX_PLANNED && t->rq.op == SVC_MEMBER_HEARTBEAT)
 		m.status = STR_LIT(MEMBER_ALIVE);
-	else if (index == SVC_INDEX_PLANNED && is_restart(t->write))
+	else if (index == SVC_INDEX_PLANNED && is_restart(t->data))
 		m.status = STR_LIT(MEMBER_DEAD);
 	else if (index == SVC_INDEX_PLANNED)
 		m.draining = true;
@@ -268,9 +285,10 @@ static void answer_standing(struct svc_task *t, raft_index index, struct svc_ans
 /* One that was dead is alive again by it, which takes the whole record. */
 static void heartbeat_build(struct svc_task *t, struct entry_builder *b)
 {
+	struct broker_write *w = t->data;
 	const int64_t now_s = (int64_t)(clock_wall_ms() / 1000);
 	const struct cmd_member_at beat = { t->rq.member_id, now_s };
-	struct member m = t->write->member;
+	struct member m = w->member;
 
 	build_session(t, b);
 	if (str_is(m.status, MEMBER_ALIVE)) {
@@ -283,8 +301,9 @@ static void heartbeat_build(struct svc_task *t, struct entry_builder *b)
 }
 
 const struct svc_write_kind svc_member_heartbeat_kind = {
+	.state_size = sizeof(struct broker_write),
 	.uses_reserve = true,
-	.keeps_alive = true,
+	.urgent = true,
 	.check = check_session,
 	.build = heartbeat_build,
 	.answer = answer_standing,
@@ -294,7 +313,8 @@ const struct svc_write_kind svc_member_heartbeat_kind = {
 
 static bool leave_parse(struct svc_task *t, struct svc_answer *a)
 {
-	struct member_leave *b = &t->write->body.member_leave;
+	struct broker_write *w = t->data;
+	struct member_leave *b = &w->body.member_leave;
 	struct record_fault fault = { 0 };
 	struct err e = { 0 };
 
@@ -304,13 +324,13 @@ static bool leave_parse(struct svc_task *t, struct svc_answer *a)
 
 static enum svc_verdict leave_check(struct svc_task *t, struct store_txn *txn, struct svc_answer *a, int *rc)
 {
-	struct svc_write *w = t->write;
+	struct broker_write *w = t->data;
 	enum svc_verdict v = check_session(t, txn, a, rc);
 
-	w->heirs = NULL;
-	if (v != SVC_VERDICT_OK || !is_restart(w) || !svc_write_may_use(t, CMD_LEADER_CHANGE))
+	w->successors = NULL;
+	if (v != SVC_VERDICT_OK || !is_restart(w) || !svc_write_entry_enabled(t, CMD_LEADER_CHANGE))
 		return v;
-	*rc = svc_heirs_choose(t, txn, t->rq.member_id, &w->heirs);
+	*rc = svc_successors_choose(t, txn, t->rq.member_id, &w->successors);
 	return *rc ? SVC_VERDICT_FAILED : v;
 }
 
@@ -318,21 +338,23 @@ static enum svc_verdict leave_check(struct svc_task *t, struct store_txn *txn, s
  * while it drains. */
 static void leave_build(struct svc_task *t, struct entry_builder *b)
 {
+	struct broker_write *w = t->data;
 	const struct cmd_name dead = { t->rq.member_id };
 	const struct cmd_member_draining drain = { t->rq.member_id, true };
 
 	build_session(t, b);
-	for (const struct svc_heir *h = t->write->heirs; h; h = h->next)
+	for (const struct svc_successor *h = w->successors; h; h = h->next)
 		entry_builder_add(b, CMD_LEADER_CHANGE, &h->change);
-	if (is_restart(t->write))
+	if (is_restart(t->data))
 		entry_builder_add(b, CMD_MEMBER_DEAD, &dead);
 	else
 		entry_builder_add(b, CMD_MEMBER_DRAINING, &drain);
 }
 
 const struct svc_write_kind svc_member_leave_kind = {
+	.state_size = sizeof(struct broker_write),
 	.uses_reserve = true,
-	.plans_anew = true,
+	.replans = true,
 	.parse = leave_parse,
 	.check = leave_check,
 	.build = leave_build,

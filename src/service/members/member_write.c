@@ -3,12 +3,23 @@
 #include <string.h>
 
 #include "base/clock.h"
+#include "service/members/members.h"
 #include "service/write.h"
+
+struct member_write {
+	union {
+		struct member_patch member_patch;
+		struct member_lost member_lost;
+	} body;
+	struct member member;
+	struct fsm_member_counts counts;
+	int64_t created_at;
+};
 
 /* ---- what they share ---- */
 
-enum svc_verdict svc_write_load_member(struct svc_task *t, struct store_txn *txn, struct fsm_member_extra *x,
-                                       struct svc_answer *a, int *rc)
+enum svc_verdict svc_member_load(struct svc_task *t, struct store_txn *txn, struct member *m,
+                                 struct fsm_member_extra *x, struct svc_answer *a, int *rc)
 {
 	struct str record;
 	int r = rule_member_id(t->rq.member_id) ? fsm_get_member_record(txn, t->rq.member_id, &record) : ERR_NOTFOUND;
@@ -18,7 +29,7 @@ enum svc_verdict svc_write_load_member(struct svc_task *t, struct store_txn *txn
 	if (r == 0) {
 		const struct str copy = arena_str(&t->arena, record);
 
-		r = record_read_json(&member_type, copy, &t->arena, &t->write->member, NULL, NULL);
+		r = record_read_json(&member_type, copy, &t->arena, m, NULL, NULL);
 	}
 	if (r == 0)
 		r = fsm_get_member_extra(txn, t->rq.member_id, x);
@@ -28,7 +39,7 @@ enum svc_verdict svc_write_load_member(struct svc_task *t, struct store_txn *txn
 	return SVC_VERDICT_FAILED;
 }
 
-bool svc_write_is_configured(struct svc_task *t, struct str id)
+bool svc_is_raft_server(struct svc_task *t, struct str id)
 {
 	const struct node_status *st = svc_node_status(t->svc, NULL);
 
@@ -42,7 +53,8 @@ bool svc_write_is_configured(struct svc_task *t, struct str id)
 /* As fsm/members/members.c changes it. */
 static int put_patched(struct svc_task *t, struct store_txn *txn, struct svc_answer *a)
 {
-	const struct member_patch *b = &t->write->body.member_patch;
+	struct member_write *w = t->data;
+	const struct member_patch *b = &w->body.member_patch;
 	struct fsm_member_extra x;
 	struct str_map labels;
 	int rc = fsm_get_member_extra(txn, t->rq.member_id, &x);
@@ -54,7 +66,7 @@ static int put_patched(struct svc_task *t, struct store_txn *txn, struct svc_ans
 	x.labels = fsm_tags_json(&labels, &t->arena);
 	if (b->placeable.set)
 		x.placeable = x.offers && b->placeable.value;
-	return svc_put_planned_member(t->svc, txn, &t->write->member, &x, a);
+	return svc_put_planned_member(t->svc, txn, &w->member, &x, a);
 }
 
 static void answer_member(struct svc_task *t, raft_index index, struct svc_answer *a)
@@ -83,7 +95,8 @@ static void answer_member(struct svc_task *t, raft_index index, struct svc_answe
 
 static bool patch_parse(struct svc_task *t, struct svc_answer *a)
 {
-	struct member_patch *b = &t->write->body.member_patch;
+	struct member_write *w = t->data;
+	struct member_patch *b = &w->body.member_patch;
 	struct record_fault fault = { 0 };
 	struct err e = { 0 };
 
@@ -106,24 +119,26 @@ static enum svc_verdict check_match(struct svc_task *t, struct store_txn *txn, s
 
 static enum svc_verdict patch_check(struct svc_task *t, struct store_txn *txn, struct svc_answer *a, int *rc)
 {
-	const struct member_patch *b = &t->write->body.member_patch;
+	struct member_write *w = t->data;
+	const struct member_patch *b = &w->body.member_patch;
 	const struct cmd_member_labels labels = { t->rq.member_id, b->labels };
 	struct fsm_member_extra x;
-	enum svc_verdict v = svc_write_load_member(t, txn, &x, a, rc);
+	enum svc_verdict v = svc_member_load(t, txn, &w->member, &x, a, rc);
 
 	if (v == SVC_VERDICT_OK)
 		v = check_match(t, txn, a, rc);
 	if (v == SVC_VERDICT_OK && b->placeable.set)
-		v = svc_write_needs(t, CMD_MEMBER_CORDON, a);
+		v = svc_write_require_entry(t, CMD_MEMBER_CORDON, a);
 	if (v != SVC_VERDICT_OK || b->labels.count == 0)
 		return v;
-	v = svc_write_needs(t, CMD_MEMBER_LABELS, a);
-	return v == SVC_VERDICT_OK ? svc_write_judge(t, txn, CMD_MEMBER_LABELS, &labels, a, rc) : v;
+	v = svc_write_require_entry(t, CMD_MEMBER_LABELS, a);
+	return v == SVC_VERDICT_OK ? svc_write_validate(t, txn, CMD_MEMBER_LABELS, &labels, a, rc) : v;
 }
 
 static void patch_build(struct svc_task *t, struct entry_builder *b)
 {
-	const struct member_patch *p = &t->write->body.member_patch;
+	struct member_write *w = t->data;
+	const struct member_patch *p = &w->body.member_patch;
 	const struct cmd_member_cordon cordon = { t->rq.member_id, !p->placeable.value };
 	const struct cmd_member_labels labels = { t->rq.member_id, p->labels };
 
@@ -134,6 +149,7 @@ static void patch_build(struct svc_task *t, struct entry_builder *b)
 }
 
 const struct svc_write_kind svc_member_patch_kind = {
+	.state_size = sizeof(struct member_write),
 	.parse = patch_parse,
 	.check = patch_check,
 	.build = patch_build,
@@ -174,7 +190,7 @@ static enum svc_verdict decommission_dry_run(struct svc_task *t, const struct fs
 	json_end_object(&w);
 	svc_answer_json(a, 200);
 	a->index = fsm_reader_index(&t->svc->reader);
-	return SVC_VERDICT_REFUSED;
+	return SVC_VERDICT_UNCHANGED;
 }
 
 static enum svc_verdict refuse_decommission(struct svc_task *t, const struct svc_fault *faults, size_t count,
@@ -197,13 +213,14 @@ static enum svc_verdict refuse_decommission(struct svc_task *t, const struct svc
 
 static enum svc_verdict decommission_check(struct svc_task *t, struct store_txn *txn, struct svc_answer *a, int *rc)
 {
+	struct member_write *w = t->data;
 	struct svc_fault faults[SVC_FAULTS_MAX];
 	struct fsm_member_extra x;
-	enum svc_verdict v = svc_write_load_member(t, txn, &x, a, rc);
+	enum svc_verdict v = svc_member_load(t, txn, &w->member, &x, a, rc);
 
 	if (v != SVC_VERDICT_OK)
 		return v;
-	const struct fsm_member m = { .id = t->rq.member_id, .alive = str_is(t->write->member.status, MEMBER_ALIVE) };
+	const struct fsm_member m = { .id = t->rq.member_id, .alive = str_is(w->member.status, MEMBER_ALIVE) };
 	const int count = svc_decommission_faults(t->svc, txn, &m, faults);
 
 	if (count < 0) {
@@ -223,36 +240,39 @@ static void decommission_build(struct svc_task *t, struct entry_builder *b)
 }
 
 const struct svc_write_kind svc_member_decommission_kind = {
+	.state_size = sizeof(struct member_write),
 	.uses_reserve = true,
 	.check = decommission_check,
 	.build = decommission_build,
-	.answer = svc_write_answer_nothing,
+	.answer = svc_write_no_content,
 };
 
 static enum svc_verdict recommission_check(struct svc_task *t, struct store_txn *txn, struct svc_answer *a, int *rc)
 {
+	struct member_write *w = t->data;
 	struct fsm_member_extra x;
 
-	return svc_write_load_member(t, txn, &x, a, rc);
+	return svc_member_load(t, txn, &w->member, &x, a, rc);
 }
 
 const struct svc_write_kind svc_member_recommission_kind = {
+	.state_size = sizeof(struct member_write),
 	.uses_reserve = true,
 	.check = recommission_check,
 	.build = decommission_build,
-	.answer = svc_write_answer_nothing,
+	.answer = svc_write_no_content,
 };
 
 /* ---- lost ---- */
 
 static bool lost_parse(struct svc_task *t, struct svc_answer *a)
 {
-	struct svc_write *w = t->write;
+	struct member_write *w = t->data;
 	struct member_lost *b = &w->body.member_lost;
 	struct record_fault fault = { 0 };
 	struct err e = { 0 };
 
-	if (t->rq.body.len > 0 && !svc_write_read_body(t, &member_lost_type, b, a))
+	if (!svc_write_read_body(t, &member_lost_type, b, a))
 		return false;
 	w->created_at = (int64_t)(clock_wall_ms() / 1000);
 	return svc_write_check_rules(rules_check_member_lost(b, &fault, &e), &fault, &e, a);
@@ -290,6 +310,7 @@ static int count_lost(struct store_txn *txn, struct str id, uint32_t *lost)
 
 static enum svc_verdict refuse_loss(struct svc_task *t, uint32_t lost, struct svc_answer *a)
 {
+	struct member_write *wr = t->data;
 	const raft_index index = fsm_reader_index(&t->svc->reader);
 	struct json_writer w;
 
@@ -303,14 +324,15 @@ static enum svc_verdict refuse_loss(struct svc_task *t, uint32_t lost, struct sv
 		               "giving up " STR_FMT " loses nothing now; if_nothing_lost: true allows just that",
 		               STR_ARG(t->rq.member_id));
 	svc_fail_open(a, &w);
-	put_counts(&w, &t->write->counts);
+	put_counts(&w, &wr->counts);
 	svc_fail_close(a, &w);
 	return SVC_VERDICT_REFUSED;
 }
 
 static enum svc_verdict weigh_loss(struct svc_task *t, struct store_txn *txn, struct svc_answer *a, int *rc)
 {
-	const struct member_lost *b = &t->write->body.member_lost;
+	struct member_write *w = t->data;
+	const struct member_lost *b = &w->body.member_lost;
 	uint32_t lost;
 
 	if (b->accept_data_loss.value)
@@ -323,36 +345,37 @@ static enum svc_verdict weigh_loss(struct svc_task *t, struct store_txn *txn, st
 
 static enum svc_verdict lost_would(struct svc_task *t, struct svc_answer *a)
 {
+	struct member_write *wr = t->data;
 	struct json_writer w = { .out = &a->body };
 
 	svc_dry_run_begin(&w, true);
 	json_begin_object(&w);
 	json_field_cstr(&w, "op", "lost");
 	json_field_str(&w, "id", t->rq.member_id);
-	put_counts(&w, &t->write->counts);
+	put_counts(&w, &wr->counts);
 	json_end_object(&w);
 	svc_dry_run_end(&w, NULL, NULL);
 	svc_answer_json(a, 200);
 	a->index = fsm_reader_index(&t->svc->reader);
-	return SVC_VERDICT_REFUSED;
+	return SVC_VERDICT_UNCHANGED;
 }
 
 static struct cmd_member_lost lost_command(const struct svc_task *t)
 {
-	const struct str reason = t->write->body.member_lost.reason;
+	struct member_write *w = t->data;
+	const struct str reason = w->body.member_lost.reason;
 
-	return (struct cmd_member_lost){ t->rq.member_id, t->write->created_at,
-		                         reason.p ? reason : (struct str){ "", 0 } };
+	return (struct cmd_member_lost){ t->rq.member_id, w->created_at, reason.p ? reason : (struct str){ "", 0 } };
 }
 
 static enum svc_verdict judge_lost(struct svc_task *t, struct store_txn *txn, struct svc_answer *a, int *rc)
 {
 	const struct cmd_member_lost cmd = lost_command(t);
-	enum svc_verdict v = svc_write_needs(t, CMD_MEMBER_LOST, a);
+	enum svc_verdict v = svc_write_require_entry(t, CMD_MEMBER_LOST, a);
 
 	if (v == SVC_VERDICT_OK)
-		v = svc_write_judge(t, txn, CMD_MEMBER_LOST, &cmd, a, rc);
-	if (v == SVC_VERDICT_OK && svc_write_is_configured(t, t->rq.member_id)) {
+		v = svc_write_validate(t, txn, CMD_MEMBER_LOST, &cmd, a, rc);
+	if (v == SVC_VERDICT_OK && svc_is_raft_server(t, t->rq.member_id)) {
 		svc_fail_write(a, 409, "member_is_server", "none", fsm_reader_index(&t->svc->reader),
 		               STR_FMT
 		               " is a server of the cluster; take it out first (servers remove), then give it up",
@@ -364,12 +387,13 @@ static enum svc_verdict judge_lost(struct svc_task *t, struct store_txn *txn, st
 
 static enum svc_verdict lost_check(struct svc_task *t, struct store_txn *txn, struct svc_answer *a, int *rc)
 {
+	struct member_write *w = t->data;
 	struct fsm_member_extra x;
-	enum svc_verdict v = svc_write_load_member(t, txn, &x, a, rc);
+	enum svc_verdict v = svc_member_load(t, txn, &w->member, &x, a, rc);
 
 	if (v != SVC_VERDICT_OK)
 		return v;
-	t->write->counts = x.counts;
+	w->counts = x.counts;
 	v = judge_lost(t, txn, a, rc);
 	if (!t->rq.dry_run)
 		return v;
@@ -389,7 +413,8 @@ static void lost_build(struct svc_task *t, struct entry_builder *b)
 
 static void lost_answer(struct svc_task *t, raft_index index, struct svc_answer *a)
 {
-	const struct fsm_member_counts *n = &t->write->counts;
+	struct member_write *wr = t->data;
+	const struct fsm_member_counts *n = &wr->counts;
 	struct json_writer w = { .out = &a->body };
 
 	log_warn("audit.member_lost", "member=" STR_FMT " unplaced=%" PRIu32 " moves_ended=%" PRIu32 " index=%" PRIu64,
@@ -404,6 +429,7 @@ static void lost_answer(struct svc_task *t, raft_index index, struct svc_answer 
 }
 
 const struct svc_write_kind svc_member_lost_kind = {
+	.state_size = sizeof(struct member_write),
 	.uses_reserve = true,
 	.parse = lost_parse,
 	.check = lost_check,

@@ -8,8 +8,7 @@
 #include "fsm/members/members.h"
 #include "model/records.h"
 #include "model/rules.h"
-#include "service/cluster/settings.h"
-#include "service/service_internal.h"
+#include "service/members/members.h"
 
 /* Does the tags object hold this pair? Tags are flat strings. */
 static bool has_tag(struct str tags, struct str key, struct str value, struct arena *arena)

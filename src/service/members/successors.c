@@ -4,6 +4,7 @@
  * no time to ask the failover policy, so this is the rule that it ships with: the copy in sync on the living member
  * that leads least. What the rule finds nobody for is left to the policy, which looks as soon as the broker is gone. */
 #include "fsm/partitions/assignments.h"
+#include "service/members/members.h"
 #include "service/write.h"
 
 #define ENTRY_BYTES (1u << 20) /* of changes in the entry */
@@ -55,7 +56,7 @@ static struct str choose(struct choice *c, const struct fsm_replicas *set, struc
 
 /* One partition. `out` stays as it is when nobody can lead it. */
 static int add_heir(struct svc_task *t, struct store_txn *txn, struct choice *c, const struct fsm_place *at,
-                    struct str member, const struct svc_heir **out)
+                    struct str member, const struct svc_successor **out)
 {
 	struct fsm_replicas set;
 	struct fsm_topic topic;
@@ -71,7 +72,7 @@ static int add_heir(struct svc_task *t, struct store_txn *txn, struct choice *c,
 	if (next.len == 0)
 		return 0;
 
-	struct svc_heir *h = arena_zalloc(&t->arena, sizeof(*h));
+	struct svc_successor *h = arena_zalloc(&t->arena, sizeof(*h));
 
 	h->change = (struct cmd_leader_change){
 		.topic = arena_str(&t->arena, at->topic),
@@ -86,7 +87,8 @@ static int add_heir(struct svc_task *t, struct store_txn *txn, struct choice *c,
 	return 0;
 }
 
-int svc_heirs_choose(struct svc_task *t, struct store_txn *txn, struct str member, const struct svc_heir **out)
+int svc_successors_choose(struct svc_task *t, struct store_txn *txn, struct str member,
+                          const struct svc_successor **out)
 {
 	struct fsm_place_iter it = { 0 };
 	struct fsm_place at;

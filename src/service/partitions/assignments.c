@@ -10,8 +10,9 @@
 #include "fsm/partitions/assignments.h"
 #include "model/records.h"
 #include "model/rules.h"
+#include "service/partitions/assignments.h"
 #include "service/partitions/log_ends.h"
-#include "service/service_internal.h"
+#include "service/topics/topics.h"
 
 #define SCAN_MAX 50000 /* partitions looked at for one page when the filters let few through */
 
@@ -22,7 +23,7 @@ const char *svc_assignment_state(const struct fsm_owner *o, const struct fsm_mem
 	return fsm_assignment_state(o, m && m->alive);
 }
 
-int svc_get_copies(struct store_txn *txn, const struct fsm_topic *t, uint32_t p, struct fsm_replicas *out)
+int svc_get_replicas(struct store_txn *txn, const struct fsm_topic *t, uint32_t p, struct fsm_replicas *out)
 {
 	out->count = 0;
 	return t->replicated ? fsm_get_replicas(txn, t->name, p, out) : 0;
@@ -34,7 +35,7 @@ static void fill_ends(struct svc *s, struct str id, uint32_t p, struct fsm_repli
 	const struct node_status *st = svc_node_status(s, NULL);
 
 	if (set->count > 0 && st->role == RAFT_LEADER)
-		svc_leos_fill(s->shared->leos, st->term, id, p, set);
+		svc_log_ends_fill(s->shared->leos, st->term, id, p, set);
 }
 
 /* Rows of the partitions from..to-1, with commas between them. */
@@ -51,7 +52,7 @@ static int put_rows(struct svc *s, struct store_txn *txn, const struct fsm_topic
 		struct fsm_replicas set;
 		struct fsm_owner o;
 
-		rc = svc_get_copies(txn, t, p, &set);
+		rc = svc_get_replicas(txn, t, p, &set);
 		if (rc != 0)
 			break;
 		if (p > from)
@@ -307,7 +308,7 @@ static int put_page(struct svc *s, struct source *src, const struct svc_request 
 		token[row_key(token, src->topic.name, p)] = '\0';
 		fsm_topic_owner(&src->topic, p, &o);
 		state = svc_assignment_state(&o, members);
-		rc = svc_get_copies(src->txn, &src->topic, p, &set);
+		rc = svc_get_replicas(src->txn, &src->topic, p, &set);
 		if (rc != 0)
 			return rc;
 		if (!matches(rq, src, &o, state, &set))
@@ -353,4 +354,45 @@ int svc_assignment_list(struct svc *s, struct store_txn *txn, const struct svc_r
 		rc = put_page(s, &src, rq, members, a);
 	source_close(&src);
 	return rc;
+}
+
+/* ---- for writes ---- */
+
+enum svc_verdict svc_partition_load(struct svc_task *t, struct store_txn *txn, struct svc_topic_plan *plan,
+                                    struct str expect_id, struct fsm_topic *stored, struct svc_answer *a, int *rc)
+{
+	enum svc_verdict v = svc_topic_load(t, txn, plan, stored, a, rc);
+
+	if (v != SVC_VERDICT_OK)
+		return v;
+	if (expect_id.p && !str_eq(expect_id, plan->topic.id))
+		return svc_write_refuse(t, FSM_TOPIC_CHANGED, "", a);
+	if (t->rq.partition >= (int64_t)stored->partition_count)
+		return svc_write_refuse(t, FSM_PARTITION_RANGE, "", a);
+	return SVC_VERDICT_OK;
+}
+
+void svc_partition_respond(struct svc_task *t, const struct svc_topic_plan *plan, int status, raft_index index,
+                           const struct fsm_owner *left, const struct fsm_replicas *copies, struct svc_answer *a)
+{
+	const struct topic *topic = &plan->topic;
+	const uint32_t p = (uint32_t)t->rq.partition;
+	const char *state = fsm_assignment_state(left, true);
+	struct json_writer w = { .out = &a->body };
+	const struct fsm_members *members;
+	struct fsm_replicas set = *copies;
+	struct fsm_owner o = *left;
+	struct store_txn *txn;
+	struct fsm_topic stored;
+	struct err e;
+
+	if (index != SVC_INDEX_PLANNED && fsm_read(&t->svc->reader, &txn, &e) == 0 &&
+	    fsm_reader_members(&t->svc->reader, &members, &e) == 0 && fsm_get_topic(txn, topic->name, &stored) == 0 &&
+	    p < stored.partition_count && svc_get_replicas(txn, &stored, p, &set) == 0) {
+		fsm_topic_owner(&stored, p, &o);
+		state = svc_assignment_state(&o, members);
+	}
+	fsm_write_assignment(&w, topic->name, topic->id, p, &o, state, &set);
+	svc_answer_json(a, status);
+	a->index = index;
 }

@@ -9,39 +9,8 @@
 #include "fsm/members/members.h"
 #include "fsm/partitions/assignments.h"
 #include "model/records.h"
-#include "service/service_internal.h"
-
-bool svc_is_confirm(enum svc_op op)
-{
-	return op == SVC_CONFIRM_TOPIC || op == SVC_CONFIRM_PARTITION;
-}
-
-void svc_fail_not_confirmed(struct svc_answer *a, enum svc_op op, const char *why)
-{
-	const char *what_now = svc_is_confirm(op) ? "this is neither yes nor no, keep the data and ask again"
-	                                          : "only a leader can answer this, ask again";
-
-	buf_clear(&a->body);
-	a->index = 0;
-	a->etag[0] = '\0';
-	svc_fail(a, 503, "not_confirmed", NULL, "%s: %s", why, what_now);
-}
-
-void svc_confirm_run(struct svc *s, const struct svc_request *rq, svc_done done, void *arg)
-{
-	struct svc_answer a = { 0 };
-
-	if (node_is_leader(s->shared->node)) {
-		svc_confirm(s, rq, done, arg);
-		return;
-	}
-	svc_fail_not_confirmed(&a, rq->op, "this node is not the leader and no other one is known");
-	a.not_leader = true;
-	done(arg, &a);
-	buf_fini(&a.body);
-}
-
-/* ---- the state, re-read ---- */
+#include "service/partitions/assignments.h"
+#include "service/topics/topics.h"
 
 static void end_answer(struct json_writer *w, struct svc_answer *a)
 {
@@ -104,7 +73,7 @@ static int put_partition(struct store_txn *txn, struct svc_answer *a, const stru
 	uint32_t p = (uint32_t)rq->partition;
 	struct fsm_replicas set;
 	struct fsm_owner o;
-	int rc = svc_get_copies(txn, t, p, &set);
+	int rc = svc_get_replicas(txn, t, p, &set);
 
 	if (rc != 0)
 		return rc;

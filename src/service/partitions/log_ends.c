@@ -6,7 +6,7 @@
 #include "base/mem.h"
 #include "fsm/changes/changes.h"
 
-bool svc_copy_is_in_sync(const struct svc_copy_standing *c)
+bool svc_replica_is_in_sync(const struct svc_replica_progress *c)
 {
 	const bool follows = c->leader_leo <= c->lag || c->leo >= c->leader_leo - c->lag;
 
@@ -31,22 +31,22 @@ struct slot {
 	uint64_t heard; /* counts reports */
 };
 
-struct svc_leos {
+struct svc_log_ends {
 	pthread_mutex_t lock;
 	raft_term term;
 	uint64_t heard;
 	struct slot (*sets)[WAYS];
 };
 
-struct svc_leos *svc_leos_new(void)
+struct svc_log_ends *svc_log_ends_new(void)
 {
-	struct svc_leos *l = mem_zalloc(sizeof(*l));
+	struct svc_log_ends *l = mem_zalloc(sizeof(*l));
 
 	pthread_mutex_init(&l->lock, NULL);
 	return l;
 }
 
-void svc_leos_free(struct svc_leos *l)
+void svc_log_ends_free(struct svc_log_ends *l)
 {
 	if (!l)
 		return;
@@ -72,7 +72,7 @@ static uint64_t key_of(struct str topic_id, uint32_t partition, struct str repli
 }
 
 /* The copy's slot, or NULL. */
-static struct slot *find(struct svc_leos *l, uint64_t key)
+static struct slot *find(struct svc_log_ends *l, uint64_t key)
 {
 	struct slot *set = l->sets[key % SETS];
 
@@ -83,7 +83,7 @@ static struct slot *find(struct svc_leos *l, uint64_t key)
 	return NULL;
 }
 
-static struct slot *find_oldest(struct svc_leos *l, uint64_t key)
+static struct slot *find_oldest(struct svc_log_ends *l, uint64_t key)
 {
 	struct slot *set = l->sets[key % SETS], *oldest = &set[0];
 
@@ -94,8 +94,8 @@ static struct slot *find_oldest(struct svc_leos *l, uint64_t key)
 	return oldest;
 }
 
-void svc_leos_note(struct svc_leos *l, raft_term term, struct str topic_id, uint32_t partition, uint64_t epoch,
-                   struct str replica, uint64_t leo)
+void svc_log_ends_note(struct svc_log_ends *l, raft_term term, struct str topic_id, uint32_t partition, uint64_t epoch,
+                       struct str replica, uint64_t leo)
 {
 	const uint64_t key = key_of(topic_id, partition, replica);
 
@@ -120,8 +120,8 @@ void svc_leos_note(struct svc_leos *l, raft_term term, struct str topic_id, uint
 	pthread_mutex_unlock(&l->lock);
 }
 
-void svc_leos_fill(struct svc_leos *l, raft_term term, struct str topic_id, uint32_t partition,
-                   struct fsm_replicas *set)
+void svc_log_ends_fill(struct svc_log_ends *l, raft_term term, struct str topic_id, uint32_t partition,
+                       struct fsm_replicas *set)
 {
 	pthread_mutex_lock(&l->lock);
 	for (size_t i = 0; i < set->count && l->sets && term == l->term; i++) {

@@ -17,7 +17,7 @@
 /* ---- the rule ---- */
 
 /* One copy as its leader reports it, in entries; an end is that behind the last one. */
-struct svc_copy_standing {
+struct svc_replica_progress {
 	bool in_sync; /* until now */
 	bool alive;   /* its member's record says so */
 	uint64_t leo, leader_leo, high_watermark;
@@ -27,19 +27,19 @@ struct svc_copy_standing {
 /* Is it in sync from now on? A copy leaves when it lacks more than `lag`, or anything at all on a member that is dead:
  * acknowledgements wait for it. It enters only when its member lives and it has everything that was acknowledged: lag
  * alone would make heirs of copies that lack it. */
-bool svc_copy_is_in_sync(const struct svc_copy_standing *c);
+bool svc_replica_is_in_sync(const struct svc_replica_progress *c);
 
 /* ---- what was reported ---- */
 
-struct svc_leos;
-struct svc_leos *svc_leos_new(void);
-void svc_leos_free(struct svc_leos *l); /* accepts NULL */
+struct svc_log_ends;
+struct svc_log_ends *svc_log_ends_new(void);
+void svc_log_ends_free(struct svc_log_ends *l); /* accepts NULL */
 
 /* In office since `term`; what an earlier one heard is forgotten. `epoch` is the partition's leader's. */
-void svc_leos_note(struct svc_leos *l, raft_term term, struct str topic_id, uint32_t partition, uint64_t epoch,
-                   struct str replica, uint64_t leo);
+void svc_log_ends_note(struct svc_log_ends *l, raft_term term, struct str topic_id, uint32_t partition, uint64_t epoch,
+                       struct str replica, uint64_t leo);
 /* Fills `leo` of those copies whose end was reported in this term and in the set's epoch. */
-void svc_leos_fill(struct svc_leos *l, raft_term term, struct str topic_id, uint32_t partition,
-                   struct fsm_replicas *set);
+void svc_log_ends_fill(struct svc_log_ends *l, raft_term term, struct str topic_id, uint32_t partition,
+                       struct fsm_replicas *set);
 
 #endif /* SERVICE_PARTITIONS_LOG_ENDS_H */

@@ -7,16 +7,32 @@
 
 #include "base/clock.h"
 #include "fsm/partitions/assignments.h"
+#include "service/members/members.h"
+#include "service/partitions/assignments.h"
 #include "service/partitions/moves.h"
+#include "service/topics/topics.h"
+
+struct move_write {
+	union {
+		struct move_set move;
+		struct move_progress progress;
+		struct move_complete complete;
+	} body;
+	struct svc_topic_plan plan;
+	struct svc_move *moves;
+	size_t move_count;
+	bool more_moves; /* than fit into one entry */
+	bool sets_target, sets_pin;
+};
 
 /* The partition of the path as it stands, into w->moves. Refuses another incarnation than `expect` (p NULL: any). */
 static enum svc_verdict load(struct svc_task *t, struct store_txn *txn, struct str expect, struct svc_answer *a,
                              int *rc)
 {
-	struct svc_write *w = t->write;
+	struct move_write *w = t->data;
 	struct fsm_topic stored;
 	struct fsm_owner o;
-	enum svc_verdict v = svc_write_load_partition(t, txn, expect, &stored, a, rc);
+	enum svc_verdict v = svc_partition_load(t, txn, &w->plan, expect, &stored, a, rc);
 
 	if (v != SVC_VERDICT_OK)
 		return v;
@@ -26,8 +42,8 @@ static enum svc_verdict load(struct svc_task *t, struct store_txn *txn, struct s
 	w->moves = arena_zalloc(&t->arena, sizeof(*w->moves));
 	w->move_count = 1;
 	*w->moves = (struct svc_move){
-		.topic = w->topic.name,
-		.topic_id = w->topic.id,
+		.topic = w->plan.topic.name,
+		.topic_id = w->plan.topic.id,
 		.owner = arena_str(&t->arena, o.owner),
 		.target = arena_str(&t->arena, o.target),
 		.partition = (uint32_t)t->rq.partition,
@@ -39,8 +55,9 @@ static enum svc_verdict load(struct svc_task *t, struct store_txn *txn, struct s
 
 static void answer_assignment(struct svc_task *t, int status, raft_index index, struct svc_answer *a)
 {
+	struct move_write *w = t->data;
 	static const struct fsm_replicas none;
-	const struct svc_move *m = t->write->moves;
+	const struct svc_move *m = w->moves;
 	const struct fsm_owner left = {
 		.owner = m->owner,
 		.target = m->target,
@@ -49,21 +66,22 @@ static void answer_assignment(struct svc_task *t, int status, raft_index index, 
 		.pinned = m->pinned,
 	};
 
-	svc_write_answer_row(t, status, index, &left, &none, a);
+	svc_partition_respond(t, &w->plan, status, index, &left, &none, a);
 }
 
 /* Nothing is to be done: the answer goes out once the state is confirmed. */
 static enum svc_verdict already_so(struct svc_task *t, int status, struct svc_answer *a)
 {
 	answer_assignment(t, status, fsm_reader_index(&t->svc->reader), a);
-	return SVC_VERDICT_REFUSED;
+	return SVC_VERDICT_UNCHANGED;
 }
 
 /* ---- set ---- */
 
 static bool set_parse(struct svc_task *t, struct svc_answer *a)
 {
-	struct move_set *b = &t->write->body.move;
+	struct move_write *w = t->data;
+	struct move_set *b = &w->body.move;
 
 	if (!svc_write_read_body(t, &move_set_type, b, a))
 		return false;
@@ -72,7 +90,7 @@ static bool set_parse(struct svc_task *t, struct svc_answer *a)
 	return true;
 }
 
-static struct cmd_move_set_if set_command(const struct svc_write *w)
+static struct cmd_move_set_if set_command(const struct move_write *w)
 {
 	return (struct cmd_move_set_if){
 		.topic = w->moves->topic,
@@ -87,7 +105,7 @@ static struct cmd_move_set_if set_command(const struct svc_write *w)
 /* A pin may be set where nothing moves: with the owner as target. It may stand already: then this was asked before. */
 static enum svc_verdict set_check(struct svc_task *t, struct store_txn *txn, struct svc_answer *a, int *rc)
 {
-	struct svc_write *w = t->write;
+	struct move_write *w = t->data;
 	const struct move_set *b = &w->body.move;
 	enum svc_verdict v = load(t, txn, b->topic_id, a, rc);
 
@@ -104,12 +122,12 @@ static enum svc_verdict set_check(struct svc_task *t, struct store_txn *txn, str
 	if (w->sets_target) {
 		struct cmd_move_set_if cmd = set_command(w);
 
-		v = svc_write_judge(t, txn, CMD_MOVE_SET_IF, &cmd, a, rc);
+		v = svc_topic_validate(t, txn, &w->plan, CMD_MOVE_SET_IF, &cmd, a, rc);
 		if (v == SVC_VERDICT_OK)
-			v = svc_write_needs(t, CMD_MOVE_SET_IF, a);
+			v = svc_write_require_entry(t, CMD_MOVE_SET_IF, a);
 	}
 	if (v == SVC_VERDICT_OK && w->sets_pin)
-		v = svc_write_needs(t, CMD_PARTITION_PIN, a);
+		v = svc_write_require_entry(t, CMD_PARTITION_PIN, a);
 	if (v == SVC_VERDICT_OK && !w->sets_pin && !w->sets_target)
 		return already_so(t, 202, a);
 	return v;
@@ -117,7 +135,7 @@ static enum svc_verdict set_check(struct svc_task *t, struct store_txn *txn, str
 
 static void set_build(struct svc_task *t, struct entry_builder *b)
 {
-	struct svc_write *w = t->write;
+	struct move_write *w = t->data;
 	struct svc_move *m = w->moves;
 	const struct cmd_move_set_if set = set_command(w);
 	const struct cmd_partition_pin pin = { m->topic, m->partition, m->topic_id, w->body.move.pin.value };
@@ -130,7 +148,7 @@ static void set_build(struct svc_task *t, struct entry_builder *b)
 
 static void set_intents(struct svc_task *t, struct json_writer *w)
 {
-	const struct svc_write *wr = t->write;
+	const struct move_write *wr = t->data;
 
 	json_begin_object(w);
 	json_field_cstr(w, "op", "move");
@@ -145,7 +163,7 @@ static void set_intents(struct svc_task *t, struct json_writer *w)
 
 static void set_answer(struct svc_task *t, raft_index index, struct svc_answer *a)
 {
-	struct svc_write *w = t->write;
+	struct move_write *w = t->data;
 
 	if (w->sets_target) {
 		w->moves->target = w->body.move.target;
@@ -157,6 +175,7 @@ static void set_answer(struct svc_task *t, raft_index index, struct svc_answer *
 }
 
 const struct svc_write_kind svc_move_set_kind = {
+	.state_size = sizeof(struct move_write),
 	.parse = set_parse,
 	.check = set_check,
 	.build = set_build,
@@ -168,7 +187,8 @@ const struct svc_write_kind svc_move_set_kind = {
 
 static bool progress_parse(struct svc_task *t, struct svc_answer *a)
 {
-	struct move_progress *b = &t->write->body.progress;
+	struct move_write *w = t->data;
+	struct move_progress *b = &w->body.progress;
 
 	if (!svc_write_read_body(t, &move_progress_type, b, a))
 		return false;
@@ -180,7 +200,7 @@ static bool progress_parse(struct svc_task *t, struct svc_answer *a)
 /* Nothing is proposed: it is taken down once the state that knows the move is confirmed. */
 static enum svc_verdict progress_check(struct svc_task *t, struct store_txn *txn, struct svc_answer *a, int *rc)
 {
-	struct svc_write *w = t->write;
+	struct move_write *w = t->data;
 	const struct move_progress *b = &w->body.progress;
 	enum svc_verdict v = load(t, txn, b->topic_id, a, rc);
 	/* The source grows while it is copied, so more may come than was counted at the beginning. */
@@ -196,7 +216,7 @@ static enum svc_verdict progress_check(struct svc_task *t, struct store_txn *txn
 		return v;
 	if (w->moves->target.len == 0 || w->moves->move_id != b->move_id.value)
 		return svc_write_refuse(t, FSM_MOVE_CHANGED, "", a);
-	v = svc_write_check_sender(t, txn, w->moves->target, a, rc);
+	v = svc_session_check(t, txn, w->moves->target, a, rc);
 	if (v != SVC_VERDICT_OK)
 		return v;
 	svc_progress_note(t->svc->shared->progress, w->moves, &said);
@@ -204,6 +224,7 @@ static enum svc_verdict progress_check(struct svc_task *t, struct store_txn *txn
 }
 
 const struct svc_write_kind svc_move_progress_kind = {
+	.state_size = sizeof(struct move_write),
 	.uses_reserve = true,
 	.parse = progress_parse,
 	.check = progress_check,
@@ -213,7 +234,8 @@ const struct svc_write_kind svc_move_progress_kind = {
 
 static bool complete_parse(struct svc_task *t, struct svc_answer *a)
 {
-	struct move_complete *b = &t->write->body.complete;
+	struct move_write *w = t->data;
+	struct move_complete *b = &w->body.complete;
 
 	if (!svc_write_read_body(t, &move_complete_type, b, a))
 		return false;
@@ -232,7 +254,7 @@ static enum svc_verdict refuse_dead(struct svc_task *t, struct svc_answer *a, co
  * has passed for it to come back. */
 static enum svc_verdict judge_source(struct svc_task *t, struct store_txn *txn, struct svc_answer *a, int *rc)
 {
-	const struct svc_write *w = t->write;
+	const struct move_write *w = t->data;
 	struct str record;
 	struct member m;
 	int r = fsm_get_member_record(txn, w->moves->owner, &record);
@@ -257,7 +279,7 @@ static enum svc_verdict judge_source(struct svc_task *t, struct store_txn *txn, 
 	return SVC_VERDICT_OK;
 }
 
-static struct cmd_move_complete_if complete_command(const struct svc_write *w)
+static struct cmd_move_complete_if complete_command(const struct move_write *w)
 {
 	return (struct cmd_move_complete_if){
 		.topic = w->moves->topic,
@@ -271,40 +293,43 @@ static struct cmd_move_complete_if complete_command(const struct svc_write *w)
 
 static enum svc_verdict complete_check(struct svc_task *t, struct store_txn *txn, struct svc_answer *a, int *rc)
 {
-	struct svc_write *w = t->write;
+	struct move_write *w = t->data;
 	enum svc_verdict v = load(t, txn, w->body.complete.topic_id, a, rc);
 
 	if (v == SVC_VERDICT_OK)
-		v = svc_write_check_sender(t, txn, w->body.complete.target, a, rc);
+		v = svc_session_check(t, txn, w->body.complete.target, a, rc);
 	if (v != SVC_VERDICT_OK)
 		return v;
 	if (str_eq(w->moves->owner, w->body.complete.target))
 		return already_so(t, 200, a);
 	const struct cmd_move_complete_if cmd = complete_command(w);
 
-	v = svc_write_judge(t, txn, CMD_MOVE_COMPLETE_IF, &cmd, a, rc);
+	v = svc_topic_validate(t, txn, &w->plan, CMD_MOVE_COMPLETE_IF, &cmd, a, rc);
 	if (v == SVC_VERDICT_OK)
 		v = judge_source(t, txn, a, rc);
-	return v == SVC_VERDICT_OK ? svc_write_needs(t, CMD_MOVE_COMPLETE_IF, a) : v;
+	return v == SVC_VERDICT_OK ? svc_write_require_entry(t, CMD_MOVE_COMPLETE_IF, a) : v;
 }
 
 static void complete_build(struct svc_task *t, struct entry_builder *b)
 {
-	const struct cmd_move_complete_if cmd = complete_command(t->write);
+	const struct cmd_move_complete_if cmd = complete_command(t->data);
 
 	if (t->rq.session.p)
-		svc_write_build_session(t, cmd.target, b);
+		svc_session_build(t, cmd.target, b);
 	entry_builder_add(b, CMD_MOVE_COMPLETE_IF, &cmd);
 }
 
 static void complete_answer(struct svc_task *t, raft_index index, struct svc_answer *a)
 {
-	t->write->moves->owner = t->write->body.complete.target;
-	t->write->moves->target = STR_LIT("");
+	struct move_write *w = t->data;
+
+	w->moves->owner = w->body.complete.target;
+	w->moves->target = STR_LIT("");
 	answer_assignment(t, 200, index, a);
 }
 
 const struct svc_write_kind svc_move_complete_kind = {
+	.state_size = sizeof(struct move_write),
 	.uses_reserve = true,
 	.parse = complete_parse,
 	.check = complete_check,
@@ -316,48 +341,56 @@ const struct svc_write_kind svc_move_complete_kind = {
 
 static enum svc_verdict abort_check(struct svc_task *t, struct store_txn *txn, struct svc_answer *a, int *rc)
 {
+	struct move_write *w = t->data;
 	enum svc_verdict v = load(t, txn, (struct str){ NULL, 0 }, a, rc);
 
 	if (v != SVC_VERDICT_OK)
 		return v;
-	if (t->write->moves->target.len == 0)
+	if (w->moves->target.len == 0)
 		return svc_write_refuse(t, FSM_NO_MOVE, "", a);
-	if (t->rq.target.p && !str_eq(t->rq.target, t->write->moves->target))
+	if (t->rq.target.p && !str_eq(t->rq.target, w->moves->target))
 		return svc_write_refuse(t, FSM_MOVE_CHANGED, "", a);
-	return svc_write_needs(t, CMD_MOVE_ABORT_IF, a);
+	return svc_write_require_entry(t, CMD_MOVE_ABORT_IF, a);
 }
 
 static enum svc_verdict abort_all_check(struct svc_task *t, struct store_txn *txn, struct svc_answer *a, int *rc)
 {
-	struct svc_write *w = t->write;
+	struct move_write *w = t->data;
 
 	*rc = svc_moves_read(txn, &t->arena, SVC_MOVES_PER_ENTRY, &w->moves, &w->move_count, &w->more_moves);
 	if (*rc != 0)
 		return SVC_VERDICT_FAILED;
 	if (w->move_count > 0)
-		return svc_write_needs(t, CMD_MOVE_ABORT_IF, a);
+		return svc_write_require_entry(t, CMD_MOVE_ABORT_IF, a);
 	buf_puts(&a->body, "{\"moves\":[],\"more\":false}");
 	svc_answer_json(a, 200);
 	a->index = fsm_reader_index(&t->svc->reader);
-	return SVC_VERDICT_REFUSED;
+	return SVC_VERDICT_UNCHANGED;
 }
 
-void svc_moves_build_abort(struct svc_task *t, struct entry_builder *b)
+void svc_moves_build_abort(const struct svc_move *moves, size_t count, struct entry_builder *b)
 {
-	const struct svc_write *w = t->write;
-
-	for (size_t i = 0; i < w->move_count; i++) {
-		const struct svc_move *m = &w->moves[i];
+	for (size_t i = 0; i < count; i++) {
+		const struct svc_move *m = &moves[i];
 		const struct cmd_move_abort_if cmd = { m->topic, m->partition, m->topic_id, m->move_id };
 
 		entry_builder_add(b, CMD_MOVE_ABORT_IF, &cmd);
 	}
 }
 
+static void abort_build(struct svc_task *t, struct entry_builder *b)
+{
+	struct move_write *w = t->data;
+
+	svc_moves_build_abort(w->moves, w->move_count, b);
+}
+
 static void abort_intents(struct svc_task *t, struct json_writer *w)
 {
-	for (size_t i = 0; i < t->write->move_count; i++) {
-		const struct svc_move *m = &t->write->moves[i];
+	struct move_write *wr = t->data;
+
+	for (size_t i = 0; i < wr->move_count; i++) {
+		const struct svc_move *m = &wr->moves[i];
 
 		json_begin_object(w);
 		json_field_cstr(w, "op", "abort");
@@ -383,11 +416,12 @@ static const struct fsm_members *members_of(struct svc_task *t)
 
 static void abort_answer(struct svc_task *t, raft_index index, struct svc_answer *a)
 {
+	struct move_write *wr = t->data;
 	struct json_writer w = { .out = &a->body };
 
 	json_begin_object(&w);
 	json_key(&w, "move");
-	svc_put_move(&w, t->svc, t->write->moves, members_of(t), false);
+	svc_put_move(&w, t->svc, wr->moves, members_of(t), false);
 	json_field_cstr(&w, "note",
 	                "the move is aborted: the source keeps the partition, the target deletes what it "
 	                "copied");
@@ -398,33 +432,36 @@ static void abort_answer(struct svc_task *t, raft_index index, struct svc_answer
 
 static void abort_all_answer(struct svc_task *t, raft_index index, struct svc_answer *a)
 {
+	struct move_write *wr = t->data;
 	struct json_writer w = { .out = &a->body };
 	const struct fsm_members *members = members_of(t);
 
 	json_begin_object(&w);
 	json_key(&w, "moves");
 	json_begin_array(&w);
-	for (size_t i = 0; i < t->write->move_count; i++)
-		svc_put_move(&w, t->svc, &t->write->moves[i], members, false);
+	for (size_t i = 0; i < wr->move_count; i++)
+		svc_put_move(&w, t->svc, &wr->moves[i], members, false);
 	json_end_array(&w);
-	json_field_bool(&w, "more", t->write->more_moves);
+	json_field_bool(&w, "more", wr->more_moves);
 	json_end_object(&w);
 	svc_answer_json(a, 202);
 	a->index = index;
 }
 
 const struct svc_write_kind svc_move_abort_kind = {
+	.state_size = sizeof(struct move_write),
 	.uses_reserve = true,
 	.check = abort_check,
-	.build = svc_moves_build_abort,
+	.build = abort_build,
 	.intents = abort_intents,
 	.answer = abort_answer,
 };
 
 const struct svc_write_kind svc_move_abort_all_kind = {
+	.state_size = sizeof(struct move_write),
 	.uses_reserve = true,
 	.check = abort_all_check,
-	.build = svc_moves_build_abort,
+	.build = abort_build,
 	.intents = abort_intents,
 	.answer = abort_all_answer,
 };

@@ -9,12 +9,24 @@
 #define SVC_MOVES_PER_ENTRY 1000 /* that one request aborts */
 #define SVC_FORCE_AFTER_S 120    /* that a source must have been dead before a move is completed without it */
 
+/* A move as a check found it. Texts in the task's arena. */
+struct svc_move {
+	struct str topic, topic_id, owner, target;
+	uint32_t partition;
+	raft_index move_id;
+	bool pinned;
+};
+
+void svc_moves_build_abort(const struct svc_move *moves, size_t count, struct entry_builder *b);
+
 /* What a move's target says of itself. */
 struct svc_progress_report {
 	bool frozen; /* the source accepts no writes; else it is being copied */
 	uint64_t copied_bytes, total_bytes;
 	uint64_t at_ms; /* Unix, by this node's clock */
 };
+struct svc_progress *svc_progress_new(void);
+void svc_progress_free(struct svc_progress *p); /* accepts NULL */
 void svc_progress_note(struct svc_progress *p, const struct svc_move *m, const struct svc_progress_report *said);
 /* The newest report of this move; false: none that this leader heard. */
 bool svc_progress_get(struct svc_progress *p, const struct svc_move *m, struct svc_progress_report *out);

@@ -1,9 +1,9 @@
 /* Leaders of partitions report how far their copies are; the metadata leader says who is in sync.
  *
- * Ends of logs stay in memory (leos.h). Only a change of an in-sync set goes through the log, all of a request in one
- * entry behind the leader's session. Each answer is of a confirmed state, also when nothing changed: a leader advances
- * its high watermark over the set it is given, so one from a server that was deposed must not reach it. What a leader
- * must keep to stands in README.md.
+ * Ends of logs stay in memory (log_ends.h). Only a change of an in-sync set goes through the log, all of a request in
+ * one entry behind the leader's session. Each answer is of a confirmed state, also when nothing changed: a leader
+ * advances its high watermark over the set it is given, so one from a server that was deposed must not reach it. What a
+ * leader must keep to stands in README.md.
  *
  * A report of a past epoch changes nothing. That happens at each election and is no news; any other refusal is. */
 #include <stdio.h>
@@ -11,7 +11,8 @@
 
 #include "base/clock.h"
 #include "base/mem.h"
-#include "service/cluster/settings.h"
+#include "service/members/members.h"
+#include "service/partitions/assignments.h"
 #include "service/partitions/log_ends.h"
 #include "service/write.h"
 
@@ -26,6 +27,7 @@ struct svc_report {
 };
 
 struct svc_reports {
+	struct replicas_fetch body;
 	struct svc_report *items;
 	size_t count;
 	struct str sender;  /* member that asks; p NULL: an operator, or a server, which have no session */
@@ -55,22 +57,21 @@ static bool check_report(const struct replica_report *r, size_t i, struct svc_an
 
 static bool parse(struct svc_task *t, struct svc_answer *a)
 {
-	struct svc_write *w = t->write;
-	const struct record_list *list = &w->body.fetch.reports;
+	struct svc_reports *w = t->data;
+	const struct record_list *list = &w->body.reports;
 
-	if (!svc_write_read_body(t, &replicas_fetch_type, &w->body.fetch, a))
+	if (!svc_write_read_body(t, &replicas_fetch_type, &w->body, a))
 		return false;
 	if (list->count == 0 || list->count > REPORTS_MAX)
 		return svc_bad_field(a, "reports", "reports: 1 to 1000 of them");
-	w->reports = arena_zalloc(&t->arena, sizeof(*w->reports));
-	w->reports->items = arena_zalloc(&t->arena, list->count * sizeof(*w->reports->items));
-	w->reports->count = list->count;
+	w->items = arena_zalloc(&t->arena, list->count * sizeof(*w->items));
+	w->count = list->count;
 	for (size_t i = 0; i < list->count; i++) {
 		const struct replica_report *r = (const struct replica_report *)list->items + i;
 
 		if (!check_report(r, i, a))
 			return false;
-		w->reports->items[i].said = r;
+		w->items[i].said = r;
 	}
 	return true;
 }
@@ -79,18 +80,19 @@ static bool parse(struct svc_task *t, struct svc_answer *a)
 
 static enum svc_verdict check_session(struct svc_task *t, struct store_txn *txn, struct svc_answer *a, int *rc)
 {
+	struct svc_reports *w = t->data;
 	const struct str session = t->rq.session;
 	const char *colon = session.len ? memchr(session.p, ':', session.len) : NULL;
 
-	t->write->reports->sender = (struct str){ session.p, colon ? (size_t)(colon - session.p) : session.len };
-	return session.p ? svc_write_check_sender(t, txn, t->write->reports->sender, a, rc) : SVC_VERDICT_OK;
+	w->sender = (struct str){ session.p, colon ? (size_t)(colon - session.p) : session.len };
+	return session.p ? svc_session_check(t, txn, w->sender, a, rc) : SVC_VERDICT_OK;
 }
 
 /* May who asks speak for this leader? Without a session a server may, and an operator for everybody. */
 static enum svc_verdict check_leader(struct svc_task *t, struct store_txn *txn, struct str leader, bool *is_it,
                                      struct svc_answer *a, int *rc)
 {
-	struct svc_reports *all = t->write->reports;
+	struct svc_reports *all = t->data;
 
 	*is_it = true;
 	if (all->sender.p) {
@@ -100,7 +102,7 @@ static enum svc_verdict check_leader(struct svc_task *t, struct store_txn *txn, 
 	if (str_eq(all->vouched, leader))
 		return SVC_VERDICT_OK;
 	all->vouched = leader;
-	return svc_write_check_sender(t, txn, leader, a, rc);
+	return svc_session_check(t, txn, leader, a, rc);
 }
 
 /* ---- one report ---- */
@@ -130,7 +132,7 @@ static int load(struct store_txn *txn, const struct replica_report *r, struct re
 	if (*code)
 		return 0;
 	fsm_topic_owner(&out->topic, (uint32_t)r->partition.value, &out->owner);
-	rc = svc_get_copies(txn, &out->topic, (uint32_t)r->partition.value, &out->set);
+	rc = svc_get_replicas(txn, &out->topic, (uint32_t)r->partition.value, &out->set);
 	if (rc == 0 && out->set.count == 0)
 		*code = "partition_not_found";
 	else if (rc == 0 && (out->set.epoch != r->leader_epoch.value || out->owner.owner.len == 0))
@@ -180,7 +182,7 @@ static int decide(struct svc_task *t, struct store_txn *txn, const struct fsm_me
 	if (rc != 0)
 		return rc;
 
-	const struct svc_copy_standing standing = {
+	const struct svc_replica_progress standing = {
 		.in_sync = copy && copy->in_sync,
 		.alive = m && m->alive,
 		.leo = said->leo.value,
@@ -189,7 +191,7 @@ static int decide(struct svc_task *t, struct store_txn *txn, const struct fsm_me
 		.lag = lag_of(t, &extra),
 	};
 
-	r->in_sync = str_eq(said->replica, at->owner.owner) || svc_copy_is_in_sync(&standing);
+	r->in_sync = str_eq(said->replica, at->owner.owner) || svc_replica_is_in_sync(&standing);
 	r->changes = !copy || copy->in_sync != r->in_sync;
 	if (!copy)
 		r->code = refuse_stranger(members, said->replica, (int64_t)at->set.count < extra.replicas);
@@ -211,13 +213,13 @@ static int judge_change(struct svc_task *t, struct store_txn *txn, struct svc_re
 
 static void note_ends(struct svc_task *t, const struct reported *at, const struct replica_report *said)
 {
-	struct svc_leos *leos = t->svc->shared->leos;
+	struct svc_log_ends *leos = t->svc->shared->leos;
 	const raft_term term = t->write->term;
 	const uint32_t p = (uint32_t)said->partition.value;
 
-	svc_leos_note(leos, term, at->id, p, at->set.epoch, at->owner.owner, said->leader_leo.value);
+	svc_log_ends_note(leos, term, at->id, p, at->set.epoch, at->owner.owner, said->leader_leo.value);
 	if (!str_eq(said->replica, at->owner.owner))
-		svc_leos_note(leos, term, at->id, p, at->set.epoch, said->replica, said->leo.value);
+		svc_log_ends_note(leos, term, at->id, p, at->set.epoch, said->replica, said->leo.value);
 }
 
 static enum svc_verdict judge(struct svc_task *t, struct store_txn *txn, const struct fsm_members *members,
@@ -282,7 +284,7 @@ static int put_report(struct svc_task *t, struct store_txn *txn, const struct sv
 		json_end_object(w);
 		return 0;
 	}
-	svc_leos_fill(t->svc->shared->leos, t->write->term, at.id, (uint32_t)r->said->partition.value, &at.set);
+	svc_log_ends_fill(t->svc->shared->leos, t->write->term, at.id, (uint32_t)r->said->partition.value, &at.set);
 	json_field_u64(w, "leader_epoch", at.set.epoch);
 	json_key(w, "in_sync");
 	json_begin_array(w);
@@ -302,7 +304,7 @@ static int put_report(struct svc_task *t, struct store_txn *txn, const struct sv
 /* In the order of the request, as the partitions stand now: a newer state than the request left is all the better. */
 static int put_reports(struct svc_task *t, struct store_txn *txn, struct svc_answer *a)
 {
-	const struct svc_reports *all = t->write->reports;
+	const struct svc_reports *all = t->data;
 	struct json_writer w = { .out = &a->body };
 	int rc = 0;
 
@@ -322,7 +324,7 @@ static int put_reports(struct svc_task *t, struct store_txn *txn, struct svc_ans
 
 static enum svc_verdict check(struct svc_task *t, struct store_txn *txn, struct svc_answer *a, int *rc)
 {
-	struct svc_reports *all = t->write->reports;
+	struct svc_reports *all = t->data;
 	const struct fsm_members *members;
 	struct err e;
 	bool changes = false;
@@ -340,17 +342,17 @@ static enum svc_verdict check(struct svc_task *t, struct store_txn *txn, struct 
 	if (v != SVC_VERDICT_OK)
 		return v;
 	if (changes)
-		return svc_write_needs(t, CMD_IN_SYNC_CHANGE, a);
+		return svc_write_require_entry(t, CMD_IN_SYNC_CHANGE, a);
 	*rc = put_reports(t, txn, a);
-	return *rc ? SVC_VERDICT_FAILED : SVC_VERDICT_REFUSED; /* nothing is to be done, once that is confirmed */
+	return *rc ? SVC_VERDICT_FAILED : SVC_VERDICT_UNCHANGED;
 }
 
 static void build(struct svc_task *t, struct entry_builder *b)
 {
-	const struct svc_reports *all = t->write->reports;
+	const struct svc_reports *all = t->data;
 
 	if (all->sender.p)
-		svc_write_build_session(t, all->sender, b);
+		svc_session_build(t, all->sender, b);
 	for (size_t i = 0; i < all->count; i++) {
 		const struct cmd_in_sync_change cmd = command_of(&all->items[i]);
 
@@ -402,9 +404,9 @@ static void say_refused(struct svc *s, const char *code, const struct replica_re
 /* Of a request that failed as a whole, its first report stands for all. */
 static void ended(struct svc_task *t, const struct svc_answer *a)
 {
-	const struct svc_reports *all = t->write->reports;
+	const struct svc_reports *all = t->data;
 
-	if (a->not_leader || !all || !all->items[0].said)
+	if (a->not_leader || !all->items || !all->items[0].said)
 		return;
 	if (a->status >= 400) {
 		say_refused(t->svc, a->code, all->items[0].said);
@@ -417,8 +419,9 @@ static void ended(struct svc_task *t, const struct svc_answer *a)
 }
 
 const struct svc_write_kind svc_replicas_fetch_kind = {
+	.state_size = sizeof(struct svc_reports),
 	.uses_reserve = true,
-	.plans_anew = true,
+	.replans = true,
 	.parse = parse,
 	.check = check,
 	.build = build,

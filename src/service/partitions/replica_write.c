@@ -2,7 +2,18 @@
  * entry that names the incarnation and the epoch it was planned on. */
 #include <string.h>
 
+#include "service/partitions/assignments.h"
+#include "service/topics/topics.h"
 #include "service/write.h"
+
+struct replica_write {
+	union {
+		struct leader_set leader_set;
+		struct replicas_set replicas_set;
+	} body;
+	struct svc_topic_plan plan;
+	struct svc_copies *copies;
+};
 
 struct svc_copies {
 	struct fsm_replicas set;
@@ -20,15 +31,15 @@ static bool check_id(struct str id, const char *field, struct svc_answer *a)
 static enum svc_verdict load(struct svc_task *t, struct store_txn *txn, struct str topic_id, struct svc_answer *a,
                              int *rc)
 {
-	struct svc_write *w = t->write;
+	struct replica_write *w = t->data;
 	struct fsm_topic stored;
 	struct svc_copies *c = arena_zalloc(&t->arena, sizeof(*c));
-	enum svc_verdict v = svc_write_load_partition(t, txn, topic_id, &stored, a, rc);
+	enum svc_verdict v = svc_partition_load(t, txn, &w->plan, topic_id, &stored, a, rc);
 
 	if (v != SVC_VERDICT_OK)
 		return v;
 	c->partition = (uint32_t)t->rq.partition;
-	*rc = svc_get_copies(txn, &stored, c->partition, &c->set);
+	*rc = svc_get_replicas(txn, &stored, c->partition, &c->set);
 	if (*rc != 0)
 		return SVC_VERDICT_FAILED;
 	if (!stored.replicated)
@@ -70,16 +81,17 @@ static enum svc_verdict judge_member(struct svc_task *t, struct str id, bool new
 
 static bool leader_parse(struct svc_task *t, struct svc_answer *a)
 {
-	struct leader_set *b = &t->write->body.leader_set;
+	struct replica_write *w = t->data;
+	struct leader_set *b = &w->body.leader_set;
 
 	return svc_write_read_body(t, &leader_set_type, b, a) && check_id(b->leader, "leader", a);
 }
 
-static struct cmd_leader_change leader_command(const struct svc_write *w)
+static struct cmd_leader_change leader_command(const struct replica_write *w)
 {
 	return (struct cmd_leader_change){
-		.topic = w->topic.name,
-		.expect_id = w->topic.id,
+		.topic = w->plan.topic.name,
+		.expect_id = w->plan.topic.id,
 		.partition = w->copies->partition,
 		.expect_epoch = w->body.leader_set.expected_epoch.value,
 		.leader = w->body.leader_set.leader,
@@ -89,7 +101,7 @@ static struct cmd_leader_change leader_command(const struct svc_write *w)
 
 static enum svc_verdict leader_check(struct svc_task *t, struct store_txn *txn, struct svc_answer *a, int *rc)
 {
-	struct svc_write *w = t->write;
+	struct replica_write *w = t->data;
 	enum svc_verdict v = load(t, txn, w->body.leader_set.topic_id, a, rc);
 
 	if (v != SVC_VERDICT_OK)
@@ -97,26 +109,26 @@ static enum svc_verdict leader_check(struct svc_task *t, struct store_txn *txn, 
 
 	const struct cmd_leader_change cmd = leader_command(w);
 
-	v = svc_write_needs(t, CMD_LEADER_CHANGE, a);
+	v = svc_write_require_entry(t, CMD_LEADER_CHANGE, a);
 	if (v == SVC_VERDICT_OK)
-		v = svc_write_judge(t, txn, CMD_LEADER_CHANGE, &cmd, a, rc);
+		v = svc_topic_validate(t, txn, &w->plan, CMD_LEADER_CHANGE, &cmd, a, rc);
 	return v == SVC_VERDICT_OK ? judge_member(t, cmd.leader, false, a) : v;
 }
 
 static void leader_build(struct svc_task *t, struct entry_builder *b)
 {
-	const struct cmd_leader_change cmd = leader_command(t->write);
+	const struct cmd_leader_change cmd = leader_command(t->data);
 
 	entry_builder_add(b, CMD_LEADER_CHANGE, &cmd);
 }
 
 static void leader_intents(struct svc_task *t, struct json_writer *w)
 {
-	const struct svc_write *wr = t->write;
+	const struct replica_write *wr = t->data;
 
 	json_begin_object(w);
 	json_field_cstr(w, "op", "leader");
-	json_field_str(w, "topic", wr->topic.name);
+	json_field_str(w, "topic", wr->plan.topic.name);
 	json_field_u64(w, "partition", wr->copies->partition);
 	json_field_str(w, "from", wr->copies->owner.owner);
 	json_field_str(w, "to", wr->body.leader_set.leader);
@@ -126,15 +138,17 @@ static void leader_intents(struct svc_task *t, struct json_writer *w)
 
 static void leader_answer(struct svc_task *t, raft_index index, struct svc_answer *a)
 {
-	const struct leader_set *b = &t->write->body.leader_set;
-	struct svc_copies left = *t->write->copies;
+	struct replica_write *w = t->data;
+	const struct leader_set *b = &w->body.leader_set;
+	struct svc_copies left = *w->copies;
 
 	fsm_replicas_elect(&left.set, &left.owner.owner, b->leader, b->unclean.value);
 	left.owner.version = index;
-	svc_write_answer_row(t, 200, index, &left.owner, &left.set, a);
+	svc_partition_respond(t, &w->plan, 200, index, &left.owner, &left.set, a);
 }
 
 const struct svc_write_kind svc_leader_set_kind = {
+	.state_size = sizeof(struct replica_write),
 	.parse = leader_parse,
 	.check = leader_check,
 	.build = leader_build,
@@ -146,7 +160,8 @@ const struct svc_write_kind svc_leader_set_kind = {
 
 static bool replicas_parse(struct svc_task *t, struct svc_answer *a)
 {
-	struct replicas_set *b = &t->write->body.replicas_set;
+	struct replica_write *w = t->data;
+	struct replicas_set *b = &w->body.replicas_set;
 
 	if (!svc_write_read_body(t, &replicas_set_type, b, a))
 		return false;
@@ -156,11 +171,11 @@ static bool replicas_parse(struct svc_task *t, struct svc_answer *a)
 	       (b->remove.len == 0 || check_id(b->remove, "remove", a));
 }
 
-static struct cmd_replicas_change replicas_command(const struct svc_write *w)
+static struct cmd_replicas_change replicas_command(const struct replica_write *w)
 {
 	return (struct cmd_replicas_change){
-		.topic = w->topic.name,
-		.expect_id = w->topic.id,
+		.topic = w->plan.topic.name,
+		.expect_id = w->plan.topic.id,
 		.partition = w->copies->partition,
 		.expect_epoch = w->copies->set.epoch,
 		.add = w->body.replicas_set.add,
@@ -170,7 +185,7 @@ static struct cmd_replicas_change replicas_command(const struct svc_write *w)
 
 static enum svc_verdict replicas_check(struct svc_task *t, struct store_txn *txn, struct svc_answer *a, int *rc)
 {
-	struct svc_write *w = t->write;
+	struct replica_write *w = t->data;
 	enum svc_verdict v = load(t, txn, w->body.replicas_set.topic_id, a, rc);
 
 	if (v != SVC_VERDICT_OK)
@@ -183,26 +198,26 @@ static enum svc_verdict replicas_check(struct svc_task *t, struct store_txn *txn
 		               STR_FMT " has a copy of the partition already", STR_ARG(cmd.add));
 		return SVC_VERDICT_REFUSED;
 	}
-	v = svc_write_needs(t, CMD_REPLICAS_CHANGE, a);
+	v = svc_write_require_entry(t, CMD_REPLICAS_CHANGE, a);
 	if (v == SVC_VERDICT_OK)
-		v = svc_write_judge(t, txn, CMD_REPLICAS_CHANGE, &cmd, a, rc);
+		v = svc_topic_validate(t, txn, &w->plan, CMD_REPLICAS_CHANGE, &cmd, a, rc);
 	return v == SVC_VERDICT_OK && cmd.add.len > 0 ? judge_member(t, cmd.add, true, a) : v;
 }
 
 static void replicas_build(struct svc_task *t, struct entry_builder *b)
 {
-	const struct cmd_replicas_change cmd = replicas_command(t->write);
+	const struct cmd_replicas_change cmd = replicas_command(t->data);
 
 	entry_builder_add(b, CMD_REPLICAS_CHANGE, &cmd);
 }
 
 static void replicas_intents(struct svc_task *t, struct json_writer *w)
 {
-	const struct svc_write *wr = t->write;
+	const struct replica_write *wr = t->data;
 
 	json_begin_object(w);
 	json_field_cstr(w, "op", "replicas");
-	json_field_str(w, "topic", wr->topic.name);
+	json_field_str(w, "topic", wr->plan.topic.name);
 	json_field_u64(w, "partition", wr->copies->partition);
 	if (wr->body.replicas_set.add.len > 0)
 		json_field_str(w, "add", wr->body.replicas_set.add);
@@ -213,15 +228,17 @@ static void replicas_intents(struct svc_task *t, struct json_writer *w)
 
 static void replicas_answer(struct svc_task *t, raft_index index, struct svc_answer *a)
 {
-	const struct replicas_set *b = &t->write->body.replicas_set;
-	struct svc_copies left = *t->write->copies;
+	struct replica_write *w = t->data;
+	const struct replicas_set *b = &w->body.replicas_set;
+	struct svc_copies left = *w->copies;
 
 	fsm_replicas_put(&left.set, b->add, b->remove);
 	left.owner.version = index;
-	svc_write_answer_row(t, 200, index, &left.owner, &left.set, a);
+	svc_partition_respond(t, &w->plan, 200, index, &left.owner, &left.set, a);
 }
 
 const struct svc_write_kind svc_replicas_set_kind = {
+	.state_size = sizeof(struct replica_write),
 	.parse = replicas_parse,
 	.check = replicas_check,
 	.build = replicas_build,

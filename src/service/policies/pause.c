@@ -4,7 +4,15 @@
 #include <string.h>
 
 #include "service/partitions/moves.h"
+#include "service/policies/policies.h"
 #include "service/write.h"
+
+struct pause_write {
+	struct control_pause_body body;
+	struct svc_move *moves;
+	size_t move_count;
+	bool more_moves; /* than fit into one entry */
+};
 
 static bool check_kind(struct svc_task *t, struct svc_answer *a)
 {
@@ -19,7 +27,8 @@ static bool check_kind(struct svc_task *t, struct svc_answer *a)
 
 static bool pause_parse(struct svc_task *t, struct svc_answer *a)
 {
-	struct control_pause_body *b = &t->write->body.control_pause;
+	struct pause_write *w = t->data;
+	struct control_pause_body *b = &w->body;
 
 	if (!check_kind(t, a) || !svc_write_read_body(t, &control_pause_body_type, b, a))
 		return false;
@@ -34,7 +43,8 @@ static bool pause_parse(struct svc_task *t, struct svc_answer *a)
 
 static struct cmd_control_pause command(const struct svc_task *t)
 {
-	const struct control_pause_body *b = &t->write->body.control_pause;
+	struct pause_write *w = t->data;
+	const struct control_pause_body *b = &w->body;
 
 	return (struct cmd_control_pause){
 		.kind = t->rq.kind,
@@ -47,38 +57,39 @@ static struct cmd_control_pause command(const struct svc_task *t)
 
 static enum svc_verdict check(struct svc_task *t, struct store_txn *txn, struct svc_answer *a, int *rc)
 {
-	struct svc_write *w = t->write;
+	struct pause_write *w = t->data;
 	const struct cmd_control_pause cmd = command(t);
-	enum svc_verdict v = svc_write_judge(t, txn, CMD_CONTROL_PAUSE, &cmd, a, rc);
+	enum svc_verdict v = svc_write_validate(t, txn, CMD_CONTROL_PAUSE, &cmd, a, rc);
 
 	if (v == SVC_VERDICT_OK)
-		v = svc_write_needs(t, CMD_CONTROL_PAUSE, a);
+		v = svc_write_require_entry(t, CMD_CONTROL_PAUSE, a);
 	w->move_count = 0;
-	if (v != SVC_VERDICT_OK || !w->body.control_pause.abort_moves.value)
+	if (v != SVC_VERDICT_OK || !w->body.abort_moves.value)
 		return v;
 	*rc = svc_moves_read(txn, &t->arena, SVC_MOVES_PER_ENTRY, &w->moves, &w->move_count, &w->more_moves);
 	if (*rc)
 		return SVC_VERDICT_FAILED;
-	return w->move_count ? svc_write_needs(t, CMD_MOVE_ABORT_IF, a) : SVC_VERDICT_OK;
+	return w->move_count ? svc_write_require_entry(t, CMD_MOVE_ABORT_IF, a) : SVC_VERDICT_OK;
 }
 
 static void build(struct svc_task *t, struct entry_builder *b)
 {
+	struct pause_write *w = t->data;
 	const struct cmd_control_pause cmd = command(t);
 
 	entry_builder_add(b, CMD_CONTROL_PAUSE, &cmd);
-	svc_moves_build_abort(t, b);
+	svc_moves_build_abort(w->moves, w->move_count, b);
 }
 
 static void answer(struct svc_task *t, raft_index index, struct svc_answer *a)
 {
-	const struct svc_write *sw = t->write;
+	const struct pause_write *sw = t->data;
 	struct json_writer w = { .out = &a->body };
 
 	json_begin_object(&w);
 	json_field_str(&w, "kind", t->rq.kind);
 	json_field_bool(&w, "paused", t->rq.op == SVC_CONTROL_PAUSE);
-	if (sw->body.control_pause.abort_moves.value) {
+	if (sw->body.abort_moves.value) {
 		json_field_u64(&w, "aborted", sw->move_count);
 		json_field_bool(&w, "more", sw->more_moves);
 	}
@@ -88,6 +99,7 @@ static void answer(struct svc_task *t, raft_index index, struct svc_answer *a)
 }
 
 const struct svc_write_kind svc_control_pause_kind = {
+	.state_size = sizeof(struct pause_write),
 	.uses_reserve = true,
 	.parse = pause_parse,
 	.check = check,
@@ -96,6 +108,7 @@ const struct svc_write_kind svc_control_pause_kind = {
 };
 
 const struct svc_write_kind svc_control_resume_kind = {
+	.state_size = sizeof(struct pause_write),
 	.uses_reserve = true,
 	.parse = check_kind,
 	.check = check,

@@ -6,7 +6,7 @@
 #include <string.h>
 
 #include "base/clock.h"
-#include "service/service_internal.h"
+#include "service/policies/policies.h"
 
 bool svc_policy_kind(const struct svc_request *rq, enum policy_kind *out, struct svc_answer *a)
 {

@@ -8,7 +8,24 @@
 #include <string.h>
 
 #include "codec/utf8.h"
+#include "service/policies/policies.h"
 #include "service/write.h"
+
+struct policy_write {
+	union {
+		struct policies_put policies;
+		struct policy_rollback rollback;
+	} body;
+	struct svc_policy_call call;
+	uint64_t version; /* that this write creates */
+};
+
+static void cleanup(struct svc_task *t)
+{
+	struct policy_write *w = t->data;
+
+	svc_policy_call_clear(&w->call);
+}
 
 /* ---- bodies ---- */
 
@@ -27,7 +44,8 @@ static bool check_texts(const struct str_map *texts, const char *field, struct s
 /* Of a push, whichever way it came. */
 static bool check_push(struct svc_task *t, struct svc_answer *a)
 {
-	const struct policies_put *p = &t->write->body.policies;
+	struct policy_write *w = t->data;
+	const struct policies_put *p = &w->body.policies;
 	enum policy_kind kind;
 
 	if (p->kinds.count == 0)
@@ -52,13 +70,16 @@ static bool check_push(struct svc_task *t, struct svc_answer *a)
 
 static bool several_parse(struct svc_task *t, struct svc_answer *a)
 {
-	return svc_write_read_body(t, &policies_put_type, &t->write->body.policies, a) && check_push(t, a);
+	struct policy_write *w = t->data;
+
+	return svc_write_read_body(t, &policies_put_type, &w->body.policies, a) && check_push(t, a);
 }
 
 /* One text as it is, or in an object with what else is to be said. */
 static bool one_parse(struct svc_task *t, struct svc_answer *a)
 {
-	struct policies_put *p = &t->write->body.policies;
+	struct policy_write *w = t->data;
+	struct policies_put *p = &w->body.policies;
 	struct str_pair *kind = arena_zalloc(&t->arena, sizeof(*kind));
 	struct policy_put body = { .source = t->rq.body, .note = t->rq.note };
 	enum policy_kind unused;
@@ -113,8 +134,10 @@ static enum svc_verdict check_expected(struct svc_task *t, struct store_txn *txn
 
 static enum svc_verdict number_it(struct svc_task *t, struct store_txn *txn, int *rc)
 {
-	*rc = fsm_get_policy_newest(txn, &t->write->policy.version);
-	t->write->policy.version++;
+	struct policy_write *w = t->data;
+
+	*rc = fsm_get_policy_newest(txn, &w->version);
+	w->version++;
 	return *rc ? SVC_VERDICT_FAILED : SVC_VERDICT_OK;
 }
 
@@ -152,17 +175,18 @@ static enum svc_verdict fail_policy(const struct svc_policy_question *q, struct 
 
 static enum svc_verdict check_smoke(struct svc_task *t, struct svc_answer *a)
 {
-	const struct policies_put *p = &t->write->body.policies;
-	const struct svc_policy_question *done = t->write->policy.question;
+	struct policy_write *w = t->data;
+	const struct policies_put *p = &w->body.policies;
+	const struct svc_policy_question *done = w->call.question;
 
-	if (t->write->policy.answered)
+	if (w->call.answered)
 		return done->result == SVC_POLICY_YES ? SVC_VERDICT_OK : fail_policy(done, a);
 
-	struct svc_policy_question *q = svc_policy_question(t, SVC_ASK_SMOKE);
+	struct svc_policy_question *q = svc_policy_call_init(&w->call, SVC_ASK_SMOKE);
 
 	q->kinds = copy_map(&q->arena, &p->kinds);
 	q->lib = copy_map(&q->arena, &p->lib);
-	return SVC_VERDICT_POLICY;
+	return svc_policy_call_defer(t, &w->call);
 }
 
 /* ---- push ---- */
@@ -170,7 +194,8 @@ static enum svc_verdict check_smoke(struct svc_task *t, struct svc_answer *a)
 /* One kind pushed alone keeps the modules it had. */
 static int inherit_lib(struct svc_task *t, struct store_txn *txn)
 {
-	struct policies_put *p = &t->write->body.policies;
+	struct policy_write *w = t->data;
+	struct policies_put *p = &w->body.policies;
 	struct policy_version last;
 	enum policy_kind kind;
 
@@ -185,10 +210,11 @@ static int inherit_lib(struct svc_task *t, struct store_txn *txn)
 
 static struct cmd_policy_push push_command(const struct svc_task *t)
 {
-	const struct policies_put *p = &t->write->body.policies;
+	struct policy_write *w = t->data;
+	const struct policies_put *p = &w->body.policies;
 
 	return (struct cmd_policy_push){
-		.version = t->write->policy.version,
+		.version = w->version,
 		.kinds = p->kinds,
 		.lib = p->lib,
 		.author = svc_actor(&t->rq.principal),
@@ -198,7 +224,8 @@ static struct cmd_policy_push push_command(const struct svc_task *t)
 
 static enum svc_verdict push_check(struct svc_task *t, struct store_txn *txn, struct svc_answer *a, int *rc)
 {
-	struct policies_put *p = &t->write->body.policies;
+	struct policy_write *w = t->data;
+	struct policies_put *p = &w->body.policies;
 	enum svc_verdict v = check_expected(t, txn, &p->kinds, &p->expected_version, a, rc);
 
 	if (v == SVC_VERDICT_OK)
@@ -208,14 +235,14 @@ static enum svc_verdict push_check(struct svc_task *t, struct store_txn *txn, st
 	*rc = inherit_lib(t, txn);
 	if (*rc)
 		return SVC_VERDICT_FAILED;
-	v = svc_write_needs(t, CMD_POLICY_PUSH, a);
+	v = svc_write_require_entry(t, CMD_POLICY_PUSH, a);
 	if (v == SVC_VERDICT_OK)
 		v = check_smoke(t, a);
 	if (v != SVC_VERDICT_OK)
 		return v;
 	const struct cmd_policy_push cmd = push_command(t);
 
-	return svc_write_judge(t, txn, CMD_POLICY_PUSH, &cmd, a, rc);
+	return svc_write_validate(t, txn, CMD_POLICY_PUSH, &cmd, a, rc);
 }
 
 static void push_build(struct svc_task *t, struct entry_builder *b)
@@ -236,25 +263,27 @@ static void put_intent(struct json_writer *w, struct str kind, const char *op, u
 
 static void push_intents(struct svc_task *t, struct json_writer *w)
 {
-	const struct policies_put *p = &t->write->body.policies;
+	struct policy_write *wr = t->data;
+	const struct policies_put *p = &wr->body.policies;
 
 	for (size_t i = 0; i < p->kinds.count; i++)
-		put_intent(w, p->kinds.items[i].key, "push", t->write->policy.version);
+		put_intent(w, p->kinds.items[i].key, "push", wr->version);
 }
 
 static void put_answer(struct svc_task *t, const struct str_map *kinds, const char *source, raft_index index,
                        struct svc_answer *a)
 {
+	struct policy_write *wr = t->data;
 	struct json_writer w = { .out = &a->body };
 
 	json_begin_object(&w);
-	json_field_u64(&w, "version", t->write->policy.version);
+	json_field_u64(&w, "version", wr->version);
 	json_key(&w, "policies");
 	json_begin_array(&w);
 	for (size_t i = 0; i < kinds->count; i++) {
 		json_begin_object(&w);
 		json_field_str(&w, "kind", kinds->items[i].key);
-		json_field_u64(&w, "version", t->write->policy.version);
+		json_field_u64(&w, "version", wr->version);
 		json_field_cstr(&w, "source", source);
 		json_end_object(&w);
 	}
@@ -266,20 +295,26 @@ static void put_answer(struct svc_task *t, const struct str_map *kinds, const ch
 
 static void push_answer(struct svc_task *t, raft_index index, struct svc_answer *a)
 {
-	put_answer(t, &t->write->body.policies.kinds, "pushed", index, a);
+	struct policy_write *w = t->data;
+
+	put_answer(t, &w->body.policies.kinds, "pushed", index, a);
 }
 
 const struct svc_write_kind svc_policy_put_kind = {
+	.state_size = sizeof(struct policy_write),
 	.parse = one_parse,
 	.check = push_check,
+	.cleanup = cleanup,
 	.build = push_build,
 	.intents = push_intents,
 	.answer = push_answer,
 };
 
 const struct svc_write_kind svc_policies_put_kind = {
+	.state_size = sizeof(struct policy_write),
 	.parse = several_parse,
 	.check = push_check,
+	.cleanup = cleanup,
 	.build = push_build,
 	.intents = push_intents,
 	.answer = push_answer,
@@ -289,15 +324,17 @@ const struct svc_write_kind svc_policies_put_kind = {
 
 static bool delete_parse(struct svc_task *t, struct svc_answer *a)
 {
+	struct policy_write *w = t->data;
 	enum policy_kind unused;
 
-	t->write->body.rollback = (struct policy_rollback){ .note = t->rq.note };
+	w->body.rollback = (struct policy_rollback){ .note = t->rq.note };
 	return svc_policy_kind(&t->rq, &unused, a);
 }
 
 static bool rollback_parse(struct svc_task *t, struct svc_answer *a)
 {
-	struct policy_rollback *b = &t->write->body.rollback;
+	struct policy_write *w = t->data;
+	struct policy_rollback *b = &w->body.rollback;
 	enum policy_kind unused;
 
 	if (!svc_policy_kind(&t->rq, &unused, a) || !svc_write_read_body(t, &policy_rollback_type, b, a))
@@ -309,10 +346,11 @@ static bool rollback_parse(struct svc_task *t, struct svc_answer *a)
 
 static struct cmd_policy_return return_command(const struct svc_task *t)
 {
-	const struct policy_rollback *b = &t->write->body.rollback;
+	struct policy_write *w = t->data;
+	const struct policy_rollback *b = &w->body.rollback;
 
 	return (struct cmd_policy_return){
-		.version = t->write->policy.version,
+		.version = w->version,
 		.kind = t->rq.kind,
 		.to = b->version.value,
 		.author = svc_actor(&t->rq.principal),
@@ -333,8 +371,8 @@ static enum svc_verdict return_check(struct svc_task *t, struct store_txn *txn, 
 		return v;
 	const struct cmd_policy_return cmd = return_command(t);
 
-	v = svc_write_judge(t, txn, CMD_POLICY_RETURN, &cmd, a, rc);
-	return v == SVC_VERDICT_OK ? svc_write_needs(t, CMD_POLICY_RETURN, a) : v;
+	v = svc_write_validate(t, txn, CMD_POLICY_RETURN, &cmd, a, rc);
+	return v == SVC_VERDICT_OK ? svc_write_require_entry(t, CMD_POLICY_RETURN, a) : v;
 }
 
 static void return_build(struct svc_task *t, struct entry_builder *b)
@@ -346,19 +384,22 @@ static void return_build(struct svc_task *t, struct entry_builder *b)
 
 static void return_intents(struct svc_task *t, struct json_writer *w)
 {
-	put_intent(w, t->rq.kind, t->write->body.rollback.version.value ? "rollback" : "delete",
-	           t->write->policy.version);
+	struct policy_write *wr = t->data;
+
+	put_intent(w, t->rq.kind, wr->body.rollback.version.value ? "rollback" : "delete", wr->version);
 }
 
 static void return_answer(struct svc_task *t, raft_index index, struct svc_answer *a)
 {
+	struct policy_write *w = t->data;
 	const struct str_pair one = { t->rq.kind, STR_LIT("") };
 	const struct str_map kinds = { &one, 1 };
 
-	put_answer(t, &kinds, t->write->body.rollback.version.value ? "pushed" : "file", index, a);
+	put_answer(t, &kinds, w->body.rollback.version.value ? "pushed" : "file", index, a);
 }
 
 const struct svc_write_kind svc_policy_delete_kind = {
+	.state_size = sizeof(struct policy_write),
 	.uses_reserve = true,
 	.parse = delete_parse,
 	.check = return_check,
@@ -368,6 +409,7 @@ const struct svc_write_kind svc_policy_delete_kind = {
 };
 
 const struct svc_write_kind svc_policy_rollback_kind = {
+	.state_size = sizeof(struct policy_write),
 	.uses_reserve = true,
 	.parse = rollback_parse,
 	.check = return_check,
@@ -397,12 +439,13 @@ static bool try_parse(struct svc_task *t, struct svc_answer *a)
 /* Its answer is the whole of it: nothing is ever proposed. */
 static enum svc_verdict try_check(struct svc_task *t, struct store_txn *txn, struct svc_answer *a, int *rc)
 {
-	struct svc_policy_question *q = t->write->policy.question;
+	struct policy_write *w = t->data;
+	struct svc_policy_question *q = w->call.question;
 
 	(void)txn;
 	(void)rc;
-	if (!t->write->policy.answered) {
-		q = svc_policy_question(t, SVC_ASK_TRY);
+	if (!w->call.answered) {
+		q = svc_policy_call_init(&w->call, SVC_ASK_TRY);
 		(void)policy_kind_find(t->rq.kind, &q->kind); /* parse saw to it */
 		if (t->rq.is_lua) {
 			const struct str_pair one = { t->rq.kind, t->rq.body.len ? t->rq.body : STR_LIT("") };
@@ -411,7 +454,7 @@ static enum svc_verdict try_check(struct svc_task *t, struct store_txn *txn, str
 		} else if (t->rq.body.len > 0) {
 			q->args = arena_str(&q->arena, t->rq.body);
 		}
-		return SVC_VERDICT_POLICY;
+		return svc_policy_call_defer(t, &w->call);
 	}
 	if (q->result != SVC_POLICY_YES)
 		return fail_policy(q, a);
@@ -422,6 +465,8 @@ static enum svc_verdict try_check(struct svc_task *t, struct store_txn *txn, str
 }
 
 const struct svc_write_kind svc_policy_try_kind = {
+	.state_size = sizeof(struct policy_write),
 	.parse = try_parse,
 	.check = try_check,
+	.cleanup = cleanup,
 };

@@ -10,6 +10,11 @@
 #include "service/write.h"
 
 struct svc_remote_write {
+	union {
+		struct remote_create remote_create;
+		struct remote_patch remote_patch;
+	} body;
+	bool counted;            /* by the rate limit */
 	char id[HEX64_SIZE];     /* create: minted once */
 	char salt[KEYRING_SALT]; /* the same, for the case that it is the first remote */
 	bool brings_salt;        /* this state has none */
@@ -57,12 +62,6 @@ static bool are_certificates(struct str pem, struct svc_answer *a)
 	return ok;
 }
 
-static struct svc_remote_write *begin(struct svc_task *t)
-{
-	t->write->remote = arena_zalloc(&t->arena, sizeof(*t->write->remote));
-	return t->write->remote;
-}
-
 static struct str canonical(struct svc_task *t, struct str url)
 {
 	struct remote_url u;
@@ -82,7 +81,7 @@ static struct str canonical(struct svc_task *t, struct str url)
 static enum svc_verdict load_ring(struct svc_task *t, struct store_txn *txn, struct keyring *ring, struct svc_answer *a,
                                   int *rc)
 {
-	struct svc_remote_write *r = t->write->remote;
+	struct svc_remote_write *r = t->data;
 	const struct keyring_secrets *secrets = &t->svc->shared->secrets;
 	struct remote_keys keys;
 	struct err e;
@@ -105,7 +104,7 @@ static enum svc_verdict load_ring(struct svc_task *t, struct store_txn *txn, str
 static enum svc_verdict seal(struct svc_task *t, struct store_txn *txn, struct str password, struct svc_answer *a,
                              int *rc)
 {
-	struct svc_remote_write *r = t->write->remote;
+	struct svc_remote_write *r = t->data;
 	struct keyring ring;
 	struct err e;
 	enum svc_verdict v = load_ring(t, txn, &ring, a, rc);
@@ -123,9 +122,10 @@ static enum svc_verdict seal(struct svc_task *t, struct store_txn *txn, struct s
 
 static void answer_remote(struct svc_task *t, int status, raft_index index, struct svc_answer *a)
 {
+	struct svc_remote_write *wr = t->data;
 	struct json_writer w = { .out = &a->body };
 
-	svc_put_remote_open(&t->write->remote->record, &w);
+	svc_put_remote_open(&wr->record, &w);
 	svc_etag_record(a, a->body.len);
 	json_end_object(&w);
 	a->index = index;
@@ -136,16 +136,18 @@ static void answer_remote(struct svc_task *t, int status, raft_index index, stru
 
 static bool create_parse(struct svc_task *t, struct svc_answer *a)
 {
-	struct remote_create *b = &t->write->body.remote_create;
-	struct svc_remote_write *r = begin(t);
+	struct svc_remote_write *r = t->data;
+	struct remote_create *b = &r->body.remote_create;
 	struct record_fault fault = { 0 };
 	struct err e = { 0 };
 	uint64_t id;
 
-	if (!read_body(t, &remote_create_type, b, a) ||
-	    !svc_write_check_rules(rules_check_remote_create(b, &fault, &e), &fault, &e, a) ||
-	    !are_certificates(b->ca_pem, a) || !svc_remote_may_point(t->svc, b->url, a) ||
-	    !svc_remote_came_safely(&t->rq, a))
+	if (!read_body(t, &remote_create_type, b, a))
+		return false;
+	t->target = b->name;
+	if (!svc_write_check_rules(rules_check_remote_create(b, &fault, &e), &fault, &e, a) ||
+	    !are_certificates(b->ca_pem, a) || !svc_remote_check_url(t->svc, b->url, a) ||
+	    !svc_remote_check_transport(&t->rq, a))
 		return false;
 	rand_secure(&id, sizeof(id));
 	hex64(r->id, id);
@@ -155,7 +157,7 @@ static bool create_parse(struct svc_task *t, struct svc_answer *a)
 
 static struct cmd_remote_create create_command(const struct svc_task *t)
 {
-	const struct svc_remote_write *r = t->write->remote;
+	const struct svc_remote_write *r = t->data;
 
 	return (struct cmd_remote_create){
 		.record = r->record,
@@ -168,10 +170,10 @@ static struct cmd_remote_create create_command(const struct svc_task *t)
 
 static enum svc_verdict create_check(struct svc_task *t, struct store_txn *txn, struct svc_answer *a, int *rc)
 {
-	const struct remote_create *b = &t->write->body.remote_create;
+	struct svc_remote_write *r = t->data;
+	const struct remote_create *b = &r->body.remote_create;
 	static const struct remote_limits_patch nothing;
-	struct svc_remote_write *r = t->write->remote;
-	enum svc_verdict v = svc_write_needs(t, CMD_REMOTE_CREATE, a);
+	enum svc_verdict v = svc_write_require_entry(t, CMD_REMOTE_CREATE, a);
 
 	if (v == SVC_VERDICT_OK)
 		v = svc_remote_check_members(t, a);
@@ -197,8 +199,8 @@ static enum svc_verdict create_check(struct svc_task *t, struct store_txn *txn, 
 		return v;
 	const struct cmd_remote_create cmd = create_command(t);
 
-	v = svc_write_judge(t, txn, CMD_REMOTE_CREATE, &cmd, a, rc);
-	return v == SVC_VERDICT_OK ? svc_remote_keep_pace(t, false, a) : v;
+	v = svc_write_validate(t, txn, CMD_REMOTE_CREATE, &cmd, a, rc);
+	return v == SVC_VERDICT_OK ? svc_remote_rate_limit(t, false, &r->counted, a) : v;
 }
 
 static void create_build(struct svc_task *t, struct entry_builder *b)
@@ -214,6 +216,7 @@ static void create_answer(struct svc_task *t, raft_index index, struct svc_answe
 }
 
 const struct svc_write_kind svc_remote_create_kind = {
+	.state_size = sizeof(struct svc_remote_write),
 	.parse = create_parse,
 	.check = create_check,
 	.build = create_build,
@@ -224,15 +227,15 @@ const struct svc_write_kind svc_remote_create_kind = {
 
 static bool patch_parse(struct svc_task *t, struct svc_answer *a)
 {
-	struct remote_patch *b = &t->write->body.remote_patch;
+	struct svc_remote_write *w = t->data;
+	struct remote_patch *b = &w->body.remote_patch;
 	struct record_fault fault = { 0 };
 	struct err e = { 0 };
 
-	(void)begin(t);
 	return read_body(t, &remote_patch_type, b, a) &&
 	       svc_write_check_rules(rules_check_remote_patch(b, &fault, &e), &fault, &e, a) &&
-	       are_certificates(b->ca_pem, a) && (!b->url.p || svc_remote_may_point(t->svc, b->url, a)) &&
-	       (!b->password.p || svc_remote_came_safely(&t->rq, a));
+	       are_certificates(b->ca_pem, a) && (!b->url.p || svc_remote_check_url(t->svc, b->url, a)) &&
+	       (!b->password.p || svc_remote_check_transport(&t->rq, a));
 }
 
 /* What a GET of it shows before its links, which others make. */
@@ -251,6 +254,7 @@ static uint64_t shown_hash(const struct remote *r)
 /* Refuses another than If-Match names. */
 static enum svc_verdict load_remote(struct svc_task *t, struct store_txn *txn, struct svc_answer *a, int *rc)
 {
+	struct svc_remote_write *w = t->data;
 	struct str record;
 	int r = fsm_get_remote(txn, t->rq.remote, &record);
 
@@ -259,19 +263,18 @@ static enum svc_verdict load_remote(struct svc_task *t, struct store_txn *txn, s
 	if (r == 0) {
 		const struct str copy = arena_str(&t->arena, record);
 
-		r = record_read_json(&remote_type, copy, &t->arena, &t->write->remote->record, NULL, NULL);
+		r = record_read_json(&remote_type, copy, &t->arena, &w->record, NULL, NULL);
 	}
 	*rc = r;
 	if (r != 0)
 		return SVC_VERDICT_FAILED;
-	return t->rq.if_match.p ? svc_write_check_match(t, "remote", shown_hash(&t->write->remote->record), a)
-	                        : SVC_VERDICT_OK;
+	return t->rq.if_match.p ? svc_write_check_match(t, "remote", shown_hash(&w->record), a) : SVC_VERDICT_OK;
 }
 
 static void set_fields(struct svc_task *t)
 {
-	const struct remote_patch *b = &t->write->body.remote_patch;
-	struct svc_remote_write *r = t->write->remote;
+	struct svc_remote_write *r = t->data;
+	const struct remote_patch *b = &r->body.remote_patch;
 
 	r->fields = (struct cmd_remote_fields){ .username = b->username, .ca_pem = b->ca_pem, .limits = b->limits };
 	if (b->url.p)
@@ -287,7 +290,7 @@ static void set_fields(struct svc_task *t)
 
 static struct cmd_remote_change change_command(const struct svc_task *t)
 {
-	const struct svc_remote_write *r = t->write->remote;
+	const struct svc_remote_write *r = t->data;
 	const bool sealed = r->credential.kv.p != NULL;
 
 	return (struct cmd_remote_change){
@@ -305,9 +308,9 @@ static struct cmd_remote_change change_command(const struct svc_task *t)
 
 static enum svc_verdict patch_check(struct svc_task *t, struct store_txn *txn, struct svc_answer *a, int *rc)
 {
-	const struct remote_patch *b = &t->write->body.remote_patch;
-	struct svc_remote_write *r = t->write->remote;
-	enum svc_verdict v = svc_write_needs(t, CMD_REMOTE_CHANGE, a);
+	struct svc_remote_write *r = t->data;
+	const struct remote_patch *b = &r->body.remote_patch;
+	enum svc_verdict v = svc_write_require_entry(t, CMD_REMOTE_CHANGE, a);
 
 	if (v == SVC_VERDICT_OK)
 		v = svc_remote_check_members(t, a);
@@ -328,8 +331,8 @@ static enum svc_verdict patch_check(struct svc_task *t, struct store_txn *txn, s
 		return v;
 	const struct cmd_remote_change cmd = change_command(t);
 
-	v = svc_write_judge(t, txn, CMD_REMOTE_CHANGE, &cmd, a, rc);
-	return v == SVC_VERDICT_OK ? svc_remote_keep_pace(t, false, a) : v;
+	v = svc_write_validate(t, txn, CMD_REMOTE_CHANGE, &cmd, a, rc);
+	return v == SVC_VERDICT_OK ? svc_remote_rate_limit(t, false, &r->counted, a) : v;
 }
 
 static void patch_build(struct svc_task *t, struct entry_builder *b)
@@ -345,6 +348,7 @@ static void patch_answer(struct svc_task *t, raft_index index, struct svc_answer
 }
 
 const struct svc_write_kind svc_remote_alter_kind = {
+	.state_size = sizeof(struct svc_remote_write),
 	.parse = patch_parse,
 	.check = patch_check,
 	.build = patch_build,
@@ -357,7 +361,6 @@ static bool delete_parse(struct svc_task *t, struct svc_answer *a)
 {
 	if (!svc_remotes_allowed(t->svc, a))
 		return false;
-	(void)begin(t);
 	if (rule_remote_name(t->rq.remote))
 		return true;
 	svc_fail(a, 400, "bad_parameter", "name", "name: not a remote's name");
@@ -372,16 +375,17 @@ static struct cmd_remote_delete delete_command(const struct svc_task *t)
 
 static enum svc_verdict delete_check(struct svc_task *t, struct store_txn *txn, struct svc_answer *a, int *rc)
 {
+	struct svc_remote_write *wr = t->data;
 	const struct cmd_remote_delete cmd = delete_command(t);
-	enum svc_verdict v = svc_write_needs(t, CMD_REMOTE_DELETE, a);
+	enum svc_verdict v = svc_write_require_entry(t, CMD_REMOTE_DELETE, a);
 	struct json_writer w;
 
 	if (v == SVC_VERDICT_OK)
 		v = load_remote(t, txn, a, rc);
 	if (v == SVC_VERDICT_OK)
-		v = svc_write_judge(t, txn, CMD_REMOTE_DELETE, &cmd, a, rc);
+		v = svc_write_validate(t, txn, CMD_REMOTE_DELETE, &cmd, a, rc);
 	if (v == SVC_VERDICT_OK)
-		return svc_remote_keep_pace(t, false, a);
+		return svc_remote_rate_limit(t, false, &wr->counted, a);
 	if (v != SVC_VERDICT_REFUSED || strcmp(a->code, "remote_in_use") != 0)
 		return v;
 	svc_fail_open(a, &w);
@@ -413,12 +417,13 @@ static void delete_intents(struct svc_task *t, struct json_writer *w)
 }
 
 const struct svc_write_kind svc_remote_delete_kind = {
+	.state_size = sizeof(struct svc_remote_write),
 	.uses_reserve = true,
 	.parse = delete_parse,
 	.check = delete_check,
 	.build = delete_build,
 	.intents = delete_intents,
-	.answer = svc_write_answer_nothing,
+	.answer = svc_write_no_content,
 };
 
 /* ---- sealing all anew, after a rotation of the secret ---- */
@@ -440,7 +445,7 @@ static void note_failed(struct reseal *x, struct str name, const char *why)
 
 static int reseal_one(struct reseal *x, const struct remote *r)
 {
-	struct svc_remote_write *w = x->t->write->remote;
+	struct svc_remote_write *w = x->t->data;
 	struct cmd_sealed_tuple *tuple = arena_alloc(&x->t->arena, sizeof(*tuple));
 	struct sealed *fresh = arena_alloc(&x->t->arena, sizeof(*fresh));
 	char password[PASSWORD_MAX], *print = arena_alloc(&x->t->arena, KEYRING_PRINT_SIZE);
@@ -506,7 +511,7 @@ static void put_array(struct buf *out, const char *name, const struct buf *items
 
 static void keep_report(struct reseal *x)
 {
-	struct svc_remote_write *w = x->t->write->remote;
+	struct svc_remote_write *w = x->t->data;
 	struct buf out = { 0 };
 
 	buf_printf(&out, "{\"key_version\":\"%s\"", x->ring.current.version);
@@ -520,7 +525,7 @@ static void keep_report(struct reseal *x)
 
 static bool reencrypt_parse(struct svc_task *t, struct svc_answer *a)
 {
-	struct svc_remote_write *w = begin(t);
+	struct svc_remote_write *w = t->data;
 
 	if (!svc_remotes_allowed(t->svc, a))
 		return false;
@@ -531,7 +536,8 @@ static bool reencrypt_parse(struct svc_task *t, struct svc_answer *a)
 
 static void reencrypt_answer(struct svc_task *t, raft_index index, struct svc_answer *a)
 {
-	const struct str report = t->write->remote->report;
+	struct svc_remote_write *w = t->data;
+	const struct str report = w->report;
 
 	buf_put(&a->body, report.p, report.len);
 	a->index = index;
@@ -540,9 +546,9 @@ static void reencrypt_answer(struct svc_task *t, raft_index index, struct svc_an
 
 static enum svc_verdict reencrypt_check(struct svc_task *t, struct store_txn *txn, struct svc_answer *a, int *rc)
 {
-	struct svc_remote_write *w = t->write->remote;
+	struct svc_remote_write *w = t->data;
 	struct reseal x = { .t = t };
-	enum svc_verdict v = svc_write_needs(t, CMD_REMOTE_CHANGE, a);
+	enum svc_verdict v = svc_write_require_entry(t, CMD_REMOTE_CHANGE, a);
 
 	if (v == SVC_VERDICT_OK)
 		v = svc_remote_check_members(t, a);
@@ -565,25 +571,26 @@ static enum svc_verdict reencrypt_check(struct svc_task *t, struct store_txn *tx
 	if (*rc != 0)
 		return SVC_VERDICT_FAILED;
 	for (size_t i = 0; i < w->change_count; i++) {
-		v = svc_write_judge(t, txn, CMD_REMOTE_CHANGE, &w->changes[i], a, rc);
+		v = svc_write_validate(t, txn, CMD_REMOTE_CHANGE, &w->changes[i], a, rc);
 		if (v != SVC_VERDICT_OK)
 			return v;
 	}
 	if (w->change_count > 0)
-		return svc_remote_keep_pace(t, false, a);
+		return svc_remote_rate_limit(t, false, &w->counted, a);
 	reencrypt_answer(t, fsm_reader_index(&t->svc->reader), a);
-	return SVC_VERDICT_REFUSED; /* nothing is to be done */
+	return SVC_VERDICT_UNCHANGED;
 }
 
 static void reencrypt_build(struct svc_task *t, struct entry_builder *b)
 {
-	const struct svc_remote_write *w = t->write->remote;
+	const struct svc_remote_write *w = t->data;
 
 	for (size_t i = 0; i < w->change_count; i++)
 		entry_builder_add(b, CMD_REMOTE_CHANGE, &w->changes[i]);
 }
 
 const struct svc_write_kind svc_remote_reencrypt_kind = {
+	.state_size = sizeof(struct svc_remote_write),
 	.parse = reencrypt_parse,
 	.check = reencrypt_check,
 	.build = reencrypt_build,

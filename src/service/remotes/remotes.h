@@ -5,7 +5,6 @@
 #include "fsm/remotes/remotes.h"
 #include "model/remotes.h"
 #include "service/remotes/keyring.h"
-#include "service/service_internal.h"
 #include "service/write.h"
 
 /* Remotes hold passwords: with auth off they are not there. False: `a` is the 403. */
@@ -16,13 +15,16 @@ bool svc_remotes_allowed(const struct svc *s, struct svc_answer *a);
 #define SVC_REMOTE_CHILD_WRITES_MAX 60 /* the same for children on remotes */
 
 /* Is this a place that the settings let remotes point to? */
-bool svc_remote_may_point(const struct svc *s, struct str url, struct svc_answer *a);
+bool svc_remote_check_url(const struct svc *s, struct str url, struct svc_answer *a);
 /* May nobody else have read the password of this request? */
-bool svc_remote_came_safely(const struct svc_request *rq, struct svc_answer *a);
+bool svc_remote_check_transport(const struct svc_request *rq, struct svc_answer *a);
 /* Is every server one that may hold a password? The leader's to ask. */
 enum svc_verdict svc_remote_check_members(struct svc_task *t, struct svc_answer *a);
 /* Not too many a minute? The last thing of a check; a task counts once. */
-enum svc_verdict svc_remote_keep_pace(struct svc_task *t, bool is_child, struct svc_answer *a);
+enum svc_verdict svc_remote_rate_limit(struct svc_task *t, bool is_child, bool *counted, struct svc_answer *a);
+
+struct remote_limiter *svc_remote_limiter_new(void);
+void svc_remote_limiter_free(struct remote_limiter *p); /* accepts NULL */
 
 enum svc_remote_member { SVC_REMOTE_MEMBER_FIT, SVC_REMOTE_MEMBER_SILENT, SVC_REMOTE_MEMBER_OPEN /* auth off */ };
 /* What the leader knows of conf.servers[at]. */

@@ -43,7 +43,7 @@ static bool is_port_allowed(const struct svc_remote_rules *rules, uint16_t port)
 	return rules->port_count == 0 && port == 443;
 }
 
-bool svc_remote_may_point(const struct svc *s, struct str url, struct svc_answer *a)
+bool svc_remote_check_url(const struct svc *s, struct str url, struct svc_answer *a)
 {
 	const struct svc_remote_rules *rules = &s->shared->remote_rules;
 	struct remote_url u;
@@ -59,7 +59,7 @@ bool svc_remote_may_point(const struct svc *s, struct str url, struct svc_answer
 
 /* ---- who may have read it ---- */
 
-bool svc_remote_came_safely(const struct svc_request *rq, struct svc_answer *a)
+bool svc_remote_check_transport(const struct svc_request *rq, struct svc_answer *a)
 {
 	if (!rq->in_clear)
 		return true;
@@ -128,21 +128,21 @@ struct pace {
 	size_t next_remote, next_child;
 };
 
-struct remotes_pace {
+struct remote_limiter {
 	pthread_mutex_t lock;
 	struct pace rows[RAFT_SERVERS_MAX];
 	size_t next; /* to be given to a server that has none */
 };
 
-struct remotes_pace *svc_remotes_pace_new(void)
+struct remote_limiter *svc_remote_limiter_new(void)
 {
-	struct remotes_pace *p = mem_zalloc(sizeof(*p));
+	struct remote_limiter *p = mem_zalloc(sizeof(*p));
 
 	pthread_mutex_init(&p->lock, NULL);
 	return p;
 }
 
-void svc_remotes_pace_free(struct remotes_pace *p)
+void svc_remote_limiter_free(struct remote_limiter *p)
 {
 	if (!p)
 		return;
@@ -150,7 +150,7 @@ void svc_remotes_pace_free(struct remotes_pace *p)
 	mem_free(p);
 }
 
-static struct pace *row_of(struct remotes_pace *p, const char *origin)
+static struct pace *row_of(struct remote_limiter *p, const char *origin)
 {
 	for (size_t i = 0; i < RAFT_SERVERS_MAX; i++) {
 		if (strcmp(p->rows[i].origin, origin) == 0)
@@ -175,13 +175,13 @@ static uint64_t take(uint64_t *ring, size_t size, size_t *next, uint64_t now)
 	return 0;
 }
 
-enum svc_verdict svc_remote_keep_pace(struct svc_task *t, bool is_child, struct svc_answer *a)
+enum svc_verdict svc_remote_rate_limit(struct svc_task *t, bool is_child, bool *counted, struct svc_answer *a)
 {
-	struct remotes_pace *p = t->svc->shared->remotes_pace;
+	struct remote_limiter *p = t->svc->shared->remote_limiter;
 
-	if (t->write->paced || t->rq.dry_run)
+	if (*counted || t->rq.dry_run)
 		return SVC_VERDICT_OK;
-	t->write->paced = true;
+	*counted = true;
 	pthread_mutex_lock(&p->lock);
 	struct pace *row = row_of(p, t->rq.origin);
 	const uint64_t now = clock_mono_ms();

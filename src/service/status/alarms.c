@@ -5,7 +5,7 @@
 
 #include "base/clock.h"
 #include "fsm/partitions/assignments.h"
-#include "service/service_internal.h"
+#include "service/status/status.h"
 
 const char *const svc_alarm_names[SVC_ALARM_COUNT] = {
 	[SVC_ALARM_POLICY_FAULT] = "policy_fault",       [SVC_ALARM_UNPLACED] = "unplaced",

@@ -9,7 +9,8 @@
 #include "base/prom.h"
 #include "fsm/partitions/assignments.h"
 #include "service/auth/auth.h"
-#include "service/service_internal.h"
+#include "service/members/members.h"
+#include "service/status/status.h"
 
 /* ---- Raft ---- */
 

@@ -6,7 +6,8 @@
 
 #include "base/clock.h"
 #include "model/commands.h"
-#include "service/service_internal.h"
+#include "service/policies/policies.h"
+#include "service/status/status.h"
 
 static const char *role_name(const struct node_status *st)
 {

@@ -7,7 +7,10 @@
 
 #include "base/clock.h"
 #include "fsm/partitions/assignments.h"
+#include "service/partitions/assignments.h"
 #include "service/partitions/moves.h"
+#include "service/policies/policies.h"
+#include "service/topics/topics.h"
 
 struct why {
 	struct svc *svc;
@@ -275,7 +278,7 @@ static int explain(struct why *y, struct json_writer *w)
 	fsm_topic_owner(y->topic, y->partition, &y->o);
 
 	const char *state = svc_assignment_state(&y->o, y->members);
-	int rc = svc_get_copies(y->txn, y->topic, y->partition, &y->set);
+	int rc = svc_get_replicas(y->txn, y->topic, y->partition, &y->set);
 
 	if (rc != 0)
 		return rc;

@@ -3,11 +3,12 @@
  * The newer types carry what the change was checked against, and the state machine refuses them when that is past.
  * While a server does not know them, the older ones are proposed that every release applies: then the checks on the
  * leader are all the protection there is, and an entry of several commands still happens whole or not at all. */
+#include "service/topics/topics.h"
 #include "service/write.h"
 
 void svc_add_topic_create(struct svc_task *t, struct entry_builder *b, const struct cmd_topic_create_with *c)
 {
-	if (svc_write_may_use(t, CMD_TOPIC_CREATE_WITH)) {
+	if (svc_write_entry_enabled(t, CMD_TOPIC_CREATE_WITH)) {
 		entry_builder_add(b, CMD_TOPIC_CREATE_WITH, c);
 		return;
 	}
@@ -28,7 +29,7 @@ void svc_add_topic_create(struct svc_task *t, struct entry_builder *b, const str
 
 void svc_add_topic_update(struct svc_task *t, struct entry_builder *b, const struct cmd_topic_update_if *c)
 {
-	if (svc_write_may_use(t, CMD_TOPIC_UPDATE_IF))
+	if (svc_write_entry_enabled(t, CMD_TOPIC_UPDATE_IF))
 		entry_builder_add(b, CMD_TOPIC_UPDATE_IF, c);
 	else
 		entry_builder_add(b, CMD_TOPIC_UPDATE, &c->topic);
@@ -38,7 +39,7 @@ void svc_add_topic_delete(struct svc_task *t, struct entry_builder *b, const str
 {
 	const struct cmd_name older = { c->name };
 
-	if (svc_write_may_use(t, CMD_TOPIC_DELETE_IF))
+	if (svc_write_entry_enabled(t, CMD_TOPIC_DELETE_IF))
 		entry_builder_add(b, CMD_TOPIC_DELETE_IF, c);
 	else
 		entry_builder_add(b, CMD_TOPIC_DELETE, &older);
@@ -48,7 +49,7 @@ void svc_add_schema(struct svc_task *t, struct entry_builder *b, const struct cm
 {
 	const struct cmd_schema_put older = { c->topic, c->version, c->schema };
 
-	if (svc_write_may_use(t, CMD_SCHEMA_PUT_IF))
+	if (svc_write_entry_enabled(t, CMD_SCHEMA_PUT_IF))
 		entry_builder_add(b, CMD_SCHEMA_PUT_IF, c);
 	else
 		entry_builder_add(b, CMD_SCHEMA_PUT, &older);
@@ -56,7 +57,7 @@ void svc_add_schema(struct svc_task *t, struct entry_builder *b, const struct cm
 
 void svc_add_attach(struct svc_task *t, struct entry_builder *b, const struct cmd_child_attach_if *c)
 {
-	if (svc_write_may_use(t, CMD_CHILD_ATTACH_IF))
+	if (svc_write_entry_enabled(t, CMD_CHILD_ATTACH_IF))
 		entry_builder_add(b, CMD_CHILD_ATTACH_IF, c);
 	else
 		entry_builder_add(b, CMD_CHILD_ATTACH, &c->link);
@@ -66,7 +67,7 @@ void svc_add_detach(struct svc_task *t, struct entry_builder *b, const struct cm
 {
 	const struct cmd_child_detach older = { c->parent, c->child };
 
-	if (svc_write_may_use(t, CMD_CHILD_DETACH_IF))
+	if (svc_write_entry_enabled(t, CMD_CHILD_DETACH_IF))
 		entry_builder_add(b, CMD_CHILD_DETACH_IF, c);
 	else
 		entry_builder_add(b, CMD_CHILD_DETACH, &older);

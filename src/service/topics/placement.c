@@ -5,7 +5,7 @@
 
 #include "base/buf.h"
 #include "base/mem.h"
-#include "service/write.h"
+#include "service/topics/topic_write.h"
 
 static struct {
 	svc_placer place;
@@ -28,7 +28,7 @@ void svc_placement_unref(struct svc_placement *p)
 
 static struct svc_placement *question(struct svc_task *t)
 {
-	struct svc_write *w = t->write;
+	struct svc_topic_write *w = t->data;
 	struct svc_placement *p = mem_zalloc(sizeof(*p));
 	struct buf json = { 0 };
 	uint32_t *partitions = arena_alloc(&p->arena, w->want_count * sizeof(*partitions));
@@ -40,59 +40,52 @@ static struct svc_placement *question(struct svc_task *t)
 	}
 	for (size_t i = 0; i < w->avoid_count; i++)
 		avoid[i] = arena_str(&p->arena, w->avoid[i]);
-	svc_write_put_topic(w, &json);
+	svc_topic_put_planned(&w->plan, &json);
 	p->topic_json = (struct str){ arena_dup(&p->arena, json.data, json.len), json.len };
 	buf_fini(&json);
-	p->topic = arena_str(&p->arena, w->topic.name);
-	p->topic_id = arena_str(&p->arena, w->topic.id);
+	p->topic = arena_str(&p->arena, w->plan.topic.name);
+	p->topic_id = arena_str(&p->arena, w->plan.topic.id);
 	p->partitions = partitions;
 	p->replicas = w->has_extra ? (uint32_t)w->extra.replicas : 1;
 	p->avoid = avoid;
 	p->avoid_count = w->avoid_count;
-	p->term = w->term;
+	p->term = t->write->term;
 	atomic_init(&p->refs, 1);
 	return p;
 }
 
-static void leave_unplaced(struct svc_write *w, const char *why)
+static void leave_unplaced(struct svc_topic_write *w, const char *why)
 {
 	for (size_t i = 0; i < w->want_count; i++)
 		w->wants[i].owners = (struct str_list){ 0 };
 	snprintf(w->unplaced, sizeof(w->unplaced), "%s", why);
 }
 
-bool svc_place_ask(struct svc_task *t)
+static bool send_request(struct svc_task *t)
 {
-	struct svc *s = t->svc;
-	struct svc_write *w = t->write;
+	struct svc_topic_write *w = t->data;
 	struct svc_placement *p;
 
 	leave_unplaced(w, "nobody places partitions at the moment");
-	/* A placer that answers nothing any more shall not be asked without end: its answers have their room in the
-	 * queue. */
-	if (!placer.place || s->asked_out >= s->slot_count)
+	if (!placer.place)
 		return false;
 	p = question(t);
-	if (p->partition_count == 0) {
+	if (p->partition_count == 0 || !svc_task_prepare_ask(t, &p->reply)) {
 		svc_placement_unref(p);
 		return false;
 	}
-	t->asked_seq = ++s->asked_seq;
-	p->reply = (struct node_reply_to){ .queue = s->asked, .slot = t->slot, .generation = t->asked_seq };
 	atomic_store(&p->refs, 2);
 	svc_placement_unref(w->placement);
 	w->placement = p;
-	if (placer.place(placer.arg, p)) {
-		s->asked_out++;
+	if (placer.place(placer.arg, p))
 		return true;
-	}
 	w->placement = NULL;
 	svc_placement_unref(p);
 	svc_placement_unref(p);
 	return false;
 }
 
-static bool is_usable(const struct svc_write *w, const struct str_list *owners)
+static bool is_usable(const struct svc_topic_write *w, const struct str_list *owners)
 {
 	for (size_t i = 0; i < owners->count; i++) {
 		if (!rule_member_id(owners->items[i]) || str_is_among(owners->items[i], w->avoid, w->avoid_count))
@@ -112,7 +105,7 @@ static struct str_list copy_list(struct arena *a, const struct str_list *l)
 
 static void take_owners(struct svc_task *t, const struct svc_placement *p)
 {
-	struct svc_write *w = t->write;
+	struct svc_topic_write *w = t->data;
 	size_t placed = 0;
 
 	for (size_t i = 0; i < p->partition_count && p->owners; i++) {
@@ -130,9 +123,9 @@ static void take_owners(struct svc_task *t, const struct svc_placement *p)
 		         p->reason[0] ? p->reason : "the policy left partitions out");
 }
 
-void svc_place_settle(struct svc_task *t, int code, raft_index index)
+static void report_outcome(struct svc_task *t, int code, raft_index index)
 {
-	struct svc_write *w = t->write;
+	struct svc_topic_write *w = t->data;
 	size_t owners = 0;
 
 	if (!w->owes_outcome)
@@ -151,9 +144,9 @@ void svc_place_settle(struct svc_task *t, int code, raft_index index)
 	w->owes_outcome = false;
 }
 
-bool svc_place_take(struct svc_task *t, bool answered, struct svc_answer *a)
+static bool take_result(struct svc_task *t, bool answered, struct svc_answer *a)
 {
-	struct svc_write *w = t->write;
+	struct svc_topic_write *w = t->data;
 	struct svc_placement *p = w->placement;
 	bool go_on = true;
 
@@ -180,4 +173,76 @@ bool svc_place_take(struct svc_task *t, bool answered, struct svc_answer *a)
 	}
 	svc_placement_unref(p);
 	return go_on;
+}
+
+static void on_placed(struct svc_task *t, enum svc_wake why)
+{
+	struct svc_answer a = { 0 };
+
+	svc_write_end_stage(t, SVC_STAGE_PLACE);
+	if (!take_result(t, why == SVC_WAKE_REACHED, &a)) {
+		svc_write_answer(t, &a);
+		return;
+	}
+	svc_write_propose(t);
+}
+
+void svc_placement_prepare(struct svc_task *t)
+{
+	struct svc_topic_write *w = t->data;
+
+	if (w->want_count == 0 || !send_request(t)) {
+		svc_write_propose(t);
+		return;
+	}
+	t->resume = on_placed;
+	svc_task_wait_asked(t, SVC_PLACE_WAIT_MS);
+}
+
+/* Placements stand together behind the first commands of the write. An entry is refused whole. */
+static const struct svc_new_partition *refused_want(const struct svc_topic_write *w, uint64_t command)
+{
+	uint64_t at = w->lead;
+
+	for (size_t i = 0; i < w->want_count; i++) {
+		if (w->wants[i].owners.count > 0 && at++ == command)
+			return &w->wants[i];
+	}
+	return NULL;
+}
+
+/* Once the placer is asked again without that owner; after that whatever is refused is left to the sweep. */
+bool svc_placement_completed(struct svc_task *t)
+{
+	struct svc_topic_write *w = t->data;
+	const int refusal = t->completion.code;
+	const struct svc_new_partition *refused = refusal > 0 ? refused_want(w, t->completion.detail) : NULL;
+
+	report_outcome(t, refusal, t->completion.index);
+	if (!refused || refusal == FSM_TOPIC_NOT_FOUND || refusal == FSM_TOPIC_CHANGED)
+		return false;
+	const uint32_t partition = refused->partition;
+
+	if (refusal == FSM_PARTITION_ASSIGNED) {
+		/* It has an owner: nothing is left to do for it. */
+		w->left_out[partition] = true;
+	} else {
+		for (size_t i = 0; i < refused->owners.count; i++) {
+			const struct str id = refused->owners.items[i];
+
+			if (w->avoid_count < TOPIC_PARTITIONS_MAX && !str_is_among(id, w->avoid, w->avoid_count))
+				w->avoid[w->avoid_count++] = id;
+		}
+		if (++w->place_tries > 1)
+			w->left_out[partition] = true;
+	}
+	return true;
+}
+
+void svc_placement_cleanup(struct svc_task *t)
+{
+	struct svc_topic_write *w = t->data;
+
+	report_outcome(t, ERR_CLOSED, 0);
+	svc_placement_unref(w->placement);
 }

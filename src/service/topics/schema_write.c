@@ -4,7 +4,7 @@
 
 #include "base/mem.h"
 #include "codec/json_equal.h"
-#include "service/write.h"
+#include "service/topics/topic_write.h"
 
 #define ASKED_MAX 3 /* a topic whose schema changes faster than it can be judged */
 
@@ -27,15 +27,18 @@ void svc_schema_question_unref(struct svc_schema_question *q)
 	mem_free(q);
 }
 
-void svc_schema_drop(struct svc_task *t)
+void svc_schema_cleanup(struct svc_task *t)
 {
-	svc_schema_question_unref(t->write->schema.question);
-	t->write->schema.question = NULL;
+	struct svc_topic_write *w = t->data;
+
+	svc_schema_question_unref(w->schema.question);
+	w->schema.question = NULL;
 }
 
-void svc_schema_wish(struct svc_task *t, struct str document)
+void svc_schema_set_document(struct svc_task *t, struct str document)
 {
-	struct svc_schema_wish *s = &t->write->schema;
+	struct svc_topic_write *w = t->data;
+	struct svc_schema_change *s = &w->schema;
 	struct buf compact = { 0 };
 
 	s->judged_after = -1;
@@ -53,13 +56,14 @@ static struct str dup_str(struct arena *a, struct str s)
 
 static void make_question(struct svc_task *t, const struct topic *topic, int64_t latest, struct str current)
 {
-	struct svc_schema_wish *s = &t->write->schema;
+	struct svc_topic_write *w = t->data;
+	struct svc_schema_change *s = &w->schema;
 	struct svc_schema_question *q = mem_zalloc(sizeof(*q));
 	struct buf json = { 0 };
 
-	svc_schema_drop(t);
+	svc_schema_cleanup(t);
 	atomic_init(&q->refs, 1);
-	svc_write_put_topic(t->write, &json);
+	svc_topic_put_planned(&w->plan, &json);
 	q->topic_json = (struct str){ arena_dup(&q->arena, json.data, json.len), json.len };
 	buf_fini(&json);
 	q->current = dup_str(&q->arena, current);
@@ -70,14 +74,62 @@ static void make_question(struct svc_task *t, const struct topic *topic, int64_t
 	s->asked++;
 }
 
-static bool is_judged(const struct svc_schema_wish *s, const struct topic *topic, int64_t latest)
+static bool take_result(struct svc_task *t, bool answered, struct svc_answer *a)
+{
+	struct svc_topic_write *w = t->data;
+	struct svc_schema_change *s = &w->schema;
+	const struct svc_schema_question *q = s->question;
+	bool ok = answered && q->result != SVC_SCHEMA_FAILED;
+
+	if (ok) {
+		s->result = q->result;
+		memcpy(s->reason, q->reason, sizeof(s->reason));
+	} else {
+		svc_fail_write(a, 503, "policy_failed", "none", 0, "schema: no policy judged it: %s; nothing was done",
+		               answered ? q->reason : "it did not answer in time");
+	}
+	svc_schema_cleanup(t);
+	return ok;
+}
+
+static void on_judged(struct svc_task *t, enum svc_wake why)
+{
+	struct svc_answer a = { 0 };
+
+	svc_write_end_stage(t, SVC_STAGE_JUDGE);
+	if (!take_result(t, why == SVC_WAKE_REACHED, &a)) {
+		svc_write_answer(t, &a);
+		return;
+	}
+	/* Much may have changed meanwhile: everything is checked again, whether the client may included. */
+	svc_write_check(t);
+}
+
+static void send_request(struct svc_task *t)
+{
+	struct svc_topic_write *w = t->data;
+	struct svc_schema_question *q = w->schema.question;
+
+	atomic_store(&q->refs, 2);
+	if (!registered.judge || !svc_task_prepare_ask(t, &q->reply) || !registered.judge(registered.arg, q)) {
+		atomic_store(&q->refs, 1);
+		svc_write_fail(t, 503, "policy_failed", "none",
+		               "nobody judges schemas on the leader at the moment; nothing was done, try again");
+		return;
+	}
+	t->resume = on_judged;
+	svc_task_wait_asked(t, SVC_SCHEMA_WAIT_MS);
+}
+
+static bool is_judged(const struct svc_schema_change *s, const struct topic *topic, int64_t latest)
 {
 	return s->judged_after == latest && !s->question && str_eq(s->judged_id, topic->id);
 }
 
 static enum svc_verdict use_judgement(struct svc_task *t, struct svc_answer *a)
 {
-	struct svc_schema_wish *s = &t->write->schema;
+	struct svc_topic_write *w = t->data;
+	struct svc_schema_change *s = &w->schema;
 
 	s->is_new = s->result == SVC_SCHEMA_COMPATIBLE;
 	if (s->result != SVC_SCHEMA_REFUSED)
@@ -90,7 +142,8 @@ static enum svc_verdict use_judgement(struct svc_task *t, struct svc_answer *a)
 enum svc_verdict svc_schema_check(struct svc_task *t, struct store_txn *txn, const struct topic *topic, int64_t latest,
                                   struct svc_answer *a, int *rc)
 {
-	struct svc_schema_wish *s = &t->write->schema;
+	struct svc_topic_write *w = t->data;
+	struct svc_schema_change *s = &w->schema;
 	struct str current = { NULL, 0 };
 	struct arena scratch = { 0 };
 	bool same;
@@ -114,19 +167,19 @@ enum svc_verdict svc_schema_check(struct svc_task *t, struct store_txn *txn, con
 	if (s->asked == ASKED_MAX)
 		return svc_write_refuse(t, FSM_SCHEMA_EXISTS, "", a);
 	make_question(t, topic, latest, current);
-	return SVC_VERDICT_ASK;
+	return svc_write_defer(t, send_request);
 }
 
 enum svc_verdict svc_schema_check_next(struct svc_task *t, struct store_txn *txn, const struct fsm_topic *stored,
                                        const struct opt_i64 *base, struct svc_answer *a, int *rc)
 {
-	struct svc_write *w = t->write;
+	struct svc_topic_write *w = t->data;
 	const int64_t latest = stored->schema_version;
-	const struct cmd_schema_put_if cmd = { w->topic.name, latest + 1, w->schema.document, w->expect_id };
+	const struct cmd_schema_put_if cmd = { w->plan.topic.name, latest + 1, w->schema.document, w->plan.topic.id };
 	enum svc_verdict v;
 
 	w->schema.is_new = false;
-	if (topic_is_child(&w->topic))
+	if (topic_is_child(&w->plan.topic))
 		return svc_write_refuse(t, FSM_SCHEMA_MANAGED, "", a);
 	if (base->set && base->value != latest) {
 		svc_fail_write(a, 409, "schema_conflict", "none", fsm_reader_index(&t->svc->reader),
@@ -134,10 +187,10 @@ enum svc_verdict svc_schema_check_next(struct svc_task *t, struct store_txn *txn
 		               (long long)latest, (long long)base->value);
 		return SVC_VERDICT_REFUSED;
 	}
-	v = svc_schema_check(t, txn, &w->topic, latest, a, rc);
+	v = svc_schema_check(t, txn, &w->plan.topic, latest, a, rc);
 	/* No policy need be asked where there is no room. */
-	if ((v == SVC_VERDICT_OK && w->schema.is_new) || v == SVC_VERDICT_ASK) {
-		enum svc_verdict room = svc_write_judge(t, txn, CMD_SCHEMA_PUT_IF, &cmd, a, rc);
+	if ((v == SVC_VERDICT_OK && w->schema.is_new) || v == SVC_VERDICT_DEFERRED) {
+		enum svc_verdict room = svc_topic_validate(t, txn, &w->plan, CMD_SCHEMA_PUT_IF, &cmd, a, rc);
 
 		if (room != SVC_VERDICT_OK)
 			return room;
@@ -147,52 +200,19 @@ enum svc_verdict svc_schema_check_next(struct svc_task *t, struct store_txn *txn
 
 void svc_schema_build(struct svc_task *t, struct entry_builder *b)
 {
-	const struct svc_write *w = t->write;
-	const struct cmd_schema_put_if cmd = { w->topic.name, w->schema.version, w->schema.document, w->expect_id };
+	const struct svc_topic_write *w = t->data;
+	const struct cmd_schema_put_if cmd = { w->plan.topic.name, w->schema.version, w->schema.document,
+		                               w->plan.topic.id };
 
 	if (w->schema.is_new)
 		svc_add_schema(t, b, &cmd);
-}
-
-bool svc_schema_ask(struct svc_task *t)
-{
-	struct svc *s = t->svc;
-	struct svc_schema_question *q = t->write->schema.question;
-
-	if (!registered.judge || s->asked_out >= s->slot_count)
-		return false;
-	t->asked_seq = ++s->asked_seq;
-	q->reply = (struct node_reply_to){ .queue = s->asked, .slot = t->slot, .generation = t->asked_seq };
-	atomic_store(&q->refs, 2);
-	if (registered.judge(registered.arg, q)) {
-		s->asked_out++;
-		return true;
-	}
-	svc_schema_question_unref(q);
-	return false;
-}
-
-bool svc_schema_take(struct svc_task *t, bool answered, struct svc_answer *a)
-{
-	struct svc_schema_wish *s = &t->write->schema;
-	const struct svc_schema_question *q = s->question;
-	bool ok = answered && q->result != SVC_SCHEMA_FAILED;
-
-	if (ok) {
-		s->result = q->result;
-		memcpy(s->reason, q->reason, sizeof(s->reason));
-	} else {
-		svc_fail_write(a, 503, "policy_failed", "none", 0, "schema: no policy judged it: %s; nothing was done",
-		               answered ? q->reason : "it did not answer in time");
-	}
-	svc_schema_drop(t);
-	return ok;
 }
 
 /* ---- PUT of one version ---- */
 
 static bool put_parse(struct svc_task *t, struct svc_answer *a)
 {
+	struct svc_topic_write *w = t->data;
 	struct record_fault fault = { 0 };
 	struct err e = { 0 };
 	size_t pos;
@@ -205,13 +225,14 @@ static bool put_parse(struct svc_task *t, struct svc_answer *a)
 		svc_fail(a, 400, "bad_json", NULL, "the document cannot be read at byte %zu: %s", pos, e.msg);
 		return false;
 	}
-	svc_schema_wish(t, t->rq.body);
-	return svc_write_check_rules(rules_check_schema(t->write->schema.document, &fault, &e), &fault, &e, a);
+	svc_schema_set_document(t, t->rq.body);
+	return svc_write_check_rules(rules_check_schema(w->schema.document, &fault, &e), &fault, &e, a);
 }
 
 /* The version that is there already, if the document is its: asked for again, it is answered again. */
 static enum svc_verdict check_stored(struct svc_task *t, struct store_txn *txn, struct svc_answer *a, int *rc)
 {
+	struct svc_topic_write *w = t->data;
 	struct arena scratch = { 0 };
 	struct str there;
 	bool same;
@@ -219,27 +240,27 @@ static enum svc_verdict check_stored(struct svc_task *t, struct store_txn *txn, 
 	*rc = fsm_get_schema(txn, t->rq.topic, (uint32_t)t->rq.version, &there);
 	if (*rc != 0)
 		return SVC_VERDICT_FAILED;
-	same = json_equal(there, t->write->schema.document, &scratch);
+	same = json_equal(there, w->schema.document, &scratch);
 	arena_fini(&scratch);
 	if (!same)
 		return svc_write_refuse(t, FSM_SCHEMA_EXISTS, "", a);
 	svc_put_schema(a, t->rq.topic, (uint32_t)t->rq.version, there);
 	a->index = fsm_reader_index(&t->svc->reader);
-	return SVC_VERDICT_REFUSED;
+	return SVC_VERDICT_UNCHANGED;
 }
 
 static enum svc_verdict put_check(struct svc_task *t, struct store_txn *txn, struct svc_answer *a, int *rc)
 {
 	static const struct opt_i64 no_base;
-	struct svc_write *w = t->write;
+	struct svc_topic_write *w = t->data;
 	struct fsm_topic stored;
-	enum svc_verdict v = svc_write_load_topic(t, txn, &stored, a, rc);
+	enum svc_verdict v = svc_topic_load(t, txn, &w->plan, &stored, a, rc);
 
 	if (v == SVC_VERDICT_OK)
-		v = svc_write_may_manage(t, &w->topic, a);
+		v = svc_topic_authorize(t, &w->plan.topic, a);
 	if (v != SVC_VERDICT_OK)
 		return v;
-	if (topic_is_child(&w->topic))
+	if (topic_is_child(&w->plan.topic))
 		return svc_write_refuse(t, FSM_SCHEMA_MANAGED, "", a);
 	if (t->rq.version > (int64_t)stored.schema_version + 1)
 		return svc_write_refuse(t, FSM_SCHEMA_GAP, "", a);
@@ -250,23 +271,21 @@ static enum svc_verdict put_check(struct svc_task *t, struct store_txn *txn, str
 	return v == SVC_VERDICT_OK && !w->schema.is_new ? svc_write_refuse(t, FSM_SCHEMA_EXISTS, "", a) : v;
 }
 
-static void put_build(struct svc_task *t, struct entry_builder *b)
-{
-	svc_schema_build(t, b);
-}
-
 static void put_answer(struct svc_task *t, raft_index index, struct svc_answer *a)
 {
-	const struct svc_schema_wish *s = &t->write->schema;
+	struct svc_topic_write *w = t->data;
+	const struct svc_schema_change *s = &w->schema;
 
-	svc_put_schema(a, t->write->topic.name, (uint32_t)s->version, s->document);
+	svc_put_schema(a, w->plan.topic.name, (uint32_t)s->version, s->document);
 	a->index = index;
 }
 
 const struct svc_write_kind svc_schema_put_kind = {
-	.takes_name = true,
+	.state_size = sizeof(struct svc_topic_write),
+	.locks_target = true,
 	.parse = put_parse,
 	.check = put_check,
-	.build = put_build,
+	.build = svc_schema_build,
 	.answer = put_answer,
+	.cleanup = svc_schema_cleanup,
 };

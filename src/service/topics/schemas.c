@@ -1,5 +1,5 @@
 /* Reads of schemas: a topic's history, one version. */
-#include "service/service_internal.h"
+#include "service/topics/topics.h"
 
 void svc_put_schema(struct svc_answer *a, struct str topic, uint32_t version, struct str document)
 {

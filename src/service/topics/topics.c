@@ -4,7 +4,7 @@
 #include "model/records.h"
 #include "model/rules.h"
 #include "service/auth/permissions.h"
-#include "service/service_internal.h"
+#include "service/topics/topics.h"
 
 #define SCAN_MAX 10000 /* topics looked at for one page when a filter lets few through */
 
@@ -114,8 +114,8 @@ static int put_joined(struct svc *s, struct store_txn *txn, const struct fsm_top
 	return 0;
 }
 
-int svc_put_topic(struct svc *s, struct store_txn *txn, const struct fsm_topic *t, int64_t partition,
-                  struct svc_answer *a)
+static int put_topic(struct svc *s, struct store_txn *txn, const struct fsm_topic *t, int64_t partition,
+                     struct svc_answer *a)
 {
 	int rc = put_topic_shown(s, t, &a->body);
 
@@ -151,7 +151,7 @@ int svc_topic_get(struct svc *s, struct store_txn *txn, const struct svc_request
 		svc_fail(a, 400, "bad_parameter", "partition", "invalid partition");
 		return 0;
 	}
-	return svc_put_topic(s, txn, &t, rq->partition, a);
+	return put_topic(s, txn, &t, rq->partition, a);
 }
 
 /* ---- the list ---- */

@@ -7,6 +7,7 @@
 #include "base/rand.h"
 #include "codec/base64.h"
 #include "fsm/changes/changes.h"
+#include "service/users/root_user.h"
 #include "service/write.h"
 
 #define LOOK_MS 250     /* while there are no users */
@@ -69,7 +70,7 @@ static void on_seeded(void *arg, struct svc_answer *a)
 		         a->code ? a->code : "");
 }
 
-void svc_seed_turn(struct svc *s, uint64_t now_ms)
+void svc_root_user_turn(struct svc *s, uint64_t now_ms)
 {
 	struct svc_request rq = { .op = SVC_USER_SEED, .grant = SVC_GRANT_NONE };
 
@@ -81,12 +82,14 @@ void svc_seed_turn(struct svc *s, uint64_t now_ms)
 	snprintf(rq.principal.name, sizeof(rq.principal.name), "veena");
 	snprintf(rq.origin, sizeof(rq.origin), "%s", svc_node_status(s, NULL)->id);
 	rq.body = str_of(password_of(s));
-	s->seed.busy = true;
-	if (!svc_write_run(s, &rq, on_seeded, s))
-		s->seed.busy = false;
+	struct svc_task *t = svc_task_begin(s, &rq, on_seeded, s);
+
+	s->seed.busy = t != NULL;
+	if (t)
+		svc_write_start(t);
 }
 
-void svc_seed_deadline(const struct svc *s, uint64_t *next_ms)
+void svc_root_user_deadline(const struct svc *s, uint64_t *next_ms)
 {
 	if (is_seeder(s) && !has_users(s) && !s->seed.busy && s->seed.again_ms < *next_ms)
 		*next_ms = s->seed.again_ms;

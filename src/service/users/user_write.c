@@ -9,6 +9,26 @@
 #include "fsm/users/users.h"
 #include "service/write.h"
 
+/* What bcrypt is asked in the course of a write, and what it said. */
+struct svc_hash {
+	struct str password, against; /* against p NULL: make a hash, else compare with this one */
+	struct svc_hash_job *job;     /* being computed */
+	char made[BCRYPT_LEN + 1];    /* "" = not yet */
+	uint64_t tried;               /* fsm_hash of the stored hash that was compared with; 0 = none */
+	bool matched;
+};
+
+struct user_write {
+	union {
+		struct user_create user_create;
+		struct user_grants user_grants;
+		struct user_password user_password;
+	} body;
+	struct user user; /* as stored, then as it will be */
+	unsigned delete_type;
+	struct svc_hash hash;
+};
+
 /* ---- bcrypt's part ---- */
 
 /* Held by the task and by the pool. */
@@ -26,10 +46,12 @@ static void job_unref(struct svc_hash_job *j)
 	mem_free(j);
 }
 
-void svc_hash_drop(struct svc_task *t)
+static void free_job(struct svc_task *t)
 {
-	job_unref(t->write->hash.job);
-	t->write->hash.job = NULL;
+	struct user_write *w = t->data;
+
+	job_unref(w->hash.job);
+	w->hash.job = NULL;
 }
 
 /* On a pool thread. */
@@ -41,9 +63,10 @@ static void on_computed(struct bcrypt_job *job)
 	job_unref(j);
 }
 
-bool svc_hash_begin(struct svc_task *t)
+static bool submit_job(struct svc_task *t)
 {
-	struct svc_hash *h = &t->write->hash;
+	struct user_write *w = t->data;
+	struct svc_hash *h = &w->hash;
 	struct svc_hash_job *j = mem_zalloc(sizeof(*j));
 
 	atomic_init(&j->refs, 2);
@@ -65,9 +88,10 @@ bool svc_hash_begin(struct svc_task *t)
 	return false;
 }
 
-void svc_hash_take(struct svc_task *t)
+static void take_result(struct svc_task *t)
 {
-	struct svc_hash *h = &t->write->hash;
+	struct user_write *w = t->data;
+	struct svc_hash *h = &w->hash;
 	const struct bcrypt_job *j = &h->job->job;
 
 	if (h->against.p) {
@@ -76,16 +100,41 @@ void svc_hash_take(struct svc_task *t)
 	} else if (j->ok) {
 		memcpy(h->made, j->hash, sizeof(h->made));
 	}
-	svc_hash_drop(t);
+	free_job(t);
 }
 
-static enum svc_verdict make_hash(struct svc_write *w, struct str password)
+static void on_hashed(struct svc_task *t, enum svc_wake why)
 {
+	svc_write_end_stage(t, SVC_STAGE_HASH);
+	if (why == SVC_WAKE_TIMEOUT) {
+		svc_write_fail(t, 503, "overloaded", "none",
+		               "too many passwords wait to be hashed; nothing was done, try again");
+		return;
+	}
+	take_result(t);
+	svc_write_check(t);
+}
+
+static void start_hash(struct svc_task *t)
+{
+	if (!submit_job(t)) {
+		svc_write_fail(t, 503, "overloaded", "none",
+		               "too many passwords wait to be hashed; nothing was done, try again");
+		return;
+	}
+	t->resume = on_hashed;
+	svc_task_wait_expected(t, BCRYPT_WAIT_MS);
+}
+
+static enum svc_verdict make_hash(struct svc_task *t, struct str password)
+{
+	struct user_write *w = t->data;
+
 	if (w->hash.made[0] != '\0')
 		return SVC_VERDICT_OK;
 	w->hash.password = password;
 	w->hash.against = (struct str){ NULL, 0 };
-	return SVC_VERDICT_HASH;
+	return svc_write_defer(t, start_hash);
 }
 
 /* ---- what the writes share ---- */
@@ -129,6 +178,7 @@ static uint64_t shown_hash(const struct user *u)
 /* The stored record; its texts in the arena. Refuses another than If-Match names. */
 static enum svc_verdict load_user(struct svc_task *t, struct store_txn *txn, struct svc_answer *a, int *rc)
 {
+	struct user_write *w = t->data;
 	struct str record;
 	int r = fsm_get_user(txn, t->rq.user, &record);
 
@@ -137,20 +187,20 @@ static enum svc_verdict load_user(struct svc_task *t, struct store_txn *txn, str
 	if (r == 0) {
 		const struct str copy = arena_str(&t->arena, record);
 
-		r = record_read_json(&user_type, copy, &t->arena, &t->write->user, NULL, NULL);
+		r = record_read_json(&user_type, copy, &t->arena, &w->user, NULL, NULL);
 	}
 	if (r == 0)
-		return t->rq.if_match.p ? svc_write_check_match(t, "user", shown_hash(&t->write->user), a)
-		                        : SVC_VERDICT_OK;
+		return t->rq.if_match.p ? svc_write_check_match(t, "user", shown_hash(&w->user), a) : SVC_VERDICT_OK;
 	*rc = r;
 	return SVC_VERDICT_FAILED;
 }
 
 static void answer_user(struct svc_task *t, int status, raft_index index, struct svc_answer *a)
 {
+	struct user_write *wr = t->data;
 	struct json_writer w = { .out = &a->body };
 
-	record_write_json(&user_type, &t->write->user, RECORD_PUBLIC, &w);
+	record_write_json(&user_type, &wr->user, RECORD_PUBLIC, &w);
 	a->index = index;
 	svc_etag_record(a, a->body.len);
 	svc_answer_json(a, status);
@@ -160,7 +210,7 @@ static void answer_user(struct svc_task *t, int status, raft_index index, struct
 
 static bool create_parse(struct svc_task *t, struct svc_answer *a)
 {
-	struct svc_write *w = t->write;
+	struct user_write *w = t->data;
 	struct user_create *b = &w->body.user_create;
 	struct record_fault fault = { 0 };
 	struct err e = { 0 };
@@ -174,25 +224,28 @@ static bool create_parse(struct svc_task *t, struct svc_answer *a)
 		.created_at_ms = (int64_t)clock_wall_ms(),
 	};
 	w->user.updated_at_ms = w->user.created_at_ms;
+	t->target = w->user.username;
 	return true;
 }
 
 static enum svc_verdict create_check(struct svc_task *t, struct store_txn *txn, struct svc_answer *a, int *rc)
 {
-	struct svc_write *w = t->write;
+	struct user_write *w = t->data;
 	enum svc_verdict v = may_delegate(t, &w->user.grants, a);
 
 	if (v == SVC_VERDICT_OK)
-		v = svc_write_judge(t, txn, CMD_USER_CREATE, &w->user, a, rc);
+		v = svc_write_validate(t, txn, CMD_USER_CREATE, &w->user, a, rc);
 	if (v == SVC_VERDICT_OK)
-		v = make_hash(w, w->body.user_create.password);
+		v = make_hash(t, w->body.user_create.password);
 	w->user.password_hash = str_of(w->hash.made);
 	return v;
 }
 
 static void create_build(struct svc_task *t, struct entry_builder *b)
 {
-	entry_builder_add(b, CMD_USER_CREATE, &t->write->user);
+	struct user_write *w = t->data;
+
+	entry_builder_add(b, CMD_USER_CREATE, &w->user);
 }
 
 static void create_answer(struct svc_task *t, raft_index index, struct svc_answer *a)
@@ -201,8 +254,10 @@ static void create_answer(struct svc_task *t, raft_index index, struct svc_answe
 }
 
 const struct svc_write_kind svc_user_create_kind = {
+	.state_size = sizeof(struct user_write),
 	.parse = create_parse,
 	.check = create_check,
+	.cleanup = free_job,
 	.build = create_build,
 	.answer = create_answer,
 };
@@ -212,17 +267,17 @@ const struct svc_write_kind svc_user_create_kind = {
 /* The type that releases the user's topics, unless a member does not know it yet: then they keep the name. */
 static enum command_type delete_type(struct svc_task *t)
 {
-	return svc_write_may_use(t, CMD_USER_DELETE_RELEASE) ? CMD_USER_DELETE_RELEASE : CMD_USER_DELETE;
+	return svc_write_entry_enabled(t, CMD_USER_DELETE_RELEASE) ? CMD_USER_DELETE_RELEASE : CMD_USER_DELETE;
 }
 
 static enum svc_verdict delete_check(struct svc_task *t, struct store_txn *txn, struct svc_answer *a, int *rc)
 {
-	struct svc_write *w = t->write;
+	struct user_write *w = t->data;
 	const struct cmd_name cmd = { t->rq.user };
 	enum svc_verdict v;
 
 	w->delete_type = delete_type(t);
-	v = svc_write_judge(t, txn, w->delete_type, &cmd, a, rc);
+	v = svc_write_validate(t, txn, w->delete_type, &cmd, a, rc);
 	if (v == SVC_VERDICT_OK && is_self(t))
 		return forbid(t, "a user does not delete its own account", a);
 	return v == SVC_VERDICT_OK ? load_user(t, txn, a, rc) : v;
@@ -230,9 +285,10 @@ static enum svc_verdict delete_check(struct svc_task *t, struct store_txn *txn, 
 
 static void delete_build(struct svc_task *t, struct entry_builder *b)
 {
+	struct user_write *w = t->data;
 	const struct cmd_name cmd = { t->rq.user };
 
-	entry_builder_add(b, t->write->delete_type, &cmd);
+	entry_builder_add(b, w->delete_type, &cmd);
 }
 
 #define TOPICS_SHOWN 20
@@ -266,6 +322,7 @@ static void warn_kept(struct svc_task *t)
 
 static void delete_intents(struct svc_task *t, struct json_writer *w)
 {
+	struct user_write *wr = t->data;
 	struct str after = { "", 0 }, name;
 	struct store_txn *txn;
 	size_t count = 0;
@@ -276,7 +333,7 @@ static void delete_intents(struct svc_task *t, struct json_writer *w)
 	json_field_str(w, "user", t->rq.user);
 	json_key(w, "topics_without_owner");
 	json_begin_array(w);
-	if (t->write->delete_type == CMD_USER_DELETE_RELEASE && fsm_read(&t->svc->reader, &txn, &e) == 0) {
+	if (wr->delete_type == CMD_USER_DELETE_RELEASE && fsm_read(&t->svc->reader, &txn, &e) == 0) {
 		while (count++ < TOPICS_SHOWN && fsm_next_of_user(txn, t->rq.user, after, &name) == 0) {
 			json_put_str(w, name);
 			after = arena_str(&t->arena, name);
@@ -288,13 +345,16 @@ static void delete_intents(struct svc_task *t, struct json_writer *w)
 
 static void delete_answer(struct svc_task *t, raft_index index, struct svc_answer *a)
 {
-	if (t->write->delete_type == CMD_USER_DELETE)
+	struct user_write *w = t->data;
+
+	if (w->delete_type == CMD_USER_DELETE)
 		warn_kept(t);
-	svc_write_answer_nothing(t, index, a);
+	svc_write_no_content(t, index, a);
 }
 
 const struct svc_write_kind svc_user_delete_kind = {
-	.takes_name = true,
+	.state_size = sizeof(struct user_write),
+	.locks_target = true,
 	.uses_reserve = true,
 	.check = delete_check,
 	.build = delete_build,
@@ -306,7 +366,8 @@ const struct svc_write_kind svc_user_delete_kind = {
 
 static bool grants_parse(struct svc_task *t, struct svc_answer *a)
 {
-	struct user_grants *b = &t->write->body.user_grants;
+	struct user_write *w = t->data;
+	struct user_grants *b = &w->body.user_grants;
 	struct record_fault fault = { 0 };
 	struct err e = { 0 };
 
@@ -316,14 +377,14 @@ static bool grants_parse(struct svc_task *t, struct svc_answer *a)
 
 static struct cmd_user_grants grants_command(const struct svc_task *t)
 {
-	const struct svc_write *w = t->write;
+	const struct user_write *w = t->data;
 
 	return (struct cmd_user_grants){ t->rq.user, w->body.user_grants.grants, w->user.updated_at_ms };
 }
 
 static enum svc_verdict grants_check(struct svc_task *t, struct store_txn *txn, struct svc_answer *a, int *rc)
 {
-	struct svc_write *w = t->write;
+	struct user_write *w = t->data;
 	enum svc_verdict v = load_user(t, txn, a, rc);
 	struct cmd_user_grants cmd;
 
@@ -332,7 +393,7 @@ static enum svc_verdict grants_check(struct svc_task *t, struct store_txn *txn, 
 	w->user.updated_at_ms = (int64_t)clock_wall_ms();
 	w->user.grants = w->body.user_grants.grants;
 	cmd = grants_command(t);
-	v = svc_write_judge(t, txn, CMD_USER_GRANTS, &cmd, a, rc);
+	v = svc_write_validate(t, txn, CMD_USER_GRANTS, &cmd, a, rc);
 	if (v == SVC_VERDICT_OK && is_self(t))
 		return forbid(t, "a user does not change its own grants", a);
 	return v == SVC_VERDICT_OK ? may_delegate(t, &w->user.grants, a) : v;
@@ -351,7 +412,8 @@ static void grants_answer(struct svc_task *t, raft_index index, struct svc_answe
 }
 
 const struct svc_write_kind svc_user_grants_kind = {
-	.takes_name = true,
+	.state_size = sizeof(struct user_write),
+	.locks_target = true,
 	.parse = grants_parse,
 	.check = grants_check,
 	.build = grants_build,
@@ -362,7 +424,8 @@ const struct svc_write_kind svc_user_grants_kind = {
 
 static bool password_parse(struct svc_task *t, struct svc_answer *a)
 {
-	struct user_password *b = &t->write->body.user_password;
+	struct user_write *w = t->data;
+	struct user_password *b = &w->body.user_password;
 
 	if (!svc_write_read_body(t, &user_password_type, b, a))
 		return false;
@@ -375,7 +438,7 @@ static bool password_parse(struct svc_task *t, struct svc_answer *a)
 /* Who is no admin says the old one too: a session left open is not enough to take an account over. */
 static enum svc_verdict knows_current(struct svc_task *t, struct svc_answer *a)
 {
-	struct svc_write *w = t->write;
+	struct user_write *w = t->data;
 	const struct str current = w->body.user_password.current_password;
 
 	if (!rule_password(current))
@@ -383,39 +446,39 @@ static enum svc_verdict knows_current(struct svc_task *t, struct svc_answer *a)
 	if (w->hash.tried != fsm_hash(w->user.password_hash)) {
 		w->hash.password = current;
 		w->hash.against = w->user.password_hash;
-		return SVC_VERDICT_HASH;
+		return svc_write_defer(t, start_hash);
 	}
 	return w->hash.matched ? SVC_VERDICT_OK : forbid(t, "current_password is missing or wrong", a);
 }
 
 static struct cmd_user_password password_command(const struct svc_task *t)
 {
-	const struct svc_write *w = t->write;
+	const struct user_write *w = t->data;
 
 	return (struct cmd_user_password){ t->rq.user, str_of(w->hash.made), w->user.updated_at_ms };
 }
 
 static enum svc_verdict password_check(struct svc_task *t, struct store_txn *txn, struct svc_answer *a, int *rc)
 {
-	struct svc_write *w = t->write;
+	struct user_write *w = t->data;
 	struct cmd_user_password cmd;
 	enum svc_verdict v;
 
-	if (!is_self(t) && !w->rights->is_admin)
+	if (!is_self(t) && !t->write->rights->is_admin)
 		return forbid(t, "only an admin may set another user's password", a);
 	v = load_user(t, txn, a, rc);
 	if (v != SVC_VERDICT_OK)
 		return v;
-	if (w->user.root && !w->rights->user.root)
+	if (w->user.root && !t->write->rights->user.root)
 		return svc_write_refuse(t, FSM_ROOT_PROTECTED, "", a);
-	if (!w->rights->is_admin)
+	if (!t->write->rights->is_admin)
 		v = knows_current(t, a);
 	if (v != SVC_VERDICT_OK)
 		return v;
 	w->user.updated_at_ms = (int64_t)clock_wall_ms();
 	cmd = password_command(t);
-	v = svc_write_judge(t, txn, CMD_USER_PASSWORD, &cmd, a, rc);
-	return v == SVC_VERDICT_OK ? make_hash(w, w->body.user_password.new_password) : v;
+	v = svc_write_validate(t, txn, CMD_USER_PASSWORD, &cmd, a, rc);
+	return v == SVC_VERDICT_OK ? make_hash(t, w->body.user_password.new_password) : v;
 }
 
 static void password_build(struct svc_task *t, struct entry_builder *b)
@@ -426,29 +489,32 @@ static void password_build(struct svc_task *t, struct entry_builder *b)
 }
 
 const struct svc_write_kind svc_user_password_kind = {
-	.takes_name = true,
+	.state_size = sizeof(struct user_write),
+	.locks_target = true,
 	.parse = password_parse,
 	.check = password_check,
+	.cleanup = free_job,
 	.build = password_build,
-	.answer = svc_write_answer_nothing,
+	.answer = svc_write_no_content,
 };
 
 /* ---- the root user ---- */
 
 static bool seed_parse(struct svc_task *t, struct svc_answer *a)
 {
-	struct svc_write *w = t->write;
+	struct user_write *w = t->data;
 
 	(void)a;
 	w->user =
 	    (struct user){ .username = STR_LIT(ROOT_USER), .root = true, .created_at_ms = (int64_t)clock_wall_ms() };
 	w->user.updated_at_ms = w->user.created_at_ms;
+	t->target = w->user.username;
 	return true;
 }
 
 static enum svc_verdict seed_check(struct svc_task *t, struct store_txn *txn, struct svc_answer *a, int *rc)
 {
-	struct svc_write *w = t->write;
+	struct user_write *w = t->data;
 	struct fsm_user_iter it = { 0 };
 	struct str name, record;
 	enum svc_verdict v;
@@ -463,21 +529,25 @@ static enum svc_verdict seed_check(struct svc_task *t, struct store_txn *txn, st
 		*rc = r;
 		return SVC_VERDICT_FAILED;
 	}
-	v = svc_write_judge(t, txn, CMD_USER_SEED_ROOT, &w->user, a, rc);
+	v = svc_write_validate(t, txn, CMD_USER_SEED_ROOT, &w->user, a, rc);
 	if (v == SVC_VERDICT_OK)
-		v = make_hash(w, t->rq.body);
+		v = make_hash(t, t->rq.body);
 	w->user.password_hash = str_of(w->hash.made);
 	return v;
 }
 
 static void seed_build(struct svc_task *t, struct entry_builder *b)
 {
-	entry_builder_add(b, CMD_USER_SEED_ROOT, &t->write->user);
+	struct user_write *w = t->data;
+
+	entry_builder_add(b, CMD_USER_SEED_ROOT, &w->user);
 }
 
 const struct svc_write_kind svc_user_seed_kind = {
+	.state_size = sizeof(struct user_write),
 	.parse = seed_parse,
 	.check = seed_check,
+	.cleanup = free_job,
 	.build = seed_build,
 	.answer = create_answer,
 };

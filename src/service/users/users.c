@@ -1,7 +1,7 @@
 /* Reads of users. What a hash is nobody is shown. */
 #include "fsm/users/users.h"
 #include "model/records.h"
-#include "service/service_internal.h"
+#include "service/task.h"
 
 static int put_user(struct str record, struct arena *arena, struct json_writer *w)
 {

@@ -8,7 +8,7 @@
 
 /* ---- the table ---- */
 
-static const struct http_route *find(enum http_verb verb, const char *path, struct http_match *m)
+static const struct svc_operation *find(enum http_verb verb, const char *path, struct http_match *m)
 {
 	http_route_find(verb, str_of(path), m);
 	return m->route;
@@ -18,17 +18,24 @@ static const struct http_route *find(enum http_verb verb, const char *path, stru
 static void test_routes_find_themselves(void **state)
 {
 	(void)state;
-	for (size_t i = 0; i < http_route_count; i++) {
+	for (size_t i = 0; i < SVC_OP_END; i++) {
+		if (!svc_ops[i].path)
+			continue;
 		struct http_match m;
 
-		assert_ptr_equal(find(http_routes[i].verb, http_routes[i].path, &m), &http_routes[i]);
-		const unsigned flags = http_routes[i].flags & ~(unsigned)(HTTP_IF_MATCH | HTTP_LUA | HTTP_PRIVATE);
-		assert_true(flags == HTTP_READ || flags == HTTP_WRITE || flags == HTTP_LEADER || flags == HTTP_PLAIN ||
-		            flags == HTTP_PAGE);
+		assert_ptr_equal(find(svc_ops[i].verb, svc_ops[i].path, &m), &svc_ops[i]);
+		const unsigned flags = svc_ops[i].flags & (OP_LOCAL | OP_WRITE | OP_LEADER | OP_PAGE);
+		assert_true(flags == OP_LOCAL || flags == OP_WRITE || flags == OP_LEADER || flags == 0 ||
+		            flags == OP_PAGE);
+		for (size_t k = 0; k < m.arg_count && flags != OP_PAGE; k++) { /* each {name} has its parameter */
+			assert_non_null(m.route->params[k]);
+			assert_true(
+			    str_is((struct str){ m.args[k].p + 1, m.args[k].len - 2 }, m.route->params[k]->name));
+		}
 		/* What changes something goes to the leader; a GET never does, and takes no condition for changes. */
-		if (http_routes[i].verb == HTTP_VERB_GET) {
-			assert_int_not_equal(flags, HTTP_WRITE);
-			assert_int_equal(http_routes[i].flags & HTTP_IF_MATCH, 0);
+		if (svc_ops[i].verb == HTTP_VERB_GET) {
+			assert_int_not_equal(flags, OP_WRITE);
+			assert_int_equal(svc_ops[i].flags & OP_IF_MATCH, 0);
 		}
 	}
 }
@@ -37,8 +44,10 @@ static void test_routes_find_themselves(void **state)
 static void test_routes_ask_for_grants(void **state)
 {
 	(void)state;
-	for (size_t i = 0; i < http_route_count; i++) {
-		const struct http_route *r = &http_routes[i];
+	for (size_t i = 0; i < SVC_OP_END; i++) {
+		if (!svc_ops[i].path)
+			continue;
+		const struct svc_operation *r = &svc_ops[i];
 		const bool is_open = strcmp(r->path, "/healthz") == 0 || strcmp(r->path, "/readyz") == 0 ||
 		                     strcmp(r->path, "/metrics") == 0;
 
@@ -327,13 +336,15 @@ static void test_writes_are_audited(void **state)
 	static const enum svc_op no_changes[] = { SVC_MEMBER_HEARTBEAT, SVC_MOVE_PROGRESS, SVC_REPLICAS_FETCH,
 		                                  SVC_POLICY_TRY };
 
-	for (size_t i = 0; i < http_route_count; i++) {
-		bool changes = http_routes[i].flags & HTTP_WRITE;
+	for (size_t i = 0; i < SVC_OP_END; i++) {
+		if (!svc_ops[i].path)
+			continue;
+		bool changes = svc_ops[i].flags & OP_WRITE;
 
 		for (size_t k = 0; k < ARRAY_LEN(no_changes); k++)
-			changes = changes && http_routes[i].op != no_changes[k];
-		if (changes && !svc_is_audited(http_routes[i].op))
-			fail_msg("%s %s", http_verb_names[http_routes[i].verb], http_routes[i].path);
+			changes = changes && svc_ops[i].op != no_changes[k];
+		if (changes && !svc_ops[i].audit)
+			fail_msg("%s %s", http_verb_names[svc_ops[i].verb], svc_ops[i].path);
 	}
 }
 
@@ -357,8 +368,10 @@ static void test_numbers_have_no_end_that_breaks(void **state)
 	struct reply r;
 
 	client_open(&c);
-	for (size_t i = 0; i < http_route_count; i++) {
-		const struct http_route *route = &http_routes[i];
+	for (size_t i = 0; i < SVC_OP_END; i++) {
+		if (!svc_ops[i].path)
+			continue;
+		const struct svc_operation *route = &svc_ops[i];
 		char path[128], request[512];
 		size_t n = 0;
 
@@ -369,17 +382,14 @@ static void test_numbers_have_no_end_that_breaks(void **state)
 			p += *p == '{' ? strcspn(p, "}") : 0;
 		}
 		path[n] = '\0';
-		for (const char *p = route->params; *p; p += strspn(p, " ")) {
-			const int len = (int)strcspn(p, " ");
-
+		for (const struct svc_param *const *p = route->params; *p; p++) {
 			for (size_t k = 0; k < ARRAY_LEN(numbers); k++) {
-				snprintf(request, sizeof(request), "GET %s?%.*s=%s HTTP/1.1\r\nHost: a\r\n\r\n", path,
-				         len, p, numbers[k]);
+				snprintf(request, sizeof(request), "GET %s?%s=%s HTTP/1.1\r\nHost: a\r\n\r\n", path,
+				         (*p)->name, numbers[k]);
 				client_ask(&c, request, &r);
 				if (r.status >= 500)
 					fail_msg("%s%s%s", request, r.head, r.body);
 			}
-			p += len;
 		}
 	}
 	client_close(&c);
@@ -514,7 +524,7 @@ static void test_every_status_has_its_row(void **state)
 			continue;
 		named++;
 		http_stats_answer(&stats, NULL, status, 0);
-		if (stats.routes[HTTP_ROUTES_MAX].by_status[HTTP_STATUS_KINDS - 1] != 0)
+		if (stats.routes[SVC_OP_NONE].by_status[HTTP_STATUS_KINDS - 1] != 0)
 			fail_msg("%d is counted as \"other\"", status);
 	}
 	assert_int_equal(named, HTTP_STATUS_KINDS - 1);

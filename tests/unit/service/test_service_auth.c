@@ -3,7 +3,7 @@
 
 #include "codec/base64.h"
 #include "service/auth/auth.h"
-#include "service/service_internal.h"
+#include "service/task.h"
 
 static struct answered a;
 

@@ -11,9 +11,9 @@ static struct answered a;
 
 static bool is_in_sync(bool now, bool alive, uint64_t leo, uint64_t leader_leo, uint64_t high_watermark, uint64_t lag)
 {
-	const struct svc_copy_standing c = { now, alive, leo, leader_leo, high_watermark, lag };
+	const struct svc_replica_progress c = { now, alive, leo, leader_leo, high_watermark, lag };
 
-	return svc_copy_is_in_sync(&c);
+	return svc_replica_is_in_sync(&c);
 }
 
 /* Out by the lag, in only past everything acknowledged; a dead member keeps its place while it lacks nothing. */

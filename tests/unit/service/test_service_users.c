@@ -3,7 +3,7 @@
 
 #include "fsm/users/users.h"
 #include "service/auth/permissions.h"
-#include "service/service_internal.h"
+#include "service/task.h"
 
 static struct answered a;
 

@@ -1,0 +1,28 @@
+/* Entity tags and the If-Match and If-None-Match preconditions. etag.c describes the format. */
+#ifndef SERVICE_ETAG_H
+#define SERVICE_ETAG_H
+
+#include "fsm/changes/changes.h"
+#include "service/service.h"
+
+/* Tag of a record: `own` bytes of the answer are the record with what veena adds to it, the rest is joined from others.
+ */
+void svc_etag_record(struct svc_answer *a, size_t own);
+/* Tag of numbers: a version or a hash stands for the record's own, another for what is joined. */
+void svc_etag_number(struct svc_answer *a, uint64_t own, uint64_t joined);
+/* Such a hash of an answer that holds what is no part of its state, ages for example: folds in the part of the body
+ * from `from` to its end, piece by piece. */
+uint64_t svc_etag_fold(uint64_t so_far, const struct svc_answer *a, size_t from);
+/* Tag of a list whose lines come from these domains. True: the client has it, `a` is the 304. */
+bool svc_etag_list(struct store_txn *txn, const struct svc_request *rq, const enum fsm_domain *domains, size_t count,
+                   struct svc_answer *a, int *rc);
+/* The same of a list that has a version of its own. */
+bool svc_etag_index(const struct svc_request *rq, raft_index changed, struct svc_answer *a);
+/* A finished answer becomes a 304 when the client has it, or a 400 when its If-None-Match cannot be read. */
+void svc_etag_none_match(const struct svc_request *rq, struct svc_answer *a);
+
+enum svc_precondition { SVC_PRECONDITION_MET, SVC_PRECONDITION_FAILED, SVC_PRECONDITION_UNREADABLE };
+/* If-Match against a record: `own` is its number, or the hash of what svc_etag_record took for its own. */
+enum svc_precondition svc_etag_if_number(struct str field, uint64_t own);
+
+#endif /* SERVICE_ETAG_H */

@@ -1,0 +1,52 @@
+/* Load and render members, and check the sessions of brokers. */
+#ifndef SERVICE_MEMBERS_MEMBERS_H
+#define SERVICE_MEMBERS_MEMBERS_H
+
+#include "service/write.h"
+
+/* What counts for the entity tag of members: what operators and they themselves say, and what follows from the state of
+ * others. */
+struct svc_member_tag {
+	uint64_t own, joined;
+};
+/* The member as it is shown, appended to the body; what counts for a tag is folded into `tag`. ERR_NOTFOUND. */
+int svc_put_member(struct svc *s, struct store_txn *txn, struct str id, struct svc_answer *a,
+                   struct svc_member_tag *tag);
+/* The same of one that is not stored so yet. */
+int svc_put_planned_member(struct svc *s, struct store_txn *txn, const struct member *m,
+                           const struct fsm_member_extra *x, struct svc_answer *a);
+
+/* Why a member cannot leave. */
+struct svc_fault {
+	const char *code;
+	char text[200];
+};
+#define SVC_FAULTS_MAX 4
+/* What stands against draining and removing this member, as this node sees it; the leader's word counts. How many;
+ * below 0: ERR_* of the store. `out` has room for SVC_FAULTS_MAX. */
+int svc_decommission_faults(struct svc *s, struct store_txn *txn, const struct fsm_member *m, struct svc_fault *out);
+void svc_put_faults(struct json_writer *w, const struct svc_fault *faults, size_t count); /* an array */
+
+/* Load the path's member. The strings of `m` are in the task's arena, and `x` borrows from `txn`. */
+enum svc_verdict svc_member_load(struct svc_task *t, struct store_txn *txn, struct member *m,
+                                 struct fsm_member_extra *x, struct svc_answer *a, int *rc);
+bool svc_is_raft_server(struct svc_task *t, struct str id);
+/* Require the grant `member` on this id, or admin. */
+enum svc_verdict svc_member_authorize(struct svc_task *t, struct str id, struct svc_answer *a);
+/* Authorize a request made in a member's name. A broker must send a session, and any session must be current. */
+enum svc_verdict svc_session_check(struct svc_task *t, struct store_txn *txn, struct str id, struct svc_answer *a,
+                                   int *rc);
+/* Add the request's session as the first command, so that the entry is rejected if the session was replaced. */
+void svc_session_build(struct svc_task *t, struct str id, struct entry_builder *b);
+
+struct svc_successor {
+	struct cmd_leader_change change;
+	const struct svc_successor *next;
+};
+
+/* Choose new leaders for a member's partitions. Those without an in-sync replica elsewhere, or that do not fit into one
+ * entry, are left to the failover policy. Returns 0 or an ERR_* of the store. */
+MUST_CHECK int svc_successors_choose(struct svc_task *t, struct store_txn *txn, struct str member,
+                                     const struct svc_successor **out);
+
+#endif /* SERVICE_MEMBERS_MEMBERS_H */

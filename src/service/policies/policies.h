@@ -1,0 +1,11 @@
+/* What the policy endpoints share with each other and with the status. */
+#ifndef SERVICE_POLICIES_POLICIES_H
+#define SERVICE_POLICIES_POLICIES_H
+
+#include "service/task.h"
+
+/* Look up the kind in the path. False: `a` holds the 404. */
+bool svc_policy_kind(const struct svc_request *rq, enum policy_kind *out, struct svc_answer *a);
+int svc_put_pauses(struct store_txn *txn, struct json_writer *w); /* the active pauses, as array elements */
+
+#endif /* SERVICE_POLICIES_POLICIES_H */

@@ -1,0 +1,12 @@
+/* The read path: consistency, authorization, then the handler in one transaction. */
+#ifndef SERVICE_READS_H
+#define SERVICE_READS_H
+
+#include "service/task.h"
+
+void svc_read_answer(struct svc *s, const struct svc_request *rq, struct svc_answer *a); /* does not wait */
+void svc_read_start(struct svc_task *t); /* waits for min_index or a quorum first */
+/* Check that this node has a replica, as fresh as the request demands. False: `a` holds the error. */
+bool svc_may_read_replica(struct svc *s, const struct svc_request *rq, struct svc_answer *a);
+
+#endif /* SERVICE_READS_H */

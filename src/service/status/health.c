@@ -1,0 +1,59 @@
+/* The liveness and readiness probes. */
+#include <stdio.h>
+
+#include "service/status/status.h"
+
+int svc_healthz(struct svc *s, struct store_txn *txn, const struct svc_request *rq, struct svc_answer *a)
+{
+	bool stopping = svc_node_status(s, NULL)->stopping;
+
+	(void)txn;
+	(void)rq;
+	buf_puts(&a->body, stopping ? "{\"status\":\"shutting down\"}" : "{\"status\":\"ok\"}");
+	svc_answer_json(a, stopping ? 503 : 200);
+	return 0;
+}
+
+/* In Narad's order: halted, no leader, no contact yet, contact too old, not caught up. Judged anew for each request;
+ * only "was caught up once since start" stays. */
+bool svc_is_ready(struct svc *s, char *why, size_t cap)
+{
+	const struct node_status *st = svc_node_status(s, NULL);
+	int64_t contact_ms = node_contact_age_ms(s->shared->node);
+	const char *text = "";
+	char contact[64];
+
+	snprintf(contact, sizeof(contact), "last contact %lld.%03llds ago", (long long)contact_ms / 1000,
+	         (long long)contact_ms % 1000);
+	if (st->stopped[0] != '\0')
+		text = st->stopped;
+	else if (st->stopping)
+		text = "shutting down";
+	else if (st->leader[0] == '\0')
+		text = "no leader known";
+	else if (contact_ms < 0)
+		text = "no contact yet";
+	else if (contact_ms > 5000)
+		text = contact;
+	else if (!node_is_reconciled(s->shared->node))
+		text = "not caught up since start";
+	else if (s->shared->auth && fsm_domain_version(s->shared->fsm, FSM_DOMAIN_USERS) == 0)
+		text = "no users yet";
+	snprintf(why, cap, "%s", text);
+	return text[0] == '\0';
+}
+
+int svc_readyz(struct svc *s, struct store_txn *txn, const struct svc_request *rq, struct svc_answer *a)
+{
+	char why[300];
+
+	(void)txn;
+	(void)rq;
+	if (svc_is_ready(s, why, sizeof(why))) {
+		buf_puts(&a->body, "{\"status\":\"ready\"}");
+		svc_answer_json(a, 200);
+		return 0;
+	}
+	svc_fail(a, 503, "not_ready", NULL, "metastore: node is not ready: %s", why);
+	return 0;
+}

@@ -1,0 +1,25 @@
+/* Readiness and alarms, which both the status and the metrics report. */
+#ifndef SERVICE_STATUS_STATUS_H
+#define SERVICE_STATUS_STATUS_H
+
+#include "service/task.h"
+
+bool svc_is_ready(struct svc *s, char *why, size_t cap); /* `why` is empty when the node is ready */
+
+enum svc_alarm {
+	SVC_ALARM_POLICY_FAULT,
+	SVC_ALARM_UNPLACED,
+	SVC_ALARM_LEADERLESS,
+	SVC_ALARM_LOG_HELD,
+	SVC_ALARM_SNAPSHOT_FAILED,
+	SVC_ALARM_POLICY_FILES_DIFFER,
+	SVC_ALARM_FLAGS_DIFFER,
+	SVC_ALARM_COUNT,
+};
+extern const char *const svc_alarm_names[SVC_ALARM_COUNT];
+typedef void svc_alarm_fn(void *arg, enum svc_alarm code, const char *message, uint64_t since_ms); /* Unix */
+/* Calls `fn` for each thing that an operator should look at now. */
+int svc_each_alarm(struct svc *s, struct store_txn *txn, const struct fsm_members *members, svc_alarm_fn *fn,
+                   void *arg);
+
+#endif /* SERVICE_STATUS_STATUS_H */

@@ -16,15 +16,15 @@
 /* One list: enum, name, and what the code means in general. */
 #define ERR_MAP(X)                                                                                                     \
 	X(OK, 0, "no error")                                                                                           \
-	X(NOMEM, -1, "a size that came from outside could not be allocated")                                           \
-	X(INVALID, -2, "an argument or input breaks a rule")                                                           \
-	X(NOTFOUND, -3, "the thing asked for is not there")                                                            \
-	X(EXISTS, -4, "a thing of this name is already there")                                                         \
-	X(CORRUPT, -5, "bytes on disk or wire do not verify")                                                          \
+	X(NOMEM, -1, "out of memory for the requested size")                                                           \
+	X(INVALID, -2, "invalid argument")                                                                             \
+	X(NOTFOUND, -3, "not found")                                                                                   \
+	X(EXISTS, -4, "already exists")                                                                                \
+	X(CORRUPT, -5, "corrupt data")                                                                                 \
 	X(IO, -6, "the operating system failed a read or write")                                                       \
-	X(FULL, -7, "a disk, map or bounded queue has no room")                                                        \
+	X(FULL, -7, "no space left on a disk, map or queue")                                                           \
 	X(BUSY, -8, "held by another process or operation")                                                            \
-	X(TIMEOUT, -9, "time ran out")                                                                                 \
+	X(TIMEOUT, -9, "timed out")                                                                                    \
 	X(CLOSED, -10, "the other side or this object is closed")                                                      \
 	X(NOT_LEADER, -11, "this node is not the Raft leader")                                                         \
 	X(STOPPED, -12, "this node stopped applying")                                                                  \

@@ -6,8 +6,8 @@
 
 _Noreturn void mem_exhausted(size_t size)
 {
-	fprintf(stderr, "veena: out of memory (%zu bytes wanted); stopping, the log keeps what was acknowledged\n",
-	        size);
+	fprintf(stderr,
+	        "veena: out of memory allocating %zu bytes; stopping. Acknowledged writes are safe in the log\n", size);
 	abort();
 }
 

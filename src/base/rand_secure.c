@@ -14,7 +14,7 @@ void rand_secure(void *out, size_t n)
 		if (got < 0) {
 			if (errno == EINTR)
 				continue;
-			perror("veena: the kernel gives no random numbers");
+			perror("veena: cannot get random numbers from the kernel");
 			abort();
 		}
 		p += got;

@@ -60,9 +60,9 @@ static int read_at(const struct bbolt_file *f, void *out, size_t len, uint64_t a
 static int check_header(const struct bbolt_file *f, uint64_t id, const struct page_header *h, struct err *e)
 {
 	if (h->id != id)
-		return page_corrupt(f, id, e, "it says that it is page %" PRIu64, h->id);
+		return page_corrupt(f, id, e, "its header has page number %" PRIu64, h->id);
 	if (h->overflow >= f->meta.page_count - id)
-		return page_corrupt(f, id, e, "with %" PRIu32 " overflow pages it ends behind the last page %" PRIu64,
+		return page_corrupt(f, id, e, "with %" PRIu32 " overflow pages it extends past the last page %" PRIu64,
 		                    h->overflow, f->meta.page_count - 1);
 	return 0;
 }
@@ -89,8 +89,8 @@ int page_read(struct bbolt_file *f, uint64_t id, uint8_t **bytes, size_t *cap, s
 	const uint64_t run = ((uint64_t)h->overflow + 1) * page;
 	if (run > BBOLT_RUN_MAX)
 		return err_set(e, ERR_TOO_LARGE,
-		               "%s: page %" PRIu64 ": holds %" PRIu64 " bytes in one piece, %u MiB fit", f->name, id,
-		               run, (unsigned)(BBOLT_RUN_MAX >> 20));
+		               "%s: page %" PRIu64 ": its size of %" PRIu64 " bytes exceeds the limit of %u MiB",
+		               f->name, id, run, (unsigned)(BBOLT_RUN_MAX >> 20));
 	*len = (size_t)run;
 	if (h->overflow == 0)
 		return 0;
@@ -141,10 +141,10 @@ static void judge_meta(const uint8_t *p, unsigned id, struct metas *out)
 	else if (h.id != id || h.flags != PAGE_META)
 		out->why[id] = "its header is not that of a meta page";
 	else if (meta->page_size < PAGE_SIZE_MIN || meta->page_size > PAGE_SIZE_MAX)
-		out->why[id] = "its page size makes no sense";
+		out->why[id] = "its page size is invalid";
 	else if (meta->page_count < 3 || meta->root < 2 || meta->root >= meta->page_count ||
 	         (meta->freelist != NO_FREELIST && (meta->freelist < 2 || meta->freelist >= meta->page_count)))
-		out->why[id] = "its page numbers make no sense";
+		out->why[id] = "its page numbers are invalid";
 	if (out->why[id])
 		out->refuse[id] = get_le32(m + 4) != META_VERSION ? ERR_VERSION : ERR_CORRUPT;
 }
@@ -199,7 +199,7 @@ static int choose_meta(struct bbolt_file *f, struct err *e)
 	if (m.why[0] && m.why[1])
 		return err_set(e, ERR_CORRUPT, "%s: page 0: %s; page 1: %s", f->name, m.why[0], m.why[1]);
 	if (!m.why[0] && !m.why[1] && m.meta[0].page_size != m.meta[1].page_size)
-		return page_corrupt(f, 1, e, "it names another page size than page 0");
+		return page_corrupt(f, 1, e, "its page size differs from that of page 0");
 	unsigned use = m.why[0] ? 1 : 0;
 	if (!m.why[0] && !m.why[1])
 		use = m.meta[1].txn_id > m.meta[0].txn_id;
@@ -239,7 +239,7 @@ static int read_freelist(struct bbolt_file *f, struct err *e)
 		return 0;
 	int rc = page_read(f, f->meta.freelist, &bytes, &cap, &h, &len, e);
 	if (rc == 0 && h.flags != PAGE_FREELIST)
-		rc = page_corrupt(f, h.id, e, "not a free list, as the meta page says (flags 0x%02x)", h.flags);
+		rc = page_corrupt(f, h.id, e, "expected a free list page (flags 0x%02x)", h.flags);
 	if (rc == 0) {
 		const bool is_long = h.count == 0xffff && len >= PAGE_HEADER + 8;
 		const uint64_t n = is_long ? get_le64(bytes + PAGE_HEADER) : h.count;
@@ -258,16 +258,17 @@ static int check_length(struct bbolt_file *f, struct err *e)
 	const uint64_t pages = f->info.file_len / f->meta.page_size;
 	if (f->meta.page_count <= pages)
 		return 0;
-	return page_corrupt(
-	    f, pages, e, "the file is cut short: it has %" PRIu64 " bytes, %" PRIu64 " pages of %" PRIu32 " are in use",
-	    f->info.file_len, f->meta.page_count, f->meta.page_size);
+	return page_corrupt(f, pages, e,
+	                    "the file is truncated: it has %" PRIu64 " bytes, but %" PRIu64 " pages of %" PRIu32
+	                    " bytes are in use",
+	                    f->info.file_len, f->meta.page_count, f->meta.page_size);
 }
 
 static int look(struct bbolt_file *f, struct err *e)
 {
 	struct stat st;
 	if (fstat(f->fd, &st) != 0)
-		return err_set_errno(e, ERR_IO, errno, "%s: could not look at it", f->name);
+		return err_set_errno(e, ERR_IO, errno, "%s: cannot stat", f->name);
 	if (!S_ISREG(st.st_mode))
 		return err_set(e, ERR_INVALID, "%s: not a regular file", f->name);
 	f->info.file_len = (uint64_t)st.st_size;

@@ -93,7 +93,7 @@ static int check_page(const struct bbolt_walk *w, const struct frame *fr, bool i
 	if (fr->flags != PAGE_BRANCH && fr->flags != PAGE_LEAF)
 		return page_corrupt(w->file, fr->id, e, "neither branch nor leaf (flags 0x%02x)", fr->flags);
 	if (fr->count == 0 && (!is_root || fr->flags == PAGE_BRANCH))
-		return page_corrupt(w->file, fr->id, e, "it holds nothing");
+		return page_corrupt(w->file, fr->id, e, "the page is empty");
 	if (PAGE_HEADER + (size_t)fr->count * ELEMENT > fr->len)
 		return page_corrupt(w->file, fr->id, e, "%u elements do not fit", fr->count);
 	return 0;
@@ -102,7 +102,7 @@ static int check_page(const struct bbolt_walk *w, const struct frame *fr, bool i
 static int next_frame(struct bbolt_walk *w, uint64_t id, struct frame **out, struct err *e)
 {
 	if (w->frame_count == FRAMES_MAX)
-		return page_corrupt(w->file, id, e, "more than %d pages above it: no tree is that deep", FRAMES_MAX);
+		return page_corrupt(w->file, id, e, "the tree is more than %d pages deep", FRAMES_MAX);
 	*out = &w->frames[w->frame_count];
 	return 0;
 }
@@ -149,7 +149,7 @@ static int push_inline(struct bbolt_walk *w, uint64_t from, struct str page, str
 		return rc;
 	page_header_get((const uint8_t *)page.p, &h);
 	if (h.id != 0 || h.overflow != 0 || h.flags != PAGE_LEAF)
-		return page_corrupt(w->file, from, e, "an inline bucket that is no leaf");
+		return page_corrupt(w->file, from, e, "an inline bucket is not a leaf");
 	fr->page = (const uint8_t *)page.p;
 	fr->len = page.len;
 	fr->id = from;
@@ -165,8 +165,8 @@ static int element_bytes(struct bbolt_walk *w, struct frame *fr, size_t element,
                          const char **out, struct err *e)
 {
 	if (element + pos != fr->data_end || len > fr->len - fr->data_end)
-		return page_corrupt(w->file, fr->id, e, "element %u of %u: its bytes are not where they belong",
-		                    fr->next - 1u, fr->count);
+		return page_corrupt(w->file, fr->id, e, "element %u of %u: its offset is out of bounds", fr->next - 1u,
+		                    fr->count);
 	*out = (const char *)fr->page + fr->data_end;
 	fr->data_end += (size_t)len;
 	return 0;

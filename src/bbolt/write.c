@@ -274,7 +274,8 @@ static int finish_tree(struct bbolt_writer *w, struct tree *t, uint64_t *root, s
 static int check_key(struct bbolt_writer *w, struct tree *t, struct str key, struct err *e)
 {
 	if (key.len == 0 || key.len > BBOLT_KEY_MAX)
-		return err_set(e, ERR_INVALID, "%s: a key of %zu bytes; 1 to %d fit", w->name, key.len, BBOLT_KEY_MAX);
+		return err_set(e, ERR_INVALID, "%s: a key of %zu bytes; the length must be 1 to %d", w->name, key.len,
+		               BBOLT_KEY_MAX);
 	if (t->has_last && str_cmp(key, (struct str){ (const char *)t->last.data, t->last.len }) <= 0)
 		return err_set(e, ERR_INVALID, "%s: key \"" STR_FMT "\" does not follow the one before it", w->name,
 		               STR_ARG(key));

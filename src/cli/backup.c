@@ -72,8 +72,9 @@ int cli_make_private(const char *path, struct err *e)
 	const int fd = open(path, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC | O_NOFOLLOW, 0600);
 	if (fd < 0)
 		return err_set_errno(e, ERR_IO, errno, "could not create %s", path);
-	const int rc =
-	    fchmod(fd, 0600) == 0 ? 0 : err_set_errno(e, ERR_IO, errno, "could not close %s to others", path);
+	const int rc = fchmod(fd, 0600) == 0
+	                   ? 0
+	                   : err_set_errno(e, ERR_IO, errno, "could not restrict the permissions of %s", path);
 	close(fd);
 	return rc;
 }

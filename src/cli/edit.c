@@ -134,7 +134,7 @@ static int edit_open(lua_State *L)
 	edit.el = el_init("veena", stdin, stdout, stderr);
 	edit.history = history_init();
 	if (!edit.el || !edit.history)
-		return luaL_error(L, "the line editor does not start");
+		return luaL_error(L, "cannot initialise the line editor");
 	snprintf(edit.path, sizeof(edit.path), "%s", path);
 	(void)history(edit.history, &ev, H_SETSIZE, HISTORY_ENTRIES);
 	(void)history(edit.history, &ev, H_SETUNIQUE, 1);

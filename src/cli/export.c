@@ -106,8 +106,7 @@ static int find_state(struct export *x, struct err *e)
 	if (verdict.trust == STORE_UNTRUSTED)
 		return err_set(e, ERR_CORRUPT,
 		               "%s/" STORE_FILE
-		               " is not to be trusted (%s); start veenad on it and stop it again, so that "
-		               "it is rebuilt",
+		               " cannot be trusted (%s); start veenad on it and stop it again to rebuild it",
 		               x->o->data_dir, verdict.why);
 	return verdict.trust == STORE_ABSENT ? find_snapshot(x, e)
 	                                     : offline_path(x->source, e, "%s/" STORE_FILE, x->o->data_dir);
@@ -178,7 +177,7 @@ static int lose_topic(struct export *x, enum store_db db, struct str key, struct
 	(void)value;
 	(void)db;
 	if (fsm_get_topic_extra(x->txn, key, &x->arena, &extra) != 0)
-		return corrupt(x, db, key, "not a row of this release", e);
+		return corrupt(x, db, key, "unsupported row format", e);
 	x->losses.labels += extra.labels.count > 0;
 	x->losses.settings += extra.unclean || extra.replica_lag != 0;
 	x->losses.replicas += extra.replicas > 1;
@@ -206,7 +205,7 @@ static int lose_member(struct export *x, enum store_db db, struct str key, struc
 	(void)arg;
 	(void)value;
 	if (fsm_get_member_extra(x->txn, key, &extra) != 0)
-		return corrupt(x, db, key, "not a row of this release", e);
+		return corrupt(x, db, key, "unsupported row format", e);
 	x->losses.labels += !str_is(extra.labels, "{}");
 	x->losses.tags += has_tags(x, extra.tags);
 	x->losses.cordons += extra.cordoned;
@@ -219,7 +218,7 @@ static int lose_pins(struct export *x, enum store_db db, struct str key, struct 
 	(void)arg;
 	(void)value;
 	if (fsm_get_topic(x->txn, key, &t) != 0)
-		return corrupt(x, db, key, "not a row of this release", e);
+		return corrupt(x, db, key, "unsupported row format", e);
 	for (uint32_t p = 0; p < t.partition_count; p++) {
 		struct fsm_owner o;
 		fsm_topic_owner(&t, p, &o);
@@ -312,7 +311,7 @@ static int count_losses_of(struct export *x, enum store_db db, struct err *e)
 	case STORE_X_BY_REMOTE: return 0;
 	case STORE_DB_COUNT: break;
 	}
-	return err_set(e, ERR_VERSION, "database %d is none that an export knows", (int)db);
+	return err_set(e, ERR_VERSION, "export does not support database %d", (int)db);
 }
 
 static int count_losses(struct export *x, struct json_writer *report, struct err *e)
@@ -338,7 +337,7 @@ static int count_losses(struct export *x, struct json_writer *report, struct err
 	    !(l->replicas | l->labels | l->tags | l->cordons | l->pins | l->settings | l->policies | l->grants))
 		return 0;
 	return err_set(e, ERR_REFUSED,
-	               "Narad has no place for some of it, so nothing was written; --drop leaves it out");
+	               "Narad cannot store some of this data, so nothing was written; use --drop to omit it");
 }
 
 /* ---- the file ---- */
@@ -495,7 +494,7 @@ static int name_files(struct export *x, struct err *e)
 	const char *const taken[] = { file, x->snapshots };
 	for (size_t i = 0; i < ARRAY_LEN(taken); i++) {
 		if (access(taken[i], F_OK) == 0)
-			return err_set(e, ERR_EXISTS, "%s is there already; an export writes a new file", taken[i]);
+			return err_set(e, ERR_EXISTS, "%s already exists; export to a new file", taken[i]);
 	}
 	return 0;
 }

@@ -60,7 +60,7 @@ static CURL *the_handle(lua_State *L)
 	lua_setfield(L, LUA_REGISTRYINDEX, HANDLE_TYPE ".one");
 	*box = curl_easy_init();
 	if (!*box)
-		luaL_error(L, "libcurl does not start");
+		luaL_error(L, "cannot initialise libcurl");
 	return *box;
 }
 

@@ -271,7 +271,8 @@ static int load_all(struct import *m, struct err *e)
 		             STR_ARG(unmet));
 	if (rc == 0 && m->refused && !m->o->skip_refused)
 		rc = err_set(e, ERR_REFUSED,
-		             "%" PRIu64 " records are refused, so nothing was imported; --skip-refused leaves them out",
+		             "%" PRIu64
+		             " records were refused, so nothing was imported; use --skip-refused to omit them",
 		             m->refused);
 	if (rc == 0)
 		rc = fsm_load_finish(l, (uint32_t)m->max_type, e);
@@ -326,7 +327,7 @@ static int check_target(const struct import *m, struct err *e)
 		closedir(dir);
 	if (dir && entries == 2) /* . and .. */
 		return 0;
-	return err_set(e, ERR_EXISTS, "%s is there already, and not an empty directory: an import makes a new one",
+	return err_set(e, ERR_EXISTS, "%s already exists and is not an empty directory; import into a new directory",
 	               m->o->data_dir);
 }
 
@@ -367,13 +368,14 @@ static int settle(struct import *m, struct err *e)
 		               m->o->file);
 	if (m->max_type > NARAD_MAX_TYPE)
 		return err_set(e, ERR_VERSION,
-		               "%s holds the effects of entry type %" PRIu64 ", of Narad's this release knows %d",
+		               "%s holds the effects of entry type %" PRIu64
+		               ", but this release supports Narad's types up to %d",
 		               m->o->file, m->max_type, NARAD_MAX_TYPE);
 	m->index = m->snapshot.index > m->applied ? m->snapshot.index : m->applied;
 	m->index = m->index ? m->index : 1;
 	m->term = m->snapshot.term ? m->snapshot.term : 1;
 	if (m->index >= INT64_MAX || m->term >= INT64_MAX)
-		return err_set(e, ERR_CORRUPT, "%s: its applied index makes no sense", m->o->file);
+		return err_set(e, ERR_CORRUPT, "%s: its applied index is invalid", m->o->file);
 	return 0;
 }
 

@@ -174,8 +174,7 @@ int main(int argc, char **argv)
 	if (lua_pcall(L, 1, 1, 1) == LUA_OK)
 		code = (int)lua_tointeger(L, -1);
 	else
-		fprintf(stderr, "veena: this is a fault of the command itself, please report it: %s\n",
-		        lua_tostring(L, -1));
+		fprintf(stderr, "veena: internal error, please report it: %s\n", lua_tostring(L, -1));
 	lua_close(L);
 	/* ferror: print flushes each line, and the last flush knows nothing of a line that failed. */
 	if ((fflush(stdout) != 0 || ferror(stdout)) && code == 0 && !has_reader_left()) {

@@ -80,7 +80,7 @@ int offline_claim(const char *path, int *fd, struct err *e)
 		return 0;
 	close(*fd);
 	*fd = -1;
-	return err_set(e, ERR_BUSY, "another command is writing %s; wait for its end", path);
+	return err_set(e, ERR_BUSY, "another command is writing %s; wait for it to finish", path);
 }
 
 /* Two levels are all that is ever made. What can not be removed is in the way of nothing but the next run of the same

@@ -58,7 +58,7 @@ static int term_secret(lua_State *L)
 	struct termios before;
 	if (tcgetattr(STDIN_FILENO, &before) != 0) {
 		lua_pushnil(L);
-		lua_pushliteral(L, "standard input is no terminal");
+		lua_pushliteral(L, "standard input is not a terminal");
 		return 2;
 	}
 	struct termios quiet = before;

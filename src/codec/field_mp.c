@@ -120,7 +120,7 @@ static void read_fields(struct in *in, const struct record_type *t, void *out);
 static size_t take_count(struct in *in, size_t count, size_t each)
 {
 	if (count > (size_t)(in->r.end - in->r.p) / each) {
-		mp_read_fail(&in->r, "a count goes beyond the bytes");
+		mp_read_fail(&in->r, "a count exceeds the input size");
 		return 0;
 	}
 	return count;
@@ -131,7 +131,7 @@ static struct str read_text(struct in *in)
 {
 	const struct str s = mp_read_str(&in->r);
 	if (s.len && memchr(s.p, '\0', s.len))
-		mp_read_fail(&in->r, "a text with a NUL");
+		mp_read_fail(&in->r, "a string contains NUL");
 	return s;
 }
 
@@ -174,7 +174,7 @@ static void read_offsets_map(struct in *in, struct offsets_map *out)
 	for (size_t i = 0; i < count && mp_read_ok(&in->r); i++) {
 		items[i].key = mp_read_i64(&in->r);
 		if (items[i].key < 0)
-			mp_read_fail(&in->r, "a partition below 0");
+			mp_read_fail(&in->r, "a negative partition number");
 		read_i64_list(in, &items[i].offsets);
 	}
 	*out = (struct offsets_map){ items, count };

@@ -100,10 +100,10 @@ static bool scan_escape(struct json_reader *r)
 	const uint8_t *p = r->bytes + start;
 	const size_t left = r->len - start;
 	if (left < 2)
-		return fail(r, start, "the string does not end"), false;
+		return fail(r, start, "unterminated string"), false;
 	if (p[1] != 'u') {
 		if (!memchr("\"\\/bfnrt", p[1], 8))
-			return fail(r, start, "no such escape"), false;
+			return fail(r, start, "invalid escape sequence"), false;
 		r->pos += 2;
 		return true;
 	}
@@ -117,7 +117,7 @@ static bool scan_escape(struct json_reader *r)
 		return true;
 	const int32_t low = unit < 0xdc00 && left >= 12 && p[6] == '\\' && p[7] == 'u' ? hex4(p + 8, left - 8) : -1;
 	if (low < 0xdc00 || low > 0xdfff)
-		return fail(r, start, "a surrogate escape without its other half"), false;
+		return fail(r, start, "unpaired surrogate escape"), false;
 	r->pos += 6;
 	return true;
 }
@@ -151,7 +151,7 @@ static bool scan_string(struct json_reader *r)
 			return fail(r, r->pos, "invalid UTF-8"), false;
 		r->pos += n;
 	}
-	return fail(r, r->token_pos, "the string does not end"), false;
+	return fail(r, r->token_pos, "unterminated string"), false;
 }
 
 /* Moves over digits; how many. */
@@ -244,7 +244,7 @@ static enum json_event scan_key(struct json_reader *r)
 		return JSON_ERROR;
 	skip_space(r);
 	if (!next_is(r, ':', ':'))
-		return fail(r, r->pos, "expected ':' behind the key");
+		return fail(r, r->pos, "expected ':' after the key");
 	r->pos++;
 	r->expect = VALUE;
 	return JSON_KEY;
@@ -262,7 +262,7 @@ static enum json_event scan_after(struct json_reader *r)
 	r->pos++;
 	skip_space(r);
 	if (r->pos == r->len)
-		return fail(r, r->pos, "the text ends too early");
+		return fail(r, r->pos, "unexpected end of input");
 	return object ? scan_key(r) : scan_value(r);
 }
 
@@ -272,9 +272,9 @@ enum json_event json_next(struct json_reader *r)
 		return JSON_ERROR;
 	skip_space(r);
 	if (r->expect == DONE)
-		return r->pos == r->len ? JSON_END : fail(r, r->pos, "something follows the value");
+		return r->pos == r->len ? JSON_END : fail(r, r->pos, "unexpected data after the value");
 	if (r->pos == r->len)
-		return fail(r, r->pos, r->depth || r->pos ? "the text ends too early" : "the text is empty");
+		return fail(r, r->pos, r->depth || r->pos ? "unexpected end of input" : "the input is empty");
 	switch ((enum expect)r->expect) {
 	case VALUE_OR_END:
 		if (r->bytes[r->pos] == ']')

@@ -93,14 +93,14 @@ static const char *read_head(const uint8_t *p, size_t left, struct head *h)
 {
 	size_t width;
 	if (left == 0)
-		return "the bytes end too early";
+		return "unexpected end of input";
 	const uint8_t c = p[0];
 	*h = (struct head){ 0 };
 	if (!type_of(c, &h->type, &width))
-		return "a type byte that means nothing";
+		return "invalid type byte";
 	h->size = 1 + width + (h->type == MP_EXT);
 	if (left < h->size)
-		return "the bytes end too early";
+		return "unexpected end of input";
 	left -= h->size;
 	const uint64_t v = width ? get_be(p + 1, width) : inline_value(c);
 	switch (h->type) {
@@ -117,14 +117,14 @@ static const char *read_head(const uint8_t *p, size_t left, struct head *h)
 	case MP_BIN:
 	case MP_EXT:
 		if (v > left)
-			return "a length goes beyond the bytes";
+			return "a length exceeds the input size";
 		h->payload = (size_t)v;
 		break;
 	case MP_ARRAY:
 	case MP_MAP:
 		h->count = h->type == MP_MAP ? v * 2 : v;
 		if (h->count > left)
-			return "a count goes beyond the bytes";
+			return "a count exceeds the input size";
 		break;
 	case MP_NIL:
 	case MP_FLOAT:
@@ -156,7 +156,7 @@ int mp_check(const void *bytes, size_t len, struct err *e)
 			depth--;
 	} while (depth);
 	if (pos != len)
-		return err_set(e, ERR_CORRUPT, "msgpack: something follows the value, at byte %zu", pos);
+		return err_set(e, ERR_CORRUPT, "msgpack: unexpected data after the value, at byte %zu", pos);
 	return 0;
 }
 
@@ -368,7 +368,7 @@ size_t mp_read_map(struct mp_reader *r)
 void mp_read_array_of(struct mp_reader *r, size_t count)
 {
 	if (mp_read_array(r) != count)
-		mp_read_fail(r, "an array of another length");
+		mp_read_fail(r, "wrong array length");
 }
 
 /* Counts values still to pass; each container adds at most as many as bytes are left, so this ends and cannot wrap. */

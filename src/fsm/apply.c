@@ -188,10 +188,11 @@ static int apply_command(struct fsm *f, struct apply *a, const struct entry *ent
 	struct entry_view view;
 	int rc = entry_decode(entry->data, entry->len, &view, e);
 	if (rc == ERR_VERSION)
-		return err_set(e, ERR_VERSION,
-		               "entry %" PRIu64
-		               " is in an envelope that this build does not read: install the cluster's release",
-		               entry->index);
+		return err_set(
+		    e, ERR_VERSION,
+		    "entry %" PRIu64
+		    " has an envelope format that this build does not support: install the cluster's release",
+		    entry->index);
 	if (rc) {
 		result->refusal = FSM_UNDECODABLE;
 		return 0;
@@ -274,8 +275,8 @@ static int apply_entry(struct fsm *f, struct store_txn *txn, const struct entry 
 	arena_reset(&f->arena);
 	e->code = 0;
 	if (entry->index != s->applied + 1)
-		return err_set(e, ERR_CORRUPT, "entry %" PRIu64 " was handed over, entry %" PRIu64 " is the next",
-		               entry->index, s->applied + 1);
+		return err_set(e, ERR_CORRUPT, "received entry %" PRIu64 ", expected entry %" PRIu64, entry->index,
+		               s->applied + 1);
 	switch (entry->kind) {
 	case ENTRY_NOOP: break;
 	case ENTRY_CONFIG: rc = apply_conf(&a, entry); break;

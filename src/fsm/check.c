@@ -63,7 +63,7 @@ static int expect(struct check *c, enum store_db db, struct str key, const struc
 	if (rc)
 		return failed(c, rc);
 	if (value && !str_eq(v, *value))
-		return wrong(c, db, key, "another value than the records say");
+		return wrong(c, db, key, "the value does not match the records");
 	c->expected[db]++;
 	return 0;
 }
@@ -80,9 +80,9 @@ static int check_slots(struct check *c, const struct topic_state *t)
 			return failed(c, rc);
 		if (!str_eq(s->owner, row.owner) || !str_eq(s->target, row.target) ||
 		    s->leaderless != (row.owner.len == 0 && row.set.count > 0))
-			return wrong(c, STORE_X_TOPIC, t->rec.name, "a slot says otherwise than its row");
+			return wrong(c, STORE_X_TOPIC, t->rec.name, "a slot does not match its row");
 		if ((s->target.len > 0) != (s->move_id > 0) || s->version == 0 || s->move_id > s->version)
-			return wrong(c, STORE_X_TOPIC, t->rec.name, "a slot's version and move do not fit");
+			return wrong(c, STORE_X_TOPIC, t->rec.name, "a slot's version and move are inconsistent");
 	}
 	return 0;
 }
@@ -95,11 +95,11 @@ static int check_packed(struct check *c, const struct topic_state *t, struct str
 		return failed(c, rc);
 	c->expected[STORE_X_LABELS] += !topic_extra_is_default(&extra);
 	if (t->packed.replicated != (extra.replicas > 1))
-		return wrong(c, STORE_X_TOPIC, t->rec.name, "replicated or not, other than the topic's settings say");
+		return wrong(c, STORE_X_TOPIC, t->rec.name, "the replication flag does not match the topic's settings");
 	buf_clear(&c->scratch);
 	fsm_put_topic_tail(&t->rec, &extra, &c->scratch);
 	if (!str_eq(t->packed.tail, (struct str){ (const char *)c->scratch.data, c->scratch.len }))
-		return wrong(c, STORE_X_TOPIC, t->rec.name, "another tail than the record's");
+		return wrong(c, STORE_X_TOPIC, t->rec.name, "the cached tail does not match the record");
 	buf_clear(&c->scratch);
 	packed_encode(&t->packed, &c->scratch);
 	if (!str_eq(stored, (struct str){ (const char *)c->scratch.data, c->scratch.len }))
@@ -137,7 +137,7 @@ static int check_topic(struct check *c, struct str key, struct str value)
 	if (rc)
 		return failed(c, rc);
 	if (t.packed.schema_version != (h.count ? h.items[h.count - 1].version : 0))
-		return wrong(c, STORE_X_TOPIC, key, "another schema version than the rows'");
+		return wrong(c, STORE_X_TOPIC, key, "the schema version does not match the rows");
 	return 0;
 }
 
@@ -192,13 +192,13 @@ static int check_replicas(struct check *c, struct str key, struct str value)
 	if (rc)
 		return failed(c, rc);
 	if (!packed.replicated || partition >= packed.count || row.set.epoch == 0)
-		return wrong(c, STORE_X_REPLICAS, key, "copies of a partition that has none");
+		return wrong(c, STORE_X_REPLICAS, key, "replicas recorded for an unreplicated partition");
 	if (row.owner.len && !str_eq(row.set.items[0].id, row.owner))
 		return wrong(c, STORE_X_REPLICAS, key, "the leader does not come first");
 	for (size_t i = 0; i < row.set.count; i++)
 		for (size_t k = 0; k < i; k++)
 			if (str_eq(row.set.items[i].id, row.set.items[k].id))
-				return wrong(c, STORE_X_REPLICAS, key, "two copies on one member");
+				return wrong(c, STORE_X_REPLICAS, key, "two replicas on one member");
 	rc = expect_derived(c, key, &row);
 	if (rc || row.owner.len)
 		return rc;
@@ -277,7 +277,7 @@ static int check_member_row(struct check *c, struct str key, struct str value)
 {
 	struct member_row row;
 	if (!member_row_decode(value, &row))
-		return wrong(c, STORE_X_MEMBER, key, "not a row of this release");
+		return wrong(c, STORE_X_MEMBER, key, "unsupported row format");
 	if (member_row_is_default(&row))
 		return wrong(c, STORE_X_MEMBER, key, "a row of defaults is kept");
 	return check_counts(c, key);
@@ -289,7 +289,7 @@ static int check_held(struct check *c, struct str key, struct str value)
 	const char *nul = memchr(key.p, '\0', key.len);
 	(void)value;
 	if (!nul)
-		return wrong(c, STORE_X_BY_MEMBER, key, "not a place's key");
+		return wrong(c, STORE_X_BY_MEMBER, key, "invalid partition index key");
 	const struct str member = { key.p, (size_t)(nul - key.p) };
 	struct fsm_place_iter it;
 	struct fsm_place first = { 0 };
@@ -297,7 +297,7 @@ static int check_held(struct check *c, struct str key, struct str value)
 	uint32_t partition;
 	const struct str rest = { nul + 1, key.len - member.len - 1 };
 	if (!key_place_parse(rest, &topic, &partition))
-		return wrong(c, STORE_X_BY_MEMBER, key, "not a place's key");
+		return wrong(c, STORE_X_BY_MEMBER, key, "invalid partition index key");
 	int rc = fsm_held_open(&it, c->txn, member, NULL);
 	if (rc == 0)
 		rc = fsm_place_next(&it, &first);
@@ -315,7 +315,7 @@ static int check_member(struct check *c, struct str key, struct str value)
 	int rc = fsm_get_record(&c->reader, STORE_MEMBERS, key, &member_type, &m);
 	if (rc)
 		return failed(c, rc);
-	return str_eq(m.id, key) ? 0 : wrong(c, STORE_MEMBERS, key, "the record is not the one of its key");
+	return str_eq(m.id, key) ? 0 : wrong(c, STORE_MEMBERS, key, "the record does not match its key");
 }
 
 /* ---- users ---- */
@@ -327,7 +327,7 @@ static int check_user(struct check *c, struct str key, struct str value)
 	int rc = fsm_get_record(&c->reader, STORE_USERS, key, &user_type, &u);
 	if (rc)
 		return failed(c, rc);
-	return str_eq(u.username, key) ? 0 : wrong(c, STORE_USERS, key, "the record is not the one of its key");
+	return str_eq(u.username, key) ? 0 : wrong(c, STORE_USERS, key, "the record does not match its key");
 }
 
 /* ---- remotes ---- */
@@ -344,7 +344,7 @@ static int check_remote(struct check *c, struct str key, struct str value)
 	int rc = fsm_get_record(&c->reader, STORE_REMOTES, key, &remote_type, &r);
 	if (rc)
 		return failed(c, rc);
-	return str_eq(r.name, key) ? 0 : wrong(c, STORE_REMOTES, key, "the record is not the one of its key");
+	return str_eq(r.name, key) ? 0 : wrong(c, STORE_REMOTES, key, "the record does not match its key");
 }
 
 /* ---- the whole ---- */
@@ -371,7 +371,7 @@ static int check_row_counts(struct check *c)
 		if (rc)
 			return failed(c, rc);
 		if (n != c->expected[derived[i]])
-			return err_set(c->e, ERR_CORRUPT, "%s: %llu rows, the records ask for %llu",
+			return err_set(c->e, ERR_CORRUPT, "%s: %llu rows, but the records require %llu",
 			               store_db_name(derived[i]), (unsigned long long)n,
 			               (unsigned long long)c->expected[derived[i]]);
 	}
@@ -390,11 +390,11 @@ static int check_digests(struct check *c)
 	if (rc)
 		return failed(c, rc);
 	if (s.schema_bytes != c->schema_bytes)
-		return err_set(c->e, ERR_CORRUPT, "schemas: %llu bytes counted, %llu noted",
+		return err_set(c->e, ERR_CORRUPT, "schemas: %llu bytes counted, %llu recorded",
 		               (unsigned long long)c->schema_bytes, (unsigned long long)s.schema_bytes);
 	for (int db = 0; db < STORE_DB_COUNT; db++)
 		if (kept.db[db] != counted.db[db])
-			return err_set(c->e, ERR_CORRUPT, "%s: digest %016llx counted, %016llx kept",
+			return err_set(c->e, ERR_CORRUPT, "%s: computed digest %016llx, stored digest %016llx",
 			               store_db_name((enum store_db)db), (unsigned long long)counted.db[db],
 			               (unsigned long long)kept.db[db]);
 	return 0;

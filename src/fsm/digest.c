@@ -126,8 +126,8 @@ int fsm_scrub(struct store_txn *txn, enum store_db db, struct err *e)
 		return err_set(e, rc, "bucket %s: %s", store_db_name(db), store_txn_error(txn)->msg);
 	if (sum != s.digest[db])
 		return err_set(e, ERR_CORRUPT,
-		               "bucket %s is damaged: at index %" PRIu64 " its records give %016" PRIx64
-		               ", they were written as %016" PRIx64,
+		               "bucket %s is corrupt: at index %" PRIu64 " its digest is %016" PRIx64
+		               ", expected %016" PRIx64,
 		               store_db_name(db), s.applied, sum, s.digest[db]);
 	return 0;
 }

@@ -57,8 +57,8 @@ static int check_last_writer(struct store_txn *txn, const struct fsm_applied *ap
 	if (!holds && applied->index == 0 && applied->txn_id == 0)
 		return 0;
 	return err_set(e, ERR_CORRUPT,
-	               "the database stands at transaction %" PRIu64 ", its applied index was written by %" PRIu64
-	               ": something else wrote to it",
+	               "the database is at transaction %" PRIu64 ", but its applied index was written by %" PRIu64
+	               ": another program wrote to it",
 	               store_txn_id(txn), applied->txn_id);
 }
 
@@ -234,8 +234,7 @@ static int read_image(struct store *image, const char *path, uint32_t max_entry_
 	if (rc == 0)
 		rc = check_formats(txn, path, e);
 	if (rc == 0 && !holds && applied.txn_id != store_txn_id(txn))
-		rc = err_set(e, ERR_CORRUPT, "%s: not an image of a state machine, or written to by something else",
-		             path);
+		rc = err_set(e, ERR_CORRUPT, "%s: not a state machine snapshot, or modified by another program", path);
 	if (rc == 0 && holds)
 		rc = check_last_writer(txn, &applied, e);
 	if (rc == 0 && holds)

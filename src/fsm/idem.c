@@ -107,7 +107,7 @@ static int drop_old(struct apply *a, struct str key)
 	if (rc)
 		return rc == ERR_NOTFOUND ? 0 : rc;
 	if (!decode(v, &time_ms, &old))
-		return fsm_corrupt(a, STORE_X_IDEM, key, "not a record of this release");
+		return fsm_corrupt(a, STORE_X_IDEM, key, "unsupported record format");
 	return fsm_del(a, STORE_X_IDEM_AT, key_at(at, time_ms, key));
 }
 

@@ -188,11 +188,11 @@ static int load_topic(struct fsm_load *l, struct str key, struct str value, stru
 	if (!str_eq(t.name, key))
 		return refuse(e, "its name is not its key");
 	if (!rule_stored_topic_name(t.name))
-		return refuse(e, "not a topic's name");
+		return refuse(e, "invalid topic name");
 	if (t.partitions < 0 || t.partitions > FSM_PARTITIONS_MAX)
-		return refuse(e, "more partitions than can be held");
+		return refuse(e, "too many partitions");
 	if (t.owner.len && !rule_user_name(t.owner))
-		return refuse(e, "its owner is not a user's name");
+		return refuse(e, "its owner is not a valid user name");
 	return l->store ? fail(l, topic_state_insert(&l->a, &t), e) : 0;
 }
 
@@ -204,7 +204,7 @@ static int load_schema(struct fsm_load *l, struct str key, struct str value, str
 	if (!row_key_parse(key, &topic, &version) || version < 1 || version > UINT32_MAX)
 		return refuse(e, "its key is not topic:version");
 	if (!rule_stored_topic_name(topic))
-		return refuse(e, "not a topic's name");
+		return refuse(e, "invalid topic name");
 	int rc = json_check(value, 0, &l->arena, NULL, e);
 	if (rc || !l->store)
 		return rc;
@@ -368,12 +368,12 @@ static int load_assignment(struct fsm_load *l, struct str key, struct str value,
 	if (!row_key_parse(key, &topic, &partition) || !str_eq(topic, row.topic) || partition != row.partition)
 		return refuse(e, "its key is not that of its topic and partition");
 	if (!rule_stored_topic_name(topic) || partition > PARTITION_MAX)
-		return refuse(e, "its topic or partition can not be held");
+		return refuse(e, "its topic or partition is out of range");
 	out->names_dropped = is_dropped(l, row.owner_id) || is_dropped(l, row.target_id);
 	row.owner_id = renamed(l, row.owner_id, out);
 	row.target_id = renamed(l, row.target_id, out);
 	if (!rule_member_id(row.owner_id) || (row.target_id.len && !rule_member_id(row.target_id)))
-		return refuse(e, "its owner or target is not a member's id");
+		return refuse(e, "its owner or target is not a valid member id");
 	if (!l->store)
 		return 0;
 	const struct place p = {
@@ -399,12 +399,12 @@ static int load_member(struct fsm_load *l, struct str key, struct str value, str
 		return 0;
 	m.id = renamed(l, m.id, out);
 	if (!rule_member_id(m.id))
-		return refuse(e, "not a member's id");
+		return refuse(e, "invalid member id");
 	if (!str_is(m.status, MEMBER_ALIVE) && !str_is(m.status, MEMBER_DEAD))
 		return refuse(e, "its status is neither alive nor dead");
 	m.status = STR_LIT(MEMBER_DEAD);
 	if (!takes_id(l, m.id))
-		return refuse(e, "renamed to a member that is there already");
+		return refuse(e, "renamed to a member that already exists");
 	if (!l->store)
 		return 0;
 	l->has_members = true;
@@ -425,7 +425,7 @@ static int load_removed(struct fsm_load *l, struct str key, struct str value, st
 	if (rc)
 		return rc;
 	if (!rule_member_id(id))
-		return refuse(e, "not a member's id");
+		return refuse(e, "invalid member id");
 	if (!takes_id(l, id))
 		return refuse(e, "a member is renamed to it");
 	return l->store
@@ -468,7 +468,7 @@ static int load_record(struct fsm_load *l, enum store_db db, struct str key, str
                        struct err *e)
 {
 	if (key.len == 0 || key.len > ROW_KEY_MAX)
-		return refuse(e, "its key is longer than any that can be held");
+		return refuse(e, "its key is too long");
 	switch (db) {
 	case STORE_TOPICS: return load_topic(l, key, value, out, e);
 	case STORE_SCHEMAS: return load_schema(l, key, value, e);

@@ -80,7 +80,7 @@ int fsm_read(struct fsm_reader *r, struct store_txn **txn, struct err *e)
 	} else {
 		uint32_t idle = IDLE;
 		if (!atomic_compare_exchange_strong(&r->state, &idle, IN_USE))
-			return err_set(e, ERR_BUSY, "another database is being put in place");
+			return err_set(e, ERR_BUSY, "a snapshot is being installed");
 		if (atomic_load(&r->fsm->closed))
 			rc = err_set(e, ERR_CLOSED, "no database is open");
 		else
@@ -166,7 +166,7 @@ int readers_take_all(struct fsm *f, struct err *e)
 	for (struct fsm_reader *r = f->readers; r; r = r->next) {
 		if (!take(r)) {
 			readers_give_back(f);
-			return err_set(e, ERR_BUSY, "a reader did not end its turn within 2 s");
+			return err_set(e, ERR_BUSY, "a reader did not release its transaction within 2 s");
 		}
 		let_go(r);
 	}

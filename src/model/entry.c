@@ -65,7 +65,7 @@ static int check_header(const struct entry_builder *b, const struct entry_header
 		return err_set(e, ERR_INVALID, "an idempotency key is 1 to %d printable ASCII characters",
 		               IDEM_KEY_MAX);
 	if (h->idem.status < 200 || h->idem.status > 299)
-		return err_set(e, ERR_INVALID, "status %u of a planned answer is not 2xx", (unsigned)h->idem.status);
+		return err_set(e, ERR_INVALID, "status %u of a planned response is not 2xx", (unsigned)h->idem.status);
 	return 0;
 }
 
@@ -117,7 +117,7 @@ int entry_builder_finish(const struct entry_builder *b, const struct entry_heade
 	const size_t head = header_len(h) + idem_len(h);
 	const size_t len = head + b->commands.len;
 	if (len > ENTRY_PAYLOAD_MAX)
-		return err_set(e, ERR_TOO_LARGE, "an entry of %zu bytes is larger than %u; ask for less at once", len,
+		return err_set(e, ERR_TOO_LARGE, "an entry of %zu bytes is larger than %u; split the request", len,
 		               ENTRY_PAYLOAD_MAX);
 	struct slab *s = slab_new(len);
 	uint8_t *p = put_header(s->data, h);
@@ -217,11 +217,11 @@ int entry_decode(const void *bytes, size_t len, struct entry_view *out, struct e
 		v.header.idem.body = take_str(&c, get_le32(take(&c, 4)));
 		if (c.failed || !rule_idem_key(v.header.idem.key) || v.header.idem.status < 200 ||
 		    v.header.idem.status > 299)
-			return err_set(e, ERR_CORRUPT, "an entry's idempotency record is damaged");
+			return err_set(e, ERR_CORRUPT, "an entry's idempotency record is corrupt");
 	}
 	take_commands(&c, &v);
 	if (c.failed)
-		return err_set(e, ERR_CORRUPT, "command %zu of an entry is damaged or cut off", v.count);
+		return err_set(e, ERR_CORRUPT, "command %zu of an entry is corrupt or truncated", v.count);
 	*out = v;
 	return 0;
 }

@@ -55,9 +55,8 @@ static int check_replication(const struct opt_i64 *replicas, const struct opt_i6
 	if (replicas->set && (replicas->value < 1 || replicas->value > TOPIC_REPLICAS_MAX))
 		return rules_refuse(f, e, "replicas", "must be 1 to %d", TOPIC_REPLICAS_MAX);
 	if (lag->set && lag->value < 0)
-		return rules_refuse(
-		    f, e, "replica_lag",
-		    "must be the number of entries a copy may lack and be in sync, or 0 for the setting");
+		return rules_refuse(f, e, "replica_lag",
+		                    "must be the maximum lag of an in-sync replica, or 0 for the cluster setting");
 	return 0;
 }
 
@@ -132,7 +131,8 @@ int rules_check_topic_alter(const struct topic_alter *b, struct record_fault *f,
 		                    "or labels");
 	int rc;
 	if (b->partitions.value < 0 || b->partitions.value > TOPIC_PARTITIONS_MAX)
-		return rules_refuse(f, e, "partitions", "must be more than now and at most %d", TOPIC_PARTITIONS_MAX);
+		return rules_refuse(f, e, "partitions", "must be greater than the current count and at most %d",
+		                    TOPIC_PARTITIONS_MAX);
 	if ((rc = check_retention(&b->retention_ms, f, e)) ||
 	    (rc = check_not_negative(&b->max_in_flight_per_partition, "max_in_flight_per_partition", f, e)) ||
 	    (rc = check_not_negative(&b->max_acked_ahead_per_partition, "max_acked_ahead_per_partition", f, e)) ||

@@ -165,7 +165,7 @@ static void on_limit(struct ev_loop *loop, ev_timer *w, int revents)
 	(void)revents;
 	struct incoming *in = CONTAINER_OF(w, struct incoming, limit);
 	struct err why;
-	err_set(&why, ERR_TIMEOUT, "it did not finish the hello within %d ms", NET_ACCEPT_HELLO_MS);
+	err_set(&why, ERR_TIMEOUT, "the peer did not finish the handshake within %d ms", NET_ACCEPT_HELLO_MS);
 	drop_misfit(in, &why);
 }
 

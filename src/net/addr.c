@@ -24,11 +24,11 @@ static const char *explain(const char *text)
 	if (!u64_parse(str_of(colon + 1), &port) || port > 65535)
 		return "the port must be a number from 1 to 65535";
 	if (port == 0)
-		return "port 0 is no address others could use, give a fixed port from 1 to 65535";
+		return "port 0 cannot be advertised; use a fixed port from 1 to 65535";
 	if (colon == text)
-		return "the host is missing, 0.0.0.0 stands for every address of this machine";
+		return "the host is missing; use 0.0.0.0 for all interfaces";
 	if (bracketed)
-		return "what stands in brackets is no IPv6 address";
+		return "the text in brackets is not an IPv6 address";
 	if (colon - text > NET_HOST_MAX)
 		return "a host has at most 253 bytes";
 	return "a host is an IPv4 address or a name of letters, digits, '.', '-' and '_'";
@@ -44,7 +44,7 @@ int net_addr_parse(const char *text, struct net_addr *out, struct err *e)
 	struct host_port hp;
 	if (!host_port_parse(str_of(text), &hp)) {
 		char shown[128];
-		return err_set(e, ERR_INVALID, "\"%s\" is no address: %s",
+		return err_set(e, ERR_INVALID, "\"%s\" is not a valid address: %s",
 		               log_quote(shown, sizeof(shown), text, strlen(text)), explain(text));
 	}
 	assert(hp.host.len <= NET_HOST_MAX);
@@ -191,10 +191,9 @@ int net_listen(const char *addr, int *out, struct err *e)
 			break;
 	}
 	if (errnum == EADDRINUSE)
-		return err_set(e, ERR_BUSY, "%s is taken by another process; stop that one or choose another port",
-		               addr);
+		return err_set(e, ERR_BUSY, "%s is in use by another process; stop it or choose another port", addr);
 	if (errnum == EADDRNOTAVAIL || errnum == EAFNOSUPPORT)
-		return err_set(e, ERR_INVALID, "%s is no address of this machine", addr);
+		return err_set(e, ERR_INVALID, "%s is not an address of this machine", addr);
 	return err_set_errno(e, ERR_SYSTEM, errnum, "cannot listen on %s", addr);
 }
 

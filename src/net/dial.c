@@ -309,7 +309,7 @@ static void on_timer(struct ev_loop *loop, ev_timer *w, int revents)
 		return;
 	case DIAL_CONNECTING: connect_failed(d, ETIMEDOUT); return;
 	case DIAL_HELLO:
-		err_set(&e, ERR_TIMEOUT, "%s did not finish the hello within %d ms", d->text, HELLO_MS);
+		err_set(&e, ERR_TIMEOUT, "%s did not finish the handshake within %d ms", d->text, HELLO_MS);
 		fail(d, false, &e);
 		return;
 	case DIAL_UP: return;

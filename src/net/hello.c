@@ -52,7 +52,7 @@ static int refuse_cluster(struct net_exchange *x, uint64_t theirs, struct err *e
 	x->expected = 0;
 	return err_set(e, ERR_IDENTITY,
 	               "it belongs to cluster %016" PRIx64 " and this node to cluster %016" PRIx64
-	               "; correct --peers or --join, or give the node that is wrong here an empty data directory",
+	               "; correct --peers or --join, or give the misplaced node an empty data directory",
 	               theirs, x->self.cluster_id);
 }
 
@@ -234,21 +234,20 @@ static void keep_hello(struct net_exchange *x, bool of_dialler, const uint8_t *b
 static int read_refusal(struct net_exchange *x, const uint8_t *body, size_t len, struct err *e)
 {
 	static const char *const texts[] = {
-		[NET_REFUSED_FORMAT] = "it does not understand this node's hello",
-		[NET_REFUSED_VERSION] =
-		    "it speaks another version of the protocol between nodes; upgrade the older node",
+		[NET_REFUSED_FORMAT] = "the peer does not understand this node's handshake",
+		[NET_REFUSED_VERSION] = "the peer uses a different protocol version; upgrade the older node",
 		[NET_REFUSED_CLUSTER] =
 		    "it belongs to another cluster; correct --peers or --join, or give this node an "
 		    "empty data directory",
-		[NET_REFUSED_SELF] =
-		    "it has this node's own id; ids are unique, and no peer's address may lead back here",
-		[NET_REFUSED_PURPOSE] = "its release does not know what this node asks for; upgrade it",
+		[NET_REFUSED_SELF] = "the peer has this node's own id; use unique ids, and check that no peer address "
+		                     "points to this node",
+		[NET_REFUSED_PURPOSE] = "the peer's release does not support this request; upgrade it",
 		[NET_REFUSED_NO_SECRET] = "it has a cluster secret and this node has none; give all nodes the same "
 					  "--cluster-secret-file",
 		[NET_REFUSED_SECRET] = "it has no cluster secret and this node has one; give all nodes the same "
 				       "--cluster-secret-file",
 		[NET_REFUSED_PROOF] =
-		    "its cluster secret is another one; give all nodes the same --cluster-secret-file",
+		    "the peer has a different cluster secret; give all nodes the same --cluster-secret-file",
 		[NET_REFUSED_NAME] = "it finds neither this node's id nor its address in this node's "
 				     "--cluster-tls-cert",
 	};

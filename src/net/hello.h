@@ -45,14 +45,15 @@ enum net_hello_frame {
 #define NET_REFUSAL_MAP(X)                                                                                             \
 	X(NONE, 0, "not refused")                                                                                      \
 	X(FORMAT, 1, "it does not speak this protocol; is this the cluster port of a veenad?")                         \
-	X(VERSION, 2, "it speaks another version of the protocol between nodes; upgrade the older node")               \
+	X(VERSION, 2, "the peer uses a different protocol version; upgrade the older node")                            \
 	X(CLUSTER, 3, "it belongs to another cluster")                                                                 \
-	X(SELF, 4, "it has this node's own id; ids are unique, and no peer's address may lead back here")              \
-	X(PURPOSE, 5, "it asks for something this release does not know")                                              \
+	X(SELF, 4,                                                                                                     \
+	  "the peer has this node's own id; use unique ids, and check that no peer address points to this node")       \
+	X(PURPOSE, 5, "the peer requested a feature that this release does not support")                               \
 	X(NO_SECRET, 6,                                                                                                \
 	  "it has no cluster secret and this node has one; give all nodes the same --cluster-secret-file")             \
 	X(SECRET, 7, "it has a cluster secret and this node has none; give all nodes the same --cluster-secret-file")  \
-	X(PROOF, 8, "its cluster secret is another one; give all nodes the same --cluster-secret-file")                \
+	X(PROOF, 8, "the peer has a different cluster secret; give all nodes the same --cluster-secret-file")          \
 	X(NAME, 9,                                                                                                     \
 	  "its certificate names neither its id nor its address; give each node a --cluster-tls-cert of its own")
 

@@ -159,7 +159,7 @@ static bool begin_body(struct net_link *l)
 		return false;
 	}
 	if (get_le16(l->header + 6) != 0) {
-		err_set(&why, ERR_CORRUPT, "these are no frames of this protocol");
+		err_set(&why, ERR_CORRUPT, "the data is not a valid peer protocol frame");
 		end_link(l, &why);
 		return false;
 	}

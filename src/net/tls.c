@@ -101,7 +101,7 @@ static int use_authority(SSL_CTX *ctx, const char *path, struct err *e)
 	STACK_OF(X509_NAME) *const names = SSL_load_client_CA_file(path);
 	if (!names || SSL_CTX_load_verify_file(ctx, path) != 1) {
 		sk_X509_NAME_pop_free(names, X509_NAME_free);
-		return err_set(e, ERR_INVALID, "cannot use the authority's certificates in %s: %s", path,
+		return err_set(e, ERR_INVALID, "cannot use the CA certificates in %s: %s", path,
 		               take_reason(why, sizeof(why)));
 	}
 	SSL_CTX_set_client_CA_list(ctx, names); /* takes them */
@@ -277,7 +277,7 @@ static ssize_t fail_protocol(struct net_tls_session *s)
 	(void)take_reason(reason, sizeof(reason));
 	s->is_http = is_http;
 	if (is_alien && !SSL_is_init_finished(s->ssl))
-		(void)snprintf(s->why, sizeof(s->why), "it does not speak TLS, or none that is allowed here");
+		(void)snprintf(s->why, sizeof(s->why), "the peer does not speak TLS, or uses an unsupported version");
 	else if (is_unverified)
 		(void)snprintf(s->why, sizeof(s->why), "its certificate is refused: %s",
 		               X509_verify_cert_error_string(verified));

@@ -73,7 +73,7 @@ static void lose_sync(struct node *n, const struct err *e)
 	snprintf(n->sync_reason, sizeof(n->sync_reason), "fsm.mdb: %.200s", e->msg);
 	atomic_store_explicit(&n->sync_failed, true, memory_order_release);
 	log_error("metastore: stopped, fsm.mdb could not be synced",
-	          "reason=\"%s\" remedy=\"mend the disk, then start again: it is rebuilt\"", e->msg);
+	          "reason=\"%s\" remedy=\"fix the disk and restart; the database is then rebuilt\"", e->msg);
 }
 
 static void run_sync_job(struct job *j)
@@ -278,7 +278,7 @@ static void stop_applying(struct node *n, const struct err *e)
 	log_error("metastore: stopped applying raft entries",
 	          "index=%" PRIu64 " type=%u build=%s reason=\"%s\" remedy=\"%s\"", failed->index,
 	          failed->kind == ENTRY_COMMAND ? entry_max_type(failed->data, failed->len) : 0, n->o.build, e->msg,
-	          e->code == ERR_VERSION ? "start the release the cluster runs" : "mend the disk, then start again");
+	          e->code == ERR_VERSION ? "start the release the cluster runs" : "fix the disk and restart");
 	atomic_store_explicit(&n->apply_failed, true, memory_order_release);
 	want_turn_at(n, 0); /* what is in hand is answered by the next turn, which finds the thread stopped */
 	wake_signal(&n->wake);

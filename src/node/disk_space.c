@@ -41,7 +41,7 @@ static void say(const struct node *n, const struct node_room *now, const char *h
 	if (now->low)
 		log_warn("disk.low",
 		         "dir=%s free=%" PRIu64 " reusable=%" PRIu64 " reserve=%" PRIu64
-		         " note=\"%s\" remedy=\"make room, or delete topics\"",
+		         " note=\"%s\" remedy=\"free disk space, or delete topics\"",
 		         n->o.data_dir, now->free_bytes, now->reusable_bytes, now->reserve_bytes, how);
 	else
 		log_info("disk.room", "dir=%s free=%" PRIu64 " reusable=%" PRIu64, n->o.data_dir, now->free_bytes,
@@ -63,7 +63,7 @@ static void judge(struct node *n)
 	now.low = now.free_bytes < now.reserve_bytes && now.reusable_bytes < now.reserve_bytes - now.free_bytes;
 	now.out = now.free_bytes < now.reserve_bytes / NODE_ROOM_LAST;
 	if (now.low != r->shown.low)
-		say(n, &now, "creates are refused, deletes pass");
+		say(n, &now, "creates are refused; deletes still work");
 	r->shown = now;
 }
 

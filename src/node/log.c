@@ -180,7 +180,7 @@ static void fail(struct node *n, int rc, const struct err *e)
 	n->log.failed = rc;
 	snprintf(n->log_reason, sizeof(n->log_reason), "raft log: %.200s", e->msg);
 	atomic_store_explicit(&n->log_failed, true, memory_order_release);
-	log_error("metastore: stopped writing the raft log", "reason=\"%s\" remedy=\"mend the disk, then start again\"",
+	log_error("metastore: stopped writing the raft log", "reason=\"%s\" remedy=\"fix the disk and restart\"",
 	          e->msg);
 }
 

@@ -136,7 +136,7 @@ static void judge_progress(const struct node_status *s, raft_index applied, char
 	if (must == 0)
 		snprintf(why, cap,
 		         s->role == RAFT_LEADER ? "nothing was committed in this term yet"
-		                                : "no leader has said since the start how far the cluster is");
+		                                : "no leader has reported its commit index since this node started");
 	else if (applied < must)
 		snprintf(why, cap, "applied %" PRIu64 " of %" PRIu64, applied, must);
 }
@@ -206,7 +206,7 @@ uint64_t node_start_turn(struct node *n)
 	enter(start, NODE_START_LATE);
 	log_warn("start.not_reconciled",
 	         "after_s=%" PRIu32 " applied=%" PRIu64 " of=%" PRIu64
-	         " note=\"creates pass; nothing is removed on the word of this replica until it has caught up\"",
+	         " note=\"creates are allowed; this replica confirms no deletion until it has caught up\"",
 	         n->o.create_gate_s, fsm_applied_index(n->fsm), start->goal);
 	return UINT64_MAX;
 }

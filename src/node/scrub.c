@@ -25,7 +25,8 @@ void node_found_damage(struct node *n, const char *where, const char *what)
 	if (store_distrust(fsm_store(n->fsm), &e) != 0)
 		log_error("scrub.mark_not_removed", "error=\"%s\" remedy=\"remove fsm.mark by hand\"", e.msg);
 	log_error("metastore: stopped, fsm.mdb is damaged",
-	          "where=\"%s\" reason=\"%s\" remedy=\"look at disk and memory, then start again: it is rebuilt\"",
+	          "where=\"%s\" reason=\"%s\" remedy=\"check the disk and memory, then restart; the database is then "
+	          "rebuilt\"",
 	          where, what);
 	atomic_store_explicit(&n->scrub.failed, true, memory_order_release);
 	wake_signal(&n->wake);

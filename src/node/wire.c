@@ -240,10 +240,10 @@ int wire_get_msg(struct slab *slab, const uint8_t *body, size_t len, struct aren
 		m.data_len = data.len;
 		m.slab = slab;
 		if (m.type != RAFT_MSG_SNAPSHOT)
-			mp_read_fail(&r, "bytes of an image in a message that has none");
+			mp_read_fail(&r, "unexpected snapshot data in the message");
 	}
 	if (!mp_read_end(&r))
-		return err_set(e, ERR_CORRUPT, "raft message: %s", r.error ? r.error : "bytes behind it");
+		return err_set(e, ERR_CORRUPT, "raft message: %s", r.error ? r.error : "trailing bytes");
 	*cluster_id = cluster;
 	*out = m;
 	return 0;

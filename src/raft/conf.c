@@ -26,7 +26,7 @@ static bool is_text(const char *s, size_t max)
 int conf_check(const struct raft_conf *c, struct err *e)
 {
 	if (c->count == 0 || c->count > RAFT_SERVERS_MAX)
-		return err_set(e, ERR_INVALID, "configuration of %u servers, allowed are 1 to %d", c->count,
+		return err_set(e, ERR_INVALID, "the configuration has %u servers; it must have 1 to %d", c->count,
 		               RAFT_SERVERS_MAX);
 	bool voter = false;
 	for (uint32_t i = 0; i < c->count; i++) {
@@ -141,20 +141,20 @@ int raft_conf_decode(const void *bytes, size_t len, struct raft_conf *out, struc
 	struct rest r = { .p = bytes, .len = len };
 	const uint8_t *head = take(&r, 2);
 	if (!head)
-		return err_set(e, ERR_CORRUPT, "configuration is cut off");
+		return err_set(e, ERR_CORRUPT, "the configuration is truncated");
 	if (head[0] != CONF_VERSION)
 		return err_set(e, ERR_VERSION, "configuration has format %u, this release reads %d", head[0],
 		               CONF_VERSION);
 	if (head[1] > RAFT_SERVERS_MAX)
-		return err_set(e, ERR_CORRUPT, "configuration of %u servers, allowed are 1 to %d", head[1],
+		return err_set(e, ERR_CORRUPT, "the configuration has %u servers; it must have 1 to %d", head[1],
 		               RAFT_SERVERS_MAX);
 	struct raft_conf c = { .count = head[1] };
 	for (uint32_t i = 0; i < c.count; i++) {
 		if (!take_server(&r, &c.servers[i]))
-			return err_set(e, ERR_CORRUPT, "server %u of the configuration is damaged", i);
+			return err_set(e, ERR_CORRUPT, "server %u of the configuration is corrupt", i);
 	}
 	if (r.len > 0)
-		return err_set(e, ERR_CORRUPT, "%zu bytes behind the configuration", r.len);
+		return err_set(e, ERR_CORRUPT, "%zu trailing bytes after the configuration", r.len);
 	struct err why = { 0 };
 	if (conf_check(&c, &why))
 		return err_set(e, ERR_CORRUPT, "%s", why.msg);

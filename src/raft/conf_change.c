@@ -27,7 +27,7 @@ static int add_learner(struct raft_conf *c, const struct raft_server *s, struct 
 	if (raft_conf_find(c, s->id) || raft_conf_find_name(c, s->name))
 		return err_set(e, ERR_EXISTS, "%s is in the configuration already", s->name);
 	if (c->count == RAFT_SERVERS_MAX)
-		return err_set(e, ERR_INVALID, "the configuration has %d servers, more are not allowed",
+		return err_set(e, ERR_INVALID, "the configuration already has the maximum of %d servers",
 		               RAFT_SERVERS_MAX);
 	c->servers[c->count] = *s;
 	c->servers[c->count++].voter = false;
@@ -42,7 +42,7 @@ static int promote(struct raft *r, struct raft_server *at, struct err *e)
 	if (at->voter || !p)
 		return err_set(e, ERR_EXISTS, "%s is a voter already", at->name);
 	if (!peer_is_active(r, p))
-		return err_set(e, ERR_INVALID, "%s does not answer", at->name);
+		return err_set(e, ERR_INVALID, "%s does not respond", at->name);
 	const uint64_t lag = r->log.last - p->match;
 	if (p->state == PEER_SNAPSHOT || lag > RAFT_LAG_MAX)
 		return err_set(e, ERR_INVALID, "%s is %" PRIu64 " entries behind", at->name, lag);
@@ -101,14 +101,14 @@ int raft_change_conf(struct raft *r, enum raft_change change, const struct raft_
 {
 	ready_recycle(r);
 	if (r->role != RAFT_LEADER)
-		return err_set(e, ERR_NOT_LEADER, "this node does not lead");
+		return err_set(e, ERR_NOT_LEADER, "this node is not the leader");
 	const struct conf_at *now = conf_in_force(r);
 	if (!lead_has_committed(r))
 		return err_set(e, ERR_BUSY, "this leader has not yet committed an entry of its term");
 	if (now->index > r->log.commit)
-		return err_set(e, ERR_BUSY, "another change of the configuration is under way");
+		return err_set(e, ERR_BUSY, "another configuration change is in progress");
 	if (r->transfer.to != 0)
-		return err_set(e, ERR_BUSY, "leadership is being handed over");
+		return err_set(e, ERR_BUSY, "a leadership transfer is in progress");
 	struct raft_conf next = now->conf;
 	int rc = edit(r, &next, change, s, e);
 	if (rc)
@@ -131,7 +131,7 @@ int raft_bootstrap(struct raft *r, const struct raft_conf *c, struct err *e)
 	if (conf_in_force(r) || r->log.last > 0)
 		return err_set(e, ERR_EXISTS, "this node belongs to a cluster already");
 	if (c->count > RAFT_SERVERS_MAX)
-		return err_set(e, ERR_INVALID, "%u servers, allowed are 1 to %d", c->count, RAFT_SERVERS_MAX);
+		return err_set(e, ERR_INVALID, "%u servers; there must be 1 to %d", c->count, RAFT_SERVERS_MAX);
 	struct raft_conf conf = *c;
 	conf_sort(&conf);
 	const int rc = conf_check(&conf, e);

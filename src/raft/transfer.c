@@ -61,18 +61,19 @@ static int refuse(const struct raft *r, enum raft_heir why, node_id to, uint64_t
 {
 	switch (why) {
 	case RAFT_HEIR_FIT: return 0;
-	case RAFT_HEIR_NOT_LEADER: return err_set(e, ERR_NOT_LEADER, "this node does not lead");
+	case RAFT_HEIR_NOT_LEADER: return err_set(e, ERR_NOT_LEADER, "this node is not the leader");
 	case RAFT_HEIR_BUSY:
-		return err_set(e, ERR_BUSY, "leadership is being handed to %s already", name_of(r, r->transfer.to));
-	case RAFT_HEIR_SELF: return err_set(e, ERR_INVALID, "this node leads already");
+		return err_set(e, ERR_BUSY, "a leadership transfer to %s is already in progress",
+		               name_of(r, r->transfer.to));
+	case RAFT_HEIR_SELF: return err_set(e, ERR_INVALID, "this node is already the leader");
 	case RAFT_HEIR_UNKNOWN: return err_set(e, ERR_NOTFOUND, "no such server in the configuration");
 	case RAFT_HEIR_LEARNER: return err_set(e, ERR_INVALID, "%s is a learner and cannot lead", name_of(r, to));
-	case RAFT_HEIR_SILENT: return err_set(e, ERR_INVALID, "%s does not answer", name_of(r, to));
+	case RAFT_HEIR_SILENT: return err_set(e, ERR_INVALID, "%s does not respond", name_of(r, to));
 	case RAFT_HEIR_BEHIND: return err_set(e, ERR_INVALID, "%s is %" PRIu64 " entries behind", name_of(r, to), lag);
 	case RAFT_HEIR_NO_OTHER: return err_set(e, ERR_NOTFOUND, "there is no other voter");
 	case RAFT_HEIR_NONE_FIT: break;
 	}
-	return err_set(e, ERR_INVALID, "no other voter answers and is caught up");
+	return err_set(e, ERR_INVALID, "no other voter is reachable and caught up");
 }
 
 int raft_transfer(struct raft *r, node_id to, struct err *e)

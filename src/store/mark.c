@@ -206,7 +206,7 @@ static void judge_mark(const struct mark *m, const struct stat *st, const struct
 		if (m->txn_id == info->txn_id)
 			decide(v, STORE_TRUSTED, "closed clean at transaction %" PRIu64, m->txn_id);
 		else
-			decide(v, STORE_UNTRUSTED, "closed clean at transaction %" PRIu64 ", stands at %" PRIu64,
+			decide(v, STORE_UNTRUSTED, "closed clean at transaction %" PRIu64 ", but is now at %" PRIu64,
 			       m->txn_id, info->txn_id);
 		v->clean = v->trust == STORE_TRUSTED;
 		return;

@@ -65,9 +65,9 @@ static int read_metas(int fd, const char *path, uint64_t length, struct store_fi
 		               META_VERSION);
 	if (!read_meta(fd, (off_t)m[0].page_size, &m[1]))
 		return errno ? err_set_errno(e, ERR_IO, errno, "%s: cannot read", path)
-		             : err_set(e, ERR_CORRUPT, "%s: cut short inside its second page", path);
+		             : err_set(e, ERR_CORRUPT, "%s: truncated inside its second page", path);
 	if (m[1].magic != META_MAGIC || m[1].version != META_VERSION || m[1].page_size != m[0].page_size)
-		return err_set(e, ERR_CORRUPT, "%s: its second page is no meta page", path);
+		return err_set(e, ERR_CORRUPT, "%s: its second page is not a meta page", path);
 
 	const struct meta *newest = m[1].txn_id > m[0].txn_id ? &m[1] : &m[0];
 	out->txn_id = newest->txn_id;
@@ -75,7 +75,7 @@ static int read_metas(int fd, const char *path, uint64_t length, struct store_fi
 	out->page_size = newest->page_size;
 	out->length = length;
 	if (newest->last_page >= length / newest->page_size)
-		return err_set(e, ERR_CORRUPT, "%s: cut short: %llu bytes, but page %llu of %u bytes is in use", path,
+		return err_set(e, ERR_CORRUPT, "%s: truncated: %llu bytes, but page %llu of %u bytes is in use", path,
 		               (unsigned long long)length, (unsigned long long)newest->last_page, newest->page_size);
 	return 0;
 }
@@ -95,7 +95,7 @@ int store_pad_image(int fd, off_t from, struct err *e)
 	if (end >= want)
 		return 0;
 	if (ftruncate(fd, want) != 0 || lseek(fd, want, SEEK_SET) != want)
-		return err_set_errno(e, store_code(errno), errno, "cannot make room behind the copy of a database");
+		return err_set_errno(e, store_code(errno), errno, "cannot extend the database copy");
 	return 0;
 }
 

@@ -90,7 +90,7 @@ static void on_disorder(MDB_env *env, const char *what)
 	struct err ignored; /* nobody is left to hear it */
 	(void)store_distrust(s, &ignored);
 	log_error("metastore: stopped, fsm.mdb is damaged",
-	          "file=%s reason=\"%s\" remedy=\"start again: it is rebuilt\"", s->path, what);
+	          "file=%s reason=\"%s\" remedy=\"restart; the database is then rebuilt\"", s->path, what);
 	log_stop();
 	_exit(is_file_backed(s) ? STORE_EXIT_DAMAGED : 1);
 }

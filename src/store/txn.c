@@ -64,7 +64,7 @@ int store_renew_read(struct store_txn *t, struct err *e)
 {
 	assert(!t->writes);
 	int rc = mdb_txn_renew(t->txn);
-	return rc ? store_fail(e, rc, "%s: cannot go on reading", t->store->path) : 0;
+	return rc ? store_fail(e, rc, "%s: cannot renew a read transaction", t->store->path) : 0;
 }
 
 /* ---- writing ---- */

@@ -119,14 +119,13 @@ static int judge(const struct wal *w, const uint8_t *bytes, struct wal_slots *ou
 	if (!good[0] && !good[1])
 		return err_set(e, ERR_CORRUPT,
 		               "%s/" WAL_SLOTS_NAME
-		               ": both slots are damaged (offsets 0 and %u): term and vote are lost" WAL_REMEDY,
+		               ": both slots are corrupt (offsets 0 and %u): term and vote are lost" WAL_REMEDY,
 		               w->dir, WAL_SLOT_STRIDE);
 	if (!good[0] || !good[1]) {
 		const unsigned bad = good[0] ? 1 : 0;
 		return err_set(e, ERR_CORRUPT,
-		               "%s/" WAL_SLOTS_NAME
-		               ": slot %u at offset %u is damaged and may have held the newest vote "
-		               "(the other has write %llu, term %llu)" WAL_REMEDY,
+		               "%s/" WAL_SLOTS_NAME ": slot %u at offset %u is corrupt and may have held the newest "
+		                                    "vote (the other has write %llu, term %llu)" WAL_REMEDY,
 		               w->dir, bad, bad * WAL_SLOT_STRIDE, (unsigned long long)slots[!bad].seq,
 		               (unsigned long long)slots[!bad].term);
 	}

@@ -39,7 +39,7 @@ static int corrupt(const struct reader *r, uint64_t offset, raft_index index, co
 {
 	char name[WAL_NAME_BYTES];
 	wal_segment_name(r->segment, name);
-	return err_set(e, ERR_CORRUPT, "%s/%s: damaged at offset %" PRIu64 ", index %" PRIu64 ": %s" WAL_REMEDY,
+	return err_set(e, ERR_CORRUPT, "%s/%s: corrupt at offset %" PRIu64 ", index %" PRIu64 ": %s" WAL_REMEDY,
 	               r->w->dir, name, offset, index, why);
 }
 
@@ -108,7 +108,7 @@ static int read_record(struct reader *r, uint64_t offset, raft_index index, stru
 		return rc;
 	size_t avail = (size_t)(r->chunk_at + r->chunk->len - offset);
 	if (avail < WAL_RECORD_BYTES || !wal_record_peek(r->chunk->data + (offset - r->chunk_at), &r->record))
-		return corrupt(r, offset, index, "no record stands here", e);
+		return corrupt(r, offset, index, "no record at this offset", e);
 	rc = fetch(r, offset, (size_t)wal_record_size(r->record.len), e);
 	if (rc)
 		return rc;

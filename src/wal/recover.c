@@ -45,7 +45,7 @@ static int damaged(const struct walk *k, uint64_t segment, uint32_t offset, raft
 {
 	char name[WAL_NAME_BYTES];
 	wal_segment_name(segment, name);
-	return err_set(e, ERR_CORRUPT, "%s/%s: damaged at offset %" PRIu32 ", index %" PRIu64 ": %s" WAL_REMEDY,
+	return err_set(e, ERR_CORRUPT, "%s/%s: corrupt at offset %" PRIu32 ", index %" PRIu64 ": %s" WAL_REMEDY,
 	               k->w->dir, name, offset, index, why);
 }
 
@@ -226,8 +226,7 @@ static int take_record(struct walk *k, const struct wal_record *r, struct err *e
 	struct wal_live *l = &k->w->live;
 	const struct wal_pos at = { k->w->end.segment, k->at };
 	if (r->index > l->last_index + 1)
-		return damaged(k, at.segment, at.offset, l->last_index + 1,
-		               "entries are missing before the one that stands here", e);
+		return damaged(k, at.segment, at.offset, l->last_index + 1, "entries are missing before this one", e);
 	if (r->index <= l->base_index) {
 		if (!k->may_lower)
 			return damaged(k, at.segment, at.offset, r->index, "it lies before the beginning of the log",
@@ -235,8 +234,8 @@ static int take_record(struct walk *k, const struct wal_record *r, struct err *e
 		wal_live_restart(l, r->index - 1, r->prev_term);
 		k->f->conf_count = 0;
 	} else if (r->prev_term != wal_live_term(l, r->index - 1)) {
-		return damaged(k, at.segment, at.offset, r->index, "the entry before it has another term than it says",
-		               e);
+		return damaged(k, at.segment, at.offset, r->index,
+		               "its previous term does not match the entry before it", e);
 	}
 	if (r->term < r->prev_term)
 		return damaged(k, at.segment, at.offset, r->index, "its term is lower than that of the entry before it",
@@ -418,13 +417,14 @@ int wal_examine(struct wal *w, struct wal_found *f, struct err *e)
 		if (k.slots.found && !k.slots.is_initial)
 			return err_set(
 			    e, ERR_CORRUPT,
-			    "%s: no segment beside term and vote: offset 0, index 1: the log is lost" WAL_REMEDY,
+			    "%s: term and vote exist, but no segment: offset 0, index 1: the log is lost" WAL_REMEDY,
 			    w->dir);
 		return 0;
 	}
 	if (!k.slots.found)
 		return err_set(e, ERR_CORRUPT,
-		               "%s/" WAL_SLOTS_NAME " is missing beside a log: term and vote are lost" WAL_REMEDY,
+		               "%s/" WAL_SLOTS_NAME
+		               " is missing although a log exists: term and vote are lost" WAL_REMEDY,
 		               w->dir);
 
 	rc = read_headers(&k, e);

@@ -162,8 +162,7 @@ struct wal_slot {
 
 /* What an operator can do when the log or the vote is not what was written: nothing else is safe, since what is lost
  * may have been acknowledged. Stands at the end of every such refusal. */
-#define WAL_REMEDY                                                                                                     \
-	"; put the files of wal/ back as they were, or move the data directory away and join anew with an empty one"
+#define WAL_REMEDY "; restore the files of wal/, or move the data directory away and rejoin with an empty one"
 #define WAL_REMEDY_VERSION "; start the release that wrote it"
 #define WAL_SLOT_STRIDE 4096u /* from one slot of term and vote to the other */
 

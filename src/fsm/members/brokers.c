@@ -24,7 +24,8 @@ static int gather_held(struct apply *a, struct str id, struct fsm_place **out, s
 	rc = fsm_held_open(&it, a->txn, id, NULL);
 	while (rc == 0 && (rc = fsm_place_next(&it, &at)) == 0) {
 		if (n == room) {
-			rc = fsm_corrupt(a, STORE_X_MEMBER, id, "it counts fewer partitions than name the member");
+			rc = fsm_corrupt(a, STORE_X_MEMBER, id,
+			                 "its partition count is lower than the number of assignments");
 			break;
 		}
 		at.topic = arena_str(a->arena, at.topic);

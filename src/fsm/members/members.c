@@ -265,7 +265,7 @@ int fsm_member_labels(struct apply *a, const void *command)
 	if (rc)
 		return rc;
 	if (fsm_merge_member_labels(row.labels, &c->labels, a->arena, &merged) != 0)
-		return fsm_corrupt(a, STORE_X_MEMBER, c->id, "its labels are not those of this release");
+		return fsm_corrupt(a, STORE_X_MEMBER, c->id, "its labels have an unsupported format");
 	if (rules_check_labels(&c->labels, "labels", NULL, NULL) != 0)
 		return FSM_INVALID;
 	if (merged.count > LABELS_MAX)

@@ -115,7 +115,7 @@ int replicas_load(struct apply *a, struct str topic, uint32_t partition, struct 
 	*out = (struct fsm_replicas){ 0 };
 	if (rc)
 		return rc == ERR_NOTFOUND ? 0 : rc;
-	return decode(row, out) ? 0 : fsm_corrupt(a, STORE_X_REPLICAS, at, "not a row of this release");
+	return decode(row, out) ? 0 : fsm_corrupt(a, STORE_X_REPLICAS, at, "unsupported row format");
 }
 
 int replicas_save(struct apply *a, const struct place *before, const struct place *now)

@@ -71,7 +71,7 @@ int member_row_load(struct apply *a, struct str id, struct member_row *out)
 	}
 	if (rc)
 		return rc;
-	return member_row_decode(v, out) ? 0 : fsm_corrupt(a, STORE_X_MEMBER, id, "not a row of this release");
+	return member_row_decode(v, out) ? 0 : fsm_corrupt(a, STORE_X_MEMBER, id, "unsupported row format");
 }
 
 int member_row_store(struct apply *a, struct str id, const struct member_row *row)
@@ -348,7 +348,7 @@ int place_load(struct apply *a, struct str topic, int64_t partition, struct plac
 		return rc;
 	if (has_row && (partition > PARTITION_MAX || !str_eq(row.topic, topic) || row.partition != partition ||
 	                row.owner_id.len == 0))
-		return fsm_corrupt(a, STORE_ASSIGNMENTS, at, "the row is not the one of its key");
+		return fsm_corrupt(a, STORE_ASSIGNMENTS, at, "the row does not match its key");
 	if (partition < 0 || partition > PARTITION_MAX)
 		return ERR_NOTFOUND;
 	*out = (struct place){ topic, (uint32_t)partition, row.owner_id, row.target_id, { 0 } };

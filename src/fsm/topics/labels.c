@@ -23,7 +23,7 @@ int fsm_get_topic_extra(struct store_txn *txn, struct str name, struct arena *ar
 int topic_extra_load(struct apply *a, struct str name, struct topic_extra *out)
 {
 	int rc = get_extra(a->txn, name, a->arena, out);
-	return rc == ERR_CORRUPT ? fsm_corrupt(a, STORE_X_LABELS, name, "not a row of this release") : rc;
+	return rc == ERR_CORRUPT ? fsm_corrupt(a, STORE_X_LABELS, name, "unsupported row format") : rc;
 }
 
 bool topic_extra_is_default(const struct topic_extra *x)

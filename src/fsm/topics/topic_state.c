@@ -15,7 +15,7 @@ int packed_load(struct apply *a, struct str name, struct packed *out)
 	int rc = fsm_get_copy(a, STORE_X_TOPIC, name, &v);
 	if (rc)
 		return rc;
-	return packed_decode(v, a->arena, out) ? 0 : fsm_corrupt(a, STORE_X_TOPIC, name, "not a row of this release");
+	return packed_decode(v, a->arena, out) ? 0 : fsm_corrupt(a, STORE_X_TOPIC, name, "unsupported row format");
 }
 
 static int note_partitions(struct apply *a, struct str name, const struct packed *before, const struct packed *now)
@@ -131,7 +131,7 @@ int topic_load(struct apply *a, struct str name, struct topic *out)
 		if (rc)
 			return rc;
 		if (!str_eq(t->name, name))
-			return fsm_corrupt(a, STORE_TOPICS, name, "the record is not the one of its key");
+			return fsm_corrupt(a, STORE_TOPICS, name, "the record does not match its key");
 		a->judged = t;
 	}
 	*out = *a->judged;
@@ -151,7 +151,7 @@ static int load_list(struct apply *a, const struct topic *rec, struct topic_stat
 	out->rec = *rec;
 	int rc = packed_load(a, rec->name, &out->packed);
 	if (rc == ERR_NOTFOUND || (rc == 0 && out->packed.count != rec->partitions))
-		return fsm_corrupt(a, STORE_X_TOPIC, rec->name, "does not fit the topic's record");
+		return fsm_corrupt(a, STORE_X_TOPIC, rec->name, "does not match the topic record");
 	return rc;
 }
 
@@ -322,7 +322,7 @@ int topic_state_erase(struct apply *a, const struct topic *rec)
 	struct packed packed;
 	int rc = packed_load(a, rec->name, &packed);
 	if (rc == ERR_NOTFOUND)
-		return fsm_corrupt(a, STORE_X_TOPIC, rec->name, "missing beside the topic's record");
+		return fsm_corrupt(a, STORE_X_TOPIC, rec->name, "missing although the topic exists");
 	const struct str last = rc == 0 ? last_record(a, rec->name) : nothing;
 	if (rc == 0)
 		rc = notes_partitions(a, rec->name, rec->id, &packed, &no_slots);

@@ -101,8 +101,9 @@ static int release_topic(struct apply *a, struct str name)
 	struct topic old, now;
 	int rc = topic_load(a, name, &old);
 	if (rc)
-		return rc == ERR_NOTFOUND ? fsm_corrupt(a, STORE_X_BY_USER, name, "names a topic that is not there")
-		                          : rc;
+		return rc == ERR_NOTFOUND
+		           ? fsm_corrupt(a, STORE_X_BY_USER, name, "refers to a topic that does not exist")
+		           : rc;
 	now = old;
 	now.owner = (struct str){ "", 0 };
 	return topic_rewrite(a, &old, &now);
@@ -120,7 +121,7 @@ int fsm_user_delete_release(struct apply *a, const void *command)
 	rc = fsm_del(a, STORE_USERS, c->name);
 	while (rc == 0 && (rc = fsm_next_of_user(a->txn, c->name, (struct str){ "", 0 }, &owned)) == 0) {
 		if (owned.len > sizeof(name))
-			return fsm_corrupt(a, STORE_X_BY_USER, owned, "not a topic's name");
+			return fsm_corrupt(a, STORE_X_BY_USER, owned, "invalid topic name");
 		memcpy(name, owned.p, owned.len); /* what is borrowed moves with the write */
 		rc = release_topic(a, (struct str){ name, owned.len });
 	}

@@ -81,12 +81,12 @@ static int check_options(struct node *n, struct err *e)
 		return err_set(e, ERR_INVALID, "--id \"%s\" is not allowed: 1 to %d of A-Za-z0-9._-", o->id,
 		               MEMBER_ID_MAX);
 	if (!rule_host_port(str_of(o->http_addr)))
-		return err_set(e, ERR_INVALID, "the HTTP address to announce, \"%s\", is not host:port", o->http_addr);
+		return err_set(e, ERR_INVALID, "the advertised HTTP address \"%s\" is not host:port", o->http_addr);
 	if (!rule_host_port(str_of(o->cluster_addr)))
-		return err_set(e, ERR_INVALID, "the cluster address to announce, \"%s\", is not host:port",
+		return err_set(e, ERR_INVALID, "the advertised cluster address \"%s\" is not host:port",
 		               o->cluster_addr);
 	if (o->peer_count > RAFT_SERVERS_MAX)
-		return err_set(e, ERR_INVALID, "--peers names %zu servers, allowed are %d", o->peer_count,
+		return err_set(e, ERR_INVALID, "--peers lists %zu servers; the maximum is %d", o->peer_count,
 		               RAFT_SERVERS_MAX);
 	for (size_t i = 0; i < o->peer_count; i++) {
 		if (!rule_member_id(str_of(o->peers[i].name)) || !rule_host_port(str_of(o->peers[i].addr)))

@@ -259,8 +259,8 @@ static uint64_t alone_turn(struct node *n)
 		if (!why)
 			continue;
 		log_error("bootstrap.refused",
-		          "peer=%s reason=\"it %s: this node begins no second one and asks to be taken in; leave "
-		          "--bootstrap out from now on, or --peers if a cluster of its own is meant\"",
+		          "peer=%s reason=\"the peer %s, so this node joins it instead of creating a second cluster; "
+		          "remove --bootstrap, or remove --peers to create a separate cluster\"",
 		          b->candidates[i].name, why);
 		b->state = NODE_BOOT_NEVER;
 		return n->now;

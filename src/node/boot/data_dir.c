@@ -87,7 +87,7 @@ static int check_right(const char *path, int mode, struct err *e)
 	if (faccessat(AT_FDCWD, path, mode, AT_EACCESS) == 0 || errno == ENOENT)
 		return 0;
 	return err_set_errno(e, ERR_IO, errno,
-	                     "%s may not be written by this user; give it to the user that veenad runs as", path);
+	                     "%s is not writable by this user; change its owner to the user that runs veenad", path);
 }
 
 /* All files in it are ours. A folder is not, such as the lost+found of a disk that is mounted there. */
@@ -238,9 +238,8 @@ int node_dir_read_identity(const struct node_dir *d, struct node_identity *out, 
 		               d->path, format, NODE_FORMAT);
 	if (!parse(line, (size_t)n, out))
 		return err_set(e, ERR_CORRUPT,
-		               "%s/" NODE_NAME
-		               " is damaged, so this node's identity is unknown; restore the file from a "
-		               "backup, or start with an empty directory and join anew",
+		               "%s/" NODE_NAME " is corrupt, so this node's identity is unknown; restore the file from "
+		                               "a backup, or rejoin with an empty directory",
 		               d->path);
 	return 0;
 }

@@ -128,7 +128,7 @@ static int find_snapshots(struct node *n, struct err *e)
 		} else if (n->self.cluster_id != 0 && info.cluster_id != n->self.cluster_id) {
 			rc = err_set(e, ERR_IDENTITY,
 			             "%s/" SNAPFILE_DIR "/%" PRIu64 "-%" PRIu64 ".mdb belongs to cluster %016" PRIx64
-			             ", this node to %016" PRIx64 "; move it away, it is not of this cluster",
+			             ", but this node to %016" PRIx64 "; move the file away",
 			             n->o.data_dir, info.index, info.term, info.cluster_id, n->self.cluster_id);
 		}
 	}
@@ -152,8 +152,8 @@ static int refuse_orphan(struct node *n, struct node_found *f, struct err *e)
 	if (!orphan)
 		return 0;
 	return err_set(e, ERR_CORRUPT,
-	               "%s holds a Raft log but no file `node` that says whose it is; restore that file from a backup, "
-	               "or start with an empty directory and join anew",
+	               "%s holds a Raft log but no identity file `node`; restore that file from a backup, or rejoin "
+	               "with an empty directory",
 	               n->o.data_dir);
 }
 
@@ -205,19 +205,18 @@ static int refuse_data_without_state(const struct node *n, struct err *e)
 static int refuse_lost_log(const struct node *n, struct err *e)
 {
 	return err_set(e, ERR_CORRUPT,
-	               "%s holds snapshots/, but no wal/: this node's term and vote are lost; put wal/ back, or start "
-	               "with an empty directory and join anew",
+	               "%s holds snapshots/, but no wal/: this node's term and vote are lost; restore wal/, or rejoin "
+	               "with an empty directory",
 	               n->o.data_dir);
 }
 
 static int refuse_older_state(const struct node *n, const struct node_found *f, raft_index newest, struct err *e)
 {
-	return err_set(
-	    e, ERR_CORRUPT,
-	    "%s/" STORE_FILE " has applied entry %" PRIu64 ", but the Raft log ends at %" PRIu64
-	    ": the log is of an older backup, and a rebuild from it would drop what came since; put the newer "
-	    "log back, or start with --join to take everything from the cluster",
-	    n->o.data_dir, f->applied, newest);
+	return err_set(e, ERR_CORRUPT,
+	               "%s/" STORE_FILE " has applied entry %" PRIu64 ", but the Raft log ends at %" PRIu64
+	               ": the log is from an older backup, and a rebuild would lose newer writes; restore the newer "
+	               "log, or start with --join to copy the cluster's state",
+	               n->o.data_dir, f->applied, newest);
 }
 
 static int refuse_gap(const struct node *n, const struct node_found *f, raft_index reached, const struct plan *p,
@@ -225,8 +224,8 @@ static int refuse_gap(const struct node *n, const struct node_found *f, raft_ind
 {
 	return err_set(e, ERR_CORRUPT,
 	               "%s: entries %" PRIu64 " to %" PRIu64
-	               " are missing: the Raft log begins behind them, and neither fsm.mdb (%s) nor a snapshot reaches "
-	               "them%s%s; restore snapshots/ from a backup, or start with an empty directory and join anew",
+	               " are missing: the Raft log starts after them, and neither fsm.mdb (%s) nor a snapshot covers "
+	               "them%s%s; restore snapshots/ from a backup, or rejoin with an empty directory",
 	               n->o.data_dir, reached + 1, f->log.base_index, f->fsm.why, p->damage[0] ? "; " : "", p->damage);
 }
 
@@ -375,8 +374,8 @@ static int find_base(struct node *n, struct node_found *f, struct err *e)
 	if (f->conf.count == 0)
 		return err_set(e, ERR_CORRUPT,
 		               "%s/" STORE_FILE
-		               ": holds no Raft configuration, and the log begins behind it; move " STORE_FILE
-		               " away to have it rebuilt, or start with an empty directory and join anew",
+		               ": holds no Raft configuration, and the log starts after it; move " STORE_FILE
+		               " away to have it rebuilt, or rejoin with an empty directory",
 		               n->o.data_dir);
 	f->base.index = f->applied;
 	f->base.term = f->applied_term;

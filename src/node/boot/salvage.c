@@ -41,8 +41,8 @@ int node_salvage_check(const char *data_dir, struct err *e)
 	if (!is_there(data_dir, SALVAGE_FILE))
 		return 0;
 	return err_set(e, ERR_CORRUPT,
-	               "%s: its recovery was cut short (" SALVAGE_FILE " is there); run `veena recover` again, which "
-	               "finishes it",
+	               "%s: its recovery was interrupted (" SALVAGE_FILE
+	               " exists); run `veena recover` again to finish it",
 	               data_dir);
 }
 
@@ -51,7 +51,7 @@ int node_salvage_check(const char *data_dir, struct err *e)
 static int open_stopped(const char *data_dir, const char *id, struct node **out, struct err *e)
 {
 	if (!is_there(data_dir, "node"))
-		return err_set(e, ERR_NOTFOUND, "%s holds no node's data: there is no file `node`", data_dir);
+		return err_set(e, ERR_NOTFOUND, "%s is not a data directory: there is no file `node`", data_dir);
 	/* With `bootstrap` nothing is set aside for a cluster to replace: there is none. And nothing will be appended.
 	 */
 	const struct node_options o = { .id = id,
@@ -129,7 +129,7 @@ static int write_state(struct node *n, struct err *e)
 	if (rc == 0) {
 		name_aside(info, aside);
 		if (is_there(n->o.data_dir, aside))
-			rc = err_set(e, ERR_EXISTS, "%s/%s is there, of an earlier recovery; move it away",
+			rc = err_set(e, ERR_EXISTS, "%s/%s is left from an earlier recovery; move it away",
 			             n->o.data_dir, aside);
 	}
 	if (rc == 0)
@@ -193,7 +193,7 @@ int node_salvage_look(const char *data_dir, const char *id, struct salvaged *out
 	struct node *n = NULL;
 	*out = (struct salvaged){ 0 };
 	if (is_there(data_dir, SALVAGE_FILE))
-		return err_set(e, ERR_EXISTS, "%s: its recovery was cut short, and can be finished", data_dir);
+		return err_set(e, ERR_EXISTS, "%s: its recovery was interrupted and can be resumed", data_dir);
 	int rc = open_stopped(data_dir, id, &n, e);
 	if (rc == 0)
 		rc = describe(n, out, e);

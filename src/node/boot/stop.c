@@ -38,11 +38,11 @@ uint64_t node_stop_turn(struct node *n)
 		s->next_try_ms = n->now;
 	}
 	if (n->stopped[0] != '\0' || n->view.role != RAFT_LEADER) {
-		drained(n, "does not lead");
+		drained(n, "not the leader");
 		return UINT64_MAX;
 	}
 	if (!has_other_voter(n) && n->pending.count == 0) {
-		drained(n, "nobody to hand over to");
+		drained(n, "no successor available");
 		return UINT64_MAX;
 	}
 	if (n->now >= s->give_up_ms) {

@@ -109,7 +109,7 @@ static void nag(struct node *n)
 		return;
 	j->next_nag_ms = n->now + NODE_NAG_MS;
 	if (!is_reached(n))
-		log_info("join.waiting", "for=\"a server that answers at an address of --join or --peers\"");
+		log_info("join.waiting", "for=\"a reachable server in --join or --peers\"");
 	else if (j->last_text[0] == '\0')
 		log_info("join.waiting", "for=\"a leader that answers\"");
 }
@@ -169,9 +169,9 @@ static bool read_join(struct node *n, const struct node_event *ev, struct wire_j
 	if (record_read_mp(&wire_join_type, ev->body, ev->len, &n->scratch, out, &e) != 0)
 		why = e.msg;
 	else if (!rule_member_id(out->id) || !rule_host_port(out->addr) || out->incarnation == 0)
-		why = "no server's id, address or incarnation";
+		why = "invalid server id, address or incarnation";
 	else if (!out->passed_on && (!str_is(out->id, ev->hello.name) || out->incarnation != ev->hello.incarnation))
-		why = "asks for another";
+		why = "the request is for another server";
 	if (why)
 		node_bad_frame(n, ev, why);
 	return !why;
@@ -208,7 +208,7 @@ void node_join_on_reply(struct node *n, const struct node_event *ev)
 	arena_reset(&n->scratch);
 	if (record_read_mp(&wire_join_reply_type, ev->body, ev->len, &n->scratch, &r, &e) != 0 ||
 	    r.text.len > REPLY_TEXT_MAX) {
-		node_bad_frame(n, ev, e.code ? e.msg : "a long text");
+		node_bad_frame(n, ev, e.code ? e.msg : "a string is too long");
 		return;
 	}
 	log_quote(text, sizeof(text), r.text.p, r.text.len);

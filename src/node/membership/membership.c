@@ -224,7 +224,7 @@ static int judge_newcomer(const struct node *n, const struct node_admission *a, 
 		return NODE_CHANGE_TAKEN;
 	}
 	if (name && may_be_alive(n, name->id)) {
-		snprintf(why, cap, "another server with the id %s answers at %s", name->name, name->addr);
+		snprintf(why, cap, "another server with the id %s is running at %s", name->name, name->addr);
 		return NODE_CHANGE_TAKEN;
 	}
 	if (is_older(n, a, h->entry_types, &needs)) {
@@ -239,7 +239,7 @@ static int judge_newcomer(const struct node *n, const struct node_admission *a, 
 		return NODE_CHANGE_NO_VOTE;
 	}
 	if (!name && n->conf.count == RAFT_SERVERS_MAX) {
-		snprintf(why, cap, "the configuration has %d servers, more are not allowed", RAFT_SERVERS_MAX);
+		snprintf(why, cap, "the configuration already has the maximum of %d servers", RAFT_SERVERS_MAX);
 		return NODE_CHANGE_FULL;
 	}
 	return 0;
@@ -255,7 +255,7 @@ static void judge_answer(struct node *n, struct node_admission *a, const struct 
 	}
 	if (a->incarnation != 0 && h->incarnation != a->incarnation) {
 		refuse(n, a, NODE_CHANGE_UNREACHABLE,
-		       "the server at %s has another data directory than the one that asked", a->addr);
+		       "the server at %s has a different data directory from the one that requested to join", a->addr);
 		return;
 	}
 	a->incarnation = h->incarnation;
@@ -276,7 +276,7 @@ static void probe(struct node *n, struct node_admission *a)
 	if (l && l->down_why == ERR_IDENTITY)
 		refuse(n, a, NODE_CHANGE_OTHER_CLUSTER, "the server at %s: %s", a->addr, l->down_text);
 	else if (n->now >= a->deadline_ms || !l)
-		refuse(n, a, NODE_CHANGE_UNREACHABLE, "no veenad answers at %s%s%s", a->addr,
+		refuse(n, a, NODE_CHANGE_UNREACHABLE, "no veenad responds at %s%s%s", a->addr,
 		       l && l->down_why ? ": " : "", l && l->down_why ? l->down_text : "");
 }
 
@@ -301,15 +301,16 @@ static bool may_lose(struct node *n, struct node_admission *a, const struct raft
 	}
 	if (left < a->change->min_voters) {
 		refuse(n, a, NODE_CHANGE_FEW_VOTERS,
-		       "%" PRIu32 " voters would be left, and the cluster is to keep %" PRIu32
+		       "%" PRIu32 " voters would be left, but the minimum is %" PRIu32
 		       "; add a server first, or lower min_voters",
 		       left, a->change->min_voters);
 		return false;
 	}
 	if (healthy <= left / 2) {
 		refuse(n, a, NODE_CHANGE_NO_MAJORITY,
-		       "of the %" PRIu32 " voters left only %" PRIu32 " answer (not: %s); bring those back first", left,
-		       healthy, silent);
+		       "quorum would be lost: of the %" PRIu32 " remaining voters only %" PRIu32
+		       " respond (unreachable: %s); restore those first",
+		       left, healthy, silent);
 		return false;
 	}
 	return true;
@@ -442,7 +443,7 @@ static void watch_commit(struct node *n, struct node_admission *a)
 		else
 			refuse(n, a, ERR_CLOSED, "leadership was lost between two steps of the change");
 	} else if (!ours || !leads || n->now >= a->deadline_ms) {
-		refuse(n, a, ERR_CLOSED, "leadership was lost while the change was under way");
+		refuse(n, a, ERR_CLOSED, "leadership was lost while the change was in progress");
 	}
 }
 
@@ -457,7 +458,7 @@ static void carry_on(struct node *n, struct node_admission *a)
 	if (a->state == NODE_ADMISSION_CHANGING)
 		watch_commit(n, a);
 	else if (!leads)
-		refuse(n, a, ERR_NOT_LEADER, "this node does not lead");
+		refuse(n, a, ERR_NOT_LEADER, "this node is not the leader");
 	if (a->state == NODE_ADMISSION_PROBING && leads)
 		probe(n, a);
 	if (a->state == NODE_ADMISSION_WAITING && leads)
@@ -486,7 +487,7 @@ static void begin_probe(struct node *n, struct node_admission *a)
 	if (holder)
 		refuse(n, a, NODE_CHANGE_TAKEN, "%s has the address %s already", holder->name, a->addr);
 	else if (!open_link(n, a))
-		refuse(n, a, ERR_BUSY, "this node dials as many addresses as it can");
+		refuse(n, a, ERR_BUSY, "this node has reached its limit of peer connections");
 	else
 		probe(n, a);
 }
@@ -527,8 +528,7 @@ static void begin_change(struct node *n, struct node_change *c)
 		snprintf(a->addr, sizeof(a->addr), "%s", s->addr);
 	}
 	if (a->addr[0] == '\0') {
-		refuse(n, a, NODE_CHANGE_UNKNOWN, "no server %s in the configuration, and no address to find it at",
-		       c->id);
+		refuse(n, a, NODE_CHANGE_UNKNOWN, "no server %s in the configuration, and no address was given", c->id);
 		return;
 	}
 	begin_probe(n, a);

@@ -130,22 +130,22 @@ enum node_fault node_promotion_fault(const struct node_status *s, uint32_t at, u
 	if (v->never_votes)
 		return fault(NODE_FAULT_LEARNER, why, cap, "it was started with --learner");
 	if (s->role != RAFT_LEADER)
-		return fault(NODE_FAULT_UNKNOWN, why, cap, "only the leader knows how far it is");
+		return fault(NODE_FAULT_UNKNOWN, why, cap, "only the leader knows its progress");
 	if (!p || p->contact_ms == 0)
-		return fault(NODE_FAULT_SILENT, why, cap, "it has not answered this leader yet");
+		return fault(NODE_FAULT_SILENT, why, cap, "it has not responded to this leader yet");
 	const uint64_t lag = s->last_index > p->match ? s->last_index - p->match : 0;
 	if (v->keeps_up_ms == 0 && lag > KEEP_UP_LAG)
 		return fault(NODE_FAULT_BEHIND, why, cap, "it is %" PRIu64 " entries behind", lag);
 	if (v->keeps_up_ms == 0)
-		return fault(NODE_FAULT_SILENT, why, cap, "it does not answer");
+		return fault(NODE_FAULT_SILENT, why, cap, "it does not respond");
 	if (now_ms < v->keeps_up_ms + KEEP_UP_MS)
 		return fault(NODE_FAULT_RECENT, why, cap, "it has caught up only just now");
 	if (v->row == NODE_ROW_NONE)
 		return fault(NODE_FAULT_ROW, why, cap, "it has not registered as a member yet");
 	if (v->row == NODE_ROW_DEAD)
-		return fault(NODE_FAULT_ROW, why, cap, "its member record says dead");
+		return fault(NODE_FAULT_ROW, why, cap, "it is marked dead");
 	if (v->row == NODE_ROW_DRAINING)
-		return fault(NODE_FAULT_ROW, why, cap, "its member record says draining");
+		return fault(NODE_FAULT_ROW, why, cap, "it is draining");
 	return NODE_FAULT_NONE;
 }
 

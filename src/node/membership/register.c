@@ -251,7 +251,7 @@ void node_register_on_frame(struct node *n, const struct node_event *ev)
 	}
 	const char *fault = record_fault(&rec, &e);
 	if (fault || !str_is(rec.id, ev->hello.name)) {
-		node_bad_frame(n, ev, fault ? fault : "registers for another");
+		node_bad_frame(n, ev, fault ? fault : "the registration is for another server");
 		return;
 	}
 	const struct raft_server *s = raft_conf_find(&n->conf, ev->hello.incarnation);

@@ -89,13 +89,13 @@ int snapfile_check_room(const char *data_dir, uint64_t bytes, uint64_t reserve, 
 {
 	struct statvfs st;
 	if (statvfs(data_dir, &st) != 0)
-		return fs_error(e, errno, "look at the room in", data_dir);
+		return fs_error(e, errno, "check the free space in", data_dir);
 	const uint64_t free_bytes = (uint64_t)st.f_bavail * st.f_frsize;
 	if (free_bytes >= bytes && free_bytes - bytes >= reserve)
 		return 0;
 	return err_set(e, ERR_FULL,
-	               "%s: no space left: %" PRIu64 " bytes are free, needed are %" PRIu64 " and %" PRIu64
-	               " more for the log",
+	               "%s: no space left: %" PRIu64 " bytes are free, but %" PRIu64 " are needed, plus %" PRIu64
+	               " for the log",
 	               data_dir, free_bytes, bytes, reserve);
 }
 
@@ -123,9 +123,9 @@ static void encode_footer(const struct snapfile_info *i, const struct buf *conf,
 static int check_footer(const uint8_t *f, const char *path, struct err *e)
 {
 	if (memcmp(f, MAGIC, 8) != 0)
-		return err_set(e, ERR_CORRUPT, "%s: damaged: not a snapshot, or cut short", path);
+		return err_set(e, ERR_CORRUPT, "%s: corrupt: not a snapshot, or truncated", path);
 	if (get_le32(f + CRC_AT) != crc32c(0, f, CRC_AT) || get_le32(f + 84) != 0)
-		return err_set(e, ERR_CORRUPT, "%s: damaged: its last bytes do not verify", path);
+		return err_set(e, ERR_CORRUPT, "%s: corrupt: trailer checksum mismatch", path);
 	if (get_le32(f + 8) > VERSION)
 		return err_set(e, ERR_VERSION,
 		               "%s: snapshot format %" PRIu32 ", this build reads %u: install the cluster's release",
@@ -139,7 +139,7 @@ static int decode_footer(const uint8_t *f, const uint8_t *conf, size_t conf_len,
 	struct err why = { 0 };
 	if (get_le32(f + 72) != crc32c(0, conf, conf_len) || get_le32(f + 76) != 0 || get_le64(f + 24) == 0 ||
 	    get_le64(f + 32) == 0)
-		return err_set(e, ERR_CORRUPT, "%s: damaged: its last bytes make no sense", path);
+		return err_set(e, ERR_CORRUPT, "%s: corrupt: invalid trailer", path);
 	if (raft_conf_decode(conf, conf_len, &out->conf, &why) != 0)
 		return err_set(e, ERR_CORRUPT, "%s: damaged: %.200s", path, why.msg);
 	out->image_len = get_le64(f + 16);
@@ -161,7 +161,7 @@ static int read_info(int fd, const char *path, uint64_t behind, struct snapfile_
 	if (rc)
 		return rc;
 	if (out->file_len < sizeof(f) + behind)
-		return err_set(e, ERR_CORRUPT, "%s: damaged: cut short to %" PRIu64 " bytes", path, out->file_len);
+		return err_set(e, ERR_CORRUPT, "%s: corrupt: truncated to %" PRIu64 " bytes", path, out->file_len);
 	out->file_len -= behind;
 	rc = fs_read_exact(fd, f, sizeof(f), out->file_len - sizeof(f), path, e);
 	if (rc == 0)
@@ -171,7 +171,7 @@ static int read_info(int fd, const char *path, uint64_t behind, struct snapfile_
 	const uint32_t conf_len = get_le32(f + 12);
 	const uint64_t image_len = get_le64(f + 16);
 	if (conf_len > sizeof(conf) || image_len > out->file_len || out->file_len - image_len != conf_len + sizeof(f))
-		return err_set(e, ERR_CORRUPT, "%s: damaged: its parts do not add up to its length", path);
+		return err_set(e, ERR_CORRUPT, "%s: corrupt: its parts do not add up to its length", path);
 	rc = fs_read_exact(fd, conf, conf_len, image_len, path, e);
 	return rc ? rc : decode_footer(f, conf, conf_len, path, out, e);
 }
@@ -199,8 +199,8 @@ int snapfile_read_named(const char *data_dir, raft_index index, raft_term term, 
 	snapfile_path(data_dir, index, term, path);
 	const int rc = snapfile_read_info(path, out, e);
 	if (rc == 0 && (out->index != index || out->term != term))
-		return err_set(e, ERR_CORRUPT, "%s: damaged: it says that it is of index %" PRIu64 ", term %" PRIu64,
-		               path, out->index, out->term);
+		return err_set(e, ERR_CORRUPT, "%s: corrupt: its trailer has index %" PRIu64 ", term %" PRIu64, path,
+		               out->index, out->term);
 	return rc;
 }
 
@@ -232,8 +232,8 @@ static int compare_crc(const char *path, uint32_t crc, const struct snapfile_inf
 {
 	if (crc == info->image_crc)
 		return 0;
-	return err_set(e, ERR_CORRUPT, "%s: damaged: its CRC is %08" PRIx32 ", when it was written it was %08" PRIx32,
-	               path, crc, info->image_crc);
+	return err_set(e, ERR_CORRUPT, "%s: corrupt: its CRC is %08" PRIx32 ", expected %08" PRIx32, path, crc,
+	               info->image_crc);
 }
 
 int snapfile_verify(const char *path, const struct snapfile_info *info, struct err *e)
@@ -283,11 +283,11 @@ int snapfile_check_image(const char *path, const struct snapfile_info *info, uin
 	    image.max_entry_type != info->max_entry_type)
 		return err_set(e, ERR_CORRUPT,
 		               "%s: holds the state of index %" PRIu64 ", term %" PRIu64 ", digest %016" PRIx64
-		               ", but is said to be of %" PRIu64 ", %" PRIu64 ", %016" PRIx64,
+		               ", but its trailer has %" PRIu64 ", %" PRIu64 ", %016" PRIx64,
 		               path, image.index, image.term, image.digest, info->index, info->term, info->digest);
 	raft_conf_encode(&info->conf, &conf);
 	if (conf.len != image.conf_len || memcmp(conf.data, image.conf, conf.len) != 0)
-		rc = err_set(e, ERR_CORRUPT, "%s: holds another configuration than it is said to", path);
+		rc = err_set(e, ERR_CORRUPT, "%s: its Raft configuration does not match its trailer", path);
 	buf_fini(&conf);
 	return rc;
 }

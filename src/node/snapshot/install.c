@@ -106,15 +106,15 @@ static int check_label(const struct node *n, const struct node_install *in, stru
 	const struct snapfile_info *i = &in->info;
 	if (i->file_len != in->size || i->index != in->index || i->term != in->term)
 		return err_set(e, ERR_CORRUPT,
-		               "an image of index %" PRIu64 ", term %" PRIu64 ", %" PRIu64
-		               " bytes was sent as one of %" PRIu64 ", %" PRIu64 ", %" PRIu64,
+		               "received a snapshot of index %" PRIu64 ", term %" PRIu64 ", %" PRIu64
+		               " bytes, but expected %" PRIu64 ", %" PRIu64 ", %" PRIu64,
 		               i->index, i->term, i->file_len, in->index, in->term, in->size);
 	if (i->cluster_id != in->cluster_id)
-		return err_set(e, ERR_IDENTITY, "an image of cluster %016" PRIx64 " was sent in cluster %016" PRIx64,
+		return err_set(e, ERR_IDENTITY, "received a snapshot of cluster %016" PRIx64 " in cluster %016" PRIx64,
 		               i->cluster_id, in->cluster_id);
 	if (i->max_entry_type > n->o.max_entry_type)
 		return err_set(e, ERR_VERSION,
-		               "the image holds entries of type %" PRIu32 ", this build applies types up to %" PRIu32
+		               "the snapshot holds entries of type %" PRIu32 ", this build applies types up to %" PRIu32
 		               ": install the cluster's release",
 		               i->max_entry_type, n->o.max_entry_type);
 	return 0;
@@ -157,7 +157,7 @@ static int take_chunk(struct node *n, struct node_install *in, struct err *e)
 {
 	int rc = in->offset == 0 ? begin_file(n, in, e) : 0;
 	if (rc == 0 && in->fd < 0)
-		rc = err_set(e, ERR_CLOSED, "the file of this image was thrown away"); /* after a long silence */
+		rc = err_set(e, ERR_CLOSED, "the partial snapshot file was discarded"); /* after a long silence */
 	if (rc == 0)
 		rc = write_chunk(in, e);
 	if (rc == 0 && in->last)
@@ -308,7 +308,7 @@ static void refused(struct node *n)
 		snprintf(why, sizeof(why), "snapshot of index %" PRIu64 ": %.200s", in->index, in->why.msg);
 		log_error("metastore: stopped, a snapshot from the leader cannot be put in place",
 		          "index=%" PRIu64 " build=%s reason=\"%s\" remedy=\"%s\"", in->index, n->o.build, in->why.msg,
-		          switched ? "mend the disk, then start again" : "start the release the cluster runs");
+		          switched ? "fix the disk and restart" : "start the release the cluster runs");
 		node_mark_stopped(n, why);
 	} else if (log_allow(&n->image_limit, REFUSED_QUIET_MS)) {
 		log_error("snapshot.refused", "index=%" PRIu64 " offset=%" PRIu64 " size=%" PRIu64 " reason=\"%s\"",

@@ -46,7 +46,8 @@ static int read_file(struct node_send *s, struct err *e)
 	s->verified = true;
 	s->msg.size = info.file_len;
 	if (s->msg.offset >= info.file_len) /* the peer began with another file of this name */
-		return err_set(e, ERR_NOTFOUND, "%s: byte %" PRIu64 " is behind its end", path, s->msg.offset);
+		return err_set(e, ERR_NOTFOUND, "%s: byte %" PRIu64 " is past the end of the file", path,
+		               s->msg.offset);
 	return read_chunk(s, path, e);
 }
 

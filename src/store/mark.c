@@ -201,7 +201,7 @@ static void judge_mark(const struct mark *m, const struct stat *st, const struct
 	char boot[STORE_BOOT_ID_SIZE];
 	switch (m->kind) {
 	case MARK_NONE: decide(v, STORE_UNTRUSTED, "no %s beside it", STORE_MARK_FILE); return;
-	case MARK_BAD: decide(v, STORE_UNTRUSTED, "%s is damaged", STORE_MARK_FILE); return;
+	case MARK_BAD: decide(v, STORE_UNTRUSTED, "%s is corrupt", STORE_MARK_FILE); return;
 	case MARK_CLEAN:
 		if (m->txn_id == info->txn_id)
 			decide(v, STORE_TRUSTED, "closed clean at transaction %" PRIu64, m->txn_id);

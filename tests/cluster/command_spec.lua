@@ -28,7 +28,7 @@ end
 local function refuses(code, args, ...)
 	local got, out, err = veena(args)
 	assert(got == code, ("`veena %s` ended with %s, not %d: %s%s"):format(args, got, code, out, err))
-	assert(not err:find("fault of the command itself", 1, true), err)
+	assert(not err:find("internal error, please", 1, true), err)
 	for _, word in ipairs { ... } do
 		assert(err:find(word, 1, true), ("'%s' is not in: %s"):format(word, err))
 	end
@@ -375,7 +375,7 @@ describe("command", function()
 		end)
 		-- Seconds pass until nobody is there.
 		local dry = assert(io.popen(VEENA .. " " .. at .. "servers add n3 127.0.0.1:1 --dry-run"))
-		refuses(1, at .. "servers add n2 127.0.0.1:1", "no veenad answers at 127.0.0.1:1", "target_not_alive")
+		refuses(1, at .. "servers add n2 127.0.0.1:1", "no veenad responds at 127.0.0.1:1", "target_not_alive")
 		out = dry:read("a")
 		assert(dry:close() and out:match("^adding n3 would be refused: .*%(target_not_alive%)\n$"), out)
 		refuses(1, at .. "servers add n2 nonsense", "cluster_addr", "bad_field")

@@ -217,7 +217,7 @@ describe("contrib", function()
 			-- The first ones answer where these want to; they are others.
 			local again = assert(proc.spawn { "contrib/three-nodes", dir .. "/again", out = dir .. "/why", env = env })
 			assert.equal(1, proc.wait(again, 20000))
-			assert(read(dir .. "/why"):find("is taken by another process", 1, true), read(dir .. "/why"))
+			assert(read(dir .. "/why"):find("is in use by another process", 1, true), read(dir .. "/why"))
 		end)
 		proc.kill(pid, proc.SIGTERM)
 		local code = proc.wait(pid, 20000)

@@ -215,7 +215,7 @@ describe("Narad's file", function()
 		for _, words in ipairs {
 			{ "narad-2", "--map", "narad-2=b0" },
 			{ "narad-2", "--drop-member", "narad-2" },
-			{ "is there already", "--map", "narad-0=narad-1" },
+			{ "already exists", "--map", "narad-0=narad-1" },
 			{ "a member is renamed to it", "--map", "narad-0=narad-9" },
 		} do
 			assert.truthy(import(nil, 1, words[2], words[3]):find(words[1], 1, true))
@@ -237,7 +237,7 @@ describe("Narad's file", function()
 		assert.is_nil(back.members["narad-0"] or back.members["narad-1"] or back.topics.bad)
 
 		-- Never a guess: the effects of a newer release, a page that is not what it says, a directory that holds something.
-		assert.truthy(import(nil, 1):find("is there already", 1, true))
+		assert.truthy(import(nil, 1):find("already exists", 1, true))
 		os.execute("rm -rf " .. data)
 		assert.truthy(import({ logs = { a = "1" } }, 1):find("none of Narad's buckets", 1, true)) -- its Raft log, say
 		state.topics.bad, state.fsm_meta.max_entry_type = nil, be64(38)

@@ -43,7 +43,7 @@ describe("a state that is damaged", function()
 		harness.eventually(60000, "it stopped", function() return node:status().stopped end)
 		node:signal(proc.SIGTERM)
 		assert.equal(4, (node:wait_exit()))
-		assert.truthy(node:log():find("bucket topics is damaged", 1, true), node:log())
+		assert.truthy(node:log():find("bucket topics is corrupt", 1, true), node:log())
 		node:start():wait_ready()
 		for i = 1, 20 do assert.equal("t-" .. i, node:get("/v1/topics/t-" .. i, 200).json.name) end
 	end)

@@ -277,7 +277,7 @@ describe("a start that would do harm", function()
 		local before, tried = fingerprint(node.data), 0
 		for _, path in ipairs(files(node.data, "")) do
 			local take_back = give_away(node, path)
-			local ok, why = pcall(refuses, node, 1, { path .. " may not be written", "Permission denied" })
+			local ok, why = pcall(refuses, node, 1, { path .. " is not writable", "Permission denied" })
 			take_back()
 			assert(ok, path .. ": " .. tostring(why))
 			assert.equal(before, fingerprint(node.data), path)
@@ -311,7 +311,7 @@ describe("a start that would do harm", function()
 				holder:close()
 			end
 			local unlock = lock_up(node.data)
-			local ok, why = pcall(stays, 1, { node.data, "may not be written" })
+			local ok, why = pcall(stays, 1, { node.data, "is not writable" })
 			unlock()
 			assert(ok, why)
 			node:faults { strike = { at = "pwrite wal/roll.tmp", how = "n" } }

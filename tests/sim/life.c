@@ -393,7 +393,7 @@ static void start_damaged(struct sim_node *s)
 	s->rot = false;
 	s->wipe = true;
 	disk_make_mute(s->number);
-	start_failed(s, "damaged");
+	start_failed(s, "corrupt");
 }
 
 /* Up to the last byte that is not zero. */

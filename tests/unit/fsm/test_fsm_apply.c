@@ -286,7 +286,7 @@ static void test_replay_skips_and_gaps_stop(void **state)
 		entry_builder_fini(&b);
 	}
 	assert_int_equal(fsm_apply(r->f, &entries[1], 1, results, &r->err), ERR_CORRUPT);
-	assert_non_null(strstr(r->err.msg, "entry 2 was handed over, entry 1 is the next"));
+	assert_non_null(strstr(r->err.msg, "received entry 2, expected entry 1"));
 	assert_int_equal(fsm_apply(r->f, &entries[0], 1, results, &r->err), 0);
 	const struct fsm_digest before = digest(r);
 	assert_int_equal(fsm_apply(r->f, entries, 2, results, &r->err), 0);
@@ -489,7 +489,7 @@ static void test_foreign_write_is_found(void **state)
 	assert_int_equal(store_commit(txn, NULL), 0);
 	assert_int_equal(store_close(s, true, NULL), 0);
 	assert_int_equal(fsm_open(&fo, &f, &e), ERR_CORRUPT);
-	assert_non_null(strstr(e.msg, "something else wrote to it"));
+	assert_non_null(strstr(e.msg, "another program wrote to it"));
 	assert_int_equal(store_set_aside(r->dir, NULL), 0);
 	rig_open(r);
 	assert_int_equal(fsm_applied_index(r->f), 0);

@@ -104,7 +104,7 @@ static void test_hello_refuses_who_does_not_fit(void **state)
 		struct net_identity a, b;
 		const char *dialler_says, *acceptor_says;
 	} cases[] = {
-		{ who("n1", 7, SECRET), who("n2", 7, OTHER), "secret is another", "secret is another" },
+		{ who("n1", 7, SECRET), who("n2", 7, OTHER), "different cluster secret", "different cluster secret" },
 		{ who("n1", 7, SECRET), who("n2", 7, NULL), "no cluster secret",
 		  "a cluster secret and this node has none" },
 		{ who("n1", 7, NULL), who("n2", 7, SECRET), "a cluster secret and this node has none",

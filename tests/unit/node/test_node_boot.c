@@ -278,7 +278,7 @@ static void test_damaged_identity_is_refused(void **state)
 	write_file(in_dir(w, "node"), "veena-node 2 id=n1 something=else\n");
 	expect_refusal(w, ERR_VERSION, "newer");
 	assert_int_equal(unlink(in_dir(w, "node")), 0);
-	expect_refusal(w, ERR_CORRUPT, "no file `node`");
+	expect_refusal(w, ERR_CORRUPT, "no identity file `node`");
 	write_file(in_dir(w, "node"), line);
 	world_start_leader(w);
 }

@@ -138,7 +138,7 @@ static void test_F14_bootstrap_beside_others(void **state)
 	world_start(w, 2);
 	world_start(w, 1);
 	world_until(w, world_leader(w) == 1);
-	assert_true(world_logged("peer=n2 reason=\"it was started with --bootstrap too"));
+	assert_true(world_logged("peer=n2 reason=\"the peer was started with --bootstrap too"));
 	const uint64_t cluster = world_status(w, 1).cluster_id;
 	world_create(w, 1, "a");
 	world_until(w, world_status(w, 2).configured && world_status(w, 2).cluster_id == cluster);

@@ -96,7 +96,7 @@ static void test_F16_flipped_bit_is_found(void **state)
 	assert_int_equal(world_status(w, 0).stopped[0], '\0');
 	flip_record(w, "\"name\":\"needle\"");
 	world_until(w, world_status(w, 0).stopped[0] != '\0');
-	assert_non_null(strstr(world_status(w, 0).stopped, "bucket topics is damaged"));
+	assert_non_null(strstr(world_status(w, 0).stopped, "bucket topics is corrupt"));
 	assert_true(world_logged("stopped, fsm.mdb is damaged"));
 	assert_false(node_is_leader(w->nodes[0].node));
 	assert_false(snap_exists(snap_path(w, 0, "fsm.mark")));
@@ -232,7 +232,7 @@ static void test_F23_low_disk_recovers_by_itself(void **state)
 	set_room(w->root, 8 * MIB);
 	world_until(w, world_status(w, 0).room.low);
 	assert_int_equal(world_status(w, 0).room.free_bytes, 8 * MIB);
-	assert_true(world_logged("disk.low") && world_logged("remedy=\"make room"));
+	assert_true(world_logged("disk.low") && world_logged("remedy=\"free disk space"));
 	assert_true(node_is_leader(w->nodes[0].node)); /* nobody to hand over to */
 	world_create(w, 0, "a");                       /* what is refused is the service's; the log goes on */
 	set_room(w->root, NODE_ROOM_RESERVE - 1024);   /* less than a page of fsm.mdb is missing */

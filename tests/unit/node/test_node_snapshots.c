@@ -318,7 +318,7 @@ static void test_snapshots_that_do_not_fit_are_refused(void **state)
 	expect_refusal(w, ERR_CORRUPT, "no wal/");
 	assert_int_equal(rename(in_dir(w, "away"), in_dir(w, "wal")), 0);
 	assert_int_equal(rename(in_dir(w, "node"), in_dir(w, "away")), 0);
-	expect_refusal(w, ERR_CORRUPT, "no file `node`");
+	expect_refusal(w, ERR_CORRUPT, "no identity file `node`");
 	assert_int_equal(rename(in_dir(w, "away"), in_dir(w, "node")), 0);
 	world_start_leader(w);
 	expect_all(w);

@@ -59,7 +59,7 @@ static void test_learner_is_added_caught_up_and_promoted(void **state)
 	               "configuration 7 committed\ncommit [7 t2]\n"); /* the one voter decides */
 	assert_conf(s, "n1 n2(learner)", 7, false);
 	assert_refused(s, RAFT_ADD_LEARNER, 2, ERR_EXISTS, "n2 is in the configuration");
-	assert_refused(s, RAFT_PROMOTE, 2, ERR_INVALID, "n2 does not answer"); /* F11 */
+	assert_refused(s, RAFT_PROMOTE, 2, ERR_INVALID, "n2 does not respond"); /* F11 */
 	assert_int_equal(solo_propose(s, 1100, 0), 0);
 	solo_forget(s);
 	STEP(s, .type = RAFT_MSG_APPEND_REPLY, .from = 2, .term = 2, .index = 7);
@@ -82,19 +82,19 @@ static void test_changes_come_one_at_a_time(void **state)
 {
 	(void)state;
 	struct solo *s = solo_member(3, 0, 5);
-	assert_refused(s, RAFT_REMOVE, 3, ERR_NOT_LEADER, "does not lead");
+	assert_refused(s, RAFT_REMOVE, 3, ERR_NOT_LEADER, "is not the leader");
 	solo_make_leader(s);
 	assert_refused(s, RAFT_REMOVE, 3, ERR_BUSY, "has not yet committed");
 	solo_ack(s, 2, 2, 6);
 	solo_ack(s, 3, 2, 6);
 	assert_int_equal(change(s, RAFT_ADD_LEARNER, 4, NULL), 0);
 	solo_forget(s);
-	assert_refused(s, RAFT_REMOVE, 3, ERR_BUSY, "another change");
+	assert_refused(s, RAFT_REMOVE, 3, ERR_BUSY, "another configuration change");
 	solo_ack(s, 3, 2, 7);
 	solo_forget(s);
 	assert_int_equal(raft_transfer(s->raft, 2, NULL), 0);
 	solo_forget(s);
-	assert_refused(s, RAFT_REMOVE, 3, ERR_BUSY, "handed over");
+	assert_refused(s, RAFT_REMOVE, 3, ERR_BUSY, "leadership transfer");
 	solo_free(s);
 }
 
@@ -127,7 +127,7 @@ static void test_configuration_is_bounded(void **state)
 		solo_forget(s);
 	}
 	assert_int_equal(solo_view(s).conf->count, RAFT_SERVERS_MAX);
-	assert_refused(s, RAFT_ADD_LEARNER, 20, ERR_INVALID, "more are not allowed");
+	assert_refused(s, RAFT_ADD_LEARNER, 20, ERR_INVALID, "has the maximum");
 	solo_free(s);
 }
 
@@ -194,7 +194,7 @@ static void test_wiped_server_is_admitted_as_a_learner(void **state)
 	assert_int_equal(change(s, RAFT_PROMOTE, 103, NULL), 0);
 	solo_forget(s);
 	assert_conf(s, "n1 n2 n3'", 8, true);
-	assert_refused(s, RAFT_DEMOTE, 9, ERR_BUSY, "another change");
+	assert_refused(s, RAFT_DEMOTE, 9, ERR_BUSY, "another configuration change");
 	solo_free(s);
 }
 

@@ -67,7 +67,7 @@ static void test_conf_of_other_length_is_refused(void **state)
 	struct raft_conf out;
 	for (size_t n = 0; n < len; n++)
 		assert_int_equal(raft_conf_decode(b.data, n, &out, NULL), ERR_CORRUPT);
-	assert_refused(b.data, len + 1, ERR_CORRUPT, "1 bytes behind");
+	assert_refused(b.data, len + 1, ERR_CORRUPT, "1 trailing bytes");
 	b.data[0] = 2;
 	assert_refused(b.data, len, ERR_VERSION, "format 2");
 	buf_fini(&b);
@@ -100,7 +100,7 @@ static void test_conf_that_breaks_a_rule_is_refused(void **state)
 	buf_clear(&b);
 	raft_conf_encode(&c, &b);
 	b.data[10] = 3;
-	assert_refused(b.data, b.len, ERR_CORRUPT, "server 0 of the configuration is damaged");
+	assert_refused(b.data, b.len, ERR_CORRUPT, "server 0 of the configuration is corrupt");
 	buf_fini(&b);
 }
 

@@ -42,7 +42,7 @@ static void test_F07_transfers_that_would_not_work_are_refused(void **state)
 	(void)state;
 	struct solo *s = settled_leader();
 	assert_refused(s, 9, ERR_NOTFOUND, "no such server");
-	assert_refused(s, 1, ERR_INVALID, "leads already");
+	assert_refused(s, 1, ERR_INVALID, "already the leader");
 	assert_refused(s, 4, ERR_INVALID, "n4 is a learner");
 	s->quiet = true;
 	for (int i = 0; i < 6; i++) {
@@ -51,7 +51,7 @@ static void test_F07_transfers_that_would_not_work_are_refused(void **state)
 	}
 	solo_drain(s);
 	s->quiet = false;
-	assert_refused(s, 3, ERR_INVALID, "n3 does not answer");
+	assert_refused(s, 3, ERR_INVALID, "n3 does not respond");
 	assert_int_equal(solo_propose(s, 1025, 0), 0);
 	solo_ack(s, 3, 2, 6);
 	solo_forget(s);

@@ -260,7 +260,7 @@ static void test_hardstate_refuses_a_lost_slot(void **state)
 	char path[256];
 	snprintf(path, sizeof(path), "%s/hardstate", o.dir);
 	assert_int_equal(unlink(path), 0);
-	must_refuse(&o, "missing beside a log");
+	must_refuse(&o, "missing although a log exists");
 	store_slots(&o, &good);
 	must_have(&o, 7, 70);
 	mem_free(good.bytes);

@@ -476,8 +476,8 @@ static void test_recover_refuses_what_makes_no_sense(void **state)
 	} cases[] = {
 		{ 8, 5, 2, "entries are missing" },
 		{ 7, 1, 2, "its term is lower" },
-		{ 7, 3, 1, "another term" },
-		{ 3, 3, 2, "another term" },
+		{ 7, 3, 1, "previous term" },
+		{ 3, 3, 2, "previous term" },
 		{ UINT64_MAX, 3, 2, "entries are missing" },
 	};
 	struct fixture *f = new_fixture(4096, 6, 20);

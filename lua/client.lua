@@ -3,6 +3,7 @@
 -- A write whose bytes may have reached a node is not sent again: its outcome is unknown. A read, or a write that
 -- certainly reached nobody, goes to the next URL.
 
+local EXIT = require "veena.exit_codes"
 local http = require "veena.http"
 local json = require "veena.json"
 local output = require "veena.output"
@@ -11,7 +12,6 @@ local term = require "veena.term"
 local client = {}
 client.__index = client
 
-local EXIT_FAILED, EXIT_UNREACHABLE, EXIT_UNKNOWN = 1, 3, 4
 local RETRY_FOR_S = 10 -- how long 503 "none" and 429 are tried again
 
 function client.new(global)
@@ -124,12 +124,12 @@ function client:send(method, path, body)
       self.at = self.at % #self.urls + 1
     else
       if kind == "broken" and not is_read then
-        fail(EXIT_UNKNOWN, ("%s: %s; the write may or may not have happened, look before you try again")
+        fail(EXIT.UNKNOWN, ("%s: %s; the write may or may not have happened, look before you try again")
           :format(self.urls[self.at], message))
       end
       silent = silent + 1
       if silent >= #self.urls then
-        fail(EXIT_UNREACHABLE, ("no node answers at %s: %s; give another with --url or VEENA_URL")
+        fail(EXIT.UNREACHABLE, ("no node answers at %s: %s; give another with --url or VEENA_URL")
           :format(table.concat(self.urls, ", "), message))
       end
       self.at = self.at % #self.urls + 1
@@ -155,7 +155,7 @@ local function fail_refused(c, answer)
     message = ("%s; try again in %s s"):format(message, answer.headers["retry-after"])
   end
   message = output.clean(message) -- it may quote what somebody else wrote
-  local exit = body.outcome == "unknown" and EXIT_UNKNOWN or EXIT_FAILED
+  local exit = body.outcome == "unknown" and EXIT.UNKNOWN or EXIT.FAILED
   local hint = HINTS[body.code] and "; " .. HINTS[body.code] or ""
   fail(exit, body.code and ("%s (%s)%s"):format(message, body.code, hint) or message, answer)
 end
@@ -172,7 +172,7 @@ function client:call(method, path, value)
   local answer = self:send(method, path, type(value) == "table" and json.encode(value) or value)
   -- Whatever else listens there may answer too; what it says is not read as if a node had said it.
   if not answer.headers["x-veena-node"] then
-    fail(EXIT_FAILED, ("%s answers, but is no veena node; give another with --url or VEENA_URL")
+    fail(EXIT.FAILED, ("%s answers, but is no veena node; give another with --url or VEENA_URL")
       :format(self.urls[self.at]))
   end
   if answer.status >= 200 and answer.status < 300 then
@@ -181,7 +181,7 @@ function client:call(method, path, value)
     end
     local body, problem = json.decode(answer.body)
     if type(body) ~= "table" then
-      fail(EXIT_FAILED, ("%s: the answer cannot be read: %s")
+      fail(EXIT.FAILED, ("%s: the answer cannot be read: %s")
         :format(self.urls[self.at], problem or "no object"), answer)
     end
     return body, answer

@@ -3,6 +3,7 @@
 --   name, args ("[X]" may be left out), options {name, kind = text|integer|boolean|flag|list, help}, about, example,
 --   run(client, call)
 
+local EXIT = require "veena.exit_codes"
 local changes = require "veena.commands.dry_run"
 local client = require "veena.client"
 local fanout = require "veena.commands.children_and_schemas"
@@ -14,8 +15,6 @@ local term = require "veena.term"
 local version = require "veena.version"
 
 local verbs = {}
-
-local EXIT_FAILED, EXIT_USAGE = 1, 2
 
 local list = {}
 
@@ -29,12 +28,12 @@ local function confirm(call, question)
     return
   end
   if not (term.is_terminal("stdin") and term.is_terminal("stderr")) then
-    client.fail(EXIT_USAGE, "this needs --yes where there is no terminal to ask on")
+    client.fail(EXIT.USAGE, "this needs --yes where there is no terminal to ask on")
   end
   io.stderr:write(question, " [y/N] ")
   local answer = io.read("l")
   if not answer or not answer:lower():match("^y") then
-    client.fail(EXIT_FAILED, "nothing was done")
+    client.fail(EXIT.FAILED, "nothing was done")
   end
 end
 
@@ -155,7 +154,7 @@ local function check_one_cluster(all)
     if s.cluster_id and s.cluster_id:find("[^0]") then -- a server that is still joining has none
       first = first or s
       if s.cluster_id ~= first.cluster_id then
-        client.fail(EXIT_FAILED, ("%s belongs to cluster %s and %s to cluster %s; stop the server that was "
+        client.fail(EXIT.FAILED, ("%s belongs to cluster %s and %s to cluster %s; stop the server that was "
           .. "bootstrapped again and let it join with an empty data directory")
           :format(first.id, first.cluster_id, s.id, s.cluster_id))
       end
@@ -340,7 +339,7 @@ verb{
   run = function(c, call)
     local change = fields(call, names_of(ALTER_FIELDS))
     if not next(call.options) then
-      client.fail(EXIT_USAGE, "topics alter: nothing to change; `veena help topics alter` lists the fields")
+      client.fail(EXIT.USAGE, "topics alter: nothing to change; `veena help topics alter` lists the fields")
     end
     local body, answer = c:call("PATCH", topic_path(call.args[1]), topic_body(call, change))
     output.answer(call, body, answer, function(t)
@@ -411,7 +410,7 @@ verb{
   run = function(c, call)
     local topic, partition = changes.split_partition(call.args[1])
     if not partition then
-      client.fail(EXIT_USAGE, "leader: name a partition, as orders/3")
+      client.fail(EXIT.USAGE, "leader: name a partition, as orders/3")
     end
     local path = topic_path(topic, "partitions", partition)
     local row, answer = c:call("GET", path)
@@ -465,7 +464,7 @@ verb{
     local records, raw
     if call.args[1] then
       if next(call.options) then
-        client.fail(EXIT_USAGE, "assignments: give a topic or filters, not both")
+        client.fail(EXIT.USAGE, "assignments: give a topic or filters, not both")
       end
       local body, answer = c:call("GET", topic_path(call.args[1], "assignments"))
       records, raw = body.assignments, { answer.body }
@@ -502,7 +501,7 @@ verb{
   raw = function(global, words)
     if not words[1] then
       io.stderr:write("veena: run: give a file\n")
-      return EXIT_USAGE
+      return EXIT.USAGE
     end
     local folder = words[1]:match("^(.*/)") or "./"
     package.path = folder .. "?.lua;" .. package.path
@@ -511,13 +510,13 @@ verb{
     local chunk, problem = loadfile(words[1], "t", env)
     if not chunk then
       io.stderr:write("veena: run: ", problem, "\n")
-      return EXIT_USAGE
+      return EXIT.USAGE
     end
     local results = table.pack(pcall(chunk, table.unpack(words, 2)))
     if not results[1] then
       local e = results[2]
       io.stderr:write("veena: run: ", type(e) == "table" and e.message or tostring(e), "\n")
-      return type(e) == "table" and e.exit or EXIT_FAILED
+      return type(e) == "table" and e.exit or EXIT.FAILED
     end
     for i = 2, results.n do
       if type(results[i]) == "table" then

@@ -1,5 +1,6 @@
 -- Backup, restore and recovery: the state of a cluster in one file, and new clusters from what there is.
 
+local EXIT = require "veena.exit_codes"
 local client = require "veena.client"
 local json = require "veena.json"
 local offline = require "veena.offline"
@@ -7,7 +8,6 @@ local output = require "veena.output"
 local progress = require "veena.progress"
 local term = require "veena.term"
 
-local EXIT_FAILED, EXIT_UNREACHABLE = 1, 3
 local BARRIER_FOR_S = 15 -- an election takes one or two
 
 -- A node that has no majority still has its data, and that may be all that is left. But one that has just lost its
@@ -44,7 +44,7 @@ local function fetch(c, part)
   local _, problem = offline.make_private{ file = part }
   local file = not problem and io.open(part, "wb")
   if not file then
-    client.fail(EXIT_FAILED, problem or "could not open " .. part)
+    client.fail(EXIT.FAILED, problem or "could not open " .. part)
   end
   progress.begin("backup", "B")
   local ok, answer, got, why = pcall(receive, c, file)
@@ -53,9 +53,9 @@ local function fetch(c, part)
   if not ok then
     error(answer, 0)
   elseif not written then
-    client.fail(EXIT_FAILED, ("could not write %s: %s"):format(part, full))
+    client.fail(EXIT.FAILED, ("could not write %s: %s"):format(part, full))
   elseif not answer then
-    client.fail(got == 0 and EXIT_UNREACHABLE or EXIT_FAILED, ("%s: %s"):format(c.urls[c.at], why))
+    client.fail(got == 0 and EXIT.UNREACHABLE or EXIT.FAILED, ("%s: %s"):format(c.urls[c.at], why))
   elseif answer.status ~= 200 then
     c:refuse(answer)
   end
@@ -98,7 +98,7 @@ return function(verb, kit)
       local report, problem = offline.keep_backup{ file = part, to = path }
       if problem then
         os.remove(part)
-        client.fail(EXIT_FAILED, problem)
+        client.fail(EXIT.FAILED, problem)
       end
       local r = json.decode(report)
       if call.global.json then
@@ -155,7 +155,7 @@ return function(verb, kit)
       local o = { data = kit.need_data(call), id = call.options.id or "" }
       local report, problem = offline.recover{ data = o.data, id = o.id, look = true }
       if problem then
-        client.fail(EXIT_FAILED, problem)
+        client.fail(EXIT.FAILED, problem)
       end
       local found = json.decode(report)
       if not found.again then

@@ -1,12 +1,12 @@
 -- Verbs of the operator's seat: following the cluster live, its settings.
 
+local EXIT = require "veena.exit_codes"
 local client = require "veena.client"
 local json = require "veena.json"
 local output = require "veena.output"
 local spec = require "veena.spec"
 local term = require "veena.term"
 
-local EXIT_FAILED, EXIT_USAGE = 1, 2
 local RETRY_S = 10 -- how long a lost stream is looked for at other nodes
 
 local seat = { DOMAINS = "topics schemas assignments members servers remotes policies control settings users" }
@@ -50,12 +50,12 @@ local function query_of(call)
   local o = call.options
   for _, word in ipairs(call.args) do
     if not (" " .. seat.DOMAINS .. " "):find(" " .. word .. " ", 1, true) then
-      client.fail(EXIT_USAGE, ("watch: %q is no domain (%s); one topic is followed by --topic NAME"):format(word,
+      client.fail(EXIT.USAGE, ("watch: %q is no domain (%s); one topic is followed by --topic NAME"):format(word,
         seat.DOMAINS))
     end
   end
   if o.initial and o.since then
-    client.fail(EXIT_USAGE, "watch: --initial and --since exclude each other")
+    client.fail(EXIT.USAGE, "watch: --initial and --since exclude each other")
   end
   return { domains = domains, since = o.since, initial = o.initial and "true" or nil, prefix = o.topic or o.prefix,
     member = o.member }
@@ -106,7 +106,7 @@ function seat.follow(c, query, on_event)
       c:refuse(answer, answer.status == 503)
       refused = answer
     elseif whole ~= true and (whole.code == "compacted" or whole.code == "forbidden") then
-      client.fail(EXIT_FAILED, ("%s (%s)"):format(whole.error, whole.code))
+      client.fail(EXIT.FAILED, ("%s (%s)"):format(whole.error, whole.code))
     end
     lost_at = lost_at or term.monotonic()
     if term.monotonic() - lost_at > RETRY_S then
@@ -183,7 +183,7 @@ seat.settings_set = {
       local name, value = word:match("^([%w_-]+)=(.*)$")
       local number = value and math.tointeger(tonumber(value))
       if not name or (value ~= "" and not number) then
-        client.fail(EXIT_USAGE, ("settings set: %q is no NAME=NUMBER"):format(word))
+        client.fail(EXIT.USAGE, ("settings set: %q is no NAME=NUMBER"):format(word))
       end
       patch[(name:gsub("-", "_"))] = value == "" and json.null or number
     end

@@ -101,8 +101,7 @@ struct node_log_feed {
 struct node_log_side {
 	int failed;                /* ERR_* of the first failure; final */
 	struct node_identity self; /* as on disk */
-	struct log_limit segment_limit;
-	raft_index compacted; /* as far as was asked for */
+	raft_index compacted;      /* as far as was asked for */
 };
 
 struct node_segment_job {

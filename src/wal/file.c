@@ -74,23 +74,6 @@ int wal_write_zeros(int fd, uint64_t from, uint64_t to, bool paced)
 	return fdatasync(fd) ? errno : 0;
 }
 
-ssize_t wal_read_all(int fd, void *out, size_t len, uint64_t offset)
-{
-	uint8_t *p = out;
-	size_t got = 0;
-	while (got < len) {
-		const ssize_t n = pread(fd, p + got, len - got, (off_t)(offset + got));
-		if (n < 0 && errno == EINTR)
-			continue;
-		if (n < 0)
-			return -errno;
-		if (n == 0)
-			break;
-		got += (size_t)n;
-	}
-	return (ssize_t)got;
-}
-
 int wal_check_linked(const struct wal *w, struct err *e)
 {
 	char name[WAL_NAME_BYTES];
@@ -107,18 +90,4 @@ int wal_check_linked(const struct wal *w, struct err *e)
 	}
 	return err_set(e, ERR_IO, "the data directory was deleted or replaced while veenad was running: %s is gone",
 	               path);
-}
-
-int wal_sync_parent(const char *dir)
-{
-	char path[WAL_PATH_BYTES];
-	const int n = snprintf(path, sizeof(path), "%s/..", dir);
-	if (n < 0 || (size_t)n >= sizeof(path))
-		return ENAMETOOLONG;
-	const int fd = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-	if (fd < 0)
-		return errno;
-	const int errnum = fsync(fd) ? errno : 0;
-	close(fd);
-	return errnum;
 }

@@ -125,7 +125,7 @@ static int judge(const struct wal *w, const uint8_t *bytes, struct wal_slots *ou
 		const unsigned bad = good[0] ? 1 : 0;
 		return err_set(e, ERR_CORRUPT,
 		               "%s/" WAL_SLOTS_NAME ": slot %u at offset %u is corrupt and may have held the newest "
-		                                    "vote (the other has write %llu, term %llu)" WAL_REMEDY,
+		               "vote (the other has write %llu, term %llu)" WAL_REMEDY,
 		               w->dir, bad, bad * WAL_SLOT_STRIDE, (unsigned long long)slots[!bad].seq,
 		               (unsigned long long)slots[!bad].term);
 	}
@@ -143,7 +143,7 @@ int wal_slots_load(const struct wal *w, struct wal_slots *out, struct err *e)
 	if (fd < 0)
 		return errno == ENOENT ? 0 : wal_errno(e, errno, w, "open", WAL_SLOTS_NAME);
 	uint8_t bytes[FILE_BYTES] = { 0 }; /* a file cut short reads as a damaged slot */
-	const ssize_t got = wal_read_all(fd, bytes, sizeof(bytes), 0);
+	const ssize_t got = fs_read_at(fd, bytes, sizeof(bytes), 0);
 	close(fd);
 	if (got < 0)
 		return wal_errno(e, (int)-got, w, "read", WAL_SLOTS_NAME);

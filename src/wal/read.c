@@ -70,7 +70,7 @@ static int open_segment(struct reader *r, uint64_t segment, raft_index index, st
 	}
 	uint8_t bytes[WAL_HEADER_BYTES];
 	struct wal_header h;
-	const ssize_t got = wal_read_all(r->fd, bytes, sizeof(bytes), 0);
+	const ssize_t got = fs_read_at(r->fd, bytes, sizeof(bytes), 0);
 	if (got < 0)
 		return wal_errno(e, (int)-got, r->w, "read", name);
 	if (!wal_header_decode(bytes, (size_t)got, &h) || h.version != WAL_VERSION || h.segment != segment)
@@ -90,7 +90,7 @@ static int fetch(struct reader *r, uint64_t offset, size_t size, struct err *e)
 	if (!r->chunk)
 		return err_set(e, ERR_NOMEM, "no memory for %zu bytes of the log", want);
 	r->chunk_at = offset;
-	const ssize_t got = wal_read_all(r->fd, r->chunk->data, want, offset);
+	const ssize_t got = fs_read_at(r->fd, r->chunk->data, want, offset);
 	if (got < 0) {
 		char name[WAL_NAME_BYTES];
 		wal_segment_name(r->segment, name);

@@ -103,7 +103,7 @@ static int read_header(const struct walk *k, uint64_t segment, struct wal_header
 	if (fd < 0)
 		return wal_errno(e, errno, k->w, "open", name);
 	uint8_t bytes[WAL_HEADER_BYTES];
-	const ssize_t got = wal_read_all(fd, bytes, sizeof(bytes), 0);
+	const ssize_t got = fs_read_at(fd, bytes, sizeof(bytes), 0);
 	close(fd);
 	if (got < 0)
 		return wal_errno(e, (int)-got, k->w, "read", name);
@@ -186,7 +186,7 @@ static int load(struct walk *k, uint64_t segment, struct err *e)
 		}
 		f->bytes_cap = k->size;
 	}
-	const ssize_t got = wal_read_all(fd, f->bytes, k->size, 0);
+	const ssize_t got = fs_read_at(fd, f->bytes, k->size, 0);
 	if (got < 0)
 		rc = wal_errno(e, (int)-got, k->w, "read", name);
 	else

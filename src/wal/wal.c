@@ -49,8 +49,9 @@ static int open_directory(struct wal *w, bool is_new, struct err *e)
 	if (w->dir_fd < 0)
 		return err_set_errno(e, ERR_IO, errno, "cannot open %s", w->dir);
 	/* Also when an earlier start made the directory and was cut short before this. */
-	const int errnum = is_new ? wal_sync_parent(w->dir) : 0;
-	return errnum ? wal_errno(e, errnum, w, "sync", "..") : 0;
+	char parent[WAL_PATH_BYTES];
+	wal_path(w, "..", parent);
+	return is_new ? fs_sync_dir(parent, e) : 0;
 }
 
 static int remove_file(struct wal *w, const char *name, struct err *e)

@@ -8,6 +8,7 @@
 #include <sys/types.h>
 #include <sys/uio.h>
 
+#include "base/fs.h"
 #include "wal/wal.h"
 
 #define WAL_VERSION 1u
@@ -221,8 +222,6 @@ int wal_check(const struct wal *w, struct err *e);
 /* For new files only, since it goes on after a short write. Synced on return; an errno or 0. */
 int wal_write_zeros(int fd, uint64_t from, uint64_t to, bool paced);
 /* Bytes read (fewer only at the end of the file), or -errno. */
-ssize_t wal_read_all(int fd, void *out, size_t len, uint64_t offset);
-int wal_sync_parent(const char *dir); /* of the directory's own entry; an errno or 0 */
 
 /* ---- the other files ---- */
 

@@ -19,6 +19,7 @@
 #include <dirent.h>
 
 #include "base/crc32c.h"
+#include "base/fs.h"
 #include "base/mem.h"
 #include "store/mark.h"
 
@@ -40,17 +41,6 @@ static struct file_path path_of(const struct node_dir *d, const char *name)
 	struct file_path p;
 	snprintf(p.text, sizeof(p.text), "%s/%s", d->path, name);
 	return p;
-}
-
-static int sync_parent(const struct node_dir *d, struct err *e)
-{
-	const int fd = open(path_of(d, "..").text, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-	if (fd < 0)
-		return err_set_errno(e, ERR_IO, errno, "could not open the directory that holds %s", d->path);
-	const int rc =
-	    fsync(fd) == 0 ? 0 : err_set_errno(e, ERR_IO, errno, "could not sync the directory that holds %s", d->path);
-	close(fd);
-	return rc;
 }
 
 static int report_holder(const struct node_dir *d, struct err *e)
@@ -150,7 +140,7 @@ int node_dir_open(struct node_dir *d, const char *path, struct err *e)
 	if (rc == 0)
 		rc = check_fence(d, e);
 	if (rc == 0 && made)
-		rc = sync_parent(d, e);
+		rc = fs_sync_dir(path_of(d, "..").text, e);
 	if (rc == 0)
 		rc = take_lock(d, e);
 	if (rc != 0)
@@ -239,7 +229,7 @@ int node_dir_read_identity(const struct node_dir *d, struct node_identity *out, 
 	if (!parse(line, (size_t)n, out))
 		return err_set(e, ERR_CORRUPT,
 		               "%s/" NODE_NAME " is corrupt, so this node's identity is unknown; restore the file from "
-		                               "a backup, or rejoin with an empty directory",
+		               "a backup, or rejoin with an empty directory",
 		               d->path);
 	return 0;
 }

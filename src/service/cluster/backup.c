@@ -8,6 +8,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "base/fs.h"
 #include "base/mem.h"
 #include "service/task.h"
 
@@ -105,18 +106,11 @@ static int read_piece(struct svc_backup *b, struct err *e)
 {
 	const uint64_t left = b->file_len - b->at;
 	const size_t want = left < sizeof(b->piece) ? (size_t)left : sizeof(b->piece);
+	const int rc = fs_read_exact(b->fd, b->piece, want, b->at, "the snapshot", e);
 
-	while (b->len < want) {
-		const ssize_t n = pread(b->fd, b->piece + b->len, want - b->len, (off_t)(b->at + b->len));
-
-		if (n < 0 && errno == EINTR)
-			continue;
-		if (n < 0)
-			return err_set_errno(e, ERR_IO, errno, "could not read it");
-		if (n == 0)
-			return err_set(e, ERR_CORRUPT, "it was cut short");
-		b->len += (size_t)n;
-	}
+	if (rc)
+		return rc;
+	b->len = want;
 	b->at += b->len;
 	return EVP_DigestUpdate(b->hash, b->piece, b->len) == 1 ? 0 : err_set(e, ERR_SYSTEM, "OpenSSL does not hash");
 }

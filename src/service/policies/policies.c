@@ -21,18 +21,13 @@ bool svc_policy_kind(const struct svc_request *rq, enum policy_kind *out, struct
 
 static void put_sha256(struct json_writer *w, struct str text)
 {
-	static const char digits[] = "0123456789abcdef";
 	uint8_t hash[EVP_MAX_MD_SIZE];
 	char hex[2 * EVP_MAX_MD_SIZE + 1];
 	unsigned len = 0;
 
 	if (EVP_Digest(text.p, text.len, hash, &len, EVP_sha256(), NULL) != 1)
 		len = 0;
-	for (unsigned i = 0; i < len; i++) {
-		hex[2 * i] = digits[hash[i] >> 4];
-		hex[2 * i + 1] = digits[hash[i] & 15];
-	}
-	hex[2 * (size_t)len] = '\0';
+	hex_encode(hex, hash, len);
 	json_field_cstr(w, "sha256", hex);
 }
 

@@ -66,12 +66,16 @@ static int sum_db(struct store_txn *txn, enum store_db db, struct buf *scratch, 
 	return rc == ERR_NOTFOUND ? 0 : rc;
 }
 
+/* Trailing empty databases are left out, so a release that does not know them computes the same total. */
 static void add_up(struct fsm_digest *d)
 {
 	uint8_t b[8 * STORE_DB_COUNT];
-	for (int db = 0; db < STORE_DB_COUNT; db++)
+	int count = STORE_DB_COUNT;
+	while (count > fsm_formats[FSM_FORMAT_1].db_count && d->db[count - 1] == 0)
+		count--;
+	for (int db = 0; db < count; db++)
 		put_le64(b + 8 * db, d->db[db]);
-	d->total = XXH3_64bits(b, sizeof(b));
+	d->total = XXH3_64bits(b, 8 * (size_t)count);
 }
 
 int fsm_get_digest(struct store_txn *txn, struct fsm_digest *out)

@@ -19,27 +19,27 @@ static int check_max_type(const char *what, uint32_t stored, uint32_t known, str
 	               what, stored, known);
 }
 
-/* All rows of a store are of one release, so the first one speaks for the others. */
+/* A quick check of the first rows. The highest entry type is what identifies a newer release reliably. */
 static int check_formats(struct store_txn *txn, const char *what, struct err *e)
 {
 	static const struct {
 		enum store_db db;
-		uint8_t format;
-	} known[] = { { STORE_X_TOPIC, FORMAT_X_TOPIC },
-		      { STORE_X_MEMBER, FORMAT_X_MEMBER },
-		      { STORE_X_REPLICAS, FORMAT_X_REPLICAS } };
+		uint8_t format, newest;
+	} known[] = { { STORE_X_TOPIC, FORMAT_X_TOPIC, FORMAT_X_TOPIC_NEWEST },
+		      { STORE_X_MEMBER, FORMAT_X_MEMBER, FORMAT_X_MEMBER_NEWEST },
+		      { STORE_X_REPLICAS, FORMAT_X_REPLICAS, FORMAT_X_REPLICAS_NEWEST } };
 	for (size_t i = 0; i < ARRAY_LEN(known); i++) {
 		struct str row;
 		int rc = store_find(txn, known[i].db, (struct str){ "", 0 }, false, NULL, &row);
 		if (rc != 0 && rc != ERR_NOTFOUND)
 			return fsm_txn_err(txn, rc, e);
 		const unsigned format = rc == 0 && row.len > 0 ? (uint8_t)row.p[0] : known[i].format;
-		if (format != known[i].format)
+		if (format < known[i].format || format > known[i].newest)
 			return err_set(e, ERR_VERSION,
-			               "%s was written by %s release (%s has format %u, this one reads %u): start that "
-			               "release; `veena dump` there and `veena load` here take the topics over",
+			               "%s was written by %s release (%s has format %u, this one reads %u to %u); "
+			               "start that release",
 			               what, format < known[i].format ? "an older" : "a newer",
-			               store_db_name(known[i].db), format, known[i].format);
+			               store_db_name(known[i].db), format, known[i].format, known[i].newest);
 	}
 	return 0;
 }
@@ -115,6 +115,7 @@ void fsm_show_state(struct fsm *f)
 	for (int s = 0; s < FSM_SETTING_COUNT; s++)
 		atomic_store(&f->settings[s], f->state.settings[s]);
 	atomic_store(&f->max_type, f->state.max_entry_type);
+	atomic_store(&f->migrated, f->state.migrated);
 	atomic_store(&f->term, f->state.term);
 	atomic_store(&f->applied, f->state.applied);
 }

@@ -16,6 +16,7 @@
 #include "base/entry.h"
 #include "base/err.h"
 #include "fsm/changes/changes.h"
+#include "fsm/formats.h"
 #include "fsm/fsm.h"
 #include "fsm/idem.h"
 #include "fsm/members/members.h"
@@ -38,6 +39,7 @@ struct fsm_state {
 	raft_index applied;
 	raft_term term;
 	uint32_t max_entry_type;
+	uint32_t migrated;                   /* newest format whose migration has finished */
 	uint64_t digest[STORE_DB_COUNT];     /* x_meta and fsm_meta stay 0: see digest.c */
 	raft_index domain[FSM_DOMAIN_COUNT]; /* last changed */
 	uint64_t schema_bytes;               /* of all documents of all topics */
@@ -125,7 +127,7 @@ fsm_command_fn fsm_topic_create_with, fsm_topic_update_if, fsm_topic_delete_if, 
 fsm_command_fn fsm_schema_put, fsm_schema_put_if;
 fsm_command_fn fsm_child_attach, fsm_child_detach, fsm_child_attach_if, fsm_child_detach_if;
 fsm_command_fn fsm_user_create, fsm_user_seed_root, fsm_user_update, fsm_user_set_password, fsm_user_set_grants;
-fsm_command_fn fsm_user_delete, fsm_user_delete_release, fsm_setting_set;
+fsm_command_fn fsm_user_delete, fsm_user_delete_release, fsm_setting_set, fsm_setting_set_2, fsm_migrate_to_2;
 fsm_command_fn fsm_policy_push, fsm_policy_return, fsm_control_pause;
 fsm_command_fn fsm_partition_assign, fsm_partition_place, fsm_partition_prune;
 fsm_command_fn fsm_topic_replicas, fsm_replicas_place, fsm_leader_change, fsm_in_sync_change, fsm_replicas_change;
@@ -178,11 +180,14 @@ struct str key_fold(uint8_t *out, struct str name);
 /* Splits topic \0 u16be. */
 bool key_place_parse(struct str key, struct str *topic, uint32_t *partition);
 
-/* The first byte of rows whose layout may change. A store that holds rows of another one is refused when it is opened
- * (fsm.c), so a change means that a cluster cannot be upgraded in place. */
+/* The first byte of a binary row is its layout. Readers accept every layout from 0.1.0's to the newest. Writers use the
+ * oldest one that can hold the value, so a row without new fields keeps the bytes that older releases read. */
 #define FORMAT_X_TOPIC 3
+#define FORMAT_X_TOPIC_NEWEST 3
 #define FORMAT_X_MEMBER 3
+#define FORMAT_X_MEMBER_NEWEST 3
 #define FORMAT_X_REPLICAS 1
+#define FORMAT_X_REPLICAS_NEWEST 1
 
 /* ---- x_topic: packed owners ---- */
 
@@ -361,6 +366,11 @@ MUST_CHECK int member_erase(struct apply *a, struct str id, int64_t at);
 bool are_tags(const struct str_map *tags);
 struct str tags_json(struct apply *a, const struct str_map *tags); /* "" for none; in the arena */
 
+/* ---- formats.c ---- */
+
+enum fsm_format format_of(struct apply *a); /* the format that this command may write */
+MUST_CHECK int format_load_migrated(struct store_txn *txn, uint32_t *format);
+
 /* ---- digest.c ---- */
 
 uint64_t digest_of(struct str key, struct str value, struct buf *scratch);
@@ -465,7 +475,7 @@ struct fsm {
 	/* published */
 	_Atomic raft_index applied;
 	_Atomic raft_term term;
-	_Atomic uint32_t max_type;
+	_Atomic uint32_t max_type, migrated;
 	_Atomic raft_index domain[FSM_DOMAIN_COUNT];
 	struct changes *changes;
 	_Atomic int64_t settings[FSM_SETTING_COUNT];

@@ -129,6 +129,7 @@ static int replace(struct apply *a, enum store_db db, struct str key, struct str
 int fsm_put(struct apply *a, enum store_db db, struct str key, struct str value, unsigned flags)
 {
 	assert(!is_judging(a) && db != STORE_FSM_META && db != STORE_X_META);
+	assert(db < STORE_X_STATE || (int)db < fsm_formats[format_of(a)].db_count);
 	forget_read(a, db);
 	if (!(flags & PUT_QUIET))
 		note_put(a, db, key);

@@ -1,4 +1,4 @@
-/* Settings: type 76. A row of x_settings is a name and a decimal number; what is not patched has none. */
+/* Settings: types 76 and 90. A row of x_settings is a name and a decimal number; what is not patched has none. */
 #include "fsm/settings.h"
 
 #include <inttypes.h>
@@ -81,12 +81,16 @@ static int unset(struct apply *a, enum fsm_setting s, struct str name)
 	return fsm_del(a, STORE_X_SETTINGS, name);
 }
 
-int fsm_setting_set(struct apply *a, const void *command)
+enum command_type fsm_setting_command(enum fsm_setting s)
 {
-	const struct cmd_setting *c = command;
+	return s <= FSM_SETTING_REPLICA_LAG ? CMD_SETTING : CMD_SETTING_2;
+}
+
+static int set(struct apply *a, enum command_type type, const struct cmd_setting *c)
+{
 	enum fsm_setting s;
 	char text[24];
-	if (!fsm_setting_find(c->name, &s) ||
+	if (!fsm_setting_find(c->name, &s) || fsm_setting_command(s) > type ||
 	    (c->value.set && (c->value.value < fsm_settings[s].least || c->value.value > fsm_settings[s].most)))
 		return FSM_INVALID;
 	if (is_judging(a))
@@ -99,4 +103,14 @@ int fsm_setting_set(struct apply *a, const void *command)
 	fsm_note(a, FSM_DOMAIN_SETTINGS, c->name, FSM_OP_PUT);
 	const int len = snprintf(text, sizeof(text), "%" PRId64, c->value.value);
 	return fsm_put(a, STORE_X_SETTINGS, c->name, (struct str){ text, (size_t)len }, 0);
+}
+
+int fsm_setting_set(struct apply *a, const void *command)
+{
+	return set(a, CMD_SETTING, command);
+}
+
+int fsm_setting_set_2(struct apply *a, const void *command)
+{
+	return set(a, CMD_SETTING_2, command);
 }

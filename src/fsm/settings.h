@@ -11,6 +11,7 @@
 
 #include "base/bytes.h"
 #include "base/err.h"
+#include "model/commands.h"
 #include "store/store.h"
 
 struct fsm;
@@ -38,6 +39,7 @@ struct fsm_setting_info {
 extern const struct fsm_setting_info fsm_settings[FSM_SETTING_COUNT];
 
 void fsm_settings_default(int64_t out[FSM_SETTING_COUNT]);
+enum command_type fsm_setting_command(enum fsm_setting s); /* the oldest entry type that accepts this setting */
 bool fsm_setting_find(struct str name, enum fsm_setting *out);
 /* As patched, as published; else `otherwise`. One atomic load. */
 int64_t fsm_setting_value(const struct fsm *f, enum fsm_setting s, int64_t otherwise);

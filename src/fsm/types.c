@@ -63,6 +63,8 @@ static fsm_command_fn *const commands[COMMAND_MAX + 1] = {
 	[CMD_POLICY_PUSH] = fsm_policy_push,
 	[CMD_POLICY_RETURN] = fsm_policy_return,
 	[CMD_CONTROL_PAUSE] = fsm_control_pause,
+	[CMD_MIGRATE] = fsm_migrate_to_2,
+	[CMD_SETTING_2] = fsm_setting_set_2,
 };
 
 fsm_command_fn *fsm_command_of(unsigned type)

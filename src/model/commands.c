@@ -415,6 +415,11 @@ static const struct field setting_fields[] = {
 };
 const struct record_type cmd_setting_type = RECORD_TYPE("setting", cmd_setting, setting_fields);
 
+static const struct field migrate_fields[] = {
+	FIELD(U32, cmd_migrate, rows, "rows", 0),
+};
+const struct record_type cmd_migrate_type = RECORD_TYPE("migrate", cmd_migrate, migrate_fields);
+
 /* ---- policies ---- */
 
 static const struct field policy_push_fields[] = {

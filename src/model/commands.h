@@ -77,7 +77,9 @@
 	X(MEMBER_REMOVE_IF, 85, "drained member removal", cmd_member_at, cmd_member_at_type)                           \
 	X(POLICY_PUSH, 86, "policy push", cmd_policy_push, cmd_policy_push_type)                                       \
 	X(POLICY_RETURN, 87, "policy return", cmd_policy_return, cmd_policy_return_type)                               \
-	X(CONTROL_PAUSE, 88, "control pause", cmd_control_pause, cmd_control_pause_type)
+	X(CONTROL_PAUSE, 88, "control pause", cmd_control_pause, cmd_control_pause_type)                               \
+	X(MIGRATE, 89, "migrate to format 2", cmd_migrate, cmd_migrate_type)                                           \
+	X(SETTING_2, 90, "setting of format 2", cmd_setting, cmd_setting_type)
 
 enum command_type {
 #define COMMAND_ENUM(name, number, text, tag, type) CMD_##name = (number),
@@ -86,7 +88,7 @@ enum command_type {
 };
 
 #define COMMAND_NARAD_MAX 37
-#define COMMAND_MAX 88 /* newest type this release applies: what a server reports as entry_types */
+#define COMMAND_MAX 90 /* newest type this release applies: what a server reports as entry_types */
 
 struct command_info {
 	unsigned type;                     /* enum command_type */
@@ -463,7 +465,7 @@ struct cmd_partition_pin {
 };
 
 extern const struct record_type cmd_move_set_if_type, cmd_move_complete_if_type, cmd_move_abort_if_type;
-/* 76: a setting of the cluster; without a value it is as the servers' flags have it */
+/* 76, 90: a setting of the cluster; without a value it is as the servers' flags have it */
 struct cmd_setting {
 	struct str name;
 	struct opt_i64 value;
@@ -493,6 +495,12 @@ struct cmd_control_pause {
 	struct str reason, author;
 };
 
+/* 89: one step of a migration */
+struct cmd_migrate {
+	uint32_t rows; /* source rows to visit */
+};
+
+extern const struct record_type cmd_migrate_type;
 extern const struct record_type cmd_policy_push_type, cmd_policy_return_type, cmd_control_pause_type;
 extern const struct record_type cmd_partition_pin_type, cmd_setting_type;
 extern const struct record_type cmd_topic_labels_type, cmd_member_cordon_type;

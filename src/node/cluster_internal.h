@@ -54,6 +54,16 @@ void node_gate_note_use(struct node *n, const struct entry *e); /* an entry that
 const struct node_report *node_gate_report(const struct node *n, const char *name); /* NULL: no row */
 bool node_gate_is_broker(const struct node *n, const char *name); /* is this id one that a broker registered? */
 
+/* ---- migration to a newer format (migrate.c) ---- */
+
+struct node_migration {
+	uint32_t finished; /* enum fsm_format, as last seen; 0 at start */
+	raft_term term;    /* of the last step proposed */
+	raft_index index;  /* that step is at or before this index */
+};
+
+void node_migrate_turn(struct node *n);
+
 /* ---- who belongs to the cluster (membership.c) ---- */
 
 #define NODE_ADMISSIONS_MAX 8

@@ -139,6 +139,7 @@ uint64_t node_turn(struct node *n, uint64_t now_ms)
 	uint64_t next = node_sooner(node_links_turn(n), node_bootstrap_turn(n));
 	node_register_drain(n);
 	next = node_sooner(next, node_register_turn(n)); /* before proposals: it makes one on the leader */
+	node_migrate_turn(n);
 	node_propose_drain(n);
 	node_read_drain(n);
 	next = node_sooner(next, node_transfer_turn(n));

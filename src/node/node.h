@@ -314,11 +314,21 @@ struct node_status {
 	bool removed;    /* the cluster says that this node is no member any more */
 	struct node_snapshots snapshots;
 	struct node_room room;
+	bool unverified;       /* fsm.mdb has not been compared with its digests since the start */
+	bool disputed;         /* another server has a different state, and no majority agrees with this one */
 	uint64_t scrub_rounds; /* all of fsm.mdb compared with its digests, so often since the start */
 	uint64_t apply_errors; /* transactions that failed for want of room or for a disk, and were tried again */
 	bool apply_stalled;    /* the newest of them has not come through yet */
 	uint64_t undecodable;  /* entries consumed since the start whose bytes do not decode */
 };
+
+/* NULL if the state may decide a deletion; otherwise the reason why it may not. */
+static inline const char *node_state_doubt(const struct node_status *s)
+{
+	if (s->unverified)
+		return "this server is still verifying its database";
+	return s->disputed ? "the servers' state digests differ and no majority agrees with this server" : NULL;
+}
 
 /* What stands in the way of promoting the learner conf.servers[at] now, with a sentence; NONE for a voter too. */
 enum node_fault {

@@ -9,6 +9,7 @@
 #include "base/arena.h"
 #include "base/log.h"
 #include "base/rand.h"
+#include "fsm/formats.h"
 #include "fsm/fsm.h"
 #include "model/entry.h"
 #include "model/rules.h"
@@ -190,6 +191,8 @@ struct node {
 	struct node_join join;
 	struct node_identity_guard guard;
 	struct node_reports *reports; /* NULL = none yet */
+	struct node_migration migration;
+	enum fsm_format gate_format; /* of the state, when the gate last counted */
 	uint32_t cluster_min_type;
 	struct node_blocker blockers[NODE_BLOCKERS_MAX];
 	size_t blocker_count;

@@ -52,7 +52,8 @@
 	X(X_POLICIES, "x_policies")                                                                                    \
 	X(X_CONTROL, "x_control")                                                                                      \
 	X(X_UNSETTLED, "x_unsettled")                                                                                  \
-	X(X_COPYING, "x_copying")
+	X(X_COPYING, "x_copying")                                                                                      \
+	X(X_STATE, "x_state")
 
 enum store_db {
 #define STORE_DB_ENUM(id, name) STORE_##id,

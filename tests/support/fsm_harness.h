@@ -22,6 +22,7 @@
 #include "base/mem.h"
 #include "base/rand.h"
 #include "fsm/changes/changes.h"
+#include "fsm/formats.h"
 #include "fsm/fsm.h"
 #include "fsm/members/members.h"
 #include "fsm/partitions/assignments.h"
@@ -175,6 +176,12 @@ static UNUSED void rig_noop(struct rig *r)
 	struct fsm_result result;
 	const struct entry e = { .index = ++r->index, .term = r->term, .kind = ENTRY_NOOP };
 	assert_int_equal(rig_apply(r, &e, &result), 0);
+}
+
+static UNUSED void rig_migrate(struct rig *r)
+{
+	while (fsm_migrated_format(r->f) < FSM_FORMAT_NEWEST)
+		assert_int_equal(rig_do(r, CMD_MIGRATE, &(struct cmd_migrate){ FSM_MIGRATE_ROWS_MAX }), 0);
 }
 
 /* ---- short commands ---- */

@@ -1,9 +1,8 @@
 /* The entry-type gate: which types every server is known to apply.
  *
- * It counts every server of the newest configuration and every server's member row in whatever state. A server without
- * a row counts as what it said in its hello, and as knowing nothing before that; this node counts as what it is,
- * whatever its row says; brokers do not count. A report stands until the next one, however old: a server that is down
- * counts as it was.
+ * It counts the servers of the newest Raft configuration. Each counts as the lower of its member row and its last
+ * hello, and as knowing nothing without either. A server that is down counts as it last reported. Once the state is in
+ * a newer format, that format's types stay available: a server that lacks them could not apply the log anyway.
  *
  * Whoever plans a write asks here which entries it may use (any thread, of the status it holds); the consensus thread
  * asks again at append. The first use of each type is said once: that is not the line behind which there is no way
@@ -54,8 +53,6 @@ static const char *next_id(const struct node *n, const char *after)
 	see(n->o.id, after, &first);
 	for (uint32_t i = 0; i < n->conf.count; i++)
 		see(n->conf.servers[i].name, after, &first);
-	for (size_t i = 0; n->reports && i < n->reports->count; i++)
-		see(n->reports->rows[i].name, after, &first);
 	return first;
 }
 
@@ -63,11 +60,13 @@ static uint32_t types_of(const struct node *n, const char *id, const struct node
 {
 	if (strcmp(id, n->o.id) == 0)
 		return n->o.max_entry_type;
-	if (r)
-		return r->entry_types;
 	const struct raft_server *s = raft_conf_find_name(&n->conf, id);
 	const struct net_hello *h = s ? node_links_heard(n, s) : NULL;
-	return h ? h->entry_types : 0;
+	uint32_t types = r ? r->entry_types : 0;
+	if (h && (!r || h->entry_types < types))
+		types = h->entry_types;
+	const uint32_t floor = n->gate_format > FSM_FORMAT_1 ? fsm_formats[n->gate_format].last_type : 0;
+	return types > floor ? types : floor;
 }
 
 /* Of more than fit the last place goes to the one that knows least: what it alone holds back stays held back. */
@@ -87,6 +86,7 @@ void node_gate_recount(struct node *n)
 	uint32_t min = UINT32_MAX;
 	memset(n->blockers, 0, sizeof(n->blockers));
 	n->blocker_count = 0;
+	n->gate_format = fsm_format_of_type(fsm_applied_type(n->fsm));
 	for (const char *id = next_id(n, ""); id; id = next_id(n, id)) {
 		const struct node_report *r = node_gate_report(n, id);
 		const uint32_t types = types_of(n, id, r);
@@ -101,11 +101,12 @@ void node_gate_recount(struct node *n)
 void node_gate_take_reports(struct node *n)
 {
 	struct node_reports *r = atomic_exchange_explicit(&n->new_reports, NULL, memory_order_acq_rel);
-	if (!r)
-		return;
-	mem_free(n->reports);
-	n->reports = r;
-	node_gate_recount(n);
+	if (r) {
+		mem_free(n->reports);
+		n->reports = r;
+	}
+	if (r || n->gate_format != fsm_format_of_type(fsm_applied_type(n->fsm)))
+		node_gate_recount(n);
 }
 
 /* ---- asking ---- */

@@ -169,7 +169,8 @@ static uint32_t fewest_types(const struct node *n, const char *but)
 	uint32_t min = n->o.max_entry_type;
 	for (size_t i = 0; n->reports && i < n->reports->count; i++) {
 		const struct node_report *r = &n->reports->rows[i];
-		if (strcmp(r->name, but) != 0 && strcmp(r->name, n->o.id) != 0 && r->entry_types < min)
+		if (strcmp(r->name, but) != 0 && strcmp(r->name, n->o.id) != 0 && r->entry_types < min &&
+		    raft_conf_find_name(&n->conf, r->name))
 			min = r->entry_types;
 	}
 	return min;

@@ -251,13 +251,13 @@ static void test_held_back_is_said_once_a_minute(void **state)
 	}
 }
 
-/* The row of a server that is in no configuration holds new types back as well: it may come back (F26). */
-static void test_gate_counts_every_servers_row(void **state)
+/* The row of a server that is in no configuration does not hold new types back (F26). */
+static void test_gate_ignores_removed_servers(void **state)
 {
 	struct world *w = *state;
+	w->nodes[0].options.max_entry_type = CMD_CONTROL_PAUSE;
 	world_start_leader(w);
 	world_until(w, world_status(w, 0).registered);
-	assert_int_equal(world_status(w, 0).cluster_min_type, fsm_max_known_type());
 	const struct member m = { .id = STR_LIT("old"),
 		                  .addr = STR_LIT("h:1"),
 		                  .cluster_addr = STR_LIT("h:2"),
@@ -275,7 +275,7 @@ static void test_gate_counts_every_servers_row(void **state)
 	world_propose_entry(w, 0, entry, 1, 0, CMD_MEMBER_JOIN);
 	assert_int_equal(world_wait(w, 0).code, 0);
 	world_step(w);
-	assert_int_equal(world_status(w, 0).cluster_min_type, 25);
+	assert_int_equal(world_status(w, 0).cluster_min_type, CMD_CONTROL_PAUSE);
 }
 
 /* A proposal before there is a leader is refused, not kept. */
@@ -550,7 +550,7 @@ int main(void)
 		TEST(test_term_is_checked_at_append),
 		TEST(test_gate_is_checked_at_append),
 		TEST(test_held_back_is_said_once_a_minute),
-		TEST(test_gate_counts_every_servers_row),
+		TEST(test_gate_ignores_removed_servers),
 		TEST(test_without_a_leader_nothing_is_kept),
 		TEST(test_tags_follow_the_options),
 		TEST(test_failed_log_write_stops_the_node),

@@ -30,7 +30,7 @@ function placement.place(cluster, topic, partitions)
   if #members == 0 then
     return {}, "no member is alive, placeable and not draining"
   end
-  if (topic.replicas or 1) > 1 then
+  if (topic.replicas or 1) > 1 or cluster.has_allowed then
     return spread.place(cluster, topic, partitions)
   end
   local owners = {}

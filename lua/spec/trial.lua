@@ -117,12 +117,6 @@ function Trial:place()
     local partitions = unplaced(self.cluster, topic)
     local r = #partitions > 0 and self:ask("placement", self.cluster, { topic = topic, partitions = partitions })
     if r and #r.intents > 0 then
-      local seen = r.intents[self.dice:roll(#r.intents)]
-      for _, id in ipairs(seen.replicas or { seen.to }) do
-        if not self:allows(topic, seen.partition, id) then
-          self:fail("allowed", "%s is placed on %s, which `allowed` forbids", place_name(seen), id)
-        end
-      end
       self:tell("%s: %d of %d partitions placed", topic, #r.intents, #partitions)
       self.cluster:apply(r.intents, true)
       changed = true

@@ -30,23 +30,30 @@ local function holdings(cluster, options)
 end
 
 -- Returns the member not yet taken with the lowest count of `what`, preferring a site outside `shared`.
-local function fewest(held, taken, shared, what)
+local function fewest(held, taken, shared, what, allowed)
   local best, best_apart
   for _, h in ipairs(held) do
     local apart = not shared[h.site]
     if not taken[h.id] and (not best or apart and not best_apart or apart == best_apart and
       (h[what] + 1) / h.weight < (best[what] + 1) / best.weight) then
-      best, best_apart = h, apart
+      if not allowed or allowed(h.id) then
+        best, best_apart = h, apart
+      else
+        taken[h.id] = true
+      end
     end
   end
   return best
 end
 
 -- Chooses one partition's replicas, leader first.
-local function copies_of(held, count, beside)
+local function copies_of(held, count, beside, allowed)
   local copies, taken, sites = {}, {}, {}
   for i = 1, math.min(count, #held) do
-    local h = i == 1 and fewest(held, taken, { [beside] = true }, "leads") or fewest(held, taken, sites, "copies")
+    local h = fewest(held, taken, i == 1 and { [beside] = true } or sites, i == 1 and "leads" or "copies", allowed)
+    if not h then
+      break
+    end
     copies[i] = h.id
     taken[h.id], sites[h.site] = true, true
     h.leads, h.copies = h.leads + (i == 1 and 1 or 0), h.copies + 1
@@ -64,8 +71,12 @@ function spread.place(cluster, topic, partitions, options)
   for _, p in ipairs(partitions) do
     local parent = topic.parent and cluster:assignment(topic.parent, p)
     local owner = parent and cluster:member(parent.owner_id)
-    local copies = copies_of(held, count, owner and (options.site or site_of)(owner) or "")
-    owners[p] = count > 1 and copies or copies[1]
+    local allowed = cluster.has_allowed and function(id) return cluster:allowed(topic.name, p, id) end
+    local copies = copies_of(held, count, owner and (options.site or site_of)(owner) or "", allowed)
+    owners[p] = count > 1 and copies[1] and copies or copies[1]
+  end
+  if partitions[1] and not next(owners) then
+    return owners, "`allowed` forbids every eligible member"
   end
   return owners, string.format("%d of %d replicas, leaders on the least loaded of %d members", math.min(count, #held),
     count, #held)

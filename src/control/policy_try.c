@@ -99,7 +99,7 @@ static LUA_JUMPS void push_texts(lua_State *L, const struct asking *k)
 	const struct svc_policy_question *q = k->q;
 	lua_newtable(L);
 	for (int kind = 0; kind < POLICY_KIND_COUNT; kind++) {
-		const struct policy_text t = policy_active(k->lane->policies, (enum policy_kind)kind, NULL, NULL);
+		const struct policy_text t = policy_active(k->lane->policies, (enum policy_kind)kind);
 		if (!t.chunk)
 			continue;
 		push_text(L, &t);
@@ -107,7 +107,9 @@ static LUA_JUMPS void push_texts(lua_State *L, const struct asking *k)
 	}
 	for (size_t i = 0; i < q->kinds.count; i++) {
 		const struct str kind = q->kinds.items[i].key;
-		const struct policy_text t = { lua_pushfstring(L, "%s.lua", kind.p), q->kinds.items[i].value, &q->lib };
+		const struct policy_text t = {
+			lua_pushfstring(L, "%s.lua", kind.p), q->kinds.items[i].value, &q->lib, { 0 }
+		};
 		push_text(L, &t);
 		lua_setfield(L, -3, kind.p);
 		lua_pop(L, 1);

@@ -47,7 +47,7 @@ static size_t list_faults(void *arg, struct svc_policy_fault out[SVC_POLICY_FAUL
 			.since_ms = all[i].since_ms,
 			.at_ms = all[i].at_ms,
 			.count = all[i].count,
-			.benched = all[i].benched,
+			.benched = all[i].disabled,
 		};
 		(void)utf8_copy_clean(out[i].message, sizeof(out[i].message), str_of(all[i].fault.message));
 	}

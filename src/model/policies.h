@@ -13,15 +13,17 @@
 enum policy_kind_flag {
 	POLICY_PAUSABLE = 1,
 	POLICY_IN_REQUEST = 2, /* a client waits for it, so it gets the smaller budget */
+	POLICY_FALLS_BACK = 4, /* if it fails, another version decides; without this flag nothing happens */
 };
 
 /* The table of policy kinds; the columns are those of struct policy_kind_info. Add new kinds at the end. */
 #define POLICY_KIND_MAP(X)                                                                                             \
-	X(PLACEMENT, "placement", "place", "topic", "nothing is placed", POLICY_PAUSABLE | POLICY_IN_REQUEST)          \
+	X(PLACEMENT, "placement", "place", "topic", "nothing is placed",                                               \
+	  POLICY_FALLS_BACK | POLICY_PAUSABLE | POLICY_IN_REQUEST)                                                     \
 	X(REBALANCE, "rebalance", "plan", "cluster", "nothing is moved", POLICY_PAUSABLE)                              \
-	X(LIVENESS, "liveness", "judge", "member", "not dead", POLICY_PAUSABLE)                                        \
+	X(LIVENESS, "liveness", "judge", "member", "not dead", POLICY_FALLS_BACK | POLICY_PAUSABLE)                    \
 	X(DRAIN, "drain", "finished", "member", "not finished", POLICY_PAUSABLE)                                       \
-	X(FAILOVER, "failover", "elect", "assignment", "no leader is chosen", POLICY_PAUSABLE)                         \
+	X(FAILOVER, "failover", "elect", "assignment", "no leader is chosen", POLICY_FALLS_BACK | POLICY_PAUSABLE)     \
 	X(SCHEMA, "schema", "compatible", "new", "compatible", POLICY_IN_REQUEST)                                      \
 	X(ADMISSION, "admission", "admit", "request", "admitted", POLICY_PAUSABLE | POLICY_IN_REQUEST)
 

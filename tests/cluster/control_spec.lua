@@ -114,7 +114,7 @@ describe("control", function()
 			{ "a syntax error", "return {" }, { "an error while it loads", "error('no')" }, { "a number", "return 7" },
 			{ "no function", "return {}" }, { "a loop while it loads", "while true do end" },
 			{ "an empty file", "" }, { "half a file", GOOD:sub(1, #GOOD // 2) },
-			{ "too much", "--" .. ("x"):rep(1024 * 1024) .. "\n" .. GOOD },
+			{ "too much", "--" .. ("x"):rep(1024 * 1024) .. "\n" .. GOOD, placed = 0 }, -- unread, it may have `allowed`
 		}
 		assert(os.execute("mkdir '" .. c.dir .. "/policies'"))
 		write(bad[1][2])
@@ -129,7 +129,7 @@ describe("control", function()
 			in_force(2, "the good file before " .. bad[i][1])
 			no_faults("the good file before " .. bad[i][1])
 			write(bad[i][2])
-			in_force(3, "the shipped policy after " .. bad[i][1])
+			in_force(bad[i].placed or 3, "the shipped policy after " .. bad[i][1])
 			if #bad[i][2] <= 1024 * 1024 then
 				harness.eventually(5000, bad[i][1] .. " is a fault", function() -- the second lane reads it a moment later
 					local fault = node:status().policy_faults[1]

@@ -96,8 +96,8 @@ describe("policies", function()
 		assert.equal("shipped", policy(heir, "placement").source)
 	end)
 
-	-- What fails is refused before it is written; what fails later is benched, and the last good version answers.
-	harness.case("F39, F42: are refused or benched when they run wild", { nodes = 1, alone = true }, function(c)
+	-- What fails is refused before it is written; when it fails later, the last good version answers.
+	harness.case("F39, F42: are refused or fall back when they run wild", { nodes = 1, alone = true }, function(c)
 		local node = c.nodes[1]
 		local wild = {
 			{ "return {", 1 }, { "return { place = function(c)\n  return c.no.such\nend }", 2 }, { "return {}" },
@@ -125,15 +125,16 @@ describe("policies", function()
 		node:post("/v1/topics", { name = "evil" }, 201)
 		assert.equal("n1", owners(node, "evil"))
 		local p = policy(node, "placement")
-		assert.same({ 2, "fallback" }, { p.version, p.state })
+		assert.same({ 2, "active" }, { p.version, p.state })
 		assert.matches("budget", p.fault.message)
 		assert.equal("policy_fault", node:status().alarms[1].code)
-		-- Not tried again, until it is pushed anew.
+		-- One overrun disables nothing.
 		local began = harness.proc.now_ms()
 		for i = 1, 5 do node:post("/v1/topics", { name = "calm" .. i }, 201) end
 		assert.equal(1, policy(node, "placement").fault.count, harness.proc.now_ms() - began .. " ms")
+		assert.equal("sly", node:get("/v1/decisions?topic=calm5", 200).json.decisions[1].reason)
 		node:put("/v1/policies/placement", sly, 200, LUA)
-		assert.equal("active", policy(node, "placement").state)
+		assert.is_nil(policy(node, "placement").fault)
 	end)
 
 	-- Several kinds and their modules come as one: no run ever sees the one without the other.

@@ -83,13 +83,23 @@ static LUA_JUMPS void check_keys(lua_State *L, int index, const struct place_req
 	}
 }
 
-static LUA_JUMPS void read_reason(lua_State *L, int index, struct place_result *out)
+/* One reason for all partitions, or a table of reasons by partition. */
+static LUA_JUMPS void read_reasons(lua_State *L, int index, const struct place_request *q, struct arena *a,
+                                   struct place_result *out)
 {
-	if (lua_type(L, index) == LUA_TTABLE && lua_rawgeti(L, index, 0) != LUA_TSTRING)
-		return;
-	const char *text = lua_type(L, -1) == LUA_TSTRING ? lua_tostring(L, -1) : NULL;
-	if (text)
-		snprintf(out->reason, sizeof(out->reason), "%s", text);
+	struct str summary = lua_copy_text(L, index, a, POLICY_RESULT_REASON_MAX);
+	out->reasons = arena_alloc(a, (q->count + 1) * sizeof(*out->reasons));
+	for (size_t i = 0; i < q->count; i++) {
+		out->reasons[i] = summary;
+		if (!lua_istable(L, index))
+			continue;
+		lua_rawgeti(L, index, q->partitions[i]);
+		out->reasons[i] = lua_copy_text(L, -1, a, POLICY_RESULT_REASON_MAX);
+		lua_pop(L, 1);
+		if (q->partitions[i] == 0)
+			summary = out->reasons[i];
+	}
+	snprintf(out->reason, sizeof(out->reason), "%s", summary.p);
 }
 
 static LUA_JUMPS struct str read_id(lua_State *L, int index, struct arena *a, uint32_t partition)
@@ -120,15 +130,17 @@ static LUA_JUMPS struct str_list read_copies(lua_State *L, int index, struct are
 	return (struct str_list){ ids, n };
 }
 
-void place_read(lua_State *L, int index, const struct place_request *q, struct arena *a, struct str_list *owners)
+void place_read(lua_State *L, int index, const struct place_request *q, struct arena *a, struct place_result *out)
 {
 	if (!lua_istable(L, index))
 		luaL_error(L, "place: returns a %s, a table of partition = member id is expected",
 		           luaL_typename(L, index));
 	check_keys(L, index, q);
+	*out = (struct place_result){ .owners = arena_zalloc(a, (q->count + 1) * sizeof(*out->owners)) };
+	read_reasons(L, index + 1, q, a, out);
 	for (size_t i = 0; i < q->count; i++) {
 		if (lua_rawgeti(L, index, q->partitions[i]) != LUA_TNIL)
-			owners[i] = read_copies(L, lua_gettop(L), a, q->partitions[i]);
+			out->owners[i] = read_copies(L, lua_gettop(L), a, q->partitions[i]);
 		lua_pop(L, 1);
 	}
 }
@@ -136,20 +148,18 @@ void place_read(lua_State *L, int index, const struct place_request *q, struct a
 static LUA_JUMPS int run_place(lua_State *L)
 {
 	const struct place_run *run = lua_touserdata(L, 1);
-	memset(run->out->owners, 0, run->q->count * sizeof(*run->out->owners));
 	policy_push_function(L, "place");
 	cluster_view_push(L, run->view);
 	lua_push_json(L, run->q->topic_json);
+	cluster_view_offer_topic(L);
 	push_partitions(L, run->q);
 	lua_call(L, 3, 2);
-	const int owners = lua_gettop(L) - 1;
-	place_read(L, owners, run->q, run->arena, run->out->owners);
-	read_reason(L, owners + 1, run->out);
+	place_read(L, lua_gettop(L) - 1, run->q, run->arena, run->out);
 	return 0;
 }
 
-const struct place_refusal *place_replica_refusal(const struct fsm_members *members, const struct place_request *q,
-                                                  const struct str *ids, size_t at)
+static const struct place_refusal *replica_refusal(const struct fsm_members *members, const struct place_request *q,
+                                                   const struct str *ids, size_t at)
 {
 	static const struct place_refusal again = { "refused_before", "was refused a moment ago" };
 	static const struct place_refusal twice = { "already_owner", "is named twice" };
@@ -162,53 +172,59 @@ const struct place_refusal *place_replica_refusal(const struct fsm_members *memb
 	return why || at < q->replicas ? why : &more;
 }
 
-/* Copies that may not be where the policy wants them are left out, to be added later; without its leader the whole
- * partition waits. */
-static void drop_unsafe_copies(const struct place_run *run, uint32_t partition, struct str_list *l)
+struct allowed_batch place_list_targets(struct cluster_view *view, const struct place_request *q, struct arena *a,
+                                        const struct place_result *r)
 {
-	struct place_result *out = run->out;
-	struct str *kept = arena_alloc(run->arena, l->count * sizeof(*kept));
-	size_t n = 0;
-	bool leads = true;
-	for (size_t i = 0; i < l->count; i++) {
-		const struct place_refusal *why = place_replica_refusal(run->view->members, run->q, l->items, i);
-		if (!why && leads) {
-			kept[n++] = l->items[i];
-			continue;
+	struct allowed_batch b = { .view = view, .arena = a, .topic_json = q->topic_json };
+	for (size_t i = 0; i < q->count; i++)
+		b.count += r->owners[i].count;
+	struct allowed_target *t = b.items = arena_zalloc(a, (b.count + 1) * sizeof(*t));
+	for (size_t i = 0; i < q->count; i++) {
+		for (size_t k = 0; k < r->owners[i].count; k++, t++) {
+			const struct place_refusal *why = replica_refusal(view->members, q, r->owners[i].items, k);
+			t->partition = q->partitions[i];
+			t->member = r->owners[i].items[k];
+			t->refused = why ? why->code : NULL;
+			if (why)
+				t->reason = str_of(arena_printf(a, "%.64s %s", t->member.p, why->text));
 		}
-		if (!why)
-			continue;
-		leads = leads && i > 0;
-		out->refusals[out->refused++] = (struct place_refused){ partition, l->items[i], why->code };
-		snprintf(out->reason, sizeof(out->reason), "partition %u: %.64s %s", partition, l->items[i].p,
-		         why->text);
 	}
-	*l = (struct str_list){ kept, leads ? n : 0 };
+	return b;
 }
 
-/* What policies.md promises whatever a policy returns: targets are alive, placeable and not draining. */
-static void drop_unsafe(const struct place_run *run)
+/* A refused replica is left out and added later. If the leader is refused, the whole partition waits. */
+void place_drop_refused(const struct place_request *q, const struct allowed_batch *b, struct place_result *r)
 {
-	struct place_result *out = run->out;
-	size_t named = 0;
-	for (size_t i = 0; i < run->q->count; i++)
-		named += out->owners[i].count;
-	out->refusals = arena_alloc(run->arena, (named + 1) * sizeof(*out->refusals));
-	for (size_t i = 0; i < run->q->count; i++) {
-		if (out->owners[i].count > 0)
-			drop_unsafe_copies(run, run->q->partitions[i], &out->owners[i]);
-		out->placed += out->owners[i].count > 0;
+	const struct allowed_target *t = b->items;
+	r->refusals = arena_alloc(b->arena, (b->count + 1) * sizeof(*r->refusals));
+	for (size_t i = 0; i < q->count; i++) {
+		const bool has_leader = r->owners[i].count > 0 && !t->refused;
+		struct str *kept = arena_alloc(b->arena, (r->owners[i].count + 1) * sizeof(*kept));
+		size_t n = 0;
+		for (size_t k = 0; k < r->owners[i].count; k++, t++) {
+			if (t->refused) {
+				r->refusals[r->refused++] = *t;
+				snprintf(r->reason, sizeof(r->reason), "partition %u: %.230s", q->partitions[i],
+				         t->reason.p);
+			} else if (has_leader) {
+				kept[n++] = t->member;
+			}
+		}
+		r->owners[i] = (struct str_list){ kept, n };
+		r->placed += has_leader;
 	}
 }
 
 int place_call(struct policy_set *ps, const struct sandbox_budget *budget, struct cluster_view *view,
                const struct place_request *q, struct arena *a, struct place_result *out, struct sandbox_fault *fault)
 {
-	*out = (struct place_result){ .owners = arena_zalloc(a, (q->count ? q->count : 1) * sizeof(struct str_list)) };
 	struct place_run run = { .view = view, .q = q, .arena = a, .out = out };
 	const struct policy_call call = { POLICY_PLACEMENT, budget, run_place, run.view, &run };
 	const int rc = policy_run(ps, &call, fault);
-	if (rc == 0)
-		drop_unsafe(&run);
-	return rc;
+	if (rc != 0)
+		return rc;
+	struct allowed_batch b = place_list_targets(view, q, a, out);
+	out->over_budget = allowed_check(ps, budget, &b) == SANDBOX_FAULT_BUDGET;
+	place_drop_refused(q, &b, out);
+	return 0;
 }

@@ -13,10 +13,8 @@
 #include "base/buf.h"
 #include "base/bytes.h"
 #include "codec/field.h"
-#include "control/policy/policy.h"
+#include "control/calls/allowed.h"
 #include "control/view/view.h"
-
-#define PLACE_REASON_MAX 256 /* bytes */
 
 struct place_request {
 	struct str topic_json;      /* the topic as a GET shows it, stored or to be stored */
@@ -27,19 +25,15 @@ struct place_request {
 	size_t avoid_count;
 };
 
-struct place_refused {
-	uint32_t partition;
-	struct str member;
-	const char *code; /* stable word */
-};
-
+/* Everything is in the caller's arena. */
 struct place_result {
-	struct str_list *owners;        /* one per partition: its owner, or the leader and then the other copies; none
-	                                 * = waits. In the caller's arena */
-	size_t placed;                  /* how many partitions have one */
-	size_t refused;                 /* owners the policy named and the core does not allow */
-	struct place_refused *refusals; /* those; in the caller's arena */
-	char reason[PLACE_REASON_MAX + 1]; /* the policy's, or why the core refused one */
+	struct str_list *owners; /* per partition: its owner, or its leader and other replicas; empty if it waits */
+	struct str *reasons;     /* per partition, from the policy */
+	size_t placed;           /* partitions with an owner */
+	struct allowed_target *refusals; /* members that the policy named and that were refused */
+	size_t refused;
+	bool over_budget;                          /* `allowed` was */
+	char reason[POLICY_RESULT_REASON_MAX + 1]; /* the policy's, or that of the last refusal */
 };
 
 /* May a partition be placed on this member? NULL when it may, else why not. */
@@ -49,17 +43,16 @@ struct place_refusal {
 };
 const struct place_refusal *place_refusal(const struct fsm_members *members, struct str id);
 
-/* The same of the copy `at` of a partition's list; those behind it are not looked at. */
-const struct place_refusal *place_replica_refusal(const struct fsm_members *members, const struct place_request *q,
-                                                  const struct str *ids, size_t at);
-
 /* Is there a member that may be given partitions and that `seen` does not hold? `seen` becomes those of `m`. */
 bool place_receivers_grew(struct buf *seen, const struct fsm_members *m);
 
-/* What place() returned, at `index`: one entry in `owners` per partition that was asked for, in `a`. Raises what is
- * wrong with it. */
+/* The steps of place_call, shared with the test kit. Read takes the owners at `index` and the reason after them, and
+ * raises if they are malformed. The list has the core's refusals; the caller adds those of `allowed`. */
 LUA_JUMPS void place_read(lua_State *L, int index, const struct place_request *q, struct arena *a,
-                          struct str_list *owners);
+                          struct place_result *out);
+struct allowed_batch place_list_targets(struct cluster_view *view, const struct place_request *q, struct arena *a,
+                                        const struct place_result *r);
+void place_drop_refused(const struct place_request *q, const struct allowed_batch *b, struct place_result *r);
 
 /* `view` has no sandbox yet; results live in `a`. ERR_INVALID when no policy in force answered. */
 MUST_CHECK int place_call(struct policy_set *ps, const struct sandbox_budget *budget, struct cluster_view *view,

@@ -208,7 +208,6 @@ int plan_call(struct policy_set *ps, const struct sandbox_budget *budget, struct
 {
 	struct plan_run run = { .view = view, .arena = a, .out = out };
 	const struct policy_call call = { POLICY_REBALANCE, budget, run_plan, run.view, &run };
-	view->placement = policy_placement(ps);
 	const int rc = policy_run(ps, &call, fault);
 	if (rc != 0) {
 		*out = (struct plan_result){ 0 };
@@ -217,49 +216,22 @@ int plan_call(struct policy_set *ps, const struct sandbox_budget *budget, struct
 	return plan_validate(view, a, out);
 }
 
-/* Does a member get something by it? */
-static bool asks_allowed(const struct plan_intent *in)
+struct allowed_batch plan_list_targets(struct cluster_view *view, struct arena *a, const struct plan_result *plan)
 {
-	return !in->refused && in->to.len > 0;
-}
-
-/* `allowed` again, in a run that is the placement policy's own. */
-static LUA_JUMPS int run_allowed(lua_State *L)
-{
-	const struct plan_run *run = lua_touserdata(L, 1);
-	if (!policy_push_optional(L, "allowed"))
-		return 0;
-	const int fn = lua_gettop(L);
-	for (size_t i = 0; i < run->out->count; i++) {
-		struct plan_intent *in = &run->out->items[i];
-		if (!asks_allowed(in))
-			continue;
-		lua_pushvalue(L, fn);
-		cluster_view_push(L, run->view);
-		cluster_view_push_topic(L, run->view, in->topic);
-		lua_pushinteger(L, in->partition);
-		cluster_view_push_member(L, run->view, in->to);
-		lua_call(L, 4, 1);
-		if (!lua_toboolean(L, -1))
-			in->refused = "not_allowed";
-		lua_settop(L, fn);
+	struct allowed_batch b = { .view = view, .arena = a, .count = plan->count };
+	b.items = arena_alloc(a, (b.count + 1) * sizeof(*b.items));
+	for (size_t i = 0; i < b.count; i++) {
+		const struct plan_intent *in = &plan->items[i];
+		b.items[i] = (struct allowed_target){ in->topic, in->partition, in->to, in->refused, { 0 } };
 	}
-	return 0;
+	return b;
 }
 
 void plan_check_allowed(struct policy_set *ps, const struct sandbox_budget *budget, struct cluster_view *view,
                         struct arena *a, struct plan_result *plan)
 {
-	struct plan_run run = { .view = view, .arena = a, .out = plan };
-	const struct policy_call call = { POLICY_PLACEMENT, budget, run_allowed, run.view, &run };
-	struct sandbox_fault fault;
-	bool any = false;
-	for (size_t i = 0; i < plan->count; i++)
-		any = any || asks_allowed(&plan->items[i]);
-	if (!any || policy_run(ps, &call, &fault) == 0)
-		return;
-	for (size_t i = 0; i < plan->count; i++) {
-		if (asks_allowed(&plan->items[i]))
-			plan->items[i].refused = "policy_failed";
-	}
+	struct allowed_batch b = plan_list_targets(view, a, plan);
+	(void)allowed_check(ps, budget, &b);
+	for (size_t i = 0; i < b.count; i++)
+		plan->items[i].refused = b.items[i].refused;
 }

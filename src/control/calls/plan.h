@@ -8,12 +8,12 @@
 #define CONTROL_CALLS_PLAN_H
 
 #include "base/arena.h"
-#include "control/policy/policy.h"
+#include "control/calls/allowed.h"
 #include "control/view/view.h"
 #include "fsm/partitions/assignments.h"
 
 #define PLAN_INTENTS_MAX 10000 /* a longer list is a fault */
-#define PLAN_REASON_MAX 256    /* bytes */
+#define PLAN_REASON_MAX POLICY_RESULT_REASON_MAX
 
 struct plan_intent {
 	struct str topic;
@@ -50,6 +50,8 @@ MUST_CHECK int plan_validate(const struct cluster_view *v, struct arena *a, stru
 /* Asks and judges. ERR_INVALID when no policy in force answered, else ERR_* of the store. `view` has no sandbox yet. */
 MUST_CHECK int plan_call(struct policy_set *ps, const struct sandbox_budget *budget, struct cluster_view *view,
                          struct arena *a, struct plan_result *out, struct sandbox_fault *fault);
+/* One target per intent; that of an intent without `to` has no member. */
+struct allowed_batch plan_list_targets(struct cluster_view *view, struct arena *a, const struct plan_result *plan);
 /* Refuses moves that `allowed` of the placement policy forbids. A fault there refuses them too. */
 void plan_check_allowed(struct policy_set *ps, const struct sandbox_budget *budget, struct cluster_view *view,
                         struct arena *a, struct plan_result *plan);

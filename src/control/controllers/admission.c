@@ -38,7 +38,7 @@ static void admit(struct lane *l, struct svc_policy_question *q)
 	const struct policy_call call = { POLICY_ADMISSION, &sandbox_budget_request, run_admit, run.view, &run };
 	q->index = l->lv.view.index;
 	/* Taken back since the write looked: everything passes again. */
-	if (!policy_set_has(l->policies, POLICY_ADMISSION)) {
+	if (!policy_active(l->policies, POLICY_ADMISSION).chunk) {
 		q->result = SVC_POLICY_YES;
 		return;
 	}

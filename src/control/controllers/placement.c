@@ -44,7 +44,7 @@ static bool propose(struct passes *p, const struct topic *t, const struct place_
 	return pass_propose(p, POLICY_PLACEMENT, &b, a->placed);
 }
 
-/* False: nothing more can be done in this sweep. */
+/* False ends this turn of the sweep: a spent budget must neither delay the other passes nor block the next topics. */
 static bool sweep_topic(struct passes *p, const struct fsm_topic *t, uint64_t now_ms)
 {
 	struct lane_view *lv = &p->lane.lv;
@@ -75,13 +75,13 @@ static bool sweep_topic(struct passes *p, const struct fsm_topic *t, uint64_t no
 	rc = place_call(p->lane.policies, &sandbox_budget_request, &lv->view, &q, &lv->arena, &a, &fault);
 	pending_end(&p->lane, t->name, q.count, rc == 0 ? &a : NULL, now_ms);
 	if (rc != 0)
-		return false;
+		return fault.kind != SANDBOX_FAULT_BUDGET;
 	lane_count_intents(p->lane.shared, POLICY_PLACEMENT, SVC_INTENT_REFUSED, a.refused);
 	struct decision_draft d = decision_draft_placement(&p->lane, record.name, &q, &a, p->trigger, began_ns);
 	decision_begin(p, &d);
 	const bool go_on = a.placed == 0 || propose(p, &record, &q, &a);
 	decision_end(p);
-	return go_on;
+	return go_on && !a.over_budget;
 }
 
 static bool somebody_can_receive(const struct fsm_members *m)
@@ -112,10 +112,8 @@ void placement_sweep(struct passes *p, uint64_t now_ms)
 		}
 		buf_clear(&p->resume);
 		buf_put(&p->resume, name.p, name.len);
-		if (!sweep_topic(p, &t, now_ms)) {
-			p->wanted[POLICY_PLACEMENT] = false;
+		if (!sweep_topic(p, &t, now_ms))
 			return;
-		}
 	}
 }
 

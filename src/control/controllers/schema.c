@@ -34,7 +34,12 @@ bool schema_turn(struct lane *l, struct queue *schemas)
 	struct svc_schema_question *q;
 	if (!queue_take(schemas, &q))
 		return false;
-	judge(l, q);
+	if (lane_load_pushed(l)) {
+		judge(l, q);
+	} else {
+		q->result = SVC_SCHEMA_FAILED;
+		snprintf(q->reason, sizeof(q->reason), "the active policy cannot be read");
+	}
 	lane_reply(q->reply);
 	svc_schema_question_unref(q);
 	return !queue_is_empty(schemas);

@@ -55,7 +55,7 @@ struct decision_draft decision_draft_placement(struct lane *l, struct str topic,
 			.partition = q->partitions[i],
 			.member = o->items[0],
 			.replicas = o->count > 1 ? *o : (struct str_list){ 0 },
-			.reason = reason,
+			.reason = a->reasons[i],
 		};
 	}
 	for (size_t i = 0; i < a->refused; i++)
@@ -64,9 +64,19 @@ struct decision_draft decision_draft_placement(struct lane *l, struct str topic,
 			.topic = topic,
 			.partition = a->refusals[i].partition,
 			.member = a->refusals[i].member,
-			.reason = STR_LIT(""),
-			.code = a->refusals[i].code,
+			.reason = a->refusals[i].reason,
+			.code = a->refusals[i].refused,
 		};
+	for (size_t i = 0; i < q->count; i++) {
+		if (a->owners[i].count == 0 && a->reasons[i].len > 0 && !str_eq(a->reasons[i], reason))
+			items[n++] = (struct decision_intent){
+				.verb = DECISION_WAIT,
+				.topic = topic,
+				.partition = q->partitions[i],
+				.reason = a->reasons[i],
+				.code = "not_placed",
+			};
+	}
 	return (struct decision_draft){
 		.kind = POLICY_PLACEMENT,
 		.trigger = trigger,

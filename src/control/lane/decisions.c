@@ -375,6 +375,7 @@ static void put_intent(struct json_writer *w, const struct decision *x, const st
 		if (member.len > 0)
 			json_field_str(w, "to", member);
 		break;
+	case DECISION_WAIT: break;
 	case DECISION_ABORT: json_field_bool(w, "abort", true); break;
 	case DECISION_LEADER: json_field_str(w, "leader", member); break;
 	case DECISION_DEAD:
@@ -421,8 +422,10 @@ static void put_decision(struct json_writer *w, const struct decision *x, bool w
 	json_field_str(w, "reason", text_at(x, x->reason));
 	json_key(w, "intents");
 	json_begin_array(w);
-	for (size_t i = 0; i < x->count; i++)
-		put_intent(w, x, &x->items[i]);
+	for (size_t i = 0; i < x->count; i++) {
+		if (x->items[i].verb != DECISION_WAIT)
+			put_intent(w, x, &x->items[i]);
+	}
 	json_end_array(w);
 	if (x->left_out)
 		json_field_u64(w, "left_out", x->left_out);

@@ -25,7 +25,8 @@
 #define DECISIONS_SAW_BYTES (2u << 20) /* beside these: what they saw, compressed */
 #define DECISION_INTENTS_MAX 1000      /* shown of one; more are only counted */
 
-enum decision_verb { DECISION_TO, DECISION_ABORT, DECISION_LEADER, DECISION_DEAD, DECISION_REMOVE };
+/* DECISION_WAIT proposes nothing: it keeps the reason for a partition that placement left out. */
+enum decision_verb { DECISION_TO, DECISION_ABORT, DECISION_LEADER, DECISION_DEAD, DECISION_REMOVE, DECISION_WAIT };
 
 /* One intent; of a member alone `topic` is empty. */
 struct decision_intent {

@@ -35,23 +35,32 @@ void lane_watch_applied(struct lane *l)
 	atomic_store(&l->watcher.want, fsm_applied_index(node_fsm(l->shared->node)) + 1);
 }
 
+static bool load_pushed(struct lane *l, struct store_txn *txn)
+{
+	raft_index version;
+	int rc = fsm_get_domain_version(txn, FSM_DOMAIN_POLICIES, &version);
+	if (rc == 0 && policy_set_wants_pushed(l->policies, version))
+		rc = policy_set_load_pushed(l->policies, txn, version);
+	if (rc != 0)
+		log_error("policy.state", "code=%s error=\"pushed policies cannot be read\"", err_name(rc));
+	return rc == 0;
+}
+
+bool lane_load_pushed(struct lane *l)
+{
+	struct store_txn *txn;
+	struct err e;
+	if (!policy_set_wants_pushed(l->policies, fsm_domain_version(node_fsm(l->shared->node), FSM_DOMAIN_POLICIES)))
+		return true;
+	const bool loaded = fsm_read(&l->reader, &txn, &e) == 0 && load_pushed(l, txn);
+	fsm_read_end(&l->reader);
+	return loaded;
+}
+
 void lane_refresh(struct lane *l, uint64_t now_ms)
 {
-	struct fsm *f = node_fsm(l->shared->node);
-	struct store_txn *txn;
-	raft_index version;
-	struct err e;
 	policy_set_refresh(l->policies, now_ms);
-	if (!policy_set_wants_pushed(l->policies, fsm_domain_version(f, FSM_DOMAIN_POLICIES)))
-		return;
-	int rc = fsm_read(&l->reader, &txn, &e);
-	if (rc == 0)
-		rc = fsm_get_domain_version(txn, FSM_DOMAIN_POLICIES, &version);
-	if (rc == 0)
-		rc = policy_set_load_pushed(l->policies, txn, version);
-	fsm_read_end(&l->reader);
-	if (rc != 0 && rc != ERR_BUSY)
-		log_error("policy.state", "code=%s error=\"what is pushed cannot be read\"", err_name(rc));
+	(void)lane_load_pushed(l); /* each decision checks again, and fails then */
 }
 
 bool lane_is_paused(struct lane *l, enum policy_kind kind)
@@ -95,7 +104,8 @@ bool lane_open_view(struct lane *l, uint64_t now_ms)
 	struct store_txn *txn;
 	const struct fsm_members *members;
 	struct err e;
-	if (fsm_read(&l->reader, &txn, &e) != 0 || fsm_reader_members(&l->reader, &members, &e) != 0) {
+	if (fsm_read(&l->reader, &txn, &e) != 0 || fsm_reader_members(&l->reader, &members, &e) != 0 ||
+	    !load_pushed(l, txn)) {
 		fsm_read_end(&l->reader);
 		return false;
 	}
@@ -110,6 +120,7 @@ bool lane_open_view(struct lane *l, uint64_t now_ms)
 		.leader = str_of(lv->status.leader),
 		.term = term,
 		.leader_for_s = now_ms > since ? (double)(now_ms - since) / 1000.0 : 0,
+		.placement = policy_placement(l->policies),
 		.scratch = &lv->scratch,
 		.log = &lv->log,
 	};

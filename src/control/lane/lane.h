@@ -66,6 +66,7 @@ struct lane {
 void lane_init(struct lane *l, struct lane_shared *c, const char *policy_dir);
 void lane_fini(struct lane *l);
 void lane_refresh(struct lane *l, uint64_t now_ms); /* reloads changed files and pushed policies */
+bool lane_load_pushed(struct lane *l);              /* false: the state cannot be read. Not with an open view */
 void lane_watch_applied(struct lane *l);            /* wakes the lane at the next applied entry */
 /* Fails unless this node leads and has applied its term's first entry. Fills `lv.status` in any case. */
 bool lane_open_view(struct lane *l, uint64_t now_ms);

@@ -12,7 +12,11 @@
 #include "control/policy/policy_internal.h"
 #include "control/sandbox/bytecode_cache.h"
 
-/* Faults are rare and read by status only: a lock is no burden here. */
+#define STRIKES_MAX 3 /* consecutive faults that disable a policy */
+#define BACKOFF_MS 1000u
+#define BACKOFF_DOUBLINGS 6
+
+/* Shared by both lanes and read by status. */
 static struct {
 	pthread_mutex_t lock;
 	struct policy_fault_record records[POLICY_KIND_COUNT][POLICY_SOURCE_COUNT]; /* count 0 = none */
@@ -57,7 +61,7 @@ static bool note_fault(enum policy_kind k, enum policy_source s, const struct po
 	if (r->count == 0)
 		r->since_ms = r->at_ms;
 	r->count++;
-	r->benched = v->benched;
+	r->disabled = v->disabled_until_ms != 0;
 	pthread_mutex_unlock(&faults.lock);
 	return is_new;
 }
@@ -126,21 +130,22 @@ size_t policy_set_peak(const struct policy_set *ps)
 /* ---- running ---- */
 
 struct attempt {
-	const struct policy_held *version;
-	const char *kind;
+	struct policy_held *version;
 	const struct policy_call *call;
 	bool loading; /* a fault now is one of loading */
 };
 
 static const char attempt_key;
 
-void policy_push_table(lua_State *L, const char *chunk, struct str text)
+static struct policy_text text_of(const struct policy_held *v)
 {
-	sandbox_push_chunk(L, chunk, text);
-	if (lua_isnil(L, -1))
-		luaL_error(L, "%s: returns nothing; a policy ends with `return` and its table of functions", chunk);
-	if (!lua_istable(L, -1))
-		luaL_error(L, "%s: returns a %s, a policy returns a table of functions", chunk, luaL_typename(L, -1));
+	return (struct policy_text){ v->chunk, { (const char *)v->text.data, v->text.len }, &v->lib, v->params };
+}
+
+void policy_push_table(lua_State *L, const struct policy_text *t)
+{
+	cluster_view_load_policy(L, t->chunk, t->text, t->params);
+	cluster_view_use_params(L, -1);
 }
 
 bool policy_push_optional(lua_State *L, const char *function)
@@ -149,8 +154,11 @@ bool policy_push_optional(lua_State *L, const char *function)
 	struct attempt *at = lua_touserdata(L, -1);
 	lua_pop(L, 1);
 	at->loading = true;
-	policy_push_table(L, at->version->chunk,
-	                  (struct str){ (const char *)at->version->text.data, at->version->text.len });
+	const struct policy_text text = text_of(at->version);
+	policy_push_table(L, &text);
+	lua_pushliteral(L, "allowed");
+	at->version->lacks_allowed = lua_rawget(L, -2) != LUA_TFUNCTION;
+	lua_pop(L, 1);
 	lua_pushstring(L, function);
 	const bool found = lua_rawget(L, -2) == LUA_TFUNCTION;
 	lua_remove(L, -2);
@@ -170,46 +178,47 @@ void policy_push_function(lua_State *L, const char *function)
 	luaL_error(L, "%s: the table it returns has no function '%s'", at->version->chunk, function);
 }
 
-/* A file counts only where nothing is pushed. */
-static bool is_asked(const struct policy_set *ps, enum policy_kind k, enum policy_source s)
+static enum policy_source active_source(const struct policy_set *ps, enum policy_kind k)
+{
+	if (ps->versions[k][POLICY_PUSHED].present)
+		return POLICY_PUSHED;
+	return ps->versions[k][POLICY_FILE].present ? POLICY_FILE : POLICY_SHIPPED;
+}
+
+static bool may_run(const struct policy_set *ps, enum policy_kind k, enum policy_source s)
 {
 	const struct policy_held *v = &ps->versions[k][s];
-	return v->present && !v->benched && !(s == POLICY_FILE && ps->versions[k][POLICY_PUSHED].present);
+	const bool is_fallback = (policy_kinds[k].flags & POLICY_FALLS_BACK) && s != POLICY_FILE;
+	return v->present && ps->now_ms >= v->disabled_until_ms && (is_fallback || s == active_source(ps, k));
 }
 
-static struct policy_text text_of(const struct policy_held *v)
+struct policy_text policy_active(const struct policy_set *ps, enum policy_kind k)
 {
-	return (struct policy_text){ v->chunk, { (const char *)v->text.data, v->text.len }, &v->lib };
+	const struct policy_held *v = &ps->versions[k][active_source(ps, k)];
+	return v->present ? text_of(v) : (struct policy_text){ 0 };
 }
 
-struct policy_text policy_active(const struct policy_set *ps, enum policy_kind k, enum policy_source *source,
-                                 uint64_t *number)
+static bool mentions_allowed(struct str source)
 {
-	for (int s = 0; s < POLICY_SOURCE_COUNT; s++) {
-		const struct policy_held *v = &ps->versions[k][s];
-		if (!is_asked(ps, k, (enum policy_source)s))
-			continue;
-		if (source)
-			*source = (enum policy_source)s;
-		if (number)
-			*number = v->number;
-		return text_of(v);
-	}
-	return (struct policy_text){ 0 };
+	return source.len > 0 && memmem(source.p, source.len, "allowed", strlen("allowed")) != NULL;
 }
 
-bool policy_set_has(const struct policy_set *ps, enum policy_kind k)
+/* A policy that does not load cannot be inspected, so its source decides whether a fallback is free of its rule. */
+static bool may_define_allowed(const struct policy_held *v)
 {
-	bool any = false;
-	for (int s = 0; s < POLICY_SOURCE_COUNT; s++)
-		any = any || ps->versions[k][s].present;
-	return any;
+	bool found = v->unreadable || mentions_allowed(text_of(v).text);
+	for (size_t i = 0; i < v->lib.count; i++)
+		found = found || mentions_allowed(v->lib.items[i].value);
+	return found;
 }
 
 struct view_placement policy_placement(const struct policy_set *ps)
 {
-	const struct policy_text t = policy_active(ps, POLICY_PLACEMENT, NULL, NULL);
-	return (struct view_placement){ t.chunk, t.text, policy_modules_of(&t) };
+	const struct policy_held *v = &ps->versions[POLICY_PLACEMENT][active_source(ps, POLICY_PLACEMENT)];
+	const struct policy_text t = text_of(v);
+	if (v->lacks_allowed)
+		return (struct view_placement){ 0 };
+	return (struct view_placement){ t.chunk, t.text, t.params, policy_modules_of(&t) };
 }
 
 static LUA_JUMPS int run_attempt(lua_State *L)
@@ -223,10 +232,10 @@ static LUA_JUMPS int run_attempt(lua_State *L)
 	return 0;
 }
 
-static int try_version(struct policy_set *ps, const struct policy_held *v, const struct policy_call *call,
+static int try_version(struct policy_set *ps, struct policy_held *v, const struct policy_call *call,
                        struct sandbox_fault *fault)
 {
-	struct attempt at = { .version = v, .kind = policy_kind_name(call->kind), .call = call };
+	struct attempt at = { .version = v, .call = call };
 	const struct policy_text text = text_of(v);
 	const struct sandbox_modules modules = policy_modules_of(&text);
 	struct sandbox *sb = ps->sandbox = sandbox_renew(ps->sandbox, call->budget, &modules);
@@ -234,8 +243,10 @@ static int try_version(struct policy_set *ps, const struct policy_held *v, const
 	if (call->view)
 		call->view->sb = sb;
 	const int rc = sandbox_host_call(sb, run_attempt, &at, 0, fault);
-	if (rc != 0 && at.loading)
+	if (rc != 0 && at.loading) {
 		sandbox_fault_in_load(fault);
+		v->lacks_allowed = v->lacks_allowed || !may_define_allowed(v);
+	}
 	if (call->view)
 		call->view->sb = NULL;
 	if (sandbox_peak_bytes(sb) > ps->peak)
@@ -243,19 +254,42 @@ static int try_version(struct policy_set *ps, const struct policy_held *v, const
 	return rc;
 }
 
-/* Keeps it for status, says it once, and decides whether this text is asked again. */
+/* Runtime errors are cheap and depend on the input, so they do not count. */
+static void add_strike(struct policy_set *ps, enum policy_kind k, enum policy_source s,
+                       const struct sandbox_fault *fault)
+{
+	struct policy_held *v = &ps->versions[k][s];
+	const bool validates_requests =
+	    (policy_kinds[k].flags & (POLICY_IN_REQUEST | POLICY_FALLS_BACK)) == POLICY_IN_REQUEST;
+	v->disabled_until_ms = 0;
+	if (s == POLICY_SHIPPED || validates_requests || fault->kind == SANDBOX_FAULT_RUNTIME)
+		return;
+	v->strikes += v->strikes < STRIKES_MAX + BACKOFF_DOUBLINGS;
+	if (v->strikes >= STRIKES_MAX)
+		v->disabled_until_ms = ps->now_ms + (BACKOFF_MS << (v->strikes - STRIKES_MAX));
+}
+
+static void clear_strikes(struct policy_set *ps, enum policy_kind k, enum policy_source s)
+{
+	struct policy_held *v = &ps->versions[k][s];
+	v->strikes = 0;
+	v->disabled_until_ms = 0;
+	pthread_mutex_lock(&faults.lock);
+	faults.records[k][s].disabled = false;
+	pthread_mutex_unlock(&faults.lock);
+}
+
+/* Records a fault for status, and logs it once. */
 static void take_fault(struct policy_set *ps, enum policy_kind k, enum policy_source s,
                        const struct sandbox_fault *fault)
 {
 	struct policy_held *v = &ps->versions[k][s];
 	prom_count(&ps->stats[k].faults, 1);
-	v->benched = fault->kind == SANDBOX_FAULT_LOAD || (fault->kind == SANDBOX_FAULT_BUDGET && s != POLICY_SHIPPED);
-	ps->wants_earlier = ps->wants_earlier || (v->benched && s == POLICY_EARLIER);
 	if (note_fault(k, s, v, fault))
 		log_error("policy.fault",
 		          "kind=%s source=%s version=%" PRIu64 " fault=%s line=%d benched=%s message=\"%s\"",
 		          policy_kind_name(k), policy_source_name(s), v->number, sandbox_fault_name(fault->kind),
-		          fault->line, v->benched ? "yes" : "no", fault->message);
+		          fault->line, v->disabled_until_ms ? "yes" : "no", fault->message);
 }
 
 static LUA_JUMPS int run_nothing(lua_State *L)
@@ -280,19 +314,36 @@ void policy_try_file(struct policy_set *ps, enum policy_kind k)
 int policy_run(struct policy_set *ps, const struct policy_call *call, struct sandbox_fault *fault)
 {
 	*fault = (struct sandbox_fault){ .kind = SANDBOX_FAULT_LOAD };
-	snprintf(fault->message, sizeof(fault->message), "no %s policy is in force", policy_kind_name(call->kind));
+	snprintf(fault->message, sizeof(fault->message), "the %s policy is disabled after repeated faults",
+	         policy_kind_name(call->kind));
 	for (int s = 0; s < POLICY_SOURCE_COUNT; s++) {
-		const struct policy_held *v = &ps->versions[call->kind][s];
-		if (!is_asked(ps, call->kind, (enum policy_source)s))
+		struct policy_held *v = &ps->versions[call->kind][s];
+		if (!may_run(ps, call->kind, (enum policy_source)s))
 			continue;
 		const uint64_t began_ns = clock_mono_ns();
 		const int rc = try_version(ps, v, call, fault);
 		prom_observe(&ps->stats[call->kind].runs, clock_mono_ns() - began_ns);
 		if (rc == 0) {
+			clear_strikes(ps, call->kind, (enum policy_source)s);
 			ps->answered[call->kind] = (struct policy_origin){ (enum policy_source)s, v->number };
 			return 0;
 		}
+		add_strike(ps, call->kind, (enum policy_source)s, fault);
 		take_fault(ps, call->kind, (enum policy_source)s, fault);
 	}
 	return ERR_INVALID;
+}
+
+int policy_run_allowed(struct policy_set *ps, const struct policy_call *call, struct sandbox_fault *fault)
+{
+	const enum policy_source s = active_source(ps, POLICY_PLACEMENT);
+	struct policy_held *v = &ps->versions[POLICY_PLACEMENT][s];
+	if (v->lacks_allowed)
+		return 0;
+	const uint64_t began_ns = clock_mono_ns();
+	const int rc = try_version(ps, v, call, fault);
+	prom_observe(&ps->stats[POLICY_PLACEMENT].runs, clock_mono_ns() - began_ns);
+	if (rc != 0)
+		take_fault(ps, POLICY_PLACEMENT, s, fault);
+	return v->lacks_allowed ? 0 : rc;
 }

@@ -1,11 +1,9 @@
-/* control/policy/policy.h - which policy is in force, and what happens when it fails.
+/* control/policy/policy.h - which policy is active, and what happens when it fails.
  *
- * In force: the version that was pushed last, else the file KIND.lua in --policy-dir, else the one shipped in this
- * binary. A policy that faults is passed over for this call and the next one answers: behind a pushed one the newest
- * pushed before it that is not benched, then the shipped. One that overran its budget or did not load is benched: not
- * tried again until its text changes, of a pushed one until a new version comes. The shipped one has nothing behind it
- * and is not benched for an overrun, which one client's documents may have caused. The fault is kept for status and
- * logged once per version and line.
+ * The active policy is the last pushed version, else KIND.lua in --policy-dir, else the shipped one. When it fails, a
+ * kind with POLICY_FALLS_BACK tries the version that it replaced and then the shipped one; for other kinds the call
+ * fails. A policy that repeatedly exceeds its budget or does not load is disabled for a growing interval. Shipped
+ * policies are never disabled, nor are those that validate requests: one client's input must not block the others.
  *
  * `require "lib.NAME"` finds the modules that were pushed with the version, for a file those in --policy-dir/lib, else
  * the shipped ones. Thread: a struct policy_set belongs to one lane; what is said to be for any thread is copied under
@@ -34,6 +32,7 @@ struct policy_text {
 	const char *chunk; /* "placement.lua"; NULL: there is none */
 	struct str text;
 	const struct str_map *lib; /* NULL: none but those shipped */
+	struct str params;         /* JSON object of overrides, or empty */
 };
 
 /* The modules that `text` may require; its `lib` is borrowed while a sandbox has them. */
@@ -44,7 +43,7 @@ struct str_map policy_read_lib(const char *dir, struct arena *a);
 
 struct policy_set;
 
-/* `dir` NULL: only what is shipped. A file that cannot be read counts as absent and is logged. */
+/* `dir` NULL: only what is shipped. A file that cannot be read counts as a failing policy. */
 struct policy_set *policy_set_new(const char *dir);
 void policy_set_free(struct policy_set *ps); /* accepts NULL */
 /* Looks for changed files, at most once a second, or at once after policy_set_request_reload. */
@@ -68,6 +67,10 @@ struct policy_call {
 };
 MUST_CHECK int policy_run(struct policy_set *ps, const struct policy_call *call, struct sandbox_fault *fault);
 
+/* The same for `allowed`, a rule that no fallback may replace: runs the active placement policy only, even while that
+ * is disabled. Returns 0 without a run if the policy is known to have no `allowed`. */
+MUST_CHECK int policy_run_allowed(struct policy_set *ps, const struct policy_call *call, struct sandbox_fault *fault);
+
 /* Who answered the last policy_run of the kind that answered 0. Thread: that of the set. */
 struct policy_origin {
 	enum policy_source source;
@@ -76,7 +79,7 @@ struct policy_origin {
 struct policy_origin policy_set_last_origin(const struct policy_set *ps, enum policy_kind k);
 
 /* Pushes what a policy's text returns; raises when that is no table. */
-LUA_JUMPS void policy_push_table(lua_State *L, const char *chunk, struct str text);
+LUA_JUMPS void policy_push_table(lua_State *L, const struct policy_text *t);
 
 /* For run functions: pushes the named function of the policy that is being tried; raises (a fault of loading) when the
  * policy does not return a table with it. */
@@ -84,12 +87,9 @@ LUA_JUMPS void policy_push_function(lua_State *L, const char *function);
 /* The same of a function that a policy may leave out: false, and nothing is pushed. */
 LUA_JUMPS bool policy_push_optional(lua_State *L, const char *function);
 
-/* The policy that would be tried first. Good until the set is refreshed, loaded or freed. `source` and `number` (0 =
- * not pushed) may be NULL. */
-struct policy_text policy_active(const struct policy_set *ps, enum policy_kind k, enum policy_source *source,
-                                 uint64_t *number);
-bool policy_set_has(const struct policy_set *ps, enum policy_kind k); /* any, benched or not */
-struct view_placement policy_placement(const struct policy_set *ps);  /* the same of the placement, for views */
+/* The active policy, disabled or not. Good until the set is refreshed, loaded or freed. */
+struct policy_text policy_active(const struct policy_set *ps, enum policy_kind k);
+struct view_placement policy_placement(const struct policy_set *ps); /* the same of the placement, for views */
 
 /* Attempts, failed ones too. Any thread. */
 struct policy_stats {
@@ -112,7 +112,7 @@ struct policy_fault_record {
 	uint64_t since_ms; /* Unix, of the first of this version */
 	uint64_t at_ms;    /* of the latest */
 	uint64_t count;    /* of this version */
-	bool benched;
+	bool disabled;
 };
 #define POLICY_FAULTS_MAX (POLICY_KIND_COUNT * POLICY_SOURCE_COUNT)
 /* Faults of the versions now in force, at most one a source. Returns how many. Any thread. */

@@ -14,7 +14,10 @@
 /* One text of one kind, as a set holds it. */
 struct policy_held {
 	bool present;
-	bool benched;
+	unsigned strikes; /* consecutive budget and load faults */
+	uint64_t disabled_until_ms;
+	bool lacks_allowed;    /* it was loaded, and has no such function */
+	struct str params;     /* in `arena` */
 	bool is_new;           /* of a file: nobody has seen whether it loads */
 	uint64_t number;       /* of a pushed one */
 	uint64_t mark;         /* tells its text from others: by it faults are kept */
@@ -29,10 +32,9 @@ struct policy_held {
 
 struct policy_set {
 	char *dir;
-	uint64_t looked_at_ms;
+	uint64_t now_ms, looked_at_ms; /* of the last refresh, and of the last that checked the files */
 	_Atomic bool look_now;
 	raft_index pushed_at; /* version of the policies that were loaded last, plus 1; 0 = none */
-	bool wants_earlier;   /* one that was to stand in was benched */
 	struct {
 		uint64_t stamp; /* what the folder looked like */
 		struct arena memory;

@@ -46,7 +46,14 @@ struct str policy_shipped(enum policy_kind k)
 static bool find_module(void *arg, struct str name, struct str *source)
 {
 	static const struct str prefix = { "lib.", 4 };
+	static const struct str shipped = { "shipped.", 8 };
 	const struct str_map *lib = arg;
+	enum policy_kind kind;
+	if (str_starts(name, shipped) &&
+	    policy_kind_find((struct str){ name.p + shipped.len, name.len - shipped.len }, &kind)) {
+		*source = policy_shipped(kind);
+		return source->p != NULL;
+	}
 	if (!str_starts(name, prefix) || name.len > 64)
 		return false;
 	const struct str own = { name.p + prefix.len, name.len - prefix.len };
@@ -143,11 +150,18 @@ static bool same_time(const struct timespec *a, const struct timespec *b)
 	return a->tv_sec == b->tv_sec && a->tv_nsec == b->tv_nsec;
 }
 
+static void reset_history(struct policy_held *v)
+{
+	v->strikes = 0;
+	v->disabled_until_ms = 0;
+	v->lacks_allowed = false;
+}
+
 /* It is one to be tried, as a text with these modules. */
 static void mark_file(struct policy_set *ps, enum policy_kind k)
 {
 	struct policy_held *v = &ps->versions[k][POLICY_FILE];
-	v->benched = false;
+	reset_history(v);
 	v->is_new = true;
 	v->mark = v->present
 	              ? (fsm_hash((struct str){ (const char *)v->text.data, v->text.len }) ^ policy_lib_digest(ps)) | 1
@@ -161,10 +175,24 @@ static void drop_file(struct policy_held *v, enum policy_kind k)
 		log_info("policy.file_gone", "kind=%s", policy_kind_name(k));
 	if (v->present || v->size != -1)
 		publish_file(k, &(struct policy_held){ 0 });
-	v->present = false;
+	v->present = v->unreadable = false;
 	v->size = -1;
 	v->mark = 0;
 	policy_forget_fault(k, POLICY_FILE, v->mark);
+}
+
+/* A file that exists but cannot be read is a failing policy, not a missing one: its rules must not lapse. */
+static void fail_file(struct policy_set *ps, enum policy_kind k, const char *reason)
+{
+	struct policy_held *v = &ps->versions[k][POLICY_FILE];
+	v->size = -1;
+	if (v->unreadable)
+		return;
+	v->unreadable = v->present = true;
+	buf_clear(&v->text);
+	buf_printf(&v->text, "error(\"the file cannot be read: %s\")\n", reason);
+	mark_file(ps, k);
+	publish_file(k, v);
 }
 
 static void load_file(struct policy_set *ps, enum policy_kind k)
@@ -179,38 +207,33 @@ static void load_file(struct policy_set *ps, enum policy_kind k)
 		fault = strerror(errno);
 	else if (!S_ISREG(st.st_mode))
 		fault = "not a file";
-	if (fault) {
-		const bool absent = fd < 0 && errno == ENOENT;
-		if (!absent && !v->unreadable)
-			log_error("policy.file_unreadable",
-			          "path=%s error=\"%s\"; the %s policy in force stays the one behind it",
-			          buf_cstr(&path), fault, policy_kind_name(k));
-		v->unreadable = !absent;
+	if (fd < 0 && (errno == ENOENT || errno == ENOTDIR)) {
 		drop_file(v, k);
-		goto out;
+	} else if (fault) {
+		if (!v->unreadable)
+			log_error("policy.file_unreadable",
+			          "path=%s error=\"%s\"; the %s policy fails until the file can be read",
+			          buf_cstr(&path), fault, policy_kind_name(k));
+		fail_file(ps, k, fault);
+	} else if (st.st_size > (off_t)SANDBOX_SOURCE_MAX) {
+		if (!v->unreadable)
+			log_error("policy.file_too_long", "path=%s bytes=%lld allowed=%u", buf_cstr(&path),
+			          (long long)st.st_size, SANDBOX_SOURCE_MAX);
+		fail_file(ps, k, "it is too long");
+	} else if (v->size != st.st_size || !same_time(&v->mtime, &st.st_mtim)) {
+		v->size = st.st_size;
+		v->mtime = st.st_mtim;
+		v->unreadable = false;
+		v->present = policy_read_file(fd, st.st_size, &v->text);
+		if (v->present) {
+			mark_file(ps, k);
+			publish_file(k, v);
+			log_info("policy.loaded", "kind=%s source=file path=%s bytes=%zu", policy_kind_name(k),
+			         buf_cstr(&path), v->text.len);
+		} else {
+			fail_file(ps, k, "the read failed");
+		}
 	}
-	v->unreadable = false;
-	if (v->size == st.st_size && same_time(&v->mtime, &st.st_mtim))
-		goto out;
-	v->size = st.st_size;
-	v->mtime = st.st_mtim;
-	if (st.st_size > (off_t)SANDBOX_SOURCE_MAX) {
-		log_error("policy.file_too_long", "path=%s bytes=%lld allowed=%u", buf_cstr(&path),
-		          (long long)st.st_size, SANDBOX_SOURCE_MAX);
-		v->present = false;
-		mark_file(ps, k);
-		publish_file(k, v);
-		goto out;
-	}
-	v->present = policy_read_file(fd, st.st_size, &v->text);
-	mark_file(ps, k);
-	publish_file(k, v);
-	if (v->present)
-		log_info("policy.loaded", "kind=%s source=file path=%s bytes=%zu", policy_kind_name(k), buf_cstr(&path),
-		         v->text.len);
-	else
-		v->size = -1;
-out:
 	if (fd >= 0)
 		close(fd);
 	buf_fini(&path);
@@ -230,6 +253,7 @@ static void take_modules(struct policy_set *ps)
 
 void policy_set_refresh(struct policy_set *ps, uint64_t now_ms)
 {
+	ps->now_ms = now_ms;
 	if (!ps->dir || (ps->looked_at_ms && now_ms < ps->looked_at_ms + REFRESH_EVERY_MS &&
 	                 !atomic_exchange(&ps->look_now, false)))
 		return;
@@ -253,13 +277,14 @@ void policy_set_request_reload(struct policy_set *ps)
 
 static void drop_pushed(struct policy_held *v, enum policy_kind k, enum policy_source s, uint64_t next)
 {
-	v->present = v->benched = false;
+	reset_history(v);
+	v->present = false;
 	v->number = v->mark = next;
 	v->lib = (struct str_map){ 0 };
 	policy_forget_fault(k, s, next);
 }
 
-/* The same version stays as it is, benched or not. */
+/* The same version stays as it is, disabled or not. */
 static void take_pushed(struct policy_held *v, enum policy_kind k, enum policy_source s, const struct policy_version *p)
 {
 	if (v->present && v->number == p->version)
@@ -279,7 +304,7 @@ static void take_pushed(struct policy_held *v, enum policy_kind k, enum policy_s
 		         v->number, v->text.len);
 }
 
-/* The newest version, and behind it the newest older one that is not known to be bad. */
+/* The newest version, and its fallback. */
 static int load_pushed(struct policy_set *ps, enum policy_kind k, struct store_txn *txn, struct arena *scratch)
 {
 	struct policy_held *now = &ps->versions[k][POLICY_PUSHED], *earlier = &ps->versions[k][POLICY_EARLIER];
@@ -292,25 +317,20 @@ static int load_pushed(struct policy_set *ps, enum policy_kind k, struct store_t
 		drop_pushed(earlier, k, POLICY_EARLIER, 0);
 		return 0;
 	}
-	uint64_t below = newest.version;
-	if (now->present && now->benched && now->number < below)
-		below = now->number;
-	if (earlier->present && earlier->benched && earlier->number < below)
-		below = earlier->number;
-	rc = fsm_get_policy_before(txn, k, below, scratch, &older);
+	rc = fsm_get_policy_fallback(txn, k, scratch, &older);
 	if (rc && rc != ERR_NOTFOUND)
 		return rc;
 	take_pushed(now, k, POLICY_PUSHED, &newest);
 	if (rc == 0)
 		take_pushed(earlier, k, POLICY_EARLIER, &older);
-	else if (!earlier->benched)
+	else
 		drop_pushed(earlier, k, POLICY_EARLIER, 0);
 	return 0;
 }
 
 bool policy_set_wants_pushed(const struct policy_set *ps, raft_index version)
 {
-	return ps->pushed_at != version + 1 || ps->wants_earlier;
+	return ps->pushed_at != version + 1;
 }
 
 int policy_set_load_pushed(struct policy_set *ps, struct store_txn *txn, raft_index version)
@@ -322,9 +342,7 @@ int policy_set_load_pushed(struct policy_set *ps, struct store_txn *txn, raft_in
 		rc = load_pushed(ps, (enum policy_kind)k, txn, &scratch);
 	}
 	arena_fini(&scratch);
-	if (rc == 0) {
+	if (rc == 0)
 		ps->pushed_at = version + 1;
-		ps->wants_earlier = false;
-	}
 	return rc;
 }

@@ -287,6 +287,7 @@ int luaopen_veena_spec(lua_State *L)
 		{ "now_ms", spec_now_ms },
 		{ "list", spec_list },
 		{ "describe", spec_describe },
+		{ "params", spec_params },
 		{ "fields", spec_fields },
 		{ NULL, NULL },
 	};

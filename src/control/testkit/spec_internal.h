@@ -5,7 +5,7 @@
 #include <lua.h>
 
 #include "base/buf.h"
-#include "control/policy/policy.h"
+#include "control/calls/allowed.h"
 #include "control/sandbox/sandbox.h"
 #include "control/view/view.h"
 #include "fsm/fsm.h"
@@ -78,16 +78,21 @@ struct spec_policy {
 	char chunk[64];
 	struct arena arena;
 	struct str_map lib;      /* in it */
+	struct buf params;       /* JSON overrides */
 	struct sandbox *sandbox; /* of all its calls; NULL before the first */
 	uint64_t instructions;   /* of the last call */
 	size_t bytes;            /* its peak */
 };
 
 LUA_JUMPS int spec_policy_new(lua_State *L);
-struct policy_text spec_policy_text(const struct spec_policy *p);
+/* What cluster:allowed uses, and the core's check; both do nothing if the value at `policy` is nil or has no `allowed`.
+ */
+LUA_JUMPS struct view_placement spec_placement(lua_State *L, int policy);
+LUA_JUMPS void spec_check_allowed(lua_State *L, int policy, struct allowed_batch *b);
 /* What the daemon calls a fault of the answer: raises {kind="runtime", message=, line=0} with the text on top. */
 LUA_JUMPS void spec_raise_answer(lua_State *L);
 LUA_JUMPS int spec_fields(lua_State *L);                                        /* veena.fields */
+LUA_JUMPS int spec_params(lua_State *L);                                        /* veena.params: the effective values */
 LUA_JUMPS bool spec_policy_has(lua_State *L, int policy, const char *function); /* raises what loading it raises */
 LUA_JUMPS void spec_name_to_topic(lua_State *L, int view_at, int arg); /* a name at `arg` becomes the topic's record */
 

@@ -60,12 +60,14 @@ static LUA_JUMPS int shipped(lua_State *L)
 	const char *name = luaL_checkstring(L, 1);
 	if (!policy_kind_find(str_of(name), &kind) || !policy_shipped(kind).p)
 		return luaL_error(L, "no shipped policy '%s'", name);
+	lua_settop(L, 2);
 	lua_pushcfunction(L, spec_policy_new);
 	lua_createtable(L, 0, 2);
 	lua_set_str(L, "source", policy_shipped(kind));
 	lua_pushfstring(L, "%s.lua", name);
 	lua_setfield(L, -2, "name");
-	lua_call(L, 1, 1);
+	lua_pushvalue(L, 2);
+	lua_call(L, 2, 1);
 	return 1;
 }
 

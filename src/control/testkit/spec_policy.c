@@ -18,14 +18,18 @@ static int policy_gc(lua_State *L)
 {
 	struct spec_policy *p = luaL_checkudata(L, 1, SPEC_POLICY_TYPE);
 	buf_fini(&p->text);
+	buf_fini(&p->params);
 	arena_fini(&p->arena);
 	sandbox_free(p->sandbox);
 	return 0;
 }
 
-struct policy_text spec_policy_text(const struct spec_policy *p)
+static struct policy_text text_of(const struct spec_policy *p)
 {
-	return (struct policy_text){ p->chunk, { (const char *)p->text.data, p->text.len }, &p->lib };
+	return (struct policy_text){ p->chunk,
+		                     { (const char *)p->text.data, p->text.len },
+		                     &p->lib,
+		                     { (const char *)p->params.data, p->params.len } };
 }
 
 /* lib = { racks = "return ..." }: the modules that are pushed with it. */
@@ -68,52 +72,37 @@ static LUA_JUMPS void read_source_file(lua_State *L, const char *path, struct sp
 /* One call of a policy's function: in the sandbox's state, with arguments taken from the spec's. */
 struct spec_call {
 	lua_State *from;
-	int first, count; /* arguments in `from`, the view among them */
+	int count; /* arguments in `from`, the view among them */
 	struct spec_policy *policy;
 	const char *function;
-	struct cluster_view *view;
-	struct cluster_view inner; /* the same state, charged to this call's sandbox */
+	struct cluster_view view;            /* a copy, charged to this call's sandbox */
+	const struct allowed_batch *targets; /* not NULL: the function is called for each of these instead */
 	bool loading;
-	int results;
 };
 
 static LUA_JUMPS int call_in_sandbox(lua_State *L)
 {
 	struct spec_call *call = lua_touserdata(L, 1);
-	call->loading = true;
-	policy_push_table(L, call->policy->chunk,
-	                  (struct str){ (const char *)call->policy->text.data, call->policy->text.len });
+	const struct policy_text text = text_of(call->policy);
+	policy_push_table(L, &text);
 	lua_pushstring(L, call->function);
 	if (lua_rawget(L, -2) != LUA_TFUNCTION)
 		luaL_error(L, "%s: the table it returns has no function '%s'", call->policy->chunk, call->function);
 	call->loading = false;
-	for (int i = 0; i < call->count; i++) {
-		if (cluster_view_at(call->from, call->first + i)) {
-			call->inner = *call->view;
-			call->inner.sb = sandbox_of(L);
-			cluster_view_push(L, &call->inner);
-		} else {
-			lua_copy_value(call->from, call->first + i, L);
-		}
+	if (call->targets) {
+		allowed_evaluate(L, call->targets);
+		return 0;
+	}
+	for (int i = 1; i <= call->count; i++) {
+		if (cluster_view_at(call->from, i))
+			cluster_view_push(L, &call->view);
+		else
+			lua_copy_value(call->from, i, L);
+		if (i == 2 && strcmp(call->function, "place") == 0)
+			cluster_view_offer_topic(L);
 	}
 	lua_call(L, call->count, 2);
 	return 2;
-}
-
-static LUA_JUMPS int copy_results(lua_State *L)
-{
-	struct sandbox *sb = lua_touserdata(L, 1);
-	lua_State *S = sandbox_lua(sb);
-	lua_copy_value(S, -2, L);
-	lua_copy_value(S, -1, L);
-	return 2;
-}
-
-static LUA_JUMPS int copy_result(lua_State *L)
-{
-	struct sandbox *sb = lua_touserdata(L, 1);
-	lua_copy_value(sandbox_lua(sb), -1, L);
-	return 1;
 }
 
 static LUA_JUMPS void raise_fault(lua_State *L, const struct sandbox_fault *f)
@@ -153,40 +142,72 @@ static struct sandbox_budget budget_of(const char *function)
 	return sandbox_budget_pass;
 }
 
+/* Runs `fn` in the policy's sandbox and pushes copies of its two results. Raises a fault as a table. */
+static LUA_JUMPS void run(lua_State *L, struct spec_call *call, lua_CFunction fn)
+{
+	const struct sandbox_budget budget = budget_of(call->function);
+	const struct policy_text text = text_of(call->policy);
+	const struct sandbox_modules modules = policy_modules_of(&text);
+	struct sandbox *sb = call->view.sb = call->policy->sandbox =
+	    sandbox_renew(call->policy->sandbox, &budget, &modules);
+	struct sandbox_fault fault;
+	call->loading = true;
+	if (sandbox_host_call(sb, fn, call, 2, &fault) != 0) {
+		if (call->loading)
+			sandbox_fault_in_load(&fault);
+		raise_fault(L, &fault);
+	}
+	if (fn == call_in_sandbox && !call->targets) {
+		call->policy->instructions = sandbox_instructions(sb);
+		call->policy->bytes = sandbox_peak_bytes(sb);
+	}
+	lua_copy_value(sandbox_lua(sb), -2, L);
+	lua_copy_value(sandbox_lua(sb), -1, L);
+}
+
+struct view_placement spec_placement(lua_State *L, int policy)
+{
+	if (lua_isnil(L, policy) || !spec_policy_has(L, policy, "allowed"))
+		return (struct view_placement){ 0 };
+	const struct policy_text t = text_of(luaL_checkudata(L, policy, SPEC_POLICY_TYPE));
+	return (struct view_placement){ t.chunk, t.text, t.params, policy_modules_of(&t) };
+}
+
+void spec_check_allowed(lua_State *L, int policy, struct allowed_batch *b)
+{
+	if (b->count == 0 || !spec_placement(L, policy).chunk)
+		return;
+	struct allowed_batch targets = *b;
+	struct spec_call call = {
+		.policy = lua_touserdata(L, policy), .function = "allowed", .view = *b->view, .targets = &targets
+	};
+	targets.view = &call.view;
+	run(L, &call, call_in_sandbox);
+	lua_pop(L, 2);
+}
+
 /* Upvalues: policy, name of the function. Arguments: the function's, which begin with a cluster for all but one. */
 static LUA_JUMPS int policy_function(lua_State *L)
 {
 	struct spec_call call = {
 		.from = L,
-		.first = 1,
 		.count = lua_gettop(L),
 		.policy = luaL_checkudata(L, lua_upvalueindex(1), SPEC_POLICY_TYPE),
 		.function = lua_tostring(L, lua_upvalueindex(2)),
 	};
-	call.view = call.count ? cluster_view_at(L, 1) : NULL;
-	if (!call.view && strcmp(call.function, "compatible") != 0)
+	struct cluster_view *view = call.count ? cluster_view_at(L, 1) : NULL;
+	if (view) {
+		call.view = *view;
+		view->placement = (struct view_placement){ 0 }; /* veena.try lends it for one call */
+	} else if (strcmp(call.function, "compatible") != 0) {
 		return luaL_error(L, "the first argument is a cluster made by veena.cluster{...}");
-	if (strcmp(call.function, "place") == 0 && call.count >= 2)
-		spec_name_to_topic(L, 1, 2);
-	const struct sandbox_budget budget = budget_of(call.function);
-	const struct policy_text text = spec_policy_text(call.policy);
-	const struct sandbox_modules modules = policy_modules_of(&text);
-	struct sandbox *sb = call.policy->sandbox = sandbox_renew(call.policy->sandbox, &budget, &modules);
-	struct sandbox_fault fault;
-	const int rc = sandbox_host_call(sb, call_in_sandbox, &call, 2, &fault);
-	if (rc != 0 && call.loading)
-		sandbox_fault_in_load(&fault);
-	int copied = LUA_OK;
-	if (rc == 0) {
-		lua_pushcfunction(L, copy_results);
-		lua_pushlightuserdata(L, sb);
-		copied = lua_pcall(L, 1, 2, 0);
 	}
-	call.policy->instructions = sandbox_instructions(sb);
-	call.policy->bytes = sandbox_peak_bytes(sb);
-	if (rc != 0)
-		raise_fault(L, &fault);
-	return copied == LUA_OK ? 2 : lua_error(L);
+	if (strcmp(call.function, "place") == 0 && call.count >= 2) {
+		spec_name_to_topic(L, 1, 2);
+		call.view.placement = spec_placement(L, lua_upvalueindex(1));
+	}
+	run(L, &call, call_in_sandbox);
+	return 2;
 }
 
 /* p.place and the like are made on demand, so that a policy may have any of the contract's functions. */
@@ -202,7 +223,7 @@ static LUA_JUMPS int policy_index(lua_State *L)
 
 int spec_policy_new(lua_State *L)
 {
-	lua_settop(L, 1);
+	lua_settop(L, 2);
 	struct spec_policy *p = lua_newuserdatauv(L, sizeof(*p), 1);
 	*p = (struct spec_policy){ .chunk = "policy" };
 	if (luaL_newmetatable(L, SPEC_POLICY_TYPE)) {
@@ -212,12 +233,20 @@ int spec_policy_new(lua_State *L)
 		lua_setfield(L, -2, "__index");
 	}
 	lua_setmetatable(L, -2);
+	if (lua_isnil(L, 2) && lua_istable(L, 1)) {
+		lua_getfield(L, 1, "params");
+		lua_replace(L, 2);
+	}
+	if (!lua_isnil(L, 2)) {
+		luaL_checktype(L, 2, LUA_TTABLE);
+		lua_write_json(L, 2, &(struct json_writer){ .out = &p->params });
+	}
 	if (lua_type(L, 1) == LUA_TSTRING) {
 		read_source_file(L, lua_tostring(L, 1), p);
 		return 1;
 	}
 	luaL_checktype(L, 1, LUA_TTABLE);
-	static const char *const fields[] = { "source", "name", "lib", NULL };
+	static const char *const fields[] = { "source", "name", "lib", "params", NULL };
 	spec_check_fields(L, 1, "a policy", fields);
 	lua_getfield(L, 1, "name");
 	snprintf(p->chunk, sizeof(p->chunk), "%.63s", luaL_optstring(L, -1, "policy"));
@@ -242,8 +271,9 @@ void spec_raise_answer(lua_State *L)
 
 static LUA_JUMPS int push_fields(lua_State *L)
 {
-	const struct spec_policy *p = lua_touserdata(L, 1);
-	policy_push_table(L, p->chunk, (struct str){ (const char *)p->text.data, p->text.len });
+	const struct spec_call *call = lua_touserdata(L, 1);
+	const struct policy_text text = text_of(call->policy);
+	policy_push_table(L, &text);
 	lua_newtable(L);
 	for (lua_pushnil(L); lua_next(L, -3); lua_pop(L, 1)) {
 		if (lua_type(L, -2) != LUA_TSTRING || !lua_isfunction(L, -1))
@@ -267,23 +297,8 @@ int spec_fields(lua_State *L)
 	lua_settop(L, 1);
 	if (lua_getiuservalue(L, 1, 1) == LUA_TTABLE)
 		return 1;
-	const struct policy_text text = spec_policy_text(p);
-	const struct sandbox_modules modules = policy_modules_of(&text);
-	struct sandbox *sb = p->sandbox = sandbox_renew(p->sandbox, &sandbox_budget_pass, &modules);
-	struct sandbox_fault fault;
-	const int rc = sandbox_host_call(sb, push_fields, p, 1, &fault);
-	int copied = LUA_OK;
-	if (rc == 0) {
-		lua_pushcfunction(L, copy_result);
-		lua_pushlightuserdata(L, sb);
-		copied = lua_pcall(L, 1, 1, 0);
-	}
-	if (rc != 0) {
-		sandbox_fault_in_load(&fault);
-		raise_fault(L, &fault);
-	}
-	if (copied != LUA_OK)
-		return lua_error(L);
+	run(L, &(struct spec_call){ .policy = p, .function = "" }, push_fields);
+	lua_pop(L, 1);
 	lua_pushvalue(L, -1);
 	lua_setiuservalue(L, 1, 1);
 	return 1;
@@ -311,4 +326,20 @@ int spec_functions(lua_State *L)
 	snprintf(f.message, sizeof(f.message), "%s: the table it returns has no function '%.32s'", p->chunk, name);
 	raise_fault(L, &f);
 	return 0;
+}
+
+static LUA_JUMPS int push_params(lua_State *L)
+{
+	const struct spec_call *call = lua_touserdata(L, 1);
+	const struct policy_text text = text_of(call->policy);
+	policy_push_table(L, &text);
+	cluster_view_push_params(L);
+	return 1;
+}
+
+int spec_params(lua_State *L)
+{
+	run(L, &(struct spec_call){ .policy = luaL_checkudata(L, 1, SPEC_POLICY_TYPE), .function = "" }, push_params);
+	lua_pop(L, 1);
+	return 1;
 }

@@ -92,32 +92,27 @@ static LUA_JUMPS void push_placement(lua_State *L, struct str topic, lua_Integer
 	set_place_reason(L, partition);
 }
 
-/* The members, the leader first, go among the intents or the refused as in place.c: copies that may not be are left
- * out, and without its leader the partition waits. */
-static LUA_JUMPS void judge_owner(lua_State *L, const struct spec_cluster *c, const struct place_request *q,
-                                  struct str topic, lua_Integer partition, struct str_list ids)
+static LUA_JUMPS void report_placements(lua_State *L, struct str topic, const struct place_request *q,
+                                        const struct place_result *r)
 {
-	bool leads = true;
-	lua_newtable(L);
-	for (size_t i = 0; i < ids.count; i++) {
-		const struct place_refusal *why = place_replica_refusal(c->view.members, q, ids.items, i);
-		leads = leads && (i > 0 || !why);
-		if (why) {
-			push_placement(L, topic, partition, ids.items[i]);
-			sort_in(L, why->code);
-		} else {
-			lua_push_str(L, ids.items[i]);
-			lua_rawseti(L, -2, (lua_Integer)lua_rawlen(L, -2) + 1);
+	for (size_t i = 0; i < r->refused; i++) {
+		push_placement(L, topic, r->refusals[i].partition, r->refusals[i].member);
+		sort_in(L, r->refusals[i].refused);
+	}
+	for (size_t i = 0; i < q->count; i++) {
+		if (r->owners[i].count == 0)
+			continue;
+		push_placement(L, topic, q->partitions[i], r->owners[i].items[0]);
+		if (q->replicas > 1) {
+			lua_newtable(L);
+			for (size_t k = 0; k < r->owners[i].count; k++) {
+				lua_push_str(L, r->owners[i].items[k]);
+				lua_rawseti(L, -2, (lua_Integer)k + 1);
+			}
+			lua_setfield(L, -2, "replicas");
 		}
+		sort_in(L, NULL);
 	}
-	if (!leads)
-		return;
-	push_placement(L, topic, partition, ids.items[0]);
-	if (q->replicas > 1) {
-		lua_pushvalue(L, -2);
-		lua_setfield(L, -2, "replicas");
-	}
-	sort_in(L, NULL);
 }
 
 /* The list on top as the core has it. */
@@ -139,14 +134,14 @@ static LUA_JUMPS void read_partitions(lua_State *L, struct arena *a, struct plac
 struct owners_reading {
 	const struct place_request *q;
 	struct arena *arena;
-	struct str_list *owners;
+	struct place_result result;
 };
 
-/* Arguments: what the policy returned, a struct owners_reading. */
+/* Arguments: what the policy returned, the reason, a struct owners_reading. */
 static LUA_JUMPS int read_owners(lua_State *L)
 {
-	const struct owners_reading *r = lua_touserdata(L, 2);
-	place_read(L, 1, r->q, r->arena, r->owners);
+	struct owners_reading *r = lua_touserdata(L, 3);
+	place_read(L, 1, r->q, r->arena, &r->result);
 	return 0;
 }
 
@@ -168,23 +163,24 @@ static LUA_JUMPS void try_place(lua_State *L, struct spec_cluster *c)
 		push_unplaced(L, &c->view, topic);
 	}
 	read_partitions(L, &c->arena, &q);
-	struct owners_reading reading = { &q, &c->arena,
-		                          arena_zalloc(&c->arena, (q.count + 1) * sizeof(struct str_list)) };
+	struct owners_reading reading = { .q = &q, .arena = &c->arena };
 	lua_pushcfunction(L, read_owners);
 	lua_getfield(L, TRY_POLICY, "place");
 	lua_pushvalue(L, TRY_CLUSTER);
 	lua_pushvalue(L, topic_at);
 	lua_pushvalue(L, list);
 	lua_call(L, 3, 2);
-	lua_replace(L, TRY_REASON);
+	lua_copy(L, -1, TRY_REASON);
 	lua_pushlightuserdata(L, &reading);
-	if (lua_pcall(L, 2, 0, 0) != LUA_OK)
+	if (lua_pcall(L, 3, 0, 0) != LUA_OK)
 		spec_raise_answer(L);
-	for (size_t i = 0; i < q.count; i++) {
-		if (reading.owners[i].count > 0)
-			judge_owner(L, c, &q, topic, q.partitions[i], reading.owners[i]);
-		lua_settop(L, list);
-	}
+	buf_clear(&c->json);
+	lua_write_json(L, topic_at, &(struct json_writer){ .out = &c->json });
+	q.topic_json = (struct str){ (const char *)c->json.data, c->json.len };
+	struct allowed_batch targets = place_list_targets(&c->view, &q, &c->arena, &reading.result);
+	spec_check_allowed(L, TRY_POLICY, &targets);
+	place_drop_refused(&q, &targets, &reading.result);
+	report_placements(L, topic, &q, &reading.result);
 }
 
 /* ---- plan ---- */
@@ -206,23 +202,6 @@ static LUA_JUMPS void push_intent(lua_State *L, const struct plan_intent *in)
 		lua_set_str(L, "reason", in->reason);
 }
 
-/* What the placement policy's `allowed` says of it, as the core asks; without one: yes. */
-static LUA_JUMPS bool is_allowed(lua_State *L, int placement, const struct cluster_view *v,
-                                 const struct plan_intent *in)
-{
-	if (in->to.len == 0 || lua_isnil(L, placement) || !spec_policy_has(L, placement, "allowed"))
-		return true;
-	lua_getfield(L, placement, "allowed");
-	lua_pushvalue(L, TRY_CLUSTER);
-	cluster_view_push_topic(L, v, in->topic);
-	lua_pushinteger(L, in->partition);
-	cluster_view_push_member(L, v, in->to);
-	lua_call(L, 4, 1);
-	const bool yes = lua_toboolean(L, -1);
-	lua_pop(L, 1);
-	return yes;
-}
-
 struct reading {
 	struct arena *arena;
 	struct plan_result *out;
@@ -241,11 +220,8 @@ static LUA_JUMPS void try_plan(lua_State *L, struct spec_cluster *c)
 	struct cluster_view *v = &c->view;
 	struct plan_result plan;
 	const int placement = TRY_TOP + 1;
-	v->placement = (struct view_placement){ 0 };
-	if (lua_getfield(L, TRY_ARGS, "placement") != LUA_TNIL) {
-		const struct policy_text t = spec_policy_text(luaL_checkudata(L, placement, SPEC_POLICY_TYPE));
-		v->placement = (struct view_placement){ t.chunk, t.text, policy_modules_of(&t) };
-	}
+	lua_getfield(L, TRY_ARGS, "placement");
+	v->placement = spec_placement(L, placement);
 	lua_getfield(L, TRY_POLICY, "plan");
 	lua_pushvalue(L, TRY_CLUSTER);
 	lua_call(L, 1, 2);
@@ -260,12 +236,11 @@ static LUA_JUMPS void try_plan(lua_State *L, struct spec_cluster *c)
 		spec_raise_answer(L);
 	if (plan_validate(v, &c->arena, &plan) != 0)
 		luaL_error(L, "the state could not be read");
+	struct allowed_batch targets = plan_list_targets(v, &c->arena, &plan);
+	spec_check_allowed(L, placement, &targets);
 	for (size_t i = 0; i < plan.count; i++) {
-		struct plan_intent *in = &plan.items[i];
-		if (!in->refused && !is_allowed(L, placement, v, in))
-			in->refused = "not_allowed";
-		push_intent(L, in);
-		sort_in(L, in->refused);
+		push_intent(L, &plan.items[i]);
+		sort_in(L, targets.items[i].refused);
 	}
 }
 

@@ -70,7 +70,7 @@ static LUA_JUMPS int view_log(lua_State *L)
 
 static LUA_JUMPS int view_index(lua_State *L)
 {
-	const struct cluster_view *v = cluster_view_check(L);
+	struct cluster_view *v = cluster_view_check(L);
 	const struct str name = view_check_name(L, 2);
 	lua_pushvalue(L, 2);
 	if (lua_rawget(L, lua_upvalueindex(1)) != LUA_TNIL)
@@ -81,6 +81,10 @@ static LUA_JUMPS int view_index(lua_State *L)
 		lua_pushnumber(L, v->now_s);
 	else if (str_is(name, "leader"))
 		lua_push_str(L, v->leader);
+	else if (str_is(name, "params"))
+		cluster_view_push_params(L);
+	else if (str_is(name, "has_allowed"))
+		lua_pushboolean(L, cluster_view_has_allowed(L, v));
 	else if (str_is(name, "term"))
 		lua_pushinteger(L, (lua_Integer)v->term);
 	else if (str_is(name, "leader_for_s"))

@@ -50,7 +50,7 @@ struct view_silence {
  */
 struct view_placement {
 	const char *chunk;
-	struct str text;
+	struct str text, params;
 	struct sandbox_modules modules;
 };
 
@@ -94,6 +94,15 @@ LUA_JUMPS void cluster_view_push_topic(lua_State *L, const struct cluster_view *
 /* view_allowed.c: what `allowed` of the placement policy says of a member that is to get a partition; true without one.
  * cluster:allowed(topic, partition, member) */
 LUA_JUMPS int cluster_view_allowed(lua_State *L);
+LUA_JUMPS bool cluster_view_has_allowed(lua_State *L, struct cluster_view *v);
+/* Makes the topic record on top of the stack known to cluster:allowed, although it may not be stored yet. */
+LUA_JUMPS void cluster_view_offer_topic(lua_State *L);
+
+/* view_params.c: runs a policy's source, applies the JSON object `overrides` to its `params`, and pushes its table. */
+LUA_JUMPS void cluster_view_load_policy(lua_State *L, const char *chunk, struct str source, struct str overrides);
+LUA_JUMPS void cluster_view_use_params(lua_State *L, int policy); /* cluster.params becomes that policy's */
+LUA_JUMPS void cluster_view_push_policy(lua_State *L); /* the table last given to cluster_view_use_params, or nil */
+LUA_JUMPS void cluster_view_push_params(lua_State *L);
 
 /* view_describe.c: appends what the view shows as JSON, in the form that veena.cluster{} takes (README.md draws it).
  * Needs no Lua. ERR_FULL: it would take more than `max` bytes, and `out` is as it was; else ERR_* of the store. */

@@ -5,62 +5,106 @@
  * sees the fault. */
 #include <lauxlib.h>
 
-#include "control/view/view.h"
+#include "control/view/view_internal.h"
 
-static const char allowed_key; /* registry: the function, or false */
+/* Registry keys: the placement policy's table (false if it has no `allowed`), and records by name. */
+static const char placement_key, topics_key, members_key;
 
-/* Argument: the view. Returns the policy's `allowed`, or false. */
-static LUA_JUMPS int load_allowed(lua_State *L)
+/* Argument: the view. */
+static LUA_JUMPS int load_placement(lua_State *L)
 {
 	const struct cluster_view *v = lua_touserdata(L, 1);
-	sandbox_push_chunk(L, v->placement.chunk, v->placement.text);
+	cluster_view_load_policy(L, v->placement.chunk, v->placement.text, v->placement.params);
 	lua_pushliteral(L, "allowed");
-	if (!lua_istable(L, -2) || lua_rawget(L, -2) != LUA_TFUNCTION)
+	if (lua_rawget(L, -2) == LUA_TFUNCTION)
+		lua_pop(L, 1);
+	else
 		lua_pushboolean(L, 0);
 	return 1;
 }
 
-static LUA_JUMPS bool push_allowed(lua_State *L, struct cluster_view *v)
+bool cluster_view_has_allowed(lua_State *L, struct cluster_view *v)
 {
-	if (!v->placement.text.p)
+	if (!v->placement.text.p || !v->sb)
 		return false;
-	if (lua_rawgetp(L, LUA_REGISTRYINDEX, &allowed_key) == LUA_TNIL) {
+	if (lua_rawgetp(L, LUA_REGISTRYINDEX, &placement_key) == LUA_TNIL) {
 		lua_pop(L, 1);
-		lua_pushcfunction(L, load_allowed);
+		lua_pushcfunction(L, load_placement);
 		lua_pushlightuserdata(L, v);
+		const struct sandbox_modules callers = sandbox_use_modules(L, &v->placement.modules);
 		if (!sandbox_pcall(L, 1, 1))
 			lua_pushboolean(L, 0);
+		sandbox_use_modules(L, &callers);
 		lua_pushvalue(L, -1);
-		lua_rawsetp(L, LUA_REGISTRYINDEX, &allowed_key);
+		lua_rawsetp(L, LUA_REGISTRYINDEX, &placement_key);
 	}
-	if (lua_isfunction(L, -1))
-		return true;
+	const bool has = lua_istable(L, -1);
 	lua_pop(L, 1);
-	return false;
+	return has;
+}
+
+static LUA_JUMPS void push_cache(lua_State *L, const char *key)
+{
+	if (lua_rawgetp(L, LUA_REGISTRYINDEX, key) == LUA_TTABLE)
+		return;
+	lua_pop(L, 1);
+	lua_newtable(L);
+	lua_pushvalue(L, -1);
+	lua_rawsetp(L, LUA_REGISTRYINDEX, key);
+}
+
+void cluster_view_offer_topic(lua_State *L)
+{
+	const int index = lua_gettop(L);
+	push_cache(L, &topics_key);
+	if (lua_istable(L, index) && lua_getfield(L, index, "name") == LUA_TSTRING) {
+		lua_pushvalue(L, index);
+		lua_rawset(L, -3);
+	}
+	lua_settop(L, index);
+}
+
+/* Member records are cached for the run, because a search asks about the same members for every partition. */
+static LUA_JUMPS void push_member(lua_State *L, const struct cluster_view *v, struct str id)
+{
+	push_cache(L, &members_key);
+	if (lua_getfield(L, -1, id.p) == LUA_TNIL) {
+		lua_pop(L, 1);
+		cluster_view_push_member(L, v, id);
+		lua_pushvalue(L, -1);
+		lua_setfield(L, -3, id.p);
+	}
+	lua_remove(L, -2);
 }
 
 int cluster_view_allowed(lua_State *L)
 {
+	enum { CALLER = 5, PLACEMENT };
 	struct cluster_view *v = cluster_view_check(L);
-	struct str topic, member;
-	topic.p = luaL_checklstring(L, 2, &topic.len);
+	const struct str topic = view_check_name(L, 2), member = view_check_name(L, 4);
 	luaL_checkinteger(L, 3);
-	member.p = luaL_checklstring(L, 4, &member.len);
 	lua_settop(L, 4);
-	const struct sandbox_modules askers = sandbox_use_modules(L, &v->placement.modules);
-	const bool has = push_allowed(L, v);
-	sandbox_use_modules(L, &askers);
-	if (!has) {
+	if (!cluster_view_has_allowed(L, v)) {
 		lua_pushboolean(L, 1);
 		return 1;
 	}
+	cluster_view_push_policy(L);
+	lua_rawgetp(L, LUA_REGISTRYINDEX, &placement_key);
+	lua_getfield(L, PLACEMENT, "allowed");
 	lua_pushvalue(L, 1);
-	cluster_view_push_topic(L, v, topic);
+	push_cache(L, &topics_key);
+	if (lua_getfield(L, -1, topic.p) == LUA_TNIL) {
+		lua_pop(L, 1);
+		cluster_view_push_topic(L, v, topic);
+	}
+	lua_remove(L, -2);
 	lua_pushvalue(L, 3);
-	cluster_view_push_member(L, v, member);
-	sandbox_use_modules(L, &v->placement.modules);
+	push_member(L, v, member);
+	cluster_view_use_params(L, PLACEMENT);
+	const struct sandbox_modules callers = sandbox_use_modules(L, &v->placement.modules);
 	const bool answered = sandbox_pcall(L, 4, 2);
-	sandbox_use_modules(L, &askers);
+	sandbox_use_modules(L, &callers);
+	cluster_view_use_params(L, CALLER);
 	if (!answered) {
 		lua_pushboolean(L, 1);
 		return 1;

@@ -73,20 +73,17 @@ int fsm_get_policy(struct store_txn *txn, enum policy_kind kind, uint64_t versio
 	return rc ? rc : version ? get(txn, kind, version, arena, out) : ERR_NOTFOUND;
 }
 
-int fsm_get_policy_before(struct store_txn *txn, enum policy_kind kind, uint64_t version, struct arena *arena,
-                          struct policy_version *out)
+int fsm_get_policy_fallback(struct store_txn *txn, enum policy_kind kind, struct arena *arena,
+                            struct policy_version *out)
 {
 	uint64_t numbers[FSM_POLICY_KEPT + 1];
 	size_t n;
 	int rc = list_numbers(txn, kind, numbers, &n);
-	while (rc == 0 && n > 0) {
-		if (numbers[--n] >= version)
-			continue;
-		rc = get(txn, kind, numbers[n], arena, out);
-		if (rc == 0 && out->source.p)
-			return 0;
-	}
-	return rc ? rc : ERR_NOTFOUND;
+	if (rc == 0)
+		rc = n < 2 ? ERR_NOTFOUND : get(txn, kind, numbers[n - 1], arena, out);
+	if (rc == 0)
+		rc = out->copy_of || !out->source.p ? ERR_NOTFOUND : get(txn, kind, numbers[n - 2], arena, out);
+	return rc == 0 && !out->source.p ? ERR_NOTFOUND : rc;
 }
 
 int fsm_get_policies(struct store_txn *txn, enum policy_kind kind, struct arena *arena, struct policy_version **items,
@@ -283,7 +280,7 @@ int fsm_control_pause(struct apply *a, const void *command)
 	const struct cmd_control_pause *c = command;
 	enum policy_kind kind;
 	/* A document that nobody judges could not be written: there is nothing to pause. */
-	if (!policy_kind_find(c->kind, &kind) || kind == POLICY_SCHEMA || c->for_s < 0 ||
+	if (!policy_kind_find(c->kind, &kind) || !(policy_kinds[kind].flags & POLICY_PAUSABLE) || c->for_s < 0 ||
 	    c->for_s > CONTROL_PAUSE_MAX_S)
 		return FSM_INVALID;
 	if (is_judging(a))

@@ -20,9 +20,10 @@
 /* Version `version` of the kind; 0: the newest. ERR_NOTFOUND. */
 MUST_CHECK int fsm_get_policy(struct store_txn *txn, enum policy_kind kind, uint64_t version, struct arena *arena,
                               struct policy_version *out);
-/* The newest with a text that is older than `version`. ERR_NOTFOUND. */
-MUST_CHECK int fsm_get_policy_before(struct store_txn *txn, enum policy_kind kind, uint64_t version,
-                                     struct arena *arena, struct policy_version *out);
+/* The pushed version that the newest push replaced. ERR_NOTFOUND after a rollback or a delete: a withdrawn version
+ * must never decide again. */
+MUST_CHECK int fsm_get_policy_fallback(struct store_txn *txn, enum policy_kind kind, struct arena *arena,
+                                       struct policy_version *out);
 /* All that are kept, oldest first. */
 MUST_CHECK int fsm_get_policies(struct store_txn *txn, enum policy_kind kind, struct arena *arena,
                                 struct policy_version **items, size_t *count);

@@ -246,6 +246,14 @@ static void test_shipped_modules_are_found(void **state)
 	}
 }
 
+static void fails(struct world *w)
+{
+	const struct compat_request q = { STR_LIT(TOPIC), STR_LIT("{}"), STR_LIT("{}") };
+	assert_int_equal(compat_call(w->policies, &sandbox_budget_request, &q, &w->arena, &w->answer, &w->fault),
+	                 ERR_INVALID);
+	assert_false(w->answer.compatible);
+}
+
 /* Files may require what lies in lib/ beside them, as it is now: one that came late takes the policy off the bench. */
 static void test_files_have_modules(void **state)
 {
@@ -253,7 +261,7 @@ static void test_files_have_modules(void **state)
 	struct world w;
 	char path[96];
 	world_open(&w, "return { compatible = function() return false, require 'lib.word' end }");
-	refuses(&w, "{\"type\":\"string\"}", "{\"type\":\"null\"}", "no longer allowed"); /* the shipped one */
+	fails(&w);
 	const uint64_t alone = policy_files_digest();
 	snprintf(path, sizeof(path), "%s/lib", w.dir);
 	assert_int_equal(mkdir(path, 0700), 0);
@@ -271,7 +279,7 @@ static void test_files_have_modules(void **state)
 	snprintf(path, sizeof(path), "%s/lib", w.dir);
 	assert_int_equal(rmdir(path), 0);
 	policy_set_refresh(w.policies, 6000);
-	refuses(&w, "{\"type\":\"string\"}", "{\"type\":\"null\"}", "no longer allowed");
+	fails(&w);
 	assert_int_equal(policy_files_digest(), alone);
 	world_close(&w);
 }
@@ -315,7 +323,7 @@ static void test_faults_outlive_another_load(void **state)
 	struct world w;
 	struct policy_fault_record r;
 	world_open(&w, "return { compatible = function(o) return o.x.y end }");
-	accepts(&w, "{\"type\":\"string\"}", "{}");
+	fails(&w);
 	assert_int_equal(faults_of(POLICY_FILE, &r), 1);
 	struct policy_set *other = policy_set_new(w.dir);
 	policy_set_refresh(other, 1000);
@@ -327,45 +335,41 @@ static void test_faults_outlive_another_load(void **state)
 	world_close(&w);
 }
 
-/* Whatever a policy does wrong, the shipped one answers and the fault is kept; what cannot get better is benched. */
-static void test_faults_fall_back(void **state)
+/* A failing schema policy accepts nothing, and is called again for the next document. */
+static void test_faults_fail_closed(void **state)
 {
 	(void)state;
 	static const struct {
 		const char *policy;
 		enum sandbox_fault_kind kind;
-		bool benched;
 		const char *part;
 	} cases[] = {
-		{ "return {", SANDBOX_FAULT_LOAD, true, "schema.lua:1:" },
-		{ "return 1", SANDBOX_FAULT_LOAD, true, "returns a number" },
-		{ "return { place = print }", SANDBOX_FAULT_LOAD, true, "no global 'print'" },
-		{ "return {}", SANDBOX_FAULT_LOAD, true, "no function 'compatible'" },
-		{ "local x = require 'lib.none'", SANDBOX_FAULT_LOAD, true, "no module 'lib.none'" },
-		{ "return { compatible = function(o) return o.x.y end }", SANDBOX_FAULT_RUNTIME, false, "index" },
-		{ "return { compatible = function() end }", SANDBOX_FAULT_RUNTIME, false, "returns a nil" },
-		{ "return { compatible = function() return 'yes' end }", SANDBOX_FAULT_RUNTIME, false,
-		  "returns a string" },
-		{ "return { compatible = function() return false, {} end }", SANDBOX_FAULT_RUNTIME, false,
+		{ "return {", SANDBOX_FAULT_LOAD, "schema.lua:1:" },
+		{ "return 1", SANDBOX_FAULT_LOAD, "returns a number" },
+		{ "return { place = print }", SANDBOX_FAULT_LOAD, "no global 'print'" },
+		{ "return {}", SANDBOX_FAULT_LOAD, "no function 'compatible'" },
+		{ "local x = require 'lib.none'", SANDBOX_FAULT_LOAD, "no module 'lib.none'" },
+		{ "return { compatible = function(o) return o.x.y end }", SANDBOX_FAULT_RUNTIME, "index" },
+		{ "return { compatible = function() end }", SANDBOX_FAULT_RUNTIME, "returns a nil" },
+		{ "return { compatible = function() return 'yes' end }", SANDBOX_FAULT_RUNTIME, "returns a string" },
+		{ "return { compatible = function() return false, {} end }", SANDBOX_FAULT_RUNTIME,
 		  "reason is a table" },
-		{ "return { compatible = function() while true do end end }", SANDBOX_FAULT_BUDGET, true,
-		  "instructions" },
+		{ "return { compatible = function() while true do end end }", SANDBOX_FAULT_BUDGET, "instructions" },
 		{ "return { compatible = function() local t = {} while true do t[#t+1] = {} end end }",
-		  SANDBOX_FAULT_BUDGET, true, "spent" },
+		  SANDBOX_FAULT_BUDGET, "spent" },
 		{ "return { compatible = function() while true do pcall(function() while true do end end) end end }",
-		  SANDBOX_FAULT_BUDGET, true, "spent" },
+		  SANDBOX_FAULT_BUDGET, "spent" },
 	};
 	for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
 		struct world w;
 		world_open(&w, cases[i].policy);
-		refuses(&w, "{\"type\":\"string\"}", "{\"type\":\"null\"}", "no longer allowed");
-		accepts(&w, "{\"type\":\"string\"}", "{}");
+		for (int n = 0; n < 4; n++)
+			fails(&w);
 		struct policy_fault_record r;
 		assert_int_equal(faults_of(POLICY_FILE, &r), 1);
-		if (r.fault.kind != cases[i].kind || r.benched != cases[i].benched ||
-		    !strstr(r.fault.message, cases[i].part))
+		if (r.fault.kind != cases[i].kind || r.disabled || !strstr(r.fault.message, cases[i].part))
 			fail_msg("%s: %s, %s", cases[i].policy, sandbox_fault_name(r.fault.kind), r.fault.message);
-		assert_int_equal(r.count, cases[i].benched ? 1 : 2); /* a benched one is not asked again */
+		assert_in_range(r.count, 4, 5); /* a file is also loaded once when it is read */
 		assert_int_equal(faults_of(POLICY_SHIPPED, &r), 0);
 		assert_true(r.since_ms > 0 && r.since_ms <= r.at_ms);
 		const struct policy_stats *stats = policy_set_stats(w.policies, POLICY_SCHEMA);
@@ -373,7 +377,7 @@ static void test_faults_fall_back(void **state)
 		char want[32];
 		assert_int_equal(stats->faults, r.count);
 		prom_put_histogram(&text, "t", "", &stats->runs);
-		snprintf(want, sizeof(want), "t_count{} %d\n", (int)r.count + 2); /* each try, and the shipped one's */
+		snprintf(want, sizeof(want), "t_count{} %d\n", (int)r.count);
 		assert_non_null(strstr(buf_cstr(&text), want));
 		buf_fini(&text);
 		world_close(&w);
@@ -394,7 +398,7 @@ static void test_no_policy_answers(void **state)
 	assert_false(w.answer.compatible);
 	struct policy_fault_record r;
 	assert_int_equal(faults_of(POLICY_SHIPPED, &r), 1);
-	assert_false(r.benched);
+	assert_false(r.disabled);
 	accepts(&w, NULL, "{}");
 	world_close(&w);
 }
@@ -536,7 +540,7 @@ int main(void)
 		cmocka_unit_test(test_files_have_modules),
 		cmocka_unit_test(test_files_are_looked_at),
 		cmocka_unit_test(test_faults_outlive_another_load),
-		cmocka_unit_test(test_faults_fall_back),
+		cmocka_unit_test(test_faults_fail_closed),
 		cmocka_unit_test(test_no_policy_answers),
 		cmocka_unit_test(test_wide_document_fits_the_budget),
 		cmocka_unit_test(test_hostile_documents_get_an_answer),

@@ -106,9 +106,14 @@ static void test_older_ones_come_back_as_new_versions(void **state)
 	assert_int_equal(go_back(r, "placement", 0), 0);
 	assert_string_equal(look(r, POLICY_PLACEMENT, 0), "4=file");
 	assert_int_equal(go_back(r, "placement", 4), FSM_POLICY_NOT_FOUND); /* it has no text */
-	assert_int_equal(fsm_get_policy_before(rig_read(r), POLICY_PLACEMENT, 5, &a, &v), 0);
-	assert_int_equal(v.version, 3);
-	assert_int_equal(fsm_get_policy_before(rig_read(r), POLICY_PLACEMENT, 1, &a, &v), ERR_NOTFOUND);
+	assert_int_equal(fsm_get_policy_fallback(rig_read(r), POLICY_PLACEMENT, &a, &v), ERR_NOTFOUND);
+	assert_int_equal(push(r, "placement", "five"), 0);
+	assert_int_equal(fsm_get_policy_fallback(rig_read(r), POLICY_PLACEMENT, &a, &v), ERR_NOTFOUND);
+	assert_int_equal(push(r, "placement", "six"), 0);
+	assert_int_equal(fsm_get_policy_fallback(rig_read(r), POLICY_PLACEMENT, &a, &v), 0);
+	assert_int_equal(v.version, 5);
+	assert_int_equal(go_back(r, "placement", 5), 0);
+	assert_int_equal(fsm_get_policy_fallback(rig_read(r), POLICY_PLACEMENT, &a, &v), ERR_NOTFOUND);
 	arena_fini(&a);
 }
 

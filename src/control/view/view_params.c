@@ -1,0 +1,87 @@
+/* Policy parameters. A policy declares defaults in `params`; the operator's overrides are written into that table when
+ * the policy loads, so a wrapped policy that shares the table sees them too. */
+#include <lauxlib.h>
+
+#include "control/sandbox/lua_value.h"
+#include "control/view/view.h"
+
+static const char policy_key;
+
+static LUA_JUMPS int push_field(lua_State *L, int table, const char *name)
+{
+	table = lua_absindex(L, table);
+	lua_pushstring(L, name);
+	return lua_rawget(L, table);
+}
+
+/* The stack ends with the parameter's name, its new value and its default. */
+static LUA_JUMPS void check_type(lua_State *L, const char *chunk)
+{
+	if (lua_type(L, -1) != lua_type(L, -2) || (lua_isinteger(L, -1) && !lua_isinteger(L, -2)))
+		luaL_error(L, "%s: parameter '%s' must be of type %s, like its default", chunk, lua_tostring(L, -3),
+		           lua_isinteger(L, -1) ? "integer" : luaL_typename(L, -1));
+}
+
+static LUA_JUMPS void apply_overrides(lua_State *L, int policy, const char *chunk, struct str overrides)
+{
+	const int params = policy + 1;
+	if (push_field(L, policy, "params") != LUA_TTABLE) {
+		lua_pop(L, 1);
+		lua_newtable(L);
+	}
+	lua_push_json(L, overrides);
+	luaL_checktype(L, -1, LUA_TTABLE);
+	for (lua_pushnil(L); lua_next(L, params + 1);) {
+		if (lua_type(L, -2) != LUA_TSTRING)
+			luaL_error(L, "%s: parameter names must be strings", chunk);
+		lua_pushvalue(L, -2);
+		if (lua_rawget(L, params) == LUA_TNIL)
+			luaL_error(L, "%s: the policy declares no parameter '%s'", chunk, lua_tostring(L, -3));
+		check_type(L, chunk);
+		lua_copy(L, -3, -1);
+		lua_insert(L, -2);
+		lua_rawset(L, params);
+	}
+	if (push_field(L, policy, "check_params") != LUA_TFUNCTION)
+		return;
+	lua_pushvalue(L, params);
+	lua_call(L, 1, 2);
+	if (!lua_toboolean(L, -2))
+		luaL_error(L, "%s: invalid parameters: %s", chunk,
+		           lua_isstring(L, -1) ? lua_tostring(L, -1) : "check_params did not return true");
+}
+
+void cluster_view_load_policy(lua_State *L, const char *chunk, struct str source, struct str overrides)
+{
+	sandbox_push_chunk(L, chunk, source);
+	const int policy = lua_gettop(L);
+	if (lua_isnil(L, policy))
+		luaL_error(L, "%s: returns nothing; a policy ends with `return` and its table of functions", chunk);
+	if (!lua_istable(L, policy))
+		luaL_error(L, "%s: returns a %s, a policy returns a table of functions", chunk,
+		           luaL_typename(L, policy));
+	if (overrides.len > 0)
+		apply_overrides(L, policy, chunk, overrides);
+	lua_settop(L, policy);
+}
+
+void cluster_view_use_params(lua_State *L, int policy)
+{
+	lua_pushvalue(L, policy);
+	lua_rawsetp(L, LUA_REGISTRYINDEX, &policy_key);
+}
+
+void cluster_view_push_policy(lua_State *L)
+{
+	lua_rawgetp(L, LUA_REGISTRYINDEX, &policy_key);
+}
+
+void cluster_view_push_params(lua_State *L)
+{
+	const int result = lua_gettop(L) + 1;
+	cluster_view_push_policy(L);
+	if (!lua_istable(L, result) || push_field(L, result, "params") != LUA_TTABLE)
+		lua_newtable(L);
+	lua_replace(L, result);
+	lua_settop(L, result);
+}

@@ -12,7 +12,10 @@ spec_line = busted 600 policies/spec $(call LUA_PATHS,release) $(BUSTED) $(SPECS
 # $1 seconds, $2 scale, $3 specs. Short specs mostly wait, so they run side by side, except for the one that saturates
 # the machine. At full scale every spec runs alone.
 cluster_lines = $(foreach f,$3,busted$(if $(filter full %/overload_spec.lua,$2 $f),!) $1 \
-	cluster/$(basename $(notdir $f)) SCALE=$2 $(call cluster_run,$(call variant_of,$f)) $f$(newline))
+	cluster/$(basename $(notdir $f)) SCALE=$2 RESPONSES=$(RESPONSES) \
+	$(call cluster_run,$(call variant_of,$f)) $f$(newline))
+
+responses_line = exit! 300 cluster/openapi-responses $(MAKE) B=$(B) openapi-responses
 
 define plan_test
 $(spec_line)
@@ -40,6 +43,7 @@ $(plan_common)
 counts! 900 simulator/sim $(B)/sim/simulator check
 jobs $(shell expr 2 \* $(JOBS))
 $(call cluster_lines,400,short,$(CLUSTER_SPECS))
+$(responses_line)
 endef
 
 define plan_faults
@@ -47,6 +51,7 @@ $(plan_common)
 exit! 3600 lint/analyze $(MAKE) -k -j$(JOBS) B=$(B) analyze
 counts! 7200 simulator/sim env SEEDS=3000 $(B)/sim/simulator check
 $(call cluster_lines,3600,full,$(CLUSTER_SPECS))
+$(responses_line)
 endef
 
 .PHONY: test check faults test-build check-build faults-build test-run check-run faults-run
@@ -59,13 +64,14 @@ faults: deps ## Run every suite at full length, and the slow analyzers
 
 test-build: all $(call all_units_of,release) $(CLUSTER_HELPERS)
 check-build faults-build: test-build $(OLD_VEENAD) $(call all_units_of,asan) $(TSAN_UNITS) $(REPLAYS) \
-	$(B)/asan/lib/veena/spec.so $(B)/tsan/veenad $(MICRO_PROGRAMS) $(B)/sim/simulator
+	$(B)/asan/lib/veena/spec.so $(B)/tsan/veenad $(MICRO_PROGRAMS) $(API_TABLES) $(B)/sim/simulator
 
 $(B)/check/log:
 	@mkdir -p $@
 
 # A build failure counts as one failed test, and everything that did build still runs. SUITES='unit lint' selects suites.
 test-run check-run faults-run: %-run: $(B)/check/log
+	@rm -f $(RESPONSES)/*.jsonl; mkdir -p $(RESPONSES)
 	@rm -f $(B)/check/built; if $(MAKE) -k $(parallel) $*-build; then touch $(B)/check/built; fi
 	$(file >$(B)/check/plan,exit 60 build/programs test -f $(B)/check/built$(newline)$(plan_$*))
 	@MAKEFLAGS= $(LUA) tests/tally.lua -j $(JOBS) $(SUITES:%=-s %) -o $(B)/check/log $(B)/check/plan

@@ -58,7 +58,7 @@ end
 http.null = dkjson.null
 http.encode = dkjson.encode
 
-local function read_headers(sock)
+function http.read_headers(sock)
 	local headers = {}
 	while true do
 		local line, err = sock:receive("*l")
@@ -79,7 +79,7 @@ local function read_chunks(sock)
 		local size = tonumber(line:match("^%x+"), 16)
 		if not size then return nil, "chunk: cannot read '" .. line .. "'" end
 		if size == 0 then
-			local trailers, terr = read_headers(sock)
+			local trailers, terr = http.read_headers(sock)
 			if not trailers then return nil, terr end
 			return table.concat(parts)
 		end
@@ -96,7 +96,7 @@ function Conn:receive(method)
 	local status, reason = line:match("^HTTP/1%.1 (%d%d%d) ?(.*)$")
 	if not status then return nil, "status line: cannot read '" .. line .. "'" end
 	local r = { status = tonumber(status), reason = reason, body = "" }
-	r.headers, err = read_headers(self.sock)
+	r.headers, err = http.read_headers(self.sock)
 	if not r.headers then return nil, err end
 
 	if method ~= "HEAD" and r.status ~= 204 and r.status ~= 304 and r.status >= 200 then
@@ -129,10 +129,30 @@ function http.format(method, target, body, headers)
 	return table.concat(lines, "\r\n") .. "\r\n\r\n" .. (body or "")
 end
 
+-- With RESPONSES=DIR, keep exchanges for tests/openapi/validate.mjs. Of those with the same route, status and size,
+-- only the first is kept, so that load tests stay fast.
+local RESPONSES, recorded, record_file = os.getenv("RESPONSES"), {}, nil
+function http.record(request, sent, r)
+	if not RESPONSES or not r.headers["x-veena-node"] then return end
+	local key = request:gsub("%d+", "") .. r.status .. " " .. (#r.body < 4096 and #r.body or -(#r.body // 4096))
+	if recorded[key] then return end
+	recorded[key] = true
+	record_file = record_file
+		or assert(io.open(("%s/%d.jsonl"):format(RESPONSES, io.lines("/proc/self/stat", "n")()), "a"))
+	record_file:write(dkjson.encode {
+		request = request, status = r.status, headers = r.headers,
+		sent = r.status < 300 and (type(sent) == "table" and dkjson.encode(sent) or sent) or nil,
+		body = (r.headers["content-type"] or ""):find("json") and r.body or r.body:sub(1, 1),
+	}, "\n"):flush()
+end
+
 function Conn:request(method, target, body, headers)
 	local ok, err = self:send(http.format(method, target, body, headers))
 	if not ok then return nil, err end
-	return self:receive(method)
+	local r
+	r, err = self:receive(method)
+	if r then http.record(method .. " " .. target, body, r) end
+	return r, err
 end
 
 function http.request(port, method, target, body, headers, timeout_s)

@@ -19,15 +19,13 @@ function stream.open(node, query)
 	end
 	sock:send(("GET /v1/watch?%s HTTP/1.0\r\n\r\n"):format(query))
 	local status = (sock:receive("*l") or ""):match("^HTTP/1.1 (%d+)")
-	repeat
-		local line = sock:receive("*l")
-	until not line or line == ""
+	local headers = http.read_headers(sock) or {}
 	if status ~= "200" then
 		sock:close()
 		return nil, status or "closed"
 	end
 	sock:settimeout(0)
-	return setmetatable({ sock = sock, rest = "", waiting = 0 }, Stream)
+	return setmetatable({ sock = sock, headers = headers, rest = "", waiting = 0 }, Stream)
 end
 
 -- Takes what has come, without reading it: how many lines wait to be read; false behind them: it ended.
@@ -50,6 +48,7 @@ function Stream:lines()
 		local stop = self.rest:find("\n", at, true)
 		if not stop then break end
 		out[#out + 1] = assert(http.decode(self.rest:sub(at, stop - 1)))
+		http.record("GET /v1/watch", nil, { status = 200, headers = self.headers, body = self.rest:sub(at, stop) })
 		at = stop + 1
 	end
 	self.rest, self.waiting = self.rest:sub(at), 0

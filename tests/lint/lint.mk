@@ -16,13 +16,12 @@ $(B)/lint/%.tidy: %.c .clang-tidy tests/.clang-tidy $(filter %.h,$(C_FILES))
 # It cannot follow a variable that a called function fills: gcc, clang and ASan do that better.
 CPPCHECK_NOT := --suppress=uninitvar --suppress=legacyUninitvar --suppress=ctuuninitvar --suppress=arrayIndexThenCheck
 
-LINTS := lint-tidy lint-cppcheck lint-arrows lint-format lint-lua lint-types lint-js
+LINTS := lint-tidy lint-cppcheck lint-arrows lint-format lint-lua lint-types lint-js lint-cycles lint-openapi
 .PHONY: lint $(LINTS)
 lint: $(LINTS) ## Run all linters
 lint-arrows:
 	$(Q)$(LUA) tests/lint/lint.lua .
 	$(Q)$(LUA) tests/lint/faults.lua .
-	$(Q)$(LUA) tests/lint/openapi.lua .
 # Each major version of clang-format formats a few constructs differently, so only one version can be the reference.
 CLANG_FORMAT ?= clang-format-14
 lint-format:
@@ -46,6 +45,23 @@ lint-js:
 	$(call if_installed,$(NPM_BIN)/eslint,$(NPM_BIN)/eslint -c tests/lint/eslint.config.mjs \
 		$(filter %.js %.mjs,$(NEW_FILES)))
 
+lint-cycles: $(foreach f,service control,$(call objects_of,release,$f))
+	$(Q)$(LUA) tests/lint/cycles.lua $^
+
+API_TABLES := $(B)/release/api-tables
+$(API_TABLES): $(B)/release/tests/openapi/tables.o $(call archives_of,release,http)
+	$(Q)$(call linker,release) -o $@ $< $(call group,$(filter %.a,$^)) $(call libs_of,http)
+lint-openapi: $(API_TABLES)
+	$(Q)$< | $(LUA) tests/openapi/generate.lua
+	$(call if_installed,$(NPM_BIN)/redocly,REDOCLY_TELEMETRY=off REDOCLY_SUPPRESS_UPDATE_NOTICE=true \
+		$(NPM_BIN)/redocly lint --config tests/openapi/redocly.yaml contrib/openapi.yaml)
+
+# Cluster tests record their responses in this folder when RESPONSES is in their environment.
+RESPONSES ?= $(B)/check/responses
+.PHONY: openapi-responses
+openapi-responses:
+	$(call if_installed,$(NPM_BIN)/yaml,node tests/openapi/validate.mjs $(RESPONSES)/*)
+
 # The slow analyzers, clang's and gcc's. Both follow a path through one file and guess what lies beyond; the findings
 # that were looked at and are none stand with their reasons in tests/lint/analyze_known.lua. gcc's finds more or less by
 # where its memory lies, which is why that must not change.
@@ -67,8 +83,9 @@ fault-table: ## Regenerate the table of known faults and their tests
 	$(Q)$(LUA) tests/lint/faults.lua . --write
 
 .PHONY: openapi
-openapi: ## Regenerate contrib/openapi.yaml
-	$(Q)$(LUA) tests/lint/openapi.lua . --write
+openapi: $(API_TABLES) ## Regenerate contrib/openapi.yaml and the route reference
+	$(Q)$< | $(LUA) tests/openapi/generate.lua --write
+docs: openapi
 
 .PHONY: fmt
 fmt: ## Format the C sources

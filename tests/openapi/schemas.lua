@@ -1,0 +1,150 @@
+-- The shapes of the responses that ops.def names. validate.mjs checks the cluster tests' responses against them.
+--
+-- A schema is one type, or a list of fields:
+--   name:TYPE  a field; `name` alone is a string      name?:TYPE  an optional field
+--   +SCHEMA    all fields of another schema           @RECORD     all fields of a compiled field table
+-- A type is string, int, uint, number, bool, any or a schema's name, or:
+--   TYPE[]  an array      TYPE{}  a map      TYPE~  or null      (a,b)  an enum      A|B  either
+-- Make a new field optional: servers of the previous release respond without it during an upgrade.
+return {
+	error = [[error code:error_code field? outcome?:(none,unknown) index?:uint members?:string[] links?:string[]
+		reasons?:reason[] kind? line?:int reason? +loss]],
+	reason = "code message",
+	dry_run = [[dry_run:bool would:bool intents:intent[] reasons:reason[]
+		member? would_decommission?:bool voter?:bool owned_partitions?:uint inbound_moves?:uint]],
+	intent = [[op topic? child? partition?:uint partitions?:uint children_detached?:string[] from? to? pin?:bool
+		unclean?:bool add? remove? id? cluster_addr? voter?:bool kind? version?:uint user?
+		topics_without_owner?:string[] remote? links?:string[] +loss]],
+
+	-- Topics, schemas and children
+	topic = "@topic @topic_extra warnings?:string[]",
+	topic_detail = "+topic schema_version:uint schema?:json_schema partition_stats:partition_stat[]",
+	partition_stat = "index:uint owner_node? owner_liveness:liveness",
+	liveness = "(unassigned,unknown,alive,dead)",
+	topic_list = "topics:topic[] next_page_token",
+	child = "name id? attach_epoch? delay_ms:int lag_messages:uint lag_complete:bool remote? paused?:bool",
+	child_list = "parent parent_id? children:child[]",
+	attach_result = "topic|attach_dry_run",
+	attach_dry_run = "dry_run:bool would:bool attach_offsets:int[] checks:string[] warnings:string[]",
+	json_schema = "any{}|bool",
+	schema_version = "version:uint schema:json_schema",
+	schema = "topic +schema_version",
+	schema_list = "topic version:uint versions:schema_version[]",
+
+	-- Partitions
+	partition_state = "(placed,unplaced,moving,leaderless,owner_dead)",
+	assignment = [[topic topic_id partition:uint state:partition_state owner_id target_id? move_id?:uint pinned?:bool
+		version:uint leader_epoch?:uint replicas?:replica[] ]],
+	replica = "id in_sync:bool coming?:bool replaces? leo?:uint",
+	topic_assignments = "assignments:assignment[]",
+	assignment_list = "assignments:assignment[] next_page_token",
+	report_results = "reports:report_result[]",
+	report_result = "code? leader_epoch?:uint in_sync?:string[] changed?:bool min_isr_leo?:uint index?:uint",
+	move = [[topic topic_id partition:uint move_id:uint from to from_status to_status blocked? way_out? pinned?:bool
+		progress?:copy_progress]],
+	copy_progress = "phase:(copying,frozen) copied_bytes:uint total_bytes:uint at:uint",
+	move_list = "moves:move[] more?:bool",
+	aborted_move = "move:move note",
+	topic_confirmation = "exists:bool confirmed:bool index:uint",
+	partition_confirmation = "+topic_confirmation holds:bool as:string~ assignment?:assignment owner_status?:liveness",
+
+	-- Members
+	member_record = [[id addr status:(alive,dead) draining:bool kind:(server,broker) placeable:bool tags:string{}
+		labels:string{} store_id?]],
+	member = [[+member_record owned_partitions:uint outbound_moves:uint voter:bool leader:bool
+		heartbeat_age_seconds:uint decommission_blocked?:reason[] ]],
+	member_list = "members:member[]",
+	session = "session heartbeat_ms:uint dead_after_ms:uint index:uint",
+	registration = "member:member~ cluster_id +session",
+	member_state = "status:(alive,dead) draining:bool placeable:bool +session",
+	loss = "unplaced?:uint moves_ended?:uint leaders_lost?:uint replicas_dropped?:uint",
+	lost_member = "id +loss index:uint",
+
+	-- Servers and the log
+	server_role = "id cluster_addr? voter:bool staged?:bool",
+	server = [[+server_role http_addr leader:bool match_index:uint~ lag:uint~ contact_ms:int build promotable:bool
+		reason?]],
+	server_list = "server[]",
+	new_leader = "leader:string",
+	snapshot = "node index:uint bytes:uint",
+	log_page = "entries:log_entry[] first_index:uint last_index:uint next_since?:uint",
+	log_entry = "index:uint term:uint kind time_ms?:uint actor? node? commands?:log_command[] servers?:server_role[]",
+	log_command = "type:uint name args?:any{}",
+	setting = "name value:int",
+
+	-- Policies
+	policy_list = "kinds:policy_kind[] policies:policy[] subjects?:string{} globals:string[] budgets:budget{}",
+	budget = "instructions:uint memory:uint wall_ms:uint",
+	policy_record = "kind:policy_kind version:uint source author? at?:int note?",
+	policy = "+policy_record sha256 bytes:uint state fault?:fault",
+	fault = "message line:int at:uint count:uint",
+	policy_change = "version:uint policies:policy_record[]",
+	policy_history = "versions:policy_version[]",
+	policy_version = "version:uint source sha256? author at:int note copy_of?:uint lib:string[]",
+	policy_try = [[source? lib?:string{} topic?:string|any{} partitions?:uint[] member?:string|any{}
+		assignment?:string|any{} old?:json_schema new?:json_schema request?:any{} passes?:uint view?:bool]],
+	policy_trial = [[intents:trial_intent[] refused:trial_refusal[] logs:string[] reason? instructions:uint index:uint
+		passes?:uint ms:number view?:any{}]],
+	trial_intent = "+policy_intent pass?:uint",
+	trial_refusal = "intent?:policy_intent code pass?:uint",
+	decision_list = "decisions:decision[]",
+	decision = [[id kind:policy_kind at:uint index:uint term:uint policy_version:uint source trigger duration_ms:number
+		repeated?:uint topic? reason intents:decision_intent[] left_out?:uint has_view:bool saw?:any{}]],
+	policy_intent = [[topic? partition?:int from? to? abort?:bool leader? member? dead?:bool remove?:bool
+		replicas?:string[] reason?]],
+	decision_intent = "+policy_intent outcome code? index?:uint",
+	topic_explanation = "index:uint partitions:explanation[]",
+	partition_explanation = "topic_explanation",
+	explanation = "partition:uint state since?:uint code reason blocked_by?:blocker decision_id? next",
+	blocker = "member status",
+	pause = "kind:policy_kind paused:bool reason? author? since?:int until?:int",
+	control = "control:pause[]",
+	pause_result = "kind:policy_kind paused:bool aborted?:uint more?:bool",
+
+	-- Watches
+	watch_event = [[topic_event|schema_event|assignment_event|member_event|server_event|remote_event|policy_event
+		|control_event|setting_event|user_event|synced_event|progress_event|error_event]],
+	change = "op:(put,delete) index:uint key more?:bool",
+	topic_event = "+change domain:(topics) record:topic",
+	schema_event = "+change domain:(schemas) record:schema",
+	assignment_event = "+change domain:(assignments) record:assignment",
+	member_event = "+change domain:(members) record:member_record",
+	server_event = "+change domain:(servers) record:server_role",
+	remote_event = "+change domain:(remotes) record:remote_record",
+	policy_event = "+change domain:(policies) record:policy_record",
+	control_event = "+change domain:(control) record:pause",
+	setting_event = "+change domain:(settings) record:setting",
+	user_event = "+change domain:(users) record:user",
+	synced_event = "op:(synced) index:uint",
+	progress_event = "op:(progress) index:uint node leader contact_ms:int",
+	error_event = "op:(error) index:uint code error",
+
+	-- Remotes and users
+	remote = [[name id url username password:remote_password credential_version:uint ca_pem_sha512? limits:remote_limits
+		revision:uint created_at created_by links?:string[] nodes?:remote_node[] ]],
+	remote_record = "@remote",
+	remote_limits = "@remote_limits",
+	remote_password = "fingerprint set_at set_by key_version",
+	remote_node = "node state",
+	remote_key = "key_version first_sealed_at age_seconds:uint",
+	remote_list = "allowlist:(set,none) key?:remote_key remotes:remote[] lingering?:string[] not_answering?:string[]",
+	reencryption = "key_version reencrypted:string[] already_current:string[] failed:reencryption_failure[]",
+	reencryption_failure = "name reason",
+	user = "@user",
+	user_list = "user[]",
+
+	-- This node
+	status = [[id cluster_id build role term:uint leader leader_addr commit_index:uint applied_index:uint log_first:uint
+		log_last:uint snapshot_index:uint contact_ms:int caught_up:bool ready:bool stopped? entry_types:entry_types
+		held_back:held_back[] voters:string[] learners:string[] paused:pause[] policy_faults:policy_fault[]
+		alarms:alarm[] digest:digest disk:disk members:member_counts uptime_s:uint]],
+	entry_types = "max:uint cluster_min:uint",
+	held_back = "type:uint by build",
+	policy_fault = "kind:policy_kind source +fault benched:bool",
+	alarm = "code message since:uint",
+	digest = "index:uint value",
+	disk = "free:uint total:uint",
+	member_counts = "alive:uint dead:uint draining:uint",
+	barrier = "index:uint",
+	health = "status:string",
+}

@@ -157,6 +157,9 @@ static void on_answer(void *arg, uint64_t id, struct slab *slab, const uint8_t *
 		return;
 	}
 	buf_put(&a.body, bytes.p, bytes.len);
+	/* The frame has no number for this content type, and 0.1.0 would reject a new one. */
+	if (c->rq.op == SVC_POLICY_GET && a.status == 200)
+		a.content_type = "text/x-lua";
 	c->fwd.answer = a;
 	c->fwd.state = HTTP_FORWARD_CATCHUP;
 	c->fwd.since_ns = clock_mono_ns();

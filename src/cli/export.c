@@ -274,6 +274,15 @@ static int lose_grants(struct export *x, enum store_db db, struct str key, struc
 	return rc;
 }
 
+/* A partition whose owner is withheld would be exported as unplaced. */
+static int check_held(struct export *x, enum store_db db, struct str key, struct str value, void *arg, struct err *e)
+{
+	(void)db, (void)arg;
+	if (store_get(x->txn, STORE_X_LEADERLESS, key, &value) == ERR_NOTFOUND)
+		return 0;
+	return err_set(e, ERR_INVALID, "partitions are under a recovery hold; run `veena recovery finish` first");
+}
+
 /* Every database has its line: whoever adds one says here what becomes of it. */
 static int count_losses_of(struct export *x, enum store_db db, struct err *e)
 {
@@ -284,6 +293,9 @@ static int count_losses_of(struct export *x, enum store_db db, struct err *e)
 	case STORE_X_MEMBER: return walk(x, db, lose_member, NULL, e);
 	case STORE_X_REPLICAS: return walk(x, db, lose_replica, NULL, e);
 	case STORE_X_SETTINGS: return walk(x, db, lose_setting, NULL, e);
+	case STORE_X_HELD: return walk(x, db, check_held, NULL, e);
+	case STORE_X_RECOVERY:
+	case STORE_X_INVENTORY: return 0;
 	case STORE_X_POLICIES:
 	case STORE_X_CONTROL: return walk(x, db, lose_policy, NULL, e);
 	/* Narad's. */

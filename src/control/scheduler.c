@@ -187,6 +187,7 @@ static void watch_clock(struct passes *p, uint64_t now_ms)
 static void begin_term(struct passes *p, raft_term term, uint64_t now_ms)
 {
 	p->term = term;
+	p->term_began_ms = now_ms;
 	p->decision = 0;
 	p->generation++;
 	p->outstanding = 0;
@@ -208,7 +209,10 @@ static void begin_term(struct passes *p, raft_term term, uint64_t now_ms)
 /* A paused kind stays wanted: it goes on as soon as it may. */
 static bool is_due(struct passes *p, enum policy_kind kind)
 {
-	return p->wanted[kind] && p->outstanding == 0 && !lane_is_paused(&p->lane, kind);
+	if (!p->wanted[kind] || p->outstanding > 0 || lane_is_paused(&p->lane, kind))
+		return false;
+	/* While partitions are held, it is not known what each member stores. */
+	return (kind != POLICY_REBALANCE && kind != POLICY_DRAIN) || !recovery_holds_partitions(p);
 }
 
 /* Each waits for what those before it proposed. */
@@ -222,6 +226,7 @@ static void run_passes(struct passes *p, uint64_t now_ms)
 		p->next_look_ms = now_ms + LOOK_MS;
 		liveness_turn(p, now_ms);
 		rebalance_check_blocked(p);
+		recovery_turn(p, now_ms);
 		trigger(p, ON_SECOND);
 	}
 	for (size_t i = 0; i < ARRAY_LEN(controllers); i++) {

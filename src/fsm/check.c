@@ -3,6 +3,7 @@
 #include <string.h>
 
 #include "fsm/fsm_internal.h"
+#include "fsm/recovery/recovery.h"
 
 struct check {
 	struct store_txn *txn;
@@ -191,7 +192,8 @@ static int check_replicas(struct check *c, struct str key, struct str value)
 		return 0; /* it keeps the epoch */
 	if (rc)
 		return failed(c, rc);
-	if (!packed.replicated || partition >= packed.count || row.set.epoch == 0)
+	const bool has_set = packed.replicated || fsm_partition_is_held(c->txn, topic, partition);
+	if (!has_set || partition >= packed.count || row.set.epoch == 0)
 		return wrong(c, STORE_X_REPLICAS, key, "replicas recorded for an unreplicated partition");
 	if (row.owner.len && !str_eq(row.set.items[0].id, row.owner))
 		return wrong(c, STORE_X_REPLICAS, key, "the leader does not come first");

@@ -45,10 +45,12 @@
 	X(STUB_IMMUTABLE, 24, "stub_immutable")                                                                        \
 	X(SCHEMA_MISMATCH, 25, "schema_mismatch")                                                                      \
 	X(SCHEMA_MANAGED, 26, "schema_managed")                                                                        \
-	X(SCHEMA_EXISTS, 27, "schema_exists") /* version at or below the latest */                                     \
-	X(SCHEMA_GAP, 28, "schema_gap")       /* version above latest + 1 */                                           \
-	X(SCHEMA_FULL, 29, "schema_full")     /* versions or bytes at their limit */                                   \
-	X(REPLICA_LIMIT, 39, "replica_limit") /* the partition has as many copies as there may be */                   \
+	X(SCHEMA_EXISTS, 27, "schema_exists")       /* version at or below the latest */                               \
+	X(SCHEMA_GAP, 28, "schema_gap")             /* version above latest + 1 */                                     \
+	X(SCHEMA_FULL, 29, "schema_full")           /* versions or bytes at their limit */                             \
+	X(RECOVERY_HOLD, 30, "recovery_hold")       /* the partition is held after a restore */                        \
+	X(RECOVERY_CHANGED, 31, "recovery_changed") /* the hold or a report changed since the plan */                  \
+	X(REPLICA_LIMIT, 39, "replica_limit")       /* the partition has as many copies as there may be */             \
 	X(ASSIGNMENT_NOT_FOUND, 40, "assignment_not_found")                                                            \
 	X(PARTITION_RANGE, 41, "partition_range")                                                                      \
 	X(PARTITION_ASSIGNED, 42, "partition_assigned") /* benign: somebody was quicker */                             \

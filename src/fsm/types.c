@@ -3,6 +3,7 @@
  * A known type without a function is refused as "unsupported": this release carries it in its model, and nothing in it
  * proposes it. A row, once there, never changes its meaning: the log holds it. */
 #include "fsm/fsm_internal.h"
+#include "fsm/recovery/recovery_internal.h"
 
 static fsm_command_fn *const commands[COMMAND_MAX + 1] = {
 	[CMD_TOPIC_CREATE] = fsm_topic_create,
@@ -65,6 +66,12 @@ static fsm_command_fn *const commands[COMMAND_MAX + 1] = {
 	[CMD_CONTROL_PAUSE] = fsm_control_pause,
 	[CMD_MIGRATE] = fsm_migrate_to_2,
 	[CMD_SETTING_2] = fsm_setting_set_2,
+	[CMD_INVENTORY] = fsm_inventory,
+	[CMD_MEMBER_SEEN] = fsm_member_seen,
+	[CMD_RECOVERY_BEGIN] = fsm_recovery_begin,
+	[CMD_RECOVERY_TOPIC] = fsm_recovery_topic,
+	[CMD_RECOVERY_RESUME] = fsm_recovery_resume,
+	[CMD_RECOVERY_FINISH] = fsm_recovery_finish,
 };
 
 fsm_command_fn *fsm_command_of(unsigned type)

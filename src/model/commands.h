@@ -14,6 +14,7 @@
 
 #include "codec/field.h"
 #include "model/records.h"
+#include "model/recovery.h"
 
 #define COMMAND_LEGACY_MAX 22 /* what a member that reports no entry types is taken to know */
 
@@ -79,7 +80,13 @@
 	X(POLICY_RETURN, 87, "policy return", cmd_policy_return, cmd_policy_return_type)                               \
 	X(CONTROL_PAUSE, 88, "control pause", cmd_control_pause, cmd_control_pause_type)                               \
 	X(MIGRATE, 89, "migrate to format 2", cmd_migrate, cmd_migrate_type)                                           \
-	X(SETTING_2, 90, "setting of format 2", cmd_setting, cmd_setting_type)
+	X(SETTING_2, 90, "setting of format 2", cmd_setting, cmd_setting_type)                                         \
+	X(INVENTORY, 91, "inventory", cmd_inventory, cmd_inventory_type)                                               \
+	X(MEMBER_SEEN, 92, "index seen by a member", cmd_member_seen, cmd_member_seen_type)                            \
+	X(RECOVERY_BEGIN, 93, "recovery begin", cmd_recovery_begin, cmd_recovery_begin_type)                           \
+	X(RECOVERY_TOPIC, 94, "recovered topic", cmd_recovery_topic, cmd_recovery_topic_type)                          \
+	X(RECOVERY_RESUME, 95, "recovered partition", cmd_recovery_resume, cmd_recovery_resume_type)                   \
+	X(RECOVERY_FINISH, 96, "recovery finish", cmd_recovery_finish, cmd_recovery_finish_type)
 
 enum command_type {
 #define COMMAND_ENUM(name, number, text, tag, type) CMD_##name = (number),
@@ -88,7 +95,7 @@ enum command_type {
 };
 
 #define COMMAND_NARAD_MAX 37
-#define COMMAND_MAX 90 /* newest type this release applies: what a server reports as entry_types */
+#define COMMAND_MAX 96 /* newest type this release applies: what a server reports as entry_types */
 
 struct command_info {
 	unsigned type;                     /* enum command_type */

@@ -51,6 +51,8 @@ const struct svc_code svc_codes[] = {
 	{ 409, "older_release", "the server's release lacks entry types that are in use" },
 	{ 409, "other_cluster", "the server belongs to another cluster" },
 	{ 409, "owner_dead", "the owner is dead" },
+	{ 409, "recovery_changed", "the recovery state changed during the request" },
+	{ 409, "recovery_hold", "the recovery hold does not allow this yet" },
 	{ 409, "remote_changed", "the remote changed since it was read" },
 	{ 409, "remote_exists", "a remote of this name exists" },
 	{ 409, "remote_in_use", "children use the remote" },

@@ -178,6 +178,8 @@ static const struct refusal_row {
 	{ FSM_SCHEMA_EXISTS, 409, "schema_conflict", "the schema has this version already" },
 	{ FSM_SCHEMA_GAP, 409, "schema_conflict", "the schema's versions follow each other" },
 	{ FSM_SCHEMA_FULL, 409, "schema_full", "there is no room for another schema version" },
+	{ FSM_RECOVERY_HOLD, 409, "recovery_hold", "partitions are held after a restore; see `veena recovery status`" },
+	{ FSM_RECOVERY_CHANGED, 409, "recovery_changed", "the recovery state changed during the request; retry" },
 	{ FSM_REPLICA_LIMIT, 409, "enough_replicas", "the partition has 16 copies, the most there may be" },
 	{ FSM_ASSIGNMENT_NOT_FOUND, 404, "partition_not_found", "the partition has no owner" },
 	{ FSM_PARTITION_RANGE, 404, "partition_not_found", "the topic has no such partition" },

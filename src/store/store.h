@@ -53,7 +53,10 @@
 	X(X_CONTROL, "x_control")                                                                                      \
 	X(X_UNSETTLED, "x_unsettled")                                                                                  \
 	X(X_COPYING, "x_copying")                                                                                      \
-	X(X_STATE, "x_state")
+	X(X_STATE, "x_state")                                                                                          \
+	X(X_RECOVERY, "x_recovery")                                                                                    \
+	X(X_HELD, "x_held")                                                                                            \
+	X(X_INVENTORY, "x_inventory")
 
 enum store_db {
 #define STORE_DB_ENUM(id, name) STORE_##id,

@@ -24,6 +24,8 @@ PASS_MAP(PASS_DECLARE)
 void placement_sweep(struct passes *p, uint64_t now_ms); /* places partitions that have no owner */
 void placement_prune(struct passes *p);                  /* deletes assignments of partitions that do not exist */
 void rebalance_check_blocked(struct passes *p);          /* counts blocked moves and logs each once */
+void recovery_turn(struct passes *p, uint64_t now_ms);   /* resumes held partitions */
+bool recovery_holds_partitions(const struct passes *p);
 void liveness_turn(struct passes *p, uint64_t now_ms);
 void liveness_publish_ages(struct passes *p, uint64_t now_ms); /* adds heartbeat ages to the lane's view */
 void liveness_reset(struct passes *p);

@@ -6,19 +6,20 @@
 #include "base/log.h"
 #include "control/controllers/controllers.h"
 #include "fsm/partitions/assignments.h"
+#include "fsm/recovery/recovery.h"
 #include "fsm/topics/topics.h"
 #include "model/commands.h"
 #include "model/entry.h"
 
 /* ---- one topic ---- */
 
-static size_t unplaced_partitions(const struct fsm_topic *t, uint32_t *out)
+static size_t unplaced_partitions(struct store_txn *txn, const struct fsm_topic *t, uint32_t *out)
 {
 	size_t n = 0;
 	for (uint32_t i = 0; i < t->partition_count; i++) {
 		struct fsm_owner o;
 		fsm_topic_owner(t, i, &o);
-		if (o.owner.len == 0 && !o.leaderless)
+		if (o.owner.len == 0 && !o.leaderless && !fsm_partition_is_held(txn, t->name, i))
 			out[n++] = i;
 	}
 	return n;
@@ -65,8 +66,10 @@ static bool sweep_topic(struct passes *p, const struct fsm_topic *t, uint64_t no
 		.replicas = (uint32_t)extra.replicas,
 		.topic_json = fsm_topic_json(t, &lv->arena),
 		.partitions = partitions,
-		.count = unplaced_partitions(t, partitions),
+		.count = unplaced_partitions(lv->view.txn, t, partitions),
 	};
+	if (q.count == 0)
+		return true;
 	struct place_result a;
 	struct sandbox_fault fault;
 	const uint64_t began_ns = clock_mono_ns();

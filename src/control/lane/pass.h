@@ -31,6 +31,7 @@ struct passes {
 	struct queue *completions; /* of struct node_completion */
 	struct queue *questions;   /* of struct svc_policy_question *: smoke runs and tries */
 	raft_term term;            /* the one this lane acts in; 0 = none */
+	uint64_t term_began_ms;
 	uint64_t next_tick_ms, next_look_ms, next_prune_ms, next_sweep_ms;
 	raft_index members_seen;  /* version of the members looked at last */
 	raft_index change_seen;   /* newest one of what else policies go by */
@@ -59,7 +60,7 @@ struct passes {
 };
 
 /* Whose a proposal was; those below are policies'. */
-enum pass_kind { PASS_POLICY = 0, PASS_PRUNE = POLICY_KIND_COUNT, PASS_CHANGE, PASS_TRANSFER };
+enum pass_kind { PASS_POLICY = 0, PASS_PRUNE = POLICY_KIND_COUNT, PASS_CHANGE, PASS_TRANSFER, PASS_RECOVERY };
 
 /* Proposes the builder's entry under this term and ends the builder. False: not now. */
 bool pass_propose(struct passes *p, enum policy_kind kind, struct entry_builder *b, size_t intents);

@@ -1,5 +1,6 @@
 /* Assignments and moves: types 5, 15, 16, 17, 29, 30. */
 #include "fsm/fsm_internal.h"
+#include "fsm/recovery/recovery_internal.h"
 #include "model/rules.h"
 
 static int load(struct apply *a, struct str topic, int64_t partition, struct place *out)
@@ -68,6 +69,8 @@ int fsm_partition_place(struct apply *a, const void *command)
 	if (c->partition < 0 || c->partition >= t.partitions)
 		return FSM_PARTITION_RANGE;
 	rc = judge_placeable_owner(a, c->owner_id);
+	if (rc == 0)
+		rc = recovery_check_partition(a, c->topic, c->partition);
 	if (rc == 0) {
 		rc = place_load(a, c->topic, c->partition, &row);
 		rc = rc == 0 ? FSM_PARTITION_ASSIGNED : rc == ERR_NOTFOUND ? 0 : rc;

@@ -3,6 +3,7 @@
  * Each says what was read when it was decided, and is refused when that is past: the incarnation of the topic, the
  * owner, the move. Whoever proposes one twice, late, or from a stale state changes nothing. */
 #include "fsm/fsm_internal.h"
+#include "fsm/recovery/recovery_internal.h"
 #include "model/rules.h"
 
 struct live {
@@ -20,7 +21,9 @@ static int load(struct apply *a, struct str topic, struct str expect_id, int64_t
 		return rc;
 	if (partition < 0 || partition >= t.partitions)
 		return FSM_PARTITION_RANGE;
-	rc = place_load(a, topic, partition, &out->row);
+	rc = recovery_check_partition(a, topic, partition);
+	if (rc == 0)
+		rc = place_load(a, topic, partition, &out->row);
 	if (rc)
 		return rc == ERR_NOTFOUND ? FSM_ASSIGNMENT_NOT_FOUND : rc;
 	if (out->row.set.count > 0)

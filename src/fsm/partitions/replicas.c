@@ -14,6 +14,7 @@
 #include <string.h>
 
 #include "fsm/fsm_internal.h"
+#include "fsm/recovery/recovery_internal.h"
 #include "model/rules.h"
 
 #define HEADER 10
@@ -237,6 +238,8 @@ static int load_set(struct apply *a, struct str name, struct str expect_id, int6
 	int rc = topic_record_load(a, name, expect_id, &out->topic);
 	if (rc == 0 && (partition < 0 || partition >= out->topic.partitions))
 		rc = FSM_PARTITION_RANGE;
+	if (rc == 0)
+		rc = recovery_check_partition(a, name, partition);
 	if (rc)
 		return rc;
 	rc = place_load(a, name, partition, &out->place);
@@ -305,6 +308,8 @@ int fsm_topic_replicas(struct apply *a, const void *command)
 		return FSM_INVALID;
 	const bool was = old.replicas > 1, is = now.replicas > 1;
 	if (was != is)
+		rc = recovery_check_topic(a, &t.rec);
+	if (rc == 0 && was != is)
 		rc = judge_conversion(&t, is);
 	if (rc || is_judging(a))
 		return rc;
@@ -350,6 +355,8 @@ int fsm_replicas_place(struct apply *a, const void *command)
 	if (c->partition < 0 || c->partition >= t.partitions)
 		return FSM_PARTITION_RANGE;
 	rc = judge_members(a, &c->replicas);
+	if (rc == 0)
+		rc = recovery_check_partition(a, c->topic, c->partition);
 	if (rc == 0) {
 		rc = place_load(a, c->topic, c->partition, &row);
 		rc = rc == 0 ? FSM_PARTITION_ASSIGNED : rc == ERR_NOTFOUND ? 0 : rc;

@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "fsm/fsm_internal.h"
+#include "fsm/recovery/recovery_internal.h"
 
 /* ---- x_member ----
  *
@@ -290,8 +291,10 @@ static int update_leaderless(struct apply *a, const struct place *before, const 
 	const struct str at = key_place(key, now->topic, now->partition);
 	if (is_leaderless(before) == is_leaderless(now))
 		return 0;
-	return is_leaderless(now) ? fsm_put(a, STORE_X_LEADERLESS, at, (struct str){ "", 0 }, 0)
-	                          : fsm_del(a, STORE_X_LEADERLESS, at);
+	if (is_leaderless(now))
+		return fsm_put(a, STORE_X_LEADERLESS, at, (struct str){ "", 0 }, 0);
+	const int rc = fsm_del(a, STORE_X_LEADERLESS, at);
+	return rc ? rc : inventory_on_leader(a, now->topic, now->partition);
 }
 
 /* The slot of a live partition, or the index of orphans for any other row. */

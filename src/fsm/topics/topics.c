@@ -1,5 +1,6 @@
 /* Topics: types 1, 2, 3, 23, 24, 25. */
 #include "fsm/fsm_internal.h"
+#include "fsm/recovery/recovery_internal.h"
 #include "model/rules.h"
 
 /* What no rule of the facts says because their proposers never send it, and what would not fit our keys and lists. */
@@ -112,6 +113,8 @@ static int update(struct apply *a, const struct topic *old, const struct topic *
 	int rc = fanout_check_config(a, old, now);
 	if (rc == 0 && !is_storable(now))
 		rc = FSM_INVALID;
+	if (rc == 0 && now->partitions != old->partitions)
+		rc = recovery_check_topic(a, old);
 	return rc || is_judging(a) ? rc : topic_rewrite(a, old, now);
 }
 
@@ -151,6 +154,8 @@ static int erase(struct apply *a, const struct topic *t)
 	if (is_judging(a))
 		return 0;
 	int rc = fanout_release(a, t);
+	if (rc == 0)
+		rc = recovery_on_topic_deleted(a, t);
 	return rc ? rc : topic_state_erase(a, t);
 }
 

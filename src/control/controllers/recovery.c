@@ -1,0 +1,54 @@
+/* Resumes the held partitions on which the restored metadata and the brokers' inventories agree. No policy is involved.
+ */
+#include "base/log.h"
+#include "control/controllers/controllers.h"
+#include "fsm/recovery/reconcile.h"
+
+#define ENTRIES_PER_TURN 8
+
+struct batch {
+	struct passes *passes;
+	struct entry_builder commands;
+};
+
+static bool propose(struct batch *b)
+{
+	log_info("recovery.resume", "partitions=%zu", b->commands.count);
+	const bool proposed = pass_propose_as(b->passes, "control:recovery", PASS_RECOVERY, &b->commands, 0);
+	entry_builder_init(&b->commands);
+	return proposed && b->passes->outstanding < ENTRIES_PER_TURN;
+}
+
+static bool add_if_agreed(void *arg, const struct difference *d)
+{
+	struct batch *b = arg;
+	if (d->kind == DIFFERENCE_AGREES)
+		entry_builder_add(&b->commands, CMD_RECOVERY_RESUME, d->resume);
+	return !reconcile_entry_is_full(&b->commands) || propose(b);
+}
+
+bool recovery_holds_partitions(const struct passes *p)
+{
+	struct fsm_recovery hold;
+	return fsm_get_recovery(p->lane.lv.view.txn, &hold) != 0 || hold.held > 0;
+}
+
+void recovery_turn(struct passes *p, uint64_t now_ms)
+{
+	const struct cluster_view *view = &p->lane.lv.view;
+	struct batch batch = { .passes = p };
+	const struct reconcile_options options = { .held_only = true, .visit = add_if_agreed, .arg = &batch };
+	/* Brokers that joined after the backup are unknown until they register, so give them time. */
+	const uint64_t grace_ms = (uint64_t)view->settings[FSM_SETTING_FAILOVER_AFTER_S] * 1000;
+	if (!recovery_holds_partitions(p) || now_ms < p->term_began_ms + grace_ms)
+		return;
+	for (size_t i = 0; i < view->members->count; i++)
+		if (fsm_recovery_waits_for(view->txn, &view->members->rows[i]))
+			return;
+	const int rc = fsm_reconcile(view->txn, &options);
+	if (rc)
+		log_error("recovery.state", "code=%s", err_name(rc));
+	else if (batch.commands.count > 0)
+		propose(&batch);
+	entry_builder_fini(&batch.commands);
+}

@@ -1,0 +1,243 @@
+/* The cluster-wide recovery hold: beginning it, lifting it, and detecting a rollback. */
+#include <string.h>
+
+#include "base/fault.h"
+#include "base/mem.h"
+#include "base/slab.h"
+#include "fsm/recovery/recovery_internal.h"
+
+#define KEY_HOLD STR_LIT("hold")
+#define PREDECESSOR STR_LIT("predecessor")
+#define AHEAD STR_LIT("ahead")
+#define DELETED STR_LIT("deleted")
+#define HOLD_BYTES 9
+
+static const struct str empty = { "", 0 };
+
+int recovery_find_prefix(struct store_txn *txn, enum store_db db, struct str prefix, struct str *key)
+{
+	const int rc = store_find(txn, db, prefix, false, key, NULL);
+	return rc == 0 && !str_starts(*key, prefix) ? ERR_NOTFOUND : rc;
+}
+
+int recovery_delete_prefix(struct apply *a, enum store_db db, struct str prefix)
+{
+	char copy[STORE_KEY_MAX];
+	struct str key;
+	int rc;
+	while ((rc = recovery_find_prefix(a->txn, db, prefix, &key)) == 0) {
+		memcpy(copy, key.p, key.len); /* A write invalidates LMDB pointers. */
+		rc = fsm_del(a, db, (struct str){ copy, key.len });
+		if (rc)
+			return rc;
+	}
+	return rc == ERR_NOTFOUND ? 0 : rc;
+}
+
+/* ---- reading ---- */
+
+static int count_evidence(struct store_txn *txn, uint64_t *out)
+{
+	uint64_t marks = 0;
+	int rc = store_count(txn, STORE_X_INVENTORY, out);
+	if (rc == 0)
+		rc = store_count(txn, STORE_X_RECOVERY, &marks);
+	*out += marks;
+	return rc;
+}
+
+int fsm_get_recovery(struct store_txn *txn, struct fsm_recovery *out)
+{
+	struct str row;
+	*out = (struct fsm_recovery){ 0 };
+	int rc = recovery_find_prefix(txn, STORE_X_RECOVERY, AHEAD, &row);
+	out->rolled_back = rc == 0;
+	if (rc == 0 || rc == ERR_NOTFOUND)
+		rc = count_evidence(txn, &out->evidence);
+	if (rc == 0)
+		rc = store_get(txn, STORE_X_RECOVERY, KEY_HOLD, &row);
+	if (rc)
+		return rc == ERR_NOTFOUND ? 0 : rc;
+	if (row.len != HOLD_BYTES)
+		return ERR_CORRUPT;
+	out->index = get_le64(row.p);
+	out->restored = row.p[8] != 0;
+	return store_count(txn, STORE_X_HELD, &out->held);
+}
+
+/* `name` may come straight from a request. */
+static int get_mark(struct store_txn *txn, struct str kind, struct str name, struct str *value)
+{
+	uint8_t key[STORE_KEY_MAX];
+	if (name.len > MEMBER_ID_MAX)
+		return ERR_NOTFOUND;
+	return store_get(txn, STORE_X_RECOVERY, key_pair(key, kind, name), value);
+}
+
+bool fsm_is_predecessor(struct store_txn *txn, struct str cluster_id)
+{
+	struct str value;
+	return get_mark(txn, PREDECESSOR, cluster_id, &value) == 0;
+}
+
+bool fsm_member_is_ahead(struct store_txn *txn, struct str member)
+{
+	struct str value;
+	return get_mark(txn, AHEAD, member, &value) != ERR_NOTFOUND;
+}
+
+bool fsm_member_has_reported(struct store_txn *txn, struct str member)
+{
+	struct fsm_member_extra extra;
+	struct str session;
+	return get_mark(txn, RECOVERY_REPORTED, member, &session) == 0 &&
+	       fsm_get_member_extra(txn, member, &extra) == 0 && str_eq(session, extra.session);
+}
+
+static struct str deleted_key(uint8_t *out, struct str topic, struct str id)
+{
+	uint8_t name[STORE_KEY_MAX];
+	return key_pair(out, DELETED, key_pair(name, topic, id));
+}
+
+bool fsm_topic_was_deleted(struct store_txn *txn, struct str topic, struct str id)
+{
+	uint8_t bytes[STORE_KEY_MAX];
+	struct str found;
+	if (topic.len > TOPIC_STORED_NAME_MAX || id.len > INCARNATION_LEN)
+		return false;
+	const struct str key = deleted_key(bytes, topic, id);
+	return recovery_find_prefix(txn, STORE_X_RECOVERY, key, &found) == 0 && (!id.p || found.len == key.len);
+}
+
+/* ---- commands ---- */
+
+int recovery_on_topic_deleted(struct apply *a, const struct topic *topic)
+{
+	uint8_t key[STORE_KEY_MAX];
+	struct fsm_recovery hold;
+	int rc = fsm_get_recovery(a->txn, &hold);
+	if (rc == 0)
+		rc = recovery_delete_prefix(a, hold.index ? STORE_X_HELD : STORE_X_INVENTORY,
+		                            key_pair(key, topic->name, empty));
+	if (rc || !hold.index || topic->id.len > INCARNATION_LEN)
+		return rc;
+	return fsm_put(a, STORE_X_RECOVERY, deleted_key(key, topic->name, topic->id), empty, 0);
+}
+
+/* The mark is stored because the log soon grows past the broker's index, which would hide the rollback. */
+int fsm_member_seen(struct apply *a, const void *command)
+{
+	const struct cmd_member_seen *c = command;
+	uint8_t key[STORE_KEY_MAX];
+	if (!rule_member_id(c->member))
+		return FSM_INVALID;
+	if (is_judging(a) || c->index < a->index)
+		return 0;
+	return fsm_put(a, STORE_X_RECOVERY, key_pair(key, AHEAD, c->member), empty, 0);
+}
+
+static int end_sessions(struct apply *a)
+{
+	struct str id = empty;
+	int rc;
+	while ((rc = store_find(a->txn, STORE_X_MEMBER, id, id.len > 0, &id, NULL)) == 0) {
+		struct member_row row;
+		id = arena_str(a->arena, id);
+		rc = member_row_load(a, id, &row);
+		row.session = empty;
+		if (rc == 0)
+			rc = member_row_store(a, id, &row);
+		if (rc)
+			return rc;
+	}
+	return rc == ERR_NOTFOUND ? 0 : rc;
+}
+
+static int clear_marks(struct apply *a)
+{
+	const struct str kinds[] = { RECOVERY_REPORTED, AHEAD, DELETED };
+	int rc = 0;
+	for (size_t i = 0; rc == 0 && i < ARRAY_LEN(kinds); i++)
+		rc = recovery_delete_prefix(a, STORE_X_RECOVERY, kinds[i]);
+	return rc;
+}
+
+static int distrust_state(struct apply *a)
+{
+	int rc = clear_marks(a);
+	if (rc == 0)
+		rc = recovery_delete_prefix(a, STORE_X_INVENTORY, empty);
+	if (rc == 0 && !SIM_FAULT("restore-keeps-leaders"))
+		rc = recovery_hold_all(a);
+	return rc ? rc : end_sessions(a);
+}
+
+int fsm_recovery_begin(struct apply *a, const void *command)
+{
+	const struct cmd_recovery_begin *c = command;
+	uint8_t key[STORE_KEY_MAX];
+	char row[HOLD_BYTES] = { [8] = (char)c->restored };
+	struct fsm_recovery hold;
+	if (c->predecessor.len && !rule_incarnation(c->predecessor))
+		return FSM_INVALID;
+	int rc = fsm_get_recovery(a->txn, &hold);
+	if (rc || is_judging(a))
+		return rc;
+	if (c->predecessor.len)
+		rc = fsm_put(a, STORE_X_RECOVERY, key_pair(key, PREDECESSOR, c->predecessor), empty, 0);
+	if (rc || (hold.index && !c->restored))
+		return rc;
+	put_le64(row, a->index);
+	rc = fsm_put(a, STORE_X_RECOVERY, KEY_HOLD, (struct str){ row, sizeof(row) }, 0);
+	return rc == 0 && c->restored ? distrust_state(a) : rc;
+}
+
+int fsm_recovery_finish(struct apply *a, const void *command)
+{
+	const struct cmd_recovery_finish *c = command;
+	struct fsm_recovery hold;
+	int rc = fsm_get_recovery(a->txn, &hold);
+	if (rc == 0 && (hold.held > 0 || hold.evidence != c->evidence))
+		rc = FSM_RECOVERY_CHANGED;
+	if (rc || is_judging(a))
+		return rc;
+	rc = fsm_del(a, STORE_X_RECOVERY, KEY_HOLD);
+	if (rc == 0)
+		rc = clear_marks(a);
+	return rc ? rc : inventory_prune(a);
+}
+
+/* The command is applied as an entry that no log holds: the new cluster's log starts after it. */
+int fsm_begin_recovery(struct fsm *f, uint64_t predecessor, uint64_t time_ms, struct err *e)
+{
+	char hex[HEX64_SIZE] = "";
+	struct entry_builder b;
+	struct fsm_result result;
+	struct slab *bytes;
+	if (predecessor)
+		hex64(hex, predecessor);
+	entry_builder_init(&b);
+	entry_builder_add(&b, CMD_RECOVERY_BEGIN, &(struct cmd_recovery_begin){ true, str_of(hex) });
+	int rc = entry_builder_finish(&b, &(struct entry_header){ .actor = empty, .origin = empty }, &bytes, e);
+	entry_builder_fini(&b);
+	if (rc)
+		return rc;
+	entry_stamp_time(bytes, time_ms);
+	const struct entry entry = {
+		.index = f->state.applied + RECOVERY_INDEX_MARGIN,
+		.term = f->state.term,
+		.kind = ENTRY_COMMAND,
+		.data = bytes->data,
+		.len = (uint32_t)bytes->len,
+	};
+	f->state.applied = entry.index - 1;
+	fsm_expect(f, UINT64_MAX); /* There are no watchers to collect changes for. */
+	rc = fsm_apply(f, &entry, 1, &result, e);
+	fsm_expect(f, 0);
+	slab_unref(bytes);
+	if (rc == 0 && result.refusal)
+		return err_set(e, ERR_CORRUPT, "could not start the recovery hold: %s",
+		               fsm_refusal_word(result.refusal));
+	return rc;
+}

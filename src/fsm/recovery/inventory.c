@@ -1,0 +1,285 @@
+/* What brokers report that they store. During a hold every report is kept; otherwise only those of leaderless
+ * partitions are. A report counts only while its session lasts, because a restart may shorten the log. */
+#include <string.h>
+
+#include "fsm/recovery/recovery_internal.h"
+
+#define ROW_HEADER 25
+#define EPOCH_MAX (1ull << 52) /* leaves room to count on in clients that parse numbers as doubles */
+
+int fsm_log_end_cmp(struct fsm_log_end a, struct fsm_log_end b)
+{
+	if (a.epoch != b.epoch)
+		return a.epoch > b.epoch ? 1 : -1;
+	return (a.leo > b.leo) - (a.leo < b.leo);
+}
+
+const char *fsm_inventory_item_fault(const struct inventory_item *item)
+{
+	if (!rule_stored_topic_name(item->topic))
+		return "topic";
+	if (item->topic_id.len && !rule_incarnation(item->topic_id))
+		return "topic_id";
+	if (item->partition >= FSM_PARTITIONS_MAX)
+		return "partition";
+	return item->epoch > EPOCH_MAX ? "epoch" : NULL;
+}
+
+/* ---- rows ---- */
+
+/* Without a member, this is the prefix of the partition's rows. */
+static struct str key_of(uint8_t *out, const struct inventory_row *row)
+{
+	/* Old logs may hold topics with longer ids, which cannot be reported. */
+	const struct str id = row->topic_id.len > INCARNATION_LEN ? STR_LIT("?") : row->topic_id;
+	const struct str prefix = key_held(out, row->topic, id, row->partition);
+	if (row->member.len)
+		memcpy(out + prefix.len, row->member.p, row->member.len);
+	return (struct str){ prefix.p, prefix.len + row->member.len };
+}
+
+static bool take_name(struct str *rest, struct str *name)
+{
+	const char *nul = memchr(rest->p, '\0', rest->len);
+	if (!nul)
+		return false;
+	*name = (struct str){ rest->p, (size_t)(nul - rest->p) };
+	*rest = (struct str){ nul + 1, rest->len - name->len - 1 };
+	return true;
+}
+
+static int decode_value(struct str value, struct inventory_row *out)
+{
+	if (value.len < ROW_HEADER)
+		return ERR_CORRUPT;
+	out->end = (struct fsm_log_end){ get_le64(value.p), get_le64(value.p + 8) };
+	out->leader_epoch = get_le64(value.p + 16);
+	out->accounted = value.p[24] != 0;
+	out->session = (struct str){ value.p + ROW_HEADER, value.len - ROW_HEADER };
+	return 0;
+}
+
+static int put_row(struct apply *a, const struct inventory_row *row)
+{
+	uint8_t key[STORE_KEY_MAX];
+	uint8_t head[ROW_HEADER] = { [24] = row->accounted };
+	put_le64(head, row->end.epoch);
+	put_le64(head + 8, row->end.leo);
+	put_le64(head + 16, row->leader_epoch);
+	buf_clear(&a->value);
+	buf_put(&a->value, head, sizeof(head));
+	buf_put(&a->value, row->session.p, row->session.len);
+	return fsm_put(a, STORE_X_INVENTORY, key_of(key, row),
+	               (struct str){ (const char *)a->value.data, a->value.len }, 0);
+}
+
+static int get_row(struct store_txn *txn, struct inventory_row *row)
+{
+	uint8_t key[STORE_KEY_MAX];
+	struct str value;
+	const int rc = store_get(txn, STORE_X_INVENTORY, key_of(key, row), &value);
+	return rc ? rc : decode_value(value, row);
+}
+
+/* An iterator over the rows under a prefix that stays valid across writes. */
+struct row_iter {
+	struct str prefix;
+	size_t len; /* of the last key */
+	char key[STORE_KEY_MAX];
+};
+
+static int next_row(struct store_txn *txn, struct row_iter *it, struct inventory_row *out)
+{
+	struct str key, value;
+	const struct str from = it->len ? (struct str){ it->key, it->len } : it->prefix;
+	const int rc = store_find(txn, STORE_X_INVENTORY, from, it->len > 0, &key, &value);
+	if (rc || !str_starts(key, it->prefix))
+		return rc ? rc : ERR_NOTFOUND;
+	memcpy(it->key, key.p, key.len);
+	it->len = key.len;
+	if (!take_name(&key, &out->topic) || !take_name(&key, &out->topic_id) || key.len < 3)
+		return ERR_CORRUPT;
+	out->partition = get_be16(key.p);
+	out->member = (struct str){ key.p + 2, key.len - 2 };
+	return decode_value(value, out);
+}
+
+/* ---- reading ---- */
+
+/* ERR_NOTFOUND: the session that sent the row has ended. */
+static int check_session(struct store_txn *txn, const struct inventory_row *row)
+{
+	struct fsm_member_extra extra;
+	const int rc = fsm_get_member_extra(txn, row->member, &extra);
+	return rc == 0 && !str_eq(extra.session, row->session) ? ERR_NOTFOUND : rc;
+}
+
+int inventory_get(struct store_txn *txn, struct inventory_row *row)
+{
+	const int rc = get_row(txn, row);
+	return rc ? rc : check_session(txn, row);
+}
+
+int fsm_get_log_end(struct store_txn *txn, struct str topic, struct str topic_id, uint32_t partition,
+                    uint64_t leader_epoch, struct str member, struct fsm_log_end *out)
+{
+	struct inventory_row row = { .topic = topic, .topic_id = topic_id, .partition = partition, .member = member };
+	const int rc = inventory_get(txn, &row);
+	*out = row.end;
+	return rc == 0 && row.leader_epoch != leader_epoch ? ERR_NOTFOUND : rc;
+}
+
+int inventory_list(struct store_txn *txn, struct str topic, struct buf *out)
+{
+	uint8_t prefix[STORE_KEY_MAX];
+	struct row_iter it = { .prefix = key_pair(prefix, topic, STR_LIT("")) };
+	struct inventory_row row;
+	int rc;
+	buf_clear(out);
+	while ((rc = next_row(txn, &it, &row)) == 0) {
+		rc = check_session(txn, &row);
+		if (rc == 0)
+			buf_put(out, &row, sizeof(row));
+		else if (rc != ERR_NOTFOUND)
+			return rc;
+	}
+	return rc == ERR_NOTFOUND ? 0 : rc;
+}
+
+int inventory_find_beyond(struct store_txn *txn, const struct topic *topic)
+{
+	uint8_t key[STORE_KEY_MAX];
+	struct str found;
+	const struct inventory_row first = { topic->name, topic->id, .partition = (uint32_t)topic->partitions };
+	const struct str from = key_of(key, &first);
+	const int rc = store_find(txn, STORE_X_INVENTORY, from, false, &found, NULL);
+	return rc == 0 && !str_starts(found, (struct str){ from.p, from.len - 2 }) ? ERR_NOTFOUND : rc;
+}
+
+/* ---- writing ---- */
+
+struct relevance {
+	bool assigned; /* the partition is in service and names the member */
+	bool electing; /* it also has no leader, in the reported leader epoch */
+};
+
+static int get_relevance(struct store_txn *txn, const struct inventory_row *row, struct relevance *out)
+{
+	struct fsm_replicas set;
+	struct fsm_topic topic;
+	struct fsm_owner owner;
+	*out = (struct relevance){ 0 };
+	int rc = fsm_get_topic(txn, row->topic, &topic);
+	if (rc || !str_eq(fsm_topic_id(topic.record), row->topic_id) || row->partition >= topic.partition_count ||
+	    fsm_partition_is_held(txn, row->topic, row->partition))
+		return rc == ERR_NOTFOUND ? 0 : rc;
+	rc = fsm_get_replicas(txn, row->topic, row->partition, &set);
+	if (rc)
+		return rc;
+	fsm_topic_owner(&topic, row->partition, &owner);
+	out->assigned = str_eq(owner.owner, row->member) || fsm_replicas_find(&set, row->member);
+	out->electing = out->assigned && owner.leaderless && set.epoch == row->leader_epoch;
+	return 0;
+}
+
+static int store_report(struct apply *a, struct inventory_row *row, bool holding)
+{
+	struct inventory_row old = *row;
+	struct relevance is;
+	int rc = get_relevance(a->txn, row, &is);
+	if (rc || !(holding || is.electing))
+		return rc;
+	rc = get_row(a->txn, &old);
+	if (rc && rc != ERR_NOTFOUND)
+		return rc;
+	/* A late report must not replace the one that an election is waiting for. */
+	if (rc == 0 && str_eq(old.session, row->session) && !is.electing && is.assigned)
+		return 0;
+	row->accounted = is.assigned || old.accounted;
+	return put_row(a, row);
+}
+
+int fsm_inventory(struct apply *a, const void *command)
+{
+	const struct cmd_inventory *c = command;
+	const struct inventory_item *items = c->partitions.items;
+	uint8_t key[STORE_KEY_MAX];
+	struct fsm_recovery hold;
+	struct member_row sender;
+	if (!rule_member_id(c->member) || c->partitions.count > INVENTORY_ITEMS_MAX)
+		return FSM_INVALID;
+	for (size_t i = 0; i < c->partitions.count; i++)
+		if (fsm_inventory_item_fault(&items[i]))
+			return FSM_INVALID;
+	int rc = member_row_load(a, c->member, &sender);
+	if (rc == 0)
+		rc = sender.session.len ? fsm_get_recovery(a->txn, &hold) : FSM_MEMBER_NOT_FOUND;
+	if (rc || is_judging(a))
+		return rc;
+	for (size_t i = 0; rc == 0 && i < c->partitions.count; i++) {
+		struct inventory_row row = {
+			.topic = items[i].topic,
+			.topic_id = items[i].topic_id,
+			.member = c->member,
+			.session = sender.session,
+			.partition = items[i].partition,
+			.end = { items[i].epoch, items[i].leo },
+			.leader_epoch = items[i].leader_epoch,
+		};
+		rc = store_report(a, &row, hold.index > 0);
+	}
+	if (rc || !hold.index || !c->complete)
+		return rc;
+	return fsm_put(a, STORE_X_RECOVERY, key_pair(key, RECOVERY_REPORTED, c->member), sender.session, 0);
+}
+
+int inventory_account(struct apply *a, const struct cmd_recovery_resume *c, uint64_t *max_epoch)
+{
+	uint8_t prefix[STORE_KEY_MAX];
+	struct inventory_row row = { c->topic, c->expect_id, .partition = c->partition };
+	struct row_iter it = { .prefix = key_of(prefix, &row) };
+	int rc;
+	*max_epoch = 0;
+	while ((rc = next_row(a->txn, &it, &row)) == 0) {
+		if (row.end.epoch > *max_epoch)
+			*max_epoch = row.end.epoch;
+		row.accounted = fsm_log_end_cmp(row.end, (struct fsm_log_end){ c->epoch, c->leo }) <= 0;
+		row.leader_epoch = 0;
+		rc = put_row(a, &row);
+		if (rc)
+			return rc;
+	}
+	return rc == ERR_NOTFOUND ? 0 : rc;
+}
+
+int inventory_on_leader(struct apply *a, struct str topic, uint32_t partition)
+{
+	uint8_t prefix[STORE_KEY_MAX];
+	struct fsm_recovery hold;
+	struct str record;
+	int rc = fsm_get_recovery(a->txn, &hold);
+	if (rc || hold.index)
+		return rc;
+	rc = store_get(a->txn, STORE_TOPICS, topic, &record);
+	if (rc)
+		return rc == ERR_NOTFOUND ? 0 : rc;
+	const struct inventory_row row = { topic, fsm_topic_id(record), .partition = partition };
+	return recovery_delete_prefix(a, STORE_X_INVENTORY, key_of(prefix, &row));
+}
+
+int inventory_prune(struct apply *a)
+{
+	struct row_iter it = { .prefix = STR_LIT("") };
+	struct inventory_row row;
+	int rc;
+	while ((rc = next_row(a->txn, &it, &row)) == 0) {
+		struct relevance is = { 0 };
+		if (row.leader_epoch)
+			rc = get_relevance(a->txn, &row, &is);
+		if (rc == 0 && !is.electing)
+			rc = fsm_del(a, STORE_X_INVENTORY, (struct str){ it.key, it.len });
+		if (rc)
+			return rc;
+	}
+	return rc == ERR_NOTFOUND ? 0 : rc;
+}

@@ -1,0 +1,307 @@
+/* Holding partitions and putting them back into service.
+ *
+ * A held partition keeps its replica set, with no leader and no replica in sync. A single owner becomes a set of one,
+ * so that the member still counts the partition and placement does not take it for new. Brokers that know nothing of
+ * the hold therefore neither write to it nor truncate it. */
+#include <string.h>
+
+#include "fsm/recovery/recovery_internal.h"
+
+static const struct str empty = { "", 0 };
+
+static int get_row(struct store_txn *txn, struct str topic, int64_t partition, struct str *row)
+{
+	uint8_t key[STORE_KEY_MAX];
+	if (topic.len > TOPIC_STORED_NAME_MAX || partition < 0 || partition > PARTITION_MAX)
+		return ERR_NOTFOUND;
+	return store_get(txn, STORE_X_HELD, key_place(key, topic, (uint32_t)partition), row);
+}
+
+bool fsm_partition_is_held(struct store_txn *txn, struct str topic, uint32_t partition)
+{
+	struct str row;
+	return get_row(txn, topic, partition, &row) != ERR_NOTFOUND;
+}
+
+int recovery_get_held(struct store_txn *txn, struct str topic, uint32_t partition, struct arena *arena,
+                      struct held_partition *out)
+{
+	struct str row;
+	const int rc = get_row(txn, topic, partition, &row);
+	if (rc)
+		return rc;
+	return record_read_json(&held_partition_type, arena_str(arena, row), arena, out, NULL, NULL) ? ERR_CORRUPT : 0;
+}
+
+static int refuse_if_found(int rc)
+{
+	if (rc == ERR_NOTFOUND)
+		return 0;
+	return rc ? rc : FSM_RECOVERY_HOLD;
+}
+
+int recovery_check_partition(struct apply *a, struct str topic, int64_t partition)
+{
+	struct str row;
+	return refuse_if_found(get_row(a->txn, topic, partition, &row));
+}
+
+int recovery_check_topic(struct apply *a, const struct topic *topic)
+{
+	uint8_t prefix[STORE_KEY_MAX];
+	struct str key;
+	const int rc = recovery_find_prefix(a->txn, STORE_X_HELD, key_pair(prefix, topic->name, empty), &key);
+	return refuse_if_found(rc == ERR_NOTFOUND ? inventory_find_beyond(a->txn, topic) : rc);
+}
+
+/* Runs one step in an arena of its own, because an entry may cover every partition of the cluster. */
+static int run_step(struct apply *a, fsm_command_fn *step, const void *arg)
+{
+	struct arena *outer = a->arena, scratch = { 0 };
+	a->arena = &scratch;
+	const int rc = step(a, arg);
+	a->arena = outer;
+	a->judged = NULL;
+	a->places = NULL;
+	arena_fini(&scratch);
+	return rc;
+}
+
+/* An unplaced partition loads as an empty place. */
+static int load_place(struct apply *a, struct str topic, uint32_t partition, struct place *out)
+{
+	*out = (struct place){ .topic = topic, .partition = partition };
+	const int rc = place_load(a, topic, partition, out);
+	return rc == ERR_NOTFOUND ? 0 : rc;
+}
+
+static void add_replica(struct fsm_replicas *set, struct str id, bool in_sync)
+{
+	set->items[set->count++] = (struct fsm_replica){ .id = id, .in_sync = in_sync, .replaces = empty };
+}
+
+/* ---- holding ---- */
+
+/* A backup that was taken during a hold already has the row. */
+static int remember(struct apply *a, const struct place *p, bool pinned)
+{
+	uint8_t key[STORE_KEY_MAX];
+	struct str in_sync[FSM_REPLICAS_MAX];
+	struct held_partition held = { p->owner.len ? p->owner : empty, p->set.epoch, { in_sync, 0 }, pinned };
+	if (fsm_partition_is_held(a->txn, p->topic, p->partition))
+		return 0;
+	for (size_t i = 0; i < p->set.count; i++)
+		if (p->set.items[i].in_sync)
+			in_sync[held.in_sync.count++] = p->set.items[i].id;
+	if (held.leader.len == 0 && held.in_sync.count > 0)
+		held.leader = in_sync[0];
+	return fsm_put_record(a, STORE_X_HELD, key_place(key, p->topic, p->partition), &held_partition_type, &held, 0);
+}
+
+static int withdraw_leader(struct apply *a, const struct place *before, struct place *now)
+{
+	struct fsm_member_extra owner;
+	*now = (struct place){ before->topic, before->partition, empty, empty, { 0 } };
+	for (size_t i = 0; i < before->set.count; i++)
+		add_replica(&now->set, before->set.items[i].id, false);
+	if (before->set.count == 0 && before->owner.len) {
+		const int rc = fsm_get_member_extra(a->txn, before->owner, &owner);
+		if (rc)
+			return rc;
+		/* No broker has registered as this member, and a single owner truncates no other log. */
+		if (owner.session.len == 0)
+			now->owner = before->owner;
+		else
+			add_replica(&now->set, before->owner, false);
+	}
+	if (now->set.count || before->set.epoch)
+		now->set.epoch = before->set.epoch + RECOVERY_EPOCH_MARGIN;
+	return 0;
+}
+
+static int hold_topic(struct apply *a, const void *topic_name)
+{
+	const struct str name = *(const struct str *)topic_name;
+	struct packed packed;
+	int rc = packed_load(a, name, &packed);
+	for (uint32_t p = 0; rc == 0 && p < packed.count; p++) {
+		struct place before, now;
+		rc = load_place(a, name, p, &before);
+		if (rc == 0)
+			rc = remember(a, &before, packed.slots[p].pinned);
+		if (rc == 0)
+			rc = withdraw_leader(a, &before, &now);
+		a->places_follow = p + 1 < packed.count; /* Write the topic's packed list once. */
+		if (rc == 0)
+			rc = place_store(a, &before, &now);
+	}
+	return rc;
+}
+
+int recovery_hold_all(struct apply *a)
+{
+	char copy[STORE_KEY_MAX];
+	struct str name = empty, found;
+	int rc;
+	while ((rc = store_find(a->txn, STORE_X_TOPIC, name, name.len > 0, &found, NULL)) == 0) {
+		name = (struct str){ memcpy(copy, found.p, found.len), found.len };
+		rc = run_step(a, hold_topic, &name);
+		if (rc)
+			return rc;
+	}
+	return rc == ERR_NOTFOUND ? 0 : rc;
+}
+
+/* ---- adopting a topic ---- */
+
+/* The real retention is unknown, so the topic keeps its records forever. */
+static int create_topic(struct apply *a, const struct cmd_recovery_topic *c)
+{
+	const struct topic topic = {
+		.name = c->topic,
+		.id = c->id,
+		.partitions = c->partitions,
+		.visibility_timeout_ms = TOPIC_DEFAULT_VISIBILITY_MS,
+		.max_in_flight_per_partition = TOPIC_DEFAULT_MAX_IN_FLIGHT,
+		.max_acked_ahead_per_partition = TOPIC_DEFAULT_MAX_ACKED_AHEAD,
+		.created_at = (int64_t)(a->time_ms / 1000),
+	};
+	struct topic_extra extra;
+	struct topic_state state;
+	int rc = topic_state_clear_rows(a, c->topic);
+	if (rc == 0)
+		rc = topic_state_insert(a, &topic);
+	if (rc == 0)
+		rc = topic_extra_begin(a, c->topic, c->id, &state, &extra);
+	extra.replicas = c->replicas;
+	return rc ? rc : topic_extra_end(a, &state, &extra);
+}
+
+/* Ends the topic's current incarnation. Its settings, schemas and links stay. */
+static int unassign_topic(struct apply *a, const struct topic *old)
+{
+	int rc = recovery_on_topic_deleted(a, old);
+	for (uint32_t p = 0; rc == 0 && p < old->partitions; p++) {
+		struct place before;
+		rc = load_place(a, old->name, p, &before);
+		const struct place now = { old->name, p, empty, empty, { .epoch = before.set.epoch } };
+		a->places_follow = p + 1 < old->partitions;
+		if (rc == 0)
+			rc = place_store(a, &before, &now);
+	}
+	return rc;
+}
+
+static int change_topic(struct apply *a, const struct cmd_recovery_topic *c, const struct topic *old)
+{
+	struct topic now = *old;
+	now.id = c->id;
+	now.partitions = c->partitions;
+	const int rc = str_eq(old->id, c->id) ? 0 : unassign_topic(a, old);
+	return rc ? rc : topic_rewrite(a, old, &now);
+}
+
+static int adopt_topic(struct apply *a, const void *command)
+{
+	const struct cmd_recovery_topic *c = command;
+	const struct inventory_item last = { c->topic, c->id, .partition = c->partitions - 1 };
+	struct topic old = { 0 };
+	struct fsm_recovery hold;
+	if (fsm_inventory_item_fault(&last) || c->replicas < 1 || c->replicas > FSM_REPLICAS_MAX)
+		return FSM_INVALID;
+	int rc = fsm_get_recovery(a->txn, &hold);
+	if (rc == 0)
+		rc = topic_load(a, c->topic, &old);
+	if (rc && rc != ERR_NOTFOUND)
+		return rc;
+	if (!hold.index || c->exists != (rc == 0) || !str_eq(old.id, c->expect_id) || old.partitions > c->partitions)
+		return FSM_RECOVERY_CHANGED;
+	if (topic_is_stub(&old))
+		return FSM_STUB_IMMUTABLE;
+	if (is_judging(a))
+		return 0;
+	rc = c->exists ? change_topic(a, c, &old) : create_topic(a, c);
+	for (uint32_t p = str_eq(old.id, c->id) ? (uint32_t)old.partitions : 0; rc == 0 && p < c->partitions; p++)
+		rc = remember(a, &(struct place){ .topic = c->topic, .partition = p }, false);
+	return rc;
+}
+
+int fsm_recovery_topic(struct apply *a, const void *command)
+{
+	return run_step(a, adopt_topic, command);
+}
+
+/* ---- resuming ---- */
+
+/* A broker may have restarted with a shorter log since the command was planned. */
+static int check_report(struct apply *a, const struct cmd_recovery_resume *c, struct str member)
+{
+	struct inventory_row row = { c->topic, c->expect_id, member, .partition = c->partition };
+	const int rc = inventory_get(a->txn, &row);
+	if (rc && rc != ERR_NOTFOUND)
+		return rc;
+	return rc == 0 && row.end.epoch == c->epoch && row.end.leo == c->leo ? 0 : FSM_RECOVERY_CHANGED;
+}
+
+static int build_set(struct apply *a, const struct cmd_recovery_resume *c, struct fsm_replicas *set)
+{
+	int rc = c->replicas.count > FSM_REPLICAS_MAX ? FSM_INVALID : 0;
+	for (size_t i = 0; rc == 0 && i < c->replicas.count; i++) {
+		const struct str id = c->replicas.items[i];
+		const bool in_sync = i == 0 || recovery_list_has(&c->in_sync, id);
+		if (!rule_member_id(id) || fsm_replicas_find(set, id))
+			return FSM_INVALID;
+		add_replica(set, id, in_sync);
+		if (in_sync && c->reported)
+			rc = check_report(a, c, id);
+	}
+	return rc;
+}
+
+static int store_resumed(struct apply *a, const struct cmd_recovery_resume *c, struct place *now, bool pinned)
+{
+	uint8_t key[STORE_KEY_MAX];
+	struct topic_extra extra;
+	struct place before;
+	uint64_t reported_epoch;
+	int rc = load_place(a, c->topic, c->partition, &before);
+	if (rc == 0)
+		rc = topic_extra_load(a, c->topic, &extra);
+	if (rc == 0)
+		rc = inventory_account(a, c, &reported_epoch);
+	if (rc)
+		return rc;
+	/* The logs are ahead of the state if the topic was adopted, or if the same backup was restored twice. */
+	if (reported_epoch < before.set.epoch)
+		now->set.epoch = before.set.epoch + 1;
+	else if (reported_epoch > 0 || extra.replicas > 1)
+		now->set.epoch = reported_epoch + RECOVERY_EPOCH_MARGIN;
+	if (extra.replicas == 1)
+		now->set.count = 0;
+	rc = fsm_del(a, STORE_X_HELD, key_place(key, c->topic, c->partition));
+	if (rc == 0)
+		rc = place_store(a, &before, now);
+	fsm_touch(a, FSM_DOMAIN_ASSIGNMENTS);
+	return rc == 0 && pinned && now->owner.len ? place_pin(a, c->topic, c->partition, true) : rc;
+}
+
+static int resume(struct apply *a, const void *command)
+{
+	const struct cmd_recovery_resume *c = command;
+	struct place now = { c->topic, c->partition, c->replicas.count ? c->replicas.items[0] : empty, empty, { 0 } };
+	struct held_partition held;
+	struct topic topic;
+	int rc = topic_record_load(a, c->topic, c->expect_id, &topic);
+	if (rc == 0)
+		rc = recovery_get_held(a->txn, c->topic, c->partition, a->arena, &held);
+	if (rc == 0)
+		rc = build_set(a, c, &now.set);
+	if (rc || is_judging(a))
+		return rc == ERR_NOTFOUND ? FSM_RECOVERY_CHANGED : rc;
+	return store_resumed(a, c, &now, held.pinned);
+}
+
+int fsm_recovery_resume(struct apply *a, const void *command)
+{
+	return run_step(a, resume, command);
+}

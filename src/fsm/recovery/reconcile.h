@@ -1,0 +1,81 @@
+/* fsm/recovery/reconcile.h - compares the metadata with the brokers' inventories and plans the commands that reconcile
+ * them. It only reads: automatic resumption, status, adopt, release, finish and their dry runs all use this one plan.
+ *
+ * Thread: any, each with its own transaction.
+ */
+#ifndef FSM_RECOVERY_RECONCILE_H
+#define FSM_RECOVERY_RECONCILE_H
+
+#include "fsm/members/members.h"
+#include "fsm/recovery/recovery.h"
+#include "model/entry.h"
+#include "model/recovery.h"
+
+/* Bounds the time and memory that applying one entry takes. */
+static inline bool reconcile_entry_is_full(const struct entry_builder *b)
+{
+	return b->count >= 2000 || entry_builder_size(b) >= 1u << 20;
+}
+
+#define DIFFERENCE_MAP(X)                                                                                              \
+	X(AGREES, "agrees")                 /* the restored leader has the newest log */                               \
+	X(LEADER_CHANGED, "leader_changed") /* another replica has it */                                               \
+	X(MOVED, "moved")                   /* members that the metadata does not name store the partition */          \
+	X(UNREPORTED, "unreported")         /* the planned leader has not reported the partition */                    \
+	X(NEW_TOPIC, "new_topic")                                                                                      \
+	X(NEW_PARTITION, "new_partition")                                                                              \
+	X(RECREATED, "recreated") /* the topic takes the id under which brokers store it */                            \
+	X(CONFLICT, "conflict")   /* the name has several ids, and an operator must choose */                          \
+	X(DIVERGED, "diverged")   /* the partition resumed without this log, which may be newer */                     \
+	X(STALE, "stale")         /* a superseded log, or one of a deleted topic */
+
+enum difference_kind {
+#define DIFFERENCE_ENUM(id, name) DIFFERENCE_##id,
+	DIFFERENCE_MAP(DIFFERENCE_ENUM)
+#undef DIFFERENCE_ENUM
+	    DIFFERENCE_COUNT
+};
+const char *difference_name(enum difference_kind kind);
+
+struct reported_log {
+	struct str member;
+	struct fsm_log_end end;
+	bool assigned;  /* the current assignment names the member */
+	bool kept;      /* the planned assignment does, or the current one if nothing is planned */
+	bool accounted; /* the partition is or will be served from a log that is at least as new */
+};
+
+/* One partition. Valid only during the callback. */
+struct difference {
+	enum difference_kind kind;
+	struct str topic, topic_id;
+	uint32_t partition;
+	struct str restored_leader;
+	struct reported_log *logs; /* newest first */
+	size_t log_count;
+	/* The commands that resolve the difference, in this order. Either may be NULL. */
+	const struct cmd_recovery_topic *adopt;
+	const struct cmd_recovery_resume *resume;
+};
+
+struct reconcile_options {
+	struct str topic;         /* only this topic; absent: all */
+	struct opt_u64 partition; /* only this partition */
+	struct str topic_id;      /* the id that wins a conflict */
+	struct str leader;        /* the leader to name, whatever was reported */
+	bool replace;             /* a single reported id wins over the id in the metadata */
+	bool held_only;           /* skip topics without held partitions */
+	bool keep_topics;         /* plan no new topic, partition or id */
+	/* Returns false to stop. */
+	bool (*visit)(void *arg, const struct difference *d);
+	void *arg;
+};
+
+/* Visits the differences in topic order. */
+MUST_CHECK int fsm_reconcile(struct store_txn *txn, const struct reconcile_options *o);
+
+/* True if the member may store data and has not sent a complete inventory. Any such member blocks every held partition,
+ * because any partition may have moved to it since the backup. */
+bool fsm_recovery_waits_for(struct store_txn *txn, const struct fsm_member *member);
+
+#endif /* FSM_RECOVERY_RECONCILE_H */

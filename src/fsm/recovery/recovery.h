@@ -1,0 +1,58 @@
+/* fsm/recovery/recovery.h - the recovery hold and the brokers' inventories, for readers.
+ *
+ * A restored state may be older than the data on the brokers. Until an operator lifts the hold, the cluster confirms
+ * no deletion. Each restored partition is also held on its own: it has no leader and cannot be changed until the
+ * inventories show where its newest log is (reconcile.h).
+ *
+ * Thread: any, each with its own transaction.
+ */
+#ifndef FSM_RECOVERY_RECOVERY_H
+#define FSM_RECOVERY_RECOVERY_H
+
+#include "base/entry.h"
+#include "codec/field.h"
+#include "store/store.h"
+
+/* How far a restore advances the fencing tokens, so that they exceed those issued since the backup. */
+#define RECOVERY_INDEX_MARGIN 10000000000ull
+#define RECOVERY_EPOCH_MARGIN 1000000ull
+
+struct fsm;
+struct inventory_item;
+
+/* Starts the hold on a restored state that does not serve yet. `predecessor` is the id of the cluster that the state
+ * came from, or 0. The applied index grows by RECOVERY_INDEX_MARGIN. */
+MUST_CHECK int fsm_begin_recovery(struct fsm *f, uint64_t predecessor, uint64_t time_ms, struct err *e);
+
+struct fsm_recovery {
+	raft_index index;  /* at which the hold began; 0 = no hold */
+	bool restored;     /* false: only topic ids that this cluster never issued are held */
+	bool rolled_back;  /* a broker has acted on an index that the log had not reached */
+	uint64_t evidence; /* reports and marks; more of them void a planned finish */
+	uint64_t held;     /* partitions */
+};
+MUST_CHECK int fsm_get_recovery(struct store_txn *txn, struct fsm_recovery *out); /* constant time */
+
+/* When the store fails, these predicates return the value that keeps the data. */
+bool fsm_partition_is_held(struct store_txn *txn, struct str topic, uint32_t partition);
+bool fsm_is_predecessor(struct store_txn *txn, struct str cluster_id);
+bool fsm_member_is_ahead(struct store_txn *txn, struct str member);
+/* Was the topic deleted during the hold? An absent id (p NULL) matches any. */
+bool fsm_topic_was_deleted(struct store_txn *txn, struct str topic, struct str id);
+/* Has the member's current session sent a complete inventory during the hold? */
+bool fsm_member_has_reported(struct store_txn *txn, struct str member);
+
+struct fsm_log_end {
+	uint64_t epoch, leo;
+};
+/* Positive if `a` is the newer log. */
+int fsm_log_end_cmp(struct fsm_log_end a, struct fsm_log_end b);
+/* What a replica of a leaderless partition stores. ERR_NOTFOUND: the member's current session has reported nothing for
+ * this leader epoch. */
+MUST_CHECK int fsm_get_log_end(struct store_txn *txn, struct str topic, struct str topic_id, uint32_t partition,
+                               uint64_t leader_epoch, struct str member, struct fsm_log_end *out);
+
+/* The name of the item's first invalid field, or NULL. */
+const char *fsm_inventory_item_fault(const struct inventory_item *item);
+
+#endif /* FSM_RECOVERY_RECOVERY_H */

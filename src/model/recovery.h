@@ -1,0 +1,73 @@
+/* model/recovery.h - log commands and stored records of the recovery hold and the brokers' inventories.
+ *
+ * Thread: any; the tables are constant.
+ */
+#ifndef MODEL_RECOVERY_H
+#define MODEL_RECOVERY_H
+
+#include "codec/field.h"
+
+#define INVENTORY_ITEMS_MAX 1000 /* per request and per command */
+
+/* One partition on a broker's disk. */
+struct inventory_item {
+	struct str topic, topic_id;
+	uint32_t partition;
+	uint64_t epoch;        /* highest leader epoch of any record in the log */
+	uint64_t leo;          /* log end offset */
+	uint64_t leader_epoch; /* of the leaderless assignment that prompted the report, or 0 */
+};
+
+struct cmd_inventory {
+	struct str member;
+	struct record_list partitions; /* struct inventory_item */
+	bool complete;                 /* this session has now reported everything that it stores */
+};
+
+/* A broker has acted on `index`. If the log is shorter than that, the cluster was rolled back. */
+struct cmd_member_seen {
+	struct str member;
+	uint64_t index;
+};
+
+struct cmd_recovery_begin {
+	bool restored;          /* the state may be stale: end all sessions and hold every partition */
+	struct str predecessor; /* cluster id, or "" */
+};
+
+/* Creates a topic, adds partitions to it or gives it another id. The new partitions are held. */
+struct cmd_recovery_topic {
+	struct str topic, id;
+	bool exists;          /* the proposer saw a topic of this name, */
+	struct str expect_id; /* with this id */
+	uint32_t partitions;
+	uint32_t replicas; /* of a new topic */
+};
+
+/* Puts a held partition back into service. */
+struct cmd_recovery_resume {
+	struct str topic, expect_id;
+	uint32_t partition;
+	struct str_list replicas; /* the leader first; empty: leave the partition to placement */
+	struct str_list in_sync;
+	bool reported; /* every in-sync replica must still report this log end: */
+	uint64_t epoch, leo;
+};
+
+struct cmd_recovery_finish {
+	uint64_t evidence; /* of the struct fsm_recovery that the proposer saw */
+};
+
+/* What the restored state knew about a held partition. */
+struct held_partition {
+	struct str leader;
+	uint64_t epoch;
+	struct str_list in_sync;
+	bool pinned;
+};
+
+extern const struct record_type inventory_item_type, cmd_inventory_type, cmd_member_seen_type, cmd_recovery_begin_type;
+extern const struct record_type cmd_recovery_topic_type, cmd_recovery_resume_type, cmd_recovery_finish_type;
+extern const struct record_type held_partition_type;
+
+#endif /* MODEL_RECOVERY_H */

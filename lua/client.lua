@@ -53,7 +53,7 @@ end
 function client:password()
   local global = self.global
   if global.user and not global.password and term.is_terminal("stdin") and term.is_terminal("stderr") then
-    global.password = term.secret(("password of %s: "):format(global.user))
+    global.password = term.secret(("password for %s: "):format(global.user))
   end
   return global.password
 end
@@ -92,7 +92,7 @@ end
 local function explain(answer)
   local body = json.decode(answer.body)
   if type(body) ~= "table" or type(body.error) ~= "string" then
-    return ("answer %d without an explanation"):format(answer.status), {}
+    return ("HTTP %d without an error message"):format(answer.status), {}
   end
   return body.error, body
 end
@@ -124,12 +124,12 @@ function client:send(method, path, body)
       self.at = self.at % #self.urls + 1
     else
       if kind == "broken" and not is_read then
-        fail(EXIT.UNKNOWN, ("%s: %s; the write may or may not have happened, look before you try again")
+        fail(EXIT.UNKNOWN, ("%s: %s; the write may or may not have happened, so check before you retry")
           :format(self.urls[self.at], message))
       end
       silent = silent + 1
       if silent >= #self.urls then
-        fail(EXIT.UNREACHABLE, ("no node answers at %s: %s; give another with --url or VEENA_URL")
+        fail(EXIT.UNREACHABLE, ("cannot reach a node at %s: %s; check --url or VEENA_URL, and --cacert for HTTPS")
           :format(table.concat(self.urls, ", "), message))
       end
       self.at = self.at % #self.urls + 1
@@ -142,15 +142,15 @@ local HINTS = {
   topic_not_found = "`veena topics` lists them", member_not_found = "`veena members` lists them",
   user_not_found = "`veena users` lists them", remote_not_found = "`veena remotes` lists them",
   policy_not_found = "`veena policy` lists the kinds, `veena policy history KIND` the versions",
-  move_in_flight = "`--instead-of TARGET` sends it elsewhere, `veena moves abort` takes the move back",
-  held_back = "`veena status` names the server", data_loss = "here that is `--accept-data-loss`",
+  move_in_flight = "use `--instead-of TARGET` to redirect the move, or `veena moves abort`",
+  held_back = "`veena status` names the server", data_loss = "use `--accept-data-loss`",
 }
 
 local function fail_refused(c, answer)
   local message, body = explain(answer)
   if answer.status == 401 then
     message = c.global.user and ("wrong password, or no user %q"):format(c.global.user)
-      or message .. "; say who you are with --user NAME"
+      or message .. "; log in with --user NAME"
   elseif answer.status == 429 and answer.headers["retry-after"] then
     message = ("%s; try again in %s s"):format(message, answer.headers["retry-after"])
   end
@@ -172,7 +172,7 @@ function client:call(method, path, value)
   local answer = self:send(method, path, type(value) == "table" and json.encode(value) or value)
   -- Whatever else listens there may answer too; what it says is not read as if a node had said it.
   if not answer.headers["x-veena-node"] then
-    fail(EXIT.FAILED, ("%s answers, but is no veena node; give another with --url or VEENA_URL")
+    fail(EXIT.FAILED, ("%s is not a veena node; check --url or VEENA_URL")
       :format(self.urls[self.at]))
   end
   if answer.status >= 200 and answer.status < 300 then
@@ -181,8 +181,8 @@ function client:call(method, path, value)
     end
     local body, problem = json.decode(answer.body)
     if type(body) ~= "table" then
-      fail(EXIT.FAILED, ("%s: the answer cannot be read: %s")
-        :format(self.urls[self.at], problem or "no object"), answer)
+      fail(EXIT.FAILED, ("%s: cannot decode the response: %s")
+        :format(self.urls[self.at], problem or "not a JSON object"), answer)
     end
     return body, answer
   end

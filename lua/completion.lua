@@ -86,7 +86,7 @@ local ZSH = "#compdef veena\nautoload -U +X bashcompinit && bashcompinit\n"
 function completion.run(_, call)
   local shell = call.args[1]
   if shell ~= "bash" and shell ~= "zsh" then
-    require("veena.client").fail(2, ("completion: for bash or zsh, not %q"):format(shell))
+    require("veena.client").fail(2, ("completion: expected bash or zsh, not %q"):format(shell))
   end
   io.write(shell == "zsh" and ZSH or "", fill(BASH))
 end

@@ -31,7 +31,7 @@ function files.write(name, text)
   local file, why = io.open(name, "wb")
   local ok = file and file:write(text)
   if not (ok and file:close()) then
-    client.fail(EXIT.FAILED, why or name .. " could not be written whole")
+    client.fail(EXIT.FAILED, why or name .. " could not be written completely")
   end
 end
 
@@ -44,7 +44,7 @@ end
 function files.read_policy(name)
   local text = files.read(name)
   if not utf8.len(text) or text:find("\0", 1, true) then
-    client.fail(EXIT.FAILED, name .. " is no text in UTF-8; save it as one")
+    client.fail(EXIT.FAILED, name .. " is not valid UTF-8; save it as UTF-8")
   end
   return text
 end

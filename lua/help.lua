@@ -46,21 +46,21 @@ end
 
 -- What operators do, and by which commands: `help jobs`, and the examples of the manual page.
 help.JOBS = {
-  { "see who leads, who is dead, and what is wrong", "veena status", "veena members" },
-  { "see why a topic has no owner", "veena why orders" },
-  { "move a partition, and see how far it is", "veena moves set orders/3 n2", "veena moves" },
-  { "keep new partitions away from a member", "veena members cordon b7" },
-  { "drain a member: all moves off it, then it is gone", "veena decommission b7 --wait" },
-  { "see a policy, try a change, put it in force", "veena policy show placement > my.lua",
+  { "Check the leader, members and alarms", "veena status", "veena members" },
+  { "Find out why a partition has no owner", "veena why orders" },
+  { "Move a partition and follow its progress", "veena moves set orders/3 n2", "veena moves" },
+  { "Stop placing partitions on a member", "veena members cordon b7" },
+  { "Drain and remove a member", "veena decommission b7 --wait" },
+  { "Edit, preview and activate a policy", "veena policy show placement > my.lua",
     "veena policy try placement my.lua", "veena policy push placement my.lua" },
-  { "take it back", "veena policy rollback placement" },
-  { "take a backup", "veena backup monday.backup" },
-  { "find who changed or deleted a topic", "veena log topic orders" },
-  { "replace a dead server: start another, take it out, give up what it alone held",
+  { "Roll back a policy", "veena policy rollback placement" },
+  { "Take a backup", "veena backup monday.backup" },
+  { "Find who changed or deleted a topic", "veena log topic orders" },
+  { "Replace a dead server and discard its unreplicated partitions",
     "veenad --id n4 --data DIR --join 10.0.0.1:7943", "veena servers remove n3",
     "veena members lost n3 --accept-data-loss" },
-  { "see which server is too old for a type of write", "veena status" },
-  { "follow one topic as it changes", "veena watch --topic orders" },
+  { "Find the server that holds back an upgrade", "veena status" },
+  { "Watch one topic", "veena watch --topic orders" },
 }
 
 -- A command's words as a shell reads them, up to what it keeps for itself.
@@ -133,7 +133,7 @@ function help.call(command)
   end
   local call, problem = options.read_verb(verb, { table.unpack(words, count + 1) })
   if not call then
-    return nil, ("%s: %s; help%q says how"):format(verb.name, problem, verb.name)
+    return nil, ("%s: %s; see help%q"):format(verb.name, problem, verb.name)
   end
   local parts, named = {}, {}
   for i, word in ipairs(call.args) do
@@ -170,7 +170,7 @@ end
 local WORDS = {
   KIND = table.concat(kinds, ", ", 1, #kinds - 1) .. " or " .. kinds[#kinds],
   DOMAIN = seat.DOMAINS:gsub(" ", ", ") .. "; all if none is given",
-  ["TOPIC/P"] = "a partition, counted from 0: orders/3",
+  ["TOPIC/P"] = "a topic and a partition number, such as orders/3",
 }
 
 -- { { word, text }, ... }
@@ -203,13 +203,13 @@ end
 
 -- What belongs together, by the first word of a command; what is named nowhere comes last.
 local SECTIONS = {
-  { "to look", "status why watch log decisions" },
-  { "topics", "topics assignments children schemas confirm leader" },
-  { "members and servers", "members decommission forget moves servers transfer" },
-  { "policies and settings", "policy control settings" },
-  { "the cluster's data", "backup restore recover dump load snapshot barrier import export" },
-  { "users and other clusters", "users remotes" },
-  { "scripts", "" },
+  { "Status and history", "status why watch log decisions" },
+  { "Topics", "topics assignments children schemas confirm leader" },
+  { "Members and servers", "members decommission forget moves servers transfer" },
+  { "Policies and settings", "policy control settings" },
+  { "Backup and migration", "backup restore recover dump load snapshot barrier import export" },
+  { "Users and remotes", "users remotes" },
+  { "Scripting", "" },
 }
 
 -- { { title, verbs }, ... }
@@ -253,8 +253,8 @@ end
 local function print_all()
   print("usage: veena [options] COMMAND")
   local width = help.print_verbs(with_args)
-  for _, line in ipairs{ { "help [COMMAND]", "this, or one command" },
-    { "help jobs", "what operators do, and by which commands" }, { "help codes", "what errors mean" } } do
+  for _, line in ipairs{ { "help [COMMAND]", "Show help for all commands, or one" },
+    { "help jobs", "Show commands for common tasks" }, { "help codes", "List the error codes" } } do
     print_beside(("  %s%s  "):format(line[1], (" "):rep(width - #line[1])), line[2])
   end
   print()
@@ -348,7 +348,7 @@ local NEAR = {
   function(word, group) return group == word end,
   function(word, group) return group:find(word, 1, true) == 1 or word:find(group, 1, true) == 1 end,
   function(word, group) return distance(word, group) <= 2 end,
-  function(word, _, verb) return #word > 3 and (verb.name .. " " .. verb.about):find(word, 1, true) end,
+  function(word, _, verb) return #word > 3 and (verb.name .. " " .. verb.about):lower():find(word, 1, true) end,
 }
 
 -- A sentence about words that name no verb, with the nearest that do.
@@ -365,7 +365,7 @@ function help.unknown(words)
     end
   end
   local hint = #near > 0 and ("; did you mean %s?"):format(table.concat(near, ", ")) or "; `veena help` lists them"
-  return ("no command %q%s"):format(table.concat(words, " "), hint)
+  return ("unknown command %q%s"):format(table.concat(words, " "), hint)
 end
 
 return help

@@ -5,16 +5,16 @@ local options = {}
 -- Help, the manual page and completion are made from these too. `value`: how the value is written there.
 options.GLOBAL = {
   { name = "url", kind = "text", value = "URL[,URL...]", env = "VEENA_URL",
-    help = "nodes to ask, the next one when one does not answer; http://127.0.0.1:7942 if not given" },
-  { name = "user", kind = "text", value = "NAME", env = "VEENA_USER", help = "who asks" },
+    help = "Server URLs, tried in order; default http://127.0.0.1:7942" },
+  { name = "user", kind = "text", value = "NAME", env = "VEENA_USER", help = "User name" },
   { name = "password-file", kind = "text", value = "F", env = "VEENA_PASSWORD",
-    help = "the user's password: the file's first line" },
-  { name = "password-stdin", kind = "flag", help = "the same, from standard input" },
-  { name = "cacert", kind = "text", value = "F", env = "VEENA_CACERT", help = "certificates to trust for https" },
-  { name = "json", kind = "flag", help = "the HTTP answer instead of tables" },
-  { name = "yes", kind = "flag", help = "do not ask before what destroys" },
-  { name = "help", kind = "flag", help = "what the command in front of it does" },
-  { name = "version", kind = "flag", help = "the version of this command" },
+    help = "Read the password from the first line of a file" },
+  { name = "password-stdin", kind = "flag", help = "Read the password from standard input" },
+  { name = "cacert", kind = "text", value = "F", env = "VEENA_CACERT", help = "CA certificates to trust for HTTPS" },
+  { name = "json", kind = "flag", help = "Print the JSON response instead of a table" },
+  { name = "yes", kind = "flag", help = "Skip the confirmation of destructive commands" },
+  { name = "help", kind = "flag", help = "Show help for the command" },
+  { name = "version", kind = "flag", help = "Print the version" },
 }
 local GLOBAL = {}
 for _, option in ipairs(options.GLOBAL) do
@@ -47,12 +47,12 @@ local function read_option(args, i, kinds)
   if kind == "integer" then
     local number = math.tointeger(tonumber(value))
     if not number or not value:match("^%-?%d+$") then
-      return nil, ("option --%s is %q, a whole number is expected"):format(name, value)
+      return nil, ("invalid value for --%s: %q; expected a whole number"):format(name, value)
     end
     value = number
   elseif kind == "boolean" then
     if value ~= "true" and value ~= "false" then
-      return nil, ("option --%s is %q, true or false is expected"):format(name, value)
+      return nil, ("invalid value for --%s: %q; expected true or false"):format(name, value)
     end
     value = value == "true"
   end
@@ -105,7 +105,7 @@ function options.read_global(args)
   global.cacert = global.cacert or os.getenv("VEENA_CACERT")
   global.url = global.url or os.getenv("VEENA_URL") or "http://127.0.0.1:7942"
   if not global.url:find("[^,%s]") then
-    return nil, nil, "--url (or VEENA_URL) names no node; write http://HOST:PORT"
+    return nil, nil, "--url (or VEENA_URL) is empty; use http://HOST:PORT"
   end
   return global, rest
 end
@@ -148,7 +148,7 @@ function options.read_verb(verb, words)
   if #call.args < least then
     return nil, ("%s is missing"):format(verb.args[#call.args + 1])
   elseif #call.args > most then
-    return nil, ("%q is one word too many"):format(call.args[most + 1])
+    return nil, ("unexpected argument %q"):format(call.args[most + 1])
   end
   return call
 end

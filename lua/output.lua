@@ -138,7 +138,7 @@ function output.table(titles, rows, spare)
     print((table.concat(line, "  "):gsub("%s+$", "")))
   end
   if #shown < #titles then
-    print(("(%d more column%s: --json, or wider)"):format(#titles - #shown, #titles - #shown == 1 and "" or "s"))
+    print(("(%d more column%s; use --json)"):format(#titles - #shown, #titles - #shown == 1 and "" or "s"))
   end
 end
 

@@ -52,7 +52,7 @@ local function read_call(verb, global, ...)
   end
   local call, wrong = options.read_verb(verb, words)
   if not call then
-    client.fail(2, ("%s: %s; help%q says how"):format(verb.name, wrong, verb.name))
+    client.fail(2, ("%s: %s; see help%q"):format(verb.name, wrong, verb.name))
   end
   call.global = global
   return call
@@ -63,7 +63,7 @@ Verb.__call = function(self, ...)
   self.run(...)
 end
 Verb.__tostring = function(self)
-  return ("%s(): %s%s"):format(self.shown, self.about, self.verb and ("; help(%s) says more"):format(self.shown) or "")
+  return ("%s(): %s%s"):format(self.shown, self.about, self.verb and ("; see help(%s)"):format(self.shown) or "")
 end
 -- What its name alone does at the prompt: `alone`, or a word about it.
 Verb.__repl = function(self)
@@ -78,7 +78,7 @@ local function verb_function(session, verb)
     verb = verb, shown = shown, about = verb.about,
     run = function(...)
       if verb.raw then
-        client.fail(2, ("%s: only as a command, `veena %s`"):format(verb.name, verb.name))
+        client.fail(2, ("%s is not available in Lua; run `veena %s`"):format(verb.name, verb.name))
       end
       local call = read_call(verb, session.global, ...)
       call.is_function = true
@@ -217,7 +217,7 @@ function List.__repl(self)
   end
   output.table(titles, rows)
   if not self.done then
-    print("and more: read on by index, as topics()[" .. #self.items + 1 .. "]")
+    print("more results are available by index, such as topics()[" .. #self.items + 1 .. "]")
   end
 end
 
@@ -290,11 +290,11 @@ end
 
 local INTRO = {
   'Every command is a function: topics(), topics.create("orders", { partitions = 3 }), why"orders/3".',
-  "What is read has the fields that --json shows: status().term, #assignments{ owner = \"n1\" }",
-  "In a loop or a script show(status()) prints what the prompt does.",
+  "Results have the fields that --json shows: status().term, #assignments{ owner = \"n1\" }",
+  "In a loop or a script, print a result with show(status()).",
   'A topic has methods, too: t = topic"orders"  t.retention_ms  t:alter{ retention_ms = 0 }',
-  'help"jobs" says how to do what operators do, help"topics.create" more of one function, with an example.',
-  "TAB completes, an unfinished line goes on, Ctrl-C stops a call, quit or Ctrl-D leaves.",
+  'help"jobs" shows common tasks; help"topics.create" describes one function.',
+  "Tab completes, input can span lines, Ctrl-C cancels a call, and quit or Ctrl-D exits.",
 }
 
 local function help_of_all()
@@ -321,7 +321,7 @@ local function help_of(what)
 end
 
 local function add_help(env)
-  env.help = setmetatable({ shown = "help", about = 'all functions, or more of one: help"topics.create"',
+  env.help = setmetatable({ shown = "help", about = 'List all functions, or describe one: help"topics.create"',
     alone = help_of_all,
     run = function(what)
       return setmetatable({}, { __name = "help", __repl = function()
@@ -331,7 +331,7 @@ local function add_help(env)
 end
 
 local function add_show(env)
-  env.show = setmetatable({ shown = "show", about = "prints a value as the prompt does, in a loop or a script",
+  env.show = setmetatable({ shown = "show", about = "Print a value as the prompt does",
     run = function(...)
       for _, value in ipairs{ ... } do
         repl.show(value)
@@ -346,7 +346,7 @@ local function add_leave(env)
     error(LEAVE, 0)
   end
   for _, name in ipairs{ "quit", "exit" } do
-    env[name] = setmetatable({ shown = name, about = "ends the session", alone = leave, run = leave }, Verb)
+    env[name] = setmetatable({ shown = name, about = "Exit the REPL", alone = leave, run = leave }, Verb)
   end
 end
 
@@ -500,7 +500,7 @@ end
 local function shell_habit(text)
   local command = text:match("^%s*(%a[%w-]*%s+[%w'\"-][^\n]*)$")
   local call, wrong = help.call(command and command:gsub("^veena%s+", "") or "")
-  return call and "here a command is a call: " .. call or wrong
+  return call and "use Lua syntax here: " .. call or wrong
 end
 
 -- An expression's value is printed, so it is tried first. nil and true: the text is not whole yet.
@@ -603,7 +603,7 @@ local function from_pipe(env)
     end
   end
   if pending:find("%S") then
-    complain("the last statement is not finished")
+    complain("the last statement is incomplete")
     return 1
   end
   return 0

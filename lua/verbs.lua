@@ -28,7 +28,7 @@ local function confirm(call, question)
     return
   end
   if not (term.is_terminal("stdin") and term.is_terminal("stderr")) then
-    client.fail(EXIT.USAGE, "this needs --yes where there is no terminal to ask on")
+    client.fail(EXIT.USAGE, "this command needs --yes when not run from a terminal")
   end
   io.stderr:write(question, " [y/N] ")
   local answer = io.read("l")
@@ -58,7 +58,7 @@ local function held_back(s)
   for _, held in ipairs(s.held_back or {}) do
     at[held.by] = at[held.by] or { #facts + 1, 0 }
     at[held.by][2] = at[held.by][2] + 1
-    facts[at[held.by][1]] = { "HELD BACK", ("%d types of writes by %s (%s): upgrade it, or take it out")
+    facts[at[held.by][1]] = { "HELD BACK", ("%d entry types by %s (%s); upgrade or remove that server")
       :format(at[held.by][2], held.by, held.build ~= "" and held.build or "an old release") }
   end
   return facts
@@ -164,8 +164,8 @@ end
 
 verb{
   name = "status",
-  options = { { name = "all", kind = "flag", help = "every server, one row each" } },
-  about = "what a node is and how far it is",
+  options = { { name = "all", kind = "flag", help = "Show one row for each server" } },
+  about = "Show a node's role, progress and alarms",
   example = "veena status --all",
   run = function(c, call)
     if call.options.all then
@@ -188,30 +188,31 @@ verb{
 -- ---- topics ----
 
 local TOPIC_FIELDS = {
-  { name = "partitions", kind = "integer", help = "how many; can grow, never shrink" },
-  { name = "retention-ms", kind = "integer", help = "how long records are kept; 0 = for ever" },
-  { name = "max-in-flight-per-partition", kind = "integer", help = "records given out and not yet acknowledged" },
-  { name = "max-acked-ahead-per-partition", kind = "integer", help = "records acknowledged out of order" },
-  { name = "replicas", kind = "integer", help = "copies of each partition; 1 = one owner, who is never replaced" },
-  { name = "unclean", kind = "boolean", help = "true: a copy that is not in sync may lead when no other can" },
-  { name = "replica-lag", kind = "integer", help = "entries a copy may lack and be in sync; 0 = the setting" },
+  { name = "partitions", kind = "integer", help = "Partition count; can only grow" },
+  { name = "retention-ms", kind = "integer", help = "Record retention; 0 keeps records forever" },
+  { name = "max-in-flight-per-partition", kind = "integer", help = "Maximum delivered but unacknowledged records" },
+  { name = "max-acked-ahead-per-partition", kind = "integer", help = "Maximum records acknowledged out of order" },
+  { name = "replicas", kind = "integer", help = "Replicas per partition; 1 means no failover" },
+  { name = "unclean", kind = "boolean", help = "Allow an out-of-sync replica to become leader" },
+  { name = "replica-lag", kind = "integer", help = "Maximum lag of an in-sync replica; 0 uses the cluster setting" },
 }
 local CREATE_FIELDS = { table.unpack(TOPIC_FIELDS) }
 CREATE_FIELDS[1] = {
   name = "partitions", kind = "integer",
-  help = "3 to 108, or from 1 with --replicas; default 3, or the parent's; can grow, never shrink",
+  help = "3 to 108, or from 1 with --replicas; default 3, or the parent's count",
 }
 table.insert(CREATE_FIELDS, 3, {
-  name = "visibility-timeout-ms", kind = "integer", help = "until a record is given out again",
+  name = "visibility-timeout-ms", kind = "integer", help = "Time before an unacknowledged record is redelivered",
 })
-table.insert(CREATE_FIELDS, { name = "parent", kind = "text", help = "the topic whose child it becomes" })
-table.insert(CREATE_FIELDS, { name = "fanout-delay-ms", kind = "integer", help = "how much later it gets each record" })
+table.insert(CREATE_FIELDS, { name = "parent", kind = "text", help = "Create the topic as a child of this one" })
+table.insert(CREATE_FIELDS, { name = "fanout-delay-ms", kind = "integer", help =
+  "Delay before the child receives each record" })
 local SCHEMA_OPTION = { name = "schema", kind = "text", help = "JSON Schema, @FILE, or - for standard input" }
 local LABELS_OPTION = { name = "labels", kind = "text", help = "K=V,K=V, or a JSON object" }
 local CREATE_OPTIONS = { SCHEMA_OPTION, LABELS_OPTION, table.unpack(CREATE_FIELDS) }
 local ALTER_FIELDS = { table.unpack(TOPIC_FIELDS) }
 table.insert(ALTER_FIELDS, {
-  name = "schema-base-version", kind = "integer", help = "the version that it was made from",
+  name = "schema-base-version", kind = "integer", help = "Fail unless this is the latest schema version",
 })
 local ALTER_OPTIONS = {
   SCHEMA_OPTION, { name = "labels", kind = "text", help = "K=V sets, K removes; or a JSON object" },
@@ -270,12 +271,12 @@ verb{
   name = "topics list",
   alias = "topics",
   options = {
-    { name = "prefix", kind = "text", help = "only names that begin so" },
-    { name = "label", kind = "text", help = "only topics with this label, K=V" },
-    { name = "role", kind = "text", help = "standalone, parent or child" },
-    { name = "owner", kind = "text", help = "only topics of this user" },
+    { name = "prefix", kind = "text", help = "Filter by name prefix" },
+    { name = "label", kind = "text", help = "Filter by label, K=V" },
+    { name = "role", kind = "text", help = "Filter by role: standalone, parent or child" },
+    { name = "owner", kind = "text", help = "Filter by owning user" },
   },
-  about = "topics by name",
+  about = "List topics",
   example = "veena topics list --prefix orders-",
   run = function(c, call)
     local records, raw = c:pages("/v1/topics", fields(call, { "prefix", "label", "role", "owner" }), "topics")
@@ -292,7 +293,7 @@ verb{
 verb{
   name = "topics get",
   args = { "NAME" },
-  about = "one topic with the owners of its partitions",
+  about = "Show a topic and its partition owners",
   example = "veena topics get orders",
   run = function(c, call)
     local body, answer = c:call("GET", topic_path(call.args[1]))
@@ -314,7 +315,7 @@ verb{
   name = "topics create",
   args = { "NAME" },
   options = CREATE_OPTIONS,
-  about = "makes a topic and places its partitions",
+  about = "Create a topic and place its partitions",
   example = "veena topics create orders --partitions 12",
   run = function(c, call)
     local record = fields(call, names_of(CREATE_FIELDS))
@@ -324,7 +325,7 @@ verb{
       print(("created %s with %d partitions"):format(t.name, t.partitions))
       local waiting = count_waiting(c, t.name, answer.headers["x-veena-index"])
       if waiting > 0 then
-        print(("%d of them wait for an owner: `veena why %s` says why"):format(waiting, t.name))
+        print(("%d partitions have no owner yet; run `veena why %s`"):format(waiting, t.name))
       end
     end)
   end,
@@ -334,7 +335,7 @@ verb{
   name = "topics alter",
   args = { "NAME" },
   options = ALTER_OPTIONS,
-  about = "changes what a topic keeps and how wide it is",
+  about = "Change retention, partition count or other settings",
   example = "veena topics alter orders --retention-ms 0",
   run = function(c, call)
     local change = fields(call, names_of(ALTER_FIELDS))
@@ -352,7 +353,7 @@ verb{
   name = "topics delete",
   args = { "NAME" },
   options = { changes.DRY_RUN },
-  about = "removes a topic, its assignments and schemas",
+  about = "Delete a topic with its assignments and schemas",
   example = "veena topics delete orders",
   run = function(c, call)
     local name = call.args[1]
@@ -368,9 +369,9 @@ verb{
 local ASSIGNMENT_FILTERS = { "owner", "target", "replica", "member", "state", "prefix" }
 
 local FILTER_HELP = {
-  owner = "owned by this member", target = "moving to this member", replica = "with a replica on this member",
-  member = "with this member as owner, target or replica", prefix = "of topics whose names begin so",
-  state = "placed, unplaced, moving, owner_dead or leaderless",
+  owner = "Filter by owner", target = "Filter by move target", replica = "Filter by replica member",
+  member = "Filter by member in any role: owner, target or replica", prefix = "Filter by topic name prefix",
+  state = "Filter by state: placed, unplaced, moving, owner_dead or leaderless",
 }
 
 local function filter_options()
@@ -402,15 +403,15 @@ verb{
   name = "leader",
   args = { "TOPIC/P", "[ID]" },
   options = {
-    { name = "unclean", kind = "flag", help = "also to a copy that is not in sync: what it lacks is given up" },
+    { name = "unclean", kind = "flag", help = "Allow an out-of-sync replica, losing the records it lacks" },
     changes.DRY_RUN,
   },
-  about = "who leads a partition; with ID, hands it over",
+  about = "Show a partition's leader, or transfer leadership to ID",
   example = "veena leader orders/3 b7",
   run = function(c, call)
     local topic, partition = changes.split_partition(call.args[1])
     if not partition then
-      client.fail(EXIT.USAGE, "leader: name a partition, as orders/3")
+      client.fail(EXIT.USAGE, "leader: specify a partition, such as orders/3")
     end
     local path = topic_path(topic, "partitions", partition)
     local row, answer = c:call("GET", path)
@@ -420,11 +421,11 @@ verb{
       return
     end
     if call.options.unclean then
-      confirm(call, ("Let %s lead %s, and give up what it lacks?"):format(id, call.args[1]))
+      confirm(call, ("make %s the leader of %s and lose the records it lacks?"):format(id, call.args[1]))
     end
     change_of(c, call, "POST", path .. "/leader", {
       leader = id, topic_id = row.topic_id, expected_epoch = row.leader_epoch or 0, unclean = call.options.unclean,
-    }, ("handing %s over to %s"):format(call.args[1], id), show_leader)
+    }, ("transferring leadership of %s to %s"):format(call.args[1], id), show_leader)
   end,
 }
 
@@ -432,11 +433,11 @@ verb{
   name = "confirm",
   args = { "TOPIC[/P]" },
   options = {
-    { name = "id", kind = "text", help = "the incarnation of the topic that is meant" },
-    { name = "member", kind = "text", help = "does this member still hold the partition?" },
-    { name = "attach-epoch", kind = "text", help = "the link of a child that is meant" },
+    { name = "id", kind = "text", help = "Topic id to check" },
+    { name = "member", kind = "text", help = "Check whether this member must keep the partition" },
+    { name = "attach-epoch", kind = "text", help = "Attach epoch of the child link to check" },
   },
-  about = "what the leader confirms to exist or to be held",
+  about = "Ask the leader whether data must be kept",
   example = "veena confirm orders/3 --member b7",
   run = function(c, call)
     local topic, partition = changes.split_partition(call.args[1])
@@ -447,7 +448,7 @@ verb{
       print(("%s %s"):format(what, body.exists and "exists" or "does not exist"))
       if partition and call.options.member then
         local as = body.as ~= json.null and (" (%s)"):format(body.as) or ""
-        print(("%s %s%s"):format(call.options.member, body.holds and "must keep its copy" or "may delete its copy", as))
+        print(("%s %s%s"):format(call.options.member, body.holds and "must keep its data" or "may delete its data", as))
       end
       print("confirmed by the leader at index " .. body.index)
     end)
@@ -458,13 +459,13 @@ verb{
   name = "assignments",
   args = { "[TOPIC]" },
   options = filter_options(),
-  about = "which member owns which partition",
+  about = "List partition owners and replicas",
   example = "veena assignments --owner n1",
   run = function(c, call)
     local records, raw
     if call.args[1] then
       if next(call.options) then
-        client.fail(EXIT.USAGE, "assignments: give a topic or filters, not both")
+        client.fail(EXIT.USAGE, "assignments: specify a topic or filters, not both")
       end
       local body, answer = c:call("GET", topic_path(call.args[1], "assignments"))
       records, raw = body.assignments, { answer.body }
@@ -496,11 +497,11 @@ require "veena.commands.offline"(verb, { confirm = confirm })
 verb{
   name = "run",
   args = { "FILE.lua", "[ARG...]" },
-  about = "runs a script: the REPL's functions, and a client of its own",
+  about = "Run a Lua script with the REPL's functions",
   example = "veena run datanode.lua --id b1 --root /srv/data",
   raw = function(global, words)
     if not words[1] then
-      io.stderr:write("veena: run: give a file\n")
+      io.stderr:write("veena: run: FILE is missing\n")
       return EXIT.USAGE
     end
     local folder = words[1]:match("^(.*/)") or "./"
@@ -539,14 +540,14 @@ verb(seat.settings_set)
 
 verb{
   name = "repl",
-  about = "the verbs as Lua functions, in a session",
+  about = "Start an interactive Lua session",
   example = "veena repl",
   run = function() end, -- main.lua starts it: a session has no exit code of a verb
 }
 
 verb{
   name = "version",
-  about = "the version of this command",
+  about = "Print the version",
   example = "veena version",
   run = function()
     print("veena " .. version)
@@ -569,7 +570,7 @@ end
 verb{
   name = "completion",
   args = { "SHELL" },
-  about = "completion for bash or zsh, to be sourced",
+  about = "Print the completion script for bash or zsh",
   example = "source <(veena completion bash)",
   run = function(c, call)
     return require("veena.completion").run(c, call)

@@ -119,7 +119,8 @@ describe("the view", function()
     assert.equal("a", eval(cluster, changed))
     assert.matches("colon", fault_of("return { place = function(c) c.load('a') end }", cluster).message)
     assert.matches("no 'nothing'", fault_of("return { place = function(c) return c.nothing end }", cluster).message)
-    assert.matches("no setting", fault_of("return { place = function(c) return c:setting('x') end }", cluster).message)
+    assert.matches("unknown setting",
+      fault_of("return { place = function(c) return c:setting('x') end }", cluster).message)
   end)
 end)
 

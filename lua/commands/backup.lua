@@ -83,7 +83,7 @@ return function(verb, kit)
   verb{
     name = "backup",
     args = { "FILE" },
-    about = "writes the state of the cluster to a file, over an older one",
+    about = "Back up the cluster's metadata to FILE, replacing it",
     example = "veena backup veena-monday.backup",
     run = function(c, call)
       local path = call.args[1]
@@ -112,8 +112,8 @@ return function(verb, kit)
           :format(path, r.previous_kept_as))
       end
       if not is_current then
-        io.stderr:write("veena: no majority answered: this is what ", answer.headers["x-veena-node"],
-          " holds, and later writes may be missing\n")
+        io.stderr:write("veena: warning: no quorum; the backup from ", answer.headers["x-veena-node"],
+          " may lack recent writes\n")
       end
     end,
   }
@@ -122,10 +122,10 @@ return function(verb, kit)
     name = "restore",
     args = { "FILE" },
     options = {
-      { name = "data", kind = "text", help = "the data directory to make; it must be empty, or not be there" },
-      { name = "check", kind = "flag", help = "verify the file and say what it holds; write nothing" },
+      { name = "data", kind = "text", help = "Data directory to create; must be empty or absent" },
+      { name = "check", kind = "flag", help = "Only verify and describe the backup" },
     },
-    about = "makes a data directory of a backup, for a new cluster",
+    about = "Create a new cluster's data directory from a backup",
     example = "veena restore veena-monday.backup --data veena-data",
     run = function(_, call)
       local data = not call.options.check and kit.need_data(call) or nil
@@ -135,9 +135,9 @@ return function(verb, kit)
           show_state(r)
         end
         if r.written then
-          print(("%s is made; start veenad on it with --bootstrap once"):format(data))
+          print(("created %s; start veenad on it with --bootstrap once"):format(data))
         elseif not problem then
-          print("the file is whole, and this release can restore it")
+          print("the backup is valid, and this release can restore it")
         end
       end)
     end,
@@ -146,10 +146,10 @@ return function(verb, kit)
   verb{
     name = "recover",
     options = {
-      { name = "data", kind = "text", help = "the data directory of a node that does not run" },
-      { name = "id", kind = "text", help = "the id of that node" },
+      { name = "data", kind = "text", help = "Data directory of a stopped node" },
+      { name = "id", kind = "text", help = "Id of that node" },
     },
-    about = "begins a new cluster with one node's data, after a majority was lost for good",
+    about = "Form a new cluster from one node after permanent quorum loss",
     example = "veena recover --data veena-data --id n1",
     run = function(_, call)
       local o = { data = kit.need_data(call), id = call.options.id or "" }
@@ -161,13 +161,13 @@ return function(verb, kit)
       if not found.again then
         io.stderr:write(("%s is at index %d, term %d, of cluster %s (%s).\n"):format(o.id, found.index, found.term,
           found.cluster_id, table.concat(found.servers, " ")))
-        kit.confirm(call, "Every other server's data is given up: take the node with the highest term, then index. "
-          .. "Go on?")
+        kit.confirm(call,
+          "This discards all other servers' data. Use the node with the highest term, then index. Continue?")
       end
       report, problem = offline.recover(o)
       kit.finish(call, report, problem, function(r)
         if not problem then
-          print(("%s begins a new cluster at index %d; its old files are in %s/%s"):format(o.id, r.index, o.data,
+          print(("%s starts a new cluster at index %d; its old files are in %s/%s"):format(o.id, r.index, o.data,
             r.aside))
           print("start it with --bootstrap once; the others --join it with empty directories")
         end

@@ -30,7 +30,7 @@ function fanout.read_document(given, what)
   end
   local value, problem = json.decode(text or "")
   if value == nil then
-    client.fail(EXIT.USAGE, what .. (problem or "it is empty"))
+    client.fail(EXIT.USAGE, what .. (problem or "the input is empty"))
   end
   return text
 end
@@ -46,7 +46,7 @@ function fanout.read_labels(given)
   if given:sub(1, 1) == "{" then
     local value, problem = json.decode(given)
     if type(value) ~= "table" then
-      client.fail(EXIT.USAGE, "labels: " .. (problem or "a JSON object is expected"))
+      client.fail(EXIT.USAGE, "labels: " .. (problem or "expected a JSON object"))
     end
     return value
   end
@@ -139,7 +139,7 @@ local function put_schema(c, call)
   local text = fanout.read_document(given == "-" and given or "@" .. given)
   local body, answer = c:call("PATCH", topic_path(call.args[1]), fanout.with_document(change, text))
   output.answer(call, body, answer, function()
-    print(("put the schema of %s"):format(call.args[1]))
+    print(("updated the schema of %s"):format(call.args[1]))
   end)
 end
 
@@ -149,23 +149,23 @@ function fanout.add(verb)
       name = name, args = args, options = options, about = about, example = example, run = run,
     }
   end
-  add("children list", { "PARENT" }, "topics that get what a topic gets", "veena children list orders", list_children)
-  add("children attach", { "PARENT", "CHILD" }, "lets a topic get what another gets",
+  add("children list", { "PARENT" }, "List a topic's fan-out children", "veena children list orders", list_children)
+  add("children attach", { "PARENT", "CHILD" }, "Attach a child that receives the parent's records",
     "veena children attach orders audit --delay-ms 60000", attach,
-    { { name = "delay-ms", kind = "integer", help = "how much later it gets each record" },
-      { name = "remote", kind = "text", help = "the child is on this remote; CHILD is its name here" },
-      { name = "remote-topic", kind = "text", help = "its topic there; the parent's name if left out" },
-      { name = "from", kind = "text", help = "where it begins: attach, unconsumed or earliest" },
-      { name = "lanes", kind = "integer", help = "streams per partition, 1 to 8" },
-      { name = "dry-run", kind = "flag", help = "asks only whether it would be taken" } })
-  add("children detach", { "PARENT", "CHILD" }, "parts a child from its parent; its data stays",
+    { { name = "delay-ms", kind = "integer", help = "Delay before the child receives each record" },
+      { name = "remote", kind = "text", help = "Remote that hosts the child; CHILD is its local name" },
+      { name = "remote-topic", kind = "text", help = "Topic name on the remote; default: the parent's name" },
+      { name = "from", kind = "text", help = "Start position: attach, unconsumed or earliest" },
+      { name = "lanes", kind = "integer", help = "Streams per partition, 1 to 8" },
+      { name = "dry-run", kind = "flag", help = "Validate without attaching" } })
+  add("children detach", { "PARENT", "CHILD" }, "Detach a child and keep its data",
     "veena children detach orders audit", detach, { changes.DRY_RUN })
-  add("schemas list", { "TOPIC" }, "all versions of a topic's schema", "veena schemas list orders", list_schemas)
-  add("schemas get", { "TOPIC", "[VERSION]" }, "one version of a topic's schema, or the latest",
+  add("schemas list", { "TOPIC" }, "List a topic's schema versions", "veena schemas list orders", list_schemas)
+  add("schemas get", { "TOPIC", "[VERSION]" }, "Show a schema version; default: the latest",
     "veena schemas get orders 2", get_schema)
-  add("schemas put", { "TOPIC", "FILE" }, "makes FILE (- standard input) the next version",
+  add("schemas put", { "TOPIC", "FILE" }, "Add a schema version from FILE (- for standard input)",
     "veena schemas put orders orders.json", put_schema,
-    { { name = "schema-base-version", kind = "integer", help = "the version that it was made from" } })
+    { { name = "schema-base-version", kind = "integer", help = "Fail unless this is the latest schema version" } })
 end
 
 return fanout

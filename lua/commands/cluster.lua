@@ -21,7 +21,7 @@ end
 
 local function note(s)
   if s.staged then
-    return "becomes a voter, " .. (s.reason and "not yet: " .. s.reason or "any moment now")
+    return "becomes a voter, " .. (s.reason and "not yet: " .. s.reason or "shortly")
   end
   return s.reason and "not promotable: " .. s.reason or "promotable"
 end
@@ -39,7 +39,7 @@ local function show_servers(rows, answer)
     end
   end
   if answer.headers["x-veena-leader"] ~= answer.headers["x-veena-node"] then
-    print("as " .. answer.headers["x-veena-node"] .. " knows it: how far the others are only a leader knows")
+    print("reported by " .. answer.headers["x-veena-node"] .. "; only the leader knows the other servers' progress")
   end
 end
 
@@ -48,10 +48,10 @@ local function show_would(body, what)
     print(("%s would be refused: %s (%s)"):format(what, reason.message, reason.code))
   end
   if body.would and #body.intents == 0 then
-    print("nothing would change: all is as asked")
+    print("nothing would change")
   elseif body.would then
     local heir = body.intents[1].to
-    print(("%s%s would be carried out"):format(what, heir and " to " .. heir or ""))
+    print(("%s%s would succeed"):format(what, heir and " to " .. heir or ""))
   end
 end
 
@@ -75,7 +75,7 @@ local MOVES = "/v1/cluster/moves"
 local function place_of(call, text)
   local topic, partition = changes.split_partition(text)
   if not partition then
-    client.fail(2, ("%s: %q is no partition; name it as orders/3"):format(call.name or "moves", text))
+    client.fail(2, ("%s: invalid partition %q; expected TOPIC/P, such as orders/3"):format(call.name or "moves", text))
   end
   return topic, partition
 end
@@ -125,7 +125,7 @@ local function subject(args)
     table.sort(kinds)
     return table.concat(kinds, ", ")
   elseif args.paused == false then
-    return args.kind .. " goes on"
+    return args.kind .. " resumed"
   end
   return topic or args.id or args.username or args.name or args.kind
 end
@@ -143,7 +143,7 @@ local function tell(command)
   if not args then
     return what
   elseif args.cordoned == false or args.draining == false then
-    return ("%s %s taken back"):format(args.id, args.draining == false and "drain" or "cordon")
+    return ("%s %s cancelled"):format(args.id, args.draining == false and "drain" or "cordon")
   end
   local about, to = subject(args), args.target or args.owner_id or args.leader or args.value
   to = type(to) ~= "table" and to ~= "" and to
@@ -152,7 +152,7 @@ end
 
 local function describe(entry)
   if entry.kind == "noop" then
-    return ("a leader begins term %d"):format(entry.term)
+    return ("leader elected for term %d"):format(entry.term)
   elseif entry.kind == "config" then
     local names = {}
     for i, s in ipairs(entry.servers or {}) do
@@ -162,7 +162,7 @@ local function describe(entry)
   end
   local first = entry.commands and entry.commands[1]
   if not first then
-    return "an entry of a newer release"
+    return "entry from a newer release"
   end
   return tell(first) .. (#entry.commands > 1 and (" (+%d)"):format(#entry.commands - 1) or "")
 end
@@ -214,7 +214,7 @@ end
 local function run_log(c, call, topic)
   local limit, since = call.options.limit or LOG_SHOWN, call.options.since
   if limit < 1 or (since and since < 0) then
-    client.fail(2, "log: --limit is 1 or more, --since 0 or more")
+    client.fail(2, "log: --limit must be at least 1, and --since at least 0")
   end
   if call.global.json then -- one answer as it came: next_since says how to go on
     local _, answer = c:call("GET", client.path("/v1/log", { topic = topic, since = since, limit = limit }))
@@ -226,9 +226,9 @@ local function run_log(c, call, topic)
 end
 
 local LOG_OPTIONS = {
-  { name = "since", kind = "integer", help = "entries behind this index; without it the newest ones" },
-  { name = "all", kind = "flag", help = "also servers that only say that they are alive" },
-  { name = "limit", kind = "integer", help = ("how many entries, %d if not given"):format(LOG_SHOWN) },
+  { name = "since", kind = "integer", help = "Show entries after this index; default: the newest entries" },
+  { name = "all", kind = "flag", help = "Include heartbeats" },
+  { name = "limit", kind = "integer", help = ("Maximum number of entries; default %d"):format(LOG_SHOWN) },
 }
 
 -- ---- the verbs ----
@@ -237,7 +237,7 @@ return function(verb, kit)
   verb{
     name = "servers list",
     alias = "servers",
-    about = "voters and learners, how far each is",
+    about = "List voters and learners with their progress",
     example = "veena servers",
     run = function(c, call)
       local rows, answer = c:from_leader(SERVERS)
@@ -251,9 +251,9 @@ return function(verb, kit)
     name = "servers add",
     args = { "ID", "[ADDR]" },
     options = {
-      { name = "learner", kind = "flag", help = "without a vote; else it gets one when it has caught up" }, DRY_RUN,
+      { name = "learner", kind = "flag", help = "Keep the server as a non-voting learner" }, DRY_RUN,
     },
-    about = "promotes, moves or takes in a server; new ones come by veenad --join",
+    about = "Add or promote a server, or change its address; see also veenad --join",
     example = "veena servers add n4 10.0.0.4:7943",
     run = function(c, call)
       local id, addr = call.args[1], call.args[2]
@@ -266,21 +266,21 @@ return function(verb, kit)
     name = "servers remove",
     args = { "ID" },
     options = { DRY_RUN },
-    about = "takes a server out of the cluster",
+    about = "Remove a server from the Raft cluster",
     example = "veena servers remove n4",
     run = function(c, call)
       local id = call.args[1]
       if not call.options["dry-run"] then
-        kit.confirm(call, ("remove server %q? it comes back only when it is added again"):format(id))
+        kit.confirm(call, ("remove server %q from the cluster?"):format(id))
       end
       asks(c, call, "DELETE", SERVERS .. "/" .. http.escape(id), nil, "removing " .. id, function()
         print("removed " .. id)
         local ok, m = pcall(c.call, c, "GET", "/v1/cluster/members/" .. http.escape(id))
         if ok and m.owned_partitions > 0 then
-          print(("it owns %d partitions: `veena decommission %s` moves them, `veena members lost %s` gives them up")
+          print(("it owns %d partitions: `veena decommission %s` moves them, `veena members lost %s` discards them")
             :format(m.owned_partitions, id, id))
         elseif ok then
-          print(("it is still a member: stop it, then `veena members lost %s` takes it off the list"):format(id))
+          print(("its member record remains; stop the server, then run `veena members lost %s`"):format(id))
         end
       end)
     end,
@@ -291,11 +291,12 @@ return function(verb, kit)
       name = name,
       args = { "[ID]" },
       options = { DRY_RUN },
-      about = name == "transfer" and "the same as servers transfer" or "hands leadership over",
+      about = name == "transfer" and "Alias for servers transfer" or "Transfer Raft leadership",
       example = ("veena %s n2"):format(name),
       run = function(c, call)
-        asks(c, call, "POST", "/v1/cluster/leader", { to = call.args[1] }, "handing over", function(body)
-          print(body.leader ~= "" and body.leader .. " leads now" or "handed over; who leads is not known yet")
+        asks(c, call, "POST", "/v1/cluster/leader", { to = call.args[1] }, "transferring leadership", function(body)
+          print(body.leader ~= "" and body.leader .. " is now the leader" or
+            "leadership transferred; the new leader is not known yet")
         end)
       end,
     }
@@ -304,7 +305,7 @@ return function(verb, kit)
   verb{
     name = "moves list",
     alias = "moves",
-    about = "partitions on their way to another member",
+    about = "List moves in flight",
     example = "veena moves",
     run = function(c, call)
       local body, answer = c:from_leader(client.path(MOVES, { detail = "true" }))
@@ -318,11 +319,11 @@ return function(verb, kit)
     name = "moves set",
     args = { "TOPIC/P", "ID" },
     options = {
-      { name = "instead-of", kind = "text", help = "the target it is on its way to now" },
-      { name = "pin", kind = "flag", help = "and let the rebalance leave it there" },
-      { name = "unpin", kind = "flag", help = "or let it be moved again" }, DRY_RUN,
+      { name = "instead-of", kind = "text", help = "Redirect a move that currently has this target" },
+      { name = "pin", kind = "flag", help = "Pin the partition so that the rebalance skips it" },
+      { name = "unpin", kind = "flag", help = "Remove the pin" }, DRY_RUN,
     },
-    about = "sends a partition to another member",
+    about = "Move a partition to another member",
     example = "veena moves set orders/3 n2",
     run = function(c, call)
       local topic, partition = place_of(call, call.args[1])
@@ -335,7 +336,7 @@ return function(verb, kit)
       asks(c, call, "POST", path, body, ("moving %s to %s"):format(call.args[1], target), function(a)
         local pin = a.pinned and ", pinned" or ""
         if a.target_id then
-          print(("%s is on its way from %s to %s%s"):format(call.args[1], a.owner_id, a.target_id, pin))
+          print(("%s is moving from %s to %s%s"):format(call.args[1], a.owner_id, a.target_id, pin))
         else
           print(("%s stays on %s%s"):format(call.args[1], a.owner_id, pin))
         end
@@ -346,19 +347,20 @@ return function(verb, kit)
   verb{
     name = "moves abort",
     args = { "[TOPIC/P]" },
-    options = { { name = "all", kind = "flag", help = "every move under way" }, DRY_RUN },
-    about = "takes moves back: the source keeps the partition",
+    options = { { name = "all", kind = "flag", help = "Abort all moves" }, DRY_RUN },
+    about = "Abort a move; the source keeps the partition",
     example = "veena moves abort orders/3",
     run = function(c, call)
       if (call.args[1] == nil) == (call.options.all == nil) then
-        client.fail(2, "moves abort: give TOPIC/P or --all")
+        client.fail(2, "moves abort: specify TOPIC/P or --all")
       end
       if call.options.all then
         if not call.options["dry-run"] then
-          kit.confirm(call, "abort every move under way?")
+          kit.confirm(call, "abort all moves in flight?")
         end
         asks(c, call, "POST", MOVES .. "/abort", {}, "aborting all moves", function(body)
-          print(("aborted %d moves%s"):format(#body.moves, body.more and "; there are more, ask again" or ""))
+          print(("aborted %d moves%s"):format(#body.moves, body.more and
+            "; more remain, so run the command again" or ""))
         end)
         return
       end
@@ -371,7 +373,7 @@ return function(verb, kit)
 
   verb{
     name = "snapshot",
-    about = "takes one of the node that is asked",
+    about = "Take a Raft snapshot on the target node",
     example = "veena --url http://n2:7942 snapshot",
     run = function(c, call)
       local body, answer = c:call("POST", "/v1/cluster/snapshot", {})
@@ -383,12 +385,12 @@ return function(verb, kit)
 
   verb{
     name = "barrier",
-    about = "waits until a node has all that is committed",
+    about = "Wait until a node has applied all committed writes",
     example = "veena barrier",
     run = function(c, call)
       local body, answer = c:call("POST", "/v1/barrier", {})
       output.answer(call, body, answer, function()
-        print(("%s has everything up to index %d"):format(answer.headers["x-veena-node"], body.index))
+        print(("%s has applied everything up to index %d"):format(answer.headers["x-veena-node"], body.index))
       end)
     end,
   }
@@ -396,7 +398,7 @@ return function(verb, kit)
   verb{
     name = "log",
     options = LOG_OPTIONS,
-    about = "who changed what, and when",
+    about = "Show who changed what, and when",
     example = "veena log --limit 20",
     run = function(c, call)
       run_log(c, call, nil)
@@ -407,7 +409,7 @@ return function(verb, kit)
     name = "log topic",
     args = { "NAME" },
     options = LOG_OPTIONS,
-    about = "the same, of one topic",
+    about = "Show the change log of one topic",
     example = "veena log topic orders",
     run = function(c, call)
       run_log(c, call, call.args[1])

@@ -5,7 +5,7 @@ local output = require "veena.output"
 
 local change = {}
 
-change.DRY_RUN = { name = "dry-run", kind = "flag", help = "only say what would be done" }
+change.DRY_RUN = { name = "dry-run", kind = "flag", help = "Show the effect without changing anything" }
 
 -- "orders/3" as topic and partition; the partition is nil for a topic alone.
 function change.split_partition(text)
@@ -18,7 +18,7 @@ function change.show_would(body, what)
     print(("%s would be refused: %s (%s)"):format(what, reason.message, reason.code))
   end
   if body.would then
-    print(what .. " would be carried out")
+    print(what .. " would succeed")
   end
 end
 
@@ -41,8 +41,9 @@ end
 
 -- Lists in the intents of a dry run, by what they mean for people.
 local FALLOUT = {
-  { "children_detached", "children that stand alone then" }, { "topics_without_owner", "topics without an owner then" },
-  { "links", "children that lose it" },
+  { "children_detached", "children that would be detached" }, { "topics_without_owner",
+    "topics that would lose their owner" },
+  { "links", "children that use the remote" },
 }
 
 local function show_fallout(body, what)

@@ -114,7 +114,7 @@ end
 
 dump.dump = {
   name = "dump",
-  about = "topics, schemas and settings as JSON lines",
+  about = "Print topics, schemas and settings as JSON lines",
   example = "veena dump > cluster.jsonl",
   run = function(c)
     for _, entry in ipairs(sort((read_cluster(c)))) do
@@ -130,7 +130,7 @@ local function fault_of(entry)
   if type(entry) == "table" and type(entry.kind) == "string" and not FIELDS[entry.kind] then
     return ("unknown kind %q; expected topic, schema or setting"):format(entry.kind)
   elseif type(entry) ~= "table" or not FIELDS[entry.kind] then
-    return "no line of a dump"
+    return "expected a JSON object whose kind is topic, schema or setting"
   end
   local known = { kind = true }
   for _, field in ipairs(FIELDS[entry.kind]) do
@@ -138,12 +138,12 @@ local function fault_of(entry)
   end
   for field in pairs(entry) do
     if not known[field] then
-      return ("a %s has no field %q; it has %s"):format(entry.kind, field, table.concat(FIELDS[entry.kind], ", "))
+      return ("a %s has no field %q; expected %s"):format(entry.kind, field, table.concat(FIELDS[entry.kind], ", "))
     end
   end
   for field, kind in pairs(NEEDED[entry.kind]) do
     if (math.type(entry[field]) or type(entry[field])) ~= kind then
-      return ("a %s needs its %s"):format(entry.kind, field)
+      return ("a %s needs the field %s"):format(entry.kind, field)
     end
   end
 end
@@ -257,7 +257,7 @@ dump.load = {
   name = "load",
   args = { "FILE" },
   options = { changes.DRY_RUN },
-  about = "makes the cluster as a dump says; deletes nothing",
+  about = "Create and alter topics and settings to match a dump; deletes no topic",
   example = "veena load cluster.jsonl --dry-run",
   run = function(c, call)
     local steps = plan(c, read_file(call.args[1]))

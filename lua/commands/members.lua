@@ -69,14 +69,14 @@ local function wait_gone(c, id, since, is_quiet)
       progress.finish()
       if m.answer and m.answer.status == 404 then
         if not is_quiet then
-          print(id .. " is drained and gone")
+          print(id .. " is drained and removed")
         end
         return
       end
       error(m, 0)
     elseif not m.draining then
       progress.finish()
-      client.fail(1, ("somebody took the decommission of %s back"):format(id))
+      client.fail(1, ("the decommission of %s was cancelled"):format(id))
     end
     first = math.max(first or 0, m.owned_partitions)
     local why = m.decommission_blocked and m.decommission_blocked[1]
@@ -102,8 +102,8 @@ return function(verb, kit)
   verb{
     name = "members list",
     alias = "members",
-    options = { { name = "tag", kind = "text", help = "only members with this tag, K=V" } },
-    about = "servers and brokers: state, what they own",
+    options = { { name = "tag", kind = "text", help = "Filter by tag, K=V" } },
+    about = "List servers and brokers",
     example = "veena members",
     run = function(c, call)
       local body, answer = c:call("GET", client.path(MEMBERS, { tag = call.options.tag }))
@@ -114,7 +114,7 @@ return function(verb, kit)
   verb{
     name = "members get",
     args = { "ID" },
-    about = "one member",
+    about = "Show a member",
     example = "veena members get n1",
     run = function(c, call)
       local body, answer = c:call("GET", path_of(call.args[1]))
@@ -125,7 +125,7 @@ return function(verb, kit)
   verb{
     name = "members label",
     args = { "ID", "K=V[,K=V...]" },
-    about = "sets labels; K alone removes one",
+    about = "Set labels; K without a value removes one",
     example = "veena members label b7 rack=r1,old",
     run = function(c, call)
       patch(c, call, { labels = fanout.read_labels(call.args[2]) }, "labelled %s")
@@ -135,20 +135,20 @@ return function(verb, kit)
   verb{
     name = "members cordon",
     args = { "ID" },
-    about = "gives it no more partitions; it keeps what it has",
+    about = "Stop placing new partitions on a member",
     example = "veena members cordon b7",
     run = function(c, call)
-      patch(c, call, { placeable = false }, "%s gets no more partitions; `veena members uncordon` takes it back")
+      patch(c, call, { placeable = false }, "cordoned %s; undo with `veena members uncordon`")
     end,
   }
 
   verb{
     name = "members uncordon",
     args = { "ID" },
-    about = "takes a cordon back",
+    about = "Allow new partitions on a member again",
     example = "veena members uncordon b7",
     run = function(c, call)
-      patch(c, call, { placeable = true }, "%s may be given partitions")
+      patch(c, call, { placeable = true }, "uncordoned %s")
     end,
   }
 
@@ -157,20 +157,20 @@ return function(verb, kit)
       name = name,
       args = { "ID" },
       options = {
-        { name = "cancel", kind = "flag", help = "take it back; what was moved stays moved" },
-        { name = "wait", kind = "flag", help = "until it is gone, showing how far it is" }, DRY_RUN,
+        { name = "cancel", kind = "flag", help = "Cancel the decommission; completed moves are not undone" },
+        { name = "wait", kind = "flag", help = "Show progress until the member is removed" }, DRY_RUN,
       },
-      about = name == "decommission" and "the same as members decommission"
-        or "drains a member: moves all off it, then removes it",
+      about = name == "decommission" and "Alias for members decommission"
+        or "Drain a member's partitions, then remove it",
       example = ("veena %s b7"):format(name),
       run = function(c, call)
         local id = call.args[1]
         local path = path_of(id, "decommission")
         if call.options.cancel and call.options["dry-run"] then
-          client.fail(2, "decommission: --cancel has no --dry-run: it destroys nothing")
+          client.fail(2, "decommission: --cancel cannot be combined with --dry-run")
         elseif call.options.cancel then
           ask(c, call, "DELETE", path, nil, nil, function()
-            print(id .. " stays")
+            print(id .. " is no longer draining")
           end)
           return
         elseif not call.options["dry-run"] then
@@ -178,7 +178,7 @@ return function(verb, kit)
         end
         local answer = ask(c, call, "POST", path, nil, "decommissioning " .. id, function()
           if not call.options.wait then
-            print(("%s is draining; --wait shows how far it is, --cancel takes it back"):format(id))
+            print(("%s is draining; use --wait to follow it, or --cancel to stop"):format(id))
           end
         end)
         if call.options.wait and not call.options["dry-run"] then
@@ -192,10 +192,10 @@ return function(verb, kit)
     name = "members lost",
     args = { "ID" },
     options = {
-      { name = "accept-data-loss", kind = "flag", help = "what it alone held is gone, and placed anew, empty" },
-      { name = "reason", kind = "text", help = "for the log" }, DRY_RUN,
+      { name = "accept-data-loss", kind = "flag", help = "Recreate partitions that have no other replica, empty" },
+      { name = "reason", kind = "text", help = "Reason to record in the log" }, DRY_RUN,
     },
-    about = "gives up a dead member that will not come back",
+    about = "Remove a dead member that will not return",
     example = "veena members lost b7 --accept-data-loss --reason 'disk burnt'",
     run = function(c, call)
       local id = call.args[1]
@@ -203,11 +203,11 @@ return function(verb, kit)
       local body = { accept_data_loss = accepts, if_nothing_lost = not accepts, reason = call.options.reason }
       -- What would be refused is no question.
       if not call.options["dry-run"] and (accepts or c:call("POST", path .. "?dry_run=true", body).would) then
-        kit.confirm(call, (accepts and "give up %q and every partition that it alone holds?"
-          or "give up %q, which holds nothing that others lack?"):format(id))
+        kit.confirm(call, (accepts and "declare %q lost and discard every partition that has no other replica?"
+          or "declare %q lost? No data will be discarded."):format(id))
       end
-      ask(c, call, "POST", path, body, "giving up " .. id, function(lost)
-        print(("gave up %s: %d partitions are placed anew, empty; %d copies dropped, %d moves ended"):format(id,
+      ask(c, call, "POST", path, body, "removing lost member " .. id, function(lost)
+        print(("declared %s lost: %d partitions recreated empty, %d replicas dropped, %d moves aborted"):format(id,
           lost.unplaced, lost.replicas_dropped, lost.moves_ended))
       end)
     end,
@@ -218,7 +218,7 @@ return function(verb, kit)
       name = name,
       args = { "ID" },
       options = { DRY_RUN },
-      about = name == "forget" and "the same as members forget" or "takes out a server that never registered",
+      about = name == "forget" and "Alias for members forget" or "Remove a server that never registered",
       example = ("veena %s n4"):format(name),
       run = function(c, call)
         local id = call.args[1]

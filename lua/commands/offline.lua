@@ -9,7 +9,7 @@ local output = require "veena.output"
 local function need_data(call)
   local dir = call.options.data
   if not dir or dir == "" then
-    client.fail(EXIT.USAGE, "--data names the data directory; it is missing")
+    client.fail(EXIT.USAGE, "--data is missing; specify the data directory")
   end
   return (dir:gsub("(.)/+$", "%1"))
 end
@@ -38,10 +38,10 @@ local function show_import(r)
   end
   lines("%s: %d pages of %d bytes, transaction %d", r.file, r.pages, r.page_size, r.transaction)
   if r.damaged_meta then
-    lines("meta page %d does not count (%s); the other one does, as for bbolt", r.damaged_meta, r.damaged_meta_why)
+    lines("meta page %d is invalid (%s); using the other one, as bbolt does", r.damaged_meta, r.damaged_meta_why)
   end
   if (r.lost_pages or 0) > 0 then
-    lines("%d pages are neither used nor free: lost room, no lost records", r.lost_pages)
+    lines("%d pages are neither used nor free; no records are affected", r.lost_pages)
   end
   if not r.buckets then
     return
@@ -61,15 +61,15 @@ local function show_import(r)
     lines("refused: and %d more", r.refused - #r.refusals)
   end
   for _, member in ipairs(r.old_reports) do
-    lines("old report: member %s applies entry types up to %d; as a server it would hold newer ones back",
+    lines("old release: member %s supports entry types up to %d; as a server it would hold newer ones back",
       member.id, member.entry_types)
   end
   for _, b in ipairs(r.buckets) do
     if b.names_dropped > 0 then
-      lines("%d assignments name a dropped member; they stay", b.names_dropped)
+      lines("kept %d assignments of dropped members", b.names_dropped)
     end
   end
-  lines("index %d (%s), term %d", r.index, r.index_trusted and "as Narad would trust it" or "not vouched for",
+  lines("index %d (%s), term %d", r.index, r.index_trusted and "verified" or "unverified",
     r.term)
 end
 
@@ -78,9 +78,9 @@ local function read_map(call)
   for i, pair in ipairs(call.options.map or {}) do
     from[i], to[i] = pair:match("^([^=]+)=([^=]+)$")
     if not from[i] then
-      client.fail(EXIT.USAGE, ("--map is %q, OLD=NEW is expected"):format(pair))
+      client.fail(EXIT.USAGE, ("invalid --map %q; expected OLD=NEW"):format(pair))
     elseif seen[from[i]] then
-      client.fail(EXIT.USAGE, ("--map says twice what %s becomes"):format(from[i]))
+      client.fail(EXIT.USAGE, ("--map renames %s twice"):format(from[i]))
     end
     seen[from[i]] = true
   end
@@ -94,7 +94,7 @@ local LOSSES = { "replicas", "labels", "tags", "cordons", "pins", "settings", "p
 local function show_export(r)
   for _, what in ipairs(LOSSES) do
     if r.losses and r.losses[what] > 0 then
-      lines("no place in Narad: %s, %d records", what, r.losses[what])
+      lines("not supported by Narad: %s, %d records", what, r.losses[what])
     end
   end
   if not r.buckets then
@@ -106,11 +106,11 @@ local function show_export(r)
   end
   output.table({ "BUCKET", "RECORDS" }, rows)
   if r.clamped_reports > 0 then
-    lines("%d members report more entry types than Narad has; they are written as reporting 37", r.clamped_reports)
+    lines("%d members report entry types that Narad lacks; exported as supporting 37", r.clamped_reports)
   end
   lines("index %d, term %d, from %s", r.index, r.term, r.source)
-  lines("%s, %d bytes, becomes metastore/fsm.db", r.file, r.bytes)
-  lines("%s becomes metastore/snapshots; Narad sets a database without Raft state aside", r.snapshots)
+  lines("install %s (%d bytes) as metastore/fsm.db", r.file, r.bytes)
+  lines("install %s as metastore/snapshots; Narad ignores a database without Raft state", r.snapshots)
 end
 
 return function(verb, kit)
@@ -120,13 +120,13 @@ return function(verb, kit)
     name = "import",
     args = { "FILE" },
     options = {
-      { name = "data", kind = "text", help = "the data directory to make; there must be none" },
-      { name = "map", kind = "list", help = "OLD=NEW: a member gets another id; repeat it for more" },
-      { name = "drop-member", kind = "list", help = "leave this member's record out; repeat it for more" },
-      { name = "skip-refused", kind = "flag", help = "go on without records that are refused" },
-      { name = "dry-run", kind = "flag", help = "read and report, write nothing" },
+      { name = "data", kind = "text", help = "Data directory to create" },
+      { name = "map", kind = "list", help = "Rename a member, OLD=NEW; repeatable" },
+      { name = "drop-member", kind = "list", help = "Omit this member's record; repeatable" },
+      { name = "skip-refused", kind = "flag", help = "Skip invalid records instead of failing" },
+      { name = "dry-run", kind = "flag", help = "Validate and report without writing" },
     },
-    about = "makes a data directory of Narad's bbolt file",
+    about = "Create a data directory from Narad's bbolt file",
     example = "veena import metastore/fsm.db --data veena-data",
     run = function(_, call)
       local from, to = read_map(call)
@@ -138,7 +138,7 @@ return function(verb, kit)
       finish(call, report, problem, function(r)
         show_import(r)
         if r.written then
-          lines("%s is made; start veenad on it with --bootstrap once", call.options.data)
+          lines("created %s; start veenad on it with --bootstrap once", call.options.data)
         end
       end)
     end,
@@ -148,10 +148,10 @@ return function(verb, kit)
     name = "export",
     args = { "FILE" },
     options = {
-      { name = "data", kind = "text", help = "the data directory of a node that does not run" },
-      { name = "drop", kind = "flag", help = "leave out what Narad has no place for" },
+      { name = "data", kind = "text", help = "Data directory of a stopped node" },
+      { name = "drop", kind = "flag", help = "Omit data that Narad cannot store" },
     },
-    about = "writes Narad's bbolt file and Raft snapshot",
+    about = "Write a bbolt file and Raft snapshot for Narad",
     example = "veena export --data veena-data fsm.db",
     run = function(_, call)
       local report, problem = offline.export{

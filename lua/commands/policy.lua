@@ -12,7 +12,7 @@ local spec = require "veena.spec"
 
 local POLICIES = "/v1/policies"
 local DRY_RUN = changes.DRY_RUN
-local NOTE = { name = "note", kind = "text", help = "why, for those who read the history" }
+local NOTE = { name = "note", kind = "text", help = "Note to record in the policy history" }
 local KIND = "KIND"
 
 local ask = changes.asker(changes.show_would)
@@ -44,9 +44,9 @@ local function show_list(body)
     if p.fault then
       local instead = ""
       if p.state == "fallback" then -- no admission policy is shipped
-        instead = p.kind == "admission" and ", and none stands in: changes are refused" or ", another stands in"
+        instead = p.kind == "admission" and " with no fallback, so changes are refused" or " (using the fallback)"
       end
-      faults[#faults + 1] = ("%s fails%s: %s"):format(p.kind, instead, output.clean(p.fault.message))
+      faults[#faults + 1] = ("%s failed%s: %s"):format(p.kind, instead, output.clean(p.fault.message))
     end
   end
   for _, kind in ipairs(body.kinds) do
@@ -63,7 +63,8 @@ end
 local function show_history(body)
   local rows = {}
   for i, v in ipairs(body.versions) do
-    rows[i] = { v.version, v.source == "file" and "back to the file" or v.copy_of and "as version " .. v.copy_of
+    rows[i] = { v.version, v.source == "file" and "reset to the file or built-in policy" or v.copy_of and
+      "rollback to version " .. v.copy_of
       or "pushed", v.author, when(v.at), #v.lib > 0 and table.concat(v.lib, " ") or nil, v.note }
   end
   output.table({ "VERSION", "WHAT", "BY", "AT", "LIB", "NOTE" }, rows)
@@ -89,15 +90,15 @@ end
 local function version_before(c, kind)
   local versions = c:call("GET", path_of(kind, "history")).versions
   if not versions[1] then
-    client.fail(EXIT.FAILED, ("rollback: no %s policy was pushed, so none can be taken back"):format(kind))
+    client.fail(EXIT.FAILED, ("rollback: no %s policy was pushed, so there is nothing to roll back"):format(kind))
   elseif versions[1].source == "file" then
-    client.fail(EXIT.FAILED, ("rollback: %s is the file's, or what is shipped: nothing pushed is in force; "
-      .. "name a version of `veena policy history %s`"):format(kind, kind))
+    client.fail(EXIT.FAILED, ("rollback: %s already uses the file or built-in policy; specify a version from " ..
+      "`veena policy history %s`"):format(kind, kind))
   end
   local pushed = push_of(versions, 1)
   if not pushed then
-    client.fail(EXIT.FAILED, ("rollback: the version before is no longer kept; name one of `veena policy history %s`, "
-      .. "or give --file"):format(kind))
+    client.fail(EXIT.FAILED, ("rollback: the previous version is no longer kept; specify one from `veena policy " ..
+      "history %s`, or use --file"):format(kind))
   end
   local before = versions[pushed + 1]
   return before and before.source ~= "file" and versions[push_of(versions, pushed + 1) or pushed + 1].version or nil
@@ -128,7 +129,7 @@ end
 local function read_several(call)
   local kinds, lib, alone = files.policies(call.args)
   if alone[1] then
-    client.fail(EXIT.USAGE, ("push: %q is no KIND=FILE"):format(alone[1]))
+    client.fail(EXIT.USAGE, ("push: invalid argument %q; expected KIND=FILE"):format(alone[1]))
   end
   return { kinds = kinds, lib = next(lib) and lib or nil }
 end
@@ -137,7 +138,8 @@ end
 local function warn_if_refused(c)
   local ok, r = pcall(c.call, c, "POST", path_of("placement", "try"), {})
   if ok and #r.intents == 0 and r.refused[1] then
-    print(("warning: all that it decides now is refused (%s): `veena policy try placement` shows it"):format(
+    print(("warning: all of this policy's placements are currently refused (%s); run `veena policy " ..
+      "try placement`"):format(
       r.refused[1].code))
   end
 end
@@ -146,7 +148,7 @@ local function push(c, call)
   local kind, file = call.args[1], call.args[2]
   local function done(body)
     for _, p in ipairs(body.policies) do
-      print(("%s is at version %d; `veena policy rollback %s` takes it back"):format(p.kind, p.version, p.kind))
+      print(("%s is at version %d; undo with `veena policy rollback %s`"):format(p.kind, p.version, p.kind))
       if p.kind == "placement" then
         warn_if_refused(c)
       end
@@ -158,7 +160,7 @@ local function push(c, call)
   elseif file and #call.args == 2 then
     path, body = path_of(kind), { source = files.read_policy(file) }
   else
-    client.fail(EXIT.USAGE, "push: give KIND FILE, or KIND=FILE and lib/NAME=FILE for several at once")
+    client.fail(EXIT.USAGE, "push: specify KIND FILE, or several KIND=FILE and lib/NAME=FILE pairs")
   end
   body.note, body.expected_version = call.options.note, call.options.over
   ask(c, call, "PUT", path, body, "the push", done)
@@ -167,9 +169,9 @@ end
 local function intent_text(intent)
   local what = intent.topic and ("%s/%s"):format(intent.topic, intent.partition) or intent.member
   local does = intent.from and intent.to and ("from %s to %s"):format(intent.from, intent.to)
-    or intent.to and "to " .. intent.to or intent.from and "no more on " .. intent.from
-    or intent.leader and "led by " .. intent.leader or intent.abort and "stays, the move is taken back"
-    or intent.dead and "is dead" or intent.remove and "may go" or ""
+    or intent.to and "to " .. intent.to or intent.from and "remove from " .. intent.from
+    or intent.leader and "led by " .. intent.leader or intent.abort and "abort the move"
+    or intent.dead and "mark dead" or intent.remove and "remove" or ""
   return what or "the request", does
 end
 
@@ -210,7 +212,7 @@ local function try_body(call)
   if call.args[2] then
     local kinds, lib, alone = files.policies(table.move(call.args, 2, #call.args, 1, {}))
     if #alone ~= 1 or next(kinds) then
-      client.fail(EXIT.USAGE, "try: give one FILE, and lib/NAME=FILE for what it requires")
+      client.fail(EXIT.USAGE, "try: specify one FILE, and lib/NAME=FILE for each module it requires")
     end
     body.source, body.lib = files.read_policy(alone[1]), next(lib) and lib or nil
   end
@@ -321,7 +323,7 @@ return function(verb)
   verb{
     name = "why",
     args = { "TOPIC[/P]" },
-    about = "why partitions are as they are, and what is next",
+    about = "Explain a partition's state and what happens next",
     example = "veena why orders/3",
     run = function(c, call)
       local topic, partition = changes.split_partition(call.args[1])
@@ -333,7 +335,7 @@ return function(verb)
   verb{
     name = "policy list",
     alias = "policy",
-    about = "which policies are in force, and whose",
+    about = "List the active policies",
     example = "veena policy",
     run = function(c, call)
       get(c, call, POLICIES, show_list)
@@ -343,8 +345,8 @@ return function(verb)
   verb{
     name = "policy show",
     args = { KIND, "[VERSION]" },
-    options = { { name = "lib", kind = "text", help = "a module that was pushed with it" } },
-    about = "the text of a policy: in force, or a version",
+    options = { { name = "lib", kind = "text", help = "Show this module, pushed with the policy" } },
+    about = "Print the source of the active policy, or of a version",
     example = "veena policy show placement > placement.lua",
     run = function(c, call)
       io.write((text_of(c, call.args[1], call.args[2], call.options.lib)))
@@ -354,7 +356,7 @@ return function(verb)
   verb{
     name = "policy history",
     args = { KIND },
-    about = "its pushed versions, the newest first",
+    about = "List pushed versions, newest first",
     example = "veena policy history placement",
     run = function(c, call)
       get(c, call, path_of(call.args[1], "history"), show_history)
@@ -364,17 +366,17 @@ return function(verb)
   verb{
     name = "policy diff",
     args = { KIND, "[FILE]" },
-    options = { { name = "against", kind = "integer", help = "this version, not the one in force" } },
-    about = "what FILE changes in the policy in force, or that in an older one",
+    options = { { name = "against", kind = "integer", help = "Compare against this version" } },
+    about = "Compare the active policy with FILE or an older version",
     example = "veena policy diff placement my.lua",
     run = function(c, call)
       local kind, file, version = call.args[1], call.args[2], call.options.against
       if not file and not version then
-        client.fail(EXIT.USAGE, "diff: give a FILE, or --against N to compare with the one in force")
+        client.fail(EXIT.USAGE, "diff: specify a FILE, or --against VERSION")
       end
-      show_difference({ version and ("%s, version %d"):format(kind, version) or kind .. ", in force",
+      show_difference({ version and ("%s, version %d"):format(kind, version) or kind .. ", active",
         (text_of(c, kind, version)) },
-        { file or kind .. ", in force", file and files.read(file) or (text_of(c, kind)) })
+        { file or kind .. ", active", file and files.read(file) or (text_of(c, kind)) })
     end,
   }
 
@@ -382,8 +384,8 @@ return function(verb)
     name = "policy push",
     args = { KIND, "[FILE...]" },
     options = { NOTE, DRY_RUN,
-      { name = "over", kind = "integer", help = "only if this version is still the newest; 0: none is" } },
-    about = "puts a policy in force on all servers",
+      { name = "over", kind = "integer", help = "Push only if this is still the newest version; 0 for none" } },
+    about = "Activate a policy on all servers",
     example = "veena policy push placement my.lua --note 'racks apart'",
     run = push,
   }
@@ -392,18 +394,18 @@ return function(verb)
     name = "policy try",
     args = { KIND, "[FILE...]" },
     options = {
-      { name = "topic", kind = "text", help = "for this topic, there or not" },
-      { name = "partitions", kind = "integer", help = "as if the topic had so many" },
-      { name = "replicas", kind = "integer", help = "as if each had so many copies" },
-      { name = "member", kind = "text", help = "liveness, drain: about this member" },
-      { name = "assignment", kind = "text", help = "failover: about this TOPIC/P" },
-      { name = "dead", kind = "text", help = "as if this member were dead" },
-      { name = "draining", kind = "text", help = "as if this member drained" },
-      { name = "passes", kind = "integer", help = "so many, each on what the one before did" },
-      { name = "new", kind = "text", help = "schema: the document, @FILE, or -" },
-      { name = "request", kind = "text", help = "admission: the request as JSON, @FILE, or -" },
+      { name = "topic", kind = "text", help = "Topic to use; it need not exist" },
+      { name = "partitions", kind = "integer", help = "Assume this partition count" },
+      { name = "replicas", kind = "integer", help = "Assume this replica count" },
+      { name = "member", kind = "text", help = "Member to evaluate (liveness, drain)" },
+      { name = "assignment", kind = "text", help = "TOPIC/P to evaluate (failover)" },
+      { name = "dead", kind = "text", help = "Assume that this member is dead" },
+      { name = "draining", kind = "text", help = "Assume that this member is draining" },
+      { name = "passes", kind = "integer", help = "Number of consecutive passes to simulate" },
+      { name = "new", kind = "text", help = "New schema: JSON, @FILE or - (schema)" },
+      { name = "request", kind = "text", help = "Request: JSON, @FILE or - (admission)" },
     },
-    about = "what a policy would do now, without effect",
+    about = "Preview a policy on the live cluster",
     example = "veena policy try rebalance my.lua --draining b7",
     run = function(c, call)
       ask(c, call, "POST", path_of(call.args[1], "try"), try_body(call), nil, function(answer)
@@ -415,18 +417,18 @@ return function(verb)
   verb{
     name = "policy rollback",
     args = { KIND, "[VERSION]" },
-    options = { NOTE, DRY_RUN, { name = "file", kind = "flag", help = "back to the file, or what is shipped" } },
-    about = "an older version again; without VERSION the last",
+    options = { NOTE, DRY_RUN, { name = "file", kind = "flag", help = "Return to the file or built-in policy" } },
+    about = "Activate an older version; default: the previous one",
     example = "veena policy rollback placement",
     run = function(c, call)
       local kind, version = call.args[1], math.tointeger(tonumber(call.args[2]))
       if call.args[2] and not version then
-        client.fail(EXIT.USAGE, ("rollback: %q is no version"):format(call.args[2]))
+        client.fail(EXIT.USAGE, ("rollback: %q is not a version number"):format(call.args[2]))
       end
       local function done(body)
         local p = body.policies[1]
-        print(p.source == "file" and ("%s is the file's, or what is shipped"):format(kind)
-          or ("%s is at version %d, which is version %d again"):format(kind, p.version, version))
+        print(p.source == "file" and ("rolled %s back to the file or built-in policy"):format(kind)
+          or ("%s is at version %d, a rollback to version %d"):format(kind, p.version, version))
       end
       if not version and not call.options.file then
         version = version_before(c, kind)
@@ -444,14 +446,14 @@ return function(verb)
     name = "decisions",
     args = { "[ID]" },
     options = {
-      { name = "kind", kind = "text", help = "of this kind of policy" },
-      { name = "topic", kind = "text", help = "about this topic" },
-      { name = "partition", kind = "integer", help = "and this partition of it" },
-      { name = "member", kind = "text", help = "that name this member" },
-      { name = "since", kind = "integer", help = "made behind this index of the log" },
-      { name = "limit", kind = "integer", help = "at most so many; 100 if not given" },
+      { name = "kind", kind = "text", help = "Filter by policy kind" },
+      { name = "topic", kind = "text", help = "Filter by topic" },
+      { name = "partition", kind = "integer", help = "Filter by partition; requires --topic" },
+      { name = "member", kind = "text", help = "Filter by member" },
+      { name = "since", kind = "integer", help = "Show decisions after this log index" },
+      { name = "limit", kind = "integer", help = "Maximum number of decisions; default 100" },
     },
-    about = "what policies decided, and what became of it",
+    about = "List policy decisions and their outcomes",
     example = "veena decisions --kind rebalance",
     run = function(c, call)
       if call.args[1] then
@@ -467,7 +469,7 @@ return function(verb)
   verb{
     name = "control show",
     alias = "control",
-    about = "which kinds of policies are paused, by whom",
+    about = "Show which policies are paused",
     example = "veena control",
     run = function(c, call)
       get(c, call, "/v1/control", show_control)
@@ -478,19 +480,19 @@ return function(verb)
     name = "control pause",
     args = { KIND, "REASON" },
     options = {
-      { name = "for-s", kind = "integer", help = "goes on by itself after so many seconds" },
-      { name = "abort-moves", kind = "flag", help = "rebalance: takes back the moves under way" },
+      { name = "for-s", kind = "integer", help = "Resume automatically after this many seconds" },
+      { name = "abort-moves", kind = "flag", help = "Also abort the moves in flight (rebalance)" },
     },
-    about = "stops a kind of policy on all servers",
+    about = "Pause a policy on all servers",
     example = "veena control pause rebalance 'disk swap' --for-s 3600",
     run = function(c, call)
       local kind = call.args[1]
       local body = { reason = call.args[2], for_s = call.options["for-s"], abort_moves = call.options["abort-moves"] }
       ask(c, call, "POST", "/v1/control/" .. http.escape(kind) .. "/pause", body, nil, function(answer)
-        print(("%s is paused; `veena control resume %s` lets it go on"):format(kind, kind))
+        print(("%s is paused; undo with `veena control resume %s`"):format(kind, kind))
         if answer.aborted then
-          print(("%d moves were taken back%s"):format(answer.aborted,
-            answer.more and "; there are more, ask again" or ""))
+          print(("aborted %d moves%s"):format(answer.aborted,
+            answer.more and "; more remain, so run the command again" or ""))
         end
       end)
     end,
@@ -499,11 +501,11 @@ return function(verb)
   verb{
     name = "control resume",
     args = { KIND },
-    about = "lets a paused kind go on",
+    about = "Resume a paused policy",
     example = "veena control resume rebalance",
     run = function(c, call)
       ask(c, call, "POST", "/v1/control/" .. http.escape(call.args[1]) .. "/resume", {}, nil, function()
-        print(call.args[1] .. " goes on")
+        print(call.args[1] .. " resumed")
       end)
     end,
   }

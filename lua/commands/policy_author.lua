@@ -24,7 +24,7 @@ local function module_path()
       return place .. "?.so;;"
     end
   end
-  client.fail(EXIT.FAILED, ("%s is neither in %s nor in %s; `make install` puts it there"):format(MODULE, places[1],
+  client.fail(EXIT.FAILED, ("%s was not found in %s or %s; run `make install`"):format(MODULE, places[1],
     places[2]))
 end
 
@@ -42,7 +42,7 @@ local function test(_, call)
   local folder = call.args[1] or "."
   local command = busted()
   if not command then
-    client.fail(EXIT.FAILED, "busted runs the specs, and it is missing; on Debian: apt-get install lua-busted")
+    client.fail(EXIT.FAILED, "busted is not installed; on Debian: apt-get install lua-busted")
   end
   local _, _, code = os.execute(("cd %s && %s %s --pattern=_spec ."):format(files.quoted(folder), environment(),
     command))
@@ -80,11 +80,11 @@ end
 
 local function show_check(r, call)
   for _, f in ipairs(r.failures) do
-    print(("broken: %s (%s)\n%s\nagain: veena policy check %s --seed %d --clusters 1\n"):format(f.about, f.property,
+    print(("failed: %s (%s)\n%s\nreproduce: veena policy check %s --seed %d --clusters 1\n"):format(f.about, f.property,
       f.message:gsub("[^\n]+", output.clean), table.concat(call.args, " "), f.seed))
   end
-  print(("%d random clusters: %s"):format(r.ran, r.ok and "nothing is broken"
-    or ("%d %s broken"):format(#r.failures, #r.failures == 1 and "promise is" or "promises are")))
+  print(("%d random clusters: %s"):format(r.ran, r.ok and "all properties hold"
+    or ("%d %s violated"):format(#r.failures, #r.failures == 1 and "property is" or "properties are")))
 end
 
 local CLEAR_LINE = "\r\27[K"
@@ -129,7 +129,7 @@ end
 -- shall choose neither.
 local function check_word(what, word, pattern)
   if type(word) ~= "string" or not word:find(pattern) then
-    client.fail(EXIT.FAILED, ("the answer names a %s that none has: %s"):format(what, output.clean(word)))
+    client.fail(EXIT.FAILED, ("the response contains an invalid %s: %s"):format(what, output.clean(word)))
   end
 end
 
@@ -227,7 +227,8 @@ local function write_case(decision, args, r, has_placement)
   end
   local before = decision.kind == "failover"
     and ("    saw.pending = %s\n"):format(literal(decision.saw.cluster.pending, spec.null, "    ", 18)) or ""
-  return CASE:format(about and "is the same for " .. about or "is the same", before, decision.kind, text,
+  return CASE:format(about and
+    "gives the same result for " .. about or "gives the same result", before, decision.kind, text,
     literal(r.intents, spec.null, "    ", 28), literal(r.refused, spec.null, "    ", 28))
 end
 
@@ -261,7 +262,7 @@ local function remake(decision, texts)
     end
   end
   if said(all) ~= said(decision.intents) then
-    client.fail(EXIT.FAILED, ("made again, decision %s is another: the policy's text was changed since"):format(
+    client.fail(EXIT.FAILED, ("cannot reproduce decision %s: the policy has changed since"):format(
       decision.id))
   end
   return HEAD:format(decision.kind, decision.index, decision.id, os.date("!%Y-%m-%d %H:%M:%S", decision.at // 1),
@@ -275,7 +276,7 @@ local function keep(folder, name, source)
     files.write(file, source)
     print(file)
   elseif files.read(file) ~= source then
-    print(file .. " is another than the one that decided, and stays as it is")
+    print(file .. " differs from the policy that made the decision; not overwriting it")
   end
 end
 
@@ -287,9 +288,10 @@ local function fixture(c, call)
   end
   local decision = spec.json(answer.body)
   check_word("decision", decision.id, "^%d+%-%d+$")
-  check_word("kind of policy", decision.kind, "^%l+$")
+  check_word("policy kind", decision.kind, "^%l+$")
   if not decision.saw then
-    client.fail(EXIT.FAILED, ("what decision %s saw was not kept, as it is of a sample; take one near it"):format(
+    client.fail(EXIT.FAILED, ("the input of decision %s was not kept, because inputs are sampled; try a " ..
+      "nearby decision"):format(
       decision.id))
   end
   local texts = policies_of(c, decision)
@@ -311,7 +313,7 @@ return function(verb)
   verb{
     name = "policy test",
     args = { "[DIR]" },
-    about = "runs the specs (*_spec.lua) in a folder",
+    about = "Run the specs (*_spec.lua) in a directory",
     example = "veena policy test my-policies",
     run = test,
   }
@@ -320,18 +322,18 @@ return function(verb)
     name = "policy check",
     args = { "FILE..." },
     options = {
-      { name = "seed", kind = "integer", help = "of the first cluster; 1 if not given" },
-      { name = "clusters", kind = "integer", help = "how many; 200 if not given" },
-      { name = "property", kind = "list", help = "look at this one only; repeat it for more" },
+      { name = "seed", kind = "integer", help = "Seed of the first cluster; default 1" },
+      { name = "clusters", kind = "integer", help = "Number of clusters; default 200" },
+      { name = "property", kind = "list", help = "Check only this property; repeatable" },
     },
-    about = "plays random clusters until a promise is broken",
+    about = "Test a policy's invariants on random clusters",
     example = "veena policy check placement.lua rebalance.lua",
     run = check,
   }
 
   verb{
     name = "policy env",
-    about = "lets `busted` run specs by hand, in this shell",
+    about = "Print shell settings for running busted directly",
     example = "eval $(veena policy env)",
     run = print_environment,
   }
@@ -339,7 +341,7 @@ return function(verb)
   verb{
     name = "policy fixture",
     args = { "ID", "[DIR]" },
-    about = "a decision as a spec that makes it again",
+    about = "Write a spec that reproduces a decision",
     example = "veena policy fixture 7-12 my-policies",
     run = fixture,
   }

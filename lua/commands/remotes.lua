@@ -9,19 +9,19 @@ local http = require "veena.http"
 local output = require "veena.output"
 
 local LIMITS = {
-  { name = "max-in-flight", kind = "integer", help = "requests to it at once, on each node" },
-  { name = "request-timeout-ms", kind = "integer", help = "how long one request may take" },
-  { name = "idle-conn-timeout-ms", kind = "integer", help = "how long an idle connection is kept" },
-  { name = "conn-max-age-ms", kind = "integer", help = "how old a connection may get" },
-  { name = "check-interval-ms", kind = "integer", help = "how often each target is looked at" },
-  { name = "compression", kind = "text", help = "none or zstd" },
+  { name = "max-in-flight", kind = "integer", help = "Maximum concurrent requests per node" },
+  { name = "request-timeout-ms", kind = "integer", help = "Request timeout" },
+  { name = "idle-conn-timeout-ms", kind = "integer", help = "Idle connection timeout" },
+  { name = "conn-max-age-ms", kind = "integer", help = "Maximum connection age" },
+  { name = "check-interval-ms", kind = "integer", help = "Interval between checks of each target" },
+  { name = "compression", kind = "text", help = "Compression: none or zstd" },
 }
 local FIELDS = {
   { name = "url", kind = "text", help = "https://HOST[:PORT][/PATH]" },
-  { name = "username", kind = "text", help = "who this cluster is there" },
-  { name = "remote-password-file", kind = "text", help = "its password there is this file's first line" },
-  { name = "remote-password-stdin", kind = "flag", help = "it is the first line of standard input" },
-  { name = "ca-file", kind = "text", help = "certificates (PEM) that alone vouch for it" },
+  { name = "username", kind = "text", help = "User name on the remote" },
+  { name = "remote-password-file", kind = "text", help = "Read the remote's password from a file" },
+  { name = "remote-password-stdin", kind = "flag", help = "Read that password from standard input" },
+  { name = "ca-file", kind = "text", help = "CA certificates (PEM) to trust for the remote" },
 }
 
 local function with(...)
@@ -53,10 +53,10 @@ end
 local function read_password(call)
   local path, stdin = call.options["remote-password-file"], call.options["remote-password-stdin"]
   if path and stdin then
-    client.fail(EXIT.USAGE, "give --remote-password-file or --remote-password-stdin, not both")
+    client.fail(EXIT.USAGE, "use --remote-password-file or --remote-password-stdin, not both")
   end
   if stdin and call.global["password-stdin"] then
-    client.fail(EXIT.USAGE, "standard input holds one password: --password-stdin or --remote-password-stdin")
+    client.fail(EXIT.USAGE, "use only one of --password-stdin and --remote-password-stdin")
   end
   if path then
     return read_file("remote-password-file", path, "l")
@@ -116,7 +116,7 @@ local function create(c, call)
   local fields = read_fields(c, call)
   fields.name = call.args[1]
   if not fields.password then
-    client.fail(EXIT.USAGE, "a remote needs a password; give --remote-password-file or --remote-password-stdin")
+    client.fail(EXIT.USAGE, "a remote needs a password; use --remote-password-file or --remote-password-stdin")
   end
   local body, answer = c:call("POST", "/v1/remotes", fields)
   output.answer(call, body, answer, function()
@@ -127,7 +127,7 @@ end
 local function alter(c, call)
   local fields = read_fields(c, call)
   if not next(fields) then
-    client.fail(EXIT.USAGE, "nothing to change; `veena help remotes alter` lists what there is")
+    client.fail(EXIT.USAGE, "nothing to change; `veena help remotes alter` lists the fields")
   end
   local body, answer = c:call("PATCH", remote_path(call.args[1]), fields)
   output.answer(call, body, answer, function()
@@ -138,13 +138,14 @@ end
 local function reencrypt(c, call)
   local body, answer = c:call("POST", "/v1/cluster/reencrypt-remotes")
   output.answer(call, body, answer, function()
-    print(("%d sealed anew, %d were current, %d failed"):format(#body.reencrypted, #body.already_current, #body.failed))
+    print(("%d re-encrypted, %d already " ..
+      "current, %d failed"):format(#body.reencrypted, #body.already_current, #body.failed))
     for _, f in ipairs(body.failed) do
       print(("  %s: %s"):format(f.name, f.reason))
     end
   end)
   if #body.failed > 0 then
-    client.fail(EXIT.FAILED, "some passwords could not be sealed anew")
+    client.fail(EXIT.FAILED, "some passwords could not be re-encrypted")
   end
 end
 
@@ -163,39 +164,39 @@ return function(verb, shared)
       name = name, args = args, options = options, about = about, example = example, run = run,
     }
   end
-  add("children pause", { "PARENT", "CHILD" }, "stops sending to a child on another cluster",
+  add("children pause", { "PARENT", "CHILD" }, "Pause delivery to a remote child",
     "veena children pause orders orders-eu --reason maintenance",
     change_child("pause", "paused", function(o)
       return { reason = o.reason or "" }
     end),
-    { { name = "reason", kind = "text", help = "shown with the child" } })
-  add("children resume", { "PARENT", "CHILD" }, "goes on sending to a paused child",
+    { { name = "reason", kind = "text", help = "Reason to show with the child" } })
+  add("children resume", { "PARENT", "CHILD" }, "Resume delivery to a remote child",
     "veena children resume orders orders-eu",
     change_child("resume", "resumed", function(o)
       return { accept_target = o["accept-target"] or false }
     end),
-    { { name = "accept-target", kind = "flag", help = "also when its topic there was made anew" } })
-  add("children skip", { "PARENT", "CHILD" }, "gives up the one record that a child is stuck on",
+    { { name = "accept-target", kind = "flag", help = "Resume even if the remote topic was recreated" } })
+  add("children skip", { "PARENT", "CHILD" }, "Skip a record that blocks a remote child",
     "veena children skip orders orders-eu --partition 2 --offset 7041",
-    change_child("skip", "noted the skip for", function(o)
+    change_child("skip", "recorded the skip for", function(o)
       if not o.partition or not o.offset then
         client.fail(EXIT.USAGE, "both --partition and --offset are needed")
       end
       return { partition = o.partition, offset = o.offset }
     end),
     {
-      { name = "partition", kind = "integer", help = "of the parent" },
-      { name = "offset", kind = "integer", help = "of the record" },
+      { name = "partition", kind = "integer", help = "Partition of the parent" },
+      { name = "offset", kind = "integer", help = "Offset of the record" },
     })
-  add("remotes list", {}, "clusters that children may be on", "veena remotes list", list)
-  add("remotes get", { "NAME" }, "one of them", "veena remotes get eu", get)
-  add("remotes create", { "NAME" }, "lets children be on another cluster",
+  add("remotes list", {}, "List remote clusters", "veena remotes list", list)
+  add("remotes get", { "NAME" }, "Show a remote", "veena remotes get eu", get)
+  add("remotes create", { "NAME" }, "Register a remote cluster that can host children",
     "veena remotes create eu --url https://eu.example.com --username repl --remote-password-file eu.password", create,
     with(FIELDS, LIMITS))
-  add("remotes alter", { "NAME" }, "changes a remote; another url, username or CA needs its password",
+  add("remotes alter", { "NAME" }, "Change a remote; a new URL, user name or CA needs the password",
     "veena remotes alter eu --max-in-flight 32", alter,
-    with(FIELDS, { { name = "no-ca", kind = "flag", help = "the system's certificates vouch for it" } }, LIMITS))
-  add("remotes delete", { "NAME" }, "forgets a remote and its password", "veena remotes delete eu",
+    with(FIELDS, { { name = "no-ca", kind = "flag", help = "Trust the system's CA certificates" } }, LIMITS))
+  add("remotes delete", { "NAME" }, "Delete a remote and its password", "veena remotes delete eu",
     function(c, call)
       local name = call.args[1]
       changes.remove(c, call, remote_path(name, call.options.force and "?force=true"), {
@@ -203,6 +204,8 @@ return function(verb, shared)
         what = "deleting remote " .. name, done = "deleted remote " .. name,
       })
     end,
-    { changes.DRY_RUN, { name = "force", kind = "flag", help = "also while children are on it: they hold" } })
-  add("remotes reencrypt", {}, "seals all passwords with the new cluster secret", "veena remotes reencrypt", reencrypt)
+    { changes.DRY_RUN, { name = "force", kind = "flag", help =
+      "Delete even if children use it; their delivery stops" } })
+  add("remotes reencrypt", {},
+    "Re-encrypt remote passwords with the current cluster secret", "veena remotes reencrypt", reencrypt)
 end

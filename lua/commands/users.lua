@@ -12,11 +12,12 @@ local output = require "veena.output"
 local term = require "veena.term"
 
 local PASSWORD_OPTIONS = {
-  { name = "user-password-file", kind = "text", help = "the user's password is this file's first line" },
-  { name = "user-password-stdin", kind = "flag", help = "it is the first line of standard input" },
+  { name = "user-password-file", kind = "text", help = "Read the new password from a file" },
+  { name = "user-password-stdin", kind = "flag", help = "Read that password from standard input" },
 }
 local GRANT_OPTION = {
-  name = "grant", kind = "list", help = "ACTION, or ACTION:PATTERN[,PATTERN...]; repeat it for more",
+  name = "grant", kind = "list", help =
+    "ACTION or ACTION:PATTERN[,PATTERN...]; repeatable. Actions: admin, observe, member, create, produce, consume",
 }
 
 local function user_path(name, what)
@@ -31,7 +32,7 @@ local function read_grants(texts)
   for i, text in ipairs(texts or {}) do
     local action, list = text:match("^([^:]+):?(.*)$")
     if not action then
-      client.fail(EXIT.USAGE, ("--grant is %q, ACTION or ACTION:PATTERN[,PATTERN...] is expected"):format(text))
+      client.fail(EXIT.USAGE, ("invalid --grant %q; expected ACTION or ACTION:PATTERN[,PATTERN...]"):format(text))
     end
     local patterns = {}
     for pattern in list:gmatch("[^,]+") do
@@ -65,12 +66,12 @@ local function first_line(file)
 end
 
 local function ask_twice(name)
-  local one, why = term.secret(("new password of %s: "):format(name))
+  local one, why = term.secret(("new password for %s: "):format(name))
   if not one then
     client.fail(EXIT.USAGE, (why or "no password was given")
-      .. "; give --user-password-file or --user-password-stdin")
+      .. "; use --user-password-file or --user-password-stdin")
   end
-  if one ~= term.secret("once more: ") then
+  if one ~= term.secret("repeat the password: ") then
     client.fail(EXIT.FAILED, "the two passwords differ; nothing was done")
   end
   return one
@@ -81,10 +82,10 @@ local function read_password(c, call, name)
   c:password()
   local path = call.options["user-password-file"]
   if path and call.options["user-password-stdin"] then
-    client.fail(EXIT.USAGE, "give --user-password-file or --user-password-stdin, not both")
+    client.fail(EXIT.USAGE, "use --user-password-file or --user-password-stdin, not both")
   end
   if call.options["user-password-stdin"] and call.global["password-stdin"] then
-    client.fail(EXIT.USAGE, "standard input holds one password: --password-stdin or --user-password-stdin")
+    client.fail(EXIT.USAGE, "use only one of --password-stdin and --user-password-stdin")
   end
   if path then
     local file, why = io.open(path, "r")
@@ -104,7 +105,7 @@ return function(verb, kit)
   verb{
     name = "users list",
     alias = "users",
-    about = "who there is and what they may do",
+    about = "List users and their grants",
     example = "veena users",
     run = function(c, call)
       local users, answer = c:call("GET", "/v1/users")
@@ -121,7 +122,7 @@ return function(verb, kit)
   verb{
     name = "users get",
     args = { "NAME" },
-    about = "one user",
+    about = "Show a user",
     example = "veena users get ann",
     run = function(c, call)
       local user, answer = c:call("GET", user_path(call.args[1]))
@@ -138,7 +139,7 @@ return function(verb, kit)
     name = "users create",
     args = { "NAME" },
     options = { GRANT_OPTION, table.unpack(PASSWORD_OPTIONS) },
-    about = "makes a user; asks for its password",
+    about = "Create a user",
     example = "veena users create ann --grant 'create:orders*' --grant observe",
     run = function(c, call)
       local name = call.args[1]
@@ -154,13 +155,13 @@ return function(verb, kit)
   verb{
     name = "users grant",
     args = { "NAME" },
-    options = { GRANT_OPTION, { name = "none", kind = "flag", help = "take all grants away" } },
-    about = "replaces what a user may do",
+    options = { GRANT_OPTION, { name = "none", kind = "flag", help = "Remove all grants" } },
+    about = "Replace all of a user's grants",
     example = "veena users grant ann --grant 'produce:orders' --grant 'consume:*'",
     run = function(c, call)
       local given = call.options.grant
       if (given == nil) == (call.options.none == nil) then
-        client.fail(EXIT.USAGE, "users grant: give all grants that the user shall have with --grant, or --none")
+        client.fail(EXIT.USAGE, "users grant: list all of the user's grants with --grant, or use --none")
       end
       local user, answer = c:call("PUT", user_path(call.args[1], "grants"), { grants = read_grants(given) })
       output.answer(call, user, answer, function(u)
@@ -173,7 +174,7 @@ return function(verb, kit)
     name = "users passwd",
     args = { "NAME" },
     options = PASSWORD_OPTIONS,
-    about = "changes a password; asks for the new one",
+    about = "Change a user's password",
     example = "veena --user ann users passwd ann",
     run = function(c, call)
       local name = call.args[1]
@@ -191,7 +192,7 @@ return function(verb, kit)
     name = "users delete",
     args = { "NAME" },
     options = { changes.DRY_RUN },
-    about = "removes a user; its topics fall to the admins",
+    about = "Delete a user; only admins can then change their topics",
     example = "veena users delete ann",
     run = function(c, call)
       local name = call.args[1]

@@ -15,15 +15,15 @@ local seat = { DOMAINS = "topics schemas assignments members servers remotes pol
 
 local SHOWN = {
   topics = function(r)
-    return ("%d partitions, %s"):format(r.partitions, r.retention_ms == 0 and "kept forever"
-      or "kept " .. output.duration_ms(r.retention_ms))
+    return ("%d partitions, %s"):format(r.partitions, r.retention_ms == 0 and "retained forever"
+      or "retention " .. output.duration_ms(r.retention_ms))
   end,
   assignments = function(r)
     local owner = r.owner_id ~= "" and r.owner_id or "nobody"
     return r.target_id and ("%s, %s to %s"):format(r.state, owner, r.target_id) or ("%s, %s"):format(r.state, owner)
   end,
   members = function(r)
-    return r.status .. (r.draining and ", draining" or "") .. (r.placeable and "" or ", takes no partitions")
+    return r.status .. (r.draining and ", draining" or "") .. (r.placeable and "" or ", not placeable")
   end,
   servers = function(r)
     return (r.voter and "voter" or "learner") .. " at " .. r.cluster_addr
@@ -41,7 +41,7 @@ local function line_of(event)
     return ("%8d  %-6s  %-11s  %s%s"):format(event.index, event.op, event.domain, output.clean(event.key),
       event.op == "put" and ok and text ~= "" and "  " .. output.clean(text) or "")
   elseif event.op == "synced" then
-    return ("%8d  that is the state; what follows is news"):format(event.index)
+    return ("%8d  initial state complete; changes follow"):format(event.index)
   end
 end
 
@@ -50,12 +50,12 @@ local function query_of(call)
   local o = call.options
   for _, word in ipairs(call.args) do
     if not (" " .. seat.DOMAINS .. " "):find(" " .. word .. " ", 1, true) then
-      client.fail(EXIT.USAGE, ("watch: %q is no domain (%s); one topic is followed by --topic NAME"):format(word,
+      client.fail(EXIT.USAGE, ("watch: unknown domain %q (expected %s); use --topic NAME to watch a topic"):format(word,
         seat.DOMAINS))
     end
   end
   if o.initial and o.since then
-    client.fail(EXIT.USAGE, "watch: --initial and --since exclude each other")
+    client.fail(EXIT.USAGE, "watch: --initial and --since cannot be used together")
   end
   return { domains = domains, since = o.since, initial = o.initial and "true" or nil, prefix = o.topic or o.prefix,
     member = o.member }
@@ -113,7 +113,7 @@ function seat.follow(c, query, on_event)
       if refused then
         c:refuse(refused) -- says more than the silence of the others
       end
-      client.fail(3, ("no node feeds this watch: %s"):format(message or kind or "every stream ended"))
+      client.fail(3, ("no node can serve this watch: %s"):format(message or kind or "every stream ended"))
     end
     c:next_node()
   end
@@ -123,17 +123,17 @@ seat.watch = {
   name = "watch",
   args = { "[DOMAIN...]" },
   options = {
-    { name = "initial", kind = "flag", help = "the state first" },
-    { name = "since", kind = "integer", help = "what came behind this index" },
-    { name = "topic", kind = "text", help = "only this topic and its partitions" },
-    { name = "prefix", kind = "text", help = "only keys that begin so" },
-    { name = "member", kind = "text", help = "only assignments that this member holds or gets" },
+    { name = "initial", kind = "flag", help = "Print the current state first" },
+    { name = "since", kind = "integer", help = "Start after this index" },
+    { name = "topic", kind = "text", help = "Watch only this topic and its partitions" },
+    { name = "prefix", kind = "text", help = "Filter by key prefix" },
+    { name = "member", kind = "text", help = "Filter assignments by member" },
   },
-  about = "what changes, as it happens, until Ctrl-C",
+  about = "Stream changes until Ctrl-C",
   example = "veena watch topics assignments --prefix orders",
   run = function(c, call)
     if not call.options.initial and not call.global.json and term.is_terminal("stdout") then
-      io.stderr:write("waiting for changes; Ctrl-C ends\n") -- silence looks like a fault
+      io.stderr:write("waiting for changes; press Ctrl-C to stop\n") -- silence looks like a fault
     end
     seat.follow(c, query_of(call), function(event, line)
       if not is_of(call.options.topic, event) then
@@ -164,7 +164,7 @@ end
 seat.settings_get = {
   name = "settings get",
   alias = "settings",
-  about = "what the whole cluster is set to",
+  about = "Show the cluster settings",
   example = "veena settings get",
   run = function(c, call)
     local body, answer = c:call("GET", "/v1/settings")
@@ -175,7 +175,7 @@ seat.settings_get = {
 seat.settings_set = {
   name = "settings set",
   args = { "NAME=VALUE..." },
-  about = "changes settings; an empty VALUE takes one back",
+  about = "Change cluster settings; an empty VALUE resets one",
   example = "veena settings set max_moves=4 dead_after_s=",
   run = function(c, call)
     local patch = {}
@@ -183,7 +183,7 @@ seat.settings_set = {
       local name, value = word:match("^([%w_-]+)=(.*)$")
       local number = value and math.tointeger(tonumber(value))
       if not name or (value ~= "" and not number) then
-        client.fail(EXIT.USAGE, ("settings set: %q is no NAME=NUMBER"):format(word))
+        client.fail(EXIT.USAGE, ("settings set: invalid argument %q; expected NAME=NUMBER"):format(word))
       end
       patch[(name:gsub("-", "_"))] = value == "" and json.null or number
     end

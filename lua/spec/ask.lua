@@ -38,7 +38,7 @@ local PARTITIONS_MAX = 108
 local function indexes(count)
   local list = {}
   if type(count) ~= "number" or count < 1 or count > PARTITIONS_MAX or count % 1 ~= 0 then
-    error(("partitions: 1 to %d"):format(PARTITIONS_MAX), 0)
+    error(("partitions: must be 1 to %d"):format(PARTITIONS_MAX), 0)
   end
   for p = 0, count - 1 do
     list[#list + 1] = p
@@ -124,10 +124,10 @@ local function check(args)
   for name, value in pairs(args) do
     local want = FIELDS[name]
     if not want then
-      error(("there is no field '%s'; a try takes source, lib, topic, partitions, member, assignment, old, new, "
-        .. "request, passes and view"):format(name), 0)
+      error(("unknown field '%s'; expected source, lib, topic, partitions, member, assignment, old, new, request, " ..
+        "passes or view"):format(name), 0)
     elseif want ~= "any" and type(value) ~= want then
-      error(("%s: a %s is expected, this is a %s"):format(name, want, type(value)), 0)
+      error(("%s: expected a %s, got a %s"):format(name, want, type(value)), 0)
     end
   end
 end
@@ -150,7 +150,7 @@ end
 -- The cluster as the question describes it: a member that is different, a topic that is not there yet.
 local function given(c, subject, args)
   if type(args.member) == "table" and subject ~= "member" then
-    local id = args.member.id or error("member: a record has an id", 0)
+    local id = args.member.id or error("member: the record needs an id", 0)
     if not c:member(id) and (args.member.draining or args.member.status == "dead") then
       error("there is no member " .. tostring(id), 0)
     end
@@ -167,7 +167,7 @@ local function given(c, subject, args)
   local record = stands and over(stands, topic, {}) or sample_topic(c, topic)
   if subject == "cluster" or (args.passes or 1) > 1 then
     if stands and record.partitions ~= stands.partitions then
-      error("partitions: only one pass of a placement sees a topic grow; name one that is not there", 0)
+      error("partitions: growing an existing topic can be tried only in a single placement pass; name a new topic", 0)
     elseif not stands then
       c = c:with{ topics = { over(record, {}, { "schema_version", "role" }) } }
     end
@@ -182,16 +182,16 @@ local function arguments(c, kind, args, topic)
     call.partitions = args.partitions or without_owner(c, type(call.topic) == "table" and call.topic
       or c:topic(call.topic))
   elseif subject == "member" then
-    local m = args.member or error("member: say which one", 0)
+    local m = args.member or error("member: required for this policy kind", 0)
     local id = type(m) == "table" and m.id or m
     local stands = type(id) == "string" and c:member(id)
     call.member = type(m) == "table" and over(stands, m, {}) or stands or error("there is no member " .. tostring(m), 0)
   elseif subject == "assignment" then
-    call.assignment = args.assignment or error("assignment: say which one, as TOPIC/PARTITION", 0)
+    call.assignment = args.assignment or error("assignment: required, as TOPIC/PARTITION", 0)
   elseif subject == "new" then
     call.old, call.new, call.topic = args.old, args.new, topic or sample_topic(c)
     if call.new == nil then
-      error("new: say which document", 0)
+      error("new: a schema document is required", 0)
     end
   elseif subject == "request" then
     call.request = args.request or samples.request().request
@@ -212,12 +212,12 @@ function ask.try(veena, texts, c, kind, args)
   if args.source then
     texts[kind] = { source = args.source, name = kind .. ".lua", lib = args.lib or (texts[kind] or {}).lib }
   end
-  local text = texts[kind] or error(("no %s policy is in force; give its source"):format(kind), 0)
+  local text = texts[kind] or error(("no %s policy is active; provide its source"):format(kind), 0)
   local passes = args.passes or 1
   if passes < 1 or passes > 100 or passes % 1 ~= 0 then
-    error("passes: 1 to 100", 0)
+    error("passes: must be 1 to 100", 0)
   elseif passes > 1 and kind ~= "placement" and kind ~= "rebalance" then
-    error("passes: only placement and rebalance run in several", 0)
+    error("passes: only placement and rebalance support several passes", 0)
   end
   local began = veena.now_ms()
   local policy = veena.policy(text)

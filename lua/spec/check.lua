@@ -26,7 +26,7 @@ local function kind_of(policy)
       return kind
     end
   end
-  error("check: placement, rebalance, liveness and drain policies are checked, this is none of them", 0)
+  error("check: expected a placement, rebalance, liveness or drain policy", 0)
 end
 
 local function complete(p)
@@ -35,7 +35,7 @@ local function complete(p)
     kind = type(kind) == "number" and kind_of(policy) or kind
     if not KINDS[kind] or policies[kind] then
       error(("check: %s"):format(policies[kind] and "there are two policies for " .. kind
-        or "placement, rebalance, liveness and drain policies are checked, not " .. kind), 0)
+        or "expected a placement, rebalance, liveness or drain policy, not " .. kind), 0)
     end
     policies[kind] = policy
   end
@@ -59,7 +59,7 @@ local function wanted(properties)
   local all = {}
   for _, name in ipairs(properties or {}) do
     if not trial.PROPERTIES[name] then
-      error(("check: there is no property '%s'"):format(name), 0)
+      error(("check: unknown property '%s'"):format(name), 0)
     end
     all[name] = true
   end

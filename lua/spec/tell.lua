@@ -58,7 +58,7 @@ end
 local function topic(case, t)
   local line = ("topic %s: %d partition%s"):format(t.name, t.partitions, t.partitions == 1 and "" or "s")
   if t.replicas then
-    line = line .. (", %d copies each"):format(t.replicas)
+    line = line .. (", %d replicas each"):format(t.replicas)
   end
   if t.parent then
     line = line .. ", child of " .. t.parent

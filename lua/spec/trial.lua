@@ -11,15 +11,15 @@ local veena = require "veena.spec"
 local trial = {}
 
 trial.PROPERTIES = {
-  answers = "every call is answered within its budget, without an error",
-  targets = "partitions go to members that are there, alive, placeable, not draining, and not the owner already",
-  allowed = "partitions go only where `allowed` of the placement policy lets them",
-  budget = "no more moves are asked for than max_moves",
-  determinism = "the same cluster gets the same answer, whoever leads and whoever spoke last",
+  answers = "every call returns within its budget, without an error",
+  targets = "targets exist and are alive, placeable, not draining and not already the owner",
+  allowed = "targets are permitted by the placement policy's `allowed`",
+  budget = "plans stay within max_moves",
+  determinism = "results do not depend on the leader or the order of heartbeats",
   twice = "no partition moves twice unless something changed in between",
-  convergence = "once nothing changes any more, the moves come to an end, and none is left that cannot end",
-  placed = "no partition waits that somebody could take",
-  drained = "a draining member is left with nothing that somebody could take",
+  convergence = "all moves finish or are aborted once the cluster is stable",
+  placed = "no partition stays unplaced if a member could take it",
+  drained = "a draining member keeps no partition that another could take",
   spread = "loads differ by no more than the policy claims (`check = { spread = N }`), where a move could help",
 }
 
@@ -79,9 +79,9 @@ function Trial:ask(kind, c, args)
     local what = refused.intent
     if what.topic then
       self:fail(PROPERTY_OF[refused.code] or "targets", "%s %s: %s", place_name(what),
-        what.abort and "is to stay" or "to " .. (what.to or what.leader), refused.code)
+        what.abort and "has its move aborted" or "to " .. (what.to or what.leader), refused.code)
     else
-      self:fail("targets", "%s is %s: %s", what.member, what.dead and "called dead" or "to be removed", refused.code)
+      self:fail("targets", "%s is %s: %s", what.member, what.dead and "marked dead" or "to be removed", refused.code)
     end
   end
   return r
@@ -144,7 +144,7 @@ function Trial:note_move(intent)
     return
   elseif last and last.causes == self.causes then
     self:fail("twice", "%s moves to %s and %s, and nothing changed in between", place_name(intent), last.to,
-      intent.abort and "is taken back" or "on to " .. to)
+      intent.abort and "is aborted" or "then to " .. to)
   end
   self.moved[key] = not intent.abort and { to = to, causes = self.causes } or nil
 end
@@ -223,7 +223,7 @@ function Trial:happen(event)
   for _, what in ipairs{ "dead", "alive", "draining", "staying" } do
     change[what] = known(c, event[what])
     for _, id in ipairs(change[what]) do
-      self:tell("%s %s", id, ({ dead = "dies", alive = "is back", draining = "drains", staying = "stays" })[what])
+      self:tell("%s %s", id, ({ dead = "dies", alive = "recovers", draining = "drains", staying = "stays" })[what])
     end
   end
   for _, m in ipairs(event.joined or {}) do
@@ -288,7 +288,7 @@ function Trial:judge_placed(all)
     for _, p in ipairs(unplaced(self.cluster, topic)) do
       local id = self:taker({ topic = topic, partition = p }, all)
       if id then
-        self:fail("placed", "%s/%d waits, and %s could take it", topic, p, id)
+        self:fail("placed", "%s/%d is unplaced, although %s could take it", topic, p, id)
       end
     end
   end
@@ -299,7 +299,7 @@ function Trial:judge_drained(all)
     for a in self.cluster:owned(m.id) do
       local id = is_movable(a) and self:taker(a, all)
       if id then
-        self:fail("drained", "%s drains and is left with %s, which %s could take", m.id, place_name(a), id)
+        self:fail("drained", "%s is draining but keeps %s, which %s could take", m.id, place_name(a), id)
       end
     end
   end
@@ -310,7 +310,7 @@ function Trial:judge_moves()
   for _, a in ipairs(self.cluster:moves()) do
     for _, id in ipairs{ a.owner_id, a.target_id } do
       if self.cluster:member(id).status == "dead" then
-        self:fail("convergence", "%s moves from %s to %s, %s is dead, and that is never taken back", place_name(a),
+        self:fail("convergence", "%s moves from %s to %s, but %s is dead and the move is never aborted", place_name(a),
           a.owner_id, a.target_id, id)
       end
     end
@@ -367,7 +367,7 @@ function Trial:settle()
     self:ask_others()
     changes = changed and changes + 1 or changes
     if changes > self.partitions + SLACK then
-      self:fail("convergence", "after %d passes with changes there are still more", changes)
+      self:fail("convergence", "still changing after %d passes", changes)
       return false
     end
     local under_way = #self.cluster:moves()
@@ -406,7 +406,7 @@ function Trial:compare(kind, twin, args)
   local one, other = text_of(self:ask(kind, self.cluster, args).intents), text_of(self:ask(kind, twin, args).intents)
   for i = 1, math.max(#one, #other) do
     if one[i] ~= other[i] then
-      self:fail("determinism", "another leader, to whom others spoke last, says %s instead of %s",
+      self:fail("determinism", "with another leader and heartbeat order, the result is %s instead of %s",
         other[i] or "nothing", one[i] or "nothing")
     end
   end

@@ -58,7 +58,7 @@ static void on_count(lua_State *L, lua_Debug *ar)
 	const struct asking *k = lua_touserdata(L, -1);
 	lua_pop(L, 1);
 	if (clock_mono_ms() > k->deadline_ms)
-		luaL_error(L, "this takes longer than %d ms: ask for fewer passes", ASK_MS);
+		luaL_error(L, "the trial run took longer than %d ms; request fewer passes", ASK_MS);
 }
 
 /* The lane's view as a cluster of specs: over the node's own state, so nothing is copied before it is changed. */
@@ -183,7 +183,7 @@ static void take_error(lua_State *L, struct svc_policy_question *q)
 {
 	const char *text = lua_type(L, -1) == LUA_TSTRING ? lua_tostring(L, -1) : NULL;
 	if (text && strcmp(text, "not enough memory") == 0)
-		text = "this takes more memory than a question may: ask for less, or let the policy return less";
+		text = "the trial run exceeded its memory limit; use a smaller input, or return less from the policy";
 	q->result = text ? SVC_POLICY_ARGS : SVC_POLICY_FAULT;
 	if (text) {
 		(void)utf8_copy_clean(q->reason, sizeof(q->reason), str_of(text));
@@ -194,7 +194,7 @@ static void take_error(lua_State *L, struct svc_policy_question *q)
 	lua_pushlightuserdata(L, q);
 	if (lua_pcall(L, 2, 0, 0) != LUA_OK) {
 		q->result = SVC_POLICY_FAILED;
-		snprintf(q->reason, sizeof(q->reason), "the answer could not be read");
+		snprintf(q->reason, sizeof(q->reason), "cannot decode the result");
 	}
 }
 

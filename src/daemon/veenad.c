@@ -214,14 +214,14 @@ static void tell_trust(const struct config *c)
 	struct net_addr own;
 	if (c->auth && !c->tls && config_is_exposed(c->http))
 		log_warn("start.plain",
-		         "http=%s note=\"passwords cross the network unencrypted; give --tls-cert and "
-		         "--tls-key, or put TLS in front\"",
+		         "http=%s note=\"passwords cross the network unencrypted; set --tls-cert and --tls-key, or use "
+		         "a TLS proxy\"",
 		         c->http);
 	if (c->cluster_tls && net_addr_parse(c->advertise_cluster, &own, NULL) == 0 &&
 	    !net_tls_names_self(c->cluster_tls, c->id, own.host))
 		log_warn("start.certificate",
-		         "file=%s note=\"other nodes will refuse it: it names neither %s nor %s, or may not be used "
-		         "as server and as client\"",
+		         "file=%s note=\"other nodes will refuse this certificate: it needs a SAN for %s or %s, and "
+		         "both serverAuth and clientAuth\"",
 		         c->cluster_tls_cert, c->id, own.host);
 }
 
@@ -267,7 +267,7 @@ static enum exit_status start(struct daemon *d)
 	open_control(d);
 	d->loop = ev_loop_new(EVBACKEND_POLL | EVFLAG_NOENV); /* as net/accept.h asks */
 	if (!d->loop) {
-		err_set(&e, ERR_SYSTEM, "cannot make an event loop");
+		err_set(&e, ERR_SYSTEM, "cannot create an event loop");
 		return refuse(EXIT_FAILED, &e);
 	}
 	open_net(d);
@@ -319,7 +319,8 @@ static void reload_certificates(const char *what, struct net_tls *tls)
 	if (!tls)
 		return;
 	if (net_tls_reload(tls, &e))
-		log_error("reload.certificate", "of=%s error=\"%s\" note=\"the one loaded before stays\"", what, e.msg);
+		log_error("reload.certificate", "of=%s error=\"%s\" note=\"keeping the previous certificate\"", what,
+		          e.msg);
 	else
 		log_info("reload.certificate", "of=%s", what);
 }

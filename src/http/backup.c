@@ -9,7 +9,7 @@ bool http_backup_has_room(const struct http_thread *t, struct svc_answer *a)
 		return true;
 	svc_backup_free(a->backup);
 	a->backup = NULL;
-	svc_fail(a, 503, "overloaded", NULL, "this node sends as many backups as it does at once; try again later");
+	svc_fail(a, 503, "overloaded", NULL, "too many concurrent backups on this node; try again later");
 	return false;
 }
 

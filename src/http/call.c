@@ -142,8 +142,8 @@ static bool check_origin(const struct http_call *c, struct svc_answer *a)
 	    !host_port_parse(str_of(c->rq.peer), &peer) || !host_port_is_loopback(&peer))
 		return true;
 	svc_fail(a, 403, "forbidden", NULL,
-	         "without authentication pages of other hosts read and change nothing here: open the dashboard at "
-	         "this machine's address, at localhost or at the name in --advertise-http, or use --auth on");
+	         "browser requests from other hosts are blocked while authentication is off; open the dashboard by IP "
+	         "address, localhost or the --advertise-http name, or use --auth on");
 	return false;
 }
 
@@ -162,7 +162,7 @@ static bool check_fields(const struct http_call *c, struct svc_answer *a)
 
 	for (size_t i = 0; i < sizeof(some) / sizeof(some[0]); i++) {
 		if (c->fields[some[i].field].p && !some[i].taken) {
-			svc_fail(a, 400, "bad_parameter", some[i].name, "this path does not take the header %s",
+			svc_fail(a, 400, "bad_parameter", some[i].name, "this path does not accept the header %s",
 			         some[i].name);
 			return false;
 		}
@@ -189,7 +189,8 @@ static bool read_key(struct http_call *c, struct svc_answer *a)
 	if (!key.p)
 		return true;
 	if (!rule_idem_key(key))
-		return http_call_bad_param(a, "Idempotency-Key", "Idempotency-Key is 1 to 64 printable ASCII bytes");
+		return http_call_bad_param(a, "Idempotency-Key",
+		                           "Idempotency-Key must be 1 to 64 printable ASCII characters");
 	c->rq.idem_key = key;
 	c->rq.request_hash = hash_request(c);
 	return true;
@@ -203,13 +204,13 @@ static bool fail_no_route(const struct http_call *c, struct str path, struct svc
 	if (c->match.path_known) {
 		char allow[64];
 
-		svc_fail(a, 405, "method_not_allowed", NULL, "%s is not served at %s; allowed: %s",
+		svc_fail(a, 405, "method_not_allowed", NULL, "%s is not allowed on %s; allowed: %s",
 		         c->verb == HTTP_VERB_OTHER ? "this method" : http_verb_names[c->verb], name,
 		         http_allow_text(c->match.allowed, allow, sizeof(allow)));
 		a->allowed = c->match.allowed;
 		return false;
 	}
-	svc_fail(a, 404, "no_such_path", NULL, "nothing is served at %s", name);
+	svc_fail(a, 404, "no_such_path", NULL, "unknown path %s", name);
 	return false;
 }
 
@@ -236,7 +237,7 @@ static bool prepare(struct http_call *c, struct svc_answer *a)
 	if (c->overloaded) {
 		svc_fail_write(
 		    a, 503, "overloaded", "none", 0,
-		    "this node holds as much of requests and answers as it may; nothing was done, try again");
+		    "this node reached its memory limit for requests and responses; nothing was done, try again");
 		return false;
 	}
 	return check_origin(c, a) && check_content_type(c, a) && check_fields(c, a) && http_read_params(c, query, a) &&

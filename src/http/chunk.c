@@ -56,7 +56,7 @@ static bool take_ext(struct http_chunk *c, uint8_t byte)
 	if (++c->ext > HTTP_CHUNK_EXT_MAX)
 		return refuse(c, "a chunk's extension is longer than 128 bytes");
 	if ((byte < 0x20 && byte != '\t') || byte == 0x7f)
-		return refuse(c, "a chunk's extension holds a control byte");
+		return refuse(c, "a chunk extension contains a control character");
 	return true;
 }
 
@@ -64,7 +64,7 @@ static bool expect(struct http_chunk *c, uint8_t byte, uint8_t want, enum chunk_
 {
 	if (byte != want)
 		return refuse(c, want == '\r' && c->state == CHUNK_LAST_CR
-		                     ? "trailers behind a chunked body are not taken"
+		                     ? "trailers after a chunked body are not supported"
 		                     : "a chunk does not end in CR LF");
 	c->state = (int)next;
 	return true;

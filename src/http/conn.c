@@ -285,7 +285,7 @@ static void refuse_overloaded(struct http_conn *c)
 	struct svc_answer a = { 0 };
 
 	svc_fail_write(&a, 503, "overloaded", "none", 0,
-	               "the requests in hand hold as much memory as they may; nothing was done, try again");
+	               "this node reached its memory limit for requests; nothing was done, try again");
 	end_with(c, &a);
 	buf_fini(&a.body);
 	settle(c);
@@ -536,7 +536,7 @@ static void discard_some(struct http_conn *c)
 static void read_nothing(struct http_conn *c, int errnum)
 {
 	if (errnum == EPROTO && net_stream_fall_back(&c->stream)) {
-		refuse(c, &(struct http_refusal){ 400, "bad_request", "this port speaks TLS; ask for https://" });
+		refuse(c, &(struct http_refusal){ 400, "bad_request", "this port requires TLS; use https://" });
 		settle(c);
 		return;
 	}

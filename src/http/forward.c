@@ -71,7 +71,7 @@ static void fail(struct http_call *c, const char *code, const char *outcome, con
 	struct svc_answer a = { 0 };
 
 	if (c->asks_leader)
-		svc_fail_not_confirmed(&a, c->match.route->op, "no leader could be asked");
+		svc_fail_not_confirmed(&a, c->match.route->op, "no leader is reachable");
 	else
 		svc_fail_write(&a, 503, code, outcome, 0, "%s", text);
 	if (c->match.route->flags & OP_WRITE && strcmp(outcome, "none") != 0)
@@ -85,12 +85,12 @@ static void fail_unknown(struct http_call *c)
 {
 	unlink_sent(c);
 	fail(c, "outcome_unknown", "unknown",
-	     "the leader did not answer, and the request may have been carried out; look before you repeat it");
+	     "the leader did not respond, and the request may have been applied; check before you retry");
 }
 
 static void fail_no_leader(struct http_call *c)
 {
-	fail(c, "no_leader", "none", "no leader can be reached at the moment; nothing was done, try again");
+	fail(c, "no_leader", "none", "no leader is reachable; nothing was done, try again");
 }
 
 static void on_caught_up(void *arg, bool reached)

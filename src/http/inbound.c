@@ -67,7 +67,7 @@ static void send_answer(struct http_inbound *in, uint64_t id, const struct svc_a
 
 	/* An answer that finds no room is lost with its link: the other side says outcome_unknown, which is true. */
 	if (!net_forward_answer(in->link, id, pieces, a->body.len > 0 ? 2 : 1)) {
-		log_warn("http.inbound", "peer=%s error=\"the link does not take an answer; it is closed\"", in->from);
+		log_warn("http.inbound", "peer=%s error=\"cannot send a response; closing the connection\"", in->from);
 		net_link_free(in->link);
 		in->link = NULL;
 	}
@@ -102,7 +102,7 @@ static void on_frame(void *arg, uint16_t type, struct slab *slab, const uint8_t 
 	struct err e = { 0 };
 
 	if (type != NET_FORWARD_REQUEST || !net_forward_parse(body, len, &id, &rest, &rest_len)) {
-		end_link(in, "a frame that is no forwarded request");
+		end_link(in, "the frame is not a forwarded request");
 		return;
 	}
 	ic = mem_zalloc(sizeof(*ic));

@@ -114,7 +114,7 @@ static bool check_version(struct http_scan *s, struct str v)
 	    v.p[7] < '0' || v.p[7] > '9')
 		return refuse_bad(s, "the request line does not end in an HTTP version; send METHOD TARGET HTTP/1.1");
 	if (v.p[5] != '1' || v.p[7] > '1')
-		return refuse(s, 505, "http_version", "only HTTP/1.1 and HTTP/1.0 are spoken here");
+		return refuse(s, 505, "http_version", "only HTTP/1.1 and HTTP/1.0 are supported");
 	s->minor = (unsigned)(v.p[7] - '0');
 	return true;
 }
@@ -125,7 +125,7 @@ static bool check_request_line(struct http_scan *s, const uint8_t *bytes, struct
 	const char *sp2 = sp ? memchr(sp + 1, ' ', line.len - (size_t)(sp + 1 - line.p)) : NULL;
 
 	if (!sp || !sp2)
-		return refuse_bad(s, "the request line is not METHOD TARGET HTTP/1.1 with single blanks");
+		return refuse_bad(s, "the request line must be METHOD TARGET HTTP/1.1, separated by single spaces");
 	struct str method = { line.p, (size_t)(sp - line.p) };
 	struct str target = { sp + 1, (size_t)(sp2 - sp - 1) };
 	struct str version = { sp2 + 1, line.len - (size_t)(sp2 + 1 - line.p) };
@@ -134,7 +134,7 @@ static bool check_request_line(struct http_scan *s, const uint8_t *bytes, struct
 		return refuse_bad(s, "the request line lacks a method or a target");
 	for (size_t i = 0; i < method.len; i++) {
 		if (!is_token_byte((uint8_t)method.p[i]))
-			return refuse_bad(s, "the method holds a byte that no method has");
+			return refuse_bad(s, "the method contains an invalid character");
 	}
 	if (target.len > HTTP_TARGET_MAX)
 		return refuse(s, 414, "uri_too_long", "the request target is longer than 8 KiB");
@@ -142,7 +142,7 @@ static bool check_request_line(struct http_scan *s, const uint8_t *bytes, struct
 		uint8_t c = (uint8_t)target.p[i];
 
 		if (c < 0x21 || c > 0x7e)
-			return refuse_bad(s, "the request target holds a byte that must be percent-encoded");
+			return refuse_bad(s, "the request target contains a character that must be percent-encoded");
 	}
 	return check_version(s, version) && parse_method(s, method) && parse_target(s, bytes, target);
 }
@@ -170,7 +170,7 @@ static bool check_coding(struct http_scan *s, struct str v)
 	if (s->chunked)
 		return refuse_bad(s, "Transfer-Encoding is given twice");
 	if (!is_nocase(v, "chunked"))
-		return refuse(s, 501, "not_supported", "the only transfer coding taken here is chunked, alone");
+		return refuse(s, 501, "not_supported", "the only supported Transfer-Encoding is chunked");
 	s->chunked = true;
 	return true;
 }
@@ -181,7 +181,7 @@ static bool check_host(struct http_scan *s, struct str v)
 		uint8_t c = (uint8_t)v.p[i];
 
 		if (!is_letter_or_digit(c) && (c <= ' ' || c >= 0x7f || strchr("\"#,/<>?@\\^`{|}", c)))
-			return refuse_bad(s, "Host is not host or host:port");
+			return refuse_bad(s, "Host must be host or host:port");
 	}
 	return true;
 }
@@ -202,7 +202,7 @@ static bool check_connection(struct http_scan *s, struct str v)
 static bool check_expect(struct http_scan *s, struct str v)
 {
 	if (!is_nocase(v, "100-continue"))
-		return refuse(s, 417, "not_supported", "the only expectation met here is 100-continue");
+		return refuse(s, 417, "not_supported", "the only supported Expect value is 100-continue");
 	s->expects_continue = true;
 	return true;
 }
@@ -211,7 +211,7 @@ static bool check_upgrade(struct http_scan *s, struct str v)
 {
 	(void)v;
 	return refuse(s, 501, "not_supported",
-	              "this server speaks HTTP/1.1 only and does not upgrade; leave Upgrade out");
+	              "protocol upgrades are not supported; use HTTP/1.1 without an Upgrade header");
 }
 
 #define NAME(text) text, sizeof(text) - 1
@@ -251,16 +251,16 @@ static bool check_field(struct http_scan *s, const uint8_t *bytes, struct str li
 	if (++s->fields > HTTP_FIELDS_MAX)
 		return refuse(s, 431, "headers_too_large", "more than 100 header lines");
 	if (line.p[0] == ' ' || line.p[0] == '\t')
-		return refuse_bad(s, "a header line begins with a blank: folded lines are not taken");
+		return refuse_bad(s, "a header line starts with whitespace; folded lines are not supported");
 	while (name_len < line.len && is_token_byte((uint8_t)line.p[name_len]))
 		name_len++;
 	if (name_len == 0 || name_len == line.len || line.p[name_len] != ':')
-		return refuse_bad(s, "a header line is not NAME: VALUE with the colon right behind the name");
+		return refuse_bad(s, "a header line must be NAME: VALUE, with no space before the colon");
 	for (size_t i = name_len + 1; i < line.len; i++) {
 		uint8_t c = (uint8_t)line.p[i];
 
 		if ((c < 0x20 && c != '\t') || c == 0x7f)
-			return refuse_bad(s, "a header line holds a control byte");
+			return refuse_bad(s, "a header line contains a control character");
 	}
 
 	struct str value = trim((struct str){ line.p + name_len + 1, line.len - name_len - 1 });
@@ -285,9 +285,9 @@ static bool check_field(struct http_scan *s, const uint8_t *bytes, struct str li
 static bool check_head(struct http_scan *s)
 {
 	if (s->chunked && s->has_length)
-		return refuse_bad(s, "Content-Length and Transfer-Encoding stand together");
+		return refuse_bad(s, "Content-Length and Transfer-Encoding cannot be used together");
 	if (s->chunked && s->minor == 0)
-		return refuse_bad(s, "HTTP/1.0 knows no chunked coding");
+		return refuse_bad(s, "HTTP/1.0 does not support chunked encoding");
 	if (!s->head.fields[HTTP_FIELD_HOST].set && s->minor >= 1)
 		return refuse_bad(s, "Host is missing");
 	return true;
@@ -300,7 +300,7 @@ static bool take_line(struct http_scan *s, const uint8_t *bytes, struct str line
 		if (line.len == 0) {
 			/* RFC 9112, 2.2: one empty line before a request is passed over. */
 			if (s->start != 0)
-				return refuse_bad(s, "empty lines stand where a request line should");
+				return refuse_bad(s, "too many empty lines before the request line");
 			s->start = next;
 			return true;
 		}
@@ -344,7 +344,7 @@ enum http_scan_result http_scan_head(struct http_scan *s, const uint8_t *bytes, 
 		return HTTP_SCAN_REFUSED;
 	}
 	if (len >= HTTP_HEAD_MAX) {
-		refuse(s, 431, "headers_too_large", "the request's head is longer than 64 KiB");
+		refuse(s, 431, "headers_too_large", "the request headers are longer than 64 KiB");
 		return HTTP_SCAN_REFUSED;
 	}
 	return HTTP_SCAN_MORE;

@@ -534,11 +534,11 @@ void http_server_give_link(struct http_server *s, const struct net_hello *from, 
 	const char *fault = NULL;
 
 	if (s->o.auth && !s->o.secrets.current && !(stream.tls && net_tls_session_is_mutual(stream.tls)))
-		fault = "a server that proves nothing";
+		fault = "unauthenticated server";
 	else if (!is_server(s, from))
-		fault = "no server of this cluster";
+		fault = "not a server of this cluster";
 	if (fault) {
-		log_warn("http.inbound", "peer=%s error=\"%s; the link is closed\"", nl.from, fault);
+		log_warn("http.inbound", "peer=%s error=\"%s; closing the connection\"", nl.from, fault);
 		net_stream_close(&nl.stream);
 		return;
 	}

@@ -74,7 +74,7 @@ static void put_routes(const struct http_server *s, struct buf *out)
 	uint64_t failed = 0;
 	char labels[160];
 
-	prom_put_head(out, "veena_http_requests_total", "counter", "Requests answered.");
+	prom_put_head(out, "veena_http_requests_total", "counter", "HTTP requests completed.");
 	for (size_t row = 0; row < SVC_OP_END; row++) {
 		sum_route(s, row, &sum);
 		route_labels(row, labels, sizeof(labels));
@@ -82,10 +82,10 @@ static void put_routes(const struct http_server *s, struct buf *out)
 		for (size_t i = 0; i < HTTP_STATUS_KINDS - 1; i++)
 			failed += statuses[i] >= 500 ? load(&sum.by_status[i]) : 0;
 	}
-	prom_put_head(out, "veena_errors_total", "counter", "What went wrong on this node's side.");
+	prom_put_head(out, "veena_errors_total", "counter", "Server-side errors.");
 	buf_printf(out, "veena_errors_total{component=\"http\",kind=\"5xx\"} %" PRIu64 "\n", failed);
 	prom_put_head(out, "veena_http_request_duration_seconds", "histogram",
-	              "Time from a whole request to its answer.");
+	              "Time from receiving a complete request to its response.");
 	for (size_t row = 0; row < SVC_OP_END; row++) {
 		if (!svc_ops[row].path)
 			continue;
@@ -102,29 +102,29 @@ static const struct {
 	size_t offset;
 } plain[] = {
 	{ "veena_http_connections", "gauge", "Open client connections.", offsetof(struct http_stats, connections) },
-	{ "veena_watchers", "gauge", "Streams of changes open now.", offsetof(struct http_stats, watchers) },
+	{ "veena_watchers", "gauge", "Open watch streams.", offsetof(struct http_stats, watchers) },
 	{ "veena_http_connections_accepted_total", "counter", "Client connections accepted.",
 	  offsetof(struct http_stats, accepted) },
-	{ "veena_http_accept_failures_total", "counter", "Times accept failed for want of descriptors or memory.",
+	{ "veena_http_accept_failures_total", "counter", "Failed accepts due to a lack of file descriptors or memory.",
 	  offsetof(struct http_stats, accept_failed) },
-	{ "veena_http_refused_total", "counter", "Connections closed because a request broke a rule of HTTP.",
+	{ "veena_http_refused_total", "counter", "Connections closed after a malformed request.",
 	  offsetof(struct http_stats, refused) },
-	{ "veena_http_timeouts_total", "counter", "Connections cut by a time limit.",
+	{ "veena_http_timeouts_total", "counter", "Connections closed by a timeout.",
 	  offsetof(struct http_stats, timed_out) },
-	{ "veena_http_evicted_total", "counter", "Connections closed to make room for others.",
+	{ "veena_http_evicted_total", "counter", "Idle connections closed at the connection limit.",
 	  offsetof(struct http_stats, evicted) },
 	{ "veena_http_received_bytes_total", "counter", "Bytes received from clients.",
 	  offsetof(struct http_stats, bytes_in) },
 	{ "veena_http_sent_bytes_total", "counter", "Bytes sent to clients.", offsetof(struct http_stats, bytes_out) },
-	{ "veena_forwarded_requests_total", "counter", "Requests sent on to the leader.",
+	{ "veena_forwarded_requests_total", "counter", "Requests forwarded to the leader.",
 	  offsetof(struct http_stats, forwarded_out) },
-	{ "veena_forwarded_requests_received_total", "counter", "Requests that other servers sent on to this one.",
+	{ "veena_forwarded_requests_received_total", "counter", "Forwarded requests received from other servers.",
 	  offsetof(struct http_stats, forwarded_in) },
 };
 
 static void put_watch_ends(const struct http_server *s, struct buf *out)
 {
-	prom_put_head(out, "veena_watch_closed_total", "counter", "Streams of changes that ended, by reason.");
+	prom_put_head(out, "veena_watch_closed_total", "counter", "Watch streams closed, by reason.");
 	for (size_t why = 0; why < HTTP_WATCH_ENDS; why++) {
 		uint64_t n = 0;
 
@@ -137,7 +137,7 @@ static void put_watch_ends(const struct http_server *s, struct buf *out)
 void http_stats_write(const struct http_server *s, struct buf *out)
 {
 	put_routes(s, out);
-	prom_put_gauge(out, "veena_http_request_bytes", "Memory that requests in hand hold of what they may.",
+	prom_put_gauge(out, "veena_http_request_bytes", "Memory held by requests in flight.",
 	               (double)atomic_load_explicit(&s->request_bytes, memory_order_relaxed));
 	for (size_t i = 0; i < sizeof(plain) / sizeof(plain[0]); i++) {
 		uint64_t n = 0;

@@ -30,7 +30,7 @@ static int open_head(const uint8_t *bytes, size_t len, struct mp_reader *r, size
                      struct str *body, struct err *e)
 {
 	if (len < 4 || get_le32(bytes) > len - 4)
-		return err_set(e, ERR_CORRUPT, "a forwarded frame is cut short");
+		return err_set(e, ERR_CORRUPT, "a forwarded frame is truncated");
 	size_t head = get_le32(bytes);
 	int rc = mp_check(bytes + 4, head, e);
 
@@ -41,7 +41,7 @@ static int open_head(const uint8_t *bytes, size_t len, struct mp_reader *r, size
 	if (!mp_read_ok(r) || *count < items)
 		return err_set(e, ERR_CORRUPT, "a forwarded frame has too few elements");
 	if (mp_read_u64(r) != WIRE_VERSION)
-		return err_set(e, ERR_CORRUPT, "a forwarded frame is of another version");
+		return err_set(e, ERR_CORRUPT, "a forwarded frame has an unsupported version");
 	*body = (struct str){ (const char *)bytes + 4 + head, len - 4 - head };
 	return 0;
 }
@@ -51,7 +51,7 @@ static int close_head(struct mp_reader *r, size_t items, size_t count, struct er
 	for (size_t i = items; i < count; i++)
 		mp_read_skip(r);
 	if (!mp_read_end(r))
-		return err_set(e, ERR_CORRUPT, "a forwarded frame does not decode: %s",
+		return err_set(e, ERR_CORRUPT, "cannot decode a forwarded frame: %s",
 		               r->error ? r->error : "extra bytes");
 	return 0;
 }
@@ -138,7 +138,7 @@ int http_wire_get_request(const uint8_t *bytes, size_t len, struct http_call *c,
 		c->fields[HTTP_FIELD_SESSION] = get_optional(&r);
 	c->rq.in_clear = count < REQUEST_ITEMS || mp_read_bool(&r);
 	if (c->rq.body.len > HTTP_BODY_MAX || c->target.len > HTTP_TARGET_MAX)
-		return err_set(e, ERR_CORRUPT, "a forwarded request is larger than any request may be");
+		return err_set(e, ERR_CORRUPT, "a forwarded request exceeds the size limit");
 	return close_head(&r, count < REQUEST_ITEMS ? count : REQUEST_ITEMS, count, e);
 }
 
@@ -179,7 +179,7 @@ int http_wire_get_answer(const uint8_t *bytes, size_t len, struct svc_answer *a,
 
 	memset(a, 0, sizeof(*a));
 	if (status < 200 || status > 599 || type >= CONTENT_TYPES)
-		return err_set(e, ERR_CORRUPT, "a forwarded answer has an impossible status or content type");
+		return err_set(e, ERR_CORRUPT, "a forwarded response has an invalid status or content type");
 	a->status = (int)status;
 	a->content_type = content_types[type];
 	a->index = mp_read_u64(&r);
@@ -197,6 +197,6 @@ int http_wire_get_answer(const uint8_t *bytes, size_t len, struct svc_answer *a,
 	}
 	/* As with content types: nothing of a peer's choice gets into our headers. */
 	if (strspn(a->etag, "\"0123456789abcdef-") != strlen(a->etag))
-		return err_set(e, ERR_CORRUPT, "a forwarded answer has an impossible entity tag");
+		return err_set(e, ERR_CORRUPT, "a forwarded response has an invalid ETag");
 	return close_head(&r, items, count, e);
 }

@@ -55,7 +55,7 @@ static void on_policy(struct svc_task *t, enum svc_wake why)
 	svc_write_end_stage(t, SVC_STAGE_JUDGE);
 	if (why == SVC_WAKE_TIMEOUT) {
 		svc_write_fail(t, 503, "policy_failed", "none",
-		               "the control plane did not answer in time; nothing was done, try again");
+		               "the control plane timed out; nothing was done, try again");
 		return;
 	}
 	t->write->pending_call->answered = true;
@@ -70,7 +70,7 @@ static void send_call(struct svc_task *t)
 	if (!registered.ask || !svc_task_prepare_ask(t, &q->reply) || !registered.ask(registered.arg, q)) {
 		atomic_store(&q->refs, 1);
 		svc_write_fail(t, 503, "policy_failed", "none",
-		               "nobody runs policies on the leader at the moment; nothing was done, try again");
+		               "the leader is not ready to run policies; nothing was done, try again");
 		return;
 	}
 	t->resume = on_policy;
@@ -176,13 +176,12 @@ enum svc_verdict svc_policy_admit(struct svc_task *t, struct store_txn *txn, str
 		return SVC_VERDICT_OK;
 	if (q->result == SVC_POLICY_NO) {
 		svc_fail_write(a, 403, "refused_by_policy", "none", fsm_reader_index(&s->reader), "%s",
-		               q->reason[0] ? q->reason : "the admission policy refuses it and gives no reason");
+		               q->reason[0] ? q->reason : "rejected by the admission policy, which gave no reason");
 		return SVC_VERDICT_REFUSED;
 	}
-	svc_fail_write(
-	    a, 503, "policy_failed", "none", 0,
-	    "the admission policy failed, so nothing passes: %.300s; the root user can push another, or pause "
-	    "admission",
-	    q->reason);
+	svc_fail_write(a, 503, "policy_failed", "none", 0,
+	               "request rejected because the admission policy failed: %.300s; as the root user, push a fix or "
+	               "pause admission",
+	               q->reason);
 	return SVC_VERDICT_FAILED;
 }

@@ -18,16 +18,14 @@ static bool is_stale(struct svc *s, const struct svc_request *rq, struct svc_ans
 	if (age_ms >= 0 && (uint64_t)age_ms <= rq->max_age_ms && node_is_reconciled(s->shared->node))
 		return false;
 	if (age_ms < 0)
-		svc_fail(a, 503, "stale", NULL, "this node has not heard from a leader yet; ask another node");
+		svc_fail(a, 503, "stale", NULL, "this node has not heard from a leader yet; try another node");
 	else if ((uint64_t)age_ms > rq->max_age_ms)
 		svc_fail(a, 503, "stale", NULL,
-		         "this node heard from a leader %lld ms ago, more than the %llu ms of max_age_ms; ask another "
-		         "node",
+		         "this node last heard from a leader %lld ms ago, which exceeds max_age_ms (%llu ms); try "
+		         "another node",
 		         (long long)age_ms, (unsigned long long)rq->max_age_ms);
 	else
-		svc_fail(a, 503, "stale", NULL,
-		         "this node has not caught up since its start, how old its state is it does not know; ask "
-		         "another node");
+		svc_fail(a, 503, "stale", NULL, "this node has not caught up since it started; try another node");
 	return true;
 }
 
@@ -35,7 +33,7 @@ bool svc_may_read_replica(struct svc *s, const struct svc_request *rq, struct sv
 {
 	if (!svc_node_status(s, NULL)->configured) {
 		svc_fail(a, 503, "not_ready", NULL,
-		         "this node is not part of a cluster yet: it holds no Raft configuration");
+		         "this node is not part of a cluster yet: it has no Raft configuration");
 		return false;
 	}
 	return !rq->has_max_age || !is_stale(s, rq, a);
@@ -48,12 +46,12 @@ static void fail_behind(struct svc_task *t, raft_index want)
 	struct svc_answer a = { 0 };
 
 	if (svc_ops[t->rq.op].flags & OP_CONFIRM) {
-		svc_fail_not_confirmed(&a, t->rq.op, "the leader did not apply everything committed in time");
+		svc_fail_not_confirmed(&a, t->rq.op, "the leader timed out applying committed entries");
 		svc_task_answer(t, &a);
 		return;
 	}
 	svc_fail(&a, 503, "behind", NULL,
-	         "this node has applied index %llu, not yet %llu; try again or ask another node",
+	         "this node has applied index %llu, not yet %llu; try again or use another node",
 	         (unsigned long long)svc_applied_index(t->svc), (unsigned long long)want);
 	svc_task_answer(t, &a);
 }
@@ -82,9 +80,9 @@ static void fail_unconfirmed(struct svc_task *t, int code)
 {
 	struct svc_answer a = { 0 };
 	const char *word = code == ERR_FULL ? "overloaded" : code == ERR_STOPPED ? "stopped" : "no_leader";
-	const char *text = code == ERR_FULL      ? "too many requests wait on this node; try again"
-	                   : code == ERR_STOPPED ? "this node stopped applying; ask another node"
-	                                         : "no leader with a majority behind it confirmed the index; try again";
+	const char *text = code == ERR_FULL      ? "too many requests are queued on this node; try again"
+	                   : code == ERR_STOPPED ? "this node stopped applying; try another node"
+	                                         : "no leader with a quorum confirmed the read index; try again";
 
 	if (svc_ops[t->rq.op].flags & OP_CONFIRM) {
 		svc_fail_not_confirmed(&a, t->rq.op, text);
@@ -145,7 +143,7 @@ void svc_read_start(struct svc_task *t)
 	if (confirms && !node_is_leader(t->svc->shared->node)) {
 		struct svc_answer a = { .not_leader = true };
 
-		svc_fail_not_confirmed(&a, t->rq.op, "this node is not the leader and no other one is known");
+		svc_fail_not_confirmed(&a, t->rq.op, "no leader is known");
 		svc_task_answer(t, &a);
 	} else if (confirms || (t->rq.strong && svc_node_status(t->svc, NULL)->configured)) {
 		svc_barrier(t);

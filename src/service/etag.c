@@ -82,7 +82,7 @@ static enum svc_precondition names_tag(struct str field, const char *tag, size_t
 
 static bool fail_unreadable(struct svc_answer *a, const char *field)
 {
-	svc_fail(a, 400, "bad_parameter", field, "%s is * or a list of entity tags in quotes", field);
+	svc_fail(a, 400, "bad_parameter", field, "%s must be * or a list of quoted ETags", field);
 	return false;
 }
 

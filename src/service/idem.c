@@ -63,9 +63,8 @@ bool svc_idem_enter(struct svc_task *t, struct svc_answer *a)
 	}
 	pthread_mutex_unlock(&m->lock);
 	if (other)
-		svc_fail_write(
-		    a, 409, "idempotency_in_progress", "none", 0,
-		    "the first request under this Idempotency-Key is still running; wait, then send it again");
+		svc_fail_write(a, 409, "idempotency_in_progress", "none", 0,
+		               "the first request with this Idempotency-Key is still running; wait, then retry");
 	return !other;
 }
 
@@ -100,7 +99,7 @@ enum svc_verdict svc_idem_check(struct svc_task *t, struct store_txn *txn, struc
 	}
 	if (kept.request_hash != t->rq.request_hash) {
 		svc_fail_write(a, 422, "idempotency_mismatch", "none", kept.index,
-		               "another request was sent under this Idempotency-Key; take a new key");
+		               "this Idempotency-Key was used for a different request; use a new key");
 		return SVC_VERDICT_FAILED;
 	}
 	entry_put_body(&a->body, kept.body, kept.index);

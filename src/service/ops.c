@@ -18,7 +18,7 @@ PARAM(topic, "topic", "Topic name", TEXT(topic));
 PARAM(child, "child", "Child topic name", TEXT(child));
 PARAM(partition, "partition", "Partition index", NUMBER(partition), .max = INT32_MAX, .error = "invalid partition");
 PARAM(schema_version, "version", "Schema version", NUMBER(version), .min = 1, .max = INT32_MAX,
-      .error = "a version is a number from 1 on");
+      .error = "version must be a positive integer");
 PARAM(member_id, "id", "Member id", TEXT(member_id));
 PARAM(server_id, "id", "Server id", TEXT(server));
 PARAM(decision_id, "id", "Decision id", TEXT(id));
@@ -36,7 +36,7 @@ PARAM(limit, "limit", "Page size; the default is 100", NUMBER(limit), .min = 1, 
       .error = "limit must be a positive integer");
 PARAM(page_token, "page_token", "The next_page_token of the previous page", TEXT(page_token));
 PARAM(since, "since", "Start after this log index", NUMBER(since), .second = AT(has_since, bool : 0),
-      .error = "since is a log index, a number without sign");
+      .error = "since must be a log index (a non-negative integer)");
 PARAM(prefix, "prefix", "Match topic names that start with this", TEXT(prefix));
 PARAM(owner, "owner", "Match this owner", TEXT(owner));
 PARAM(target, "target", "Match this move target", TEXT(target));
@@ -45,26 +45,25 @@ PARAM(member, "member", "Match this member in any role", TEXT(member));
 PARAM(label, "label", "Match this label, as KEY=VALUE", PAIR(label_key, label_value));
 PARAM(tag, "tag", "Match this tag, as KEY=VALUE", PAIR(tag_key, tag_value));
 PARAM(role, "role", "Match this role", TEXT(role), .values = "standalone parent child",
-      .error = "role is standalone, parent or child");
+      .error = "role must be standalone, parent or child");
 PARAM(state, "state", "Match this state", TEXT(state), .values = "placed unplaced moving leaderless owner_dead",
-      .error = "state is placed, unplaced, moving, leaderless or owner_dead");
+      .error = "state must be placed, unplaced, moving, leaderless or owner_dead");
 PARAM(log_topic, "topic", "Match entries about this topic", TEXT(topic), .valid = rule_stored_topic_name,
-      .error = "topic is a topic's name: 1 to 255 of A-Z a-z 0-9 . _ -");
+      .error = "topic must be 1 to 255 characters of A-Z a-z 0-9 . _ -");
 PARAM(decision_partition, "partition", "Match this partition of the topic", NUMBER(partition), .max = INT32_MAX,
-      .needs = "topic", .error = "partition is a number, and goes with topic");
+      .needs = "topic", .error = "partition must be a number and requires topic");
 PARAM(move_detail, "detail", "Explain how to unblock each blocked move", FLAG(detail), .bare = true);
 PARAM(nodes, "nodes", "Include each server's state; the default is true", FLAG(no_nodes), .negate = true);
 PARAM(policy_version, "version", "A pushed version, or 0 for the file or shipped policy", NUMBER(version),
-      .max = INT64_MAX, .error = "version is a number; 0 is the file, or what is shipped");
+      .max = INT64_MAX, .error = "version must be a number; 0 selects the file or built-in policy");
 PARAM(lib, "lib", "Return this module of the policy", TEXT(lib));
 PARAM(status_consistency, "consistency", "Use leader to get the leader's status", .values = "leader local",
-      .error = "of this path consistency is leader or local");
+      .error = "consistency must be leader or local for this path");
 
 /* A negative confirmation lets a broker delete data, so a malformed name must be an error and never "not found". */
-PARAM(valid_topic, "topic", "Topic name", TEXT(topic), .valid = rule_stored_topic_name,
-      .error = "no topic can have this name");
+PARAM(valid_topic, "topic", "Topic name", TEXT(topic), .valid = rule_stored_topic_name, .error = "invalid topic name");
 PARAM(valid_member, "member", "The member that has the data", TEXT(member), .valid = rule_member_id,
-      .error = "no member can have this id");
+      .error = "invalid member id");
 PARAM(valid_topic_id, "id", "The topic id that the data belongs to", TEXT(id), .valid = rule_incarnation,
       .error = "id must be 16 hex digits; omit it if the topic has none");
 PARAM(attach_epoch, "attach_epoch", "The attach epoch that the data belongs to", TEXT(attach_epoch),
@@ -76,9 +75,9 @@ PARAM(watch_since, "since", "Start after this log index", .type = SVC_PARAM_NUMB
 PARAM(initial, "initial", "Send the current state first", FLAG(initial));
 PARAM(cluster, "cluster", "Fail unless the cluster has this id", TEXT(cluster));
 PARAM(key_prefix, "prefix", "Match keys that start with this", TEXT(prefix), .max = FSM_CHANGE_KEY_MAX,
-      .error = "longer than any key");
+      .error = "exceeds the maximum key length");
 PARAM(watch_member, "member", "Match assignments that name this member", TEXT(member), .max = RAFT_NAME_MAX,
-      .error = "longer than any member's id");
+      .error = "exceeds the maximum length of a member id");
 
 PARAM(ignored_force, "force", "Ignored; Narad clients send it", .type = SVC_PARAM_FLAG);
 PARAM(ignored_detail, "detail", "Ignored; Narad clients send it", .type = SVC_PARAM_FLAG);

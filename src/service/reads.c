@@ -42,7 +42,7 @@ static int may_read(struct svc *s, struct store_txn *txn, const struct svc_reque
 		return rc;
 	rc = may_read_topic(s, txn, rq->topic, may);
 	if (rc == 0 && !*may)
-		svc_fail(a, 403, "forbidden", NULL, "reading this topic needs a grant on its name, or to own it");
+		svc_fail(a, 403, "forbidden", NULL, "reading this topic requires ownership or a grant on its name");
 	return rc;
 }
 
@@ -74,7 +74,7 @@ void svc_read_answer(struct svc *s, const struct svc_request *rq, struct svc_ans
 	if (rc != 0) {
 		log_error("svc.read", "op=%s code=%s error=\"%s\"", op->name, err_name(rc), store_txn_error(txn)->msg);
 		a->etag[0] = '\0';
-		svc_fail(a, 503, "not_ready", NULL, "this node cannot read its replica; ask another node");
+		svc_fail(a, 503, "not_ready", NULL, "this node cannot read its replica; try another node");
 	}
 	svc_etag_none_match(rq, a);
 }

@@ -141,7 +141,7 @@ static void fail_overloaded(struct svc *s, svc_done done, void *arg)
 {
 	struct svc_answer a = begin_answer(s);
 
-	svc_fail_write(&a, 503, "overloaded", "none", 0, "too many requests wait on this node; try again");
+	svc_fail_write(&a, 503, "overloaded", "none", 0, "too many requests are queued on this node; try again");
 	done(arg, &a);
 	end_answer(s, &a);
 }

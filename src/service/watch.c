@@ -28,7 +28,7 @@ static bool is_fresh(struct svc *s, struct svc_answer *a)
 
 	if (age_ms >= 0 && age_ms <= SVC_WATCH_STALE_MS)
 		return true;
-	svc_fail(a, 503, "stale", NULL, "this node has had no contact with a leader for %d s; go on at another node",
+	svc_fail(a, 503, "stale", NULL, "this node has had no contact with a leader for %d s; resume at another node",
 	         SVC_WATCH_STALE_MS / 1000);
 	return false;
 }
@@ -39,7 +39,7 @@ static void fail_compacted(struct svc_answer *a, raft_index floor)
 	struct json_writer w;
 
 	svc_fail(a, 410, "compacted", "since",
-	         "changes up to index %llu are no longer kept here; list again, or use initial=true",
+	         "changes up to index %llu have been compacted; list again, or use initial=true",
 	         (unsigned long long)floor);
 	svc_fail_open(a, &w);
 	json_field_u64(&w, "index", floor);
@@ -52,11 +52,12 @@ int svc_watch_get(struct svc *s, struct store_txn *txn, const struct svc_request
 	(void)txn;
 	if (rq->cluster.p && !is_this_cluster(s, rq->cluster)) {
 		svc_fail(a, 409, "other_cluster", "cluster",
-		         "this node is of another cluster: its indexes mean nothing to you, list again");
+		         "this node belongs to another cluster, so your index is not valid here; check the URL, or "
+		         "list again");
 		return 0;
 	}
 	if (rq->domains & SVC_WATCH_SECRET && !s->rights->is_admin) {
-		svc_fail(a, 403, "forbidden", "domains", "users are shown to admins only");
+		svc_fail(a, 403, "forbidden", "domains", "only admins can watch users");
 		return 0;
 	}
 	if (!is_fresh(s, a))

@@ -51,7 +51,7 @@ void svc_write_fail(struct svc_task *t, int status, const char *code, const char
 
 static void write_fail_stopped(struct svc_task *t)
 {
-	svc_write_fail(t, 503, "stopped", "none", "this node stopped applying; nothing was done, ask another node");
+	svc_write_fail(t, 503, "stopped", "none", "this node stopped applying; nothing was done, try another node");
 }
 
 static void write_fail_full(struct svc_task *t, const char *fmt, ...) PRINTF_LIKE(2, 3);
@@ -78,7 +78,7 @@ static void write_fail_store(struct svc_task *t, int rc)
 {
 	log_error("svc.write", "op=%s code=%s error=\"the replica cannot be read\"", svc_ops[t->rq.op].name,
 	          err_name(rc));
-	svc_write_fail(t, 503, "not_ready", "none", "this node cannot read its replica; ask another node");
+	svc_write_fail(t, 503, "not_ready", "none", "this node cannot read its replica; try another node");
 }
 
 /* ---- confirming a refusal ---- */
@@ -87,7 +87,7 @@ static void on_confirm_applied(struct svc_task *t, enum svc_wake why)
 {
 	if (why == SVC_WAKE_TIMEOUT) {
 		svc_write_fail(t, 503, "no_leader", "none",
-		               "this node did not apply what is committed in time; nothing was done");
+		               "this node timed out applying committed entries; nothing was done");
 		return;
 	}
 	svc_write_end_stage(t, SVC_STAGE_CONFIRM);
@@ -101,7 +101,7 @@ static void on_confirm_read(struct svc_task *t, enum svc_wake why)
 
 	if (code == ERR_FULL) {
 		svc_write_fail(t, 503, "overloaded", "none",
-		               "too many requests wait on the leader; nothing was done, try again");
+		               "too many requests are queued on the leader; nothing was done, try again");
 		return;
 	}
 	if (code == ERR_NOT_LEADER) {
@@ -110,7 +110,7 @@ static void on_confirm_read(struct svc_task *t, enum svc_wake why)
 	}
 	if (code != 0) {
 		svc_write_fail(t, 503, "no_leader", "none",
-		               "no majority confirmed that this node leads; nothing was done, try again");
+		               "no quorum confirmed this node's leadership; nothing was done, try again");
 		return;
 	}
 	t->write->confirmed = t->completion.index;
@@ -136,9 +136,8 @@ static bool has_room(struct svc_task *t)
 
 	if (disk->low && !t->write->kind->uses_reserve) {
 		write_fail_full(t,
-		                "the disk of %s, the leader, has %" PRIu64 " bytes free and %" PRIu64
-		                " in its store to use again, fewer than the %" PRIu64
-		                " that are kept for deletes; delete topics or make room there",
+		                "the disk of the leader %s has %" PRIu64 " bytes free and %" PRIu64
+		                " reusable, below the reserve of %" PRIu64 "; delete topics or free disk space",
 		                svc_node_status(t->svc, NULL)->id, disk->free_bytes, disk->reusable_bytes,
 		                disk->reserve_bytes);
 		return false;
@@ -148,10 +147,9 @@ static bool has_room(struct svc_task *t)
 
 	if (space.used_bytes < limit)
 		return true;
-	write_fail_full(t,
-	                "the metadata store of %s, the leader, holds %" PRIu64 " bytes and may hold %" PRIu64
-	                "; delete topics, or give it a larger map",
-	                svc_node_status(t->svc, NULL)->id, space.used_bytes, limit);
+	write_fail_full(
+	    t, "the database of the leader %s uses %" PRIu64 " of %" PRIu64 " bytes; delete topics, or raise --map-gib",
+	    svc_node_status(t->svc, NULL)->id, space.used_bytes, limit);
 	return false;
 }
 
@@ -197,9 +195,8 @@ static void write_go_on(struct svc_task *t)
 static void on_term_applied(struct svc_task *t, enum svc_wake why)
 {
 	if (why == SVC_WAKE_TIMEOUT) {
-		svc_write_fail(
-		    t, 503, "not_ready", "none",
-		    "the new leader has not yet applied what came before its term; nothing was done, try again");
+		svc_write_fail(t, 503, "not_ready", "none",
+		               "the new leader is still applying earlier entries; nothing was done, try again");
 		return;
 	}
 	svc_write_check(t);
@@ -353,14 +350,14 @@ static void on_proposed(struct svc_task *t, enum svc_wake why)
 		write_fail_not_leader(t);
 	else if (code == ERR_FULL)
 		svc_write_fail(t, 503, "overloaded", "none",
-		               "too many writes wait on the leader; nothing was done, try again");
+		               "too many writes are queued on the leader; nothing was done, try again");
 	else if (code == ERR_VERSION)
 		held_back_at_append(t);
 	else if (code == ERR_STOPPED)
 		write_fail_stopped(t);
 	else
 		svc_write_fail(t, 503, "outcome_unknown", "unknown",
-		               "leadership was lost while the write was under way; look before you repeat it");
+		               "leadership was lost during the write; check whether it was applied before you retry");
 }
 
 void svc_write_propose(struct svc_task *t)
@@ -391,7 +388,7 @@ void svc_write_propose(struct svc_task *t)
 	t->resume = on_proposed;
 	if (!node_propose(t->svc->shared->node, &p)) {
 		svc_write_fail(t, 503, "overloaded", "none",
-		               "too many writes wait on the leader; nothing was done, try again");
+		               "too many writes are queued on the leader; nothing was done, try again");
 		return;
 	}
 	svc_task_wait_proposal(t);
@@ -403,7 +400,7 @@ static void on_name(struct svc_task *t, enum svc_wake why)
 {
 	if (why == SVC_WAKE_TIMEOUT) {
 		svc_write_fail(t, 503, "overloaded", "none",
-		               "too many writes to this record wait for each other; nothing was done, try again");
+		               "too many concurrent writes to this record; nothing was done, try again");
 		return;
 	}
 	svc_write_check(t);

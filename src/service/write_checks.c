@@ -17,7 +17,7 @@ void svc_write_fail_held_back(struct svc_task *t, unsigned type, struct svc_answ
 	if (by)
 		node_note_held_back(t->svc->shared->node, type, by, false);
 	svc_fail_write(a, 412, "held_back", "none", 0,
-	               "this write needs the entry type %u (%s), and %s (build %s) knows types up to %" PRIu32
+	               "this write needs entry type %u (%s), but %s (build %s) supports types up to %" PRIu32
 	               "; upgrade that member first",
 	               type, info ? info->name : "unknown", by ? by->id : "a member",
 	               by && by->build[0] ? by->build : "unknown", by ? by->entry_types : 0);
@@ -89,11 +89,11 @@ enum svc_verdict svc_write_check_match(struct svc_task *t, const char *what, uin
 	case SVC_PRECONDITION_MET: return SVC_VERDICT_OK;
 	case SVC_PRECONDITION_FAILED:
 		svc_fail_write(a, 412, "changed", "none", fsm_reader_index(&t->svc->reader),
-		               "the %s is not the one that If-Match names any more; read it and try again", what);
+		               "the %s no longer matches If-Match; read it and try again", what);
 		return SVC_VERDICT_REFUSED;
 	case SVC_PRECONDITION_UNREADABLE: break;
 	}
-	svc_fail(a, 400, "bad_parameter", "If-Match", "If-Match is * or a list of entity tags in quotes");
+	svc_fail(a, 400, "bad_parameter", "If-Match", "If-Match must be * or a list of quoted ETags");
 	return SVC_VERDICT_FAILED;
 }
 

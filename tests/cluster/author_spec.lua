@@ -95,14 +95,14 @@ end
 describe("an author of policies", function()
 	it("writes no file and no program of a lying server's choice", function()
 		local text = run_in_folder(LIES)
-		for _, what in ipairs{ "decision", "kind of policy", "module" } do
-			assert.truthy(text:find("names a " .. what .. " that none has", 1, true), text)
+		for _, what in ipairs{ "decision", "policy kind", "module" } do
+			assert.truthy(text:find("contains an invalid " .. what, 1, true), text)
 		end
 		assert.matches("written\nin\nscript%.lua\n$", text)
 	end)
 
 	it("gets no spec of a decision that the text at hand does not make", function()
-		assert.matches("written\nmade again, decision 1%-1 is another: [^\n]+\nin\nscript%.lua\n$",
+		assert.matches("written\ncannot reproduce decision 1%-1: [^\n]+\nin\nscript%.lua\n$",
 			run_in_folder(CHANGED))
 	end)
 
@@ -155,12 +155,12 @@ describe("an author of policies", function()
 		assert(out:find("0 successes / 1 failure ", 1, true), out)
 		-- It gives partitions to whoever comes first, dead or not.
 		code, out = veena(("policy check %s/placement.lua --clusters 40 --property targets"):format(mine))
-		assert(code == 1 and out:find("target_not_", 1, true) and out:find("again: veena policy check", 1, true), out)
+		assert(code == 1 and out:find("target_not_", 1, true) and out:find("reproduce: veena policy check", 1, true), out)
 		local seed = out:match("%-%-seed (%d+)")
 		code = veena(("policy check %s/placement.lua --clusters 1 --property targets --seed %s"):format(mine, seed))
 		assert.equal(1, code)
 		code, out = veena("policy check --clusters 5 rebalance=" .. os.getenv("PWD") .. "/policies/rebalance.lua")
-		assert(code == 0 and out:find("nothing is broken", 1, true), out)
+		assert(code == 0 and out:find("all properties hold", 1, true), out)
 		write(mine .. "/broken.lua", "return {\n  place = \n}")
 		code, out = veena(("policy check %s/broken.lua"):format(mine))
 		assert(code == 1 and out:find("broken.lua:3:", 1, true), out)

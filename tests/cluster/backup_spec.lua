@@ -98,7 +98,7 @@ describe("backup", function()
 		assert(proc.wait(pid, 1000) == nil, "it did not wait")
 		back:start()
 		assert.equal(0, (proc.wait(pid, 30000)))
-		assert.is_nil(read(out):find("no majority", 1, true))
+		assert.is_nil(read(out):find("no quorum", 1, true))
 	end)
 
 	harness.case("of a follower, under load, begins a cluster where everything was lost", {}, function(c)
@@ -190,7 +190,7 @@ describe("backup", function()
 		} do
 			assert(assert(io.open(bad, "wb")):write(text)):close()
 			local code, said = veena(c, "restore", bad, "--data", data)
-			assert(code == 1 and said:find("damaged", 1, true), what .. ": " .. said)
+			assert(code == 1 and said:find("corrupt", 1, true), what .. ": " .. said)
 			assert(not os.rename(data, data), what .. " left a directory")
 		end
 

@@ -132,7 +132,7 @@ describe("the port between nodes", function()
 		assert.equal(WELCOME, (answer_to(node, function(conn)
 			greet(conn, { name = follower, cluster = own, purpose = 2 })
 		end)))
-		node:wait_said("no server of this cluster")
+		node:wait_said("not a server of this cluster")
 
 		-- Nobody noticed.
 		c:leader():post("/v1/topics", { name = "after", partitions = 3 }, 201)

@@ -335,9 +335,9 @@ describe("policies", function()
 			local list = {}
 			for i = 1, 1000 do list[i] = s end
 			return list]]), 400)
-		assert.matches("more memory than a question may", r.error)
+		assert.matches("exceeded its memory limit", r.error)
 		r = try("placement", { topic = { name = "new", partitions = 1000000000000 } }, 400)
-		assert.matches("partitions: 1 to 108", r.error)
+		assert.matches("partitions: must be 1 to 108", r.error)
 	end)
 
 	harness.case("are paused and go on", { nodes = 1, alone = true }, function(c)

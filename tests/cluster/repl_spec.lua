@@ -118,7 +118,7 @@ describe("the REPL", function()
 			s:keys("C-c")
 			s:wait("stopped")
 			s:line("watch{ initial = true }")
-			s:wait("that is the state")
+			s:wait("initial state complete")
 			s:interrupt()
 			s:line("x + 3")
 			s:wait("44")
@@ -184,11 +184,11 @@ describe("the REPL", function()
 	-- What is typed first, by who comes from the shell.
 	harness.case("answers words of the command by what they are here", { nodes = 1, start = false }, function()
 		for typed, said in pairs {
-			["help"] = "\n  topics.create ", ["help topics"] = 'here a command is a call: help"topics"\n',
-			["topics list"] = "here a command is a call: topics.list()\n", ["quit"] = "^$", ["exit"] = "^$",
+			["help"] = "\n  topics.create ", ["help topics"] = 'use Lua syntax here: help"topics"\n',
+			["topics list"] = "use Lua syntax here: topics.list()\n", ["quit"] = "^$", ["exit"] = "^$",
 			["veena control pause drain \"disk swap\" --for-s 5"] = 'control.pause("drain", "disk swap", { for_s = 5 })\n',
-			["topics lsit"] = 'no command "topics lsit"; did you mean topics list', ["topics get"] = "NAME is missing",
-			["status"] = "^status(): what a node is", ["x = = 3"] = "^input:1: unexpected symbol",
+			["topics lsit"] = 'unknown command "topics lsit"; did you mean topics list', ["topics get"] = "NAME is missing",
+			["status"] = "^status(): Show a node's role", ["x = = 3"] = "^input:1: unexpected symbol",
 			["log = = 3"] = "^input:1: unexpected symbol",
 		} do
 			local text = shell(("printf '%%s\\n' '%s' 'print(1)' | %s repl"):format(typed, VEENA))
@@ -198,9 +198,9 @@ describe("the REPL", function()
 	end)
 
 	-- Asked for once, before anything else, and never shown; a wrong one is said to be that.
-	harness.case("asks for the password of --user", { nodes = 1, alone = true, auth = "open sesame" }, function(c)
+	harness.case("asks for the password for --user", { nodes = 1, alone = true, auth = "open sesame" }, function(c)
 		with_screen(c, 80, 24, function(s)
-			s:wait("password of admin:")
+			s:wait("password for admin:")
 			s:line("open sesame")
 			s:wait("\n>")
 			s:line("users()")
@@ -208,9 +208,9 @@ describe("the REPL", function()
 			-- That of a new user is asked for twice.
 			for _, again in ipairs { "slip", "new words" } do
 				s:line("users.create(\"ann\", { grant = \"observe\" })")
-				s:wait("password of ann:")
+				s:wait("password for ann:")
 				s:line("new words")
-				s:wait("once more:")
+				s:wait("repeat the password:")
 				s:line(again)
 				s:wait(again == "slip" and "the two passwords differ" or "created ann")
 				s:line("os.execute(\"clear\")")
@@ -220,7 +220,7 @@ describe("the REPL", function()
 			assert.is_nil(s:text():find("new words", 1, true))
 		end, "--user admin")
 		with_screen(c, 80, 24, function(s)
-			s:wait("password of admin:")
+			s:wait("password for admin:")
 			s:line("wrong")
 			s:wait("unauthenticated")
 		end, "--user admin topics list; sleep 30")
@@ -268,7 +268,7 @@ describe("the REPL", function()
 		file:write("return { plan = function() return {} end }")
 		file:close()
 		local said = shell(("%s --url %s repl < %s"):format(VEENA, url, path))
-		for _, words in ipairs { "nothing was changed\nrebalance is at version 1;", "mine\n3\nrebalance is the file's",
+		for _, words in ipairs { "nothing was changed\nrebalance is at version 1;", "mine\n3\nrolled rebalance back",
 			"partition   a/0\nstate       placed" } do
 			assert.is_truthy(said:find(words, 1, true), said)
 		end

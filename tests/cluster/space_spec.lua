@@ -156,7 +156,7 @@ if harness.scaled(false, true) then
 				conn:close()
 				assert.equal(503, refused.status, refused.body)
 				assert.equal("storage_full", refused.json.code)
-				assert.truthy(refused.json.error:find("the metadata store of n1", 1, true), refused.body)
+				assert.truthy(refused.json.error:find("the database of the leader n1", 1, true), refused.body)
 				assert.is_nil(refused.body:find("MDB", 1, true))
 				assert.is_true(metric(node, "veena_metastore_fsm_used_bytes") > 16 * MIB)
 				node:get("/v1/topics/t-1", 200)

@@ -104,7 +104,7 @@ static bool numbers_stay_apart(struct numbers *n, struct compat_result *out)
 		const bool same = by_value(&x[i - 1], &x[i]) == 0;
 		const int order = compare_as_lua(&x[i - 1], &x[i]);
 		if (same ? order != 0 : order >= 0) {
-			refuse(out, "the numbers %.*s and %.*s are too close to be told apart",
+			refuse(out, "the numbers %.*s and %.*s are too close to distinguish",
 			       (int)(x[i - 1].token.len < NUMBER_SHOWN ? x[i - 1].token.len : NUMBER_SHOWN),
 			       x[i - 1].token.p, (int)(x[i].token.len < NUMBER_SHOWN ? x[i].token.len : NUMBER_SHOWN),
 			       x[i].token.p);
@@ -164,9 +164,9 @@ static bool check_new(struct str text, struct arena *a, struct compat_result *ou
 	size_t pos;
 	struct err e;
 	if (text.len > COMPAT_BYTES_MAX)
-		refuse(out, "the document has %zu bytes, allowed are %u", text.len, COMPAT_BYTES_MAX);
+		refuse(out, "the document has %zu bytes; the maximum is %u", text.len, COMPAT_BYTES_MAX);
 	else if (json_check(text, COMPAT_DEPTH_MAX, a, &pos, &e) != 0)
-		refuse(out, "the document is not sound at byte %zu: %.180s", pos, e.msg);
+		refuse(out, "the document is invalid at byte %zu: %.180s", pos, e.msg);
 	else
 		return true;
 	return false;
@@ -203,9 +203,9 @@ static LUA_JUMPS int run_compatible(lua_State *L)
 	/* A forgotten `return` must not count as consent, nor as a refusal that a client takes for its document's
 	 * fault. */
 	if (!lua_isboolean(L, -2))
-		return luaL_error(L, "compatible: returns a %s, true or false is expected", luaL_typename(L, -2));
+		return luaL_error(L, "compatible: returned a %s; expected true or false", luaL_typename(L, -2));
 	if (!lua_isnil(L, -1) && lua_type(L, -1) != LUA_TSTRING)
-		return luaL_error(L, "compatible: the reason is a %s, a text is expected", luaL_typename(L, -1));
+		return luaL_error(L, "compatible: the reason is a %s; expected a string", luaL_typename(L, -1));
 	struct str reason = STR_LIT("");
 	if (lua_type(L, -1) == LUA_TSTRING)
 		reason.p = lua_tolstring(L, -1, &reason.len);
@@ -228,6 +228,6 @@ int compat_call(struct policy_set *ps, const struct sandbox_budget *budget, cons
 	const struct policy_call call = { POLICY_SCHEMA, budget, run_compatible, NULL, &run };
 	const int rc = policy_run(ps, &call, fault);
 	if (rc == 0 && !out->compatible && !out->reason[0])
-		snprintf(out->reason, sizeof(out->reason), "the schema policy refuses it and gives no reason");
+		snprintf(out->reason, sizeof(out->reason), "rejected by the schema policy, which gave no reason");
 	return rc;
 }

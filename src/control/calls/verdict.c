@@ -18,13 +18,13 @@ bool verdict_read(lua_State *L, int index, enum policy_kind kind)
 	const int type = lua_type(L, index);
 	if (kind == POLICY_DRAIN) {
 		if (type != LUA_TBOOLEAN && type != LUA_TNIL)
-			luaL_error(L, "finished: returns a %s, true or false is expected", luaL_typename(L, index));
+			luaL_error(L, "finished: returned a %s; expected true or false", luaL_typename(L, index));
 		return lua_toboolean(L, index);
 	}
 	if (type == LUA_TSTRING && strcmp(lua_tostring(L, index), "dead") == 0)
 		return true;
 	if (type != LUA_TNIL && !(type == LUA_TBOOLEAN && !lua_toboolean(L, index)))
-		luaL_error(L, "judge: returns a %s, \"dead\" or nil is expected", luaL_typename(L, index));
+		luaL_error(L, "judge: returned a %s; expected \"dead\" or nil", luaL_typename(L, index));
 	return false;
 }
 

@@ -20,7 +20,7 @@ static LUA_JUMPS int run_admit(lua_State *L)
 	lua_call(L, 2, 2);
 	/* A forgotten `return` must neither let everything pass nor refuse everything without a word. */
 	if (!lua_isboolean(L, -2))
-		return luaL_error(L, "admit: returns a %s, true or false is expected", luaL_typename(L, -2));
+		return luaL_error(L, "admit: returned a %s; expected true or false", luaL_typename(L, -2));
 	run->q->result = lua_toboolean(L, -2) ? SVC_POLICY_YES : SVC_POLICY_NO;
 	struct str reason = STR_LIT("");
 	if (lua_type(L, -1) == LUA_TSTRING)
@@ -54,7 +54,7 @@ uint64_t admission_turn(struct lane *l, struct queue *admissions, uint64_t now_m
 	if (queue_is_empty(admissions))
 		return UINT64_MAX;
 	if (atomic_load(&l->shared->leading) == 0) {
-		lane_fail_requests(admissions, "this node does not lead any more");
+		lane_fail_requests(admissions, "this node is no longer the leader");
 		return UINT64_MAX;
 	}
 	lane_watch_applied(l);

@@ -69,8 +69,8 @@ static const char *judge_voters(const struct passes *p, const struct view_server
 	                                                                        : NULL;
 	if (!*code)
 		return NULL;
-	return strcmp(*code, "below_min_voters") == 0 ? "fewer voters than min_voters would be left; add a server first"
-	                                              : "too few of the voters that would be left are alive";
+	return strcmp(*code, "below_min_voters") == 0 ? "fewer than min_voters voters would remain; add a server first"
+	                                              : "the remaining live voters would not form a quorum";
 }
 
 static void hand_over(struct passes *p, struct str id)
@@ -110,7 +110,7 @@ static bool step(struct passes *p, const struct verdict *v)
 	const struct view_server *s = server_of(p, v->member);
 	const char *code, *why;
 	if (!holds_nothing(p, v->member)) {
-		refuse(p, v->member, "member_holds", "partitions still name it");
+		refuse(p, v->member, "member_holds", "the member still has partitions assigned");
 		return false;
 	}
 	if (!s) {

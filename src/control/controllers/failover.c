@@ -73,7 +73,7 @@ static LUA_JUMPS int run_elect(lua_State *L)
 		cluster_view_push_assignment(L, run->view, e->name, e->partition);
 		lua_call(L, 2, 2);
 		if (lua_type(L, -2) != LUA_TSTRING && lua_type(L, -2) != LUA_TNIL)
-			luaL_error(L, "elect: returns a %s, a member id or nil is expected", luaL_typename(L, -2));
+			luaL_error(L, "elect: returned a %s; expected a member id or nil", luaL_typename(L, -2));
 		e->leader = lua_copy_text(L, -2, run->arena, LUA_NAME_READ);
 		e->reason = lua_copy_text(L, -1, run->arena, PLAN_REASON_MAX);
 		count_leader(run->view, e->leader);
@@ -155,7 +155,7 @@ static bool decide(struct passes *p, const struct election *e, struct cmd_leader
 		.reason = e->reason,
 	};
 	if (e->leader.len == 0) {
-		out->reason = STR_LIT("the leader is dead and no living copy is in sync");
+		out->reason = STR_LIT("the leader is dead and no live replica is in sync");
 		return e->owner_dead && !somebody_may(p, e);
 	}
 	return may_lead(p, e, e->leader);

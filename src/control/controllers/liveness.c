@@ -130,11 +130,10 @@ static void keep_quorum(struct passes *p, struct verdict *all, size_t count)
 	lane_count_intents(p->lane.shared, POLICY_LIVENESS, SVC_INTENT_REFUSED, taken_back);
 	const bool refused = taken_back > 0;
 	if (refused && !p->dead_refused)
-		log_error(
-		    "dead.refused",
-		    "voters=%zu code=no_healthy_majority; too few voters would be left alive, so none is marked dead: "
-		    "look whether their heartbeats reach this leader",
-		    taken_back);
+		log_error("dead.refused",
+		          "voters=%zu code=no_healthy_majority; not marking these voters dead, because no quorum would "
+		          "remain; check that their heartbeats reach this leader",
+		          taken_back);
 	else if (!refused && p->dead_refused)
 		log_info("dead.refused_no_more", "term=%llu", (unsigned long long)p->term);
 	p->dead_refused = refused;
@@ -174,7 +173,7 @@ static void mark_those_that_left(struct passes *p)
 	for (size_t i = 0; i < v->members->count && p->outstanding < PASS_PROPOSALS_MAX; i++) {
 		const struct verdict gone = { .member = v->members->rows[i].id,
 			                      .yes = true,
-			                      .reason = STR_LIT("it left the Raft configuration") };
+			                      .reason = STR_LIT("the server left the Raft configuration") };
 		if (has_left(v, &v->members->rows[i]) && find(p, gone.member) && !mark_dead(p, &gone))
 			return;
 	}

@@ -98,7 +98,7 @@ static void say_blocked(struct passes *p, const struct fsm_place *at, const stru
 	p->blocked_said[p->blocked_next++ % BLOCKED_SAID_MAX] = o->move_id;
 	log_error("move.blocked",
 	          "topic=" STR_FMT " partition=%u from=" STR_FMT " to=" STR_FMT
-	          " reason=%s; GET /v1/cluster/moves?detail names the way out",
+	          " reason=%s; see GET /v1/cluster/moves?detail for the remedy",
 	          STR_ARG(at->topic), at->partition, STR_ARG(o->owner), STR_ARG(o->target), reason);
 }
 

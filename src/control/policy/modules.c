@@ -44,8 +44,9 @@ static bool read_module(DIR *d, const char *file, struct buf *out)
 	const bool read = fd >= 0 && fstat(fd, &st) == 0 && S_ISREG(st.st_mode) &&
 	                  st.st_size <= (off_t)SANDBOX_SOURCE_MAX && policy_read_file(fd, st.st_size, out);
 	if (!read)
-		log_error("policy.module_unreadable", "file=lib/%s allowed=%u; policies that require it fail", file,
-		          SANDBOX_SOURCE_MAX);
+		log_error("policy.module_unreadable",
+		          "file=lib/%s allowed=%u; the module is too large, and policies that require it will fail",
+		          file, SANDBOX_SOURCE_MAX);
 	if (fd >= 0)
 		close(fd);
 	return read;
@@ -63,7 +64,7 @@ static struct str_map read_all(DIR *d, struct arena *a)
 		if (!is_module(e->d_name, &name))
 			continue;
 		if (n == POLICY_MODULES_MAX) {
-			log_error("policy.too_many_modules", "allowed=%d; the rest of lib/ is not there for policies",
+			log_error("policy.too_many_modules", "allowed=%d; too many modules, ignoring the rest of lib/",
 			          POLICY_MODULES_MAX);
 			break;
 		}

@@ -106,7 +106,7 @@ void spec_check_fields(lua_State *L, int index, const char *what, const char *co
 void spec_add_command(lua_State *L, struct spec_cluster *c, enum command_type type, const void *payload)
 {
 	if (c->entry_count == ENTRIES_MAX)
-		luaL_error(L, "a cluster of a spec takes at most %d records", ENTRIES_MAX);
+		luaL_error(L, "a test cluster can have at most %d records", ENTRIES_MAX);
 	entry_builder_clear(&c->builder);
 	entry_builder_add(&c->builder, type, payload);
 	const struct entry_header h = { .actor = STR_LIT("spec"), .origin = STR_LIT("spec") };
@@ -127,11 +127,12 @@ void spec_open_store(lua_State *L, struct spec_cluster *c, struct spec_cluster *
 	if (from && from->is_borrowed)
 		store_get_space(fsm_store(from->fsm), &space);
 	if (space.used_bytes > SPEC_COPY_MAX)
-		luaL_error(L, "the state has %I bytes: too many to copy and change", (LUAI_UACINT)space.used_bytes);
+		luaL_error(L, "the state is too large to copy for a trial run (%I bytes)",
+		           (LUAI_UACINT)space.used_bytes);
 	c->path = mem_strdup(arena_printf(&c->arena, "%s/veena-spec-XXXXXX", dir && *dir ? dir : "/tmp"));
 	const int fd = mkstemp(c->path);
 	if (fd < 0)
-		luaL_error(L, "no temporary file at %s", c->path);
+		luaL_error(L, "cannot create a temporary file at %s", c->path);
 	struct err e;
 	const int rc = from ? store_copy(fsm_store(from->fsm), fd, &e) : 0;
 	close(fd);
@@ -201,7 +202,7 @@ void spec_push_view(lua_State *L, struct spec_cluster *c, int box)
 struct spec_cluster *spec_check_cluster(lua_State *L, int arg)
 {
 	if (!cluster_view_at(L, arg) || lua_getiuservalue(L, arg, 1) != LUA_TUSERDATA)
-		luaL_error(L, "argument %d is a cluster made by veena.cluster{...}", arg);
+		luaL_error(L, "argument %d must be a cluster from veena.cluster{...}", arg);
 	struct spec_cluster **box = luaL_checkudata(L, -1, CLUSTER_TYPE);
 	lua_pop(L, 1); /* the view at `arg` keeps it alive */
 	return *box;

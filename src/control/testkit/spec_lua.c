@@ -59,7 +59,7 @@ static LUA_JUMPS int shipped(lua_State *L)
 	enum policy_kind kind;
 	const char *name = luaL_checkstring(L, 1);
 	if (!policy_kind_find(str_of(name), &kind) || !policy_shipped(kind).p)
-		return luaL_error(L, "no shipped policy '%s'", name);
+		return luaL_error(L, "no built-in policy '%s'", name);
 	lua_settop(L, 2);
 	lua_pushcfunction(L, spec_policy_new);
 	lua_createtable(L, 0, 2);

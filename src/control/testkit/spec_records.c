@@ -223,9 +223,9 @@ static LUA_JUMPS void read_copies(lua_State *L, struct spec_cluster *c, int inde
 		const int list = lua_gettop(L);
 		for (; lua_rawgeti(L, list, (lua_Integer)out->count + 1) != LUA_TNIL; out->count++) {
 			luaL_checktype(L, -1, LUA_TTABLE);
-			spec_check_fields(L, lua_gettop(L), "a copy", names);
+			spec_check_fields(L, lua_gettop(L), "a replica", names);
 			if (out->count == FSM_REPLICAS_MAX)
-				luaL_error(L, "a partition has at most %d copies", FSM_REPLICAS_MAX);
+				luaL_error(L, "a partition can have at most %d replicas", FSM_REPLICAS_MAX);
 			const bool coming = field_flag(L, list + 1, "coming", false);
 			out->items[out->count] = (struct fsm_replica){
 				.id = field_text(L, c, list + 1, "id", ""),
@@ -260,7 +260,7 @@ static LUA_JUMPS void add_copies(lua_State *L, struct spec_cluster *c, const str
 	size_t n = 0;
 	put_owner_first(set, a->owner_id);
 	if (a->owner_id.len && !str_eq(set->items[0].id, a->owner_id))
-		luaL_error(L, "the owner of %s/%d has no copy", a->topic.p, (int)a->partition);
+		luaL_error(L, "the owner of %s/%d is not one of its replicas", a->topic.p, (int)a->partition);
 	for (size_t i = 0; i < set->count; i++) {
 		if (!set->items[i].coming && set->items[i].replaces.len == 0)
 			ids[n++] = set->items[i].id;
@@ -370,7 +370,7 @@ LUA_JUMPS void spec_each(lua_State *L, struct spec_cluster *c, int table, const 
 		}
 		if (lua_next(L, list)) { /* the nil that ended the loop is the first key */
 			if (!lua_isinteger(L, -2))
-				luaL_error(L, "'%s' is a list", name);
+				luaL_error(L, "'%s' must be a list", name);
 		}
 		lua_settop(L, list);
 	}
@@ -386,7 +386,7 @@ static LUA_JUMPS void read_settings(lua_State *L, struct spec_cluster *c)
 			const char *key = luaL_checkstring(L, -2);
 			enum fsm_setting s;
 			if (!fsm_setting_find(str_of(key), &s))
-				luaL_error(L, "no setting '%s'", key);
+				luaL_error(L, "unknown setting '%s'", key);
 			c->view.settings[s] = luaL_checkinteger(L, -1);
 		}
 	}

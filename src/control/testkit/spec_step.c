@@ -45,7 +45,7 @@ static LUA_JUMPS struct spec_cluster *begin(lua_State *L, struct spec_cluster **
 	if (!in_place)
 		return push_copy(L, *from);
 	if ((*from)->is_borrowed)
-		luaL_error(L, "a node's own state is not changed");
+		luaL_error(L, "cannot modify a node's live state");
 	(*from)->follows = true;
 	lua_pushvalue(L, STEP_FROM);
 	spec_drop_entries(*from); /* of a step that was refused */
@@ -160,7 +160,7 @@ static LUA_JUMPS void apply_member(lua_State *L, struct spec_cluster *c, struct 
 	else if (flag_of(L, "remove"))
 		spec_add_command(L, c, CMD_MEMBER_REMOVE_IF, &(struct cmd_member_at){ member, (int64_t)c->view.now_s });
 	else
-		luaL_error(L, "apply: an intent about a member says dead or remove");
+		luaL_error(L, "apply: a member intent must set dead or remove");
 }
 
 /* c:apply(intents) */
@@ -217,7 +217,7 @@ static LUA_JUMPS void step_member(lua_State *L, struct spec_cluster *c, struct s
 	struct member m;
 	if (fsm_get_member_record(from->view.txn, id, &record) != 0 ||
 	    record_read_json(&member_type, record, &c->arena, &m, NULL, NULL) != 0)
-		luaL_error(L, "after: the member '%s' does not read", id.p);
+		luaL_error(L, "after: cannot decode member '%s'", id.p);
 	if (is_listed(L, "dead", id)) {
 		spec_add_command(L, c, CMD_MEMBER_DEAD, &(struct cmd_name){ m.id });
 	} else if ((is_listed(L, "alive", id) || str_is(m.status, MEMBER_ALIVE)) && !is_listed(L, "silent", id)) {

@@ -58,7 +58,7 @@ static LUA_JUMPS void push_unplaced(lua_State *L, const struct cluster_view *v, 
 	struct fsm_topic t;
 	push_new_list(L);
 	if (fsm_get_topic(v->txn, topic, &t) != 0)
-		luaL_error(L, "the cluster has no topic '%s': give partitions", topic.p);
+		luaL_error(L, "the cluster has no topic '%s'; specify partitions", topic.p);
 	lua_Integer n = 0;
 	for (uint32_t p = 0; p < t.partition_count; p++) {
 		struct fsm_owner o;
@@ -124,7 +124,7 @@ static LUA_JUMPS void read_partitions(lua_State *L, struct arena *a, struct plac
 		lua_rawgeti(L, -1, (lua_Integer)i + 1);
 		const lua_Integer p = lua_isinteger(L, -1) ? lua_tointeger(L, -1) : -1;
 		if (p < 0 || p > UINT32_MAX)
-			luaL_error(L, "partitions: %s is no index of a partition", luaL_tolstring(L, -1, NULL));
+			luaL_error(L, "partitions: %s is not a valid partition number", luaL_tolstring(L, -1, NULL));
 		partitions[i] = (uint32_t)p;
 		lua_pop(L, 1);
 	}
@@ -253,7 +253,7 @@ static LUA_JUMPS void push_partition(lua_State *L, const struct cluster_view *v,
 	uint64_t p = 0;
 	if (!slash || !u64_parse((struct str){ slash + 1, name.len - (size_t)(slash + 1 - name.p) }, &p) ||
 	    p > UINT32_MAX)
-		luaL_error(L, "try: the assignment '%s' is no TOPIC/PARTITION", name.p);
+		luaL_error(L, "try: invalid assignment '%s'; expected TOPIC/PARTITION", name.p);
 	cluster_view_push_assignment(L, v, (struct str){ name.p, (size_t)(slash - name.p) }, (uint32_t)p);
 }
 
@@ -430,7 +430,7 @@ static LUA_JUMPS void try_admit(lua_State *L, struct spec_cluster *c)
 	lua_call(L, 2, 2);
 	lua_replace(L, TRY_REASON);
 	if (!lua_isboolean(L, -1)) {
-		lua_pushfstring(L, "admit: returns a %s, true or false is expected", luaL_typename(L, -1));
+		lua_pushfstring(L, "admit: returned a %s; expected true or false", luaL_typename(L, -1));
 		spec_raise_answer(L);
 	}
 	if (lua_toboolean(L, -1))
@@ -454,7 +454,7 @@ static LUA_JUMPS enum policy_kind choose(lua_State *L)
 {
 	enum policy_kind kind = POLICY_KIND_COUNT;
 	if (lua_getfield(L, TRY_ARGS, "kind") == LUA_TSTRING && !policy_kind_find(str_of(lua_tostring(L, -1)), &kind))
-		luaL_error(L, "there is no kind of policy '%s'", lua_tostring(L, -1));
+		luaL_error(L, "unknown policy kind '%s'", lua_tostring(L, -1));
 	lua_pop(L, 1);
 	for (enum policy_kind k = 0; k < POLICY_KIND_COUNT; k++) {
 		if ((kind == POLICY_KIND_COUNT || kind == k) &&
@@ -495,7 +495,7 @@ int spec_try(lua_State *L)
 	lua_pushnil(L);
 	const enum policy_kind kind = choose(L);
 	if (kind == POLICY_KIND_COUNT)
-		return luaL_error(L, "%s has none of the functions of a policy", p->chunk);
+		return luaL_error(L, "%s defines no policy function", p->chunk);
 	trials[kind](L, c);
 	lua_createtable(L, 0, 6);
 	lua_pushvalue(L, TRY_INTENTS);

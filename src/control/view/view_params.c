@@ -56,9 +56,9 @@ void cluster_view_load_policy(lua_State *L, const char *chunk, struct str source
 	sandbox_push_chunk(L, chunk, source);
 	const int policy = lua_gettop(L);
 	if (lua_isnil(L, policy))
-		luaL_error(L, "%s: returns nothing; a policy ends with `return` and its table of functions", chunk);
+		luaL_error(L, "%s: returned nothing; a policy must return a table of functions", chunk);
 	if (!lua_istable(L, policy))
-		luaL_error(L, "%s: returns a %s, a policy returns a table of functions", chunk,
+		luaL_error(L, "%s: returned a %s; a policy must return a table of functions", chunk,
 		           luaL_typename(L, policy));
 	if (overrides.len > 0)
 		apply_overrides(L, policy, chunk, overrides);

@@ -142,7 +142,7 @@ static LUA_JUMPS struct str topic_id_of(lua_State *L, const struct cluster_view 
 	struct topic record;
 	struct err e;
 	if (record_read_json(&topic_type, t->record, v->scratch, &record, NULL, &e) != 0)
-		luaL_error(L, "the stored topic does not read: %s", e.msg);
+		luaL_error(L, "cannot decode the stored topic: %s", e.msg);
 	return record.id.p ? record.id : STR_LIT("");
 }
 

@@ -62,9 +62,9 @@ static bool fail_query(struct svc_answer *a, enum http_query_fault fault, struct
 	shown(name, sizeof(name), bad);
 	switch (fault) {
 	case HTTP_QUERY_NAMELESS: return http_call_bad_param(a, name, "a query parameter has a value and no name");
-	case HTTP_QUERY_TWICE: return http_call_bad_param(a, name, "the query parameter '%s' stands twice", name);
+	case HTTP_QUERY_TWICE: return http_call_bad_param(a, name, "the query parameter '%s' is given twice", name);
 	case HTTP_QUERY_TOO_MANY:
-		return http_call_bad_param(a, name, "the query has more than %d parameters; '%s' is one too many",
+		return http_call_bad_param(a, name, "the query has more than %d parameters, starting at '%s'",
 		                           HTTP_PARAMS_MAX, name);
 	case HTTP_QUERY_ENCODING:
 	case HTTP_QUERY_FINE: break;
@@ -84,7 +84,7 @@ static bool check_params(struct http_call *c, struct str query, struct svc_answe
 	for (size_t i = 0; i < c->param_count; i++) {
 		if (!accepts(&c->match, c->params[i].key)) {
 			shown(name, sizeof(name), c->params[i].key);
-			return http_call_bad_param(a, name, "this path does not take the query parameter '%s'", name);
+			return http_call_bad_param(a, name, "this path does not accept the query parameter '%s'", name);
 		}
 	}
 	return true;
@@ -97,13 +97,13 @@ static bool read_freshness(struct http_call *c, struct svc_answer *a)
 	struct str age = http_call_param(c, "max_age_ms");
 
 	if (index.p && !u64_parse(index, &c->rq.min_index))
-		return http_call_bad_param(a, "min_index", "min_index is a log index, a number without sign");
+		return http_call_bad_param(a, "min_index", "min_index must be a non-negative integer");
 	const bool at_leader = consistency.p && str_is(consistency, "leader");
 
 	if (consistency.p && !at_leader && !str_is(consistency, "strong") && !str_is(consistency, "local"))
-		return http_call_bad_param(a, "consistency", "consistency is strong, leader or local");
+		return http_call_bad_param(a, "consistency", "consistency must be strong, leader or local");
 	if (age.p && !u64_parse(age, &c->rq.max_age_ms))
-		return http_call_bad_param(a, "max_age_ms", "max_age_ms is a number of milliseconds without sign");
+		return http_call_bad_param(a, "max_age_ms", "max_age_ms must be a non-negative integer");
 	c->asks_leader |= at_leader;
 	c->rq.strong = consistency.p && str_is(consistency, "strong");
 	c->rq.has_max_age = age.p != NULL;
@@ -139,13 +139,13 @@ static bool read_value(struct http_call *c, const struct svc_param *p, struct st
 		return true;
 	case SVC_PARAM_FLAG:
 		if (!str_is(v, "true") && !str_is(v, "false") && !(p->bare && v.len == 0))
-			return http_call_bad_param(a, p->name, "%s is true or false", p->name);
+			return http_call_bad_param(a, p->name, "%s must be true or false", p->name);
 		store(c, p->offset, &(bool){ str_is(v, "false") == p->negate }, sizeof(bool));
 		return true;
 	case SVC_PARAM_PAIR:
 		eq = v.len ? memchr(v.p, '=', v.len) : NULL;
 		if (!eq || eq == v.p)
-			return http_call_bad_param(a, p->name, "%s is KEY=VALUE", p->name);
+			return http_call_bad_param(a, p->name, "%s must be KEY=VALUE", p->name);
 		store(c, p->offset, &(struct str){ v.p, (size_t)(eq - v.p) }, sizeof(v));
 		store(c, p->second, &(struct str){ eq + 1, (size_t)(v.p + v.len - eq - 1) }, sizeof(v));
 		return true;

@@ -11,8 +11,8 @@ static bool read_domain(struct http_call *c, struct str word, struct svc_answer 
 		}
 	}
 	return http_call_bad_param(a, "domains",
-	                           "domains is a list with commas of: topics, schemas, assignments, members, servers, "
-	                           "remotes, policies, control, settings, users");
+	                           "domains must be a comma-separated list of: topics, schemas, assignments, members, "
+	                           "servers, remotes, policies, control, settings, users");
 }
 
 static bool read_domains(struct http_call *c, struct svc_answer *a)
@@ -36,13 +36,13 @@ static bool read_since(struct http_call *c, struct svc_answer *a)
 	struct str since = http_call_param(c, "since");
 
 	if (since.p && c->rq.initial)
-		return http_call_bad_param(a, "since", "since and initial exclude each other");
+		return http_call_bad_param(a, "since", "since and initial cannot be used together");
 	if (c->fields[HTTP_FIELD_LAST_EVENT_ID].len > 0) {
 		since = c->fields[HTTP_FIELD_LAST_EVENT_ID];
 		c->rq.initial = false;
 	}
 	if (since.p && !u64_parse(since, &c->rq.since))
-		return http_call_bad_param(a, "since", "since is a log index, a number without sign");
+		return http_call_bad_param(a, "since", "since must be a log index (a non-negative integer)");
 	c->rq.has_since = since.p != NULL;
 	c->rq.min_index = c->rq.has_since ? c->rq.since : 0;
 	return true;

@@ -20,13 +20,12 @@ const char *const http_watch_end_words[HTTP_WATCH_ENDS] = {
 
 static const char *const end_texts[HTTP_WATCH_ENDS] = {
 	[HTTP_WATCH_END_CLIENT] = "",
-	[HTTP_WATCH_END_COMPACTED] =
-	    "the changes that come next are no longer kept here; list again, or use initial=true",
-	[HTTP_WATCH_END_SLOW] = "more than 4 MiB were not read; go on from the last index, and read faster",
-	[HTTP_WATCH_END_STALE] = "this node has had no contact with a leader for 5 s; go on at another node",
-	[HTTP_WATCH_END_FORBIDDEN] = "the right to see this was taken away",
-	[HTTP_WATCH_END_STOPPED] = "this node stopped applying; go on at another node",
-	[HTTP_WATCH_END_NOT_READY] = "this node goes down, or cannot read its replica; go on at another node",
+	[HTTP_WATCH_END_COMPACTED] = "the next changes have been compacted; list again, or use initial=true",
+	[HTTP_WATCH_END_SLOW] = "the client fell more than 4 MiB behind; resume from the last index and read faster",
+	[HTTP_WATCH_END_STALE] = "this node has had no contact with a leader for 5 s; resume at another node",
+	[HTTP_WATCH_END_FORBIDDEN] = "permission for this watch was revoked",
+	[HTTP_WATCH_END_STOPPED] = "this node stopped applying; resume at another node",
+	[HTTP_WATCH_END_NOT_READY] = "this node is shutting down or cannot read its replica; resume at another node",
 };
 
 /* ---- ends ---- */
@@ -365,7 +364,7 @@ bool http_watch_has_room(const struct http_thread *t, struct svc_answer *a)
 
 	if (t->watch.count < max - max / 8)
 		return true;
-	svc_fail(a, 503, "overloaded", NULL, "this node has as many watchers as it takes; go to another node");
+	svc_fail(a, 503, "overloaded", NULL, "too many watchers on this node; try another node");
 	return false;
 }
 

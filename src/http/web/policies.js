@@ -12,18 +12,18 @@ function origin(policy) {
 }
 
 function decided(decision) {
-  if (!decision) return "nothing decided lately";
+  if (!decision) return "no recent decisions";
   const did = decision.intents.length ? plural(decision.intents.length, "intent") : "nothing to do";
   return `${since(decision.at)}: ${did}${decision.reason ? `, ${decision.reason}` : ""}`;
 }
 
 // known: { kinds, policies, control, decisions }, decisions the newest last; null: nobody leads, and nobody decides.
 export function policies(known) {
-  if (!known) return h("p", { class: "fine" }, "Only a leader knows");
+  if (!known) return h("p", { class: "fine" }, "Unavailable without a leader");
   return h("ul", {}, known.kinds.map((kind) => {
     const policy = known.policies.find((one) => one.kind === kind);
     const paused = known.control.find((one) => one.kind === kind && one.paused);
-    const fault = policy?.fault && `${policy.state === "fallback" ? "another stands in, this fails" : "fails"}: ${policy.fault.message}`;
+    const fault = policy?.fault && `${policy.state === "fallback" ? "failed, using the fallback" : "failed"}: ${policy.fault.message}`;
     return h("li", { class: fault ? "dead" : paused ? "draining" : null },
       h("span", { class: "id" }, kind),
       h("span", { class: "role" }, origin(policy)),
@@ -35,8 +35,8 @@ export function policies(known) {
 // ---- the editor ----
 
 // Prompts for the subject of a trial run, by the field of the request.
-const PROMPTS = { topic: "a topic; empty: a sample", member: "a member", assignment: "TOPIC/PARTITION", new: "the new schema, JSON" };
-const EMPTY = "-- No policy of this kind is in force.\n";
+const PROMPTS = { topic: "a topic (optional)", member: "a member", assignment: "TOPIC/PARTITION", new: "the new schema, JSON" };
+const EMPTY = "-- No policy of this kind is active.\n";
 
 const element = (name) => document.getElementById(`editor-${name}`);
 const pathOf = (kind) => `/v1/policies/${kind}`;
@@ -91,7 +91,7 @@ async function push() {
   const note = encodeURIComponent(element("note").value);
   const answer = await exchange("PUT", `${pathOf(edited.kind)}?note=${note}`, element("source").value, headers);
   edited.etag = (await exchange("GET", pathOf(edited.kind))).headers.get("ETag");
-  say(`In force on all servers as version ${answer.value.policies[0].version}.`);
+  say(`Active on all servers as version ${answer.value.policies[0].version}.`);
 }
 
 const actions = { try: tryIt, push, close: () => document.getElementById("editor").close() };

@@ -268,7 +268,7 @@ static void fail_throttled(struct svc *s, uint32_t retry_s, struct svc_answer *a
 
 static void fail_busy(struct svc_answer *a)
 {
-	svc_fail_write(a, 503, "overloaded", "none", 0, "too many logins wait to be verified; try again");
+	svc_fail_write(a, 503, "overloaded", "none", 0, "too many logins are waiting for verification; try again");
 }
 
 static void fail_not_ready(struct svc_answer *a, const char *why)
@@ -329,7 +329,7 @@ static int begin_read(struct svc *s, struct store_txn **txn, struct svc_answer *
 	struct err e = { 0 };
 
 	if (!svc_node_status(s, NULL)->configured) {
-		fail_not_ready(a, "this node is not part of a cluster yet: it holds no Raft configuration");
+		fail_not_ready(a, "this node is not part of a cluster yet: it has no Raft configuration");
 		return ERR_BUSY;
 	}
 	if (fsm_read(&s->reader, txn, &e) != 0) {
@@ -349,11 +349,11 @@ static int find_user(struct svc *s, struct str name, struct auth_user **out, str
 	rc = auth_get_user(s, txn, name, out);
 	/* A replica without users cannot know anybody; a client shall not take that for a wrong password. */
 	if (rc == ERR_NOTFOUND && fsm_domain_version(s->shared->fsm, FSM_DOMAIN_USERS) == 0)
-		fail_not_ready(a, "there are no users yet: the leader makes the first one");
+		fail_not_ready(a, "the leader has not created the admin user yet; try again");
 	else if (rc == ERR_NOTFOUND)
 		fail_credentials(a);
 	else if (rc != 0)
-		fail_not_ready(a, "this node cannot read its replica; ask another node");
+		fail_not_ready(a, "this node cannot read its replica; try another node");
 	return rc;
 }
 
@@ -554,7 +554,7 @@ int auth_check(struct svc *s, struct store_txn *txn, const struct svc_request *r
 	if (!*may)
 		svc_fail(a, 403, "forbidden", NULL,
 		         rq->grant == SVC_GRANT_ADMIN ? "admin privileges required"
-		                                      : "reading this needs the grant observe, member or admin");
+		                                      : "this request requires the observe, member or admin grant");
 	return 0;
 }
 
@@ -567,7 +567,7 @@ bool svc_task_authorize(struct svc_task *t, struct svc_answer *a)
 	bool may = false;
 
 	if (fsm_read(&s->reader, &txn, &e) != 0 || auth_check(s, txn, &t->rq, &rights, &may, a) != 0) {
-		fail_not_ready(a, "this node cannot read its replica; ask another node");
+		fail_not_ready(a, "this node cannot read its replica; try another node");
 		return false;
 	}
 	if (!may)

@@ -103,10 +103,10 @@ static void plan(struct svc_task *t)
 		.actor = str_of(t->rq.principal.name),
 		.request_id = str_of(t->rq.origin),
 	};
-	x->warning =
-	    w->plan.topic.retention_ms != 0 && w->plan.topic.retention_ms < RETENTION_WARN_MS
-		? "the parent keeps its records for less than 72 hours: a remote that is away longer loses some"
-		: NULL;
+	x->warning = w->plan.topic.retention_ms != 0 && w->plan.topic.retention_ms < RETENTION_WARN_MS
+	                 ? "the parent's retention is less than 72 hours; a remote outage longer than the retention "
+	                   "loses records"
+	                 : NULL;
 }
 
 /* The stub as it will be. */
@@ -264,8 +264,9 @@ static bool skip_parse(struct svc_task *t, struct svc_answer *a)
 	if (!svc_remotes_allowed(t->svc, a) || !svc_write_read_body(t, &child_skip_type, b, a))
 		return false;
 	if (!b->partition.set || b->partition.value < 0)
-		return refuse_field(a, "partition", "is required and not negative");
-	return (b->offset.set && b->offset.value >= 0) || refuse_field(a, "offset", "is required and not negative");
+		return refuse_field(a, "partition", "is required and must not be negative");
+	return (b->offset.set && b->offset.value >= 0) ||
+	       refuse_field(a, "offset", "is required and must not be negative");
 }
 
 /* What the request changes, in the task's arena. */

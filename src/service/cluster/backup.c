@@ -33,7 +33,7 @@ static int hash_end(EVP_MD_CTX *h, char out[BACKUP_TRAILER_BYTES + 1], struct er
 	unsigned len = 0;
 
 	if (EVP_DigestFinal_ex(h, sum, &len) != 1 || len * 2 != BACKUP_HASH_HEX)
-		return err_set(e, ERR_SYSTEM, "OpenSSL does not compute SHA-256");
+		return err_set(e, ERR_SYSTEM, "OpenSSL cannot initialise SHA-256");
 	int n = snprintf(out, BACKUP_TRAILER_BYTES + 1, "sha256:");
 
 	for (unsigned i = 0; i < len; i++)
@@ -95,7 +95,7 @@ static int open_file(struct svc_backup *b, struct err *e)
 	int rc = snapfiles_list(b->data_dir, &files, e);
 
 	if (rc == 0)
-		rc = err_set(e, ERR_NOTFOUND, "the snapshot of index %" PRIu64 " is gone", b->index);
+		rc = err_set(e, ERR_NOTFOUND, "the snapshot at index %" PRIu64 " no longer exists", b->index);
 	for (size_t i = 0; rc && i < files.count && files.v[i].index >= b->index; i++)
 		rc = open_named(b, &files.v[i], e);
 	snapfiles_fini(&files);
@@ -112,7 +112,9 @@ static int read_piece(struct svc_backup *b, struct err *e)
 		return rc;
 	b->len = want;
 	b->at += b->len;
-	return EVP_DigestUpdate(b->hash, b->piece, b->len) == 1 ? 0 : err_set(e, ERR_SYSTEM, "OpenSSL does not hash");
+	return EVP_DigestUpdate(b->hash, b->piece, b->len) == 1
+	           ? 0
+	           : err_set(e, ERR_SYSTEM, "OpenSSL failed to compute the hash");
 }
 
 static int read_next(struct svc_backup *b, struct err *e)
@@ -210,8 +212,7 @@ static void on_opened(struct svc_task *t, enum svc_wake why)
 		a.index = a.backup->index;
 		a.content_type = "application/octet-stream";
 	} else {
-		svc_fail(&a, 503, "snapshot_failed", NULL,
-		         "the snapshot cannot be read; the log of this node says why");
+		svc_fail(&a, 503, "snapshot_failed", NULL, "cannot read the snapshot; see this node's log");
 		svc_backup_free(a.backup);
 		a.backup = NULL;
 	}
@@ -256,7 +257,7 @@ static int hash_file(int fd, const char *path, uint64_t len, backup_tick tick, E
 		if (n <= 0)
 			rc = err_set_errno(e, ERR_IO, n < 0 ? errno : EIO, "could not read %s", path);
 		else if (EVP_DigestUpdate(h, bytes, (size_t)n) != 1)
-			rc = err_set(e, ERR_SYSTEM, "OpenSSL does not hash");
+			rc = err_set(e, ERR_SYSTEM, "OpenSSL failed to compute the hash");
 		at += n > 0 ? (uint64_t)n : 0;
 		if (rc == 0 && tick)
 			rc = tick(at, len, e);
@@ -270,7 +271,8 @@ static int compare_hash(int fd, const char *path, uint64_t len, backup_tick tick
 {
 	char said[BACKUP_TRAILER_BYTES + 1] = "", is[BACKUP_TRAILER_BYTES + 1] = "";
 	EVP_MD_CTX *h = hash_new();
-	int rc = h ? hash_file(fd, path, len, tick, h, e) : err_set(e, ERR_SYSTEM, "OpenSSL does not hash");
+	int rc =
+	    h ? hash_file(fd, path, len, tick, h, e) : err_set(e, ERR_SYSTEM, "OpenSSL failed to compute the hash");
 
 	if (rc == 0)
 		rc = hash_end(h, is, e);
@@ -282,7 +284,7 @@ static int compare_hash(int fd, const char *path, uint64_t len, backup_tick tick
 	snprintf(hash, BACKUP_HASH_HEX + 1, "%.*s", BACKUP_HASH_HEX, is + strlen("sha256:"));
 	if (memcmp(said, is, BACKUP_TRAILER_BYTES) == 0)
 		return 0;
-	return err_set(e, ERR_CORRUPT, "%s: damaged: its SHA-256 is %s, when it was made it was another", path, hash);
+	return err_set(e, ERR_CORRUPT, "%s: corrupt: its SHA-256 %s does not match the stored checksum", path, hash);
 }
 
 int backup_verify(const char *path, backup_tick tick, struct snapfile_info *out, char hash[BACKUP_HASH_HEX + 1],
@@ -292,7 +294,8 @@ int backup_verify(const char *path, backup_tick tick, struct snapfile_info *out,
 	const int rc = snapfile_read_inner(path, BACKUP_TRAILER_BYTES, out, &why);
 
 	if (rc == ERR_CORRUPT)
-		return err_set(e, rc, "%s: no whole backup: damaged, cut short, or another kind of file", path);
+		return err_set(e, rc, "%s: not a valid backup; the file is corrupt, truncated or of another type",
+		               path);
 	if (rc)
 		return err_set(e, rc, "%s", why.msg);
 	const int fd = open(path, O_RDONLY | O_CLOEXEC);

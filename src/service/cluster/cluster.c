@@ -57,19 +57,18 @@ static void fail_asked(struct svc_task *t, int code)
 	case ERR_FULL:
 	case ERR_BUSY:
 		fail_503(t, "overloaded", "none",
-		         "other changes of the configuration are under way; nothing was done, try again");
+		         "another membership change is in progress; nothing was done, try again");
 		return;
 	case ERR_STOPPED:
-		fail_503(t, "stopped", "none", "this node stopped applying; nothing was done, ask another node");
+		fail_503(t, "stopped", "none", "this node stopped applying; nothing was done, try another node");
 		return;
 	case ERR_TIMEOUT:
 		fail_503(t, "no_leader", "none",
-		         "no majority confirmed that this node leads; nothing was done, try again");
+		         "no quorum confirmed this node's leadership; nothing was done, try again");
 		return;
 	default:
-		fail_503(
-		    t, "outcome_unknown", "unknown",
-		    "leadership was lost while the change was under way; look at the servers before you repeat it");
+		fail_503(t, "outcome_unknown", "unknown",
+		         "leadership was lost during the change; check the server list before you retry");
 		return;
 	}
 }
@@ -228,11 +227,11 @@ static void refuse_transfer(struct svc_task *t, enum raft_heir why)
 	case RAFT_HEIR_NOT_LEADER: break;
 	case RAFT_HEIR_BUSY:
 		r.code = "transfer_in_progress";
-		snprintf(r.text, sizeof(r.text), "leadership is being handed over already; look who leads, then ask");
+		snprintf(r.text, sizeof(r.text), "a leadership transfer is already in progress; wait for it to finish");
 		break;
 	case RAFT_HEIR_SELF:
 		r.code = "already_leader";
-		snprintf(r.text, sizeof(r.text), "%s leads already", to);
+		snprintf(r.text, sizeof(r.text), "%s is already the leader", to);
 		break;
 	case RAFT_HEIR_UNKNOWN:
 		r.status = 404;
@@ -245,7 +244,7 @@ static void refuse_transfer(struct svc_task *t, enum raft_heir why)
 		break;
 	case RAFT_HEIR_SILENT:
 		r.code = "target_not_alive";
-		snprintf(r.text, sizeof(r.text), "%s does not answer; start it, or hand over to another", to);
+		snprintf(r.text, sizeof(r.text), "%s does not respond; start it, or transfer to another server", to);
 		break;
 	case RAFT_HEIR_BEHIND:
 		r.code = "target_behind";
@@ -254,11 +253,12 @@ static void refuse_transfer(struct svc_task *t, enum raft_heir why)
 		break;
 	case RAFT_HEIR_NO_OTHER:
 		r.code = "no_healthy_majority";
-		snprintf(r.text, sizeof(r.text), "there is no other voter to hand over to; add a server first");
+		snprintf(r.text, sizeof(r.text),
+		         "there is no other voter to transfer leadership to; add a server first");
 		break;
 	case RAFT_HEIR_NONE_FIT:
 		r.code = "no_healthy_majority";
-		snprintf(r.text, sizeof(r.text), "no other voter answers and is caught up; look at the servers");
+		snprintf(r.text, sizeof(r.text), "no other voter is reachable and caught up; check the server list");
 		break;
 	}
 	answer_refusal(t, &r);
@@ -274,7 +274,8 @@ static void on_transferred(struct svc_task *t, enum svc_wake why)
 	(void)why;
 	if (code == ERR_TIMEOUT) {
 		fail_503(t, "transfer_failed", "none",
-		         "%s did not take over in time; this node leads on, look at the servers and try again",
+		         "%s did not take over in time, so this node is still the leader; check the server list and "
+		         "try again",
 		         t->target.len ? t->target.p : "the chosen server");
 		return;
 	}
@@ -321,7 +322,7 @@ static void on_applied(struct svc_task *t, enum svc_wake why)
 
 	if (why != SVC_WAKE_REACHED) {
 		fail_503(t, "not_ready", "none",
-		         "this node did not apply what is committed in time; nothing was done, try again");
+		         "this node timed out applying committed entries; nothing was done, try again");
 		return;
 	}
 	/* Of the state that was confirmed. */
@@ -359,15 +360,14 @@ static bool read_addr(struct str text, char out[RAFT_ADDR_MAX + 1], struct svc_a
 		return true;
 	snprintf(copy, sizeof(copy), "%.*s", (int)(text.len <= RAFT_ADDR_MAX ? text.len : 0), text.p);
 	if (text.len > RAFT_ADDR_MAX || net_addr_parse(copy, &addr, &e) != 0) {
-		snprintf(said, sizeof(said), "cluster_addr is HOST:PORT: %s",
+		snprintf(said, sizeof(said), "cluster_addr must be HOST:PORT: %s",
 		         text.len > RAFT_ADDR_MAX ? "it is too long" : e.msg);
 		return svc_bad_field(a, "cluster_addr", said);
 	}
 	if (net_addr_is_wildcard(&addr))
 		return svc_bad_field(
 		    a, "cluster_addr",
-		    "cluster_addr is the address of every machine and of none; write the one where the "
-		    "others reach it");
+		    "cluster_addr is a wildcard address; use the address at which other nodes reach the server");
 	net_addr_format(&addr, out);
 	return true;
 }
@@ -380,7 +380,7 @@ static bool parse_server_set(struct svc_task *t, struct svc_answer *a)
 	if (!svc_write_read_body(t, &server_set_type, &body, a))
 		return false;
 	if (!rule_member_id(body.id))
-		return svc_bad_field(a, "id", "id is 1 to 63 of A-Z a-z 0-9 . _ - and neither . nor ..");
+		return svc_bad_field(a, "id", "id must be 1 to 63 characters of A-Z a-z 0-9 . _ - and not . or ..");
 	if (!read_addr(body.cluster_addr, c->addr, a))
 		return false;
 	c->kind = NODE_CHANGE_SERVER;
@@ -400,7 +400,7 @@ static bool parse_server_remove(struct svc_task *t, struct svc_answer *a)
 	if (!svc_write_no_body(t, a))
 		return false;
 	if (!rule_member_id(id)) {
-		svc_fail_write(a, 404, "member_not_found", "none", 0, "no server can have this id");
+		svc_fail_write(a, 404, "member_not_found", "none", 0, "invalid server id");
 		return false;
 	}
 	c->kind = NODE_CHANGE_REMOVE;
@@ -419,7 +419,7 @@ static bool parse_transfer(struct svc_task *t, struct svc_answer *a)
 	if (!body.to.p)
 		return true;
 	if (!rule_member_id(body.to))
-		return svc_bad_field(a, "to", "to is the id of a server: 1 to 63 of A-Z a-z 0-9 . _ -");
+		return svc_bad_field(a, "to", "to must be a server id: 1 to 63 characters of A-Z a-z 0-9 . _ -");
 	t->target = str_of(arena_strndup(&t->arena, body.to.p, body.to.len)); /* also used as a C string */
 	return true;
 }
@@ -462,14 +462,13 @@ void svc_cluster_change(struct svc_task *t)
 static void fail_snapshot(struct svc_task *t, int code)
 {
 	if (code == ERR_FULL)
-		fail_503(t, "storage_full", "none", "there is no room for a snapshot on this node's disk; make some");
+		fail_503(t, "storage_full", "none", "not enough disk space for a snapshot; free space on this node");
 	else if (code == ERR_NOTFOUND)
-		fail_503(t, "not_ready", "none", "this node holds nothing yet that a snapshot could be taken of");
+		fail_503(t, "not_ready", "none", "this node has no state to snapshot yet");
 	else if (code == ERR_STOPPED)
 		fail_asked(t, code);
 	else
-		fail_503(t, "snapshot_failed", "none",
-		         "the snapshot could not be written; the log of this node says why");
+		fail_503(t, "snapshot_failed", "none", "cannot write the snapshot; see this node's log");
 }
 
 static void on_snapshot(struct svc_task *t, enum svc_wake why)
@@ -505,7 +504,7 @@ void svc_snapshot_take(struct svc_task *t)
 	}
 	t->resume = on_snapshot;
 	if (!node_ask_snapshot(t->svc->shared->node, svc_task_reply_to(t)))
-		fail_503(t, "overloaded", "none", "too many requests wait on this node; try again");
+		fail_503(t, "overloaded", "none", "too many requests are queued on this node; try again");
 	else
 		svc_task_wait_proposal(t);
 }

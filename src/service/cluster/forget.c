@@ -37,10 +37,10 @@ static bool is_named(struct store_txn *txn, const char *id, struct svc_refusal *
 		rc = fsm_place_next(&it, &at);
 	if (rc == 0)
 		refuse(r, 409, "member_assigned",
-		       "%s is named by partition " STR_FMT "/%" PRIu32 "; move or abort first", id, STR_ARG(at.topic),
-		       at.partition);
+		       "%s is assigned partition " STR_FMT "/%" PRIu32 "; move the partition or abort its move first",
+		       id, STR_ARG(at.topic), at.partition);
 	else if (rc != ERR_NOTFOUND)
-		refuse(r, 503, "not_ready", "this node cannot read its replica; nothing was done, ask another node");
+		refuse(r, 503, "not_ready", "this node cannot read its replica; nothing was done, try another node");
 	fsm_place_close(&it);
 	return rc != ERR_NOTFOUND;
 }
@@ -60,7 +60,7 @@ static bool judge_record(struct svc_task *t, const char *id, struct svc_refusal 
 		              id);
 	if (rc != ERR_NOTFOUND)
 		return refuse(r, 503, "not_ready",
-		              "this node cannot read its replica; nothing was done, ask another node");
+		              "this node cannot read its replica; nothing was done, try another node");
 	return !is_named(txn, id, r);
 }
 
@@ -70,7 +70,8 @@ bool svc_forget_validate(struct svc_task *t, struct node_change *change, struct 
 	const struct raft_server *server = raft_conf_find_name(&st->conf, change->id);
 
 	if (server && strcmp(server->name, st->id) == 0)
-		return refuse(why_not, 400, "bad_parameter", "%s leads; a leader does not forget itself", server->name);
+		return refuse(why_not, 400, "bad_parameter",
+		              "%s is the leader and cannot be forgotten; transfer leadership first", server->name);
 	if (!server)
 		return refuse(why_not, 404, "member_not_found", "no server %s in the Raft configuration", change->id);
 	change->voter = server->voter;
@@ -78,6 +79,6 @@ bool svc_forget_validate(struct svc_task *t, struct node_change *change, struct 
 		return false;
 	if (server->voter && clock_mono_ms() < st->leader_since_ms + SETTLE_MS)
 		return refuse(why_not, 409, "no_healthy_majority",
-		              "the leader took office a moment ago and does not know yet who answers; try again");
+		              "the leader was just elected and has not yet heard from its peers; try again");
 	return true;
 }

@@ -355,11 +355,11 @@ static void fail(struct svc_task *t, int code)
 
 	if (code == ERR_NOTFOUND)
 		svc_fail_write(&a, 410, "compacted", "none", l->first ? l->first - 1 : l->hi,
-		               "the log of this node begins at %" PRIu64
-		               "; what is older is compacted away, ask without since for all that is kept",
+		               "entries before %" PRIu64
+		               " have been compacted on this node; omit since to read the retained log",
 		               l->first ? l->first : l->hi + 1);
 	else
-		svc_fail(&a, 503, "not_ready", NULL, "this node cannot read its log; ask another node");
+		svc_fail(&a, 503, "not_ready", NULL, "this node cannot read its log; try another node");
 	a.index = 0;
 	svc_task_answer(t, &a);
 }

@@ -81,7 +81,7 @@ static enum svc_verdict check(struct svc_task *t, struct store_txn *txn, struct 
 	/* One lost heartbeat must not make a member dead. */
 	if (planned(t, FSM_SETTING_DEAD_AFTER_S) * 1000 < 2 * planned(t, FSM_SETTING_MEMBER_HEARTBEAT_MS)) {
 		svc_fail(a, 400, "bad_field", "dead_after_s",
-		         "dead_after_s: must be at least twice member_heartbeat_ms, or one lost heartbeat makes a "
+		         "dead_after_s: must be at least twice member_heartbeat_ms, or one lost heartbeat would mark a "
 		         "member dead");
 		a->index = fsm_reader_index(&t->svc->reader);
 		return SVC_VERDICT_REFUSED;

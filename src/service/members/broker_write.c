@@ -25,7 +25,7 @@ enum svc_verdict svc_member_authorize(struct svc_task *t, struct str id, struct 
 	if (rights_may(t->write->rights, "member", id))
 		return SVC_VERDICT_OK;
 	svc_fail_write(a, 403, "forbidden", "none", fsm_reader_index(&t->svc->reader),
-	               "acting as this member needs the grant member on its id, or admin");
+	               "acting as this member requires a member grant on its id, or admin");
 	return SVC_VERDICT_REFUSED;
 }
 
@@ -177,9 +177,10 @@ static enum svc_verdict read_session(struct svc_task *t, struct str id, struct c
 	if (str_eq(out->id, id) && out->session.len > 0 && out->session.len <= INCARNATION_LEN)
 		return SVC_VERDICT_OK;
 	svc_fail(a, 400, "bad_parameter", "X-Veena-Session",
-	         field.p ? "X-Veena-Session is ID:SESSION, with the id of the member that asks and the session that "
-	                   "register gave"
-	                 : "this request needs the header X-Veena-Session: ID:SESSION, as register gave it");
+	         field.p
+	             ? "X-Veena-Session must be ID:SESSION, with the calling member's id and the session from its "
+	               "registration"
+	             : "this request needs the header X-Veena-Session: ID:SESSION, with the session from registration");
 	return SVC_VERDICT_FAILED;
 }
 

@@ -316,12 +316,13 @@ static enum svc_verdict refuse_loss(struct svc_task *t, uint32_t lost, struct sv
 
 	if (lost > 0)
 		svc_fail_write(a, 409, "data_loss", "none", index,
-		               "giving up " STR_FMT " loses %" PRIu32 " partitions that nobody else has in full; "
-		               "accept_data_loss: true allows it",
+		               "declaring " STR_FMT " lost discards %" PRIu32
+		               " partitions that have no other complete replica; set accept_data_loss: true to proceed",
 		               STR_ARG(t->rq.member_id), lost);
 	else
 		svc_fail_write(a, 409, "data_loss", "none", index,
-		               "giving up " STR_FMT " loses nothing now; if_nothing_lost: true allows just that",
+		               "declaring " STR_FMT
+		               " lost discards no data at present; set if_nothing_lost: true to proceed",
 		               STR_ARG(t->rq.member_id));
 	svc_fail_open(a, &w);
 	put_counts(&w, &wr->counts);
@@ -377,8 +378,7 @@ static enum svc_verdict judge_lost(struct svc_task *t, struct store_txn *txn, st
 		v = svc_write_validate(t, txn, CMD_MEMBER_LOST, &cmd, a, rc);
 	if (v == SVC_VERDICT_OK && svc_is_raft_server(t, t->rq.member_id)) {
 		svc_fail_write(a, 409, "member_is_server", "none", fsm_reader_index(&t->svc->reader),
-		               STR_FMT
-		               " is a server of the cluster; take it out first (servers remove), then give it up",
+		               STR_FMT " is a Raft server; run `veena servers remove` before you declare it lost",
 		               STR_ARG(t->rq.member_id));
 		return SVC_VERDICT_REFUSED;
 	}

@@ -92,12 +92,12 @@ static void find_voter_faults(struct svc *s, struct str id, struct fault_list *l
 		return;
 	if (left < min)
 		add_fault(l, "below_min_voters",
-		          "%" PRIu32 " voters would be left, and the cluster is to keep %" PRIu32
+		          "%" PRIu32 " voters would remain, but the minimum is %" PRIu32
 		          "; add a server first, or lower min_voters",
 		          left, min);
 	if (healthy * 2 <= left)
 		add_fault(l, "no_healthy_majority",
-		          "of the %" PRIu32 " voters left only %" PRIu32 " are alive; bring the others back first",
+		          "of the %" PRIu32 " remaining voters only %" PRIu32 " are alive; restart the others first",
 		          left, healthy);
 }
 
@@ -126,12 +126,11 @@ int svc_decommission_faults(struct svc *s, struct store_txn *txn, const struct f
 		return rc;
 	find_voter_faults(s, m->id, &l);
 	if (x.counts.owned > 0 && !has_receiver(members, m))
-		add_fault(&l, "no_receivers", "no other live member takes partitions; start one, or uncordon one");
+		add_fault(&l, "no_receivers", "no other live member accepts partitions; start or uncordon one");
 	if (x.counts.owned > 0 && !m->alive)
 		add_fault(&l, "owner_dead",
-		          "it is dead and owns %" PRIu32
-		          " partitions, which nobody can copy from it; start it, or give "
-		          "it up with lost",
+		          "the member is dead, so its %" PRIu32
+		          " partitions cannot be copied; start it, or run `veena members lost`",
 		          x.counts.owned);
 	return (int)l.count;
 }

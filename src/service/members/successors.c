@@ -80,7 +80,7 @@ static int add_heir(struct svc_task *t, struct store_txn *txn, struct choice *c,
 		.partition = at->partition,
 		.expect_epoch = set.epoch,
 		.leader = arena_str(&t->arena, next),
-		.reason = STR_LIT("its leader restarts"),
+		.reason = STR_LIT("the partition leader is restarting"),
 	};
 	h->next = *out;
 	*out = h;

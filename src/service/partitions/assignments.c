@@ -336,11 +336,11 @@ int svc_assignment_list(struct svc *s, struct store_txn *txn, const struct svc_r
 	int rc = 0;
 
 	if (resumes && !parse_token(rq->page_token, &after)) {
-		svc_fail(a, 400, "bad_parameter", "page_token", "this is no page_token of this list");
+		svc_fail(a, 400, "bad_parameter", "page_token", "invalid page_token for this list");
 		return 0;
 	}
 	if (rq->prefix.len > TOPIC_STORED_NAME_MAX) {
-		svc_fail(a, 400, "bad_parameter", "prefix", "longer than any topic's name");
+		svc_fail(a, 400, "bad_parameter", "prefix", "exceeds the maximum length of a topic name");
 		return 0;
 	}
 	if (svc_etag_list(txn, rq, domains, ARRAY_LEN(domains), a, &rc) || rc != 0)

@@ -86,7 +86,8 @@ static bool set_parse(struct svc_task *t, struct svc_answer *a)
 	if (!svc_write_read_body(t, &move_set_type, b, a))
 		return false;
 	if (!rule_member_id(b->target))
-		return svc_bad_field(a, "target", "target is a member's id: 1 to 63 of A-Z a-z 0-9 . _ -");
+		return svc_bad_field(a, "target",
+		                     "target must be a member id: 1 to 63 characters of A-Z a-z 0-9 . _ -");
 	return true;
 }
 
@@ -193,7 +194,7 @@ static bool progress_parse(struct svc_task *t, struct svc_answer *a)
 	if (!svc_write_read_body(t, &move_progress_type, b, a))
 		return false;
 	if (!str_is(b->phase, "copying") && !str_is(b->phase, "frozen"))
-		return svc_bad_field(a, "phase", "phase is copying or frozen");
+		return svc_bad_field(a, "phase", "phase must be copying or frozen");
 	return true;
 }
 
@@ -240,7 +241,8 @@ static bool complete_parse(struct svc_task *t, struct svc_answer *a)
 	if (!svc_write_read_body(t, &move_complete_type, b, a))
 		return false;
 	if (!rule_member_id(b->target))
-		return svc_bad_field(a, "target", "target is a member's id: 1 to 63 of A-Z a-z 0-9 . _ -");
+		return svc_bad_field(a, "target",
+		                     "target must be a member id: 1 to 63 characters of A-Z a-z 0-9 . _ -");
 	return true;
 }
 
@@ -268,14 +270,13 @@ static enum svc_verdict judge_source(struct svc_task *t, struct store_txn *txn, 
 	if (r == 0 && str_is(m.status, MEMBER_ALIVE))
 		return SVC_VERDICT_OK;
 	if (!w->body.complete.force.value)
-		return refuse_dead(
-		    t, a,
-		    "the source is dead and may hold what the target lacks; start it, abort the move, or "
-		    "complete with force once it was dead for 120 s");
+		return refuse_dead(t, a,
+		                   "the source is dead and may have data that the target lacks; start it, abort the "
+		                   "move, or complete with force after 120 s");
 	const int64_t now_s = (int64_t)(clock_wall_ms() / 1000);
 
 	if (r == 0 && now_s - m.last_heartbeat < SVC_FORCE_AFTER_S)
-		return refuse_dead(t, a, "the source was heard less than 120 s ago; force counts only after that");
+		return refuse_dead(t, a, "force requires that the source has sent no heartbeat for 120 s");
 	return SVC_VERDICT_OK;
 }
 
@@ -422,9 +423,7 @@ static void abort_answer(struct svc_task *t, raft_index index, struct svc_answer
 	json_begin_object(&w);
 	json_key(&w, "move");
 	svc_put_move(&w, t->svc, wr->moves, members_of(t), false);
-	json_field_cstr(&w, "note",
-	                "the move is aborted: the source keeps the partition, the target deletes what it "
-	                "copied");
+	json_field_cstr(&w, "note", "move aborted: the source keeps the partition, and the target discards its copy");
 	json_end_object(&w);
 	svc_answer_json(a, 202);
 	a->index = index;

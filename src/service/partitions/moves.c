@@ -104,15 +104,15 @@ struct block {
 
 static const struct block *blocked_by(const char *from, const char *to)
 {
-	static const struct block target_gone = { "target_not_member",
-		                                  "the target is no member any more: the rebalance takes the move "
-		                                  "back, or abort it" };
-	static const struct block target_dead = { "target_dead",
-		                                  "start the target again, or abort the move; the rebalance "
-		                                  "takes it back once the target was dead for 120 s" };
+	static const struct block target_gone = {
+		"target_not_member",
+		"the target is no longer a member; abort the move, or wait for the rebalance to abort it"
+	};
+	static const struct block target_dead = { "target_dead", "restart the target, or abort the move; the rebalance "
+		                                                 "aborts it after the target has been dead for 120 s" };
 	static const struct block source_dead = { "source_dead",
-		                                  "start the source again, or abort the move; a target with "
-		                                  "a whole copy may complete it with force after 120 s" };
+		                                  "restart the source, or abort the move; a target with all the data "
+		                                  "can complete it with force after 120 s" };
 
 	if (strcmp(to, "not_a_member") == 0)
 		return &target_gone;

@@ -3,7 +3,7 @@
  * Ends of logs stay in memory (log_ends.h). Only a change of an in-sync set goes through the log, all of a request in
  * one entry behind the leader's session. Each answer is of a confirmed state, also when nothing changed: a leader
  * advances its high watermark over the set it is given, so one from a server that was deposed must not reach it. What a
- * leader must keep to stands in README.md.
+ * leader must keep to is in docs/brokers.md.
  *
  * A report of a past epoch changes nothing. That happens at each election and is no news; any other refusal is. */
 #include <stdio.h>
@@ -47,11 +47,11 @@ static bool fail_report(struct svc_answer *a, size_t i, const char *field, const
 static bool check_report(const struct replica_report *r, size_t i, struct svc_answer *a)
 {
 	if (!rule_member_id(r->replica))
-		return fail_report(a, i, "replica", "a member's id is 1 to 63 of A-Z a-z 0-9 . _ -");
+		return fail_report(a, i, "replica", "a member id must be 1 to 63 characters of A-Z a-z 0-9 . _ -");
 	if (r->leo.value > r->leader_leo.value)
-		return fail_report(a, i, "leo", "leo: a copy has no more than its leader; it cuts off what that lacks");
+		return fail_report(a, i, "leo", "leo: must not exceed leader_leo; truncate the replica first");
 	if (r->high_watermark.value > r->leader_leo.value)
-		return fail_report(a, i, "high_watermark", "high_watermark: at most leader_leo is acknowledged");
+		return fail_report(a, i, "high_watermark", "high_watermark: must not exceed leader_leo");
 	return true;
 }
 
@@ -63,7 +63,7 @@ static bool parse(struct svc_task *t, struct svc_answer *a)
 	if (!svc_write_read_body(t, &replicas_fetch_type, &w->body, a))
 		return false;
 	if (list->count == 0 || list->count > REPORTS_MAX)
-		return svc_bad_field(a, "reports", "reports: 1 to 1000 of them");
+		return svc_bad_field(a, "reports", "reports: must contain 1 to 1000 reports");
 	w->items = arena_zalloc(&t->arena, list->count * sizeof(*w->items));
 	w->count = list->count;
 	for (size_t i = 0; i < list->count; i++) {
@@ -370,7 +370,7 @@ static void answer(struct svc_task *t, raft_index index, struct svc_answer *a)
 		return;
 	buf_clear(&a->body);
 	svc_fail_write(a, 503, "outcome_unknown", "unknown", index,
-	               "the change is made, and this node cannot read its replica; send the next report");
+	               "the change was applied, but this node cannot read its replica; send the next report");
 }
 
 /* ---- the log ---- */

@@ -23,7 +23,8 @@ struct svc_copies {
 
 static bool check_id(struct str id, const char *field, struct svc_answer *a)
 {
-	return rule_member_id(id) || svc_bad_field(a, field, "a member's id is 1 to 63 of A-Z a-z 0-9 . _ -");
+	return rule_member_id(id) ||
+	       svc_bad_field(a, field, "a member id must be 1 to 63 characters of A-Z a-z 0-9 . _ -");
 }
 
 /* The copies of the path's partition, their texts in the arena. Refuses another incarnation, and a partition without
@@ -65,7 +66,7 @@ static enum svc_verdict judge_member(struct svc_task *t, struct str id, bool new
 	char name[MEMBER_ID_MAX + 1];
 
 	if (fsm_reader_members(&t->svc->reader, &members, &e) != 0) {
-		svc_fail_write(a, 503, "not_ready", "none", 0, "this node cannot read its replica; ask another node");
+		svc_fail_write(a, 503, "not_ready", "none", 0, "this node cannot read its replica; try another node");
 		return SVC_VERDICT_FAILED;
 	}
 	memcpy(name, id.p, id.len);
@@ -166,7 +167,7 @@ static bool replicas_parse(struct svc_task *t, struct svc_answer *a)
 	if (!svc_write_read_body(t, &replicas_set_type, b, a))
 		return false;
 	if (b->add.len == 0 && b->remove.len == 0)
-		return svc_bad_field(a, "add", "name a member to add, one to remove, or both to replace a copy");
+		return svc_bad_field(a, "add", "specify add, remove, or both to replace a replica");
 	return (b->add.len == 0 || check_id(b->add, "add", a)) &&
 	       (b->remove.len == 0 || check_id(b->remove, "remove", a));
 }
@@ -195,7 +196,7 @@ static enum svc_verdict replicas_check(struct svc_task *t, struct store_txn *txn
 
 	if (cmd.add.len > 0 && fsm_replicas_find(&w->copies->set, cmd.add)) {
 		svc_fail_write(a, 409, "already_owner", "none", fsm_reader_index(&t->svc->reader),
-		               STR_FMT " has a copy of the partition already", STR_ARG(cmd.add));
+		               STR_FMT " already has a replica of the partition", STR_ARG(cmd.add));
 		return SVC_VERDICT_REFUSED;
 	}
 	v = svc_write_require_entry(t, CMD_REPLICAS_CHANGE, a);

@@ -22,7 +22,7 @@ static bool check_kind(struct svc_task *t, struct svc_answer *a)
 		return false;
 	return kind != POLICY_SCHEMA ||
 	       svc_bad_field(a, "kind",
-	                     "kind: schema cannot be paused, for a document that nobody judged cannot be taken");
+	                     "kind: the schema policy cannot be paused, because every schema must be validated");
 }
 
 static bool pause_parse(struct svc_task *t, struct svc_answer *a)
@@ -33,12 +33,11 @@ static bool pause_parse(struct svc_task *t, struct svc_answer *a)
 	if (!check_kind(t, a) || !svc_write_read_body(t, &control_pause_body_type, b, a))
 		return false;
 	if (b->reason.len == 0 || b->reason.len > POLICY_REASON_MAX)
-		return svc_bad_field(a, "reason", "reason: 1 to 256 bytes, for those who wonder later");
+		return svc_bad_field(a, "reason", "reason: must be 1 to 256 bytes");
 	if (b->for_s.set && (b->for_s.value < 1 || b->for_s.value > CONTROL_PAUSE_MAX_S))
-		return svc_bad_field(a, "for_s",
-		                     "for_s: 1 to 31536000 seconds; without it the pause lasts until resume");
+		return svc_bad_field(a, "for_s", "for_s: must be 1 to 31536000; omit it to pause until resumed");
 	return !b->abort_moves.value || str_is(t->rq.kind, "rebalance") ||
-	       svc_bad_field(a, "abort_moves", "abort_moves: goes with a pause of rebalance");
+	       svc_bad_field(a, "abort_moves", "abort_moves: only valid when pausing rebalance");
 }
 
 static struct cmd_control_pause command(const struct svc_task *t)

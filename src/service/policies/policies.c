@@ -12,10 +12,8 @@ bool svc_policy_kind(const struct svc_request *rq, enum policy_kind *out, struct
 {
 	if (policy_kind_find(rq->kind, out))
 		return true;
-	svc_fail(
-	    a, 404, "policy_not_found", NULL,
-	    "there is no such kind of policy; the kinds are placement, rebalance, liveness, drain, failover, schema "
-	    "and admission");
+	svc_fail(a, 404, "policy_not_found", NULL,
+	         "unknown policy kind; expected placement, rebalance, liveness, drain, failover, schema or admission");
 	return false;
 }
 
@@ -167,14 +165,14 @@ int svc_policy_get(struct svc *s, struct store_txn *txn, const struct svc_reques
 	if (rq->lib.p && t.text.p) {
 		t.text = find_module(&t.pushed, rq->lib);
 		if (!t.text.p) {
-			svc_fail(a, 404, "policy_not_found", NULL, "no module lib." STR_FMT " was pushed with it",
-			         STR_ARG(rq->lib));
+			svc_fail(a, 404, "policy_not_found", NULL,
+			         "module lib." STR_FMT " was not pushed with this policy", STR_ARG(rq->lib));
 			return 0;
 		}
 	}
 	if (!t.source || !t.text.p) {
 		svc_fail(a, 404, "policy_not_found", NULL, "there is no %s policy%s", policy_kind_name(kind),
-		         rq->version > 0 ? " of this version: it was never pushed, or is no longer kept" : "");
+		         rq->version > 0 ? " with this version: it was never pushed, or is no longer kept" : "");
 		return 0;
 	}
 	buf_put(&a->body, t.text.p, t.text.len);

@@ -34,7 +34,7 @@ static bool check_texts(const struct str_map *texts, const char *field, struct s
 	for (size_t i = 0; i < texts->count; i++) {
 		if (texts->items[i].value.len <= POLICY_SOURCE_MAX)
 			continue;
-		svc_fail(a, 400, "bad_field", field, "%s: " STR_FMT " has %zu bytes, allowed are %u", field,
+		svc_fail(a, 400, "bad_field", field, "%s: " STR_FMT " has %zu bytes; the maximum is %u", field,
 		         STR_ARG(texts->items[i].key), texts->items[i].value.len, POLICY_SOURCE_MAX);
 		return false;
 	}
@@ -49,19 +49,19 @@ static bool check_push(struct svc_task *t, struct svc_answer *a)
 	enum policy_kind kind;
 
 	if (p->kinds.count == 0)
-		return svc_bad_field(a, "kinds", "kinds: names no policy");
+		return svc_bad_field(a, "kinds", "kinds: must contain at least one policy");
 	for (size_t i = 0; i < p->kinds.count; i++) {
 		if (policy_kind_find(p->kinds.items[i].key, &kind))
 			continue;
-		svc_fail(a, 400, "bad_field", "kinds", "kinds: there is no kind of policy '" STR_FMT "'",
+		svc_fail(a, 400, "bad_field", "kinds", "kinds: unknown policy kind '" STR_FMT "'",
 		         STR_ARG(p->kinds.items[i].key));
 		return false;
 	}
 	if (p->lib.count > POLICY_MODULES_MAX)
-		return svc_bad_field(a, "lib", "lib: a version has at most 32 modules");
+		return svc_bad_field(a, "lib", "lib: at most 32 modules are allowed");
 	for (size_t i = 0; i < p->lib.count; i++) {
 		if (!rule_policy_module(p->lib.items[i].key))
-			return svc_bad_field(a, "lib", "lib: a module's name is 1 to 48 of a-z 0-9 _");
+			return svc_bad_field(a, "lib", "lib: a module name must be 1 to 48 characters of a-z 0-9 _");
 	}
 	if (p->note.len > POLICY_NOTE_MAX)
 		return svc_bad_field(a, "note", "note: at most 1024 bytes");
@@ -90,7 +90,7 @@ static bool one_parse(struct svc_task *t, struct svc_answer *a)
 		return false;
 	if (!utf8_valid(body.source.p, body.source.len) ||
 	    (body.source.len && memchr(body.source.p, 0, body.source.len)))
-		return svc_bad_field(a, "source", "source: is no UTF-8 text");
+		return svc_bad_field(a, "source", "source: must be valid UTF-8");
 	*kind = (struct str_pair){ t->rq.kind, body.source.len ? body.source : STR_LIT("") };
 	*p = (struct policies_put){ .kinds = { kind, 1 },
 		                    .lib = body.lib,
@@ -121,14 +121,13 @@ static enum svc_verdict check_expected(struct svc_task *t, struct store_txn *txn
 	if (t->rq.if_match.p)
 		met = svc_etag_if_number(t->rq.if_match, newest);
 	if (met == SVC_PRECONDITION_UNREADABLE) {
-		svc_fail(a, 400, "bad_parameter", "If-Match", "If-Match is * or a list of entity tags in quotes");
+		svc_fail(a, 400, "bad_parameter", "If-Match", "If-Match must be * or a list of quoted ETags");
 		return SVC_VERDICT_FAILED;
 	}
 	if (met == SVC_PRECONDITION_MET && (!expected->set || expected->value == newest))
 		return SVC_VERDICT_OK;
 	svc_fail_write(a, 412, "changed", "none", fsm_reader_index(&t->svc->reader),
-	               "the policy is at version %" PRIu64 ", not the one that was read; look at it, then push again",
-	               newest);
+	               "the policy is now at version %" PRIu64 "; review it, then push again", newest);
 	return SVC_VERDICT_REFUSED;
 }
 
@@ -164,7 +163,8 @@ static enum svc_verdict fail_policy(const struct svc_policy_question *q, struct 
 		svc_fail_write(a, 503, "policy_failed", "none", 0, "%s; nothing was done, try again", q->reason);
 		return SVC_VERDICT_FAILED;
 	}
-	svc_fail(a, 422, "bad_policy", NULL, "the %s policy fails: %.400s", policy_kind_name(q->fault_kind), q->reason);
+	svc_fail(a, 422, "bad_policy", NULL, "the %s policy failed: %.400s", policy_kind_name(q->fault_kind),
+	         q->reason);
 	svc_fail_open(a, &w);
 	json_field_cstr(&w, "kind", policy_kind_name(q->fault_kind));
 	json_field_i64(&w, "line", q->line);
@@ -340,7 +340,8 @@ static bool rollback_parse(struct svc_task *t, struct svc_answer *a)
 	if (!svc_policy_kind(&t->rq, &unused, a) || !svc_write_read_body(t, &policy_rollback_type, b, a))
 		return false;
 	if (b->version.value == 0)
-		return svc_bad_field(a, "version", "version: a number from 1 on; DELETE returns to the file");
+		return svc_bad_field(
+		    a, "version", "version: must be at least 1; use DELETE to return to the file or built-in policy");
 	return b->note.len <= POLICY_NOTE_MAX || svc_bad_field(a, "note", "note: at most 1024 bytes");
 }
 
@@ -432,7 +433,7 @@ static bool try_parse(struct svc_task *t, struct svc_answer *a)
 		return true;
 	if (json_check(t->rq.body, JSON_DEPTH_DEFAULT, &t->arena, &pos, &e) == 0)
 		return true;
-	svc_fail(a, 400, "bad_json", NULL, "the body cannot be read at byte %zu: %s", pos, e.msg);
+	svc_fail(a, 400, "bad_json", NULL, "invalid JSON in the body at byte %zu: %s", pos, e.msg);
 	return false;
 }
 

@@ -69,7 +69,7 @@ int keyring_init(struct keyring *k, const struct keyring_secrets *s, struct str 
 	    (!s->previous || derive(&k->previous, s->previous, s->previous_len, salt)))
 		return 0;
 	keyring_wipe(k);
-	return err_set(e, ERR_SYSTEM, "the keys for sealing could not be made");
+	return err_set(e, ERR_SYSTEM, "cannot derive the encryption keys");
 }
 
 /* ---- sealing ---- */
@@ -126,7 +126,7 @@ int keyring_seal(const struct keyring *k, const struct cmd_sealed_tuple *to, str
 
 	buf_fini(&bound);
 	if (!ok)
-		return err_set(e, ERR_SYSTEM, "the password could not be sealed");
+		return err_set(e, ERR_SYSTEM, "cannot encrypt the password");
 	out->v = SEALED_VERSION;
 	out->kv = (struct str){ arena_dup(arena, k->current.version, SEALED_KV_LEN), SEALED_KV_LEN };
 	out->ct = (struct str){ (const char *)ct, NONCE + password.len + TAG };
@@ -151,9 +151,9 @@ int keyring_open(const struct keyring *k, const struct cmd_sealed_tuple *to, con
 	uint8_t tag[TAG];
 
 	if (!key)
-		return err_set(e, ERR_NOTFOUND, "sealed under a key that no secret given here makes");
+		return err_set(e, ERR_NOTFOUND, "encrypted with a cluster secret that this node does not have");
 	if (sealed->ct.len < NONCE + TAG || sealed->ct.len > NONCE + PASSWORD_MAX + TAG)
-		return err_set(e, ERR_CORRUPT, "not a sealed password");
+		return err_set(e, ERR_CORRUPT, "not an encrypted password");
 	const size_t n = sealed->ct.len - NONCE - TAG;
 
 	memcpy(tag, ct + NONCE + n, TAG);
@@ -166,7 +166,7 @@ int keyring_open(const struct keyring *k, const struct cmd_sealed_tuple *to, con
 		return 0;
 	}
 	explicit_bzero(out, n);
-	return err_set(e, ERR_CORRUPT, "it does not open for this remote");
+	return err_set(e, ERR_CORRUPT, "cannot decrypt the password for this remote");
 }
 
 void keyring_print(const struct keyring *k, struct str id, struct str password, char out[KEYRING_PRINT_SIZE])

@@ -58,7 +58,7 @@ static bool are_certificates(struct str pem, struct svc_answer *a)
 	}
 	buf_fini(&der);
 	if (!ok)
-		svc_fail(a, 400, "bad_field", "ca_pem", "ca_pem: holds a block that is no certificate");
+		svc_fail(a, 400, "bad_field", "ca_pem", "ca_pem: contains a block that is not a certificate");
 	return ok;
 }
 
@@ -88,8 +88,8 @@ static enum svc_verdict load_ring(struct svc_task *t, struct store_txn *txn, str
 
 	if (!keyring_may_seal(secrets)) {
 		svc_fail_write(a, 412, "no_secret", "none", 0,
-		               "the leader has no cluster secret of at least %d bytes to seal with; give every server "
-		               "one by --cluster-secret-file",
+		               "encrypting the password needs a cluster secret of at least %d bytes; set "
+		               "--cluster-secret-file on every server",
 		               KEYRING_SECRET_MIN);
 		return SVC_VERDICT_FAILED;
 	}
@@ -363,7 +363,7 @@ static bool delete_parse(struct svc_task *t, struct svc_answer *a)
 		return false;
 	if (rule_remote_name(t->rq.remote))
 		return true;
-	svc_fail(a, 400, "bad_parameter", "name", "name: not a remote's name");
+	svc_fail(a, 400, "bad_parameter", "name", "name: not a valid remote name");
 	return false;
 }
 
@@ -411,7 +411,7 @@ static void delete_intents(struct svc_task *t, struct json_writer *w)
 	json_field_cstr(w, "op", "delete");
 	json_field_str(w, "remote", t->rq.remote);
 	if (fsm_read(&t->svc->reader, &txn, &e) == 0 && svc_put_remote_links(txn, t->rq.remote, &t->arena, w) != 0)
-		log_warn("remotes.links", "remote=" STR_FMT " error=\"its links cannot be read\"",
+		log_warn("remotes.links", "remote=" STR_FMT " error=\"cannot read the remote's children\"",
 		         STR_ARG(t->rq.remote));
 	json_end_object(w);
 }

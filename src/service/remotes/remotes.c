@@ -234,7 +234,7 @@ int svc_remote_get(struct svc *s, struct store_txn *txn, const struct svc_reques
 	if (!svc_remotes_allowed(s, a))
 		return 0;
 	if (!rule_remote_name(rq->remote)) {
-		svc_fail(a, 400, "bad_parameter", "name", "name: not a remote's name");
+		svc_fail(a, 400, "bad_parameter", "name", "name: not a valid remote name");
 		return 0;
 	}
 	int rc = fsm_get_remote(txn, rq->remote, &record);
@@ -268,7 +268,7 @@ int svc_remote_test(struct svc *s, struct store_txn *txn, const struct svc_reque
 		svc_fail_refusal(a, FSM_REMOTE_NOT_FOUND, "", 0);
 	else if (rc == 0)
 		svc_fail(a, 501, "not_supported", NULL,
-		         "this daemon keeps remotes and never talks to them; test from a member that sends there");
+		         "veenad never connects to remotes; test the connection from a broker");
 	return rc == ERR_NOTFOUND ? 0 : rc;
 }
 

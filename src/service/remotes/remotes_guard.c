@@ -51,9 +51,9 @@ bool svc_remote_check_url(const struct svc *s, struct str url, struct svc_answer
 	if (!remote_url_parse(url, &u))
 		return svc_bad_field(a, "url", "url: not an https URL");
 	if (!is_port_allowed(rules, u.at.port))
-		return svc_bad_field(a, "url", "url: its port is none of --remote-ports of the leader");
+		return svc_bad_field(a, "url", "url: the port is not in the leader's --remote-ports");
 	if (!is_host_allowed(rules, u.at.host))
-		return svc_bad_field(a, "url", "url: its host is none of --remote-hosts of the leader");
+		return svc_bad_field(a, "url", "url: the host is not in the leader's --remote-hosts");
 	return true;
 }
 
@@ -65,9 +65,8 @@ bool svc_remote_check_transport(const struct svc_request *rq, struct svc_answer 
 		return true;
 	svc_fail_write(
 	    a, 412, "in_clear", "none", 0,
-	    "the password came over plain HTTP to %s, where others may have read it: choose a new one, and send "
-	    "it over HTTPS (--tls-cert), from the machine itself, or through a proxy that encrypts its way here "
-	    "(--remote-hop-encrypted on)",
+	    "the password was sent over plain HTTP to %s and may be exposed; choose a new one and send it over HTTPS "
+	    "(--tls-cert), over loopback, or through an encrypting proxy (--remote-hop-encrypted on)",
 	    rq->origin);
 	return false;
 }
@@ -90,7 +89,7 @@ enum svc_verdict svc_remote_check_members(struct svc_task *t, struct svc_answer 
 	if (any) {
 		svc_fail_write(
 		    a, 412, "member_unfit", "none", 0,
-		    "every server must answer and run with --auth on before a password is spread to it; look at %s",
+		    "every server must be reachable and run with --auth on before a password is stored; check %s",
 		    buf_cstr(&names));
 		svc_fail_open(a, &w);
 		json_key(&w, "members");
@@ -191,7 +190,7 @@ enum svc_verdict svc_remote_rate_limit(struct svc_task *t, bool is_child, bool *
 	pthread_mutex_unlock(&p->lock);
 	if (wait_ms == 0)
 		return SVC_VERDICT_OK;
-	svc_fail_write(a, 429, "throttled", "none", 0, "%d such writes a minute are taken through one server",
+	svc_fail_write(a, 429, "throttled", "none", 0, "each server accepts %d such writes a minute; try again later",
 	               is_child ? SVC_REMOTE_CHILD_WRITES_MAX : SVC_REMOTE_WRITES_MAX);
 	a->retry_after_s = (uint32_t)((wait_ms + 999) / 1000);
 	return SVC_VERDICT_FAILED;

@@ -37,8 +37,8 @@ static void tell_policy_faults(const struct ear *to)
 	char text[640];
 
 	for (size_t i = 0; i < count; i++) {
-		snprintf(text, sizeof(text), "the %s policy (%s) fails%s: %.400s", faults[i].kind, faults[i].source,
-		         faults[i].benched ? " and is not tried again until its text changes" : "", faults[i].message);
+		snprintf(text, sizeof(text), "the %s policy (%s) failed%s: %.400s", faults[i].kind, faults[i].source,
+		         faults[i].benched ? " and is disabled until its source changes" : "", faults[i].message);
 		raise_alarm(to, SVC_ALARM_POLICY_FAULT, text, faults[i].since_ms);
 	}
 }
@@ -64,9 +64,8 @@ static int tell_unplaced(const struct ear *to, struct svc *s, struct store_txn *
 	do
 		fsm_topic_owner(&t, p, &o);
 	while ((o.owner.len > 0 || o.leaderless) && ++p < t.partition_count);
-	snprintf(text, sizeof(text),
-	         "%" PRIu64 " topic%s partitions without an owner: `veena why " STR_FMT "` says why", topics,
-	         topics == 1 ? " has" : "s have", STR_ARG(name));
+	snprintf(text, sizeof(text), "%" PRIu64 " topic%s partitions without an owner; run `veena why " STR_FMT "`",
+	         topics, topics == 1 ? " has" : "s have", STR_ARG(name));
 	raise_alarm(to, SVC_ALARM_UNPLACED, text, fsm_time_of(s->shared->fsm, o.version));
 	return 0;
 }
@@ -90,9 +89,8 @@ static int tell_leaderless(const struct ear *to, struct svc *s, struct store_txn
 	if (rc == 0) {
 		fsm_topic_owner(&t, first.partition, &o);
 		snprintf(text, sizeof(text),
-		         "%" PRIu64 " partition%s copies and nobody to lead them: `veena why " STR_FMT "/%" PRIu32
-		         "` says why",
-		         count, count == 1 ? " has" : "s have", STR_ARG(first.topic), first.partition);
+		         "%" PRIu64 " partition%s no leader; run `veena why " STR_FMT "/%" PRIu32 "`", count,
+		         count == 1 ? " has" : "s have", STR_ARG(first.topic), first.partition);
 		raise_alarm(to, SVC_ALARM_LEADERLESS, text, fsm_time_of(s->shared->fsm, o.version));
 	}
 	fsm_place_close(&it);
@@ -133,7 +131,7 @@ static bool policy_files_differ(const struct fsm_members *members, char *text, s
 		snprintf(
 		    text, cap,
 		    "the policy files of " STR_FMT " and " STR_FMT
-		    " differ, so another leader may decide otherwise: make --policy-dir the same, or push the policies",
+		    " differ, so decisions depend on which one leads; make --policy-dir the same, or push the policies",
 		    STR_ARG(first->id), STR_ARG(m->id));
 		return true;
 	}
@@ -174,8 +172,8 @@ static bool flags_differ(const struct svc_shared *sh, const struct fsm_members *
 			continue;
 		snprintf(text, cap,
 		         "%s is %" PRId64 " on " STR_FMT " and %" PRId64 " on " STR_FMT
-		         ", and the leader's counts: start all servers with the same, or set it for all by `veena "
-		         "settings set %s=N`",
+		         ", and the leader's value applies; use the same flag on all servers, or run `veena settings "
+		         "set %s=N`",
 		         fsm_settings[s].name, one, STR_ARG(first->id), other, STR_ARG(m->id), fsm_settings[s].name);
 		return true;
 	}
@@ -211,7 +209,7 @@ static void tell_holders(const struct ear *to, const struct node_status *st)
 		if (!s)
 			continue;
 		snprintf(text, sizeof(text),
-		         "%s is behind: the log is kept from entry %" PRIu64 " on until it caught up", s->name,
+		         "%s is behind; the log is retained from entry %" PRIu64 " until it catches up", s->name,
 		         p->holds + 1);
 		raise_alarm(to, SVC_ALARM_LOG_HELD, text, unix_ms(p->holds_since_ms));
 	}
@@ -224,9 +222,10 @@ static void tell_snapshot_fault(const struct ear *to, const struct node_status *
 
 	if (!st->snapshots.failing_ms)
 		return;
-	snprintf(text, sizeof(text),
-	         "%s cannot take a snapshot, so its log grows: its own log says why, and `veena snapshot` tries again",
-	         st->id);
+	snprintf(
+	    text, sizeof(text),
+	    "%s cannot take a snapshot, so its Raft log is growing; check its log output, then run `veena snapshot`",
+	    st->id);
 	raise_alarm(to, SVC_ALARM_SNAPSHOT_FAILED, text, unix_ms(st->snapshots.failing_ms));
 }
 

@@ -28,18 +28,19 @@ static void put_raft(struct buf *out, struct svc *s, const struct node_status *s
 
 	for (uint32_t i = 0; i < st->conf.count; i++)
 		voters += st->conf.servers[i].voter ? 1 : 0;
-	prom_put_head(out, "veena_raft_state", "gauge", "1 for the state this node is in.");
+	prom_put_head(out, "veena_raft_state", "gauge", "1 for this node's current Raft state.");
 	for (size_t i = 0; i < sizeof(states) / sizeof(states[0]); i++)
 		buf_printf(out, "veena_raft_state{state=\"%s\"} %d\n", states[i], strcmp(states[i], state) == 0);
 	prom_put_gauge(out, "veena_raft_term", "Current term.", (double)st->term);
 	prom_put_gauge(out, "veena_raft_last_log_index", "Last index in the log.", (double)st->last_index);
 	prom_put_gauge(out, "veena_raft_commit_index", "Highest index known committed.", (double)st->commit_index);
-	prom_put_gauge(out, "veena_raft_applied_index", "Highest index handed out for applying.",
+	prom_put_gauge(out, "veena_raft_applied_index", "Highest index passed to the state machine.",
 	               (double)st->handed_index);
-	prom_put_gauge(out, "veena_raft_fsm_pending", "Entries handed out and not yet applied.",
+	prom_put_gauge(out, "veena_raft_fsm_pending", "Entries waiting to be applied.",
 	               st->handed_index > applied ? (double)(st->handed_index - applied) : 0);
 	prom_put_gauge(out, "veena_raft_has_leader", "1 while a leader is known.", st->leader[0] != '\0');
-	prom_put_gauge(out, "veena_raft_last_contact_seconds", "Time since the leader was heard; 0 on the leader.",
+	prom_put_gauge(out, "veena_raft_last_contact_seconds",
+	               "Time since the last contact with the leader; 0 on the leader.",
 	               st->role == RAFT_LEADER || contact_ms < 0 ? 0 : (double)contact_ms / 1000);
 	prom_put_gauge(out, "veena_raft_voters", "Voters in the configuration.", voters);
 	prom_put_gauge(out, "veena_raft_nonvoters", "Learners in the configuration.", st->conf.count - voters);
@@ -66,7 +67,7 @@ static int put_counts(struct buf *out, struct store_txn *txn)
 		return rc;
 	prom_put_gauge(out, "veena_topics", "Topics.", (double)topics);
 	prom_put_gauge(out, "veena_topics_unplaced", "Topics with a partition that has no owner.", (double)holed);
-	prom_put_head(out, "veena_partitions", "gauge", "Partitions by what their rows say.");
+	prom_put_head(out, "veena_partitions", "gauge", "Partitions by state.");
 	/* A row that no partition has yet may be moving too. */
 	placed = placed > orphans + moving ? placed - orphans - moving : 0;
 	buf_printf(out, "veena_partitions{state=\"unplaced\"} %" PRIu64 "\n", unplaced);
@@ -114,16 +115,15 @@ static void put_counter(struct buf *out, const char *name, const char *help, uin
 
 static void put_snapshots(struct buf *out, const struct node_snapshots *s)
 {
-	prom_put_gauge(out, "veena_metastore_snapshot_bytes", "Length of the newest snapshot.", (double)s->bytes);
-	prom_put_gauge(out, "veena_metastore_snapshot_duration_seconds", "How long taking the last snapshot took.",
+	prom_put_gauge(out, "veena_metastore_snapshot_bytes", "Size of the newest snapshot.", (double)s->bytes);
+	prom_put_gauge(out, "veena_metastore_snapshot_duration_seconds", "Duration of the last snapshot.",
 	               (double)s->last_ms / 1000);
 	prom_put_gauge(out, "veena_metastore_snapshot_receiving_bytes",
-	               "Bytes of an image from the leader that have come in so far; 0 when none is coming.",
-	               (double)s->received);
+	               "Bytes received of the snapshot being installed; 0 if there is none.", (double)s->received);
 	put_counter(out, "veena_metastore_snapshots_total", "Snapshots taken.", s->taken);
 	put_counter(out, "veena_metastore_snapshot_failures_total", "Snapshots that could not be taken.", s->failures);
-	put_counter(out, "veena_metastore_images_installed_total", "Images from a leader put in place.", s->installed);
-	put_counter(out, "veena_metastore_images_refused_total", "Images from a leader that were not put in place.",
+	put_counter(out, "veena_metastore_images_installed_total", "Snapshots installed from a leader.", s->installed);
+	put_counter(out, "veena_metastore_images_refused_total", "Snapshots from a leader that were rejected.",
 	            s->refused);
 }
 
@@ -132,33 +132,31 @@ static void put_store(struct buf *out, struct svc *s, const struct node_status *
 	struct store_space space;
 
 	store_get_space(fsm_store(s->shared->fsm), &space);
-	prom_put_gauge(out, "veena_metastore_fsm_bytes", "Length of the state machine's file.",
-	               (double)space.file_bytes);
-	prom_put_gauge(out, "veena_metastore_fsm_used_bytes", "Bytes of it that hold something.",
+	prom_put_gauge(out, "veena_metastore_fsm_bytes", "Size of the database file.", (double)space.file_bytes);
+	prom_put_gauge(out, "veena_metastore_fsm_used_bytes", "Bytes in use in the database file.",
 	               (double)space.used_bytes);
-	prom_put_gauge(out, "veena_metastore_applied_index", "Index the state machine's file holds.", (double)applied);
+	prom_put_gauge(out, "veena_metastore_applied_index", "Last index applied to the database.", (double)applied);
 	prom_put_gauge(out, "veena_metastore_apply_stopped", "1 when this node stopped applying.",
 	               st->stopped[0] != '\0');
 	prom_put_gauge(out, "veena_metastore_snapshot_index", "Index of the newest snapshot.",
 	               (double)st->snapshot_index);
 	put_snapshots(out, &st->snapshots);
-	prom_put_gauge(out, "veena_disk_low", "1 while the disk is so full that only deletes pass.", st->room.low);
-	put_counter(out, "veena_metastore_scrub_rounds_total", "Times the whole store was compared with its digests.",
-	            st->scrub_rounds);
-	prom_put_gauge(out, "veena_metastore_apply_stalled", "1 while a failed transaction is tried again.",
+	prom_put_gauge(out, "veena_disk_low", "1 while new data is rejected because disk space is low.", st->room.low);
+	put_counter(out, "veena_metastore_scrub_rounds_total",
+	            "Completed verifications of the database against its digests.", st->scrub_rounds);
+	prom_put_gauge(out, "veena_metastore_apply_stalled", "1 while a failed transaction is being retried.",
 	               st->apply_stalled);
-	prom_put_head(out, "veena_metastore_apply_errors_total", "counter",
-	              "Entries that could not be written yet, and entries consumed without effect.");
+	prom_put_head(out, "veena_metastore_apply_errors_total", "counter", "Entries that failed to apply, by cause.");
 	buf_printf(out, "veena_metastore_apply_errors_total{kind=\"storage\"} %" PRIu64 "\n", st->apply_errors);
 	buf_printf(out, "veena_metastore_apply_errors_total{kind=\"undecodable\"} %" PRIu64 "\n", st->undecodable);
-	prom_put_head(out, "veena_lmdb_pages", "gauge", "Pages of the state machine's file.");
+	prom_put_head(out, "veena_lmdb_pages", "gauge", "Database pages by state.");
 	buf_printf(out, "veena_lmdb_pages{state=\"used\"} %" PRIu64 "\n",
 	           space.page_bytes ? space.used_bytes / space.page_bytes : 0);
 	buf_printf(out, "veena_lmdb_pages{state=\"free\"} %" PRIu64 "\n",
 	           space.page_bytes && space.file_bytes > space.used_bytes
 	               ? (space.file_bytes - space.used_bytes) / space.page_bytes
 	               : 0);
-	prom_put_gauge(out, "veena_lmdb_readers", "Read transactions open, those at rest too.", space.readers);
+	prom_put_gauge(out, "veena_lmdb_readers", "Open read transactions, including idle ones.", space.readers);
 	prom_put_gauge(out, "veena_metastore_oldest_read_seconds", "Age of the oldest read transaction in use.",
 	               (double)fsm_oldest_read_ms(s->shared->fsm, clock_mono_ms()) / 1000);
 }
@@ -207,7 +205,7 @@ static int put_alarms(struct buf *out, struct svc *s, struct store_txn *txn, con
 	size_t counts[SVC_ALARM_COUNT] = { 0 };
 	int rc = svc_each_alarm(s, txn, members, count_alarm, counts);
 
-	prom_put_head(out, "veena_alarm", "gauge", "What status shows as alarms, by code.");
+	prom_put_head(out, "veena_alarm", "gauge", "Active alarms by code.");
 	for (int i = 0; i < SVC_ALARM_COUNT; i++)
 		buf_printf(out, "veena_alarm{code=\"%s\"} %zu\n", svc_alarm_names[i], counts[i]);
 	return rc;
@@ -218,7 +216,7 @@ static int put_paused(struct buf *out, struct store_txn *txn)
 	struct arena scratch = { 0 };
 	int rc = 0;
 
-	prom_put_head(out, "veena_control_paused", "gauge", "1 while an operator has paused the kind.");
+	prom_put_head(out, "veena_control_paused", "gauge", "1 while the policy kind is paused.");
 	for (int k = 0; k < POLICY_KIND_COUNT && (rc == 0 || rc == ERR_NOTFOUND); k++) {
 		struct control_pause p;
 
@@ -238,7 +236,7 @@ static void put_auth(struct buf *out, struct svc_shared *sh)
 	buf_printf(out, "veena_auth_failures_total %" PRIu64 "\n", atomic_load(&n->failed));
 	prom_put_head(out, "veena_auth_throttled_total", "counter", "Logins refused after too many wrong passwords.");
 	buf_printf(out, "veena_auth_throttled_total %" PRIu64 "\n", atomic_load(&n->throttled));
-	prom_put_gauge(out, "veena_auth_verify_queued", "Passwords that wait for bcrypt.",
+	prom_put_gauge(out, "veena_auth_verify_queued", "Passwords queued for bcrypt.",
 	               (double)bcrypt_waiting(&sh->bcrypt));
 }
 
@@ -246,7 +244,8 @@ static void put_auth(struct buf *out, struct svc_shared *sh)
 static int put_decommission_blocked(struct buf *out, struct svc *s, struct store_txn *txn, const struct node_status *st,
                                     const struct fsm_members *members)
 {
-	prom_put_head(out, "veena_decommission_blocked", "gauge", "1 for each thing that keeps a member from leaving.");
+	prom_put_head(out, "veena_decommission_blocked", "gauge",
+	              "1 for each reason that blocks a member's decommission.");
 	for (size_t i = 0; i < members->count && st->role == RAFT_LEADER; i++) {
 		struct svc_fault faults[SVC_FAULTS_MAX];
 		const struct fsm_member *m = &members->rows[i];
@@ -274,7 +273,7 @@ int svc_metrics_get(struct svc *s, struct store_txn *txn, const struct svc_reque
 	(void)rq;
 	if (rc != 0)
 		return rc;
-	prom_put_head(out, "veena_build_info", "gauge", "1, with the build as label.");
+	prom_put_head(out, "veena_build_info", "gauge", "Always 1; the label holds the build version.");
 	buf_puts(out, "veena_build_info{build=\"");
 	prom_put_label(out, str_of(s->shared->build));
 	buf_puts(out, "\"} 1\n");
@@ -291,7 +290,7 @@ int svc_metrics_get(struct svc *s, struct store_txn *txn, const struct svc_reque
 		return rc;
 	if (s->shared->auth)
 		put_auth(out, s->shared);
-	prom_put_head(out, "veena_write_stage_seconds", "histogram", "Time that the stages of writes took.");
+	prom_put_head(out, "veena_write_stage_seconds", "histogram", "Duration of each stage of a write.");
 	for (size_t i = 0; i < SVC_STAGE_END; i++)
 		put_stage(out, s->shared, i);
 	put_node_stages(out, s->shared->node);

@@ -63,7 +63,7 @@ static void set_next(struct why *y, enum policy_kind kind, const char *text)
 
 	if (fsm_get_pause(y->txn, kind, clock_wall_ms(), &scratch, &p) == 0)
 		snprintf(y->next, sizeof(y->next),
-		         "nothing: " STR_FMT " paused %s (" STR_FMT "); `veena control resume %s` lets it go on",
+		         "nothing: " STR_FMT " paused %s (" STR_FMT "); run `veena control resume %s` to continue",
 		         STR_ARG(p.author), policy_kind_name(kind), STR_ARG(p.reason), policy_kind_name(kind));
 	else
 		snprintf(y->next, sizeof(y->next), "%s", text);
@@ -90,10 +90,10 @@ static void explain_unplaced(struct why *y)
 	y->code = !any ? "no_receivers" : y->word.code ? y->word.code : "not_placed";
 	if (!any)
 		snprintf(y->reason, sizeof(y->reason),
-		         "no member may be given partitions: each is dead, draining, or takes none");
+		         "no member is eligible: all are dead, draining or not placeable");
 	set_next(y, POLICY_PLACEMENT,
-	         any ? "the placement policy is asked again, within 10 s"
-	             : "it is placed once a member comes: start one, or uncordon one");
+	         any ? "the placement policy runs again within 10 s"
+	             : "start or uncordon a member, and the partition will be placed");
 }
 
 static bool is_server(const struct why *y, struct str id)
@@ -114,15 +114,16 @@ static void explain_copying(struct why *y)
 	y->blocker = to;
 	if (svc_progress_get(y->svc->shared->progress, &m, &said) || !(is_server(y, to) || is_server(y, from))) {
 		snprintf(y->next, sizeof(y->next),
-		         STR_FMT " copies it, then completes the move; `veena moves list` shows how far it is",
+		         STR_FMT
+		         " copies the partition, then completes the move; `veena moves list` shows the progress",
 		         STR_ARG(to));
 		return;
 	}
 	if (!is_server(y, to))
 		y->blocker = from;
 	snprintf(y->next, sizeof(y->next),
-	         STR_FMT " copies it from " STR_FMT " and has reported nothing yet: " STR_FMT
-	                 " is a veenad, which holds no data, and the broker beside it must run",
+	         STR_FMT " has reported no progress copying from " STR_FMT "; " STR_FMT
+	                 " is a veenad, so check that its co-located broker is running",
 	         STR_ARG(to), STR_ARG(from), STR_ARG(y->blocker));
 }
 
@@ -135,13 +136,13 @@ static void explain_moving(struct why *y)
 	y->blocker = to_dead ? y->o.target : y->o.owner;
 	y->since_ms = fsm_time_of(y->svc->shared->fsm, y->o.move_id);
 	if (!y->word.id[0])
-		snprintf(y->reason, sizeof(y->reason), "the move from " STR_FMT " to " STR_FMT " is under way",
+		snprintf(y->reason, sizeof(y->reason), "the move from " STR_FMT " to " STR_FMT " is in progress",
 		         STR_ARG(y->o.owner), STR_ARG(y->o.target));
 	if (to_dead)
-		set_next(y, POLICY_REBALANCE, "the rebalance takes the move back and plans another");
+		set_next(y, POLICY_REBALANCE, "the rebalance aborts the move and plans another");
 	else if (from_dead)
 		snprintf(y->next, sizeof(y->next),
-		         "start " STR_FMT " again; if it never comes back, `veena members lost` gives its data up",
+		         "restart " STR_FMT "; if it is gone for good, `veena members lost` discards its data",
 		         STR_ARG(y->o.owner));
 	else
 		explain_copying(y);
@@ -168,14 +169,14 @@ static void explain_dead_owner(struct why *y)
 	since_last_heard(y, y->o.owner);
 	ask(y, copies ? POLICY_FAILOVER : POLICY_LIVENESS);
 	if (copies) {
-		set_next(y, POLICY_FAILOVER, "another copy that is in sync takes over");
+		set_next(y, POLICY_FAILOVER, "another in-sync replica becomes the leader");
 		return;
 	}
-	snprintf(y->reason, sizeof(y->reason), "its only copy is on " STR_FMT ", which is dead", STR_ARG(y->o.owner));
+	snprintf(y->reason, sizeof(y->reason), "the only replica is on " STR_FMT ", which is dead",
+	         STR_ARG(y->o.owner));
 	snprintf(y->next, sizeof(y->next),
-	         "start " STR_FMT
-	         " again: nobody else has the data; if it never comes back, `veena members lost " STR_FMT
-	         "` gives it up and places the partition anew, empty",
+	         "restart " STR_FMT ", which has the only replica; if it is gone for good, `veena members lost " STR_FMT
+	         "` recreates the partition empty",
 	         STR_ARG(y->o.owner), STR_ARG(y->o.owner));
 }
 
@@ -188,11 +189,10 @@ static void explain_leaderless(struct why *y)
 			y->blocker = y->set.items[i].id;
 	}
 	if (!y->word.id[0])
-		snprintf(y->reason, sizeof(y->reason), "no member with a copy in sync is alive");
-	set_next(
-	    y, POLICY_FAILOVER,
-	    "it is led again as soon as a member with a copy in sync comes back; `unclean` of the topic lets another "
-	    "copy lead, without its newest records");
+		snprintf(y->reason, sizeof(y->reason), "no in-sync replica is alive");
+	set_next(y, POLICY_FAILOVER,
+	         "start a member with an in-sync replica; or set `unclean` on the topic to elect another replica and "
+	         "lose the newest records");
 }
 
 /* It is led, but a copy is missing or behind. False: neither. */
@@ -205,10 +205,10 @@ static bool explain_copies(struct why *y)
 			continue;
 		y->code = "copy_behind";
 		y->blocker = id;
-		snprintf(y->reason, sizeof(y->reason), "the copy on " STR_FMT " is not in sync", STR_ARG(id));
+		snprintf(y->reason, sizeof(y->reason), "the replica on " STR_FMT " is not in sync", STR_ARG(id));
 		snprintf(y->next, sizeof(y->next),
-		         is_dead(y, id) ? "start " STR_FMT " again: its copy catches up"
-		                        : STR_FMT " copies what it lacks from the leader",
+		         is_dead(y, id) ? "restart " STR_FMT " so that its replica can catch up"
+		                        : STR_FMT " catches up with the leader",
 		         STR_ARG(id));
 		return true;
 	}
@@ -216,11 +216,11 @@ static bool explain_copies(struct why *y)
 		return false;
 	y->code = "copies_missing";
 	ask(y, POLICY_REBALANCE);
-	snprintf(y->reason, sizeof(y->reason), "it has %zu of %" PRId64 " copies", y->set.count, y->copies_wanted);
+	snprintf(y->reason, sizeof(y->reason), "the partition has %zu of %" PRId64 " replicas", y->set.count,
+	         y->copies_wanted);
 	set_next(y, POLICY_REBALANCE,
-	         somebody_receives(y, true)
-	             ? "the rebalance adds one, at most max_moves at a time"
-	             : "one is added once a member without a copy may be given one: start one, or uncordon one");
+	         somebody_receives(y, true) ? "the rebalance adds a replica, subject to max_moves"
+	                                    : "start or uncordon another member, and a replica will be added");
 	return true;
 }
 
@@ -233,8 +233,8 @@ static void explain_placed(struct why *y)
 		y->blocker = m->id;
 		ask(y, y->set.count > 1 ? POLICY_FAILOVER : POLICY_REBALANCE);
 		set_next(y, y->set.count > 1 ? POLICY_FAILOVER : POLICY_REBALANCE,
-		         somebody_receives(y, false) ? "it moves to another member, at most max_moves at a time"
-		                                     : "it moves once another member may be given partitions");
+		         somebody_receives(y, false) ? "the partition moves to another member, subject to max_moves"
+		                                     : "the partition moves once another member accepts partitions");
 		return;
 	}
 	if (explain_copies(y))
@@ -246,7 +246,7 @@ static void explain_placed(struct why *y)
 			ask(y, POLICY_PLACEMENT);
 	}
 	if (y->o.pinned)
-		snprintf(y->next, sizeof(y->next), "nothing: it is pinned, the rebalance leaves it alone");
+		snprintf(y->next, sizeof(y->next), "nothing: the partition is pinned, so the rebalance skips it");
 	else
 		set_next(y, POLICY_REBALANCE, "nothing, unless the rebalance finds a better place");
 }
@@ -378,6 +378,6 @@ int svc_decision_get(struct svc *s, struct store_txn *txn, const struct svc_requ
 		svc_answer_json(a, 200);
 	else
 		svc_fail(a, 404, "decision_not_found", NULL,
-		         "the leader keeps no decision of this id: it is too old, or another server led then");
+		         "decision not found: it has expired, or was made by another leader");
 	return 0;
 }

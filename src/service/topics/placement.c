@@ -66,7 +66,7 @@ static bool send_request(struct svc_task *t)
 	struct svc_topic_write *w = t->data;
 	struct svc_placement *p;
 
-	leave_unplaced(w, "nobody places partitions at the moment");
+	leave_unplaced(w, "the placement controller is not running");
 	if (!placer.place)
 		return false;
 	p = question(t);
@@ -120,7 +120,7 @@ static void take_owners(struct svc_task *t, const struct svc_placement *p)
 		w->unplaced[0] = '\0';
 	else
 		snprintf(w->unplaced, sizeof(w->unplaced), "%s",
-		         p->reason[0] ? p->reason : "the policy left partitions out");
+		         p->reason[0] ? p->reason : "the policy left some partitions unplaced");
 }
 
 static void report_outcome(struct svc_task *t, int code, raft_index index)
@@ -152,7 +152,7 @@ static bool take_result(struct svc_task *t, bool answered, struct svc_answer *a)
 
 	w->placement = NULL;
 	if (!answered) {
-		leave_unplaced(w, "the placement policy did not answer in time");
+		leave_unplaced(w, "the placement policy timed out");
 		svc_placement_unref(p);
 		return true;
 	}
@@ -166,8 +166,9 @@ static bool take_result(struct svc_task *t, bool answered, struct svc_answer *a)
 	case SVC_PLACE_PAUSED: leave_unplaced(w, "placement is paused"); break;
 	case SVC_PLACE_FAILED: leave_unplaced(w, p->reason[0] ? p->reason : "the placement policy failed"); break;
 	case SVC_PLACE_ALL_DRAINING:
-		svc_fail_write(a, 503, "no_receivers", "none", 0,
-		               "every live member is draining; nothing was done, take one back into service");
+		svc_fail_write(
+		    a, 503, "no_receivers", "none", 0,
+		    "every live member is draining; nothing was done, add a member or cancel a decommission");
 		go_on = false;
 		break;
 	}

@@ -85,8 +85,9 @@ static bool take_result(struct svc_task *t, bool answered, struct svc_answer *a)
 		s->result = q->result;
 		memcpy(s->reason, q->reason, sizeof(s->reason));
 	} else {
-		svc_fail_write(a, 503, "policy_failed", "none", 0, "schema: no policy judged it: %s; nothing was done",
-		               answered ? q->reason : "it did not answer in time");
+		svc_fail_write(a, 503, "policy_failed", "none", 0,
+		               "schema: the schema policy failed: %s; nothing was done",
+		               answered ? q->reason : "timed out");
 	}
 	svc_schema_cleanup(t);
 	return ok;
@@ -114,7 +115,7 @@ static void send_request(struct svc_task *t)
 	if (!registered.judge || !svc_task_prepare_ask(t, &q->reply) || !registered.judge(registered.arg, q)) {
 		atomic_store(&q->refs, 1);
 		svc_write_fail(t, 503, "policy_failed", "none",
-		               "nobody judges schemas on the leader at the moment; nothing was done, try again");
+		               "the leader is not ready to validate schemas; nothing was done, try again");
 		return;
 	}
 	t->resume = on_judged;
@@ -222,7 +223,7 @@ static bool put_parse(struct svc_task *t, struct svc_answer *a)
 		return false;
 	}
 	if (json_check(t->rq.body, JSON_DEPTH_DEFAULT, &t->arena, &pos, &e) != 0) {
-		svc_fail(a, 400, "bad_json", NULL, "the document cannot be read at byte %zu: %s", pos, e.msg);
+		svc_fail(a, 400, "bad_json", NULL, "invalid JSON in the document at byte %zu: %s", pos, e.msg);
 		return false;
 	}
 	svc_schema_set_document(t, t->rq.body);

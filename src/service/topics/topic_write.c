@@ -284,7 +284,7 @@ static enum svc_verdict alter_config(struct svc_task *t, struct store_txn *txn, 
 	if (b->partitions.value != 0 && b->partitions.value <= before) {
 		a->index = fsm_reader_index(&t->svc->reader);
 		svc_fail(a, 400, "bad_field", "partitions",
-		         "partitions: the topic has %" PRId64 " and can only get more, at most %d", before,
+		         "partitions: the topic has %" PRId64 "; the count can only grow, up to %d", before,
 		         TOPIC_PARTITIONS_MAX);
 		return SVC_VERDICT_REFUSED;
 	}

@@ -251,7 +251,7 @@ int svc_topic_list(struct svc *s, struct store_txn *txn, const struct svc_reques
 	/* No key is longer, so nothing begins with or stands behind such a text in a way that matters. */
 	if (prefix.len > TOPIC_STORED_NAME_MAX || after.len > STORE_KEY_MAX) {
 		svc_fail(a, 400, "bad_parameter", prefix.len > TOPIC_STORED_NAME_MAX ? "prefix" : "page_token",
-		         "longer than any topic's name");
+		         "exceeds the maximum length of a topic name");
 		return 0;
 	}
 	/* What a user sees depends on the grants too. */

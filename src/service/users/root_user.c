@@ -48,7 +48,7 @@ static void say_done(struct svc *s)
 		return;
 	}
 	log_warn("auth.admin_made",
-	         "user=" ROOT_USER " password=%s note=\"made for this cluster and shown this once: change it\"",
+	         "user=" ROOT_USER " password=%s note=\"generated password, shown only once; change it\"",
 	         s->seed.password);
 	explicit_bzero(s->seed.password, sizeof(s->seed.password));
 }
@@ -62,8 +62,8 @@ static void on_seeded(void *arg, struct svc_answer *a)
 		say_done(s);
 	else if (a->code && strcmp(a->code, "outcome_unknown") == 0 && !s->shared->admin_password)
 		log_warn("auth.admin_unknown",
-		         "user=" ROOT_USER " password=%s note=\"leadership was lost meanwhile: this password is in "
-		         "force unless another leader made the user\"",
+		         "user=" ROOT_USER " password=%s note=\"leadership was lost; this password is valid unless "
+		                           "another leader created the user\"",
 		         s->seed.password);
 	else if (!a->not_leader && !has_users(s))
 		log_warn("auth.admin_failed", "user=" ROOT_USER " status=%d code=%s", a->status,

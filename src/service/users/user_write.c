@@ -108,7 +108,7 @@ static void on_hashed(struct svc_task *t, enum svc_wake why)
 	svc_write_end_stage(t, SVC_STAGE_HASH);
 	if (why == SVC_WAKE_TIMEOUT) {
 		svc_write_fail(t, 503, "overloaded", "none",
-		               "too many passwords wait to be hashed; nothing was done, try again");
+		               "too many passwords are queued for hashing; nothing was done, try again");
 		return;
 	}
 	take_result(t);
@@ -119,7 +119,7 @@ static void start_hash(struct svc_task *t)
 {
 	if (!submit_job(t)) {
 		svc_write_fail(t, 503, "overloaded", "none",
-		               "too many passwords wait to be hashed; nothing was done, try again");
+		               "too many passwords are queued for hashing; nothing was done, try again");
 		return;
 	}
 	t->resume = on_hashed;
@@ -279,7 +279,7 @@ static enum svc_verdict delete_check(struct svc_task *t, struct store_txn *txn, 
 	w->delete_type = delete_type(t);
 	v = svc_write_validate(t, txn, w->delete_type, &cmd, a, rc);
 	if (v == SVC_VERDICT_OK && is_self(t))
-		return forbid(t, "a user does not delete its own account", a);
+		return forbid(t, "you cannot delete your own account", a);
 	return v == SVC_VERDICT_OK ? load_user(t, txn, a, rc) : v;
 }
 
@@ -395,7 +395,7 @@ static enum svc_verdict grants_check(struct svc_task *t, struct store_txn *txn, 
 	cmd = grants_command(t);
 	v = svc_write_validate(t, txn, CMD_USER_GRANTS, &cmd, a, rc);
 	if (v == SVC_VERDICT_OK && is_self(t))
-		return forbid(t, "a user does not change its own grants", a);
+		return forbid(t, "you cannot change your own grants", a);
 	return v == SVC_VERDICT_OK ? may_delegate(t, &w->user.grants, a) : v;
 }
 

@@ -204,7 +204,7 @@ static const struct {
 	{ GET("/v1/weather"), 404, "no_such_path", NULL },
 	{ GET("/v1/topics/t/produce"), 404, "no_such_path", NULL },
 	{ GET("/v1/topics?nosuch=1"), 400, "bad_parameter", "\"field\":\"nosuch\"" },
-	{ GET("/v1/topics?prefix=a&prefix=b"), 400, "bad_parameter", "'prefix' stands twice" },
+	{ GET("/v1/topics?prefix=a&prefix=b"), 400, "bad_parameter", "'prefix' is given twice" },
 	{ GET("/v1/topics?prefix=%ff"), 400, "bad_parameter", "'prefix' is not percent-encoded UTF-8" },
 	{ GET("/v1/topics?=x"), 400, "bad_parameter", "a value and no name" },
 	{ GET("/v1/topics?1&2&3&4&5&6&7&8&9&10&11&12&13&14&15&16&17"), 400, "bad_parameter",

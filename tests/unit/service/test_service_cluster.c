@@ -365,13 +365,13 @@ static void test_F07_hand_overs_are_refused(void **state)
 		const char *word, *text;
 	} rows[] = {
 		{ RAFT_HEIR_BUSY, 409, "transfer_in_progress", "already" },
-		{ RAFT_HEIR_SELF, 409, "already_leader", "n2 leads already" },
+		{ RAFT_HEIR_SELF, 409, "already_leader", "n2 is already the leader" },
 		{ RAFT_HEIR_UNKNOWN, 404, "member_not_found", "no server n2" },
 		{ RAFT_HEIR_LEARNER, 409, "not_a_voter", "n2 is a learner" },
-		{ RAFT_HEIR_SILENT, 409, "target_not_alive", "n2 does not answer" },
+		{ RAFT_HEIR_SILENT, 409, "target_not_alive", "n2 does not respond" },
 		{ RAFT_HEIR_BEHIND, 409, "target_behind", "n2 is 1234 entries behind" },
 		{ RAFT_HEIR_NO_OTHER, 409, "no_healthy_majority", "no other voter" },
-		{ RAFT_HEIR_NONE_FIT, 409, "no_healthy_majority", "no other voter answers" },
+		{ RAFT_HEIR_NONE_FIT, 409, "no_healthy_majority", "no other voter is reachable" },
 		{ RAFT_HEIR_NOT_LEADER, 503, "no_leader", "not the leader" },
 		{ ERR_TIMEOUT, 503, "transfer_failed", "n2 did not take over" },
 		{ ERR_STOPPED, 503, "stopped", "stopped" },

@@ -385,26 +385,25 @@ static void test_why_tells_of_copies(void **state)
 	assert_null(strstr(a.body, "cop"));
 	assert_int_equal(do_sync(1, "b3", false), 0);
 	ask(SVC_WHY, "orders", NULL, &a);
-	assert_holds(&a, "\"code\":\"copy_behind\",\"reason\":\"the copy on b3 is not in sync\",\"blocked_by\":"
-	                 "{\"member\":\"b3\",\"status\":\"alive\"},\"next\":\"b3 copies what it lacks");
+	assert_holds(&a, "\"code\":\"copy_behind\",\"reason\":\"the replica on b3 is not in sync\",\"blocked_by\":"
+	                 "{\"member\":\"b3\",\"status\":\"alive\"},\"next\":\"b3 catches up");
 	assert_int_equal(apply_command(CMD_MEMBER_DEAD, &(struct cmd_name){ S("b3") }), 0);
 	ask(SVC_WHY, "orders", NULL, &a);
-	assert_holds(&a, "\"status\":\"dead\"},\"next\":\"start b3 again: its copy catches up\"");
+	assert_holds(&a, "\"status\":\"dead\"},\"next\":\"restart b3 so that its replica can catch up\"");
 	assert_int_equal(apply_command(CMD_TOPIC_REPLICAS, &more), 0);
 	ask(SVC_WHY, "orders", NULL, &a);
-	assert_holds(&a,
-	             "\"code\":\"copies_missing\",\"reason\":\"it has 3 of 4 copies\",\"next\":\"the rebalance adds");
+	assert_holds(&a, "\"code\":\"copies_missing\",\"reason\":\"the partition has 3 of 4 replicas\",\"next\":\"the "
+	                 "rebalance adds");
 	assert_int_equal(apply_command(CMD_MEMBER_DEAD, &(struct cmd_name){ S("b4") }), 0);
 	assert_int_equal(apply_command(CMD_MEMBER_DEAD, &(struct cmd_name){ S("n1") }), 0);
 	ask(SVC_WHY, "orders", NULL, &a);
-	assert_holds(&a, "\"next\":\"one is added once a member without a copy may be given one");
+	assert_holds(&a, "\"next\":\"start or uncordon another member");
 	/* Whoever leads and is gone leaves nobody in sync: that is an alarm. */
 	assert_int_equal(do_sync(1, "b2", false), 0);
 	assert_int_equal(apply_command(CMD_MEMBER_DEAD, &(struct cmd_name){ S("b1") }), 0);
 	assert_int_equal(do_lead(1, ""), 0);
 	ask(SVC_STATUS, NULL, NULL, &a);
-	assert_holds(&a, "\"code\":\"leaderless\",\"message\":\"1 partition has copies and nobody to lead them: "
-	                 "`veena why orders/0` says why\"");
+	assert_holds(&a, "\"code\":\"leaderless\",\"message\":\"1 partition has no leader; run `veena why orders/0`\"");
 }
 
 /* ---- what the log says ---- */

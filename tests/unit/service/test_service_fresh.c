@@ -111,14 +111,14 @@ static void test_max_age_bounds_the_contact(void **state)
 	world.reconciled = false;
 	run(&rq, &a);
 	assert_answer(&a, 503, "stale");
-	assert_holds(&a, "not caught up since its start");
+	assert_holds(&a, "not caught up since it started");
 	world.reconciled = true;
 	run(&rq, &a);
 	assert_answer(&a, 200, "");
 	world.contact_ms = 101;
 	run(&rq, &a);
 	assert_answer(&a, 503, "stale");
-	assert_holds(&a, "101 ms ago, more than the 100 ms");
+	assert_holds(&a, "101 ms ago, which exceeds max_age_ms (100 ms)");
 	assert_int_equal(a.retry_after_s, 1);
 	world.contact_ms = -1;
 	rq.max_age_ms = UINT64_MAX;

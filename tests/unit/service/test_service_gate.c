@@ -141,7 +141,7 @@ static void test_F26_what_cannot_fall_back_is_refused(void **state)
 		memset(&a, 0, sizeof(a));
 		svc_run(world.svc[0], &all[i], on_done, &a);
 		assert_answer(&a, 412, "held_back");
-		assert_holds(&a, "old (build 0.1) knows types up to 37");
+		assert_holds(&a, "old (build 0.1) supports types up to 37");
 		assert_holds(&a, "\"members\":[\"old\"]");
 		assert_int_equal(world.proposal_count, 0);
 	}

@@ -155,7 +155,7 @@ static void test_F10_decommission_keeps_a_majority(void **state)
 	decommission("n2", 204, "");
 	five_servers(3);
 	decommission("n3", 409, "no_healthy_majority");
-	assert_holds(&a, "decommission of n3 refused: of the 4 voters left only 2 are alive");
+	assert_holds(&a, "decommission of n3 refused: of the 4 remaining voters only 2 are alive");
 	decommission("n5", 204, ""); /* of those left three answer */
 	five_servers(1);
 	world.status.conf.servers[1].voter = false; /* who has no vote may go whenever it likes */
@@ -221,13 +221,13 @@ static void test_lost_looks_for_other_copies(void **state)
 	}
 	assert_int_equal(apply_command(CMD_IN_SYNC_CHANGE, &sync), 0);
 	add_member("b1", false);
-	lose("b1", careful, 409, "loses 1 partitions that nobody else has in full");
+	lose("b1", careful, 409, "discards 1 partitions that have no other complete replica");
 	sync.in_sync = true;
 	assert_int_equal(apply_command(CMD_IN_SYNC_CHANGE, &sync), 0);
-	lose("b1", NULL, 409, "loses nothing now");
+	lose("b1", NULL, 409, "discards no data");
 	lose("b1", careful, 200, "\"unplaced\":0,\"moves_ended\":0,\"leaders_lost\":2,\"replicas_dropped\":2");
 	add_member("b2", false);
-	lose("b2", careful, 409, "loses 2 partitions");
+	lose("b2", careful, 409, "discards 2 partitions");
 }
 
 /* ---- forgetting ---- */
@@ -319,7 +319,7 @@ static void test_complete_from_a_dead_source(void **state)
 	assert_int_equal(apply_command(CMD_MEMBER_DEAD, &(struct cmd_name){ S("b1") }), 0);
 	complete_move(move_id, "false", 409, "source_dead");
 	complete_move(move_id, "true", 409, "source_dead");
-	assert_holds(&a, "less than 120 s ago");
+	assert_holds(&a, "no heartbeat for 120 s");
 	add_member("b1", false); /* last heard years ago */
 	complete_move(move_id, "false", 409, "source_dead");
 	complete_move(move_id, "true", 200, "");

@@ -420,9 +420,8 @@ static void test_F17_status_names_who_holds_the_log(void **state)
 	world.status.peers[0].holds_since_ms = clock_mono_ms();
 	world.version++;
 	ask(SVC_STATUS, NULL, NULL, &a);
-	assert_holds(&a,
-	             "\"alarms\":[{\"code\":\"log_held\",\"message\":\"n3 is behind: the log is kept from entry 121 on "
-	             "until it caught up\",\"since\":1");
+	assert_holds(&a, "\"alarms\":[{\"code\":\"log_held\",\"message\":\"n3 is behind; the log is retained from "
+	                 "entry 121 until it catches up\",\"since\":1");
 	ask(SVC_METRICS, NULL, NULL, &a);
 	assert_holds(&a, "veena_alarm{code=\"log_held\"} 1\n");
 }
@@ -459,9 +458,8 @@ static void test_status_shows_what_control_says(void **state)
 	assert_holds(&a, "\"policy_faults\":[{\"kind\":\"placement\",\"source\":\"file\","
 	                 "\"message\":\"placement.lua:3: \\\"x\\\"\",\"line\":3,\"at\":1700000009,\"count\":7,"
 	                 "\"benched\":true},{\"kind\":\"schema\"");
-	assert_holds(
-	    &a, "\"alarms\":[{\"code\":\"policy_fault\",\"message\":\"the placement policy (file) fails and is not "
-		"tried again until its text changes: placement.lua:3: \\\"x\\\"\",\"since\":1700000000},{");
+	assert_holds(&a, "\"alarms\":[{\"code\":\"policy_fault\",\"message\":\"the placement policy (file) failed and "
+	                 "is disabled until its source changes: placement.lua:3: \\\"x\\\"\",\"since\":1700000000},{");
 	ask(SVC_METRICS, NULL, NULL, &a);
 	assert_holds(&a, "from_control 1\n");
 	assert_holds(&a, "veena_alarm{code=\"policy_fault\"} 2\n");
@@ -481,8 +479,8 @@ static void test_status_names_what_nobody_serves(void **state)
 	assert_int_equal(apply_command(CMD_TOPIC_CREATE, &t), 0);
 	assert_int_equal(apply_command(CMD_PARTITION_ASSIGN, &row), 0);
 	ask(SVC_STATUS, NULL, NULL, &a);
-	assert_holds(&a, "\"alarms\":[{\"code\":\"unplaced\",\"message\":\"1 topic has partitions without an owner: "
-	                 "`veena why orders` says why\",\"since\":1");
+	assert_holds(&a, "\"alarms\":[{\"code\":\"unplaced\",\"message\":\"1 topic has partitions without an owner; "
+	                 "run `veena why orders`\",\"since\":1");
 	t.name = S("payments");
 	assert_int_equal(apply_command(CMD_TOPIC_CREATE, &t), 0);
 	ask(SVC_STATUS, NULL, NULL, &a);

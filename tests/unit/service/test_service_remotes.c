@@ -111,7 +111,7 @@ static void test_held_back_types_are_refused(void **state)
 		memset(&a, 0, sizeof(a));
 		svc_run(world.svc[0], &rows[i].rq, on_done, &a);
 		assert_answer(&a, 412, "held_back");
-		snprintf(text, sizeof(text), "needs the entry type %u (", rows[i].type);
+		snprintf(text, sizeof(text), "needs entry type %u (", rows[i].type);
 		assert_holds(&a, text);
 		assert_holds(&a, "\"members\":[\"old\"]");
 		assert_int_equal(world.proposal_count, 0);

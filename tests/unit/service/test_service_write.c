@@ -459,7 +459,7 @@ static void test_failures_have_an_outcome(void **state)
 	world.version++;
 	fail_one(ERR_VERSION);
 	assert_answer(&a, 412, "held_back");
-	assert_holds(&a, "old (build 0.1) knows types up to 30");
+	assert_holds(&a, "old (build 0.1) supports types up to 30");
 	assert_holds(&a, "\"members\":[\"old\"]");
 	world.queue_full = true;
 	ask(SVC_TOPIC_CREATE, NULL, "{\"name\":\"t\"}", &a);

@@ -256,7 +256,7 @@ uint64_t passes_turn(struct passes *p, uint64_t now_ms)
 	if (term != p->term)
 		begin_term(p, term, now_ms);
 	if (term == 0) {
-		lane_fail_requests(p->questions, "this node does not lead any more");
+		lane_fail_requests(p->questions, "this node is no longer the leader");
 		return UINT64_MAX;
 	}
 	lane_refresh(&p->lane, now_ms);

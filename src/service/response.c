@@ -11,7 +11,7 @@ static void put_error(struct svc_answer *a, const char *text, const char *field,
 	struct json_writer w = { .out = &a->body };
 
 	if (!svc_code_find(a->status, a->code))
-		log_error("svc.code", "status=%d code=%s error=\"an answer has a code that is not in the table\"",
+		log_error("svc.code", "status=%d code=%s error=\"the response uses an unregistered error code\"",
 		          a->status, a->code);
 	buf_clear(&a->body);
 	json_begin_object(&w);
@@ -80,8 +80,7 @@ void svc_fail_close(struct svc_answer *a, struct json_writer *w)
 
 void svc_fail_not_leader(struct svc_answer *a)
 {
-	svc_fail_write(a, 503, "no_leader", "none", 0,
-	               "this node is not the leader and no other one is known; nothing was done, try again");
+	svc_fail_write(a, 503, "no_leader", "none", 0, "no leader is known; nothing was done, try again");
 	a->not_leader = true;
 }
 
@@ -154,79 +153,83 @@ static const struct refusal_row {
 	const char *code;
 	const char *text;
 } refusal_rows[] = {
-	{ FSM_UNSUPPORTED, 400, "bad_field", "this release does not carry this out yet" },
+	{ FSM_UNSUPPORTED, 400, "bad_field", "this release does not support the operation" },
 	{ FSM_INVALID, 400, "bad_field", "invalid argument" },
 	{ FSM_TOPIC_NOT_FOUND, 404, "topic_not_found", "topic not found" },
 	{ FSM_TOPIC_EXISTS, 409, "topic_exists", "topic already exists" },
-	{ FSM_TOPIC_TWIN, 409, "topic_exists", "topic already exists: its name differs from %s only in case" },
+	{ FSM_TOPIC_TWIN, 409, "topic_exists",
+	  "topic already exists: %s differs only in letter case; choose another name" },
 	{ FSM_TOPIC_CHANGED, 409, "topic_changed", "topic changed since it was read; read it and try again" },
 	{ FSM_PARENT_NOT_FOUND, 404, "topic_not_found", "the parent topic was not found" },
 	{ FSM_PARENT_CHANGED, 409, "topic_changed", "the parent topic changed since it was read" },
 	{ FSM_CHILD_NOT_FOUND, 404, "child_not_found", "the child topic was not found" },
 	{ FSM_CHILD_CHANGED, 409, "topic_changed", "the child topic changed since it was read" },
-	{ FSM_NOT_LINKED, 404, "child_not_found", "the topic is no child of this parent" },
+	{ FSM_NOT_LINKED, 404, "child_not_found", "the topic is not a child of this parent" },
 	{ FSM_ROLE_CONFLICT, 409, "role_conflict", "the topics' roles do not allow this link" },
-	{ FSM_ALREADY_ATTACHED, 409, "already_attached", "the child is attached already" },
-	{ FSM_CHILD_LIMIT, 409, "child_limit", "the parent has as many children as a topic may have" },
-	{ FSM_DELAY_TOO_LONG, 409, "delay_too_long", "retention_ms does not hold the delay of child %s and one hour" },
+	{ FSM_ALREADY_ATTACHED, 409, "already_attached", "the child is already attached" },
+	{ FSM_CHILD_LIMIT, 409, "child_limit", "the parent has the maximum number of children" },
+	{ FSM_DELAY_TOO_LONG, 409, "delay_too_long",
+	  "the parent's retention_ms must exceed the delay of its child (%s) by at least one hour" },
 	{ FSM_RETENTION_FLOOR, 409, "delay_too_long",
-	  "retention_ms of a topic with children on other clusters is 0 or at least 86400000" },
-	{ FSM_STUB_IMMUTABLE, 409, "role_conflict",
-	  "this topic stands for one on another cluster and cannot be altered" },
+	  "a topic with remote children needs a retention_ms of 0 or at least 86400000" },
+	{ FSM_STUB_IMMUTABLE, 409, "role_conflict", "this topic represents a remote child and cannot be altered" },
 	{ FSM_SCHEMA_MISMATCH, 409, "schema_mismatch", "the topics' schemas differ" },
-	{ FSM_SCHEMA_MANAGED, 409, "schema_managed", "the schema of a child is its parent's" },
-	{ FSM_SCHEMA_EXISTS, 409, "schema_conflict", "the schema has this version already" },
-	{ FSM_SCHEMA_GAP, 409, "schema_conflict", "the schema's versions follow each other" },
-	{ FSM_SCHEMA_FULL, 409, "schema_full", "there is no room for another schema version" },
+	{ FSM_SCHEMA_MANAGED, 409, "schema_managed",
+	  "a child inherits its parent's schema; change the parent's instead" },
+	{ FSM_SCHEMA_EXISTS, 409, "schema_conflict", "this schema version already exists" },
+	{ FSM_SCHEMA_GAP, 409, "schema_conflict", "schema versions must be consecutive" },
+	{ FSM_SCHEMA_FULL, 409, "schema_full", "the limit on schema versions or total schema size is reached" },
 	{ FSM_RECOVERY_HOLD, 409, "recovery_hold", "partitions are held after a restore; see `veena recovery status`" },
 	{ FSM_RECOVERY_CHANGED, 409, "recovery_changed", "the recovery state changed during the request; retry" },
-	{ FSM_REPLICA_LIMIT, 409, "enough_replicas", "the partition has 16 copies, the most there may be" },
+	{ FSM_REPLICA_LIMIT, 409, "enough_replicas", "the partition already has the maximum of 16 replicas" },
 	{ FSM_ASSIGNMENT_NOT_FOUND, 404, "partition_not_found", "the partition has no owner" },
 	{ FSM_PARTITION_RANGE, 404, "partition_not_found", "the topic has no such partition" },
-	{ FSM_PARTITION_ASSIGNED, 409, "already_owner", "the partition has an owner already" },
+	{ FSM_PARTITION_ASSIGNED, 409, "already_owner", "the partition already has an owner" },
 	{ FSM_MOVE_CHANGED, 409, "move_changed", "the move changed since it was read" },
 	{ FSM_MOVE_IN_FLIGHT, 409, "move_in_flight",
-	  "the partition is moving already; say expected_target to send it elsewhere, or abort the move" },
-	{ FSM_ALREADY_OWNER, 409, "already_owner", "the target owns the partition already" },
-	{ FSM_REPLICATED, 409, "replicated", "the topic has copies of each partition: change its replicas instead" },
+	  "the partition is already moving; set expected_target to redirect the move, or abort it" },
+	{ FSM_ALREADY_OWNER, 409, "already_owner", "the target already owns the partition" },
+	{ FSM_REPLICATED, 409, "replicated", "the topic is replicated; add or remove replicas instead" },
 	{ FSM_NO_MOVE, 404, "no_move", "the partition is not moving" },
-	{ FSM_MOVE_LIMIT, 409, "move_in_flight", "as many moves are under way as max_moves allows" },
+	{ FSM_MOVE_LIMIT, 409, "move_in_flight", "max_moves moves are already in flight; wait, or raise the setting" },
 	{ FSM_TARGET_NOT_ALIVE, 409, "target_not_alive", "%s is not alive; start it, or choose another target" },
 	{ FSM_TARGET_DRAINING, 409, "target_draining", "%s is draining; choose another target" },
-	{ FSM_TARGET_NOT_PLACEABLE, 409, "target_not_placeable", "%s takes no partitions; choose another target" },
-	{ FSM_STALE_EPOCH, 409, "stale_epoch", "the partition has another leader epoch than this one" },
-	{ FSM_NOT_REPLICATED, 409, "not_replicated", "the partition has one owner and no copies" },
-	{ FSM_NOT_IN_SYNC, 409, "not_in_sync", "the member has no copy that is in sync" },
-	{ FSM_LAST_IN_SYNC, 409, "not_in_sync", "the copy is the leader's, or the last that is in sync: it stays" },
+	{ FSM_TARGET_NOT_PLACEABLE, 409, "target_not_placeable",
+	  "%s does not accept partitions; choose another target" },
+	{ FSM_STALE_EPOCH, 409, "stale_epoch", "the leader epoch does not match; read the assignment again" },
+	{ FSM_NOT_REPLICATED, 409, "not_replicated", "the partition is not replicated" },
+	{ FSM_NOT_IN_SYNC, 409, "not_in_sync", "the member has no in-sync replica of the partition" },
+	{ FSM_LAST_IN_SYNC, 409, "not_in_sync", "cannot remove the leader's replica or the last in-sync replica" },
 	{ FSM_MEMBER_NOT_FOUND, 404, "member_not_found", "member not found" },
 	{ FSM_MEMBER_REMOVED, 409, "member_removed",
-	  "the member was removed; register it with fresh if it comes back empty" },
-	{ FSM_MEMBER_IS_SERVER, 409, "member_is_server", "this id is a server's; a broker registers under another" },
+	  "the member was removed; register with fresh: true if its store is empty" },
+	{ FSM_MEMBER_IS_SERVER, 409, "member_is_server",
+	  "this id belongs to a server; register the broker with another id" },
 	{ FSM_MEMBER_ALIVE, 409, "member_alive",
-	  "the member is alive; only one that is dead can be given up: drain it (decommission), or wait" },
+	  "the member is alive and cannot be declared lost; decommission it, or wait until it is dead" },
 	{ FSM_STORE_CHANGED, 409, "store_changed",
-	  "the member came back with another store while partitions are assigned to it; bring the old disk back, or "
-	  "register with accept_data_loss: its single copies are then placed anew, empty" },
+	  "store_id changed while the member has partitions assigned; restore the old disk, or register with "
+	  "accept_data_loss to recreate its unreplicated partitions empty" },
 	{ FSM_SESSION_REPLACED, 409, "session_replaced",
-	  "a newer process registered under this id; stop serving, this one's session is over" },
+	  "a newer process registered with this id and ended this session; stop serving" },
 	{ FSM_USER_NOT_FOUND, 404, "user_not_found", "user not found" },
 	{ FSM_USER_EXISTS, 409, "user_exists", "user already exists" },
 	{ FSM_REMOTE_NOT_FOUND, 404, "remote_not_found", "remote not found" },
-	{ FSM_REMOTE_EXISTS, 409, "remote_exists", "a remote of this name exists" },
-	{ FSM_REMOTE_LIMIT, 409, "remote_limit", "there are 64 remotes, as many as there may be" },
-	{ FSM_REMOTE_SALT_RACE, 409, "remote_changed", "two first remotes were created at once; try again" },
+	{ FSM_REMOTE_EXISTS, 409, "remote_exists", "a remote with this name already exists" },
+	{ FSM_REMOTE_LIMIT, 409, "remote_limit", "the cluster already has the maximum of 64 remotes" },
+	{ FSM_REMOTE_SALT_RACE, 409, "remote_changed", "another remote was created at the same time; try again" },
 	{ FSM_REMOTE_KEY_EXHAUSTED, 412, "key_exhausted",
-	  "as many passwords were sealed under this cluster secret as may be; rotate it" },
+	  "the cluster secret has reached its encryption limit; rotate it" },
 	{ FSM_REMOTE_CHANGED, 409, "remote_changed", "the remote changed since it was read (revision %s); try again" },
-	{ FSM_REMOTE_IN_USE, 409, "remote_in_use", "child %s and maybe others use the remote; detach them, or force" },
+	{ FSM_REMOTE_IN_USE, 409, "remote_in_use",
+	  "the remote is in use, for example by child %s; detach its children, or use force" },
 	{ FSM_REMOTE_GONE, 409, "remote_not_found", "the remote does not exist" },
-	{ FSM_REMOTE_CHILD_STALE, 409, "topic_changed", "the child was attached anew since it was read; try again" },
-	{ FSM_REMOTE_CHILD_LIMIT, 409, "child_limit",
-	  "the parent has 16 children on other clusters, the most there may be" },
-	{ FSM_REMOTE_TARGET_LINKED, 409, "target_linked", "child %s goes to that topic of that cluster already" },
+	{ FSM_REMOTE_CHILD_STALE, 409, "topic_changed", "the child was reattached since it was read; try again" },
+	{ FSM_REMOTE_CHILD_LIMIT, 409, "child_limit", "the parent already has the maximum of 16 remote children" },
+	{ FSM_REMOTE_TARGET_LINKED, 409, "target_linked", "child %s already sends to that remote topic" },
 	{ FSM_POLICY_CHANGED, 412, "changed",
-	  "another policy was pushed meanwhile (version %s); look at it, then push again" },
-	{ FSM_POLICY_NOT_FOUND, 404, "policy_not_found", "no such version of this policy is kept" },
+	  "the policy was changed concurrently (version %s); review it, then push again" },
+	{ FSM_POLICY_NOT_FOUND, 404, "policy_not_found", "policy version not found" },
 	{ FSM_ROOT_PROTECTED, 403, "root_protected", "the root user cannot be changed this way" },
 };
 
@@ -260,9 +263,8 @@ void svc_fail_refusal(struct svc_answer *a, int refusal, const char *hint, raft_
 
 void svc_fail_not_confirmed(struct svc_answer *a, enum svc_op op, const char *why)
 {
-	const char *what_now = svc_ops[op].flags & OP_CONFIRM
-	                           ? "this is neither yes nor no, keep the data and ask again"
-	                           : "only a leader can answer this, ask again";
+	const char *what_now = svc_ops[op].flags & OP_CONFIRM ? "nothing is confirmed, so keep the data and try again"
+	                                                      : "this request needs a leader, try again";
 
 	buf_clear(&a->body);
 	a->index = 0;

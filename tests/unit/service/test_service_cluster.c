@@ -372,7 +372,7 @@ static void test_F07_hand_overs_are_refused(void **state)
 		{ RAFT_HEIR_BEHIND, 409, "target_behind", "n2 is 1234 entries behind" },
 		{ RAFT_HEIR_NO_OTHER, 409, "no_healthy_majority", "no other voter" },
 		{ RAFT_HEIR_NONE_FIT, 409, "no_healthy_majority", "no other voter is reachable" },
-		{ RAFT_HEIR_NOT_LEADER, 503, "no_leader", "not the leader" },
+		{ RAFT_HEIR_NOT_LEADER, 503, "no_leader", "no leader is known" },
 		{ ERR_TIMEOUT, 503, "transfer_failed", "n2 did not take over" },
 		{ ERR_STOPPED, 503, "stopped", "stopped" },
 	};

@@ -128,10 +128,11 @@ static const char *assignment(struct rig *r, const char *topic, uint32_t partiti
 {
 	static char text[128];
 	const struct str owner = owner_at(r, topic, partition).owner;
-	int at = sprintf(text, STR_FMT ":", STR_ARG(owner));
+	int at = snprintf(text, sizeof(text), STR_FMT ":", STR_ARG(owner));
 	const struct fsm_replicas set = set_of(r, topic, partition);
 	for (size_t i = 0; i < set.count; i++)
-		at += sprintf(text + at, " " STR_FMT "%s", STR_ARG(set.items[i].id), set.items[i].in_sync ? "*" : "");
+		at += snprintf(text + at, sizeof(text) - (size_t)at, " " STR_FMT "%s", STR_ARG(set.items[i].id),
+		               set.items[i].in_sync ? "*" : "");
 	return text;
 }
 

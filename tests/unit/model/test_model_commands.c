@@ -96,6 +96,12 @@ static const struct {
 	{ 84, "replica set change", "topic expect_id? partition expect_epoch add? remove? reason?" },
 	{ 89, "migrate to format 2", "rows" },
 	{ 90, "setting of format 2", "name value?" },
+	{ 91, "inventory", "member partitions?{topic topic_id partition epoch leo leader_epoch?} complete?" },
+	{ 92, "index seen by a member", "member index" },
+	{ 93, "recovery begin", "restored predecessor?" },
+	{ 94, "recovered topic", "topic id exists? expect_id? partitions replicas" },
+	{ 95, "recovered partition", "topic expect_id? partition replicas? in_sync? reported epoch leo" },
+	{ 96, "recovery finish", "evidence" },
 };
 
 static void describe(const struct record_type *t, struct buf *out)

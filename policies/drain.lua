@@ -1,3 +1,4 @@
+--!veena 2
 -- Decides when a draining member can be removed: once it has no partitions, replicas or incoming moves.
 --
 -- The core also checks that enough voters remain, and transfers Raft leadership first.

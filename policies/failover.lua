@@ -1,3 +1,4 @@
+--!veena 2
 -- Elects a new leader for a replicated partition.
 --
 -- A silent leader has failover_after_s to return. Then the live in-sync replica that leads the fewest partitions takes

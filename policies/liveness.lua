@@ -1,3 +1,4 @@
+--!veena 2
 -- Marks a member dead after dead_after_s without a heartbeat.
 --
 -- `silent_s` counts only time that the current leader has observed, on a monotonic clock, so an election or a clock

@@ -1,3 +1,4 @@
+--!veena 2
 -- Chooses owners for new partitions. The rebalance policy moves existing ones.
 --
 -- An unreplicated topic goes round robin over the eligible members, sorted by id: partition p goes to member p mod n.

@@ -1,3 +1,4 @@
+--!veena 2
 -- Moves partitions to even out the load and to empty draining members.
 --
 -- lib/balance.lua has the algorithm, and options for weights, pools and quiet hours.

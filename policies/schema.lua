@@ -1,3 +1,4 @@
+--!veena 2
 -- Validates a topic's JSON Schema and each change to it.
 --
 -- Brokers validate messages against the schema. Each version must accept everything that the previous one accepted, so

@@ -1,3 +1,4 @@
+--!veena 2
 -- Plans moves that even out the load: balance.plan(cluster, options).
 --
 -- Partitions move from the most loaded member to the least loaded until no move would help. A planned move counts at
@@ -20,6 +21,8 @@
 local copies = require "lib.copies"
 
 local balance = {}
+
+local OPTIONS = { weight = true, site = true, pool = true, strays = true, calm = true }
 
 local DEAD_S = 120        -- how long a move waits for a dead source or target
 local LOOKS = 20000       -- maximum partitions to examine per plan
@@ -177,6 +180,11 @@ end
 -- Returns a list of rebalance intents and the reason.
 function balance.plan(cluster, options)
   options = options or {}
+  for name in pairs(options) do
+    if not OPTIONS[name] then
+      veena.misuse(("balance.plan has no option '%s'"):format(name))
+    end
+  end
   local intents, moves, more = {}, cluster:moves(), {}
   for _, move in ipairs(moves) do
     local why = hopeless(cluster, move)

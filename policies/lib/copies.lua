@@ -1,3 +1,4 @@
+--!veena 2
 -- Rebalances replicated topics.
 --
 -- Repairs come first: add missing replicas and replace those on draining members. Then even out replica counts, and

@@ -1,3 +1,4 @@
+--!veena 2
 -- Shared helpers of the schema policy: rejections, work limits and JSON values.
 
 local base = {}

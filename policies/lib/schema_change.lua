@@ -1,3 +1,4 @@
+--!veena 2
 -- Checks that a new schema accepts every value that the old one accepted.
 --
 -- Schemas are compared keyword by keyword, following references on both sides. A keyword that cannot be analysed must

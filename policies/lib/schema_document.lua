@@ -1,3 +1,4 @@
+--!veena 2
 -- Parses and validates one JSON Schema document. document.open(root, meter) returns:
 --
 --   root, draft    the document, and 4, 6, 7, 2019 or 2020

@@ -1,3 +1,4 @@
+--!veena 2
 -- JSON Schema keywords: their drafts, valid values, and how their subschemas apply. As in validators, a keyword that
 -- the draft does not define is an annotation.
 

@@ -1,3 +1,4 @@
+--!veena 2
 -- Validates a schema's regular expressions. Brokers match them with RE2, so other syntax is rejected.
 --
 -- Matching takes linear time, but each live partial match adds to the cost per byte. Narad allows 32 steps per byte.
@@ -154,7 +155,7 @@ local function skip_group_head(p)
   p.at = p.at + 1
   while p[p.at] ~= B[":"] and p[p.at] ~= B[")"] do
     local flag = p[p.at] and string.char(p[p.at]) or "?"
-    if not string.find("imsU-", flag) then
+    if not string.find("imsU-", flag, 1, true) then
       fault("unknown group type")
     end
     p.at = p.at + 1
@@ -251,7 +252,7 @@ function pattern.may_match(text, name)
   local back = string.sub(text, -1) == "$"
   local plain = string.sub(text, front and 2 or 1, back and -2 or -1)
   for i = 1, #plain do
-    if string.find("\\^$.|?*+()[]{}", string.sub(plain, i, i)) then
+    if string.find("\\^$.|?*+()[]{}", string.sub(plain, i, i), 1, true) then
       return true
     end
   end
@@ -262,7 +263,7 @@ function pattern.may_match(text, name)
   elseif back then
     return plain == "" or string.sub(name, -#plain) == plain
   end
-  return string.find(name, plain) ~= nil
+  return string.find(name, plain, 1, true) ~= nil
 end
 
 return pattern

@@ -1,3 +1,4 @@
+--!veena 2
 -- Memoised equality of an old and a new schema.
 --
 -- `s` is the comparison state from same.begin. Comparisons return nil or false on success. Otherwise they return the

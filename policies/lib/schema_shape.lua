@@ -1,3 +1,4 @@
+--!veena 2
 -- Rejects schemas whose validation is exponential or ambiguous:
 --
 --   - more than 64 paths apply one schema to one value, as when each definition in a chain applies the next twice;

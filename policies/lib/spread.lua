@@ -1,3 +1,4 @@
+--!veena 2
 -- Places partitions on the least loaded members: spread.place(cluster, topic, partitions, options).
 --
 -- The leader goes to the member that owns the fewest partitions, and the other replicas to those that hold the fewest.
@@ -9,6 +10,8 @@
 --   fits(member)     whether the member may hold this topic
 
 local spread = {}
+
+local OPTIONS = { weight = true, site = true, fits = true }
 
 local function site_of(member)
   return member.tags.rack or member.id
@@ -63,6 +66,11 @@ end
 
 function spread.place(cluster, topic, partitions, options)
   options = options or {}
+  for name in pairs(options) do
+    if not OPTIONS[name] then
+      veena.misuse(("spread.place has no option '%s'"):format(name))
+    end
+  end
   local held = holdings(cluster, options)
   if #held == 0 then
     return {}, "no member is alive, placeable and not draining"

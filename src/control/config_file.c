@@ -13,7 +13,7 @@
 static const struct sandbox_budget budget = {
 	.instructions = 10000000,
 	.memory = (size_t)16 << 20,
-	.wall_ms = 2000,
+	.cpu_ms = 2000,
 };
 
 struct reading {

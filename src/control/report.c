@@ -129,7 +129,7 @@ static void put_budget(struct json_writer *w, const char *name, const struct san
 	json_begin_object(w);
 	json_field_u64(w, "instructions", b->instructions);
 	json_field_u64(w, "memory", b->memory);
-	json_field_u64(w, "wall_ms", b->wall_ms);
+	json_field_u64(w, "wall_ms", b->cpu_ms);
 	json_end_object(w);
 }
 

@@ -163,7 +163,7 @@ static void open_view(struct round *r)
  * nobody waits. */
 static struct sandbox_budget patient(struct sandbox_budget budget)
 {
-	budget.wall_ms = 3600000;
+	budget.cpu_ms = 3600000;
 	return budget;
 }
 

@@ -8,10 +8,11 @@
 
 #include "base/clock.h"
 #include "control/sandbox/sandbox.h"
+#include "tests/support/sandbox_script.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
-static const struct sandbox_budget budget = { .instructions = 50000, .memory = 4u << 20, .wall_ms = 200 };
+static const struct sandbox_budget budget = { .instructions = 50000, .memory = 4u << 20, .cpu_ms = 200 };
 
 #define LONGEST_MS 3000 /* the budget's time, and what a sanitized build on a loaded machine may need beside */
 
@@ -24,7 +25,7 @@ static void is_untouched(void)
 {
 	struct sandbox *sb = sandbox_new(&budget, NULL);
 	struct sandbox_fault fault = { 0 };
-	const int rc = sandbox_load(sb, "probe", str_of(probe), &fault);
+	const int rc = script_run(sb, "probe", str_of(probe), &fault);
 	assert(rc == 0);
 	assert(strcmp(lua_tostring(sandbox_lua(sb), -1), "whole") == 0);
 	sandbox_free(sb);
@@ -35,7 +36,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	const uint64_t begun = clock_mono_ms();
 	struct sandbox *sb = sandbox_new(&budget, NULL);
 	struct sandbox_fault fault = { 0 };
-	const int rc = sandbox_load(sb, "policy", (struct str){ (const char *)data, size }, &fault);
+	const int rc = script_run(sb, "policy", (struct str){ (const char *)data, size }, &fault);
 	assert((rc == 0) == (fault.kind == SANDBOX_OK));
 	assert(rc == 0 || (rc == ERR_INVALID && fault.message[0] && !strchr(fault.message, '\n')));
 	assert(size == 0 || data[0] != 0x1b || rc != 0); /* bytecode */

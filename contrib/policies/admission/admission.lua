@@ -1,3 +1,4 @@
+--!veena 2
 -- Example admission rules: protected topics, naming and quotas. Keep the ones that you need.
 --
 -- Each rule returns a reason to reject the request, or nothing. The user admin bypasses admission, so a mistake here
@@ -8,7 +9,7 @@ local PARTITIONS_OF_TEAM = 500
 local PARTITIONS_DEFAULT = 3 -- used when the request has no partition count
 
 local function team_of(name)
-  local dot = string.find(name, ".") -- the sandbox's find takes plain text, not a pattern
+  local dot = string.find(name, ".", 1, true)
   return dot and string.sub(name, 1, dot - 1) or ""
 end
 

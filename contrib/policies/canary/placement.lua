@@ -1,3 +1,4 @@
+--!veena 2
 -- Member pools: a topic labelled pool=NAME is placed only on members tagged pool=NAME. Topics and members without a
 -- pool form the default pool.
 --

@@ -1,3 +1,4 @@
+--!veena 2
 -- Balances each pool and moves partitions out of the wrong pool. Push it together with placement.lua.
 
 local balance = require "lib.balance"

@@ -1,3 +1,4 @@
+--!veena 2
 -- Weights members by their "disk_gib" tag: twice the disk gets twice the partitions.
 --
 -- Push it together with rebalance.lua.

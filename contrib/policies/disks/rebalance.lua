@@ -1,3 +1,4 @@
+--!veena 2
 -- Balances partitions in proportion to disk size. Push it together with placement.lua.
 
 local balance = require "lib.balance"

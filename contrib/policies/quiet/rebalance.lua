@@ -1,3 +1,4 @@
+--!veena 2
 -- Quiet hours: during the day, only drain members and restore missing replicas. Balance the load at night.
 
 local balance = require "lib.balance"

@@ -1,3 +1,4 @@
+--!veena 2
 -- Spreads each topic evenly over racks, so that losing a rack costs as little as possible.
 --
 -- A member's rack is its "rack" tag; untagged members share one rack. Partitions go round robin over the racks, and to

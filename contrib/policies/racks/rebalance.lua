@@ -1,3 +1,4 @@
+--!veena 2
 -- Gives each rack an equal load, whatever its size, and balances the members within it. A child's partition avoids its
 -- parent's rack. Push it together with placement.lua.
 

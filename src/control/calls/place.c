@@ -154,6 +154,7 @@ static LUA_JUMPS int run_place(lua_State *L)
 	cluster_view_offer_topic(L);
 	push_partitions(L, run->q);
 	lua_call(L, 3, 2);
+	sandbox_check_results(L, 2);
 	place_read(L, lua_gettop(L) - 1, run->q, run->arena, run->out);
 	return 0;
 }

@@ -199,6 +199,7 @@ static LUA_JUMPS int run_plan(lua_State *L)
 	policy_push_function(L, "plan");
 	cluster_view_push(L, run->view);
 	lua_call(L, 1, 2);
+	sandbox_check_results(L, 2);
 	plan_read(L, lua_gettop(L) - 1, run->arena, run->out);
 	return 0;
 }

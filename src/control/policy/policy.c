@@ -241,7 +241,7 @@ static int try_version(struct policy_set *ps, struct policy_held *v, const struc
 	struct sandbox *sb = ps->sandbox = sandbox_renew(ps->sandbox, call->budget, &modules);
 	sandbox_use_cache(sb, ps->codes);
 	if (call->view)
-		call->view->sb = sb;
+		cluster_view_attach(call->view, sb, NULL);
 	const int rc = sandbox_host_call(sb, run_attempt, &at, 0, fault);
 	if (rc != 0 && at.loading) {
 		sandbox_fault_in_load(fault);
@@ -251,6 +251,7 @@ static int try_version(struct policy_set *ps, struct policy_held *v, const struc
 		call->view->sb = NULL;
 	if (sandbox_peak_bytes(sb) > ps->peak)
 		ps->peak = sandbox_peak_bytes(sb);
+	sandbox_reset(sb);
 	return rc;
 }
 

@@ -1,6 +1,7 @@
 #include "control/sandbox/heap.h"
 
 #include <assert.h>
+#include <stdbool.h>
 #include <stdint.h>
 #include <string.h>
 
@@ -26,6 +27,7 @@ struct heap {
 	struct chunk *newest, *first;
 	struct large larges; /* a ring */
 	void *free[CLASSES]; /* blocks that were given back; the next one lies in each */
+	size_t footprint, limit;
 	size_t marked_used;
 	void *marked_free[CLASSES];
 	uint8_t *copy; /* of the marked_used bytes of `first` */
@@ -46,11 +48,34 @@ static unsigned class_of(size_t *size)
 	return FINE / STEP + (log - 9) * 4 + (unsigned)steps - 5;
 }
 
-static struct chunk *chunk_new(struct chunk *next)
+static bool is_small(size_t size)
 {
-	struct chunk *c = mem_try_alloc(sizeof(*c));
+	return HEAP_POOLED && size <= HEAP_SMALL;
+}
+
+static void *system_alloc(struct heap *r, size_t size)
+{
+	void *p = size <= r->limit && r->footprint <= r->limit - size ? mem_try_alloc(size) : NULL;
+	if (p)
+		r->footprint += size;
+	return p;
+}
+
+void heap_set_limit(struct heap *r, size_t bytes)
+{
+	r->limit = bytes;
+}
+
+size_t heap_footprint(const struct heap *r)
+{
+	return r->footprint;
+}
+
+static struct chunk *chunk_new(struct heap *r)
+{
+	struct chunk *c = system_alloc(r, sizeof(*c));
 	if (c) {
-		c->next = next;
+		c->next = r->newest;
 		c->used = 0;
 	}
 	return c;
@@ -59,10 +84,13 @@ static struct chunk *chunk_new(struct chunk *next)
 struct heap *heap_new(void)
 {
 	struct heap *r = mem_zalloc(sizeof(*r));
-	r->newest = r->first = chunk_new(NULL);
+	r->limit = SIZE_MAX;
+	r->larges.next = r->larges.before = &r->larges;
+	if (!HEAP_POOLED)
+		return r;
+	r->newest = r->first = chunk_new(r);
 	if (!r->first)
 		mem_exhausted(sizeof(*r->first));
-	r->larges.next = r->larges.before = &r->larges;
 	return r;
 }
 
@@ -116,7 +144,7 @@ static void *take_small(struct heap *r, size_t size)
 		return p;
 	}
 	if (size > sizeof(r->newest->data) - r->newest->used) {
-		struct chunk *c = chunk_new(r->newest);
+		struct chunk *c = chunk_new(r);
 		if (!c)
 			return NULL;
 		r->newest = c;
@@ -128,9 +156,9 @@ static void *take_small(struct heap *r, size_t size)
 
 static void *take(struct heap *r, size_t size)
 {
-	if (size <= HEAP_SMALL)
+	if (is_small(size))
 		return take_small(r, size);
-	struct large *l = mem_try_alloc(sizeof(*l) + size);
+	struct large *l = system_alloc(r, sizeof(*l) + size);
 	if (!l)
 		return NULL;
 	link_large(r, l);
@@ -139,9 +167,10 @@ static void *take(struct heap *r, size_t size)
 
 void heap_free_block(struct heap *r, void *p, size_t old)
 {
-	if (old > HEAP_SMALL) {
+	if (!is_small(old)) {
 		struct large *l = (struct large *)p - 1;
 		unlink_large(l);
+		r->footprint -= sizeof(*l) + old;
 		mem_free(l);
 		return;
 	}
@@ -155,7 +184,7 @@ void *heap_resize(struct heap *r, void *p, size_t old, size_t size)
 	if (!p)
 		return take(r, size);
 	size_t has = old, wants = size;
-	if (old <= HEAP_SMALL && size <= HEAP_SMALL && class_of(&has) == class_of(&wants))
+	if (is_small(old) && is_small(size) && class_of(&has) == class_of(&wants))
 		return p;
 	void *q = take(r, size);
 	if (q) {
@@ -180,6 +209,7 @@ void heap_restore(struct heap *r)
 {
 	assert(r->copy);
 	drop_later(r);
+	r->footprint = sizeof(*r->first);
 	r->first->used = r->marked_used;
 	memcpy(r->free, r->marked_free, sizeof(r->free));
 	memcpy(r->first->data, r->copy, r->marked_used);

@@ -1,31 +1,42 @@
-/* control/sandbox/heap.h - memory of one Lua state, which can be put back to how it was.
+/* control/sandbox/heap.h - the memory of one Lua state, which can be saved once and restored before each run.
  *
- * A state that is made once, marked and put back before each run is as fresh for it as a new one, down to the last bit,
- * at the price of copying what it holds; and all that a run took is gone at once, without a walk over its objects.
- * Small blocks come out of chunks and serve others of about their size when they are given back; large ones are the
- * system's. Thread: its owner's.
+ * Restoring copies the saved bytes to the same addresses and frees everything else without running finalizers, so no
+ * object in the state may own anything outside this heap. Small blocks come from chunks and are reused within their
+ * size class; large blocks come from malloc. Thread: its owner's.
  */
 #ifndef CONTROL_SANDBOX_HEAP_H
 #define CONTROL_SANDBOX_HEAP_H
 
 #include <stddef.h>
 
+/* Under AddressSanitizer every block comes from malloc, so that overflows and uses after free are detected. Such a heap
+ * cannot be saved. */
+#if defined(__SANITIZE_ADDRESS__)
+#define HEAP_POOLED 0
+#elif defined(__has_feature)
+#define HEAP_POOLED (!__has_feature(address_sanitizer))
+#else
+#define HEAP_POOLED 1
+#endif
+
+#define HEAP_SMALL 32768
+#define HEAP_SAVE_MAX (256u << 10)
+
 struct heap;
 
 struct heap *heap_new(void);
 void heap_free(struct heap *r); /* with all blocks; accepts NULL */
 
-/* As realloc: `old` bytes at `p` (NULL: none) become `size`, which is above 0. NULL: no memory, and `p` is as it was.
- */
+/* Limits what the heap takes from the system, including its free blocks. A new heap has no limit. */
+void heap_set_limit(struct heap *r, size_t bytes);
+size_t heap_footprint(const struct heap *r);
+
+/* Like realloc; `size` is above 0. Returns NULL at the limit, and `p` stays valid. */
 void *heap_resize(struct heap *r, void *p, size_t old, size_t size);
 void heap_free_block(struct heap *r, void *p, size_t old);
 
-/* Keeps a copy of every block; once, and before there are more than HEAP_SAVE_MAX bytes or one block of more than
- * HEAP_SMALL. */
+/* Call once, while the heap has at most HEAP_SAVE_MAX bytes and no block above HEAP_SMALL. Requires HEAP_POOLED. */
 void heap_save(struct heap *r);
-void heap_restore(struct heap *r); /* every block is again where and what it was when marked */
-
-#define HEAP_SMALL 32768
-#define HEAP_SAVE_MAX (256u << 10)
+void heap_restore(struct heap *r);
 
 #endif /* CONTROL_SANDBOX_HEAP_H */

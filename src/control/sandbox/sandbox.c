@@ -1,57 +1,20 @@
+/* The life cycle of a sandbox, protected calls, and fault reports. */
 #include "control/sandbox/sandbox.h"
 
 #include <assert.h>
-#include <inttypes.h>
 #include <lauxlib.h>
-#include <lualib.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
 #include "base/clock.h"
 #include "base/mem.h"
-#include "control/sandbox/bytecode_cache.h"
+#include "codec/utf8.h"
 #include "control/sandbox/heap.h"
+#include "control/sandbox/sandbox_internal.h"
 
-#define HOOK_EVERY 100           /* VM instructions between looks at the budget */
-#define BYTES_PER_INSTRUCTION 16 /* copying so much counts as one instruction */
-#define LOOK_ABOVE 4             /* a fourth of the budget */
-
-const struct sandbox_budget sandbox_budget_request = {
-	.instructions = 5000000,
-	.memory = 32u << 20,
-	.wall_ms = 250,
-};
-
-const struct sandbox_budget sandbox_budget_pass = {
-	.instructions = 50000000,
-	.memory = 64u << 20,
-	.wall_ms = 2000,
-};
-
-enum spent { SPENT_NOTHING, SPENT_INSTRUCTIONS, SPENT_MEMORY, SPENT_TIME };
-
-struct sandbox {
-	lua_State *L;
-	struct heap *memory;
-	size_t new_bytes; /* held by the state before its first run */
-	struct sandbox_budget budget;
-	struct sandbox_modules modules;
-	struct bytecode_cache *codes; /* NULL: everything is compiled */
-	bool limited;                 /* false while the host builds the environment */
-	enum spent spent;             /* once set, every protected call inside the script raises again */
-	uint64_t instructions;        /* spent */
-	uint64_t deadline_ns;         /* 0 = not yet started */
-	size_t bytes;                 /* held by the state */
-	size_t peak;
-	/* Lua tells no handler where memory ran out. Above a part of the budget the hook looks where the script is. */
-	bool looks;
-	lua_Debug at; /* currentline 0: it did not look yet */
-};
-
-/* Registry key of the message that is raised when a budget is spent: made beforehand, since raising must not allocate.
- */
-static const char spent_key;
+#define TRACEBACK_LEVELS 24
+#define FAULT_LOG_LINE_MAX 512
 
 const char *sandbox_fault_name(enum sandbox_fault_kind kind)
 {
@@ -74,154 +37,91 @@ lua_State *sandbox_lua(struct sandbox *sb)
 
 uint64_t sandbox_instructions(const struct sandbox *sb)
 {
-	return sb->instructions;
+	return sb->run.instructions;
 }
 
 size_t sandbox_peak_bytes(const struct sandbox *sb)
 {
-	return sb->peak;
+	return sb->run.peak;
 }
 
-static void on_count(lua_State *L, lua_Debug *ar);
+/* ---- the log ---- */
 
-/* Refusing with NULL makes Lua collect garbage and ask once more, then raise LUA_ERRMEM. */
-static void *allocate(void *ud, void *p, size_t old_size, size_t new_size)
+/* Drops the oldest lines if there is no space. */
+static void keep_log_line(struct sandbox_fault *f, struct str text)
 {
-	struct sandbox *sb = ud;
-	if (!p)
-		old_size = 0; /* Lua passes the kind of object here */
-	if (new_size == 0) {
-		if (p)
-			heap_free_block(sb->memory, p, old_size);
-		sb->bytes -= old_size;
-		return NULL;
-	}
-	if (new_size > old_size && sb->limited) {
-		if (sb->bytes - old_size > sb->budget.memory || new_size > sb->budget.memory - (sb->bytes - old_size))
-			return NULL;
-		sb->instructions += (new_size - old_size) / BYTES_PER_INSTRUCTION;
-	}
-	void *q = heap_resize(sb->memory, p, old_size, new_size);
-	if (!q)
-		return NULL;
-	sb->bytes += new_size - old_size;
-	if (sb->bytes > sb->peak)
-		sb->peak = sb->bytes;
-	if (sb->limited && !sb->looks && sb->bytes > sb->budget.memory / LOOK_ABOVE) {
-		sb->looks = true;
-		lua_sethook(sb->L, on_count, LUA_MASKCOUNT, 1); /* allowed at any time, here too */
-	}
-	return q;
+	char line[FAULT_LOG_LINE_MAX];
+	(void)utf8_copy_clean(line, sizeof(line), text);
+	const size_t needed = strlen(line) + 2;
+	const char *from = f->logs, *end = from + strlen(from);
+	while ((size_t)(end - from) + needed > sizeof(f->logs))
+		from += strcspn(from, "\n") + 1;
+	const size_t kept = (size_t)(end - from);
+	memmove(f->logs, from, kept);
+	snprintf(f->logs + kept, sizeof(f->logs) - kept, "%s\n", line);
 }
 
-static LUA_JUMPS int raise_spent(lua_State *L)
+void sandbox_log(lua_State *L, struct str line)
 {
-	lua_rawgetp(L, LUA_REGISTRYINDEX, &spent_key);
-	return lua_error(L);
-}
-
-static void look_at_budget(struct sandbox *sb)
-{
-	if (sb->spent)
+	struct run *run = &sandbox_of(L)->run;
+	struct buf *log = run->context.log;
+	sandbox_charge(L, 1 + line.len / 8);
+	keep_log_line(&run->fault, line);
+	if (!log || log->len >= SANDBOX_LOG_MAX)
 		return;
-	if (sb->instructions > sb->budget.instructions)
-		sb->spent = SPENT_INSTRUCTIONS;
-	else if (clock_mono_ns() > sb->deadline_ns)
-		sb->spent = SPENT_TIME;
+	const size_t space = SANDBOX_LOG_MAX - log->len;
+	buf_put(log, line.p, line.len < space ? line.len : space);
+	buf_putc(log, '\n');
 }
 
-static void on_count(lua_State *L, lua_Debug *ar)
+/* ---- faults ---- */
+
+static size_t describe_frame(const lua_Debug *ar, char *out, size_t cap)
 {
-	struct sandbox *sb = sandbox_of(L);
-	if (!sb->limited)
-		return;
-	if (sb->looks) {
-		if (sb->at.currentline <= 0)
-			lua_sethook(L, on_count, LUA_MASKCOUNT, HOOK_EVERY);
-		lua_getinfo(L, "Sl", ar);
-		sb->at = *ar;
+	const char *chunk = ar->short_src;
+	const int line = ar->currentline;
+	if (ar->name)
+		return (size_t)snprintf(out, cap, "%s:%d: in function '%.64s'\n", chunk, line, ar->name);
+	if (ar->linedefined == 0)
+		return (size_t)snprintf(out, cap, "%s:%d: in main chunk\n", chunk, line);
+	return (size_t)snprintf(out, cap, "%s:%d: in function <%s:%d>\n", chunk, line, chunk, ar->linedefined);
+}
+
+/* Unlike luaL_traceback, this allocates nothing, so it works when the budget is spent. */
+void sandbox_record_location(lua_State *L)
+{
+	static const char more[] = "...\n";
+	struct run *run = &sandbox_of(L)->run;
+	char *out = run->fault.traceback;
+	size_t space = sizeof(run->fault.traceback) - sizeof(more);
+	lua_Debug ar;
+	run->fault.line = 0;
+	*out = '\0';
+	for (int level = 0; lua_getstack(L, level, &ar); level++) {
+		lua_getinfo(L, "Sln", &ar);
+		if (ar.currentline <= 0)
+			continue;
+		if (run->fault.line == 0) {
+			run->fault.line = ar.currentline;
+			memcpy(run->chunk, ar.short_src, sizeof(run->chunk));
+		}
+		const size_t len = describe_frame(&ar, out, space);
+		if (len >= space || level >= TRACEBACK_LEVELS) {
+			memcpy(out, more, sizeof(more));
+			return;
+		}
+		out += len;
+		space -= len;
 	}
-	sb->instructions += HOOK_EVERY;
-	look_at_budget(sb);
-	if (sb->spent)
-		raise_spent(L);
 }
 
-void sandbox_charge(lua_State *L, uint64_t work)
-{
-	struct sandbox *sb = sandbox_of(L);
-	if (!sb->limited)
-		return;
-	sb->instructions += work;
-	/* The clock is for the hook; here it is asked only about work that takes a while by itself. */
-	if (work >= 1000)
-		look_at_budget(sb);
-	else if (!sb->spent && sb->instructions > sb->budget.instructions)
-		sb->spent = SPENT_INSTRUCTIONS;
-	if (sb->spent)
-		raise_spent(L);
-}
-
-void sandbox_charge_bytes(lua_State *L, size_t bytes)
-{
-	sandbox_charge(L, 1 + bytes / BYTES_PER_INSTRUCTION);
-}
-
-/* ---- the two protected calls that scripts and hosts use ---- */
-
-/* An error of the script's own is its own, a spent budget is not. */
-static LUA_JUMPS int call_within(lua_State *L, int nargs, int nresults)
-{
-	const int status = lua_pcall(L, nargs, nresults, 0);
-	struct sandbox *sb = sandbox_of(L);
-	if (status == LUA_ERRMEM && !sb->spent)
-		sb->spent = SPENT_MEMORY;
-	if (sb->spent)
-		raise_spent(L);
-	return status;
-}
-
-bool sandbox_pcall(lua_State *L, int nargs, int nresults)
-{
-	if (call_within(L, nargs, nresults) == LUA_OK)
-		return true;
-	lua_pop(L, 1);
-	return false;
-}
-
-/* pcall for scripts. */
-static LUA_JUMPS int script_pcall(lua_State *L)
-{
-	luaL_checkany(L, 1);
-	lua_pushboolean(L, 1);
-	lua_insert(L, 1);
-	if (call_within(L, lua_gettop(L) - 2, LUA_MULTRET) != LUA_OK) {
-		lua_pushboolean(L, 0);
-		lua_insert(L, -2);
-		return 2;
-	}
-	return lua_gettop(L);
-}
-
-/* Message handler: notes the running line in the fault (its upvalue) and makes any error object a text, since an object
- * of the script's must not be looked at after its budget ended. */
+/* The message handler converts the error object to a string while the budget still applies. */
 static LUA_JUMPS int on_error(lua_State *L)
 {
-	struct sandbox_fault *fault = lua_touserdata(L, lua_upvalueindex(1));
-	lua_Debug ar;
-	for (int level = 1; lua_getstack(L, level, &ar); level++) {
-		lua_getinfo(L, "Sl", &ar);
-		if (ar.currentline > 0) {
-			fault->line = ar.currentline;
-			if (sandbox_of(L)->spent) /* describe_spent goes on behind it */
-				snprintf(fault->message, sizeof(fault->message), "%s:%d: ", ar.short_src,
-				         ar.currentline);
-			break;
-		}
-	}
-	if (lua_type(L, 1) == LUA_TNUMBER || lua_type(L, 1) == LUA_TSTRING)
-		return 1;
-	lua_pushfstring(L, "error object that is a %s, not a text", luaL_typename(L, 1));
+	if (!lua_isstring(L, 1) && !(luaL_callmeta(L, 1, "__tostring") && lua_isstring(L, -1)))
+		lua_pushfstring(L, "error object is a %s value", luaL_typename(L, 1));
+	lua_tostring(L, -1);
+	sandbox_record_location(L);
 	return 1;
 }
 
@@ -231,115 +131,6 @@ static void copy_message(struct sandbox_fault *fault, const char *text)
 	for (; text[n] && n < sizeof(fault->message) - 1; n++)
 		fault->message[n] = (unsigned char)text[n] < 0x20 ? ' ' : text[n];
 	fault->message[n] = '\0';
-}
-
-static void describe_spent(const struct sandbox *sb, struct sandbox_fault *fault)
-{
-	if (fault->line == 0 && sb->at.currentline > 0) {
-		fault->line = sb->at.currentline;
-		snprintf(fault->message, sizeof(fault->message), "%s:%d: ", sb->at.short_src, fault->line);
-	}
-	const size_t len = strlen(fault->message);
-	char *text = fault->message + len;
-	const size_t room = sizeof(fault->message) - len;
-	fault->kind = SANDBOX_FAULT_BUDGET;
-	switch (sb->spent) {
-	case SPENT_INSTRUCTIONS:
-		snprintf(text, room, "budget of %" PRIu64 " instructions spent", sb->budget.instructions);
-		break;
-	case SPENT_MEMORY: snprintf(text, room, "budget of %zu KiB of memory spent", sb->budget.memory >> 10); break;
-	default: snprintf(text, room, "budget of %" PRIu32 " ms spent", sb->budget.wall_ms); break;
-	}
-}
-
-static int protected_call(struct sandbox *sb, int nargs, int nresults, struct sandbox_fault *fault)
-{
-	lua_State *L = sb->L;
-	const int base = lua_gettop(L) - nargs;
-	*fault = (struct sandbox_fault){ 0 };
-	sb->looks = false;
-	sb->at.currentline = 0;
-	if (!sb->deadline_ns)
-		sb->deadline_ns = clock_mono_ns() + (uint64_t)sb->budget.wall_ms * 1000000u;
-	/* The handler is made before the limits hold, so that making it cannot fail. */
-	sb->limited = false;
-	lua_pushlightuserdata(L, fault);
-	lua_pushcclosure(L, on_error, 1);
-	lua_insert(L, base);
-	sb->limited = true;
-	const int status = lua_pcall(L, nargs, nresults, base);
-	sb->limited = false;
-	lua_remove(L, base);
-	if (status == LUA_OK && !sb->spent) {
-		assert(nresults == LUA_MULTRET || lua_gettop(L) == base - 1 + nresults);
-		return 0;
-	}
-	if (status == LUA_ERRMEM && !sb->spent)
-		sb->spent = SPENT_MEMORY;
-	if (sb->spent) {
-		describe_spent(sb, fault);
-	} else {
-		fault->kind = SANDBOX_FAULT_RUNTIME;
-		const char *text = lua_tostring(L, -1);
-		copy_message(fault, text ? text : "an error without a message");
-	}
-	lua_settop(L, base - 1);
-	return ERR_INVALID;
-}
-
-int sandbox_call(struct sandbox *sb, int nargs, int nresults, struct sandbox_fault *fault)
-{
-	return protected_call(sb, nargs, nresults, fault);
-}
-
-int sandbox_host_call(struct sandbox *sb, lua_CFunction fn, void *arg, int nresults, struct sandbox_fault *fault)
-{
-	lua_pushcfunction(sb->L, fn);
-	lua_pushlightuserdata(sb->L, arg);
-	return protected_call(sb, 1, nresults, fault);
-}
-
-/* ---- loading ---- */
-
-/* Leaves the compiled chunk with the script environment as its only upvalue. */
-static LUA_JUMPS void push_compiled(lua_State *L, const char *chunk_name, struct str source)
-{
-	if (source.len > SANDBOX_SOURCE_MAX)
-		luaL_error(L, "%s: source of %d bytes is too long, allowed are %d", chunk_name, (int)source.len,
-		           (int)SANDBOX_SOURCE_MAX);
-	if (source.len >= 3 && memcmp(source.p, "\xef\xbb\xbf", 3) == 0) /* editors on Windows write one */
-		source = (struct str){ source.p + 3, source.len - 3 };
-	struct bytecode_cache *codes = sandbox_of(L)->codes;
-	const struct str name = str_of(chunk_name);
-	if (!codes || !bytecode_cache_push(codes, L, name, source)) {
-		lua_pushfstring(L, "=%s", chunk_name);
-		/* "t": text only, since bytecode can lead out of the VM. */
-		if (luaL_loadbufferx(L, source.p, source.len, lua_tostring(L, -1), "t") != LUA_OK)
-			lua_error(L);
-		lua_remove(L, -2);
-		if (codes)
-			bytecode_cache_add(codes, L, name, source);
-	}
-	lua_getfield(L, LUA_REGISTRYINDEX, "veena.env");
-	lua_setupvalue(L, -2, 1);
-}
-
-void sandbox_push_chunk(lua_State *L, const char *chunk_name, struct str source)
-{
-	push_compiled(L, chunk_name, source);
-	lua_call(L, 0, 1);
-}
-
-struct load_request {
-	const char *chunk_name;
-	struct str source;
-};
-
-static LUA_JUMPS int load(lua_State *L)
-{
-	const struct load_request *rq = lua_touserdata(L, 1);
-	sandbox_push_chunk(L, rq->chunk_name, rq->source);
-	return 1;
 }
 
 /* A compiler's message begins "name:line:"; the handler saw no running line to report. */
@@ -362,131 +153,143 @@ void sandbox_fault_in_load(struct sandbox_fault *fault)
 		fault->line = line_in_message(fault->message);
 }
 
-int sandbox_load(struct sandbox *sb, const char *chunk_name, struct str source, struct sandbox_fault *fault)
-{
-	struct load_request rq = { chunk_name, source };
-	const int rc = sandbox_host_call(sb, load, &rq, 1, fault);
-	if (rc != 0)
-		sandbox_fault_in_load(fault);
-	return rc;
-}
+/* ---- protected calls ---- */
 
-struct sandbox_modules sandbox_use_modules(lua_State *L, const struct sandbox_modules *modules)
+bool sandbox_try(lua_State *L, int nargs, int nresults, int handler)
 {
 	struct sandbox *sb = sandbox_of(L);
-	const struct sandbox_modules before = sb->modules;
-	sb->modules = *modules;
-	return before;
+	const int depth = sb->run.depth;
+	const int status = lua_pcall(L, nargs, nresults, handler);
+	if (status == LUA_ERRMEM)
+		budget_abort(sb, LIMIT_MEMORY);
+	sb->run.depth = depth;
+	return status == LUA_OK;
 }
 
-/* The modules that were loaded from where `require` looks now. */
-static LUA_JUMPS void push_loaded(lua_State *L, const struct sandbox *sb)
+/* Calls the function and argument on top of the stack, with the message handler below them. */
+static bool call_with_budget(struct sandbox *sb, int nresults, jmp_buf *target)
 {
-	lua_getfield(L, LUA_REGISTRYINDEX, "veena.loaded");
-	if (lua_rawgetp(L, -1, sb->modules.arg) == LUA_TNIL) {
-		lua_pop(L, 1);
-		lua_newtable(L);
-		lua_pushvalue(L, -1);
-		lua_rawsetp(L, -3, sb->modules.arg);
+	if (setjmp(*target) != 0)
+		return false;
+	sb->exit = target;
+	return sandbox_try(sb->L, 1, nresults, -3);
+}
+
+int sandbox_host_call(struct sandbox *sb, lua_CFunction fn, void *arg, int nresults, struct sandbox_fault *fault)
+{
+	const struct run *run = &sb->run;
+	lua_State *L = sb->L;
+	const int top = lua_gettop(L);
+	jmp_buf target;
+	assert(!sb->exit && !run->exceeded);
+	sb->used = true;
+	lua_pushcfunction(L, on_error);
+	lua_pushcfunction(L, fn);
+	lua_pushlightuserdata(L, arg);
+	budget_start(sb);
+	heap_set_limit(sb->heap, run->budget.memory);
+	const bool ok = call_with_budget(sb, nresults, &target);
+	heap_set_limit(sb->heap, SIZE_MAX);
+	sb->exit = NULL;
+	if (ok) {
+		*fault = (struct sandbox_fault){ 0 };
+		lua_remove(L, top + 1);
+		return 0;
 	}
-	lua_remove(L, -2);
+	*fault = run->fault;
+	if (run->exceeded) {
+		size_t n = 0;
+		fault->kind = SANDBOX_FAULT_BUDGET;
+		if (fault->line > 0)
+			n = (size_t)snprintf(fault->message, sizeof(fault->message), "%s:%d: ", run->chunk,
+			                     fault->line);
+		budget_describe(run, fault->message + n, sizeof(fault->message) - n);
+		sandbox_reset(sb); /* the jump left the state inconsistent */
+	} else {
+		const char *text = lua_tostring(L, -1);
+		fault->kind = SANDBOX_FAULT_RUNTIME;
+		copy_message(fault, text && *text ? text : "an error without a message");
+		lua_settop(L, top);
+	}
+	return ERR_INVALID;
 }
 
-/* require: each module is loaded once per run; a module that requires itself, directly or not, is refused. */
-static LUA_JUMPS int script_require(lua_State *L)
-{
-	struct sandbox *sb = sandbox_of(L);
-	size_t len;
-	const char *name = luaL_checklstring(L, 1, &len);
-	push_loaded(L, sb);
-	lua_pushvalue(L, 1);
-	const int found = lua_rawget(L, -2);
-	if (found == LUA_TBOOLEAN)
-		return luaL_error(L, "module '%s' requires itself", name);
-	if (found != LUA_TNIL)
-		return 1;
-	lua_pop(L, 1);
-	struct str source;
-	if (!sb->modules.find || !sb->modules.find(sb->modules.arg, (struct str){ name, len }, &source))
-		return luaL_error(
-		    L, "no module '%s': lib.NAME is pushed with a policy, or lies in lib/ beside its file", name);
-	lua_pushvalue(L, 1);
-	lua_pushboolean(L, 1);
-	lua_rawset(L, -3);
-	sandbox_push_chunk(L, name, source);
-	if (lua_isnil(L, -1))
-		return luaL_error(L, "module '%s' returned nothing", name);
-	lua_pushvalue(L, 1);
-	lua_pushvalue(L, -2);
-	lua_rawset(L, -4);
-	return 1;
-}
+/* ---- life cycle ---- */
 
-/* ---- making one ---- */
-
-static LUA_JUMPS int build(lua_State *L)
+static LUA_JUMPS int open_libraries(lua_State *L)
 {
-	sandbox_push_environment(L);
-	lua_pushcfunction(L, script_pcall);
-	lua_setfield(L, -2, "pcall");
-	lua_pushcfunction(L, script_require);
-	lua_setfield(L, -2, "require");
-	sandbox_seal_environment(L);
-	lua_setfield(L, LUA_REGISTRYINDEX, "veena.env");
-	lua_newtable(L);
-	lua_setfield(L, LUA_REGISTRYINDEX, "veena.loaded");
-	lua_pushliteral(L, "budget spent");
-	lua_rawsetp(L, LUA_REGISTRYINDEX, &spent_key);
+	keys_init(L);
+	loader_init(L);
 	return 0;
 }
 
-static void begin(struct sandbox *sb, const struct sandbox_budget *budget, const struct sandbox_modules *modules)
+static void create_state(struct sandbox *sb)
 {
-	sb->budget = *budget;
-	sb->modules = modules ? *modules : (struct sandbox_modules){ 0 };
-	sb->spent = SPENT_NOTHING;
-	sb->instructions = 0;
-	sb->deadline_ns = 0;
-	sb->bytes = sb->peak = sb->new_bytes;
-}
-
-struct sandbox *sandbox_new(const struct sandbox_budget *budget, const struct sandbox_modules *modules)
-{
-	struct sandbox *sb = mem_zalloc(sizeof(*sb));
-	sb->memory = heap_new();
-	sb->L = lua_newstate(allocate, sb);
+	sb->heap = heap_new();
+	sb->allocations = (struct allocations){ 0 };
+	sb->L = lua_newstate(budget_allocate, sb);
 	if (!sb->L)
 		mem_exhausted(sizeof(*sb));
 	memcpy(lua_getextraspace(sb->L), &sb, sizeof(sb)); /* NOLINT(bugprone-sizeof-expression) */
-	lua_pushcfunction(sb->L, build);
+	lua_pushcfunction(sb->L, open_libraries);
 	const int status = lua_pcall(sb->L, 0, 0, 0);
-	assert(status == LUA_OK); /* nothing here depends on input, and memory is not limited yet */
-	lua_sethook(sb->L, on_count, LUA_MASKCOUNT, HOOK_EVERY);
-	sb->new_bytes = sb->bytes;
-	heap_save(sb->memory);
-	begin(sb, budget, modules);
-	return sb;
+	assert(status == LUA_OK);     /* nothing here depends on input, and memory is not limited yet */
+	lua_gc(sb->L, LUA_GCCOLLECT); /* otherwise each run would resume the same collection */
+	sb->saved = sb->allocations;
+	if (HEAP_POOLED)
+		heap_save(sb->heap);
+}
+
+void sandbox_reset(struct sandbox *sb)
+{
+	if (!sb->used)
+		return;
+	sb->used = false;
+	if (HEAP_POOLED) {
+		heap_restore(sb->heap);
+		sb->allocations = sb->saved;
+	} else {
+		heap_free(sb->heap);
+		create_state(sb);
+	}
 }
 
 struct sandbox *sandbox_renew(struct sandbox *sb, const struct sandbox_budget *budget,
                               const struct sandbox_modules *modules)
 {
-	if (!sb)
-		return sandbox_new(budget, modules);
-	heap_restore(sb->memory);
-	begin(sb, budget, modules);
+	if (!sb) {
+		sb = mem_zalloc(sizeof(*sb));
+		create_state(sb);
+	}
+	sandbox_reset(sb);
+	sb->run = (struct run){
+		.budget = *budget,
+		.modules = modules ? *modules : (struct sandbox_modules){ 0 },
+		.context.now_s = (double)clock_wall_ms() / 1000,
+		.peak = sb->allocations.bytes,
+	};
 	return sb;
+}
+
+struct sandbox *sandbox_new(const struct sandbox_budget *budget, const struct sandbox_modules *modules)
+{
+	return sandbox_renew(NULL, budget, modules);
+}
+
+void sandbox_set_context(struct sandbox *sb, const struct sandbox_context *context)
+{
+	sb->run.context = *context;
 }
 
 void sandbox_use_cache(struct sandbox *sb, struct bytecode_cache *codes)
 {
-	sb->codes = codes;
+	sb->cache = codes;
 }
 
 void sandbox_free(struct sandbox *sb)
 {
 	if (!sb)
 		return;
-	heap_free(sb->memory); /* nothing in it wants to be told */
+	heap_free(sb->heap); /* Scripts cannot set finalizers, so lua_close is not needed. */
 	mem_free(sb);
 }

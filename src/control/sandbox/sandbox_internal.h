@@ -1,24 +1,123 @@
-/* control/sandbox/sandbox_internal.h - what the files of the sandbox's library share. Thread: that of the lua_State. */
+/* control/sandbox/sandbox_internal.h - what the sandbox's files share. Thread: that of the lua_State. */
 #ifndef CONTROL_SANDBOX_SANDBOX_INTERNAL_H
 #define CONTROL_SANDBOX_SANDBOX_INTERNAL_H
 
+#include <setjmp.h>
+
 #include "control/sandbox/sandbox.h"
 
-/* ---- sandbox_lib.c ---- */
+#define REQUIRE_DEPTH_MAX 100
 
-LUA_JUMPS struct str sandbox_check_string(lua_State *L, int arg); /* charged */
-LUA_JUMPS void sandbox_check_result(lua_State *L, size_t len);
-LUA_JUMPS int sandbox_charged_call(lua_State *L);        /* Lua's own function (upvalue 1), its first text charged */
-LUA_JUMPS void sandbox_push_text(lua_State *L, int arg); /* of any value, without addresses */
-LUA_JUMPS void sandbox_charge_sort(lua_State *L, lua_Integer n, size_t text_bytes);
-/* Copies the named functions of the library table at `from` into the table on top. */
-LUA_JUMPS void sandbox_take_over(lua_State *L, int from, const char *const *names);
-/* Sets field `name` of the table on top to `fn` with Lua's own function of that name as upvalue. */
-LUA_JUMPS void sandbox_wrap(lua_State *L, int from, const char *name, lua_CFunction fn);
+enum limit { LIMIT_NONE, LIMIT_INSTRUCTIONS, LIMIT_MEMORY, LIMIT_TIME, LIMIT_STACK };
 
-/* ---- sandbox_string.c, sandbox_table.c: the library as a table, pushed ---- */
+/* What the allocator knows about the state. Saved and restored together with the heap. */
+struct allocations {
+	size_t bytes;      /* live */
+	size_t table_size; /* of Lua's struct for a table */
+	uint64_t tables;   /* created so far */
+	struct block {
+		const void *p;
+		size_t size;
+	} stack, newest;
+};
 
-LUA_JUMPS void sandbox_push_strings(lua_State *L);
-LUA_JUMPS void sandbox_push_tables(lua_State *L);
+/* Cleared before each run. */
+struct run {
+	struct sandbox_budget budget;
+	struct sandbox_modules modules;
+	struct sandbox_context context;
+	struct sandbox_fault fault; /* collects the location and the log lines */
+	char chunk[LUA_IDSIZE];     /* that fault.line refers to */
+
+	enum limit exceeded;
+	uint64_t instructions;
+	size_t peak;
+	int interval;             /* instructions between checks of the clock */
+	uint64_t next_check;      /* the value of `instructions` at the next one */
+	uint64_t cpu_deadline_ns; /* 0 before the first call */
+	uint64_t earliest_end_ns; /* monotonic time before which the CPU deadline cannot pass */
+	size_t located_at;        /* the heap's footprint when the location was last recorded */
+	bool wants_location;
+	bool uses_metatables;
+
+	unsigned apis; /* bit N is set once a chunk of API N is loaded */
+	int depth;     /* of nested `require` calls */
+};
+
+struct sandbox {
+	lua_State *L;
+	struct heap *heap;
+	struct bytecode_cache *cache; /* may be NULL */
+	struct allocations allocations, saved;
+	bool used;     /* the state differs from a new one */
+	jmp_buf *exit; /* set during sandbox_host_call; the budget applies only then */
+	struct run run;
+	struct {
+		const void *scope, *source;
+	} loading[REQUIRE_DEPTH_MAX];
+};
+
+/* ---- sandbox.c ---- */
+
+void sandbox_record_location(lua_State *L);
+/* lua_pcall, except that running out of memory ends the run. */
+LUA_JUMPS bool sandbox_try(lua_State *L, int nargs, int nresults, int handler);
+
+/* ---- budget.c ---- */
+
+void *budget_allocate(void *sandbox, void *p, size_t old_size, size_t new_size);
+void budget_start(struct sandbox *sb);
+_Noreturn void budget_abort(struct sandbox *sb, enum limit limit);
+void budget_describe(const struct run *run, char *out, size_t cap);
+LUA_JUMPS void budget_enable_metatables(lua_State *L);
+uint64_t budget_table_serial(lua_State *L, int index); /* tables are numbered in order of creation */
+
+/* ---- loader.c ---- */
+
+LUA_JUMPS void loader_init(lua_State *L);
+LUA_JUMPS int loader_require(lua_State *L);
+
+/* ---- library.c: functions of both APIs ---- */
+
+LUA_JUMPS void library_add_common(lua_State *L); /* adds pcall, require and veena to the table on top */
+LUA_JUMPS int library_xpcall(lua_State *L);
+LUA_JUMPS int library_glob(lua_State *L);
+bool library_has_array_mark(lua_State *L, int index);
+/* Copies the named fields of the table at `from` into the table on top. */
+LUA_JUMPS void library_copy(lua_State *L, int from, const char *const *names);
+/* Copies the fields of the table at `from` that the table at `to` lacks. */
+LUA_JUMPS void library_merge(lua_State *L, int from, int to);
+/* Sets field `name` of the table on top to `fn`, with that field of the table at `from` as its upvalue. */
+LUA_JUMPS void library_wrap(lua_State *L, int from, const char *name, lua_CFunction fn);
+/* Runs the wrapped function, which has no upvalues, in the wrapper's frame. Its errors then name the script's line. */
+LUA_JUMPS int library_call_wrapped(lua_State *L);
+/* A wrapper for variadic functions, which may compare or convert any number of long strings in one call. */
+LUA_JUMPS int library_charge_arguments(lua_State *L);
+
+/* ---- keys.c, table.c ---- */
+
+LUA_JUMPS void keys_init(lua_State *L);           /* call first, on a new state */
+LUA_JUMPS void keys_add(lua_State *L, int api);   /* adds next and pairs to the table on top */
+LUA_JUMPS void table_push(lua_State *L, int api); /* pushes the table library */
+
+/* ---- api1*.c ---- */
+
+LUA_JUMPS void api1_push_globals(lua_State *L);
+LUA_JUMPS void api1_push_string(lua_State *L);
+LUA_JUMPS struct str api1_check_string(lua_State *L, int arg); /* charges for it */
+LUA_JUMPS void api1_check_result(lua_State *L, size_t len);
+LUA_JUMPS int api1_charged_call(lua_State *L); /* a wrapper that charges for its first argument */
+LUA_JUMPS void api1_push_text(lua_State *L, int arg);
+
+/* ---- api2*.c ---- */
+
+LUA_JUMPS void api2_push_globals(lua_State *L);
+LUA_JUMPS void api2_push_string(lua_State *L); /* also installs Lua's metatable for strings */
+LUA_JUMPS void api2_push_utf8(lua_State *L);
+LUA_JUMPS void api2_push_os(lua_State *L);
+LUA_JUMPS void api2_push_text(lua_State *L, int arg); /* tostring */
+LUA_JUMPS int api2_charged_call(lua_State *L);        /* a wrapper that charges for its first argument */
+/* Sets a field of the table on top to a function that raises "NAME is not available in policies: REASON". */
+LUA_JUMPS void api2_restrict(lua_State *L, const char *name, const char *reason);
 
 #endif /* CONTROL_SANDBOX_SANDBOX_INTERNAL_H */

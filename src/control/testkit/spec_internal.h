@@ -82,6 +82,7 @@ struct spec_policy {
 	struct sandbox *sandbox; /* of all its calls; NULL before the first */
 	uint64_t instructions;   /* of the last call */
 	size_t bytes;            /* its peak */
+	struct buf warnings;     /* lines from sandbox_misuse, of all runs */
 };
 
 LUA_JUMPS int spec_policy_new(lua_State *L);

@@ -18,6 +18,7 @@ static int policy_gc(lua_State *L)
 {
 	struct spec_policy *p = luaL_checkudata(L, 1, SPEC_POLICY_TYPE);
 	buf_fini(&p->text);
+	buf_fini(&p->warnings);
 	buf_fini(&p->params);
 	arena_fini(&p->arena);
 	sandbox_free(p->sandbox);
@@ -102,6 +103,7 @@ static LUA_JUMPS int call_in_sandbox(lua_State *L)
 			cluster_view_offer_topic(L);
 	}
 	lua_call(L, call->count, 2);
+	sandbox_check_results(L, 2);
 	return 2;
 }
 
@@ -111,6 +113,8 @@ static LUA_JUMPS void raise_fault(lua_State *L, const struct sandbox_fault *f)
 	lua_set_str(L, "kind", str_of(sandbox_fault_name(f->kind)));
 	lua_set_str(L, "message", str_of(f->message));
 	lua_set_integer(L, "line", f->line);
+	lua_set_str(L, "traceback", str_of(f->traceback));
+	lua_set_str(L, "logs", str_of(f->logs));
 	lua_error(L);
 }
 
@@ -128,14 +132,14 @@ void spec_name_to_topic(lua_State *L, int view_at, int arg)
 	lua_replace(L, arg);
 }
 
-/* While a client waits, or in a pass: as in the daemon, but for the wall clock, since specs also run on loaded machines
- * and under sanitizers. */
+/* While a client waits, or in a pass: as in the daemon, but with more CPU time, since specs also run under sanitizers.
+ */
 static struct sandbox_budget budget_of(const char *function)
 {
 	for (int k = 0; k < POLICY_KIND_COUNT; k++) {
 		if ((policy_kinds[k].flags & POLICY_IN_REQUEST) && strcmp(function, policy_kinds[k].function) == 0) {
 			struct sandbox_budget b = sandbox_budget_request;
-			b.wall_ms = sandbox_budget_pass.wall_ms;
+			b.cpu_ms = sandbox_budget_pass.cpu_ms;
 			return b;
 		}
 	}
@@ -148,9 +152,9 @@ static LUA_JUMPS void run(lua_State *L, struct spec_call *call, lua_CFunction fn
 	const struct sandbox_budget budget = budget_of(call->function);
 	const struct policy_text text = text_of(call->policy);
 	const struct sandbox_modules modules = policy_modules_of(&text);
-	struct sandbox *sb = call->view.sb = call->policy->sandbox =
-	    sandbox_renew(call->policy->sandbox, &budget, &modules);
+	struct sandbox *sb = call->policy->sandbox = sandbox_renew(call->policy->sandbox, &budget, &modules);
 	struct sandbox_fault fault;
+	cluster_view_attach(&call->view, sb, &call->policy->warnings);
 	call->loading = true;
 	if (sandbox_host_call(sb, fn, call, 2, &fault) != 0) {
 		if (call->loading)
@@ -163,6 +167,7 @@ static LUA_JUMPS void run(lua_State *L, struct spec_call *call, lua_CFunction fn
 	}
 	lua_copy_value(sandbox_lua(sb), -2, L);
 	lua_copy_value(sandbox_lua(sb), -1, L);
+	sandbox_reset(sb);
 }
 
 struct view_placement spec_placement(lua_State *L, int policy)

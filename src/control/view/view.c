@@ -5,6 +5,12 @@
 #include "control/sandbox/lua_value.h"
 #include "control/view/view_internal.h"
 
+void cluster_view_attach(struct cluster_view *v, struct sandbox *sb, struct buf *warnings)
+{
+	v->sb = sb;
+	sandbox_set_context(sb, &(struct sandbox_context){ v->now_s, v->index, v->log, warnings });
+}
+
 void view_charge(const struct cluster_view *v, lua_State *L, uint64_t work)
 {
 	if (v->sb)
@@ -59,12 +65,8 @@ static LUA_JUMPS int view_log(lua_State *L)
 {
 	const struct cluster_view *v = cluster_view_check(L);
 	const struct str text = view_check_name(L, 2);
-	view_charge(v, L, 1 + text.len / 8);
-	if (!v->log || v->log->len >= VIEW_LOG_MAX)
-		return 0;
-	const size_t room = VIEW_LOG_MAX - v->log->len;
-	buf_put(v->log, text.p, text.len < room ? text.len : room);
-	buf_putc(v->log, '\n');
+	if (v->sb)
+		sandbox_log(L, text);
 	return 0;
 }
 

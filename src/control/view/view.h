@@ -23,8 +23,6 @@
 #include "fsm/settings.h"
 #include "store/store.h"
 
-#define VIEW_LOG_MAX (16u << 10) /* bytes that one run may log */
-
 struct view_server {
 	struct str id;
 	bool voter;
@@ -81,6 +79,8 @@ struct cluster_view {
 /* For how long the leader has heard nothing of it, in seconds; -1: it has not watched it. */
 double cluster_view_watched_silence(const struct cluster_view *v, struct str id);
 LUA_JUMPS void cluster_view_push(lua_State *L, struct cluster_view *v);
+/* Charges the view's work to the sandbox, and gives the run the view's time, seed and log. `warnings` may be NULL. */
+void cluster_view_attach(struct cluster_view *v, struct sandbox *sb, struct buf *warnings);
 /* ---- for the files of the view ---- */
 
 #define VIEW_TYPE "veena.cluster"

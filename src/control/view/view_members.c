@@ -64,22 +64,50 @@ struct member_filter {
 	int draining, placeable; /* -1: any */
 };
 
-static LUA_JUMPS struct member_filter check_filter(lua_State *L, int arg)
+/* The filter's name and value are on top. */
+static LUA_JUMPS void report_value(lua_State *L, const struct cluster_view *v, const char *one, const char *other)
+{
+	if (!v->sb)
+		return;
+	const char *found = lua_isstring(L, -1) ? lua_tostring(L, -1) : luaL_typename(L, -1);
+	sandbox_misuse(L, lua_pushfstring(L, "members{...}: %s must be %s or %s, not '%s'", lua_tostring(L, -2), one,
+	                                  other, found));
+	lua_pop(L, 1);
+}
+
+static LUA_JUMPS struct str check_choice(lua_State *L, const struct cluster_view *v, const char *one, const char *other)
+{
+	const bool is_number = lua_type(L, -1) == LUA_TNUMBER; /* its text would not outlive this stack slot */
+	const struct str value = is_number ? STR_LIT("") : view_check_name(L, -1);
+	if (!str_is(value, one) && !str_is(value, other))
+		report_value(L, v, one, other);
+	return value;
+}
+
+static LUA_JUMPS int check_flag(lua_State *L, const struct cluster_view *v)
+{
+	if (!lua_isboolean(L, -1))
+		report_value(L, v, "true", "false");
+	return lua_toboolean(L, -1);
+}
+
+static LUA_JUMPS struct member_filter check_filter(lua_State *L, const struct cluster_view *v, int arg)
 {
 	struct member_filter f = { .draining = -1, .placeable = -1 };
 	if (lua_isnoneornil(L, arg))
 		return f;
 	luaL_checktype(L, arg, LUA_TTABLE);
+	luaL_argcheck(L, luaL_getmetafield(L, arg, "__index") == LUA_TNIL, arg, "a filter cannot have __index");
 	for (lua_pushnil(L); lua_next(L, arg); lua_pop(L, 1)) {
 		const char *key = lua_type(L, -2) == LUA_TSTRING ? lua_tostring(L, -2) : "";
 		if (strcmp(key, "status") == 0)
-			f.status = view_check_name(L, -1);
+			f.status = check_choice(L, v, MEMBER_ALIVE, MEMBER_DEAD);
 		else if (strcmp(key, "kind") == 0)
-			f.kind = view_check_name(L, -1);
+			f.kind = check_choice(L, v, MEMBER_KIND_BROKER, MEMBER_KIND_SERVER);
 		else if (strcmp(key, "draining") == 0)
-			f.draining = lua_toboolean(L, -1);
+			f.draining = check_flag(L, v);
 		else if (strcmp(key, "placeable") == 0)
-			f.placeable = lua_toboolean(L, -1);
+			f.placeable = check_flag(L, v);
 		else
 			luaL_error(L, "members{...} filters by status, draining, placeable and kind, not by '%s'", key);
 	}
@@ -97,7 +125,7 @@ static bool fits(const struct member_filter *f, const struct fsm_member *m)
 static LUA_JUMPS int view_members(lua_State *L)
 {
 	const struct cluster_view *v = cluster_view_check(L);
-	const struct member_filter f = check_filter(L, 2);
+	const struct member_filter f = check_filter(L, v, 2);
 	lua_newtable(L);
 	sandbox_mark_array(L, -1);
 	lua_Integer n = 0;

@@ -64,7 +64,7 @@ static int ask_texts(struct world *w, struct str old, struct str new)
 	/* What it costs is counted in instructions and memory: the wall clock is a loaded machine's, under sanitizers.
 	 */
 	struct sandbox_budget budget = sandbox_budget_request;
-	budget.wall_ms = 60000;
+	budget.cpu_ms = 60000;
 	return compat_call(w->policies, &budget, &q, &w->arena, &w->answer, &w->fault);
 }
 
@@ -391,7 +391,7 @@ static void test_no_policy_answers(void **state)
 	(void)state;
 	struct world w;
 	world_open(&w, NULL);
-	const struct sandbox_budget tiny = { .instructions = 1000, .memory = 32u << 20, .wall_ms = 250 };
+	const struct sandbox_budget tiny = { .instructions = 1000, .memory = 32u << 20, .cpu_ms = 250 };
 	const struct compat_request q = { .topic_json = STR_LIT(TOPIC), .new_json = STR_LIT("{}") };
 	assert_int_equal(compat_call(w.policies, &tiny, &q, &w.arena, &w.answer, &w.fault), ERR_INVALID);
 	assert_int_equal(w.fault.kind, SANDBOX_FAULT_BUDGET);

@@ -15,8 +15,9 @@
 #include "control/sandbox/bytecode_cache.h"
 #include "control/sandbox/heap.h"
 #include "control/sandbox/sandbox.h"
+#include "tests/support/sandbox_script.h"
 
-static const struct sandbox_budget small_budget = { .instructions = 200000, .memory = 4u << 20, .wall_ms = 500 };
+static const struct sandbox_budget small_budget = { .instructions = 200000, .memory = 4u << 20, .cpu_ms = 500 };
 
 static struct bytecode_cache *codes; /* so a chunk that runs again is not compiled again */
 
@@ -25,7 +26,7 @@ static int run(const char *source, char *out, size_t cap, struct sandbox_fault *
 {
 	struct sandbox *sb = sandbox_new(&small_budget, NULL);
 	sandbox_use_cache(sb, codes);
-	const int rc = sandbox_load(sb, "t.lua", str_of(source), fault);
+	const int rc = script_run(sb, "t.lua", str_of(source), fault);
 	if (rc == 0 && out) {
 		const char *text = lua_tostring(sandbox_lua(sb), -1);
 		strncpy(out, text ? text : lua_typename(sandbox_lua(sb), lua_type(sandbox_lua(sb), -1)), cap - 1);
@@ -181,7 +182,7 @@ static void test_f39_f40_budget_ends_every_run(void **state)
 		const uint64_t before = clock_mono_ms();
 		gives_fault(sources[i], SANDBOX_FAULT_BUDGET, "budget");
 		/* Sanitizers slow everything: only an order of magnitude is checked, far below "for ever". */
-		assert_true(clock_mono_ms() - before < 20u * small_budget.wall_ms);
+		assert_true(clock_mono_ms() - before < 20u * small_budget.cpu_ms);
 	}
 }
 
@@ -235,7 +236,7 @@ static void test_f42_memory_is_capped(void **state)
 	(void)state;
 	struct sandbox *sb = sandbox_new(&small_budget, NULL);
 	struct sandbox_fault fault;
-	assert_int_equal(sandbox_load(sb, "t.lua", STR_LIT("local t = {} for i = 1, 1e9 do t[i] = {} end"), &fault),
+	assert_int_equal(script_run(sb, "t.lua", STR_LIT("local t = {} for i = 1, 1e9 do t[i] = {} end"), &fault),
 	                 ERR_INVALID);
 	assert_int_equal(fault.kind, SANDBOX_FAULT_BUDGET);
 	assert_true(sandbox_peak_bytes(sb) <= small_budget.memory);
@@ -251,11 +252,11 @@ static void test_f42_memory_fault_names_its_line(void **state)
 		"local s = 'x'\nwhile true do\ns = s .. s\nend",
 		"local s = 'x'\nwhile true do\npcall(function() while true do s = s .. s end end)\nend",
 	};
-	const struct sandbox_budget patient = { .instructions = 1u << 30, .memory = 4u << 20, .wall_ms = 60000 };
+	const struct sandbox_budget patient = { .instructions = 1u << 30, .memory = 4u << 20, .cpu_ms = 60000 };
 	for (size_t i = 0; i < ARRAY_LEN(fillers); i++) {
 		struct sandbox *sb = sandbox_new(&patient, NULL);
 		struct sandbox_fault fault;
-		assert_int_equal(sandbox_load(sb, "t.lua", str_of(fillers[i]), &fault), ERR_INVALID);
+		assert_int_equal(script_run(sb, "t.lua", str_of(fillers[i]), &fault), ERR_INVALID);
 		assert_in_range(fault.line, 2, 3);
 		assert_true(strncmp(fault.message, "t.lua:", 6) == 0);
 		assert_non_null(strstr(fault.message, "KiB of memory spent"));
@@ -287,7 +288,8 @@ static void test_a_region_keeps_its_blocks_apart(void **state)
 	char *marked = heap_resize(r, NULL, 0, 100);
 	memset(marked, 'm', 100);
 	heap_free_block(r, heap_resize(r, NULL, 0, 700), 700);
-	heap_save(r);
+	if (HEAP_POOLED)
+		heap_save(r);
 	struct rand dice;
 	rand_seed(&dice, 7);
 	for (int round = 0; round < 5; round++) {
@@ -312,8 +314,10 @@ static void test_a_region_keeps_its_blocks_apart(void **state)
 			}
 			blocks[at].size = size;
 		}
-		memset(marked, 'x', 100);
-		heap_restore(r);
+		if (HEAP_POOLED) {
+			memset(marked, 'x', 100);
+			heap_restore(r);
+		}
 		for (size_t k = 0; k < 100; k++)
 			assert_int_equal(marked[k], 'm');
 	}
@@ -340,16 +344,16 @@ static void test_nothing_of_a_run_is_left_for_the_next(void **state)
 	const struct sandbox_modules modules = { .find = find_module };
 	struct sandbox *sb = sandbox_new(&small_budget, &modules);
 	struct sandbox_fault fault;
-	assert_int_equal(sandbox_load(sb, "t.lua", str_of(probe), &fault), 0);
+	assert_int_equal(script_run(sb, "t.lua", str_of(probe), &fault), 0);
 	char *want = mem_strdup(lua_tostring(sandbox_lua(sb), -1));
 	const uint64_t work = sandbox_instructions(sb);
 	const size_t peak = sandbox_peak_bytes(sb);
 	for (size_t i = 0; i < ARRAY_LEN(marks); i++) {
 		sandbox_renew(sb, &small_budget, &modules);
-		(void)!sandbox_load(sb, "t.lua", str_of(marks[i]), &fault);
+		(void)!script_run(sb, "t.lua", str_of(marks[i]), &fault);
 		sandbox_renew(sb, &small_budget, &modules);
 		assert_int_equal(lua_gettop(sandbox_lua(sb)), 0);
-		assert_int_equal(sandbox_load(sb, "t.lua", str_of(probe), &fault), 0);
+		assert_int_equal(script_run(sb, "t.lua", str_of(probe), &fault), 0);
 		assert_string_equal(lua_tostring(sandbox_lua(sb), -1), want);
 		assert_int_equal(sandbox_instructions(sb), work);
 		assert_int_equal(sandbox_peak_bytes(sb), peak);
@@ -373,8 +377,8 @@ static void test_faults_name_their_line(void **state)
 	assert_non_null(strstr(fault.message, "table"));
 
 	struct sandbox *sb = sandbox_new(&small_budget, NULL);
-	assert_int_equal(sandbox_load(sb, "p.lua", STR_LIT("return function()\n error('no') end"), &fault), 0);
-	assert_int_equal(sandbox_call(sb, 0, 1, &fault), ERR_INVALID);
+	struct script failing = { "p.lua", STR_LIT("\nerror('no')") };
+	assert_int_equal(sandbox_host_call(sb, script_push, &failing, 1, &fault), ERR_INVALID);
 	assert_int_equal(fault.kind, SANDBOX_FAULT_RUNTIME);
 	assert_int_equal(fault.line, 2);
 	assert_int_equal(lua_gettop(sandbox_lua(sb)), 0);
@@ -400,7 +404,7 @@ static void test_require_loads_modules(void **state)
 	for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
 		struct sandbox *sb = sandbox_new(&small_budget, &modules);
 		struct sandbox_fault fault;
-		const int rc = sandbox_load(sb, "t.lua", str_of(cases[i].source), &fault);
+		const int rc = script_run(sb, "t.lua", str_of(cases[i].source), &fault);
 		if (cases[i].want) {
 			assert_int_equal(rc, 0);
 			assert_string_equal(lua_tostring(sandbox_lua(sb), -1), cases[i].want);
@@ -432,7 +436,7 @@ static void test_compiled_chunks_are_told_apart(void **state)
 		struct sandbox *sb = sandbox_new(&small_budget, NULL);
 		struct sandbox_fault fault;
 		sandbox_use_cache(sb, codes);
-		assert_int_equal(sandbox_load(sb, names[turn % 2], STR_LIT("error('x')"), &fault), ERR_INVALID);
+		assert_int_equal(script_run(sb, names[turn % 2], STR_LIT("error('x')"), &fault), ERR_INVALID);
 		assert_non_null(strstr(fault.message, names[turn % 2]));
 		sandbox_free(sb);
 	}

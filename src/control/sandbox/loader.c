@@ -1,0 +1,279 @@
+/* Load chunks and modules, each with the library of its own API version. */
+#include <lauxlib.h>
+#include <string.h>
+
+#include "codec/utf8.h"
+#include "control/sandbox/bytecode_cache.h"
+#include "control/sandbox/sandbox_internal.h"
+#include "control/sandbox/source.h"
+
+#define INHERIT_DEPTH_MAX 16
+#define WARNINGS_MAX 4096 /* bytes */
+
+/* Lua hides either prefix of a chunk name in messages. The prefix identifies the API of a running function. */
+#define PREFIX_API1 '='
+#define PREFIX_API2 '@'
+
+/* Registry keys. The arrays are indexed by API; the string metatable at index 0 serves runs that mix both. */
+static const char globals_key[3], string_meta_key[3], scopes_key;
+
+/* A scope holds the state of one policy. A run has two when cluster:allowed loads the placement policy. Its string keys
+ * are the loaded modules, and keys 1 and 2 are the globals of each API that it has used. */
+static LUA_JUMPS void push_scope(lua_State *L)
+{
+	const void *id = sandbox_of(L)->run.modules.arg;
+	lua_rawgetp(L, LUA_REGISTRYINDEX, &scopes_key);
+	if (lua_rawgetp(L, -1, id) == LUA_TNIL) {
+		lua_pop(L, 1);
+		lua_newtable(L);
+		lua_pushvalue(L, -1);
+		lua_rawsetp(L, -3, id);
+	}
+	lua_remove(L, -2);
+}
+
+struct sandbox_modules sandbox_use_modules(lua_State *L, const struct sandbox_modules *modules)
+{
+	struct run *run = &sandbox_of(L)->run;
+	const struct sandbox_modules before = run->modules;
+	run->modules = *modules;
+	return before;
+}
+
+/* ---- API versions ---- */
+
+static int caller_api(lua_State *L)
+{
+	lua_Debug ar;
+	return lua_getstack(L, 1, &ar) && lua_getinfo(L, "S", &ar) && ar.source[0] == PREFIX_API2 ? 2 : 1;
+}
+
+/* All strings share one metatable, so s:match() must find the library of its caller. Upvalue N is that of API N. */
+static LUA_JUMPS int mixed_index(lua_State *L)
+{
+	lua_gettable(L, lua_upvalueindex(caller_api(L)));
+	return 1;
+}
+
+static LUA_JUMPS int mixed_arithmetic(lua_State *L)
+{
+	if (caller_api(L) == 1)
+		return luaL_error(L, "attempt to perform arithmetic on a string value");
+	return library_call_wrapped(L);
+}
+
+/* Pops the globals of an API, and leaves the string metatable that was installed with them. */
+static LUA_JUMPS void register_api(lua_State *L, int api)
+{
+	lua_rawsetp(L, LUA_REGISTRYINDEX, &globals_key[api]);
+	lua_pushliteral(L, "");
+	lua_getmetatable(L, -1);
+	lua_copy(L, -1, -2);
+	lua_rawsetp(L, LUA_REGISTRYINDEX, &string_meta_key[api]);
+}
+
+void loader_init(lua_State *L)
+{
+	const int meta1 = lua_gettop(L) + 1, meta2 = meta1 + 1, mixed = meta1 + 2;
+	api1_push_globals(L);
+	register_api(L, 1);
+	api2_push_globals(L);
+	register_api(L, 2);
+	lua_newtable(L);
+	for (lua_pushnil(L); lua_next(L, meta2);) {
+		lua_pushcclosure(L, mixed_arithmetic, 1);
+		lua_setfield(L, mixed, lua_tostring(L, -2));
+	}
+	lua_getfield(L, meta1, "__index");
+	lua_getfield(L, meta2, "__index");
+	lua_pushcclosure(L, mixed_index, 2);
+	lua_setfield(L, mixed, "__index");
+	lua_rawsetp(L, LUA_REGISTRYINDEX, &string_meta_key[0]);
+	lua_pop(L, 2);
+	lua_newtable(L);
+	lua_rawsetp(L, LUA_REGISTRYINDEX, &scopes_key);
+}
+
+/* Prepares the run for its first chunk of an API, whose globals are on top. */
+static LUA_JUMPS void enable_api(lua_State *L, int api)
+{
+	struct run *run = &sandbox_of(L)->run;
+	if (run->apis & 1u << api)
+		return;
+	lua_pushliteral(L, "");
+	lua_rawgetp(L, LUA_REGISTRYINDEX, &string_meta_key[run->apis ? 0 : api]);
+	lua_setmetatable(L, -2);
+	lua_pop(L, 1);
+	run->apis |= 1u << api;
+	if (api == 2) {
+		lua_getfield(L, -1, "math");
+		lua_getfield(L, -1, "randomseed");
+		lua_call(L, 0, 0);
+		lua_pop(L, 1);
+	}
+}
+
+static LUA_JUMPS void push_globals(lua_State *L, int api)
+{
+	push_scope(L);
+	if (lua_rawgeti(L, -1, api) == LUA_TNIL) {
+		lua_pop(L, 1);
+		lua_rawgetp(L, LUA_REGISTRYINDEX, &globals_key[api]);
+		enable_api(L, api);
+		if (api == 2) {
+			lua_createtable(L, 0, 64);
+			library_merge(L, -2, -1);
+			lua_copy(L, -1, -2);
+			lua_setfield(L, -1, LUA_GNAME);
+		}
+		lua_pushvalue(L, -1);
+		lua_rawseti(L, -3, api);
+	}
+	lua_remove(L, -2);
+}
+
+void sandbox_misuse(lua_State *L, const char *message)
+{
+	struct buf *warnings = sandbox_of(L)->run.context.warnings;
+	const int top = lua_gettop(L);
+	char text[256];
+	(void)utf8_copy_clean(text, sizeof(text), (struct str){ message, strnlen(message, sizeof(text)) });
+	push_scope(L);
+	if (lua_rawgeti(L, -1, 1) == LUA_TNIL)
+		luaL_error(L, "%s", text);
+	luaL_getsubtable(L, LUA_REGISTRYINDEX, "veena.warned");
+	if (lua_getfield(L, -1, text) == LUA_TNIL) {
+		lua_pushboolean(L, 1);
+		lua_setfield(L, -3, text);
+		if (!warnings)
+			sandbox_log(L, str_of(lua_pushfstring(L, "warning: %s", text)));
+		else if (warnings->len < WARNINGS_MAX && !strstr(buf_cstr(warnings), text))
+			buf_printf(warnings, "%s\n", text);
+	}
+	lua_settop(L, top);
+}
+
+/* ---- chunks ---- */
+
+static LUA_JUMPS void compile(lua_State *L, const char *name, struct str source, int api)
+{
+	struct sandbox *sb = sandbox_of(L);
+	const uint64_t instructions = sb->run.instructions, tables = sb->allocations.tables;
+	if (!sb->cache || !bytecode_cache_push(sb->cache, L, str_of(name), source)) {
+		lua_pushfstring(L, "%c%s", api == 2 ? PREFIX_API2 : PREFIX_API1, name);
+		/* Accept text only: crafted bytecode can escape the VM. */
+		if (luaL_loadbufferx(L, source.p, source.len, lua_tostring(L, -1), "t") != LUA_OK)
+			lua_error(L);
+		lua_remove(L, -2);
+		if (sb->cache)
+			bytecode_cache_add(sb->cache, L, str_of(name), source);
+	}
+	/* A run must not depend on whether the cache had the chunk. */
+	sb->run.instructions = instructions;
+	sb->allocations.tables = tables;
+}
+
+/* Pushes the chunk as a function and returns its API. */
+static LUA_JUMPS int push_function(lua_State *L, const char *name, struct str source)
+{
+	if (source.len > SANDBOX_SOURCE_MAX)
+		luaL_error(L, "%s: source of %d bytes is too long; the limit is %d", name, (int)source.len,
+		           (int)SANDBOX_SOURCE_MAX);
+	const int api = source_api(source);
+	if (api == 0)
+		luaL_error(L, "%s:1: unknown policy API; expected '--!veena 1' or '--!veena 2'", name);
+	luaL_checkstack(L, LUA_MINSTACK, name);
+	sandbox_charge_bytes(L, source.len);
+	compile(L, name, source_without_bom(source), api);
+	push_globals(L, api);
+	lua_setupvalue(L, -2, 1);
+	return api;
+}
+
+void sandbox_push_chunk(lua_State *L, const char *chunk_name, struct str source)
+{
+	push_function(L, chunk_name, source);
+	lua_call(L, 0, 1);
+	if (!lua_istable(L, -1))
+		return;
+	lua_pushvalue(L, -1);
+	for (int depth = 0; luaL_getmetafield(L, -1, "__index") != LUA_TNIL; depth++) {
+		if (!lua_istable(L, -1) || depth == INHERIT_DEPTH_MAX)
+			luaL_error(L, "%s: the returned table may inherit only from a chain of at most %d tables",
+			           chunk_name, INHERIT_DEPTH_MAX);
+		lua_remove(L, -2);
+		library_merge(L, -1, -2);
+	}
+	lua_pop(L, 1);
+}
+
+static LUA_JUMPS void check_plain(lua_State *L, int index)
+{
+	static const char *const events[] = { "__index", "__len", "__pairs", NULL };
+	for (size_t i = 0; events[i] && lua_istable(L, index); i++) {
+		if (luaL_getmetafield(L, index, events[i]) != LUA_TNIL)
+			luaL_error(L, "%s is not available in the result of a policy: return plain tables", events[i]);
+	}
+}
+
+void sandbox_check_results(lua_State *L, int count)
+{
+	const int top = lua_gettop(L);
+	if (!sandbox_of(L)->run.uses_metatables)
+		return;
+	for (int i = top - count + 1; i <= top; i++) {
+		if (!lua_istable(L, i))
+			continue;
+		check_plain(L, i);
+		for (lua_pushnil(L); lua_next(L, i); lua_pop(L, 1))
+			check_plain(L, -1);
+	}
+}
+
+/* ---- modules ---- */
+
+static LUA_JUMPS void run_module(lua_State *L, const char *name, struct str source)
+{
+	struct sandbox *sb = sandbox_of(L);
+	const int depth = sb->run.depth;
+	for (int i = 0; i < depth; i++) {
+		if (sb->loading[i].source == source.p && sb->loading[i].scope == sb->run.modules.arg)
+			luaL_error(L, "module '%s' requires itself", name);
+	}
+	if (depth == REQUIRE_DEPTH_MAX)
+		luaL_error(L, "module '%s' is nested too deeply; the limit is %d", name, REQUIRE_DEPTH_MAX);
+	sb->loading[depth].source = source.p;
+	sb->loading[depth].scope = sb->run.modules.arg;
+	sb->run.depth++;
+	const int api = push_function(L, name, source);
+	if (api == 2)
+		lua_pushstring(L, name);
+	lua_call(L, api == 2 ? 1 : 0, 1);
+	sb->run.depth = depth;
+	if (!lua_isnil(L, -1))
+		return;
+	if (api == 1)
+		luaL_error(L, "module '%s' returned nothing", name);
+	lua_pop(L, 1);
+	lua_pushboolean(L, 1);
+}
+
+int loader_require(lua_State *L)
+{
+	const struct sandbox_modules *modules = &sandbox_of(L)->run.modules;
+	struct str name, source;
+	name.p = luaL_checklstring(L, 1, &name.len);
+	lua_settop(L, 1);
+	push_scope(L);
+	lua_pushvalue(L, 1);
+	if (lua_rawget(L, 2) != LUA_TNIL)
+		return 1;
+	if (!modules->find || !modules->find(modules->arg, name, &source))
+		return luaL_error(
+		    L, "no module '%s': push lib.NAME with the policy, or put it in lib/ next to the file", name.p);
+	run_module(L, name.p, source);
+	lua_pushvalue(L, 1);
+	lua_pushvalue(L, -2);
+	lua_rawset(L, 2);
+	return 1;
+}

@@ -1,0 +1,16 @@
+/* control/sandbox/source.h - inspect the source of a policy or module without running it. Thread: any. */
+#ifndef CONTROL_SANDBOX_SOURCE_H
+#define CONTROL_SANDBOX_SOURCE_H
+
+#include "base/buf.h"
+#include "base/bytes.h"
+
+#define SOURCE_WARNINGS_MAX 10
+
+struct str source_without_bom(struct str source);
+/* The API that a first line "--!veena N" selects: 1 without a marker, 0 for an unknown version. */
+int source_api(struct str source);
+/* Appends a line "chunk:line: message" for each place where API 1 source appears to expect API 2. */
+void source_warnings(const char *chunk, struct str source, struct buf *out);
+
+#endif /* CONTROL_SANDBOX_SOURCE_H */

@@ -310,6 +310,7 @@ static int count_losses_of(struct export *x, enum store_db db, struct err *e)
 	case STORE_X_IDEM_AT:
 	/* Derived. */
 	case STORE_X_META:
+	case STORE_X_CHECKSUMS:
 	case STORE_X_STATE:
 	case STORE_X_TOPIC:
 	case STORE_X_FOLD:

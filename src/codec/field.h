@@ -115,6 +115,7 @@ enum field_flag {
 	FIELD_NULLABLE = 1 << 3,    /* JSON in: null is allowed and reads as absent (opt_*: noted) */
 	FIELD_NULL_VALUES = 1 << 4, /* STR_MAP, JSON in: null values are allowed */
 	FIELD_SECRET = 1 << 5,      /* left out of what is written with RECORD_PUBLIC */
+	FIELD_ADDED = 1 << 7,       /* a trailing field of a peer message that older releases do not send */
 };
 
 struct record_type;
@@ -216,6 +217,12 @@ void record_write_mp(const struct record_type *t, const void *rec, struct mp_wri
  * `out` untouched. */
 MUST_CHECK int record_read_mp(const struct record_type *t, const void *bytes, size_t len, struct arena *a, void *out,
                               struct err *e);
+
+/* The same for a message from another release: skips unknown trailing elements, and leaves missing FIELD_ADDED fields
+ * zero. Never for log entries, which every release must read alike. */
+MUST_CHECK int record_read_mp_extensible(const struct record_type *t, const void *bytes, size_t len, struct arena *a,
+                                         void *out, struct err *e);
+struct record_type record_without_added(const struct record_type *t);
 
 /* Deep copy: everything `dst` points to lives in the arena. */
 void record_copy(const struct record_type *t, const void *src, void *dst, struct arena *a);

@@ -110,6 +110,7 @@ void record_write_mp(const struct record_type *t, const void *rec, struct mp_wri
 struct in {
 	struct mp_reader r;
 	struct arena *a;
+	bool extensible;
 	const struct record_type *bad_type; /* innermost record and field of the first failure */
 	const struct field *bad_field;
 };
@@ -246,10 +247,29 @@ static void read_value(struct in *in, const struct field *f, void *m)
 	assert(0 && "field kind");
 }
 
+struct record_type record_without_added(const struct record_type *t)
+{
+	struct record_type original = *t;
+	while (original.count > 0 && t->fields[original.count - 1].flags & FIELD_ADDED)
+		original.count--;
+	return original;
+}
+
 static void read_fields(struct in *in, const struct record_type *t, void *out)
 {
-	mp_read_array_of(&in->r, t->count);
-	for (size_t i = 0; i < t->count && mp_read_ok(&in->r); i++) {
+	size_t count = t->count;
+	if (in->extensible) {
+		count = mp_read_array(&in->r);
+		if (count < record_without_added(t).count)
+			mp_read_fail(&in->r, "too few fields");
+	} else {
+		mp_read_array_of(&in->r, count);
+	}
+	for (size_t i = 0; i < count && mp_read_ok(&in->r); i++) {
+		if (i >= t->count) {
+			mp_read_skip(&in->r);
+			continue;
+		}
 		const struct field *f = &t->fields[i];
 		if (field_may_be_absent(f) && mp_read_nil(&in->r))
 			continue;
@@ -261,12 +281,11 @@ static void read_fields(struct in *in, const struct record_type *t, void *out)
 	}
 }
 
-int record_read_mp(const struct record_type *t, const void *bytes, size_t len, struct arena *a, void *out,
-                   struct err *e)
+static int read_record(struct in in, const struct record_type *t, const void *bytes, size_t len, void *out,
+                       struct err *e)
 {
-	struct in in = { .a = a };
 	mp_reader_init(&in.r, bytes, len);
-	void *rec = arena_zalloc(a, t->size);
+	void *rec = arena_zalloc(in.a, t->size);
 	read_fields(&in, t, rec);
 	if (in.bad_field)
 		return err_set(e, ERR_CORRUPT, "%s: %s.%s: %s", t->name, in.bad_type->name, in.bad_field->name,
@@ -275,4 +294,16 @@ int record_read_mp(const struct record_type *t, const void *bytes, size_t len, s
 		return err_set(e, ERR_CORRUPT, "%s: %s", t->name, in.r.error ? in.r.error : "something follows");
 	memcpy(out, rec, t->size);
 	return 0;
+}
+
+int record_read_mp(const struct record_type *t, const void *bytes, size_t len, struct arena *a, void *out,
+                   struct err *e)
+{
+	return read_record((struct in){ .a = a }, t, bytes, len, out, e);
+}
+
+int record_read_mp_extensible(const struct record_type *t, const void *bytes, size_t len, struct arena *a, void *out,
+                              struct err *e)
+{
+	return read_record((struct in){ .a = a, .extensible = true }, t, bytes, len, out, e);
 }

@@ -263,13 +263,9 @@ static int apply_entry(struct fsm *f, struct store_txn *txn, const struct entry 
 	struct fsm_hint hint;
 	struct fsm_work *w = &f->work;
 	struct fsm_state *s = &w->state;
-	struct apply a = { .txn = txn,
-		           .arena = &f->arena,
-		           .index = entry->index,
-		           .hint = &hint,
-		           .work = w,
-		           .value = w->value,
-		           .key = w->key };
+	struct apply a = {
+		.txn = txn, .arena = &f->arena, .index = entry->index, .hint = &hint, .work = w, .value = w->value
+	};
 	int rc = 0;
 	*result = (struct fsm_result){ 0 };
 	arena_reset(&f->arena);
@@ -288,11 +284,11 @@ static int apply_entry(struct fsm *f, struct store_txn *txn, const struct entry 
 	if (rc && e->code != rc)
 		failed(&a, rc, e);
 	w->value = a.value;
-	w->key = a.key;
 	if (rc)
 		return rc;
 	s->applied = entry->index;
 	s->term = entry->term;
+	digest_checkpoint(s, &w->checkpoints);
 	return 0;
 }
 
@@ -343,6 +339,7 @@ static int try_batch(struct fsm *f, const struct entry *entries, size_t n, struc
 	if (rc)
 		return rc;
 	f->work.state = f->state;
+	f->work.checkpoints = f->checkpoints;
 	f->work.seen.count = 0;
 	f->work.quiet = f->expected > entries[n - 1].index + FSM_CHANGES_ENTRIES && entries[0].index > f->loud &&
 	                !changes_are_read(f->changes);

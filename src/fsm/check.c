@@ -428,6 +428,8 @@ int fsm_check(struct store_txn *txn, struct err *e)
 		rc = check_row_counts(&c);
 	if (rc == 0)
 		rc = check_digests(&c);
+	if (rc == 0)
+		rc = fsm_txn_err(txn, checksum_check_all(txn), e);
 	fsm_apply_fini(&c.reader);
 	buf_fini(&c.scratch);
 	arena_fini(&c.arena);

@@ -31,19 +31,36 @@ static uint64_t hash_both(struct str a, struct str b)
 	return hash;
 }
 
-uint64_t digest_of(struct str key, struct str value, struct buf *scratch)
+uint64_t digest_of(struct str key, struct str value)
 {
-	uint8_t len[4];
-	buf_clear(scratch);
-	put_le32(len, (uint32_t)key.len);
-	buf_put(scratch, len, sizeof(len));
-	buf_put(scratch, key.p, key.len);
-	put_le32(len, (uint32_t)value.len);
-	buf_put(scratch, len, sizeof(len));
+	char bytes[4 + STORE_KEY_MAX + 4 + COPIED_MAX];
+	if (key.len > STORE_KEY_MAX)
+		return 0; /* read from a damaged page */
+	const size_t head = 4 + key.len + 4;
+	put_le32(bytes, (uint32_t)key.len);
+	memcpy(bytes + 4, key.p, key.len);
+	put_le32(bytes + 4 + key.len, (uint32_t)value.len);
 	if (value.len > COPIED_MAX)
-		return hash_both((struct str){ (const char *)scratch->data, scratch->len }, value);
-	buf_put(scratch, value.p, value.len);
-	return XXH3_64bits(scratch->data, scratch->len);
+		return hash_both((struct str){ bytes, head }, value);
+	if (value.len > 0)
+		memcpy(bytes + head, value.p, value.len);
+	return XXH3_64bits(bytes, head + value.len);
+}
+
+/* This runs for every entry. Empty databases add nothing, so releases with more databases agree. */
+void digest_checkpoint(const struct fsm_state *s, struct fsm_checkpoints *into)
+{
+	uint64_t sum = 0;
+	for (uint64_t db = 0; db < STORE_DB_COUNT; db++)
+		sum += s->digest[db] * (2 * db + 1);
+	into->slots[fsm_checkpoint_slot(s->applied)] = (struct fsm_checkpoint){ s->applied, s->term, sum };
+}
+
+void fsm_get_checkpoints(struct fsm *f, struct fsm_checkpoints *out)
+{
+	pthread_mutex_lock(&f->checkpoints_lock);
+	*out = f->checkpoints;
+	pthread_mutex_unlock(&f->checkpoints_lock);
 }
 
 bool digest_leaves_out(enum store_db db, struct str key)
@@ -51,7 +68,7 @@ bool digest_leaves_out(enum store_db db, struct str key)
 	return db == STORE_X_META || (db == STORE_FSM_META && str_is(key, "txid"));
 }
 
-static int sum_db(struct store_txn *txn, enum store_db db, struct buf *scratch, uint64_t *sum)
+static int sum_db(struct store_txn *txn, enum store_db db, uint64_t *sum)
 {
 	struct store_cursor *c;
 	struct str k, v;
@@ -61,7 +78,7 @@ static int sum_db(struct store_txn *txn, enum store_db db, struct buf *scratch, 
 	*sum = 0;
 	for (rc = store_cursor_seek(c, (struct str){ NULL, 0 }, &k, &v); rc == 0; rc = store_cursor_next(c, &k, &v))
 		if (!digest_leaves_out(db, k))
-			*sum += digest_of(k, v, scratch);
+			*sum += digest_of(k, v);
 	store_cursor_close(c);
 	return rc == ERR_NOTFOUND ? 0 : rc;
 }
@@ -82,13 +99,11 @@ int fsm_get_digest(struct store_txn *txn, struct fsm_digest *out)
 {
 	struct fsm_digest d = { 0 };
 	struct fsm_state s;
-	struct buf scratch = { 0 };
 	int rc = fsm_state_load(txn, &s);
 	if (rc == 0) {
 		memcpy(d.db, s.digest, sizeof(d.db));
-		rc = sum_db(txn, STORE_FSM_META, &scratch, &d.db[STORE_FSM_META]);
+		rc = sum_db(txn, STORE_FSM_META, &d.db[STORE_FSM_META]);
 	}
-	buf_fini(&scratch);
 	if (rc)
 		return rc;
 	d.index = s.applied;
@@ -101,12 +116,10 @@ int fsm_count_digest(struct store_txn *txn, struct fsm_digest *out)
 {
 	struct fsm_digest d = { 0 };
 	struct fsm_state s;
-	struct buf scratch = { 0 };
 	int rc = fsm_state_load(txn, &s);
 	for (int db = 0; rc == 0 && db < STORE_DB_COUNT; db++)
 		if (db != STORE_X_META)
-			rc = sum_db(txn, (enum store_db)db, &scratch, &d.db[db]);
-	buf_fini(&scratch);
+			rc = sum_db(txn, (enum store_db)db, &d.db[db]);
 	if (rc)
 		return rc;
 	d.index = s.applied;
@@ -118,14 +131,12 @@ int fsm_count_digest(struct store_txn *txn, struct fsm_digest *out)
 int fsm_scrub(struct store_txn *txn, enum store_db db, struct err *e)
 {
 	struct fsm_state s;
-	struct buf scratch = { 0 };
 	uint64_t sum = 0;
 	if (db == STORE_FSM_META || db == STORE_X_META)
 		return 0;
 	int rc = fsm_state_load(txn, &s);
 	if (rc == 0)
-		rc = sum_db(txn, db, &scratch, &sum);
-	buf_fini(&scratch);
+		rc = sum_db(txn, db, &sum);
 	if (rc)
 		return err_set(e, rc, "bucket %s: %s", store_db_name(db), store_txn_error(txn)->msg);
 	if (sum != s.digest[db])

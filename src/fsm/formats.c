@@ -9,6 +9,7 @@
 
 #include <string.h>
 
+#include "base/mem.h"
 #include "fsm/fsm_internal.h"
 
 #define KEY_MIGRATION STR_LIT("migration")
@@ -23,9 +24,13 @@ const struct fsm_format_info fsm_formats[FSM_FORMAT_NEWEST + 1] = {
 static const struct backfill {
 	enum fsm_format format;
 	enum store_db source;
-	int (*visit)(struct apply *a, struct str key); /* idempotent */
+	int (*visit)(struct apply *a, struct str key); /* idempotent; NULL fills x_checksums */
 } backfills[] = {
-	{ 0 },
+	{ FSM_FORMAT_2, STORE_TOPICS, NULL },     { FSM_FORMAT_2, STORE_X_TOPIC, NULL },
+	{ FSM_FORMAT_2, STORE_X_LABELS, NULL },   { FSM_FORMAT_2, STORE_X_REPLICAS, NULL },
+	{ FSM_FORMAT_2, STORE_MEMBERS, NULL },    { FSM_FORMAT_2, STORE_X_MEMBER, NULL },
+	{ FSM_FORMAT_2, STORE_USERS, NULL },      { FSM_FORMAT_2, STORE_REMOTES, NULL },
+	{ FSM_FORMAT_2, STORE_X_POLICIES, NULL },
 };
 
 enum fsm_format fsm_format_of_type(uint32_t type)
@@ -84,7 +89,7 @@ enum fsm_format fsm_migrated_format(const struct fsm *f)
 
 static bool is_pending(const struct position *at, enum fsm_format target)
 {
-	return backfills[at->backfill].visit && backfills[at->backfill].format <= target;
+	return at->backfill < ARRAY_LEN(backfills) && backfills[at->backfill].format <= target;
 }
 
 static int migrate(struct apply *a, enum fsm_format target, uint32_t rows)
@@ -96,8 +101,6 @@ static int migrate(struct apply *a, enum fsm_format target, uint32_t rows)
 	int rc = load_position(a->txn, &at);
 	if (rc || is_judging(a) || at.finished >= target)
 		return rc;
-	if (at.backfill >= sizeof(backfills) / sizeof(backfills[0]))
-		return fsm_corrupt(a, STORE_X_STATE, KEY_MIGRATION, "unknown backfill");
 	while (rows > 0 && is_pending(&at, target)) {
 		const struct backfill *b = &backfills[at.backfill];
 		struct str key;
@@ -110,7 +113,7 @@ static int migrate(struct apply *a, enum fsm_format target, uint32_t rows)
 		if (rc)
 			return rc;
 		at.key = arena_str(a->arena, key); /* a write invalidates LMDB pointers */
-		rc = b->visit(a, at.key);
+		rc = b->visit ? b->visit(a, at.key) : checksum_backfill(a, b->source, at.key);
 		if (rc)
 			return rc;
 		rows--;

@@ -110,6 +110,10 @@ static int make_complete(struct fsm *f, struct err *e)
 
 void fsm_show_state(struct fsm *f)
 {
+	pthread_mutex_lock(&f->checkpoints_lock);
+	f->checkpoints = f->work.checkpoints;
+	digest_checkpoint(&f->state, &f->checkpoints);
+	pthread_mutex_unlock(&f->checkpoints_lock);
 	for (int d = 0; d < FSM_DOMAIN_COUNT; d++)
 		atomic_store(&f->domain[d], f->state.domain[d]);
 	for (int s = 0; s < FSM_SETTING_COUNT; s++)
@@ -122,6 +126,7 @@ void fsm_show_state(struct fsm *f)
 
 static int load(struct fsm *f, struct err *e)
 {
+	f->work.checkpoints = (struct fsm_checkpoints){ 0 };
 	int rc = check_store(f, e);
 	return rc ? rc : make_complete(f, e);
 }
@@ -135,6 +140,8 @@ static struct fsm *fsm_new(const struct fsm_options *o)
 	rc = pthread_mutex_init(&f->members_lock, NULL);
 	assert(rc == 0);
 	rc = pthread_mutex_init(&f->times.lock, NULL);
+	assert(rc == 0);
+	rc = pthread_mutex_init(&f->checkpoints_lock, NULL);
 	assert(rc == 0);
 	(void)rc;
 	return f;
@@ -153,6 +160,7 @@ int fsm_close(struct fsm *f, bool clean, struct err *e)
 	pthread_mutex_destroy(&f->readers_lock);
 	pthread_mutex_destroy(&f->members_lock);
 	pthread_mutex_destroy(&f->times.lock);
+	pthread_mutex_destroy(&f->checkpoints_lock);
 	mem_free(f);
 	return rc;
 }
@@ -167,6 +175,7 @@ int fsm_open(const struct fsm_options *o, struct fsm **out, struct err *e)
 		(void)fsm_close(f, false, NULL); /* nothing was committed that a mark would speak of */
 		return rc;
 	}
+	store_set_verifier(f->store, checksum_verify);
 	assert(o->start_index == 0 || o->store.scratch);
 	if (f->state.applied < o->start_index)
 		f->state.applied = o->start_index;

@@ -16,6 +16,7 @@
 #include "base/entry.h"
 #include "base/err.h"
 #include "fsm/changes/changes.h"
+#include "fsm/checkpoints.h"
 #include "fsm/formats.h"
 #include "fsm/fsm.h"
 #include "fsm/idem.h"
@@ -69,12 +70,13 @@ struct fsm_work {
 	struct fsm_state state;
 	struct buf notes;                   /* changes noted so far, in changes.c's encoding */
 	struct buf sealed, record, members; /* scratch of notes.c */
-	struct buf value, key;              /* struct apply's, lent to one entry after the other */
+	struct buf value;                   /* struct apply's, lent to one entry after the other */
 	uint64_t time_ms;                   /* of the last entry that has one */
 	uint64_t writes;                    /* puts and deletes so far */
 	bool nested;                        /* each entry in a child transaction */
 	bool quiet;                         /* nobody will ask what this batch changed: see fsm_expect */
 	struct members_seen seen;
+	struct fsm_checkpoints checkpoints;
 };
 
 /* A ciphertext that an entry carries: it stands in the log, so it counts against its key even when the entry is
@@ -95,9 +97,9 @@ struct apply {
 	uint64_t time_ms;    /* the leader's, from the entry: the only clock here */
 	struct fsm_hint *hint;
 	struct fsm_work *work;
-	struct seal *seals;    /* of the entry so far, in its arena */
-	struct buf value, key; /* scratch of the put calls; owned */
-	struct err err;        /* sentence of a failure that is not the store's */
+	struct seal *seals; /* of the entry so far, in its arena */
+	struct buf value;   /* scratch of the put calls; owned */
+	struct err err;     /* sentence of a failure that is not the store's */
 	/* The record that was read last, until one is written: a topic's commands come one after the other. */
 	const struct topic *judged;
 	/* What placements share, written behind the last of them; see places.c. */
@@ -371,9 +373,18 @@ struct str tags_json(struct apply *a, const struct str_map *tags); /* "" for non
 enum fsm_format format_of(struct apply *a); /* the format that this command may write */
 MUST_CHECK int format_load_migrated(struct store_txn *txn, uint32_t *format);
 
+/* ---- checksums.c ---- */
+
+MUST_CHECK int checksum_put(struct apply *a, enum store_db db, struct str key, uint64_t hash);
+MUST_CHECK int checksum_del(struct apply *a, enum store_db db, struct str key);
+MUST_CHECK int checksum_backfill(struct apply *a, enum store_db db, struct str key);
+store_verify_fn checksum_verify;
+MUST_CHECK int checksum_check_all(struct store_txn *txn);
+
 /* ---- digest.c ---- */
 
-uint64_t digest_of(struct str key, struct str value, struct buf *scratch);
+uint64_t digest_of(struct str key, struct str value);
+void digest_checkpoint(const struct fsm_state *s, struct fsm_checkpoints *into);
 bool digest_leaves_out(enum store_db db, struct str key);
 
 struct place;
@@ -480,6 +491,8 @@ struct fsm {
 	struct changes *changes;
 	_Atomic int64_t settings[FSM_SETTING_COUNT];
 	struct fsm_times times;
+	pthread_mutex_t checkpoints_lock;
+	struct fsm_checkpoints checkpoints;
 
 	/* readers */
 	pthread_mutex_t readers_lock; /* the list; not taken by a read */

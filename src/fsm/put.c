@@ -22,13 +22,11 @@ void fsm_work_fini(struct fsm_work *w)
 	buf_fini(&w->record);
 	buf_fini(&w->members);
 	buf_fini(&w->value);
-	buf_fini(&w->key);
 }
 
 void fsm_apply_fini(struct apply *a)
 {
 	buf_fini(&a->value);
-	buf_fini(&a->key);
 }
 
 void fsm_touch(struct apply *a, enum fsm_domain domain)
@@ -100,14 +98,17 @@ static void forget_read(struct apply *a, enum store_db db)
 		a->work->seen.count = 0;
 }
 
-static void add_digest(struct apply *a, enum store_db db, struct str key, struct str value)
+/* The record has just been stored. */
+static int add_digest(struct apply *a, enum store_db db, struct str key, uint64_t hash)
 {
-	a->work->state.digest[db] += digest_of(key, value, &a->key);
+	a->work->state.digest[db] += hash;
+	a->work->writes++;
+	return checksum_put(a, db, key, hash);
 }
 
 static void subtract_digest(struct apply *a, enum store_db db, struct str key, struct str value)
 {
-	a->work->state.digest[db] -= digest_of(key, value, &a->key);
+	a->work->state.digest[db] -= digest_of(key, value);
 }
 
 /* What is there already is not written again: that costs a page. */
@@ -121,9 +122,9 @@ static int replace(struct apply *a, enum store_db db, struct str key, struct str
 		return 0;
 	if (rc == 0)
 		subtract_digest(a, db, key, old);
-	add_digest(a, db, key, value);
-	a->work->writes++;
-	return store_put(a->txn, db, key, value);
+	const uint64_t hash = digest_of(key, value);
+	rc = store_put(a->txn, db, key, value);
+	return rc ? rc : add_digest(a, db, key, hash);
 }
 
 int fsm_put(struct apply *a, enum store_db db, struct str key, struct str value, unsigned flags)
@@ -136,9 +137,7 @@ int fsm_put(struct apply *a, enum store_db db, struct str key, struct str value,
 	int rc = flags & PUT_NEW ? store_put_new(a->txn, db, key, value) : ERR_EXISTS;
 	if (rc == ERR_EXISTS)
 		return replace(a, db, key, value);
-	add_digest(a, db, key, value);
-	a->work->writes++;
-	return rc;
+	return rc ? rc : add_digest(a, db, key, digest_of(key, value));
 }
 
 int fsm_put_record(struct apply *a, enum store_db db, struct str key, const struct record_type *t, const void *rec,
@@ -160,6 +159,7 @@ int fsm_del(struct apply *a, enum store_db db, struct str key)
 	subtract_digest(a, db, key, old);
 	a->work->writes++;
 	rc = note_delete(a, db, key);
+	rc = rc ? rc : checksum_del(a, db, key);
 	return rc ? rc : store_del(a->txn, db, key);
 }
 

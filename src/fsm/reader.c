@@ -61,6 +61,7 @@ static int renew(struct fsm_reader *r, struct err *e)
 		rc = store_begin_read(r->fsm->store, &r->txn, e);
 	if (rc)
 		return rc;
+	store_verify_reads(r->txn, r->verifies);
 	rc = fsm_get_index(r->txn, &r->index);
 	if (rc)
 		return fsm_txn_err(r->txn, rc, e);
@@ -103,6 +104,15 @@ void fsm_read_end(struct fsm_reader *r)
 		store_reset_read(r->txn);
 	atomic_store(&r->since_ms, 0);
 	atomic_store(&r->state, IDLE);
+}
+
+bool fsm_reader_verify(struct fsm_reader *r, bool on)
+{
+	const bool was = r->verifies;
+	r->verifies = on;
+	if (atomic_load_explicit(&r->state, memory_order_relaxed) == IN_USE)
+		store_verify_reads(r->txn, on);
+	return was;
 }
 
 void fsm_read_pause(struct fsm_reader *r)

@@ -29,6 +29,7 @@ struct fsm_reader {
 	const struct fsm_members *members; /* one count held; NULL = not yet asked for */
 	raft_index members_index;          /* of the transaction that `members` was found right for */
 	uint64_t generation;               /* of the file that txn belongs to */
+	bool verifies;                     /* see fsm_reader_verify */
 	struct fsm_reader *next;           /* in fsm's list */
 };
 
@@ -39,6 +40,10 @@ void fsm_reader_fini(struct fsm_reader *r); /* accepts a zeroed one; before fsm_
  * ERR_CLOSED: no file is open. The caller answers 503 not_ready. */
 MUST_CHECK int fsm_read(struct fsm_reader *r, struct store_txn **txn, struct err *e);
 void fsm_read_end(struct fsm_reader *r); /* may run twice */
+
+/* While on, a record that does not match its checksum is ERR_CORRUPT and stops the node. Use it for every read that
+ * leads to a log entry or a confirmation. Returns the previous setting. */
+bool fsm_reader_verify(struct fsm_reader *r, bool on);
 
 /* Instead of fsm_read_end: the transaction stays as it is, for a list of one index that is given in pieces. It holds
  * back the store's pages meanwhile, so only for a bounded time. */

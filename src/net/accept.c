@@ -102,6 +102,7 @@ static void finish_hello(struct incoming *in)
 	ev_timer_stop(a->loop, &in->limit);
 	list_take(in);
 	a->unfinished_count--;
+	net_link_set_checksums(in->link, in->exchange.checksums);
 	if (in->exchange.purpose == NET_PURPOSE_PEER) {
 		replace_older(a, &in->exchange.peer);
 		list_put(&a->peers, in);

@@ -135,6 +135,7 @@ static void on_link_frame(void *arg, uint16_t type, struct slab *slab, const uin
 		return;
 	ev_timer_stop(d->m->loop, &d->timer);
 	net_link_set_frame_max(d->link, NET_FRAME_MAX);
+	net_link_set_checksums(d->link, d->exchange.checksums);
 	d->state = DIAL_UP;
 	d->reported = REPORT_UP;
 	d->up_since_ms = clock_mono_ms();

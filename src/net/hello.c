@@ -15,12 +15,15 @@
  *
  *   0 u32 magic | 4 u16 version | 6 u8 purpose | 7 u8 flags | 8 u64 cluster id | 16 u64 incarnation | 24 nonce
  *   56 u32 newest entry type | 60 u8 length, name | u16 length, advertised cluster address
+ *
+ * Unknown flags are ignored, so a flag negotiates a feature. Trailing bytes are ignored too, but 0.1.0 rejects them.
  */
 #define MAGIC 0x636e6576u /* "venc" */
 #define FLAG_EMPTY 1
 #define FLAG_SECRET 2
 #define FLAG_LEARNER 4
 #define FLAG_AUTH 8
+#define FLAG_CHECKSUMS 16
 #define FLAG_GUEST 128
 #define FIXED_SIZE (24 + NET_HELLO_NONCE + 4)
 #define LABEL "veena hello 1"
@@ -77,7 +80,7 @@ static size_t write_hello(const struct net_exchange *x, uint8_t *p)
 	put_le32(p, MAGIC);
 	put_le16(p + 4, NET_PROTOCOL);
 	p[6] = (uint8_t)x->purpose;
-	p[7] = (uint8_t)((h->empty ? FLAG_EMPTY : 0) | (x->secrets.current ? FLAG_SECRET : 0) |
+	p[7] = (uint8_t)(FLAG_CHECKSUMS | (h->empty ? FLAG_EMPTY : 0) | (x->secrets.current ? FLAG_SECRET : 0) |
 	                 (h->learner ? FLAG_LEARNER : 0) | (h->auth ? FLAG_AUTH : 0) | (h->guest ? FLAG_GUEST : 0));
 	put_le64(p + 8, defers_cluster_check(x) ? 0 : h->cluster_id);
 	put_le64(p + 16, h->incarnation);
@@ -129,7 +132,7 @@ static bool read_hello(const uint8_t *p, size_t len, struct net_hello *out, stru
 	at += name_len;
 	const size_t addr_len = get_le16(p + at);
 	at += 2;
-	return len - at == addr_len && read_text(p + at, addr_len, out->addr, NET_ADDR_MAX) && out->incarnation != 0;
+	return len - at >= addr_len && read_text(p + at, addr_len, out->addr, NET_ADDR_MAX) && out->incarnation != 0;
 }
 
 static void make_proof(const struct net_exchange *x, bool by_dialler, bool previous, uint8_t out[NET_HELLO_PROOF])
@@ -218,6 +221,7 @@ static int check_hello(struct net_exchange *x, const uint8_t *body, size_t len, 
 	const bool has_secret = (extra.flags & FLAG_SECRET) != 0;
 	if (has_secret != (x->secrets.current != NULL))
 		return refuse(x, has_secret ? NET_REFUSED_SECRET : NET_REFUSED_NO_SECRET, ERR_IDENTITY, e);
+	x->checksums = !x->tls && (extra.flags & FLAG_CHECKSUMS);
 	x->purpose = (enum net_purpose)extra.purpose;
 	return 0;
 }
@@ -240,7 +244,7 @@ static int read_refusal(struct net_exchange *x, const uint8_t *body, size_t len,
 		    "it belongs to another cluster; correct --peers or --join, or give this node an "
 		    "empty data directory",
 		[NET_REFUSED_SELF] = "the peer has this node's own id; use unique ids, and check that no peer address "
-		                     "points to this node",
+				     "points to this node",
 		[NET_REFUSED_PURPOSE] = "the peer's release does not support this request; upgrade it",
 		[NET_REFUSED_NO_SECRET] = "it has a cluster secret and this node has none; give all nodes the same "
 					  "--cluster-secret-file",

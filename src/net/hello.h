@@ -82,7 +82,8 @@ struct net_exchange {
 	/* Proofs are by the previous secret. A dialler's owner sets it behind the start when the current one was
 	 * refused; an acceptor learns it from the proof, and answers by the same. */
 	bool previous;
-	bool claimed; /* acceptor: the dialler authenticated, and takes this node for a server of another cluster */
+	bool checksums; /* both sides support frame checksums, and the link has no TLS */
+	bool claimed;   /* acceptor: the dialler authenticated, and takes this node for a server of another cluster */
 	uint16_t expected;        /* type of the frame to come; 0 = done or refused */
 	enum net_refusal refusal; /* why the other side was refused, or refused us */
 	struct net_hello self, peer;

@@ -18,6 +18,7 @@
 #include <sys/uio.h>
 
 #include "base/bytes.h"
+#include "base/crc32c.h"
 #include "base/mem.h"
 #include "base/slab.h"
 
@@ -51,7 +52,7 @@ struct net_link {
 	ev_prepare flusher;
 	ev_timer again; /* bytes wait that the descriptor does not show: next turn */
 
-	uint8_t header[NET_LINK_HEADER];
+	uint8_t header[NET_LINK_CHECKED_HEADER];
 	size_t header_len;
 	uint16_t type;     /* of the body being read */
 	struct slab *body; /* NULL between frames; len grows up to body_len */
@@ -66,6 +67,17 @@ struct net_link {
 	bool ended;     /* on_close was called, or the descriptor was given away */
 	bool freed;     /* by its owner, while depth > 0 */
 };
+
+static size_t header_size(const struct net_link *l)
+{
+	return l->stream.checksums ? NET_LINK_CHECKED_HEADER : NET_LINK_HEADER;
+}
+
+/* The header has its own check: with a damaged length, the link would wait for a body that never comes. */
+static uint16_t header_check(const struct net_link *l, const uint8_t *header)
+{
+	return l->stream.checksums ? (uint16_t)crc32c(0, header, 6) : 0;
+}
 
 static void enter(struct net_link *l)
 {
@@ -130,9 +142,21 @@ static void end_link_errno(struct net_link *l, int errnum, const char *what)
 
 /* ---- reading ---- */
 
+static void end_link_damaged(struct net_link *l)
+{
+	struct err why;
+	err_set(&why, ERR_CORRUPT, "a frame failed its checksum; check the network between the servers");
+	end_link(l, &why);
+}
+
 static void deliver(struct net_link *l)
 {
 	struct slab *const slab = l->body;
+	if (l->stream.checksums &&
+	    get_le32(l->header + NET_LINK_HEADER) != (slab ? crc32c(0, slab->data, slab->len) : 0)) {
+		end_link_damaged(l);
+		return;
+	}
 	l->body = NULL;
 	l->header_len = 0;
 	l->hooks.on_frame(l->hooks.arg, l->type, slab, slab ? slab->data : NULL, slab ? slab->len : 0);
@@ -151,6 +175,11 @@ static bool begin_body(struct net_link *l)
 	const size_t len = get_le32(l->header);
 	l->type = get_le16(l->header + 4);
 	struct err why;
+	const bool intact = get_le16(l->header + 6) == header_check(l, l->header);
+	if (!intact && l->stream.checksums) {
+		end_link_damaged(l);
+		return false;
+	}
 	if (is_tls_hello(l)) {
 		err_set(
 		    &why, ERR_IDENTITY,
@@ -158,7 +187,7 @@ static bool begin_body(struct net_link *l)
 		end_link(l, &why);
 		return false;
 	}
-	if (get_le16(l->header + 6) != 0) {
+	if (!intact) {
 		err_set(&why, ERR_CORRUPT, "the data is not a valid peer protocol frame");
 		end_link(l, &why);
 		return false;
@@ -182,7 +211,7 @@ static bool begin_body(struct net_link *l)
 
 static bool is_body_complete(const struct net_link *l)
 {
-	return l->header_len == NET_LINK_HEADER && (l->body_len == 0 || l->body->len == l->body_len);
+	return l->header_len == header_size(l) && (l->body_len == 0 || l->body->len == l->body_len);
 }
 
 static size_t least(size_t a, size_t b)
@@ -194,11 +223,11 @@ static void consume(struct net_link *l, const uint8_t *p, size_t n)
 {
 	while (n > 0) {
 		size_t took;
-		if (l->header_len < NET_LINK_HEADER) {
-			took = least(n, NET_LINK_HEADER - l->header_len);
+		if (l->header_len < header_size(l)) {
+			took = least(n, header_size(l) - l->header_len);
 			memcpy(l->header + l->header_len, p, took);
 			l->header_len += took;
-			if (l->header_len == NET_LINK_HEADER && !begin_body(l))
+			if (l->header_len == header_size(l) && !begin_body(l))
 				return;
 		} else {
 			took = least(n, l->body_len - l->body->len);
@@ -301,16 +330,25 @@ static bool is_copied(const struct net_piece *piece)
 	return !piece->slab || piece->len < COPY_BELOW;
 }
 
+static uint32_t body_checksum(const struct net_piece *pieces, size_t count)
+{
+	uint32_t crc = 0;
+	for (size_t i = 0; i < count; i++)
+		if (pieces[i].len > 0)
+			crc = crc32c(crc, pieces[i].p, pieces[i].len);
+	return crc;
+}
+
 bool net_link_send(struct net_link *l, uint16_t type, const struct net_piece *pieces, size_t count)
 {
-	size_t total = 0, copied = NET_LINK_HEADER;
+	size_t total = 0, copied = header_size(l);
 	for (size_t i = 0; i < count; i++) {
 		total += pieces[i].len;
 		if (is_copied(&pieces[i]))
 			copied += pieces[i].len;
 	}
 	assert(total <= NET_FRAME_MAX);
-	const size_t cost = NET_LINK_HEADER + total + FRAME_OVERHEAD;
+	const size_t cost = header_size(l) + total + FRAME_OVERHEAD;
 	if (is_over(l) || l->unsent + cost > NET_LINK_UNSENT_MAX)
 		return false;
 	l->unsent += cost;
@@ -319,10 +357,12 @@ bool net_link_send(struct net_link *l, uint16_t type, const struct net_piece *pi
 	struct slab *s = slab_new(copied);
 	put_le32(s->data, (uint32_t)total);
 	put_le16(s->data + 4, type);
-	put_le16(s->data + 6, 0);
-	s->len = NET_LINK_HEADER;
+	put_le16(s->data + 6, header_check(l, s->data));
+	if (l->stream.checksums)
+		put_le32(s->data + NET_LINK_HEADER, body_checksum(pieces, count));
+	s->len = header_size(l);
 	struct run *r = push_run(l);
-	*r = (struct run){ .p = s->data, .len = NET_LINK_HEADER, .slab = s };
+	*r = (struct run){ .p = s->data, .len = header_size(l), .slab = s };
 	bool is_open = true; /* r ends where s->len does */
 	for (size_t i = 0; i < count; i++) {
 		const struct net_piece *piece = &pieces[i];
@@ -511,6 +551,12 @@ void net_link_set_frame_max(struct net_link *l, size_t frame_max)
 {
 	assert(frame_max <= NET_FRAME_MAX);
 	l->frame_max = frame_max;
+}
+
+void net_link_set_checksums(struct net_link *l, bool on)
+{
+	assert(l->header_len == 0);
+	l->stream.checksums = on;
 }
 
 struct net_stream net_link_release(struct net_link *l)

@@ -1,6 +1,8 @@
 /* net/link.h - one framed, bounded, non-blocking connection on a libev loop.
  *
- * On the wire a frame is {u32 body length, u16 type, u16 zero}, little-endian, then the body. A frame arrives whole, in
+ * On the wire a frame is {u32 body length, u16 type, u16 zero}, little-endian, then the body. Once both sides have
+ * agreed on checksums, the zero is the low half of the CRC32C of the six bytes before it, and the body's u32 CRC32C
+ * follows it. A frame arrives whole, in
  * a slab of its own, or not at all. Frames sent within one turn of the loop leave together, before the loop blocks;
  * nothing is written and no hook is called inside net_link_send.
  *
@@ -21,6 +23,7 @@
 #include "net/stream.h"
 
 #define NET_LINK_HEADER 8
+#define NET_LINK_CHECKED_HEADER 12
 #define NET_LINK_UNSENT_MAX ((size_t)16 << 20) /* bytes that may wait in one link, headers and bookkeeping counted */
 
 struct ev_loop;
@@ -48,6 +51,7 @@ bool net_link_flush(struct net_link *l);
 /* While paused nothing more is read: back-pressure. Frames that came with the last read are still delivered. */
 void net_link_pause(struct net_link *l, bool paused);
 void net_link_set_frame_max(struct net_link *l, size_t frame_max);
+void net_link_set_checksums(struct net_link *l, bool on); /* in both directions, from the next frame */
 
 /* Frees the link and gives its stream away; one without a descriptor when that cannot be done cleanly: something is
  * unsent, or bytes of a further frame were read already. */

@@ -21,6 +21,7 @@
 struct net_stream {
 	int fd;                      /* connected, non-blocking; -1 = none */
 	struct net_tls_session *tls; /* NULL = plain */
+	bool checksums;              /* a link on this stream checksums its frames */
 };
 
 static inline struct net_stream net_stream_plain(int fd)

@@ -43,6 +43,8 @@ MUST_CHECK int node_dir_read_identity(const struct node_dir *d, struct node_iden
 MUST_CHECK int node_dir_write_identity(const struct node_dir *d, const struct node_identity *id, struct err *e);
 /* Writes the file `second-cluster`, with which node_dir_open refuses the directory. */
 MUST_CHECK int node_dir_fence(const struct node_dir *d, struct err *e);
+MUST_CHECK int node_dir_replace_file(const struct node_dir *d, const char *name, const char *line, size_t len,
+                                     struct err *e);
 void node_dir_remove_leftovers(const struct node_dir *d);
 
 /* ---- imported.c ---- */
@@ -82,7 +84,8 @@ struct node_log_batch {
 	uint64_t cluster_id; /* above 0: write it down before anything else */
 	bool minted;         /* of cluster_id */
 	bool admitted;
-	bool fence; /* call node_dir_fence */
+	bool fence;  /* call node_dir_fence */
+	bool rejoin; /* call node_rejoin_write_marker */
 	bool hard_state;
 	raft_term term;
 	node_id vote;
@@ -236,7 +239,10 @@ struct node_scrub {
 	char reason[256];
 };
 
-uint64_t node_scrub_turn(struct node *n);                                    /* returns the next deadline */
-void node_found_damage(struct node *n, const char *where, const char *what); /* pool: fsm.mdb is not to be believed */
+uint64_t node_scrub_turn(struct node *n); /* returns the next deadline */
+void node_scrub_open(struct node *n);
+/* Can a write not yet rely on the records? True without record checksums until the first scrub has finished. */
+bool node_scrub_holds_writes(const struct node *n);
+void node_found_damage(struct node *n, const char *where, const char *what); /* any thread: stops the node */
 
 #endif /* NODE_DISK_INTERNAL_H */

@@ -233,7 +233,9 @@ bool node_send_record(struct node *n, const char *to, uint16_t type, const struc
 {
 	if (!n->net)
 		return false;
-	wire_put_record(&n->wire, t, rec);
+	const struct node_link *l = node_links_find(n, to);
+	const struct record_type known = l && wire_is_extensible(l->heard.entry_types) ? *t : record_without_added(t);
+	wire_put_record(&n->wire, &known, rec);
 	size_t count;
 	const struct net_piece *pieces = wire_pieces(&n->wire, &count);
 	return net_peers_send(n->net, to, type, pieces, count);

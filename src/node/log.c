@@ -153,6 +153,8 @@ static int write_all(struct node *n, const struct node_log_batch *first, struct 
 			rc = write_identity(n, b, e);
 		else if (b->fence)
 			rc = node_dir_fence(&n->dir, e);
+		else if (b->rejoin)
+			rc = node_rejoin_write_marker(n, e);
 	}
 	if (rc == 0)
 		rc = write_hard_state(n, first, e);

@@ -59,7 +59,7 @@ struct node_options {
 	uint32_t map_gib;         /* LMDB map, 0 = 1024 */
 	bool sync_fsm;            /* --sync fsm */
 	uint64_t room_reserve;    /* bytes of the disk that only deletes may use; 0 = the disk is not looked at */
-	bool scrub;               /* compare fsm.mdb with its digests in the background */
+	bool scrub;               /* compare fsm.mdb with its own and the other servers' digests */
 	size_t segment_bytes;     /* 0 = default */
 	/* 0 = default; tests and the simulator use small ones: */
 	size_t append_bytes; /* payload in one append to a peer */
@@ -275,6 +275,7 @@ enum node_alarm_kind {
 	NODE_ALARM_AHEAD,         /* it has committed up to `value`, beyond this leader's log */
 	NODE_ALARM_DUPLICATE,     /* a second process runs on a copy of its data directory */
 	NODE_ALARM_CLOCK_SKEW,    /* its wall clock is `value` milliseconds ahead of this node's */
+	NODE_ALARM_DIGEST,        /* its state differs from this node's at index `value` */
 	NODE_ALARM_COUNT,
 };
 
@@ -314,7 +315,7 @@ struct node_status {
 	bool removed;    /* the cluster says that this node is no member any more */
 	struct node_snapshots snapshots;
 	struct node_room room;
-	bool unverified;       /* fsm.mdb has not been compared with its digests since the start */
+	bool unverified;       /* no full scrub, or no agreement with a majority, since the start */
 	bool disputed;         /* another server has a different state, and no majority agrees with this one */
 	uint64_t scrub_rounds; /* all of fsm.mdb compared with its digests, so often since the start */
 	uint64_t apply_errors; /* transactions that failed for want of room or for a disk, and were tried again */
@@ -325,9 +326,9 @@ struct node_status {
 /* NULL if the state may decide a deletion; otherwise the reason why it may not. */
 static inline const char *node_state_doubt(const struct node_status *s)
 {
-	if (s->unverified)
-		return "this server is still verifying its database";
-	return s->disputed ? "the servers' state digests differ and no majority agrees with this server" : NULL;
+	if (s->disputed)
+		return "the servers' state digests differ and no majority agrees with this server";
+	return s->unverified ? "this server is still verifying its database" : NULL;
 }
 
 /* What stands in the way of promoting the learner conf.servers[at] now, with a sentence; NONE for a voter too. */

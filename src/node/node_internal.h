@@ -15,6 +15,7 @@
 #include "model/rules.h"
 #include "node/cluster_internal.h"
 #include "node/disk_internal.h"
+#include "node/integrity/integrity.h"
 #include "node/membership/identity.h"
 #include "node/node.h"
 #include "node/peers_internal.h"
@@ -213,6 +214,7 @@ struct node {
 	struct node_install install;
 	struct node_room_side room;
 	struct node_scrub scrub;
+	struct node_integrity integrity;
 
 	/* between threads */
 	struct queue *proposals, *urgent;           /* struct node_proposal -> consensus */

@@ -93,7 +93,7 @@ struct batch {
  */
 static int judge(const struct node *n, const struct node_proposal *p, uint64_t now_ns)
 {
-	if (n->stopped[0] != '\0')
+	if (n->stopped[0] != '\0' || atomic_load(&n->scrub.taken))
 		return ERR_STOPPED;
 	if (n->view.role != RAFT_LEADER || n->view.transferring)
 		return ERR_NOT_LEADER;
@@ -109,6 +109,8 @@ static size_t room(const struct node *n)
 {
 	if (n->view.role != RAFT_LEADER || n->view.transferring || n->stopped[0] != '\0')
 		return NODE_QUEUE_SLOTS;
+	if (node_scrub_holds_writes(n))
+		return 0;
 	/* What is taken together is written, synced, sent and applied together, and in pieces costs all that for each.
 	 * So while some are on their way others gather, until these are committed or they are as many. */
 	if (queue_len(n->proposals) < n->view.last_index - n->view.commit_index)

@@ -52,6 +52,8 @@ static void fill(struct node *n, struct node_status *s)
 	s->registered = n->registration.accepted;
 	s->snapshots = n->snap.shown;
 	s->room = n->room.shown;
+	s->unverified = !node_is_verified(n) || atomic_load(&n->scrub.taken);
+	s->disputed = n->integrity.disputed;
 	s->scrub_rounds = n->scrub.rounds;
 	s->apply_errors = atomic_load_explicit(&n->apply_errors, memory_order_relaxed);
 	s->apply_stalled = atomic_load_explicit(&n->apply_stalled, memory_order_relaxed);

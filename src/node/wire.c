@@ -12,6 +12,7 @@
 #include "base/mem.h"
 #include "base/slab.h"
 #include "codec/mp.h"
+#include "fsm/checkpoints.h"
 
 #define MSG_FIELDS 17
 #define ENTRY_VALUES 3 /* term, kind, payload */
@@ -214,7 +215,9 @@ int wire_get_msg(struct slab *slab, const uint8_t *body, size_t len, struct aren
 	struct raft_msg m = { 0 };
 	struct mp_reader r;
 	mp_reader_init(&r, body, len);
-	mp_read_array_of(&r, MSG_FIELDS);
+	const size_t fields = mp_read_array(&r);
+	if (fields < MSG_FIELDS)
+		mp_read_fail(&r, "too few fields");
 	const uint64_t cluster = mp_read_u64(&r);
 	const uint64_t type = mp_read_u64(&r);
 	if (type < RAFT_MSG_PREVOTE || type > RAFT_MSG_SNAPSHOT_REPLY)
@@ -242,6 +245,8 @@ int wire_get_msg(struct slab *slab, const uint8_t *body, size_t len, struct aren
 		if (m.type != RAFT_MSG_SNAPSHOT)
 			mp_read_fail(&r, "unexpected snapshot data in the message");
 	}
+	for (size_t i = MSG_FIELDS; i < fields; i++)
+		mp_read_skip(&r); /* added by a later release */
 	if (!mp_read_end(&r))
 		return err_set(e, ERR_CORRUPT, "raft message: %s", r.error ? r.error : "trailing bytes");
 	*cluster_id = cluster;
@@ -292,6 +297,19 @@ static const struct field join_reply_fields[] = {
 	FIELD(STR, wire_join_reply, text, "text", 0),
 };
 const struct record_type wire_join_reply_type = RECORD_TYPE("join reply", wire_join_reply, join_reply_fields);
+
+static const struct field checkpoint_fields[] = {
+	FIELD(U64, fsm_checkpoint, index, "index", 0),
+	FIELD(U64, fsm_checkpoint, term, "term", 0),
+	FIELD(U64, fsm_checkpoint, digest, "digest", 0),
+};
+static const struct record_type fsm_checkpoint_type = RECORD_TYPE("checkpoint", fsm_checkpoint, checkpoint_fields);
+
+static const struct field digests_fields[] = {
+	FIELD(BOOL, wire_digests, reply_wanted, "reply_wanted", 0),
+	FIELD_SUB(RECORD_LIST, wire_digests, checkpoints, "checkpoints", 0, fsm_checkpoint),
+};
+const struct record_type wire_digests_type = RECORD_TYPE("digests", wire_digests, digests_fields);
 
 void wire_put_record(struct wire_out *o, const struct record_type *t, const void *rec)
 {

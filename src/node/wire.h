@@ -17,6 +17,7 @@
 #include "base/bytes.h"
 #include "base/err.h"
 #include "codec/field.h"
+#include "model/commands.h"
 #include "net/peers.h"
 #include "raft/raft.h"
 
@@ -28,7 +29,15 @@ enum wire_frame {
 	WIRE_REGISTER_REPLY = 5,
 	WIRE_JOIN = 6, /* "take me in", to anybody; whoever does not lead passes it on, once */
 	WIRE_JOIN_REPLY = 7,
+	WIRE_DIGESTS = 17,
 };
+
+/* Does a server with these entry types in its hello skip trailing fields? 0.1.0 accepts only the exact frames 1 to 7.
+ */
+static inline bool wire_is_extensible(uint32_t entry_types)
+{
+	return entry_types >= CMD_MIGRATE;
+}
 
 #define WIRE_ENTRIES_MAX (1u << 18) /* of one message: bounds what a small hostile body can make us allocate */
 #define WIRE_COPY_MAX 512 /* payloads up to this many bytes are copied beside the header: cheaper than a piece */
@@ -107,11 +116,17 @@ struct wire_join_reply {
 	struct str text;
 };
 
+struct wire_digests {
+	bool reply_wanted;
+	struct record_list checkpoints; /* struct fsm_checkpoint */
+};
+
+extern const struct record_type wire_digests_type;
 extern const struct record_type wire_probe_type, wire_probe_reply_type, wire_register_type, wire_register_reply_type;
 extern const struct record_type wire_join_type, wire_join_reply_type;
 
 /* Replaces what `o` held by the record; it is then one piece. */
 void wire_put_record(struct wire_out *o, const struct record_type *t, const void *rec);
-/* Reading is record_read_mp: it checks the bytes first. Strings point into the body. */
+/* Reading is record_read_mp_extensible: it checks the bytes first. Strings point into the body. */
 
 #endif /* NODE_WIRE_H */

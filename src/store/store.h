@@ -54,6 +54,7 @@
 	X(X_UNSETTLED, "x_unsettled")                                                                                  \
 	X(X_COPYING, "x_copying")                                                                                      \
 	X(X_STATE, "x_state")                                                                                          \
+	X(X_CHECKSUMS, "x_checksums")                                                                                  \
 	X(X_RECOVERY, "x_recovery")                                                                                    \
 	X(X_HELD, "x_held")                                                                                            \
 	X(X_INVENTORY, "x_inventory")
@@ -165,6 +166,18 @@ void store_cursor_close(struct store_cursor *c); /* before its transaction (or c
 MUST_CHECK int store_cursor_seek(struct store_cursor *c, struct str from, struct str *key,
                                  struct str *value); /* >= from */
 MUST_CHECK int store_cursor_next(struct store_cursor *c, struct str *key, struct str *value);
+
+/* ---- verified reads ---- */
+
+/* Checks a record that was read; `value` is NULL if it was not found. A non-zero result fails the read. */
+typedef int store_verify_fn(struct store_txn *t, enum store_db db, struct str key, const struct str *value);
+/* Both are set before other threads use the store. The damage hook runs on the thread that found the damage. */
+void store_set_verifier(struct store *s, store_verify_fn *verify);
+void store_on_damage(struct store *s, void (*hook)(void *arg, const char *what), void *arg);
+/* Write transactions verify from the start, read transactions only after this. */
+void store_verify_reads(struct store_txn *t, bool on);
+/* Calls the damage hook and returns ERR_CORRUPT. */
+int store_report_damage(struct store_txn *t, enum store_db db, const char *what);
 
 /* ---- the file ---- */
 

@@ -32,6 +32,9 @@ struct store {
 	char *path;
 	uint64_t map_asked;   /* bytes */
 	uint64_t limit_asked; /* bytes; 0 = from the map */
+	store_verify_fn *verifier;
+	void (*on_damage)(void *arg, const char *what);
+	void *on_damage_arg;
 	bool read_only;
 	bool sync_commits;
 	_Atomic bool dirty;       /* the dirty mark of this run stands */
@@ -51,6 +54,7 @@ struct store_txn {
 	MDB_txn *txn;    /* innermost */
 	MDB_txn *parent; /* NULL unless a child is open */
 	bool writes;
+	store_verify_fn *verify;      /* NULL: reads are not verified */
 	bool touched[STORE_DB_COUNT]; /* written to by this transaction */
 	/* Where a write transaction last was in each database: what is asked for again, or lies beside it, is found
 	 * without a way down the tree. NULL: nowhere yet. LMDB closes them with the transaction. */

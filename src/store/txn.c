@@ -38,6 +38,7 @@ static struct store_txn *txn_new(struct store *s, MDB_txn *txn, bool writes)
 	t->store = s;
 	t->txn = txn;
 	t->writes = writes;
+	store_verify_reads(t, writes);
 	return t;
 }
 
@@ -223,6 +224,43 @@ const struct err *store_txn_error(const struct store_txn *t)
 	return &t->error;
 }
 
+/* ---- verified reads ---- */
+
+void store_set_verifier(struct store *s, store_verify_fn *verify)
+{
+	s->verifier = verify;
+}
+
+void store_on_damage(struct store *s, void (*hook)(void *arg, const char *what), void *arg)
+{
+	s->on_damage = hook;
+	s->on_damage_arg = arg;
+}
+
+void store_verify_reads(struct store_txn *t, bool on)
+{
+	t->verify = on ? t->store->verifier : NULL;
+}
+
+int store_report_damage(struct store_txn *t, enum store_db db, const char *what)
+{
+	err_set(&t->error, ERR_CORRUPT, "bucket %s is corrupt: %s", store_db_name(db), what);
+	if (t->store->on_damage)
+		t->store->on_damage(t->store->on_damage_arg, t->error.msg);
+	return ERR_CORRUPT;
+}
+
+/* Returns a record that a walk has reached. `key` and `value` may be NULL. */
+static int yield_record(struct store_txn *t, enum store_db db, struct str k, struct str v, struct str *key,
+                        struct str *value)
+{
+	if (key)
+		*key = k;
+	if (value)
+		*value = v;
+	return t->verify ? t->verify(t, db, k, &v) : 0;
+}
+
 /* ---- records ---- */
 
 /* Of a write transaction without a child; for others there is none. */
@@ -244,12 +282,14 @@ int store_get(struct store_txn *t, enum store_db db, struct str key, struct str 
 	int rc = place_of(t, db, &near);
 	if (rc == 0)
 		rc = near ? mdb_cursor_get(near, &k, &v, MDB_SET) : mdb_get(t->txn, t->store->dbi[db], &k, &v);
-	if (rc == MDB_NOTFOUND)
-		return ERR_NOTFOUND;
+	if (rc == MDB_NOTFOUND) {
+		rc = t->verify ? t->verify(t, db, key, NULL) : 0;
+		return rc ? rc : ERR_NOTFOUND;
+	}
 	if (rc)
 		return fail(t, rc, "read", db);
 	*value = str_of_val(&v);
-	return 0;
+	return t->verify ? t->verify(t, db, key, value) : 0;
 }
 
 static int put(struct store_txn *t, enum store_db db, struct str key, struct str value, unsigned flags)
@@ -332,11 +372,7 @@ int store_find(struct store_txn *t, enum store_db db, struct str from, bool past
 		return ERR_NOTFOUND;
 	if (rc)
 		return fail(t, rc, "walk", db);
-	if (key)
-		*key = str_of_val(&k);
-	if (value)
-		*value = str_of_val(&v);
-	return 0;
+	return yield_record(t, db, str_of_val(&k), str_of_val(&v), key, value);
 }
 
 /* ---- cursors ---- */
@@ -374,11 +410,7 @@ static int cursor_get(struct store_cursor *c, MDB_cursor_op op, struct str from,
 		return ERR_NOTFOUND;
 	if (rc)
 		return fail(c->txn, rc, "walk", c->db);
-	if (key)
-		*key = str_of_val(&k);
-	if (value)
-		*value = str_of_val(&v);
-	return 0;
+	return yield_record(c->txn, c->db, str_of_val(&k), str_of_val(&v), key, value);
 }
 
 int store_cursor_seek(struct store_cursor *c, struct str from, struct str *key, struct str *value)

@@ -139,8 +139,8 @@ static bool holds_registration(const void *bytes, size_t len)
 
 	if (!faults || faults[0] != 'r')
 		return false;
-	while (len >= NET_LINK_HEADER) {
-		const size_t frame = NET_LINK_HEADER + (size_t)get_le32(p);
+	while (len >= NET_LINK_CHECKED_HEADER) {
+		const size_t frame = NET_LINK_CHECKED_HEADER + (size_t)get_le32(p);
 
 		if (get_le16(p + 4) == WIRE_REGISTER)
 			return true;

@@ -201,7 +201,7 @@ static int assemble(struct node *n, const struct node_found *f, struct err *e)
 	n->applied_told = f->applied;
 	n->log.self = n->self;
 	snprintf(n->status.id, sizeof(n->status.id), "%s", n->o.id);
-	fsm_reader_init(&n->scrub.reader, n->fsm);
+	node_scrub_open(n);
 	int rc = start_raft(n, f, e);
 	if (rc == 0)
 		rc = node_apply_open(n, e);
@@ -236,6 +236,8 @@ int node_open(const struct node_options *o, struct node **out, struct err *e)
 	int rc = check_options(n, e);
 	if (rc == 0)
 		rc = node_dir_open(&n->dir, n->o.data_dir, e);
+	if (rc == 0)
+		rc = node_rejoin_open(n, e);
 	if (rc == 0)
 		rc = node_recover(n, &f, e);
 	if (rc == 0)

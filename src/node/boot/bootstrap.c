@@ -319,7 +319,7 @@ void node_bootstrap_on_probe(struct node *n, const struct node_event *ev)
 	struct wire_probe ask;
 	struct err e = { 0 };
 	arena_reset(&n->scratch);
-	if (record_read_mp(&wire_probe_type, ev->body, ev->len, &n->scratch, &ask, &e) != 0) {
+	if (record_read_mp_extensible(&wire_probe_type, ev->body, ev->len, &n->scratch, &ask, &e) != 0) {
 		node_bad_frame(n, ev, e.msg);
 		return;
 	}
@@ -339,7 +339,7 @@ void node_bootstrap_on_reply(struct node *n, const struct node_event *ev)
 	struct wire_probe_reply r;
 	struct err e = { 0 };
 	arena_reset(&n->scratch);
-	if (record_read_mp(&wire_probe_reply_type, ev->body, ev->len, &n->scratch, &r, &e) != 0 ||
+	if (record_read_mp_extensible(&wire_probe_reply_type, ev->body, ev->len, &n->scratch, &r, &e) != 0 ||
 	    r.addr.len > RAFT_ADDR_MAX || r.addr.len == 0) {
 		node_bad_frame(n, ev, e.code ? e.msg : "no address");
 		return;

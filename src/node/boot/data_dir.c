@@ -253,7 +253,7 @@ static int write_temp(const struct node_dir *d, const char *line, size_t len, st
 	return rc;
 }
 
-static int replace_file(const struct node_dir *d, const char *name, const char *line, size_t len, struct err *e)
+int node_dir_replace_file(const struct node_dir *d, const char *name, const char *line, size_t len, struct err *e)
 {
 	int rc = write_temp(d, line, len, e);
 	if (rc != 0) {
@@ -272,14 +272,14 @@ int node_dir_write_identity(const struct node_dir *d, const struct node_identity
 {
 	char line[NODE_LINE_MAX];
 	const size_t len = render(id, line);
-	return replace_file(d, NODE_NAME, line, len, e);
+	return node_dir_replace_file(d, NODE_NAME, line, len, e);
 }
 
 int node_dir_fence(const struct node_dir *d, struct err *e)
 {
 	static const char text[] =
 	    "Another cluster counts this node as a server. veenad does not start while this file exists.\n";
-	return replace_file(d, FENCE_NAME, text, sizeof(text) - 1, e);
+	return node_dir_replace_file(d, FENCE_NAME, text, sizeof(text) - 1, e);
 }
 
 static void remove_leftover(const struct node_dir *d, const char *name)

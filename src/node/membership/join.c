@@ -166,7 +166,7 @@ static bool read_join(struct node *n, const struct node_event *ev, struct wire_j
 	struct err e = { 0 };
 	arena_reset(&n->scratch);
 	const char *why = NULL;
-	if (record_read_mp(&wire_join_type, ev->body, ev->len, &n->scratch, out, &e) != 0)
+	if (record_read_mp_extensible(&wire_join_type, ev->body, ev->len, &n->scratch, out, &e) != 0)
 		why = e.msg;
 	else if (!rule_member_id(out->id) || !rule_host_port(out->addr) || out->incarnation == 0)
 		why = "invalid server id, address or incarnation";
@@ -206,7 +206,7 @@ void node_join_on_reply(struct node *n, const struct node_event *ev)
 	struct err e = { 0 };
 	char text[sizeof(n->join.last_text)];
 	arena_reset(&n->scratch);
-	if (record_read_mp(&wire_join_reply_type, ev->body, ev->len, &n->scratch, &r, &e) != 0 ||
+	if (record_read_mp_extensible(&wire_join_reply_type, ev->body, ev->len, &n->scratch, &r, &e) != 0 ||
 	    r.text.len > REPLY_TEXT_MAX) {
 		node_bad_frame(n, ev, e.code ? e.msg : "a string is too long");
 		return;

@@ -29,7 +29,8 @@ void node_migrate_turn(struct node *n)
 	if (m->finished != 0 && finished > m->finished)
 		log_info("format.migrated", "format=%d index=%" PRIu64, (int)finished, fsm_applied_index(n->fsm));
 	m->finished = finished;
-	if (finished >= FSM_FORMAT_NEWEST || n->view.role != RAFT_LEADER || n->view.transferring || n->room.shown.low)
+	if (finished >= FSM_FORMAT_NEWEST || n->view.role != RAFT_LEADER || n->view.transferring || n->room.shown.low ||
+	    node_scrub_holds_writes(n))
 		return;
 	/* Before the first entry of its term is applied, a leader may not have seen that a server was rolled back. */
 	const raft_index wait_for = m->term == n->view.term ? m->index : n->view.term_start;

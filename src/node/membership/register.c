@@ -120,7 +120,7 @@ void node_register_on_reply(struct node *n, const struct node_event *ev)
 	struct wire_register_reply reply;
 	struct err e = { 0 };
 	arena_reset(&n->scratch);
-	if (record_read_mp(&wire_register_reply_type, ev->body, ev->len, &n->scratch, &reply, &e) != 0 ||
+	if (record_read_mp_extensible(&wire_register_reply_type, ev->body, ev->len, &n->scratch, &reply, &e) != 0 ||
 	    reply.code < INT16_MIN || reply.code > INT16_MAX) {
 		node_bad_frame(n, ev, e.code ? e.msg : "a code out of range");
 		return;
@@ -245,7 +245,7 @@ void node_register_on_frame(struct node *n, const struct node_event *ev)
 	struct wire_register rec;
 	struct err e = { 0 };
 	arena_reset(&n->scratch);
-	if (record_read_mp(&wire_register_type, ev->body, ev->len, &n->scratch, &rec, &e) != 0) {
+	if (record_read_mp_extensible(&wire_register_type, ev->body, ev->len, &n->scratch, &rec, &e) != 0) {
 		node_bad_frame(n, ev, e.msg);
 		return;
 	}

@@ -2,10 +2,12 @@
  *
  * Each bucket has a digest that is kept up with every write and stands in the same transaction. The pool reads one
  * bucket at a time, in one read transaction, and compares; then it rests for 20 times as long as that took, and for
- * half a second at least: at most a twentieth of one core, a small state is through in 20 s. A difference is damage, by
+ * a short minimum: at most a twentieth of one core, a small state is through in 20 s. A difference is damage, by
  * a disk, by memory or by us. The node stops at once with the bucket named, and the file is not believed any more: the
  * next start rebuilds it from a snapshot and the log. Snapshots are compared in the same way before they count, so
- * damage is not copied into what is there to mend it. */
+ * damage is not copied into what is there to mend it.
+ *
+ * The first round after a start runs without rests, because confirmations wait for it. */
 #include "node/node_internal.h"
 
 #include <stdio.h>
@@ -13,7 +15,7 @@
 #include "base/clock.h"
 #include "base/mem.h"
 
-#define REST_MIN_MS 500
+#define REST_MIN_MS (14000 / STORE_DB_COUNT)
 #define REST_FACTOR 20
 
 void node_found_damage(struct node *n, const char *where, const char *what)
@@ -30,6 +32,22 @@ void node_found_damage(struct node *n, const char *where, const char *what)
 	          where, what);
 	atomic_store_explicit(&n->scrub.failed, true, memory_order_release);
 	wake_signal(&n->wake);
+}
+
+static void on_damaged_record(void *arg, const char *what)
+{
+	node_found_damage(arg, STORE_FILE, what);
+}
+
+void node_scrub_open(struct node *n)
+{
+	fsm_reader_init(&n->scrub.reader, n->fsm);
+	store_on_damage(fsm_store(n->fsm), on_damaged_record, n);
+}
+
+bool node_scrub_holds_writes(const struct node *n)
+{
+	return n->o.scrub && n->scrub.rounds == 0 && fsm_migrated_format(n->fsm) < FSM_FORMAT_2;
 }
 
 static void run_scrub_job(struct job *j)
@@ -65,6 +83,8 @@ static void take_end(struct node *n)
 	s->db = (enum store_db)((s->db + 1) % STORE_DB_COUNT);
 	if (s->db == 0)
 		s->rounds++;
+	if (s->rounds == 0)
+		s->next_ms = n->now;
 }
 
 uint64_t node_scrub_turn(struct node *n)
@@ -78,8 +98,6 @@ uint64_t node_scrub_turn(struct node *n)
 		return UINT64_MAX; /* its end wakes us */
 	if (s->pending)
 		take_end(n);
-	else if (s->next_ms == 0)
-		s->next_ms = n->now + REST_MIN_MS;
 	if (n->now < s->next_ms)
 		return s->next_ms;
 	s->node = n;

@@ -80,7 +80,7 @@ CFLAGS_debug := -O0 -g3
 CFLAGS_lto := $(CFLAGS_release) -flto=auto
 CFLAGS_asan := -Og -g1 -fsanitize=address,undefined -fno-sanitize-recover=undefined
 CFLAGS_tsan := -Og -g1 -fsanitize=thread
-CFLAGS_sim := -O1 -g1 -DVEENA_SIM
+CFLAGS_sim := -O2 -g1 -DVEENA_SIM
 LDFLAGS_release := -Wl,-z,relro,-z,now,-z,noexecstack
 LDFLAGS_lto := $(LDFLAGS_release) -O2 -flto=auto
 LDFLAGS_asan := -fsanitize=address,undefined

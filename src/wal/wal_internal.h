@@ -221,7 +221,6 @@ int wal_check(const struct wal *w, struct err *e);
 
 /* For new files only, since it goes on after a short write. Synced on return; an errno or 0. */
 int wal_write_zeros(int fd, uint64_t from, uint64_t to, bool paced);
-/* Bytes read (fewer only at the end of the file), or -errno. */
 
 /* ---- the other files ---- */
 

@@ -185,7 +185,7 @@ static void test_F11_absent_server_changes_nothing(void **state)
 	world_start(w, 0);
 	world_until(w, world_leader(w) == 0);
 	const uint64_t asked = world_mono_ms;
-	assert_int_equal(set_server(w, 0, 3, true, "no veenad answers at 127.0.0.1:7004"), NODE_CHANGE_UNREACHABLE);
+	assert_int_equal(set_server(w, 0, 3, true, "no veenad responds at 127.0.0.1:7004"), NODE_CHANGE_UNREACHABLE);
 	assert_in_range(world_mono_ms - asked, 1, 5000);
 	assert_int_equal(world_status(w, 0).conf.count, 1);
 	world_create(w, 0, "goes-on");
@@ -324,10 +324,10 @@ static void test_promotion_waits_for_each(void **state)
 		const char *why;
 	} rows[] = {
 		{ NODE_FAULT_RECENT, { .row = NODE_ROW_ALIVE, .keeps_up_ms = world_mono_ms }, "only just now" },
-		{ NODE_FAULT_SILENT, { .row = NODE_ROW_ALIVE }, "does not answer" },
+		{ NODE_FAULT_SILENT, { .row = NODE_ROW_ALIVE }, "does not respond" },
 		{ NODE_FAULT_ROW, { .row = NODE_ROW_NONE, .keeps_up_ms = good.keeps_up_ms }, "not registered" },
-		{ NODE_FAULT_ROW, { .row = NODE_ROW_DEAD, .keeps_up_ms = good.keeps_up_ms }, "says dead" },
-		{ NODE_FAULT_ROW, { .row = NODE_ROW_DRAINING, .keeps_up_ms = good.keeps_up_ms }, "says draining" },
+		{ NODE_FAULT_ROW, { .row = NODE_ROW_DEAD, .keeps_up_ms = good.keeps_up_ms }, "marked dead" },
+		{ NODE_FAULT_ROW, { .row = NODE_ROW_DRAINING, .keeps_up_ms = good.keeps_up_ms }, "is draining" },
 		{ NODE_FAULT_NONE, good, "" },
 	};
 	for (size_t i = 0; i < ARRAY_LEN(rows); i++) {
@@ -672,7 +672,7 @@ static void test_dry_run_changes_nothing(void **state)
 	assert_int_equal(change(w, leader, c, ""), 0);
 	c = make_change(NODE_CHANGE_SERVER, "n9", "127.0.0.1:9", true);
 	c->dry_run = true;
-	assert_int_equal(change(w, leader, c, "no veenad answers"), NODE_CHANGE_UNREACHABLE);
+	assert_int_equal(change(w, leader, c, "no veenad responds"), NODE_CHANGE_UNREACHABLE);
 	assert_int_equal(world_status(w, leader).conf.count, 3);
 	assert_int_equal(world_status(w, leader).last_index, last);
 }
@@ -694,7 +694,7 @@ static void test_address_is_changed(void **state)
 	const size_t leader = start_three(w);
 	const size_t moved = other_than(w, leader, leader);
 	assert_int_equal(change(w, leader, make_change(NODE_CHANGE_SERVER, w->nodes[moved].name, "127.0.0.1:9", true),
-	                        "no veenad answers at 127.0.0.1:9"),
+	                        "no veenad responds at 127.0.0.1:9"),
 	                 NODE_CHANGE_UNREACHABLE);
 	assert_string_equal(server(w, leader, moved)->addr, w->nodes[moved].addr);
 	world_stop(w, moved);

@@ -32,15 +32,15 @@ LUA_JUMPS static const char *read_scalar(lua_State *L, struct arena *a, const ch
 	case LUA_TBOOLEAN: return lua_toboolean(L, -1) ? "on" : "off";
 	case LUA_TNUMBER:
 		if (!lua_isinteger(L, -1))
-			luaL_error(L, "%s: numbers are whole numbers", name);
+			luaL_error(L, "%s: numbers must be integers", name);
 		return arena_printf(a, LUA_INTEGER_FMT, lua_tointeger(L, -1));
 	case LUA_TSTRING: {
 		const char *s = lua_tolstring(L, -1, &len);
 		if (memchr(s, 0, len))
-			luaL_error(L, "%s: a text holds no NUL byte", name);
+			luaL_error(L, "%s: strings must not contain NUL bytes", name);
 		return arena_strndup(a, s, len);
 	}
-	default: luaL_error(L, "%s: a %s is no value of a setting", name, luaL_typename(L, -1));
+	default: luaL_error(L, "%s: a %s is not a valid setting value", name, luaL_typename(L, -1));
 	}
 	return NULL;
 }
@@ -64,11 +64,11 @@ LUA_JUMPS static void read_table(lua_State *L, struct arena *a, struct settings_
 		const char *text = read_scalar(L, a, item->name);
 		if (listed > 0) {
 			if (!lua_isinteger(L, -2) || lua_tointeger(L, -2) < 1 || lua_tointeger(L, -2) > listed)
-				luaL_error(L, "%s: either a list or names with values, not both", item->name);
+				luaL_error(L, "%s: use either a list or key-value pairs, not both", item->name);
 			values[lua_tointeger(L, -2) - 1] = text;
 		} else {
 			if (lua_type(L, -2) != LUA_TSTRING)
-				luaL_error(L, "%s: its names are texts", item->name);
+				luaL_error(L, "%s: keys must be strings", item->name);
 			values[count] = arena_printf(a, "%s=%s", lua_tostring(L, -2), text);
 		}
 		count++;
@@ -99,7 +99,7 @@ LUA_JUMPS static int read_settings(lua_State *L)
 	lua_pushnil(L);
 	while (lua_next(L, -2)) {
 		if (lua_type(L, -2) != LUA_TSTRING)
-			luaL_error(L, "the names of settings are texts");
+			luaL_error(L, "setting names must be strings");
 		if (r->count == LIST_MAX)
 			luaL_error(L, "more than %d settings", LIST_MAX);
 		struct settings_item *item = &r->items[r->count++];

@@ -64,8 +64,7 @@ static void put_runs(struct buf *out, const struct control *c)
 {
 	uint64_t faults[POLICY_KIND_COUNT] = { 0 };
 	char labels[64];
-	prom_put_head(out, "veena_policy_run_seconds", "histogram",
-	              "Time that runs of policies took, failed ones too.");
+	prom_put_head(out, "veena_policy_run_seconds", "histogram", "Duration of policy runs, including failed ones.");
 	for (int k = 0; k < POLICY_KIND_COUNT; k++) {
 		const struct policy_set *sets[] = { c->requests.lane.policies, c->passes.lane.policies };
 		struct prom_histogram sum = { 0 };
@@ -77,7 +76,7 @@ static void put_runs(struct buf *out, const struct control *c)
 		snprintf(labels, sizeof(labels), "kind=\"%s\"", policy_kind_name((enum policy_kind)k));
 		prom_put_histogram(out, "veena_policy_run_seconds", labels, &sum);
 	}
-	prom_put_head(out, "veena_policy_faults_total", "counter", "Runs of policies that failed.");
+	prom_put_head(out, "veena_policy_faults_total", "counter", "Failed policy runs.");
 	for (int k = 0; k < POLICY_KIND_COUNT; k++)
 		put_kind(out, "veena_policy_faults_total", (enum policy_kind)k, faults[k]);
 }
@@ -87,7 +86,7 @@ static void put_metrics(void *arg, struct buf *out)
 	static const char *const outcomes[SVC_INTENT_OUTCOME_COUNT] = { "applied", "refused", "dropped" };
 	const struct control *c = arg;
 	put_runs(out, c);
-	prom_put_head(out, "veena_intents_total", "counter", "What became of what policies decided.");
+	prom_put_head(out, "veena_intents_total", "counter", "Policy intents by kind and outcome.");
 	for (int k = 0; k < POLICY_KIND_COUNT; k++) {
 		/* A schema's judge decides nothing that is proposed. */
 		for (int o = 0; o < SVC_INTENT_OUTCOME_COUNT && k != POLICY_SCHEMA; o++)
@@ -96,9 +95,9 @@ static void put_metrics(void *arg, struct buf *out)
 			           atomic_load_explicit(&c->shared.intents[k][o], memory_order_relaxed));
 	}
 	prom_put_head(out, "veena_dead_marking_refused", "gauge",
-	              "1 while marking the silent voters dead would break the quorum.");
+	              "1 while marking unresponsive voters dead would break the quorum.");
 	buf_printf(out, "veena_dead_marking_refused %d\n", (int)atomic_load(&c->shared.dead_refused));
-	prom_put_head(out, "veena_moves_blocked", "gauge", "Moves under way that stand still, on the leader.");
+	prom_put_head(out, "veena_moves_blocked", "gauge", "Blocked moves; reported by the leader.");
 	buf_printf(out, "veena_moves_blocked{reason=\"source_dead\"} %" PRIu32 "\n",
 	           atomic_load(&c->shared.moves_source_dead));
 	buf_printf(out, "veena_moves_blocked{reason=\"target_dead\"} %" PRIu32 "\n",

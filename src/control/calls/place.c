@@ -77,7 +77,9 @@ static LUA_JUMPS void check_keys(lua_State *L, int index, const struct place_req
 	for (lua_pushnil(L); lua_next(L, index); lua_pop(L, 1)) {
 		if (!lua_isinteger(L, -2) || !was_asked(q, lua_tointeger(L, -2))) {
 			lua_pushvalue(L, -2);
-			luaL_error(L, "place: the answer has a key %s, and was not asked for it: partitions begin at 0",
+			luaL_error(L,
+			           "place: the result has the key %s, which is not a requested partition; partitions "
+			           "start at 0",
 			           luaL_tolstring(L, -1, NULL));
 		}
 	}
@@ -105,7 +107,7 @@ static LUA_JUMPS void read_reasons(lua_State *L, int index, const struct place_r
 static LUA_JUMPS struct str read_id(lua_State *L, int index, struct arena *a, uint32_t partition)
 {
 	if (lua_type(L, index) != LUA_TSTRING)
-		luaL_error(L, "place: partition %d is given a %s, a member id is expected", (int)partition,
+		luaL_error(L, "place: partition %d maps to a %s; expected a member id", (int)partition,
 		           luaL_typename(L, index));
 	return lua_copy_text(L, index, a, LUA_NAME_READ);
 }
@@ -116,7 +118,7 @@ static LUA_JUMPS struct str_list read_copies(lua_State *L, int index, struct are
 	const bool is_list = lua_istable(L, index);
 	const size_t n = is_list ? lua_rawlen(L, index) : 1;
 	if (n == 0 || n > FSM_REPLICAS_MAX)
-		luaL_error(L, "place: partition %d is given %d members, 1 to %d are expected", (int)partition, (int)n,
+		luaL_error(L, "place: partition %d maps to %d members; expected 1 to %d", (int)partition, (int)n,
 		           FSM_REPLICAS_MAX);
 	struct str *ids = arena_alloc(a, n * sizeof(*ids));
 	for (size_t i = 0; i < n; i++) {
@@ -133,7 +135,7 @@ static LUA_JUMPS struct str_list read_copies(lua_State *L, int index, struct are
 void place_read(lua_State *L, int index, const struct place_request *q, struct arena *a, struct place_result *out)
 {
 	if (!lua_istable(L, index))
-		luaL_error(L, "place: returns a %s, a table of partition = member id is expected",
+		luaL_error(L, "place: returned a %s; expected a table of partition = member id",
 		           luaL_typename(L, index));
 	check_keys(L, index, q);
 	*out = (struct place_result){ .owners = arena_zalloc(a, (q->count + 1) * sizeof(*out->owners)) };
@@ -162,9 +164,9 @@ static LUA_JUMPS int run_place(lua_State *L)
 static const struct place_refusal *replica_refusal(const struct fsm_members *members, const struct place_request *q,
                                                    const struct str *ids, size_t at)
 {
-	static const struct place_refusal again = { "refused_before", "was refused a moment ago" };
-	static const struct place_refusal twice = { "already_owner", "is named twice" };
-	static const struct place_refusal more = { "not_replicated", "is one copy more than the topic has" };
+	static const struct place_refusal again = { "refused_before", "was rejected in the previous attempt" };
+	static const struct place_refusal twice = { "already_owner", "is listed twice" };
+	static const struct place_refusal more = { "not_replicated", "exceeds the topic's replica count" };
 	const struct place_refusal *why = place_refusal(members, ids[at]);
 	if (!why && str_is_among(ids[at], q->avoid, q->avoid_count))
 		why = &again;

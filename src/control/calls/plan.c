@@ -16,7 +16,7 @@ static LUA_JUMPS struct str field_text(lua_State *L, struct arena *a, const char
 {
 	const int type = lua_getfield(L, -1, name);
 	if (type != LUA_TSTRING && type != LUA_TNIL)
-		luaL_error(L, "plan: '%s' of an intent is a %s, a text is expected", name, luaL_typename(L, -1));
+		luaL_error(L, "plan: intent field '%s' is a %s; expected a string", name, luaL_typename(L, -1));
 	const struct str s = lua_copy_text(L, -1, a, max);
 	lua_pop(L, 1);
 	return s;
@@ -31,21 +31,21 @@ static LUA_JUMPS void check_fields(lua_State *L)
 		while (names[i] && strcmp(names[i], key) != 0)
 			i++;
 		if (!names[i])
-			luaL_error(L, "plan: an intent has no field '%s'", key);
+			luaL_error(L, "plan: unknown intent field '%s'", key);
 	}
 }
 
 static LUA_JUMPS void read_intent(lua_State *L, struct arena *a, struct plan_intent *out)
 {
 	if (!lua_istable(L, -1))
-		luaL_error(L, "plan: an intent is a %s, a table is expected", luaL_typename(L, -1));
+		luaL_error(L, "plan: an intent is a %s; expected a table", luaL_typename(L, -1));
 	check_fields(L);
 	*out = (struct plan_intent){ .topic = field_text(L, a, "topic", LUA_NAME_READ) };
 	int is_int;
 	lua_getfield(L, -1, "partition");
 	out->partition = lua_tointegerx(L, -1, &is_int);
 	if (out->topic.len == 0 || !is_int || lua_type(L, -1) != LUA_TNUMBER)
-		luaL_error(L, "plan: an intent names a topic and a partition");
+		luaL_error(L, "plan: an intent needs a topic and a partition");
 	lua_getfield(L, -2, "abort");
 	out->abort = lua_toboolean(L, -1);
 	lua_pop(L, 2);
@@ -54,17 +54,17 @@ static LUA_JUMPS void read_intent(lua_State *L, struct arena *a, struct plan_int
 	out->leader = field_text(L, a, "leader", LUA_NAME_READ);
 	out->reason = field_text(L, a, "reason", PLAN_REASON_MAX);
 	if ((out->to.len + out->from.len > 0) + (out->leader.len > 0) + out->abort != 1)
-		luaL_error(L, "plan: an intent has one of 'to', 'from' (or both), 'leader' and 'abort'");
+		luaL_error(L, "plan: an intent needs one of 'to', 'from' (or both), 'leader' and 'abort'");
 }
 
 void plan_read(lua_State *L, int list, struct arena *a, struct plan_result *out)
 {
 	list = lua_absindex(L, list);
 	if (!lua_istable(L, list))
-		luaL_error(L, "plan: returns a %s, a list of intents is expected", luaL_typename(L, list));
+		luaL_error(L, "plan: returned a %s; expected a list of intents", luaL_typename(L, list));
 	const lua_Integer n = (lua_Integer)lua_rawlen(L, list);
 	if (n > PLAN_INTENTS_MAX)
-		luaL_error(L, "plan: %d intents, at most %d are taken", (int)n, PLAN_INTENTS_MAX);
+		luaL_error(L, "plan: returned %d intents; the maximum is %d", (int)n, PLAN_INTENTS_MAX);
 	*out = (struct plan_result){ .items = arena_zalloc(a, ((size_t)n + 1) * sizeof(*out->items)) };
 	for (lua_Integer i = 1; i <= n; i++) {
 		lua_rawgeti(L, list, i);
@@ -74,7 +74,7 @@ void plan_read(lua_State *L, int list, struct arena *a, struct plan_result *out)
 	if (n == 0) {
 		lua_pushnil(L);
 		if (lua_next(L, list))
-			luaL_error(L, "plan: returns a table that is no list");
+			luaL_error(L, "plan: returned a table that is not a list");
 	}
 	out->reason = lua_copy_text(L, list + 1, a, PLAN_REASON_MAX);
 }

@@ -175,7 +175,7 @@ void policy_push_function(lua_State *L, const char *function)
 	lua_rawgetp(L, LUA_REGISTRYINDEX, &attempt_key);
 	struct attempt *at = lua_touserdata(L, -1);
 	at->loading = true;
-	luaL_error(L, "%s: the table it returns has no function '%s'", at->version->chunk, function);
+	luaL_error(L, "%s: the returned table has no function '%s'", at->version->chunk, function);
 }
 
 static enum policy_source active_source(const struct policy_set *ps, enum policy_kind k)

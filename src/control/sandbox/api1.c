@@ -11,7 +11,7 @@ struct str api1_check_string(lua_State *L, int arg)
 	struct str s;
 	s.p = luaL_checklstring(L, arg, &s.len);
 	if (s.len > SANDBOX_STRING_MAX)
-		luaL_error(L, "string of %d bytes is too long, allowed are %d", (int)s.len, (int)SANDBOX_STRING_MAX);
+		luaL_error(L, "string of %d bytes is too long; the maximum is %d", (int)s.len, (int)SANDBOX_STRING_MAX);
 	sandbox_charge_bytes(L, s.len);
 	return s;
 }
@@ -19,7 +19,7 @@ struct str api1_check_string(lua_State *L, int arg)
 void api1_check_result(lua_State *L, size_t len)
 {
 	if (len > SANDBOX_STRING_MAX)
-		luaL_error(L, "result of %d bytes is too long, allowed are %d", (int)len, (int)SANDBOX_STRING_MAX);
+		luaL_error(L, "result of %d bytes is too long; the maximum is %d", (int)len, (int)SANDBOX_STRING_MAX);
 	sandbox_charge_bytes(L, len);
 }
 
@@ -103,7 +103,7 @@ static LUA_JUMPS int no_such_global(lua_State *L)
 static LUA_JUMPS int no_new_global(lua_State *L)
 {
 	const char *name = lua_type(L, 2) == LUA_TSTRING ? lua_tostring(L, 2) : luaL_typename(L, 2);
-	return luaL_error(L, "a policy has no global variables: write 'local %s'", name);
+	return luaL_error(L, "global variables are not allowed; write 'local %s'", name);
 }
 
 static LUA_JUMPS void push_math_library(lua_State *L)

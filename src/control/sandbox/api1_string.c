@@ -15,7 +15,7 @@ static LUA_JUMPS int lib_string_rep(lua_State *L)
 		return 1;
 	}
 	if ((uint64_t)n > SANDBOX_STRING_MAX)
-		return luaL_error(L, "result is too long, allowed are %d bytes", (int)SANDBOX_STRING_MAX);
+		return luaL_error(L, "result is too long; the maximum is %d bytes", (int)SANDBOX_STRING_MAX);
 	const size_t len = (size_t)n * s.len + (size_t)(n - 1) * sep.len;
 	api1_check_result(L, len);
 	luaL_Buffer b;
@@ -85,8 +85,8 @@ static LUA_JUMPS int lib_string_format(lua_State *L)
 			continue;
 		const size_t n = conversion_length(p, end);
 		if (n == 0)
-			return luaL_error(L, "invalid conversion in format: allowed are %%d %%i %%u %%o %%x %%X %%c "
-			                     "%%s %%q %%a %%e %%f %%g");
+			return luaL_error(
+			    L, "invalid conversion in format; use %%d %%i %%u %%o %%x %%X %%c %%s %%q %%a %%e %%f %%g");
 		p += n - 1;
 		if (++arg > top)
 			return luaL_error(L, "bad argument #%d to 'format' (no value)", arg);
@@ -99,7 +99,7 @@ static LUA_JUMPS int lib_string_format(lua_State *L)
 		}
 		len += 128; /* the longest number of width 99 */
 		if (len > 4u * SANDBOX_STRING_MAX)
-			return luaL_error(L, "result is too long, allowed are %d bytes", (int)SANDBOX_STRING_MAX);
+			return luaL_error(L, "result is too long; the maximum is %d bytes", (int)SANDBOX_STRING_MAX);
 	}
 	sandbox_charge_bytes(L, len);
 	lua_pushvalue(L, lua_upvalueindex(1));

@@ -31,8 +31,10 @@ void budget_describe(const struct run *run, char *out, size_t cap)
 {
 	const struct sandbox_budget *b = &run->budget;
 	switch (run->exceeded) {
-	case LIMIT_INSTRUCTIONS: snprintf(out, cap, "budget of %" PRIu64 " instructions spent", b->instructions); break;
-	case LIMIT_MEMORY: snprintf(out, cap, "budget of %zu KiB of memory spent", b->memory >> 10); break;
+	case LIMIT_INSTRUCTIONS:
+		snprintf(out, cap, "budget of %" PRIu64 " instructions exceeded", b->instructions);
+		break;
+	case LIMIT_MEMORY: snprintf(out, cap, "budget of %zu KiB of memory exceeded", b->memory >> 10); break;
 	case LIMIT_STACK: snprintf(out, cap, "stack overflow: budget of %u KiB of stack spent", STACK_MAX >> 10); break;
 	default: snprintf(out, cap, "budget of %" PRIu32 " ms of CPU time spent", b->cpu_ms); break;
 	}

@@ -49,7 +49,7 @@ static LUA_JUMPS void push_number(lua_State *L, struct str token)
 	lua_push_str(L, token); /* Lua's reader of numbers wants a NUL behind */
 	const size_t used = lua_stringtonumber(L, lua_tostring(L, -1));
 	if (used == 0)
-		luaL_error(L, "number %s does not fit", lua_tostring(L, -1));
+		luaL_error(L, "number %s is out of range", lua_tostring(L, -1));
 	lua_remove(L, -2);
 }
 
@@ -124,12 +124,12 @@ static LUA_JUMPS void copy_value(lua_State *from, int index, lua_State *to, int 
 	case LUA_TTABLE: break;
 	default:
 		if (!sandbox_is_null(from, index))
-			luaL_error(to, "a %s cannot be handed over", luaL_typename(from, index));
+			luaL_error(to, "cannot convert a value of type %s", luaL_typename(from, index));
 		sandbox_push_null(to);
 		return;
 	}
 	if (depth == COPY_DEPTH_MAX || !lua_checkstack(from, 4))
-		luaL_error(to, "value nested too deep, allowed are %d levels", COPY_DEPTH_MAX);
+		luaL_error(to, "value nested too deep; the maximum is %d levels", COPY_DEPTH_MAX);
 	lua_newtable(to);
 	for (lua_pushnil(from); lua_next(from, index); lua_pop(from, 1)) {
 		copy_value(from, -2, to, depth + 1);
@@ -163,7 +163,7 @@ static LUA_JUMPS void write_table(lua_State *L, int index, struct json_writer *w
 	json_begin_object(w);
 	for (lua_pushnil(L); lua_next(L, index); lua_pop(L, 1)) {
 		if (lua_type(L, -2) != LUA_TSTRING)
-			luaL_error(L, "a record has a key of type %s, names are expected", luaL_typename(L, -2));
+			luaL_error(L, "a record has a key of type %s; expected a string", luaL_typename(L, -2));
 		struct str key;
 		key.p = lua_tolstring(L, -2, &key.len);
 		json_key_str(w, key);
@@ -176,7 +176,7 @@ static LUA_JUMPS void write_value(lua_State *L, int index, struct json_writer *w
 {
 	index = lua_absindex(L, index);
 	if (depth == COPY_DEPTH_MAX)
-		luaL_error(L, "value nested too deep, allowed are %d levels", COPY_DEPTH_MAX);
+		luaL_error(L, "value nested too deep; the maximum is %d levels", COPY_DEPTH_MAX);
 	luaL_checkstack(L, 4, "value nested too deep");
 	switch (lua_type(L, index)) {
 	case LUA_TBOOLEAN: json_put_bool(w, lua_toboolean(L, index)); return;
@@ -186,7 +186,7 @@ static LUA_JUMPS void write_value(lua_State *L, int index, struct json_writer *w
 		else if (isfinite(lua_tonumber(L, index)))
 			json_put_double(w, lua_tonumber(L, index));
 		else
-			luaL_error(L, "JSON has no infinite numbers");
+			luaL_error(L, "cannot encode an infinite number as JSON");
 		return;
 	case LUA_TSTRING: {
 		struct str s;
@@ -197,7 +197,7 @@ static LUA_JUMPS void write_value(lua_State *L, int index, struct json_writer *w
 	case LUA_TTABLE: write_table(L, index, w, depth); return;
 	default:
 		if (!sandbox_is_null(L, index))
-			luaL_error(L, "JSON has no %s", luaL_typename(L, index));
+			luaL_error(L, "cannot encode a %s as JSON", luaL_typename(L, index));
 		json_put_null(w);
 		return;
 	}

@@ -42,7 +42,8 @@ static LUA_JUMPS void read_lib(lua_State *L, int index, struct spec_policy *p)
 		luaL_checktype(L, -1, LUA_TTABLE);
 		for (lua_pushnil(L); lua_next(L, -2); lua_pop(L, 1)) {
 			if (lua_type(L, -2) != LUA_TSTRING || lua_type(L, -1) != LUA_TSTRING || n == POLICY_MODULES_MAX)
-				luaL_error(L, "lib is a table of at most %d texts by name", POLICY_MODULES_MAX);
+				luaL_error(L, "lib must map at most %d module names to source strings",
+				           POLICY_MODULES_MAX);
 			items[n].key = lua_copy_text(L, -2, &p->arena, SIZE_MAX);
 			items[n++].value = lua_copy_text(L, -1, &p->arena, SIZE_MAX);
 		}
@@ -88,7 +89,7 @@ static LUA_JUMPS int call_in_sandbox(lua_State *L)
 	policy_push_table(L, &text);
 	lua_pushstring(L, call->function);
 	if (lua_rawget(L, -2) != LUA_TFUNCTION)
-		luaL_error(L, "%s: the table it returns has no function '%s'", call->policy->chunk, call->function);
+		luaL_error(L, "%s: the returned table has no function '%s'", call->policy->chunk, call->function);
 	call->loading = false;
 	if (call->targets) {
 		allowed_evaluate(L, call->targets);
@@ -205,7 +206,7 @@ static LUA_JUMPS int policy_function(lua_State *L)
 		call.view = *view;
 		view->placement = (struct view_placement){ 0 }; /* veena.try lends it for one call */
 	} else if (strcmp(call.function, "compatible") != 0) {
-		return luaL_error(L, "the first argument is a cluster made by veena.cluster{...}");
+		return luaL_error(L, "the first argument must be a cluster from veena.cluster{...}");
 	}
 	if (strcmp(call.function, "place") == 0 && call.count >= 2) {
 		spec_name_to_topic(L, 1, 2);
@@ -328,7 +329,7 @@ int spec_functions(lua_State *L)
 	if (spec_policy_has(L, 1, name))
 		return 0;
 	struct sandbox_fault f = { .kind = SANDBOX_FAULT_LOAD };
-	snprintf(f.message, sizeof(f.message), "%s: the table it returns has no function '%.32s'", p->chunk, name);
+	snprintf(f.message, sizeof(f.message), "%s: the returned table has no function '%.32s'", p->chunk, name);
 	raise_fault(L, &f);
 	return 0;
 }

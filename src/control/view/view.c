@@ -21,7 +21,7 @@ struct cluster_view *cluster_view_check(lua_State *L)
 {
 	struct cluster_view **box = luaL_testudata(L, 1, VIEW_TYPE);
 	if (!box)
-		luaL_error(L, "methods of the cluster are called with a colon: cluster:method()");
+		luaL_error(L, "call cluster methods with a colon: cluster:method()");
 	view_charge(*box, L, VIEW_LOOKUP_WORK);
 	arena_reset((*box)->scratch);
 	return *box;
@@ -46,7 +46,7 @@ static LUA_JUMPS int view_setting(lua_State *L)
 	const struct str name = view_check_name(L, 2);
 	enum fsm_setting s;
 	if (!fsm_setting_find(name, &s))
-		return luaL_error(L, "no setting '%s'", name.p);
+		return luaL_error(L, "unknown setting '%s'", name.p);
 	lua_pushinteger(L, v->settings[s]);
 	return 1;
 }

@@ -104,7 +104,7 @@ LUA_JUMPS void cluster_view_use_params(lua_State *L, int policy); /* cluster.par
 LUA_JUMPS void cluster_view_push_policy(lua_State *L); /* the table last given to cluster_view_use_params, or nil */
 LUA_JUMPS void cluster_view_push_params(lua_State *L);
 
-/* view_describe.c: appends what the view shows as JSON, in the form that veena.cluster{} takes (README.md draws it).
+/* view_describe.c: appends what the view shows as JSON, in the form that veena.cluster{} takes.
  * Needs no Lua. ERR_FULL: it would take more than `max` bytes, and `out` is as it was; else ERR_* of the store. */
 MUST_CHECK int view_describe(const struct cluster_view *v, size_t max, struct buf *out);
 

@@ -128,9 +128,9 @@ static void test_documents_are_checked_first(void **state)
 	(void)state;
 	struct world w;
 	world_open(&w, NULL);
-	refuses(&w, NULL, "{\"type\":", "not sound at byte 8");
+	refuses(&w, NULL, "{\"type\":", "is invalid at byte 8");
 	refuses(&w, NULL, "{\"type\":\"string\",\"type\":\"null\"}", "occurs twice");
-	refuses(&w, NULL, "{\"title\":\"\\u0000\"}", "not sound");
+	refuses(&w, NULL, "{\"title\":\"\\u0000\"}", "is invalid");
 	refuses(&w, NULL, "{\"maximum\":1e1001}", "exponent beyond 1000");
 	refuses(&w, NULL, "{\"maximum\":1E-01001}", "exponent beyond 1000");
 	refuses(&w, NULL, "{\"const\":1e99999999999999999999}", "exponent beyond 1000");
@@ -161,7 +161,7 @@ static void test_documents_are_checked_first(void **state)
 		if (size == COMPAT_BYTES_MAX)
 			accepts(&w, NULL, buf_cstr(&b));
 		else
-			refuses(&w, NULL, buf_cstr(&b), "262145 bytes, allowed are 262144");
+			refuses(&w, NULL, buf_cstr(&b), "262145 bytes; the maximum is 262144");
 	}
 	buf_fini(&b);
 	world_close(&w);
@@ -210,7 +210,7 @@ static void test_file_policy_answers_first(void **state)
 	world_close(&w);
 
 	world_open(&w, "return { compatible = function() return false end }");
-	refuses(&w, NULL, "{}", "gives no reason");
+	refuses(&w, NULL, "{}", "gave no reason");
 	world_close(&w);
 }
 
@@ -345,13 +345,13 @@ static void test_faults_fail_closed(void **state)
 		const char *part;
 	} cases[] = {
 		{ "return {", SANDBOX_FAULT_LOAD, "schema.lua:1:" },
-		{ "return 1", SANDBOX_FAULT_LOAD, "returns a number" },
-		{ "return { place = print }", SANDBOX_FAULT_LOAD, "no global 'print'" },
+		{ "return 1", SANDBOX_FAULT_LOAD, "returned a number" },
+		{ "return { place = print }", SANDBOX_FAULT_LOAD, "undefined global 'print'" },
 		{ "return {}", SANDBOX_FAULT_LOAD, "no function 'compatible'" },
 		{ "local x = require 'lib.none'", SANDBOX_FAULT_LOAD, "no module 'lib.none'" },
 		{ "return { compatible = function(o) return o.x.y end }", SANDBOX_FAULT_RUNTIME, "index" },
-		{ "return { compatible = function() end }", SANDBOX_FAULT_RUNTIME, "returns a nil" },
-		{ "return { compatible = function() return 'yes' end }", SANDBOX_FAULT_RUNTIME, "returns a string" },
+		{ "return { compatible = function() end }", SANDBOX_FAULT_RUNTIME, "returned a nil" },
+		{ "return { compatible = function() return 'yes' end }", SANDBOX_FAULT_RUNTIME, "returned a string" },
 		{ "return { compatible = function() return false, {} end }", SANDBOX_FAULT_RUNTIME,
 		  "reason is a table" },
 		{ "return { compatible = function() while true do end end }", SANDBOX_FAULT_BUDGET, "instructions" },

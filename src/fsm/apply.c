@@ -305,6 +305,8 @@ static void publish(struct fsm *f)
 		changes_publish(f->changes, &f->work.notes);
 	}
 	times_note(&f->times, f->state.applied, f->work.time_ms);
+	if (f->work.time_ms)
+		fsm_sync_clock(f, f->work.time_ms);
 	fsm_show_state(f);
 }
 
@@ -339,6 +341,7 @@ static int try_batch(struct fsm *f, const struct entry *entries, size_t n, struc
 	if (rc)
 		return rc;
 	f->work.state = f->state;
+	f->work.time_ms = 0;
 	f->work.checkpoints = f->checkpoints;
 	f->work.seen.count = 0;
 	f->work.quiet = f->expected > entries[n - 1].index + FSM_CHANGES_ENTRIES && entries[0].index > f->loud &&

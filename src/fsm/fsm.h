@@ -165,6 +165,13 @@ uint64_t fsm_time_of(struct fsm *f, raft_index index);
 /* The same of entries that an earlier process applied, in their order. Before the first fsm_apply. */
 void fsm_set_time(struct fsm *f, raft_index index, uint64_t time_ms);
 
+/* Steady time, on which replicated deadlines are set. It does not jump with any wall clock. Any thread. */
+uint64_t fsm_steady_ms(const struct fsm *f);
+/* Sets it from the timestamp that the next entry would carry. Apply thread, or before that starts. */
+void fsm_sync_clock(struct fsm *f, uint64_t time_ms);
+/* Unix time minus steady time, modulo 2^64. */
+MUST_CHECK int fsm_get_clock_offset(struct store_txn *txn, uint64_t *out);
+
 struct topic;
 struct fsm_question {
 	unsigned type;            /* enum command_type */

@@ -41,6 +41,7 @@ struct fsm_state {
 	raft_term term;
 	uint32_t max_entry_type;
 	uint32_t migrated;                   /* newest format whose migration has finished */
+	uint64_t clock_offset;               /* see times.c; stored in x_state */
 	uint64_t digest[STORE_DB_COUNT];     /* x_meta and fsm_meta stay 0: see digest.c */
 	raft_index domain[FSM_DOMAIN_COUNT]; /* last changed */
 	uint64_t schema_bytes;               /* of all documents of all topics */
@@ -462,11 +463,14 @@ struct fsm_time {
 	uint64_t time_ms;
 };
 struct fsm_times {
+	_Atomic uint64_t steady_base; /* steady time minus this process's monotonic time */
 	pthread_mutex_t lock;
 	uint64_t step_ms;
 	size_t count;
 	struct fsm_time items[FSM_TIMES_MAX];
 };
+fsm_command_fn fsm_clock_step, fsm_idem_response;
+uint64_t steady_time_of(const struct apply *a); /* of the entry being applied; not during validation */
 void times_note(struct fsm_times *t, raft_index index, uint64_t time_ms); /* apply thread */
 void times_restart(struct fsm_times *t); /* behind entries that were never applied here */
 

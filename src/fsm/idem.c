@@ -54,7 +54,7 @@ int fsm_get_idem(struct store_txn *txn, struct str actor, struct str key, uint64
 int idem_judge(struct apply *a, const struct entry_header *h)
 {
 	struct fsm_idem kept;
-	int rc = fsm_get_idem(a->txn, h->actor, h->idem.key, a->time_ms, &kept);
+	int rc = fsm_get_idem(a->txn, h->actor, h->idem.key, steady_time_of(a), &kept);
 	return rc == ERR_NOTFOUND ? 0 : rc ? rc : FSM_IDEMPOTENT;
 }
 
@@ -74,7 +74,7 @@ static int oldest_expired(struct apply *a, uint8_t out[STORE_KEY_MAX], struct st
 		return rc;
 	if (found.len < 8)
 		return ERR_CORRUPT;
-	if (!is_expired(get_be64(found.p), a->time_ms))
+	if (!is_expired(get_be64(found.p), steady_time_of(a)))
 		return ERR_NOTFOUND;
 	memcpy(out, found.p, found.len);
 	*at = (struct str){ (const char *)out, found.len };
@@ -121,7 +121,7 @@ int idem_keep(struct apply *a, const struct entry_header *h)
 		rc = drop_old(a, key);
 	if (rc)
 		return rc;
-	put_le64(head, a->time_ms);
+	put_le64(head, steady_time_of(a));
 	put_le64(head + 8, h->idem.request_hash);
 	put_le64(head + 16, a->index);
 	put_le16(head + 24, h->idem.status);
@@ -129,7 +129,20 @@ int idem_keep(struct apply *a, const struct entry_header *h)
 	buf_put(&row, h->idem.body.p, h->idem.body.len);
 	rc = fsm_put(a, STORE_X_IDEM, key, (struct str){ (const char *)row.data, row.len }, 0);
 	if (rc == 0)
-		rc = fsm_put(a, STORE_X_IDEM_AT, key_at(at, a->time_ms, key), (struct str){ "", 0 }, 0);
+		rc = fsm_put(a, STORE_X_IDEM_AT, key_at(at, steady_time_of(a), key), (struct str){ "", 0 }, 0);
 	buf_fini(&row);
 	return rc;
+}
+
+int fsm_idem_response(struct apply *a, const void *command)
+{
+	const struct cmd_idem_response *c = command;
+	const struct entry_header h = { .actor = c->actor,
+		                        .idem = { c->key, c->request_hash, (uint16_t)c->status, c->body } };
+	if (c->actor.len > ENTRY_NAME_MAX || !rule_idem_key(c->key) || c->status < 200 || c->status > 499)
+		return FSM_INVALID;
+	if (is_judging(a))
+		return 0;
+	const int rc = idem_judge(a, &h);
+	return rc ? rc : idem_keep(a, &h);
 }

@@ -25,7 +25,7 @@ struct fsm_idem {
 	raft_index index; /* of the entry */
 	struct str body;  /* as planned: see entry_put_body */
 };
-/* ERR_NOTFOUND: nothing is kept, or it is expired at `now_ms`. */
+/* ERR_NOTFOUND: nothing is kept, or it is expired at `now_ms` (fsm_steady_ms). */
 MUST_CHECK int fsm_get_idem(struct store_txn *txn, struct str actor, struct str key, uint64_t now_ms,
                             struct fsm_idem *out);
 

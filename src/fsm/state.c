@@ -87,6 +87,8 @@ int fsm_state_load(struct store_txn *txn, struct fsm_state *out)
 		rc = settings_load(txn, s.settings);
 	if (rc == 0)
 		rc = format_load_migrated(txn, &s.migrated);
+	if (rc == 0)
+		rc = fsm_get_clock_offset(txn, &s.clock_offset);
 	if (rc)
 		return rc;
 	s.max_entry_type = max_type > UINT32_MAX ? UINT32_MAX : (uint32_t)max_type;

@@ -415,6 +415,21 @@ static const struct field setting_fields[] = {
 };
 const struct record_type cmd_setting_type = RECORD_TYPE("setting", cmd_setting, setting_fields);
 
+static const struct field clock_step_fields[] = {
+	FIELD(I64, cmd_clock_step, delta_ms, "delta_ms", 0),
+};
+const struct record_type cmd_clock_step_type = RECORD_TYPE("clock step", cmd_clock_step, clock_step_fields);
+
+static const struct field idem_response_fields[] = {
+	FIELD(STR, cmd_idem_response, actor, "actor", 0),
+	FIELD(STR, cmd_idem_response, key, "key", 0),
+	FIELD(U64, cmd_idem_response, request_hash, "request_hash", SECRET), /* the request may hold a password */
+	FIELD(U32, cmd_idem_response, status, "status", 0),
+	FIELD(BYTES, cmd_idem_response, body, "body", SECRET),
+};
+const struct record_type cmd_idem_response_type =
+    RECORD_TYPE("idempotent response", cmd_idem_response, idem_response_fields);
+
 static const struct field migrate_fields[] = {
 	FIELD(U32, cmd_migrate, rows, "rows", 0),
 };

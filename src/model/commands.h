@@ -86,7 +86,9 @@
 	X(RECOVERY_BEGIN, 93, "recovery begin", cmd_recovery_begin, cmd_recovery_begin_type)                           \
 	X(RECOVERY_TOPIC, 94, "recovered topic", cmd_recovery_topic, cmd_recovery_topic_type)                          \
 	X(RECOVERY_RESUME, 95, "recovered partition", cmd_recovery_resume, cmd_recovery_resume_type)                   \
-	X(RECOVERY_FINISH, 96, "recovery finish", cmd_recovery_finish, cmd_recovery_finish_type)
+	X(RECOVERY_FINISH, 96, "recovery finish", cmd_recovery_finish, cmd_recovery_finish_type)                       \
+	X(CLOCK_STEP, 97, "clock step", cmd_clock_step, cmd_clock_step_type)                                           \
+	X(IDEM_RESPONSE, 98, "idempotent response", cmd_idem_response, cmd_idem_response_type)
 
 enum command_type {
 #define COMMAND_ENUM(name, number, text, tag, type) CMD_##name = (number),
@@ -95,7 +97,7 @@ enum command_type {
 };
 
 #define COMMAND_NARAD_MAX 37
-#define COMMAND_MAX 96 /* newest type this release applies: what a server reports as entry_types */
+#define COMMAND_MAX 98 /* newest type this release applies: what a server reports as entry_types */
 
 struct command_info {
 	unsigned type;                     /* enum command_type */
@@ -507,6 +509,20 @@ struct cmd_migrate {
 	uint32_t rows; /* source rows to visit */
 };
 
+/* 97: entry timestamps jump by this much, from this entry on, without time having passed */
+struct cmd_clock_step {
+	int64_t delta_ms;
+};
+
+/* 98: the response to a request that had an Idempotency-Key and changed nothing */
+struct cmd_idem_response {
+	struct str actor, key;
+	uint64_t request_hash;
+	uint32_t status;
+	struct str body;
+};
+
+extern const struct record_type cmd_clock_step_type, cmd_idem_response_type;
 extern const struct record_type cmd_migrate_type;
 extern const struct record_type cmd_policy_push_type, cmd_policy_return_type, cmd_control_pause_type;
 extern const struct record_type cmd_partition_pin_type, cmd_setting_type;

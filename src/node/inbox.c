@@ -143,6 +143,7 @@ static void on_frame_event(struct node *n, const struct node_event *ev)
 	case WIRE_PROBE_REPLY: node_bootstrap_on_reply(n, ev); break;
 	case WIRE_REGISTER: node_register_on_frame(n, ev); break;
 	case WIRE_REGISTER_REPLY: node_register_on_reply(n, ev); break;
+	case WIRE_CLOCK: node_clock_on_frame(n, ev); break;
 	case WIRE_JOIN: node_join_on_frame(n, ev); break;
 	case WIRE_JOIN_REPLY: node_join_on_reply(n, ev); break;
 	case WIRE_DIGESTS: node_compare_on_frame(n, ev); break;

@@ -157,6 +157,7 @@ uint64_t node_turn(struct node *n, uint64_t now_ms)
 	next = node_sooner(next, node_scrub_turn(n));
 	next = node_sooner(next, node_compare_turn(n));
 	node_identity_turn(n);
+	node_clock_turn(n);
 	node_status_publish(n);
 	next = node_sooner(next, node_start_turn(n));
 	next = node_sooner(next, n->raft_deadline);

@@ -13,6 +13,7 @@
 #include "fsm/fsm.h"
 #include "model/entry.h"
 #include "model/rules.h"
+#include "node/clock.h"
 #include "node/cluster_internal.h"
 #include "node/disk_internal.h"
 #include "node/integrity/integrity.h"
@@ -173,10 +174,10 @@ struct node {
 	uint64_t raft_deadline;
 	raft_term office; /* term in which this node leads, as the listeners were told; 0 = does not */
 	uint64_t office_since;
-	raft_index applied_told;       /* to raft */
-	_Atomic uint64_t last_time_ms; /* newest time of any entry seen: time in the log never goes back */
-	bool links_stale;              /* the configuration changed */
-	bool announced_conf;           /* net's hello says what is so */
+	raft_index applied_told; /* to raft */
+	struct node_clock clock;
+	bool links_stale;    /* the configuration changed */
+	bool announced_conf; /* net's hello says what is so */
 	uint64_t announced_cluster;
 	struct node_log_feed log_feed;
 	struct node_pending_ring pending;

@@ -128,11 +128,9 @@ static void append(struct node *n, struct batch *b)
 {
 	if (b->count == 0)
 		return;
-	const uint64_t wall = clock_wall_ms();
-	if (n->last_time_ms < wall)
-		n->last_time_ms = wall;
+	const uint64_t time_ms = node_clock_stamp(n);
 	for (size_t i = 0; i < b->count; i++)
-		entry_stamp_time(b->entries[i].slab, n->last_time_ms);
+		entry_stamp_time(b->entries[i].slab, time_ms);
 	const int rc = raft_propose(n->raft, b->entries, b->count);
 	const uint64_t now_ns = clock_mono_ns();
 	for (size_t i = 0; i < b->count; i++) {

@@ -65,21 +65,11 @@ static void on_trace(struct node *n, const struct raft_trace *t)
 
 /* ---- effects ---- */
 
-/* Time in the log never goes back, whoever leads: an own entry is stamped no earlier than any entry seen. */
-static void note_times(struct node *n, const struct raft_persist *p)
-{
-	for (size_t i = 0; i < p->entry_count; i++) {
-		const struct entry *e = &p->entries[i];
-		const uint64_t ms = e->kind == ENTRY_COMMAND ? entry_time_ms(e->data, e->len) : 0;
-		if (ms > n->last_time_ms)
-			n->last_time_ms = ms;
-	}
-}
-
 static void effects_of(struct node *n, const struct raft_ready *r)
 {
 	if (r->persist.ticket != 0) {
-		note_times(n, &r->persist);
+		for (size_t i = 0; n->view.role != RAFT_LEADER && i < r->persist.entry_count; i++)
+			node_clock_follow(n, &r->persist.entries[i]);
 		node_log_put_persist(n, &r->persist);
 	}
 	for (size_t i = 0; i < r->msg_count; i++)

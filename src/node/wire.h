@@ -29,6 +29,7 @@ enum wire_frame {
 	WIRE_REGISTER_REPLY = 5,
 	WIRE_JOIN = 6, /* "take me in", to anybody; whoever does not lead passes it on, once */
 	WIRE_JOIN_REPLY = 7,
+	WIRE_CLOCK = 16, /* compares wall clocks; see clock.c */
 	WIRE_DIGESTS = 17,
 };
 

@@ -92,18 +92,21 @@ static int look(struct svc *s, struct store_txn *txn)
 	struct policy_version v;
 	struct control_pause pause;
 	raft_index policies = 0, control = 0;
+	uint64_t offset = 0;
 	int rc = fsm_get_domain_version(txn, FSM_DOMAIN_POLICIES, &policies);
 
 	if (rc == 0)
 		rc = fsm_get_domain_version(txn, FSM_DOMAIN_CONTROL, &control);
 	if (rc == 0)
+		rc = fsm_get_clock_offset(txn, &offset);
+	if (rc == 0)
 		rc = fsm_get_policy(txn, POLICY_ADMISSION, 0, &scratch, &v);
 	if (rc == 0 || rc == ERR_NOTFOUND) {
 		s->admission.pushed = rc == 0 && v.source.p;
-		rc = fsm_get_pause(txn, POLICY_ADMISSION, clock_wall_ms(), &scratch, &pause);
+		rc = fsm_get_pause(txn, POLICY_ADMISSION, fsm_steady_ms(s->shared->fsm), &scratch, &pause);
 	}
 	if (rc == 0 || rc == ERR_NOTFOUND) {
-		s->admission.paused_until_ms = rc ? 0 : pause.until_ms ? (uint64_t)pause.until_ms : UINT64_MAX;
+		s->admission.paused_until_ms = rc ? 0 : pause.until_ms ? (uint64_t)pause.until_ms - offset : UINT64_MAX;
 		s->admission.policies = policies + 1;
 		s->admission.control = control + 1;
 		rc = 0;
@@ -114,7 +117,8 @@ static int look(struct svc *s, struct store_txn *txn)
 
 static bool is_in_force(const struct svc *s)
 {
-	return (s->admission.pushed || svc_control_has_admission()) && s->admission.paused_until_ms <= clock_wall_ms();
+	return (s->admission.pushed || svc_control_has_admission()) &&
+	       s->admission.paused_until_ms <= fsm_steady_ms(s->shared->fsm);
 }
 
 static void put_request(struct svc_task *t, const char *word, struct buf *out)

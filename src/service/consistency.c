@@ -13,15 +13,15 @@
 
 static bool is_stale(struct svc *s, const struct svc_request *rq, struct svc_answer *a)
 {
-	int64_t age_ms = node_contact_age_ms(s->shared->node);
+	int64_t age_ms = node_staleness_ms(s->shared->node);
 
 	if (age_ms >= 0 && (uint64_t)age_ms <= rq->max_age_ms && node_is_reconciled(s->shared->node))
 		return false;
-	if (age_ms < 0)
+	if (node_contact_age_ms(s->shared->node) < 0)
 		svc_fail(a, 503, "stale", NULL, "this node has not heard from a leader yet; try another node");
-	else if ((uint64_t)age_ms > rq->max_age_ms)
+	else if (age_ms >= 0 && (uint64_t)age_ms > rq->max_age_ms)
 		svc_fail(a, 503, "stale", NULL,
-		         "this node last heard from a leader %lld ms ago, which exceeds max_age_ms (%llu ms); try "
+		         "this node was last in sync %lld ms ago, which exceeds max_age_ms (%llu ms); try "
 		         "another node",
 		         (long long)age_ms, (unsigned long long)rq->max_age_ms);
 	else

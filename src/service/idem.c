@@ -4,7 +4,6 @@
 #include <pthread.h>
 #include <string.h>
 
-#include "base/clock.h"
 #include "base/mem.h"
 #include "fsm/idem.h"
 
@@ -83,6 +82,23 @@ void svc_idem_leave(struct svc_task *t)
 	pthread_mutex_unlock(&m->lock);
 }
 
+static int find_stored(struct svc_task *t, struct store_txn *txn, struct fsm_idem *out)
+{
+	const int rc =
+	    fsm_get_idem(txn, svc_actor(&t->rq.principal), t->rq.idem_key, fsm_steady_ms(t->svc->shared->fsm), out);
+
+	t->write->idem_unstored = rc == ERR_NOTFOUND;
+	return rc;
+}
+
+void svc_idem_forbidden(struct svc_task *t, struct store_txn *txn)
+{
+	struct fsm_idem kept;
+
+	if (t->write->idem_entered)
+		(void)find_stored(t, txn, &kept);
+}
+
 enum svc_verdict svc_idem_check(struct svc_task *t, struct store_txn *txn, struct svc_answer *a, int *rc)
 {
 	struct fsm_idem kept;
@@ -90,7 +106,7 @@ enum svc_verdict svc_idem_check(struct svc_task *t, struct store_txn *txn, struc
 
 	if (!t->write->idem_entered)
 		return SVC_VERDICT_OK;
-	r = fsm_get_idem(txn, svc_actor(&t->rq.principal), t->rq.idem_key, clock_wall_ms(), &kept);
+	r = find_stored(t, txn, &kept);
 	if (r == ERR_NOTFOUND)
 		return svc_write_require_entry(t, FSM_IDEM_TYPE, a);
 	if (r != 0) {
@@ -143,4 +159,57 @@ void svc_idem_plan(struct svc_task *t, struct entry_header *h)
 		.body = mark_index(t, &a.body),
 	};
 	buf_fini(&a.body);
+}
+
+/* ---- responses without an entry of their own ----
+ *
+ * A DELETE that returned 404 must not delete a topic that is created before its retry. */
+
+bool svc_idem_must_store(struct svc_task *t, const struct svc_answer *a)
+{
+	return t->write->idem_unstored && a->status < 500 && a->status != 401 && a->status != 429 &&
+	       svc_write_entry_enabled(t, CMD_IDEM_RESPONSE);
+}
+
+static void on_stored(struct svc_task *t, enum svc_wake why)
+{
+	struct svc_answer a = t->write->idem_answer;
+
+	if (why != SVC_WAKE_COMPLETED || t->completion.code != 0) {
+		/* An earlier attempt under this key may have committed in the meantime. */
+		svc_write_fail(t, 503, "outcome_unknown", "unknown",
+		               "could not store the response; retry with the same Idempotency-Key");
+		return;
+	}
+	t->write->idem_answer.body = (struct buf){ 0 };
+	svc_write_answer(t, &a);
+}
+
+void svc_idem_store(struct svc_task *t, struct svc_answer *a)
+{
+	const struct entry_header h = { .actor = svc_actor(&t->rq.principal), .origin = str_of(t->rq.origin) };
+	const struct cmd_idem_response c = { h.actor,
+		                             t->rq.idem_key,
+		                             t->rq.request_hash,
+		                             (uint32_t)a->status,
+		                             { (const char *)a->body.data, a->body.len } };
+	struct node_proposal p = { .reply = svc_task_reply_to(t),
+		                   .term = t->write->term,
+		                   .max_type = CMD_IDEM_RESPONSE };
+	struct entry_builder b;
+
+	t->write->idem_unstored = false;
+	t->write->idem_answer = *a;
+	entry_builder_init(&b);
+	entry_builder_add(&b, CMD_IDEM_RESPONSE, &c);
+	const int rc = entry_builder_finish(&b, &h, &p.entry, NULL);
+
+	entry_builder_fini(&b);
+	if (rc != 0 || !node_propose(t->svc->shared->node, &p)) {
+		svc_write_fail(t, 503, "overloaded", "none", "too many writes are queued on the leader; retry");
+		return;
+	}
+	t->resume = on_stored;
+	svc_task_expect(t);
+	svc_task_wait_expected(t, SVC_COMMIT_MS);
 }

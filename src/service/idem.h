@@ -19,6 +19,12 @@ bool svc_idem_enter(struct svc_task *t, struct svc_answer *a);
 void svc_idem_leave(struct svc_task *t); /* if it entered */
 /* FAILED: `a` is the answer, an earlier one or that the key was another request's. */
 enum svc_verdict svc_idem_check(struct svc_task *t, struct store_txn *txn, struct svc_answer *a, int *rc);
+/* The caller lacks permission. That is stored too, but an earlier response is not replayed to such a caller. */
+void svc_idem_forbidden(struct svc_task *t, struct store_txn *txn);
+/* Must `a`, the response to a write that changed nothing, be stored before it is sent? */
+bool svc_idem_must_store(struct svc_task *t, const struct svc_answer *a);
+/* Takes `a`, commits it under the key, and ends the write with it. */
+void svc_idem_store(struct svc_task *t, struct svc_answer *a);
 /* What the entry is to carry. Its body is in the task's arena. */
 void svc_idem_plan(struct svc_task *t, struct entry_header *h);
 

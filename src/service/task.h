@@ -135,7 +135,7 @@ struct svc {
 	struct {                              /* whether there is an admission policy, as of these versions */
 		raft_index policies, control; /* plus 1; 0: not looked yet */
 		bool pushed;
-		uint64_t paused_until_ms; /* Unix; 0: it is not paused */
+		uint64_t paused_until_ms; /* steady time; 0: it is not paused */
 	} admission;
 	struct auth_known *known;  /* auth on: the users this thread knows */
 	struct {                   /* auth on, the first thread: the root user of a cluster without users */

@@ -24,11 +24,11 @@ static bool is_this_cluster(struct svc *s, struct str asked)
 
 static bool is_fresh(struct svc *s, struct svc_answer *a)
 {
-	int64_t age_ms = node_contact_age_ms(s->shared->node);
+	int64_t age_ms = node_staleness_ms(s->shared->node);
 
 	if (age_ms >= 0 && age_ms <= SVC_WATCH_STALE_MS)
 		return true;
-	svc_fail(a, 503, "stale", NULL, "this node has had no contact with a leader for %d s; resume at another node",
+	svc_fail(a, 503, "stale", NULL, "this node has not been in sync with a leader for %d s; resume at another node",
 	         SVC_WATCH_STALE_MS / 1000);
 	return false;
 }

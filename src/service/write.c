@@ -30,11 +30,21 @@ static void cleanup(struct svc_task *t)
 		t->write->kind->cleanup(t);
 	svc_policy_call_clear(&t->write->admission);
 	svc_idem_leave(t);
+	buf_fini(&t->write->idem_answer.body);
 	svc_task_unlock_name(t);
 }
 
+static bool has_room(struct svc_task *t);
+
 void svc_write_answer(struct svc_task *t, struct svc_answer *a)
 {
+	if (svc_idem_must_store(t, a)) {
+		if (has_room(t))
+			svc_idem_store(t, a);
+		else
+			buf_fini(&a->body);
+		return;
+	}
 	svc_audit(t, a);
 	if (t->write->kind->ended)
 		t->write->kind->ended(t, a);
@@ -230,6 +240,8 @@ static enum svc_verdict check(struct svc_task *t, struct store_txn *txn, struct 
 
 	if (v == SVC_VERDICT_OK)
 		v = svc_idem_check(t, txn, a, rc);
+	else if (v == SVC_VERDICT_REFUSED)
+		svc_idem_forbidden(t, txn);
 	if (v == SVC_VERDICT_OK)
 		v = t->write->kind->check(t, txn, a, rc);
 	return v == SVC_VERDICT_OK ? svc_policy_admit(t, txn, a, rc) : v;
@@ -297,6 +309,7 @@ static void answer_applied(struct svc_task *t)
 {
 	struct svc_answer a = { 0 };
 
+	t->write->idem_unstored = false;
 	t->write->kind->answer(t, t->completion.index, &a);
 	svc_write_answer(t, &a);
 }
@@ -337,8 +350,12 @@ static void on_proposed(struct svc_task *t, enum svc_wake why)
 {
 	int code = t->completion.code;
 
-	assert(why == SVC_WAKE_COMPLETED);
-	(void)why;
+	if (why == SVC_WAKE_TIMEOUT) {
+		svc_write_fail(t, 503, "outcome_unknown", "unknown",
+		               "the write was not applied in time and may still commit; check the servers' disks, and "
+		               "read before you retry");
+		return;
+	}
 	svc_write_end_stage(t, SVC_STAGE_COMMIT);
 	if (t->write->kind->completed && t->write->kind->completed(t))
 		svc_write_check(t);
@@ -391,7 +408,8 @@ void svc_write_propose(struct svc_task *t)
 		               "too many writes are queued on the leader; nothing was done, try again");
 		return;
 	}
-	svc_task_wait_proposal(t);
+	svc_task_expect(t);
+	svc_task_wait_expected(t, SVC_COMMIT_MS);
 }
 
 /* ---- the beginning ---- */

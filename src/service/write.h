@@ -28,6 +28,9 @@ enum svc_verdict {
 /* Passed to `answer` before the write is applied, to get the response that is stored for idempotent retries. */
 #define SVC_INDEX_PLANNED INT64_MAX
 
+/* A proposal that is not applied in this time ends as outcome_unknown. Shorter than the forwarding timeout. */
+#define SVC_COMMIT_MS 10000
+
 struct svc_write_kind {
 	size_t state_size; /* of t->data, which starts zeroed */
 	bool locks_target; /* a read-modify-write: serialize the writes with the same svc_request_target */
@@ -69,6 +72,8 @@ struct svc_write {
 	struct svc_policy_call admission, *pending_call;
 	bool idem_entered; /* the write runs under an Idempotency-Key */
 	struct svc_task *idem_next;
+	bool idem_unstored;            /* no response is stored under that key yet */
+	struct svc_answer idem_answer; /* held back until it is stored */
 };
 
 void svc_write_start(struct svc_task *t);

@@ -122,6 +122,11 @@ raft_term node_term(const struct node *n)
 	return n->status.term;
 }
 
+int64_t node_staleness_ms(const struct node *n)
+{
+	return n->contact_ms;
+}
+
 int64_t node_contact_age_ms(const struct node *n)
 {
 	return n->contact_ms;

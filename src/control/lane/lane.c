@@ -66,7 +66,7 @@ void lane_refresh(struct lane *l, uint64_t now_ms)
 bool lane_is_paused(struct lane *l, enum policy_kind kind)
 {
 	struct control_pause p;
-	return fsm_get_pause(l->lv.view.txn, kind, clock_wall_ms(), &l->lv.arena, &p) == 0;
+	return fsm_get_pause(l->lv.view.txn, kind, fsm_steady_ms(node_fsm(l->shared->node)), &l->lv.arena, &p) == 0;
 }
 
 static const struct fsm_member *member_of(const struct lane *l, const struct raft_server *s)

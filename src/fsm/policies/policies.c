@@ -232,11 +232,22 @@ static int get_pause(struct store_txn *txn, struct str kind, struct arena *arena
 	return record_read_json(&control_pause_type, arena_str(arena, row), arena, out, NULL, NULL) ? ERR_CORRUPT : 0;
 }
 
+/* The deadline is stored in steady time and shown in Unix time. */
+static int show_deadline(struct store_txn *txn, struct control_pause *p)
+{
+	uint64_t offset = 0;
+	const int rc = p->until_ms ? fsm_get_clock_offset(txn, &offset) : 0;
+	p->until_ms = (int64_t)((uint64_t)p->until_ms + offset);
+	return rc;
+}
+
 int fsm_get_pause(struct store_txn *txn, enum policy_kind kind, uint64_t now_ms, struct arena *arena,
                   struct control_pause *out)
 {
 	int rc = get_pause(txn, str_of(policy_kind_name(kind)), arena, out);
-	return rc == 0 && out->until_ms && out->until_ms <= (int64_t)now_ms ? ERR_NOTFOUND : rc;
+	if (rc)
+		return rc;
+	return out->until_ms && out->until_ms <= (int64_t)now_ms ? ERR_NOTFOUND : show_deadline(txn, out);
 }
 
 int control_render(struct store_txn *txn, struct arena *arena, struct str kind, struct buf *out)
@@ -244,6 +255,8 @@ int control_render(struct store_txn *txn, struct arena *arena, struct str kind, 
 	struct json_writer w = { .out = out };
 	struct control_pause p;
 	int rc = get_pause(txn, kind, arena, &p);
+	if (rc == 0)
+		rc = show_deadline(txn, &p);
 	if (rc == 0)
 		fsm_write_pause(&w, &p);
 	return rc;
@@ -292,7 +305,7 @@ int fsm_control_pause(struct apply *a, const void *command)
 		.reason = c->reason,
 		.author = c->author,
 		.at_ms = (int64_t)a->time_ms,
-		.until_ms = c->for_s ? (int64_t)a->time_ms + c->for_s * 1000 : 0,
+		.until_ms = c->for_s ? (int64_t)(steady_time_of(a) + (uint64_t)c->for_s * 1000) : 0,
 	};
 	fsm_note(a, FSM_DOMAIN_CONTROL, c->kind, FSM_OP_PUT);
 	return fsm_put_record(a, STORE_X_CONTROL, c->kind, &control_pause_type, &p, 0);

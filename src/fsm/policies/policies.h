@@ -32,7 +32,7 @@ MUST_CHECK int fsm_get_policy_number(struct store_txn *txn, enum policy_kind kin
 
 MUST_CHECK int fsm_get_policy_newest(struct store_txn *txn, uint64_t *out); /* of all kinds together */
 
-/* The pause of a kind; ERR_NOTFOUND: there is none, or it is over at `now_ms` (Unix; the leader's clock). */
+/* The pause of a kind; ERR_NOTFOUND: there is none, or it is over at `now_ms` (fsm_steady_ms). */
 MUST_CHECK int fsm_get_pause(struct store_txn *txn, enum policy_kind kind, uint64_t now_ms, struct arena *arena,
                              struct control_pause *out);
 

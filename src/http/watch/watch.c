@@ -425,7 +425,7 @@ static void check_all(struct http_thread *t)
 {
 	struct http_watch_room *r = &t->watch;
 	const raft_index users = fsm_domain_version(node_fsm(t->server->node), FSM_DOMAIN_USERS);
-	const int64_t age_ms = node_contact_age_ms(t->server->node);
+	const int64_t age_ms = node_staleness_ms(t->server->node);
 
 	if (svc_node_status(t->svc, NULL)->stopped[0] != '\0')
 		doom_all(r, HTTP_WATCH_END_STOPPED);

@@ -158,19 +158,20 @@ static int start_raft(struct node *n, const struct node_found *f, struct err *e)
 	return rc;
 }
 
-/* The newest time in the log, or in the snapshot it stands on; a cluster whose last 4 MiB of entries hold no command
- * has hardly any time to go back. The state machine learns when what it holds was applied. */
-static uint64_t read_times(struct node *n, const struct node_found *f)
+/* Resumes log time from the tail of the log, or from the snapshot if the tail holds no command. */
+static void read_times(struct node *n, const struct node_found *f)
 {
-	uint64_t newest = f->time_ms;
-	for (size_t i = 0; i < f->log.tail_count; i++) {
+	uint64_t applied_ms = f->time_ms;
+	node_clock_reset(n, f->time_ms);
+	for (size_t i = 0; i < f->log.tail_count && f->log.last_index >= f->base.index; i++) {
 		const struct entry *e = &f->log.tail[i];
-		const uint64_t ms = e->kind == ENTRY_COMMAND ? entry_time_ms(e->data, e->len) : 0;
-		newest = ms > newest ? ms : newest;
-		if (e->index <= f->applied)
-			fsm_set_time(n->fsm, e->index, ms);
+		node_clock_follow(n, e);
+		if (e->index <= f->applied && e->kind == ENTRY_COMMAND) {
+			applied_ms = n->clock.last_ms;
+			fsm_set_time(n->fsm, e->index, applied_ms);
+		}
 	}
-	return newest;
+	node_clock_resume(n, applied_ms);
 }
 
 /* ---- assembly ---- */
@@ -197,7 +198,7 @@ static void make_queues(struct node *n)
 static int assemble(struct node *n, const struct node_found *f, struct err *e)
 {
 	n->now = clock_mono_ms();
-	n->last_time_ms = read_times(n, f);
+	read_times(n, f);
 	n->applied_told = f->applied;
 	n->log.self = n->self;
 	snprintf(n->status.id, sizeof(n->status.id), "%s", n->o.id);

@@ -325,8 +325,7 @@ static void installed(struct node *n)
 	raft_snapshot_installed(n->raft, in->index, 0);
 	node_look(n);
 	n->applied_told = in->index;
-	if (in->info.time_ms > n->last_time_ms)
-		n->last_time_ms = in->info.time_ms;
+	node_clock_reset(n, in->info.time_ms);
 	node_snapshot_note(n, &in->info);
 	n->snap.wanted = false;
 	n->snap.shown.installed++;

@@ -64,7 +64,7 @@ static int describe(struct node *n, const char *temp, struct snapfile_info *info
 	info->digest = image.digest;
 	info->max_entry_type = image.max_entry_type;
 	/* Entries are seen here before they are applied, so this is no earlier than any in the image. */
-	info->time_ms = atomic_load_explicit(&n->last_time_ms, memory_order_relaxed);
+	info->time_ms = atomic_load_explicit(&n->clock.last_ms, memory_order_relaxed);
 	if (SIM_FAULT("snapshot-wrong-index")) {
 		struct node_status now;
 		node_get_status(n, &now);

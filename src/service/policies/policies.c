@@ -5,7 +5,6 @@
 #include <openssl/evp.h>
 #include <string.h>
 
-#include "base/clock.h"
 #include "service/policies/policies.h"
 
 bool svc_policy_kind(const struct svc_request *rq, enum policy_kind *out, struct svc_answer *a)
@@ -226,14 +225,14 @@ int svc_policy_history(struct svc *s, struct store_txn *txn, const struct svc_re
 
 /* ---- control ---- */
 
-int svc_put_pauses(struct store_txn *txn, struct json_writer *w)
+int svc_put_pauses(struct svc *s, struct store_txn *txn, struct json_writer *w)
 {
 	struct arena scratch = { 0 };
 	struct control_pause p;
 	int rc = 0;
 
 	for (int k = 0; k < POLICY_KIND_COUNT && (rc == 0 || rc == ERR_NOTFOUND); k++) {
-		rc = fsm_get_pause(txn, (enum policy_kind)k, clock_wall_ms(), &scratch, &p);
+		rc = fsm_get_pause(txn, (enum policy_kind)k, fsm_steady_ms(s->shared->fsm), &scratch, &p);
 		if (rc == 0)
 			fsm_write_pause(w, &p);
 	}
@@ -251,7 +250,7 @@ int svc_control_get(struct svc *s, struct store_txn *txn, const struct svc_reque
 	json_begin_array(&w);
 	for (int k = 0; k < POLICY_KIND_COUNT; k++) {
 		struct control_pause p;
-		int rc = fsm_get_pause(txn, (enum policy_kind)k, clock_wall_ms(), &s->arena, &p);
+		int rc = fsm_get_pause(txn, (enum policy_kind)k, fsm_steady_ms(s->shared->fsm), &s->arena, &p);
 
 		if (rc && rc != ERR_NOTFOUND)
 			return rc;

@@ -6,6 +6,7 @@
 
 /* Look up the kind in the path. False: `a` holds the 404. */
 bool svc_policy_kind(const struct svc_request *rq, enum policy_kind *out, struct svc_answer *a);
-int svc_put_pauses(struct store_txn *txn, struct json_writer *w); /* the active pauses, as array elements */
+int svc_put_pauses(struct svc *s, struct store_txn *txn,
+                   struct json_writer *w); /* the active pauses, as array elements */
 
 #endif /* SERVICE_POLICIES_POLICIES_H */

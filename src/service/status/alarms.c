@@ -8,10 +8,22 @@
 #include "service/status/status.h"
 
 const char *const svc_alarm_names[SVC_ALARM_COUNT] = {
-	[SVC_ALARM_POLICY_FAULT] = "policy_fault",       [SVC_ALARM_UNPLACED] = "unplaced",
-	[SVC_ALARM_LEADERLESS] = "leaderless",           [SVC_ALARM_LOG_HELD] = "log_held",
-	[SVC_ALARM_SNAPSHOT_FAILED] = "snapshot_failed", [SVC_ALARM_POLICY_FILES_DIFFER] = "policy_files_differ",
+	[SVC_ALARM_POLICY_FAULT] = "policy_fault",
+	[SVC_ALARM_UNPLACED] = "unplaced",
+	[SVC_ALARM_LEADERLESS] = "leaderless",
+	[SVC_ALARM_LOG_HELD] = "log_held",
+	[SVC_ALARM_SNAPSHOT_FAILED] = "snapshot_failed",
+	[SVC_ALARM_POLICY_FILES_DIFFER] = "policy_files_differ",
 	[SVC_ALARM_FLAGS_DIFFER] = "flags_differ",
+	[SVC_ALARM_STOPPED] = "stopped",
+	[SVC_ALARM_DISK_LOW] = "disk_low",
+	[SVC_ALARM_OTHER_CLUSTER] = "other_cluster",
+	[SVC_ALARM_SERVER_REFUSED] = "server_refused",
+	[SVC_ALARM_SERVER_ROLLED_BACK] = "server_rolled_back",
+	[SVC_ALARM_SERVER_AHEAD] = "server_ahead",
+	[SVC_ALARM_SERVER_DUPLICATE] = "server_duplicate",
+	[SVC_ALARM_CLOCK_SKEW] = "clock_skew",
+	[SVC_ALARM_DIGEST_MISMATCH] = "digest_mismatch",
 };
 
 /* Where the alarms go. */
@@ -229,6 +241,78 @@ static void tell_snapshot_fault(const struct ear *to, const struct node_status *
 	raise_alarm(to, SVC_ALARM_SNAPSHOT_FAILED, text, unix_ms(st->snapshots.failing_ms));
 }
 
+/* ---- this node and its peers ---- */
+
+static enum svc_alarm describe_peer_fault(enum node_alarm_kind kind, const struct node_alarm *a, const char *self,
+                                          struct buf *out)
+{
+	switch (kind) {
+	case NODE_ALARM_OTHER_CLUSTER:
+		buf_printf(
+		    out, "%s counts %s as a server of cluster %016" PRIx64 "; stop the servers of the obsolete cluster",
+		    a->server, self, (uint64_t)a->value);
+		return SVC_ALARM_OTHER_CLUSTER;
+	case NODE_ALARM_REFUSED:
+		buf_printf(out,
+		           "the node at the address of %s has another cluster id, secret or certificate; see "
+		           "peer.refused in the log of %s",
+		           a->server, self);
+		return SVC_ALARM_SERVER_REFUSED;
+	case NODE_ALARM_ROLLED_BACK:
+		buf_printf(out,
+		           "%s lost acknowledged entries up to index %" PRId64
+		           " and is sent them again; check its disk, and never restore a server from a volume snapshot",
+		           a->server, a->value);
+		return SVC_ALARM_SERVER_ROLLED_BACK;
+	case NODE_ALARM_AHEAD:
+		buf_printf(out,
+		           "%s has committed entries up to index %" PRId64
+		           " that the leader lacks, so a quorum was rolled back; run `veena recover` on its data "
+		           "directory to keep them",
+		           a->server, a->value);
+		return SVC_ALARM_SERVER_AHEAD;
+	case NODE_ALARM_DUPLICATE:
+		buf_printf(out,
+		           "a second process ran on a copy of the data directory of %s; peer.duplicate in the log of "
+		           "%s has its address",
+		           a->server, self);
+		return SVC_ALARM_SERVER_DUPLICATE;
+	case NODE_ALARM_DIGEST:
+		buf_printf(out, "the state of %s differs from that of %s at index %" PRId64 "; see the logs of both",
+		           a->server, self, a->value);
+		return SVC_ALARM_DIGEST_MISMATCH;
+	case NODE_ALARM_CLOCK_SKEW:
+	case NODE_ALARM_COUNT: break;
+	}
+	buf_printf(out, "the clock of %s differs from that of %s by %+.1f s; check NTP on both", a->server, self,
+	           (double)a->value / 1000);
+	return SVC_ALARM_CLOCK_SKEW;
+}
+
+static void report_node(const struct ear *to, const struct node_status *st)
+{
+	struct buf text = { 0 };
+
+	if (st->stopped[0] != '\0')
+		raise_alarm(to, SVC_ALARM_STOPPED, st->stopped, 0);
+	if (st->room.low || st->room.out) {
+		buf_printf(&text, "the disk of %s has only %" PRIu64 " bytes free; free some space", st->id,
+		           st->room.free_bytes);
+		raise_alarm(to, SVC_ALARM_DISK_LOW, buf_cstr(&text), 0);
+	}
+	for (int kind = 0; kind < NODE_ALARM_COUNT; kind++) {
+		const struct node_alarm *a = &st->alarms[kind];
+
+		if (clock_mono_ms() >= a->until_ms)
+			continue;
+		buf_clear(&text);
+		const enum svc_alarm code = describe_peer_fault((enum node_alarm_kind)kind, a, st->id, &text);
+
+		raise_alarm(to, code, buf_cstr(&text), unix_ms(a->since_ms));
+	}
+	buf_fini(&text);
+}
+
 int svc_each_alarm(struct svc *s, struct store_txn *txn, const struct fsm_members *members, svc_alarm_fn *fn, void *arg)
 {
 	const struct node_status *st = svc_node_status(s, NULL);
@@ -241,6 +325,7 @@ int svc_each_alarm(struct svc *s, struct store_txn *txn, const struct fsm_member
 		rc = tell_leaderless(&to, s, txn);
 	if (rc != 0)
 		return rc;
+	report_node(&to, st);
 	tell_holders(&to, st);
 	tell_snapshot_fault(&to, st);
 	tell_differences(&to, s, members);

@@ -211,7 +211,7 @@ static int put_alarms(struct buf *out, struct svc *s, struct store_txn *txn, con
 	return rc;
 }
 
-static int put_paused(struct buf *out, struct store_txn *txn)
+static int put_paused(struct buf *out, struct svc *s, struct store_txn *txn)
 {
 	struct arena scratch = { 0 };
 	int rc = 0;
@@ -220,7 +220,7 @@ static int put_paused(struct buf *out, struct store_txn *txn)
 	for (int k = 0; k < POLICY_KIND_COUNT && (rc == 0 || rc == ERR_NOTFOUND); k++) {
 		struct control_pause p;
 
-		rc = fsm_get_pause(txn, (enum policy_kind)k, clock_wall_ms(), &scratch, &p);
+		rc = fsm_get_pause(txn, (enum policy_kind)k, fsm_steady_ms(s->shared->fsm), &scratch, &p);
 		buf_printf(out, "veena_control_paused{kind=\"%s\"} %d\n", policy_kind_name((enum policy_kind)k),
 		           rc == 0);
 	}
@@ -295,7 +295,7 @@ int svc_metrics_get(struct svc *s, struct store_txn *txn, const struct svc_reque
 		put_stage(out, s->shared, i);
 	put_node_stages(out, s->shared->node);
 	svc_control_put_metrics(out);
-	rc = put_paused(out, txn);
+	rc = put_paused(out, s, txn);
 	if (rc == 0)
 		rc = put_alarms(out, s, txn, members);
 	if (rc != 0)

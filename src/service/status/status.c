@@ -184,7 +184,7 @@ int svc_status_get(struct svc *s, struct store_txn *txn, const struct svc_reques
 	put_servers(&w, "learners", st, false);
 	json_key(&w, "paused");
 	json_begin_array(&w);
-	rc = svc_put_pauses(txn, &w);
+	rc = svc_put_pauses(s, txn, &w);
 	if (rc != 0)
 		return rc;
 	json_end_array(&w);

@@ -61,7 +61,7 @@ static void set_next(struct why *y, enum policy_kind kind, const char *text)
 	struct arena scratch = { 0 };
 	struct control_pause p;
 
-	if (fsm_get_pause(y->txn, kind, clock_wall_ms(), &scratch, &p) == 0)
+	if (fsm_get_pause(y->txn, kind, fsm_steady_ms(y->svc->shared->fsm), &scratch, &p) == 0)
 		snprintf(y->next, sizeof(y->next),
 		         "nothing: " STR_FMT " paused %s (" STR_FMT "); run `veena control resume %s` to continue",
 		         STR_ARG(p.author), policy_kind_name(kind), STR_ARG(p.reason), policy_kind_name(kind));

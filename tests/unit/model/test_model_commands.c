@@ -102,6 +102,8 @@ static const struct {
 	{ 94, "recovered topic", "topic id exists? expect_id? partitions replicas" },
 	{ 95, "recovered partition", "topic expect_id? partition replicas? in_sync? reported epoch leo" },
 	{ 96, "recovery finish", "evidence" },
+	{ 97, "clock step", "delta_ms" },
+	{ 98, "idempotent response", "actor key request_hash status body" },
 };
 
 static void describe(const struct record_type *t, struct buf *out)

@@ -135,28 +135,36 @@ static void test_read_index_covers_writes(void **state)
 	assert_true(c.index >= a);
 }
 
-/* Time in the log never goes back, whatever the wall clock does, also across a restart. */
-static void test_time_never_goes_back(void **state)
+static uint64_t stamp_of_write(struct world *w, const char *topic)
 {
+	struct slab *entry = slab_ref(world_topic_entry(topic));
+	world_propose_entry(w, 0, entry, 1, 0, CMD_TOPIC_CREATE);
+	assert_int_equal(world_wait(w, 0).code, 0);
+	const uint64_t stamp = entry_time_ms(entry->data, entry->len);
+	slab_unref(entry);
+	return stamp;
+}
+
+/* Timestamps follow the wall clock in both directions. Steady time does not, with or without a restart. */
+static void test_clock_steps_move_timestamps_only(void **state)
+{
+	static const int64_t days[] = { 365, -365, -30, 60, -30 };
 	struct world *w = *state;
-	const uint64_t wall = world_wall_ms;
 	world_start_leader(w);
-	struct slab *first = slab_ref(world_topic_entry("a"));
-	world_propose_entry(w, 0, first, 1, 0, CMD_TOPIC_CREATE);
-	world_wait(w, 0);
-	world_stop(w, 0);
-	world_wall_ms = wall - 3600000;
-	world_start_leader(w);
-	struct slab *second = slab_ref(world_topic_entry("b"));
-	world_propose_entry(w, 0, second, 2, 0, CMD_TOPIC_CREATE);
-	world_wait(w, 0);
-	const uint64_t a = entry_time_ms(first->data, first->len);
-	const uint64_t b = entry_time_ms(second->data, second->len);
-	assert_true(a >= wall);
-	assert_true(b >= a);
-	slab_unref(first);
-	slab_unref(second);
-	world_wall_ms = wall + 3600000;
+	(void)stamp_of_write(w, "first");
+	for (size_t i = 0; i < 2 * ARRAY_LEN(days); i++) {
+		const bool restarts = i >= ARRAY_LEN(days);
+		const uint64_t before = fsm_steady_ms(node_fsm(w->nodes[0].node));
+		if (restarts)
+			world_stop(w, 0);
+		world_wall_ms += (uint64_t)(days[i % ARRAY_LEN(days)] * 86400000);
+		if (restarts)
+			world_start_leader(w);
+		const uint64_t stamp = stamp_of_write(w, (char[]){ (char)('a' + i), 0 });
+		assert_in_range(stamp, world_wall_ms - 1000, world_wall_ms);
+		assert_in_range(fsm_steady_ms(node_fsm(w->nodes[0].node)), before - 1000,
+		                before + (restarts ? 62000 : 1000));
+	}
 }
 
 /* A watcher that waits for an index is woken once it is applied, and its wish is taken back. */
@@ -544,7 +552,7 @@ int main(void)
 		TEST(test_refusal_reaches_the_proposer),
 		TEST(test_batch_is_answered_in_order),
 		TEST(test_read_index_covers_writes),
-		TEST(test_time_never_goes_back),
+		TEST(test_clock_steps_move_timestamps_only),
 		TEST(test_watcher_is_woken),
 		TEST(test_stop_of_a_single_node),
 		TEST(test_term_is_checked_at_append),

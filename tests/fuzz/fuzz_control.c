@@ -8,6 +8,7 @@
 
 #include "base/clock.h"
 #include "control/sandbox/sandbox.h"
+#include "control/sandbox/source.h"
 #include "tests/support/sandbox_script.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
@@ -44,5 +45,10 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	sandbox_free(sb);
 	assert(clock_mono_ms() - begun < LONGEST_MS);
 	is_untouched();
+
+	struct buf warnings = { 0 };
+	source_warnings("policy", (struct str){ (const char *)data, size }, &warnings);
+	assert(utf8_valid(buf_cstr(&warnings), warnings.len));
+	buf_fini(&warnings);
 	return 0;
 }

@@ -42,6 +42,7 @@ local NOT_FOR = {
 -- Outside libraries: header (a Lua pattern) and the folders it may be included in.
 local ROOMS = {
 	{ "^lmdb%.h$", "store" },
+	{ "^setjmp%.h$", "control" },
 	{ "^lua%.h$", "control", "cli" },
 	{ "^lauxlib%.h$", "control", "cli" },
 	{ "^lualib%.h$", "control", "cli" },

@@ -1,0 +1,192 @@
+/* Budgets, fault reports and warnings. spec/language_spec.lua tests the language itself. */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+#include <string.h>
+#include <unistd.h>
+
+#include <cmocka.h>
+#include <malloc.h>
+
+#include "base/mem.h"
+#include "control/sandbox/bytecode_cache.h"
+#include "control/sandbox/heap.h"
+#include "control/sandbox/source.h"
+#include "tests/support/sandbox_script.h"
+
+#if !HEAP_POOLED
+#include <sanitizer/asan_interface.h>
+#endif
+
+#define API2 "--!veena 2\n"
+
+static const struct sandbox_budget budget = { .instructions = 20000000, .memory = 8u << 20, .cpu_ms = 60000 };
+
+static bool stall(void *arg, struct str name, struct str *source)
+{
+	(void)arg, (void)name;
+	usleep(150000);
+	*source = STR_LIT("return 1");
+	return true;
+}
+
+static void test_only_cpu_time_counts(void **state)
+{
+	(void)state;
+	const struct sandbox_budget timed = { .instructions = UINT64_MAX, .memory = 8u << 20, .cpu_ms = 100 };
+	struct sandbox *sb = sandbox_new(&timed, &(struct sandbox_modules){ .find = stall });
+	struct sandbox_fault fault;
+	assert_int_equal(script_run(sb, "t", STR_LIT("require 'x' for _ = 1, 1000 do end"), &fault), 0);
+	assert_int_equal(script_run(sb, "t", STR_LIT("while true do end"), &fault), ERR_INVALID);
+	assert_string_equal(fault.message, "t:1: budget of 100 ms of CPU time spent");
+	sandbox_free(sb);
+}
+
+#if HEAP_POOLED
+static size_t allocated(void)
+{
+	const struct mallinfo2 info = mallinfo2();
+	return info.uordblks + info.hblkhd;
+}
+
+static bool record_peak(void *arg, struct str name, struct str *source)
+{
+	(void)name, (void)source;
+	size_t *peak = arg;
+	if (allocated() > *peak)
+		*peak = allocated();
+	return false;
+}
+
+/* Each round keeps 2 MiB alive in another size class, so free blocks pile up. */
+static void test_real_memory_is_bounded_and_freed(void **state)
+{
+	(void)state;
+	static const char source[] =
+	    "for size = 64, 512, 16 do local t = {}\n"
+	    "for i = 1, (2 << 20) // size do t[i] = ('x'):rep(size) end pcall(require, 'x') end";
+	size_t peak = 0;
+	struct sandbox *sb = sandbox_new(&budget, &(struct sandbox_modules){ record_peak, &peak });
+	struct sandbox_fault fault;
+	const size_t before = allocated();
+	assert_int_equal(script_run(sb, "t", str_of(source), &fault), ERR_INVALID);
+	assert_non_null(strstr(fault.message, "of memory"));
+	assert_in_range(peak, before, before + budget.memory);
+	assert_true(allocated() < before + 65536);
+	sandbox_free(sb);
+}
+#else
+static void test_sanitizer_sees_each_block(void **state)
+{
+	(void)state;
+	struct heap *heap = heap_new();
+	char *block = heap_resize(heap, NULL, 0, 32);
+	assert_false(__asan_address_is_poisoned(block + 31));
+	assert_true(__asan_address_is_poisoned(block + 32));
+	heap_free_block(heap, block, 32);
+	assert_true(__asan_address_is_poisoned(block));
+	heap_free(heap);
+}
+#endif
+
+static void test_faults_carry_traceback_and_logs(void **state)
+{
+	(void)state;
+	static const char *const failures[] = { "error('x')", "while true do end",
+		                                "local s = 'x' while true do s = s .. s end" };
+	for (size_t i = 0; i < ARRAY_LEN(failures); i++) {
+		struct sandbox *sb = sandbox_new(&budget, NULL);
+		struct sandbox_fault fault;
+		struct buf source = { 0 };
+		buf_printf(&source, API2 "local function f() %s end\nfor i = 1, 999 do print(i) end\nf()", failures[i]);
+		assert_int_equal(script_run(sb, "t", str_of(buf_cstr(&source)), &fault), ERR_INVALID);
+		assert_string_equal(fault.traceback, "t:2: in function 'f'\nt:4: in main chunk\n");
+		assert_string_equal(fault.logs + strlen(fault.logs) - 8, "998\n999\n");
+		buf_fini(&source);
+		sandbox_free(sb);
+	}
+}
+
+static void test_runs_do_not_depend_on_the_cache(void **state)
+{
+	(void)state;
+	struct bytecode_cache *cache = bytecode_cache_new();
+	struct buf seen[2] = { 0 };
+	for (size_t i = 0; i < ARRAY_LEN(seen); i++) {
+		struct sandbox *sb = sandbox_new(&budget, NULL);
+		struct sandbox_fault fault;
+		sandbox_use_cache(sb, cache);
+		sandbox_set_context(sb, &(struct sandbox_context){ .log = &seen[i] });
+		assert_int_equal(script_run(sb, "t", STR_LIT(API2 "print({}, print, math.random())"), &fault), 0);
+		sandbox_free(sb);
+	}
+	assert_non_null(strstr(buf_cstr(&seen[0]), "table: 0x"));
+	assert_string_equal(buf_cstr(&seen[0]), buf_cstr(&seen[1]));
+	buf_fini(&seen[0]);
+	buf_fini(&seen[1]);
+	bytecode_cache_free(cache);
+}
+
+static void test_misuse_warns_once_in_api_1(void **state)
+{
+	(void)state;
+	struct sandbox *sb = sandbox_new(&budget, NULL);
+	struct sandbox_fault fault;
+	struct buf warnings = { 0 };
+	sandbox_set_context(sb, &(struct sandbox_context){ .warnings = &warnings });
+	assert_int_equal(script_run(sb, "policy", STR_LIT("return {}"), &fault), 0);
+	assert_int_equal(script_run(sb, "module", STR_LIT(API2 "veena.misuse('typo') veena.misuse('typo')"), &fault),
+	                 0);
+	assert_string_equal(buf_cstr(&warnings), "typo\n");
+	buf_fini(&warnings);
+	sandbox_free(sb);
+}
+
+static void test_patterns_in_api_1_are_reported(void **state)
+{
+	(void)state;
+	static const struct {
+		const char *source, *start; /* NULL: no warning */
+	} cases[] = {
+		{ "\nreturn s:match('^pay%.')", "t:2: \"^pay%.\" looks like" },
+		{ "string.find(f(s), \"[^a-z]\")", "t:1: \"[^a-z]\"" },
+		{ "s:find [=[dlq$]=]", "t:1: \"dlq$\"" },
+		{ "s:match 'pay.*'", "t:1: \"pay.*\"" },
+		{ "s:find('^' .. prefix)", "t:1: \"^\"" },
+		{ "local P = 'pay%.'\ns:match(P)", "t:1: \"pay%.\"" },
+		{ "local match = string.match\nmatch(s, '%d+')", "t:2: \"%d+\"" },
+		{ "s:match('tmp')", "t:1: \"tmp\" must equal" },
+		{ "s:gsub('a', 'b')", "t:1: \"gsub\"" },
+		{ "-- Title\n" API2, "t:2: \"!veena 2\" has no effect" },
+		{ API2 "s:match('^a')", NULL },
+		{ "s:match('pay-*') s:match(team .. '-' .. '*') s:find('.') s:find('%', 1, true)", NULL },
+		{ "s:find('a') return ('%d of %s, %.1f'):format(1, 2, 3)", NULL },
+		{ "-- s:match('^a')\n--[[\ns:gsub() ]] return 'it\\'s:gsub'", NULL },
+		{ "s:find('\\", NULL },
+	};
+	for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+		struct buf out = { 0 };
+		source_warnings("t", str_of(cases[i].source), &out);
+		if (cases[i].start ? !str_starts(str_of(buf_cstr(&out)), str_of(cases[i].start)) : out.len > 0)
+			fail_msg("%s\n  gave: %s", cases[i].source, buf_cstr(&out));
+		buf_fini(&out);
+	}
+}
+
+int main(void)
+{
+	const struct CMUnitTest tests[] = {
+		cmocka_unit_test(test_only_cpu_time_counts),
+#if HEAP_POOLED
+		cmocka_unit_test(test_real_memory_is_bounded_and_freed),
+#else
+		cmocka_unit_test(test_sanitizer_sees_each_block),
+#endif
+		cmocka_unit_test(test_faults_carry_traceback_and_logs),
+		cmocka_unit_test(test_runs_do_not_depend_on_the_cache),
+		cmocka_unit_test(test_misuse_warns_once_in_api_1),
+		cmocka_unit_test(test_patterns_in_api_1_are_reported),
+	};
+	return cmocka_run_group_tests(tests, NULL, NULL);
+}

@@ -169,7 +169,7 @@ static const struct refusal_row {
 	{ FSM_ALREADY_ATTACHED, 409, "already_attached", "the child is already attached" },
 	{ FSM_CHILD_LIMIT, 409, "child_limit", "the parent has the maximum number of children" },
 	{ FSM_DELAY_TOO_LONG, 409, "delay_too_long",
-	  "the parent's retention_ms must exceed the delay of its child (%s) by at least one hour" },
+	  "the parent's retention_ms must exceed the delay of child %s by at least one hour" },
 	{ FSM_RETENTION_FLOOR, 409, "delay_too_long",
 	  "a topic with remote children needs a retention_ms of 0 or at least 86400000" },
 	{ FSM_STUB_IMMUTABLE, 409, "role_conflict", "this topic represents a remote child and cannot be altered" },

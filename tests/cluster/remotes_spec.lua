@@ -42,7 +42,7 @@ local ROWS = {
 	{ "POST", "/v1/remotes", remote("@a", { password = ("p"):rep(73) }), 400, "bad_field" },
 	{ "POST", "/v1/remotes", remote("@a", { ca_pem = "nothing" }), 400, "bad_field", { '"field":"ca_pem"' } },
 	{ "POST", "/v1/remotes", remote("@a", { ca_pem = "-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n" }),
-		400, "bad_field", { "no certificate" } },
+		400, "bad_field", { "not a certificate" } },
 	{ "POST", "/v1/remotes", remote("@a", { limits = { max_in_flight = 0 } }), 400, "bad_field",
 		{ '"field":"limits.max_in_flight"' } },
 	{ "POST", "/v1/remotes", remote("@a", { limits = { compression = "gzip" } }), 400, "bad_field" },

@@ -17,7 +17,11 @@ local change = require "lib.schema_change"
 local document = require "lib.schema_document"
 local shape = require "lib.schema_shape"
 
-local schema = {}
+local schema = {
+  params = {
+    widening = false, -- also accept nullable fields, new variants of discriminated unions and relaxed bounds
+  },
+}
 
 local function judge(old, new)
   local meter = base.meter()
@@ -35,7 +39,7 @@ local function judge(old, new)
     error(current, 0)
   end
   base.allow(meter, base.COMPARING)
-  return change.judge(current, doc, meter)
+  return change.judge(current, doc, meter, schema.params.widening)
 end
 
 -- `old` is nil for a first version. Returns true, or false and the reason, which names keyword and JSON pointer. When

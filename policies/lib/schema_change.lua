@@ -44,7 +44,7 @@ local function kept(s, old, new, name)
     and reason(s, name, "may only be kept unchanged or removed")
 end
 for _, name in ipairs{
-  "pattern", "format", "contentEncoding", "contentMediaType", "contentSchema", "oneOf", "not", "propertyNames",
+  "pattern", "format", "contentEncoding", "contentMediaType", "contentSchema", "not", "propertyNames",
   "dependentRequired", "dependentSchemas", "dependencies",
 } do
   rules[name] = kept
@@ -169,11 +169,22 @@ for _, name in ipairs{ "maxLength", "maxItems", "maxProperties" } do
   rules[name] = at_most
 end
 
+-- With `widening`, an inclusive bound may replace an exclusive one or the reverse, if the range does not shrink.
+local function is_relaxed(s, old, new, name, inclusive, exclusive)
+  local before, after = old[name == inclusive and exclusive or inclusive], new[name]
+  if not (s.widening and before and after) then
+    return false
+  elseif before == after then
+    return name == inclusive
+  end
+  return (after < before) == (inclusive == "minimum")
+end
+
 local function lower_bound(s, old, new, name)
   if s.old.draft == 4 then
     return bound_with_flag(s, old, new, "minimum", "exclusiveMinimum", 1)
   end
-  return at_least(s, old, new, name)
+  return not is_relaxed(s, old, new, name, "minimum", "exclusiveMinimum") and at_least(s, old, new, name)
 end
 rules.minimum, rules.exclusiveMinimum = lower_bound, lower_bound
 
@@ -181,7 +192,7 @@ local function upper_bound(s, old, new, name)
   if s.old.draft == 4 then
     return bound_with_flag(s, old, new, "maximum", "exclusiveMaximum", -1)
   end
-  return at_most(s, old, new, name)
+  return not is_relaxed(s, old, new, name, "maximum", "exclusiveMaximum") and at_most(s, old, new, name)
 end
 rules.maximum, rules.exclusiveMaximum = upper_bound, upper_bound
 
@@ -365,21 +376,95 @@ local function one_fits(s, list, place, fits)
   return found
 end
 
-function rules.anyOf(s, old, new)
-  if new.anyOf == nil then
+function rules.anyOf(s, old, new, name)
+  if new[name] == nil then
     return nil
-  elseif old.anyOf == nil then
-    return reason(s, "anyOf", "may not be added")
+  elseif old[name] == nil then
+    return reason(s, name, "may not be added")
   end
-  for i, branch in ipairs(old.anyOf) do
+  for i, branch in ipairs(old[name]) do
     local function fits(candidate)
       return not covers(s, branch, candidate)
     end
-    if not one_fits(s, new.anyOf, i, fits) then
-      return reason(s, "anyOf", "old branch " .. i - 1 .. " is not fully covered by any new branch")
+    if not one_fits(s, new[name], i, fits) then
+      return reason(s, name, "old branch " .. i - 1 .. " is not fully covered by any new branch")
     end
   end
   return nil
+end
+
+-- Does every object require the property `name`, with values that no other object allows?
+local function discriminates(s, objects, name)
+  local seen = {}
+  for _, object in ipairs(objects) do
+    local tag = object.properties and object.properties[name]
+    tag = tag and document.resolve(s.new, tag)
+    local tags = type(tag) == "table" and tag["$ref"] == nil and values_of(s, tag)
+    if not tags or not contains(s, object.required or {}, name, 1) then
+      return false
+    end
+    base.spend(s.meter, 4 + #tags)
+    for _, value in ipairs(tags) do
+      if type(value) == "table" or seen[value] then
+        return false
+      end
+      seen[value] = true
+    end
+  end
+  return true
+end
+
+-- If no value can match two branches, oneOf means the same as anyOf. False when in doubt.
+local function are_disjoint(s, branches)
+  local types, objects = {}, {}
+  base.spend(s.meter, 4 * #branches)
+  for _, branch in ipairs(branches) do
+    branch = document.resolve(s.new, branch)
+    local kind = type(branch) == "table" and branch["$ref"] == nil and branch.type
+    kind = kind == "integer" and "number" or kind
+    if type(kind) ~= "string" or types[kind] then
+      return false
+    elseif kind == "object" then
+      objects[#objects + 1] = branch
+    else
+      types[kind] = true
+    end
+  end
+  for _, name in ipairs(objects[2] and objects[1].required or {}) do
+    base.spend(s.meter, 2)
+    if discriminates(s, objects, name) then
+      return true
+    end
+  end
+  return #objects < 2
+end
+
+function rules.oneOf(s, old, new, name)
+  if s.widening and new.oneOf and are_disjoint(s, new.oneOf) then
+    return rules.anyOf(s, old, new, name)
+  end
+  return kept(s, old, new, name)
+end
+
+-- Is `new` nothing but a union, with a branch that covers `old`? Generators make a field nullable this way.
+local function wraps(s, old, new)
+  local union = new.anyOf and "anyOf" or new.oneOf and are_disjoint(s, new.oneOf) and "oneOf"
+  if not union then
+    return false
+  end
+  for _, name in ipairs(base.keys(s.meter, new)) do
+    if name ~= union and s.keywords[name] and rules[name] then
+      return false
+    end
+  end
+  -- A branch that leads back to an enclosing union proves nothing.
+  local outer = s.wrapping[new]
+  s.wrapping[new] = old
+  local found = one_fits(s, new[union], 1, function(branch)
+    return s.wrapping[document.resolve(s.new, branch)] ~= old and not covers(s, old, branch)
+  end)
+  s.wrapping[new] = outer
+  return found
 end
 
 function rules.allOf(s, old, new)
@@ -402,6 +487,9 @@ end
 -- ---- comparing two schemas ----
 
 local function compare(s, old, new)
+  if s.widening and wraps(s, old, new) then
+    return nil
+  end
   for _, name in ipairs(base.keys(s.meter, old)) do
     local rule = s.keywords[name] and rules[name]
     local why = rule and rule(s, old, new, name)
@@ -446,14 +534,14 @@ end
 
 -- Compares two documents from schema_document. Returns the reason for rejection, or nil and whether only annotations
 -- changed.
-function change.judge(old, new, meter)
+function change.judge(old, new, meter, widening)
   local s = same.begin(old, new, meter)
   if old.draft ~= new.draft then
     return reason(s, "$schema", "may not change to another draft")
   elseif not same.differ(s, old.root, new.root) then
     return nil, true
   end
-  s.literal = false
+  s.literal, s.widening, s.wrapping = false, widening, {}
   return covers(s, old.root, new.root, true) or nil, false
 end
 

@@ -1018,6 +1018,42 @@ paths:
         "4XX": { $ref: "#/components/responses/error" }
         "5XX": { $ref: "#/components/responses/error" }
       tags: [policies]
+    patch:
+      operationId: policy_set
+      summary: "Change or reset a policy's parameters"
+      description: "Permission: admin. Any node forwards this request to the leader."
+      parameters:
+        - name: kind
+          in: path
+          description: "Policy kind"
+          required: true
+          schema: { $ref: "#/components/schemas/policy_kind" }
+        - name: dry_run
+          in: query
+          description: "Validate the request and change nothing"
+          schema: { type: boolean }
+        - { $ref: "#/components/parameters/if_match" }
+        - { $ref: "#/components/parameters/idempotency_key" }
+      requestBody:
+        content: { application/json: { schema: { $ref: "#/components/schemas/policy_patch" } } }
+        required: true
+      responses:
+        "200":
+          content:
+            application/json:
+              schema:
+                anyOf: [{ $ref: "#/components/schemas/policy_change" }, { $ref: "#/components/schemas/dry_run" }]
+          description: "OK, or the result of a dry run"
+          headers:
+            ETag: { $ref: "#/components/headers/ETag" }
+            Idempotency-Replayed: { $ref: "#/components/headers/Idempotency-Replayed" }
+            X-Veena-Applied: { $ref: "#/components/headers/X-Veena-Applied" }
+            X-Veena-Cluster: { $ref: "#/components/headers/X-Veena-Cluster" }
+            X-Veena-Index: { $ref: "#/components/headers/X-Veena-Index" }
+            X-Veena-Node: { $ref: "#/components/headers/X-Veena-Node" }
+        "4XX": { $ref: "#/components/responses/error" }
+        "5XX": { $ref: "#/components/responses/error" }
+      tags: [policies]
     put:
       operationId: policy_put
       summary: "Push a policy"
@@ -2538,6 +2574,7 @@ components:
         intents: { type: array, items: { $ref: "#/components/schemas/decision_intent" } }
         kind: { $ref: "#/components/schemas/policy_kind" }
         left_out: { type: integer, format: int64, minimum: 0 }
+        logs: { type: array, items: { type: string } }
         policy_version: { type: integer, format: int64, minimum: 0 }
         reason: { type: string }
         repeated: { type: integer, format: int64, minimum: 0 }
@@ -2610,12 +2647,14 @@ components:
         leaders_lost: { type: integer, format: int64, minimum: 0 }
         line: { type: integer, format: int64 }
         links: { type: array, items: { type: string } }
+        logs: { type: array, items: { type: string } }
         members: { type: array, items: { type: string } }
         moves_ended: { type: integer, format: int64, minimum: 0 }
         outcome: { type: string, enum: [none, unknown] }
         reason: { type: string }
         reasons: { type: array, items: { $ref: "#/components/schemas/reason" } }
         replicas_dropped: { type: integer, format: int64, minimum: 0 }
+        traceback: { type: string }
         unplaced: { type: integer, format: int64, minimum: 0 }
       required: [error, code]
     error_code:
@@ -2666,6 +2705,7 @@ components:
         - no_secret
         - no_such_path
         - not_a_voter
+        - not_allowed
         - not_confirmed
         - not_in_sync
         - not_partition_leader
@@ -2680,6 +2720,8 @@ components:
         - partition_not_found
         - policy_failed
         - policy_not_found
+        - recovery_changed
+        - recovery_hold
         - refused
         - refused_by_policy
         - remote_changed
@@ -2748,7 +2790,9 @@ components:
         at: { type: integer, format: int64, minimum: 0 }
         count: { type: integer, format: int64, minimum: 0 }
         line: { type: integer, format: int64 }
+        logs: { type: array, items: { type: string } }
         message: { type: string }
+        traceback: { type: string }
       required: [message, line, at, count]
     grant:
       type: object
@@ -2776,6 +2820,7 @@ components:
         links: { type: array, items: { type: string } }
         moves_ended: { type: integer, format: int64, minimum: 0 }
         op: { type: string }
+        params: { type: object, additionalProperties: {} }
         partition: { type: integer, format: int64, minimum: 0 }
         partitions: { type: integer, format: int64, minimum: 0 }
         pin: { type: boolean }
@@ -2790,6 +2835,7 @@ components:
         user: { type: string }
         version: { type: integer, format: int64, minimum: 0 }
         voter: { type: boolean }
+        warnings: { type: array, items: { type: string } }
       required: [op]
     json_schema: { anyOf: [{ type: object, additionalProperties: {} }, { type: boolean }] }
     leader_set:
@@ -3059,6 +3105,7 @@ components:
         fault: { $ref: "#/components/schemas/fault" }
         kind: { $ref: "#/components/schemas/policy_kind" }
         note: { type: string }
+        params: { type: object, additionalProperties: {} }
         sha256: { type: string }
         source: { type: string }
         state: { type: string }
@@ -3067,8 +3114,10 @@ components:
     policy_change:
       type: object
       properties:
+        params: { type: object, additionalProperties: {} }
         policies: { type: array, items: { $ref: "#/components/schemas/policy_record" } }
         version: { type: integer, format: int64, minimum: 0 }
+        warnings: { type: array, items: { type: string } }
       required: [version, policies]
     policy_event:
       type: object
@@ -3088,8 +3137,10 @@ components:
         count: { type: integer, format: int64, minimum: 0 }
         kind: { $ref: "#/components/schemas/policy_kind" }
         line: { type: integer, format: int64 }
+        logs: { type: array, items: { type: string } }
         message: { type: string }
         source: { type: string }
+        traceback: { type: string }
       required: [kind, source, message, line, at, count, benched]
     policy_history:
       type: object
@@ -3119,6 +3170,14 @@ components:
         policies: { type: array, items: { $ref: "#/components/schemas/policy" } }
         subjects: { type: object, additionalProperties: { type: string } }
       required: [kinds, policies, globals, budgets]
+    policy_patch:
+      type: object
+      additionalProperties: false
+      properties:
+        expected_version: { type: integer, format: int64, minimum: 0 }
+        note: { type: string, maxLength: 1024 }
+        params: {}
+      required: [params]
     policy_put:
       type: object
       additionalProperties: false
@@ -3159,6 +3218,7 @@ components:
         reason: { type: string }
         refused: { type: array, items: { $ref: "#/components/schemas/trial_refusal" } }
         view: { type: object, additionalProperties: {} }
+        warnings: { type: array, items: { type: string } }
       required: [intents, refused, logs, instructions, index, ms]
     policy_try:
       type: object
@@ -3168,6 +3228,7 @@ components:
         member: { anyOf: [{ type: string }, { type: object, additionalProperties: {} }] }
         new: { $ref: "#/components/schemas/json_schema" }
         old: { $ref: "#/components/schemas/json_schema" }
+        params: { type: object, additionalProperties: {} }
         partitions: { type: array, items: { type: integer, format: int64, minimum: 0 } }
         passes: { type: integer, format: int64, minimum: 0 }
         request: { type: object, additionalProperties: {} }
@@ -3182,6 +3243,7 @@ components:
         copy_of: { type: integer, format: int64, minimum: 0 }
         lib: { type: array, items: { type: string } }
         note: { type: string }
+        params: { type: object, additionalProperties: {} }
         sha256: { type: string }
         source: { type: string }
         version: { type: integer, format: int64, minimum: 0 }

@@ -157,7 +157,8 @@ local function fail_refused(c, answer)
   message = output.clean(message) -- it may quote what somebody else wrote
   local exit = body.outcome == "unknown" and EXIT.UNKNOWN or EXIT.FAILED
   local hint = HINTS[body.code] and "; " .. HINTS[body.code] or ""
-  fail(exit, body.code and ("%s (%s)%s"):format(message, body.code, hint) or message, answer)
+  local details = output.fault_details(body)
+  fail(exit, body.code and ("%s (%s)%s"):format(message, body.code, hint .. details) or message, answer)
 end
 
 -- Fails with what an answer says, unless another node may do better.

@@ -231,4 +231,22 @@ function output.pages(call, records, raw, show)
   output.answer(call, records, { method = "GET", body = call.global.json and table.concat(raw) }, show)
 end
 
+-- The traceback and log of a policy's fault, as indented lines to append to its message.
+function output.fault_details(fault)
+  local lines = { "" }
+  for line in (type(fault.traceback) == "string" and fault.traceback or ""):gmatch("[^\n\t]+") do
+    lines[#lines + 1] = output.clean(line)
+  end
+  for _, line in ipairs(type(fault.logs) == "table" and fault.logs or {}) do
+    lines[#lines + 1] = "log: " .. output.clean(line)
+  end
+  return table.concat(lines, "\n  ")
+end
+
+function output.warnings(list)
+  for _, text in ipairs(list or {}) do
+    print("warning: " .. output.clean(text))
+  end
+end
+
 return output

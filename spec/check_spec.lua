@@ -17,7 +17,8 @@ end
 local WRONG = {
   oscillating = "twice", to_the_dead = "targets", over_budget = "budget", order_dependent = "determinism",
   unfair = "spread", label_breaking = "allowed", drain_forgotten = "drained", stuck_moves = "convergence",
-  waiting = "placed", careless = "answers",
+  waiting = "placed", careless = "answers", never_elects = "leaders", elects_the_dead = "targets",
+  assumes_a_topic = "answers",
 }
 
 describe("the checker", function()
@@ -26,6 +27,30 @@ describe("the checker", function()
       rebalance = veena.policy("policies/rebalance.lua"), liveness = veena.policy("policies/liveness.lua"),
       drain = veena.policy("policies/drain.lua") }, { clusters = FULL and 1000 or 40 })
     assert(r.ok, broken(r))
+  end)
+
+  it("accepts the shipped failover and the example admission", function()
+    local r = veena.check({ veena.shipped("failover"), veena.policy("contrib/policies/admission/admission.lua") },
+      { clusters = FULL and 200 or 25 })
+    assert(r.ok, broken(r))
+  end)
+
+  it("stops at the first broken property, unless all are wanted", function()
+    local rotate = veena.policy{ source = [[return { plan = function(c)
+      local members, moves = c:members(), {}
+      for i, m in ipairs(members) do
+        for a in c:owned(m.id) do
+          moves[#moves + 1] = { topic = a.topic, partition = a.partition, to = members[i % #members + 1].id }
+        end
+      end
+      return moves
+    end }]] }
+    local found
+    local r = veena.check(rotate, { found = function(failure) found = failure end })
+    assert.same({ 1, found.property, found.seed }, { #r.failures, r.failures[1].property, r.ran })
+    r = veena.check(rotate, { all = true, clusters = 10 })
+    assert.equal(10, r.ran)
+    assert(#r.failures > 1)
   end)
 
   for name, property in pairs(WRONG) do

@@ -7,6 +7,7 @@ local client = require "veena.client"
 local fanout = require "veena.commands.children_and_schemas"
 local files = require "veena.files"
 local http = require "veena.http"
+local json = require "veena.json"
 local output = require "veena.output"
 local spec = require "veena.spec"
 
@@ -15,7 +16,10 @@ local DRY_RUN = changes.DRY_RUN
 local NOTE = { name = "note", kind = "text", help = "Note to record in the policy history" }
 local KIND = "KIND"
 
-local ask = changes.asker(changes.show_would)
+local ask = changes.asker(function(body, what)
+  changes.show_would(body, what)
+  output.warnings(body.intents[1] and body.intents[1].warnings)
+end)
 
 local function path_of(kind, action)
   return POLICIES .. "/" .. http.escape(kind) .. (action and "/" .. action or "")
@@ -42,11 +46,9 @@ local function show_list(body)
     rows[i] = { p.kind, p.source, p.version > 0 and p.version or nil, p.state, p.author, when(p.at), p.note }
     there[p.kind] = true
     if p.fault then
-      local instead = ""
-      if p.state == "fallback" then -- no admission policy is shipped
-        instead = p.kind == "admission" and " with no fallback, so changes are refused" or " (using the fallback)"
-      end
-      faults[#faults + 1] = ("%s failed%s: %s"):format(p.kind, instead, output.clean(p.fault.message))
+      local instead = ({ fallback = " (using the fallback)", disabled = " (disabled until its next retry)" })[p.state]
+      faults[#faults + 1] = ("%s failed%s: %s%s"):format(p.kind, instead or "", output.clean(p.fault.message),
+        output.fault_details(p.fault))
     end
   end
   for _, kind in ipairs(body.kinds) do
@@ -147,6 +149,7 @@ end
 local function push(c, call)
   local kind, file = call.args[1], call.args[2]
   local function done(body)
+    output.warnings(body.warnings)
     for _, p in ipairs(body.policies) do
       print(("%s is at version %d; undo with `veena policy rollback %s`"):format(p.kind, p.version, p.kind))
       if p.kind == "placement" then
@@ -164,6 +167,42 @@ local function push(c, call)
   end
   body.note, body.expected_version = call.options.note, call.options.over
   ask(c, call, "PUT", path, body, "the push", done)
+end
+
+local function show_params(body)
+  local rows = {}
+  for name, value in pairs(body.params) do
+    rows[#rows + 1] = { name, json.encode(value) }
+  end
+  table.sort(rows, function(a, b) return a[1] < b[1] end)
+  output.warnings(body.warnings)
+  output.table({ "PARAMETER", "VALUE" }, rows)
+  for _, p in ipairs(body.policies) do
+    print(("%s is at version %d; undo with `veena policy rollback %s`"):format(p.kind, p.version, p.kind))
+  end
+end
+
+-- A value is JSON, unless the parameter is a string: zone=1 must stay "1".
+local function set_params(c, call)
+  local path, params = path_of(call.args[1]), {}
+  for i = 2, #call.args do
+    local name, text = call.args[i]:match("^([^=]+)=(.*)$")
+    if not name then
+      client.fail(EXIT.USAGE, ("policy set: expected NAME=VALUE, not %q"):format(call.args[i]))
+    end
+    params[name] = text
+  end
+  local current = next(params) and c:call("PATCH", path, { params = {} }).params
+  for name, text in pairs(params) do
+    local value = json.decode(text)
+    if text == "" then
+      params[name] = json.null
+    elseif value ~= nil and type(current[name]) ~= "string" then
+      params[name] = value
+    end
+  end
+  ask(c, call, "PATCH", path, { params = params, note = call.options.note, expected_version = call.options.over },
+    "the change", show_params)
 end
 
 local function intent_text(intent)
@@ -190,6 +229,7 @@ local function show_try(kind, r)
   else
     table.insert(said, 1, spec.kinds[kind] and spec.kinds[kind].idle or "nothing to do")
   end
+  output.warnings(r.warnings)
   for _, line in ipairs(r.logs) do
     print("log: " .. output.clean(line))
   end
@@ -259,6 +299,9 @@ local function show_decision(d)
   if #rows > 0 then
     print()
     output.table({ "WHAT", "DOES", "OUTCOME", "CODE", "INDEX", "REASON" }, rows)
+  end
+  for _, line in ipairs(d.logs or {}) do
+    print("log: " .. output.clean(line))
   end
 end
 
@@ -388,6 +431,15 @@ return function(verb)
     about = "Activate a policy on all servers",
     example = "veena policy push placement my.lua --note 'racks apart'",
     run = push,
+  }
+
+  verb{
+    name = "policy set",
+    args = { KIND, "[NAME=VALUE...]" },
+    options = { NOTE, DRY_RUN, { name = "over", kind = "integer", help = "Only if this version is still the newest" } },
+    about = "Show or change parameters; NAME= resets one",
+    example = "veena policy set schema widening=true",
+    run = set_params,
   }
 
   verb{

@@ -60,7 +60,8 @@ end
 local function try(f, ...)
   local ok, result = pcall(f, ...)
   if not ok then
-    client.fail(EXIT.FAILED, type(result) == "table" and result.message or tostring(result))
+    client.fail(EXIT.FAILED, type(result) == "table" and result.message .. output.fault_details(result)
+      or tostring(result))
   end
   return result
 end
@@ -80,9 +81,12 @@ end
 
 local function show_check(r, call)
   for _, f in ipairs(r.failures) do
-    print(("failed: %s (%s)\n%s\nreproduce: veena policy check %s --seed %d --clusters 1\n"):format(f.about, f.property,
-      f.message:gsub("[^\n]+", output.clean), table.concat(call.args, " "), f.seed))
+    print(("%s%s\nreproduce: veena policy check %s --seed %d --clusters 1%s\n"):format(
+      call.options.all and f.property .. ": " or "",
+      f.message:gsub("[^\n]+", output.clean), table.concat(call.args, " "), f.seed,
+      (call.options.all or call.options.property) and " --property " .. f.property or ""))
   end
+  output.warnings(r.warnings)
   print(("%d random clusters: %s"):format(r.ran, r.ok and "all properties hold"
     or ("%d %s violated"):format(#r.failures, #r.failures == 1 and "property is" or "properties are")))
 end
@@ -93,12 +97,20 @@ local function show_progress(ran, count)
   io.stderr:write(CLEAR_LINE, ran < count and ("%d of %d clusters"):format(ran, count) or "")
 end
 
+local function show_found(failure)
+  io.stderr:write(term.width() and CLEAR_LINE or "")
+  print(("failed: %s (%s)"):format(failure.about, failure.property))
+  io.stdout:flush()
+end
+
 local function check(_, call)
   local o = call.options
   local r = try(spec.check, read_policies(call.args), { seed = o.seed, clusters = o.clusters, properties = o.property,
-    progress = term.width() and show_progress })
+    all = o.all, found = not call.global.json and show_found, progress = term.width() and show_progress })
+  io.stderr:write(term.width() and CLEAR_LINE or "")
   if call.global.json then
     json.array(r.failures)
+    json.array(r.warnings)
     io.write(json.encode(r), "\n")
   else
     show_check(r, call)
@@ -157,14 +169,15 @@ local function policies_of(c, decision)
     return c:call("GET", "/v1/policies/" .. http.escape(kind) .. "/history").versions
   end
   local function text_of(kind, version)
-    local lib = {}
+    local lib, params = {}, nil
     for _, v in ipairs(history_of(kind)) do
+      params = v.version == version and v.params and spec.json(json.encode(v.params)) or params
       for _, name in ipairs(v.version == version and v.lib or {}) do
         check_word("module", name, "^[%l%d_]+$")
         lib[name] = read(kind, { version = version, lib = name })
       end
     end
-    return { source = read(kind, { version = version }), name = kind .. ".lua", lib = lib }
+    return { source = read(kind, { version = version }), name = kind .. ".lua", lib = lib, params = params }
   end
   local texts = { [decision.kind] = text_of(decision.kind, decision.policy_version) }
   if decision.kind == "rebalance" then -- which asks `allowed`
@@ -187,7 +200,7 @@ describe("decision %s", function()
 
 local CASE = [[
   it(%q, function()
-%s    local r = veena.try(veena.policy "%s.lua", veena.cluster(saw), %s)
+%s    local r = veena.try(%s, veena.cluster(saw), %s)
     assert.same(%s, r.intents)
     assert.same(%s, r.refused)
   end)
@@ -219,16 +232,22 @@ local function pending_of(leads)
   return pending
 end
 
-local function write_case(decision, args, r, has_placement)
+local function load_expression(text)
+  return text.params and ("veena.policy(%q, %s)"):format(text.name, literal(text.params, spec.null))
+    or ("veena.policy %q"):format(text.name)
+end
+
+local function write_case(decision, args, r, texts)
   local about = args.topic and args.topic.name or args.member or args.assignment
   local text = literal(args, spec.null, "    ", 8)
-  if has_placement then
-    text = '{ placement = veena.policy "placement.lua" }'
+  if args.placement then
+    text = ("{ placement = %s }"):format(load_expression(texts.placement))
   end
   local before = decision.kind == "failover"
     and ("    saw.pending = %s\n"):format(literal(decision.saw.cluster.pending, spec.null, "    ", 18)) or ""
   return CASE:format(about and
-    "gives the same result for " .. about or "gives the same result", before, decision.kind, text,
+    "gives the same result for " .. about or "gives the same result", before,
+    load_expression(texts[decision.kind]), text,
     literal(r.intents, spec.null, "    ", 28), literal(r.refused, spec.null, "    ", 28))
 end
 
@@ -256,7 +275,7 @@ local function remake(decision, texts)
     local r = try(spec.try, policy, try(spec.cluster, saw), args)
     local intents = intents_of(r)
     table.move(intents, 1, #intents, #all + 1, all)
-    cases[i] = write_case(decision, args, r, placement ~= nil)
+    cases[i] = write_case(decision, args, r, texts)
     if leads then
       add_leaders(leads, intents, 1)
     end
@@ -310,6 +329,8 @@ local function fixture(c, call)
 end
 
 return function(verb)
+  verb((require "veena.commands.policy_init"))
+
   verb{
     name = "policy test",
     args = { "[DIR]" },
@@ -325,6 +346,7 @@ return function(verb)
       { name = "seed", kind = "integer", help = "Seed of the first cluster; default 1" },
       { name = "clusters", kind = "integer", help = "Number of clusters; default 200" },
       { name = "property", kind = "list", help = "Check only this property; repeatable" },
+      { name = "all", kind = "flag", help = "Continue after the first violated property" },
     },
     about = "Test a policy's invariants on random clusters",
     example = "veena policy check placement.lua rebalance.lua",

@@ -19,19 +19,7 @@ local function run(kind, f, ...)
 end
 
 local SAMPLE = "veena-sample"
-
--- A topic that is not there: what a policy gets at a create.
-local function sample_topic(c, record)
-  local topic = {
-    name = SAMPLE, id = "0123456789abcdef", partitions = 3, retention_ms = 604800000, visibility_timeout_ms = 30000,
-    max_in_flight_per_partition = 1024, max_acked_ahead_per_partition = 1024, created_at = c.now // 1 | 0,
-    role = "standalone", replicas = 1, unclean = false, schema_version = 0, labels = {},
-  }
-  for key, value in pairs(record or {}) do
-    topic[key] = value
-  end
-  return topic
-end
+local sample_topic = require("veena.spec.requests").new_topic
 
 local PARTITIONS_MAX = 108
 
@@ -97,27 +85,74 @@ function samples.request()
     dry_run = true } }
 end
 
--- Raises the first fault of the policies named in `kinds`.
-function ask.smoke(veena, texts, c, kinds)
-  local placement = texts.placement and veena.policy(texts.placement)
-  for _, kind in ipairs(kinds) do
-    local policy = kind == "placement" and placement or veena.policy(texts[kind])
-    run(kind, veena.functions, policy, veena.kinds[kind].fn)
-    local args = samples[veena.kinds[kind].subject](c)
-    if args then
-      args.kind = kind
-      args.placement = kind == "rebalance" and placement or nil
-      run(kind, veena.try, policy, c, args)
+-- Loads a policy with those of its overrides that it still declares, and with `changes` (null resets one).
+local function load(veena, kind, text, warnings, changes)
+  local plain, overrides = { source = text.source, name = text.name, lib = text.lib }, {}
+  local declared = (text.params or changes) and run(kind, veena.params, veena.policy(plain)) or {}
+  for name, value in pairs(text.params or {}) do
+    if declared[name] ~= nil then
+      overrides[name] = value
+    else
+      warnings[#warnings + 1] = ("%s: parameter '%s' is no longer declared; its value is dropped"):format(kind, name)
     end
   end
-  return { ok = true }
+  for name, value in pairs(changes or {}) do
+    overrides[name] = value
+    if value == veena.null and declared[name] ~= nil then
+      overrides[name] = nil
+    end
+  end
+  local policy = veena.policy(plain, next(overrides) and overrides or nil)
+  run(kind, veena.functions, policy, veena.kinds[kind].fn)
+  return policy
+end
+
+local function add_all(list, items)
+  table.move(items, 1, #items, #list + 1, list)
+end
+
+-- Runs the policies named in `kinds` once, and raises the first fault. Returns struct smoke of policy_write.c.
+local function smoke(veena, texts, c, kinds, changes)
+  local out, policy = { warnings = veena.list(), overrides = {} }, nil
+  for _, kind in ipairs(kinds) do
+    policy = load(veena, kind, texts[kind], out.warnings, changes)
+    local args = samples[veena.kinds[kind].subject](c)
+    if kind == "rebalance" then -- A broken placement policy must not block this push.
+      local loads, placement = pcall(load, veena, "placement", texts.placement, {})
+      args.placement = loads and placement or nil
+    end
+    if args then
+      args.kind = kind
+      run(kind, veena.try, policy, c, args)
+    end
+    local info = veena.inspect(policy)
+    add_all(out.warnings, info.warnings)
+    out.overrides[kind] = info.overrides
+    out.gated = out.gated or info.api > 1 or info.overrides ~= nil or texts[kind].source:find("[\"']shipped%.") ~= nil
+  end
+  return out, policy
+end
+
+function ask.smoke(veena, texts, c, kinds)
+  return (smoke(veena, texts, c, kinds))
+end
+
+-- Tests the active policy with changed parameters. Without changes, it only reports the current values.
+function ask.set(veena, texts, c, kind, changes)
+  local text = texts[kind] or error(("no %s policy is active; push one first"):format(kind), 0)
+  if next(changes) == nil then
+    return { params = run(kind, veena.params, veena.policy(text)) }
+  end
+  local out, policy = smoke(veena, texts, c, { kind }, changes)
+  out.kinds, out.lib, out.params = { [kind] = text.source }, text.lib, veena.params(policy)
+  return out
 end
 
 -- ---- try ----
 
 local FIELDS = {
   source = "string", lib = "table", topic = "any", partitions = "table", member = "any", assignment = "any",
-  old = "any", new = "any", request = "table", passes = "number", view = "boolean",
+  old = "any", new = "any", request = "table", passes = "number", view = "boolean", params = "table",
 }
 
 local function check(args)
@@ -210,7 +245,8 @@ end
 function ask.try(veena, texts, c, kind, args)
   check(args)
   if args.source then
-    texts[kind] = { source = args.source, name = kind .. ".lua", lib = args.lib or (texts[kind] or {}).lib }
+    local active = texts[kind] or {}
+    texts[kind] = { source = args.source, name = kind .. ".lua", lib = args.lib or active.lib, params = active.params }
   end
   local text = texts[kind] or error(("no %s policy is active; provide its source"):format(kind), 0)
   local passes = args.passes or 1
@@ -220,10 +256,10 @@ function ask.try(veena, texts, c, kind, args)
     error("passes: only placement and rebalance support several passes", 0)
   end
   local began = veena.now_ms()
-  local policy = veena.policy(text)
+  local warnings = veena.list()
+  local policy = load(veena, kind, text, warnings, args.params)
   local placement = kind == "rebalance" and texts.placement and veena.policy(texts.placement) or nil
   local topic
-  run(kind, veena.functions, policy, veena.kinds[kind].fn)
   c, topic = given(c, veena.kinds[kind].subject, args)
   local out = {
     intents = veena.list(), refused = veena.list(), logs = veena.list(), instructions = 0, index = c.index,
@@ -246,7 +282,8 @@ function ask.try(veena, texts, c, kind, args)
     end
     c = c:apply(r.intents):after{ complete = true }
   end
-  out.ms = veena.now_ms() - began
+  add_all(warnings, veena.inspect(policy).warnings)
+  out.ms, out.warnings = veena.now_ms() - began, warnings
   return out
 end
 

@@ -1,12 +1,12 @@
--- veena.check: does a policy keep its promises on clusters that nobody thought of?
+-- veena.check: test the properties of policies on random clusters.
 --
---   local r = veena.check(p, { seed = 1, clusters = 200, properties = { "twice" } })
---   -- { ok =, ran =, failures = { { property =, about =, seed =, message = } } }
---   `progress(ran, count)`, if it is among the options, is called behind each cluster.
+--   local r = veena.check(p, { seed = 1, clusters = 200, properties = { "twice" }, all = false })
+--   -- { ok =, ran =, warnings =, failures = { { property =, about =, seed =, message = } } }
 --
--- `p` is a policy or a table of them; of placement and rebalance the one that is missing is the shipped one. Each
--- cluster has the seed before it plus one, so that `{ seed = S, clusters = 1 }` plays one again. A property that broke
--- is reported once, with the smallest case found, and not looked at again. `about` says in words what it is.
+-- `p` is a policy or a table of them; a missing placement or rebalance policy is the shipped one. Seeds are
+-- consecutive, so `{ seed = S, clusters = 1 }` replays one cluster. The check stops at the first broken property,
+-- unless `all` is set. The option `found(failure)` is called before the failure is shrunk, and `progress(ran, count)`
+-- after each cluster.
 
 local clusters = require "veena.spec.clusters"
 local shrink = require "veena.spec.shrink"
@@ -16,30 +16,30 @@ local veena = require "veena.spec"
 
 local CLUSTERS = 200
 
-local KINDS = { placement = "place", rebalance = "plan", liveness = "judge", drain = "finished" }
+local WORK = 100000000 -- instructions for shrinking a failure; a hundredth of it for each later cluster
 
--- Which kind a policy is, by the function it has.
 local function kind_of(policy)
   local fields = veena.fields(policy)
-  for kind, fn in pairs(KINDS) do
-    if fields[fn] then
-      return kind
+  for _, kind in ipairs(veena.kinds) do
+    if fields[kind.fn] then
+      return kind.name
     end
   end
-  error("check: expected a placement, rebalance, liveness or drain policy", 0)
+  error("check: the file has none of the functions of a policy", 0)
 end
 
 local function complete(p)
-  local policies = {}
+  local policies, simulates = {}, false
   for kind, policy in pairs(type(p) == "table" and p or { p }) do
     kind = type(kind) == "number" and kind_of(policy) or kind
-    if not KINDS[kind] or policies[kind] then
-      error(("check: %s"):format(policies[kind] and "there are two policies for " .. kind
-        or "expected a placement, rebalance, liveness or drain policy, not " .. kind), 0)
+    if policies[kind] then
+      error("check: there are two policies for " .. kind, 0)
+    elseif not veena.kinds[kind] or kind == "schema" then
+      error(("check: a %s policy cannot be checked; write a spec for it"):format(kind), 0)
     end
-    policies[kind] = policy
+    policies[kind], simulates = policy, simulates or kind ~= "admission"
   end
-  for _, kind in ipairs{ "placement", "rebalance" } do
+  for _, kind in ipairs((simulates or not policies.admission) and { "placement", "rebalance" } or {}) do
     policies[kind] = policies[kind] or veena.shipped(kind)
   end
   return policies
@@ -47,7 +47,7 @@ end
 
 -- Which tags and labels the policies speak of.
 local function hints_of(policies)
-  local hints = {}
+  local hints = { replicated = policies.failover and 40 }
   for _, policy in pairs(policies) do
     local check = veena.fields(policy).check or {}
     hints.tags, hints.labels = hints.tags or check.tags, hints.labels or check.labels
@@ -71,8 +71,9 @@ end
 
 -- The failure of a case, told on the smallest that shows it.
 local function explain(policies, case, property, looked_at)
+  local budget = { left = WORK }
   local least = shrink(case, function(smaller)
-    local broken = trial.run(policies, smaller, looked_at)
+    local broken = budget.left > 0 and trial.run(policies, smaller, looked_at, budget)
     return broken and broken.property == property
   end)
   local broken, story = trial.run(policies, least, looked_at)
@@ -86,18 +87,26 @@ return function(p, options)
   local hints = hints_of(policies)
   local first, count = options.seed or 1, options.clusters or CLUSTERS
   local failures, ran = {}, 0
-  while ran < count and next(left) do
+  while ran < count and next(left) and (options.all or not failures[1]) do
     local case = clusters.draw(first + ran, hints)
-    local broken = trial.run(policies, case, left)
+    local broken = trial.run(policies, case, left, failures[1] and { left = WORK // 100 })
     while broken do
+      if options.found then
+        options.found{ property = broken.property, about = trial.PROPERTIES[broken.property], seed = case.seed }
+      end
       failures[#failures + 1] = explain(policies, case, broken.property, left)
       left[broken.property] = nil
-      broken = trial.run(policies, case, left)
+      broken = options.all and trial.run(policies, case, left, { left = WORK // 100 })
     end
     ran = ran + 1
     if options.progress then
       options.progress(ran, count)
     end
   end
-  return { ok = #failures == 0, ran = ran, failures = failures }
+  local warnings = {}
+  for _, kind in ipairs(veena.kinds) do
+    local found = policies[kind.name] and veena.inspect(policies[kind.name]).warnings or {}
+    table.move(found, 1, #found, #warnings + 1, warnings)
+  end
+  return { ok = #failures == 0, ran = ran, warnings = warnings, failures = failures }
 end

@@ -55,7 +55,7 @@ local function new_topic(d, hints, topics, partitions)
   local beside = #topics > 0 and d:chance(15) and d:pick(topics)
   if beside and not beside.parent and not beside.replicas then
     t.parent, t.partitions = beside.name, beside.partitions
-  elseif d:chance(10) then
+  elseif d:chance(hints.replicated or 10) then
     t.replicas = 1 + d:roll(2)
   end
   topics[#topics + 1] = t

@@ -1,11 +1,13 @@
 -- One case, played through: placement and rebalance pass after pass as the leader runs them, while members die, drain
 -- and come, until nothing changes any more. The first property that breaks ends it.
 --
---   local broken, story = trial.run(policies, case, wanted)     -- { property =, message = }, or nil
+--   local broken, story = trial.run(policies, case, wanted, budget)     -- { property =, message = }, or nil
 --
 -- `story` is what happened, in lines to read. Looked at are those PROPERTIES that `wanted` has as keys.
+-- With a `budget`, calls are charged to `budget.left`, and the case ends without a verdict when that is spent.
 
 local dice = require "veena.spec.dice"
+local requests = require "veena.spec.requests"
 local veena = require "veena.spec"
 
 local trial = {}
@@ -20,6 +22,7 @@ trial.PROPERTIES = {
   convergence = "all moves finish or are aborted once the cluster is stable",
   placed = "no partition stays unplaced if a member could take it",
   drained = "a draining member keeps no partition that another could take",
+  leaders = "no partition keeps a dead leader while a live replica is in sync",
   spread = "loads differ by no more than the policy claims (`check = { spread = N }`), where a move could help",
 }
 
@@ -29,6 +32,9 @@ local HOURS = 24          -- a policy may wait for its time of day
 local SLACK = 20          -- passes beyond one for each partition
 local LOOKS = 400         -- questions to `allowed` when a case is judged
 local STORY_FIRST, STORY_LAST = 8, 12 -- lines told
+
+local CALL_WORK, INTENT_WORK = 10000, 1000 -- the cost of simulating them, in instructions
+local OUT_OF_WORK = {}
 
 local PROPERTY_OF = { not_allowed = "allowed", move_budget_full = "budget" }
 
@@ -67,19 +73,25 @@ end
 
 -- What the policy answers; what the core would refuse of it breaks a property.
 function Trial:ask(kind, c, args)
+  if self.budget.left <= 0 then
+    error(OUT_OF_WORK)
+  end
+  args.kind = kind
   local ok, r = pcall(veena.try, self.policies[kind], c, args)
+  self.budget.left = self.budget.left - CALL_WORK - (r.instructions or 0)
+    - (ok and INTENT_WORK * (#r.intents + #r.refused) or 0)
   if not ok then
     if type(r) ~= "table" or not r.kind then
       error(r, 0)
     end
-    self:fail("answers", "%s: %s", r.kind, r.message)
+    self:fail("answers", "%s: %s%s", r.kind, r.message, args.request and "; request: " .. args.request.op or "")
     return { intents = {}, refused = {} }
   end
-  for _, refused in ipairs(r.refused) do
+  for _, refused in ipairs(args.request and {} or r.refused) do
     local what = refused.intent
     if what.topic then
       self:fail(PROPERTY_OF[refused.code] or "targets", "%s %s: %s", place_name(what),
-        what.abort and "has its move aborted" or "to " .. (what.to or what.leader), refused.code)
+        what.abort and "has its move aborted" or "to " .. (what.to or what.leader or "no member"), refused.code)
     else
       self:fail("targets", "%s is %s: %s", what.member, what.dead and "marked dead" or "to be removed", refused.code)
     end
@@ -173,23 +185,44 @@ function Trial:rebalance()
   return #r.intents > 0
 end
 
--- What the failover sees to meanwhile: a copy in sync that lives leads instead of one that died.
+-- Lists the replicated partitions whose leader matches a member filter.
+local function led_by(c, filter)
+  local list = {}
+  for _, m in ipairs(c:members(filter)) do
+    for a in c:owned(m.id) do
+      list[#list + 1] = a.replicas and a or nil
+    end
+  end
+  return list
+end
+
+local function live_in_sync(c, a)
+  for _, r in ipairs(a.replicas) do
+    if r.in_sync and c:member(r.id).status == "alive" then
+      return r.id
+    end
+  end
+end
+
+-- Replaces dead leaders: by the failover policy if one is checked, else with the first live in-sync replica.
 function Trial:fail_over()
   local c, intents = self.cluster, {}
-  for _, m in ipairs(c:members{ status = "dead" }) do
-    for a in c:owned(m.id) do
-      for _, r in ipairs(a.replicas or {}) do
-        if r.in_sync and c:member(r.id).status == "alive" then
-          intents[#intents + 1] = { topic = a.topic, partition = a.partition, leader = r.id }
-          break
-        end
-      end
+  for _, a in ipairs(led_by(c, { status = "dead" })) do
+    local id = live_in_sync(c, a)
+    if self.policies.failover then
+      intents[#intents + 1] = self:ask("failover", c, { assignment = place_name(a) }).intents[1]
+    elseif id then
+      intents[#intents + 1] = { topic = a.topic, partition = a.partition, leader = id }
     end
+  end
+  for _, a in ipairs(self.policies.failover and led_by(c, { status = "alive", draining = true }) or {}) do
+    self:ask("failover", c, { assignment = place_name(a) })
   end
   if #intents > 0 then
     c:apply(intents, true)
     self.causes = self.causes + 1
   end
+  return #intents > 0 and self.policies.failover ~= nil
 end
 
 -- Other kinds are asked about each member they concern.
@@ -339,12 +372,22 @@ function Trial:judge_spread(all)
   end
 end
 
+function Trial:judge_leaders()
+  for _, a in ipairs(led_by(self.cluster, { status = "dead" })) do
+    local id = live_in_sync(self.cluster, a)
+    if id then
+      self:fail("leaders", "%s keeps its dead leader %s, and %s is in sync", place_name(a), a.owner_id, id)
+    end
+  end
+end
+
 function Trial:judge_end()
   local all = receivers(self.cluster)
   self.looks = 0
   self:judge_placed(all)
   self:judge_drained(all)
   self:judge_moves()
+  self:judge_leaders()
   if self.spread then
     self:judge_spread(all)
   end
@@ -361,8 +404,8 @@ function Trial:settle()
     if self:events() then
       changes = 0
     end
-    self:fail_over()
-    local placed = self:place()
+    local elected = self:fail_over()
+    local placed = self:place() or elected
     local changed = self:rebalance() or placed
     self:ask_others()
     changes = changed and changes + 1 or changes
@@ -412,6 +455,15 @@ function Trial:compare(kind, twin, args)
   end
 end
 
+function Trial:admit(twin)
+  for _, request in ipairs(requests.samples(self.case, veena.fields(self.policies.admission).check or {})) do
+    local args = { request = request }
+    if #self:ask("admission", self.cluster, args).refused ~= #self:ask("admission", twin, args).refused then
+      self:fail("determinism", "another leader decides differently on %s", request.op)
+    end
+  end
+end
+
 function Trial:play()
   local case = self.case
   self.cluster = veena.cluster(describe(case))
@@ -420,6 +472,12 @@ function Trial:play()
     self.partitions = self.partitions + t.partitions
   end
   local twin = veena.cluster(describe(case, true))
+  if self.policies.admission then
+    self:admit(twin)
+  end
+  if not self.policies.placement then
+    return
+  end
   self:compare("rebalance", twin, { placement = self.policies.placement })
   if case.topics[1] then
     self:compare("placement", twin, { topic = case.topics[1].name })
@@ -438,15 +496,17 @@ function Trial:play()
   end
 end
 
-function trial.run(policies, case, wanted)
-  local placement, rebalance = veena.fields(policies.placement), veena.fields(policies.rebalance)
+function trial.run(policies, case, wanted, budget)
+  local placement = policies.placement and veena.fields(policies.placement) or {}
+  local rebalance = policies.rebalance and veena.fields(policies.rebalance) or {}
   local t = setmetatable({
     policies = policies, case = case, wanted = wanted, dice = dice.new(case.seed), story = {}, pass = 0,
     has_allowed = placement.allowed, spread = rebalance.check and rebalance.check.spread,
     waiting = {}, partitions = 0, moved = {}, causes = 0, next_event = 1, looks = 0,
+    budget = budget or { left = math.huge },
   }, Trial)
   local ok, broken = pcall(t.play, t)
-  if ok then
+  if ok or broken == OUT_OF_WORK then
     return nil, read_story(t.story)
   elseif type(broken) ~= "table" or not broken.property then
     error(broken, 0)

@@ -16,7 +16,9 @@ static bool queue_policy_request(void *arg, struct svc_policy_question *q)
 	struct control *c = arg;
 	if (atomic_load(&c->shared.leading) == 0)
 		return false;
-	return queue_put(q->ask == SVC_ASK_ADMIT ? c->requests.admissions : c->passes.questions, &q);
+	return queue_put(q->ask == SVC_ASK_ADMIT || q->ask == SVC_ASK_ALLOWED ? c->requests.admissions.queue
+	                                                                      : c->passes.questions,
+	                 &q);
 }
 
 /* Consensus thread. */

@@ -14,7 +14,7 @@ struct requests {
 	bool has_dir;              /* policies may come from files */
 	uint64_t forming_since_ms; /* 0: not forming when last looked */
 	struct queue *schemas;     /* of struct svc_schema_question * */
-	struct queue *admissions;  /* of struct svc_policy_question * */
+	struct admissions admissions;
 };
 
 struct control {

@@ -12,7 +12,6 @@
 #include <string.h>
 
 #include "base/clock.h"
-#include "base/embed.h"
 #include "base/mem.h"
 #include "codec/utf8.h"
 #include "control/control_internal.h"
@@ -91,6 +90,10 @@ static LUA_JUMPS void push_text(lua_State *L, const struct policy_text *t)
 		lua_rawset(L, -3);
 	}
 	lua_setfield(L, -2, "lib");
+	if (t->params.len > 0) {
+		lua_push_json(L, t->params);
+		lua_setfield(L, -2, "params");
+	}
 }
 
 /* The texts by kind: those in force, and over them the ones that came with the question. */
@@ -99,35 +102,28 @@ static LUA_JUMPS void push_texts(lua_State *L, const struct asking *k)
 	const struct svc_policy_question *q = k->q;
 	lua_newtable(L);
 	for (int kind = 0; kind < POLICY_KIND_COUNT; kind++) {
-		const struct policy_text t = policy_active(k->lane->policies, (enum policy_kind)kind);
+		struct policy_text t = policy_active(k->lane->policies, (enum policy_kind)kind);
 		if (!t.chunk)
 			continue;
+		/* Store a reference instead of a copy, so that the shipped policy still follows upgrades. */
+		if (q->ask == SVC_ASK_SET && str_eq(t.text, policy_shipped((enum policy_kind)kind)))
+			t.text =
+			    str_of(arena_printf(&k->lane->lv.arena, "--!veena 2\nreturn (require \"shipped.%s\")\n",
+			                        policy_kinds[kind].name));
 		push_text(L, &t);
 		lua_setfield(L, -2, policy_kind_name((enum policy_kind)kind));
 	}
 	for (size_t i = 0; i < q->kinds.count; i++) {
 		const struct str kind = q->kinds.items[i].key;
-		const struct policy_text t = {
-			lua_pushfstring(L, "%s.lua", kind.p), q->kinds.items[i].value, &q->lib, { 0 }
-		};
+		enum policy_kind id;
+		const struct str params =
+		    policy_kind_find(kind, &id) ? policy_active(k->lane->policies, id).params : STR_LIT("");
+		const struct policy_text t = { lua_pushfstring(L, "%s.lua", kind.p), q->kinds.items[i].value, &q->lib,
+			                       params };
 		push_text(L, &t);
 		lua_setfield(L, -3, kind.p);
 		lua_pop(L, 1);
 	}
-}
-
-static LUA_JUMPS void push_script(lua_State *L, const char *name)
-{
-	for (size_t i = 0; i < embedded_file_count; i++) {
-		const struct embedded_file *f = &embedded_files[i];
-		if (strcmp(f->name, name) != 0)
-			continue;
-		if (luaL_loadbufferx(L, f->data, f->len, "=ask.lua", "t") != LUA_OK)
-			lua_error(L);
-		lua_call(L, 0, 1);
-		return;
-	}
-	luaL_error(L, "%s is not in this build", name);
 }
 
 /* ask[what](veena, texts, cluster, kind or list of kinds, args) */
@@ -139,10 +135,14 @@ static LUA_JUMPS int run(lua_State *L)
 	luaL_requiref(L, LUA_TABLIBNAME, luaopen_table, 1);
 	luaL_requiref(L, LUA_STRLIBNAME, luaopen_string, 1);
 	lua_settop(L, 0);
-	push_script(L, "lua/spec/ask.lua");
-	lua_getfield(L, -1, q->ask == SVC_ASK_SMOKE ? "smoke" : "try");
+	lua_register(L, "require", spec_require);
 	lua_pushcfunction(L, luaopen_veena_spec);
 	lua_call(L, 0, 1);
+	spec_push_function(L, "veena.spec.ask",
+	                   q->ask == SVC_ASK_SMOKE ? "smoke"
+	                   : q->ask == SVC_ASK_SET ? "set"
+	                                           : "try");
+	lua_insert(L, -2);
 	push_texts(L, k);
 	push_live(L, k->lane);
 	if (q->ask == SVC_ASK_SMOKE) {
@@ -172,6 +172,11 @@ static LUA_JUMPS int read_fault(lua_State *L)
 	(void)utf8_copy_clean(q->reason, sizeof(q->reason), str_of(luaL_optstring(L, -1, "?")));
 	lua_getfield(L, 1, "line");
 	q->line = (int)luaL_optinteger(L, -1, 0);
+	lua_getfield(L, 1, "traceback");
+	q->traceback = lua_copy_text(L, -1, &q->arena, SIZE_MAX);
+	buf_clear(&q->json);
+	if (lua_getfield(L, 1, "logs") == LUA_TTABLE)
+		lua_write_json(L, -1, &(struct json_writer){ .out = &q->json });
 	lua_getfield(L, 1, "policy");
 	if (!policy_kind_find(str_of(luaL_optstring(L, -1, "")), &q->fault_kind))
 		q->fault_kind = q->kind;

@@ -17,6 +17,13 @@ static void on_placed(void *arg, uint64_t decision, enum svc_intent_outcome outc
 		decisions_settle(c->shared.decisions, decision, 0, SIZE_MAX, outcome, code, index);
 }
 
+static void on_admitted_finished(void *arg)
+{
+	struct requests *r = &((struct control *)arg)->requests;
+	if (atomic_fetch_sub(&r->admissions.in_flight, 1) == 1)
+		wake_signal(&r->lane.wake);
+}
+
 static void list_decisions(void *arg, const struct svc_decision_query *q, struct json_writer *w)
 {
 	decisions_list(((struct control *)arg)->shared.decisions, q, w);
@@ -50,6 +57,8 @@ static size_t list_faults(void *arg, struct svc_policy_fault out[SVC_POLICY_FAUL
 			.benched = all[i].disabled,
 		};
 		(void)utf8_copy_clean(out[i].message, sizeof(out[i].message), str_of(all[i].fault.message));
+		(void)utf8_copy_clean(out[i].traceback, sizeof(out[i].traceback), str_of(all[i].fault.traceback));
+		(void)utf8_copy_clean(out[i].logs, sizeof(out[i].logs), str_of(all[i].fault.logs));
 	}
 	return n;
 }
@@ -116,10 +125,10 @@ static const char *own_text(void *arg, enum policy_kind kind, struct buf *out)
 	return policy_source_name(POLICY_SHIPPED);
 }
 
-static bool has_admission(void *arg)
+static bool has_file(void *arg, enum policy_kind kind)
 {
 	(void)arg;
-	return policy_has_file(POLICY_ADMISSION);
+	return policy_has_file(kind);
 }
 
 static void put_budget(struct json_writer *w, const char *name, const struct sandbox_budget *b)
@@ -159,8 +168,9 @@ void report_register(struct control *c)
 	    .faults = list_faults,
 	    .put_metrics = put_metrics,
 	    .own_text = own_text,
-	    .has_admission = has_admission,
+	    .has_file = has_file,
 	    .put_sandbox = put_sandbox,
+	    .admitted_finished = on_admitted_finished,
 	    .placed = on_placed,
 	    .decisions = list_decisions,
 	    .decision = get_decision,

@@ -21,7 +21,7 @@ void requests_init(struct requests *r, struct control *c, const char *policy_dir
 {
 	lane_init(&r->lane, &c->shared, policy_dir);
 	r->queue = queue_new(REQUESTS_MAX, sizeof(struct svc_placement *), &r->lane.wake);
-	r->admissions = queue_new(REQUESTS_MAX, sizeof(struct svc_policy_question *), &r->lane.wake);
+	r->admissions.queue = queue_new(ADMISSIONS_MAX, sizeof(struct svc_policy_question *), &r->lane.wake);
 	r->has_dir = policy_dir != NULL;
 	r->schemas = queue_new(REQUESTS_MAX, sizeof(struct svc_schema_question *), &r->lane.wake);
 }
@@ -147,7 +147,7 @@ uint64_t requests_turn(struct requests *r, uint64_t now_ms)
 	lane_refresh(&r->lane, now_ms);
 	if (r->has_dir)
 		node_set_policies(r->lane.shared->node, policy_files_digest());
-	const uint64_t admit_ms = admission_turn(&r->lane, r->admissions, now_ms),
+	const uint64_t admit_ms = admission_turn(&r->lane, &r->admissions, now_ms),
 		       place_ms = placements_turn(r, now_ms);
 	uint64_t next_ms = admit_ms < place_ms ? admit_ms : place_ms;
 	if (r->has_dir && next_ms > now_ms + FILES_EVERY_MS)
@@ -169,9 +169,10 @@ void requests_fini(struct requests *r)
 		svc_placement_unref(r->waiting[i]); /* the asking threads have ended */
 	queue_free(r->queue);
 	struct svc_policy_question *q;
-	while (queue_take(r->admissions, &q))
+	while (queue_take(r->admissions.queue, &q))
 		svc_policy_question_unref(q);
-	queue_free(r->admissions);
+	queue_free(r->admissions.queue);
+	svc_policy_question_unref(r->admissions.head);
 	struct svc_schema_question *schema;
 	while (queue_take(r->schemas, &schema))
 		svc_schema_question_unref(schema);

@@ -61,6 +61,7 @@ static fsm_command_fn *const commands[COMMAND_MAX + 1] = {
 	[CMD_MOVE_ABORT_IF] = fsm_move_abort_if,
 	[CMD_PARTITION_PIN] = fsm_partition_pin,
 	[CMD_SETTING] = fsm_setting_set,
+	[CMD_POLICY_PUSH_2] = fsm_policy_push,
 	[CMD_POLICY_PUSH] = fsm_policy_push,
 	[CMD_POLICY_RETURN] = fsm_policy_return,
 	[CMD_CONTROL_PAUSE] = fsm_control_pause,

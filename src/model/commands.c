@@ -444,6 +444,13 @@ static const struct field policy_push_fields[] = {
 };
 const struct record_type cmd_policy_push_type = RECORD_TYPE("policy push", cmd_policy_push, policy_push_fields);
 
+static const struct field policy_push_2_fields[] = {
+	FIELD(U64, cmd_policy_push, version, "version", 0), FIELD(STR_MAP, cmd_policy_push, kinds, "kinds", 0),
+	FIELD(STR_MAP, cmd_policy_push, lib, "lib", OMIT),  FIELD(STR, cmd_policy_push, author, "author", 0),
+	FIELD(STR, cmd_policy_push, note, "note", OMIT),    FIELD(STR_MAP, cmd_policy_push, params, "params", OMIT),
+};
+const struct record_type cmd_policy_push_2_type = RECORD_TYPE("policy push", cmd_policy_push, policy_push_2_fields);
+
 static const struct field policy_return_fields[] = {
 	FIELD(U64, cmd_policy_return, version, "version", 0), FIELD(STR, cmd_policy_return, kind, "kind", 0),
 	FIELD(U64, cmd_policy_return, to, "to", OMIT),

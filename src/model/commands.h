@@ -88,7 +88,8 @@
 	X(RECOVERY_RESUME, 95, "recovered partition", cmd_recovery_resume, cmd_recovery_resume_type)                   \
 	X(RECOVERY_FINISH, 96, "recovery finish", cmd_recovery_finish, cmd_recovery_finish_type)                       \
 	X(CLOCK_STEP, 97, "clock step", cmd_clock_step, cmd_clock_step_type)                                           \
-	X(IDEM_RESPONSE, 98, "idempotent response", cmd_idem_response, cmd_idem_response_type)
+	X(IDEM_RESPONSE, 98, "idempotent response", cmd_idem_response, cmd_idem_response_type)                         \
+	X(POLICY_PUSH_2, 99, "policy push with parameters", cmd_policy_push, cmd_policy_push_2_type)
 
 enum command_type {
 #define COMMAND_ENUM(name, number, text, tag, type) CMD_##name = (number),
@@ -97,7 +98,7 @@ enum command_type {
 };
 
 #define COMMAND_NARAD_MAX 37
-#define COMMAND_MAX 98 /* newest type this release applies: what a server reports as entry_types */
+#define COMMAND_MAX 99 /* newest type this release applies: what a server reports as entry_types */
 
 struct command_info {
 	unsigned type;                     /* enum command_type */
@@ -486,6 +487,7 @@ struct cmd_policy_push {
 	struct str_map kinds; /* texts by kind */
 	struct str_map lib;   /* texts by name */
 	struct str author, note;
+	struct str_map params; /* JSON overrides by kind; only in POLICY_PUSH_2, which also gates policy API 2 */
 };
 
 /* 87: a new version of a kind that is an older one, or the end of what was pushed */
@@ -524,7 +526,8 @@ struct cmd_idem_response {
 
 extern const struct record_type cmd_clock_step_type, cmd_idem_response_type;
 extern const struct record_type cmd_migrate_type;
-extern const struct record_type cmd_policy_push_type, cmd_policy_return_type, cmd_control_pause_type;
+extern const struct record_type cmd_policy_push_type, cmd_policy_push_2_type, cmd_policy_return_type,
+    cmd_control_pause_type;
 extern const struct record_type cmd_partition_pin_type, cmd_setting_type;
 extern const struct record_type cmd_topic_labels_type, cmd_member_cordon_type;
 extern const struct record_type cmd_topic_replicas_type, cmd_replicas_place_type, cmd_leader_change_type;

@@ -47,6 +47,7 @@ const char *policy_kind_name(enum policy_kind k); /* "placement" */
 bool policy_kind_find(struct str name, enum policy_kind *out);
 
 #define POLICY_MODULES_MAX 32        /* of one version */
+#define POLICY_PARAMS_MAX 65536      /* bytes of JSON */
 #define POLICY_NOTE_MAX 1024         /* bytes */
 #define POLICY_REASON_MAX 256        /* of a pause */
 #define CONTROL_PAUSE_MAX_S 31536000 /* a year */
@@ -61,7 +62,8 @@ struct policy_version {
 	struct str_map lib;
 	struct str author, note;
 	int64_t at_ms;
-	uint64_t copy_of; /* a rollback to this one; 0 = none */
+	uint64_t copy_of;  /* a rollback to this one; 0 = none */
+	struct str params; /* a JSON object of parameter overrides, or empty */
 };
 
 /* An operator's brake on a kind. */

@@ -27,6 +27,8 @@ void svc_policy_question_unref(struct svc_policy_question *q)
 {
 	if (!q || atomic_fetch_sub(&q->refs, 1) > 1)
 		return;
+	if (q->admitted)
+		svc_control_admitted_finished();
 	buf_fini(&q->json);
 	arena_fini(&q->arena);
 	mem_free(q);
@@ -83,6 +85,43 @@ enum svc_verdict svc_policy_call_defer(struct svc_task *t, struct svc_policy_cal
 	return svc_write_defer(t, send_call);
 }
 
+/* A refusal counts only if it was decided on a confirmed state. */
+static bool needs_call(const struct svc_write *w, const struct svc_policy_call *call)
+{
+	return !call->answered ||
+	       (call->question->result == SVC_POLICY_NO && w->is_confirmed && call->question->index < w->confirmed);
+}
+
+enum svc_verdict svc_policy_check_allowed(struct svc_task *t, struct store_txn *txn, struct str member,
+                                          struct svc_answer *a, int *rc)
+{
+	struct svc_policy_call *call = &t->write->allowed;
+	struct svc_policy_question *q = call->question;
+	uint64_t pushed;
+
+	*rc = fsm_get_policy_number(txn, POLICY_PLACEMENT, &pushed);
+	if (*rc != 0)
+		return SVC_VERDICT_FAILED;
+	if (pushed == 0 && !svc_control_has_file(POLICY_PLACEMENT))
+		return SVC_VERDICT_OK; /* the shipped policy has no `allowed` */
+	if (needs_call(t->write, call)) {
+		svc_policy_call_clear(&t->write->admission); /* an admitted write would wait for itself in the queue */
+		q = svc_policy_call_init(call, SVC_ASK_ALLOWED);
+		q->topic = arena_str(&q->arena, t->rq.topic);
+		q->partition = t->rq.partition;
+		q->member = arena_str(&q->arena, member);
+		return svc_policy_call_defer(t, call);
+	}
+	if (q->result == SVC_POLICY_YES)
+		return SVC_VERDICT_OK;
+	if (q->result == SVC_POLICY_NO) {
+		svc_fail_write(a, 409, "not_allowed", "none", fsm_reader_index(&t->svc->reader), "%s", q->reason);
+		return SVC_VERDICT_REFUSED;
+	}
+	svc_fail_write(a, 503, "policy_failed", "none", 0, "%.300s; fix or roll back the placement policy", q->reason);
+	return SVC_VERDICT_FAILED;
+}
+
 /* ---- admission ---- */
 
 /* Looks into the state only when policies or pauses changed. */
@@ -117,7 +156,7 @@ static int look(struct svc *s, struct store_txn *txn)
 
 static bool is_in_force(const struct svc *s)
 {
-	return (s->admission.pushed || svc_control_has_admission()) &&
+	return (s->admission.pushed || svc_control_has_file(POLICY_ADMISSION)) &&
 	       s->admission.paused_until_ms <= fsm_steady_ms(s->shared->fsm);
 }
 
@@ -141,6 +180,11 @@ static void put_request(struct svc_task *t, const char *word, struct buf *out)
 		json_field_str(&j, "member", rq->member_id);
 	json_key(&j, "body");
 	json_put_doc(&j, (op->body || op->document) && rq->body.len > 0 ? rq->body : STR_LIT("{}"));
+	if (t->write->kind->after) {
+		json_key(&j, "after");
+		t->write->kind->after(t, out);
+		j.comma = true;
+	}
 	json_field_bool(&j, "dry_run", rq->dry_run);
 	json_end_object(&j);
 }
@@ -174,7 +218,7 @@ enum svc_verdict svc_policy_admit(struct svc_task *t, struct store_txn *txn, str
 	}
 	if (!is_in_force(s))
 		return SVC_VERDICT_OK;
-	if (!w->admission.answered || (q->result == SVC_POLICY_NO && w->is_confirmed && q->index < w->confirmed))
+	if (needs_call(w, &w->admission))
 		return ask_admission(t, word);
 	if (q->result == SVC_POLICY_YES)
 		return SVC_VERDICT_OK;

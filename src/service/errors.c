@@ -27,6 +27,7 @@ const struct svc_code svc_codes[] = {
 	{ 408, "timeout", "the request did not arrive in time" },
 	{ 409, "already_attached", "the child is already attached to this parent" },
 	{ 409, "already_leader", "the server is already the leader" },
+	{ 409, "not_allowed", "the placement policy forbids this member for the partition" },
 	{ 409, "already_owner", "the member already owns the partition" },
 	{ 409, "below_min_voters", "fewer than min_voters voters would remain" },
 	{ 409, "child_limit", "the parent has the maximum number of children" },

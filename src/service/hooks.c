@@ -19,9 +19,9 @@ const char *svc_control_own_text(enum policy_kind kind, struct buf *out)
 	return control.own_text ? control.own_text(control.arg, kind, out) : NULL;
 }
 
-bool svc_control_has_admission(void)
+bool svc_control_has_file(enum policy_kind kind)
 {
-	return control.has_admission && control.has_admission(control.arg);
+	return control.has_file && control.has_file(control.arg, kind);
 }
 
 void svc_control_put_sandbox(struct json_writer *w)
@@ -73,4 +73,22 @@ void svc_place_add(struct entry_builder *b, unsigned type, const struct topic *t
 	else if (type == CMD_PARTITION_ASSIGN)
 		command = &older;
 	entry_builder_add(b, type, command);
+}
+
+void svc_control_admitted_finished(void)
+{
+	if (control.admitted_finished)
+		control.admitted_finished(control.arg);
+}
+
+void svc_put_lines(struct json_writer *w, const char *key, struct str text)
+{
+	json_key(w, key);
+	json_begin_array(w);
+	for (size_t from = 0, to = 0; from < text.len; from = ++to) {
+		while (to < text.len && text.p[to] != '\n')
+			to++;
+		json_put_str(w, (struct str){ text.p + from, to - from });
+	}
+	json_end_array(w);
 }

@@ -114,9 +114,11 @@ void svc_set_schema_judge(svc_schema_judge judge, void *arg);
 /* ---- policies from outside ---- */
 
 enum svc_policy_ask {
-	SVC_ASK_SMOKE, /* do these texts load, and answer on the cluster of now? */
-	SVC_ASK_TRY,   /* what would the policy say? No effect */
-	SVC_ASK_ADMIT, /* may this request be? */
+	SVC_ASK_SMOKE,   /* do these texts load, and answer on the cluster of now? */
+	SVC_ASK_TRY,     /* what would the policy say? No effect */
+	SVC_ASK_ADMIT,   /* may this request be? */
+	SVC_ASK_SET,     /* a smoke test of the active policy with changed parameters */
+	SVC_ASK_ALLOWED, /* does `allowed` permit this member to receive this partition? */
 };
 
 enum svc_policy_result {
@@ -139,7 +141,9 @@ struct svc_policy_question {
 	enum policy_kind kind; /* of a try */
 	struct str_map kinds;  /* texts by kind; of a try one, or none: the policy in force */
 	struct str_map lib;
-	struct str args; /* a JSON object: a try's body; the request that asks to be admitted */
+	struct str args;          /* a JSON object: a try's body; the request that asks to be admitted */
+	struct str topic, member; /* of SVC_ASK_ALLOWED */
+	int64_t partition;
 
 	/* the answer */
 	enum svc_policy_result result;
@@ -147,7 +151,9 @@ struct svc_policy_question {
 	enum policy_kind fault_kind;
 	int line; /* 0 = unknown */
 	char reason[SVC_POLICY_REASON_MAX + 1];
-	struct buf json; /* an object */
+	struct buf json; /* an object; after a fault, the array of log lines */
+	struct str traceback;
+	bool admitted; /* the write counts as in flight until this struct is freed */
 
 	struct arena arena; /* whoever is at work (service, then control) allocates from it */
 };
@@ -170,7 +176,8 @@ struct svc_policy_fault {
 	int line;                  /* 0 = unknown */
 	uint64_t since_ms, at_ms;  /* Unix: its first fault, the latest */
 	uint64_t count;
-	bool benched; /* not tried again until its text changes */
+	bool benched; /* disabled until its next retry */
+	char traceback[1024], logs[2048];
 };
 #define SVC_POLICY_FAULTS_MAX 32
 
@@ -203,7 +210,8 @@ struct svc_control_hooks {
 	/* The text of this server that counts where nothing is pushed, appended: its file, or what is shipped. "file",
 	 * "shipped"; NULL: there is none. */
 	const char *(*own_text)(void *arg, enum policy_kind kind, struct buf *out);
-	bool (*has_admission)(void *arg);                      /* is there a file of that kind? One load */
+	bool (*has_file)(void *arg, enum policy_kind kind);    /* is there a file of that kind? One load */
+	void (*admitted_finished)(void *arg);                  /* an admitted write was applied or failed */
 	void (*put_sandbox)(void *arg, struct json_writer *w); /* members "globals" and "budgets" */
 	void (*decisions)(void *arg, const struct svc_decision_query *q, struct json_writer *w); /* "decisions": [] */
 	bool (*decision)(void *arg, struct str id, struct json_writer *w);                       /* an object */
@@ -218,7 +226,8 @@ void svc_set_control(const struct svc_control_hooks *hooks); /* copied; NULL: th
 /* Without a control plane: nothing. */
 size_t svc_control_faults(struct svc_policy_fault out[SVC_POLICY_FAULTS_MAX]);
 const char *svc_control_own_text(enum policy_kind kind, struct buf *out);
-bool svc_control_has_admission(void);
+bool svc_control_has_file(enum policy_kind kind);
+void svc_control_admitted_finished(void);
 void svc_control_put_sandbox(struct json_writer *w);
 void svc_control_put_metrics(struct buf *out);
 void svc_control_decisions(const struct svc_decision_query *q, struct json_writer *w);
@@ -227,5 +236,7 @@ bool svc_control_last_word(enum policy_kind kind, struct str topic, int64_t part
                            struct svc_last_word *out);
 void svc_control_placed(uint64_t decision, enum svc_intent_outcome outcome, size_t count, const char *code,
                         raft_index index);
+
+void svc_put_lines(struct json_writer *w, const char *key, struct str text); /* a field with an array of lines */
 
 #endif /* SERVICE_HOOKS_H */

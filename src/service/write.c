@@ -29,6 +29,7 @@ static void cleanup(struct svc_task *t)
 	if (t->write->kind->cleanup)
 		t->write->kind->cleanup(t);
 	svc_policy_call_clear(&t->write->admission);
+	svc_policy_call_clear(&t->write->allowed);
 	svc_idem_leave(t);
 	buf_fini(&t->write->idem_answer.body);
 	svc_task_unlock_name(t);

@@ -48,6 +48,7 @@ struct svc_write_kind {
 
 	/* The remaining hooks are optional. */
 	void (*intents)(struct svc_task *t, struct json_writer *w); /* the array elements that a dry run shows */
+	void (*after)(struct svc_task *t, struct buf *json);        /* the record as planned, for admission */
 	svc_task_fn *prepare;                  /* may wait; ends with svc_write_propose or svc_write_answer */
 	bool (*completed)(struct svc_task *t); /* sees the proposal's t->completion; true: check again */
 	void (*ended)(struct svc_task *t, const struct svc_answer *a); /* sees every response */
@@ -69,7 +70,7 @@ struct svc_write {
 	bool is_confirmed;
 	unsigned changed_tries;
 	svc_task_fn *deferred;
-	struct svc_policy_call admission, *pending_call;
+	struct svc_policy_call admission, allowed, *pending_call;
 	bool idem_entered; /* the write runs under an Idempotency-Key */
 	struct svc_task *idem_next;
 	bool idem_unstored;            /* no response is stored under that key yet */
@@ -117,5 +118,8 @@ struct svc_policy_question *svc_policy_call_init(struct svc_policy_call *call, e
 enum svc_verdict svc_policy_call_defer(struct svc_task *t, struct svc_policy_call *call);
 void svc_policy_call_clear(struct svc_policy_call *call);
 enum svc_verdict svc_policy_admit(struct svc_task *t, struct store_txn *txn, struct svc_answer *a, int *rc);
+/* For `check`: does the placement policy allow `member` to receive the request's partition? No user is exempt. */
+enum svc_verdict svc_policy_check_allowed(struct svc_task *t, struct store_txn *txn, struct str member,
+                                          struct svc_answer *a, int *rc);
 
 #endif /* SERVICE_WRITE_H */

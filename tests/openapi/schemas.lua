@@ -8,13 +8,13 @@
 -- Make a new field optional: servers of the previous release respond without it during an upgrade.
 return {
 	error = [[error code:error_code field? outcome?:(none,unknown) index?:uint members?:string[] links?:string[]
-		reasons?:reason[] kind? line?:int reason? +loss]],
+		reasons?:reason[] kind? line?:int reason? traceback? logs?:string[] +loss]],
 	reason = "code message",
 	dry_run = [[dry_run:bool would:bool intents:intent[] reasons:reason[]
 		member? would_decommission?:bool voter?:bool owned_partitions?:uint inbound_moves?:uint]],
 	intent = [[op topic? child? partition?:uint partitions?:uint children_detached?:string[] from? to? pin?:bool
 		unclean?:bool add? remove? id? cluster_addr? voter?:bool kind? version?:uint user?
-		topics_without_owner?:string[] remote? links?:string[] +loss]],
+		topics_without_owner?:string[] remote? links?:string[] warnings?:string[] params?:any{} +loss]],
 
 	-- Topics, schemas and children
 	topic = "@topic @topic_extra warnings?:string[]",
@@ -76,20 +76,22 @@ return {
 	policy_list = "kinds:policy_kind[] policies:policy[] subjects?:string{} globals:string[] budgets:budget{}",
 	budget = "instructions:uint memory:uint wall_ms:uint",
 	policy_record = "kind:policy_kind version:uint source author? at?:int note?",
-	policy = "+policy_record sha256 bytes:uint state fault?:fault",
-	fault = "message line:int at:uint count:uint",
-	policy_change = "version:uint policies:policy_record[]",
+	policy = "+policy_record sha256 bytes:uint state params?:any{} fault?:fault",
+	fault = "message line:int at:uint count:uint traceback? logs?:string[]",
+	policy_change = "version:uint policies:policy_record[] warnings?:string[] params?:any{}",
 	policy_history = "versions:policy_version[]",
-	policy_version = "version:uint source sha256? author at:int note copy_of?:uint lib:string[]",
+	policy_version = "version:uint source sha256? author at:int note copy_of?:uint lib:string[] params?:any{}",
 	policy_try = [[source? lib?:string{} topic?:string|any{} partitions?:uint[] member?:string|any{}
-		assignment?:string|any{} old?:json_schema new?:json_schema request?:any{} passes?:uint view?:bool]],
+		assignment?:string|any{} old?:json_schema new?:json_schema request?:any{} passes?:uint view?:bool
+		params?:any{}]],
 	policy_trial = [[intents:trial_intent[] refused:trial_refusal[] logs:string[] reason? instructions:uint index:uint
-		passes?:uint ms:number view?:any{}]],
+		passes?:uint ms:number view?:any{} warnings?:string[] ]],
 	trial_intent = "+policy_intent pass?:uint",
 	trial_refusal = "intent?:policy_intent code pass?:uint",
 	decision_list = "decisions:decision[]",
 	decision = [[id kind:policy_kind at:uint index:uint term:uint policy_version:uint source trigger duration_ms:number
-		repeated?:uint topic? reason intents:decision_intent[] left_out?:uint has_view:bool saw?:any{}]],
+		repeated?:uint topic? reason intents:decision_intent[] left_out?:uint has_view:bool saw?:any{}
+		logs?:string[] ]],
 	policy_intent = [[topic? partition?:int from? to? abort?:bool leader? member? dead?:bool remove?:bool
 		replicas?:string[] reason?]],
 	decision_intent = "+policy_intent outcome code? index?:uint",

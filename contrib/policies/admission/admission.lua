@@ -4,9 +4,13 @@
 -- Each rule returns a reason to reject the request, or nothing. The user admin bypasses admission, so a mistake here
 -- cannot lock you out.
 
-local TEAMS = { pay = true, shop = true } -- allowed topic name prefixes
-local PARTITIONS_OF_TEAM = 500
-local PARTITIONS_DEFAULT = 3 -- used when the request has no partition count
+local admission = {
+  params = { -- change them with `veena policy set admission NAME=VALUE`
+    teams = { pay = true, shop = true }, -- allowed topic name prefixes
+    quota = 500, -- partitions per team
+  },
+}
+local params = admission.params
 
 local function team_of(name)
   local dot = string.find(name, ".", 1, true)
@@ -26,30 +30,24 @@ local function protected(cluster, request)
 end
 
 local function well_named(_, request)
-  if request.op == "topic.create" and not TEAMS[team_of(request.topic)] then
+  if request.op == "topic.create" and not params.teams[team_of(request.topic)] then
     return "topic names must start with a team prefix, such as pay.orders or shop.carts"
   end
 end
 
 -- Limits a team's total partitions, including those in this request.
 local function quota(cluster, request)
-  local is_new, asked = request.op == "topic.create", request.body.partitions
-  if type(asked) ~= "number" then
-    asked = is_new and PARTITIONS_DEFAULT or nil
-  end
-  if not asked or not is_new and request.op ~= "topic.alter" then
+  if not request.after or request.op == "topic.alter" and not request.body.partitions then
     return nil
   end
-  local team, sum = team_of(request.topic), asked
+  local team, sum = team_of(request.topic), request.after.partitions
   for topic in cluster:topics(team .. ".") do
     sum = sum + (topic.name == request.topic and 0 or topic.partitions)
   end
-  if sum > PARTITIONS_OF_TEAM then
-    return string.format("%s would have %d partitions; the quota is %d", team, sum, PARTITIONS_OF_TEAM)
+  if sum > params.quota then
+    return string.format("%s would have %d partitions; the quota is %d", team, sum, params.quota)
   end
 end
-
-local admission = {}
 
 function admission.admit(cluster, request)
   for _, rule in ipairs{ protected, well_named, quota } do

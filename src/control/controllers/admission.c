@@ -1,14 +1,19 @@
-/* Whether a request may be at all: the admission policy, asked while its client waits. */
+/* Checks an operator's write against the admission policy, or its target against `allowed`, while the client waits.
+ *
+ * A decision that read the cluster counts only if every write admitted before it had finished, so a quota holds under
+ * parallel requests. Rules that look only at the request never wait. Requests are served in order of arrival. */
 #include <lauxlib.h>
 #include <stdio.h>
 
 #include "codec/utf8.h"
+#include "control/calls/admission.h"
 #include "control/controllers/controllers.h"
 #include "control/sandbox/lua_value.h"
 
 struct admit_run {
 	struct cluster_view *view;
 	struct svc_policy_question *q;
+	struct str source;
 };
 
 static LUA_JUMPS int run_admit(lua_State *L)
@@ -17,6 +22,9 @@ static LUA_JUMPS int run_admit(lua_State *L)
 	policy_push_function(L, "admit");
 	cluster_view_push(L, run->view);
 	lua_push_json(L, run->q->args);
+	run->q->result = SVC_POLICY_YES;
+	if (!admission_adapt_request(L, run->source))
+		return 0;
 	lua_call(L, 2, 2);
 	/* A forgotten `return` must neither let everything pass nor refuse everything without a word. */
 	if (!lua_isboolean(L, -2))
@@ -34,9 +42,10 @@ static LUA_JUMPS int run_admit(lua_State *L)
 static void admit(struct lane *l, struct svc_policy_question *q)
 {
 	struct sandbox_fault fault;
-	struct admit_run run = { .view = &l->lv.view, .q = q };
+	struct admit_run run = { .view = &l->lv.view,
+		                 .q = q,
+		                 .source = policy_active(l->policies, POLICY_ADMISSION).text };
 	const struct policy_call call = { POLICY_ADMISSION, &sandbox_budget_request, run_admit, run.view, &run };
-	q->index = l->lv.view.index;
 	/* Taken back since the write looked: everything passes again. */
 	if (!policy_active(l->policies, POLICY_ADMISSION).chunk) {
 		q->result = SVC_POLICY_YES;
@@ -48,23 +57,58 @@ static void admit(struct lane *l, struct svc_policy_question *q)
 	}
 }
 
-uint64_t admission_turn(struct lane *l, struct queue *admissions, uint64_t now_ms)
+static void check_target(struct lane *l, struct svc_policy_question *q)
 {
-	struct svc_policy_question *q;
-	if (queue_is_empty(admissions))
+	struct allowed_target t = { .topic = q->topic, .partition = q->partition, .member = q->member };
+	struct allowed_batch b = { .view = &l->lv.view, .arena = &l->lv.arena, .items = &t, .count = 1 };
+	if (allowed_check(l->policies, &sandbox_budget_request, &b) != SANDBOX_OK)
+		q->result = SVC_POLICY_FAILED;
+	else
+		q->result = t.refused ? SVC_POLICY_NO : SVC_POLICY_YES;
+	if (t.refused)
+		(void)utf8_copy_clean(q->reason, sizeof(q->reason), t.reason);
+}
+
+/* False: the decision depends on writes in flight, and must be made again after them. */
+static bool decide(struct lane *l, struct admissions *a, bool writes_in_flight)
+{
+	struct svc_policy_question *q = a->head;
+	q->index = l->lv.view.index;
+	if (q->ask == SVC_ASK_ALLOWED) {
+		check_target(l, q);
+		return true;
+	}
+	admit(l, q);
+	a->reads_cluster = l->lv.view.was_read;
+	if (a->reads_cluster && writes_in_flight)
+		return false;
+	q->admitted = q->result == SVC_POLICY_YES;
+	atomic_fetch_add(&a->in_flight, q->admitted);
+	return true;
+}
+
+uint64_t admission_turn(struct lane *l, struct admissions *a, uint64_t now_ms)
+{
+	if (!a->head && !queue_take(a->queue, &a->head))
 		return UINT64_MAX;
 	if (atomic_load(&l->shared->leading) == 0) {
-		lane_fail_requests(admissions, "this node is no longer the leader");
-		return UINT64_MAX;
+		a->head->result = SVC_POLICY_FAILED;
+		snprintf(a->head->reason, sizeof(a->head->reason), "this node is no longer the leader");
+	} else if (atomic_load(&a->head->refs) > 1) { /* otherwise the request has timed out */
+		/* Read the counter first: a write that has finished by now is in the view. */
+		const bool writes_in_flight = atomic_load(&a->in_flight) > 0;
+		if (writes_in_flight && a->reads_cluster)
+			return UINT64_MAX;
+		lane_watch_applied(l);
+		if (!lane_open_view(l, now_ms))
+			return now_ms + LANE_RETRY_MS;
+		const bool decided = decide(l, a, writes_in_flight);
+		lane_close_view(l);
+		if (!decided)
+			return UINT64_MAX;
 	}
-	lane_watch_applied(l);
-	if (!lane_open_view(l, now_ms))
-		return now_ms + LANE_RETRY_MS;
-	while (queue_take(admissions, &q)) {
-		admit(l, q);
-		lane_reply(q->reply);
-		svc_policy_question_unref(q);
-	}
-	lane_close_view(l);
-	return UINT64_MAX;
+	lane_reply(a->head->reply);
+	svc_policy_question_unref(a->head);
+	a->head = NULL;
+	return queue_is_empty(a->queue) ? UINT64_MAX : now_ms;
 }

@@ -30,8 +30,16 @@ void liveness_turn(struct passes *p, uint64_t now_ms);
 void liveness_publish_ages(struct passes *p, uint64_t now_ms); /* adds heartbeat ages to the lane's view */
 void liveness_reset(struct passes *p);
 
+#define ADMISSIONS_MAX 4096 /* waiting at once */
+struct admissions {
+	struct queue *queue;              /* of struct svc_policy_question * */
+	struct svc_policy_question *head; /* taken from the queue and not decided yet */
+	_Atomic uint32_t in_flight;       /* admitted writes that have not finished; the last one wakes the lane */
+	bool reads_cluster;               /* the last decision did, so the next one probably will */
+};
+
 /* These run in the request lane. */
 bool schema_turn(struct lane *l, struct queue *schemas); /* serves one request; true if more wait */
-uint64_t admission_turn(struct lane *l, struct queue *admissions, uint64_t now_ms); /* returns the next deadline */
+uint64_t admission_turn(struct lane *l, struct admissions *a, uint64_t now_ms); /* returns the next deadline */
 
 #endif /* CONTROL_CONTROLLERS_CONTROLLERS_H */

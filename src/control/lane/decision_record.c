@@ -6,7 +6,11 @@ uint64_t decision_record(struct lane *l, struct decision_draft *d)
 {
 	d->by = policy_set_last_origin(l->policies, d->kind);
 	d->view = &l->lv.view;
-	return decisions_add(l->shared->decisions, d);
+	d->logs = (struct str){ (const char *)l->lv.log.data,
+		                l->lv.log.len < DECISION_LOG_MAX ? l->lv.log.len : DECISION_LOG_MAX };
+	const uint64_t number = decisions_add(l->shared->decisions, d);
+	buf_clear(&l->lv.log);
+	return number;
 }
 
 void decision_begin(struct passes *p, struct decision_draft *d)

@@ -35,10 +35,10 @@ struct decision {
 	raft_term term;
 	uint64_t version; /* of a pushed policy; else 0 */
 	const char *trigger;
-	struct kept_intent *items; /* they begin the memory of all texts */
-	void *saw;                 /* JSON, compressed; NULL: not kept */
-	uint32_t saw_bytes, bytes; /* of these two */
-	uint32_t topic, reason;    /* as those of an intent */
+	struct kept_intent *items;    /* they begin the memory of all texts */
+	void *saw;                    /* JSON, compressed; NULL: not kept */
+	uint32_t saw_bytes, bytes;    /* of these two */
+	uint32_t topic, reason, logs; /* as those of an intent */
 	uint32_t count, left_out;
 	uint32_t duration_us, repeated;
 	uint8_t kind, source;
@@ -111,7 +111,7 @@ struct packing {
 
 static size_t text_bytes(const struct decision_draft *f, size_t count)
 {
-	size_t n = f->topic.len + f->reason.len + 2;
+	size_t n = f->topic.len + f->reason.len + f->logs.len + 3;
 	for (size_t i = 0; i < count; i++) {
 		const struct decision_intent *in = &f->items[i];
 		n += in->topic.len + in->member.len + in->from.len + in->reason.len + 4;
@@ -161,6 +161,7 @@ static void copy_texts(struct decision *x, const struct decision_draft *f)
 		listed += (uint32_t)(f->items[i].replicas.count * sizeof(uint32_t));
 	struct packing p = { .memory = (char *)x->items, .at = list + listed };
 	x->topic = pack(&p, f->topic);
+	x->logs = pack(&p, f->logs);
 	x->reason = pack(&p, f->reason);
 	for (size_t i = 0; i < x->count; i++) {
 		const struct decision_intent *in = &f->items[i];
@@ -430,6 +431,8 @@ static void put_decision(struct json_writer *w, const struct decision *x, bool w
 	if (x->left_out)
 		json_field_u64(w, "left_out", x->left_out);
 	json_field_bool(w, "has_view", x->saw != NULL);
+	if (whole)
+		svc_put_lines(w, "logs", text_at(x, x->logs));
 	if (whole && x->saw) {
 		json_key(w, "saw");
 		put_squeezed(w, x);

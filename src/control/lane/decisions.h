@@ -23,6 +23,7 @@
 #define DECISIONS_MAX 10000
 #define DECISIONS_BYTES (40u << 20)
 #define DECISIONS_SAW_BYTES (2u << 20) /* beside these: what they saw, compressed */
+#define DECISION_LOG_MAX 4096          /* bytes kept of one */
 #define DECISION_INTENTS_MAX 1000      /* shown of one; more are only counted */
 
 /* DECISION_WAIT proposes nothing: it keeps the reason for a partition that placement left out. */
@@ -48,6 +49,7 @@ struct decision_draft {
 	struct policy_origin by;
 	struct str topic; /* that it is about; "" = the cluster */
 	struct str reason;
+	struct str logs; /* lines that the policy wrote */
 	const struct decision_intent *items;
 	size_t count;
 	const struct cluster_view *view;

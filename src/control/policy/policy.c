@@ -332,6 +332,8 @@ int policy_run(struct policy_set *ps, const struct policy_call *call, struct san
 		add_strike(ps, call->kind, (enum policy_source)s, fault);
 		take_fault(ps, call->kind, (enum policy_source)s, fault);
 	}
+	if (call->view && call->view->log)
+		buf_clear(call->view->log); /* the fault has the lines, and no decision follows */
 	return ERR_INVALID;
 }
 

@@ -298,6 +298,7 @@ static void take_pushed(struct policy_held *v, enum policy_kind k, enum policy_s
 		lib[i] = (struct str_pair){ arena_str(&v->arena, p->lib.items[i].key),
 			                    arena_str(&v->arena, p->lib.items[i].value) };
 	v->lib = (struct str_map){ lib, p->lib.count };
+	v->params = arena_str(&v->arena, p->params);
 	v->present = true;
 	if (s == POLICY_PUSHED)
 		log_info("policy.loaded", "kind=%s source=pushed version=%" PRIu64 " bytes=%zu", policy_kind_name(k),

@@ -280,17 +280,10 @@ static LUA_JUMPS int spec_list(lua_State *L)
 int luaopen_veena_spec(lua_State *L)
 {
 	static const luaL_Reg functions[] = {
-		{ "cluster", spec_cluster_new },
-		{ "policy", spec_policy_new },
-		{ "try", spec_try },
-		{ "json", spec_json },
-		{ "functions", spec_functions },
-		{ "now_ms", spec_now_ms },
-		{ "list", spec_list },
-		{ "describe", spec_describe },
-		{ "params", spec_params },
-		{ "fields", spec_fields },
-		{ NULL, NULL },
+		{ "cluster", spec_cluster_new }, { "policy", spec_policy_new },   { "try", spec_try },
+		{ "json", spec_json },           { "functions", spec_functions }, { "now_ms", spec_now_ms },
+		{ "list", spec_list },           { "describe", spec_describe },   { "params", spec_params },
+		{ "inspect", spec_inspect },     { "fields", spec_fields },       { NULL, NULL },
 	};
 	spec_add_methods(L);
 	luaL_newlib(L, functions);

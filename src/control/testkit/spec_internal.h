@@ -92,8 +92,10 @@ LUA_JUMPS struct view_placement spec_placement(lua_State *L, int policy);
 LUA_JUMPS void spec_check_allowed(lua_State *L, int policy, struct allowed_batch *b);
 /* What the daemon calls a fault of the answer: raises {kind="runtime", message=, line=0} with the text on top. */
 LUA_JUMPS void spec_raise_answer(lua_State *L);
-LUA_JUMPS int spec_fields(lua_State *L);                                        /* veena.fields */
-LUA_JUMPS int spec_params(lua_State *L);                                        /* veena.params: the effective values */
+LUA_JUMPS int spec_fields(lua_State *L);  /* veena.fields */
+LUA_JUMPS int spec_params(lua_State *L);  /* veena.params: the effective values */
+LUA_JUMPS int spec_inspect(lua_State *L); /* veena.inspect: { warnings =, api =, overrides = } */
+LUA_JUMPS void spec_push_warnings(lua_State *L, const struct spec_policy *p);
 LUA_JUMPS bool spec_policy_has(lua_State *L, int policy, const char *function); /* raises what loading it raises */
 LUA_JUMPS void spec_name_to_topic(lua_State *L, int view_at, int arg); /* a name at `arg` becomes the topic's record */
 
@@ -102,6 +104,7 @@ LUA_JUMPS int spec_functions(lua_State *L);
 
 /* ---- spec_try.c: veena.try ---- */
 
+LUA_JUMPS void spec_push_lines(lua_State *L, struct str text); /* as a list */
 LUA_JUMPS int spec_try(lua_State *L);
 
 /* ---- spec_step.c: what follows from a cluster: apply, after ---- */
@@ -110,6 +113,8 @@ LUA_JUMPS void spec_add_methods(lua_State *L);
 
 /* ---- spec_lua.c: settle, check ---- */
 
+LUA_JUMPS int spec_require(lua_State *L); /* `require` of embedded modules, for a state without the package library */
+LUA_JUMPS void spec_push_function(lua_State *L, const char *module, const char *name);
 LUA_JUMPS void spec_add_lua(lua_State *L); /* to the module on top */
 
 #endif /* CONTROL_TESTKIT_SPEC_INTERNAL_H */

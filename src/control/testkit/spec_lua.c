@@ -41,6 +41,29 @@ static LUA_JUMPS void offer_modules(lua_State *L)
 	lua_pop(L, 1);
 }
 
+int spec_require(lua_State *L)
+{
+	const char *name = luaL_checkstring(L, 1);
+	luaL_getsubtable(L, LUA_REGISTRYINDEX, LUA_LOADED_TABLE);
+	if (lua_getfield(L, -1, name) != LUA_TNIL)
+		return 1;
+	luaL_getsubtable(L, LUA_REGISTRYINDEX, LUA_PRELOAD_TABLE);
+	lua_getfield(L, -1, name);
+	lua_call(L, 0, 1);
+	lua_pushvalue(L, -1);
+	lua_setfield(L, -5, name);
+	return 1;
+}
+
+void spec_push_function(lua_State *L, const char *module, const char *name)
+{
+	lua_pushcfunction(L, spec_require);
+	lua_pushstring(L, module);
+	lua_call(L, 1, 1);
+	lua_getfield(L, -1, name);
+	lua_remove(L, -2);
+}
+
 /* Upvalue: the name of the module. Loaded at the first call, since it requires veena.spec itself. */
 static LUA_JUMPS int call_module(lua_State *L)
 {

@@ -8,9 +8,11 @@
 
 #include "base/buf.h"
 #include "base/mem.h"
+#include "control/calls/admission.h"
 #include "control/calls/place.h"
 #include "control/policy/policy.h"
 #include "control/sandbox/lua_value.h"
+#include "control/sandbox/source.h"
 #include "control/view/view.h"
 #include "fsm/topics/topics.h"
 
@@ -103,9 +105,22 @@ static LUA_JUMPS int call_in_sandbox(lua_State *L)
 		if (i == 2 && strcmp(call->function, "place") == 0)
 			cluster_view_offer_topic(L);
 	}
+	if (strcmp(call->function, "admit") == 0 && !admission_adapt_request(L, text.text)) {
+		lua_pushboolean(L, 1);
+		return 1;
+	}
 	lua_call(L, call->count, 2);
 	sandbox_check_results(L, 2);
 	return 2;
+}
+
+static LUA_JUMPS int fault_tostring(lua_State *L)
+{
+	lua_getfield(L, 1, "message");
+	lua_pushliteral(L, "\n");
+	lua_getfield(L, 1, "traceback");
+	lua_concat(L, 3);
+	return 1;
 }
 
 static LUA_JUMPS void raise_fault(lua_State *L, const struct sandbox_fault *f)
@@ -115,7 +130,12 @@ static LUA_JUMPS void raise_fault(lua_State *L, const struct sandbox_fault *f)
 	lua_set_str(L, "message", str_of(f->message));
 	lua_set_integer(L, "line", f->line);
 	lua_set_str(L, "traceback", str_of(f->traceback));
-	lua_set_str(L, "logs", str_of(f->logs));
+	spec_push_lines(L, str_of(f->logs));
+	lua_setfield(L, -2, "logs");
+	lua_createtable(L, 0, 1);
+	lua_pushcfunction(L, fault_tostring);
+	lua_setfield(L, -2, "__tostring");
+	lua_setmetatable(L, -2);
 	lua_error(L);
 }
 
@@ -212,6 +232,13 @@ static LUA_JUMPS int policy_function(lua_State *L)
 		spec_name_to_topic(L, 1, 2);
 		call.view.placement = spec_placement(L, lua_upvalueindex(1));
 	}
+	if (strcmp(call.function, "admit") == 0 && lua_istable(L, 2)) {
+		spec_push_function(L, "veena.spec.requests", "complete");
+		lua_pushvalue(L, 1);
+		lua_pushvalue(L, 2);
+		lua_call(L, 2, 1);
+		lua_replace(L, 2);
+	}
 	run(L, &call, call_in_sandbox);
 	return 2;
 }
@@ -225,6 +252,14 @@ static LUA_JUMPS int policy_index(lua_State *L)
 	lua_pushvalue(L, 2);
 	lua_pushcclosure(L, policy_function, 2);
 	return 1;
+}
+
+static void scan_sources(struct spec_policy *p)
+{
+	source_warnings(p->chunk, text_of(p).text, &p->warnings);
+	for (size_t i = 0; i < p->lib.count; i++)
+		source_warnings(arena_printf(&p->arena, "lib.%s", p->lib.items[i].key.p), p->lib.items[i].value,
+		                &p->warnings);
 }
 
 int spec_policy_new(lua_State *L)
@@ -249,6 +284,7 @@ int spec_policy_new(lua_State *L)
 	}
 	if (lua_type(L, 1) == LUA_TSTRING) {
 		read_source_file(L, lua_tostring(L, 1), p);
+		scan_sources(p);
 		return 1;
 	}
 	luaL_checktype(L, 1, LUA_TTABLE);
@@ -262,6 +298,7 @@ int spec_policy_new(lua_State *L)
 	buf_put(&p->text, text, len);
 	lua_pop(L, 2);
 	read_lib(L, 1, p);
+	scan_sources(p);
 	return 1;
 }
 
@@ -347,5 +384,25 @@ int spec_params(lua_State *L)
 {
 	run(L, &(struct spec_call){ .policy = luaL_checkudata(L, 1, SPEC_POLICY_TYPE), .function = "" }, push_params);
 	lua_pop(L, 1);
+	return 1;
+}
+
+void spec_push_warnings(lua_State *L, const struct spec_policy *p)
+{
+	spec_push_lines(L, (struct str){ (const char *)p->warnings.data, p->warnings.len });
+}
+
+int spec_inspect(lua_State *L)
+{
+	const struct spec_policy *p = luaL_checkudata(L, 1, SPEC_POLICY_TYPE);
+	bool only_api1 = source_api(text_of(p).text) == 1;
+	for (size_t i = 0; i < p->lib.count; i++)
+		only_api1 = only_api1 && source_api(p->lib.items[i].value) == 1;
+	lua_createtable(L, 0, 3);
+	lua_set_integer(L, "api", only_api1 ? 1 : 2);
+	if (p->params.len > 0)
+		lua_set_str(L, "overrides", text_of(p).params);
+	spec_push_warnings(L, p);
+	lua_setfield(L, -2, "warnings");
 	return 1;
 }

@@ -464,9 +464,9 @@ static LUA_JUMPS enum policy_kind choose(lua_State *L)
 	return POLICY_KIND_COUNT;
 }
 
-static LUA_JUMPS void push_lines(lua_State *L, const struct buf *log)
+void spec_push_lines(lua_State *L, struct str text)
 {
-	const char *p = (const char *)log->data, *end = p + log->len;
+	const char *p = text.len ? text.p : "", *end = p + text.len;
 	push_new_list(L);
 	for (lua_Integer i = 1; p < end; i++) {
 		const char *nl = memchr(p, '\n', (size_t)(end - p));
@@ -504,7 +504,9 @@ int spec_try(lua_State *L)
 	lua_setfield(L, -2, "refused");
 	lua_pushvalue(L, TRY_REASON);
 	lua_setfield(L, -2, "reason");
-	push_lines(L, c->view.log);
+	spec_push_warnings(L, p);
+	lua_setfield(L, -2, "warnings");
+	spec_push_lines(L, (struct str){ (const char *)c->view.log->data, c->view.log->len });
 	lua_setfield(L, -2, "logs");
 	lua_set_integer(L, "instructions", (int64_t)p->instructions);
 	lua_set_integer(L, "bytes", (int64_t)p->bytes);

@@ -75,8 +75,10 @@ static LUA_JUMPS int view_index(lua_State *L)
 	struct cluster_view *v = cluster_view_check(L);
 	const struct str name = view_check_name(L, 2);
 	lua_pushvalue(L, 2);
-	if (lua_rawget(L, lua_upvalueindex(1)) != LUA_TNIL)
+	if (lua_rawget(L, lua_upvalueindex(1)) != LUA_TNIL) {
+		v->was_read = true;
 		return 1;
+	}
 	if (str_is(name, "index"))
 		lua_pushinteger(L, (lua_Integer)v->index);
 	else if (str_is(name, "now"))

@@ -71,6 +71,7 @@ struct cluster_view {
 	struct arena *scratch; /* of one method call: reset when the next begins */
 	struct buf *log;       /* what cluster:log wrote, a line each; NULL = thrown away */
 	struct sandbox *sb;    /* charged for what methods do; NULL in specs that call the view themselves */
+	bool was_read;         /* set when a policy uses a method */
 	struct rand rand;      /* cluster_view_open seeds it from the index */
 };
 

@@ -169,11 +169,34 @@ static bool are_modules(const struct str_map *lib)
 	return lib->count <= POLICY_MODULES_MAX;
 }
 
+static bool are_params(const struct str_map *params, struct arena *arena)
+{
+	for (size_t i = 0; i < params->count; i++) {
+		const struct str json = params->items[i].value;
+		struct err e;
+		size_t pos;
+		if (json.len == 0 || json.len > POLICY_PARAMS_MAX ||
+		    json_check(json, JSON_DEPTH_DEFAULT, arena, &pos, &e) != 0)
+			return false;
+	}
+	return true;
+}
+
+static struct str params_of(const struct cmd_policy_push *c, struct str kind)
+{
+	for (size_t i = 0; i < c->params.count; i++) {
+		if (str_eq(c->params.items[i].key, kind))
+			return c->params.items[i].value;
+	}
+	return (struct str){ 0 };
+}
+
 int fsm_policy_push(struct apply *a, const void *command)
 {
 	const struct cmd_policy_push *c = command;
 	enum policy_kind kinds[POLICY_KIND_COUNT];
-	if (c->kinds.count == 0 || c->kinds.count > POLICY_KIND_COUNT || !are_modules(&c->lib))
+	if (c->kinds.count == 0 || c->kinds.count > POLICY_KIND_COUNT || !are_modules(&c->lib) ||
+	    !are_params(&c->params, a->arena))
 		return FSM_INVALID;
 	for (size_t i = 0; i < c->kinds.count; i++) {
 		if (!policy_kind_find(c->kinds.items[i].key, &kinds[i]) || !c->kinds.items[i].value.p)
@@ -187,6 +210,7 @@ int fsm_policy_push(struct apply *a, const void *command)
 			.version = c->version,
 			.source = c->kinds.items[i].value,
 			.lib = c->lib,
+			.params = params_of(c, c->kinds.items[i].key),
 			.author = c->author,
 			.note = c->note,
 			.at_ms = (int64_t)a->time_ms,

@@ -72,6 +72,8 @@ export async function edit(kind) {
 const intent = ({ topic, partition, member, to, leader, reason }) =>
   [topic ? `${topic}/${partition}` : member, to && `to ${to}`, leader && `led by ${leader}`, reason && `(${reason})`].filter(Boolean).join(" ");
 
+const warnings = (result) => (result.warnings ?? []).map((text) => `warning: ${text}`);
+
 async function tryIt() {
   const body = { source: element("source").value };
   const { field } = edited;
@@ -82,6 +84,7 @@ async function tryIt() {
     `${result.reason || "No reason given"}. Nothing was changed; ${count(result.instructions)} instructions, ${result.ms} ms.`,
     ...result.intents.map((one) => `would: ${intent(one)}`),
     ...result.refused.map((one) => `refused, ${one.code}: ${intent(one.intent)}`),
+    ...warnings(result),
     ...result.logs.map((line) => `log: ${line}`),
   ].join("\n"));
 }
@@ -91,7 +94,7 @@ async function push() {
   const note = encodeURIComponent(element("note").value);
   const answer = await exchange("PUT", `${pathOf(edited.kind)}?note=${note}`, element("source").value, headers);
   edited.etag = (await exchange("GET", pathOf(edited.kind))).headers.get("ETag");
-  say(`Active on all servers as version ${answer.value.policies[0].version}.`);
+  say([`Active on all servers as version ${answer.value.policies[0].version}.`, ...warnings(answer.value)].join("\n"));
 }
 
 const actions = { try: tryIt, push, close: () => document.getElementById("editor").close() };

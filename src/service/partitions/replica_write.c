@@ -202,7 +202,10 @@ static enum svc_verdict replicas_check(struct svc_task *t, struct store_txn *txn
 	v = svc_write_require_entry(t, CMD_REPLICAS_CHANGE, a);
 	if (v == SVC_VERDICT_OK)
 		v = svc_topic_validate(t, txn, &w->plan, CMD_REPLICAS_CHANGE, &cmd, a, rc);
-	return v == SVC_VERDICT_OK && cmd.add.len > 0 ? judge_member(t, cmd.add, true, a) : v;
+	if (v != SVC_VERDICT_OK || cmd.add.len == 0)
+		return v;
+	v = judge_member(t, cmd.add, true, a);
+	return v == SVC_VERDICT_OK ? svc_policy_check_allowed(t, txn, cmd.add, a, rc) : v;
 }
 
 static void replicas_build(struct svc_task *t, struct entry_builder *b)

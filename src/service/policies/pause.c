@@ -20,7 +20,7 @@ static bool check_kind(struct svc_task *t, struct svc_answer *a)
 
 	if (!svc_policy_kind(&t->rq, &kind, a))
 		return false;
-	return kind != POLICY_SCHEMA ||
+	return (policy_kinds[kind].flags & POLICY_PAUSABLE) ||
 	       svc_bad_field(a, "kind",
 	                     "kind: the schema policy cannot be paused, because every schema must be validated");
 }

@@ -11,8 +11,8 @@ bool svc_policy_kind(const struct svc_request *rq, enum policy_kind *out, struct
 {
 	if (policy_kind_find(rq->kind, out))
 		return true;
-	svc_fail(a, 404, "policy_not_found", NULL,
-	         "unknown policy kind; expected placement, rebalance, liveness, drain, failover, schema or admission");
+#define KIND_NAME(id, name, ...) " " name
+	svc_fail(a, 404, "policy_not_found", NULL, "unknown policy kind; expected one of:" POLICY_KIND_MAP(KIND_NAME));
 	return false;
 }
 
@@ -72,6 +72,14 @@ static const struct svc_policy_fault *fault_of(const struct svc_policy_fault *al
 	return NULL;
 }
 
+static void put_params(struct json_writer *w, const struct policy_version *v)
+{
+	if (v->params.len == 0)
+		return;
+	json_key(w, "params");
+	json_put_doc(w, v->params);
+}
+
 static void put_policy(struct json_writer *w, enum policy_kind kind, const struct text *t,
                        const struct svc_policy_fault *fault)
 {
@@ -85,8 +93,12 @@ static void put_policy(struct json_writer *w, enum policy_kind kind, const struc
 		json_field_str(w, "author", t->pushed.author);
 		json_field_i64(w, "at", t->pushed.at_ms / 1000);
 		json_field_str(w, "note", t->pushed.note);
+		put_params(w, &t->pushed);
 	}
-	json_field_cstr(w, "state", fault && fault->benched ? "fallback" : "active");
+	json_field_cstr(w, "state",
+	                !fault || !fault->benched                      ? "active"
+	                : policy_kinds[kind].flags & POLICY_FALLS_BACK ? "fallback"
+	                                                               : "disabled");
 	if (fault) {
 		json_key(w, "fault");
 		json_begin_object(w);
@@ -94,6 +106,8 @@ static void put_policy(struct json_writer *w, enum policy_kind kind, const struc
 		json_field_i64(w, "line", fault->line);
 		json_field_u64(w, "at", fault->at_ms / 1000);
 		json_field_u64(w, "count", fault->count);
+		json_field_cstr(w, "traceback", fault->traceback);
+		svc_put_lines(w, "logs", str_of(fault->logs));
 		json_end_object(w);
 	}
 	json_end_object(w);
@@ -208,6 +222,7 @@ int svc_policy_history(struct svc *s, struct store_txn *txn, const struct svc_re
 		json_field_str(&w, "author", v->author);
 		json_field_i64(&w, "at", v->at_ms / 1000);
 		json_field_str(&w, "note", v->note);
+		put_params(&w, v);
 		if (v->copy_of)
 			json_field_u64(&w, "copy_of", v->copy_of);
 		json_key(&w, "lib");
@@ -256,7 +271,7 @@ int svc_control_get(struct svc *s, struct store_txn *txn, const struct svc_reque
 			return rc;
 		if (rc == 0) {
 			fsm_write_pause(&w, &p);
-		} else if (k != POLICY_SCHEMA) { /* which cannot be paused */
+		} else if (policy_kinds[k].flags & POLICY_PAUSABLE) {
 			json_begin_object(&w);
 			json_field_cstr(&w, "kind", policy_kind_name((enum policy_kind)k));
 			json_field_bool(&w, "paused", false);

@@ -11,12 +11,45 @@
 #include "service/policies/policies.h"
 #include "service/write.h"
 
+struct policy_patch {
+	struct str params, note;
+	struct opt_u64 expected_version;
+};
+
+static const struct field patch_fields[] = {
+	FIELD(JSON, policy_patch, params, "params", FIELD_REQUIRED),
+	FIELD(STR, policy_patch, note, "note", FIELD_OPTIONAL),
+	FIELD(OPT_U64, policy_patch, expected_version, "expected_version", 0),
+};
+const struct record_type policy_patch_type = RECORD_TYPE("policy parameters", policy_patch, patch_fields);
+
+/* The result of a smoke test, from lua/spec/ask.lua. */
+struct smoke {
+	struct str warnings;      /* JSON array */
+	struct str_map overrides; /* JSON objects by kind */
+	bool gated;               /* servers of 0.1.0 cannot run it */
+	/* Only after a change of parameters: the version to store (no kinds: nothing changed), and the effective
+	 * values. */
+	struct str_map kinds, lib;
+	struct str params;
+};
+
+static const struct field smoke_fields[] = {
+	FIELD(JSON, smoke, warnings, "warnings", 0), FIELD(STR_MAP, smoke, overrides, "overrides", 0),
+	FIELD(BOOL, smoke, gated, "gated", 0),       FIELD(STR_MAP, smoke, kinds, "kinds", 0),
+	FIELD(STR_MAP, smoke, lib, "lib", 0),        FIELD(JSON, smoke, params, "params", FIELD_OPTIONAL),
+};
+static const struct record_type smoke_type = RECORD_TYPE("smoke test", smoke, smoke_fields);
+
 struct policy_write {
 	union {
 		struct policies_put policies;
 		struct policy_rollback rollback;
 	} body;
+	struct str changes; /* of parameters, as JSON; p NULL in a push */
 	struct svc_policy_call call;
+	struct smoke smoke;
+	uint64_t tested_version;
 	uint64_t version; /* that this write creates */
 };
 
@@ -99,6 +132,24 @@ static bool one_parse(struct svc_task *t, struct svc_answer *a)
 	return check_push(t, a);
 }
 
+static bool set_parse(struct svc_task *t, struct svc_answer *a)
+{
+	struct policy_write *w = t->data;
+	struct str_pair *kind = arena_zalloc(&t->arena, sizeof(*kind));
+	struct policy_patch body;
+	enum policy_kind unused;
+
+	if (!svc_policy_kind(&t->rq, &unused, a) || !svc_write_read_body(t, &policy_patch_type, &body, a))
+		return false;
+	if (!str_starts(body.params, STR_LIT("{")) || body.params.len > POLICY_PARAMS_MAX)
+		return svc_bad_field(a, "params", "params: must be an object of at most 64 KiB");
+	kind->key = t->rq.kind;
+	w->changes = body.params;
+	w->body.policies =
+	    (struct policies_put){ .kinds = { kind, 1 }, .note = body.note, .expected_version = body.expected_version };
+	return check_push(t, a);
+}
+
 /* ---- what it stands on ---- */
 
 /* Is the newest version of these kinds the one that the client means? */
@@ -169,23 +220,35 @@ static enum svc_verdict fail_policy(const struct svc_policy_question *q, struct 
 	json_field_cstr(&w, "kind", policy_kind_name(q->fault_kind));
 	json_field_i64(&w, "line", q->line);
 	json_field_cstr(&w, "reason", q->reason);
+	json_field_str(&w, "traceback", q->traceback);
+	json_key(&w, "logs");
+	json_put_raw(&w, q->json.len ? (struct str){ (const char *)q->json.data, q->json.len } : STR_LIT("[]"));
 	svc_fail_close(a, &w);
 	return SVC_VERDICT_FAILED;
 }
 
-static enum svc_verdict check_smoke(struct svc_task *t, struct svc_answer *a)
+/* The result depends on the active parameters, so the test runs again if another version came in between. */
+static enum svc_verdict check_smoke(struct svc_task *t, struct svc_answer *a, int *rc)
 {
 	struct policy_write *w = t->data;
-	const struct policies_put *p = &w->body.policies;
-	const struct svc_policy_question *done = w->call.question;
+	struct svc_policy_question *q = w->call.question;
 
-	if (w->call.answered)
-		return done->result == SVC_POLICY_YES ? SVC_VERDICT_OK : fail_policy(done, a);
-
-	struct svc_policy_question *q = svc_policy_call_init(&w->call, SVC_ASK_SMOKE);
-
-	q->kinds = copy_map(&q->arena, &p->kinds);
-	q->lib = copy_map(&q->arena, &p->lib);
+	if (w->call.answered && w->tested_version == w->version) {
+		if (q->result != SVC_POLICY_YES)
+			return fail_policy(q, a);
+		*rc = record_read_json(&smoke_type, (struct str){ (const char *)q->json.data, q->json.len }, &t->arena,
+		                       &w->smoke, NULL, NULL);
+		return *rc ? SVC_VERDICT_FAILED : SVC_VERDICT_OK;
+	}
+	w->tested_version = w->version;
+	q = svc_policy_call_init(&w->call, w->changes.p ? SVC_ASK_SET : SVC_ASK_SMOKE);
+	if (w->changes.p) {
+		(void)policy_kind_find(t->rq.kind, &q->kind); /* validated by parse */
+		q->args = arena_str(&q->arena, w->changes);
+	} else {
+		q->kinds = copy_map(&q->arena, &w->body.policies.kinds);
+		q->lib = copy_map(&q->arena, &w->body.policies.lib);
+	}
 	return svc_policy_call_defer(t, &w->call);
 }
 
@@ -215,59 +278,29 @@ static struct cmd_policy_push push_command(const struct svc_task *t)
 
 	return (struct cmd_policy_push){
 		.version = w->version,
-		.kinds = p->kinds,
-		.lib = p->lib,
+		.kinds = w->changes.p ? w->smoke.kinds : p->kinds,
+		.lib = w->changes.p ? w->smoke.lib : p->lib,
+		.params = w->smoke.overrides,
 		.author = svc_actor(&t->rq.principal),
 		.note = p->note.p ? p->note : STR_LIT(""),
 	};
 }
 
-static enum svc_verdict push_check(struct svc_task *t, struct store_txn *txn, struct svc_answer *a, int *rc)
+static unsigned push_type(const struct policy_write *w)
 {
-	struct policy_write *w = t->data;
-	struct policies_put *p = &w->body.policies;
-	enum svc_verdict v = check_expected(t, txn, &p->kinds, &p->expected_version, a, rc);
-
-	if (v == SVC_VERDICT_OK)
-		v = number_it(t, txn, rc);
-	if (v != SVC_VERDICT_OK)
-		return v;
-	*rc = inherit_lib(t, txn);
-	if (*rc)
-		return SVC_VERDICT_FAILED;
-	v = svc_write_require_entry(t, CMD_POLICY_PUSH, a);
-	if (v == SVC_VERDICT_OK)
-		v = check_smoke(t, a);
-	if (v != SVC_VERDICT_OK)
-		return v;
-	const struct cmd_policy_push cmd = push_command(t);
-
-	return svc_write_validate(t, txn, CMD_POLICY_PUSH, &cmd, a, rc);
+	return w->smoke.gated ? CMD_POLICY_PUSH_2 : CMD_POLICY_PUSH;
 }
 
-static void push_build(struct svc_task *t, struct entry_builder *b)
+static void put_smoke(struct json_writer *w, const struct smoke *s)
 {
-	const struct cmd_policy_push cmd = push_command(t);
-
-	entry_builder_add(b, CMD_POLICY_PUSH, &cmd);
-}
-
-static void put_intent(struct json_writer *w, struct str kind, const char *op, uint64_t version)
-{
-	json_begin_object(w);
-	json_field_cstr(w, "op", op);
-	json_field_str(w, "kind", kind);
-	json_field_u64(w, "version", version);
-	json_end_object(w);
-}
-
-static void push_intents(struct svc_task *t, struct json_writer *w)
-{
-	struct policy_write *wr = t->data;
-	const struct policies_put *p = &wr->body.policies;
-
-	for (size_t i = 0; i < p->kinds.count; i++)
-		put_intent(w, p->kinds.items[i].key, "push", wr->version);
+	if (s->warnings.len > 0) {
+		json_key(w, "warnings");
+		json_put_raw(w, s->warnings);
+	}
+	if (s->params.len > 0) {
+		json_key(w, "params");
+		json_put_raw(w, s->params);
+	}
 }
 
 static void put_answer(struct svc_task *t, const struct str_map *kinds, const char *source, raft_index index,
@@ -288,9 +321,74 @@ static void put_answer(struct svc_task *t, const struct str_map *kinds, const ch
 		json_end_object(&w);
 	}
 	json_end_array(&w);
+	put_smoke(&w, &wr->smoke);
 	json_end_object(&w);
 	svc_answer_json(a, 200);
 	a->index = index;
+}
+
+static enum svc_verdict answer_unchanged(struct svc_task *t, struct store_txn *txn, struct svc_answer *a, int *rc)
+{
+	struct policy_write *w = t->data;
+
+	*rc = fsm_get_policy_number(txn, w->call.question->kind, &w->version);
+	if (*rc)
+		return SVC_VERDICT_FAILED;
+	put_answer(t, &w->smoke.kinds, "", fsm_reader_index(&t->svc->reader), a);
+	return SVC_VERDICT_UNCHANGED;
+}
+
+static enum svc_verdict push_check(struct svc_task *t, struct store_txn *txn, struct svc_answer *a, int *rc)
+{
+	struct policy_write *w = t->data;
+	struct policies_put *p = &w->body.policies;
+	enum svc_verdict v = check_expected(t, txn, &p->kinds, &p->expected_version, a, rc);
+
+	if (v == SVC_VERDICT_OK)
+		v = number_it(t, txn, rc);
+	if (v != SVC_VERDICT_OK)
+		return v;
+	*rc = inherit_lib(t, txn);
+	if (*rc)
+		return SVC_VERDICT_FAILED;
+	v = svc_write_require_entry(t, CMD_POLICY_PUSH, a);
+	if (v == SVC_VERDICT_OK)
+		v = check_smoke(t, a, rc);
+	if (v == SVC_VERDICT_OK && w->changes.p && w->smoke.kinds.count == 0)
+		return t->rq.dry_run ? v : answer_unchanged(t, txn, a, rc);
+	if (v == SVC_VERDICT_OK)
+		v = svc_write_require_entry(t, push_type(w), a);
+	if (v != SVC_VERDICT_OK)
+		return v;
+	const struct cmd_policy_push cmd = push_command(t);
+
+	return svc_write_validate(t, txn, push_type(w), &cmd, a, rc);
+}
+
+static void push_build(struct svc_task *t, struct entry_builder *b)
+{
+	const struct cmd_policy_push cmd = push_command(t);
+
+	entry_builder_add(b, push_type(t->data), &cmd);
+}
+
+static void put_intent(struct json_writer *w, struct str kind, const char *op, const struct policy_write *wr)
+{
+	json_begin_object(w);
+	json_field_cstr(w, "op", op);
+	json_field_str(w, "kind", kind);
+	json_field_u64(w, "version", wr->version);
+	put_smoke(w, &wr->smoke);
+	json_end_object(w);
+}
+
+static void push_intents(struct svc_task *t, struct json_writer *w)
+{
+	struct policy_write *wr = t->data;
+	const struct str_map kinds = push_command(t).kinds;
+
+	for (size_t i = 0; i < kinds.count; i++)
+		put_intent(w, kinds.items[i].key, "push", wr);
 }
 
 static void push_answer(struct svc_task *t, raft_index index, struct svc_answer *a)
@@ -313,6 +411,16 @@ const struct svc_write_kind svc_policy_put_kind = {
 const struct svc_write_kind svc_policies_put_kind = {
 	.state_size = sizeof(struct policy_write),
 	.parse = several_parse,
+	.check = push_check,
+	.cleanup = cleanup,
+	.build = push_build,
+	.intents = push_intents,
+	.answer = push_answer,
+};
+
+const struct svc_write_kind svc_policy_set_kind = {
+	.state_size = sizeof(struct policy_write),
+	.parse = set_parse,
 	.check = push_check,
 	.cleanup = cleanup,
 	.build = push_build,
@@ -387,7 +495,7 @@ static void return_intents(struct svc_task *t, struct json_writer *w)
 {
 	struct policy_write *wr = t->data;
 
-	put_intent(w, t->rq.kind, wr->body.rollback.version.value ? "rollback" : "delete", wr->version);
+	put_intent(w, t->rq.kind, wr->body.rollback.version.value ? "rollback" : "delete", wr);
 }
 
 static void return_answer(struct svc_task *t, raft_index index, struct svc_answer *a)

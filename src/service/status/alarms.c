@@ -50,7 +50,7 @@ static void tell_policy_faults(const struct ear *to)
 
 	for (size_t i = 0; i < count; i++) {
 		snprintf(text, sizeof(text), "the %s policy (%s) failed%s: %.400s", faults[i].kind, faults[i].source,
-		         faults[i].benched ? " and is disabled until its source changes" : "", faults[i].message);
+		         faults[i].benched ? " and is disabled until its next retry" : "", faults[i].message);
 		raise_alarm(to, SVC_ALARM_POLICY_FAULT, text, faults[i].since_ms);
 	}
 }

@@ -88,6 +88,13 @@ static void set_replication(struct svc_topic_write *w, const struct opt_i64 *rep
 	                     w->extra.replica_lag != old.replica_lag;
 }
 
+static void put_after(struct svc_task *t, struct buf *json)
+{
+	const struct svc_topic_write *w = t->data;
+
+	svc_topic_put_planned(&w->plan, json);
+}
+
 static void cleanup(struct svc_task *t)
 {
 	svc_placement_cleanup(t);
@@ -250,6 +257,7 @@ const struct svc_write_kind svc_topic_create_kind = {
 	.check = create_check,
 	.build = create_build,
 	.answer = create_answer,
+	.after = put_after,
 	.prepare = svc_placement_prepare,
 	.completed = svc_placement_completed,
 	.cleanup = cleanup,
@@ -426,6 +434,7 @@ const struct svc_write_kind svc_topic_alter_kind = {
 	.check = alter_check,
 	.build = alter_build,
 	.answer = alter_answer,
+	.after = put_after,
 	.prepare = svc_placement_prepare,
 	.completed = svc_placement_completed,
 	.cleanup = cleanup,

@@ -104,6 +104,7 @@ static const struct {
 	{ 96, "recovery finish", "evidence" },
 	{ 97, "clock step", "delta_ms" },
 	{ 98, "idempotent response", "actor key request_hash status body" },
+	{ 99, "policy push with parameters", "version kinds lib? author note? params?" },
 };
 
 static void describe(const struct record_type *t, struct buf *out)

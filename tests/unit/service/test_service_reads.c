@@ -459,7 +459,7 @@ static void test_status_shows_what_control_says(void **state)
 	                 "\"message\":\"placement.lua:3: \\\"x\\\"\",\"line\":3,\"at\":1700000009,\"count\":7,"
 	                 "\"benched\":true},{\"kind\":\"schema\"");
 	assert_holds(&a, "\"alarms\":[{\"code\":\"policy_fault\",\"message\":\"the placement policy (file) failed and "
-	                 "is disabled until its source changes: placement.lua:3: \\\"x\\\"\",\"since\":1700000000},{");
+	                 "is disabled until its next retry: placement.lua:3: \\\"x\\\"\",\"since\":1700000000},{");
 	ask(SVC_METRICS, NULL, NULL, &a);
 	assert_holds(&a, "from_control 1\n");
 	assert_holds(&a, "veena_alarm{code=\"policy_fault\"} 2\n");

@@ -1,0 +1,256 @@
+-- `veena policy init`: write a working policy, its spec, and definitions for editors and linters.
+
+local EXIT = require "veena.exit_codes"
+local client = require "veena.client"
+local files = require "veena.files"
+local json = require "veena.json"
+local spec = require "veena.spec"
+
+local POLICY = [[
+--!veena 2
+-- Keeps a topic that has a region label on the members that have the same region tag.
+
+local shipped = require "shipped.placement"
+
+---@type veena.Policy
+local policy = {
+  params = { key = "region" }, -- veena policy set placement key=zone
+  check = { tags = { region = { "eu", "us" } }, labels = { region = { "eu", "us" } } },
+
+  allowed = function(cluster, topic, _, member)
+    local key = cluster.params.key
+    local wanted = topic.labels[key]
+    if wanted and member.tags[key] ~= wanted then
+      return false, ("%s must stay in %s %s"):format(topic.name, key, wanted)
+    end
+    return true
+  end,
+
+  place = function(cluster, topic, partitions)
+    return shipped.place(cluster, topic, partitions)
+  end,
+}
+
+return policy
+]]
+
+local SPEC = [[
+local veena = require "veena.spec"
+
+describe("placement", function()
+  local cluster = veena.cluster{
+    members = { { id = "a", tags = { region = "us" } }, { id = "b", tags = { region = "eu" } } },
+    topics = { { name = "orders", partitions = 2, labels = { region = "eu" } } },
+  }
+
+  it("keeps a topic in its region", function()
+    local owners = veena.policy("placement.lua").place(cluster, "orders", { 0, 1 })
+    assert.same({ [0] = "b", [1] = "b" }, owners)
+  end)
+
+  it("uses every member for a topic without the label", function()
+    local owners = veena.policy("placement.lua", { key = "zone" }).place(cluster, "orders", { 0, 1 })
+    assert.not_equal(owners[0], owners[1])
+  end)
+end)
+]]
+
+local LUACHECK = [[
+std = "lua54"
+read_globals = { "veena" }
+not_globals = {
+  "collectgarbage", "coroutine", "debug", "dofile", "io", "load", "loadfile", "package", "warn", "string.dump",
+  "os.clock", "os.execute", "os.exit", "os.getenv", "os.remove", "os.rename", "os.setlocale", "os.tmpname",
+}
+exclude_files = { "types/" }
+files["*_spec.lua"] = { std = "+busted", read_globals = { "debug", "io", "os" } }
+]]
+
+local LUARC = [[
+{
+  "runtime.version": "Lua 5.4",
+  "runtime.builtin": { "coroutine": "disable", "debug": "disable", "io": "disable" }
+}
+]]
+
+local TYPES = [[
+---@meta
+-- The policy API, for lua-language-server. Written by `veena policy init`.
+
+---@alias veena.Setting $SETTINGS
+---@alias veena.Assignments fun(): veena.Assignment
+---@alias veena.Owners table<integer, string|string[]>
+---@alias veena.Reasons string|table<integer, string>
+
+---@class veena.Member
+---@field id string
+---@field addr string
+---@field status "alive"|"dead"
+---@field kind "broker"|"server"
+---@field draining boolean
+---@field placeable boolean
+---@field last_heartbeat integer
+---@field silent_s number
+---@field tags table<string, string?>
+---@field labels table<string, string?>
+
+---@class veena.MemberFilter
+---@field status? "alive"|"dead"
+---@field kind? "broker"|"server"
+---@field draining? boolean
+---@field placeable? boolean
+
+---@class veena.Topic
+---@field name string
+---@field id string
+---@field partitions integer
+---@field replicas integer
+---@field unclean boolean
+---@field replica_lag? integer
+---@field min_in_sync? integer
+---@field retention_ms integer
+---@field visibility_timeout_ms integer
+---@field max_in_flight_per_partition integer
+---@field max_acked_ahead_per_partition integer
+---@field created_at integer
+---@field schema_version? integer
+---@field owner? string
+---@field role? string
+---@field parent? string
+---@field children? string[]
+---@field labels table<string, string?>
+
+---@class veena.Replica
+---@field id string
+---@field in_sync boolean
+---@field coming? boolean
+---@field replaces? string
+
+---@class veena.Assignment
+---@field topic string
+---@field topic_id string
+---@field partition integer
+---@field state string
+---@field owner_id string
+---@field version integer
+---@field target_id? string
+---@field move_id? integer
+---@field pinned? boolean
+---@field leader_epoch? integer
+---@field replicas? veena.Replica[]
+
+---@class veena.Counts
+---@field owned integer
+---@field coming integer
+---@field leaving integer
+---@field leads integer
+---@field replicas integer
+
+---@class veena.Intent
+---@field topic string
+---@field partition integer
+---@field to? string
+---@field from? string
+---@field leader? string
+---@field abort? boolean
+---@field reason? string
+
+---@class veena.Request
+---@field op string
+---@field user string
+---@field topic? string
+---@field partition? integer
+---@field child? string
+---@field member? string
+---@field body table
+---@field after? veena.Topic
+---@field dry_run boolean
+
+---@class veena.Cluster
+---@field index integer
+---@field term integer
+---@field now number
+---@field leader string
+---@field leader_for_s number
+---@field params table<string, any>
+---@field has_allowed boolean
+---@field members fun(self, filter?: veena.MemberFilter): veena.Member[]
+---@field member fun(self, id: string): veena.Member?
+---@field servers fun(self): { id: string, voter: boolean, leader: boolean, alive: boolean }[]
+---@field topic fun(self, name: string): veena.Topic?
+---@field topics fun(self, prefix?: string): fun(): veena.Topic
+---@field assignment fun(self, topic: string, partition: integer): veena.Assignment?
+---@field assignments fun(self, topic: string): veena.Assignment[]
+---@field moves fun(self): veena.Assignment[]
+---@field copying fun(self): veena.Assignment[]
+---@field owned fun(self, id: string): veena.Assignments
+---@field copies fun(self, id: string): veena.Assignments
+---@field lacking fun(self, below: integer): veena.Assignments
+---@field surplus fun(self): veena.Assignments
+---@field load fun(self, id: string): integer
+---@field counts fun(self, id: string): veena.Counts
+---@field allowed fun(self, topic: string, partition: integer, member: string): boolean, string?
+---@field setting fun(self, name: veena.Setting): integer
+---@field random fun(self, n: integer): integer
+---@field log fun(self, text: string)
+
+---@class veena.Policy
+---@field params? table<string, any>
+---@field check_params? fun(params: table): boolean, string?
+---@field check? table
+---@field place? fun(cluster: veena.Cluster, topic: veena.Topic, partitions: integer[]): veena.Owners, veena.Reasons?
+---@field allowed? fun(cluster: veena.Cluster, topic: veena.Topic, p: integer, member: veena.Member): boolean, string?
+---@field plan? fun(cluster: veena.Cluster): veena.Intent[], string?
+---@field judge? fun(cluster: veena.Cluster, member: veena.Member): "dead"?, string?
+---@field finished? fun(cluster: veena.Cluster, member: veena.Member): boolean, string?
+---@field elect? fun(cluster: veena.Cluster, assignment: veena.Assignment): string?, string?
+---@field compatible? fun(old: any, new: any, topic: veena.Topic): boolean, string?
+---@field admit? fun(cluster: veena.Cluster, request: veena.Request): boolean, string?
+
+---@class veena
+---@field null lightuserdata
+---@field is_array fun(value: any): boolean
+---@field glob fun(text: string, glob: string): boolean
+---@field misuse fun(message: string)
+veena = {}
+
+-- busted, in specs
+
+---@type table<string, any>
+assert = assert
+---@type fun(name: string, body: function), fun(name: string, body: function)
+describe, it = nil, nil
+]]
+
+---@param call { args: string[], global: table }
+local function init(_, call)
+  local dir, names = call.args[1], {}
+  local types = TYPES:gsub("%$SETTINGS", '"' .. table.concat(spec.settings, '"|"') .. '"')
+  local contents = {
+    { "placement.lua", POLICY }, { "placement_spec.lua", SPEC }, { ".luacheckrc", LUACHECK }, { ".luarc.json", LUARC },
+    { "types/veena.lua", types },
+  }
+  if dir == "" then
+    client.fail(EXIT.USAGE, "policy init: DIR is empty")
+  end
+  for i, file in ipairs(contents) do
+    names[i] = dir .. "/" .. file[1]
+    if files.exists(names[i]) then
+      client.fail(EXIT.FAILED, names[i] .. " already exists, so nothing was written; choose another directory")
+    end
+  end
+  os.execute(("mkdir -p -- %s 2>/dev/null"):format(files.quoted(dir .. "/types"))) -- files.write reports a failure
+  for i, file in ipairs(contents) do
+    files.write(names[i], file[2])
+  end
+  print(call.global.json and json.encode{ files = names }
+    or ("%s\nrun its spec with `veena policy test %s`"):format(table.concat(names, "\n"), dir))
+end
+
+return {
+  name = "policy init",
+  args = { "DIR" },
+  about = "Create a policy, its spec and editor definitions",
+  example = "veena policy init my-policies",
+  run = init,
+}

@@ -204,7 +204,9 @@ paths:
       operationId: member_register
       summary: "Register a broker and start its session"
       description: "Permission: member. Any node forwards this request to the leader."
-      parameters: [{ $ref: "#/components/parameters/idempotency_key" }]
+      parameters:
+        - { $ref: "#/components/parameters/idempotency_key" }
+        - { $ref: "#/components/parameters/x_veena_session" }
       requestBody:
         content: { application/json: { schema: { $ref: "#/components/schemas/member_register" } } }
         required: true
@@ -1833,6 +1835,42 @@ paths:
         "4XX": { $ref: "#/components/responses/error" }
         "5XX": { $ref: "#/components/responses/error" }
       tags: [topics]
+  "/v1/topics/{topic}/partitions/{partition}/elect":
+    post:
+      operationId: leader_elect
+      summary: "Elect an offline partition's best replica"
+      description: "Permission: admin. Any node forwards this request to the leader."
+      parameters:
+        - { name: topic, in: path, description: "Topic name", required: true, schema: { type: string } }
+        - name: partition
+          in: path
+          description: "Partition index"
+          required: true
+          schema: { type: integer, format: int64, maximum: 2147483647, minimum: 0 }
+        - name: dry_run
+          in: query
+          description: "Validate the request and change nothing"
+          schema: { type: boolean }
+        - { $ref: "#/components/parameters/idempotency_key" }
+      requestBody:
+        content: { application/json: { schema: { $ref: "#/components/schemas/partition_elect" } } }
+        required: true
+      responses:
+        "200":
+          content:
+            application/json:
+              schema: { anyOf: [{ $ref: "#/components/schemas/assignment" }, { $ref: "#/components/schemas/dry_run" }] }
+          description: "OK, or the result of a dry run"
+          headers:
+            ETag: { $ref: "#/components/headers/ETag" }
+            Idempotency-Replayed: { $ref: "#/components/headers/Idempotency-Replayed" }
+            X-Veena-Applied: { $ref: "#/components/headers/X-Veena-Applied" }
+            X-Veena-Cluster: { $ref: "#/components/headers/X-Veena-Cluster" }
+            X-Veena-Index: { $ref: "#/components/headers/X-Veena-Index" }
+            X-Veena-Node: { $ref: "#/components/headers/X-Veena-Node" }
+        "4XX": { $ref: "#/components/responses/error" }
+        "5XX": { $ref: "#/components/responses/error" }
+      tags: [topics]
   "/v1/topics/{topic}/partitions/{partition}/leader":
     post:
       operationId: leader_set
@@ -2004,6 +2042,35 @@ paths:
           headers:
             ETag: { $ref: "#/components/headers/ETag" }
             Idempotency-Replayed: { $ref: "#/components/headers/Idempotency-Replayed" }
+            X-Veena-Applied: { $ref: "#/components/headers/X-Veena-Applied" }
+            X-Veena-Cluster: { $ref: "#/components/headers/X-Veena-Cluster" }
+            X-Veena-Index: { $ref: "#/components/headers/X-Veena-Index" }
+            X-Veena-Node: { $ref: "#/components/headers/X-Veena-Node" }
+        "4XX": { $ref: "#/components/responses/error" }
+        "5XX": { $ref: "#/components/responses/error" }
+      tags: [topics]
+  "/v1/topics/{topic}/partitions/{partition}/resign":
+    post:
+      operationId: replica_resign
+      summary: "Give up leadership and in-sync status"
+      description: "Permission: member. Any node forwards this request to the leader."
+      parameters:
+        - { name: topic, in: path, description: "Topic name", required: true, schema: { type: string } }
+        - name: partition
+          in: path
+          description: "Partition index"
+          required: true
+          schema: { type: integer, format: int64, maximum: 2147483647, minimum: 0 }
+        - { $ref: "#/components/parameters/x_veena_session" }
+      requestBody:
+        content: { application/json: { schema: { $ref: "#/components/schemas/partition_resign" } } }
+        required: true
+      responses:
+        "200":
+          content: { application/json: { schema: { $ref: "#/components/schemas/assignment" } } }
+          description: OK
+          headers:
+            ETag: { $ref: "#/components/headers/ETag" }
             X-Veena-Applied: { $ref: "#/components/headers/X-Veena-Applied" }
             X-Veena-Cluster: { $ref: "#/components/headers/X-Veena-Cluster" }
             X-Veena-Index: { $ref: "#/components/headers/X-Veena-Index" }
@@ -2688,6 +2755,7 @@ components:
         - in_clear
         - key_exhausted
         - learner_only
+        - lease_active
         - member_alive
         - member_assigned
         - member_exists
@@ -2743,6 +2811,8 @@ components:
         - source_dead
         - stale
         - stale_epoch
+        - stale_registration
+        - stale_version
         - stopped
         - storage_full
         - store_changed
@@ -2826,6 +2896,7 @@ components:
         pin: { type: boolean }
         remote: { type: string }
         remove: { type: string }
+        replicas: { type: array, items: { $ref: "#/components/schemas/replica" } }
         replicas_dropped: { type: integer, format: int64, minimum: 0 }
         to: { type: string }
         topic: { type: string }
@@ -2893,8 +2964,10 @@ components:
       type: object
       properties:
         addr: { type: string }
+        broker_status: { type: string, enum: [active, silent, stopped] }
         decommission_blocked: { type: array, items: { $ref: "#/components/schemas/reason" } }
         draining: { type: boolean }
+        features: { type: array, items: { type: string } }
         heartbeat_age_seconds: { type: integer, format: int64, minimum: 0 }
         id: { type: string }
         kind: { type: string, enum: [server, broker] }
@@ -2964,7 +3037,9 @@ components:
       type: object
       properties:
         addr: { type: string }
+        broker_status: { type: string, enum: [active, silent, stopped] }
         draining: { type: boolean }
+        features: { type: array, items: { type: string } }
         id: { type: string }
         kind: { type: string, enum: [server, broker] }
         labels: { type: object, additionalProperties: { type: string } }
@@ -2979,8 +3054,11 @@ components:
       properties:
         accept_data_loss: { type: boolean }
         addr: { type: string, description: "HOST:PORT" }
+        beside: { type: boolean }
+        features: { type: array, items: { type: string } }
         fresh: { type: boolean }
         id: { type: string, maxLength: 63, pattern: "^[A-Za-z0-9._-]*$" }
+        previous_session: { type: string, format: password }
         store_id: { type: string, description: "Identifies the broker's disk", maxLength: 64 }
         tags: { type: object, additionalProperties: { type: string }, maxProperties: 32 }
       required: [id, addr]
@@ -2991,7 +3069,9 @@ components:
         draining: { type: boolean }
         heartbeat_ms: { type: integer, format: int64, minimum: 0 }
         index: { type: integer, format: int64, minimum: 0 }
+        lease_ms: { type: integer, format: int64, minimum: 0 }
         placeable: { type: boolean }
+        revoked_index: { type: integer, format: int64, minimum: 0 }
         session: { type: string }
         status: { type: string, enum: [alive, dead] }
       required: [status, draining, placeable, session, heartbeat_ms, dead_after_ms, index]
@@ -3056,7 +3136,22 @@ components:
         index: { type: integer, format: int64, minimum: 0 }
         owner_status: { $ref: "#/components/schemas/liveness" }
       required: [exists, confirmed, index, holds, as]
+    partition_elect:
+      type: object
+      additionalProperties: false
+      properties:
+        accept_data_loss: { type: boolean }
+        topic_id: { type: string, description: "Fail unless the topic has this id" }
+      required: [topic_id]
     partition_explanation: { $ref: "#/components/schemas/topic_explanation" }
+    partition_resign:
+      type: object
+      additionalProperties: false
+      properties:
+        data_lost: { type: boolean }
+        leader_epoch: { type: integer, format: int64, minimum: 0 }
+        topic_id: { type: string, description: "Fail unless the topic has this id" }
+      required: [topic_id, leader_epoch]
     partition_stat:
       type: object
       properties:
@@ -3278,15 +3373,19 @@ components:
       properties:
         cluster_id: { type: string }
         dead_after_ms: { type: integer, format: int64, minimum: 0 }
+        features: { type: array, items: { type: string } }
         heartbeat_ms: { type: integer, format: int64, minimum: 0 }
         index: { type: integer, format: int64, minimum: 0 }
+        lease_ms: { type: integer, format: int64, minimum: 0 }
         member:
           type: object
           nullable: true
           properties:
             addr: { type: string }
+            broker_status: { type: string, enum: [active, silent, stopped] }
             decommission_blocked: { type: array, items: { $ref: "#/components/schemas/reason" } }
             draining: { type: boolean }
+            features: { type: array, items: { type: string } }
             heartbeat_age_seconds: { type: integer, format: int64, minimum: 0 }
             id: { type: string }
             kind: { type: string, enum: [server, broker] }
@@ -3313,6 +3412,8 @@ components:
             - voter
             - leader
             - heartbeat_age_seconds
+        registration: { type: integer, format: int64, minimum: 0 }
+        revoked_index: { type: integer, format: int64, minimum: 0 }
         session: { type: string }
       required: [member, cluster_id, session, heartbeat_ms, dead_after_ms, index]
     remote:
@@ -3473,9 +3574,13 @@ components:
     replica:
       type: object
       properties:
+        best: { type: boolean }
         coming: { type: boolean }
+        eligible: { type: boolean }
         id: { type: string }
         in_sync: { type: boolean }
+        lagging: { type: boolean }
+        last_epoch: { type: integer, format: int64, minimum: 0 }
         leo: { type: integer, format: int64, minimum: 0 }
         replaces: { type: string }
       required: [id, in_sync]
@@ -3484,6 +3589,7 @@ components:
       additionalProperties: false
       properties:
         high_watermark: { type: integer, format: int64, minimum: 0 }
+        in_sync: { type: boolean }
         leader_epoch: { type: integer, format: int64, minimum: 0 }
         leader_leo: { type: integer, format: int64, minimum: 0 }
         leo:
@@ -3493,8 +3599,10 @@ components:
           minimum: 0
         partition: { type: integer, format: int64 }
         replica: { type: string, maxLength: 63, pattern: "^[A-Za-z0-9._-]*$" }
+        replica_registration: { type: integer, format: int64, minimum: 0 }
         topic: { type: string }
         topic_id: { type: string, description: "Fail unless the topic has this id" }
+        version: { type: integer, format: int64, minimum: 0 }
       required: [topic, topic_id, partition, leader_epoch, replica, leo, leader_leo, high_watermark]
     replicas_fetch:
       type: object
@@ -3515,10 +3623,13 @@ components:
       properties:
         changed: { type: boolean }
         code: { type: string }
+        eligible: { type: array, items: { type: string } }
         in_sync: { type: array, items: { type: string } }
         index: { type: integer, format: int64, minimum: 0 }
         leader_epoch: { type: integer, format: int64, minimum: 0 }
+        min_in_sync: { type: integer, format: int64 }
         min_isr_leo: { type: integer, format: int64, minimum: 0 }
+        version: { type: integer, format: int64, minimum: 0 }
     report_results:
       type: object
       properties: { reports: { type: array, items: { $ref: "#/components/schemas/report_result" } } }
@@ -3619,6 +3730,7 @@ components:
         member_heartbeat_ms: { type: integer, format: int64 }
         min_voters: { type: integer, format: int64 }
         replica_lag: { type: integer, format: int64 }
+        replica_stall_s: { type: integer, format: int64 }
     settings_patch:
       type: object
       additionalProperties: false
@@ -3629,6 +3741,7 @@ components:
         member_heartbeat_ms: { type: integer, format: int64, maximum: 60000, minimum: 50, nullable: true }
         min_voters: { type: integer, format: int64, maximum: 64, minimum: 1, nullable: true }
         replica_lag: { type: integer, format: int64, maximum: 1000000000, minimum: 0, nullable: true }
+        replica_stall_s: { type: integer, format: int64, maximum: 3600, minimum: 1, nullable: true }
     snapshot:
       type: object
       properties:
@@ -3710,6 +3823,7 @@ components:
         labels: { type: object, additionalProperties: { type: string } }
         max_acked_ahead_per_partition: { type: integer, format: int64 }
         max_in_flight_per_partition: { type: integer, format: int64 }
+        min_in_sync: { type: integer, format: int64 }
         owner: { type: string }
         parent: { type: string }
         partitions: { type: integer, format: int64 }
@@ -3721,6 +3835,7 @@ components:
         unclean: { type: boolean }
         visibility_timeout_ms: { type: integer, format: int64 }
         warnings: { type: array, items: { type: string } }
+        write_without_lease: { type: boolean }
       required:
         - name
         - partitions
@@ -3749,6 +3864,12 @@ components:
           format: int64
           minimum: 0
           nullable: true
+        min_in_sync:
+          type: integer
+          description: "In-sync replicas needed to acknowledge a write"
+          format: int64
+          maximum: 16
+          minimum: 1
         partitions:
           type: integer
           description: "Can only grow; 0 leaves it unchanged"
@@ -3776,6 +3897,7 @@ components:
           minimum: 0
           nullable: true
         unclean: { type: boolean, description: "Allow an out-of-sync replica to become leader, which can lose data" }
+        write_without_lease: { type: boolean }
     topic_assignments:
       type: object
       properties: { assignments: { type: array, items: { $ref: "#/components/schemas/assignment" } } }
@@ -3800,6 +3922,12 @@ components:
           format: int64
           minimum: 0
         max_in_flight_per_partition: { type: integer, description: "0 selects the default", format: int64, minimum: 0 }
+        min_in_sync:
+          type: integer
+          description: "In-sync replicas needed to acknowledge a write"
+          format: int64
+          maximum: 16
+          minimum: 1
         owner: { type: string, description: "Ignored: the caller becomes the owner" }
         parent: { type: string, maxLength: 255, pattern: "^[A-Za-z0-9._-]*$" }
         partitions:
@@ -3823,6 +3951,7 @@ components:
         schema: { description: "A JSON Schema" }
         unclean: { type: boolean, description: "Allow an out-of-sync replica to become leader, which can lose data" }
         visibility_timeout_ms: { type: integer, description: "0 selects the default", format: int64, minimum: 0 }
+        write_without_lease: { type: boolean }
       required: [name]
     topic_detail:
       type: object
@@ -3837,6 +3966,7 @@ components:
         labels: { type: object, additionalProperties: { type: string } }
         max_acked_ahead_per_partition: { type: integer, format: int64 }
         max_in_flight_per_partition: { type: integer, format: int64 }
+        min_in_sync: { type: integer, format: int64 }
         owner: { type: string }
         parent: { type: string }
         partition_stats: { type: array, items: { $ref: "#/components/schemas/partition_stat" } }
@@ -3851,6 +3981,7 @@ components:
         unclean: { type: boolean }
         visibility_timeout_ms: { type: integer, format: int64 }
         warnings: { type: array, items: { type: string } }
+        write_without_lease: { type: boolean }
       required:
         - name
         - partitions

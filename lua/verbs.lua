@@ -382,11 +382,11 @@ local function filter_options()
   return out
 end
 
--- Copies as one cell: the leader first, those in sync with a star.
+-- Copies as one cell: the leader first, those in sync with a star, eligible ones with a plus.
 local function show_copies(copies)
   local out = {}
   for i, copy in ipairs(copies or {}) do
-    out[i] = copy.id .. (copy.in_sync and "*" or "")
+    out[i] = copy.id .. (copy.in_sync and "*" or copy.eligible and "+" or "")
   end
   return #out > 0 and table.concat(out, " ") or nil
 end
@@ -426,6 +426,28 @@ verb{
     change_of(c, call, "POST", path .. "/leader", {
       leader = id, topic_id = row.topic_id, expected_epoch = row.leader_epoch or 0, unclean = call.options.unclean,
     }, ("transferring leadership of %s to %s"):format(call.args[1], id), show_leader)
+  end,
+}
+
+verb{
+  name = "elect",
+  args = { "TOPIC/P" },
+  options = { changes.DRY_RUN },
+  about = "Elect the best live replica of an offline partition",
+  example = "veena elect orders/3 --dry-run",
+  run = function(c, call)
+    local topic, partition = changes.split_partition(call.args[1])
+    if not partition then
+      client.fail(EXIT.USAGE, "elect: name a partition, such as orders/3")
+    end
+    local path = topic_path(topic, "partitions", partition)
+    local row = c:call("GET", path)
+    if not call.options["dry-run"] then
+      confirm(call, ("Elect a leader for %s? Records that only offline replicas have are lost. Continue?")
+        :format(call.args[1]))
+    end
+    change_of(c, call, "POST", path .. "/elect", { topic_id = row.topic_id, accept_data_loss = true },
+      "electing a leader for " .. call.args[1], show_leader)
   end,
 }
 

@@ -4,12 +4,22 @@
 -- A silent leader has failover_after_s to return. Then the live in-sync replica that leads the fewest partitions takes
 -- over. Ties go to the lower id, and draining members come last.
 --
--- If no live replica is in sync, the partition waits, unless the topic is `unclean`. Even then, a replica that has
--- never been in sync is not elected: it may be empty, and the others would truncate to match it.
+-- If no live replica is in sync, an eligible one takes over. Failing that, the partition waits until the core has
+-- compared the logs.
 --
 -- A draining leader hands over immediately, but only to an in-sync replica on a member that is not draining.
 
 local failover = {}
+
+-- Candidates, from the safest to the least safe.
+local TIERS = {
+  { reason = "in sync, and leads the fewest partitions", fits = function(r) return r.in_sync and not r.lagging end },
+  { reason = "eligible: it holds every acknowledged record", fits = function(r) return r.eligible end },
+  -- A new leader overstates the high watermark, so an in-sync replica that has not reached it yet is still complete.
+  { reason = "in sync, but still catching up", fits = function(r) return r.in_sync end },
+  -- The core marks `best` on an unclean topic, or once every replica has reported its log end.
+  { reason = "unclean election of the out-of-sync replica with the best log", fits = function(r) return r.best end },
+}
 
 -- Returns the best replica that `fits` accepts and whose member has a recent heartbeat, or nil.
 local function best(cluster, assignment, fits)
@@ -34,7 +44,7 @@ local function while_it_serves(cluster, assignment, leader)
   end
   local next_leader = best(cluster, assignment, function(r)
     local m = cluster:member(r.id)
-    return r.in_sync and m and not m.draining
+    return r.in_sync and not r.lagging and m and not m.draining
   end)
   return next_leader, next_leader and leader.id .. " is draining" or "no in-sync replica is on a non-draining member"
 end
@@ -60,15 +70,10 @@ function failover.elect(cluster, assignment)
     end
     return nil, string.format("%s may come back within %d s", leader.id, wait)
   end
-  local next_leader = best(cluster, assignment, function(r) return r.in_sync end)
-  if next_leader then
-    return next_leader, "in sync, and leads the fewest partitions"
-  end
-  local topic = cluster:topic(assignment.topic)
-  if topic and topic.unclean then
-    next_leader = best(cluster, assignment, function(r) return not r.coming end)
+  for _, tier in ipairs(TIERS) do
+    local next_leader = best(cluster, assignment, tier.fits)
     if next_leader then
-      return next_leader, "unclean election of an out-of-sync replica"
+      return next_leader, tier.reason
     end
   end
   return nil, "no live replica is in sync"

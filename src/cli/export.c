@@ -179,7 +179,8 @@ static int lose_topic(struct export *x, enum store_db db, struct str key, struct
 	if (fsm_get_topic_extra(x->txn, key, &x->arena, &extra) != 0)
 		return corrupt(x, db, key, "unsupported row format", e);
 	x->losses.labels += extra.labels.count > 0;
-	x->losses.settings += extra.unclean || extra.replica_lag != 0;
+	x->losses.settings +=
+	    extra.unclean || extra.replica_lag != 0 || extra.min_in_sync != 0 || extra.write_without_lease;
 	x->losses.replicas += extra.replicas > 1;
 	return 0;
 }
@@ -308,6 +309,8 @@ static int count_losses_of(struct export *x, enum store_db db, struct err *e)
 	/* Answers kept for a repeated request: gone in minutes anyway. */
 	case STORE_X_IDEM:
 	case STORE_X_IDEM_AT:
+	/* Leases end with their sessions. */
+	case STORE_X_BROKER:
 	/* Derived. */
 	case STORE_X_META:
 	case STORE_X_CHECKSUMS:

@@ -35,6 +35,7 @@ struct control *control_new(const struct control_options *o)
 {
 	struct control *c = mem_zalloc(sizeof(*c));
 	c->shared.node = o->node;
+	c->shared.log_ends = o->log_ends;
 	memcpy(c->shared.flags, o->flags, sizeof(c->shared.flags));
 	pending_init(&c->shared.pending);
 	c->shared.decisions = decisions_new(DECISIONS_SAW_BYTES);

@@ -23,8 +23,9 @@ struct control;
 
 struct control_options {
 	struct node *node;
-	const char *policy_dir; /* NULL: only what is shipped; borrowed for the call */
-	const int64_t *flags;   /* by enum fsm_setting: the values of settings that are not patched; copied */
+	struct fsm_progress *log_ends; /* of svc_shared_log_ends; may be NULL */
+	const char *policy_dir;        /* NULL: only what is shipped; borrowed for the call */
+	const int64_t *flags;          /* by enum fsm_setting: the values of settings that are not patched; copied */
 };
 
 /* Before the threads start: registers the placer, the judge and what it says of itself (service/hooks.h), a watcher of

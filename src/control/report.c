@@ -161,6 +161,17 @@ static void put_sandbox(void *arg, struct json_writer *w)
 	json_end_object(w);
 }
 
+static int64_t silence_ms(void *arg, struct str member)
+{
+	struct control *c = arg;
+	return heartbeats_silence_ms(&c->passes.heartbeats, member);
+}
+
+static void wake_passes(void *arg)
+{
+	wake_signal(control_wake(arg, CONTROL_PASSES));
+}
+
 void report_register(struct control *c)
 {
 	svc_set_control(&(struct svc_control_hooks){
@@ -175,5 +186,7 @@ void report_register(struct control *c)
 	    .decisions = list_decisions,
 	    .decision = get_decision,
 	    .last_word = last_word,
+	    .silence_ms = silence_ms,
+	    .wake = wake_passes,
 	});
 }

@@ -18,6 +18,7 @@
 
 #include "base/log.h"
 #include "base/mem.h"
+#include "control/view/view_replicas.h"
 #include "fsm/changes/changes.h"
 #include "fsm/fsm.h"
 #include "fsm/topics/topics.h"
@@ -34,6 +35,7 @@
 void passes_init(struct passes *p, struct control *c, const char *policy_dir)
 {
 	lane_init(&p->lane, &c->shared, policy_dir);
+	pthread_mutex_init(&p->heartbeats.lock, NULL);
 	p->completions = queue_new(4 * PASS_PROPOSALS_MAX, sizeof(struct node_completion), &p->lane.wake);
 	p->questions = queue_new(REQUESTS_MAX, sizeof(struct svc_policy_question *), &p->lane.wake);
 }
@@ -48,6 +50,7 @@ void passes_fini(struct passes *p)
 	buf_fini(&p->resume);
 	buf_fini(&p->receivers);
 	liveness_reset(p);
+	pthread_mutex_destroy(&p->heartbeats.lock);
 	lane_fini(&p->lane);
 }
 
@@ -209,7 +212,8 @@ static void begin_term(struct passes *p, raft_term term, uint64_t now_ms)
 /* A paused kind stays wanted: it goes on as soon as it may. */
 static bool is_due(struct passes *p, enum policy_kind kind)
 {
-	if (!p->wanted[kind] || p->outstanding > 0 || lane_is_paused(&p->lane, kind))
+	/* The failover pass handles its own pause: it still serves controlled shutdowns. */
+	if (!p->wanted[kind] || p->outstanding > 0 || (kind != POLICY_FAILOVER && lane_is_paused(&p->lane, kind)))
 		return false;
 	/* While partitions are held, it is not known what each member stores. */
 	return (kind != POLICY_REBALANCE && kind != POLICY_DRAIN) || !recovery_holds_partitions(p);
@@ -224,7 +228,10 @@ static void run_passes(struct passes *p, uint64_t now_ms)
 		placement_sweep(p, now_ms);
 	if (now_ms >= p->next_look_ms && p->outstanding == 0) {
 		p->next_look_ms = now_ms + LOOK_MS;
+		heartbeats_publish(&p->heartbeats, &p->lane.lv, false);
 		liveness_turn(p, now_ms);
+		heartbeats_publish(&p->heartbeats, &p->lane.lv, true);
+		leases_expire(p, now_ms);
 		rebalance_check_blocked(p);
 		recovery_turn(p, now_ms);
 		trigger(p, ON_SECOND);
@@ -262,7 +269,10 @@ uint64_t passes_turn(struct passes *p, uint64_t now_ms)
 	lane_refresh(&p->lane, now_ms);
 	if (!lane_open_view(&p->lane, now_ms))
 		return now_ms + STATE_RETRY_MS;
-	liveness_publish_ages(p, now_ms);
+	if (now_ms >= p->next_look_ms || p->lane.lv.view.members->version != p->members_seen ||
+	    view_timing(&p->lane.lv.view).heartbeat_ms != p->heartbeats.timing.heartbeat_ms)
+		heartbeats_update(&p->heartbeats, &p->lane.lv, now_ms);
+	heartbeats_publish(&p->heartbeats, &p->lane.lv, true);
 	policy_try_turn(p);
 	p->trigger = "timer";
 	watch_members(p, now_ms);

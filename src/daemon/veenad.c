@@ -128,6 +128,7 @@ static int open_node(struct daemon *d, struct err *e)
 		.max_entry_type = (uint32_t)c->max_entry_type,
 		.heartbeat_ms = (uint32_t)c->heartbeat_ms,
 		.election_ms = (uint32_t)c->election_ms,
+		.dead_after_s = (uint32_t)c->dead_after_s,
 		.member_heartbeat_ms = (uint32_t)c->member_heartbeat_ms,
 		.snapshot_entries = c->snapshot_entries,
 		.snapshot_interval_s = (uint32_t)c->snapshot_interval_s,
@@ -186,7 +187,10 @@ static void open_control(struct daemon *d)
 	const struct config *c = &d->config;
 	int64_t flags[FSM_SETTING_COUNT];
 	config_settings(c, flags);
-	const struct control_options o = { .node = d->node, .policy_dir = c->policy_dir, .flags = flags };
+	const struct control_options o = { .node = d->node,
+		                           .log_ends = svc_shared_log_ends(http_server_service(d->http)),
+		                           .policy_dir = c->policy_dir,
+		                           .flags = flags };
 	d->control = control_new(&o);
 }
 

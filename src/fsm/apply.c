@@ -20,7 +20,7 @@
 
 #include "base/fault.h"
 #include "base/mem.h"
-#include "fsm/fsm_internal.h"
+#include "fsm/partitions/protocol_internal.h"
 
 #define REFUSED_LATE ERR_REFUSED
 
@@ -161,6 +161,12 @@ static bool is_placement(const struct entry_command *c)
 	return c->type == CMD_PARTITION_PLACE || c->type == CMD_REPLICAS_PLACE;
 }
 
+/* These commands always end in place_store, so a run of them writes its topic and member rows only once. */
+static bool is_replica_update(const struct entry_command *c)
+{
+	return c->type == CMD_LEADER_ELECT || c->type == CMD_REPLICA_REPORT;
+}
+
 static int run_commands(struct apply *a, const struct entry_view *view, uint32_t *position)
 {
 	alignas(16) uint8_t payload[COMMAND_PAYLOAD_SIZE];
@@ -171,7 +177,8 @@ static int run_commands(struct apply *a, const struct entry_view *view, uint32_t
 		c = next;
 		more = entry_next(view, &at, &next);
 		a->next_places = more && is_placement(&next);
-		a->places_follow = a->next_places && is_placement(&c);
+		a->places_follow =
+		    (a->next_places && is_placement(&c)) || (more && next.type == c.type && is_replica_update(&c));
 		*position = i;
 		struct err why;
 		int rc = entry_command_read(&c, a->arena, payload, &why);
@@ -248,8 +255,10 @@ static int apply_conf(struct apply *a, const struct entry *entry)
 	rc = fsm_save_conf(a->txn, entry->index, entry->data, entry->len);
 	if (rc == 0) {
 		fsm_touch(a, FSM_DOMAIN_SERVERS);
-		if (raft_conf_decode(entry->data, entry->len, &now, NULL) == 0)
+		if (raft_conf_decode(entry->data, entry->len, &now, NULL) == 0) {
 			notes_servers(a, &before, &now);
+			return brokers_on_conf_change(a, &before, &now);
+		}
 	}
 	if (rc == ERR_CORRUPT)
 		return err_set(&a->err, rc, "entry %" PRIu64 ": a configuration of %" PRIu32 " bytes", entry->index,

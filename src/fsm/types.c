@@ -2,7 +2,7 @@
  *
  * A known type without a function is refused as "unsupported": this release carries it in its model, and nothing in it
  * proposes it. A row, once there, never changes its meaning: the log holds it. */
-#include "fsm/fsm_internal.h"
+#include "fsm/partitions/protocol_internal.h"
 #include "fsm/recovery/recovery_internal.h"
 
 static fsm_command_fn *const commands[COMMAND_MAX + 1] = {
@@ -75,6 +75,14 @@ static fsm_command_fn *const commands[COMMAND_MAX + 1] = {
 	[CMD_RECOVERY_TOPIC] = fsm_recovery_topic,
 	[CMD_RECOVERY_RESUME] = fsm_recovery_resume,
 	[CMD_RECOVERY_FINISH] = fsm_recovery_finish,
+	[CMD_BROKER_REGISTER] = fsm_broker_register,
+	[CMD_BROKER_HEARTBEAT] = fsm_broker_heartbeat,
+	[CMD_BROKER_TIMEOUT] = fsm_broker_timeout,
+	[CMD_BROKER_STOP] = fsm_broker_stop,
+	[CMD_LEADER_ELECT] = fsm_leader_elect,
+	[CMD_REPLICA_REPORT] = fsm_replica_report,
+	[CMD_REPLICA_RESIGN] = fsm_replica_resign,
+	[CMD_TOPIC_DURABILITY] = fsm_topic_durability,
 };
 
 fsm_command_fn *fsm_command_of(unsigned type)

@@ -83,6 +83,11 @@ int http_server_new(const struct http_options *o, struct http_server **out, stru
 	return 0;
 }
 
+struct svc_shared *http_server_service(struct http_server *s)
+{
+	return s->shared;
+}
+
 void http_server_free(struct http_server *s)
 {
 	if (!s)

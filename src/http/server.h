@@ -58,6 +58,7 @@ struct http_options {
 size_t http_default_connections(void); /* 16384, or what the descriptor limit leaves after HTTP_RESERVED_FDS */
 
 MUST_CHECK int http_server_new(const struct http_options *o, struct http_server **out, struct err *e);
+struct svc_shared *http_server_service(struct http_server *s);
 void http_server_free(struct http_server *s); /* after all http_thread_free; accepts NULL */
 
 /* Puts its watchers into `loop`, which the caller then runs on the thread's own stack: ev_run returns once a stop has

@@ -20,6 +20,8 @@ static const struct field topic_create_fields[] = {
 	FIELD(STR, topic_create, owner, "owner", OPTIONAL),
 	FIELD(OPT_I64, topic_create, replicas, "replicas", 0),
 	FIELD(OPT_BOOL, topic_create, unclean, "unclean", 0),
+	FIELD(OPT_I64, topic_create, min_in_sync, "min_in_sync", 0),
+	FIELD(OPT_BOOL, topic_create, write_without_lease, "write_without_lease", 0),
 	FIELD(OPT_I64, topic_create, replica_lag, "replica_lag", 0),
 	FIELD(STR_MAP, topic_create, labels, "labels", OPTIONAL),
 };
@@ -34,6 +36,8 @@ static const struct field topic_alter_fields[] = {
 	FIELD(OPT_I64, topic_alter, schema_base_version, "schema_base_version", NULLABLE),
 	FIELD(OPT_I64, topic_alter, replicas, "replicas", 0),
 	FIELD(OPT_BOOL, topic_alter, unclean, "unclean", 0),
+	FIELD(OPT_I64, topic_alter, min_in_sync, "min_in_sync", 0),
+	FIELD(OPT_BOOL, topic_alter, write_without_lease, "write_without_lease", 0),
 	FIELD(OPT_I64, topic_alter, replica_lag, "replica_lag", NULLABLE),
 	FIELD(STR_MAP, topic_alter, labels, "labels", OPTIONAL | FIELD_NULL_VALUES),
 };
@@ -110,6 +114,9 @@ static const struct field member_register_fields[] = {
 	FIELD(STR, member_register, store_id, "store_id", OPTIONAL),
 	FIELD(OPT_BOOL, member_register, fresh, "fresh", 0),
 	FIELD(OPT_BOOL, member_register, accept_data_loss, "accept_data_loss", 0),
+	FIELD(STR_LIST, member_register, features, "features", OPTIONAL),
+	FIELD(STR, member_register, previous_session, "previous_session", OPTIONAL | SECRET),
+	FIELD(OPT_BOOL, member_register, beside, "beside", 0),
 };
 const struct record_type member_register_type = RECORD_TYPE("member register", member_register, member_register_fields);
 
@@ -181,6 +188,9 @@ static const struct field replica_report_fields[] = {
 	FIELD(OPT_U64, replica_report, leo, "leo", REQUIRED),
 	FIELD(OPT_U64, replica_report, leader_leo, "leader_leo", REQUIRED),
 	FIELD(OPT_U64, replica_report, high_watermark, "high_watermark", REQUIRED),
+	FIELD(OPT_U64, replica_report, version, "version", 0),
+	FIELD(OPT_U64, replica_report, replica_registration, "replica_registration", 0),
+	FIELD(OPT_BOOL, replica_report, in_sync, "in_sync", 0),
 };
 const struct record_type replica_report_type = RECORD_TYPE("report", replica_report, replica_report_fields);
 
@@ -202,6 +212,7 @@ static const struct field settings_patch_fields[] = {
 	FIELD(OPT_I64, settings_patch, failover_after_s, "failover_after_s", FIELD_NULLABLE),
 	FIELD(OPT_I64, settings_patch, member_heartbeat_ms, "member_heartbeat_ms", FIELD_NULLABLE),
 	FIELD(OPT_I64, settings_patch, min_voters, "min_voters", FIELD_NULLABLE),
+	FIELD(OPT_I64, settings_patch, replica_stall_s, "replica_stall_s", FIELD_NULLABLE),
 	FIELD(OPT_I64, settings_patch, replica_lag, "replica_lag", FIELD_NULLABLE),
 };
 const struct record_type settings_patch_type = RECORD_TYPE("settings", settings_patch, settings_patch_fields);

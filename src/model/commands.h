@@ -13,6 +13,7 @@
 #include <stdint.h>
 
 #include "codec/field.h"
+#include "model/protocol.h"
 #include "model/records.h"
 #include "model/recovery.h"
 
@@ -89,7 +90,15 @@
 	X(RECOVERY_FINISH, 96, "recovery finish", cmd_recovery_finish, cmd_recovery_finish_type)                       \
 	X(CLOCK_STEP, 97, "clock step", cmd_clock_step, cmd_clock_step_type)                                           \
 	X(IDEM_RESPONSE, 98, "idempotent response", cmd_idem_response, cmd_idem_response_type)                         \
-	X(POLICY_PUSH_2, 99, "policy push with parameters", cmd_policy_push, cmd_policy_push_2_type)
+	X(POLICY_PUSH_2, 99, "policy push with parameters", cmd_policy_push, cmd_policy_push_2_type)                   \
+	X(BROKER_REGISTER, 100, "broker register", cmd_broker_register, cmd_broker_register_type)                      \
+	X(BROKER_HEARTBEAT, 101, "broker heartbeat", cmd_broker_heartbeat, cmd_broker_heartbeat_type)                  \
+	X(BROKER_TIMEOUT, 102, "broker timeout", cmd_broker_timeout, cmd_broker_timeout_type)                          \
+	X(BROKER_STOP, 103, "broker stop", cmd_name, cmd_member_name_type)                                             \
+	X(LEADER_ELECT, 104, "leader elect", cmd_leader_elect, cmd_leader_elect_type)                                  \
+	X(REPLICA_REPORT, 105, "replica report", cmd_replica_report, cmd_replica_report_type)                          \
+	X(REPLICA_RESIGN, 106, "replica resign", cmd_replica_resign, cmd_replica_resign_type)                          \
+	X(TOPIC_DURABILITY, 107, "topic durability", cmd_topic_durability, cmd_topic_durability_type)
 
 enum command_type {
 #define COMMAND_ENUM(name, number, text, tag, type) CMD_##name = (number),
@@ -98,7 +107,7 @@ enum command_type {
 };
 
 #define COMMAND_NARAD_MAX 37
-#define COMMAND_MAX 99 /* newest type this release applies: what a server reports as entry_types */
+#define COMMAND_MAX 107 /* newest type this release applies: what a server reports as entry_types */
 
 struct command_info {
 	unsigned type;                     /* enum command_type */

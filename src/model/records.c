@@ -153,6 +153,8 @@ static const struct field topic_extra_fields[] = {
 	FIELD(I64, topic_extra, replicas, "replicas", 0),
 	FIELD(BOOL, topic_extra, unclean, "unclean", 0),
 	FIELD(I64, topic_extra, replica_lag, "replica_lag", OMIT),
+	FIELD(I64, topic_extra, min_in_sync, "min_in_sync", OMIT),
+	FIELD(BOOL, topic_extra, write_without_lease, "write_without_lease", OMIT),
 	FIELD(STR_MAP, topic_extra, labels, "labels", 0),
 };
 const struct record_type topic_extra_type = RECORD_TYPE("topic extra", topic_extra, topic_extra_fields);

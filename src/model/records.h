@@ -191,8 +191,15 @@ struct topic_extra {
 	bool unclean;        /* a copy that is not in sync may lead when no other can */
 	int64_t replica_lag; /* entries a copy may lack and be in sync; 0 = the cluster's setting */
 	struct str_map labels;
+	int64_t min_in_sync;      /* 0 reads as 1; use topic_min_in_sync */
+	bool write_without_lease; /* leaders may keep writing when they cannot reach the controller */
 };
 #define TOPIC_EXTRA_DEFAULT ((struct topic_extra){ .replicas = 1 })
+
+static inline int64_t topic_min_in_sync(const struct topic_extra *x)
+{
+	return x->min_in_sync > 1 ? x->min_in_sync : 1;
+}
 
 extern const struct record_type topic_extra_type;
 extern const struct record_type remote_link_type, topic_type, assignment_type, member_type, removed_member_type;
@@ -224,6 +231,8 @@ struct topic_create {
 	struct str owner; /* accepted and not used: the caller is the owner */
 	struct opt_i64 replicas;
 	struct opt_bool unclean;
+	struct opt_i64 min_in_sync;
+	struct opt_bool write_without_lease;
 	struct opt_i64 replica_lag;
 	struct str_map labels;
 };
@@ -237,6 +246,8 @@ struct topic_alter {
 	struct opt_i64 schema_base_version;
 	struct opt_i64 replicas;
 	struct opt_bool unclean;
+	struct opt_i64 min_in_sync;
+	struct opt_bool write_without_lease;
 	struct opt_i64 replica_lag; /* null: the cluster's setting */
 	struct str_map labels;      /* those named change; a null value removes */
 };
@@ -302,6 +313,9 @@ struct member_register {
 	struct str addr;
 	struct str_map tags;
 	struct str store_id;
+	struct str_list features;    /* see enum broker_feature */
+	struct str previous_session; /* proof of a clean stop */
+	struct opt_bool beside;      /* the id is a server's */
 	struct opt_bool fresh;
 	struct opt_bool accept_data_loss;
 };
@@ -359,15 +373,18 @@ struct replicas_set {
 };
 
 /* What a partition's leader says of one copy. Offsets are those behind the last record: a log of n records from 0 on
- * has the end n. All are required. */
+ * has the end n. */
 struct replica_report {
 	struct str topic, topic_id;
 	struct opt_i64 partition;
 	struct opt_u64 leader_epoch;
 	struct str replica;
-	struct opt_u64 leo;            /* up to which the copy has everything, durably */
-	struct opt_u64 leader_leo;     /* the end of the leader's log */
-	struct opt_u64 high_watermark; /* up to which the leader has acknowledged, or may have */
+	struct opt_u64 leo;                  /* up to which the copy has everything, durably */
+	struct opt_u64 leader_leo;           /* the end of the leader's log */
+	struct opt_u64 high_watermark;       /* up to which the leader has acknowledged, or may have */
+	struct opt_u64 version;              /* optional: of the assignment that the report is based on */
+	struct opt_u64 replica_registration; /* optional: of the process that fetched up to `leo` */
+	struct opt_bool in_sync;             /* optional: false asks for the replica's removal */
 };
 
 struct replicas_fetch {
@@ -383,7 +400,8 @@ struct server_set {
 
 /* Those named change; null removes. */
 struct settings_patch {
-	struct opt_i64 max_moves, dead_after_s, failover_after_s, member_heartbeat_ms, min_voters, replica_lag;
+	struct opt_i64 max_moves, dead_after_s, failover_after_s, member_heartbeat_ms, min_voters, replica_lag,
+	    replica_stall_s;
 };
 
 struct leader_transfer {

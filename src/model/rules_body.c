@@ -124,10 +124,12 @@ int rules_check_topic_alter(const struct topic_alter *b, struct record_fault *f,
 	const bool more_partitions = b->partitions.set && b->partitions.value != 0;
 	if (!more_partitions && !b->retention_ms.set && !b->max_in_flight_per_partition.set &&
 	    !b->max_acked_ahead_per_partition.set && b->schema.len == 0 && !b->labels.items && !b->replicas.set &&
-	    !b->unclean.set && !b->replica_lag.set && !b->replica_lag.null)
+	    !b->unclean.set && !b->replica_lag.set && !b->replica_lag.null && !b->min_in_sync.set &&
+	    !b->write_without_lease.set)
 		return rules_refuse(f, e, "",
 		                    "nothing to change: give retention_ms, max_in_flight_per_partition, "
-		                    "max_acked_ahead_per_partition, partitions, schema, replicas, unclean, replica_lag "
+		                    "max_acked_ahead_per_partition, partitions, schema, replicas, unclean, "
+		                    "min_in_sync, write_without_lease, replica_lag "
 		                    "or labels");
 	int rc;
 	if (b->partitions.value < 0 || b->partitions.value > TOPIC_PARTITIONS_MAX)
@@ -247,6 +249,9 @@ int rules_check_member_register(const struct member_register *b, struct record_f
 		return rules_refuse(f, e, "addr", "must be host:port or [ipv6]:port with a port from 1 to 65535");
 	if (b->store_id.p && !rule_idem_key(b->store_id))
 		return rules_refuse(f, e, "store_id", "must be 1 to %d printable ASCII characters", IDEM_KEY_MAX);
+	if (b->previous_session.len && !rule_incarnation(b->previous_session))
+		return rules_refuse(f, e, "previous_session",
+		                    "must be the session that an earlier registration returned");
 	return rules_check_labels(&b->tags, "tags", f, e);
 }
 

@@ -50,6 +50,7 @@ struct node_options {
 	const char *build;       /* version text for the member record */
 	uint32_t max_entry_type; /* newest entry type this node claims to know */
 	uint32_t heartbeat_ms, election_ms;
+	uint32_t dead_after_s;        /* limits the heartbeat interval; 0 = the default */
 	uint32_t member_heartbeat_ms; /* own member record, default 5000; every 250 until the first success */
 	uint64_t snapshot_entries;    /* take one after so many entries, default 8192 */
 	uint32_t snapshot_interval_s; /* look every so often, default 120 */

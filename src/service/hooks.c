@@ -9,6 +9,18 @@ void svc_set_control(const struct svc_control_hooks *hooks)
 	control = hooks ? *hooks : (struct svc_control_hooks){ 0 };
 }
 
+int64_t svc_control_silence_ms(struct str member)
+{
+	return control.silence_ms ? control.silence_ms(control.arg, member) : -1;
+}
+
+bool svc_control_wake(void)
+{
+	if (control.wake)
+		control.wake(control.arg);
+	return control.wake != NULL;
+}
+
 size_t svc_control_faults(struct svc_policy_fault out[SVC_POLICY_FAULTS_MAX])
 {
 	return control.faults ? control.faults(control.arg, out) : 0;

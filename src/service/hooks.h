@@ -220,10 +220,15 @@ struct svc_control_hooks {
 	/* What became of owners that the placer named: in an entry that was applied (at `index`), refused, or lost. */
 	void (*placed)(void *arg, uint64_t decision, enum svc_intent_outcome outcome, size_t count, const char *code,
 	               raft_index index);
+	int64_t (*silence_ms)(void *arg, struct str member);
+	void (*wake)(void *arg);
 };
 void svc_set_control(const struct svc_control_hooks *hooks); /* copied; NULL: there is no control plane */
 
 /* Without a control plane: nothing. */
+/* How long this Raft leader has not heard the member's broker, to within a second. -1: unknown. */
+int64_t svc_control_silence_ms(struct str member);
+bool svc_control_wake(void); /* Run the controllers now. False: there are none. */
 size_t svc_control_faults(struct svc_policy_fault out[SVC_POLICY_FAULTS_MAX]);
 const char *svc_control_own_text(enum policy_kind kind, struct buf *out);
 bool svc_control_has_file(enum policy_kind kind);

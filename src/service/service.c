@@ -5,9 +5,9 @@
 
 #include "base/clock.h"
 #include "base/mem.h"
+#include "fsm/partitions/progress.h"
 #include "service/auth/auth.h"
 #include "service/idem.h"
-#include "service/partitions/log_ends.h"
 #include "service/partitions/moves.h"
 #include "service/reads.h"
 #include "service/remotes/remotes.h"
@@ -32,7 +32,7 @@ struct svc_shared *svc_shared_new(const struct svc_shared_options *o)
 	sh->remote_rules = o->remotes;
 	sh->remote_limiter = svc_remote_limiter_new();
 	sh->progress = svc_progress_new();
-	sh->leos = svc_log_ends_new();
+	sh->leos = fsm_progress_new();
 	sh->idem = svc_idem_new();
 	sh->pool = o->pool;
 	bcrypt_queue_init(&sh->bcrypt, o->pool);
@@ -41,13 +41,18 @@ struct svc_shared *svc_shared_new(const struct svc_shared_options *o)
 	return sh;
 }
 
+struct fsm_progress *svc_shared_log_ends(struct svc_shared *sh)
+{
+	return sh->leos;
+}
+
 void svc_shared_free(struct svc_shared *sh)
 {
 	if (!sh)
 		return;
 	auth_free(sh->auth);
 	svc_idem_free(sh->idem);
-	svc_log_ends_free(sh->leos);
+	fsm_progress_free(sh->leos);
 	svc_progress_free(sh->progress);
 	svc_remote_limiter_free(sh->remote_limiter);
 	bcrypt_queue_fini(&sh->bcrypt);

@@ -59,7 +59,7 @@ struct svc_shared {
 	struct svc_remote_rules remote_rules;
 	struct remote_limiter *remote_limiter; /* remotes_guard.c */
 	struct svc_progress *progress;         /* moves.c */
-	struct svc_log_ends *leos;             /* log_ends.h */
+	struct fsm_progress *leos;             /* progress.h */
 };
 
 enum svc_task_state {

@@ -145,7 +145,7 @@ static bool has_room(struct svc_task *t)
 	const struct node_room *disk = &svc_node_status(t->svc, NULL)->room;
 	struct store_space space;
 
-	if (disk->low && !t->write->kind->uses_reserve) {
+	if (disk->low && !t->write->uses_reserve) {
 		write_fail_full(t,
 		                "the disk of the leader %s has %" PRIu64 " bytes free and %" PRIu64
 		                " reusable, below the reserve of %" PRIu64 "; delete topics or free disk space",
@@ -154,7 +154,7 @@ static bool has_room(struct svc_task *t)
 		return false;
 	}
 	store_get_space(fsm_store(t->svc->shared->fsm), &space);
-	uint64_t limit = space.limit_bytes + (t->write->kind->uses_reserve ? space.reserve_bytes : 0);
+	uint64_t limit = space.limit_bytes + (t->write->uses_reserve ? space.reserve_bytes : 0);
 
 	if (space.used_bytes < limit)
 		return true;
@@ -360,6 +360,8 @@ static void on_proposed(struct svc_task *t, enum svc_wake why)
 	svc_write_end_stage(t, SVC_STAGE_COMMIT);
 	if (t->write->kind->completed && t->write->kind->completed(t))
 		svc_write_check(t);
+	else if (code == 0 && t->write->kind->applied)
+		t->write->kind->applied(t);
 	else if (code == 0)
 		answer_applied(t);
 	else if (code > 0)
@@ -433,6 +435,7 @@ void svc_write_start(struct svc_task *t)
 	t->write = arena_zalloc(&t->arena, sizeof(*t->write));
 	t->write->kind = svc_ops[t->rq.op].write;
 	t->data = arena_zalloc(&t->arena, t->write->kind->state_size);
+	t->write->uses_reserve = t->write->kind->uses_reserve;
 	t->cleanup = cleanup;
 	if (svc_node_status(s, NULL)->stopped[0] != '\0') {
 		write_fail_stopped(t);

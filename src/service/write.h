@@ -51,6 +51,7 @@ struct svc_write_kind {
 	void (*after)(struct svc_task *t, struct buf *json);        /* the record as planned, for admission */
 	svc_task_fn *prepare;                  /* may wait; ends with svc_write_propose or svc_write_answer */
 	bool (*completed)(struct svc_task *t); /* sees the proposal's t->completion; true: check again */
+	svc_task_fn *applied;                  /* runs in place of `answer` and may wait; ends with svc_write_answer */
 	void (*ended)(struct svc_task *t, const struct svc_answer *a); /* sees every response */
 	svc_task_fn *cleanup;                                          /* frees what t->data holds outside the arena */
 };
@@ -69,6 +70,7 @@ struct svc_write {
 	raft_index confirmed;        /* a read index obtained after the request arrived */
 	bool is_confirmed;
 	unsigned changed_tries;
+	bool uses_reserve; /* starts as the kind's; `check` may change it */
 	svc_task_fn *deferred;
 	struct svc_policy_call admission, allowed, *pending_call;
 	bool idem_entered; /* the write runs under an Idempotency-Key */

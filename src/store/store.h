@@ -57,7 +57,8 @@
 	X(X_CHECKSUMS, "x_checksums")                                                                                  \
 	X(X_RECOVERY, "x_recovery")                                                                                    \
 	X(X_HELD, "x_held")                                                                                            \
-	X(X_INVENTORY, "x_inventory")
+	X(X_INVENTORY, "x_inventory")                                                                                  \
+	X(X_BROKER, "x_broker")
 
 enum store_db {
 #define STORE_DB_ENUM(id, name) STORE_##id,

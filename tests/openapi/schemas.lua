@@ -14,7 +14,8 @@ return {
 		member? would_decommission?:bool voter?:bool owned_partitions?:uint inbound_moves?:uint]],
 	intent = [[op topic? child? partition?:uint partitions?:uint children_detached?:string[] from? to? pin?:bool
 		unclean?:bool add? remove? id? cluster_addr? voter?:bool kind? version?:uint user?
-		topics_without_owner?:string[] remote? links?:string[] warnings?:string[] params?:any{} +loss]],
+		topics_without_owner?:string[] remote? links?:string[] warnings?:string[] params?:any{}
+		replicas?:replica[] +loss]],
 
 	-- Topics, schemas and children
 	topic = "@topic @topic_extra warnings?:string[]",
@@ -35,11 +36,12 @@ return {
 	partition_state = "(placed,unplaced,moving,leaderless,owner_dead)",
 	assignment = [[topic topic_id partition:uint state:partition_state owner_id target_id? move_id?:uint pinned?:bool
 		version:uint leader_epoch?:uint replicas?:replica[] ]],
-	replica = "id in_sync:bool coming?:bool replaces? leo?:uint",
+	replica = "id in_sync:bool coming?:bool replaces? leo?:uint eligible?:bool lagging?:bool best?:bool last_epoch?:uint",
 	topic_assignments = "assignments:assignment[]",
 	assignment_list = "assignments:assignment[] next_page_token",
 	report_results = "reports:report_result[]",
-	report_result = "code? leader_epoch?:uint in_sync?:string[] changed?:bool min_isr_leo?:uint index?:uint",
+	report_result = [[code? leader_epoch?:uint in_sync?:string[] changed?:bool min_isr_leo?:uint index?:uint
+		eligible?:string[] version?:uint min_in_sync?:int]],
 	move = [[topic topic_id partition:uint move_id:uint from to from_status to_status blocked? way_out? pinned?:bool
 		progress?:copy_progress]],
 	copy_progress = "phase:(copying,frozen) copied_bytes:uint total_bytes:uint at:uint",
@@ -50,12 +52,12 @@ return {
 
 	-- Members
 	member_record = [[id addr status:(alive,dead) draining:bool kind:(server,broker) placeable:bool tags:string{}
-		labels:string{} store_id?]],
+		labels:string{} store_id? features?:string[] broker_status?:(active,silent,stopped)]],
 	member = [[+member_record owned_partitions:uint outbound_moves:uint voter:bool leader:bool
 		heartbeat_age_seconds:uint decommission_blocked?:reason[] ]],
 	member_list = "members:member[]",
-	session = "session heartbeat_ms:uint dead_after_ms:uint index:uint",
-	registration = "member:member~ cluster_id +session",
+	session = "session heartbeat_ms:uint dead_after_ms:uint lease_ms?:uint revoked_index?:uint index:uint",
+	registration = "member:member~ cluster_id registration?:uint features?:string[] +session",
 	member_state = "status:(alive,dead) draining:bool placeable:bool +session",
 	loss = "unplaced?:uint moves_ended?:uint leaders_lost?:uint replicas_dropped?:uint",
 	lost_member = "id +loss index:uint",

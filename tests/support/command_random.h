@@ -360,6 +360,9 @@ static inline void dice_fill(struct command_dice *d, const struct record_type *t
 {
 	for (size_t i = 0; i < t->count; i++)
 		dice_fill_field(d, t, &t->fields[i], (char *)out + t->fields[i].offset);
+	if (strcmp(t->name, "partition version") == 0 && dice_roll(d, 8))
+		*(struct partition_version *)out =
+		    (struct partition_version){ d->topic, d->id, d->partition, d->owner.version };
 }
 
 /* ---- one command ---- */

@@ -112,6 +112,7 @@ static int load(const struct cluster_view *v, struct arena *a, struct plan_inten
 	in->owner = arena_str(a, o.owner);
 	in->target = arena_str(a, o.target);
 	in->move_id = o.move_id;
+	in->version = o.version;
 	in->replicated = t.replicated;
 	if (t.replicated && in->abort)
 		*why = "replicated";

@@ -25,7 +25,7 @@ struct plan_intent {
 	/* filled by plan_validate */
 	const char *refused; /* stable word; NULL: to be proposed */
 	struct str topic_id, owner, target;
-	raft_index move_id;
+	raft_index move_id, version;
 	bool replicated;
 	uint64_t epoch; /* of its leader */
 };

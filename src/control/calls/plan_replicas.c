@@ -5,6 +5,7 @@
  * partition, and no more partitions than max_moves are moving or copying. */
 #include "control/calls/place.h"
 #include "control/calls/plan.h"
+#include "control/view/view_replicas.h"
 
 /* It lives by its record, and so it does until it is marked dead: before that only silence tells. */
 static bool is_silent(const struct cluster_view *v, struct str id)
@@ -22,8 +23,12 @@ static const char *judge_leader(const struct cluster_view *v, const struct plan_
                                 const struct fsm_replicas *set)
 {
 	const struct fsm_replica *r = fsm_replicas_find(set, in->leader);
-	if (!r || !r->in_sync)
+	struct fsm_partition p;
+	if (!r || !r->in_sync || view_get_partition(v, in->topic, (uint32_t)in->partition, &p) != 0 ||
+	    p.set.items[r - set->items].lagging)
 		return "not_in_sync";
+	if (!view_member_is_responsive(v, p.leader) && fsm_find_blocking_lease(v->members, &p, true))
+		return "lease_active";
 	return str_eq(in->leader, in->owner) ? "already_owner" : refuse_member(v, in->leader);
 }
 

@@ -27,7 +27,7 @@ void rebalance_check_blocked(struct passes *p);          /* counts blocked moves
 void recovery_turn(struct passes *p, uint64_t now_ms);   /* resumes held partitions */
 bool recovery_holds_partitions(const struct passes *p);
 void liveness_turn(struct passes *p, uint64_t now_ms);
-void liveness_publish_ages(struct passes *p, uint64_t now_ms); /* adds heartbeat ages to the lane's view */
+void leases_expire(struct passes *p, uint64_t now_ms);
 void liveness_reset(struct passes *p);
 
 #define ADMISSIONS_MAX 4096 /* waiting at once */

@@ -1,9 +1,8 @@
-/* New leaders for partitions whose leader is gone: dead, silent for too long, draining, or nobody since then.
+/* Elect leaders for partitions whose leader is dead, silent, stopped, draining or missing.
  *
- * The policy chooses among the copies; what it says is held to what may be: a member that lives and has a copy in sync,
- * or, where the topic is `unclean`, a copy that was in sync once. A dead leader without such a copy leads no more: the
- * partition waits for one of those that were in sync. The changes of one look go in one entry, so a member that led a
- * thousand partitions costs as many syncs as one that led a few; an entry that is refused is planned anew. */
+ * The failover policy chooses; this file checks that the choice is safe and that the old lease has run out. A leader
+ * that is gone and has no successor is removed, which asks the replicas to report their log ends. The changes of one
+ * pass share an entry, and are planned again if it is refused. */
 #include <lauxlib.h>
 #include <stdio.h>
 #include <string.h>
@@ -12,8 +11,10 @@
 #include "base/log.h"
 #include "control/controllers/controllers.h"
 #include "control/sandbox/lua_value.h"
+#include "control/view/view_replicas.h"
 #include "fsm/members/members.h"
 #include "fsm/partitions/assignments.h"
+#include "fsm/recovery/recovery.h"
 #include "fsm/topics/topics.h"
 #include "model/commands.h"
 
@@ -21,13 +22,7 @@
 #define ENTRY_BYTES (1u << 20) /* of leader changes in one entry; what is more goes into the next */
 
 struct election {
-	struct fsm_topic topic;
-	struct str name, topic_id, owner; /* in the lane's arena, as the texts of the set */
-	uint32_t partition;
-	struct fsm_replicas set;
-	bool owner_dead;   /* by its record */
-	bool owner_serves; /* it lives and was heard: nothing may be given up in its place */
-	bool unclean;      /* the topic allows it */
+	struct fsm_partition partition;
 	struct str leader; /* the policy's word; "" = it waits */
 	struct str reason;
 };
@@ -70,7 +65,7 @@ static LUA_JUMPS int run_elect(lua_State *L)
 		struct election *e = &run->items[i];
 		lua_pushvalue(L, fn);
 		lua_pushvalue(L, fn + 1);
-		cluster_view_push_assignment(L, run->view, e->name, e->partition);
+		cluster_view_push_assignment(L, run->view, e->partition.at.topic, (uint32_t)e->partition.at.partition);
 		lua_call(L, 2, 2);
 		if (lua_type(L, -2) != LUA_TSTRING && lua_type(L, -2) != LUA_TNIL)
 			luaL_error(L, "elect: returned a %s; expected a member id or nil", luaL_typename(L, -2));
@@ -84,81 +79,51 @@ static LUA_JUMPS int run_elect(lua_State *L)
 
 /* ---- which partitions ---- */
 
-static double failover_after_s(const struct passes *p)
-{
-	return (double)p->lane.lv.view.settings[FSM_SETTING_FAILOVER_AFTER_S];
-}
-
-/* It was heard a moment ago. */
-static bool is_heard(const struct passes *p, struct str id)
-{
-	return cluster_view_watched_silence(&p->lane.lv.view, id) < failover_after_s(p);
-}
-
-/* Loads a replicated partition that `member` leads, or ("") nobody does. False: it is none of them. */
+/* False: the partition is not replicated, or recovery from a backup holds it. */
 static bool load(struct passes *p, const struct fsm_place *at, struct election *out)
 {
 	struct lane_view *lv = &p->lane.lv;
-	struct topic_extra extra;
-	struct fsm_owner o;
-	*out = (struct election){ .name = arena_str(&lv->arena, at->topic), .partition = at->partition };
-	if (fsm_get_topic(lv->view.txn, out->name, &out->topic) != 0 || !out->topic.replicated ||
-	    out->partition >= out->topic.partition_count ||
-	    fsm_get_replicas(lv->view.txn, out->name, out->partition, &out->set) != 0 || out->set.count == 0 ||
-	    fsm_get_topic_extra(lv->view.txn, out->name, &lv->arena, &extra) != 0)
-		return false;
-	fsm_topic_owner(&out->topic, out->partition, &o);
-	out->owner = o.owner;
-	out->topic_id = fsm_topic_id(out->topic.record);
-	out->unclean = extra.unclean;
-	const struct fsm_member *m = fsm_members_find(lv->view.members, o.owner);
-	out->owner_dead = o.owner.len > 0 && (!m || !m->alive);
-	out->owner_serves = m && m->alive && is_heard(p, m->id);
-	return true;
+	arena_reset(&lv->scratch);
+	return !fsm_partition_is_held(lv->view.txn, at->topic, at->partition) &&
+	       view_get_partition(&lv->view, arena_str(&lv->arena, at->topic), at->partition, &out->partition) == 0;
 }
 
-/* Whose partitions the policy is asked about: the others' leaders do their work. */
-static bool is_gone(const struct passes *p, const struct fsm_member *m)
+/* A controlled shutdown is served even while failover is paused, because the broker is waiting for it. */
+static bool needs_successors(const struct cluster_view *v, const struct fsm_member *m, bool paused)
 {
-	return !m->alive || m->draining || !is_heard(p, m->id);
+	return m->broker_status == FSM_BROKER_STOPPED || (!paused && (m->draining || !view_member_is_live(v, m->id)));
 }
 
-/* ---- what is made of the answer ---- */
+/* ---- validating the policy's choice ---- */
 
-static bool may_lead(const struct passes *p, const struct election *e, struct str id)
+static bool has_candidate(const struct cluster_view *v, const struct fsm_partition *p)
 {
-	const struct fsm_replica *r = fsm_replicas_find(&e->set, id);
-	const struct fsm_member *m = fsm_members_find(p->lane.lv.view.members, id);
-	return r && m && m->alive && !str_eq(id, e->owner) &&
-	       (r->in_sync || (e->unclean && !r->coming && !e->owner_serves));
-}
-
-static bool somebody_may(const struct passes *p, const struct election *e)
-{
-	for (size_t i = 0; i < e->set.count; i++)
-		if (may_lead(p, e, e->set.items[i].id))
+	for (size_t i = 0; i < p->set.count; i++)
+		if (!view_check_candidate(v, p, p->set.items[i].id))
 			return true;
 	return false;
 }
 
-/* False: nothing changes. */
-static bool decide(struct passes *p, const struct election *e, struct cmd_leader_change *out)
+/* Fill in the election that the policy asked for. Returns why it is refused, or NULL. */
+static const char *plan_election(const struct cluster_view *v, const struct election *e, struct cmd_leader_elect *out)
 {
-	const struct fsm_replica *r = fsm_replicas_find(&e->set, e->leader);
-	*out = (struct cmd_leader_change){
-		.topic = e->name,
-		.expect_id = e->topic_id,
-		.partition = e->partition,
-		.expect_epoch = e->set.epoch,
-		.leader = e->leader,
-		.unclean = r && !r->in_sync,
-		.reason = e->reason,
-	};
-	if (e->leader.len == 0) {
-		out->reason = STR_LIT("the leader is dead and no live replica is in sync");
-		return e->owner_dead && !somebody_may(p, e);
-	}
-	return may_lead(p, e, e->leader);
+	const struct fsm_partition *p = &e->partition;
+	const char *refusal = view_check_candidate(v, p, e->leader);
+	*out = (struct cmd_leader_elect){ .at = p->at, .leader = e->leader, .reason = e->reason };
+	if (refusal)
+		return refusal;
+	out->unclean = !fsm_replica_is_complete(fsm_replicas_find(&p->set, e->leader));
+	out->handover = !out->unclean && view_member_is_responsive(v, p->leader);
+	return !out->handover && fsm_find_blocking_lease(v->members, p, !out->unclean) ? "lease_active" : NULL;
+}
+
+static bool goes_offline(const struct cluster_view *v, const struct election *e)
+{
+	const struct fsm_partition *p = &e->partition;
+	const struct fsm_member *leader = fsm_members_find(v->members, p->leader);
+	if (p->leader.len == 0 || fsm_member_is_serving(leader) || (leader && leader->leased))
+		return false;
+	return (leader && leader->broker_status == FSM_BROKER_STOPPED) || (e->leader.len == 0 && !has_candidate(v, p));
 }
 
 /* ---- one entry, and the decision it is kept as ---- */
@@ -231,29 +196,45 @@ static bool cast(struct passes *p, struct ballot *ballot)
 	return room;
 }
 
-static void gather(struct passes *p, const struct election *e, struct ballot *ballot)
+static void add_intent(struct passes *p, struct ballot *ballot, const struct cmd_leader_elect *c, uint64_t epoch,
+                       const char *refusal)
 {
-	struct cmd_leader_change c;
-	const bool changes = decide(p, e, &c);
-	const struct asked asked = { e->name, e->partition };
 	const struct decision_intent intent = {
 		.verb = DECISION_LEADER,
-		.topic = c.topic,
-		.partition = c.partition,
-		.member = c.leader,
-		.reason = c.reason,
-		.code = changes ? NULL : "not_in_sync",
+		.topic = c->at.topic,
+		.partition = c->at.partition,
+		.member = c->leader,
+		.reason = c->reason,
+		.code = refusal,
 	};
+	buf_put(&ballot->intents, &intent, sizeof(intent));
+	if (refusal) {
+		lane_count_intents(p->lane.shared, POLICY_FAILOVER, SVC_INTENT_REFUSED, 1);
+		return;
+	}
+	fsm_add_election(&ballot->b, c, epoch, pass_held_back(p, CMD_LEADER_ELECT, true));
+	ballot->changes++;
+}
+
+static void gather(struct passes *p, const struct election *e, struct ballot *ballot)
+{
+	const struct cluster_view *v = &p->lane.lv.view;
+	const struct asked asked = { e->partition.at.topic, (uint32_t)e->partition.at.partition };
+	struct cmd_leader_elect c;
 	buf_put(&ballot->asked, &asked, sizeof(asked));
 	ballot->reason = e->reason;
-	if (changes)
-		entry_builder_add(&ballot->b, CMD_LEADER_CHANGE, &c);
-	else if (e->leader.len > 0)
-		lane_count_intents(p->lane.shared, POLICY_FAILOVER, SVC_INTENT_REFUSED, 1);
-	else
+	if (e->leader.len > 0) {
+		const char *refusal = plan_election(v, e, &c);
+		add_intent(p, ballot, &c, e->partition.set.epoch, refusal);
+		if (!refusal)
+			return;
+	}
+	if (!goes_offline(v, e))
 		return;
-	buf_put(&ballot->intents, &intent, sizeof(intent));
-	ballot->changes += changes;
+	c = (struct cmd_leader_elect){ .at = e->partition.at,
+		                       .leader = STR_LIT(""),
+		                       .reason = STR_LIT("the leader is down and has no successor") };
+	add_intent(p, ballot, &c, e->partition.set.epoch, NULL);
 }
 
 /* ---- the turn ---- */
@@ -303,16 +284,18 @@ void failover_turn(struct passes *p)
 	struct election *items = arena_alloc(&p->lane.lv.arena, BATCH_MAX * sizeof(*items));
 	struct fsm_place_iter it = { 0 };
 	struct ballot ballot = { 0 };
+	const bool paused = lane_is_paused(&p->lane, POLICY_FAILOVER);
 	bool go_on = true;
 	p->wanted[POLICY_FAILOVER] = false;
 	begin_counting(&p->lane.lv);
 	begin_ballot(&ballot);
-	if (fsm_leaderless_open(&it, v->txn) == 0)
+	if (!paused && fsm_leaderless_open(&it, v->txn) == 0)
 		go_on = walk(p, &it, false, items, &ballot);
 	for (size_t i = 0; i < v->members->count && go_on; i++) {
 		struct fsm_member_extra x;
 		const struct fsm_member *m = &v->members->rows[i];
-		if (!is_gone(p, m) || fsm_get_member_extra(v->txn, m->id, &x) != 0 || x.counts.leads == 0)
+		if (!needs_successors(v, m, paused) || fsm_get_member_extra(v->txn, m->id, &x) != 0 ||
+		    x.counts.leads == 0)
 			continue;
 		it = (struct fsm_place_iter){ 0 };
 		if (fsm_held_open(&it, v->txn, m->id, NULL) == 0)

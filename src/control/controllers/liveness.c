@@ -15,109 +15,24 @@
 #include "model/commands.h"
 #include "model/entry.h"
 
-#define STALL_MS 3000 /* longer between two looks is time in which nobody watched */
-
 void liveness_reset(struct passes *p)
 {
-	mem_free(p->heard);
-	p->heard = NULL;
-	p->heard_count = 0;
-	p->looked_ms = p->dead_after_ms = p->lowered_ms = 0;
+	heartbeats_reset(&p->heartbeats);
 	p->dead_refused = false;
 	p->drain_said[0] = '\0';
 	atomic_store(&p->lane.shared->dead_refused, false);
-}
-
-static struct heard *find(const struct passes *p, struct str id)
-{
-	size_t lo = 0, hi = p->heard_count;
-	while (lo < hi) {
-		const size_t mid = lo + (hi - lo) / 2;
-		const int order = str_cmp(str_of(p->heard[mid].id), id);
-		if (order == 0)
-			return &p->heard[mid];
-		if (order < 0)
-			lo = mid + 1;
-		else
-			hi = mid;
-	}
-	return NULL;
-}
-
-void liveness_publish_ages(struct passes *p, uint64_t now_ms)
-{
-	struct cluster_view *v = &p->lane.lv.view;
-	struct view_silence *all = arena_alloc(&p->lane.lv.arena, (p->heard_count + 1) * sizeof(*all));
-	for (size_t i = 0; i < p->heard_count; i++)
-		all[i] =
-		    (struct view_silence){ str_of(p->heard[i].id), (double)(now_ms - p->heard[i].since_ms) / 1000.0 };
-	v->silences = all;
-	v->silence_count = p->heard_count;
-}
-
-static bool read_heartbeat(struct passes *p, struct str id, int64_t *out)
-{
-	struct lane_view *lv = &p->lane.lv;
-	struct str record;
-	struct member m;
-	if (fsm_get_member_record(lv->view.txn, id, &record) != 0 ||
-	    record_read_json(&member_type, record, &lv->arena, &m, NULL, NULL) != 0)
-		return false;
-	*out = m.last_heartbeat;
-	return true;
-}
-
-/* Reads every member's newest heartbeat. One whose stamp moved, or that is new here, was heard now. */
-static void look(struct passes *p, uint64_t now_ms)
-{
-	const struct fsm_members *m = p->lane.lv.view.members;
-	const uint64_t missed = p->looked_ms && now_ms - p->looked_ms > STALL_MS ? now_ms - p->looked_ms : 0;
-	struct heard *now = mem_zalloc((m->count + 1) * sizeof(*now));
-	size_t n = 0;
-	for (size_t i = 0; i < m->count; i++) {
-		const struct str id = m->rows[i].id;
-		struct heard *h = &now[n];
-		if (id.len > RAFT_NAME_MAX || !read_heartbeat(p, id, &h->heartbeat))
-			continue;
-		n++;
-		memcpy(h->id, id.p, id.len);
-		h->since_ms = now_ms;
-		const struct heard *before = find(p, id);
-		if (before && before->heartbeat == h->heartbeat)
-			h->since_ms = before->since_ms + missed < now_ms ? before->since_ms + missed : now_ms;
-	}
-	mem_free(p->heard);
-	p->heard = now;
-	p->heard_count = n;
-	p->looked_ms = now_ms;
-}
-
-/* Members hear what is asked of them now with the answer to their next heartbeat: until each has had one, a shorter
- * silence does not count. */
-static uint64_t dead_after_ms(struct passes *p, uint64_t now_ms)
-{
-	const uint64_t asked = (uint64_t)p->lane.lv.view.settings[FSM_SETTING_DEAD_AFTER_S] * 1000;
-	if (asked < p->dead_after_ms) {
-		if (p->lowered_ms == 0)
-			p->lowered_ms = now_ms;
-		if (now_ms - p->lowered_ms <= p->heartbeat_ms)
-			return p->dead_after_ms;
-	}
-	p->lowered_ms = 0;
-	p->heartbeat_ms = (uint64_t)p->lane.lv.view.settings[FSM_SETTING_MEMBER_HEARTBEAT_MS];
-	return p->dead_after_ms = asked;
 }
 
 /* Alive by their record, and silent for long enough to be judged. The leader hears itself. */
 static size_t candidates(struct passes *p, uint64_t now_ms, struct verdict **out)
 {
 	const struct fsm_members *m = p->lane.lv.view.members;
-	const uint64_t limit_ms = dead_after_ms(p, now_ms);
+	const uint64_t limit_ms = p->heartbeats.timing.dead_after_ms;
 	*out = arena_zalloc(&p->lane.lv.arena, (m->count + 1) * sizeof(**out));
 	size_t n = 0;
 	for (size_t i = 0; i < m->count; i++) {
-		const struct heard *h = find(p, m->rows[i].id);
-		if (m->rows[i].alive && h && now_ms - h->since_ms >= limit_ms &&
+		const struct heard *h = heartbeats_find(&p->heartbeats, m->rows[i].id);
+		if (m->rows[i].alive && h && now_ms >= h->since_ms + limit_ms &&
 		    !str_eq(m->rows[i].id, p->lane.lv.view.leader))
 			(*out)[n++].member = m->rows[i].id;
 	}
@@ -148,7 +63,8 @@ static bool mark_dead(struct passes *p, const struct verdict *v)
 		const struct cmd_name c = { v->member };
 		entry_builder_add(&b, CMD_MEMBER_DEAD, &c);
 	} else {
-		const struct cmd_member_dead_if c = { v->member, find(p, v->member)->heartbeat };
+		const struct cmd_member_dead_if c = { v->member,
+			                              heartbeats_find(&p->heartbeats, v->member)->heartbeat };
 		entry_builder_add(&b, CMD_MEMBER_DEAD_IF, &c);
 	}
 	log_warn("member.dead", "member=" STR_FMT " reason=\"" STR_FMT "\"", STR_ARG(v->member), STR_ARG(v->reason));
@@ -174,7 +90,8 @@ static void mark_those_that_left(struct passes *p)
 		const struct verdict gone = { .member = v->members->rows[i].id,
 			                      .yes = true,
 			                      .reason = STR_LIT("the server left the Raft configuration") };
-		if (has_left(v, &v->members->rows[i]) && find(p, gone.member) && !mark_dead(p, &gone))
+		if (has_left(v, &v->members->rows[i]) && heartbeats_find(&p->heartbeats, gone.member) &&
+		    !mark_dead(p, &gone))
 			return;
 	}
 }
@@ -184,8 +101,6 @@ void liveness_turn(struct passes *p, uint64_t now_ms)
 	struct lane_view *lv = &p->lane.lv;
 	struct verdict *all;
 	struct sandbox_fault fault;
-	look(p, now_ms);
-	liveness_publish_ages(p, now_ms);
 	if (lane_is_paused(&p->lane, POLICY_LIVENESS))
 		return; /* it watched all the same, so that nobody is dead at once when it goes on */
 	mark_those_that_left(p);

@@ -4,6 +4,7 @@
 #include "base/clock.h"
 #include "base/log.h"
 #include "control/controllers/controllers.h"
+#include "control/view/view_replicas.h"
 #include "fsm/members/members.h"
 #include "fsm/partitions/assignments.h"
 #include "fsm/topics/topics.h"
@@ -11,16 +12,19 @@
 #include "model/entry.h"
 
 /* Copies are not moved: one is added, one taken away, or another leads. */
-static void add_copies(struct entry_builder *b, const struct plan_intent *in)
+static void add_handover(struct passes *p, struct entry_builder *b, const struct plan_intent *in)
 {
-	const struct cmd_leader_change leader = {
-		.topic = in->topic,
-		.partition = in->partition,
-		.expect_id = in->topic_id,
-		.expect_epoch = in->epoch,
+	const struct cmd_leader_elect c = {
+		.at = { in->topic, in->topic_id, in->partition, in->version },
 		.leader = in->leader,
+		.handover = view_member_is_responsive(&p->lane.lv.view, in->owner),
 		.reason = in->reason,
 	};
+	fsm_add_election(b, &c, in->epoch, pass_held_back(p, CMD_LEADER_ELECT, true));
+}
+
+static void add_copies(struct passes *p, struct entry_builder *b, const struct plan_intent *in)
+{
 	const struct cmd_replicas_change set = {
 		.topic = in->topic,
 		.partition = in->partition,
@@ -31,7 +35,7 @@ static void add_copies(struct entry_builder *b, const struct plan_intent *in)
 		.reason = in->reason,
 	};
 	if (in->leader.len)
-		entry_builder_add(b, CMD_LEADER_CHANGE, &leader);
+		add_handover(p, b, in);
 	else
 		entry_builder_add(b, CMD_REPLICAS_CHANGE, &set);
 	log_info(in->leader.len ? "copies.leader" : "copies.planned",
@@ -67,7 +71,7 @@ static bool propose(struct passes *p, const struct plan_intent *in)
 	struct entry_builder b;
 	entry_builder_init(&b);
 	if (in->replicated)
-		add_copies(&b, in);
+		add_copies(p, &b, in);
 	else
 		add_move(p, &b, in);
 	return pass_propose(p, POLICY_REBALANCE, &b, 1);

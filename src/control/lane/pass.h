@@ -3,19 +3,13 @@
 #define CONTROL_LANE_PASS_H
 
 #include "control/calls/plan.h"
+#include "control/lane/heartbeats.h"
 #include "control/lane/lane.h"
 #include "model/entry.h"
 
 #define PASS_PROPOSALS_MAX 64 /* outstanding at once */
 
 #define BLOCKED_SAID_MAX 64
-
-/* Since when the leader itself has heard nothing of a member. */
-struct heard {
-	char id[RAFT_NAME_MAX + 1];
-	int64_t heartbeat; /* the stamp it had then, Unix seconds */
-	uint64_t since_ms; /* monotonic */
-};
 
 /* What a completion is about; found by its slot. */
 struct pass_sent {
@@ -48,11 +42,7 @@ struct passes {
 	const char *trigger; /* why passes run: "change", "timer" */
 	struct buf resume;   /* topic after which the sweep goes on; empty: from the start */
 
-	struct heard *heard; /* by id */
-	size_t heard_count;
-	uint64_t looked_ms;                        /* at heartbeats, monotonic; 0: not in this term */
-	uint64_t dead_after_ms, heartbeat_ms;      /* what members were told */
-	uint64_t lowered_ms;                       /* since when they are to be told of a shorter silence; 0: not */
+	struct heartbeats heartbeats;
 	raft_index blocked_said[BLOCKED_SAID_MAX]; /* moves of which the log said that they are blocked; ring */
 	size_t blocked_next;
 	bool dead_refused;    /* the last verdict of who is dead would have broken the quorum, and that was said */
@@ -60,7 +50,14 @@ struct passes {
 };
 
 /* Whose a proposal was; those below are policies'. */
-enum pass_kind { PASS_POLICY = 0, PASS_PRUNE = POLICY_KIND_COUNT, PASS_CHANGE, PASS_TRANSFER, PASS_RECOVERY };
+enum pass_kind {
+	PASS_POLICY = 0,
+	PASS_PRUNE = POLICY_KIND_COUNT,
+	PASS_CHANGE,
+	PASS_TRANSFER,
+	PASS_LEASES,
+	PASS_RECOVERY
+};
 
 /* Proposes the builder's entry under this term and ends the builder. False: not now. */
 bool pass_propose(struct passes *p, enum policy_kind kind, struct entry_builder *b, size_t intents);

@@ -6,6 +6,7 @@
 #include "base/mem.h"
 #include "control/sandbox/lua_value.h"
 #include "control/testkit/spec_internal.h"
+#include "control/view/view_replicas.h"
 #include "fsm/partitions/assignments.h"
 #include "model/commands.h"
 #include "model/records.h"
@@ -168,7 +169,9 @@ static LUA_JUMPS void add_topic(lua_State *L, struct spec_cluster *c)
 		lua_setfield(L, -2, "name");
 	}
 	luaL_checktype(L, -1, LUA_TTABLE);
-	static const char *const beyond[] = { "labels", "replicas", "unclean", "replica_lag", NULL };
+	static const char *const beyond[] = { "labels",      "replicas",    "unclean",
+		                              "replica_lag", "min_in_sync", "write_without_lease",
+		                              NULL };
 	copy_table(L);
 	split_fields(L, beyond);
 	struct topic t;
@@ -195,6 +198,10 @@ static LUA_JUMPS void add_topic(lua_State *L, struct spec_cluster *c)
 				     .unclean = { .value = extra.unclean, .set = true },
 				     .replica_lag = { .value = extra.replica_lag, .set = extra.replica_lag != 0 },
 				 });
+	if (extra.min_in_sync || extra.write_without_lease)
+		spec_add_command(L, c, CMD_TOPIC_DURABILITY,
+		                 &(struct cmd_topic_durability){ t.name, t.id, topic_min_in_sync(&extra),
+		                                                 extra.write_without_lease });
 	if (extra.labels.count)
 		spec_add_command(
 		    L, c, CMD_TOPIC_LABELS,
@@ -214,10 +221,36 @@ LUA_JUMPS struct str_list spec_check_ids(lua_State *L, struct spec_cluster *c)
 	return (struct str_list){ ids, n };
 }
 
+static LUA_JUMPS struct opt_u64 field_offset(lua_State *L, int index, const char *name)
+{
+	struct opt_u64 out = { .set = lua_getfield(L, index, name) != LUA_TNIL };
+	out.value = (uint64_t)luaL_optinteger(L, -1, 0);
+	lua_pop(L, 1);
+	return out;
+}
+
+/* Keep the facts that only brokers could report. They hold until the partition's first election. */
+static void keep_reported(struct spec_cluster *c, const struct assignment *a, const struct fsm_replicas *set)
+{
+	bool any = false;
+	for (size_t i = 0; i < set->count; i++)
+		any |= set->items[i].eligible || set->items[i].lagging || set->items[i].best || set->items[i].leo.set;
+	if (!any)
+		return;
+	struct view_reported *r = arena_zalloc(&c->arena, sizeof(*r));
+	r->partition.at =
+	    (struct partition_version){ .topic = arena_str(&c->arena, a->topic), .partition = a->partition };
+	r->partition.set = *set;
+	r->partition.set.epoch = 1;
+	r->next = c->view.reported;
+	c->view.reported = r;
+}
+
 /* The copies of a partition: [{ id=, in_sync=, coming=, replaces= }], in sync when that is not said. */
 static LUA_JUMPS void read_copies(lua_State *L, struct spec_cluster *c, int index, struct fsm_replicas *out)
 {
-	static const char *const names[] = { "id", "in_sync", "coming", "replaces", NULL };
+	static const char *const names[] = { "id",      "in_sync", "coming", "replaces",   "eligible",
+		                             "lagging", "best",    "leo",    "last_epoch", NULL };
 	*out = (struct fsm_replicas){ 0 };
 	if (lua_getfield(L, index, "replicas") == LUA_TTABLE) {
 		const int list = lua_gettop(L);
@@ -227,9 +260,15 @@ static LUA_JUMPS void read_copies(lua_State *L, struct spec_cluster *c, int inde
 			if (out->count == FSM_REPLICAS_MAX)
 				luaL_error(L, "a partition can have at most %d replicas", FSM_REPLICAS_MAX);
 			const bool coming = field_flag(L, list + 1, "coming", false);
+			const bool eligible = field_flag(L, list + 1, "eligible", false);
 			out->items[out->count] = (struct fsm_replica){
 				.id = field_text(L, c, list + 1, "id", ""),
-				.in_sync = field_flag(L, list + 1, "in_sync", !coming),
+				.in_sync = field_flag(L, list + 1, "in_sync", !coming && !eligible),
+				.eligible = eligible,
+				.lagging = field_flag(L, list + 1, "lagging", false),
+				.best = field_flag(L, list + 1, "best", false),
+				.leo = field_offset(L, list + 1, "leo"),
+				.last_epoch = field_offset(L, list + 1, "last_epoch"),
 				.coming = coming,
 				.replaces = field_text(L, c, list + 1, "replaces", ""),
 			};
@@ -259,6 +298,7 @@ static LUA_JUMPS void add_copies(lua_State *L, struct spec_cluster *c, const str
 	struct str ids[FSM_REPLICAS_MAX];
 	size_t n = 0;
 	put_owner_first(set, a->owner_id);
+	keep_reported(c, a, set);
 	if (a->owner_id.len && !str_eq(set->items[0].id, a->owner_id))
 		luaL_error(L, "the owner of %s/%d is not one of its replicas", a->topic.p, (int)a->partition);
 	for (size_t i = 0; i < set->count; i++) {

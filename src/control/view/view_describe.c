@@ -2,6 +2,7 @@
  * has the same cluster before them, but for epochs, which begin at 1 there. */
 #include "codec/json.h"
 #include "control/view/view.h"
+#include "control/view/view_replicas.h"
 #include "fsm/partitions/assignments.h"
 #include "fsm/topics/topics.h"
 #include "model/records.h"
@@ -129,7 +130,7 @@ static int put_partitions(struct describing *d, const struct fsm_topic *t)
 		struct fsm_replicas set = { 0 };
 		struct fsm_owner o;
 		fsm_topic_owner(t, p, &o);
-		int rc = t->replicated ? fsm_get_replicas(d->view->txn, t->name, p, &set) : 0;
+		int rc = t->replicated ? view_get_replicas(d->view, t->name, p, o.owner, &set) : 0;
 		if (rc)
 			return rc;
 		if (o.owner.len == 0 && set.count == 0)
@@ -143,21 +144,7 @@ static int put_partitions(struct describing *d, const struct fsm_topic *t)
 		if (o.pinned)
 			json_field_bool(w, "pinned", true);
 		if (set.count > 0)
-			json_key(w, "replicas");
-		if (set.count > 0)
-			json_begin_array(w);
-		for (size_t i = 0; i < set.count; i++) {
-			json_begin_object(w);
-			json_field_str(w, "id", set.items[i].id);
-			json_field_bool(w, "in_sync", set.items[i].in_sync);
-			if (set.items[i].coming)
-				json_field_bool(w, "coming", true);
-			if (set.items[i].replaces.len > 0)
-				json_field_str(w, "replaces", set.items[i].replaces);
-			json_end_object(w);
-		}
-		if (set.count > 0)
-			json_end_array(w);
+			fsm_write_replicas(w, &set);
 		json_end_object(w);
 	}
 	return 0;

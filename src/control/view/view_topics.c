@@ -4,6 +4,7 @@
 
 #include "control/sandbox/lua_value.h"
 #include "control/view/view_internal.h"
+#include "control/view/view_replicas.h"
 #include "fsm/partitions/assignments.h"
 #include "fsm/topics/topics.h"
 #include "model/records.h"
@@ -91,10 +92,11 @@ static const char *partition_state(const struct cluster_view *v, const struct fs
 	return fsm_assignment_state(o, m && m->alive);
 }
 
-static LUA_JUMPS void set_replicas(lua_State *L, const struct cluster_view *v, struct str topic, uint32_t p)
+static LUA_JUMPS void set_replicas(lua_State *L, const struct cluster_view *v, struct str topic, uint32_t p,
+                                   struct str leader)
 {
 	struct fsm_replicas set;
-	view_check_read(L, fsm_get_replicas(v->txn, topic, p, &set));
+	view_check_read(L, view_get_replicas(v, topic, p, leader, &set));
 	if (set.count == 0)
 		return;
 	view_charge(v, L, VIEW_LOOKUP_WORK);
@@ -108,6 +110,16 @@ static LUA_JUMPS void set_replicas(lua_State *L, const struct cluster_view *v, s
 			lua_set_str(L, "replaces", set.items[i].replaces);
 		if (set.items[i].coming)
 			lua_set_bool(L, "coming", true);
+		if (set.items[i].eligible)
+			lua_set_bool(L, "eligible", true);
+		if (set.items[i].lagging)
+			lua_set_bool(L, "lagging", true);
+		if (set.items[i].best)
+			lua_set_bool(L, "best", true);
+		if (set.items[i].leo.set)
+			lua_set_integer(L, "leo", (int64_t)set.items[i].leo.value);
+		if (set.items[i].last_epoch.set)
+			lua_set_integer(L, "last_epoch", (int64_t)set.items[i].last_epoch.value);
 		lua_rawseti(L, -2, (lua_Integer)i + 1);
 	}
 	sandbox_mark_array(L, -1);
@@ -134,7 +146,7 @@ static LUA_JUMPS void push_assignment(lua_State *L, const struct cluster_view *v
 	if (o.pinned)
 		lua_set_bool(L, "pinned", true);
 	if (t->replicated)
-		set_replicas(L, v, t->name, p);
+		set_replicas(L, v, t->name, p, o.owner);
 }
 
 static LUA_JUMPS struct str topic_id_of(lua_State *L, const struct cluster_view *v, const struct fsm_topic *t)

@@ -4,13 +4,13 @@
  * because its commands stand behind type 69 in their entry. A member that came back with another disk, or does not come
  * back, no longer holds what rows say it holds; then, and only by an operator's word, its single copies lose their
  * owner and are placed anew, empty. */
-#include "fsm/fsm_internal.h"
+#include "fsm/partitions/protocol_internal.h"
 #include "model/rules.h"
 
 /* ---- giving up what a member held ---- */
 
 /* Rows are written while they are walked, so they are gathered first. */
-static int gather_held(struct apply *a, struct str id, struct fsm_place **out, size_t *count)
+int member_list_partitions(struct apply *a, struct str id, struct fsm_place **out, size_t *count)
 {
 	struct member_row row;
 	struct fsm_place_iter it = { 0 };
@@ -45,7 +45,7 @@ static struct place without(const struct place *p, struct str id, bool stays)
 		now.owner = now.target;
 	for (size_t i = 0; i < now.set.count; i++)
 		if (str_eq(now.set.items[i].id, id))
-			now.set.items[i].in_sync = false;
+			replicas_set_in_sync(&now.set.items[i], false);
 	if (!stays || now.set.count == 1)
 		replicas_drop(&now.set, id);
 	if (now.set.count == 0)
@@ -59,7 +59,7 @@ static int release(struct apply *a, struct str id, bool stays)
 {
 	struct fsm_place *held;
 	size_t count;
-	int rc = gather_held(a, id, &held, &count);
+	int rc = member_list_partitions(a, id, &held, &count);
 	for (size_t i = 0; rc == 0 && i < count; i++) {
 		struct place row;
 		rc = place_load(a, held[i].topic, held[i].partition, &row);
@@ -88,16 +88,18 @@ static bool is_other_store(const struct cmd_member_register *c, const struct mem
 	       row->counts.owned + row->counts.coming + row->counts.follows > 0;
 }
 
-static int store_row(struct apply *a, const struct cmd_member_register *c, bool is_new)
+static int store_row(struct apply *a, const struct cmd_member_register *c, bool is_new, bool beside)
 {
 	struct member_row row, now;
 	int rc = member_row_load(a, c->id, &row); /* after release: its counts moved */
 	if (rc)
 		return rc;
 	now = row;
-	now.kind = FSM_KIND_BROKER;
-	now.offers = true;
-	now.tags = tags_json(a, &c->tags);
+	if (!beside) {
+		now.kind = FSM_KIND_BROKER;
+		now.offers = true;
+		now.tags = tags_json(a, &c->tags);
+	}
 	now.session = c->session;
 	if (c->store_id.len)
 		now.store_id = c->store_id;
@@ -108,7 +110,19 @@ static int store_row(struct apply *a, const struct cmd_member_register *c, bool 
 
 int fsm_member_register(struct apply *a, const void *command)
 {
-	const struct cmd_member_register *c = command;
+	return member_register(a, command, false);
+}
+
+static int check_kind(bool is_new, enum fsm_member_kind kind, bool beside)
+{
+	const bool is_server = !is_new && kind == FSM_KIND_SERVER;
+	if (is_server == beside)
+		return 0;
+	return is_server ? FSM_MEMBER_IS_SERVER : FSM_MEMBER_NOT_FOUND;
+}
+
+int member_register(struct apply *a, const struct cmd_member_register *c, bool beside)
+{
 	struct member_row row;
 	struct member old;
 	if (!is_registration(c))
@@ -125,8 +139,9 @@ int fsm_member_register(struct apply *a, const void *command)
 	const bool is_new = rc == FSM_MEMBER_NOT_FOUND;
 	if (rc && !is_new)
 		return rc;
-	if (!is_new && row.kind == FSM_KIND_SERVER)
-		return FSM_MEMBER_IS_SERVER;
+	rc = check_kind(is_new, row.kind, beside);
+	if (rc)
+		return rc;
 	const bool other_store = is_other_store(c, &row);
 	if (other_store && !c->accept_data_loss)
 		return FSM_STORE_CHANGED;
@@ -142,9 +157,9 @@ int fsm_member_register(struct apply *a, const void *command)
 	rc = fsm_del(a, STORE_REMOVED_MEMBERS, c->id);
 	if (rc == 0 && other_store)
 		rc = release(a, c->id, true);
-	if (rc == 0)
+	if (rc == 0 && !beside)
 		rc = member_store(a, is_new ? NULL : &old, &now);
-	return rc ? rc : store_row(a, c, is_new);
+	return rc ? rc : store_row(a, c, is_new, beside);
 }
 
 /* ---- 69 ---- */
@@ -154,11 +169,16 @@ int fsm_member_session(struct apply *a, const void *command)
 	const struct cmd_member_session *c = command;
 	struct member_row row;
 	struct member m;
+	struct fsm_broker broker;
 	int rc = member_load_whole(a, c->id, &m, &row);
+	if (rc == 0)
+		rc = fsm_get_broker(a->txn, c->id, &broker);
 	if (rc)
 		return rc;
-	if (row.kind == FSM_KIND_SERVER)
+	if (row.kind == FSM_KIND_SERVER && !broker.beside)
 		return FSM_MEMBER_IS_SERVER;
+	if (row.session.len == 0 && format_of(a) >= FSM_FORMAT_2)
+		return FSM_MEMBER_NOT_FOUND; /* A restore ended its session; this makes it register again. */
 	return c->session.len && str_eq(c->session, row.session) ? 0 : FSM_SESSION_REPLACED;
 }
 

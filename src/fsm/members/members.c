@@ -114,7 +114,8 @@ static int forget_extra(struct apply *a, struct str id)
 		return rc;
 	struct member_row bare = member_row_default;
 	bare.counts = row.counts;
-	return member_row_store(a, id, &bare);
+	rc = fsm_del(a, STORE_X_BROKER, id);
+	return rc ? rc : member_row_store(a, id, &bare);
 }
 
 int member_erase(struct apply *a, struct str id, int64_t at)

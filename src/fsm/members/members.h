@@ -20,6 +20,7 @@
 #include "base/err.h"
 #include "codec/field.h"
 #include "codec/json.h"
+#include "fsm/members/brokers.h"
 #include "store/store.h"
 
 enum fsm_member_kind {
@@ -56,7 +57,17 @@ struct fsm_member {
 	bool offers;       /* the first half: its own report */
 	struct str tags;   /* a JSON object; "{}" = none */
 	struct str labels; /* the same, operators' */
+	enum fsm_broker_status broker_status;
+	uint32_t features; /* enum broker_feature */
+	raft_index registration;
+	bool leased; /* it may still be writing */
 };
+
+/* Is the member alive, and its broker neither silent nor stopped? Accepts NULL. */
+static inline bool fsm_member_is_serving(const struct fsm_member *m)
+{
+	return m && m->alive && m->broker_status == FSM_BROKER_ACTIVE;
+}
 
 /* All members, by id in byte order. Immutable and counted. No time and no counts in it: those move without an event. */
 struct fsm_members {
@@ -86,6 +97,7 @@ struct fsm_member_extra {
 	struct str session;  /* of a broker's newest registration; "" = none */
 	struct str store_id; /* of a broker's disk; "" = not said */
 	struct fsm_member_counts counts;
+	struct fsm_broker broker;
 };
 MUST_CHECK int fsm_get_member_extra(struct store_txn *txn, struct str id, struct fsm_member_extra *out);
 /* Tags or labels as they stand there, in the arena. */

@@ -38,11 +38,16 @@ int fsm_get_member_extra(struct store_txn *txn, struct str id, struct fsm_member
 		.store_id = row.store_id,
 		.counts = row.counts,
 	};
-	return 0;
+	rc = fsm_get_broker(txn, id, &out->broker);
+	/* The server stays alive when the broker beside it is down, but could not serve a new partition. */
+	if (out->broker.beside && out->broker.status != FSM_BROKER_ACTIVE)
+		out->placeable = false;
+	return rc;
 }
 
 void fsm_write_member_extra(struct json_writer *w, const struct fsm_member_extra *x)
 {
+	static const char *const statuses[] = { "active", "silent", "stopped" };
 	json_field_cstr(w, "kind", fsm_member_kind_name(x->kind));
 	json_field_bool(w, "placeable", x->placeable);
 	json_key(w, "tags");
@@ -51,6 +56,10 @@ void fsm_write_member_extra(struct json_writer *w, const struct fsm_member_extra
 	json_put_raw(w, x->labels);
 	if (x->store_id.len > 0)
 		json_field_str(w, "store_id", x->store_id);
+	if (x->broker.features)
+		broker_features_write(w, x->broker.features);
+	if (x->broker.beside)
+		json_field_cstr(w, "broker_status", statuses[x->broker.status]);
 }
 
 int fsm_get_tombstone(struct store_txn *txn, struct str id, int64_t *removed_at_s)
@@ -174,6 +183,10 @@ static int read_row(struct store_txn *txn, struct str id, struct str record, str
 		.draining = m.draining,
 		.placeable = extra.placeable,
 		.offers = extra.offers,
+		.broker_status = extra.broker.status,
+		.features = extra.broker.features,
+		.registration = extra.broker.registration,
+		.leased = fsm_broker_is_leased(&extra.broker, str_is(m.status, MEMBER_ALIVE)),
 		.tags = { arena_dup(a, extra.tags.p, extra.tags.len), extra.tags.len },
 		.labels = { arena_dup(a, extra.labels.p, extra.labels.len), extra.labels.len },
 	};

@@ -77,7 +77,22 @@ struct fsm_replica {
 	bool coming;         /* it was added and has not been in sync yet */
 	struct str replaces; /* member whose copy goes as soon as this one is in sync; "" = none */
 	struct opt_u64 leo;  /* end of its log, where somebody filled it in: no state of the machine */
+	bool eligible;       /* not in sync, but it holds every acknowledged record */
+	/* Like `leo`, these are not stored. */
+	bool lagging;              /* last reported below the high watermark */
+	bool best;                 /* see fsm_mark_best_replicas */
+	struct opt_u64 last_epoch; /* of the last record in its log */
 };
+
+/* Is the replica known to hold every acknowledged record? */
+static inline bool fsm_replica_is_complete(const struct fsm_replica *r)
+{
+	return r->in_sync || r->eligible;
+}
+/* Write the "replicas" field of an open JSON object. */
+struct fsm_replicas;
+void fsm_write_replicas(struct json_writer *w, const struct fsm_replicas *set);
+
 /* Of a replicated partition. The leader comes first; without one, the others in the order they came. */
 struct fsm_replicas {
 	uint64_t epoch; /* of its leader, from 1; never goes back */

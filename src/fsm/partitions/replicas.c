@@ -6,19 +6,20 @@
  *
  *   0 u8 version 1   1 u8 copies   2 u64 epoch   10 per copy: u8 state, u8 length + id, u8 length + id it replaces
  *
- * A copy's state: 0 lacks something, 1 in sync, 2 was added and has not been in sync yet. A row without copies keeps
- * the epoch of a partition that lost them: the next leader's is another, so that nobody takes it for the one before.
+ * A copy's state: 0 lacks something, 1 in sync, 2 was added and has not been in sync yet, 3 eligible. A row without
+ * copies keeps the epoch of a partition that lost them: the next leader's is another, so that nobody takes it for the
+ * one before.
  *
  * Every change names the epoch it is based on. A leader that was replaced meanwhile changes nothing. */
 #include <assert.h>
 #include <string.h>
 
-#include "fsm/fsm_internal.h"
+#include "fsm/partitions/protocol_internal.h"
 #include "fsm/recovery/recovery_internal.h"
 #include "model/rules.h"
 
 #define HEADER 10
-enum copy_state { COPY_BEHIND, COPY_IN_SYNC, COPY_COMING };
+enum copy_state { COPY_BEHIND, COPY_IN_SYNC, COPY_COMING, COPY_ELIGIBLE };
 
 static const struct str nothing = { "", 0 };
 
@@ -44,9 +45,11 @@ static bool decode(struct str row, struct fsm_replicas *out)
 	rest = (struct str){ row.p + HEADER, row.len - HEADER };
 	for (size_t i = 0; i < out->count; i++) {
 		struct fsm_replica *r = &out->items[i];
-		if (rest.len == 0 || (uint8_t)rest.p[0] > COPY_COMING)
+		if (rest.len == 0 || (uint8_t)rest.p[0] > COPY_ELIGIBLE)
 			return false;
-		*r = (struct fsm_replica){ .in_sync = rest.p[0] == COPY_IN_SYNC, .coming = rest.p[0] == COPY_COMING };
+		*r = (struct fsm_replica){ .in_sync = rest.p[0] == COPY_IN_SYNC,
+			                   .coming = rest.p[0] == COPY_COMING,
+			                   .eligible = rest.p[0] == COPY_ELIGIBLE };
 		rest = (struct str){ rest.p + 1, rest.len - 1 };
 		if (!take_name(&rest, &r->id) || r->id.len == 0 || !take_name(&rest, &r->replaces))
 			return false;
@@ -61,6 +64,13 @@ static void put_name(struct buf *out, struct str name)
 	buf_put(out, name.p, name.len);
 }
 
+static enum copy_state state_of(const struct fsm_replica *r)
+{
+	if (fsm_replica_is_complete(r))
+		return r->in_sync ? COPY_IN_SYNC : COPY_ELIGIBLE;
+	return r->coming ? COPY_COMING : COPY_BEHIND;
+}
+
 static void encode(const struct fsm_replicas *r, struct buf *out)
 {
 	uint8_t head[HEADER] = { FORMAT_X_REPLICAS, (uint8_t)r->count };
@@ -68,7 +78,7 @@ static void encode(const struct fsm_replicas *r, struct buf *out)
 	buf_put(out, head, sizeof(head));
 	for (size_t i = 0; i < r->count; i++) {
 		const struct fsm_replica *one = &r->items[i];
-		buf_putc(out, one->in_sync ? COPY_IN_SYNC : one->coming ? COPY_COMING : COPY_BEHIND);
+		buf_putc(out, (char)state_of(one));
 		put_name(out, r->items[i].id);
 		put_name(out, r->items[i].replaces);
 	}
@@ -100,8 +110,7 @@ bool replicas_equal(const struct fsm_replicas *x, const struct fsm_replicas *y)
 		return false;
 	for (size_t i = 0; i < x->count; i++) {
 		const struct fsm_replica *p = &x->items[i], *q = &y->items[i];
-		if (!str_eq(p->id, q->id) || p->in_sync != q->in_sync || p->coming != q->coming ||
-		    !str_eq(p->replaces, q->replaces))
+		if (!str_eq(p->id, q->id) || state_of(p) != state_of(q) || !str_eq(p->replaces, q->replaces))
 			return false;
 	}
 	return true;
@@ -167,9 +176,10 @@ static struct fsm_replica copy_on(struct str id, bool in_sync, struct str replac
 	return (struct fsm_replica){ .id = id, .in_sync = in_sync, .coming = !in_sync, .replaces = replaces };
 }
 
-static void set_in_sync(struct fsm_replica *r, bool in_sync)
+void replicas_set_in_sync(struct fsm_replica *r, bool in_sync)
 {
 	r->in_sync = in_sync;
+	r->eligible = false;
 	r->coming = r->coming && !in_sync;
 }
 
@@ -200,7 +210,7 @@ static void put_first(struct fsm_replicas *r, struct str id)
 	r->items[0] = leader;
 }
 
-static size_t count_in_sync(const struct fsm_replicas *r)
+size_t replicas_count_in_sync(const struct fsm_replicas *r)
 {
 	size_t n = 0;
 	for (size_t i = 0; i < r->count; i++)
@@ -219,7 +229,7 @@ static struct str find_replaced(const struct place *p)
 	return nothing;
 }
 
-static void drop_replaced(struct place *p)
+void replicas_drop_replaced(struct place *p)
 {
 	for (struct str gone = find_replaced(p); gone.len; gone = find_replaced(p))
 		replicas_drop(&p->set, gone);
@@ -227,27 +237,30 @@ static void drop_replaced(struct place *p)
 
 /* ---- what every command on a set begins with ---- */
 
-struct target {
-	struct topic topic;
-	struct place place;
-};
-
-static int load_set(struct apply *a, struct str name, struct str expect_id, int64_t partition, uint64_t epoch,
-                    struct target *out)
+int replicas_load_partition(struct apply *a, struct str topic, struct str topic_id, int64_t partition,
+                            struct place *out)
 {
-	int rc = topic_record_load(a, name, expect_id, &out->topic);
-	if (rc == 0 && (partition < 0 || partition >= out->topic.partitions))
+	struct topic record;
+	int rc = topic_record_load(a, topic, topic_id, &record);
+	if (rc == 0 && (partition < 0 || partition >= record.partitions))
 		rc = FSM_PARTITION_RANGE;
 	if (rc == 0)
-		rc = recovery_check_partition(a, name, partition);
+		rc = recovery_check_partition(a, topic, partition);
 	if (rc)
 		return rc;
-	rc = place_load(a, name, partition, &out->place);
+	rc = place_load(a, topic, partition, out);
 	if (rc)
 		return rc == ERR_NOTFOUND ? FSM_ASSIGNMENT_NOT_FOUND : rc;
-	if (out->place.set.count == 0)
+	if (out->set.count == 0)
 		return FSM_NOT_REPLICATED;
-	return out->place.set.epoch == epoch ? 0 : FSM_STALE_EPOCH;
+	return 0;
+}
+
+static int load_set(struct apply *a, struct str name, struct str expect_id, int64_t partition, uint64_t epoch,
+                    struct place *out)
+{
+	const int rc = replicas_load_partition(a, name, expect_id, partition, out);
+	return rc || out->set.epoch == epoch ? rc : FSM_STALE_EPOCH;
 }
 
 /* ---- 80 ---- */
@@ -383,12 +396,12 @@ static void elect(struct place *now, struct str leader, bool unclean)
 	const bool was_in_sync = r->in_sync;
 	for (size_t i = 0; i < now->set.count; i++)
 		if ((unclean && !was_in_sync) || str_eq(now->set.items[i].id, old))
-			now->set.items[i].in_sync = false;
-	set_in_sync(r, true);
+			replicas_set_in_sync(&now->set.items[i], false);
+	replicas_set_in_sync(r, true);
 	now->owner = r->id;
 	now->set.epoch++;
 	put_first(&now->set, leader);
-	drop_replaced(now);
+	replicas_drop_replaced(now);
 }
 
 void fsm_replicas_elect(struct fsm_replicas *r, struct str *owner, struct str leader, bool unclean)
@@ -402,23 +415,23 @@ void fsm_replicas_elect(struct fsm_replicas *r, struct str *owner, struct str le
 int fsm_leader_change(struct apply *a, const void *command)
 {
 	const struct cmd_leader_change *c = command;
-	struct target t;
-	int rc = load_set(a, c->topic, c->expect_id, c->partition, c->expect_epoch, &t);
+	struct place before;
+	int rc = load_set(a, c->topic, c->expect_id, c->partition, c->expect_epoch, &before);
 	if (rc)
 		return rc;
-	const struct fsm_replica *r = fsm_replicas_find(&t.place.set, c->leader);
-	if (c->leader.len && str_eq(c->leader, t.place.owner))
+	const struct fsm_replica *r = fsm_replicas_find(&before.set, c->leader);
+	if (c->leader.len && str_eq(c->leader, before.owner))
 		return FSM_PARTITION_ASSIGNED;
 	if (c->leader.len && (!r || (!r->in_sync && !c->unclean)))
 		return FSM_NOT_IN_SYNC;
-	if (is_judging(a) || (c->leader.len == 0 && t.place.owner.len == 0))
+	if (is_judging(a) || (c->leader.len == 0 && before.owner.len == 0))
 		return 0;
-	struct place now = t.place;
+	struct place now = before;
 	if (c->leader.len)
 		elect(&now, c->leader, c->unclean);
 	else
 		now.owner = nothing; /* those in sync stay so: whoever of them comes back first may lead */
-	return place_store(a, &t.place, &now);
+	return place_store(a, &before, &now);
 }
 
 /* ---- 83 ---- */
@@ -426,15 +439,15 @@ int fsm_leader_change(struct apply *a, const void *command)
 int fsm_in_sync_change(struct apply *a, const void *command)
 {
 	const struct cmd_in_sync_change *c = command;
-	struct target t;
-	int rc = load_set(a, c->topic, c->expect_id, c->partition, c->epoch, &t);
+	struct place before;
+	int rc = load_set(a, c->topic, c->expect_id, c->partition, c->epoch, &before);
 	if (rc)
 		return rc;
-	if (t.place.owner.len == 0)
+	if (before.owner.len == 0)
 		return FSM_STALE_EPOCH; /* the reporter was the leader of this epoch, and is not any more */
-	if (str_eq(c->replica, t.place.owner))
+	if (str_eq(c->replica, before.owner))
 		return c->in_sync ? 0 : FSM_LAST_IN_SYNC;
-	struct place now = t.place;
+	struct place now = before;
 	struct fsm_replica *r = find(&now.set, c->replica);
 	if (!r) {
 		rc = judge_placeable_owner(a, c->replica);
@@ -449,9 +462,9 @@ int fsm_in_sync_change(struct apply *a, const void *command)
 	}
 	if (is_judging(a))
 		return 0;
-	set_in_sync(r, c->in_sync);
-	drop_replaced(&now);
-	return place_store(a, &t.place, &now);
+	replicas_set_in_sync(r, c->in_sync);
+	replicas_drop_replaced(&now);
+	return place_store(a, &before, &now);
 }
 
 /* ---- 84 ---- */
@@ -464,7 +477,7 @@ static int judge_removal(const struct place *p, struct str id, bool at_once)
 	/* One that is to be replaced stays until the other is in sync, and while it leads. */
 	if (!at_once)
 		return 0;
-	if (str_eq(id, p->owner) || (r->in_sync && count_in_sync(&p->set) == 1))
+	if (str_eq(id, p->owner) || (r->in_sync && replicas_count_in_sync(&p->set) == 1))
 		return FSM_LAST_IN_SYNC;
 	return 0;
 }
@@ -480,24 +493,24 @@ void fsm_replicas_put(struct fsm_replicas *r, struct str add, struct str remove)
 int fsm_replicas_change(struct apply *a, const void *command)
 {
 	const struct cmd_replicas_change *c = command;
-	struct target t;
-	int rc = load_set(a, c->topic, c->expect_id, c->partition, c->expect_epoch, &t);
+	struct place before;
+	int rc = load_set(a, c->topic, c->expect_id, c->partition, c->expect_epoch, &before);
 	if (rc)
 		return rc;
 	if (c->add.len == 0 && c->remove.len == 0)
 		return FSM_INVALID;
 	if (c->add.len) {
 		rc = judge_placeable_owner(a, c->add);
-		if (rc == 0 && fsm_replicas_find(&t.place.set, c->add))
+		if (rc == 0 && fsm_replicas_find(&before.set, c->add))
 			rc = FSM_PARTITION_ASSIGNED;
-		if (rc == 0 && t.place.set.count == FSM_REPLICAS_MAX)
+		if (rc == 0 && before.set.count == FSM_REPLICAS_MAX)
 			rc = FSM_REPLICA_LIMIT;
 	}
 	if (rc == 0 && c->remove.len)
-		rc = judge_removal(&t.place, c->remove, c->add.len == 0);
+		rc = judge_removal(&before, c->remove, c->add.len == 0);
 	if (rc || is_judging(a))
 		return rc;
-	struct place now = t.place;
+	struct place now = before;
 	fsm_replicas_put(&now.set, c->add, c->remove);
-	return place_store(a, &t.place, &now);
+	return place_store(a, &before, &now);
 }

@@ -3,7 +3,7 @@
 #include <assert.h>
 #include <string.h>
 
-#include "fsm/fsm_internal.h"
+#include "fsm/partitions/protocol_internal.h"
 #include "fsm/recovery/recovery_internal.h"
 
 /* ---- x_member ----
@@ -211,10 +211,34 @@ static int store_shared(struct apply *a)
 	int rc = store_topic(a);
 	const struct open_member *m = a->places->members;
 	a->places = NULL;
-	for (; rc == 0 && m; m = m->next)
+	for (; rc == 0 && m; m = m->next) {
 		if (memcmp(&m->was, &m->row.counts, sizeof(m->was)) != 0)
 			rc = member_row_store(a, m->id, &m->row);
+		if (rc == 0 && m->was.leads > 0 && m->row.counts.leads == 0)
+			rc = broker_finish_stop(a, m->id);
+	}
 	return rc;
+}
+
+int places_flush(struct apply *a)
+{
+	return a->places ? store_shared(a) : 0;
+}
+
+int place_version(struct apply *a, struct str topic, uint32_t partition, raft_index *out)
+{
+	struct fsm_topic stored;
+	struct fsm_owner owner;
+	if (a->places && str_eq(a->places->topic, topic)) {
+		*out = a->places->packed.slots[partition].version;
+		return 0;
+	}
+	int rc = fsm_get_topic(a->txn, topic, &stored);
+	if (rc)
+		return rc;
+	fsm_topic_owner(&stored, partition, &owner);
+	*out = owner.version;
+	return 0;
 }
 
 /* Index and counts of one member that the row named before, names now, or both. */
@@ -384,6 +408,8 @@ int place_store(struct apply *a, const struct place *before, const struct place 
 	assert(str_eq(before->topic, now->topic) && before->partition == now->partition);
 	assert(now->owner.len || now->target.len == 0);
 	int rc = store_row(a, before, now);
+	if (rc == 0 && !str_eq(before->owner, now->owner) && (now->owner.len || now->set.count))
+		rc = broker_note_revoked(a, before->owner);
 	if (rc == 0)
 		rc = replicas_save(a, before, now);
 	if (rc == 0)

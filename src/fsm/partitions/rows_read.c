@@ -21,9 +21,8 @@ const char *fsm_assignment_state(const struct fsm_owner *o, bool owner_alive)
 	return o->target.len > 0 ? "moving" : "placed";
 }
 
-static void write_copies(struct json_writer *w, const struct fsm_replicas *set)
+void fsm_write_replicas(struct json_writer *w, const struct fsm_replicas *set)
 {
-	json_field_u64(w, "leader_epoch", set->epoch);
 	json_key(w, "replicas");
 	json_begin_array(w);
 	for (size_t i = 0; i < set->count; i++) {
@@ -31,12 +30,20 @@ static void write_copies(struct json_writer *w, const struct fsm_replicas *set)
 		json_begin_object(w);
 		json_field_str(w, "id", r->id);
 		json_field_bool(w, "in_sync", r->in_sync);
+		if (r->eligible)
+			json_field_bool(w, "eligible", true);
 		if (r->coming)
 			json_field_bool(w, "coming", true);
 		if (r->replaces.len > 0)
 			json_field_str(w, "replaces", r->replaces);
 		if (r->leo.set)
 			json_field_u64(w, "leo", r->leo.value);
+		if (r->last_epoch.set)
+			json_field_u64(w, "last_epoch", r->last_epoch.value);
+		if (r->lagging)
+			json_field_bool(w, "lagging", true);
+		if (r->best)
+			json_field_bool(w, "best", true);
 		json_end_object(w);
 	}
 	json_end_array(w);
@@ -58,8 +65,10 @@ void fsm_write_assignment(struct json_writer *w, struct str topic, struct str id
 	if (o->pinned)
 		json_field_bool(w, "pinned", true);
 	json_field_u64(w, "version", o->version);
-	if (set->count > 0)
-		write_copies(w, set);
+	if (set->count > 0) {
+		json_field_u64(w, "leader_epoch", set->epoch);
+		fsm_write_replicas(w, set);
+	}
 	json_end_object(w);
 }
 

@@ -13,6 +13,7 @@
 #include <string.h>
 
 #include "base/clock.h"
+#include "fsm/settings.h"
 #include "model/rules.h"
 
 /* ---- this server's own record ---- */
@@ -58,9 +59,19 @@ static struct wire_register own_record(struct node *n)
 	};
 }
 
+static uint64_t heartbeat_ms(const struct node *n)
+{
+	const enum fsm_setting failover = FSM_SETTING_FAILOVER_AFTER_S, dead = FSM_SETTING_DEAD_AFTER_S;
+	const struct member_timing timing = member_timing_of(
+	    fsm_setting_value(n->fsm, FSM_SETTING_MEMBER_HEARTBEAT_MS, n->o.member_heartbeat_ms),
+	    fsm_setting_value(n->fsm, failover, fsm_settings[failover].value),
+	    fsm_setting_value(n->fsm, dead, n->o.dead_after_s ? n->o.dead_after_s : fsm_settings[dead].value));
+	return timing.heartbeat_ms;
+}
+
 static uint64_t pace(const struct node *n)
 {
-	return n->registration.accepted ? n->o.member_heartbeat_ms : NODE_REGISTER_RETRY_MS;
+	return n->registration.accepted ? heartbeat_ms(n) : NODE_REGISTER_RETRY_MS;
 }
 
 /* What the leader said of attempt `request`. */
@@ -72,7 +83,7 @@ static void on_outcome(struct node *n, uint64_t request, int code)
 	if (code == 0) {
 		if (!r->accepted) {
 			log_info("member.registered", "types=%" PRIu32, n->o.max_entry_type);
-			r->next_ms = n->now + n->o.member_heartbeat_ms;
+			r->next_ms = n->now + heartbeat_ms(n);
 		}
 		r->accepted = true;
 		r->last_refusal = 0;
@@ -83,7 +94,7 @@ static void on_outcome(struct node *n, uint64_t request, int code)
 		          fsm_refusal_word(code));
 	r->last_refusal = code;
 	/* What failed for want of a leader is tried again soon; what was judged will be judged the same. */
-	r->next_ms = n->now + (code < 0 ? NODE_REGISTER_RETRY_MS : n->o.member_heartbeat_ms);
+	r->next_ms = n->now + (code < 0 ? NODE_REGISTER_RETRY_MS : heartbeat_ms(n));
 }
 
 static int accept(struct node *n, const struct wire_register *rec, const struct raft_server *s);
@@ -97,6 +108,8 @@ uint64_t node_register_turn(struct node *n)
 		r->next_ms = n->now;
 	if (n->view.leader == 0)
 		return UINT64_MAX;
+	if (r->accepted && r->next_ms > n->now + heartbeat_ms(n)) /* the interval was lowered */
+		r->next_ms = n->now + heartbeat_ms(n);
 	if (n->now < r->next_ms)
 		return r->next_ms;
 	r->told_leader = n->view.leader;

@@ -33,6 +33,7 @@ static const struct opt_i64 *value_of(const struct settings_patch *p, int i)
 		[FSM_SETTING_MEMBER_HEARTBEAT_MS] = &p->member_heartbeat_ms,
 		[FSM_SETTING_MIN_VOTERS] = &p->min_voters,
 		[FSM_SETTING_REPLICA_LAG] = &p->replica_lag,
+		[FSM_SETTING_REPLICA_STALL_S] = &p->replica_stall_s,
 	};
 
 	return all[i];
@@ -96,7 +97,7 @@ static void build(struct svc_task *t, struct entry_builder *b)
 		const struct cmd_setting c = { str_of(fsm_settings[i].name), { .value = v->value, .set = v->set } };
 
 		if (v->set || v->null)
-			entry_builder_add(b, CMD_SETTING, &c);
+			entry_builder_add(b, fsm_setting_command((enum fsm_setting)i), &c);
 	}
 }
 

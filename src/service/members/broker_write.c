@@ -5,9 +5,12 @@
 #include <string.h>
 
 #include "base/clock.h"
+#include "base/fault.h"
 #include "base/rand.h"
 #include "service/members/members.h"
 #include "service/write.h"
+
+#define SHUTDOWN_STALL_MS 8000 /* A shutdown fails if no leadership moves for this long. */
 
 struct broker_write {
 	union {
@@ -18,7 +21,47 @@ struct broker_write {
 	char session[HEX64_SIZE];
 	int64_t created_at;
 	const struct svc_successor *successors;
+	bool legacy;                 /* The cluster still has 0.1.0 servers, so their entry types are used. */
+	struct member_timing timing; /* The response must grant the lease that the entry records. */
+	struct fsm_broker broker;    /* As the entry is expected to leave it. */
+	uint32_t leads;              /* Leaderships that a shutdown still waits for. */
+	uint64_t deadline_ms;
 };
+
+struct member_timing svc_member_timing(const struct svc_shared *sh)
+{
+	return member_timing_of(svc_setting(sh, FSM_SETTING_MEMBER_HEARTBEAT_MS),
+	                        svc_setting(sh, FSM_SETTING_FAILOVER_AFTER_S),
+	                        svc_setting(sh, FSM_SETTING_DEAD_AFTER_S));
+}
+
+struct str svc_session_member(const struct svc_task *t)
+{
+	const struct str header = t->rq.session;
+	const char *colon = header.len ? memchr(header.p, ':', header.len) : NULL;
+
+	return (struct str){ header.p, colon ? (size_t)(colon - header.p) : header.len };
+}
+
+/* The session in the header, or empty unless it is well formed and names this member. */
+static struct str presented_session(const struct svc_task *t, struct str id)
+{
+	const struct str header = t->rq.session;
+
+	if (header.len <= id.len || header.len > id.len + 1 + INCARNATION_LEN || !str_eq(svc_session_member(t), id))
+		return STR_LIT("");
+	return (struct str){ header.p + id.len + 1, header.len - id.len - 1 };
+}
+
+static void plan_lease(struct svc_task *t, const struct fsm_broker *broker)
+{
+	struct broker_write *w = t->data;
+
+	w->legacy = !svc_write_entry_enabled(t, CMD_BROKER_REGISTER);
+	w->timing = svc_member_timing(t->svc->shared);
+	w->broker = *broker;
+	w->broker.lease.ms = broker->features & BROKER_LEASE ? w->timing.lease_ms : w->timing.legacy_lease_ms;
+}
 
 enum svc_verdict svc_member_authorize(struct svc_task *t, struct str id, struct svc_answer *a)
 {
@@ -66,33 +109,89 @@ static struct cmd_member_register register_command(const struct broker_write *w)
 	};
 }
 
+static struct cmd_broker_register broker_command(const struct svc_task *t, const struct cmd_member_register *member)
+{
+	const struct broker_write *w = t->data;
+	const struct str running = presented_session(t, member->id);
+
+	return (struct cmd_broker_register){
+		.member = member,
+		.features = w->broker.features,
+		.lease_ms = w->broker.lease.ms,
+		.beside = w->broker.beside,
+		.running_session = rule_incarnation(running) ? running : STR_LIT(""),
+		.stopped_session = w->body.member_register.previous_session,
+	};
+}
+
+static enum svc_verdict plan_registration(struct svc_task *t, struct store_txn *txn, struct svc_answer *a, int *rc)
+{
+	const struct broker_write *w = t->data;
+	const struct cmd_member_register member = register_command(w);
+	struct fsm_member_extra x;
+	struct str record;
+
+	*rc = fsm_get_member_extra(txn, member.id, &x);
+	if (*rc != 0)
+		return SVC_VERDICT_FAILED;
+	/* A known broker only overwrites its rows, and must be able to return when the disk is low. */
+	t->write->uses_reserve = fsm_get_member_record(txn, member.id, &record) == 0;
+	if (fsm_store_id_changed(x.store_id, member.store_id) ||
+	    !fsm_broker_is_running(&x.broker, x.session, presented_session(t, member.id)))
+		x.broker.registration = SVC_INDEX_PLANNED;
+	x.broker.status = FSM_BROKER_ACTIVE;
+	x.broker.features = broker_features_parse(&w->body.member_register.features);
+	x.broker.beside = w->body.member_register.beside.value;
+	plan_lease(t, &x.broker);
+	if (w->legacy && (x.broker.features || x.broker.beside)) {
+		svc_write_fail_held_back(t, CMD_BROKER_REGISTER, a);
+		return SVC_VERDICT_FAILED;
+	}
+	const struct cmd_broker_register cmd = broker_command(t, &member);
+
+	return svc_write_validate(t, txn, CMD_BROKER_REGISTER, &cmd, a, rc);
+}
+
 static enum svc_verdict register_check(struct svc_task *t, struct store_txn *txn, struct svc_answer *a, int *rc)
 {
-	const struct cmd_member_register cmd = register_command(t->data);
+	const struct broker_write *w = t->data;
+	const struct cmd_member_register cmd = register_command(w);
 	enum svc_verdict v = svc_member_authorize(t, cmd.id, a);
 
 	if (v == SVC_VERDICT_OK)
 		v = svc_write_require_entry(t, CMD_MEMBER_REGISTER, a);
 	/* A server that has not registered yet has no row that the state machine could see. */
-	if (v == SVC_VERDICT_OK && svc_is_raft_server(t, cmd.id))
+	if (v == SVC_VERDICT_OK && !w->body.member_register.beside.value && svc_is_raft_server(t, cmd.id))
 		return svc_write_refuse(t, FSM_MEMBER_IS_SERVER, "", a);
-	return v == SVC_VERDICT_OK ? svc_write_validate(t, txn, CMD_MEMBER_REGISTER, &cmd, a, rc) : v;
+	return v == SVC_VERDICT_OK ? plan_registration(t, txn, a, rc) : v;
 }
 
 static void register_build(struct svc_task *t, struct entry_builder *b)
 {
-	const struct cmd_member_register cmd = register_command(t->data);
+	const struct broker_write *w = t->data;
+	const struct cmd_member_register cmd = register_command(w);
+	const struct cmd_broker_register broker = broker_command(t, &cmd);
 
-	entry_builder_add(b, CMD_MEMBER_REGISTER, &cmd);
+	if (w->legacy)
+		entry_builder_add(b, CMD_MEMBER_REGISTER, &cmd);
+	else
+		entry_builder_add(b, CMD_BROKER_REGISTER, &broker);
 }
 
-/* How often it is to be heard, and when it is dead: both can change while it lives. */
-static void put_terms(const struct svc_task *t, struct json_writer *w)
+/* A lease is granted only together with the latest revocation, which may have been applied just before the renewal. */
+static void put_terms(struct svc_task *t, struct str id, struct json_writer *w)
 {
-	const struct svc_shared *sh = t->svc->shared;
+	const struct broker_write *wr = t->data;
+	struct fsm_broker now = { 0 };
+	struct store_txn *txn;
+	struct err e;
+	const bool granted = fsm_read(&t->svc->reader, &txn, &e) == 0 && fsm_get_broker(txn, id, &now) == 0 &&
+	                     t->rq.op != SVC_MEMBER_LEAVE && now.status != FSM_BROKER_STOPPED;
 
-	json_field_u64(w, "heartbeat_ms", (uint64_t)svc_setting(sh, FSM_SETTING_MEMBER_HEARTBEAT_MS));
-	json_field_u64(w, "dead_after_ms", (uint64_t)svc_setting(sh, FSM_SETTING_DEAD_AFTER_S) * 1000);
+	json_field_u64(w, "heartbeat_ms", wr->timing.heartbeat_ms);
+	json_field_u64(w, "dead_after_ms", wr->timing.dead_after_ms);
+	json_field_u64(w, "lease_ms", granted ? wr->timing.lease_ms : 0);
+	json_field_u64(w, "revoked_index", SIM_FAULT("lease-revocation-hidden") ? 0 : now.revoked);
 }
 
 /* As fsm/members/brokers.c stores it. */
@@ -101,20 +200,24 @@ static int put_planned(struct svc_task *t, struct store_txn *txn, struct svc_ans
 	const struct cmd_member_register c = register_command(t->data);
 	struct member m = { .id = c.id, .addr = c.addr, .status = STR_LIT(MEMBER_ALIVE), .last_heartbeat = c.at };
 	struct fsm_member_extra x = { .labels = STR_LIT("{}") };
-	struct member old;
+	const struct broker_write *w = t->data;
+	struct member old = m;
 	struct str record;
 
 	if (fsm_get_member_record(txn, c.id, &record) == 0 &&
 	    record_read_json(&member_type, record, &t->arena, &old, NULL, NULL) == 0 &&
 	    fsm_get_member_extra(txn, c.id, &x) == 0)
 		m.draining = old.draining;
-	if (c.store_id.len > 0 && x.store_id.len > 0 && !str_eq(c.store_id, x.store_id))
+	if (fsm_store_id_changed(x.store_id, c.store_id))
 		x.counts = (struct fsm_member_counts){ 0 };
-	x.kind = FSM_KIND_BROKER;
-	x.placeable = !x.cordoned;
-	x.tags = fsm_tags_json(&c.tags, &t->arena);
+	x.broker = w->broker;
+	x.placeable = !x.cordoned && (x.offers || !x.broker.beside);
+	if (!x.broker.beside) {
+		x.kind = FSM_KIND_BROKER;
+		x.tags = fsm_tags_json(&c.tags, &t->arena);
+	}
 	x.store_id = c.store_id.len > 0 ? c.store_id : x.store_id;
-	return svc_put_planned_member(t->svc, txn, &m, &x, a);
+	return svc_put_planned_member(t->svc, txn, x.broker.beside ? &old : &m, &x, a);
 }
 
 static int put_registered(struct svc_task *t, raft_index index, struct svc_answer *a)
@@ -145,11 +248,24 @@ static void register_answer(struct svc_task *t, raft_index index, struct svc_ans
 	json_field_cstr(&w, "session", wr->session);
 	hex64(hex, svc_node_status(t->svc, NULL)->cluster_id);
 	json_field_cstr(&w, "cluster_id", hex);
-	put_terms(t, &w);
+	if (!wr->legacy) {
+		json_field_u64(&w, "registration",
+		               wr->broker.registration == SVC_INDEX_PLANNED ? index : wr->broker.registration);
+		broker_features_write(&w, wr->broker.features);
+	}
+	put_terms(t, wr->body.member_register.id, &w);
 	json_field_u64(&w, "index", index);
 	json_end_object(&w);
 	svc_answer_json(a, 201);
 	a->index = index;
+}
+
+/* A restart may have left partitions without a leader. */
+static void register_ended(struct svc_task *t, const struct svc_answer *a)
+{
+	(void)t;
+	if (a->status == 201)
+		(void)svc_control_wake();
 }
 
 const struct svc_write_kind svc_member_register_kind = {
@@ -158,6 +274,7 @@ const struct svc_write_kind svc_member_register_kind = {
 	.parse = register_parse,
 	.check = register_check,
 	.build = register_build,
+	.ended = register_ended,
 	.answer = register_answer,
 };
 
@@ -167,17 +284,11 @@ const struct svc_write_kind svc_member_register_kind = {
 static enum svc_verdict read_session(struct svc_task *t, struct str id, struct cmd_member_session *out,
                                      struct svc_answer *a)
 {
-	const struct str field = t->rq.session;
-	const char *colon = field.len ? memchr(field.p, ':', field.len) : NULL;
-	const size_t before = colon ? (size_t)(colon - field.p) : 0;
-
-	*out = (struct cmd_member_session){ { "", 0 }, { "", 0 } };
-	if (colon)
-		*out = (struct cmd_member_session){ { field.p, before }, { colon + 1, field.len - before - 1 } };
-	if (str_eq(out->id, id) && out->session.len > 0 && out->session.len <= INCARNATION_LEN)
+	*out = (struct cmd_member_session){ id, presented_session(t, id) };
+	if (out->session.len > 0)
 		return SVC_VERDICT_OK;
 	svc_fail(a, 400, "bad_parameter", "X-Veena-Session",
-	         field.p
+	         t->rq.session.p
 	             ? "X-Veena-Session must be ID:SESSION, with the calling member's id and the session from its "
 	               "registration"
 	             : "this request needs the header X-Veena-Session: ID:SESSION, with the session from registration");
@@ -194,8 +305,10 @@ static enum svc_verdict check_session(struct svc_task *t, struct store_txn *txn,
 	/* Whoever is not known hears that first: it registers, whatever session it has. */
 	if (v == SVC_VERDICT_OK)
 		v = svc_member_load(t, txn, &w->member, &x, a, rc);
-	if (v == SVC_VERDICT_OK && x.kind == FSM_KIND_SERVER)
+	if (v == SVC_VERDICT_OK && x.kind == FSM_KIND_SERVER && !x.broker.beside)
 		return svc_write_refuse(t, FSM_MEMBER_IS_SERVER, "", a);
+	if (v == SVC_VERDICT_OK)
+		plan_lease(t, &x.broker);
 	if (v == SVC_VERDICT_OK)
 		v = svc_write_require_entry(t, CMD_MEMBER_SESSION, a);
 	if (v == SVC_VERDICT_OK)
@@ -231,7 +344,7 @@ enum svc_verdict svc_session_check(struct svc_task *t, struct store_txn *txn, st
 	if (*rc != 0)
 		return SVC_VERDICT_FAILED;
 	/* A server has no session, and an operator needs none. */
-	if (!t->rq.session.p && (x.kind == FSM_KIND_SERVER || t->write->rights->is_admin))
+	if (!t->rq.session.p && ((x.kind == FSM_KIND_SERVER && !x.broker.beside) || t->write->rights->is_admin))
 		return SVC_VERDICT_OK;
 	v = read_session(t, id, &session, a);
 	if (v == SVC_VERDICT_OK)
@@ -274,7 +387,7 @@ static void answer_standing(struct svc_task *t, raft_index index, struct svc_ans
 	json_field_bool(&w, "draining", m.draining);
 	json_field_bool(&w, "placeable", x.placeable);
 	json_field_str(&w, "session", x.session);
-	put_terms(t, &w);
+	put_terms(t, t->rq.member_id, &w);
 	json_field_u64(&w, "index", index);
 	json_end_object(&w);
 	svc_answer_json(a, 200);
@@ -292,6 +405,12 @@ static void heartbeat_build(struct svc_task *t, struct entry_builder *b)
 	struct member m = w->member;
 
 	build_session(t, b);
+	if (!w->legacy) {
+		const struct cmd_broker_heartbeat renewal = { t->rq.member_id, now_s, w->broker.lease.ms };
+
+		entry_builder_add(b, CMD_BROKER_HEARTBEAT, &renewal);
+		return;
+	}
 	if (str_is(m.status, MEMBER_ALIVE)) {
 		entry_builder_add(b, CMD_MEMBER_HEARTBEAT, &beat);
 		return;
@@ -329,14 +448,12 @@ static enum svc_verdict leave_check(struct svc_task *t, struct store_txn *txn, s
 	enum svc_verdict v = check_session(t, txn, a, rc);
 
 	w->successors = NULL;
-	if (v != SVC_VERDICT_OK || !is_restart(w) || !svc_write_entry_enabled(t, CMD_LEADER_CHANGE))
+	if (v != SVC_VERDICT_OK || !is_restart(w) || !w->legacy || !svc_write_entry_enabled(t, CMD_LEADER_CHANGE))
 		return v;
 	*rc = svc_successors_choose(t, txn, t->rq.member_id, &w->successors);
 	return *rc ? SVC_VERDICT_FAILED : v;
 }
 
-/* One that restarts leads nothing any more from the very entry on with which it is gone; one that is removed hands over
- * while it drains. */
 static void leave_build(struct svc_task *t, struct entry_builder *b)
 {
 	struct broker_write *w = t->data;
@@ -347,9 +464,51 @@ static void leave_build(struct svc_task *t, struct entry_builder *b)
 	for (const struct svc_successor *h = w->successors; h; h = h->next)
 		entry_builder_add(b, CMD_LEADER_CHANGE, &h->change);
 	if (is_restart(t->data))
-		entry_builder_add(b, CMD_MEMBER_DEAD, &dead);
+		entry_builder_add(b, w->legacy ? CMD_MEMBER_DEAD : CMD_BROKER_STOP, &dead);
 	else
 		entry_builder_add(b, CMD_MEMBER_DRAINING, &drain);
+}
+
+static void await_successors(struct svc_task *t, enum svc_wake why)
+{
+	struct broker_write *w = t->data;
+	const uint64_t now_ms = clock_mono_ms();
+	struct svc_answer a = { 0 };
+	struct fsm_member_extra x;
+	struct store_txn *txn;
+	struct err e;
+	const bool known =
+	    fsm_read(&t->svc->reader, &txn, &e) == 0 && fsm_get_member_extra(txn, t->rq.member_id, &x) == 0;
+
+	if (known && x.counts.leads == 0) {
+		answer_standing(t, fsm_reader_index(&t->svc->reader), &a);
+		svc_write_answer(t, &a);
+		return;
+	}
+	if (known && x.counts.leads != w->leads) {
+		w->leads = x.counts.leads;
+		w->deadline_ms = now_ms + SHUTDOWN_STALL_MS;
+	}
+	if (!known || why == SVC_WAKE_TIMEOUT || now_ms >= w->deadline_ms) {
+		svc_write_fail(t, 503, "outcome_unknown", "unknown",
+		               "the broker is marked as stopped but still leads partitions; repeat the request");
+		return;
+	}
+	t->resume = await_successors;
+	svc_task_wait_applied(t, fsm_reader_index(&t->svc->reader) + 1, w->deadline_ms - now_ms);
+}
+
+static void leave_applied(struct svc_task *t)
+{
+	const struct broker_write *w = t->data;
+	struct svc_answer a = { 0 };
+
+	if (is_restart(w) && !w->legacy && svc_control_wake()) {
+		await_successors(t, SVC_WAKE_REACHED);
+		return;
+	}
+	answer_standing(t, t->completion.index, &a);
+	svc_write_answer(t, &a);
 }
 
 const struct svc_write_kind svc_member_leave_kind = {
@@ -359,5 +518,6 @@ const struct svc_write_kind svc_member_leave_kind = {
 	.parse = leave_parse,
 	.check = leave_check,
 	.build = leave_build,
+	.applied = leave_applied,
 	.answer = answer_standing,
 };

@@ -3,6 +3,7 @@
 #include <string.h>
 
 #include "base/clock.h"
+#include "base/fault.h"
 #include "service/members/members.h"
 #include "service/write.h"
 
@@ -301,7 +302,7 @@ static int count_lost(struct store_txn *txn, struct str id, uint32_t *lost)
 
 		rc = fsm_get_replicas(txn, at.topic, at.partition, &set);
 		for (size_t i = 0; rc == 0 && i < set.count; i++)
-			is_elsewhere |= set.items[i].in_sync && !str_eq(set.items[i].id, id);
+			is_elsewhere |= fsm_replica_is_complete(&set.items[i]) && !str_eq(set.items[i].id, id);
 		*lost += !is_elsewhere;
 	}
 	fsm_place_close(&it);
@@ -395,6 +396,10 @@ static enum svc_verdict lost_check(struct svc_task *t, struct store_txn *txn, st
 		return v;
 	w->counts = x.counts;
 	v = judge_lost(t, txn, a, rc);
+	/* A broker can be marked dead within its lease if the timeouts were lowered after the lease was granted. */
+	if (v == SVC_VERDICT_OK && x.counts.owned + x.counts.follows > 0 && fsm_broker_is_leased(&x.broker, false) &&
+	    !SIM_FAULT("lost-ignores-lease"))
+		v = svc_write_refuse(t, FSM_LEASE_ACTIVE, "", a);
 	if (!t->rq.dry_run)
 		return v;
 	if (v == SVC_VERDICT_OK)

@@ -39,13 +39,18 @@ enum svc_verdict svc_session_check(struct svc_task *t, struct store_txn *txn, st
 /* Add the request's session as the first command, so that the entry is rejected if the session was replaced. */
 void svc_session_build(struct svc_task *t, struct str id, struct entry_builder *b);
 
+/* The member that X-Veena-Session names. Its `p` is NULL without that header. */
+struct str svc_session_member(const struct svc_task *t);
+struct member_timing svc_member_timing(const struct svc_shared *sh);
+
 struct svc_successor {
 	struct cmd_leader_change change;
 	const struct svc_successor *next;
 };
 
-/* Choose new leaders for a member's partitions. Those without an in-sync replica elsewhere, or that do not fit into one
- * entry, are left to the failover policy. Returns 0 or an ERR_* of the store. */
+/* Choose new leaders for a member's partitions while the cluster still has 0.1.0 servers. Those without an in-sync
+ * replica elsewhere, or that do not fit into one entry, are left to the failover policy. Returns 0 or an ERR_* of the
+ * store. */
 MUST_CHECK int svc_successors_choose(struct svc_task *t, struct store_txn *txn, struct str member,
                                      const struct svc_successor **out);
 

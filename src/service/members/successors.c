@@ -1,8 +1,7 @@
-/* Who leads next what a broker leads that says it restarts.
+/* Controlled shutdown during a rolling upgrade from 0.1.0.
  *
- * It goes in the entry with which the broker is gone, so that no partition is without a leader for a moment; there is
- * no time to ask the failover policy, so this is the rule that it ships with: the copy in sync on the living member
- * that leads least. What the rule finds nobody for is left to the policy, which looks as soon as the broker is gone. */
+ * Until all servers are upgraded, the log cannot record that a broker stopped, so the failover controller would wait
+ * for it to return. The leave entry itself therefore names the successors: in-sync replicas that lead least. */
 #include "fsm/partitions/assignments.h"
 #include "service/members/members.h"
 #include "service/write.h"

@@ -8,10 +8,10 @@
 
 #include "base/mem.h"
 #include "fsm/partitions/assignments.h"
+#include "fsm/partitions/progress.h"
 #include "model/records.h"
 #include "model/rules.h"
 #include "service/partitions/assignments.h"
-#include "service/partitions/log_ends.h"
 #include "service/topics/topics.h"
 
 #define SCAN_MAX 50000 /* partitions looked at for one page when the filters let few through */
@@ -35,7 +35,7 @@ static void fill_ends(struct svc *s, struct str id, uint32_t p, struct fsm_repli
 	const struct node_status *st = svc_node_status(s, NULL);
 
 	if (set->count > 0 && st->role == RAFT_LEADER)
-		svc_log_ends_fill(s->shared->leos, st->term, id, p, set);
+		fsm_progress_fill(s->shared->leos, st->term, id, p, set);
 }
 
 /* Rows of the partitions from..to-1, with commas between them. */

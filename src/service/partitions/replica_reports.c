@@ -1,6 +1,6 @@
 /* Leaders of partitions report how far their copies are; the metadata leader says who is in sync.
  *
- * Ends of logs stay in memory (log_ends.h). Only a change of an in-sync set goes through the log, all of a request in
+ * Ends of logs stay in memory (progress.h). Only a change of an in-sync set goes through the log, all of a request in
  * one entry behind the leader's session. Each answer is of a confirmed state, also when nothing changed: a leader
  * advances its high watermark over the set it is given, so one from a server that was deposed must not reach it. What a
  * leader must keep to is in docs/brokers.md.
@@ -10,10 +10,12 @@
 #include <string.h>
 
 #include "base/clock.h"
+#include "base/fault.h"
 #include "base/mem.h"
+#include "fsm/partitions/elections.h"
+#include "fsm/partitions/progress.h"
 #include "service/members/members.h"
 #include "service/partitions/assignments.h"
-#include "service/partitions/log_ends.h"
 #include "service/write.h"
 
 #define REPORTS_MAX 1000
@@ -23,13 +25,18 @@ struct svc_report {
 	const struct replica_report *said;
 	const char *code; /* why it counts for nothing; NULL: it counts */
 	bool changes;     /* the in-sync set */
-	bool in_sync;     /* the copy, from now on */
+	bool shows_state; /* in spite of `code`, so that the leader can catch up */
+	bool proposes;    /* `command` goes into the entry */
+	struct cmd_replica_report command;
 };
 
 struct svc_reports {
 	struct replicas_fetch body;
 	struct svc_report *items;
 	size_t count;
+	bool fenced;        /* some report uses a field that 0.1.0 lacks */
+	bool legacy;        /* the cluster still has 0.1.0 servers */
+	bool planning;      /* the response is for SVC_INDEX_PLANNED */
 	struct str sender;  /* member that asks; p NULL: an operator, or a server, which have no session */
 	struct str vouched; /* without a session: the leader that was found to be allowed last */
 };
@@ -72,6 +79,7 @@ static bool parse(struct svc_task *t, struct svc_answer *a)
 		if (!check_report(r, i, a))
 			return false;
 		w->items[i].said = r;
+		w->fenced |= r->version.set || r->replica_registration.set || r->in_sync.set;
 	}
 	return true;
 }
@@ -81,11 +89,9 @@ static bool parse(struct svc_task *t, struct svc_answer *a)
 static enum svc_verdict check_session(struct svc_task *t, struct store_txn *txn, struct svc_answer *a, int *rc)
 {
 	struct svc_reports *w = t->data;
-	const struct str session = t->rq.session;
-	const char *colon = session.len ? memchr(session.p, ':', session.len) : NULL;
 
-	w->sender = (struct str){ session.p, colon ? (size_t)(colon - session.p) : session.len };
-	return session.p ? svc_session_check(t, txn, w->sender, a, rc) : SVC_VERDICT_OK;
+	w->sender = svc_session_member(t);
+	return w->sender.p ? svc_session_check(t, txn, w->sender, a, rc) : SVC_VERDICT_OK;
 }
 
 /* May who asks speak for this leader? Without a session a server may, and an operator for everybody. */
@@ -112,10 +118,13 @@ struct reported {
 	struct str id;
 	struct fsm_owner owner;
 	struct fsm_replicas set;
+	struct topic_extra extra;
+	uint32_t features; /* of the leader */
 };
 
 /* The partition as it stands. ERR_* of the store; `code` when the report is not about what is there. */
-static int load(struct store_txn *txn, const struct replica_report *r, struct reported *out, const char **code)
+static int load(struct svc_task *t, struct store_txn *txn, const struct replica_report *r, struct reported *out,
+                const char **code)
 {
 	int rc = fsm_get_topic(txn, r->topic, &out->topic);
 
@@ -137,27 +146,48 @@ static int load(struct store_txn *txn, const struct replica_report *r, struct re
 		*code = "partition_not_found";
 	else if (rc == 0 && (out->set.epoch != r->leader_epoch.value || out->owner.owner.len == 0))
 		*code = "stale_epoch";
-	return rc;
+	if (rc != 0 || *code)
+		return rc;
+
+	struct fsm_broker leader;
+
+	rc = fsm_get_broker(txn, out->owner.owner, &leader);
+	out->features = leader.features;
+	return rc ? rc : fsm_get_topic_extra(txn, r->topic, &t->arena, &out->extra);
 }
 
-static uint64_t lag_of(struct svc_task *t, const struct topic_extra *extra)
+static uint64_t lag_of(struct svc_task *t, const struct reported *at)
 {
-	const int64_t lag =
-	    extra->replica_lag ? extra->replica_lag : svc_setting(t->svc->shared, FSM_SETTING_REPLICA_LAG);
-
-	return lag > 0 ? (uint64_t)lag : 0;
+	if (at->extra.replica_lag > 0)
+		return (uint64_t)at->extra.replica_lag;
+	return at->features & BROKER_BYTE_OFFSETS ? UINT64_MAX
+	                                          : (uint64_t)svc_setting(t->svc->shared, FSM_SETTING_REPLICA_LAG);
 }
 
-static struct cmd_in_sync_change command_of(const struct svc_report *r)
+/* The leader could acknowledge writes with this in-sync set, but the log still lists eligible replicas. */
+static bool must_end_eligibility(const struct reported *at)
 {
-	return (struct cmd_in_sync_change){
-		.topic = r->said->topic,
-		.expect_id = r->said->topic_id,
-		.partition = r->said->partition.value,
-		.epoch = r->said->leader_epoch.value,
-		.replica = r->said->replica,
-		.in_sync = r->in_sync,
-	};
+	return fsm_replicas_any_eligible(&at->set) && !fsm_replicas_below_minimum(&at->set, &at->extra, at->features) &&
+	       !SIM_FAULT("eligible-not-cleared");
+}
+
+static bool asks_removal(const struct replica_report *r)
+{
+	return r->in_sync.set && !r->in_sync.value && !SIM_FAULT("removal-request-ignored");
+}
+
+static const char *check_fences(const struct fsm_members *members, const struct reported *at,
+                                const struct replica_report *r)
+{
+	const struct fsm_member *m = fsm_members_find(members, r->replica);
+
+	if (r->version.set && r->version.value != at->owner.version && !SIM_FAULT("report-ignores-version"))
+		return "stale_version";
+	/* A removal is safe whichever process it was meant for. */
+	if (!asks_removal(r) && r->replica_registration.set &&
+	    (!m || r->replica_registration.value != m->registration) && !SIM_FAULT("report-ignores-registration"))
+		return "stale_registration";
+	return NULL;
 }
 
 /* Whoever copies without being named becomes a copy while there are too few: one that was replaced a moment ago and has
@@ -169,57 +199,60 @@ static const char *refuse_stranger(const struct fsm_members *members, struct str
 	return !wanted ? "enough_replicas" : refusal ? svc_refusal_code(refusal) : NULL;
 }
 
-/* What the report makes of the copy. */
-static int decide(struct svc_task *t, struct store_txn *txn, const struct fsm_members *members,
-                  const struct reported *at, struct svc_report *r)
+static struct fsm_replica_progress note_progress(struct svc_task *t, const struct fsm_members *members,
+                                                 const struct reported *at, const struct replica_report *r)
+{
+	const struct svc_shared *sh = t->svc->shared;
+	const struct fsm_replica *replica = fsm_replicas_find(&at->set, r->replica);
+	const struct fsm_member *m = fsm_members_find(members, r->replica);
+	const int64_t failover_ms = svc_setting(sh, FSM_SETTING_FAILOVER_AFTER_S) * 1000;
+	const uint64_t now_ms = clock_mono_ms();
+	const struct fsm_replica_progress progress = {
+		.in_sync = replica && replica->in_sync,
+		/* The log records the silence of registered brokers only. */
+		.alive = fsm_member_is_serving(m) && (m->registration || svc_control_silence_ms(m->id) < failover_ms),
+		.leo = r->leo.value,
+		.leader_leo = r->leader_leo.value,
+		.high_watermark = r->high_watermark.value,
+		.lag = lag_of(t, at),
+		.stall_ms = (uint64_t)svc_setting(sh, FSM_SETTING_REPLICA_STALL_S) * 1000,
+		.grace_ms = (uint64_t)failover_ms,
+		.history = fsm_progress_note(sh->leos, t->write->term, r, now_ms),
+	};
+	struct replica_report leader = *r;
+
+	leader.replica = at->owner.owner;
+	leader.leo = r->leader_leo;
+	(void)fsm_progress_note(sh->leos, t->write->term, &leader, now_ms);
+	return progress;
+}
+
+static void decide(struct svc_task *t, const struct fsm_members *members, const struct reported *at,
+                   struct svc_report *r)
 {
 	const struct replica_report *said = r->said;
-	const struct fsm_replica *copy = fsm_replicas_find(&at->set, said->replica);
-	const struct fsm_member *m = fsm_members_find(members, said->replica);
-	struct topic_extra extra;
-	int rc = fsm_get_topic_extra(txn, said->topic, &t->arena, &extra);
+	const struct fsm_replica *replica = fsm_replicas_find(&at->set, said->replica);
+	const bool removal = asks_removal(said);
 
-	if (rc != 0)
-		return rc;
+	r->code = check_fences(members, at, said);
+	r->shows_state = r->code != NULL;
+	if (!r->code && !replica && !removal)
+		r->code = refuse_stranger(members, said->replica, (int64_t)at->set.count < at->extra.replicas);
+	if (r->code)
+		return;
 
-	const struct svc_replica_progress standing = {
-		.in_sync = copy && copy->in_sync,
-		.alive = m && m->alive,
-		.leo = said->leo.value,
-		.leader_leo = said->leader_leo.value,
-		.high_watermark = said->high_watermark.value,
-		.lag = lag_of(t, &extra),
+	const struct fsm_replica_progress progress = note_progress(t, members, at, said);
+
+	r->command = (struct cmd_replica_report){
+		.at = { said->topic, said->topic_id, said->partition.value, at->owner.version },
+		.replica = said->replica,
+		.in_sync = str_eq(said->replica, at->owner.owner) || (!removal && fsm_replica_is_in_sync(&progress)),
+		.incomplete = fsm_replica_lacks_records(&progress),
+		.add = !replica && !removal,
 	};
-
-	r->in_sync = str_eq(said->replica, at->owner.owner) || svc_replica_is_in_sync(&standing);
-	r->changes = !copy || copy->in_sync != r->in_sync;
-	if (!copy)
-		r->code = refuse_stranger(members, said->replica, (int64_t)at->set.count < extra.replicas);
-	return 0;
-}
-
-/* Would the log take the change? */
-static int judge_change(struct svc_task *t, struct store_txn *txn, struct svc_report *r)
-{
-	const struct cmd_in_sync_change cmd = command_of(r);
-	struct err e = { 0 };
-	const struct fsm_question q = { .type = CMD_IN_SYNC_CHANGE, .command = &cmd, .time_ms = clock_wall_ms() };
-	const int refusal = fsm_judge(txn, &q, &t->arena, NULL, &e);
-
-	if (refusal > 0)
-		r->code = svc_refusal_code(refusal);
-	return refusal < 0 ? refusal : 0;
-}
-
-static void note_ends(struct svc_task *t, const struct reported *at, const struct replica_report *said)
-{
-	struct svc_log_ends *leos = t->svc->shared->leos;
-	const raft_term term = t->write->term;
-	const uint32_t p = (uint32_t)said->partition.value;
-
-	svc_log_ends_note(leos, term, at->id, p, at->set.epoch, at->owner.owner, said->leader_leo.value);
-	if (!str_eq(said->replica, at->owner.owner))
-		svc_log_ends_note(leos, term, at->id, p, at->set.epoch, said->replica, said->leo.value);
+	r->changes = r->command.add || progress.in_sync != r->command.in_sync;
+	r->proposes = r->changes || removal || must_end_eligibility(at) ||
+	              (replica && replica->eligible && r->command.incomplete);
 }
 
 static enum svc_verdict judge(struct svc_task *t, struct store_txn *txn, const struct fsm_members *members,
@@ -228,8 +261,8 @@ static enum svc_verdict judge(struct svc_task *t, struct store_txn *txn, const s
 	struct reported at;
 	bool is_leader;
 
-	r->changes = false;
-	*rc = load(txn, r->said, &at, &r->code);
+	*r = (struct svc_report){ .said = r->said };
+	*rc = load(t, txn, r->said, &at, &r->code);
 	if (*rc != 0 || r->code)
 		return *rc ? SVC_VERDICT_FAILED : SVC_VERDICT_OK;
 
@@ -241,14 +274,7 @@ static enum svc_verdict judge(struct svc_task *t, struct store_txn *txn, const s
 		r->code = "not_partition_leader";
 		return SVC_VERDICT_OK;
 	}
-	*rc = decide(t, txn, members, &at, r);
-	if (*rc == 0 && !r->code && r->changes)
-		*rc = judge_change(t, txn, r);
-	if (*rc != 0)
-		return SVC_VERDICT_FAILED;
-	r->changes = r->changes && !r->code;
-	if (!r->code)
-		note_ends(t, &at, r->said);
+	decide(t, members, &at, r);
 	return SVC_VERDICT_OK;
 }
 
@@ -269,12 +295,29 @@ static bool least_end(const struct fsm_replicas *set, uint64_t *out)
 	return *out != UINT64_MAX;
 }
 
+static void put_ids(struct json_writer *w, const struct fsm_replicas *set, bool eligible)
+{
+	json_key(w, eligible ? "eligible" : "in_sync");
+	json_begin_array(w);
+	for (size_t i = 0; i < set->count; i++) {
+		if (eligible ? set->items[i].eligible : set->items[i].in_sync)
+			json_put_str(w, set->items[i].id);
+	}
+	json_end_array(w);
+}
+
 static int put_report(struct svc_task *t, struct store_txn *txn, const struct svc_report *r, struct json_writer *w)
 {
-	const char *code = r->code;
+	const struct svc_reports *all = t->data;
+	const char *code = r->shows_state ? NULL : r->code;
 	struct reported at;
 	uint64_t least;
-	int rc = code ? 0 : load(txn, r->said, &at, &code);
+
+	/* The response kept for idempotent retries is written before the change, so it must not show a set. */
+	if (!code && all->planning)
+		code = "outcome_unknown";
+
+	const int rc = code ? 0 : load(t, txn, r->said, &at, &code);
 
 	if (rc != 0)
 		return rc;
@@ -284,19 +327,20 @@ static int put_report(struct svc_task *t, struct store_txn *txn, const struct sv
 		json_end_object(w);
 		return 0;
 	}
-	svc_log_ends_fill(t->svc->shared->leos, t->write->term, at.id, (uint32_t)r->said->partition.value, &at.set);
+	/* If a replica became eligible after the report was applied, the leader must report again before it writes. */
+	if (r->code || must_end_eligibility(&at))
+		json_field_cstr(w, "code", r->code ? r->code : "stale_version");
+	fsm_progress_fill(t->svc->shared->leos, t->write->term, at.id, (uint32_t)r->said->partition.value, &at.set);
 	json_field_u64(w, "leader_epoch", at.set.epoch);
-	json_key(w, "in_sync");
-	json_begin_array(w);
-	for (size_t i = 0; i < at.set.count; i++) {
-		if (at.set.items[i].in_sync)
-			json_put_str(w, at.set.items[i].id);
-	}
-	json_end_array(w);
+	put_ids(w, &at.set, false);
+	if (fsm_replicas_any_eligible(&at.set))
+		put_ids(w, &at.set, true);
 	json_field_bool(w, "changed", r->changes);
 	if (least_end(&at.set, &least))
 		json_field_u64(w, "min_isr_leo", least);
 	json_field_u64(w, "index", fsm_reader_index(&t->svc->reader));
+	json_field_u64(w, "version", at.owner.version);
+	json_field_i64(w, "min_in_sync", topic_min_in_sync(&at.extra));
 	json_end_object(w);
 	return 0;
 }
@@ -337,12 +381,15 @@ static enum svc_verdict check(struct svc_task *t, struct store_txn *txn, struct 
 		return SVC_VERDICT_FAILED;
 	for (size_t i = 0; i < all->count && v == SVC_VERDICT_OK; i++) {
 		v = judge(t, txn, members, &all->items[i], a, rc);
-		changes = changes || all->items[i].changes;
+		changes = changes || all->items[i].proposes;
 	}
 	if (v != SVC_VERDICT_OK)
 		return v;
-	if (changes)
-		return svc_write_require_entry(t, CMD_IN_SYNC_CHANGE, a);
+	if (changes) {
+		all->legacy = !all->fenced && !svc_write_entry_enabled(t, CMD_REPLICA_REPORT);
+		return svc_write_require_entry(t, all->legacy ? CMD_IN_SYNC_CHANGE : CMD_REPLICA_REPORT, a);
+	}
+	all->planning = false;
 	*rc = put_reports(t, txn, a);
 	return *rc ? SVC_VERDICT_FAILED : SVC_VERDICT_UNCHANGED;
 }
@@ -354,18 +401,26 @@ static void build(struct svc_task *t, struct entry_builder *b)
 	if (all->sender.p)
 		svc_session_build(t, all->sender, b);
 	for (size_t i = 0; i < all->count; i++) {
-		const struct cmd_in_sync_change cmd = command_of(&all->items[i]);
+		const struct svc_report *r = &all->items[i];
+		const struct cmd_replica_report *c = &r->command;
+		const struct cmd_in_sync_change legacy = { c->at.topic,     c->at.topic_id,
+			                                   c->at.partition, r->said->leader_epoch.value,
+			                                   c->replica,      c->in_sync };
 
-		if (all->items[i].changes)
-			entry_builder_add(b, CMD_IN_SYNC_CHANGE, &cmd);
+		if (r->proposes && all->legacy)
+			entry_builder_add(b, CMD_IN_SYNC_CHANGE, &legacy);
+		else if (r->proposes)
+			entry_builder_add(b, CMD_REPLICA_REPORT, c);
 	}
 }
 
 static void answer(struct svc_task *t, raft_index index, struct svc_answer *a)
 {
 	struct store_txn *txn;
+	struct svc_reports *all = t->data;
 	struct err e;
 
+	all->planning = index == SVC_INDEX_PLANNED;
 	if (fsm_read(&t->svc->reader, &txn, &e) == 0 && put_reports(t, txn, a) == 0)
 		return;
 	buf_clear(&a->body);
@@ -378,8 +433,9 @@ static void answer(struct svc_task *t, raft_index index, struct svc_answer *a)
 /* What every election brings, and every copy that was replaced: reports that were under way. */
 static bool is_expected(const char *code)
 {
-	static const char *const codes[] = { "stale_epoch", "not_partition_leader", "enough_replicas",
-		                             "no_leader",   "outcome_unknown",      "stopped" };
+	static const char *const codes[] = { "stale_epoch",   "not_partition_leader", "enough_replicas",
+		                             "no_leader",     "outcome_unknown",      "stopped",
+		                             "stale_version", "stale_registration" };
 
 	for (size_t i = 0; i < ARRAY_LEN(codes); i++) {
 		if (strcmp(code, codes[i]) == 0)

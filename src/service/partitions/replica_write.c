@@ -1,7 +1,10 @@
-/* Copies of partitions, as an operator changes them: handing a leader over, adding and removing copies. Each is one
- * entry that names the incarnation and the epoch it was planned on. */
+/* Requests on one replicated partition: change or elect its leader, resign, and add or remove replicas. */
 #include <string.h>
 
+#include "fsm/partitions/elections.h"
+#include "fsm/partitions/progress.h"
+#include "fsm/recovery/recovery.h"
+#include "service/members/members.h"
 #include "service/partitions/assignments.h"
 #include "service/topics/topics.h"
 #include "service/write.h"
@@ -10,7 +13,12 @@ struct replica_write {
 	union {
 		struct leader_set leader_set;
 		struct replicas_set replicas_set;
+		struct partition_elect elect;
+		struct partition_resign resign;
 	} body;
+	const struct fsm_members *members; /* valid during a check */
+	struct cmd_leader_elect election;
+	struct cmd_replica_resign resignation;
 	struct svc_topic_plan plan;
 	struct svc_copies *copies;
 };
@@ -34,6 +42,7 @@ static enum svc_verdict load(struct svc_task *t, struct store_txn *txn, struct s
 {
 	struct replica_write *w = t->data;
 	struct fsm_topic stored;
+	struct err e;
 	struct svc_copies *c = arena_zalloc(&t->arena, sizeof(*c));
 	enum svc_verdict v = svc_partition_load(t, txn, &w->plan, topic_id, &stored, a, rc);
 
@@ -41,8 +50,12 @@ static enum svc_verdict load(struct svc_task *t, struct store_txn *txn, struct s
 		return v;
 	c->partition = (uint32_t)t->rq.partition;
 	*rc = svc_get_replicas(txn, &stored, c->partition, &c->set);
+	if (*rc == 0)
+		*rc = fsm_reader_members(&t->svc->reader, &w->members, &e);
 	if (*rc != 0)
 		return SVC_VERDICT_FAILED;
+	if (fsm_partition_is_held(txn, stored.name, c->partition))
+		return svc_write_refuse(t, FSM_RECOVERY_HOLD, "", a);
 	if (!stored.replicated)
 		return svc_write_refuse(t, FSM_NOT_REPLICATED, "", a);
 	if (c->set.count == 0)
@@ -61,18 +74,13 @@ static enum svc_verdict load(struct svc_task *t, struct store_txn *txn, struct s
 /* Whoever shall lead or hold a copy must be there; for a new copy it must also take partitions. */
 static enum svc_verdict judge_member(struct svc_task *t, struct str id, bool new_copy, struct svc_answer *a)
 {
-	const struct fsm_members *members;
-	struct err e;
+	const struct replica_write *w = t->data;
 	char name[MEMBER_ID_MAX + 1];
 
-	if (fsm_reader_members(&t->svc->reader, &members, &e) != 0) {
-		svc_fail_write(a, 503, "not_ready", "none", 0, "this node cannot read its replica; try another node");
-		return SVC_VERDICT_FAILED;
-	}
 	memcpy(name, id.p, id.len);
 	name[id.len] = '\0';
 
-	const int refusal = fsm_members_receiver(members, id);
+	const int refusal = fsm_members_receiver(w->members, id);
 	const bool counts = new_copy || refusal == FSM_MEMBER_NOT_FOUND || refusal == FSM_TARGET_NOT_ALIVE;
 
 	return refusal && counts ? svc_write_refuse(t, refusal, name, a) : SVC_VERDICT_OK;
@@ -88,39 +96,61 @@ static bool leader_parse(struct svc_task *t, struct svc_answer *a)
 	return svc_write_read_body(t, &leader_set_type, b, a) && check_id(b->leader, "leader", a);
 }
 
-static struct cmd_leader_change leader_command(const struct replica_write *w)
+static struct fsm_partition partition_of(const struct replica_write *w)
 {
-	return (struct cmd_leader_change){
-		.topic = w->plan.topic.name,
-		.expect_id = w->plan.topic.id,
-		.partition = w->copies->partition,
-		.expect_epoch = w->body.leader_set.expected_epoch.value,
-		.leader = w->body.leader_set.leader,
-		.unclean = w->body.leader_set.unclean.value,
+	return (struct fsm_partition){
+		.at = { w->plan.topic.name, w->plan.topic.id, w->copies->partition, w->copies->owner.version },
+		.leader = w->copies->owner.owner,
+		.set = w->copies->set,
 	};
+}
+
+/* A responsive leader learns of the change at once. An unclean successor does not fence it, though, so a broker that
+ * relies on its lease must resign first. */
+static bool may_hand_over(const struct svc_task *t, const struct fsm_member *leader, bool clean)
+{
+	return fsm_member_is_serving(leader) && (clean || !(leader->features & BROKER_LEASE)) &&
+	       svc_control_silence_ms(leader->id) < (int64_t)svc_member_timing(t->svc->shared).late_ms;
+}
+
+/* Complete and validate w->election, whose `leader` and `unclean` are set. */
+static enum svc_verdict check_election(struct svc_task *t, struct store_txn *txn, struct svc_answer *a, int *rc)
+{
+	struct replica_write *w = t->data;
+	struct cmd_leader_elect *c = &w->election;
+	const struct fsm_partition p = partition_of(w);
+	const struct fsm_replica *r = fsm_replicas_find(&p.set, c->leader);
+	const bool clean = r && fsm_replica_is_complete(r);
+	enum svc_verdict v = svc_write_require_entry(t, CMD_LEADER_CHANGE, a);
+
+	c->at = p.at;
+	c->handover = may_hand_over(t, fsm_members_find(w->members, p.leader), clean);
+	if (v == SVC_VERDICT_OK)
+		v = svc_topic_validate(t, txn, &w->plan, CMD_LEADER_ELECT, c, a, rc);
+	if (v == SVC_VERDICT_OK && !c->handover && fsm_find_blocking_lease(w->members, &p, clean))
+		return svc_write_refuse(t, FSM_LEASE_ACTIVE, "", a);
+	return v == SVC_VERDICT_OK ? judge_member(t, c->leader, false, a) : v;
 }
 
 static enum svc_verdict leader_check(struct svc_task *t, struct store_txn *txn, struct svc_answer *a, int *rc)
 {
 	struct replica_write *w = t->data;
-	enum svc_verdict v = load(t, txn, w->body.leader_set.topic_id, a, rc);
+	const struct leader_set *b = &w->body.leader_set;
+	const enum svc_verdict v = load(t, txn, b->topic_id, a, rc);
 
 	if (v != SVC_VERDICT_OK)
 		return v;
-
-	const struct cmd_leader_change cmd = leader_command(w);
-
-	v = svc_write_require_entry(t, CMD_LEADER_CHANGE, a);
-	if (v == SVC_VERDICT_OK)
-		v = svc_topic_validate(t, txn, &w->plan, CMD_LEADER_CHANGE, &cmd, a, rc);
-	return v == SVC_VERDICT_OK ? judge_member(t, cmd.leader, false, a) : v;
+	if (b->expected_epoch.value != w->copies->set.epoch)
+		return svc_write_refuse(t, FSM_STALE_EPOCH, "", a);
+	w->election = (struct cmd_leader_elect){ .leader = b->leader, .unclean = b->unclean.value };
+	return check_election(t, txn, a, rc);
 }
 
 static void leader_build(struct svc_task *t, struct entry_builder *b)
 {
-	const struct cmd_leader_change cmd = leader_command(t->data);
+	const struct replica_write *w = t->data;
 
-	entry_builder_add(b, CMD_LEADER_CHANGE, &cmd);
+	fsm_add_election(b, &w->election, w->copies->set.epoch, !svc_write_entry_enabled(t, CMD_LEADER_ELECT));
 }
 
 static void leader_intents(struct svc_task *t, struct json_writer *w)
@@ -132,29 +162,165 @@ static void leader_intents(struct svc_task *t, struct json_writer *w)
 	json_field_str(w, "topic", wr->plan.topic.name);
 	json_field_u64(w, "partition", wr->copies->partition);
 	json_field_str(w, "from", wr->copies->owner.owner);
-	json_field_str(w, "to", wr->body.leader_set.leader);
-	json_field_bool(w, "unclean", wr->body.leader_set.unclean.value);
+	json_field_str(w, "to", wr->election.leader);
+	json_field_bool(w, "unclean", wr->election.unclean);
+	if (t->rq.op == SVC_LEADER_ELECT)
+		fsm_write_replicas(w, &wr->copies->set);
 	json_end_object(w);
 }
 
 static void leader_answer(struct svc_task *t, raft_index index, struct svc_answer *a)
 {
 	struct replica_write *w = t->data;
-	const struct leader_set *b = &w->body.leader_set;
 	struct svc_copies left = *w->copies;
 
-	fsm_replicas_elect(&left.set, &left.owner.owner, b->leader, b->unclean.value);
+	fsm_replicas_promote(&left.set, &left.owner.owner, w->election.leader);
 	left.owner.version = index;
 	svc_partition_respond(t, &w->plan, 200, index, &left.owner, &left.set, a);
 }
 
 const struct svc_write_kind svc_leader_set_kind = {
 	.state_size = sizeof(struct replica_write),
+	.replans = true,
 	.parse = leader_parse,
 	.check = leader_check,
 	.build = leader_build,
 	.intents = leader_intents,
 	.answer = leader_answer,
+};
+
+/* ---- electing the best log ---- */
+
+static bool elect_parse(struct svc_task *t, struct svc_answer *a)
+{
+	struct replica_write *w = t->data;
+
+	return svc_write_read_body(t, &partition_elect_type, &w->body.elect, a);
+}
+
+/* Choose a live, complete replica, or else the best log. Leaves w->election.leader empty if there is neither. */
+static int choose_best(struct svc_task *t, struct store_txn *txn)
+{
+	struct replica_write *w = t->data;
+	struct fsm_partition p = partition_of(w);
+	uint32_t live = 0;
+
+	for (size_t i = 0; i < p.set.count; i++)
+		if (fsm_member_is_serving(fsm_members_find(w->members, p.set.items[i].id)))
+			live |= 1u << i;
+	fsm_progress_fill(t->svc->shared->leos, t->write->term, p.at.topic_id, w->copies->partition, &p.set);
+
+	const int rc = fsm_mark_best_replicas(txn, w->members, &p, live, FSM_WAIT_FOR_NONE);
+
+	w->copies->set = p.set;
+	w->election = (struct cmd_leader_elect){ 0 };
+	for (size_t i = 0; i < p.set.count && w->election.leader.len == 0; i++) {
+		const struct fsm_replica *r = &p.set.items[i];
+
+		if (r->best || ((live & (1u << i)) && fsm_replica_is_complete(r)))
+			w->election = (struct cmd_leader_elect){ .leader = r->id, .unclean = r->best };
+	}
+	return rc;
+}
+
+static enum svc_verdict refuse_elect(struct svc_task *t, const char *code, const char *text, struct svc_answer *a)
+{
+	svc_fail_write(a, 409, code, "none", fsm_reader_index(&t->svc->reader), "%s", text);
+	return SVC_VERDICT_REFUSED;
+}
+
+static enum svc_verdict elect_check(struct svc_task *t, struct store_txn *txn, struct svc_answer *a, int *rc)
+{
+	const struct replica_write *w = t->data;
+	const enum svc_verdict v = load(t, txn, w->body.elect.topic_id, a, rc);
+
+	if (v != SVC_VERDICT_OK)
+		return v;
+	if (fsm_member_is_serving(fsm_members_find(w->members, w->copies->owner.owner)))
+		return refuse_elect(t, "already_owner",
+		                    "the partition has a live leader; use `veena leader` to change it", a);
+	*rc = choose_best(t, txn);
+	if (*rc != 0)
+		return SVC_VERDICT_FAILED;
+	if (w->election.leader.len == 0)
+		return refuse_elect(
+		    t, "target_not_alive",
+		    "no live replica has data; start one, or name an empty one with `veena leader --unclean`", a);
+	if (w->election.unclean && !w->body.elect.accept_data_loss.value)
+		return refuse_elect(t, "data_loss",
+		                    "the best live replica may lack acknowledged records; start the other replicas, or "
+		                    "set accept_data_loss",
+		                    a);
+	return check_election(t, txn, a, rc);
+}
+
+const struct svc_write_kind svc_leader_elect_kind = {
+	.state_size = sizeof(struct replica_write),
+	.uses_reserve = true,
+	.replans = true,
+	.parse = elect_parse,
+	.check = elect_check,
+	.build = leader_build,
+	.intents = leader_intents,
+	.answer = leader_answer,
+};
+
+/* ---- resigning ---- */
+
+static bool resign_parse(struct svc_task *t, struct svc_answer *a)
+{
+	struct replica_write *w = t->data;
+
+	if (rule_member_id(svc_session_member(t)))
+		return svc_write_read_body(t, &partition_resign_type, &w->body.resign, a);
+	svc_fail(a, 400, "bad_parameter", "X-Veena-Session",
+	         "send X-Veena-Session: ID:SESSION for the member that resigns");
+	return false;
+}
+
+static enum svc_verdict resign_check(struct svc_task *t, struct store_txn *txn, struct svc_answer *a, int *rc)
+{
+	struct replica_write *w = t->data;
+	const struct partition_resign *b = &w->body.resign;
+	enum svc_verdict v = svc_session_check(t, txn, svc_session_member(t), a, rc);
+
+	if (v == SVC_VERDICT_OK)
+		v = svc_write_require_entry(t, CMD_REPLICA_RESIGN, a);
+	if (v == SVC_VERDICT_OK)
+		v = load(t, txn, b->topic_id, a, rc);
+	if (v != SVC_VERDICT_OK)
+		return v;
+	/* Lost data stays lost in a newer epoch, in which the member may even have been elected. */
+	if (b->leader_epoch.value != w->copies->set.epoch && !b->data_lost.value)
+		return svc_write_refuse(t, FSM_STALE_EPOCH, "", a);
+	w->resignation = (struct cmd_replica_resign){ partition_of(w).at, svc_session_member(t), b->data_lost.value };
+	return svc_topic_validate(t, txn, &w->plan, CMD_REPLICA_RESIGN, &w->resignation, a, rc);
+}
+
+static void resign_build(struct svc_task *t, struct entry_builder *b)
+{
+	const struct replica_write *w = t->data;
+
+	svc_session_build(t, w->resignation.replica, b);
+	entry_builder_add(b, CMD_REPLICA_RESIGN, &w->resignation);
+}
+
+static void resign_answer(struct svc_task *t, raft_index index, struct svc_answer *a)
+{
+	struct replica_write *w = t->data;
+
+	(void)svc_control_wake();
+	svc_partition_respond(t, &w->plan, 200, index, &w->copies->owner, &w->copies->set, a);
+}
+
+const struct svc_write_kind svc_replica_resign_kind = {
+	.state_size = sizeof(struct replica_write),
+	.uses_reserve = true,
+	.replans = true,
+	.parse = resign_parse,
+	.check = resign_check,
+	.build = resign_build,
+	.answer = resign_answer,
 };
 
 /* ---- the set ---- */

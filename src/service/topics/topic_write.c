@@ -71,6 +71,38 @@ static void add_replication(const struct svc_topic_write *w, struct entry_builde
 
 	if (w->has_replication)
 		entry_builder_add(b, CMD_TOPIC_REPLICAS, &cmd);
+	if (w->has_durability)
+		entry_builder_add(b, CMD_TOPIC_DURABILITY,
+		                  &(struct cmd_topic_durability){ cmd.topic, cmd.expect_id,
+		                                                  topic_min_in_sync(&w->extra),
+		                                                  w->extra.write_without_lease });
+}
+
+/* Call after set_replication: these fields are validated against the topic as it will be. */
+static enum svc_verdict plan_durability(struct svc_task *t, const struct opt_i64 *min_in_sync,
+                                        const struct opt_bool *without_lease, struct svc_answer *a)
+{
+	struct svc_topic_write *w = t->data;
+	const struct topic_extra old = w->extra;
+	const int64_t minimum = min_in_sync->set ? min_in_sync->value : topic_min_in_sync(&old);
+
+	w->extra.min_in_sync = minimum > 1 ? minimum : 0;
+	if (without_lease->set)
+		w->extra.write_without_lease = without_lease->value;
+	w->has_durability =
+	    w->extra.min_in_sync != old.min_in_sync || w->extra.write_without_lease != old.write_without_lease;
+	if (minimum < 1 || minimum > w->extra.replicas)
+		svc_fail(a, 400, "bad_field", "min_in_sync",
+		         "min_in_sync: must be between 1 and replicas (%lld), not %lld", (long long)w->extra.replicas,
+		         (long long)minimum);
+	else if (w->extra.write_without_lease && w->extra.unclean)
+		svc_fail(a, 400, "bad_field", "write_without_lease",
+		         "write_without_lease: cannot be combined with unclean, because two leaders could acknowledge "
+		         "writes");
+	else
+		return w->has_durability ? svc_write_require_entry(t, CMD_TOPIC_DURABILITY, a) : SVC_VERDICT_OK;
+	a->index = fsm_reader_index(&t->svc->reader);
+	return SVC_VERDICT_REFUSED;
 }
 
 static void set_replication(struct svc_topic_write *w, const struct opt_i64 *replicas, const struct opt_bool *unclean,
@@ -183,7 +215,6 @@ static void plan_create(struct svc_task *t, bool has_parent)
 		w->plan.topic.attach_epoch = str_of(w->epoch);
 		w->plan.topic.fanout_delay_ms = b->fanout_delay_ms.value;
 	}
-	svc_topic_plan_extra(t, &w->plan, &w->extra);
 }
 
 /* The topic comes into the world alone; the link beside it in the entry makes it a child. `link` is the caller's. */
@@ -220,6 +251,10 @@ static enum svc_verdict create_check(struct svc_task *t, struct store_txn *txn, 
 	if (v != SVC_VERDICT_OK)
 		return v;
 	plan_create(t, has_parent);
+	v = plan_durability(t, &w->body.create.min_in_sync, &w->body.create.write_without_lease, a);
+	if (v != SVC_VERDICT_OK)
+		return v;
+	svc_topic_plan_extra(t, &w->plan, &w->extra);
 	cmd = create_command(w, &link);
 	v = svc_topic_validate(t, txn, &w->plan, CMD_TOPIC_CREATE_WITH, &cmd, a, rc);
 	if (v == SVC_VERDICT_OK && w->schema.document.p)
@@ -356,7 +391,7 @@ static bool needs_extra(const struct svc_topic_write *w)
 	const struct topic_alter *b = &w->body.alter;
 
 	return b->labels.count > 0 || b->replicas.set || b->unclean.set || b->replica_lag.set || b->replica_lag.null ||
-	       w->want_count > 0;
+	       b->min_in_sync.set || b->write_without_lease.set || w->want_count > 0;
 }
 
 static enum svc_verdict alter_extra(struct svc_task *t, struct store_txn *txn, struct svc_answer *a, int *rc)
@@ -369,6 +404,8 @@ static enum svc_verdict alter_extra(struct svc_task *t, struct store_txn *txn, s
 		return SVC_VERDICT_FAILED;
 	w->has_extra = true;
 	v = alter_replication(t, txn, a, rc);
+	if (v == SVC_VERDICT_OK)
+		v = plan_durability(t, &w->body.alter.min_in_sync, &w->body.alter.write_without_lease, a);
 	if (v == SVC_VERDICT_OK)
 		v = alter_labels(t, txn, a, rc);
 	svc_topic_plan_extra(t, &w->plan, &w->extra);
@@ -399,7 +436,7 @@ static enum svc_verdict alter_check(struct svc_task *t, struct store_txn *txn, s
 		v = alter_extra(t, txn, a, rc);
 	if (v == SVC_VERDICT_OK && w->schema.document.p)
 		v = svc_schema_check_next(t, txn, &stored, &w->body.alter.schema_base_version, a, rc);
-	if (v == SVC_VERDICT_OK && !w->has_config && !w->schema.is_new && !w->has_replication &&
+	if (v == SVC_VERDICT_OK && !w->has_config && !w->schema.is_new && !w->has_replication && !w->has_durability &&
 	    w->body.alter.labels.count == 0)
 		return answer_unchanged(t, &stored, a);
 	return v;

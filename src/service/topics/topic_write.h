@@ -33,7 +33,7 @@ struct svc_topic_write {
 	struct svc_topic_plan plan;
 	struct topic_extra extra; /* valid if has_extra */
 	bool has_extra;
-	bool has_config, has_replication; /* which parts change */
+	bool has_config, has_durability, has_replication; /* which parts change */
 	struct svc_schema_change schema;
 	struct topic partner;                   /* the parent of a new child */
 	char id[HEX64_SIZE], epoch[HEX64_SIZE]; /* generated once, so that every attempt uses the same */

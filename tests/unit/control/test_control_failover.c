@@ -83,12 +83,12 @@ static void assert_copies(const char *wanted)
 	assert_string_equal(text, wanted);
 }
 
-/* With nobody in sync an unclean topic goes on with what lives, in the next epoch, once its leader had its time. */
+/* With nobody in sync an unclean topic goes on with what lives, in the next epoch, once the 0.1.0 lease is over. */
 static void test_unclean_topic_goes_on(void **state)
 {
 	(void)state;
 	replicate(true);
-	hear("2", 9);
+	hear("2", 29);
 	assert_copies("placed 1 b1* b2");
 	hear("2", 4);
 	assert_copies("placed 2 b2* b1");
@@ -164,7 +164,7 @@ static void test_policy_gives_up_no_records(void **state)
 	set_unclean(true);
 	hear("12", 15);
 	assert_copies("placed 1 b1* b2");
-	hear("2", 13);
+	hear("2", 33);
 	assert_copies("placed 2 b2* b1");
 }
 

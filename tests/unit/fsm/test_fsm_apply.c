@@ -165,11 +165,11 @@ static void test_unknown_type_behind_a_refusal_stops(void **state)
 	b[14] = CMD_TOPIC_DELETE;
 	b[15] = 1;
 	b[19] = 0x90;
-	b[20] = 99;
+	b[20] = 250;
 	b[21] = 1;
 	b[25] = 0x90;
 	assert_int_equal(apply_bytes(r, b, 26, &result), ERR_VERSION);
-	assert_non_null(strstr(r->err.msg, "type 99"));
+	assert_non_null(strstr(r->err.msg, "type 250"));
 	assert_int_equal(fsm_applied_index(r->f), 0);
 }
 

@@ -105,6 +105,16 @@ static const struct {
 	{ 97, "clock step", "delta_ms" },
 	{ 98, "idempotent response", "actor key request_hash status body" },
 	{ 99, "policy push with parameters", "version kinds lib? author note? params?" },
+	{ 100, "broker register",
+	  "member?{id addr tags? store_id? session at fresh? accept_data_loss?} features lease_ms beside? "
+	  "running_session stopped_session" },
+	{ 101, "broker heartbeat", "id at lease_ms" },
+	{ 102, "broker timeout", "id lease_from? longer_lease_from? silent_from? late_leaders?" },
+	{ 103, "broker stop", "id" },
+	{ 104, "leader elect", "at{topic topic_id? partition version} leader? unclean? handover? reason?" },
+	{ 105, "replica report", "at{topic topic_id? partition version} replica in_sync incomplete? add?" },
+	{ 106, "replica resign", "at{topic topic_id? partition version} replica data_lost?" },
+	{ 107, "topic durability", "topic expect_id? min_in_sync write_without_lease" },
 };
 
 static void describe(const struct record_type *t, struct buf *out)

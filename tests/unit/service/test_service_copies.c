@@ -1,6 +1,6 @@
 /* Leaders of partitions report their copies: who is in sync, what goes through the log, and what is refused. */
 #include "base/mem.h"
-#include "service/partitions/log_ends.h"
+#include "fsm/partitions/progress.h"
 #include "tests/support/service_world.h"
 
 #define ID "1111111111111111"
@@ -11,9 +11,9 @@ static struct answered a;
 
 static bool is_in_sync(bool now, bool alive, uint64_t leo, uint64_t leader_leo, uint64_t high_watermark, uint64_t lag)
 {
-	const struct svc_replica_progress c = { now, alive, leo, leader_leo, high_watermark, lag };
+	const struct fsm_replica_progress c = { now, alive, leo, leader_leo, high_watermark, .lag = lag };
 
-	return svc_replica_is_in_sync(&c);
+	return fsm_replica_is_in_sync(&c);
 }
 
 /* Out by the lag, in only past everything acknowledged; a dead member keeps its place while it lacks nothing. */
@@ -359,6 +359,7 @@ static void test_a_broker_that_restarts_hands_over(void **state)
 
 	(void)state;
 	assert_int_equal(do_sync(1, "b3", false), 0); /* of partition 0: nobody's heir */
+	world_hold_back(CMD_MIGRATE - 1);             /* After the upgrade, the failover controller does this. */
 	rq.member_id = S("b1");
 	rq.session = str_of(sessions[1]);
 	run_to_end(&rq, &a);

@@ -1,0 +1,36 @@
+/* control/lane/heartbeats.h - when this Raft leader last heard each member, on its monotonic clock.
+ *
+ * Every timer starts when the pass lane first sees a heartbeat in the current term, which is after the member sent it.
+ * The pass lane owns the table. Other threads may call only heartbeats_silence_ms.
+ */
+#ifndef CONTROL_LANE_HEARTBEATS_H
+#define CONTROL_LANE_HEARTBEATS_H
+
+#include "control/lane/lane.h"
+
+struct heard {
+	char id[RAFT_NAME_MAX + 1];
+	int64_t heartbeat; /* The timestamp in its record; only compared for equality. */
+	struct fsm_broker broker;
+	uint64_t since_ms;        /* The member's last heartbeat. A grace period can put it in the future. */
+	uint64_t broker_since_ms; /* The same, except for a broker beside a server. */
+	uint64_t lease_since_ms, longer_since_ms;
+};
+
+struct heartbeats {
+	pthread_mutex_t lock; /* Held to replace `items`, and by other threads to read them. */
+	struct heard *items;  /* Sorted by id. */
+	size_t count;
+	uint64_t looked_ms; /* 0: not yet in this term */
+	struct member_timing timing;
+};
+
+void heartbeats_reset(struct heartbeats *all);
+void heartbeats_update(struct heartbeats *all, struct lane_view *lv, uint64_t now_ms);
+const struct heard *heartbeats_find(const struct heartbeats *all, struct str id);
+/* Show policies the ages at the last update. For a server with a broker beside it, `of_brokers` selects whose. */
+void heartbeats_publish(const struct heartbeats *all, struct lane_view *lv, bool of_brokers);
+/* The age at the last update, or -1 if the member is unknown. */
+int64_t heartbeats_silence_ms(struct heartbeats *all, struct str id);
+
+#endif /* CONTROL_LANE_HEARTBEATS_H */

@@ -1,0 +1,29 @@
+/* control/view/view_replicas.h - replicas as the controller sees them: the stored set plus what brokers reported. */
+#ifndef CONTROL_VIEW_VIEW_REPLICAS_H
+#define CONTROL_VIEW_VIEW_REPLICAS_H
+
+#include "control/view/view.h"
+#include "fsm/partitions/elections.h"
+
+/* A spec or a recorded decision states the reported facts directly, since its cluster has no brokers. */
+struct view_reported {
+	struct fsm_partition partition;
+	const struct view_reported *next;
+};
+
+struct member_timing view_timing(const struct cluster_view *v);
+/* Is the member serving, and was it heard within failover_after_s? */
+bool view_member_is_live(const struct cluster_view *v, struct str id);
+/* Is it also heartbeating on time, so that it will learn of a leader change promptly? */
+bool view_member_is_responsive(const struct cluster_view *v, struct str id);
+
+/* Like fsm_get_partition, with log ends, `lagging` and `best` filled in. Allocates from the view's scratch arena. */
+MUST_CHECK int view_get_partition(const struct cluster_view *v, struct str topic, uint32_t partition,
+                                  struct fsm_partition *out);
+/* The replicas as policies see them. Reported facts are included only where the leader may need a successor. */
+MUST_CHECK int view_get_replicas(const struct cluster_view *v, struct str topic, uint32_t partition, struct str leader,
+                                 struct fsm_replicas *out);
+/* The reason why `id` may not be the next leader, or NULL. Leases are checked separately. */
+const char *view_check_candidate(const struct cluster_view *v, const struct fsm_partition *p, struct str id);
+
+#endif /* CONTROL_VIEW_VIEW_REPLICAS_H */

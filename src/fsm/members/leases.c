@@ -1,0 +1,231 @@
+/* A broker's life cycle: register, heartbeat, time out, stop.
+ *
+ * Row of x_broker, keyed by member id:
+ *   0 u8 format   1 u8 status   2 u8 beside   3 unused   4 u32 features   8 u64 registration   16 u64 revoked
+ *   24 u64 resumed   32 u64 lease index   40 u64 lease ms   48 u64 longer lease index   56 u64 longer lease ms */
+#include "base/fault.h"
+#include "fsm/partitions/protocol_internal.h"
+
+#define ROW_FORMAT 1
+#define ROW_SIZE 64
+
+/* A row outlives its meaning when a restore ends the session, or when a server takes over a broker's id. Only `beside`
+ * is kept, so that such a broker is told to register again. */
+static int row_is_current(struct store_txn *txn, struct str id, bool beside, struct fsm_broker *out)
+{
+	struct member_row member;
+	struct str row;
+	int rc = store_get(txn, STORE_X_MEMBER, id, &row);
+	if (rc)
+		return rc;
+	if (!member_row_decode(row, &member))
+		return ERR_CORRUPT;
+	out->beside = beside && member.kind == FSM_KIND_SERVER;
+	return member.session.len && beside == (member.kind == FSM_KIND_SERVER) ? 0 : ERR_NOTFOUND;
+}
+
+int fsm_get_broker(struct store_txn *txn, struct str id, struct fsm_broker *out)
+{
+	struct str row;
+	int rc = id.len ? store_get(txn, STORE_X_BROKER, id, &row) : ERR_NOTFOUND;
+	*out = (struct fsm_broker){ 0 };
+	if (rc)
+		return rc == ERR_NOTFOUND ? 0 : rc;
+	const uint8_t *b = (const uint8_t *)row.p;
+	if (row.len != ROW_SIZE || b[0] != ROW_FORMAT || b[1] > FSM_BROKER_STOPPED)
+		return ERR_CORRUPT;
+	rc = row_is_current(txn, id, b[2] != 0, out);
+	if (rc)
+		return rc == ERR_NOTFOUND ? 0 : rc;
+	*out = (struct fsm_broker){
+		.status = (enum fsm_broker_status)b[1],
+		.beside = b[2] != 0,
+		.features = get_le32(b + 4),
+		.registration = get_le64(b + 8),
+		.revoked = get_le64(b + 16),
+		.resumed = get_le64(b + 24),
+		.lease = { get_le64(b + 32), get_le64(b + 40) },
+		.longer = { get_le64(b + 48), get_le64(b + 56) },
+	};
+	return 0;
+}
+
+static int store_broker(struct apply *a, struct str id, const struct fsm_broker *old, const struct fsm_broker *now)
+{
+	uint8_t b[ROW_SIZE] = { ROW_FORMAT, (uint8_t)now->status, now->beside };
+	put_le32(b + 4, now->features);
+	put_le64(b + 8, now->registration);
+	put_le64(b + 16, now->revoked);
+	put_le64(b + 24, now->resumed);
+	put_le64(b + 32, now->lease.from);
+	put_le64(b + 40, now->lease.ms);
+	put_le64(b + 48, now->longer.from);
+	put_le64(b + 56, now->longer.ms);
+	/* Watchers are notified of what the API shows. Other changes only refresh the cached member table. */
+	if (old->features != now->features || old->beside != now->beside || (now->beside && old->status != now->status))
+		fsm_note(a, FSM_DOMAIN_MEMBERS, id, FSM_OP_PUT);
+	else if (old->status != now->status || old->registration != now->registration || !fsm_broker_is_known(old) ||
+	         fsm_broker_is_leased(old, true) != fsm_broker_is_leased(now, true))
+		fsm_touch(a, FSM_DOMAIN_MEMBERS);
+	return fsm_put(a, STORE_X_BROKER, id, (struct str){ (const char *)b, sizeof(b) }, 0);
+}
+
+int broker_note_revoked(struct apply *a, struct str id)
+{
+	struct fsm_broker b;
+	int rc = fsm_get_broker(a->txn, id, &b);
+	if (rc || !fsm_broker_is_known(&b) || b.revoked == a->index)
+		return rc;
+	b.revoked = a->index;
+	return store_broker(a, id, &b, &b);
+}
+
+/* The response that carries a shorter lease may be lost, so the longer lease keeps running beside it. */
+static void renew(struct fsm_broker *b, raft_index index, uint64_t lease_ms)
+{
+	if (b->lease.ms > lease_ms && !SIM_FAULT("lease-forgets-longer"))
+		b->longer = (struct fsm_lease){ index, b->lease.ms > b->longer.ms ? b->lease.ms : b->longer.ms };
+	b->lease = (struct fsm_lease){ index, lease_ms };
+	b->status = FSM_BROKER_ACTIVE;
+}
+
+/* A process that missed the response to its last registration presents the session before the current one. */
+bool fsm_broker_is_running(const struct fsm_broker *b, struct str session, struct str presented)
+{
+	return presented.len && (str_eq(presented, session) || (b->resumed && b->resumed == fsm_hash(presented)));
+}
+
+int fsm_broker_register(struct apply *a, const void *command)
+{
+	const struct cmd_broker_register *c = command;
+	const struct cmd_member_register *m = c->member;
+	struct member_row row;
+	struct fsm_broker old;
+	if (!m || !rule_member_id(m->id))
+		return FSM_INVALID;
+	int rc = member_row_load(a, m->id, &row);
+	if (rc == 0)
+		rc = fsm_get_broker(a->txn, m->id, &old);
+	if (rc == 0)
+		rc = member_register(a, m, c->beside);
+	if (rc || is_judging(a))
+		return rc;
+
+	const bool emptied = fsm_store_id_changed(row.store_id, m->store_id);
+	const bool running = !emptied && fsm_broker_is_running(&old, row.session, c->running_session);
+	const bool stopped =
+	    old.status == FSM_BROKER_STOPPED || (row.session.len && str_eq(c->stopped_session, row.session));
+	struct fsm_broker now = old;
+	now.beside = c->beside;
+	now.features = c->features;
+	now.resumed = running ? fsm_hash(c->running_session) : 0;
+	now.registration = running ? old.registration : a->index;
+	/* An upgraded broker does not inherit the long lease that its previous release assumed. */
+	if (c->features & ~old.features & BROKER_LEASE)
+		now.lease.ms = now.longer.ms = 0;
+	renew(&now, a->index, c->lease_ms);
+	rc = store_broker(a, m->id, &old, &now);
+	if (rc || running)
+		return rc;
+	if (!emptied && (stopped || SIM_FAULT("restart-keeps-status")))
+		return row.counts.leads ? replicas_on_broker_event(a, m->id, BROKER_RETURNED, NULL) : 0;
+	return replicas_on_broker_event(a, m->id, emptied ? BROKER_EMPTIED : BROKER_RESTARTED, NULL);
+}
+
+static int load_broker(struct apply *a, struct str id, struct member *m, struct fsm_broker *b)
+{
+	int rc = member_load(a, id, m);
+	return rc ? rc : fsm_get_broker(a->txn, id, b);
+}
+
+int fsm_broker_heartbeat(struct apply *a, const void *command)
+{
+	const struct cmd_broker_heartbeat *c = command;
+	struct fsm_broker old;
+	struct member member;
+	int rc = load_broker(a, c->id, &member, &old);
+	if (rc || is_judging(a))
+		return rc;
+	/* A late heartbeat must not undo a shutdown. Only 0.1.0 brokers may resume without registering. */
+	if (old.status == FSM_BROKER_STOPPED && old.features)
+		return 0;
+	struct fsm_broker now = old;
+	renew(&now, a->index, c->lease_ms);
+	rc = store_broker(a, c->id, &old, &now);
+	if (rc || old.beside)
+		return rc;
+	struct member heard = member;
+	heard.status = STR_LIT(MEMBER_ALIVE);
+	heard.last_heartbeat = c->at;
+	return member_store(a, &member, &heard);
+}
+
+int fsm_broker_timeout(struct apply *a, const void *command)
+{
+	const struct cmd_broker_timeout *c = command;
+	struct fsm_broker old;
+	int rc = rule_member_id(c->id) ? fsm_get_broker(a->txn, c->id, &old) : FSM_INVALID;
+	if (rc || is_judging(a) || !fsm_broker_is_known(&old))
+		return rc;
+	struct fsm_broker now = old;
+	if (c->lease_from == old.lease.from || (c->lease_from && SIM_FAULT("lease-expiry-unchecked")))
+		now.lease.ms = 0;
+	if (c->longer_lease_from == old.longer.from)
+		now.longer.ms = 0;
+	if (old.status == FSM_BROKER_ACTIVE &&
+	    (c->silent_from == old.lease.from || (c->silent_from && SIM_FAULT("lease-expiry-unchecked"))))
+		now.status = FSM_BROKER_SILENT;
+	rc = store_broker(a, c->id, &old, &now);
+	if (rc || now.status == old.status || SIM_FAULT("silent-follower-stays"))
+		return rc;
+	return replicas_on_broker_event(a, c->id, BROKER_WENT_DOWN, &c->late_leaders);
+}
+
+int broker_finish_stop(struct apply *a, struct str id)
+{
+	struct fsm_member_extra x;
+	const int rc = fsm_get_member_extra(a->txn, id, &x);
+	if (rc || x.broker.status != FSM_BROKER_STOPPED || x.broker.beside || x.counts.leads > 0)
+		return rc;
+	return fsm_member_dead(a, &(struct cmd_name){ id });
+}
+
+/* The broker returns its lease and stops following. The failover controller then moves its leaderships. */
+int fsm_broker_stop(struct apply *a, const void *command)
+{
+	const struct str id = ((const struct cmd_name *)command)->name;
+	struct fsm_broker old;
+	struct member member;
+	int rc = load_broker(a, id, &member, &old);
+	if (rc || is_judging(a))
+		return rc;
+	struct fsm_broker now = old;
+	now.status = FSM_BROKER_STOPPED;
+	now.lease = now.longer = (struct fsm_lease){ a->index, 0 };
+	rc = store_broker(a, id, &old, &now);
+	if (rc == 0)
+		rc = broker_finish_stop(a, id);
+	if (rc || SIM_FAULT("shutdown-keeps-in-sync"))
+		return rc;
+	return replicas_on_broker_event(a, id, BROKER_WENT_DOWN, NULL);
+}
+
+/* A server may return with an empty data directory. A broker beside it that has no session cannot report whether its
+ * own disk was replaced too, so it is treated as restarted. */
+int brokers_on_conf_change(struct apply *a, const struct raft_conf *before, const struct raft_conf *now)
+{
+	const size_t noted = a->work->notes.len;
+	int rc = 0;
+	if (format_of(a) < FSM_FORMAT_2 || before->count == 0)
+		return 0;
+	for (uint32_t i = 0; rc == 0 && i < now->count; i++) {
+		const struct str id = str_of(now->servers[i].name);
+		struct fsm_broker b;
+		if (raft_conf_find(before, now->servers[i].id))
+			continue;
+		rc = fsm_get_broker(a->txn, id, &b);
+		if (rc == 0 && !fsm_broker_is_known(&b))
+			rc = replicas_on_broker_event(a, id, BROKER_RESTARTED, NULL);
+	}
+	return rc ? rc : notes_seal(a, noted);
+}

@@ -1,0 +1,187 @@
+#include "fsm/partitions/progress.h"
+
+#include <pthread.h>
+#include <string.h>
+
+#include "base/fault.h"
+#include "base/mem.h"
+#include "fsm/changes/changes.h"
+
+bool fsm_replica_lacks_records(const struct fsm_replica_progress *c)
+{
+	return c->leo < c->high_watermark && c->history.watermark_exact && !SIM_FAULT("short-replica-stays");
+}
+
+bool fsm_replica_is_in_sync(const struct fsm_replica_progress *c)
+{
+	if (c->leader_leo - c->leo > c->lag)
+		return false;
+	if (c->history.stalled_ms > c->stall_ms && !SIM_FAULT("stalled-replica-stays"))
+		return false;
+	if (!c->in_sync)
+		return c->alive && (c->leo >= c->high_watermark || SIM_FAULT("admit-below-watermark"));
+	if (!c->alive && c->leo < c->leader_leo && !SIM_FAULT("silent-follower-stays"))
+		return false;
+	return SIM_FAULT("short-replica-stays") ||
+	       (!fsm_replica_lacks_records(c) && c->history.short_ms <= c->grace_ms);
+}
+
+/* ---- the table ----
+ *
+ * A cache, not a record: a copy's end is in one of the slots of its set, and the one heard of longest ago gives way. So
+ * it costs the same however many partitions there are; a copy that lost its slot shows no end until the next report.
+ * The pages of slots that were never written cost nothing. */
+
+#define SETS (1u << 17)
+#define WAYS 4
+
+struct slot {
+	uint64_t key; /* hash of incarnation, partition and member; 0 = free */
+	uint64_t epoch;
+	uint64_t leo, high_watermark;
+	uint64_t stalled_since_ms, short_since_ms; /* 0: the timer is not running */
+	bool watermark_exact;
+	uint64_t heard; /* counts reports */
+};
+
+struct fsm_progress {
+	pthread_mutex_t lock;
+	raft_term term;
+	uint64_t heard;
+	struct slot (*sets)[WAYS];
+};
+
+struct fsm_progress *fsm_progress_new(void)
+{
+	struct fsm_progress *l = mem_zalloc(sizeof(*l));
+
+	pthread_mutex_init(&l->lock, NULL);
+	return l;
+}
+
+void fsm_progress_free(struct fsm_progress *l)
+{
+	if (!l)
+		return;
+	pthread_mutex_destroy(&l->lock);
+	mem_free(l->sets);
+	mem_free(l);
+}
+
+/* Incarnations have 16 digits and members at most 63 bytes: a longer one is no copy's, and finds nothing. */
+static uint64_t key_of(struct str topic_id, uint32_t partition, struct str replica)
+{
+	char text[4 + 2 * 64];
+
+	if (topic_id.len > 64 || replica.len > 64)
+		return 0;
+	put_le32(text, partition);
+	memcpy(text + 4, topic_id.p, topic_id.len);
+	memcpy(text + 4 + topic_id.len, replica.p, replica.len);
+
+	const uint64_t key = fsm_hash((struct str){ text, 4 + topic_id.len + replica.len });
+
+	return key ? key : 1;
+}
+
+/* The copy's slot, or NULL. */
+static struct slot *find(struct fsm_progress *l, uint64_t key)
+{
+	struct slot *set = l->sets[key % SETS];
+
+	for (size_t i = 0; i < WAYS; i++) {
+		if (set[i].key == key)
+			return &set[i];
+	}
+	return NULL;
+}
+
+/* Slots with a running timer are evicted last, so that a stalled replica is found in a fleet of any size. */
+static uint64_t eviction_order(const struct slot *s)
+{
+	return s->heard | (s->stalled_since_ms ? UINT64_C(1) << 63 : 0);
+}
+
+static struct slot *find_oldest(struct fsm_progress *l, uint64_t key)
+{
+	struct slot *set = l->sets[key % SETS], *oldest = &set[0];
+
+	for (size_t i = 1; i < WAYS; i++) {
+		if (eviction_order(&set[i]) < eviction_order(oldest))
+			oldest = &set[i];
+	}
+	return oldest;
+}
+
+static uint64_t run_timer(uint64_t *since_ms, bool running, uint64_t now_ms)
+{
+	if (!running || !*since_ms)
+		*since_ms = running ? now_ms : 0;
+	return running && now_ms > *since_ms ? now_ms - *since_ms : 0;
+}
+
+static struct fsm_replica_history advance(struct slot *s, const struct replica_report *r, uint64_t now_ms)
+{
+	const uint64_t leo = r->leo.value, high_watermark = r->high_watermark.value;
+
+	/* A new leader reports its whole log as acknowledged. That excuses a follower only until the follower reaches
+	 * the mark or the mark advances. The first leader starts with an empty log. */
+	s->watermark_exact |= s->epoch == 1 || leo >= high_watermark || high_watermark > s->high_watermark;
+	if (leo != s->leo)
+		s->stalled_since_ms = 0;
+	s->leo = leo;
+	s->high_watermark = high_watermark;
+	return (struct fsm_replica_history){
+		.stalled_ms = run_timer(&s->stalled_since_ms, leo < r->leader_leo.value, now_ms),
+		.short_ms = run_timer(&s->short_since_ms, leo < high_watermark, now_ms),
+		.watermark_exact = s->watermark_exact,
+	};
+}
+
+struct fsm_replica_history fsm_progress_note(struct fsm_progress *l, raft_term term, const struct replica_report *r,
+                                             uint64_t now_ms)
+{
+	const uint64_t key = key_of(r->topic_id, (uint32_t)r->partition.value, r->replica);
+	struct fsm_replica_history history = { 0 };
+
+	if (key == 0)
+		return history;
+	pthread_mutex_lock(&l->lock);
+	if (term > l->term) {
+		mem_free(l->sets);
+		l->sets = NULL;
+		l->term = term;
+	}
+	if (term == l->term) {
+		if (!l->sets)
+			l->sets = mem_zalloc(SETS * sizeof(*l->sets));
+
+		struct slot *s = find(l, key);
+
+		if (!s)
+			s = find_oldest(l, key);
+		if (s->key != key || s->epoch != r->leader_epoch.value)
+			*s = (struct slot){ .key = key, .epoch = r->leader_epoch.value, .high_watermark = UINT64_MAX };
+		s->heard = ++l->heard;
+		history = advance(s, r, now_ms);
+	}
+	pthread_mutex_unlock(&l->lock);
+	return history;
+}
+
+void fsm_progress_fill(struct fsm_progress *l, raft_term term, struct str topic_id, uint32_t partition,
+                       struct fsm_replicas *set)
+{
+	pthread_mutex_lock(&l->lock);
+	for (size_t i = 0; i < set->count && l->sets && term == l->term; i++) {
+		const uint64_t key = key_of(topic_id, partition, set->items[i].id);
+		const struct slot *s = find(l, key);
+
+		if (key && s && s->epoch == set->epoch) {
+			set->items[i].leo = (struct opt_u64){ .value = s->leo, .set = true };
+			set->items[i].lagging =
+			    set->items[i].in_sync && s->short_since_ms && !SIM_FAULT("short-replica-stays");
+		}
+	}
+	pthread_mutex_unlock(&l->lock);
+}

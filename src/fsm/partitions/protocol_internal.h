@@ -1,0 +1,53 @@
+/* fsm/partitions/protocol_internal.h - what the commands on brokers and on replica sets share. */
+#ifndef FSM_PARTITIONS_PROTOCOL_INTERNAL_H
+#define FSM_PARTITIONS_PROTOCOL_INTERNAL_H
+
+#include "fsm/fsm_internal.h"
+
+fsm_command_fn fsm_broker_register, fsm_broker_heartbeat, fsm_broker_timeout, fsm_broker_stop;
+fsm_command_fn fsm_leader_elect, fsm_replica_report, fsm_replica_resign, fsm_topic_durability;
+
+/* members/brokers.c */
+
+/* The partitions that name a member, copied into the arena in topic order. */
+MUST_CHECK int member_list_partitions(struct apply *a, struct str id, struct fsm_place **out, size_t *count);
+MUST_CHECK int member_register(struct apply *a, const struct cmd_member_register *c, bool beside);
+
+/* members/leases.c */
+
+MUST_CHECK int brokers_on_conf_change(struct apply *a, const struct raft_conf *before, const struct raft_conf *now);
+/* Mark a stopped broker dead once it leads nothing, so that no watcher sees a partition with a dead leader. */
+MUST_CHECK int broker_finish_stop(struct apply *a, struct str id);
+/* Record that this entry takes a leadership from the member. */
+MUST_CHECK int broker_note_revoked(struct apply *a, struct str id);
+
+/* partitions/replicas.c */
+
+/* Load a replicated partition of this incarnation of the topic. */
+MUST_CHECK int replicas_load_partition(struct apply *a, struct str topic, struct str topic_id, int64_t partition,
+                                       struct place *out);
+void replicas_set_in_sync(struct fsm_replica *r, bool in_sync);
+size_t replicas_count_in_sync(const struct fsm_replicas *r);
+/* Drop each follower whose replacement is in sync. */
+void replicas_drop_replaced(struct place *p);
+
+/* partitions/rows.c */
+
+/* Write the topic and member rows that place_store kept open while a->places_follow was set. */
+MUST_CHECK int places_flush(struct apply *a);
+/* The version of a live partition, including changes that are not flushed yet. */
+MUST_CHECK int place_version(struct apply *a, struct str topic, uint32_t partition, raft_index *out);
+
+/* partitions/in_sync.c */
+
+enum broker_event {
+	BROKER_WENT_DOWN, /* It is silent or stopped, and keeps its data. */
+	BROKER_RETURNED,  /* It started again after a clean stop. */
+	BROKER_RESTARTED, /* It may have lost the tail of any log. */
+	BROKER_EMPTIED,   /* It has a new disk. */
+};
+/* Update every replica set that names the member, except those led by one of `skip_leaders` (may be NULL). */
+MUST_CHECK int replicas_on_broker_event(struct apply *a, struct str id, enum broker_event event,
+                                        const struct str_list *skip_leaders);
+
+#endif /* FSM_PARTITIONS_PROTOCOL_INTERNAL_H */

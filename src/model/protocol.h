@@ -1,0 +1,113 @@
+/* model/protocol.h - records and entry payloads of the partition protocol. See docs/brokers.md. */
+#ifndef MODEL_PROTOCOL_H
+#define MODEL_PROTOCOL_H
+
+#include "codec/field.h"
+
+/* The rules that a broker declares it follows. These bits are stored in the log. */
+enum broker_feature {
+	BROKER_LEASE = 1 << 0,        /* It stops writing when lease_ms runs out. */
+	BROKER_MIN_IN_SYNC = 1 << 1,  /* It acknowledges nothing below the topic's min_in_sync. */
+	BROKER_FENCING = 1 << 2,      /* Its reports name the assignment version and the follower's registration. */
+	BROKER_LOG_ENDS = 1 << 3,     /* It reports its log end for partitions without a leader. */
+	BROKER_BYTE_OFFSETS = 1 << 4, /* Its offsets count bytes, so the cluster's replica_lag does not apply. */
+};
+
+/* Unknown names are ignored, so that a newer broker can register with an older cluster. */
+uint32_t broker_features_parse(const struct str_list *names);
+/* Write the "features" field of an open JSON object. */
+void broker_features_write(struct json_writer *w, uint32_t features);
+
+/* The intervals that follow from the cluster's settings. */
+struct member_timing {
+	uint64_t heartbeat_ms;
+	uint64_t late_ms; /* A member that is silent for this long has missed a heartbeat. */
+	uint64_t lease_ms;
+	uint64_t legacy_lease_ms; /* What a broker without BROKER_LEASE assumes. */
+	uint64_t dead_after_ms;
+};
+struct member_timing member_timing_of(int64_t heartbeat_ms, int64_t failover_after_s, int64_t dead_after_s);
+
+/* Register a broker. Without proof that it kept its data, it loses leadership and in-sync status. */
+struct cmd_broker_register {
+	const struct cmd_member_register *member;
+	uint32_t features;
+	uint64_t lease_ms;
+	bool beside;                /* The member is a server, which keeps its own record. */
+	struct str running_session; /* The session of a process that has not restarted, or empty. */
+	struct str stopped_session; /* The session of a process that stopped cleanly, or empty. */
+};
+
+struct cmd_broker_heartbeat {
+	struct str id;
+	int64_t at; /* Unix seconds */
+	uint64_t lease_ms;
+};
+
+/* Record which of a broker's timers ran out. Each is named by the index that started it (0: it is still running), so a
+ * heartbeat that is applied first voids the timeout. */
+struct cmd_broker_timeout {
+	struct str id;
+	uint64_t lease_from;
+	uint64_t longer_lease_from;
+	uint64_t silent_from;
+	struct str_list late_leaders; /* These may be down too, so the broker stays in their in-sync sets. */
+};
+
+/* One partition in one state. A command that carries it is refused once the assignment has changed. */
+struct partition_version {
+	struct str topic;
+	struct str topic_id;
+	int64_t partition;
+	uint64_t version;
+};
+
+/* Start a new epoch under `leader`. An empty `leader` takes the partition offline in the same epoch. */
+struct cmd_leader_elect {
+	struct partition_version at;
+	struct str leader;
+	bool unclean;  /* The new leader need not be in sync or eligible. */
+	bool handover; /* The current leader is responsive, so its lease is revoked instead of waited out. */
+	struct str reason;
+};
+
+/* The result of a leader's report on one replica, which may be its own. It always raises the version. */
+struct cmd_replica_report {
+	struct partition_version at;
+	struct str replica;
+	bool in_sync;
+	bool incomplete; /* It lacks acknowledged records, so it cannot be eligible. */
+	bool add;        /* It is not a replica of the partition yet. */
+};
+
+/* A member gives up leadership and in-sync status for one partition. */
+struct cmd_replica_resign {
+	struct partition_version at;
+	struct str replica;
+	bool data_lost;
+};
+
+struct cmd_topic_durability {
+	struct str topic;
+	struct str expect_id;
+	int64_t min_in_sync;
+	bool write_without_lease;
+};
+
+/* Request bodies. */
+struct partition_resign {
+	struct str topic_id;
+	struct opt_u64 leader_epoch;
+	struct opt_bool data_lost;
+};
+
+struct partition_elect {
+	struct str topic_id;
+	struct opt_bool accept_data_loss;
+};
+
+extern const struct record_type cmd_broker_register_type, cmd_broker_heartbeat_type, cmd_broker_timeout_type;
+extern const struct record_type cmd_leader_elect_type, cmd_replica_report_type, cmd_replica_resign_type;
+extern const struct record_type cmd_topic_durability_type, partition_resign_type, partition_elect_type;
+
+#endif /* MODEL_PROTOCOL_H */

@@ -1,0 +1,502 @@
+/* The partition protocol through the real service, state machine, controllers and shipped policies. */
+#include "tests/support/control_world.h"
+
+#include <sys/syscall.h>
+#include <time.h>
+#include <unistd.h>
+
+#include "fsm/partitions/elections.h"
+
+#define MODERN "'features':['lease','min_in_sync','fencing','log_ends','from_the_future']"
+#define LEGACY "'tags':{}"
+
+/* The service times stalled replicas, so it must see the test's clock too. */
+int clock_gettime(clockid_t id, struct timespec *t)
+{
+	if (!now || (id != CLOCK_MONOTONIC && id != CLOCK_BOOTTIME))
+		return (int)syscall(SYS_clock_gettime, id, t);
+	*t = (struct timespec){ .tv_sec = (time_t)(now / 1000), .tv_nsec = (long)(now % 1000) * 1000000 };
+	return 0;
+}
+
+/* Brokers are numbered 1 to 3. Number 0 is an operator. */
+static const char *const ids[] = { "", "b1", "b2", "b3" };
+static char sessions[4][32];
+static unsigned long long registrations[4];
+static struct answered last;
+
+/* Run a request on partition t/0 or on the broker itself. The body uses ' for ". Returns the status. */
+static PRINTF_LIKE(3, 4) int call(int broker, enum svc_op op, const char *format, ...)
+{
+	char body[1024];
+	va_list args;
+	va_start(args, format);
+	vsnprintf(body, sizeof(body), format, args);
+	va_end(args);
+	for (char *quote = body; (quote = strchr(quote, '\''));)
+		*quote = '"';
+	struct svc_request rq = request_of(op, "t", body);
+	rq.partition = 0;
+	rq.member_id = str_of(ids[broker]);
+	if (sessions[broker][0])
+		rq.session = str_of(sessions[broker]);
+	last.count = 0;
+	svc_run(world.svc[0], &rq, on_done, &last);
+	for (int turns = 0; last.count == 0; turns++) {
+		assert_true(turns < 100);
+		if (world.read_count > 0)
+			answer_read(0, world.index);
+		else if (world.proposal_count > 0)
+			commit_one();
+		else
+			run(50);
+	}
+	return last.status;
+}
+
+static const char *field(const char *name)
+{
+	char key[64];
+	snprintf(key, sizeof(key), "\"%s\":", name);
+	assert_holds(&last, key);
+	return strstr(last.body, key) + strlen(key);
+}
+
+static unsigned long long number(const char *name)
+{
+	return strtoull(field(name), NULL, 10);
+}
+
+static void register_again(int broker, const char *fields)
+{
+	call(broker, SVC_MEMBER_REGISTER, "{'id':'%s','addr':'h:1',%s}", ids[broker], fields);
+	assert_answer(&last, 201, "");
+	snprintf(sessions[broker], sizeof(sessions[0]), "%s:%.16s", ids[broker], field("session") + 1);
+	registrations[broker] = number("registration");
+}
+
+static void restart(int broker, const char *fields)
+{
+	sessions[broker][0] = '\0';
+	register_again(broker, fields);
+}
+
+/* Let time pass while only these brokers send heartbeats: "13" is b1 and b3. */
+static void hear(const char *brokers, int seconds)
+{
+	for (int s = 0; s < seconds; s++) {
+		for (const char *b = brokers; *b; b++)
+			assert_int_equal(call(*b - '0', SVC_MEMBER_HEARTBEAT, "{}"), 200);
+		run(1000);
+	}
+}
+
+static void create_replicated(const char *name, int partitions)
+{
+	const struct str all[] = { S("b1"), S("b2"), S("b3") };
+	const struct cmd_topic_replicas three = { str_of(name), S(ID1), .replicas = { .value = 3, .set = true } };
+	struct entry_builder b;
+	struct slab *entry;
+	uint64_t command;
+	create(name, partitions);
+	entry_builder_init(&b);
+	entry_builder_add(&b, CMD_TOPIC_REPLICAS, &three);
+	for (int p = 0; p < partitions; p++)
+		entry_builder_add(&b, CMD_REPLICAS_PLACE,
+		                  &(struct cmd_replicas_place){ str_of(name), S(ID1), p, { all, 3 } });
+	assert_int_equal(entry_builder_finish(&b, &(struct entry_header){ .origin = S("n1") }, &entry, NULL), 0);
+	assert_int_equal(apply_entry(entry, &command), 0);
+	slab_unref(entry);
+	entry_builder_fini(&b);
+}
+
+static void begin(const char *broker_fields, const char *topic_fields)
+{
+	begin_term();
+	for (int b = 1; b <= 3; b++)
+		restart(b, broker_fields);
+	create_replicated("t", 1);
+	assert_int_equal(call(0, SVC_TOPIC_ALTER, "{%s}", topic_fields ? topic_fields : "'min_in_sync':1"), 200);
+	hear("123", 1);
+}
+
+static struct {
+	unsigned long long epoch, version;
+	int leader;
+} seen;
+
+/* "2: b2 *b2 +b1 b3" is the epoch, the leader or "none", and the replicas: * in sync, + eligible. */
+static const char *describe(void)
+{
+	static char text[128];
+	struct fsm_partition p;
+	struct err e;
+	assert_int_equal(fsm_check(look(), &e), 0);
+	assert_int_equal(fsm_get_partition(look(), S("t"), 0, &p), 0);
+	seen.epoch = p.set.epoch;
+	seen.version = p.at.version;
+	seen.leader = p.leader.len ? p.leader.p[1] - '0' : 0;
+	int at = snprintf(text, sizeof(text), "%llu: %s", seen.epoch, seen.leader ? ids[seen.leader] : "none");
+	for (int b = 1; b <= 3; b++) {
+		const struct fsm_replica *r = fsm_replicas_find(&p.set, str_of(ids[b]));
+		if (r)
+			at += snprintf(text + at, sizeof(text) - (size_t)at, " %s%s%s", r->in_sync ? "*" : "",
+			               r->eligible ? "+" : "", ids[b]);
+	}
+	fsm_read_end(&reader);
+	return text;
+}
+#define EXPECT(text) assert_string_equal(describe(), text)
+
+static void report_with(int replica, int leo, int leader_leo, int high_watermark, const char *more)
+{
+	describe();
+	assert_int_equal(call(seen.leader, SVC_REPLICAS_FETCH,
+	                      "{'reports':[{'topic':'t','topic_id':'" ID1 "','partition':0,'leader_epoch':%llu,"
+	                      "'replica':'%s','leo':%d,'leader_leo':%d,'high_watermark':%d%s}]}",
+	                      seen.epoch, ids[replica], leo, leader_leo, high_watermark, more),
+	                 200);
+}
+
+static void report(int replica, int leo, int leader_leo, int high_watermark)
+{
+	report_with(replica, leo, leader_leo, high_watermark, "");
+}
+
+static void report_fenced(int replica, unsigned long long version, unsigned long long registration)
+{
+	char more[96];
+	snprintf(more, sizeof(more), ",'version':%llu,'replica_registration':%llu", version, registration);
+	report_with(replica, 9, 9, 9, more);
+}
+
+static void evict(int replica)
+{
+	report_with(replica, 9, 9, 9, ",'in_sync':false");
+}
+
+static void report_log_end(int broker, int epoch, int leo)
+{
+	describe();
+	const struct inventory_item item = { S("t"), S(ID1), 0, (uint64_t)epoch, (uint64_t)leo, seen.epoch };
+	assert_int_equal(
+	    apply_command(CMD_INVENTORY, &(struct cmd_inventory){ str_of(ids[broker]), { &item, 1 }, false }), 0);
+}
+
+static void test_unclean_restart_loses_leadership(void **state)
+{
+	(void)state;
+	begin(LEGACY, NULL);
+	restart(1, LEGACY);
+	EXPECT("1: none b1 *b2 *b3");
+	run(100);
+	EXPECT("2: b2 b1 *b2 *b3");
+	restart(3, LEGACY);
+	EXPECT("3: b2 b1 *b2 b3");
+	restart(2, LEGACY); /* No safer replica exists. */
+	EXPECT("4: b2 b1 *b2 b3");
+}
+
+static void test_proof_keeps_status(void **state)
+{
+	(void)state;
+	char old[32], proof[160];
+	begin(MODERN, NULL);
+	const unsigned long long registration = registrations[1];
+	memcpy(old, sessions[1], sizeof(old));
+	register_again(1, MODERN);
+	memcpy(sessions[1], old, sizeof(old)); /* The response was lost. */
+	register_again(1, MODERN);
+	assert_int_equal(registrations[1], registration);
+	snprintf(proof, sizeof(proof), MODERN ",'previous_session':'%s'", sessions[2] + 3);
+	restart(2, proof);
+	EXPECT("1: b1 *b1 *b2 *b3");
+	restart(2, proof); /* A marker counts once. */
+	EXPECT("1: b1 *b1 b2 *b3");
+}
+
+static void test_late_reports_change_nothing(void **state)
+{
+	(void)state;
+	begin(MODERN, NULL);
+	const unsigned long long registration = registrations[2];
+	restart(2, MODERN);
+	describe();
+	const unsigned long long version = seen.version;
+	report_fenced(2, version, registration);
+	assert_holds(&last, "stale_registration");
+	evict(2);
+	report_fenced(2, version, registrations[2]);
+	assert_holds(&last, "stale_version");
+	EXPECT("1: b1 *b1 b2 *b3");
+	report_fenced(2, number("version"), registrations[2]);
+	EXPECT("1: b1 *b1 *b2 *b3");
+}
+
+static void test_short_replica_leaves_after_grace_in_new_epoch(void **state)
+{
+	(void)state;
+	begin(LEGACY, NULL);
+	restart(1, LEGACY);
+	run(100);
+	report(3, 5, 9, 9);
+	hear("123", 9);
+	report(3, 6, 9, 9);
+	EXPECT("2: b2 b1 *b2 *b3");
+	hear("123", 2);
+	report(3, 7, 9, 9);
+	EXPECT("2: b2 b1 *b2 b3");
+	report(3, 9, 9, 9);
+	EXPECT("2: b2 b1 *b2 *b3");
+	report(3, 8, 9, 9);
+	EXPECT("2: b2 b1 *b2 b3");
+}
+
+static void test_stalled_replica_leaves_with_byte_offsets(void **state)
+{
+	(void)state;
+	begin("'features':['byte_offsets']", NULL);
+	hear("123", 40); /* Absent reports evict nothing. */
+	for (int s = 1; s <= 17; s++) {
+		EXPECT("1: b1 *b1 *b2 *b3");
+		report(2, s * 300000, (s + 1) * 300000, 100);
+		report(3, 100, (s + 1) * 300000, 100);
+		hear("123", 1);
+	}
+	report(3, 100, 9000000, 100);
+	EXPECT("1: b1 *b1 *b2 b3");
+}
+
+static void test_crashed_follower_leaves_at_failover_timeout(void **state)
+{
+	(void)state;
+	begin(LEGACY, NULL);
+	hear("12", 9);
+	EXPECT("1: b1 *b1 *b2 *b3");
+	hear("12", 1);
+	EXPECT("1: b1 *b1 *b2 b3");
+}
+
+static void test_eligible_replica_leads(void **state)
+{
+	(void)state;
+	begin(MODERN, "'min_in_sync':2");
+	evict(2);
+	evict(3);
+	assert_holds(&last, "\"eligible\":[\"b3\"]");
+	EXPECT("1: b1 *b1 b2 +b3");
+	hear("23", 11);
+	report(3, 9, 9, 9);
+	EXPECT("2: b3 +b1 b2 *b3");
+	report(2, 9, 9, 9);
+	EXPECT("2: b3 b1 *b2 *b3");
+}
+
+static void test_min_in_sync_needs_a_leader_that_enforces_it(void **state)
+{
+	(void)state;
+	begin(LEGACY, "'min_in_sync':3");
+	evict(2);
+	EXPECT("1: b1 *b1 b2 *b3");
+	assert_int_equal(call(0, SVC_TOPIC_ALTER, "{'replicas':2}"), 400);
+	assert_int_equal(call(0, SVC_TOPIC_ALTER, "{'min_in_sync':0}"), 400);
+	assert_int_equal(call(0, SVC_TOPIC_ALTER, "{'write_without_lease':true}"), 200);
+	assert_holds(&last, "\"min_in_sync\":3,\"write_without_lease\":true");
+	assert_int_equal(call(0, SVC_TOPIC_ALTER, "{'unclean':true}"), 400);
+}
+
+static void test_any_replica_leads_after_all_were_silent(void **state)
+{
+	(void)state;
+	begin(LEGACY, NULL);
+	hear("23", 2);
+	hear("3", 2);
+	hear("", 40);
+	EXPECT("3: none +b1 +b2 *b3");
+	hear("1", 1);
+	EXPECT("4: b1 *b1 +b2 +b3");
+}
+
+static void crash_all(const char *topic_fields)
+{
+	begin(MODERN, topic_fields);
+	for (int b = 1; b <= 3; b++)
+		restart(b, MODERN);
+	report_log_end(1, 0, 50);
+	report_log_end(2, 1, 7);
+	hear("123", 2);
+	EXPECT("1: none b1 b2 b3");
+}
+
+static void test_best_log_leads_once_all_reported(void **state)
+{
+	(void)state;
+	crash_all(NULL);
+	push("failover", "return { elect = function() return 'b1' end }");
+	report_log_end(3, 1, 8);
+	hear("123", 2);
+	EXPECT("1: none b1 b2 b3");
+	push("failover", "return { elect = function() return 'b3' end }");
+	hear("123", 2);
+	EXPECT("2: b3 b1 b2 *b3");
+}
+
+static void test_unclean_topic_waits_only_for_live_replicas(void **state)
+{
+	(void)state;
+	crash_all("'unclean':true");
+	hear("12", 11);
+	EXPECT("2: b2 b1 *b2 b3");
+}
+
+static void test_operator_elects_best_log(void **state)
+{
+	(void)state;
+	crash_all(NULL);
+	hear("12", 40);
+	call(0, SVC_LEADER_ELECT, "{'topic_id':'" ID1 "'}");
+	assert_answer(&last, 409, "data_loss");
+	assert_int_equal(call(0, SVC_LEADER_ELECT, "{'topic_id':'" ID1 "','accept_data_loss':true}"), 200);
+	EXPECT("2: b2 b1 *b2 b3");
+}
+
+static void test_lease_survives_setting_change_and_controller_failover(void **state)
+{
+	(void)state;
+	begin(MODERN, NULL);
+	assert_int_equal(number("lease_ms"), 9000);
+	assert_int_equal(number("heartbeat_ms"), 3000);
+	assert_int_equal(call(0, SVC_SETTINGS_SET, "{'failover_after_s':2}"), 200);
+	hear("123", 1); /* b1 may never receive this response. */
+	assert_int_equal(number("heartbeat_ms"), 600);
+	world.status.term++;
+	begin_term();
+	hear("23", 8);
+	call(0, SVC_LEADER_SET, "{'topic_id':'" ID1 "','expected_epoch':1,'leader':'b2'}");
+	assert_answer(&last, 409, "lease_active");
+	EXPECT("1: b1 *b1 *b2 *b3");
+	hear("23", 3);
+	EXPECT("2: b2 +b1 *b2 *b3");
+	hear("1", 1);
+	assert_int_equal(number("revoked_index"), seen.version);
+}
+
+static void test_heartbeat_voids_a_planned_election(void **state)
+{
+	(void)state;
+	begin(MODERN, NULL);
+	describe();
+	const struct cmd_broker_timeout timeout = { S("b1"), .lease_from = registrations[1],
+		                                    .silent_from = registrations[1] };
+	const struct cmd_leader_elect election = { .at = { S("t"), S(ID1), 0, seen.version }, .leader = S("b2") };
+	assert_int_equal(apply_command(CMD_BROKER_TIMEOUT, &timeout), 0);
+	assert_int_equal(apply_command(CMD_LEADER_ELECT, &election), FSM_LEASE_ACTIVE);
+}
+
+static void test_unclean_election_and_lost_wait_for_legacy_lease(void **state)
+{
+	(void)state;
+	begin(LEGACY, "'unclean':true");
+	report(2, 5, 9, 9);
+	report(3, 8, 9, 9);
+	assert_int_equal(call(0, SVC_SETTINGS_SET, "{'dead_after_s':10}"), 200);
+	hear("23", 26);
+	call(1, SVC_MEMBER_LOST, "{'accept_data_loss':true}");
+	assert_answer(&last, 409, "lease_active");
+	EXPECT("1: b1 *b1 b2 b3");
+	hear("23", 3);
+	EXPECT("2: b3 b1 b2 *b3");
+	assert_int_equal(call(1, SVC_MEMBER_LOST, "{'accept_data_loss':true}"), 200);
+}
+
+static void test_shutdown_moves_every_leadership_by_policy(void **state)
+{
+	(void)state;
+	char name[200];
+	begin(MODERN, NULL);
+	for (int i = 0; i < 60; i++) { /* More than one entry can hold. */
+		snprintf(name, sizeof(name), "%0190d", i);
+		create_replicated(name, 100);
+	}
+	push("failover", "return { elect = function() return 'b3' end }");
+	brake("failover", true);
+	assert_int_equal(call(1, SVC_MEMBER_LEAVE, "{'mode':'restart'}"), 200);
+	assert_holds(&last, "\"status\":\"dead\"");
+	assert_int_equal(owned("b3"), 6001);
+	assert_int_equal(call(2, SVC_MEMBER_LEAVE, "{'mode':'restart'}"), 200);
+	hear("1", 1); /* A late heartbeat. */
+	assert_int_equal(number("lease_ms"), 0);
+	EXPECT("2: b3 +b1 +b2 *b3");
+}
+
+static void test_last_replica_shuts_down_and_returns(void **state)
+{
+	(void)state;
+	begin(MODERN, NULL);
+	hear("1", 11);
+	assert_int_equal(call(1, SVC_MEMBER_LEAVE, "{'mode':'restart'}"), 200);
+	EXPECT("1: none *b1 b2 b3");
+	restart(1, MODERN);
+	run(100);
+	EXPECT("2: b1 *b1 b2 b3");
+}
+
+static void test_resign(void **state)
+{
+	(void)state;
+	begin(MODERN, NULL);
+	assert_int_equal(call(0, SVC_REPLICA_RESIGN, "{'topic_id':'" ID1 "','leader_epoch':1}"), 400);
+	assert_int_equal(call(1, SVC_REPLICA_RESIGN, "{'topic_id':'" ID1 "','leader_epoch':1}"), 200);
+	run(100);
+	EXPECT("2: b2 +b1 *b2 *b3");
+	assert_int_equal(call(2, SVC_REPLICA_RESIGN, "{'topic_id':'" ID1 "','leader_epoch':1}"), 409);
+	assert_int_equal(call(3, SVC_REPLICA_RESIGN, "{'topic_id':'" ID1 "','leader_epoch':1,'data_lost':true}"), 200);
+	EXPECT("3: b2 +b1 *b2 b3");
+}
+
+static void test_broker_beside_a_server(void **state)
+{
+	(void)state;
+	for (int b = 1; b <= 3; b++)
+		add_member(ids[b], true);
+	brake("liveness", true);
+	begin(MODERN ",'beside':true,'store_id':'a'", NULL);
+	for (int s = 0; s < 11; s++) {
+		assert_int_equal(apply_command(CMD_MEMBER_HEARTBEAT, &(struct cmd_member_at){ S("b1"), s }), 0);
+		hear("23", 1);
+	}
+	assert_true(is_alive("b1"));
+	EXPECT("2: b2 +b1 *b2 *b3");
+	call(1, SVC_MEMBER_REGISTER, "{'id':'b1','addr':'h:1','beside':true,'store_id':'b'}");
+	assert_answer(&last, 409, "store_changed");
+	restart(1, "'beside':true,'store_id':'b','accept_data_loss':true");
+	assert_holds(&last, "\"kind\":\"server\"");
+	EXPECT("2: b2 b1 *b2 *b3");
+}
+
+int main(void)
+{
+	const struct CMUnitTest tests[] = {
+		TEST(test_unclean_restart_loses_leadership),
+		TEST(test_proof_keeps_status),
+		TEST(test_late_reports_change_nothing),
+		TEST(test_short_replica_leaves_after_grace_in_new_epoch),
+		TEST(test_stalled_replica_leaves_with_byte_offsets),
+		TEST(test_crashed_follower_leaves_at_failover_timeout),
+		TEST(test_eligible_replica_leads),
+		TEST(test_min_in_sync_needs_a_leader_that_enforces_it),
+		TEST(test_any_replica_leads_after_all_were_silent),
+		TEST(test_best_log_leads_once_all_reported),
+		TEST(test_unclean_topic_waits_only_for_live_replicas),
+		TEST(test_operator_elects_best_log),
+		TEST(test_lease_survives_setting_change_and_controller_failover),
+		TEST(test_heartbeat_voids_a_planned_election),
+		TEST(test_unclean_election_and_lost_wait_for_legacy_lease),
+		TEST(test_shutdown_moves_every_leadership_by_policy),
+		TEST(test_last_replica_shuts_down_and_returns),
+		TEST(test_resign),
+		TEST(test_broker_beside_a_server),
+	};
+
+	return cmocka_run_group_tests(tests, NULL, NULL);
+}

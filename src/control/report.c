@@ -57,8 +57,8 @@ static size_t list_faults(void *arg, struct svc_policy_fault out[SVC_POLICY_FAUL
 			.benched = all[i].disabled,
 		};
 		(void)utf8_copy_clean(out[i].message, sizeof(out[i].message), str_of(all[i].fault.message));
-		(void)utf8_copy_clean(out[i].traceback, sizeof(out[i].traceback), str_of(all[i].fault.traceback));
-		(void)utf8_copy_clean(out[i].logs, sizeof(out[i].logs), str_of(all[i].fault.logs));
+		snprintf(out[i].traceback, sizeof(out[i].traceback), "%s", all[i].fault.traceback);
+		snprintf(out[i].logs, sizeof(out[i].logs), "%s", all[i].fault.logs);
 	}
 	return n;
 }

@@ -217,7 +217,7 @@ veena = {}
 -- busted, in specs
 
 ---@type table<string, any>
-assert = assert
+assert = {}
 ---@type fun(name: string, body: function), fun(name: string, body: function)
 describe, it = nil, nil
 ]]

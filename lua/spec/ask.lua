@@ -160,7 +160,7 @@ local function check(args)
     local want = FIELDS[name]
     if not want then
       error(("unknown field '%s'; expected source, lib, topic, partitions, member, assignment, old, new, request, " ..
-        "passes or view"):format(name), 0)
+        "params, passes or view"):format(name), 0)
     elseif want ~= "any" and type(value) ~= want then
       error(("%s: expected a %s, got a %s"):format(name, want, type(value)), 0)
     end

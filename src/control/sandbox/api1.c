@@ -97,7 +97,8 @@ const char *const sandbox_globals[] = {
 static LUA_JUMPS int no_such_global(lua_State *L)
 {
 	const char *name = lua_type(L, 2) == LUA_TSTRING ? lua_tostring(L, 2) : luaL_typename(L, 2);
-	return luaL_error(L, "no global '%s' in policy API 1; the first line '--!veena 2' selects standard Lua", name);
+	return luaL_error(L, "undefined global '%s' in policy API 1; the first line '--!veena 2' selects standard Lua",
+	                  name);
 }
 
 static LUA_JUMPS int no_new_global(lua_State *L)

@@ -46,7 +46,7 @@ static LUA_JUMPS struct key read_key(lua_State *L, int index)
 	if (is_api2(L) && lua_istable(L, index))
 		return (struct key){ .rank = RANK_TABLE, .integer = (lua_Integer)budget_table_serial(L, index) };
 	if (!is_api2(L) || !sandbox_is_null(L, index))
-		luaL_error(L, "iteration over %s keys is not available in policies: they have no order",
+		luaL_error(L, "iteration over %s keys is not available in policies: veena cannot order them",
 		           luaL_typename(L, index));
 	return (struct key){ .rank = RANK_NULL };
 }

@@ -207,7 +207,7 @@ local SECTIONS = {
   { "Topics", "topics assignments children schemas confirm leader" },
   { "Members and servers", "members decommission forget moves servers transfer" },
   { "Policies and settings", "policy control settings" },
-  { "Backup and migration", "backup restore recover dump load snapshot barrier import export" },
+  { "Backup and migration", "backup restore recover recovery dump load snapshot barrier import export" },
   { "Users and remotes", "users remotes" },
   { "Scripting", "" },
 }

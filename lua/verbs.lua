@@ -512,6 +512,7 @@ require "veena.commands.users"(verb, { confirm = confirm })
 require "veena.commands.cluster"(verb, { confirm = confirm })
 require "veena.commands.policy"(verb)
 require "veena.commands.policy_author"(verb)
+require "veena.commands.recovery"(verb, { confirm = confirm })
 require "veena.commands.offline"(verb, { confirm = confirm })
 
 -- A script's own words are its own: they are not read as options. It finds the modules of this folder by require, those

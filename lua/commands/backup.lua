@@ -136,6 +136,7 @@ return function(verb, kit)
         end
         if r.written then
           print(("created %s; start veenad on it with --bootstrap once"):format(data))
+          print("then start the brokers and run `veena recovery status`")
         elseif not problem then
           print("the backup is valid, and this release can restore it")
         end
@@ -170,6 +171,7 @@ return function(verb, kit)
           print(("%s starts a new cluster at index %d; its old files are in %s/%s"):format(o.id, r.index, o.data,
             r.aside))
           print("start it with --bootstrap once; the others --join it with empty directories")
+          print("then start the brokers and run `veena recovery status`")
         end
       end)
     end,

@@ -250,7 +250,21 @@ local function plan(c, wanted)
       into[#into + 1] = step
     end
   end
-  return table.move(children, 1, #children, #steps + 1, steps)
+  local fills_empty_cluster = next(ids) == nil and #wanted > 0 and wanted[1].kind == "topic"
+  return table.move(children, 1, #children, #steps + 1, steps), fills_empty_cluster
+end
+
+-- The topics get new ids, so brokers of the dumped cluster would be told that their data is deleted.
+local function hold_deletions(c)
+  local response = c:send("POST", "/v1/recovery/hold")
+  if response.status == 204 then
+    io.stderr:write("veena: deletions of unknown topic ids are held until `veena recovery finish`\n")
+  elseif response.status == 403 or response.status == 404 or response.status == 412 then
+    io.stderr:write("veena: warning: no recovery hold was started, because it needs an admin and upgraded servers; ",
+      "brokers of another cluster may delete their data\n")
+  else
+    c:refuse(response)
+  end
 end
 
 dump.load = {
@@ -260,7 +274,10 @@ dump.load = {
   about = "Create and alter topics and settings to match a dump; deletes no topic",
   example = "veena load cluster.jsonl --dry-run",
   run = function(c, call)
-    local steps = plan(c, read_file(call.args[1]))
+    local steps, fills_empty_cluster = plan(c, read_file(call.args[1]))
+    if fills_empty_cluster and not call.options["dry-run"] then
+      hold_deletions(c)
+    end
     local failed = 0
     for _, step in ipairs(steps) do
       if step.is_impossible then

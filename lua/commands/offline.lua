@@ -139,6 +139,7 @@ return function(verb, kit)
         show_import(r)
         if r.written then
           lines("created %s; start veenad on it with --bootstrap once", call.options.data)
+          print("then start the brokers and run `veena recovery status`")
         end
       end)
     end,

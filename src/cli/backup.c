@@ -18,6 +18,7 @@
 #include "base/mem.h"
 #include "cli/offline.h"
 #include "fsm/fsm.h"
+#include "node/boot/salvage.h"
 #include "node/snapshot/files.h"
 #include "service/cluster/backup.h"
 
@@ -140,7 +141,7 @@ static bool is_harmless(const char *dir, const char *name)
 {
 	char path[OFFLINE_PATH_MAX];
 	if (strcmp(name, ".") == 0 || strcmp(name, "..") == 0 || strcmp(name, "lost+found") == 0 ||
-	    strcmp(name, TEMP) == 0)
+	    strcmp(name, TEMP) == 0 || strcmp(name, PREDECESSOR_FILE) == 0)
 		return true;
 	/* rmdir is the question and does no harm: the directory is made anew. */
 	return strcmp(name, SNAPFILE_DIR) == 0 && offline_path(path, NULL, "%s/%s", dir, name) == 0 && rmdir(path) == 0;
@@ -205,6 +206,8 @@ static int write_state(const struct restore_options *o, const struct snapfile_in
 	rc = snapfile_check_room(o->data_dir, 3 * info->image_len, 0, e);
 	if (rc == 0)
 		rc = snapfile_copy(o->file, info, false, temp, e);
+	if (rc == 0)
+		rc = node_write_predecessor(o->data_dir, info->cluster_id, e);
 	if (rc == 0)
 		rc = offline_publish_state(o->data_dir, temp, info->time_ms, e);
 	if (rc)

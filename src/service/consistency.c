@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "base/clock.h"
+#include "fsm/recovery/recovery.h"
 #include "service/reads.h"
 
 /* ---- what a read of the replica demands ---- */
@@ -39,6 +40,25 @@ bool svc_may_read_replica(struct svc *s, const struct svc_request *rq, struct sv
 	return !rq->has_max_age || !is_stale(s, rq, a);
 }
 
+/* ---- the cluster that a request is meant for ---- */
+
+bool svc_names_this_cluster(struct svc *s, const struct svc_request *rq)
+{
+	uint64_t id;
+
+	return !rq->cluster.p || (hex64_parse(rq->cluster, &id) && id == svc_node_status(s, NULL)->cluster_id);
+}
+
+bool svc_names_other_cluster(struct svc *s, const struct svc_request *rq)
+{
+	struct store_txn *txn;
+	struct err e;
+
+	if (svc_names_this_cluster(s, rq))
+		return false;
+	return !svc_ops[rq->op].write || fsm_read(&s->reader, &txn, &e) != 0 || !fsm_is_predecessor(txn, rq->cluster);
+}
+
 /* ---- min_index ---- */
 
 static void fail_behind(struct svc_task *t, raft_index want)
@@ -69,7 +89,7 @@ static void on_read_index(struct svc_task *t, enum svc_wake why)
 		return;
 	}
 	svc_read_answer(t->svc, &t->rq, &a);
-	if (svc_ops[t->rq.op].flags & OP_CONFIRM && a.status >= 500)
+	if (svc_ops[t->rq.op].flags & OP_CONFIRM && a.status >= 500 && strcmp(a.code, "not_confirmed") != 0)
 		svc_fail_not_confirmed(&a, t->rq.op, "the leader could not read its state");
 	svc_task_answer(t, &a);
 }

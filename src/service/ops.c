@@ -48,7 +48,7 @@ PARAM(role, "role", "Match this role", TEXT(role), .values = "standalone parent 
       .error = "role must be standalone, parent or child");
 PARAM(state, "state", "Match this state", TEXT(state), .values = "placed unplaced moving leaderless owner_dead",
       .error = "state must be placed, unplaced, moving, leaderless or owner_dead");
-PARAM(log_topic, "topic", "Match entries about this topic", TEXT(topic), .valid = rule_stored_topic_name,
+PARAM(log_topic, "topic", "Match this topic", TEXT(topic), .valid = rule_stored_topic_name,
       .error = "topic must be 1 to 255 characters of A-Z a-z 0-9 . _ -");
 PARAM(decision_partition, "partition", "Match this partition of the topic", NUMBER(partition), .max = INT32_MAX,
       .needs = "topic", .error = "partition must be a number and requires topic");
@@ -74,6 +74,8 @@ PARAM(domains, "domains", "Comma-separated domains to watch; the default is all"
 PARAM(watch_since, "since", "Start after this log index", .type = SVC_PARAM_NUMBER);
 PARAM(initial, "initial", "Send the current state first", FLAG(initial));
 PARAM(cluster, "cluster", "Fail unless the cluster has this id", TEXT(cluster));
+PARAM(seen_index, "seen_index", "The highest index that the broker has acted on", NUMBER(seen_index),
+      .error = "seen_index must be a log index");
 PARAM(key_prefix, "prefix", "Match keys that start with this", TEXT(prefix), .max = FSM_CHANGE_KEY_MAX,
       .error = "exceeds the maximum key length");
 PARAM(watch_member, "member", "Match assignments that name this member", TEXT(member), .max = RAFT_NAME_MAX,

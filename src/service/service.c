@@ -151,6 +151,21 @@ static void fail_overloaded(struct svc *s, svc_done done, void *arg)
 	end_answer(s, &a);
 }
 
+static void fail_other_cluster(struct svc *s, svc_done done, void *arg)
+{
+	struct svc_answer a = begin_answer(s);
+	const uint64_t id = svc_node_status(s, NULL)->cluster_id;
+
+	if (id == 0)
+		svc_fail_write(&a, 503, "not_ready", "none", 0, "this node has not joined a cluster; try another node");
+	else
+		svc_fail(&a, 409, "other_cluster", "cluster",
+		         "this is cluster %016llx, not the one in the request; keep the data and check the address",
+		         (unsigned long long)id);
+	done(arg, &a);
+	end_answer(s, &a);
+}
+
 static void read_now(struct svc *s, const struct svc_request *rq, svc_done done, void *arg)
 {
 	struct svc_answer a = begin_answer(s);
@@ -196,6 +211,10 @@ void svc_run(struct svc *s, const struct svc_request *rq, svc_done done, void *a
 {
 	const struct svc_operation *op = &svc_ops[rq->op];
 
+	if (rq->cluster.p && svc_names_other_cluster(s, rq)) {
+		fail_other_cluster(s, done, arg);
+		return;
+	}
 	if (op->read && !(op->flags & OP_CONFIRM) && !rq->strong && rq->min_index <= svc_applied_index(s)) {
 		read_now(s, rq, done, arg);
 		return;

@@ -91,10 +91,11 @@ struct svc_request {
 	bool no_nodes; /* remotes: without what the servers hold of them */
 	bool dry_run;  /* a write: judge, change nothing */
 	bool has_since;
-	raft_index since;   /* entries of the log, or changes, behind this one */
-	uint32_t domains;   /* of a watch: bit per enum fsm_domain; 0: none named */
-	bool initial;       /* of a watch: the state first */
-	struct str cluster; /* id that this cluster must have */
+	raft_index since;      /* entries of the log, or changes, behind this one */
+	uint32_t domains;      /* of a watch: bit per enum fsm_domain; 0: none named */
+	bool initial;          /* of a watch: the state first */
+	raft_index seen_index; /* the highest index that a broker has acted on */
+	struct str cluster;    /* id that this cluster must have */
 
 	struct str if_match, if_none_match; /* header fields as received; p NULL: none */
 	struct str session;                 /* the same: ID:SESSION of a broker */

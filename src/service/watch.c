@@ -4,6 +4,7 @@
 
 #include "base/clock.h"
 #include "base/mem.h"
+#include "fsm/recovery/recovery.h"
 #include "service/auth/auth.h"
 
 /* ---- who may ---- */
@@ -15,11 +16,13 @@ static uint32_t domains_of(const struct rights *r, uint32_t asked)
 	return asked ? asked & all : all;
 }
 
-static bool is_this_cluster(struct svc *s, struct str asked)
+/* Such a watch gets `compacted` as a line of its stream. A running 0.1.0 example broker lists again only after that
+ * line, and would otherwise go on serving the lost cluster's assignments. */
+static bool resumes_across_restore(struct store_txn *txn, const struct svc_request *rq)
 {
-	uint64_t id;
+	struct fsm_recovery hold;
 
-	return hex64_parse(asked, &id) && id == svc_node_status(s, NULL)->cluster_id;
+	return fsm_get_recovery(txn, &hold) == 0 && hold.restored && rq->since < hold.index;
 }
 
 static bool is_fresh(struct svc *s, struct svc_answer *a)
@@ -49,13 +52,6 @@ static void fail_compacted(struct svc_answer *a, raft_index floor)
 /* Answered 200 without a body: the stream is to begin. */
 int svc_watch_get(struct svc *s, struct store_txn *txn, const struct svc_request *rq, struct svc_answer *a)
 {
-	(void)txn;
-	if (rq->cluster.p && !is_this_cluster(s, rq->cluster)) {
-		svc_fail(a, 409, "other_cluster", "cluster",
-		         "this node belongs to another cluster, so your index is not valid here; check the URL, or "
-		         "list again");
-		return 0;
-	}
 	if (rq->domains & SVC_WATCH_SECRET && !s->rights->is_admin) {
 		svc_fail(a, 403, "forbidden", "domains", "only admins can watch users");
 		return 0;
@@ -64,7 +60,7 @@ int svc_watch_get(struct svc *s, struct store_txn *txn, const struct svc_request
 		return 0;
 	const raft_index floor = fsm_changes_floor(s->shared->fsm);
 
-	if (rq->has_since && rq->since < floor) {
+	if (rq->has_since && rq->since < floor && !resumes_across_restore(txn, rq)) {
 		fail_compacted(a, floor);
 		return 0;
 	}

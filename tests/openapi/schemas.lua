@@ -10,8 +10,9 @@ return {
 	error = [[error code:error_code field? outcome?:(none,unknown) index?:uint members?:string[] links?:string[]
 		reasons?:reason[] kind? line?:int reason? traceback? logs?:string[] +loss]],
 	reason = "code message",
-	dry_run = [[dry_run:bool would:bool intents:intent[] reasons:reason[]
+	dry_run = [[dry_run:bool would:bool intents:planned[] reasons:reason[]
 		member? would_decommission?:bool voter?:bool owned_partitions?:uint inbound_moves?:uint]],
+	planned = "intent|recovery",
 	intent = [[op topic? child? partition?:uint partitions?:uint children_detached?:string[] from? to? pin?:bool
 		unclean?:bool add? remove? id? cluster_addr? voter?:bool kind? version?:uint user?
 		topics_without_owner?:string[] remote? links?:string[] warnings?:string[] params?:any{}
@@ -50,6 +51,16 @@ return {
 	topic_confirmation = "exists:bool confirmed:bool index:uint",
 	partition_confirmation = "+topic_confirmation holds:bool as:string~ assignment?:assignment owner_status?:liveness",
 
+	-- Recovery
+	recovery = [[active:bool reason?:(restore,load,rollback) held:uint waiting_for:string[] counts:uint{}
+		differences:difference[] difference_count:uint deletable:deletable_log[] deletable_count:uint at_risk:uint
+		resumed:uint more:bool]],
+	difference = "kind topic topic_id partition:uint restored_leader? leader? logs:reported_log[]",
+	reported_log = "member epoch:uint leo:uint at_risk:bool",
+	deletable_log = "kind topic topic_id partition:uint +reported_log",
+	recovery_terms = "recovery?:recovery_notice rolled_back?:bool",
+	recovery_notice = "index:uint inventory_wanted:bool",
+
 	-- Members
 	member_record = [[id addr status:(alive,dead) draining:bool kind:(server,broker) placeable:bool tags:string{}
 		labels:string{} store_id? features?:string[] broker_status?:(active,silent,stopped)]],
@@ -57,8 +68,8 @@ return {
 		heartbeat_age_seconds:uint decommission_blocked?:reason[] ]],
 	member_list = "members:member[]",
 	session = "session heartbeat_ms:uint dead_after_ms:uint lease_ms?:uint revoked_index?:uint index:uint",
-	registration = "member:member~ cluster_id registration?:uint features?:string[] +session",
-	member_state = "status:(alive,dead) draining:bool placeable:bool +session",
+	registration = "member:member~ cluster_id +recovery_terms registration?:uint features?:string[] +session",
+	member_state = "status:(alive,dead) draining:bool placeable:bool +recovery_terms +session",
 	loss = "unplaced?:uint moves_ended?:uint leaders_lost?:uint replicas_dropped?:uint",
 	lost_member = "id +loss index:uint",
 

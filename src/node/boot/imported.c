@@ -3,8 +3,8 @@
  * with that state.
  *
  *   node       identity and a new cluster id
- *   wal        an empty log behind the snapshot's index, in its term; no vote
- *   fsm.mdb    the snapshot's image, with the configuration of this one voter
+ *   fsm.mdb    the snapshot's image under the recovery hold, which advances its index, with this one voter
+ *   wal        an empty log after that index, in the snapshot's term; no vote
  *   snapshots  an image of that, with the same configuration and the cluster's id, in the place of the imported one
  *
  * The last step is the one that counts: until it is durable the directory still is an imported one, and the next start
@@ -15,19 +15,69 @@
 #include <fcntl.h>
 #include <inttypes.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
 
+#include "base/fs.h"
 #include "base/mem.h"
 #include "base/rand.h"
+#include "fsm/recovery/recovery.h"
 #include "node/boot/salvage.h"
 #include "store/mark.h"
+
+/* ---- the cluster that the state came from ---- */
+
+int node_write_predecessor(const char *data_dir, uint64_t cluster_id, struct err *e)
+{
+	char path[SNAPFILE_PATH_MAX];
+	snprintf(path, sizeof(path), "%s/" PREDECESSOR_FILE, data_dir);
+	const int fd = open(path, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC | O_NOFOLLOW, 0600);
+	if (fd < 0)
+		return fs_error(e, errno, "create", path);
+	const bool written = dprintf(fd, "%016" PRIx64 "\n", cluster_id) > 0 && fsync(fd) == 0;
+	const int rc = written ? fs_sync_dir(data_dir, e) : fs_error(e, errno, "write", path);
+	close(fd);
+	return rc;
+}
+
+/* An imported state has none. */
+static int read_predecessor(const struct node *n, uint64_t *out, struct err *e)
+{
+	char hex[HEX64_SIZE] = "";
+	*out = 0;
+	const int fd = openat(n->dir.fd, PREDECESSOR_FILE, O_RDONLY | O_CLOEXEC | O_NOFOLLOW);
+	if (fd < 0)
+		return errno == ENOENT ? 0 : fs_error(e, errno, "open", PREDECESSOR_FILE);
+	const int rc = fs_read_exact(fd, hex, sizeof(hex) - 1, 0, PREDECESSOR_FILE, e);
+	close(fd);
+	*out = strtoull(hex, NULL, 16);
+	return rc;
+}
+
+/* ---- the first start ---- */
+
+/* Once the new cluster's snapshot is durable, the imported one is obsolete. */
+static int remove_import(const struct node *n, raft_index index, raft_term term, struct err *e)
+{
+	char path[SNAPFILE_PATH_MAX];
+	unlinkat(n->dir.fd, PREDECESSOR_FILE, 0); /* A leftover is never read. */
+	snapfile_path(n->o.data_dir, index, term, path);
+	if (unlink(path) != 0)
+		return fs_error(e, errno, "remove", path);
+	snprintf(path, sizeof(path), "%s/" SNAPFILE_DIR, n->o.data_dir);
+	return fs_sync_dir(path, e);
+}
 
 /* 0: *out describes it. ERR_NOTFOUND: this directory is not, or no longer, an imported one. */
 static int find_import(const struct node *n, struct snapfile_info *out, struct err *e)
 {
 	struct snapfiles files = { 0 };
 	int rc = snapfiles_list(n->o.data_dir, &files, e);
+	/* A crash after the last step leaves both snapshots. */
+	const bool begun = files.count == 2 && files.v[0].index - files.v[1].index >= RECOVERY_INDEX_MARGIN;
+	if (rc == 0 && begun)
+		rc = remove_import(n, files.v[1].index, files.v[1].term, e);
 	if (rc == 0 && files.count != 1)
 		rc = ERR_NOTFOUND;
 	if (rc == 0)
@@ -109,18 +159,23 @@ static int copy_state(struct fsm *f, const char *temp, struct err *e)
 	return rc;
 }
 
-/* Gives the state its configuration, and makes the image of it. */
-static int configure(const struct node *n, const struct raft_conf *conf, const char *temp, struct err *e)
+/* Starts the recovery hold, stores the configuration and writes the image. */
+static int configure(const struct node *n, const struct snapfile_info *info, const char *temp, struct err *e)
 {
 	const struct fsm_options o = { .store = { .dir = n->o.data_dir, .map_bytes = (uint64_t)n->o.map_gib << 30 },
 		                       .max_entry_type = n->o.max_entry_type };
 	struct buf bytes = { 0 };
 	struct fsm *f = NULL;
-	int rc = fsm_open(&o, &f, e);
+	uint64_t predecessor;
+	int rc = read_predecessor(n, &predecessor, e);
+	if (rc == 0)
+		rc = fsm_open(&o, &f, e);
 	if (rc)
 		return rc;
-	raft_conf_encode(conf, &bytes);
-	rc = fsm_set_conf(f, bytes.data, bytes.len, e);
+	raft_conf_encode(&info->conf, &bytes);
+	rc = fsm_begin_recovery(f, predecessor, info->time_ms, e);
+	if (rc == 0)
+		rc = fsm_set_conf(f, bytes.data, bytes.len, e);
 	if (rc == 0)
 		rc = copy_state(f, temp, e);
 	buf_fini(&bytes);
@@ -129,27 +184,42 @@ static int configure(const struct node *n, const struct raft_conf *conf, const c
 	return rc ? rc : closed;
 }
 
+static int describe_image(const char *path, struct snapfile_info *info, struct err *e)
+{
+	struct fsm_image image;
+	const int rc = fsm_read_image(path, 0, &image, e);
+	if (rc)
+		return rc;
+	info->index = image.index;
+	info->digest = image.digest;
+	info->max_entry_type = image.max_entry_type;
+	return 0;
+}
+
 static int adopt(struct node *n, struct snapfile_info *info, struct err *e)
 {
 	char temp[SNAPFILE_PATH_MAX];
 	node_snapshot_temp(n, temp);
 	int rc = take_identity(n, e);
 	if (rc == 0)
-		rc = begin_log(n, info, e);
-	if (rc == 0)
 		rc = place_state(n, info, e);
 	if (rc)
 		return rc;
 	only_voter(n, &info->conf);
 	info->cluster_id = n->self.cluster_id;
-	rc = configure(n, &info->conf, temp, e);
+	const raft_index imported = info->index;
+	rc = configure(n, info, temp, e);
+	if (rc == 0)
+		rc = describe_image(temp, info, e);
+	if (rc == 0)
+		rc = begin_log(n, info, e);
 	if (rc == 0)
 		rc = snapfile_seal(temp, info, e);
 	if (rc == 0)
 		rc = snapfile_publish(n->o.data_dir, temp, info, e);
 	if (rc)
 		unlink(temp); /* what could not be removed is removed at the next start */
-	return rc;
+	return rc ? rc : remove_import(n, imported, info->term, e);
 }
 
 int node_take_import(struct node *n, struct err *e)

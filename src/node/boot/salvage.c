@@ -134,6 +134,8 @@ static int write_state(struct node *n, struct err *e)
 	}
 	if (rc == 0)
 		rc = snapfile_sync(temp, e);
+	if (rc == 0)
+		rc = node_write_predecessor(n->o.data_dir, n->self.cluster_id, e);
 	if (rc == 0 && (rename(temp, final) != 0 || fsync(n->dir.fd) != 0))
 		rc = err_set_errno(e, ERR_IO, errno, "could not rename %s", temp);
 	mem_free(info);

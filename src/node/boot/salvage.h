@@ -41,4 +41,8 @@ MUST_CHECK int node_salvage(const char *data_dir, const char *id, salvage_tick t
 /* ERR_CORRUPT, with the remedy: it was cut short here. For starts. */
 MUST_CHECK int node_salvage_check(const char *data_dir, struct err *e);
 
+/* Beside a snapshot of no cluster, this file names the cluster that the state came from, until the first start. */
+#define PREDECESSOR_FILE "predecessor"
+MUST_CHECK int node_write_predecessor(const char *data_dir, uint64_t cluster_id, struct err *e);
+
 #endif /* NODE_BOOT_SALVAGE_H */

@@ -8,6 +8,7 @@
 #include "base/fault.h"
 #include "base/rand.h"
 #include "service/members/members.h"
+#include "service/members/rollback.h"
 #include "service/write.h"
 
 #define SHUTDOWN_STALL_MS 8000 /* A shutdown fails if no leadership moves for this long. */
@@ -176,6 +177,7 @@ static void register_build(struct svc_task *t, struct entry_builder *b)
 		entry_builder_add(b, CMD_MEMBER_REGISTER, &cmd);
 	else
 		entry_builder_add(b, CMD_BROKER_REGISTER, &broker);
+	svc_rollback_build(t->svc, &t->rq, cmd.id, b);
 }
 
 /* A lease is granted only together with the latest revocation, which may have been applied just before the renewal. */
@@ -183,7 +185,7 @@ static void put_terms(struct svc_task *t, struct str id, struct json_writer *w)
 {
 	const struct broker_write *wr = t->data;
 	struct fsm_broker now = { 0 };
-	struct store_txn *txn;
+	struct store_txn *txn = NULL;
 	struct err e;
 	const bool granted = fsm_read(&t->svc->reader, &txn, &e) == 0 && fsm_get_broker(txn, id, &now) == 0 &&
 	                     t->rq.op != SVC_MEMBER_LEAVE && now.status != FSM_BROKER_STOPPED;
@@ -192,6 +194,7 @@ static void put_terms(struct svc_task *t, struct str id, struct json_writer *w)
 	json_field_u64(w, "dead_after_ms", wr->timing.dead_after_ms);
 	json_field_u64(w, "lease_ms", granted ? wr->timing.lease_ms : 0);
 	json_field_u64(w, "revoked_index", SIM_FAULT("lease-revocation-hidden") ? 0 : now.revoked);
+	svc_put_recovery_terms(txn, id, w);
 }
 
 /* As fsm/members/brokers.c stores it. */
@@ -409,6 +412,7 @@ static void heartbeat_build(struct svc_task *t, struct entry_builder *b)
 		const struct cmd_broker_heartbeat renewal = { t->rq.member_id, now_s, w->broker.lease.ms };
 
 		entry_builder_add(b, CMD_BROKER_HEARTBEAT, &renewal);
+		svc_rollback_build(t->svc, &t->rq, t->rq.member_id, b);
 		return;
 	}
 	if (str_is(m.status, MEMBER_ALIVE)) {

@@ -6,9 +6,12 @@
  * doubtful on the way ends as not_confirmed, upon which the data is kept. */
 #include <string.h>
 
+#include "base/fault.h"
 #include "fsm/members/members.h"
 #include "fsm/partitions/assignments.h"
+#include "fsm/recovery/recovery.h"
 #include "model/records.h"
+#include "service/members/rollback.h"
 #include "service/partitions/assignments.h"
 #include "service/topics/topics.h"
 
@@ -18,6 +21,40 @@ static void end_answer(struct json_writer *w, struct svc_answer *a)
 	json_field_u64(w, "index", a->index);
 	json_end_object(w);
 	svc_answer_json(a, 200);
+}
+
+/* Why no deletion can be confirmed now, or NULL. `is_current`: the request names the id of an existing topic. */
+static const char *find_doubt(struct svc *s, struct store_txn *txn, const struct svc_request *rq, bool is_current)
+{
+	struct fsm_recovery hold;
+
+	if (fsm_get_recovery(txn, &hold) != 0)
+		return "the leader cannot read its state";
+	if (hold.rolled_back)
+		return "the cluster was rolled back";
+	if (hold.restored && !SIM_FAULT("hold-confirms-deletions"))
+		return "deletions are held until `veena recovery finish`";
+	if (hold.index && !hold.restored && !is_current && !fsm_topic_was_deleted(txn, rq->topic, rq->id))
+		return "deletions of unknown topic ids are held until `veena recovery finish`";
+	return node_state_doubt(svc_node_status(s, NULL));
+}
+
+/* Returns true if `a` holds a refusal. A response that keeps the data is withheld only from a broker that is ahead. */
+static bool withhold(struct svc *s, struct store_txn *txn, const struct svc_request *rq, bool exists, bool keeps,
+                     struct svc_answer *a)
+{
+	const char *doubt = keeps ? NULL : find_doubt(s, txn, rq, exists && rq->id.p);
+
+	if (rq->member.p && fsm_member_is_ahead(txn, rq->member)) {
+		doubt = "the cluster was rolled back";
+	} else if (rq->seen_index > a->index) {
+		doubt = "the cluster is behind seen_index, so it was rolled back";
+		if (rq->member.p && rights_may(s->rights, "member", rq->member))
+			svc_rollback_propose(s, rq, rq->member);
+	}
+	if (doubt)
+		svc_fail_not_confirmed(a, rq->op, doubt);
+	return doubt != NULL;
 }
 
 /* The topic, if it is the incarnation that is meant. Non-zero: the store failed. */
@@ -46,9 +83,12 @@ int svc_confirm_topic(struct svc *s, struct store_txn *txn, const struct svc_req
 
 	if (rc != 0)
 		return rc;
-	exists = exists && (!rq->attach_epoch.p || str_eq(rec.attach_epoch, rq->attach_epoch));
+	const bool matches = exists && (!rq->attach_epoch.p || str_eq(rec.attach_epoch, rq->attach_epoch));
+
+	if (withhold(s, txn, rq, exists, matches, a))
+		return 0;
 	json_begin_object(&w);
-	json_field_bool(&w, "exists", exists);
+	json_field_bool(&w, "exists", matches);
 	end_answer(&w, a);
 	return 0;
 }
@@ -66,7 +106,19 @@ static const char *role_of(const struct fsm_owner *o, const struct fsm_replicas 
 	return o->target.len > 0 && str_eq(o->target, member) ? "target" : NULL;
 }
 
-static int put_partition(struct store_txn *txn, struct svc_answer *a, const struct svc_request *rq,
+/* Why a member that the assignment does not name must keep its data all the same, or NULL. */
+static const char *reason_to_keep(struct store_txn *txn, const struct fsm_members *members, const struct fsm_owner *o,
+                                  const struct fsm_replicas *set, struct str member)
+{
+	if (!fsm_members_find(members, member) && fsm_get_tombstone(txn, member, NULL) != 0)
+		return "unknown_member";
+	for (size_t i = 0; i < set->count; i++)
+		if (set->items[i].in_sync && fsm_member_is_serving(fsm_members_find(members, set->items[i].id)))
+			return NULL;
+	return fsm_member_is_serving(fsm_members_find(members, o->owner)) ? NULL : "fallback";
+}
+
+static int put_partition(struct svc *s, struct store_txn *txn, struct svc_answer *a, const struct svc_request *rq,
                          const struct fsm_topic *t, struct str id, const struct fsm_members *members)
 {
 	struct json_writer w = { .out = &a->body };
@@ -82,6 +134,10 @@ static int put_partition(struct store_txn *txn, struct svc_answer *a, const stru
 	/* Asked for no member in particular, somebody holds it: a partition that exists is never nobody's. */
 	const char *as = rq->member.p || o.owner.len == 0 ? role_of(&o, &set, rq->member) : NULL;
 
+	if (!as && rq->member.p)
+		as = reason_to_keep(txn, members, &o, &set, rq->member);
+	if (withhold(s, txn, rq, true, as || !rq->member.p, a))
+		return 0;
 	json_begin_object(&w);
 	json_field_bool(&w, "exists", true);
 	json_field_bool(&w, "holds", as != NULL || !rq->member.p);
@@ -113,7 +169,9 @@ int svc_confirm_partition(struct svc *s, struct store_txn *txn, const struct svc
 	if (rc != 0)
 		return rc;
 	if (exists && rq->partition < (int64_t)stored.partition_count)
-		return put_partition(txn, a, rq, &stored, rec.id, members);
+		return put_partition(s, txn, a, rq, &stored, rec.id, members);
+	if (withhold(s, txn, rq, exists, false, a))
+		return 0;
 	json_begin_object(&w);
 	json_field_bool(&w, "exists", false);
 	json_field_bool(&w, "holds", false);

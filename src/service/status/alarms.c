@@ -5,6 +5,7 @@
 
 #include "base/clock.h"
 #include "fsm/partitions/assignments.h"
+#include "fsm/recovery/recovery.h"
 #include "service/status/status.h"
 
 const char *const svc_alarm_names[SVC_ALARM_COUNT] = {
@@ -22,6 +23,8 @@ const char *const svc_alarm_names[SVC_ALARM_COUNT] = {
 	[SVC_ALARM_SERVER_ROLLED_BACK] = "server_rolled_back",
 	[SVC_ALARM_SERVER_AHEAD] = "server_ahead",
 	[SVC_ALARM_SERVER_DUPLICATE] = "server_duplicate",
+	[SVC_ALARM_RECOVERY_HOLD] = "recovery_hold",
+	[SVC_ALARM_ROLLED_BACK] = "rolled_back",
 	[SVC_ALARM_CLOCK_SKEW] = "clock_skew",
 	[SVC_ALARM_DIGEST_MISMATCH] = "digest_mismatch",
 };
@@ -313,6 +316,21 @@ static void report_node(const struct ear *to, const struct node_status *st)
 	buf_fini(&text);
 }
 
+static int report_recovery(const struct ear *to, struct svc *s, struct store_txn *txn)
+{
+	struct fsm_recovery hold;
+	const int rc = fsm_get_recovery(txn, &hold);
+
+	if (rc == 0 && hold.index)
+		raise_alarm(to, SVC_ALARM_RECOVERY_HOLD, "a recovery hold is active; run `veena recovery status`",
+		            fsm_time_of(s->shared->fsm, hold.index));
+	if (rc == 0 && hold.rolled_back)
+		raise_alarm(to, SVC_ALARM_ROLLED_BACK,
+		            "the cluster was rolled back: a broker has seen a later state; run `veena recovery status`",
+		            0);
+	return rc;
+}
+
 int svc_each_alarm(struct svc *s, struct store_txn *txn, const struct fsm_members *members, svc_alarm_fn *fn, void *arg)
 {
 	const struct node_status *st = svc_node_status(s, NULL);
@@ -320,7 +338,9 @@ int svc_each_alarm(struct svc *s, struct store_txn *txn, const struct fsm_member
 	int rc;
 
 	tell_policy_faults(&to);
-	rc = tell_unplaced(&to, s, txn);
+	rc = report_recovery(&to, s, txn);
+	if (rc == 0)
+		rc = tell_unplaced(&to, s, txn);
 	if (rc == 0)
 		rc = tell_leaderless(&to, s, txn);
 	if (rc != 0)

@@ -7,6 +7,7 @@
 
 #include "base/clock.h"
 #include "fsm/partitions/assignments.h"
+#include "fsm/recovery/recovery.h"
 #include "service/partitions/assignments.h"
 #include "service/partitions/moves.h"
 #include "service/policies/policies.h"
@@ -273,6 +274,13 @@ static void put(const struct why *y, const char *state, struct json_writer *w)
 	json_end_object(w);
 }
 
+static void explain_held(struct why *y)
+{
+	y->code = "recovery_hold";
+	snprintf(y->reason, sizeof(y->reason), "the state was restored, and brokers may store a newer log");
+	snprintf(y->next, sizeof(y->next), "run `veena recovery status`");
+}
+
 static int explain(struct why *y, struct json_writer *w)
 {
 	fsm_topic_owner(y->topic, y->partition, &y->o);
@@ -283,7 +291,9 @@ static int explain(struct why *y, struct json_writer *w)
 	if (rc != 0)
 		return rc;
 	y->since_ms = fsm_time_of(y->svc->shared->fsm, y->o.version);
-	if (strcmp(state, "unplaced") == 0)
+	if (fsm_partition_is_held(y->txn, y->topic->name, y->partition))
+		explain_held(y);
+	else if (strcmp(state, "unplaced") == 0)
 		explain_unplaced(y);
 	else if (strcmp(state, "leaderless") == 0)
 		explain_leaderless(y);

@@ -349,17 +349,47 @@ static enum svc_verdict alter_config(struct svc_task *t, struct store_txn *txn, 
 	return v;
 }
 
+/* Lowering the replica count keeps the leader's replica and drops others, so every leader must be reachable. */
+static enum svc_verdict check_leaders_serve(struct svc_task *t, struct store_txn *txn, struct svc_answer *a, int *rc)
+{
+	const struct fsm_members *members;
+	struct fsm_topic stored;
+	struct err e;
+
+	*rc = fsm_reader_members(&t->svc->reader, &members, &e);
+	if (*rc == 0)
+		*rc = fsm_get_topic(txn, t->rq.topic, &stored);
+	if (*rc != 0)
+		return SVC_VERDICT_FAILED;
+	for (uint32_t p = 0; p < stored.partition_count; p++) {
+		struct fsm_owner o;
+
+		fsm_topic_owner(&stored, p, &o);
+		if (o.owner.len == 0 || fsm_member_is_serving(fsm_members_find(members, o.owner)))
+			continue;
+		svc_fail_write(a, 409, "owner_dead", "none", fsm_reader_index(&t->svc->reader),
+		               "cannot lower replicas: " STR_FMT
+		               " leads partition %u and is down; retry after the failover",
+		               STR_ARG(o.owner), p);
+		return SVC_VERDICT_REFUSED;
+	}
+	return SVC_VERDICT_OK;
+}
+
 static enum svc_verdict alter_replication(struct svc_task *t, struct store_txn *txn, struct svc_answer *a, int *rc)
 {
 	struct svc_topic_write *w = t->data;
 	const struct topic_alter *b = &w->body.alter;
 	struct cmd_topic_replicas cmd = { w->plan.topic.name, w->plan.topic.id, { 0 }, { 0 }, { 0 } };
+	const bool lowers = b->replicas.set && b->replicas.value < w->extra.replicas;
 
 	set_replication(w, &b->replicas, &b->unclean, &b->replica_lag);
 	if (!w->has_replication)
 		return SVC_VERDICT_OK;
 	enum svc_verdict v = svc_write_require_entry(t, CMD_TOPIC_REPLICAS, a);
 
+	if (v == SVC_VERDICT_OK && lowers)
+		v = check_leaders_serve(t, txn, a, rc);
 	if (v != SVC_VERDICT_OK)
 		return v;
 	cmd.replicas = (struct opt_i64){ .value = w->extra.replicas, .set = true };

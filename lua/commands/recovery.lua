@@ -1,0 +1,197 @@
+-- `veena recovery`: reconcile a restored cluster with its brokers, and lift the recovery hold.
+
+local dry_run = require "veena.commands.dry_run"
+local client = require "veena.client"
+local output = require "veena.output"
+
+local REASONS = {
+  restore = "the state was restored, and no deletion is confirmed",
+  load = "deletions of topic ids that this cluster never issued are not confirmed",
+  rollback = "a broker has seen a later state, and no deletion is confirmed",
+}
+
+local function show_table(titles, items, total, row_of)
+  if #items == 0 then
+    return
+  end
+  local rows = {}
+  for i, item in ipairs(items) do
+    rows[i] = { ("%s/%d"):format(item.topic, item.partition), item.topic_id, item.kind, row_of(item) }
+  end
+  output.table({ "PARTITION", "TOPIC ID", "KIND", table.unpack(titles) }, rows)
+  if total > #items then
+    print(("and %d more; `veena recovery status TOPIC` shows one topic"):format(total - #items))
+  end
+end
+
+local function show_differences(report)
+  show_table({ "WAS", "LEADER", "LOGS (EPOCH:END)" }, report.differences, report.difference_count, function(d)
+    local logs = {}
+    for i, log in ipairs(d.logs) do
+      logs[i] = ("%s %d:%d%s"):format(log.member, log.epoch, log.leo, log.at_risk and " at risk" or "")
+    end
+    return d.restored_leader or "", d.leader or "", table.concat(logs, ", ")
+  end)
+end
+
+local function show_deletable(report)
+  print(("%d reported log(s) become deletable when the hold is lifted"):format(report.deletable_count))
+  show_table({ "MEMBER", "EPOCH", "END", "AT RISK" }, report.deletable, report.deletable_count, function(log)
+    return log.member, log.epoch, log.leo, output.yes_no(log.at_risk)
+  end)
+end
+
+local function show_plan(report)
+  show_differences(report)
+  print(("%d partition(s) would resume"):format(report.resumed))
+  show_deletable(report)
+  if #report.waiting_for > 0 then
+    print("newer data may be truncated or deleted on members that have not reported: " ..
+      table.concat(report.waiting_for, " "))
+  end
+end
+
+local function next_step(report)
+  local counts = report.counts
+  if report.reason == "rollback" then
+    return "stop the servers and run `veena recover`"
+  elseif #report.waiting_for > 0 and report.held > 0 then
+    return "start those brokers; if they cannot report, run `veena recovery release`"
+  elseif report.difference_count > (counts.conflict or 0) + (counts.diverged or 0) then
+    return "run `veena recovery adopt`"
+  elseif counts.conflict then
+    return "choose an id with `veena recovery adopt TOPIC --id ID`"
+  end
+  return (counts.diverged and "save the diverged logs, then " or "") .. "run `veena recovery finish`"
+end
+
+local function show_status(report)
+  if not report.active then
+    return print("no recovery hold is active")
+  end
+  output.facts{
+    { "hold", REASONS[report.reason] }, { "held", ("%d partition(s)"):format(report.held) },
+    { "waiting for", table.concat(report.waiting_for, " ") }, { "next", next_step(report) },
+  }
+  show_differences(report)
+  show_deletable(report)
+end
+
+local function preview(c, action, body)
+  return c:call("POST", "/v1/recovery/" .. action .. "?dry_run=true", body)
+end
+
+-- Each request resumes a bounded number of partitions. With --json, each response is one line.
+local function run(c, call, action, body)
+  local resumed = 0
+  repeat
+    dry_run.asker(function(result)
+      if result.intents[1] and action ~= "finish" then
+        show_plan(result.intents[1])
+      end
+      dry_run.show_would(result, "recovery " .. action)
+    end)(c, call, "POST", "/v1/recovery/" .. action, body, action, function(report)
+      resumed = resumed + report.resumed
+      if not report.more then
+        print(("resumed %d partition(s); %s"):format(resumed, not report.active and "no recovery hold is active"
+          or ("%d still held; see `veena recovery status`"):format(report.held)))
+      end
+    end)
+  until not call.value.more
+end
+
+---@param verb fun(definition: table)
+---@param kit { confirm: fun(call: table, question: string) }
+return function(verb, kit)
+  local ID = { name = "id", kind = "text", help = "The id to use if brokers store the topic under several" }
+
+  verb{
+    name = "recovery status",
+    alias = "recovery",
+    args = { "[TOPIC]" },
+    about = "Compare the metadata with what brokers store",
+    example = "veena recovery status",
+    run = function(c, call)
+      local report, response = c:call("GET", client.path("/v1/recovery", { topic = call.args[1] }))
+      output.answer(call, report, response, show_status)
+    end,
+  }
+
+  verb{
+    name = "recovery adopt",
+    args = { "[TOPIC]" },
+    options = {
+      ID, { name = "replace", kind = "flag", help = "In a conflict, use the brokers' id and drop the current one" },
+      dry_run.DRY_RUN,
+    },
+    about = "Adopt the topics, moves and leaders that brokers report",
+    example = "veena recovery adopt --dry-run",
+    run = function(c, call)
+      local o = call.options
+      if (o.id or o.replace) and not o["dry-run"] then
+        kit.confirm(call, "Records under a replaced topic id become deletable. Continue?")
+      end
+      run(c, call, "adopt", { topic = call.args[1], topic_id = o.id, replace = o.replace })
+    end,
+  }
+
+  verb{
+    name = "recovery release",
+    args = { "[TOPIC[/P]]" },
+    options = { { name = "leader", kind = "text", help = "The member that has the newest log" }, ID, dry_run.DRY_RUN },
+    about = "Resume partitions whose brokers cannot report",
+    example = "veena recovery release orders/3 --leader b2",
+    run = function(c, call)
+      local body = { leader = call.options.leader, topic_id = call.options.id }
+      if call.args[1] then
+        local topic, partition = dry_run.split_partition(call.args[1])
+        body.topic, body.partition = topic, partition and tonumber(partition)
+      end
+      if not call.options["dry-run"] then
+        local plan = not call.global.json and preview(c, "release", body).intents[1]
+        if plan then
+          show_plan(plan)
+        end
+        kit.confirm(call, "Resume these partitions without waiting for reports?")
+      end
+      run(c, call, "release", body)
+    end,
+  }
+
+  verb{
+    name = "recovery finish",
+    options = {
+      { name = "accept-data-loss", kind = "flag", help = "Give up data that was not adopted or not reported" },
+      dry_run.DRY_RUN,
+    },
+    about = "Show what becomes deletable, and lift the hold",
+    example = "veena recovery finish",
+    run = function(c, call)
+      local body = { accept_data_loss = call.options["accept-data-loss"] }
+      local plan = not call.global.json and preview(c, "finish", { accept_data_loss = true }).intents[1]
+      if plan and plan.active then
+        show_plan(plan)
+      end
+      if not call.options["dry-run"] then
+        kit.confirm(call, "Lift the hold, so that brokers may delete data again?")
+      end
+      run(c, call, "finish", body)
+    end,
+  }
+
+  verb{
+    name = "recovery hold",
+    options = {
+      { name = "predecessor", kind = "text", help = "Let brokers of this cluster id register and report" },
+      dry_run.DRY_RUN,
+    },
+    about = "Hold deletions of topic ids from another cluster",
+    example = "veena recovery hold --predecessor 5f3a9c0d12e4b678",
+    run = function(c, call)
+      dry_run.asker(dry_run.show_would)(c, call, "POST", "/v1/recovery/hold",
+        { predecessor = call.options.predecessor }, "recovery hold", function()
+          print("the recovery hold is active; see `veena recovery status`")
+        end)
+    end,
+  }
+end

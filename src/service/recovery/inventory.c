@@ -1,0 +1,74 @@
+/* A broker reports the partitions that it stores. */
+#include <stdio.h>
+
+#include "fsm/recovery/recovery.h"
+#include "service/members/members.h"
+#include "service/members/rollback.h"
+
+static const struct field inventory_fields[] = {
+	FIELD_SUB(RECORD_LIST, cmd_inventory, partitions, "partitions", FIELD_OMITEMPTY, inventory_item),
+	FIELD(BOOL, cmd_inventory, complete, "complete", FIELD_OMITEMPTY),
+};
+const struct record_type inventory_type = RECORD_TYPE("inventory", cmd_inventory, inventory_fields);
+
+static bool parse(struct svc_task *t, struct svc_answer *a)
+{
+	struct cmd_inventory *c = t->data;
+
+	if (!svc_write_read_body(t, &inventory_type, c, a))
+		return false;
+	c->member = t->rq.member_id;
+	if (c->partitions.count > INVENTORY_ITEMS_MAX)
+		return svc_bad_field(a, "partitions", "partitions has more than 1000 items; send them in pages");
+	for (size_t i = 0; i < c->partitions.count; i++) {
+		const char *field = fsm_inventory_item_fault((const struct inventory_item *)c->partitions.items + i);
+		char path[64];
+
+		if (!field)
+			continue;
+		snprintf(path, sizeof(path), "partitions[%zu].%s", i, field);
+		svc_fail(a, 400, "bad_field", path, "%s is malformed or out of range", path);
+		return false;
+	}
+	return true;
+}
+
+static enum svc_verdict check(struct svc_task *t, struct store_txn *txn, struct svc_answer *a, int *rc)
+{
+	const enum svc_verdict v = svc_session_check(t, txn, t->rq.member_id, a, rc);
+
+	if (v != SVC_VERDICT_OK)
+		return v;
+	if (t->rq.session.p)
+		return svc_write_require_entry(t, CMD_INVENTORY, a);
+	svc_fail(a, 400, "bad_parameter", "X-Veena-Session", "an inventory requires X-Veena-Session: ID:SESSION");
+	return SVC_VERDICT_FAILED;
+}
+
+static void build(struct svc_task *t, struct entry_builder *b)
+{
+	svc_session_build(t, t->rq.member_id, b);
+	svc_rollback_build(t->svc, &t->rq, t->rq.member_id, b);
+	entry_builder_add(b, CMD_INVENTORY, t->data);
+}
+
+static void answer(struct svc_task *t, raft_index index, struct svc_answer *a)
+{
+	struct json_writer w = { .out = &a->body };
+
+	(void)t;
+	json_begin_object(&w);
+	json_field_u64(&w, "index", index);
+	json_end_object(&w);
+	svc_answer_json(a, 200);
+	a->index = index;
+}
+
+const struct svc_write_kind svc_inventory_kind = {
+	.state_size = sizeof(struct cmd_inventory),
+	.uses_reserve = true,
+	.parse = parse,
+	.check = check,
+	.build = build,
+	.answer = answer,
+};

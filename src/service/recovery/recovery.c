@@ -1,0 +1,409 @@
+/* The operator's side of a recovery hold: status, adopt, release, finish and hold.
+ *
+ * All but hold survey the same plan (fsm/recovery/reconcile.h) and return the same report. A write proposes as much of
+ * the plan as fits into one entry, and sets `more` if the client must repeat the request. */
+#include <inttypes.h>
+
+#include "fsm/recovery/reconcile.h"
+#include "service/write.h"
+
+#define LISTED_MAX 1000 /* per list in a report; the counts cover everything */
+
+/* The fields of all request bodies. */
+struct recovery_body {
+	struct str topic, topic_id, leader, predecessor;
+	struct opt_u64 partition;
+	bool replace, accept_data_loss;
+};
+
+#define OPTION(kind, name) FIELD(kind, recovery_body, name, #name, FIELD_OMITEMPTY)
+static const struct field adopt_fields[] = { OPTION(STR, topic), OPTION(STR, topic_id), OPTION(BOOL, replace) };
+static const struct field release_fields[] = {
+	OPTION(STR, topic),
+	OPTION(STR, topic_id),
+	OPTION(OPT_U64, partition),
+	OPTION(STR, leader),
+};
+static const struct field finish_fields[] = { OPTION(BOOL, accept_data_loss) };
+static const struct field hold_fields[] = { OPTION(STR, predecessor) };
+const struct record_type recovery_adopt_type = RECORD_TYPE("recovery adopt", recovery_body, adopt_fields);
+const struct record_type recovery_release_type = RECORD_TYPE("recovery release", recovery_body, release_fields);
+const struct record_type recovery_finish_type = RECORD_TYPE("recovery finish", recovery_body, finish_fields);
+const struct record_type recovery_hold_type = RECORD_TYPE("recovery hold", recovery_body, hold_fields);
+
+struct json_list {
+	struct buf items;
+	uint64_t count;
+};
+
+struct survey {
+	const struct svc_request *rq;
+	struct fsm_recovery hold;
+	struct json_list waiting, differences, deletable;
+	uint64_t counts[DIFFERENCE_COUNT];
+	uint64_t silent_brokers; /* waiting members that are known to run a broker */
+	uint64_t at_risk;        /* logs that may hold records which the partition's leader lacks */
+	uint64_t resumed;
+	bool more;
+	struct entry_builder commands;
+};
+
+struct recovery_write {
+	struct recovery_body body;
+	struct survey survey;
+};
+
+/* ---- the survey ---- */
+
+/* Counts an item. Returns true if the caller is to write it to `w`. */
+static bool list_add(struct json_list *list, struct json_writer *w)
+{
+	*w = (struct json_writer){ .out = &list->items, .comma = list->count > 0 };
+	return ++list->count <= LISTED_MAX;
+}
+
+static void put_list(struct json_writer *w, const char *name, const struct json_list *list)
+{
+	json_key(w, name);
+	json_begin_array(w);
+	buf_put(w->out, list->items.data, list->items.len);
+	json_end_array(w);
+}
+
+static void begin_partition(struct json_writer *w, const struct difference *d)
+{
+	json_begin_object(w);
+	json_field_cstr(w, "kind", difference_name(d->kind));
+	json_field_str(w, "topic", d->topic);
+	json_field_str(w, "topic_id", d->topic_id);
+	json_field_u64(w, "partition", d->partition);
+}
+
+static void end_log(struct json_writer *w, const struct reported_log *log)
+{
+	json_field_str(w, "member", log->member);
+	json_field_u64(w, "epoch", log->end.epoch);
+	json_field_u64(w, "leo", log->end.leo);
+	json_field_bool(w, "at_risk", !log->accounted);
+	json_end_object(w);
+}
+
+static void put_difference(struct json_writer *w, const struct difference *d)
+{
+	begin_partition(w, d);
+	if (d->restored_leader.len)
+		json_field_str(w, "restored_leader", d->restored_leader);
+	if (d->resume && d->resume->replicas.count)
+		json_field_str(w, "leader", d->resume->replicas.items[0]);
+	json_key(w, "logs");
+	json_begin_array(w);
+	for (size_t i = 0; i < d->log_count; i++) {
+		json_begin_object(w);
+		end_log(w, &d->logs[i]);
+	}
+	json_end_array(w);
+	json_end_object(w);
+}
+
+static void plan_commands(struct survey *s, const struct difference *d)
+{
+	const enum svc_op op = s->rq->op;
+
+	if (!d->resume || op == SVC_RECOVERY_GET || (op == SVC_RECOVERY_ADOPT && d->kind == DIFFERENCE_CONFLICT))
+		return;
+	s->more = reconcile_entry_is_full(&s->commands);
+	s->resumed += !s->more;
+	if (s->more || s->rq->dry_run)
+		return;
+	if (d->adopt)
+		entry_builder_add(&s->commands, CMD_RECOVERY_TOPIC, d->adopt);
+	entry_builder_add(&s->commands, CMD_RECOVERY_RESUME, d->resume);
+}
+
+static bool visit(void *arg, const struct difference *d)
+{
+	struct survey *s = arg;
+	struct json_writer w;
+
+	plan_commands(s, d);
+	if (s->more && s->rq->op != SVC_RECOVERY_FINISH)
+		return false; /* Only finish must see every risk before it changes anything. */
+	s->counts[d->kind]++;
+	if (d->kind != DIFFERENCE_AGREES && d->kind != DIFFERENCE_STALE && list_add(&s->differences, &w))
+		put_difference(&w, d);
+	for (size_t i = 0; i < d->log_count; i++) {
+		const struct reported_log *log = &d->logs[i];
+
+		s->at_risk += !log->accounted && (d->resume || !log->kept);
+		if (!log->kept && list_add(&s->deletable, &w)) {
+			begin_partition(&w, d);
+			end_log(&w, log);
+		}
+	}
+	return true;
+}
+
+static int list_waiting(struct svc *svc, struct store_txn *txn, struct survey *s)
+{
+	const struct fsm_members *members;
+	struct err e;
+	int rc = fsm_reader_members(&svc->reader, &members, &e);
+
+	for (size_t i = 0; rc == 0 && i < members->count; i++) {
+		const struct fsm_member *m = &members->rows[i];
+		struct fsm_member_extra x;
+		struct json_writer w;
+
+		rc = fsm_get_member_extra(txn, m->id, &x);
+		if (rc != 0 || !fsm_recovery_waits_for(txn, m))
+			continue;
+		s->silent_brokers +=
+		    x.kind == FSM_KIND_BROKER || x.session.len || (s->hold.restored && x.counts.follows);
+		if (list_add(&s->waiting, &w))
+			json_put_str(&w, m->id);
+	}
+	return rc;
+}
+
+static void survey_fini(struct survey *s)
+{
+	buf_fini(&s->waiting.items);
+	buf_fini(&s->differences.items);
+	buf_fini(&s->deletable.items);
+	entry_builder_fini(&s->commands);
+}
+
+static int survey(struct svc *svc, struct store_txn *txn, const struct svc_request *rq, const struct recovery_body *b,
+                  struct survey *s)
+{
+	const struct reconcile_options options = {
+		.topic = b->topic,
+		.partition = b->partition,
+		.topic_id = b->topic_id,
+		.leader = b->leader,
+		.replace = b->replace,
+		.keep_topics = rq->op == SVC_RECOVERY_FINISH,
+		.visit = visit,
+		.arg = s,
+	};
+
+	*s = (struct survey){ .rq = rq };
+	int rc = fsm_get_recovery(txn, &s->hold);
+
+	if (rc != 0 || !s->hold.index)
+		return rc;
+	rc = list_waiting(svc, txn, s);
+	return rc ? rc : fsm_reconcile(txn, &options);
+}
+
+static void put_report(struct json_writer *w, const struct survey *s)
+{
+	json_begin_object(w);
+	json_field_bool(w, "active", s->hold.index || s->hold.rolled_back);
+	if (s->hold.rolled_back)
+		json_field_cstr(w, "reason", "rollback");
+	else if (s->hold.index)
+		json_field_cstr(w, "reason", s->hold.restored ? "restore" : "load");
+	json_field_u64(w, "held", s->hold.held);
+	put_list(w, "waiting_for", &s->waiting);
+	json_key(w, "counts");
+	json_begin_object(w);
+	for (int kind = 0; kind < DIFFERENCE_COUNT; kind++)
+		if (s->counts[kind])
+			json_field_u64(w, difference_name((enum difference_kind)kind), s->counts[kind]);
+	json_end_object(w);
+	put_list(w, "differences", &s->differences);
+	json_field_u64(w, "difference_count", s->differences.count);
+	put_list(w, "deletable", &s->deletable);
+	json_field_u64(w, "deletable_count", s->deletable.count);
+	json_field_u64(w, "at_risk", s->at_risk);
+	json_field_u64(w, "resumed", s->resumed);
+	json_field_bool(w, "more", s->more);
+	json_end_object(w);
+}
+
+int svc_recovery_get(struct svc *s, struct store_txn *txn, const struct svc_request *rq, struct svc_answer *a)
+{
+	struct survey found;
+	const int rc = survey(s, txn, rq, &(struct recovery_body){ .topic = rq->topic }, &found);
+
+	if (rc == 0) {
+		put_report(&(struct json_writer){ .out = &a->body }, &found);
+		svc_answer_json(a, 200);
+	}
+	survey_fini(&found);
+	return rc;
+}
+
+/* ---- writes ---- */
+
+static bool parse(struct svc_task *t, struct svc_answer *a)
+{
+	struct recovery_write *w = t->data;
+	const struct recovery_body *b = &w->body;
+
+	if (!svc_write_read_body(t, svc_ops[t->rq.op].body, &w->body, a))
+		return false;
+	if (b->topic.p && !rule_stored_topic_name(b->topic))
+		return svc_bad_field(a, "topic", "topic is not a valid topic name");
+	if (!b->topic.p && (b->topic_id.p || b->partition.set || b->leader.p))
+		return svc_bad_field(a, "topic", "topic is required with topic_id, partition or leader");
+	if (b->topic_id.len && !rule_incarnation(b->topic_id))
+		return svc_bad_field(a, "topic_id", "topic_id must be 16 hex digits");
+	if (b->leader.p && !rule_member_id(b->leader))
+		return svc_bad_field(a, "leader", "leader is not a valid member id");
+	if (b->predecessor.p && !rule_incarnation(b->predecessor))
+		return svc_bad_field(a, "predecessor", "predecessor must be a cluster id of 16 hex digits");
+	if (b->topic.p)
+		t->target = b->topic;
+	return true;
+}
+
+/* The lists describe the plan. `active` and `held` describe the state after it. */
+static void answer(struct svc_task *t, raft_index index, struct svc_answer *a)
+{
+	struct recovery_write *w = t->data;
+	struct fsm_recovery hold;
+	struct store_txn *txn;
+	struct err e;
+
+	if (fsm_read(&t->svc->reader, &txn, &e) == 0 && fsm_get_recovery(txn, &hold) == 0)
+		w->survey.hold = hold;
+	put_report(&(struct json_writer){ .out = &a->body }, &w->survey);
+	svc_answer_json(a, 200);
+	a->index = index;
+}
+
+/* Returns true if `a` holds a refusal. */
+static bool refuse_unsafe(const struct recovery_write *w, raft_index index, struct svc_answer *a)
+{
+	const struct survey *s = &w->survey;
+	const bool guarded = s->rq->op == SVC_RECOVERY_FINISH && !w->body.accept_data_loss;
+
+	if (s->rq->op == SVC_RECOVERY_ADOPT && s->waiting.count)
+		svc_fail_write(a, 409, "recovery_hold", "none", index,
+		               "%" PRIu64 " member(s) have not reported their inventory; wait for them, or use release",
+		               s->waiting.count);
+	else if (guarded && s->hold.rolled_back)
+		svc_fail_write(a, 409, "data_loss", "none", index,
+		               "the cluster was rolled back; stop it and run `veena recover`, or set accept_data_loss");
+	else if (guarded && (s->at_risk || s->silent_brokers))
+		svc_fail_write(a, 409, "data_loss", "none", index,
+		               "%" PRIu64 " log(s) hold records that were not adopted, and %" PRIu64
+		               " broker(s) have not reported; adopt their data, or set accept_data_loss",
+		               s->at_risk, s->silent_brokers);
+	else
+		return false;
+	return true;
+}
+
+/* A mistyped name must not look like a partition that needs nothing. */
+static int check_names(struct store_txn *txn, const struct recovery_write *w)
+{
+	const struct recovery_body *b = &w->body;
+	struct fsm_topic topic;
+	struct str record;
+	int rc = b->leader.p ? fsm_get_member_record(txn, b->leader, &record) : 0;
+
+	if (rc != 0 || !b->topic.p)
+		return rc == ERR_NOTFOUND ? FSM_MEMBER_NOT_FOUND : rc;
+	const uint64_t *counts = w->survey.counts;
+	const bool adopts = counts[DIFFERENCE_NEW_TOPIC] || counts[DIFFERENCE_RECREATED];
+
+	rc = fsm_get_topic(txn, b->topic, &topic);
+	if (adopts || (rc == ERR_NOTFOUND && !b->topic_id.p && counts[DIFFERENCE_CONFLICT]))
+		return 0;
+	if (rc != 0)
+		return rc == ERR_NOTFOUND ? FSM_TOPIC_NOT_FOUND : rc;
+	if (b->topic_id.p && !str_eq(b->topic_id, fsm_topic_id(topic.record)))
+		return FSM_TOPIC_CHANGED;
+	return b->partition.set && b->partition.value >= topic.partition_count && !w->survey.resumed
+	           ? FSM_PARTITION_RANGE
+	           : 0;
+}
+
+static enum svc_verdict check(struct svc_task *t, struct store_txn *txn, struct svc_answer *a, int *rc)
+{
+	struct recovery_write *w = t->data;
+	struct survey *s = &w->survey;
+	const raft_index index = fsm_reader_index(&t->svc->reader);
+
+	survey_fini(s);
+	int result = survey(t->svc, txn, &t->rq, &w->body, s);
+
+	if (result == 0)
+		result = check_names(txn, w);
+	if (result > 0)
+		return svc_write_refuse(t, result, "", a);
+	*rc = result;
+	if (*rc != 0)
+		return SVC_VERDICT_FAILED;
+	if (refuse_unsafe(w, index, a))
+		return SVC_VERDICT_REFUSED;
+	if (t->rq.op == SVC_RECOVERY_FINISH && !s->more && (s->hold.index || s->hold.rolled_back))
+		entry_builder_add(&s->commands, CMD_RECOVERY_FINISH, &(struct cmd_recovery_finish){ s->hold.evidence });
+	if (s->commands.count > 0 || t->rq.dry_run)
+		return SVC_VERDICT_OK;
+	answer(t, index, a);
+	return SVC_VERDICT_UNCHANGED;
+}
+
+static void build(struct svc_task *t, struct entry_builder *b)
+{
+	struct recovery_write *w = t->data;
+
+	entry_builder_fini(b);
+	*b = w->survey.commands;
+	entry_builder_init(&w->survey.commands);
+}
+
+static void intents(struct svc_task *t, struct json_writer *out)
+{
+	const struct recovery_write *w = t->data;
+
+	put_report(out, &w->survey);
+}
+
+static void cleanup(struct svc_task *t)
+{
+	struct recovery_write *w = t->data;
+
+	survey_fini(&w->survey);
+}
+
+const struct svc_write_kind svc_recovery_kind = {
+	.state_size = sizeof(struct recovery_write),
+	.uses_reserve = true,
+	.replans = true,
+	.parse = parse,
+	.check = check,
+	.build = build,
+	.answer = answer,
+	.intents = intents,
+	.cleanup = cleanup,
+};
+
+static enum svc_verdict hold_check(struct svc_task *t, struct store_txn *txn, struct svc_answer *a, int *rc)
+{
+	const struct recovery_write *w = t->data;
+	const struct cmd_recovery_begin command = { .predecessor = w->body.predecessor };
+	const enum svc_verdict v = svc_write_require_entry(t, CMD_RECOVERY_BEGIN, a);
+
+	return v == SVC_VERDICT_OK ? svc_write_validate(t, txn, CMD_RECOVERY_BEGIN, &command, a, rc) : v;
+}
+
+static void hold_build(struct svc_task *t, struct entry_builder *b)
+{
+	const struct recovery_write *w = t->data;
+
+	entry_builder_add(b, CMD_RECOVERY_BEGIN, &(struct cmd_recovery_begin){ .predecessor = w->body.predecessor });
+}
+
+const struct svc_write_kind svc_recovery_hold_kind = {
+	.state_size = sizeof(struct recovery_write),
+	.uses_reserve = true,
+	.parse = parse,
+	.check = hold_check,
+	.build = hold_build,
+	.answer = svc_write_no_content,
+};

@@ -8,14 +8,35 @@ local datanodes = {}
 
 local VEENA = os.getenv("VEENA") or "build/veena"
 
-function datanodes.start(c, id, beside)
+-- A `veena` command line for the cluster. With authentication on, `user` has the same password as admin.
+function datanodes.command(c, program, user, ...)
 	local urls = {}
-	for i, node in ipairs(c.nodes) do urls[i] = "127.0.0.1:" .. node.http_port end
+	for i, node in ipairs(c.nodes) do urls[i] = (c.cacert and "https://" or "") .. "127.0.0.1:" .. node.http_port end
+	local argv = { program, "--url", table.concat(urls, ",") }
+	local function add(words) table.move(words, 1, #words, #argv + 1, argv) end
+	if c.cacert then add { "--cacert", c.cacert } end
+	if c.credentials then add { "--user", user, "--password-file", c.dir .. "/admin-password" } end
+	add { ... }
+	return argv
+end
+
+-- c.datanode_tree selects the data node of another source tree, and c.datanode_user its user.
+function datanodes.start(c, id, beside)
+	local argv = datanodes.command(c, VEENA, c.datanode_user or "admin", "run",
+		(c.datanode_tree or ".") .. "/contrib/datanode/datanode.lua", "--id", id, "--root", c.dir .. "/disks",
+		"--keep-s", "1")
+	argv[#argv + 1], argv.out = beside and "--beside" or nil, c.dir .. "/" .. id .. ".datanode.log"
 	c.datanodes = c.datanodes or {}
-	c.datanodes[id] = c:spawn {
-		VEENA, "--url", table.concat(urls, ","), "run", "contrib/datanode/datanode.lua", "--id", id, "--root",
-		c.dir .. "/disks", "--keep-s", "1", beside and "--beside" or nil, out = c.dir .. "/" .. id .. ".datanode.log",
-	}
+	c.datanodes[id] = c:spawn(argv)
+end
+
+-- The complete lines of a partition's file in "live" or "acknowledged".
+function datanodes.lines(c, id, folder, a)
+	local found, text = pcall(harness.read,
+		("%s/disks/%s/%s/%s-%s-%d.log"):format(c.dir, id, folder, a.topic, a.topic_id, a.partition))
+	local lines = {}
+	for line in (found and text or ""):gmatch("([^\n]*)\n") do lines[#lines + 1] = line end
+	return lines
 end
 
 function datanodes.kill(c, id)

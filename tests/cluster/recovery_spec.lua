@@ -1,0 +1,343 @@
+-- Restore, rollback and a second cluster never make a broker destroy live data.
+
+local datanodes = require "cluster.datanodes"
+local harness = require "cluster.harness"
+local proc, eventually = harness.proc, harness.eventually
+
+local VEENA = os.getenv("VEENA") or "build/veena"
+local OTHER_ID = "0123456789abcdef"
+local FLAGS = { "--own-partitions", "off", "--member-heartbeat-ms", "300" }
+local ALONE = { nodes = 1, alone = true, flags = FLAGS }
+
+local function veena(c, want, ...)
+	local argv = datanodes.command(c, VEENA, "admin", "--yes", ...)
+	argv.out = c.dir .. "/veena.out"
+	os.remove(argv.out)
+	local code = proc.wait(assert(proc.spawn(argv)), 60000)
+	local text = harness.read(argv.out)
+	assert(code == want, text)
+	return text
+end
+
+-- Destroys every server and builds a new cluster from the backup.
+local function restore(c)
+	local first = c.nodes[1]
+	for _, node in ipairs(c.nodes) do
+		node:kill()
+		node:wipe()
+		node.joiner = node ~= first
+	end
+	c.join, c.peers = first:cluster_addr(), nil
+	veena(c, 0, "restore", c.dir .. "/backup", "--data", first.data)
+	for _, node in ipairs(c.nodes) do
+		node:start(#c.nodes > 1 and node == first and { "--bootstrap" } or nil):wait_ready()
+	end
+end
+
+local function row(c, topic)
+	return datanodes.get(c, "/v1/topics/" .. topic .. "/partitions/0?consistency=strong")
+end
+
+local function create(c, name, replicas)
+	datanodes.post(c, "/v1/topics", { name = name, partitions = 1, replicas = replicas }, 201)
+	return eventually(5000, name .. " is placed", function() return row(c, name).owner_id ~= "" and row(c, name) end)
+end
+
+local function has_alarm(node, code)
+	for _, alarm in ipairs(node:status().alarms) do
+		if alarm.code == code then return true end
+	end
+	return false
+end
+
+-- A broker that only makes HTTP requests. Returns a function that posts in its session, and the registration.
+local function register(node, id, query)
+	local r = node:post("/v1/cluster/members" .. (query or ""), { id = id, addr = "127.0.0.1:1" }, 201).json
+	return function(action, body, want)
+		return node:post(("/v1/cluster/members/%s/%s"):format(id, action), body or "{}", want or 200,
+			{ ["X-Veena-Session"] = id .. ":" .. r.session, ["Content-Type"] = "application/json" }).json
+	end, r
+end
+
+local function confirm(node, a, member, want, query)
+	return node:get(("/v1/confirm/topics/%s/partitions/0?id=%s&member=%s%s"):format(a.topic, a.topic_id, member,
+		query or ""), want).json
+end
+
+local function stored(a, leo, partition)
+	return { topic = a.topic, topic_id = a.topic_id, partition = partition or 0, epoch = 0, leo = leo }
+end
+
+local GONE = { topic = "gone", topic_id = OTHER_ID }
+
+describe("the cluster id", function()
+	harness.case("is checked before anything else, on every node", { flags = FLAGS }, function(c)
+		for _, node in ipairs { c:leader(), c:follower() } do
+			for _, path in ipairs { "members", "members/b9/heartbeat", "members/b9/inventory" } do
+				assert.equal("other_cluster",
+					node:post("/v1/cluster/" .. path .. "?cluster=" .. OTHER_ID, { x = 1 }, 409).json.code)
+			end
+			for _, path in ipairs { "confirm/topics/t", "confirm/topics/t/partitions/0", "watch" } do
+				assert.equal("other_cluster", node:get("/v1/" .. path .. "?cluster=" .. OTHER_ID, 409).json.code)
+			end
+			local own = "cluster=" .. node:status().cluster_id
+			local b1, registration = register(node, "b1", "?" .. own)
+			own = ("%s&seen_index=%d"):format(own, registration.index)
+			assert.is_nil(b1("heartbeat?" .. own).rolled_back)
+			assert.is_false(confirm(node, GONE, "b1", 200, "&" .. own).holds)
+		end
+	end)
+
+	harness.case("and index reveal a rollback, also after the log has grown again", ALONE, function(c)
+		local node = c.nodes[1]
+		local b1, registration = register(node, "b1")
+		node:stop()
+		assert(os.execute(("cp -a %s %s.old"):format(node.data, node.data)))
+		node:start():wait_ready()
+		for _ = 1, 100 do b1("heartbeat") end
+		local young = create(c, "young", 1)
+		local seen = ("cluster=%s&seen_index=%d"):format(registration.cluster_id, young.version)
+		node:stop()
+		node:wipe()
+		assert(os.rename(node.data .. ".old", node.data))
+		node:start():wait_ready()
+
+		assert.equal("not_confirmed", confirm(node, young, "b1", 503, "&" .. seen).code)
+		eventually(5000, "the alarm", function() return has_alarm(node, "rolled_back") end)
+		assert.is_true(select(2, register(node, "b2", "?" .. seen)).rolled_back)
+		repeat
+			local response = b1("heartbeat?" .. seen)
+			assert.is_true(response.rolled_back)
+		until response.index > young.version
+		confirm(node, young, "b1", 503, "&" .. seen)
+		confirm(node, young, "b3", 503)
+		assert.matches("data_loss", veena(c, 1, "recovery", "finish"))
+
+		node:stop()
+		veena(c, 0, "recover", "--data", node.data, "--id", node.id)
+		node:start():wait_ready()
+		register(node, "b1", "?" .. seen)("inventory", { partitions = { stored(young, 5) }, complete = true })
+		register(node, "b2", "?" .. seen)("inventory", { complete = true })
+		veena(c, 0, "recovery", "adopt")
+		veena(c, 0, "recovery", "finish")
+		assert.equal("owner", confirm(node, young, "b1", 200).as)
+		assert.is_false(has_alarm(node, "rolled_back"))
+	end)
+end)
+
+describe("the recovery hold", function()
+	harness.case("ends sessions, advances tokens and waits for every broker", ALONE, function(c)
+		local node = c.nodes[1]
+		local b1, old = register(node, "b1")
+		register(node, "b2")
+		local before = create(c, "t", 2)
+		veena(c, 0, "backup", c.dir .. "/backup")
+		restore(c)
+		node:kill()
+		node:start():wait_ready()
+
+		local held, predecessor = row(c, "t"), "cluster=" .. old.cluster_id
+		assert.equal("", held.owner_id)
+		assert.is_true(held.version >= before.version + 1e10 and held.leader_epoch >= before.leader_epoch + 1e6)
+		assert.is_true(has_alarm(node, "recovery_hold"))
+		assert.matches("recovery status", veena(c, 0, "why", "t/0"):gsub("%s+", " "), nil)
+		assert.equal("member_not_found", b1("heartbeat?" .. predecessor, nil, 404).code)
+		b1 = register(node, "b1", "?" .. predecessor)
+		assert.is_true(b1("heartbeat?" .. predecessor).recovery.inventory_wanted)
+		assert.equal("not_confirmed", confirm(node, GONE, "b1", 503).code)
+		node:get("/v1/confirm/topics/gone", 503)
+		assert.is_true(confirm(node, before, "b1", 200).holds)
+
+		assert.equal("partitions[0].partition", b1("inventory", { partitions = { stored(GONE, 1, 4096) } }, 400).field)
+		b1("inventory?" .. predecessor, { partitions = { stored(before, 3), stored(GONE, 9) }, complete = true })
+		assert.same({ "b2" }, node:get("/v1/recovery", 200).json.waiting_for)
+		assert.matches("recovery_hold", veena(c, 1, "recovery", "adopt"))
+		assert.matches("member_not_found", veena(c, 1, "recovery", "release", "t/0", "--leader", "b9"))
+		assert.matches("topic_not_found", veena(c, 1, "recovery", "release", "typo"))
+		assert.matches("1 partition%(s%) would resume", veena(c, 0, "recovery", "release", "t/0", "--dry-run"))
+		assert.equal("", row(c, "t").owner_id)
+		veena(c, 0, "recovery", "release", "t/0")
+		assert.equal("b1", row(c, "t").owner_id)
+
+		assert.matches("gone/0 .* b1 +0 +9 +yes", veena(c, 1, "recovery", "finish"))
+		veena(c, 0, "recovery", "finish", "--accept-data-loss", "--dry-run")
+		confirm(node, GONE, "b1", 503)
+		veena(c, 0, "recovery", "finish", "--accept-data-loss")
+		assert.is_false(confirm(node, GONE, "b1", 200).holds)
+		assert.equal("other_cluster", confirm(node, GONE, "b1", 409, "&" .. predecessor).code)
+		assert.is_false(has_alarm(node, "recovery_hold"))
+	end)
+
+	harness.case("after load covers only unknown ids, which can be adopted in bulk", ALONE, function(c)
+		local node, old = c.nodes[1], { topic = "t", topic_id = OTHER_ID }
+		assert(assert(io.open(c.dir .. "/dump", "w")):write('{"kind":"topic","name":"t","retention_ms":7200000}\n')):close()
+		veena(c, 0, "load", c.dir .. "/dump")
+		veena(c, 0, "recovery", "hold", "--predecessor", OTHER_ID)
+		local b1 = register(node, "b1", "?cluster=" .. OTHER_ID)
+		local own = create(c, "own", 1)
+		node:delete("/v1/topics/own", 204)
+		assert.is_false(confirm(node, own, "b1", 200).holds)
+		confirm(node, old, "b1", 503)
+
+		local pages = harness.scaled(3, 100)
+		for page = 1, pages do
+			local items = {}
+			for i = 0, 999 do items[i + 1] = stored({ topic = page .. "-" .. i // 50, topic_id = OTHER_ID }, 1, i % 50) end
+			b1("inventory", { partitions = items })
+		end
+		b1("inventory", { partitions = { stored(old, 7) }, complete = true })
+		assert.same({ conflict = 1, new_topic = pages * 1000 }, node:get("/v1/recovery", 200).json.counts)
+		assert.matches(("resumed %d partition"):format(pages * 1000), veena(c, 0, "recovery", "adopt"))
+		assert(assert(io.open(c.dir .. "/adopt.lua", "w")):write(
+			"recovery.adopt{ replace = true } recovery.finish() assert(recovery.status().active == false)")):close()
+		veena(c, 0, "run", c.dir .. "/adopt.lua")
+		assert.equal("owner", confirm(node, old, "b1", 200).as)
+		assert.equal(7200000, node:get("/v1/topics/t", 200).json.retention_ms)
+	end)
+end)
+
+describe("the last reachable replica", function()
+	harness.case("is kept while the owner is down", ALONE, function(c)
+		local node = c.nodes[1]
+		node:post("/v1/control/failover/pause", { reason = "keep the dead leader" }, 200)
+		local brokers = { b1 = register(node, "b1"), b2 = (register(node, "b2")) }
+		local single, replicated = create(c, "single", 1), create(c, "replicated", 2)
+		local other = single.owner_id == "b1" and "b2" or "b1"
+		assert.is_false(confirm(node, single, other, 200).holds)
+		assert.equal("unknown_member", confirm(node, single, "typo", 200).as)
+		brokers[single.owner_id]("leave", { mode = "restart" })
+		assert.equal("fallback", confirm(node, single, other, 200).as)
+		brokers[single.owner_id] = register(node, single.owner_id)
+		assert.is_false(confirm(node, single, other, 200).holds)
+
+		node:patch("/v1/settings", { dead_after_s = 2, failover_after_s = 2 }, 200)
+		brokers[other]("heartbeat")
+		eventually(15000, "the leader is dead", function()
+			brokers[single.owner_id]("heartbeat")
+			return row(c, "replicated").state == "owner_dead"
+		end)
+		assert.equal("owner_dead", node:patch("/v1/topics/replicated", { replicas = 1 }, 409).json.code)
+		assert.is_true(confirm(node, replicated, single.owner_id, 200).holds)
+	end)
+end)
+
+describe("data nodes", function()
+	local IDS = { "b1", "b2", "b3" }
+
+	local function lines(c, id, a, folder) return datanodes.lines(c, id, folder or "live", a) end
+
+	-- Waits until the partition's leader has acknowledged more, and returns all that it has acknowledged.
+	local function wait_for_writes(c, topic)
+		local first
+		return eventually(20000, topic .. " accepts writes", function()
+			local a = row(c, topic)
+			local acks, log = lines(c, a.owner_id, a, "acknowledged"), lines(c, a.owner_id, a)
+			local count = a.replicas and tonumber(acks[#acks]:match("^%d+")) or #log
+			first = first or count
+			return count > first + 1 and table.move(log, 1, count, 1, {})
+		end)
+	end
+
+	-- Backs up, and then creates, moves and fails over. Returns the acknowledged records and the broker that is down.
+	local function diverge_from_backup(c)
+		c:leader():patch("/v1/settings", { failover_after_s = 3 }, 200)
+		c:leader():post("/v1/control/rebalance/pause", { reason = "the test moves partitions" }, 200)
+		for _, id in ipairs(IDS) do datanodes.start(c, id) end
+		eventually(15000, "the brokers register", function()
+			return #datanodes.get(c, "/v1/cluster/members").members == #c.nodes + #IDS
+		end)
+		local leader, moved = create(c, "failed", 3).owner_id, create(c, "moved", 1)
+		create(c, "same", 1)
+		wait_for_writes(c, "failed")
+		veena(c, 0, "backup", c.dir .. "/backup")
+
+		create(c, "young", 3)
+		datanodes.post(c, "/v1/topics/moved/partitions/0/move", { target = moved.owner_id == "b1" and "b2" or "b1" }, 202)
+		eventually(20000, "the source deletes its copy", function()
+			return row(c, "moved").owner_id ~= moved.owner_id and #lines(c, moved.owner_id, moved) == 0
+		end)
+		local acknowledged = { moved = wait_for_writes(c, "moved"), same = wait_for_writes(c, "same"),
+			young = wait_for_writes(c, "young") }
+		datanodes.kill(c, leader)
+		eventually(20000, "the failover", function() return row(c, "failed").owner_id ~= leader end)
+		acknowledged.failed = wait_for_writes(c, "failed")
+		return acknowledged, leader
+	end
+
+	local function assert_served(c, topic, records)
+		assert.same(records, table.move(wait_for_writes(c, topic), 1, #records, 1, {}))
+		local a = row(c, topic)
+		for _, id in ipairs(IDS) do
+			local acks, log = lines(c, id, a, "acknowledged"), lines(c, a.owner_id, a)
+			for _, ack in ipairs(acks) do assert.equal(ack:match(": (.*)"), log[tonumber(ack:match("^%d+"))]) end
+		end
+	end
+
+	harness.case("serve every acknowledged record again after all servers are lost",
+		{ auth = "correct horse", tls = true, flags = FLAGS }, function(c)
+		c:leader():post("/v1/users", { username = "broker", password = "correct horse",
+			grants = { { action = "member", patterns = { "b*" } }, { action = "observe" } } }, 201)
+		c.datanode_user = "broker"
+		local acknowledged, down = diverge_from_backup(c)
+		restore(c)
+		eventually(20000, "the running brokers report", function()
+			return table.concat(datanodes.get(c, "/v1/recovery").waiting_for) == down
+		end)
+		datanodes.start(c, down)
+		assert_served(c, "same", acknowledged.same)
+		assert.same({ leader_changed = 1, moved = 1, new_topic = 1 }, datanodes.get(c, "/v1/recovery").counts)
+		assert.matches("young/0 +%x+ +new_topic", veena(c, 0, "recovery", "status"))
+		assert.matches("data_loss", veena(c, 1, "recovery", "finish"))
+		veena(c, 0, "recovery", "adopt", "--dry-run")
+		assert.equal("", row(c, "failed").owner_id)
+		veena(c, 0, "recovery", "adopt")
+		veena(c, 0, "recovery", "finish")
+		for topic, records in pairs(acknowledged) do assert_served(c, topic, records) end
+
+		local same = row(c, "same")
+		veena(c, 0, "topics", "delete", "same")
+		eventually(10000, "deletions work again", function() return #lines(c, same.owner_id, same) == 0 end)
+		-- Digests can be compared only while the log is quiet.
+		for _, id in ipairs(IDS) do datanodes.kill(c, id) end
+		c:leader():patch("/v1/settings", { failover_after_s = 20, member_heartbeat_ms = 5000 }, 200)
+		c:settle()
+	end)
+
+	harness.case("keep their data from a second cluster", ALONE, function(c)
+		local node = c.nodes[1]
+		datanodes.start(c, "b1")
+		local a = create(c, "t", 1)
+		local records = wait_for_writes(c, "t")
+		datanodes.kill(c, "b1")
+		node:kill()
+		node:wipe()
+		node:start():wait_ready()
+		datanodes.start(c, "b1")
+		eventually(10000, "the broker is refused", function()
+			return harness.read(c.dir .. "/b1.datanode.log"):find("cannot watch[^\n]*other_cluster")
+		end)
+		node:get("/v1/cluster/members/b1", 404)
+		assert.same(records, table.move(lines(c, "b1", a), 1, #records, 1, {}))
+	end)
+
+	if not os.getenv("OLD_TREE") then
+		return pending("of release 0.1.0 are protected by the hold (needs OLD_TREE)")
+	end
+	harness.case("of release 0.1.0 are protected by the hold", ALONE, function(c)
+		c.datanode_tree = os.getenv("OLD_TREE")
+		local acknowledged, down = diverge_from_backup(c)
+		local before = { moved = row(c, "moved"), failed = row(c, "failed"), young = row(c, "young") }
+		restore(c)
+		datanodes.start(c, down)
+		eventually(20000, "the brokers try to delete", function()
+			local metrics = c.nodes[1]:get("/metrics", 200).body
+			return tonumber(metrics:match('confirm[^\n]*503[^\n]* (%d+)\n')) >= 8
+		end)
+		local kept = lines(c, before.young.owner_id, before.young)
+		assert.same(acknowledged.young, table.move(kept, 1, #acknowledged.young, 1, {}))
+		for _, topic in ipairs { "moved", "failed" } do
+			veena(c, 0, "recovery", "release", topic, "--leader", before[topic].owner_id)
+			assert_served(c, topic, acknowledged[topic])
+		end
+	end)
+end)

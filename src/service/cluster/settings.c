@@ -23,20 +23,17 @@ int svc_settings_get(struct svc *s, struct store_txn *txn, const struct svc_requ
 
 /* ---- PATCH ---- */
 
-/* In the order of enum fsm_setting. */
+struct settings_patch {
+	struct opt_i64 values[FSM_SETTING_COUNT]; /* null resets a setting */
+};
+
+#define PATCH_FIELD(id, word, ...) FIELD(OPT_I64, settings_patch, values[FSM_SETTING_##id], word, FIELD_NULLABLE),
+static const struct field patch_fields[] = { FSM_SETTING_MAP(PATCH_FIELD) };
+const struct record_type settings_patch_type = RECORD_TYPE("settings", settings_patch, patch_fields);
+
 static const struct opt_i64 *value_of(const struct settings_patch *p, int i)
 {
-	const struct opt_i64 *all[FSM_SETTING_COUNT] = {
-		[FSM_SETTING_MAX_MOVES] = &p->max_moves,
-		[FSM_SETTING_DEAD_AFTER_S] = &p->dead_after_s,
-		[FSM_SETTING_FAILOVER_AFTER_S] = &p->failover_after_s,
-		[FSM_SETTING_MEMBER_HEARTBEAT_MS] = &p->member_heartbeat_ms,
-		[FSM_SETTING_MIN_VOTERS] = &p->min_voters,
-		[FSM_SETTING_REPLICA_LAG] = &p->replica_lag,
-		[FSM_SETTING_REPLICA_STALL_S] = &p->replica_stall_s,
-	};
-
-	return all[i];
+	return &p->values[i];
 }
 
 static bool parse(struct svc_task *t, struct svc_answer *a)
@@ -68,13 +65,15 @@ static int64_t planned(const struct svc_task *t, enum fsm_setting s)
 
 static enum svc_verdict check(struct svc_task *t, struct store_txn *txn, struct svc_answer *a, int *rc)
 {
-	bool any = false;
+	unsigned type = 0; /* the newest entry type that the patch needs */
 
 	(void)txn;
 	(void)rc;
-	for (int i = 0; i < FSM_SETTING_COUNT; i++)
-		any = any || value_of(t->data, i)->set || value_of(t->data, i)->null;
-	if (!any) {
+	for (int i = 0; i < FSM_SETTING_COUNT; i++) {
+		if (value_of(t->data, i)->set || value_of(t->data, i)->null)
+			type = fsm_setting_command((enum fsm_setting)i);
+	}
+	if (type == 0) {
 		a->index = fsm_reader_index(&t->svc->reader);
 		put_settings(t->svc, a);
 		return SVC_VERDICT_UNCHANGED;
@@ -87,7 +86,7 @@ static enum svc_verdict check(struct svc_task *t, struct store_txn *txn, struct 
 		a->index = fsm_reader_index(&t->svc->reader);
 		return SVC_VERDICT_REFUSED;
 	}
-	return svc_write_require_entry(t, CMD_SETTING, a);
+	return svc_write_require_entry(t, type, a);
 }
 
 static void build(struct svc_task *t, struct entry_builder *b)

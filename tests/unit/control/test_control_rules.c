@@ -216,6 +216,8 @@ static void test_api_2_and_parameters_wait_for_the_upgrade(void **state)
 	expect(SVC_POLICY_PUT, "drain",
 	       "{\"source\":\"return { finished = function() end }\",\"lib\":{\"m\":\"--!veena 2\"}}", 412,
 	       "held_back");
+	expect(SVC_SETTINGS_SET, NULL, "{\"max_moves\":1,\"replica_stall_s\":5}", 412, "held_back");
+	expect(SVC_SETTINGS_SET, NULL, "{\"max_moves\":1}", 200, "\"max_moves\":1");
 	expect(SVC_POLICY_SET, "schema", "{\"params\":{\"widening\":true}}", 412, "held_back");
 }
 

@@ -125,6 +125,11 @@ local TYPES = [[
 ---@field in_sync boolean
 ---@field coming? boolean
 ---@field replaces? string
+---@field eligible? boolean
+---@field lagging? boolean
+---@field best? boolean
+---@field leo? integer
+---@field last_epoch? integer
 
 ---@class veena.Assignment
 ---@field topic string

@@ -186,7 +186,9 @@ describe("control", function()
 		print(string.format("\n# writes while policies run wild: p99 %.1f ms of %d, %.1f ms before", wild, writes, calm))
 		-- Behind a policy each of them would wait for its budget, a quarter of a second at least.
 		assert(median < 250, median .. " ms")
-		assert.truthy(metric(node, 'veena_policy_faults_total{kind="rebalance"}') > 0)
+		harness.eventually(60000, "the rebalance to spend its CPU budget", function()
+			return metric(node, 'veena_policy_faults_total{kind="rebalance"}') > 0
+		end)
 		assert.truthy(metric(node, 'veena_policy_faults_total{kind="placement"}') > 0)
 		assert.equal("alive", node:get("/v1/cluster/members", 200).json.members[1].status)
 		assert.is_nil(node:log():find("member.dead", 1, true))

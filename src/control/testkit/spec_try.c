@@ -8,6 +8,7 @@
 #include "control/policy/policy.h"
 #include "control/sandbox/lua_value.h"
 #include "control/testkit/spec_internal.h"
+#include "control/view/view_replicas.h"
 #include "fsm/topics/topics.h"
 
 /* The stack of spec_try; what a branch needs beyond these it pushes above. */
@@ -371,6 +372,19 @@ static LUA_JUMPS const char *judge_leader(lua_State *L, const struct cluster_vie
 	return !is_replica || (!in_sync && !unclean) ? "not_in_sync" : NULL;
 }
 
+/* A stored partition gets the controller's own check; a record written by hand is taken at its word. */
+static LUA_JUMPS const char *check_leader(lua_State *L, const struct cluster_view *v, struct str id)
+{
+	struct fsm_partition p;
+	const bool is_stored = lua_getfield(L, TRY_ARGS, "assignment") == LUA_TSTRING;
+	lua_getfield(L, TRY_TOP + 1, "topic");
+	lua_getfield(L, TRY_TOP + 1, "partition");
+	const bool found =
+	    is_stored && view_get_partition(v, str_of(lua_tostring(L, -2)), (uint32_t)lua_tointeger(L, -1), &p) == 0;
+	lua_settop(L, TRY_TOP + 4);
+	return found ? view_check_candidate(v, &p, id) : judge_leader(L, v, id);
+}
+
 static LUA_JUMPS void try_judge(lua_State *L, struct spec_cluster *c)
 {
 	try_member(L, &c->view, true);
@@ -402,7 +416,7 @@ static LUA_JUMPS void try_elect(lua_State *L, struct spec_cluster *c)
 	lua_setfield(L, -2, "partition");
 	lua_set_str(L, "leader", id);
 	set_reason(L, TRY_REASON);
-	sort_in(L, judge_leader(L, v, id));
+	sort_in(L, check_leader(L, v, id));
 }
 
 static LUA_JUMPS void try_compatible(lua_State *L, struct spec_cluster *c)

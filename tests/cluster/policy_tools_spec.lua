@@ -1,0 +1,103 @@
+-- A policy author's path through the command: init, test, check, push, set, fixture. And a quota under load.
+
+local harness = require "cluster.harness"
+
+local VEENA = os.getenv("VEENA") or "build/veena"
+
+local function shell(command, want)
+	local pipe = assert(io.popen("(" .. command .. ") 2>&1"))
+	local text = pipe:read("a")
+	assert.equal(want or 0, select(3, pipe:close()), command .. "\n" .. text)
+	return text
+end
+
+local function write(path, text)
+	local file = assert(io.open(path, "w"))
+	file:write(text)
+	file:close()
+	return path
+end
+
+local function url(node)
+	return ("http://127.0.0.1:%d"):format(node.http_port)
+end
+
+local function command_of(node)
+	return function(words, want) return shell(("%s --url %s %s"):format(VEENA, url(node), words), want) end
+end
+
+local ONE = { nodes = 1, alone = true, flags = { "--dead-after-s", "3600" } }
+
+describe("policy tools", function()
+	harness.case("go from an empty directory to a regression test", ONE, function(c)
+		local node, dir = c.nodes[1], c.dir .. "/mine"
+		local veena = command_of(node)
+		veena("policy init " .. dir)
+		shell(("cd %s && luacheck ."):format(dir))
+		assert.matches("already exists", veena("policy init " .. dir, 1))
+		veena("policy check --clusters 10 " .. dir .. "/placement.lua")
+		veena("policy push placement " .. dir .. "/placement.lua")
+		assert.matches('key%s+"region"', veena("policy set placement"))
+		assert.matches('key%s+"7"', veena("policy set placement key=7"))
+		assert.matches("no parameter 'kye'", veena("policy set placement kye=zone", 1))
+		veena("policy set placement key=zone")
+		node:post("/v1/cluster/members", { id = "b1", addr = "127.0.0.1:9", tags = { zone = "z" } }, 201)
+		node:post("/v1/topics", { name = "t", labels = { zone = "z" } }, 201)
+		assert.equal(3, #node:get("/v1/assignments?owner=b1", 200).json.assignments)
+		assert.matches("t must stay in zone z", veena("moves set t/0 n1", 1))
+		local id = node:get("/v1/decisions?kind=placement&topic=t", 200).json.decisions[1].id
+		veena(("policy fixture %s %s"):format(id, dir))
+		assert.matches("3 successes / 0 failures", veena("policy test " .. dir))
+
+		node:post("/v1/topics", { name = "s", schema = { exclusiveMinimum = 0 } }, 201)
+		assert.matches("minimum", node:put("/v1/topics/s/schema/2", { minimum = 0 }, 400).json.error)
+		veena("policy set schema widening=true")
+		node:stop()
+		node:start()
+		c:leader():put("/v1/topics/s/schema/2", { minimum = 0 }, 200)
+	end)
+
+	harness.case("show warnings, tracebacks and logs", ONE, function(c)
+		local node = c.nodes[1]
+		local veena = command_of(node)
+		local old = write(c.dir .. "/old.lua", [[return { admit = function(c, r)
+			c:members{ status = "up" } return not r.op:match("^member%."), r.op end }]])
+		for _, words in ipairs{ "push admission", "push admission --dry-run", "try admission", "check --clusters 2" } do
+			local out = veena(("policy %s %s"):format(words, old))
+			assert.matches("warning: %a+.lua:2.*pattern.*warning: .*'up'", out)
+			assert.equal(2, select(2, out:gsub("warning:", "")), out)
+		end
+		local request = { op = "replicas.set", topic = "t" }
+		assert.equal("topic.alter", node:post("/v1/policies/admission/try", { request = request }, 200).json.reason)
+		assert.equal("replicas.set", node:post("/v1/policies/admission/try", { request = request,
+			source = "--!veena 2\nreturn { admit = function(_, r) return true, r.op end }" }, 200).json.reason)
+
+		local bad = write(c.dir .. "/bad.lua",
+			"--!veena 2\nlocal function weigh() error('no') end\nreturn { plan = function() print('hi\\xff') weigh() end }")
+		assert.matches("in function 'weigh'\n%s+rebalance.lua:3.*log: hi", veena("policy push rebalance " .. bad, 1))
+		node:put("/v1/policies/placement", { source = "return { place = function(c) c:log('hello') return {} end }" }, 200)
+		node:post("/v1/topics", { name = "t" }, 201)
+		assert.matches("log: hello", veena("decisions " .. node:get("/v1/decisions?topic=t", 200).json.decisions[1].id))
+	end)
+
+	harness.case("keep a quota under parallel creates on all servers", { start = false }, function(c)
+		c:use_auth("secret")
+		c:start()
+		local leader = c:leader()
+		leader:post("/v1/users", { username = "ann", password = "password1", grants = { { action = "admin" } } }, 201)
+		leader:put("/v1/policies/admission", { source = shell("cat contrib/policies/admission/admission.lua") }, 200)
+		c:follower():patch("/v1/policies/admission", { params = { quota = 30 } }, 200)
+		local commands = {}
+		for _, node in ipairs(c.nodes) do
+			harness.eventually(10000, "ann's login", function()
+				return node:get("/v1/topics", nil, harness.as("ann:password1")).status == 200
+			end)
+			for i = 1, 10 do
+				commands[#commands + 1] = ([[curl -s -u ann:password1 --json '{"name":"pay.%s%d"}' %s/v1/topics &]])
+					:format(node.id, i, url(node))
+			end
+		end
+		assert.equal(20, select(2, shell(table.concat(commands, " ") .. " wait"):gsub("refused_by_policy", "")))
+		assert.equal(10, #leader:get("/v1/topics", 200).json.topics)
+	end)
+end)

@@ -144,8 +144,11 @@ docs: all $(CLUSTER_HELPERS) ## Regenerate docs/reference from the programs
 .PHONY: upgrade
 upgrade: all $(CLUSTER_HELPERS) $(OLD_VEENAD) ## Test a rolling upgrade from the last release (FROM=commit)
 	@test -n "$(OLD_TREE)" || { echo "commit $(FROM) is not in this clone; fetch it or set OLD_TREE" >&2; exit 2; }
-	$(call cluster_run,release) --output=TAP --filter='earlier release' \
-		tests/cluster/upgrade_spec.lua
+	$(call cluster_run,release) --output=TAP tests/cluster/release_spec.lua
+
+.PHONY: fixtures
+fixtures: $(CLUSTER_HELPERS) $(OLD_VEENAD) ## Write tests/fixtures/VERSION with the last release in tests/releases.txt
+	$(call LUA_PATHS,release) $(OLD_ENV) $(LUA) tests/fixtures/write.lua $$(awk 'END { print $$1 }' tests/releases.txt)
 
 .PHONY: chaos
 chaos: all $(CLUSTER_HELPERS) ## Inject faults into a loaded cluster for T seconds

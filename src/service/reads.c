@@ -68,8 +68,11 @@ void svc_read_answer(struct svc *s, const struct svc_request *rq, struct svc_ans
 	arena_reset(&s->arena);
 	int rc = may_read(s, txn, rq, &may, a);
 
+	const bool verified = fsm_reader_verify(&s->reader, op->flags & OP_CONFIRM);
+
 	if (rc == 0 && may)
 		rc = op->read(s, txn, rq, a);
+	fsm_reader_verify(&s->reader, verified);
 
 	if (rc != 0) {
 		log_error("svc.read", "op=%s code=%s error=\"%s\"", op->name, err_name(rc), store_txn_error(txn)->msg);

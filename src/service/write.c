@@ -281,7 +281,11 @@ void svc_write_check(struct svc_task *t)
 		               "the replica is being replaced; nothing was done, try again");
 		return;
 	}
-	switch (check(t, txn, &a, &rc)) {
+	const bool verified = fsm_reader_verify(&t->svc->reader, true);
+	const enum svc_verdict verdict = check(t, txn, &a, &rc);
+
+	fsm_reader_verify(&t->svc->reader, verified);
+	switch (verdict) {
 	case SVC_VERDICT_OK: write_go_on(t); return;
 	case SVC_VERDICT_DEFERRED:
 		svc_write_end_stage(t, SVC_STAGE_CHECK);
@@ -393,7 +397,10 @@ void svc_write_propose(struct svc_task *t)
 	int rc;
 
 	entry_builder_init(&b);
+	const bool verified = fsm_reader_verify(&t->svc->reader, true);
+
 	w->kind->build(t, &b);
+	fsm_reader_verify(&t->svc->reader, verified);
 	svc_idem_plan(t, &h);
 	p.max_type = w->max_type = h.has_idem && b.max_type < FSM_IDEM_TYPE ? FSM_IDEM_TYPE : b.max_type;
 	rc = entry_builder_finish(&b, &h, &p.entry, &e);

@@ -7,10 +7,11 @@ local proc = harness.proc
 
 local history = {}
 
--- Starts a load over all nodes; load.lines() is what its clients were told so far.
-function history.start_load(c, prefix)
+-- Starts a load over all nodes, optionally paced; load.lines() is what its clients were told so far.
+function history.start_load(c, prefix, pause_ms)
 	local out = c.dir .. "/" .. prefix .. ".load"
 	local argv = { "lua5.4", "tests/cluster/load.lua", prefix, out, out = out .. ".err" }
+	argv.env = { "PAUSE_MS=" .. (pause_ms or 0) }
 	for _, node in ipairs(c.nodes) do argv[#argv + 1] = tostring(node.http_port) end
 	local load = { pid = c:spawn(argv) }
 	function load.lines()

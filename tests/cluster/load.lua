@@ -14,6 +14,7 @@ local proc = require "proc"
 local prefix, out_path = arg[1], arg[2]
 local ports = { table.unpack(arg, 3) }
 local out = assert(io.open(out_path, "a"))
+local pause_ms = tonumber(os.getenv("PAUSE_MS") or 0)
 local at, conn = 1, nil
 
 local function next_node()
@@ -35,6 +36,7 @@ while true do
 		out:write(string.format("%s %s %s %.1f %.1f\n", r and r.status or "-", r and r.json and r.json.outcome or "-", name,
 			sent, proc.now_ms()))
 		out:flush()
+		if pause_ms > 0 then proc.sleep_ms(pause_ms) end
 		if not r then
 			next_node()
 		elseif r.status == 503 or (r.headers["connection"] or ""):lower() == "close" then

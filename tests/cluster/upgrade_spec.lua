@@ -55,38 +55,7 @@ local function count(node, text)
 	return n
 end
 
--- The daemon of the release before, which make builds where there is one.
-local OLD = os.getenv("VEENAD_OLD") or ""
-
-local function replace_program(node, program)
-	node:stop()
-	node.program = program
-	node:start():wait_ready()
-end
-
 describe("F26: an upgrade", function()
-	-- The real thing, and back while one server still runs the release before.
-	if OLD ~= "" then
-		harness.case("from an earlier release, node by node under load", { start = false }, function(c)
-			for _, node in ipairs(c.nodes) do node.program = OLD end
-			c:start()
-			local old = c:leader():status().build
-			local load = history.start_load(c, "load")
-			for i = 1, 2 do replace_program(c.nodes[i], nil) end
-			for i = 1, 2 do replace_program(c.nodes[i], OLD) end
-			for _, node in ipairs(c.nodes) do
-				replace_program(node, nil)
-				assert.not_equal(old, node:status().build)
-			end
-			harness.eventually(10000, "nothing is held back", function() return #c:leader():status().held_back == 0 end)
-			c:leader():post("/v1/topics", { name = "anew", partitions = 3, labels = { k = "v" } }, 201)
-			load.stop()
-			c:leader():delete("/v1/topics/anew", 204)
-			c:settle()
-			assert(history.check(c, { load }) > 0)
-		end)
-	end
-
 	-- narad 23, 24: no type before everybody knows it, the first use of each said once.
 	harness.case("goes node by node under load", { joiners = 1, start = false }, function(c)
 		local nodes = { c.nodes[1], c.nodes[2], c.nodes[3] }
@@ -173,7 +142,10 @@ describe("F26: an upgrade", function()
 
 	-- Rolled back once everybody had reported the newer release: unsupported, and it damages nothing. The older release
 	-- stops at the entry that it does not know (exit 4) or at a database that holds its effects (exit 3); others go on.
-	harness.case("that is taken back too late stops the older release", {}, function(c)
+	harness.case("that is taken back too late stops the older release", { start = false }, function(c)
+		for _, node in ipairs(c.nodes) do node.flags = as_release(88) end -- later formats are written at once
+		c:start()
+		c.nodes[3].flags = nil
 		harness.eventually(10000, "everybody is registered", function()
 			return #c:leader():get("/v1/cluster/members", 200).json.members == 3
 		end)

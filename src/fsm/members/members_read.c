@@ -282,7 +282,9 @@ int fsm_reader_members(struct fsm_reader *r, const struct fsm_members **out, str
 	if (!r->members || r->members->version != version) {
 		const struct fsm_members *m = cached(r->fsm, r->generation, version);
 		if (!m) {
+			const bool verified = fsm_reader_verify(r, true); /* all readers share the result */
 			rc = fsm_members_load(r->txn, &m);
+			fsm_reader_verify(r, verified);
 			if (rc)
 				return err_set(e, rc, "cannot read the members: %s", err_text(rc));
 			keep(r->fsm, r->generation, m);

@@ -322,7 +322,7 @@ static int update_leaderless(struct apply *a, const struct place *before, const 
 }
 
 /* The slot of a live partition, or the index of orphans for any other row. */
-static int update_slot(struct apply *a, const struct place *now)
+static int update_slot(struct apply *a, const struct place *before, const struct place *now)
 {
 	uint8_t key[STORE_KEY_MAX];
 	struct packed *packed;
@@ -335,6 +335,9 @@ static int update_slot(struct apply *a, const struct place *now)
 		                      : fsm_del(a, STORE_X_ORPHAN, at);
 	}
 	struct slot *s = &packed->slots[now->partition];
+	/* The slot has a checksum and the row has none, so damage must not pass from the row to the slot. */
+	if (format_of(a) >= FSM_FORMAT_2 && (!str_eq(s->owner, before->owner) || !str_eq(s->target, before->target)))
+		return store_report_damage(a->txn, STORE_ASSIGNMENTS, "a row differs from its topic's owner list");
 	a->places->is_changed = true;
 	packed->changed.assignments = a->index;
 	s->owner = now->owner;
@@ -423,6 +426,6 @@ int place_store(struct apply *a, const struct place *before, const struct place 
 	if (rc == 0)
 		notes_holders(a, before, now);
 	if (rc == 0)
-		rc = update_slot(a, now);
+		rc = update_slot(a, before, now);
 	return rc || a->places_follow ? rc : store_shared(a);
 }

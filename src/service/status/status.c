@@ -5,6 +5,7 @@
 #include <sys/statvfs.h>
 
 #include "base/clock.h"
+#include "fsm/formats.h"
 #include "model/commands.h"
 #include "service/policies/policies.h"
 #include "service/status/status.h"
@@ -160,6 +161,12 @@ static void put_raft(struct json_writer *w, struct svc *s, const struct node_sta
 	json_begin_object(w);
 	json_field_u64(w, "max", s->shared->max_entry_type);
 	json_field_u64(w, "cluster_min", st->cluster_min_type);
+	json_end_object(w);
+	json_key(w, "database");
+	json_begin_object(w);
+	json_field_u64(w, "format", fsm_migrated_format(s->shared->fsm));
+	json_field_bool(w, "verified", !st->unverified);
+	json_field_bool(w, "disputed", st->disputed);
 	json_end_object(w);
 }
 

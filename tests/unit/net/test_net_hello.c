@@ -230,7 +230,8 @@ static void test_hello_refuses_other_lengths(void **state)
 			struct flip f = { .step = step, .at = 0 };
 			struct outcome o;
 			talk(&a, &b, NET_PURPOSE_PEER, make_longer, &f, &o);
-			assert_false(both_done(&o));
+			/* A later release may extend its hello, but the proof covers every byte. */
+			assert_int_equal(both_done(&o), step < 2 && !with_secret);
 		}
 	}
 }
@@ -295,9 +296,28 @@ static void test_hello_refuses_odd_names(void **state)
 	}
 }
 
+static void keep_flags_of_0_1_0(void *arg, int step, struct net_hello_out *frame)
+{
+	(void)arg;
+	if (step < 2)
+		frame->body[7] &= 15;
+}
+
+static void test_checksums_are_used_only_if_offered(void **state)
+{
+	(void)state;
+	const struct net_identity a = who("n1", 7, NULL), b = who("n2", 7, NULL);
+	struct outcome o;
+	talk(&a, &b, NET_PURPOSE_FORWARD, NULL, NULL, &o);
+	assert_true(both_done(&o) && o.dialler.checksums && o.acceptor.checksums);
+	talk(&a, &b, NET_PURPOSE_PEER, keep_flags_of_0_1_0, NULL, &o);
+	assert_true(both_done(&o) && !o.dialler.checksums && !o.acceptor.checksums);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
+		cmocka_unit_test(test_checksums_are_used_only_if_offered),
 		cmocka_unit_test(test_hello_introduces_both),
 		cmocka_unit_test(test_hello_refuses_who_does_not_fit),
 		cmocka_unit_test(test_hello_refuses_other_versions),

@@ -376,9 +376,37 @@ static void test_pause_and_flush(void **state)
 	ev_loop_destroy(loop);
 }
 
+static void test_any_flipped_bit_ends_a_checked_link(void **state)
+{
+	(void)state;
+	struct ev_loop *loop = ev_loop_new(0);
+	const struct net_piece pieces[] = { { .p = "ord", .len = 3 }, { .p = "ers", .len = 3 } };
+	uint8_t frame[NET_LINK_CHECKED_HEADER + 6];
+	for (size_t bit = 0; bit <= 8 * sizeof(frame); bit++) {
+		const bool flips = bit < 8 * sizeof(frame);
+		struct seen s = { 0 };
+		int fds[2];
+		make_pair(fds);
+		net_link_set_checksums(open_link(loop, &s, fds[0], NET_FRAME_MAX), true);
+		assert_true(net_link_send(s.link, 1, pieces, 2) && net_link_flush(s.link));
+		assert_int_equal(read(fds[1], frame, sizeof(frame)), sizeof(frame));
+		if (flips)
+			frame[bit / 8] ^= (uint8_t)(1u << bit % 8);
+		write_bytes(fds[1], frame, sizeof(frame));
+		ev_run(loop, EVRUN_NOWAIT);
+		assert_int_equal(s.frames, !flips);
+		assert_int_equal(s.code, flips ? ERR_CORRUPT : 0);
+		buf_fini(&s.bytes);
+		net_link_free(s.link);
+		close(fds[1]);
+	}
+	ev_loop_destroy(loop);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
+		cmocka_unit_test(test_any_flipped_bit_ends_a_checked_link),
 		cmocka_unit_test(test_frames_survive_any_cut),
 		cmocka_unit_test(test_large_body_arrives_unchanged),
 		cmocka_unit_test(test_pieces_keep_their_order),

@@ -161,6 +161,7 @@ static void test_F16_damaged_file_is_not_sent(void **state)
 static void test_newer_image_stops_the_node(void **state)
 {
 	struct world *w = *state;
+	w->nodes[2].options.max_entry_type = CMD_MEMBER_EXTRA;
 	size_t leader = leave_third_behind(w);
 	world_stop(w, 0);
 	w->nodes[0].options.tags_json = "{\"rack\":\"a\"}"; /* needs a type that is younger than any so far */

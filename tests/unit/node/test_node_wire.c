@@ -353,9 +353,46 @@ static void test_register_comes_back_whole(void **state)
 	wire_out_fini(&o);
 }
 
+struct later_probe {
+	uint64_t round;
+	struct str zone;
+};
+
+static void test_a_later_release_can_add_a_field(void **state)
+{
+	(void)state;
+	static const struct field fields[] = { FIELD(U64, later_probe, round, "round", 0),
+		                               FIELD(STR, later_probe, zone, "zone", FIELD_ADDED) };
+	const struct record_type later = RECORD_TYPE("probe", later_probe, fields),
+				 original = record_without_added(&later);
+	struct later_probe probe = { 7, STR_LIT("eu") };
+	struct wire_probe today;
+	struct wire_out o = { 0 };
+	struct arena a = { 0 };
+	wire_put_record(&o, &later, &probe);
+	assert_int_equal(record_read_mp_extensible(&wire_probe_type, o.head.data, o.head.len, &a, &today, NULL), 0);
+	assert_int_equal(today.round, 7);
+	wire_put_record(&o, &original, &probe);
+	assert_int_equal(record_read_mp(&wire_probe_type, o.head.data, o.head.len, &a, &today, NULL), 0);
+	assert_int_equal(record_read_mp_extensible(&later, o.head.data, o.head.len, &a, &probe, NULL), 0);
+	assert_true(probe.round == 7 && !probe.zone.p);
+	assert_int_equal(record_read_mp_extensible(&later, "\x90", 1, &a, &probe, NULL), ERR_CORRUPT);
+
+	struct raft_msg m;
+	uint64_t cluster;
+	wire_put_msg(&o, 1, &(struct raft_msg){ .type = RAFT_MSG_APPEND, .term = 5 });
+	o.head.data[2]++; /* the length of the array */
+	buf_putc(&o.head, 1);
+	assert_int_equal(wire_get_msg(NULL, o.head.data, o.head.len, &a, &cluster, &m, NULL), 0);
+	assert_int_equal(m.term, 5);
+	arena_fini(&a);
+	wire_out_fini(&o);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
+		cmocka_unit_test(test_a_later_release_can_add_a_field),
 		cmocka_unit_test(test_msg_comes_back_whole),
 		cmocka_unit_test(test_msg_refers_to_large_payloads),
 		cmocka_unit_test(test_msg_carries_an_image),

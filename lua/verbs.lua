@@ -192,10 +192,11 @@ local TOPIC_FIELDS = {
   { name = "retention-ms", kind = "integer", help = "Record retention; 0 keeps records forever" },
   { name = "max-in-flight-per-partition", kind = "integer", help = "Maximum delivered but unacknowledged records" },
   { name = "max-acked-ahead-per-partition", kind = "integer", help = "Maximum records acknowledged out of order" },
-  { name = "replicas", kind = "integer", help = "Replicas per partition; 1 means no failover" },
-  { name = "unclean", kind = "boolean", help = "Allow an out-of-sync replica to become leader" },
-  { name = "replica-lag", kind = "integer", help = "Maximum lag of an in-sync replica; 0 uses the cluster setting" },
 }
+for _, option in ipairs(require "veena.topic_options") do
+  local kind = type(option.default) == "boolean" and "boolean" or "integer"
+  table.insert(TOPIC_FIELDS, { name = option.name:gsub("_", "-"), kind = kind, help = option.help })
+end
 local CREATE_FIELDS = { table.unpack(TOPIC_FIELDS) }
 CREATE_FIELDS[1] = {
   name = "partitions", kind = "integer",

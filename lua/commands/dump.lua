@@ -15,7 +15,7 @@ local dump = {}
 -- What a line of each kind may say. A topic's fields are those that a create takes.
 local FIELDS = {
   topic = { "name", "partitions", "retention_ms", "visibility_timeout_ms", "max_in_flight_per_partition",
-    "max_acked_ahead_per_partition", "parent", "fanout_delay_ms", "replicas", "unclean", "replica_lag", "labels" },
+    "max_acked_ahead_per_partition", "parent", "fanout_delay_ms", "labels" },
   child = { "name", "parent", "remote", "remote_topic", "from", "lanes", "delay_ms" }, -- on another cluster
   schema = { "topic", "version", "schema" },
   setting = { "name", "value" },
@@ -25,7 +25,12 @@ local NEEDED = { topic = { name = "string" }, child = { name = "string", parent 
   schema = { topic = "string", version = "integer" }, setting = { name = "string" } }
 -- Those that a change of a topic takes.
 local ALTERS = { partitions = true, retention_ms = true, max_in_flight_per_partition = true,
-  max_acked_ahead_per_partition = true, replicas = true, unclean = true, replica_lag = true, labels = true }
+  max_acked_ahead_per_partition = true, labels = true }
+local DEFAULTS = {}
+for _, option in ipairs(require "veena.topic_options") do
+  table.insert(FIELDS.topic, option.name)
+  ALTERS[option.name], DEFAULTS[option.name] = true, option.default
+end
 -- Those that a dump leaves out where there is nothing to say. Any other that a line leaves out stays as it is.
 local EMPTY = { parent = true, fanout_delay_ms = true, labels = true }
 
@@ -68,7 +73,7 @@ end
 
 local MAKE = {
   topics = function(r)
-    r.replica_lag = r.replica_lag or 0 -- which records leave out
+    setmetatable(r, { __index = DEFAULTS }) -- records omit some defaults
     return r.remote and child_of(r) or topic_of(r)
   end,
   schemas = function(r) return { kind = "schema", topic = r.topic, version = r.version, schema = r.schema } end,
@@ -190,6 +195,12 @@ local function topic_steps(have, want, id)
   local path = "/v1/topics/" .. http.escape(want.name)
   want = topic_of(want)
   if not have then
+    -- Omit defaults, which an older server may not know. `replicas` stays: it allows fewer than three partitions.
+    for name, default in pairs(DEFAULTS) do
+      if want[name] == default and name ~= "replicas" then
+        want[name] = nil
+      end
+    end
     want.kind = nil
     return { { what = "create topic " .. want.name, method = "POST", path = "/v1/topics", body = want } }
   end

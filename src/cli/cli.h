@@ -6,7 +6,7 @@
  *   veena.edit  lines typed there, Ctrl-C             edit.c
  *   veena.progress  the line about long work          progress.c
  *   veena.offline  work on the files of a node that does not run   offline.c, import.c, export.c, backup.c
- *   veena.codes, veena.version                        main.c
+ *   veena.codes, veena.topic_options, veena.version   main.c
  *
  * Everything else (options, verbs, tables, messages) is Lua, embedded in the binary. This Lua is the operator's own and
  * has the whole standard library.   Thread: main.

@@ -179,9 +179,9 @@ static int lose_topic(struct export *x, enum store_db db, struct str key, struct
 	if (fsm_get_topic_extra(x->txn, key, &x->arena, &extra) != 0)
 		return corrupt(x, db, key, "unsupported row format", e);
 	x->losses.labels += extra.labels.count > 0;
-	x->losses.settings +=
-	    extra.unclean || extra.replica_lag != 0 || extra.min_in_sync != 0 || extra.write_without_lease;
 	x->losses.replicas += extra.replicas > 1;
+	extra.replicas = 1; /* counted above */
+	x->losses.settings += !topic_options_are_default(&extra);
 	return 0;
 }
 

@@ -12,6 +12,7 @@
 #include "base/embed.h"
 #include "cli/cli.h"
 #include "control/testkit/spec.h"
+#include "model/records.h"
 #include "service/errors.h"
 
 #define EXIT_FAILED 1
@@ -109,6 +110,13 @@ static int open_codes(lua_State *L)
 	return 1;
 }
 
+/* require "veena.topic_options" is TOPIC_OPTION_MAP: a list of {name, default, help}. */
+static int open_topic_options(lua_State *L)
+{
+#define OPTION(name, kind, stored, patch, value, help) "{name = '" #name "', default = " #value ", help = " #help "},"
+	return luaL_dostring(L, "return {" TOPIC_OPTION_MAP(OPTION) "}") ? lua_error(L) : 1;
+}
+
 struct arguments {
 	int argc;
 	char **argv;
@@ -129,6 +137,7 @@ static int run_main(lua_State *L)
 	preload(L, "veena.program", open_program);
 	preload(L, "veena.spec", luaopen_veena_spec);
 	preload(L, "veena.codes", open_codes);
+	preload(L, "veena.topic_options", open_topic_options);
 
 	const struct embedded_file *f = find_embedded("lua/main.lua");
 	if (!f)

@@ -6,6 +6,8 @@
 #define OPTIONAL FIELD_OPTIONAL
 #define NULLABLE FIELD_NULLABLE
 #define SECRET FIELD_SECRET
+#define CREATE_OPTION(name, kind, ...) FIELD(OPT_##kind, topic_create, name, #name, 0),
+#define ALTER_OPTION(name, kind, stored, flags, ...) FIELD(OPT_##kind, topic_alter, name, #name, flags),
 
 static const struct field topic_create_fields[] = {
 	FIELD(STR, topic_create, name, "name", REQUIRED),
@@ -18,11 +20,7 @@ static const struct field topic_create_fields[] = {
 	FIELD(STR, topic_create, parent, "parent", OPTIONAL),
 	FIELD(OPT_I64, topic_create, fanout_delay_ms, "fanout_delay_ms", 0),
 	FIELD(STR, topic_create, owner, "owner", OPTIONAL),
-	FIELD(OPT_I64, topic_create, replicas, "replicas", 0),
-	FIELD(OPT_BOOL, topic_create, unclean, "unclean", 0),
-	FIELD(OPT_I64, topic_create, min_in_sync, "min_in_sync", 0),
-	FIELD(OPT_BOOL, topic_create, write_without_lease, "write_without_lease", 0),
-	FIELD(OPT_I64, topic_create, replica_lag, "replica_lag", 0),
+	TOPIC_OPTION_MAP(CREATE_OPTION) /* one row each */
 	FIELD(STR_MAP, topic_create, labels, "labels", OPTIONAL),
 };
 const struct record_type topic_create_type = RECORD_TYPE("topic create", topic_create, topic_create_fields);
@@ -34,14 +32,16 @@ static const struct field topic_alter_fields[] = {
 	FIELD(OPT_I64, topic_alter, max_acked_ahead_per_partition, "max_acked_ahead_per_partition", NULLABLE),
 	FIELD(JSON, topic_alter, schema, "schema", 0),
 	FIELD(OPT_I64, topic_alter, schema_base_version, "schema_base_version", NULLABLE),
-	FIELD(OPT_I64, topic_alter, replicas, "replicas", 0),
-	FIELD(OPT_BOOL, topic_alter, unclean, "unclean", 0),
-	FIELD(OPT_I64, topic_alter, min_in_sync, "min_in_sync", 0),
-	FIELD(OPT_BOOL, topic_alter, write_without_lease, "write_without_lease", 0),
-	FIELD(OPT_I64, topic_alter, replica_lag, "replica_lag", NULLABLE),
+	TOPIC_OPTION_MAP(ALTER_OPTION) /* one row each */
 	FIELD(STR_MAP, topic_alter, labels, "labels", OPTIONAL | FIELD_NULL_VALUES),
 };
 const struct record_type topic_alter_type = RECORD_TYPE("topic alter", topic_alter, topic_alter_fields);
+
+bool topic_alter_has_options(const struct topic_alter *b)
+{
+#define IS_GIVEN(name, ...) b->name.set || b->name.null ||
+	return TOPIC_OPTION_MAP(IS_GIVEN) false;
+}
 
 static const struct field child_attach_fields[] = {
 	FIELD(STR, child_attach, child, "child", REQUIRED),

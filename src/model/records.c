@@ -149,15 +149,18 @@ static const struct field member_extra_fields[] = {
 };
 const struct record_type member_extra_type = RECORD_TYPE("member extra", member_extra, member_extra_fields);
 
+#define OPTION(name, kind, flags, ...) FIELD(kind, topic_extra, name, #name, flags),
 static const struct field topic_extra_fields[] = {
-	FIELD(I64, topic_extra, replicas, "replicas", 0),
-	FIELD(BOOL, topic_extra, unclean, "unclean", 0),
-	FIELD(I64, topic_extra, replica_lag, "replica_lag", OMIT),
-	FIELD(I64, topic_extra, min_in_sync, "min_in_sync", OMIT),
-	FIELD(BOOL, topic_extra, write_without_lease, "write_without_lease", OMIT),
+	TOPIC_OPTION_MAP(OPTION) /* one row each */
 	FIELD(STR_MAP, topic_extra, labels, "labels", 0),
 };
 const struct record_type topic_extra_type = RECORD_TYPE("topic extra", topic_extra, topic_extra_fields);
+
+bool topic_options_are_default(const struct topic_extra *x)
+{
+#define IS_DEFAULT(name, ...) x->name == TOPIC_EXTRA_DEFAULT.name &&
+	return TOPIC_OPTION_MAP(IS_DEFAULT) true;
+}
 
 /* ---- keys of rows ---- */
 

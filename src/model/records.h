@@ -185,14 +185,25 @@ struct member_extra {
 	struct str_map tags;
 };
 
-/* What a topic has beyond Narad's record. */
+/* The options that veena adds to Narad's topic record, which is frozen. The stored record, both request bodies, the CLI
+ * flags, dumps and OpenAPI derive from this list. A new option must be FIELD_OMITEMPTY, so that old rows keep their
+ * bytes. The columns are the name, kind, stored flags, PATCH flags, default and help text. */
+#define TOPIC_OPTION_MAP(X)                                                                                            \
+	X(replicas, I64, 0, 0, 1, "Replicas per partition; 1 means no failover")                                       \
+	X(unclean, BOOL, 0, 0, false, "Allow an out-of-sync replica to become leader")                                 \
+	X(replica_lag, I64, FIELD_OMITEMPTY, FIELD_NULLABLE, 0,                                                        \
+	  "Maximum lag of an in-sync replica; 0 uses the cluster setting")                                             \
+	X(min_in_sync, I64, FIELD_OMITEMPTY, 0, 1, "In-sync replicas needed to acknowledge a write")                   \
+	X(write_without_lease, BOOL, FIELD_OMITEMPTY, 0, false,                                                        \
+	  "Let leaders write while they cannot reach the controller")
+
+#define TOPIC_OPTION_STORED(name, kind, ...) FIELD_CTYPE_##kind name;
+#define TOPIC_OPTION_REQUESTED(name, kind, ...) FIELD_CTYPE_OPT_##kind name;
+
+/* An option with FIELD_OMITEMPTY stores its default as 0. */
 struct topic_extra {
-	int64_t replicas;    /* copies each partition shall have; 1 = one owner, who is never replaced by itself */
-	bool unclean;        /* a copy that is not in sync may lead when no other can */
-	int64_t replica_lag; /* entries a copy may lack and be in sync; 0 = the cluster's setting */
+	TOPIC_OPTION_MAP(TOPIC_OPTION_STORED)
 	struct str_map labels;
-	int64_t min_in_sync;      /* 0 reads as 1; use topic_min_in_sync */
-	bool write_without_lease; /* leaders may keep writing when they cannot reach the controller */
 };
 #define TOPIC_EXTRA_DEFAULT ((struct topic_extra){ .replicas = 1 })
 
@@ -200,6 +211,8 @@ static inline int64_t topic_min_in_sync(const struct topic_extra *x)
 {
 	return x->min_in_sync > 1 ? x->min_in_sync : 1;
 }
+
+bool topic_options_are_default(const struct topic_extra *x);
 
 extern const struct record_type topic_extra_type;
 extern const struct record_type remote_link_type, topic_type, assignment_type, member_type, removed_member_type;
@@ -229,11 +242,7 @@ struct topic_create {
 	struct str parent;
 	struct opt_i64 fanout_delay_ms;
 	struct str owner; /* accepted and not used: the caller is the owner */
-	struct opt_i64 replicas;
-	struct opt_bool unclean;
-	struct opt_i64 min_in_sync;
-	struct opt_bool write_without_lease;
-	struct opt_i64 replica_lag;
+	TOPIC_OPTION_MAP(TOPIC_OPTION_REQUESTED)
 	struct str_map labels;
 };
 
@@ -244,13 +253,11 @@ struct topic_alter {
 	struct opt_i64 max_acked_ahead_per_partition;
 	struct str schema;
 	struct opt_i64 schema_base_version;
-	struct opt_i64 replicas;
-	struct opt_bool unclean;
-	struct opt_i64 min_in_sync;
-	struct opt_bool write_without_lease;
-	struct opt_i64 replica_lag; /* null: the cluster's setting */
-	struct str_map labels;      /* those named change; a null value removes */
+	TOPIC_OPTION_MAP(TOPIC_OPTION_REQUESTED)
+	struct str_map labels; /* those named change; a null value removes */
 };
+
+bool topic_alter_has_options(const struct topic_alter *b);
 
 struct child_attach {
 	struct str child;

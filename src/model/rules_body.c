@@ -7,6 +7,7 @@
 #include "codec/utf8.h"
 #include "model/rules.h"
 
+#define LISTED(name, ...) ", " #name
 #define NAME_RULE "letters, digits, '.', '_' and '-', not '.' or '..'"
 
 int rules_refuse(struct record_fault *f, struct err *e, const char *field, const char *fmt, ...)
@@ -123,14 +124,12 @@ int rules_check_topic_alter(const struct topic_alter *b, struct record_fault *f,
 {
 	const bool more_partitions = b->partitions.set && b->partitions.value != 0;
 	if (!more_partitions && !b->retention_ms.set && !b->max_in_flight_per_partition.set &&
-	    !b->max_acked_ahead_per_partition.set && b->schema.len == 0 && !b->labels.items && !b->replicas.set &&
-	    !b->unclean.set && !b->replica_lag.set && !b->replica_lag.null && !b->min_in_sync.set &&
-	    !b->write_without_lease.set)
-		return rules_refuse(f, e, "",
-		                    "nothing to change: give retention_ms, max_in_flight_per_partition, "
-		                    "max_acked_ahead_per_partition, partitions, schema, replicas, unclean, "
-		                    "min_in_sync, write_without_lease, replica_lag "
-		                    "or labels");
+	    !b->max_acked_ahead_per_partition.set && b->schema.len == 0 && !b->labels.items &&
+	    !topic_alter_has_options(b))
+		return rules_refuse(
+		    f, e, "",
+		    "nothing to change: give retention_ms, max_in_flight_per_partition, "
+		    "max_acked_ahead_per_partition, partitions, schema" TOPIC_OPTION_MAP(LISTED) " or labels");
 	int rc;
 	if (b->partitions.value < 0 || b->partitions.value > TOPIC_PARTITIONS_MAX)
 		return rules_refuse(f, e, "partitions", "must be greater than the current count and at most %d",

@@ -169,9 +169,8 @@ static LUA_JUMPS void add_topic(lua_State *L, struct spec_cluster *c)
 		lua_setfield(L, -2, "name");
 	}
 	luaL_checktype(L, -1, LUA_TTABLE);
-	static const char *const beyond[] = { "labels",      "replicas",    "unclean",
-		                              "replica_lag", "min_in_sync", "write_without_lease",
-		                              NULL };
+#define OPTION_NAME(name, ...) #name,
+	static const char *const beyond[] = { "labels", TOPIC_OPTION_MAP(OPTION_NAME) NULL };
 	copy_table(L);
 	split_fields(L, beyond);
 	struct topic t;

@@ -28,9 +28,7 @@ int topic_extra_load(struct apply *a, struct str name, struct topic_extra *out)
 
 bool topic_extra_is_default(const struct topic_extra *x)
 {
-	const struct topic_extra d = TOPIC_EXTRA_DEFAULT;
-	return x->replicas == d.replicas && x->unclean == d.unclean && x->replica_lag == d.replica_lag &&
-	       x->labels.count == 0 && x->min_in_sync == 0 && !x->write_without_lease;
+	return topic_options_are_default(x) && x->labels.count == 0;
 }
 
 static int topic_extra_store(struct apply *a, struct str name, const struct topic_extra *x)

@@ -420,8 +420,7 @@ static bool needs_extra(const struct svc_topic_write *w)
 {
 	const struct topic_alter *b = &w->body.alter;
 
-	return b->labels.count > 0 || b->replicas.set || b->unclean.set || b->replica_lag.set || b->replica_lag.null ||
-	       b->min_in_sync.set || b->write_without_lease.set || w->want_count > 0;
+	return b->labels.count > 0 || topic_alter_has_options(b) || w->want_count > 0;
 }
 
 static enum svc_verdict alter_extra(struct svc_task *t, struct store_txn *txn, struct svc_answer *a, int *rc)

@@ -158,7 +158,7 @@ describe("a change of the servers", function()
 
 	harness.case("F10: leaves neither too few voters nor a minority of living ones", {}, function(c)
 		local leader, follower = c:leader(), c:follower()
-		refused(leader:delete(SERVERS .. "/" .. follower.id, 409), "below_min_voters", "2 voters", "keep 3")
+		refused(leader:delete(SERVERS .. "/" .. follower.id, 409), "below_min_voters", "2 voters", "minimum is 3")
 		refused(leader:post(SERVERS, { id = follower.id, voter = false }, 409), "below_min_voters")
 		leader:patch("/v1/settings", { min_voters = 1 }, 200)
 		follower:kill()

@@ -122,7 +122,8 @@ int fanout_release(struct apply *a, const struct topic *gone)
 
 /* ---- attach ---- */
 
-static int judge_roles(const struct fanout_link *l, const struct topic *parent, const struct topic *child)
+static int judge_roles(struct apply *a, const struct fanout_link *l, const struct topic *parent,
+                       const struct topic *child)
 {
 	if (topic_is_child(parent) || topic_is_parent(child))
 		return FSM_ROLE_CONFLICT;
@@ -132,8 +133,10 @@ static int judge_roles(const struct fanout_link *l, const struct topic *parent, 
 		return FSM_CHILD_LIMIT;
 	if (l->delay_ms < 0)
 		return FSM_ROLE_CONFLICT;
-	if (l->delay_ms > TOPIC_DELAY_MAX_MS || !fanout_delay_fits(parent->retention_ms, l->delay_ms))
+	if (l->delay_ms > TOPIC_DELAY_MAX_MS || !fanout_delay_fits(parent->retention_ms, l->delay_ms)) {
+		fsm_set_hint(a, child->name);
 		return FSM_DELAY_TOO_LONG;
+	}
 	return 0;
 }
 
@@ -193,7 +196,7 @@ int fanout_judge(struct apply *a, const struct fanout_link *l, const struct topi
 		rc = fsm_get_record(a, STORE_TOPICS, l->child, &topic_type, &child);
 	if (rc)
 		return rc == ERR_NOTFOUND ? FSM_CHILD_NOT_FOUND : rc;
-	rc = judge_roles(l, &parent, &child);
+	rc = judge_roles(a, l, &parent, &child);
 	if (rc == 0)
 		rc = schema_load(a, l->parent, true, &of_parent);
 	if (rc == 0 && !new_child)

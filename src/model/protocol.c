@@ -36,7 +36,8 @@ struct member_timing member_timing_of(int64_t heartbeat_ms, int64_t failover_aft
 		                   .lease_ms = timeout_ms * 9 / 10,
 		                   .dead_after_ms = (uint64_t)dead_after_s * 1000 };
 	t.heartbeat_ms = (uint64_t)heartbeat_ms < t.lease_ms / 3 ? (uint64_t)heartbeat_ms : t.lease_ms / 3;
-	t.legacy_lease_ms = t.dead_after_ms - t.heartbeat_ms;
+	t.legacy_heartbeat_ms = (uint64_t)heartbeat_ms < t.late_ms ? (uint64_t)heartbeat_ms : t.late_ms;
+	t.legacy_lease_ms = t.dead_after_ms - t.legacy_heartbeat_ms;
 	return t;
 }
 

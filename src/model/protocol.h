@@ -23,7 +23,8 @@ struct member_timing {
 	uint64_t heartbeat_ms;
 	uint64_t late_ms; /* A member that is silent for this long has missed a heartbeat. */
 	uint64_t lease_ms;
-	uint64_t legacy_lease_ms; /* What a broker without BROKER_LEASE assumes. */
+	/* For a broker without BROKER_LEASE. It derives its own, longer lease and needs fewer heartbeats. */
+	uint64_t legacy_heartbeat_ms, legacy_lease_ms;
 	uint64_t dead_after_ms;
 };
 struct member_timing member_timing_of(int64_t heartbeat_ms, int64_t failover_after_s, int64_t dead_after_s);

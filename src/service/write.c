@@ -315,6 +315,10 @@ static void answer_applied(struct svc_task *t)
 	struct svc_answer a = { 0 };
 
 	t->write->idem_unstored = false;
+	if (t->write->kind->applied) {
+		t->write->kind->applied(t);
+		return;
+	}
 	t->write->kind->answer(t, t->completion.index, &a);
 	svc_write_answer(t, &a);
 }
@@ -364,8 +368,6 @@ static void on_proposed(struct svc_task *t, enum svc_wake why)
 	svc_write_end_stage(t, SVC_STAGE_COMMIT);
 	if (t->write->kind->completed && t->write->kind->completed(t))
 		svc_write_check(t);
-	else if (code == 0 && t->write->kind->applied)
-		t->write->kind->applied(t);
 	else if (code == 0)
 		answer_applied(t);
 	else if (code > 0)

@@ -101,7 +101,8 @@ void heartbeats_update(struct heartbeats *all, struct lane_view *lv, uint64_t no
 	const struct member_timing timing = view_timing(&lv->view);
 	const uint64_t gap_ms = all->looked_ms ? now_ms - all->looked_ms : 0;
 	/* Members learn of a shorter interval only with their next heartbeat, which comes at the old interval. */
-	const uint64_t grace_ms = all->looked_ms ? elapsed_ms(timing.heartbeat_ms, all->timing.heartbeat_ms) : 0;
+	const uint64_t grace_ms =
+	    all->looked_ms ? elapsed_ms(timing.legacy_heartbeat_ms, all->timing.legacy_heartbeat_ms) : 0;
 	/* `now_ms` was read before the view was opened, so it may precede a heartbeat that the view shows. */
 	const uint64_t seen_ms = now_ms + elapsed_ms(now_ms, clock_mono_ms());
 	struct heard *items = mem_zalloc((members->count + 1) * sizeof(*items));

@@ -181,7 +181,7 @@ static void register_build(struct svc_task *t, struct entry_builder *b)
 }
 
 /* A lease is granted only together with the latest revocation, which may have been applied just before the renewal. */
-static void put_terms(struct svc_task *t, struct str id, struct json_writer *w)
+static void put_terms(struct svc_task *t, struct str id, raft_index index, struct json_writer *w)
 {
 	const struct broker_write *wr = t->data;
 	struct fsm_broker now = { 0 };
@@ -190,8 +190,10 @@ static void put_terms(struct svc_task *t, struct str id, struct json_writer *w)
 	const bool granted = fsm_read(&t->svc->reader, &txn, &e) == 0 && fsm_get_broker(txn, id, &now) == 0 &&
 	                     t->rq.op != SVC_MEMBER_LEAVE && now.status != FSM_BROKER_STOPPED;
 
-	json_field_u64(w, "heartbeat_ms", wr->timing.heartbeat_ms);
+	json_field_u64(w, "heartbeat_ms",
+	               wr->broker.features & BROKER_LEASE ? wr->timing.heartbeat_ms : wr->timing.legacy_heartbeat_ms);
 	json_field_u64(w, "dead_after_ms", wr->timing.dead_after_ms);
+	json_field_u64(w, "index", index);
 	json_field_u64(w, "lease_ms", granted ? wr->timing.lease_ms : 0);
 	json_field_u64(w, "revoked_index", SIM_FAULT("lease-revocation-hidden") ? 0 : now.revoked);
 	svc_put_recovery_terms(txn, id, w);
@@ -256,8 +258,7 @@ static void register_answer(struct svc_task *t, raft_index index, struct svc_ans
 		               wr->broker.registration == SVC_INDEX_PLANNED ? index : wr->broker.registration);
 		broker_features_write(&w, wr->broker.features);
 	}
-	put_terms(t, wr->body.member_register.id, &w);
-	json_field_u64(&w, "index", index);
+	put_terms(t, wr->body.member_register.id, index, &w);
 	json_end_object(&w);
 	svc_answer_json(a, 201);
 	a->index = index;
@@ -390,8 +391,7 @@ static void answer_standing(struct svc_task *t, raft_index index, struct svc_ans
 	json_field_bool(&w, "draining", m.draining);
 	json_field_bool(&w, "placeable", x.placeable);
 	json_field_str(&w, "session", x.session);
-	put_terms(t, t->rq.member_id, &w);
-	json_field_u64(&w, "index", index);
+	put_terms(t, t->rq.member_id, index, &w);
 	json_end_object(&w);
 	svc_answer_json(a, 200);
 	a->index = index;

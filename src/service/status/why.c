@@ -181,6 +181,22 @@ static void explain_dead_owner(struct why *y)
 	         STR_ARG(y->o.owner), STR_ARG(y->o.owner));
 }
 
+/* No replica is known to be complete, so the logs are compared once every replica has reported. */
+static void explain_missing_log_end(struct why *y)
+{
+	struct fsm_log_end end;
+
+	for (size_t i = 0; i < y->set.count && y->blocker.len == 0; i++) {
+		if (fsm_get_log_end(y->txn, y->topic->name, fsm_topic_id(y->topic->record), y->partition, y->set.epoch,
+		                    y->set.items[i].id, &end) != 0)
+			y->blocker = y->set.items[i].id;
+	}
+	snprintf(y->reason, sizeof(y->reason), "no replica is known to hold every acknowledged record");
+	set_next(y, POLICY_FAILOVER,
+	         "the best log is elected once every replica has reported its log end; start the missing brokers, or "
+	         "run `veena elect` to choose among the live ones");
+}
+
 static void explain_leaderless(struct why *y)
 {
 	ask(y, POLICY_FAILOVER);
@@ -189,11 +205,16 @@ static void explain_leaderless(struct why *y)
 		if (y->set.items[i].in_sync)
 			y->blocker = y->set.items[i].id;
 	}
+	if (y->blocker.len == 0) {
+		explain_missing_log_end(y);
+		return;
+	}
 	if (!y->word.id[0])
 		snprintf(y->reason, sizeof(y->reason), "no in-sync replica is alive");
-	set_next(y, POLICY_FAILOVER,
-	         "start a member with an in-sync replica; or set `unclean` on the topic to elect another replica and "
-	         "lose the newest records");
+	set_next(
+	    y, POLICY_FAILOVER,
+	    "start a member with an in-sync or eligible replica; or run `veena elect` to elect another replica and "
+	    "lose the newest records");
 }
 
 /* It is led, but a copy is missing or behind. False: neither. */

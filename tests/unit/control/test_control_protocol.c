@@ -356,6 +356,8 @@ static void test_operator_elects_best_log(void **state)
 	hear("12", 40);
 	call(0, SVC_LEADER_ELECT, "{'topic_id':'" ID1 "'}");
 	assert_answer(&last, 409, "data_loss");
+	call(0, SVC_WHY, "{}");
+	assert_holds(&last, "\"blocked_by\":{\"member\":\"b3\"");
 	assert_int_equal(call(0, SVC_LEADER_ELECT, "{'topic_id':'" ID1 "','accept_data_loss':true}"), 200);
 	EXPECT("2: b2 b1 *b2 b3");
 }
@@ -400,7 +402,7 @@ static void test_unclean_election_and_lost_wait_for_legacy_lease(void **state)
 	report(2, 5, 9, 9);
 	report(3, 8, 9, 9);
 	assert_int_equal(call(0, SVC_SETTINGS_SET, "{'dead_after_s':10}"), 200);
-	hear("23", 26);
+	hear("23", 24);
 	call(1, SVC_MEMBER_LOST, "{'accept_data_loss':true}");
 	assert_answer(&last, 409, "lease_active");
 	EXPECT("1: b1 *b1 b2 b3");

@@ -305,7 +305,7 @@ describe("command", function()
 		end
 		does("topics create orders --partitions 2 --retention-ms 172800000 --visibility-timeout-ms 5000 --labels a=b "
 			.. "--max-in-flight-per-partition 5 --max-acked-ahead-per-partition 6 --replicas 2 --unclean true "
-			.. [[--replica-lag 7 --schema '{"type": "object"}']])
+			.. [[--replica-lag 7 --min-in-sync 2 --schema '{"type": "object"}']])
 		does("topics create copy --parent orders --fanout-delay-ms 60000")
 		node:post("/v1/remotes", { name = "eu", url = "https://eu.example.com", username = "repl",
 			password = "correct horse battery staple" }, 201)
@@ -315,7 +315,8 @@ describe("command", function()
 			assert(before:find(option:gsub("-", "_"), 1, true), option .. " is not in the dump:\n" .. before)
 		end
 		assert.equal("nothing to do\n", does("load " .. path))
-		does("topics alter orders --replicas 1 --unclean false --replica-lag 0 --labels a,c=d")
+		does("topics alter orders --replicas 1 --unclean false --replica-lag 0 --labels a,c=d --min-in-sync 1 "
+			.. "--write-without-lease true")
 		does("load " .. path)
 		assert.equal(before, does("dump"))
 		does("children detach orders far")

@@ -205,6 +205,11 @@ paths:
       summary: "Register a broker and start its session"
       description: "Permission: member. Any node forwards this request to the leader."
       parameters:
+        - { name: cluster, in: query, description: "Fail unless the cluster has this id", schema: { type: string } }
+        - name: seen_index
+          in: query
+          description: "The highest index that the broker has acted on"
+          schema: { type: integer, format: int64, minimum: 0 }
         - { $ref: "#/components/parameters/idempotency_key" }
         - { $ref: "#/components/parameters/x_veena_session" }
       requestBody:
@@ -366,12 +371,48 @@ paths:
       description: "Permission: member. Any node forwards this request to the leader."
       parameters:
         - { name: id, in: path, description: "Member id", required: true, schema: { type: string } }
+        - { name: cluster, in: query, description: "Fail unless the cluster has this id", schema: { type: string } }
+        - name: seen_index
+          in: query
+          description: "The highest index that the broker has acted on"
+          schema: { type: integer, format: int64, minimum: 0 }
         - { $ref: "#/components/parameters/idempotency_key" }
         - { $ref: "#/components/parameters/x_veena_session" }
       requestBody: { content: { application/json: { schema: { $ref: "#/components/schemas/empty" } } }, required: true }
       responses:
         "200":
           content: { application/json: { schema: { $ref: "#/components/schemas/member_state" } } }
+          description: OK
+          headers:
+            ETag: { $ref: "#/components/headers/ETag" }
+            Idempotency-Replayed: { $ref: "#/components/headers/Idempotency-Replayed" }
+            X-Veena-Applied: { $ref: "#/components/headers/X-Veena-Applied" }
+            X-Veena-Cluster: { $ref: "#/components/headers/X-Veena-Cluster" }
+            X-Veena-Index: { $ref: "#/components/headers/X-Veena-Index" }
+            X-Veena-Node: { $ref: "#/components/headers/X-Veena-Node" }
+        "4XX": { $ref: "#/components/responses/error" }
+        "5XX": { $ref: "#/components/responses/error" }
+      tags: [members]
+  "/v1/cluster/members/{id}/inventory":
+    post:
+      operationId: member_inventory
+      summary: "Report the partitions that a broker stores"
+      description: "Permission: member. Any node forwards this request to the leader."
+      parameters:
+        - { name: id, in: path, description: "Member id", required: true, schema: { type: string } }
+        - { name: cluster, in: query, description: "Fail unless the cluster has this id", schema: { type: string } }
+        - name: seen_index
+          in: query
+          description: "The highest index that the broker has acted on"
+          schema: { type: integer, format: int64, minimum: 0 }
+        - { $ref: "#/components/parameters/idempotency_key" }
+        - { $ref: "#/components/parameters/x_veena_session" }
+      requestBody:
+        content: { application/json: { schema: { $ref: "#/components/schemas/inventory" } } }
+        required: true
+      responses:
+        "200":
+          content: { application/json: { schema: { $ref: "#/components/schemas/barrier" } } }
           description: OK
           headers:
             ETag: { $ref: "#/components/headers/ETag" }
@@ -695,6 +736,11 @@ paths:
           in: query
           description: "The attach epoch that the data belongs to"
           schema: { type: string }
+        - { name: cluster, in: query, description: "Fail unless the cluster has this id", schema: { type: string } }
+        - name: seen_index
+          in: query
+          description: "The highest index that the broker has acted on"
+          schema: { type: integer, format: int64, minimum: 0 }
       responses:
         "200":
           content: { application/json: { schema: { $ref: "#/components/schemas/topic_confirmation" } } }
@@ -723,6 +769,11 @@ paths:
           schema: { type: integer, format: int64, maximum: 2147483647, minimum: 0 }
         - { name: id, in: query, description: "The topic id that the data belongs to", schema: { type: string } }
         - { name: member, in: query, description: "The member that has the data", schema: { type: string } }
+        - { name: cluster, in: query, description: "Fail unless the cluster has this id", schema: { type: string } }
+        - name: seen_index
+          in: query
+          description: "The highest index that the broker has acted on"
+          schema: { type: integer, format: int64, minimum: 0 }
       responses:
         "200":
           content: { application/json: { schema: { $ref: "#/components/schemas/partition_confirmation" } } }
@@ -879,7 +930,7 @@ paths:
       summary: "Read the Raft log"
       description: "Permission: admin."
       parameters:
-        - { name: topic, in: query, description: "Match entries about this topic", schema: { type: string } }
+        - { name: topic, in: query, description: "Match this topic", schema: { type: string } }
         - name: since
           in: query
           description: "Start after this log index"
@@ -1191,6 +1242,147 @@ paths:
         "4XX": { $ref: "#/components/responses/error" }
         "5XX": { $ref: "#/components/responses/error" }
       tags: [policies]
+  "/v1/recovery":
+    get:
+      operationId: recovery_get
+      summary: "Compare the metadata with the brokers' inventories"
+      description: "Permission: observe or member. Any node forwards this request to the leader."
+      parameters: [{ name: topic, in: query, description: "Match this topic", schema: { type: string } }]
+      responses:
+        "200":
+          content: { application/json: { schema: { $ref: "#/components/schemas/recovery" } } }
+          description: OK
+          headers:
+            ETag: { $ref: "#/components/headers/ETag" }
+            X-Veena-Cluster: { $ref: "#/components/headers/X-Veena-Cluster" }
+            X-Veena-Contact-Ms: { $ref: "#/components/headers/X-Veena-Contact-Ms" }
+            X-Veena-Index: { $ref: "#/components/headers/X-Veena-Index" }
+            X-Veena-Leader: { $ref: "#/components/headers/X-Veena-Leader" }
+            X-Veena-Node: { $ref: "#/components/headers/X-Veena-Node" }
+        "4XX": { $ref: "#/components/responses/error" }
+        "5XX": { $ref: "#/components/responses/error" }
+      tags: [recovery]
+  "/v1/recovery/adopt":
+    post:
+      operationId: recovery_adopt
+      summary: "Adopt the topics, moves and leaders that the brokers report"
+      description: "Permission: admin. Any node forwards this request to the leader."
+      parameters:
+        - name: dry_run
+          in: query
+          description: "Validate the request and change nothing"
+          schema: { type: boolean }
+      requestBody:
+        content: { application/json: { schema: { $ref: "#/components/schemas/recovery_adopt" } } }
+        required: true
+      responses:
+        "200":
+          content:
+            application/json:
+              schema: { anyOf: [{ $ref: "#/components/schemas/recovery" }, { $ref: "#/components/schemas/dry_run" }] }
+          description: "OK, or the result of a dry run"
+          headers:
+            ETag: { $ref: "#/components/headers/ETag" }
+            X-Veena-Applied: { $ref: "#/components/headers/X-Veena-Applied" }
+            X-Veena-Cluster: { $ref: "#/components/headers/X-Veena-Cluster" }
+            X-Veena-Index: { $ref: "#/components/headers/X-Veena-Index" }
+            X-Veena-Node: { $ref: "#/components/headers/X-Veena-Node" }
+        "4XX": { $ref: "#/components/responses/error" }
+        "5XX": { $ref: "#/components/responses/error" }
+      tags: [recovery]
+  "/v1/recovery/finish":
+    post:
+      operationId: recovery_finish
+      summary: "Lift the recovery hold"
+      description: "Permission: admin. Any node forwards this request to the leader."
+      parameters:
+        - name: dry_run
+          in: query
+          description: "Validate the request and change nothing"
+          schema: { type: boolean }
+      requestBody:
+        content: { application/json: { schema: { $ref: "#/components/schemas/recovery_finish" } } }
+        required: true
+      responses:
+        "200":
+          content:
+            application/json:
+              schema: { anyOf: [{ $ref: "#/components/schemas/recovery" }, { $ref: "#/components/schemas/dry_run" }] }
+          description: "OK, or the result of a dry run"
+          headers:
+            ETag: { $ref: "#/components/headers/ETag" }
+            X-Veena-Applied: { $ref: "#/components/headers/X-Veena-Applied" }
+            X-Veena-Cluster: { $ref: "#/components/headers/X-Veena-Cluster" }
+            X-Veena-Index: { $ref: "#/components/headers/X-Veena-Index" }
+            X-Veena-Node: { $ref: "#/components/headers/X-Veena-Node" }
+        "4XX": { $ref: "#/components/responses/error" }
+        "5XX": { $ref: "#/components/responses/error" }
+      tags: [recovery]
+  "/v1/recovery/hold":
+    post:
+      operationId: recovery_hold
+      summary: "Hold deletions of topic ids that this cluster never issued"
+      description: "Permission: admin. Any node forwards this request to the leader."
+      parameters:
+        - name: dry_run
+          in: query
+          description: "Validate the request and change nothing"
+          schema: { type: boolean }
+        - { $ref: "#/components/parameters/idempotency_key" }
+      requestBody:
+        content: { application/json: { schema: { $ref: "#/components/schemas/recovery_hold" } } }
+        required: true
+      responses:
+        "200":
+          content: { application/json: { schema: { $ref: "#/components/schemas/dry_run" } } }
+          description: "The result of a dry run"
+          headers:
+            ETag: { $ref: "#/components/headers/ETag" }
+            Idempotency-Replayed: { $ref: "#/components/headers/Idempotency-Replayed" }
+            X-Veena-Applied: { $ref: "#/components/headers/X-Veena-Applied" }
+            X-Veena-Cluster: { $ref: "#/components/headers/X-Veena-Cluster" }
+            X-Veena-Index: { $ref: "#/components/headers/X-Veena-Index" }
+            X-Veena-Node: { $ref: "#/components/headers/X-Veena-Node" }
+        "204":
+          description: Done
+          headers:
+            ETag: { $ref: "#/components/headers/ETag" }
+            Idempotency-Replayed: { $ref: "#/components/headers/Idempotency-Replayed" }
+            X-Veena-Applied: { $ref: "#/components/headers/X-Veena-Applied" }
+            X-Veena-Cluster: { $ref: "#/components/headers/X-Veena-Cluster" }
+            X-Veena-Index: { $ref: "#/components/headers/X-Veena-Index" }
+            X-Veena-Node: { $ref: "#/components/headers/X-Veena-Node" }
+        "4XX": { $ref: "#/components/responses/error" }
+        "5XX": { $ref: "#/components/responses/error" }
+      tags: [recovery]
+  "/v1/recovery/release":
+    post:
+      operationId: recovery_release
+      summary: "Resume held partitions without waiting for reports"
+      description: "Permission: admin. Any node forwards this request to the leader."
+      parameters:
+        - name: dry_run
+          in: query
+          description: "Validate the request and change nothing"
+          schema: { type: boolean }
+      requestBody:
+        content: { application/json: { schema: { $ref: "#/components/schemas/recovery_release" } } }
+        required: true
+      responses:
+        "200":
+          content:
+            application/json:
+              schema: { anyOf: [{ $ref: "#/components/schemas/recovery" }, { $ref: "#/components/schemas/dry_run" }] }
+          description: "OK, or the result of a dry run"
+          headers:
+            ETag: { $ref: "#/components/headers/ETag" }
+            X-Veena-Applied: { $ref: "#/components/headers/X-Veena-Applied" }
+            X-Veena-Cluster: { $ref: "#/components/headers/X-Veena-Cluster" }
+            X-Veena-Index: { $ref: "#/components/headers/X-Veena-Index" }
+            X-Veena-Node: { $ref: "#/components/headers/X-Veena-Node" }
+        "4XX": { $ref: "#/components/responses/error" }
+        "5XX": { $ref: "#/components/responses/error" }
+      tags: [recovery]
   "/v1/remotes":
     get:
       operationId: remote_list
@@ -2673,6 +2865,29 @@ components:
       type: object
       properties: { decisions: { type: array, items: { $ref: "#/components/schemas/decision" } } }
       required: [decisions]
+    deletable_log:
+      type: object
+      properties:
+        at_risk: { type: boolean }
+        epoch: { type: integer, format: int64, minimum: 0 }
+        kind: { type: string }
+        leo: { type: integer, format: int64, minimum: 0 }
+        member: { type: string }
+        partition: { type: integer, format: int64, minimum: 0 }
+        topic: { type: string }
+        topic_id: { type: string }
+      required: [kind, topic, topic_id, partition, member, epoch, leo, at_risk]
+    difference:
+      type: object
+      properties:
+        kind: { type: string }
+        leader: { type: string }
+        logs: { type: array, items: { $ref: "#/components/schemas/reported_log" } }
+        partition: { type: integer, format: int64, minimum: 0 }
+        restored_leader: { type: string }
+        topic: { type: string }
+        topic_id: { type: string }
+      required: [kind, topic, topic_id, partition, logs]
     digest:
       type: object
       properties: { index: { type: integer, format: int64, minimum: 0 }, value: { type: string } }
@@ -2688,7 +2903,7 @@ components:
       properties:
         dry_run: { type: boolean }
         inbound_moves: { type: integer, format: int64, minimum: 0 }
-        intents: { type: array, items: { $ref: "#/components/schemas/intent" } }
+        intents: { type: array, items: { $ref: "#/components/schemas/planned" } }
         member: { type: string }
         owned_partitions: { type: integer, format: int64, minimum: 0 }
         reasons: { type: array, items: { $ref: "#/components/schemas/reason" } }
@@ -2908,6 +3123,27 @@ components:
         voter: { type: boolean }
         warnings: { type: array, items: { type: string } }
       required: [op]
+    inventory:
+      type: object
+      additionalProperties: false
+      properties:
+        complete: { type: boolean }
+        partitions: { type: array, items: { $ref: "#/components/schemas/inventory_item" } }
+    inventory_item:
+      type: object
+      additionalProperties: false
+      properties:
+        epoch: { type: integer, format: int64, minimum: 0 }
+        leader_epoch: { type: integer, format: int64, minimum: 0 }
+        leo:
+          type: integer
+          description: "Log end offset: the offset after the last durable record"
+          format: int64
+          minimum: 0
+        partition: { type: integer, format: int64, minimum: 0 }
+        topic: { type: string }
+        topic_id: { type: string, description: "Fail unless the topic has this id" }
+      required: [topic, topic_id, partition, epoch, leo]
     json_schema: { anyOf: [{ type: object, additionalProperties: {} }, { type: boolean }] }
     leader_set:
       type: object
@@ -3071,7 +3307,9 @@ components:
         index: { type: integer, format: int64, minimum: 0 }
         lease_ms: { type: integer, format: int64, minimum: 0 }
         placeable: { type: boolean }
+        recovery: { $ref: "#/components/schemas/recovery_notice" }
         revoked_index: { type: integer, format: int64, minimum: 0 }
+        rolled_back: { type: boolean }
         session: { type: string }
         status: { type: string, enum: [alive, dead] }
       required: [status, draining, placeable, session, heartbeat_ms, dead_after_ms, index]
@@ -3178,6 +3416,7 @@ components:
         more: { type: boolean }
         paused: { type: boolean }
       required: [kind, paused]
+    planned: { anyOf: [{ $ref: "#/components/schemas/intent" }, { $ref: "#/components/schemas/recovery" }] }
     policies_put:
       type: object
       additionalProperties: false
@@ -3356,6 +3595,54 @@ components:
       type: object
       properties: { code: { type: string }, message: { type: string } }
       required: [code, message]
+    recovery:
+      type: object
+      properties:
+        active: { type: boolean }
+        at_risk: { type: integer, format: int64, minimum: 0 }
+        counts: { type: object, additionalProperties: { type: integer, format: int64, minimum: 0 } }
+        deletable: { type: array, items: { $ref: "#/components/schemas/deletable_log" } }
+        deletable_count: { type: integer, format: int64, minimum: 0 }
+        difference_count: { type: integer, format: int64, minimum: 0 }
+        differences: { type: array, items: { $ref: "#/components/schemas/difference" } }
+        held: { type: integer, format: int64, minimum: 0 }
+        more: { type: boolean }
+        reason: { type: string, enum: [restore, load, rollback] }
+        resumed: { type: integer, format: int64, minimum: 0 }
+        waiting_for: { type: array, items: { type: string } }
+      required:
+        - active
+        - held
+        - waiting_for
+        - counts
+        - differences
+        - difference_count
+        - deletable
+        - deletable_count
+        - at_risk
+        - resumed
+        - more
+    recovery_adopt:
+      type: object
+      additionalProperties: false
+      properties:
+        replace: { type: boolean }
+        topic: { type: string }
+        topic_id: { type: string, description: "Fail unless the topic has this id" }
+    recovery_finish: { type: object, additionalProperties: false, properties: { accept_data_loss: { type: boolean } } }
+    recovery_hold: { type: object, additionalProperties: false, properties: { predecessor: { type: string } } }
+    recovery_notice:
+      type: object
+      properties: { index: { type: integer, format: int64, minimum: 0 }, inventory_wanted: { type: boolean } }
+      required: [index, inventory_wanted]
+    recovery_release:
+      type: object
+      additionalProperties: false
+      properties:
+        leader: { type: string, maxLength: 63, pattern: "^[A-Za-z0-9._-]*$" }
+        partition: { type: integer, format: int64, minimum: 0 }
+        topic: { type: string }
+        topic_id: { type: string, description: "Fail unless the topic has this id" }
     reencryption:
       type: object
       properties:
@@ -3412,8 +3699,10 @@ components:
             - voter
             - leader
             - heartbeat_age_seconds
+        recovery: { $ref: "#/components/schemas/recovery_notice" }
         registration: { type: integer, format: int64, minimum: 0 }
         revoked_index: { type: integer, format: int64, minimum: 0 }
+        rolled_back: { type: boolean }
         session: { type: string }
       required: [member, cluster_id, session, heartbeat_ms, dead_after_ms, index]
     remote:
@@ -3634,6 +3923,14 @@ components:
       type: object
       properties: { reports: { type: array, items: { $ref: "#/components/schemas/report_result" } } }
       required: [reports]
+    reported_log:
+      type: object
+      properties:
+        at_risk: { type: boolean }
+        epoch: { type: integer, format: int64, minimum: 0 }
+        leo: { type: integer, format: int64, minimum: 0 }
+        member: { type: string }
+      required: [member, epoch, leo, at_risk]
     schema:
       type: object
       properties:

@@ -112,7 +112,7 @@ static void test_pairs_has_an_order(void **state)
 	            "until not k "
 	            "return table.concat(o, ' ')",
 	            "3 a b nil");
-	gives_fault("for k in pairs({[{}] = 1}) do end", SANDBOX_FAULT_LOAD, "no order");
+	gives_fault("for k in pairs({[{}] = 1}) do end", SANDBOX_FAULT_LOAD, "cannot order");
 }
 
 /* F41: nothing outside the list is there, by any road. */
@@ -126,7 +126,7 @@ static void test_f41_nothing_else_is_reachable(void **state)
 	for (size_t i = 0; i < ARRAY_LEN(names); i++) {
 		char source[64];
 		snprintf(source, sizeof(source), "return %s", names[i]);
-		gives_fault(source, SANDBOX_FAULT_LOAD, "no global");
+		gives_fault(source, SANDBOX_FAULT_LOAD, "undefined global");
 	}
 	static const char *const members[] = { "string.dump",   "string.gsub", "string.gmatch", "string.pack",
 		                               "string.unpack", "math.random", "table.move",    "math.randomseed",
@@ -139,7 +139,7 @@ static void test_f41_nothing_else_is_reachable(void **state)
 		char out[256];
 		struct sandbox_fault fault;
 		assert_int_equal(run(source, out, sizeof(out), &fault), 0);
-		assert_true(strcmp(out, "nil") == 0 || strstr(out, "no global"));
+		assert_true(strcmp(out, "nil") == 0 || strstr(out, "undefined global"));
 	}
 	gives_fault("x = 1", SANDBOX_FAULT_LOAD, "local x");
 	gives_fault("return require 'os'", SANDBOX_FAULT_LOAD, "no module 'os'");

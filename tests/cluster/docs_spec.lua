@@ -39,14 +39,15 @@ local function execute(c, command)
 	return proc.wait(spawn(c, command, out), 60000), read(out)
 end
 
--- Runs a step and compares the output, if the page shows any. Exit status 3 means that the node is still starting.
+-- Runs a step and compares the output, if the page shows any. As the manual instructs, a barrier is repeated until it
+-- succeeds. Other commands are repeated only while no node is listening (exit status 3).
 local function run(c, step)
 	local command = translate(c, step.command)
 	if command:find("^%w+%(%)") then write(c.dir .. "/functions", command) end
 	local code, output
 	harness.eventually(20000, command, function()
 		code, output = execute(c, command)
-		return code ~= 3, output
+		return code == 0 or code ~= 3 and not command:find(" barrier$"), output
 	end)
 	assert(code == 0, ("%s: %s"):format(command, output))
 	local shown = page.normalize(table.concat(step.prints or {}, "\n"))

@@ -48,6 +48,7 @@ void passes_fini(struct passes *p)
 	queue_free(p->questions);
 	queue_free(p->completions);
 	buf_fini(&p->resume);
+	mem_free(p->orphans_logged);
 	buf_fini(&p->receivers);
 	liveness_reset(p);
 	pthread_mutex_destroy(&p->heartbeats.lock);

@@ -2,9 +2,13 @@
  *
  * A sweep asks the placement policy topic by topic and proposes one entry a topic of insert-only placements: a
  * partition that got an owner meanwhile refuses the entry, and the next sweep sees it. */
+#include <stdlib.h>
+
 #include "base/clock.h"
 #include "base/log.h"
+#include "base/mem.h"
 #include "control/controllers/controllers.h"
+#include "fsm/changes/changes.h"
 #include "fsm/partitions/assignments.h"
 #include "fsm/recovery/recovery.h"
 #include "fsm/topics/topics.h"
@@ -122,6 +126,34 @@ void placement_sweep(struct passes *p, uint64_t now_ms)
 
 /* ---- orphans ---- */
 
+#define ORPHANS_LOGGED_MAX 4096
+
+static int compare_hashes(const void *a, const void *b)
+{
+	const uint64_t x = *(const uint64_t *)a, y = *(const uint64_t *)b;
+	return (x > y) - (x < y);
+}
+
+/* Logs each row that cannot be pruned yet, once. `at` is the first, and `it` yields the rest. */
+static void log_orphans(struct passes *p, struct fsm_place_iter *it, struct fsm_place at)
+{
+	uint64_t *seen = mem_alloc(ORPHANS_LOGGED_MAX * sizeof(*seen));
+	size_t count = 0;
+	do {
+		seen[count] = fsm_hash(at.topic) + at.partition;
+		if (!p->orphans_logged ||
+		    !bsearch(&seen[count], p->orphans_logged, p->orphans_logged_count, sizeof(*seen), compare_hashes))
+			log_error("prune.held_back",
+			          "orphan assignment row for " STR_FMT
+			          "/%u; it is pruned once every member runs a release with entry type %d",
+			          STR_ARG(at.topic), at.partition, CMD_PARTITION_PRUNE);
+	} while (++count < ORPHANS_LOGGED_MAX && fsm_place_next(it, &at) == 0);
+	qsort(seen, count, sizeof(*seen), compare_hashes);
+	mem_free(p->orphans_logged);
+	p->orphans_logged = seen;
+	p->orphans_logged_count = count;
+}
+
 /* Rows of topics that are gone, or past a topic's partitions: the state machine looks again before it lets one go. */
 void placement_prune(struct passes *p)
 {
@@ -134,8 +166,10 @@ void placement_prune(struct passes *p)
 	int rc = fsm_orphans_open(&it, p->lane.lv.view.txn, NULL);
 	if (rc == 0)
 		rc = fsm_place_next(&it, &at);
-	if (rc == 0 && pass_held_back(p, CMD_PARTITION_PRUNE, false))
+	if (rc == 0 && pass_held_back(p, CMD_PARTITION_PRUNE, false)) {
+		log_orphans(p, &it, at);
 		rc = ERR_NOTFOUND;
+	}
 	while (rc == 0 && p->outstanding < PASS_PROPOSALS_MAX) {
 		const struct cmd_partition_prune c = { .topic = at.topic, .partition = at.partition };
 		struct entry_builder b;

@@ -120,6 +120,7 @@ bool lane_open_view(struct lane *l, uint64_t now_ms)
 		.now_s = (double)clock_wall_ms() / 1000.0,
 		.leader = str_of(lv->status.leader),
 		.term = term,
+		.silence_ms = svc_control_silence_ms,
 		.log_ends = l->shared->log_ends,
 		.leader_for_s = now_ms > since ? (double)(now_ms - since) / 1000.0 : 0,
 		.placement = policy_placement(l->policies),

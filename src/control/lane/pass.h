@@ -45,6 +45,8 @@ struct passes {
 	struct heartbeats heartbeats;
 	raft_index blocked_said[BLOCKED_SAID_MAX]; /* moves of which the log said that they are blocked; ring */
 	size_t blocked_next;
+	uint64_t *orphans_logged; /* sorted hashes of the orphan rows that are logged and not yet pruned */
+	size_t orphans_logged_count;
 	bool dead_refused;    /* the last verdict of who is dead would have broken the quorum, and that was said */
 	char drain_said[512]; /* what the log said last of what drains wait for */
 };

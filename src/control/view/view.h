@@ -66,8 +66,9 @@ struct cluster_view {
 	size_t pending_count;
 	const struct view_silence *silences; /* by member; NULL: told from heartbeats and leader_for_s */
 	size_t silence_count;
-	struct fsm_progress *log_ends;        /* what partition leaders reported; may be NULL */
-	const struct view_reported *reported; /* only in specs and replays */
+	int64_t (*silence_ms)(struct str member); /* used without `silences`; may be NULL; returns -1 if unknown */
+	struct fsm_progress *log_ends;            /* what partition leaders reported; may be NULL */
+	const struct view_reported *reported;     /* only in specs and replays */
 	struct view_placement placement;
 	int64_t settings[FSM_SETTING_COUNT];
 	struct arena *scratch; /* of one method call: reset when the next begins */

@@ -22,7 +22,8 @@ double cluster_view_watched_silence(const struct cluster_view *v, struct str id)
 		if (str_eq(v->silences[i].member, id))
 			return v->silences[i].silent_s;
 	}
-	return -1;
+	const int64_t ms = v->silence_ms && !v->silences ? v->silence_ms(id) : -1;
+	return ms < 0 ? -1 : (double)ms / 1000;
 }
 
 /* `record` is on top. */

@@ -80,7 +80,9 @@ void node_identity_turn(struct node *n)
 	n->guard.next_ms = n->now + CHECK_MS;
 	for (size_t i = 0; i < n->link_count; i++) {
 		const struct node_link *l = &n->links[i];
-		if (l->down_why == ERR_IDENTITY && node_links_id(n, l->name) != 0)
+		const node_id expected = node_links_id(n, l->name);
+		const bool wiped = l->down_why == 0 && l->heard.name[0] != '\0' && l->heard.incarnation != expected;
+		if (expected != 0 && (wiped || l->down_why == ERR_IDENTITY))
 			(void)node_raise_alarm(n, NODE_ALARM_REFUSED, l->name, 0, CONDITION_MS);
 	}
 }

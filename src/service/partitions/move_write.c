@@ -275,11 +275,18 @@ static enum svc_verdict judge_source(struct svc_task *t, struct store_txn *txn, 
 		return refuse_dead(t, a,
 		                   "the source is dead and may have data that the target lacks; start it, abort the "
 		                   "move, or complete with force after 120 s");
-	const int64_t now_s = (int64_t)(clock_wall_ms() / 1000);
+	if (r == 0 && svc_control_silence_ms(m.id) < SVC_FORCE_AFTER_S * 1000)
+		return refuse_dead(t, a, "force requires that the source has sent this leader no heartbeat for 120 s");
+	const struct fsm_members *members;
+	struct err e;
 
-	if (r == 0 && now_s - m.last_heartbeat < SVC_FORCE_AFTER_S)
-		return refuse_dead(t, a, "force requires that the source has sent no heartbeat for 120 s");
-	return SVC_VERDICT_OK;
+	*rc = fsm_reader_members(&t->svc->reader, &members, &e);
+	if (*rc != 0)
+		return SVC_VERDICT_FAILED;
+	const struct fsm_member *source = fsm_members_find(members, w->moves->owner);
+
+	return source && source->leased ? refuse_dead(t, a, "the source's lease has not expired yet; retry later")
+	                                : SVC_VERDICT_OK;
 }
 
 static struct cmd_move_complete_if complete_command(const struct move_write *w)

@@ -100,6 +100,22 @@ static void test_F37_prunes_only_behind_a_state_that_caught_up(void **state)
 	stop(s);
 }
 
+static void test_rows_that_cannot_be_pruned_are_logged_once(void **state)
+{
+	struct side *s = *state;
+	s->world.nodes[0].options.max_entry_type = COMMAND_LEGACY_MAX;
+	start(s);
+	leave_row(s, "first");
+	run_passes(s, 1000);
+	assert_true(world_logged("orphan assignment row for first/0; it is pruned once every member runs"));
+	leave_row(s, "second");
+	world_log_clear();
+	run_passes(s, 61000);
+	assert_true(world_logged("orphan assignment row for second/0"));
+	assert_false(world_logged("orphan assignment row for first/0"));
+	stop(s);
+}
+
 static int setup(void **state)
 {
 	struct side *s = mem_zalloc(sizeof(*s));
@@ -119,6 +135,7 @@ static int teardown(void **state)
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
+		cmocka_unit_test_setup_teardown(test_rows_that_cannot_be_pruned_are_logged_once, setup, teardown),
 		cmocka_unit_test_setup_teardown(test_F37_prunes_only_behind_a_state_that_caught_up, setup, teardown),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);

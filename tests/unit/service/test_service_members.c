@@ -299,6 +299,12 @@ static void complete_move(raft_index move_id, const char *force, int status, con
 	assert_answer(&a, status, code);
 }
 
+static int64_t fixed_silence(void *arg, struct str member)
+{
+	(void)member;
+	return *(int64_t *)arg;
+}
+
 /* A dead source may hold what the target lacks: the flip takes `force`, which counts once nobody heard it for 120 s. */
 static void test_complete_from_a_dead_source(void **state)
 {
@@ -320,9 +326,15 @@ static void test_complete_from_a_dead_source(void **state)
 	complete_move(move_id, "false", 409, "source_dead");
 	complete_move(move_id, "true", 409, "source_dead");
 	assert_holds(&a, "no heartbeat for 120 s");
-	add_member("b1", false); /* last heard years ago */
+	add_member("b1", false); /* years ago by the wall clock, which does not count */
+	int64_t silence_ms = 119000;
+
+	svc_set_control(&(struct svc_control_hooks){ .arg = &silence_ms, .silence_ms = fixed_silence });
+	complete_move(move_id, "true", 409, "source_dead");
+	silence_ms = 120000;
 	complete_move(move_id, "false", 409, "source_dead");
 	complete_move(move_id, "true", 200, "");
+	svc_set_control(NULL);
 	assert_holds(&a, "\"owner_id\":\"b2\"");
 }
 

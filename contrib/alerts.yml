@@ -30,13 +30,37 @@ groups:
         for: 1m
         labels: { severity: page }
         annotations: { summary: "replicated partitions have no leader; run veena status" }
+      - alert: VeenaPartitionsOffline
+        expr: max(veena_partitions_unhealthy{health="offline"}) > 0
+        for: 1m
+        labels: { severity: page }
+        annotations: { summary: "{{ $value }} partitions have no live owner; see veena assignments --health offline" }
+      - alert: VeenaBelowMinInSync
+        expr: max(veena_partitions_unhealthy{health="below_min_in_sync"}) > 0
+        for: 1m
+        labels: { severity: page }
+        annotations: { summary: "{{ $value }} partitions have fewer in-sync replicas than min_in_sync" }
+      - alert: VeenaUnderReplicated
+        expr: max(veena_partitions_unhealthy{health="under_replicated"}) > 0
+        for: 10m
+        labels: { severity: ticket }
+        annotations: { summary: "{{ $value }} partitions have fewer in-sync replicas than configured" }
+      - alert: VeenaDrainBlocked
+        expr: max by (node, reason) (veena_decommission_blocked) > 0
+        for: 30m
+        labels: { severity: ticket }
+        annotations: { summary: "{{ $labels.node }} cannot finish draining: {{ $labels.reason }}" }
+      - alert: VeenaServerIdentity
+        expr: max by (code) (veena_alarm{code=~"other_cluster|server_(rolled_back|ahead|duplicate)"}) > 0
+        labels: { severity: page }
+        annotations: { summary: "{{ $labels.code }}: a data directory was wiped, rolled back or copied" }
       - alert: VeenaMemberDead
         expr: max by (kind) (veena_members{status="dead"}) > 0
         for: 5m
         labels: { severity: ticket }
         annotations: { summary: "{{ $value }} dead members of kind {{ $labels.kind }}" }
       - alert: VeenaAlarm
-        expr: max by (code) (veena_alarm{code!~"unplaced|leaderless"}) > 0
+        expr: max by (code) (veena_alarm{code!~"unplaced|leaderless|offline|under_replicated|below_min_in_sync|disk_low"}) > 0
         for: 5m
         labels: { severity: ticket }
         annotations: { summary: "alarm {{ $labels.code }}; run veena status for details" }

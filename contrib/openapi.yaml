@@ -82,6 +82,10 @@ paths:
           in: query
           description: "Match this state"
           schema: { type: string, enum: [placed, unplaced, moving, leaderless, owner_dead] }
+        - name: health
+          in: query
+          description: "Match partitions in this condition"
+          schema: { type: string, enum: [offline, under_replicated, below_min_in_sync] }
         - { name: prefix, in: query, description: "Match topic names that start with this", schema: { type: string } }
         - name: limit
           in: query
@@ -310,6 +314,10 @@ paths:
         - name: dry_run
           in: query
           description: "Validate the request and change nothing"
+          schema: { type: boolean }
+        - name: allow_fewer_replicas
+          in: query
+          description: "Drop the replicas that no other member can take"
           schema: { type: boolean }
         - { $ref: "#/components/parameters/idempotency_key" }
       requestBody: { content: { application/json: { schema: { $ref: "#/components/schemas/empty" } } }, required: true }

@@ -367,9 +367,10 @@ verb{
 
 -- ---- assignments ----
 
-local ASSIGNMENT_FILTERS = { "owner", "target", "replica", "member", "state", "prefix" }
+local ASSIGNMENT_FILTERS = { "owner", "target", "replica", "member", "state", "health", "prefix" }
 
 local FILTER_HELP = {
+  health = "Only partitions that are offline, under_replicated or below_min_in_sync",
   owner = "Filter by owner", target = "Filter by move target", replica = "Filter by replica member",
   member = "Filter by member in any role: owner, target or replica", prefix = "Filter by topic name prefix",
   state = "Filter by state: placed, unplaced, moving, owner_dead or leaderless",

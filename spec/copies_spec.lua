@@ -84,8 +84,15 @@ describe("copies", function()
     assert.equal("b* c*", copies(c, 0))
   end)
 
+  it("stay on a draining member if no other member can take them, whatever the policy says", function()
+    local c = cluster({ { id = "a", draining = true }, "b", "c" }, { { "b", "c", "a" } }, { replicas = 3 })
+    assert.same({}, plan(c))
+    local source = "return { plan = function() return { { topic = 't', partition = 0, from = 'a' } } end }"
+    assert.equal("below_replicas", veena.try(veena.policy{ source = source }, c).refused[1].code)
+  end)
+
   it("go without another in their place only where nobody can take one, and the others are whole", function()
-    local members = { { id = "a", draining = true }, "b", "c" }
+    local members = { { id = "a", draining = true, labels = { ["veena.allow-fewer-replicas"] = "true" } }, "b", "c" }
     local c = cluster(members, { { "b", "c", "a" } }, { replicas = 3 })
     local intents = plan(c)
     assert.same({ "a" }, { intents[1].from, intents[1].to })

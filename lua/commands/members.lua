@@ -157,6 +157,7 @@ return function(verb, kit)
       name = name,
       args = { "ID" },
       options = {
+        { name = "allow-fewer-replicas", kind = "flag", help = "Drop the replicas that no other member can take" },
         { name = "cancel", kind = "flag", help = "Cancel the decommission; completed moves are not undone" },
         { name = "wait", kind = "flag", help = "Show progress until the member is removed" }, DRY_RUN,
       },
@@ -176,9 +177,13 @@ return function(verb, kit)
         elseif not call.options["dry-run"] then
           kit.confirm(call, ("move everything off %q and remove it?"):format(id))
         end
-        local answer = ask(c, call, "POST", path, nil, "decommissioning " .. id, function()
+        path = client.path(path, { allow_fewer_replicas = call.options["allow-fewer-replicas"] and "true" or nil })
+        local answer = ask(c, call, "POST", path, nil, "decommissioning " .. id, function(_, started)
           if not call.options.wait then
             print(("%s is draining; use --wait to follow it, or --cancel to stop"):format(id))
+            local query = { min_index = started.headers["x-veena-index"] }
+            local ok, m = pcall(c.call, c, "GET", client.path(path_of(id), query))
+            show_blocked(ok and m or {}) -- it may be gone already
           end
         end)
         if call.options.wait and not call.options["dry-run"] then

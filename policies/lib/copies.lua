@@ -165,15 +165,17 @@ local function others_are_whole(a, id)
   return #a.replicas > 1
 end
 
--- Replaces a draining member's replicas. If no member can take one, drops it provided that the others are in sync.
+-- Replaces a draining member's replicas. If no member can take one, the drain waits. With the operator's override
+-- the replica is dropped, provided that the others are in sync.
 local function empty(cluster, plan, id)
+  local may_drop = (cluster:member(id).labels or {})["veena.allow-fewer-replicas"] == "true"
   for a in cluster:copies(id) do
     if is_spent(plan) then
       return
     end
     if a.owner_id ~= "" and not is_changing(plan, a) and has_source(cluster, a) then
       local planned = add(cluster, plan, a, id, id .. " is draining")
-      if not planned and a.owner_id ~= id and others_are_whole(a, id)
+      if may_drop and not planned and a.owner_id ~= id and others_are_whole(a, id)
         and not choose(cluster, plan, a, id, nil, true) then
         plan_one(plan, a, { from = id }, id .. " is draining, and no other member can take its replica")
       end

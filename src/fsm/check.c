@@ -3,6 +3,7 @@
 #include <string.h>
 
 #include "fsm/fsm_internal.h"
+#include "fsm/partitions/redundancy.h"
 #include "fsm/recovery/recovery.h"
 
 struct check {
@@ -161,6 +162,21 @@ static int expect_copies(struct check *c, const struct place *row)
 	return rc;
 }
 
+static int expect_redundancy(struct check *c, struct str key, const struct place *row)
+{
+	struct topic_extra topic;
+	if (!fsm_is_migrated(c->txn, FSM_FORMAT_2))
+		return 0;
+	int rc = topic_extra_load(&c->reader, row->topic, &topic);
+	if (rc)
+		return failed(c, rc);
+	if (fsm_lacks_replicas(FSM_HEALTH_UNDER_REPLICATED, &row->set, &topic))
+		rc = expect(c, STORE_X_UNDER_REPLICATED, key, NULL);
+	if (rc == 0 && fsm_lacks_replicas(FSM_HEALTH_BELOW_MIN, &row->set, &topic))
+		rc = expect(c, STORE_X_BELOW_MIN, key, NULL);
+	return rc;
+}
+
 static int expect_derived(struct check *c, struct str key, const struct place *row)
 {
 	uint8_t at[STORE_KEY_MAX];
@@ -170,6 +186,8 @@ static int expect_derived(struct check *c, struct str key, const struct place *r
 		return failed(c, rc);
 	if (rank.len)
 		rc = expect(c, STORE_X_UNSETTLED, key_held(at, rank, row->topic, row->partition), NULL);
+	if (rc == 0)
+		rc = expect_redundancy(c, key, row);
 	return rc || !copies_are_coming(&row->set) ? rc : expect(c, STORE_X_COPYING, key, NULL);
 }
 
@@ -362,13 +380,15 @@ static int check_schema(struct check *c, struct str key, struct str value)
 /* Each derived row was asked for by a record, and no row more. */
 static int check_row_counts(struct check *c)
 {
-	static const enum store_db derived[] = { STORE_X_TOPIC,     STORE_X_FOLD,       STORE_X_BY_MEMBER,
-		                                 STORE_X_BY_USER,   STORE_X_MOVE,       STORE_X_UNPLACED,
-		                                 STORE_X_ORPHAN,    STORE_X_LABELS,     STORE_X_REPLICAS,
-		                                 STORE_X_BY_REMOTE, STORE_X_LEADERLESS, STORE_X_UNSETTLED,
-		                                 STORE_X_COPYING };
+	static const enum store_db derived[] = {
+		STORE_X_TOPIC,      STORE_X_FOLD,      STORE_X_BY_MEMBER, STORE_X_BY_USER,          STORE_X_MOVE,
+		STORE_X_UNPLACED,   STORE_X_ORPHAN,    STORE_X_LABELS,    STORE_X_REPLICAS,         STORE_X_BY_REMOTE,
+		STORE_X_LEADERLESS, STORE_X_UNSETTLED, STORE_X_COPYING,   STORE_X_UNDER_REPLICATED, STORE_X_BELOW_MIN
+	};
 	for (size_t i = 0; i < sizeof(derived) / sizeof(derived[0]); i++) {
 		uint64_t n;
+		if ((int)derived[i] >= fsm_formats[FSM_FORMAT_1].db_count && !fsm_is_migrated(c->txn, FSM_FORMAT_2))
+			continue;
 		int rc = store_count(c->txn, derived[i], &n);
 		if (rc)
 			return failed(c, rc);

@@ -30,7 +30,7 @@ static const struct backfill {
 	{ FSM_FORMAT_2, STORE_X_LABELS, NULL },   { FSM_FORMAT_2, STORE_X_REPLICAS, NULL },
 	{ FSM_FORMAT_2, STORE_MEMBERS, NULL },    { FSM_FORMAT_2, STORE_X_MEMBER, NULL },
 	{ FSM_FORMAT_2, STORE_USERS, NULL },      { FSM_FORMAT_2, STORE_REMOTES, NULL },
-	{ FSM_FORMAT_2, STORE_X_POLICIES, NULL },
+	{ FSM_FORMAT_2, STORE_X_POLICIES, NULL }, { FSM_FORMAT_2, STORE_X_REPLICAS, redundancy_backfill },
 };
 
 enum fsm_format fsm_format_of_type(uint32_t type)

@@ -333,6 +333,13 @@ MUST_CHECK int replicas_clear_topic(struct apply *a, struct str topic);
 MUST_CHECK int copies_update(struct apply *a, const struct place *before, const struct place *now);
 /* The topic wants another number of copies, which is stored behind this. */
 MUST_CHECK int copies_want(struct apply *a, const struct topic_state *t, int64_t was, int64_t is);
+/* redundancy.c. Call redundancy_update_topic before `now` is stored. */
+MUST_CHECK int redundancy_update_place(struct apply *a, const struct place *before, const struct place *now);
+MUST_CHECK int redundancy_update_topic(struct apply *a, const struct topic_state *t, const struct topic_extra *now);
+MUST_CHECK int redundancy_backfill(struct apply *a, struct str key);
+/* Iterates over an index that is keyed by key_place. */
+MUST_CHECK int place_index_open(struct fsm_place_iter *it, struct store_txn *txn, enum store_db db,
+                                const struct fsm_place *after);
 bool copies_are_coming(const struct fsm_replicas *set);
 /* First part of a key of x_unsettled: so many copies, too few; 0 = too many. */
 struct str copies_rank(size_t count);

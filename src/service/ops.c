@@ -30,6 +30,8 @@ PARAM(dry_run, "dry_run", "Validate the request and change nothing", FLAG(dry_ru
 PARAM(topic_id, "id", "Fail unless the topic has this id", TEXT(id));
 PARAM(child_id, "child_id", "Fail unless the child has this id", TEXT(child_id));
 PARAM(force, "force", "Delete the remote even if children use it", FLAG(force));
+PARAM(allow_fewer_replicas, "allow_fewer_replicas", "Drop the replicas that no other member can take",
+      FLAG(allow_fewer_replicas));
 PARAM(note, "note", "A comment for the policy's history", TEXT(note));
 
 PARAM(limit, "limit", "Page size; the default is 100", NUMBER(limit), .min = 1, .max = SVC_LIMIT_MAX, .clamp = true,
@@ -48,6 +50,9 @@ PARAM(role, "role", "Match this role", TEXT(role), .values = "standalone parent 
       .error = "role must be standalone, parent or child");
 PARAM(state, "state", "Match this state", TEXT(state), .values = "placed unplaced moving leaderless owner_dead",
       .error = "state must be placed, unplaced, moving, leaderless or owner_dead");
+PARAM(health, "health", "Match partitions in this condition", TEXT(health),
+      .values = "offline under_replicated below_min_in_sync",
+      .error = "health must be offline, under_replicated or below_min_in_sync");
 PARAM(log_topic, "topic", "Match this topic", TEXT(topic), .valid = rule_stored_topic_name,
       .error = "topic must be 1 to 255 characters of A-Z a-z 0-9 . _ -");
 PARAM(decision_partition, "partition", "Match this partition of the topic", NUMBER(partition), .max = INT32_MAX,

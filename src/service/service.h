@@ -74,7 +74,7 @@ struct svc_request {
 
 	/* query; an absent text has p == NULL */
 	uint64_t limit; /* 1..SVC_LIMIT_MAX */
-	struct str page_token, prefix, owner, role, target, replica, member, state;
+	struct str page_token, prefix, owner, role, target, replica, member, state, health;
 	struct str tag_key, tag_value;     /* tag=k=v */
 	struct str label_key, label_value; /* label=k=v */
 	struct str id, child_id;           /* incarnations that the topic and the child must have */
@@ -87,9 +87,10 @@ struct svc_request {
 	struct str lib;      /* of a policy, this module that came with it */
 	bool is_lua;         /* the body is a policy's text, and no JSON */
 	bool detail;
-	bool force;    /* delete it though it is in use */
-	bool no_nodes; /* remotes: without what the servers hold of them */
-	bool dry_run;  /* a write: judge, change nothing */
+	bool force;                /* delete it though it is in use */
+	bool allow_fewer_replicas; /* of a decommission */
+	bool no_nodes;             /* remotes: without what the servers hold of them */
+	bool dry_run;              /* a write: judge, change nothing */
 	bool has_since;
 	raft_index since;      /* entries of the log, or changes, behind this one */
 	uint32_t domains;      /* of a watch: bit per enum fsm_domain; 0: none named */

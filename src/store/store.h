@@ -58,7 +58,9 @@
 	X(X_RECOVERY, "x_recovery")                                                                                    \
 	X(X_HELD, "x_held")                                                                                            \
 	X(X_INVENTORY, "x_inventory")                                                                                  \
-	X(X_BROKER, "x_broker")
+	X(X_BROKER, "x_broker")                                                                                        \
+	X(X_UNDER_REPLICATED, "x_under_replicated")                                                                    \
+	X(X_BELOW_MIN, "x_below_min")
 
 enum store_db {
 #define STORE_DB_ENUM(id, name) STORE_##id,

@@ -6,6 +6,7 @@
 #include "control/calls/place.h"
 #include "control/calls/plan.h"
 #include "control/view/view_replicas.h"
+#include "fsm/partitions/redundancy.h"
 
 /* It lives by its record, and so it does until it is marked dead: before that only silence tells. */
 static bool is_silent(const struct cluster_view *v, struct str id)
@@ -73,8 +74,9 @@ static const char *judge_less(const struct cluster_view *v, const struct plan_in
 		return "last_in_sync";
 	if (r->coming || others_in_sync(set, in->from) >= wanted)
 		return NULL;
-	/* Where nobody else can take it, a member that leaves takes its copy along; the others must be whole. */
-	if (m && m->draining && others_in_sync(set, in->from) == (int64_t)set->count - 1)
+	/* A drain lowers the replica count only if an operator allowed it and all other replicas are in sync. */
+	if (m && m->draining && fsm_allows_fewer_replicas(m->labels) &&
+	    others_in_sync(set, in->from) == (int64_t)set->count - 1)
 		return NULL;
 	return "below_replicas";
 }

@@ -424,6 +424,8 @@ int place_store(struct apply *a, const struct place *before, const struct place 
 	if (rc == 0)
 		rc = copies_update(a, before, now);
 	if (rc == 0)
+		rc = redundancy_update_place(a, before, now);
+	if (rc == 0)
 		notes_holders(a, before, now);
 	if (rc == 0)
 		rc = update_slot(a, before, now);

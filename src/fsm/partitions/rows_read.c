@@ -97,6 +97,11 @@ static int open_walk(struct fsm_place_iter *it, struct store_txn *txn, enum stor
 	return store_cursor_open(txn, db, &it->cursor);
 }
 
+int place_index_open(struct fsm_place_iter *it, struct store_txn *txn, enum store_db db, const struct fsm_place *after)
+{
+	return open_walk(it, txn, db, STR_LIT(""), after);
+}
+
 int fsm_held_open(struct fsm_place_iter *it, struct store_txn *txn, struct str member, const struct fsm_place *after)
 {
 	if (member.len == 0) {

@@ -77,7 +77,9 @@ int topic_extra_begin(struct apply *a, struct str name, struct str expect_id, st
 
 int topic_extra_end(struct apply *a, struct topic_state *t, const struct topic_extra *x)
 {
-	int rc = topic_extra_store(a, t->rec.name, x);
+	int rc = redundancy_update_topic(a, t, x);
+	if (rc == 0)
+		rc = topic_extra_store(a, t->rec.name, x);
 	if (rc)
 		return rc;
 	fsm_note(a, FSM_DOMAIN_TOPICS, t->rec.name, FSM_OP_PUT);

@@ -4,10 +4,12 @@
 
 #include "base/clock.h"
 #include "base/fault.h"
+#include "fsm/partitions/redundancy.h"
 #include "service/members/members.h"
 #include "service/write.h"
 
 struct member_write {
+	struct str_pair override; /* a change of the label FSM_ALLOW_FEWER_REPLICAS; zeroed for none */
 	union {
 		struct member_patch member_patch;
 		struct member_lost member_lost;
@@ -159,6 +161,28 @@ const struct svc_write_kind svc_member_patch_kind = {
 
 /* ---- decommission ---- */
 
+/* Faults that only delay the drain come last. */
+static bool may_drain(const struct svc_fault *faults, size_t count)
+{
+	return count == 0 || faults[0].only_delays;
+}
+
+/* Each decommission and cancellation sets or clears the override, so that it never outlives its request. */
+static enum svc_verdict plan_override(struct svc_task *t, struct store_txn *txn, const struct fsm_member_extra *x,
+                                      struct svc_answer *a, int *rc)
+{
+	struct member_write *w = t->data;
+	const struct cmd_member_labels labels = { t->rq.member_id, { &w->override, 1 } };
+
+	w->override = (struct str_pair){ 0 };
+	if (t->rq.allow_fewer_replicas == fsm_allows_fewer_replicas(x->labels))
+		return SVC_VERDICT_OK;
+	w->override.key = STR_LIT(FSM_ALLOW_FEWER_REPLICAS);
+	if (t->rq.allow_fewer_replicas)
+		w->override.value = STR_LIT("true");
+	return svc_write_validate(t, txn, CMD_MEMBER_LABELS, &labels, a, rc);
+}
+
 /* Narad's fields and those of every dry run here. */
 static enum svc_verdict decommission_dry_run(struct svc_task *t, const struct fsm_member_extra *x,
                                              const struct svc_fault *faults, size_t count, struct svc_answer *a)
@@ -171,10 +195,10 @@ static enum svc_verdict decommission_dry_run(struct svc_task *t, const struct fs
 		voter |= str_is(t->rq.member_id, st->conf.servers[i].name) && st->conf.servers[i].voter;
 	json_begin_object(&w);
 	json_field_bool(&w, "dry_run", true);
-	json_field_bool(&w, "would", count == 0);
+	json_field_bool(&w, "would", may_drain(faults, count));
 	json_key(&w, "intents");
 	json_begin_array(&w);
-	if (count == 0) {
+	if (may_drain(faults, count)) {
 		json_begin_object(&w);
 		json_field_cstr(&w, "op", "drain");
 		json_field_str(&w, "id", t->rq.member_id);
@@ -182,7 +206,7 @@ static enum svc_verdict decommission_dry_run(struct svc_task *t, const struct fs
 	}
 	json_end_array(&w);
 	json_field_str(&w, "member", t->rq.member_id);
-	json_field_bool(&w, "would_decommission", count == 0);
+	json_field_bool(&w, "would_decommission", may_drain(faults, count));
 	json_key(&w, "reasons");
 	svc_put_faults(&w, faults, count);
 	json_field_bool(&w, "voter", voter);
@@ -222,7 +246,7 @@ static enum svc_verdict decommission_check(struct svc_task *t, struct store_txn 
 	if (v != SVC_VERDICT_OK)
 		return v;
 	const struct fsm_member m = { .id = t->rq.member_id, .alive = str_is(w->member.status, MEMBER_ALIVE) };
-	const int count = svc_decommission_faults(t->svc, txn, &m, faults);
+	const int count = svc_decommission_faults_if(t->svc, txn, &m, t->rq.allow_fewer_replicas, faults);
 
 	if (count < 0) {
 		*rc = count;
@@ -230,14 +254,19 @@ static enum svc_verdict decommission_check(struct svc_task *t, struct store_txn 
 	}
 	if (t->rq.dry_run)
 		return decommission_dry_run(t, &x, faults, (size_t)count, a);
-	return count > 0 ? refuse_decommission(t, faults, (size_t)count, a) : SVC_VERDICT_OK;
+	return may_drain(faults, (size_t)count) ? plan_override(t, txn, &x, a, rc)
+	                                        : refuse_decommission(t, faults, (size_t)count, a);
 }
 
 static void decommission_build(struct svc_task *t, struct entry_builder *b)
 {
+	struct member_write *w = t->data;
+	const struct cmd_member_labels labels = { t->rq.member_id, { &w->override, 1 } };
 	const struct cmd_member_draining cmd = { t->rq.member_id, t->rq.op == SVC_MEMBER_DECOMMISSION };
 
 	entry_builder_add(b, CMD_MEMBER_DRAINING, &cmd);
+	if (w->override.key.p)
+		entry_builder_add(b, CMD_MEMBER_LABELS, &labels);
 }
 
 const struct svc_write_kind svc_member_decommission_kind = {
@@ -252,8 +281,9 @@ static enum svc_verdict recommission_check(struct svc_task *t, struct store_txn 
 {
 	struct member_write *w = t->data;
 	struct fsm_member_extra x;
+	const enum svc_verdict v = svc_member_load(t, txn, &w->member, &x, a, rc);
 
-	return svc_member_load(t, txn, &w->member, &x, a, rc);
+	return v == SVC_VERDICT_OK ? plan_override(t, txn, &x, a, rc) : v;
 }
 
 const struct svc_write_kind svc_member_recommission_kind = {

@@ -6,6 +6,7 @@
 
 #include "base/clock.h"
 #include "fsm/members/members.h"
+#include "fsm/partitions/redundancy.h"
 #include "model/records.h"
 #include "model/rules.h"
 #include "service/members/members.h"
@@ -65,6 +66,7 @@ static PRINTF_LIKE(3, 4) void add_fault(struct fault_list *l, const char *code, 
 	va_list args;
 
 	f->code = code;
+	f->only_delays = false;
 	va_start(args, fmt);
 	vsnprintf(f->text, sizeof(f->text), fmt, args);
 	va_end(args);
@@ -112,7 +114,32 @@ static bool has_receiver(const struct fsm_members *members, const struct fsm_mem
 	return false;
 }
 
+static int find_replica_fault(struct store_txn *txn, const struct fsm_members *members, struct str id,
+                              struct fault_list *l)
+{
+	struct fsm_place at;
+	const int rc = fsm_find_irreplaceable(txn, members, id, &at);
+
+	if (rc != 0)
+		return rc == ERR_NOTFOUND ? 0 : rc;
+	add_fault(l, "below_replicas",
+	          "no other member can take its replica of " STR_FMT "/%" PRIu32
+	          "; add a broker, lower the topic's replicas, or decommission with --allow-fewer-replicas",
+	          STR_ARG(at.topic), at.partition);
+	l->items[l->count - 1].only_delays = true;
+	return 0;
+}
+
 int svc_decommission_faults(struct svc *s, struct store_txn *txn, const struct fsm_member *m, struct svc_fault *out)
+{
+	struct fsm_member_extra x;
+	const int rc = fsm_get_member_extra(txn, m->id, &x);
+
+	return rc ? rc : svc_decommission_faults_if(s, txn, m, fsm_allows_fewer_replicas(x.labels), out);
+}
+
+int svc_decommission_faults_if(struct svc *s, struct store_txn *txn, const struct fsm_member *m,
+                               bool allow_fewer_replicas, struct svc_fault *out)
 {
 	struct fault_list l = { .items = out };
 	const struct fsm_members *members;
@@ -132,7 +159,9 @@ int svc_decommission_faults(struct svc *s, struct store_txn *txn, const struct f
 		          "the member is dead, so its %" PRIu32
 		          " partitions cannot be copied; start it, or run `veena members lost`",
 		          x.counts.owned);
-	return (int)l.count;
+	if (!allow_fewer_replicas && x.counts.leads + x.counts.follows > 0)
+		rc = find_replica_fault(txn, members, m->id, &l);
+	return rc ? rc : (int)l.count;
 }
 
 /* ---- one member ---- */

@@ -9,6 +9,7 @@
 #include "base/mem.h"
 #include "fsm/partitions/assignments.h"
 #include "fsm/partitions/progress.h"
+#include "fsm/partitions/redundancy.h"
 #include "model/records.h"
 #include "model/rules.h"
 #include "service/partitions/assignments.h"
@@ -119,7 +120,7 @@ int svc_topic_assignment(struct svc *s, struct store_txn *txn, const struct svc_
 
 /* ---- where a list's partitions come from ---- */
 
-enum source_kind { SOURCE_PLACES, SOURCE_UNPLACED, SOURCE_TOPICS };
+enum source_kind { SOURCE_PLACES, SOURCE_HEALTH, SOURCE_UNPLACED, SOURCE_TOPICS };
 
 struct source {
 	enum source_kind kind;
@@ -127,6 +128,9 @@ struct source {
 	struct str prefix;
 	struct fsm_place_iter places;
 	struct fsm_topic_iter topics;
+	const struct fsm_members *members;
+	enum fsm_health health; /* FSM_HEALTH_COUNT: no such filter */
+	struct fsm_place last;  /* SOURCE_HEALTH: its position; zeroed at the start */
 	bool topics_open;
 	/* the topic at hand */
 	bool has_topic;
@@ -142,7 +146,7 @@ static bool parse_token(struct str token, struct fsm_place *out)
 {
 	int64_t p;
 
-	if (!row_key_parse(token, &out->topic, &p) || p > UINT32_MAX || out->topic.len > TOPIC_STORED_NAME_MAX)
+	if (!row_key_parse(token, &out->topic, &p) || p >= FSM_PARTITIONS_MAX || out->topic.len > TOPIC_STORED_NAME_MAX)
 		return false;
 	out->partition = (uint32_t)p;
 	return true;
@@ -159,6 +163,15 @@ static int load_topic(struct source *src, struct str name)
 	return rc;
 }
 
+static enum fsm_health health_filter(const struct svc_request *rq)
+{
+	enum fsm_health h = 0;
+
+	while (h < FSM_HEALTH_COUNT && !(rq->health.p && str_is(rq->health, fsm_health_names[h])))
+		h++;
+	return h;
+}
+
 static int source_open(struct source *src, struct store_txn *txn, const struct svc_request *rq,
                        const struct fsm_place *after)
 {
@@ -169,6 +182,13 @@ static int source_open(struct source *src, struct store_txn *txn, const struct s
 	memset(src, 0, sizeof(*src));
 	src->txn = txn;
 	src->prefix = rq->prefix.p ? rq->prefix : (struct str){ "", 0 };
+	src->health = health_filter(rq);
+	if (rq->health.p && fsm_health_is_indexed(txn, src->health)) {
+		src->kind = SOURCE_HEALTH;
+		if (after)
+			src->last = *after;
+		return 0;
+	}
 	for (size_t i = 0; i < sizeof(members) / sizeof(members[0]); i++) {
 		if (members[i]->len > 0) {
 			src->kind = SOURCE_PLACES;
@@ -205,12 +225,22 @@ static void source_close(struct source *src)
 		fsm_topic_iter_close(&src->topics);
 }
 
+static int next_indexed(struct source *src, struct fsm_place *out)
+{
+	if (src->kind == SOURCE_PLACES)
+		return fsm_place_next(&src->places, out);
+	const int rc = fsm_health_next(src->txn, src->members, src->health, src->last.topic.p ? &src->last : NULL, out);
+
+	src->last = *out;
+	return rc;
+}
+
 static int next_place(struct source *src, uint32_t *p)
 {
 	struct fsm_place at;
 	int rc;
 
-	while ((rc = fsm_place_next(&src->places, &at)) == 0) {
+	while ((rc = next_indexed(src, &at)) == 0) {
 		if (!src->has_topic || !str_eq(src->topic.name, at.topic)) {
 			rc = load_topic(src, at.topic);
 			if (rc != 0 && rc != ERR_NOTFOUND)
@@ -252,7 +282,7 @@ static int next_topic(struct source *src)
 /* The next partition, of src->topic. ERR_NOTFOUND: the end. */
 static int source_next(struct source *src, uint32_t *p)
 {
-	if (src->kind == SOURCE_PLACES)
+	if (src->kind == SOURCE_PLACES || src->kind == SOURCE_HEALTH)
 		return next_place(src, p);
 	while (!src->has_topic || src->next >= src->topic.partition_count) {
 		int rc = next_topic(src);
@@ -274,6 +304,22 @@ static bool matches(const struct svc_request *rq, const struct source *src, cons
 	       (!rq->member.p || str_eq(o->owner, rq->member) || str_eq(o->target, rq->member) ||
 	        fsm_replicas_find(set, rq->member)) &&
 	       (!rq->state.p || str_is(rq->state, state)) && str_starts(src->topic.name, src->prefix);
+}
+
+/* Returns 0 if the partition passes the health filter, else ERR_NOTFOUND or a store error. */
+static int match_health(const struct source *src, const struct fsm_owner *o, const struct fsm_replicas *set)
+{
+	struct arena scratch = { 0 };
+	struct topic_extra extra;
+
+	if (src->health == FSM_HEALTH_OFFLINE)
+		return fsm_is_offline(o, src->members) ? 0 : ERR_NOTFOUND;
+	if (src->health == FSM_HEALTH_COUNT || src->kind == SOURCE_HEALTH)
+		return 0;
+	const int rc = fsm_get_topic_extra(src->txn, src->topic.name, &scratch, &extra);
+
+	arena_fini(&scratch);
+	return rc ? rc : fsm_lacks_replicas(src->health, set, &extra) ? 0 : ERR_NOTFOUND;
 }
 
 static void end_list(struct svc_answer *a, const char *token)
@@ -309,10 +355,12 @@ static int put_page(struct svc *s, struct source *src, const struct svc_request 
 		fsm_topic_owner(&src->topic, p, &o);
 		state = svc_assignment_state(&o, members);
 		rc = svc_get_replicas(src->txn, &src->topic, p, &set);
+		if (rc == 0)
+			rc = matches(rq, src, &o, state, &set) ? match_health(src, &o, &set) : ERR_NOTFOUND;
+		if (rc == ERR_NOTFOUND)
+			continue;
 		if (rc != 0)
 			return rc;
-		if (!matches(rq, src, &o, state, &set))
-			continue;
 		if (shown++ > 0)
 			buf_putc(&a->body, ',');
 		fill_ends(s, src->id, p, &set);
@@ -350,6 +398,7 @@ int svc_assignment_list(struct svc *s, struct store_txn *txn, const struct svc_r
 		return rc;
 	buf_puts(&a->body, "{\"assignments\":[");
 	rc = source_open(&src, txn, rq, resumes ? &after : NULL);
+	src.members = members;
 	if (rc == 0)
 		rc = put_page(s, &src, rq, members, a);
 	source_close(&src);

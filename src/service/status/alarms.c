@@ -4,7 +4,7 @@
 #include <string.h>
 
 #include "base/clock.h"
-#include "fsm/partitions/assignments.h"
+#include "fsm/partitions/redundancy.h"
 #include "fsm/recovery/recovery.h"
 #include "service/status/status.h"
 
@@ -26,6 +26,9 @@ const char *const svc_alarm_names[SVC_ALARM_COUNT] = {
 	[SVC_ALARM_RECOVERY_HOLD] = "recovery_hold",
 	[SVC_ALARM_ROLLED_BACK] = "rolled_back",
 	[SVC_ALARM_CLOCK_SKEW] = "clock_skew",
+	[SVC_ALARM_OFFLINE] = "offline",
+	[SVC_ALARM_UNDER_REPLICATED] = "under_replicated",
+	[SVC_ALARM_BELOW_MIN_IN_SYNC] = "below_min_in_sync",
 	[SVC_ALARM_DIGEST_MISMATCH] = "digest_mismatch",
 };
 
@@ -110,6 +113,34 @@ static int tell_leaderless(const struct ear *to, struct svc *s, struct store_txn
 	}
 	fsm_place_close(&it);
 	return rc == ERR_NOTFOUND ? 0 : rc;
+}
+
+static int report_redundancy(const struct ear *to, struct store_txn *txn, const struct fsm_members *members)
+{
+	static const struct {
+		enum svc_alarm code;
+		const char *problem;
+	} conditions[FSM_HEALTH_COUNT] = {
+		[FSM_HEALTH_OFFLINE] = { SVC_ALARM_OFFLINE, "no live owner" },
+		[FSM_HEALTH_UNDER_REPLICATED] = { SVC_ALARM_UNDER_REPLICATED,
+		                                  "fewer in-sync replicas than configured" },
+		[FSM_HEALTH_BELOW_MIN] = { SVC_ALARM_BELOW_MIN_IN_SYNC, "fewer in-sync replicas than min_in_sync" },
+	};
+	char text[200];
+
+	for (enum fsm_health h = 0; h < FSM_HEALTH_COUNT; h++) {
+		uint64_t count = 0;
+		const int rc = fsm_health_is_indexed(txn, h) ? fsm_health_count(txn, members, h, &count) : 0;
+
+		if (rc != 0)
+			return rc;
+		if (count == 0)
+			continue;
+		snprintf(text, sizeof(text), "%" PRIu64 " partition%s %s; see `veena assignments --health %s`", count,
+		         count == 1 ? " has" : "s have", conditions[h].problem, fsm_health_names[h]);
+		raise_alarm(to, conditions[h].code, text, 0);
+	}
+	return 0;
 }
 
 /* ---- servers that were started differently ---- */
@@ -256,10 +287,11 @@ static enum svc_alarm describe_peer_fault(enum node_alarm_kind kind, const struc
 		    a->server, self, (uint64_t)a->value);
 		return SVC_ALARM_OTHER_CLUSTER;
 	case NODE_ALARM_REFUSED:
-		buf_printf(out,
-		           "the node at the address of %s has another cluster id, secret or certificate; see "
-		           "peer.refused in the log of %s",
-		           a->server, self);
+		buf_printf(
+		    out,
+		    "the node at the address of %s has another data directory, cluster id, secret or certificate; see "
+		    "its log and that of %s",
+		    a->server, self);
 		return SVC_ALARM_SERVER_REFUSED;
 	case NODE_ALARM_ROLLED_BACK:
 		buf_printf(out,
@@ -343,6 +375,8 @@ int svc_each_alarm(struct svc *s, struct store_txn *txn, const struct fsm_member
 		rc = tell_unplaced(&to, s, txn);
 	if (rc == 0)
 		rc = tell_leaderless(&to, s, txn);
+	if (rc == 0)
+		rc = report_redundancy(&to, txn, members);
 	if (rc != 0)
 		return rc;
 	report_node(&to, st);

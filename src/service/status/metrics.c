@@ -7,7 +7,7 @@
 
 #include "base/clock.h"
 #include "base/prom.h"
-#include "fsm/partitions/assignments.h"
+#include "fsm/partitions/redundancy.h"
 #include "service/auth/auth.h"
 #include "service/members/members.h"
 #include "service/status/status.h"
@@ -47,6 +47,24 @@ static void put_raft(struct buf *out, struct svc *s, const struct node_status *s
 }
 
 /* ---- the store ---- */
+
+static int put_redundancy(struct buf *out, struct store_txn *txn, const struct fsm_members *members)
+{
+	prom_put_head(out, "veena_partitions_unhealthy", "gauge",
+	              "Partitions that are offline, under-replicated or below min_in_sync.");
+	for (enum fsm_health h = 0; h < FSM_HEALTH_COUNT; h++) {
+		uint64_t count;
+
+		if (!fsm_health_is_indexed(txn, h))
+			continue; /* unknown is not zero */
+		const int rc = fsm_health_count(txn, members, h, &count);
+
+		if (rc != 0)
+			return rc;
+		buf_printf(out, "veena_partitions_unhealthy{health=\"%s\"} %" PRIu64 "\n", fsm_health_names[h], count);
+	}
+	return 0;
+}
 
 static int put_counts(struct buf *out, struct store_txn *txn)
 {
@@ -280,6 +298,8 @@ int svc_metrics_get(struct svc *s, struct store_txn *txn, const struct svc_reque
 	put_raft(out, s, st, a->index);
 	put_store(out, s, st, a->index);
 	rc = put_counts(out, txn);
+	if (rc == 0)
+		rc = put_redundancy(out, txn, members);
 	if (rc != 0)
 		return rc;
 	put_members(out, members);

@@ -1,0 +1,204 @@
+/* Count and list the partitions that are offline or short of in-sync replicas.
+ *
+ *   x_under_replicated, x_below_min   topic \0 u16be partition -> nothing
+ *
+ * Offline partitions have no index of their own, so that marking a member dead stays one small write. They are found
+ * through x_leaderless and the partitions of the members that are not serving. */
+#include "fsm/partitions/redundancy.h"
+
+#include <string.h>
+
+#include "fsm/formats.h"
+#include "fsm/fsm_internal.h"
+#include "fsm/members/brokers.h"
+
+const char *const fsm_health_names[FSM_HEALTH_COUNT] = { "offline", "under_replicated", "below_min_in_sync" };
+static const enum store_db indexes[FSM_HEALTH_COUNT] = { STORE_X_LEADERLESS, STORE_X_UNDER_REPLICATED,
+	                                                 STORE_X_BELOW_MIN };
+
+static int64_t count_in_sync(const struct fsm_replicas *set)
+{
+	int64_t n = 0;
+	for (size_t i = 0; i < set->count; i++)
+		n += set->items[i].in_sync;
+	return n;
+}
+
+bool fsm_is_offline(const struct fsm_owner *o, const struct fsm_members *members)
+{
+	return o->owner.len ? !fsm_member_is_serving(fsm_members_find(members, o->owner)) : o->leaderless;
+}
+
+bool fsm_lacks_replicas(enum fsm_health h, const struct fsm_replicas *set, const struct topic_extra *topic)
+{
+	return set->count > 0 &&
+	       count_in_sync(set) < (h == FSM_HEALTH_BELOW_MIN ? (int64_t)topic_min_in_sync(topic) : topic->replicas);
+}
+
+/* ---- maintaining the indexes ---- */
+
+static int index_place(struct apply *a, const struct place *row, const struct topic_extra *topic)
+{
+	uint8_t bytes[STORE_KEY_MAX];
+	const struct str key = key_place(bytes, row->topic, row->partition);
+	int rc = 0;
+	for (enum fsm_health h = FSM_HEALTH_UNDER_REPLICATED; h < FSM_HEALTH_COUNT && rc == 0; h++)
+		rc = fsm_lacks_replicas(h, &row->set, topic) ? fsm_put(a, indexes[h], key, STR_LIT(""), 0)
+		                                             : fsm_del(a, indexes[h], key);
+	return rc;
+}
+
+static int index_stored(struct apply *a, struct str name, uint32_t partition, const struct topic_extra *topic)
+{
+	struct place row;
+	const int rc = place_load(a, name, partition, &row);
+	return rc == ERR_NOTFOUND ? 0 : rc ? rc : index_place(a, &row, topic);
+}
+
+int redundancy_update_place(struct apply *a, const struct place *before, const struct place *now)
+{
+	struct topic_extra topic;
+	if (format_of(a) < FSM_FORMAT_2 ||
+	    (before->set.count == now->set.count && count_in_sync(&before->set) == count_in_sync(&now->set)))
+		return 0;
+	const int rc = topic_extra_load(a, now->topic, &topic);
+	return rc ? rc : index_place(a, now, &topic);
+}
+
+int redundancy_update_topic(struct apply *a, const struct topic_state *t, const struct topic_extra *now)
+{
+	struct topic_extra old;
+	if (format_of(a) < FSM_FORMAT_2)
+		return 0;
+	int rc = topic_extra_load(a, t->rec.name, &old);
+	if (rc || (old.replicas == now->replicas && old.min_in_sync == now->min_in_sync))
+		return rc;
+	for (uint32_t p = 0; p < t->packed.count && rc == 0; p++)
+		rc = index_stored(a, t->rec.name, p, now);
+	return rc;
+}
+
+int redundancy_backfill(struct apply *a, struct str key)
+{
+	struct topic_extra topic;
+	struct str name;
+	uint32_t partition;
+	if (!key_place_parse(key, &name, &partition))
+		return fsm_corrupt(a, STORE_X_REPLICAS, key, "invalid key");
+	const int rc = topic_extra_load(a, name, &topic);
+	return rc ? rc : index_stored(a, name, partition, &topic);
+}
+
+/* ---- reading ---- */
+
+bool fsm_health_is_indexed(struct store_txn *txn, enum fsm_health h)
+{
+	return h == FSM_HEALTH_OFFLINE || fsm_is_migrated(txn, FSM_FORMAT_2);
+}
+
+/* The number of partitions that are offline because `m` owns them. */
+static int count_unserved(struct store_txn *txn, const struct fsm_member *m, uint32_t *out)
+{
+	struct fsm_member_extra x = { 0 };
+	const int rc = fsm_member_is_serving(m) ? 0 : fsm_get_member_extra(txn, m->id, &x);
+	*out = x.counts.owned;
+	return rc;
+}
+
+int fsm_health_count(struct store_txn *txn, const struct fsm_members *members, enum fsm_health h, uint64_t *out)
+{
+	int rc = store_count(txn, indexes[h], out);
+	for (size_t i = 0; h == FSM_HEALTH_OFFLINE && i < members->count && rc == 0; i++) {
+		uint32_t unserved;
+		rc = count_unserved(txn, &members->rows[i], &unserved);
+		*out += unserved;
+	}
+	return rc;
+}
+
+/* A zeroed place sorts last. */
+static bool precedes(const struct fsm_place *a, const struct fsm_place *b)
+{
+	const int order = b->topic.p ? str_cmp(a->topic, b->topic) : -1;
+	return order < 0 || (order == 0 && a->partition < b->partition);
+}
+
+/* Lowers `least` to the iterator's first partition, and closes the iterator. */
+static int take_least(struct fsm_place_iter *it, int rc, struct fsm_place *least)
+{
+	struct fsm_place at;
+	if (rc == 0)
+		rc = fsm_place_next(it, &at);
+	if (rc == 0 && precedes(&at, least))
+		*least = at;
+	fsm_place_close(it);
+	return rc == ERR_NOTFOUND ? 0 : rc;
+}
+
+int fsm_health_next(struct store_txn *txn, const struct fsm_members *members, enum fsm_health h,
+                    const struct fsm_place *after, struct fsm_place *out)
+{
+	struct fsm_place_iter it = { 0 };
+	struct fsm_place least = { 0 };
+	int rc = take_least(&it, place_index_open(&it, txn, indexes[h], after), &least);
+	for (size_t i = 0; h == FSM_HEALTH_OFFLINE && i < members->count && rc == 0; i++) {
+		uint32_t unserved;
+		rc = count_unserved(txn, &members->rows[i], &unserved);
+		if (rc == 0 && unserved > 0)
+			rc = take_least(&it, fsm_held_open(&it, txn, members->rows[i].id, after), &least);
+	}
+	*out = least;
+	return rc ? rc : least.topic.p ? 0 : ERR_NOTFOUND;
+}
+
+/* ---- draining ---- */
+
+bool fsm_allows_fewer_replicas(struct str member_labels)
+{
+	/* Labels are stored as canonical JSON, and a quote inside a value is escaped. */
+	const struct str pair = STR_LIT("\"" FSM_ALLOW_FEWER_REPLICAS "\":\"true\"");
+	return member_labels.len > 0 && memmem(member_labels.p, member_labels.len, pair.p, pair.len) != NULL;
+}
+
+static bool has_spare_member(const struct fsm_members *members, const struct fsm_replicas *set)
+{
+	for (size_t i = 0; i < members->count; i++) {
+		if (!fsm_replicas_find(set, members->rows[i].id) &&
+		    fsm_members_receiver(members, members->rows[i].id) == 0)
+			return true;
+	}
+	return false;
+}
+
+/* Returns 0 if the partition needs a replica that cannot move, else ERR_NOTFOUND or a store error. */
+static int check_irreplaceable(struct store_txn *txn, const struct fsm_members *members, const struct fsm_place *at)
+{
+	struct arena scratch = { 0 };
+	struct topic_extra topic;
+	struct fsm_replicas set;
+	int rc = at->roles & FSM_ROLE_REPLICA ? fsm_get_replicas(txn, at->topic, at->partition, &set) : ERR_NOTFOUND;
+	if (rc || has_spare_member(members, &set))
+		return rc ? rc : ERR_NOTFOUND;
+	rc = fsm_get_topic_extra(txn, at->topic, &scratch, &topic);
+	arena_fini(&scratch);
+	return rc ? rc : (int64_t)set.count > topic.replicas ? ERR_NOTFOUND : 0;
+}
+
+int fsm_find_irreplaceable(struct store_txn *txn, const struct fsm_members *members, struct str member,
+                           struct fsm_place *out)
+{
+	struct fsm_place_iter it = { 0 };
+	size_t receivers = 0;
+	for (size_t i = 0; i < members->count; i++)
+		receivers += fsm_members_receiver(members, members->rows[i].id) == 0;
+	/* In a large cluster every partition has a spare member, so the walk is unnecessary. */
+	int rc = receivers > FSM_REPLICAS_MAX ? ERR_NOTFOUND : fsm_held_open(&it, txn, member, NULL);
+	while (rc == 0 && (rc = fsm_place_next(&it, out)) == 0) {
+		rc = check_irreplaceable(txn, members, out);
+		if (rc != ERR_NOTFOUND)
+			break;
+		rc = 0;
+	}
+	fsm_place_close(&it);
+	return rc;
+}

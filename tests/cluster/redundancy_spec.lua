@@ -1,0 +1,99 @@
+-- Partitions that are offline or short of replicas: gauges, alarms, list filters and the drain guard.
+
+local harness = require "cluster.harness"
+local proc = harness.proc
+
+local VEENA = os.getenv("VEENA") or "build/veena"
+local MEMBERS = "/v1/cluster/members"
+
+local function veena(node, ...)
+	local out = node.cluster.dir .. "/veena.out"
+	os.remove(out)
+	local pid = assert(proc.spawn { VEENA, "--url", "http://127.0.0.1:" .. node.http_port, "--yes", out = out, ... })
+	assert.equal(0, (proc.wait(pid, 60000)), harness.read(out))
+	return harness.read(out)
+end
+
+local function start_brokers(c, count)
+	local node, pids = c.nodes[1], {}
+	for i = 1, count do
+		pids[i] = c:spawn { "lua5.4", "tests/cluster/member.lua", "b" .. i, tostring(node.http_port) }
+	end
+	harness.eventually(5000, "the brokers register", function() return node:status().members.alive == count + 1 end)
+	return pids
+end
+
+-- Uses small pages, so that the page tokens are tested too.
+local function count_listed(node, health)
+	local count, token = 0, ""
+	repeat
+		local query = token ~= "" and "&page_token=" .. token or ""
+		local page = node:get("/v1/assignments?limit=2&health=" .. health .. query, 200).json
+		count, token = count + #page.assignments, page.next_page_token
+	until token == ""
+	return count
+end
+
+local function expect(node, offline, under, below)
+	harness.eventually(10000, "gauges, alarms and lists agree", function()
+		local metrics = node:get("/metrics", 200).body
+		for health, count in pairs { offline = offline, under_replicated = under, below_min_in_sync = below } do
+			assert.equal(count, tonumber(metrics:match('unhealthy{health="' .. health .. '"} (%d+)')), health)
+			assert.equal(math.min(count, 1), tonumber(metrics:match('veena_alarm{code="' .. health .. '"} (%d+)')), health)
+			assert.equal(count, count_listed(node, health), health)
+		end
+		return true
+	end)
+end
+
+local function options(...)
+	return { nodes = 1, alone = true, flags = { "--own-partitions", "off", "--member-heartbeat-ms", "200", ... } }
+end
+
+describe("redundancy", function()
+	harness.case("that a dead broker takes away is counted and listed", options(), function(c)
+		local node, pids = c.nodes[1], start_brokers(c, 3)
+		node:post("/v1/topics", { name = "single", partitions = 9 }, 201)
+		node:post("/v1/topics", { name = "loose", partitions = 2, replicas = 3 }, 201)
+		node:post("/v1/topics", { name = "strict", partitions = 3, replicas = 3, min_in_sync = 3 }, 201)
+		expect(node, 0, 0, 0)
+		node:patch("/v1/settings", { failover_after_s = 2, dead_after_s = 3 }, 200)
+		proc.kill(pids[1], proc.SIGKILL)
+		expect(node, 3, 5, 3)
+		assert.matches("single", veena(node, "assignments", "--health", "offline"))
+		node:patch("/v1/topics/strict", { min_in_sync = 2 }, 200)
+		node:delete("/v1/topics/loose", 204)
+		expect(node, 3, 3, 0)
+		node:get("/v1/assignments?health=bad", 400)
+		node:get("/v1/assignments?health=offline&page_token=single:4000000", 400)
+	end)
+
+	harness.case("is listed before an upgrade, and counted after it", options(), function(c)
+		local node = c.nodes[1]
+		node:stop()
+		node:wipe()
+		node:start { "--max-entry-type", "88" }:wait_ready()
+		start_brokers(c, 2)
+		node:post("/v1/topics", { name = "short", partitions = 3, replicas = 3 }, 201)
+		node:post("/v1/topics", { name = "whole", partitions = 3, replicas = 2 }, 201)
+		assert.equal(3, count_listed(node, "under_replicated"))
+		node:stop()
+		expect(node:start():wait_ready(), 0, 3, 0)
+	end)
+
+	harness.case("is not lowered by a drain, unless the operator allows it", options(), function(c)
+		local node = c.nodes[1]
+		start_brokers(c, 3)
+		node:post("/v1/topics", { name = "orders", partitions = 3, replicas = 3 }, 201)
+		assert.matches("would wait.*below_replicas", veena(node, "decommission", "b3", "--dry-run"))
+		assert.not_matches("below_replicas", veena(node, "decommission", "b3", "--dry-run", "--allow-fewer-replicas"))
+		assert.matches("orders/0.*below_replicas", veena(node, "decommission", "b3"))
+		harness.eventually(10000, "b3 hands over its leaderships", function()
+			return node:get(MEMBERS .. "/b3", 200).json.owned_partitions == 0
+		end)
+		assert.equal(3, #node:get("/v1/assignments?replica=b3", 200).json.assignments)
+		veena(node, "decommission", "b3", "--allow-fewer-replicas", "--wait")
+		node:get(MEMBERS .. "/b3", 404)
+		expect(node, 0, 3, 0)
+	end)
+end)

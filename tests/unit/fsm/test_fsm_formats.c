@@ -33,6 +33,8 @@ static void replay(struct rig *r, const char *version, struct buf *all)
 		buf_put(all, bytes, e.len);
 	}
 	assert_int_equal(pclose(in), 0);
+	if (fsm_formats[fsm_format_of_type(fsm_applied_type(r->f))].last_type != fsm_applied_type(r->f))
+		fail_msg("the format of %s has gained an entry type; add a new format instead", version);
 	for (unsigned type = 1; type <= fsm_applied_type(r->f); type++)
 		if (command_info(type) && !applied[type])
 			fail_msg("%s never applied entry type %u", version, type);

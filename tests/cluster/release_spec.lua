@@ -1,0 +1,234 @@
+-- Compatibility with released versions: their stored data opens, and a running cluster upgrades node by node.
+
+local json = require "dkjson"
+local datanodes = require "cluster.datanodes"
+local harness = require "cluster.harness"
+local history = require "cluster.history"
+local release = require "cluster.release"
+
+local VEENA = os.getenv("VEENA") or "build/veena"
+local FORMAT = 2
+local run = release.run
+
+local function wait_migrated(node)
+	harness.eventually(10000, node.id .. " has migrated", function()
+		local state = node:status().database
+		return state.format == FORMAT and state.verified
+	end)
+end
+
+-- Row counts by database. The file must not be in use.
+local function row_counts(path)
+	local counts = {}
+	for name, rows in run("mdb_stat -na %s", path):gmatch("Status of (%S+)\n.-Entries: (%d+)") do
+		counts[name] = tonumber(rows)
+	end
+	return counts
+end
+
+-- A later release may add fields, and nothing else.
+local function assert_extends(old, new, where)
+	if type(old) ~= "table" then return assert.equal(old, new, where) end
+	assert.is_table(new, where)
+	assert.equal(#old, #new, where)
+	for key, value in pairs(old) do
+		if key ~= "index" and not tostring(key):find("_age_") then assert_extends(value, new[key], where .. " " .. key) end
+	end
+end
+
+local function assert_responses(c, except)
+	local node, ann = c.nodes[1], harness.as("ann:ann's password")
+	wait_migrated(node)
+	for path, body in pairs((json.decode(harness.read(c.dir .. "/expected.json")))) do
+		if not (except and except(path)) then
+			assert_extends(json.decode(body), json.decode(node:get(path, 200).body), path)
+		end
+	end
+	node:post("/v1/topics", { name = "ann.banned" }, 403, ann)
+	node:post("/v1/topics", { name = "ann.new" }, 201, ann)
+end
+
+for version in harness.read("tests/releases.txt"):gmatch("\n(%d%S+)") do
+	local function case(name, fn)
+		harness.case(name, release.FIXTURE_CLUSTER, function(c)
+			run("tar -C %s --no-same-owner -xzf tests/fixtures/%s/state.tar.gz", c.dir, version)
+			fn(c, c.nodes[1])
+		end)
+	end
+
+	describe("data of " .. version .. ":", function()
+		case("the directory opens", function(c, node)
+			node.data = c.dir .. "/data"
+			local counts = row_counts(node.data .. "/fsm.mdb")
+			assert.is_true(counts.topics > 0)
+			-- The API cannot leave an orphan row. The recorded entries cover those.
+			for name, rows in pairs(counts) do assert(rows > 0 or name == "x_orphan", name .. " is empty") end
+			c:start()
+			assert_responses(c)
+			assert.is_nil(node:log():find("restored fsm.mdb", 1, true))
+		end)
+
+		case("the snapshot and the log rebuild the database", function(c, node)
+			node.data = c.dir .. "/data"
+			assert(os.remove(node.data .. "/fsm.mark"))
+			c:start()
+			assert_responses(c)
+			node:wait_said("restored fsm.mdb from a snapshot")
+			assert.is_nil(node:log():find("snapshot.damaged", 1, true))
+			assert.truthy(node:get("/v1/status", 200).body:find("after the last snapshot", 1, true))
+		end)
+
+		case("the backup restores", function(c, node)
+			run("%s restore %s/backup --data %s", VEENA, c.dir, node.data)
+			c:start()
+			-- A restore ends sessions and moves, and holds partitions until their brokers report.
+			assert_responses(c, function(path)
+				return path == "/v1/topics/orders" or path:find("/assignments$") or path:find("/members/")
+			end)
+			assert.equal(2, #node:get("/v1/topics/events/assignments", 200).json.assignments[2].replicas)
+		end)
+
+		case("the dump loads", function(c, node)
+			c:start()
+			-- A dump holds no credentials.
+			node:post("/v1/remotes",
+				{ name = "eu", url = "https://eu.example.com", username = "repl", password = ("p"):rep(24) }, 201)
+			run("%s load %s/dump.jsonl", release.cli(c, VEENA), c.dir)
+			assert.equal("café", node:get("/v1/topics/orders", 200).json.labels.team)
+			assert.equal(2, node:get("/v1/topics/events", 200).json.replicas)
+		end)
+	end)
+end
+
+local BROKERS = { "b1", "b2", "b3" }
+
+local function start_old_brokers(c)
+	run("mkdir %s/disks", c.dir)
+	c.datanode_tree = release.tree
+	for _, id in ipairs(BROKERS) do datanodes.start(c, id) end
+	harness.eventually(15000, "the brokers register", function()
+		return #datanodes.get(c, "/v1/cluster/members").members == #c.nodes + #BROKERS
+	end)
+end
+
+-- Waits for a new acknowledgement on each partition, and checks that its leader has every acknowledged record.
+local function assert_brokers_write(c, topic)
+	for _, a in ipairs(datanodes.get(c, "/v1/topics/" .. topic .. "/assignments").assignments) do
+		local function read(broker, folder)
+			return run("cat %s/disks/%s/%s/%s-%s-%d.log 2>/dev/null || true", c.dir, broker, folder, topic, a.topic_id,
+				a.partition)
+		end
+		local before = read("*", "acknowledged")
+		local acknowledged = harness.eventually(15000, topic .. " acknowledges a record", function()
+			local now = read("*", "acknowledged")
+			return #now > #before and now
+		end)
+		local live = "\n" .. read(a.owner_id, "live")
+		for record in acknowledged:gmatch("%d+: ([^\n]*\n)") do
+			assert(live:find("\n" .. record, 1, true), a.owner_id .. " lost " .. record)
+		end
+	end
+end
+
+local function restart(node, program)
+	node:stop()
+	node.program = program
+	node:start():wait_ready()
+end
+
+local function lead(c, node)
+	harness.eventually(10000, node.id .. " leads", function()
+		c:leader():post("/v1/cluster/leader", { to = node.id })
+		return c:leader() == node
+	end)
+end
+
+describe("F26: a cluster of the earlier release", function()
+	if not release.tree then return pending(release.missing) end
+
+	harness.case("upgrades and rolls back under load, with its brokers", {
+		start = false, flags = { "--own-partitions", "off" },
+	}, function(c)
+		local n1, n2, n3 = table.unpack(c.nodes)
+		for _, node in ipairs(c.nodes) do node.program = release.veenad end
+		c:start()
+		start_old_brokers(c)
+		datanodes.post(c, "/v1/topics", { name = "orders", partitions = 2, replicas = 3 }, 201)
+		local load = history.start_load(c, "load", 100)
+		local function assert_works()
+			local since = harness.proc.now_ms()
+			harness.eventually(10000, "a topic is created", function() return history.first_created({ load }, since) end)
+			assert_brokers_write(c, "orders")
+			c:settle()
+		end
+		assert_works()
+
+		restart(n1, nil)
+		restart(n2, nil)
+		lead(c, n3)
+		assert_works()
+		lead(c, n1)
+		assert_works()
+		assert.equal("held_back", n1:patch("/v1/topics/orders", { min_in_sync = 2 }, 412).json.code)
+		assert.equal("held_back", n3:patch("/v1/settings", { replica_stall_s = 20 }, 412).json.code)
+		assert.equal(FORMAT - 1, n1:status().database.format)
+
+		-- The old release reads the new one's backup, database and snapshot.
+		run("%s --url 127.0.0.1:%d backup %s/mixed", VEENA, n1.http_port, c.dir)
+		run("%s restore %s/mixed --data %s/restored", release.veena, c.dir, c.dir)
+		restart(n2, release.veenad)
+		n1:stop()
+		assert(os.remove(n1.data .. "/fsm.mark"))
+		n1.program = release.veenad
+		n1:start():wait_ready():wait_said("restored fsm.mdb from a snapshot")
+		assert_works()
+
+		for _, node in ipairs(c.nodes) do restart(node, nil) end
+		for _, node in ipairs(c.nodes) do wait_migrated(node) end
+		assert.same({}, c:leader():status().held_back)
+		n1:patch("/v1/settings", { replica_stall_s = 20 }, 200)
+		n1:patch("/v1/topics/orders", { write_without_lease = true }, 200)
+		datanodes.post(c, "/v1/topics", { name = "later", partitions = 1, replicas = 3 }, 201)
+		assert_brokers_write(c, "later")
+		assert_works()
+		load.stop()
+		c:settle()
+		history.check(c, { load }, { orders = true, later = true })
+		for _, node in ipairs(c.nodes) do
+			assert.is_true(node:get("/v1/topics/orders", 200).json.write_without_lease)
+			for _, event in ipairs { "peer.bad_frame", "peer.digest_mismatch", "snapshot.damaged" } do
+				assert(not node:log():find(event, 1, true), node.id .. " logged " .. event)
+			end
+		end
+
+		-- A late rollback is refused and changes nothing.
+		n3:stop()
+		local counts = row_counts(n3.data .. "/fsm.mdb")
+		assert.is_true(counts.x_checksums > 2 * counts.topics)
+		n3.program = release.veenad
+		assert.equal(3, (n3:start():wait_exit()))
+		n3.program = nil
+		n3:start():wait_ready()
+		c:settle()
+	end)
+
+	harness.case("exchanges snapshots and forwarded requests with this one, with authentication", {
+		start = false, auth = "upgrade password",
+	}, function(c)
+		local n1, n2, n3 = table.unpack(c.nodes)
+		n2.program, n3.program = release.veenad, release.veenad
+		c:start()
+		for round, pair in ipairs { { n1, n2 }, { n2, n1 } } do
+			local leader, behind = table.unpack(pair)
+			lead(c, leader)
+			behind:stop()
+			for i = 1, 3 do
+				n3:post("/v1/topics", { name = ("t%d-%d"):format(round, i) }, 201)
+				leader:post("/v1/cluster/snapshot", "{}", 200)
+			end
+			behind:start():wait_ready():wait_said("snapshot.installed")
+			behind:post("/v1/topics", { name = "forwarded" .. round }, 201)
+			c:settle()
+		end
+	end)
+end)

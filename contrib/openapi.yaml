@@ -2830,6 +2830,13 @@ components:
         phase: { type: string, enum: [copying, frozen] }
         total_bytes: { type: integer, format: int64, minimum: 0 }
       required: [phase, copied_bytes, total_bytes, at]
+    database:
+      type: object
+      properties:
+        disputed: { type: boolean }
+        format: { type: integer, format: int64, minimum: 0 }
+        verified: { type: boolean }
+      required: [format, verified, disputed]
     decision:
       type: object
       properties:
@@ -4064,6 +4071,7 @@ components:
         cluster_id: { type: string }
         commit_index: { type: integer, format: int64, minimum: 0 }
         contact_ms: { type: integer, format: int64 }
+        database: { $ref: "#/components/schemas/database" }
         digest: { $ref: "#/components/schemas/digest" }
         disk: { $ref: "#/components/schemas/disk" }
         entry_types: { $ref: "#/components/schemas/entry_types" }
@@ -4108,6 +4116,7 @@ components:
         - policy_faults
         - alarms
         - digest
+        - database
         - disk
         - members
         - uptime_s

@@ -3,6 +3,7 @@
 
 local harness = require "cluster.harness"
 local datanodes = require "cluster.datanodes"
+local records = require "cluster.records"
 local streams = require "cluster.stream"
 
 local proc = harness.proc
@@ -10,71 +11,8 @@ local get, post = datanodes.get, datanodes.post
 local PARTITIONS = harness.scaled(6, 30)
 local ROUNDS = harness.scaled(2, 12)
 
-local function rows(c)
-	local list = get(c, "/v1/topics/orders/assignments")
-	return list and list.assignments or {}
-end
-
-local function lines(c, id, folder, a)
-	local file = io.open(("%s/disks/%s/%s/%s-%s-%d.log"):format(c.dir, id, folder, a.topic, a.topic_id, a.partition), "rb")
-	local out = {}
-	if not file then return out end
-	for line in file:lines("L") do
-		if line:sub(-1) == "\n" then out[#out + 1] = line:sub(1, -2) end
-	end
-	file:close()
-	return out
-end
-
--- Every partition is led by somebody alive, and `copies` of them are in sync.
-local function wait_whole(c, copies, ms)
-	return harness.eventually(ms or 30000, ("%d copies of each are in sync"):format(copies), function()
-		local list = rows(c)
-		for _, a in ipairs(list) do
-			local n = 0
-			for _, r in ipairs(a.replicas or {}) do n = n + (r.in_sync and 1 or 0) end
-			if a.state ~= "placed" or n < copies or #a.replicas ~= copies then
-				return nil, ("%d is %s with %d of %d"):format(a.partition, a.state, n, #(a.replicas or {}))
-			end
-		end
-		return #list == PARTITIONS and list
-	end)
-end
-
--- Acknowledgements of the partitions, over all brokers: how many records were ever safe.
-local function acknowledged(c, ids, a)
-	local all = {}
-	for _, id in ipairs(ids) do
-		for _, line in ipairs(lines(c, id, "acknowledged", a)) do all[#all + 1] = line end
-	end
-	return all
-end
-
-local function wait_progress(c, ids, list)
-	local before = {}
-	for i, a in ipairs(list) do before[i] = #acknowledged(c, ids, a) end
-	harness.eventually(30000, "records are acknowledged everywhere", function()
-		for i, a in ipairs(list) do
-			if #acknowledged(c, ids, a) == before[i] then return nil, "none of partition " .. a.partition end
-		end
-		return true
-	end)
-end
-
--- "17: 17 b2 1766300000000 3 0": seventeen records are safe, and this is the last of them.
-local function check(c, ids)
-	local count = 0
-	for _, a in ipairs(rows(c)) do
-		local log = lines(c, a.owner_id, "live", a)
-		for _, line in ipairs(acknowledged(c, ids, a)) do
-			local n, record = line:match("^(%d+): (.*)$")
-			assert(log[tonumber(n)] == record, ("%s/%d: %s leads and has no record %s, which was acknowledged")
-				:format(a.topic, a.partition, a.owner_id, record))
-			count = count + 1
-		end
-	end
-	return count
-end
+local lines, rows, check = datanodes.lines, records.assignments, records.check
+local wait_whole, wait_progress = records.wait_in_sync, records.wait_progress
 
 describe("data nodes with copies", function()
 	harness.case("lose no acknowledged record, and restart without a leaderless moment", {

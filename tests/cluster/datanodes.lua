@@ -53,12 +53,12 @@ function datanodes.hold(c, id, fn)
 end
 
 -- Asks it to restart: it leaves, and ends by itself.
-function datanodes.restart(c, id)
+function datanodes.restart(c, id, beside)
 	local path = ("%s/disks/%s/requests/restart"):format(c.dir, id)
 	assert(assert(io.open(path .. ".new", "wb")):write("{}")):close()
 	assert(os.rename(path .. ".new", path))
 	assert.are.equal(0, (proc.wait(c.datanodes[id], 15000)))
-	datanodes.start(c, id)
+	datanodes.start(c, id, beside)
 end
 
 -- The first node that answers.

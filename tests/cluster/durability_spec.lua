@@ -1,0 +1,134 @@
+-- Real data nodes lose no acknowledged record under broker and server faults. `make chaos` repeats the faults in a
+-- random order, each together with a server fault.
+
+local datanodes = require "cluster.datanodes"
+local harness = require "cluster.harness"
+local records = require "cluster.records"
+local registers = require "cluster.registers"
+
+local SECONDS = tonumber(os.getenv("CHAOS_S")) or harness.scaled(0, 120)
+local SEED = tonumber(os.getenv("CHAOS_SEED")) or os.time()
+local OLD_TREE = os.getenv("OLD_TREE")
+local PARTITIONS = 4
+
+local function start(c, id)
+	datanodes.start(c, id, id:find("^n") ~= nil)
+end
+
+-- Progress comes first: until a restarted broker registers, the assignments still show it in sync.
+local function wait_healthy(c, ids, list)
+	records.wait_progress(c, ids, list)
+	return records.wait_in_sync(c, 3)
+end
+
+local function begin(c, ids)
+	c:leader():patch("/v1/settings", { failover_after_s = 3 }, 200)
+	assert(os.execute("mkdir -p " .. c.dir .. "/disks"))
+	for _, id in ipairs(ids) do start(c, id) end
+	for _, id in ipairs(ids) do
+		harness.eventually(15000, id .. " is registered", function()
+			return (datanodes.get(c, "/v1/cluster/members/" .. id) or {}).store_id
+		end)
+	end
+	datanodes.post(c, "/v1/topics", { name = "orders", partitions = PARTITIONS, replicas = 3, min_in_sync = 2 }, 201)
+	return wait_healthy(c, ids, records.wait_in_sync(c, 3))
+end
+
+local function finish(c, ids, list)
+	records.wait_progress(c, ids, list)
+	c:leader():post("/v1/control/failover/pause", { reason = "checking the logs" }, 200)
+	for _, id in ipairs(ids) do datanodes.kill(c, id) end
+	local count = records.check(c, ids)
+	assert.is_true(count >= 2 * PARTITIONS)
+	return count
+end
+
+-- Each fault hits the broker `id`, and calls `meanwhile` before that broker returns.
+local faults = {}
+
+function faults.lost_tail(c, _, list, id, meanwhile)
+	datanodes.kill(c, id)
+	records.truncate(c, id, list, math.random() / 2)
+	meanwhile()
+	start(c, id)
+end
+
+-- Only one replica of a partition is sure to keep its tail, and veena cannot know which.
+function faults.power_cut(c, ids, list, id, meanwhile)
+	for _, each in ipairs(ids) do datanodes.kill(c, each) end
+	records.truncate(c, id, list, 0)
+	records.truncate(c, ids[math.random(#ids)], list, math.random())
+	meanwhile()
+	for _, each in ipairs(ids) do start(c, each) end
+end
+
+function faults.pause(c, ids, list, id, meanwhile)
+	datanodes.hold(c, id, function()
+		meanwhile()
+		records.wait_progress(c, ids, list)
+	end)
+end
+
+function faults.shutdown(c, _, _, id, meanwhile)
+	datanodes.restart(c, id, id:find("^n") ~= nil)
+	meanwhile()
+end
+
+local function nothing() end
+
+describe("acknowledged records", function()
+	harness.case("survive lost tails, with brokers beside the servers", { auth = "secret-password", faults = true },
+		function(c)
+			local ids = { "n1", "n2", "n3", "b1" }
+			local kinds = { "lost_tail", "power_cut", "pause", "shutdown" }
+			local server_kinds = { "pause", "cut", "transfer", "kill", "kill_all" }
+			local function server_fault()
+				registers.nemeses[server_kinds[math.random(#server_kinds)]](c, c.nodes[math.random(3)], math.random(300, 4000))
+			end
+			io.stderr:write(("# CHAOS_SEED=%d\n"):format(SEED))
+			math.randomseed(SEED)
+			local list, rounds = begin(c, ids), 0
+			local deadline = harness.proc.now_ms() + SECONDS * 1000
+			while rounds < 2 or harness.proc.now_ms() < deadline do
+				rounds = rounds + 1
+				local fault = faults[kinds[rounds] or kinds[math.random(#kinds)]]
+				fault(c, ids, list, list[math.random(#list)].owner_id, rounds > 2 and server_fault or nothing)
+				list = wait_healthy(c, ids, list)
+			end
+			io.stderr:write(("# faults=%d acknowledgements=%d\n"):format(rounds, finish(c, ids, list)))
+		end)
+
+	local name = "of 0.1.0 data nodes survive a controller failover and a lost tail"
+	if not OLD_TREE then return pending(name .. " (needs OLD_TREE)") end
+	harness.case(name, { flags = { "--own-partitions", "off", "--max-moves", "0" } }, function(c)
+		local ids = { "b1", "b2", "b3" }
+		c.datanode_tree = OLD_TREE
+		local before = begin(c, ids)
+		c:leader():patch("/v1/settings", { failover_after_s = 30 }, 200)
+
+		-- Without a quorum their reports fail, so they register again. That must not count as a restart.
+		local function log_has(id, pattern)
+			harness.eventually(30000, id .. " logs " .. pattern, function()
+				return harness.read(("%s/%s.datanode.log"):format(c.dir, id)):find(pattern)
+			end)
+		end
+		local leader = c:leader()
+		for _, node in ipairs(c.nodes) do node:kill() end
+		for _, id in ipairs(ids) do log_has(id, "reports: ") end
+		for _, node in ipairs(c.nodes) do
+			if node ~= leader then node:start() end
+		end
+		for _, id in ipairs(ids) do log_has(id, "reports: .*registered") end
+		local list = wait_healthy(c, ids, before)
+		for i, a in ipairs(list) do
+			assert.same({ before[i].owner_id, before[i].leader_epoch }, { a.owner_id, a.leader_epoch })
+		end
+
+		faults.lost_tail(c, ids, list, list[1].owner_id, nothing)
+		harness.eventually(15000, "the restarted broker is replaced", function()
+			return records.assignments(c)[1].leader_epoch > list[1].leader_epoch
+		end)
+		assert.not_equal(list[1].owner_id, wait_healthy(c, ids, list)[1].owner_id)
+		finish(c, ids, list)
+	end)
+end)

@@ -40,7 +40,7 @@ describe("openapi.yaml", function()
 		local node = c.nodes[1] == leader and c.nodes[2] or c.nodes[1]
 		local arguments, fields = { partition = "0", version = "1", kind = "placement" }, 0
 		local function rejects(method, path, body, field)
-			local r = node[method](node, path, body, 400)
+			local r = node[method](node, path, body, 400, { ["X-Veena-Session"] = "id:0123456789abcdef" })
 			assert.same({ "bad_field", field }, { r.json.code, r.json.field }, path)
 			fields = fields + 1
 		end

@@ -145,4 +145,16 @@ describe("a topic with replicas", function()
 			assert.are.equal(0, #rows_of("owner=" .. dead.id))
 			assert.is_string(made.id)
 		end)
+
+	harness.case("keeps a replica whose removal admission rejects", { nodes = 1 }, function(c)
+		local node, path = c:leader(), "/v1/topics/t/partitions/0"
+		node:post("/v1/cluster/members", { id = "b1", addr = "127.0.0.1:1" }, 201)
+		node:post("/v1/topics", { name = "t", partitions = 1, replicas = 2 }, 201)
+		node:put("/v1/policies/admission", { source = "return { admit = function() return false, 'frozen' end }" }, 200)
+		local now = node:get(path, 200).json
+		local body = { topic_id = now.topic_id, remove = now.owner_id == "b1" and node.id or "b1" }
+		assert.equal("refused_by_policy", node:post(path .. "/replicas", body, 403).json.code)
+		node:delete("/v1/policies/admission", 200)
+		assert.equal(1, #node:post(path .. "/replicas", body, 200).json.replicas)
+	end)
 end)

@@ -162,6 +162,8 @@ local function news_of(node, copy, id)
   local report = { leo = follower.leo or 0, replica_registration = follower.registration }
   if lead.in_sync[id] then
     return is_due and report.leo < #copy.records and report or nil
+  elseif copy.assignment.version < lead.version then
+    return nil -- The follower may have left the assignment by now, and would then stay pending forever.
   elseif is_active(follower) and follower.leo >= lead.high_watermark and (is_due or not lead.pending[id]) then
     lead.pending[id] = lead.version
     return report

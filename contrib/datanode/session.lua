@@ -9,6 +9,9 @@ local term = require "veena.term"
 local view = require "view"
 
 local FEATURES = { "lease", "min_in_sync", "fencing", "log_ends" }
+-- Longer than the server's deadline for a write. An abandoned registration could commit after its retry, and would
+-- then replace the retry's session.
+local REGISTER_TIMEOUT_S = 30
 
 ---@class datanode.Session
 ---@field registration integer followers send it with each fetch
@@ -68,7 +71,7 @@ local function register(node)
   local response, code = api.request("register", "POST", session.path(node, "/v1/cluster/members"), { body = {
     id = node.id, addr = "127.0.0.1:1", store_id = disk.store_id(node.root, node.id), features = FEATURES,
     previous_session = node.previous_session, beside = node.beside, accept_data_loss = node.accept_data_loss,
-  } })
+  }, timeout_s = REGISTER_TIMEOUT_S })
   if code == "store_changed" then
     error("this is not the disk that " .. node.id .. " had; mount that disk, or start with --accept-data-loss", 0)
   elseif not response then

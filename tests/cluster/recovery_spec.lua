@@ -168,6 +168,24 @@ describe("the recovery hold", function()
 		assert.is_false(has_alarm(node, "recovery_hold"))
 	end)
 
+	harness.case("begins once, wherever the first start is killed", { nodes = 1, alone = true, faults = true }, function(c)
+		local node = c.nodes[1]
+		local before, old_id = create(c, "t", 1), node:status().cluster_id
+		veena(c, 0, "backup", c.dir .. "/backup")
+		for _, point in ipairs { "rename fsm.mdb", "rename snapshots/#-#.mdb", "unlink snapshots/#-#.mdb" } do
+			node:kill()
+			node:wipe()
+			veena(c, 0, "restore", c.dir .. "/backup", "--data", node.data)
+			node:faults { strike = { at = point, how = "k" } }
+			node:start():wait_exit()
+			assert(node:struck(), point)
+			node:faults {}
+			node:start():wait_ready()
+			assert.equal(1, (row(c, "t").version - before.version) // 1e10)
+			assert.is_true(select(2, register(node, "b1", "?cluster=" .. old_id)).recovery.inventory_wanted)
+		end
+	end)
+
 	harness.case("after load covers only unknown ids, which can be adopted in bulk", ALONE, function(c)
 		local node, old = c.nodes[1], { topic = "t", topic_id = OTHER_ID }
 		assert(assert(io.open(c.dir .. "/dump", "w")):write('{"kind":"topic","name":"t","retention_ms":7200000}\n')):close()
@@ -301,6 +319,18 @@ describe("data nodes", function()
 		for _, id in ipairs(IDS) do datanodes.kill(c, id) end
 		c:leader():patch("/v1/settings", { failover_after_s = 20, member_heartbeat_ms = 5000 }, 200)
 		c:settle()
+	end)
+
+	harness.case("beside a server register again and resume by themselves",
+		{ nodes = 1, alone = true, flags = { "--member-heartbeat-ms", "300" } }, function(c)
+		c:leader():patch("/v1/settings", { failover_after_s = 2 }, 200)
+		datanodes.start(c, "n1", true)
+		create(c, "t", 1)
+		local records = wait_for_writes(c, "t")
+		veena(c, 0, "backup", c.dir .. "/backup")
+		restore(c)
+		assert_served(c, "t", records)
+		veena(c, 0, "recovery", "finish")
 	end)
 
 	harness.case("keep their data from a second cluster", ALONE, function(c)

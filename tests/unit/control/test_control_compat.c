@@ -356,9 +356,9 @@ static void test_faults_fail_closed(void **state)
 		  "reason is a table" },
 		{ "return { compatible = function() while true do end end }", SANDBOX_FAULT_BUDGET, "instructions" },
 		{ "return { compatible = function() local t = {} while true do t[#t+1] = {} end end }",
-		  SANDBOX_FAULT_BUDGET, "spent" },
+		  SANDBOX_FAULT_BUDGET, "exceeded" },
 		{ "return { compatible = function() while true do pcall(function() while true do end end) end end }",
-		  SANDBOX_FAULT_BUDGET, "spent" },
+		  SANDBOX_FAULT_BUDGET, "exceeded" },
 	};
 	for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
 		struct world w;

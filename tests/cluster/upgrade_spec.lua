@@ -56,6 +56,17 @@ local function count(node, text)
 end
 
 describe("F26: an upgrade", function()
+	harness.case("is not held back by a removed server", { nodes = 2, start = false }, function(c)
+		local n1, n2 = table.unpack(c.nodes)
+		c.flags, n2.flags = { "--min-voters", "1", "--own-partitions", "off" }, as_release(85)
+		c:start()
+		harness.eventually(10000, "n2 is registered", function() return n1:get("/v1/cluster/members/n2", 200) end)
+		assert.are.equal("n2", n1:status().held_back[1].by)
+		n1:delete("/v1/cluster/servers/n2", 204)
+		harness.eventually(10000, "the format changes", function() return n1:status().database.format > 1 end)
+		assert.are.same({}, n1:status().held_back)
+	end)
+
 	-- narad 23, 24: no type before everybody knows it, the first use of each said once.
 	harness.case("goes node by node under load", { joiners = 1, start = false }, function(c)
 		local nodes = { c.nodes[1], c.nodes[2], c.nodes[3] }

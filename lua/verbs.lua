@@ -431,6 +431,16 @@ verb{
   end,
 }
 
+local function show_election(body, what)
+  changes.show_would(body, what)
+  for _, intent in ipairs(body.intents) do
+    for _, r in ipairs(intent.replicas) do
+      local log = r.leo and ("epoch %s, log end %d"):format(r.last_epoch or "unknown", r.leo) or "has not reported"
+      print(("  %s: %s%s"):format(r.id, log, r.id == intent.to and " (would lead)" or ""))
+    end
+  end
+end
+
 verb{
   name = "elect",
   args = { "TOPIC/P" },
@@ -445,11 +455,11 @@ verb{
     local path = topic_path(topic, "partitions", partition)
     local row = c:call("GET", path)
     if not call.options["dry-run"] then
-      confirm(call, ("Elect a leader for %s? Records that only offline replicas have are lost. Continue?")
+      confirm(call, ("Elect a leader for %s, and lose any records that only offline replicas have?")
         :format(call.args[1]))
     end
-    change_of(c, call, "POST", path .. "/elect", { topic_id = row.topic_id, accept_data_loss = true },
-      "electing a leader for " .. call.args[1], show_leader)
+    changes.asker(show_election)(c, call, "POST", path .. "/elect",
+      { topic_id = row.topic_id, accept_data_loss = true }, "electing a leader for " .. call.args[1], show_leader)
   end,
 }
 

@@ -113,6 +113,24 @@ describe("failover", function()
     assert.equal("a may come back within 10 s", reason)
   end)
 
+  it("prefers in-sync, then eligible, then lagging replicas, and then the best log", function()
+    for _, case in ipairs{
+      { { eligible = true }, {} },
+      { { lagging = true }, { eligible = true } },
+      { { in_sync = false, leo = 9 }, { lagging = true, leo = 1 } },
+      { { in_sync = false, leo = 9 }, { in_sync = false, best = true } },
+      { { in_sync = false, leo = 8 }, { in_sync = false, leo = 9 }, unclean = true },
+    } do
+      case[1].id, case[2].id = "b", "c"
+      local c = veena.cluster{
+        members = { gone, "b", "c" }, topics = { { name = "t", partitions = 1, replicas = 3, unclean = case.unclean } },
+        assignments = { { topic = "t", partition = 0, owner_id = "a", replicas = { { id = "a" }, case[1], case[2] } } },
+      }
+      assert.equal("c", (failover.elect(c, c:assignment("t", 0))))
+      assert.equal("c", c:apply{ { topic = "t", partition = 0, leader = "c" } }:assignment("t", 0).owner_id)
+    end
+  end)
+
   it("does not wait for a server that was removed", function()
     local c = veena.cluster{
       topics = { "t" }, members = { { id = "a", status = "dead", last_heartbeat = NOW - 1 }, "b" },

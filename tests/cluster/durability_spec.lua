@@ -76,6 +76,50 @@ end
 
 local function nothing() end
 
+describe("one server", function()
+	harness.case("shortens its heartbeat interval when a timeout is lowered", { nodes = 1, alone = true }, function(c)
+		local node = c:leader()
+		node:patch("/v1/settings", { member_heartbeat_ms = 60000, dead_after_s = 600, failover_after_s = 1 }, 200)
+		local since = node:get("/v1/topics", 200).headers["x-veena-index"]
+		harness.eventually(5000, "six heartbeats", function()
+			return #node:get("/v1/log?since=" .. since, 200).json.entries >= 6
+		end)
+	end)
+
+	harness.case("elects the best log on `veena elect`", {
+		nodes = 1, alone = true, flags = { "--own-partitions", "off" },
+	}, function(c)
+		local node, sessions = c:leader(), {}
+		local function register_all()
+			for _, id in ipairs { "b1", "b2", "b3" } do
+				local r = node:post("/v1/cluster/members", { id = id, addr = "127.0.0.1:1", features = { "log_ends" } }, 201)
+				sessions[id] = { ["X-Veena-Session"] = id .. ":" .. r.json.session }
+			end
+		end
+		local function elect(option)
+			local argv = datanodes.command(c, os.getenv("VEENA") or "build/veena", "admin", "elect", "orders/0", option)
+			argv.out = c.dir .. "/elect" .. option
+			local code = harness.proc.wait(assert(harness.proc.spawn(argv)), 30000)
+			assert.equal(0, code, harness.read(argv.out))
+			return harness.read(argv.out)
+		end
+		node:patch("/v1/settings", { dead_after_s = 600, failover_after_s = 600 }, 200)
+		register_all()
+		node:post("/v1/topics", { name = "orders", partitions = 1, replicas = 3 }, 201)
+		register_all()
+		local a = records.assignments(c)[1]
+		for id, leo in pairs { b1 = 5, b2 = 7 } do
+			node:post("/v1/cluster/members/" .. id .. "/inventory", { partitions = {
+				{ topic = a.topic, topic_id = a.topic_id, partition = 0, leader_epoch = a.leader_epoch, epoch = 1, leo = leo },
+			} }, 200, sessions[id])
+		end
+		assert.matches("b2: epoch 1, log end 7 (would lead)", elect("--dry-run"), 1, true)
+		assert.equal("leaderless", records.assignments(c)[1].state)
+		elect("--yes")
+		assert.equal("b2", records.assignments(c)[1].owner_id)
+	end)
+end)
+
 describe("acknowledged records", function()
 	harness.case("survive lost tails, with brokers beside the servers", { auth = "secret-password", faults = true },
 		function(c)

@@ -23,9 +23,10 @@ local function trace(node, id)
 	local names = {}
 	for _, entry in ipairs(node:get("/v1/log?limit=1000", 200).json.entries) do
 		for _, command in ipairs(entry.commands or {}) do
-			if command.args and command.args.id == id then
+			if command.args and (command.args.member or command.args).id == id then
 				names[#names + 1] = command.name
-				assert.is_nil(command.args.session, "a session is a secret")
+				assert.is_nil((command.args.member or command.args).session or command.args.running_session,
+					"a session is a secret")
 			end
 		end
 	end
@@ -156,8 +157,8 @@ describe("brokers", function()
 		assert.is_true(member("b2").draining)
 
 		local said = trace(leader, "b1")
-		for _, name in ipairs{ "member registration", "member session", "member heartbeat", "member cordon",
-			"member labels", "set draining", "member dead", "member lost" } do
+		for _, name in ipairs{ "broker register", "member session", "broker heartbeat", "member cordon",
+			"member labels", "set draining", "broker stop", "member lost" } do
 			assert.is_true(has(said, name), name .. " is not in the log")
 		end
 		c:settle()

@@ -8,6 +8,7 @@
 #include "base/mem.h"
 #include "control/sandbox/lua_value.h"
 #include "control/testkit/spec_internal.h"
+#include "control/view/view_replicas.h"
 #include "fsm/partitions/assignments.h"
 #include "fsm/topics/topics.h"
 #include "model/commands.h"
@@ -111,6 +112,13 @@ static LUA_JUMPS void find(lua_State *L, struct spec_cluster *c, struct spec_clu
 	fsm_topic_owner(&t, (uint32_t)partition, &out->owner);
 }
 
+/* A described cluster stores an eligible or best replica as out of sync. */
+static bool is_candidate(const struct cluster_view *v, struct str topic, int64_t partition, struct str id)
+{
+	struct fsm_partition p;
+	return view_get_partition(v, topic, (uint32_t)partition, &p) == 0 && !view_check_candidate(v, &p, id);
+}
+
 static LUA_JUMPS void apply_partition(lua_State *L, struct spec_cluster *c, struct spec_cluster *from, struct str topic)
 {
 	struct stored s;
@@ -123,13 +131,14 @@ static LUA_JUMPS void apply_partition(lua_State *L, struct spec_cluster *c, stru
 		spec_add_command(L, c, CMD_MOVE_ABORT_IF,
 		                 &(struct cmd_move_abort_if){ topic, p, s.id, s.owner.move_id });
 	else if (leader.len)
-		spec_add_command(L, c, CMD_LEADER_CHANGE,
-		                 &(struct cmd_leader_change){ .topic = topic,
-		                                              .expect_id = s.id,
-		                                              .partition = p,
-		                                              .expect_epoch = s.set.epoch,
-		                                              .leader = leader,
-		                                              .unclean = s.unclean });
+		spec_add_command(
+		    L, c, CMD_LEADER_CHANGE,
+		    &(struct cmd_leader_change){ .topic = topic,
+		                                 .expect_id = s.id,
+		                                 .partition = p,
+		                                 .expect_epoch = s.set.epoch,
+		                                 .leader = leader,
+		                                 .unclean = s.unclean || is_candidate(&from->view, topic, p, leader) });
 	else if (s.owner.owner.len == 0 && lua_getfield(L, -1, "replicas") == LUA_TTABLE)
 		spec_add_command(L, c, CMD_REPLICAS_PLACE,
 		                 &(struct cmd_replicas_place){ topic, s.id, p, spec_check_ids(L, c) });

@@ -132,11 +132,12 @@ int fsm_mark_best_replicas(struct store_txn *txn, const struct fsm_members *memb
 	int rc = survey_replicas(txn, members, p, &s);
 	if (rc || (s.complete & live))
 		return rc;
+	const uint32_t missing = s.can_report & ~s.reported;
 	if (!s.complete && (s.reported == all || SIM_FAULT("recovery-without-all-reports")))
 		best = best_logs(&p->set, s.reported, s.reported) & live;
 	/* An empty replica is never chosen while another may have data: the others would truncate to match it. */
-	if (!best && (wait == FSM_WAIT_FOR_NONE || (wait == FSM_WAIT_FOR_LIVE && !(live & s.can_report & ~s.reported))))
-		best = best_logs(&p->set, live & s.has_data, s.reported);
+	if (!best && (wait == FSM_WAIT_FOR_NONE || (wait == FSM_WAIT_FOR_LIVE && !(live & missing))))
+		best = best_logs(&p->set, live & s.has_data & ~missing, s.reported);
 	for (size_t i = 0; i < p->set.count; i++)
 		p->set.items[i].best = best & (1u << i);
 	return 0;

@@ -187,8 +187,10 @@ static void put_terms(struct svc_task *t, struct str id, raft_index index, struc
 	struct fsm_broker now = { 0 };
 	struct store_txn *txn = NULL;
 	struct err e;
+	/* A planned response is written before the entry that ends the stop. */
+	const bool resumes = index == SVC_INDEX_PLANNED && (t->rq.op == SVC_MEMBER_REGISTER || !wr->broker.features);
 	const bool granted = fsm_read(&t->svc->reader, &txn, &e) == 0 && fsm_get_broker(txn, id, &now) == 0 &&
-	                     t->rq.op != SVC_MEMBER_LEAVE && now.status != FSM_BROKER_STOPPED;
+	                     t->rq.op != SVC_MEMBER_LEAVE && (resumes || now.status != FSM_BROKER_STOPPED);
 
 	json_field_u64(w, "heartbeat_ms",
 	               wr->broker.features & BROKER_LEASE ? wr->timing.heartbeat_ms : wr->timing.legacy_heartbeat_ms);

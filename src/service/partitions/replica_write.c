@@ -245,7 +245,7 @@ static enum svc_verdict elect_check(struct svc_task *t, struct store_txn *txn, s
 	if (w->election.leader.len == 0)
 		return refuse_elect(
 		    t, "target_not_alive",
-		    "no live replica has data; start one, or name an empty one with `veena leader --unclean`", a);
+		    "no live replica reported data; start one, or name a replica with `veena leader --unclean`", a);
 	if (w->election.unclean && !w->body.elect.accept_data_loss.value)
 		return refuse_elect(t, "data_loss",
 		                    "the best live replica may lack acknowledged records; start the other replicas, or "

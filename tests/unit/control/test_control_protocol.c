@@ -476,6 +476,55 @@ static void test_broker_beside_a_server(void **state)
 	EXPECT("2: b2 b1 *b2 *b3");
 }
 
+static void configure_b1(node_id incarnation)
+{
+	const struct raft_conf conf = {
+		.count = 1, .servers = { { .id = incarnation, .voter = true, .name = "b1", .addr = "h:1" } }
+	};
+	struct buf bytes = { 0 };
+	struct fsm_result result;
+	raft_conf_encode(&conf, &bytes);
+	const struct entry entry = { .index = ++world.index,
+		                     .term = world.status.term,
+		                     .kind = ENTRY_CONFIG,
+		                     .len = (uint32_t)bytes.len,
+		                     .data = bytes.data };
+	assert_int_equal(fsm_apply(world.fsm, &entry, 1, &result, NULL), 0);
+	buf_fini(&bytes);
+}
+
+static void test_wiped_server_without_a_broker_session(void **state)
+{
+	(void)state;
+	add_member("b1", true);
+	configure_b1(1);
+	restart(2, LEGACY);
+	create_replicated("t", 1);
+	configure_b1(1);
+	EXPECT("1: b1 *b1 *b2 *b3");
+	configure_b1(2);
+	EXPECT("1: none b1 *b2 *b3");
+}
+
+static void test_registration_during_an_upgrade(void **state)
+{
+	(void)state;
+	world_hold_back(CMD_MIGRATE - 1);
+	assert_int_equal(call(1, SVC_MEMBER_REGISTER, "{'id':'b1','addr':'h:1'," MODERN "}"), 412);
+	assert_int_equal(call(1, SVC_MEMBER_REGISTER, "{'id':'b1','addr':'h:1'}"), 201);
+}
+
+static void test_known_broker_registers_on_a_low_disk(void **state)
+{
+	(void)state;
+	restart(1, MODERN);
+	world.status.room.low = true;
+	world.version++;
+	restart(1, MODERN);
+	call(2, SVC_MEMBER_REGISTER, "{'id':'b2','addr':'h:1'}");
+	assert_answer(&last, 503, "storage_full");
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -497,6 +546,9 @@ int main(void)
 		TEST(test_shutdown_moves_every_leadership_by_policy),
 		TEST(test_last_replica_shuts_down_and_returns),
 		TEST(test_resign),
+		TEST(test_wiped_server_without_a_broker_session),
+		TEST(test_registration_during_an_upgrade),
+		TEST(test_known_broker_registers_on_a_low_disk),
 		TEST(test_broker_beside_a_server),
 	};
 

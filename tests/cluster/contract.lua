@@ -48,6 +48,7 @@ local function plain(body, letter)
 		:gsub('"index":%d+,', '"index":0,'):gsub('"(%w+_at_ms)":%d+', '"%1":0')
 		:gsub('"topic_id":"%x+"', '"topic_id":"-"'):gsub('"move_id":%d+', '"move_id":0')
 		:gsub('"version":%d+}', '"version":0}'):gsub('"at":%d+', '"at":0')
+		:gsub('"registration":%d+', '"registration":0'):gsub('"revoked_index":%d+', '"revoked_index":0')
 		:gsub('"' .. letter, '"@'):gsub(" " .. letter, " @"):gsub("/" .. letter, "/@"))
 end
 

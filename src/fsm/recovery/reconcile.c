@@ -317,12 +317,31 @@ static int load_current(struct walk *w, struct str name, struct fsm_topic *store
 	return 0;
 }
 
+/* True if no partition is held and every report is about a partition in the metadata. It takes three lookups, so a
+ * recovery in many requests does not read the finished topics again each time. */
+static bool is_settled(struct store_txn *txn, const struct incarnation *t)
+{
+	uint8_t bytes[STORE_KEY_MAX];
+	struct str key;
+	if (!t->stored || t->id.len > INCARNATION_LEN)
+		return false;
+	const struct str end = key_held(bytes, t->name, t->id, t->stored->partition_count);
+	const struct str name = { end.p, t->name.len + 1 }, name_and_id = { end.p, end.len - 2 };
+	if (recovery_find_prefix(txn, STORE_X_HELD, name, &key) != ERR_NOTFOUND ||
+	    recovery_find_prefix(txn, STORE_X_INVENTORY, name, &key) != 0 || !str_starts(key, name_and_id))
+		return false;
+	const int rc = store_find(txn, STORE_X_INVENTORY, end, false, &key, NULL);
+	return rc == ERR_NOTFOUND || (rc == 0 && !str_starts(key, name));
+}
+
 static int visit_topic(struct walk *w, struct str name)
 {
 	struct incarnation current;
 	struct fsm_topic stored;
 	arena_reset(&w->arena);
 	int rc = load_current(w, name, &stored, &current);
+	if (rc == 0 && w->o->skip_settled && is_settled(w->txn, &current))
+		return 0;
 	if (rc == 0)
 		rc = inventory_list(w->txn, name, &w->rows);
 	if (rc)

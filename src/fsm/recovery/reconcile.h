@@ -11,10 +11,12 @@
 #include "model/entry.h"
 #include "model/recovery.h"
 
+#define RECONCILE_COMMANDS_MAX 2000
+
 /* Bounds the time and memory that applying one entry takes. */
 static inline bool reconcile_entry_is_full(const struct entry_builder *b)
 {
-	return b->count >= 2000 || entry_builder_size(b) >= 1u << 20;
+	return b->count >= RECONCILE_COMMANDS_MAX || entry_builder_size(b) >= 1u << 20;
 }
 
 #define DIFFERENCE_MAP(X)                                                                                              \
@@ -65,6 +67,7 @@ struct reconcile_options {
 	struct str leader;        /* the leader to name, whatever was reported */
 	bool replace;             /* a single reported id wins over the id in the metadata */
 	bool held_only;           /* skip topics without held partitions */
+	bool skip_settled;        /* skip topics that have nothing to adopt or resume */
 	bool keep_topics;         /* plan no new topic, partition or id */
 	/* Returns false to stop. */
 	bool (*visit)(void *arg, const struct difference *d);

@@ -45,6 +45,7 @@ struct survey {
 	uint64_t at_risk;        /* logs that may hold records which the partition's leader lacks */
 	uint64_t resumed;
 	bool more;
+	bool partial; /* only the topics that this request changes are surveyed */
 	struct entry_builder commands;
 };
 
@@ -126,8 +127,8 @@ static bool visit(void *arg, const struct difference *d)
 	struct json_writer w;
 
 	plan_commands(s, d);
-	if (s->more && s->rq->op != SVC_RECOVERY_FINISH)
-		return false; /* Only finish must see every risk before it changes anything. */
+	if (s->more && s->partial)
+		return false;
 	s->counts[d->kind]++;
 	if (d->kind != DIFFERENCE_AGREES && d->kind != DIFFERENCE_STALE && list_add(&s->differences, &w))
 		put_difference(&w, d);
@@ -176,7 +177,7 @@ static void survey_fini(struct survey *s)
 static int survey(struct svc *svc, struct store_txn *txn, const struct svc_request *rq, const struct recovery_body *b,
                   struct survey *s)
 {
-	const struct reconcile_options options = {
+	struct reconcile_options options = {
 		.topic = b->topic,
 		.partition = b->partition,
 		.topic_id = b->topic_id,
@@ -192,6 +193,12 @@ static int survey(struct svc *svc, struct store_txn *txn, const struct svc_reque
 
 	if (rc != 0 || !s->hold.index)
 		return rc;
+	/* A finish must see every risk, unless the loss is accepted and more requests will follow. */
+	if (rq->op == SVC_RECOVERY_FINISH)
+		s->partial = !rq->dry_run && b->accept_data_loss && s->hold.held > RECONCILE_COMMANDS_MAX;
+	else
+		s->partial = !rq->dry_run && rq->op != SVC_RECOVERY_GET;
+	options.skip_settled = s->partial;
 	rc = list_waiting(svc, txn, s);
 	return rc ? rc : fsm_reconcile(txn, &options);
 }

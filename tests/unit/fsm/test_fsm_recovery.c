@@ -113,7 +113,7 @@ static void resolve_with(struct rig *r, struct reconcile_options o, const char *
 
 static void resolve(struct rig *r, const char *kinds)
 {
-	resolve_with(r, (struct reconcile_options){ 0 }, kinds);
+	resolve_with(r, (struct reconcile_options){ .skip_settled = true }, kinds);
 }
 
 static struct fsm_replicas set_of(struct rig *r, const char *topic, uint32_t partition)
@@ -254,10 +254,11 @@ static void test_new_topics_and_partitions(void **state)
 	struct rig *r = *state;
 	restore_with(r, 1);
 	report(r, "b1", 0, 3);
+	resolve(r, "agrees");
 	assert_int_equal(send_item(r, "b2", (struct inventory_item){ S("t"), S(ID), 1, 0, 4, 0 }), 0);
 	assert_int_equal(send_item(r, "b2", (struct inventory_item){ S("u"), S(OTHER_ID), 1, 3, 4, 0 }), 0);
 	assert_int_equal(send_item(r, "b3", (struct inventory_item){ S("u"), S(OTHER_ID), 1, 3, 8, 0 }), 0);
-	resolve(r, "agrees new_partition new_topic new_topic");
+	resolve(r, "new_partition new_topic new_topic");
 	assert_string_equal(assignment(r, "t", 1), "b2:");
 	assert_string_equal(assignment(r, "u", 0), ":");
 	assert_string_equal(assignment(r, "u", 1), "b3: b3* b2");

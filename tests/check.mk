@@ -49,7 +49,7 @@ endef
 define plan_faults
 $(plan_common)
 exit! 3600 lint/analyze $(MAKE) -k -j$(JOBS) B=$(B) analyze
-counts! 7200 simulator/sim env SEEDS=3000 $(B)/sim/simulator check
+counts! 7200 simulator/sim $(B)/sim/simulator full
 $(call cluster_lines,3600,full,$(CLUSTER_SPECS))
 $(responses_line)
 endef

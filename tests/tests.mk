@@ -78,17 +78,17 @@ SIM_SOURCES := $(filter tests/sim/%.c,$(FILES))
 $(B)/sim/simulator: $(SIM_SOURCES:%.c=$(B)/sim/%.o) $(call archives_of,sim,daemon)
 	$(say) "LD sim $@"
 	$(Q)$(call linker,sim) -o $@ -Wl,--wrap=fsm_apply,--wrap=wal_sync,--wrap=svc_set_control \
-		-Wl,--wrap=svc_set_placer,--wrap=svc_set_schema_judge \
+		-Wl,--wrap=svc_set_placer,--wrap=svc_set_schema_judge,--wrap=svc_set_policy_asker \
 		$(filter %.o,$^) $(call group,$(filter-out %/libdaemon.a,$(filter %.a,$^))) $(call libs_of,daemon) -ldl
 
 .PHONY: sim sim-seed sim-faults
-sim: $(B)/sim/simulator ## Simulate SEEDS clusters, starting at seed FIRST
+sim: $(B)/sim/simulator ## Simulate SEEDS clusters, starting at seed FIRST (SCENARIO=servers or brokers)
 	$(B)/sim/simulator run
 sim-seed: $(B)/sim/simulator ## Replay one SEED with its trace (FAULT=NAME enables a deliberate fault)
 	$(B)/sim/simulator seed $(SEED)
 sim-faults: $(B)/sim/simulator ## Find a seed that catches each deliberate fault
 	$(B)/sim/simulator faults
-export FIRST SEEDS FAULT
+export FIRST SEEDS FAULT SCENARIO
 
 # ---- specs and cluster tests ----
 

@@ -7,41 +7,19 @@
  * who is no member; whoever leads a partition with copies is in sync; a schema that refuses what the one before took is
  * refused; what was answered with 2xx is there in the end, what was refused with "nothing happened" is not; once all is
  * healed the sweep leaves nothing unplaced, and nothing is led by the dead. */
-#include <assert.h>
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
 
 #include "base/arena.h"
-#include "base/clock.h"
-#include "control/control.h"
 #include "fsm/fsm.h"
-#include "fsm/settings.h"
 #include "fsm/topics/topics.h"
 #include "model/commands.h"
 #include "service/service.h"
 #include "sim.h"
 
-#define ONE_SEED_IN 3
 #define CLIENTS 3
 #define TOPICS_PER_CLIENT 200
-#define SLOTS 16
-#define MOVES_MAX 4
-#define VOTERS_MIN 2
-#define FIRST_TURN 3 /* of sim.h's turns */
-
-enum { TURN_SERVICE, TURN_REQUESTS, TURN_PASSES };
-
-struct upper {
-	struct svc_shared *shared;
-	struct svc *svc;
-	struct wake wake;
-	struct control *control;
-	svc_placer place;
-	void *place_arg;
-	svc_schema_judge judge;
-	void *judge_arg;
-};
 
 enum told { TOLD_NOTHING, TOLD_DONE, TOLD_MAYBE, TOLD_NO };
 
@@ -67,7 +45,6 @@ struct client {
 static struct {
 	bool on;
 	struct rand rand;
-	struct upper nodes[SIM_NODES_MAX];
 	struct client clients[CLIENTS];
 	uint64_t placed, unplaced, healed_creates;
 	bool is_set; /* failover_after_s */
@@ -76,82 +53,6 @@ static struct {
 static uint64_t draw(uint64_t n)
 {
 	return rand_below(&api.rand, n);
-}
-
-bool api_is_on(void)
-{
-	return api.on;
-}
-
-/* ---- a node's upper floors ---- */
-
-/* Linked by --wrap: the hooks are the process', and here several control planes share one. */
-void __real_svc_set_placer(svc_placer place, void *arg);
-void __wrap_svc_set_placer(svc_placer place, void *arg);
-void __real_svc_set_schema_judge(svc_schema_judge judge, void *arg);
-void __wrap_svc_set_schema_judge(svc_schema_judge judge, void *arg);
-void __wrap_svc_set_control(const struct svc_control_hooks *hooks);
-
-void __wrap_svc_set_placer(svc_placer place, void *arg)
-{
-	assert(w.current >= 0);
-	api.nodes[w.current].place = place;
-	api.nodes[w.current].place_arg = arg;
-}
-
-void __wrap_svc_set_schema_judge(svc_schema_judge judge, void *arg)
-{
-	assert(w.current >= 0);
-	api.nodes[w.current].judge = judge;
-	api.nodes[w.current].judge_arg = arg;
-}
-
-void __wrap_svc_set_control(const struct svc_control_hooks *hooks)
-{
-	(void)hooks; /* only counts */
-}
-
-static bool place(void *arg, struct svc_placement *p)
-{
-	(void)arg;
-	const struct upper *u = &api.nodes[w.current];
-	return u->place && u->place(u->place_arg, p);
-}
-
-static bool judge(void *arg, struct svc_schema_question *q)
-{
-	(void)arg;
-	const struct upper *u = &api.nodes[w.current];
-	return u->judge && u->judge(u->judge_arg, q);
-}
-
-void api_node_up(int node)
-{
-	struct upper *u = &api.nodes[node];
-	struct sim_node *s = &w.nodes[node];
-	if (!api.on)
-		return;
-	wake_init(&u->wake);
-	int64_t flags[FSM_SETTING_COUNT];
-	for (size_t i = 0; i < FSM_SETTING_COUNT; i++)
-		flags[i] = fsm_settings[i].value;
-	flags[FSM_SETTING_MAX_MOVES] = MOVES_MAX;
-	flags[FSM_SETTING_DEAD_AFTER_S] = SIM_DEAD_AFTER_S;
-	flags[FSM_SETTING_MEMBER_HEARTBEAT_MS] = SIM_MEMBER_HEARTBEAT_MS;
-	flags[FSM_SETTING_MIN_VOTERS] = VOTERS_MIN;
-	u->shared = svc_shared_new(&(struct svc_shared_options){
-	    .node = s->node,
-	    .data_dir = s->dir,
-	    .build = "sim",
-	    .max_entry_type = COMMAND_MAX,
-	    .flags = flags,
-	    .pool = s->pool,
-	});
-	u->svc = svc_new(u->shared, SLOTS, &u->wake);
-	u->control = control_new(&(struct control_options){
-	    .node = s->node,
-	    .flags = flags,
-	});
 }
 
 /* What was asked there has no answer: it may have happened. */
@@ -167,45 +68,9 @@ static void forget_asked(struct client *c)
 
 void api_node_down(int node)
 {
-	struct upper *u = &api.nodes[node];
-	if (!u->svc)
-		return;
-	svc_free(u->svc);
-	svc_shared_free(u->shared);
-	control_free(u->control);
-	wake_fini(&u->wake);
-	*u = (struct upper){ 0 };
 	for (int i = 0; i < CLIENTS; i++) {
 		if (api.clients[i].node == node)
 			forget_asked(&api.clients[i]);
-	}
-}
-
-struct wake *api_wake(int node, int which)
-{
-	const struct upper *u = &api.nodes[node];
-	switch (which - FIRST_TURN) {
-	case TURN_REQUESTS: return control_wake(u->control, CONTROL_REQUESTS);
-	case TURN_PASSES: return control_wake(u->control, CONTROL_PASSES);
-	default: return &api.nodes[node].wake;
-	}
-}
-
-static uint64_t service_turn(struct upper *u)
-{
-	uint64_t next_ms = UINT64_MAX;
-	svc_turn(u->svc, clock_mono_ms());
-	wake_prepare(&u->wake);
-	return svc_prepare_sleep(u->svc, &next_ms) ? next_ms : 0;
-}
-
-uint64_t api_turn(int node, int which)
-{
-	struct upper *u = &api.nodes[node];
-	switch (which - FIRST_TURN) {
-	case TURN_REQUESTS: return control_turn(u->control, CONTROL_REQUESTS, clock_mono_ms());
-	case TURN_PASSES: return control_turn(u->control, CONTROL_PASSES, clock_mono_ms());
-	default: return service_turn(u);
 	}
 }
 
@@ -328,38 +193,6 @@ static void choose(struct client *c)
 		         c->partitions, draw(2) ? 1 : 3);
 }
 
-static int choose_node(void)
-{
-	const int any = (int)draw((uint64_t)w.plan.nodes);
-	for (int k = 0; k < w.plan.nodes; k++) {
-		const int i = (any + k) % w.plan.nodes;
-		if (world_is_up(i) && node_is_leader(w.nodes[i].node))
-			return i;
-	}
-	return any;
-}
-
-static struct svc_request request_of(enum svc_op op, int node, const char *body)
-{
-	struct svc_request rq = { .op = op,
-		                  .grant = SVC_GRANT_ANY,
-		                  .principal = { .name = "anonymous", .anonymous = true, .root = true },
-		                  .peer = "client:1",
-		                  .partition = -1,
-		                  .version = -1,
-		                  .limit = SVC_LIMIT_DEFAULT,
-		                  .body = str_of(body) };
-	snprintf(rq.origin, sizeof(rq.origin), "%s", w.nodes[node].name);
-	return rq;
-}
-
-static void ask(int node, const struct svc_request *rq, svc_done done, void *arg)
-{
-	w.current = node;
-	svc_run(api.nodes[node].svc, rq, done, arg);
-	wake_signal(&api.nodes[node].wake);
-}
-
 static void on_set(void *arg, struct svc_answer *a)
 {
 	(void)arg;
@@ -372,14 +205,14 @@ static void set_failover(uint64_t a, uint64_t b, void *p)
 	(void)a;
 	(void)b;
 	(void)p;
-	const int node = choose_node();
+	const int node = service_choose_node();
 	if (api.is_set)
 		return;
 	world_at(200000, set_failover, 0, 0, NULL);
 	if (!world_is_up(node) || w.now_us < w.nodes[node].paused_until_us)
 		return;
-	const struct svc_request rq = request_of(SVC_SETTINGS_SET, node, "{\"failover_after_s\":1}");
-	ask(node, &rq, on_set, NULL);
+	struct svc_request rq = service_request(SVC_SETTINGS_SET, "{\"failover_after_s\":1}");
+	service_run(node, &rq, on_set, NULL);
 }
 
 static void act(uint64_t number, uint64_t b, void *p)
@@ -392,7 +225,7 @@ static void act(uint64_t number, uint64_t b, void *p)
 	world_at(1 + draw(16 * w.plan.write_every_us), act, number, 0, NULL);
 	if (c->node >= 0 || c->count == TOPICS_PER_CLIENT)
 		return;
-	const int node = choose_node();
+	const int node = service_choose_node();
 	if (!world_is_up(node) || w.now_us < w.nodes[node].paused_until_us)
 		return;
 	choose(c);
@@ -401,12 +234,12 @@ static void act(uint64_t number, uint64_t b, void *p)
 	if (c->op == SVC_TOPIC_ALTER)
 		t->tried = c->partitions;
 	c->node = node;
-	struct svc_request rq = request_of(c->op, node, c->body);
+	struct svc_request rq = service_request(c->op, c->body);
 	if (c->op != SVC_TOPIC_CREATE)
 		rq.topic = str_of(c->name);
 	if (c->op == SVC_SCHEMA_PUT)
 		rq.version = t->schemas + 1;
-	ask(node, &rq, on_done, c);
+	service_run(node, &rq, on_done, c);
 }
 
 /* ---- the end ---- */
@@ -422,7 +255,7 @@ bool api_check_converged(char *why, size_t cap)
 	struct err e;
 	if (!api.on)
 		return true;
-	const int node = choose_node();
+	const int node = service_choose_node();
 	if (!world_is_up(node) || store_begin_read(fsm_store(node_fsm(w.nodes[node].node)), &txn, &e) != 0)
 		return false;
 	const bool settled = owners_are_settled(txn, why, cap);
@@ -477,11 +310,9 @@ void api_check_end(void)
 
 void api_start(uint64_t seed)
 {
-	api.on = seed % ONE_SEED_IN == 0;
+	api.on = w.plan.service;
 	if (!api.on)
 		return;
-	__real_svc_set_placer(place, NULL);
-	__real_svc_set_schema_judge(judge, NULL);
 	rand_seed(&api.rand, seed ^ 0x617069); /* not the world's row of numbers */
 	for (int i = 0; i < CLIENTS; i++) {
 		api.clients[i] = (struct client){ .number = i, .node = -1 };

@@ -93,10 +93,14 @@ void check_applied(int node, const struct entry *entries, size_t n)
 }
 
 /* Linked by --wrap: every application passes here. */
-int __real_fsm_apply(struct fsm *f, const struct entry *entries, size_t n, struct fsm_result *results, struct err *e);
-int __wrap_fsm_apply(struct fsm *f, const struct entry *entries, size_t n, struct fsm_result *results, struct err *e);
+sim_apply_fn __wrap_fsm_apply;
 
 int __wrap_fsm_apply(struct fsm *f, const struct entry *entries, size_t n, struct fsm_result *results, struct err *e)
+{
+	return w.scenario->apply(f, entries, n, results, e);
+}
+
+int check_apply(struct fsm *f, const struct entry *entries, size_t n, struct fsm_result *results, struct err *e)
 {
 	const raft_index before = fsm_applied_index(f);
 	const int rc = __real_fsm_apply(f, entries, n, results, e);

@@ -13,7 +13,6 @@
 #include "node/node_internal.h"
 #include "sim.h"
 
-#define POOL_EVERY_US 3000
 #define WAITS_MAX 4 /* log threads that wait for their disks at the same time */
 #define SEGMENT_HEADER 64
 #define ROT_BYTES 16            /* more than what may be unused between two records */
@@ -33,7 +32,7 @@ static void pool_tick(uint64_t number, uint64_t b, void *p);
 
 static int turn_count(void)
 {
-	return api_is_on() ? SIM_TURNS : TURN_UPPER;
+	return w.plan.service ? SIM_TURNS : TURN_UPPER;
 }
 
 static void schedule(struct sim_node *s, int which, uint64_t at_us)
@@ -51,7 +50,7 @@ static struct wake *wake_of(struct sim_node *s, int which)
 	case TURN_CONSENSUS: return node_wake(s->node);
 	case TURN_LOG: return node_log_wake(s->node);
 	case TURN_APPLY: return node_apply_wake(s->node);
-	default: return api_wake(s->number, which);
+	default: return service_wake(s->number, which);
 	}
 }
 
@@ -85,12 +84,12 @@ void life_schedule_woken(void)
 
 static void free_objects(struct sim_node *s)
 {
-	client_node_down(s->number);
-	noise_node_down(s->number);
+	if (w.scenario->on_down)
+		w.scenario->on_down(s->number);
 	pool_close(s->pool);
 	while (pool_turn(s->pool))
 		; /* jobs end before what they work for; what a dead node writes is undone with the rest */
-	api_node_down(s->number);
+	service_stop(s->number);
 	node_close(s->node);
 	net_peers_free(s->net);
 	pool_free(s->pool);
@@ -254,7 +253,8 @@ static void consensus_turn(struct sim_node *s)
 	const uint64_t next_ms = node_turn(s->node, clock_mono_ms());
 	if (disk_is_mute(s->number))
 		return;
-	check_node(s->number);
+	if (w.scenario->checks_raft)
+		check_node(s->number);
 	look_for_end(s);
 	schedule_at_ms(s, TURN_CONSENSUS, next_ms);
 }
@@ -279,10 +279,10 @@ static void run_turn(struct sim_node *s, int which)
 	case TURN_LOG: more = turns_of(s, node_log_turn); break;
 	case TURN_APPLY:
 		more = turns_of(s, node_apply_turn);
-		if (!disk_is_mute(s->number))
+		if (w.scenario->checks_raft)
 			check_digest(s->number);
 		break;
-	default: schedule_at_ms(s, which, api_turn(s->number, which)); break;
+	default: schedule_at_ms(s, which, service_turn(s->number, which)); break;
 	}
 	wake_prepare(wake);
 	if (more)
@@ -306,10 +306,8 @@ static void turn(uint64_t number, uint64_t b, void *p)
 		return; /* its log thread has yet to come back from the kernel */
 	w.current = s->number;
 	run_turn(s, which);
-	if (disk_is_mute(s->number))
-		return;
-	client_poll(s->number);
-	noise_poll(s->number);
+	if (w.scenario->on_turn && !disk_is_mute(s->number))
+		w.scenario->on_turn(s->number);
 }
 
 static void pool_tick(uint64_t number, uint64_t b, void *p)
@@ -318,7 +316,7 @@ static void pool_tick(uint64_t number, uint64_t b, void *p)
 	struct sim_node *s = &w.nodes[number];
 	if (!s->node || s->run != b)
 		return;
-	world_at(POOL_EVERY_US + world_draw(POOL_EVERY_US), pool_tick, number, b, NULL);
+	world_at(w.plan.pool_every_us + world_draw(w.plan.pool_every_us), pool_tick, number, b, NULL);
 	if (w.now_us < s->paused_until_us || disk_is_mute(s->number))
 		return;
 	w.current = s->number;
@@ -349,16 +347,17 @@ static int open_node(struct sim_node *s, struct err *e)
 		.http_addr = s->addr,
 		.cluster_addr = s->addr,
 		.peers = peer_list(),
-		.peer_count = joins ? 0 : (size_t)w.plan.initial,
+		.peer_count = joins || w.restored ? 0 : (size_t)w.plan.initial,
 		.join = join,
 		.join_count = joins ? (size_t)w.plan.initial : 0,
-		.own_partitions = true,
+		.bootstrap = w.restored && !joins,
+		.own_partitions = s->number < w.plan.partition_owners,
 		.sync_fsm = w.plan.sync_fsm,
 		.build = "sim",
 		.max_entry_type = COMMAND_MAX,
 		.heartbeat_ms = 100,
 		.election_ms = 500,
-		.member_heartbeat_ms = api_is_on() ? SIM_MEMBER_HEARTBEAT_MS : 5000,
+		.member_heartbeat_ms = w.plan.service ? SIM_MEMBER_HEARTBEAT_MS : 5000,
 		.snapshot_entries = w.plan.snapshot_entries ? w.plan.snapshot_entries : UINT64_MAX / 2,
 		.snapshot_interval_s = 1,
 		.snapshots_kept = 2,
@@ -459,7 +458,8 @@ static void start_node(uint64_t number, uint64_t run, void *p)
 	node_self_hello(s->node, &net.self);
 	s->net = net_peers_new(&net);
 	node_attach_net(s->node, s->net);
-	api_node_up(s->number);
+	if (w.plan.service)
+		service_start(s->number);
 	net_node_up(s->number);
 	promise_started(s->number);
 	check_started(s->number);
@@ -469,12 +469,22 @@ static void start_node(uint64_t number, uint64_t run, void *p)
 		wake_prepare(wake_of(s, k));
 		schedule(s, k, w.now_us + latency_us(s, k));
 	}
-	world_at(POOL_EVERY_US, pool_tick, number, s->run, NULL);
+	world_at(w.plan.pool_every_us, pool_tick, number, s->run, NULL);
 }
 
 void life_start_later(int node, uint64_t delay_us)
 {
 	world_at(delay_us, start_node, (uint64_t)node, w.nodes[node].run, NULL);
+}
+
+void life_wipe(int node)
+{
+	struct sim_node *s = &w.nodes[node];
+	s->wipe = true;
+	if (s->node)
+		bury(s);
+	else
+		settle_disk(s, DISK_KILLED);
 }
 
 void life_end(int node)

@@ -4,6 +4,9 @@
  *   simulator seed N         one seed, with its trace; FAULT=NAME switches a deliberate fault on
  *   simulator faults         searches a catching seed for each deliberate fault, or FAULT, at most SEEDS (default 1000)
  *   simulator check          the short form: same seed same trace, SEEDS seeds, each fault from its recorded seed
+ *   simulator full           the same with more seeds
+ *
+ * Each command covers both scenarios unless SCENARIO names one. `seed` defaults to `servers`.
  */
 #include <errno.h>
 #include <ftw.h>
@@ -14,6 +17,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/prctl.h>
 #include <sys/resource.h>
 #include <sys/wait.h>
 #include <unistd.h>
@@ -27,6 +31,9 @@
 #define SEED_WALL_S 600 /* of any: it waits for what never comes, a lock say, and takes none */
 #define WORKERS_MAX 16
 #define TYPES_SEEDS 400 /* so many apply commands of every entry type */
+
+static const struct sim_scenario *const scenarios[] = { &servers_scenario, &brokers_scenario };
+static const struct sim_scenario *scenario;
 
 const char *sim_active_fault;
 
@@ -73,7 +80,7 @@ static int run_child(uint64_t seed, const char *fault, int out)
 	alarm(SEED_WALL_S);
 	remove_tree(seed); /* of an earlier run of this number */
 	sim_active_fault = fault;
-	world_run(seed, false);
+	world_run(scenario, seed, false);
 	struct verdict v = { .failed = w.failed, .hash = w.trace_hash };
 	snprintf(v.why, sizeof(v.why), "%s", w.failure);
 	memcpy(v.applied_types, w.applied_types, sizeof(v.applied_types));
@@ -182,7 +189,8 @@ static uint64_t run_seeds(uint64_t first, uint64_t count, const char *fault, boo
 			*why = v;
 		}
 		if (!stop)
-			printf("seed %" PRIu64 ": %s\n  replay: make sim-seed SEED=%" PRIu64 "\n", seed, v.why, seed);
+			printf("seed %" PRIu64 ": %s\n  replay: make sim-seed SCENARIO=%s SEED=%" PRIu64 "\n", seed,
+			       v.why, scenario->name, seed);
 	}
 }
 
@@ -192,9 +200,9 @@ static uint64_t number_from(const char *name, uint64_t otherwise)
 	return text && *text ? strtoull(text, NULL, 10) : otherwise;
 }
 
-static const char *fault_from_env(void)
+static const char *text_from(const char *name)
 {
-	const char *text = getenv("FAULT");
+	const char *text = getenv(name);
 	return text && *text ? text : NULL;
 }
 
@@ -227,11 +235,11 @@ static void run_range(uint64_t first, uint64_t count, struct tally *t)
 	uint64_t ran;
 	uint64_t failing;
 	struct verdict why;
-	printf("sim: seeds %" PRIu64 "..%" PRIu64 "\n", first, first + count - 1);
+	printf("sim: %s, seeds %" PRIu64 "..%" PRIu64 "\n", scenario->name, first, first + count - 1);
 	const uint64_t failures = run_seeds(first, count, NULL, false, &ran, &failing, &why);
 	t->passed += ran - failures;
 	t->failed += failures;
-	if (count >= TYPES_SEEDS)
+	if (scenario == &servers_scenario && count >= TYPES_SEEDS)
 		check_types(t);
 }
 
@@ -245,7 +253,7 @@ static int run_one(uint64_t seed, const char *fault, bool verbose)
 {
 	remove_tree(seed);
 	sim_active_fault = fault;
-	world_run(seed, verbose);
+	world_run(scenario, seed, verbose);
 	if (verbose && w.failed)
 		printf("FAILED: %s\n", w.failure);
 	printf("seed %" PRIu64 " %s hash %016" PRIx64 "\n", seed, w.failed ? "failed" : "passed", w.trace_hash);
@@ -270,32 +278,12 @@ static bool catch_fault(const char *fault, uint64_t recorded, uint64_t limit)
 	return caught > 0;
 }
 
-/* The deliberate faults, each with a seed that caught it when this was written. A change of the code under test moves
- * traces; then the search finds another. */
-static const struct {
-	const char *name;
-	uint64_t seed;
-} faults[] = {
-	{ "vote-not-persisted", 2 },       { "term-and-vote-in-two-writes", 5 },
-	{ "commit-older-term", 1 },        { "no-log-matching", 32 },
-	{ "no-up-to-date-check", 20 },     { "apply-beyond-durable", 50 },
-	{ "applied-ahead-of-effects", 5 }, { "ack-before-sync", 2 },
-	{ "ack-before-durable", 1 },       { "stale-completion-taken", 13 },
-	{ "no-check-quorum", 22 },         { "conf-only-from-commit", 1 },
-	{ "truncated-conf-kept", 97 },     { "torn-tail-accepted", 120 },
-	{ "damage-cut-off", 328 },         { "refusal-leaves-effects", 1 },
-	{ "prevote-counted-as-vote", 1 },  { "read-before-noop", 13 },
-	{ "read-without-round", 1 },       { "wiped-voter-counted", 9 },
-	{ "vote-before-durable", 6 },      { "append-under-old-term", 1 },
-	{ "snapshot-wrong-index", 23 },    { "snapshot-renamed-before-sync", 13 },
-	{ "segment-name-not-synced", 5 },
-};
-
 static void run_faults(bool anew, struct tally *t)
 {
 	const uint64_t limit = anew ? number_from("SEEDS", 1000) : 1000;
-	const char *only = fault_from_env();
-	for (size_t i = 0; i < ARRAY_LEN(faults); i++) {
+	const struct sim_known_fault *faults = scenario->faults;
+	const char *only = text_from("FAULT");
+	for (size_t i = 0; i < scenario->fault_count; i++) {
 		if (only && strcmp(only, faults[i].name) != 0)
 			continue;
 		if (catch_fault(faults[i].name, anew ? 0 : faults[i].seed, limit))
@@ -328,6 +316,32 @@ static void want_large_pages(char **argv)
 		execv("/proc/self/exe", argv); /* where it fails, the small ones will do */
 }
 
+/* SCENARIO selects a scenario, and FAULT the one that lists the fault. */
+static bool is_selected(void)
+{
+	const char *name = text_from("SCENARIO"), *fault = text_from("FAULT");
+	bool has_fault = !fault;
+	for (size_t i = 0; i < scenario->fault_count && !has_fault; i++)
+		has_fault = strcmp(fault, scenario->faults[i].name) == 0;
+	return has_fault && (!name || strcmp(name, scenario->name) == 0);
+}
+
+static void run_verb(const char *verb, struct tally *t)
+{
+	const uint64_t first = number_from("FIRST", 1);
+	const bool full = strcmp(verb, "full") == 0;
+	if (strcmp(verb, "run") == 0) {
+		run_range(first, number_from("SEEDS", 100), t);
+	} else if (strcmp(verb, "faults") == 0) {
+		run_faults(true, t);
+	} else if (full || strcmp(verb, "check") == 0) {
+		for (uint64_t seed = 1; seed <= 5; seed++)
+			run_twice(seed, t);
+		run_range(first, number_from("SEEDS", full ? scenario->full_seeds : scenario->short_seeds), t);
+		run_faults(false, t);
+	}
+}
+
 int main(int argc, char **argv)
 {
 	want_large_pages(argv);
@@ -338,23 +352,19 @@ int main(int argc, char **argv)
 	 * heap. */
 	mallopt(M_MMAP_THRESHOLD, 4 << 20);
 	mallopt(M_TRIM_THRESHOLD, 1 << 30);
-	if (strcmp(verb, "seed") == 0 && argc > 2)
-		return run_one(strtoull(argv[2], NULL, 10), fault_from_env(), true);
-	if (strcmp(verb, "run") == 0) {
-		run_range(number_from("FIRST", 1), number_from("SEEDS", 100), &t);
-		return close_tally(&t);
+	for (size_t i = 0; i < ARRAY_LEN(scenarios); i++) {
+		scenario = scenarios[i];
+		if (!is_selected())
+			continue;
+		/* A broker seed touches a few slots of large tables, and would have to clear a large page for each. */
+		prctl(PR_SET_THP_DISABLE, scenario == &brokers_scenario, 0, 0, 0);
+		if (strcmp(verb, "seed") == 0 && argc > 2)
+			return run_one(strtoull(argv[2], NULL, 10), text_from("FAULT"), true);
+		run_verb(verb, &t);
 	}
-	if (strcmp(verb, "faults") == 0) {
-		run_faults(true, &t);
+	if (t.passed + t.failed > 0)
 		return close_tally(&t);
-	}
-	if (strcmp(verb, "check") == 0) {
-		for (uint64_t seed = 1; seed <= 5; seed++)
-			run_twice(seed, &t);
-		run_range(number_from("FIRST", 1), number_from("SEEDS", 1000), &t);
-		run_faults(false, &t);
-		return close_tally(&t);
-	}
-	fprintf(stderr, "usage: simulator run | seed N | faults | check\n");
+	fprintf(stderr,
+	        "usage: [SCENARIO=servers|brokers] [FAULT=NAME] simulator run | seed N | faults | check | full\n");
 	return 2;
 }

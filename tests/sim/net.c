@@ -178,7 +178,8 @@ bool net_peers_send(struct net_peers *n, const char *name, uint16_t type, const 
 			memcpy(slab->data + slab->len, pieces[i].p, pieces[i].len);
 		slab->len += pieces[i].len;
 	}
-	promise_frame(n->node, type, slab);
+	if (w.scenario->checks_raft)
+		promise_frame(n->node, type, slab);
 	if (!w.healing && world_draw(1000) < w.plan.loss_per_mille) {
 		slab_unref(slab);
 		return true;

@@ -42,8 +42,8 @@ static bool is_unwanted(enum command_type type)
 {
 	if (w.healing && (type == CMD_MEMBER_JOIN || type == CMD_MEMBER_EXTRA))
 		return true;
-	return api_is_on() && (type == CMD_SETTING || type == CMD_POLICY_PUSH || type == CMD_POLICY_PUSH_2 ||
-	                       type == CMD_POLICY_RETURN || type == CMD_CONTROL_PAUSE);
+	return w.plan.service && (type == CMD_SETTING || type == CMD_POLICY_PUSH || type == CMD_POLICY_PUSH_2 ||
+	                          type == CMD_POLICY_RETURN || type == CMD_CONTROL_PAUSE);
 }
 
 /* As the operator does of a server that holds newer entry types back and is gone. */

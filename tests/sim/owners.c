@@ -83,7 +83,7 @@ void owners_check_applied(int node, const struct entry *entries, const struct fs
 	struct store_txn *txn;
 	struct arena a = { 0 };
 	struct err e;
-	if (!api_is_on() || n == 0)
+	if (!w.plan.service || n == 0)
 		return;
 	if (store_begin_read(fsm_store(node_fsm(s->node)), &txn, &e) != 0)
 		world_fail("%s: %s", s->name, e.msg);

@@ -8,11 +8,12 @@
  *
  *   disk*.c  the disk that forgets            net.c     links, delay, loss, partitions (links instead of src/net)
  *   clock.c  virtual time (instead of base/clock.c, rand_secure.c, store/bootid.c)
- *   world.c  events, the plan of a run        life.c    a node's start, turns and end
+ *   world.c  events and the trace             life.c    a node's start, turns and end
  *   strike.c what befalls the cluster         client.c  who writes and reads
- *   noise.c  random commands of all kinds     api.c     service, control plane and their clients
+ *   noise.c  random commands of all kinds     api.c     clients of the service
  *   check.c  the rules                        owners.c  those of who owns and who leads partitions
  *   promises.c  what nodes told each other and must keep
+ *   servers.c, brokers/  the two scenarios    service.c the service and the control plane
  *   main.c   seeds, faults, what is printed
  */
 #ifndef SIM_SIM_H
@@ -25,7 +26,9 @@
 #include "base/err.h"
 #include "base/rand.h"
 #include "disk.h"
+#include "fsm/fsm.h"
 #include "node/node.h"
+#include "service/service.h"
 
 #define SIM_NODES_MAX DISK_NODES_MAX
 #define SIM_TURNS 6 /* consensus, log, apply; service and the two lanes where there is a control plane */
@@ -66,7 +69,35 @@ struct sim_plan {
 	bool hunt_leaders;          /* strike at whoever was just elected */
 	bool stall_leaders;         /* let nobody hear it while a write hangs, and do nothing else */
 	bool sync_fsm;              /* --sync fsm */
+	bool service;               /* servers run the service and the control plane */
+	int partition_owners;       /* this many servers, from the first, accept partitions */
+	uint64_t pool_every_us;     /* least time between two jobs of a work pool */
 };
+
+/* A deliberate fault, and a seed that last caught it. Other changes shift traces; the search then finds a new seed. */
+struct sim_known_fault {
+	const char *name;
+	uint64_t seed;
+};
+
+typedef int sim_apply_fn(struct fsm *f, const struct entry *entries, size_t n, struct fsm_result *results,
+                         struct err *e);
+sim_apply_fn __real_fsm_apply;
+
+/* A workload with its faults and checks. */
+struct sim_scenario {
+	const char *name;
+	bool checks_raft;
+	uint64_t short_seeds, full_seeds; /* for `make check` and `make faults` */
+	const struct sim_known_fault *faults;
+	size_t fault_count;
+	void (*draw_plan)(struct sim_plan *p);
+	void (*run)(void);
+	sim_apply_fn *apply;       /* wraps __real_fsm_apply */
+	void (*on_turn)(int node); /* optional */
+	void (*on_down)(int node); /* optional */
+};
+extern const struct sim_scenario servers_scenario, brokers_scenario;
 
 struct sim_node {
 	int number;   /* 0.. */
@@ -94,6 +125,7 @@ struct sim_node {
 };
 
 struct sim_world {
+	const struct sim_scenario *scenario;
 	struct sim_plan plan;
 	struct rand rand;
 	uint64_t now_us;
@@ -106,6 +138,7 @@ struct sim_world {
 	uint64_t trace_hash;                    /* over everything that happened, in order */
 	bool applied_types[256];                /* entry types of which noise had a command applied */
 	bool verbose;                           /* print the trace */
+	bool restored;                          /* the first server starts a new cluster from a backup */
 	bool failed;
 	char failure[512];
 };
@@ -114,7 +147,9 @@ extern struct sim_world w;
 
 /* ---- world.c ---- */
 
-void world_run(uint64_t seed, bool verbose);
+void world_run(const struct sim_scenario *scenario, uint64_t seed, bool verbose);
+void world_heal(void);
+bool world_wait(bool (*done)(void), uint64_t limit_ms); /* false: the time ran out */
 /* One line of the trace: hashed always, printed when verbose. */
 void world_trace(const char *fmt, ...) PRINTF_LIKE(1, 2);
 /* A rule is broken: the run ends with this sentence. Does not return to the event. */
@@ -131,7 +166,8 @@ void world_at(uint64_t delay_us, world_event run, uint64_t a, uint64_t b, void *
 
 bool world_is_up(int node);
 void life_start_later(int node, uint64_t delay_us);
-void life_end(int node); /* asks it to end in good order; it starts again later */
+void life_end(int node);  /* asks it to end in good order; it starts again later */
+void life_wipe(int node); /* kills it and empties its disk; call it between events */
 void life_bury_dead(void);
 void life_schedule_woken(void);
 
@@ -166,15 +202,20 @@ void noise_poll(int node);
 bool noise_holds_back(void); /* one of its members keeps newer entry types out of the log */
 void noise_check_end(void);  /* what is derived fits the records, on every node */
 
+/* ---- service.c ---- */
+
+void service_start(int node);
+void service_stop(int node); /* before node_close */
+struct wake *service_wake(int node, int which);
+uint64_t service_turn(int node, int which); /* returns the next deadline, in monotonic ms */
+int service_choose_node(void);              /* one that believes it leads, if any does */
+struct svc_request service_request(enum svc_op op, const char *body);
+void service_run(int node, struct svc_request *rq, svc_done done, void *arg);
+
 /* ---- api.c ---- */
 
 void api_start(uint64_t seed);
-bool api_is_on(void);
-void api_node_up(int node);
-void api_node_down(int node); /* before node_close */
-/* Turns behind the first three. */
-struct wake *api_wake(int node, int which);
-uint64_t api_turn(int node, int which); /* next deadline, monotonic ms */
+void api_node_down(int node);
 void api_log(const char *line);
 uint64_t api_healed_creates(void); /* since healing began */
 bool api_check_converged(char *why, size_t cap);
@@ -182,8 +223,6 @@ void api_check_end(void);
 
 /* ---- owners.c ---- */
 
-struct fsm_result; /* fsm/fsm.h */
-struct store_txn;  /* store/store.h */
 /* Entries that nobody applied before, just applied there. */
 void owners_check_applied(int node, const struct entry *entries, const struct fsm_result *results, size_t n);
 /* Every partition has its owner, and a leader where there may be one. */
@@ -192,6 +231,7 @@ uint64_t owners_elected(void); /* leaders, so far */
 
 /* ---- check.c ---- */
 
+sim_apply_fn check_apply;
 void check_started(int node);
 void check_applied(int node, const struct entry *entries, size_t n);
 void check_node(int node);   /* after each turn of its consensus thread */

@@ -1,0 +1,111 @@
+/* Inject one lasting fault into a healthy fleet, and check that writes resume in time.
+ *
+ * Healing would hide a rule that only bounds an outage, because the failed broker returns. Here it does not. */
+#include "fleet.h"
+
+#define FOREVER_US (3600 * SECOND)
+#define SETTLE_MS 30000
+/* The timeout under test is 1 s and the other one is 15 s. The controller looks at heartbeats once a second, so it may
+ * notice both the last heartbeat and the timeout a second late. */
+#define RESUME_MS 4000
+
+static uint32_t last_record_id;
+
+static const struct assignment_state *subject(void)
+{
+	return &fleet.metadata->partitions[0];
+}
+
+static struct broker *any_follower(void)
+{
+	return fault_choose_broker(subject()->in_sync & ~set_of(subject()->leader));
+}
+
+static bool is_served(void)
+{
+	return checks_last_acked_id(0) > last_record_id;
+}
+
+static void expect_writes(const char *after)
+{
+	last_record_id = fleet.last_record_id;
+	if (!world_wait(is_served, RESUME_MS))
+		world_fail("not served: t0 acknowledges no write within %d ms after %s", RESUME_MS, after);
+}
+
+static void crash_leader(void)
+{
+	fault_crash(&fleet.brokers[subject()->leader], FOREVER_US);
+}
+
+static void crash_follower(void)
+{
+	fault_crash(any_follower(), FOREVER_US);
+}
+
+static void stall_follower(void)
+{
+	fault_begin_outage(any_follower(), one_in(2) ? DISK_STALLED : CUT_FROM_PEERS, FOREVER_US);
+}
+
+/* The follower does not notice, so only its leader's reports reveal the loss. */
+static void empty_follower(void)
+{
+	struct broker *b = any_follower();
+	fault_begin_outage(b, DISK_STALLED, FOREVER_US);
+	checks_on_data_loss(b, 0);
+	storage_truncate(b, 0, 0);
+}
+
+/* The last follower to leave the in-sync set stays eligible, and takes over when it returns. */
+static void crash_last_in_sync(void)
+{
+	const int leader = subject()->leader;
+	for (int i = 0; i < fleet.count && !fleet.brokers[leader].legacy; i++)
+		if (i != leader)
+			fault_begin_outage(&fleet.brokers[i], CUT_FROM_PEERS, 2 * SECOND);
+	world_pass(2 * SECOND - 100 * MS);
+	crash_leader();
+}
+
+static const struct drill {
+	const char *name;
+	void (*inject)(void);
+	int replica_stall_s;
+} drills[] = {
+	{ "its leader crashed", crash_leader, 15 },
+	{ "a follower crashed", crash_follower, 15 },
+	{ "a follower stalled", stall_follower, 1 },
+	{ "a follower lost its log", empty_follower, 15 },
+	{ "its last in-sync replica crashed", crash_last_in_sync, 1 },
+};
+
+static bool is_healthy(void)
+{
+	const struct metadata *m = fleet.metadata;
+	return set_size(subject()->in_sync) >= 3 && subject()->in_sync == subject()->replicas &&
+	       subject()->min_in_sync == 2 && m->serving == all_brokers() && !(m->longer_lease & m->modern);
+}
+
+static void settle(void)
+{
+	world_pass(600 * MS);
+	if (!world_wait(is_healthy, SETTLE_MS))
+		world_fail("not served: t0 does not return to three in-sync replicas");
+}
+
+void drills_run(void)
+{
+	const struct drill *d = &drills[world_draw(ARRAY_LEN(drills))];
+	call_send(NULL, SVC_TOPIC_ALTER, 0, NULL, "{\"replicas\":3,\"min_in_sync\":2}");
+	call_send(NULL, SVC_SETTINGS_SET, -1, NULL,
+	          "{\"failover_after_s\":1,\"dead_after_s\":30,\"replica_stall_s\":%d,\"replica_lag\":4096}",
+	          d->replica_stall_s);
+	settle();
+	call_send(NULL, SVC_SETTINGS_SET, -1, NULL, "{\"max_moves\":0}");
+	settle();
+	expect_writes("it became healthy");
+	world_trace("drill: %s", d->name);
+	d->inject();
+	expect_writes(d->name);
+}

@@ -1,0 +1,280 @@
+/* A broker's replicated partitions: fetching, acknowledging, reporting and resigning. */
+#include <sys/param.h>
+
+#include "fleet.h"
+
+#define ACTIVE_US (500 * MS) /* A follower that fetched this recently is active. */
+#define NEAR 4               /* The leader waits for an active follower that lacks at most this many records. */
+#define FETCH_MAX 16
+
+/* The number of records of this epoch or older. */
+static uint32_t end_of_epoch(const struct record_log *log, uint32_t epoch)
+{
+	uint32_t end = log->end;
+	while (end > 0 && log->records[end - 1].epoch > epoch)
+		end--;
+	return end;
+}
+
+static bool is_active(const struct follower *f)
+{
+	return f->fetched_us && w.now_us - f->fetched_us < ACTIVE_US;
+}
+
+static void adopt_state(struct leadership *lead, uint64_t version, broker_set in_sync, broker_set eligible)
+{
+	if (version <= lead->version)
+		return;
+	lead->version = version;
+	lead->in_sync = in_sync;
+	lead->eligible = eligible;
+	lead->pending = 0;
+}
+
+void replication_follow_view(struct broker *b, int p)
+{
+	const struct assignment_state *a = broker_assignment(b, p);
+	struct served_partition *s = &b->process.partitions[p];
+	struct leadership *lead = &s->lead;
+	if (!a || !a->replicas || a->leader != b->number || a->epoch == s->resigned_epoch) {
+		lead->since = 0;
+		return;
+	}
+	if (!lead->since || s->epoch != a->epoch)
+		*lead = (struct leadership){ .since = a->version, .high_watermark = b->disk.partitions[p].log.end };
+	s->epoch = a->epoch;
+	if (b->legacy)
+		return;
+	adopt_state(lead, a->version, a->in_sync, a->eligible);
+	for (int i = 0; i < fleet.count; i++)
+		if (!set_has(a->replicas, i))
+			lead->followers[i] = (struct follower){ 0 };
+}
+
+/* ---- Fetching and acknowledging ---- */
+
+static bool is_blocked(const struct broker *b, int p)
+{
+	const struct leadership *lead = &b->process.partitions[p].lead;
+	const int min_in_sync = MAX(lead->min_in_sync, b->process.view->partitions[p].min_in_sync);
+	return !lead->confirmed || (!b->legacy && (lead->eligible || set_size(lead->in_sync) < min_in_sync));
+}
+
+static void acknowledge(struct broker *b, int p)
+{
+	struct leadership *lead = &b->process.partitions[p].lead;
+	uint32_t end = b->disk.partitions[p].log.end;
+	if (is_blocked(b, p) || !broker_has_lease(b, p))
+		return;
+	for (int i = 0; i < fleet.count; i++) {
+		const struct follower *f = &lead->followers[i];
+		const bool is_near = is_active(f) && f->leo + NEAR >= lead->high_watermark;
+		if (i != b->number && (is_near || set_has(lead->in_sync | lead->pending, i)))
+			end = MIN(end, f->leo);
+	}
+	if (end <= lead->high_watermark)
+		return;
+	lead->high_watermark = end;
+	checks_on_ack(b, p, end);
+}
+
+static void on_records(struct broker *b, const struct message *m)
+{
+	const struct assignment_state *a = broker_assignment(b, m->partition);
+	const struct record_log *log = &b->disk.partitions[m->partition].log;
+	if (a->epoch != m->epoch || a->leader != m->from || log->end != m->leo ||
+	    log_last_epoch(log) != m->last_epoch || suffers(b, DISK_STALLED))
+		return;
+	if (m->diverged)
+		storage_truncate(b, m->partition, MIN(m->common_end, end_of_epoch(log, m->common_epoch)));
+	else
+		storage_append(b, m->partition, m->records, m->count);
+}
+
+/* One leader writes in each epoch, so two logs that end in the same epoch agree up to the shorter one's end. */
+static void on_fetch(struct broker *b, const struct message *m)
+{
+	struct served_partition *s = &b->process.partitions[m->partition];
+	struct follower *f = &s->lead.followers[m->from];
+	const struct record_log *log = &b->disk.partitions[m->partition].log;
+	struct message reply = *m;
+	if (!s->lead.since || s->epoch != m->epoch || m->registration < f->registration ||
+	    !set_has(broker_assignment(b, m->partition)->replicas, m->from))
+		return;
+	reply.receive = on_records;
+	reply.common_end = end_of_epoch(log, m->last_epoch);
+	reply.common_epoch = reply.common_end ? log->records[reply.common_end - 1].epoch : 0;
+	reply.diverged = reply.common_epoch != m->last_epoch || m->leo > reply.common_end;
+	if (!reply.diverged) {
+		f->leo = m->leo;
+		f->registration = b->legacy ? 0 : m->registration;
+		f->fetched_us = w.now_us;
+		reply.records = &log->records[m->leo];
+		reply.count = MIN(log->end - m->leo, FETCH_MAX);
+		acknowledge(b, m->partition);
+	}
+	if (reply.diverged || reply.count)
+		message_send(b, m->from, reply);
+}
+
+void replication_serve(struct broker *b, int p, const struct assignment_state *a)
+{
+	const struct record_log *log = &b->disk.partitions[p].log;
+	if (a->leader != b->number) {
+		const struct message fetch = {
+			.receive = on_fetch,
+			.partition = p,
+			.epoch = a->epoch,
+			.registration = b->process.registration,
+			.leo = log->end,
+			.last_epoch = log_last_epoch(log),
+		};
+		message_send(b, a->leader, fetch);
+	} else if (b->process.partitions[p].lead.since && !is_blocked(b, p)) {
+		storage_accept_write(b, p, a->epoch);
+		acknowledge(b, p);
+	}
+}
+
+/* ---- Reporting ---- */
+
+enum report_kind { REPORT_NOTHING, REPORT_POSITION, REPORT_REMOVAL };
+
+struct sent_reports {
+	size_t count;
+	struct sent_report {
+		int partition;
+		uint64_t since;
+	} items[PARTITIONS * BROKERS_MAX];
+};
+
+static enum report_kind choose_report(const struct broker *b, int p, int replica)
+{
+	const struct leadership *lead = &b->process.partitions[p].lead;
+	const struct follower *f = &lead->followers[replica];
+	const bool due = w.now_us - f->reported_us >= b->process.heartbeat_us;
+	const bool pending = set_has(lead->pending, replica);
+	bool wanted;
+	if (replica == b->number)
+		wanted = !lead->confirmed || (due && (b->legacy || is_blocked(b, p)));
+	else if (b->legacy)
+		wanted = due && lead->confirmed;
+	else if (set_has(lead->in_sync, replica))
+		wanted = due && f->leo < b->disk.partitions[p].log.end;
+	else if (pending && !is_active(f))
+		return REPORT_REMOVAL;
+	else
+		wanted = is_active(f) && f->leo >= lead->high_watermark && (due || !pending);
+	return wanted ? REPORT_POSITION : REPORT_NOTHING;
+}
+
+static void put_report(struct broker *b, int p, int replica, enum report_kind kind, struct buf *out)
+{
+	const struct stored_partition *stored = &b->disk.partitions[p];
+	struct leadership *lead = &b->process.partitions[p].lead;
+	struct follower *f = &lead->followers[replica];
+	buf_printf(out, "%s{\"topic\":\"%s\",\"topic_id\":\"%s\",\"partition\":0,\"leader_epoch\":%" PRIu64,
+	           out->len ? "," : "", topic_names[p], stored->topic_id, b->process.partitions[p].epoch);
+	buf_printf(out, ",\"replica\":\"%s\",\"leo\":%u,\"leader_leo\":%u,\"high_watermark\":%u",
+	           fleet.brokers[replica].name, replica == b->number ? stored->log.end : f->leo, stored->log.end,
+	           lead->high_watermark);
+	if (!b->legacy)
+		buf_printf(out, ",\"version\":%" PRIu64, lead->version);
+	if (f->registration)
+		buf_printf(out, ",\"replica_registration\":%" PRIu64, f->registration);
+	buf_puts(out, kind == REPORT_REMOVAL ? ",\"in_sync\":false}" : "}");
+	f->reported_us = w.now_us;
+	if (replica != b->number && !set_has(lead->in_sync | lead->pending, replica) &&
+	    f->leo >= lead->high_watermark) {
+		lead->pending |= set_of(replica);
+		faults_on_admission(replica);
+	}
+}
+
+static broker_set read_set(struct str object, const char *key)
+{
+	const struct str names = body_field(object, key);
+	broker_set set = 0;
+	for (size_t i = 0; body_item(names, i).len; i++)
+		set |= set_of(broker_find(body_item(names, i)));
+	return set;
+}
+
+static void take_result(struct broker *b, const struct sent_report *sent, struct str result)
+{
+	struct served_partition *s = &b->process.partitions[sent->partition];
+	struct leadership *lead = &s->lead;
+	const bool accepted = body_field(result, "code").len == 0;
+	if (lead->since != sent->since || body_number(result, "leader_epoch") != s->epoch)
+		return;
+	lead->confirmed |= accepted;
+	if (!b->legacy) {
+		adopt_state(lead, body_number(result, "version"), read_set(result, "in_sync"),
+		            read_set(result, "eligible"));
+		lead->min_in_sync = (int)body_number(result, "min_in_sync");
+	} else if (accepted) {
+		lead->in_sync = read_set(result, "in_sync");
+		lead->pending = 0;
+	}
+}
+
+static void on_reported(struct broker *b, const struct call *c)
+{
+	const struct sent_reports *sent = c->context;
+	b->process.report_busy = false;
+	if (c->status != 200) {
+		/* A 0.1.0 broker fences a report that may still be in flight by registering again. */
+		b->process.registered &= !b->legacy;
+		return;
+	}
+	const struct str results = body_field(c->body, "reports");
+	for (size_t i = 0; i < sent->count; i++)
+		take_result(b, &sent->items[i], body_item(results, i));
+}
+
+void replication_report(struct broker *b)
+{
+	struct sent_reports sent = { 0 };
+	struct buf body = { 0 };
+	for (int p = 0; p < PARTITIONS && !b->process.report_busy; p++) {
+		const uint64_t since = b->process.partitions[p].lead.since;
+		for (int i = 0; since && i < fleet.count; i++) {
+			const enum report_kind kind = choose_report(b, p, i);
+			if (kind == REPORT_NOTHING || !set_has(b->process.view->partitions[p].replicas, i))
+				continue;
+			put_report(b, p, i, kind, &body);
+			sent.items[sent.count++] = (struct sent_report){ p, since };
+		}
+	}
+	if (sent.count == 0)
+		return;
+	struct call *c = call_send(b, SVC_REPLICAS_FETCH, -1, on_reported, "{\"reports\":[%s]}", buf_cstr(&body));
+	c->context = memcpy(arena_alloc(&fleet.arena, sizeof(sent)), &sent, sizeof(sent));
+	b->process.report_busy = true;
+	buf_fini(&body);
+}
+
+/* ---- Resigning ---- */
+
+static void on_resigned(struct broker *b, const struct call *c)
+{
+	struct served_partition *s = &b->process.partitions[c->partition];
+	s->busy = false;
+	if (c->status == 200 || str_is(c->code, "stale_epoch")) {
+		s->resigning = RESIGN_NONE;
+		s->resume_index = c->index;
+	} else if (c->status >= 400 && c->status < 500) {
+		broker_exit(b); /* An unclean restart gives up the partition too. */
+	}
+}
+
+void replication_resign(struct broker *b, int p)
+{
+	struct served_partition *s = &b->process.partitions[p];
+	if (!s->resigning || s->busy)
+		return;
+	s->busy = true;
+	call_send(b, SVC_REPLICA_RESIGN, p, on_resigned,
+	          "{\"topic_id\":\"%s\",\"leader_epoch\":%" PRIu64 ",\"data_lost\":%s}", b->disk.partitions[p].topic_id,
+	          s->resigned_epoch, json_bool(s->resigning == RESIGN_DATA_LOST));
+}

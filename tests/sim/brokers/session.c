@@ -1,0 +1,239 @@
+/* A broker's process: start, registration, heartbeats, the lease, its view of the metadata, and shutdown. */
+#include "fleet.h"
+#include "node/node_internal.h"
+
+#define TICK_US (60 * MS)
+#define SLOW_CLOCK_DIVISOR 200 /* Leases last 0.5% longer than granted. */
+
+static void copy_id(char out[HEX64_SIZE], struct str id)
+{
+	snprintf(out, HEX64_SIZE, STR_FMT, STR_ARG(id));
+}
+
+int broker_find(struct str name)
+{
+	for (int i = 0; i < fleet.count; i++)
+		if (str_is(name, fleet.brokers[i].name))
+			return i;
+	return NOBODY;
+}
+
+static void start(struct broker *b)
+{
+	world_trace("%s starts%s", b->name, b->legacy ? " release 0.1.0" : "");
+	b->run++;
+	b->process.running = true;
+	memcpy(b->process.previous_session, b->disk.clean_stop, HEX64_SIZE);
+	b->disk.clean_stop[0] = '\0';
+	for (int p = 0; p < PARTITIONS; p++)
+		b->process.partitions[p].assigned_us = w.now_us;
+}
+
+void broker_exit(struct broker *b)
+{
+	world_trace("%s exits", b->name);
+	b->process = (struct process){ 0 };
+}
+
+void broker_stop(struct broker *b)
+{
+	for (int p = 0; p < PARTITIONS; p++)
+		if (b->process.partitions[p].resigning == RESIGN_DATA_LOST)
+			return; /* A clean stop would hide the loss. */
+	if (!b->process.registered)
+		return;
+	world_trace("%s stops", b->name);
+	b->process.stopping = true;
+	storage_sync(b);
+	if (!b->legacy)
+		memcpy(b->disk.clean_stop, b->process.session, HEX64_SIZE);
+}
+
+/* ---- The session ---- */
+
+static void accept_terms(struct broker *b, const struct call *c)
+{
+	struct process *s = &b->process;
+	const struct str recovery = body_field(c->body, "recovery");
+	s->heartbeat_us = body_number(c->body, "heartbeat_ms") * MS;
+	s->next_heartbeat_us = c->sent_us + s->heartbeat_us - TICK_US;
+	if (b->legacy) {
+		s->offered = (struct lease){ c->sent_us + body_number(c->body, "dead_after_ms") * MS - s->heartbeat_us,
+			                     c->index, 0 };
+		return;
+	}
+	const uint64_t lease_us = body_number(c->body, "lease_ms") * MS;
+	s->offered = (struct lease){ c->sent_us + lease_us + lease_us / SLOW_CLOCK_DIVISOR, c->index,
+		                     body_number(c->body, "revoked_index") };
+	s->recovery_index = body_number(recovery, "index");
+	s->inventory_wanted = str_is(body_field(recovery, "inventory_wanted"), "true");
+	if (!b->disk.cluster[0] || (b->disk.inventory_accepted && !recovery.len))
+		memcpy(b->disk.cluster, s->cluster, HEX64_SIZE);
+}
+
+static void on_registered(struct broker *b, const struct call *c)
+{
+	struct process *s = &b->process;
+	s->session_busy = false;
+	if (str_is(c->code, "member_removed")) {
+		storage_replace_disk(b);
+		b->disk.fresh = true;
+	}
+	if (c->status != 201)
+		return;
+	/* A 0.1.0 broker that registers again after a lost report serves on from the same view. */
+	if (!b->legacy || !s->registered_index)
+		s->registered_index = c->index;
+	copy_id(s->session, body_field(c->body, "session"));
+	copy_id(s->cluster, body_field(c->body, "cluster_id"));
+	s->registration = b->legacy ? 0 : body_number(c->body, "registration");
+	s->registered = true;
+	s->previous_session[0] = '\0';
+	b->disk.fresh = false;
+	for (int p = 0; p < PARTITIONS; p++)
+		s->partitions[p].inventory_epoch = 0;
+	accept_terms(b, c);
+}
+
+static void send_registration(struct broker *b)
+{
+	struct buf extra = { 0 };
+	if (!b->legacy)
+		buf_printf(&extra, ",\"features\":[\"lease\",\"min_in_sync\",\"fencing\",\"log_ends\"],\"beside\":%s",
+		           json_bool(b->beside));
+	if (b->process.previous_session[0])
+		buf_printf(&extra, ",\"previous_session\":\"%s\"", b->process.previous_session);
+	call_send(
+	    b, SVC_MEMBER_REGISTER, -1, on_registered,
+	    "{\"id\":\"%s\",\"addr\":\"broker:%u\",\"store_id\":\"disk-%u\",\"accept_data_loss\":true,\"fresh\":%s%s}",
+	    b->name, b->run, b->disk.store_id, json_bool(b->disk.fresh), buf_cstr(&extra));
+	buf_fini(&extra);
+}
+
+static void on_heartbeat(struct broker *b, const struct call *c)
+{
+	struct process *s = &b->process;
+	s->session_busy = false;
+	if (c->status == 200) {
+		accept_terms(b, c);
+	} else if (c->status == 404) {
+		s->registered = false;
+		s->registered_index = 0;
+		s->lease = s->offered = (struct lease){ 0 };
+	} else if (c->status == 409) {
+		broker_exit(b);
+	}
+}
+
+static void on_left(struct broker *b, const struct call *c)
+{
+	b->process.session_busy = false;
+	if (c->status != 0 && c->status < 500)
+		broker_exit(b);
+}
+
+static void keep_session(struct broker *b)
+{
+	struct process *s = &b->process;
+	if (s->session_busy)
+		return;
+	if (s->stopping)
+		call_send(b, SVC_MEMBER_LEAVE, -1, on_left, "{\"mode\":\"restart\"}");
+	else if (!s->registered)
+		send_registration(b);
+	else if (w.now_us >= s->next_heartbeat_us)
+		call_send(b, SVC_MEMBER_HEARTBEAT, -1, on_heartbeat, "{}");
+	else
+		return;
+	s->session_busy = true;
+}
+
+/* ---- The view ---- */
+
+/* The view advances to what some server of the broker's cluster has applied, and may skip states on the way. */
+static void watch(struct broker *b)
+{
+	struct process *s = &b->process;
+	const int node = (int)world_draw((uint64_t)w.plan.nodes);
+	char cluster[HEX64_SIZE];
+	if (suffers(b, CUT_FROM_SERVERS) || suffers(b, WATCH_STALLED) || !world_is_up(node))
+		return;
+	hex64(cluster, w.nodes[node].node->self.cluster_id);
+	const uint64_t index = fsm_applied_index(node_fsm(w.nodes[node].node));
+	if (strcmp(cluster, s->cluster) != 0 || (s->view && index <= s->view->index))
+		return;
+	s->view = metadata_at(index);
+	if (strcmp(cluster, b->disk.cluster) == 0 && index > b->disk.seen_index)
+		b->disk.seen_index = index;
+}
+
+const struct assignment_state *broker_assignment(const struct broker *b, int p)
+{
+	const struct process *s = &b->process;
+	if (!s->registered_index || s->stopping || !s->view || s->view->index < s->registered_index)
+		return NULL;
+	if (s->partitions[p].resigning || s->view->index < s->partitions[p].resume_index)
+		return NULL;
+	const struct assignment_state *a = &s->view->partitions[p];
+	return set_has(assigned_brokers(a), b->number) && a->version > s->recovery_index ? a : NULL;
+}
+
+bool broker_has_lease(const struct broker *b, int p)
+{
+	return w.now_us < b->process.lease.until_us ||
+	       (!b->legacy && b->process.view->partitions[p].write_without_lease);
+}
+
+/* ---- The main loop ---- */
+
+static void serve_partition(struct broker *b, int p)
+{
+	const struct assignment_state *a = broker_assignment(b, p);
+	replication_follow_view(b, p);
+	replication_resign(b, p);
+	storage_sweep(b, p);
+	if (!a || a->leader == NOBODY)
+		return;
+	memcpy(b->disk.partitions[p].topic_id, a->topic_id, HEX64_SIZE);
+	if (a->replicas)
+		replication_serve(b, p, a);
+	else
+		storage_serve_unreplicated(b, p, a);
+}
+
+static void tick(uint64_t x, uint64_t y, void *arg)
+{
+	struct broker *b = arg;
+	struct process *s = &b->process;
+	world_at(TICK_US / 2 + world_draw(TICK_US), tick, x, y, b);
+	if (!s->running && !suffers(b, DOWN))
+		start(b);
+	if (!s->running || suffers(b, PAUSED))
+		return;
+	keep_session(b);
+	watch(b);
+	if (!s->view || s->stopping)
+		return;
+	if (s->view->index >= s->offered.revoked_index)
+		s->lease = s->offered;
+	for (int p = 0; p < PARTITIONS; p++)
+		serve_partition(b, p);
+	if (one_in(fleet.sync_one_in))
+		storage_sync(b);
+	if (!s->registered)
+		return;
+	replication_report(b);
+	if (!b->legacy)
+		storage_report_inventory(b);
+}
+
+void broker_init(int number, bool legacy, bool beside)
+{
+	struct broker *b = &fleet.brokers[number];
+	b->number = number;
+	b->legacy = legacy;
+	b->beside = beside;
+	b->name[0] = beside ? 'n' : 'b';
+	b->name[1] = (char)('1' + number);
+	world_at(world_draw(TICK_US), tick, 0, 0, b);
+}

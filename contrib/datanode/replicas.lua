@@ -10,7 +10,7 @@ local term = require "veena.term"
 
 local replicas = {}
 
-local ACTIVE_S = 2       -- a follower that fetched this recently is active
+local ACTIVE_S = 2       -- a follower that made progress this recently is active
 local RECORDS_MAX = 1000 -- per fetch
 local NEAR = 10          -- the leader waits for an active follower that lacks at most this many records
 local REPORTS_MAX = 1000 -- per request
@@ -65,7 +65,7 @@ local function begin_to_lead(copy)
     acked = 0,
     confirmed = false, -- veena has accepted a report of this epoch
     version = 0, in_sync = {}, has_eligible = false, min_in_sync = 1,
-    followers = {}, -- by id: { leo, registration, fetched }
+    followers = {}, -- by id: { leo, registration, progressed }
     pending = {}, -- by id: the version named in a report that may have added the follower to the in-sync set
     reported = {}, -- by id: when
   }
@@ -103,7 +103,10 @@ local function serve_fetch(node, copy, id, follower)
   local ends, of = ends_at(copy.records, fetch.last)
   local is_same = of == fetch.last and fetch.ends <= ends
   if is_same then
-    follower.leo, follower.registration, follower.fetched = fetch.ends, fetch.registration, term.monotonic()
+    if fetch.ends ~= follower.leo or fetch.ends == #copy.records then
+      follower.progressed = term.monotonic()
+    end
+    follower.leo, follower.registration = fetch.ends, fetch.registration
   end
   disk.send(node.root, id, copy.key .. ".records", {
     epoch = copy.epoch, for_end = fetch.ends, is_same = is_same, ends = ends, of = of,
@@ -112,8 +115,9 @@ local function serve_fetch(node, copy, id, follower)
   })
 end
 
+-- Fetching is not enough: a follower with a full disk fetches the same records forever.
 local function is_active(follower)
-  return follower.fetched ~= nil and term.monotonic() - follower.fetched < ACTIVE_S
+  return follower.progressed ~= nil and term.monotonic() - follower.progressed < ACTIVE_S
 end
 
 -- The leader also waits for a follower that has nearly caught up, which would otherwise always be one step behind.

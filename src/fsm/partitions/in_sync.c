@@ -71,9 +71,11 @@ static int has_alternative(struct apply *a, const struct place *p, const struct 
 static int distrust(struct apply *a, struct place *p, struct fsm_replica *r)
 {
 	const bool leads = str_eq(p->owner, r->id);
-	struct fsm_broker leader;
+	struct fsm_broker leader, follower;
 	bool demote;
 	int rc = has_alternative(a, p, r, &demote);
+	if (rc == 0)
+		rc = fsm_get_broker(a->txn, r->id, &follower);
 	if (rc == 0)
 		rc = fsm_get_broker(a->txn, p->owner, &leader);
 	if (rc)
@@ -85,8 +87,9 @@ static int distrust(struct apply *a, struct place *p, struct fsm_replica *r)
 	} else if (leads) {
 		/* It will reuse the offsets that it lost. Followers detect that only by a new epoch. */
 		p->set.epoch += !SIM_FAULT("restart-keeps-epoch");
-	} else if (p->owner.len && !(leader.features & BROKER_FENCING)) {
-		/* This leader would report the follower's old position. A new epoch makes it forget that position. */
+	} else if (p->owner.len && !(leader.features & follower.features & BROKER_FENCING)) {
+		/* The leader would report the follower's old position without a registration. A new epoch makes it
+		 * forget that position. */
 		p->set.epoch += !SIM_FAULT("restart-unfenced");
 	}
 	return 0;

@@ -98,7 +98,7 @@ static const char *role_of(const struct fsm_owner *o, const struct fsm_replicas 
 {
 	if (o->owner.len > 0 && str_eq(o->owner, member))
 		return "owner";
-	if (fsm_replicas_find(set, member))
+	if (fsm_replicas_find(set, member) && !SIM_FAULT("confirm-ignores-replicas"))
 		return "replica";
 	/* Of a partition without an owner any copy may be the last one. */
 	if (o->owner.len == 0)
@@ -134,7 +134,7 @@ static int put_partition(struct svc *s, struct store_txn *txn, struct svc_answer
 	/* Asked for no member in particular, somebody holds it: a partition that exists is never nobody's. */
 	const char *as = rq->member.p || o.owner.len == 0 ? role_of(&o, &set, rq->member) : NULL;
 
-	if (!as && rq->member.p)
+	if (!as && rq->member.p && !SIM_FAULT("confirm-ignores-fallback"))
 		as = reason_to_keep(txn, members, &o, &set, rq->member);
 	if (withhold(s, txn, rq, true, as || !rq->member.p, a))
 		return 0;

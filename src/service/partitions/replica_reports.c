@@ -176,6 +176,19 @@ static bool asks_removal(const struct replica_report *r)
 	return r->in_sync.set && !r->in_sync.value && !SIM_FAULT("removal-request-ignored");
 }
 
+/* A follower with `fencing` sends its registration with each fetch. A position without one therefore dates from before
+ * the follower's upgrade, and must not add it to the in-sync set. */
+static bool is_from_earlier_process(const struct fsm_member *m, const struct reported *at,
+                                    const struct replica_report *r)
+{
+	const struct fsm_replica *replica = fsm_replicas_find(&at->set, r->replica);
+
+	if (r->replica_registration.set)
+		return !m || r->replica_registration.value != m->registration;
+	return r->version.set && m && (m->features & at->features & BROKER_FENCING) && !(replica && replica->in_sync) &&
+	       r->leo.value > 0;
+}
+
 static const char *check_fences(const struct fsm_members *members, const struct reported *at,
                                 const struct replica_report *r)
 {
@@ -184,8 +197,7 @@ static const char *check_fences(const struct fsm_members *members, const struct 
 	if (r->version.set && r->version.value != at->owner.version && !SIM_FAULT("report-ignores-version"))
 		return "stale_version";
 	/* A removal is safe whichever process it was meant for. */
-	if (!asks_removal(r) && r->replica_registration.set &&
-	    (!m || r->replica_registration.value != m->registration) && !SIM_FAULT("report-ignores-registration"))
+	if (!asks_removal(r) && is_from_earlier_process(m, at, r) && !SIM_FAULT("report-ignores-registration"))
 		return "stale_registration";
 	return NULL;
 }

@@ -233,6 +233,22 @@ static void test_late_reports_change_nothing(void **state)
 	EXPECT("1: b1 *b1 *b2 *b3");
 }
 
+static void test_position_of_a_restarted_legacy_follower_is_void(void **state)
+{
+	(void)state;
+	char version[48];
+	begin(MODERN, NULL);
+	register_again(2, LEGACY);
+	restart(2, LEGACY);
+	EXPECT("2: b1 *b1 b2 *b3");
+	restart(2, MODERN);
+	describe();
+	snprintf(version, sizeof(version), ",'version':%llu", seen.version);
+	report_with(2, 9, 9, 9, version);
+	assert_holds(&last, "stale_registration");
+	EXPECT("2: b1 *b1 b2 *b3");
+}
+
 static void test_short_replica_leaves_after_grace_in_new_epoch(void **state)
 {
 	(void)state;
@@ -531,6 +547,7 @@ int main(void)
 		TEST(test_unclean_restart_loses_leadership),
 		TEST(test_proof_keeps_status),
 		TEST(test_late_reports_change_nothing),
+		TEST(test_position_of_a_restarted_legacy_follower_is_void),
 		TEST(test_short_replica_leaves_after_grace_in_new_epoch),
 		TEST(test_stalled_replica_leaves_with_byte_offsets),
 		TEST(test_crashed_follower_leaves_at_failover_timeout),

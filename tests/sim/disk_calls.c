@@ -7,6 +7,7 @@
 #include <stdio.h>
 #include <string.h>
 #include <sys/stat.h>
+#include <sys/syscall.h>
 #include <sys/uio.h>
 #include <unistd.h>
 
@@ -245,6 +246,16 @@ static char *back_up(const char *path)
 	char name[PATH_MAX];
 	snprintf(name, sizeof(name), "%s/.lost-%llu", disk.root, (unsigned long long)++disk.backups);
 	return link(path, name) == 0 ? mem_strdup(name) : NULL;
+}
+
+int unlinkat(int dir_fd, const char *name, int flags)
+{
+	const char *dir = dir_fd >= 0 && dir_fd < FDS_MAX ? disk.dir_by_fd[dir_fd] : NULL;
+	char path[PATH_MAX];
+	if (!dir || flags)
+		return (int)syscall(SYS_unlinkat, dir_fd, name, flags);
+	snprintf(path, sizeof(path), "%s/%s", dir, name);
+	return unlink(path);
 }
 
 int rename(const char *from, const char *to)

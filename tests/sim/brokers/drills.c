@@ -43,9 +43,11 @@ static void crash_follower(void)
 	fault_crash(any_follower(), FOREVER_US);
 }
 
+/* A 0.1.0 leader waits for a nearly current follower for as long as it fetches, whatever the in-sync set is. */
 static void stall_follower(void)
 {
-	fault_begin_outage(any_follower(), one_in(2) ? DISK_STALLED : CUT_FROM_PEERS, FOREVER_US);
+	const bool fetches = !fleet.brokers[subject()->leader].legacy && one_in(2);
+	fault_begin_outage(any_follower(), fetches ? DISK_STALLED : CUT_FROM_PEERS, FOREVER_US);
 }
 
 /* The follower does not notice, so only its leader's reports reveal the loss. */
@@ -63,8 +65,8 @@ static void crash_last_in_sync(void)
 	const int leader = subject()->leader;
 	for (int i = 0; i < fleet.count && !fleet.brokers[leader].legacy; i++)
 		if (i != leader)
-			fault_begin_outage(&fleet.brokers[i], CUT_FROM_PEERS, 2 * SECOND);
-	world_pass(2 * SECOND - 100 * MS);
+			fault_begin_outage(&fleet.brokers[i], CUT_FROM_PEERS, 2500 * MS);
+	world_pass(2400 * MS);
 	crash_leader();
 }
 

@@ -124,7 +124,7 @@ struct broker_disk {
 
 struct follower {
 	uint32_t leo;
-	uint64_t registration, fetched_us, reported_us;
+	uint64_t registration, progress_us, reported_us;
 };
 
 struct leadership {

@@ -3,7 +3,7 @@
 
 #include "fleet.h"
 
-#define ACTIVE_US (500 * MS) /* A follower that fetched this recently is active. */
+#define ACTIVE_US (500 * MS) /* A follower that made progress this recently is active. */
 #define NEAR 4               /* The leader waits for an active follower that lacks at most this many records. */
 #define FETCH_MAX 16
 
@@ -18,7 +18,7 @@ static uint32_t end_of_epoch(const struct record_log *log, uint32_t epoch)
 
 static bool is_active(const struct follower *f)
 {
-	return f->fetched_us && w.now_us - f->fetched_us < ACTIVE_US;
+	return f->progress_us && w.now_us - f->progress_us < ACTIVE_US;
 }
 
 static void adopt_state(struct leadership *lead, uint64_t version, broker_set in_sync, broker_set eligible)
@@ -106,9 +106,10 @@ static void on_fetch(struct broker *b, const struct message *m)
 	reply.common_epoch = reply.common_end ? log->records[reply.common_end - 1].epoch : 0;
 	reply.diverged = reply.common_epoch != m->last_epoch || m->leo > reply.common_end;
 	if (!reply.diverged) {
+		if (b->legacy || !f->progress_us || m->leo != f->leo || m->leo == log->end)
+			f->progress_us = w.now_us;
 		f->leo = m->leo;
 		f->registration = b->legacy ? 0 : m->registration;
-		f->fetched_us = w.now_us;
 		reply.records = &log->records[m->leo];
 		reply.count = MIN(log->end - m->leo, FETCH_MAX);
 		acknowledge(b, m->partition);
@@ -154,13 +155,17 @@ static enum report_kind choose_report(const struct broker *b, int p, int replica
 	const struct follower *f = &lead->followers[replica];
 	const bool due = w.now_us - f->reported_us >= b->process.heartbeat_us;
 	const bool pending = set_has(lead->pending, replica);
+	const bool holds_up_writes = f->leo < b->disk.partitions[p].log.end &&
+	                             (f->leo + NEAR < b->disk.partitions[p].log.end || !is_active(f) || one_in(16));
 	bool wanted;
 	if (replica == b->number)
-		wanted = !lead->confirmed || (due && (b->legacy || is_blocked(b, p)));
+		wanted = !lead->confirmed || (due && (is_blocked(b, p) || (b->legacy && one_in(8))));
 	else if (b->legacy)
-		wanted = due && lead->confirmed;
+		wanted = due && lead->confirmed && (holds_up_writes || !set_has(lead->in_sync, replica));
 	else if (set_has(lead->in_sync, replica))
-		wanted = due && f->leo < b->disk.partitions[p].log.end;
+		wanted = due && holds_up_writes;
+	else if (b->process.view->partitions[p].version < lead->version)
+		wanted = false; /* It may have left the assignment, and would then stay pending. */
 	else if (pending && !is_active(f))
 		return REPORT_REMOVAL;
 	else

@@ -17,12 +17,12 @@ static uint64_t draw_interval_ms(uint64_t one_seed_in)
 static void draw_plan(struct sim_plan *p)
 {
 	p->service = true;
-	p->nodes = p->initial = one_in(5) ? 3 : 1;
+	p->nodes = p->initial = one_in(8) ? 3 : 1;
 	p->partition_owners = one_in(3) ? p->nodes : 0;
-	p->safety_ms = 6000 + world_draw(6000);
+	p->safety_ms = 4000 + world_draw(5000);
 	p->slow_node = -1;
 	p->pool_every_us = 30 * MS;
-	p->segment_bytes = 256u << 10;
+	p->segment_bytes = 64u << 10;
 	p->delay_max_us = 500 + world_draw(10 * MS);
 	p->disk_max_us = 200 + world_draw(one_in(3) ? 100 * MS : 2 * MS);
 	p->apply_max_us = 200 + world_draw(one_in(3) ? 50 * MS : 2 * MS);
@@ -150,7 +150,7 @@ static void run(void)
 	form_fleet(has_legacy ? 1 + world_draw(3) : 0);
 	inject_faults(!has_legacy && one_in(4));
 	heal();
-	if (one_in(4))
+	if (one_in(6))
 		drills_run();
 	check_indexes();
 }
@@ -183,6 +183,8 @@ static const struct sim_known_fault faults[] = {
 	{ "restore-keeps-leaders", 1 },
 	{ "recovery-does-not-wait", 1 },
 	{ "hold-confirms-deletions", 1 },
+	{ "confirm-ignores-replicas", 1 },
+	{ "confirm-ignores-fallback", 1 },
 };
 
 const struct sim_scenario brokers_scenario = {

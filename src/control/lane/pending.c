@@ -42,29 +42,31 @@ static bool is_applied(struct pending_placement *p, const struct cluster_view *v
 	return fsm_get_topic(v->txn, str_of(p->topic), &t) == 0 && t.changed.assignments > p->index;
 }
 
-/* The member's sum if it is new: its name is still the caller's. */
-static struct view_pending *add_count(struct view_pending *sums, size_t *n, size_t cap, const struct view_pending *add)
+/* Returns a zeroed sum for each row of the member table. */
+static struct view_pending *new_sums(const struct fsm_members *members, struct arena *arena)
 {
-	for (size_t i = 0; i < *n; i++) {
-		if (str_eq(sums[i].member, add->member)) {
-			sums[i].partitions += add->partitions;
-			sums[i].copies += add->copies;
-			return NULL;
-		}
-	}
-	if (*n == cap)
-		return NULL;
-	sums[*n] = *add;
-	return &sums[(*n)++];
+	struct view_pending *sums = arena_zalloc(arena, (members->count + 1) * sizeof(*sums));
+	for (size_t i = 0; i < members->count; i++)
+		sums[i].member = members->rows[i].id;
+	return sums;
+}
+
+static void add_count(const struct fsm_members *members, struct view_pending *sums, const struct view_pending *add)
+{
+	const struct fsm_member *m = fsm_members_find(members, add->member);
+	if (!m)
+		return;
+	struct view_pending *sum = &sums[m - members->rows];
+	sum->partitions += add->partitions;
+	sum->copies += add->copies;
+	sum->leads += add->leads;
 }
 
 void pending_begin(struct lane *l, uint64_t now_ms)
 {
 	struct pending *plans = &l->shared->pending;
 	struct cluster_view *v = &l->lv.view;
-	const size_t cap = v->members->count;
-	struct view_pending *sums = arena_alloc(&l->lv.arena, (cap + 1) * sizeof(*sums));
-	size_t n = 0;
+	struct view_pending *sums = NULL;
 	pthread_mutex_lock(&plans->lock);
 	for (size_t i = 0; i < PENDING_MAX; i++) {
 		struct pending_placement *p = &plans->planned[i];
@@ -74,33 +76,36 @@ void pending_begin(struct lane *l, uint64_t now_ms)
 			forget(p);
 			continue;
 		}
-		for (size_t k = 0; k < p->count; k++) {
-			struct view_pending *sum = add_count(sums, &n, cap, &p->members[k]);
-			if (sum) /* the view is read behind the lock too, when the plan may be forgotten */
-				sum->member = arena_str(&l->lv.arena, sum->member);
-		}
+		if (!sums)
+			sums = new_sums(v->members, &l->lv.arena);
+		for (size_t k = 0; k < p->count; k++)
+			add_count(v->members, sums, &p->members[k]);
 	}
 	v->pending = sums;
-	v->pending_count = n;
+	v->pending_count = sums ? v->members->count : 0;
 }
 
-static void plan_copy(struct pending_placement *slot, size_t cap, struct str member, bool leads)
+static void remember(struct pending_placement *slot, const struct fsm_members *members, size_t asked,
+                     const struct place_result *a)
 {
-	const struct view_pending one = { .member = member, .partitions = leads, .copies = !leads };
-	struct view_pending *added = add_count(slot->members, &slot->count, cap, &one);
-	if (added)
-		added->member.p = mem_strndup(member.p, member.len);
-}
-
-static void remember(struct pending_placement *slot, size_t asked, const struct place_result *a)
-{
-	size_t cap = 0;
-	for (size_t i = 0; i < asked; i++)
-		cap += a->owners[i].count;
-	slot->members = mem_alloc(cap * sizeof(*slot->members));
+	slot->members = mem_zalloc(members->count * sizeof(*slot->members));
 	for (size_t i = 0; i < asked; i++) {
-		for (size_t k = 0; k < a->owners[i].count; k++)
-			plan_copy(slot, cap, a->owners[i].items[k], k == 0);
+		const bool replicated = a->owners[i].count > 1;
+		for (size_t k = 0; k < a->owners[i].count; k++) {
+			const struct view_pending one = { .member = a->owners[i].items[k],
+				                          .partitions = k == 0,
+				                          .copies = replicated,
+				                          .leads = replicated && k == 0 };
+			add_count(members, slot->members, &one);
+		}
+	}
+	for (size_t i = 0; i < members->count; i++) {
+		struct view_pending sum = slot->members[i];
+		const struct str id = members->rows[i].id;
+		if (sum.partitions + sum.copies == 0)
+			continue;
+		sum.member = (struct str){ mem_strndup(id.p, id.len), id.len };
+		slot->members[slot->count++] = sum;
 	}
 }
 
@@ -113,7 +118,7 @@ void pending_end(const struct lane *l, struct str topic, size_t asked, const str
 		slot->topic = mem_strndup(topic.p, topic.len);
 		slot->index = slot->looked_at = l->lv.view.index;
 		slot->until_ms = now_ms + PLANNED_FOR_MS;
-		remember(slot, asked, a);
+		remember(slot, l->lv.view.members, asked, a);
 	}
 	pthread_mutex_unlock(&plans->lock);
 }

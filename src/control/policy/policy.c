@@ -217,7 +217,7 @@ struct view_placement policy_placement(const struct policy_set *ps)
 	const struct policy_held *v = &ps->versions[POLICY_PLACEMENT][active_source(ps, POLICY_PLACEMENT)];
 	const struct policy_text t = text_of(v);
 	if (v->lacks_allowed)
-		return (struct view_placement){ 0 };
+		return (struct view_placement){ .params = t.params };
 	return (struct view_placement){ t.chunk, t.text, t.params, policy_modules_of(&t) };
 }
 

@@ -193,9 +193,11 @@ static LUA_JUMPS void run(lua_State *L, struct spec_call *call, lua_CFunction fn
 
 struct view_placement spec_placement(lua_State *L, int policy)
 {
-	if (lua_isnil(L, policy) || !spec_policy_has(L, policy, "allowed"))
+	if (lua_isnil(L, policy))
 		return (struct view_placement){ 0 };
 	const struct policy_text t = text_of(luaL_checkudata(L, policy, SPEC_POLICY_TYPE));
+	if (!spec_policy_has(L, policy, "allowed"))
+		return (struct view_placement){ .params = t.params };
 	return (struct view_placement){ t.chunk, t.text, t.params, policy_modules_of(&t) };
 }
 

@@ -87,6 +87,8 @@ static LUA_JUMPS int view_index(lua_State *L)
 		lua_push_str(L, v->leader);
 	else if (str_is(name, "params"))
 		cluster_view_push_params(L);
+	else if (str_is(name, "placement_overrides"))
+		lua_push_json(L, v->placement.params.len ? v->placement.params : STR_LIT("{}"));
 	else if (str_is(name, "has_allowed"))
 		lua_pushboolean(L, cluster_view_has_allowed(L, v));
 	else if (str_is(name, "term"))
@@ -125,6 +127,7 @@ void cluster_view_push_metatable(lua_State *L)
 	luaL_setfuncs(L, view_member_methods, 0);
 	luaL_setfuncs(L, view_topic_methods, 0);
 	luaL_setfuncs(L, view_place_methods, 0);
+	luaL_setfuncs(L, view_bulk_methods, 0);
 	lua_pushcclosure(L, view_index, 1);
 	lua_setfield(L, -2, "__index");
 	lua_pushcfunction(L, view_newindex);

@@ -54,6 +54,8 @@ static void put_pending(struct describing *d)
 	json_key(&d->w, "pending");
 	json_begin_array(&d->w);
 	for (size_t i = 0; i < v->pending_count; i++) {
+		if (v->pending[i].partitions + v->pending[i].copies + v->pending[i].leads == 0)
+			continue;
 		json_begin_object(&d->w);
 		json_field_str(&d->w, "member", v->pending[i].member);
 		json_field_u64(&d->w, "partitions", v->pending[i].partitions);

@@ -9,6 +9,10 @@
 
 static struct view_pending pending_of(const struct cluster_view *v, struct str id)
 {
+	/* The lanes keep one entry per member, in the order of the member table. Specs may list any. */
+	const struct fsm_member *m = v->pending_count == v->members->count ? fsm_members_find(v->members, id) : NULL;
+	if (m && str_eq(v->pending[m - v->members->rows].member, id))
+		return v->pending[m - v->members->rows];
 	for (size_t i = 0; i < v->pending_count; i++) {
 		if (str_eq(v->pending[i].member, id))
 			return v->pending[i];
@@ -173,7 +177,7 @@ static LUA_JUMPS int view_servers(lua_State *L)
 	return 1;
 }
 
-static LUA_JUMPS struct fsm_member_counts check_counts(lua_State *L, const struct cluster_view *v, struct str id)
+struct fsm_member_counts view_member_counts(lua_State *L, const struct cluster_view *v, struct str id)
 {
 	struct fsm_member_extra extra;
 	const int rc = fsm_get_member_extra(v->txn, id, &extra);
@@ -191,7 +195,7 @@ static LUA_JUMPS struct fsm_member_counts check_counts(lua_State *L, const struc
 static LUA_JUMPS int view_load(lua_State *L)
 {
 	const struct cluster_view *v = cluster_view_check(L);
-	const struct fsm_member_counts counts = check_counts(L, v, view_check_name(L, 2));
+	const struct fsm_member_counts counts = view_member_counts(L, v, view_check_name(L, 2));
 	lua_pushinteger(L, fsm_member_load(&counts));
 	return 1;
 }
@@ -199,7 +203,7 @@ static LUA_JUMPS int view_load(lua_State *L)
 static LUA_JUMPS int view_counts(lua_State *L)
 {
 	const struct cluster_view *v = cluster_view_check(L);
-	const struct fsm_member_counts counts = check_counts(L, v, view_check_name(L, 2));
+	const struct fsm_member_counts counts = view_member_counts(L, v, view_check_name(L, 2));
 	lua_createtable(L, 0, 5);
 	lua_set_integer(L, "owned", counts.owned);
 	lua_set_integer(L, "coming", counts.coming);

@@ -1,0 +1,126 @@
+/* Compact bulk reads for balancing policies: every member's counters, and one member's partitions. */
+#include <string.h>
+
+#include "control/sandbox/lua_value.h"
+#include "control/view/view_internal.h"
+#include "fsm/changes/changes.h"
+#include "fsm/partitions/assignments.h"
+
+#define ROW_FIELDS 16 /* includes space for the fields that a policy adds */
+
+/* Members of one rack usually have the same tags, so each distinct text is parsed once. */
+static LUA_JUMPS void set_tags(lua_State *L, int cache, struct str json)
+{
+	lua_push_str(L, json);
+	if (lua_rawget(L, cache) == LUA_TNIL) {
+		lua_pop(L, 1);
+		lua_push_json(L, json);
+		lua_push_str(L, json);
+		lua_pushvalue(L, -2);
+		lua_rawset(L, cache);
+	}
+	lua_setfield(L, -2, "tags");
+}
+
+static LUA_JUMPS int view_fleet(lua_State *L)
+{
+	const struct cluster_view *v = cluster_view_check(L);
+	lua_newtable(L);
+	const int tags = lua_gettop(L);
+	lua_createtable(L, (int)v->members->count, 0);
+	for (size_t i = 0; i < v->members->count; i++) {
+		const struct fsm_member *m = &v->members->rows[i];
+		const struct fsm_member_counts counts = view_member_counts(L, v, m->id);
+		view_charge(v, L, VIEW_LOOKUP_WORK);
+		lua_createtable(L, 0, ROW_FIELDS);
+		lua_set_str(L, "id", m->id);
+		lua_set_bool(L, "eligible", fsm_receiver_refusal(m->alive, m->draining, m->placeable) == 0);
+		lua_set_integer(L, "singles", (int64_t)fsm_member_load(&counts) - counts.leads);
+		lua_set_integer(L, "replicas", counts.leads + counts.follows);
+		lua_set_integer(L, "leads", counts.leads);
+		set_tags(L, tags, m->tags);
+		lua_rawseti(L, -2, (lua_Integer)i + 1);
+	}
+	return 1;
+}
+
+struct held {
+	struct held *next;
+	struct str topic; /* rows of one topic share the pointer */
+	uint32_t partition;
+};
+
+/* Copy the rows first: no cursor may be open when Lua raises an error. */
+static int list_held(const struct cluster_view *v, struct str id, uint64_t slice, uint64_t slices, struct held **tail,
+                     uint64_t *rows)
+{
+	struct fsm_place_iter it = { 0 };
+	struct fsm_place at;
+	struct str topic = STR_LIT("");
+	int rc = fsm_held_open(&it, v->txn, id, NULL);
+	while (rc == 0 && (rc = fsm_place_next(&it, &at)) == 0) {
+		++*rows;
+		if (slices > 1 && fsm_hash(at.topic) % slices != slice)
+			continue;
+		if (!str_eq(topic, at.topic))
+			topic = arena_str(v->scratch, at.topic);
+		*tail = arena_alloc(v->scratch, sizeof(**tail));
+		**tail = (struct held){ NULL, topic, at.partition };
+		tail = &(*tail)->next;
+	}
+	fsm_place_close(&it);
+	return rc;
+}
+
+/* Appends the entry for the topic of `first` to the list on top. Returns the first row of the next topic. */
+static LUA_JUMPS const struct held *append_topic(lua_State *L, const struct cluster_view *v, const struct held *first)
+{
+	const struct held *end = first;
+	struct fsm_topic t;
+	int count = 0;
+	for (; end && end->topic.p == first->topic.p; end = end->next)
+		count++;
+	const int rc = fsm_get_topic(v->txn, first->topic, &t);
+	view_check_read(L, rc);
+	if (rc != 0 || first->partition >= t.partition_count)
+		return end; /* orphan rows */
+	lua_createtable(L, count, 3);
+	lua_set_str(L, "topic", first->topic);
+	lua_set_bool(L, "replicated", t.replicated);
+	lua_createtable(L, count, 0);
+	lua_Integer n = 0;
+	for (const struct held *h = first; h != end && h->partition < t.partition_count; h = h->next) {
+		struct fsm_owner o;
+		fsm_topic_owner(&t, h->partition, &o);
+		lua_push_str(L, o.owner);
+		lua_rawseti(L, -2, ++n);
+		lua_pushinteger(L, h->partition);
+		lua_rawseti(L, -3, n);
+	}
+	lua_setfield(L, -2, "owners");
+	lua_rawseti(L, -2, (lua_Integer)lua_rawlen(L, -2) + 1);
+	return end;
+}
+
+static LUA_JUMPS int view_holdings(lua_State *L)
+{
+	const struct cluster_view *v = cluster_view_check(L);
+	const struct str id = view_check_name(L, 2);
+	const lua_Integer slice = luaL_optinteger(L, 3, 1), slices = luaL_optinteger(L, 4, 1);
+	struct held *first = NULL;
+	uint64_t rows = 0;
+	luaL_argcheck(L, slice >= 1 && slice <= slices, 3, "must be between 1 and the number of slices");
+	view_check_read(L, list_held(v, id, (uint64_t)slice - 1, (uint64_t)slices, &first, &rows));
+	view_charge(v, L, rows);
+	lua_newtable(L);
+	for (const struct held *h = first; h; h = append_topic(L, v, h))
+		view_charge(v, L, VIEW_LOOKUP_WORK);
+	return 1;
+}
+
+const luaL_Reg view_bulk_methods[] = {
+	{ "fleet", view_fleet },
+	{ "holdings", view_holdings },
+	{ "survey", view_survey },
+	{ NULL, NULL },
+};

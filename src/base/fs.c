@@ -17,8 +17,7 @@ int fs_sync_dir(const char *dir, struct err *e)
 	const int fd = open(dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
 	if (fd < 0)
 		return fs_error(e, errno, "open", dir);
-	/* Never ERR_FULL: a failed sync may have dropped data, so the caller must not retry it. */
-	const int rc = fsync(fd) == 0 ? 0 : err_set_errno(e, ERR_IO, errno, "cannot sync the directory %s", dir);
+	const int rc = fsync(fd) == 0 ? 0 : fs_error(e, errno, "sync the directory", dir);
 	close(fd);
 	return rc;
 }

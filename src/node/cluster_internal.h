@@ -128,7 +128,6 @@ struct node_join {
 	uint64_t next_ms;
 	uint64_t next_nag_ms;
 	uint64_t leaderless_ms; /* since when; 0 = a leader is known */
-	size_t dialled;         /* of --join: links by address, "join/0" and so on */
 	bool removed;           /* the leader said so */
 	bool asked;             /* since the start */
 	char last_text[512];    /* of the cluster's answer: logged when it changes */

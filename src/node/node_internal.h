@@ -176,9 +176,6 @@ struct node {
 	uint64_t office_since;
 	raft_index applied_told; /* to raft */
 	struct node_clock clock;
-	bool links_stale;    /* the configuration changed */
-	bool announced_conf; /* net's hello says what is so */
-	uint64_t announced_cluster;
 	struct node_log_feed log_feed;
 	struct node_pending_ring pending;
 	struct node_reads reads;

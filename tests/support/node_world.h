@@ -298,7 +298,7 @@ static void world_init(struct world *w, size_t count)
 	memset(w, 0, sizeof(*w));
 	log_set_sink(world_sink, NULL);
 	world_log_clear();
-	snprintf(w->root, sizeof(w->root), "/tmp/veena-node-XXXXXX");
+	snprintf(w->root, sizeof(w->root), "%s/veena-node-XXXXXX", access("/dev/shm", W_OK) == 0 ? "/dev/shm" : "/tmp");
 	assert_non_null(mkdtemp(w->root));
 	w->pool = pool_new();
 	w->count = count;

@@ -146,9 +146,9 @@ static bool parse_token(struct str token, struct fsm_place *out)
 {
 	int64_t p;
 
-	if (!row_key_parse(token, &out->topic, &p) || p >= FSM_PARTITIONS_MAX || out->topic.len > TOPIC_STORED_NAME_MAX)
+	if (!row_key_parse(token, &out->topic, &p) || p > UINT32_MAX || out->topic.len > TOPIC_STORED_NAME_MAX)
 		return false;
-	out->partition = (uint32_t)p;
+	out->partition = p < FSM_PARTITIONS_MAX ? (uint32_t)p : FSM_PARTITIONS_MAX - 1;
 	return true;
 }
 

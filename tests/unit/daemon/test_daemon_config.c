@@ -428,7 +428,7 @@ static void test_bad_files_are_refused(void **state)
 		{ "return { config = 'x' }", "config" },
 		{ "return { version = true }", "version" },
 		{ "return { heartbeat_ms = 'soon' }", "heartbeat_ms in" },
-		{ "return { heartbeat_ms = 1.5 }", "whole" },
+		{ "return { heartbeat_ms = 1.5 }", "integers" },
 		{ "return { heartbeat_ms = { 1, 2 } }", "one value" },
 		{ "return { id = {} }", "empty" },
 		{ "return { peers = { 'a', x = 'b' } }", "not both" },

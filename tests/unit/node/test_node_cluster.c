@@ -144,7 +144,7 @@ static void test_F14_bootstrap_beside_others(void **state)
 	world_until(w, world_status(w, 2).configured && world_status(w, 2).cluster_id == cluster);
 	world_start(w, 0);
 	world_until(w, world_status(w, 0).configured && world_status(w, 0).cluster_id == cluster);
-	assert_true(world_logged("peer=n2 reason=\"it has a cluster already"));
+	assert_true(world_logged("peer=n2 reason=\"the peer has a cluster already"));
 	world_until(w, world_status(w, world_leader(w)).conf.count == 3);
 	world_until(w, world_has_topic(w, 0, "a"));
 }

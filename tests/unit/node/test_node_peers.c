@@ -216,8 +216,8 @@ static void test_registration_is_tried_soon_and_kept_up(void **state)
 	world_run(w, 5000);
 	registrations.gap_ms = 0;
 	const raft_index before = world_status(w, leader).last_index;
-	world_run(w, 20000);
-	assert_int_equal(registrations.gap_ms, 5000);
+	world_run(w, 12000);
+	assert_int_equal(registrations.gap_ms, 3000);                         /* a third of the default lease */
 	assert_int_equal(world_status(w, leader).last_index, before + 3 * 4); /* the leader's own too */
 }
 

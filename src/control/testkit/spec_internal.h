@@ -77,8 +77,9 @@ struct spec_policy {
 	struct buf text;
 	char chunk[64];
 	struct arena arena;
-	struct str_map lib;      /* in it */
-	struct buf params;       /* JSON overrides */
+	struct str_map lib; /* in it */
+	struct buf params;  /* JSON overrides */
+	struct bytecode_cache *codes;
 	struct sandbox *sandbox; /* of all its calls; NULL before the first */
 	uint64_t instructions;   /* of the last call */
 	size_t bytes;            /* its peak */

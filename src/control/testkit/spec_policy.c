@@ -11,6 +11,7 @@
 #include "control/calls/admission.h"
 #include "control/calls/place.h"
 #include "control/policy/policy.h"
+#include "control/sandbox/bytecode_cache.h"
 #include "control/sandbox/lua_value.h"
 #include "control/sandbox/source.h"
 #include "control/view/view.h"
@@ -24,6 +25,7 @@ static int policy_gc(lua_State *L)
 	buf_fini(&p->params);
 	arena_fini(&p->arena);
 	sandbox_free(p->sandbox);
+	bytecode_cache_free(p->codes);
 	return 0;
 }
 
@@ -175,6 +177,9 @@ static LUA_JUMPS void run(lua_State *L, struct spec_call *call, lua_CFunction fn
 	const struct sandbox_modules modules = policy_modules_of(&text);
 	struct sandbox *sb = call->policy->sandbox = sandbox_renew(call->policy->sandbox, &budget, &modules);
 	struct sandbox_fault fault;
+	if (!call->policy->codes)
+		call->policy->codes = bytecode_cache_new();
+	sandbox_use_cache(sb, call->policy->codes);
 	cluster_view_attach(&call->view, sb, &call->policy->warnings);
 	call->loading = true;
 	if (sandbox_host_call(sb, fn, call, 2, &fault) != 0) {

@@ -38,6 +38,7 @@ struct sample {
 struct site {
 	uint32_t pool;     /* scratch of count_pool_sites */
 	uint32_t in_topic; /* scratch of find_skew */
+	double weight;
 	const struct tally *fullest;
 };
 
@@ -172,31 +173,40 @@ static bool is_comparable(const struct survey *s, const struct tally *m)
 	return m->weight > 0 && m->pool == s->peak->pool;
 }
 
-/* Finds the two members that differ most. A site that has a replica per partition is compared only within itself. */
+static void add_to_group(struct site *group, const struct tally *m)
+{
+	group->in_topic += m->in_topic;
+	group->weight += m->weight;
+	if (excess(m) > excess(group->fullest))
+		group->fullest = m;
+}
+
+/* Finds the two members that differ most, if the fuller one is two replicas above its share. A site that has a replica
+ * per partition is compared only within itself. */
 static void find_skew(struct survey *s, const struct fsm_topic *t)
 {
-	const struct tally *fullest = NULL;
+	struct site pool = { 0 };
 	struct finding worst = { .topic = t->name };
 	double widest = 0;
 	for (uint32_t i = 0; i <= s->site_count; i++)
 		s->sites[i] = (struct site){ 0 };
 	for (struct tally *m = s->members; m < s->members + s->count; m++) {
-		struct site *site = &s->sites[m->site];
 		m->in_topic = m->topic == s->topic ? m->in_topic : 0;
-		site->in_topic += m->in_topic;
-		if (is_comparable(s, m) && excess(m) > excess(site->fullest))
-			site->fullest = m;
-		if (excess(site->fullest) > excess(fullest))
-			fullest = site->fullest;
+		if (is_comparable(s, m)) {
+			add_to_group(&s->sites[m->site], m);
+			add_to_group(&pool, m);
+		}
 	}
 	for (const struct tally *m = s->members; m < s->members + s->count; m++) {
 		const struct site *site = &s->sites[m->site];
 		const bool saturated = t->replicated && m->site != NO_SITE && site->in_topic >= t->partition_count;
-		const struct tally *from = saturated ? site->fullest : fullest;
-		const double gap = is_comparable(s, m) ? excess(from) - (m->in_topic + 1) / m->weight : -1;
-		if (from && gap >= widest) {
+		const struct site *group = saturated ? site : &pool;
+		if (!is_comparable(s, m) || excess(group->fullest) < group->in_topic / group->weight)
+			continue;
+		const double gap = excess(group->fullest) - (m->in_topic + 1) / m->weight;
+		if (gap >= widest) {
 			widest = gap;
-			worst.from = from;
+			worst.from = group->fullest;
 			worst.to = m;
 		}
 	}

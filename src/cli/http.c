@@ -130,7 +130,7 @@ static const char *option(lua_State *L, const char *name)
 static int prepare(lua_State *L)
 {
 	struct exchange *x = lua_touserdata(L, 2);
-	CURL *h = the_handle(L);
+	CURL *h = x->handle ? x->handle : the_handle(L);
 	curl_easy_reset(h);
 	const char *method = option(L, "method");
 	curl_easy_setopt(h, CURLOPT_URL, option(L, "url"));
@@ -285,6 +285,121 @@ static int http_request(lua_State *L)
 	return pushed == LUA_OK ? 1 : lua_error(L);
 }
 
+/* ---- concurrent requests, for an event loop ---- */
+
+#define TRANSFER_TYPE "veena.http.transfer"
+
+struct transfer {
+	struct exchange x;
+	bool done;
+	CURLcode code;
+};
+
+static CURLM *the_multi(lua_State *L)
+{
+	static CURLM *multi;
+
+	if (!multi)
+		multi = curl_multi_init();
+	if (!multi)
+		luaL_error(L, "cannot initialise libcurl");
+	return multi;
+}
+
+static int transfer_close(lua_State *L)
+{
+	struct transfer *t = luaL_checkudata(L, 1, TRANSFER_TYPE);
+
+	if (t->x.handle) {
+		curl_multi_remove_handle(the_multi(L), t->x.handle);
+		curl_easy_cleanup(t->x.handle);
+		end_exchange(&t->x);
+		t->x.handle = NULL;
+	}
+	return 0;
+}
+
+/* http.start(request) -> transfer. It advances in http.wait; closing it cancels the request. */
+static int http_start(lua_State *L)
+{
+	luaL_checktype(L, 1, LUA_TTABLE);
+	lua_settop(L, 1);
+	if (!option(L, "url") || !option(L, "method"))
+		return luaL_error(L, "http.start needs url and method");
+	struct transfer *t = lua_newuserdatauv(L, sizeof(*t), 0);
+
+	memset(t, 0, sizeof(*t));
+	if (luaL_newmetatable(L, TRANSFER_TYPE)) {
+		static const luaL_Reg methods[] = { { "__gc", transfer_close },
+			                            { "__close", transfer_close },
+			                            { NULL, NULL } };
+
+		luaL_setfuncs(L, methods, 0);
+	}
+	lua_setmetatable(L, -2);
+	t->x.handle = curl_easy_init();
+	if (!t->x.handle)
+		return luaL_error(L, "cannot initialise libcurl");
+	lua_pushcfunction(L, prepare);
+	lua_pushvalue(L, 1);
+	lua_pushlightuserdata(L, &t->x);
+	lua_call(L, 2, 0);
+	curl_easy_setopt(t->x.handle, CURLOPT_PRIVATE, t);
+	if (curl_multi_add_handle(the_multi(L), t->x.handle) != CURLM_OK)
+		return luaL_error(L, "cannot start an HTTP request");
+	return 1;
+}
+
+/* http.read(transfer, stream) -> nothing yet | a response | false, message.
+ * With `stream`, the bytes of a 200 are first returned as strings, as they arrive. */
+static int http_read(lua_State *L)
+{
+	struct transfer *t = luaL_checkudata(L, 1, TRANSFER_TYPE);
+	long status = 0;
+
+	luaL_argcheck(L, t->x.handle, 1, "the transfer is closed");
+	curl_easy_getinfo(t->x.handle, CURLINFO_RESPONSE_CODE, &status);
+	if (lua_toboolean(L, 2) && status == 200 && t->x.body.len > 0) {
+		lua_pushlstring(L, (const char *)t->x.body.data, t->x.body.len);
+		buf_clear(&t->x.body);
+		return 1;
+	}
+	if (!t->done)
+		return 0;
+	if (t->code != CURLE_OK) {
+		lua_pushboolean(L, false);
+		lua_pushstring(L, t->x.error[0] ? t->x.error : curl_easy_strerror(t->code));
+		return 2;
+	}
+	lua_pushcfunction(L, push_answer);
+	lua_pushlightuserdata(L, &t->x);
+	lua_pushinteger(L, status);
+	lua_call(L, 2, 1);
+	return 1;
+}
+
+/* http.wait(fd, timeout_ms): wait until a transfer or `fd` is ready, then advance all transfers. */
+static int http_wait(lua_State *L)
+{
+	struct curl_waitfd other = { .fd = (int)luaL_checkinteger(L, 1), .events = CURL_WAIT_POLLIN };
+	CURLM *multi = the_multi(L);
+	const CURLMsg *message;
+	int count;
+
+	curl_multi_poll(multi, &other, 1, (int)luaL_checkinteger(L, 2), NULL);
+	curl_multi_perform(multi, &count);
+	while ((message = curl_multi_info_read(multi, &count))) {
+		void *owner = NULL;
+
+		curl_easy_getinfo(message->easy_handle, CURLINFO_PRIVATE, (char **)&owner);
+		struct transfer *t = owner;
+
+		t->done = true;
+		t->code = message->data.result;
+	}
+	return 0;
+}
+
 /* Percent-encodes a path segment or a query value. */
 static int http_escape(lua_State *L)
 {
@@ -312,9 +427,8 @@ static int http_escape(lua_State *L)
 int cli_open_http(lua_State *L)
 {
 	static const luaL_Reg functions[] = {
-		{ "request", http_request },
-		{ "escape", http_escape },
-		{ NULL, NULL },
+		{ "request", http_request }, { "escape", http_escape }, { "start", http_start },
+		{ "read", http_read },       { "wait", http_wait },     { NULL, NULL },
 	};
 	curl_global_init(CURL_GLOBAL_DEFAULT);
 	luaL_newlib(L, functions);

@@ -10,7 +10,8 @@ describe("contrib", function()
 		local metrics = node:get("/metrics", 200).body
 		for _, file in ipairs { "contrib/grafana.json", "contrib/alerts.yml", "docs/operations.md", "docs/monitoring.md" } do
 			for name in read(file):gmatch("veena_[%l_]+") do
-				assert(metrics:find("\n" .. name .. "[ {]"), file .. ": no series is called " .. name)
+				assert(metrics:find("\n" .. name .. "[ {]") or metrics:find("\n# TYPE " .. name .. " "),
+					file .. ": no series is called " .. name)
 			end
 		end
 

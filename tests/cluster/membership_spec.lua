@@ -401,10 +401,7 @@ describe("a server that never registered", function()
 		end)
 		table.remove(c.nodes)
 		local leader, follower = c:leader(), c:follower()
-		harness.eventually(10000, "n4 holds newer entries back", function()
-			local held = leader:status().held_back[1]
-			return held and held.by == "n4"
-		end)
+		assert.same({}, leader:status().held_back) -- the state is already in the newest format
 		assert.equal("member_exists", forget(follower, follower.id, 409).code)
 		assert.equal("bad_parameter", forget(follower, leader.id, 400).code)
 		assert.equal("member_not_found", forget(follower, "n9", 404).code)
@@ -414,8 +411,8 @@ describe("a server that never registered", function()
 		end
 		third:kill()
 		assert.same({ id = "n4", voter = false }, forget(follower, "n4", 200))
-		harness.eventually(10000, "newer entries may be used", function()
-			return #leader:status().held_back == 0
+		harness.eventually(10000, "n4 leaves the configuration", function()
+			return #leader:get(SERVERS, 200).json == 3
 		end)
 		leader:post("/v1/topics", { name = "labelled", labels = { k = "v" } }, 201)
 		third:start():wait_ready()

@@ -100,11 +100,17 @@ describe("the port between nodes", function()
 			["an unknown purpose"] = { WHY.purpose, hello { purpose = 3 } },
 			["no secret"] = { WHY.no_secret, hello { flags = 0 } },
 			["a name that breaks the log"] = { WHY.format, hello { name = "a\nlevel=error" } },
-			["more behind it"] = { WHY.format, hello() .. "x" },
 			["a name that is longer than it"] = { WHY.format, hello():sub(1, 62) },
 		} do
 			is_refused(what, case[1], function(conn) conn:send(frame(HELLO, case[2])) end)
 		end
+
+		-- A later release may append fields to its hello. It must still prove that it knows the secret.
+		is_refused("a longer hello without a proof", WHY.format, function(conn)
+			conn:send(frame(HELLO, hello() .. "x"))
+			assert.equal(REPLY, (receive(conn)))
+			conn:send(frame(1, "\144"))
+		end)
 
 		-- No frame counts before the hello, none may be large, and a part of one is none.
 		is_refused("a vote first", WHY.format, function(conn) conn:send(frame(1, "\144")) end)

@@ -152,7 +152,7 @@ return {
 	status = [[id cluster_id build role term:uint leader leader_addr commit_index:uint applied_index:uint log_first:uint
 		log_last:uint snapshot_index:uint contact_ms:int caught_up:bool ready:bool stopped? entry_types:entry_types
 		held_back:held_back[] voters:string[] learners:string[] paused:pause[] policy_faults:policy_fault[]
-		alarms:alarm[] digest:digest database:database disk:disk members:member_counts uptime_s:uint]],
+		alarms:alarm[] digest:digest database?:database disk:disk members:member_counts uptime_s:uint]],
 	entry_types = "max:uint cluster_min:uint",
 	held_back = "type:uint by build",
 	policy_fault = "kind:policy_kind source +fault benched:bool",

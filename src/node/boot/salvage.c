@@ -16,6 +16,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "base/fs.h"
 #include "base/mem.h"
 #include "node/node_internal.h"
 #include "store/mark.h"
@@ -52,6 +53,9 @@ static int open_stopped(const char *data_dir, const char *id, struct node **out,
 {
 	if (!is_there(data_dir, "node"))
 		return err_set(e, ERR_NOTFOUND, "%s is not a data directory: there is no file `node`", data_dir);
+	const int rc = node_rejoin_check(data_dir, e);
+	if (rc != 0)
+		return rc;
 	/* With `bootstrap` nothing is set aside for a cluster to replace: there is none. And nothing will be appended.
 	 */
 	const struct node_options o = { .id = id,
@@ -188,13 +192,33 @@ static int change_places(const char *data_dir, struct salvaged *out, struct err 
 	return rc;
 }
 
+/* True if an earlier run completed step 5. It may have been killed before it could report that. */
+static bool is_finished(const char *data_dir, struct salvaged *out)
+{
+	struct snapfile_info *info = mem_alloc(sizeof(*info));
+	struct snapfiles files = { 0 };
+	struct err ignored = { 0 };
+	bool finished = !is_there(data_dir, "node") && snapfiles_list(data_dir, &files, &ignored) == 0 &&
+	                files.count == 1 &&
+	                snapfile_read_named(data_dir, files.v[0].index, files.v[0].term, info, &ignored) == 0 &&
+	                info->cluster_id == SNAPFILE_NO_CLUSTER;
+	if (finished) {
+		*out = (struct salvaged){ .last = info->index, .term = info->term, .conf = info->conf };
+		name_aside(info, out->aside);
+		finished = is_there(data_dir, out->aside);
+	}
+	snapfiles_fini(&files);
+	mem_free(info);
+	return finished;
+}
+
 /* ---- the face ---- */
 
 int node_salvage_look(const char *data_dir, const char *id, struct salvaged *out, struct err *e)
 {
 	struct node *n = NULL;
 	*out = (struct salvaged){ 0 };
-	if (is_there(data_dir, SALVAGE_FILE))
+	if (is_there(data_dir, SALVAGE_FILE) || is_finished(data_dir, out))
 		return err_set(e, ERR_EXISTS, "%s: its recovery was interrupted and can be resumed", data_dir);
 	int rc = open_stopped(data_dir, id, &n, e);
 	if (rc == 0)
@@ -211,6 +235,11 @@ int node_salvage(const char *data_dir, const char *id, salvage_tick tick, struct
 	*out = (struct salvaged){ 0 };
 	if (is_there(data_dir, SALVAGE_FILE)) {
 		rc = node_dir_open(&dir, data_dir, e);
+	} else if (is_finished(data_dir, out)) {
+		char snapshots[SNAPFILE_PATH_MAX];
+		path_in(snapshots, data_dir, SNAPFILE_DIR);
+		rc = fs_sync_dir(snapshots, e);
+		return rc ? rc : fs_sync_dir(data_dir, e);
 	} else {
 		rc = open_stopped(data_dir, id, &n, e);
 		if (rc == 0)

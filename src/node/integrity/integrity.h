@@ -35,5 +35,7 @@ bool node_is_verified(const struct node *n);
 void node_rejoin_begin(struct node *n, raft_index index);               /* consensus thread: stops the node */
 MUST_CHECK int node_rejoin_write_marker(struct node *n, struct err *e); /* log thread */
 MUST_CHECK int node_rejoin_open(struct node *n, struct err *e);         /* at the start, before the state is read */
+/* For offline tools: ERR_CORRUPT if a rebuild is unfinished, because opening the node would continue it. */
+MUST_CHECK int node_rejoin_check(const char *data_dir, struct err *e);
 
 #endif /* NODE_INTEGRITY_INTEGRITY_H */

@@ -21,6 +21,7 @@
 #include "store/mark.h"
 
 #define MARKER "rejoin"
+#define MARKER_SIZE sizeof((struct node_integrity){ 0 }.marker)
 
 void node_rejoin_begin(struct node *n, raft_index index)
 {
@@ -73,17 +74,17 @@ struct marker {
 	size_t count;
 };
 
-static int read_marker(struct node *n, const char *path, struct marker *out, struct err *e)
+static int read_marker(struct arena *arena, const char *path, struct marker *out, struct err *e)
 {
 	const int fd = open(path, O_RDONLY | O_CLOEXEC | O_NOFOLLOW);
 	if (fd < 0)
 		return errno == ENOENT ? ERR_NOTFOUND : err_set_errno(e, ERR_IO, errno, "could not open %s", path);
-	char *text = arena_zalloc(&n->memory, sizeof(n->integrity.marker)), *rest = NULL;
-	const bool has_text = read(fd, text, sizeof(n->integrity.marker) - 1) > 0;
+	char *text = arena_zalloc(arena, MARKER_SIZE), *rest = NULL;
+	const bool has_text = read(fd, text, MARKER_SIZE - 1) > 0;
 	close(fd);
 	const char *line = has_text ? strtok_r(text, "\r\n", &rest) : NULL;
 	bool valid = line && hex64_parse(str_of(line), &out->incarnation);
-	out->addrs = arena_alloc(&n->memory, RAFT_SERVERS_MAX * sizeof(*out->addrs));
+	out->addrs = arena_alloc(arena, RAFT_SERVERS_MAX * sizeof(*out->addrs));
 	while (valid && out->count < RAFT_SERVERS_MAX && (line = strtok_r(NULL, "\r\n", &rest))) {
 		valid = rule_host_port(str_of(line));
 		out->addrs[out->count++] = line;
@@ -93,12 +94,38 @@ static int read_marker(struct node *n, const char *path, struct marker *out, str
 	return 0;
 }
 
+static bool has_rejoined(const struct node_identity *id, const struct marker *m)
+{
+	return id->incarnation != m->incarnation && id->admitted;
+}
+
+int node_rejoin_check(const char *data_dir, struct err *e)
+{
+	struct node_dir dir = { .fd = -1, .lock_fd = -1 };
+	struct node_identity id = { 0 };
+	struct arena arena = { 0 };
+	struct marker m = { 0 };
+	int rc = read_marker(&arena, arena_printf(&arena, "%s/" MARKER, data_dir), &m, e);
+	if (rc == 0)
+		rc = node_dir_open(&dir, data_dir, e);
+	if (rc == 0)
+		rc = node_dir_read_identity(&dir, &id, e);
+	if (rc == 0 && !has_rejoined(&id, &m))
+		rc = err_set(e, ERR_CORRUPT,
+		             "%s: a majority of the servers contradicted this server's state; use another server's "
+		             "directory, or delete the file `" MARKER "` to use this one anyway",
+		             data_dir);
+	node_dir_close(&dir);
+	arena_fini(&arena);
+	return rc == ERR_NOTFOUND ? 0 : rc;
+}
+
 int node_rejoin_open(struct node *n, struct err *e)
 {
 	const char *const path = arena_printf(&n->memory, "%s/" MARKER, n->o.data_dir);
 	struct marker m = { 0 };
 	struct node_identity id = { 0 };
-	int rc = read_marker(n, path, &m, e);
+	int rc = read_marker(&n->memory, path, &m, e);
 	if (rc)
 		return rc == ERR_NOTFOUND ? 0 : rc;
 	rc = node_dir_read_identity(&n->dir, &id, e);
@@ -106,7 +133,7 @@ int node_rejoin_open(struct node *n, struct err *e)
 		return rc;
 	if (rc == 0 && strcmp(id.id, n->o.id) != 0)
 		return 0; /* this start is about to be refused */
-	if (id.incarnation != m.incarnation && id.admitted) {
+	if (has_rejoined(&id, &m)) {
 		(void)unlink(path); /* a marker that stays is ignored again */
 		return 0;
 	}

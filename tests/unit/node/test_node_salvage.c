@@ -55,7 +55,7 @@ static void expect_beginning(struct world *w, size_t i, uint64_t old_cluster)
 static void test_everything_in_the_log_counts(void **state)
 {
 	struct world *w = *state;
-	struct salvaged seen, done;
+	struct salvaged seen, done, again;
 	struct err e = { 0 };
 	const size_t l = lose_a_majority(w);
 	assert_int_equal(node_salvage_look(w->nodes[l].dir, "n9", &seen, &e), ERR_IDENTITY);
@@ -66,13 +66,41 @@ static void test_everything_in_the_log_counts(void **state)
 	assert_int_equal(done.last, seen.last);
 	assert_int_equal(done.term, seen.term);
 	assert_true(snap_exists(snap_path(w, l, done.aside)));
-	assert_int_equal(node_salvage_look(w->nodes[l].dir, w->nodes[l].name, &seen, &e), ERR_NOTFOUND);
+	assert_int_equal(node_salvage_look(w->nodes[l].dir, w->nodes[l].name, &again, &e), ERR_EXISTS);
+	salvage(w, l, &again);
+	assert_int_equal(again.last, done.last);
+	assert_string_equal(again.aside, done.aside);
 	/* Without --bootstrap nobody takes it for a member of the old cluster. */
 	assert_int_equal(world_try_start(w, l, &e), ERR_INVALID);
 	assert_non_null(strstr(e.msg, "belongs to no cluster yet"));
 	expect_beginning(w, l, seen.cluster_id);
 	world_start(w, l);
 	snap_expect_topics(w, l, "tail", 1);
+}
+
+static void write_rejoin_marker(struct world *w, size_t i, node_id incarnation)
+{
+	FILE *f = fopen(snap_path(w, i, "rejoin"), "w");
+	assert_non_null(f);
+	fprintf(f, "%016llx\n127.0.0.1:1\n", (unsigned long long)incarnation);
+	assert_int_equal(fclose(f), 0);
+}
+
+static void test_contradicted_state_is_refused_and_kept(void **state)
+{
+	struct world *w = *state;
+	struct salvaged seen, out;
+	struct err e = { 0 };
+	const size_t l = lose_a_majority(w);
+	assert_int_equal(node_salvage_look(w->nodes[l].dir, w->nodes[l].name, &seen, &e), 0);
+	const node_id incarnation = raft_conf_find_name(&seen.conf, w->nodes[l].name)->id;
+	write_rejoin_marker(w, l, incarnation);
+	assert_int_equal(node_salvage_look(w->nodes[l].dir, w->nodes[l].name, &out, &e), ERR_CORRUPT);
+	assert_non_null(strstr(e.msg, "`rejoin`"));
+	assert_int_equal(snap_count(w->nodes[l].dir, "diverged-"), 0);
+	write_rejoin_marker(w, l, incarnation + 1); /* left over from a finished rebuild */
+	salvage(w, l, &out);
+	expect_beginning(w, l, seen.cluster_id);
 }
 
 /* An empty directory, and one of a node that never met a cluster. */
@@ -126,9 +154,7 @@ static void strike_each(struct world *w, int errnum)
 			assert_non_null(strstr(e.msg, "veena recover"));
 			assert_int_equal(node_salvage_look(w->nodes[l].dir, w->nodes[l].name, &out, &e), ERR_EXISTS);
 		}
-		/* Without `node` and the file it is done. */
-		if (snap_exists(snap_path(w, l, SALVAGE_FILE)) || snap_exists(snap_path(w, l, "node")))
-			salvage(w, l, &out);
+		salvage(w, l, &out);
 		expect_beginning(w, l, old);
 		assert_int_equal(snap_count(w->nodes[l].dir, "fsm.snapshot-"), 0);
 	}
@@ -150,6 +176,8 @@ int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test_setup_teardown(test_everything_in_the_log_counts, trio_setup, world_teardown),
+		cmocka_unit_test_setup_teardown(test_contradicted_state_is_refused_and_kept, trio_setup,
+		                                world_teardown),
 		cmocka_unit_test_setup_teardown(test_nothing_to_salvage, trio_setup, world_teardown),
 		cmocka_unit_test_setup_teardown(test_ends_at_each_call, one_setup, world_teardown),
 		cmocka_unit_test_setup_teardown(test_fails_at_each_call, one_setup, world_teardown),

@@ -123,6 +123,23 @@ describe("the cluster id", function()
 		assert.equal("owner", confirm(node, young, "b1", 200).as)
 		assert.is_false(has_alarm(node, "rolled_back"))
 	end)
+
+	harness.case("and index reveal a rollback in a broker's confirmation that names no member",
+		{ nodes = 1, alone = true, auth = "correct horse" }, function(c)
+		local node = c.nodes[1]
+		local function confirm_as(grant)
+			node:post("/v1/users", { username = grant.action, password = "correct horse", grants = { grant } }, 201)
+			node:get("/v1/confirm/topics/gone?seen_index=1000000", 503, harness.as(grant.action .. ":correct horse"))
+			node:post("/v1/topics", { name = "after-" .. grant.action }, 201)
+		end
+		confirm_as { action = "observe" }
+		assert.is_false(has_alarm(node, "rolled_back"))
+		confirm_as { action = "member", patterns = { "b*" } }
+		assert.is_true(has_alarm(node, "rolled_back"))
+		node:get("/v1/confirm/topics/gone", 503)
+		veena(c, 0, "recovery", "finish", "--accept-data-loss")
+		node:get("/v1/confirm/topics/gone", 200)
+	end)
 end)
 
 describe("the recovery hold", function()
@@ -134,6 +151,8 @@ describe("the recovery hold", function()
 		veena(c, 0, "backup", c.dir .. "/backup")
 		restore(c)
 		node:kill()
+		local export = { "export", "--drop", "--data", node.data, c.dir .. "/fsm.db" }
+		assert.matches("recovery finish", veena(c, 1, table.unpack(export)))
 		node:start():wait_ready()
 
 		local held, predecessor = row(c, "t"), "cluster=" .. old.cluster_id
@@ -166,6 +185,8 @@ describe("the recovery hold", function()
 		assert.is_false(confirm(node, GONE, "b1", 200).holds)
 		assert.equal("other_cluster", confirm(node, GONE, "b1", 409, "&" .. predecessor).code)
 		assert.is_false(has_alarm(node, "recovery_hold"))
+		node:stop()
+		veena(c, 0, table.unpack(export))
 	end)
 
 	harness.case("begins once, wherever the first start is killed", { nodes = 1, alone = true, faults = true }, function(c)

@@ -130,7 +130,7 @@ int fsm_member_seen(struct apply *a, const void *command)
 {
 	const struct cmd_member_seen *c = command;
 	uint8_t key[STORE_KEY_MAX];
-	if (!rule_member_id(c->member))
+	if (c->member.len && !rule_member_id(c->member)) /* A confirmation need not name its broker. */
 		return FSM_INVALID;
 	if (is_judging(a) || c->index < a->index)
 		return 0;

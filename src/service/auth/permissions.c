@@ -2,7 +2,7 @@
 
 #include "fsm/changes/changes.h"
 
-const struct rights rights_of_all = { .user.root = true, .is_admin = true, .reads_all = true };
+const struct rights rights_of_all = { .user.root = true, .is_admin = true, .is_broker = true, .reads_all = true };
 
 bool grant_pattern_matches(struct str pattern, struct str name)
 {
@@ -32,7 +32,8 @@ int rights_read(struct rights *r, struct str record, struct err *e)
 	}
 	r->credential = fsm_hash(r->user.password_hash);
 	r->is_admin = r->user.root || has_action(r, "admin");
-	r->reads_all = r->is_admin || has_action(r, "observe") || has_action(r, "member");
+	r->is_broker = r->is_admin || has_action(r, "member");
+	r->reads_all = r->is_broker || has_action(r, "observe");
 	return 0;
 }
 

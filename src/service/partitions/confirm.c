@@ -49,8 +49,9 @@ static bool withhold(struct svc *s, struct store_txn *txn, const struct svc_requ
 		doubt = "the cluster was rolled back";
 	} else if (rq->seen_index > a->index) {
 		doubt = "the cluster is behind seen_index, so it was rolled back";
-		if (rq->member.p && rights_may(s->rights, "member", rq->member))
-			svc_rollback_propose(s, rq, rq->member);
+		/* The mark stops all deletions, so an observer cannot set it. */
+		if (rq->member.p ? rights_may(s->rights, "member", rq->member) : s->rights->is_broker)
+			svc_rollback_propose(s, rq, rq->member.p ? rq->member : STR_LIT(""));
 	}
 	if (doubt)
 		svc_fail_not_confirmed(a, rq->op, doubt);

@@ -92,8 +92,8 @@ static bool needs_call(const struct svc_write *w, const struct svc_policy_call *
 	       (call->question->result == SVC_POLICY_NO && w->is_confirmed && call->question->index < w->confirmed);
 }
 
-enum svc_verdict svc_policy_check_allowed(struct svc_task *t, struct store_txn *txn, struct str member,
-                                          struct svc_answer *a, int *rc)
+enum svc_verdict svc_policy_check_allowed(struct svc_task *t, struct store_txn *txn, struct str topic,
+                                          int64_t partition, struct str member, struct svc_answer *a, int *rc)
 {
 	struct svc_policy_call *call = &t->write->allowed;
 	struct svc_policy_question *q = call->question;
@@ -104,11 +104,12 @@ enum svc_verdict svc_policy_check_allowed(struct svc_task *t, struct store_txn *
 		return SVC_VERDICT_FAILED;
 	if (pushed == 0 && !svc_control_has_file(POLICY_PLACEMENT))
 		return SVC_VERDICT_OK; /* the shipped policy has no `allowed` */
-	if (needs_call(t->write, call)) {
+	if (needs_call(t->write, call) || !str_eq(q->topic, topic) || q->partition != partition ||
+	    !str_eq(q->member, member)) {
 		svc_policy_call_clear(&t->write->admission); /* an admitted write would wait for itself in the queue */
 		q = svc_policy_call_init(call, SVC_ASK_ALLOWED);
-		q->topic = arena_str(&q->arena, t->rq.topic);
-		q->partition = t->rq.partition;
+		q->topic = arena_str(&q->arena, topic);
+		q->partition = partition;
 		q->member = arena_str(&q->arena, member);
 		return svc_policy_call_defer(t, call);
 	}

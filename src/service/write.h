@@ -120,8 +120,8 @@ struct svc_policy_question *svc_policy_call_init(struct svc_policy_call *call, e
 enum svc_verdict svc_policy_call_defer(struct svc_task *t, struct svc_policy_call *call);
 void svc_policy_call_clear(struct svc_policy_call *call);
 enum svc_verdict svc_policy_admit(struct svc_task *t, struct store_txn *txn, struct svc_answer *a, int *rc);
-/* For `check`: does the placement policy allow `member` to receive the request's partition? No user is exempt. */
-enum svc_verdict svc_policy_check_allowed(struct svc_task *t, struct store_txn *txn, struct str member,
-                                          struct svc_answer *a, int *rc);
+/* For `check`: does the placement policy allow `member` to receive the partition? No user is exempt. */
+enum svc_verdict svc_policy_check_allowed(struct svc_task *t, struct store_txn *txn, struct str topic,
+                                          int64_t partition, struct str member, struct svc_answer *a, int *rc);
 
 #endif /* SERVICE_WRITE_H */

@@ -51,6 +51,14 @@ static LUA_JUMPS void apply_overrides(lua_State *L, int policy, const char *chun
 		           lua_isstring(L, -1) ? lua_tostring(L, -1) : "check_params did not return true");
 }
 
+/* The host skips an optional function that is not a Lua function, so the rule would silently not apply. */
+static LUA_JUMPS void reject_callable(lua_State *L, int policy, const char *chunk, const char *name)
+{
+	if (push_field(L, policy, name) == LUA_TTABLE && luaL_getmetafield(L, -1, "__call") != LUA_TNIL)
+		luaL_error(L, "%s: '%s' cannot be a callable table; wrap it in a function", chunk, name);
+	lua_pop(L, 1);
+}
+
 void cluster_view_load_policy(lua_State *L, const char *chunk, struct str source, struct str overrides)
 {
 	sandbox_push_chunk(L, chunk, source);
@@ -60,6 +68,8 @@ void cluster_view_load_policy(lua_State *L, const char *chunk, struct str source
 	if (!lua_istable(L, policy))
 		luaL_error(L, "%s: returned a %s; a policy must return a table of functions", chunk,
 		           luaL_typename(L, policy));
+	reject_callable(L, policy, chunk, "allowed");
+	reject_callable(L, policy, chunk, "check_params");
 	if (overrides.len > 0)
 		apply_overrides(L, policy, chunk, overrides);
 	lua_settop(L, policy);

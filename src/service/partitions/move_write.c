@@ -127,7 +127,7 @@ static enum svc_verdict set_check(struct svc_task *t, struct store_txn *txn, str
 		if (v == SVC_VERDICT_OK)
 			v = svc_write_require_entry(t, CMD_MOVE_SET_IF, a);
 		if (v == SVC_VERDICT_OK)
-			v = svc_policy_check_allowed(t, txn, b->target, a, rc);
+			v = svc_policy_check_allowed(t, txn, t->rq.topic, t->rq.partition, b->target, a, rc);
 	}
 	if (v == SVC_VERDICT_OK && w->sets_pin)
 		v = svc_write_require_entry(t, CMD_PARTITION_PIN, a);

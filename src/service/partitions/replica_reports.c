@@ -19,7 +19,8 @@
 #include "service/write.h"
 
 #define REPORTS_MAX 1000
-#define QUIET_MS 1000 /* between two lines about refusals, on one thread */
+#define POLICY_CALLS_MAX 16 /* per request: each one delays the response */
+#define QUIET_MS 1000       /* between two lines about refusals, on one thread */
 
 struct svc_report {
 	const struct replica_report *said;
@@ -28,12 +29,15 @@ struct svc_report {
 	bool shows_state; /* in spite of `code`, so that the leader can catch up */
 	bool proposes;    /* `command` goes into the entry */
 	struct cmd_replica_report command;
+	bool policy_checked;     /* `allowed` has decided on the new replica, */
+	const char *policy_code; /* and this is its refusal, or NULL */
 };
 
 struct svc_reports {
 	struct replicas_fetch body;
 	struct svc_report *items;
 	size_t count;
+	unsigned policy_calls;
 	bool fenced;        /* some report uses a field that 0.1.0 lacks */
 	bool legacy;        /* the cluster still has 0.1.0 servers */
 	bool planning;      /* the response is for SVC_INDEX_PLANNED */
@@ -267,13 +271,35 @@ static void decide(struct svc_task *t, const struct fsm_members *members, const 
 	              (replica && replica->eligible && r->command.incomplete);
 }
 
+/* A report that adds a replica must pass `allowed`. A refusal leaves the other reports of the request unaffected. */
+static enum svc_verdict check_allowed(struct svc_task *t, struct store_txn *txn, struct svc_report *r, int *rc)
+{
+	struct svc_reports *all = t->data;
+
+	if (!r->policy_checked && all->policy_calls <= POLICY_CALLS_MAX) {
+		struct svc_answer refusal = { 0 };
+		const enum svc_verdict v = svc_policy_check_allowed(t, txn, r->said->topic, r->said->partition.value,
+		                                                    r->said->replica, &refusal, rc);
+
+		buf_fini(&refusal.body);
+		all->policy_calls += v == SVC_VERDICT_DEFERRED;
+		if (v == SVC_VERDICT_DEFERRED || *rc != 0)
+			return v;
+		r->policy_checked = true;
+		r->policy_code = refusal.code;
+	}
+	r->code = r->policy_checked ? r->policy_code : "overloaded";
+	r->proposes = r->changes = r->code == NULL;
+	return SVC_VERDICT_OK;
+}
+
 static enum svc_verdict judge(struct svc_task *t, struct store_txn *txn, const struct fsm_members *members,
                               struct svc_report *r, struct svc_answer *a, int *rc)
 {
 	struct reported at;
 	bool is_leader;
 
-	*r = (struct svc_report){ .said = r->said };
+	*r = (struct svc_report){ .said = r->said, .policy_checked = r->policy_checked, .policy_code = r->policy_code };
 	*rc = load(t, txn, r->said, &at, &r->code);
 	if (*rc != 0 || r->code)
 		return *rc ? SVC_VERDICT_FAILED : SVC_VERDICT_OK;
@@ -287,7 +313,7 @@ static enum svc_verdict judge(struct svc_task *t, struct store_txn *txn, const s
 		return SVC_VERDICT_OK;
 	}
 	decide(t, members, &at, r);
-	return SVC_VERDICT_OK;
+	return r->command.add ? check_allowed(t, txn, r, rc) : SVC_VERDICT_OK;
 }
 
 /* ---- the answer ---- */

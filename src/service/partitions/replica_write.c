@@ -371,7 +371,7 @@ static enum svc_verdict replicas_check(struct svc_task *t, struct store_txn *txn
 	if (v != SVC_VERDICT_OK || cmd.add.len == 0)
 		return v;
 	v = judge_member(t, cmd.add, true, a);
-	return v == SVC_VERDICT_OK ? svc_policy_check_allowed(t, txn, cmd.add, a, rc) : v;
+	return v == SVC_VERDICT_OK ? svc_policy_check_allowed(t, txn, t->rq.topic, t->rq.partition, cmd.add, a, rc) : v;
 }
 
 static void replicas_build(struct svc_task *t, struct entry_builder *b)

@@ -87,6 +87,47 @@ static void test_allowed_binds_the_fallback_and_operators(void **state)
 	expect(SVC_REPLICAS_SET, "r", body, 503, "policy_failed");
 }
 
+/* Reports that n1 and `other` fetch partition 1 of the topic "r". */
+static void expect_fetch(const char *other, const char *text)
+{
+	char fields[192], body[512];
+	struct fsm_topic t;
+
+	assert_int_equal(fsm_get_topic(look(), S("r"), &t), 0);
+	snprintf(fields, sizeof(fields),
+	         "\"topic\":\"r\",\"topic_id\":\"" STR_FMT "\",\"partition\":1,\"leader_epoch\":1,\"leo\":0,"
+	         "\"leader_leo\":0,\"high_watermark\":0",
+	         STR_ARG(fsm_topic_id(t.record)));
+	fsm_read_end(&reader);
+	snprintf(body, sizeof(body), "{\"reports\":[{%s,\"replica\":\"n1\"},{%s,\"replica\":\"%s\"}]}", fields, fields,
+	         other);
+	expect(SVC_REPLICAS_FETCH, NULL, body, 200, text);
+}
+
+static void test_allowed_binds_replica_reports(void **state)
+{
+	(void)state;
+	brake("rebalance", true);
+	push("placement", "return { place = function(_, _, ps) " ALL_ON("n2") " end, " NOT_N1 " }");
+	expect(SVC_TOPIC_CREATE, NULL, "{\"name\":\"r\",\"replicas\":3}", 201, "");
+	expect_fetch("n3", "[{\"code\":\"not_allowed\"},{\"leader_epoch\":1");
+	push("placement", "return { place = error, allowed = error }");
+	expect_fetch("n3", "[{\"code\":\"policy_failed\"},{\"leader_epoch\":1");
+	expect(SVC_TOPIC_ASSIGNMENT, "r", NULL, 200, "{\"id\":\"n3\"");
+	assert_null(strstr(last.body, "n1"));
+}
+
+static void test_callable_allowed_is_not_ignored(void **state)
+{
+	(void)state;
+	push("placement", API2 "return { place = function(_, _, ps) " ALL_ON(
+			      "n1") " end,"
+	                            "allowed = setmetatable({}, { __call = function() return false end }) }");
+	create_topic("t", 201);
+	assert_owned(0, 0, 0);
+	expect(SVC_POLICY_LIST, NULL, NULL, 200, "callable table");
+}
+
 static void test_failing_allowed_blocks_only_its_topic(void **state)
 {
 	(void)state;
@@ -253,6 +294,8 @@ int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		RULE_TEST(test_allowed_binds_creates_and_sweeps),
+		RULE_TEST(test_allowed_binds_replica_reports),
+		RULE_TEST(test_callable_allowed_is_not_ignored),
 		RULE_TEST(test_allowed_binds_the_fallback_and_operators),
 		RULE_TEST(test_failing_allowed_blocks_only_its_topic),
 		RULE_TEST(test_why_has_the_reason_of_each_partition),

@@ -57,13 +57,21 @@ end
 local ask = changes.asker(changes.show_would)
 
 local LOOK_EVERY_S = 0.5
+local LOOKS_PER_POLICY_RUN = 20
+
+-- Only a policy knows that `allowed` blocks a drain, so the member's record does not show it.
+local function blocked_by_policy(c, id)
+  local ok, trial = pcall(c.call, c, "POST", "/v1/policies/drain/try", { member = id })
+  local message = ok and (trial.reason or ""):match("^blocked: (.*)")
+  return message and { { code = "not_allowed", message = message } } or nil
+end
 
 -- Until a draining member is gone, or somebody took the drain back. What holds it up is said once, when it is news.
 -- `since` is the index of the drain: no node that is behind it is believed.
 local function wait_gone(c, id, since, is_quiet)
   local first, said
   progress.begin("draining " .. id, "partitions")
-  while true do
+  for look = 0, math.maxinteger do
     local ok, m = pcall(c.call, c, "GET", client.path(path_of(id), { min_index = since }))
     if not ok then
       progress.finish()
@@ -79,6 +87,9 @@ local function wait_gone(c, id, since, is_quiet)
       client.fail(1, ("the decommission of %s was cancelled"):format(id))
     end
     first = math.max(first or 0, m.owned_partitions)
+    if not is_quiet and look % LOOKS_PER_POLICY_RUN == 0 then
+      m.decommission_blocked = m.decommission_blocked or blocked_by_policy(c, id)
+    end
     local why = m.decommission_blocked and m.decommission_blocked[1]
     if why and why.message ~= said and not is_quiet then
       progress.finish()

@@ -97,3 +97,19 @@ describe("redundancy", function()
 		expect(node, 0, 3, 0)
 	end)
 end)
+
+describe("a drain that only `allowed` blocks", function()
+	harness.case("reports the partition", { nodes = 1, alone = true, flags = { "--own-partitions", "off" } }, function(c)
+		local node = c.nodes[1]
+		for i = 1, 3 do node:post("/v1/cluster/members", { id = "b" .. i, addr = "127.0.0.1:" .. i }, 201) end
+		node:put("/v1/policies/placement", { source = [[return { place = require("shipped.placement").place,
+			allowed = function(_, _, _, member) return member.id ~= "b3" end }]] }, 200)
+		node:post("/v1/topics", { name = "t", partitions = 1, replicas = 2 }, 201)
+		local follower = node:get("/v1/topics/t/partitions/0", 200).json.replicas[2].id
+		local reason, out = "the placement policy allows no other member for t/0", c.dir .. "/veena.out"
+		c:spawn { VEENA, "--url", "127.0.0.1:" .. node.http_port, "--yes",
+			"members", "decommission", follower, "--wait", out = out }
+		harness.eventually(15000, "the command prints the reason", function() return harness.read(out):find(reason) end)
+		node:wait_said(reason)
+	end)
+end)

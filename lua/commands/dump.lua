@@ -27,6 +27,8 @@ local NEEDED = { topic = { name = "string" }, child = { name = "string", parent 
 local ALTERS = { partitions = true, retention_ms = true, max_in_flight_per_partition = true,
   max_acked_ahead_per_partition = true, labels = true }
 local DEFAULTS = {}
+-- The options of 0.1.0. A dump omits any other at its default, so that 0.1.0 can load it after a rollback.
+local ALWAYS_DUMPED = { replicas = true, unclean = true, replica_lag = true }
 for _, option in ipairs(require "veena.topic_options") do
   table.insert(FIELDS.topic, option.name)
   ALTERS[option.name], DEFAULTS[option.name] = true, option.default
@@ -123,6 +125,11 @@ dump.dump = {
   example = "veena dump > cluster.jsonl",
   run = function(c)
     for _, entry in ipairs(sort((read_cluster(c)))) do
+      for name, default in pairs(DEFAULTS) do
+        if entry[name] == default and not ALWAYS_DUMPED[name] then
+          entry[name] = nil
+        end
+      end
       print(stable(entry))
     end
   end,
@@ -165,6 +172,7 @@ local function read_file(path)
   local entries, number = {}, 0
   for line in file:lines() do
     number = number + 1
+    line = line:gsub("^\u{FEFF}", "")
     if line:find("%S") then
       local entry, problem = json.decode(line)
       problem = problem or fault_of(entry)
@@ -191,9 +199,19 @@ local function label_change(have, want)
   return out
 end
 
+-- A line as `dump` writes it describes all options. A shorter line changes only the ones that it names.
+local function with_omitted_defaults(line)
+  for name in pairs(ALWAYS_DUMPED) do
+    if line[name] == nil then
+      return line
+    end
+  end
+  return setmetatable(line, { __index = DEFAULTS })
+end
+
 local function topic_steps(have, want, id)
   local path = "/v1/topics/" .. http.escape(want.name)
-  want = topic_of(want)
+  want = topic_of(with_omitted_defaults(want))
   if not have then
     -- Omit defaults, which an older server may not know. `replicas` stays: it allows fewer than three partitions.
     for name, default in pairs(DEFAULTS) do

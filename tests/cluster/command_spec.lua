@@ -307,6 +307,7 @@ describe("command", function()
 			.. "--max-in-flight-per-partition 5 --max-acked-ahead-per-partition 6 --replicas 2 --unclean true "
 			.. [[--replica-lag 7 --min-in-sync 2 --schema '{"type": "object"}']])
 		does("topics create copy --parent orders --fanout-delay-ms 60000")
+		does("topics create unleased --replicas 2 --write-without-lease true")
 		node:post("/v1/remotes", { name = "eu", url = "https://eu.example.com", username = "repl",
 			password = "correct horse battery staple" }, 201)
 		does("children attach orders far --remote eu --remote-topic there --lanes 2 --delay-ms 1000")
@@ -328,6 +329,8 @@ describe("command", function()
 			assert(assert(io.open(path, "w")):write(line)):close()
 			return at .. "load " .. path
 		end
+		load_line '\u{FEFF}{"kind": "topic", "name": "orders", "labels": {"a": "b"}}\r\n'
+		assert.equal("nothing to do\n", does("load " .. path))
 		refuses(2, load_line '\n{"kind": "topic", "name": "orders", "replica": 1}', 'dump:2: a topic has no field "replica"')
 		refuses(2, load_line '{"kind": "setting", "name": "max_moves", "values": 1}', 'a setting has no field "values"')
 		refuses(2, load_line '{"kind": "schema", "topic": "orders", "schema": true}', "a schema needs the field version")

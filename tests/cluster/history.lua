@@ -11,7 +11,8 @@ local history = {}
 function history.start_load(c, prefix, pause_ms)
 	local out = c.dir .. "/" .. prefix .. ".load"
 	local argv = { "lua5.4", "tests/cluster/load.lua", prefix, out, out = out .. ".err" }
-	argv.env = { "PAUSE_MS=" .. (pause_ms or 0) }
+	argv.env = { "PAUSE_MS=" .. (pause_ms or 0),
+		c.credentials and "AUTHORIZATION=" .. c:with_credentials().Authorization }
 	for _, node in ipairs(c.nodes) do argv[#argv + 1] = tostring(node.http_port) end
 	local load = { pid = c:spawn(argv) }
 	function load.lines()

@@ -104,7 +104,13 @@ local BROKERS = { "b1", "b2", "b3" }
 
 local function start_old_brokers(c)
 	run("mkdir %s/disks", c.dir)
-	c.datanode_tree = release.tree
+	datanodes.post(c, "/v1/users", { username = "broker", password = "upgrade password",
+		grants = { { action = "member", patterns = { "b*" } } } }, 201)
+	-- The data node of 0.1.0 sends no credentials with its watch, so the test adds that one header to a copy.
+	run("mkdir %s/contrib && cp -r --no-preserve=mode %s/contrib/datanode %s/contrib", c.dir, release.tree, c.dir)
+	run([[sed -i 's|"X-Veena-Client: datanode"|&, "Authorization: %s"|' %s/contrib/datanode/datanode.lua]],
+		harness.as("broker:upgrade password").Authorization, c.dir)
+	c.datanode_tree, c.datanode_user = c.dir, "broker"
 	for _, id in ipairs(BROKERS) do datanodes.start(c, id) end
 	harness.eventually(15000, "the brokers register", function()
 		return #datanodes.get(c, "/v1/cluster/members").members == #c.nodes + #BROKERS
@@ -147,7 +153,7 @@ describe("F26: a cluster of the earlier release", function()
 	if not release.tree then return pending(release.missing) end
 
 	harness.case("upgrades and rolls back under load, with its brokers", {
-		start = false, flags = { "--own-partitions", "off" },
+		start = false, auth = "upgrade password", flags = { "--own-partitions", "off" },
 	}, function(c)
 		local n1, n2, n3 = table.unpack(c.nodes)
 		for _, node in ipairs(c.nodes) do node.program = release.veenad end
@@ -173,8 +179,10 @@ describe("F26: a cluster of the earlier release", function()
 		assert.equal("held_back", n3:patch("/v1/settings", { replica_stall_s = 20 }, 412).json.code)
 		assert.equal(FORMAT - 1, n1:status().database.format)
 
-		-- The old release reads the new one's backup, database and snapshot.
-		run("%s --url 127.0.0.1:%d backup %s/mixed", VEENA, n1.http_port, c.dir)
+		-- The old release reads the new one's dump, backup, database and snapshot.
+		run("%s dump >%s/dump", release.cli(c, VEENA), c.dir)
+		assert.equal("nothing to do\n", run("%s load %s/dump", release.cli(c, release.veena), c.dir))
+		run("%s backup %s/mixed", release.cli(c, VEENA), c.dir)
 		run("%s restore %s/mixed --data %s/restored", release.veena, c.dir, c.dir)
 		restart(n2, release.veenad)
 		n1:stop()

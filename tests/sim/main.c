@@ -17,7 +17,6 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/prctl.h>
 #include <sys/resource.h>
 #include <sys/wait.h>
 #include <unistd.h>
@@ -30,7 +29,6 @@
 #define SEED_CPU_S 120  /* of processor time: a seed that takes more hangs, however busy the machine is */
 #define SEED_WALL_S 600 /* of any: it waits for what never comes, a lock say, and takes none */
 #define WORKERS_MAX 16
-#define TYPES_SEEDS 400 /* so many apply commands of every entry type */
 
 static const struct sim_scenario *const scenarios[] = { &servers_scenario, &brokers_scenario };
 static const struct sim_scenario *scenario;
@@ -212,7 +210,7 @@ struct tally {
 	uint64_t failed;
 };
 
-/* An entry type that noise never had applied was not tried: command_random.h says what to do about it. */
+/* An entry type that no seed applied was not tried: command_random.h says what to do about it. */
 static void check_types(struct tally *t)
 {
 	size_t missing = 0;
@@ -239,8 +237,6 @@ static void run_range(uint64_t first, uint64_t count, struct tally *t)
 	const uint64_t failures = run_seeds(first, count, NULL, false, &ran, &failing, &why);
 	t->passed += ran - failures;
 	t->failed += failures;
-	if (scenario == &servers_scenario && count >= TYPES_SEEDS)
-		check_types(t);
 }
 
 static int close_tally(const struct tally *t)
@@ -308,14 +304,6 @@ static void run_twice(uint64_t seed, struct tally *t)
 	t->failed += !same;
 }
 
-/* Each seed begins with a heap of its own: in pages of 2 MiB that costs a quarter less time. Only the environment can
- * ask for them. */
-static void want_large_pages(char **argv)
-{
-	if (!getenv("GLIBC_TUNABLES") && setenv("GLIBC_TUNABLES", "glibc.malloc.hugetlb=1", 1) == 0)
-		execv("/proc/self/exe", argv); /* where it fails, the small ones will do */
-}
-
 /* SCENARIO selects a scenario, and FAULT the one that lists the fault. */
 static bool is_selected(void)
 {
@@ -344,7 +332,6 @@ static void run_verb(const char *verb, struct tally *t)
 
 int main(int argc, char **argv)
 {
-	want_large_pages(argv);
 	const char *verb = argc > 1 ? argv[1] : "run";
 	struct tally t = { 0 };
 	run_id = getpid();
@@ -356,12 +343,12 @@ int main(int argc, char **argv)
 		scenario = scenarios[i];
 		if (!is_selected())
 			continue;
-		/* A broker seed touches a few slots of large tables, and would have to clear a large page for each. */
-		prctl(PR_SET_THP_DISABLE, scenario == &brokers_scenario, 0, 0, 0);
 		if (strcmp(verb, "seed") == 0 && argc > 2)
 			return run_one(strtoull(argv[2], NULL, 10), text_from("FAULT"), true);
 		run_verb(verb, &t);
 	}
+	if ((strcmp(verb, "check") == 0 || strcmp(verb, "full") == 0) && !text_from("SCENARIO") && !text_from("FAULT"))
+		check_types(&t);
 	if (t.passed + t.failed > 0)
 		return close_tally(&t);
 	fprintf(stderr,

@@ -22,6 +22,7 @@
 #include "fsm/members/members.h"
 #include "fsm/partitions/assignments.h"
 #include "fsm/policies/policies.h"
+#include "fsm/recovery/recovery.h"
 #include "fsm/topics/topics.h"
 #include "model/commands.h"
 #include "model/entry.h"
@@ -33,6 +34,7 @@ struct command_dice {
 	const char *topics[COMMAND_DICE_NAMES]; /* the names that are fought over; NULL ends a shorter list */
 	const char *members[COMMAND_DICE_NAMES];
 	struct store_txn *txn; /* what commands mostly fit to; valid while one is drawn */
+	bool restores;         /* a recovery hold may cover every topic, also those outside `topics` */
 	/* ---- of the command being drawn ---- */
 	struct arena arena;
 	struct str topic, other; /* names */
@@ -131,6 +133,9 @@ static const struct dice_rule dice_texts[] = {
 	{ "sealed tuple", "id", DICE_KEY },
 	{ "sealed tuple", "trust_anchor", DICE_ANCHOR },
 	{ "sealed tuple", NULL, DICE_NOTHING },
+	{ "recovered topic", "id", DICE_ID },
+	{ NULL, "predecessor", DICE_KEY },
+	{ NULL, "topic_id", DICE_ID },
 	{ "setting", "name", DICE_SETTING },
 	{ "move complete", "e", DICE_OWNER },
 	{ "member", "status", DICE_STATUS },
@@ -444,6 +449,20 @@ static inline enum command_type dice_type(struct command_dice *d)
 	return (enum command_type)type;
 }
 
+/* Set the fields that a name alone does not determine. */
+static inline void dice_adjust(struct command_dice *d, enum command_type type, void *payload)
+{
+	struct fsm_recovery hold;
+	if (type == CMD_RECOVERY_BEGIN)
+		((struct cmd_recovery_begin *)payload)->restored = d->restores && dice_roll(d, 8) == 0;
+	else if (type == CMD_RECOVERY_FINISH && fsm_get_recovery(d->txn, &hold) == 0)
+		((struct cmd_recovery_finish *)payload)->evidence = hold.evidence;
+	else if (type == CMD_IDEM_RESPONSE)
+		((struct cmd_idem_response *)payload)->status *= 100;
+	else if (type == CMD_RECOVERY_TOPIC && dice_roll(d, 8))
+		((struct cmd_recovery_topic *)payload)->expect_id = d->id;
+}
+
 /* Adds one command of the type to an entry: mostly one that the state does not refuse, if a few draws find any, since
  * most names are free at a time and few partitions have copies. */
 static inline void dice_add(struct command_dice *d, enum command_type type, struct entry_builder *b)
@@ -457,6 +476,7 @@ static inline void dice_add(struct command_dice *d, enum command_type type, stru
 		if (type == CMD_PARTITION_PRUNE)
 			dice_look_at_orphan(d);
 		dice_fill(d, command_info(type)->payload, payload);
+		dice_adjust(d, type, payload);
 	} while (--tries &&
 	         fsm_judge(d->txn, &(struct fsm_question){ type, payload, 0, NULL }, &d->arena, NULL, NULL) != 0);
 	entry_builder_add(b, type, payload);

@@ -202,6 +202,20 @@ static void check_release(const struct broker *b, int p, const struct metadata *
 
 /* ---- What other responses promise ---- */
 
+/* A successor could have been elected in any state that shows the lease as expired. */
+static void check_lease(const struct call *c, uint64_t lease_ms, uint64_t index)
+{
+	if (w.now_us >= c->sent_us + lease_ms * MS || c->from->legacy)
+		return;
+	for (const struct metadata *m = fleet.metadata; m->index >= index; m = m->previous) {
+		if (set_has(m->stopped, c->from->number))
+			return;
+		if (set_has(m->members & ~m->leased, c->from->number))
+			world_fail("two writers: %s is granted a lease that the cluster has recorded as expired",
+			           c->from->name);
+	}
+}
+
 static void check_shutdown(const struct broker *b, const struct metadata *m)
 {
 	for (int p = 0; p < PARTITIONS && set_has(m->stopped, b->number); p++) {
@@ -228,6 +242,8 @@ void checks_on_response(const struct call *c, struct str body, uint64_t index)
 	const enum svc_op op = c->request.op;
 	if (op == SVC_CONFIRM_PARTITION && str_is(body_field(body, "holds"), "false"))
 		check_release(c->from, c->partition, metadata_at(index));
+	else if (op == SVC_MEMBER_HEARTBEAT)
+		check_lease(c, body_number(body, "lease_ms"), index);
 	else if (op == SVC_MEMBER_LEAVE)
 		check_shutdown(c->from, metadata_at(index));
 	else if (op == SVC_REPLICAS_FETCH && strstr(c->request.body.p, "in_sync"))

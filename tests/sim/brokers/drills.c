@@ -16,9 +16,12 @@ static const struct assignment_state *subject(void)
 	return &fleet.metadata->partitions[0];
 }
 
+/* Prefer a broker beside a server: its server keeps sending heartbeats. */
 static struct broker *any_follower(void)
 {
-	return fault_choose_broker(subject()->in_sync & ~set_of(subject()->leader));
+	const broker_set followers = subject()->in_sync & ~set_of(subject()->leader);
+	const broker_set beside = followers & (set_of(w.plan.partition_owners) - 1);
+	return fault_choose_broker(beside ? beside : followers);
 }
 
 static bool is_served(void)
@@ -100,9 +103,7 @@ void drills_run(void)
 {
 	const struct drill *d = &drills[world_draw(ARRAY_LEN(drills))];
 	call_send(NULL, SVC_TOPIC_ALTER, 0, NULL, "{\"replicas\":3,\"min_in_sync\":2}");
-	call_send(NULL, SVC_SETTINGS_SET, -1, NULL,
-	          "{\"failover_after_s\":1,\"dead_after_s\":30,\"replica_stall_s\":%d,\"replica_lag\":4096}",
-	          d->replica_stall_s);
+	operator_set_timeouts(1, 30, d->replica_stall_s);
 	settle();
 	call_send(NULL, SVC_SETTINGS_SET, -1, NULL, "{\"max_moves\":0}");
 	settle();

@@ -22,11 +22,24 @@ static uint64_t draw_duration_us(void)
 
 void fault_begin_outage(struct broker *b, enum outage outage, uint64_t us)
 {
-	static const char *const names[OUTAGE_COUNT] = {
-		"down", "paused", "cut from the servers", "cut from its peers", "without its watch", "unable to append"
-	};
+	static const char *const names[OUTAGE_COUNT] = { "down",
+		                                         "paused",
+		                                         "cut from the servers",
+		                                         "cut from its peers",
+		                                         "without its watch",
+		                                         "unable to append",
+		                                         "without responses" };
 	world_trace("%s is %s for %" PRIu64 " ms", b->name, names[outage], us / MS);
 	b->until_us[outage] = w.now_us + us;
+}
+
+/* Prefer an end just short of another replica's, so that the two logs soon overlap again. */
+static uint32_t draw_surviving_end(const struct stored_partition *s, int p)
+{
+	const uint32_t other = fault_choose_broker(fleet.metadata->partitions[p].replicas)->disk.partitions[p].log.end;
+	if (other > s->synced && other < s->log.end && !one_in(4))
+		return other - 1;
+	return s->synced + (uint32_t)world_draw(s->log.end - s->synced);
 }
 
 void fault_crash(struct broker *b, uint64_t down_us)
@@ -38,7 +51,7 @@ void fault_crash(struct broker *b, uint64_t down_us)
 		if (s->synced == s->log.end)
 			continue;
 		checks_on_data_loss(b, p);
-		storage_truncate(b, p, s->synced + (uint32_t)world_draw(s->log.end - s->synced));
+		storage_truncate(b, p, draw_surviving_end(s, p));
 	}
 }
 
@@ -90,11 +103,32 @@ static void disturb(struct broker *b, int p)
 /* The broker's watch recovers later than its heartbeats. */
 static void isolate(struct broker *b, int p)
 {
-	const uint64_t us = draw_duration_us();
+	const uint64_t us = 1500 * MS + world_draw(3 * SECOND);
 	(void)p;
 	fault_begin_outage(b, CUT_FROM_SERVERS, us);
 	fault_begin_outage(b, CUT_FROM_PEERS, one_in(2) ? us : 0);
-	fault_begin_outage(b, WATCH_STALLED, us + world_draw(SECOND));
+	fault_begin_outage(b, WATCH_STALLED, us + world_draw(3 * SECOND));
+}
+
+/* An impatient operator tries to take the partition from an isolated broker until the cluster allows it. */
+static void force_takeover(uint64_t p, uint64_t declare_lost, void *broker)
+{
+	struct broker *b = broker;
+	const struct assignment_state *a = &fleet.metadata->partitions[p];
+	if (w.healing || !suffers(b, CUT_FROM_SERVERS) || !set_has(assigned_brokers(a), b->number))
+		return;
+	world_at(300 * MS, force_takeover, p, declare_lost, b);
+	if (declare_lost)
+		operator_declare_lost(b, (int)p);
+	else
+		operator_force_leader(fault_choose_broker(a->replicas & ~set_of(b->number)), (int)p);
+}
+
+static void isolate_and_force(struct broker *b, int p)
+{
+	isolate(b, p);
+	if (!one_in(3))
+		world_at(1500 * MS, force_takeover, (uint64_t)p, one_in(2), b);
 }
 
 static void hit_lone_leader(uint64_t p, uint64_t tries, void *arg)
@@ -103,42 +137,53 @@ static void hit_lone_leader(uint64_t p, uint64_t tries, void *arg)
 	if (w.healing || tries == 0 || a->leader == NOBODY)
 		return;
 	if (set_size(a->in_sync) > 1)
-		world_at(300 * MS, hit_lone_leader, p, tries - 1, arg);
+		world_at(200 * MS, hit_lone_leader, p, tries - 1, arg);
 	else
-		(one_in(2) ? crash : isolate)(&fleet.brokers[a->leader], (int)p);
+		(one_in(2) ? crash : isolate_and_force)(&fleet.brokers[a->leader], (int)p);
 }
 
 /* Shrink the in-sync set to the leader, and then hit the leader. */
 static void lose_last_replica(struct broker *b, int p)
 {
 	const struct assignment_state *a = &fleet.metadata->partitions[p];
-	const enum outage outage = one_in(2) ? PAUSED : CUT_FROM_PEERS;
+	const enum outage outage = one_in(4) ? PAUSED : CUT_FROM_PEERS;
 	(void)b;
+	operator_set_timeouts(1, 8, 1);
 	for (int i = 0; i < fleet.count; i++)
 		if (i != a->leader && set_has(a->replicas, i))
 			fault_begin_outage(&fleet.brokers[i], outage, 2 * SECOND + world_draw(3 * SECOND));
-	world_at(0, hit_lone_leader, (uint64_t)p, 12, NULL);
+	world_at(0, hit_lone_leader, (uint64_t)p, 15, NULL);
 }
 
-/* The broker misses the change, and so keeps the lease of the old settings. */
-static void isolate_and_change_settings(struct broker *b, int p)
+static void shorten_timeouts(uint64_t p, uint64_t shortened, void *broker)
 {
-	isolate(b, p);
-	operator_change_settings(b, p);
-}
-
-static void retry_lost(uint64_t p, uint64_t tries, void *broker)
-{
-	if (w.healing || tries == 0)
+	if (w.healing)
 		return;
-	operator_declare_lost(broker, (int)p);
-	world_at(400 * MS, retry_lost, p, tries - 1, broker);
+	if (shortened) {
+		isolate_and_force(broker, (int)p);
+		return;
+	}
+	fault_begin_outage(broker, RESPONSES_LOST, SECOND);
+	operator_set_timeouts(1, 1, 1);
+	world_at(world_draw(SECOND), shorten_timeouts, p, true, broker);
 }
 
-static void isolate_and_declare_lost(struct broker *b, int p)
+/* The broker gets a long lease, misses the responses that would shorten it, and is then isolated. */
+static void strand_with_long_lease(struct broker *b, int p)
 {
-	isolate_and_change_settings(b, p);
-	world_at(SECOND, retry_lost, (uint64_t)p, 8, b);
+	operator_set_timeouts(6, 6, 1);
+	world_at(600 * MS, shorten_timeouts, (uint64_t)p, false, b);
+}
+
+/* Heartbeats wait in the log while the controller times out their leases. */
+static void delay_commits(struct broker *b, int p)
+{
+	const uint64_t until_us = w.now_us + 1200 * MS + world_draw(1200 * MS);
+	(void)b;
+	(void)p;
+	world_trace("the servers' disks hang until %" PRIu64, until_us);
+	for (int i = 0; i < w.plan.nodes; i++)
+		w.nodes[i].hung_until_us = until_us;
 }
 
 static void resign(struct broker *b, int p)
@@ -167,8 +212,9 @@ static fault_fn *const kinds[] = {
 	isolate,
 	lose_last_replica,
 	lose_last_replica,
-	isolate_and_change_settings,
-	isolate_and_declare_lost,
+	strand_with_long_lease,
+	delay_commits,
+	isolate_and_force,
 	resign,
 	operator_change_settings,
 	operator_alter_topic,
@@ -190,7 +236,7 @@ static void inject(uint64_t x, uint64_t y, void *arg)
 	do
 		kind = world_draw(ARRAY_LEN(kinds));
 	while (!(enabled >> kind & 1));
-	kinds[kind](fault_choose_broker(one_in(3) ? set_of(a->leader) : assigned_brokers(a)), p);
+	kinds[kind](fault_choose_broker(one_in(2) ? set_of(a->leader) : assigned_brokers(a)), p);
 }
 
 /* Races between an admission and the follower's failure are too short for random timing to find. */

@@ -27,6 +27,8 @@
 #define NOBODY (-1)
 #define MS UINT64_C(1000)
 #define SECOND (1000 * MS)
+#define LATE_MAX_US (2 * SECOND)
+#define KEEP_US (3 * SECOND) /* The grace period before a deletion. It must outlast any late message. */
 
 typedef uint32_t broker_set;
 
@@ -163,7 +165,16 @@ struct process {
 };
 
 /* Each lasts until the time in broker.until_us. */
-enum outage { DOWN, PAUSED, CUT_FROM_SERVERS, CUT_FROM_PEERS, WATCH_STALLED, DISK_STALLED, OUTAGE_COUNT };
+enum outage {
+	DOWN,
+	PAUSED,
+	CUT_FROM_SERVERS,
+	CUT_FROM_PEERS,
+	WATCH_STALLED,
+	DISK_STALLED,
+	RESPONSES_LOST,
+	OUTAGE_COUNT
+};
 
 struct broker {
 	int number;
@@ -282,6 +293,7 @@ void faults_on_admission(int follower); /* A report that may add it to an in-syn
 typedef void fault_fn(struct broker *b, int p);
 fault_fn operator_change_settings, operator_alter_topic, operator_move, operator_remove_replica, operator_set_leader,
     operator_force_leader, operator_drain, operator_declare_lost;
+void operator_set_timeouts(int failover_s, int dead_s, int stall_s);
 void operator_create_topic(int p);
 void operator_recover(void);
 void operator_repair(void);

@@ -98,6 +98,7 @@ static void read_command(const struct entry_command *c, struct entry_effects *ou
 		struct cmd_leader_elect election;
 		struct cmd_replica_resign resignation;
 	} u;
+	w.applied_types[c->type] = true;
 	if (c->type != CMD_BROKER_REGISTER && c->type != CMD_LEADER_ELECT && c->type != CMD_REPLICA_RESIGN)
 		return;
 	require(entry_command_read(c, &scratch, &u, NULL));

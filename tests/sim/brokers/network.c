@@ -5,7 +5,6 @@
 #include "fleet.h"
 
 #define TIMEOUT_US (700 * MS)
-#define LATE_MAX_US (2 * SECOND)
 #define BODY_MAX 8192
 
 static uint64_t draw_delay_us(void)
@@ -77,7 +76,7 @@ static void on_response(void *arg, struct svc_answer *a)
 		world_fail("%s returned " STR_FMT, svc_ops[c->request.op].path, STR_ARG(body));
 	if (status < 300)
 		checks_on_response(c, body, a->index);
-	if (!is_lost(c->from, CUT_FROM_SERVERS))
+	if (!is_lost(c->from, CUT_FROM_SERVERS) && !(c->from && suffers(c->from, RESPONSES_LOST)))
 		respond((struct response){ c, status, str_of(a->code ? a->code : ""), body, a->index },
 		        draw_delay_us());
 }

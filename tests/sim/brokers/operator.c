@@ -26,16 +26,20 @@ void operator_create_topic(int p)
 	          topic_names[p], replicas, min_in_sync, json_bool(unclean), json_bool(without_lease));
 }
 
-void operator_change_settings(struct broker *b, int p)
+void operator_set_timeouts(int failover_s, int dead_s, int stall_s)
 {
-	const int failover_s = one_in(3) ? 5 : 1;
-	const int dead_s = failover_s > 1 || one_in(2) ? 6 : 2;
-	const int stall_s = one_in(3) ? 15 : 1;
-	(void)b;
-	(void)p;
 	call_send(NULL, SVC_SETTINGS_SET, -1, NULL,
 	          "{\"failover_after_s\":%d,\"dead_after_s\":%d,\"replica_stall_s\":%d,\"replica_lag\":%d}", failover_s,
-	          dead_s, stall_s, one_in(3) ? 5 : 4096);
+	          dead_s, stall_s, !w.healing && one_in(3) ? 5 : 4096);
+}
+
+void operator_change_settings(struct broker *b, int p)
+{
+	const int failover_s = one_in(4) ? 3 : 1;
+	const int dead_s = one_in(2) ? 6 : 2;
+	(void)b;
+	(void)p;
+	operator_set_timeouts(failover_s, dead_s, one_in(3) ? 15 : 1);
 }
 
 void operator_alter_topic(struct broker *b, int p)

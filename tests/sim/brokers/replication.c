@@ -43,9 +43,8 @@ void replication_follow_view(struct broker *b, int p)
 	if (!lead->since || s->epoch != a->epoch)
 		*lead = (struct leadership){ .since = a->version, .high_watermark = b->disk.partitions[p].log.end };
 	s->epoch = a->epoch;
-	if (b->legacy)
-		return;
-	adopt_state(lead, a->version, a->in_sync, a->eligible);
+	if (!b->legacy)
+		adopt_state(lead, a->version, a->in_sync, a->eligible);
 	for (int i = 0; i < fleet.count; i++)
 		if (!set_has(a->replicas, i))
 			lead->followers[i] = (struct follower){ 0 };
@@ -161,7 +160,7 @@ static enum report_kind choose_report(const struct broker *b, int p, int replica
 	if (replica == b->number)
 		wanted = !lead->confirmed || (due && (is_blocked(b, p) || (b->legacy && one_in(8))));
 	else if (b->legacy)
-		wanted = due && lead->confirmed && (holds_up_writes || !set_has(lead->in_sync, replica));
+		wanted = due && lead->confirmed && (set_has(lead->in_sync, replica) ? holds_up_writes : is_active(f));
 	else if (set_has(lead->in_sync, replica))
 		wanted = due && holds_up_writes;
 	else if (b->process.view->partitions[p].version < lead->version)

@@ -119,10 +119,19 @@ static bool is_served(void)
 
 static void heal(void)
 {
+	uint64_t quiet_us = fleet.late_one_in ? LATE_MAX_US : 200 * MS; /* Late requests are faults too. */
 	world_heal();
-	for (int i = 0; i < fleet.count; i++)
-		memset(fleet.brokers[i].until_us, 0, sizeof(fleet.brokers[i].until_us));
-	world_pass(fleet.late_one_in ? 2 * SECOND : 200 * MS); /* Late requests are faults too. */
+	for (int i = 0; i < fleet.count; i++) {
+		/* Outages end in any order. */
+		for (enum outage outage = DOWN; outage < OUTAGE_COUNT; outage++) {
+			if (!suffers(&fleet.brokers[i], outage))
+				continue;
+			const uint64_t left_us = world_draw(outage == WATCH_STALLED ? 2 * SECOND : SECOND);
+			fault_begin_outage(&fleet.brokers[i], outage, left_us);
+			quiet_us = left_us > quiet_us ? left_us : quiet_us;
+		}
+	}
+	world_pass(quiet_us);
 	healed_record_id = fleet.last_record_id;
 	if (!world_wait(is_served, WAIT_MS))
 		world_fail("not served: still waiting for %s, %d s after the last fault", find_unserved(),

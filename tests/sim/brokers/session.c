@@ -78,6 +78,7 @@ static void on_registered(struct broker *b, const struct call *c)
 	if (str_is(c->code, "member_removed")) {
 		storage_replace_disk(b);
 		b->disk.fresh = true;
+		b->until_us[DOWN] = w.now_us + KEEP_US;
 	}
 	if (c->status != 201)
 		return;

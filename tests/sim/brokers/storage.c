@@ -1,8 +1,6 @@
 /* A broker's disk: writes, moves of unreplicated partitions, deletion and inventories. */
 #include "fleet.h"
 
-#define KEEP_US (3 * SECOND) /* The grace period before a deletion. It must outlast any late message. */
-
 uint32_t log_last_epoch(const struct record_log *log)
 {
 	return log->end ? log->records[log->end - 1].epoch : 0;

@@ -292,7 +292,7 @@ static size_t count_missing(const struct dice *d, bool name_them)
 static void test_equal_logs_give_equal_bytes(void **state)
 {
 	(void)state;
-	struct dice d = { .commands = { .rng = &d.r } };
+	struct dice d = { .commands = { .rng = &d.r, .restores = true } };
 	memcpy(d.commands.topics, topics, sizeof(topics));
 	memcpy(d.commands.members, members, sizeof(members));
 	/* More seeds when one of the rare types had no luck yet. */

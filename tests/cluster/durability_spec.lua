@@ -86,6 +86,25 @@ describe("one server", function()
 		end)
 	end)
 
+	harness.case("acknowledges without a follower that fetches but makes no progress", {
+		nodes = 1, alone = true, flags = { "--own-partitions", "off" },
+	}, function(c)
+		local a = begin(c, { "b1", "b2", "b3" })[1]
+		local follower = a.replicas[2].id
+		datanodes.kill(c, follower)
+		local stored = datanodes.lines(c, follower, "live", a)
+		local path = ("%s/disks/%s/requests/%s-%s-%d.%s.fetch"):format(c.dir, a.owner_id, a.topic, a.topic_id,
+			a.partition, follower)
+		local fetch = ('{"epoch":%d,"ends":%d,"last":%s}'):format(a.leader_epoch, #stored,
+			stored[#stored]:match("^%d+ %S+ %d+ (%d+)"))
+		harness.eventually(15000, "an acknowledgement past the follower's log", function()
+			assert(assert(io.open(path .. ".new", "wb")):write(fetch)):close()
+			assert(os.rename(path .. ".new", path))
+			local acknowledged = datanodes.lines(c, a.owner_id, "acknowledged", a)
+			return tonumber(acknowledged[#acknowledged]:match("^%d+")) > #stored
+		end)
+	end)
+
 	harness.case("elects the best log on `veena elect`", {
 		nodes = 1, alone = true, flags = { "--own-partitions", "off" },
 	}, function(c)

@@ -297,6 +297,10 @@ static void turn(uint64_t number, uint64_t b, void *p)
 	if (!s->node || s->run != b >> 3 || s->turn_at_us[which] != w.now_us)
 		return;
 	s->turn_at_us[which] = 0;
+	if (which == TURN_APPLY && w.now_us < s->apply_stalled_until_us) {
+		schedule(s, which, s->apply_stalled_until_us);
+		return;
+	}
 	if (w.now_us < s->paused_until_us || (which == TURN_LOG && s->in_sync)) {
 		const uint64_t from_us = w.now_us < s->paused_until_us ? s->paused_until_us : w.now_us;
 		schedule(s, which, from_us + latency_us(s, which));

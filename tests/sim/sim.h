@@ -111,6 +111,7 @@ struct sim_node {
 	uint64_t run;                   /* starts: old events of an earlier run are stale */
 	uint64_t turn_at_us[SIM_TURNS]; /* when a turn is scheduled; 0 = not */
 	uint64_t paused_until_us;
+	uint64_t apply_stalled_until_us;
 	uint64_t hung_until_us; /* its log thread */
 	bool in_sync;           /* its log thread is inside a call */
 	bool leaving;           /* was asked to end */

@@ -176,14 +176,14 @@ static void strand_with_long_lease(struct broker *b, int p)
 }
 
 /* Heartbeats wait in the log while the controller times out their leases. */
-static void delay_commits(struct broker *b, int p)
+static void delay_apply(struct broker *b, int p)
 {
 	const uint64_t until_us = w.now_us + 1200 * MS + world_draw(1200 * MS);
 	(void)b;
 	(void)p;
-	world_trace("the servers' disks hang until %" PRIu64, until_us);
+	world_trace("the servers' apply threads stall until %" PRIu64, until_us);
 	for (int i = 0; i < w.plan.nodes; i++)
-		w.nodes[i].hung_until_us = until_us;
+		w.nodes[i].apply_stalled_until_us = until_us;
 }
 
 static void resign(struct broker *b, int p)
@@ -213,7 +213,7 @@ static fault_fn *const kinds[] = {
 	lose_last_replica,
 	lose_last_replica,
 	strand_with_long_lease,
-	delay_commits,
+	delay_apply,
 	isolate_and_force,
 	resign,
 	operator_change_settings,

@@ -131,6 +131,8 @@ static void heal(void)
 			quiet_us = left_us > quiet_us ? left_us : quiet_us;
 		}
 	}
+	if (w.nodes[0].apply_stalled_until_us > w.now_us)
+		world_pass(w.nodes[0].apply_stalled_until_us - w.now_us);
 	world_pass(quiet_us);
 	healed_record_id = fleet.last_record_id;
 	if (!world_wait(is_served, WAIT_MS))

@@ -487,7 +487,7 @@ static void test_broker_beside_a_server(void **state)
 	EXPECT("2: b2 +b1 *b2 *b3");
 	call(1, SVC_MEMBER_REGISTER, "{'id':'b1','addr':'h:1','beside':true,'store_id':'b'}");
 	assert_answer(&last, 409, "store_changed");
-	restart(1, "'beside':true,'store_id':'b','accept_data_loss':true");
+	restart(1, MODERN ",'beside':true,'store_id':'b','accept_data_loss':true");
 	assert_holds(&last, "\"kind\":\"server\"");
 	EXPECT("2: b2 b1 *b2 *b3");
 }

@@ -153,6 +153,7 @@ end
 local FIELDS = {
   source = "string", lib = "table", topic = "any", partitions = "table", member = "any", assignment = "any",
   old = "any", new = "any", request = "table", passes = "number", view = "boolean", params = "table",
+  page_token = "string",
 }
 
 local function check(args)
@@ -160,7 +161,7 @@ local function check(args)
     local want = FIELDS[name]
     if not want then
       error(("unknown field '%s'; expected source, lib, topic, partitions, member, assignment, old, new, request, " ..
-        "params, passes or view"):format(name), 0)
+        "params, passes, view or page_token"):format(name), 0)
     elseif want ~= "any" and type(value) ~= want then
       error(("%s: expected a %s, got a %s"):format(name, want, type(value)), 0)
     end
@@ -242,8 +243,23 @@ local function append(list, items, pass)
   end
 end
 
+local TOKEN_MAX = 255 -- a page token is a topic name
+
+-- One page of the view, without running a policy. The first page also has the active policies.
+local function view_page(veena, texts, c, token)
+  if #token > TOKEN_MAX then
+    error("page_token: expected \"\" or the next_page_token of the previous page", 0)
+  end
+  local page, next_token = veena.describe(c, token)
+  return { intents = veena.list(), refused = veena.list(), logs = veena.list(), instructions = 0, ms = 0,
+    index = c.index, view = veena.json(page), next_page_token = next_token, policies = token == "" and texts or nil }
+end
+
 function ask.try(veena, texts, c, kind, args)
   check(args)
+  if args.page_token then
+    return view_page(veena, texts, c, args.page_token)
+  end
   if args.source then
     local active = texts[kind] or {}
     texts[kind] = { source = args.source, name = kind .. ".lua", lib = args.lib or active.lib, params = active.params }

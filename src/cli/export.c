@@ -310,6 +310,7 @@ static int count_losses_of(struct export *x, enum store_db db, struct err *e)
 	case STORE_X_IDEM:
 	case STORE_X_IDEM_AT:
 	/* Leases end with their sessions. */
+	case STORE_X_HISTORY:
 	case STORE_X_BROKER:
 	/* Derived. */
 	case STORE_X_META:

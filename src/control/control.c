@@ -36,6 +36,7 @@ struct control *control_new(const struct control_options *o)
 	struct control *c = mem_zalloc(sizeof(*c));
 	c->shared.node = o->node;
 	c->shared.log_ends = o->log_ends;
+	c->shared.reports = o->reports;
 	memcpy(c->shared.flags, o->flags, sizeof(c->shared.flags));
 	pending_init(&c->shared.pending);
 	c->shared.decisions = decisions_new(DECISIONS_SAW_BYTES);

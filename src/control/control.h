@@ -23,6 +23,7 @@ struct control;
 
 struct control_options {
 	struct node *node;
+	struct fsm_reports *reports;   /* of svc_shared_reports; may be NULL */
 	struct fsm_progress *log_ends; /* of svc_shared_log_ends; may be NULL */
 	const char *policy_dir;        /* NULL: only what is shipped; borrowed for the call */
 	const int64_t *flags;          /* by enum fsm_setting: the values of settings that are not patched; copied */

@@ -188,6 +188,7 @@ static void open_control(struct daemon *d)
 	int64_t flags[FSM_SETTING_COUNT];
 	config_settings(c, flags);
 	const struct control_options o = { .node = d->node,
+		                           .reports = svc_shared_reports(http_server_service(d->http)),
 		                           .log_ends = svc_shared_log_ends(http_server_service(d->http)),
 		                           .policy_dir = c->policy_dir,
 		                           .flags = flags };

@@ -376,6 +376,11 @@ MUST_CHECK int member_erase(struct apply *a, struct str id, int64_t at);
 bool are_tags(const struct str_map *tags);
 struct str tags_json(struct apply *a, const struct str_map *tags); /* "" for none; in the arena */
 
+/* ---- history.c ---- */
+
+MUST_CHECK int history_update_member(struct apply *a, const struct member *old, const struct member *now);
+MUST_CHECK int history_update_place(struct apply *a, const struct place *before, const struct place *now);
+
 /* ---- formats.c ---- */
 
 enum fsm_format format_of(struct apply *a); /* the format that this command may write */

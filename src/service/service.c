@@ -6,9 +6,9 @@
 #include "base/clock.h"
 #include "base/mem.h"
 #include "fsm/partitions/progress.h"
+#include "fsm/reports/reports.h"
 #include "service/auth/auth.h"
 #include "service/idem.h"
-#include "service/partitions/moves.h"
 #include "service/reads.h"
 #include "service/remotes/remotes.h"
 #include "service/users/root_user.h"
@@ -31,7 +31,7 @@ struct svc_shared *svc_shared_new(const struct svc_shared_options *o)
 	sh->secrets = o->secrets;
 	sh->remote_rules = o->remotes;
 	sh->remote_limiter = svc_remote_limiter_new();
-	sh->progress = svc_progress_new();
+	sh->reports = fsm_reports_new(FSM_REPORTS_BYTES);
 	sh->leos = fsm_progress_new();
 	sh->idem = svc_idem_new();
 	sh->pool = o->pool;
@@ -46,6 +46,11 @@ struct fsm_progress *svc_shared_log_ends(struct svc_shared *sh)
 	return sh->leos;
 }
 
+struct fsm_reports *svc_shared_reports(struct svc_shared *sh)
+{
+	return sh->reports;
+}
+
 void svc_shared_free(struct svc_shared *sh)
 {
 	if (!sh)
@@ -53,7 +58,7 @@ void svc_shared_free(struct svc_shared *sh)
 	auth_free(sh->auth);
 	svc_idem_free(sh->idem);
 	fsm_progress_free(sh->leos);
-	svc_progress_free(sh->progress);
+	fsm_reports_free(sh->reports);
 	svc_remote_limiter_free(sh->remote_limiter);
 	bcrypt_queue_fini(&sh->bcrypt);
 	mem_free(sh);

@@ -147,7 +147,8 @@ struct svc_shared_options {
 };
 struct svc_shared *svc_shared_new(const struct svc_shared_options *o);
 struct fsm_progress *svc_shared_log_ends(struct svc_shared *sh); /* for the control plane to read */
-void svc_shared_free(struct svc_shared *sh);                     /* after all svc_free; accepts NULL */
+struct fsm_reports *svc_shared_reports(struct svc_shared *sh);
+void svc_shared_free(struct svc_shared *sh); /* after all svc_free; accepts NULL */
 
 /* `slots`: operations that may be outstanding on this thread; one more is answered 503 overloaded. `wake` (borrowed) is
  * signalled when svc_turn has something to do. Registers a watcher of the applied index: before the threads start. */

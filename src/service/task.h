@@ -58,8 +58,8 @@ struct svc_shared {
 	struct keyring_secrets secrets;
 	struct svc_remote_rules remote_rules;
 	struct remote_limiter *remote_limiter; /* remotes_guard.c */
-	struct svc_progress *progress;         /* moves.c */
-	struct fsm_progress *leos;             /* progress.h */
+	struct fsm_reports *reports;
+	struct fsm_progress *leos; /* progress.h */
 };
 
 enum svc_task_state {

@@ -60,7 +60,8 @@
 	X(X_INVENTORY, "x_inventory")                                                                                  \
 	X(X_BROKER, "x_broker")                                                                                        \
 	X(X_UNDER_REPLICATED, "x_under_replicated")                                                                    \
-	X(X_BELOW_MIN, "x_below_min")
+	X(X_BELOW_MIN, "x_below_min")                                                                                  \
+	X(X_HISTORY, "x_history")
 
 enum store_db {
 #define STORE_DB_ENUM(id, name) STORE_##id,

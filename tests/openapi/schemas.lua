@@ -61,6 +61,13 @@ return {
 	recovery_terms = "recovery?:recovery_notice rolled_back?:bool",
 	recovery_notice = "index:uint inventory_wanted:bool",
 
+	-- Load reports
+	stats_result = "accepted:uint ignored:uint",
+	cluster_stats = "members:member_load[]",
+	member_load = "id status_since?:int status_changes?:uint stats?:number{}",
+	topic_stats = "topic partitions:partition_load[]",
+	partition_load = "partition:uint moved_at?:int preferred? stats?:number{}",
+
 	-- Members
 	member_record = [[id addr status:(alive,dead) draining:bool kind:(server,broker) placeable:bool tags:string{}
 		labels:string{} store_id? features?:string[] broker_status?:(active,silent,stopped)]],
@@ -96,9 +103,9 @@ return {
 	policy_version = "version:uint source sha256? author at:int note copy_of?:uint lib:string[] params?:any{}",
 	policy_try = [[source? lib?:string{} topic?:string|any{} partitions?:uint[] member?:string|any{}
 		assignment?:string|any{} old?:json_schema new?:json_schema request?:any{} passes?:uint view?:bool
-		params?:any{}]],
+		page_token? params?:any{}]],
 	policy_trial = [[intents:trial_intent[] refused:trial_refusal[] logs:string[] reason? instructions:uint index:uint
-		passes?:uint ms:number view?:any{} warnings?:string[] ]],
+		passes?:uint ms:number view?:any{} next_page_token? policies?:any{} warnings?:string[] ]],
 	trial_intent = "+policy_intent pass?:uint",
 	trial_refusal = "intent?:policy_intent code pass?:uint",
 	decision_list = "decisions:decision[]",

@@ -122,6 +122,8 @@ bool lane_open_view(struct lane *l, uint64_t now_ms)
 		.term = term,
 		.silence_ms = svc_control_silence_ms,
 		.log_ends = l->shared->log_ends,
+		.reports = l->shared->reports,
+		.reports_ms = (int64_t)now_ms,
 		.leader_for_s = now_ms > since ? (double)(now_ms - since) / 1000.0 : 0,
 		.placement = policy_placement(l->policies),
 		.scratch = &lv->scratch,

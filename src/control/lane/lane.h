@@ -35,6 +35,7 @@ struct pending {
 /* State of both lanes; any thread may use it. */
 struct lane_shared {
 	struct node *node;
+	struct fsm_reports *reports;
 	struct fsm_progress *log_ends;
 	int64_t flags[FSM_SETTING_COUNT];  /* values of the settings that are not patched */
 	_Atomic raft_term leading;         /* 0 = not the leader */

@@ -34,7 +34,7 @@
 #define CLUSTER_TYPE "veena.spec.cluster"
 #define INDEX_DEFAULT 1000
 #define NOW_DEFAULT 1700000000.0 /* Unix seconds */
-#define ENTRIES_MAX 65536
+#define ENTRIES_MAX 4000000
 
 static struct slab *entry_at(const struct spec_cluster *c, size_t i)
 {
@@ -50,6 +50,9 @@ void spec_drop_entries(struct spec_cluster *c)
 		slab_unref(entry_at(c, i));
 	c->entry_count = 0;
 	buf_fini(&c->entries);
+	buf_fini(&c->topics);
+	buf_fini(&c->tracked);
+	arena_fini(&c->step);
 	entry_builder_fini(&c->builder);
 }
 
@@ -65,6 +68,8 @@ static int cluster_gc(lua_State *L)
 		fsm_reader_fini(&c->reader);
 		(void)fsm_close(c->fsm, false, NULL); /* a scratch file: there is nothing to keep */
 	}
+	if (!c->is_borrowed)
+		fsm_reports_free(c->view.reports);
 	if (c->path)
 		unlink(c->path);
 	mem_free(c->path);
@@ -169,6 +174,7 @@ void spec_apply_entries(lua_State *L, struct spec_cluster *c)
 		};
 	}
 	struct err e;
+	fsm_expect(c->fsm, UINT64_MAX / 2); /* Nothing watches a test cluster, so skip the list of changes. */
 	if (fsm_apply(c->fsm, entries, c->entry_count, results, &e) != 0)
 		luaL_error(L, "%s", e.msg);
 	for (size_t i = 0; i < c->entry_count; i++) {
@@ -229,6 +235,7 @@ static LUA_JUMPS int spec_cluster_new(lua_State *L)
 	lua_getfield(L, 1, "term");
 	c->view.term = (raft_term)luaL_optinteger(L, -1, 1);
 	lua_settop(L, 2);
+	c->view.reports = fsm_reports_new(SIZE_MAX);
 	spec_read_description(L, c);
 	/* A cluster's entries may hold many records each, so its index says nothing of how many there are. */
 	const lua_Integer least = (lua_Integer)c->entry_count + 1;
@@ -242,16 +249,23 @@ static LUA_JUMPS int spec_cluster_new(lua_State *L)
 	return 1;
 }
 
-/* The cluster as one JSON text: what veena.cluster{} makes the same cluster of, once veena.json has read it. */
+/* The cluster as one JSON text: what veena.cluster{} makes the same cluster of, once veena.json has read it.
+ * Given a page token, it returns that page and the next token. */
 static LUA_JUMPS int spec_describe(lua_State *L)
 {
 	struct spec_cluster *c = spec_check_cluster(L, 1);
 	buf_clear(&c->json);
-	const int rc = view_describe(&c->view, SIZE_MAX, &c->json);
+	const bool paged = !lua_isnoneornil(L, 2);
+	struct str after = str_of(luaL_optstring(L, 2, ""));
+	const int rc =
+	    paged ? view_describe_page(&c->view, &after, &c->json) : view_describe(&c->view, SIZE_MAX, &c->json);
 	if (rc != 0)
 		luaL_error(L, "the cluster cannot be described: %s", err_text(rc));
 	lua_pushlstring(L, (const char *)c->json.data, c->json.len);
-	return 1;
+	if (!paged)
+		return 1;
+	lua_push_str(L, after);
+	return 2;
 }
 
 /* A JSON text as policies get it: null is veena.null, and a list stays one when it is empty. */

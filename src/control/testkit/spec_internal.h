@@ -7,7 +7,7 @@
 #include "base/buf.h"
 #include "control/calls/allowed.h"
 #include "control/sandbox/sandbox.h"
-#include "control/view/view.h"
+#include "control/view/view_load.h"
 #include "fsm/fsm.h"
 #include "fsm/reader.h"
 #include "model/entry.h"
@@ -31,8 +31,9 @@ struct spec_cluster {
 	struct entry_builder builder;
 	struct buf entries; /* of struct slab * */
 	size_t entry_count;
-	struct spec_topic *topics; /* while it is described */
-	size_t topic_count;
+	struct buf topics;  /* of struct spec_topic, while it is described */
+	struct buf tracked; /* the partitions that the current step may change */
+	struct arena step;  /* their strings */
 	struct view_server servers[SPEC_SERVERS_MAX];
 	struct cluster_view view;
 	bool follows;     /* from another: records may be there already */
@@ -68,6 +69,18 @@ LUA_JUMPS void spec_read_changes(lua_State *L, struct spec_cluster *c, int index
 LUA_JUMPS void spec_each(lua_State *L, struct spec_cluster *c, int table, const char *name,
                          void (*add)(lua_State *L, struct spec_cluster *c));
 LUA_JUMPS struct str_list spec_check_ids(lua_State *L, struct spec_cluster *c); /* of the list on top */
+LUA_JUMPS void spec_copy_table(lua_State *L); /* pushes a shallow copy of the table on top */
+
+/* ---- spec_load.c ---- */
+
+/* Read the reports and history in the table at `record`. These leave values on the stack. */
+LUA_JUMPS void spec_read_member_load(lua_State *L, struct spec_cluster *c, int record, const struct member *m);
+LUA_JUMPS void spec_read_partition_load(lua_State *L, struct spec_cluster *c, int record,
+                                        const struct view_partition *p);
+/* A step tracks each partition before changing it, and calls spec_update_load on the new view. */
+LUA_JUMPS void spec_track_partition(lua_State *L, struct spec_cluster *c, const struct cluster_view *from,
+                                    const struct view_partition *p);
+LUA_JUMPS void spec_update_load(lua_State *L, struct spec_cluster *c);
 
 /* ---- spec_policy.c: veena.policy; a policy's functions as C calls them ---- */
 

@@ -1,12 +1,12 @@
 /* What veena.cluster{...} is given, read into commands: each record as the API shows it, in the order that commands
  * need. view_describe.c writes the same form, so that what a decision saw can be made again. */
 #include <lauxlib.h>
+#include <stdlib.h>
 #include <string.h>
 
 #include "base/mem.h"
 #include "control/sandbox/lua_value.h"
 #include "control/testkit/spec_internal.h"
-#include "control/view/view_replicas.h"
 #include "fsm/partitions/assignments.h"
 #include "model/commands.h"
 #include "model/records.h"
@@ -56,8 +56,7 @@ static LUA_JUMPS bool field_flag(lua_State *L, int index, const char *name, bool
 	return flag;
 }
 
-/* Of the table on top, pushed: the description is the caller's. */
-static LUA_JUMPS void copy_table(lua_State *L)
+void spec_copy_table(lua_State *L)
 {
 	lua_newtable(L);
 	for (lua_pushnil(L); lua_next(L, -3); lua_pop(L, 1)) {
@@ -99,14 +98,15 @@ static LUA_JUMPS void add_silence(lua_State *L, struct spec_cluster *c, int inde
 /* A member may be given as its id alone. */
 static LUA_JUMPS void add_member(lua_State *L, struct spec_cluster *c)
 {
-	static const char *const beyond[] = { "kind", "placeable", "tags", "labels", "silent_s", NULL };
+	static const char *const beyond[] = { "kind",  "placeable",    "tags",           "labels", "silent_s",
+		                              "stats", "status_since", "status_changes", NULL };
 	if (lua_type(L, -1) == LUA_TSTRING) {
 		lua_newtable(L);
 		lua_pushvalue(L, -2);
 		lua_setfield(L, -2, "id");
 	} else {
 		luaL_checktype(L, -1, LUA_TTABLE);
-		copy_table(L);
+		spec_copy_table(L);
 	}
 	split_fields(L, beyond);
 	const int extra_at = lua_gettop(L);
@@ -138,26 +138,29 @@ static LUA_JUMPS void add_member(lua_State *L, struct spec_cluster *c)
 	if (labels.labels.count)
 		spec_add_command(L, c, CMD_MEMBER_LABELS, &labels);
 	add_silence(L, c, extra_at, m.id);
+	spec_read_member_load(L, c, extra_at, &m);
+}
+
+static int compare_topics(const void *a, const void *b)
+{
+	return str_cmp(((const struct spec_topic *)a)->name, ((const struct spec_topic *)b)->name);
+}
+
+static const struct spec_topic *find_topic(const struct spec_cluster *c, struct str name)
+{
+	const struct spec_topic key = { .name = name };
+	return c->topics.len ? bsearch(&key, c->topics.data, c->topics.len / sizeof(key), sizeof(key), compare_topics)
+	                     : NULL;
 }
 
 /* The id that add_topic gave or was given. */
 static LUA_JUMPS struct str find_id(lua_State *L, struct spec_cluster *c, struct str topic)
 {
-	for (size_t i = 0; i < c->topic_count; i++) {
-		if (str_eq(c->topics[i].name, topic))
-			return c->topics[i].id;
-	}
-	luaL_error(L, "the cluster has no topic '%s'", topic.p);
+	const struct spec_topic *t = find_topic(c, topic);
+	if (t)
+		return t->id;
+	luaL_error(L, "the cluster has no topic '%s'", arena_str(&c->arena, topic).p);
 	return STR_LIT("");
-}
-
-static LUA_JUMPS void remember_id(struct spec_cluster *c, const struct topic *t)
-{
-	struct spec_topic *more = arena_alloc(&c->arena, (c->topic_count + 1) * sizeof(*more));
-	if (c->topic_count > 0)
-		memcpy(more, c->topics, c->topic_count * sizeof(*more));
-	more[c->topic_count++] = (struct spec_topic){ t->name, t->id };
-	c->topics = more;
 }
 
 /* A topic may be given as its name alone. */
@@ -171,7 +174,7 @@ static LUA_JUMPS void add_topic(lua_State *L, struct spec_cluster *c)
 	luaL_checktype(L, -1, LUA_TTABLE);
 #define OPTION_NAME(name, ...) #name,
 	static const char *const beyond[] = { "labels", TOPIC_OPTION_MAP(OPTION_NAME) NULL };
-	copy_table(L);
+	spec_copy_table(L);
 	split_fields(L, beyond);
 	struct topic t;
 	struct topic_extra extra;
@@ -186,7 +189,7 @@ static LUA_JUMPS void add_topic(lua_State *L, struct spec_cluster *c)
 		    (struct str){ arena_printf(&c->arena, "%016zx", (size_t)c->view.index + c->entry_count + 1), 16 };
 	if (t.created_at == 0)
 		t.created_at = (int64_t)c->view.now_s;
-	remember_id(c, &t);
+	buf_put(&c->topics, &(struct spec_topic){ t.name, t.id }, sizeof(struct spec_topic));
 	spec_add_command(L, c, CMD_TOPIC_CREATE, &t);
 	if (extra.replicas > 1 || extra.unclean || extra.replica_lag)
 		spec_add_command(L, c, CMD_TOPIC_REPLICAS,
@@ -226,23 +229,6 @@ static LUA_JUMPS struct opt_u64 field_offset(lua_State *L, int index, const char
 	out.value = (uint64_t)luaL_optinteger(L, -1, 0);
 	lua_pop(L, 1);
 	return out;
-}
-
-/* Keep the facts that only brokers could report. They hold until the partition's first election. */
-static void keep_reported(struct spec_cluster *c, const struct assignment *a, const struct fsm_replicas *set)
-{
-	bool any = false;
-	for (size_t i = 0; i < set->count; i++)
-		any |= set->items[i].eligible || set->items[i].lagging || set->items[i].best || set->items[i].leo.set;
-	if (!any)
-		return;
-	struct view_reported *r = arena_zalloc(&c->arena, sizeof(*r));
-	r->partition.at =
-	    (struct partition_version){ .topic = arena_str(&c->arena, a->topic), .partition = a->partition };
-	r->partition.set = *set;
-	r->partition.set.epoch = 1;
-	r->next = c->view.reported;
-	c->view.reported = r;
 }
 
 /* The copies of a partition: [{ id=, in_sync=, coming=, replaces= }], in sync when that is not said. */
@@ -297,7 +283,6 @@ static LUA_JUMPS void add_copies(lua_State *L, struct spec_cluster *c, const str
 	struct str ids[FSM_REPLICAS_MAX];
 	size_t n = 0;
 	put_owner_first(set, a->owner_id);
-	keep_reported(c, a, set);
 	if (a->owner_id.len && !str_eq(set->items[0].id, a->owner_id))
 		luaL_error(L, "the owner of %s/%d is not one of its replicas", a->topic.p, (int)a->partition);
 	for (size_t i = 0; i < set->count; i++) {
@@ -333,10 +318,12 @@ static LUA_JUMPS void add_copies(lua_State *L, struct spec_cluster *c, const str
 static LUA_JUMPS void add_assignment(lua_State *L, struct spec_cluster *c)
 {
 	luaL_checktype(L, -1, LUA_TTABLE);
-	static const char *const beyond[] = { "pinned", "replicas", NULL };
+	static const char *const beyond[] = {
+		"pinned", "replicas", "stats", "progress", "preferred", "moved_at", NULL
+	};
 	struct fsm_replicas set;
 	struct assignment a;
-	copy_table(L);
+	spec_copy_table(L);
 	split_fields(L, beyond);
 	const int extra_at = lua_gettop(L);
 	const bool pinned = field_flag(L, extra_at, "pinned", false);
@@ -355,6 +342,11 @@ static LUA_JUMPS void add_assignment(lua_State *L, struct spec_cluster *c)
 	if (pinned)
 		spec_add_command(L, c, CMD_PARTITION_PIN,
 		                 &(struct cmd_partition_pin){ a.topic, a.partition, find_id(L, c, a.topic), true });
+	const struct spec_topic *t = find_topic(c, a.topic);
+	if (t) /* else the row is an orphan */
+		spec_read_partition_load(L, c, extra_at,
+		                         &(struct view_partition){ a.topic, fsm_topic_key_of(t->name, t->id),
+		                                                   (uint32_t)a.partition, .set = set });
 }
 
 /* What was planned for a member and is not applied yet. */
@@ -439,6 +431,9 @@ void spec_read_description(lua_State *L, struct spec_cluster *c)
 	spec_each(L, c, 1, "servers", add_server);
 	spec_each(L, c, 1, "members", add_member);
 	spec_each(L, c, 1, "topics", add_topic);
+	if (c->topics.len)
+		qsort(c->topics.data, c->topics.len / sizeof(struct spec_topic), sizeof(struct spec_topic),
+		      compare_topics);
 	spec_each(L, c, 1, "assignments", add_assignment);
 	spec_each(L, c, 1, "pending", add_pending);
 }

@@ -28,6 +28,8 @@ static LUA_JUMPS struct spec_cluster *push_copy(lua_State *L, const struct spec_
 	c->view.leader_for_s = from->view.leader_for_s;
 	c->view.term = from->view.term;
 	c->view.leader = arena_str(&c->arena, from->view.leader);
+	c->view.reports = fsm_reports_copy(from->view.reports);
+	c->view.reports_ms = from->view.reports_ms;
 	c->ahead = from->ahead;
 	c->follows = true;
 	return c;
@@ -59,8 +61,9 @@ static LUA_JUMPS int finish(lua_State *L, struct spec_cluster *c, struct spec_cl
 	if (c != from)
 		spec_open_store(L, c, from, 0);
 	spec_apply_entries(L, c);
-	spec_drop_entries(c);
 	spec_open_view(L, c);
+	spec_update_load(L, c);
+	spec_drop_entries(c);
 	if (c == from)
 		lua_settop(L, STEP_FROM);
 	else
@@ -103,13 +106,16 @@ static LUA_JUMPS void find(lua_State *L, struct spec_cluster *c, struct spec_clu
 	struct topic record;
 	struct topic_extra extra;
 	if (fsm_get_topic(from->view.txn, topic, &t) != 0 || partition < 0 || partition >= (int64_t)t.partition_count ||
-	    record_read_json(&topic_type, t.record, &c->arena, &record, NULL, NULL) != 0 ||
-	    fsm_get_topic_extra(from->view.txn, topic, &c->arena, &extra) != 0 ||
+	    record_read_json(&topic_type, t.record, &c->step, &record, NULL, NULL) != 0 ||
+	    fsm_get_topic_extra(from->view.txn, topic, &c->step, &extra) != 0 ||
 	    fsm_get_replicas(from->view.txn, topic, (uint32_t)partition, &out->set) != 0)
 		luaL_error(L, "apply: the cluster has no partition %s/%d", topic.p, (int)partition);
 	out->id = record.id;
 	out->unclean = extra.unclean;
 	fsm_topic_owner(&t, (uint32_t)partition, &out->owner);
+	spec_track_partition(L, c, &from->view,
+	                     &(struct view_partition){ topic, fsm_topic_key_of(topic, record.id), (uint32_t)partition,
+	                                               out->owner, out->set });
 }
 
 /* A described cluster stores an eligible or best replica as out of sync. */
@@ -282,32 +288,34 @@ static bool is_replaced(const struct fsm_replicas *set, struct str id)
 	return false;
 }
 
-/* Every copy on a member that lives catches up with a leader that does. */
-static LUA_JUMPS void complete_copies(lua_State *L, struct spec_cluster *c, struct spec_cluster *from, struct str id)
+/* Every replica on a live member catches up with a live leader. */
+static LUA_JUMPS void complete_partition(lua_State *L, struct spec_cluster *c, struct spec_cluster *from,
+                                         struct str topic, uint32_t p)
 {
-	struct fsm_member_extra x;
-	struct fsm_place_iter it = { 0 };
-	struct fsm_place at;
-	size_t n = 0;
-	int rc = fsm_get_member_extra(from->view.txn, id, &x);
-	struct fsm_place *all = arena_zalloc(&c->arena, ((size_t)x.counts.follows + 1) * sizeof(*all));
-	if (rc == 0)
-		rc = fsm_held_open(&it, from->view.txn, id, NULL);
-	while (rc == 0 && n < x.counts.follows && (rc = fsm_place_next(&it, &at)) == 0) {
-		if (at.roles != FSM_ROLE_REPLICA)
-			continue;
-		all[n] = at;
-		all[n++].topic = arena_str(&c->arena, at.topic);
-	}
-	fsm_place_close(&it);
-	for (size_t i = 0; i < n; i++) {
+	struct fsm_replicas set;
+	if (fsm_get_replicas(from->view.txn, topic, p, &set) != 0)
+		luaL_error(L, "the state could not be read");
+	for (const struct fsm_replica *r = set.items; r < set.items + set.count; r++) {
 		struct stored s;
-		find(L, c, from, all[i].topic, all[i].partition, &s);
-		if (is_alive(from, s.owner.owner) && !is_replaced(&s.set, id) &&
-		    !fsm_replicas_find(&s.set, id)->in_sync)
+		if (r->in_sync || !is_alive(from, r->id) || is_replaced(&set, r->id))
+			continue;
+		find(L, c, from, topic, p, &s);
+		if (is_alive(from, s.owner.owner))
 			spec_add_command(L, c, CMD_IN_SYNC_CHANGE,
-			                 &(struct cmd_in_sync_change){ all[i].topic, s.id, all[i].partition,
-			                                               s.set.epoch, id, true });
+			                 &(struct cmd_in_sync_change){ topic, s.id, p, set.epoch, r->id, true });
+	}
+}
+
+static LUA_JUMPS void complete_copies(lua_State *L, struct spec_cluster *c, struct spec_cluster *from)
+{
+	for (struct fsm_topic t = { .name = STR_LIT("") };;) {
+		const int rc = view_next_topic(&from->view, STR_LIT(""), t.name, &t);
+		if (rc == ERR_NOTFOUND)
+			return;
+		if (rc != 0)
+			luaL_error(L, "the state could not be read");
+		for (uint32_t p = 0; t.replicated && p < t.partition_count; p++)
+			complete_partition(L, c, from, t.name, p);
 	}
 }
 
@@ -359,11 +367,9 @@ static LUA_JUMPS int after(lua_State *L)
 	lua_getfield(L, STEP_ARGS, "complete");
 	const bool complete = lua_toboolean(L, -1);
 	lua_settop(L, STEP_TOP);
-	if (complete)
+	if (complete) {
 		complete_moves(L, c, from);
-	for (size_t i = 0; complete && i < from->view.members->count; i++) {
-		if (from->view.members->rows[i].alive)
-			complete_copies(L, c, from, from->view.members->rows[i].id);
+		complete_copies(L, c, from);
 	}
 	for (size_t i = 0; i < from->view.members->count; i++)
 		step_member(L, c, from, from->view.members->rows[i].id);

@@ -21,6 +21,7 @@
 #include "control/sandbox/sandbox.h"
 #include "fsm/members/members.h"
 #include "fsm/settings.h"
+#include "fsm/topics/topics.h"
 #include "store/store.h"
 
 struct view_server {
@@ -68,7 +69,8 @@ struct cluster_view {
 	size_t silence_count;
 	int64_t (*silence_ms)(struct str member); /* used without `silences`; may be NULL; returns -1 if unknown */
 	struct fsm_progress *log_ends;            /* what partition leaders reported; may be NULL */
-	const struct view_reported *reported;     /* only in specs and replays */
+	struct fsm_reports *reports;              /* may be NULL */
+	int64_t reports_ms;                       /* the monotonic time at which their age is measured */
 	struct view_placement placement;
 	int64_t settings[FSM_SETTING_COUNT];
 	struct arena *scratch; /* of one method call: reset when the next begins */
@@ -95,6 +97,9 @@ LUA_JUMPS void cluster_view_push_member(lua_State *L, const struct cluster_view 
 /* As cluster:assignment gives it; nil when there is none. */
 LUA_JUMPS void cluster_view_push_assignment(lua_State *L, const struct cluster_view *v, struct str topic, uint32_t p);
 LUA_JUMPS void cluster_view_push_topic(lua_State *L, const struct cluster_view *v, struct str name); /* or nil */
+/* The first topic after `after`, leaving no cursor open. ERR_NOTFOUND at the end. */
+MUST_CHECK int view_next_topic(const struct cluster_view *v, struct str prefix, struct str after,
+                               struct fsm_topic *out);
 /* view_allowed.c: what `allowed` of the placement policy says of a member that is to get a partition; true without one.
  * cluster:allowed(topic, partition, member) */
 LUA_JUMPS int cluster_view_allowed(lua_State *L);
@@ -111,6 +116,9 @@ LUA_JUMPS void cluster_view_push_params(lua_State *L);
 /* view_describe.c: appends what the view shows as JSON, in the form that veena.cluster{} takes.
  * Needs no Lua. ERR_FULL: it would take more than `max` bytes, and `out` is as it was; else ERR_* of the store. */
 MUST_CHECK int view_describe(const struct cluster_view *v, size_t max, struct buf *out);
+/* The same with about 1 MiB of the topics after `*after`, which becomes the start of the next page, or "" at the end.
+ */
+MUST_CHECK int view_describe_page(const struct cluster_view *v, struct str *after, struct buf *out);
 
 struct cluster_view *cluster_view_at(lua_State *L, int index); /* NULL: no such object at this index */
 

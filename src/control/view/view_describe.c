@@ -2,21 +2,23 @@
  * has the same cluster before them, but for epochs, which begin at 1 there. */
 #include "codec/json.h"
 #include "control/view/view.h"
-#include "control/view/view_replicas.h"
+#include "control/view/view_load.h"
 #include "fsm/partitions/assignments.h"
 #include "fsm/topics/topics.h"
 #include "model/records.h"
 
+#define PAGE_BYTES (1u << 20)
+
 struct describing {
 	const struct cluster_view *view;
-	struct json_writer w;
-	struct arena arena; /* of one record */
-	size_t limit;       /* of w.out's length */
+	struct json_writer w, assignments; /* the second is appended to the first at the end */
+	struct arena arena;                /* of one record */
+	size_t limit;                      /* of w.out's length */
 };
 
 static int room(const struct describing *d)
 {
-	return d->w.out->len > d->limit ? ERR_FULL : 0;
+	return d->w.out->len + d->assignments.out->len > d->limit ? ERR_FULL : 0;
 }
 
 static void put_head(struct describing *d)
@@ -90,8 +92,9 @@ static int put_member(struct describing *d, const struct fsm_member *m)
 		json_key(w, "silent_s");
 		json_put_double(w, silent_s);
 	}
+	rc = view_write_member_load(w, d->view, m->id);
 	json_end_object(w);
-	return 0;
+	return rc;
 }
 
 static int put_members(struct describing *d)
@@ -109,6 +112,28 @@ static int put_members(struct describing *d)
 	return rc;
 }
 
+static int put_partition(struct describing *d, const struct fsm_topic *t, struct str topic_id, uint32_t partition)
+{
+	struct json_writer *w = &d->assignments;
+	struct view_partition p;
+	int rc = view_read_partition(d->view, t, topic_id, partition, &p);
+	if (rc || (p.owner.owner.len == 0 && p.set.count == 0))
+		return rc;
+	json_begin_object(w);
+	json_field_str(w, "topic", t->name);
+	json_field_u64(w, "partition", partition);
+	json_field_str(w, "owner_id", p.owner.owner);
+	if (p.owner.target.len > 0)
+		json_field_str(w, "target_id", p.owner.target);
+	if (p.owner.pinned)
+		json_field_bool(w, "pinned", true);
+	if (p.set.count > 0)
+		fsm_write_replicas(w, &p.set);
+	rc = view_write_partition_load(w, d->view, &p);
+	json_end_object(w);
+	return rc;
+}
+
 static int put_topic(struct describing *d, const struct fsm_topic *t)
 {
 	struct topic_extra extra;
@@ -122,72 +147,66 @@ static int put_topic(struct describing *d, const struct fsm_topic *t)
 	record_write_json_fields(&topic_type, &rec, RECORD_PUBLIC, &d->w);
 	record_write_json_fields(&topic_extra_type, &extra, RECORD_PUBLIC, &d->w);
 	json_end_object(&d->w);
-	return 0;
+	for (uint32_t p = 0; rc == 0 && p < t->partition_count; p++)
+		rc = put_partition(d, t, rec.id.p ? rec.id : STR_LIT(""), p);
+	return rc;
 }
 
-static int put_partitions(struct describing *d, const struct fsm_topic *t)
+/* Stop after the topic that fills a page of `page_bytes`. */
+static int put_topics(struct describing *d, size_t page_bytes, struct str *after)
 {
-	struct json_writer *w = &d->w;
-	for (uint32_t p = 0; p < t->partition_count; p++) {
-		struct fsm_replicas set = { 0 };
-		struct fsm_owner o;
-		fsm_topic_owner(t, p, &o);
-		int rc = t->replicated ? view_get_replicas(d->view, t->name, p, o.owner, &set) : 0;
-		if (rc)
-			return rc;
-		if (o.owner.len == 0 && set.count == 0)
-			continue;
-		json_begin_object(w);
-		json_field_str(w, "topic", t->name);
-		json_field_u64(w, "partition", p);
-		json_field_str(w, "owner_id", o.owner);
-		if (o.target.len > 0)
-			json_field_str(w, "target_id", o.target);
-		if (o.pinned)
-			json_field_bool(w, "pinned", true);
-		if (set.count > 0)
-			fsm_write_replicas(w, &set);
-		json_end_object(w);
-	}
-	return 0;
-}
-
-static int each_topic(struct describing *d, const char *key, int (*put)(struct describing *, const struct fsm_topic *))
-{
-	static const struct str any = { "", 0 };
+	const size_t start = d->w.out->len;
 	struct fsm_topic_iter it = { 0 };
-	struct fsm_topic t;
-	json_key(&d->w, key);
-	json_begin_array(&d->w);
-	int rc = fsm_topic_iter_open(&it, d->view->txn, any, any);
-	while (rc == 0 && (rc = fsm_topic_iter_next(&it, &t)) == 0) {
+	struct fsm_topic t = { 0 };
+	int rc = fsm_topic_iter_open(&it, d->view->txn, STR_LIT(""), *after);
+	while (rc == 0 && d->w.out->len - start + d->assignments.out->len < page_bytes &&
+	       (rc = fsm_topic_iter_next(&it, &t)) == 0) {
 		arena_reset(&d->arena);
-		rc = put(d, &t);
+		rc = put_topic(d, &t);
 		if (rc == 0)
 			rc = room(d);
 	}
+	*after = rc == 0 ? arena_str(d->view->scratch, t.name) : STR_LIT("");
 	fsm_topic_iter_close(&it);
-	json_end_array(&d->w);
 	return rc == ERR_NOTFOUND ? 0 : rc;
 }
 
-int view_describe(const struct cluster_view *v, size_t max, struct buf *out)
+static int describe(const struct cluster_view *v, size_t max, size_t page_bytes, struct str *after, struct buf *out)
 {
 	const size_t before = out->len;
+	struct buf assignments = { 0 };
 	struct describing d = { .view = v,
 		                .w = { .out = out },
+		                .assignments = { .out = &assignments },
 		                .limit = max > SIZE_MAX - before ? SIZE_MAX : before + max };
 	json_begin_object(&d.w);
 	put_head(&d);
 	put_pending(&d);
 	int rc = put_members(&d);
+	json_key(&d.w, "topics");
+	json_begin_array(&d.w);
+	json_begin_array(&d.assignments);
 	if (rc == 0)
-		rc = each_topic(&d, "topics", put_topic);
-	if (rc == 0)
-		rc = each_topic(&d, "assignments", put_partitions);
+		rc = put_topics(&d, page_bytes, after);
+	json_end_array(&d.assignments);
+	json_end_array(&d.w);
+	json_key(&d.w, "assignments");
+	json_put_raw(&d.w, (struct str){ (const char *)assignments.data, assignments.len });
 	json_end_object(&d.w);
+	buf_fini(&assignments);
 	arena_fini(&d.arena);
 	if (rc)
 		out->len = before;
 	return rc;
+}
+
+int view_describe(const struct cluster_view *v, size_t max, struct buf *out)
+{
+	struct str after = STR_LIT("");
+	return describe(v, max, SIZE_MAX, &after, out);
+}
+
+int view_describe_page(const struct cluster_view *v, struct str *after, struct buf *out)
+{
+	return describe(v, SIZE_MAX, PAGE_BYTES, after, out);
 }

@@ -4,6 +4,7 @@
 
 #include "control/sandbox/lua_value.h"
 #include "control/view/view_internal.h"
+#include "control/view/view_load.h"
 #include "fsm/members/members.h"
 #include "model/records.h"
 
@@ -62,6 +63,7 @@ static LUA_JUMPS void push_member(lua_State *L, const struct cluster_view *v, co
 	lua_setfield(L, -2, "tags");
 	lua_push_json(L, m->labels);
 	lua_setfield(L, -2, "labels");
+	view_set_member_load(L, v, m->id);
 }
 
 struct member_filter {

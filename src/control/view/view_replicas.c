@@ -22,19 +22,31 @@ bool view_member_is_responsive(const struct cluster_view *v, struct str id)
 	       cluster_view_watched_silence(v, id) * 1000 < (double)view_timing(v).late_ms;
 }
 
-static void copy_reported(const struct cluster_view *v, struct fsm_partition *p, bool *has_best)
+struct fsm_report_key view_replica_key(struct str topic, uint32_t partition, struct str id)
 {
-	for (const struct view_reported *r = v->reported; r; r = r->next) {
-		if (r->partition.at.partition != p->at.partition || !str_eq(r->partition.at.topic, p->at.topic))
-			continue;
-		for (size_t i = 0; i < p->set.count && p->set.epoch == r->partition.set.epoch; i++) {
-			struct fsm_replica *to = &p->set.items[i];
-			const struct fsm_replica *from = fsm_replicas_find(&r->partition.set, to->id);
-			if (from && from->in_sync == to->in_sync)
-				*to = *from;
-			*has_best |= to->best;
-		}
+	return (struct fsm_report_key){ FSM_REPORT_REPLICA, partition, fsm_topic_key_of(topic, id) };
+}
+
+/* Returns true if a spec names the best replica. A spec's facts hold until the partition's first election. */
+static bool fill_reported(const struct cluster_view *v, struct str topic, struct str topic_id, uint32_t partition,
+                          struct fsm_replicas *set)
+{
+	bool has_best = false;
+	if (v->log_ends) {
+		fsm_progress_fill(v->log_ends, v->term, topic_id, partition, set);
+		return false;
 	}
+	for (size_t i = 0; i < set->count && set->epoch == 1; i++) {
+		struct fsm_replica *r = &set->items[i], given;
+		if (fsm_reports_get(v->reports, view_replica_key(topic, partition, r->id), &given, v->reports_ms) < 0 ||
+		    given.in_sync != r->in_sync || given.coming != r->coming)
+			continue;
+		given.id = r->id;
+		given.replaces = r->replaces;
+		*r = given;
+		has_best |= r->best;
+	}
+	return has_best;
 }
 
 static bool allows_unclean(const struct cluster_view *v, struct str topic)
@@ -45,14 +57,11 @@ static bool allows_unclean(const struct cluster_view *v, struct str topic)
 
 int view_get_partition(const struct cluster_view *v, struct str topic, uint32_t partition, struct fsm_partition *out)
 {
-	bool decided = false;
 	uint32_t live = 0;
 	int rc = fsm_get_partition(v->txn, topic, partition, out);
 	if (rc)
 		return rc;
-	if (v->log_ends)
-		fsm_progress_fill(v->log_ends, v->term, out->at.topic_id, partition, &out->set);
-	copy_reported(v, out, &decided);
+	bool decided = fill_reported(v, topic, out->at.topic_id, partition, &out->set);
 	for (size_t i = 0; i < out->set.count && !decided; i++) {
 		if (!view_member_is_live(v, out->set.items[i].id))
 			continue;
@@ -65,13 +74,17 @@ int view_get_partition(const struct cluster_view *v, struct str topic, uint32_t 
 	                              allows_unclean(v, topic) ? FSM_WAIT_FOR_LIVE : FSM_WAIT_FOR_ALL);
 }
 
-int view_get_replicas(const struct cluster_view *v, struct str topic, uint32_t partition, struct str leader,
-                      struct fsm_replicas *out)
+int view_get_replicas(const struct cluster_view *v, struct str topic, struct str topic_id, uint32_t partition,
+                      struct str leader, struct fsm_replicas *out)
 {
 	const struct fsm_member *m = fsm_members_find(v->members, leader);
 	struct fsm_partition p;
-	if (m && !m->draining && !v->reported && view_member_is_live(v, leader))
-		return fsm_get_replicas(v->txn, topic, partition, out);
+	if (m && !m->draining && view_member_is_live(v, leader)) {
+		const int rc = fsm_get_replicas(v->txn, topic, partition, out);
+		if (rc == 0)
+			fill_reported(v, topic, topic_id, partition, out);
+		return rc;
+	}
 	const int rc = view_get_partition(v, topic, partition, &p);
 	*out = rc ? (struct fsm_replicas){ 0 } : p.set;
 	return rc == ERR_NOTFOUND ? 0 : rc;

@@ -4,12 +4,10 @@
 
 #include "control/view/view.h"
 #include "fsm/partitions/elections.h"
+#include "fsm/reports/reports.h"
 
 /* A spec or a recorded decision states the reported facts directly, since its cluster has no brokers. */
-struct view_reported {
-	struct fsm_partition partition;
-	const struct view_reported *next;
-};
+struct fsm_report_key view_replica_key(struct str topic, uint32_t partition, struct str id);
 
 struct member_timing view_timing(const struct cluster_view *v);
 /* Is the member serving, and was it heard within failover_after_s? */
@@ -20,9 +18,9 @@ bool view_member_is_responsive(const struct cluster_view *v, struct str id);
 /* Like fsm_get_partition, with log ends, `lagging` and `best` filled in. Allocates from the view's scratch arena. */
 MUST_CHECK int view_get_partition(const struct cluster_view *v, struct str topic, uint32_t partition,
                                   struct fsm_partition *out);
-/* The replicas as policies see them. Reported facts are included only where the leader may need a successor. */
-MUST_CHECK int view_get_replicas(const struct cluster_view *v, struct str topic, uint32_t partition, struct str leader,
-                                 struct fsm_replicas *out);
+/* The replicas as policies see them. `best` is computed only where the leader may need a successor. */
+MUST_CHECK int view_get_replicas(const struct cluster_view *v, struct str topic, struct str topic_id,
+                                 uint32_t partition, struct str leader, struct fsm_replicas *out);
 /* The reason why `id` may not be the next leader, or NULL. Leases are checked separately. */
 const char *view_check_candidate(const struct cluster_view *v, const struct fsm_partition *p, struct str id);
 

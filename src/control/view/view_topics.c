@@ -4,7 +4,7 @@
 
 #include "control/sandbox/lua_value.h"
 #include "control/view/view_internal.h"
-#include "control/view/view_replicas.h"
+#include "control/view/view_load.h"
 #include "fsm/partitions/assignments.h"
 #include "fsm/topics/topics.h"
 #include "model/records.h"
@@ -46,7 +46,7 @@ static LUA_JUMPS int view_topic(lua_State *L)
 }
 
 /* Opens, takes one, closes: between two steps of a Lua iterator nothing is held. */
-static int topic_behind(const struct cluster_view *v, struct str prefix, struct str after, struct fsm_topic *out)
+int view_next_topic(const struct cluster_view *v, struct str prefix, struct str after, struct fsm_topic *out)
 {
 	struct fsm_topic_iter it = { 0 };
 	int rc = fsm_topic_iter_open(&it, v->txn, prefix, after);
@@ -65,7 +65,7 @@ static LUA_JUMPS int topics_step(lua_State *L)
 	const struct cluster_view *v = cluster_view_check(L);
 	struct fsm_topic t;
 	const int rc =
-	    topic_behind(v, view_check_name(L, lua_upvalueindex(2)), view_check_name(L, lua_upvalueindex(3)), &t);
+	    view_next_topic(v, view_check_name(L, lua_upvalueindex(2)), view_check_name(L, lua_upvalueindex(3)), &t);
 	view_check_read(L, rc);
 	if (rc != 0)
 		return 0;
@@ -92,34 +92,31 @@ static const char *partition_state(const struct cluster_view *v, const struct fs
 	return fsm_assignment_state(o, m && m->alive);
 }
 
-static LUA_JUMPS void set_replicas(lua_State *L, const struct cluster_view *v, struct str topic, uint32_t p,
-                                   struct str leader)
+static LUA_JUMPS void set_replicas(lua_State *L, const struct cluster_view *v, const struct fsm_replicas *set)
 {
-	struct fsm_replicas set;
-	view_check_read(L, view_get_replicas(v, topic, p, leader, &set));
-	if (set.count == 0)
+	if (set->count == 0)
 		return;
 	view_charge(v, L, VIEW_LOOKUP_WORK);
-	lua_set_integer(L, "leader_epoch", (int64_t)set.epoch);
-	lua_createtable(L, (int)set.count, 0);
-	for (size_t i = 0; i < set.count; i++) {
+	lua_set_integer(L, "leader_epoch", (int64_t)set->epoch);
+	lua_createtable(L, (int)set->count, 0);
+	for (size_t i = 0; i < set->count; i++) {
 		lua_createtable(L, 0, 2);
-		lua_set_str(L, "id", set.items[i].id);
-		lua_set_bool(L, "in_sync", set.items[i].in_sync);
-		if (set.items[i].replaces.len > 0)
-			lua_set_str(L, "replaces", set.items[i].replaces);
-		if (set.items[i].coming)
+		lua_set_str(L, "id", set->items[i].id);
+		lua_set_bool(L, "in_sync", set->items[i].in_sync);
+		if (set->items[i].replaces.len > 0)
+			lua_set_str(L, "replaces", set->items[i].replaces);
+		if (set->items[i].coming)
 			lua_set_bool(L, "coming", true);
-		if (set.items[i].eligible)
+		if (set->items[i].eligible)
 			lua_set_bool(L, "eligible", true);
-		if (set.items[i].lagging)
+		if (set->items[i].lagging)
 			lua_set_bool(L, "lagging", true);
-		if (set.items[i].best)
+		if (set->items[i].best)
 			lua_set_bool(L, "best", true);
-		if (set.items[i].leo.set)
-			lua_set_integer(L, "leo", (int64_t)set.items[i].leo.value);
-		if (set.items[i].last_epoch.set)
-			lua_set_integer(L, "last_epoch", (int64_t)set.items[i].last_epoch.value);
+		if (set->items[i].leo.set)
+			lua_set_integer(L, "leo", (int64_t)set->items[i].leo.value);
+		if (set->items[i].last_epoch.set)
+			lua_set_integer(L, "last_epoch", (int64_t)set->items[i].last_epoch.value);
 		lua_rawseti(L, -2, (lua_Integer)i + 1);
 	}
 	sandbox_mark_array(L, -1);
@@ -129,8 +126,9 @@ static LUA_JUMPS void set_replicas(lua_State *L, const struct cluster_view *v, s
 static LUA_JUMPS void push_assignment(lua_State *L, const struct cluster_view *v, const struct fsm_topic *t,
                                       struct str topic_id, uint32_t p)
 {
-	struct fsm_owner o;
-	fsm_topic_owner(t, p, &o);
+	struct view_partition at;
+	view_check_read(L, view_read_partition(v, t, topic_id, p, &at));
+	const struct fsm_owner o = at.owner;
 	view_charge(v, L, VIEW_LOOKUP_WORK);
 	lua_createtable(L, 0, 8);
 	lua_set_str(L, "topic", t->name);
@@ -145,8 +143,8 @@ static LUA_JUMPS void push_assignment(lua_State *L, const struct cluster_view *v
 	}
 	if (o.pinned)
 		lua_set_bool(L, "pinned", true);
-	if (t->replicated)
-		set_replicas(L, v, t->name, p, o.owner);
+	set_replicas(L, v, &at.set);
+	view_set_partition_load(L, v, &at);
 }
 
 static LUA_JUMPS struct str topic_id_of(lua_State *L, const struct cluster_view *v, const struct fsm_topic *t)

@@ -34,7 +34,8 @@ int member_store(struct apply *a, const struct member *old, const struct member 
 		return 0;
 	if (!old || !routes_alike(old, now))
 		fsm_touch(a, FSM_DOMAIN_ROUTING);
-	return fsm_put_record(a, STORE_MEMBERS, now->id, &member_type, now, quiet ? PUT_QUIET : 0);
+	const int rc = history_update_member(a, old, now);
+	return rc ? rc : fsm_put_record(a, STORE_MEMBERS, now->id, &member_type, now, quiet ? PUT_QUIET : 0);
 }
 
 /* Each heartbeat of a server is a whole registration: all but `draining` is replaced. */
@@ -115,6 +116,8 @@ static int forget_extra(struct apply *a, struct str id)
 	struct member_row bare = member_row_default;
 	bare.counts = row.counts;
 	rc = fsm_del(a, STORE_X_BROKER, id);
+	if (rc == 0)
+		rc = fsm_del(a, STORE_X_HISTORY, id);
 	return rc ? rc : member_row_store(a, id, &bare);
 }
 

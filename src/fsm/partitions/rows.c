@@ -426,6 +426,8 @@ int place_store(struct apply *a, const struct place *before, const struct place 
 	if (rc == 0)
 		rc = redundancy_update_place(a, before, now);
 	if (rc == 0)
+		rc = history_update_place(a, before, now);
+	if (rc == 0)
 		notes_holders(a, before, now);
 	if (rc == 0)
 		rc = update_slot(a, before, now);

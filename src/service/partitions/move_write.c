@@ -208,7 +208,8 @@ static enum svc_verdict progress_check(struct svc_task *t, struct store_txn *txn
 	enum svc_verdict v = load(t, txn, b->topic_id, a, rc);
 	/* The source grows while it is copied, so more may come than was counted at the beginning. */
 	const bool grew = b->total_bytes.value && b->copied_bytes.value > b->total_bytes.value;
-	const struct svc_progress_report said = {
+	const struct fsm_move_progress said = {
+		.move_id = b->move_id.value,
 		.frozen = str_is(b->phase, "frozen"),
 		.copied_bytes = b->copied_bytes.value,
 		.total_bytes = grew ? b->copied_bytes.value : b->total_bytes.value,
@@ -222,7 +223,7 @@ static enum svc_verdict progress_check(struct svc_task *t, struct store_txn *txn
 	v = svc_session_check(t, txn, w->moves->target, a, rc);
 	if (v != SVC_VERDICT_OK)
 		return v;
-	svc_progress_note(t->svc->shared->progress, w->moves, &said);
+	svc_progress_note(t->svc->shared->reports, w->moves, &said);
 	return already_so(t, 200, a);
 }
 

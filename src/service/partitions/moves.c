@@ -2,87 +2,27 @@
  *
  * Progress is nobody's state: targets report it, the leader remembers the newest of each move, and a new leader begins
  * with none. A follower shows the moves without it. */
-#include <pthread.h>
 #include <string.h>
 
 #include "base/clock.h"
-#include "base/mem.h"
 #include "fsm/partitions/assignments.h"
 #include "service/partitions/moves.h"
 
 /* ---- progress ---- */
 
-#define PROGRESS_MAX 1024 /* the oldest report gives way */
-
-struct report {
-	raft_index move_id; /* 0: free */
-	uint32_t partition;
-	uint64_t
-	    topic; /* hash of its name: a move's id and partition tell moves of one entry apart but for the topic */
-	struct svc_progress_report said;
-};
-
-/* Reports are rare beside everything else, and moves few: one lock and a walk. */
-struct svc_progress {
-	pthread_mutex_t lock;
-	struct report reports[PROGRESS_MAX];
-};
-
-struct svc_progress *svc_progress_new(void)
+static struct fsm_report_key key_of(const struct svc_move *m)
 {
-	struct svc_progress *p = mem_zalloc(sizeof(*p));
-
-	pthread_mutex_init(&p->lock, NULL);
-	return p;
+	return (struct fsm_report_key){ FSM_REPORT_MOVE, m->partition, fsm_topic_key_of(m->topic, m->topic_id) };
 }
 
-void svc_progress_free(struct svc_progress *p)
+void svc_progress_note(struct fsm_reports *p, const struct svc_move *m, const struct fsm_move_progress *said)
 {
-	if (!p)
-		return;
-	pthread_mutex_destroy(&p->lock);
-	mem_free(p);
+	fsm_reports_put(p, key_of(m), said, sizeof(*said), (int64_t)clock_mono_ms());
 }
 
-static struct report *find_report(struct svc_progress *p, const struct svc_move *m)
+bool svc_progress_get(struct fsm_reports *p, const struct svc_move *m, struct fsm_move_progress *out)
 {
-	const uint64_t topic = fsm_hash(m->topic);
-
-	for (size_t i = 0; i < PROGRESS_MAX; i++) {
-		struct report *r = &p->reports[i];
-
-		if (r->move_id == m->move_id && r->partition == m->partition && r->topic == topic)
-			return r;
-	}
-	return NULL;
-}
-
-void svc_progress_note(struct svc_progress *p, const struct svc_move *m, const struct svc_progress_report *said)
-{
-	pthread_mutex_lock(&p->lock);
-	struct report *r = find_report(p, m);
-
-	if (!r) {
-		r = &p->reports[0];
-		/* A free one says 0, which is older than any. */
-		for (size_t i = 1; i < PROGRESS_MAX; i++) {
-			if (p->reports[i].said.at_ms < r->said.at_ms)
-				r = &p->reports[i];
-		}
-	}
-	*r = (struct report){ m->move_id, m->partition, fsm_hash(m->topic), *said };
-	pthread_mutex_unlock(&p->lock);
-}
-
-bool svc_progress_get(struct svc_progress *p, const struct svc_move *m, struct svc_progress_report *out)
-{
-	pthread_mutex_lock(&p->lock);
-	const struct report *r = find_report(p, m);
-
-	if (r)
-		*out = r->said;
-	pthread_mutex_unlock(&p->lock);
-	return r != NULL;
+	return fsm_reports_get(p, key_of(m), out, (int64_t)clock_mono_ms()) >= 0 && out->move_id == m->move_id;
 }
 
 /* ---- one move ---- */
@@ -123,17 +63,10 @@ static const struct block *blocked_by(const char *from, const char *to)
 
 static void put_progress(struct json_writer *w, struct svc *s, const struct svc_move *m)
 {
-	struct svc_progress_report r;
+	struct fsm_move_progress r;
 
-	if (!svc_progress_get(s->shared->progress, m, &r))
-		return;
-	json_key(w, "progress");
-	json_begin_object(w);
-	json_field_cstr(w, "phase", r.frozen ? "frozen" : "copying");
-	json_field_u64(w, "copied_bytes", r.copied_bytes);
-	json_field_u64(w, "total_bytes", r.total_bytes);
-	json_field_u64(w, "at", r.at_ms / 1000);
-	json_end_object(w);
+	if (svc_progress_get(s->shared->reports, m, &r))
+		fsm_write_move_progress(w, &r);
 }
 
 void svc_put_move(struct json_writer *w, struct svc *s, const struct svc_move *m, const struct fsm_members *members,

@@ -1,8 +1,9 @@
 /* service/partitions/moves.h - moves under way, as the list and the writes read and show them. Thread: the http
- * thread's, but for struct svc_progress, which all of them share. */
+ * thread's. */
 #ifndef SERVICE_PARTITIONS_MOVES_H
 #define SERVICE_PARTITIONS_MOVES_H
 
+#include "fsm/reports/reports.h"
 #include "service/write.h"
 
 #define SVC_MOVES_SHOWN 10000
@@ -19,17 +20,9 @@ struct svc_move {
 
 void svc_moves_build_abort(const struct svc_move *moves, size_t count, struct entry_builder *b);
 
-/* What a move's target says of itself. */
-struct svc_progress_report {
-	bool frozen; /* the source accepts no writes; else it is being copied */
-	uint64_t copied_bytes, total_bytes;
-	uint64_t at_ms; /* Unix, by this node's clock */
-};
-struct svc_progress *svc_progress_new(void);
-void svc_progress_free(struct svc_progress *p); /* accepts NULL */
-void svc_progress_note(struct svc_progress *p, const struct svc_move *m, const struct svc_progress_report *said);
+void svc_progress_note(struct fsm_reports *p, const struct svc_move *m, const struct fsm_move_progress *said);
 /* The newest report of this move; false: none that this leader heard. */
-bool svc_progress_get(struct svc_progress *p, const struct svc_move *m, struct svc_progress_report *out);
+bool svc_progress_get(struct fsm_reports *p, const struct svc_move *m, struct fsm_move_progress *out);
 
 /* At most `max` moves, by topic and partition, in the arena; `more`: there are others. ERR_* of the store. */
 MUST_CHECK int svc_moves_read(struct store_txn *txn, struct arena *arena, size_t max, struct svc_move **out,

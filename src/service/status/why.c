@@ -110,10 +110,10 @@ static void explain_copying(struct why *y)
 {
 	const struct str to = y->o.target, from = y->o.owner;
 	const struct svc_move m = { .topic = y->topic->name, .partition = y->partition, .move_id = y->o.move_id };
-	struct svc_progress_report said;
+	struct fsm_move_progress said;
 
 	y->blocker = to;
-	if (svc_progress_get(y->svc->shared->progress, &m, &said) || !(is_server(y, to) || is_server(y, from))) {
+	if (svc_progress_get(y->svc->shared->reports, &m, &said) || !(is_server(y, to) || is_server(y, from))) {
 		snprintf(y->next, sizeof(y->next),
 		         STR_FMT
 		         " copies the partition, then completes the move; `veena moves list` shows the progress",

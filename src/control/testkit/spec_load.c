@@ -1,0 +1,197 @@
+/* Reports and history of a test cluster: read them from its description, and update them after each step.
+ *
+ * The reports' clock stands still, as if the brokers kept reporting. */
+#include <lauxlib.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "control/sandbox/lua_value.h"
+#include "control/testkit/spec_internal.h"
+#include "control/view/view_replicas.h"
+
+static void put(struct spec_cluster *c, struct fsm_report_key key, const void *value, size_t len)
+{
+	fsm_reports_put(c->view.reports, key, value, len, c->view.reports_ms);
+}
+
+/* ---- the description ---- */
+
+static LUA_JUMPS int64_t read_count(lua_State *L, int table, const char *name, int64_t otherwise)
+{
+	int is_integer = 1;
+	const int64_t n = lua_getfield(L, table, name) == LUA_TNIL ? otherwise : lua_tointegerx(L, -1, &is_integer);
+	if (!is_integer || n < 0)
+		luaL_error(L, "%s must be a non-negative integer", name);
+	lua_pop(L, 1);
+	return n;
+}
+
+static LUA_JUMPS void read_stats(lua_State *L, struct spec_cluster *c, int record, struct fsm_report_key key)
+{
+	struct fsm_stats stats;
+	if (lua_getfield(L, record, "stats") == LUA_TNIL)
+		return;
+	if (!lua_istable(L, -1))
+		luaL_error(L, "stats must be a table of named numbers");
+	const int64_t age_s = read_count(L, -1, "age_s", 0);
+	spec_copy_table(L);
+	lua_pushnil(L);
+	lua_setfield(L, -2, "age_s");
+	buf_clear(&c->json);
+	lua_write_json(L, lua_gettop(L), &(struct json_writer){ .out = &c->json });
+	const char *fault = fsm_stats_parse((struct str){ (const char *)c->json.data, c->json.len }, &stats);
+	if (fault)
+		luaL_error(L, "stats %s", fault);
+	stats.age_ms = age_s > FSM_STATS_TTL_MS / 1000 ? FSM_STATS_TTL_MS + 1 : age_s * 1000;
+	fsm_stats_put(c->view.reports, key, &stats, c->view.reports_ms);
+}
+
+void spec_read_member_load(lua_State *L, struct spec_cluster *c, int record, const struct member *m)
+{
+	const struct fsm_report_key key = fsm_member_key(FSM_REPORT_MEMBER_HISTORY, m->id);
+	const bool alive = str_is(m->status, MEMBER_ALIVE);
+	struct view_member_history h = { .alive = alive };
+	fsm_reports_get(c->view.reports, key, &h, c->view.reports_ms);
+	const int64_t since = read_count(L, record, "status_since", h.history.at);
+	if (since != h.history.at)
+		h.alive = alive; /* An explicit time replaces that of a status change in this step. */
+	h.history.at = since;
+	h.history.changes = (uint32_t)read_count(L, record, "status_changes", h.history.changes);
+	put(c, key, &h, sizeof(h));
+	read_stats(L, c, record, fsm_member_key(FSM_REPORT_MEMBER_STATS, m->id));
+}
+
+static LUA_JUMPS void read_progress(lua_State *L, struct spec_cluster *c, int record, struct fsm_report_key key)
+{
+	static const char *const fields[] = { "phase", "copied_bytes", "total_bytes", "at", NULL };
+	static const char *const phases[] = { "copying", "frozen", NULL };
+	if (lua_getfield(L, record, "progress") == LUA_TNIL)
+		return;
+	const int table = lua_gettop(L);
+	luaL_checktype(L, table, LUA_TTABLE);
+	spec_check_fields(L, table, "progress", fields);
+	lua_getfield(L, table, "phase");
+	const struct fsm_move_progress progress = {
+		.frozen = luaL_checkoption(L, table + 1, "copying", phases) == 1,
+		.copied_bytes = (uint64_t)read_count(L, table, "copied_bytes", 0),
+		.total_bytes = (uint64_t)read_count(L, table, "total_bytes", 0),
+		.at_ms = (uint64_t)read_count(L, table, "at", (int64_t)c->view.now_s) * 1000,
+	};
+	put(c, key, &progress, sizeof(progress));
+}
+
+void spec_read_partition_load(lua_State *L, struct spec_cluster *c, int record, const struct view_partition *p)
+{
+	struct fsm_history h = { .at = read_count(L, record, "moved_at", 0) };
+	bool replacing = false; /* Building such a set looks like a move to the state machine. */
+	if (lua_getfield(L, record, "preferred") != LUA_TNIL) {
+		const char *id = luaL_checkstring(L, -1);
+		if (!fsm_replicas_find(&p->set, str_of(id)))
+			luaL_error(L, "the preferred leader '%s' is not a replica of its partition", id);
+		if (!str_is(p->set.items[0].id, id))
+			snprintf(h.preferred, sizeof(h.preferred), "%s", id);
+	}
+	for (const struct fsm_replica *r = p->set.items; r < p->set.items + p->set.count; r++) {
+		replacing |= r->replaces.len > 0;
+		if (r->eligible || r->lagging || r->best || r->leo.set)
+			put(c, view_replica_key(p->topic, p->partition, r->id), r, sizeof(*r));
+	}
+	if (h.at || h.preferred[0] || replacing)
+		put(c, view_partition_key(FSM_REPORT_PARTITION_HISTORY, p), &h, sizeof(h));
+	read_stats(L, c, record, view_partition_key(FSM_REPORT_PARTITION_STATS, p));
+	read_progress(L, c, record, view_partition_key(FSM_REPORT_MOVE, p));
+}
+
+/* ---- steps ---- */
+
+struct tracked {
+	struct view_partition before;
+	struct fsm_history history;
+};
+
+void spec_track_partition(lua_State *L, struct spec_cluster *c, const struct cluster_view *from,
+                          const struct view_partition *p)
+{
+	struct tracked t = { .before = *p };
+	if (view_partition_history(from, p, &t.history) != 0)
+		luaL_error(L, "the state could not be read");
+	/* Copy first: the step invalidates LMDB pointers. */
+	t.before.topic = arena_str(&c->step, p->topic);
+	t.before.owner.owner = arena_str(&c->step, p->owner.owner);
+	for (struct fsm_replica *r = t.before.set.items; r < t.before.set.items + p->set.count; r++) {
+		r->id = arena_str(&c->step, r->id);
+		r->replaces = arena_str(&c->step, r->replaces);
+	}
+	buf_put(&c->tracked, &t, sizeof(t));
+}
+
+/* Add `bytes` to the members that store the partition in `x` but not in `y`. */
+static void add_bytes(struct cluster_view *v, struct fsm_holders x, struct fsm_holders y, double bytes)
+{
+	struct str ids[FSM_REPLICAS_MAX];
+	const size_t count = fsm_holders_subtract(x, y, ids);
+	for (size_t i = 0; i < count; i++) {
+		const struct fsm_report_key key = fsm_member_key(FSM_REPORT_MEMBER_STATS, ids[i]);
+		struct fsm_stats stats;
+		if (!fsm_stats_get(v->reports, key, &stats, v->reports_ms))
+			continue;
+		struct fsm_stat *used = fsm_stats_find(&stats, STR_LIT("bytes"));
+		if (used)
+			used->value = used->value + bytes > 0 ? used->value + bytes : 0;
+		fsm_stats_put(v->reports, key, &stats, v->reports_ms);
+	}
+}
+
+static LUA_JUMPS void update_partition(lua_State *L, struct spec_cluster *c, struct tracked *t)
+{
+	const struct view_partition *p = &t->before;
+	struct fsm_replicas set;
+	struct fsm_topic topic;
+	struct fsm_owner owner;
+	double bytes;
+	if (fsm_get_topic(c->view.txn, p->topic, &topic) != 0 ||
+	    fsm_get_replicas(c->view.txn, p->topic, p->partition, &set) != 0)
+		luaL_error(L, "the state could not be read");
+	fsm_topic_owner(&topic, p->partition, &owner);
+	const struct fsm_holders before = { p->owner.owner, &p->set }, now = { owner.owner, &set };
+	fsm_history_note_holders(&t->history, before, now, (int64_t)c->view.now_s);
+	put(c, view_partition_key(FSM_REPORT_PARTITION_HISTORY, p), &t->history, sizeof(t->history));
+	if (owner.move_id != p->owner.move_id)
+		put(c, view_partition_key(FSM_REPORT_MOVE, p), NULL, 0);
+	if (view_partition_stat(&c->view, p->topic_key, p->partition, STR_LIT("bytes"), &bytes)) {
+		add_bytes(&c->view, now, before, bytes);
+		add_bytes(&c->view, before, now, -bytes);
+	}
+}
+
+static void update_member(struct spec_cluster *c, const struct fsm_member *m)
+{
+	const struct fsm_report_key key = fsm_member_key(FSM_REPORT_MEMBER_HISTORY, m->id);
+	struct view_member_history h;
+	if (fsm_reports_get(c->view.reports, key, &h, c->view.reports_ms) < 0 || h.alive == m->alive)
+		return;
+	h.alive = m->alive;
+	fsm_history_note_status(&h.history, (int64_t)c->view.now_s);
+	put(c, key, &h, sizeof(h));
+}
+
+static int compare_tracked(const void *a, const void *b)
+{
+	const struct view_partition *x = a, *y = b;
+	const int order = str_cmp(x->topic, y->topic);
+	return order ? order : (int)x->partition - (int)y->partition;
+}
+
+void spec_update_load(lua_State *L, struct spec_cluster *c)
+{
+	struct tracked *all = (void *)c->tracked.data;
+	const size_t count = c->tracked.len / sizeof(*all);
+	if (count > 1)
+		qsort(all, count, sizeof(*all), compare_tracked);
+	for (size_t i = 0; i < count; i++) {
+		if (i == 0 || compare_tracked(&all[i - 1], &all[i]) != 0)
+			update_partition(L, c, &all[i]);
+	}
+	for (size_t i = 0; i < c->view.members->count; i++)
+		update_member(c, &c->view.members->rows[i]);
+}

@@ -1,0 +1,190 @@
+/* The table of reports: a chained hash table whose writes also remove expired entries. */
+#include "fsm/reports/reports.h"
+
+#include <pthread.h>
+
+#include "base/mem.h"
+#include "fsm/changes/changes.h"
+#include "model/records.h"
+
+#define BUCKETS_MIN 16
+#define SWEEP_BUCKETS 4       /* per write */
+#define OTHER_TTL_MS 86400000 /* long, because the last progress of a stalled move is still useful */
+#define GOLDEN_RATIO UINT64_C(0x9e3779b97f4a7c15)
+
+struct report {
+	struct report *next;
+	struct fsm_report_key key;
+	int64_t at_ms;
+	size_t len;
+	uint8_t value[];
+};
+
+struct fsm_reports {
+	pthread_mutex_t lock;
+	struct report **buckets;
+	size_t bucket_count, count, bytes, max_bytes, swept;
+};
+
+uint64_t fsm_topic_key_of(struct str name, struct str id)
+{
+	return fsm_hash(name) * GOLDEN_RATIO + (id.len ? fsm_hash(id) : 0);
+}
+
+int fsm_topic_key(const struct fsm_topic *t, struct arena *arena, uint64_t *out)
+{
+	struct topic record;
+	if (record_read_json(&topic_type, t->record, arena, &record, NULL, NULL) != 0)
+		return ERR_CORRUPT;
+	*out = fsm_topic_key_of(t->name, record.id);
+	return 0;
+}
+
+struct fsm_report_key fsm_member_key(enum fsm_report_kind kind, struct str id)
+{
+	return (struct fsm_report_key){ kind, 0, fsm_hash(id) };
+}
+
+/* Returns the link to the key's entry, or the end of its chain. */
+static struct report **find(const struct fsm_reports *r, struct fsm_report_key key)
+{
+	const uint64_t hash = (key.subject + ((uint64_t)key.kind << 16) + key.partition) * GOLDEN_RATIO;
+	struct report **link = &r->buckets[(hash >> 32) % r->bucket_count];
+	for (; *link; link = &(*link)->next) {
+		const struct fsm_report_key *k = &(*link)->key;
+		if (k->subject == key.subject && k->partition == key.partition && k->kind == key.kind)
+			break;
+	}
+	return link;
+}
+
+static void resize(struct fsm_reports *r, size_t bucket_count)
+{
+	struct report **old = r->buckets;
+	const size_t old_count = r->bucket_count;
+	r->buckets = mem_zalloc(bucket_count * sizeof(struct report *));
+	r->bucket_count = bucket_count;
+	for (size_t i = 0; i < old_count; i++) {
+		while (old[i]) {
+			struct report *e = old[i];
+			old[i] = e->next;
+			e->next = NULL;
+			*find(r, e->key) = e;
+		}
+	}
+	mem_free(old);
+}
+
+static void insert(struct fsm_reports *r, struct fsm_report_key key, const void *value, size_t len, int64_t at_ms)
+{
+	struct report *e = mem_alloc(sizeof(*e) + len);
+	*e = (struct report){ .key = key, .at_ms = at_ms, .len = len };
+	memcpy(e->value, value, len);
+	*find(r, key) = e;
+	r->bytes += sizeof(*e) + len;
+	if (++r->count > r->bucket_count)
+		resize(r, 2 * r->bucket_count);
+}
+
+static void erase(struct fsm_reports *r, struct report **link)
+{
+	struct report *e = *link;
+	*link = e->next;
+	r->bytes -= sizeof(*e) + e->len;
+	r->count--;
+	mem_free(e);
+}
+
+static bool is_expired(const struct report *e, int64_t now_ms)
+{
+	const bool is_stats = e->key.kind == FSM_REPORT_MEMBER_STATS || e->key.kind == FSM_REPORT_PARTITION_STATS;
+	return now_ms - e->at_ms > (is_stats ? FSM_STATS_TTL_MS : OTHER_TTL_MS);
+}
+
+static void sweep_bucket(struct fsm_reports *r, int64_t now_ms)
+{
+	for (struct report **link = &r->buckets[r->swept++ % r->bucket_count]; *link;) {
+		if (is_expired(*link, now_ms))
+			erase(r, link);
+		else
+			link = &(*link)->next;
+	}
+}
+
+struct fsm_reports *fsm_reports_new(size_t max_bytes)
+{
+	struct fsm_reports *r = mem_zalloc(sizeof(*r));
+	pthread_mutex_init(&r->lock, NULL);
+	r->max_bytes = max_bytes;
+	resize(r, BUCKETS_MIN);
+	return r;
+}
+
+struct fsm_reports *fsm_reports_copy(struct fsm_reports *from)
+{
+	struct fsm_reports *r = fsm_reports_new(SIZE_MAX);
+	if (!from)
+		return r;
+	pthread_mutex_lock(&from->lock);
+	resize(r, from->bucket_count);
+	for (size_t i = 0; i < from->bucket_count; i++) {
+		for (const struct report *e = from->buckets[i]; e; e = e->next)
+			insert(r, e->key, e->value, e->len, e->at_ms);
+	}
+	pthread_mutex_unlock(&from->lock);
+	return r;
+}
+
+void fsm_reports_free(struct fsm_reports *r)
+{
+	if (!r)
+		return;
+	for (size_t i = 0; i < r->bucket_count; i++) {
+		while (r->buckets[i])
+			erase(r, &r->buckets[i]);
+	}
+	pthread_mutex_destroy(&r->lock);
+	mem_free(r->buckets);
+	mem_free(r);
+}
+
+bool fsm_reports_put(struct fsm_reports *r, struct fsm_report_key key, const void *value, size_t len, int64_t at_ms)
+{
+	pthread_mutex_lock(&r->lock);
+	for (int i = 0; i < SWEEP_BUCKETS; i++)
+		sweep_bucket(r, at_ms);
+	struct report **link = find(r, key);
+	if (*link)
+		erase(r, link);
+	const bool fits = len == 0 || key.kind == FSM_REPORT_MEMBER_STATS || r->bytes < r->max_bytes;
+	if (fits && len > 0)
+		insert(r, key, value, len, at_ms);
+	pthread_mutex_unlock(&r->lock);
+	return fits;
+}
+
+int64_t fsm_reports_get(struct fsm_reports *r, struct fsm_report_key key, void *out, int64_t now_ms)
+{
+	int64_t age_ms = -1;
+	if (!r)
+		return age_ms;
+	pthread_mutex_lock(&r->lock);
+	const struct report *e = *find(r, key);
+	if (e && !is_expired(e, now_ms)) {
+		memcpy(out, e->value, e->len);
+		age_ms = now_ms > e->at_ms ? now_ms - e->at_ms : 0;
+	}
+	pthread_mutex_unlock(&r->lock);
+	return age_ms;
+}
+
+void fsm_write_move_progress(struct json_writer *w, const struct fsm_move_progress *p)
+{
+	json_key(w, "progress");
+	json_begin_object(w);
+	json_field_cstr(w, "phase", p->frozen ? "frozen" : "copying");
+	json_field_u64(w, "copied_bytes", p->copied_bytes);
+	json_field_u64(w, "total_bytes", p->total_bytes);
+	json_field_u64(w, "at", p->at_ms / 1000);
+	json_end_object(w);
+}

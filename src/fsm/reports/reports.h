@@ -1,0 +1,83 @@
+/* A bounded in-memory table of what brokers report: load statistics and move progress.
+ *
+ * Reports are not replicated. A new leader starts without them, and each expires unless it is sent again.
+ * Thread: any.
+ */
+#ifndef FSM_REPORTS_REPORTS_H
+#define FSM_REPORTS_REPORTS_H
+
+#include "codec/json.h"
+#include "fsm/topics/topics.h"
+
+#define FSM_REPORTS_BYTES (128u << 20) /* a server's limit */
+
+enum fsm_report_kind {
+	FSM_REPORT_MEMBER_STATS,
+	FSM_REPORT_PARTITION_STATS,
+	FSM_REPORT_MOVE,
+	/* Only the test kit stores these, since its clusters have neither brokers nor a past. */
+	FSM_REPORT_MEMBER_HISTORY,
+	FSM_REPORT_PARTITION_HISTORY,
+	FSM_REPORT_REPLICA,
+};
+
+struct fsm_report_key {
+	enum fsm_report_kind kind;
+	uint32_t partition;
+	uint64_t subject; /* a hash of the member id, or a topic key */
+};
+
+/* A topic key covers the topic's id, so a recreated topic inherits no reports. */
+uint64_t fsm_topic_key_of(struct str name, struct str id);
+MUST_CHECK int fsm_topic_key(const struct fsm_topic *t, struct arena *arena, uint64_t *out);
+struct fsm_report_key fsm_member_key(enum fsm_report_kind kind, struct str id);
+
+struct fsm_reports;
+struct fsm_reports *fsm_reports_new(size_t max_bytes);
+struct fsm_reports *fsm_reports_copy(struct fsm_reports *from); /* accepts NULL; the copy has no size limit */
+void fsm_reports_free(struct fsm_reports *r);
+
+/* Replace a value; `len` 0 deletes it. Times are monotonic. False: the table is full. Member statistics are always
+ * stored, so that a full table cannot hide a full disk. */
+bool fsm_reports_put(struct fsm_reports *r, struct fsm_report_key key, const void *value, size_t len, int64_t at_ms);
+/* Copy a value to `out`, which must be large enough for its kind. Returns its age in milliseconds, or -1 if it is
+ * missing or expired. `r` may be NULL. */
+int64_t fsm_reports_get(struct fsm_reports *r, struct fsm_report_key key, void *out, int64_t now_ms);
+
+/* ---- move progress ---- */
+
+struct fsm_move_progress {
+	raft_index move_id; /* 0 in the test kit: the current move */
+	bool frozen;        /* the source accepts no writes */
+	uint64_t copied_bytes, total_bytes;
+	uint64_t at_ms; /* Unix time */
+};
+
+void fsm_write_move_progress(struct json_writer *w, const struct fsm_move_progress *p); /* the field "progress" */
+
+/* ---- load statistics ---- */
+
+#define FSM_STATS_MAX 16
+#define FSM_STAT_NAME_MAX 32
+#define FSM_STATS_TTL_MS 300000
+
+struct fsm_stats {
+	int64_t age_ms;
+	size_t count;
+	struct fsm_stat {
+		double value;
+		uint8_t name_len;
+		char name[FSM_STAT_NAME_MAX];
+	} items[FSM_STATS_MAX];
+};
+
+/* Parse a JSON object of named numbers. Returns NULL, or the rule that it breaks. */
+const char *fsm_stats_parse(struct str json, struct fsm_stats *out);
+struct fsm_stat *fsm_stats_find(struct fsm_stats *s, struct str name);
+bool fsm_stats_put(struct fsm_reports *r, struct fsm_report_key key, const struct fsm_stats *s, int64_t now_ms);
+bool fsm_stats_get(struct fsm_reports *r, struct fsm_report_key key, struct fsm_stats *out, int64_t now_ms);
+bool fsm_stat_is_integer(const struct fsm_stat *s);
+/* Write the field "stats", if there is a report. */
+void fsm_write_stats(struct json_writer *w, struct fsm_reports *r, struct fsm_report_key key, int64_t now_ms);
+
+#endif /* FSM_REPORTS_REPORTS_H */

@@ -1,0 +1,196 @@
+/* Accept and show load reports. They stay in the leader's memory, so a report proposes no entry. */
+#include <stdio.h>
+
+#include "base/clock.h"
+#include "fsm/history.h"
+#include "fsm/reports/reports.h"
+#include "service/members/members.h"
+#include "service/topics/topics.h"
+
+#define REPORT_ITEMS_MAX 1000
+
+struct stats_item {
+	struct str topic, topic_id, stats;
+	uint32_t partition;
+};
+
+struct stats_report {
+	struct str stats;
+	struct record_list partitions;
+};
+
+static const struct field item_fields[] = {
+	FIELD(STR, stats_item, topic, "topic", FIELD_REQUIRED),
+	FIELD(STR, stats_item, topic_id, "topic_id", FIELD_REQUIRED),
+	FIELD(U32, stats_item, partition, "partition", FIELD_REQUIRED),
+	FIELD(JSON, stats_item, stats, "stats", FIELD_REQUIRED),
+};
+static const struct record_type stats_item_type = RECORD_TYPE("stats_item", stats_item, item_fields);
+
+static const struct field report_fields[] = {
+	FIELD(JSON, stats_report, stats, "stats", FIELD_OPTIONAL),
+	FIELD_SUB(RECORD_LIST, stats_report, partitions, "partitions", FIELD_OMITEMPTY, stats_item),
+};
+const struct record_type stats_report_type = RECORD_TYPE("stats_report", stats_report, report_fields);
+
+static bool validate_stats(struct str json, const char *path, struct svc_answer *a)
+{
+	struct fsm_stats stats;
+	const char *fault = fsm_stats_parse(json, &stats);
+
+	if (fault)
+		svc_fail(a, 400, "bad_field", path, "%s %s", path, fault);
+	return !fault;
+}
+
+static bool parse(struct svc_task *t, struct svc_answer *a)
+{
+	struct stats_report *r = t->data;
+
+	if (!svc_write_read_body(t, &stats_report_type, r, a))
+		return false;
+	if (r->partitions.count > REPORT_ITEMS_MAX)
+		return svc_bad_field(a, "partitions", "partitions has more than 1000 items; send them in pages");
+	for (size_t i = 0; i < r->partitions.count; i++) {
+		char path[64];
+
+		snprintf(path, sizeof(path), "partitions[%zu].stats", i);
+		if (!validate_stats(((const struct stats_item *)r->partitions.items)[i].stats, path, a))
+			return false;
+	}
+	return !r->stats.p || validate_stats(r->stats, "stats", a);
+}
+
+static bool store_stats(struct svc_task *t, struct fsm_report_key key, struct str json)
+{
+	struct fsm_stats stats;
+
+	return !fsm_stats_parse(json, &stats) &&
+	       fsm_stats_put(t->svc->shared->reports, key, &stats, (int64_t)clock_mono_ms());
+}
+
+/* Only the owner's numbers count, since a follower or a move target may have only a part of the data. */
+static int store_item(struct svc_task *t, struct store_txn *txn, const struct stats_item *item, size_t *accepted)
+{
+	struct fsm_report_key key = { FSM_REPORT_PARTITION_STATS, item->partition, 0 };
+	struct fsm_topic topic;
+	struct fsm_owner o;
+	int rc = rule_stored_topic_name(item->topic) ? fsm_get_topic(txn, item->topic, &topic) : ERR_NOTFOUND;
+
+	if (rc == 0)
+		rc = fsm_topic_key(&topic, &t->arena, &key.subject);
+	if (rc || item->partition >= topic.partition_count)
+		return rc == ERR_NOTFOUND ? 0 : rc;
+	fsm_topic_owner(&topic, item->partition, &o);
+	if (str_eq(o.owner, t->rq.member_id) && key.subject == fsm_topic_key_of(item->topic, item->topic_id))
+		*accepted += store_stats(t, key, item->stats);
+	return 0;
+}
+
+static enum svc_verdict check(struct svc_task *t, struct store_txn *txn, struct svc_answer *a, int *rc)
+{
+	const struct stats_report *r = t->data;
+	struct json_writer w = { .out = &a->body };
+	struct fsm_member_extra extra;
+	struct member m;
+	size_t accepted = 0;
+	enum svc_verdict v = svc_session_check(t, txn, t->rq.member_id, a, rc);
+
+	if (v == SVC_VERDICT_OK)
+		v = svc_member_load(t, txn, &m, &extra, a, rc);
+	if (v != SVC_VERDICT_OK)
+		return v;
+	if (r->stats.p)
+		store_stats(t, fsm_member_key(FSM_REPORT_MEMBER_STATS, m.id), r->stats);
+	for (size_t i = 0; i < r->partitions.count; i++) {
+		*rc = store_item(t, txn, (const struct stats_item *)r->partitions.items + i, &accepted);
+		if (*rc)
+			return SVC_VERDICT_FAILED;
+	}
+	json_begin_object(&w);
+	json_field_u64(&w, "accepted", accepted);
+	json_field_u64(&w, "ignored", r->partitions.count - accepted);
+	json_end_object(&w);
+	svc_answer_json(a, 200);
+	return SVC_VERDICT_UNCHANGED;
+}
+
+const struct svc_write_kind svc_stats_report_kind = {
+	.state_size = sizeof(struct stats_report),
+	.uses_reserve = true,
+	.parse = parse,
+	.check = check,
+};
+
+int svc_member_stats(struct svc *s, struct store_txn *txn, const struct svc_request *rq, struct svc_answer *a)
+{
+	struct json_writer w = { .out = &a->body };
+	const struct fsm_members *members;
+	struct err e;
+	int rc = fsm_reader_members(&s->reader, &members, &e);
+
+	(void)rq;
+	json_begin_object(&w);
+	json_key(&w, "members");
+	json_begin_array(&w);
+	for (size_t i = 0; rc == 0 && i < members->count; i++) {
+		const struct str id = members->rows[i].id;
+		struct fsm_history h;
+
+		rc = fsm_get_member_history(txn, id, &h);
+		json_begin_object(&w);
+		json_field_str(&w, "id", id);
+		fsm_write_member_history(&w, &h, (int64_t)(clock_wall_ms() / 1000));
+		fsm_write_stats(&w, s->shared->reports, fsm_member_key(FSM_REPORT_MEMBER_STATS, id),
+		                (int64_t)clock_mono_ms());
+		json_end_object(&w);
+	}
+	json_end_array(&w);
+	json_end_object(&w);
+	svc_answer_json(a, 200);
+	return rc;
+}
+
+static int write_partition(struct json_writer *w, struct svc *s, struct store_txn *txn, const struct fsm_topic *topic,
+                           struct fsm_report_key key)
+{
+	struct fsm_replicas set;
+	struct fsm_history h;
+	int rc = fsm_get_replicas(txn, topic->name, key.partition, &set);
+
+	if (rc == 0)
+		rc = fsm_get_partition_history(txn, topic->name, key.partition, &h);
+	if (rc)
+		return rc;
+	json_begin_object(w);
+	json_field_u64(w, "partition", key.partition);
+	fsm_write_partition_history(w, &h, &set);
+	fsm_write_stats(w, s->shared->reports, key, (int64_t)clock_mono_ms());
+	json_end_object(w);
+	return 0;
+}
+
+int svc_topic_stats(struct svc *s, struct store_txn *txn, const struct svc_request *rq, struct svc_answer *a)
+{
+	struct fsm_report_key key = { .kind = FSM_REPORT_PARTITION_STATS };
+	struct json_writer w = { .out = &a->body };
+	struct fsm_topic topic;
+	int rc = rule_stored_topic_name(rq->topic) ? fsm_get_topic(txn, rq->topic, &topic) : ERR_NOTFOUND;
+
+	if (rc == ERR_NOTFOUND) {
+		svc_fail_topic_missing(a);
+		return 0;
+	}
+	if (rc == 0)
+		rc = fsm_topic_key(&topic, &s->arena, &key.subject);
+	json_begin_object(&w);
+	json_field_str(&w, "topic", rq->topic);
+	json_key(&w, "partitions");
+	json_begin_array(&w);
+	for (; rc == 0 && key.partition < topic.partition_count; key.partition++)
+		rc = write_partition(&w, s, txn, &topic, key);
+	json_end_array(&w);
+	json_end_object(&w);
+	svc_answer_json(a, 200);
+	return rc;
+}

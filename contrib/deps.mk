@@ -1,13 +1,15 @@
 # The Debian packages that each job needs. contrib/install-deps installs the missing ones.
 
 BUILD_DEBS := curl gcc libc6-dev pkg-config lua5.4 liblua5.4-dev libev-dev liblmdb-dev libmsgpack-dev \
-	libssl-dev libcrypt-dev libcurl4-openssl-dev libedit-dev libxxhash-dev libzstd-dev
+	libssl-dev libcrypt-dev libcurl4-openssl-dev libedit-dev libxxhash-dev libzstd-dev lua-luv
 # `make test`
 TEST_DEBS := libcmocka-dev libhttp-parser-dev apache2-utils lmdb-utils openssl lua-busted lua-socket lua-dkjson \
 	lua-inspect
+# contrib/redis and `make demo`
+REDIS_DEBS := redis-server python3-redis
 # `make check`
 CHECK_DEBS := git valgrind tmux chromium chromium-driver fonts-dejavu-core lua-check clang-format clang-tidy cppcheck \
-	strace systemd procps
+	strace systemd procps $(REDIS_DEBS)
 FUZZ_DEBS := clang libclang-rt-dev libcmocka-dev
 PACK_DEBS := build-essential
 # `make deb-trial` boots a Debian in a container.

@@ -565,6 +565,8 @@ verb{
   end,
 }
 
+verb((require "veena.commands.agent"))
+
 local dump = require "veena.commands.dump"
 verb(dump.dump)
 verb(dump.load)

@@ -1,123 +1,118 @@
--- An example broker. It stores partitions as files and follows the protocol in docs/brokers.md.
+-- An example broker that stores partitions as files: a driver for veena.member (docs/agent.md).
 --
 --   veena --url http://n1:7942,http://n2:7942 run datanode.lua --id b1 --root /srv/data [--beside] [--keep-s 600]
 --
 -- Its one simplification is the network between brokers: they share a directory. ROOT/ID is a broker's disk, and a
--- message to another broker is a small file there. A partition's file is TOPIC-TOPICID-PARTITION.log. In place of a
--- producer, the owner appends one record per tick.
+-- message to another broker is a small file there. In place of a producer, the owner appends one record per tick.
+--
+-- A record is the line "SEQUENCE ID MILLISECONDS EPOCH SCHEMA_VERSION". One leader writes in each epoch, so two logs
+-- that end in the same epoch agree up to the shorter one's end. A follower uses that to find what it must truncate.
 
-local api = require "api"
 local disk = require "disk"
-local inventory = require "inventory"
-local moves = require "moves"
-local replicas = require "replicas"
-local session = require "session"
+local loop = require "veena.member.loop"
+local member = require "veena.member"
 local term = require "veena.term"
 
-local TICK_S = 0.2
-local SWEEP_S = 0.5
-local USAGE = "usage: datanode.lua --id ID --root DIR [--beside] [--keep-s SECONDS] [--accept-data-loss]"
+local RECORDS_MAX = 1000 -- per fetch
+local FREEZE_S = 10 -- A source of release 0.1.0 thaws by itself after this long.
+local SETTLE_S = 3 -- The target completes a move only while this much of the freeze is left.
 
-local node = { copies = {}, keep_s = 600 }
+local driver = { options = { { name = "root", kind = "text" } }, list = disk.list, close = disk.flush }
 
-local function read_options(args)
-  local i = 1
-  while args[i] do
-    local name = (args[i]:match("^%-%-(.+)$") or ""):gsub("-", "_")
-    if name == "beside" or name == "accept_data_loss" then
-      node[name] = true
-    elseif name == "id" or name == "root" or name == "keep_s" then
-      i = i + 1
-      node[name] = args[i]
-    else
-      error("datanode: unknown option " .. args[i], 0)
-    end
-    i = i + 1
-  end
-  node.keep_s = tonumber(node.keep_s or "")
-  if not (node.id and node.root and node.keep_s) then
-    error(USAGE, 0)
-  end
+function driver.configure(options)
+  disk.root, disk.id = options.root or error("--root is required: the directory that the brokers share", 0), options.id
+  options.dir, options.addr = options.root .. "/" .. options.id, options.addr or "127.0.0.1:1"
 end
 
--- ---- serving ----
-
-local missing = {}
-
--- A server may own partitions before the broker beside it has started.
-local function has_broker(id)
-  local found = disk.is_there(node.root, id)
-  if not found and not missing[id] then
-    api.log("waits for %s, which has no data node in %s: start one with --id %s, and --beside if it is a veenad", id,
-      node.root, id)
-  end
-  missing[id] = not found
-  return found
+-- The file ROOT/ID/requests/restart requests a controlled shutdown, as SIGTERM does.
+function driver.open(node)
+  disk.open()
+  loop.spawn(function()
+    repeat
+      loop.sleep(0.1)
+    until node.session and disk.receive("restart")
+    node.stopping = true
+  end)
 end
 
-local function serve()
-  local copies = {}
-  for _, a in pairs(node.view.assignments) do
-    local key = disk.key_of(a)
-    if a.owner_id ~= "" and not session.is_held(node, a) and has_broker(a.owner_id) then
-      if a.replicas then
-        copies[key] = replicas.tick(node, a, key)
-      elseif a.owner_id == node.id then
-        moves.serve(node, a, key)
-      else
-        moves.receive(node, a, key)
-      end
-    end
-  end
-  node.copies = copies
-  replicas.report(node)
-  inventory.report(node)
+local function log_of(p)
+  p.state.log = p.state.log or disk.open_log(p.key)
+  return p.state.log
 end
 
--- ---- deleting ----
-
-local unassigned_since = { live = {}, staging = {} }
-local next_sweep = 0
-
--- A file that no assignment names is kept for --keep-s. Then only `confirmed: true, holds: false` deletes it.
-local function sweep(folder, assigned)
-  local since, now, asking = {}, term.monotonic(), true
-  for key, partition in pairs(disk.list(node.root, node.id, folder)) do
-    since[key] = not assigned[key] and (unassigned_since[folder][key] or now) or nil
-    if asking and since[key] and now - since[key] >= node.keep_s then
-      local confirmed = moves.confirm(node, partition, true)
-      if confirmed and confirmed.holds == false then
-        api.log("%s: deleted, confirmed at index %d", key, confirmed.index)
-        disk.delete(node.root, node.id, folder, key)
-      end
-      since[key], asking = nil, term.monotonic() - now < TICK_S
-    end
+-- Returns the number of records of this epoch or older, and the newest epoch among them.
+local function ends_at(log, epoch)
+  local n = #log
+  while n > 0 and disk.epoch_of(log[n]) > epoch do
+    n = n - 1
   end
-  unassigned_since[folder] = since
+  return n, disk.epoch_of(log[n])
 end
 
-local function sweep_if_due()
-  if not (node.view and node.view.index > 0) or term.monotonic() < next_sweep then
+local function serve_fetch(p, log, id)
+  local fetch = disk.receive(p.key .. "." .. id .. ".fetch")
+  if not fetch or fetch.epoch ~= p.epoch then
     return
   end
-  local assigned = {}
-  for _, a in pairs(node.view.assignments) do
-    assigned[disk.key_of(a)] = true
+  local ends, of = ends_at(log, fetch.last)
+  local is_same = of == fetch.last and fetch.ends <= ends
+  if is_same then
+    p:fetched(id, fetch.ends, fetch.registration)
   end
-  sweep("live", assigned)
-  sweep("staging", assigned)
-  next_sweep = term.monotonic() + SWEEP_S
+  disk.send(id, p.key .. ".records", { epoch = p.epoch, for_end = fetch.ends, is_same = is_same, ends = ends, of = of,
+    records = is_same and table.move(log, fetch.ends + 1, math.min(#log, fetch.ends + RECORDS_MAX), 1, {}) or {} })
 end
 
-read_options{ ... }
-disk.open(node.root, node.id)
-session.open(node)
--- The file ROOT/ID/requests/restart requests a controlled shutdown.
-while not (node.session and disk.read_message(node.root, node.id, "restart")) do
-  session.poll(node, TICK_S)
-  if session.is_serving(node) then
-    serve()
+function driver.lead(p)
+  local log, a = log_of(p), p.assignment
+  for _, replica in ipairs(a.replicas or {}) do
+    serve_fetch(p, log, replica.id)
   end
-  sweep_if_due()
+  local request = a.move_id and disk.peek(disk.id, p.key .. ".freeze")
+  if request and p:freeze(request.move_id) then
+    request.size = disk.size(p.key)
+    disk.send(disk.id, p.key .. ".frozen", request)
+  end
+  if p:may_write() then
+    disk.append(p.key, log, { ("%d %s %d%s"):format(#log + 1, disk.id, math.floor(term.now() * 1000),
+      a.replicas and (" %d %d"):format(p.epoch, p.config.schema_version or 0) or "") })
+  end
+  return #log
 end
-os.exit(session.leave(node))
+
+function driver.commit(p, offset)
+  disk.note_acknowledged(p.key, offset, log_of(p)[offset])
+end
+
+function driver.follow(p)
+  disk.require_broker(p.assignment.owner_id)
+  local log, reply = log_of(p), disk.receive(p.key .. ".records")
+  if reply and reply.epoch == p.epoch and reply.for_end == #log then
+    if reply.is_same then
+      disk.append(p.key, log, reply.records)
+    else
+      disk.truncate(p.key, log, math.min(reply.ends, (ends_at(log, reply.of))))
+    end
+  end
+  disk.send(p.assignment.owner_id, p.key .. "." .. disk.id .. ".fetch",
+    { epoch = p.epoch, by = disk.id, registration = p.registration, ends = #log, last = disk.epoch_of(log[#log]) })
+end
+
+function driver.copy(p, final)
+  local a, s = p.assignment, p.state
+  disk.require_broker(a.owner_id)
+  if final and loop.now() > (s.deadline or 0) then
+    s.until_s, s.deadline = math.ceil(term.now()) + FREEZE_S, loop.now() + FREEZE_S - SETTLE_S
+    disk.send(a.owner_id, p.key .. ".freeze", { move_id = a.move_id, by = disk.id, until_s = s.until_s })
+  end
+  local reply = disk.peek(a.owner_id, p.key .. ".frozen") or {}
+  local frozen = reply.move_id == a.move_id and reply.by == disk.id and reply.until_s == s.until_s
+  local copied = disk.stage(a.owner_id, p.key, frozen)
+  return copied and (not final or frozen and reply.size == copied), copied
+end
+
+function driver.install(p) disk.install(p.key) end
+function driver.position(p) return disk.log_end(p.key) end
+function driver.drop(p) disk.delete(p.key) end
+
+member.run(driver, { ... })

@@ -1,106 +1,49 @@
--- The data node's disk: ROOT/ID/live holds partitions, ROOT/ID/staging copies of moves that are not complete,
--- ROOT/ID/acknowledged what it told clients, ROOT/ID/requests what other brokers ask. Requests are written to a name
--- of their own and renamed, so that nobody reads half of one.
+-- The data node's disk. Under ROOT/ID, live/ holds the partitions as KEY.log, staging/ the copies of unfinished moves,
+-- acknowledged/ what a leader has confirmed to clients, and requests/ the messages from other brokers.
 
-local files = require "veena.files"
 local json = require "veena.json"
-local term = require "veena.term"
+local storage = require "veena.member.storage"
+local uv = require "luv"
 
-local disk = {}
+local disk = { root = "", id = "" }
 
-local function path(root, id, folder, name)
-  return ("%s/%s/%s/%s"):format(root, id, folder, name)
+local function path(folder, name, id)
+  return ("%s/%s/%s/%s"):format(disk.root, id or disk.id, folder, name)
 end
 
-local function read(name)
-  local file = io.open(name, "rb")
-  if not file then
-    return nil
+local function log_path(folder, key, id)
+  return path(folder, key .. ".log", id)
+end
+
+local function append(name, text)
+  local file <close> = assert(io.open(name, "ab"))
+  assert(file:write(text))
+  assert(file:flush())
+end
+
+local function read_log(folder, key)
+  local records = {}
+  for line in (storage.read(log_path(folder, key)) or ""):gmatch("([^\n]*)\n") do
+    records[#records + 1] = line
   end
-  local bytes = file:read("a")
-  file:close()
-  return bytes
+  return records
 end
 
--- Lua has no fsync.
-local function sync(name)
-  assert(os.execute("sync -- " .. files.quoted(name)))
+local function text_of(records, count)
+  return count > 0 and table.concat(records, "\n", 1, count) .. "\n" or ""
 end
 
-local function write(name, bytes, durable)
-  local file = assert(io.open(name .. ".new", "wb"))
-  assert(file:write(bytes))
-  assert(file:close())
-  if durable then
-    sync(name .. ".new")
-  end
-  assert(os.rename(name .. ".new", name))
-end
-
--- Unix seconds, with a fraction.
-function disk.now()
-  return term.now()
-end
-
-function disk.open(root, id)
+function disk.open()
   for _, folder in ipairs{ "live", "staging", "requests", "acknowledged" } do
-    assert(os.execute("mkdir -p -- " .. files.quoted(path(root, id, folder, ""))))
+    assert(uv.fs_stat(path(folder, "")) or uv.fs_mkdir(path(folder, ""), tonumber("777", 8)))
   end
 end
 
--- Whether a broker of this id ever ran here: until then nobody can be asked for anything.
-function disk.is_there(root, id)
-  local folder = io.open(path(root, id, "requests", "."))
-  return folder and folder:close() or false
-end
-
--- Another disk under the same id is another store: veena is told which this is.
-function disk.store_id(root, id)
-  local name = ("%s/%s/store_id"):format(root, id)
-  local known = read(name)
-  if not known then
-    known = ("%x"):format(math.random(0)):gsub("%-", "")
-    write(name, known, true)
+function disk.flush()
+  for _, name in ipairs(storage.list(path("live", ""))) do
+    storage.sync(path("live", name))
   end
-  return known
-end
-
--- The cluster that the data belongs to; empty for a new disk.
-function disk.read_cluster(root, id)
-  local name = ("%s/%s/cluster"):format(root, id)
-  local bytes = read(name)
-  local cluster = bytes and json.decode(bytes)
-  if bytes and not (type(cluster) == "table" and type(cluster.id) == "string") then
-    error(name .. ' is damaged; write {"id":"CLUSTER_ID"} to it, with the id that `veena status` shows', 0)
-  end
-  return cluster or {}
-end
-
-function disk.write_cluster(root, id, cluster)
-  write(("%s/%s/cluster"):format(root, id), json.encode(cluster), true)
-end
-
--- Flushes every log, and then records that the session stopped cleanly.
-function disk.write_clean_stop(root, id, session)
-  assert(os.execute("find " .. files.quoted(path(root, id, "live", "")) .. " -exec sync {} +"))
-  write(("%s/%s/clean_stop"):format(root, id), session)
-end
-
--- Returns the session that stopped cleanly, if any. The marker must be gone for good before the next write.
-function disk.take_clean_stop(root, id)
-  local name = ("%s/%s/clean_stop"):format(root, id)
-  local session = read(name)
-  if session then
-    assert(os.remove(name))
-    sync(root .. "/" .. id)
-  end
-  return session and #session == 16 and session:match("^%x+$") or nil
-end
-
--- ---- partitions ----
-
-function disk.key_of(a)
-  return ("%s-%s-%d"):format(a.topic, a.topic_id, a.partition)
+  storage.sync(path("live", ""))
 end
 
 -- A single owner's records have epoch 0.
@@ -108,146 +51,102 @@ function disk.epoch_of(record)
   return record and math.tointeger(tonumber(record:match("^%d+ %S+ %d+ (%d+)") or 0)) or 0
 end
 
-function disk.size(root, id, key)
-  local bytes = read(path(root, id, "live", key .. ".log"))
-  return bytes and #bytes or 0
+function disk.size(key, folder)
+  return (uv.fs_stat(log_path(folder or "live", key)) or {}).size
 end
 
--- One more record: its number, who wrote it, when.
-function disk.append(root, id, key)
-  local name = path(root, id, "live", key .. ".log")
-  local bytes = read(name) or ""
-  local _, lines = bytes:gsub("\n", "\n")
-  local file = assert(io.open(name, "ab"))
-  assert(file:write(("%d %s %d\n"):format(lines + 1, id, math.floor(disk.now() * 1000))))
-  assert(file:close())
+-- Returns the records. It creates the file, and removes a half-written last record.
+function disk.open_log(key)
+  local log = read_log("live", key)
+  -- The response to a move's completion may have been lost. A shorter staged copy is a leftover.
+  if disk.epoch_of(log[#log]) == 0 and (disk.size(key, "staging") or -1) >= (disk.size(key) or 0) then
+    disk.install(key)
+    log = read_log("live", key)
+  end
+  if disk.size(key) ~= #text_of(log, #log) then
+    disk.truncate(key, log, #log)
+  end
+  return log
 end
 
-local function split(bytes)
-  local records = {}
-  for line in (bytes or ""):gmatch("([^\n]*)\n") do
-    records[#records + 1] = line
+-- After a failed write the file and `log` may differ, so the process must start over.
+function disk.append(key, log, records)
+  local ok, problem = pcall(append, log_path("live", key), text_of(records, #records))
+  if not ok then
+    io.stderr:write("datanode: cannot append to ", key, ": ", tostring(problem), "\n")
+    os.exit(false)
   end
-  return records
+  table.move(records, 1, #records, #log + 1, log)
 end
 
--- Returns the records of a replicated partition. It creates the file, and removes a half-written last record.
-function disk.open_log(root, id, key)
-  local bytes = read(path(root, id, "live", key .. ".log"))
-  local records = split(bytes)
-  if disk.epoch_of(records[#records]) == 0 and disk.install(root, id, key) then
-    return disk.open_log(root, id, key) -- The topic became replicated right after a move.
-  end
-  if not bytes or bytes:sub(-1) ~= "\n" then
-    disk.write_records(root, id, key, records)
-  end
-  return records
+function disk.truncate(key, log, count)
+  storage.write(log_path("live", key), text_of(log, count), true)
+  table.move({}, 1, #log - count, count + 1, log)
 end
 
 -- The highest epoch and the number of records. A longer staged copy of a single owner's log counts in its place.
-function disk.log_end(root, id, key)
-  local records, epoch = split(read(path(root, id, "live", key .. ".log"))), 0
-  for _, record in ipairs(records) do
+function disk.log_end(key)
+  local log, epoch = read_log("live", key), 0
+  for _, record in ipairs(log) do
     epoch = math.max(epoch, disk.epoch_of(record))
   end
-  local staged = epoch == 0 and #split(read(path(root, id, "staging", key .. ".log"))) or 0
-  return epoch, math.max(#records, staged)
+  return epoch, math.max(#log, epoch == 0 and #read_log("staging", key) or 0)
 end
 
-function disk.append_records(root, id, key, records)
-  local file = assert(io.open(path(root, id, "live", key .. ".log"), "ab"))
-  assert(file:write(table.concat(records, "\n"), "\n"))
-  assert(file:close())
+function disk.note_acknowledged(key, count, last)
+  append(log_path("acknowledged", key), ("%d: %s\n"):format(count, last))
 end
 
-function disk.write_records(root, id, key, records)
-  write(path(root, id, "live", key .. ".log"), table.concat(records, "\n") .. (#records > 0 and "\n" or ""))
-end
-
--- What a leader told its clients: that so many records are safe, and the last of them.
-function disk.note_acknowledged(root, id, key, ends, record)
-  local file = assert(io.open(path(root, id, "acknowledged", key .. ".log"), "ab"))
-  assert(file:write(("%d: %s\n"):format(ends, record)))
-  assert(file:close())
-end
-
--- { [key] = { topic=, topic_id=, partition= } } of the files in "live" or "staging".
-function disk.list(root, id, folder)
-  local out = {}
-  local names = assert(io.popen("ls -A -- " .. files.quoted(path(root, id, folder, ""))))
-  for name in names:lines() do
-    local key = name:match("^(.+)%.log$")
-    local topic, topic_id, partition = (key or ""):match("^(.+)%-(%x*)%-(%d+)$")
-    if topic then
-      out[key] = { topic = topic, topic_id = topic_id, partition = tonumber(partition) }
+-- A staged copy counts too: its move may have completed just before the cluster was lost.
+function disk.list()
+  local keys = {}
+  for _, folder in ipairs{ "live", "staging" } do
+    for _, name in ipairs(storage.list(path(folder, ""))) do
+      keys[#keys + 1] = name:match("^(.+)%.log$")
     end
   end
-  assert(names:close()) -- A partial list would be a false inventory.
-  return out
+  return keys
 end
 
-function disk.delete(root, id, folder, key)
-  os.remove(path(root, id, folder, key .. ".log"))
+function disk.delete(key)
+  os.remove(log_path("live", key))
+  os.remove(log_path("staging", key))
 end
 
--- ---- moves ----
-
--- Copies what the source has into staging. Returns the number of bytes, or nil.
-function disk.copy(root, from, to, key)
-  local bytes = read(path(root, from, "live", key .. ".log"))
-  if not bytes then
-    return nil
+-- Copies the source's log into staging. Returns the number of bytes, or nil.
+function disk.stage(source, key, durable)
+  local bytes = storage.read(log_path("live", key, source))
+  if bytes then
+    storage.write(log_path("staging", key), bytes, not durable)
   end
-  write(path(root, to, "staging", key .. ".log"), bytes)
-  return #bytes
+  return bytes and #bytes
 end
 
--- Unless its move is known to have `completed`, a shorter staged copy is a leftover and must not replace the log.
-function disk.install(root, id, key, completed)
-  local name = path(root, id, "staging", key .. ".log")
-  local staged = read(name)
-  if staged and (completed or #staged >= disk.size(root, id, key)) then
-    return assert(os.rename(name, path(root, id, "live", key .. ".log")))
+function disk.install(key)
+  assert(os.rename(log_path("staging", key), log_path("live", key)))
+end
+
+-- A server may own partitions before the broker beside it has started.
+function disk.require_broker(id)
+  if not uv.fs_stat(path("requests", "", id)) then
+    error(("it waits for %s, which has no data node in %s: start one with --id %s, and --beside if it is a veenad")
+      :format(id, disk.root, id), 0)
   end
 end
 
-function disk.sync_staging(root, id, key)
-  sync(path(root, id, "staging", key .. ".log"))
+-- A message replaces the previous one of the same name.
+function disk.send(to, name, message)
+  storage.write(path("requests", name, to), json.encode(message), true)
 end
 
--- ---- what one broker asks another ----
-
--- A message to another broker takes the place of the one before under its name; it is taken once.
-function disk.send(root, to, name, message)
-  write(path(root, to, "requests", name), json.encode(message))
-end
-
-function disk.read_message(root, id, name)
-  local at = path(root, id, "requests", name)
-  local bytes = read(at)
-  os.remove(at)
+function disk.peek(id, name)
+  local bytes = storage.read(path("requests", name, id))
   return bytes and json.decode(bytes)
 end
 
-function disk.request_freeze(root, source, key, request)
-  write(path(root, source, "requests", key .. ".freeze"), json.encode(request))
-end
-
-function disk.read_request(root, id, key)
-  local bytes = read(path(root, id, "requests", key .. ".freeze"))
-  return bytes and json.decode(bytes)
-end
-
-function disk.answer_request(root, id, key, request, size)
-  write(path(root, id, "requests", key .. ".frozen"),
-    json.encode{ move_id = request.move_id, by = request.by, until_s = request.until_s, size = size })
-end
-
--- The source's answer to our request of this move, if it gave one.
-function disk.read_answer(root, source, key, move_id, by)
-  local bytes = read(path(root, source, "requests", key .. ".frozen"))
-  local said = bytes and json.decode(bytes)
-  return said and said.move_id == move_id and said.by == by and said or nil
+function disk.receive(name)
+  local message = disk.peek(disk.id, name)
+  return message and os.remove(path("requests", name)) and message
 end
 
 return disk

@@ -1,0 +1,147 @@
+-- The member protocol of docs/brokers.md, as a library. A driver supplies the callbacks that touch the data;
+-- docs/agent.md describes them.
+
+local EXIT = require "veena.exit_codes"
+local api = require "veena.member.api"
+local client = require "veena.client"
+local inventory = require "veena.member.inventory"
+local load = require "veena.member.load"
+local loop = require "veena.member.loop"
+local options = require "veena.options"
+local partitions = require "veena.member.partitions"
+local replicas = require "veena.member.replicas"
+local session = require "veena.member.session"
+local storage = require "veena.member.storage"
+local view = require "veena.member.view"
+local watchdog = require "veena.member.watchdog"
+
+---@class member.Driver
+---@field options table[]? further command-line options, as { name, kind }
+---@field configure? fun(options: table)
+---@field open? fun(node: member.Node)
+---@field close? fun()
+---@field lead fun(p: member.Partition): integer?
+---@field commit? fun(p: member.Partition, offset: integer)
+---@field follow fun(p: member.Partition)
+---@field idle? fun(p: member.Partition)
+---@field fence? fun(p: member.Name)
+---@field copy? fun(p: member.Partition, final: boolean): boolean?, integer?
+---@field install? fun(p: member.Partition)
+---@field list fun(): string[]
+---@field position fun(p: member.Name): integer, integer
+---@field drop fun(p: member.Name)
+---@field load? fun(): table<string, number>
+---@field tick_s number?
+---@field near integer?
+---@field byte_offsets boolean?
+---@field watch_all boolean?
+
+---@class member.Node
+---@field id string
+---@field driver member.Driver
+---@field options table
+---@field store_id string
+---@field cluster { id: string?, index: integer?, reported_to: string? } the cluster that the data belongs to
+---@field previous_session string? the session that stopped cleanly
+---@field session member.Session?
+---@field view member.View
+---@field partitions table<string, member.Partition> those in service, by key
+---@field unassigned_since table<string, number>
+---@field dropping string? the key of the partition that is being deleted
+---@field changed member.Signal the view, the lease or an in-sync set changed
+---@field report_due member.Signal
+---@field stopping boolean? set it to start a controlled shutdown
+
+local member = { log = api.log, has_lease = session.has_lease, key_of = view.key_of }
+
+local OPTIONS = {
+  { name = "id", kind = "text" }, { name = "dir", kind = "text" }, { name = "addr", kind = "text" },
+  { name = "tag", kind = "list" }, { name = "keep-s", kind = "text" }, { name = "beside", kind = "flag" },
+  { name = "accept-data-loss", kind = "flag" }, { name = "fresh", kind = "flag" },
+}
+local STOP_TIMEOUT_S = 30
+
+local function require_that(condition, format, ...)
+  return condition or client.fail(EXIT.USAGE, format:format(...))
+end
+
+local function read_options(driver, args)
+  local known = { table.unpack(driver.options or {}) }
+  local call, problem = options.read_verb({ options = table.move(OPTIONS, 1, #OPTIONS, #known + 1, known) }, args)
+  local o = {}
+  for name, value in pairs(require_that(call, "%s", problem).options) do
+    o[name:gsub("-", "_")] = value
+  end
+  require_that(o.id and o.id:find("^[%w._-]+$"), "--id is required: a name of letters, digits, '.', '_' and '-'")
+  o.keep_s = tonumber(o.keep_s or 600)
+  require_that(o.keep_s and o.keep_s >= 0, "--keep-s must be a number of seconds")
+  for _, tag in ipairs(o.tag or {}) do
+    local key, value = tag:match("^([^=]+)=(.*)$")
+    o.tags = o.tags or {}
+    o.tags[require_that(key, "invalid --tag %q; expected KEY=VALUE", tag)] = value
+  end
+  if driver.configure then
+    driver.configure(o)
+  end
+  require_that(o.dir, "--dir is required: the data directory")
+  require_that(o.addr, "--addr is required: the HOST:PORT at which other brokers reach this one")
+  return o
+end
+
+local function serve(node)
+  storage.lock(node.options.dir)
+  session.open(node)
+  if node.driver.open then
+    node.driver.open(node)
+  end
+  for _, task in ipairs{ session.run, view.run, partitions.run, replicas.run, inventory.run, inventory.sweep,
+    load.run } do
+    loop.spawn(task, node)
+  end
+  while not node.stopping do
+    node.changed:wait(0.2)
+  end
+  node.changed:notify()
+  loop.spawn(function()
+    loop.sleep(STOP_TIMEOUT_S)
+    assert(not next(node.partitions), "the driver did not release its partitions; stopping without a handover")
+  end)
+  while next(node.partitions) do
+    loop.sleep(0.01)
+  end
+  if node.driver.close then
+    node.driver.close()
+  end
+  os.exit(session.leave(node) and not node.failed)
+end
+
+-- Runs the agent, and ends the process when it stops.
+---@param driver member.Driver
+---@param args string[] the command line
+---@param file string? the script that the watchdog loads; by default the caller's
+function member.run(driver, args, file)
+  for _, name in ipairs{ "lead", "follow", "list", "position", "drop" } do
+    require_that(type(driver[name]) == "function", "the driver has no function %q; see docs/agent.md", name)
+  end
+  local o = read_options(driver, args)
+  api.member = o.id
+  if watchdog.is_this_process() then
+    loop.run(watchdog.run, driver)
+  end
+  client.current:password()
+  local node = { id = o.id, driver = driver, options = o, partitions = {}, unassigned_since = {},
+    changed = loop.signal(), report_due = loop.signal() }
+  loop.on_terminate(function()
+    node.stopping = true
+    node.changed:notify()
+  end)
+  if driver.fence then
+    watchdog.start(file or debug.getinfo(2, "S").source:sub(2), args, function()
+      api.log("stopping: the watchdog process has ended")
+      node.stopping, node.failed = true, true
+    end)
+  end
+  loop.run(serve, node)
+end
+
+return member

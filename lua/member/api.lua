@@ -1,0 +1,105 @@
+-- Requests to veena, with the URLs, credentials and CA certificate that the command was given.
+--
+-- Each request is tried once, with a short timeout, so that a hung server does not cost the lease. After a failure the
+-- next request goes to the next server.
+
+local client = require "veena.client"
+local http = require "veena.http"
+local json = require "veena.json"
+local loop = require "veena.member.loop"
+
+local TIMEOUT_S = 3
+local STREAM_POLL_S = 0.2
+local STREAM_SILENCE_S = 15 -- A server sends a progress line every 10 s.
+
+---@class member.Api
+---@field member string the broker's id
+---@field session string? sent with every request
+local api = { member = "", path = client.path }
+
+local last_failure = {} -- by action; a repeated failure is logged once
+
+---@param format string
+function api.log(format, ...)
+  io.stderr:write(("%s %s: %s\n"):format(os.date("!%H:%M:%S"), api.member, format:format(...)))
+end
+
+local function note_result(action, code, message)
+  if code and code ~= last_failure[action] then
+    api.log("cannot %s: %s", action, message or code)
+  end
+  last_failure[action] = code
+end
+
+-- pcall that logs the error.
+---@param action string
+---@param fn function
+---@return boolean ok
+---@return any result
+function api.try(action, fn, ...)
+  local ok, result = pcall(fn, ...)
+  note_result(action, not ok and tostring(result) or nil)
+  return ok, result
+end
+
+-- A stream also ends when another request has given up on its server.
+local function read_stream(transfer, on_body, server)
+  local heard = loop.now()
+  repeat
+    local result, problem = loop.read_http(transfer, true, STREAM_POLL_S)
+    if type(result) == "string" then
+      heard = loop.now()
+    elseif result ~= nil or loop.now() - heard > STREAM_SILENCE_S then
+      return result, problem or "the server is silent"
+    end
+  until not on_body(result or "") or client.current.at ~= server
+  return { status = 200, body = "" }
+end
+
+---@class member.Request
+---@field body table?
+---@field timeout_s number?
+---@field on_body? fun(bytes: string): boolean receives a stream, or "" while it is idle; false ends it
+
+---@param action string what the request is for, as the log names it
+---@param method string
+---@param path string
+---@param options member.Request?
+---@return table? body of a 2xx response
+---@return string? code of a failure
+---@return string? message
+function api.request(action, method, path, options)
+  options = options or {}
+  local c = client.current
+  local server, headers = c.at, { "X-Veena-Client: agent" }
+  headers[#headers + 1] = options.body and "Content-Type: application/json" or nil
+  headers[#headers + 1] = api.session and ("X-Veena-Session: %s:%s"):format(api.member, api.session) or nil
+  local transfer <close> = http.start{
+    method = method, url = c.urls[server] .. path, headers = headers, body = options.body and json.encode(options.body),
+    user = c.global.user, password = c:password(), cacert = c.global.cacert,
+    timeout_ms = options.on_body and 0 or math.ceil((options.timeout_s or TIMEOUT_S) * 1000),
+  }
+  local response, message
+  if options.on_body then
+    response, message = read_stream(transfer, options.on_body, server)
+  else
+    response, message = loop.read_http(transfer, false)
+  end
+  local body = response and json.decode(response.body)
+  body = type(body) == "table" and body or {}
+  if response and response.status < 300 then
+    note_result(action, nil)
+    return body
+  end
+  local code = body.code or "unreachable"
+  message = body.error or response and "HTTP status " .. response.status or message
+  note_result(action, code, ("%s (%s)"):format(message, code))
+  local is_faulty = not response or response.status == 401 or code == "other_cluster" or
+    response.status >= 500 and code ~= "not_confirmed"
+  if is_faulty and c.at == server then
+    c.at = server % #c.urls + 1
+  end
+  return nil, code, message
+end
+
+return api

@@ -1,0 +1,135 @@
+-- What the disk holds: reporting it so that veena can find the newest log, and deleting what veena has released.
+
+local api = require "veena.member.api"
+local loop = require "veena.member.loop"
+local moves = require "veena.member.moves"
+local session = require "veena.member.session"
+local view = require "veena.member.view"
+
+local ITEMS_MAX = 1000 -- per request
+local REPORT_S = 0.2
+local SWEEP_S = 0.5
+
+local inventory = {}
+
+local function list(node)
+  local names = {}
+  for _, key in ipairs(node.driver.list()) do
+    names[key] = view.name_of(key)
+  end
+  return names
+end
+
+local function item_of(node, name, leader_epoch)
+  local epoch, leo = node.driver.position(name)
+  return { topic = name.topic, topic_id = name.topic_id, partition = name.partition, epoch = epoch, leo = leo,
+    leader_epoch = leader_epoch }
+end
+
+-- A report counts only in the session in which it was collected.
+local function send(node, s, items, complete)
+  local path = session.path(node, ("/v1/cluster/members/%s/inventory"):format(node.id))
+  return node.session == s and api.request("report the inventory", "POST", path,
+    { body = { partitions = #items > 0 and items or nil, complete = complete } })
+end
+
+-- A log end is final only once the driver has stopped writing and fetching.
+local function is_settled(p)
+  return p:is_current() and (p.settled or p.role ~= "idle")
+end
+
+local function report_everything(node, s)
+  local items, cluster_id = {}, node.view.cluster_id
+  for _, p in pairs(node.partitions) do
+    if not is_settled(p) then
+      return
+    end
+  end
+  for _, name in pairs(list(node)) do
+    items[#items + 1] = item_of(node, name)
+    if #items == ITEMS_MAX then
+      if not send(node, s, items) then
+        return
+      end
+      items = {}
+    end
+  end
+  if send(node, s, items, true) then
+    (s.terms.recovery or {}).inventory_wanted = false
+    session.save_reported(node, cluster_id)
+    api.log("reported the inventory")
+  end
+end
+
+local function report_leaderless(node, s)
+  local due, items = {}, {}
+  for key, p in pairs(node.partitions) do
+    local a = node.view.assignments[key]
+    if a and a.owner_id == "" and #due < ITEMS_MAX and s.reported[key] ~= a.leader_epoch and is_settled(p) and
+      not session.is_held(node, a) then
+      due[#due + 1] = { p, a.leader_epoch }
+    end
+  end
+  for _, one in ipairs(due) do
+    local ok, item = api.try("read the position of " .. one[1].key, item_of, node, table.unpack(one))
+    items[#items + 1] = ok and item or nil
+  end
+  if #items > 0 and send(node, s, items) then
+    for _, item in ipairs(items) do
+      s.reported[view.key_of(item)] = item.leader_epoch
+    end
+  end
+end
+
+local function report(node, s)
+  report_leaderless(node, s)
+  local recovery = s.terms.recovery
+  if recovery and recovery.inventory_wanted then
+    report_everything(node, s)
+  elseif not recovery and node.session == s and node.cluster.reported_to == node.view.cluster_id then
+    session.join_cluster(node, node.view.cluster_id, s.index) -- An operator has seen the inventory and lifted the hold.
+  end
+end
+
+---@param node member.Node
+function inventory.run(node)
+  while true do
+    if session.is_serving(node) then
+      api.try("collect the inventory", report, node, node.session)
+    end
+    loop.sleep(REPORT_S)
+  end
+end
+
+local function sweep_one(node, name)
+  local key, since = name.key, node.unassigned_since
+  local in_use = node.partitions[key] or view.names_us(node.view.assignments[key])
+  since[key] = not in_use and (since[key] or loop.now()) or nil
+  if not since[key] or loop.now() - since[key] < node.options.keep_s then
+    return
+  end
+  local confirmed = moves.confirm(node, name, true)
+  -- An assignment that arrived during the request has cleared `since`.
+  if confirmed and confirmed.holds == false and since[key] and not node.stopping then
+    node.dropping = key
+    if api.try("delete " .. key, node.driver.drop, name) then
+      api.log("%s: deleted, confirmed at index %d", key, confirmed.index)
+    end
+    node.dropping = nil
+  end
+  since[key] = nil
+end
+
+-- Data that no assignment names is kept for --keep-s. Then only `confirmed: true, holds: false` deletes it.
+---@param node member.Node
+function inventory.sweep(node)
+  while true do
+    local ok, names = api.try("list the partitions", list, node)
+    for _, name in pairs(ok and node.view.index > 0 and names or {}) do
+      sweep_one(node, name)
+    end
+    loop.sleep(SWEEP_S)
+  end
+end
+
+return inventory

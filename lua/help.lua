@@ -203,10 +203,10 @@ end
 
 -- What belongs together, by the first word of a command; what is named nowhere comes last.
 local SECTIONS = {
-  { "Status and history", "status why watch log decisions" },
+  { "Status and history", "status stats why watch log decisions" },
   { "Topics", "topics assignments children schemas confirm leader" },
   { "Members and servers", "members decommission forget moves servers transfer" },
-  { "Policies and settings", "policy control settings" },
+  { "Policies and settings", "policy simulate control settings" },
   { "Backup and migration", "backup restore recover recovery dump load snapshot barrier import export" },
   { "Users and remotes", "users remotes" },
   { "Scripting", "" },

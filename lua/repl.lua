@@ -276,10 +276,7 @@ local function add_records(session, env)
   env.members.list.run = env.members.run
   -- What policies see of now, with the methods they have: cluster():load("b7").
   function env.cluster()
-    local spec = require "veena.spec"
-    local _, answer = session.client:call("POST", "/v1/policies/rebalance/try",
-      { source = "return { plan = function() return {} end }", view = true })
-    return spec.cluster(spec.json(answer.body).view)
+    return require("veena.spec").cluster((require "veena.live_state"(session.client)))
   end
   Verb.__call = function(self, ...)
     return self.run(...)

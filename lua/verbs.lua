@@ -524,6 +524,8 @@ require "veena.commands.users"(verb, { confirm = confirm })
 require "veena.commands.cluster"(verb, { confirm = confirm })
 require "veena.commands.policy"(verb)
 require "veena.commands.policy_author"(verb)
+verb((require "veena.commands.simulate"))
+verb((require "veena.commands.stats"))
 require "veena.commands.recovery"(verb, { confirm = confirm })
 require "veena.commands.offline"(verb, { confirm = confirm })
 

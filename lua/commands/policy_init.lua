@@ -91,6 +91,9 @@ local TYPES = [[
 ---@field placeable boolean
 ---@field last_heartbeat integer
 ---@field silent_s number
+---@field status_since? integer
+---@field status_changes? integer
+---@field stats? table<string, number?>
 ---@field tags table<string, string?>
 ---@field labels table<string, string?>
 
@@ -142,6 +145,10 @@ local TYPES = [[
 ---@field move_id? integer
 ---@field pinned? boolean
 ---@field leader_epoch? integer
+---@field preferred? string
+---@field moved_at? integer
+---@field stats? table<string, number?>
+---@field progress? { phase: string, copied_bytes: integer, total_bytes: integer, at: integer }
 ---@field replicas? veena.Replica[]
 
 ---@class veena.Counts

@@ -27,6 +27,9 @@ return function(limits)
 		min_in_sync = range(1, limits.TOPIC_REPLICAS_MAX, "In-sync replicas needed to acknowledge a write"),
 		replica_lag = range(0, nil, "Maximum lag of an in-sync replica; 0 selects the cluster setting"),
 		unclean = about("Allow an out-of-sync replica to become leader, which can lose data"),
+		stats = { type = "object", maxProperties = 16, additionalProperties = { type = "number", minimum = 0 },
+			description = "Named numbers, such as bytes and capacity" },
+		["stats_report.partitions"] = { maxItems = 1000 },
 		labels = { maxProperties = limits.LABELS_MAX },
 		tags = { maxProperties = limits.LABELS_MAX },
 

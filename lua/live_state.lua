@@ -1,0 +1,43 @@
+-- Download the policy view of a running cluster, page by page.
+
+local json = require "veena.json"
+local progress = require "veena.progress"
+local spec = require "veena.spec"
+
+local TRY = "/v1/policies/rebalance/try"
+
+local function append(list, items)
+  table.move(items, 1, #items, #list + 1, list)
+end
+
+---@param token string
+---@return table
+local function read_page(c, token)
+  local answer = c:send("POST", TRY, json.encode{ page_token = token })
+  if answer.status == 400 and token == "" then -- A 0.1.0 leader has no pages.
+    answer = c:send("POST", TRY, json.encode{ source = "return { plan = function() return {} end }", view = true })
+  end
+  if answer.status ~= 200 then
+    c:refuse(answer)
+  end
+  return spec.json(answer.body)
+end
+
+---Each topic is consistent, but later pages may come from later log indexes. The members are those of the last page.
+---@return table description for veena.cluster
+---@return table? policies the active ones by kind, for veena.policy; nil from a 0.1.0 leader
+return function(c)
+  local _ <close> = setmetatable({}, { __close = progress.finish })
+  local topics, assignments, token = {}, {}, ""
+  local page, policies
+  progress.begin("reading", "partitions")
+  repeat
+    page = read_page(c, token)
+    append(topics, page.view.topics)
+    append(assignments, page.view.assignments)
+    policies, token = policies or page.policies, page.next_page_token or ""
+    progress.show(#assignments, 0)
+  until token == ""
+  page.view.topics, page.view.assignments = topics, assignments
+  return page.view, policies
+end

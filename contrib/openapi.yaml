@@ -490,6 +490,30 @@ paths:
         "4XX": { $ref: "#/components/responses/error" }
         "5XX": { $ref: "#/components/responses/error" }
       tags: [members]
+  "/v1/cluster/members/{id}/stats":
+    post:
+      operationId: stats_report
+      summary: "Report the load of a member and its partitions"
+      description: "Permission: member. Any node forwards this request to the leader."
+      parameters:
+        - { name: id, in: path, description: "Member id", required: true, schema: { type: string } }
+        - { $ref: "#/components/parameters/x_veena_session" }
+      requestBody:
+        content: { application/json: { schema: { $ref: "#/components/schemas/stats_report" } } }
+        required: true
+      responses:
+        "200":
+          content: { application/json: { schema: { $ref: "#/components/schemas/stats_result" } } }
+          description: OK
+          headers:
+            ETag: { $ref: "#/components/headers/ETag" }
+            X-Veena-Applied: { $ref: "#/components/headers/X-Veena-Applied" }
+            X-Veena-Cluster: { $ref: "#/components/headers/X-Veena-Cluster" }
+            X-Veena-Index: { $ref: "#/components/headers/X-Veena-Index" }
+            X-Veena-Node: { $ref: "#/components/headers/X-Veena-Node" }
+        "4XX": { $ref: "#/components/responses/error" }
+        "5XX": { $ref: "#/components/responses/error" }
+      tags: [members]
   "/v1/cluster/moves":
     get:
       operationId: move_list
@@ -732,6 +756,25 @@ paths:
         "4XX": { $ref: "#/components/responses/error" }
         "5XX": { $ref: "#/components/responses/error" }
       tags: [snapshot]
+  "/v1/cluster/stats":
+    get:
+      operationId: member_stats
+      summary: "Get the reported load of all members"
+      description: "Permission: observe or member. Any node forwards this request to the leader."
+      responses:
+        "200":
+          content: { application/json: { schema: { $ref: "#/components/schemas/cluster_stats" } } }
+          description: OK
+          headers:
+            ETag: { $ref: "#/components/headers/ETag" }
+            X-Veena-Cluster: { $ref: "#/components/headers/X-Veena-Cluster" }
+            X-Veena-Contact-Ms: { $ref: "#/components/headers/X-Veena-Contact-Ms" }
+            X-Veena-Index: { $ref: "#/components/headers/X-Veena-Index" }
+            X-Veena-Leader: { $ref: "#/components/headers/X-Veena-Leader" }
+            X-Veena-Node: { $ref: "#/components/headers/X-Veena-Node" }
+        "4XX": { $ref: "#/components/responses/error" }
+        "5XX": { $ref: "#/components/responses/error" }
+      tags: [stats]
   "/v1/confirm/topics/{topic}":
     get:
       operationId: confirm_topic
@@ -2366,6 +2409,26 @@ paths:
         "4XX": { $ref: "#/components/responses/error" }
         "5XX": { $ref: "#/components/responses/error" }
       tags: [topics]
+  "/v1/topics/{topic}/stats":
+    get:
+      operationId: topic_stats
+      summary: "Get the reported load of a topic's partitions"
+      description: "Permission: topic owner, or any grant on it. Any node forwards this request to the leader."
+      parameters: [{ name: topic, in: path, description: "Topic name", required: true, schema: { type: string } }]
+      responses:
+        "200":
+          content: { application/json: { schema: { $ref: "#/components/schemas/topic_stats" } } }
+          description: OK
+          headers:
+            ETag: { $ref: "#/components/headers/ETag" }
+            X-Veena-Cluster: { $ref: "#/components/headers/X-Veena-Cluster" }
+            X-Veena-Contact-Ms: { $ref: "#/components/headers/X-Veena-Contact-Ms" }
+            X-Veena-Index: { $ref: "#/components/headers/X-Veena-Index" }
+            X-Veena-Leader: { $ref: "#/components/headers/X-Veena-Leader" }
+            X-Veena-Node: { $ref: "#/components/headers/X-Veena-Node" }
+        "4XX": { $ref: "#/components/responses/error" }
+        "5XX": { $ref: "#/components/responses/error" }
+      tags: [topics]
   "/v1/users":
     get:
       operationId: user_list
@@ -2800,6 +2863,10 @@ components:
       additionalProperties: false
       properties: { offset: { type: integer, format: int64 }, partition: { type: integer, format: int64 } }
       required: [partition, offset]
+    cluster_stats:
+      type: object
+      properties: { members: { type: array, items: { $ref: "#/components/schemas/member_load" } } }
+      required: [members]
     control:
       type: object
       properties: { control: { type: array, items: { $ref: "#/components/schemas/pause" } } }
@@ -3271,6 +3338,14 @@ components:
       type: object
       properties: { members: { type: array, items: { $ref: "#/components/schemas/member" } } }
       required: [members]
+    member_load:
+      type: object
+      properties:
+        id: { type: string }
+        stats: { type: object, additionalProperties: { type: number } }
+        status_changes: { type: integer, format: int64, minimum: 0 }
+        status_since: { type: integer, format: int64 }
+      required: [id]
     member_lost:
       type: object
       additionalProperties: false
@@ -3397,6 +3472,14 @@ components:
         topic_id: { type: string, description: "Fail unless the topic has this id" }
       required: [topic_id]
     partition_explanation: { $ref: "#/components/schemas/topic_explanation" }
+    partition_load:
+      type: object
+      properties:
+        moved_at: { type: integer, format: int64 }
+        partition: { type: integer, format: int64, minimum: 0 }
+        preferred: { type: string }
+        stats: { type: object, additionalProperties: { type: number } }
+      required: [partition]
     partition_resign:
       type: object
       additionalProperties: false
@@ -3563,7 +3646,9 @@ components:
         intents: { type: array, items: { $ref: "#/components/schemas/trial_intent" } }
         logs: { type: array, items: { type: string } }
         ms: { type: number }
+        next_page_token: { type: string }
         passes: { type: integer, format: int64, minimum: 0 }
+        policies: { type: object, additionalProperties: {} }
         reason: { type: string }
         refused: { type: array, items: { $ref: "#/components/schemas/trial_refusal" } }
         view: { type: object, additionalProperties: {} }
@@ -3577,6 +3662,7 @@ components:
         member: { anyOf: [{ type: string }, { type: object, additionalProperties: {} }] }
         new: { $ref: "#/components/schemas/json_schema" }
         old: { $ref: "#/components/schemas/json_schema" }
+        page_token: { type: string }
         params: { type: object, additionalProperties: {} }
         partitions: { type: array, items: { type: integer, format: int64, minimum: 0 } }
         passes: { type: integer, format: int64, minimum: 0 }
@@ -4061,6 +4147,35 @@ components:
         index: { type: integer, format: int64, minimum: 0 }
         node: { type: string }
       required: [node, index, bytes]
+    stats_item:
+      type: object
+      additionalProperties: false
+      properties:
+        partition: { type: integer, format: int64, minimum: 0 }
+        stats:
+          type: object
+          additionalProperties: { type: number, minimum: 0 }
+          description: "Named numbers, such as bytes and capacity"
+          maxProperties: 16
+        topic: { type: string }
+        topic_id: { type: string, description: "Fail unless the topic has this id" }
+      required: [topic, topic_id, partition, stats]
+    stats_report:
+      type: object
+      additionalProperties: false
+      properties:
+        partitions: { type: array, items: { $ref: "#/components/schemas/stats_item" }, maxItems: 1000 }
+        stats:
+          type: object
+          additionalProperties: { type: number, minimum: 0 }
+          description: "Named numbers, such as bytes and capacity"
+          maxProperties: 16
+    stats_result:
+      type: object
+      properties:
+        accepted: { type: integer, format: int64, minimum: 0 }
+        ignored: { type: integer, format: int64, minimum: 0 }
+      required: [accepted, ignored]
     status:
       type: object
       properties:
@@ -4116,7 +4231,6 @@ components:
         - policy_faults
         - alarms
         - digest
-        - database
         - disk
         - members
         - uptime_s
@@ -4331,6 +4445,12 @@ components:
         next_page_token: { type: string }
         topics: { type: array, items: { $ref: "#/components/schemas/topic" } }
       required: [topics, next_page_token]
+    topic_stats:
+      type: object
+      properties:
+        partitions: { type: array, items: { $ref: "#/components/schemas/partition_load" } }
+        topic: { type: string }
+      required: [topic, partitions]
     trial_intent:
       type: object
       properties:

@@ -43,6 +43,7 @@ describe("load in the view", function()
     local c = moving:after{ seconds = 10, complete = true }
     assert.same({ 500, 100, 0, 0 }, used(moving))
     assert.same({ 470, 30, 100, 100 }, used(c))
+    assert.equal(0, c:member("a").stats.age_s)
     assert.same({ c.now, c.now }, { c:assignment("s", 0).moved_at, c:assignment("r", 0).moved_at })
     assert.equal("c", c:assignment("r", 0).preferred)
     assert.is_nil(c:apply{ { topic = "s", partition = 0, to = "c" } }:moves()[1].progress)

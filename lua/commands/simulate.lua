@@ -245,8 +245,10 @@ local function download(c, max_moves)
   local settings = state.settings
   settings.max_moves = max_moves or #state.assignments > LARGE and settings.max_moves > 0 and BOUNDS["max-moves"][2]
     or settings.max_moves
-  return try(spec.cluster, state),
-    active or client.fail(EXIT.FAILED, "simulate: the leader runs 0.1.0; upgrade the servers first")
+  if not active then
+    client.fail(EXIT.FAILED, "simulate: the leader runs 0.1.0; upgrade the servers first")
+  end
+  return try(spec.cluster, state), assert(active)
 end
 
 local function simulate(c, call)

@@ -190,6 +190,9 @@ local function given(c, subject, args)
     if not c:member(id) and (args.member.draining or args.member.status == "dead") then
       error("there is no member " .. tostring(id), 0)
     end
+    if args.member.status and args.member.status ~= (c:member(id) or {}).status then
+      args.member.status_since = args.member.status_since or c.now // 1
+    end
     c = c:with{ members = { over(c:member(id), args.member, { "silent_s" }) } }
   end
   local topic = args.topic

@@ -57,7 +57,7 @@ local function new_members(c, scenario, site_tag)
     for _, other in ipairs(sites) do
       site = other.size < site.size and other or site
     end
-    site = scenario.tags and by_name[scenario.tags[site_tag]] or site
+    site = by_name[(scenario.tags or {})[site_tag]] or site
     site.size = site.size + 1
     for _, source in ipairs{ site.tags, scenario.tags } do
       for key, value in pairs(source) do

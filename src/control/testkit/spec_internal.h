@@ -81,6 +81,7 @@ LUA_JUMPS void spec_read_partition_load(lua_State *L, struct spec_cluster *c, in
 LUA_JUMPS void spec_track_partition(lua_State *L, struct spec_cluster *c, const struct cluster_view *from,
                                     const struct view_partition *p);
 LUA_JUMPS void spec_update_load(lua_State *L, struct spec_cluster *c);
+void spec_renew_report(struct spec_cluster *c, struct str member); /* as a broker does after a move */
 
 /* ---- spec_policy.c: veena.policy; a policy's functions as C calls them ---- */
 

@@ -175,6 +175,16 @@ static void update_member(struct spec_cluster *c, const struct fsm_member *m)
 	put(c, key, &h, sizeof(h));
 }
 
+void spec_renew_report(struct spec_cluster *c, struct str member)
+{
+	const struct fsm_report_key key = fsm_member_key(FSM_REPORT_MEMBER_STATS, member);
+	struct fsm_stats stats;
+	if (!fsm_stats_get(c->view.reports, key, &stats, c->view.reports_ms))
+		return;
+	stats.age_ms = 0;
+	fsm_stats_put(c->view.reports, key, &stats, c->view.reports_ms);
+}
+
 static int compare_tracked(const void *a, const void *b)
 {
 	const struct view_partition *x = a, *y = b;

@@ -370,6 +370,8 @@ static LUA_JUMPS int after(lua_State *L)
 	if (complete) {
 		complete_moves(L, c, from);
 		complete_copies(L, c, from);
+		for (size_t i = 0; i < from->view.members->count; i++)
+			spec_renew_report(c, from->view.members->rows[i].id);
 	}
 	for (size_t i = 0; i < from->view.members->count; i++)
 		step_member(L, c, from, from->view.members->rows[i].id);

@@ -8,6 +8,7 @@
 ---@param member_of fun(cluster: table, subject: table): table?
 ---@return table policy
 return function(name, shipped, member_of)
+  ---@type table<string, any>
   local policy = {
     params = {
       max_silent = 0.5, -- the brake is on above this fraction of the members that are not yet dead

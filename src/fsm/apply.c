@@ -233,7 +233,7 @@ static int apply_command(struct fsm *f, struct apply *a, const struct entry *ent
 		else if (w->writes != writes)
 			return REFUSED_LATE;
 		w->state = before;
-		w->seen.count = 0;
+		memset(w->seen.known, 0, sizeof(w->seen.known));
 		w->notes.len = noted;
 		result->refusal = rc;
 		return remote_count_refused(a);
@@ -352,7 +352,7 @@ static int try_batch(struct fsm *f, const struct entry *entries, size_t n, struc
 	f->work.state = f->state;
 	f->work.time_ms = 0;
 	f->work.checkpoints = f->checkpoints;
-	f->work.seen.count = 0;
+	memset(f->work.seen.known, 0, sizeof(f->work.seen.known));
 	f->work.quiet = f->expected > entries[n - 1].index + FSM_CHANGES_ENTRIES && entries[0].index > f->loud &&
 	                !changes_are_read(f->changes);
 	buf_clear(&f->work.notes);

@@ -59,11 +59,11 @@ int fsm_txn_err(struct store_txn *txn, int rc, struct err *e);
 
 /* Who was found alive or not since a member was last written: each partition's record says so of its owner. */
 struct members_seen {
-	size_t count; /* so far; the oldest give way */
+	uint64_t known[4]; /* one bit per item */
 	struct {
 		char id[MEMBER_ID_MAX + 1];
 		bool alive;
-	} items[16];
+	} items[256]; /* by hash of the id */
 };
 
 /* Effects of a batch that has not committed. NULL while judging. */
@@ -72,6 +72,7 @@ struct fsm_work {
 	struct buf notes;                   /* changes noted so far, in changes.c's encoding */
 	struct buf sealed, record, members; /* scratch of notes.c */
 	struct buf value;                   /* struct apply's, lent to one entry after the other */
+	struct buf topic;                   /* the x_topic row that rows.c has open */
 	uint64_t time_ms;                   /* of the last entry that has one */
 	uint64_t writes;                    /* puts and deletes so far */
 	bool nested;                        /* each entry in a child transaction */
@@ -103,6 +104,9 @@ struct apply {
 	struct err err;     /* sentence of a failure that is not the store's */
 	/* The record that was read last, until one is written: a topic's commands come one after the other. */
 	const struct topic *judged;
+	/* The same for its options. */
+	struct str extra_topic;
+	struct topic_extra extra;
 	/* What placements share, written behind the last of them; see places.c. */
 	struct places_open *places;
 	bool next_places;   /* the next command is a placement */
@@ -214,6 +218,8 @@ struct packed {
 
 MUST_CHECK bool packed_decode(struct str bytes, struct arena *a, struct packed *out);
 /* Canonical: equal contents, equal bytes. */
+/* Set the version of one slot in an encoded row. */
+void packed_touch_slot(struct buf *row, uint32_t partition, raft_index index);
 void packed_encode(const struct packed *p, struct buf *out);
 uint32_t packed_unplaced(const struct packed *p); /* how many slots have neither owner nor copies */
 /* What a reader wants of it; name and record are the caller's to fill. */

@@ -22,6 +22,7 @@ void fsm_work_fini(struct fsm_work *w)
 	buf_fini(&w->record);
 	buf_fini(&w->members);
 	buf_fini(&w->value);
+	buf_fini(&w->topic);
 }
 
 void fsm_apply_fini(struct apply *a)
@@ -95,7 +96,9 @@ static void forget_read(struct apply *a, enum store_db db)
 	if (db == STORE_TOPICS)
 		a->judged = NULL;
 	if (db == STORE_MEMBERS)
-		a->work->seen.count = 0;
+		memset(a->work->seen.known, 0, sizeof(a->work->seen.known));
+	if (db == STORE_X_LABELS)
+		a->extra_topic.len = 0;
 }
 
 /* The record has just been stored. */

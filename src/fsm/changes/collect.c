@@ -65,15 +65,14 @@ static int is_alive(struct partitions *r, struct str member, bool *out)
 	*out = false;
 	if (member.len == 0)
 		return 0;
-	for (size_t i = 0; s && i < ARRAY_LEN(s->items) && i < s->count; i++) {
-		if (str_is(member, s->items[i].id)) {
-			*out = s->items[i].alive;
-			return 0;
-		}
+	const size_t at = fsm_hash(member) % ARRAY_LEN(s->items);
+	if (s && (s->known[at / 64] >> at % 64 & 1) && str_is(member, s->items[at].id)) {
+		*out = s->items[at].alive;
+		return 0;
 	}
 	int rc = read_alive(r, member, out);
 	if (rc == 0 && s && member.len <= MEMBER_ID_MAX) {
-		const size_t at = s->count++ % ARRAY_LEN(s->items);
+		s->known[at / 64] |= 1ull << at % 64;
 		memcpy(s->items[at].id, member.p, member.len);
 		s->items[at].id[member.len] = '\0';
 		s->items[at].alive = *out;

@@ -130,6 +130,7 @@ int replicas_on_broker_event(struct apply *a, struct str id, enum broker_event e
 	for (size_t i = 0; rc == 0 && i < count; i++) {
 		struct place p;
 		if (!(held[i].roles & FSM_ROLE_REPLICA) ||
+		    (event == BROKER_WENT_DOWN && (held[i].roles & FSM_ROLE_OWNER)) ||
 		    fsm_partition_is_held(a->txn, held[i].topic, held[i].partition))
 			continue;
 		rc = place_load(a, held[i].topic, held[i].partition, &p);

@@ -3,6 +3,7 @@
 #include <assert.h>
 #include <string.h>
 
+#include "base/mem.h"
 #include "fsm/partitions/protocol_internal.h"
 #include "fsm/recovery/recovery_internal.h"
 
@@ -132,14 +133,16 @@ struct open_member {
 	struct str id;
 	struct member_row row;
 	struct fsm_member_counts was; /* as stored */
-	struct open_member *next;
+	struct open_member *next, *same_hash;
 };
 
 struct places_open {
 	struct str topic; /* "" = none */
 	bool is_changed;
+	bool is_encoded; /* Only versions have changed, in work->topic. Otherwise `packed` is current. */
+	struct fsm_topic encoded;
 	struct packed was, packed;
-	struct open_member *members;
+	struct open_member *members, *by_hash[64];
 };
 
 /* In the arena, as the entry is. */
@@ -162,7 +165,8 @@ void places_begin(struct apply *a, struct str topic, const struct packed *packed
 static int open_member(struct apply *a, struct str id, struct open_member **out)
 {
 	struct places_open *o = places_open(a);
-	for (struct open_member *m = o->members; m; m = m->next) {
+	struct open_member **bucket = &o->by_hash[fsm_hash(id) % ARRAY_LEN(o->by_hash)];
+	for (struct open_member *m = *bucket; m; m = m->same_hash) {
 		if (str_eq(m->id, id)) {
 			*out = m;
 			return 0;
@@ -173,8 +177,9 @@ static int open_member(struct apply *a, struct str id, struct open_member **out)
 	m->id = id;
 	m->was = m->row.counts;
 	m->next = o->members;
+	m->same_hash = *bucket;
 	if (rc == 0)
-		*out = o->members = m;
+		*out = *bucket = o->members = m;
 	return rc;
 }
 
@@ -185,6 +190,10 @@ static int store_topic(struct apply *a)
 	const bool is_changed = o->is_changed;
 	o->topic = (struct str){ "", 0 };
 	o->is_changed = false;
+	if (o->is_encoded) {
+		o->is_encoded = false;
+		return is_changed ? fsm_put(a, STORE_X_TOPIC, topic, o->encoded.packed, 0) : 0;
+	}
 	return is_changed ? packed_store(a, topic, &o->was, &o->packed) : 0;
 }
 
@@ -193,7 +202,7 @@ static int open_topic(struct apply *a, struct str name, struct packed **out)
 {
 	struct places_open *o = places_open(a);
 	*out = &o->packed;
-	if (str_eq(o->topic, name))
+	if (str_eq(o->topic, name) && !o->is_encoded)
 		return 0;
 	int rc = store_topic(a);
 	if (rc == 0)
@@ -230,7 +239,11 @@ int place_version(struct apply *a, struct str topic, uint32_t partition, raft_in
 	struct fsm_topic stored;
 	struct fsm_owner owner;
 	if (a->places && str_eq(a->places->topic, topic)) {
-		*out = a->places->packed.slots[partition].version;
+		if (a->places->is_encoded)
+			fsm_topic_owner(&a->places->encoded, partition, &owner);
+		else
+			owner.version = a->places->packed.slots[partition].version;
+		*out = owner.version;
 		return 0;
 	}
 	int rc = fsm_get_topic(a->txn, topic, &stored);
@@ -249,6 +262,8 @@ static int update_member(struct apply *a, struct str member, const struct place 
 	const uint8_t was = place_roles(before, member), is = place_roles(now, member);
 	struct open_member *m = NULL;
 	int rc = 0;
+	if (is == was && !before->target.len == !now->target.len && !before->set.count == !now->set.count)
+		return 0;
 	if (is == 0)
 		rc = fsm_del(a, STORE_X_BY_MEMBER, held);
 	else if (is != was)
@@ -321,12 +336,46 @@ static int update_leaderless(struct apply *a, const struct place *before, const 
 	return rc ? rc : inventory_on_leader(a, now->topic, now->partition);
 }
 
+/* An in-sync change only raises the slot's version, which needs no decoding of the topic's other slots. Watchers learn
+ * of it from notes_holders. Returns ERR_NOTFOUND if the change takes more than that. */
+static int touch_slot(struct apply *a, const struct place *before, const struct place *now)
+{
+	struct places_open *o = places_open(a);
+	struct buf *row = &a->work->topic;
+	struct fsm_owner slot;
+	struct str stored;
+	if (!now->owner.len || !str_eq(before->owner, now->owner) || before->target.len || now->target.len)
+		return ERR_NOTFOUND;
+	if (!str_eq(o->topic, now->topic)) {
+		int rc = store_topic(a);
+		if (rc || (rc = store_get(a->txn, STORE_X_TOPIC, now->topic, &stored)))
+			return rc;
+		buf_clear(row);
+		buf_put(row, stored.p, stored.len);
+		if (!packed_read_topic((struct str){ (const char *)row->data, row->len }, &o->encoded))
+			return ERR_NOTFOUND;
+		o->topic = now->topic;
+		o->is_encoded = true;
+	}
+	if (!o->is_encoded || now->partition >= o->encoded.partition_count)
+		return ERR_NOTFOUND;
+	fsm_topic_owner(&o->encoded, now->partition, &slot);
+	if (!str_eq(slot.owner, now->owner) || slot.target.len || slot.move_id || slot.leaderless)
+		return ERR_NOTFOUND;
+	packed_touch_slot(row, now->partition, a->index);
+	o->is_changed = true;
+	return 0;
+}
+
 /* The slot of a live partition, or the index of orphans for any other row. */
 static int update_slot(struct apply *a, const struct place *before, const struct place *now)
 {
 	uint8_t key[STORE_KEY_MAX];
 	struct packed *packed;
-	int rc = open_topic(a, now->topic, &packed);
+	int rc = touch_slot(a, before, now);
+	if (rc != ERR_NOTFOUND)
+		return rc;
+	rc = open_topic(a, now->topic, &packed);
 	if (rc && rc != ERR_NOTFOUND)
 		return rc;
 	if (rc == ERR_NOTFOUND || now->partition >= packed->count) {

@@ -22,7 +22,16 @@ int fsm_get_topic_extra(struct store_txn *txn, struct str name, struct arena *ar
 
 int topic_extra_load(struct apply *a, struct str name, struct topic_extra *out)
 {
+	if (name.len && str_eq(a->extra_topic, name)) {
+		*out = a->extra;
+		return 0;
+	}
 	int rc = get_extra(a->txn, name, a->arena, out);
+	/* Cache only within a run of partition changes: other callers may reset the arena. */
+	if (rc == 0 && a->places_follow) {
+		a->extra_topic = arena_str(a->arena, name);
+		a->extra = *out;
+	}
 	return rc == ERR_CORRUPT ? fsm_corrupt(a, STORE_X_LABELS, name, "unsupported row format") : rc;
 }
 

@@ -98,6 +98,8 @@ bool packed_decode(struct str bytes, struct arena *a, struct packed *out)
 
 struct names {
 	struct str *list; /* room for two per slot */
+	uint16_t *refs;   /* hash table of references into `list`; 0 = free */
+	size_t mask;
 	uint32_t count;
 	size_t len; /* bytes of all, with their length bytes */
 };
@@ -106,14 +108,14 @@ static uint16_t name_ref(struct names *n, struct str name)
 {
 	if (name.len == 0)
 		return 0;
-	/* From the newest: neighbours often share an owner, and round robin repeats a short list. */
-	for (uint32_t i = n->count; i > 0; i--)
-		if (str_eq(n->list[i - 1], name))
-			return (uint16_t)i;
+	size_t at = fsm_hash(name) & n->mask;
+	for (; n->refs[at]; at = (at + 1) & n->mask)
+		if (str_eq(n->list[n->refs[at] - 1], name))
+			return n->refs[at];
 	assert(name.len <= UINT8_MAX);
 	n->list[n->count++] = name;
 	n->len += 1 + name.len;
-	return (uint16_t)n->count;
+	return n->refs[at] = (uint16_t)n->count;
 }
 
 static void put_slots(const struct packed *p, struct names *n, uint8_t *to)
@@ -146,7 +148,10 @@ static void put_names(const struct names *n, struct buf *out)
 void packed_encode(const struct packed *p, struct buf *out)
 {
 	assert(p->count <= FSM_PARTITIONS_MAX);
-	struct names names = { .list = mem_alloc((2 * (size_t)p->count + 1) * sizeof(struct str)) };
+	struct names names = { .list = mem_alloc((2 * (size_t)p->count + 1) * sizeof(struct str)), .mask = 7 };
+	while (names.mask < 3 * (size_t)p->count)
+		names.mask = 2 * names.mask + 1;
+	names.refs = mem_zalloc((names.mask + 1) * sizeof(*names.refs));
 	const size_t start = out->len;
 	const size_t fixed = HEADER + (size_t)p->count * SLOT;
 	buf_reserve(out, fixed);
@@ -167,6 +172,14 @@ void packed_encode(const struct packed *p, struct buf *out)
 	put_names(&names, out);
 	buf_put(out, p->tail.p, p->tail.len);
 	mem_free(names.list);
+	mem_free(names.refs);
+}
+
+void packed_touch_slot(struct buf *row, uint32_t partition, raft_index index)
+{
+	assert(partition < get_le32(row->data + 24));
+	put_le64(row->data + 8, index);
+	put_le64(row->data + HEADER + (size_t)partition * SLOT + 8, index);
 }
 
 uint32_t packed_unplaced(const struct packed *p)

@@ -16,7 +16,6 @@
 #include "net/addr.h"
 
 #define READ_STEP (16u << 10) /* bytes asked for at once */
-#define STREAM_ROUNDS 16
 
 static uint8_t *request_bytes(const struct http_conn *c)
 {
@@ -216,13 +215,9 @@ static void settle(struct http_conn *c)
 {
 	if (c->state == HTTP_CONN_CLOSED || !flush(c))
 		return;
-	/* A client that takes everything is given more, but not the whole turn. */
-	for (int i = 0; i < STREAM_ROUNDS && c->state == HTTP_CONN_STREAM && http_conn_unsent(c) == 0; i++) {
-		if (c->backup ? !http_backup_fill(c) : !http_watch_fill(c->watch))
-			break;
-		if (!flush(c))
-			return;
-	}
+	/* Watches are refilled by http_watch_turn, which shares the turn among them. */
+	if (c->state == HTTP_CONN_STREAM && c->backup && http_conn_unsent(c) == 0)
+		(void)http_backup_fill(c);
 	if (c->state == HTTP_CONN_CLOSED)
 		return;
 	if (c->state == HTTP_CONN_LINGER && http_conn_unsent(c) == 0 && !c->shut) {

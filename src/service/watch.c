@@ -111,7 +111,7 @@ struct svc_state {
 	struct svc_watch filter;
 	struct fsm_reader reader;
 	raft_index index;
-	uint64_t deadline_ms;
+	uint64_t began_ms, read_ms;
 	unsigned domain; /* being given */
 	struct fsm_watched_key key;
 	struct arena arena;
@@ -125,7 +125,7 @@ struct svc_state *svc_state_new(struct svc *s, const struct svc_watch *w)
 	struct err e = { 0 };
 
 	st->filter = *w;
-	st->deadline_ms = clock_mono_ms() + SVC_STATE_MS;
+	st->began_ms = st->read_ms = clock_mono_ms();
 	fsm_reader_init(&st->reader, s->shared->fsm);
 	if (fsm_read(&st->reader, &txn, &e) != 0) {
 		svc_state_free(st);
@@ -146,9 +146,15 @@ void svc_state_free(struct svc_state *st)
 	mem_free(st);
 }
 
-bool svc_state_is_over(const struct svc_state *st)
+static bool is_expired(const struct svc_state *st)
 {
-	return clock_mono_ms() >= st->deadline_ms;
+	return clock_mono_ms() >= st->began_ms + SVC_STATE_MS &&
+	       fsm_applied_index(st->reader.fsm) >= st->index + FSM_CHANGES_ENTRIES;
+}
+
+bool svc_state_is_stalled(const struct svc_state *st, bool contended)
+{
+	return is_expired(st) || clock_mono_ms() >= st->read_ms + (contended ? SVC_STATE_CONTENDED_MS : SVC_STATE_MS);
 }
 
 raft_index svc_state_index(const struct svc_state *st)
@@ -204,8 +210,9 @@ int svc_state_next(struct svc_state *st, size_t bytes, svc_state_line line, void
 {
 	struct store_txn *txn;
 
-	if (svc_state_is_over(st))
+	if (is_expired(st))
 		return ERR_TIMEOUT;
+	st->read_ms = clock_mono_ms();
 	int rc = fsm_read_resume(&st->reader, &txn);
 
 	if (rc != 0)

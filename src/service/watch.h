@@ -12,7 +12,10 @@
 #include "service/service.h"
 
 #define SVC_WATCH_STALE_MS 5000 /* without contact for longer, a replica does not feed watches */
-#define SVC_STATE_MS 30000      /* longest time that the state of one watch may hold its transaction */
+/* An open transaction makes the file grow with each write. So after SVC_STATE_MS a reader may continue only while it
+ * makes progress and fewer than FSM_CHANGES_ENTRIES entries have been applied. */
+#define SVC_STATE_MS 30000
+#define SVC_STATE_CONTENDED_MS 3000 /* without progress, while other readers wait for a slot */
 
 /* The domains that a watcher may name, and those it gets when it names none and is no admin. */
 #define SVC_WATCH_DOMAINS                                                                                              \
@@ -40,8 +43,8 @@ struct svc_state;
 
 /* NULL: the replica cannot be read now. */
 struct svc_state *svc_state_new(struct svc *s, const struct svc_watch *w);
-void svc_state_free(struct svc_state *st);          /* accepts NULL */
-bool svc_state_is_over(const struct svc_state *st); /* its time is */
+void svc_state_free(struct svc_state *st); /* accepts NULL */
+bool svc_state_is_stalled(const struct svc_state *st, bool contended);
 raft_index svc_state_index(const struct svc_state *st);
 
 typedef void (*svc_state_line)(void *arg, enum fsm_domain domain, struct str key, struct str record);

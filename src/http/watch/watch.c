@@ -10,6 +10,7 @@
 
 #define PUSH_BYTES (256u << 10) /* of records, given on before sockets are looked at */
 #define FILL_BYTES (64u << 10)  /* what a stream that reads for itself gets at once */
+#define TURN_FILLS 8            /* of FILL_BYTES each, before requests are read again */
 #define STALE_LOOK_MS 1000
 
 const char *const http_watch_end_words[HTTP_WATCH_ENDS] = {
@@ -47,8 +48,10 @@ static void leave(struct http_watch *w, enum http_watch_end why)
 	if (w->state == ENDED)
 		return;
 	watch_part(w);
-	if (w->state == STATE)
+	if (w->state == STATE) {
 		t->watch.states--;
+		t->watch.fresh = true; /* A queued stream can take its slot. */
+	}
 	w->state = ENDED;
 	t->watch.count--;
 	svc_state_free(w->given);
@@ -75,7 +78,10 @@ void http_watch_end(struct http_watch *w, enum http_watch_end why)
 	json_begin_object(&j);
 	json_field_cstr(&j, "op", "error");
 	json_field_cstr(&j, "code", http_watch_end_words[why]);
-	json_field_cstr(&j, "error", end_texts[why]);
+	json_field_cstr(&j, "error",
+	                why == HTTP_WATCH_END_SLOW && w->state == STATE
+	                    ? "the client read the initial state too slowly; start again with initial=true"
+	                    : end_texts[why]);
 	json_field_u64(&j, "index", watch_given_index(w));
 	w->line_open = false;
 	watch_put_line(w, watch_text(line), watch_given_index(w), false);
@@ -313,20 +319,6 @@ static void begin_state(struct http_watch *w)
 	watch_link(&t->watch.reading, w, LINK_READING);
 	w->state = STATE;
 	t->watch.states++;
-	give_state(w);
-}
-
-bool http_watch_fill(struct http_watch *w)
-{
-	const uint64_t before = w->conn->written;
-
-	if (w->is_doomed || (w->state != STATE && w->state != BEHIND))
-		return false;
-	if (w->state == STATE)
-		give_state(w);
-	else
-		read_on(w);
-	return w->conn->written > before;
 }
 
 /* ---- beginning ---- */
@@ -470,23 +462,39 @@ static void say_progress(struct http_watch_room *r, uint64_t now_ms)
 	}
 }
 
-/* Those whose clients have taken everything; the others go on when their socket says so. */
-static void fill_readers(struct http_watch_room *r)
+static void admit_readers(struct http_thread *t)
 {
+	struct http_watch_room *r = &t->watch;
 	struct http_watch *next;
 
-	for (struct http_watch *w = r->queued.first; w && r->states < HTTP_WATCH_STATES; w = next) {
+	for (struct http_watch *w = r->queued.first; w && r->states * t->server->o.thread_count < HTTP_WATCH_STATES;
+	     w = next) {
 		next = w->links[LINK_READING].next;
 		if (!w->is_doomed)
 			begin_state(w);
 	}
-	for (struct http_watch *w = r->reading.first; w; w = next) {
-		next = w->links[LINK_READING].next;
-		if (http_conn_unsent(w->conn) == 0)
-			(void)http_watch_fill(w);
-		/* The time of a state is over for those too that do not read. */
-		else if (w->state == STATE && svc_state_is_over(w->given))
+}
+
+/* Refill, in rotation, the streams whose clients have read everything. The others continue when their sockets drain. */
+static void fill_readers(struct http_watch_room *r)
+{
+	struct http_watch *ready[TURN_FILLS];
+	size_t count = 0;
+
+	for (struct http_watch *w = r->reading.first; w && count < TURN_FILLS; w = w->links[LINK_READING].next) {
+		if (http_conn_unsent(w->conn) == 0 && !w->is_doomed)
+			ready[count++] = w;
+		else if (w->state == STATE && svc_state_is_stalled(w->given, r->queued.first != NULL))
 			doom(w, HTTP_WATCH_END_SLOW);
+	}
+	r->fresh |= count == TURN_FILLS;
+	for (size_t i = 0; i < count; i++) {
+		watch_unlink(&r->reading, ready[i], LINK_READING);
+		watch_link(&r->reading, ready[i], LINK_READING);
+		if (ready[i]->state == STATE)
+			give_state(ready[i]);
+		else
+			read_on(ready[i]);
 	}
 }
 
@@ -501,6 +509,7 @@ uint64_t http_watch_turn(struct http_thread *t, uint64_t now_ms)
 	if (!push(t))
 		r->fresh = true;
 	flush_dirty(r);
+	admit_readers(t);
 	fill_readers(r);
 	say_progress(r, now_ms);
 	flush_dirty(r);

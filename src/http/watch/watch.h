@@ -35,7 +35,7 @@ struct svc_answer;
 #define HTTP_WATCH_UNSENT (16u << 10) /* a stream that has more unsent is BEHIND */
 #define HTTP_WATCH_SLOW (4u << 20)    /* unread bytes beyond which it is closed */
 #define HTTP_WATCH_PROGRESS_MS 10000
-#define HTTP_WATCH_STATES 8     /* per thread, at once: each holds a read transaction */
+#define HTTP_WATCH_STATES 64    /* at once, divided among the threads: each holds a read transaction */
 #define HTTP_WATCH_MEMBERS 1024 /* slots of the index by member */
 
 /* Why streams ended: the label of a counter, and the code of the last line where there is one. */
@@ -83,8 +83,6 @@ bool http_watch_is_begun(const struct http_conn *c, const struct svc_answer *a);
 bool http_watch_has_room(const struct http_thread *t, struct svc_answer *a);
 /* Its head is in the connection's `out`. */
 void http_watch_begin(struct http_conn *c);
-/* Everything was sent: gives it more, if there is more. True: something was added. */
-bool http_watch_fill(struct http_watch *w);
 /* Ends with an error line; the connection closes when that is sent. */
 void http_watch_end(struct http_watch *w, enum http_watch_end why);
 void http_watch_free(struct http_watch *w); /* its connection is closed; accepts NULL */

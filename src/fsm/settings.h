@@ -24,7 +24,9 @@ struct fsm;
 	X(MEMBER_HEARTBEAT_MS, "member_heartbeat_ms", 50, 60000, 5000) /* how often members say that they live */      \
 	X(MIN_VOTERS, "min_voters", 1, 64, 3)                          /* no removal takes the voters below this */    \
 	X(REPLICA_LAG, "replica_lag", 0, 1000000000, 4096)             /* entries a copy may lack and be in sync */    \
-	X(REPLICA_STALL_S, "replica_stall_s", 1, 3600, 15)             /* time that it may lag without progress */
+	X(REPLICA_STALL_S, "replica_stall_s", 1, 3600, 15)             /* time that it may lag without progress */     \
+	X(DEFAULT_PARTITIONS, "default_partitions", 3, 4096, 3)        /* of a topic created without a count */        \
+	X(MAX_PARTITIONS, "max_partitions", 3, 4096, 108)              /* of one topic */
 
 enum fsm_setting {
 #define FSM_SETTING_ENUM(id, word, least, most, value) FSM_SETTING_##id,

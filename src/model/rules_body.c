@@ -45,9 +45,8 @@ static int check_partitions(const struct opt_i64 *n, bool replicas_given, struct
 {
 	if (!n->set || n->value == 0 || rule_partitions(n->value, replicas_given))
 		return 0;
-	return rules_refuse(f, e, "partitions", "must be %d to %d",
-	                    replicas_given ? TOPIC_PARTITIONS_MIN_REPLICATED : TOPIC_PARTITIONS_MIN,
-	                    TOPIC_PARTITIONS_MAX);
+	return rules_refuse(f, e, "partitions", "must be %d to max_partitions",
+	                    replicas_given ? TOPIC_PARTITIONS_MIN_REPLICATED : TOPIC_PARTITIONS_MIN);
 }
 
 static int check_replication(const struct opt_i64 *replicas, const struct opt_i64 *lag, struct record_fault *f,
@@ -132,8 +131,8 @@ int rules_check_topic_alter(const struct topic_alter *b, struct record_fault *f,
 		    "max_acked_ahead_per_partition, partitions, schema" TOPIC_OPTION_MAP(LISTED) " or labels");
 	int rc;
 	if (b->partitions.value < 0 || b->partitions.value > TOPIC_PARTITIONS_MAX)
-		return rules_refuse(f, e, "partitions", "must be greater than the current count and at most %d",
-		                    TOPIC_PARTITIONS_MAX);
+		return rules_refuse(f, e, "partitions",
+		                    "must be greater than the current count and at most max_partitions");
 	if ((rc = check_retention(&b->retention_ms, f, e)) ||
 	    (rc = check_not_negative(&b->max_in_flight_per_partition, "max_in_flight_per_partition", f, e)) ||
 	    (rc = check_not_negative(&b->max_acked_ahead_per_partition, "max_acked_ahead_per_partition", f, e)) ||

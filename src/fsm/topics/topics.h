@@ -22,7 +22,7 @@
 
 struct fsm;
 
-/* Most partitions a topic may have in the log: what a packed list can hold. The API's own limit (108) is lower. */
+/* Most partitions a topic may have in the log: what a packed list can hold. */
 #define FSM_PARTITIONS_MAX 4096
 
 /* Keys of caches by a topic's name: as long as one stands, what was read under it is what is stored. Each is the index

@@ -109,12 +109,12 @@ static void take_owners(struct svc_task *t, const struct svc_placement *p)
 	size_t placed = 0;
 
 	for (size_t i = 0; i < p->partition_count && p->owners; i++) {
-		for (size_t k = 0; k < w->want_count; k++) {
-			if (w->wants[k].partition != p->partitions[i] || !is_usable(w, &p->owners[i]))
-				continue;
-			w->wants[k].owners = copy_list(&t->arena, &p->owners[i]);
-			placed++;
-		}
+		const size_t k = p->partitions[i] - w->wants[0].partition; /* `wants` is a contiguous range */
+
+		if (k >= w->want_count || !is_usable(w, &p->owners[i]))
+			continue;
+		w->wants[k].owners = copy_list(&t->arena, &p->owners[i]);
+		placed++;
 	}
 	if (placed == w->want_count)
 		w->unplaced[0] = '\0';
@@ -231,7 +231,7 @@ bool svc_placement_completed(struct svc_task *t)
 		for (size_t i = 0; i < refused->owners.count; i++) {
 			const struct str id = refused->owners.items[i];
 
-			if (w->avoid_count < TOPIC_PARTITIONS_MAX && !str_is_among(id, w->avoid, w->avoid_count))
+			if (w->avoid_count < SVC_AVOID_MAX && !str_is_among(id, w->avoid, w->avoid_count))
 				w->avoid[w->avoid_count++] = id;
 		}
 		if (++w->place_tries > 1)

@@ -12,6 +12,27 @@ static int64_t or_default(const struct opt_i64 *v, int64_t value)
 	return v->set && v->value != 0 ? v->value : value;
 }
 
+static int64_t max_partitions(const struct svc_task *t)
+{
+	return svc_setting(t->svc->shared, FSM_SETTING_MAX_PARTITIONS);
+}
+
+static int64_t default_partitions(const struct svc_task *t)
+{
+	const int64_t count = svc_setting(t->svc->shared, FSM_SETTING_DEFAULT_PARTITIONS);
+
+	return count < max_partitions(t) ? count : max_partitions(t);
+}
+
+static bool check_max_partitions(const struct svc_task *t, int64_t count, struct svc_answer *a)
+{
+	if (count <= max_partitions(t))
+		return true;
+	svc_fail(a, 400, "bad_field", "partitions", "partitions: must be at most %" PRId64 " (setting max_partitions)",
+	         max_partitions(t));
+	return false;
+}
+
 /* Most writes place nothing, so there is room for it only here. */
 static void want_partitions(struct svc_task *t, int64_t from, int64_t to)
 {
@@ -19,12 +40,14 @@ static void want_partitions(struct svc_task *t, int64_t from, int64_t to)
 
 	w->want_count = 0;
 	w->unplaced[0] = '\0';
-	if (!w->wants) {
-		w->wants = arena_alloc(&t->arena, TOPIC_PARTITIONS_MAX * sizeof(*w->wants));
-		w->avoid = arena_alloc(&t->arena, TOPIC_PARTITIONS_MAX * sizeof(*w->avoid));
-		w->left_out = arena_zalloc(&t->arena, TOPIC_PARTITIONS_MAX * sizeof(*w->left_out));
+	if (!w->avoid)
+		w->avoid = arena_alloc(&t->arena, SVC_AVOID_MAX * sizeof(*w->avoid));
+	if (from < to && w->capacity < (size_t)to) {
+		w->capacity = (size_t)to;
+		w->wants = arena_alloc(&t->arena, w->capacity * sizeof(*w->wants));
+		w->left_out = arena_zalloc(&t->arena, w->capacity * sizeof(*w->left_out));
 	}
-	for (int64_t p = from; p < to && w->want_count < TOPIC_PARTITIONS_MAX; p++)
+	for (int64_t p = from; p < to; p++)
 		w->wants[w->want_count++] = (struct svc_new_partition){ .partition = (uint32_t)p };
 }
 
@@ -146,7 +169,8 @@ static bool create_parse(struct svc_task *t, struct svc_answer *a)
 	if (!svc_write_read_body(t, &topic_create_type, b, a))
 		return false;
 	t->target = t->rq.topic = b->name;
-	if (!svc_write_check_rules(rules_check_topic_create(b, &fault, &e), &fault, &e, a))
+	if (!check_max_partitions(t, b->partitions.value, a) ||
+	    !svc_write_check_rules(rules_check_topic_create(b, &fault, &e), &fault, &e, a))
 		return false;
 	svc_schema_set_document(t, b->schema);
 	rand_secure(ids, sizeof(ids));
@@ -190,7 +214,7 @@ static void plan_create(struct svc_task *t, bool has_parent)
 {
 	struct svc_topic_write *w = t->data;
 	const struct topic_create *b = &w->body.create;
-	const int64_t partitions = has_parent ? w->partner.partitions : TOPIC_DEFAULT_PARTITIONS;
+	const int64_t partitions = has_parent ? w->partner.partitions : default_partitions(t);
 
 	w->extra = TOPIC_EXTRA_DEFAULT;
 	w->extra.labels = b->labels;
@@ -307,7 +331,7 @@ static bool alter_parse(struct svc_task *t, struct svc_answer *a)
 	struct record_fault fault = { 0 };
 	struct err e = { 0 };
 
-	if (!svc_write_read_body(t, &topic_alter_type, b, a) ||
+	if (!svc_write_read_body(t, &topic_alter_type, b, a) || !check_max_partitions(t, b->partitions.value, a) ||
 	    !svc_write_check_rules(rules_check_topic_alter(b, &fault, &e), &fault, &e, a))
 		return false;
 	svc_schema_set_document(t, b->schema);
@@ -327,8 +351,8 @@ static enum svc_verdict alter_config(struct svc_task *t, struct store_txn *txn, 
 	if (b->partitions.value != 0 && b->partitions.value <= before) {
 		a->index = fsm_reader_index(&t->svc->reader);
 		svc_fail(a, 400, "bad_field", "partitions",
-		         "partitions: the topic has %" PRId64 "; the count can only grow, up to %d", before,
-		         TOPIC_PARTITIONS_MAX);
+		         "partitions: the topic has %" PRId64 "; the count can only grow, up to %" PRId64, before,
+		         max_partitions(t));
 		return SVC_VERDICT_REFUSED;
 	}
 	if (b->partitions.value != 0)

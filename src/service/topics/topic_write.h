@@ -4,6 +4,8 @@
 
 #include "service/topics/topics.h"
 
+#define SVC_AVOID_MAX 128
+
 /* One partition that wants an owner. */
 struct svc_new_partition {
 	uint32_t partition;
@@ -44,6 +46,7 @@ struct svc_topic_write {
 	size_t lead;       /* commands in the entry before the first placement */
 	struct str *avoid; /* owners that were rejected at apply */
 	size_t avoid_count;
+	size_t capacity; /* of wants and left_out */
 	unsigned place_tries;
 	bool *left_out;     /* by partition: left to the placement controller */
 	char unplaced[256]; /* the reason for that, or "" */

@@ -52,10 +52,10 @@ static void test_names_at_their_edges(void **state)
 static void test_numbers_at_their_edges(void **state)
 {
 	(void)state;
-	assert_true(rule_partitions(3, false) && rule_partitions(108, false));
-	assert_false(rule_partitions(2, false) || rule_partitions(109, false) || rule_partitions(-3, false));
-	assert_true(rule_partitions(1, true) && rule_partitions(108, true));
-	assert_false(rule_partitions(0, true) || rule_partitions(109, true));
+	assert_true(rule_partitions(3, false) && rule_partitions(4096, false));
+	assert_false(rule_partitions(2, false) || rule_partitions(4097, false) || rule_partitions(-3, false));
+	assert_true(rule_partitions(1, true) && rule_partitions(4096, true));
+	assert_false(rule_partitions(0, true) || rule_partitions(4097, true));
 	assert_true(rule_retention_ms(0) && rule_retention_ms(3600000) && rule_retention_ms(INT64_MAX));
 	assert_false(rule_retention_ms(3599999) || rule_retention_ms(1) || rule_retention_ms(-1));
 	assert_true(rule_password(xs(1)) && rule_password(xs(72)));
@@ -229,7 +229,7 @@ static void test_topic_create(void **state)
 		{ "{\"name\":\"\"}", "name" },
 		{ "{\"name\":\"a/b\"}", "name" },
 		{ "{\"name\":\"t\",\"partitions\":2}", "partitions" },
-		{ "{\"name\":\"t\",\"partitions\":109}", "partitions" },
+		{ "{\"name\":\"t\",\"partitions\":4097}", "partitions" },
 		{ "{\"name\":\"t\",\"partitions\":-3}", "partitions" },
 		{ "{\"name\":\"t\",\"retention_ms\":1}", "retention_ms" },
 		{ "{\"name\":\"t\",\"visibility_timeout_ms\":-1}", "visibility_timeout_ms" },
@@ -263,7 +263,7 @@ static void test_topic_alter(void **state)
 		{ "{\"partitions\":0}", "" },
 		{ "{\"retention_ms\":null}", "" },
 		{ "{\"partitions\":-1}", "partitions" },
-		{ "{\"partitions\":109}", "partitions" },
+		{ "{\"partitions\":4097}", "partitions" },
 		{ "{\"retention_ms\":3599999}", "retention_ms" },
 		{ "{\"max_acked_ahead_per_partition\":-1}", "max_acked_ahead_per_partition" },
 		{ "{\"schema\":7}", "schema" },

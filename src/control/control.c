@@ -29,6 +29,7 @@ static void on_leadership(void *arg, raft_term term)
 	atomic_store(&c->shared.leading, term);
 	wake_signal(&c->requests.lane.wake);
 	wake_signal(&c->passes.lane.wake);
+	wake_signal(&c->failover.lane.wake);
 }
 
 struct control *control_new(const struct control_options *o)
@@ -41,7 +42,9 @@ struct control *control_new(const struct control_options *o)
 	pending_init(&c->shared.pending);
 	c->shared.decisions = decisions_new(DECISIONS_SAW_BYTES);
 	requests_init(&c->requests, c, o->policy_dir);
+	pthread_mutex_init(&c->heartbeats.lock, NULL);
 	passes_init(&c->passes, c, o->policy_dir);
+	passes_init(&c->failover, c, o->policy_dir);
 	node_on_leadership(o->node, on_leadership, c);
 	svc_set_placer(requests_place, &c->requests);
 	svc_set_schema_judge(queue_schema_check, c->requests.schemas);
@@ -60,6 +63,9 @@ void control_free(struct control *c)
 	svc_set_control(NULL);
 	requests_fini(&c->requests);
 	passes_fini(&c->passes);
+	passes_fini(&c->failover);
+	heartbeats_reset(&c->heartbeats);
+	pthread_mutex_destroy(&c->heartbeats.lock);
 	pending_fini(&c->shared.pending);
 	decisions_free(c->shared.decisions);
 	mem_free(c);
@@ -67,19 +73,31 @@ void control_free(struct control *c)
 
 void control_reload(struct control *c)
 {
-	struct lane *lanes[] = { &c->requests.lane, &c->passes.lane };
+	struct lane *lanes[] = { &c->requests.lane, &c->passes.lane, &c->failover.lane };
 	for (size_t i = 0; i < ARRAY_LEN(lanes); i++) {
 		policy_set_request_reload(lanes[i]->policies);
 		wake_signal(&lanes[i]->wake);
 	}
 }
 
+void control_set_stalled(struct control *c, bool stalled)
+{
+	atomic_store(&c->heartbeats.stalled, stalled);
+}
+
 uint64_t control_turn(struct control *c, enum control_lane lane, uint64_t now_ms)
 {
-	return lane == CONTROL_REQUESTS ? requests_turn(&c->requests, now_ms) : passes_turn(&c->passes, now_ms);
+	if (lane != CONTROL_FAILOVER)
+		return lane == CONTROL_REQUESTS ? requests_turn(&c->requests, now_ms) : passes_turn(&c->passes, now_ms);
+	const uint64_t next_ms = passes_turn(&c->failover, now_ms);
+	const bool busy = c->failover.outstanding > 0;
+	if (atomic_exchange(&c->shared.failing_over, busy) && !busy)
+		wake_signal(&c->passes.lane.wake);
+	return next_ms;
 }
 
 struct wake *control_wake(struct control *c, enum control_lane lane)
 {
-	return lane == CONTROL_REQUESTS ? &c->requests.lane.wake : &c->passes.lane.wake;
+	struct lane *lanes[CONTROL_LANE_COUNT] = { &c->requests.lane, &c->passes.lane, &c->failover.lane };
+	return &lanes[lane]->wake;
 }

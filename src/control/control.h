@@ -1,11 +1,12 @@
-/* control/control.h - the leader's control plane: two lanes that run policies and propose what they decide.
+/* control/control.h - the leader's control plane: three lanes that run policies and propose what they decide.
  *
  * requests: a client waits (placement of a create or a partition increase, a schema that shall be judged). passes: the
- * sweep over partitions that have no owner, when members come, when topics are left unplaced, and every 10 s. Each lane
- * has its own reader, policies and Lua states, so a long pass delays no create. Lanes act only while this node leads,
- * after its term's first entry is applied here, and every proposal carries the term it was decided in: nothing of an
- * old term takes effect. A lane's turn never blocks but for Lua, under a budget. The thread loops stand in
- * src/daemon/threads.c.
+ * sweep over partitions that have no owner, when members come, when topics are left unplaced, and every 10 s; rebalance
+ * and drain. failover: heartbeat ages, leases, liveness and elections. Each lane
+ * has its own reader, policies and Lua states, so a long pass delays no create or failover. Lanes act only while this
+ * node leads, after its term's first entry is applied here, and every proposal carries the term it was decided in:
+ * nothing of an old term takes effect. A lane's turn never blocks but for Lua, under a budget. The thread loops stand
+ * in src/daemon/threads.c.
  */
 #ifndef CONTROL_CONTROL_H
 #define CONTROL_CONTROL_H
@@ -17,7 +18,7 @@
 #include "node/node.h"
 #include "service/hooks.h"
 
-enum control_lane { CONTROL_REQUESTS, CONTROL_PASSES, CONTROL_LANE_COUNT };
+enum control_lane { CONTROL_REQUESTS, CONTROL_PASSES, CONTROL_FAILOVER, CONTROL_LANE_COUNT };
 
 struct control;
 
@@ -35,6 +36,9 @@ struct control *control_new(const struct control_options *o);
 void control_free(struct control *c); /* after the lanes' and the http threads; accepts NULL */
 
 void control_reload(struct control *c); /* looks at the policies' files at once; any thread */
+
+/* While this server cannot read requests, the members' silence is not counted. Any thread. */
+void control_set_stalled(struct control *c, bool stalled);
 
 /* One turn of a lane; returns the next deadline (monotonic ms, UINT64_MAX: none). */
 uint64_t control_turn(struct control *c, enum control_lane lane, uint64_t now_ms);

@@ -1,4 +1,4 @@
-/* control/control_internal.h - the two lanes and their schedulers. */
+/* control/control_internal.h - the lanes and their schedulers. */
 #ifndef CONTROL_CONTROL_INTERNAL_H
 #define CONTROL_CONTROL_INTERNAL_H
 
@@ -20,7 +20,8 @@ struct requests {
 struct control {
 	struct lane_shared shared;
 	struct requests requests;
-	struct passes passes;
+	struct passes passes, failover;
+	struct heartbeats heartbeats;
 };
 
 void requests_init(struct requests *r, struct control *c, const char *policy_dir);

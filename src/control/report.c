@@ -68,14 +68,15 @@ static void put_kind(struct buf *out, const char *name, enum policy_kind k, uint
 	buf_printf(out, "%s{kind=\"%s\"} %" PRIu64 "\n", name, policy_kind_name(k), v);
 }
 
-/* Both lanes together. */
+/* All lanes together. */
 static void put_runs(struct buf *out, const struct control *c)
 {
 	uint64_t faults[POLICY_KIND_COUNT] = { 0 };
 	char labels[64];
 	prom_put_head(out, "veena_policy_run_seconds", "histogram", "Duration of policy runs, including failed ones.");
 	for (int k = 0; k < POLICY_KIND_COUNT; k++) {
-		const struct policy_set *sets[] = { c->requests.lane.policies, c->passes.lane.policies };
+		const struct policy_set *sets[] = { c->requests.lane.policies, c->passes.lane.policies,
+			                            c->failover.lane.policies };
 		struct prom_histogram sum = { 0 };
 		for (size_t i = 0; i < sizeof(sets) / sizeof(sets[0]); i++) {
 			const struct policy_stats *s = policy_set_stats(sets[i], (enum policy_kind)k);
@@ -164,11 +165,18 @@ static void put_sandbox(void *arg, struct json_writer *w)
 static int64_t silence_ms(void *arg, struct str member)
 {
 	struct control *c = arg;
-	return heartbeats_silence_ms(&c->passes.heartbeats, member);
+	return heartbeats_silence_ms(&c->heartbeats, member);
+}
+
+static void on_heartbeat(void *arg, struct str member)
+{
+	heartbeats_note_arrival(&((struct control *)arg)->heartbeats, member);
 }
 
 static void wake_passes(void *arg)
 {
+	atomic_fetch_add(&((struct control *)arg)->shared.wakeups, 1);
+	wake_signal(control_wake(arg, CONTROL_FAILOVER));
 	wake_signal(control_wake(arg, CONTROL_PASSES));
 }
 
@@ -187,6 +195,7 @@ void report_register(struct control *c)
 	    .decision = get_decision,
 	    .last_word = last_word,
 	    .silence_ms = silence_ms,
+	    .heartbeat = on_heartbeat,
 	    .wake = wake_passes,
 	});
 }

@@ -1,12 +1,11 @@
-/* The lane of passes: when they run, and what becomes of what they propose.
+/* Schedule the background controllers. Failover has its own lane, so that no plan or trial run delays it.
  *
- *   prune -> sweep -> liveness -> rebalance -> drain
+ *   failover lane   heartbeat ages -> liveness -> lease timeouts -> elections
+ *   pass lane       prune -> sweep -> recovery -> rebalance -> drain
  *
- * All run when this node takes office and every 10 s, pruning every minute; heartbeats are looked at every second. In
- * between, each 250 ms, version counters say whether something changed that policies see, or a policy itself: that asks
- * for a rebalance and a look at drains, and a member that becomes one that may be given partitions (alive, not
- * draining, placeable) asks for a sweep: once every voter is alive, or one second after the latest arrival, so that
- * members that start together share what there is.
+ * Applied entries wake a lane, and version counters tell it which controllers are affected. Timers cover the rest:
+ * heartbeats every second, policies every 10 s, pruning every minute. A member that becomes placeable triggers a sweep
+ * once every voter is alive, or a second after the latest arrival, so that members that start together share the work.
  *
  * A pass proposes compare-and-set entries under the term it runs in, and the next begins when they are applied or
  * refused: so each plans on what the last one did. Nothing is proposed under an older term than the one at append, and
@@ -16,6 +15,7 @@
 #include <assert.h>
 #include <string.h>
 
+#include "base/clock.h"
 #include "base/log.h"
 #include "base/mem.h"
 #include "control/view/view_replicas.h"
@@ -26,8 +26,10 @@
 
 #define TICK_MS 10000
 #define PRUNE_MS 60000
-#define LOOK_MS 1000        /* at heartbeats */
-#define WATCH_MS 250        /* how often membership is looked at: one atomic load */
+#define LOOK_MS 1000 /* at heartbeats */
+#define RETRY_MS 250 /* of a sweep or prune that could not finish */
+#define REST_MAX_MS 250
+#define REST_FACTOR 20      /* a lane rests this many times as long as its turn took */
 #define SETTLE_MS 1000      /* after the latest arrival */
 #define SWEEP_AGAIN_MS 1000 /* a change sweeps no sooner after the last sweep */
 #define STATE_RETRY_MS 20   /* while the term's first entry is not applied */
@@ -35,7 +37,8 @@
 void passes_init(struct passes *p, struct control *c, const char *policy_dir)
 {
 	lane_init(&p->lane, &c->shared, policy_dir);
-	pthread_mutex_init(&p->heartbeats.lock, NULL);
+	p->heartbeats = &c->heartbeats;
+	p->is_failover = p == &c->failover;
 	p->completions = queue_new(4 * PASS_PROPOSALS_MAX, sizeof(struct node_completion), &p->lane.wake);
 	p->questions = queue_new(REQUESTS_MAX, sizeof(struct svc_policy_question *), &p->lane.wake);
 }
@@ -50,8 +53,6 @@ void passes_fini(struct passes *p)
 	buf_fini(&p->resume);
 	mem_free(p->orphans_logged);
 	buf_fini(&p->receivers);
-	liveness_reset(p);
-	pthread_mutex_destroy(&p->heartbeats.lock);
 	lane_fini(&p->lane);
 }
 
@@ -86,6 +87,8 @@ static void take_completions(struct passes *p)
 		/* A server that left the configuration, or leadership that moved: the drain goes on from there. */
 		if (sent->kind == PASS_CHANGE || sent->kind == PASS_TRANSFER)
 			p->wanted[POLICY_DRAIN] = done.code == 0;
+		if (sent->kind == PASS_LEASES && done.code != 0)
+			p->timeouts_due = false; /* Retry at the next look. */
 		note_intents(p, sent, &done);
 		/* One partition changed meanwhile: the others' leaders are as gone as before. */
 		if (sent->kind == POLICY_FAILOVER && done.code > 0)
@@ -135,6 +138,7 @@ static void watch_members(struct passes *p, uint64_t now_ms)
 		else
 			trigger(p, ON_SETTLED);
 		trigger(p, ON_MEMBERS);
+		p->next_plan_ms = now_ms;
 		p->members_seen = m->version;
 	}
 	if (p->settle_until_ms && (now_ms >= p->settle_until_ms || lane_voters_alive(&p->lane))) {
@@ -207,17 +211,38 @@ static void begin_term(struct passes *p, raft_term term, uint64_t now_ms)
 	atomic_store(&p->lane.shared->moves_source_dead, 0);
 	atomic_store(&p->lane.shared->moves_target_dead, 0);
 	decisions_begin_term(p->lane.shared->decisions, term);
-	liveness_reset(p);
+	p->drain_said[0] = '\0';
+	p->scan = (struct failover_scan){ 0 };
+	p->timeouts_due = false;
+	if (p->is_failover)
+		liveness_reset(p);
 }
 
 /* A paused kind stays wanted: it goes on as soon as it may. */
 static bool is_due(struct passes *p, enum policy_kind kind)
 {
-	/* The failover pass handles its own pause: it still serves controlled shutdowns. */
-	if (!p->wanted[kind] || p->outstanding > 0 || (kind != POLICY_FAILOVER && lane_is_paused(&p->lane, kind)))
+	if (!p->wanted[kind] || p->outstanding > 0 || lane_is_paused(&p->lane, kind))
 		return false;
-	/* While partitions are held, it is not known what each member stores. */
-	return (kind != POLICY_REBALANCE && kind != POLICY_DRAIN) || !recovery_holds_partitions(p);
+	/* While partitions are held, it is not known what each member stores. During a failover, a move
+	 * could invalidate a whole entry of elections. */
+	return (kind != POLICY_REBALANCE && kind != POLICY_DRAIN) ||
+	       (!recovery_holds_partitions(p) && !atomic_load(&p->lane.shared->failing_over));
+}
+
+static bool has_moves(const struct passes *p)
+{
+	struct store_txn *txn = p->lane.lv.view.txn;
+	uint64_t n;
+	return (fsm_count_moves(txn, &n) == 0 && n > 0) || (fsm_count_copying(txn, &n) == 0 && n > 0);
+}
+
+/* A plan reads every partition. After an empty one, a large cluster waits for the next unless a member changes. */
+static void pace_rebalance(struct passes *p, uint64_t now_ms)
+{
+	uint64_t count;
+	if (!p->wanted[POLICY_REBALANCE] && p->outstanding == 0 && !has_moves(p) &&
+	    fsm_count_assignments(p->lane.lv.view.txn, &count) == 0)
+		p->next_plan_ms = now_ms + (count / 100 < TICK_MS ? count / 100 : TICK_MS);
 }
 
 /* Each waits for what those before it proposed. */
@@ -229,32 +254,94 @@ static void run_passes(struct passes *p, uint64_t now_ms)
 		placement_sweep(p, now_ms);
 	if (now_ms >= p->next_look_ms && p->outstanding == 0) {
 		p->next_look_ms = now_ms + LOOK_MS;
-		heartbeats_publish(&p->heartbeats, &p->lane.lv, false);
-		liveness_turn(p, now_ms);
-		heartbeats_publish(&p->heartbeats, &p->lane.lv, true);
-		leases_expire(p, now_ms);
 		rebalance_check_blocked(p);
 		recovery_turn(p, now_ms);
 		trigger(p, ON_SECOND);
 	}
 	for (size_t i = 0; i < ARRAY_LEN(controllers); i++) {
-		if (is_due(p, controllers[i].kind))
-			controllers[i].run(p);
+		const bool plans = controllers[i].kind == POLICY_REBALANCE;
+		if (!is_due(p, controllers[i].kind) || (plans && now_ms < p->next_plan_ms))
+			continue;
+		controllers[i].run(p);
+		if (plans)
+			pace_rebalance(p, now_ms);
 	}
 	if (!p->wanted[POLICY_PLACEMENT] && p->next_sweep_ms < now_ms)
 		p->next_sweep_ms = now_ms + SWEEP_AGAIN_MS;
 }
 
-static uint64_t next_deadline(const struct passes *p, uint64_t now_ms)
+static uint64_t sooner(uint64_t a, uint64_t b)
 {
-	uint64_t next = now_ms + WATCH_MS;
-	if (p->settle_until_ms && p->settle_until_ms < next)
-		next = p->settle_until_ms;
-	if (p->next_look_ms < next)
-		next = p->next_look_ms;
-	if (p->sweep_due && p->next_sweep_ms < next)
-		next = p->next_sweep_ms;
-	return p->next_tick_ms < next ? p->next_tick_ms : next;
+	return a < b ? a : b;
+}
+
+/* Returns the next deadline, as does failover_lane_turn. */
+static uint64_t pass_lane_turn(struct passes *p, uint64_t now_ms)
+{
+	heartbeats_publish(p->heartbeats, &p->lane.lv, true);
+	policy_try_turn(p);
+	watch_members(p, now_ms);
+	watch_state(p, now_ms);
+	watch_clock(p, now_ms);
+	run_passes(p, now_ms);
+	if (!queue_is_empty(p->questions))
+		return now_ms;
+	if (p->outstanding > 0)
+		return now_ms + LOOK_MS; /* The completion wakes the lane. */
+	uint64_t next = sooner(p->next_look_ms, p->next_tick_ms);
+	if (p->prune_wanted || p->wanted[POLICY_PLACEMENT])
+		next = sooner(next, now_ms + RETRY_MS);
+	if (p->wanted[POLICY_REBALANCE] && p->next_plan_ms > now_ms)
+		next = sooner(next, p->next_plan_ms);
+	if (p->settle_until_ms)
+		next = sooner(next, p->settle_until_ms);
+	return p->sweep_due ? sooner(next, p->next_sweep_ms) : next;
+}
+
+static uint64_t failover_lane_turn(struct passes *p, uint64_t now_ms)
+{
+	struct lane_view *lv = &p->lane.lv;
+	struct heartbeats *heard = p->heartbeats;
+	const bool changed = lv->view.members->version != p->members_seen;
+	const bool looks = now_ms >= p->next_look_ms && p->outstanding == 0;
+	if (changed || looks || p->timeouts_due || now_ms >= heard->looked_ms + LOOK_MS ||
+	    view_timing(&lv->view).heartbeat_ms != heard->timing.heartbeat_ms)
+		heartbeats_update(heard, lv, now_ms);
+	if (changed) {
+		p->trigger = "change";
+		p->members_seen = lv->view.members->version;
+		p->wanted[POLICY_FAILOVER] = true;
+	}
+	if (p->outstanding > 0)
+		return heard->looked_ms + LOOK_MS;
+	if (looks) {
+		p->next_look_ms = now_ms + LOOK_MS;
+		heartbeats_publish(heard, lv, false);
+		liveness_turn(p, now_ms);
+	}
+	heartbeats_publish(heard, lv, true);
+	if (looks || p->timeouts_due)
+		leases_expire(p, now_ms);
+	if (looks && failover_needs_scan(p, LOOK_MS))
+		p->wanted[POLICY_FAILOVER] = true;
+	/* The scan handles a pause itself, because it still serves controlled shutdowns. */
+	if (p->outstanding == 0 && (p->scan.running || p->wanted[POLICY_FAILOVER]))
+		failover_turn(p);
+	return p->outstanding == 0 && (p->scan.running || p->wanted[POLICY_FAILOVER]) ? now_ms : p->next_look_ms;
+}
+
+/* Wait for the next applied entry. After a turn that saw new entries, rest first, so that a stream of writes does not
+ * keep the lane planning. The rest is short while a move may finish and free its slot. */
+static uint64_t await_change(struct passes *p, uint64_t now_ms, uint64_t spent_ms)
+{
+	const raft_index index = p->lane.lv.view.index;
+	const uint64_t factor = !p->is_failover && has_moves(p) ? 2 : REST_FACTOR;
+	if (index != p->index_seen) {
+		p->index_seen = index;
+		return now_ms + spent_ms + sooner((spent_ms + 1) * factor, REST_MAX_MS);
+	}
+	lane_watch_applied(&p->lane);
+	return fsm_applied_index(node_fsm(p->lane.shared->node)) > index ? now_ms : UINT64_MAX;
 }
 
 uint64_t passes_turn(struct passes *p, uint64_t now_ms)
@@ -268,18 +355,14 @@ uint64_t passes_turn(struct passes *p, uint64_t now_ms)
 		return UINT64_MAX;
 	}
 	lane_refresh(&p->lane, now_ms);
+	p->wakeups = atomic_load(&p->lane.shared->wakeups);
 	if (!lane_open_view(&p->lane, now_ms))
 		return now_ms + STATE_RETRY_MS;
-	if (now_ms >= p->next_look_ms || p->lane.lv.view.members->version != p->members_seen ||
-	    view_timing(&p->lane.lv.view).heartbeat_ms != p->heartbeats.timing.heartbeat_ms)
-		heartbeats_update(&p->heartbeats, &p->lane.lv, now_ms);
-	heartbeats_publish(&p->heartbeats, &p->lane.lv, true);
-	policy_try_turn(p);
+	const uint64_t began_ms = clock_mono_ms();
 	p->trigger = "timer";
-	watch_members(p, now_ms);
-	watch_state(p, now_ms);
-	watch_clock(p, now_ms);
-	run_passes(p, now_ms);
+	uint64_t next = p->is_failover ? failover_lane_turn(p, now_ms) : pass_lane_turn(p, now_ms);
+	if (p->outstanding == 0)
+		next = sooner(next, await_change(p, now_ms, clock_mono_ms() - began_ms));
 	lane_close_view(&p->lane);
-	return queue_is_empty(p->questions) ? next_deadline(p, now_ms) : now_ms;
+	return next;
 }

@@ -13,6 +13,7 @@
 #include "http/server.h"
 
 #define POOL_THREADS 2
+#define HTTP_STALL_MS 1000 /* A longer turn may leave heartbeats unread in the sockets. */
 
 #define PACE_MS 100      /* between two choices */
 #define MANY_IN_FLIGHT 8 /* entries, on average; half of it is few again */
@@ -31,6 +32,8 @@ struct consensus {
 };
 
 struct http_loop {
+	ev_check woke;
+	_Atomic uint64_t busy_since_ms; /* 0 while it waits for events */
 	struct thread thread;
 	struct threads *t;
 	struct ev_loop *loop;
@@ -217,6 +220,7 @@ static void on_http_prepare(struct ev_loop *loop, ev_prepare *w, int revents)
 {
 	(void)loop;
 	(void)revents;
+	atomic_store_explicit(&CONTAINER_OF(w, struct http_loop, prepare)->busy_since_ms, 0, memory_order_relaxed);
 	keep_pace(CONTAINER_OF(w, struct http_loop, prepare)->t);
 }
 
@@ -227,6 +231,24 @@ static void *http_main(void *arg)
 	return NULL;
 }
 
+static void on_http_woke(struct ev_loop *loop, ev_check *w, int revents)
+{
+	(void)loop;
+	(void)revents;
+	atomic_store_explicit(&CONTAINER_OF(w, struct http_loop, woke)->busy_since_ms, clock_mono_ms(),
+	                      memory_order_relaxed);
+}
+
+static bool is_http_stalled(const struct threads *t)
+{
+	for (size_t i = 0; i < t->o.http_count; i++) {
+		const uint64_t since_ms = atomic_load_explicit(&t->http[i].busy_since_ms, memory_order_relaxed);
+		if (since_ms && clock_mono_ms() > since_ms + HTTP_STALL_MS)
+			return true;
+	}
+	return false;
+}
+
 static void *lane_main(void *arg)
 {
 	const struct lane *l = arg;
@@ -234,6 +256,8 @@ static void *lane_main(void *arg)
 	struct wake *wake = control_wake(c, l->lane);
 	while (!is_set(&l->t->stop_lanes)) {
 		wake_prepare(wake);
+		if (l->lane == CONTROL_FAILOVER)
+			control_set_stalled(c, is_http_stalled(l->t));
 		const uint64_t next = control_turn(c, l->lane, clock_mono_ms());
 		const uint64_t now = clock_mono_ms();
 		if (next > now && !is_set(&l->t->stop_lanes))
@@ -338,7 +362,11 @@ struct threads *threads_new(const struct threads_options *o)
 		t->http[i].http = http_thread_new(o->http, t->http[i].loop);
 		t->http[i].t = t;
 		ev_prepare_init(&t->http[i].prepare, on_http_prepare);
+		ev_set_priority(&t->http[i].prepare, EV_MINPRI);
 		ev_prepare_start(t->http[i].loop, &t->http[i].prepare);
+		ev_check_init(&t->http[i].woke, on_http_woke);
+		ev_set_priority(&t->http[i].woke, EV_MAXPRI);
+		ev_check_start(t->http[i].loop, &t->http[i].woke);
 	}
 	return t;
 }
@@ -350,6 +378,7 @@ void threads_free(struct threads *t)
 	for (size_t i = 0; i < t->o.http_count; i++) {
 		http_thread_free(t->http[i].http);
 		ev_prepare_stop(t->http[i].loop, &t->http[i].prepare);
+		ev_check_stop(t->http[i].loop, &t->http[i].woke);
 		ev_loop_destroy(t->http[i].loop);
 	}
 	mem_free(t->http);

@@ -27,9 +27,10 @@
 /* Overload waits before the log, where what is urgent overtakes it: with so many entries not yet applied only that is
  * appended. Far more than a sync and a transaction take at once, so that nothing is lost by it. */
 #define NODE_IN_HAND_MAX 1024
-#define NODE_TURN_WAIT_MS 2000 /* who waited so long to be appended is refused: the rest comes sooner */
-#define NODE_ASK_SLOTS 64      /* transfers; changes of the configuration */
-#define NODE_WATCHERS_MAX 16
+#define NODE_WINDOW_BYTES (256u << 10) /* The same limit by size: at most two such windows are not yet applied. */
+#define NODE_TURN_WAIT_MS 2000         /* who waited so long to be appended is refused: the rest comes sooner */
+#define NODE_ASK_SLOTS 64              /* transfers; changes of the configuration */
+#define NODE_WATCHERS_MAX 72           /* 64 HTTP threads and the control lanes */
 #define NODE_LISTENERS_MAX 4
 #define NODE_CONTACT_MAX_MS 5000   /* older contact with the leader proves nothing */
 #define NODE_REGISTER_RETRY_MS 250 /* until the first success */
@@ -241,6 +242,8 @@ struct node {
 	char sync_reason[256];
 	struct node_stop stop;
 	struct node_status_board board;
+	size_t window_bytes;       /* appended since window_ends[1]; consensus thread */
+	raft_index window_ends[2]; /* of the last two full windows, the older first */
 	struct node_watcher *watchers[NODE_WATCHERS_MAX];
 	size_t watcher_count; /* fixed before the threads start */
 	struct node_segment_job segment;

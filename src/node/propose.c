@@ -116,6 +116,8 @@ static size_t room(const struct node *n)
 	if (queue_len(n->proposals) < n->view.last_index - n->view.commit_index)
 		return 0;
 	const uint64_t in_hand = n->view.last_index - n->applied_told;
+	if (in_hand > 0 && n->applied_told < n->window_ends[0] && n->window_ends[1] <= n->view.last_index)
+		return 0;
 	return in_hand < NODE_IN_HAND_MAX ? NODE_IN_HAND_MAX - in_hand : 0;
 }
 
@@ -133,6 +135,11 @@ static void append(struct node *n, struct batch *b)
 		entry_stamp_time(b->entries[i].slab, time_ms);
 	const int rc = raft_propose(n->raft, b->entries, b->count);
 	const uint64_t now_ns = clock_mono_ns();
+	if (rc == 0 && n->window_bytes >= NODE_WINDOW_BYTES) {
+		n->window_ends[0] = n->window_ends[1];
+		n->window_ends[1] = b->entries[b->count - 1].index;
+		n->window_bytes = 0;
+	}
 	for (size_t i = 0; i < b->count; i++) {
 		if (rc != 0)
 			node_answer(&b->replies[i], rc, 0, 0);
@@ -174,6 +181,9 @@ void node_propose_drain(struct node *n)
 		};
 		b.replies[b.count++] = p.reply;
 		b.bytes += p.entry->len;
+		n->window_bytes += p.entry->len;
+		if (n->window_bytes >= NODE_WINDOW_BYTES)
+			left = 0;
 	}
 	append(n, &b);
 }

@@ -14,6 +14,12 @@ int64_t svc_control_silence_ms(struct str member)
 	return control.silence_ms ? control.silence_ms(control.arg, member) : -1;
 }
 
+void svc_control_note_heartbeat(struct str member)
+{
+	if (control.heartbeat)
+		control.heartbeat(control.arg, member);
+}
+
 bool svc_control_wake(void)
 {
 	if (control.wake)

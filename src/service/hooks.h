@@ -44,7 +44,7 @@ struct svc_placement {
 	struct str topic;           /* its name */
 	struct str topic_id;        /* its incarnation, 16 hex */
 	const uint32_t *partitions; /* indexes that want an owner, ascending */
-	size_t partition_count;     /* 1..108 */
+	size_t partition_count;     /* at least 1 */
 	uint32_t replicas;          /* copies that each shall have */
 	const struct str *avoid;    /* member ids refused at apply a moment ago: not to be named again */
 	size_t avoid_count;
@@ -221,6 +221,7 @@ struct svc_control_hooks {
 	void (*placed)(void *arg, uint64_t decision, enum svc_intent_outcome outcome, size_t count, const char *code,
 	               raft_index index);
 	int64_t (*silence_ms)(void *arg, struct str member);
+	void (*heartbeat)(void *arg, struct str member);
 	void (*wake)(void *arg);
 };
 void svc_set_control(const struct svc_control_hooks *hooks); /* copied; NULL: there is no control plane */
@@ -228,7 +229,8 @@ void svc_set_control(const struct svc_control_hooks *hooks); /* copied; NULL: th
 /* Without a control plane: nothing. */
 /* How long this Raft leader has not heard the member's broker, to within a second. -1: unknown. */
 int64_t svc_control_silence_ms(struct str member);
-bool svc_control_wake(void); /* Run the controllers now. False: there are none. */
+void svc_control_note_heartbeat(struct str member); /* A valid heartbeat has arrived and is not yet applied. */
+bool svc_control_wake(void);                        /* Run the controllers now. False: there are none. */
 size_t svc_control_faults(struct svc_policy_fault out[SVC_POLICY_FAULTS_MAX]);
 const char *svc_control_own_text(enum policy_kind kind, struct buf *out);
 bool svc_control_has_file(enum policy_kind kind);

@@ -12,7 +12,7 @@
 #define MOVES_MAX 4
 #define VOTERS_MIN 2
 
-enum { TURN_SERVICE = 3, TURN_REQUESTS, TURN_PASSES };
+enum { TURN_SERVICE = 3, TURN_LANES };
 
 static struct service {
 	struct svc_shared *shared;
@@ -99,7 +99,7 @@ struct wake *service_wake(int node, int which)
 	struct service *s = &services[node];
 	if (which == TURN_SERVICE)
 		return &s->wake;
-	return control_wake(s->control, which == TURN_REQUESTS ? CONTROL_REQUESTS : CONTROL_PASSES);
+	return control_wake(s->control, (enum control_lane)(which - TURN_LANES));
 }
 
 uint64_t service_turn(int node, int which)
@@ -107,8 +107,7 @@ uint64_t service_turn(int node, int which)
 	struct service *s = install_hooks(node);
 	uint64_t next_ms = UINT64_MAX;
 	if (which != TURN_SERVICE)
-		return control_turn(s->control, which == TURN_REQUESTS ? CONTROL_REQUESTS : CONTROL_PASSES,
-		                    clock_mono_ms());
+		return control_turn(s->control, (enum control_lane)(which - TURN_LANES), clock_mono_ms());
 	svc_turn(s->svc, clock_mono_ms());
 	wake_prepare(&s->wake);
 	return svc_prepare_sleep(s->svc, &next_ms) ? next_ms : 0;

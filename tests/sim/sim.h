@@ -31,7 +31,7 @@
 #include "service/service.h"
 
 #define SIM_NODES_MAX DISK_NODES_MAX
-#define SIM_TURNS 6 /* consensus, log, apply; service and the two lanes where there is a control plane */
+#define SIM_TURNS 7 /* consensus, log, apply; service and the three lanes where there is a control plane */
 /* Of members, in seeds with a control plane: short ones, so that its patience ends within a run. */
 #define SIM_MEMBER_HEARTBEAT_MS 500
 #define SIM_DEAD_AFTER_S 2

@@ -44,6 +44,7 @@ void node_set_policies(struct node *n, uint64_t digest)
 /* One turn of the passes; whatever they propose waits. */
 static UNUSED void pass(void)
 {
+	(void)control_turn(control, CONTROL_FAILOVER, now);
 	(void)control_turn(control, CONTROL_PASSES, now);
 }
 

@@ -12,9 +12,8 @@ enum pass_trigger {
 	ON_SECOND = 8,
 };
 
-/* Passes that run after placement and liveness, in this order: policy kind, function, triggers. */
+/* Passes that run in the pass lane after placement, in this order: policy kind, function, triggers. */
 #define PASS_MAP(X)                                                                                                    \
-	X(FAILOVER, failover_turn, ON_MEMBERS | ON_SECOND)                                                             \
 	X(REBALANCE, rebalance_turn, ON_SETTLED | ON_STATE)                                                            \
 	X(DRAIN, drain_turn, ON_MEMBERS | ON_STATE)
 
@@ -26,6 +25,10 @@ void placement_prune(struct passes *p);                  /* deletes assignments 
 void rebalance_check_blocked(struct passes *p);          /* counts blocked moves and logs each once */
 void recovery_turn(struct passes *p, uint64_t now_ms);   /* resumes held partitions */
 bool recovery_holds_partitions(const struct passes *p);
+
+/* These run in the failover lane. */
+void failover_turn(struct passes *p); /* starts or continues a scan */
+bool failover_needs_scan(struct passes *p, uint64_t elapsed_ms);
 void liveness_turn(struct passes *p, uint64_t now_ms);
 void leases_expire(struct passes *p, uint64_t now_ms);
 void liveness_reset(struct passes *p);

@@ -2,7 +2,7 @@
  *
  * The failover policy chooses; this file checks that the choice is safe and that the old lease has run out. A leader
  * that is gone and has no successor is removed, which asks the replicas to report their log ends. The changes of one
- * pass share an entry, and are planned again if it is refused. */
+ * turn share an entry, and are planned again if it is refused. */
 #include <lauxlib.h>
 #include <stdio.h>
 #include <string.h>
@@ -12,12 +12,15 @@
 #include "control/controllers/controllers.h"
 #include "control/sandbox/lua_value.h"
 #include "control/view/view_replicas.h"
+#include "fsm/changes/changes.h"
+#include "fsm/fsm.h"
 #include "fsm/members/members.h"
 #include "fsm/partitions/assignments.h"
 #include "fsm/recovery/recovery.h"
 #include "fsm/topics/topics.h"
 #include "model/commands.h"
 
+#define TURN_PARTITIONS 900    /* A turn ends with the topic that reaches this, so that heartbeats get in between. */
 #define BATCH_MAX 256          /* partitions asked about in one run */
 #define ENTRY_BYTES (1u << 20) /* of leader changes in one entry; what is more goes into the next */
 
@@ -49,10 +52,9 @@ static void begin_counting(struct lane_view *lv)
 
 static void count_leader(const struct cluster_view *v, struct str leader)
 {
-	for (size_t i = 0; i < v->pending_count && leader.len > 0; i++) {
-		if (str_eq(v->pending[i].member, leader))
-			v->pending[i].leads++;
-	}
+	const struct fsm_member *m = leader.len ? fsm_members_find(v->members, leader) : NULL;
+	if (m)
+		v->pending[m - v->members->rows].leads++;
 }
 
 static LUA_JUMPS int run_elect(lua_State *L)
@@ -223,6 +225,7 @@ static void gather(struct passes *p, const struct election *e, struct ballot *ba
 	struct cmd_leader_elect c;
 	buf_put(&ballot->asked, &asked, sizeof(asked));
 	ballot->reason = e->reason;
+	p->scan.actionable = p->scan.actionable || has_candidate(v, &e->partition) || goes_offline(v, e);
 	if (e->leader.len > 0) {
 		const char *refusal = plan_election(v, e, &c);
 		add_intent(p, ballot, &c, e->partition.set.epoch, refusal);
@@ -248,6 +251,7 @@ static bool ask(struct passes *p, struct election *items, size_t count, struct b
 	const struct policy_call call = { POLICY_FAILOVER, &sandbox_budget_pass, run_elect, run.view, &run };
 	if (count == 0)
 		return true;
+	p->scan.visited += count;
 	if (pass_held_back(p, CMD_LEADER_CHANGE, false) || policy_run(p->lane.policies, &call, &fault) != 0)
 		return false;
 	bool room = true;
@@ -259,49 +263,120 @@ static bool ask(struct passes *p, struct election *items, size_t count, struct b
 	return room;
 }
 
-/* All partitions of the walk, batch by batch: those that wait for long must not stand in the way of the others. */
-static bool walk(struct passes *p, struct fsm_place_iter *it, bool leads, struct election *items, struct ballot *ballot)
-{
+/* An index of partitions to visit: the leaderless ones, or those of one member. */
+struct source {
+	struct fsm_place_iter it;
 	struct fsm_place at;
-	size_t n = 0;
-	bool go_on = true;
-	while (go_on && fsm_place_next(it, &at) == 0) {
-		if (leads && !(at.roles & FSM_ROLE_OWNER))
-			continue;
-		n += load(p, &at, &items[n]);
-		if (n < BATCH_MAX)
-			continue;
-		go_on = ask(p, items, n, ballot);
-		n = 0;
-	}
-	fsm_place_close(it);
-	return go_on && ask(p, items, n, ballot);
+	uint32_t roles; /* required of a partition */
+	int rc;         /* 0 while `at` is valid */
+};
+
+static void advance(struct source *s)
+{
+	while (s->rc == 0 && (s->rc = fsm_place_next(&s->it, &s->at)) == 0 && (s->at.roles & s->roles) != s->roles)
+		;
 }
 
-void failover_turn(struct passes *p)
+static size_t open_sources(struct passes *p, struct source *all)
 {
 	const struct cluster_view *v = &p->lane.lv.view;
-	struct election *items = arena_alloc(&p->lane.lv.arena, BATCH_MAX * sizeof(*items));
-	struct fsm_place_iter it = { 0 };
-	struct ballot ballot = { 0 };
+	const struct fsm_place last = { { (const char *)p->resume.data, p->resume.len }, FSM_PARTITIONS_MAX - 1, 0 };
+	const struct fsm_place *after = p->resume.len ? &last : NULL;
 	const bool paused = lane_is_paused(&p->lane, POLICY_FAILOVER);
-	bool go_on = true;
-	p->wanted[POLICY_FAILOVER] = false;
-	begin_counting(&p->lane.lv);
-	begin_ballot(&ballot);
-	if (!paused && fsm_leaderless_open(&it, v->txn) == 0)
-		go_on = walk(p, &it, false, items, &ballot);
-	for (size_t i = 0; i < v->members->count && go_on; i++) {
+	size_t count = 1;
+	all->rc = paused ? ERR_NOTFOUND : fsm_leaderless_open_after(&all->it, v->txn, after);
+	advance(all);
+	for (size_t i = 0; i < v->members->count; i++) {
 		struct fsm_member_extra x;
 		const struct fsm_member *m = &v->members->rows[i];
 		if (!needs_successors(v, m, paused) || fsm_get_member_extra(v->txn, m->id, &x) != 0 ||
 		    x.counts.leads == 0)
 			continue;
-		it = (struct fsm_place_iter){ 0 };
-		if (fsm_held_open(&it, v->txn, m->id, NULL) == 0)
-			go_on = walk(p, &it, true, items, &ballot);
+		struct source *s = &all[count++];
+		s->roles = FSM_ROLE_OWNER;
+		s->rc = fsm_held_open(&s->it, v->txn, m->id, after);
+		advance(s);
 	}
-	(void)cast(p, &ballot); /* if not now, the next look goes on */
+	return count;
+}
+
+static const struct source *first_source(const struct source *all, size_t count)
+{
+	const struct source *first = NULL;
+	for (const struct source *s = all; s < all + count; s++)
+		if (s->rc == 0 && (!first || str_cmp(s->at.topic, first->at.topic) < 0))
+			first = s;
+	return first;
+}
+
+/* Merge the sources by topic, so that applying the entry writes each topic once. Returns false as `ask` does. */
+static bool visit(struct passes *p, struct source *all, size_t count, struct ballot *ballot)
+{
+	struct election *items = arena_alloc(&p->lane.lv.arena, BATCH_MAX * sizeof(*items));
+	const size_t limit = p->scan.visited + TURN_PARTITIONS;
+	const struct source *first;
+	size_t n = 0;
+	while (p->scan.visited + n < limit && (first = first_source(all, count))) {
+		buf_clear(&p->resume);
+		buf_put(&p->resume, first->at.topic.p, first->at.topic.len);
+		const struct str topic = { (const char *)p->resume.data, p->resume.len };
+		for (struct source *s = all; s < all + count; s++) {
+			for (; s->rc == 0 && str_eq(s->at.topic, topic); advance(s)) {
+				n += load(p, &s->at, &items[n]);
+				if (n == BATCH_MAX && !ask(p, items, n, ballot))
+					return false;
+				n %= BATCH_MAX;
+			}
+		}
+	}
+	return ask(p, items, n, ballot);
+}
+
+/* Everything that can give a partition a candidate. Log ends have no version; reporting them wakes the controller. */
+static uint64_t hash_inputs(struct passes *p)
+{
+	const struct cluster_view *v = &p->lane.lv.view;
+	const struct fsm *f = node_fsm(p->lane.shared->node);
+	char *live = arena_alloc(&p->lane.lv.arena, v->members->count + 1);
+	raft_index changed = 0;
+	for (size_t i = 0; i < v->members->count; i++)
+		live[i] = (char)view_member_is_live(v, v->members->rows[i].id);
+	for (enum fsm_domain d = 0; d < FSM_DOMAIN_COUNT; d++)
+		changed = fsm_domain_version(f, d) > changed ? fsm_domain_version(f, d) : changed;
+	const uint64_t inputs[] = { changed, changed > v->index, p->wakeups, lane_is_paused(&p->lane, POLICY_FAILOVER),
+		                    fsm_hash((struct str){ live, v->members->count }) };
+	return fsm_hash((struct str){ (const char *)inputs, sizeof(inputs) });
+}
+
+/* As a backstop, even a futile scan is repeated after a millisecond per partition. */
+bool failover_needs_scan(struct passes *p, uint64_t elapsed_ms)
+{
+	struct failover_scan *scan = &p->scan;
+	if (scan->running)
+		return false;
+	scan->idle_ms += elapsed_ms;
+	return scan->actionable || scan->idle_ms >= scan->visited || scan->inputs != hash_inputs(p);
+}
+
+void failover_turn(struct passes *p)
+{
+	struct lane_view *lv = &p->lane.lv;
+	struct source *sources = arena_zalloc(&lv->arena, (lv->view.members->count + 1) * sizeof(*sources));
+	struct ballot ballot = { 0 };
+	if (!p->scan.running) {
+		p->wanted[POLICY_FAILOVER] = false;
+		p->scan = (struct failover_scan){ .inputs = hash_inputs(p) };
+		buf_clear(&p->resume);
+	}
+	begin_counting(lv);
+	begin_ballot(&ballot);
+	const size_t count = open_sources(p, sources);
+	const bool visited = visit(p, sources, count, &ballot);
+	const bool ok = cast(p, &ballot) && visited;
+	p->scan.running = ok && first_source(sources, count);
+	p->scan.actionable |= !ok;
+	for (size_t i = 0; i < count; i++)
+		fsm_place_close(&sources[i].it);
 	entry_builder_fini(&ballot.b);
 	buf_fini(&ballot.intents);
 	buf_fini(&ballot.asked);

@@ -6,6 +6,7 @@
 
 #define DRIFT_DIVISOR 100      /* A broker's clock may run 1% slower than ours. */
 #define ENTRY_BYTES (1u << 20) /* Further timeouts wait for the next turn. */
+#define ENTRY_REPLICAS 1000    /* The same for in-sync changes, so that heartbeats are applied in between. */
 
 static raft_index expired_from(const struct fsm_lease *lease, uint64_t since_ms, uint64_t now_ms)
 {
@@ -32,8 +33,9 @@ void leases_expire(struct passes *p, uint64_t now_ms)
 	struct str_list late = { 0 };
 	struct entry_builder b;
 	entry_builder_init(&b);
-	for (size_t i = 0; i < p->heartbeats.count && entry_builder_size(&b) < ENTRY_BYTES; i++) {
-		const struct heard *h = &p->heartbeats.items[i];
+	size_t i = 0, replicas = 0;
+	for (; i < p->heartbeats->count && entry_builder_size(&b) < ENTRY_BYTES && replicas < ENTRY_REPLICAS; i++) {
+		const struct heard *h = &p->heartbeats->items[i];
 		struct cmd_broker_timeout c = {
 			.id = str_of(h->id),
 			.lease_from = expired_from(&h->broker.lease, h->lease_since_ms, now_ms),
@@ -41,6 +43,9 @@ void leases_expire(struct passes *p, uint64_t now_ms)
 		};
 		if (fsm_broker_is_known(&h->broker) && h->broker.status == FSM_BROKER_ACTIVE &&
 		    now_ms >= h->broker_since_ms + silent_ms && !lane_is_paused(&p->lane, POLICY_FAILOVER)) {
+			struct fsm_member_extra x;
+			if (fsm_get_member_extra(lv->view.txn, c.id, &x) == 0)
+				replicas += x.counts.follows;
 			if (!late.items)
 				late = find_late_members(lv);
 			c.silent_from = h->broker.lease.from;
@@ -50,6 +55,7 @@ void leases_expire(struct passes *p, uint64_t now_ms)
 		if (c.lease_from || c.longer_lease_from || c.silent_from)
 			entry_builder_add(&b, CMD_BROKER_TIMEOUT, &c);
 	}
+	p->timeouts_due = i < p->heartbeats->count;
 	if (b.count > 0)
 		(void)pass_propose_as(p, "core:leases", PASS_LEASES, &b, 0); /* The next turn retries. */
 	else

@@ -17,9 +17,8 @@
 
 void liveness_reset(struct passes *p)
 {
-	heartbeats_reset(&p->heartbeats);
+	heartbeats_reset(p->heartbeats);
 	p->dead_refused = false;
-	p->drain_said[0] = '\0';
 	atomic_store(&p->lane.shared->dead_refused, false);
 }
 
@@ -27,11 +26,11 @@ void liveness_reset(struct passes *p)
 static size_t candidates(struct passes *p, uint64_t now_ms, struct verdict **out)
 {
 	const struct fsm_members *m = p->lane.lv.view.members;
-	const uint64_t limit_ms = p->heartbeats.timing.dead_after_ms;
+	const uint64_t limit_ms = p->heartbeats->timing.dead_after_ms;
 	*out = arena_zalloc(&p->lane.lv.arena, (m->count + 1) * sizeof(**out));
 	size_t n = 0;
 	for (size_t i = 0; i < m->count; i++) {
-		const struct heard *h = heartbeats_find(&p->heartbeats, m->rows[i].id);
+		const struct heard *h = heartbeats_find(p->heartbeats, m->rows[i].id);
 		if (m->rows[i].alive && h && now_ms >= h->since_ms + limit_ms &&
 		    !str_eq(m->rows[i].id, p->lane.lv.view.leader))
 			(*out)[n++].member = m->rows[i].id;
@@ -63,8 +62,7 @@ static bool mark_dead(struct passes *p, const struct verdict *v)
 		const struct cmd_name c = { v->member };
 		entry_builder_add(&b, CMD_MEMBER_DEAD, &c);
 	} else {
-		const struct cmd_member_dead_if c = { v->member,
-			                              heartbeats_find(&p->heartbeats, v->member)->heartbeat };
+		const struct cmd_member_dead_if c = { v->member, heartbeats_find(p->heartbeats, v->member)->heartbeat };
 		entry_builder_add(&b, CMD_MEMBER_DEAD_IF, &c);
 	}
 	log_warn("member.dead", "member=" STR_FMT " reason=\"" STR_FMT "\"", STR_ARG(v->member), STR_ARG(v->reason));
@@ -90,7 +88,7 @@ static void mark_those_that_left(struct passes *p)
 		const struct verdict gone = { .member = v->members->rows[i].id,
 			                      .yes = true,
 			                      .reason = STR_LIT("the server left the Raft configuration") };
-		if (has_left(v, &v->members->rows[i]) && heartbeats_find(&p->heartbeats, gone.member) &&
+		if (has_left(v, &v->members->rows[i]) && heartbeats_find(p->heartbeats, gone.member) &&
 		    !mark_dead(p, &gone))
 			return;
 	}

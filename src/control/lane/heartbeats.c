@@ -18,17 +18,17 @@ static uint64_t elapsed_ms(uint64_t since_ms, uint64_t now_ms)
 
 static void replace(struct heartbeats *all, struct heard *items, size_t count, uint64_t now_ms)
 {
-	pthread_mutex_lock(&all->lock);
 	mem_free(all->items);
 	all->items = items;
 	all->count = count;
 	all->looked_ms = now_ms;
-	pthread_mutex_unlock(&all->lock);
 }
 
 void heartbeats_reset(struct heartbeats *all)
 {
+	pthread_mutex_lock(&all->lock);
 	replace(all, NULL, 0, 0);
+	pthread_mutex_unlock(&all->lock);
 }
 
 static int compare_id(const void *id, const void *item)
@@ -50,9 +50,19 @@ int64_t heartbeats_silence_ms(struct heartbeats *all, struct str id)
 	return age_ms;
 }
 
-void heartbeats_publish(const struct heartbeats *all, struct lane_view *lv, bool of_brokers)
+void heartbeats_note_arrival(struct heartbeats *all, struct str id)
+{
+	pthread_mutex_lock(&all->lock);
+	const struct heard *h = heartbeats_find(all, id);
+	if (h && h->broker.status != FSM_BROKER_STOPPED)
+		all->items[h - all->items].arrived = true;
+	pthread_mutex_unlock(&all->lock);
+}
+
+void heartbeats_publish(struct heartbeats *all, struct lane_view *lv, bool of_brokers)
 {
 	const uint64_t failover_ms = (uint64_t)lv->view.settings[FSM_SETTING_FAILOVER_AFTER_S] * 1000;
+	pthread_mutex_lock(&all->lock);
 	struct view_silence *ages = arena_alloc(&lv->arena, (all->count + 1) * sizeof(*ages));
 	for (size_t i = 0; i < all->count; i++) {
 		const struct heard *h = &all->items[i];
@@ -60,10 +70,11 @@ void heartbeats_publish(const struct heartbeats *all, struct lane_view *lv, bool
 		/* No policy should wait for, or choose, a broker that has stopped or already timed out. */
 		if (of_brokers && h->broker.status != FSM_BROKER_ACTIVE && age_ms < failover_ms)
 			age_ms = failover_ms;
-		ages[i] = (struct view_silence){ str_of(h->id), (double)age_ms / 1000.0 };
+		ages[i] = (struct view_silence){ arena_str(&lv->arena, str_of(h->id)), (double)age_ms / 1000.0 };
 	}
 	lv->view.silences = ages;
 	lv->view.silence_count = all->count;
+	pthread_mutex_unlock(&all->lock);
 }
 
 static bool read_member(struct lane_view *lv, struct str id, struct heard *out)
@@ -95,6 +106,25 @@ static void carry_over(struct heard *h, const struct heard *before, uint64_t sta
 		h->longer_since_ms = before->longer_since_ms;
 }
 
+/* A broker that waits for the response to its heartbeat sends no other, so it is heard for as long as it waits. */
+static void count_arrival(struct heard *h, const struct heard *before, const struct lane_view *lv, uint64_t now_ms)
+{
+	if (!before->arrived && lv->view.index >= before->awaited)
+		return;
+	if (h->broker.lease.from == before->broker.lease.from)
+		h->awaited = before->arrived ? lv->status.last_index : before->awaited;
+	h->broker_since_ms += elapsed_ms(h->broker_since_ms, now_ms);
+	if (!h->broker.beside)
+		h->since_ms = h->broker_since_ms;
+}
+
+/* Since the last update, was this lane not running, an HTTP thread stuck, or the log unable to advance? */
+static bool was_stalled(struct heartbeats *all, const struct lane_view *lv, uint64_t gap_ms)
+{
+	return gap_ms > STALL_MS || atomic_load(&all->stalled) ||
+	       (all->appended > all->applied && lv->view.index == all->applied);
+}
+
 void heartbeats_update(struct heartbeats *all, struct lane_view *lv, uint64_t now_ms)
 {
 	const struct fsm_members *members = lv->view.members;
@@ -107,19 +137,24 @@ void heartbeats_update(struct heartbeats *all, struct lane_view *lv, uint64_t no
 	const uint64_t seen_ms = now_ms + elapsed_ms(now_ms, clock_mono_ms());
 	struct heard *items = mem_zalloc((members->count + 1) * sizeof(*items));
 	size_t count = 0;
-	for (size_t i = 0; i < members->count; i++) {
-		const struct heard *before = heartbeats_find(all, members->rows[i].id);
-		struct heard *h = &items[count];
-		if (!read_member(lv, members->rows[i].id, h))
-			continue;
-		count++;
+	for (size_t i = 0; i < members->count; i++)
+		count += read_member(lv, members->rows[i].id, &items[count]);
+	const uint64_t stalled_ms = was_stalled(all, lv, gap_ms) ? gap_ms : 0;
+	pthread_mutex_lock(&all->lock);
+	for (struct heard *h = items; h < items + count; h++) {
+		const struct heard *before = heartbeats_find(all, str_of(h->id));
 		h->since_ms = h->broker_since_ms = now_ms;
 		h->lease_since_ms = h->longer_since_ms = seen_ms;
-		if (before)
-			carry_over(h, before, gap_ms > STALL_MS ? gap_ms : 0);
+		if (before) {
+			carry_over(h, before, stalled_ms);
+			count_arrival(h, before, lv, now_ms);
+		}
 		h->since_ms += grace_ms;
 		h->broker_since_ms += grace_ms;
 	}
 	all->timing = timing;
+	all->applied = lv->view.index;
+	all->appended = lv->status.last_index;
 	replace(all, items, count, now_ms);
+	pthread_mutex_unlock(&all->lock);
 }

@@ -1,7 +1,8 @@
 /* control/lane/heartbeats.h - when this Raft leader last heard each member, on its monotonic clock.
  *
- * Every timer starts when the pass lane first sees a heartbeat in the current term, which is after the member sent it.
- * The pass lane owns the table. Other threads may call only heartbeats_silence_ms.
+ * Every timer starts when the failover lane first sees a heartbeat in the current term, which is after the member sent
+ * it. Silence ends when a heartbeat arrives; a lease is timed only from the applied entry. The failover lane owns the
+ * table: only it may reset, update and find.
  */
 #ifndef CONTROL_LANE_HEARTBEATS_H
 #define CONTROL_LANE_HEARTBEATS_H
@@ -15,6 +16,8 @@ struct heard {
 	uint64_t since_ms;        /* The member's last heartbeat. A grace period can put it in the future. */
 	uint64_t broker_since_ms; /* The same, except for a broker beside a server. */
 	uint64_t lease_since_ms, longer_since_ms;
+	bool arrived;       /* A heartbeat arrived since the last update. Guarded by the lock. */
+	raft_index awaited; /* Its heartbeat is queued in the log, at or before this index. */
 };
 
 struct heartbeats {
@@ -23,13 +26,16 @@ struct heartbeats {
 	size_t count;
 	uint64_t looked_ms; /* 0: not yet in this term */
 	struct member_timing timing;
+	raft_index applied, appended; /* At the last update. */
+	_Atomic bool stalled;         /* See control_set_stalled. */
 };
 
+void heartbeats_note_arrival(struct heartbeats *all, struct str id);
 void heartbeats_reset(struct heartbeats *all);
 void heartbeats_update(struct heartbeats *all, struct lane_view *lv, uint64_t now_ms);
 const struct heard *heartbeats_find(const struct heartbeats *all, struct str id);
 /* Show policies the ages at the last update. For a server with a broker beside it, `of_brokers` selects whose. */
-void heartbeats_publish(const struct heartbeats *all, struct lane_view *lv, bool of_brokers);
+void heartbeats_publish(struct heartbeats *all, struct lane_view *lv, bool of_brokers);
 /* The age at the last update, or -1 if the member is unknown. */
 int64_t heartbeats_silence_ms(struct heartbeats *all, struct str id);
 

@@ -1,5 +1,5 @@
 /* control/lane/lane.h - a lane is a thread that runs policies, with its own reader, policy set and Lua state.
- * The request lane serves waiting clients; the pass lane (pass.h) runs the background controllers. */
+ * The request lane serves waiting clients; the pass and failover lanes (pass.h) run the background controllers. */
 #ifndef CONTROL_LANE_LANE_H
 #define CONTROL_LANE_LANE_H
 
@@ -32,7 +32,7 @@ struct pending {
 	size_t next; /* ring */
 };
 
-/* State of both lanes; any thread may use it. */
+/* State of all lanes; any thread may use it. */
 struct lane_shared {
 	struct node *node;
 	struct fsm_reports *reports;
@@ -43,6 +43,8 @@ struct lane_shared {
 	_Atomic uint64_t intents[POLICY_KIND_COUNT][SVC_INTENT_OUTCOME_COUNT];
 	_Atomic uint32_t moves_source_dead, moves_target_dead; /* gauges of blocked moves */
 	_Atomic bool dead_refused; /* marking the silent voters dead would break the quorum */
+	_Atomic bool failing_over; /* the failover lane has proposals in flight */
+	_Atomic uint64_t wakeups;  /* calls of svc_control_wake */
 	struct pending pending;
 	struct decisions *decisions;
 };

@@ -14,6 +14,8 @@ bool pass_propose_as(struct passes *p, const char *actor, unsigned kind, struct 
 {
 	const struct entry_header h = { .actor = str_of(actor), .origin = p->lane.lv.view.leader };
 	struct node_proposal proposal = { .term = p->term, .max_type = b->max_type };
+	/* Elections overtake queued writes, unless writes may be held because the state is in doubt. */
+	proposal.urgent = p->is_failover && !node_state_doubt(&p->lane.lv.status);
 	struct err e;
 	const int rc = entry_builder_finish(b, &h, &proposal.entry, &e);
 	entry_builder_fini(b);

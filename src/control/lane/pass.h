@@ -1,4 +1,4 @@
-/* control/lane/pass.h - the pass lane: the state of the background controllers, and how they propose entries. */
+/* control/lane/pass.h - the state of the background controllers, and how they propose entries. */
 #ifndef CONTROL_LANE_PASS_H
 #define CONTROL_LANE_PASS_H
 
@@ -20,13 +20,27 @@ struct pass_sent {
 };
 #define PASS_SENT_MAX 256 /* more than may be outstanding at once */
 
+/* A failover scan visits the affected partitions in topic order, one bounded entry at a time. */
+struct failover_scan {
+	bool running;
+	bool actionable; /* Some partition could change, so the policy is asked again every second. */
+	size_t visited;
+	uint64_t inputs;  /* A hash of what elections depend on, at the start. */
+	uint64_t idle_ms; /* Time since its end. */
+};
+
 struct passes {
 	struct lane lane;
+	bool is_failover; /* The failover lane; otherwise the pass lane. */
+	bool timeouts_due;
+	struct failover_scan scan;
+	uint64_t wakeups;          /* lane_shared.wakeups before the view was opened */
+	raft_index index_seen;     /* of the last turn's view */
 	struct queue *completions; /* of struct node_completion */
 	struct queue *questions;   /* of struct svc_policy_question *: smoke runs and tries */
 	raft_term term;            /* the one this lane acts in; 0 = none */
 	uint64_t term_began_ms;
-	uint64_t next_tick_ms, next_look_ms, next_prune_ms, next_sweep_ms;
+	uint64_t next_tick_ms, next_look_ms, next_prune_ms, next_sweep_ms, next_plan_ms;
 	raft_index members_seen;  /* version of the members looked at last */
 	raft_index change_seen;   /* newest one of what else policies go by */
 	struct buf receivers;     /* those that could be given partitions then */
@@ -40,9 +54,9 @@ struct passes {
 	uint64_t decision;   /* whose intents are being proposed */
 	size_t said;         /* of them so far */
 	const char *trigger; /* why passes run: "change", "timer" */
-	struct buf resume;   /* topic after which the sweep goes on; empty: from the start */
+	struct buf resume;   /* topic after which the sweep or scan goes on; empty: from the start */
 
-	struct heartbeats heartbeats;
+	struct heartbeats *heartbeats;
 	raft_index blocked_said[BLOCKED_SAID_MAX]; /* moves of which the log said that they are blocked; ring */
 	size_t blocked_next;
 	uint64_t *orphans_logged; /* sorted hashes of the orphan rows that are logged and not yet pruned */

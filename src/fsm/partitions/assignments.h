@@ -53,6 +53,8 @@ MUST_CHECK int fsm_moves_open(struct fsm_place_iter *it, struct store_txn *txn, 
 MUST_CHECK int fsm_orphans_open(struct fsm_place_iter *it, struct store_txn *txn, const struct fsm_place *after);
 /* Partitions that have copies and no leader. */
 MUST_CHECK int fsm_leaderless_open(struct fsm_place_iter *it, struct store_txn *txn);
+MUST_CHECK int fsm_leaderless_open_after(struct fsm_place_iter *it, struct store_txn *txn,
+                                         const struct fsm_place *after);
 /* Partitions with so many copies, fewer than their topics want; `copies` 0: those that have more. */
 MUST_CHECK int fsm_unsettled_open(struct fsm_place_iter *it, struct store_txn *txn, uint32_t copies,
                                   const struct fsm_place *after);

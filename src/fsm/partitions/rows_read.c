@@ -123,7 +123,12 @@ int fsm_orphans_open(struct fsm_place_iter *it, struct store_txn *txn, const str
 
 int fsm_leaderless_open(struct fsm_place_iter *it, struct store_txn *txn)
 {
-	return open_walk(it, txn, STORE_X_LEADERLESS, (struct str){ "", 0 }, NULL);
+	return fsm_leaderless_open_after(it, txn, NULL);
+}
+
+int fsm_leaderless_open_after(struct fsm_place_iter *it, struct store_txn *txn, const struct fsm_place *after)
+{
+	return open_walk(it, txn, STORE_X_LEADERLESS, (struct str){ "", 0 }, after);
 }
 
 int fsm_unsettled_open(struct fsm_place_iter *it, struct store_txn *txn, uint32_t copies, const struct fsm_place *after)

@@ -409,6 +409,7 @@ static void heartbeat_build(struct svc_task *t, struct entry_builder *b)
 	const struct cmd_member_at beat = { t->rq.member_id, now_s };
 	struct member m = w->member;
 
+	svc_control_note_heartbeat(t->rq.member_id);
 	build_session(t, b);
 	if (!w->legacy) {
 		const struct cmd_broker_heartbeat renewal = { t->rq.member_id, now_s, w->broker.lease.ms };

@@ -64,11 +64,20 @@ static void answer(struct svc_task *t, raft_index index, struct svc_answer *a)
 	a->index = index;
 }
 
+/* The reported log ends may decide an election. */
+static void ended(struct svc_task *t, const struct svc_answer *a)
+{
+	(void)t;
+	if (a->status == 200)
+		(void)svc_control_wake();
+}
+
 const struct svc_write_kind svc_inventory_kind = {
 	.state_size = sizeof(struct cmd_inventory),
 	.uses_reserve = true,
 	.parse = parse,
 	.check = check,
 	.build = build,
+	.ended = ended,
 	.answer = answer,
 };

@@ -104,17 +104,21 @@ static void test_lost_office_ends_passes(void **state)
 	assert_int_equal(owned("n1") + owned("b1"), 3);
 }
 
-/* In office the next turn is never further away than 250 ms: so late at most is a change of members seen. */
+/* An idle lane sleeps until its one-second timer, and asks to be woken by the next entry. */
 static void test_members_are_watched(void **state)
 {
 	(void)state;
 	begin_term();
-	for (int i = 0; i < 50; i++) {
-		const uint64_t next = control_turn(control, CONTROL_PASSES, now);
-
-		assert_in_range(next, now + 1, now + 250);
-		now = next;
-	}
+	run(2000);
+	assert_int_equal(control_turn(control, CONTROL_PASSES, now), now + 1000);
+	assert_int_equal(control_turn(control, CONTROL_FAILOVER, now), now + 1000);
+	assert_int_equal(control->passes.lane.watcher.want, world.index + 1);
+	assert_int_equal(control->failover.lane.watcher.want, world.index + 1);
+	/* It also sleeps while a proposal is outstanding past the timer. */
+	create("t", 3);
+	for (int i = 0; i < 5; i++, now += 1500)
+		assert_true(control_turn(control, CONTROL_PASSES, now) > now);
+	assert_int_equal(world.proposal_count, 1);
 }
 
 /* ---- owners ---- */

@@ -541,9 +541,99 @@ static void test_known_broker_registers_on_a_low_disk(void **state)
 	assert_answer(&last, 503, "storage_full");
 }
 
+static uint64_t policy_runs(enum policy_kind kind)
+{
+	char name[80];
+	struct buf text = { 0 };
+	snprintf(name, sizeof(name), "veena_policy_run_seconds_count{kind=\"%s\"} ", policy_kind_name(kind));
+	svc_control_put_metrics(&text);
+	buf_putc(&text, '\0');
+	const uint64_t runs = strtoull(strstr((const char *)text.data, name) + strlen(name), NULL, 10);
+	buf_fini(&text);
+	return runs;
+}
+
+/* The log advances, but b1's heartbeat waits in it for longer than the timeout. */
+static void test_queued_heartbeat_is_not_silence(void **state)
+{
+	(void)state;
+	struct answered queued = { 0 };
+	begin(MODERN, NULL);
+	hear("23", 2);
+	struct svc_request rq = request_of(SVC_MEMBER_HEARTBEAT, NULL, "{}");
+	rq.member_id = S("b1");
+	rq.session = str_of(sessions[1]);
+	svc_run(world.svc[0], &rq, on_done, &queued);
+	assert_int_equal(world.proposal_count, 1);
+	const struct node_proposal heartbeat = world.proposals[--world.proposal_count];
+	for (int s = 0; s < 15; s++) {
+		assert_int_equal(call(2, SVC_MEMBER_HEARTBEAT, "{}"), 200);
+		assert_int_equal(call(3, SVC_MEMBER_HEARTBEAT, "{}"), 200);
+		world.status.last_index = world.index + 40;
+		run(1000);
+	}
+	EXPECT("1: b1 *b1 *b2 *b3");
+	world.proposals[world.proposal_count++] = heartbeat;
+	commit_one();
+	hear("23", 12);
+	assert_int_equal(owned("b1"), 0);
+}
+
+static void test_stalled_leader_counts_no_silence(void **state)
+{
+	(void)state;
+	begin(MODERN, NULL);
+	control_set_stalled(control, true);
+	hear("23", 40);
+	control_set_stalled(control, false);
+	world.status.last_index = world.index + 100; /* Now nothing is applied. */
+	for (int s = 0; s < 40; s++, now += 1000)
+		pass();
+	hear("23", 3);
+	EXPECT("1: b1 *b1 *b2 *b3");
+	hear("23", 9);
+	assert_int_equal(owned("b1"), 0);
+}
+
+/* The pass lane never runs here, as if a plan held it. */
+static void test_failover_is_independent_and_bounded(void **state)
+{
+	(void)state;
+	begin(MODERN, NULL);
+	for (char name[] = "a"; name[0] < 'k'; name[0]++)
+		create_replicated(name, 200);
+	assert_int_equal(apply_command(CMD_BROKER_STOP, &(struct cmd_name){ S("b1") }), 0);
+	for (uint32_t left = owned("b1"); left > 0; left = owned("b1")) {
+		(void)control_turn(control, CONTROL_FAILOVER, now);
+		assert_int_equal(world.proposal_count, 1);
+		commit_one();
+		assert_in_range(left - owned("b1"), 1, 1000);
+	}
+	assert_in_range(owned("b2"), 1000, 1001);
+}
+
+static void test_unchanged_leaderless_partitions_are_not_scanned(void **state)
+{
+	(void)state;
+	begin(MODERN, NULL);
+	for (char name[] = "a"; name[0] < 'k'; name[0]++)
+		create_replicated(name, 500);
+	run(14000);
+	assert_int_equal(owned("b1"), 0);
+	const uint64_t runs = policy_runs(POLICY_FAILOVER);
+	run(2000);
+	assert_int_equal(policy_runs(POLICY_FAILOVER), runs);
+	hear("2", 1);
+	assert_int_equal(owned("b2"), 5001);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
+		TEST(test_queued_heartbeat_is_not_silence),
+		TEST(test_stalled_leader_counts_no_silence),
+		TEST(test_failover_is_independent_and_bounded),
+		TEST(test_unchanged_leaderless_partitions_are_not_scanned),
 		TEST(test_unclean_restart_loses_leadership),
 		TEST(test_proof_keeps_status),
 		TEST(test_late_reports_change_nothing),

@@ -203,19 +203,22 @@ end
 -- All pages of a list: the records of field `plural`, and the raw text of each page.
 function client:pages(path, query, plural)
   local records, raw = {}, {}
+  self:each_page(path, query, function(page, body)
+    raw[#raw + 1] = body
+    table.move(page[plural], 1, #page[plural], #records + 1, records)
+  end)
+  return records, raw
+end
+
+-- Calls take(page, body) for each page of a list as it arrives.
+function client:each_page(path, query, take)
   query = query or {}
   query.limit = query.limit or 1000
-  while true do
+  repeat
     local page, answer = self:call("GET", client.path(path, query))
-    raw[#raw + 1] = answer.body
-    for _, record in ipairs(page[plural]) do
-      records[#records + 1] = record
-    end
-    if not page.next_page_token or page.next_page_token == "" then
-      return records, raw
-    end
-    query.page_token = page.next_page_token
-  end
+    take(page, answer.body)
+    query.page_token = page.next_page_token ~= "" and page.next_page_token or nil
+  until not query.page_token
 end
 
 return client

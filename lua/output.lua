@@ -113,10 +113,11 @@ output.clean = clean
 
 -- Rows are lists of values in the order of `titles`; nil shows as "-". `spare`: numbers of columns that can be missed
 -- where there is little room.
-function output.table(titles, rows, spare)
+-- To continue a table without its titles, pass the result of the previous call as `continued`.
+function output.table(titles, rows, spare, continued)
   local widths, cells = {}, {}
   for i, title in ipairs(titles) do
-    widths[i] = #title
+    widths[i] = continued and continued[i] or #title
   end
   for r, row in ipairs(rows) do
     cells[r] = {}
@@ -126,11 +127,12 @@ function output.table(titles, rows, spare)
       widths[i] = math.max(widths[i], length(cells[r][i]))
     end
   end
+  local wanted = table.move(widths, 1, #widths, 1, {})
   local shown
   shown, widths = fit_columns(widths, titles, term.width() or math.huge, spare or {})
   table.insert(cells, 1, titles)
-  for r, row in ipairs(cells) do
-    local line = {}
+  for r = continued and 2 or 1, #cells do
+    local row, line = cells[r], {}
     for k, width in ipairs(widths) do
       local text = row[shown[k]]
       line[k] = paint(cell(text, width, k == #widths), r == 1 and TITLE or COLOURS[text])
@@ -140,6 +142,7 @@ function output.table(titles, rows, spare)
   if #shown < #titles then
     print(("(%d more column%s; use --json)"):format(#titles - #shown, #titles - #shown == 1 and "" or "s"))
   end
+  return wanted
 end
 
 local NARROW, INDENT = 20, "    "

@@ -262,13 +262,34 @@ local function steps_of(have, want, id)
     path = ("/v1/topics/%s/schema/%d"):format(http.escape(want.topic), want.version) } }
 end
 
+-- A dump that sets max_partitions may hold larger topics. Raise the limit first, and set the dump's value last.
+local function allow_large_topics(c, steps, in_dump)
+  local largest, last = 0, nil
+  for _, step in ipairs(steps) do
+    local is_topic = step.method ~= "PUT" and type(step.body) == "table"
+    largest = math.max(largest, is_topic and tonumber(step.body.partitions) or 0)
+    last = step.path == "/v1/settings" and step.body.max_partitions or last
+  end
+  local limit = largest > 0 and c:call("GET", "/v1/settings").max_partitions
+  if limit and largest > limit and in_dump then
+    local function set(value)
+      return steps_of(nil, { kind = "setting", name = "max_partitions", value = value })[1]
+    end
+    table.insert(steps, 1, set(largest))
+    steps[#steps + 1] = not last and set(limit) or nil
+  end
+  return steps
+end
+
 local function plan(c, wanted)
   local entries, ids = read_cluster(c)
   local have, steps, children = {}, {}, {}
   for _, entry in ipairs(entries) do
     have[entry.kind .. " " .. name_of(entry)] = entry
   end
+  local sets_limit = false
   for _, want in ipairs(wanted) do
+    sets_limit = sets_limit or (want.kind == "setting" and want.name == "max_partitions")
     -- A parent is there before its children.
     local into = want.kind == "topic" and want.parent and children or steps
     if want.kind ~= "topic" and #children > 0 then
@@ -280,7 +301,8 @@ local function plan(c, wanted)
     end
   end
   local fills_empty_cluster = next(ids) == nil and #wanted > 0 and wanted[1].kind == "topic"
-  return table.move(children, 1, #children, #steps + 1, steps), fills_empty_cluster
+  table.move(children, 1, #children, #steps + 1, steps)
+  return allow_large_topics(c, steps, sets_limit), fills_empty_cluster
 end
 
 -- The topics get new ids, so brokers of the dumped cluster would be told that their data is deleted.

@@ -1,0 +1,83 @@
+-- `veena agent` with small drivers, and the demo.
+
+local datanodes = require "cluster.datanodes"
+local harness = require "cluster.harness"
+local socket = require "socket"
+local proc, eventually = harness.proc, harness.eventually
+
+local VEENA = os.getenv("VEENA") or "build/veena"
+local ALONE = { nodes = 1, alone = true, flags = { "--own-partitions", "off" } }
+
+-- Once it may write, `lead` never returns.
+local STUCK = [[
+local function nothing() return {} end
+return { follow = nothing, list = nothing, position = nothing, drop = nothing,
+  fence = function(p) io.stderr:write("fenced ", p.topic, "\n") end,
+  lead = function(p)
+    if p:may_write() then
+      io.stderr:write("writing\n")
+      require("%s").sleep(3600)
+    end
+  end }
+]]
+
+local function agent(c, source, ...)
+	assert(assert(io.open(c.dir .. "/driver.lua", "w")):write(source)):close()
+	local argv = datanodes.command(c, VEENA, "admin", "agent", c.dir .. "/driver.lua", "--id", "b1",
+		"--dir", c.dir .. "/b1", "--addr", "127.0.0.1:1", ...)
+	argv.out = c.dir .. "/out"
+	return c:spawn(argv)
+end
+
+local function wait_for(c, text)
+	eventually(30000, text, function() return harness.read(c.dir .. "/out"):find(text, 1, true) end)
+end
+
+describe("an agent", function()
+	harness.case("is fenced at the end of its lease while a callback blocks the process", ALONE, function(c)
+		c.nodes[1]:patch("/v1/settings", { failover_after_s = 1 }, 200)
+		agent(c, STUCK:format("veena.term"))
+		c.nodes[1]:post("/v1/topics", { name = "t" }, 201)
+		wait_for(c, "writing\nfenced t")
+	end)
+
+	harness.case("fences a partition that it loses while a callback waits", ALONE, function(c)
+		agent(c, STUCK:format("veena.member.loop"))
+		c.nodes[1]:post("/v1/topics", { name = "t" }, 201)
+		wait_for(c, "writing")
+		assert.equal(1, proc.wait(agent(c, STUCK), 30000))
+		wait_for(c, "is in use by another agent")
+		assert.is_nil(harness.read(c.dir .. "/out"):find("fenced"))
+		c.nodes[1]:delete("/v1/topics/t", 204)
+		wait_for(c, "fenced t")
+	end)
+
+	harness.case("names what is wrong with a driver or an option", { nodes = 1, start = false }, function(c)
+		for text, args in pairs {
+			["must return a table"] = { "" }, ['no function "lead"'] = { "return {}" },
+			["unknown option --rack"] = { STUCK, "--rack", "a" }, ["expected KEY=VALUE"] = { STUCK, "--tag", "a" },
+		} do
+			assert.equal(2, proc.wait(agent(c, table.unpack(args)), 30000))
+			wait_for(c, text)
+		end
+	end)
+end)
+
+describe("the demo", function()
+	harness.case("takes writes, reports memory and cleans up", { nodes = 1, start = false }, function(c)
+		local ports = eventually(5000, "consecutive ports", function()
+			local free = proc.free_ports(40)
+			return free[40] == free[1] + 39 and free
+		end)
+		local pid = c:spawn { "contrib/redis/demo", out = c.dir .. "/out",
+			env = { "PORT=" .. ports[1], "TMPDIR=" .. c.dir, "BIN=" .. VEENA:match("^(.*)/") } }
+		wait_for(c, "Dashboard: http://127.0.0.1:" .. ports[3])
+		eventually(10000, "a load report", function()
+			return harness.http.request(ports[3], "GET", "/v1/topics/cache/stats").body:find('"bytes":[1-9]')
+		end)
+		proc.kill(pid, proc.SIGTERM)
+		assert.equal(0, proc.wait(pid, 30000))
+		assert.is_nil((io.open(harness.read(c.dir .. "/out"):match("removes (%S+)%."))))
+		for _, i in ipairs { 3, 13, 23, 32, 37 } do assert.is_nil((socket.connect("127.0.0.1", ports[i]))) end
+	end)
+end)

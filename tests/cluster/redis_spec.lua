@@ -1,0 +1,242 @@
+-- Real Redis under three servers with authentication on. No write that WAIT 1 has confirmed may be lost.
+
+local datanodes = require "cluster.datanodes"
+local harness = require "cluster.harness"
+local redis = require "cluster.redis"
+local proc, eventually, call = harness.proc, harness.eventually, redis.call
+
+local SHARDS = harness.scaled(1, 4)
+
+local function case(name, fn)
+	harness.case(name, { auth = redis.PASSWORD, flags = { "--own-partitions", "off" } }, function(c)
+		c:leader():patch("/v1/settings", { failover_after_s = 2 }, 200)
+		local ok, problem = xpcall(fn, debug.traceback, c)
+		if not ok then
+			os.execute("tail -n 20 " .. c.dir .. "/*.agent.log >&2")
+			error(problem, 0)
+		end
+	end)
+end
+
+local function row(c, topic)
+	return datanodes.get(c, "/v1/topics/" .. (topic or "kv") .. "/partitions/0?consistency=strong")
+end
+
+local function port_of(c, id)
+	local path = ("%s/%s/shards/kv-%s-0/state.json"):format(c.dir, id, row(c).topic_id)
+	return tonumber(harness.read(path):match('"port":(%d+)'))
+end
+
+local function verify(c)
+	redis.wait_in_sync(c)
+	for shard = 0, SHARDS - 1 do
+		redis.write_after(c, "kv-" .. shard, proc.now_ms())
+		assert.equal(0, (redis.count_lost(c, "kv-" .. shard)))
+	end
+end
+
+local function begin(c, agents, prepare)
+	redis.begin(c, agents, prepare)
+	datanodes.post(c, "/v1/control/rebalance/pause", { reason = "test" }, 200)
+	datanodes.post(c, "/v1/topics", { name = "kv", partitions = SHARDS, replicas = 3, min_in_sync = 2 }, 201)
+	redis.start_traffic(c, SHARDS, 0.01)
+	verify(c)
+end
+
+local function wait_replaced(c, id)
+	eventually(30000, id .. " is replaced", function() return row(c).owner_id ~= id end)
+	return eventually(30000, "its successor acknowledges", function()
+		return redis.write_after(c, "kv-0", proc.now_ms()).port ~= port_of(c, id)
+	end)
+end
+
+local function assert_fenced(port)
+	assert.is_string(eventually(10000, "a reply", function() return call(port, { "SET", "stale", 1 }) end).err)
+end
+
+local faults = {}
+
+function faults.kill_redis(c, id, port)
+	proc.kill(redis.pid(port), proc.SIGKILL)
+	wait_replaced(c, id)
+end
+
+function faults.kill_host(c, id)
+	redis.stop(c, id, proc.SIGKILL)
+	wait_replaced(c, id)
+	redis.start(c, id)
+end
+
+function faults.empty_restart(c, id)
+	redis.stop(c, id, proc.SIGKILL)
+	assert(os.rename(c.dir .. "/" .. id, c.dir .. "/" .. id .. ".old"))
+	redis.start(c, id, "--accept-data-loss")
+	wait_replaced(c, id)
+end
+
+-- The old primary may wake up before its fence does, but it has no replica left.
+function faults.freeze_host(c, id, port)
+	local pid = redis.pid(port)
+	harness.freeze(pid)
+	harness.freeze(c.agents[id].pid)
+	wait_replaced(c, id)
+	proc.kill(pid, proc.SIGCONT)
+	assert.equal(0, eventually(10000, "a reply", function()
+		local stored, replicas = call(port, { "SET", "stale", 1 }, { "WAIT", 1, 20 })
+		return stored == "OK" and replicas or 0
+	end))
+	proc.kill(c.agents[id].pid, proc.SIGCONT)
+end
+
+function faults.freeze_redis(c, id, port)
+	local pid = redis.pid(port)
+	harness.freeze(pid)
+	wait_replaced(c, id)
+	proc.kill(pid, proc.SIGCONT)
+end
+
+function faults.freeze_agent(c, id, port)
+	harness.freeze(c.agents[id].pid)
+	wait_replaced(c, id)
+	assert_fenced(port)
+	proc.kill(c.agents[id].pid, proc.SIGCONT)
+end
+
+function faults.cut_off(c, id, port)
+	harness.freeze(c.agents[id].relay)
+	wait_replaced(c, id)
+	assert_fenced(port)
+	assert.is_false(call(c.agents[id].port, { "SENTINEL", "get-master-addr-by-name", "kv-0" }))
+	proc.kill(c.agents[id].relay, proc.SIGCONT)
+end
+
+-- veena elects an in-sync replica that lacks acknowledged writes, and only the third replica can supply them.
+function faults.elect_laggard(c, id, port)
+	local a = row(c)
+	local laggard = a.replicas[2].id
+	call(port_of(c, laggard), { "CONFIG", "SET", "masterauth", "wrong" }, { "CLIENT", "KILL", "TYPE", "master" })
+	assert.same({ "OK", 1 }, { call(port, { "SET", "late", "kept" }, { "WAIT", 1, 5000 }) })
+	local pid = redis.pid(port)
+	harness.freeze(pid)
+	datanodes.post(c, "/v1/topics/kv/partitions/0/leader",
+		{ topic_id = a.topic_id, expected_epoch = a.leader_epoch, leader = laggard }, 200)
+	wait_replaced(c, id)
+	assert.equal("kept", call(port_of(c, laggard), { "GET", "late" }))
+	proc.kill(pid, proc.SIGCONT)
+end
+
+function faults.kill_all(c)
+	for _, agent in pairs(c.agents) do proc.kill(agent.pid, proc.SIGKILL) end
+	for id, agent in pairs(c.agents) do
+		proc.wait(agent.pid, 10000)
+		redis.start(c, id)
+	end
+end
+
+function faults.rolling_restart(c)
+	for id in pairs(c.agents) do
+		assert.equal(0, redis.stop(c, id, proc.SIGTERM))
+		assert.not_equal(id, row(c).owner_id)
+		redis.start(c, id)
+		redis.wait_in_sync(c)
+	end
+end
+
+function faults.lose_controller(c, id)
+	local leader = c:leader()
+	leader:kill()
+	faults.kill_host(c, id)
+	leader:start():wait_ready()
+end
+
+function faults.drain(c, id)
+	datanodes.post(c, "/v1/control/rebalance/resume", "{}", 200)
+	datanodes.post(c, "/v1/cluster/members/" .. id .. "/decommission", "{}", 204)
+	eventually(60000, "the drain", function()
+		return #datanodes.get(c, "/v1/assignments?member=" .. id).assignments == 0
+	end)
+	redis.write_after(c, "kv-0", proc.now_ms())
+end
+
+local function veena(c, ...)
+	local argv = datanodes.command(c, os.getenv("VEENA") or "build/veena", "admin", "--yes", ...)
+	argv.out = c.dir .. "/veena.out"
+	return assert(proc.wait(assert(proc.spawn(argv)), 60000) == 0, harness.read(argv.out))
+end
+
+-- The backup names a former primary.
+function faults.restore(c, id, port)
+	local first = c.nodes[1]
+	veena(c, "backup", c.dir .. "/backup")
+	faults.kill_redis(c, id, port)
+	port = redis.primary(c, "kv-0")
+	for _, node in ipairs(c.nodes) do
+		node:kill()
+		node:wipe()
+		node.joiner = node ~= first
+	end
+	eventually(10000, "the outage stops writes", function() return call(port, { "SET", "probe", 1 }).err end)
+	c.join, c.peers = first:cluster_addr(), nil
+	veena(c, "restore", c.dir .. "/backup", "--data", first.data)
+	for _, node in ipairs(c.nodes) do node:start(node == first and { "--bootstrap" } or nil):wait_ready() end
+	eventually(30000, "the recovery", function()
+		return veena(c, "recovery", "adopt") and veena(c, "recovery", "finish")
+	end)
+end
+
+local function inject(c, names)
+	for name in names:gmatch("%S+") do
+		local id = redis.wait_in_sync(c)[1].owner_id
+		faults[name](c, id, port_of(c, id))
+		verify(c)
+	end
+end
+
+describe("Redis agents", function()
+	case("lose no confirmed write to kills, freezes and a cut-off", function(c)
+		begin(c, 3, function(agent)
+			local port = proc.free_ports(1)[1]
+			agent.via = setmetatable({ nodes = { { http_port = port } } }, { __index = c })
+			agent.relay = c:spawn { "lua5.4", "tests/cluster/relay.lua", tostring(port),
+				tostring(c.nodes[1].http_port), "", "" }
+		end)
+		inject(c, "elect_laggard empty_restart freeze_redis freeze_agent freeze_host cut_off kill_all")
+	end)
+
+	case("lose no confirmed write to restarts, a restore and a drain", function(c)
+		begin(c, 4)
+		inject(c, "rolling_restart lose_controller restore drain")
+	end)
+
+	case("require the password, and move and delete a shard without replicas", function(c)
+		redis.begin(c, 2)
+		datanodes.post(c, "/v1/topics", { name = "kv", partitions = 1, replicas = 1 }, 201)
+		local port, agent, a = redis.primary(c, "kv-0"), c.sentinels[1], row(c)
+		assert.matches("NOAUTH", redis.raw(port, { "GET", "k" }).err)
+		assert.matches("NOAUTH", redis.raw(agent, { "SENTINEL", "masters" }).err)
+		assert.matches("WRONGPASS", redis.raw(agent, { "AUTH", "wrong" }).err)
+		assert.matches("Protocol error", redis.raw(agent, "*x\r\n").err)
+		assert.matches("invalid", call(agent, { "VEENA", "seal", '{"key":"../x-1","id":"a","epoch":1}' }).err)
+		assert.matches("No such master", call(agent, { "SENTINEL", "master", "other-0" }).err)
+
+		local events = c.dir .. "/events"
+		c:spawn { "redis-cli", "-p", tostring(agent), "subscribe", "+switch-master", out = events,
+			env = { "REDISCLI_AUTH=" .. redis.PASSWORD } }
+		eventually(10000, "the subscription", function()
+			return harness.read(events):find("subscribe") and call(agent, { "SENTINEL", "get-master-addr-by-name", "kv-0" })
+		end)
+		datanodes.post(c, "/v1/topics/kv/partitions/0/move",
+			{ topic_id = a.topic_id, target = a.owner_id == "r1" and "r2" or "r1" }, 202)
+		local count = 0
+		eventually(30000, "the move", function()
+			count = math.tointeger(call(port, { "INCR", "count" })) or count
+			return row(c).owner_id ~= a.owner_id
+		end)
+		local moved = redis.primary(c, "kv-0")
+		assert.equal(tostring(count), call(moved, { "GET", "count" }))
+		eventually(10000, "the event", function()
+			return harness.read(events):find(("kv-0 127.0.0.1 %d 127.0.0.1 %d"):format(port, moved), 1, true)
+		end)
+		eventually(15000, "the deletion", function() return not pcall(port_of, c, a.owner_id) end)
+	end)
+end)

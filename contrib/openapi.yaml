@@ -584,8 +584,8 @@ paths:
   "/v1/cluster/moves/{topic}/{partition}/abort":
     post:
       operationId: move_abort
-      summary: "Abort a move"
-      description: "Permission: admin. Any node forwards this request to the leader."
+      summary: "Abort a move, as an admin or as its source"
+      description: "Permission: member. Any node forwards this request to the leader."
       parameters:
         - { name: topic, in: path, description: "Topic name", required: true, schema: { type: string } }
         - name: partition
@@ -599,6 +599,7 @@ paths:
           description: "Validate the request and change nothing"
           schema: { type: boolean }
         - { $ref: "#/components/parameters/idempotency_key" }
+        - { $ref: "#/components/parameters/x_veena_session" }
       requestBody: { content: { application/json: { schema: { $ref: "#/components/schemas/empty" } } }, required: true }
       responses:
         "200":
@@ -2321,6 +2322,53 @@ paths:
         "4XX": { $ref: "#/components/responses/error" }
         "5XX": { $ref: "#/components/responses/error" }
       tags: [topics]
+  "/v1/topics/{topic}/routes":
+    get:
+      operationId: topic_routes
+      summary: "Get the leader, address and epoch of each partition"
+      description: "Permission: topic owner, or any grant on it."
+      parameters:
+        - { name: topic, in: path, description: "Topic name", required: true, schema: { type: string } }
+        - { $ref: "#/components/parameters/min_index" }
+        - { $ref: "#/components/parameters/max_age_ms" }
+        - { $ref: "#/components/parameters/consistency" }
+        - { $ref: "#/components/parameters/if_none_match" }
+      responses:
+        "200":
+          content: { application/json: { schema: { $ref: "#/components/schemas/topic_routes" } } }
+          description: OK
+          headers:
+            ETag: { $ref: "#/components/headers/ETag" }
+            X-Veena-Cluster: { $ref: "#/components/headers/X-Veena-Cluster" }
+            X-Veena-Contact-Ms: { $ref: "#/components/headers/X-Veena-Contact-Ms" }
+            X-Veena-Index: { $ref: "#/components/headers/X-Veena-Index" }
+            X-Veena-Leader: { $ref: "#/components/headers/X-Veena-Leader" }
+            X-Veena-Node: { $ref: "#/components/headers/X-Veena-Node" }
+        "304": { $ref: "#/components/responses/not_modified" }
+        "4XX": { $ref: "#/components/responses/error" }
+        "5XX": { $ref: "#/components/responses/error" }
+      tags: [topics]
+  "/v1/topics/{topic}/routes/watch":
+    get:
+      operationId: topic_routes_watch
+      summary: "Stream a topic's routes"
+      description: "Permission: topic owner, or any grant on it."
+      parameters: [{ name: topic, in: path, description: "Topic name", required: true, schema: { type: string } }]
+      responses:
+        "200":
+          content:
+            application/x-ndjson: { schema: { $ref: "#/components/schemas/routes_event" } }
+            text/event-stream: { schema: { type: string } }
+          description: OK
+          headers:
+            X-Veena-Cluster: { $ref: "#/components/headers/X-Veena-Cluster" }
+            X-Veena-Contact-Ms: { $ref: "#/components/headers/X-Veena-Contact-Ms" }
+            X-Veena-Index: { $ref: "#/components/headers/X-Veena-Index" }
+            X-Veena-Leader: { $ref: "#/components/headers/X-Veena-Leader" }
+            X-Veena-Node: { $ref: "#/components/headers/X-Veena-Node" }
+        "4XX": { $ref: "#/components/responses/error" }
+        "5XX": { $ref: "#/components/responses/error" }
+      tags: [topics]
   "/v1/topics/{topic}/schema":
     get:
       operationId: schema_list
@@ -3494,6 +3542,7 @@ components:
         index: { type: integer, format: int64, minimum: 0 }
         owner_liveness: { $ref: "#/components/schemas/liveness" }
         owner_node: { type: string }
+        status: { type: string, enum: [owner_unavailable] }
       required: [index, owner_liveness]
     partition_state: { type: string, enum: [placed, unplaced, moving, leaderless, owner_dead] }
     pause:
@@ -4032,6 +4081,28 @@ components:
         leo: { type: integer, format: int64, minimum: 0 }
         member: { type: string }
       required: [member, epoch, leo, at_risk]
+    route:
+      type: object
+      properties:
+        addr: { type: string }
+        alive: { type: boolean }
+        epoch: { type: integer, format: int64, minimum: 0 }
+        leader: { type: string }
+        partition: { type: integer, format: int64, minimum: 0 }
+        version: { type: integer, format: int64, minimum: 0 }
+      required: [partition, leader, addr, alive, epoch, version]
+    routes_change:
+      type: object
+      properties:
+        index: { type: integer, format: int64, minimum: 0 }
+        op: { type: string, enum: [put, delete] }
+        record: { $ref: "#/components/schemas/topic_routes" }
+      required: [op, index]
+    routes_event:
+      anyOf:
+        - { $ref: "#/components/schemas/routes_change" }
+        - { $ref: "#/components/schemas/progress_event" }
+        - { $ref: "#/components/schemas/error_event" }
     schema:
       type: object
       properties:
@@ -4123,8 +4194,10 @@ components:
       type: object
       properties:
         dead_after_s: { type: integer, format: int64 }
+        default_partitions: { type: integer, format: int64 }
         failover_after_s: { type: integer, format: int64 }
         max_moves: { type: integer, format: int64 }
+        max_partitions: { type: integer, format: int64 }
         member_heartbeat_ms: { type: integer, format: int64 }
         min_voters: { type: integer, format: int64 }
         replica_lag: { type: integer, format: int64 }
@@ -4134,8 +4207,10 @@ components:
       additionalProperties: false
       properties:
         dead_after_s: { type: integer, format: int64, maximum: 86400, minimum: 1, nullable: true }
+        default_partitions: { type: integer, format: int64, maximum: 4096, minimum: 3, nullable: true }
         failover_after_s: { type: integer, format: int64, maximum: 3600, minimum: 1, nullable: true }
         max_moves: { type: integer, format: int64, maximum: 1000, minimum: 0, nullable: true }
+        max_partitions: { type: integer, format: int64, maximum: 4096, minimum: 3, nullable: true }
         member_heartbeat_ms: { type: integer, format: int64, maximum: 60000, minimum: 50, nullable: true }
         min_voters: { type: integer, format: int64, maximum: 64, minimum: 1, nullable: true }
         replica_lag: { type: integer, format: int64, maximum: 1000000000, minimum: 0, nullable: true }
@@ -4302,7 +4377,7 @@ components:
           type: integer
           description: "Can only grow; 0 leaves it unchanged"
           format: int64
-          maximum: 108
+          maximum: 4096
           minimum: 0
         replica_lag:
           type: integer
@@ -4362,7 +4437,7 @@ components:
           type: integer
           description: "At least 3 unless replicas is given; 0 selects the default"
           format: int64
-          maximum: 108
+          maximum: 4096
           minimum: 0
         replica_lag:
           type: integer
@@ -4397,6 +4472,7 @@ components:
         min_in_sync: { type: integer, format: int64 }
         owner: { type: string }
         parent: { type: string }
+        partial: { type: boolean }
         partition_stats: { type: array, items: { $ref: "#/components/schemas/partition_stat" } }
         partitions: { type: integer, format: int64 }
         remote: { $ref: "#/components/schemas/remote_link" }
@@ -4445,6 +4521,13 @@ components:
         next_page_token: { type: string }
         topics: { type: array, items: { $ref: "#/components/schemas/topic" } }
       required: [topics, next_page_token]
+    topic_routes:
+      type: object
+      properties:
+        routes: { type: array, items: { $ref: "#/components/schemas/route" } }
+        topic: { type: string }
+        topic_id: { type: string }
+      required: [topic, topic_id, routes]
     topic_stats:
       type: object
       properties:

@@ -15,11 +15,12 @@ local quorum = {}
 ---@field durable boolean? as a primary, it flushed each write before replicating it
 ---@field single boolean? the partition had no replicas
 
+-- A primary has everything of its epoch. Redis keeps no offset without replicas or across a restart.
 local function is_ahead(a, b)
+  local has_offsets = a.exact and b.exact and not (a.single or b.single)
   if a.epoch ~= b.epoch then
     return a.epoch > b.epoch
-  elseif a.led ~= b.led and not (a.exact and b.exact and a.offset == b.offset and math.min(a.led, b.led) == 0 and
-    not (a.single or b.single)) then
+  elseif a.led ~= b.led and not has_offsets then
     return a.led > b.led
   end
   return a.offset > b.offset
@@ -54,7 +55,9 @@ function quorum.choose(self_id, replicas, positions, lost)
     end
   end
   for _, at in pairs(positions) do
-    covered = at.led > 0 and (at.exact or at.durable) and math.max(covered, at.epoch) or covered
+    if at.led > 0 and (at.exact or at.durable and at.joined == at.epoch) then
+      covered = math.max(covered, at.epoch)
+    end
   end
   local function best_of(is_trusted, may_miss)
     local best

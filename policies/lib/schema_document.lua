@@ -239,7 +239,7 @@ function walk(doc, at, schema)
   elseif not base.is_object(schema) then
     base.refuse(at.path, at.keyword, "must be a schema: an object or a boolean")
   elseif at.depth > NESTING_MAX then
-    base.refuse(at.path, at.keyword, "nested deeper than " .. NESTING_MAX .. " levels")
+    base.refuse(at.path, at.keyword, "nested more than " .. NESTING_MAX .. " levels deep")
   elseif not doc.edges[schema] then
     walk_object(doc, at, schema)
   end

@@ -80,7 +80,7 @@ int rules_check_schema(struct str schema, struct record_fault *f, struct err *e)
 	if (schema.len == 0)
 		return 0;
 	if (schema.len > SCHEMA_MAX)
-		return rules_refuse(f, e, "schema", "%zu bytes, at most %d are allowed", schema.len, SCHEMA_MAX);
+		return rules_refuse(f, e, "schema", "%zu bytes exceed the maximum of %d", schema.len, SCHEMA_MAX);
 	if (schema.p[0] != '{' && !str_is(schema, "true"))
 		return rules_refuse(f, e, "schema", "must be an object or true");
 	return 0;

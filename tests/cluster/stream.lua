@@ -10,16 +10,17 @@ local Stream = {}
 Stream.__index = Stream
 
 -- nil and the status when it is refused.
-function stream.open(node, query)
+function stream.open(node, query, path, headers)
 	local sock = socket.tcp()
 	sock:settimeout(2)
 	if not sock:connect("127.0.0.1", node.http_port) then
 		sock:close()
 		return nil, "unreachable"
 	end
-	sock:send(("GET /v1/watch?%s HTTP/1.0\r\n\r\n"):format(query))
+	sock:send(("GET %s?%s HTTP/1.0\r\n%s\r\n"):format(path or "/v1/watch", query,
+		headers and "Authorization: " .. headers.Authorization .. "\r\n" or ""))
 	local status = (sock:receive("*l") or ""):match("^HTTP/1.1 (%d+)")
-	local headers = http.read_headers(sock) or {}
+	headers = http.read_headers(sock) or {}
 	if status ~= "200" then
 		sock:close()
 		return nil, status or "closed"

@@ -20,6 +20,7 @@ local NOT_JSON = {
 	backup = { ["application/octet-stream"] = { schema = { type = "string", format = "binary" } } },
 	lua_source = { ["text/x-lua"] = TEXT },
 	metrics = { ["text/plain"] = TEXT },
+	routes_event = { ["application/x-ndjson"] = { schema = types.of("routes_event") }, ["text/event-stream"] = TEXT },
 	watch_event = { ["application/x-ndjson"] = { schema = types.of("watch_event") }, ["text/event-stream"] = TEXT },
 }
 

@@ -20,8 +20,8 @@ return {
 
 	-- Topics, schemas and children
 	topic = "@topic @topic_extra warnings?:string[]",
-	topic_detail = "+topic schema_version:uint schema?:json_schema partition_stats:partition_stat[]",
-	partition_stat = "index:uint owner_node? owner_liveness:liveness",
+	topic_detail = "+topic schema_version:uint schema?:json_schema partition_stats:partition_stat[] partial?:bool",
+	partition_stat = "index:uint owner_node? owner_liveness:liveness status?:(owner_unavailable)",
 	liveness = "(unassigned,unknown,alive,dead)",
 	topic_list = "topics:topic[] next_page_token",
 	child = "name id? attach_epoch? delay_ms:int lag_messages:uint lag_complete:bool remote? paused?:bool",
@@ -38,6 +38,10 @@ return {
 	assignment = [[topic topic_id partition:uint state:partition_state owner_id target_id? move_id?:uint pinned?:bool
 		version:uint leader_epoch?:uint replicas?:replica[] ]],
 	replica = "id in_sync:bool coming?:bool replaces? leo?:uint eligible?:bool lagging?:bool best?:bool last_epoch?:uint",
+	route = "partition:uint leader addr alive:bool epoch:uint version:uint",
+	topic_routes = "topic topic_id routes:route[]",
+	routes_change = "op:(put,delete) index:uint record?:topic_routes",
+	routes_event = "routes_change|progress_event|error_event",
 	topic_assignments = "assignments:assignment[]",
 	assignment_list = "assignments:assignment[] next_page_token",
 	report_results = "reports:report_result[]",

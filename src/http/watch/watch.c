@@ -126,6 +126,12 @@ static void offer_list(struct http_watch_room *r, struct http_watch *first, size
 	struct str line = { NULL, 0 };
 
 	for (struct http_watch *w = first; w; w = w->links[which].next) {
+		if (w->is_routes) {
+			if (c->domain == FSM_DOMAIN_MEMBERS ||
+			    svc_watch_passes(&w->filter, c->domain, c->key, c->members))
+				watch_routes_mark(w, c->index);
+			continue;
+		}
 		/* Two members may share a slot of the index: a stream gets the line once. */
 		if (w->is_doomed || w->offered == r->change ||
 		    !svc_watch_passes(&w->filter, c->domain, c->key, c->members))
@@ -153,7 +159,7 @@ static void doom_list(struct http_watch_list *l, size_t which, enum http_watch_e
 		doom(w, why);
 }
 
-/* Every stream is in exactly one of these lists. */
+/* Every stream is in at least one of these lists. */
 static void doom_all(struct http_watch_room *r, enum http_watch_end why)
 {
 	doom_list(&r->queued, LINK_READING, why);
@@ -321,6 +327,14 @@ static void begin_state(struct http_watch *w)
 	t->watch.states++;
 }
 
+static void send_routes(struct http_watch *w)
+{
+	const enum http_watch_end why = watch_routes_send(w);
+
+	if (why != HTTP_WATCH_ENDS)
+		doom(w, why);
+}
+
 /* ---- beginning ---- */
 
 static bool has_word(struct str field, const char *word)
@@ -341,7 +355,8 @@ static bool wants_sse(const struct http_conn *c)
 
 bool http_watch_is_begun(const struct http_conn *c, const struct svc_answer *a)
 {
-	return c->call.rq.op == SVC_WATCH && a->status == 200 && !c->call.is_head && c->call.match.route;
+	return (c->call.rq.op == SVC_WATCH || c->call.rq.op == SVC_TOPIC_ROUTES_WATCH) && a->status == 200 &&
+	       !c->call.is_head && c->call.match.route;
 }
 
 const char *http_watch_content_type(const struct http_conn *c)
@@ -390,7 +405,11 @@ void http_watch_begin(struct http_conn *c)
 	while (!push(t))
 		;
 	t->watch.fresh = true;
-	if (rq->initial) {
+	if (rq->op == SVC_TOPIC_ROUTES_WATCH) {
+		watch_routes_begin(w);
+		become_live(w);
+		watch_routes_mark(w, t->watch.index);
+	} else if (rq->initial) {
 		watch_link(&t->watch.queued, w, LINK_READING);
 	} else if (!rq->has_since) {
 		become_live(w);
@@ -408,7 +427,9 @@ void http_watch_begin(struct http_conn *c)
 static void look_at_users(struct http_thread *t, struct http_watch_list *l, size_t which)
 {
 	for (struct http_watch *w = l->first; w; w = w->links[which].next) {
-		if (!svc_watch_may_go_on(t->svc, &w->conn->call.rq.principal, &w->filter))
+		if (w->is_routes)
+			watch_routes_mark(w, t->watch.users);
+		else if (!svc_watch_may_go_on(t->svc, &w->conn->call.rq.principal, &w->filter))
 			doom(w, HTTP_WATCH_END_FORBIDDEN);
 	}
 }
@@ -445,7 +466,8 @@ static void flush_dirty(struct http_watch_room *r)
 
 		http_conn_push(c);
 		/* It may be gone by now, and its memory with it only at the turn's end. */
-		if (c->state == HTTP_CONN_STREAM && w->state == LIVE && http_conn_unsent(c) > HTTP_WATCH_UNSENT)
+		if (c->state == HTTP_CONN_STREAM && w->state == LIVE && !w->is_routes &&
+		    http_conn_unsent(c) > HTTP_WATCH_UNSENT)
 			become_behind(w);
 	}
 }
@@ -491,7 +513,9 @@ static void fill_readers(struct http_watch_room *r)
 	for (size_t i = 0; i < count; i++) {
 		watch_unlink(&r->reading, ready[i], LINK_READING);
 		watch_link(&r->reading, ready[i], LINK_READING);
-		if (ready[i]->state == STATE)
+		if (ready[i]->is_routes)
+			send_routes(ready[i]);
+		else if (ready[i]->state == STATE)
 			give_state(ready[i]);
 		else
 			read_on(ready[i]);

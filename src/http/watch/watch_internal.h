@@ -18,7 +18,10 @@ struct http_watch {
 	struct svc_watch filter;
 	enum state state;
 	bool is_sse, is_chunked;
-	bool is_doomed; /* to be ended with `doom` when the room is not being walked */
+	bool is_routes;          /* always LIVE; also in the `reading` list while its table may have changed */
+	raft_index routes_index; /* the next table must reflect this index */
+	uint64_t routes_hash;    /* of the last table sent */
+	bool is_doomed;          /* to be ended with `doom` when the room is not being walked */
 	enum http_watch_end doom;
 	struct svc_state *given;   /* STATE */
 	struct fsm_change_pos pos; /* BEHIND; STATE and QUEUED: where it will go on */
@@ -69,5 +72,13 @@ struct str watch_change_line(struct buf *out, const struct fsm_change *c);
 void watch_put_line(struct http_watch *w, struct str text, raft_index index, bool more);
 void watch_put_synced(struct http_watch *w, raft_index index);
 void watch_put_progress(struct http_watch *w);
+
+/* ---- streams of a topic's routes ---- */
+
+void watch_routes_begin(struct http_watch *w);
+/* The routes, or the permission to read them, may have changed at `index`. */
+void watch_routes_mark(struct http_watch *w, raft_index index);
+/* Send the table if it has changed. Returns why the stream must end, or HTTP_WATCH_ENDS. */
+enum http_watch_end watch_routes_send(struct http_watch *w);
 
 #endif /* HTTP_WATCH_WATCH_INTERNAL_H */

@@ -353,8 +353,19 @@ const struct svc_write_kind svc_move_complete_kind = {
 static enum svc_verdict abort_check(struct svc_task *t, struct store_txn *txn, struct svc_answer *a, int *rc)
 {
 	struct move_write *w = t->data;
-	enum svc_verdict v = load(t, txn, (struct str){ NULL, 0 }, a, rc);
+	const bool is_admin = t->write->rights->is_admin;
 
+	if (!is_admin && !t->rq.session.p) {
+		svc_fail(a, 403, "forbidden", NULL, "admin privileges required, or the session of the move's source");
+		return SVC_VERDICT_REFUSED;
+	}
+	enum svc_verdict v = is_admin ? SVC_VERDICT_OK : svc_member_authorize(t, svc_session_member(t), a);
+
+	if (v == SVC_VERDICT_OK)
+		v = load(t, txn, (struct str){ NULL, 0 }, a, rc);
+	/* A frozen source must be able to end a move whose target has gone silent. */
+	if (v == SVC_VERDICT_OK && !is_admin)
+		v = svc_session_check(t, txn, w->moves->owner, a, rc);
 	if (v != SVC_VERDICT_OK)
 		return v;
 	if (w->moves->target.len == 0)

@@ -48,7 +48,8 @@ const char *svc_owner_liveness(const struct fsm_members *members, struct str own
 	return m->alive ? "alive" : "dead";
 }
 
-static void put_partition_stat(struct buf *out, const struct fsm_topic *t, uint32_t p,
+/* Returns whether the owner is unavailable. */
+static bool put_partition_stat(struct buf *out, const struct fsm_topic *t, uint32_t p,
                                const struct fsm_members *members)
 {
 	struct fsm_owner o;
@@ -62,9 +63,15 @@ static void put_partition_stat(struct buf *out, const struct fsm_topic *t, uint3
 		buf_put(out, o.owner.p, o.owner.len);
 		buf_putc(out, '"');
 	}
+	const char *liveness = svc_owner_liveness(members, o.owner);
+	const bool unavailable = strcmp(liveness, "alive") != 0;
+
 	buf_puts(out, ",\"owner_liveness\":\"");
-	buf_puts(out, svc_owner_liveness(members, o.owner));
+	buf_puts(out, liveness);
+	if (unavailable)
+		buf_puts(out, "\",\"status\":\"owner_unavailable");
 	buf_puts(out, "\"}");
+	return unavailable;
 }
 
 static int put_schema(struct svc_answer *a, struct store_txn *txn, const struct fsm_topic *t)
@@ -88,6 +95,7 @@ static int put_joined(struct svc *s, struct store_txn *txn, const struct fsm_top
                       struct svc_answer *a)
 {
 	const size_t own = a->body.len;
+	bool partial = false;
 	const struct fsm_members *members;
 	struct err e;
 	int rc = fsm_reader_members(&s->reader, &members, &e);
@@ -101,15 +109,15 @@ static int put_joined(struct svc *s, struct store_txn *txn, const struct fsm_top
 		return rc;
 	buf_puts(&a->body, ",\"partition_stats\":[");
 	if (partition >= 0) {
-		put_partition_stat(&a->body, t, (uint32_t)partition, members);
+		partial |= put_partition_stat(&a->body, t, (uint32_t)partition, members);
 	} else {
 		for (uint32_t p = 0; p < t->partition_count; p++) {
 			if (p > 0)
 				buf_putc(&a->body, ',');
-			put_partition_stat(&a->body, t, p, members);
+			partial |= put_partition_stat(&a->body, t, p, members);
 		}
 	}
-	buf_puts(&a->body, "]}");
+	buf_puts(&a->body, partial ? "],\"partial\":true}" : "]}");
 	svc_etag_record(a, own);
 	return 0;
 }

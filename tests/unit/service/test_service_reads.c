@@ -52,13 +52,15 @@ static void test_topic_get_joins_owners(void **state)
 	assert_answer(&a, 200, "");
 	assert_int_equal(a.index, world.index);
 	assert_holds(&a, "{\"name\":\"t\",\"id\":\"");
-	assert_holds(&a, ",\"role\":\"standalone\",\"replicas\":1,\"unclean\":false,\"labels\":{},\"schema_version\":0,"
-	                 "\"partition_stats\":[{\"index\":0,\"owner_node\":\"n1\",\"owner_liveness\":\"alive\"},"
-	                 "{\"index\":1,\"owner_node\":\"dead1\",\"owner_liveness\":\"dead\"},"
-	                 "{\"index\":2,\"owner_liveness\":\"unassigned\"}]}\n");
+	assert_holds(
+	    &a,
+	    ",\"role\":\"standalone\",\"replicas\":1,\"unclean\":false,\"labels\":{},\"schema_version\":0,"
+	    "\"partition_stats\":[{\"index\":0,\"owner_node\":\"n1\",\"owner_liveness\":\"alive\"},"
+	    "{\"index\":1,\"owner_node\":\"dead1\",\"owner_liveness\":\"dead\",\"status\":\"owner_unavailable\"},"
+	    "{\"index\":2,\"owner_liveness\":\"unassigned\",\"status\":\"owner_unavailable\"}],\"partial\":true}\n");
 	remove_member("dead1");
 	ask(SVC_TOPIC_GET, "t", NULL, &a);
-	assert_holds(&a, "\"owner_node\":\"dead1\",\"owner_liveness\":\"unknown\"}");
+	assert_holds(&a, "\"owner_node\":\"dead1\",\"owner_liveness\":\"unknown\",\"status\":\"owner_unavailable\"}");
 }
 
 /* One partition only, and none beyond the topic's. */
@@ -70,7 +72,8 @@ static void test_topic_get_one_partition(void **state)
 	make_topic("t");
 	rq.partition = 2;
 	run(&rq, &a);
-	assert_holds(&a, "\"partition_stats\":[{\"index\":2,\"owner_liveness\":\"unassigned\"}]}");
+	assert_holds(&a, "\"partition_stats\":[{\"index\":2,\"owner_liveness\":\"unassigned\",\"status\":\"owner_"
+	                 "unavailable\"}],\"partial\":true}");
 	rq.partition = 3;
 	run(&rq, &a);
 	assert_answer(&a, 400, "bad_parameter");

@@ -105,7 +105,7 @@ static void test_create_without_owners_succeeds(void **state)
 	commit_one();
 	assert_answer(&a, 201, "");
 	ask(SVC_TOPIC_GET, "t9", NULL, &b);
-	assert_holds(&b, "{\"index\":0,\"owner_liveness\":\"unassigned\"}");
+	assert_holds(&b, "{\"index\":0,\"owner_liveness\":\"unassigned\",\"status\":\"owner_unavailable\"}");
 }
 
 /* While everybody drains nothing is written. */
@@ -165,7 +165,7 @@ static void test_create_retries_a_refused_placement_once(void **state)
 	assert_answer(&a, 201, "");
 	ask(SVC_TOPIC_GET, "t", NULL, &b);
 	assert_holds(&b, "{\"index\":1,\"owner_node\":\"n1\"");
-	assert_holds(&b, "{\"index\":2,\"owner_liveness\":\"unassigned\"}");
+	assert_holds(&b, "{\"index\":2,\"owner_liveness\":\"unassigned\",\"status\":\"owner_unavailable\"}");
 	(void)n2_only;
 }
 

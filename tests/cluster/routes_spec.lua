@@ -1,0 +1,63 @@
+-- What clients and brokers may do with less than the admin grant.
+
+local harness = require "cluster.harness"
+local stream = require "cluster.stream"
+
+local OPTIONS = { nodes = 1, alone = true, auth = "secret-password", flags = { "--own-partitions", "off" } }
+
+local function user(node, name, action, pattern)
+	node:post("/v1/users",
+		{ username = name, password = "secret-password", grants = { { action = action, patterns = { pattern } } } }, 201)
+	return harness.as(name .. ":secret-password")
+end
+
+local function register(node, id, addr)
+	return id .. ":" .. node:post("/v1/cluster/members", { id = id, addr = addr or "127.0.0.1:1" }, 201).json.session
+end
+
+describe("a topic's routes", function()
+	harness.case("can be read and watched with a grant on the topic, and only with it", OPTIONS, function(c)
+		local node = c.nodes[1]
+		local ann = user(node, "ann", "consume", "t")
+		register(node, "b1")
+		node:post("/v1/topics", { name = "t" }, 201)
+		node:post("/v1/topics", { name = "t2" }, 201)
+		local routes = node:get("/v1/topics/t/routes", 200, ann).json
+		assert.same({ partition = 2, leader = "b1", addr = "127.0.0.1:1", alive = true, epoch = 0,
+			version = node:get("/v1/topics/t/partitions/2", 200).json.version }, routes.routes[3])
+		for _, path in ipairs { "/routes", "/routes/watch" } do
+			node:get("/v1/topics/t2" .. path, 403, ann)
+			node:get("/v1/topics/none" .. path, 404)
+		end
+
+		local watch = assert(stream.open(node, "", "/v1/topics/t/routes/watch", ann))
+		local function next_event()
+			return watch:wait(5000, "an event", function(event) return event.op ~= "progress" and event end)
+		end
+		assert.same(routes, next_event().record)
+		node:delete("/v1/topics/t2", 204)
+		register(node, "b1", "127.0.0.1:2")
+		assert.equal("127.0.0.1:2", next_event().record.routes[1].addr)
+		node:delete("/v1/topics/t", 204)
+		assert.equal("delete", next_event().op)
+		register(node, "b2")
+		node:post("/v1/topics", { name = "t", partitions = 1, replicas = 2 }, 201)
+		assert.equal(1, next_event().record.routes[1].epoch)
+		node:put("/v1/users/ann/grants", { grants = { { action = "consume", patterns = { "other" } } } }, 200)
+		assert.equal("forbidden", next_event().code)
+	end)
+end)
+
+describe("a move", function()
+	harness.case("can be aborted by its source, and by no other broker", OPTIONS, function(c)
+		local node, path = c.nodes[1], "/v1/cluster/moves/t/0/abort"
+		local source, target = user(node, "one", "member", "b1"), user(node, "two", "member", "b2")
+		node:post(path, "{}", 403, source)
+		source["X-Veena-Session"] = register(node, "b1")
+		local topic = node:post("/v1/topics", { name = "t", partitions = 1, replicas = 1 }, 201).json
+		target["X-Veena-Session"] = register(node, "b2")
+		node:post("/v1/topics/t/partitions/0/move", { topic_id = topic.id, target = "b2" }, 202)
+		node:post(path, "{}", 403, target)
+		node:post(path, "{}", 202, source)
+	end)
+end)

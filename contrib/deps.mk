@@ -7,6 +7,8 @@ TEST_DEBS := libcmocka-dev libhttp-parser-dev apache2-utils lmdb-utils openssl l
 	lua-inspect
 # contrib/redis and `make demo`
 REDIS_DEBS := redis-server python3-redis
+# `make bench-sentinel`
+SENTINEL_DEBS := redis-sentinel
 # `make check`
 CHECK_DEBS := git valgrind tmux chromium chromium-driver fonts-dejavu-core lua-check clang-format clang-tidy cppcheck \
 	strace systemd procps $(REDIS_DEBS)

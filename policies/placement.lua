@@ -1,53 +1,32 @@
 --!veena 2
--- Chooses owners for new partitions. The rebalance policy moves existing ones.
---
--- An unreplicated topic goes round robin over the eligible members, sorted by id: partition p goes to member p mod n.
---
--- A replicated topic goes to the least loaded members, in different racks (the "rack" tag) where possible; see
--- lib/spread.lua. With too few members, missing replicas are added later.
---
--- A child topic should survive the loss of its parent's disk, so its partition p avoids the owner of the parent's
--- partition p, unless there is only one member.
+-- Chooses members for new partitions: round robin, starting where the load is lowest. The rebalance policy moves
+-- existing ones. lib/spread.lua has the algorithm.
 
 local spread = require "lib.spread"
 
-local placement = {}
+local placement = {
+  params = {
+    start = "least_loaded", -- or "first": partition p of an unreplicated topic goes to member p mod n, as in Narad
+    -- The rebalance policy follows these too.
+    site_tag = "rack",      -- member tag that names the failure domain
+    weight_tag = "",        -- member tag with the relative capacity
+    pool_tag = "",          -- a topic stays on members whose tag of this name equals its label of this name
+    max_disk = 0.85,        -- a disk is full above this fraction of its reported capacity
+  },
+  check = { balanced = true }, -- for `veena policy check`: creates cause no moves
+}
 
--- Returns the first member from `start`, wrapping around, that is not `avoided`.
-local function next_apart(members, start, avoided)
-  for i = 0, #members - 1 do
-    local id = members[(start + i) % #members + 1].id
-    if id ~= avoided then
-      return id
-    end
+function placement.check_params(params)
+  if params.start ~= "least_loaded" and params.start ~= "first" then
+    return false, "start must be least_loaded or first"
   end
-  return members[start % #members + 1].id
+  return params.max_disk > 0 and params.max_disk <= 1, "max_disk must be above 0 and at most 1"
 end
 
 -- Returns {[partition] = member id, or {leader, replica, ...} for a topic with replicas} and the reason.
 -- A partition left out waits for a later pass.
 function placement.place(cluster, topic, partitions)
-  local members = cluster:members{ status = "alive", draining = false, placeable = true }
-  if #members == 0 then
-    return {}, "no member is alive, placeable and not draining"
-  end
-  if (topic.replicas or 1) > 1 or cluster.has_allowed then
-    return spread.place(cluster, topic, partitions)
-  end
-  local owners = {}
-  for _, p in ipairs(partitions) do
-    local beside = topic.parent and cluster:assignment(topic.parent, p)
-    if not beside then
-      owners[p] = members[p % #members + 1].id
-    elseif beside.owner_id ~= "" then
-      owners[p] = next_apart(members, p, beside.owner_id)
-    end -- otherwise, wait until the parent's partition has an owner
-  end
-  local reason = string.format("round robin over %d members", #members)
-  if topic.parent then
-    reason = reason .. ", avoiding the owners of " .. topic.parent
-  end
-  return owners, reason
+  return spread.place(cluster, topic, partitions, placement.params)
 end
 
 return placement

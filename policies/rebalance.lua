@@ -1,16 +1,27 @@
 --!veena 2
--- Moves partitions to even out the load and to empty draining members.
+-- Repairs replica sets, empties draining members and evens out the load. lib/balance_goals.lua defines the goals.
 --
--- lib/balance.lua has the algorithm, and options for weights, pools and quiet hours.
+-- Sites, weights, pools and the disk limit are parameters of the placement policy.
 
 local balance = require "lib.balance"
 
--- For `veena policy check`: loads differ by at most one where a move could help.
-local rebalance = { check = { spread = 1 } }
+local rebalance = {
+  params = {
+    goals = { "constraints", "sites", "capacity", "load", "replicas", "topics", "leaders" }, -- most important first
+    metric = "bytes",         -- the reported number that the load goal evens out
+    tolerance = 0.1,          -- accepted difference in that number between two members, as a fraction of the mean
+    max_bytes = 0,            -- limit on the bytes of moves in flight; 0 for none
+    cooldown_s = 0,           -- a partition that moved this recently is not moved for balance
+    replace_dead_after_s = 0, -- rebuild the replicas of a member that has been dead this long; 0 for never
+    leaders = "balanced",     -- or "preferred", or "off"
+  },
+  check_params = balance.check_options,
+  check = { spread = 1 },     -- for `veena policy check`: counts differ by at most one where a move could help
+}
 
--- Returns a list of {topic=, partition=, to=} and {topic=, partition=, abort=true}, and the reason.
+-- Returns a list of intents, and the reason.
 function rebalance.plan(cluster)
-  return balance.plan(cluster)
+  return balance.plan(cluster, rebalance.params)
 end
 
 return rebalance

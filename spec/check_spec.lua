@@ -13,6 +13,11 @@ local function broken(r)
   return table.concat(lines, "\n")
 end
 
+-- Stops the check at its first finding, before the costly shrinking.
+local function first_broken(policy, property)
+  return select(2, pcall(veena.check, policy, { properties = { property }, found = error })).property
+end
+
 -- Which property each of them breaks; as its first line says.
 local WRONG = {
   oscillating = "twice", to_the_dead = "targets", over_budget = "budget", order_dependent = "determinism",
@@ -51,6 +56,22 @@ describe("the checker", function()
     r = veena.check(rotate, { all = true, clusters = 10 })
     assert.equal(10, r.ran)
     assert(#r.failures > 1)
+  end)
+
+  for property, goals in pairs{ racks = { "replicas" }, replicas = { "sites" }, leadership = { "sites", "replicas" },
+    topics = { "replicas" } } do
+    it("catches a rebalance that ignores " .. property, function()
+      local rebalance = veena.shipped("rebalance", { goals = { "constraints", table.unpack(goals) } })
+      assert.equal(property, first_broken(rebalance, property))
+    end)
+  end
+
+  it("catches a placement that always starts at the first member", function()
+    assert.equal("creates", first_broken(veena.shipped("placement", { start = "first" }), "creates"))
+  end)
+
+  it("catches a transfer on a degraded partition", function()
+    assert.equal("degraded", first_broken(veena.policy("spec/wrong/eager_transfers.lua"), "degraded"))
   end)
 
   for name, property in pairs(WRONG) do

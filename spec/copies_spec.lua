@@ -51,7 +51,7 @@ describe("copies", function()
     assert.same({}, plan(c)) -- they are on their way
     c = c:after{ complete = true }
     assert.equal("a* c*", copies(c, 0))
-    assert.equal("c", plan(c)[1].leader) -- and then some are led there
+    assert.equal(1, veena.settle({ rebalance = rebalance }, c):counts("b").replicas) -- a shares with its rack
   end)
 
   it("are as many at a time as max_moves says, those on their way counted", function()

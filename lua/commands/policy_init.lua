@@ -186,6 +186,10 @@ local TYPES = [[
 ---@field leader_for_s number
 ---@field params table<string, any>
 ---@field has_allowed boolean
+---@field placement_overrides table<string, any>
+---@field fleet fun(self): table[]
+---@field holdings fun(self, id: string, slice?: integer, slices?: integer): table[]
+---@field survey fun(self, fleet: table[], options: table): table
 ---@field members fun(self, filter?: veena.MemberFilter): veena.Member[]
 ---@field member fun(self, id: string): veena.Member?
 ---@field servers fun(self): { id: string, voter: boolean, leader: boolean, alive: boolean }[]

@@ -76,17 +76,19 @@ local function new_topics(d, hints, seed)
   return topics, total
 end
 
--- Half of the clusters have been there for a while, under policies that nobody remembers.
-local function new_assignments(d, members, topics)
+-- Half of the clusters have been there for a while, under policies that nobody remembers. Those may have kept each
+-- topic on one member.
+local function new_assignments(d, members, topics, is_clumped)
   local out = {}
   if d:chance(50) then
     return out
   end
   local few = d:roll(#members)
-  for _, t in ipairs(topics) do
+  for i, t in ipairs(topics) do
     if not t.replicas and not d:chance(10) then
       for p = 0, t.partitions - 1 do
         local owner = members[d:roll(few)]
+        owner = is_clumped and members[i % #members + 1] or owner
         out[#out + 1] = { topic = t.name, partition = p, owner_id = owner.id, pinned = d:chance(2) or nil }
       end
     end
@@ -136,7 +138,7 @@ function clusters.draw(seed, hints)
     now = FIRST_NOW + d:roll(7 * DAY_S),
     settings = { max_moves = max_moves },
     members = members, topics = topics,
-    assignments = new_assignments(d, members, topics),
+    assignments = new_assignments(d, members, topics, seed % 3 == 0),
     events = new_events(d, hints, members, topics),
   }
 end

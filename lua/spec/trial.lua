@@ -6,6 +6,7 @@
 -- `story` is what happened, in lines to read. Looked at are those PROPERTIES that `wanted` has as keys.
 -- With a `budget`, calls are charged to `budget.left`, and the case ends without a verdict when that is spent.
 
+local balance = require "veena.spec.balance"
 local dice = require "veena.spec.dice"
 local requests = require "veena.spec.requests"
 local veena = require "veena.spec"
@@ -24,6 +25,12 @@ trial.PROPERTIES = {
   drained = "a draining member keeps no partition that another could take",
   leaders = "no partition keeps a dead leader while a live replica is in sync",
   spread = "loads differ by no more than the policy claims (`check = { spread = N }`), where a move could help",
+  racks = "no two replicas share a rack while another rack could take one",
+  replicas = "replica counts differ by no more than the claimed spread, where a move could help",
+  leadership = "leader counts differ by no more than the claimed spread, where a transfer could help",
+  topics = "no member holds much more than its share of one topic",
+  degraded = "a degraded partition does not change its leader for balance",
+  creates = "topics that are placed on an empty cluster need no move (`check = { balanced = true }`)",
 }
 
 local PASS_S = 10
@@ -152,8 +159,11 @@ function Trial:note_move(intent)
   self:tell("%s %s%s", place_name(intent), intent.abort and "stays with " .. owner
     or (intent.from or owner) .. " -> " .. to,
     intent.reason and (" (%s)"):format(intent.reason) or "")
+  if self.is_fresh and self.pass == 1 and self.next_event == 1 and not a.replicas then
+    self:fail("creates", "%s moves right after it was placed", place_name(intent))
+  end
   if intent.leader then
-    return
+    return self.spread and balance.check_transfer(self, a)
   elseif last and last.causes == self.causes then
     self:fail("twice", "%s moves to %s and %s, and nothing changed in between", place_name(intent), last.to,
       intent.abort and "is aborted" or "then to " .. to)
@@ -289,7 +299,7 @@ end
 function Trial:wait(seconds, all_end)
   local silent = {}
   for _, m in ipairs(self.case.members) do
-    if self.dice:chance(30) then
+    if self.dice:chance(30) and not self.is_quiet then
       silent[#silent + 1] = m.id
     end
   end
@@ -390,10 +400,15 @@ function Trial:judge_end()
   self:judge_leaders()
   if self.spread then
     self:judge_spread(all)
+    balance.check_settled(self, all)
   end
 end
 
 -- ---- the whole ----
+
+function Trial:in_flight()
+  return #self.cluster:moves() + #self.cluster:copying()
+end
 
 -- Goes on until nothing changes any more and nothing is to happen. False: that does not come.
 function Trial:settle()
@@ -413,9 +428,9 @@ function Trial:settle()
       self:fail("convergence", "still changing after %d passes", changes)
       return false
     end
-    local under_way = #self.cluster:moves()
+    local under_way = self:in_flight()
     self:wait(PASS_S, not changed)
-    if not changed and #self.cluster:moves() == under_way and not self.case.events[self.next_event] then
+    if not changed and self:in_flight() == under_way and not self.case.events[self.next_event] then
       return true
     end
   end
@@ -468,7 +483,7 @@ function Trial:play()
   local case = self.case
   self.cluster = veena.cluster(describe(case))
   for i, t in ipairs(case.topics) do
-    self.waiting[i] = t.name
+    self.waiting[i], self.is_fresh = t.name, self.is_fresh and not t.parent
     self.partitions = self.partitions + t.partitions
   end
   local twin = veena.cluster(describe(case, true))
@@ -492,6 +507,7 @@ function Trial:play()
     elseif hour == HOURS or type(broken) ~= "table" then
       error(broken, 0)
     end
+    self.is_quiet, self.causes = true, self.causes + 1 -- a policy may have waited for silent members, or a cool-down
     self:wait(HOUR_S, true)
   end
 end
@@ -502,6 +518,9 @@ function trial.run(policies, case, wanted, budget)
   local t = setmetatable({
     policies = policies, case = case, wanted = wanted, dice = dice.new(case.seed), story = {}, pass = 0,
     has_allowed = placement.allowed, spread = rebalance.check and rebalance.check.spread,
+    site_tag = (rebalance.check or {}).site_tag or "rack",
+    is_fresh = (placement.check or {}).balanced and (rebalance.check or {}).spread and not placement.allowed
+      and not case.assignments[1],
     waiting = {}, partitions = 0, moved = {}, causes = 0, next_event = 1, looks = 0,
     budget = budget or { left = math.huge },
   }, Trial)

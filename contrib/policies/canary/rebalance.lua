@@ -11,16 +11,18 @@ local function strays(cluster)
   local found = {}
   for topic in cluster:topics() do
     for _, a in ipairs(topic.labels.pool and cluster:assignments(topic.name) or {}) do
-      local owner = cluster:member(a.owner_id)
-      if owner and owner.tags.pool ~= topic.labels.pool then
-        found[#found + 1] = a
+      for _, r in ipairs(a.replicas or { { id = a.owner_id } }) do
+        local member = cluster:member(r.id)
+        if member and member.tags.pool ~= topic.labels.pool then
+          found[#found + 1] = a
+        end
       end
     end
   end
   for _, member in ipairs(cluster:members{ status = "alive" }) do
-    for a in member.tags.pool and cluster:owned(member.id) or function() end do
-      if not cluster:topic(a.topic).labels.pool then
-        found[#found + 1] = a
+    for _, held in ipairs(member.tags.pool and cluster:holdings(member.id) or {}) do
+      for _, partition in ipairs(cluster:topic(held.topic).labels.pool and {} or held) do
+        found[#found + 1] = cluster:assignment(held.topic, partition)
       end
     end
   end

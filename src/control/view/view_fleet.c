@@ -3,10 +3,20 @@
 
 #include "control/sandbox/lua_value.h"
 #include "control/view/view_internal.h"
+#include "control/view/view_load.h"
 #include "fsm/changes/changes.h"
 #include "fsm/partitions/assignments.h"
 
 #define ROW_FIELDS 16 /* includes space for the fields that a policy adds */
+
+static LUA_JUMPS void set_stat(lua_State *L, const struct cluster_view *v, struct str id, const char *name)
+{
+	double value;
+	if (!view_member_stat(v, id, str_of(name), &value))
+		return;
+	lua_pushnumber(L, value);
+	lua_setfield(L, -2, name);
+}
 
 /* Members of one rack usually have the same tags, so each distinct text is parsed once. */
 static LUA_JUMPS void set_tags(lua_State *L, int cache, struct str json)
@@ -39,6 +49,8 @@ static LUA_JUMPS int view_fleet(lua_State *L)
 		lua_set_integer(L, "replicas", counts.leads + counts.follows);
 		lua_set_integer(L, "leads", counts.leads);
 		set_tags(L, tags, m->tags);
+		set_stat(L, v, m->id, "bytes");
+		set_stat(L, v, m->id, "capacity");
 		lua_rawseti(L, -2, (lua_Integer)i + 1);
 	}
 	return 1;

@@ -4,15 +4,18 @@
  * being moved counts at its target. docs/balancing.md describes the arguments and the result. */
 #include "control/sandbox/lua_value.h"
 #include "control/view/view_internal.h"
+#include "control/view/view_load.h"
 #include "fsm/changes/changes.h"
 #include "fsm/partitions/assignments.h"
 
 #define SAMPLE_MAX 1000
+#define PROBE_PARTITIONS 20000
 #define NO_SITE 0
-#define SKEW 3 /* the smallest difference in one topic's replicas that is reported */
+#define SKEW 3         /* the smallest difference in one topic's replicas that is reported */
+#define SKEW_RATIO 1.5 /* and the smallest multiple of a member's share */
 
 enum { ARG_MEMBERS = 2, ARG_OPTIONS, SITE_NUMBERS, POOL_NUMBERS, SITE_NAMES, POOL_NAMES };
-enum finding_kind { CROWDED, MISPLACED, LACKING, SKEWED, FINDING_KINDS };
+enum finding_kind { CROWDED, MISPLACED, LACKING, DISPLACED, SKEWED, FINDING_KINDS };
 
 struct tally {
 	struct str id, pool_name;
@@ -53,7 +56,10 @@ struct survey {
 	struct sample found[FINDING_KINDS];
 	uint64_t partitions, reported;
 	double reported_sum;
+	bool with_history, is_probe, is_partial;
+	int64_t moved_at;
 	/* the current topic */
+	uint64_t topic_key;
 	uint32_t topic, wanted;
 	struct str pool_name;
 	const struct tally *peak; /* a member with at least SKEW of its replicas */
@@ -134,6 +140,34 @@ static size_t count_sites(struct tally *const *holders, size_t n)
 	return distinct;
 }
 
+static void count_load(struct survey *s, const struct finding *at, struct tally *const *holders, size_t n)
+{
+	double value;
+	const bool known =
+	    s->metric.len && view_partition_stat(s->view, s->topic_key, at->partition, s->metric, &value);
+	s->reported += known;
+	s->reported_sum += known ? value : 0;
+	for (size_t i = 0; i < n; i++) {
+		holders[i]->load += known ? value : 0;
+		holders[i]->unreported += !known;
+	}
+}
+
+static int count_history(struct survey *s, const struct fsm_topic *t, const struct finding *at)
+{
+	struct view_partition p = { .topic = t->name, .topic_key = s->topic_key, .partition = at->partition };
+	struct fsm_history history;
+	const int rc = view_partition_history(s->view, &p, &history);
+	if (rc != 0)
+		return rc;
+	fsm_topic_owner(t, at->partition, &p.owner);
+	if (t->replicated && history.preferred[0] && !str_is(p.owner.owner, history.preferred))
+		add_finding(s, DISPLACED, *at);
+	if (history.at > s->moved_at)
+		s->moved_at = history.at;
+	return 0;
+}
+
 static int count_partition(struct survey *s, const struct fsm_topic *t, uint32_t p)
 {
 	const struct finding at = { .topic = t->name, .partition = p };
@@ -143,6 +177,7 @@ static int count_partition(struct survey *s, const struct fsm_topic *t, uint32_t
 	const int rc = list_holders(s, t, p, holders, &n);
 	if (rc != 0 || n == 0)
 		return rc;
+	count_load(s, &at, holders, n);
 	for (size_t i = 0; i < n; i++) {
 		struct tally *m = holders[i];
 		m->in_topic = m->topic == s->topic ? m->in_topic + 1 : 1;
@@ -158,7 +193,7 @@ static int count_partition(struct survey *s, const struct fsm_topic *t, uint32_t
 		add_finding(s, MISPLACED, at);
 	if (n < s->wanted)
 		add_finding(s, LACKING, at);
-	return 0;
+	return s->with_history ? count_history(s, t, &at) : 0;
 }
 
 /* ---- one topic ---- */
@@ -181,7 +216,7 @@ static void add_to_group(struct site *group, const struct tally *m)
 		group->fullest = m;
 }
 
-/* Finds the two members that differ most, if the fuller one is two replicas above its share. A site that has a replica
+/* Finds the two members that differ most, if the fuller one is well above its share. A site that has a replica
  * per partition is compared only within itself. */
 static void find_skew(struct survey *s, const struct fsm_topic *t)
 {
@@ -201,7 +236,8 @@ static void find_skew(struct survey *s, const struct fsm_topic *t)
 		const struct site *site = &s->sites[m->site];
 		const bool saturated = t->replicated && m->site != NO_SITE && site->in_topic >= t->partition_count;
 		const struct site *group = saturated ? site : &pool;
-		if (!is_comparable(s, m) || excess(group->fullest) < group->in_topic / group->weight)
+		if (!is_comparable(s, m) || excess(group->fullest) < group->in_topic / group->weight ||
+		    group->fullest->in_topic / group->fullest->weight < SKEW_RATIO * group->in_topic / group->weight)
 			continue;
 		const double gap = excess(group->fullest) - (m->in_topic + 1) / m->weight;
 		if (gap >= widest) {
@@ -218,6 +254,10 @@ static int count_topic(struct survey *s, const struct fsm_topic *t, struct arena
 {
 	struct topic_extra extra = { 0 };
 	int rc = t->replicated || s->label.len ? fsm_get_topic_extra(s->view->txn, t->name, arena, &extra) : 0;
+	const struct str id = fsm_topic_id(t->record); /* quick, but empty if the id has escapes */
+	s->topic_key = fsm_topic_key_of(t->name, id);
+	if (rc == 0 && id.len == 0)
+		rc = fsm_topic_key(t, arena, &s->topic_key);
 	s->topic++;
 	s->peak = NULL;
 	s->wanted = (uint32_t)extra.replicas;
@@ -241,6 +281,9 @@ static int count_topics(struct survey *s)
 	struct fsm_topic t;
 	int rc = fsm_topic_iter_open(&it, s->view->txn, STR_LIT(""), STR_LIT(""));
 	while (rc == 0 && (rc = fsm_topic_iter_next(&it, &t)) == 0) {
+		s->is_partial = s->is_probe && s->reported == 0 && s->partitions >= PROBE_PARTITIONS;
+		if (s->is_partial)
+			break;
 		rc = count_topic(s, &t, &arena);
 		arena_reset(&arena);
 	}
@@ -364,7 +407,7 @@ static LUA_JUMPS void push_tally(lua_State *L, const struct survey *s, const str
 
 int view_survey(lua_State *L)
 {
-	static const char *const names[FINDING_KINDS] = { "crowded", "misplaced", "lacking", "skewed" };
+	static const char *const names[FINDING_KINDS] = { "crowded", "misplaced", "lacking", "displaced", "skewed" };
 	struct survey s = { .view = cluster_view_check(L) };
 	luaL_checktype(L, ARG_MEMBERS, LUA_TTABLE);
 	luaL_checktype(L, ARG_OPTIONS, LUA_TTABLE);
@@ -372,6 +415,11 @@ int view_survey(lua_State *L)
 		lua_newtable(L);
 	s.metric = read_text(L, &s, ARG_OPTIONS, "metric");
 	s.label = read_text(L, &s, ARG_OPTIONS, "pool_label");
+	push_field(L, ARG_OPTIONS, "history");
+	s.with_history = lua_toboolean(L, -1);
+	push_field(L, ARG_OPTIONS, "probe");
+	s.is_probe = lua_toboolean(L, -1);
+	lua_pop(L, 2);
 	read_members(L, &s);
 	count_pool_sites(&s, lua_rawlen(L, POOL_NAMES));
 	/* The index of an idle cluster stands still, and the sample must still change. */
@@ -383,6 +431,8 @@ int view_survey(lua_State *L)
 	lua_newtable(L);
 	lua_pushnumber(L, mean);
 	lua_setfield(L, -2, "mean");
+	lua_set_integer(L, "moved_at", s.moved_at);
+	lua_set_bool(L, "partial", s.is_partial);
 	for (size_t kind = 0; kind < FINDING_KINDS; kind++) {
 		push_sample(L, &s.found[kind]);
 		lua_setfield(L, -2, names[kind]);

@@ -1,0 +1,124 @@
+--!veena 2
+-- Handles changes that are already in flight: counts them at their targets, aborts those that cannot finish, and
+-- removes the replicas that they leave over.
+
+local model = require "lib.balance_model"
+
+local flight = {}
+
+local DEAD_S = 120 -- how long a move waits for a dead source or target
+
+local function why_lost(m)
+  return m and not m.alive and m.record.silent_s >= DEAD_S
+    and ("%s has been dead for %d s"):format(m.id, m.record.silent_s // 1)
+end
+
+local function why_no_target(plan, id)
+  local m = plan.by_id[id]
+  return not m and id .. " is no longer a member" or m.record.draining and id .. " is draining" or why_lost(m)
+end
+
+-- The view lists the partition at both members. The target's report may include part of it, which errs towards safety.
+local function reserve(plan, p, to)
+  plan.slots, plan.moving, plan.bytes = plan.slots - 1, plan.moving + 1, plan.bytes + (p.bytes or 0)
+  if to and to.bytes then
+    to.bytes = to.bytes + (p.bytes or 0)
+  end
+end
+
+local function review_move(plan, p)
+  local to = plan.by_id[p.record.target_id]
+  local why = why_no_target(plan, p.record.target_id) or why_lost(p.leader)
+  if p.leader then
+    p.leader.singles = p.leader.singles + 1 -- the view has already subtracted it
+  end
+  model.account(p, (not why and p.leader) or (why and to) or nil, -1)
+  if why then
+    model.emit(plan, p, { abort = true, reason = why })
+  else
+    reserve(plan, p, to)
+  end
+end
+
+local function review_copy(plan, p)
+  local has_source, is_aborted = false, false
+  for _, r in ipairs(p.record.replicas) do
+    has_source = has_source or r.in_sync and plan.by_id[r.id] ~= nil and not why_lost(plan.by_id[r.id])
+  end
+  p.copying = true
+  for _, r in ipairs(p.record.replicas) do
+    if r.coming and not is_aborted then
+      local why = why_no_target(plan, r.id) or not has_source and "no replica is left to copy from"
+      reserve(plan, p, plan.by_id[r.id]) -- after an abort, the slot becomes free in the next pass
+      model.account(p, plan.by_id[why and r.id or r.replaces], -1)
+      if why then
+        model.emit(plan, p, { from = r.id, reason = why })
+        is_aborted = true
+      end
+    end
+  end
+end
+
+-- The core removes a replaced leader's replica only once another replica leads.
+local function hand_over(plan, p)
+  local best
+  for _, r in ipairs(p.record.replicas) do
+    local m = plan.by_id[r.id]
+    if r.in_sync and not r.lagging and m and m ~= p.leader and m.eligible and m.responsive
+      and (not best or (m.leads + 1) / m.weight < (best.leads + 1) / best.weight) then
+      best = m
+    end
+  end
+  if best and plan.slots > 0 and p.leader.responsive then
+    model.transfer(plan, p, best, ("the replica on %s has been replaced"):format(p.leader.id))
+  end
+end
+
+-- Ranks a surplus replica: out of sync goes first, then on a departing member, in a shared site, on a loaded member.
+local function removal_rank(plan, p, r)
+  local m, peers = plan.by_id[r.id], 0
+  for _, other in ipairs(p.members) do
+    peers = peers + (m and m.site and other ~= m and other.site == m.site and 1 or 0)
+  end
+  return (r.in_sync and 0 or 1e12) + ((not m or m.record.draining) and 1e11 or 0) + peers * 1e9
+    + (m and math.min(m.replicas / m.weight, 1e8) or 0)
+end
+
+local function review_surplus(plan, p)
+  local wanted, in_sync, extra = plan.topics[p.topic].replicas, 0, nil
+  for _, r in ipairs(p.record.replicas) do
+    if r.replaces then
+      model.account(p, plan.by_id[r.replaces], -1)
+      plan.moving = plan.moving + 1
+      return r.in_sync and p.leader and r.replaces == p.leader.id and hand_over(plan, p)
+    elseif r.id ~= p.record.owner_id and (not extra or removal_rank(plan, p, r) > removal_rank(plan, p, extra)) then
+      extra = r
+    end
+    in_sync = in_sync + (r.in_sync and 1 or 0)
+  end
+  if extra and in_sync - (extra.in_sync and 1 or 0) >= wanted then
+    model.emit(plan, p, { from = extra.id, reason = ("%s needs only %d replicas"):format(p.topic, wanted) })
+    model.account(p, plan.by_id[extra.id], -1)
+  end
+end
+
+---@param plan table
+function flight.review(plan)
+  for _, a in ipairs(plan.cluster:moves()) do
+    review_move(plan, model.partition(plan, a.topic, a.partition, a))
+  end
+  for _, a in ipairs(plan.cluster:copying()) do
+    review_copy(plan, model.partition(plan, a.topic, a.partition, a))
+  end
+  for a in plan.cluster:surplus() do
+    local p = model.partition(plan, a.topic, a.partition, a)
+    model.charge(plan, 500)
+    if plan.work <= 0 then
+      break
+    elseif not p.copying then
+      review_surplus(plan, p)
+    end
+  end
+end
+
+return flight

@@ -1,0 +1,146 @@
+--!veena 2
+-- The goals of balancing. Each goal plans in turn, and cannot undo what an earlier goal has achieved.
+--
+-- Placement needs only `forbids`, so the search algorithms are loaded on first use.
+
+---@class balance.Goal
+---@field name string
+---@field forbids? fun(plan: table, p: table, to: balance.Member): any a rule that binds all goals, and placement
+---@field soft? boolean placement may break that rule if it finds no other member
+---@field cost? fun(plan: table, p: table, m: balance.Member, from: balance.Member?): number later goals never raise it
+---@field accepts? fun(plan: table, p: table, from: balance.Member, to: balance.Member): any vets later goals' moves
+---@field plan? fun(plan: table) plans moves
+---@field urgent? boolean it also plans when `calm` is set, and ignores the cool-down
+
+local DISK_MARGIN = 0.05 -- balancing stays this far below max_disk, so that growth does not move a partition back
+
+local function repair() return require "lib.balance_repair" end
+local function search() return require "lib.balance_search" end
+
+local function exceeds(m, p, fraction)
+  return m.bytes and m.capacity and m.capacity > 0 and m.bytes + (p.bytes or 0) > m.capacity * fraction
+end
+
+-- Every partition has its replicas, on members that may hold them and that are staying.
+local constraints = { name = "constraints", urgent = true }
+
+function constraints.forbids(plan, p, to)
+  return p.pool and p.pool ~= to.pool or plan.has_allowed and not plan.cluster:allowed(p.topic, p.partition, to.id)
+end
+
+function constraints.cost(_, p, m, from)
+  return (p.pool or p.stray or m.pool == (from or p.leader).pool) and 0 or 1
+end
+
+function constraints.plan(plan)
+  repair().restore(plan)
+end
+
+-- The replicas of a partition are in different failure domains.
+local sites = { name = "sites" }
+
+function sites.cost(_, p, m, from)
+  local peers = 0
+  for i = 1, m.site and #p.members or 0 do
+    local other = p.members[i]
+    peers = peers + (other ~= from and other.site == m.site and 1 or 0)
+  end
+  return peers
+end
+
+function sites.plan(plan)
+  repair().separate(plan, plan.survey.crowded, "shares a site with another replica")
+end
+
+-- No disk is fuller than max_disk.
+local capacity = { name = "capacity", soft = true }
+
+function capacity.forbids(plan, p, to)
+  return to.capacity and exceeds(to, p, plan.options.max_disk)
+end
+
+function capacity.accepts(plan, p, _, to)
+  return not exceeds(to, p, plan.options.max_disk - DISK_MARGIN)
+end
+
+function capacity.plan(plan)
+  repair().relieve(plan, function(m) return exceeds(m, {}, plan.options.max_disk) end)
+end
+
+-- Members carry their share of the reported load. Without reports this goal does nothing.
+local load = { name = "load" }
+
+-- A later goal may move load downhill, or within half of the tolerance.
+function load.accepts(plan, p, from, to)
+  if p.load == 0 then
+    return true
+  end
+  local pool = plan.pool_of[to.pool]
+  local low, high = (from.load - p.load) / from.size, (to.load + p.load) / to.size
+  return high <= from.load / from.size and low >= to.load / to.size
+    or high <= pool.mean + pool.tolerance / 4 and low >= pool.mean - pool.tolerance / 4
+end
+
+function load.plan(plan)
+  search().even_load(plan)
+end
+
+-- Members hold their share of the unreplicated partitions, and of the replicas.
+local replicas = { name = "replicas" }
+
+function replicas.accepts(plan, p, from, to)
+  return plan.swapping or (to[p.counter] + 1) / to.weight <= from[p.counter] / from.weight
+end
+
+function replicas.plan(plan)
+  search().even_counts(plan, "singles")
+  search().even_counts(plan, "replicas")
+end
+
+-- No member holds much more than its share of a topic.
+local topics = { name = "topics" }
+
+function topics.accepts(plan, p, from, to)
+  return search().topic_gap(plan, p.topic, from, to) >= 0
+end
+
+function topics.plan(plan)
+  search().spread_topics(plan)
+end
+
+-- Members lead their share of the replicated partitions.
+local leaders = { name = "leaders" }
+
+function leaders.plan(plan)
+  require("lib.balance_leaders")[plan.options.leaders](plan)
+end
+
+local DEFAULT = { constraints, sites, capacity, load, replicas, topics, leaders }
+
+local goals = {}
+
+---@param list? (string|balance.Goal)[] names of built-in goals, and goals of the caller's own
+---@return balance.Goal[]? goals nil if the list is not valid
+---@return string? error
+function goals.resolve(list)
+  if not list then
+    return DEFAULT
+  end
+  local resolved = {}
+  for i, goal in ipairs(list) do
+    resolved[i] = type(goal) == "table" and type(goal.name) == "string" and goal or nil
+    for _, known in ipairs(DEFAULT) do
+      resolved[i] = known.name == goal and known or resolved[i]
+    end
+    if not resolved[i] then
+      return nil, ("unknown goal '%s'; expected constraints, sites, capacity, load, replicas, topics, leaders, "
+        .. "or a table with a name"):format(goal)
+    end
+  end
+  if resolved[1] ~= constraints then
+    return nil, "goals must be a list that starts with constraints"
+  end
+  return resolved
+end
+
+return goals

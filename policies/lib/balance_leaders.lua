@@ -1,0 +1,184 @@
+--!veena 2
+-- Plans leadership transfers. Each function is one value of the option `leaders`.
+--
+-- A degraded partition is left alone, because a transfer can cost it another in-sync replica.
+
+local fleet = require "lib.balance_fleet"
+local model = require "lib.balance_model"
+local search = require "lib.balance_search"
+
+local leaders = {}
+
+local RESTART_S = 600 -- a member that has been silent for less is expected back
+
+local function why_fixed(p)
+  return p.busy and model.IN_FLIGHT or p.degraded and "degraded partitions" or p.record.pinned and "pinned partitions"
+end
+
+-- Lists the members that lead partitions of which `m` has a replica, as { leader =, topic, number, topic, ... }.
+local function list_links(plan, m)
+  local holdings = model.holdings(plan, m)
+  if not holdings.links then
+    local by_id, links = { [m.id] = {} }, {}
+    for _, entry in ipairs(holdings) do
+      for i = 1, entry.replicated and #entry or 0 do
+        local id = entry.owners[i]
+        local link = by_id[id]
+        if not link then
+          local leader = plan.by_id[id]
+          link = { leader = leader, tried = 0 }
+          by_id[id], links[#links + 1] = link, leader and leader.eligible and leader.pool == m.pool and link or nil
+        end
+        link[#link + 1], link[#link + 2] = entry.topic, entry[i]
+      end
+      model.charge(plan, 25 * #entry)
+    end
+    holdings.links = links
+  end
+  model.charge(plan, 40 * #holdings.links)
+  return holdings.links
+end
+
+-- Returns a partition of the link whose leadership can move. A prime stride spreads the choices over the topics.
+local function find_partition(plan, link, to)
+  local count = #link // 2
+  while link.tried < count and plan.work > 0 do
+    local at = ((count > 8 and plan.seed or 0) + link.tried * 1000003) % count
+    local p = model.partition(plan, link[2 * at + 1], link[2 * at + 2])
+    if not why_fixed(p) then
+      return p
+    end
+    link.tried, to.obstacle = link.tried + 1, to.obstacle == model.IN_FLIGHT and to.obstacle or why_fixed(p)
+  end
+end
+
+-- Returns the link of `m` with the most loaded leader that can spare a leadership for `to`.
+local function best_link(plan, m, to)
+  local best
+  for _, link in ipairs(list_links(plan, m)) do
+    local from = link.leader
+    if (not best or from.leads / from.weight > best.leader.leads / best.leader.weight)
+      and fleet.narrows(from, to, "leads") and find_partition(plan, link, m) then
+      best = link
+    end
+  end
+  return best
+end
+
+-- Finds the shortest chain of transfers that gives `to` a leadership. Members that share no partition, such as those
+-- of one rack, need intermediaries. `seen` has the members through which no chain leads.
+local function find_chain(plan, to, seen)
+  local queue = { { member = to, length = 0 } }
+  seen[to] = true
+  for _, step in ipairs(queue) do
+    local m = step.member
+    local best = plan.work > 0 and best_link(plan, m, to)
+    if not best and (plan.work <= 0 or plan.moving > 0) then
+      return -- the moves may yet open a direct way
+    end
+    for _, link in ipairs(best and { best } or list_links(plan, m)) do
+      local p = (best or not seen[link.leader]) and find_partition(plan, link, m)
+      if p then
+        seen[link.leader] = true
+        queue[#queue + 1] = { member = link.leader, p = p, next = step, length = step.length + 1 }
+        if best then
+          return queue[#queue]
+        end
+      end
+    end
+  end
+end
+
+-- A chain that is longer than the free slots brings the excess closer. With weights the next plan could reverse that.
+local function transfer_along(plan, step, to)
+  local reason = ("%s leads %d, %s only %d"):format(step.member.id, step.member.leads, to.id, to.leads)
+  if step.length > plan.slots and (plan.weighted or #plan.intents > 0) then
+    model.note(plan, "max_moves", "%s", reason)
+    return false
+  end
+  while step.p and plan.slots > 0 do
+    model.transfer(plan, step.p, step.next.member, reason)
+    step = step.next
+  end
+  return true
+end
+
+-- Returns the share of leaderships, counting the members that are restarting, and whether there are any.
+local function find_share(plan, pool)
+  local members, is_restarting = {}, false
+  for _, m in ipairs(plan.members) do
+    local is_away = not m.responsive and m.replicas > 0 and not m.record.draining and m.record.silent_s < RESTART_S
+    if m.pool == pool[1].pool and (m.eligible or is_away) then
+      members[#members + 1], is_restarting = m, is_restarting or is_away
+    end
+  end
+  model.charge(plan, 20 * #plan.members)
+  return search.mean(members, "leads"), is_restarting
+end
+
+-- While a member restarts or catches up, the others are filled only to their share. Evening out its leaderships among
+-- them would be undone a moment later.
+local function even_out(plan, pool)
+  local share, is_restarting = find_share(plan, pool)
+  local stuck, is_even = {}, true
+  while model.is_open(plan) do
+    local from, to, least = pool[1], nil, math.huge
+    local start = plan.is_large and plan.seed or 0
+    for i = 0, #pool - 1 do
+      local m = pool[(start + i) % #pool + 1]
+      from = m.leads / m.weight > from.leads / from.weight and m or from
+      if (m.leads + 1) / m.weight < least and m.responsive and not stuck[m] then
+        to, least = m, (m.leads + 1) / m.weight
+      end
+    end
+    model.charge(plan, 25 * #pool)
+    if not to or not fleet.narrows(from, to, "leads") then
+      break
+    elseif is_restarting and least > share then
+      plan.waiting = plan.waiting or "leaderships are kept for a member that is restarting"
+      break
+    end
+    local seen = {}
+    local chain = find_chain(plan, to, seen)
+    is_even = false
+    if not (chain and transfer_along(plan, chain, to)) then
+      for _, m in ipairs(pool) do
+        stuck[m] = stuck[m] or seen[m]
+      end
+      if to.obstacle then
+        is_restarting = is_restarting or to.obstacle ~= "pinned partitions"
+        model.note(plan, to.obstacle, "%s leads %d, %s only %d", from.id, from.leads, to.id, to.leads)
+      end
+    end
+  end
+  return is_even
+end
+
+---Evens out the number of leaderships.
+---@param plan table
+function leaders.balanced(plan)
+  for pool in model.rotate(plan, plan.pools) do
+    model.each_slice(plan, function() return even_out(plan, pool) end)
+  end
+end
+
+---Returns each leadership to the partition's preferred leader.
+---@param plan table
+function leaders.preferred(plan)
+  for at in model.rotate(plan, plan.survey.displaced) do
+    local p = plan.slots > 0 and model.partition(plan, at.topic, at.partition)
+    local to = p and plan.by_id[p.record.preferred]
+    if p and to and to.eligible and p.leader and to ~= p.leader and model.holds(p, to) then
+      local obstacle = why_fixed(p)
+      if obstacle then
+        model.note(plan, obstacle, "%s/%d prefers %s", p.topic, p.partition, to.id)
+      else
+        model.transfer(plan, p, to, to.id .. " is the preferred leader")
+      end
+    end
+  end
+end
+
+function leaders.off() end
+
+return leaders

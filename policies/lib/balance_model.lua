@@ -1,0 +1,340 @@
+--!veena 2
+-- The cluster as it will be once the planned moves have finished, and the operations that goals plan with.
+--
+-- Partitions are read on demand. Each goal has an allowance of work, so that a plan fits the sandbox's budget on any
+-- cluster and a blocked goal cannot starve the next one.
+
+local fleet = require "lib.balance_fleet"
+
+local model = {}
+
+---@class balance.Partition: { [string]: any }
+---@field topic string
+---@field partition integer
+---@field record table the assignment
+---@field members balance.Member[] those that hold it
+---@field counter "singles"|"replicas" the members' counter that includes it
+---@field busy boolean? a change is in flight or planned
+---@field degraded boolean? a replica is missing, behind or unreachable
+
+model.WORK = 3000000 -- per goal, roughly in instructions
+
+local READ_WORK, CHECK_WORK, ALLOWED_WORK = 500, 120, 400
+local SLICE = 4000    -- partitions of one member to read at a time
+local NOISE = 0.001   -- differences below this fraction of a disk are not worth a move
+
+---@param plan table
+---@param work number
+function model.charge(plan, work)
+  plan.work = plan.work - work
+end
+
+---Starts a new allowance of work. After a long search, frees what was only read, to stay within the memory budget.
+---@param plan table
+function model.renew(plan)
+  plan.gave_up = plan.gave_up or plan.work <= 0 and plan.goal and plan.goal.name
+  if plan.work < model.WORK * 0.75 then
+    local read, topics = plan.read, plan.topics
+    plan.read, plan.topics, plan.partitions = {}, {}, {}
+    for _, p in ipairs(read) do
+      if p.busy or p.discounted then
+        plan.topics[p.topic], plan.partitions[p.topic] = topics[p.topic], plan.partitions[p.topic] or {}
+        plan.partitions[p.topic][p.partition], plan.read[#plan.read + 1] = p, p
+      end
+    end
+    for _, m in ipairs(plan.members) do
+      m.slice, m.holdings, m.held = nil, nil, nil
+    end
+  end
+  plan.work = model.WORK
+end
+
+---Returns true while the current goal has a free move slot and work left.
+---@param plan table
+---@return boolean
+function model.is_open(plan)
+  return plan.slots > 0 and plan.work > 0
+end
+
+---Records why the current goal is not met. The first note is the reason of a plan without intents.
+---@param plan table
+---@param obstacle string
+---@param text string format
+function model.note(plan, obstacle, text, ...)
+  plan.note = plan.note or ("blocked: %s (goal %s, blocked by %s)"):format(text:format(...), plan.goal.name, obstacle)
+end
+
+---@param plan table
+---@param name string
+---@return table
+function model.topic(plan, name)
+  if not plan.topics[name] then
+    model.charge(plan, READ_WORK)
+    plan.topics[name], plan.partitions[name] = plan.cluster:topic(name), {}
+  end
+  return plan.topics[name]
+end
+
+---@param plan table
+---@param name string topic
+---@param number integer
+---@param record table? the assignment, if the caller has it
+---@return balance.Partition
+function model.partition(plan, name, number, record)
+  local topic = model.topic(plan, name)
+  if plan.partitions[name][number] then
+    return plan.partitions[name][number]
+  end
+  model.charge(plan, READ_WORK)
+  local a, tag = record or plan.cluster:assignment(name, number), plan.options.pool_tag
+  local stats, leader = a.stats or {}, plan.by_id[a.owner_id]
+  local p = { topic = name, partition = number, record = a, leader = leader, members = a.replicas and {} or { leader },
+    counter = a.replicas and "replicas" or "singles", busy = a.target_id ~= nil, bytes = stats.bytes,
+    load = stats[plan.options.metric] or plan.survey and plan.survey.mean or 0,
+    pool = tag ~= "" and (topic.labels[tag] or "") or nil, degraded = a.replicas and #a.replicas < topic.replicas }
+  for _, r in ipairs(a.replicas or {}) do
+    local m = plan.by_id[r.id]
+    p.members[#p.members + 1] = m
+    p.busy = p.busy or r.coming or r.replaces ~= nil
+    p.degraded = p.degraded or not (r.in_sync and m and m.responsive) or r.lagging
+  end
+  plan.partitions[name][number], plan.read[#plan.read + 1] = p, p
+  return p
+end
+
+---Returns the member's partitions in the current slice of topics, as cluster:holdings lists them.
+---@param plan table
+---@param m balance.Member
+---@return table
+function model.holdings(plan, m)
+  if m.slice ~= plan.slice then
+    m.slice, m.holdings, m.held = plan.slice, plan.cluster:holdings(m.id, plan.slice, plan.slices), {}
+    for _, entry in ipairs(m.holdings) do
+      m.held[entry.topic] = entry
+    end
+    model.charge(plan, READ_WORK + 60 * #m.holdings + math.min(3 * (m.singles + m.replicas), model.WORK / 10))
+  end
+  return m.holdings
+end
+
+---Returns how many replicas of a topic in the current slice the member will hold.
+---@param plan table
+---@param m balance.Member
+---@param topic string
+---@return integer
+function model.count(plan, m, topic)
+  model.holdings(plan, m)
+  return (m.held[topic] and #m.held[topic] or 0) + (m.change[topic] or 0)
+end
+
+---Runs `search` on one slice of the topics after another until it plans something. Small clusters have one slice.
+---@param plan table
+---@param search fun(): any returns true if another slice cannot help
+function model.each_slice(plan, search)
+  local planned = #plan.intents
+  for _ = 1, plan.slices do
+    if not model.is_open(plan) or search() or #plan.intents > planned then
+      return
+    end
+    plan.slice = plan.slice % plan.slices + 1
+  end
+end
+
+---Iterates over a list. If the list is long, each pass starts elsewhere, so that no item can starve the others.
+---@param plan table
+---@param list table
+---@return fun(): any
+function model.rotate(plan, list)
+  local start, i = (#list > 16 or plan.is_large) and plan.seed or 0, 0
+  return function()
+    i = i + 1
+    return i <= #list and plan.work > 0 and list[(start + i - 1) % #list + 1] or nil
+  end
+end
+
+-- ---- what may move ----
+
+---@param p balance.Partition
+---@param m balance.Member
+---@return boolean
+function model.holds(p, m)
+  for i = 1, #p.members do
+    if p.members[i] == m then
+      return true
+    end
+  end
+  return false
+end
+
+---Returns true if the member is in the failure domain of the partition's parent.
+---@param plan table
+---@param p balance.Partition
+---@param m balance.Member
+---@return boolean?
+function model.is_beside_parent(plan, p, m)
+  local name = plan.topics[p.topic].parent
+  local topic = name and model.topic(plan, name)
+  local owner = topic and p.partition < topic.partitions and model.partition(plan, name, p.partition).leader
+  return owner and (owner == m or plan.options.site and m.site ~= nil and m.site == owner.site)
+end
+
+model.IN_FLIGHT = "moves in flight"
+
+---Returns what keeps the current goal from moving the replica on `from` anywhere, or nil.
+---@param plan table
+---@param p balance.Partition
+---@param from balance.Member?
+---@return string?
+function model.immovable(plan, p, from)
+  local options, urgent = plan.options, plan.goal.urgent
+  if p.busy then
+    return model.IN_FLIGHT
+  elseif not (p.leader and p.leader.alive) then
+    return "partitions without a live owner"
+  elseif p.record.pinned and (p.stray or not (urgent and p.record.replicas)) then
+    return "pinned partitions"
+  elseif not urgent and p.degraded and from == p.leader then
+    return "degraded partitions"
+  elseif not urgent and options.cooldown_s > 0 and plan.now - (p.record.moved_at or 0) < options.cooldown_s then
+    return "cooldown_s"
+  elseif options.max_bytes > 0 and plan.bytes > 0 and plan.bytes + (p.bytes or 0) > options.max_bytes then
+    return model.IN_FLIGHT -- a partition that is larger than the limit moves alone
+  end
+end
+
+---Returns the name of a goal that objects to the move, or nil.
+---@param plan table
+---@param p balance.Partition
+---@param from balance.Member? nil for an additional replica
+---@param to balance.Member
+---@return string?
+function model.objection(plan, p, from, to)
+  model.charge(plan, CHECK_WORK)
+  for i = 1, from and plan.position - 1 or 0 do
+    local goal = plan.goals[i]
+    if goal.cost and goal.cost(plan, p, to, from) > goal.cost(plan, p, from, from)
+      or goal.accepts and not goal.accepts(plan, p, from, to) then
+      return goal.name
+    end
+  end
+  model.charge(plan, plan.has_allowed and ALLOWED_WORK or 0)
+  for _, goal in ipairs(plan.rules) do
+    if goal.forbids(plan, p, to) then
+      return goal.name
+    end
+  end
+end
+
+-- ---- changes ----
+
+---Adds the partition to the member's counters, or subtracts it.
+---@param p balance.Partition
+---@param m balance.Member?
+---@param sign 1|-1
+function model.account(p, m, sign)
+  if m then
+    m[p.counter], m.change[p.topic] = m[p.counter] + sign, (m.change[p.topic] or 0) + sign
+    m.load, m.bytes = m.load + sign * p.load, m.bytes and m.bytes + sign * (p.bytes or 0)
+  end
+end
+
+---@param plan table
+---@param p balance.Partition
+---@param intent table
+function model.emit(plan, p, intent)
+  intent.topic, intent.partition, p.busy = p.topic, p.partition, true
+  plan.intents[#plan.intents + 1] = intent
+end
+
+---Plans a move. The caller has consulted `immovable` and `objection`.
+---@param plan table
+---@param p balance.Partition
+---@param from balance.Member? nil for an additional replica
+---@param to balance.Member
+---@param reason string
+function model.move(plan, p, from, to, reason)
+  model.emit(plan, p, { from = p.record.replicas and from and from.id, to = to.id, reason = reason })
+  model.account(p, from, -1)
+  model.account(p, to, 1)
+  plan.slots, plan.bytes, plan.moving = plan.slots - 1, plan.bytes + (p.bytes or 0), plan.moving + 1
+end
+
+---Plans a leadership transfer.
+---@param plan table
+---@param p balance.Partition
+---@param to balance.Member
+---@param reason string
+function model.transfer(plan, p, to, reason)
+  model.emit(plan, p, { leader = to.id, reason = reason })
+  p.leader.leads, to.leads, plan.slots = p.leader.leads - 1, to.leads + 1, plan.slots - 1
+end
+
+-- ---- reading the cluster ----
+
+---@param options table
+---@param goals balance.Goal[]
+---@return table plan
+function model.new(cluster, options, goals)
+  local members, eligible, weighted = fleet.read(cluster, options)
+  local plan = { cluster = cluster, options = options, goals = goals, rules = {}, members = members,
+    eligible = eligible, weighted = weighted, by_id = {}, topics = {}, partitions = {}, read = {}, intents = {},
+    bytes = 0, moving = 0, work = model.WORK, slots = cluster:setting("max_moves"), has_allowed = cluster.has_allowed,
+    now = cluster.now, seed = (cluster.index + math.floor(cluster.now)) * 0x9e3779b97f4a7c15 >> 34 }
+  local wait, most = cluster:setting("failover_after_s"), 0
+  for _, m in ipairs(members) do
+    m.record = m.record or cluster:member(m.id)
+    m.alive, m.change, m.load, m.size = m.record.status == "alive", {}, 0, m.weight
+    m.responsive = m.alive and m.record.silent_s < wait
+    plan.by_id[m.id], most = m, math.max(most, m.singles + m.replicas)
+  end
+  for _, goal in ipairs(goals) do
+    plan.rules[#plan.rules + 1] = goal.forbids and goal or nil
+  end
+  plan.slices, plan.is_large = most // SLICE + 1, most * #members > SLICE
+  plan.slice = plan.seed % plan.slices + 1
+  return plan
+end
+
+-- Sets each member's `size`, by which its load is divided. Bytes go by disk capacity, unless there are weights.
+local function set_sizes(plan, pool)
+  local capacity, load, size = plan.options.metric == "bytes" and 0, 0, 0
+  for _, m in ipairs(pool) do
+    capacity = capacity and (m.capacity or 0) > 0 and capacity + m.capacity / #pool
+  end
+  for _, m in ipairs(pool) do
+    m.size = capacity and not plan.weighted and m.capacity / capacity or m.weight
+    load, size = load + m.load, size + m.size
+  end
+  pool.mean = load / size
+  pool.tolerance = math.max(pool.mean * plan.options.tolerance, (capacity or 0) * NOISE)
+end
+
+---Adds the counts over all partitions, and groups the eligible members into pools.
+---@param plan table
+---@param may_probe boolean? stop early if there seem to be no reports, and only the topics goal needs the rest
+function model.survey(plan, may_probe)
+  local options = plan.options
+  local history = options.leaders == "preferred"
+  for _, m in ipairs(plan.members) do
+    may_probe = may_probe and m.replicas == 0 and not m.record.stats and options.pool_tag == ""
+    history = history or m.bytes and m.capacity and m.bytes > m.capacity * options.max_disk
+  end
+  plan.survey = plan.cluster:survey(plan.members,
+    { metric = options.metric, pool_label = options.pool_tag, history = history, probe = may_probe })
+  plan.pools, plan.pool_of = {}, {}
+  for i, m in ipairs(plan.members) do
+    m.load, m.barred = plan.survey.members[i].load, plan.survey.members[i].barred
+  end
+  for _, m in ipairs(plan.eligible) do
+    if not plan.pool_of[m.pool] then
+      plan.pool_of[m.pool] = {}
+      plan.pools[#plan.pools + 1] = plan.pool_of[m.pool]
+    end
+    table.insert(plan.pool_of[m.pool], m)
+  end
+  for _, pool in ipairs(plan.pools) do
+    set_sizes(plan, pool)
+  end
+end
+
+return model

@@ -1,0 +1,340 @@
+--!veena 2
+-- Finds targets for replicas that have to move or are missing.
+--
+-- Targets are drafted for more replicas than there are move slots, and then levelled. Without that, the last replicas
+-- of a drain often have only loaded members left to choose from, and a second move follows.
+
+local fleet = require "lib.balance_fleet"
+local model = require "lib.balance_model"
+
+local repair = {}
+
+local LOOKAHEAD = 24 -- drafts beyond the free slots
+local CHOICES = 12   -- equally good targets to compare for each replica
+local LACKING = 500  -- under-replicated partitions to take in order of urgency, before a random sample
+local BESIDE = 1e6   -- score of a target that holds the partition's parent
+
+local function wants_more(plan, drafts)
+  return plan.work > 0 and #drafts < plan.slots + LOOKAHEAD
+end
+
+-- Returns the member's load if it received one more partition like `p`.
+local function fill(p, m)
+  return p.load > 0 and m.load / m.size or (m[p.counter] + 1) / m.weight
+end
+
+-- Returns the eligible members in ascending order of `fill`.
+local function ranking(plan, drafts, p)
+  local key = p.load > 0 and "load" or p.counter
+  if not drafts[key] then
+    local list = table.move(plan.eligible, 1, #plan.eligible, 1, {})
+    function list.less(a, b)
+      local x, y = fill(p, a), fill(p, b)
+      return x < y or x == y and a.index < b.index
+    end
+    table.sort(list, list.less)
+    model.charge(plan, 300 * #list)
+    drafts[key] = list
+  end
+  return drafts[key]
+end
+
+-- Compares two targets by the goals' costs, in order. Without `b`, compares with a target that costs nothing.
+local function compare(plan, p, from, a, b)
+  for i = 1, #plan.goals do
+    local cost = plan.goals[i].cost
+    local difference = cost and cost(plan, p, a, from) - (b and cost(plan, p, b, from) or 0) or 0
+    if difference ~= 0 then
+      return difference
+    end
+  end
+  return 0
+end
+
+-- Returns the least loaded of the cheapest targets, and the obstacle in case there is none.
+local function list_targets(plan, members, p, from, must_improve)
+  local targets, obstacle, cost = {}, nil, plan.goal.cost
+  local costly = {} -- sites that the built-in costs have ruled out, by pool
+  for i = 1, #members do
+    local m = members[i]
+    if costly[m.site] ~= m.pool and not model.holds(p, m) then
+      model.charge(plan, 250)
+      local order = must_improve and cost(plan, p, m, from) >= cost(plan, p, from, from) and 1
+        or targets[1] and compare(plan, p, from, m, targets[1]) or -1
+      if order < 0 or order == 0 and #targets < CHOICES then
+        local objection = model.objection(plan, p, from, m)
+        obstacle = objection ~= "constraints" and objection or obstacle or objection
+        if not objection then
+          targets = order < 0 and {} or targets
+          targets[#targets + 1] = m
+        end
+      elseif m.site and not plan.has_own_goals then
+        costly[m.site] = m.pool
+      end
+      if #targets == CHOICES and compare(plan, p, from, targets[1]) == 0 then
+        break
+      end
+    end
+  end
+  model.charge(plan, 12 * #members)
+  return targets, obstacle or "too few members"
+end
+
+-- Counting a topic's replicas reads the member's partitions, so it stops when work is short.
+local function topic_fill(plan, p, m)
+  return plan.work > model.WORK / 2 and (model.count(plan, m, p.topic) + 0.5) / m.weight or 0
+end
+
+-- Returns the best of the targets, and those that fleet.level may use instead without crowding the topic. Their
+-- field `all` also has those that do crowd it.
+local function choose_target(plan, p, targets)
+  local best, best_score, scores, least, choices = nil, math.huge, {}, math.huge, { all = {} }
+  local slack = p.load == 0 and p.record.replicas and 1 or 0
+  for i, m in ipairs(targets) do
+    if m.responsive or not p.record.replicas then
+      scores[i] = topic_fill(plan, p, m) + (model.is_beside_parent(plan, p, m) and BESIDE or 0)
+      least = math.min(least, scores[i])
+      if not best or scores[i] < best_score and fill(p, m) <= fill(p, targets[1]) + slack then
+        best, best_score = m, scores[i]
+      end
+    end
+  end
+  for i, m in ipairs(targets) do
+    choices[#choices + 1] = scores[i] and scores[i] <= least + 1 and m or nil
+    choices.all[#choices.all + 1] = scores[i] and scores[i] < BESIDE and m or nil
+  end
+  return best, choices
+end
+
+-- Drafts the move of the replica on `from`, or without `from` an additional replica. Returns the obstacle, if any.
+local function draft(plan, drafts, p, from, reason, must_improve)
+  local obstacle, best, choices = model.immovable(plan, p, from), nil, nil
+  model.charge(plan, 50)
+  if plan.only_replicated and not p.record.replicas then
+    return
+  elseif not obstacle then
+    local targets, why = list_targets(plan, ranking(plan, drafts, p), p, from, must_improve)
+    best, choices = choose_target(plan, p, targets)
+    obstacle = targets[1] and "silent members" or why
+  end
+  if not best then
+    model.note(plan, obstacle, "%s/%d: %s", p.topic, p.partition, reason)
+    return obstacle
+  end
+  local members = ranking(plan, drafts, p)
+  p.busy = true
+  if p.discounted then
+    from.singles = from.singles + 1 -- it is subtracted again below
+  end
+  for _, m in ipairs{ best, from } do
+    model.account(p, m, m == best and 1 or -1)
+    if m.eligible then
+      fleet.insert(members, fleet.remove(members, m), members.less)
+    end
+  end
+  drafts[#drafts + 1] = { p = p, from = from, first = best, member = best, choices = choices, reason = reason }
+end
+
+-- Levels the drafts, and plans as many of them as there are slots.
+local function commit(plan, drafts)
+  local by_counter = { singles = {}, replicas = {} }
+  for i = math.max(1, #drafts - 4 * LOOKAHEAD), #drafts do
+    if drafts[i].p.load == 0 then
+      table.insert(by_counter[drafts[i].p.counter], drafts[i])
+    end
+  end
+  for counter, items in pairs(by_counter) do
+    fleet.level(plan.eligible, items, counter)
+    for _, d in ipairs(items) do
+      d.choices = d.choices.all
+    end
+    fleet.level(plan.eligible, items, counter)
+  end
+  for _, d in ipairs(drafts) do
+    local counter = d.p.counter
+    d.member[counter] = d.member[counter] - 1
+    d.first[counter] = d.first[counter] + 1
+    model.account(d.p, d.first, -1)
+    model.account(d.p, d.from, 1)
+    d.p.busy = false
+  end
+  for _, d in ipairs(drafts) do
+    if plan.slots > 0 and not model.immovable(plan, d.p, d.from) and not model.objection(plan, d.p, d.from, d.member)
+    then
+      model.move(plan, d.p, d.from, d.member, d.reason)
+    end
+  end
+end
+
+-- Calls `visit` for the member's partitions until it returns true or there are enough drafts.
+local function each_held(plan, drafts, m, visit)
+  model.each_slice(plan, function()
+    for entry in model.rotate(plan, wants_more(plan, drafts) and model.holdings(plan, m) or {}) do
+      for number in model.rotate(plan, (m.alive or entry.replicated) and entry or {}) do
+        if not wants_more(plan, drafts) or visit(model.partition(plan, entry.topic, number)) then
+          return true
+        end
+      end
+    end
+    return not wants_more(plan, drafts)
+  end)
+end
+
+-- Calls `visit` for partitions in a list of the survey until there are enough drafts.
+local function each_listed(plan, drafts, list, visit)
+  for at in model.rotate(plan, list) do
+    if not wants_more(plan, drafts) then
+      return
+    end
+    visit(model.partition(plan, at.topic, at.partition))
+  end
+end
+
+-- ---- constraints ----
+
+local function add_missing(plan, drafts)
+  local function add(p)
+    local count, wanted = #p.record.replicas, plan.topics[p.topic].replicas
+    if count < wanted and not p.examined then
+      p.examined = true
+      draft(plan, drafts, p, nil, ("has %d of %d replicas"):format(count, wanted))
+    end
+  end
+  local seen = 0
+  for a in plan.cluster:lacking(#plan.members) do
+    seen = seen + 1
+    if seen > LACKING or plan.work < model.WORK / 2 or not wants_more(plan, drafts) then
+      break
+    end
+    add(model.partition(plan, a.topic, a.partition, a))
+  end
+  each_listed(plan, drafts, plan.survey.lacking, add)
+end
+
+-- With the operator's consent, a drain drops a replica that no member can take, provided that the others are in sync.
+local function may_drop(p, m)
+  for _, r in ipairs(p.record.replicas or {}) do
+    if r.id ~= m.id and not r.in_sync then
+      return false
+    end
+  end
+  return m.record.draining and m ~= p.leader and m.record.labels["veena.allow-fewer-replicas"] == "true"
+end
+
+-- A dead member keeps its unreplicated partitions, because it has their only copy.
+local function evacuate(plan, drafts)
+  local limit = plan.options.replace_dead_after_s
+  for m in model.rotate(plan, plan.members) do
+    local reason = m.record.draining and m.id .. " is draining" or limit > 0 and not m.alive
+      and m.record.silent_s >= limit and ("%s has been dead for %d s"):format(m.id, m.record.silent_s // 1)
+    if reason then
+      each_held(plan, drafts, m, function(p)
+        local obstacle = draft(plan, drafts, p, m, reason)
+        if (obstacle == "too few members" or obstacle == "constraints") and may_drop(p, m) then
+          model.emit(plan, p, { from = m.id, reason = reason .. ", and no other member can take its replica" })
+        end
+      end)
+    end
+    if not m.alive and m.singles + m.replicas > 0 then
+      plan.waiting = plan.waiting or ("%s is dead and holds %d partitions"):format(m.id, m.singles + m.replicas)
+    end
+  end
+end
+
+-- The leader moves last, because a policy may recognise a stray by its owner.
+local function move_strays(plan, drafts)
+  local function move(p)
+    local from = p.leader
+    for _, m in ipairs(p.members) do
+      from = m ~= p.leader and plan.goal.forbids(plan, p, m) and m or from
+    end
+    if from then
+      p.stray = true
+      draft(plan, drafts, p, from, from.id .. " is not an allowed member for the partition")
+    end
+  end
+  each_listed(plan, drafts, plan.options.strays or {}, move)
+  each_listed(plan, drafts, plan.survey.misplaced, move)
+end
+
+-- Strays that wait for a slot will leave too, so targets are chosen by the load that will remain.
+local function discount_strays(plan, sign)
+  for _, a in ipairs(plan.options.strays or {}) do
+    local m = plan.by_id[a.owner_id]
+    if m and not (a.replicas or a.pinned or a.target_id) then
+      local p = sign < 0 and plan.work > model.WORK / 2 and model.partition(plan, a.topic, a.partition) or {}
+      m.singles, p.discounted = m.singles + sign, true
+    end
+  end
+end
+
+---Adds missing replicas, and moves those on members that must not keep them.
+---@param plan table
+function repair.restore(plan)
+  local drafts, left = {}, model.WORK
+  discount_strays(plan, -1)
+  for _, step in ipairs{ add_missing, move_strays, evacuate } do
+    step(plan, drafts)
+    left = math.min(left, plan.work)
+    model.renew(plan)
+  end
+  commit(plan, drafts)
+  discount_strays(plan, 1)
+  for _, d in ipairs(drafts) do
+    if d.p.discounted then
+      d.from.singles = d.from.singles - 1
+    end
+  end
+  plan.work = left
+end
+
+-- ---- other goals ----
+
+---Moves one replica of each listed partition to where the current goal's `cost` is lower.
+---@param plan table
+---@param list { topic: string, partition: integer }[]
+---@param problem string completes "MEMBER ..." in the reason
+function repair.separate(plan, list, problem)
+  local drafts = {}
+  each_listed(plan, drafts, list, function(p)
+    local from
+    for _, m in ipairs(p.members) do
+      if m.alive and plan.goal.cost(plan, p, m, m) > 0 and not (p.degraded and m == p.leader)
+        and (not from or fill(p, m) + topic_fill(plan, p, m) >= fill(p, from) + topic_fill(plan, p, from)) then
+        from = m
+      end
+    end
+    if from then
+      draft(plan, drafts, p, from, from.id .. " " .. problem, true)
+    end
+  end)
+  commit(plan, drafts)
+end
+
+---Moves partitions off each full member until it is no longer full, those of at least its average size first.
+---@param plan table
+---@param is_full fun(m: balance.Member): any
+function repair.relieve(plan, is_full)
+  local drafts = {}
+  for m in model.rotate(plan, plan.eligible) do
+    if is_full(m) and plan.now - m.record.stats.age_s < plan.survey.moved_at then
+      -- The report may include partitions that have left. Further moves would make the next report just as stale.
+      plan.waiting, plan.is_paused = ("the disk of %s was full before the last move"):format(m.id), true
+    elseif is_full(m) then
+      local reason = ("the disk of %s is %.0f%% full"):format(m.id, 100 * m.bytes / m.capacity)
+      local average = plan.options.metric == "bytes" and m.load / math.max(1, m.singles + m.replicas) or 0
+      for _, least in ipairs{ math.max(1, average), 1 } do
+        each_held(plan, drafts, m, function(p)
+          if is_full(m) and (p.bytes or 0) >= least then
+            draft(plan, drafts, p, m, reason)
+          end
+          return not is_full(m)
+        end)
+      end
+      model.note(plan, "partitions without a reported size", "%s", reason)
+    end
+  end
+  commit(plan, drafts)
+end
+
+return repair

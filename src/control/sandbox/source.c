@@ -197,7 +197,7 @@ void source_warnings(const char *chunk, struct str source, struct buf *out)
 		} else if (t.kind == TOKEN_STRING && searches) {
 			if (in_call ? !call.plain && may_be_pattern(t.text) : is_surely_pattern(t.text))
 				problem = "looks like a Lua pattern, but in API 1 find takes plain text and match "
-				          "takes a glob";
+					  "takes a glob";
 			else if (in_call && is_glob && call.literal && !call.wildcard)
 				problem = "must equal the whole string, because in API 1 match takes a glob";
 		}

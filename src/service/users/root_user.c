@@ -63,7 +63,7 @@ static void on_seeded(void *arg, struct svc_answer *a)
 	else if (a->code && strcmp(a->code, "outcome_unknown") == 0 && !s->shared->admin_password)
 		log_warn("auth.admin_unknown",
 		         "user=" ROOT_USER " password=%s note=\"leadership was lost; this password is valid unless "
-		                           "another leader created the user\"",
+		         "another leader created the user\"",
 		         s->seed.password);
 	else if (!a->not_leader && !has_users(s))
 		log_warn("auth.admin_failed", "user=" ROOT_USER " status=%d code=%s", a->status,

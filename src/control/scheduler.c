@@ -302,9 +302,11 @@ static uint64_t failover_lane_turn(struct passes *p, uint64_t now_ms)
 {
 	struct lane_view *lv = &p->lane.lv;
 	struct heartbeats *heard = p->heartbeats;
+	/* Both a heartbeat and its absence are noticed up to one interval late, so short timeouts need a short one. */
+	const uint64_t look_ms = sooner(LOOK_MS, (uint64_t)lv->view.settings[FSM_SETTING_FAILOVER_AFTER_S] * 100);
 	const bool changed = lv->view.members->version != p->members_seen;
 	const bool looks = now_ms >= p->next_look_ms && p->outstanding == 0;
-	if (changed || looks || p->timeouts_due || now_ms >= heard->looked_ms + LOOK_MS ||
+	if (changed || looks || p->timeouts_due || now_ms >= heard->looked_ms + look_ms ||
 	    view_timing(&lv->view).heartbeat_ms != heard->timing.heartbeat_ms)
 		heartbeats_update(heard, lv, now_ms);
 	if (changed) {
@@ -313,16 +315,16 @@ static uint64_t failover_lane_turn(struct passes *p, uint64_t now_ms)
 		p->wanted[POLICY_FAILOVER] = true;
 	}
 	if (p->outstanding > 0)
-		return heard->looked_ms + LOOK_MS;
+		return heard->looked_ms + look_ms;
 	if (looks) {
-		p->next_look_ms = now_ms + LOOK_MS;
+		p->next_look_ms = now_ms + look_ms;
 		heartbeats_publish(heard, lv, false);
 		liveness_turn(p, now_ms);
 	}
 	heartbeats_publish(heard, lv, true);
 	if (looks || p->timeouts_due)
 		leases_expire(p, now_ms);
-	if (looks && failover_needs_scan(p, LOOK_MS))
+	if (looks && failover_needs_scan(p, look_ms))
 		p->wanted[POLICY_FAILOVER] = true;
 	/* The scan handles a pause itself, because it still serves controlled shutdowns. */
 	if (p->outstanding == 0 && (p->scan.running || p->wanted[POLICY_FAILOVER]))

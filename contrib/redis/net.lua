@@ -104,7 +104,9 @@ local function exchange(client, commands)
     local result = loop.await(function(done)
       assert(tcp:connect(ip, port, function(problem) done(problem or true) end))
     end, client.timeout_s)
-    assert(result == true, result or "timed out")
+    if result ~= true then
+      error(result or "timed out", 0)
+    end
     tcp:nodelay(true)
     if net.password then
       exchange(client, { { "AUTH", net.password } })

@@ -200,7 +200,8 @@ describe("Redis agents", function()
 			agent.relay = c:spawn { "lua5.4", "tests/cluster/relay.lua", tostring(port),
 				tostring(c.nodes[1].http_port), "", "" }
 		end)
-		inject(c, "elect_laggard empty_restart freeze_redis freeze_agent freeze_host cut_off kill_all")
+		inject(c, "elect_laggard empty_restart freeze_agent cut_off kill_all")
+		inject(c, harness.scaled("", "freeze_redis freeze_host"))
 	end)
 
 	case("lose no confirmed write to restarts, a restore and a drain", function(c)

@@ -21,11 +21,21 @@ local TIERS = {
   { reason = "unclean election of the out-of-sync replica with the best log", fits = function(r) return r.best end },
 }
 
+-- One run elects many leaders on the same view, so each member is decoded once.
+local cached_view, cached_members
+local function member(cluster, id)
+  if cached_view ~= cluster then
+    cached_view, cached_members = cluster, {}
+  end
+  cached_members[id] = cached_members[id] or cluster:member(id)
+  return cached_members[id]
+end
+
 -- Returns the best replica that `fits` accepts and whose member has a recent heartbeat, or nil.
 local function best(cluster, assignment, fits)
   local chosen
   for _, replica in ipairs(assignment.replicas or {}) do
-    local m = replica.id ~= assignment.owner_id and fits(replica) and cluster:member(replica.id)
+    local m = replica.id ~= assignment.owner_id and fits(replica) and member(cluster, replica.id)
     if m and m.status == "alive" and m.silent_s < cluster:setting("failover_after_s") then
       local candidate = { id = m.id, draining = m.draining and 1 or 0, leads = cluster:counts(m.id).leads }
       if not chosen or candidate.draining < chosen.draining or (candidate.draining == chosen.draining and
@@ -43,7 +53,7 @@ local function while_it_serves(cluster, assignment, leader)
     return nil, leader.id .. " is alive"
   end
   local next_leader = best(cluster, assignment, function(r)
-    local m = cluster:member(r.id)
+    local m = member(cluster, r.id)
     return r.in_sync and not r.lagging and m and not m.draining
   end)
   return next_leader, next_leader and leader.id .. " is draining" or "no in-sync replica is on a non-draining member"
@@ -62,7 +72,7 @@ end
 
 -- Returns the id of the next leader, or nil to wait; and the reason.
 function failover.elect(cluster, assignment)
-  local leader = cluster:member(assignment.owner_id)
+  local leader = member(cluster, assignment.owner_id)
   local wait = cluster:setting("failover_after_s")
   if leader and leader.silent_s < wait and not has_left(cluster, leader) then
     if leader.status == "alive" then

@@ -348,14 +348,14 @@ static uint64_t hash_inputs(struct passes *p)
 	return fsm_hash((struct str){ (const char *)inputs, sizeof(inputs) });
 }
 
-/* As a backstop, even a futile scan is repeated after a millisecond per partition. */
+/* As a backstop, even a futile scan is repeated after 10 ms per partition. */
 bool failover_needs_scan(struct passes *p, uint64_t elapsed_ms)
 {
 	struct failover_scan *scan = &p->scan;
 	if (scan->running)
 		return false;
 	scan->idle_ms += elapsed_ms;
-	return scan->actionable || scan->idle_ms >= scan->visited || scan->inputs != hash_inputs(p);
+	return scan->actionable || scan->idle_ms >= 10 * scan->visited || scan->inputs != hash_inputs(p);
 }
 
 void failover_turn(struct passes *p)

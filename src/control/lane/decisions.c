@@ -9,6 +9,7 @@
 
 #include "base/clock.h"
 #include "base/mem.h"
+#include "fsm/partitions/assignments.h"
 
 #define VIEW_MAX (1u << 20)    /* bytes of what one saw */
 #define VIEWS_AT_ONCE 16       /* views written down in a row */
@@ -230,13 +231,20 @@ static void put_squeezed(struct json_writer *w, const struct decision *x)
 	mem_free(json);
 }
 
+/* Each assignment takes more than 40 bytes, so there is no point in starting on a large cluster. */
+static bool may_fit(const struct cluster_view *v)
+{
+	uint64_t count;
+	return fsm_count_assignments(v->txn, &count) == 0 && count < VIEW_MAX / 40;
+}
+
 /* Outside the lock: it may take milliseconds. */
 static void put_saw(struct decisions *d, const struct decision_draft *f, struct decision *x)
 {
 	struct buf json = { 0 };
 	struct json_writer w = { .out = &json };
 	size_t cost = VIEW_MAX;
-	if (!f->view || !f->put_calls || !take_token(d))
+	if (!f->view || !f->put_calls || !may_fit(f->view) || !take_token(d))
 		return;
 	json_begin_object(&w);
 	json_key(&w, "cluster");

@@ -23,6 +23,11 @@ static struct view_pending pending_of(const struct cluster_view *v, struct str i
 
 double cluster_view_watched_silence(const struct cluster_view *v, struct str id)
 {
+	/* A lane lists the ages in the order of the members. */
+	const struct fsm_member *m = fsm_members_find(v->members, id);
+	const size_t at = m ? (size_t)(m - v->members->rows) : SIZE_MAX;
+	if (at < v->silence_count && str_eq(v->silences[at].member, id))
+		return v->silences[at].silent_s;
 	for (size_t i = 0; i < v->silence_count; i++) {
 		if (str_eq(v->silences[i].member, id))
 			return v->silences[i].silent_s;

@@ -130,7 +130,7 @@ static LUA_JUMPS void push_assignment(lua_State *L, const struct cluster_view *v
 	view_check_read(L, view_read_partition(v, t, topic_id, p, &at));
 	const struct fsm_owner o = at.owner;
 	view_charge(v, L, VIEW_LOOKUP_WORK);
-	lua_createtable(L, 0, 8);
+	lua_createtable(L, 0, at.set.count ? 16 : 8);
 	lua_set_str(L, "topic", t->name);
 	lua_set_str(L, "topic_id", topic_id);
 	lua_set_integer(L, "partition", p);
@@ -149,8 +149,11 @@ static LUA_JUMPS void push_assignment(lua_State *L, const struct cluster_view *v
 
 static LUA_JUMPS struct str topic_id_of(lua_State *L, const struct cluster_view *v, const struct fsm_topic *t)
 {
+	const struct str plain = fsm_topic_id(t->record); /* Empty if the id is missing or has escapes. */
 	struct topic record;
 	struct err e;
+	if (plain.len)
+		return plain;
 	if (record_read_json(&topic_type, t->record, v->scratch, &record, NULL, &e) != 0)
 		luaL_error(L, "cannot decode the stored topic: %s", e.msg);
 	return record.id.p ? record.id : STR_LIT("");

@@ -200,7 +200,7 @@ end
 local CREATE_FIELDS = { table.unpack(TOPIC_FIELDS) }
 CREATE_FIELDS[1] = {
   name = "partitions", kind = "integer",
-  help = "3 to 108, or from 1 with --replicas; default 3, or the parent's count",
+  help = "3 to max_partitions, or from 1 with --replicas; default: default_partitions, or the parent's count",
 }
 table.insert(CREATE_FIELDS, 3, {
   name = "visibility-timeout-ms", kind = "integer", help = "Time before an unacknowledged record is redelivered",
@@ -496,24 +496,34 @@ verb{
   about = "List partition owners and replicas",
   example = "veena assignments --owner n1",
   run = function(c, call)
-    local records, raw
+    local records, raw, widths
+    local function show(list)
+      local rows = {}
+      for i, a in ipairs(list) do
+        rows[i] = { a.topic, a.partition, a.state, a.owner_id, a.target_id, show_copies(a.replicas), a.version,
+          a.pinned and "pinned" }
+      end
+      local titles = { "TOPIC", "PARTITION", "STATE", "OWNER", "TARGET", "COPIES", "VERSION", "PIN" }
+      widths = output.table(titles, rows, nil, widths)
+    end
     if call.args[1] then
       if next(call.options) then
         client.fail(EXIT.USAGE, "assignments: specify a topic or filters, not both")
       end
       local body, answer = c:call("GET", topic_path(call.args[1], "assignments"))
       records, raw = body.assignments, { answer.body }
+    elseif not call.is_function then
+      return c:each_page("/v1/assignments", fields(call, ASSIGNMENT_FILTERS), function(page, body)
+        if call.global.json then
+          io.write(body)
+        elseif #page.assignments > 0 or (not widths and page.next_page_token == "") then
+          show(page.assignments)
+        end
+      end)
     else
       records, raw = c:pages("/v1/assignments", fields(call, ASSIGNMENT_FILTERS), "assignments")
     end
-    output.pages(call, records, raw, function()
-      local rows = {}
-      for i, a in ipairs(records) do
-        rows[i] = { a.topic, a.partition, a.state, a.owner_id, a.target_id, show_copies(a.replicas), a.version,
-          a.pinned and "pinned" }
-      end
-      output.table({ "TOPIC", "PARTITION", "STATE", "OWNER", "TARGET", "COPIES", "VERSION", "PIN" }, rows)
-    end)
+    output.pages(call, records, raw, show)
   end,
 }
 

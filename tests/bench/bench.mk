@@ -12,7 +12,7 @@ $(BENCH_PROGRAMS): $(B)/release/bench/%: $(B)/release/tests/bench/%.o $(call arc
 bench: all $(BENCH_VEENAD) $(BENCH_PROGRAMS) $(B)/release/lib/proc.so ## Benchmark reads and durable writes
 	@$(call LUA_PATHS,release) VEENAD=$(BENCH_VEENAD) BENCH=$(B)/release/bench $(LUA) tests/bench/bench.lua
 
-MICRO_PROGRAMS := $(B)/release/bench/micro $(B)/release/bench/plan
+MICRO_PROGRAMS := $(B)/release/bench/micro $(B)/release/bench/controller $(B)/release/bench/plan
 # WRITE=1 makes what is measured the new baseline.
 .PHONY: bench-micro
 bench-micro: $(MICRO_PROGRAMS) ## Compare instruction counts with the baseline (WRITE=1 updates it)
@@ -28,3 +28,11 @@ deps-peers:
 	$(call install_debs,$(BUILD_DEBS) $(PEER_DEBS))
 bench-peers: deps-peers all $(BENCH_VEENAD) $(BENCH_PROGRAMS) $(B)/release/lib/proc.so ## Benchmark against etcd, Redis and nginx (PART='writes reads' BRIEF=1)
 	@$(call LUA_PATHS,release) VEENAD=$(BENCH_VEENAD) BENCH=$(B)/release/bench $(LUA) tests/bench/peers.lua
+
+.PHONY: bench-fleet
+bench-fleet: $(if $(filter etcd,$(or $(BUILDS),etcd)),deps-fleet) $(BENCH_VEENAD) $(OLD_VEENAD) $(B)/release/lib/proc.so ## Benchmark the controller with simulated brokers (SIZES=100x100000 PART=rack)
+	@$(call LUA_PATHS,release) $(OLD_ENV) BENCH=$(B)/release/bench VEENAD=$(BENCH_VEENAD) $(LUA) tests/bench/fleet.lua
+
+.PHONY: deps-fleet
+deps-fleet:
+	@command -v etcd >/dev/null || { echo "etcd is missing: run make deps-peers, or pass BUILDS='old new'" >&2; exit 2; }

@@ -19,6 +19,8 @@ local subjects = {
 	{ "create", "micro create %d", 160, 640 },
 	{ "apply", "micro apply %d", 640, 1920 },
 	{ "raft", "micro raft %d", 1000, 3000 },
+	{ "evict", "controller evict %d", 2, 10 },
+	{ "failover", "controller failover %d", 2, 10 },
 	{ "plan", "plan 2160 20 %d", 5, 15 },
 }
 

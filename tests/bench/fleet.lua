@@ -1,0 +1,233 @@
+-- veena as the controller of a fleet, beside the previous release and etcd. docs/benchmarks.md lists the options.
+
+local mime = require "mime"
+local harness = require "cluster.harness"
+local new_fleet = require "bench.brokers"
+local rivals = require "bench.rivals"
+local tasks = require "bench.tasks"
+
+local function option(name, default)
+	local list = {}
+	for word in (os.getenv(name) or default):gmatch("%S+") do list[#list + 1], list[word] = word, true end
+	return list
+end
+
+local ORDER = "create moves shutdown rack readers controller idle"
+local PARTS, BUILDS = option("PART", ORDER), option("BUILDS", "old new etcd")
+local SERVERS = tonumber(option("SERVERS", "3")[1])
+local PER_TOPIC, ETCD_BATCH = 100, 128 -- the latter is etcd's default limit per transaction
+local now = tasks.now
+
+local function cpu_s(node)
+	local pipe <close> = assert(io.popen(("cat /proc/%d/task/*/schedstat"):format(node.pid)))
+	local ns = 0
+	for line in pipe:lines() do ns = ns + tonumber(line:match("%d+")) end
+	return ns / 1e9
+end
+
+local function anonymous_mib(node)
+	return harness.read(("/proc/%d/status"):format(node.pid)):match("RssAnon:%s*(%d+)") / 1024
+end
+
+local function timed(f, name, work)
+	local cpu, began = cpu_s(f.leader), now()
+	began = work() or began
+	f.record(name .. ", s", now() - began)
+	f.record(name .. ", leader CPU s", cpu_s(f.leader) - cpu)
+end
+
+local function set_max_moves(f, count)
+	f:call("PATCH", "/v1/settings", { max_moves = count })
+end
+
+local parts = {}
+
+function parts.create(f, c)
+	timed(f, "create", function()
+		tasks.each(f.partitions // PER_TOPIC, 8, function(i)
+			f:call("POST", "/v1/topics", { name = ("topic-%06d"):format(i), partitions = PER_TOPIC, replicas = 3 })
+		end)
+		tasks.await("placement", function()
+			return f:call("GET", "/metrics"):find('veena_partitions{state="unplaced"} 0\n', 1, true)
+		end)
+	end)
+	f.record("anonymous memory after create, MiB", anonymous_mib(f.leader))
+	set_max_moves(f, 0) -- From here on, only a failover can replace a healthy leader.
+	f.copying = true
+	f:watch(SERVERS > 1 and c:follower() or f.leader)
+	f.copying = false
+end
+
+function parts.moves(f)
+	local path = f.brokers[1].path .. "/decommission"
+	local count = math.min(400, f.partitions // #f.brokers)
+	f.copying, f.copied = true, 0
+	set_max_moves(f, 8)
+	f:call("POST", path)
+	local began = now()
+	tasks.await("moves", function() return f.copied >= count end)
+	f.record("instant moves per second", f.copied / (now() - began))
+	set_max_moves(f, 0)
+	f:call("DELETE", path)
+	tasks.sleep(1)
+	f.copying = false
+end
+
+function parts.shutdown(f)
+	local broker = f.brokers[2]
+	broker.up = false
+	tasks.sleep(0.3)
+	f.record("shutdown, leaderships", broker.leads)
+	timed(f, "shutdown", function()
+		f:call("POST", broker.path .. "/leave", { mode = "restart" }, broker)
+		f:await_failover()
+	end)
+end
+
+-- Detection is the first log line about the loss. 0.1.0 writes it only after planning a batch, which favours 0.1.0.
+function parts.rack(f)
+	f:silence(2)
+	tasks.sleep(9)
+	local memory, logged = anonymous_mib(f.leader), #f.leader:log()
+	f.lost, f.slowest_heartbeat, f.deposed = f:offline(), 0, 0
+	f.record("rack loss, leaderships", f.lost)
+	timed(f, "rack loss", function()
+		tasks.await("detection", function()
+			local log = f.leader:log()
+			return log:find("broker.silent", logged, true) or log:find("failover.leaders", logged, true)
+		end)
+		local detected = now()
+		f:await_failover()
+		return detected
+	end)
+	f.record("rack loss, anonymous MiB added", anonymous_mib(f.leader) - memory)
+	tasks.sleep(2)
+	f.record("rack loss, slowest heartbeat s", f.slowest_heartbeat)
+	f.record("rack loss, false failovers", f.deposed)
+end
+
+-- Another rack is lost while 16 clients read the whole state from the leader.
+function parts.readers(f)
+	local finished = 0
+	f:silence(1)
+	tasks.sleep(9)
+	f.slowest_heartbeat, f.deposed = 0, 0
+	tasks.each(16, 16, function()
+		tasks.stream(f.leader.http_port, "GET", "/v1/watch?domains=assignments&initial=true", nil, nil, function(text)
+			local synced = text:find('{"op":"synced"', 1, true)
+			finished = finished + (synced and 1 or 0)
+			return synced
+		end)
+	end)
+	f:await_failover()
+	tasks.sleep(2)
+	f.record("16 readers, finished", finished)
+	f.record("16 readers, slowest heartbeat s", f.slowest_heartbeat)
+	f.record("16 readers, false failovers", f.deposed)
+end
+
+function parts.controller(f, c)
+	if SERVERS < 3 then return print("controller: skipped, because it needs SERVERS=3") end
+	local began = now()
+	f.leader:kill()
+	f.leader = c:leader()
+	set_max_moves(f, 0)
+	f.record("controller failover, s", now() - began)
+end
+
+function parts.idle(f)
+	f:silence()
+	local dead_at = now() + 35
+	f:await_failover()
+	tasks.sleep(math.max(dead_at - now(), 0) + f.partitions / 2e4)
+	local cpu = cpu_s(f.leader)
+	tasks.sleep(10)
+	f.record("all leaderless, % of a core", (cpu_s(f.leader) - cpu) * 10)
+end
+
+-- etcd only stores one assignment per new leader, and sends them to a watcher on another server.
+local function run_etcd(c, count, value, record)
+	local nodes = rivals.etcd(c, SERVERS)
+	local leader, bodies, seen = rivals.etcd_leader(nodes), {}, nil
+	for first = 1, count, ETCD_BATCH do
+		local puts = {}
+		for i = first, math.min(first + ETCD_BATCH - 1, count) do
+			puts[#puts + 1] = ('{"requestPut":{"key":"%s","value":"%s"}}'):format(mime.b64("p/" .. i), (mime.b64(value)))
+		end
+		bodies[#bodies + 1] = '{"success":[' .. table.concat(puts, ",") .. "]}"
+	end
+	tasks.spawn(function()
+		local request = { create_request = { key = mime.b64("p/"), range_end = (mime.b64("p0")) } }
+		tasks.stream(nodes[nodes[1] == leader and #nodes or 1].port, "POST", "/v3/watch", request, nil, function(text)
+			local at = 0
+			seen = seen or text:find('"created"', 1, true) and 0
+			while true do
+				at = text:find('{"kv"', at + 1, true)
+				if not at then return end
+				seen = seen + 1
+			end
+		end)
+	end)
+	tasks.await("etcd's watch", function() return seen end)
+	timed({ leader = leader, record = record }, "rack loss", function()
+		tasks.each(#bodies, 8, function(i) assert(tasks.request(leader.port, "POST", "/v3/kv/txn", bodies[i]) == 200) end)
+		tasks.await("etcd's events", function() return seen >= count end)
+	end)
+end
+
+local function run_veena(c, build, size, record)
+	local brokers, partitions = size:match("^(%d+)x(%d+)$")
+	assert(brokers, "SIZES: expected BROKERSxPARTITIONS, such as 100x100000")
+	for _, node in ipairs(c.nodes) do
+		node.program = build == "old" and assert(os.getenv("VEENAD_OLD"), "no previous release; set OLD_TREE") or nil
+	end
+	c:start()
+	local f = new_fleet(c:leader(), tonumber(brokers))
+	f.partitions, f.record = tonumber(partitions), record
+	for name in ORDER:gmatch("%S+") do
+		if PARTS[name] or name == "create" then parts[name](f, c) end
+	end
+	return f
+end
+
+local function print_table(size, rows)
+	local format = "%-38s %10s %10s %10s %8s %8s"
+	local function cell(value) return value and ("%.3f"):format(value):gsub("%.000$", "") or "-" end
+	local function ratio(a, b) return a and b and b > 0 and ("%.1f"):format(a / b) or "-" end
+	print(format:format(("%s, servers: %d"):format(size, SERVERS), "old", "new", "etcd", "old/new", "etcd/new"))
+	for _, r in ipairs(rows) do
+		print(format:format(r.name, cell(r.old), cell(r.new), cell(r.etcd), ratio(r.old, r.new), ratio(r.etcd, r.new)))
+	end
+	print("load average: " .. harness.read("/proc/loadavg"):match("%S+") .. "\n")
+end
+
+for _, name in ipairs(PARTS) do assert(parts[name], "PART: expected some of: " .. ORDER) end
+for _, name in ipairs(BUILDS) do
+	assert(name == "old" or name == "new" or name == "etcd", "BUILDS: expected some of: old new etcd")
+end
+for _, size in ipairs(option("SIZES", "10x10000 100x100000")) do
+	local rows, fleet = {}, {}
+	for _, build in ipairs(BUILDS) do
+		local function record(name, value)
+			if not rows[name] then
+				rows[name] = { name = name }
+				rows[#rows + 1] = rows[name]
+			end
+			rows[name][build] = value
+		end
+		local c = harness.new { nodes = SERVERS, flags = { "--own-partitions", "off" } }
+		local ok, err = pcall(tasks.run, function()
+			if build ~= "etcd" then
+				fleet = run_veena(c, build, size, record)
+			elseif fleet.lost then
+				run_etcd(c, fleet.lost, fleet.sample:match('"record":(%b{})'), record)
+			end
+		end)
+		c:close()
+		if not ok then
+			print_table(size, rows)
+			error(err, 0)
+		end
+	end
+	print_table(size, rows)
+end

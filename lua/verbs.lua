@@ -497,9 +497,9 @@ verb{
   example = "veena assignments --owner n1",
   run = function(c, call)
     local records, raw, widths
-    local function show(list)
+    local function show(assignments)
       local rows = {}
-      for i, a in ipairs(list) do
+      for i, a in ipairs(assignments) do
         rows[i] = { a.topic, a.partition, a.state, a.owner_id, a.target_id, show_copies(a.replicas), a.version,
           a.pinned and "pinned" }
       end

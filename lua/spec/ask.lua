@@ -21,7 +21,7 @@ end
 local SAMPLE = "veena-sample"
 local sample_topic = require("veena.spec.requests").new_topic
 
-local PARTITIONS_MAX = 108
+local PARTITIONS_MAX = 4096
 
 local function indexes(count)
   local list = {}

@@ -337,7 +337,7 @@ describe("policies", function()
 			return list]]), 400)
 		assert.matches("exceeded its memory limit", r.error)
 		r = try("placement", { topic = { name = "new", partitions = 1000000000000 } }, 400)
-		assert.matches("partitions: must be 1 to 108", r.error)
+		assert.matches("partitions: must be 1 to 4096", r.error)
 	end)
 
 	harness.case("are paused and go on", { nodes = 1, alone = true }, function(c)

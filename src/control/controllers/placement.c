@@ -15,6 +15,8 @@
 #include "model/commands.h"
 #include "model/entry.h"
 
+#define SWEEP_PARTITIONS 256 /* per call and entry, so that a large topic fits the budget and the entry size */
+
 /* ---- one topic ---- */
 
 static size_t unplaced_partitions(struct store_txn *txn, const struct fsm_topic *t, uint32_t *out)
@@ -50,6 +52,27 @@ static bool propose(struct passes *p, const struct topic *t, const struct place_
 }
 
 /* False ends this turn of the sweep: a spent budget must neither delay the other passes nor block the next topics. */
+static bool sweep_partitions(struct passes *p, const struct topic *record, const struct place_request *q,
+                             uint64_t now_ms)
+{
+	struct lane_view *lv = &p->lane.lv;
+	struct place_result a;
+	struct sandbox_fault fault;
+	const uint64_t began_ns = clock_mono_ns();
+	pending_begin(&p->lane, now_ms);
+	/* Under a request's budget, since creates wait for the lock. */
+	const int rc = place_call(p->lane.policies, &sandbox_budget_request, &lv->view, q, &lv->arena, &a, &fault);
+	pending_end(&p->lane, record->name, q->count, rc == 0 ? &a : NULL, now_ms);
+	if (rc != 0)
+		return fault.kind != SANDBOX_FAULT_BUDGET;
+	lane_count_intents(p->lane.shared, POLICY_PLACEMENT, SVC_INTENT_REFUSED, a.refused);
+	struct decision_draft d = decision_draft_placement(&p->lane, record->name, q, &a, p->trigger, began_ns);
+	decision_begin(p, &d);
+	const bool go_on = a.placed == 0 || propose(p, record, q, &a);
+	decision_end(p);
+	return go_on && !a.over_budget;
+}
+
 static bool sweep_topic(struct passes *p, const struct fsm_topic *t, uint64_t now_ms)
 {
 	struct lane_view *lv = &p->lane.lv;
@@ -72,23 +95,14 @@ static bool sweep_topic(struct passes *p, const struct fsm_topic *t, uint64_t no
 		.partitions = partitions,
 		.count = unplaced_partitions(lv->view.txn, t, partitions),
 	};
-	if (q.count == 0)
-		return true;
-	struct place_result a;
-	struct sandbox_fault fault;
-	const uint64_t began_ns = clock_mono_ns();
-	pending_begin(&p->lane, now_ms);
-	/* Under a request's budget, since creates wait for the lock. */
-	rc = place_call(p->lane.policies, &sandbox_budget_request, &lv->view, &q, &lv->arena, &a, &fault);
-	pending_end(&p->lane, t->name, q.count, rc == 0 ? &a : NULL, now_ms);
-	if (rc != 0)
-		return fault.kind != SANDBOX_FAULT_BUDGET;
-	lane_count_intents(p->lane.shared, POLICY_PLACEMENT, SVC_INTENT_REFUSED, a.refused);
-	struct decision_draft d = decision_draft_placement(&p->lane, record.name, &q, &a, p->trigger, began_ns);
-	decision_begin(p, &d);
-	const bool go_on = a.placed == 0 || propose(p, &record, &q, &a);
-	decision_end(p);
-	return go_on && !a.over_budget;
+	for (size_t at = 0; at < q.count; at += SWEEP_PARTITIONS) {
+		struct place_request part = q;
+		part.partitions += at;
+		part.count = q.count - at < SWEEP_PARTITIONS ? q.count - at : SWEEP_PARTITIONS;
+		if (!sweep_partitions(p, &record, &part, now_ms))
+			return false;
+	}
+	return true;
 }
 
 static bool somebody_can_receive(const struct fsm_members *m)

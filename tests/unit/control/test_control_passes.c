@@ -87,6 +87,17 @@ static void test_first_member_owns_what_waited(void **state)
 	assert_int_equal(owned("b1"), 3);
 }
 
+static void test_large_topic_is_swept_in_parts(void **state)
+{
+	(void)state;
+	add_broker("b1");
+	create("t", 1000);
+	begin_term();
+	assert_int_equal(run(1500), 4);
+	assert_int_equal(owned("n1"), 500);
+	assert_int_equal(owned("b1"), 500);
+}
+
 /* ---- office ---- */
 
 /* Nothing more is proposed once office is lost, whatever there is to do; the next term does it. */
@@ -416,6 +427,7 @@ int main(void)
 		TEST(test_cold_start_spreads),
 		TEST(test_arrivals_share),
 		TEST(test_first_member_owns_what_waited),
+		TEST(test_large_topic_is_swept_in_parts),
 		TEST(test_lost_office_ends_passes),
 		TEST(test_members_are_watched),
 		TEST(test_late_pass_replaces_nobody),

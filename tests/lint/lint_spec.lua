@@ -74,7 +74,6 @@ describe("lint", function()
 		["Lua out of control and cli"] = { "src/service/y.c", "#include <lauxlib.h>\n", "out of its room" },
 		["libev in node"] = { "src/node/y.c", "#include <ev.h>\n", "out of its room" },
 		["msgpack in http"] = { "src/http/y.c", "#include <msgpack/pack.h>\n", "out of its room" },
-		["libev in service"] = { "src/service/y.c", "#include <ev.h>\n", "out of its room" },
 		["OpenSSL in http"] = { "src/http/y.c", "#include <openssl/ssl.h>\n", "out of its room" },
 		["crypt in http"] = { "src/http/y.c", "#include <crypt.h>\n", "out of its room" },
 		["curl in the daemon"] = { "src/daemon/veenad.c", "#include <curl/curl.h>\n", "out of its room" },

@@ -11,6 +11,8 @@ local search = {}
 
 local SETTLE_S = 600 -- a partition that moved this recently is not moved again just to spread its topic
 local PROBE = 20     -- partitions to examine for each random pair of members
+local MANY = 100     -- topics on one member from which ranking them is costly
+local REFUNDS = 8e6  -- work that a plan gets back for searches that found a move
 
 ---Returns how many more replicas of the topic `from` has than `to`, relative to their weights.
 ---@param plan table
@@ -51,9 +53,25 @@ local function pick_in_topic(plan, entry, from, to, query)
   end
 end
 
+-- Continues among the topics that were best in the last search for this pair, which saves ranking them all again.
+local function resume(plan, last, from, to, query)
+  for entry in last.entries do
+    model.charge(plan, 100)
+    local p = search.topic_gap(plan, entry.topic, from, to) >= last.gap and pick_in_topic(plan, entry, from, to, query)
+    if p or query.gave_up then
+      return p
+    end
+  end
+end
+
 -- Returns a partition that can move, trying topics in descending order of their gap.
 local function pick(plan, from, to, query)
   local by_gap, gaps, holdings = {}, {}, model.holdings(plan, from)
+  local last = #holdings > MANY and query.measure and holdings[to]
+  local resumed = last and last.measure == query.measure and resume(plan, last, from, to, query)
+  if resumed then
+    return resumed
+  end
   model.holdings(plan, to)
   model.charge(plan, 100 + 45 * #holdings)
   for i = 1, #holdings do
@@ -72,7 +90,9 @@ local function pick(plan, from, to, query)
   end
   table.sort(gaps)
   for i = #gaps, 1, -1 do
-    for entry in model.rotate(plan, by_gap[gaps[i]]) do
+    local entries = model.rotate(plan, by_gap[gaps[i]])
+    holdings[to] = { entries = entries, gap = gaps[i], measure = query.measure }
+    for entry in entries do
       local p = pick_in_topic(plan, entry, from, to, query)
       if p or query.gave_up then
         return p or query.fallback
@@ -91,7 +111,7 @@ end
 
 -- Plans one move between two members. Returns true, or false and the obstacle.
 local function try_pair(plan, measure, from, to, looks)
-  local query = { replicated = measure.replicated, fits = measure.fits, looks = looks,
+  local query = { replicated = measure.replicated, fits = measure.fits, looks = looks, measure = not looks and measure,
     reserve = not looks and model.WORK / 2 or 0 }
   local p = pick(plan, from, to, query)
   if p then
@@ -158,9 +178,12 @@ local function even_out(plan, pool, measure)
   table.sort(donors, fuller)
   table.sort(receivers, emptier)
   while receivers[1] and plan.slots > 0 and measure.is_uneven(donors[1], receivers[1]) do
-    local to, from, examined = receivers[1], nil, false
+    local to, from, examined, work = receivers[1], nil, false, plan.work
     if not settled_sites[to.site] then
       from, examined = pull(plan, measure, donors, to)
+    end
+    if from and (plan.refunded or 0) < REFUNDS then
+      plan.refunded, plan.work = (plan.refunded or 0) + work - plan.work, work
     end
     if plan.work <= model.WORK / 2 then
       return #plan.intents == planned and probe(plan, measure, donors, receivers)

@@ -248,6 +248,8 @@ local function download(c, max_moves)
   if not active then
     client.fail(EXIT.FAILED, "simulate: the leader runs 0.1.0; upgrade the servers first")
   end
+  progress.begin("loading", "partitions")
+  progress.show(#state.assignments, 0)
   return try(spec.cluster, state), assert(active)
 end
 
@@ -260,6 +262,7 @@ local function simulate(c, call)
     policies[kind] = try(load_policy, active[kind], candidates[kind], overrides[kind])
   end
   progress.begin("simulating", "changes")
+  progress.show(0, 0)
   local r = try(spec.simulate, policies, cluster, { add = o.add, tags = tags, drain = o.drain, fail = o.fail,
     wait_s = o.wait, passes = o.passes, progress = function(changes) progress.show(changes, 0) end })
   for _, list in ipairs{ r.moves, r.added, r.drained, r.failed, r.before.members, r.after.members,

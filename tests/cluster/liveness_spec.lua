@@ -153,15 +153,21 @@ describe("members", function()
 			old:post(("/v1/topics/orders/partitions/%d/move"):format(p),
 				{ target = owner == "b01" and "b02" or "b01" }, 202)
 		end
-		-- Not the servers, which it hears no more either: the next pass waits for what became of the first ones.
-		old:put("/v1/policies/liveness", [[return { judge = function(cluster, member)
-			return member.kind == "broker" and member.silent_s > cluster:setting("dead_after_s") and "dead" or nil
-		end }]], 200, { ["Content-Type"] = "text/x-lua" })
+		-- A stalled leader counts no silence. So the brokers fall silent first, and the policy waits for a clock jump that
+		-- comes with the stall. A pending timeout would hold up the verdict, so their leases must have run out by then.
+		old:patch("/v1/settings", { failover_after_s = 3600 }, 200)
+		old:put("/v1/policies/liveness", ([[return { judge = function(cluster, member)
+			return member.kind == "broker" and cluster.now > %d and "dead" or nil
+		end }]]):format(os.time() + 1800), 200, { ["Content-Type"] = "text/x-lua" })
 		beat()
+		harness.eventually(20000, "the policy is asked about the silent brokers", function()
+			local all = old:get("/v1/decisions?kind=liveness", 200).json.decisions
+			return all[#all].repeated >= 2
+		end)
 		c:settle()
 		local before = {}
 		for _, d in ipairs(old:get("/v1/decisions?kind=liveness", 200).json.decisions) do before[d.id] = true end
-		old:faults { held = "R" }
+		old:faults { held = "R", clock_s = 3600 }
 		old.paused = true -- for the others, and for heartbeats
 		local in_hand = assert(http.connect(old.http_port, 60))
 		assert(in_hand:send(http.format("POST", "/v1/topics", { name = "in-hand", partitions = 3 })))

@@ -138,6 +138,7 @@ static void test_owners_are_chosen_under_one_lock(void **state)
 	struct answered a, b;
 
 	(void)state;
+	voters(3);
 	add_member("n2", true);
 	add_member("n3", true);
 	create("swept", 3);

@@ -124,6 +124,8 @@ local function subject(args)
     end
     table.sort(kinds)
     return table.concat(kinds, ", ")
+  elseif type(args.member) == "table" then -- a broker's registration
+    return subject(args.member)
   elseif args.paused == false then
     return args.kind .. " resumed"
   end
@@ -180,7 +182,8 @@ local function new_sieve()
   local said = {}
   return function(entry)
     local c = #(entry.commands or {}) == 1 and entry.commands[1]
-    if c and c.name == "member heartbeat" then
+    local last = entry.commands and entry.commands[#entry.commands]
+    if last and (last.name == "member heartbeat" or last.name == "broker heartbeat") then
       return false
     elseif not c or c.name ~= "member join" or not c.args then
       return true

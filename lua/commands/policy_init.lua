@@ -12,9 +12,13 @@ local POLICY = [[
 
 local shipped = require "shipped.placement"
 
+-- Add a parameter to the built-in ones: veena policy set placement key=zone
+shipped.params.key = "region"
+
 ---@type veena.Policy
 local policy = {
-  params = { key = "region" }, -- veena policy set placement key=zone
+  params = shipped.params,
+  check_params = shipped.check_params,
   check = { tags = { region = { "eu", "us" } }, labels = { region = { "eu", "us" } } },
 
   allowed = function(cluster, topic, _, member)

@@ -179,7 +179,7 @@ local function show_summary(r)
   end
   add("moves", "%d", #r.moves)
   if r.unsized_moves > 0 then
-    add("bytes to copy", "%s; %d moves have no reported size",
+    add("bytes to copy", "%s; moves without a reported size: %d",
       r.bytes > 0 and "at least " .. format_bytes(r.bytes) or "unknown", r.unsized_moves)
   else
     add("bytes to copy", "%s", format_bytes(r.bytes))

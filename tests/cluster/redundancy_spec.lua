@@ -51,6 +51,18 @@ local function options(...)
 end
 
 describe("redundancy", function()
+	harness.case("explains a silent broker that is not yet dead", options("--failover-after-s", "2"), function(c)
+		local node = c.nodes[1]
+		local session = node:post(MEMBERS, { id = "b1", addr = "127.0.0.1:9" }, 201).json.session
+		node:post("/v1/topics", { name = "single" }, 201)
+		node:post(MEMBERS .. "/b1/heartbeat", "{}", 200, { ["X-Veena-Session"] = "b1:" .. session })
+		expect(node, 3, 0, 0)
+		assert.matches("b1, which is not heartbeating", veena(node, "why", "single/0"))
+		assert.matches("broker register: b1", veena(node, "log"))
+		assert.not_matches("member session", veena(node, "log"))
+		assert.matches("member session", veena(node, "log", "--all"))
+	end)
+
 	harness.case("that a dead broker takes away is counted and listed", options(), function(c)
 		local node, pids = c.nodes[1], start_brokers(c, 3)
 		node:post("/v1/topics", { name = "single", partitions = 9 }, 201)

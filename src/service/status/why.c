@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "base/clock.h"
+#include "fsm/members/brokers.h"
 #include "fsm/partitions/assignments.h"
 #include "fsm/recovery/recovery.h"
 #include "service/partitions/assignments.h"
@@ -38,11 +39,9 @@ static const char *status_of(const struct why *y, struct str id)
 	return !m ? "not_a_member" : !m->alive ? "dead" : m->draining ? "draining" : "alive";
 }
 
-static bool is_dead(const struct why *y, struct str id)
+static bool is_down(const struct why *y, struct str id)
 {
-	const struct fsm_member *m = fsm_members_find(y->members, id);
-
-	return !m || !m->alive;
+	return !fsm_member_is_serving(fsm_members_find(y->members, id));
 }
 
 static void ask(struct why *y, enum policy_kind kind)
@@ -130,7 +129,7 @@ static void explain_copying(struct why *y)
 
 static void explain_moving(struct why *y)
 {
-	const bool to_dead = is_dead(y, y->o.target), from_dead = is_dead(y, y->o.owner);
+	const bool to_dead = is_down(y, y->o.target), from_dead = is_down(y, y->o.owner);
 
 	(void)ask_who_did(y, POLICY_REBALANCE, y->o.move_id);
 	y->code = to_dead ? "target_dead" : from_dead ? "source_dead" : "moving";
@@ -163,6 +162,7 @@ static void since_last_heard(struct why *y, struct str member)
 
 static void explain_dead_owner(struct why *y)
 {
+	const struct fsm_member *owner = fsm_members_find(y->members, y->o.owner);
 	const bool copies = y->set.count > 1;
 
 	y->code = "owner_dead";
@@ -173,8 +173,8 @@ static void explain_dead_owner(struct why *y)
 		set_next(y, POLICY_FAILOVER, "another in-sync replica becomes the leader");
 		return;
 	}
-	snprintf(y->reason, sizeof(y->reason), "the only replica is on " STR_FMT ", which is dead",
-	         STR_ARG(y->o.owner));
+	snprintf(y->reason, sizeof(y->reason), "the only replica is on " STR_FMT ", which is %s", STR_ARG(y->o.owner),
+	         owner && owner->alive ? "not heartbeating" : "dead");
 	snprintf(y->next, sizeof(y->next),
 	         "restart " STR_FMT ", which has the only replica; if it is gone for good, `veena members lost " STR_FMT
 	         "` recreates the partition empty",
@@ -202,7 +202,7 @@ static void explain_leaderless(struct why *y)
 	ask(y, POLICY_FAILOVER);
 	y->code = "no_copy_in_sync";
 	for (size_t i = 0; i < y->set.count && y->blocker.len == 0; i++) {
-		if (y->set.items[i].in_sync)
+		if (y->set.items[i].in_sync || y->set.items[i].eligible)
 			y->blocker = y->set.items[i].id;
 	}
 	if (y->blocker.len == 0) {
@@ -229,7 +229,7 @@ static bool explain_copies(struct why *y)
 		y->blocker = id;
 		snprintf(y->reason, sizeof(y->reason), "the replica on " STR_FMT " is not in sync", STR_ARG(id));
 		snprintf(y->next, sizeof(y->next),
-		         is_dead(y, id) ? "restart " STR_FMT " so that its replica can catch up"
+		         is_down(y, id) ? "restart " STR_FMT " so that its replica can catch up"
 		                        : STR_FMT " catches up with the leader",
 		         STR_ARG(id));
 		return true;

@@ -51,8 +51,9 @@ local function options(...)
 end
 
 describe("redundancy", function()
-	harness.case("explains a silent broker that is not yet dead", options("--failover-after-s", "2"), function(c)
+	harness.case("explains a silent broker that is not yet dead", options(), function(c)
 		local node = c.nodes[1]
+		node:patch("/v1/settings", { failover_after_s = 2 }, 200)
 		local session = node:post(MEMBERS, { id = "b1", addr = "127.0.0.1:9" }, 201).json.session
 		node:post("/v1/topics", { name = "single" }, 201)
 		node:post(MEMBERS .. "/b1/heartbeat", "{}", 200, { ["X-Veena-Session"] = "b1:" .. session })
@@ -77,7 +78,7 @@ describe("redundancy", function()
 		node:delete("/v1/topics/loose", 204)
 		expect(node, 3, 3, 0)
 		node:get("/v1/assignments?health=bad", 400)
-		node:get("/v1/assignments?health=offline&page_token=single:4000000", 400)
+		assert.same({}, node:get("/v1/assignments?health=offline&page_token=single:4000000", 200).json.assignments)
 	end)
 
 	harness.case("is listed before an upgrade, and counted after it", options(), function(c)

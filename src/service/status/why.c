@@ -320,7 +320,7 @@ static int explain(struct why *y, struct json_writer *w)
 		explain_leaderless(y);
 	else if (strcmp(state, "moving") == 0 || y->o.target.len > 0)
 		explain_moving(y);
-	else if (strcmp(state, "owner_dead") == 0)
+	else if (is_down(y, y->o.owner))
 		explain_dead_owner(y);
 	else
 		explain_placed(y);

@@ -14,9 +14,10 @@ local takeover = require "takeover"
 local uv = require "luv"
 
 local RETRY_S = 0.02
+local DISCONNECT_S = 1
 
 local driver = {
-  tick_s = 0.25, byte_offsets = true, watch_all = true,
+  tick_s = 0.5, byte_offsets = true, watch_all = true,
   near = 16 << 20, -- Without WAIT, a replica reports its offset only once a second.
   options = {
     { name = "ports", kind = "text" }, { name = "capacity", kind = "integer" },
@@ -176,6 +177,8 @@ function driver.idle(p)
   end
 end
 
+local fenced = {} -- in the watchdog, by key: the times of the first and last of consecutive fences
+
 -- Also runs in the watchdog process, so it finds the server through the state file.
 ---@param p member.Name
 function driver.fence(p)
@@ -185,8 +188,13 @@ function driver.fence(p)
   end
   local redis <close> = net.client(shard.options.bind .. ":" .. (s or shard.read_saved(p.key)).port, 2)
   redis:call{ "CONFIG", "SET", "min-replicas-to-write", process.FENCED }
-  if not s then
-    redis:call{ "CLIENT", "KILL", "TYPE", "normal" } -- The agent cannot tell clients to look for the new primary.
+  -- If the agent stays away, make clients look for the new primary. This would also disconnect an agent that is late.
+  local now, run = loop.now(), fenced[p.key]
+  run = run and now - run.last < DISCONNECT_S and run or { first = now }
+  fenced[p.key], run.last = not s and run or nil, now
+  if now - run.first >= DISCONNECT_S then
+    run.first = now
+    redis:call{ "CLIENT", "KILL", "TYPE", "normal" }
   end
 end
 

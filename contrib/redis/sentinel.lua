@@ -17,6 +17,7 @@ local sentinel = {}
 
 local node ---@type member.Node
 local ports = {} -- by member id, then by shard key
+local masters ---@type table? the cached reply to SENTINEL MASTERS
 local subscribers = {} -- connections
 
 local function name_of(a)
@@ -79,16 +80,25 @@ function queries.replicas(a)
 end
 queries.slaves = queries.replicas
 
-local commands = {}
-
-function commands.sentinel(_, query, name)
-  query = (query or ""):lower()
-  if query == "masters" then
+-- During a failover, every waiting client asks for the whole list again and again.
+local function encode_masters()
+  local leased = member.has_lease(node)
+  if not (masters and masters.leased == leased) then
     local list, others = {}, #other_agents()
     for _, a in pairs(node.view.assignments) do
       list[#list + 1] = describe(a, others)
     end
-    return list
+    masters = { leased = leased, bytes = resp.encode(list) }
+  end
+  return masters.bytes
+end
+
+local commands = {}
+
+function commands.sentinel(client, query, name)
+  query = (query or ""):lower()
+  if query == "masters" then
+    return client.connection:write(encode_masters())
   elseif not queries[query] then
     return { err = "ERR this agent serves discovery only; manage shards with the veena command" }
   end
@@ -194,7 +204,7 @@ local function follow_changes()
       end
     end
     local previous = primaries
-    primaries = {}
+    primaries, masters = {}, nil
     for key, a in pairs(node.view.assignments) do
       local host, port = locate_primary(a)
       primaries[key] = host and host .. " " .. port or previous[key]

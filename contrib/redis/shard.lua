@@ -107,16 +107,20 @@ function Shard:start()
   error(("redis-server exited; see %s/redis.log"):format(self.dir), 0)
 end
 
+-- Few of INFO's fields are used, so they are parsed on demand.
+local Info = { __index = function(info, name)
+  local _, colon = info.text:find("\n" .. name .. ":", 1, true)
+  return colon and info.text:match("[^\r]*", colon + 1)
+end }
+
 -- Runs the commands, and then updates `info` and the position.
 ---@param ... table
 ---@return table info
 function Shard:refresh(...)
-  local commands, info = { ... }, {}
+  local commands = { ... }
   commands[#commands + 1] = { "INFO", "replication", "persistence", "memory" }
   assert(self.process, "redis-server is not running")
-  for name, value in self.redis:call(table.unpack(commands)):gmatch("\n([%w_]+):([^\r]*)") do
-    info[name] = value
-  end
+  local info = setmetatable({ text = self.redis:call(table.unpack(commands)) }, Info)
   info.offset, self.info = math.tointeger(info.master_repl_offset), info
   local at, stream = self.at, self.stream
   if stream and not stream.leads and info.loading == "0" then

@@ -181,7 +181,8 @@ local function supervise(p)
     p.fencing = true
     loop.spawn(fence, p)
   end
-  if not p:is_current() or p.assignment ~= node.view.assignments[p.key] then
+  if not p:is_current() or p.assignment ~= node.view.assignments[p.key] or
+    node.driver.fence and not p.armed and p:may_write() then
     p:wake()
   elseif p.lead and p.lead.in_sync_count > 1 and p.busy_since and p.resigned ~= p.term and
     loop.now() - p.busy_since > node.session.terms.lease_ms / 1000 and p.lead.leo then

@@ -10,6 +10,7 @@ local redis = require "cluster.redis"
 local proc = harness.proc
 
 local ROUNDS = tonumber(os.getenv("ROUNDS") or "") or 5
+local DETECT_S = tonumber(os.getenv("DETECT_S") or "") or 1
 local AUTH = ("bind 127.0.0.1\nrequirepass %s\n"):format(redis.PASSWORD)
 
 local function write_config(dir, port, text)
@@ -26,7 +27,7 @@ function sides.veena(c, shards)
 	redis.begin(c, 3)
 	datanodes.post(c, "/v1/topics", { name = "kv", partitions = shards, replicas = 3, min_in_sync = 2 }, 201)
 	redis.wait_in_sync(c)
-	c:leader():patch("/v1/settings", { failover_after_s = 1 }, 200)
+	c:leader():patch("/v1/settings", { failover_after_s = DETECT_S }, 200)
 	return function()
 		local hosts = {}
 		for _, a in ipairs(redis.wait_in_sync(c)) do
@@ -51,8 +52,8 @@ function sides.sentinel(c, shards)
 		end
 		table.insert(hosts[(shard + 1) % 3 + 1].primaries, name)
 		monitors[#monitors + 1] = ("sentinel monitor @ 127.0.0.1 %d 2\nsentinel auth-pass @ %s\n" ..
-			"sentinel down-after-milliseconds @ 1000\nsentinel failover-timeout @ 5000\n")
-			:format(primary, redis.PASSWORD):gsub("@", name)
+			"sentinel down-after-milliseconds @ %d\nsentinel failover-timeout @ 5000\n")
+			:format(primary, redis.PASSWORD, DETECT_S * 1000):gsub("@", name)
 	end
 	c.sentinels = { table.unpack(ports, 3 * shards + 1) }
 	for h, port in ipairs(c.sentinels) do
@@ -71,7 +72,7 @@ end
 
 local function round(c, side, shards, result)
 	local list_hosts, victim = sides[side](c, shards), nil
-	redis.start_traffic(c, shards, 0.02)
+	redis.start_traffic(c, shards, math.max(0.02, shards / 300)) -- at most 300 writes a second
 	-- Leases of the default length must run out, and the kill must not be in step with either side's timers.
 	proc.sleep_ms(12000 + math.random(1000))
 	for _, host in pairs(list_hosts()) do

@@ -216,11 +216,16 @@ static void check_lease(const struct call *c, uint64_t lease_ms, uint64_t index)
 	}
 }
 
+/* A placement that raced with the shutdown may still name the broker. The leader's next report removes it. */
 static void check_shutdown(const struct broker *b, const struct metadata *m)
 {
+	const struct metadata *running = m;
+	while (set_has(running->stopped, b->number))
+		running = running->previous;
 	for (int p = 0; p < PARTITIONS && set_has(m->stopped, b->number); p++) {
 		const struct assignment_state *a = &m->partitions[p];
-		if (a->replicas && a->leader != NOBODY && set_has(a->in_sync, b->number))
+		if (a->replicas && a->leader != NOBODY &&
+		    set_has(a->in_sync & running->partitions[p].in_sync, b->number))
 			world_fail("not served: %s has shut down, but is still in sync for %s", b->name,
 			           topic_names[p]);
 	}

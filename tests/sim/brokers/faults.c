@@ -131,6 +131,20 @@ static void isolate_and_force(struct broker *b, int p)
 		world_at(1500 * MS, force_takeover, (uint64_t)p, one_in(2), b);
 }
 
+/* The leader loses a record that a follower has, and reuses its offset before that follower returns. */
+static void rewind_leader(struct broker *b, int p)
+{
+	const broker_set followers = fleet.metadata->partitions[p].replicas & ~set_of(b->number);
+	struct broker *follower = fault_choose_broker(followers);
+	const uint32_t end = follower->disk.partitions[p].log.end;
+	if (!followers || !broker_assignment(b, p) || end == 0 || end > b->disk.partitions[p].log.end)
+		return;
+	checks_on_data_loss(b, p);
+	storage_truncate(b, p, end - 1);
+	fault_crash(b, 0);
+	fault_begin_outage(follower, CUT_FROM_PEERS, 1500 * MS);
+}
+
 static void hit_lone_leader(uint64_t p, uint64_t tries, void *arg)
 {
 	const struct assignment_state *a = &fleet.metadata->partitions[p];
@@ -139,7 +153,7 @@ static void hit_lone_leader(uint64_t p, uint64_t tries, void *arg)
 	if (set_size(a->in_sync) > 1)
 		world_at(200 * MS, hit_lone_leader, p, tries - 1, arg);
 	else
-		(one_in(2) ? crash : isolate_and_force)(&fleet.brokers[a->leader], (int)p);
+		(one_in(2) ? rewind_leader : isolate_and_force)(&fleet.brokers[a->leader], (int)p);
 }
 
 /* Shrink the in-sync set to the leader, and then hit the leader. */

@@ -116,16 +116,20 @@ CLUSTER_HELPERS := $(B)/release/lib/proc.so $(B)/release/lib/faults.so $(B)/rele
 # another commit, and OLD_TREE=DIR a tree that is already built. Without either, those tests report a skip.
 FROM ?= $(shell awk '/^[0-9]/ { commit = $$2 } END { print commit }' tests/releases.txt)
 OLD_COMMIT := $(shell git rev-parse -q --verify --short '$(FROM)^{commit}' 2>/dev/null)
-OLD_TREE ?= $(if $(OLD_COMMIT),$(B)/from/$(OLD_COMMIT))
+# Tests build it without optimisation, to save time. Benchmarks need it optimised like the build they compare it with.
+OLD_FLAGS := $(if $(filter bench%,$(MAKECMDGOALS)),-O2 -flto=auto)
+OLD_DIR := $(B)/from$(if $(OLD_FLAGS),-lto)
+OLD_TREE ?= $(if $(OLD_COMMIT),$(OLD_DIR)/$(OLD_COMMIT))
 OLD_VEENAD := $(if $(OLD_TREE),$(OLD_TREE)/build/veenad)
 OLD_ENV := $(if $(OLD_TREE),OLD_TREE=$(OLD_TREE) VEENAD_OLD=$(OLD_VEENAD) OLD_VEENA=$(OLD_TREE)/build/veena)
-# The overrides skip optimisation, and let 0.1.0 build with newer compilers and either name of msgpack-c.
-$(B)/from/%/build/veenad:
+# The overrides let 0.1.0 build with newer compilers and either name of msgpack-c.
+$(OLD_DIR)/%/build/veenad:
 	$(say) "BUILD $*"
-	$(Q)mkdir -p $(B)/from/$* && git archive $* | tar x -C $(B)/from/$*
-	$(Q)$(MAKE) -C $(B)/from/$* B=build VARIANT=release COMMIT=$* CC=$(call quote,$(CC)) WARNINGS=-w \
-		CFLAGS_release=-g0 LDFLAGS_release= PKG_INCLUDES='$(PKG_INCLUDES)' LIBS_net='$(LIBS_net)' \
-		LIBS_model='$(LIBS_codec) $(LIBS_model)' build/veena build/veenad >$(B)/from/$*.log
+	$(Q)mkdir -p $(OLD_DIR)/$* && git archive $* | tar x -C $(OLD_DIR)/$*
+	$(Q)$(MAKE) -C $(OLD_DIR)/$* B=build VARIANT=release COMMIT=$* CC=$(call quote,$(CC)) WARNINGS=-w \
+		CFLAGS_release='-g0 $(OLD_FLAGS)' LDFLAGS_release='$(OLD_FLAGS)' \
+		PKG_INCLUDES='$(PKG_INCLUDES)' LIBS_net='$(LIBS_net)' \
+		LIBS_model='$(LIBS_codec) $(LIBS_model)' build/veena build/veenad >$(OLD_DIR)/$*.log
 
 # $1: the variant of the daemon. What several threads share is looked at by the thread sanitizer.
 cluster_run = $(call LUA_PATHS,release) VEENAD=$(B)/$1/veenad VEENA=$(B)/veena $(OLD_ENV) $(runner_$1) $(BUSTED)

@@ -367,3 +367,13 @@ describe("random fleets", function()
     end)
   end
 end)
+
+describe("a wrapper of the shipped rebalance", function()
+  it("may add parameters", function()
+    local wrapper = veena.policy{ source = [[--!veena 2
+      local shipped = require "shipped.rebalance"
+      shipped.params.mine = 1
+      return { params = shipped.params, plan = shipped.plan }]] }
+    assert.same({}, (wrapper.plan(veena.cluster{ members = { "a", "b" } })))
+  end)
+end)

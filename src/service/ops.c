@@ -102,7 +102,7 @@ PARAM(ignored_partitions, "partitions", "Ignored; Narad clients send it", .type 
 #define PAGE(...)
 #include "service/ops.def"
 
-#define REQUEST_BODY(record) .body = &record##_type
+#define REQUEST_BODY(record) .body = (&record##_type)
 #define REQUEST_OPTIONAL_BODY(record) REQUEST_BODY(record), .body_optional = true
 #define REQUEST_DOCUMENT(schema) .document = "" schema
 #define REQUEST_NO_BODY .body = NULL
@@ -119,12 +119,12 @@ PARAM(ignored_partitions, "partitions", "Ignored; Narad clients send it", .type 
 	[SVC_##id] = { SVC_##id, HTTP_VERB_##method, path, SVC_GRANT_##grant, flags, params, .name = #id, \
 	               .responses = responses_, .summary = summary_, __VA_ARGS__ },
 #define READ(id, method, path, grant, handler, params, flags, responses, summary) \
-	ROW(id, method, path, grant, params, flags, responses, summary, .read = handler)
+	ROW(id, method, path, grant, params, flags, responses, summary, .read = (handler))
 #define WRITE(id, method, path, grant, handler, params, flags, responses, summary, body, audit, admission) \
-	ROW(id, method, path, grant, params, OP_WRITE | flags, responses, summary, .write = &handler, \
+	ROW(id, method, path, grant, params, OP_WRITE | (flags), responses, summary, .write = &(handler), \
 	    REQUEST_##body, LOG_##audit, WRITE_##admission)
 #define TASK(id, method, path, grant, handler, params, flags, responses, summary, body, audit, admission) \
-	ROW(id, method, path, grant, params, flags, responses, summary, .task = handler, \
+	ROW(id, method, path, grant, params, flags, responses, summary, .task = (handler), \
 	    REQUEST_##body, LOG_##audit, TASK_##admission)
 #define PAGE(id, path) ROW(id, GET, path, ANY, NO_PARAMS, OP_PAGE, "200", "Dashboard", .read = NULL)
 /* clang-format on */

@@ -13,9 +13,6 @@ $(B)/lint/%.tidy: %.c .clang-tidy tests/.clang-tidy $(filter %.h,$(C_FILES))
 	$(Q)clang-tidy --quiet $< -- $(TIDY_FLAGS) $(if $(filter tests/sim/%,$<),-DVEENA_SIM) >$@.log 2>&1 && mv $@.log $@ || \
 		{ cat $@.log; exit 1; }
 
-# It cannot follow a variable that a called function fills: gcc, clang and ASan do that better.
-CPPCHECK_NOT := --suppress=uninitvar --suppress=legacyUninitvar --suppress=ctuuninitvar --suppress=arrayIndexThenCheck
-
 LINTS := lint-tidy lint-cppcheck lint-arrows lint-format lint-lua lint-types lint-js lint-cycles lint-openapi
 .PHONY: lint $(LINTS)
 lint: $(LINTS) ## Run all linters
@@ -30,7 +27,7 @@ lint-tidy: $(TIDIED)
 lint-cppcheck:
 	@mkdir -p $(B)/lint/cppcheck
 	$(Q)cppcheck -q -j$(JOBS) --cppcheck-build-dir=$(B)/lint/cppcheck --std=c11 --enable=warning,performance,portability \
-		--inline-suppr $(CPPCHECK_NOT) --error-exitcode=1 -D_GNU_SOURCE -Isrc -I. \
+		--inline-suppr --suppressions-list=tests/lint/cppcheck.txt --error-exitcode=1 -D_GNU_SOURCE -Isrc -I. \
 		$(filter %.c,$(C_FILES))
 lint-lua:
 	$(Q)luacheck -q --no-color $(LUA_FILES)

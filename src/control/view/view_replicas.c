@@ -86,7 +86,9 @@ int view_get_replicas(const struct cluster_view *v, struct str topic, struct str
 		return rc;
 	}
 	const int rc = view_get_partition(v, topic, partition, &p);
-	*out = rc ? (struct fsm_replicas){ 0 } : p.set;
+	*out = (struct fsm_replicas){ 0 };
+	if (rc == 0)
+		*out = p.set;
 	return rc == ERR_NOTFOUND ? 0 : rc;
 }
 

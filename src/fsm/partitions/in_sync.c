@@ -82,16 +82,15 @@ static int distrust(struct apply *a, struct place *p, struct fsm_replica *r)
 		return rc;
 	if (demote)
 		replicas_set_in_sync(r, false);
-	if (leads && demote) {
+	if (leads && demote)
 		p->owner = STR_LIT("");
-	} else if (leads) {
-		/* It will reuse the offsets that it lost. Followers detect that only by a new epoch. */
+	/* It will reuse the offsets that it lost. Followers detect that only by a new epoch. */
+	if (leads && !demote)
 		p->set.epoch += !SIM_FAULT("restart-keeps-epoch");
-	} else if (p->owner.len && !(leader.features & follower.features & BROKER_FENCING)) {
-		/* The leader would report the follower's old position without a registration. A new epoch makes it
-		 * forget that position. */
+	/* The leader would report the follower's old position without a registration. A new epoch makes it forget that
+	 * position. */
+	if (!leads && p->owner.len && !(leader.features & follower.features & BROKER_FENCING))
 		p->set.epoch += !SIM_FAULT("restart-unfenced");
-	}
 	return 0;
 }
 

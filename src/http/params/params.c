@@ -140,7 +140,8 @@ static bool read_value(struct http_call *c, const struct svc_param *p, struct st
 	case SVC_PARAM_FLAG:
 		if (!str_is(v, "true") && !str_is(v, "false") && !(p->bare && v.len == 0))
 			return http_call_bad_param(a, p->name, "%s must be true or false", p->name);
-		store(c, p->offset, &(bool){ str_is(v, "false") == p->negate }, sizeof(bool));
+		const bool flag = str_is(v, "false") == p->negate;
+		store(c, p->offset, &flag, sizeof(flag));
 		return true;
 	case SVC_PARAM_PAIR:
 		eq = v.len ? memchr(v.p, '=', v.len) : NULL;

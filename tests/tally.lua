@@ -61,15 +61,16 @@ end
 -- Each parser takes the whole output and returns passed, failed, skipped; nothing when the closing line is missing.
 local parsers = {}
 
+-- Since version 1.1.6, cmocka puts the name of the group before each count.
 function parsers.cmocka(text)
 	local passed, failed, skipped, groups = 0, 0, 0, 0
-	for n in text:gmatch("%[==========%] (%d+) test%(s%) run%.") do
+	for n in text:gmatch("%[==========%] [%w_]-:? ?(%d+) test%(s%) run%.") do
 		groups = groups + 1
 		passed = passed + tonumber(n)
 	end
 	if groups == 0 then return end
-	for n in text:gmatch("%[  FAILED  %] (%d+) test%(s%), listed below") do failed = failed + tonumber(n) end
-	for n in text:gmatch("%[  SKIPPED %] (%d+) test%(s%), listed below") do skipped = skipped + tonumber(n) end
+	for n in text:gmatch("%[  FAILED  %] [%w_]-:? ?(%d+) test%(s%), listed below") do failed = failed + tonumber(n) end
+	for n in text:gmatch("%[  SKIPPED %] [%w_]-:? ?(%d+) test%(s%), listed below") do skipped = skipped + tonumber(n) end
 	for _ in text:gmatch("%[  ERROR   %] GROUP") do failed = failed + 1 end
 	return passed - failed - skipped, failed, skipped
 end

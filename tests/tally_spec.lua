@@ -45,12 +45,12 @@ describe("tally", function()
 	it("counts by suite and shows skips with their reasons", function()
 		local line, status, out = run(table.concat({
 			"cmocka 5 unit/a printf '[==========] 3 test(s) run.\\n[  SKIPPED ] 1 test(s), listed below:\\n'",
-			"cmocka 5 unit/b " .. CMOCKA,
+			"cmocka 5 unit/b echo '[==========] tests: 13 test(s) run.'",
 			"busted 5 cluster/c printf '0 successes / 0 failures / 0 errors / 1 pending\\n\\nPending -> c @ 1\\nno history\\n'",
 			"exit 5 lint/d echo 'skipped: no eslint'",
 		}, "\n"))
-		assert.same({ "5 passed, 0 failed, 3 skipped", "0" }, { line, status })
-		assert.matches("\nunit +5 +0 +1 ", out)
+		assert.same({ "15 passed, 0 failed, 3 skipped", "0" }, { line, status })
+		assert.matches("\nunit +15 +0 +1 ", out)
 		assert.matches("skipped: no history", out)
 		assert.matches("skipped: no eslint", out)
 	end)

@@ -388,7 +388,7 @@ static void test_numbers_have_no_end_that_breaks(void **state)
 				         (*p)->name, numbers[k]);
 				client_ask(&c, request, &r);
 				/* A seen_index ahead of the cluster is rightly not confirmed. */
-				if (r.status >= 500 && !strstr(r.body, "behind seen_index"))
+				if (r.status >= 500 && !strstr(r.body, "was rolled back"))
 					fail_msg("%s%s%s", request, r.head, r.body);
 			}
 		}

@@ -62,6 +62,7 @@ static int run_step(struct apply *a, fsm_command_fn *step, const void *arg)
 	const int rc = step(a, arg);
 	a->arena = outer;
 	a->judged = NULL;
+	a->extra_topic = empty;
 	a->places = NULL;
 	arena_fini(&scratch);
 	return rc;

@@ -108,7 +108,10 @@ static bool is_server(const struct why *y, struct str id)
 static void explain_copying(struct why *y)
 {
 	const struct str to = y->o.target, from = y->o.owner;
-	const struct svc_move m = { .topic = y->topic->name, .partition = y->partition, .move_id = y->o.move_id };
+	const struct svc_move m = { .topic = y->topic->name,
+		                    .topic_id = fsm_topic_id(y->topic->record),
+		                    .partition = y->partition,
+		                    .move_id = y->o.move_id };
 	struct fsm_move_progress said;
 
 	y->blocker = to;

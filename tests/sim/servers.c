@@ -143,7 +143,7 @@ static const struct sim_known_fault faults[] = {
 	{ "no-up-to-date-check", 5 },      { "apply-beyond-durable", 22 },
 	{ "applied-ahead-of-effects", 3 }, { "ack-before-sync", 5 },
 	{ "ack-before-durable", 3 },       { "stale-completion-taken", 13 },
-	{ "no-check-quorum", 3 },          { "conf-only-from-commit", 1 },
+	{ "no-check-quorum", 4 },          { "conf-only-from-commit", 1 },
 	{ "truncated-conf-kept", 17 },     { "torn-tail-accepted", 4 },
 	{ "damage-cut-off", 176 },         { "refusal-leaves-effects", 3 },
 	{ "prevote-counted-as-vote", 1 },  { "read-before-noop", 13 },

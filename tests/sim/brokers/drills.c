@@ -99,11 +99,10 @@ static void settle(void)
 		world_fail("not served: t0 does not return to three in-sync replicas");
 }
 
-void drills_run(void)
+static void run_drill(const struct drill *d, int failover_after_s)
 {
-	const struct drill *d = &drills[world_draw(ARRAY_LEN(drills))];
 	call_send(NULL, SVC_TOPIC_ALTER, 0, NULL, "{\"replicas\":3,\"min_in_sync\":2}");
-	operator_set_timeouts(1, 30, d->replica_stall_s);
+	operator_set_timeouts(failover_after_s, 30, d->replica_stall_s);
 	settle();
 	call_send(NULL, SVC_SETTINGS_SET, -1, NULL, "{\"max_moves\":0}");
 	settle();
@@ -111,4 +110,15 @@ void drills_run(void)
 	world_trace("drill: %s", d->name);
 	d->inject();
 	expect_writes(d->name);
+}
+
+/* Only the crash of a follower beside a server tests whose heartbeats count, so such fleets get that drill more often.
+ */
+void drills_run(void)
+{
+	static const struct drill beside = { "a follower crashed", crash_follower, 15 };
+	if (one_in(6))
+		run_drill(&drills[world_draw(ARRAY_LEN(drills))], 1);
+	else if (w.plan.partition_owners > 0 && one_in(3))
+		run_drill(&beside, 2); /* longer than the one-second resolution of a server's heartbeats */
 }

@@ -161,40 +161,39 @@ static void run(void)
 	form_fleet(has_legacy ? 1 + world_draw(3) : 0);
 	inject_faults(!has_legacy && one_in(4));
 	heal();
-	if (one_in(6))
-		drills_run();
+	drills_run();
 	check_indexes();
 }
 
 static const struct sim_known_fault faults[] = {
-	{ "restart-keeps-status", 1 },
-	{ "restart-keeps-epoch", 102 },
+	{ "restart-keeps-status", 6 },
+	{ "restart-keeps-epoch", 78 },
 	{ "restart-unfenced", 26 },
 	{ "report-ignores-version", 301 },
-	{ "report-ignores-registration", 4 },
-	{ "admit-below-watermark", 12 },
-	{ "short-replica-stays", 23 },
-	{ "stalled-replica-stays", 67 },
-	{ "silent-follower-stays", 37 },
+	{ "report-ignores-registration", 5 },
+	{ "admit-below-watermark", 22 },
+	{ "short-replica-stays", 11 },
+	{ "stalled-replica-stays", 44 },
+	{ "silent-follower-stays", 13 },
 	{ "removal-request-ignored", 2 },
-	{ "eligible-always", 7 },
-	{ "eligible-never", 25 },
+	{ "eligible-always", 12 },
+	{ "eligible-never", 2 },
 	{ "eligible-not-cleared", 22 },
-	{ "min-in-sync-undeclared", 15 },
-	{ "recovery-any-replica", 9 },
-	{ "recovery-without-all-reports", 7 },
-	{ "lease-ignored", 5 },
-	{ "lease-forgets-longer", 5 },
-	{ "lease-expiry-unchecked", 21 },
+	{ "min-in-sync-undeclared", 12 },
+	{ "recovery-any-replica", 16 },
+	{ "recovery-without-all-reports", 42 },
+	{ "lease-ignored", 11 },
+	{ "lease-forgets-longer", 13 },
+	{ "lease-expiry-unchecked", 97 },
 	{ "lease-revocation-hidden", 19 },
-	{ "legacy-lease-ignored", 127 },
+	{ "legacy-lease-ignored", 545 },
 	{ "lost-ignores-lease", 109 },
-	{ "beside-uses-server-heartbeat", 33 },
+	{ "beside-uses-server-heartbeat", 5 },
 	{ "shutdown-keeps-in-sync", 2 },
-	{ "restore-keeps-leaders", 11 },
-	{ "recovery-does-not-wait", 11 },
-	{ "hold-confirms-deletions", 11 },
-	{ "confirm-ignores-replicas", 1 },
+	{ "restore-keeps-leaders", 30 },
+	{ "recovery-does-not-wait", 33 },
+	{ "hold-confirms-deletions", 30 },
+	{ "confirm-ignores-replicas", 3 },
 	{ "confirm-ignores-fallback", 160 },
 };
 

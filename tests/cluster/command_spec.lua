@@ -66,7 +66,7 @@ describe("command", function()
 		refuses(2, at .. "topics bogus", "unknown command \"topics bogus\"", "topics create")
 		refuses(2, at .. "</dev/null", "no command; `veena help` lists them")
 		refuses(2, at .. "move orders/1 n2", "did you mean moves list, moves set, moves abort?")
-		refuses(2, at .. "drain n1", "did you mean members decommission?")
+		refuses(2, at .. "drain n1", "did you mean members decommission, simulate?")
 		refuses(2, at .. "topics create x --partitions 3.5", "whole number")
 		refuses(2, at .. "topics alter orders", "nothing to change")
 		-- The page and the help name the bounds that are in force.

@@ -101,7 +101,7 @@ describe("the dashboard", function()
 			for _, node in ipairs(c.nodes) do node:signal(harness.proc.SIGHUP) end
 			local late = 0
 			harness.eventually(30000, "the leader's alarm, on a follower's page", function()
-				if not leader:get("/v1/status", 200).body:find("policy_fault") then -- it faults only when it runs
+				if not leader:get("/v1/status", 200).body:find('"policy_fault"') then -- it faults only when run
 					late = late + 1
 					leader:post("/v1/topics", { name = "late-" .. late, partitions = 3 }, 201)
 				end

@@ -172,11 +172,12 @@ $(B)/$1/obj/%.o: src/%.c $(B)/$1/flags
 	$$(say) "CC $1 $$<"
 	$$(Q)$$(call compile,$1)
 
-# Tests replace functions of the C library, which the fortified versions would bypass.
+# Tests replace functions of the C library, which the fortified versions would bypass. Unit tests compile without
+# optimisation to save time, except the one that includes the Raft sources and runs for long.
 $(B)/$1/tests/%.o: tests/%.c $(B)/$1/flags
 	@mkdir -p $$(@D)
 	$$(say) "CC $1 $$<"
-	$$(Q)$$(call compile,$1) -U_FORTIFY_SOURCE -I. $$(if $$(filter tests/unit/%,$$<),-O0)
+	$$(Q)$$(call compile,$1) -U_FORTIFY_SOURCE -I. $$(if $$(filter-out %/test_raft_faults.c,$$(filter tests/unit/%,$$<)),-O0)
 
 $(B)/$1/gen/%.o: $(B)/gen/%.c $(B)/$1/flags
 	@mkdir -p $$(@D)

@@ -113,7 +113,7 @@ int wal_segment_begin(struct wal *w, bool anew, raft_index base_index, raft_term
 {
 	const bool spare = atomic_load_explicit(&w->spare, memory_order_acquire) == WAL_SPARE_READY;
 	const char *from = spare ? WAL_SPARE_NAME : WAL_NEW_NAME;
-	int fd = w->spare_fd;
+	int fd = spare ? w->spare_fd : -1; /* The work pool may be writing spare_fd until the spare is ready. */
 	if (!spare) {
 		char path[WAL_PATH_BYTES];
 		wal_path(w, from, path);

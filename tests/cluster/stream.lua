@@ -26,7 +26,8 @@ function stream.open(node, query, path, headers)
 		return nil, status or "closed"
 	end
 	sock:settimeout(0)
-	return setmetatable({ sock = sock, headers = headers, rest = "", waiting = 0 }, Stream)
+	return setmetatable({ request = "GET " .. (path or "/v1/watch"),
+		sock = sock, headers = headers, rest = "", waiting = 0 }, Stream)
 end
 
 -- Takes what has come, without reading it: how many lines wait to be read; false behind them: it ended.
@@ -49,7 +50,7 @@ function Stream:lines()
 		local stop = self.rest:find("\n", at, true)
 		if not stop then break end
 		out[#out + 1] = assert(http.decode(self.rest:sub(at, stop - 1)))
-		http.record("GET /v1/watch", nil, { status = 200, headers = self.headers, body = self.rest:sub(at, stop) })
+		http.record(self.request, nil, { status = 200, headers = self.headers, body = self.rest:sub(at, stop) })
 		at = stop + 1
 	end
 	self.rest, self.waiting = self.rest:sub(at), 0

@@ -86,6 +86,10 @@ paths:
           in: query
           description: "Match partitions in this condition"
           schema: { type: string, enum: [offline, under_replicated, below_min_in_sync] }
+        - name: copying
+          in: query
+          description: "Match partitions that are gaining a replica"
+          schema: { type: boolean }
         - { name: prefix, in: query, description: "Match topic names that start with this", schema: { type: string } }
         - name: limit
           in: query
@@ -524,6 +528,14 @@ paths:
           in: query
           description: "Explain how to unblock each blocked move"
           schema: { type: boolean }
+        - name: limit
+          in: query
+          description: "Page size; without it the list is not paged"
+          schema: { type: integer, format: int64, maximum: 1000, minimum: 1 }
+        - name: page_token
+          in: query
+          description: "The next_page_token of the previous page"
+          schema: { type: string }
         - { $ref: "#/components/parameters/min_index" }
         - { $ref: "#/components/parameters/max_age_ms" }
         - { $ref: "#/components/parameters/consistency" }
@@ -942,6 +954,10 @@ paths:
           in: query
           description: "Page size; the default is 100"
           schema: { type: integer, format: int64, maximum: 1000, minimum: 1 }
+        - name: max_intents
+          in: query
+          description: "List at most this many intents of each decision"
+          schema: { type: integer, format: int64, maximum: 2147483647, minimum: 1 }
       responses:
         "200":
           content: { application/json: { schema: { $ref: "#/components/schemas/decision_list" } } }
@@ -1687,6 +1703,35 @@ paths:
         "4XX": { $ref: "#/components/responses/error" }
         "5XX": { $ref: "#/components/responses/error" }
       tags: [status]
+  "/v1/summary":
+    get:
+      operationId: summary
+      summary: "Count topics, partitions, moves and members"
+      description: "Permission: observe or member."
+      parameters:
+        - name: group_by
+          in: query
+          description: "Also sum the members by the value of this tag"
+          schema: { type: string }
+        - { $ref: "#/components/parameters/min_index" }
+        - { $ref: "#/components/parameters/max_age_ms" }
+        - { $ref: "#/components/parameters/consistency" }
+        - { $ref: "#/components/parameters/if_none_match" }
+      responses:
+        "200":
+          content: { application/json: { schema: { $ref: "#/components/schemas/summary" } } }
+          description: OK
+          headers:
+            ETag: { $ref: "#/components/headers/ETag" }
+            X-Veena-Cluster: { $ref: "#/components/headers/X-Veena-Cluster" }
+            X-Veena-Contact-Ms: { $ref: "#/components/headers/X-Veena-Contact-Ms" }
+            X-Veena-Index: { $ref: "#/components/headers/X-Veena-Index" }
+            X-Veena-Leader: { $ref: "#/components/headers/X-Veena-Leader" }
+            X-Veena-Node: { $ref: "#/components/headers/X-Veena-Node" }
+        "304": { $ref: "#/components/responses/not_modified" }
+        "4XX": { $ref: "#/components/responses/error" }
+        "5XX": { $ref: "#/components/responses/error" }
+      tags: [summary]
   "/v1/topics":
     get:
       operationId: topic_list
@@ -1694,12 +1739,20 @@ paths:
       description: "Permission: any user."
       parameters:
         - { name: prefix, in: query, description: "Match topic names that start with this", schema: { type: string } }
+        - name: search
+          in: query
+          description: "Match topic names that contain this, ignoring case"
+          schema: { type: string, maxLength: 255 }
         - { name: owner, in: query, description: "Match this owner", schema: { type: string } }
         - name: role
           in: query
           description: "Match this role"
           schema: { type: string, enum: [standalone, parent, child] }
         - { name: label, in: query, description: "Match this label, as KEY=VALUE", schema: { type: string } }
+        - name: detail
+          in: query
+          description: "Count each topic's unhealthy and moving partitions"
+          schema: { type: boolean }
         - name: limit
           in: query
           description: "Page size; the default is 100"
@@ -1849,6 +1902,14 @@ paths:
       description: "Permission: topic owner, or any grant on it."
       parameters:
         - { name: topic, in: path, description: "Topic name", required: true, schema: { type: string } }
+        - name: first
+          in: query
+          description: "Start at this partition"
+          schema: { type: integer, format: int64, maximum: 2147483647, minimum: 0 }
+        - name: limit
+          in: query
+          description: "Page size; without it the list is not paged"
+          schema: { type: integer, format: int64, maximum: 1000, minimum: 1 }
         - { $ref: "#/components/parameters/min_index" }
         - { $ref: "#/components/parameters/max_age_ms" }
         - { $ref: "#/components/parameters/consistency" }
@@ -2462,7 +2523,16 @@ paths:
       operationId: topic_stats
       summary: "Get the reported load of a topic's partitions"
       description: "Permission: topic owner, or any grant on it. Any node forwards this request to the leader."
-      parameters: [{ name: topic, in: path, description: "Topic name", required: true, schema: { type: string } }]
+      parameters:
+        - { name: topic, in: path, description: "Topic name", required: true, schema: { type: string } }
+        - name: first
+          in: query
+          description: "Start at this partition"
+          schema: { type: integer, format: int64, maximum: 2147483647, minimum: 0 }
+        - name: limit
+          in: query
+          description: "Page size; without it the list is not paged"
+          schema: { type: integer, format: int64, maximum: 1000, minimum: 1 }
       responses:
         "200":
           content: { application/json: { schema: { $ref: "#/components/schemas/topic_stats" } } }
@@ -2681,7 +2751,16 @@ paths:
       operationId: why
       summary: "Explain a topic's placement"
       description: "Permission: topic owner, or any grant on it. Any node forwards this request to the leader."
-      parameters: [{ name: topic, in: path, description: "Topic name", required: true, schema: { type: string } }]
+      parameters:
+        - { name: topic, in: path, description: "Topic name", required: true, schema: { type: string } }
+        - name: first
+          in: query
+          description: "Start at this partition"
+          schema: { type: integer, format: int64, maximum: 2147483647, minimum: 0 }
+        - name: limit
+          in: query
+          description: "Page size; without it the list is not paged"
+          schema: { type: integer, format: int64, maximum: 1000, minimum: 1 }
       responses:
         "200":
           content: { application/json: { schema: { $ref: "#/components/schemas/topic_explanation" } } }
@@ -2809,6 +2888,18 @@ components:
         X-Veena-Leader: { $ref: "#/components/headers/X-Veena-Leader" }
         X-Veena-Node: { $ref: "#/components/headers/X-Veena-Node" }
   schemas:
+    summary:
+      type: object
+      properties:
+        copying: { type: integer, format: int64, minimum: 0 }
+        down: { type: array, items: { type: string } }
+        groups: { type: array, items: { $ref: "#/components/schemas/member_group" } }
+        members: { type: integer, format: int64, minimum: 0 }
+        moving: { type: integer, format: int64, minimum: 0 }
+        partitions: { type: integer, format: int64, minimum: 0 }
+        topics: { type: integer, format: int64, minimum: 0 }
+        unplaced: { type: integer, format: int64, minimum: 0 }
+      required: [members, down, topics, partitions, unplaced, moving, copying]
     aborted_move:
       type: object
       properties: { move: { $ref: "#/components/schemas/move" }, note: { type: string } }
@@ -3288,6 +3379,44 @@ components:
       type: object
       additionalProperties: false
       properties: { to: { type: string, maxLength: 63, pattern: "^[A-Za-z0-9._-]*$" } }
+    listed_topic:
+      type: object
+      properties:
+        name: { type: string }
+        attach_epoch: { type: string }
+        attach_offsets: { type: array, items: { type: integer, format: int64 } }
+        children: { type: array, items: { type: string } }
+        created_at: { type: integer, format: int64 }
+        fanout_delay_ms: { type: integer, format: int64 }
+        id: { type: string }
+        labels: { type: object, additionalProperties: { type: string } }
+        max_acked_ahead_per_partition: { type: integer, format: int64 }
+        max_in_flight_per_partition: { type: integer, format: int64 }
+        min_in_sync: { type: integer, format: int64 }
+        owner: { type: string }
+        parent: { type: string }
+        partition_counts: { $ref: "#/components/schemas/partition_counts" }
+        partitions: { type: integer, format: int64 }
+        remote: { $ref: "#/components/schemas/remote_link" }
+        replica_lag: { type: integer, format: int64 }
+        replicas: { type: integer, format: int64 }
+        retention_ms: { type: integer, format: int64 }
+        role: { type: string }
+        unclean: { type: boolean }
+        visibility_timeout_ms: { type: integer, format: int64 }
+        warnings: { type: array, items: { type: string } }
+        write_without_lease: { type: boolean }
+      required:
+        - name
+        - partitions
+        - retention_ms
+        - visibility_timeout_ms
+        - max_in_flight_per_partition
+        - max_acked_ahead_per_partition
+        - created_at
+        - replicas
+        - unclean
+        - labels
     liveness: { type: string, enum: [unassigned, unknown, alive, dead] }
     log_command:
       type: object
@@ -3342,6 +3471,7 @@ components:
         outbound_moves: { type: integer, format: int64, minimum: 0 }
         owned_partitions: { type: integer, format: int64, minimum: 0 }
         placeable: { type: boolean }
+        replicas: { type: integer, format: int64, minimum: 0 }
         status: { type: string, enum: [alive, dead] }
         store_id: { type: string }
         tags: { type: object, additionalProperties: { type: string } }
@@ -3377,6 +3507,16 @@ components:
         op: { type: string, enum: [put, delete] }
         record: { $ref: "#/components/schemas/member_record" }
       required: [op, index, key, domain, record]
+    member_group:
+      type: object
+      properties:
+        name: { type: string }
+        down: { type: integer, format: int64, minimum: 0 }
+        draining: { type: integer, format: int64, minimum: 0 }
+        leaders: { type: integer, format: int64, minimum: 0 }
+        members: { type: integer, format: int64, minimum: 0 }
+        replicas: { type: integer, format: int64, minimum: 0 }
+      required: [name, members, down, draining, leaders, replicas]
     member_leave:
       type: object
       additionalProperties: false
@@ -3479,7 +3619,10 @@ components:
       required: [topic_id, move_id, expected_owner, target]
     move_list:
       type: object
-      properties: { more: { type: boolean }, moves: { type: array, items: { $ref: "#/components/schemas/move" } } }
+      properties:
+        more: { type: boolean }
+        moves: { type: array, items: { $ref: "#/components/schemas/move" } }
+        next_page_token: { type: string }
       required: [moves]
     move_progress:
       type: object
@@ -3512,6 +3655,15 @@ components:
         index: { type: integer, format: int64, minimum: 0 }
         owner_status: { $ref: "#/components/schemas/liveness" }
       required: [exists, confirmed, index, holds, as]
+    partition_counts:
+      type: object
+      properties:
+        below_min_in_sync: { type: integer, format: int64, minimum: 0 }
+        moving: { type: integer, format: int64, minimum: 0 }
+        offline: { type: integer, format: int64, minimum: 0 }
+        under_replicated: { type: integer, format: int64, minimum: 0 }
+        unplaced: { type: integer, format: int64, minimum: 0 }
+      required: [offline, under_replicated, below_min_in_sync, unplaced, moving]
     partition_elect:
       type: object
       additionalProperties: false
@@ -3690,16 +3842,19 @@ components:
     policy_trial:
       type: object
       properties:
+        defaults: { type: object, additionalProperties: {} }
         index: { type: integer, format: int64, minimum: 0 }
         instructions: { type: integer, format: int64, minimum: 0 }
         intents: { type: array, items: { $ref: "#/components/schemas/trial_intent" } }
         logs: { type: array, items: { type: string } }
         ms: { type: number }
         next_page_token: { type: string }
+        params: { type: object, additionalProperties: {} }
         passes: { type: integer, format: int64, minimum: 0 }
         policies: { type: object, additionalProperties: {} }
         reason: { type: string }
         refused: { type: array, items: { $ref: "#/components/schemas/trial_refusal" } }
+        simulation: { type: object, additionalProperties: {} }
         view: { type: object, additionalProperties: {} }
         warnings: { type: array, items: { type: string } }
       required: [intents, refused, logs, instructions, index, ms]
@@ -3716,6 +3871,8 @@ components:
         partitions: { type: array, items: { type: integer, format: int64, minimum: 0 } }
         passes: { type: integer, format: int64, minimum: 0 }
         request: { type: object, additionalProperties: {} }
+        show_params: { type: boolean }
+        simulate: { $ref: "#/components/schemas/scenario" }
         source: { type: string }
         topic: { anyOf: [{ type: string }, { type: object, additionalProperties: {} }] }
         view: { type: boolean }
@@ -3831,6 +3988,7 @@ components:
             outbound_moves: { type: integer, format: int64, minimum: 0 }
             owned_partitions: { type: integer, format: int64, minimum: 0 }
             placeable: { type: boolean }
+            replicas: { type: integer, format: int64, minimum: 0 }
             status: { type: string, enum: [alive, dead] }
             store_id: { type: string }
             tags: { type: object, additionalProperties: { type: string } }
@@ -4103,6 +4261,12 @@ components:
         - { $ref: "#/components/schemas/routes_change" }
         - { $ref: "#/components/schemas/progress_event" }
         - { $ref: "#/components/schemas/error_event" }
+    scenario:
+      type: object
+      properties:
+        add: { type: integer, format: int64, minimum: 0 }
+        drain: { type: array, items: { type: string } }
+        fail: { type: array, items: { type: string } }
     schema:
       type: object
       properties:
@@ -4519,7 +4683,7 @@ components:
       type: object
       properties:
         next_page_token: { type: string }
-        topics: { type: array, items: { $ref: "#/components/schemas/topic" } }
+        topics: { type: array, items: { $ref: "#/components/schemas/listed_topic" } }
       required: [topics, next_page_token]
     topic_routes:
       type: object

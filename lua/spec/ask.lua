@@ -153,7 +153,7 @@ end
 local FIELDS = {
   source = "string", lib = "table", topic = "any", partitions = "table", member = "any", assignment = "any",
   old = "any", new = "any", request = "table", passes = "number", view = "boolean", params = "table",
-  page_token = "string",
+  page_token = "string", simulate = "table", show_params = "boolean",
 }
 
 local function check(args)
@@ -161,7 +161,7 @@ local function check(args)
     local want = FIELDS[name]
     if not want then
       error(("unknown field '%s'; expected source, lib, topic, partitions, member, assignment, old, new, request, " ..
-        "params, passes, view or page_token"):format(name), 0)
+        "params, passes, view, page_token, simulate or show_params"):format(name), 0)
     elseif want ~= "any" and type(value) ~= want then
       error(("%s: expected a %s, got a %s"):format(name, want, type(value)), 0)
     end
@@ -246,6 +246,23 @@ local function append(list, items, pass)
   end
 end
 
+-- The response to a request that makes no single policy call.
+local function without_intents(veena, c, fields)
+  return over({ intents = veena.list(), refused = veena.list(), logs = veena.list(), instructions = 0, ms = 0,
+    index = c.index }, fields, {})
+end
+
+local function simulate(veena, texts, c, kind, policy, scenario)
+  local policies = {}
+  for _, name in ipairs{ "placement", "rebalance", "liveness", "failover" } do
+    policies[name] = name == kind and policy or texts[name] and load(veena, name, texts[name], {})
+  end
+  if not policies[kind] then
+    error("simulate: only placement, rebalance, liveness and failover can be simulated", 0)
+  end
+  return run(kind, (require "veena.spec.preview"), policies, c, scenario)
+end
+
 local TOKEN_MAX = 255 -- a page token is a topic name
 
 -- One page of the view, without running a policy. The first page also has the active policies.
@@ -254,8 +271,8 @@ local function view_page(veena, texts, c, token)
     error("page_token: expected \"\" or the next_page_token of the previous page", 0)
   end
   local page, next_token = veena.describe(c, token)
-  return { intents = veena.list(), refused = veena.list(), logs = veena.list(), instructions = 0, ms = 0,
-    index = c.index, view = veena.json(page), next_page_token = next_token, policies = token == "" and texts or nil }
+  return without_intents(veena, c,
+    { view = veena.json(page), next_page_token = next_token, policies = token == "" and texts or nil })
 end
 
 function ask.try(veena, texts, c, kind, args)
@@ -277,6 +294,13 @@ function ask.try(veena, texts, c, kind, args)
   local began = veena.now_ms()
   local warnings = veena.list()
   local policy = load(veena, kind, text, warnings, args.params)
+  if args.show_params then
+    local defaults = run(kind, veena.params, veena.policy(over(text, {}, { "params" })))
+    return without_intents(veena, c, { params = veena.params(policy), defaults = defaults })
+  elseif args.simulate then
+    local report = simulate(veena, texts, c, kind, policy, args.simulate)
+    return without_intents(veena, c, { simulation = report, warnings = warnings, ms = veena.now_ms() - began })
+  end
   local placement = kind == "rebalance" and texts.placement and veena.policy(texts.placement) or nil
   local topic
   c, topic = given(c, veena.kinds[kind].subject, args)

@@ -10,9 +10,11 @@ local veena = require "veena.spec"
 ---@field fail? string[] member ids, or TAG=VALUE
 ---@field wait_s? number time that passes before the rebalance starts
 ---@field passes? integer
+---@field deadline_ms? number no further pass starts after this value of veena.now_ms()
 ---@field progress? fun(changes: integer)
 
-local FIELDS = { add = true, tags = true, drain = true, fail = true, wait_s = true, passes = true, progress = true }
+local FIELDS = { add = true, tags = true, drain = true, fail = true, wait_s = true, passes = true, progress = true,
+  deadline_ms = true }
 local PASS_S = 10 -- the leader's timer
 local PASSES_DEFAULT = 2000
 local IDLE_PASSES_MAX = 20 -- in a row, while the policy reports that it is searching or waiting
@@ -162,8 +164,9 @@ local function hand_over(run)
 end
 
 ---@param limit integer
+---@param deadline_ms? number
 ---@return boolean converged
-local function rebalance(run, limit)
+local function rebalance(run, limit, deadline_ms)
   local report, idle = run.report, 0
   for pass = 1, limit do
     local handed_over = hand_over(run)
@@ -174,6 +177,8 @@ local function rebalance(run, limit)
     local searching, waiting = reason:find("^searching"), reason:find("^waiting")
     if idle > ((searching or waiting) and IDLE_PASSES_MAX or 0) then
       return not searching
+    elseif deadline_ms and veena.now_ms() > deadline_ms then
+      break
     end
     -- The steps grow while the policy waits, so that timers of up to several hours run out.
     advance(run, PASS_S * (waiting and math.max(idle, 1) ^ 2 or 1))
@@ -219,7 +224,7 @@ return function(policies, c, scenario)
   if report.quorum then
     restore_service(run)
     advance(run, scenario.wait_s or 0)
-    report.converged = rebalance(run, scenario.passes or PASSES_DEFAULT)
+    report.converged = rebalance(run, scenario.passes or PASSES_DEFAULT, scenario.deadline_ms)
   end
   report.after = veena.score(run.cluster, measure)
   return report, run.cluster

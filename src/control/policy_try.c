@@ -134,6 +134,7 @@ static LUA_JUMPS int run(lua_State *L)
 	luaL_requiref(L, LUA_GNAME, luaopen_base, 1);
 	luaL_requiref(L, LUA_TABLIBNAME, luaopen_table, 1);
 	luaL_requiref(L, LUA_STRLIBNAME, luaopen_string, 1);
+	luaL_requiref(L, LUA_MATHLIBNAME, luaopen_math, 1);
 	lua_settop(L, 0);
 	lua_register(L, "require", spec_require);
 	lua_pushcfunction(L, luaopen_veena_spec);

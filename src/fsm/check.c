@@ -188,7 +188,7 @@ static int expect_derived(struct check *c, struct str key, const struct place *r
 		rc = expect(c, STORE_X_UNSETTLED, key_held(at, rank, row->topic, row->partition), NULL);
 	if (rc == 0)
 		rc = expect_redundancy(c, key, row);
-	return rc || !copies_are_coming(&row->set) ? rc : expect(c, STORE_X_COPYING, key, NULL);
+	return rc || !fsm_is_copying(&row->set) ? rc : expect(c, STORE_X_COPYING, key, NULL);
 }
 
 /* Of a partition with a leader the rest is checked with its row of `assignments`. */

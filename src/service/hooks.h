@@ -191,6 +191,7 @@ struct svc_decision_query {
 	int64_t partition;
 	raft_index since; /* decided on a state at or behind this index; 0: the newest */
 	size_t limit;
+	size_t max_intents; /* per decision; 0: all */
 };
 
 /* The newest word of a policy about something. */

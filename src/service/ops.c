@@ -36,10 +36,22 @@ PARAM(note, "note", "A comment for the policy's history", TEXT(note));
 
 PARAM(limit, "limit", "Page size; the default is 100", NUMBER(limit), .min = 1, .max = SVC_LIMIT_MAX, .clamp = true,
       .error = "limit must be a positive integer");
+PARAM(optional_limit, "limit", "Page size; without it the list is not paged", NUMBER(limit), .min = 1,
+      .max = SVC_LIMIT_MAX, .clamp = true, .second = AT(has_limit, bool : 0),
+      .error = "limit must be a positive integer");
+PARAM(first_partition, "first", "Start at this partition", NUMBER(first), .max = INT32_MAX,
+      .error = "first must be a partition index");
 PARAM(page_token, "page_token", "The next_page_token of the previous page", TEXT(page_token));
 PARAM(since, "since", "Start after this log index", NUMBER(since), .second = AT(has_since, bool : 0),
       .error = "since must be a log index (a non-negative integer)");
 PARAM(prefix, "prefix", "Match topic names that start with this", TEXT(prefix));
+PARAM(search, "search", "Match topic names that contain this, ignoring case", TEXT(search),
+      .max = TOPIC_STORED_NAME_MAX, .error = "exceeds the maximum length of a topic name");
+PARAM(topic_detail, "detail", "Count each topic's unhealthy and moving partitions", FLAG(detail));
+PARAM(copying, "copying", "Match partitions that are gaining a replica", FLAG(copying));
+PARAM(group_by, "group_by", "Also sum the members by the value of this tag", TEXT(tag_key));
+PARAM(max_intents, "max_intents", "List at most this many intents of each decision", NUMBER(max_intents), .min = 1,
+      .max = INT32_MAX, .error = "max_intents must be a positive integer");
 PARAM(owner, "owner", "Match this owner", TEXT(owner));
 PARAM(target, "target", "Match this move target", TEXT(target));
 PARAM(replica, "replica", "Match partitions with a replica on this member", TEXT(replica));

@@ -75,6 +75,11 @@ struct svc_request {
 	/* query; an absent text has p == NULL */
 	uint64_t limit; /* 1..SVC_LIMIT_MAX */
 	struct str page_token, prefix, owner, role, target, replica, member, state, health;
+	struct str search;                 /* a part of a topic's name */
+	uint64_t first;                    /* the first partition of a page */
+	uint64_t max_intents;              /* per listed decision; 0: all */
+	bool has_limit;                    /* for lists that are complete by default */
+	bool copying;                      /* only partitions that are gaining a replica */
 	struct str tag_key, tag_value;     /* tag=k=v */
 	struct str label_key, label_value; /* label=k=v */
 	struct str id, child_id;           /* incarnations that the topic and the child must have */

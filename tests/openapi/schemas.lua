@@ -23,7 +23,9 @@ return {
 	topic_detail = "+topic schema_version:uint schema?:json_schema partition_stats:partition_stat[] partial?:bool",
 	partition_stat = "index:uint owner_node? owner_liveness:liveness status?:(owner_unavailable)",
 	liveness = "(unassigned,unknown,alive,dead)",
-	topic_list = "topics:topic[] next_page_token",
+	topic_list = "topics:listed_topic[] next_page_token",
+	listed_topic = "+topic partition_counts?:partition_counts",
+	partition_counts = "offline:uint under_replicated:uint below_min_in_sync:uint unplaced:uint moving:uint",
 	child = "name id? attach_epoch? delay_ms:int lag_messages:uint lag_complete:bool remote? paused?:bool",
 	child_list = "parent parent_id? children:child[]",
 	attach_result = "topic|attach_dry_run",
@@ -50,7 +52,7 @@ return {
 	move = [[topic topic_id partition:uint move_id:uint from to from_status to_status blocked? way_out? pinned?:bool
 		progress?:copy_progress]],
 	copy_progress = "phase:(copying,frozen) copied_bytes:uint total_bytes:uint at:uint",
-	move_list = "moves:move[] more?:bool",
+	move_list = "moves:move[] more?:bool next_page_token?",
 	aborted_move = "move:move note",
 	topic_confirmation = "exists:bool confirmed:bool index:uint",
 	partition_confirmation = "+topic_confirmation holds:bool as:string~ assignment?:assignment owner_status?:liveness",
@@ -76,7 +78,7 @@ return {
 	member_record = [[id addr status:(alive,dead) draining:bool kind:(server,broker) placeable:bool tags:string{}
 		labels:string{} store_id? features?:string[] broker_status?:(active,silent,stopped)]],
 	member = [[+member_record owned_partitions:uint outbound_moves:uint voter:bool leader:bool
-		heartbeat_age_seconds:uint decommission_blocked?:reason[] ]],
+		heartbeat_age_seconds:uint replicas?:uint decommission_blocked?:reason[] ]],
 	member_list = "members:member[]",
 	session = "session heartbeat_ms:uint dead_after_ms:uint lease_ms?:uint revoked_index?:uint index:uint",
 	registration = "member:member~ cluster_id +recovery_terms registration?:uint features?:string[] +session",
@@ -107,9 +109,11 @@ return {
 	policy_version = "version:uint source sha256? author at:int note copy_of?:uint lib:string[] params?:any{}",
 	policy_try = [[source? lib?:string{} topic?:string|any{} partitions?:uint[] member?:string|any{}
 		assignment?:string|any{} old?:json_schema new?:json_schema request?:any{} passes?:uint view?:bool
-		page_token? params?:any{}]],
+		page_token? params?:any{} show_params?:bool simulate?:scenario]],
+	scenario = "add?:uint drain?:string[] fail?:string[]",
 	policy_trial = [[intents:trial_intent[] refused:trial_refusal[] logs:string[] reason? instructions:uint index:uint
-		passes?:uint ms:number view?:any{} next_page_token? policies?:any{} warnings?:string[] ]],
+		passes?:uint ms:number view?:any{} next_page_token? policies?:any{} warnings?:string[]
+		params?:any{} defaults?:any{} simulation?:any{}]],
 	trial_intent = "+policy_intent pass?:uint",
 	trial_refusal = "intent?:policy_intent code pass?:uint",
 	decision_list = "decisions:decision[]",
@@ -172,6 +176,9 @@ return {
 	digest = "index:uint value",
 	disk = "free:uint total:uint",
 	member_counts = "alive:uint dead:uint draining:uint",
+	summary = [[members:uint down:string[] topics:uint partitions:uint unplaced:uint moving:uint copying:uint
+		groups?:member_group[] ]],
+	member_group = "name members:uint down:uint draining:uint leaders:uint replicas:uint",
 	barrier = "index:uint",
 	health = "status:string",
 }

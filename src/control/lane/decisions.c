@@ -410,8 +410,9 @@ static void put_intent(struct json_writer *w, const struct decision *x, const st
 	json_end_object(w);
 }
 
-static void put_decision(struct json_writer *w, const struct decision *x, bool whole)
+static void put_decision(struct json_writer *w, const struct decision *x, bool whole, size_t max_intents)
 {
+	size_t listed = 0, left_out = x->left_out;
 	json_begin_object(w);
 	put_id(w, "id", x);
 	json_field_cstr(w, "kind", policy_kind_name((enum policy_kind)x->kind));
@@ -432,12 +433,16 @@ static void put_decision(struct json_writer *w, const struct decision *x, bool w
 	json_key(w, "intents");
 	json_begin_array(w);
 	for (size_t i = 0; i < x->count; i++) {
-		if (x->items[i].verb != DECISION_WAIT)
+		if (x->items[i].verb == DECISION_WAIT)
+			continue;
+		if (max_intents == 0 || listed++ < max_intents)
 			put_intent(w, x, &x->items[i]);
+		else
+			left_out++;
 	}
 	json_end_array(w);
-	if (x->left_out)
-		json_field_u64(w, "left_out", x->left_out);
+	if (left_out)
+		json_field_u64(w, "left_out", left_out);
 	json_field_bool(w, "has_view", x->saw != NULL);
 	if (whole)
 		svc_put_lines(w, "logs", text_at(x, x->logs));
@@ -495,7 +500,7 @@ void decisions_list(struct decisions *d, const struct svc_decision_query *q, str
 		const struct decision *x = find(d, from);
 		if (!fits(x, q))
 			continue;
-		put_decision(w, x, false);
+		put_decision(w, x, false, q->max_intents);
 		found++;
 	}
 	pthread_mutex_unlock(&d->lock);
@@ -513,7 +518,7 @@ bool decisions_get(struct decisions *d, struct str id, struct json_writer *w)
 	const struct decision *x = find(d, number);
 	const bool there = x && x->term == term;
 	if (there)
-		put_decision(w, x, true);
+		put_decision(w, x, true, 0);
 	pthread_mutex_unlock(&d->lock);
 	return there;
 }

@@ -112,4 +112,7 @@ const struct fsm_replica *fsm_replicas_find(const struct fsm_replicas *r, struct
 void fsm_replicas_elect(struct fsm_replicas *r, struct str *owner, struct str leader, bool unclean);
 void fsm_replicas_put(struct fsm_replicas *r, struct str add, struct str remove);
 
+/* Is a new replica still catching up? */
+bool fsm_is_copying(const struct fsm_replicas *set);
+
 #endif /* FSM_PARTITIONS_ASSIGNMENTS_H */

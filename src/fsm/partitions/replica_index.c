@@ -34,7 +34,7 @@ static int move_rank(struct apply *a, const struct place *at, struct str was, st
 	return fsm_put(a, STORE_X_UNSETTLED, key_held(key, is, at->topic, at->partition), (struct str){ "", 0 }, 0);
 }
 
-bool copies_are_coming(const struct fsm_replicas *set)
+bool fsm_is_copying(const struct fsm_replicas *set)
 {
 	for (size_t i = 0; i < set->count; i++)
 		if (set->items[i].coming)
@@ -46,7 +46,7 @@ int copies_update(struct apply *a, const struct place *before, const struct plac
 {
 	uint8_t key[STORE_KEY_MAX];
 	struct topic_extra extra;
-	const bool was = copies_are_coming(&before->set), is = copies_are_coming(&now->set);
+	const bool was = fsm_is_copying(&before->set), is = fsm_is_copying(&now->set);
 	const struct str at = key_place(key, now->topic, now->partition);
 	int rc = 0;
 	if (was != is)

@@ -11,24 +11,30 @@
 #include "model/rules.h"
 #include "service/members/members.h"
 
-/* Does the tags object hold this pair? Tags are flat strings. */
-static bool has_tag(struct str tags, struct str key, struct str value, struct arena *arena)
+struct str svc_find_tag(struct str tags, struct str key, struct arena *arena)
 {
 	struct json_reader r;
 
 	json_reader_init(&r, tags, 0);
 	if (json_next(&r) != JSON_OBJECT)
-		return false;
+		return (struct str){ 0 };
 	while (json_next(&r) == JSON_KEY) {
 		bool same = str_eq(json_token_str(&r, arena), key);
 		enum json_event ev = json_next(&r);
 
-		if (same)
-			return ev == JSON_STRING && str_eq(json_token_str(&r, arena), value);
+		if (same && ev == JSON_STRING)
+			return json_token_str(&r, arena);
 		if (!json_skip(&r, ev))
 			break;
 	}
-	return false;
+	return (struct str){ 0 };
+}
+
+static bool has_tag(struct str tags, struct str key, struct str value, struct arena *arena)
+{
+	const struct str found = svc_find_tag(tags, key, arena);
+
+	return found.p && str_eq(found, value);
 }
 
 /* ---- what stands against leaving ---- */
@@ -210,6 +216,7 @@ static int put_member(struct svc *s, struct store_txn *txn, struct svc_answer *a
 	    &w, "heartbeat_age_seconds",
 	    m->last_heartbeat > 0 && (uint64_t)m->last_heartbeat < now_s ? now_s - (uint64_t)m->last_heartbeat : 0);
 	from = a->body.len;
+	json_field_u64(&w, "replicas", (uint64_t)x->counts.owned + x->counts.follows);
 	int rc = put_blocked(s, txn, m, &w);
 
 	tag->joined = svc_etag_fold(tag->joined, a, from);

@@ -187,7 +187,8 @@ int svc_topic_stats(struct svc *s, struct store_txn *txn, const struct svc_reque
 	json_field_str(&w, "topic", rq->topic);
 	json_key(&w, "partitions");
 	json_begin_array(&w);
-	for (; rc == 0 && key.partition < topic.partition_count; key.partition++)
+	for (key.partition = (uint32_t)rq->first; rc == 0 && key.partition < svc_topic_page_end(rq, &topic);
+	     key.partition++)
 		rc = write_partition(&w, s, txn, &topic, key);
 	json_end_array(&w);
 	json_end_object(&w);

@@ -96,7 +96,9 @@ int svc_topic_assignments(struct svc *s, struct store_txn *txn, const struct svc
 		svc_fail_topic_missing(a);
 		return 0;
 	}
-	return rc ? rc : answer_rows(s, txn, &t, 0, t.partition_count, "{\"assignments\":[", "]}", a);
+	return rc ? rc
+	          : answer_rows(s, txn, &t, (uint32_t)rq->first, svc_topic_page_end(rq, &t), "{\"assignments\":[", "]}",
+	                        a);
 }
 
 int svc_topic_assignment(struct svc *s, struct store_txn *txn, const struct svc_request *rq, struct svc_answer *a)
@@ -141,8 +143,7 @@ struct source {
 	size_t last_unplaced_len;
 };
 
-/* "topic:partition"; a name holds no colon. */
-static bool parse_token(struct str token, struct fsm_place *out)
+bool svc_parse_partition_token(struct str token, struct fsm_place *out)
 {
 	int64_t p;
 
@@ -188,6 +189,10 @@ static int source_open(struct source *src, struct store_txn *txn, const struct s
 		if (after)
 			src->last = *after;
 		return 0;
+	}
+	if (rq->copying) {
+		src->kind = SOURCE_PLACES;
+		return fsm_copying_open(&src->places, txn, after);
 	}
 	for (size_t i = 0; i < sizeof(members) / sizeof(members[0]); i++) {
 		if (members[i]->len > 0) {
@@ -303,7 +308,8 @@ static bool matches(const struct svc_request *rq, const struct source *src, cons
 	       (!rq->replica.p || fsm_replicas_find(set, rq->replica)) &&
 	       (!rq->member.p || str_eq(o->owner, rq->member) || str_eq(o->target, rq->member) ||
 	        fsm_replicas_find(set, rq->member)) &&
-	       (!rq->state.p || str_is(rq->state, state)) && str_starts(src->topic.name, src->prefix);
+	       (!rq->copying || fsm_is_copying(set)) && (!rq->state.p || str_is(rq->state, state)) &&
+	       str_starts(src->topic.name, src->prefix);
 }
 
 /* Returns 0 if the partition passes the health filter, else ERR_NOTFOUND or a store error. */
@@ -383,7 +389,7 @@ int svc_assignment_list(struct svc *s, struct store_txn *txn, const struct svc_r
 	static const enum fsm_domain domains[] = { FSM_DOMAIN_ASSIGNMENTS, FSM_DOMAIN_TOPICS, FSM_DOMAIN_MEMBERS };
 	int rc = 0;
 
-	if (resumes && !parse_token(rq->page_token, &after)) {
+	if (resumes && !svc_parse_partition_token(rq->page_token, &after)) {
 		svc_fail(a, 400, "bad_parameter", "page_token", "invalid page_token for this list");
 		return 0;
 	}

@@ -5,6 +5,8 @@
 #include "service/topics/topics.h"
 
 const char *svc_assignment_state(const struct fsm_owner *o, const struct fsm_members *members);
+/* Parse a page token of the form "topic:partition". */
+bool svc_parse_partition_token(struct str token, struct fsm_place *out);
 /* The set is empty if the topic is not replicated. */
 int svc_get_replicas(struct store_txn *txn, const struct fsm_topic *t, uint32_t p, struct fsm_replicas *out);
 /* Load the path's topic. Check that it has the path's partition, and the id `expect_id` if that is given. */

@@ -6,6 +6,7 @@
 
 #include "base/clock.h"
 #include "fsm/partitions/assignments.h"
+#include "service/partitions/assignments.h"
 #include "service/partitions/moves.h"
 
 /* ---- progress ---- */
@@ -126,8 +127,8 @@ static int read_move(struct store_txn *txn, const struct fsm_place *at, struct a
 	return 0;
 }
 
-int svc_moves_read(struct store_txn *txn, struct arena *arena, size_t max, struct svc_move **out, size_t *count,
-                   bool *more)
+static int read_moves(struct store_txn *txn, const struct fsm_place *after, struct arena *arena, size_t max,
+                      struct svc_move **out, size_t *count, bool *more)
 {
 	struct fsm_place_iter it = { 0 };
 	struct fsm_place at;
@@ -139,7 +140,7 @@ int svc_moves_read(struct store_txn *txn, struct arena *arena, size_t max, struc
 	if (rc != 0)
 		return rc;
 	*out = arena_zalloc(arena, ((n < max ? (size_t)n : max) + 1) * sizeof(**out));
-	rc = fsm_moves_open(&it, txn, NULL);
+	rc = fsm_moves_open(&it, txn, after);
 	while (rc == 0 && (rc = fsm_place_next(&it, &at)) == 0) {
 		bool found;
 
@@ -155,6 +156,12 @@ int svc_moves_read(struct store_txn *txn, struct arena *arena, size_t max, struc
 	return rc == ERR_NOTFOUND ? 0 : rc;
 }
 
+int svc_moves_read(struct store_txn *txn, struct arena *arena, size_t max, struct svc_move **out, size_t *count,
+                   bool *more)
+{
+	return read_moves(txn, NULL, arena, max, out, count, more);
+}
+
 int svc_move_list(struct svc *s, struct store_txn *txn, const struct svc_request *rq, struct svc_answer *a)
 {
 	const struct fsm_members *members;
@@ -163,7 +170,15 @@ int svc_move_list(struct svc *s, struct store_txn *txn, const struct svc_request
 	size_t count;
 	bool more;
 	struct err e;
-	int rc = svc_moves_read(txn, &s->arena, SVC_MOVES_SHOWN, &moves, &count, &more);
+	struct fsm_place after;
+	const bool resumes = rq->page_token.len > 0;
+
+	if (resumes && !svc_parse_partition_token(rq->page_token, &after)) {
+		svc_fail(a, 400, "bad_parameter", "page_token", "invalid page_token for this list");
+		return 0;
+	}
+	int rc = read_moves(txn, resumes ? &after : NULL, &s->arena, rq->has_limit ? rq->limit : SVC_MOVES_SHOWN,
+	                    &moves, &count, &more);
 
 	if (rc == 0)
 		rc = fsm_reader_members(&s->reader, &members, &e);
@@ -175,8 +190,14 @@ int svc_move_list(struct svc *s, struct store_txn *txn, const struct svc_request
 	for (size_t i = 0; i < count; i++)
 		svc_put_move(&w, s, &moves[i], members, rq->detail);
 	json_end_array(&w);
-	if (more)
+	if (more) {
+		const struct svc_move *last = &moves[count - 1];
+		char token[ROW_KEY_MAX];
+
 		json_field_bool(&w, "more", true);
+		json_field_str(&w, "next_page_token",
+		               (struct str){ token, row_key(token, last->topic, last->partition) });
+	}
 	json_end_object(&w);
 	svc_answer_json(a, 200);
 	return 0;

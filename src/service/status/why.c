@@ -360,7 +360,7 @@ int svc_why_get(struct svc *s, struct store_txn *txn, const struct svc_request *
 	json_field_u64(&w, "index", fsm_reader_index(&s->reader));
 	json_key(&w, "partitions");
 	json_begin_array(&w);
-	for (uint32_t p = 0; p < t.partition_count && rc == 0; p++) {
+	for (uint32_t p = (uint32_t)rq->first; p < svc_topic_page_end(rq, &t) && rc == 0; p++) {
 		struct why y = { .svc = s,
 			         .txn = txn,
 			         .members = members,
@@ -389,6 +389,7 @@ int svc_decision_list(struct svc *s, struct store_txn *txn, const struct svc_req
 		.partition = rq->partition,
 		.since = rq->since,
 		.limit = rq->limit ? rq->limit : SVC_LIMIT_DEFAULT,
+		.max_intents = rq->max_intents,
 	};
 
 	(void)s;

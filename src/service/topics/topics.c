@@ -1,16 +1,26 @@
 /* Reads of topics. A GET copies the stored record and formats a tail: nothing is parsed, nothing allocated. */
 #include <string.h>
+#include <strings.h>
 
+#include "fsm/partitions/redundancy.h"
 #include "model/records.h"
 #include "model/rules.h"
 #include "service/auth/permissions.h"
 #include "service/topics/topics.h"
 
-#define SCAN_MAX 10000 /* topics looked at for one page when a filter lets few through */
+#define SCAN_MAX 10000   /* topics looked at for one page when a filter lets few through */
+#define DETAIL_MAX 20000 /* a page with partition counts ends after this many partitions */
 
 void svc_fail_topic_missing(struct svc_answer *a)
 {
 	svc_fail(a, 404, "topic_not_found", NULL, "topic not found");
+}
+
+uint32_t svc_topic_page_end(const struct svc_request *rq, const struct fsm_topic *t)
+{
+	const uint64_t end = rq->first + rq->limit;
+
+	return rq->has_limit && end < t->partition_count ? (uint32_t)end : t->partition_count;
 }
 
 /* Records are written by the state machine as "{...}": the brace is put back behind what is added. */
@@ -173,6 +183,15 @@ static bool has_label(const struct str_map *labels, struct str key, struct str v
 	return false;
 }
 
+static bool contains_ignoring_case(struct str name, struct str part)
+{
+	for (size_t i = 0; part.len > 0 && i + part.len <= name.len; i++) {
+		if (strncasecmp(name.p + i, part.p, part.len) == 0)
+			return true;
+	}
+	return part.len == 0;
+}
+
 static int passes(struct svc *s, struct store_txn *txn, const struct svc_request *rq, const struct fsm_topic *t,
                   bool *yes)
 {
@@ -180,7 +199,9 @@ static int passes(struct svc *s, struct store_txn *txn, const struct svc_request
 	struct topic rec;
 	int rc;
 
-	*yes = true;
+	*yes = contains_ignoring_case(t->name, rq->search);
+	if (!*yes)
+		return 0;
 	arena_reset(&s->arena);
 	if (rq->label_key.p) {
 		rc = fsm_get_topic_extra(txn, t->name, &s->arena, &extra);
@@ -203,6 +224,50 @@ static int passes(struct svc *s, struct store_txn *txn, const struct svc_request
 	return 0;
 }
 
+struct partition_counts {
+	uint32_t health[FSM_HEALTH_COUNT], unplaced, moving;
+};
+
+static void count_partition(struct partition_counts *n, const struct fsm_owner *o, const struct fsm_replicas *set,
+                            const struct topic_extra *extra, const struct fsm_members *members)
+{
+	n->unplaced += o->owner.len == 0 && !o->leaderless;
+	n->moving += o->target.len > 0 || fsm_is_copying(set);
+	n->health[FSM_HEALTH_OFFLINE] += fsm_is_offline(o, members);
+	for (enum fsm_health h = FSM_HEALTH_UNDER_REPLICATED; h < FSM_HEALTH_COUNT; h++)
+		n->health[h] += fsm_lacks_replicas(h, set, extra);
+}
+
+static int put_partition_counts(struct svc *s, struct store_txn *txn, const struct fsm_topic *t, struct buf *out)
+{
+	struct json_writer w = { .out = out };
+	struct partition_counts n = { 0 };
+	struct fsm_replicas set = { 0 };
+	const struct fsm_members *members;
+	struct topic_extra extra;
+	struct err e;
+	int rc = fsm_reader_members(&s->reader, &members, &e);
+
+	if (rc == 0)
+		rc = fsm_get_topic_extra(txn, t->name, &s->arena, &extra);
+	for (uint32_t p = 0; rc == 0 && p < t->partition_count; p++) {
+		struct fsm_owner o;
+
+		fsm_topic_owner(t, p, &o);
+		rc = t->replicated ? fsm_get_replicas(txn, t->name, p, &set) : 0;
+		if (rc == 0)
+			count_partition(&n, &o, &set, &extra, members);
+	}
+	buf_puts(out, ",\"partition_counts\":");
+	json_begin_object(&w);
+	for (enum fsm_health h = 0; h < FSM_HEALTH_COUNT; h++)
+		json_field_u64(&w, fsm_health_names[h], n.health[h]);
+	json_field_u64(&w, "unplaced", n.unplaced);
+	json_field_u64(&w, "moving", n.moving);
+	json_end_object(&w);
+	return rc;
+}
+
 static void end_list(struct svc_answer *a, struct str token)
 {
 	struct json_writer w = { .out = &a->body };
@@ -218,14 +283,14 @@ static int put_page(struct svc *s, struct fsm_topic_iter *it, const struct svc_r
 {
 	struct fsm_topic t;
 	struct str last = { "", 0 };
-	uint32_t shown = 0, seen = 0;
+	uint32_t shown = 0, seen = 0, counted = 0;
 	bool more = false;
 	int rc;
 
 	while ((rc = fsm_topic_iter_next(it, &t)) == 0) {
 		bool yes;
 
-		if (shown == rq->limit || seen == SCAN_MAX) {
+		if (shown == rq->limit || seen == SCAN_MAX || counted >= DETAIL_MAX) {
 			more = true;
 			break;
 		}
@@ -239,6 +304,10 @@ static int put_page(struct svc *s, struct fsm_topic_iter *it, const struct svc_r
 		if (shown++ > 0)
 			buf_putc(&a->body, ',');
 		rc = put_topic_shown(s, &t, &a->body);
+		if (rc == 0 && rq->detail) {
+			counted += t.partition_count;
+			rc = put_partition_counts(s, it->txn, &t, &a->body);
+		}
 		if (rc != 0)
 			return rc;
 		buf_putc(&a->body, '}');
@@ -262,11 +331,12 @@ int svc_topic_list(struct svc *s, struct store_txn *txn, const struct svc_reques
 		         "exceeds the maximum length of a topic name");
 		return 0;
 	}
-	/* What a user sees depends on the grants too. */
-	static const enum fsm_domain domains[] = { FSM_DOMAIN_TOPICS, FSM_DOMAIN_USERS };
+	/* What a user sees depends on the grants too, and the partition counts on all four domains. */
+	static const enum fsm_domain domains[] = { FSM_DOMAIN_TOPICS, FSM_DOMAIN_USERS, FSM_DOMAIN_ASSIGNMENTS,
+		                                   FSM_DOMAIN_MEMBERS };
 
 	rc = 0;
-	if (svc_etag_list(txn, rq, domains, s->rights->reads_all ? 1 : 2, a, &rc) || rc != 0)
+	if (svc_etag_list(txn, rq, domains, rq->detail ? 4 : s->rights->reads_all ? 1 : 2, a, &rc) || rc != 0)
 		return rc;
 	buf_puts(&a->body, "{\"topics\":[");
 	rc = fsm_topic_iter_open(&it, txn, prefix, after);

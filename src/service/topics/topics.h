@@ -40,6 +40,9 @@ void svc_topic_put_planned(const struct svc_topic_plan *plan, struct buf *out);
 void svc_topic_respond(struct svc_task *t, const struct svc_topic_plan *plan, int status, raft_index index,
                        struct svc_answer *a);
 
+/* The partition after the last one that the request's `first` and `limit` select. */
+uint32_t svc_topic_page_end(const struct svc_request *rq, const struct fsm_topic *t);
+
 /* Add a conditional command, or its older equivalent while a server does not know it. */
 void svc_add_topic_create(struct svc_task *t, struct entry_builder *b, const struct cmd_topic_create_with *c);
 void svc_add_topic_update(struct svc_task *t, struct entry_builder *b, const struct cmd_topic_update_if *c);

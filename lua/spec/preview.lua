@@ -1,0 +1,72 @@
+-- Run veena.simulate on the leader, for the `simulate` field of a trial run. The leader's own passes wait meanwhile, so
+-- both the cluster's size and the time are limited. `veena simulate` runs on the client and has neither limit.
+
+local veena = require "veena.spec"
+
+local PARTITIONS_MAX = 10000
+local REBALANCE_MS = 1000 -- no pass starts after this
+local ADD_MAX = 100
+local LISTED_MAX = 100 -- moves and offline partitions in the report
+
+---@return boolean
+local function is_string_list(value)
+  if type(value) ~= "table" then
+    return false
+  end
+  for key, item in pairs(value) do
+    if type(key) ~= "number" or type(item) ~= "string" then
+      return false
+    end
+  end
+  return true
+end
+
+---@param scenario table
+local function validate(scenario)
+  for name, value in pairs(scenario) do
+    if name == "add" then
+      if math.type(value) ~= "integer" or value < 0 or value > ADD_MAX then
+        error(("simulate.add: must be 0 to %d"):format(ADD_MAX), 0)
+      end
+    elseif name ~= "drain" and name ~= "fail" then
+      error(("simulate: unknown field '%s'; expected add, drain or fail"):format(name), 0)
+    elseif not is_string_list(value) then
+      error(("simulate.%s: expected a list of member ids or TAG=VALUE"):format(name), 0)
+    end
+  end
+end
+
+local function check_size(c)
+  local partitions = 0
+  for topic in c:topics() do
+    partitions = partitions + topic.partitions
+    if partitions > PARTITIONS_MAX then
+      error(("the leader simulates at most %d partitions; run `veena simulate` instead"):format(PARTITIONS_MAX), 0)
+    end
+  end
+end
+
+---Copies into a list that stays a JSON array when it is empty.
+---@param items any[]
+---@param limit? integer
+local function json_list(items, limit)
+  return table.move(items, 1, math.min(#items, limit or #items), 1, veena.list())
+end
+
+---@param policies table<string, userdata> by kind
+---@param scenario veena.Scenario
+---@return table report
+return function(policies, c, scenario)
+  validate(scenario)
+  check_size(c)
+  scenario.deadline_ms = veena.now_ms() + REBALANCE_MS
+  local report = veena.simulate(policies, c, scenario)
+  report.move_count, report.moves = #report.moves, json_list(report.moves, LISTED_MAX)
+  for _, name in ipairs{ "added", "drained", "failed" } do
+    report[name] = json_list(report[name])
+  end
+  for _, score in ipairs{ report.before, report.after } do
+    score.members, score.offline_partitions = json_list(score.members), json_list(score.offline_partitions, LISTED_MAX)
+  end
+  return report
+end

@@ -137,8 +137,7 @@ static LUA_JUMPS int run(lua_State *L)
 	luaL_requiref(L, LUA_MATHLIBNAME, luaopen_math, 1);
 	lua_settop(L, 0);
 	lua_register(L, "require", spec_require);
-	lua_pushcfunction(L, luaopen_veena_spec);
-	lua_call(L, 0, 1);
+	luaL_requiref(L, "veena.spec", luaopen_veena_spec, 0);
 	spec_push_function(L, "veena.spec.ask",
 	                   q->ask == SVC_ASK_SMOKE ? "smoke"
 	                   : q->ask == SVC_ASK_SET ? "set"

@@ -37,7 +37,7 @@ describe("summaries", function()
 	case("count every partition, whatever its state", function(node, get, sessions)
 		node:post("/v1/topics", { name = "waiting", partitions = 4 }, 201)
 		node:post("/v1/topics/eu.Orders/partitions/0/move", { target = "b3" }, 202)
-		node:post("/v1/topics/pay/partitions/1/replicas", { add = "b3" }, 200)
+		node:post("/v1/topics/pay/partitions/1/replicas", { add = "b3", topic_id = get("topics/pay").id }, 200)
 		assert.same({ members = 4, down = {}, topics = 3, partitions = 13, unplaced = 4, moving = 1, copying = 1, groups = {
 			{ name = "", members = 1, down = 0, draining = 0, leaders = 0, replicas = 0 },
 			{ name = "r1", members = 1, down = 0, draining = 0, leaders = 9, replicas = 9 },

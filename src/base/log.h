@@ -2,8 +2,12 @@
  *
  *   log_info("peer.up", "peer=%s term=%" PRIu64, name, term);
  *
+ * Write the keys in the format string and pass values unescaped: the logger quotes and escapes them. In JSON each pair
+ * also becomes a field, which is a number if its value is one decimal conversion. The conversions are s, c, d, u, x, o,
+ * f and g, with a precision, zero padding and the sizes l, ll, z and j.
+ *
  * Levels: error (act), warn (look), info (state changed), debug. The same keys everywhere: node, term, index, peer,
- * req. Values that came from outside go through log_quote. Lines go to a bounded ring that one writer thread empties
+ * req. Lines go to a bounded ring that one writer thread empties
  * to stderr; a full ring drops the line and counts it, so that no thread ever waits for stderr. Before log_start and
  * after log_stop lines are written directly. Not for raft/, model/, fsm/ or a parser: they return codes.
  * Thread: any.
@@ -40,8 +44,8 @@ void log_write(enum log_level level, const char *event, const char *fmt, ...) PR
 			log_write(LOG_LEVEL_DEBUG, __VA_ARGS__);                                                       \
 	} while (0)
 
-/* Copies `len` bytes into `out` (size `cap`, always NUL-terminated) with control bytes, quotes and backslashes
- * escaped; too long is cut with "...". Returns out. */
+/* Escape untrusted text for an error message, as the logger does for its arguments. `out` is NUL-terminated, valid
+ * UTF-8, and ends in "..." if the text does not fit. Returns `out`. */
 const char *log_quote(char *out, size_t cap, const void *bytes, size_t len);
 
 /* At most one line per `every_ms` through one limiter; says true when the line may be written. */

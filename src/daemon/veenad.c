@@ -55,9 +55,7 @@ struct daemon {
 
 static enum exit_status refuse(enum exit_status status, const struct err *e)
 {
-	char quoted[700];
-	log_error("start.refused", "exit=%d reason=\"%s\"", (int)status,
-	          log_quote(quoted, sizeof(quoted), e->msg, strlen(e->msg)));
+	log_error("start.refused", "exit=%d reason=\"%s\"", (int)status, e->msg);
 	return status;
 }
 

@@ -21,15 +21,10 @@
 
 static void log_access(const struct http_call *c, const struct svc_answer *a, uint64_t ns)
 {
-	char target[256];
-
-	if (!log_enabled(LOG_LEVEL_DEBUG))
-		return;
-	log_quote(target, sizeof(target), c->target.p, c->target.len);
 	log_debug("http.access",
-	          "peer=%s method=%s target=%s status=%d bytes=%zu us=%" PRIu64 " index=%" PRIu64 " forwarded=%s",
-	          c->rq.peer, c->is_head ? "HEAD" : http_verb_names[c->verb], target, a->status, a->body.len, ns / 1000,
-	          a->index, c->forwarded ? "yes" : "no");
+	          "peer=%s method=%s target=%.*s status=%d bytes=%zu us=%" PRIu64 " index=%" PRIu64 " forwarded=%s",
+	          c->rq.peer, c->is_head ? "HEAD" : http_verb_names[c->verb], STR_ARG(c->target), a->status,
+	          a->body.len, ns / 1000, a->index, c->forwarded ? "yes" : "no");
 }
 
 void http_call_finish(struct http_call *c, struct svc_answer *a)

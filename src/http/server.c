@@ -66,7 +66,7 @@ int http_server_new(const struct http_options *o, struct http_server **out, stru
 		s->connections_per_thread = 1;
 	s->node = o->node;
 	s->threads = mem_zalloc(o->thread_count * sizeof(*s->threads));
-	s->started_ms = clock_mono_ms();
+	s->started_unix_ms = clock_wall_ms();
 	s->shared = svc_shared_new(&(struct svc_shared_options){
 	    .node = o->node,
 	    .data_dir = o->data_dir,

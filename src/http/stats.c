@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/prom_process.h"
 #include "http/thread.h"
 
 static const int statuses[HTTP_STATUS_KINDS - 1] = { 200, 201, 202, 204, 304, 400, 401, 403, 404, 405, 408, 409, 410,
@@ -149,4 +150,5 @@ void http_stats_write(const struct http_server *s, struct buf *out)
 		buf_printf(out, "%s %" PRIu64 "\n", plain[i].name, n);
 	}
 	put_watch_ends(s, out);
+	prom_put_process(out, s->started_unix_ms);
 }

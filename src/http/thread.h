@@ -60,7 +60,7 @@ struct http_server {
 	struct http_thread **threads;
 	_Atomic uint32_t next_thread; /* for links; any thread */
 	size_t connections_per_thread;
-	uint64_t started_ms;
+	uint64_t started_unix_ms;
 	_Atomic size_t request_bytes; /* taken of o.request_bytes_max; any thread */
 };
 

@@ -35,9 +35,7 @@ static void log_misfit(struct net_peers *n, const char *who, const struct err *w
 		h = (h ^ (uint8_t)*p) * 16777619u;
 	if (!log_allow(&n->misfits[h % MISFITS], MISFIT_EVERY_MS))
 		return;
-	char quoted[NET_ADDR_MAX + 1];
-	log_warn("peer.refused", "peer=\"%s\" reason=\"%s\"", log_quote(quoted, sizeof(quoted), who, strlen(who)),
-	         why->msg);
+	log_warn("peer.refused", "peer=\"%s\" reason=\"%s\"", who, why->msg);
 }
 
 /* ---- dialled links ---- */

@@ -76,10 +76,9 @@ struct net_hooks node_net_hooks(struct node *n)
 
 void node_bad_frame(struct node *n, const struct node_event *ev, const char *why)
 {
-	char peer[2 * NET_NAME_MAX];
 	if (log_allow(&n->inbox.bad_frame, NODE_QUIET_MS))
-		log_warn("peer.bad_frame", "peer=%s type=%u bytes=%zu reason=\"%s\"",
-		         log_quote(peer, sizeof(peer), ev->hello.name, strlen(ev->hello.name)), ev->type, ev->len, why);
+		log_warn("peer.bad_frame", "peer=%s type=%u bytes=%zu reason=\"%s\"", ev->hello.name, ev->type, ev->len,
+		         why);
 }
 
 static void refuse_cluster(struct node *n, const struct node_event *ev, uint64_t cluster_id)
@@ -158,9 +157,8 @@ static void on_up_event(struct node *n, const struct node_event *ev)
 	if (node_links_is_probe(ev->peer))
 		return;
 	if (strcmp(ev->peer, ev->hello.name) != 0) {
-		char name[2 * NET_NAME_MAX];
 		log_warn("peer.other_name", "peer=%s answers_as=%s remedy=\"correct --peers\"", ev->peer,
-		         log_quote(name, sizeof(name), ev->hello.name, strlen(ev->hello.name)));
+		         ev->hello.name);
 		return;
 	}
 	node_links_note(n, &ev->hello, false);

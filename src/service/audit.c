@@ -18,14 +18,10 @@ static const char *outcome_of(const struct svc_answer *a)
 static void put_line(enum log_level level, const struct svc_request *rq, struct str target, const char *outcome,
                      const struct svc_answer *a)
 {
-	char shown[2 * SVC_USER_MAX + 300], actor[2 * SVC_USER_MAX + 8];
-
-	log_quote(shown, sizeof(shown), target.p, target.len);
-	log_quote(actor, sizeof(actor), rq->principal.name, strlen(rq->principal.name));
 	log_write(level, "audit",
-	          "op=%s actor=\"%s\" target=\"%s\" peer=%s origin=%s outcome=%s status=%d code=%s index=%llu",
-	          svc_ops[rq->op].audit, actor, shown, rq->peer[0] ? rq->peer : "-", rq->origin, outcome, a->status,
-	          a->code ? a->code : "-", (unsigned long long)a->index);
+	          "op=%s actor=\"%s\" target=\"%.*s\" peer=%s origin=%s outcome=%s status=%d code=%s index=%llu",
+	          svc_ops[rq->op].audit, rq->principal.name, STR_ARG(target), rq->peer[0] ? rq->peer : "-", rq->origin,
+	          outcome, a->status, a->code ? a->code : "-", (unsigned long long)a->index);
 }
 
 void svc_audit(const struct svc_task *t, const struct svc_answer *a)

@@ -19,12 +19,12 @@
 static void say(struct passes *p, struct str member, const char *code, struct str reason)
 {
 	char text[sizeof(p->drain_said)];
-	snprintf(text, sizeof(text), "member=" STR_FMT " code=%s reason=\"" STR_FMT "\"", STR_ARG(member), code,
-	         STR_ARG(reason));
+	snprintf(text, sizeof(text), STR_FMT " %s " STR_FMT, STR_ARG(member), code, STR_ARG(reason));
 	if (strcmp(text, p->drain_said) == 0)
 		return;
 	memcpy(p->drain_said, text, sizeof(text));
-	log_info("drain.waits", "%s", text);
+	log_info("drain.waits", "member=" STR_FMT " code=%s reason=\"" STR_FMT "\"", STR_ARG(member), code,
+	         STR_ARG(reason));
 }
 
 static void refuse(struct passes *p, struct str member, const char *code, const char *reason)

@@ -149,7 +149,7 @@ static void note_use(struct node *n, unsigned type)
 	*word |= bit;
 	snprintf(event, sizeof(event), "metastore: every member applies raft entry type %u; using %s", type,
 	         type_name(type));
-	log_info(event, "type=%u", type);
+	log_info(event, "type=%u name=\"%s\"", type, type_name(type));
 }
 
 void node_gate_note_use(struct node *n, const struct entry *e)

@@ -211,7 +211,7 @@ void node_join_on_reply(struct node *n, const struct node_event *ev)
 		node_bad_frame(n, ev, e.code ? e.msg : "a string is too long");
 		return;
 	}
-	log_quote(text, sizeof(text), r.text.p, r.text.len);
+	snprintf(text, sizeof(text), STR_FMT, STR_ARG(r.text));
 	if (r.code == WIRE_JOIN_DUPLICATE) {
 		node_identity_on_duplicate(n, &ev->hello, text);
 		return;

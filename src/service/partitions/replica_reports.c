@@ -485,14 +485,12 @@ static bool is_expected(const char *code)
 static void say_refused(struct svc *s, const char *code, const struct replica_report *r)
 {
 	const bool quiet = is_expected(code);
-	char topic[160];
 
 	if (quiet ? !log_enabled(LOG_LEVEL_DEBUG) : !log_allow(&s->report_log, QUIET_MS))
 		return;
 	log_write(quiet ? LOG_LEVEL_DEBUG : LOG_LEVEL_ERROR, "replicas.report_refused",
-	          "code=%s topic=\"%s\" partition=%lld epoch=%llu replica=" STR_FMT, code,
-	          log_quote(topic, sizeof(topic), r->topic.p, r->topic.len), (long long)r->partition.value,
-	          (unsigned long long)r->leader_epoch.value, STR_ARG(r->replica));
+	          "code=%s topic=\"" STR_FMT "\" partition=%lld epoch=%llu replica=" STR_FMT, code, STR_ARG(r->topic),
+	          (long long)r->partition.value, (unsigned long long)r->leader_epoch.value, STR_ARG(r->replica));
 }
 
 /* Of a request that failed as a whole, its first report stands for all. */

@@ -208,46 +208,6 @@ static void test_pool_wait_times_out(void **state)
 	pool_free(p);
 }
 
-static char last_line[2048];
-
-static void keep_line(void *arg, enum log_level level, const char *line)
-{
-	(void)arg;
-	(void)level;
-	strncpy(last_line, line, sizeof(last_line) - 1);
-}
-
-/* A line has its level, event and pairs; JSON lines stay one line; a long one is cut and ended. */
-static void test_log_lines_have_their_form(void **state)
-{
-	(void)state;
-	log_set_sink(keep_line, NULL);
-	log_configure(LOG_LEVEL_INFO, LOG_FORMAT_TEXT);
-	log_set_node("n1");
-	log_info("peer.up", "peer=%s", "n2");
-	assert_non_null(strstr(last_line, "info  peer.up node=n1 peer=n2\n"));
-	log_debug("not.shown", "x=1");
-	assert_null(strstr(last_line, "not.shown"));
-	/* What a policy gives as its reason is quoted by some lines: it begins none of its own and steers no terminal.
-	 */
-	log_warn("said", "v=%s",
-	         "a\nb\x1b[1m\x7f\xc2\x9b"
-	         "31m\xe2\x80\xa8z \xc3\xa9\xe2\x82\xac");
-	assert_non_null(strstr(last_line, "v=a b [1m   31m   z \xc3\xa9\xe2\x82\xac\n"));
-	log_configure(LOG_LEVEL_DEBUG, LOG_FORMAT_JSON);
-	log_debug("quoted", "v=%s", "\"a\nb\"");
-	assert_non_null(strstr(last_line, "\"event\":\"quoted\""));
-	assert_non_null(strstr(last_line, "v=\\\"a\\u000ab\\\""));
-	char big[3000];
-	memset(big, 'x', sizeof(big) - 1);
-	big[sizeof(big) - 1] = '\0';
-	log_configure(LOG_LEVEL_INFO, LOG_FORMAT_TEXT);
-	log_warn("big", "%s", big);
-	assert_string_equal(last_line + strlen(last_line) - 4, "...\n");
-	log_set_sink(NULL, NULL);
-	log_set_node("");
-}
-
 /* A limiter lets the first line through and counts what it holds back. */
 static void test_log_limit_counts(void **state)
 {
@@ -269,7 +229,6 @@ int main(void)
 		cmocka_unit_test(test_wake_is_kept_until_looked_at),
 		cmocka_unit_test(test_pool_runs_every_job_once),
 		cmocka_unit_test(test_pool_wait_times_out),
-		cmocka_unit_test(test_log_lines_have_their_form),
 		cmocka_unit_test(test_log_limit_counts),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);

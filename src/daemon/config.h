@@ -46,6 +46,8 @@ struct config {
 	bool dev, bootstrap, learner, own_partitions, auth, allow_insecure;
 	bool remote_hop_encrypted;
 	struct config_list remote_hosts, remote_ports;
+	struct config_list trusted_proxies, allowed_hosts;
+	const char *http_prefix;
 	const char *id, *data, *http, *cluster;         /* never NULL after config_load */
 	const char *advertise_http, *advertise_cluster; /* never NULL after config_load: what others are told */
 	struct config_list peer_texts, initial_members, join, tags;

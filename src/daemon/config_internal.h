@@ -5,19 +5,21 @@
 #include "daemon/config.h"
 
 enum setting_kind {
-	KIND_SWITCH,  /* bool; the flag alone says on */
-	KIND_ON_OFF,  /* bool with a value */
-	KIND_NUMBER,  /* uint64_t from min to max */
-	KIND_WORD,    /* uint64_t: index into words */
-	KIND_ID,      /* const char *: a name of rule_member_id */
-	KIND_ADDRESS, /* const char *: host:port */
-	KIND_PATH,    /* const char *: not empty */
-	KIND_IDS,     /* struct config_list */
+	KIND_SWITCH,     /* bool; the flag alone says on */
+	KIND_ON_OFF,     /* bool with a value */
+	KIND_NUMBER,     /* uint64_t from min to max */
+	KIND_WORD,       /* uint64_t: index into words */
+	KIND_ID,         /* const char *: a name of rule_member_id */
+	KIND_ADDRESS,    /* const char *: host:port */
+	KIND_PATH,       /* const char *: not empty */
+	KIND_URL_PREFIX, /* const char *: "/a/b" */
+	KIND_IDS,        /* struct config_list */
 	KIND_PEERS,
 	KIND_ADDRESSES,
 	KIND_TAGS,
 	KIND_HOSTS, /* names, or "*." and one */
 	KIND_PORTS,
+	KIND_SUBNETS,
 };
 
 struct setting {

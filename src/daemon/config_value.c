@@ -9,6 +9,7 @@
 #include "model/commands.h"
 #include "model/rules.h"
 #include "net/addr.h"
+#include "net/subnet.h"
 
 static const char *const sync_words[] = { "log", "fsm", NULL };
 static const char *const level_words[] = { "error", "warn", "info", "debug", NULL };
@@ -81,6 +82,14 @@ static const struct setting settings[] = {
 	{ "remote-hop-encrypted", KIND_ON_OFF, AT(remote_hop_encrypted), .value = "on|off",
 	  .help = "Accept passwords of remotes over plain HTTP, because the link from your proxy is encrypted" },
 
+	{ "trusted-proxies", KIND_SUBNETS, AT(trusted_proxies), .value = "CIDR,...",
+	  .help = "Proxies whose X-Forwarded-For header names the client, for login throttling and the audit log",
+	  .group = "Reverse proxies" },
+	{ "http-prefix", KIND_URL_PREFIX, AT(http_prefix), .value = "/PATH",
+	  .help = "Also serve all routes under this path, for a proxy that does not strip it" },
+	{ "allowed-hosts", KIND_HOSTS, AT(allowed_hosts), .value = "HOST,...",
+	  .help = "Further host names that browsers may use while authentication is off" },
+
 	{ "http-threads", KIND_NUMBER, AT(http_threads), 1, 64, .value = "N", .help = "Number of HTTP threads",
 	  .default_text = "cores minus 1, within 1 to 4", .group = "HTTP limits" },
 	{ "http-connections", KIND_NUMBER, AT(http_connections), 8, 1000000, .value = "N",
@@ -152,7 +161,7 @@ bool config_is_file_setting(const struct setting *s)
 bool config_takes_many(const struct setting *s)
 {
 	return s->kind == KIND_IDS || s->kind == KIND_PEERS || s->kind == KIND_ADDRESSES || s->kind == KIND_TAGS ||
-	       s->kind == KIND_HOSTS || s->kind == KIND_PORTS;
+	       s->kind == KIND_HOSTS || s->kind == KIND_PORTS || s->kind == KIND_SUBNETS;
 }
 
 bool config_is_set(const struct config *c, const char *name)
@@ -182,6 +191,10 @@ void config_describe(const struct setting *s, char *out, size_t cap)
 	case KIND_PATH: (void)snprintf(out, cap, "a path"); break;
 	case KIND_PEERS: (void)snprintf(out, cap, "id@host:port"); break;
 	case KIND_HOSTS: (void)snprintf(out, cap, "a host name, or *.DOMAIN"); break;
+	case KIND_SUBNETS: (void)snprintf(out, cap, "an IP address, or a network such as 10.0.0.0/8"); break;
+	case KIND_URL_PREFIX:
+		(void)snprintf(out, cap, "a path such as /veena, without a final slash and outside /v1 and /ui");
+		break;
 	case KIND_PORTS: (void)snprintf(out, cap, "a number from 1 to 65535"); break;
 	case KIND_TAGS:
 		(void)snprintf(out, cap,
@@ -263,6 +276,18 @@ static bool is_port(const char *text)
 	return u64_parse(str_of(text), &n) && n >= 1 && n <= UINT16_MAX;
 }
 
+static bool is_url_prefix(const char *text)
+{
+	const char *at = text;
+	while (*at == '/') {
+		const struct str segment = { at + 1, strcspn(at + 1, "/") };
+		if (!rule_topic_name(segment) || (at == text && (str_is(segment, "v1") || str_is(segment, "ui"))))
+			return false;
+		at += 1 + segment.len;
+	}
+	return at != text;
+}
+
 /* One element of a list. */
 static int check_item(const struct config_value *v, const char *text, struct err *e)
 {
@@ -276,6 +301,10 @@ static int check_item(const struct config_value *v, const char *text, struct err
 			return refuse_value(v, text, "is not a valid peer", e);
 		return check_address(v, at + 1, e);
 	case KIND_HOSTS: return is_host_pattern(text) ? 0 : refuse_value(v, text, "is not a valid host", e);
+	case KIND_SUBNETS:
+		return net_subnet_parse(text, &(struct net_subnet){ 0 })
+		           ? 0
+		           : refuse_value(v, text, "is not a valid network", e);
 	case KIND_PORTS: return is_port(text) ? 0 : refuse_value(v, text, "is not a valid port", e);
 	case KIND_TAGS: return is_tag(text) ? 0 : refuse_value(v, text, "is not a valid tag", e);
 	default: assert(false); return 0;
@@ -325,6 +354,8 @@ static int set_text(struct config *c, const struct config_value *v, struct err *
 		if (rc)
 			return rc;
 	}
+	if (v->s->kind == KIND_URL_PREFIX && !is_url_prefix(v->value))
+		return refuse_value(v, v->value, "is not a valid prefix", e);
 	*(const char **)field_of(c, v->s) = arena_strdup(&c->arena, v->value);
 	return 0;
 }
@@ -339,12 +370,14 @@ int config_assign(struct config *c, const struct config_value *v, struct err *e)
 	case KIND_WORD: rc = set_word(v, field_of(c, v->s), e); break;
 	case KIND_ID:
 	case KIND_ADDRESS:
+	case KIND_URL_PREFIX:
 	case KIND_PATH: rc = set_text(c, v, e); break;
 	case KIND_IDS:
 	case KIND_PEERS:
 	case KIND_ADDRESSES:
 	case KIND_HOSTS:
 	case KIND_PORTS:
+	case KIND_SUBNETS:
 	case KIND_TAGS: rc = set_list(c, v, e); break;
 	}
 	if (!rc)
@@ -365,12 +398,14 @@ static void print_value(const struct config *c, const struct setting *s, const c
 	case KIND_WORD: (void)fputs(s->words[*(const uint64_t *)at], out); break;
 	case KIND_ID:
 	case KIND_ADDRESS:
+	case KIND_URL_PREFIX:
 	case KIND_PATH: (void)fputs(*(const char *const *)at ? *(const char *const *)at : unset, out); break;
 	case KIND_IDS:
 	case KIND_PEERS:
 	case KIND_ADDRESSES:
 	case KIND_HOSTS:
 	case KIND_PORTS:
+	case KIND_SUBNETS:
 	case KIND_TAGS:
 		(void)fputs(list->count ? "" : unset, out);
 		for (size_t i = 0; i < list->count; i++)

@@ -168,6 +168,8 @@ static int open_http(struct daemon *d, struct err *e)
 		.link_tls = c->cluster_tls,
 		.tls = c->tls,
 		.hop_encrypted = c->remote_hop_encrypted,
+		.proxy = { c->trusted_proxies.items, c->trusted_proxies.count, c->allowed_hosts.items,
+		           c->allowed_hosts.count, c->http_prefix },
 		.remotes = { c->remote_hosts.items, c->remote_hosts.count, c->remote_ports.items,
 		             c->remote_ports.count },
 		.thread_count = c->http_threads,

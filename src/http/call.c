@@ -72,7 +72,8 @@ static bool is_type(struct str v, const char *const *types, size_t count)
 /* application/octet-stream for Narad's clients. */
 static bool is_json_type(struct str v)
 {
-	static const char *const types[] = { "application/json", "application/octet-stream" };
+	static const char *const types[] = { "application/json", "application/octet-stream",
+		                             "application/merge-patch+json" };
 
 	return is_type(v, types, sizeof(types) / sizeof(types[0]));
 }
@@ -106,6 +107,8 @@ static bool is_strange_name(const struct http_call *c, struct str host)
 		host.len = (size_t)(colon - host.p);
 	if (host.len == 0 || host.p[0] == '[' || strspn(host.p, "0123456789.") >= host.len)
 		return false;
+	if (http_proxy_allows_host(&c->thread->server->o.proxy, host))
+		return false;
 	if (c->thread->server->o.announced && host_port_parse(str_of(c->thread->server->o.announced), &own) &&
 	    own.host.len == host.len && strncasecmp(own.host.p, host.p, host.len) == 0)
 		return false;
@@ -131,14 +134,11 @@ static bool is_page_from_elsewhere(const struct http_call *c)
  * lead to the site first and to 127.0.0.1 then: to the browser both are the site, and its page may ask anything. */
 static bool check_origin(const struct http_call *c, struct svc_answer *a)
 {
-	struct host_port peer;
-
-	if (c->thread->server->o.auth || c->forwarded || !is_page_from_elsewhere(c) ||
-	    !host_port_parse(str_of(c->rq.peer), &peer) || !host_port_is_loopback(&peer))
+	if (c->thread->server->o.auth || !c->is_loopback || !is_page_from_elsewhere(c))
 		return true;
 	svc_fail(a, 403, "forbidden", NULL,
 	         "browser requests from other hosts are blocked while authentication is off; open the dashboard by IP "
-	         "address, localhost or the --advertise-http name, or use --auth on");
+	         "address, localhost or a name in --advertise-http or --allowed-hosts, or use --auth on");
 	return false;
 }
 
@@ -191,7 +191,7 @@ static bool read_key(struct http_call *c, struct svc_answer *a)
 	return true;
 }
 
-static bool fail_no_route(const struct http_call *c, struct str path, struct svc_answer *a)
+static bool fail_no_route(struct http_call *c, struct str path, struct svc_answer *a)
 {
 	char name[96];
 
@@ -205,7 +205,11 @@ static bool fail_no_route(const struct http_call *c, struct str path, struct svc
 		a->allowed = c->match.allowed;
 		return false;
 	}
-	svc_fail(a, 404, "no_such_path", NULL, "unknown path %s", name);
+	c->location = http_proxy_redirect(&c->thread->server->o.proxy, path, &c->arena);
+	if (c->location && c->verb == HTTP_VERB_GET)
+		a->status = 302;
+	else
+		svc_fail(a, 404, "no_such_path", NULL, "unknown path %s", name);
 	return false;
 }
 
@@ -215,6 +219,8 @@ static void cut_target(const struct http_call *c, struct str *path, struct str *
 
 	*path = (struct str){ c->target.p, mark ? (size_t)(mark - c->target.p) : c->target.len };
 	*query = mark ? (struct str){ mark + 1, c->target.len - path->len - 1 } : (struct str){ "", 0 };
+	if (path->len == 0)
+		*path = STR_LIT("/");
 }
 
 /* Everything up to the service; false: `a` is the answer. */

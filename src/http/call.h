@@ -33,6 +33,7 @@ struct http_call {
 	/* from the maker */
 	enum http_verb verb;
 	bool is_head;
+	bool is_loopback;                  /* the socket's peer is on this machine, whatever X-Forwarded-For says */
 	bool forwarded;                    /* came from another server: never forwarded again */
 	bool overloaded;                   /* requests or answers hold too much memory already: refused */
 	struct str target;                 /* origin form, as received */
@@ -46,6 +47,7 @@ struct http_call {
 	struct arena arena;         /* decoded text; empty for most requests */
 	struct svc_session session; /* of the connection's requests so far */
 	bool asks_leader;           /* a read that the leader answers: its route says so, or the request */
+	const char *location;       /* of a redirect; may be in the arena */
 	uint64_t started_ns;
 
 	/* forward.c's own */

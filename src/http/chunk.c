@@ -1,6 +1,7 @@
 /*
  *   SIZE --;--> EXT --CR--> SIZE_LF --size > 0--> DATA --all in--> DATA_CR -> DATA_LF -> SIZE
  *     \---------CR----------^      \--size = 0--> LAST_CR -> LAST_LF -> END
+ *                                                   ^-- TRAILER_NAME -> TRAILER_VALUE -> TRAILER_LF, for each trailer
  */
 #include "http/chunk.h"
 
@@ -17,6 +18,9 @@ enum chunk_state {
 	CHUNK_DATA_CR,
 	CHUNK_DATA_LF,
 	CHUNK_LAST_CR,
+	CHUNK_TRAILER_NAME,
+	CHUNK_TRAILER_VALUE,
+	CHUNK_TRAILER_LF,
 	CHUNK_LAST_LF,
 	CHUNK_END,
 };
@@ -63,10 +67,26 @@ static bool take_ext(struct http_chunk *c, uint8_t byte)
 static bool expect(struct http_chunk *c, uint8_t byte, uint8_t want, enum chunk_state next)
 {
 	if (byte != want)
-		return refuse(c, want == '\r' && c->state == CHUNK_LAST_CR
-		                     ? "trailers after a chunked body are not supported"
-		                     : "a chunk does not end in CR LF");
+		return refuse(c, "a chunk does not end in CR LF");
 	c->state = (int)next;
+	return true;
+}
+
+static bool take_trailer(struct http_chunk *c, uint8_t byte)
+{
+	if (++c->trailer_bytes > HTTP_TRAILERS_MAX)
+		return refuse(c, "the trailers are longer than 8 KiB");
+	if (byte == '\r' && c->state != CHUNK_TRAILER_NAME)
+		c->state = c->state == CHUNK_LAST_CR ? CHUNK_LAST_LF : CHUNK_TRAILER_LF;
+	else if (c->state == CHUNK_TRAILER_VALUE)
+		return (byte >= 0x20 && byte != 0x7f) || byte == '\t' ||
+		       refuse(c, "a trailer contains a control character");
+	else if (byte == ':' && c->state == CHUNK_TRAILER_NAME)
+		c->state = CHUNK_TRAILER_VALUE;
+	else if (byte > ' ' && byte < 0x7f && byte != ':')
+		c->state = CHUNK_TRAILER_NAME;
+	else
+		return refuse(c, "a trailer must be NAME: VALUE, with no space before the colon");
 	return true;
 }
 
@@ -79,7 +99,10 @@ static bool take_byte(struct http_chunk *c, uint8_t byte)
 	case CHUNK_SIZE_LF: return expect(c, byte, '\n', c->left > 0 ? CHUNK_DATA : CHUNK_LAST_CR);
 	case CHUNK_DATA_CR: return expect(c, byte, '\r', CHUNK_DATA_LF);
 	case CHUNK_DATA_LF: c->digits = c->ext = 0; return expect(c, byte, '\n', CHUNK_SIZE);
-	case CHUNK_LAST_CR: return expect(c, byte, '\r', CHUNK_LAST_LF);
+	case CHUNK_LAST_CR:
+	case CHUNK_TRAILER_NAME:
+	case CHUNK_TRAILER_VALUE: return take_trailer(c, byte);
+	case CHUNK_TRAILER_LF: return expect(c, byte, '\n', CHUNK_LAST_CR);
 	case CHUNK_LAST_LF: return expect(c, byte, '\n', CHUNK_END);
 	case CHUNK_DATA:
 	case CHUNK_END: break;

@@ -1,8 +1,8 @@
 /* http/chunk.h - takes chunked coding off a body, strictly.
  *
  * A size is 1 to 16 hex digits; an extension is passed over up to HTTP_CHUNK_EXT_MAX bytes; every line ends in CR LF;
- * nothing stands between the last chunk and the empty line that ends the body (no trailers). All else is refused, since
- * a body that two programs end at different bytes is a forged request.
+ * trailers are validated and discarded. All else is refused, since a body that two programs end at different
+ * bytes is a forged request.
  * Thread: any.   Source: RFC 9112, section 7.1.
  */
 #ifndef HTTP_CHUNK_H
@@ -14,6 +14,7 @@
 #include "http/scan.h" /* struct http_refusal */
 
 #define HTTP_CHUNK_EXT_MAX 128 /* bytes of one chunk's extension */
+#define HTTP_TRAILERS_MAX 8192 /* bytes of all trailers */
 
 enum http_chunk_result { HTTP_CHUNK_MORE, HTTP_CHUNK_DONE, HTTP_CHUNK_REFUSED };
 
@@ -24,6 +25,7 @@ struct http_chunk {
 	unsigned ext;    /* bytes of the extension being passed over */
 	uint64_t left;   /* bytes of the current chunk still to come */
 	size_t total;    /* payload bytes so far; at most HTTP_BODY_MAX */
+	unsigned trailer_bytes;
 	struct http_refusal refusal;
 };
 

@@ -46,6 +46,8 @@ struct http_conn {
 	bool shut;      /* our side was shut down */
 	bool peer_done; /* the client's side was */
 	bool in_resume, in_dead;
+	bool in_clear;            /* this connection crosses a network unencrypted */
+	char proxy[SVC_PEER_MAX]; /* the peer's address if it is a trusted proxy, otherwise empty */
 
 	struct buf in; /* head, decoded body, and what came behind */
 	size_t held;   /* bytes of `in` that are counted against the server's bound */
@@ -91,7 +93,20 @@ void http_conn_push(struct http_conn *c);            /* sends; may close */
 void http_conn_end_stream(struct http_conn *c);      /* its last bytes stand there; sends; may close */
 void http_conn_bury(struct http_conn *c);            /* closed while it was waited for: freed at the turn's end */
 
-/* ---- between conn.c and conn_time.c ---- */
+/* ---- between conn.c, conn_request.c and conn_time.c ---- */
+
+void http_conn_settle(struct http_conn *c);
+void http_conn_shrink(struct http_conn *c);
+void http_conn_advance(struct http_conn *c); /* run the requests that have arrived, then settle */
+void http_conn_linger(struct http_conn *c);  /* discard further input, and close once the output is sent */
+void http_conn_refuse(struct http_conn *c, const struct http_refusal *why);
+void http_conn_refuse_overloaded(struct http_conn *c);
+void http_conn_respond(struct http_call *call, struct svc_answer *a);
+
+static inline size_t http_conn_unread(const struct http_conn *c)
+{
+	return c->in.len - c->in_off;
+}
 
 static inline size_t http_conn_unsent(const struct http_conn *c)
 {

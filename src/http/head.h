@@ -22,7 +22,7 @@ struct http_span {
 	bool set;
 };
 
-/* Header fields kept from a request. Each may stand once, twice is refused; of lists the last is kept. */
+/* Header fields kept from a request. Only lists may repeat; see http_scan_join_repeats. */
 enum http_field {
 	HTTP_FIELD_CONTENT_TYPE,
 	HTTP_FIELD_CLIENT, /* X-Veena-Client or X-Narad-Client: only that it is there counts */
@@ -42,7 +42,8 @@ enum http_field {
 
 struct http_head {
 	enum http_verb verb; /* GET for HEAD too */
-	bool is_head;
+	bool is_head, is_options;
+	bool has_repeats;        /* a list came in several lines, and `fields` has only the last */
 	struct http_span target; /* origin form: path and query; an absolute form's scheme and host are cut off */
 	struct http_span fields[HTTP_FIELD_END];
 };

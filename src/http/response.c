@@ -17,6 +17,7 @@ const char *http_status_reason(int status)
 	case 201: return "Created";
 	case 202: return "Accepted";
 	case 204: return "No Content";
+	case 302: return "Found";
 	case 304: return "Not Modified";
 	case 400: return "Bad Request";
 	case 401: return "Unauthorized";
@@ -128,6 +129,14 @@ static const char page_fields[] = "Content-Security-Policy: default-src 'none'; 
 				  "Referrer-Policy: no-referrer\r\n"
 				  "Cache-Control: no-cache\r\n";
 
+/* Without X-Accel-Buffering, nginx holds events back until its buffer is full. */
+static void put_stream_fields(struct buf *out, const struct http_answer_style *style)
+{
+	buf_puts(out, "Cache-Control: no-store\r\nX-Accel-Buffering: no\r\n");
+	if (!style->http10)
+		buf_puts(out, "Transfer-Encoding: chunked\r\n");
+}
+
 static void put_rare_fields(struct buf *out, const struct svc_answer *a, const struct http_answer_style *style)
 {
 	char allow[64];
@@ -138,6 +147,8 @@ static void put_rare_fields(struct buf *out, const struct svc_answer *a, const s
 		put_text_field(out, "ETag: ", a->etag);
 	if (style->is_private)
 		buf_puts(out, "Cache-Control: no-store\r\n");
+	if (a->status == 302 && style->location)
+		put_text_field(out, "Location: ", style->location);
 	if (a->status == 401)
 		buf_puts(out, "WWW-Authenticate: Basic realm=\"veena\"\r\n");
 	if (a->retry_after_s)
@@ -171,8 +182,7 @@ void http_answer_put(struct buf *out, struct http_fixed *f, const struct svc_ans
 			put_number_field(out,
 			                 "Content-Length: ", a->backup ? svc_backup_bytes(a->backup) : a->body.len);
 		else
-			buf_puts(out, style->http10 ? "Cache-Control: no-store\r\n"
-			                            : "Cache-Control: no-store\r\nTransfer-Encoding: chunked\r\n");
+			put_stream_fields(out, style);
 	}
 	put_buf(out, &f->identity);
 	put_number_field(out, "X-Veena-Index: ", a->index ? a->index : style->applied);

@@ -27,13 +27,14 @@ void http_fixed_refresh(struct http_fixed *f, const struct node_status *st, uint
 void http_fixed_fini(struct http_fixed *f);
 
 struct http_answer_style {
-	bool is_head;      /* headers only */
-	bool close;        /* the connection ends with this answer */
-	bool is_stream;    /* lines follow, their number unknown: in chunks, or until the connection closes */
-	bool http10;       /* the client speaks 1.0 and asked to keep the connection */
-	bool is_page;      /* of the dashboard: a browser is told what it may do with it */
-	bool is_private;   /* Cache-Control: no-store */
-	bool shows_leader; /* reads: X-Veena-Leader and X-Veena-Contact-Ms */
+	bool is_head;         /* headers only */
+	bool close;           /* the connection ends with this answer */
+	bool is_stream;       /* lines follow, their number unknown: in chunks, or until the connection closes */
+	bool http10;          /* the client speaks 1.0 and asked to keep the connection */
+	bool is_page;         /* of the dashboard: a browser is told what it may do with it */
+	bool is_private;      /* Cache-Control: no-store */
+	bool shows_leader;    /* reads: X-Veena-Leader and X-Veena-Contact-Ms */
+	const char *location; /* of a 302 */
 	int64_t contact_ms;
 	raft_index applied; /* X-Veena-Index of an answer that has none of its own */
 };

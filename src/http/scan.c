@@ -16,7 +16,7 @@ static bool is_letter_or_digit(uint8_t c)
 
 static bool is_token_byte(uint8_t c)
 {
-	return is_letter_or_digit(c) || (c != 0 && strchr(token_marks, c) != NULL);
+	return is_letter_or_digit(c) || c == '-' || (c != 0 && strchr(token_marks, c) != NULL);
 }
 
 static bool refuse(struct http_scan *s, int status, const char *code, const char *text)
@@ -78,13 +78,13 @@ static bool parse_method(struct http_scan *s, struct str method)
 				    "MKCALENDAR,MKCOL,MOVE,NOTIFY,PROPFIND,PROPPATCH,PURGE,REBIND,REPORT,SEARCH,"
 				    "SOURCE,SUBSCRIBE,UNBIND,UNLINK,UNLOCK,UNSUBSCRIBE";
 
-	s->head.is_head = str_is(method, "HEAD");
 	for (size_t i = 0; i < sizeof(served) / sizeof(served[0]); i++) {
 		s->head.verb = served[i].verb;
 		if (str_is(method, served[i].name))
 			return true;
 	}
 	s->head.verb = HTTP_VERB_OTHER;
+	s->head.is_options = str_is(method, "OPTIONS");
 	for (struct str list = { known, sizeof(known) - 1 }; list.len > 0;) {
 		if (str_eq(next_element(&list), method))
 			return true;
@@ -92,18 +92,19 @@ static bool parse_method(struct http_scan *s, struct str method)
 	return refuse(s, 501, "not_supported", "unsupported method; use GET, HEAD, POST, PUT, PATCH or DELETE");
 }
 
-/* RFC 9112, 3.2.2: accept the absolute form and ignore its host. A space always follows the target. */
+/* RFC 9112, 3.2.2: accept the absolute form and ignore its host. Its path may be empty. A space always follows the
+ * target. */
 static bool parse_target(struct http_scan *s, const uint8_t *bytes, struct str target)
 {
 	size_t skip = 0;
 
-	if (target.p[0] != '/') {
+	if (target.p[0] != '/' && !(s->head.is_options && str_is(target, "*"))) {
 		skip = strncasecmp(target.p, "http://", 7) == 0 ? 7 : strncasecmp(target.p, "https://", 8) == 0 ? 8 : 0;
 		while (skip > 0 && !strchr("/?# ", target.p[skip]))
 			skip++;
+		if (skip == 0 || target.p[skip] == '#')
+			return refuse_bad(s, "the request target does not begin with a slash");
 	}
-	if (target.p[skip] != '/')
-		return refuse_bad(s, "the request target does not begin with a slash");
 	s->head.target = span_of(bytes, (struct str){ target.p + skip, target.len - skip });
 	return true;
 }
@@ -130,6 +131,7 @@ static bool check_request_line(struct http_scan *s, const uint8_t *bytes, struct
 	struct str target = { sp + 1, (size_t)(sp2 - sp - 1) };
 	struct str version = { sp2 + 1, line.len - (size_t)(sp2 + 1 - line.p) };
 
+	s->head.is_head = str_is(method, "HEAD");
 	if (method.len == 0 || target.len == 0)
 		return refuse_bad(s, "the request line lacks a method or a target");
 	for (size_t i = 0; i < method.len; i++) {
@@ -207,15 +209,9 @@ static bool check_expect(struct http_scan *s, struct str v)
 	return true;
 }
 
-static bool check_upgrade(struct http_scan *s, struct str v)
-{
-	(void)v;
-	return refuse(s, 501, "not_supported",
-	              "protocol upgrades are not supported; use HTTP/1.1 without an Upgrade header");
-}
-
 #define NAME(text) text, sizeof(text) - 1
 
+/* Other fields are ignored. That includes Upgrade, which is only an offer (RFC 9110, 7.8). */
 static const struct known_field {
 	const char *name;
 	size_t name_len;
@@ -228,12 +224,11 @@ static const struct known_field {
 	{ NAME("transfer-encoding"), HTTP_FIELD_END, false, check_coding },
 	{ NAME("connection"), HTTP_FIELD_END, false, check_connection },
 	{ NAME("expect"), HTTP_FIELD_END, false, check_expect },
-	{ NAME("upgrade"), HTTP_FIELD_END, false, check_upgrade },
 	{ NAME("content-type"), HTTP_FIELD_CONTENT_TYPE, false, NULL },
 	{ NAME("x-veena-client"), HTTP_FIELD_CLIENT, true, NULL },
 	{ NAME("x-narad-client"), HTTP_FIELD_CLIENT, true, NULL },
-	{ NAME("if-match"), HTTP_FIELD_IF_MATCH, false, NULL },
-	{ NAME("if-none-match"), HTTP_FIELD_IF_NONE_MATCH, false, NULL },
+	{ NAME("if-match"), HTTP_FIELD_IF_MATCH, true, NULL },
+	{ NAME("if-none-match"), HTTP_FIELD_IF_NONE_MATCH, true, NULL },
 	{ NAME("idempotency-key"), HTTP_FIELD_IDEMPOTENCY_KEY, false, NULL },
 	{ NAME("authorization"), HTTP_FIELD_AUTHORIZATION, false, NULL },
 	{ NAME("accept"), HTTP_FIELD_ACCEPT, true, NULL },
@@ -273,6 +268,7 @@ static bool check_field(struct http_scan *s, const uint8_t *bytes, struct str li
 		if (f->slot != HTTP_FIELD_END) {
 			if (s->head.fields[f->slot].set && !f->may_repeat)
 				return refuse_bad(s, "a header field that may appear only once is given twice");
+			s->head.has_repeats |= s->head.fields[f->slot].set;
 			s->head.fields[f->slot] = span_of(bytes, value);
 		}
 		return !f->check || f->check(s, value);
@@ -340,6 +336,7 @@ enum http_scan_result http_scan_head(struct http_scan *s, const uint8_t *bytes, 
 	if (s->end != 0)
 		return HTTP_SCAN_DONE;
 	if (!s->has_request_line && s->seen - s->start > HTTP_TARGET_MAX + 64) {
+		s->head.is_head = memcmp(bytes + s->start, "HEAD ", 5) == 0;
 		refuse(s, 414, "uri_too_long", "the request line is longer than 8 KiB");
 		return HTTP_SCAN_REFUSED;
 	}
@@ -348,6 +345,39 @@ enum http_scan_result http_scan_head(struct http_scan *s, const uint8_t *bytes, 
 		return HTTP_SCAN_REFUSED;
 	}
 	return HTTP_SCAN_MORE;
+}
+
+struct str http_scan_field(const struct http_scan *s, const uint8_t *bytes, const char *name, struct arena *arena)
+{
+	const size_t name_len = strlen(name);
+	const char *end = (const char *)bytes + s->end, *lf;
+	struct str all = { NULL, 0 };
+	char *joined = NULL;
+
+	for (const char *line = (const char *)bytes; (lf = memchr(line, '\n', (size_t)(end - line))); line = lf + 1) {
+		if (strncasecmp(line, name, name_len) != 0 || line[name_len] != ':')
+			continue;
+		const struct str value = trim((struct str){ line + name_len + 1, (size_t)(lf - line) - name_len - 2 });
+
+		if (!all.p) {
+			all = value;
+			continue;
+		}
+		if (!joined)
+			all.p = joined = memcpy(arena_alloc(arena, (size_t)(end - all.p)), all.p, all.len);
+		joined[all.len++] = ',';
+		memcpy(joined + all.len, value.p, value.len);
+		all.len += value.len;
+	}
+	return all;
+}
+
+void http_scan_join_repeats(const struct http_scan *s, const uint8_t *bytes, struct arena *arena,
+                            struct str fields[HTTP_FIELD_END])
+{
+	fields[HTTP_FIELD_IF_MATCH] = http_scan_field(s, bytes, "if-match", arena);
+	fields[HTTP_FIELD_IF_NONE_MATCH] = http_scan_field(s, bytes, "if-none-match", arena);
+	fields[HTTP_FIELD_ACCEPT] = http_scan_field(s, bytes, "accept", arena);
 }
 
 bool http_scan_keeps_alive(const struct http_scan *s)

@@ -13,6 +13,7 @@
 #include <stddef.h>
 #include <stdint.h>
 
+#include "base/arena.h"
 #include "http/head.h"
 
 /* A refusal: what the answer says. Zeroed: none. */
@@ -46,6 +47,12 @@ struct http_scan {
 
 /* `bytes` is the same head from its first byte on, grown since the last call. */
 enum http_scan_result http_scan_head(struct http_scan *s, const uint8_t *bytes, size_t len);
+
+/* Search a complete head for a field, and join its lines with commas (RFC 9110, 5.3). p NULL: absent. */
+struct str http_scan_field(const struct http_scan *s, const uint8_t *bytes, const char *name, struct arena *arena);
+/* Do that for the kept lists whose values matter. */
+void http_scan_join_repeats(const struct http_scan *s, const uint8_t *bytes, struct arena *arena,
+                            struct str fields[HTTP_FIELD_END]);
 
 /* May the connection carry another request after this one? */
 bool http_scan_keeps_alive(const struct http_scan *s);

@@ -15,6 +15,7 @@
 #include <stdint.h>
 
 #include "base/err.h"
+#include "http/proxy.h"
 #include "net/peers.h"
 #include "node/node.h"
 #include "service/service.h"
@@ -42,6 +43,7 @@ struct http_options {
 	struct net_tls *link_tls;   /* likewise; NULL = plain */
 	struct net_tls *tls;        /* of clients; NULL = plain HTTP */
 	bool hop_encrypted;         /* who sends plain HTTP here got it encrypted: a proxy on a safe way */
+	struct http_proxy_options proxy;
 	struct svc_remote_rules remotes;
 	size_t thread_count;      /* how many threads will be made */
 	size_t connections_max;   /* all threads together; 0 = http_default_connections() */

@@ -7,8 +7,8 @@
 #include "base/prom_process.h"
 #include "http/thread.h"
 
-static const int statuses[HTTP_STATUS_KINDS - 1] = { 200, 201, 202, 204, 304, 400, 401, 403, 404, 405, 408, 409, 410,
-	                                             412, 413, 414, 415, 417, 422, 429, 431, 500, 501, 503, 505 };
+static const int statuses[HTTP_STATUS_KINDS - 1] = { 200, 201, 202, 204, 302, 304, 400, 401, 403, 404, 405, 408, 409,
+	                                             410, 412, 413, 414, 415, 417, 422, 429, 431, 500, 501, 503, 505 };
 
 static size_t status_row(int status)
 {

@@ -13,7 +13,7 @@
 
 struct http_server;
 
-#define HTTP_STATUS_KINDS 26 /* statuses this server sends, and one row for others */
+#define HTTP_STATUS_KINDS 27 /* statuses this server sends, and one row for others */
 
 struct http_route_stats {
 	_Atomic uint64_t by_status[HTTP_STATUS_KINDS];

@@ -73,7 +73,6 @@ local REFUSED = {
 	["two blanks before the version"] = { "GET /v1/status  HTTP/1.1\r\nHost: a\r\n\r\n", 400 },
 	["a target with a control byte"] = { "GET /v1/sta\1tus HTTP/1.1\r\nHost: a\r\n\r\n", 400 },
 	["a target with a byte beyond ASCII"] = { "GET /v1/sta\195\164tus HTTP/1.1\r\nHost: a\r\n\r\n", 400 },
-	["an upgrade"] = { get("Host: a\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n"), 400, 501 },
 	["CONNECT"] = { "CONNECT a:1 HTTP/1.1\r\nHost: a:1\r\n\r\n", 400, 405, 501 },
 	["a target without end"] = { "GET /" .. ("x"):rep(20000) .. " HTTP/1.1\r\nHost: a\r\n\r\n", 414 },
 	["a head without end"] = { get("Host: a\r\n" .. ("X: " .. ("y"):rep(1000) .. "\r\n"):rep(80) .. "\r\n"), 431 },

@@ -166,7 +166,7 @@ static const struct {
 	{ "chunk size 0x10", JSON_POST "Transfer-Encoding: chunked\r\n\r\n0x10\r\n0123456789abcdef\r\n0\r\n\r\n", 400 },
 	{ "chunk size -1", JSON_POST "Transfer-Encoding: chunked\r\n\r\n-1\r\nx\r\n0\r\n\r\n", 400 },
 	{ "17 hex digits", JSON_POST "Transfer-Encoding: chunked\r\n\r\n00000000000000001\r\nx\r\n0\r\n\r\n", 400 },
-	{ "trailer", JSON_POST "Transfer-Encoding: chunked\r\n\r\n0\r\nX: y\r\n\r\n", 400 },
+	{ "bad trailer", JSON_POST "Transfer-Encoding: chunked\r\n\r\n0\r\nX : y\r\n\r\n", 400 },
 	{ "bare LF", "GET /v1/topics HTTP/1.1\nHost: a\n\n", 400 },
 	{ "no Host", "GET /v1/topics HTTP/1.1\r\n\r\n", 400 },
 	{ "odd version", "GET /v1/topics HTTP/1.9\r\nHost: a\r\n\r\n", 505 },

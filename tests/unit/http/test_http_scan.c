@@ -59,7 +59,6 @@ static const struct {
 	{ "gzip, chunked", "POST / HTTP/1.1\r\n" HOST "Transfer-Encoding: gzip, chunked\r\n\r\n", 501 },
 	{ "chunked, identity", "POST / HTTP/1.1\r\n" HOST "Transfer-Encoding: chunked, identity\r\n\r\n", 501 },
 	{ "chunked in 1.0", "POST / HTTP/1.0\r\n" HOST "Transfer-Encoding: chunked\r\n\r\n", 400 },
-	{ "an upgrade", "GET / HTTP/1.1\r\n" HOST "Connection: Upgrade\r\nUpgrade: h2c\r\n\r\n", 501 },
 	{ "CONNECT", "CONNECT a:1 HTTP/1.1\r\nHost: a:1\r\n\r\n", 501 },
 	{ "another expectation", "POST / HTTP/1.1\r\n" HOST "Expect: 200-ok\r\n\r\n", 417 },
 	{ "HTTP/0.9", "GET /\r\n\r\n", 400 },
@@ -308,9 +307,9 @@ static void test_head_reads_target_forms(void **state)
 		const char *target, *want;
 	} cases[] = {
 		{ "/a?b", "/a?b" },      { "http://host:1/a?b", "/a?b" },
-		{ "HTTP://host/", "/" }, { "http://host", NULL },
+		{ "HTTP://host/", "/" }, { "http://host", "" },
 		{ "*", NULL },           { "a", NULL },
-		{ "//a", "//a" },        { "http://host?x=/a", NULL },
+		{ "//a", "//a" },        { "http://host?x=/a", "?x=/a" },
 	};
 
 	(void)state;
@@ -336,7 +335,7 @@ static void test_head_refuses_repeated_fields(void **state)
 	(void)state;
 	assert_false(parse("GET / HTTP/1.1\r\nHost: a\r\nContent-Type: a\r\nContent-type: b\r\n\r\n", &h, &why));
 	assert_int_equal(why.status, 400);
-	assert_false(parse("GET / HTTP/1.1\r\nHost: a\r\nIf-Match: a\r\nIf-Match: b\r\n\r\n", &h, &why));
+	assert_false(parse("GET / HTTP/1.1\r\nHost: a\r\nOrigin: a\r\nOrigin: b\r\n\r\n", &h, &why));
 	assert_true(parse("GET / HTTP/1.1\r\nHost: a\r\nAccept: a\r\nAccept: b\r\n\r\n", &h, &why));
 }
 

@@ -34,6 +34,11 @@ struct config_list {
 	size_t count;
 };
 
+struct config_secret {
+	char text[CONFIG_SECRET_MAX], raw[CONFIG_SECRET_MAX]; /* see struct net_secrets */
+	size_t len, raw_len;                                  /* 0 = none */
+};
+
 struct config {
 	struct arena arena;
 	uint8_t layer[CONFIG_SETTINGS_MAX]; /* enum config_layer each setting comes from, in the table's order */
@@ -56,6 +61,7 @@ struct config {
 	const char *tls_cert, *tls_key;
 	const char *cluster_tls_cert, *cluster_tls_key, *cluster_tls_ca;
 	const char *admin_password_file; /* NULL = none */
+	const char *admin_recovery_file; /* NULL = none */
 	const char *policy_dir;          /* NULL = none */
 	uint64_t sync;                   /* index into "log", "fsm" */
 	uint64_t log_level;              /* enum log_level */
@@ -71,12 +77,9 @@ struct config {
 	struct node_peer_addr *peers;
 	size_t peer_count;
 	const char *tags_json; /* an object */
-	uint8_t secret[CONFIG_SECRET_MAX];
-	size_t secret_len; /* 0 = none */
-	uint8_t secret_previous[CONFIG_SECRET_MAX];
-	size_t secret_previous_len;            /* likewise */
-	struct net_tls *tls, *cluster_tls;     /* NULL = plain */
-	char admin_password[PASSWORD_MAX + 2]; /* "" = none; room for the line end of its file */
+	struct config_secret secret, secret_previous;
+	struct net_tls *tls, *cluster_tls;                                       /* NULL = plain */
+	char admin_password[PASSWORD_MAX + 1], admin_recovery[PASSWORD_MAX + 1]; /* "" = none */
 };
 
 /* Fills `c` (zeroed by the caller; config_fini also after a failure) from all layers and checks it. With help or

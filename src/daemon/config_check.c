@@ -12,6 +12,7 @@
 #include "base/bytes.h"
 #include "base/mem.h"
 #include "codec/json.h"
+#include "daemon/config_internal.h"
 #include "model/rules.h"
 #include "net/addr.h"
 
@@ -177,29 +178,13 @@ static int check_exposure(const struct config *c, struct err *e)
 		               "--allow-insecure on a trusted network",
 		               open, strcmp(open, "http") == 0 ? c->http : c->cluster);
 	/* Without TLS company beyond loopback is open to listeners. */
-	if (!c->cluster_tls && has_company(c) && (remote_peer(c) || !is_loopback(c->cluster)) && !c->allow_insecure)
+	if (!c->cluster_tls_cert && has_company(c) && (remote_peer(c) || !is_loopback(c->cluster)) &&
+	    !c->allow_insecure)
 		return err_set(e, ERR_INVALID,
 		               "--cluster %s: traffic between nodes would be sent without TLS; set --cluster-tls-cert, "
 		               "--cluster-tls-key and --cluster-tls-ca, use loopback, or add --allow-insecure on a "
 		               "trusted network",
 		               c->cluster);
-	return 0;
-}
-
-/* One file of a secret, without its line end. `flag` names it. */
-static int read_secret_file(const char *flag, const char *path, uint8_t out[CONFIG_SECRET_MAX], size_t *out_len,
-                            struct err *e)
-{
-	struct err why;
-	size_t len;
-	if (config_read_file(path, out, CONFIG_SECRET_MAX, &len, &why))
-		return err_set(e, ERR_INVALID, "--%s: %s", flag, why.msg);
-	if (len > 0 && out[len - 1] == '\n') /* as echo and editors leave it */
-		len--;
-	if (len < CONFIG_SECRET_MIN)
-		return err_set(e, ERR_INVALID, "--%s: %s contains %zu bytes; a secret must have %d to %d", flag, path,
-		               len, CONFIG_SECRET_MIN, CONFIG_SECRET_MAX);
-	*out_len = len;
 	return 0;
 }
 
@@ -212,28 +197,18 @@ static int read_secrets(struct config *c, struct err *e)
 		/* Who may speak to the cluster port may do everything, so with auth on it is guarded as the other is;
 		 * by certificates, if not by a secret. */
 		const bool is_guarded = c->auth && !is_loopback(c->cluster);
-		if (!c->cluster_tls &&
+		if (!c->cluster_tls_cert &&
 		    (is_guarded || (has_company(c) && (c->auth || remote_peer(c) || !is_loopback(c->cluster)))))
 			return err_set(e, ERR_INVALID,
 			               "--cluster-secret-file is missing; give all nodes the same secret so that they "
 			               "can authenticate each other");
 		return 0;
 	}
-	int rc = read_secret_file("cluster-secret-file", c->cluster_secret_file, c->secret, &c->secret_len, e);
+	int rc = config_read_secret("cluster-secret-file", c->cluster_secret_file, &c->secret, e);
 	if (!rc && c->cluster_secret_previous_file)
-		rc = read_secret_file("cluster-secret-previous-file", c->cluster_secret_previous_file,
-		                      c->secret_previous, &c->secret_previous_len, e);
+		rc = config_read_secret("cluster-secret-previous-file", c->cluster_secret_previous_file,
+		                        &c->secret_previous, e);
 	return rc;
-}
-
-struct net_secrets config_secrets(const struct config *c)
-{
-	return (struct net_secrets){
-		.current = c->secret_len ? c->secret : NULL,
-		.current_len = c->secret_len,
-		.previous = c->secret_previous_len ? c->secret_previous : NULL,
-		.previous_len = c->secret_previous_len,
-	};
 }
 
 bool config_is_exposed(const char *addr)
@@ -258,47 +233,14 @@ static int check_together(const char *const flags[], const char *const files[], 
 	return err_set(e, ERR_INVALID, "--%s is missing; it is required with --%s", missing, given);
 }
 
-static int load_certificates(struct config *c, struct err *e)
+static int check_tls_flags(struct config *c, struct err *e)
 {
 	static const char *const own[] = { "tls-cert", "tls-key" };
 	static const char *const cluster[] = { "cluster-tls-cert", "cluster-tls-key", "cluster-tls-ca" };
 	const char *const own_files[] = { c->tls_cert, c->tls_key };
 	const char *const cluster_files[] = { c->cluster_tls_cert, c->cluster_tls_key, c->cluster_tls_ca };
-	struct err why;
-	int rc = check_together(own, own_files, ARRAY_LEN(own), e);
-	if (!rc)
-		rc = check_together(cluster, cluster_files, ARRAY_LEN(cluster), e);
-	if (rc)
-		return rc;
-	const struct net_tls_files http = { .cert = c->tls_cert, .key = c->tls_key };
-	if (c->tls_cert && net_tls_new(&http, &c->tls, &why))
-		return err_set(e, ERR_INVALID, "--tls-cert, --tls-key: %s", why.msg);
-	const struct net_tls_files links = { .cert = c->cluster_tls_cert,
-		                             .key = c->cluster_tls_key,
-		                             .ca = c->cluster_tls_ca };
-	if (c->cluster_tls_cert && net_tls_new(&links, &c->cluster_tls, &why))
-		return err_set(e, ERR_INVALID, "--cluster-tls-cert, -key, -ca: %s", why.msg);
-	return 0;
-}
-
-/* Without its line end, whatever it holds: a password of a file may be anything but empty. */
-static int read_admin_password(struct config *c, struct err *e)
-{
-	struct err why;
-	size_t len;
-	if (!c->admin_password_file)
-		return 0;
-	if (config_read_file(c->admin_password_file, c->admin_password, sizeof(c->admin_password) - 1, &len, &why))
-		return err_set(e, ERR_INVALID, "--admin-password-file: %s", why.msg);
-	if (len > 0 && c->admin_password[len - 1] == '\n')
-		len--;
-	c->admin_password[len] = '\0';
-	if (!rule_password((struct str){ c->admin_password, len }) || strlen(c->admin_password) != len)
-		return err_set(
-		    e, ERR_INVALID,
-		    "--admin-password-file: %s contains %zu bytes; a password must have 1 to %d, without NUL bytes",
-		    c->admin_password_file, len, PASSWORD_MAX);
-	return 0;
+	const int rc = check_together(own, own_files, ARRAY_LEN(own), e);
+	return rc ? rc : check_together(cluster, cluster_files, ARRAY_LEN(cluster), e);
 }
 
 /* ---- what others are told ---- */
@@ -469,15 +411,19 @@ int config_check(struct config *c, struct err *e)
 	if (!rc)
 		rc = check_members(c, e);
 	if (!rc)
-		rc = load_certificates(c, e);
+		rc = check_tls_flags(c, e);
 	if (!rc)
 		rc = check_exposure(c, e);
 	if (!rc)
 		rc = read_secrets(c, e);
 	if (!rc)
-		rc = read_admin_password(c, e);
+		rc = config_read_password("admin-password-file", c->admin_password_file, c->admin_password, e);
+	if (!rc)
+		rc = config_read_password("admin-recovery-file", c->admin_recovery_file, c->admin_recovery, e);
 	if (!rc)
 		rc = announce(c, e);
+	if (!rc)
+		rc = config_load_certificates(c, e);
 	if (!rc)
 		rc = make_tags(c, e);
 	if (!rc)

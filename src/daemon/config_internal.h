@@ -50,4 +50,9 @@ bool config_takes_many(const struct setting *s);
 void config_describe(const struct setting *s, char *out, size_t cap); /* what is allowed, in words */
 MUST_CHECK int config_assign(struct config *c, const struct config_value *v, struct err *e);
 
+/* credentials.c. `flag` is for messages. */
+MUST_CHECK int config_load_certificates(struct config *c, struct err *e); /* needs the advertised addresses */
+MUST_CHECK int config_read_secret(const char *flag, const char *path, struct config_secret *out, struct err *e);
+MUST_CHECK int config_read_password(const char *flag, const char *path, char out[PASSWORD_MAX + 1], struct err *e);
+
 #endif /* DAEMON_CONFIG_INTERNAL_H */

@@ -45,6 +45,8 @@ static const struct setting settings[] = {
 	  .group = "Security" },
 	{ "admin-password-file", KIND_PATH, AT(admin_password_file), .value = "FILE",
 	  .help = "Initial password of the user admin", .default_text = "generated and logged once" },
+	{ "admin-recovery-file", KIND_PATH, AT(admin_recovery_file), .value = "FILE",
+	  .help = "Temporary password of admin on this node, to reset a lost one" },
 	{ "cluster-secret-file", KIND_PATH, AT(cluster_secret_file), .value = "FILE",
 	  .help = "Shared secret that authenticates nodes to each other" },
 	{ "cluster-secret-previous-file", KIND_PATH, AT(cluster_secret_previous_file), .value = "FILE",

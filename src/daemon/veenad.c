@@ -134,7 +134,7 @@ static int open_node(struct daemon *d, struct err *e)
 		.create_gate_s = (uint32_t)c->create_gate_s,
 		.map_gib = (uint32_t)c->map_gib,
 		.sync_fsm = c->sync == 1,
-		.founder_wait_ms = c->secret_len || c->cluster_tls ? FOUNDER_WAIT_MS : 0,
+		.founder_wait_ms = c->secret.len || c->cluster_tls ? FOUNDER_WAIT_MS : 0,
 		.room_reserve = NODE_ROOM_RESERVE,
 		.scrub = true,
 		.pool = d->pool,
@@ -164,6 +164,7 @@ static int open_http(struct daemon *d, struct err *e)
 		.auth = c->auth,
 		.announced = c->advertise_http,
 		.admin_password = c->admin_password[0] ? c->admin_password : NULL,
+		.admin_recovery = c->admin_recovery[0] ? c->admin_recovery : NULL,
 		.secrets = config_secrets(c),
 		.link_tls = c->cluster_tls,
 		.tls = c->tls,
@@ -216,18 +217,14 @@ static void open_net(struct daemon *d)
 /* What works and will surprise later. */
 static void tell_trust(const struct config *c)
 {
-	struct net_addr own;
 	if (c->auth && !c->tls && config_is_exposed(c->http))
 		log_warn("start.plain",
 		         "http=%s note=\"passwords cross the network unencrypted; set --tls-cert and --tls-key, or use "
 		         "a TLS proxy\"",
 		         c->http);
-	if (c->cluster_tls && net_addr_parse(c->advertise_cluster, &own, NULL) == 0 &&
-	    !net_tls_names_self(c->cluster_tls, c->id, own.host))
-		log_warn("start.certificate",
-		         "file=%s note=\"other nodes will refuse this certificate: it needs a SAN for %s or %s, and "
-		         "both serverAuth and clientAuth\"",
-		         c->cluster_tls_cert, c->id, own.host);
+	if (c->admin_recovery_file)
+		log_warn("start.admin_recovery", "note=\"admin can log in with the recovery password; run veena users "
+		                                 "passwd admin, then restart without --admin-recovery-file\"");
 }
 
 static enum exit_status start(struct daemon *d)

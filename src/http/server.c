@@ -77,7 +77,10 @@ int http_server_new(const struct http_options *o, struct http_server **out, stru
 	    .pool = o->pool,
 	    .admin_password = o->admin_password,
 	    .remotes = o->remotes,
-	    .secrets = { o->secrets.current, o->secrets.current_len, o->secrets.previous, o->secrets.previous_len },
+	    .secrets = o->secrets,
+	    .admin_recovery = o->admin_recovery,
+	    .http_tls = o->tls,
+	    .cluster_tls = o->link_tls,
 	});
 	*out = s;
 	return 0;
@@ -538,7 +541,7 @@ void http_server_give_link(struct http_server *s, const struct net_hello *from, 
 	 * or a certificate, that it is a server, and it is one of this cluster's: not one that was removed. */
 	const char *fault = NULL;
 
-	if (s->o.auth && !s->o.secrets.current && !(stream.tls && net_tls_session_is_mutual(stream.tls)))
+	if (s->o.auth && !s->o.secrets.current.len && !(stream.tls && net_tls_session_is_mutual(stream.tls)))
 		fault = "unauthenticated server";
 	else if (!is_server(s, from))
 		fault = "not a server of this cluster";

@@ -39,6 +39,7 @@ struct http_options {
 	bool auth;                  /* clients must say who they are */
 	const char *announced;      /* host:port that others are told; NULL: none */
 	const char *admin_password; /* of the root user, if this node makes it; NULL: a random one, logged once */
+	const char *admin_recovery; /* see struct svc_shared_options */
 	struct net_secrets secrets; /* of forward links */
 	struct net_tls *link_tls;   /* likewise; NULL = plain */
 	struct net_tls *tls;        /* of clients; NULL = plain HTTP */

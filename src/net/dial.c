@@ -51,7 +51,7 @@ struct net_dial {
 	struct net_resolved found; /* last good answer */
 	size_t tried;              /* addresses of `found` tried in this attempt */
 	bool all_refused;          /* each of them refused */
-	bool by_previous;          /* prove by the previous secret: the current one was not taken */
+	unsigned refused_proofs;   /* selects the secret for the next attempt */
 	struct err why;            /* why the last address failed */
 	int fd;                    /* while connecting, else -1 */
 	ev_io connect_io;
@@ -124,8 +124,8 @@ static void on_link_frame(void *arg, uint16_t type, struct slab *slab, const uin
 	const int rc = net_exchange_step(&d->exchange, type, body, len, &out, &e);
 	if (rc) {
 		/* While a secret is replaced node by node: perhaps it still has the old one. */
-		if (d->exchange.refusal == NET_REFUSED_PROOF && d->m->id.secrets.previous)
-			d->by_previous = !d->by_previous;
+		if (d->exchange.refusal == NET_REFUSED_PROOF)
+			d->refused_proofs++;
 		fail(d, false, &e);
 		return;
 	}
@@ -166,7 +166,7 @@ static void begin_hello(struct net_dial *d)
 	struct net_identity id = d->m->id;
 	id.self.guest = d->hooks.is_guest && d->hooks.is_guest(d->hooks.arg);
 	net_exchange_start(&d->exchange, true, d->purpose, &id, &out);
-	d->exchange.previous = d->by_previous;
+	d->exchange.refused_proofs = d->refused_proofs;
 	net_exchange_set_tls(&d->exchange, stream.tls, d->addr.host);
 	send_out(d, &out);
 }

@@ -28,6 +28,7 @@
 #define FIXED_SIZE (24 + NET_HELLO_NONCE + 4)
 #define LABEL "veena hello 1"
 #define REFUSED_SIZE 12
+#define SECRETS_MAX 4
 
 static_assert(FIXED_SIZE + 1 + NET_NAME_MAX + 2 + NET_ADDR_MAX <= NET_HELLO_FRAME_MAX, "a hello fits its frame");
 static_assert(NET_HELLO_PROOF == 32, "HMAC-SHA256");
@@ -80,7 +81,7 @@ static size_t write_hello(const struct net_exchange *x, uint8_t *p)
 	put_le32(p, MAGIC);
 	put_le16(p + 4, NET_PROTOCOL);
 	p[6] = (uint8_t)x->purpose;
-	p[7] = (uint8_t)(FLAG_CHECKSUMS | (h->empty ? FLAG_EMPTY : 0) | (x->secrets.current ? FLAG_SECRET : 0) |
+	p[7] = (uint8_t)(FLAG_CHECKSUMS | (h->empty ? FLAG_EMPTY : 0) | (x->secrets.current.len ? FLAG_SECRET : 0) |
 	                 (h->learner ? FLAG_LEARNER : 0) | (h->auth ? FLAG_AUTH : 0) | (h->guest ? FLAG_GUEST : 0));
 	put_le64(p + 8, defers_cluster_check(x) ? 0 : h->cluster_id);
 	put_le64(p + 16, h->incarnation);
@@ -135,11 +136,21 @@ static bool read_hello(const uint8_t *p, size_t len, struct net_hello *out, stru
 	return len - at >= addr_len && read_text(p + at, addr_len, out->addr, NET_ADDR_MAX) && out->incarnation != 0;
 }
 
-static void make_proof(const struct net_exchange *x, bool by_dialler, bool previous, uint8_t out[NET_HELLO_PROOF])
+/* Lists the secrets with the peer's most likely one first, and returns their number. */
+static size_t list_secrets(const struct net_secrets *s, bool raw_first, struct str out[SECRETS_MAX])
 {
-	const uint8_t *secret = previous ? x->secrets.previous : x->secrets.current;
-	const size_t secret_len = previous ? x->secrets.previous_len : x->secrets.current_len;
+	const struct str all[SECRETS_MAX] = { s->current, s->current_raw, s->previous, s->previous_raw };
+	size_t count = 0;
+	for (size_t i = 0; i < SECRETS_MAX; i++) {
+		const struct str secret = all[raw_first ? i ^ 1 : i];
+		if (secret.len)
+			out[count++] = secret;
+	}
+	return count;
+}
 
+static void make_proof(const struct net_exchange *x, bool by_dialler, uint8_t out[NET_HELLO_PROOF])
+{
 	uint8_t m[sizeof(LABEL) + 1 + 2 * (2 + NET_HELLO_FRAME_MAX)];
 	size_t n = sizeof(LABEL);
 	memcpy(m, LABEL, n);
@@ -150,36 +161,35 @@ static void make_proof(const struct net_exchange *x, bool by_dialler, bool previ
 		n += 2 + x->hello_len[i];
 	}
 	unsigned out_len = 0;
-	const unsigned char *done = HMAC(EVP_sha256(), secret, (int)secret_len, m, n, out, &out_len);
+	const unsigned char *done = HMAC(EVP_sha256(), x->secret.p, (int)x->secret.len, m, n, out, &out_len);
 	assert(done && out_len == NET_HELLO_PROOF); /* fails only without SHA-256 or memory */
 }
 
 static void put_proof(const struct net_exchange *x, struct net_hello_out *out)
 {
 	out->type = x->dialler ? NET_FRAME_HELLO_PROOF : NET_FRAME_HELLO_WELCOME;
-	out->len = x->secrets.current ? NET_HELLO_PROOF : 0;
-	if (x->secrets.current)
-		make_proof(x, x->dialler, x->previous, out->body);
-}
-
-static bool is_proof_by(const struct net_exchange *x, bool previous, const uint8_t body[NET_HELLO_PROOF])
-{
-	uint8_t want[NET_HELLO_PROOF];
-	make_proof(x, !x->dialler, previous, want);
-	return CRYPTO_memcmp(want, body, sizeof(want)) == 0;
+	out->len = x->secrets.current.len ? NET_HELLO_PROOF : 0;
+	if (x->secrets.current.len)
+		make_proof(x, x->dialler, out->body);
 }
 
 /* An acceptor remembers by which secret, since the dialler may know only that one. */
 static bool is_proof_right(struct net_exchange *x, const uint8_t *body, size_t len)
 {
-	if (!x->secrets.current)
+	if (!x->secrets.current.len)
 		return len == 0;
 	if (len != NET_HELLO_PROOF)
 		return false;
-	if (is_proof_by(x, false, body))
-		return true;
-	x->previous = x->secrets.previous && is_proof_by(x, true, body);
-	return x->previous;
+	struct str secrets[SECRETS_MAX];
+	const size_t count = list_secrets(&x->secrets, false, secrets);
+	for (size_t i = 0; i < count; i++) {
+		uint8_t want[NET_HELLO_PROOF];
+		x->secret = secrets[i];
+		make_proof(x, !x->dialler, want);
+		if (CRYPTO_memcmp(want, body, sizeof(want)) == 0)
+			return true;
+	}
+	return false;
 }
 
 /* Under TLS the authority's signature was checked in the handshake; here, for whom it signed. By an address alone
@@ -219,8 +229,12 @@ static int check_hello(struct net_exchange *x, const uint8_t *body, size_t len, 
 	               : extra.purpose != NET_PURPOSE_PEER && extra.purpose != NET_PURPOSE_FORWARD)
 		return refuse(x, NET_REFUSED_PURPOSE, ERR_VERSION, e);
 	const bool has_secret = (extra.flags & FLAG_SECRET) != 0;
-	if (has_secret != (x->secrets.current != NULL))
+	if (has_secret != (x->secrets.current.len != 0))
 		return refuse(x, has_secret ? NET_REFUSED_SECRET : NET_REFUSED_NO_SECRET, ERR_IDENTITY, e);
+	struct str secrets[SECRETS_MAX];
+	const size_t count = list_secrets(&x->secrets, !(extra.flags & FLAG_CHECKSUMS) /* 0.1.0 */, secrets);
+	if (count > 0)
+		x->secret = secrets[x->refused_proofs % count];
 	x->checksums = !x->tls && (extra.flags & FLAG_CHECKSUMS);
 	x->purpose = (enum net_purpose)extra.purpose;
 	return 0;

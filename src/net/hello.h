@@ -79,11 +79,10 @@ struct net_exchange {
 	bool dialler;
 	enum net_purpose purpose; /* the acceptor learns it from the hello */
 	struct net_secrets secrets;
-	/* Proofs are by the previous secret. A dialler's owner sets it behind the start when the current one was
-	 * refused; an acceptor learns it from the proof, and answers by the same. */
-	bool previous;
-	bool checksums; /* both sides support frame checksums, and the link has no TLS */
-	bool claimed;   /* acceptor: the dialler authenticated, and takes this node for a server of another cluster */
+	unsigned refused_proofs; /* the dialler's owner counts these, so that each attempt uses the next secret */
+	struct str secret;       /* for this side's proof; an acceptor uses the one that the dialler used */
+	bool checksums;          /* both sides support frame checksums, and the link has no TLS */
+	bool claimed; /* acceptor: the dialler authenticated, and takes this node for a server of another cluster */
 	uint16_t expected;        /* type of the frame to come; 0 = done or refused */
 	enum net_refusal refusal; /* why the other side was refused, or refused us */
 	struct net_hello self, peer;

@@ -14,6 +14,7 @@
 #include <stddef.h>
 #include <stdint.h>
 
+#include "base/bytes.h"
 #include "base/entry.h"
 #include "base/err.h"
 #include "base/pool.h"
@@ -30,8 +31,9 @@ struct net_peers;
 /* By what nodes prove to each other that they belong together. `previous` is for a rotation: taken from others, and
  * used towards those that do not take the current one. */
 struct net_secrets {
-	const uint8_t *current, *previous; /* NULL = none */
-	size_t current_len, previous_len;
+	struct str current, previous; /* empty = none */
+	/* The same files as 0.1.0 reads them, with BOM, CR and blank lines. Empty if that makes no difference. */
+	struct str current_raw, previous_raw;
 };
 
 /* What one side says of itself in the hello. */

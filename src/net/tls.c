@@ -9,16 +9,21 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/arena.h"
+#include "base/clock.h"
 #include "base/mem.h"
+#include "net/certs.h"
 
 /* Forward secrecy and AEAD only; TLS 1.3 has nothing else. */
 #define CIPHERS_12 "ECDHE+AESGCM:ECDHE+CHACHA20"
 #define WHY_MAX 160
 
 struct net_tls {
+	struct arena arena; /* the strings of `files` */
 	struct net_tls_files files;
-	pthread_mutex_t lock; /* of ctx: held for a count up, never for a file */
+	pthread_mutex_t lock; /* guards what follows; never held during file I/O */
 	SSL_CTX *ctx;
+	struct net_tls_status status;
 };
 
 struct net_tls_session {
@@ -84,9 +89,11 @@ static int use_certificate(SSL_CTX *ctx, const struct net_tls_files *f, struct e
 	if (SSL_CTX_use_certificate_chain_file(ctx, f->cert) != 1)
 		return err_set(e, ERR_INVALID, "cannot use the certificate in %s: %s", f->cert,
 		               take_reason(why, sizeof(why)));
-	if (SSL_CTX_use_PrivateKey_file(ctx, f->key, SSL_FILETYPE_PEM) == 1)
+	/* OpenSSL keeps a slot for each key type, so a key of another type loads without an error. */
+	const bool loaded = SSL_CTX_use_PrivateKey_file(ctx, f->key, SSL_FILETYPE_PEM) == 1;
+	if (loaded && SSL_CTX_check_private_key(ctx) == 1)
 		return 0;
-	if (is_first_error(ERR_LIB_X509, X509_R_KEY_VALUES_MISMATCH) ||
+	if (loaded || is_first_error(ERR_LIB_X509, X509_R_KEY_VALUES_MISMATCH) ||
 	    is_first_error(ERR_LIB_X509, X509_R_KEY_TYPE_MISMATCH)) {
 		ERR_clear_error();
 		return err_set(e, ERR_INVALID, "%s is not the key of the certificate in %s", f->key, f->cert);
@@ -105,13 +112,15 @@ static int use_authority(SSL_CTX *ctx, const char *path, struct err *e)
 		               take_reason(why, sizeof(why)));
 	}
 	SSL_CTX_set_client_CA_list(ctx, names); /* takes them */
+	/* An intermediate CA is a trust anchor even without its root. */
+	(void)X509_VERIFY_PARAM_set_flags(SSL_CTX_get0_param(ctx), X509_V_FLAG_PARTIAL_CHAIN);
 	SSL_CTX_set_verify(ctx, SSL_VERIFY_PEER | SSL_VERIFY_FAIL_IF_NO_PEER_CERT, NULL);
 	(void)SSL_CTX_set_options(ctx, SSL_OP_NO_TICKET);
 	(void)SSL_CTX_set_num_tickets(ctx, 0);
 	return 0;
 }
 
-static int load(const struct net_tls_files *f, SSL_CTX **out, struct err *e)
+static int load(const struct net_tls_files *f, SSL_CTX **out, struct net_tls_status *status, struct err *e)
 {
 	ERR_clear_error();
 	SSL_CTX *ctx = SSL_CTX_new(TLS_method());
@@ -121,6 +130,9 @@ static int load(const struct net_tls_files *f, SSL_CTX **out, struct err *e)
 	int rc = use_certificate(ctx, f, e);
 	if (!rc && f->ca)
 		rc = use_authority(ctx, f->ca, e);
+	if (!rc)
+		rc = net_cert_check(ctx, f, status, e);
+	ERR_clear_error();
 	if (rc)
 		SSL_CTX_free(ctx);
 	else
@@ -128,20 +140,23 @@ static int load(const struct net_tls_files *f, SSL_CTX **out, struct err *e)
 	return rc;
 }
 
+static const char *keep(struct net_tls *t, const char *text)
+{
+	return text ? arena_strdup(&t->arena, text) : NULL;
+}
+
 int net_tls_new(const struct net_tls_files *files, struct net_tls **out, struct err *e)
 {
-	SSL_CTX *ctx = NULL;
-	const int rc = load(files, &ctx, e);
-	if (rc)
-		return rc;
 	struct net_tls *t = mem_zalloc(sizeof(*t));
-	t->files.cert = mem_strdup(files->cert);
-	t->files.key = mem_strdup(files->key);
-	t->files.ca = files->ca ? mem_strdup(files->ca) : NULL;
-	t->ctx = ctx;
+	t->files = (struct net_tls_files){ keep(t, files->cert), keep(t, files->key),  keep(t, files->ca),
+		                           keep(t, files->id),   keep(t, files->host), keep(t, files->listed_host) };
 	(void)pthread_mutex_init(&t->lock, NULL); /* cannot fail with default attributes */
-	*out = t;
-	return 0;
+	const int rc = load(&t->files, &t->ctx, &t->status, e);
+	if (rc)
+		net_tls_free(t);
+	else
+		*out = t;
+	return rc;
 }
 
 void net_tls_free(struct net_tls *t)
@@ -150,24 +165,39 @@ void net_tls_free(struct net_tls *t)
 		return;
 	SSL_CTX_free(t->ctx); /* sessions hold counts of their own */
 	(void)pthread_mutex_destroy(&t->lock);
-	mem_free((char *)t->files.cert);
-	mem_free((char *)t->files.key);
-	mem_free((char *)t->files.ca);
+	arena_fini(&t->arena);
 	mem_free(t);
 }
 
 int net_tls_reload(struct net_tls *t, struct err *e)
 {
-	SSL_CTX *ctx = NULL;
-	const int rc = load(&t->files, &ctx, e);
-	if (rc)
-		return rc;
+	struct net_tls_status status = { 0 };
+	struct err why = { 0 };
+	SSL_CTX *unused = NULL;
+	int rc = load(&t->files, &unused, &status, &why);
+	if (!rc && net_tls_expiry(&status, (int64_t)(clock_wall_ms() / 1000), &why) == NET_CERT_EXPIRED)
+		rc = ERR_INVALID;
 	(void)pthread_mutex_lock(&t->lock);
-	SSL_CTX *const old = t->ctx;
-	t->ctx = ctx;
+	if (!rc && status.warning.code && strcmp(status.warning.msg, t->status.warning.msg) != 0)
+		rc = err_set(&why, ERR_INVALID, "%s, or restart to use it anyway", status.warning.msg);
+	if (rc) {
+		t->status.reload = why;
+	} else {
+		SSL_CTX *const old = t->ctx;
+		t->ctx = unused;
+		t->status = status;
+		unused = old;
+	}
 	(void)pthread_mutex_unlock(&t->lock);
-	SSL_CTX_free(old);
-	return 0;
+	SSL_CTX_free(unused);
+	return rc ? err_set(e, rc, "%s", why.msg) : 0;
+}
+
+void net_tls_get_status(struct net_tls *t, struct net_tls_status *out)
+{
+	(void)pthread_mutex_lock(&t->lock);
+	*out = t->status;
+	(void)pthread_mutex_unlock(&t->lock);
 }
 
 static SSL_CTX *current_context(struct net_tls *t)
@@ -181,34 +211,13 @@ static SSL_CTX *current_context(struct net_tls *t)
 
 /* ---- names ---- */
 
-/* A node's id may stand as a DNS name beside the host's; a certificate without DNS names is asked for its common name,
- * as OpenSSL does it. No wildcard covers an id, and one covers a host's first label only. Nodes dial and are dialled:
- * what may not be used as both is a client's, or another service's, whatever it names. */
-static bool names(X509 *cert, const char *id, const char *host)
-{
-	const unsigned whole = X509_CHECK_FLAG_NO_PARTIAL_WILDCARDS;
-	if (X509_check_purpose(cert, X509_PURPOSE_SSL_CLIENT, 0) != 1 ||
-	    X509_check_purpose(cert, X509_PURPOSE_SSL_SERVER, 0) != 1)
-		return false;
-	if (id && X509_check_host(cert, id, 0, whole | X509_CHECK_FLAG_NO_WILDCARDS, NULL) == 1)
-		return true;
-	return host && (X509_check_ip_asc(cert, host, 0) == 1 || X509_check_host(cert, host, 0, whole, NULL) == 1);
-}
-
-bool net_tls_names_self(struct net_tls *t, const char *id, const char *host)
-{
-	SSL_CTX *const ctx = current_context(t);
-	const bool found = names(SSL_CTX_get0_certificate(ctx), id, host);
-	SSL_CTX_free(ctx);
-	ERR_clear_error();
-	return found;
-}
-
+/* Nodes both dial and accept, so a certificate for only one of those roles is not a node's. */
 bool net_tls_session_names(const struct net_tls_session *s, const char *id, const char *host)
 {
 	X509 *const cert = SSL_get0_peer_certificate(s->ssl);
-	const bool found =
-	    SSL_is_init_finished(s->ssl) && cert && SSL_get_verify_result(s->ssl) == X509_V_OK && names(cert, id, host);
+	const bool found = SSL_is_init_finished(s->ssl) && cert && SSL_get_verify_result(s->ssl) == X509_V_OK &&
+	                   net_cert_allows(cert, true) && net_cert_allows(cert, false) &&
+	                   net_cert_names(cert, id, host);
 	ERR_clear_error();
 	return found;
 }

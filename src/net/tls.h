@@ -14,6 +14,7 @@
 
 #include <stdbool.h>
 #include <stddef.h>
+#include <stdint.h>
 #include <sys/types.h>
 
 #include "base/err.h"
@@ -26,16 +27,33 @@ enum net_direction { NET_READ = 1, NET_WRITE = 2 }; /* bits; libev's own */
 /* Paths of PEM files; ca NULL: the other side is not asked who it is. */
 struct net_tls_files {
 	const char *cert, *key, *ca;
+	/* The certificate must name one of these; `listed_host` is from --peers. Without `host`, only the key and
+	 * the dates are checked. */
+	const char *id, *host, *listed_host;
 };
 
-/* ERR_INVALID with the file's name and what is wrong with it: unreadable, no PEM, a key of another certificate. The
- * files' names are copied. */
+struct net_validity {
+	int64_t not_before, not_after; /* Unix seconds; both 0: there is no such certificate */
+};
+
+/* Of the active certificate. An error with code 0 is absent. */
+struct net_tls_status {
+	const struct net_tls_files *files;
+	struct net_validity leaf, ca;
+	struct err warning; /* a wrong name or chain for HTTPS, where clients may use other names and CAs */
+	struct err reload;  /* why the last reload failed */
+};
+
+enum net_expiry { NET_CERT_VALID, NET_CERT_EXPIRING, NET_CERT_EXPIRED /* or not yet valid */ };
+
+/* Copies `files`. ERR_INVALID names the file that is unreadable or has a wrong key, usage, name or chain. */
 MUST_CHECK int net_tls_new(const struct net_tls_files *files, struct net_tls **out, struct err *e);
 void net_tls_free(struct net_tls *t); /* sessions may still live; accepts NULL */
-/* Reads the files again, for sessions from here on. After an error what was loaded before stays. */
+/* Reads the files again, for new sessions. Also fails on wrong dates, and on a warning that the active certificate does
+ * not have. After an error the active certificate stays. */
 MUST_CHECK int net_tls_reload(struct net_tls *t, struct err *e);
-/* Does the own certificate name this node or its address, for a server and for a client, as others will check it? */
-bool net_tls_names_self(struct net_tls *t, const char *id, const char *host);
+void net_tls_get_status(struct net_tls *t, struct net_tls_status *out);
+enum net_expiry net_tls_expiry(const struct net_tls_status *s, int64_t now_s, struct err *e); /* `e` unless valid */
 
 /* Over a connected, non-blocking descriptor, which stays the caller's. NULL: no memory for it. */
 struct net_tls_session *net_tls_session_new(struct net_tls *t, int fd, bool is_client);

@@ -28,6 +28,8 @@ struct svc_shared *svc_shared_new(const struct svc_shared_options *o)
 		sh->flags[i] = o->flags ? o->flags[i] : fsm_settings[i].value;
 	sh->started_ms = clock_mono_ms();
 	sh->admin_password = o->admin_password;
+	sh->http_tls = o->http_tls;
+	sh->cluster_tls = o->cluster_tls;
 	sh->secrets = o->secrets;
 	sh->remote_rules = o->remotes;
 	sh->remote_limiter = svc_remote_limiter_new();
@@ -37,7 +39,7 @@ struct svc_shared *svc_shared_new(const struct svc_shared_options *o)
 	sh->pool = o->pool;
 	bcrypt_queue_init(&sh->bcrypt, o->pool);
 	if (o->auth)
-		sh->auth = auth_new(&sh->bcrypt);
+		sh->auth = auth_new(&sh->bcrypt, o->admin_recovery);
 	return sh;
 }
 

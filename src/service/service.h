@@ -19,6 +19,7 @@
 #include "base/buf.h"
 #include "base/bytes.h"
 #include "base/wake.h"
+#include "net/tls.h"
 #include "node/node.h"
 #include "service/ops.h"
 #include "service/remotes/keyring.h"
@@ -39,6 +40,8 @@ struct svc_principal {
 	                      * record's. Not the record's time: that moves with grants too, and the request of a node
 	                      * that is a moment behind would be refused for nothing */
 	raft_index version;  /* of the users, at which this was found out; here only */
+	bool by_token;       /* `credential` is a token id; not forwarded */
+	uint64_t expires_at_ms; /* of that token, in Unix time; 0: never; not forwarded */
 };
 
 /* Their name in entries, records and policies; borrowed. */
@@ -139,16 +142,18 @@ struct svc_remote_rules {
 
 struct svc_shared_options {
 	struct node *node;
-	const char *data_dir;    /* for the disk's figures; borrowed */
-	const char *build;       /* borrowed */
-	uint32_t max_entry_type; /* newest entry type this node claims */
-	const int64_t *flags;    /* of enum fsm_setting, as this server was started; NULL: the defaults; borrowed for
-	                          * the call */
-	bool auth;               /* clients must say who they are */
-	struct pool *pool;       /* for bcrypt and backups; borrowed */
-	struct keyring_secrets secrets; /* of the cluster, for sealing; borrowed until freed */
+	const char *data_dir;       /* for the disk's figures; borrowed */
+	const char *build;          /* borrowed */
+	uint32_t max_entry_type;    /* newest entry type this node claims */
+	const int64_t *flags;       /* of enum fsm_setting, as this server was started; NULL: the defaults; borrowed for
+	                             * the call */
+	bool auth;                  /* clients must say who they are */
+	struct pool *pool;          /* for bcrypt and backups; borrowed */
+	struct net_secrets secrets; /* of the cluster, for sealing; borrowed until freed */
 	struct svc_remote_rules remotes;
 	const char *admin_password; /* auth: of the root user, should this node make it; NULL: a random one. Borrowed */
+	const char *admin_recovery; /* also accepted for the root user until its password changes; may be NULL */
+	struct net_tls *http_tls, *cluster_tls; /* for alarms and metrics; borrowed; may be NULL */
 };
 struct svc_shared *svc_shared_new(const struct svc_shared_options *o);
 struct fsm_progress *svc_shared_log_ends(struct svc_shared *sh); /* for the control plane to read */

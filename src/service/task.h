@@ -55,7 +55,8 @@ struct svc_shared {
 	struct bcrypt_queue bcrypt;
 	struct auth *auth; /* NULL: auth is off */
 	const char *admin_password;
-	struct keyring_secrets secrets;
+	struct net_tls *http_tls, *cluster_tls;
+	struct net_secrets secrets;
 	struct svc_remote_rules remote_rules;
 	struct remote_limiter *remote_limiter; /* remotes_guard.c */
 	struct fsm_reports *reports;

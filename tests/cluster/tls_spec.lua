@@ -125,10 +125,11 @@ describe("TLS", function()
 		local others = { c.nodes[1], c.nodes[2] }
 		c:make_ca("rogue")
 		c:make_cert("rogue", "rogue3", "DNS:n3")
-		is_kept_out(c, c:tls_flags("rogue3"), "its certificate is refused", others)
+		assert(os.execute(("cd %s && cat ca.pem rogue.pem >both.pem"):format(c.dir)))
+		is_kept_out(c, c:tls_flags("rogue3", "both"), "its certificate is refused", others)
 		c:make_cert("ca", "n9", "DNS:n9,IP:10.9.9.9")
-		-- The others say something of one node once a minute, and have; n3 is told and says it too.
-		is_kept_out(c, c:tls_flags("n9"), "it finds neither this node's id nor its address", { c.nodes[3] })
+		assert.equal(2, c.nodes[3]:start(c:tls_flags("n9")):wait_exit())
+		c.nodes[3]:wait_said("does not name n3 or 127.0.0.1")
 		is_kept_out(c, {}, "it speaks TLS and this node does not", { c.nodes[3] })
 		local n3 = c.nodes[3]
 		n3:start({ "--http-request-ms", "700" }):wait_ready()

@@ -62,7 +62,7 @@ static struct net_identity identity(const char *name, bool with_secret)
 {
 	struct net_identity id = { 0 };
 	if (with_secret) {
-		id.secrets = (struct net_secrets){ .current = secret, .current_len = sizeof(secret) };
+		id.secrets = (struct net_secrets){ .current = { (const char *)secret, sizeof(secret) } };
 	}
 	id.self.cluster_id = 7;
 	id.self.incarnation = (uint64_t)name[1];

@@ -49,7 +49,7 @@ local ROOMS = {
 	{ "^ev%.h$", "net", "http", "daemon" },
 	{ "^msgpack", "codec", "net" },
 	{ "^openssl/sha%.h$", "model", "net", "service" },
-	{ "^openssl/", "net", "service" },
+	{ "^openssl/", "net", "service", "cli" },
 	{ "^crypt%.h$", "service" },
 	{ "^curl/", "cli" },
 	{ "^histedit%.h$", "cli" },
@@ -61,7 +61,7 @@ local ROOMS = {
 
 -- The C library and the kernel: everywhere but in raft/.
 local SYSTEM = {}
-for name in ([[arpa/inet assert ctype dirent endian errno fcntl getopt inttypes limits locale malloc math net/if netdb
+for name in ([[arpa/inet assert ctype dirent endian errno fcntl getopt inttypes libgen limits locale malloc math net/if netdb
 	netinet/in netinet/tcp poll pthread sched signal stdalign stdarg stdatomic stdbool stddef stdint stdio stdlib
 	stdnoreturn string strings syslog termios time unistd wchar]]):gmatch("%S+") do
 	SYSTEM[name .. ".h"] = true

@@ -10,6 +10,7 @@
 #include "base/clock.h"
 #include "base/mem.h"
 #include "base/rand.h"
+#include "base/secret_text.h"
 #include "codec/base64.h"
 #include "service/auth/auth_internal.h"
 #include "service/auth/throttle.h"
@@ -40,8 +41,10 @@ struct auth {
 	uint8_t key[KEY_SIZE];
 	struct bcrypt_queue *bcrypt;
 	struct auth_counts counts;
+	const char *recovery_password; /* NULL: none */
 
-	pthread_mutex_t lock; /* of what follows */
+	pthread_mutex_t lock;         /* of what follows */
+	uint64_t recovery_credential; /* the root user's when the recovery password was first used; 0: unused */
 	struct flight *flights;
 	uint64_t clock;
 	struct throttle throttle;
@@ -59,7 +62,7 @@ static const struct svc_login *login_of(const struct svc_task *t)
 	return t->data;
 }
 
-struct auth *auth_new(struct bcrypt_queue *bcrypt)
+struct auth *auth_new(struct bcrypt_queue *bcrypt, const char *recovery_password)
 {
 	struct auth *au = mem_zalloc(sizeof(*au));
 
@@ -67,6 +70,7 @@ struct auth *auth_new(struct bcrypt_queue *bcrypt)
 	assert(au->hmac); /* part of every OpenSSL 3 */
 	rand_secure(au->key, sizeof(au->key));
 	au->bcrypt = bcrypt;
+	au->recovery_password = recovery_password;
 	pthread_mutex_init(&au->lock, NULL);
 	return au;
 }
@@ -207,6 +211,24 @@ static void on_landed(struct bcrypt_job *job)
 	free_flight(f);
 }
 
+/* The recovery password stands in for one stored hash, so it ends with the reset. Call under the lock. */
+static bool accept_recovery(struct auth *au, const struct auth_user *u, struct str password)
+{
+	char given[PASSWORD_MAX];
+
+	if (!au->recovery_password || !u->rights.user.root ||
+	    (au->recovery_credential && au->recovery_credential != u->rights.credential))
+		return false;
+	memcpy(given, password.p, password.len);
+	const size_t len = secret_text_clean(given, password.len);
+	const bool ok = len == strlen(au->recovery_password) && CRYPTO_memcmp(given, au->recovery_password, len) == 0;
+
+	explicit_bzero(given, sizeof(given));
+	if (ok)
+		au->recovery_credential = u->rights.credential;
+	return ok;
+}
+
 enum boarding { BOARDED, KNOWN, WRONG, THROTTLED, NO_ROOM };
 
 /* Under the lock. A flight of the same password takes everybody along, and nothing more from the throttle. */
@@ -226,6 +248,11 @@ static enum boarding board(struct auth *au, struct svc_task *t, const char *peer
 		*retry_s = throttle_take(&au->throttle, &claim, now_ms);
 		if (*retry_s > 0)
 			return THROTTLED;
+		if (accept_recovery(au, u, password)) {
+			throttle_give_back(&au->throttle, &claim, now_ms);
+			log_warn("auth.admin_recovery", "peer=%s user=%s", peer, u->name);
+			return KNOWN;
+		}
 		f = mem_zalloc(sizeof(*f));
 		f->auth = au;
 		f->claim = claim;

@@ -26,7 +26,7 @@
 
 struct auth;
 
-struct auth *auth_new(struct bcrypt_queue *bcrypt);
+struct auth *auth_new(struct bcrypt_queue *bcrypt, const char *recovery_password); /* both borrowed */
 void auth_free(struct auth *au); /* the pool's threads have ended; accepts NULL */
 
 struct auth_counts {

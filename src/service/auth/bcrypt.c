@@ -7,6 +7,7 @@
 
 #include "base/mem.h"
 #include "base/rand.h"
+#include "base/secret_text.h"
 
 #define SALT_BYTES 16
 
@@ -119,6 +120,19 @@ void bcrypt_job_wipe(struct bcrypt_job *j)
 	explicit_bzero(j->hash, sizeof(j->hash));
 }
 
+/* A client may send a file's BOM or line end with the password, as $(cat FILE) and the command of 0.1.0 do. The exact
+ * bytes go first, because 0.1.0 hashed them. */
+static bool compare(struct bcrypt_job *j)
+{
+	const struct str hash = { j->hash, BCRYPT_LEN };
+
+	if (bcrypt_matches((struct str){ j->password, j->password_len }, hash))
+		return true;
+	const size_t len = secret_text_clean(j->password, j->password_len);
+
+	return len != j->password_len && bcrypt_matches((struct str){ j->password, len }, hash);
+}
+
 /* The next one is handed on before this one is done with: `done` may free the job. */
 static void hand_on(struct bcrypt_queue *q)
 {
@@ -145,7 +159,7 @@ static void run(struct job *job)
 	if (j->is_make)
 		j->ok = bcrypt_make(password, j->hash);
 	else
-		j->ok = bcrypt_matches(password, (struct str){ j->hash, BCRYPT_LEN });
+		j->ok = compare(j);
 	hand_on(j->queue);
 	j->done(j);
 }

@@ -9,6 +9,7 @@
 #include <string.h>
 
 #include "base/buf.h"
+#include "base/mem.h"
 #include "base/rand.h"
 
 #define LABEL_KEY "narad remote credential v1: aes-256-gcm key"
@@ -19,9 +20,9 @@
 #define NONCE 12
 #define TAG 16
 
-bool keyring_may_seal(const struct keyring_secrets *s)
+bool keyring_may_seal(const struct net_secrets *s)
 {
-	return s->current && s->current_len >= KEYRING_SECRET_MIN;
+	return s->current.len >= KEYRING_SECRET_MIN || s->current_raw.len >= KEYRING_SECRET_MIN;
 }
 
 void keyring_wipe(struct keyring *k)
@@ -31,13 +32,12 @@ void keyring_wipe(struct keyring *k)
 
 /* ---- keys ---- */
 
-static bool expand(EVP_KDF *kdf, const void *secret, size_t len, struct str salt, const char *label, uint8_t *out,
-                   size_t size)
+static bool expand(EVP_KDF *kdf, struct str secret, struct str salt, const char *label, uint8_t *out, size_t size)
 {
 	EVP_KDF_CTX *ctx = EVP_KDF_CTX_new(kdf);
 	const OSSL_PARAM params[] = {
 		OSSL_PARAM_construct_utf8_string(OSSL_KDF_PARAM_DIGEST, (char *)"SHA512", 0),
-		OSSL_PARAM_construct_octet_string(OSSL_KDF_PARAM_KEY, (void *)secret, len),
+		OSSL_PARAM_construct_octet_string(OSSL_KDF_PARAM_KEY, (void *)secret.p, secret.len),
 		OSSL_PARAM_construct_octet_string(OSSL_KDF_PARAM_SALT, (void *)salt.p, salt.len),
 		OSSL_PARAM_construct_octet_string(OSSL_KDF_PARAM_INFO, (void *)label, strlen(label)),
 		OSSL_PARAM_construct_end(),
@@ -48,13 +48,15 @@ static bool expand(EVP_KDF *kdf, const void *secret, size_t len, struct str salt
 	return ok;
 }
 
-static bool derive(struct keyring_key *k, const uint8_t *secret, size_t len, struct str salt)
+static bool derive(struct keyring_key *k, struct str secret, struct str salt)
 {
+	if (secret.len == 0)
+		return true;
 	EVP_KDF *kdf = EVP_KDF_fetch(NULL, "HKDF", NULL);
 	uint8_t id[SEALED_KV_LEN / 2];
-	const bool ok = kdf && expand(kdf, secret, len, salt, LABEL_KEY, k->cipher, sizeof(k->cipher)) &&
-	                expand(kdf, secret, len, salt, LABEL_ID, id, sizeof(id)) &&
-	                expand(kdf, secret, len, salt, LABEL_PRINT, k->print, sizeof(k->print));
+	const bool ok = kdf && expand(kdf, secret, salt, LABEL_KEY, k->cipher, sizeof(k->cipher)) &&
+	                expand(kdf, secret, salt, LABEL_ID, id, sizeof(id)) &&
+	                expand(kdf, secret, salt, LABEL_PRINT, k->print, sizeof(k->print));
 
 	EVP_KDF_free(kdf);
 	if (ok)
@@ -62,14 +64,22 @@ static bool derive(struct keyring_key *k, const uint8_t *secret, size_t len, str
 	return ok;
 }
 
-int keyring_init(struct keyring *k, const struct keyring_secrets *s, struct str salt, struct err *e)
+int keyring_init(struct keyring *k, const struct net_secrets *s, struct str salt, bool migrated, struct err *e)
 {
+	const bool raw = s->current_raw.len > 0 && (!migrated || s->current.len < KEYRING_SECRET_MIN);
+
 	memset(k, 0, sizeof(*k));
-	if (derive(&k->current, s->current, s->current_len, salt) &&
-	    (!s->previous || derive(&k->previous, s->previous, s->previous_len, salt)))
+	if (derive(raw ? &k->alternate : &k->current, s->current, salt) &&
+	    derive(raw ? &k->current : &k->alternate, s->current_raw, salt) &&
+	    derive(&k->previous, s->previous, salt) && derive(&k->previous_raw, s->previous_raw, salt))
 		return 0;
 	keyring_wipe(k);
 	return err_set(e, ERR_SYSTEM, "cannot derive the encryption keys");
+}
+
+bool keyring_is_of_current_secret(const struct keyring *k, struct str version)
+{
+	return version.len > 0 && (str_is(version, k->current.version) || str_is(version, k->alternate.version));
 }
 
 /* ---- sealing ---- */
@@ -135,11 +145,13 @@ int keyring_seal(const struct keyring *k, const struct cmd_sealed_tuple *to, str
 
 static const struct keyring_key *key_of(const struct keyring *k, const struct sealed *s)
 {
-	if (s->v != SEALED_VERSION)
-		return NULL;
-	if (str_is(s->kv, k->current.version))
-		return &k->current;
-	return k->previous.version[0] && str_is(s->kv, k->previous.version) ? &k->previous : NULL;
+	const struct keyring_key *const keys[] = { &k->current, &k->alternate, &k->previous, &k->previous_raw };
+
+	for (size_t i = 0; s->v == SEALED_VERSION && s->kv.len > 0 && i < ARRAY_LEN(keys); i++) {
+		if (str_is(s->kv, keys[i]->version))
+			return keys[i];
+	}
+	return NULL;
 }
 
 int keyring_open(const struct keyring *k, const struct cmd_sealed_tuple *to, const struct sealed *sealed,

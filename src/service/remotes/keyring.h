@@ -17,6 +17,7 @@
 #include "base/arena.h"
 #include "model/commands.h"
 #include "model/remotes.h"
+#include "net/peers.h"
 
 #define KEYRING_SECRET_MIN 32 /* bytes: of a shorter one no key is made */
 #define KEYRING_SALT 32
@@ -29,20 +30,17 @@ struct keyring_key {
 };
 
 struct keyring {
-	struct keyring_key current, previous;
+	struct keyring_key current;
+	struct keyring_key alternate; /* from the other reading of the current secret's file */
+	struct keyring_key previous, previous_raw;
 };
 
-/* What both secrets are; borrowed. */
-struct keyring_secrets {
-	const uint8_t *current; /* NULL = none */
-	size_t current_len;
-	const uint8_t *previous; /* NULL = none */
-	size_t previous_len;
-};
-
-bool keyring_may_seal(const struct keyring_secrets *s); /* is there a secret, and is it long enough? */
-/* ERR_SYSTEM: the library failed. The caller asked keyring_may_seal. */
-MUST_CHECK int keyring_init(struct keyring *k, const struct keyring_secrets *s, struct str salt, struct err *e);
+bool keyring_may_seal(const struct net_secrets *s); /* is there a secret, and is it long enough? */
+/* ERR_SYSTEM: the library failed. The caller asked keyring_may_seal. Until the state is `migrated` to format 2,
+ * the current key is the one that 0.1.0 derives, so that its servers can decrypt. */
+MUST_CHECK int keyring_init(struct keyring *k, const struct net_secrets *s, struct str salt, bool migrated,
+                            struct err *e);
+bool keyring_is_of_current_secret(const struct keyring *k, struct str version);
 void keyring_wipe(struct keyring *k);
 
 /* Under the current key; the text in the arena. */

@@ -6,6 +6,7 @@
 
 #include "base/clock.h"
 #include "fsm/changes/changes.h"
+#include "fsm/formats.h"
 #include "fsm/topics/topics.h"
 
 bool svc_remotes_allowed(const struct svc *s, struct svc_answer *a)
@@ -131,7 +132,7 @@ struct view {
 
 static int open_view(struct svc *s, struct store_txn *txn, struct view *v)
 {
-	const struct keyring_secrets *secrets = &s->shared->secrets;
+	const struct net_secrets *secrets = &s->shared->secrets;
 	struct err e;
 	int rc = fsm_get_remote_keys(txn, &s->arena, &v->keys);
 
@@ -140,7 +141,7 @@ static int open_view(struct svc *s, struct store_txn *txn, struct view *v)
 		rc = fsm_get_domain_version(txn, FSM_DOMAIN_REMOTES, &v->changed);
 	if (rc != 0 || v->keys.salt.len == 0 || !keyring_may_seal(secrets))
 		return rc;
-	rc = keyring_init(&v->ring, secrets, v->keys.salt, &e);
+	rc = keyring_init(&v->ring, secrets, v->keys.salt, fsm_is_migrated(txn, FSM_FORMAT_2), &e);
 	v->has_ring = rc == 0;
 	return rc;
 }
@@ -178,7 +179,7 @@ static const char *state_of(struct svc *s, const struct view *v, const struct re
 		if (v->st->peers[i].id == server->id && v->st->peers[i].match < v->changed)
 			return "stale";
 	}
-	return v->has_ring && str_is(r->credential.kv, v->ring.current.version) ? "ready" : "unknown";
+	return v->has_ring && keyring_is_of_current_secret(&v->ring, r->credential.kv) ? "ready" : "unknown";
 }
 
 static void put_nodes(struct svc *s, const struct view *v, const struct remote *r, struct json_writer *w)
@@ -277,20 +278,23 @@ int svc_remote_test(struct svc *s, struct store_txn *txn, const struct svc_reque
 /* The key that seals now, once anything was sealed: how old it is tells when to rotate. */
 static void put_key(const struct view *view, struct json_writer *w)
 {
-	const struct key_version *v = view->keys.versions.items;
+	const struct key_version *v = view->keys.versions.items, *key = NULL;
 
 	for (size_t i = 0; view->has_ring && i < view->keys.versions.count; i++) {
-		const int64_t age_ms = (int64_t)clock_wall_ms() - v[i].first_sealed_at_ms;
-
-		if (!str_is(v[i].key, view->ring.current.version))
-			continue;
-		json_key(w, "key");
-		json_begin_object(w);
-		json_field_str(w, "key_version", v[i].key);
-		field_time(w, "first_sealed_at", v[i].first_sealed_at_ms);
-		json_field_i64(w, "age_seconds", age_ms > 0 ? age_ms / 1000 : 0);
-		json_end_object(w);
+		if (key ? str_is(v[i].key, view->ring.current.version)
+		        : keyring_is_of_current_secret(&view->ring, v[i].key))
+			key = &v[i];
 	}
+	if (!key)
+		return;
+	const int64_t age_ms = (int64_t)clock_wall_ms() - key->first_sealed_at_ms;
+
+	json_key(w, "key");
+	json_begin_object(w);
+	json_field_str(w, "key_version", key->key);
+	field_time(w, "first_sealed_at", key->first_sealed_at_ms);
+	json_field_i64(w, "age_seconds", age_ms > 0 ? age_ms / 1000 : 0);
+	json_end_object(w);
 }
 
 static int put_remotes(struct svc *s, struct store_txn *txn, const struct view *v, struct json_writer *w)

@@ -30,6 +30,9 @@ const char *const svc_alarm_names[SVC_ALARM_COUNT] = {
 	[SVC_ALARM_UNDER_REPLICATED] = "under_replicated",
 	[SVC_ALARM_BELOW_MIN_IN_SYNC] = "below_min_in_sync",
 	[SVC_ALARM_DIGEST_MISMATCH] = "digest_mismatch",
+	[SVC_ALARM_CERTIFICATE_EXPIRING] = "certificate_expiring",
+	[SVC_ALARM_CERTIFICATE_EXPIRED] = "certificate_expired",
+	[SVC_ALARM_CERTIFICATE_RELOAD_FAILED] = "certificate_reload_failed",
 };
 
 /* Where the alarms go. */
@@ -380,6 +383,7 @@ int svc_each_alarm(struct svc *s, struct store_txn *txn, const struct fsm_member
 	if (rc != 0)
 		return rc;
 	report_node(&to, st);
+	svc_certificate_alarms(s, fn, arg);
 	tell_holders(&to, st);
 	tell_snapshot_fault(&to, st);
 	tell_differences(&to, s, members);

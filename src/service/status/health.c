@@ -54,7 +54,12 @@ int svc_readyz(struct svc *s, struct store_txn *txn, const struct svc_request *r
 	(void)txn;
 	(void)rq;
 	if (svc_is_ready(s, why, sizeof(why))) {
-		buf_puts(&a->body, "{\"status\":\"ready\"}");
+		struct json_writer w = { .out = &a->body };
+
+		json_begin_object(&w);
+		json_field_cstr(&w, "status", "ready");
+		svc_certificate_degraded(s, &w);
+		json_end_object(&w);
 		svc_answer_json(a, 200);
 		return 0;
 	}

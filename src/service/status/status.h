@@ -28,6 +28,9 @@ enum svc_alarm {
 	SVC_ALARM_OFFLINE,
 	SVC_ALARM_UNDER_REPLICATED,
 	SVC_ALARM_BELOW_MIN_IN_SYNC,
+	SVC_ALARM_CERTIFICATE_EXPIRING,
+	SVC_ALARM_CERTIFICATE_EXPIRED,
+	SVC_ALARM_CERTIFICATE_RELOAD_FAILED,
 	SVC_ALARM_COUNT,
 };
 extern const char *const svc_alarm_names[SVC_ALARM_COUNT];
@@ -35,5 +38,9 @@ typedef void svc_alarm_fn(void *arg, enum svc_alarm code, const char *message, u
 /* Calls `fn` for each thing that an operator should look at now. */
 int svc_each_alarm(struct svc *s, struct store_txn *txn, const struct fsm_members *members, svc_alarm_fn *fn,
                    void *arg);
+
+void svc_certificate_alarms(struct svc *s, svc_alarm_fn *fn, void *arg);
+void svc_certificate_metrics(const struct svc *s, struct buf *out);
+void svc_certificate_degraded(const struct svc *s, struct json_writer *w); /* Narad's field of /readyz, if any */
 
 #endif /* SERVICE_STATUS_STATUS_H */

@@ -41,15 +41,21 @@ static const char *password_of(struct svc *s)
 	return s->seed.password;
 }
 
+/* The log has the only copy of a generated password, so no --log-level may hide it. */
+static enum log_level password_level(void)
+{
+	return log_enabled(LOG_LEVEL_WARN) ? LOG_LEVEL_WARN : LOG_LEVEL_ERROR;
+}
+
 static void say_done(struct svc *s)
 {
 	if (s->shared->admin_password) {
 		log_info("auth.admin_made", "user=" ROOT_USER " password=\"as in --admin-password-file\"");
 		return;
 	}
-	log_warn("auth.admin_made",
-	         "user=" ROOT_USER " password=%s note=\"generated password, shown only once; change it\"",
-	         s->seed.password);
+	log_write(password_level(), "auth.admin_made",
+	          "user=" ROOT_USER " password=%s note=\"generated password, shown only once; change it\"",
+	          s->seed.password);
 	explicit_bzero(s->seed.password, sizeof(s->seed.password));
 }
 
@@ -61,10 +67,10 @@ static void on_seeded(void *arg, struct svc_answer *a)
 	if (a->status == 201)
 		say_done(s);
 	else if (a->code && strcmp(a->code, "outcome_unknown") == 0 && !s->shared->admin_password)
-		log_warn("auth.admin_unknown",
-		         "user=" ROOT_USER " password=%s note=\"leadership was lost; this password is valid unless "
-		         "another leader created the user\"",
-		         s->seed.password);
+		log_write(password_level(), "auth.admin_unknown",
+		          "user=" ROOT_USER " password=%s note=\"leadership was lost; this password is valid unless "
+		          "another leader created the user\"",
+		          s->seed.password);
 	else if (!a->not_leader && !has_users(s))
 		log_warn("auth.admin_failed", "user=" ROOT_USER " status=%d code=%s", a->status,
 		         a->code ? a->code : "");
@@ -74,6 +80,13 @@ void svc_root_user_turn(struct svc *s, uint64_t now_ms)
 {
 	struct svc_request rq = { .op = SVC_USER_SEED, .grant = SVC_GRANT_NONE };
 
+	if (s->seed.again_ms == 0 && is_seeder(s) && has_users(s)) {
+		s->seed.again_ms = now_ms;
+		if (s->shared->admin_password)
+			log_info("auth.admin_exists",
+			         "note=\"--admin-password-file is ignored after the first start; "
+			         "use veena users passwd, or --admin-recovery-file if the password is lost\"");
+	}
 	if (!is_seeder(s) || has_users(s) || s->seed.busy || now_ms < s->seed.again_ms)
 		return;
 	s->seed.again_ms = now_ms + LOOK_MS;

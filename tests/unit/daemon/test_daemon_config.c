@@ -238,7 +238,7 @@ static void test_loopback_is_not_announced_to_far_peers(void **state)
 		} else if (rc) {
 			fail_msg("refused: %s: %s", cases[i].own, e.msg);
 		} else {
-			assert_int_equal(c.secret_len, 20); /* the line's end is not part of it */
+			assert_int_equal(c.secret.len, 20); /* the line's end is not part of it */
 			assert_memory_equal(c.secret, "0123456789abcdef0123", 20);
 			assert_true(strncmp(c.advertise_cluster, "127", 3) != 0);
 		}
@@ -402,7 +402,7 @@ static void test_peers_are_taken_apart(void **state)
 	assert_string_equal(c.peers[1].addr, "127.0.0.1:7945");
 	assert_int_equal(c.initial_members.count, 2);
 	assert_string_equal(c.initial_members.items[1], "n2");
-	assert_int_equal(c.secret_len, 0);
+	assert_int_equal(c.secret.len, 0);
 	config_fini(&c);
 	/* A node moved to another port with its disk says so in its own entry too, and announces where it is. */
 	assert_int_equal(

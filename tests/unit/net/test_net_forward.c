@@ -101,7 +101,7 @@ static void start_leader(struct leader *l, struct ev_loop *loop, struct ev_loop 
 	struct net_options o = {
 		.loop = loop,
 		.listen_fd = listen_anywhere(l->addr),
-		.secrets = { .current = (const uint8_t *)"a secret", .current_len = 8 },
+		.secrets = { .current = STR_LIT("a secret") },
 		.self = hello_of(name),
 		.hooks = { .arg = l,
 		           .on_up = no_up,
@@ -156,7 +156,7 @@ static void start_follower(struct follower *f, struct ev_loop *loop)
 	const struct net_forward_options o = {
 		.loop = loop,
 		.self = hello_of("n2"),
-		.secrets = { .current = (const uint8_t *)"a secret", .current_len = 8 },
+		.secrets = { .current = STR_LIT("a secret") },
 		.hooks = { .arg = f, .on_up = on_up, .on_answer = on_answer, .on_down = on_down },
 	};
 	f->forward = net_forward_new(&o);

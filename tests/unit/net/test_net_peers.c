@@ -97,7 +97,7 @@ static struct net_options options(struct side *s, const char *name, uint64_t clu
 {
 	struct net_options o = {
 		.loop = s->loop,
-		.secrets = { .current = (const uint8_t *)secret, .current_len = secret ? strlen(secret) : 0 },
+		.secrets = { .current = str_of(secret ? secret : "") },
 		.hooks = { .arg = s,
 		           .on_up = on_up,
 		           .on_down = on_down,
@@ -159,7 +159,7 @@ static void test_peers_meet_and_talk(void **state)
 /* n1 has the new secret and the previous one, n2 as much as `theirs` says: both dial, and both get through or none. */
 static bool do_meet(const struct net_secrets *theirs)
 {
-	static const uint8_t new_one[] = "the new secret of all", old_one[] = "the old secret of all";
+	static const char new_one[] = "the new secret of all", old_one[] = "the old secret of all";
 	struct ev_loop *loop = ev_loop_new(EVBACKEND_POLL);
 	struct side s[2];
 	for (int i = 0; i < 2; i++) {
@@ -169,7 +169,7 @@ static bool do_meet(const struct net_secrets *theirs)
 		struct net_options o = options(&s[i], i == 0 ? "n1" : "n2", 7, NULL);
 		o.listen_fd = fd;
 		o.secrets =
-		    i == 0 ? (struct net_secrets){ new_one, old_one, sizeof(new_one), sizeof(old_one) } : *theirs;
+		    i == 0 ? (struct net_secrets){ .current = str_of(new_one), .previous = str_of(old_one) } : *theirs;
 		s[i].peers = net_peers_new(&o);
 	}
 	net_peers_set(s[0].peers, "n2", s[1].addr);
@@ -187,13 +187,13 @@ static bool do_meet(const struct net_secrets *theirs)
 static void test_secret_is_replaced_node_by_node(void **state)
 {
 	(void)state;
-	static const uint8_t new_one[] = "the new secret of all", old_one[] = "the old secret of all";
-	static const uint8_t other[] = "a secret of nobody";
-	assert_true(do_meet(&(struct net_secrets){ .current = new_one, .current_len = sizeof(new_one) }));
-	assert_true(do_meet(&(struct net_secrets){ .current = old_one, .current_len = sizeof(old_one) }));
-	assert_true(do_meet(&(struct net_secrets){ new_one, old_one, sizeof(new_one), sizeof(old_one) }));
-	assert_false(do_meet(&(struct net_secrets){ .current = other, .current_len = sizeof(other) }));
-	assert_false(do_meet(&(struct net_secrets){ other, other, sizeof(other), sizeof(other) }));
+	static const char new_one[] = "the new secret of all", old_one[] = "the old secret of all";
+	static const char other[] = "a secret of nobody";
+	assert_true(do_meet(&(struct net_secrets){ .current = str_of(new_one) }));
+	assert_true(do_meet(&(struct net_secrets){ .current = str_of(old_one) }));
+	assert_true(do_meet(&(struct net_secrets){ .current = str_of(new_one), .previous = str_of(old_one) }));
+	assert_false(do_meet(&(struct net_secrets){ .current = str_of(other) }));
+	assert_false(do_meet(&(struct net_secrets){ .current = str_of(other), .previous = str_of(other) }));
 }
 
 /* Under TLS: who belongs is up; another authority's certificate, another's name, a plain node are refused and said. */

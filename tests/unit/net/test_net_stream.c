@@ -311,14 +311,21 @@ static void test_reload_keeps_what_is_open(void **state)
 	assert_true(net_tls_session_names(x.s[0].tls, "old", NULL));
 	tls_make_cert(&files, "ca", "r", "DNS:new");
 	assert_int_equal(net_tls_reload(x.tls[1], &e), 0);
-	assert_true(net_tls_names_self(x.tls[1], "new", NULL));
 	assert_int_equal(net_stream_send(&x.s[0], "a", 1), 1);
 	assert_int_equal(net_stream_recv(&x.s[1], &c, 1), 1);
 
 	tls_run(": >%s/r.pem", files.dir);
 	assert_int_equal(net_tls_reload(x.tls[1], &e), ERR_INVALID);
-	assert_true(net_tls_names_self(x.tls[1], "new", NULL));
-	assert_false(net_tls_names_self(x.tls[1], "old", NULL));
+	int fds[2];
+	make_pair(fds);
+	set_nonblocking(fds[1]);
+	for (int i = 0; i < 2; i++) {
+		net_stream_close(&x.s[i]);
+		assert_int_equal(net_stream_open(x.tls[i], fds[i], i == 0, &x.s[i], &e), 0);
+	}
+	shake(&x, r);
+	assert_true(net_tls_session_names(x.s[0].tls, "new", NULL));
+	assert_false(net_tls_session_names(x.s[0].tls, "old", NULL));
 	close_ends(&x);
 }
 

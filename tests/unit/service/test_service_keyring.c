@@ -21,11 +21,10 @@ static const struct cmd_sealed_tuple tuple = { STR_LIT("eu"), STR_LIT("111111111
 
 static struct keyring ring(const char *current, const char *previous)
 {
-	const struct keyring_secrets s = { (const uint8_t *)current, strlen(current), (const uint8_t *)previous,
-		                           previous ? strlen(previous) : 0 };
+	const struct net_secrets s = { .current = str_of(current), .previous = str_of(previous ? previous : "") };
 	struct keyring k;
 	assert_true(keyring_may_seal(&s));
-	assert_int_equal(keyring_init(&k, &s, STR_LIT("saltsaltsaltsaltsaltsaltsaltsalt"), NULL), 0);
+	assert_int_equal(keyring_init(&k, &s, STR_LIT("saltsaltsaltsaltsaltsaltsaltsalt"), true, NULL), 0);
 	return k;
 }
 
@@ -125,7 +124,7 @@ static void test_prints(void **state)
 
 static void test_short_secrets_seal_nothing(void **state)
 {
-	const struct keyring_secrets none = { 0 }, brief = { (const uint8_t *)SECRET, KEYRING_SECRET_MIN - 1, NULL, 0 };
+	const struct net_secrets none = { 0 }, brief = { .current = { SECRET, KEYRING_SECRET_MIN - 1 } };
 	(void)state;
 	assert_false(keyring_may_seal(&none));
 	assert_false(keyring_may_seal(&brief));

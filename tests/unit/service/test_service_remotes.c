@@ -58,8 +58,8 @@ static int setup(void **state)
 	world_open();
 	add_user(CMD_USER_SEED_ROOT, ROOT_USER, NULL, NULL);
 	add_user(CMD_USER_CREATE, "eyes", "observe", NULL);
-	world_begin(&(struct svc_shared_options){
-	    .auth = true, .secrets = { .current = (const uint8_t *)SECRET, .current_len = 32 }, .remotes = rules });
+	world_begin(
+	    &(struct svc_shared_options){ .auth = true, .secrets = { .current = { SECRET, 32 } }, .remotes = rules });
 	return 0;
 }
 

@@ -518,6 +518,7 @@ struct fsm {
 	/* readers */
 	pthread_mutex_t readers_lock; /* the list; not taken by a read */
 	struct fsm_reader *readers;
+	_Atomic bool parking; /* new reads wait for the switch to a compacted file */
 	_Atomic uint64_t generation;
 	_Atomic int closed; /* 0, or ERR_CLOSED: no file is open */
 

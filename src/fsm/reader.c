@@ -2,6 +2,7 @@
  *
  *   IDLE --fsm_read--> IN_USE --fsm_read_end--> IDLE
  *   IDLE --readers_take_all--> TAKEN --readers_give_back--> IDLE
+ *   IDLE --park_all--> PARKED --readers_give_back--> IDLE     a parked reader waits instead of failing
  *
  * A transaction that is reset still holds a slot of the file's reader table, so the file cannot be closed under it.
  * Since transactions are not tied to a thread, the apply thread ends them itself whenever their readers are between two
@@ -15,7 +16,25 @@
 #include "base/clock.h"
 #include "fsm/fsm_internal.h"
 
-enum { IDLE, IN_USE, TAKEN };
+enum { IDLE, IN_USE, TAKEN, PARKED };
+
+#define PARK_SLEEP_NS 200000
+#define PARK_TRIES 100
+
+/* Starts a turn, waiting out the switch to a compacted file. Returns false while a snapshot is being installed. */
+static bool enter(struct fsm_reader *r)
+{
+	for (;;) {
+		uint32_t seen = IDLE;
+		if (!atomic_load_explicit(&r->fsm->parking, memory_order_relaxed)) {
+			if (atomic_compare_exchange_strong(&r->state, &seen, IN_USE))
+				return true;
+			if (seen != PARKED)
+				return false;
+		}
+		nanosleep(&(struct timespec){ .tv_nsec = PARK_SLEEP_NS }, NULL);
+	}
+}
 
 void fsm_reader_init(struct fsm_reader *r, struct fsm *f)
 {
@@ -79,8 +98,7 @@ int fsm_read(struct fsm_reader *r, struct store_txn **txn, struct err *e)
 			rc = renew(r, e);
 		}
 	} else {
-		uint32_t idle = IDLE;
-		if (!atomic_compare_exchange_strong(&r->state, &idle, IN_USE))
+		if (!enter(r))
 			return err_set(e, ERR_BUSY, "a snapshot is being installed");
 		if (atomic_load(&r->fsm->closed))
 			rc = err_set(e, ERR_CLOSED, "no database is open");
@@ -123,8 +141,7 @@ void fsm_read_pause(struct fsm_reader *r)
 
 int fsm_read_resume(struct fsm_reader *r, struct store_txn **txn)
 {
-	uint32_t idle = IDLE;
-	if (!atomic_compare_exchange_strong(&r->state, &idle, IN_USE))
+	if (!enter(r))
 		return ERR_BUSY;
 	if (!r->txn) {
 		fsm_read_end(r);
@@ -186,9 +203,44 @@ int readers_take_all(struct fsm *f, struct err *e)
 void readers_give_back(struct fsm *f)
 {
 	for (struct fsm_reader *r = f->readers; r; r = r->next) {
-		uint32_t taken = TAKEN;
-		(void)atomic_compare_exchange_strong(&r->state, &taken, IDLE); /* others were never taken */
+		const uint32_t state = atomic_load(&r->state);
+		if (state == TAKEN || state == PARKED)
+			atomic_store(&r->state, IDLE);
 	}
+	atomic_store(&f->parking, false);
 	pthread_mutex_unlock(&f->readers_lock);
 	store_release(f->store);
+}
+
+/* Gives up quickly, because new reads wait meanwhile. A paused reader still needs its transaction. */
+static bool park_all(struct fsm *f)
+{
+	int tries = PARK_TRIES;
+	atomic_store(&f->parking, true);
+	for (struct fsm_reader *r = f->readers; r; r = r->next) {
+		for (uint32_t idle = IDLE; !atomic_compare_exchange_strong(&r->state, &idle, PARKED); idle = IDLE) {
+			if (--tries == 0)
+				return false;
+			nanosleep(&(struct timespec){ .tv_nsec = PARK_SLEEP_NS }, NULL);
+		}
+		if (atomic_load(&r->since_ms) != 0)
+			return false;
+		let_go(r);
+	}
+	return true;
+}
+
+int fsm_switch_to_copy(struct fsm *f, struct store_copy *copy, struct err *e)
+{
+	int rc = store_compact_catch_up(copy, e);
+	if (rc)
+		return rc;
+	if (!store_try_claim(f->store))
+		return err_set(e, ERR_BUSY, "a snapshot or a sync is using the database");
+	pthread_mutex_lock(&f->readers_lock);
+	rc = park_all(f) ? store_compact_switch(copy, e) : err_set(e, ERR_BUSY, "a long read is using the database");
+	if (!store_is_open(f->store))
+		atomic_store(&f->closed, ERR_CLOSED);
+	readers_give_back(f);
+	return rc;
 }

@@ -458,6 +458,7 @@ static bool switch_file(struct node *n)
 bool node_apply_turn(struct node *n)
 {
 	struct node_apply_side *a = &n->apply;
+	node_compaction_apply_turn(n);
 	take_queued(n);
 	if (!a->first)
 		return switch_file(n);

@@ -102,9 +102,9 @@ struct node_log_feed {
 };
 
 struct node_log_side {
-	int failed;                /* ERR_* of the first failure; final */
-	struct node_identity self; /* as on disk */
-	raft_index compacted;      /* as far as was asked for */
+	int failed;                   /* ERR_* of the first failure; final */
+	struct node_identity self;    /* as on disk */
+	_Atomic raft_index compacted; /* the last request that was carried out */
 };
 
 struct node_segment_job {
@@ -202,7 +202,8 @@ void node_fetch_discard(struct node *n);
 
 /* ---- room on the disk (room.c) ---- */
 
-#define NODE_ROOM_LAST 9 /* the last ninth of the reserve is not taken for what a leader sends */
+#define NODE_ROOM_HEADROOM (4u << 20) /* the ballast file shrinks to keep this much free */
+#define NODE_ROOM_LAST 9              /* the last ninth of the reserve is not taken for what a leader sends */
 
 /* Consensus' while not `busy`; `status` and `found` are the job's while it is. */
 struct node_room_side {
@@ -213,12 +214,19 @@ struct node_room_side {
 	int status;   /* errno */
 	struct node_room found, shown;
 	uint64_t next_ms;
+	uint64_t checked_ms;
+	raft_index checked_index;
+	bool was_copying;        /* when the check began */
 	uint64_t handed_over_ms; /* 0 = never */
-	struct log_limit unread;
+	struct log_limit unread, ballast_failed;
 };
 
 uint64_t node_room_turn(struct node *n); /* returns the next deadline */
 bool node_room_drops(const struct node *n, const struct raft_msg *m);
+/* These three block, so they are for the pool and for startup. */
+bool node_has_space(const struct node *n, uint64_t bytes);
+MUST_CHECK int node_check_copy_space(const struct node *n, struct err *e); /* ERR_FULL: the live data does not fit */
+void node_free_ballast(const struct node *n);                              /* if a start needs its space */
 
 /* ---- scrub (scrub.c) ---- */
 

@@ -191,7 +191,10 @@ static void run_segment_job(struct job *j)
 	struct node_segment_job *s = CONTAINER_OF(j, struct node_segment_job, job);
 	struct node *n = s->node;
 	struct err e = { 0 };
-	if (wal_prepare_segment(n->wal, &e) != 0) {
+	/* The spare is optional, and must not take the space that deletes and compaction need. */
+	if (n->o.room_reserve > 0 && !node_has_space(n, n->o.room_reserve + NODE_ROOM_HEADROOM)) {
+		atomic_store_explicit(&s->retry_ms, clock_mono_ms() + SEGMENT_RETRY_MS, memory_order_relaxed);
+	} else if (wal_prepare_segment(n->wal, &e) != 0) {
 		/* Not final: appending makes its own segment when it must, and fails for good if it cannot. */
 		log_warn("log.segment_not_prepared", "error=\"%s\"", e.msg);
 		atomic_store_explicit(&s->retry_ms, clock_mono_ms() + SEGMENT_RETRY_MS, memory_order_relaxed);
@@ -218,8 +221,8 @@ static bool compact(struct node *n)
 	if (n->log.failed || upto <= n->log.compacted)
 		return false;
 	struct err e = { 0 };
-	n->log.compacted = upto;
 	const int rc = wal_compact(n->wal, upto, &e);
+	n->log.compacted = upto;
 	if (rc != 0) {
 		fail(n, rc, &e);
 		wake_signal(&n->wake);

@@ -143,6 +143,9 @@ MUST_CHECK bool node_ask_transfer(struct node *n, const char *to, bool dry_run, 
  * its file; if nothing was applied since the newest one, that one. ERR_FULL, ERR_IO: it failed, nothing else did, the
  * log says why. ERR_NOTFOUND: nothing was applied yet. ERR_STOPPED. */
 MUST_CHECK bool node_ask_snapshot(struct node *n, struct node_reply_to reply);
+/* Compacts the database, takes a snapshot, and deletes older snapshots and the log before it. Answers like
+ * node_ask_snapshot, except that `detail` is the previous size of the database. */
+MUST_CHECK bool node_ask_compaction(struct node *n, struct node_reply_to reply);
 
 enum node_change_kind {
 	NODE_CHANGE_SERVER = 1, /* add this server, or make of it what is asked: voter or learner, and its address */

@@ -20,6 +20,7 @@
 #include "node/membership/identity.h"
 #include "node/node.h"
 #include "node/peers_internal.h"
+#include "node/snapshot/compaction.h"
 #include "node/snapshot_internal.h"
 #include "node/wire.h"
 
@@ -211,6 +212,7 @@ struct node {
 	size_t fetches; /* jobs under way */
 	struct node_snapshot_side snap;
 	struct node_install install;
+	struct node_compaction compaction;
 	struct node_room_side room;
 	struct node_scrub scrub;
 	struct node_integrity integrity;

@@ -24,6 +24,9 @@ struct node_reply_list {
 	size_t count;
 };
 
+void node_replies_take(struct node_reply_list *l, struct queue *from);
+void node_replies_answer(struct node_reply_list *l, int code, raft_index index, uint64_t bytes);
+
 /* Consensus' while not `busy`, the job's while it is. */
 struct node_take {
 	struct job job;
@@ -48,6 +51,7 @@ struct node_prune {
 struct node_snapshot_side {
 	struct snapfiles files;
 	raft_index counted_from; /* entries behind it make the next one due */
+	raft_index trimmed_to;   /* older snapshots are deleted, however many should be kept */
 	uint64_t next_look_ms;
 	bool look_due;
 	bool wanted; /* however few entries there are: no good file is there */
@@ -107,6 +111,9 @@ void node_snapshot_note(struct node *n, const struct snapfile_info *info); /* a 
 void node_snapshot_show(struct node *n);
 void node_snapshot_refuse(struct node *n, int code);                        /* all that ask */
 void node_snapshot_temp(const struct node *n, char out[SNAPFILE_PATH_MAX]); /* a new name; any thread */
+/* Deletes the snapshots and log segments that the newest snapshot replaces, if it is verified. Call it in each turn
+ * until it returns true. */
+bool node_snapshot_trim(struct node *n);
 /* Makes a finished file of the state as it is. The cluster id of `info` is the caller's, the rest is read back from the
  * image. Not synced. Pool, or nobody else uses the node. */
 MUST_CHECK int node_snapshot_write(struct node *n, const char *temp, struct snapfile_info *info, struct err *e);

@@ -18,10 +18,14 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "base/pages.h"
 #include "store/store_internal.h"
 
 #define PAGE_HEADER 16
 #define META_SIZE 136
+#define FREE_DEPTH_AT 30 /* of the free list: its depth, then its counts */
+#define FREE_ROOT_AT 64
+#define TXN_ID_AT 128
 #define META_MAGIC 0xBEEFC0DEu
 #define META_VERSION 1u
 #define PAGE_SIZE_MIN 512u
@@ -30,20 +34,21 @@
 struct meta {
 	uint32_t magic, version, page_size;
 	uint64_t last_page, txn_id;
+	uint8_t bytes[META_SIZE];
 };
 
 /* False: fewer bytes than a meta page needs, or a read error (then errno is not 0). */
 static bool read_meta(int fd, off_t at, struct meta *out)
 {
-	uint8_t b[META_SIZE];
+	uint8_t *b = out->bytes;
 	errno = 0;
-	if (pread(fd, b, sizeof(b), at + PAGE_HEADER) != (ssize_t)sizeof(b))
+	if (pread(fd, b, META_SIZE, at + PAGE_HEADER) != META_SIZE)
 		return false;
 	memcpy(&out->magic, b, 4);
 	memcpy(&out->version, b + 4, 4);
 	memcpy(&out->page_size, b + 24, 4);
 	memcpy(&out->last_page, b + 120, 8);
-	memcpy(&out->txn_id, b + 128, 8);
+	memcpy(&out->txn_id, b + TXN_ID_AT, 8);
 	return true;
 }
 
@@ -80,22 +85,27 @@ static int read_metas(int fd, const char *path, uint64_t length, struct store_fi
 	return 0;
 }
 
-int store_pad_image(int fd, off_t from, struct err *e)
+int store_set_txn_id(int fd, const char *path, uint64_t txn_id, struct err *e)
 {
 	struct meta m[2];
-	struct stat st;
-	const off_t end = lseek(fd, 0, SEEK_CUR);
-	if (from < 0 || end < 0 || fstat(fd, &st) != 0 || !S_ISREG(st.st_mode))
-		return 0;
-	if (!read_meta(fd, from, &m[0]) || !is_page_size(m[0].page_size) ||
-	    !read_meta(fd, from + (off_t)m[0].page_size, &m[1]))
-		return err_set(e, ERR_IO, "the copy of a database cannot be read back");
-	const struct meta *newest = m[1].txn_id > m[0].txn_id ? &m[1] : &m[0];
-	const off_t want = from + (off_t)((newest->last_page + 1) * m[0].page_size);
-	if (end >= want)
-		return 0;
-	if (ftruncate(fd, want) != 0 || lseek(fd, want, SEEK_SET) != want)
-		return err_set_errno(e, store_code(errno), errno, "cannot extend the database copy");
+	if (!read_meta(fd, 0, &m[0]) || !read_meta(fd, (off_t)m[0].page_size, &m[1]))
+		return fs_error(e, errno ? errno : EIO, "read", path);
+	struct meta *newest = m[1].txn_id > m[0].txn_id ? &m[1] : &m[0];
+	/* The free list is keyed by transaction id, and ids from the future would collide. Give up its few pages. */
+	if (newest->txn_id > txn_id) {
+		memset(newest->bytes + FREE_DEPTH_AT, 0, FREE_ROOT_AT - FREE_DEPTH_AT);
+		memset(newest->bytes + FREE_ROOT_AT, 0xff, 8);
+	}
+	/* LMDB expects a commit in the page that the lowest bit of its id selects. */
+	for (uint64_t page = 0; page < 2; page++) {
+		const uint64_t id = txn_id % 2 == page || txn_id == 0 ? txn_id : txn_id - 1;
+		memcpy(newest->bytes + TXN_ID_AT, &id, 8);
+		const int errnum = pages_write(fd, newest->bytes, META_SIZE, page * newest->page_size + PAGE_HEADER);
+		if (errnum)
+			return fs_error(e, errnum, "write", path);
+	}
+	if (ftruncate(fd, (off_t)((newest->last_page + 1) * newest->page_size)) != 0)
+		return fs_error(e, errno, "extend", path);
 	return 0;
 }
 

@@ -447,6 +447,11 @@ void store_claim(struct store *s)
 	pthread_rwlock_wrlock(&s->in_use);
 }
 
+bool store_try_claim(struct store *s)
+{
+	return pthread_rwlock_trywrlock(&s->in_use) == 0;
+}
+
 void store_release(struct store *s)
 {
 	pthread_rwlock_unlock(&s->in_use);
@@ -457,6 +462,7 @@ int store_replace(struct store *s, const char *path, struct err *e)
 	bool swapped = false;
 	int rc;
 	assert(is_file_backed(s) && !s->read_only);
+	store_compact_stop(s, "the database was replaced");
 	if (s->env) {
 		mdb_env_close(s->env);
 		s->env = NULL;

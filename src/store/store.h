@@ -82,6 +82,7 @@ const char *store_db_name(enum store_db db);
 struct store;
 struct store_txn;
 struct store_cursor;
+struct store_copy;
 
 struct store_options {
 	const char *dir;      /* data directory; borrowed for the call */
@@ -109,6 +110,7 @@ int store_close(struct store *s, bool clean, struct err *e);
 /* Apply thread, around the next two: waits for a running sync or copy, which may take long, and keeps others from
  * beginning until store_release. */
 void store_claim(struct store *s);
+bool store_try_claim(struct store *s); /* does not wait */
 void store_release(struct store *s);
 /* Claimed, every transaction ended: closes the file, puts the synced image at `path` (same directory) in its place,
  * syncs the directory, opens it. Crash-safe at every step: before the rename the old file stands unmarked or marked as
@@ -197,10 +199,19 @@ bool store_has_lost_sync(const struct store *s);
  * but those inside a transaction; an error means that the mark may still stand. */
 int store_distrust(struct store *s, struct err *e);
 
-/* Writes a consistent image of the newest commit, whole and plain, at the descriptor's position; not synced. The image
- * carries the transaction id. One read transaction lasts as long as the copy, and store_replace waits for it. Work
- * pool. */
-MUST_CHECK int store_copy(struct store *s, int fd, struct err *e);
+/* Writes the live records of the newest commit to a new file with the same transaction id. The file holds no deleted
+ * data and is not synced; the caller removes it on failure. One read transaction lasts as long as the copy, and
+ * store_replace waits for it. Work pool. */
+MUST_CHECK int store_copy(struct store *s, const char *path, struct err *e);
+
+/* Online compaction, in the order of the calls. `copy` and `free` are slow and may run on any thread. The others belong
+ * to the apply thread, between its transactions. From `begin` to `stop` the store records which keys are written. */
+struct store_copy *store_compact_begin(struct store *s, const char *path);
+MUST_CHECK int store_compact_copy(struct store_copy *c, struct err *e);
+MUST_CHECK int store_compact_catch_up(struct store_copy *c, struct err *e); /* may be repeated */
+MUST_CHECK int store_compact_switch(struct store_copy *c, struct err *e); /* as store_replace; right after a catch-up */
+void store_compact_stop(struct store *s, const char *reason);
+void store_compact_free(struct store_copy *c); /* accepts NULL */
 
 /* Room, as of the last commit. What the leader looks at before it proposes: a request that only deletes passes while
  * used < limit + reserve, any other while used < limit. Any thread. */

@@ -44,9 +44,10 @@ struct store {
 	_Atomic uint64_t copy_since_ms;
 	_Atomic uint64_t used_bytes, file_bytes, limit_bytes, reserve_bytes, page_bytes;
 	_Atomic uint32_t readers;
-	struct store_usage usage; /* as of the newest commit; apply thread */
-	uint64_t length;          /* the file is at least as long; 0 = not looked; apply thread */
-	uint64_t written_back;    /* up to here the file was asked to go to the disk; apply thread */
+	struct store_copy *compaction; /* NULL: none records written keys; apply thread */
+	struct store_usage usage;      /* as of the newest commit; apply thread */
+	uint64_t length;               /* the file is at least as long; 0 = not looked; apply thread */
+	uint64_t written_back;         /* up to here the file was asked to go to the disk; apply thread */
 };
 
 struct store_txn {
@@ -80,9 +81,11 @@ int store_measure(struct store_txn *t, struct store_usage *out);
 void store_show_usage(struct store *s, const struct store_usage *u);
 void store_grow_file(struct store *s); /* after a commit whose usage is shown */
 
-/* meta.c: the image that was written from `from` on reaches to its last page, whatever the copied file did. What
- * is no regular file is left as it is. */
-MUST_CHECK int store_pad_image(int fd, off_t from, struct err *e);
+/* meta.c: renumbers the newest commit of a closed file, and extends the file to its last page. */
+MUST_CHECK int store_set_txn_id(int fd, const char *path, uint64_t txn_id, struct err *e);
+
+/* copy.c: only while s->compaction is set. */
+void store_journal_key(struct store *s, enum store_db db, struct str key);
 
 /* mark.c; durable on return */
 MUST_CHECK int store_mark_dirty(const char *dir, struct err *e);

@@ -292,13 +292,20 @@ int store_get(struct store_txn *t, enum store_db db, struct str key, struct str 
 	return t->verify ? t->verify(t, db, key, value) : 0;
 }
 
+static void note_write(struct store_txn *t, enum store_db db, struct str key)
+{
+	t->touched[db] = true;
+	if (t->store->compaction)
+		store_journal_key(t->store, db, key);
+}
+
 static int put(struct store_txn *t, enum store_db db, struct str key, struct str value, unsigned flags)
 {
 	MDB_val k = val_of(key), v = val_of(value);
 	assert(t->writes);
 	if (!is_key(key) || !t->store->has_db[db])
 		return fail(t, MDB_BAD_VALSIZE, "write", db);
-	t->touched[db] = true;
+	note_write(t, db, key);
 	MDB_cursor *near;
 	int rc = place_of(t, db, &near);
 	if (rc == 0)
@@ -324,7 +331,7 @@ int store_del(struct store_txn *t, enum store_db db, struct str key)
 	assert(t->writes);
 	if (!is_key(key) || !t->store->has_db[db])
 		return ERR_NOTFOUND;
-	t->touched[db] = true;
+	note_write(t, db, key);
 	forget_place(t, db);
 	int rc = mdb_del(t->txn, t->store->dbi[db], &k, NULL);
 	if (rc == MDB_NOTFOUND)

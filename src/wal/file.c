@@ -25,14 +25,11 @@ void wal_segment_name(uint64_t segment, char out[WAL_NAME_BYTES])
 	snprintf(out, WAL_NAME_BYTES, "%016" PRIx64 ".seg", segment);
 }
 
-static int code_of(int errnum)
-{
-	return errnum == ENOSPC || errnum == EDQUOT ? ERR_FULL : ERR_IO;
-}
-
 int wal_errno(struct err *e, int errnum, const struct wal *w, const char *what, const char *name)
 {
-	return err_set_errno(e, code_of(errnum), errnum, "cannot %s %s/%s", what, w->dir, name);
+	char path[WAL_PATH_BYTES];
+	wal_path(w, name, path);
+	return fs_error(e, errnum, what, path);
 }
 
 int wal_fail(struct wal *w, struct err *e, int errnum, const char *what, const char *name)

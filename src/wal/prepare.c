@@ -37,8 +37,8 @@ static int fill(struct wal *w, bool paced, int *out, struct err *e)
 	}
 	close(fd);
 	unlink(path); /* best effort: gives a full disk its room back; wal_open removes what stays */
-	if (errnum == ENOSPC || errnum == EDQUOT)
-		return wal_errno(e, errnum, w, "fill", WAL_SPARE_NAME);
+	if (wal_errno(e, errnum, w, "fill", WAL_SPARE_NAME) == ERR_FULL)
+		return ERR_FULL;
 	return wal_fail(w, e, errnum, "fill", WAL_SPARE_NAME);
 }
 

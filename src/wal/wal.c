@@ -101,7 +101,10 @@ static int settle(struct wal *w, const struct wal_found *f, struct err *e)
 		return rc;
 	if (f->segment_count) {
 		struct wal_header h = f->tail;
-		rc = wal_segment_rewrite(w, &h, f->bytes, e);
+		rc = f->leftovers ? remove_file(w, WAL_SPARE_NAME, e)
+		                  : 0; /* on a full disk the rewrite needs its space */
+		if (!rc)
+			rc = wal_segment_rewrite(w, &h, f->bytes, e);
 	} else {
 		rc = wal_make_spare(w, false, e);
 		if (!rc)

@@ -139,7 +139,7 @@ void spec_open_store(lua_State *L, struct spec_cluster *c, struct spec_cluster *
 	if (fd < 0)
 		luaL_error(L, "cannot create a temporary file at %s", c->path);
 	struct err e;
-	const int rc = from ? store_copy(fsm_store(from->fsm), fd, &e) : 0;
+	const int rc = from ? store_copy(fsm_store(from->fsm), c->path, &e) : 0;
 	close(fd);
 	if (rc != 0)
 		luaL_error(L, "%s", e.msg);

@@ -192,6 +192,7 @@ static void make_queues(struct node *n)
 	n->fetched = queue_new(NODE_FETCH_SLOTS, sizeof(struct node_fetch *), &n->wake);
 	n->own_done = queue_new(NODE_REGISTER_SLOTS, sizeof(struct node_completion), &n->wake);
 	n->snapshot_asks = queue_new(NODE_SNAPSHOT_ASKS, sizeof(struct node_reply_to), &n->wake);
+	n->compaction.requests = queue_new(NODE_SNAPSHOT_ASKS, sizeof(struct node_reply_to), &n->wake);
 	n->chunks = queue_new(NODE_SEND_SLOTS, sizeof(struct node_send *), &n->wake);
 }
 
@@ -297,6 +298,7 @@ static void discard_queued(struct node *n)
 	node_fetch_discard(n);
 	node_send_discard(n);
 	node_install_discard(n);
+	node_compaction_discard(n);
 	snapfiles_fini(&n->snap.files);
 	node_inbox_discard(n);
 	node_membership_discard(n);
@@ -319,6 +321,7 @@ static void free_queues(struct node *n)
 	queue_free(n->fetched);
 	queue_free(n->own_done);
 	queue_free(n->snapshot_asks);
+	queue_free(n->compaction.requests);
 	queue_free(n->chunks);
 	wake_fini(&n->wake);
 	wake_fini(&n->log_wake);

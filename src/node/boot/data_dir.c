@@ -163,8 +163,7 @@ int node_dir_sign_lock(struct node_dir *d, struct err *e)
 	char text[32];
 	const int n = snprintf(text, sizeof(text), "%ld\n", (long)getpid());
 	if (ftruncate(d->lock_fd, 0) != 0 || pwrite(d->lock_fd, text, (size_t)n, 0) != n)
-		return err_set_errno(e, errno == ENOSPC ? ERR_FULL : ERR_IO, errno, "could not write %s/" LOCK_NAME,
-		                     d->path);
+		return fs_error(e, errno, "write", path_of(d, LOCK_NAME).text);
 	return 0;
 }
 
@@ -239,14 +238,12 @@ static int write_temp(const struct node_dir *d, const char *line, size_t len, st
 	const int fd =
 	    open(path_of(d, NODE_TEMP_NAME).text, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC | O_NOFOLLOW, 0600);
 	if (fd < 0)
-		return err_set_errno(e, errno == ENOSPC ? ERR_FULL : ERR_IO, errno,
-		                     "could not create %s/" NODE_TEMP_NAME, d->path);
+		return fs_error(e, errno, "create", path_of(d, NODE_TEMP_NAME).text);
 	int rc = 0;
 	errno = 0;
 	if (write(fd, line, len) != (ssize_t)len || fsync(fd) != 0) {
 		const int errnum = errno ? errno : ENOSPC; /* a short write sets none */
-		rc = err_set_errno(e, errnum == ENOSPC ? ERR_FULL : ERR_IO, errnum,
-		                   "could not write %s/" NODE_TEMP_NAME, d->path);
+		rc = fs_error(e, errnum, "write", path_of(d, NODE_TEMP_NAME).text);
 	}
 	if (close(fd) != 0 && rc == 0)
 		rc = err_set_errno(e, ERR_IO, errno, "could not close %s/" NODE_TEMP_NAME, d->path);

@@ -148,17 +148,6 @@ static int place_state(const struct node *n, const struct snapfile_info *from, s
 	return rc ? rc : store_put_image(n->o.data_dir, temp, e);
 }
 
-static int copy_state(struct fsm *f, const char *temp, struct err *e)
-{
-	const int fd = open(temp, O_RDWR | O_CREAT | O_TRUNC | O_CLOEXEC | O_NOFOLLOW, 0600);
-	if (fd < 0)
-		return err_set_errno(e, errno == ENOSPC ? ERR_FULL : ERR_IO, errno, "could not create %s", temp);
-	int rc = store_copy(fsm_store(f), fd, e);
-	if (close(fd) != 0 && rc == 0)
-		rc = err_set_errno(e, ERR_IO, errno, "could not close %s", temp);
-	return rc;
-}
-
 /* Starts the recovery hold, stores the configuration and writes the image. */
 static int configure(const struct node *n, const struct snapfile_info *info, const char *temp, struct err *e)
 {
@@ -177,7 +166,7 @@ static int configure(const struct node *n, const struct snapfile_info *info, con
 	if (rc == 0)
 		rc = fsm_set_conf(f, bytes.data, bytes.len, e);
 	if (rc == 0)
-		rc = copy_state(f, temp, e);
+		rc = store_copy(fsm_store(f), temp, e);
 	buf_fini(&bytes);
 	struct err ignored; /* an earlier failure is the one to report */
 	const int closed = fsm_close(f, rc == 0, rc ? &ignored : e);

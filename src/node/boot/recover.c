@@ -30,6 +30,8 @@
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/stat.h>
+#include <unistd.h>
 
 #include "base/mem.h"
 #include "store/mark.h"
@@ -406,13 +408,27 @@ static int settle_identity(struct node *n, const struct node_found *f, const str
 	return begin_anew(n, "the Raft log is gone", e);
 }
 
+/* On a full disk the rebuilt database needs the space of the one that it replaces. */
+static void make_space_for_rebuild(const struct node *n, const char *name)
+{
+	char path[SNAPFILE_PATH_MAX];
+	struct stat st;
+	snprintf(path, sizeof(path), "%s/%s", n->o.data_dir, name);
+	if (stat(path, &st) == 0 && !node_has_space(n, (uint64_t)st.st_size + NODE_ROOM_RESERVE) && unlink(path) == 0)
+		log_warn("node.leftover_removed", "file=%s reason=\"the rebuild needs its space\"", name);
+}
+
 static int carry_out(struct node *n, struct node_found *f, const struct plan *p, struct err *e)
 {
 	int rc = 0;
-	if (p->what == SET_ASIDE)
+	if (p->what == SET_ASIDE) {
 		rc = set_aside(n, f, e);
-	else if (p->what == RESTORE)
+		if (rc == 0 && f->raft_state && !p->older_log) /* the log holds all of it */
+			make_space_for_rebuild(n, STORE_STALE_FILE);
+	} else if (p->what == RESTORE) {
+		make_space_for_rebuild(n, STORE_FILE);
 		rc = restore(n, f, &p->restore, e);
+	}
 	if (rc == 0)
 		rc = open_fsm(n, e);
 	if (rc == 0 && p->what == RESTORE)
@@ -451,8 +467,11 @@ int node_recover(struct node *n, struct node_found *f, struct err *e)
 	int rc = node_take_import(n, e);
 	if (rc == 0)
 		rc = look(n, f, p, e);
-	if (rc == 0)
+	if (rc == 0) {
+		node_dir_remove_leftovers(&n->dir);
+		node_free_ballast(n);
 		rc = settle_identity(n, f, p, e);
+	}
 	if (rc == 0)
 		rc = open_log(n, f, false, e);
 	if (rc == 0)
@@ -468,7 +487,6 @@ int node_recover(struct node *n, struct node_found *f, struct err *e)
 		rc = node_dir_sign_lock(&n->dir, e);
 	if (rc != 0)
 		return rc;
-	node_dir_remove_leftovers(&n->dir);
 	if (f->log.dropped_index > 0)
 		log_warn("log.torn_tail", "index=%" PRIu64 " note=\"half-written, never acknowledged\"",
 		         f->log.dropped_index);

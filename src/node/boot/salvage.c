@@ -157,7 +157,7 @@ static int move_aside(const char *data_dir, const char *aside, struct err *e)
 	char from[SNAPFILE_PATH_MAX], to[SNAPFILE_PATH_MAX], dir[SNAPFILE_PATH_MAX], inner[100];
 	path_in(dir, data_dir, aside);
 	if (mkdir(dir, 0700) != 0 && errno != EEXIST)
-		return err_set_errno(e, errno == ENOSPC ? ERR_FULL : ERR_IO, errno, "could not create %s", dir);
+		return fs_error(e, errno, "create", dir);
 	for (size_t i = 0; i < ARRAY_LEN(names); i++) {
 		path_in(from, data_dir, names[i]);
 		snprintf(inner, sizeof(inner), "%s/%s", aside, names[i]);

@@ -29,6 +29,7 @@
 #include <unistd.h>
 
 #include "base/clock.h"
+#include "base/fs.h"
 #include "base/mem.h"
 #include "base/pages.h"
 #include "store/mark.h"
@@ -81,7 +82,7 @@ static int begin_file(struct node *n, struct node_install *in, struct err *e)
 		return rc;
 	in->fd = open(path, O_RDWR | O_CREAT | O_TRUNC | O_CLOEXEC | O_NOFOLLOW, 0600);
 	if (in->fd < 0)
-		rc = err_set_errno(e, errno == ENOSPC ? ERR_FULL : ERR_IO, errno, "could not create %s", path);
+		rc = fs_error(e, errno, "create", path);
 	return rc;
 }
 
@@ -92,10 +93,9 @@ static int write_chunk(struct node_install *in, struct err *e)
 	if (!errnum)
 		errnum = pages_hand_over_new(in->fd, in->offset, end);
 	if (errnum)
-		return err_set_errno(e, errnum == ENOSPC ? ERR_FULL : ERR_IO, errnum,
-		                     "could not write " STORE_RESTORE_FILE);
+		return fs_error(e, errnum, "write", STORE_RESTORE_FILE);
 	if (in->last && fsync(in->fd) != 0)
-		return err_set_errno(e, ERR_IO, errno, "could not sync " STORE_RESTORE_FILE);
+		return fs_error(e, errno, "sync", STORE_RESTORE_FILE);
 	return 0;
 }
 

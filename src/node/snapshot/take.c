@@ -13,7 +13,6 @@
 
 #include <assert.h>
 #include <errno.h>
-#include <fcntl.h>
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
@@ -36,17 +35,6 @@ void node_snapshot_temp(const struct node *n, char out[SNAPFILE_PATH_MAX])
 	rand_secure(&number, sizeof(number));
 	hex64(hex, number);
 	snprintf(out, SNAPFILE_PATH_MAX, "%s/" SNAPFILE_TEMP_PREFIX "%s", n->o.data_dir, hex);
-}
-
-static int copy(struct node *n, const char *temp, struct err *e)
-{
-	const int fd = open(temp, O_RDWR | O_CREAT | O_EXCL | O_CLOEXEC | O_NOFOLLOW, 0600);
-	if (fd < 0)
-		return err_set_errno(e, errno == ENOSPC ? ERR_FULL : ERR_IO, errno, "could not create %s", temp);
-	int rc = store_copy(fsm_store(n->fsm), fd, e);
-	if (close(fd) != 0 && rc == 0)
-		rc = err_set_errno(e, ERR_IO, errno, "could not close %s", temp);
-	return rc;
 }
 
 /* What the image says of itself becomes the label. */
@@ -75,17 +63,14 @@ static int describe(struct node *n, const char *temp, struct snapfile_info *info
 
 int node_snapshot_write(struct node *n, const char *temp, struct snapfile_info *info, struct err *e)
 {
-	struct store_space space;
-	store_get_space(fsm_store(n->fsm), &space);
-	int rc = snapfile_check_room(n->o.data_dir, space.file_bytes, NODE_ROOM_RESERVE, e);
+	int rc = node_check_copy_space(n, e);
 	if (rc)
 		return rc;
-	rc = copy(n, temp, e);
-	if (rc == 0) {
+	rc = store_copy(fsm_store(n->fsm), temp, e);
+	if (rc == 0)
 		rc = fsm_scrub_image(temp, e);
-		if (rc == ERR_CORRUPT)
-			node_found_damage(n, "copy of " STORE_FILE, e->msg);
-	}
+	if (rc == ERR_CORRUPT)
+		node_found_damage(n, "copy of " STORE_FILE, e->msg);
 	if (rc == 0)
 		rc = describe(n, temp, info, e);
 	if (rc == 0)
@@ -135,25 +120,25 @@ static void run_prune_job(struct job *j)
 
 /* ---- consensus thread: asking ---- */
 
-static void answer_all(struct node_reply_list *l, int code, raft_index index, uint64_t bytes)
+void node_replies_answer(struct node_reply_list *l, int code, raft_index index, uint64_t bytes)
 {
 	for (size_t i = 0; i < l->count; i++)
 		node_answer(&l->v[i], code, index, bytes);
 	l->count = 0;
 }
 
-static void drain_asks(struct node *n)
+void node_replies_take(struct node_reply_list *l, struct queue *from)
 {
-	struct node_reply_list *l = &n->snap.asking;
-	while (l->count < NODE_SNAPSHOT_ASKS && queue_take(n->snapshot_asks, &l->v[l->count]))
+	while (l->count < NODE_SNAPSHOT_ASKS && queue_take(from, &l->v[l->count]))
 		l->count++;
 }
 
 void node_snapshot_refuse(struct node *n, int code)
 {
-	drain_asks(n);
-	answer_all(&n->snap.asking, code, 0, 0);
-	answer_all(&n->snap.waiting, code, 0, 0);
+	node_replies_take(&n->snap.asking, n->snapshot_asks);
+	node_replies_answer(&n->snap.asking, code, 0, 0);
+	node_replies_answer(&n->snap.waiting, code, 0, 0);
+	node_compaction_refuse(n, code);
 }
 
 /* ---- consensus thread: taking ---- */
@@ -201,9 +186,9 @@ static void take_in_turn(struct node *n)
 		return;
 	const struct snapfile *f = current_file(n);
 	if (s->asking.count > 0 && n->applied_told == 0)
-		answer_all(&s->asking, ERR_NOTFOUND, 0, 0);
+		node_replies_answer(&s->asking, ERR_NOTFOUND, 0, 0);
 	else if (s->asking.count > 0 && f)
-		answer_all(&s->asking, 0, f->index, f->bytes);
+		node_replies_answer(&s->asking, 0, f->index, f->bytes);
 	const bool due = s->look_due && is_due(n);
 	if (due || !s->wanted) /* one that is wanted waits for something to take it of, not for the next look */
 		s->look_due = false;
@@ -250,7 +235,7 @@ static void take_failed(struct node *n)
 	log_error("metastore: could not copy the database for a raft snapshot",
 	          "applied=%" PRIu64 " next_look_s=%" PRIu32 " reason=\"%s\"", n->applied_told,
 	          n->o.snapshot_interval_s, t->why.msg);
-	answer_all(&s->waiting, t->status, 0, 0);
+	node_replies_answer(&s->waiting, t->status, 0, 0);
 }
 
 static void take_succeeded(struct node *n)
@@ -268,7 +253,7 @@ static void take_succeeded(struct node *n)
 	s->shown.last_at_ms = t->ended_ms;
 	log_info("snapshot.taken", "index=%" PRIu64 " term=%" PRIu64 " bytes=%" PRIu64 " ms=%" PRIu64, info->index,
 	         info->term, info->file_len, s->shown.last_ms);
-	answer_all(&s->waiting, 0, info->index, info->file_len);
+	node_replies_answer(&s->waiting, 0, info->index, info->file_len);
 }
 
 static void finish_take(struct node *n)
@@ -314,9 +299,11 @@ static bool is_needless(const struct node *n, const struct snapfile *f)
 {
 	const struct snapfile *newest = snapfiles_good(&n->snap.files, 0);
 	const struct snapfile *oldest = snapfiles_good(&n->snap.files, n->o.snapshots_kept - 1);
-	if (!oldest || is_in_use(n, f))
+	if (is_in_use(n, f))
 		return false;
-	return f->index < oldest->index || (f->damaged && f->index <= newest->index);
+	if (f->index < n->snap.trimmed_to)
+		return true;
+	return oldest && (f->index < oldest->index || (f->damaged && f->index <= newest->index));
 }
 
 static void prune(struct node *n)
@@ -341,6 +328,20 @@ static void prune(struct node *n)
 	pool_submit(n->pool, &p->job);
 }
 
+bool node_snapshot_trim(struct node *n)
+{
+	const struct snapfile *f = snapfiles_good(&n->snap.files, 0);
+	if (f && f->verified && f->index == n->view.snapshot_index && f->index > n->snap.trimmed_to) {
+		n->snap.trimmed_to = f->index;
+		raft_snapshot_taken(n->raft, f->index, f->term, &n->conf,
+		                    f->index); /* known to Raft: it only cuts the log */
+		return false;
+	}
+	compact(n);
+	prune(n);
+	return !atomic_load(&n->snap.prune.busy) && atomic_load(&n->log.compacted) >= atomic_load(&n->compact_upto);
+}
+
 void node_snapshot_drain(struct node *n)
 {
 	finish_take(n);
@@ -348,11 +349,12 @@ void node_snapshot_drain(struct node *n)
 
 uint64_t node_snapshot_turn(struct node *n)
 {
-	drain_asks(n);
+	node_replies_take(&n->snap.asking, n->snapshot_asks);
+	const uint64_t next = node_compaction_turn(n);
 	take_in_turn(n);
 	compact(n);
 	prune(n);
-	return n->snap.next_look_ms;
+	return node_sooner(next, n->snap.next_look_ms);
 }
 
 void node_snapshot_want(struct node *n)

@@ -23,8 +23,7 @@ bool restore_take_backup(void)
 		return false;
 	sim_root(w.plan.seed, root, sizeof(root));
 	snprintf(path, sizeof(path), "%s/backup", root);
-	const int fd = open(path, O_RDWR | O_CREAT | O_CLOEXEC, 0600);
-	if (fd < 0 || store_copy(fsm_store(n->fsm), fd, &e) || close(fd) || fsm_read_image(path, 0, &image, &e))
+	if (store_copy(fsm_store(n->fsm), path, &e) || fsm_read_image(path, 0, &image, &e))
 		world_fail("cannot take a backup: %s", e.msg);
 	info = (struct snapfile_info){
 		.index = image.index,

@@ -540,10 +540,7 @@ static void test_killed_apply_stands_at_a_whole_index(void **state)
 
 static void copy_to(struct rig *r, const char *path)
 {
-	const int fd = open(path, O_RDWR | O_CREAT | O_TRUNC, 0600);
-	assert_true(fd >= 0);
-	assert_int_equal(store_copy(fsm_store(r->f), fd, NULL), 0);
-	close(fd);
+	assert_int_equal(store_copy(fsm_store(r->f), path, NULL), 0);
 }
 
 /* An image says of itself where it stands, and its digest is the live one at that index. */

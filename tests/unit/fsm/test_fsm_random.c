@@ -67,10 +67,7 @@ static void restart_or_restore(struct rig *r, struct dice *d)
 		return;
 	}
 	snprintf(path, sizeof(path), "%s/%s", r->dir, STORE_RESTORE_FILE);
-	const int fd = open(path, O_RDWR | O_CREAT | O_TRUNC, 0600);
-	assert_true(fd >= 0);
-	assert_int_equal(store_copy(fsm_store(r->f), fd, NULL), 0);
-	close(fd);
+	assert_int_equal(store_copy(fsm_store(r->f), path, NULL), 0);
 	if (fsm_replace(r->f, path, &r->err) != 0)
 		fail_msg("%s", r->err.msg);
 }

@@ -57,9 +57,7 @@ static void test_replace_waits_for_turns(void **state)
 	fsm_reader_init(&idle, r->f);
 	assert_int_equal(fsm_read(&idle, &txn, NULL), 0);
 	fsm_read_end(&idle);
-	const int fd = open(path, O_RDWR | O_CREAT | O_TRUNC, 0600);
-	assert_int_equal(store_copy(fsm_store(r->f), fd, NULL), 0);
-	close(fd);
+	assert_int_equal(store_copy(fsm_store(r->f), path, NULL), 0);
 	(void)rig_read(r);
 	assert_int_equal(fsm_replace(r->f, path, &r->err), ERR_BUSY);
 	assert_int_equal(fsm_read(&idle, &txn, NULL), 0);
@@ -71,10 +69,19 @@ static void test_replace_waits_for_turns(void **state)
 	fsm_reader_fini(&idle);
 }
 
+static _Atomic bool disk_hangs;
+
+int sync_file_range(int fd, off64_t offset, off64_t count, unsigned flags)
+{
+	(void)fd, (void)offset, (void)count, (void)flags;
+	while (disk_hangs)
+		sched_yield();
+	return 0;
+}
+
 struct slow_copy {
 	struct rig *r;
 	const char *path; /* of the image that is put in place */
-	int fd;
 	_Atomic int tid;
 	int rc;
 };
@@ -82,8 +89,7 @@ struct slow_copy {
 static void *copy_slowly(void *arg)
 {
 	struct slow_copy *c = arg;
-	c->rc = store_copy(fsm_store(c->r->f), c->fd, NULL);
-	close(c->fd);
+	c->rc = store_copy(fsm_store(c->r->f), c->path, NULL);
 	return NULL;
 }
 
@@ -111,17 +117,14 @@ static void test_reads_go_on_while_a_replacement_waits_for_a_copy(void **state)
 {
 	struct rig *r = *state;
 	struct store_txn *txn;
-	char path[128], rest[4096];
-	int ends[2];
+	char path[128], copy_path[128];
 	pthread_t copier, replacer;
 	snprintf(path, sizeof(path), "%s/%s", r->dir, STORE_RESTORE_FILE);
 	assert_int_equal(do_create(r, "a", ID1, 3), 0);
-	const int fd = open(path, O_RDWR | O_CREAT | O_TRUNC, 0600);
-	assert_int_equal(store_copy(fsm_store(r->f), fd, NULL), 0);
-	close(fd);
-	assert_int_equal(pipe(ends), 0);
-	assert_true(fcntl(ends[1], F_SETPIPE_SZ, 4096) >= 4096);
-	struct slow_copy copy = { .r = r, .fd = ends[1] }, other = { .r = r, .path = path };
+	assert_int_equal(store_copy(fsm_store(r->f), path, NULL), 0);
+	snprintf(copy_path, sizeof(copy_path), "%s/copy", r->dir);
+	disk_hangs = true;
+	struct slow_copy copy = { .r = r, .path = copy_path }, other = { .r = r, .path = path };
 	assert_int_equal(pthread_create(&copier, NULL, copy_slowly, &copy), 0);
 	while (store_copy_since_ms(fsm_store(r->f)) == 0)
 		sched_yield();
@@ -130,9 +133,7 @@ static void test_reads_go_on_while_a_replacement_waits_for_a_copy(void **state)
 		sched_yield();
 	assert_int_equal(fsm_read(&r->reader, &txn, NULL), 0);
 	fsm_read_end(&r->reader);
-	while (read(ends[0], rest, sizeof(rest)) > 0)
-		;
-	close(ends[0]);
+	disk_hangs = false;
 	pthread_join(copier, NULL);
 	pthread_join(replacer, NULL);
 	assert_int_equal(copy.rc, 0);
@@ -221,11 +222,11 @@ static void *copy_and_sync(void *arg)
 {
 	struct race *race = arg;
 	struct store *s = fsm_store(race->r->f);
+	char path[128];
+	snprintf(path, sizeof(path), "%s/copy", race->r->dir);
 	while (!atomic_load(&race->stop)) {
-		const int fd = open("/dev/null", O_WRONLY);
-		if (fd < 0 || store_copy(s, fd, NULL) != 0 || store_sync(s, NULL) != 0)
+		if (store_copy(s, path, NULL) != 0 || store_sync(s, NULL) != 0)
 			abort();
-		close(fd);
 		(void)fsm_oldest_read_ms(race->r->f, clock_mono_ms());
 	}
 	return NULL;
@@ -278,9 +279,7 @@ static void test_readers_beside_apply(void **state)
 		place_pair(r, i % 2 ? "n1" : "n2");
 		if (i % 300 == 299) {
 			fsm_read_end(&r->reader);
-			const int fd = open(path, O_RDWR | O_CREAT | O_TRUNC, 0600);
-			assert_int_equal(store_copy(fsm_store(r->f), fd, NULL), 0);
-			close(fd);
+			assert_int_equal(store_copy(fsm_store(r->f), path, NULL), 0);
 			place_pair(r, "n1");
 			if (fsm_replace(r->f, path, &r->err) != 0)
 				fail_msg("%s", r->err.msg);

@@ -543,10 +543,7 @@ static void test_image_holds_remotes(void **state)
 	snprintf(remote, sizeof(remote), "%s", stored(r, STORE_REMOTES, "eu"));
 	snprintf(keys, sizeof(keys), "%s", stored(r, STORE_REMOTES, REMOTE_KEYS_KEY));
 	snprintf(path, sizeof(path), "%s/%s", r->dir, STORE_RESTORE_FILE);
-	const int fd = open(path, O_RDWR | O_CREAT | O_TRUNC, 0600);
-	assert_true(fd >= 0);
-	assert_int_equal(store_copy(fsm_store(r->f), fd, NULL), 0);
-	close(fd);
+	assert_int_equal(store_copy(fsm_store(r->f), path, NULL), 0);
 	const raft_index at = r->index;
 	const struct cmd_remote_delete gone = { .name = S("eu"), .force = true };
 	assert_int_equal(rig_do(r, CMD_REMOTE_DELETE, &gone), 0);

@@ -105,7 +105,7 @@ static void test_F17_compaction_faster_than_the_transfer(void **state)
 {
 	struct world *w = *state;
 	for (size_t i = 0; i < 3; i++)
-		w->nodes[i].options.chunk_bytes = 2048;
+		w->nodes[i].options.chunk_bytes = 512;
 	const size_t leader = leave_third_behind(w);
 	world_start(w, 2);
 	/* Written until it is there: a snapshot after each 10 entries, an image takes some hundred. */

@@ -149,7 +149,7 @@ static void measure(struct world *w, int documents)
 	expect_equal_states(w);
 	print_message("%u KiB of documents: taking %zu bytes, transfer and installing %zu\n",
 	              (unsigned)documents * (DOCUMENT >> 10), taking, installing);
-	assert_true(taking < 100u << 10);
+	assert_true(taking < 640u << 10); /* the dirty pages of one commit to the copy */
 	assert_true(installing < 100u << 10);
 }
 

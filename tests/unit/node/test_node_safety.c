@@ -221,13 +221,13 @@ static void test_start_waits_for_the_state_and_not_for_ever(void **state)
 
 /* ---- a disk that fills ---- */
 
-/* F23: below the reserve the node says so, above it it says so too; nobody has to clear anything. What fsm.mdb can use
- * again counts as room. */
+/* F23: below the reserve the node says so, above it it says so too; nobody has to clear anything. The reserve includes
+ * space for a snapshot. */
 static void test_F23_low_disk_recovers_by_itself(void **state)
 {
 	struct world *w = *state;
 	world_start_leader(w);
-	world_until(w, world_status(w, 0).room.reserve_bytes == NODE_ROOM_RESERVE);
+	world_until(w, world_status(w, 0).room.reserve_bytes > NODE_ROOM_RESERVE);
 	assert_false(world_status(w, 0).room.low);
 	set_room(w->root, 8 * MIB);
 	world_until(w, world_status(w, 0).room.low);
@@ -235,11 +235,11 @@ static void test_F23_low_disk_recovers_by_itself(void **state)
 	assert_true(world_logged("disk.low") && world_logged("remedy=\"free disk space"));
 	assert_true(node_is_leader(w->nodes[0].node)); /* nobody to hand over to */
 	world_create(w, 0, "a");                       /* what is refused is the service's; the log goes on */
-	set_room(w->root, NODE_ROOM_RESERVE - 1024);   /* less than a page of fsm.mdb is missing */
-	world_run(w, 2500);
-	const struct node_room r = world_status(w, 0).room;
-	assert_true(r.low == (r.reusable_bytes < 1024));
 	set_room(w->root, NODE_ROOM_RESERVE);
+	world_run(w, 2500);
+	assert_true(world_status(w, 0).room.low);
+	assert_true(world_logged("compaction.done"));
+	set_room(w->root, NODE_ROOM_RESERVE + MIB);
 	world_until(w, !world_status(w, 0).room.low);
 	assert_true(world_logged("disk.room"));
 }

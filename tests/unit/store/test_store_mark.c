@@ -381,11 +381,8 @@ static void test_a_copy_tells_what_the_disk_refused(void **state)
 	struct store *s = open_store(p);
 	put(s, "orders", "{}");
 	snprintf(path, sizeof(path), "%s/copy", p->dir);
-	const int fd = open(path, O_RDWR | O_CREAT, 0600);
-	assert_true(fd >= 0);
 	disk_refuses = true;
-	assert_int_equal(store_copy(s, fd, &e), ERR_IO);
-	close(fd);
+	assert_int_equal(store_copy(s, path, &e), ERR_IO);
 	assert_int_equal(unlink(path), 0);
 	assert_int_equal(store_close(s, true, NULL), 0);
 }

@@ -321,11 +321,7 @@ static void test_cursor_walks_in_byte_order(void **state)
 
 static void copy_to(struct store *s, const char *path)
 {
-	int fd = open(path, O_RDWR | O_CREAT | O_TRUNC, 0600);
-	assert_true(fd >= 0);
-	assert_int_equal(store_copy(s, fd, NULL), 0);
-	assert_int_equal(fsync(fd), 0);
-	close(fd);
+	assert_int_equal(store_copy(s, path, NULL), 0);
 }
 
 /* An image carries the transaction id and all that stood at the copy, opens read-only, and leaves no lock file. */
@@ -436,10 +432,8 @@ static void test_file_reaches_to_its_last_page(void **state)
 	const int fd = open(image, O_RDWR);
 	assert_int_equal(ftruncate(fd, (off_t)info.length - 2 * (off_t)info.page_size), 0);
 	assert_int_equal(store_read_file_info(image, &info, &e), ERR_CORRUPT);
-	assert_true(lseek(fd, 0, SEEK_END) > 0);
-	assert_int_equal(store_pad_image(fd, 0, &e), 0);
+	assert_int_equal(store_set_txn_id(fd, image, info.txn_id, &e), 0);
 	assert_int_equal(store_read_file_info(image, &info, &e), 0);
-	assert_int_equal(store_pad_image(fd, 0, &e), 0);
 	close(fd);
 }
 
@@ -710,11 +704,11 @@ static void *read_pairs(void *arg)
 static void *sync_and_copy(void *arg)
 {
 	struct racer *r = arg;
+	char path[128];
+	snprintf(path, sizeof(path), "%s/copy", r->s->dir);
 	while (!atomic_load(&r->stop)) {
-		int fd = open("/dev/null", O_WRONLY);
-		if (store_sync(r->s, NULL) != 0 || fd < 0 || store_copy(r->s, fd, NULL) != 0)
+		if (store_sync(r->s, NULL) != 0 || store_copy(r->s, path, NULL) != 0)
 			abort();
-		close(fd);
 	}
 	return NULL;
 }

@@ -153,6 +153,23 @@ paths:
         "4XX": { $ref: "#/components/responses/error" }
         "5XX": { $ref: "#/components/responses/error" }
       tags: [backup]
+  "/v1/cluster/compact":
+    post:
+      operationId: compact
+      summary: "Free the disk space of deleted data on this node"
+      description: "Permission: admin."
+      requestBody: { content: { application/json: { schema: { $ref: "#/components/schemas/empty" } } }, required: true }
+      responses:
+        "200":
+          content: { application/json: { schema: { $ref: "#/components/schemas/compaction" } } }
+          description: OK
+          headers:
+            X-Veena-Cluster: { $ref: "#/components/headers/X-Veena-Cluster" }
+            X-Veena-Index: { $ref: "#/components/headers/X-Veena-Index" }
+            X-Veena-Node: { $ref: "#/components/headers/X-Veena-Node" }
+        "4XX": { $ref: "#/components/responses/error" }
+        "5XX": { $ref: "#/components/responses/error" }
+      tags: [compact]
   "/v1/cluster/leader":
     post:
       operationId: leader_transfer
@@ -3006,6 +3023,14 @@ components:
       type: object
       properties: { members: { type: array, items: { $ref: "#/components/schemas/member_load" } } }
       required: [members]
+    compaction:
+      type: object
+      properties:
+        bytes: { type: integer, format: int64, minimum: 0 }
+        bytes_before: { type: integer, format: int64, minimum: 0 }
+        index: { type: integer, format: int64, minimum: 0 }
+        node: { type: string }
+      required: [node, index, bytes_before, bytes]
     control:
       type: object
       properties: { control: { type: array, items: { $ref: "#/components/schemas/pause" } } }

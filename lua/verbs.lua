@@ -536,6 +536,7 @@ require "veena.commands.policy"(verb)
 require "veena.commands.policy_author"(verb)
 verb((require "veena.commands.simulate"))
 verb((require "veena.commands.stats"))
+verb((require "veena.commands.compact"))
 require "veena.commands.recovery"(verb, { confirm = confirm })
 require "veena.commands.offline"(verb, { confirm = confirm })
 

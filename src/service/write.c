@@ -147,10 +147,9 @@ static bool has_room(struct svc_task *t)
 
 	if (disk->low && !t->write->uses_reserve) {
 		write_fail_full(t,
-		                "the disk of the leader %s has %" PRIu64 " bytes free and %" PRIu64
-		                " reusable, below the reserve of %" PRIu64 "; delete topics or free disk space",
-		                svc_node_status(t->svc, NULL)->id, disk->free_bytes, disk->reusable_bytes,
-		                disk->reserve_bytes);
+		                "the disk of the leader %s has %" PRIu64 " bytes free, below the reserve of %" PRIu64
+		                "; delete topics or free disk space",
+		                svc_node_status(t->svc, NULL)->id, disk->free_bytes, disk->reserve_bytes);
 		return false;
 	}
 	store_get_space(fsm_store(t->svc->shared->fsm), &space);

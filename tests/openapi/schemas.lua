@@ -93,6 +93,7 @@ return {
 	server_list = "server[]",
 	new_leader = "leader:string",
 	snapshot = "node index:uint bytes:uint",
+	compaction = "node index:uint bytes_before:uint bytes:uint",
 	log_page = "entries:log_entry[] first_index:uint last_index:uint next_since?:uint",
 	log_entry = "index:uint term:uint kind time_ms?:uint actor? node? commands?:log_command[] servers?:server_role[]",
 	log_command = "type:uint name args?:any{}",

@@ -251,6 +251,11 @@ void node_ask_history(struct node *n, struct node_history *h)
 	n->history = h;
 }
 
+bool node_ask_compaction(struct node *n, struct node_reply_to reply)
+{
+	return node_ask_snapshot(n, reply);
+}
+
 bool node_ask_snapshot(struct node *n, struct node_reply_to reply)
 {
 	if (n->queue_full)

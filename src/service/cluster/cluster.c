@@ -462,11 +462,15 @@ void svc_cluster_change(struct svc_task *t)
 static void fail_snapshot(struct svc_task *t, int code)
 {
 	if (code == ERR_FULL)
-		fail_503(t, "storage_full", "none", "not enough disk space for a snapshot; free space on this node");
+		fail_503(
+		    t, "storage_full", "none",
+		    "not enough disk space for a copy of the live data; delete topics, or free space on this node");
 	else if (code == ERR_NOTFOUND)
 		fail_503(t, "not_ready", "none", "this node has no state to snapshot yet");
 	else if (code == ERR_STOPPED)
 		fail_asked(t, code);
+	else if (t->rq.op == SVC_COMPACT)
+		fail_503(t, "snapshot_failed", "none", "cannot compact the database; see this node's log");
 	else
 		fail_503(t, "snapshot_failed", "none", "cannot write the snapshot; see this node's log");
 }
@@ -488,7 +492,15 @@ static void on_snapshot(struct svc_task *t, enum svc_wake why)
 	json_begin_object(&w);
 	json_field_cstr(&w, "node", svc_node_status(t->svc, NULL)->id);
 	json_field_u64(&w, "index", t->completion.index);
-	json_field_u64(&w, "bytes", t->completion.detail);
+	if (t->rq.op == SVC_COMPACT) {
+		struct store_space space;
+
+		store_get_space(fsm_store(t->svc->shared->fsm), &space);
+		json_field_u64(&w, "bytes_before", t->completion.detail);
+		json_field_u64(&w, "bytes", space.file_bytes);
+	} else {
+		json_field_u64(&w, "bytes", t->completion.detail);
+	}
 	json_end_object(&w);
 	svc_answer_json(&a, 200);
 	end(t, &a);
@@ -503,7 +515,8 @@ void svc_snapshot_take(struct svc_task *t)
 		return;
 	}
 	t->resume = on_snapshot;
-	if (!node_ask_snapshot(t->svc->shared->node, svc_task_reply_to(t)))
+	if (!(t->rq.op == SVC_COMPACT ? node_ask_compaction : node_ask_snapshot)(t->svc->shared->node,
+	                                                                         svc_task_reply_to(t)))
 		fail_503(t, "overloaded", "none", "too many requests are queued on this node; try again");
 	else
 		svc_task_wait_proposal(t);

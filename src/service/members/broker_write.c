@@ -135,8 +135,9 @@ static enum svc_verdict plan_registration(struct svc_task *t, struct store_txn *
 	*rc = fsm_get_member_extra(txn, member.id, &x);
 	if (*rc != 0)
 		return SVC_VERDICT_FAILED;
-	/* A known broker only overwrites its rows, and must be able to return when the disk is low. */
-	t->write->uses_reserve = fsm_get_member_record(txn, member.id, &record) == 0;
+	/* Brokers must be able to register when the disk is low. A known one only overwrites its rows. */
+	t->write->uses_reserve =
+	    !svc_node_status(t->svc, NULL)->room.out || fsm_get_member_record(txn, member.id, &record) == 0;
 	if (fsm_store_id_changed(x.store_id, member.store_id) ||
 	    !fsm_broker_is_running(&x.broker, x.session, presented_session(t, member.id)))
 		x.broker.registration = SVC_INDEX_PLANNED;

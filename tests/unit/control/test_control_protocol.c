@@ -530,11 +530,14 @@ static void test_registration_during_an_upgrade(void **state)
 	assert_int_equal(call(1, SVC_MEMBER_REGISTER, "{'id':'b1','addr':'h:1'}"), 201);
 }
 
-static void test_known_broker_registers_on_a_low_disk(void **state)
+static void test_brokers_register_on_a_low_disk(void **state)
 {
 	(void)state;
 	restart(1, MODERN);
 	world.status.room.low = true;
+	world.version++;
+	assert_int_equal(call(3, SVC_MEMBER_REGISTER, "{'id':'b3','addr':'h:1'}"), 201);
+	world.status.room.out = true;
 	world.version++;
 	restart(1, MODERN);
 	call(2, SVC_MEMBER_REGISTER, "{'id':'b2','addr':'h:1'}");
@@ -655,7 +658,7 @@ int main(void)
 		TEST(test_resign),
 		TEST(test_wiped_server_without_a_broker_session),
 		TEST(test_registration_during_an_upgrade),
-		TEST(test_known_broker_registers_on_a_low_disk),
+		TEST(test_brokers_register_on_a_low_disk),
 		TEST(test_broker_beside_a_server),
 	};
 

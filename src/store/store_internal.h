@@ -11,6 +11,7 @@
 
 #include "base/fs.h"
 #include "store/mark.h"
+#include "store/row_cache.h"
 #include "store/store.h"
 
 #define STORE_MAXDBS 64
@@ -50,6 +51,8 @@ struct store {
 	uint64_t written_back;         /* up to here the file was asked to go to the disk; apply thread */
 };
 
+enum store_position { STORE_OFF_RECORD, STORE_ON_RECORD, STORE_ON_VERIFIED };
+
 struct store_txn {
 	struct store *store;
 	MDB_txn *txn;    /* innermost */
@@ -57,9 +60,12 @@ struct store_txn {
 	bool writes;
 	store_verify_fn *verify;      /* NULL: reads are not verified */
 	bool touched[STORE_DB_COUNT]; /* written to by this transaction */
-	/* Where a write transaction last was in each database: what is asked for again, or lies beside it, is found
-	 * without a way down the tree. NULL: nowhere yet. LMDB closes them with the transaction. */
+	/* The position of the last access to each database, or NULL. It finds the same key without a search, and a key
+	 * on the same page without a descent from the root. */
 	MDB_cursor *near[STORE_DB_COUNT];
+	uint8_t position[STORE_DB_COUNT]; /* enum store_position, of `near` */
+	uint32_t replica_reads;
+	struct row_cache *rows;      /* Set once the transaction has read many partitions. */
 	bool made_dbs;               /* store_create_missing ran: handles live or die with the commit */
 	bool had_db[STORE_DB_COUNT]; /* before it did */
 	struct err error;

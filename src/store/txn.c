@@ -9,6 +9,7 @@
 /* LMDB's own two databases, which hold the free list and the names of ours. */
 #define DBI_FREE 0
 #define DBI_MAIN 1
+#define BULK_READS 16 /* After this many replica sets, a row cache and read cursors pay for their allocation. */
 
 static int fail(struct store_txn *t, int rc, const char *what, enum store_db db)
 {
@@ -28,6 +29,32 @@ static struct str str_of_val(const MDB_val *v)
 static bool is_key(struct str key)
 {
 	return key.len > 0 && key.len <= STORE_KEY_MAX;
+}
+
+static void forget_place(struct store_txn *t, enum store_db db)
+{
+	if (t->near[db])
+		mdb_cursor_close(t->near[db]);
+	t->near[db] = NULL;
+	t->position[db] = STORE_OFF_RECORD;
+}
+
+static void forget_places(struct store_txn *t)
+{
+	for (int db = 0; db < STORE_DB_COUNT; db++)
+		forget_place(t, (enum store_db)db);
+}
+
+/* LMDB closes the cursors of a write transaction itself. */
+static void end_bulk_reads(struct store_txn *t)
+{
+	t->replica_reads = 0;
+	if (!t->rows)
+		return;
+	if (!t->writes)
+		forget_places(t);
+	row_cache_free(t->rows);
+	t->rows = NULL;
 }
 
 /* ---- reading ---- */
@@ -58,6 +85,7 @@ int store_begin_read(struct store *s, struct store_txn **out, struct err *e)
 void store_reset_read(struct store_txn *t)
 {
 	assert(!t->writes);
+	end_bulk_reads(t);
 	mdb_txn_reset(t->txn);
 }
 
@@ -92,19 +120,11 @@ int store_begin_write(struct store *s, struct store_txn **out, struct err *e)
 	return 0;
 }
 
-static void forget_place(struct store_txn *t, enum store_db db)
-{
-	if (t->near[db])
-		mdb_cursor_close(t->near[db]);
-	t->near[db] = NULL;
-}
-
 int store_begin_child(struct store_txn *t)
 {
 	MDB_txn *child;
 	assert(t->writes && !t->parent);
-	for (int db = 0; db < STORE_DB_COUNT; db++)
-		forget_place(t, (enum store_db)db); /* a child would copy each cursor */
+	forget_places(t); /* a child would copy each cursor */
 	int rc = mdb_txn_begin(t->store->env, t->txn, 0, &child);
 	if (rc)
 		return store_fail(&t->error, rc, "%s: cannot begin a child transaction", t->store->path);
@@ -125,6 +145,7 @@ int store_commit_child(struct store_txn *t)
 void store_abort_child(struct store_txn *t)
 {
 	assert(t->parent);
+	row_cache_clear(t->rows);
 	mdb_txn_abort(t->txn);
 	t->txn = t->parent;
 	t->parent = NULL;
@@ -158,6 +179,7 @@ int store_commit(struct store_txn *t, struct err *e)
 		store_abort(t);
 		return rc;
 	}
+	end_bulk_reads(t);
 	rc = mdb_txn_commit(t->txn);
 	if (rc) {
 		forget_made_dbs(t);
@@ -182,6 +204,7 @@ void store_abort(struct store_txn *t)
 		return;
 	if (t->parent)
 		store_abort_child(t);
+	end_bulk_reads(t);
 	mdb_txn_abort(t->txn);
 	if (!t->writes)
 		atomic_fetch_sub(&t->store->readers, 1);
@@ -263,38 +286,64 @@ static int yield_record(struct store_txn *t, enum store_db db, struct str k, str
 
 /* ---- records ---- */
 
-/* Of a write transaction without a child; for others there is none. */
+/* `*out` is NULL in a child transaction, and in a read transaction until it reads in bulk. */
 static int place_of(struct store_txn *t, enum store_db db, MDB_cursor **out)
 {
 	int rc = 0;
-	if (t->writes && !t->parent && !t->near[db])
+	if (!t->near[db] && (t->writes ? !t->parent : t->rows != NULL))
 		rc = mdb_cursor_open(t->txn, t->store->dbi[db], &t->near[db]);
 	*out = t->near[db];
 	return rc;
 }
 
+static bool is_on_key(struct store_txn *t, enum store_db db, struct str key, MDB_val *value)
+{
+	MDB_val at;
+	return t->position[db] != STORE_OFF_RECORD && mdb_cursor_get(t->near[db], &at, value, MDB_GET_CURRENT) == 0 &&
+	       str_eq(str_of_val(&at), key);
+}
+
+/* A missing record is a value whose `p` is NULL. */
+static int read_record(struct store_txn *t, enum store_db db, struct str key, struct str *value)
+{
+	MDB_val k = val_of(key), v = { 0 };
+	MDB_cursor *near;
+	int rc = place_of(t, db, &near);
+	if (rc == 0 && !is_on_key(t, db, key, &v)) {
+		rc = near ? mdb_cursor_get(near, &k, &v, MDB_SET) : mdb_get(t->txn, t->store->dbi[db], &k, &v);
+		t->position[db] = near && rc == 0 ? STORE_ON_RECORD : STORE_OFF_RECORD;
+	}
+	if (rc && rc != MDB_NOTFOUND)
+		return fail(t, rc, "read", db);
+	*value = rc ? (struct str){ 0 } : str_of_val(&v);
+	if (!t->verify || t->position[db] == STORE_ON_VERIFIED)
+		return 0;
+	rc = t->verify(t, db, key, value->p ? value : NULL);
+	if (rc == 0 && t->position[db] == STORE_ON_RECORD)
+		t->position[db] = STORE_ON_VERIFIED;
+	if (rc == 0 && t->rows)
+		row_cache_add(t->rows, db, key, *value);
+	return rc;
+}
+
 int store_get(struct store_txn *t, enum store_db db, struct str key, struct str *value)
 {
-	MDB_val k = val_of(key), v;
-	MDB_cursor *near;
+	struct str found = { 0 };
 	if (!is_key(key) || !t->store->has_db[db])
 		return ERR_NOTFOUND;
-	int rc = place_of(t, db, &near);
-	if (rc == 0)
-		rc = near ? mdb_cursor_get(near, &k, &v, MDB_SET) : mdb_get(t->txn, t->store->dbi[db], &k, &v);
-	if (rc == MDB_NOTFOUND) {
-		rc = t->verify ? t->verify(t, db, key, NULL) : 0;
+	if (db == STORE_X_REPLICAS && !t->rows && ++t->replica_reads == BULK_READS)
+		t->rows = row_cache_new(t->writes);
+	const int rc = t->rows && row_cache_get(t->rows, db, key, &found) ? 0 : read_record(t, db, key, &found);
+	if (rc || !found.p)
 		return rc ? rc : ERR_NOTFOUND;
-	}
-	if (rc)
-		return fail(t, rc, "read", db);
-	*value = str_of_val(&v);
-	return t->verify ? t->verify(t, db, key, value) : 0;
+	*value = found;
+	return 0;
 }
 
 static void note_write(struct store_txn *t, enum store_db db, struct str key)
 {
 	t->touched[db] = true;
+	row_cache_remove(t->rows, db, key);
 	if (t->store->compaction)
 		store_journal_key(t->store, db, key);
 }
@@ -308,8 +357,11 @@ static int put(struct store_txn *t, enum store_db db, struct str key, struct str
 	note_write(t, db, key);
 	MDB_cursor *near;
 	int rc = place_of(t, db, &near);
+	if (!flags && is_on_key(t, db, key, NULL))
+		flags = MDB_CURRENT;
 	if (rc == 0)
 		rc = near ? mdb_cursor_put(near, &k, &v, flags) : mdb_put(t->txn, t->store->dbi[db], &k, &v, flags);
+	t->position[db] = STORE_OFF_RECORD;
 	if (rc == MDB_KEYEXIST)
 		return ERR_EXISTS;
 	return rc ? fail(t, rc, "write", db) : 0;
@@ -332,8 +384,10 @@ int store_del(struct store_txn *t, enum store_db db, struct str key)
 	if (!is_key(key) || !t->store->has_db[db])
 		return ERR_NOTFOUND;
 	note_write(t, db, key);
+	if (!is_on_key(t, db, key, NULL))
+		forget_place(t, db);
+	const int rc = t->near[db] ? mdb_cursor_del(t->near[db], 0) : mdb_del(t->txn, t->store->dbi[db], &k, NULL);
 	forget_place(t, db);
-	int rc = mdb_del(t->txn, t->store->dbi[db], &k, NULL);
 	if (rc == MDB_NOTFOUND)
 		return ERR_NOTFOUND;
 	return rc ? fail(t, rc, "delete from", db) : 0;
@@ -373,6 +427,7 @@ int store_find(struct store_txn *t, enum store_db db, struct str from, bool past
 		rc = mdb_cursor_open(t->txn, t->store->dbi[db], &own);
 	if (rc == 0)
 		rc = find(near ? near : own, from, past, &k, &v);
+	t->position[db] = STORE_OFF_RECORD;
 	if (own)
 		mdb_cursor_close(own);
 	if (rc == MDB_NOTFOUND)

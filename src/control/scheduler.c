@@ -1,6 +1,6 @@
 /* Schedule the background controllers. Failover has its own lane, so that no plan or trial run delays it.
  *
- *   failover lane   heartbeat ages -> liveness -> lease timeouts -> elections
+ *   failover lane   heartbeat ages -> liveness -> lease timeouts -> elections -> evictions
  *   pass lane       prune -> sweep -> recovery -> rebalance -> drain
  *
  * Applied entries wake a lane, and version counters tell it which controllers are affected. Timers cover the rest:
@@ -51,6 +51,7 @@ void passes_fini(struct passes *p)
 	queue_free(p->questions);
 	queue_free(p->completions);
 	buf_fini(&p->resume);
+	buf_fini(&p->evictions.position);
 	mem_free(p->orphans_logged);
 	buf_fini(&p->receivers);
 	lane_fini(&p->lane);
@@ -88,7 +89,7 @@ static void take_completions(struct passes *p)
 		if (sent->kind == PASS_CHANGE || sent->kind == PASS_TRANSFER)
 			p->wanted[POLICY_DRAIN] = done.code == 0;
 		if (sent->kind == PASS_LEASES && done.code != 0)
-			p->timeouts_due = false; /* Retry at the next look. */
+			p->evictions.retry = true;
 		note_intents(p, sent, &done);
 		/* One partition changed meanwhile: the others' leaders are as gone as before. */
 		if (sent->kind == POLICY_FAILOVER && done.code > 0)
@@ -213,7 +214,7 @@ static void begin_term(struct passes *p, raft_term term, uint64_t now_ms)
 	decisions_begin_term(p->lane.shared->decisions, term);
 	p->drain_said[0] = '\0';
 	p->scan = (struct failover_scan){ 0 };
-	p->timeouts_due = false;
+	p->evictions.running = false;
 	if (p->is_failover)
 		liveness_reset(p);
 }
@@ -298,6 +299,17 @@ static uint64_t pass_lane_turn(struct passes *p, uint64_t now_ms)
 	return p->sweep_due ? sooner(next, p->next_sweep_ms) : next;
 }
 
+/* The election scan handles a pause itself, because it still serves controlled shutdowns. */
+static bool elections_are_due(const struct passes *p)
+{
+	return p->outstanding == 0 && (p->scan.running || p->wanted[POLICY_FAILOVER]);
+}
+
+static bool evictions_are_due(const struct passes *p)
+{
+	return p->outstanding == 0 && (p->evictions.running || p->evictions.wanted);
+}
+
 static uint64_t failover_lane_turn(struct passes *p, uint64_t now_ms)
 {
 	struct lane_view *lv = &p->lane.lv;
@@ -306,13 +318,13 @@ static uint64_t failover_lane_turn(struct passes *p, uint64_t now_ms)
 	const uint64_t look_ms = sooner(LOOK_MS, (uint64_t)lv->view.settings[FSM_SETTING_FAILOVER_AFTER_S] * 100);
 	const bool changed = lv->view.members->version != p->members_seen;
 	const bool looks = now_ms >= p->next_look_ms && p->outstanding == 0;
-	if (changed || looks || p->timeouts_due || now_ms >= heard->looked_ms + look_ms ||
+	if (changed || looks || now_ms >= heard->looked_ms + look_ms ||
 	    view_timing(&lv->view).heartbeat_ms != heard->timing.heartbeat_ms)
 		heartbeats_update(heard, lv, now_ms);
 	if (changed) {
 		p->trigger = "change";
 		p->members_seen = lv->view.members->version;
-		p->wanted[POLICY_FAILOVER] = true;
+		p->wanted[POLICY_FAILOVER] = p->evictions.wanted = true;
 	}
 	if (p->outstanding > 0)
 		return heard->looked_ms + look_ms;
@@ -320,16 +332,18 @@ static uint64_t failover_lane_turn(struct passes *p, uint64_t now_ms)
 		p->next_look_ms = now_ms + look_ms;
 		heartbeats_publish(heard, lv, false);
 		liveness_turn(p, now_ms);
+		p->evictions.wanted |= p->evictions.retry;
 	}
 	heartbeats_publish(heard, lv, true);
-	if (looks || p->timeouts_due)
+	if (looks)
 		leases_expire(p, now_ms);
 	if (looks && failover_needs_scan(p, look_ms))
 		p->wanted[POLICY_FAILOVER] = true;
-	/* The scan handles a pause itself, because it still serves controlled shutdowns. */
-	if (p->outstanding == 0 && (p->scan.running || p->wanted[POLICY_FAILOVER]))
+	if (elections_are_due(p))
 		failover_turn(p);
-	return p->outstanding == 0 && (p->scan.running || p->wanted[POLICY_FAILOVER]) ? now_ms : p->next_look_ms;
+	if (evictions_are_due(p))
+		evictions_turn(p, now_ms);
+	return elections_are_due(p) || evictions_are_due(p) ? now_ms : p->next_look_ms;
 }
 
 /* Wait for the next applied entry. After a turn that saw new entries, rest first, so that a stream of writes does not

@@ -82,6 +82,7 @@ static fsm_command_fn *const commands[COMMAND_MAX + 1] = {
 	[CMD_LEADER_ELECT] = fsm_leader_elect,
 	[CMD_REPLICA_REPORT] = fsm_replica_report,
 	[CMD_REPLICA_RESIGN] = fsm_replica_resign,
+	[CMD_REPLICAS_EVICT] = fsm_replicas_evict,
 	[CMD_TOPIC_DURABILITY] = fsm_topic_durability,
 };
 

@@ -98,7 +98,8 @@
 	X(LEADER_ELECT, 104, "leader elect", cmd_leader_elect, cmd_leader_elect_type)                                  \
 	X(REPLICA_REPORT, 105, "replica report", cmd_replica_report, cmd_replica_report_type)                          \
 	X(REPLICA_RESIGN, 106, "replica resign", cmd_replica_resign, cmd_replica_resign_type)                          \
-	X(TOPIC_DURABILITY, 107, "topic durability", cmd_topic_durability, cmd_topic_durability_type)
+	X(TOPIC_DURABILITY, 107, "topic durability", cmd_topic_durability, cmd_topic_durability_type)                  \
+	X(REPLICAS_EVICT, 108, "replicas evict", cmd_replicas_evict, cmd_replicas_evict_type)
 
 enum command_type {
 #define COMMAND_ENUM(name, number, text, tag, type) CMD_##name = (number),
@@ -107,7 +108,7 @@ enum command_type {
 };
 
 #define COMMAND_NARAD_MAX 37
-#define COMMAND_MAX 107 /* newest type this release applies: what a server reports as entry_types */
+#define COMMAND_MAX 108 /* newest type this release applies: what a server reports as entry_types */
 
 struct command_info {
 	unsigned type;                     /* enum command_type */

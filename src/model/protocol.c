@@ -65,10 +65,15 @@ static const struct field broker_timeout_fields[] = {
 	FIELD(U64, cmd_broker_timeout, lease_from, "lease_from", FIELD_OMITEMPTY),
 	FIELD(U64, cmd_broker_timeout, longer_lease_from, "longer_lease_from", FIELD_OMITEMPTY),
 	FIELD(U64, cmd_broker_timeout, silent_from, "silent_from", FIELD_OMITEMPTY),
-	FIELD(STR_LIST, cmd_broker_timeout, late_leaders, "late_leaders", FIELD_OMITEMPTY),
 };
 const struct record_type cmd_broker_timeout_type =
     RECORD_TYPE("broker timeout", cmd_broker_timeout, broker_timeout_fields);
+
+static const struct field replicas_evict_fields[] = {
+	FIELD(STR, cmd_replicas_evict, topic, "topic", 0),
+	FIELD(I64_LIST, cmd_replicas_evict, partitions, "partitions", 0),
+};
+const struct record_type cmd_replicas_evict_type = RECORD_TYPE("eviction", cmd_replicas_evict, replicas_evict_fields);
 
 static const struct field partition_version_fields[] = {
 	FIELD(STR, partition_version, topic, "topic", 0),

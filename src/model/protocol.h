@@ -52,7 +52,12 @@ struct cmd_broker_timeout {
 	uint64_t lease_from;
 	uint64_t longer_lease_from;
 	uint64_t silent_from;
-	struct str_list late_leaders; /* These may be down too, so the broker stays in their in-sync sets. */
+};
+
+/* Remove the followers whose brokers are silent, when this is applied, from the in-sync sets of these partitions. */
+struct cmd_replicas_evict {
+	struct str topic;
+	struct i64_list partitions;
 };
 
 /* One partition in one state. A command that carries it is refused once the assignment has changed. */
@@ -109,6 +114,7 @@ struct partition_elect {
 
 extern const struct record_type cmd_broker_register_type, cmd_broker_heartbeat_type, cmd_broker_timeout_type;
 extern const struct record_type cmd_leader_elect_type, cmd_replica_report_type, cmd_replica_resign_type;
-extern const struct record_type cmd_topic_durability_type, partition_resign_type, partition_elect_type;
+extern const struct record_type cmd_topic_durability_type, partition_resign_type, partition_elect_type,
+    cmd_replicas_evict_type;
 
 #endif /* MODEL_PROTOCOL_H */

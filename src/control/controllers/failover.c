@@ -10,6 +10,7 @@
 #include "base/clock.h"
 #include "base/log.h"
 #include "control/controllers/controllers.h"
+#include "control/controllers/topic_walk.h"
 #include "control/sandbox/lua_value.h"
 #include "control/view/view_replicas.h"
 #include "fsm/changes/changes.h"
@@ -82,12 +83,12 @@ static LUA_JUMPS int run_elect(lua_State *L)
 /* ---- which partitions ---- */
 
 /* False: the partition is not replicated, or recovery from a backup holds it. */
-static bool load(struct passes *p, const struct fsm_place *at, struct election *out)
+static bool load(struct passes *p, struct str topic, uint32_t partition, struct election *out)
 {
 	struct lane_view *lv = &p->lane.lv;
 	arena_reset(&lv->scratch);
-	return !fsm_partition_is_held(lv->view.txn, at->topic, at->partition) &&
-	       view_get_partition(&lv->view, arena_str(&lv->arena, at->topic), at->partition, &out->partition) == 0;
+	return !fsm_partition_is_held(lv->view.txn, topic, partition) &&
+	       view_get_partition(&lv->view, topic, partition, &out->partition) == 0;
 }
 
 /* A controlled shutdown is served even while failover is paused, because the broker is waiting for it. */
@@ -263,70 +264,30 @@ static bool ask(struct passes *p, struct election *items, size_t count, struct b
 	return room;
 }
 
-/* An index of partitions to visit: the leaderless ones, or those of one member. */
-struct source {
-	struct fsm_place_iter it;
-	struct fsm_place at;
-	uint32_t roles; /* required of a partition */
-	int rc;         /* 0 while `at` is valid */
-};
-
-static void advance(struct source *s)
-{
-	while (s->rc == 0 && (s->rc = fsm_place_next(&s->it, &s->at)) == 0 && (s->at.roles & s->roles) != s->roles)
-		;
-}
-
-static size_t open_sources(struct passes *p, struct source *all)
+static void open_walk(struct passes *p, struct topic_walk *walk)
 {
 	const struct cluster_view *v = &p->lane.lv.view;
-	const struct fsm_place last = { { (const char *)p->resume.data, p->resume.len }, FSM_PARTITIONS_MAX - 1, 0 };
-	const struct fsm_place *after = p->resume.len ? &last : NULL;
 	const bool paused = lane_is_paused(&p->lane, POLICY_FAILOVER);
-	size_t count = 1;
-	all->rc = paused ? ERR_NOTFOUND : fsm_leaderless_open_after(&all->it, v->txn, after);
-	advance(all);
-	for (size_t i = 0; i < v->members->count; i++) {
-		struct fsm_member_extra x;
-		const struct fsm_member *m = &v->members->rows[i];
-		if (!needs_successors(v, m, paused) || fsm_get_member_extra(v->txn, m->id, &x) != 0 ||
-		    x.counts.leads == 0)
-			continue;
-		struct source *s = &all[count++];
-		s->roles = FSM_ROLE_OWNER;
-		s->rc = fsm_held_open(&s->it, v->txn, m->id, after);
-		advance(s);
-	}
-	return count;
+	topic_walk_open(walk, &p->lane.lv, &p->resume);
+	if (!paused)
+		topic_walk_add_leaderless(walk);
+	for (size_t i = 0; i < v->members->count; i++)
+		if (needs_successors(v, &v->members->rows[i], paused))
+			topic_walk_add_member(walk, v->members->rows[i].id, true);
 }
 
-static const struct source *first_source(const struct source *all, size_t count)
-{
-	const struct source *first = NULL;
-	for (const struct source *s = all; s < all + count; s++)
-		if (s->rc == 0 && (!first || str_cmp(s->at.topic, first->at.topic) < 0))
-			first = s;
-	return first;
-}
-
-/* Merge the sources by topic, so that applying the entry writes each topic once. Returns false as `ask` does. */
-static bool visit(struct passes *p, struct source *all, size_t count, struct ballot *ballot)
+/* Returns false as `ask` does. */
+static bool visit(struct passes *p, struct topic_walk *walk, struct ballot *ballot)
 {
 	struct election *items = arena_alloc(&p->lane.lv.arena, BATCH_MAX * sizeof(*items));
 	const size_t limit = p->scan.visited + TURN_PARTITIONS;
-	const struct source *first;
 	size_t n = 0;
-	while (p->scan.visited + n < limit && (first = first_source(all, count))) {
-		buf_clear(&p->resume);
-		buf_put(&p->resume, first->at.topic.p, first->at.topic.len);
-		const struct str topic = { (const char *)p->resume.data, p->resume.len };
-		for (struct source *s = all; s < all + count; s++) {
-			for (; s->rc == 0 && str_eq(s->at.topic, topic); advance(s)) {
-				n += load(p, &s->at, &items[n]);
-				if (n == BATCH_MAX && !ask(p, items, n, ballot))
-					return false;
-				n %= BATCH_MAX;
-			}
+	while (p->scan.visited + n < limit && topic_walk_next(walk)) {
+		for (size_t i = 0; i < walk->count; i++) {
+			n += load(p, walk->topic, walk->partitions[i], &items[n]);
+			if (n == BATCH_MAX && !ask(p, items, n, ballot))
+				return false;
+			n %= BATCH_MAX;
 		}
 	}
 	return ask(p, items, n, ballot);
@@ -361,7 +322,7 @@ bool failover_needs_scan(struct passes *p, uint64_t elapsed_ms)
 void failover_turn(struct passes *p)
 {
 	struct lane_view *lv = &p->lane.lv;
-	struct source *sources = arena_zalloc(&lv->arena, (lv->view.members->count + 1) * sizeof(*sources));
+	struct topic_walk walk;
 	struct ballot ballot = { 0 };
 	if (!p->scan.running) {
 		p->wanted[POLICY_FAILOVER] = false;
@@ -370,13 +331,11 @@ void failover_turn(struct passes *p)
 	}
 	begin_counting(lv);
 	begin_ballot(&ballot);
-	const size_t count = open_sources(p, sources);
-	const bool visited = visit(p, sources, count, &ballot);
+	open_walk(p, &walk);
+	const bool visited = visit(p, &walk, &ballot);
 	const bool ok = cast(p, &ballot) && visited;
-	p->scan.running = ok && first_source(sources, count);
+	p->scan.running = topic_walk_close(&walk) && ok;
 	p->scan.actionable |= !ok;
-	for (size_t i = 0; i < count; i++)
-		fsm_place_close(&sources[i].it);
 	entry_builder_fini(&ballot.b);
 	buf_fini(&ballot.intents);
 	buf_fini(&ballot.asked);

@@ -29,11 +29,17 @@ struct failover_scan {
 	uint64_t idle_ms; /* Time since its end. */
 };
 
+struct eviction_scan {
+	bool wanted, running;
+	bool retry; /* Something was left for the next look at the heartbeats. */
+	struct buf position;
+};
+
 struct passes {
 	struct lane lane;
 	bool is_failover; /* The failover lane; otherwise the pass lane. */
-	bool timeouts_due;
 	struct failover_scan scan;
+	struct eviction_scan evictions;
 	uint64_t wakeups;          /* lane_shared.wakeups before the view was opened */
 	raft_index index_seen;     /* of the last turn's view */
 	struct queue *completions; /* of struct node_completion */

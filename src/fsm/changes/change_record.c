@@ -1,12 +1,12 @@
-/* The record of a change as the list keeps it: JSON as watchers are shown it, but for a partition with one owner. There
- * are more of those than of anything else, and their JSON says again what the change's key says:
+/* The record of a change as the list keeps it. Most records are JSON. Partitions change by the thousand, so they have a
+ * compact form that is only rendered for a watcher:
  *
- *   u8 1   u8 flags   u64 version   u64 move id   topic id, owner, target: u8 length, bytes
+ *   u8 1   u8 flags   u64 version   u64 move id   topic id, owner, target: u8 length, bytes   row of x_replicas, if any
  *
  * Nothing else begins with a 1, since JSON begins with a brace. */
 #include <assert.h>
 
-#include "fsm/fsm_internal.h"
+#include "fsm/partitions/protocol_internal.h"
 
 #define SHORT 1
 #define HEADER 18
@@ -41,7 +41,7 @@ static struct str next_text(const uint8_t **at)
 
 void fsm_change_put_record(const struct fsm_change *c, struct buf *out)
 {
-	static const struct fsm_replicas none;
+	struct fsm_replicas set;
 	const uint8_t *b = (const uint8_t *)c->record.p;
 	struct json_writer w = { .out = out };
 	struct str topic;
@@ -57,5 +57,7 @@ void fsm_change_put_record(const struct fsm_change *c, struct buf *out)
 	const struct fsm_owner o = {
 		owner, target, get_le64(b + 2), get_le64(b + 10), (b[1] & LEADERLESS) != 0, (b[1] & PINNED) != 0
 	};
-	fsm_write_assignment(&w, topic, id, p, &o, fsm_assignment_state(&o, (b[1] & ALIVE) != 0), &none);
+	if (!replicas_decode((struct str){ (const char *)at, c->record.len - (size_t)(at - b) }, &set))
+		set.count = 0;
+	fsm_write_assignment(&w, topic, id, p, &o, fsm_assignment_state(&o, (b[1] & ALIVE) != 0), &set);
 }

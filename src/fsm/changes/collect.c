@@ -80,6 +80,19 @@ static int is_alive(struct partitions *r, struct str member, bool *out)
 	return rc;
 }
 
+static int append_replicas(struct store_txn *txn, struct str topic, uint32_t p, struct buf *out)
+{
+	uint8_t key[STORE_KEY_MAX];
+	struct str row;
+	/* Like every read for a watcher, this one needs no checksum. */
+	store_verify_reads(txn, false);
+	const int rc = store_get(txn, STORE_X_REPLICAS, key_place(key, topic, p), &row);
+	store_verify_reads(txn, true);
+	if (rc == 0)
+		buf_put(out, row.p, row.len);
+	return rc == ERR_NOTFOUND ? 0 : rc;
+}
+
 static int put_partition(struct partitions *r, struct str topic, struct str id, uint32_t p, const struct fsm_owner *o,
                          struct buf *out)
 {
@@ -87,10 +100,12 @@ static int put_partition(struct partitions *r, struct str topic, struct str id, 
 	struct fsm_replicas set;
 	bool alive;
 	int rc = is_alive(r, o->owner, &alive);
+	/* What apply notes is kept, what a reader asks for is read at once. */
+	if (rc == 0 && r->seen && change_put_short(out, id, o, alive))
+		return append_replicas(r->txn, topic, p, out);
 	if (rc == 0)
 		rc = fsm_get_replicas(r->txn, topic, p, &set);
-	/* What apply notes is kept, what a reader asks for is read at once. */
-	if (rc == 0 && !(r->seen && set.count == 0 && change_put_short(out, id, o, alive)))
+	if (rc == 0)
 		fsm_write_assignment(&w, topic, id, p, o, fsm_assignment_state(o, alive), &set);
 	return rc;
 }

@@ -128,8 +128,8 @@ int fsm_broker_register(struct apply *a, const void *command)
 	if (rc || running)
 		return rc;
 	if (!emptied && (stopped || SIM_FAULT("restart-keeps-status")))
-		return row.counts.leads ? replicas_on_broker_event(a, m->id, BROKER_RETURNED, NULL) : 0;
-	return replicas_on_broker_event(a, m->id, emptied ? BROKER_EMPTIED : BROKER_RESTARTED, NULL);
+		return row.counts.leads ? replicas_on_broker_event(a, m->id, BROKER_RETURNED) : 0;
+	return replicas_on_broker_event(a, m->id, emptied ? BROKER_EMPTIED : BROKER_RESTARTED);
 }
 
 static int load_broker(struct apply *a, struct str id, struct member *m, struct fsm_broker *b)
@@ -175,10 +175,7 @@ int fsm_broker_timeout(struct apply *a, const void *command)
 	if (old.status == FSM_BROKER_ACTIVE &&
 	    (c->silent_from == old.lease.from || (c->silent_from && SIM_FAULT("lease-expiry-unchecked"))))
 		now.status = FSM_BROKER_SILENT;
-	rc = store_broker(a, c->id, &old, &now);
-	if (rc || now.status == old.status || SIM_FAULT("silent-follower-stays"))
-		return rc;
-	return replicas_on_broker_event(a, c->id, BROKER_WENT_DOWN, &c->late_leaders);
+	return store_broker(a, c->id, &old, &now);
 }
 
 int broker_finish_stop(struct apply *a, struct str id)
@@ -207,7 +204,7 @@ int fsm_broker_stop(struct apply *a, const void *command)
 		rc = broker_finish_stop(a, id);
 	if (rc || SIM_FAULT("shutdown-keeps-in-sync"))
 		return rc;
-	return replicas_on_broker_event(a, id, BROKER_WENT_DOWN, NULL);
+	return replicas_on_broker_event(a, id, BROKER_STOPPED);
 }
 
 /* A server may return with an empty data directory. A broker beside it that has no session cannot report whether its
@@ -225,7 +222,7 @@ int brokers_on_conf_change(struct apply *a, const struct raft_conf *before, cons
 			continue;
 		rc = fsm_get_broker(a->txn, id, &b);
 		if (rc == 0 && !fsm_broker_is_known(&b))
-			rc = replicas_on_broker_event(a, id, BROKER_RESTARTED, NULL);
+			rc = replicas_on_broker_event(a, id, BROKER_RESTARTED);
 	}
 	return rc ? rc : notes_seal(a, noted);
 }

@@ -74,6 +74,8 @@ struct fsm_members {
 	raft_index version; /* last index at which a member changed: FSM_DOMAIN_MEMBERS of the transaction */
 	size_t count;
 	const struct fsm_member *rows;
+	const struct fsm_member **by_hash; /* Open addressing, at most half full. NULL: search the rows. */
+	size_t hash_mask;
 };
 const struct fsm_member *fsm_members_find(const struct fsm_members *m, struct str id); /* NULL: no such member */
 /* Why no partition may be given to it: 0, or FSM_MEMBER_NOT_FOUND, FSM_TARGET_NOT_ALIVE, FSM_TARGET_DRAINING,

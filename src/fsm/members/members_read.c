@@ -131,19 +131,21 @@ void fsm_members_unref(const struct fsm_members *m)
 	mem_free(t);
 }
 
+static const struct fsm_member **find_slot(const struct fsm_members *m, struct str id)
+{
+	size_t at = fsm_hash(id) & m->hash_mask;
+	while (m->by_hash[at] && !str_eq(m->by_hash[at]->id, id))
+		at = (at + 1) & m->hash_mask;
+	return &m->by_hash[at];
+}
+
 const struct fsm_member *fsm_members_find(const struct fsm_members *m, struct str id)
 {
-	size_t lo = 0, hi = m->count;
-	while (lo < hi) {
-		const size_t mid = lo + (hi - lo) / 2;
-		const int c = str_cmp(m->rows[mid].id, id);
-		if (c == 0)
-			return &m->rows[mid];
-		if (c < 0)
-			lo = mid + 1;
-		else
-			hi = mid;
-	}
+	if (m->by_hash)
+		return *find_slot(m, id);
+	for (size_t i = 0; i < m->count; i++)
+		if (str_eq(m->rows[i].id, id))
+			return &m->rows[i];
 	return NULL;
 }
 
@@ -214,6 +216,15 @@ static int read_rows(struct store_txn *txn, struct members_table *t)
 	return rc == ERR_NOTFOUND ? 0 : rc;
 }
 
+static void index_rows(struct fsm_members *m, struct arena *arena)
+{
+	while (m->hash_mask < 2 * m->count)
+		m->hash_mask = 2 * m->hash_mask + 1;
+	m->by_hash = arena_zalloc(arena, (m->hash_mask + 1) * sizeof(*m->by_hash));
+	for (size_t i = 0; i < m->count; i++)
+		*find_slot(m, m->rows[i].id) = &m->rows[i];
+}
+
 int fsm_members_load(struct store_txn *txn, const struct fsm_members **out)
 {
 	struct members_table *t = mem_zalloc(sizeof(*t));
@@ -225,6 +236,7 @@ int fsm_members_load(struct store_txn *txn, const struct fsm_members **out)
 		fsm_members_unref(&t->shown);
 		return rc;
 	}
+	index_rows(&t->shown, &t->arena);
 	*out = &t->shown;
 	return 0;
 }

@@ -94,14 +94,6 @@ static int distrust(struct apply *a, struct place *p, struct fsm_replica *r)
 	return 0;
 }
 
-static bool is_listed(const struct str_list *ids, struct str id)
-{
-	for (size_t i = 0; ids && i < ids->count; i++)
-		if (str_eq(ids->items[i], id))
-			return true;
-	return false;
-}
-
 static int apply_event(struct apply *a, const struct place *before, struct str id, enum broker_event event)
 {
 	struct place now = *before;
@@ -111,16 +103,15 @@ static int apply_event(struct apply *a, const struct place *before, struct str i
 		now.set.epoch++;
 		return str_eq(now.owner, id) ? place_store(a, before, &now) : 0;
 	}
-	if (!r || (event == BROKER_WENT_DOWN && (!r->in_sync || !now.owner.len || str_eq(now.owner, id))))
+	if (!r || (event == BROKER_STOPPED && (!r->in_sync || !now.owner.len || str_eq(now.owner, id))))
 		return 0;
-	int rc = event == BROKER_WENT_DOWN ? leave_in_sync(a, &now, r) : distrust(a, &now, r);
+	int rc = event == BROKER_STOPPED ? leave_in_sync(a, &now, r) : distrust(a, &now, r);
 	r->coming |= event == BROKER_EMPTIED;
 	/* Store even an unchanged set: the new version voids reports and elections planned before the restart. */
 	return rc ? rc : store_set(a, before, &now);
 }
 
-int replicas_on_broker_event(struct apply *a, struct str id, enum broker_event event,
-                             const struct str_list *skip_leaders)
+int replicas_on_broker_event(struct apply *a, struct str id, enum broker_event event)
 {
 	struct fsm_place *held;
 	size_t count;
@@ -129,12 +120,45 @@ int replicas_on_broker_event(struct apply *a, struct str id, enum broker_event e
 	for (size_t i = 0; rc == 0 && i < count; i++) {
 		struct place p;
 		if (!(held[i].roles & FSM_ROLE_REPLICA) ||
-		    (event == BROKER_WENT_DOWN && (held[i].roles & FSM_ROLE_OWNER)) ||
+		    (event == BROKER_STOPPED && (held[i].roles & FSM_ROLE_OWNER)) ||
 		    fsm_partition_is_held(a->txn, held[i].topic, held[i].partition))
 			continue;
 		rc = place_load(a, held[i].topic, held[i].partition, &p);
-		if (rc == 0 && !is_listed(skip_leaders, p.owner))
+		if (rc == 0)
 			rc = apply_event(a, &p, id, event);
+	}
+	a->places_follow = false;
+	return rc ? rc : places_flush(a);
+}
+
+static int evict_silent_followers(struct apply *a, const struct place *before)
+{
+	struct place now = *before;
+	int rc = 0;
+	for (size_t i = 1; rc == 0 && i < now.set.count; i++) {
+		struct fsm_broker b;
+		rc = fsm_get_broker(a->txn, now.set.items[i].id, &b);
+		if (rc == 0 && b.status == FSM_BROKER_SILENT)
+			rc = leave_in_sync(a, &now, &now.set.items[i]);
+	}
+	return rc || replicas_equal(&before->set, &now.set) ? rc : store_set(a, before, &now);
+}
+
+/* This is right in any state, so it names no versions, and a concurrent report cannot get the entry refused. */
+int fsm_replicas_evict(struct apply *a, const void *command)
+{
+	const struct cmd_replicas_evict *c = command;
+	int rc = rule_stored_topic_name(c->topic) ? 0 : FSM_INVALID;
+	if (rc || is_judging(a))
+		return rc;
+	a->places_follow = true;
+	for (size_t i = 0; rc == 0 && i < c->partitions.count; i++) {
+		struct place p;
+		rc = place_load(a, c->topic, c->partitions.items[i], &p);
+		if (rc == 0 && p.owner.len)
+			rc = evict_silent_followers(a, &p);
+		else if (rc == ERR_NOTFOUND)
+			rc = 0;
 	}
 	a->places_follow = false;
 	return rc ? rc : places_flush(a);

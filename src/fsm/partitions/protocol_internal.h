@@ -5,7 +5,7 @@
 #include "fsm/fsm_internal.h"
 
 fsm_command_fn fsm_broker_register, fsm_broker_heartbeat, fsm_broker_timeout, fsm_broker_stop;
-fsm_command_fn fsm_leader_elect, fsm_replica_report, fsm_replica_resign, fsm_topic_durability;
+fsm_command_fn fsm_leader_elect, fsm_replica_report, fsm_replica_resign, fsm_replicas_evict, fsm_topic_durability;
 
 /* members/brokers.c */
 
@@ -23,6 +23,7 @@ MUST_CHECK int broker_note_revoked(struct apply *a, struct str id);
 
 /* partitions/replicas.c */
 
+MUST_CHECK bool replicas_decode(struct str row, struct fsm_replicas *out);
 /* Load a replicated partition of this incarnation of the topic. */
 MUST_CHECK int replicas_load_partition(struct apply *a, struct str topic, struct str topic_id, int64_t partition,
                                        struct place *out);
@@ -41,13 +42,12 @@ MUST_CHECK int place_version(struct apply *a, struct str topic, uint32_t partiti
 /* partitions/in_sync.c */
 
 enum broker_event {
-	BROKER_WENT_DOWN, /* It is silent or stopped, and keeps its data. */
+	BROKER_STOPPED,   /* It stopped cleanly, and keeps its data. */
 	BROKER_RETURNED,  /* It started again after a clean stop. */
 	BROKER_RESTARTED, /* It may have lost the tail of any log. */
 	BROKER_EMPTIED,   /* It has a new disk. */
 };
-/* Update every replica set that names the member, except those led by one of `skip_leaders` (may be NULL). */
-MUST_CHECK int replicas_on_broker_event(struct apply *a, struct str id, enum broker_event event,
-                                        const struct str_list *skip_leaders);
+/* Update every replica set that names the member. */
+MUST_CHECK int replicas_on_broker_event(struct apply *a, struct str id, enum broker_event event);
 
 #endif /* FSM_PARTITIONS_PROTOCOL_INTERNAL_H */

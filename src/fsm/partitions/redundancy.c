@@ -37,14 +37,18 @@ bool fsm_lacks_replicas(enum fsm_health h, const struct fsm_replicas *set, const
 
 /* ---- maintaining the indexes ---- */
 
-static int index_place(struct apply *a, const struct place *row, const struct topic_extra *topic)
+/* `before` is the set that the indexes describe, or NULL if that is unknown. */
+static int index_place(struct apply *a, const struct fsm_replicas *before, const struct place *row,
+                       const struct topic_extra *topic)
 {
 	uint8_t bytes[STORE_KEY_MAX];
 	const struct str key = key_place(bytes, row->topic, row->partition);
 	int rc = 0;
-	for (enum fsm_health h = FSM_HEALTH_UNDER_REPLICATED; h < FSM_HEALTH_COUNT && rc == 0; h++)
-		rc = fsm_lacks_replicas(h, &row->set, topic) ? fsm_put(a, indexes[h], key, STR_LIT(""), 0)
-		                                             : fsm_del(a, indexes[h], key);
+	for (enum fsm_health h = FSM_HEALTH_UNDER_REPLICATED; h < FSM_HEALTH_COUNT && rc == 0; h++) {
+		const bool lacks = fsm_lacks_replicas(h, &row->set, topic);
+		if (!before || fsm_lacks_replicas(h, before, topic) != lacks)
+			rc = lacks ? fsm_put(a, indexes[h], key, STR_LIT(""), PUT_NEW) : fsm_del(a, indexes[h], key);
+	}
 	return rc;
 }
 
@@ -52,7 +56,7 @@ static int index_stored(struct apply *a, struct str name, uint32_t partition, co
 {
 	struct place row;
 	const int rc = place_load(a, name, partition, &row);
-	return rc == ERR_NOTFOUND ? 0 : rc ? rc : index_place(a, &row, topic);
+	return rc == ERR_NOTFOUND ? 0 : rc ? rc : index_place(a, NULL, &row, topic);
 }
 
 int redundancy_update_place(struct apply *a, const struct place *before, const struct place *now)
@@ -62,7 +66,8 @@ int redundancy_update_place(struct apply *a, const struct place *before, const s
 	    (before->set.count == now->set.count && count_in_sync(&before->set) == count_in_sync(&now->set)))
 		return 0;
 	const int rc = topic_extra_load(a, now->topic, &topic);
-	return rc ? rc : index_place(a, now, &topic);
+	/* When a topic is deleted, its options may be gone before its partitions. */
+	return rc ? rc : index_place(a, now->set.count ? &before->set : NULL, now, &topic);
 }
 
 int redundancy_update_topic(struct apply *a, const struct topic_state *t, const struct topic_extra *now)

@@ -35,13 +35,14 @@ static bool take_name(struct str *rest, struct str *out)
 	return true;
 }
 
-static bool decode(struct str row, struct fsm_replicas *out)
+bool replicas_decode(struct str row, struct fsm_replicas *out)
 {
 	const uint8_t *b = (const uint8_t *)row.p;
 	struct str rest;
 	if (row.len < HEADER || b[0] != FORMAT_X_REPLICAS || b[1] > FSM_REPLICAS_MAX)
 		return false;
-	*out = (struct fsm_replicas){ .epoch = get_le64(b + 2), .count = b[1] };
+	out->epoch = get_le64(b + 2);
+	out->count = b[1];
 	rest = (struct str){ row.p + HEADER, row.len - HEADER };
 	for (size_t i = 0; i < out->count; i++) {
 		struct fsm_replica *r = &out->items[i];
@@ -93,7 +94,7 @@ int fsm_get_replicas(struct store_txn *txn, struct str topic, uint32_t partition
 	out->count = 0;
 	if (rc)
 		return rc == ERR_NOTFOUND ? 0 : rc;
-	return decode(row, out) ? 0 : ERR_CORRUPT;
+	return replicas_decode(row, out) ? 0 : ERR_CORRUPT;
 }
 
 const struct fsm_replica *fsm_replicas_find(const struct fsm_replicas *r, struct str id)
@@ -122,10 +123,10 @@ int replicas_load(struct apply *a, struct str topic, uint32_t partition, struct 
 	struct str row;
 	const struct str at = key_place(key, topic, partition);
 	int rc = fsm_get_copy(a, STORE_X_REPLICAS, at, &row);
-	*out = (struct fsm_replicas){ 0 };
+	out->epoch = out->count = 0;
 	if (rc)
 		return rc == ERR_NOTFOUND ? 0 : rc;
-	return decode(row, out) ? 0 : fsm_corrupt(a, STORE_X_REPLICAS, at, "unsupported row format");
+	return replicas_decode(row, out) ? 0 : fsm_corrupt(a, STORE_X_REPLICAS, at, "unsupported row format");
 }
 
 int replicas_save(struct apply *a, const struct place *before, const struct place *now)
@@ -138,7 +139,8 @@ int replicas_save(struct apply *a, const struct place *before, const struct plac
 		return fsm_del(a, STORE_X_REPLICAS, at);
 	buf_clear(&a->value);
 	encode(&now->set, &a->value);
-	return fsm_put(a, STORE_X_REPLICAS, at, (struct str){ (const char *)a->value.data, a->value.len }, 0);
+	return fsm_put(a, STORE_X_REPLICAS, at, (struct str){ (const char *)a->value.data, a->value.len },
+	               before->set.epoch ? 0 : PUT_NEW);
 }
 
 /* The first row of the topic, its partition. ERR_NOTFOUND: there is none. */

@@ -443,9 +443,14 @@ static int store_row(struct apply *a, const struct place *before, const struct p
 	const struct str at = { key, row_key(key, now->topic, now->partition) };
 	const struct assignment row = { now->topic, now->partition, now->owner, now->target };
 	assert(at.len);
-	if (now->owner.len)
+	if (now->owner.len) {
+		fsm_touch(a, FSM_DOMAIN_ASSIGNMENTS); /* notes_holders notifies the watchers. */
+		/* A row with replicas has been written here before, so it already has the canonical encoding. */
+		if (before->set.count && str_eq(before->owner, now->owner) && str_eq(before->target, now->target))
+			return 0;
 		return fsm_put_record(a, STORE_ASSIGNMENTS, at, &assignment_type, &row,
-		                      before->owner.len ? 0 : PUT_NEW);
+		                      PUT_QUIET | (before->owner.len ? 0 : PUT_NEW));
+	}
 	int rc = before->owner.len ? fsm_del(a, STORE_ASSIGNMENTS, at) : 0;
 	if (rc || (now->set.count == 0 && (before->owner.len || before->set.count == 0)))
 		return rc;

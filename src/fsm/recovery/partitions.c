@@ -12,7 +12,9 @@ static const struct str empty = { "", 0 };
 static int get_row(struct store_txn *txn, struct str topic, int64_t partition, struct str *row)
 {
 	uint8_t key[STORE_KEY_MAX];
-	if (topic.len > TOPIC_STORED_NAME_MAX || partition < 0 || partition > PARTITION_MAX)
+	uint64_t held;
+	if (topic.len > TOPIC_STORED_NAME_MAX || partition < 0 || partition > PARTITION_MAX ||
+	    (store_count(txn, STORE_X_HELD, &held) == 0 && held == 0))
 		return ERR_NOTFOUND;
 	return store_get(txn, STORE_X_HELD, key_place(key, topic, (uint32_t)partition), row);
 }

@@ -399,6 +399,45 @@ static void test_lease_survives_setting_change_and_controller_failover(void **st
 	assert_int_equal(number("revoked_index"), seen.version);
 }
 
+/* Mark a broker silent, as a controller that then fails would. */
+static void time_out(int broker)
+{
+	struct fsm_broker b;
+	assert_int_equal(fsm_get_broker(look(), str_of(ids[broker]), &b), 0);
+	fsm_read_end(&reader);
+	const struct cmd_broker_timeout timeout = { str_of(ids[broker]), .silent_from = b.lease.from };
+	assert_int_equal(apply_command(CMD_BROKER_TIMEOUT, &timeout), 0);
+}
+
+static void test_new_controller_finishes_the_evictions(void **state)
+{
+	(void)state;
+	uint64_t evicted;
+	begin(MODERN, NULL);
+	create_replicated("a", 2500);
+	time_out(3);
+	world.status.term++;
+	begin_term();
+	run(100);
+	EXPECT("1: b1 *b1 *b2 *b3");
+	hear("12", 7);
+	EXPECT("1: b1 *b1 *b2 b3");
+	assert_int_equal(store_count(look(), STORE_X_UNDER_REPLICATED, &evicted), 0);
+	assert_int_equal(evicted, 2501);
+}
+
+static void test_heartbeat_voids_a_planned_eviction(void **state)
+{
+	(void)state;
+	const struct cmd_replicas_evict eviction = { S("t"), { (const int64_t[]){ -1, 0, 1, INT64_MAX }, 4 } };
+	begin(MODERN, NULL);
+	time_out(2);
+	time_out(3);
+	assert_int_equal(call(3, SVC_MEMBER_HEARTBEAT, "{}"), 200);
+	assert_int_equal(apply_command(CMD_REPLICAS_EVICT, &eviction), 0);
+	EXPECT("1: b1 *b1 b2 *b3");
+}
+
 static void test_heartbeat_voids_a_planned_election(void **state)
 {
 	(void)state;
@@ -651,6 +690,8 @@ int main(void)
 		TEST(test_unclean_topic_waits_only_for_live_replicas),
 		TEST(test_operator_elects_best_log),
 		TEST(test_lease_survives_setting_change_and_controller_failover),
+		TEST(test_new_controller_finishes_the_evictions),
+		TEST(test_heartbeat_voids_a_planned_eviction),
 		TEST(test_heartbeat_voids_a_planned_election),
 		TEST(test_unclean_election_and_lost_wait_for_legacy_lease),
 		TEST(test_shutdown_moves_every_leadership_by_policy),

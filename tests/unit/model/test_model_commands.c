@@ -109,12 +109,13 @@ static const struct {
 	  "member?{id addr tags? store_id? session at fresh? accept_data_loss?} features lease_ms beside? "
 	  "running_session stopped_session" },
 	{ 101, "broker heartbeat", "id at lease_ms" },
-	{ 102, "broker timeout", "id lease_from? longer_lease_from? silent_from? late_leaders?" },
+	{ 102, "broker timeout", "id lease_from? longer_lease_from? silent_from?" },
 	{ 103, "broker stop", "id" },
 	{ 104, "leader elect", "at{topic topic_id? partition version} leader? unclean? handover? reason?" },
 	{ 105, "replica report", "at{topic topic_id? partition version} replica in_sync incomplete? add?" },
 	{ 106, "replica resign", "at{topic topic_id? partition version} replica data_lost?" },
 	{ 107, "topic durability", "topic expect_id? min_in_sync write_without_lease" },
+	{ 108, "replicas evict", "topic partitions" },
 };
 
 static void describe(const struct record_type *t, struct buf *out)

@@ -1,9 +1,12 @@
 /* Policy parameters. A policy declares defaults in `params`; the operator's overrides are written into that table when
  * the policy loads, so a wrapped policy that shares the table sees them too. */
 #include <lauxlib.h>
+#include <string.h>
 
 #include "control/sandbox/lua_value.h"
 #include "control/view/view.h"
+
+#define NAMES_LISTED_MAX 64
 
 static const char policy_key;
 
@@ -22,6 +25,31 @@ static LUA_JUMPS void check_type(lua_State *L, const char *chunk)
 		           lua_isinteger(L, -1) ? "integer" : luaL_typename(L, -1));
 }
 
+/* The first declared name that sorts after `previous`, or NULL. The table keeps the string alive. */
+static LUA_JUMPS const char *next_name(lua_State *L, int params, const char *previous)
+{
+	const char *next = NULL;
+	for (lua_pushnil(L); lua_next(L, params); lua_pop(L, 1)) {
+		const char *name = lua_type(L, -2) == LUA_TSTRING ? lua_tostring(L, -2) : "";
+		if (strcmp(name, previous) > 0 && (!next || strcmp(name, next) < 0))
+			next = name;
+	}
+	return next;
+}
+
+static LUA_JUMPS void reject_name(lua_State *L, int params, const char *chunk, const char *unknown)
+{
+	const char *name = next_name(L, params, "");
+	luaL_checkstack(L, 4, NULL);
+	lua_pushstring(L, name ? "expected one of: " : "it has no parameters");
+	for (int i = 0; name && i < NAMES_LISTED_MAX; i++, name = next_name(L, params, name)) {
+		lua_pushfstring(L, "%s%s", i ? ", " : "", name);
+		lua_concat(L, 2);
+	}
+	luaL_error(L, "%s: the policy declares no parameter '%s'; %s%s", chunk, unknown, lua_tostring(L, -1),
+	           name ? ", ..." : "");
+}
+
 static LUA_JUMPS void apply_overrides(lua_State *L, int policy, const char *chunk, struct str overrides)
 {
 	const int params = policy + 1;
@@ -36,7 +64,7 @@ static LUA_JUMPS void apply_overrides(lua_State *L, int policy, const char *chun
 			luaL_error(L, "%s: parameter names must be strings", chunk);
 		lua_pushvalue(L, -2);
 		if (lua_rawget(L, params) == LUA_TNIL)
-			luaL_error(L, "%s: the policy declares no parameter '%s'", chunk, lua_tostring(L, -3));
+			reject_name(L, params, chunk, lua_tostring(L, -3));
 		check_type(L, chunk);
 		lua_copy(L, -3, -1);
 		lua_insert(L, -2);

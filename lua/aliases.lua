@@ -12,12 +12,18 @@ local ALIASES = {
   verbs_offline = "commands.offline",
   verbs_policy = "commands.policy",
   verbs_remotes = "commands.remotes",
-  verbs_seat = "commands.watch_and_settings",
   verbs_users = "commands.users",
+  ["commands.watch_and_settings"] = "commands.watch",
 }
 
 for old, new in pairs(ALIASES) do
   package.preload["veena." .. old] = function() return (require("veena." .. new)) end
+end
+
+package.preload["veena.verbs_seat"] = function()
+  local settings, watch = require "veena.commands.settings", require "veena.commands.watch"
+  return { DOMAINS = watch.DOMAINS, follow = watch.follow, watch = watch.command, settings_get = settings.get,
+    settings_set = settings.set }
 end
 
 return ALIASES

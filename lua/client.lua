@@ -4,29 +4,42 @@
 -- certainly reached nobody, goes to the next URL.
 
 local EXIT = require "veena.exit_codes"
+local credentials = require "veena.credentials"
 local http = require "veena.http"
 local json = require "veena.json"
 local output = require "veena.output"
 local term = require "veena.term"
+local transport = require "veena.transport"
 
 local client = {}
 client.__index = client
 
 local RETRY_FOR_S = 10 -- how long 503 "none" and 429 are tried again
+local REQUEST_TIMEOUT_S = 60
+local TRUST_FOR_S = 1 -- A node that responded this recently gets a write without a probe first.
+-- The silence before a node is probed. A server reports the outcome of a write within 10 s, so that is worth the wait.
+local PROBE_AFTER_S = { read = 1, stream = 3, write = 10 }
 
-function client.new(global)
+function client.split_urls(text)
   local urls = {}
-  for url in global.url:gmatch("[^,%s]+") do
+  for url in text:gmatch("[^,%s]+") do
     url = url:gsub("/+$", "")
     urls[#urls + 1] = url:match("^%a+://") and url or "http://" .. url
   end
-  return setmetatable({ urls = urls, at = 1, global = global }, client)
+  return urls
+end
+
+function client.new(global)
+  return setmetatable({ urls = client.split_urls(global.url), at = 1, global = global, heard = {} }, client)
 end
 
 -- Another node, at the address that an answer of this one names: by https when that is how the answer came, for the
 -- password goes with the question.
 function client:peer(addr)
-  return client.new(setmetatable({ url = self.urls[self.at]:match("^%a+://") .. addr }, { __index = self.global }))
+  local url = self.urls[self.at]:match("^%a+://") .. addr
+  local peer = client.new(setmetatable({ url = url }, { __index = self.global }))
+  peer.is_peer = true
+  return peer
 end
 
 -- `answer` is the HTTP answer that says the same, if there is one: --json prints it.
@@ -58,30 +71,78 @@ function client:password()
   return global.password
 end
 
--- `headers` of a client, if set, is a list of further lines that go with each request.
-function client:exchange(method, path, body)
-  local headers = { "X-Veena-Client: veena", table.unpack(self.headers or {}) }
-  if body then
-    headers[#headers + 1] = "Content-Type: application/json"
-  end
-  return http.request{
-    method = method,
-    url = self.urls[self.at] .. path,
-    body = body,
-    headers = headers,
-    user = self.global.user,
-    password = self:password(),
-    cacert = self.global.cacert,
-  }
+-- When --timeout ends. The requests of one command share `global.clock`; in a script, each request has its own.
+local function deadline_of(c)
+  local timeout, clock = c.global.timeout or 0, c.global.clock or {}
+  clock.deadline = clock.deadline or timeout > 0 and term.monotonic() + timeout / 1000 or math.huge
+  return clock.deadline
 end
 
--- A stream: `on_body` gets the bytes as they come, with how many all will be (0: not known), and ends it by false.
--- Nothing is tried again.
-function client:stream(path, on_body)
-  return http.request{
-    method = "GET", url = self.urls[self.at] .. path, headers = { "X-Veena-Client: veena" }, on_body = on_body,
-    user = self.global.user, password = self:password(), cacert = self.global.cacert, timeout_ms = 0,
-  }
+function client:check_timeout()
+  if term.monotonic() >= deadline_of(self) then
+    fail(EXIT.FAILED, ("timed out after %s (--timeout)"):format(output.duration_ms(self.global.timeout)))
+  end
+end
+
+local function changes_nothing(method, path)
+  return method == "GET" or method == "HEAD" or path == "/v1/barrier" or path:find("^/v1/policies/[^/]+/try$")
+    or path:find("[?&]dry_run=true")
+end
+
+local function ms_until(time)
+  return time < math.huge and math.max(1, math.ceil((time - term.monotonic()) * 1000)) or nil
+end
+
+local function is_login_refused(answer)
+  return answer.status == 401 or answer.status == 429 and answer.body:find('"throttled"', 1, true)
+end
+
+local function is_gateway_error(answer)
+  return answer.status >= 500 and not answer.headers["x-veena-node"]
+end
+
+-- One attempt at the current URL, with the results of http.request. A lone URL is not probed: there is no alternative.
+local function attempt(c, request, path, mode, silence_s)
+  c:password()
+  local url, deadline = c.urls[c.at], deadline_of(c)
+  local share_ms = ms_until(deadline) and ms_until(deadline) // 4 + 1 -- A short --timeout must leave time to move on.
+  local probe = (#c.urls > 1 or c.is_peer) and transport.probe(url, c.global.cacert, share_ms) or nil
+  -- The kernel of a frozen node still accepts a write, whose outcome would then be unknown.
+  if probe and mode == "write" and term.monotonic() > (c.heard[url] or -math.huge) + TRUST_FOR_S then
+    local health, _, message = transport.run(probe, {})
+    if not health or health.status >= 500 then
+      return nil, "unreachable", message or "/healthz returned HTTP " .. health.status
+    end
+  end
+  request.url, request.cacert = url .. path, c.global.cacert
+  request.timeout_ms = ms_until(deadline) or mode == "stream" and 0 or REQUEST_TIMEOUT_S * 1000
+  request.headers = { "X-Veena-Client: veena", table.unpack(c.headers or {}) }
+  request.headers[#request.headers + 1] = request.body and "Content-Type: application/json" or nil
+  credentials.apply(c.global, request)
+  local ok, answer, kind, message = pcall(transport.run, request, { probe = probe, silence_s = silence_s,
+    probe_after_s = math.min(PROBE_AFTER_S[mode], mode ~= "write" and share_ms and share_ms / 1000 or math.huge) })
+  if not ok and mode == "write" and type(answer) == "table" and answer.interrupted then
+    return nil, "broken", "stopped"
+  elseif not ok then
+    error(answer, 0)
+  elseif answer and is_gateway_error(answer) then
+    answer, kind, message = nil, "broken", "a proxy returned HTTP " .. answer.status
+  elseif answer and is_login_refused(answer) and credentials.retry(c.global) then
+    return attempt(c, request, path, mode, silence_s)
+  end
+  c.heard[url] = answer and term.monotonic()
+  return answer, kind, message
+end
+
+-- `headers` of a client, if set, is a list of further lines that go with each request.
+function client:exchange(method, path, body)
+  return attempt(self, { method = method, body = body }, path, changes_nothing(method, path) and "read" or "write")
+end
+
+-- A stream: `on_body` gets the bytes as they come, with the total length (0: unknown), and ends it by returning false.
+-- It fails after `silence_s` without bytes, if that is given. Nothing is retried.
+function client:stream(path, on_body, silence_s)
+  return attempt(self, { method = "GET", on_body = on_body }, path, "stream", silence_s)
 end
 
 function client:next_node()
@@ -108,31 +169,54 @@ local function wait_of(answer, is_read)
   end
 end
 
+-- The variable's name only: its value may hold a password.
+local function proxy_note(url)
+  local scheme = url:match("^%a+"):lower()
+  for _, name in ipairs{ scheme .. "_proxy", "all_proxy", "ALL_PROXY", scheme == "https" and "HTTPS_PROXY" or nil } do
+    if (os.getenv(name) or "") ~= "" and not http.is_loopback(url) then
+      return (" (%s is set; no_proxy exempts a host)"):format(name)
+    end
+  end
+  return ""
+end
+
+local function fail_unreachable(c, problems)
+  local context = c.global.context
+  fail(EXIT.UNREACHABLE, ("cannot reach a node at %s; check %s, and --cacert for HTTPS%s"):format(
+    table.concat(problems, "; "), context and "context " .. context or "--url or VEENA_URL",
+    (c.global.clock or {}).has_written and "; this command's earlier changes were applied" or ""))
+end
+
 -- One request. Returns the answer, with its method; every refusal and failure is an error with an exit code.
 function client:send(method, path, body)
-  local is_read = method == "GET" or method == "HEAD"
-  local silent, until_time = 0, term.monotonic() + RETRY_FOR_S -- how many nodes in a row did not answer
+  self:password()
+  self:check_timeout()
+  local is_read, deadline = changes_nothing(method, path), deadline_of(self)
+  local retry_until = deadline < math.huge and deadline - 0.2 or term.monotonic() + RETRY_FOR_S
+  local problems = {} -- of the nodes that failed in a row
   while true do
+    local url = self.urls[self.at]
     local answer, kind, message = self:exchange(method, path, body)
     local wait_s = answer and wait_of(answer, is_read)
-    if answer and not (wait_s and term.monotonic() + wait_s < until_time) then
+    if answer and not (wait_s and term.monotonic() + wait_s < retry_until) then
+      if self.global.clock and not is_read and answer.status < 300 then
+        self.global.clock.has_written = true
+      end
       answer.method = method
       return answer
-    elseif answer then
-      silent = 0
+    end
+    self.at = self.at % #self.urls + 1
+    if answer then
+      problems = {}
       term.sleep(wait_s)
-      self.at = self.at % #self.urls + 1
+    elseif kind == "broken" and not is_read then
+      fail(EXIT.UNKNOWN, ("%s: %s; the write may or may not have happened, so check before you retry")
+        :format(url, message))
     else
-      if kind == "broken" and not is_read then
-        fail(EXIT.UNKNOWN, ("%s: %s; the write may or may not have happened, so check before you retry")
-          :format(self.urls[self.at], message))
+      problems[#problems + 1] = ("%s%s: %s"):format(url, proxy_note(url), message)
+      if #problems >= #self.urls or term.monotonic() >= deadline then
+        fail_unreachable(self, problems)
       end
-      silent = silent + 1
-      if silent >= #self.urls then
-        fail(EXIT.UNREACHABLE, ("cannot reach a node at %s: %s; check --url or VEENA_URL, and --cacert for HTTPS")
-          :format(table.concat(self.urls, ", "), message))
-      end
-      self.at = self.at % #self.urls + 1
     end
   end
 end
@@ -149,8 +233,7 @@ local HINTS = {
 local function fail_refused(c, answer)
   local message, body = explain(answer)
   if answer.status == 401 then
-    message = c.global.user and ("wrong password, or no user %q"):format(c.global.user)
-      or message .. "; log in with --user NAME"
+    message = credentials.rejected(c.global)
   elseif answer.status == 429 and answer.headers["retry-after"] then
     message = ("%s; try again in %s s"):format(message, answer.headers["retry-after"])
   end
@@ -158,7 +241,8 @@ local function fail_refused(c, answer)
   local exit = body.outcome == "unknown" and EXIT.UNKNOWN or EXIT.FAILED
   local hint = HINTS[body.code] and "; " .. HINTS[body.code] or ""
   local details = output.fault_details(body)
-  fail(exit, body.code and ("%s (%s)%s"):format(message, body.code, hint .. details) or message, answer)
+  error({ exit = exit, code = body.code, answer = answer,
+    message = body.code and ("%s (%s)%s"):format(message, body.code, hint .. details) or message }, 0)
 end
 
 -- Fails with what an answer says, unless another node may do better.
@@ -196,6 +280,8 @@ function client:from_leader(path)
   local ok, body, answer = pcall(self.call, self, "GET", client.path(path, { consistency = "leader" }))
   if ok then
     return body, answer
+  elseif type(body) ~= "table" or not body.answer then
+    error(body, 0)
   end
   return self:call("GET", path)
 end

@@ -1,84 +1,174 @@
--- Shell completion, from the verbs: words of commands, options, and names asked of the cluster by the command itself.
+-- Completion of command lines, for shells and the REPL: commands, options, files, and names from the cluster.
 
+local client = require "veena.client"
+local contexts = require "veena.contexts"
+local files = require "veena.files"
 local options = require "veena.options"
+local spec = require "veena.spec"
+local spellings = require "veena.spellings"
 local verbs = require "veena.verbs"
+local watch = require "veena.commands.watch"
+
+local TIMEOUT_MS = 2000
 
 local completion = {}
 
-local function flags_of(list)
-  local flags = {}
-  for i, option in ipairs(list or {}) do
-    flags[i] = "--" .. option.name
+local function column(records, field, prefix)
+  local out = {}
+  for i, record in ipairs(records or {}) do
+    out[i] = (prefix or "") .. record[field]
   end
-  return table.concat(flags, " ")
+  return out
 end
 
--- First words, second words by first, options by command: as shell text.
-local function words()
-  local firsts, seconds, flags, order = {}, {}, {}, {}
+-- The first words of all commands, or the second words of a group's.
+local function command_words(group)
+  local out, seen = { not group and "help" or nil }, {}
   for _, verb in ipairs(verbs.all()) do
-    local first, second = verb.name:match("^(%S+)%s*(.*)$")
-    if not seconds[first] then
-      seconds[first] = {}
-      order[#order + 1] = first
-      firsts[#firsts + 1] = first
+    local first, second = verb.name:match("^(%S+) ?(.*)$")
+    local word = not group and first or first == group and second ~= "" and second
+    if word and not seen[word] then
+      out[#out + 1], seen[word] = word, true
     end
-    if second ~= "" then
-      table.insert(seconds[first], second)
-    end
-    flags[#flags + 1] = { verb.name, flags_of(verb.options) }
   end
-  firsts[#firsts + 1] = "help"
-  return firsts, seconds, flags, order
+  return out
 end
 
+-- Each source takes a function that GETs a path, and the typed prefix.
+local SOURCES = {
+  topics = function(get, typed)
+    local query = { prefix = typed ~= "" and typed or nil, limit = 1000 }
+    return column(get(client.path("/v1/topics", query)).topics, "name")
+  end,
+  members = function(get) return column(get("/v1/cluster/members").members, "id") end,
+  servers = function(get) return column(get("/v1/cluster/servers"), "id") end,
+  users = function(get) return column(get("/v1/users"), "username") end,
+  remotes = function(get) return column(get("/v1/remotes").remotes, "name") end,
+  settings = function() return spec.settings end,
+  kind = function() return column(spec.kinds, "name") end,
+  domain = function() return (options.words(watch.DOMAINS)) end,
+  shell = function() return { "bash", "zsh" } end,
+  contexts = function()
+    local names = {}
+    for name in pairs(contexts.read().contexts) do
+      names[#names + 1] = name
+    end
+    return names
+  end,
+  file = function(_, typed)
+    local at, prefix = typed:match("^(@?)(.*)$")
+    local names, listing <close> = {}, assert(io.popen(("ls -dp -- %s* 2>/dev/null"):format(files.quoted(prefix))))
+    for name in listing:lines() do
+      names[#names + 1] = at .. name
+    end
+    return names
+  end,
+}
+
+-- Further names of arguments, options and groups, by the source that completes them.
+for source, names in pairs{
+  topics = "topic parent child log", users = "user", remotes = "remote", contexts = "context", servers = "transfer",
+  members = "member target replica dead draining drain fail without decommission forget moves leader",
+  file = "dir data driver cacert schema",
+} do
+  for name in names:gmatch("%S+") do
+    SOURCES[name] = SOURCES[source]
+  end
+end
+
+-- The option that the last word leaves without a value, and the number of arguments so far.
+local function scan(verb, words, from)
+  local count, pending = 0, nil
+  for i = from, #words do
+    local option, attached = options.find(verb.options, words[i])
+    count = count + ((pending or option) and 0 or 1)
+    pending = not pending and option and option.kind ~= "flag" and not attached and option or nil
+  end
+  return pending, count
+end
+
+local function argument_source(verb, position)
+  local args = verb.args or {}
+  local last = args[#args] or ""
+  local name = (args[position] or last:find("...", 1, true) and last or ""):match("%u+") or ""
+  return SOURCES[(name == "NAME" or name == "ID") and verb.name:match("^%S+") or name:lower()]
+end
+
+-- Returns fixed words, a source of more, and the global options of the line.
+local function expected_after(before, typed)
+  local flags, words = options.split(before)
+  local pending = not flags and options.find(options.GLOBAL, before[#before])
+  local is_help = words and words[1] == "help" and table.remove(words, 1)
+  local verb, count = spellings.find(words or {})
+  local position = 0
+  if verb then
+    pending, position = scan(verb, words, count + 1)
+  end
+  if pending then
+    return pending.choices or pending.kind == "boolean" and { "true", "false" } or {},
+      SOURCES[pending.name:match("file$") or pending.name], flags
+  elseif not words then
+    return {}
+  elseif typed:find("^%-") then
+    local global, own = column(options.GLOBAL, "name", "--"), column(verb and verb.options, "name", "--")
+    return table.move(global, 1, #global, #own + 1, own)
+  end
+  local group = spellings.group(words[1])
+  return #words < 2 and command_words(group) or {},
+    verb and not is_help and not (verb.alias and #words == 1) and argument_source(verb, position + 1), flags
+end
+
+-- The words that can end `line`, and the part of them that is already typed. A shell completes files itself.
+function completion.candidates(line, connect, with_files)
+  local head, typed = line:gsub("^%s*veena%s", ""):match("^(.-)(%S*)$")
+  local option, value = typed:match("^(%-%-[%w-]+)=(.*)$")
+  typed = value or typed
+  local fixed, source, flags = expected_after((options.words(head .. (option or ""))), typed)
+  local function get(path)
+    local _, c = connect(flags or {})
+    local quick = client.new(setmetatable({ timeout = TIMEOUT_MS, clock = {} }, { __index = c.global }))
+    quick.at = c.at
+    -- Without the password, each Tab would prompt for it or count as a failed login.
+    return (c.global.password or c.global.token or not c.global.user) and quick:call("GET", path)
+  end
+  local ok, names = false, nil
+  if source and (with_files or source ~= SOURCES.file) then
+    ok, names = pcall(source, get, typed)
+  end
+  local out, seen = {}, {}
+  for _, list in ipairs{ fixed, ok and names or {} } do
+    for _, word in ipairs(list) do
+      -- A candidate is inserted unquoted, so it must not contain shell syntax or control characters.
+      if word:sub(1, #typed) == typed and not seen[word] and not word:find("[^%w._/@+=:,-]") then
+        out[#out + 1], seen[word] = word, true
+      end
+    end
+  end
+  table.sort(out)
+  return out, typed
+end
+
+-- `veena __complete LINE`, which the shell's script calls.
+function completion.print(line, connect)
+  for _, word in ipairs((completion.candidates((line:gsub("^%s*%S+", "")), connect))) do
+    print(word)
+  end
+  return 0
+end
+
+-- The names of commands are in the script, so that they complete even where `veena` is a shell alias.
 local BASH = [[
 # bash completion of veena: source <(veena completion bash)
 _veena() {
-  local cur=${COMP_WORDS[COMP_CWORD]} first=${COMP_WORDS[1]} both="${COMP_WORDS[1]} ${COMP_WORDS[2]}" words=
-  if [ "$COMP_CWORD" -eq 1 ]; then
-    words="@FIRSTS@ @GLOBAL@"
-  else
-    case $first in
-@SECONDS@    esac
-    [ "$COMP_CWORD" -gt 2 ] && words=
-    case $both in
-@FLAGS@    esac
-    case $first in
-@FLAGS1@    esac
-    case $cur in
-      -*) words="$words @GLOBAL@" ;;
-      *) case $both in
-           "topics get"|"topics alter"|"topics delete"|why*|confirm*|assignments*|moves*|children*|schemas*)
-             words="$words $(veena -e 'for _, t in ipairs(topics()) do print(t.name) end' 2>/dev/null)" ;;
-           members*|decommission*|forget*)
-             words="$words $(veena -e 'for _, m in ipairs(members()) do print(m.id) end' 2>/dev/null)" ;;
-         esac ;;
-    esac
-  fi
-  COMPREPLY=($(compgen -W "$words" -- "$cur"))
+  local words= line="${COMP_WORDS[*]}"
+  [ -z "${COMP_LINE-}" ] || line=${COMP_LINE:0:$COMP_POINT}
+  case $COMP_CWORD:${COMP_WORDS[1]} in
+%s  esac
+  COMPREPLY=($(compgen -W "$words" -- "${COMP_WORDS[COMP_CWORD]}"))
+  [ -n "${COMPREPLY[*]}" ] || COMPREPLY=($("${COMP_WORDS[0]}" __complete "$line" 2>/dev/null </dev/null))
 }
-complete -F _veena veena
+complete -o default -F _veena veena
 ]]
-
-local function fill(text)
-  local firsts, seconds, flags, order = words()
-  local cases, both, one = {}, {}, {}
-  for _, first in ipairs(order) do
-    if #seconds[first] > 0 then
-      cases[#cases + 1] = ("      %s) words=%q ;;\n"):format(first, table.concat(seconds[first], " "))
-    end
-  end
-  for _, flag in ipairs(flags) do
-    if flag[2] ~= "" then
-      local into = flag[1]:find(" ") and both or one
-      into[#into + 1] = ("      %q) words=\"$words %s\" ;;\n"):format(flag[1], flag[2])
-    end
-  end
-  local values = { FIRSTS = table.concat(firsts, " "), GLOBAL = flags_of(options.GLOBAL), SECONDS = table.concat(cases),
-    FLAGS = table.concat(both), FLAGS1 = table.concat(one) }
-  return (text:gsub("@(%u+1?)@", values))
-end
 
 -- zsh runs bash's functions.
 local ZSH = "#compdef veena\nautoload -U +X bashcompinit && bashcompinit\n"
@@ -86,9 +176,14 @@ local ZSH = "#compdef veena\nautoload -U +X bashcompinit && bashcompinit\n"
 function completion.run(_, call)
   local shell = call.args[1]
   if shell ~= "bash" and shell ~= "zsh" then
-    require("veena.client").fail(2, ("completion: expected bash or zsh, not %q"):format(shell))
+    client.fail(2, ("completion: expected bash or zsh, not %q"):format(shell))
   end
-  io.write(shell == "zsh" and ZSH or "", fill(BASH))
+  local cases = { ("    1:*) words=%q ;;\n"):format(table.concat(command_words(), " ")) }
+  for _, group in ipairs(command_words()) do
+    local actions = table.concat(command_words(group), " ")
+    cases[#cases + 1] = actions ~= "" and ("    2:%s) words=%q ;;\n"):format(group, actions) or nil
+  end
+  io.write(shell == "zsh" and ZSH or "", BASH:format(table.concat(cases)))
 end
 
 return completion

@@ -11,13 +11,13 @@ local function first_line(text)
   return secrets.clean(text):match("^[^\n]*")
 end
 
--- Without a path, reads one line of standard input and leaves the rest for the command.
+-- Without a path, or for "-", reads one line of standard input and leaves the rest for the command.
 ---@param path string?
 ---@return string? text
 ---@return string? problem
 ---@return boolean? seekable false for a pipe, which can be read only once
 local function read(path)
-  if not path then
+  if not path or path == "-" then
     return io.read("L") or ""
   end
   local file <close>, problem = io.open(path, "rb")
@@ -66,13 +66,8 @@ local function parse_token(text)
   return first_line(text):match("^%s*([%w._~+/=-]+)%s*$")
 end
 
-local function getenv(name)
-  local value = os.getenv(name)
-  return value ~= "" and value or nil
-end
-
 local function load_token(global, path)
-  local text, problem, seekable = getenv("VEENA_TOKEN"), nil, nil
+  local text, problem, seekable = global.token, nil, nil
   if path then
     text, problem, seekable = read(path)
   end
@@ -84,18 +79,16 @@ local function load_token(global, path)
     or (path or "VEENA_TOKEN") .. " does not contain a token; create one with `veena tokens create`"
 end
 
--- Sets global.token or global.password. A token in the environment yields to a login that is given by options.
+-- Sets global.token or global.password. contexts.resolve has chosen between flags, environment and context.
 ---@param global table the global options
 ---@return boolean? ok
 ---@return string? problem
 function credentials.load(global)
   local reads_password = global["password-file"] or global["password-stdin"]
-  local has_login = reads_password or global.user and global.user ~= getenv("VEENA_USER")
-  if global["token-file"] or not has_login and (getenv("VEENA_TOKEN_FILE") or getenv("VEENA_TOKEN")) then
+  if global["token-file"] or global.token then
     global.user = nil
-    return load_token(global, global["token-file"] or getenv("VEENA_TOKEN_FILE"))
+    return load_token(global, global["token-file"])
   elseif not reads_password then
-    global.password = global.password or os.getenv("VEENA_PASSWORD")
     return true
   end
   local password, text = credentials.read_password(global["password-file"])

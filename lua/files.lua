@@ -35,6 +35,41 @@ function files.write(name, text)
   end
 end
 
+-- Copies the rest of one open file to another. Returns true, or nil and the problem.
+function files.copy(from, to)
+  while true do
+    local bytes, problem = from:read(1 << 20)
+    if not bytes and not problem then
+      return to:flush()
+    end
+    problem = problem or select(2, to:write(bytes))
+    if problem then
+      return nil, problem
+    end
+  end
+end
+
+-- A private file in TMPDIR, removed at the end of the block: `local scratch <close> = files.temporary()`.
+function files.temporary()
+  local mktemp <close> = assert(io.popen("mktemp -t veena.XXXXXXXX"))
+  local path = mktemp:read("l") or client.fail(EXIT.FAILED, "cannot create a temporary file; check TMPDIR")
+  return setmetatable({ path = path }, { __close = function() os.remove(path) end })
+end
+
+-- Returns read(path) for a reader that needs to seek. For "-", the path is a temporary copy of standard input.
+function files.with_seekable(name, read)
+  if name ~= "-" then
+    return read(name)
+  end
+  local scratch <close> = files.temporary()
+  local file <close> = assert(io.open(scratch.path, "wb"))
+  local ok, problem = files.copy(io.stdin, file)
+  if not ok then
+    client.fail(EXIT.FAILED, ("cannot copy standard input to %s: %s; check TMPDIR"):format(scratch.path, problem))
+  end
+  return read(scratch.path)
+end
+
 -- As one word of a shell.
 function files.quoted(text)
   return "'" .. text:gsub("'", "'\\''") .. "'"

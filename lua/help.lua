@@ -2,9 +2,11 @@
 
 local options = require "veena.options"
 local output = require "veena.output"
-local seat = require "veena.commands.watch_and_settings"
+local spellings = require "veena.spellings"
 local term = require "veena.term"
+local terminal = require "veena.terminal"
 local verbs = require "veena.verbs"
+local watch = require "veena.commands.watch"
 
 local help = {}
 
@@ -28,8 +30,9 @@ end
 
 -- "--limit N"
 function help.flag(option)
-  local value = option.value or option.kind == "integer" and "N" or "V"
-  return "--" .. option.name .. (option.kind == "flag" and "" or " " .. value)
+  local value = option.value or option.kind == "integer" and "N" or option.kind == "duration" and "TIME" or "V"
+  local short = option.short and ("-%s, "):format(option.short) or ""
+  return short .. "--" .. option.name .. (option.kind == "flag" and "" or " " .. value)
 end
 
 local function print_options(list)
@@ -63,27 +66,6 @@ help.JOBS = {
   { "Watch one topic", "veena watch --topic orders" },
 }
 
--- A command's words as a shell reads them, up to what it keeps for itself.
-local function shell_words(text)
-  local words, at = {}, 1
-  text = text:gsub("%s+[<>|].*$", "")
-  while true do
-    at = text:match("^%s*()", at)
-    if at > #text then
-      return words
-    end
-    local word = ""
-    repeat
-      local _, part, after = text:match([[^(['"])(.-)%1()]], at)
-      if not part then
-        part, after = text:match([[^([^%s'"]+)()]], at)
-      end
-      word, at = word .. (part or ""), after or #text + 1
-    until at > #text or text:find("^%s", at)
-    words[#words + 1] = word
-  end
-end
-
 local function lua_value(value)
   if type(value) ~= "table" then
     return type(value) == "string" and ("%q"):format(value) or tostring(value)
@@ -95,31 +77,12 @@ local function lua_value(value)
   return ("{ %s }"):format(table.concat(items, ", "))
 end
 
-local function is_group(word)
-  for _, verb in ipairs(verbs.all()) do
-    if verb.name:match("^%S+") == word then
-      return true
-    end
-  end
-end
-
--- The verb that leading words name, `topics create`, `status`, and how many they are. An alias is a group's name: a
--- word behind it that takes no option's form was meant to be one of the group.
-function help.find_verb(words)
-  for n = math.min(#words, 2), 1, -1 do
-    local name = table.concat(words, " ", 1, n)
-    local verb = verbs.find(name)
-    if verb then
-      local is_slip = verb.alias == name and words[n + 1] and words[n + 1]:sub(1, 1) ~= "-"
-      return not is_slip and verb or nil, n
-    end
-  end
-end
+help.find_verb = spellings.find
 
 -- A command without `veena` as the REPL's call: topics.create("orders", { partitions = 12 }). nil: there is none, and
 -- why, if it was meant to be one.
 function help.call(command)
-  local _, words, wrong = options.read_global(shell_words(command))
+  local _, words, wrong = options.split((options.words(command)))
   if not words then
     return nil, wrong
   elseif words[1] == "help" then
@@ -127,7 +90,7 @@ function help.call(command)
   end
   local verb, count = help.find_verb(words)
   if not verb then
-    return nil, is_group(words[1]) and help.unknown(words) or nil
+    return nil, spellings.group(words[1]) and help.unknown(words) or nil
   elseif verb.raw then
     return nil
   end
@@ -142,6 +105,7 @@ function help.call(command)
   for _, option in ipairs(verb.options or {}) do
     local value = call.options[option.name]
     if value ~= nil then
+      value = option.kind == "duration" and output.duration_ms(value) or value
       named[#named + 1] = ("%s = %s"):format(option.name:gsub("-", "_"), lua_value(value))
     end
   end
@@ -169,7 +133,7 @@ end
 -- What the words in capitals stand for, where it is not said by the verb.
 local WORDS = {
   KIND = table.concat(kinds, ", ", 1, #kinds - 1) .. " or " .. kinds[#kinds],
-  DOMAIN = seat.DOMAINS:gsub(" ", ", ") .. "; all if none is given",
+  DOMAIN = watch.DOMAINS:gsub(" ", ", ") .. "; all if none is given",
   ["TOPIC/P"] = "a topic and a partition number, such as orders/3",
 }
 
@@ -201,16 +165,18 @@ local function print_verb(verb)
   end
 end
 
--- What belongs together, by the first word of a command; what is named nowhere comes last.
+-- What belongs together, by the first word of a command; a test checks that none is missing.
 local SECTIONS = {
-  { "Status and history", "status stats why watch log decisions" },
-  { "Topics", "topics assignments children schemas confirm leader" },
-  { "Members and servers", "members decommission forget moves servers transfer" },
+  { "Status and history", "status health stats why watch log decisions" },
+  { "Topics", "topics assignments children schemas confirm leader elect" },
+  { "Members and servers", "members decommission forget moves servers transfer init compact" },
   { "Policies and settings", "policy simulate control settings" },
   { "Backup and migration", "backup restore recover recovery dump load snapshot barrier import export" },
-  { "Users and remotes", "users remotes" },
-  { "Scripting", "" },
+  { "Users and remotes", "users tokens remotes" },
+  { "Connection", "contexts whoami" },
+  { "Scripting", "run agent repl version completion" },
 }
+help.SECTIONS = SECTIONS
 
 -- { { title, verbs }, ... }
 function help.sections()
@@ -303,9 +269,9 @@ function help.print(words, as_call)
     print_codes()
     return true
   end
-  local name = table.concat(words, " ")
-  local found = verbs.find(name)
-  if found and found.name == name then
+  local name = #words == 1 and spellings.group(words[1]) or table.concat(words, " ")
+  local found = spellings.find(words)
+  if found and found.alias ~= name then
     print_verb(found)
     return true
   end
@@ -320,7 +286,7 @@ function help.print(words, as_call)
     end
   end
   if not any then
-    io.stderr:write("veena: ", help.unknown(words), "\n")
+    terminal.complain("veena: " .. help.unknown(words))
   end
   return any
 end
@@ -353,19 +319,25 @@ local NEAR = {
 
 -- A sentence about words that name no verb, with the nearest that do.
 function help.unknown(words)
-  local near = {}
+  local near, group = {}, spellings.group(words[1])
+  local typed = table.concat(words, " ", 1, words[2] and not words[2]:find("^%-") and 2 or 1) -- A password may follow.
+  for _, verb in ipairs(verbs.all()) do
+    if words[2] and distance((group or words[1]) .. " " .. words[2], verb.name) <= 2 then
+      near[#near + 1] = verb.name
+    end
+  end
   for _, is_near in ipairs(NEAR) do
     if #near > 0 then
       break
     end
     for _, verb in ipairs(verbs.all()) do
-      if is_near(words[1], verb.name:match("^%S+"), verb) then
+      if is_near(group or words[1], verb.name:match("^%S+"), verb) then
         near[#near + 1] = verb.name
       end
     end
   end
   local hint = #near > 0 and ("; did you mean %s?"):format(table.concat(near, ", ")) or "; `veena help` lists them"
-  return ("unknown command %q%s"):format(table.concat(words, " "), hint)
+  return ("unknown command %q%s"):format(typed, hint)
 end
 
 return help

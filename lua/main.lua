@@ -1,82 +1,46 @@
--- The `veena` command: reads the options, runs a verb, returns the exit code.
--- 0 done, 1 refused or failed, 2 usage, 3 no node reachable, 4 the outcome of a write is unknown.
+-- The `veena` command: reads the options, runs a command or the REPL, and returns the exit code.
 
 require "veena.aliases"
 
 local EXIT = require "veena.exit_codes"
 local client = require "veena.client"
-local help = require "veena.help"
+local command = require "veena.command"
+local contexts = require "veena.contexts"
 local options = require "veena.options"
-local repl = require "veena.repl"
 local term = require "veena.term"
-local version = require "veena.version"
+local terminal = require "veena.terminal"
 
-local function complain(message)
-  io.stderr:write("veena: ", message, "\n")
+local function connect(flags)
+  local global = contexts.resolve(flags)
+  return global, client.new(global)
 end
 
 local function run(args)
-  local global, rest, problem = options.read_global(args)
-  if not global then
-    complain(problem)
-    return EXIT.USAGE
+  if args[1] == "__complete" then
+    return require("veena.completion").print(args[2] or "", connect)
   end
-  if global.version then
-    print("veena " .. version)
-    return 0
-  end
-  if rest[1] == "-e" then
-    if #rest ~= 2 then
-      complain("-e takes one chunk of Lua")
-      return EXIT.USAGE
+  local flags, words, problem = options.split(args)
+  if not flags then
+    client.fail(EXIT.USAGE, problem)
+  elseif flags.help or flags.version then
+    return command.run(flags, words, { connect = connect })
+  elseif words[1] == "-e" then
+    if #words ~= 2 then
+      client.fail(EXIT.USAGE, "-e takes one chunk of Lua")
     end
-    return repl.evaluate(global, rest[2])
+    return require("veena.repl").evaluate(contexts.resolve(flags), words[2])
+  elseif #words == 1 and words[1] == "repl" or #words == 0 and term.is_terminal("stdin") then
+    return require("veena.repl").start(contexts.resolve(flags))
   end
-  if rest[1] == "repl" or (#rest == 0 and not global.help and term.is_terminal("stdin")) then
-    return repl.start(global)
-  end
-  if global.help then
-    help.print(rest)
-    return 0
-  end
-  if #rest == 0 then
-    complain("no command; `veena help` lists them, `veena repl` reads Lua from standard input")
-    return EXIT.USAGE
-  end
-  if rest[1] == "help" then
-    return help.print({ table.unpack(rest, 2) }) and 0 or EXIT.USAGE
-  end
-  if rest[1]:find("/", 1, true) then -- how a script that begins with `#!/usr/bin/env veena` is run
-    table.insert(rest, 1, "run")
-  end
-  local verb, words = help.find_verb(rest)
-  if verb and verb.raw then
-    return verb.raw(global, { table.unpack(rest, words + 1) })
-  end
-  if not verb then
-    complain(help.unknown(rest))
-    return EXIT.USAGE
-  end
-  local call, wrong = options.read_verb(verb, { table.unpack(rest, words + 1) })
-  if not call then
-    complain(verb.name .. ": " .. wrong .. "\nusage: veena " .. help.usage(verb))
-    return EXIT.USAGE
-  end
-  call.global = global
-  local ok, code = pcall(verb.run, client.new(global), call)
-  if ok then
-    return code or 0
-  end
-  if type(code) == "table" and code.exit then
-    if global.json and code.answer then
-      io.write(code.answer.body)
-    end
-    if code.message then
-      complain(code.message)
-    end
-    return code.exit
-  end
-  error(code, 0)
+  return command.run(flags, words, { connect = connect })
 end
 
-return run(...)
+local ok, result = pcall(run, ...)
+if ok then
+  return result
+elseif type(result) ~= "table" or not result.exit then
+  error(terminal.escape(tostring(result)), 0)
+elseif result.message then
+  terminal.complain("veena: " .. result.message)
+end
+return result.exit

@@ -73,8 +73,8 @@ local function read_options(driver, args)
     o[name:gsub("-", "_")] = value
   end
   require_that(o.id and o.id:find("^[%w._-]+$"), "--id is required: a name of letters, digits, '.', '_' and '-'")
-  o.keep_s = tonumber(o.keep_s or 600)
-  require_that(o.keep_s and o.keep_s >= 0, "--keep-s must be a number of seconds")
+  o.keep_s = tonumber(o.keep_s or 600) or options.integer("keep-s", o.keep_s)
+  require_that(o.keep_s and o.keep_s >= 0, "--keep-s must be a number of seconds, or a duration such as 10m")
   for _, tag in ipairs(o.tag or {}) do
     local key, value = tag:match("^([^=]+)=(.*)$")
     o.tags = o.tags or {}

@@ -1,137 +1,216 @@
 -- Options: the global ones before the verb, and each verb's own behind it. A wrong one is named, with what is allowed.
 
+local term = require "veena.term"
+
 local options = {}
 
 -- Help, the manual page and completion are made from these too. `value`: how the value is written there.
+-- After `run FILE`, an option marked `not_for_scripts` is passed to the script, which may define it itself.
 options.GLOBAL = {
+  { name = "context", kind = "text", value = "NAME", env = "VEENA_CONTEXT", not_for_scripts = true,
+    help = "Use the URLs, CA and credentials of this context" },
   { name = "url", kind = "text", value = "URL[,URL...]", env = "VEENA_URL",
     help = "Server URLs, tried in order; default http://127.0.0.1:7942" },
   { name = "user", kind = "text", value = "NAME", env = "VEENA_USER", help = "User name" },
   { name = "password-file", kind = "text", value = "F", env = "VEENA_PASSWORD",
     help = "Read the password from the first line of a file" },
   { name = "password-stdin", kind = "flag", help = "Read the password from standard input" },
+  { name = "token-file", kind = "text", value = "F", env = "VEENA_TOKEN_FILE", not_for_scripts = true,
+    help = "Read a bearer token from a file, or from VEENA_TOKEN" },
   { name = "cacert", kind = "text", value = "F", env = "VEENA_CACERT", help = "CA certificates to trust for HTTPS" },
+  { name = "timeout", kind = "duration", not_for_scripts = true, help = "Give up after this long, such as 30s" },
+  { name = "output", short = "o", kind = "text", value = "FORMAT", choices = { "table", "json", "name" },
+    not_for_scripts = true, help = "table, json (one document) or name" },
+  { name = "quiet", short = "q", kind = "flag", not_for_scripts = true, help = "Same as -o name" },
+  { name = "no-headers", kind = "flag", not_for_scripts = true, help = "Omit the column titles of tables" },
   { name = "json", kind = "flag", help = "Print the JSON response instead of a table" },
-  { name = "yes", kind = "flag", help = "Skip the confirmation of destructive commands" },
-  { name = "help", kind = "flag", help = "Show help for the command" },
-  { name = "version", kind = "flag", help = "Print the version" },
+  { name = "yes", short = "y", kind = "flag", help = "Skip the confirmation of destructive commands" },
+  { name = "help", short = "h", kind = "flag", help = "Show help for the command" },
+  { name = "version", short = "V", kind = "flag", help = "Print the version" },
 }
-local GLOBAL = {}
-for _, option in ipairs(options.GLOBAL) do
-  GLOBAL[option.name] = option.kind
-end
-local ALIAS = { ["-h"] = "--help", ["-V"] = "--version", ["-y"] = "--yes" }
 
--- Splits `--name=value`, `--name value` and `--flag`. Returns name, value and the index of the next word.
-local function read_option(args, i, kinds)
-  local word = ALIAS[args[i]] or args[i]
+-- The option of `list` that a word names, and the value attached to it: `--name=value`, `-o=value` or `-ovalue`.
+function options.find(list, word)
   local name, value = word:match("^%-%-([%w-]+)=(.*)$")
   name = name or word:match("^%-%-([%w-]+)$")
-  local kind = name and kinds[name]
-  if not kind then
-    return nil, ("unknown option %s"):format(args[i])
-  end
-  if kind == "flag" then
-    if value then
-      return nil, ("option --%s takes no value"):format(name)
+  local letter, attached = word:match("^%-(%a)=?(.*)$")
+  for _, option in ipairs(list or {}) do
+    if name and option.name == name then
+      return option, value
+    elseif letter and option.short == letter then
+      if attached == "" then
+        return option
+      elseif option.choices or option.kind == "integer" and attached:find("^%d+$") then
+        return option, attached
+      end
     end
-    return name, true, i + 1
   end
-  if value == nil then
-    value = args[i + 1]
-    if value == nil then
+end
+
+local HINTS = { ["--force"] = "--yes", ["--password"] = "--password-file", ["--token"] = "--token-file",
+  ["--endpoints"] = "--url", ["--server"] = "--url", ["--format"] = "-o" }
+
+-- The message omits an attached value, which may be a password.
+local function unknown_option(word, advice)
+  local name = word:match("^%-%-[^=]*") or word:sub(1, 2) .. (#word > 2 and "..." or "")
+  return ("unknown option %s%s"):format(name, HINTS[name] and "; use " .. HINTS[name] or advice or "")
+end
+
+-- A whole number, or a duration or size if `name` has a unit. Otherwise nil and what was expected.
+function options.integer(name, text)
+  if text == "forever" and name:find("^retention") then
+    return 0
+  end
+  local number, unit = term.quantity(name, text)
+  return number or text:find("^%-?%d+$") and math.tointeger(tonumber(text)) or nil,
+    "a whole number" .. (unit and ", or " .. unit or "")
+end
+
+-- The value that `text` means for an option, or nil and what was expected.
+local function convert(option, text)
+  if option.kind == "integer" then
+    return options.integer(option.name, text)
+  elseif option.kind == "duration" then -- in milliseconds; a plain number means seconds
+    return (term.quantity("ms", tonumber(text) and text .. "s" or text)), "a duration such as 30s or 7d"
+  elseif option.kind == "boolean" then
+    return ({ ["true"] = true, ["false"] = false })[text], "true or false"
+  end
+  for _, choice in ipairs(option.choices or { text }) do
+    if choice == text then
+      return text
+    end
+  end
+  return nil, "one of " .. table.concat(option.choices, ", ")
+end
+
+-- Stores the option at args[i] in `values`. Returns the index of the next word, or nil and the problem.
+local function read_option(args, i, list, values)
+  local option, text = options.find(list, args[i])
+  if not option then
+    return nil, unknown_option(args[i])
+  end
+  local name = option.name
+  if option.kind == "flag" then
+    values[name] = true
+    return not text and i + 1 or nil, ("option --%s takes no value"):format(name)
+  elseif not text then
+    i, text = i + 1, args[i + 1]
+    if not text or text:find("^%-%-%a%S*$") then -- `--note --dry-run` must not make a real change
       return nil, ("option --%s needs a value"):format(name)
     end
-    i = i + 1
   end
-  if kind == "integer" then
-    local number = math.tointeger(tonumber(value))
-    if not number or not value:match("^%-?%d+$") then
-      return nil, ("invalid value for --%s: %q; expected a whole number"):format(name, value)
-    end
-    value = number
-  elseif kind == "boolean" then
-    if value ~= "true" and value ~= "false" then
-      return nil, ("invalid value for --%s: %q; expected true or false"):format(name, value)
-    end
-    value = value == "true"
+  local value, expected = convert(option, text)
+  if value == nil then
+    return nil, ("invalid value for --%s: %q; expected %s"):format(name, text, expected)
+  elseif option.kind == "list" then
+    values[name] = values[name] or {}
+    table.insert(values[name], value)
+  else
+    values[name] = value
   end
-  return name, value, i + 1
+  return i + 1
 end
 
-local function read_password(global)
-  if global["password-file"] then
-    local file, why = io.open(global["password-file"], "r")
-    if not file then
-      return nil, ("--password-file: %s"):format(why)
-    end
-    local line = file:read("l") or ""
-    file:close()
-    return line
-  end
-  if global["password-stdin"] then
-    return io.read("l") or ""
-  end
-  return os.getenv("VEENA_PASSWORD")
-end
-
--- Global options may stand before the verb or behind it; returns them and the other words in order.
-function options.read_global(args)
-  local global, rest = {}, {}
-  local i = 1
+-- Separates the global options from the other words. After the command's name, its own options take precedence:
+-- the --url of `remotes create` is the remote's.
+function options.split(args)
+  local spellings = require "veena.spellings" -- not at the top: the commands require this module
+  local flags, rest, i = {}, {}, 1
   while i <= #args do
-    local word = ALIAS[args[i]] or args[i]
-    local name = word:match("^%-%-([%w-]+)")
-    if name and GLOBAL[name] then
-      local key, value, after = read_option(args, i, GLOBAL)
-      if not key then
-        return nil, nil, value
+    local word, verb = args[i], spellings.find(rest) or {}
+    local own, attached = options.find(verb.options, word)
+    local global = not own and options.find(options.GLOBAL, word)
+    local last = i
+    if global and not (global.not_for_scripts and verb.name == "run" and rest[2]) then
+      local after, problem = read_option(args, i, options.GLOBAL, flags)
+      if not after then
+        return nil, nil, problem
       end
-      global[key] = value
-      i = after
-    elseif word:sub(1, 1) == "-" and #rest == 0 and word ~= "-e" then
-      return nil, nil, ("unknown option %s; `veena help` lists them"):format(args[i])
-    else
-      rest[#rest + 1] = args[i]
-      i = i + 1
+      i, last = after, after - 1
+    elseif #rest == 0 and word:find("^%-") and word ~= "-e" then
+      return nil, nil, unknown_option(word, "; `veena help` lists them")
+    elseif #rest == 0 and word:find("/", 1, true) then -- a script that begins with `#!/usr/bin/env veena`
+      rest[1] = "run"
+    elseif word == "--" and not verb.raw then
+      last = #args
+    elseif own and own.kind ~= "flag" and not attached or #rest == 0 and word == "-e" then
+      last = i + 1
     end
+    table.move(args, i, last, #rest + 1, rest)
+    i = last + 1
   end
-  local password, problem = read_password(global)
-  if problem then
+  flags.output = flags.output or flags.quiet and "name" or nil
+  if flags.output then
+    flags.json = flags.output ~= "table"
+  end
+  return flags, rest
+end
+
+-- Like options.split, with the connection settings of the environment and the context filled in.
+function options.read_global(args)
+  local flags, rest, problem = options.split(args)
+  if not flags then
     return nil, nil, problem
   end
-  global.password = password
-  global.user = global.user or os.getenv("VEENA_USER")
-  global.cacert = global.cacert or os.getenv("VEENA_CACERT")
-  global.url = global.url or os.getenv("VEENA_URL") or "http://127.0.0.1:7942"
-  if not global.url:find("[^,%s]") then
-    return nil, nil, "--url (or VEENA_URL) is empty; use http://HOST:PORT"
+  local ok, global = pcall(require("veena.contexts").resolve, flags)
+  if not ok then
+    return nil, nil, global.message
   end
   return global, rest
 end
 
--- A verb's own words and options: { args = {...}, options = {...} }, or nil and what is wrong.
-function options.read_verb(verb, words)
-  local kinds = {}
-  for _, option in ipairs(verb.options or {}) do
-    kinds[option.name] = option.kind
+-- Splits a line into words as a shell does, with quotes, backslashes, `~/` and comments. The second result reports
+-- syntax that only a shell could run; the words before it are still returned.
+function options.words(line)
+  local words, word, quote, is_escaped = {}, nil, nil, false
+  for at, char in (line .. " "):gmatch("()(.)") do
+    local following = line:sub(at + 1, at + 1)
+    if is_escaped then
+      word, is_escaped = word .. char, false
+    elseif char == "\\" and (not quote or quote == '"' and following:find('["\\]')) then
+      word, is_escaped = word or "", true
+    elseif char == quote or not quote and char:find("['\"]") then
+      word, quote = word or "", not quote and char or nil
+    elseif quote then
+      word = word .. char
+    elseif char:find("%s") or char == ";" and not line:find("%S", at + 1) then
+      words[#words + 1], word = word, nil
+    elseif char:find("[<>|&;]") then
+      return words, ("%q needs a shell; quote it to use it as text"):format(char)
+    elseif char == "#" and not word then
+      break
+    else
+      word = not word and char .. following == "~/" and os.getenv("HOME") or (word or "") .. char
+    end
   end
-  local call = { args = {}, options = {} }
-  local i = 1
+  return words, word and "the line ends inside a quote or after a backslash"
+end
+
+local function unexpected(verb, word)
+  for _, option in ipairs(verb.options or {}) do
+    if option.name:find("password%-file$") then
+      return "too many arguments; pass a password with --" .. option.name
+    end
+  end
+  return ("unexpected argument %q"):format(word)
+end
+
+-- A command's own words: { args = {...}, options = {...} }, or nil and the problem. In a call from Lua, a string that
+-- starts with one dash is an argument.
+function options.read_verb(verb, words, from_lua)
+  local call, i = { args = {}, options = {} }, 1
   while i <= #words do
-    if words[i]:sub(1, 2) == "--" then
-      local name, value, after = read_option(words, i, kinds)
-      if not name then
-        return nil, value
+    if words[i] == "--" then
+      table.move(words, i + 1, #words, #call.args + 1, call.args)
+      break
+    elseif words[i]:find("^%-%-") or not from_lua and words[i]:find("^%-%S+$") then
+      local after, problem = read_option(words, i, verb.options, call.options)
+      if not after then
+        return nil, problem
       end
-      if kinds[name] == "list" then
-        value = table.move({ value }, 1, 1, #(call.options[name] or {}) + 1, call.options[name] or {})
-      end
-      call.options[name] = value
       i = after
     else
-      call.args[#call.args + 1] = words[i]
-      i = i + 1
+      call.args[#call.args + 1], i = words[i], i + 1
     end
   end
   local least, most = verb.args and #verb.args or 0, verb.args and #verb.args or 0
@@ -148,7 +227,7 @@ function options.read_verb(verb, words)
   if #call.args < least then
     return nil, ("%s is missing"):format(verb.args[#call.args + 1])
   elseif #call.args > most then
-    return nil, ("unexpected argument %q"):format(call.args[most + 1])
+    return nil, unexpected(verb, call.args[most + 1])
   end
   return call
 end

@@ -1,6 +1,7 @@
 -- What people read: aligned tables that fit the terminal, times and durations in words.
 
 local term = require "veena.term"
+local terminal = require "veena.terminal"
 
 local output = {}
 
@@ -91,22 +92,9 @@ local function cell(text, width, is_last)
   return is_last and text or text .. (" "):rep(width - n)
 end
 
--- In UTF-8: C0 and DEL, C1, what ends lines or turns the direction of writing.
-local STEERING = { "%c", "\xc2[\x80-\x9f]", "\xe2\x80[\xa8-\xae]", "\xe2\x81[\xa6-\xa9]" }
-
-local function escape(bytes)
-  return (bytes:gsub(".", function(c)
-    return ("\\x%02x"):format(c:byte())
-  end))
-end
-
--- Control characters of a note, a reason or a name must not steer the terminal.
+-- Escapes all control characters, so that a note, a reason or a name stays on its line.
 local function clean(value)
-  local text = tostring(value)
-  for _, pattern in ipairs(STEERING) do
-    text = text:gsub(pattern, escape)
-  end
-  return text
+  return terminal.escape((tostring(value):gsub("%c", terminal.hex)), terminal.hex)
 end
 
 output.clean = clean
@@ -131,13 +119,13 @@ function output.table(titles, rows, spare, continued)
   local shown
   shown, widths = fit_columns(widths, titles, term.width() or math.huge, spare or {})
   table.insert(cells, 1, titles)
-  for r = continued and 2 or 1, #cells do
+  for r = (continued or output.no_headers) and 2 or 1, #cells do
     local row, line = cells[r], {}
     for k, width in ipairs(widths) do
-      local text = row[shown[k]]
+      local text = r == 1 and clean(row[shown[k]]) or row[shown[k]]
       line[k] = paint(cell(text, width, k == #widths), r == 1 and TITLE or COLOURS[text])
     end
-    print((table.concat(line, "  "):gsub("%s+$", "")))
+    terminal.print_trusted((table.concat(line, "  "):gsub("%s+$", "")))
   end
   if #shown < #titles then
     print(("(%d more column%s; use --json)"):format(#titles - #shown, #titles - #shown == 1 and "" or "s"))
@@ -162,7 +150,8 @@ function output.beside(left, text, room)
       cut = (head:match("^.*() ") or utf8.offset(text, width + 1) or #text + 1) - 1
       cut = cut > 0 and cut or width
     end
-    print(left:gsub("^%u[%u ]*%u", function(word) return paint(word, COLOURS[word]) end) .. text:sub(1, cut))
+    local label = clean(left):gsub("^%u[%u ]*%u", function(word) return paint(word, COLOURS[word]) end)
+    terminal.print_trusted(label .. terminal.escape(text:sub(1, cut)))
     left, text = (" "):rep(#left), text:sub(cut + 1):gsub("^ ", "")
   until text == ""
 end

@@ -1,20 +1,25 @@
 -- The REPL: the command's verbs as Lua functions, a terminal that helps, one session that outlives its calls.
 
 local client = require "veena.client"
+local command = require "veena.command"
+local completion = require "veena.completion"
+local contexts = require "veena.contexts"
 local edit = require "veena.edit"
 local help = require "veena.help"
-local http = require "veena.http"
 local json = require "veena.json"
 local options = require "veena.options"
 local output = require "veena.output"
+local records = require "veena.repl.records"
+local sessions = require "veena.repl.session"
+local spellings = require "veena.spellings"
 local term = require "veena.term"
+local terminal = require "veena.terminal"
 local verbs = require "veena.verbs"
 local version = require "veena.version"
 
 local repl = {}
 
 local HISTORY = ".veena_history"
-local PLURAL_LIMIT = 1000 -- records of a list that are shown
 
 -- ---- verbs as functions ----
 
@@ -31,7 +36,8 @@ local function option_words(verb, name, value)
     return {}
   end
   local words = {}
-  for i, v in ipairs(kind == "list" and type(value) == "table" and value or { value }) do
+  for i, v in ipairs(kind == "list" and type(value) == "table" and type(next(value)) ~= "string" and value
+    or { value }) do
     words[i] = ("--%s=%s"):format(name, type(v) == "table" and json.encode(v) or tostring(v))
   end
   return words
@@ -50,7 +56,7 @@ local function read_call(verb, global, ...)
       words[#words + 1] = tostring(value)
     end
   end
-  local call, wrong = options.read_verb(verb, words)
+  local call, wrong = options.read_verb(verb, words, true)
   if not call then
     client.fail(2, ("%s: %s; see help%q"):format(verb.name, wrong, verb.name))
   end
@@ -60,7 +66,10 @@ end
 
 local Verb = {}
 Verb.__call = function(self, ...)
-  self.run(...)
+  if getmetatable((...)) == Verb and self.verb then -- topics:list() means topics.list()
+    return self.run(select(2, ...))
+  end
+  return self.run(...)
 end
 Verb.__tostring = function(self)
   return ("%s(): %s%s"):format(self.shown, self.about, self.verb and ("; see help(%s)"):format(self.shown) or "")
@@ -81,8 +90,8 @@ local function verb_function(session, verb)
         client.fail(2, ("%s is not available in Lua; run `veena %s`"):format(verb.name, verb.name))
       end
       local call = read_call(verb, session.global, ...)
-      call.is_function = true
-      verb.run(session.client, call)
+      call.is_function, call.switch_context = true, session.switch_context
+      command.call(verb, session.client, call)
       if call.value then
         tellers[call.value] = call.tell or function() end -- a change has said what it did
         return call.value
@@ -105,187 +114,16 @@ local function add_verbs(session, env)
       end
     else
       local name = verb.name:gsub("-", "_")
-      env[name] = env[name] and setmetatable({ run = f.run, verb = verb, shown = name, about = verb.about },
-        Verb) or f
+      local existing = rawget(env, name) or f
+      env[name], existing.run, existing.verb, existing.about = existing, f.run, verb, verb.about
     end
-  end
-end
-
--- ---- records and lists ----
-
-local Record, List = {}, {}
-
--- Fields of the record win over methods of the same name; call reaches those.
-Record.__index = function(self, key)
-  local value = rawget(self, "record")[key]
-  if value ~= nil then
-    return value
-  end
-  return rawget(self, "methods")[key]
-end
-
-local function scalar(value)
-  if type(value) ~= "table" then
-    return value == json.null and "-" or tostring(value)
-  end
-  return next(value) == nil and "-" or json.encode(value)
-end
-
--- A list of objects within a record, partition_stats: a table of its own below the fields.
-local function show_rows(name, list)
-  local titles, rows = {}, {}
-  for field in pairs(list[1]) do
-    titles[#titles + 1] = field
-  end
-  table.sort(titles)
-  for i, item in ipairs(list) do
-    rows[i] = {}
-    for k, field in ipairs(titles) do
-      rows[i][k] = item[field] ~= nil and scalar(item[field]) or nil
-    end
-  end
-  print("\n" .. name)
-  output.table(titles, rows)
-end
-
-function Record.__repl(self)
-  local facts, lists = {}, {}
-  for name, value in pairs(self.record) do
-    if type(value) == "table" and type(value[1]) == "table" then
-      lists[#lists + 1] = { name, value }
-    else
-      facts[#facts + 1] = { name, scalar(value) }
-    end
-  end
-  table.sort(facts, function(a, b) return a[1] < b[1] end)
-  output.facts(facts)
-  table.sort(lists, function(a, b) return a[1] < b[1] end)
-  for _, list in ipairs(lists) do
-    show_rows(list[1], list[2])
-  end
-end
-Record.__name = "record"
-
-local function record_new(record, methods)
-  local self = setmetatable({ record = record, methods = methods }, Record)
-  methods.call = function(r, name, ...)
-    local f = methods[name]
-    if not f then
-      client.fail(2, ("no method %q"):format(tostring(name)))
-    end
-    return f(r, ...)
-  end
-  return self
-end
-
--- Pages are fetched as they are read: `for i, t in ipairs(topics())`, `#topics()`, `topics()[3]`.
-local function fetch(self, want)
-  while not self.done and (not want or #self.items < want) do
-    local page = self.session.client:call("GET", client.path(self.path, self.query))
-    for _, record in ipairs(page[self.plural]) do
-      self.items[#self.items + 1] = self.make(record)
-    end
-    self.query.page_token = page.next_page_token
-    self.done = not page.next_page_token or page.next_page_token == ""
-  end
-end
-List.__index = function(self, key)
-  if math.type(key) == "integer" then
-    fetch(self, key)
-    return self.items[key]
-  end
-end
-List.__len = function(self)
-  fetch(self)
-  return #self.items
-end
-List.__name = "list"
-function List.__repl(self)
-  fetch(self, PLURAL_LIMIT)
-  local rows = {}
-  for i = 1, math.min(#self.items, PLURAL_LIMIT) do
-    local row = {}
-    for k, field in ipairs(self.fields) do
-      local value = self.items[i].record[field]
-      row[k] = value ~= nil and scalar(value) or nil
-    end
-    rows[i] = row
-  end
-  local titles = {}
-  for k, field in ipairs(self.fields) do
-    titles[k] = field:upper()
-  end
-  output.table(titles, rows)
-  if not self.done then
-    print("more results are available by index, such as topics()[" .. #self.items + 1 .. "]")
-  end
-end
-
-local function list_new(session, path, query, plural, fields, make)
-  return setmetatable({ session = session, path = path, query = query or {}, plural = plural, fields = fields,
-    make = make, items = {} }, List)
-end
-
-local function topic_methods(session, name)
-  local c = session.client
-  local path = "/v1/topics/" .. http.escape(name)
-  return {
-    alter = function(_, change)
-      return session.topic((c:call("PATCH", path, change)).name)
-    end,
-    delete = function(_)
-      verbs.find("topics delete").run(c, { args = { name }, options = {}, global = session.global })
-    end,
-    assignments = function(_)
-      return list_new(session, path .. "/assignments", {}, "assignments",
-        { "partition", "state", "owner_id", "target_id", "version" }, function(r) return record_new(r, {}) end)
-    end,
-  }
-end
-
-local function add_records(session, env)
-  function session.topic(name)
-    local record = session.client:call("GET", "/v1/topics/" .. http.escape(name))
-    return record_new(record, topic_methods(session, name))
-  end
-  env.topic = session.topic
-  function env.member(id)
-    for _, m in ipairs(session.client:call("GET", "/v1/cluster/members").members) do
-      if m.id == id then
-        return record_new(m, {})
-      end
-    end
-    client.fail(1, ("no member %q; members() lists them"):format(tostring(id)))
-  end
-  env.topics.run = function(query)
-    return list_new(session, "/v1/topics", type(query) == "table" and query or {}, "topics",
-      { "name", "partitions", "retention_ms", "role", "labels" }, function(t)
-        return record_new(t, topic_methods(session, t.name))
-      end)
-  end
-  env.topics.list.run = env.topics.run
-  local without_name = env.topics.get.run -- says what is missing
-  env.topics.get.run = function(name)
-    return (name and session.topic or without_name)(name)
-  end
-  env.members.run = function(query)
-    return list_new(session, "/v1/cluster/members", type(query) == "table" and query or {}, "members",
-      { "id", "kind", "status", "placeable", "draining", "owned_partitions", "addr" },
-      function(m) return record_new(m, {}) end)
-  end
-  env.members.list.run = env.members.run
-  -- What policies see of now, with the methods they have: cluster():load("b7").
-  function env.cluster()
-    return require("veena.spec").cluster((require "veena.live_state"(session.client)))
-  end
-  Verb.__call = function(self, ...)
-    return self.run(...)
   end
 end
 
 -- ---- help ----
 
 local INTRO = {
+  "Type a command as in the shell: status, topics create orders --partitions 3.",
   'Every command is a function: topics(), topics.create("orders", { partitions = 3 }), why"orders/3".',
   "Results have the fields that --json shows: status().term, #assignments{ owner = \"n1\" }",
   "In a loop or a script, print a result with show(status()).",
@@ -349,28 +187,12 @@ end
 
 -- ---- completion ----
 
-local function names_of(session, path, plural, field, prefix)
-  local ok, page = pcall(session.client.call, session.client, "GET",
-    client.path(path, plural == "topics" and { prefix = prefix ~= "" and prefix or nil, limit = 50 } or {}))
-  local out = {}
-  for _, record in ipairs(ok and page[plural] or {}) do
-    if record[field]:sub(1, #prefix) == prefix then
-      out[#out + 1] = record[field]
-    end
-  end
-  return out
-end
-
-local MEMBERS_OF = { member = true, members = true, decommission = true, forget = true, servers = true }
-
 -- A name inside quotes is the cluster's; any other is a field or a function.
-local function candidates(session, env, text)
+local function lua_candidates(session, env, text)
   local before, quoted = text:match("([%w_.]*)[%s(]*[\"']([^\"']*)$")
-  if quoted then
-    if MEMBERS_OF[before:match("^[%w_]*")] then
-      return names_of(session, "/v1/cluster/members", "members", "id", quoted), quoted
-    end
-    return names_of(session, "/v1/topics", "topics", "name", quoted), quoted
+  if quoted and select(2, text:gsub("[\"']", "")) % 2 == 1 then
+    local words = ({ topic = "topics get", member = "members get" })[before] or before:gsub("%.", " ")
+    return completion.candidates((words ~= "" and words or "topics get") .. " " .. quoted, session.connect, true)
   end
   local path, sep, last = text:match("([%a_][%w_.]*)([.:])([%w_]*)$")
   local scope = env
@@ -395,7 +217,7 @@ local function candidates(session, env, text)
       end
     end
   end
-  if getmetatable(scope) == Record then
+  if records.is_record(scope) then
     if sep ~= ":" then add(scope.record) end
     add(rawget(scope, "methods"))
   elseif getmetatable(scope) == Verb then
@@ -426,7 +248,12 @@ end
 
 local function completer(session, env)
   return function(text)
-    local list, typed = candidates(session, env, text)
+    local list, typed
+    if text:find("%S%s") and session.is_command(text, env) then
+      list, typed = completion.candidates(text, session.connect, true)
+    else
+      list, typed = lua_candidates(session, env, text)
+    end
     return common_prefix(list):sub(#typed + 1), list
   end
 end
@@ -442,31 +269,20 @@ local function paged(f, ...)
   if not (height and term.is_terminal("stdin")) then
     return f(...)
   end
-  local lines, plain = {}, print
-  _G.print = function(...) -- luacheck: ignore 122
-    local parts = table.pack(...)
-    for i = 1, parts.n do
-      parts[i] = tostring(parts[i])
-    end
-    lines[#lines + 1] = table.concat(parts, "\t")
-  end
-  local ok, e = pcall(f, ...)
-  _G.print = plain -- luacheck: ignore 122
-  if not ok then
-    error(e, 0)
-  end
-  local text = table.concat(lines, "\n")
-  local _, breaks = text:gsub("\n", "")
-  local pager = breaks + 2 > height and io.popen(os.getenv("PAGER") or PAGER, "w")
+  local text, ok, result = terminal.capture(f, ...)
+  local _, lines = text:gsub("\n", "")
+  local pager = lines >= height and io.popen(os.getenv("PAGER") or PAGER, "w")
+  terminal.write_trusted(pager or io.stdout, text)
   if pager then
-    pager:write(text, "\n")
     pager:close()
-  elseif #lines > 0 then
-    print(text)
   end
+  if not ok then
+    error(result, 0)
+  end
+  return result
 end
 
-function repl.show(value)
+local function show(value)
   local mt = type(value) == "table" and getmetatable(value)
   if tellers[value] then
     tellers[value]()
@@ -480,28 +296,52 @@ function repl.show(value)
   end
 end
 
+function repl.show(value)
+  terminal.guard(show, value)
+end
+
 -- One line with what to do; nothing of Lua's own stack.
 local function complain(e)
   if type(e) == "table" and e.interrupted then
-    io.stderr:write("stopped\n")
-  elseif type(e) == "table" and e.message then
-    io.stderr:write(e.message, "\n")
+    terminal.complain("stopped")
+  elseif type(e) == "table" and (e.message or e.exit) then
+    return e.message and terminal.complain(tostring(e.message))
   elseif tostring(e):find("^input:%d+: attempt to call a nil value %(global") then
-    io.stderr:write(("no function %s; help() lists them\n"):format(tostring(e):match("global '([^']+)'")))
+    terminal.complain(("no function %s; help() lists them"):format(tostring(e):match("global '([^']+)'")))
   else
-    io.stderr:write((tostring(e):gsub("^%[string \"[^\n]-\"%]:", "line "):gsub("\n.*", "")), "\n")
+    terminal.complain((tostring(e):gsub("^%[string \"[^\n]-\"%]:", "line "):gsub("\n.*", "")))
   end
 end
 
--- What is wrong with a line that was typed as to a shell, `topics list`; nil: it was not.
-local function shell_habit(text)
-  local command = text:match("^%s*(%a[%w-]*%s+[%w'\"-][^\n]*)$")
-  local call, wrong = help.call(command and command:gsub("^veena%s+", "") or "")
-  return call and "use Lua syntax here: " .. call or wrong
+local function run_command(session, text)
+  local typed, problem = options.words((text:gsub("^%s*veena%s", "")))
+  local flags, words, wrong = options.split(typed)
+  if problem or wrong then
+    client.fail(2, problem or wrong)
+  end
+  local verb = not flags.help and spellings.find(words)
+  local code
+  if verb and (verb.name == "agent" or verb.name == "repl") then
+    client.fail(2, ("run `veena %s` from a shell"):format(verb.name))
+  elseif not verb or verb.names == "many" or verb.name:find(" get$") or verb.name:find(" show$") then
+    code = paged(command.run, flags, words, session) -- Other commands may prompt, or report progress.
+  else
+    code = command.run(flags, words, session)
+  end
+  if code ~= 0 then
+    client.fail(code)
+  end
 end
 
+local PSQL = { ["\\q"] = "quit", ["\\?"] = "help", ["\\h"] = "help", ["?"] = "help" }
+
 -- An expression's value is printed, so it is tried first. nil and true: the text is not whole yet.
-local function compile(text, env)
+local function compile(text, env, session)
+  text = text:gsub("^\xef\xbb\xbf", "")
+  text = PSQL[text:match("^%s*(%S+)%s*$")] or text
+  if session.is_command(text, env) then
+    return function() run_command(session, text) end
+  end
   local chunk = load("return " .. text, "=input", "t", env)
   if chunk then
     return chunk
@@ -511,12 +351,14 @@ local function compile(text, env)
   if why and why:find("<eof>", 1, true) then
     return nil, why, true
   end
-  return chunk, why and (shell_habit(text) or why)
+  local first = why and text:match("^%s*(%a+)%s+[%a-][%w%s/-]*$")
+  local is_mistyped_command = first and load("local " .. first) -- not a keyword
+  return chunk, is_mistyped_command and help.unknown((options.words(text))) or why
 end
 
 -- The exit code, and whether the session is over.
-local function run(chunk)
-  local results = table.pack(edit.call(chunk))
+local function run(...)
+  local results = table.pack(edit.call(...))
   if results[2] == LEAVE then
     return 0, true
   elseif not results[1] then
@@ -529,46 +371,54 @@ local function run(chunk)
       return 0, true
     elseif not shown[1] then
       complain(shown[2])
-      return 1
+      return type(shown[2]) == "table" and shown[2].exit or 1
     end
   end
   return 0
 end
 
 local function environment(global)
-  local session = { client = client.new(global), global = global }
+  local session = sessions.new(global)
   local env = setmetatable({}, { __index = _G })
   env.CLIENT = session.client
   add_verbs(session, env)
-  add_records(session, env)
+  records.add(session, env)
   add_help(env)
   add_show(env)
   add_leave(env)
+  session.note_builtins(env)
   return env, session
+end
+
+local function has_password(text)
+  return text:find("%-%-user[%s=]+%S*:") or text:find("%w:[^%s/]+@") or text:find("%-%-password[%s=]")
+    or text:find("%-%-token[%s=]")
 end
 
 local function from_terminal(env, session)
   session.client:password() -- now, and not in the middle of a line that is being completed
   local home = os.getenv("HOME")
   edit.open(home and home .. "/" .. HISTORY or nil)
-  print(("veena %s at %s; help helps, quit leaves"):format(version, session.client.urls[1]))
+  print(output.clean(("veena %s at %s%s; type help or quit"):format(version, session.client.urls[1],
+    session.global.user and " as " .. session.global.user or "")))
   local complete = completer(session, env)
   local pending = ""
   while true do
-    local line, why = edit.read(pending == "" and "> " or ">> ", complete)
+    local prompt = output.clean(contexts.label(session.global) or ""):sub(-60)
+    local line, why = edit.read(prompt .. (pending == "" and "> " or ">> "), complete)
     if line then
       local text = pending == "" and line or pending .. "\n" .. line
-      local chunk, wrong, is_unfinished = compile(text, env)
+      local chunk, wrong, is_unfinished = compile(text, env, session)
       if is_unfinished then
         pending = text
       else
         pending = ""
-        if text:find("%S") then
+        if text:find("%S") and not has_password(text) then
           edit.remember((text:gsub("\n", " ")))
         end
         if not chunk then
           complain(wrong)
-        elseif select(2, run(chunk)) then
+        elseif select(2, run(terminal.guard, chunk)) then
           return 0
         end
       end
@@ -582,11 +432,11 @@ local function from_terminal(env, session)
 end
 
 -- Standard input as a script, statement by statement as they become whole; the first failure ends it.
-local function from_pipe(env)
+local function from_pipe(env, session)
   local pending = ""
   for line in io.lines() do
     pending = pending == "" and line or pending .. "\n" .. line
-    local chunk, wrong, is_unfinished = compile(pending, env)
+    local chunk, wrong, is_unfinished = compile(pending, env, session)
     if not is_unfinished then
       pending = ""
       if not chunk then
@@ -611,7 +461,7 @@ function repl.start(global)
   if term.is_terminal("stdin") and term.is_terminal("stdout") then
     return from_terminal(env, session)
   end
-  return from_pipe(env)
+  return from_pipe(env, session)
 end
 
 -- What a script sees: the same functions, and the client as `require "veena.client".current`.
@@ -623,8 +473,8 @@ end
 
 -- `veena -e 'CHUNK'`: prints what it returns.
 function repl.evaluate(global, text)
-  local env = environment(global)
-  local chunk, wrong = compile(text, env)
+  local env, session = environment(global)
+  local chunk, wrong = compile(text, env, session)
   if not chunk then
     complain(wrong)
     return 2

@@ -1,17 +1,28 @@
--- What the command can do: one entry a verb, from which running, usage and help are made.
+-- The command table. Dispatch, help, the manual, completion and the REPL's functions all derive from it.
 --
---   name, args ("[X]" may be left out), options {name, kind = text|integer|boolean|flag|list, help}, about, example,
---   run(client, call)
+--   name, args ("[X]" is optional), about, example, run(client, call)
+--   options      { name, short, kind = text|integer|duration|boolean|flag|list, help }. An integer whose name has a
+--                unit, such as retention-ms, also accepts 7d or 4GiB.
+--   names        "one" or "many": the result supports -o name. The default for `get` and `list`.
+--   json_lines   --json prints one document per line, which -o json joins into an array
+--   streams      the output has no end, so -o json cannot collect it
+--   writes_file  the first argument is an output file, so "-" means standard output
+--   is_local     the command needs no connection settings
+--   show         prints the command's records; the REPL uses it too
 
 local EXIT = require "veena.exit_codes"
 local changes = require "veena.commands.dry_run"
 local client = require "veena.client"
+local conditional = require "veena.commands.conditional"
+local contexts = require "veena.contexts"
 local fanout = require "veena.commands.children_and_schemas"
 local http = require "veena.http"
 local json = require "veena.json"
 local output = require "veena.output"
-local seat = require "veena.commands.watch_and_settings"
+local selector = require "veena.selector"
+local settings = require "veena.commands.settings"
 local term = require "veena.term"
+local terminal = require "veena.terminal"
 local version = require "veena.version"
 
 local verbs = {}
@@ -19,6 +30,10 @@ local verbs = {}
 local list = {}
 
 local function verb(definition)
+  if definition.names == nil then
+    definition.names = ({ get = "one", list = "many" })[definition.name:match(" (%a+)$")]
+  end
+  conditional(definition)
   list[#list + 1] = definition
 end
 
@@ -30,8 +45,12 @@ local function confirm(call, question)
   if not (term.is_terminal("stdin") and term.is_terminal("stderr")) then
     client.fail(EXIT.USAGE, "this command needs --yes when not run from a terminal")
   end
-  io.stderr:write(question, " [y/N] ")
+  local label = contexts.label(call.global)
+  io.stderr:write(label and ("[%s] "):format(label) or "", question, " [y/N] ")
   local answer = io.read("l")
+  if call.global.clock then
+    call.global.clock.deadline = nil -- The time spent at the prompt does not count towards --timeout.
+  end
   if not answer or not answer:lower():match("^y") then
     client.fail(EXIT.FAILED, "nothing was done")
   end
@@ -50,156 +69,24 @@ local function fields(call, names)
   return out
 end
 
--- ---- status ----
-
--- The types of entries that a server is too old for, by server.
-local function held_back(s)
-  local facts, at = {}, {}
-  for _, held in ipairs(s.held_back or {}) do
-    at[held.by] = at[held.by] or { #facts + 1, 0 }
-    at[held.by][2] = at[held.by][2] + 1
-    facts[at[held.by][1]] = { "HELD BACK", ("%d entry types by %s (%s); upgrade or remove that server")
-      :format(at[held.by][2], held.by, held.build ~= "" and held.build or "an old release") }
-  end
-  return facts
-end
-
--- Those of a list of members that are dead, those that drain.
-local function troubled(members)
-  local dead, draining = {}, {}
-  for _, m in ipairs(members) do
-    dead[#dead + 1] = m.status ~= "alive" and m.id or nil
-    draining[#draining + 1] = m.draining and m.id or nil
-  end
-  return dead, draining
-end
-
-local function named(count, what, ids)
-  return ("%d %s%s"):format(count, what, #ids > 0 and (" (%s)"):format(table.concat(ids, " ")) or "")
-end
-
--- `rows`: the members, if there is something to say of one.
-local function status_facts(s, rows)
-  local stopped = s.stopped and s.stopped ~= "" and s.stopped or nil
-  local members = s.members
-  local dead, draining = troubled(rows)
-  local facts = {
-    { "node", s.id }, { "role", s.role }, { "cluster", s.cluster_id }, { "build", s.build },
-    { "leader", s.leader ~= "" and ("%s (%s)"):format(s.leader, s.leader_addr) or "none known" }, { "term", s.term },
-    { "index", ("%d applied, %d committed"):format(s.applied_index, s.commit_index) },
-    { "contact", s.contact_ms >= 0 and s.contact_ms .. " ms ago" or "none" },
-    { "ready", output.yes_no(s.ready) }, { "caught up", output.yes_no(s.caught_up) },
-    { "members", ("%d alive, %s, %s"):format(members.alive, named(members.dead, "dead", dead),
-      named(members.draining, "draining", draining)) },
-    { "voters", table.concat(s.voters or {}, " ") }, { "learners", table.concat(s.learners or {}, " ") },
-    { "digest", s.digest and ("%s at %d"):format(s.digest.value, s.digest.index) }, { "up", output.age_s(s.uptime_s) },
-  }
-  if stopped then
-    table.insert(facts, 3, { "STOPPED", stopped })
-  end
-  for _, fact in ipairs(held_back(s)) do
-    facts[#facts + 1] = fact
-  end
-  for _, pause in ipairs(s.paused or {}) do
-    facts[#facts + 1] = { "PAUSED", ("%s by %s: %s"):format(pause.kind, pause.author, pause.reason) }
-  end
-  for _, alarm in ipairs(s.alarms or {}) do
-    facts[#facts + 1] = { "ALARM", ("%s: %s"):format(alarm.code, alarm.message) }
-  end
-  return facts
-end
-
--- Policies run on the leader alone, so their faults are alarms there.
-local function add_alarms_of_leader(c, s)
-  for _, alarm in ipairs(c:from_leader("/v1/status").alarms) do
-    local known = false
-    for _, own in ipairs(s.alarms) do
-      known = known or own.code == alarm.code and own.message == alarm.message
-    end
-    s.alarms[#s.alarms + 1] = not known and alarm or nil
-  end
-end
-
--- Asks every server that the members' list names, each at its own address: what they say, and the same as text.
-local function status_of_all(c)
-  local members = c:call("GET", "/v1/cluster/members")
-  local all, raw = {}, {}
-  for _, member in ipairs(members.members) do
-    if member.kind ~= "broker" then
-      local ok, s, answer = pcall(client.call, c:peer(member.addr), "GET", "/v1/status")
-      if ok then
-        all[#all + 1] = s
-        raw[#raw + 1] = answer.body
-      else
-        all[#all + 1] = { id = member.id, error = type(s) == "table" and s.message or tostring(s) }
-        raw[#raw + 1] = json.encode(all[#all]) .. "\n"
-      end
-    end
-  end
-  return all, raw
-end
-
-local function show_all(all)
-  local rows = {}
-  for i, s in ipairs(all) do
-    rows[i] = s.error and { s.id, "unreachable" } or { s.id, s.role, s.term, s.commit_index, s.applied_index,
-      s.contact_ms, output.yes_no(s.ready), s.digest and s.digest.value }
-  end
-  output.table({ "NODE", "ROLE", "TERM", "COMMITTED", "APPLIED", "CONTACT-MS", "READY", "DIGEST" }, rows)
-end
-
-local function check_one_cluster(all)
-  local first
-  for _, s in ipairs(all) do
-    if s.cluster_id and s.cluster_id:find("[^0]") then -- a server that is still joining has none
-      first = first or s
-      if s.cluster_id ~= first.cluster_id then
-        client.fail(EXIT.FAILED, ("%s belongs to cluster %s and %s to cluster %s; stop the server that was "
-          .. "bootstrapped again and let it join with an empty data directory")
-          :format(first.id, first.cluster_id, s.id, s.cluster_id))
-      end
-    end
-  end
-end
-
-verb{
-  name = "status",
-  options = { { name = "all", kind = "flag", help = "Show one row for each server" } },
-  about = "Show a node's role, progress and alarms",
-  example = "veena status --all",
-  run = function(c, call)
-    if call.options.all then
-      local all, raw = status_of_all(c)
-      output.pages(call, all, raw, show_all)
-      check_one_cluster(all)
-      return
-    end
-    local body, answer = c:call("GET", "/v1/status")
-    output.answer(call, body, answer, function(s)
-      if s.role ~= "leader" then
-        add_alarms_of_leader(c, s)
-      end
-      local all_well = s.members.dead == 0 and s.members.draining == 0
-      output.facts(status_facts(s, all_well and {} or c:call("GET", "/v1/cluster/members").members))
-    end)
-  end,
-}
+verb((require "veena.commands.status"))
 
 -- ---- topics ----
 
 local TOPIC_FIELDS = {
-  { name = "partitions", kind = "integer", help = "Partition count; can only grow" },
-  { name = "retention-ms", kind = "integer", help = "Record retention; 0 keeps records forever" },
+  { name = "partitions", short = "p", kind = "integer", help = "Partition count; can only grow" },
+  { name = "retention-ms", kind = "integer", help = "Record retention, such as 7d; 0 or forever" },
   { name = "max-in-flight-per-partition", kind = "integer", help = "Maximum delivered but unacknowledged records" },
   { name = "max-acked-ahead-per-partition", kind = "integer", help = "Maximum records acknowledged out of order" },
 }
 for _, option in ipairs(require "veena.topic_options") do
   local kind = type(option.default) == "boolean" and "boolean" or "integer"
-  table.insert(TOPIC_FIELDS, { name = option.name:gsub("_", "-"), kind = kind, help = option.help })
+  table.insert(TOPIC_FIELDS, { name = option.name:gsub("_", "-"), kind = kind, help = option.help,
+    short = option.name == "replicas" and "r" or nil })
 end
 local CREATE_FIELDS = { table.unpack(TOPIC_FIELDS) }
 CREATE_FIELDS[1] = {
-  name = "partitions", kind = "integer",
+  name = "partitions", short = "p", kind = "integer",
   help = "3 to max_partitions, or from 1 with --replicas; default: default_partitions, or the parent's count",
 }
 table.insert(CREATE_FIELDS, 3, {
@@ -209,14 +96,14 @@ table.insert(CREATE_FIELDS, { name = "parent", kind = "text", help = "Create the
 table.insert(CREATE_FIELDS, { name = "fanout-delay-ms", kind = "integer", help =
   "Delay before the child receives each record" })
 local SCHEMA_OPTION = { name = "schema", kind = "text", help = "JSON Schema, @FILE, or - for standard input" }
-local LABELS_OPTION = { name = "labels", kind = "text", help = "K=V,K=V, or a JSON object" }
+local LABELS_OPTION = { name = "labels", kind = "list", help = "K=V,K=V, or a JSON object; repeatable" }
 local CREATE_OPTIONS = { SCHEMA_OPTION, LABELS_OPTION, table.unpack(CREATE_FIELDS) }
 local ALTER_FIELDS = { table.unpack(TOPIC_FIELDS) }
 table.insert(ALTER_FIELDS, {
   name = "schema-base-version", kind = "integer", help = "Fail unless this is the latest schema version",
 })
 local ALTER_OPTIONS = {
-  SCHEMA_OPTION, { name = "labels", kind = "text", help = "K=V sets, K removes; or a JSON object" },
+  SCHEMA_OPTION, { name = "labels", kind = "list", help = "K=V sets, K removes; or a JSON object; repeatable" },
   table.unpack(ALTER_FIELDS),
 }
 
@@ -268,31 +155,41 @@ local function show_topic(t)
   end
 end
 
+---@param topics table[]
+local function show_topics(topics)
+  local rows = {}
+  for i, t in ipairs(topics) do
+    rows[i] = { t.name, t.partitions, retention(t.retention_ms), role(t), fanout.show_labels(t.labels) }
+  end
+  output.table({ "NAME", "PARTITIONS", "RETENTION", "ROLE", "LABELS" }, rows)
+end
+
 verb{
   name = "topics list",
+  show = show_topics,
   alias = "topics",
   options = {
     { name = "prefix", kind = "text", help = "Filter by name prefix" },
-    { name = "label", kind = "text", help = "Filter by label, K=V" },
+    { name = "label", short = "l", kind = "list", help = "Filter by labels, K=V,K=V; all must match" },
     { name = "role", kind = "text", help = "Filter by role: standalone, parent or child" },
     { name = "owner", kind = "text", help = "Filter by owning user" },
   },
   about = "List topics",
   example = "veena topics list --prefix orders-",
   run = function(c, call)
-    local records, raw = c:pages("/v1/topics", fields(call, { "prefix", "label", "role", "owner" }), "topics")
-    output.pages(call, records, raw, function()
-      local rows = {}
-      for i, t in ipairs(records) do
-        rows[i] = { t.name, t.partitions, retention(t.retention_ms), role(t), fanout.show_labels(t.labels) }
-      end
-      output.table({ "NAME", "PARTITIONS", "RETENTION", "ROLE", "LABELS" }, rows)
+    local query, records, raw = fields(call, { "prefix", "label", "role", "owner" }), {}, {}
+    local terms = selector.extract(query, "label")
+    c:each_page("/v1/topics", query, function(page, body)
+      raw[#raw + 1] = selector.filter_page(page, body, "topics", terms)
+      table.move(page.topics, 1, #page.topics, #records + 1, records)
     end)
+    output.pages(call, records, raw, show_topics)
   end,
 }
 
 verb{
   name = "topics get",
+  show = show_topic,
   args = { "NAME" },
   about = "Show a topic and its partition owners",
   example = "veena topics get orders",
@@ -489,8 +386,20 @@ verb{
   end,
 }
 
+local function show_assignments(assignments, widths)
+  local rows = {}
+  for i, a in ipairs(assignments) do
+    rows[i] = { a.topic, a.partition, a.state, a.owner_id, a.target_id, show_copies(a.replicas), a.version,
+      a.pinned and "pinned" }
+  end
+  local titles = { "TOPIC", "PARTITION", "STATE", "OWNER", "TARGET", "COPIES", "VERSION", "PIN" }
+  return output.table(titles, rows, nil, widths)
+end
+
 verb{
   name = "assignments",
+  names = "many",
+  show = show_assignments,
   args = { "[TOPIC]" },
   options = filter_options(),
   about = "List partition owners and replicas",
@@ -498,13 +407,7 @@ verb{
   run = function(c, call)
     local records, raw, widths
     local function show(assignments)
-      local rows = {}
-      for i, a in ipairs(assignments) do
-        rows[i] = { a.topic, a.partition, a.state, a.owner_id, a.target_id, show_copies(a.replicas), a.version,
-          a.pinned and "pinned" }
-      end
-      local titles = { "TOPIC", "PARTITION", "STATE", "OWNER", "TARGET", "COPIES", "VERSION", "PIN" }
-      widths = output.table(titles, rows, nil, widths)
+      widths = show_assignments(assignments, widths)
     end
     if call.args[1] then
       if next(call.options) then
@@ -556,22 +459,22 @@ verb{
     package.path = folder .. "?.lua;" .. package.path
     local repl = require "veena.repl" -- here: it makes its functions of what stands in this file
     local env = repl.environment(global)
-    local chunk, problem = loadfile(words[1], "t", env)
+    local chunk, problem = loadfile(words[1] ~= "-" and words[1] or nil, "t", env)
     if not chunk then
-      io.stderr:write("veena: run: ", problem, "\n")
+      terminal.complain("veena: run: " .. problem)
       return EXIT.USAGE
     end
     local results = table.pack(pcall(chunk, table.unpack(words, 2)))
     if not results[1] then
       local e = results[2]
-      io.stderr:write("veena: run: ", type(e) == "table" and e.message or tostring(e), "\n")
+      terminal.complain("veena: run: " .. tostring(type(e) == "table" and e.message or e))
       return type(e) == "table" and e.exit or EXIT.FAILED
     end
     for i = 2, results.n do
       if type(results[i]) == "table" then
         repl.show(results[i])
       else
-        print(tostring(results[i]))
+        terminal.guard(function() io.write(tostring(results[i]), "\n") end)
       end
     end
     return 0
@@ -584,19 +487,21 @@ local dump = require "veena.commands.dump"
 verb(dump.dump)
 verb(dump.load)
 
-verb(seat.watch)
-verb(seat.settings_get)
-verb(seat.settings_set)
+verb(require("veena.commands.watch").command)
+verb(settings.get)
+verb(settings.set)
+require "veena.commands.contexts"(verb)
 
 verb{
   name = "repl",
-  about = "Start an interactive Lua session",
+  about = "Start an interactive session for commands and Lua",
   example = "veena repl",
   run = function() end, -- main.lua starts it: a session has no exit code of a verb
 }
 
 verb{
   name = "version",
+  is_local = true,
   about = "Print the version",
   example = "veena version",
   run = function()
@@ -619,6 +524,7 @@ end
 -- It reads the verbs itself, so it comes when they are there.
 verb{
   name = "completion",
+  is_local = true,
   args = { "SHELL" },
   about = "Print the completion script for bash or zsh",
   example = "source <(veena completion bash)",

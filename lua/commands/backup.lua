@@ -2,6 +2,7 @@
 
 local EXIT = require "veena.exit_codes"
 local client = require "veena.client"
+local files = require "veena.files"
 local json = require "veena.json"
 local offline = require "veena.offline"
 local output = require "veena.output"
@@ -9,24 +10,27 @@ local progress = require "veena.progress"
 local term = require "veena.term"
 
 local BARRIER_FOR_S = 15 -- an election takes one or two
+local SILENCE_S = 600 -- A server copies its database before it sends the first byte.
 
 -- A node that has no majority still has its data, and that may be all that is left. But one that has just lost its
 -- leader says so at once, and soon has another.
 local function catch_up(c)
-  local until_time = term.monotonic() + BARRIER_FOR_S
-  repeat
-    local answer = c:exchange("POST", "/v1/barrier")
+  local until_time, failed = term.monotonic() + BARRIER_FOR_S, 0
+  while true do
+    c:check_timeout()
+    local answer, _, problem = c:exchange("POST", "/v1/barrier")
+    failed = answer and 0 or failed + 1
     if answer and answer.status == 200 then
       return true
     elseif answer and answer.status ~= 503 then
       c:refuse(answer)
-    elseif answer then
-      term.sleep(0.2)
-    else
-      c:next_node()
+    elseif term.monotonic() >= until_time and answer then
+      return false
+    elseif term.monotonic() >= until_time and failed >= #c.urls then
+      client.fail(EXIT.UNREACHABLE, ("%s: %s"):format(c.urls[c.at], problem))
     end
-  until term.monotonic() >= until_time
-  return false
+    c:next_node()
+  end
 end
 
 -- Writes the body of the answer to `file` as it comes, and counts it.
@@ -36,11 +40,13 @@ local function receive(c, file)
     got = got + #bytes
     progress.show(got, total)
     return file:write(bytes) and true
-  end)
+  end, SILENCE_S)
   return answer, got, problem
 end
 
-local function fetch(c, part)
+-- Returns the response, and whether the node had caught up. If the node fails, the next one starts over.
+local function fetch(c, part, tries)
+  local is_current = catch_up(c)
   local _, problem = offline.make_private{ file = part }
   local file = not problem and io.open(part, "wb")
   if not file then
@@ -54,12 +60,23 @@ local function fetch(c, part)
     error(answer, 0)
   elseif not written then
     client.fail(EXIT.FAILED, ("could not write %s: %s"):format(part, full))
+  elseif not answer and tries > 1 then
+    c:next_node()
+    return fetch(c, part, tries - 1)
   elseif not answer then
     client.fail(got == 0 and EXIT.UNREACHABLE or EXIT.FAILED, ("%s: %s"):format(c.urls[c.at], why))
   elseif answer.status ~= 200 then
     c:refuse(answer)
   end
-  return answer
+  return answer, is_current
+end
+
+local function send_to_stdout(path)
+  local file <close> = assert(io.open(path, "rb"))
+  local ok, problem = files.copy(file, io.stdout)
+  if not ok then
+    client.fail(EXIT.FAILED, "cannot write the backup to standard output: " .. problem)
+  end
 end
 
 -- ---- what a file or a directory holds ----
@@ -83,13 +100,17 @@ return function(verb, kit)
   verb{
     name = "backup",
     args = { "FILE" },
-    about = "Back up the cluster's metadata to FILE, replacing it",
+    writes_file = true,
+    about = "Back up the cluster's metadata to FILE, replacing it; - is standard output",
     example = "veena backup veena-monday.backup",
     run = function(c, call)
-      local path = call.args[1]
+      if call.args[1] == "-" and term.is_terminal("stdout") then
+        client.fail(EXIT.USAGE, "backup: standard output is a terminal; redirect it, or name a file")
+      end
+      local scratch <close> = call.args[1] == "-" and files.temporary()
+      local path = scratch and scratch.path or call.args[1]
       local part = path .. ".veena-part"
-      local is_current = catch_up(c)
-      local ok, answer = pcall(fetch, c, part)
+      local ok, answer, is_current = pcall(fetch, c, part, #c.urls)
       if not ok then
         os.remove(part)
         error(answer, 0)
@@ -101,7 +122,10 @@ return function(verb, kit)
         client.fail(EXIT.FAILED, problem)
       end
       local r = json.decode(report)
-      if call.global.json then
+      if scratch then
+        send_to_stdout(path)
+        io.stderr:write(("%d bytes, index %d, sha256 %s\n"):format(r.bytes, r.index, r.sha256))
+      elseif call.global.json then
         io.write(report, "\n")
       else
         print(("%s: %d bytes, index %d, from %s"):format(path, r.bytes, r.index, answer.headers["x-veena-node"]))
@@ -120,6 +144,7 @@ return function(verb, kit)
 
   verb{
     name = "restore",
+    is_local = true,
     args = { "FILE" },
     options = {
       { name = "data", kind = "text", help = "Data directory to create; must be empty or absent" },
@@ -129,7 +154,9 @@ return function(verb, kit)
     example = "veena restore veena-monday.backup --data veena-data",
     run = function(_, call)
       local data = not call.options.check and kit.need_data(call) or nil
-      local report, problem = offline.restore{ file = call.args[1], data = data, check = call.options.check }
+      local report, problem = files.with_seekable(call.args[1], function(file)
+        return offline.restore{ file = file, data = data, check = call.options.check }
+      end)
       kit.finish(call, report, problem, function(r)
         if r.records then
           show_state(r)
@@ -146,6 +173,7 @@ return function(verb, kit)
 
   verb{
     name = "recover",
+    is_local = true,
     options = {
       { name = "data", kind = "text", help = "Data directory of a stopped node" },
       { name = "id", kind = "text", help = "Id of that node" },

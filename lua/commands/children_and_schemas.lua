@@ -13,12 +13,20 @@ local function topic_path(name, ...)
   return table.concat({ "/v1/topics/" .. http.escape(name), ... }, "/")
 end
 
+local function with_position(problem, text)
+  return (problem:gsub("at byte (%d+)", function(offset)
+    local before = text:sub(1, tonumber(offset))
+    local _, breaks = before:gsub("\n", "")
+    return ("at line %d, column %d"):format(breaks + 1, #before - (before:match("^.*()\n") or 0) + 1)
+  end))
+end
+
 -- Text of a document given as `@FILE`, `-` (standard input) or itself. Checked, and sent as it is written: numbers keep
 -- their spelling. `what` is what it is called in an error.
 function fanout.read_document(given, what)
   local text = given
   what = (what or "schema") .. ": "
-  if given == "-" then
+  if given == "-" or given == "@-" then
     text = io.read("a")
   elseif given:sub(1, 1) == "@" then
     local file, why = io.open(given:sub(2), "rb")
@@ -28,9 +36,11 @@ function fanout.read_document(given, what)
     text = file:read("a")
     file:close()
   end
-  local value, problem = json.decode(text or "")
+  text = (text or ""):gsub("^\xef\xbb\xbf", "")
+  local value, problem = json.decode(text)
   if value == nil then
-    client.fail(EXIT.USAGE, what .. (problem or "the input is empty"))
+    local hint = text == given and not given:find("^%s*[{[]") and "; to read a file, use @" .. given or ""
+    client.fail(EXIT.USAGE, what .. with_position(problem or "the input is empty", text) .. hint)
   end
   return text
 end
@@ -42,8 +52,17 @@ function fanout.with_document(record, text, name)
 end
 
 -- "env=prod,team" -> { env = "prod", team = null }: what has no `=` is removed. A JSON object says the same.
+-- A list of such texts is merged in order.
 function fanout.read_labels(given)
-  if given:sub(1, 1) == "{" then
+  if type(given) == "table" then
+    local merged = {}
+    for _, text in ipairs(given) do
+      for key, value in pairs(fanout.read_labels(text)) do
+        merged[key] = value
+      end
+    end
+    return merged
+  elseif given:sub(1, 1) == "{" then
     local value, problem = json.decode(given)
     if type(value) ~= "table" then
       client.fail(EXIT.USAGE, "labels: " .. (problem or "expected a JSON object"))
@@ -129,7 +148,7 @@ local function get_schema(c, call)
     io.write(answer.body)
   else
     -- Cut out, not decoded: what is printed is what is stored.
-    print((answer.body:match('^{"topic":"[^"]*","version":%d+,"schema":(.*)}%s*$')))
+    io.write(answer.body:match('^{"topic":"[^"]*","version":%d+,"schema":(.*)}%s*$'), "\n")
   end
 end
 

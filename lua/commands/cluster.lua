@@ -4,7 +4,9 @@ local changes = require "veena.commands.dry_run"
 local client = require "veena.client"
 local http = require "veena.http"
 local json = require "veena.json"
+local options = require "veena.options"
 local output = require "veena.output"
+local term = require "veena.term"
 
 local SERVERS = "/v1/cluster/servers"
 local DRY_RUN = changes.DRY_RUN
@@ -45,7 +47,7 @@ end
 
 local function show_would(body, what)
   for _, reason in ipairs(body.reasons) do
-    print(("%s would be refused: %s (%s)"):format(what, reason.message, reason.code))
+    print(("%s would be refused: %s (%s)"):format(what, output.clean(reason.message), reason.code))
   end
   if body.would and #body.intents == 0 then
     print("nothing would change")
@@ -106,6 +108,8 @@ end
 -- ---- the log ----
 
 local LOG_SHOWN = 50 -- entries, the newest
+local FOLLOW_EVERY_S = 0.5
+local NO_LIMIT = 1 << 40
 
 -- What one command is about: `orders`, `orders/3`, `n1`, `orders -> orders-eu`, `placement`.
 local function subject(args)
@@ -169,12 +173,12 @@ local function describe(entry)
   return tell(first) .. (#entry.commands > 1 and (" (+%d)"):format(#entry.commands - 1) or "")
 end
 
-local function show_log(entries)
+local function show_log(entries, widths)
   local rows = {}
   for i, e in ipairs(entries) do
     rows[i] = { e.index, e.time_ms and os.date("!%m-%d %H:%M:%S", e.time_ms // 1000), e.node, e.actor, describe(e) }
   end
-  output.table({ "INDEX", "TIME (UTC)", "NODE", "ACTOR", "WHAT" }, rows, { 3, 2 })
+  return output.table({ "INDEX", "TIME (UTC)", "NODE", "ACTOR", "WHAT" }, rows, { 3, 2 }, widths)
 end
 
 -- Servers say every few seconds that they are alive: one that says nothing new is left out.
@@ -214,22 +218,63 @@ local function read_log(c, query, limit, passes)
   return table.move(entries, first, math.min(first + limit - 1, #entries), 1, {})
 end
 
+-- The index that --since means: a number is one, and a duration is the age of the oldest entry to show.
+local function index_since(c, text)
+  local index, age_ms = options.integer("since", text), options.integer("ms", text)
+  if index then
+    return index
+  elseif not age_ms then
+    client.fail(2, ("log: invalid --since %q; expected an index, or a duration such as 1h"):format(text))
+  end
+  local start_ms, last = term.now() * 1000 - age_ms, 0
+  local first = read_log(c, {}, NO_LIMIT, function(entry)
+    last = entry.index
+    return (entry.time_ms or 0) >= start_ms
+  end)[1]
+  return first and first.index - 1 or last
+end
+
+local function follow_log(c, call, query, limit, passes)
+  local last, widths = query.since, nil
+  repeat
+    local entries = read_log(c, { topic = query.topic, since = last }, last and NO_LIMIT or limit,
+      function(entry)
+        last = entry.index
+        return passes(entry)
+      end)
+    if call.global.json then
+      for _, entry in ipairs(entries) do
+        io.write(json.encode(entry), "\n")
+      end
+    elseif entries[1] or not widths then
+      widths = show_log(entries, widths)
+    end
+    local is_read = io.stdout:flush()
+    term.sleep(FOLLOW_EVERY_S)
+  until not is_read
+end
+
 local function run_log(c, call, topic)
-  local limit, since = call.options.limit or LOG_SHOWN, call.options.since
+  local is_period = call.options.since and not tonumber(call.options.since) and not call.global.json
+  local limit = call.options.limit or is_period and NO_LIMIT or LOG_SHOWN
+  local since = call.options.since and index_since(c, tostring(call.options.since))
   if limit < 1 or (since and since < 0) then
     client.fail(2, "log: --limit must be at least 1, and --since at least 0")
   end
-  if call.global.json then -- one answer as it came: next_since says how to go on
+  local passes = call.options.all and function() return true end or new_sieve()
+  if call.options.follow then
+    return follow_log(c, call, { topic = topic, since = since }, limit, passes)
+  elseif call.global.json then -- one answer as it came: next_since says how to go on
     local _, answer = c:call("GET", client.path("/v1/log", { topic = topic, since = since, limit = limit }))
     io.write(answer.body)
     return
   end
-  local passes = call.options.all and function() return true end or new_sieve()
   output.answer(call, read_log(c, { topic = topic, since = since }, limit, passes), { method = "GET" }, show_log)
 end
 
 local LOG_OPTIONS = {
-  { name = "since", kind = "integer", help = "Show entries after this index; default: the newest entries" },
+  { name = "since", kind = "text", help = "Start after this index, or this long ago (1h); default: the newest" },
+  { name = "follow", short = "f", kind = "flag", help = "Keep printing new entries until Ctrl-C" },
   { name = "all", kind = "flag", help = "Include heartbeats" },
   { name = "limit", kind = "integer", help = ("Maximum number of entries; default %d"):format(LOG_SHOWN) },
 }

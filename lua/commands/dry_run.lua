@@ -15,7 +15,8 @@ end
 
 function change.show_would(body, what)
   for _, reason in ipairs(body.reasons) do
-    print(("%s would %s: %s (%s)"):format(what, body.would and "wait" or "be refused", reason.message, reason.code))
+    print(("%s would %s: %s (%s)"):format(what, body.would and "wait" or "be refused", output.clean(reason.message),
+      reason.code))
   end
   if body.would and #body.reasons == 0 then
     print(what .. " would succeed")

@@ -6,6 +6,7 @@ local fanout = require "veena.commands.children_and_schemas"
 local http = require "veena.http"
 local output = require "veena.output"
 local progress = require "veena.progress"
+local selector = require "veena.selector"
 local term = require "veena.term"
 
 local MEMBERS = "/v1/cluster/members"
@@ -27,7 +28,7 @@ local SPARE = { 5, 4 } -- columns that can be missed where there is little room
 
 local function show_blocked(m)
   for _, reason in ipairs(m.decommission_blocked or {}) do
-    print(("%s cannot leave yet: %s (%s)"):format(m.id, reason.message, reason.code))
+    print(("%s cannot leave yet: %s (%s)"):format(m.id, output.clean(reason.message), reason.code))
   end
 end
 
@@ -113,17 +114,22 @@ return function(verb, kit)
   verb{
     name = "members list",
     alias = "members",
-    options = { { name = "tag", kind = "text", help = "Filter by tag, K=V" } },
+    options = { { name = "tag", kind = "list", help = "Filter by tags, K=V,K=V; all must match" } },
+    show = function(members) show_list{ members = members } end,
     about = "List servers and brokers",
     example = "veena members",
     run = function(c, call)
-      local body, answer = c:call("GET", client.path(MEMBERS, { tag = call.options.tag }))
+      local query = { tag = call.options.tag }
+      local terms = selector.extract(query, "tag")
+      local body, answer = c:call("GET", client.path(MEMBERS, query))
+      answer.body = selector.filter_page(body, answer.body, "members", terms)
       output.answer(call, body, answer, show_list)
     end,
   }
 
   verb{
     name = "members get",
+    show = show_one,
     args = { "ID" },
     about = "Show a member",
     example = "veena members get n1",

@@ -2,6 +2,7 @@
 
 local EXIT = require "veena.exit_codes"
 local client = require "veena.client"
+local files = require "veena.files"
 local json = require "veena.json"
 local offline = require "veena.offline"
 local output = require "veena.output"
@@ -118,6 +119,7 @@ return function(verb, kit)
 
   verb{
     name = "import",
+    is_local = true,
     args = { "FILE" },
     options = {
       { name = "data", kind = "text", help = "Data directory to create" },
@@ -130,11 +132,13 @@ return function(verb, kit)
     example = "veena import metastore/fsm.db --data veena-data",
     run = function(_, call)
       local from, to = read_map(call)
-      local report, problem = offline.import{
-        file = call.args[1], data = need_data(call), map_from = from, map_to = to,
-        drop_member = call.options["drop-member"], dry_run = call.options["dry-run"],
-        skip_refused = call.options["skip-refused"],
-      }
+      local data = need_data(call)
+      local report, problem = files.with_seekable(call.args[1], function(file)
+        return offline.import{
+          file = file, data = data, map_from = from, map_to = to, drop_member = call.options["drop-member"],
+          dry_run = call.options["dry-run"], skip_refused = call.options["skip-refused"],
+        }
+      end)
       finish(call, report, problem, function(r)
         show_import(r)
         if r.written then
@@ -147,6 +151,7 @@ return function(verb, kit)
 
   verb{
     name = "export",
+    is_local = true,
     args = { "FILE" },
     options = {
       { name = "data", kind = "text", help = "Data directory of a stopped node" },
@@ -155,6 +160,9 @@ return function(verb, kit)
     about = "Write a bbolt file and Raft snapshot for Narad",
     example = "veena export --data veena-data fsm.db",
     run = function(_, call)
+      if call.args[1] == "-" then
+        client.fail(EXIT.USAGE, "export writes a file and a directory, so it cannot use standard output; name a file")
+      end
       local report, problem = offline.export{
         file = call.args[1], data = need_data(call), drop = call.options.drop,
       }

@@ -10,6 +10,7 @@ local http = require "veena.http"
 local json = require "veena.json"
 local output = require "veena.output"
 local spec = require "veena.spec"
+local term = require "veena.term"
 
 local POLICIES = "/v1/policies"
 local DRY_RUN = changes.DRY_RUN
@@ -194,7 +195,7 @@ local function set_params(c, call)
   end
   local current = next(params) and c:call("PATCH", path, { params = {} }).params
   for name, text in pairs(params) do
-    local value = json.decode(text)
+    local value = term.quantity(name, text) or json.decode(text)
     if text == "" then
       params[name] = json.null
     elseif value ~= nil and type(current[name]) ~= "string" then
@@ -496,6 +497,7 @@ return function(verb)
 
   verb{
     name = "decisions",
+    names = "many",
     args = { "[ID]" },
     options = {
       { name = "kind", kind = "text", help = "Filter by policy kind" },

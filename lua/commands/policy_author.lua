@@ -10,6 +10,7 @@ local output = require "veena.output"
 local program = require "veena.program"
 local spec = require "veena.spec"
 local term = require "veena.term"
+local terminal = require "veena.terminal"
 
 local MODULE = "veena/spec.so"
 
@@ -94,11 +95,11 @@ end
 local CLEAR_LINE = "\r\27[K"
 
 local function show_progress(ran, count)
-  io.stderr:write(CLEAR_LINE, ran < count and ("%d of %d clusters"):format(ran, count) or "")
+  terminal.write_trusted(io.stderr, CLEAR_LINE, ran < count and ("%d of %d clusters"):format(ran, count) or "")
 end
 
 local function show_found(failure)
-  io.stderr:write(term.width() and CLEAR_LINE or "")
+  terminal.write_trusted(io.stderr, term.width() and CLEAR_LINE or "")
   print(("failed: %s (%s)"):format(failure.about, failure.property))
   io.stdout:flush()
 end

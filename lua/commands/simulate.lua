@@ -9,6 +9,7 @@ local live_state = require "veena.live_state"
 local output = require "veena.output"
 local progress = require "veena.progress"
 local spec = require "veena.spec"
+local term = require "veena.term"
 
 local KINDS = { "rebalance", "placement", "liveness", "failover" }
 local BOUNDS = { add = { 0, 1000 }, passes = { 1, 1000000 }, wait = { 0, 1000000000 }, ["max-moves"] = { 0, 1000 } }
@@ -110,7 +111,7 @@ local function load_policy(active, candidate, overrides)
     elseif type(declared[name]) ~= "string" and json.decode(value) ~= nil then
       params[name] = spec.json(value)
     else
-      params[name] = value
+      params[name] = type(declared[name]) == "number" and term.quantity(name, value) or value
     end
   end
   local policy = spec.policy(text, next(params) and params or nil)

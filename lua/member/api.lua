@@ -4,9 +4,11 @@
 -- next request goes to the next server.
 
 local client = require "veena.client"
+local credentials = require "veena.credentials"
 local http = require "veena.http"
 local json = require "veena.json"
 local loop = require "veena.member.loop"
+local output = require "veena.output"
 
 local TIMEOUT_S = 3
 local STREAM_POLL_S = 0.2
@@ -21,7 +23,7 @@ local last_failure = {} -- by action; a repeated failure is logged once
 
 ---@param format string
 function api.log(format, ...)
-  io.stderr:write(("%s %s: %s\n"):format(os.date("!%H:%M:%S"), api.member, format:format(...)))
+  io.stderr:write(("%s %s: %s\n"):format(os.date("!%H:%M:%S"), api.member, output.clean(format:format(...))))
 end
 
 local function note_result(action, code, message)
@@ -74,16 +76,20 @@ function api.request(action, method, path, options)
   local server, headers = c.at, { "X-Veena-Client: agent" }
   headers[#headers + 1] = options.body and "Content-Type: application/json" or nil
   headers[#headers + 1] = api.session and ("X-Veena-Session: %s:%s"):format(api.member, api.session) or nil
-  local transfer <close> = http.start{
+  local password = c:password()
+  local transfer <close> = http.start(credentials.apply(c.global, {
     method = method, url = c.urls[server] .. path, headers = headers, body = options.body and json.encode(options.body),
-    user = c.global.user, password = c:password(), cacert = c.global.cacert,
+    cacert = c.global.cacert,
     timeout_ms = options.on_body and 0 or math.ceil((options.timeout_s or TIMEOUT_S) * 1000),
-  }
+  }))
   local response, message
   if options.on_body then
     response, message = read_stream(transfer, options.on_body, server)
   else
     response, message = loop.read_http(transfer, false)
+  end
+  if response and response.headers and not response.headers["x-veena-node"] then
+    response, message = nil, ("HTTP %d from %s, which is not a veena node"):format(response.status, c.urls[server])
   end
   local body = response and json.decode(response.body)
   body = type(body) == "table" and body or {}
@@ -94,6 +100,9 @@ function api.request(action, method, path, options)
   local code = body.code or "unreachable"
   message = body.error or response and "HTTP status " .. response.status or message
   note_result(action, code, ("%s (%s)"):format(message, code))
+  if (code == "unauthenticated" or code == "throttled") and password == c.global.password then
+    credentials.retry(c.global) -- The next request tries another reading of the password file.
+  end
   local is_faulty = not response or response.status == 401 or code == "other_cluster" or
     response.status >= 500 and code ~= "not_confirmed"
   if is_faulty and c.at == server then

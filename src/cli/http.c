@@ -5,11 +5,13 @@
  *     -> nil, "unreachable" or "broken", message
  *
  * "unreachable": no byte of the request can have reached a server, so another may be asked. "broken": it may have. */
+#include <arpa/inet.h>
 #include <curl/curl.h>
 #include <lauxlib.h>
 #include <stdbool.h>
 #include <stdio.h>
 #include <string.h>
+#include <strings.h>
 
 #include "base/buf.h"
 #include "base/mem.h"
@@ -29,6 +31,8 @@ struct exchange {
 	CURL *handle;
 	int on_body; /* 0: the body is kept */
 	bool failed; /* what on_body raised is on the stack's top */
+	bool is_write;
+	bool sent; /* a connection was ready, so the request may have left */
 	char error[CURL_ERROR_SIZE];
 };
 
@@ -64,15 +68,20 @@ static CURL *the_handle(lua_State *L)
 	return *box;
 }
 
+static lua_Integer content_length(const struct exchange *x)
+{
+	curl_off_t total = -1;
+	curl_easy_getinfo(x->handle, CURLINFO_CONTENT_LENGTH_DOWNLOAD_T, &total);
+	return total > 0 ? (lua_Integer)total : 0;
+}
+
 /* Bytes of a stream, as they come, and how many there will be (0: not known); false from the function ends it. Only of
  * a 200: another answer is read whole. */
 static size_t give_bytes(struct exchange *x, const char *bytes, size_t len)
 {
 	lua_pushvalue(x->L, x->on_body);
-	curl_off_t total = -1;
-	curl_easy_getinfo(x->handle, CURLINFO_CONTENT_LENGTH_DOWNLOAD_T, &total);
 	lua_pushlstring(x->L, bytes, len);
-	lua_pushinteger(x->L, total > 0 ? (lua_Integer)total : 0);
+	lua_pushinteger(x->L, content_length(x));
 	x->failed = lua_pcall(x->L, 2, 1, 0) != LUA_OK;
 	if (x->failed)
 		return 0;
@@ -118,6 +127,56 @@ static size_t on_header(char *bytes, size_t size, size_t n, void *arg)
 	return len;
 }
 
+/* libcurl calls this before each attempt to send. It resends a request when a reused connection closes without a
+ * response, which could apply a write twice. */
+/* NOLINTNEXTLINE(readability-non-const-parameter) */
+static int on_connected(void *arg, char *remote_ip, char *local_ip, int remote_port, int local_port)
+{
+	struct exchange *x = arg;
+	(void)remote_ip;
+	(void)local_ip;
+	(void)remote_port;
+	(void)local_port;
+	if (x->sent && x->is_write)
+		return CURL_PREREQFUNC_ABORT;
+	x->sent = true;
+	return CURL_PREREQFUNC_OK;
+}
+
+static bool is_loopback_host(char *host)
+{
+	struct in_addr v4;
+	struct in6_addr v6;
+	if (host[0] == '[') {
+		host[strcspn(host, "]")] = '\0';
+		return inet_pton(AF_INET6, host + 1, &v6) == 1 &&
+		       (IN6_IS_ADDR_LOOPBACK(&v6) || IN6_IS_ADDR_UNSPECIFIED(&v6) ||
+		        (IN6_IS_ADDR_V4MAPPED(&v6) && v6.s6_addr[12] == IN_LOOPBACKNET));
+	}
+	if (inet_pton(AF_INET, host, &v4) == 1)
+		return ntohl(v4.s_addr) >> 24 == IN_LOOPBACKNET || v4.s_addr == INADDR_ANY;
+	const char *dot = strrchr(host, '.');
+	return strcasecmp(dot ? dot + 1 : host, "localhost") == 0;
+}
+
+static bool is_loopback(const char *url)
+{
+	CURLU *parsed = curl_url();
+	char *host = NULL;
+	const bool result = parsed && curl_url_set(parsed, CURLUPART_URL, url, CURLU_GUESS_SCHEME) == CURLUE_OK &&
+	                    curl_url_get(parsed, CURLUPART_HOST, &host, 0) == CURLUE_OK && is_loopback_host(host);
+	curl_free(host);
+	curl_url_cleanup(parsed);
+	return result;
+}
+
+/* http.is_loopback(url): whether requests to this URL bypass any proxy. */
+static int http_is_loopback(lua_State *L)
+{
+	lua_pushboolean(L, is_loopback(luaL_checkstring(L, 1)));
+	return 1;
+}
+
 static const char *option(lua_State *L, const char *name)
 {
 	lua_getfield(L, 1, name);
@@ -135,6 +194,12 @@ static int prepare(lua_State *L)
 	const char *method = option(L, "method");
 	curl_easy_setopt(h, CURLOPT_URL, option(L, "url"));
 	curl_easy_setopt(h, CURLOPT_PROTOCOLS_STR, "http,https");
+	if (is_loopback(option(L, "url")))
+		curl_easy_setopt(h, CURLOPT_PROXY, "");
+	x->is_write = strcmp(method, "GET") != 0 && strcmp(method, "HEAD") != 0;
+	curl_easy_setopt(h, CURLOPT_PREREQFUNCTION, on_connected);
+	curl_easy_setopt(h, CURLOPT_PREREQDATA, x);
+	curl_easy_setopt(h, CURLOPT_QUICK_EXIT, 1L); /* After a timeout, do not wait for a hung DNS lookup. */
 	curl_easy_setopt(h, CURLOPT_CUSTOMREQUEST, method);
 	curl_easy_setopt(h, CURLOPT_NOBODY, (long)(strcmp(method, "HEAD") == 0));
 	lua_getfield(L, 1, "body");
@@ -178,19 +243,16 @@ static int prepare(lua_State *L)
 	return 1;
 }
 
-static bool is_unreachable(CURLcode code)
+static const char *failure_kind(const struct exchange *x)
 {
-	switch (code) {
-	case CURLE_COULDNT_RESOLVE_HOST:
-	case CURLE_COULDNT_RESOLVE_PROXY:
-	case CURLE_COULDNT_CONNECT:
-	case CURLE_SSL_CONNECT_ERROR:
-	case CURLE_PEER_FAILED_VERIFICATION:
-	case CURLE_SSL_CACERT_BADFILE:
-	case CURLE_URL_MALFORMAT:
-	case CURLE_UNSUPPORTED_PROTOCOL: return true;
-	default: return false;
-	}
+	return x->sent ? "broken" : "unreachable";
+}
+
+static const char *failure_message(const struct exchange *x, CURLcode code)
+{
+	if (code == CURLE_ABORTED_BY_CALLBACK)
+		return "the connection closed without a response";
+	return x->error[0] ? x->error : curl_easy_strerror(code);
 }
 
 static void push_headers(lua_State *L, const struct buf *raw)
@@ -270,8 +332,8 @@ static int http_request(lua_State *L)
 	}
 	if (code != CURLE_OK) {
 		lua_pushnil(L);
-		lua_pushstring(L, is_unreachable(code) ? "unreachable" : "broken");
-		lua_pushstring(L, x.error[0] ? x.error : curl_easy_strerror(code));
+		lua_pushstring(L, failure_kind(&x));
+		lua_pushstring(L, failure_message(&x, code));
 		end_exchange(&x);
 		return 3;
 	}
@@ -350,8 +412,8 @@ static int http_start(lua_State *L)
 	return 1;
 }
 
-/* http.read(transfer, stream) -> nothing yet | a response | false, message.
- * With `stream`, the bytes of a 200 are first returned as strings, as they arrive. */
+/* http.read(transfer, stream) -> nothing yet | a response | false, message, "unreachable" or "broken".
+ * With `stream`, the bytes of a 200 are first returned as they arrive, with the total length (0: unknown). */
 static int http_read(lua_State *L)
 {
 	struct transfer *t = luaL_checkudata(L, 1, TRANSFER_TYPE);
@@ -362,14 +424,16 @@ static int http_read(lua_State *L)
 	if (lua_toboolean(L, 2) && status == 200 && t->x.body.len > 0) {
 		lua_pushlstring(L, (const char *)t->x.body.data, t->x.body.len);
 		buf_clear(&t->x.body);
-		return 1;
+		lua_pushinteger(L, content_length(&t->x));
+		return 2;
 	}
 	if (!t->done)
 		return 0;
 	if (t->code != CURLE_OK) {
 		lua_pushboolean(L, false);
-		lua_pushstring(L, t->x.error[0] ? t->x.error : curl_easy_strerror(t->code));
-		return 2;
+		lua_pushstring(L, failure_message(&t->x, t->code));
+		lua_pushstring(L, failure_kind(&t->x));
+		return 3;
 	}
 	lua_pushcfunction(L, push_answer);
 	lua_pushlightuserdata(L, &t->x);
@@ -378,15 +442,15 @@ static int http_read(lua_State *L)
 	return 1;
 }
 
-/* http.wait(fd, timeout_ms): wait until a transfer or `fd` is ready, then advance all transfers. */
+/* http.wait(fd, timeout_ms): wait until a transfer or the optional `fd` is ready, then advance all transfers. */
 static int http_wait(lua_State *L)
 {
-	struct curl_waitfd other = { .fd = (int)luaL_checkinteger(L, 1), .events = CURL_WAIT_POLLIN };
+	struct curl_waitfd other = { .fd = (int)luaL_optinteger(L, 1, -1), .events = CURL_WAIT_POLLIN };
 	CURLM *multi = the_multi(L);
 	const CURLMsg *message;
 	int count;
 
-	curl_multi_poll(multi, &other, 1, (int)luaL_checkinteger(L, 2), NULL);
+	curl_multi_poll(multi, &other, other.fd >= 0, (int)luaL_checkinteger(L, 2), NULL);
 	curl_multi_perform(multi, &count);
 	while ((message = curl_multi_info_read(multi, &count))) {
 		void *owner = NULL;
@@ -397,7 +461,7 @@ static int http_wait(lua_State *L)
 		t->done = true;
 		t->code = message->data.result;
 	}
-	return 0;
+	return cli_raise_if_interrupted(L);
 }
 
 /* Percent-encodes a path segment or a query value. */
@@ -427,8 +491,13 @@ static int http_escape(lua_State *L)
 int cli_open_http(lua_State *L)
 {
 	static const luaL_Reg functions[] = {
-		{ "request", http_request }, { "escape", http_escape }, { "start", http_start },
-		{ "read", http_read },       { "wait", http_wait },     { NULL, NULL },
+		{ "request", http_request },
+		{ "escape", http_escape },
+		{ "start", http_start },
+		{ "read", http_read },
+		{ "wait", http_wait },
+		{ "is_loopback", http_is_loopback },
+		{ NULL, NULL },
 	};
 	curl_global_init(CURL_GLOBAL_DEFAULT);
 	luaL_newlib(L, functions);

@@ -43,7 +43,7 @@ local function veena()
   put(".SH SYNOPSIS\n.B veena\n[options] COMMAND\n.br\n.B veena\n.br\n.B veena \\-e CHUNK")
   put(".SH DESCRIPTION")
   put("veena sends requests over HTTP to the first reachable node in \\fB\\-\\-url\\fR. Without a command, it starts")
-  put("a Lua REPL in which the commands are functions; \\fBhelp()\\fR lists them.")
+  put("a REPL that runs commands and Lua, in which the commands are functions.")
   put("A write that may have reached a node is never resent.")
   put(".SH OPTIONS")
   put_options(options.GLOBAL)
@@ -67,6 +67,7 @@ local function veena()
   end
   put_exits(help.EXITS)
   put(".SH FILES\n.TP\n.I ~/.veena_history\nREPL history")
+  put(".TP\n.I ~/.config/veena/contexts.json\nNamed contexts")
   put(".SH SEE ALSO\n.BR veenad (8)")
 end
 

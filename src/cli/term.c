@@ -9,6 +9,7 @@
 #include <unistd.h>
 
 #include "base/clock.h"
+#include "base/units.h"
 #include "cli/cli.h"
 
 #define WIDTH_DEFAULT 100
@@ -104,12 +105,29 @@ static int term_monotonic(lua_State *L)
 	return 1;
 }
 
+/* quantity(name, text) -> the integer that a typed number, duration or size means for the option `name`; or nil and
+ * a description of the option's unit, if it has one. */
+static int term_quantity(lua_State *L)
+{
+	const char *name = luaL_checkstring(L, 1);
+	struct str text;
+	uint64_t value;
+	text.p = luaL_checklstring(L, 2, &text.len);
+	if (units_parse(name, text, &value) && value <= LUA_MAXINTEGER) {
+		lua_pushinteger(L, (lua_Integer)value);
+		return 1;
+	}
+	lua_pushnil(L);
+	lua_pushstring(L, units_describe(name));
+	return 2;
+}
+
 int cli_open_term(lua_State *L)
 {
 	static const luaL_Reg functions[] = {
-		{ "is_terminal", term_is_terminal }, { "width", term_width }, { "height", term_height },
-		{ "secret", term_secret },           { "sleep", term_sleep }, { "now", term_now },
-		{ "monotonic", term_monotonic },     { NULL, NULL },
+		{ "is_terminal", term_is_terminal }, { "width", term_width },       { "height", term_height },
+		{ "secret", term_secret },           { "sleep", term_sleep },       { "now", term_now },
+		{ "monotonic", term_monotonic },     { "quantity", term_quantity }, { NULL, NULL },
 	};
 	luaL_newlib(L, functions);
 	return 1;

@@ -129,7 +129,7 @@ describe("the REPL", function()
 			s:wait("no function topicz; help() lists them")
 			-- a list within a record is a table of its own
 			s:line("topic\"orders\"")
-			s:wait("\npartition_stats\nindex  owner_liveness  owner_node")
+			s:wait("\nPARTITION  OWNER  LIVENESS")
 			s:line("clear(")
 			s:interrupt()
 			-- what destroys is asked for
@@ -150,10 +150,10 @@ describe("the REPL", function()
 				s:wait("\n>") -- the line above may be cut anywhere
 				s:line("topics()")
 				s:wait("orders-late")
-				if columns == 40 then s:wait("more columns") end
+				if columns == 40 then s:wait("more column") end
 				s:wait("NAME")
 				assert.is_true(widest(s:text()) <= columns)
-				local rows = select(2, s:text():gsub("standalone", ""))
+				local rows = select(2, s:text():gsub(" 7d ", ""))
 				assert.are.equal(columns == 80 and 3 or 0, columns == 80 and rows or 0)
 				s:keys("Up")
 				s:wait("> topics()")
@@ -182,13 +182,12 @@ describe("the REPL", function()
 	end)
 
 	-- What is typed first, by who comes from the shell.
-	harness.case("answers words of the command by what they are here", { nodes = 1, start = false }, function()
+	harness.case("tells commands from Lua", { nodes = 1, start = false }, function()
 		for typed, said in pairs {
-			["help"] = "\n  topics.create ", ["help topics"] = 'use Lua syntax here: help"topics"\n',
-			["topics list"] = "use Lua syntax here: topics.list()\n", ["quit"] = "^$", ["exit"] = "^$",
-			["veena control pause drain \"disk swap\" --for-s 5"] = 'control.pause("drain", "disk swap", { for_s = 5 })\n',
+			["help"] = "\n  topics.create ", ["help topics"] = "^veena topics list", ["\\?"] = "^Type a command",
+			["quit"] = "^$", ["exit"] = "^$", ["\\q"] = "^$", ["veena version"] = "^veena %d",
 			["topics lsit"] = 'unknown command "topics lsit"; did you mean topics list', ["topics get"] = "NAME is missing",
-			["status"] = "^status(): Show a node's role", ["x = = 3"] = "^input:1: unexpected symbol",
+			["dump > file"] = '^">" needs a shell', ["x = = 3"] = "^input:1: unexpected symbol",
 			["log = = 3"] = "^input:1: unexpected symbol",
 		} do
 			local text = shell(("printf '%%s\\n' '%s' 'print(1)' | %s repl"):format(typed, VEENA))

@@ -1,0 +1,62 @@
+-- Commands that show and change the cluster settings.
+
+local EXIT = require "veena.exit_codes"
+local client = require "veena.client"
+local json = require "veena.json"
+local options = require "veena.options"
+local output = require "veena.output"
+local spec = require "veena.spec"
+
+local settings = {}
+
+---@param body table<string, integer>
+local function show_settings(body)
+  local facts = {}
+  for i, name in ipairs(spec.settings) do
+    facts[i] = { name, body[name] }
+  end
+  output.facts(facts)
+end
+
+settings.get = {
+  name = "settings get",
+  alias = "settings",
+  args = { "[NAME]" },
+  names = false,
+  about = "Show the cluster settings, or one value",
+  example = "veena settings get",
+  run = function(c, call)
+    local body, answer = c:call("GET", "/v1/settings")
+    local name = call.args[1] and call.args[1]:gsub("-", "_")
+    if not name then
+      return output.answer(call, body, answer, show_settings)
+    elseif not body[name] then
+      client.fail(EXIT.USAGE, ("unknown setting %q; expected %s"):format(name, table.concat(spec.settings, ", ")))
+    end
+    local one = { [name] = body[name] }
+    output.answer(call, one, { method = "GET", body = json.encode(one) .. "\n" }, function() print(body[name]) end)
+  end,
+}
+
+settings.set = {
+  name = "settings set",
+  args = { "NAME=VALUE..." },
+  about = "Change cluster settings; an empty VALUE resets one",
+  example = "veena settings set max_moves=4 dead_after_s=",
+  run = function(c, call)
+    local patch = {}
+    for _, word in ipairs(call.args) do
+      local name, value = word:match("^([%w_-]+)=(.*)$")
+      local number = value and (math.tointeger(tonumber(value)) or options.integer(name, value))
+      if not name or (value ~= "" and not number) then
+        client.fail(EXIT.USAGE, ("settings set: invalid argument %q; expected NAME=NUMBER, or a duration such as "
+          .. "dead_after_s=2m"):format(word))
+      end
+      patch[(name:gsub("-", "_"))] = value == "" and json.null or number
+    end
+    local body, answer = c:call("PATCH", "/v1/settings", patch)
+    output.answer(call, body, answer, show_settings)
+  end,
+}
+
+return settings

@@ -1,0 +1,142 @@
+-- `veena status`: show one server, or compare all of them.
+
+local EXIT = require "veena.exit_codes"
+local client = require "veena.client"
+local json = require "veena.json"
+local output = require "veena.output"
+
+-- The types of entries that a server is too old for, by server.
+local function held_back(s)
+  local facts, at = {}, {}
+  for _, held in ipairs(s.held_back or {}) do
+    at[held.by] = at[held.by] or { #facts + 1, 0 }
+    at[held.by][2] = at[held.by][2] + 1
+    facts[at[held.by][1]] = { "HELD BACK", ("%d entry types by %s (%s); upgrade or remove that server")
+      :format(at[held.by][2], held.by, held.build ~= "" and held.build or "an old release") }
+  end
+  return facts
+end
+
+-- Those of a list of members that are dead, those that drain.
+local function troubled(members)
+  local dead, draining = {}, {}
+  for _, m in ipairs(members) do
+    dead[#dead + 1] = m.status ~= "alive" and m.id or nil
+    draining[#draining + 1] = m.draining and m.id or nil
+  end
+  return dead, draining
+end
+
+local function named(count, what, ids)
+  return ("%d %s%s"):format(count, what, #ids > 0 and (" (%s)"):format(table.concat(ids, " ")) or "")
+end
+
+-- `rows`: the members, if there is something to say of one.
+---@param s table the body of GET /v1/status
+---@param rows table[]
+local function status_facts(s, rows)
+  local stopped = s.stopped and s.stopped ~= "" and s.stopped or nil
+  local members = s.members
+  local dead, draining = troubled(rows)
+  local facts = {
+    { "node", s.id }, { "role", s.role }, { "cluster", s.cluster_id }, { "build", s.build },
+    { "leader", s.leader ~= "" and ("%s (%s)"):format(s.leader, s.leader_addr) or "none known" }, { "term", s.term },
+    { "index", ("%d applied, %d committed"):format(s.applied_index, s.commit_index) },
+    { "contact", s.contact_ms >= 0 and s.contact_ms .. " ms ago" or "none" },
+    { "ready", output.yes_no(s.ready) }, { "caught up", output.yes_no(s.caught_up) },
+    { "members", ("%d alive, %s, %s"):format(members.alive, named(members.dead, "dead", dead),
+      named(members.draining, "draining", draining)) },
+    { "voters", table.concat(s.voters or {}, " ") }, { "learners", table.concat(s.learners or {}, " ") },
+    { "digest", s.digest and ("%s at %d"):format(s.digest.value, s.digest.index) }, { "up", output.age_s(s.uptime_s) },
+  }
+  if stopped then
+    table.insert(facts, 3, { "STOPPED", stopped })
+  end
+  for _, fact in ipairs(held_back(s)) do
+    facts[#facts + 1] = fact
+  end
+  for _, pause in ipairs(s.paused or {}) do
+    facts[#facts + 1] = { "PAUSED", ("%s by %s: %s"):format(pause.kind, pause.author, pause.reason) }
+  end
+  for _, alarm in ipairs(s.alarms or {}) do
+    facts[#facts + 1] = { "ALARM", ("%s: %s"):format(alarm.code, alarm.message) }
+  end
+  return facts
+end
+
+-- Policies run on the leader alone, so their faults are alarms there.
+local function add_alarms_of_leader(c, s)
+  for _, alarm in ipairs(c:from_leader("/v1/status").alarms) do
+    local known = false
+    for _, own in ipairs(s.alarms) do
+      known = known or own.code == alarm.code and own.message == alarm.message
+    end
+    s.alarms[#s.alarms + 1] = not known and alarm or nil
+  end
+end
+
+-- Asks every server that the members' list names, each at its own address: what they say, and the same as text.
+local function status_of_all(c)
+  local members = c:call("GET", "/v1/cluster/members")
+  local all, raw = {}, {}
+  for _, member in ipairs(members.members) do
+    if member.kind ~= "broker" then
+      local ok, s, answer = pcall(client.call, c:peer(member.addr), "GET", "/v1/status")
+      if ok then
+        all[#all + 1] = s
+        raw[#raw + 1] = answer.body
+      else
+        all[#all + 1] = { id = member.id, error = type(s) == "table" and s.message or tostring(s) }
+        raw[#raw + 1] = json.encode(all[#all]) .. "\n"
+      end
+    end
+  end
+  return all, raw
+end
+
+local function show_all(all)
+  local rows = {}
+  for i, s in ipairs(all) do
+    rows[i] = s.error and { s.id, "unreachable" } or { s.id, s.role, s.term, s.commit_index, s.applied_index,
+      s.contact_ms, output.yes_no(s.ready), s.digest and s.digest.value }
+  end
+  output.table({ "NODE", "ROLE", "TERM", "COMMITTED", "APPLIED", "CONTACT-MS", "READY", "DIGEST" }, rows)
+end
+
+local function check_one_cluster(all)
+  local first
+  for _, s in ipairs(all) do
+    if s.cluster_id and s.cluster_id:find("[^0]") then -- a server that is still joining has none
+      first = first or s
+      if s.cluster_id ~= first.cluster_id then
+        client.fail(EXIT.FAILED, ("%s belongs to cluster %s and %s to cluster %s; stop the server that was "
+          .. "bootstrapped again and let it join with an empty data directory")
+          :format(first.id, first.cluster_id, s.id, s.cluster_id))
+      end
+    end
+  end
+end
+
+return {
+  name = "status",
+  options = { { name = "all", kind = "flag", help = "Show one row for each server" } },
+  about = "Show a node's role, progress and alarms",
+  example = "veena status --all",
+  run = function(c, call)
+    if call.options.all then
+      local all, raw = status_of_all(c)
+      call.json_lines = true
+      output.pages(call, all, raw, show_all)
+      check_one_cluster(all)
+      return
+    end
+    local body, answer = c:call("GET", "/v1/status")
+    output.answer(call, body, answer, function(s)
+      if s.role ~= "leader" then
+        add_alarms_of_leader(c, s)
+      end
+      local all_well = s.members.dead == 0 and s.members.draining == 0
+      output.facts(status_facts(s, all_well and {} or c:call("GET", "/v1/cluster/members").members))
+    end)
+  end,
+}

@@ -1,0 +1,161 @@
+-- `veena watch`: stream the cluster's changes.
+
+local EXIT = require "veena.exit_codes"
+local client = require "veena.client"
+local json = require "veena.json"
+local output = require "veena.output"
+local term = require "veena.term"
+
+local RETRY_S = 10 -- how long a lost stream is looked for at other nodes
+local SILENCE_S = 15 -- A server sends a progress line every 10 s.
+
+local watch = { DOMAINS = "topics schemas assignments members servers remotes policies control settings users" }
+
+local SHOWN = {
+  topics = function(r)
+    return ("%d partitions, %s"):format(r.partitions, r.retention_ms == 0 and "retained forever"
+      or "retention " .. output.duration_ms(r.retention_ms))
+  end,
+  assignments = function(r)
+    local owner = r.owner_id ~= "" and r.owner_id or "nobody"
+    return r.target_id and ("%s, %s to %s"):format(r.state, owner, r.target_id) or ("%s, %s"):format(r.state, owner)
+  end,
+  members = function(r)
+    return r.status .. (r.draining and ", draining" or "") .. (r.placeable and "" or ", not placeable")
+  end,
+  servers = function(r)
+    return (r.voter and "voter" or "learner") .. " at " .. r.cluster_addr
+  end,
+  settings = function(r)
+    return tostring(r.value)
+  end,
+}
+
+-- One line for people: when, where in the log, what.
+local function line_of(event)
+  if event.op == "put" or event.op == "delete" then
+    local show = SHOWN[event.domain]
+    local ok, text = pcall(show or function() return "" end, event.record)
+    return ("%8d  %-6s  %-11s  %s%s"):format(event.index, event.op, event.domain, output.clean(event.key),
+      event.op == "put" and ok and text ~= "" and "  " .. output.clean(text) or "")
+  elseif event.op == "synced" then
+    return ("%8d  initial state complete; changes follow"):format(event.index)
+  end
+end
+
+local function query_of(call)
+  local domains = #call.args > 0 and table.concat(call.args, ",") or nil
+  local o = call.options
+  for _, word in ipairs(call.args) do
+    if not (" " .. watch.DOMAINS .. " "):find(" " .. word .. " ", 1, true) then
+      client.fail(EXIT.USAGE, ("watch: unknown domain %q (expected %s); use --topic NAME to watch a topic"):format(word,
+        watch.DOMAINS))
+    end
+  end
+  if o.initial and o.since then
+    client.fail(EXIT.USAGE, "watch: --initial and --since cannot be used together")
+  end
+  return { domains = domains, since = o.since, initial = o.initial and "true" or nil, prefix = o.topic or o.prefix,
+    member = o.member }
+end
+
+-- A topic's name may begin others': `orders`, `orders/3` are of it, `orders-late` is not.
+local function is_of(topic, event)
+  return not (topic and event.key) or event.key == topic or event.key:find(topic .. "/", 1, true) == 1
+end
+
+-- Reads one stream until it ends. The events of one index are delivered together, so that a stream that breaks
+-- between them repeats none when it resumes. The initial state is too large to hold back.
+local function read_stream(c, query, state, on_event)
+  local rest, batch = "", {}
+  local function on_line(line)
+    local event = json.decode(line)
+    if type(event) ~= "table" or event.op == "error" then
+      state.failure = type(event) == "table" and event or nil
+      return
+    end
+    state.lost_at, state.refused, state.failed_nodes = nil, nil, 0
+    batch[#batch + 1] = { event, line }
+    if not event.more or query.initial and not state.index then
+      for _, item in ipairs(batch) do
+        state.ended = state.ended or on_event(item[1], item[2]) == false
+      end
+      batch, state.index = {}, not event.more and math.max(event.index, state.index or query.since or 0) or nil
+    end
+  end
+  local path = client.path("/v1/watch", { domains = query.domains, prefix = query.prefix, member = query.member,
+    since = state.index or query.since, initial = not state.index and query.initial or nil })
+  return c:stream(path, function(bytes)
+    local text, from = rest .. bytes, 1
+    for after in text:gmatch("\n()") do
+      on_line(text:sub(from, after - 2))
+      from = after
+    end
+    rest = text:sub(from)
+    return not state.ended
+  end, SILENCE_S)
+end
+
+-- Calls on_event until it returns false. When a node fails, the watch resumes on the next one.
+---@param c table the client
+---@param query table
+---@param on_event fun(event: table, line: string): boolean?
+function watch.follow(c, query, on_event)
+  local state = { failed_nodes = 0 }
+  while true do
+    local response, _, message = read_stream(c, query, state, on_event)
+    local failure = state.failure or {}
+    if state.ended then
+      return
+    elseif response and response.status ~= 200 then
+      c:refuse(response, response.status == 503)
+      state.refused = response
+    elseif failure.code == "compacted" or failure.code == "forbidden" then
+      client.fail(EXIT.FAILED, ("%s (%s)"):format(failure.error, failure.code))
+    end
+    state.lost_at, state.failed_nodes = state.lost_at or term.monotonic(), state.failed_nodes + 1
+    if term.monotonic() - state.lost_at > RETRY_S and state.failed_nodes >= #c.urls then
+      if state.refused then
+        c:refuse(state.refused) -- A refusal explains more than the other nodes' silence.
+      end
+      client.fail(EXIT.UNREACHABLE, ("no node can serve this watch: %s"):format(message or "every stream ended"))
+    end
+    c:next_node()
+    c:check_timeout()
+  end
+end
+
+watch.command = {
+  name = "watch",
+  args = { "[DOMAIN...]" },
+  options = {
+    { name = "initial", kind = "flag", help = "Print the current state first" },
+    { name = "since", kind = "integer", help = "Start after this index" },
+    { name = "topic", kind = "text", help = "Watch only this topic and its partitions" },
+    { name = "prefix", kind = "text", help = "Filter by key prefix" },
+    { name = "member", kind = "text", help = "Filter assignments by member" },
+  },
+  streams = true,
+  about = "Stream changes until Ctrl-C",
+  example = "veena watch topics assignments --prefix orders",
+  run = function(c, call)
+    if not call.options.initial and not call.global.json and term.is_terminal("stdout") then
+      io.stderr:write("waiting for changes; press Ctrl-C to stop\n") -- silence looks like a fault
+    end
+    watch.follow(c, query_of(call), function(event, line)
+      if not is_of(call.options.topic, event) then
+        return
+      elseif call.global.json then
+        io.write(line, "\n")
+      else
+        local text = line_of(event)
+        if text then
+          io.write(text, "\n")
+        end
+      end
+      return io.stdout:flush() ~= nil -- The reader of a pipe may have left.
+    end)
+  end,
+}
+
+return watch

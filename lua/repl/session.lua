@@ -1,0 +1,90 @@
+-- The connection of a REPL session, and the test that tells a command line from Lua.
+
+local client = require "veena.client"
+local contexts = require "veena.contexts"
+local options = require "veena.options"
+local spellings = require "veena.spellings"
+
+local CONNECTION = { "context", "password-stdin", table.unpack(contexts.FIELDS) }
+local PREFERENCES = { "json", "output", "no-headers", "timeout", "yes" }
+
+local sessions = {}
+
+local function add_defaults(flags, source, names)
+  for _, name in ipairs(names) do
+    if flags[name] == nil then
+      flags[name] = source[name]
+    end
+  end
+  return flags
+end
+
+-- Whether the text after a command's first word continues a Lua statement.
+local function continues_lua(rest)
+  if rest:find("^%s+['\"]") then
+    -- As Lua, `decommission "b1" --dry-run` would lose its option to a comment.
+    return not rest:find("['\"]%s+%-%-?%a") and load("return f" .. rest) ~= nil
+  end
+  return rest:find("^[^%s;]") or rest:find("^%s*;%s*%S") or rest:find("^%s+[=({[,:]") or rest:find("^%s+~=")
+    or rest:find("^%s+%.[%a%s]") or rest:find("^%s+and%s") or rest:find("^%s+or%s")
+end
+
+---@param global table
+---@return table session
+function sessions.new(global)
+  local session = { client = client.new(global), global = global }
+  local builtins = {}
+
+  -- The options of one line apply to that line only.
+  ---@param flags table
+  function session.connect(flags)
+    if not next(add_defaults({}, flags, CONNECTION)) then
+      return setmetatable(add_defaults({}, flags, PREFERENCES), { __index = session.global }), session.client
+    end
+    local merged = add_defaults(add_defaults({}, flags, CONNECTION), flags, PREFERENCES)
+    if not flags.context then
+      local current, has_login = session.global, flags.user or flags["token-file"]
+      add_defaults(merged, current, flags.url and { "cacert" } or { "cacert", "url", "context" })
+      if not has_login and (not flags.url or contexts.has_urls(current, flags.url)) then
+        add_defaults(merged, current, { "context", "user", "password", "token" })
+      end
+    end
+    local other = contexts.resolve(add_defaults(merged, session.global, PREFERENCES))
+    return other, client.new(other)
+  end
+
+  ---@param name string
+  function session.switch_context(name)
+    session.global, session.client = session.connect{ context = name }
+    session.client:password()
+    session.env.CLIENT, client.current = session.client, client.current and session.client
+  end
+
+  ---@param env table
+  function session.note_builtins(env)
+    session.env = env
+    for name, value in pairs(env) do
+      builtins[name] = value
+    end
+  end
+
+  -- A variable that the user has assigned hides the command of that name, except after `veena`.
+  ---@param text string
+  ---@param env table
+  ---@return boolean
+  function session.is_command(text, env)
+    local first, rest = text:match("^%s*([%a_][%w_]*)([^\n]*)$")
+    if not first or continues_lua(rest) then
+      return false
+    elseif rawget(env, first) ~= builtins[first] and (load("return " .. text) or load(text)) then
+      return false
+    elseif first == "veena" or first == "help" then
+      return rest:find("%s.") ~= nil or rest == " "
+    end
+    return (spellings.group(first) or spellings.find((options.words(text)))) ~= nil
+  end
+
+  return session
+end
+
+return sessions

@@ -1,0 +1,62 @@
+-- Filters by several labels or tags. The API takes one, so the command applies the others itself.
+
+local EXIT = require "veena.exit_codes"
+local client = require "veena.client"
+local json = require "veena.json"
+
+local selector = {}
+
+---@alias selector.Term { field: string, key: string, value: string }
+
+-- Leaves the first filter of query[name] in the query, and returns the others. A comma starts a new filter only
+-- before KEY=, since a value may contain commas.
+---@param query table
+---@param name "label"|"tag"
+---@return selector.Term[]
+function selector.extract(query, name)
+  local terms, given = {}, query[name]
+  for index, text in pairs(type(given) == "table" and given or { given }) do
+    text = type(index) == "string" and index .. "=" .. text or text:gsub(",([%w._/-]+=)", "\0%1")
+    for pair in (text .. "\0"):gmatch("(.-)\0") do
+      local key, value = pair:match("^([^=]+)=(.*)$")
+      if not key then
+        client.fail(EXIT.FAILED, ("invalid --%s %q; expected KEY=VALUE"):format(name, pair))
+      end
+      terms[#terms + 1] = { field = name .. "s", key = key, value = value }
+    end
+  end
+  local first = table.remove(terms, 1)
+  query[name] = first and first.key .. "=" .. first.value
+  return terms
+end
+
+---@param records table[]
+---@param terms selector.Term[]
+---@return table[]
+function selector.filter(records, terms)
+  local kept = json.array{}
+  for _, record in ipairs(records) do
+    local matches = true
+    for _, term in ipairs(terms) do
+      matches = matches and (record[term.field] or {})[term.key] == term.value
+    end
+    kept[#kept + 1] = matches and record or nil
+  end
+  return kept
+end
+
+-- Filters page[plural] in place, and returns the page's JSON text.
+---@param page table
+---@param text string
+---@param plural string
+---@param terms selector.Term[]
+---@return string
+function selector.filter_page(page, text, plural, terms)
+  if #terms == 0 then
+    return text
+  end
+  page[plural] = selector.filter(page[plural], terms)
+  return json.encode(page) .. "\n"
+end
+
+return selector

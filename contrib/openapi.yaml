@@ -140,6 +140,7 @@ paths:
       operationId: backup
       summary: "Download a backup"
       description: "Permission: admin."
+      parameters: [{ $ref: "#/components/parameters/if_none_match" }]
       responses:
         "200":
           content: { application/octet-stream: { schema: { type: string, format: binary } } }
@@ -150,6 +151,7 @@ paths:
             X-Veena-Index: { $ref: "#/components/headers/X-Veena-Index" }
             X-Veena-Leader: { $ref: "#/components/headers/X-Veena-Leader" }
             X-Veena-Node: { $ref: "#/components/headers/X-Veena-Node" }
+        "304": { $ref: "#/components/responses/not_modified" }
         "4XX": { $ref: "#/components/responses/error" }
         "5XX": { $ref: "#/components/responses/error" }
       tags: [backup]
@@ -286,6 +288,7 @@ paths:
       description: "Permission: admin. Any node forwards this request to the leader."
       parameters:
         - { name: id, in: path, description: "Member id", required: true, schema: { type: string } }
+        - { $ref: "#/components/parameters/if_none_match" }
         - { $ref: "#/components/parameters/if_match" }
         - { $ref: "#/components/parameters/idempotency_key" }
       requestBody:
@@ -791,6 +794,7 @@ paths:
       operationId: member_stats
       summary: "Get the reported load of all members"
       description: "Permission: observe or member. Any node forwards this request to the leader."
+      parameters: [{ $ref: "#/components/parameters/if_none_match" }]
       responses:
         "200":
           content: { application/json: { schema: { $ref: "#/components/schemas/cluster_stats" } } }
@@ -802,6 +806,7 @@ paths:
             X-Veena-Index: { $ref: "#/components/headers/X-Veena-Index" }
             X-Veena-Leader: { $ref: "#/components/headers/X-Veena-Leader" }
             X-Veena-Node: { $ref: "#/components/headers/X-Veena-Node" }
+        "304": { $ref: "#/components/responses/not_modified" }
         "4XX": { $ref: "#/components/responses/error" }
         "5XX": { $ref: "#/components/responses/error" }
       tags: [stats]
@@ -822,6 +827,7 @@ paths:
           in: query
           description: "The highest index that the broker has acted on"
           schema: { type: integer, format: int64, minimum: 0 }
+        - { $ref: "#/components/parameters/if_none_match" }
       responses:
         "200":
           content: { application/json: { schema: { $ref: "#/components/schemas/topic_confirmation" } } }
@@ -833,6 +839,7 @@ paths:
             X-Veena-Index: { $ref: "#/components/headers/X-Veena-Index" }
             X-Veena-Leader: { $ref: "#/components/headers/X-Veena-Leader" }
             X-Veena-Node: { $ref: "#/components/headers/X-Veena-Node" }
+        "304": { $ref: "#/components/responses/not_modified" }
         "4XX": { $ref: "#/components/responses/error" }
         "5XX": { $ref: "#/components/responses/error" }
       tags: [confirm]
@@ -855,6 +862,7 @@ paths:
           in: query
           description: "The highest index that the broker has acted on"
           schema: { type: integer, format: int64, minimum: 0 }
+        - { $ref: "#/components/parameters/if_none_match" }
       responses:
         "200":
           content: { application/json: { schema: { $ref: "#/components/schemas/partition_confirmation" } } }
@@ -866,6 +874,7 @@ paths:
             X-Veena-Index: { $ref: "#/components/headers/X-Veena-Index" }
             X-Veena-Leader: { $ref: "#/components/headers/X-Veena-Leader" }
             X-Veena-Node: { $ref: "#/components/headers/X-Veena-Node" }
+        "304": { $ref: "#/components/responses/not_modified" }
         "4XX": { $ref: "#/components/responses/error" }
         "5XX": { $ref: "#/components/responses/error" }
       tags: [confirm]
@@ -975,6 +984,7 @@ paths:
           in: query
           description: "List at most this many intents of each decision"
           schema: { type: integer, format: int64, maximum: 2147483647, minimum: 1 }
+        - { $ref: "#/components/parameters/if_none_match" }
       responses:
         "200":
           content: { application/json: { schema: { $ref: "#/components/schemas/decision_list" } } }
@@ -986,6 +996,7 @@ paths:
             X-Veena-Index: { $ref: "#/components/headers/X-Veena-Index" }
             X-Veena-Leader: { $ref: "#/components/headers/X-Veena-Leader" }
             X-Veena-Node: { $ref: "#/components/headers/X-Veena-Node" }
+        "304": { $ref: "#/components/responses/not_modified" }
         "4XX": { $ref: "#/components/responses/error" }
         "5XX": { $ref: "#/components/responses/error" }
       tags: [decisions]
@@ -994,7 +1005,9 @@ paths:
       operationId: decision_get
       summary: "Get a policy decision"
       description: "Permission: observe or member. Any node forwards this request to the leader."
-      parameters: [{ name: id, in: path, description: "Decision id", required: true, schema: { type: string } }]
+      parameters:
+        - { name: id, in: path, description: "Decision id", required: true, schema: { type: string } }
+        - { $ref: "#/components/parameters/if_none_match" }
       responses:
         "200":
           content: { application/json: { schema: { $ref: "#/components/schemas/decision" } } }
@@ -1006,6 +1019,7 @@ paths:
             X-Veena-Index: { $ref: "#/components/headers/X-Veena-Index" }
             X-Veena-Leader: { $ref: "#/components/headers/X-Veena-Leader" }
             X-Veena-Node: { $ref: "#/components/headers/X-Veena-Node" }
+        "304": { $ref: "#/components/responses/not_modified" }
         "4XX": { $ref: "#/components/responses/error" }
         "5XX": { $ref: "#/components/responses/error" }
       tags: [decisions]
@@ -1048,6 +1062,7 @@ paths:
       operationId: policy_list
       summary: "List the active policies"
       description: "Permission: observe or member. Any node forwards this request to the leader."
+      parameters: [{ $ref: "#/components/parameters/if_none_match" }]
       responses:
         "200":
           content: { application/json: { schema: { $ref: "#/components/schemas/policy_list" } } }
@@ -1059,6 +1074,7 @@ paths:
             X-Veena-Index: { $ref: "#/components/headers/X-Veena-Index" }
             X-Veena-Leader: { $ref: "#/components/headers/X-Veena-Leader" }
             X-Veena-Node: { $ref: "#/components/headers/X-Veena-Node" }
+        "304": { $ref: "#/components/responses/not_modified" }
         "4XX": { $ref: "#/components/responses/error" }
         "5XX": { $ref: "#/components/responses/error" }
       tags: [policies]
@@ -1108,6 +1124,7 @@ paths:
           in: query
           description: "Validate the request and change nothing"
           schema: { type: boolean }
+        - { $ref: "#/components/parameters/if_none_match" }
         - { $ref: "#/components/parameters/if_match" }
         - { $ref: "#/components/parameters/idempotency_key" }
       responses:
@@ -1142,6 +1159,7 @@ paths:
           description: "A pushed version, or 0 for the file or shipped policy"
           schema: { type: integer, format: int64, minimum: 0 }
         - { name: lib, in: query, description: "Return this module of the policy", schema: { type: string } }
+        - { $ref: "#/components/parameters/if_none_match" }
       responses:
         "200":
           content: { text/x-lua: { schema: { type: string } } }
@@ -1153,6 +1171,7 @@ paths:
             X-Veena-Index: { $ref: "#/components/headers/X-Veena-Index" }
             X-Veena-Leader: { $ref: "#/components/headers/X-Veena-Leader" }
             X-Veena-Node: { $ref: "#/components/headers/X-Veena-Node" }
+        "304": { $ref: "#/components/responses/not_modified" }
         "4XX": { $ref: "#/components/responses/error" }
         "5XX": { $ref: "#/components/responses/error" }
       tags: [policies]
@@ -1170,6 +1189,7 @@ paths:
           in: query
           description: "Validate the request and change nothing"
           schema: { type: boolean }
+        - { $ref: "#/components/parameters/if_none_match" }
         - { $ref: "#/components/parameters/if_match" }
         - { $ref: "#/components/parameters/idempotency_key" }
       requestBody:
@@ -1207,6 +1227,7 @@ paths:
           in: query
           description: "Validate the request and change nothing"
           schema: { type: boolean }
+        - { $ref: "#/components/parameters/if_none_match" }
         - { $ref: "#/components/parameters/if_match" }
         - { $ref: "#/components/parameters/idempotency_key" }
       requestBody:
@@ -1276,6 +1297,7 @@ paths:
           in: query
           description: "Validate the request and change nothing"
           schema: { type: boolean }
+        - { $ref: "#/components/parameters/if_none_match" }
         - { $ref: "#/components/parameters/if_match" }
         - { $ref: "#/components/parameters/idempotency_key" }
       requestBody:
@@ -1332,7 +1354,9 @@ paths:
       operationId: recovery_get
       summary: "Compare the metadata with the brokers' inventories"
       description: "Permission: observe or member. Any node forwards this request to the leader."
-      parameters: [{ name: topic, in: query, description: "Match this topic", schema: { type: string } }]
+      parameters:
+        - { name: topic, in: query, description: "Match this topic", schema: { type: string } }
+        - { $ref: "#/components/parameters/if_none_match" }
       responses:
         "200":
           content: { application/json: { schema: { $ref: "#/components/schemas/recovery" } } }
@@ -1344,6 +1368,7 @@ paths:
             X-Veena-Index: { $ref: "#/components/headers/X-Veena-Index" }
             X-Veena-Leader: { $ref: "#/components/headers/X-Veena-Leader" }
             X-Veena-Node: { $ref: "#/components/headers/X-Veena-Node" }
+        "304": { $ref: "#/components/responses/not_modified" }
         "4XX": { $ref: "#/components/responses/error" }
         "5XX": { $ref: "#/components/responses/error" }
       tags: [recovery]
@@ -1472,7 +1497,7 @@ paths:
     get:
       operationId: remote_list
       summary: "List the remotes"
-      description: "Permission: admin."
+      description: "Permission: observe or member."
       parameters:
         - name: nodes
           in: query
@@ -1534,6 +1559,7 @@ paths:
           in: query
           description: "Validate the request and change nothing"
           schema: { type: boolean }
+        - { $ref: "#/components/parameters/if_none_match" }
         - { $ref: "#/components/parameters/if_match" }
         - { $ref: "#/components/parameters/idempotency_key" }
       responses:
@@ -1562,7 +1588,7 @@ paths:
     get:
       operationId: remote_get
       summary: "Get a remote"
-      description: "Permission: admin."
+      description: "Permission: observe or member."
       parameters:
         - { name: name, in: path, description: "Remote name", required: true, schema: { type: string } }
         - name: nodes
@@ -1594,6 +1620,7 @@ paths:
       description: "Permission: admin. Any node forwards this request to the leader."
       parameters:
         - { name: name, in: path, description: "Remote name", required: true, schema: { type: string } }
+        - { $ref: "#/components/parameters/if_none_match" }
         - { $ref: "#/components/parameters/if_match" }
         - { $ref: "#/components/parameters/idempotency_key" }
       requestBody:
@@ -1661,6 +1688,7 @@ paths:
       operationId: settings_get
       summary: "Get the cluster settings"
       description: "Permission: observe or member. Any node forwards this request to the leader."
+      parameters: [{ $ref: "#/components/parameters/if_none_match" }]
       responses:
         "200":
           content: { application/json: { schema: { $ref: "#/components/schemas/settings" } } }
@@ -1672,6 +1700,7 @@ paths:
             X-Veena-Index: { $ref: "#/components/headers/X-Veena-Index" }
             X-Veena-Leader: { $ref: "#/components/headers/X-Veena-Leader" }
             X-Veena-Node: { $ref: "#/components/headers/X-Veena-Node" }
+        "304": { $ref: "#/components/responses/not_modified" }
         "4XX": { $ref: "#/components/responses/error" }
         "5XX": { $ref: "#/components/responses/error" }
       tags: [settings]
@@ -1707,6 +1736,7 @@ paths:
           in: query
           description: "Use leader to get the leader's status"
           schema: { type: string, enum: [leader, local] }
+        - { $ref: "#/components/parameters/if_none_match" }
       responses:
         "200":
           content: { application/json: { schema: { $ref: "#/components/schemas/status" } } }
@@ -1717,6 +1747,7 @@ paths:
             X-Veena-Index: { $ref: "#/components/headers/X-Veena-Index" }
             X-Veena-Leader: { $ref: "#/components/headers/X-Veena-Leader" }
             X-Veena-Node: { $ref: "#/components/headers/X-Veena-Node" }
+        "304": { $ref: "#/components/responses/not_modified" }
         "4XX": { $ref: "#/components/responses/error" }
         "5XX": { $ref: "#/components/responses/error" }
       tags: [status]
@@ -1832,6 +1863,7 @@ paths:
           in: query
           description: "Validate the request and change nothing"
           schema: { type: boolean }
+        - { $ref: "#/components/parameters/if_none_match" }
         - { $ref: "#/components/parameters/if_match" }
         - { $ref: "#/components/parameters/idempotency_key" }
       responses:
@@ -1893,6 +1925,7 @@ paths:
       parameters:
         - { name: topic, in: path, description: "Topic name", required: true, schema: { type: string } }
         - { name: id, in: query, description: "Fail unless the topic has this id", schema: { type: string } }
+        - { $ref: "#/components/parameters/if_none_match" }
         - { $ref: "#/components/parameters/if_match" }
         - { $ref: "#/components/parameters/idempotency_key" }
       requestBody:
@@ -2431,7 +2464,9 @@ paths:
       operationId: topic_routes_watch
       summary: "Stream a topic's routes"
       description: "Permission: topic owner, or any grant on it."
-      parameters: [{ name: topic, in: path, description: "Topic name", required: true, schema: { type: string } }]
+      parameters:
+        - { name: topic, in: path, description: "Topic name", required: true, schema: { type: string } }
+        - { $ref: "#/components/parameters/if_none_match" }
       responses:
         "200":
           content:
@@ -2444,6 +2479,7 @@ paths:
             X-Veena-Index: { $ref: "#/components/headers/X-Veena-Index" }
             X-Veena-Leader: { $ref: "#/components/headers/X-Veena-Leader" }
             X-Veena-Node: { $ref: "#/components/headers/X-Veena-Node" }
+        "304": { $ref: "#/components/responses/not_modified" }
         "4XX": { $ref: "#/components/responses/error" }
         "5XX": { $ref: "#/components/responses/error" }
       tags: [topics]
@@ -2550,6 +2586,7 @@ paths:
           in: query
           description: "Page size; without it the list is not paged"
           schema: { type: integer, format: int64, maximum: 1000, minimum: 1 }
+        - { $ref: "#/components/parameters/if_none_match" }
       responses:
         "200":
           content: { application/json: { schema: { $ref: "#/components/schemas/topic_stats" } } }
@@ -2561,6 +2598,7 @@ paths:
             X-Veena-Index: { $ref: "#/components/headers/X-Veena-Index" }
             X-Veena-Leader: { $ref: "#/components/headers/X-Veena-Leader" }
             X-Veena-Node: { $ref: "#/components/headers/X-Veena-Node" }
+        "304": { $ref: "#/components/responses/not_modified" }
         "4XX": { $ref: "#/components/responses/error" }
         "5XX": { $ref: "#/components/responses/error" }
       tags: [topics]
@@ -2622,6 +2660,7 @@ paths:
           in: query
           description: "Validate the request and change nothing"
           schema: { type: boolean }
+        - { $ref: "#/components/parameters/if_none_match" }
         - { $ref: "#/components/parameters/if_match" }
         - { $ref: "#/components/parameters/idempotency_key" }
       responses:
@@ -2679,6 +2718,7 @@ paths:
       description: "Permission: admin. Any node forwards this request to the leader."
       parameters:
         - { name: username, in: path, description: "User name", required: true, schema: { type: string } }
+        - { $ref: "#/components/parameters/if_none_match" }
         - { $ref: "#/components/parameters/if_match" }
         - { $ref: "#/components/parameters/idempotency_key" }
       requestBody:
@@ -2705,6 +2745,7 @@ paths:
       description: "Permission: any user. Any node forwards this request to the leader."
       parameters:
         - { name: username, in: path, description: "User name", required: true, schema: { type: string } }
+        - { $ref: "#/components/parameters/if_none_match" }
         - { $ref: "#/components/parameters/if_match" }
         - { $ref: "#/components/parameters/idempotency_key" }
       requestBody:
@@ -2747,6 +2788,7 @@ paths:
           in: query
           description: "Start after this log index"
           schema: { type: integer, format: int64, minimum: 0 }
+        - { $ref: "#/components/parameters/if_none_match" }
         - { $ref: "#/components/parameters/last_event_id" }
       responses:
         "200":
@@ -2760,6 +2802,7 @@ paths:
             X-Veena-Index: { $ref: "#/components/headers/X-Veena-Index" }
             X-Veena-Leader: { $ref: "#/components/headers/X-Veena-Leader" }
             X-Veena-Node: { $ref: "#/components/headers/X-Veena-Node" }
+        "304": { $ref: "#/components/responses/not_modified" }
         "4XX": { $ref: "#/components/responses/error" }
         "5XX": { $ref: "#/components/responses/error" }
       tags: [watch]
@@ -2778,6 +2821,7 @@ paths:
           in: query
           description: "Page size; without it the list is not paged"
           schema: { type: integer, format: int64, maximum: 1000, minimum: 1 }
+        - { $ref: "#/components/parameters/if_none_match" }
       responses:
         "200":
           content: { application/json: { schema: { $ref: "#/components/schemas/topic_explanation" } } }
@@ -2789,6 +2833,7 @@ paths:
             X-Veena-Index: { $ref: "#/components/headers/X-Veena-Index" }
             X-Veena-Leader: { $ref: "#/components/headers/X-Veena-Leader" }
             X-Veena-Node: { $ref: "#/components/headers/X-Veena-Node" }
+        "304": { $ref: "#/components/responses/not_modified" }
         "4XX": { $ref: "#/components/responses/error" }
         "5XX": { $ref: "#/components/responses/error" }
       tags: [why]
@@ -2804,6 +2849,7 @@ paths:
           description: "Partition index"
           required: true
           schema: { type: integer, format: int64, maximum: 2147483647, minimum: 0 }
+        - { $ref: "#/components/parameters/if_none_match" }
       responses:
         "200":
           content: { application/json: { schema: { $ref: "#/components/schemas/partition_explanation" } } }
@@ -2815,6 +2861,7 @@ paths:
             X-Veena-Index: { $ref: "#/components/headers/X-Veena-Index" }
             X-Veena-Leader: { $ref: "#/components/headers/X-Veena-Leader" }
             X-Veena-Node: { $ref: "#/components/headers/X-Veena-Node" }
+        "304": { $ref: "#/components/responses/not_modified" }
         "4XX": { $ref: "#/components/responses/error" }
         "5XX": { $ref: "#/components/responses/error" }
       tags: [why]
@@ -2860,7 +2907,7 @@ components:
     if_none_match:
       name: If-None-Match
       in: header
-      description: "Return 304 if the ETag matches"
+      description: "If the ETag matches, return 304 to a read and 412 to a write"
       schema: { type: string }
     last_event_id:
       name: Last-Event-ID
@@ -3330,7 +3377,12 @@ components:
       additionalProperties: false
       properties:
         action: { type: string, enum: [produce, consume, create, admin, member, observe] }
-        patterns: { type: array, items: { type: string }, nullable: true }
+        patterns:
+          type: array
+          description: "The limit applies to all grants together"
+          items: { type: string }
+          maxItems: 10000
+          nullable: true
       required: [action]
     health: { type: object, properties: { status: { type: string } }, required: [status] }
     held_back:
@@ -3374,7 +3426,7 @@ components:
       additionalProperties: false
       properties:
         complete: { type: boolean }
-        partitions: { type: array, items: { $ref: "#/components/schemas/inventory_item" } }
+        partitions: { type: array, items: { $ref: "#/components/schemas/inventory_item" }, maxItems: 1000 }
     inventory_item:
       type: object
       additionalProperties: false
@@ -3594,7 +3646,7 @@ components:
         accept_data_loss: { type: boolean }
         addr: { type: string, description: "HOST:PORT" }
         beside: { type: boolean }
-        features: { type: array, items: { type: string } }
+        features: { type: array, items: { type: string }, maxItems: 64 }
         fresh: { type: boolean }
         id: { type: string, maxLength: 63, pattern: "^[A-Za-z0-9._-]*$" }
         previous_session: { type: string, format: password }
@@ -3746,7 +3798,7 @@ components:
       additionalProperties: false
       properties:
         expected_version: { type: integer, format: int64, minimum: 0 }
-        kinds: { type: object, additionalProperties: { type: string } }
+        kinds: { type: object, additionalProperties: { type: string }, maxProperties: 7 }
         lib:
           type: object
           additionalProperties: { type: string }
@@ -3887,13 +3939,13 @@ components:
       type: object
       properties:
         assignment: { anyOf: [{ type: string }, { type: object, additionalProperties: {} }] }
-        lib: { type: object, additionalProperties: { type: string } }
+        lib: { type: object, additionalProperties: { type: string }, maxProperties: 32 }
         member: { anyOf: [{ type: string }, { type: object, additionalProperties: {} }] }
         new: { $ref: "#/components/schemas/json_schema" }
         old: { $ref: "#/components/schemas/json_schema" }
         page_token: { type: string }
         params: { type: object, additionalProperties: {} }
-        partitions: { type: array, items: { type: integer, format: int64, minimum: 0 } }
+        partitions: { type: array, items: { type: integer, format: int64, minimum: 0 }, maxItems: 4096 }
         passes: { type: integer, format: int64, minimum: 0 }
         request: { type: object, additionalProperties: {} }
         show_params: { type: boolean }
@@ -4042,6 +4094,7 @@ components:
       type: object
       properties:
         name: { type: string }
+        ca_pem: { type: string }
         ca_pem_sha512: { type: string }
         created_at: { type: string }
         created_by: { type: string }
@@ -4290,8 +4343,8 @@ components:
       type: object
       properties:
         add: { type: integer, format: int64, minimum: 0 }
-        drain: { type: array, items: { type: string } }
-        fail: { type: array, items: { type: string } }
+        drain: { type: array, items: { type: string }, maxItems: 1000 }
+        fail: { type: array, items: { type: string }, maxItems: 1000 }
     schema:
       type: object
       properties:
@@ -4758,7 +4811,7 @@ components:
       type: object
       additionalProperties: false
       properties:
-        grants: { type: array, items: { $ref: "#/components/schemas/grant" }, nullable: true }
+        grants: { type: array, items: { $ref: "#/components/schemas/grant" }, maxItems: 10000, nullable: true }
         password: { type: string, format: password, maxLength: 72, minLength: 1 }
         username: { type: string, maxLength: 64, pattern: "^[A-Za-z0-9._-]*$" }
       required: [username, password]
@@ -4775,7 +4828,8 @@ components:
     user_grants:
       type: object
       additionalProperties: false
-      properties: { grants: { type: array, items: { $ref: "#/components/schemas/grant" }, nullable: true } }
+      properties:
+        grants: { type: array, items: { $ref: "#/components/schemas/grant" }, maxItems: 10000, nullable: true }
       required: [grants]
     user_list: { type: array, items: { $ref: "#/components/schemas/user" } }
     user_password:

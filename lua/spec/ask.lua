@@ -22,6 +22,8 @@ local SAMPLE = "veena-sample"
 local sample_topic = require("veena.spec.requests").new_topic
 
 local PARTITIONS_MAX = 4096
+local MODULES_MAX = 32
+local SCENARIO_MEMBERS_MAX = 1000
 
 local function indexes(count)
   local list = {}
@@ -156,6 +158,16 @@ local FIELDS = {
   page_token = "string", simulate = "table", show_params = "boolean",
 }
 
+local function check_size(name, list, max)
+  local count = 0
+  for _ in pairs(type(list) == "table" and list or {}) do
+    count = count + 1
+  end
+  if count > max then
+    error(("%s: at most %d items are allowed"):format(name, max), 0)
+  end
+end
+
 local function check(args)
   for name, value in pairs(args) do
     local want = FIELDS[name]
@@ -166,6 +178,10 @@ local function check(args)
       error(("%s: expected a %s, got a %s"):format(name, want, type(value)), 0)
     end
   end
+  check_size("lib", args.lib, MODULES_MAX)
+  check_size("partitions", args.partitions, PARTITIONS_MAX)
+  check_size("simulate.drain", args.simulate and args.simulate.drain, SCENARIO_MEMBERS_MAX)
+  check_size("simulate.fail", args.simulate and args.simulate.fail, SCENARIO_MEMBERS_MAX)
 end
 
 -- `record` over what stands there, as veena.cluster{} takes it.

@@ -16,6 +16,7 @@
 #include "http/forward.h"
 #include "http/thread.h"
 #include "model/rules.h"
+#include "service/etag.h"
 
 /* ---- the ends ---- */
 
@@ -145,14 +146,20 @@ static bool check_origin(const struct http_call *c, struct svc_answer *a)
 /* What a client asks for and this release does not do is refused: to ignore a precondition would be to break it. */
 static bool check_fields(const struct http_call *c, struct svc_answer *a)
 {
+	if (!svc_is_conditional(&c->rq) && !c->fields[HTTP_FIELD_IDEMPOTENCY_KEY].p)
+		return true;
+	const struct svc_operation *op = c->match.route;
+	/* A schema PUT compares the topic's ETag, so If-None-Match could not mean "create only" there. */
 	const struct {
 		enum http_field field;
 		const char *name;
 		bool taken;
 	} some[] = {
-		{ HTTP_FIELD_IF_MATCH, "If-Match", c->match.route->flags & OP_IF_MATCH },
-		{ HTTP_FIELD_IF_NONE_MATCH, "If-None-Match", c->match.route->flags & OP_LOCAL },
-		{ HTTP_FIELD_IDEMPOTENCY_KEY, "Idempotency-Key", c->match.route->flags & OP_IDEM_KEY },
+		{ HTTP_FIELD_IF_MATCH, "If-Match",
+		  op->flags & OP_IF_MATCH || (op->verb == HTTP_VERB_GET && !op->task) },
+		{ HTTP_FIELD_IF_NONE_MATCH, "If-None-Match",
+		  op->verb == HTTP_VERB_GET || (op->flags & OP_IF_MATCH && op->op != SVC_SCHEMA_PUT) },
+		{ HTTP_FIELD_IDEMPOTENCY_KEY, "Idempotency-Key", op->flags & OP_IDEM_KEY },
 	};
 
 	for (size_t i = 0; i < sizeof(some) / sizeof(some[0]); i++) {
@@ -173,7 +180,8 @@ static uint64_t hash_request(const struct http_call *c)
 
 	for (size_t i = 0; i < sizeof(parts) / sizeof(parts[0]); i++)
 		h = h * 0x9e3779b97f4a7c15u + fsm_hash(parts[i].p ? parts[i] : (struct str){ "", 0 });
-	return h;
+	/* Added last and only if present, so that other requests hash as in 0.1.0. */
+	return c->rq.if_none_match.p ? h ^ fsm_hash(c->rq.if_none_match) : h;
 }
 
 static bool read_key(struct http_call *c, struct svc_answer *a)
@@ -276,6 +284,7 @@ static void go_on(struct http_call *c)
 	}
 	if (c->match.route->flags & OP_PAGE) {
 		http_page_answer(c, &a);
+		svc_etag_check_read(&c->rq, &a);
 		finish_here(c, &a);
 		return;
 	}

@@ -74,11 +74,23 @@ static void send_answer(struct http_inbound *in, uint64_t id, const struct svc_a
 	http_thread_give_buf(in->thread, &head);
 }
 
+#define RESPONSE_MAX (NET_FRAME_MAX - 1024) /* the rest of the frame is for the status and headers */
+
+static void fail_too_large(struct svc_answer *a)
+{
+	a->etag[0] = '\0';
+	svc_fail(a, 413, "too_large", NULL,
+	         "the response exceeds the 8 MiB that can be forwarded; use a smaller limit, or send the request to "
+	         "the leader");
+}
+
 static void on_call_done(struct http_call *c, struct svc_answer *a)
 {
 	struct inbound_call *ic = CONTAINER_OF(c, struct inbound_call, call);
 	struct http_inbound *in = ic->in;
 
+	if (a->body.len > RESPONSE_MAX)
+		fail_too_large(a);
 	send_answer(in, ic->id, a);
 	call_free(ic);
 	set_paused(in, in->calls >= HTTP_INBOUND_CALLS_MAX);

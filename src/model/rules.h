@@ -56,6 +56,8 @@ bool rule_incarnation(struct str s); /* 16 lower-case hex digits */
 #define USER_NAME_MAX 64
 #define PASSWORD_MAX 72 /* bytes: bcrypt's limit */
 #define GRANT_STEM_MAX 255
+#define GRANTS_MAX 10000 /* grants of one user, and their patterns together */
+#define MEMBER_FEATURES_MAX 64
 #define ROOT_USER "admin"
 
 bool rule_member_id(struct str s);     /* 1..63 of A-Za-z0-9._- and not "." or "..": server names and broker ids */

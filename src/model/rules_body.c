@@ -204,7 +204,14 @@ static int check_grant(const struct grant *g, size_t i, struct record_fault *f, 
 int rules_check_grants(const struct record_list *grants, struct record_fault *f, struct err *e)
 {
 	const struct grant *g = grants->items;
+	size_t patterns = 0;
 	for (size_t i = 0; i < grants->count; i++) {
+		patterns += g[i].patterns.count;
+		if (grants->count > GRANTS_MAX || patterns > GRANTS_MAX)
+			return rules_refuse(
+			    f, e, "grants",
+			    "at most %d grants and %d patterns in total are allowed; use prefixes such as orders.*",
+			    GRANTS_MAX, GRANTS_MAX);
 		const int rc = check_grant(&g[i], i, f, e);
 		if (rc)
 			return rc;
@@ -247,6 +254,8 @@ int rules_check_member_register(const struct member_register *b, struct record_f
 		return rules_refuse(f, e, "addr", "must be host:port or [ipv6]:port with a port from 1 to 65535");
 	if (b->store_id.p && !rule_idem_key(b->store_id))
 		return rules_refuse(f, e, "store_id", "must be 1 to %d printable ASCII characters", IDEM_KEY_MAX);
+	if (b->features.count > MEMBER_FEATURES_MAX)
+		return rules_refuse(f, e, "features", "at most %d are allowed", MEMBER_FEATURES_MAX);
 	if (b->previous_session.len && !rule_incarnation(b->previous_session))
 		return rules_refuse(f, e, "previous_session",
 		                    "must be the session that an earlier registration returned");

@@ -89,7 +89,7 @@ const struct svc_code svc_codes[] = {
 	{ 412, "key_exhausted", "the cluster secret has reached its encryption limit" },
 	{ 412, "member_unfit", "a server is down or has authentication off" },
 	{ 412, "no_secret", "the leader has no cluster secret to encrypt with" },
-	{ 413, "too_large", "the body is larger than 1 MiB" },
+	{ 413, "too_large", "the body is larger than 1 MiB, or a forwarded response than 8 MiB" },
 	{ 414, "uri_too_long", "the request target is too long" },
 	{ 415, "content_type", "Content-Type: application/json is needed" },
 	{ 417, "not_supported", "the Expect header is not supported" },

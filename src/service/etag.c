@@ -1,5 +1,5 @@
 /* Entity tags. A record's is "R-T": R hashes what is stored of the topic itself, T what a GET joins from others
- * (schema, owners, their liveness). If-None-Match compares all of it, since either changes the answer; If-Match only R,
+ * (schema, owners, their liveness). A read compares all of it, since either changes the answer; a write only R,
  * since a moved partition is no reason to refuse a change of the record. A list's tag is the index at which one of its
  * domains changed last. Neither depends on a clock or on the node, so all nodes give the same one at the same index. */
 #include <stdio.h>
@@ -42,7 +42,7 @@ void svc_etag_number(struct svc_answer *a, uint64_t own, uint64_t joined)
 /* ---- lists of tags in header fields ---- */
 
 /* Cuts the next tag off `*rest`, without W/ and quotes; false at the end. A field that is no list of tags sets *bad. */
-static bool next_tag(struct str *rest, struct str *tag, bool *bad)
+static bool next_tag(struct str *rest, struct str *tag, bool *is_weak, bool *bad)
 {
 	const char *p = rest->p, *end = rest->p + rest->len;
 
@@ -50,7 +50,8 @@ static bool next_tag(struct str *rest, struct str *tag, bool *bad)
 		p++;
 	if (p == end)
 		return false;
-	if (end - p > 2 && p[0] == 'W' && p[1] == '/')
+	*is_weak = end - p > 2 && p[0] == 'W' && p[1] == '/';
+	if (*is_weak)
 		p += 2;
 	const char *close = *p == '"' ? memchr(p + 1, '"', (size_t)(end - p - 1)) : NULL;
 
@@ -63,27 +64,43 @@ static bool next_tag(struct str *rest, struct str *tag, bool *bad)
 	return true;
 }
 
-/* Does `field` name `tag`, of which only the first `count` bytes matter? */
-static enum svc_precondition names_tag(struct str field, const char *tag, size_t count)
+enum comparison { WEAK, STRONG };
+
+/* Does `field` list `tag`, or a tag whose first half it is? An empty `tag` matches only "*". */
+static bool has_tag(struct str field, struct str tag, enum comparison comparison)
 {
-	enum svc_precondition found = SVC_PRECONDITION_FAILED;
-	bool bad = false, any = false;
+	bool is_weak, bad;
 	struct str one;
 
 	if (str_is(field, "*"))
-		return SVC_PRECONDITION_MET;
-	while (next_tag(&field, &one, &bad)) {
-		any = true;
-		if (one.len >= count && memcmp(one.p, tag, count) == 0 && (one.len == count || one.p[count] == '-'))
-			found = SVC_PRECONDITION_MET;
+		return true;
+	while (tag.len > 0 && next_tag(&field, &one, &is_weak, &bad)) {
+		if (str_starts(one, tag) && (one.len == tag.len || one.p[tag.len] == '-') &&
+		    (!is_weak || comparison == WEAK))
+			return true;
 	}
-	return bad || !any ? SVC_PRECONDITION_UNREADABLE : found;
+	return false;
 }
 
-static bool fail_unreadable(struct svc_answer *a, const char *field)
+static bool check_field(struct str field, const char *name, struct svc_answer *a)
 {
-	svc_fail(a, 400, "bad_parameter", field, "%s must be * or a list of quoted ETags", field);
+	bool is_weak, bad = false, any = false;
+	struct str one;
+
+	if (!field.p || str_is(field, "*"))
+		return true;
+	while (next_tag(&field, &one, &is_weak, &bad))
+		any = true;
+	if (any && !bad)
+		return true;
+	a->etag[0] = '\0';
+	svc_fail(a, 400, "bad_parameter", name, "%s must be * or a list of quoted ETags", name);
 	return false;
+}
+
+static bool check_syntax(const struct svc_request *rq, struct svc_answer *a)
+{
+	return check_field(rq->if_match, "If-Match", a) && check_field(rq->if_none_match, "If-None-Match", a);
 }
 
 static void become_not_modified(struct svc_answer *a)
@@ -96,15 +113,17 @@ static void become_not_modified(struct svc_answer *a)
 
 /* ---- the face ---- */
 
-void svc_etag_none_match(const struct svc_request *rq, struct svc_answer *a)
+/* RFC 9110, 13.2.2: If-Match comes first, and neither field applies to a response that fails anyway. */
+void svc_etag_check_read(const struct svc_request *rq, struct svc_answer *a)
 {
-	if (!rq->if_none_match.p || a->status != 200 || !a->etag[0])
+	if (!svc_is_conditional(rq) || (a->status != 200 && a->status != 304) || !check_syntax(rq, a))
 		return;
-	switch (names_tag(rq->if_none_match, a->etag + 1, strlen(a->etag) - 2)) {
-	case SVC_PRECONDITION_MET: become_not_modified(a); return;
-	case SVC_PRECONDITION_FAILED: return;
-	case SVC_PRECONDITION_UNREADABLE: a->etag[0] = '\0'; fail_unreadable(a, "If-None-Match");
-	}
+	const struct str tag = a->etag[0] ? (struct str){ a->etag + 1, strlen(a->etag) - 2 } : STR_LIT("");
+
+	if (rq->if_match.p && !has_tag(rq->if_match, tag, STRONG))
+		svc_fail(a, 412, "changed", NULL, "the resource no longer matches If-Match");
+	else if (rq->if_none_match.p && has_tag(rq->if_none_match, tag, WEAK))
+		become_not_modified(a);
 }
 
 bool svc_etag_list(struct store_txn *txn, const struct svc_request *rq, const enum fsm_domain *domains, size_t count,
@@ -124,17 +143,22 @@ bool svc_etag_list(struct store_txn *txn, const struct svc_request *rq, const en
 bool svc_etag_index(const struct svc_request *rq, raft_index changed, struct svc_answer *a)
 {
 	snprintf(a->etag, sizeof(a->etag), "\"%llu\"", (unsigned long long)changed);
-	if (!rq->if_none_match.p ||
-	    names_tag(rq->if_none_match, a->etag + 1, strlen(a->etag) - 2) != SVC_PRECONDITION_MET)
+	if (!rq->if_none_match.p || !has_tag(rq->if_none_match, (struct str){ a->etag + 1, strlen(a->etag) - 2 }, WEAK))
 		return false;
 	become_not_modified(a);
 	return true;
 }
 
-enum svc_precondition svc_etag_if_number(struct str field, uint64_t own)
+enum svc_precondition svc_etag_check_write(const struct svc_request *rq, uint64_t own, struct svc_answer *a)
 {
-	char tag[SVC_ETAG_SIZE];
+	char digits[HEX64_SIZE];
+	const struct str tag = { digits, HALF };
 
-	put_tag(tag, own, 0);
-	return names_tag(field, tag + 1, HALF);
+	hex64(digits, own);
+	if (!check_syntax(rq, a))
+		return SVC_PRECONDITION_UNREADABLE;
+	if ((rq->if_match.p && !has_tag(rq->if_match, tag, STRONG)) ||
+	    (rq->if_none_match.p && has_tag(rq->if_none_match, tag, WEAK)))
+		return SVC_PRECONDITION_FAILED;
+	return SVC_PRECONDITION_MET;
 }

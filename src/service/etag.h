@@ -18,11 +18,17 @@ bool svc_etag_list(struct store_txn *txn, const struct svc_request *rq, const en
                    struct svc_answer *a, int *rc);
 /* The same of a list that has a version of its own. */
 bool svc_etag_index(const struct svc_request *rq, raft_index changed, struct svc_answer *a);
-/* A finished answer becomes a 304 when the client has it, or a 400 when its If-None-Match cannot be read. */
-void svc_etag_none_match(const struct svc_request *rq, struct svc_answer *a);
+
+static inline bool svc_is_conditional(const struct svc_request *rq)
+{
+	return rq->if_match.p || rq->if_none_match.p;
+}
+
+/* Turn a finished read into a 304, 412 or 400, as its preconditions require. */
+void svc_etag_check_read(const struct svc_request *rq, struct svc_answer *a);
 
 enum svc_precondition { SVC_PRECONDITION_MET, SVC_PRECONDITION_FAILED, SVC_PRECONDITION_UNREADABLE };
-/* If-Match against a record: `own` is its number, or the hash of what svc_etag_record took for its own. */
-enum svc_precondition svc_etag_if_number(struct str field, uint64_t own);
+/* `own` is the record's number, or the hash of what svc_etag_record took for its own. UNREADABLE: `a` is the 400. */
+enum svc_precondition svc_etag_check_write(const struct svc_request *rq, uint64_t own, struct svc_answer *a);
 
 #endif /* SERVICE_ETAG_H */

@@ -99,6 +99,36 @@ void svc_idem_forbidden(struct svc_task *t, struct store_txn *txn)
 		(void)find_stored(t, txn, &kept);
 }
 
+static bool may_replay_topic(struct svc_task *t, struct store_txn *txn, int status, int *rc)
+{
+	struct fsm_topic stored;
+	struct topic topic;
+
+	if (t->rq.op == SVC_CHILD_ATTACH && status == 201) /* a remote child, with fields for admins */
+		return t->write->rights->is_admin;
+	if (rights_may_any(t->write->rights, t->rq.topic))
+		return true;
+	const int found = fsm_get_topic(txn, t->rq.topic, &stored);
+
+	if (found == ERR_NOTFOUND)
+		return status >= 400;
+	*rc = found ? found : record_read_json(&topic_type, stored.record, &t->arena, &topic, NULL, NULL);
+	return *rc == 0 && rights_may_manage(t->write->rights, topic.owner);
+}
+
+/* A replay skips the handler, which checks the permissions that depend on a name. Since the first request the user may
+ * have lost them, or may have been deleted and created again. */
+static bool may_replay(struct svc_task *t, struct store_txn *txn, const struct fsm_idem *kept, int *rc)
+{
+	if (kept->body.len == 0 || kept->status == 403)
+		return true;
+	if (t->rq.op == SVC_MEMBER_REGISTER) /* the response holds the session */
+		return rights_may(t->write->rights, "member", t->target);
+	if (t->rq.grant == SVC_GRANT_CREATE || t->rq.grant == SVC_GRANT_MANAGE)
+		return may_replay_topic(t, txn, kept->status, rc);
+	return true;
+}
+
 enum svc_verdict svc_idem_check(struct svc_task *t, struct store_txn *txn, struct svc_answer *a, int *rc)
 {
 	struct fsm_idem kept;
@@ -117,6 +147,12 @@ enum svc_verdict svc_idem_check(struct svc_task *t, struct store_txn *txn, struc
 		svc_fail_write(a, 422, "idempotency_mismatch", "none", kept.index,
 		               "this Idempotency-Key was used for a different request; use a new key");
 		return SVC_VERDICT_FAILED;
+	}
+	if (!may_replay(t, txn, &kept, rc)) {
+		svc_fail(
+		    a, 403, "forbidden", NULL,
+		    "the request with this Idempotency-Key has already run, but you may no longer read its response");
+		return *rc ? SVC_VERDICT_FAILED : SVC_VERDICT_REFUSED;
 	}
 	entry_put_body(&a->body, kept.body, kept.index);
 	a->status = kept.status;

@@ -56,6 +56,7 @@ void svc_read_answer(struct svc *s, const struct svc_request *rq, struct svc_ans
 	if (op->flags & OP_NO_STORE) {
 		assert(op->grant == SVC_GRANT_NONE);
 		(void)op->read(s, NULL, rq, a); /* only the store can fail */
+		svc_etag_check_read(rq, a);
 		return;
 	}
 	if (!(op->flags & OP_UNJOINED) && !svc_may_read_replica(s, rq, a))
@@ -79,5 +80,5 @@ void svc_read_answer(struct svc *s, const struct svc_request *rq, struct svc_ans
 		a->etag[0] = '\0';
 		svc_fail(a, 503, "not_ready", NULL, "this node cannot read its replica; try another node");
 	}
-	svc_etag_none_match(rq, a);
+	svc_etag_check_read(rq, a);
 }

@@ -72,6 +72,8 @@ void svc_watch_read(struct svc *s, const struct svc_request *rq, struct svc_watc
 {
 	memset(out, 0, sizeof(*out));
 	out->domains = domains_of(s->rights, rq->domains);
+	if (!s->shared->auth) /* GET /v1/remotes requires authentication too. */
+		out->domains &= ~(1u << FSM_DOMAIN_REMOTES);
 	out->prefix_len = (uint16_t)rq->prefix.len;
 	out->member_len = (uint16_t)rq->member.len;
 	if (rq->prefix.len)

@@ -176,10 +176,16 @@ static void answer_would(struct svc_task *t)
 	svc_write_answer(t, &a);
 }
 
+/* A dry run needs the same permission as the change. */
+static bool is_denied(const struct svc_answer *a)
+{
+	return a->status == 401 || strcmp(a->code, "forbidden") == 0;
+}
+
 /* `a` is as the state says. */
 static void answer_refused(struct svc_task *t, struct svc_answer *a)
 {
-	if (t->rq.dry_run && a->status >= 400)
+	if (t->rq.dry_run && a->status >= 400 && !is_denied(a))
 		svc_dry_run_refused(a, &t->arena);
 	svc_write_answer(t, a);
 }

@@ -105,7 +105,7 @@ enum svc_verdict svc_write_validate(struct svc_task *t, struct store_txn *txn, u
 enum svc_verdict svc_write_validate_with(struct svc_task *t, struct store_txn *txn, const struct fsm_question *q,
                                          struct svc_answer *a, int *rc);
 enum svc_verdict svc_write_refuse(struct svc_task *t, int refusal, const char *hint, struct svc_answer *a);
-/* Compare If-Match with `own`, as svc_etag_if_number does. `what` names the record in the error. */
+/* Evaluate the preconditions, as svc_etag_check_write does. `what` names the record in the error. */
 enum svc_verdict svc_write_check_match(struct svc_task *t, const char *what, uint64_t own, struct svc_answer *a);
 /* Do all servers know this entry type? If not, the first logs a fallback and the second fails with 412. */
 bool svc_write_entry_enabled(struct svc_task *t, unsigned type);

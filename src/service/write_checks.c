@@ -83,17 +83,16 @@ enum svc_verdict svc_write_refuse(struct svc_task *t, int refusal, const char *h
 
 enum svc_verdict svc_write_check_match(struct svc_task *t, const char *what, uint64_t own, struct svc_answer *a)
 {
-	if (!t->rq.if_match.p)
-		return SVC_VERDICT_OK;
-	switch (svc_etag_if_number(t->rq.if_match, own)) {
+	switch (svc_etag_check_write(&t->rq, own, a)) {
 	case SVC_PRECONDITION_MET: return SVC_VERDICT_OK;
 	case SVC_PRECONDITION_FAILED:
 		svc_fail_write(a, 412, "changed", "none", fsm_reader_index(&t->svc->reader),
-		               "the %s no longer matches If-Match; read it and try again", what);
+		               "the %s %s; read it and try again", what,
+		               t->rq.if_none_match.p ? "does not meet the request's preconditions"
+		                                     : "no longer matches If-Match");
 		return SVC_VERDICT_REFUSED;
 	case SVC_PRECONDITION_UNREADABLE: break;
 	}
-	svc_fail(a, 400, "bad_parameter", "If-Match", "If-Match must be * or a list of quoted ETags");
 	return SVC_VERDICT_FAILED;
 }
 

@@ -29,7 +29,7 @@ local SHARED_PARAMETERS = {
 	{ "LOCAL", "min_index", "uint", "Wait up to 3 seconds until this node has applied this index" },
 	{ "LOCAL", "max_age_ms", "uint", "Return 503 if the last contact with the leader is older" },
 	{ "LOCAL", "consistency", "(local,leader,strong)", "Read on this node, on the leader, or linearizably" },
-	{ "LOCAL", "If-None-Match", "string", "Return 304 if the ETag matches" },
+	{ "NONE_MATCH", "If-None-Match", "string", "If the ETag matches, return 304 to a read and 412 to a write" },
 	{ "IF_MATCH", "If-Match", "string", "Return 412 unless the ETag matches" },
 	{ "IDEM_KEY", "Idempotency-Key", "string", "A retry with the same key gets the first response",
 		max = tables.limits.IDEM_KEY_MAX },
@@ -116,7 +116,7 @@ local function responses(op)
 	elseif op.DRY_RUN then
 		add("200", "The result of a dry run", json_content("dry_run"))
 	end
-	if op.LOCAL then
+	if op.READ then
 		map["304"] = component("responses", "not_modified",
 			{ description = "The ETag matches", headers = headers { READ = true, TAGGED = true } })
 	end
@@ -127,7 +127,7 @@ local function reference_row(op)
 	local accepts = {}
 	for i = op.path_params + 1, #op.params do accepts[#accepts + 1] = "`" .. op.params[i].name .. "`" end
 	for _, p in ipairs(SHARED_PARAMETERS) do
-		if op[p[1]] and p[1] ~= "LOCAL" then accepts[#accepts + 1] = "`" .. p[2] .. "`" end
+		if op[p[1]] and p[1] ~= "LOCAL" and p[1] ~= "NONE_MATCH" then accepts[#accepts + 1] = "`" .. p[2] .. "`" end
 	end
 	return ("| `%s %s` | %s | %s | %s | %s |"):format(op.method, op.path, op.summary, GRANTS[op.grant],
 		op.LOCAL and "replica" or (op.WRITE or op.LEADER) and "leader" or "this node", table.concat(accepts, ", "))
@@ -137,6 +137,7 @@ local paths, routes, writes = {}, {}, {}
 for _, op in ipairs(tables.operations) do
 	op.path_params = select(2, op.path:gsub("{", ""))
 	op.READ, op.TAGGED = op.method == "GET" and op.grant ~= "NONE", op.LOCAL or op.LEADER or op.WRITE
+	op.NONE_MATCH = op.READ or op.IF_MATCH and op.name ~= "SCHEMA_PUT"
 	op.WATCH = op.responses:find("watch_event")
 	for _, p in ipairs(op.params) do op.DRY_RUN = op.DRY_RUN or p.name == "dry_run" end
 	paths[op.path] = paths[op.path] or {}

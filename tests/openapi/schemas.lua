@@ -152,7 +152,7 @@ return {
 
 	-- Remotes and users
 	remote = [[name id url username password:remote_password credential_version:uint ca_pem_sha512? limits:remote_limits
-		revision:uint created_at created_by links?:string[] nodes?:remote_node[] ]],
+		revision:uint created_at created_by ca_pem? links?:string[] nodes?:remote_node[] ]],
 	remote_record = "@remote",
 	remote_limits = "@remote_limits",
 	remote_password = "fingerprint set_at set_by key_version",

@@ -52,6 +52,8 @@ return function(tables)
 				local schema = types.of((f.null_values and "string~{}" or f.type:format(sub)) .. (f.nullable and "~" or ""))
 				if is_request then
 					schema = merge(schema, notes[name .. "." .. f.name] or notes[f.name])
+					assert(not (schema.items or schema.additionalProperties) or schema.maxItems or schema.maxProperties,
+						("the list %s.%s needs a bound, in the server and in fields.lua"):format(name, f.name))
 					if f.secret then schema.format = "password" end
 				end
 				add_field(object, f.name, schema, f.required or not (is_request or f.omitted))
@@ -86,7 +88,12 @@ return function(tables)
 		local text = assert(defined[name], "tests/openapi/schemas.lua has no schema " .. name)
 		if type(text) == "table" then return text end
 		text = text:gsub("%s+|", "|")
-		return text:find("[%s:@]") and add_fields({ type = "object", properties = {} }, text) or types.of(text)
+		if not text:find("[%s:@]") then return types.of(text) end
+		local object = add_fields({ type = "object", properties = {} }, text)
+		for field, schema in pairs(object.properties) do
+			object.properties[field] = merge(schema, notes[name .. "." .. field])
+		end
+		return object
 	end
 
 	function types.of(text)

@@ -65,8 +65,8 @@ static LUA_JUMPS void store_value(lua_State *L, bool in_object)
 void lua_push_json(lua_State *L, struct str text)
 {
 	struct json_reader r;
-	json_reader_init(&r, text, 0);
-	uint64_t is_object = 0; /* bit d: the container at depth d; JSON_DEPTH_DEFAULT is 64 */
+	json_reader_init(&r, text, COPY_DEPTH_MAX); /* A response wraps the deepest schema in further levels. */
+	bool is_object[COPY_DEPTH_MAX] = { false };
 	unsigned depth = 0;
 	for (;;) {
 		luaL_checkstack(L, 4, "JSON nested too deep");
@@ -74,13 +74,13 @@ void lua_push_json(lua_State *L, struct str text)
 		switch (json_next(&r)) {
 		case JSON_OBJECT:
 			lua_newtable(L);
-			is_object |= (uint64_t)1 << depth++;
+			is_object[depth++] = true;
 			complete = false;
 			break;
 		case JSON_ARRAY:
 			lua_newtable(L);
 			sandbox_mark_array(L, -1);
-			is_object &= ~((uint64_t)1 << depth++);
+			is_object[depth++] = false;
 			complete = false;
 			break;
 		case JSON_OBJECT_END:
@@ -98,7 +98,7 @@ void lua_push_json(lua_State *L, struct str text)
 		case JSON_ERROR: luaL_error(L, "not JSON at byte %d: %s", (int)r.error_pos, r.error); return;
 		}
 		if (complete && depth > 0)
-			store_value(L, is_object >> (depth - 1) & 1);
+			store_value(L, is_object[depth - 1]);
 	}
 }
 

@@ -560,6 +560,7 @@ static bool has_grant(const struct rights *r, enum svc_grant grant)
 {
 	switch (grant) {
 	case SVC_GRANT_ADMIN: return r->is_admin;
+	case SVC_GRANT_MEMBER: return r->is_broker;
 	case SVC_GRANT_OBSERVE: return r->reads_all;
 	default: return true;
 	}
@@ -580,8 +581,9 @@ int auth_check(struct svc *s, struct store_txn *txn, const struct svc_request *r
 	*may = has_grant(*out, rq->grant);
 	if (!*may)
 		svc_fail(a, 403, "forbidden", NULL,
-		         rq->grant == SVC_GRANT_ADMIN ? "admin privileges required"
-		                                      : "this request requires the observe, member or admin grant");
+		         rq->grant == SVC_GRANT_ADMIN    ? "admin privileges required"
+		         : rq->grant == SVC_GRANT_MEMBER ? "this request requires the member or admin grant"
+		                                         : "this request requires the observe, member or admin grant");
 	return 0;
 }
 

@@ -113,7 +113,7 @@ static enum svc_verdict check_match(struct svc_task *t, struct store_txn *txn, s
 	struct svc_answer shown = { 0 };
 	struct svc_member_tag tag = { 0 };
 
-	if (!t->rq.if_match.p)
+	if (!svc_is_conditional(&t->rq))
 		return SVC_VERDICT_OK;
 	*rc = svc_put_member(t->svc, txn, t->rq.member_id, &shown, &tag);
 	buf_fini(&shown.body);

@@ -69,9 +69,22 @@ static void answer_assignment(struct svc_task *t, int status, raft_index index, 
 	svc_partition_respond(t, &w->plan, status, index, &left, &none, a);
 }
 
+static enum svc_verdict no_intents(struct svc_task *t, struct svc_answer *a)
+{
+	struct json_writer w = { .out = &a->body };
+
+	svc_dry_run_begin(&w, true);
+	svc_dry_run_end(&w, NULL, NULL);
+	svc_answer_json(a, 200);
+	a->index = fsm_reader_index(&t->svc->reader);
+	return SVC_VERDICT_UNCHANGED;
+}
+
 /* Nothing is to be done: the answer goes out once the state is confirmed. */
 static enum svc_verdict already_so(struct svc_task *t, int status, struct svc_answer *a)
 {
+	if (t->rq.dry_run)
+		return no_intents(t, a);
 	answer_assignment(t, status, fsm_reader_index(&t->svc->reader), a);
 	return SVC_VERDICT_UNCHANGED;
 }
@@ -384,6 +397,8 @@ static enum svc_verdict abort_all_check(struct svc_task *t, struct store_txn *tx
 		return SVC_VERDICT_FAILED;
 	if (w->move_count > 0)
 		return svc_write_require_entry(t, CMD_MOVE_ABORT_IF, a);
+	if (t->rq.dry_run)
+		return no_intents(t, a);
 	buf_puts(&a->body, "{\"moves\":[],\"more\":false}");
 	svc_answer_json(a, 200);
 	a->index = fsm_reader_index(&t->svc->reader);

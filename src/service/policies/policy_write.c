@@ -169,12 +169,10 @@ static enum svc_verdict check_expected(struct svc_task *t, struct store_txn *txn
 			return SVC_VERDICT_FAILED;
 		newest = n > newest ? n : newest;
 	}
-	if (t->rq.if_match.p)
-		met = svc_etag_if_number(t->rq.if_match, newest);
-	if (met == SVC_PRECONDITION_UNREADABLE) {
-		svc_fail(a, 400, "bad_parameter", "If-Match", "If-Match must be * or a list of quoted ETags");
+	if (svc_is_conditional(&t->rq))
+		met = svc_etag_check_write(&t->rq, newest, a);
+	if (met == SVC_PRECONDITION_UNREADABLE)
 		return SVC_VERDICT_FAILED;
-	}
 	if (met == SVC_PRECONDITION_MET && (!expected->set || expected->value == newest))
 		return SVC_VERDICT_OK;
 	svc_fail_write(a, 412, "changed", "none", fsm_reader_index(&t->svc->reader),

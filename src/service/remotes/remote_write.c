@@ -270,7 +270,8 @@ static enum svc_verdict load_remote(struct svc_task *t, struct store_txn *txn, s
 	*rc = r;
 	if (r != 0)
 		return SVC_VERDICT_FAILED;
-	return t->rq.if_match.p ? svc_write_check_match(t, "remote", shown_hash(&w->record), a) : SVC_VERDICT_OK;
+	return svc_is_conditional(&t->rq) ? svc_write_check_match(t, "remote", shown_hash(&w->record), a)
+	                                  : SVC_VERDICT_OK;
 }
 
 static void set_fields(struct svc_task *t)

@@ -218,6 +218,8 @@ static int put_remote(struct svc *s, struct store_txn *txn, struct str record, c
 		return rc;
 	svc_put_remote_open(&r, w);
 	*own = w->out->len;
+	if (r.ca_pem.len > 0)
+		json_field_str(w, "ca_pem", r.ca_pem);
 	rc = svc_put_remote_links(txn, r.name, &s->arena, w);
 	if (v)
 		put_nodes(s, v, &r, w);

@@ -37,7 +37,7 @@ static enum svc_verdict meets_conditions(struct svc_task *t, const struct svc_to
 
 	if (t->rq.id.p && !str_eq(t->rq.id, plan->topic.id))
 		return svc_write_refuse(t, FSM_TOPIC_CHANGED, "", a);
-	if (!t->rq.if_match.p)
+	if (!svc_is_conditional(&t->rq))
 		return SVC_VERDICT_OK;
 	svc_put_topic_open(&own, stored);
 	const uint64_t hash = fsm_hash((struct str){ (const char *)own.data, own.len });

@@ -336,7 +336,7 @@ int svc_topic_list(struct svc *s, struct store_txn *txn, const struct svc_reques
 		                                   FSM_DOMAIN_MEMBERS };
 
 	rc = 0;
-	if (svc_etag_list(txn, rq, domains, rq->detail ? 4 : s->rights->reads_all ? 1 : 2, a, &rc) || rc != 0)
+	if (svc_etag_list(txn, rq, domains, rq->detail ? 4 : 2, a, &rc) || rc != 0)
 		return rc;
 	buf_puts(&a->body, "{\"topics\":[");
 	rc = fsm_topic_iter_open(&it, txn, prefix, after);

@@ -190,7 +190,8 @@ static enum svc_verdict load_user(struct svc_task *t, struct store_txn *txn, str
 		r = record_read_json(&user_type, copy, &t->arena, &w->user, NULL, NULL);
 	}
 	if (r == 0)
-		return t->rq.if_match.p ? svc_write_check_match(t, "user", shown_hash(&w->user), a) : SVC_VERDICT_OK;
+		return svc_is_conditional(&t->rq) ? svc_write_check_match(t, "user", shown_hash(&w->user), a)
+		                                  : SVC_VERDICT_OK;
 	*rc = r;
 	return SVC_VERDICT_FAILED;
 }

@@ -317,11 +317,10 @@ static const struct {
 	            "kkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkkk"
 	            "\r\n\r\n",
 	  400, "bad_parameter", "\"field\":\"Idempotency-Key\"" },
-	{ "GET /v1/topics/t HTTP/1.1\r\nHost: a\r\nIf-Match: \"x\"\r\n\r\n", 400, "bad_parameter",
-	  "\"field\":\"If-Match\"" },
+	{ "GET /v1/topics/t HTTP/1.1\r\nHost: a\r\nIf-Match: \"x\"\r\n\r\n", 404, "topic_not_found", NULL },
 	{ JSON_POST "If-Match: \"x\"\r\n\r\n", 400, "bad_parameter", "\"field\":\"If-Match\"" },
 	{ JSON_POST "If-None-Match: *\r\n\r\n", 400, "bad_parameter", "\"field\":\"If-None-Match\"" },
-	{ "DELETE /v1/topics/t HTTP/1.1\r\nHost: a\r\nIf-None-Match: *\r\n\r\n", 400, "bad_parameter",
+	{ "DELETE /v1/topics/t/children/c HTTP/1.1\r\nHost: a\r\nIf-None-Match: *\r\n\r\n", 400, "bad_parameter",
 	  "\"field\":\"If-None-Match\"" },
 	{ "GET /v1/topics/t HTTP/1.1\r\nHost: a\r\nIf-None-Match: *\r\n\r\n", 404, "topic_not_found", NULL },
 	{ "GET /v1/topics HTTP/1.1\r\nHost: a\r\nIf-None-Match: x\r\n\r\n", 400, "bad_parameter",

@@ -124,12 +124,18 @@ end
 
 -- ---- schemas ----
 
+-- The document is cut out of the response, because decoding would round its numbers and reorder its keys.
+local function fetch_schema(c, topic, version)
+  local _, answer = c:call("GET", topic_path(topic, "schema", http.escape(tostring(version))))
+  return answer.body:match('^{"topic":"[^"]*","version":%d+,"schema":(.*)}%s*$'), answer
+end
+
 local function list_schemas(c, call)
   local body, answer = c:call("GET", topic_path(call.args[1], "schema"))
   output.answer(call, body, answer, function()
     local rows = {}
     for i, v in ipairs(body.versions) do
-      rows[i] = { v.version, json.encode(v.schema) }
+      rows[i] = { v.version, (fetch_schema(c, call.args[1], v.version)) }
     end
     output.table({ "VERSION", "SCHEMA" }, rows)
   end)
@@ -143,13 +149,8 @@ local function get_schema(c, call)
       client.fail(EXIT.FAILED, ("%s has no schema"):format(topic))
     end
   end
-  local _, answer = c:call("GET", topic_path(topic, "schema", http.escape(tostring(version))))
-  if call.global.json then
-    io.write(answer.body)
-  else
-    -- Cut out, not decoded: what is printed is what is stored.
-    io.write(answer.body:match('^{"topic":"[^"]*","version":%d+,"schema":(.*)}%s*$'), "\n")
-  end
+  local document, answer = fetch_schema(c, topic, version)
+  io.write(call.global.json and answer.body or document .. "\n")
 end
 
 local function put_schema(c, call)

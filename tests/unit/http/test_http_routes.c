@@ -40,7 +40,8 @@ static void test_routes_find_themselves(void **state)
 	}
 }
 
-/* Only probes and metrics ask nobody who they are; users and remotes are an admin's, but for one's own password. */
+/* Only probes and metrics ask nobody who they are; users and changes to remotes are an admin's, but for one's own
+ * password. */
 static void test_routes_ask_for_grants(void **state)
 {
 	(void)state;
@@ -53,7 +54,8 @@ static void test_routes_ask_for_grants(void **state)
 
 		if ((r->grant == SVC_GRANT_NONE) != is_open)
 			fail_msg("%s: grant %d", r->path, (int)r->grant);
-		if (strncmp(r->path, "/v1/users", 9) != 0 && strncmp(r->path, "/v1/remotes", 11) != 0)
+		if (strncmp(r->path, "/v1/users", 9) != 0 &&
+		    (strncmp(r->path, "/v1/remotes", 11) != 0 || r->verb == HTTP_VERB_GET))
 			continue;
 		const bool is_password =
 		    r->verb == HTTP_VERB_PUT && strcmp(r->path, "/v1/users/{username}/password") == 0;

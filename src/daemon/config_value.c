@@ -1,9 +1,11 @@
 /* The table of settings, and what one value of one of them may be. */
+#include "base/units.h"
 #include "daemon/config_internal.h"
 
 #include <assert.h>
 #include <inttypes.h>
 #include <string.h>
+#include <strings.h>
 
 #include "base/mem.h"
 #include "model/commands.h"
@@ -181,7 +183,11 @@ void config_describe(const struct setting *s, char *out, size_t cap)
 	switch (s->kind) {
 	case KIND_SWITCH:
 	case KIND_ON_OFF: (void)snprintf(out, cap, "on or off"); break;
-	case KIND_NUMBER: (void)snprintf(out, cap, "a number from %" PRIu64 " to %" PRIu64, s->min, s->max); break;
+	case KIND_NUMBER:
+		n = snprintf(out, cap, "a number from %" PRIu64 " to %" PRIu64, s->min, s->max);
+		if (units_describe(s->name) && (size_t)n < cap)
+			(void)snprintf(out + n, cap - (size_t)n, ", or %s", units_describe(s->name));
+		break;
 	case KIND_WORD:
 		for (size_t i = 0; s->words[i] && (size_t)n < cap; i++)
 			n += snprintf(out + n, cap - (size_t)n, "%s%s", i ? ", " : "one of ", s->words[i]);
@@ -230,8 +236,10 @@ static int set_bool(const struct config_value *v, bool *out, struct err *e)
 static int set_number(const struct config_value *v, uint64_t *out, struct err *e)
 {
 	uint64_t n;
-	if (!u64_parse(str_of(v->value), &n))
-		return refuse_value(v, v->value, "is not a number", e);
+	if (!units_parse(v->s->name, str_of(v->value), &n))
+		return refuse_value(
+		    v, v->value,
+		    units_describe(v->s->name) ? "is not a whole number of the option's unit" : "is not a number", e);
 	if (n < v->s->min || n > v->s->max)
 		return refuse_value(v, v->value, "is out of range", e);
 	*out = n;
@@ -241,7 +249,7 @@ static int set_number(const struct config_value *v, uint64_t *out, struct err *e
 static int set_word(const struct config_value *v, uint64_t *out, struct err *e)
 {
 	for (size_t i = 0; v->s->words[i]; i++) {
-		if (strcmp(v->value, v->s->words[i]) == 0) {
+		if (strcasecmp(v->value, v->s->words[i]) == 0) {
 			*out = i;
 			return 0;
 		}
@@ -495,7 +503,8 @@ void config_print_help(FILE *out)
 	(void)fputc('\n', out);
 	print_wrapped(out, 0, 0,
 	              "Options can also be set in the environment (VEENA_HEARTBEAT_MS=200) or in the --config file "
-	              "(heartbeat_ms = 200). Flags override the environment, which overrides the file.");
+	              "(heartbeat_ms = 200). Flags override the environment, which overrides the file. "
+	              "Durations and sizes may have a unit, such as 90s or 4GiB.");
 	(void)fputc('\n', out);
 	print_wrapped(out, 0, 0,
 	              "Exit status: 0 clean shutdown, 1 failure, 2 invalid configuration, 3 refused to start to "

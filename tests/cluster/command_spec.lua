@@ -313,7 +313,7 @@ describe("command", function()
 			password = "correct horse battery staple" }, 201)
 		does("children attach orders far --remote eu --remote-topic there --lanes 2 --delay-ms 1000")
 		local before = does("dump", ">" .. path) and harness.read(path)
-		for option in does("help topics create"):gmatch("\n  %-%-(%S+)") do
+		for option in does("help topics create"):gsub("%-%a, ", ""):gsub("%-%-if%-not", ""):gmatch("\n  %-%-(%S+)") do
 			assert(before:find(option:gsub("-", "_"), 1, true), option .. " is not in the dump:\n" .. before)
 		end
 		assert.equal("nothing to do\n", does("load " .. path))

@@ -1780,6 +1780,81 @@ paths:
         "4XX": { $ref: "#/components/responses/error" }
         "5XX": { $ref: "#/components/responses/error" }
       tags: [summary]
+  "/v1/tokens":
+    get:
+      operationId: token_list
+      summary: "List the bearer tokens"
+      description: "Permission: admin."
+      parameters:
+        - { name: username, in: query, description: "User name", schema: { type: string } }
+        - name: limit
+          in: query
+          description: "Page size; the default is 100"
+          schema: { type: integer, format: int64, maximum: 1000, minimum: 1 }
+        - name: page_token
+          in: query
+          description: "The next_page_token of the previous page"
+          schema: { type: string }
+        - { $ref: "#/components/parameters/min_index" }
+        - { $ref: "#/components/parameters/max_age_ms" }
+        - { $ref: "#/components/parameters/consistency" }
+        - { $ref: "#/components/parameters/if_none_match" }
+      responses:
+        "200":
+          content: { application/json: { schema: { $ref: "#/components/schemas/token_list" } } }
+          description: OK
+          headers:
+            ETag: { $ref: "#/components/headers/ETag" }
+            X-Veena-Cluster: { $ref: "#/components/headers/X-Veena-Cluster" }
+            X-Veena-Contact-Ms: { $ref: "#/components/headers/X-Veena-Contact-Ms" }
+            X-Veena-Index: { $ref: "#/components/headers/X-Veena-Index" }
+            X-Veena-Leader: { $ref: "#/components/headers/X-Veena-Leader" }
+            X-Veena-Node: { $ref: "#/components/headers/X-Veena-Node" }
+        "304": { $ref: "#/components/responses/not_modified" }
+        "4XX": { $ref: "#/components/responses/error" }
+        "5XX": { $ref: "#/components/responses/error" }
+      tags: [tokens]
+    post:
+      operationId: token_create
+      summary: "Create a bearer token"
+      description: "Permission: admin. Any node forwards this request to the leader."
+      requestBody:
+        content: { application/json: { schema: { $ref: "#/components/schemas/token_create" } } }
+        required: true
+      responses:
+        "201":
+          content: { application/json: { schema: { $ref: "#/components/schemas/new_token" } } }
+          description: Created
+          headers:
+            ETag: { $ref: "#/components/headers/ETag" }
+            X-Veena-Applied: { $ref: "#/components/headers/X-Veena-Applied" }
+            X-Veena-Cluster: { $ref: "#/components/headers/X-Veena-Cluster" }
+            X-Veena-Index: { $ref: "#/components/headers/X-Veena-Index" }
+            X-Veena-Node: { $ref: "#/components/headers/X-Veena-Node" }
+        "4XX": { $ref: "#/components/responses/error" }
+        "5XX": { $ref: "#/components/responses/error" }
+      tags: [tokens]
+  "/v1/tokens/{id}":
+    delete:
+      operationId: token_revoke
+      summary: "Revoke a bearer token"
+      description: "Permission: admin. Any node forwards this request to the leader."
+      parameters:
+        - { name: id, in: path, description: "Token id", required: true, schema: { type: string } }
+        - { $ref: "#/components/parameters/idempotency_key" }
+      responses:
+        "204":
+          description: Done
+          headers:
+            ETag: { $ref: "#/components/headers/ETag" }
+            Idempotency-Replayed: { $ref: "#/components/headers/Idempotency-Replayed" }
+            X-Veena-Applied: { $ref: "#/components/headers/X-Veena-Applied" }
+            X-Veena-Cluster: { $ref: "#/components/headers/X-Veena-Cluster" }
+            X-Veena-Index: { $ref: "#/components/headers/X-Veena-Index" }
+            X-Veena-Node: { $ref: "#/components/headers/X-Veena-Node" }
+        "4XX": { $ref: "#/components/responses/error" }
+        "5XX": { $ref: "#/components/responses/error" }
+      tags: [tokens]
   "/v1/topics":
     get:
       operationId: topic_list
@@ -3331,6 +3406,8 @@ components:
         - target_not_placeable
         - throttled
         - timeout
+        - token_limit
+        - token_not_found
         - too_large
         - topic_changed
         - topic_exists
@@ -3384,7 +3461,10 @@ components:
           maxItems: 10000
           nullable: true
       required: [action]
-    health: { type: object, properties: { status: { type: string } }, required: [status] }
+    health:
+      type: object
+      properties: { degraded: { type: array, items: { type: string } }, status: { type: string } }
+      required: [status]
     held_back:
       type: object
       properties: { type: { type: integer, format: int64, minimum: 0 }, build: { type: string }, by: { type: string } }
@@ -3721,6 +3801,18 @@ components:
         topic_id: { type: string, description: "Fail unless the topic has this id" }
       required: [target]
     new_leader: { type: object, properties: { leader: { type: string } }, required: [leader] }
+    new_token:
+      type: object
+      properties:
+        created_at_ms: { type: integer, format: int64, minimum: 0 }
+        created_by: { type: string }
+        expired: { type: boolean }
+        expires_at_ms: { type: integer, format: int64, minimum: 0 }
+        id: { type: string }
+        note: { type: string }
+        token: { type: string }
+        username: { type: string }
+      required: [id, username, created_by, created_at_ms, expired, token]
     partition_confirmation:
       type: object
       properties:
@@ -4555,6 +4647,36 @@ components:
       type: object
       properties: { index: { type: integer, format: int64, minimum: 0 }, op: { type: string, enum: [synced] } }
       required: [op, index]
+    token:
+      type: object
+      properties:
+        created_at_ms: { type: integer, format: int64, minimum: 0 }
+        created_by: { type: string }
+        expired: { type: boolean }
+        expires_at_ms: { type: integer, format: int64, minimum: 0 }
+        id: { type: string }
+        note: { type: string }
+        username: { type: string }
+      required: [id, username, created_by, created_at_ms, expired]
+    token_create:
+      type: object
+      additionalProperties: false
+      properties:
+        note: { type: string, maxLength: 256 }
+        ttl_s:
+          type: integer
+          description: "Lifetime in seconds; without it the token does not expire"
+          format: int64
+          maximum: 3153600000
+          minimum: 1
+        username: { type: string, maxLength: 64, pattern: "^[A-Za-z0-9._-]*$" }
+      required: [username]
+    token_list:
+      type: object
+      properties:
+        next_page_token: { type: string }
+        tokens: { type: array, items: { $ref: "#/components/schemas/token" } }
+      required: [tokens, next_page_token]
     topic:
       type: object
       properties:
@@ -4854,5 +4976,5 @@ components:
         - { $ref: "#/components/schemas/synced_event" }
         - { $ref: "#/components/schemas/progress_event" }
         - { $ref: "#/components/schemas/error_event" }
-  securitySchemes: { basic: { type: http, scheme: basic } }
-security: [{ basic: [] }]
+  securitySchemes: { basic: { type: http, scheme: basic }, bearer: { type: http, scheme: bearer } }
+security: [{ basic: [] }, { bearer: [] }]

@@ -90,7 +90,7 @@ end
 
 -- ---- export ----
 
-local LOSSES = { "replicas", "labels", "tags", "cordons", "pins", "settings", "policies", "grants" }
+local LOSSES = { "replicas", "labels", "tags", "cordons", "pins", "settings", "policies", "grants", "tokens" }
 
 local function show_export(r)
   for _, what in ipairs(LOSSES) do

@@ -35,7 +35,7 @@ static const enum store_db buckets[] = { STORE_ASSIGNMENTS,     STORE_FSM_META, 
 	                                 STORE_REMOVED_MEMBERS, STORE_SCHEMAS,  STORE_TOPICS,  STORE_USERS };
 
 struct losses {
-	uint64_t replicas, labels, tags, cordons, pins, settings, policies, grants;
+	uint64_t replicas, labels, tags, cordons, pins, settings, policies, grants, tokens;
 };
 
 struct export
@@ -294,6 +294,8 @@ static int count_losses_of(struct export *x, enum store_db db, struct err *e)
 	case STORE_X_MEMBER: return walk(x, db, lose_member, NULL, e);
 	case STORE_X_REPLICAS: return walk(x, db, lose_replica, NULL, e);
 	case STORE_X_SETTINGS: return walk(x, db, lose_setting, NULL, e);
+	case STORE_X_TOKENS:
+		return store_count(x->txn, db, &x->losses.tokens) ? err_set(e, ERR_IO, "cannot count the tokens") : 0;
 	case STORE_X_HELD: return walk(x, db, check_held, NULL, e);
 	case STORE_X_RECOVERY:
 	case STORE_X_INVENTORY: return 0;
@@ -352,9 +354,10 @@ static int count_losses(struct export *x, struct json_writer *report, struct err
 	json_field_u64(report, "settings", l->settings);
 	json_field_u64(report, "policies", l->policies);
 	json_field_u64(report, "grants", l->grants);
+	json_field_u64(report, "tokens", l->tokens);
 	json_end_object(report);
-	if (x->o->drop ||
-	    !(l->replicas | l->labels | l->tags | l->cordons | l->pins | l->settings | l->policies | l->grants))
+	if (x->o->drop || !(l->replicas | l->labels | l->tags | l->cordons | l->pins | l->settings | l->policies |
+	                    l->grants | l->tokens))
 		return 0;
 	return err_set(e, ERR_REFUSED,
 	               "Narad cannot store some of this data, so nothing was written; use --drop to omit it");

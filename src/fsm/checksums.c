@@ -19,7 +19,7 @@ static const bool covered[STORE_DB_COUNT] = {
 	[STORE_TOPICS] = true,     [STORE_X_TOPIC] = true,    [STORE_X_LABELS] = true, [STORE_X_REPLICAS] = true,
 	[STORE_MEMBERS] = true,    [STORE_X_MEMBER] = true,   [STORE_USERS] = true,    [STORE_REMOTES] = true,
 	[STORE_X_POLICIES] = true, [STORE_X_RECOVERY] = true, [STORE_X_HELD] = true,   [STORE_X_INVENTORY] = true,
-	[STORE_X_BROKER] = true,
+	[STORE_X_BROKER] = true,   [STORE_X_TOKENS] = true,
 };
 
 /* Empty if the record has no checksum. */

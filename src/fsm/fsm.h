@@ -80,6 +80,8 @@
 	X(USER_NOT_FOUND, 60, "user_not_found")                                                                        \
 	X(USER_EXISTS, 61, "user_exists")                                                                              \
 	X(ROOT_PROTECTED, 62, "root_protected")                                                                        \
+	X(TOKEN_NOT_FOUND, 63, "token_not_found")                                                                      \
+	X(TOKEN_LIMIT, 64, "token_limit")                                                                              \
 	X(REMOTE_NOT_FOUND, 70, "remote_not_found")                                                                    \
 	X(REMOTE_EXISTS, 71, "remote_exists")                                                                          \
 	X(REMOTE_LIMIT, 72, "remote_limit")                                                                            \

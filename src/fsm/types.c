@@ -4,6 +4,7 @@
  * proposes it. A row, once there, never changes its meaning: the log holds it. */
 #include "fsm/partitions/protocol_internal.h"
 #include "fsm/recovery/recovery_internal.h"
+#include "fsm/users/users_internal.h"
 
 static fsm_command_fn *const commands[COMMAND_MAX + 1] = {
 	[CMD_TOPIC_CREATE] = fsm_topic_create,
@@ -84,6 +85,8 @@ static fsm_command_fn *const commands[COMMAND_MAX + 1] = {
 	[CMD_REPLICA_RESIGN] = fsm_replica_resign,
 	[CMD_REPLICAS_EVICT] = fsm_replicas_evict,
 	[CMD_TOPIC_DURABILITY] = fsm_topic_durability,
+	[CMD_TOKEN_CREATE] = fsm_token_create,
+	[CMD_TOKEN_REVOKE] = fsm_token_revoke,
 };
 
 fsm_command_fn *fsm_command_of(unsigned type)

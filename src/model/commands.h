@@ -16,6 +16,7 @@
 #include "model/protocol.h"
 #include "model/records.h"
 #include "model/recovery.h"
+#include "model/tokens.h"
 
 #define COMMAND_LEGACY_MAX 22 /* what a member that reports no entry types is taken to know */
 
@@ -99,7 +100,9 @@
 	X(REPLICA_REPORT, 105, "replica report", cmd_replica_report, cmd_replica_report_type)                          \
 	X(REPLICA_RESIGN, 106, "replica resign", cmd_replica_resign, cmd_replica_resign_type)                          \
 	X(TOPIC_DURABILITY, 107, "topic durability", cmd_topic_durability, cmd_topic_durability_type)                  \
-	X(REPLICAS_EVICT, 108, "replicas evict", cmd_replicas_evict, cmd_replicas_evict_type)
+	X(REPLICAS_EVICT, 108, "replicas evict", cmd_replicas_evict, cmd_replicas_evict_type)                          \
+	X(TOKEN_CREATE, 109, "create token", bearer_token, bearer_token_type)                                          \
+	X(TOKEN_REVOKE, 110, "revoke token", cmd_token_revoke, cmd_token_revoke_type)
 
 enum command_type {
 #define COMMAND_ENUM(name, number, text, tag, type) CMD_##name = (number),
@@ -108,7 +111,7 @@ enum command_type {
 };
 
 #define COMMAND_NARAD_MAX 37
-#define COMMAND_MAX 108 /* newest type this release applies: what a server reports as entry_types */
+#define COMMAND_MAX 110 /* newest type this release applies: what a server reports as entry_types */
 
 struct command_info {
 	unsigned type;                     /* enum command_type */

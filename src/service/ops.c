@@ -24,6 +24,7 @@ PARAM(server_id, "id", "Server id", TEXT(server));
 PARAM(decision_id, "id", "Decision id", TEXT(id));
 PARAM(remote, "name", "Remote name", TEXT(remote));
 PARAM(username, "username", "User name", TEXT(user));
+PARAM(token_id, "id", "Token id", TEXT(id), .valid = rule_incarnation, .error = "a token id is 16 hex digits");
 PARAM(kind, "kind", "Policy kind", TEXT(kind));
 
 PARAM(dry_run, "dry_run", "Validate the request and change nothing", FLAG(dry_run));

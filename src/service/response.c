@@ -216,6 +216,8 @@ static const struct refusal_row {
 	{ FSM_SESSION_REPLACED, 409, "session_replaced",
 	  "a newer process registered with this id and ended this session; stop serving" },
 	{ FSM_USER_NOT_FOUND, 404, "user_not_found", "user not found" },
+	{ FSM_TOKEN_NOT_FOUND, 404, "token_not_found", "token not found" },
+	{ FSM_TOKEN_LIMIT, 409, "token_limit", "the cluster has 10000 active tokens; revoke some first" },
 	{ FSM_USER_EXISTS, 409, "user_exists", "user already exists" },
 	{ FSM_REMOTE_NOT_FOUND, 404, "remote_not_found", "remote not found" },
 	{ FSM_REMOTE_EXISTS, 409, "remote_exists", "a remote with this name already exists" },

@@ -82,6 +82,17 @@ void svc_watch_read(struct svc *s, const struct svc_request *rq, struct svc_watc
 		memcpy(out->member, rq->member.p, rq->member.len);
 }
 
+raft_index svc_watch_users_version(struct svc *s)
+{
+	struct store_txn *txn;
+	struct err e = { 0 };
+	raft_index version;
+
+	if (fsm_read(&s->reader, &txn, &e) != 0 || fsm_get_domain_version(txn, FSM_DOMAIN_USERS, &version) != 0)
+		return 0;
+	return version;
+}
+
 bool svc_watch_may_go_on(struct svc *s, const struct svc_principal *p, const struct svc_watch *w)
 {
 	const struct rights *r;

@@ -36,6 +36,8 @@ struct svc_watch {
 void svc_watch_read(struct svc *s, const struct svc_request *rq, struct svc_watch *out);
 /* May whoever began it go on? False when a change of the users has taken the right from it. */
 bool svc_watch_may_go_on(struct svc *s, const struct svc_principal *p, const struct svc_watch *w);
+/* The version of the users that svc_watch_may_go_on sees; the published one can be ahead. 0: unreadable. */
+raft_index svc_watch_users_version(struct svc *s);
 /* Does the change pass? Of assignments `members` are all that it names. */
 bool svc_watch_passes(const struct svc_watch *w, enum fsm_domain domain, struct str key, struct str members);
 

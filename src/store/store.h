@@ -61,7 +61,8 @@
 	X(X_BROKER, "x_broker")                                                                                        \
 	X(X_UNDER_REPLICATED, "x_under_replicated")                                                                    \
 	X(X_BELOW_MIN, "x_below_min")                                                                                  \
-	X(X_HISTORY, "x_history")
+	X(X_HISTORY, "x_history")                                                                                      \
+	X(X_TOKENS, "x_tokens")
 
 enum store_db {
 #define STORE_DB_ENUM(id, name) STORE_##id,

@@ -61,7 +61,8 @@ local ROOMS = {
 
 -- The C library and the kernel: everywhere but in raft/.
 local SYSTEM = {}
-for name in ([[arpa/inet assert ctype dirent endian errno fcntl getopt inttypes libgen limits locale malloc math net/if netdb
+for name in ([[arpa/inet assert ctype dirent endian errno fcntl getopt inttypes libgen limits locale malloc math net/if
+	netdb
 	netinet/in netinet/tcp poll pthread sched signal stdalign stdarg stdatomic stdbool stddef stdint stdio stdlib
 	stdnoreturn string strings syslog termios time unistd wchar]]):gmatch("%S+") do
 	SYSTEM[name .. ".h"] = true

@@ -61,6 +61,9 @@ return function(limits)
 		for_s = range(1, limits.CONTROL_PAUSE_MAX_S),
 
 		["user_create.username"] = name(limits.USER_NAME_MAX),
+		["token_create.username"] = name(limits.USER_NAME_MAX),
+		["token_create.note"] = { maxLength = 256 },
+		ttl_s = range(1, 3153600000, "Lifetime in seconds; without it the token does not expire"),
 		password = password,
 		new_password = password,
 		["grant.action"] = { enum = { "produce", "consume", "create", "admin", "member", "observe" } },

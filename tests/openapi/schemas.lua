@@ -163,6 +163,9 @@ return {
 	reencryption_failure = "name reason",
 	user = "@user",
 	user_list = "user[]",
+	token = "id username note? created_by created_at_ms:uint expires_at_ms?:uint expired:bool",
+	new_token = "+token token",
+	token_list = "tokens:token[] next_page_token",
 
 	-- This node
 	status = [[id cluster_id build role term:uint leader leader_addr commit_index:uint applied_index:uint log_first:uint
@@ -181,5 +184,5 @@ return {
 		groups?:member_group[] ]],
 	member_group = "name members:uint down:uint draining:uint leaders:uint replicas:uint",
 	barrier = "index:uint",
-	health = "status:string",
+	health = "status:string degraded?:string[]",
 }

@@ -114,6 +114,8 @@ struct dice_rule {
 
 /* The first that fits counts: the special ones stand first. */
 static const struct dice_rule dice_texts[] = {
+	{ "token", "id", DICE_KEY },
+	{ "token revoke", "id", DICE_KEY },
 	{ "topic", "name", DICE_TOPIC },
 	{ "topic", "id", DICE_ID },
 	{ "topic", "owner", DICE_USER },

@@ -1,5 +1,5 @@
 /* Users: types 9, 10, 11, 12, 21, 22, 32. */
-#include "fsm/fsm_internal.h"
+#include "fsm/users/users_internal.h"
 #include "model/rules.h"
 
 static int load(struct apply *a, struct str name, struct user *out)
@@ -86,6 +86,12 @@ static int judge_delete(struct apply *a, struct str name)
 	return rc ? rc : u.root ? FSM_ROOT_PROTECTED : 0;
 }
 
+static int delete_user(struct apply *a, struct str name)
+{
+	const int rc = format_of(a) >= FSM_FORMAT_2 ? tokens_delete_of_user(a, name) : 0;
+	return rc ? rc : fsm_del(a, STORE_USERS, name);
+}
+
 /* Its topics go on naming it: whoever gets that name later owns them. Type 32 exists for that. */
 int fsm_user_delete(struct apply *a, const void *command)
 {
@@ -93,7 +99,7 @@ int fsm_user_delete(struct apply *a, const void *command)
 	int rc = judge_delete(a, c->name);
 	if (rc || is_judging(a))
 		return rc;
-	return fsm_del(a, STORE_USERS, c->name);
+	return delete_user(a, c->name);
 }
 
 static int release_topic(struct apply *a, struct str name)
@@ -118,7 +124,7 @@ int fsm_user_delete_release(struct apply *a, const void *command)
 	int rc = judge_delete(a, c->name);
 	if (rc || is_judging(a))
 		return rc;
-	rc = fsm_del(a, STORE_USERS, c->name);
+	rc = delete_user(a, c->name);
 	while (rc == 0 && (rc = fsm_next_of_user(a->txn, c->name, (struct str){ "", 0 }, &owned)) == 0) {
 		if (owned.len > sizeof(name))
 			return fsm_corrupt(a, STORE_X_BY_USER, owned, "invalid topic name");

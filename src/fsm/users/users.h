@@ -10,6 +10,7 @@
 
 #include "base/bytes.h"
 #include "base/err.h"
+#include "model/tokens.h"
 #include "store/store.h"
 
 /* ERR_NOTFOUND, ERR_IO. */
@@ -24,5 +25,9 @@ MUST_CHECK int fsm_user_iter_open(struct fsm_user_iter *it, struct store_txn *tx
 MUST_CHECK int fsm_user_iter_next(struct fsm_user_iter *it, struct str *name,
                                   struct str *record); /* ERR_NOTFOUND: end */
 void fsm_user_iter_close(struct fsm_user_iter *it);    /* accepts a zeroed one; before the transaction ends */
+
+/* Both copy the token into the arena, or return ERR_NOTFOUND. Tokens are ordered by id. */
+MUST_CHECK int fsm_get_token(struct store_txn *txn, struct str id, struct arena *arena, struct bearer_token *out);
+MUST_CHECK int fsm_next_token(struct store_txn *txn, struct str after, struct arena *arena, struct bearer_token *out);
 
 #endif /* FSM_USERS_USERS_H */

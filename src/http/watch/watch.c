@@ -7,10 +7,12 @@
 #include "base/clock.h"
 #include "base/mem.h"
 #include "codec/json.h"
+#include "model/tokens.h"
 
 #define PUSH_BYTES (256u << 10) /* of records, given on before sockets are looked at */
 #define FILL_BYTES (64u << 10)  /* what a stream that reads for itself gets at once */
 #define TURN_FILLS 8            /* of FILL_BYTES each, before requests are read again */
+#define EXPIRY_CHECK_MS 500
 #define STALE_LOOK_MS 1000
 
 const char *const http_watch_end_words[HTTP_WATCH_ENDS] = {
@@ -424,17 +426,23 @@ void http_watch_begin(struct http_conn *c)
 
 /* ---- the turn ---- */
 
-static void look_at_users(struct http_thread *t, struct http_watch_list *l, size_t which)
+static void check_access(struct http_thread *t, struct http_watch_list *l, size_t which, bool users_changed)
 {
+	const uint64_t wall_ms = clock_wall_ms();
+
 	for (struct http_watch *w = l->first; w; w = w->links[which].next) {
-		if (w->is_routes)
+		if (token_is_expired(w->conn->call.rq.principal.expires_at_ms, wall_ms))
+			doom(w, HTTP_WATCH_END_FORBIDDEN);
+		else if (!users_changed)
+			continue;
+		else if (w->is_routes)
 			watch_routes_mark(w, t->watch.users);
 		else if (!svc_watch_may_go_on(t->svc, &w->conn->call.rq.principal, &w->filter))
 			doom(w, HTTP_WATCH_END_FORBIDDEN);
 	}
 }
 
-static void check_all(struct http_thread *t)
+static void check_all(struct http_thread *t, uint64_t now_ms)
 {
 	struct http_watch_room *r = &t->watch;
 	const raft_index users = fsm_domain_version(node_fsm(t->server->node), FSM_DOMAIN_USERS);
@@ -444,12 +452,16 @@ static void check_all(struct http_thread *t)
 		doom_all(r, HTTP_WATCH_END_STOPPED);
 	if (age_ms < 0 || age_ms > SVC_WATCH_STALE_MS)
 		doom_all(r, HTTP_WATCH_END_STALE);
-	if (users == r->users)
+	const bool changed = users != r->users;
+
+	if (!changed && now_ms < r->expiry_check_ms)
 		return;
-	r->users = users;
-	look_at_users(t, &r->queued, LINK_READING);
-	look_at_users(t, &r->reading, LINK_READING);
-	look_at_users(t, &r->progress, LINK_PROGRESS);
+	if (changed)
+		r->users = svc_watch_users_version(t->svc);
+	r->expiry_check_ms = now_ms + EXPIRY_CHECK_MS;
+	check_access(t, &r->queued, LINK_READING, changed);
+	check_access(t, &r->reading, LINK_READING, changed);
+	check_access(t, &r->progress, LINK_PROGRESS, changed);
 }
 
 static void flush_dirty(struct http_watch_room *r)
@@ -529,7 +541,7 @@ uint64_t http_watch_turn(struct http_thread *t, uint64_t now_ms)
 	r->fresh = false;
 	if (r->count == 0)
 		return UINT64_MAX;
-	check_all(t);
+	check_all(t, now_ms);
 	if (!push(t))
 		r->fresh = true;
 	flush_dirty(r);

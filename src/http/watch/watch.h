@@ -70,6 +70,7 @@ struct http_watch_room {
 	struct fsm_change_pos pos;                          /* of the LIVE ones */
 	raft_index index;                                   /* all changes up to it were given to them */
 	raft_index users;                                   /* version of the users at which all were allowed */
+	uint64_t expiry_check_ms;                           /* monotonic time of the next check for expired tokens */
 	size_t count, states;
 	uint64_t change; /* number of the one being offered */
 	struct buf line; /* scratch */

@@ -5,18 +5,16 @@
 #include <openssl/crypto.h>
 #include <stdio.h>
 #include <string.h>
-#include <strings.h>
 
 #include "base/clock.h"
 #include "base/mem.h"
 #include "base/rand.h"
 #include "base/secret_text.h"
-#include "codec/base64.h"
 #include "service/auth/auth_internal.h"
+#include "service/auth/header.h"
 #include "service/auth/throttle.h"
 
 #define KEY_SIZE 32
-#define HEADER_MAX 256 /* characters of base64: a name, a colon and a password take 184 */
 
 /* A password that was right. */
 struct verified {
@@ -303,50 +301,17 @@ static void fail_not_ready(struct svc_answer *a, const char *why)
 	svc_fail_write(a, 503, "not_ready", "none", 0, "%s", why);
 }
 
-static void note_failure(struct svc *s, const char *peer, const char *name)
+static void note_failure(struct svc *s, const char *peer, const char *name, const char *reason)
 {
 	atomic_fetch_add_explicit(&s->shared->auth->counts.failed, 1, memory_order_relaxed);
 	if (log_allow(&s->login_log, 1000))
-		log_warn("auth.failed", "peer=%s user=%s reason=\"wrong password\"", peer, name);
+		log_warn("auth.failed", "peer=%s user=%s reason=\"%s\"", peer, name, reason);
 }
 
 static void refuse(struct svc_answer *a, svc_auth_done done, void *arg)
 {
 	done(arg, NULL, a);
 	buf_fini(&a->body);
-}
-
-/* ---- the header ---- */
-
-struct basic {
-	char text[HEADER_MAX];
-	struct str user, password;
-};
-
-/* RFC 7617. False: not there, or not of this form, or nothing that could be right. */
-static bool read_basic(struct str header, struct basic *out)
-{
-	static const char scheme[] = "Basic ";
-	size_t len;
-
-	if (header.len < sizeof(scheme) - 1 || strncasecmp(header.p, scheme, sizeof(scheme) - 1) != 0)
-		return false;
-	header.p += sizeof(scheme) - 1;
-	header.len -= sizeof(scheme) - 1;
-	while (header.len > 0 && header.p[0] == ' ') {
-		header.p++;
-		header.len--;
-	}
-	if (header.len > HEADER_MAX || !base64_decode(out->text, &len, header))
-		return false;
-	const char *colon = len ? memchr(out->text, ':', len) : NULL;
-
-	if (!colon)
-		return false;
-	out->user = (struct str){ out->text, (size_t)(colon - out->text) };
-	out->password = (struct str){ colon + 1, len - out->user.len - 1 };
-	return rule_user_name(out->user) && rule_password(out->password) &&
-	       !memchr(out->password.p, '\0', out->password.len);
 }
 
 /* ---- authenticating ---- */
@@ -422,7 +387,7 @@ static void on_verified(struct svc_task *t, enum svc_wake why)
 	if (why == SVC_WAKE_TIMEOUT) {
 		fail_busy(&a);
 	} else if (t->completion.code != 0) {
-		note_failure(t->svc, t->rq.peer, p.name);
+		note_failure(t->svc, t->rq.peer, p.name, "wrong password");
 		fail_credentials(&a);
 	} else if (find_user(t->svc, str_of(p.name), &u, &a) == 0) {
 		if (u->rights.credential == p.credential) {
@@ -437,7 +402,7 @@ static void on_verified(struct svc_task *t, enum svc_wake why)
 }
 
 /* Not known to this thread: to another one, or bcrypt says. */
-static void verify(struct svc *s, struct auth_user *u, const struct basic *b, const uint8_t *mac, const char *peer,
+static void verify(struct svc *s, struct auth_user *u, const struct auth_basic *b, const uint8_t *mac, const char *peer,
                    svc_auth_done done, void *arg)
 {
 	struct auth *au = s->shared->auth;
@@ -495,15 +460,43 @@ static struct auth_user *find_or_invent(struct svc *s, struct str name, struct a
 	return invented;
 }
 
+static bool accept_token(struct svc *s, struct str text, const char *peer, struct svc_principal *p,
+                         struct svc_answer *a)
+{
+	struct store_txn *txn;
+
+	if (begin_read(s, &txn, a) != 0)
+		return false;
+	const int rc = auth_verify_token(s, txn, text, p);
+
+	if (rc == 0 && !auth_is_expired(p))
+		return true;
+	if (rc == 0 || (rc == ERR_NOTFOUND && fsm_domain_version(s->shared->fsm, FSM_DOMAIN_USERS) > 0)) {
+		const char *reason = rc == 0 ? "the token has expired" : "the token is unknown or revoked";
+
+		note_failure(s, peer, rc == 0 ? p->name : "-", reason);
+		svc_fail(a, 401, "unauthenticated", NULL, "%s", reason);
+	} else {
+		fail_not_ready(a, "this node cannot read its tokens yet; try another node");
+	}
+	return false;
+}
+
 void svc_authenticate(struct svc *s, struct str header, const char *peer, svc_auth_done done, void *arg)
 {
 	struct svc_answer a = { 0 };
 	struct svc_principal p;
 	struct auth_user *u, invented;
-	struct basic b;
+	struct auth_basic b;
 	uint8_t mac[AUTH_MAC_SIZE];
+	struct str token;
 
-	if (!header.p || !read_basic(header, &b)) {
+	if (auth_parse_bearer(header, &token)) {
+		if (accept_token(s, token, peer, &p, &a))
+			done(arg, &p, NULL);
+		else
+			refuse(&a, done, arg);
+	} else if (!auth_parse_basic(header, &b)) {
 		fail_credentials(&a);
 		refuse(&a, done, arg);
 	} else if (!(u = find_or_invent(s, b.user, &invented, &a))) {
@@ -522,7 +515,7 @@ void svc_authenticate(struct svc *s, struct str header, const char *peer, svc_au
 
 bool svc_session_is(const struct svc *s, const struct svc_session *session, struct str header)
 {
-	return session->len > 0 && header.len == session->len &&
+	return session->len > 0 && header.len == session->len && !auth_is_expired(&session->principal) &&
 	       CRYPTO_memcmp(session->header, header.p, header.len) == 0 &&
 	       session->principal.version == fsm_domain_version(s->shared->fsm, FSM_DOMAIN_USERS);
 }
@@ -553,7 +546,7 @@ int auth_rights_of(struct svc *s, struct store_txn *txn, const struct svc_princi
 	if (rc != 0)
 		return rc;
 	*out = &u->rights;
-	return u->rights.credential == p->credential ? 0 : ERR_NOTFOUND;
+	return u->rights.credential == p->credential ? 0 : auth_recheck_token(txn, p, u->version);
 }
 
 static bool has_grant(const struct rights *r, enum svc_grant grant)

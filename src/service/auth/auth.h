@@ -1,4 +1,4 @@
-/* service/auth/auth.h - who asks: Basic credentials, and the rights behind them.
+/* service/auth/auth.h - authentication by password or bearer token (bearer.c), and permissions.
  *
  *   header -> known to this thread? -> verified by another? -> throttled? -> bcrypt on the work pool -> known
  *

@@ -116,6 +116,8 @@ static const struct {
 	{ 106, "replica resign", "at{topic topic_id? partition version} replica data_lost?" },
 	{ 107, "topic durability", "topic expect_id? min_in_sync write_without_lease" },
 	{ 108, "replicas evict", "topic partitions" },
+	{ 109, "create token", "id username hash note? created_by created_at_ms expires_at_ms?" },
+	{ 110, "revoke token", "id" },
 };
 
 static void describe(const struct record_type *t, struct buf *out)

@@ -1,0 +1,77 @@
+-- `veena tokens`: create, list and revoke bearer tokens.
+
+local http = require "veena.http"
+local output = require "veena.output"
+
+---@param ms integer?
+local function format_time(ms)
+  return ms and os.date("!%Y-%m-%d %H:%M:%S UTC", ms // 1000) or "never"
+end
+
+---@param c table
+---@param call table
+local function create(c, call)
+  local ttl_ms = call.options.ttl
+  local token, response = c:call("POST", "/v1/tokens",
+    { username = call.args[1], note = call.options.note, ttl_s = ttl_ms and (ttl_ms + 999) // 1000 })
+  output.answer(call, token, response, function()
+    print(token.token)
+    io.stderr:write(("created token %s for %s; it is shown only once; expires: %s\n")
+      :format(token.id, token.username, format_time(token.expires_at_ms)))
+  end)
+end
+
+---@param c table
+---@param call table
+local function list(c, call)
+  local tokens, pages = c:pages("/v1/tokens", { username = call.args[1] }, "tokens")
+  output.pages(call, tokens, pages, function()
+    table.sort(tokens, function(a, b) return a.created_at_ms < b.created_at_ms end)
+    local rows = {}
+    for i, t in ipairs(tokens) do
+      rows[i] = { t.id, t.username, t.expired and "expired" or "active", format_time(t.created_at_ms),
+        format_time(t.expires_at_ms), t.note }
+    end
+    output.table({ "ID", "USER", "STATE", "CREATED", "EXPIRES", "NOTE" }, rows)
+  end)
+end
+
+---@param verb fun(command: table)
+---@param kit { confirm: function }
+return function(verb, kit)
+  verb{
+    name = "tokens list",
+    alias = "tokens",
+    args = { "[USER]" },
+    about = "List bearer tokens",
+    example = "veena tokens list brokers",
+    run = list,
+  }
+
+  verb{
+    name = "tokens create",
+    args = { "USER" },
+    options = {
+      { name = "ttl", kind = "duration", help = "Lifetime, such as 90d; by default the token does not expire" },
+      { name = "note", kind = "text", help = "What the token is for" },
+    },
+    about = "Create a bearer token with a user's permissions, and print it",
+    example = "veena tokens create brokers --ttl 90d --note rack-a",
+    run = create,
+  }
+
+  verb{
+    name = "tokens revoke",
+    args = { "ID" },
+    about = "Revoke a token and end its watches",
+    example = "veena tokens revoke 5f0c2a9d41be7e63",
+    run = function(c, call)
+      local id = call.args[1]:match("veena_(%x+)_") or call.args[1] -- Keep a whole token out of URLs and logs.
+      kit.confirm(call, ("revoke token %s?"):format(id))
+      c:call("DELETE", "/v1/tokens/" .. http.escape(id))
+      if not call.global.json then
+        print("revoked " .. id)
+      end
+    end,
+  }
+end

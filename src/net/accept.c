@@ -151,6 +151,13 @@ static void on_link_frame(void *arg, uint16_t type, struct slab *slab, const uin
 	}
 }
 
+static void on_link_partial(void *arg)
+{
+	const struct incoming *in = arg;
+	if (is_peer(in) && in->a->hooks.on_partial)
+		in->a->hooks.on_partial(in->a->hooks.arg, &in->exchange.peer);
+}
+
 static void on_link_close(void *arg, const struct err *why)
 {
 	struct incoming *in = arg;
@@ -195,7 +202,9 @@ void net_acceptor_add(struct net_acceptor *a, int fd)
 	struct incoming *in = mem_zalloc(sizeof(*in));
 	in->a = a;
 	net_peer_text(fd, in->from);
-	const struct net_link_hooks hooks = { .arg = in, .on_frame = on_link_frame, .on_close = on_link_close };
+	const struct net_link_hooks hooks = {
+		.arg = in, .on_frame = on_link_frame, .on_close = on_link_close, .on_partial = on_link_partial
+	};
 	in->link = net_link_new(a->loop, stream, NET_HELLO_FRAME_MAX, &hooks);
 	struct net_hello_out none;
 	net_exchange_start(&in->exchange, false, NET_PURPOSE_PEER, &a->id, &none);

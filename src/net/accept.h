@@ -23,6 +23,7 @@ struct net_accept_hooks {
 	/* See net_hooks of net/peers.h. */
 	void (*on_frame)(void *arg, const struct net_hello *from, uint16_t type, struct slab *slab, const uint8_t *body,
 	                 size_t len);
+	void (*on_partial)(void *arg, const struct net_hello *from);
 	void (*on_forward)(void *arg, const struct net_hello *from, struct net_stream stream);
 	void (*on_other_cluster)(void *arg, const struct net_hello *from);
 	/* A link was closed for what it said or did not say. `who`: its name when known, else where it came from. */

@@ -57,6 +57,7 @@ struct net_link {
 	uint16_t type;     /* of the body being read */
 	struct slab *body; /* NULL between frames; len grows up to body_len */
 	size_t body_len;
+	bool delivered; /* a frame, since the socket became readable */
 	size_t pending; /* bytes read and not yet looked at, while hooks run */
 
 	struct run *runs;                     /* ring */
@@ -159,6 +160,7 @@ static void deliver(struct net_link *l)
 	}
 	l->body = NULL;
 	l->header_len = 0;
+	l->delivered = true;
 	l->hooks.on_frame(l->hooks.arg, l->type, slab, slab ? slab->data : NULL, slab ? slab->len : 0);
 	slab_unref(slab);
 }
@@ -284,8 +286,11 @@ static bool read_once(struct net_link *l)
 static void read_some(struct net_link *l)
 {
 	enter(l);
+	l->delivered = false;
 	for (int i = 0; i < READS_PER_TURN && read_once(l) && !l->paused; i++)
 		;
+	if (!is_over(l) && !l->delivered && l->hooks.on_partial)
+		l->hooks.on_partial(l->hooks.arg);
 	if (!is_over(l) && !l->paused && net_stream_has_more(&l->stream))
 		ev_timer_start(l->loop, &l->again);
 	leave(l);

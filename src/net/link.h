@@ -8,7 +8,7 @@
  *
  * A link ends by itself (the other side closed, an error, a frame that breaks the rules): on_close is called once, with
  * the reason, and no frame follows it. Or its owner frees it: then no hook is called at all. net_link_free is allowed
- * inside both hooks.
+ * inside the hooks.
  * Thread: its loop's.
  */
 #ifndef NET_LINK_H
@@ -34,6 +34,7 @@ struct net_link_hooks {
 	/* `slab` holds `body` (both NULL while len is 0): borrowed for the call, take a count to keep it. */
 	void (*on_frame)(void *arg, uint16_t type, struct slab *slab, const uint8_t *body, size_t len);
 	void (*on_close)(void *arg, const struct err *why);
+	void (*on_partial)(void *arg); /* optional: bytes arrived, but completed no frame */
 };
 
 /* Takes the stream. Bodies above `frame_max` bytes close the link before anything is allocated. */

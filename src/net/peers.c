@@ -147,6 +147,13 @@ static void on_accept_frame(void *arg, const struct net_hello *from, uint16_t ty
 	n->hooks.on_frame(n->hooks.arg, from, type, slab, body, len);
 }
 
+static void on_accept_partial(void *arg, const struct net_hello *from)
+{
+	struct net_peers *n = arg;
+	if (n->hooks.on_partial)
+		n->hooks.on_partial(n->hooks.arg, from);
+}
+
 static void on_accept_forward(void *arg, const struct net_hello *from, struct net_stream stream)
 {
 	struct net_peers *n = arg;
@@ -183,6 +190,7 @@ struct net_peers *net_peers_new(const struct net_options *o)
 	const struct net_accept_hooks hooks = {
 		.arg = n,
 		.on_frame = on_accept_frame,
+		.on_partial = on_accept_partial,
 		.on_forward = on_accept_forward,
 		.on_other_cluster = on_accept_other_cluster,
 		.on_misfit = on_accept_misfit,

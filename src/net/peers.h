@@ -68,6 +68,8 @@ struct net_hooks {
 	 * to keep it). */
 	void (*on_frame)(void *arg, const struct net_hello *from, uint16_t type, struct slab *slab, const uint8_t *body,
 	                 size_t len);
+	/* Optional: part of a frame arrived from this peer. */
+	void (*on_partial)(void *arg, const struct net_hello *from);
 	/* An accepted link of purpose "forward" finished its hello: the stream is given away. It goes past the node, so
 	 * it has an argument of its own. */
 	void (*on_forward)(void *forward_arg, const struct net_hello *from, struct net_stream stream);

@@ -150,6 +150,19 @@ void follow_on_append(struct raft *r, const struct raft_msg *m)
 	advance_committed(r, m->commit < agreed ? m->commit : agreed);
 }
 
+/* contact_ms stays as it is: it bounds the staleness of reads, and a partial message brings no commit index. */
+void raft_peer_sending(struct raft *r, node_id peer)
+{
+	struct follow *f = &r->follow;
+	const uint64_t last_ms = f->partial_ms > f->contact_ms ? f->partial_ms : f->contact_ms;
+	ready_recycle(r);
+	if (r->role != RAFT_FOLLOWER || peer == 0 || peer != r->leader || r->now_ms - last_ms < r->p.heartbeat_ms / 2)
+		return;
+	election_reset_timer(r);
+	f->partial_ms = r->now_ms;
+	f->due = true; /* The leader's check-quorum needs a response too. */
+}
+
 void follow_acknowledge(struct raft *r)
 {
 	struct follow *f = &r->follow;
@@ -166,6 +179,7 @@ void follow_acknowledge(struct raft *r)
 		                        .commit = r->log.last,
 		                        .hint = f->match,
 		                        .round = f->round,
+		                        .offset = f->partial_ms > f->contact_ms,
 		                        .flag = true };
 	out_post(r, &reply);
 	f->sent = match;

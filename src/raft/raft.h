@@ -74,10 +74,12 @@ struct raft_msg {
 	raft_index commit;  /* APPEND: leader's commit index. APPEND_REPLY: replier's last index */
 	raft_index hint; /* APPEND_REPLY: agrees up to here, durable or not; rejected: highest index that may agree */
 	raft_term hint_term; /* APPEND_REPLY rejected: term of the replier's entry there; 0 = before its log */
-	uint64_t round;  /* APPEND: read round being confirmed; echoed in APPEND_REPLY. READ(_REPLY): asker's context */
-	uint64_t offset; /* SNAPSHOT: of this chunk in bytes. SNAPSHOT_REPLY: next byte wanted */
-	uint64_t size;   /* SNAPSHOT: of the whole image in bytes */
-	bool flag;       /* replies: granted / accepted / ok. VOTE: leadership was handed over */
+	uint64_t round; /* APPEND: read round being confirmed; echoed in APPEND_REPLY. READ(_REPLY): asker's context */
+	/* SNAPSHOT: of this chunk in bytes. SNAPSHOT_REPLY: next byte wanted. APPEND_REPLY: 1 if a message is still
+	 * arriving */
+	uint64_t offset;
+	uint64_t size;               /* SNAPSHOT: of the whole image in bytes */
+	bool flag;                   /* replies: granted / accepted / ok. VOTE: leadership was handed over */
 	const struct entry *entries; /* APPEND */
 	size_t entry_count;          /* APPEND */
 	const uint8_t *data;         /* SNAPSHOT: chunk; inside `slab` */
@@ -182,6 +184,9 @@ void raft_read(struct raft *r, uint64_t ctx);
 
 /* The connection to `peer` is gone; `refused`: its address refused the reconnect (early pre-vote). */
 void raft_peer_lost(struct raft *r, node_id peer, bool refused);
+/* Part of a message from `peer` arrived. On a slow link the leader's heartbeats queue behind a large message, so its
+ * bytes count as one. */
+void raft_peer_sending(struct raft *r, node_id peer);
 
 /* The disk finished (status 0) or failed (ERR_*) the persist of that ticket. Tickets complete in order. */
 void raft_persisted(struct raft *r, uint64_t ticket, int status);

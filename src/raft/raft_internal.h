@@ -309,11 +309,12 @@ void election_peer_lost(struct raft *r, node_id peer, bool refused);
 /* ---- follow.c: taking entries from a leader ---- */
 
 struct follow {
-	raft_index match;  /* agrees with the leader's log up to here */
-	raft_index sent;   /* acknowledged up to here */
-	uint64_t round;    /* newest read round seen */
-	bool due;          /* owes an answer even if match did not grow */
-	raft_index commit; /* highest commit index any leader reported */
+	raft_index match;    /* agrees with the leader's log up to here */
+	raft_index sent;     /* acknowledged up to here */
+	uint64_t round;      /* newest read round seen */
+	bool due;            /* owes an answer even if match did not grow */
+	raft_index commit;   /* highest commit index any leader reported */
+	uint64_t partial_ms; /* when part of a message last counted as a heartbeat */
 	uint64_t contact_ms;
 };
 
@@ -414,6 +415,7 @@ struct install {
 bool snapshot_begin(struct raft *r, struct peer *p); /* false: not now */
 void snapshot_end(struct raft *r, struct peer *p, bool done);
 void snapshot_poll(struct raft *r, struct peer *p);
+void snapshot_postpone_resend(struct raft *r, struct peer *p);
 void snapshot_link_lost(struct raft *r, struct peer *p);
 void snapshot_on_reply(struct raft *r, const struct raft_msg *m);
 void snapshot_on_chunk(struct raft *r, const struct raft_msg *m);

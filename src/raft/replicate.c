@@ -202,6 +202,8 @@ void replicate_on_reply(struct raft *r, const struct raft_msg *m)
 	if (!p || r->role != RAFT_LEADER)
 		return;
 	p->contact_ms = r->now_ms;
+	if (m->offset != 0)
+		snapshot_postpone_resend(r, p);
 	const uint64_t round = m->round < r->lead.round ? m->round : r->lead.round;
 	if (round > p->round)
 		p->round = round;

@@ -87,6 +87,12 @@ void snapshot_poll(struct raft *r, struct peer *p)
 		ask(r, p);
 }
 
+void snapshot_postpone_resend(struct raft *r, struct peer *p)
+{
+	if (p->state == PEER_SNAPSHOT && p->image.state == IMAGE_SENT)
+		p->image.due_ms = r->now_ms + resend_ms(r);
+}
+
 void snapshot_link_lost(struct raft *r, struct peer *p)
 {
 	if (p->image.state == IMAGE_SENT)

@@ -11,6 +11,8 @@
 #include "base/mem.h"
 #include "control/control.h"
 #include "http/server.h"
+#include "node/gossip.h"
+#include "service/status/verdict.h"
 
 #define POOL_THREADS 2
 #define HTTP_STALL_MS 1000 /* A longer turn may leave heartbeats unread in the sockets. */
@@ -61,6 +63,7 @@ struct threads {
 	struct thread pool[POOL_THREADS];
 	struct lane lanes[CONTROL_LANE_COUNT];
 	struct http_loop *http;
+	ev_timer health; /* on the first HTTP loop */
 	struct pace pace;
 	_Atomic bool many_writes;
 	/* One for each thing to end, set before its wake is signalled. */
@@ -224,6 +227,15 @@ static void on_http_prepare(struct ev_loop *loop, ev_prepare *w, int revents)
 	keep_pace(CONTAINER_OF(w, struct http_loop, prepare)->t);
 }
 
+static void on_health_timer(struct ev_loop *loop, ev_timer *w, int revents)
+{
+	(void)loop;
+	(void)revents;
+	const struct threads *t = CONTAINER_OF(w, struct threads, health);
+	char why[300];
+	(void)svc_health_publish(http_server_service(t->o.http), why, sizeof(why));
+}
+
 static void *http_main(void *arg)
 {
 	struct http_loop *h = arg;
@@ -368,6 +380,8 @@ struct threads *threads_new(const struct threads_options *o)
 		ev_set_priority(&t->http[i].woke, EV_MAXPRI);
 		ev_check_start(t->http[i].loop, &t->http[i].woke);
 	}
+	ev_timer_init(&t->health, on_health_timer, 0, NODE_GOSSIP_EVERY_MS / 1000.0);
+	ev_timer_start(t->http[0].loop, &t->health);
 	return t;
 }
 
@@ -375,6 +389,7 @@ void threads_free(struct threads *t)
 {
 	if (!t)
 		return;
+	ev_timer_stop(t->http[0].loop, &t->health);
 	for (size_t i = 0; i < t->o.http_count; i++) {
 		http_thread_free(t->http[i].http);
 		ev_prepare_stop(t->http[i].loop, &t->http[i].prepare);

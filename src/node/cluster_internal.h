@@ -125,6 +125,7 @@ void node_membership_fill(const struct node *n, struct node_status *s);
 /* ---- joining a cluster (join.c) ---- */
 
 struct node_join {
+	uint64_t next_dial_ms, dial_delay_ms; /* back-off for the addresses of --join */
 	uint64_t next_ms;
 	uint64_t next_nag_ms;
 	uint64_t leaderless_ms; /* since when; 0 = a leader is known */

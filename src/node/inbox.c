@@ -52,6 +52,13 @@ static void on_frame(void *arg, const struct net_hello *from, uint16_t type, str
 	ev->len = len;
 }
 
+static void on_partial(void *arg, const struct net_hello *from)
+{
+	/* A leader of release 0.1.0 would take the extra responses as a reason to send its snapshot chunk again. */
+	if (wire_is_extensible(from->entry_types))
+		inbox_add(arg, NODE_EVENT_PARTIAL)->hello = *from;
+}
+
 static void on_other_cluster(void *arg, const struct net_hello *from)
 {
 	inbox_add(arg, NODE_EVENT_OTHER_CLUSTER)->hello = *from;
@@ -68,6 +75,7 @@ struct net_hooks node_net_hooks(struct node *n)
 		                   .on_up = on_up,
 		                   .on_down = on_down,
 		                   .on_frame = on_frame,
+		                   .on_partial = on_partial,
 		                   .is_server = is_server,
 		                   .on_other_cluster = on_other_cluster };
 }
@@ -146,6 +154,7 @@ static void on_frame_event(struct node *n, const struct node_event *ev)
 	case WIRE_JOIN: node_join_on_frame(n, ev); break;
 	case WIRE_JOIN_REPLY: node_join_on_reply(n, ev); break;
 	case WIRE_DIGESTS: node_compare_on_frame(n, ev); break;
+	case WIRE_HEALTH: node_gossip_on_frame(n, ev); break;
 	default: node_bad_frame(n, ev, "unknown type"); break;
 	}
 }
@@ -169,14 +178,17 @@ static void on_down_event(struct node *n, const struct node_event *ev)
 {
 	node_links_on_down(n, ev);
 	const node_id id = node_links_id(n, ev->peer);
-	if (id != 0)
-		raft_peer_lost(n->raft, id, ev->refused);
+	if (id == 0)
+		return;
+	node_gossip_forget(n, id);
+	raft_peer_lost(n->raft, id, ev->refused);
 }
 
 static void on_event(struct node *n, const struct node_event *ev)
 {
 	switch (ev->kind) {
 	case NODE_EVENT_FRAME: on_frame_event(n, ev); break;
+	case NODE_EVENT_PARTIAL: raft_peer_sending(n->raft, ev->hello.incarnation); break;
 	case NODE_EVENT_OTHER_CLUSTER: node_identity_on_other_cluster(n, &ev->hello); break;
 	case NODE_EVENT_UP: on_up_event(n, ev); break;
 	case NODE_EVENT_DOWN: on_down_event(n, ev); break;

@@ -69,6 +69,11 @@ struct node_link *node_links_hold(struct node *n, const char *name, const char *
 	return l;
 }
 
+bool node_links_reach(const struct node *n, const struct node_link *l)
+{
+	return net_peers_is_up(n->net, l->name) && strcmp(l->heard.name, l->name) == 0;
+}
+
 bool node_links_is_probe(const char *name)
 {
 	return strchr(name, '/') != NULL;

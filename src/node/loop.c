@@ -159,6 +159,7 @@ uint64_t node_turn(struct node *n, uint64_t now_ms)
 	node_identity_turn(n);
 	node_clock_turn(n);
 	node_status_publish(n);
+	node_gossip_turn(n);
 	next = node_sooner(next, node_start_turn(n));
 	next = node_sooner(next, n->raft_deadline);
 	return is_more_queued(n) || n->stopped[0] != '\0' ? now_ms : next;

@@ -230,6 +230,8 @@ struct node_server_view {
 	uint32_t row;         /* enum node_row: its member record */
 	bool heard;           /* its hello was, from the incarnation in the configuration */
 	bool answers;         /* leader: it did within two election timeouts */
+	bool connected;       /* the link to that incarnation is up */
+	bool gossips;         /* both run a release that sends health reports */
 	bool never_votes;     /* it was started with --learner */
 	bool auth;            /* its clients must say who they are */
 };

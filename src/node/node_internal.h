@@ -16,6 +16,7 @@
 #include "node/clock.h"
 #include "node/cluster_internal.h"
 #include "node/disk_internal.h"
+#include "node/gossip.h"
 #include "node/integrity/integrity.h"
 #include "node/membership/identity.h"
 #include "node/node.h"
@@ -243,6 +244,7 @@ struct node {
 	_Atomic bool sync_failed;
 	char sync_reason[256];
 	struct node_stop stop;
+	struct node_gossip gossip;
 	struct node_status_board board;
 	size_t window_bytes;       /* appended since window_ends[1]; consensus thread */
 	raft_index window_ends[2]; /* of the last two full windows, the older first */

@@ -31,12 +31,12 @@ struct node_link {
 	uint64_t away_since_ms, away_ms; /* first and last of a run of frames from another address */
 };
 
-enum node_event_kind { NODE_EVENT_FRAME, NODE_EVENT_UP, NODE_EVENT_DOWN, NODE_EVENT_OTHER_CLUSTER };
+enum node_event_kind { NODE_EVENT_FRAME, NODE_EVENT_PARTIAL, NODE_EVENT_UP, NODE_EVENT_DOWN, NODE_EVENT_OTHER_CLUSTER };
 
 /* What net told us since the last turn. Kept until raft was ticked: raft must know how late it is first. */
 struct node_event {
 	enum node_event_kind kind;
-	struct net_hello hello;      /* FRAME, UP: of the peer */
+	struct net_hello hello;      /* FRAME, PARTIAL, UP: of the peer */
 	char peer[NET_NAME_MAX + 1]; /* UP, DOWN: dialled under this name */
 	bool refused;                /* DOWN */
 	int why;                     /* DOWN: ERR_* */
@@ -64,7 +64,8 @@ void node_links_on_up(struct node *n, const struct node_event *ev);
 void node_links_on_down(struct node *n, const struct node_event *ev);
 /* Dials `addr` under a name that need not be a server's, until then at least. NULL: too many links. */
 struct node_link *node_links_hold(struct node *n, const char *name, const char *addr, uint64_t until_ms);
-struct node_link *node_links_find(struct node *n, const char *name);                         /* NULL: none */
+bool node_links_reach(const struct node *n, const struct node_link *l); /* Is it up, with the right server? */
+struct node_link *node_links_find(struct node *n, const char *name);    /* NULL: none */
 const struct net_hello *node_links_heard(const struct node *n, const struct raft_server *s); /* NULL: not yet */
 /* Dialled by its address to learn who is there: no server's name has a slash. */
 bool node_links_is_probe(const char *name);

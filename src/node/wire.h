@@ -31,6 +31,7 @@ enum wire_frame {
 	WIRE_JOIN_REPLY = 7,
 	WIRE_CLOCK = 16, /* compares wall clocks; see clock.c */
 	WIRE_DIGESTS = 17,
+	WIRE_HEALTH = 18, /* see gossip.h */
 };
 
 /* Does a server with these entry types in its hello skip trailing fields? 0.1.0 accepts only the exact frames 1 to 7.

@@ -75,6 +75,8 @@ PARAM(nodes, "nodes", "Include each server's state; the default is true", FLAG(n
 PARAM(policy_version, "version", "A pushed version, or 0 for the file or shipped policy", NUMBER(version),
       .max = INT64_MAX, .error = "version must be a number; 0 selects the file or built-in policy");
 PARAM(lib, "lib", "Return this module of the policy", TEXT(lib));
+PARAM(without, "without", "Also report whether this member can be stopped now", TEXT(member), .valid = rule_member_id,
+      .error = "without must be a member id");
 PARAM(status_consistency, "consistency", "Use leader to get the leader's status", .values = "leader local",
       .error = "consistency must be leader or local for this path");
 

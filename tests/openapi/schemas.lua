@@ -183,6 +183,14 @@ return {
 	summary = [[members:uint down:string[] topics:uint partitions:uint unplaced:uint moving:uint copying:uint
 		groups?:member_group[] ]],
 	member_group = "name members:uint down:uint draining:uint leaders:uint replicas:uint",
+	cluster_health = [[status:(healthy,degraded,critical) node cluster_id leader stale:bool reasons:health_reason[]
+		quorum:quorum servers:server_health[] members:member_health partitions:partition_health without?:stop_check]],
+	health_reason = "code severity:(critical,degraded,notice) message server?",
+	quorum = "available:bool voters:uint healthy_voters:uint fault_tolerance:uint",
+	server_health = "id voter:bool http_addr state:(healthy,behind,down,unknown)",
+	member_health = "alive:uint down:uint",
+	partition_health = "offline:uint under_replicated:uint~ below_min_in_sync:uint~",
+	stop_check = "id safe:bool reasons:health_reason[]",
 	barrier = "index:uint",
 	health = "status:string degraded?:string[]",
 }

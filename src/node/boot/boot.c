@@ -234,6 +234,7 @@ int node_open(const struct node_options *o, struct node **out, struct err *e)
 	n->install.fd = -1;
 	copy_options(n, o);
 	make_queues(n);
+	node_gossip_init(&n->gossip);
 	entry_builder_init(&n->builder);
 	int rc = check_options(n, e);
 	if (rc == 0)
@@ -348,6 +349,7 @@ void node_close(struct node *n)
 	wire_out_fini(&n->wire);
 	entry_builder_fini(&n->builder);
 	arena_fini(&n->scratch);
+	node_gossip_fini(&n->gossip);
 	free_queues(n);
 	arena_fini(&n->memory);
 	mem_free(n);

@@ -5,7 +5,10 @@
  * (membership.c). The configuration then comes as part of the log. A server that has one asks only when no leader was
  * heard for long: it may have been removed while it was cut off, or its admission was undone by a change of leaders.
  * Once it was a member it is no newcomer ("fresh"): the cluster then answers that it was removed, it stops asking, and
- * comes back only when an operator adds it, since whoever removed it meant it. */
+ * comes back only when an operator adds it, since whoever removed it meant it.
+ *
+ * The same requests reunite a cluster whose addresses have all changed. A server without a leader passes each request
+ * on to every server that it reaches, so one correct address in --join is enough for all to find each other. */
 #include "node/node_internal.h"
 
 #include <inttypes.h>
@@ -16,7 +19,8 @@
 
 #define ASK_EVERY_MS 2000
 #define LEADERLESS_MS 15000 /* a member that hears no leader for so long asks whether it still is one */
-#define LINK_KEPT_MS 10000  /* to whoever answered at an address of --join */
+#define DIAL_DELAY_MAX_MS 16000
+#define LINK_KEPT_MS 10000 /* to whoever answered at an address of --join */
 #define REPLY_TEXT_MAX 511
 
 static bool is_member(const struct node *n)
@@ -43,20 +47,53 @@ static bool is_reached(const struct node *n)
 	return false;
 }
 
-/* By address only while nobody is reached by name: two links from one server to another would replace each other. */
+/* A joiner needs one server. A member needs all, because any of them may have the log that wins the election. */
+static bool needs_addresses(struct node *n)
+{
+	for (uint32_t i = 0; i < n->conf.count; i++) {
+		const struct node_link *l = node_links_find(n, n->conf.servers[i].name);
+		if (l && !node_links_reach(n, l))
+			return true;
+	}
+	return !is_reached(n);
+}
+
+static bool is_connected_to(const struct node *n, const char *addr)
+{
+	for (size_t i = 0; i < n->link_count; i++) {
+		if (strcmp(n->links[i].addr, addr) == 0 && node_links_reach(n, &n->links[i]))
+			return true;
+	}
+	return false;
+}
+
+/* Two links to one server replace each other, so addresses are dialled only when needed, and with back-off. A link that
+ * gets no response lasts until the next round. */
 static void dial_addresses(struct node *n)
 {
-	const bool reached = is_reached(n);
+	struct node_join *j = &n->join;
+	if (n->now < j->next_dial_ms || !needs_addresses(n))
+		return;
+	j->dial_delay_ms = j->dial_delay_ms ? node_sooner(2 * j->dial_delay_ms, DIAL_DELAY_MAX_MS) : ASK_EVERY_MS;
+	j->next_dial_ms = n->now + j->dial_delay_ms;
 	for (size_t i = 0; i < n->o.join_count && i < RAFT_SERVERS_MAX; i++) {
 		char name[RAFT_NAME_MAX + 1];
 		join_link_name(i, name);
-		if (!reached)
-			(void)node_links_hold(n, name, n->o.join[i],
-			                      n->now + 2 * ASK_EVERY_MS); /* else the next time */
+		if (!is_connected_to(n, n->o.join[i]))
+			(void)node_links_hold(n, name, n->o.join[i], j->next_dial_ms + ASK_EVERY_MS);
 	}
 }
 
-/* Who comes up can be asked at once. And if it answered at an address of --join: from here on it has a name. */
+/* Redirects the link to a configured server that cannot be reached at its known address. */
+static void try_address(struct node *n, node_id server, const char *addr)
+{
+	const struct raft_server *s = raft_conf_find(&n->conf, server);
+	const struct node_link *l = s ? node_links_find(n, s->name) : NULL;
+	if (l && !node_links_reach(n, l))
+		(void)node_links_hold(n, s->name, addr, 0);
+}
+
+/* A new link can carry a request at once. One to an address of --join is replaced by a link under the server's name. */
 void node_join_on_up(struct node *n, const struct node_event *ev)
 {
 	n->join.next_ms = n->now;
@@ -68,7 +105,9 @@ void node_join_on_up(struct node *n, const struct node_event *ev)
 		return;
 	memcpy(addr, l->addr, sizeof(addr));
 	l->keep_until_ms = n->now;
-	if (!node_links_find(n, ev->hello.name))
+	if (node_links_find(n, ev->hello.name))
+		try_address(n, ev->hello.incarnation, addr);
+	else if (ev->hello.incarnation != n->self.incarnation)
 		(void)node_links_hold(n, ev->hello.name, addr, n->now + LINK_KEPT_MS);
 }
 
@@ -128,7 +167,9 @@ static uint64_t quiet_until(struct node *n)
 	}
 	if (j->leaderless_ms == 0)
 		j->leaderless_ms = n->now;
-	return j->removed ? UINT64_MAX : j->leaderless_ms + LEADERLESS_MS;
+	const struct raft_server *self = raft_conf_find(&n->conf, n->self.incarnation);
+	const bool moved = self && strcmp(self->addr, n->o.cluster_addr) != 0;
+	return j->removed ? UINT64_MAX : j->leaderless_ms + (moved ? ASK_EVERY_MS : LEADERLESS_MS);
 }
 
 /* Once a committed configuration holds it, this directory is no newcomer's any more. */
@@ -147,7 +188,7 @@ uint64_t node_join_turn(struct node *n)
 	const uint64_t quiet = quiet_until(n);
 	if (!n->net || n->now < quiet) {
 		j->last_text[0] = '\0';
-		j->next_nag_ms = 0;
+		j->next_nag_ms = j->next_dial_ms = j->dial_delay_ms = 0;
 		return quiet;
 	}
 	dial_addresses(n);
@@ -177,6 +218,18 @@ static bool read_join(struct node *n, const struct node_event *ev, struct wire_j
 	return !why;
 }
 
+static void share_address(struct node *n, struct wire_join *j)
+{
+	char addr[RAFT_ADDR_MAX + 1];
+	snprintf(addr, sizeof(addr), STR_FMT, STR_ARG(j->addr));
+	try_address(n, j->incarnation, addr);
+	if (j->passed_on)
+		return;
+	j->passed_on = true;
+	for (uint32_t i = 0; i < n->conf.count; i++)
+		(void)ask_one(n, n->conf.servers[i].name, j); /* The sender repeats its request. */
+}
+
 void node_join_on_frame(struct node *n, const struct node_event *ev)
 {
 	struct wire_join j;
@@ -187,6 +240,8 @@ void node_join_on_frame(struct node *n, const struct node_event *ev)
 		return;
 	}
 	const char *leader = n->view.leader != 0 ? node_links_name(n, n->view.leader) : NULL;
+	if (!leader && raft_conf_find(&n->conf, j.incarnation))
+		share_address(n, &j);
 	if (j.passed_on || !leader)
 		return; /* it asks again */
 	j.passed_on = true;

@@ -1,0 +1,205 @@
+-- `veena health`: print the cluster's verdict, or wait for a good one.
+
+local EXIT = require "veena.exit_codes"
+local client = require "veena.client"
+local json = require "veena.json"
+local legacy = require "veena.commands.health_legacy"
+local output = require "veena.output"
+local term = require "veena.term"
+
+local WAIT_MS = 300000
+local NODE_TIMEOUT_MS = 5000
+local POLL_S = 0.25
+
+---@class veena.HealthReason
+---@field code string
+---@field severity "critical"|"degraded"|"notice"
+---@field message string
+---@field server? string
+
+-- Like pcall, but for the client's errors only.
+---@return table? result
+---@return table? failure
+local function try(fn, ...)
+  local ok, result = pcall(fn, ...)
+  if ok then
+    return result
+  elseif type(result) ~= "table" then
+    error(result, 0)
+  end
+  return nil, result
+end
+
+---@param query { without: string?, consistency: string? }
+---@return table health the body of GET /v1/health
+local function fetch(node, query)
+  local health, failure = try(node.call, node, "GET", client.path("/v1/health", query))
+  if failure and failure.answer and failure.answer.status == 404 and failure.code ~= "member_not_found" then
+    return legacy.fetch(node, query)
+  end
+  return health or error(failure, 0)
+end
+
+-- Waiting does not fix a wrong password or a mistyped id, and each further login counts towards throttling.
+---@return boolean
+local function is_permanent(failure)
+  local status = failure.answer and failure.answer.status
+  return failure.exit == EXIT.USAGE or status ~= nil and status < 500 and status ~= 429
+end
+
+-- Returns the reasons that make the command fail.
+---@param ignored table<string, true>
+---@return veena.HealthReason[]
+local function obstacles(health, ignored)
+  local found = {}
+  for _, reason in ipairs((health.without or health).reasons) do
+    if reason.severity ~= "notice" and not ignored[reason.code] then
+      found[#found + 1] = reason
+    end
+  end
+  return found
+end
+
+-- Asks every URL, because one may lead to an isolated node or to another cluster.
+---@return table health
+---@return table node the client that returned it
+---@return string[] clusters a description of each cluster found
+local function survey(nodes)
+  local best, best_node, last_failure
+  local seen, clusters = { [""] = true }, {}
+  for _, node in ipairs(nodes) do
+    local health, failure = try(fetch, node, {})
+    if failure and is_permanent(failure) then
+      error(failure, 0)
+    end
+    last_failure = failure or last_failure
+    if health and (not best or best.stale and not health.stale) then
+      best, best_node = health, node
+    end
+    if health and not seen[health.cluster_id] then
+      seen[health.cluster_id] = true
+      clusters[#clusters + 1] = ("%s is in cluster %s"):format(node.urls[1], health.cluster_id)
+    end
+  end
+  return best or error(last_failure, 0), best_node, clusters
+end
+
+---@return veena.HealthReason
+local function critical(code, message)
+  return { code = code, severity = "critical", message = message }
+end
+
+---@param without? string
+---@return table health
+local function check(nodes, without)
+  local health, node, clusters = survey(nodes)
+  local veto = #clusters > 1 and critical("other_cluster", table.concat(clusters, ", but "))
+  -- A strong read proves that there is a quorum now, and sees a broker that stopped a moment ago.
+  local confirmed, failure
+  if not health.stale and not veto then
+    confirmed, failure = try(fetch, node, { without = without, consistency = "strong" })
+  end
+  if failure and is_permanent(failure) then
+    error(failure, 0)
+  end
+  health = confirmed or without and fetch(node, { without = without }) or health
+  legacy.check_old_servers(node, health)
+  veto = veto or failure and health.quorum.available and critical("no_quorum", failure.message)
+  if veto then
+    health.status = "critical"
+    table.insert(health.reasons, 1, veto)
+    if health.without then
+      health.without.safe = false
+      table.insert(health.without.reasons, 1, veto)
+    end
+  end
+  return health
+end
+
+---@param reason veena.HealthReason
+---@return string
+local function describe(reason)
+  local unnamed = reason.server and not reason.message:find(reason.server, 1, true)
+  return ("%s%s (%s)"):format(unnamed and reason.server .. ": " or "", reason.message, reason.code)
+end
+
+---@param ignored table<string, true>
+local function show(health, ignored)
+  local q, p = health.quorum, health.partitions
+  local facts = {
+    { "health", health.status .. (health.stale and (" according to %s, which is stale"):format(health.node) or "") },
+    { "leader", health.leader },
+    { "voters", ("%d of %d healthy, fault tolerance %d"):format(q.healthy_voters, q.voters, q.fault_tolerance) },
+    { "members", ("%d alive, %d down"):format(health.members.alive, health.members.down) },
+    { "partitions", p.offline .. " offline, " .. (p.under_replicated == json.null
+      and "replicas not counted until the upgrade is complete"
+      or ("%d under-replicated, %d below min_in_sync"):format(p.under_replicated, p.below_min_in_sync)) },
+  }
+  for _, reason in ipairs(health.reasons) do
+    facts[#facts + 1] = { ignored[reason.code] and "ignored" or reason.severity:upper(), describe(reason) }
+  end
+  if health.without then
+    facts[#facts + 1] = { health.without.id, #obstacles(health, ignored) == 0 and "can be stopped now"
+      or "must not be stopped now" }
+    for _, reason in ipairs(health.without.reasons) do
+      facts[#facts + 1] = { ignored[reason.code] and "ignored" or "because", describe(reason) }
+    end
+  end
+  output.facts(facts)
+end
+
+-- Returns the first good verdict, or the last one at the deadline.
+---@param timeout_ms integer
+local function wait(nodes, without, ignored, timeout_ms)
+  local deadline = timeout_ms > 0 and term.monotonic() + timeout_ms / 1000 or math.huge
+  local reported
+  while true do
+    local health, failure = try(check, nodes, without)
+    local obstacle = health and obstacles(health, ignored)[1]
+    if health and not obstacle then
+      return health
+    elseif failure and is_permanent(failure) then
+      error(failure, 0)
+    elseif term.monotonic() >= deadline then
+      io.stderr:write("veena: health: timed out after ", output.duration_ms(timeout_ms), "\n")
+      return health or error(failure, 0)
+    end
+    local cause = obstacle or { code = "unreachable", message = assert(failure).message }
+    if reported ~= cause.code then
+      reported = cause.code
+      io.stderr:write("waiting: ", output.clean(describe(cause)), "\n")
+    end
+    term.sleep(POLL_S)
+  end
+end
+
+local function run(c, call)
+  local nodes, ignored, timeout_ms = {}, {}, call.global.timeout
+  for code in table.concat(call.options.ignore or {}, ","):gmatch("[^,%s]+") do
+    ignored[code] = true
+  end
+  -- Each request has its own time limit, so that a hung node leaves time for the others.
+  local limit_ms = math.min(NODE_TIMEOUT_MS, (timeout_ms or 0) > 0 and timeout_ms // #c.urls + 1 or NODE_TIMEOUT_MS)
+  c:password() -- Prompt once for all nodes.
+  for i, url in ipairs(c.urls) do
+    nodes[i] = client.new(setmetatable({ url = url, timeout = limit_ms, clock = false }, { __index = c.global }))
+  end
+  local without = call.options.without
+  local health = call.options.wait and wait(nodes, without, ignored, timeout_ms or WAIT_MS) or check(nodes, without)
+  output.answer(call, health, { method = "GET", body = json.encode(health) .. "\n" }, function()
+    show(health, ignored)
+  end)
+  return #obstacles(health, ignored) > 0 and EXIT.FAILED or nil
+end
+
+return {
+  name = "health",
+  options = {
+    { name = "wait", kind = "flag", help = "Repeat until the check passes, for 5m or --timeout" },
+    { name = "without", kind = "text", help = "Check instead whether this server or broker can be stopped now" },
+    { name = "ignore", kind = "list", help = "Reason codes that do not fail the check" },
+  },
+  about = "Check the cluster's health; exit 1 unless it is healthy",
+  example = "veena health --wait --without n2",
+  run = run,
+}

@@ -1,0 +1,455 @@
+#include "service/status/verdict.h"
+
+#include <inttypes.h>
+#include <string.h>
+
+#include "fsm/partitions/redundancy.h"
+#include "node/gossip.h"
+#include "service/status/status.h"
+
+#define REPORT_ALARMS_MAX 32
+#define NAMES_SHOWN 5
+
+enum severity { CRITICAL, DEGRADED, NOTICE, SEVERITY_COUNT };
+static const char *const severity_names[] = { "critical", "degraded", "notice" };
+
+enum server_state { HEALTHY, BEHIND, DOWN, UNKNOWN };
+static const char *const state_names[] = { "healthy", "behind", "down", "unknown" };
+
+static enum severity severity_of(enum svc_alarm code)
+{
+	switch (code) {
+	case SVC_ALARM_LEADERLESS:
+	case SVC_ALARM_OFFLINE:
+	case SVC_ALARM_BELOW_MIN_IN_SYNC:
+	case SVC_ALARM_DIGEST_MISMATCH:
+	case SVC_ALARM_OTHER_CLUSTER:
+	case SVC_ALARM_SERVER_AHEAD:
+	case SVC_ALARM_ROLLED_BACK: return CRITICAL;
+	/* Past events, and the differences that a rolling change of configuration causes, must not block a restart. */
+	case SVC_ALARM_SERVER_ROLLED_BACK:
+	case SVC_ALARM_SERVER_DUPLICATE:
+	case SVC_ALARM_POLICY_FILES_DIFFER:
+	case SVC_ALARM_FLAGS_DIFFER: return NOTICE;
+	default: return DEGRADED;
+	}
+}
+
+/* Does every server derive this alarm from the replicated state? */
+static bool is_replicated(enum svc_alarm code)
+{
+	switch (code) {
+	case SVC_ALARM_UNPLACED:
+	case SVC_ALARM_LEADERLESS:
+	case SVC_ALARM_OFFLINE:
+	case SVC_ALARM_UNDER_REPLICATED:
+	case SVC_ALARM_BELOW_MIN_IN_SYNC:
+	case SVC_ALARM_RECOVERY_HOLD:
+	case SVC_ALARM_ROLLED_BACK:
+	case SVC_ALARM_POLICY_FILES_DIFFER:
+	case SVC_ALARM_FLAGS_DIFFER: return true;
+	default: return false;
+	}
+}
+
+/* ---- the report that a server sends to the others ---- */
+
+struct reason {
+	struct str code, message;
+	uint32_t severity;
+	const char *server; /* NULL: the whole cluster. This field and the next are not sent. */
+	struct reason *next;
+};
+static const struct field reason_fields[] = {
+	FIELD(STR, reason, code, "code", 0),
+	FIELD(STR, reason, message, "message", 0),
+	FIELD(U32, reason, severity, "severity", 0),
+};
+static const struct record_type reason_type = RECORD_TYPE("alarm", reason, reason_fields);
+
+struct report {
+	struct str problem; /* empty if the server is ready and has verified its state */
+	struct record_list alarms;
+};
+static const struct field report_fields[] = {
+	FIELD(STR, report, problem, "problem", 0),
+	FIELD_SUB(RECORD_LIST, report, alarms, "alarms", 0, reason),
+};
+static const struct record_type report_type = RECORD_TYPE("health report", report, report_fields);
+
+struct own_alarms {
+	struct arena *arena;
+	struct reason items[REPORT_ALARMS_MAX];
+	size_t count;
+};
+
+static void collect_alarm(void *arg, enum svc_alarm code, const char *message, uint64_t since_ms)
+{
+	struct own_alarms *own = arg;
+
+	(void)since_ms;
+	if (!is_replicated(code) && own->count < REPORT_ALARMS_MAX)
+		own->items[own->count++] = (struct reason){ .code = str_of(svc_alarm_names[code]),
+			                                    .message = arena_str(own->arena, str_of(message)),
+			                                    .severity = severity_of(code) };
+}
+
+static struct str own_problem(const struct node_status *st, const char *why_unready)
+{
+	const char *doubt = node_state_doubt(st);
+
+	return str_of(why_unready[0] || !doubt ? why_unready : doubt);
+}
+
+bool svc_health_publish(struct svc_shared *sh, char *why, size_t cap)
+{
+	struct svc *s = sh->threads[0];
+	const bool ready = svc_is_ready(s, why, cap);
+	struct report report = { .problem = own_problem(svc_node_status(s, NULL), why) };
+	struct own_alarms own = { .arena = &s->arena };
+	const struct fsm_members *members;
+	struct buf bytes = { 0 };
+	struct store_txn *txn;
+	struct err e;
+
+	if (svc_node_status(s, NULL)->conf.count < 2)
+		return ready;
+	arena_reset(&s->arena);
+	if (fsm_read(&s->reader, &txn, &e) != 0 || fsm_reader_members(&s->reader, &members, &e) != 0 ||
+	    svc_each_alarm(s, txn, members, collect_alarm, &own) != 0)
+		report.problem = STR_LIT("cannot read its replica");
+	report.alarms = (struct record_list){ own.items, own.count };
+	record_write_mp(&report_type, &report, &(struct mp_writer){ &bytes });
+	node_gossip_publish(sh->node, (struct str){ (const char *)bytes.data, bytes.len });
+	buf_fini(&bytes);
+	return ready;
+}
+
+/* ---- collecting the reasons ---- */
+
+struct verdict {
+	struct svc *svc;
+	struct arena *arena;
+	const struct fsm_members *members;
+	struct node_status st; /* A copy, because svc_node_status may change between two calls. */
+	char why_unready[300];
+	bool has_quorum, stale;
+	enum server_state states[RAFT_SERVERS_MAX];
+	uint32_t voters, healthy_voters;
+	size_t members_down;
+	struct reason *reasons[SEVERITY_COUNT];
+};
+
+static void append_reason(struct verdict *v, const struct reason *r, const char *server)
+{
+	struct reason **end = &v->reasons[r->severity < SEVERITY_COUNT ? r->severity : DEGRADED];
+
+	while (*end)
+		end = &(*end)->next;
+	*end = arena_dup(v->arena, r, sizeof(*r));
+	(*end)->server = server;
+	(*end)->next = NULL;
+}
+
+static void add_reason(struct verdict *v, enum severity severity, const char *code, const char *server,
+                       const char *message)
+{
+	const struct reason r = { .code = str_of(code),
+		                  .message = arena_str(v->arena, str_of(message)),
+		                  .severity = severity };
+
+	append_reason(v, &r, server);
+}
+
+static void add_alarm(void *arg, enum svc_alarm code, const char *message, uint64_t since_ms)
+{
+	struct verdict *v = arg;
+
+	(void)since_ms;
+	add_reason(v, severity_of(code), svc_alarm_names[code], is_replicated(code) ? NULL : v->st.id, message);
+}
+
+static enum server_state take_report(struct verdict *v, const char *name, const struct report *report)
+{
+	const struct reason *alarms = report->alarms.items;
+
+	for (size_t i = 0; i < report->alarms.count && i < REPORT_ALARMS_MAX; i++)
+		append_reason(v, &alarms[i], name);
+	if (report->problem.len == 0)
+		return HEALTHY;
+	add_reason(v, DEGRADED, "server_behind", name,
+	           arena_printf(v->arena, "%s is not ready: " STR_FMT, name, STR_ARG(report->problem)));
+	return BEHIND;
+}
+
+/* Release 0.1.0 sends no reports. Raft shows its progress only if it leads, or if this node does. */
+static enum server_state check_old_server(struct verdict *v, const char *name, const struct node_server_view *view)
+{
+	add_reason(v, NOTICE, "server_unknown", name,
+	           arena_printf(v->arena, "%s runs an older release that does not report its health", name));
+	if (v->st.role == RAFT_LEADER && view->keeps_up_ms == 0)
+		return take_report(v, name, &(struct report){ .problem = STR_LIT("it lags behind the leader") });
+	return v->st.role == RAFT_LEADER || strcmp(name, v->st.leader) == 0 ? HEALTHY : UNKNOWN;
+}
+
+static enum server_state check_server(struct verdict *v, uint32_t at)
+{
+	const struct raft_server *server = &v->st.conf.servers[at];
+	const struct node_server_view *view = &v->st.servers[at];
+	struct report report = { .problem = own_problem(&v->st, v->why_unready) };
+	struct err e;
+
+	if (server->id == v->st.incarnation)
+		return take_report(v, server->name, &report);
+	if (view->connected && !view->gossips)
+		return check_old_server(v, server->name, view);
+
+	const struct str bytes = node_gossip_get(v->svc->shared->node, server->id, v->arena);
+
+	if (bytes.len &&
+	    record_read_mp_extensible(&report_type, (const uint8_t *)bytes.p, bytes.len, v->arena, &report, &e) == 0)
+		return take_report(v, server->name, &report);
+	add_reason(v, DEGRADED, "server_down", server->name,
+	           arena_printf(v->arena, "%s at %s does not respond to %s", server->name, server->addr, v->st.id));
+	return DOWN;
+}
+
+static uint32_t majority(const struct verdict *v)
+{
+	return v->voters / 2 + 1;
+}
+
+static const char *describe_joining(const struct verdict *v, const char *name)
+{
+	return arena_printf(v->arena, "%s is joining and is not a voter yet", name);
+}
+
+static void check_quorum(struct verdict *v)
+{
+	const bool is_member = raft_conf_find(&v->st.conf, v->st.incarnation) != NULL;
+
+	v->has_quorum = is_member && v->st.leader[0] != '\0';
+	v->stale = !v->has_quorum || v->why_unready[0] != '\0';
+	if (!v->has_quorum)
+		add_reason(v, CRITICAL, "no_quorum", NULL,
+		           arena_printf(v->arena, "%s %s, so writes fail", v->st.id,
+		                        is_member ? "has no leader" : "is not a member of a cluster"));
+	for (uint32_t i = 0; i < v->st.conf.count; i++) {
+		const struct raft_server *server = &v->st.conf.servers[i];
+
+		v->states[i] = check_server(v, i);
+		v->voters += server->voter;
+		v->healthy_voters += server->voter && v->states[i] == HEALTHY;
+		if (server->staged)
+			add_reason(v, DEGRADED, "server_joining", server->name, describe_joining(v, server->name));
+	}
+	if (is_member && v->voters < 3)
+		add_reason(v, NOTICE, "few_voters", NULL, "a cluster needs three voters to tolerate a server failure");
+}
+
+/* Returns the position in the Raft configuration, or -1. */
+static int find_server(const struct verdict *v, struct str id)
+{
+	for (uint32_t i = 0; i < v->st.conf.count; i++) {
+		if (str_is(id, v->st.conf.servers[i].name))
+			return (int)i;
+	}
+	return -1;
+}
+
+static void check_members(struct verdict *v)
+{
+	struct buf names = { 0 };
+	size_t listed = 0;
+
+	for (size_t i = 0; i < v->members->count; i++) {
+		const struct fsm_member *m = &v->members->rows[i];
+		const int at = m->kind == FSM_KIND_SERVER ? find_server(v, m->id) : -1;
+		const bool has_reason = at >= 0 && v->states[at] == DOWN;
+
+		if (!has_reason && fsm_member_is_serving(m))
+			continue;
+		v->members_down++;
+		if (!has_reason && listed++ < NAMES_SHOWN)
+			buf_printf(&names, "%s" STR_FMT, names.len ? ", " : "", STR_ARG(m->id));
+	}
+	if (listed > 0)
+		add_reason(v, DEGRADED, "members_down", NULL,
+		           arena_printf(v->arena, "%zu member%s down: %s%s; see `veena members`", listed,
+		                        listed == 1 ? " is" : "s are", buf_cstr(&names),
+		                        listed > NAMES_SHOWN ? ", ..." : ""));
+	buf_fini(&names);
+}
+
+/* ---- can a member be stopped? ---- */
+
+static void check_server_stop(struct verdict *v, uint32_t at)
+{
+	const struct raft_server *servers = v->st.conf.servers;
+	const uint32_t left = v->healthy_voters - (v->states[at] == HEALTHY);
+
+	if (left < majority(v))
+		add_reason(v, CRITICAL, "quorum_at_risk", NULL,
+		           arena_printf(v->arena,
+		                        "a quorum needs %" PRIu32 " healthy voter%s, and %" PRIu32 " would remain",
+		                        majority(v), majority(v) == 1 ? "" : "s", left));
+	/* A promotion changes the size of the quorum. */
+	for (uint32_t i = 0; i < v->st.conf.count; i++) {
+		if (servers[i].staged && v->states[i] != DOWN)
+			add_reason(v, DEGRADED, "server_joining", servers[i].name,
+			           describe_joining(v, servers[i].name));
+	}
+}
+
+/* Replaces the cluster's reasons with those against stopping `id`. */
+static int check_stop(struct verdict *v, struct store_txn *txn, struct str id)
+{
+	static const struct {
+		const char *code, *effect;
+	} risks[SVC_STOP_RISK_COUNT] = {
+		[SVC_STOP_ONLY_REPLICA] = { "only_replica", "without replication would go offline" },
+		[SVC_STOP_LAST_IN_SYNC] = { "last_in_sync", "would have no in-sync replica left" },
+		[SVC_STOP_BELOW_MIN] = { "min_in_sync_at_risk", "would have fewer in-sync replicas than min_in_sync" },
+	};
+	struct svc_stop_impact impact[SVC_STOP_RISK_COUNT] = { 0 };
+	const int at = find_server(v, id);
+	const bool serving = fsm_member_is_serving(fsm_members_find(v->members, id));
+	const int rc = serving ? svc_stop_impact(txn, v->members, id, impact) : 0;
+
+	memset(v->reasons, 0, sizeof(v->reasons));
+	if (v->stale)
+		add_reason(v, CRITICAL, "stale", NULL,
+		           arena_printf(v->arena, "%s is not in sync with a leader", v->st.id));
+	if (at >= 0 && v->st.conf.servers[at].voter)
+		check_server_stop(v, (uint32_t)at);
+	for (size_t i = 0; i < SVC_STOP_RISK_COUNT; i++) {
+		if (impact[i].count > 0)
+			add_reason(v, CRITICAL, risks[i].code, NULL,
+			           arena_printf(v->arena,
+			                        "%" PRIu64 " partition%s %s, starting with " STR_FMT "/%" PRIu32,
+			                        impact[i].count, impact[i].count == 1 ? "" : "s", risks[i].effect,
+			                        STR_ARG(impact[i].topic), impact[i].partition));
+	}
+	return rc;
+}
+
+/* ---- the response ---- */
+
+static void put_reasons(struct json_writer *w, const struct verdict *v)
+{
+	json_key(w, "reasons");
+	json_begin_array(w);
+	for (size_t severity = 0; severity < SEVERITY_COUNT; severity++) {
+		for (const struct reason *r = v->reasons[severity]; r; r = r->next) {
+			json_begin_object(w);
+			json_field_str(w, "code", r->code);
+			json_field_cstr(w, "severity", severity_names[severity]);
+			json_field_str(w, "message", r->message);
+			if (r->server)
+				json_field_cstr(w, "server", r->server);
+			json_end_object(w);
+		}
+	}
+	json_end_array(w);
+}
+
+static void put_servers(struct json_writer *w, const struct verdict *v)
+{
+	json_key(w, "quorum");
+	json_begin_object(w);
+	json_field_bool(w, "available", v->has_quorum);
+	json_field_u64(w, "voters", v->voters);
+	json_field_u64(w, "healthy_voters", v->healthy_voters);
+	json_field_u64(w, "fault_tolerance", v->healthy_voters > majority(v) ? v->healthy_voters - majority(v) : 0);
+	json_end_object(w);
+	json_key(w, "servers");
+	json_begin_array(w);
+	for (uint32_t i = 0; i < v->st.conf.count; i++) {
+		const struct raft_server *server = &v->st.conf.servers[i];
+		const struct fsm_member *m = fsm_members_find(v->members, str_of(server->name));
+
+		json_begin_object(w);
+		json_field_cstr(w, "id", server->name);
+		json_field_bool(w, "voter", server->voter);
+		json_field_str(w, "http_addr", m ? m->addr : STR_LIT(""));
+		json_field_cstr(w, "state", state_names[v->states[i]]);
+		json_end_object(w);
+	}
+	json_end_array(w);
+}
+
+static int put_counts(struct json_writer *w, const struct verdict *v, struct store_txn *txn)
+{
+	int rc = 0;
+
+	json_key(w, "members");
+	json_begin_object(w);
+	json_field_u64(w, "alive", v->members->count - v->members_down);
+	json_field_u64(w, "down", v->members_down);
+	json_end_object(w);
+	json_key(w, "partitions");
+	json_begin_object(w);
+	for (enum fsm_health h = 0; h < FSM_HEALTH_COUNT && rc == 0; h++) {
+		uint64_t count = 0;
+
+		json_key(w, fsm_health_names[h]);
+		if (fsm_health_is_indexed(txn, h)) {
+			rc = fsm_health_count(txn, v->members, h, &count);
+			json_put_u64(w, count);
+		} else {
+			json_put_null(w);
+		}
+	}
+	json_end_object(w);
+	return rc;
+}
+
+static int put_without(struct json_writer *w, struct verdict *v, struct store_txn *txn, struct str id)
+{
+	const int rc = check_stop(v, txn, id);
+
+	json_key(w, "without");
+	json_begin_object(w);
+	json_field_str(w, "id", id);
+	json_field_bool(w, "safe", !v->reasons[CRITICAL] && !v->reasons[DEGRADED]);
+	put_reasons(w, v);
+	json_end_object(w);
+	return rc;
+}
+
+int svc_health_get(struct svc *s, struct store_txn *txn, const struct svc_request *rq, struct svc_answer *a)
+{
+	struct verdict v = { .svc = s, .arena = &s->arena, .st = *svc_node_status(s, NULL) };
+	struct json_writer w = { .out = &a->body };
+	char cluster_id[HEX64_SIZE] = "";
+	struct err e;
+	int rc = fsm_reader_members(&s->reader, &v.members, &e);
+
+	if (rc != 0)
+		return rc;
+	(void)svc_is_ready(s, v.why_unready, sizeof(v.why_unready));
+	check_quorum(&v);
+	if (rq->member.p && !v.stale && !fsm_members_find(v.members, rq->member) && find_server(&v, rq->member) < 0) {
+		svc_fail(a, 404, "member_not_found", "without", "member " STR_FMT " not found", STR_ARG(rq->member));
+		return 0;
+	}
+	check_members(&v);
+	rc = svc_each_alarm(s, txn, v.members, add_alarm, &v);
+	if (v.st.cluster_id != 0)
+		hex64(cluster_id, v.st.cluster_id);
+	json_begin_object(&w);
+	json_field_cstr(&w, "status", v.reasons[CRITICAL] ? "critical" : v.reasons[DEGRADED] ? "degraded" : "healthy");
+	json_field_cstr(&w, "node", v.st.id);
+	json_field_cstr(&w, "cluster_id", cluster_id);
+	json_field_cstr(&w, "leader", v.st.leader);
+	json_field_bool(&w, "stale", v.stale);
+	put_reasons(&w, &v);
+	put_servers(&w, &v);
+	if (rc == 0)
+		rc = put_counts(&w, &v, txn);
+	if (rc == 0 && rq->member.p)
+		rc = put_without(&w, &v, txn, rq->member);
+	json_end_object(&w);
+	svc_answer_json(a, 200);
+	return rc;
+}

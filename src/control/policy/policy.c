@@ -232,6 +232,11 @@ static LUA_JUMPS int run_attempt(lua_State *L)
 	return 0;
 }
 
+static bool validates_requests(enum policy_kind k)
+{
+	return (policy_kinds[k].flags & (POLICY_IN_REQUEST | POLICY_FALLS_BACK)) == POLICY_IN_REQUEST;
+}
+
 static int try_version(struct policy_set *ps, struct policy_held *v, const struct policy_call *call,
                        struct sandbox_fault *fault)
 {
@@ -240,6 +245,9 @@ static int try_version(struct policy_set *ps, struct policy_held *v, const struc
 	const struct sandbox_modules modules = policy_modules_of(&text);
 	struct sandbox *sb = ps->sandbox = sandbox_renew(ps->sandbox, call->budget, &modules);
 	sandbox_use_cache(sb, ps->codes);
+	/* A client's document decides how long a validation takes, so that is always counted. */
+	if (v == &ps->versions[call->kind][POLICY_SHIPPED] && !validates_requests(call->kind))
+		sandbox_trust(sb);
 	if (call->view)
 		cluster_view_attach(call->view, sb, NULL);
 	const int rc = sandbox_host_call(sb, run_attempt, &at, 0, fault);
@@ -260,10 +268,8 @@ static void add_strike(struct policy_set *ps, enum policy_kind k, enum policy_so
                        const struct sandbox_fault *fault)
 {
 	struct policy_held *v = &ps->versions[k][s];
-	const bool validates_requests =
-	    (policy_kinds[k].flags & (POLICY_IN_REQUEST | POLICY_FALLS_BACK)) == POLICY_IN_REQUEST;
 	v->disabled_until_ms = 0;
-	if (s == POLICY_SHIPPED || validates_requests || fault->kind == SANDBOX_FAULT_RUNTIME)
+	if (s == POLICY_SHIPPED || validates_requests(k) || fault->kind == SANDBOX_FAULT_RUNTIME)
 		return;
 	v->strikes += v->strikes < STRIKES_MAX + BACKOFF_DOUBLINGS;
 	if (v->strikes >= STRIKES_MAX)

@@ -10,6 +10,7 @@
 
 #define BYTES_PER_INSTRUCTION 16
 #define CHECK_INTERVAL 100
+#define TRUSTED_INTERVAL 2000
 /* One instruction can compare two strings of any length, so a run that has a long one is checked more often. */
 #define LONG_STRING (512u << 10)
 #define LONG_STRING_INTERVAL 4
@@ -81,15 +82,14 @@ void sandbox_charge_bytes(lua_State *L, size_t bytes)
 	sandbox_charge(L, 1 + bytes / BYTES_PER_INSTRUCTION);
 }
 
-static void on_hook(lua_State *L, lua_Debug *ar);
-
 static void set_hook(struct sandbox *sb)
 {
-	lua_sethook(sb->L, on_hook, LUA_MASKCOUNT | (sb->run.uses_metatables ? LUA_MASKCALL : 0),
+	const int mask = LUA_MASKCOUNT | (sb->run.uses_metatables ? LUA_MASKCALL : 0);
+	lua_sethook(sb->L, budget_hook, sb->run.is_trusted && !sb->run.wants_location ? 0 : mask,
 	            sb->run.wants_location ? 1 : sb->run.interval);
 }
 
-static void on_hook(lua_State *L, lua_Debug *ar)
+void budget_hook(lua_State *L, lua_Debug *ar)
 {
 	struct sandbox *sb = sandbox_of(L);
 	if (!sb->exit)
@@ -100,6 +100,8 @@ static void on_hook(lua_State *L, lua_Debug *ar)
 		sb->run.wants_location = false;
 		sandbox_record_location(L);
 		set_hook(sb);
+	} else if (sb->run.is_trusted) {
+		set_hook(sb); /* removes the hook until the watchdog's next signal */
 	}
 	check(sb);
 }
@@ -112,7 +114,22 @@ void budget_start(struct sandbox *sb)
 	const uint64_t ns = (uint64_t)run->budget.cpu_ms * 1000000u;
 	run->earliest_end_ns = clock_mono_ns() + ns;
 	run->cpu_deadline_ns = cpu_time_thread_ns() + ns;
-	run->interval = CHECK_INTERVAL;
+	run->interval = run->is_trusted ? TRUSTED_INTERVAL : CHECK_INTERVAL;
+	set_hook(sb);
+}
+
+void sandbox_trust(struct sandbox *sb)
+{
+	sb->run.is_trusted = watchdog_start(&sb->watchdog);
+}
+
+void budget_end_trust(struct sandbox *sb)
+{
+	if (!sb->run.is_trusted)
+		return;
+	watchdog_watch(NULL);
+	sb->run.is_trusted = false;
+	sb->run.interval = sb->run.interval < CHECK_INTERVAL ? sb->run.interval : CHECK_INTERVAL;
 	set_hook(sb);
 }
 

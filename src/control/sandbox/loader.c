@@ -37,6 +37,7 @@ struct sandbox_modules sandbox_use_modules(lua_State *L, const struct sandbox_mo
 	struct run *run = &sandbox_of(L)->run;
 	const struct sandbox_modules before = run->modules;
 	run->modules = *modules;
+	budget_end_trust(sandbox_of(L));
 	return before;
 }
 

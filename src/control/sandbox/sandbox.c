@@ -13,6 +13,7 @@
 #include "control/sandbox/heap.h"
 #include "control/sandbox/sandbox_internal.h"
 
+#define FIRST_GC_PAUSE 1000 /* percent of a new state's size; Lua's maximum */
 #define TRACEBACK_LEVELS 24
 #define FAULT_LOG_LINE_MAX 512
 
@@ -188,7 +189,9 @@ int sandbox_host_call(struct sandbox *sb, lua_CFunction fn, void *arg, int nresu
 	lua_pushlightuserdata(L, arg);
 	budget_start(sb);
 	heap_set_limit(sb->heap, run->budget.memory);
+	watchdog_watch(run->is_trusted ? L : NULL);
 	const bool ok = call_with_budget(sb, nresults, &target);
+	watchdog_watch(NULL);
 	heap_set_limit(sb->heap, SIZE_MAX);
 	sb->exit = NULL;
 	if (ok) {
@@ -233,8 +236,11 @@ static void create_state(struct sandbox *sb)
 	memcpy(lua_getextraspace(sb->L), &sb, sizeof(sb)); /* NOLINT(bugprone-sizeof-expression) */
 	lua_pushcfunction(sb->L, open_libraries);
 	const int status = lua_pcall(sb->L, 0, 0, 0);
-	assert(status == LUA_OK);     /* nothing here depends on input, and memory is not limited yet */
-	lua_gc(sb->L, LUA_GCCOLLECT); /* otherwise each run would resume the same collection */
+	assert(status == LUA_OK); /* nothing here depends on input, and memory is not limited yet */
+	/* Put off the first collection of each run. Most runs end before it, and their heap is dropped whole. */
+	const int pause = lua_gc(sb->L, LUA_GCSETPAUSE, FIRST_GC_PAUSE);
+	lua_gc(sb->L, LUA_GCCOLLECT);
+	lua_gc(sb->L, LUA_GCSETPAUSE, pause);
 	sb->saved = sb->allocations;
 	if (HEAP_POOLED)
 		heap_save(sb->heap);
@@ -290,6 +296,7 @@ void sandbox_free(struct sandbox *sb)
 {
 	if (!sb)
 		return;
+	watchdog_stop(&sb->watchdog);
 	heap_free(sb->heap); /* Scripts cannot set finalizers, so lua_close is not needed. */
 	mem_free(sb);
 }

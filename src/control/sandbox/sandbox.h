@@ -71,6 +71,11 @@ void sandbox_free(struct sandbox *sb); /* accepts NULL */
 struct bytecode_cache;
 void sandbox_use_cache(struct sandbox *sb, struct bytecode_cache *codes);
 
+/* Declares, before the first call, that the run's code is part of the program. Its VM instructions are not counted,
+ * because counting slows each one down. Library calls are still charged, and the memory and time limits apply.
+ * sandbox_use_modules, which precedes any other policy's code, starts the counting. */
+void sandbox_trust(struct sandbox *sb);
+
 /* The inputs and outputs of a decision. Without a context, a run has the wall clock and seed 0. */
 struct sandbox_context {
 	double now_s;         /* for os.time and os.date */

@@ -2,7 +2,9 @@
 #ifndef CONTROL_SANDBOX_SANDBOX_INTERNAL_H
 #define CONTROL_SANDBOX_SANDBOX_INTERNAL_H
 
+#include <pthread.h>
 #include <setjmp.h>
+#include <time.h>
 
 #include "control/sandbox/sandbox.h"
 
@@ -39,9 +41,16 @@ struct run {
 	size_t located_at;        /* the heap's footprint when the location was last recorded */
 	bool wants_location;
 	bool uses_metatables;
+	bool is_trusted; /* the watchdog replaces the instruction hook */
 
 	unsigned apis; /* bit N is set once a chunk of API N is loaded */
 	int depth;     /* of nested `require` calls */
+};
+
+struct watchdog {
+	bool is_running;
+	pthread_t thread;
+	timer_t timer;
 };
 
 struct sandbox {
@@ -51,6 +60,7 @@ struct sandbox {
 	struct allocations allocations, saved;
 	bool used;     /* the state differs from a new one */
 	jmp_buf *exit; /* set during sandbox_host_call; the budget applies only then */
+	struct watchdog watchdog;
 	struct run run;
 	struct {
 		const void *scope, *source;
@@ -67,10 +77,18 @@ LUA_JUMPS bool sandbox_try(lua_State *L, int nargs, int nresults, int handler);
 
 void *budget_allocate(void *sandbox, void *p, size_t old_size, size_t new_size);
 void budget_start(struct sandbox *sb);
+void budget_end_trust(struct sandbox *sb);
+LUA_JUMPS void budget_hook(lua_State *L, lua_Debug *ar);
 _Noreturn void budget_abort(struct sandbox *sb, enum limit limit);
 void budget_describe(const struct run *run, char *out, size_t cap);
 LUA_JUMPS void budget_enable_metatables(lua_State *L);
 uint64_t budget_table_serial(lua_State *L, int index); /* tables are numbered in order of creation */
+
+/* ---- watchdog.c ---- */
+
+bool watchdog_start(struct watchdog *w); /* for the calling thread; false if the system has no timer for it */
+void watchdog_stop(struct watchdog *w);
+void watchdog_watch(lua_State *L); /* the state to interrupt on this thread, or NULL */
 
 /* ---- loader.c ---- */
 

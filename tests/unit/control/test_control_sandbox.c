@@ -442,6 +442,30 @@ static void test_compiled_chunks_are_told_apart(void **state)
 	}
 }
 
+static LUA_JUMPS int switch_policy(lua_State *L)
+{
+	sandbox_use_modules(L, &(struct sandbox_modules){ 0 });
+	return 0;
+}
+
+static void test_trusted_run_cannot_loop_forever(void **state)
+{
+	const struct sandbox_budget budget = { .instructions = 20000, .memory = 4u << 20, .cpu_ms = 120 };
+	const struct str endless = STR_LIT("while true do end");
+	struct sandbox *sb = NULL;
+	struct sandbox_fault fault;
+	(void)state;
+	for (int switched = 0; switched < 2; switched++) {
+		sb = sandbox_renew(sb, &budget, NULL);
+		sandbox_trust(sb);
+		if (switched)
+			assert_int_equal(sandbox_host_call(sb, switch_policy, NULL, 0, &fault), 0);
+		assert_int_equal(script_run(sb, "t.lua", endless, &fault), ERR_INVALID);
+		assert_non_null(strstr(fault.message, switched ? "instructions" : "CPU time"));
+	}
+	sandbox_free(sb);
+}
+
 int main(void)
 {
 	codes = bytecode_cache_new();
@@ -463,6 +487,7 @@ int main(void)
 		cmocka_unit_test(test_nothing_of_a_run_is_left_for_the_next),
 		cmocka_unit_test(test_faults_name_their_line),
 		cmocka_unit_test(test_require_loads_modules),
+		cmocka_unit_test(test_trusted_run_cannot_loop_forever),
 	};
 	const int failed = cmocka_run_group_tests(tests, NULL, NULL);
 	bytecode_cache_free(codes);

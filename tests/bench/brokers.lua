@@ -53,7 +53,7 @@ function Fleet:report_caught_up(line)
 			local text = self:call("POST", "/v1/replicas/fetch", { reports = { { topic = a.topic, topic_id = a.topic_id,
 				partition = a.partition, replica = replica.id, leader_epoch = a.leader_epoch, leo = 1, leader_leo = 1,
 				high_watermark = 1 } } }, self.by_id[a.owner_id])
-			if text:find('"changed":true', 1, true) then self.copied = self.copied + 1 end
+			if replica.coming and text:find('"changed":true', 1, true) then self.copied = self.copied + 1 end
 		end
 	end
 end

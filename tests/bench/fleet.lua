@@ -12,7 +12,7 @@ local function option(name, default)
 	return list
 end
 
-local ORDER = "create moves shutdown rack readers controller idle"
+local ORDER = "create list moves shutdown rack readers controller idle delete"
 local PARTS, BUILDS = option("PART", ORDER), option("BUILDS", "old new etcd")
 local SERVERS = tonumber(option("SERVERS", "3")[1])
 local PER_TOPIC, ETCD_BATCH = 100, 128 -- the latter is etcd's default limit per transaction
@@ -58,15 +58,26 @@ function parts.create(f, c)
 	f.copying = false
 end
 
+function parts.list(f)
+	timed(f, "full list", function()
+		local token
+		repeat
+			local page = f:call("GET", "/v1/assignments?limit=1000" .. (token and "&page_token=" .. token or ""))
+			token = page:match('"next_page_token":"([^"]+)"', -600)
+		until not token
+	end)
+end
+
 function parts.moves(f)
 	local path = f.brokers[1].path .. "/decommission"
 	local count = math.min(400, f.partitions // #f.brokers)
 	f.copying, f.copied = true, 0
 	set_max_moves(f, 8)
 	f:call("POST", path)
-	local began = now()
+	local cpu, began = cpu_s(f.leader), now()
 	tasks.await("moves", function() return f.copied >= count end)
 	f.record("instant moves per second", f.copied / (now() - began))
+	f.record("one move, leader CPU ms", 1000 * (cpu_s(f.leader) - cpu) / f.copied)
 	set_max_moves(f, 0)
 	f:call("DELETE", path)
 	tasks.sleep(1)
@@ -143,6 +154,12 @@ function parts.idle(f)
 	local cpu = cpu_s(f.leader)
 	tasks.sleep(10)
 	f.record("all leaderless, % of a core", (cpu_s(f.leader) - cpu) * 10)
+end
+
+function parts.delete(f)
+	timed(f, "delete everything", function()
+		tasks.each(f.partitions // PER_TOPIC, 8, function(i) f:call("DELETE", ("/v1/topics/topic-%06d"):format(i)) end)
+	end)
 end
 
 -- etcd only stores one assignment per new leader, and sends them to a watcher on another server.

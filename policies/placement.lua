@@ -26,10 +26,7 @@ end
 -- Returns {[partition] = member id, or {leader, replica, ...} for a topic with replicas} and the reason.
 -- A partition left out waits for a later pass.
 function placement.place(cluster, topic, partitions)
-  local p = placement.params -- a policy that wraps this one may have added parameters of its own
-  return spread.place(cluster, topic, partitions, {
-    start = p.start, site_tag = p.site_tag, weight_tag = p.weight_tag, pool_tag = p.pool_tag, max_disk = p.max_disk,
-  })
+  return spread.place(cluster, topic, partitions, { params = placement.params })
 end
 
 return placement

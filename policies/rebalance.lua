@@ -19,19 +19,9 @@ local rebalance = {
   check = { spread = 1 },     -- for `veena policy check`: counts differ by at most one where a move could help
 }
 
--- A policy that wraps this one may add parameters, which the library would refuse as unknown options.
-local own = {}
-for name in pairs(rebalance.params) do
-  own[#own + 1] = name
-end
-
 -- Returns a list of intents, and the reason.
 function rebalance.plan(cluster)
-  local options = {}
-  for _, name in ipairs(own) do
-    options[name] = rebalance.params[name]
-  end
-  return balance.plan(cluster, options)
+  return balance.plan(cluster, { params = rebalance.params })
 end
 
 return rebalance

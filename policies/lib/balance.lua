@@ -4,6 +4,7 @@
 -- It reviews the moves in flight, then gives the free slots to the goals of lib/balance_goals.lua, in order. The
 -- options are the parameters of rebalance.lua, those that it shares with placement.lua, and:
 --
+--   params           a policy's parameters; unknown ones are ignored
 --   weight(member)   relative capacity
 --   site(member)     failure domain
 --   pool(member)     members are balanced only within their pool
@@ -17,7 +18,7 @@ local model = require "lib.balance_model"
 
 local balance = {}
 
-local OPTIONS = { weight = false, site = false, pool = false, strays = false, calm = false, goals = false,
+local OPTIONS = { weight = false, site = false, pool = false, strays = false, calm = false, goals = goals.DEFAULT,
   metric = "bytes", tolerance = 0.1, max_bytes = 0, cooldown_s = 0, replace_dead_after_s = 0, leaders = "balanced",
   only_replicated = false }
 
@@ -37,7 +38,7 @@ end
 
 local function run_goals(plan)
   plan.done, plan.only_replicated = {}, plan.options.only_replicated or nil
-  for _, goal in ipairs(plan.options.goals or {}) do
+  for _, goal in ipairs(plan.options.goals ~= goals.DEFAULT and plan.options.goals or {}) do
     plan.has_own_goals = plan.has_own_goals or type(goal) == "table"
   end
   for position, goal in ipairs(plan.goals) do
@@ -50,7 +51,7 @@ local function run_goals(plan)
       end
       model.renew(plan)
     end
-    plan.done[goal.name] = true
+    plan.done[goal.name] = goal
   end
 end
 
@@ -77,7 +78,7 @@ function balance.plan(cluster, options)
   flight.review(plan)
   if plan.slots > 0 then
     model.renew(plan)
-    model.survey(plan, true)
+    model.survey(plan)
     run_goals(plan)
   end
   return plan.intents, explain(plan)

@@ -17,7 +17,8 @@ local fleet = {}
 -- Options that placement and rebalancing must agree on.
 local SHARED = { site_tag = "rack", weight_tag = "", pool_tag = "", max_disk = 0.85 }
 
----Completes the options that a policy passed to `caller`.
+---Completes the options that a policy passed to `caller`. The option `params` takes a policy's parameters. A wrapper
+---may have added its own, so only those that have a default here are used.
 ---@param caller string
 ---@param given table?
 ---@param defaults table<string, any> false for an option without a default
@@ -30,8 +31,13 @@ function fleet.options(cluster, caller, given, defaults)
   for name, default in pairs(defaults) do
     options[name] = default
   end
+  for name, value in pairs(given and given.params or {}) do
+    if options[name] and type(options[name]) == type(value) then
+      options[name] = value
+    end
+  end
   for name, value in pairs(given or {}) do
-    if options[name] == nil then
+    if options[name] == nil and name ~= "params" then
       veena.misuse(("%s has no option '%s'"):format(caller, name))
     end
     options[name] = value

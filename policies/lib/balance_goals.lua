@@ -117,7 +117,7 @@ end
 
 local DEFAULT = { constraints, sites, capacity, load, replicas, topics, leaders }
 
-local goals = {}
+local goals = { DEFAULT = DEFAULT }
 
 ---@param list? (string|balance.Goal)[] names of built-in goals, and goals of the caller's own
 ---@return balance.Goal[]? goals nil if the list is not valid

@@ -20,8 +20,9 @@ local model = {}
 model.WORK = 3000000 -- per goal, roughly in instructions
 
 local READ_WORK, CHECK_WORK, ALLOWED_WORK = 500, 120, 400
-local SLICE = 4000    -- partitions of one member to read at a time
-local NOISE = 0.001   -- differences below this fraction of a disk are not worth a move
+local SLICE = 4000     -- partitions of one member to read at a time
+local SLOT_TOPICS = 16 -- topics in a slice for each move slot
+local NOISE = 0.001    -- differences below this fraction of a disk are not worth a move
 
 ---@param plan table
 ---@param work number
@@ -35,7 +36,7 @@ function model.renew(plan)
   plan.gave_up = plan.gave_up or plan.work <= 0 and plan.goal and plan.goal.name
   if plan.work < model.WORK * 0.75 then
     local read, topics = plan.read, plan.topics
-    plan.read, plan.topics, plan.partitions = {}, {}, {}
+    plan.read, plan.topics, plan.partitions, plan.holders = {}, {}, {}, {}
     for _, p in ipairs(read) do
       if p.busy or p.discounted then
         plan.topics[p.topic], plan.partitions[p.topic] = topics[p.topic], plan.partitions[p.topic] or {}
@@ -117,14 +118,19 @@ function model.holdings(plan, m)
   return m.holdings
 end
 
----Returns how many replicas of a topic in the current slice the member will hold.
+---Returns how many replicas of a topic the member will hold.
 ---@param plan table
 ---@param m balance.Member
 ---@param topic string
 ---@return integer
 function model.count(plan, m, topic)
-  model.holdings(plan, m)
-  return (m.held[topic] and #m.held[topic] or 0) + (m.change[topic] or 0)
+  if m.held and m.held[topic] then
+    return #m.held[topic] + (m.change[topic] or 0)
+  elseif not plan.holders[topic] then
+    plan.holders[topic] = plan.cluster:holders(topic)
+    model.charge(plan, 100 + 10 * model.topic(plan, topic).partitions)
+  end
+  return (plan.holders[topic][m.id] or 0) + (m.change[topic] or 0)
 end
 
 ---Runs `search` on one slice of the topics after another until it plans something. Small clusters have one slice.
@@ -278,20 +284,19 @@ function model.new(cluster, options, goals)
   local members, eligible, weighted = fleet.read(cluster, options)
   local plan = { cluster = cluster, options = options, goals = goals, rules = {}, members = members,
     eligible = eligible, weighted = weighted, by_id = {}, topics = {}, partitions = {}, read = {}, intents = {},
-    bytes = 0, moving = 0, work = model.WORK, slots = cluster:setting("max_moves"), has_allowed = cluster.has_allowed,
-    now = cluster.now, seed = (cluster.index + math.floor(cluster.now)) * 0x9e3779b97f4a7c15 >> 34 }
-  local wait, most = cluster:setting("failover_after_s"), 0
+    holders = {}, bytes = 0, moving = 0, work = model.WORK, slots = cluster:setting("max_moves"),
+    has_allowed = cluster.has_allowed, now = cluster.now,
+    seed = (cluster.index + math.floor(cluster.now)) * 0x9e3779b97f4a7c15 >> 34 }
+  local wait = cluster:setting("failover_after_s")
   for _, m in ipairs(members) do
     m.record = m.record or cluster:member(m.id)
     m.alive, m.change, m.load, m.size = m.record.status == "alive", {}, 0, m.weight
     m.responsive = m.alive and m.record.silent_s < wait
-    plan.by_id[m.id], most = m, math.max(most, m.singles + m.replicas)
+    plan.by_id[m.id] = m
   end
   for _, goal in ipairs(goals) do
     plan.rules[#plan.rules + 1] = goal.forbids and goal or nil
   end
-  plan.slices, plan.is_large = most // SLICE + 1, most * #members > SLICE
-  plan.slice = plan.seed % plan.slices + 1
   return plan
 end
 
@@ -309,21 +314,32 @@ local function set_sizes(plan, pool)
   pool.tolerance = math.max(pool.mean * plan.options.tolerance, (capacity or 0) * NOISE)
 end
 
+-- A plan with few move slots needs few topics to choose from, so it reads thinner slices.
+local function set_slices(plan)
+  local most = 0
+  for _, m in ipairs(plan.members) do
+    most = math.max(most, m.singles + m.replicas)
+  end
+  local thin = math.min(most, plan.survey.topics) // (SLOT_TOPICS * math.max(plan.slots, 8))
+  plan.slices, plan.is_large = math.max(most // SLICE + 1, thin), most * #plan.members > SLICE
+  plan.slice = plan.seed % plan.slices + 1
+end
+
 ---Adds the counts over all partitions, and groups the eligible members into pools.
 ---@param plan table
----@param may_probe boolean? stop early if there seem to be no reports, and only the topics goal needs the rest
-function model.survey(plan, may_probe)
+function model.survey(plan)
   local options = plan.options
   local history = options.leaders == "preferred"
   for _, m in ipairs(plan.members) do
-    may_probe = may_probe and m.replicas == 0 and not m.record.stats and options.pool_tag == ""
     history = history or m.bytes and m.capacity and m.bytes > m.capacity * options.max_disk
   end
   plan.survey = plan.cluster:survey(plan.members,
-    { metric = options.metric, pool_label = options.pool_tag, history = history, probe = may_probe })
+    { metric = options.metric, pool_label = options.pool_tag, history = history })
   plan.pools, plan.pool_of = {}, {}
+  set_slices(plan)
   for i, m in ipairs(plan.members) do
-    m.load, m.barred = plan.survey.members[i].load, plan.survey.members[i].barred
+    local row = plan.survey.members[i]
+    m.load, m.lightest, m.barred = row.load, row.lightest, row.barred
   end
   for _, m in ipairs(plan.eligible) do
     if not plan.pool_of[m.pool] then

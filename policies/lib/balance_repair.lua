@@ -10,12 +10,13 @@ local model = require "lib.balance_model"
 local repair = {}
 
 local LOOKAHEAD = 24 -- drafts beyond the free slots
+local FAR = 200      -- a drain with this many replicas to go needs none
 local CHOICES = 12   -- equally good targets to compare for each replica
 local LACKING = 500  -- under-replicated partitions to take in order of urgency, before a random sample
 local BESIDE = 1e6   -- score of a target that holds the partition's parent
 
 local function wants_more(plan, drafts)
-  return plan.work > 0 and #drafts < plan.slots + LOOKAHEAD
+  return plan.work > 0 and #drafts < plan.slots + (drafts.lookahead or LOOKAHEAD)
 end
 
 -- Returns the member's load if it received one more partition like `p`.
@@ -80,7 +81,7 @@ local function list_targets(plan, members, p, from, must_improve)
   return targets, obstacle or "too few members"
 end
 
--- Counting a topic's replicas reads the member's partitions, so it stops when work is short.
+-- Counting a topic's replicas reads its partitions, so it stops when work is short.
 local function topic_fill(plan, p, m)
   return plan.work > model.WORK / 2 and (model.count(plan, m, p.topic) + 0.5) / m.weight or 0
 end
@@ -228,6 +229,7 @@ local function evacuate(plan, drafts)
     local reason = m.record.draining and m.id .. " is draining" or limit > 0 and not m.alive
       and m.record.silent_s >= limit and ("%s has been dead for %d s"):format(m.id, m.record.silent_s // 1)
     if reason then
+      drafts.lookahead = m.replicas > plan.slots + FAR and 0 or nil
       each_held(plan, drafts, m, function(p)
         local obstacle = draft(plan, drafts, p, m, reason)
         if (obstacle == "too few members" or obstacle == "constraints") and may_drop(p, m) then

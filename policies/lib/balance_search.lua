@@ -295,9 +295,6 @@ end
 ---Runs only when nothing else is moving, because other moves spread topics at no cost.
 ---@param plan table
 function search.spread_topics(plan)
-  if plan.survey.partial and plan.moving == 0 then
-    model.survey(plan)
-  end
   model.each_slice(plan, function()
     for skew in model.rotate(plan, plan.moving == 0 and plan.survey.skewed or {}) do
       local from, to = plan.by_id[skew.from], plan.by_id[skew.to]

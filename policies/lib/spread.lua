@@ -5,6 +5,7 @@
 -- whole topic. Each site has a queue, and a partition takes its replicas from different queues. With too few members,
 -- a partition gets fewer replicas. The options are the parameters of placement.lua, and:
 --
+--   params           a policy's parameters; unknown ones are ignored
 --   weight(member)   relative capacity
 --   site(member)     failure domain
 --   fits(member)     whether the member may hold this topic
@@ -361,15 +362,14 @@ end
 
 -- Lists the partitions to place. An unreplicated child waits until its parent's partition has an owner.
 local function list_partitions(plan, topic, partitions)
-  local tag, list, by_id = plan.options.pool_tag, {}, {}
-  local pool = tag ~= "" and ((topic.labels or {})[tag] or "") or nil
+  local list, by_id = {}, {}
   for _, m in ipairs(topic.parent and plan.members or {}) do
     by_id[m.id] = m
   end
   for _, number in ipairs(partitions) do
     local parent = topic.parent and plan.cluster:assignment(topic.parent, number)
     if not parent or parent.owner_id ~= "" or plan.copies > 1 then
-      list[#list + 1] = { topic = topic.name, partition = number, members = {}, pool = pool,
+      list[#list + 1] = { topic = topic.name, partition = number, members = {}, pool = plan.pool,
         parent = parent and by_id[parent.owner_id] }
     end
   end
@@ -427,6 +427,19 @@ local function place_by_number(plan, _, list, eligible)
   return owners
 end
 
+-- Returns nil unless the topic is new, large and replicated, and its partitions are interchangeable.
+local function place_by_quota(plan, topic, partitions, eligible)
+  if plan.copies == 1 or plan.rules_vary or topic.parent or #partitions <= SMALL or #partitions ~= topic.partitions then
+    return nil
+  end
+  local p, fit = { topic = topic.name, pool = plan.pool }, {}
+  for i = 1, #eligible do
+    local m = eligible[i]
+    fit[#fit + 1] = (not (m.capacity or p.pool) or permits(plan, p, m)) and m or nil
+  end
+  return require("lib.spread_quota")(plan.members, fit, partitions, plan.copies)
+end
+
 function spread.place(cluster, topic, partitions, options)
   options = fleet.options(cluster, "spread.place", options, OPTIONS)
   local members, eligible, weighted = fleet.read(cluster, options)
@@ -442,8 +455,12 @@ function spread.place(cluster, topic, partitions, options)
   end
   plan.rules_vary = plan.has_allowed or options.goals -- other rules are the same for every partition of a topic
   local place = options.start == "first" and copies == 1 and place_by_number or place_in_turns
-  local list = list_partitions(plan, topic, partitions)
-  local owners = list[1] and place(plan, topic, list, eligible, weighted) or {}
+  plan.pool = options.pool_tag ~= "" and ((topic.labels or {})[options.pool_tag] or "") or nil
+  local owners = not weighted and place_by_quota(plan, topic, partitions, eligible)
+  if not owners then
+    local list = list_partitions(plan, topic, partitions)
+    owners = list[1] and place(plan, topic, list, eligible, weighted) or {}
+  end
   if plan.forbidden_by and not next(owners) then
     local rule = plan.forbidden_by ~= "constraints" and "the goal " .. plan.forbidden_by
       or plan.has_allowed and "`allowed`" or "the topic's pool"

@@ -1,13 +1,15 @@
 /* tests/bench/plan.c - what the control plane's decisions cost on a large cluster.
  *
- *   plan PARTITIONS MEMBERS [ROUNDS]
+ *   plan PARTITIONS MEMBERS [ROUNDS [REPLICAS [NAME]]]
  *
  * Fills a scratch store with that many partitions, evenly owned, by real entries; then measures
  *   idle   a rebalance pass that finds nothing to move
  *   plan   the pass after one more member came: eight moves
  *   place  owners for a new topic of 108 partitions
- * each as the daemon does it - a fresh sandbox, the shipped policy, the core's judgement - and the most memory that the
- * sandbox held. One line each: name, median and worst in microseconds, KiB.
+ *   drain  the pass after a member began to drain: eight moves
+ * or only NAME, each as the daemon does it - a fresh sandbox, the shipped policy, the core's judgement - and the most
+ * memory that the sandbox held. One line each: name, median and worst in microseconds, KiB. There is one rack per
+ * replica.
  */
 #include <inttypes.h>
 #include <stdio.h>
@@ -19,6 +21,7 @@
 #include "base/mem.h"
 #include "control/calls/place.h"
 #include "control/calls/plan.h"
+#include "control/view/survey.h"
 #include "fsm/fsm.h"
 #include "fsm/reader.h"
 #include "model/commands.h"
@@ -36,6 +39,10 @@ struct bench {
 	struct entry entries[BATCH];
 	size_t pending;
 };
+
+static size_t rounds = 21;
+static unsigned replicas = 1;
+static const char *only;
 
 static void die(const char *what, const struct err *e)
 {
@@ -83,16 +90,37 @@ static void add(struct bench *b, struct entry_builder *eb)
 
 static void join(struct bench *b, struct entry_builder *eb, unsigned number)
 {
-	char id[16];
+	char id[16], rack[16];
 	snprintf(id, sizeof(id), "b%03u", number);
-	const struct member m = {
+	snprintf(rack, sizeof(rack), "r%u", number % replicas);
+	const struct str_pair tag = { STR_LIT("rack"), str_of(rack) };
+	const struct cmd_member_register m = {
 		.id = str_of(id),
 		.addr = STR_LIT("10.0.0.1:7942"),
-		.status = STR_LIT("alive"),
-		.last_heartbeat = 1,
+		.tags = { &tag, replicas > 1 },
+		.store_id = STR_LIT(""),
+		.session = STR_LIT("0123456789abcdef"),
+		.at = 1,
 	};
-	entry_builder_add(eb, CMD_MEMBER_JOIN, &m);
+	entry_builder_add(eb, CMD_MEMBER_REGISTER, &m);
 	add(b, eb);
+}
+
+static void place(struct entry_builder *eb, const struct topic *t, int64_t p, unsigned placed, unsigned members)
+{
+	const unsigned per_rack = members / replicas, round = placed / per_rack;
+	char ids[FSM_REPLICAS_MAX][16];
+	struct str on[FSM_REPLICAS_MAX];
+	for (unsigned i = 0; i < replicas; i++) {
+		const unsigned rack = (round + i) % replicas;
+		snprintf(ids[i], sizeof(ids[i]), "b%03u", (placed + rack * round) % per_rack * replicas + rack);
+		on[i] = str_of(ids[i]);
+	}
+	if (replicas == 1)
+		entry_builder_add(eb, CMD_PARTITION_PLACE, &(struct cmd_partition_place){ t->name, p, on[0], t->id });
+	else
+		entry_builder_add(eb, CMD_REPLICAS_PLACE,
+		                  &(struct cmd_replicas_place){ t->name, t->id, p, { on, replicas } });
 }
 
 /* Every member owns as many as the others, spread over all topics. */
@@ -104,7 +132,7 @@ static void fill(struct bench *b, unsigned partitions, unsigned members)
 	for (unsigned i = 0; i < members; i++)
 		join(b, &eb, i);
 	for (unsigned t = 0; placed < partitions; t++) {
-		char name[32], id[32], owner[16];
+		char name[32], id[32];
 		snprintf(name, sizeof(name), "topic-%06u", t);
 		snprintf(id, sizeof(id), "%016x", t + 1);
 		const struct cmd_topic_create_with c = { .topic = {
@@ -118,11 +146,12 @@ static void fill(struct bench *b, unsigned partitions, unsigned members)
 							     .max_acked_ahead_per_partition = 1024,
 							 } };
 		entry_builder_add(&eb, CMD_TOPIC_CREATE_WITH, &c);
-		for (int64_t p = 0; p < TOPIC_PARTITIONS && placed < partitions; p++, placed++) {
-			snprintf(owner, sizeof(owner), "b%03u", placed % members);
-			const struct cmd_partition_place place = { str_of(name), p, str_of(owner), str_of(id) };
-			entry_builder_add(&eb, CMD_PARTITION_PLACE, &place);
-		}
+		const struct cmd_topic_replicas wanted = { c.topic.name, c.topic.id,
+			                                   .replicas = { .value = replicas, .set = true } };
+		if (replicas > 1)
+			entry_builder_add(&eb, CMD_TOPIC_REPLICAS, &wanted);
+		for (int64_t p = 0; p < TOPIC_PARTITIONS && placed < partitions; p++)
+			place(&eb, &c.topic, p, placed++, members);
 		add(b, &eb);
 	}
 	flush(b);
@@ -135,6 +164,7 @@ struct round {
 	struct bench *b;
 	struct policy_set *policies;
 	struct arena arena, scratch;
+	struct survey_cache surveys;
 	struct cluster_view view;
 };
 
@@ -153,6 +183,7 @@ static void open_view(struct round *r)
 		.term = 1,
 		.leader_for_s = 60,
 		.scratch = &r->scratch,
+		.surveys = &r->surveys,
 	};
 	fsm_settings_default(r->view.settings);
 	if (fsm_reader_members(&r->b->reader, &r->view.members, &e) != 0)
@@ -197,11 +228,13 @@ static void decide_place(struct round *r)
 	uint32_t partitions[TOPIC_PARTITIONS];
 	for (uint32_t i = 0; i < TOPIC_PARTITIONS; i++)
 		partitions[i] = i;
+	char topic[64];
+	snprintf(topic, sizeof(topic), "{\"name\":\"new\",\"partitions\":108,\"replicas\":%u}", replicas);
 	const struct place_request q = {
-		.topic_json = STR_LIT("{\"name\":\"new\",\"partitions\":108}"),
+		.topic_json = str_of(topic),
 		.partitions = partitions,
 		.count = TOPIC_PARTITIONS,
-		.replicas = 1,
+		.replicas = replicas,
 	};
 	struct place_result a;
 	struct sandbox_fault fault;
@@ -219,10 +252,10 @@ static int by_size(const void *a, const void *b)
 	return (x > y) - (x < y);
 }
 
-static size_t rounds = 21;
-
 static void measure(struct bench *b, const char *name, void (*decide)(struct round *r))
 {
+	if (only && strcmp(only, name) != 0)
+		return;
 	struct round r = { .b = b, .policies = policy_set_new(NULL) };
 	uint64_t took[ROUNDS_MAX];
 	for (size_t i = 0; i < rounds; i++) {
@@ -233,6 +266,7 @@ static void measure(struct bench *b, const char *name, void (*decide)(struct rou
 	qsort(took, rounds, sizeof(took[0]), by_size);
 	printf("%s %" PRIu64 " %" PRIu64 " %zu\n", name, took[rounds / 2] / 1000, took[rounds - 1] / 1000,
 	       policy_set_peak(r.policies) >> 10);
+	survey_cache_clear(&r.surveys);
 	policy_set_free(r.policies);
 	arena_fini(&r.arena);
 	arena_fini(&r.scratch);
@@ -244,12 +278,16 @@ int main(int argc, char **argv)
 	const unsigned members = argc > 2 ? (unsigned)strtoul(argv[2], NULL, 10) : 100;
 	if (argc > 3)
 		rounds = strtoul(argv[3], NULL, 10);
+	if (argc > 4)
+		replicas = (unsigned)strtoul(argv[4], NULL, 10);
+	only = argc > 5 ? argv[5] : NULL;
 	char path[] = "/tmp/veena-plan-XXXXXX";
 	const int fd = mkstemp(path);
 	struct bench b = { 0 };
 	struct err e;
-	if (fd < 0 || members == 0 || members > 999 || partitions == 0 || rounds == 0 || rounds > ROUNDS_MAX)
-		die("usage: plan PARTITIONS MEMBERS [ROUNDS]", NULL);
+	if (fd < 0 || replicas == 0 || replicas > FSM_REPLICAS_MAX || members < replicas || members > 999 ||
+	    partitions == 0 || rounds == 0 || rounds > ROUNDS_MAX)
+		die("usage: plan PARTITIONS MEMBERS [ROUNDS [REPLICAS [NAME]]]", NULL);
 	close(fd);
 	const struct fsm_options o = { .store = { .scratch = path, .map_bytes = 8ull << 30 },
 		                       .changes_bytes = 1u << 20 };
@@ -263,8 +301,12 @@ int main(int argc, char **argv)
 	entry_builder_init(&eb);
 	join(&b, &eb, members);
 	flush(&b);
-	entry_builder_fini(&eb);
 	measure(&b, "plan", decide_moves);
+	entry_builder_add(&eb, CMD_MEMBER_DRAINING, &(struct cmd_member_draining){ STR_LIT("b001"), true });
+	add(&b, &eb);
+	flush(&b);
+	measure(&b, "drain", decide_moves);
+	entry_builder_fini(&eb);
 	fsm_reader_fini(&b.reader);
 	(void)fsm_close(b.fsm, false, NULL); /* a scratch file: there is nothing to keep */
 	return 0;

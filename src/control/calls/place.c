@@ -64,6 +64,8 @@ static LUA_JUMPS void push_partitions(lua_State *L, const struct place_request *
 
 static bool was_asked(const struct place_request *q, lua_Integer p)
 {
+	if ((lua_Unsigned)p < q->count && q->partitions[p] == p) /* a new topic */
+		return true;
 	for (size_t i = 0; i < q->count; i++) {
 		if ((lua_Integer)q->partitions[i] == p)
 			return true;

@@ -28,6 +28,7 @@ void lane_fini(struct lane *l)
 	arena_fini(&l->lv.scratch);
 	arena_fini(&l->lv.arena);
 	buf_fini(&l->lv.log);
+	survey_cache_clear(&l->lv.surveys);
 	wake_fini(&l->wake);
 }
 
@@ -126,6 +127,7 @@ bool lane_open_view(struct lane *l, uint64_t now_ms)
 		.reports_ms = (int64_t)now_ms,
 		.leader_for_s = now_ms > since ? (double)(now_ms - since) / 1000.0 : 0,
 		.placement = policy_placement(l->policies),
+		.surveys = &lv->surveys,
 		.scratch = &lv->scratch,
 		.log = &lv->log,
 	};

@@ -10,6 +10,7 @@
 #include "base/wake.h"
 #include "control/calls/place.h"
 #include "control/lane/decisions.h"
+#include "control/view/survey.h"
 #include "fsm/reader.h"
 #include "node/node.h"
 
@@ -55,6 +56,7 @@ struct lane_view {
 	struct arena scratch; /* lives for one method call of the view */
 	struct arena arena;   /* lives until the next view is opened */
 	struct buf log;
+	struct survey_cache surveys;
 	struct node_status status;
 };
 

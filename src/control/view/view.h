@@ -71,6 +71,7 @@ struct cluster_view {
 	struct fsm_progress *log_ends;            /* what partition leaders reported; may be NULL */
 	struct fsm_reports *reports;              /* may be NULL */
 	int64_t reports_ms;                       /* the monotonic time at which their age is measured */
+	struct survey_cache *surveys;             /* may be NULL */
 	struct view_placement placement;
 	int64_t settings[FSM_SETTING_COUNT];
 	struct arena *scratch; /* of one method call: reset when the next begins */

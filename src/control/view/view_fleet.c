@@ -1,4 +1,4 @@
-/* Compact bulk reads for balancing policies: every member's counters, and one member's partitions. */
+/* Compact bulk reads for balancing policies: every member's counters, a member's partitions, a topic's members. */
 #include <string.h>
 
 #include "control/sandbox/lua_value.h"
@@ -130,9 +130,56 @@ static LUA_JUMPS int view_holdings(lua_State *L)
 	return 1;
 }
 
+static void count_holder(const struct fsm_members *members, struct str id, uint32_t *counts)
+{
+	const struct fsm_member *m = id.len ? fsm_members_find(members, id) : NULL;
+	if (m)
+		counts[m - members->rows]++;
+}
+
+static int count_holders(const struct cluster_view *v, const struct fsm_topic *t, uint32_t *counts)
+{
+	for (uint32_t p = 0; p < t->partition_count; p++) {
+		struct fsm_replicas set;
+		struct fsm_owner o;
+		if (!t->replicated) {
+			fsm_topic_owner(t, p, &o);
+			count_holder(v->members, o.owner, counts);
+			count_holder(v->members, o.target, counts);
+			continue;
+		}
+		const int rc = fsm_get_replicas(v->txn, t->name, p, &set);
+		if (rc != 0)
+			return rc;
+		for (size_t i = 0; i < set.count; i++)
+			count_holder(v->members, set.items[i].id, counts);
+	}
+	return 0;
+}
+
+static LUA_JUMPS int view_holders(lua_State *L)
+{
+	const struct cluster_view *v = cluster_view_check(L);
+	struct fsm_topic t;
+	const int rc = fsm_get_topic(v->txn, view_check_name(L, 2), &t);
+	view_check_read(L, rc);
+	lua_newtable(L);
+	if (rc != 0)
+		return 1;
+	uint32_t *counts = arena_zalloc(v->scratch, (v->members->count + 1) * sizeof(*counts));
+	view_charge(v, L, 4 * (uint64_t)t.partition_count + v->members->count / 8);
+	view_check_read(L, count_holders(v, &t, counts));
+	for (size_t i = 0; i < v->members->count; i++) {
+		if (counts[i] == 0)
+			continue;
+		lua_push_str(L, v->members->rows[i].id);
+		lua_pushinteger(L, counts[i]);
+		lua_rawset(L, -3);
+	}
+	return 1;
+}
+
 const luaL_Reg view_bulk_methods[] = {
-	{ "fleet", view_fleet },
-	{ "holdings", view_holdings },
-	{ "survey", view_survey },
+	{ "fleet", view_fleet }, { "holdings", view_holdings }, { "holders", view_holders }, { "survey", view_survey },
 	{ NULL, NULL },
 };

@@ -8,6 +8,7 @@
 #include "model/records.h"
 
 #define BUCKETS_MIN 16
+#define TOPIC_VERSIONS 4096   /* topics share them by hash */
 #define SWEEP_BUCKETS 4       /* per write */
 #define OTHER_TTL_MS 86400000 /* long, because the last progress of a stalled move is still useful */
 #define GOLDEN_RATIO UINT64_C(0x9e3779b97f4a7c15)
@@ -24,6 +25,7 @@ struct fsm_reports {
 	pthread_mutex_t lock;
 	struct report **buckets;
 	size_t bucket_count, count, bytes, max_bytes, swept;
+	uint64_t topic_versions[TOPIC_VERSIONS];
 };
 
 uint64_t fsm_topic_key_of(struct str name, struct str id)
@@ -33,8 +35,8 @@ uint64_t fsm_topic_key_of(struct str name, struct str id)
 
 int fsm_topic_key(const struct fsm_topic *t, struct arena *arena, uint64_t *out)
 {
-	struct topic record;
-	if (record_read_json(&topic_type, t->record, arena, &record, NULL, NULL) != 0)
+	struct topic record = { .id = fsm_topic_id(t->record) }; /* quick, but empty if the id has escapes */
+	if (record.id.len == 0 && record_read_json(&topic_type, t->record, arena, &record, NULL, NULL) != 0)
 		return ERR_CORRUPT;
 	*out = fsm_topic_key_of(t->name, record.id);
 	return 0;
@@ -75,12 +77,19 @@ static void resize(struct fsm_reports *r, size_t bucket_count)
 	mem_free(old);
 }
 
+static void note_change(struct fsm_reports *r, struct fsm_report_key key)
+{
+	if (key.kind == FSM_REPORT_PARTITION_STATS)
+		r->topic_versions[key.subject % TOPIC_VERSIONS]++;
+}
+
 static void insert(struct fsm_reports *r, struct fsm_report_key key, const void *value, size_t len, int64_t at_ms)
 {
 	struct report *e = mem_alloc(sizeof(*e) + len);
 	*e = (struct report){ .key = key, .at_ms = at_ms, .len = len };
 	memcpy(e->value, value, len);
 	*find(r, key) = e;
+	note_change(r, key);
 	r->bytes += sizeof(*e) + len;
 	if (++r->count > r->bucket_count)
 		resize(r, 2 * r->bucket_count);
@@ -90,6 +99,7 @@ static void erase(struct fsm_reports *r, struct report **link)
 {
 	struct report *e = *link;
 	*link = e->next;
+	note_change(r, e->key);
 	r->bytes -= sizeof(*e) + e->len;
 	r->count--;
 	mem_free(e);
@@ -176,6 +186,16 @@ int64_t fsm_reports_get(struct fsm_reports *r, struct fsm_report_key key, void *
 	}
 	pthread_mutex_unlock(&r->lock);
 	return age_ms;
+}
+
+uint64_t fsm_reports_topic_version(struct fsm_reports *r, uint64_t topic_key)
+{
+	if (!r)
+		return 0;
+	pthread_mutex_lock(&r->lock);
+	const uint64_t version = r->topic_versions[topic_key % TOPIC_VERSIONS];
+	pthread_mutex_unlock(&r->lock);
+	return version;
 }
 
 void fsm_write_move_progress(struct json_writer *w, const struct fsm_move_progress *p)

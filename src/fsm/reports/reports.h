@@ -43,6 +43,9 @@ bool fsm_reports_put(struct fsm_reports *r, struct fsm_report_key key, const voi
 /* Copy a value to `out`, which must be large enough for its kind. Returns its age in milliseconds, or -1 if it is
  * missing or expired. `r` may be NULL. */
 int64_t fsm_reports_get(struct fsm_reports *r, struct fsm_report_key key, void *out, int64_t now_ms);
+/* Returns a number that changes whenever a partition of the topic gets other statistics, and now and then without
+ * cause. It is 0 only if there are none. Expiry need not change it. `r` may be NULL. */
+uint64_t fsm_reports_topic_version(struct fsm_reports *r, uint64_t topic_key);
 
 /* ---- move progress ---- */
 

@@ -1,0 +1,450 @@
+#include "control/view/survey.h"
+
+#include <math.h>
+
+#include "base/mem.h"
+#include "control/view/view_load.h"
+#include "fsm/changes/changes.h"
+#include "fsm/partitions/assignments.h"
+
+#define SKEW 3         /* the smallest difference in one topic's replicas that is reported */
+#define SKEW_RATIO 1.5 /* and the smallest multiple of a member's share */
+
+/* One allocation: the findings and the name follow the holdings. */
+struct topic_summary {
+	struct topic_summary *next;
+	struct str name;
+	uint64_t stamp;         /* a hash of everything that it was computed from */
+	int64_t valid_until_ms; /* when the first of its reports expires */
+	int64_t moved_at;
+	double reported_sum;
+	uint32_t reported, holding_count, finding_count;
+	const struct survey_finding *findings;
+	struct survey_holding holdings[];
+};
+
+/* A member, and its part of the current topic. */
+struct tally {
+	struct survey_member row;
+	struct survey_holding held;
+	uint32_t in_topic;
+};
+
+struct site {
+	uint32_t pool;     /* scratch of count_pool_sites */
+	uint32_t in_topic; /* scratch of find_skew */
+	double weight;
+	const struct tally *fullest;
+};
+
+struct survey {
+	const struct cluster_view *view;
+	const struct survey_query *query;
+	uint64_t query_hash;
+	struct survey_result *result;
+	struct rand rand;
+	struct tally *members, **table;
+	size_t table_mask;
+	struct site *sites;
+	uint32_t *pool_sites;
+	/* the current topic */
+	struct arena arena;
+	struct topic_summary *summary;
+	struct tally **holders;
+	struct buf findings;
+	uint64_t topic_key, reports_version;
+	uint32_t wanted;
+	struct str pool_name;
+	const struct tally *peak; /* a member with at least SKEW of its replicas */
+};
+
+static struct tally **find_slot(const struct survey *s, struct str id)
+{
+	size_t i = fsm_hash(id) & s->table_mask;
+	while (s->table[i] && !str_eq(s->table[i]->row.id, id))
+		i = (i + 1) & s->table_mask;
+	return &s->table[i];
+}
+
+static struct survey_holding empty_holding(size_t member)
+{
+	return (struct survey_holding){ .member = (uint32_t)member, .lightest = INFINITY };
+}
+
+static void add_finding(struct survey *s, struct survey_finding f)
+{
+	buf_put(&s->findings, &f, sizeof(f));
+	s->summary->finding_count++;
+}
+
+/* ---- one partition ---- */
+
+static bool is_replaced(const struct fsm_replicas *set, struct str id)
+{
+	for (size_t i = 0; i < set->count; i++) {
+		if (set->items[i].replaces.len && str_eq(set->items[i].replaces, id))
+			return true;
+	}
+	return false;
+}
+
+static int list_holders(const struct survey *s, const struct fsm_topic *t, uint32_t p, struct tally **out, size_t *n)
+{
+	struct fsm_replicas set;
+	if (!t->replicated) {
+		struct fsm_owner o;
+		fsm_topic_owner(t, p, &o);
+		out[0] = *find_slot(s, o.target.len ? o.target : o.owner);
+		*n = out[0] != NULL;
+		return 0;
+	}
+	const int rc = fsm_get_replicas(s->view->txn, t->name, p, &set);
+	for (size_t i = 0; rc == 0 && i < set.count; i++) {
+		out[*n] = *find_slot(s, set.items[i].id);
+		*n += out[*n] && !is_replaced(&set, set.items[i].id);
+	}
+	return rc;
+}
+
+static uint32_t site_bit(uint32_t site)
+{
+	return site != SURVEY_NO_SITE && site <= SURVEY_BARRED_SITES ? 1u << (site - 1) : 0;
+}
+
+/* Returns the number of distinct sites. */
+static size_t count_sites(struct tally *const *holders, size_t n)
+{
+	uint32_t peers[FSM_REPLICAS_MAX] = { 0 };
+	bool repeated[FSM_REPLICAS_MAX] = { false };
+	size_t distinct = 0;
+	for (size_t i = 0; i < n; i++) {
+		for (size_t k = 0; k < i && holders[i]->row.site != SURVEY_NO_SITE; k++) {
+			const bool same = holders[k]->row.site == holders[i]->row.site;
+			peers[i] += same;
+			peers[k] += same;
+			repeated[i] |= same;
+		}
+	}
+	for (size_t i = 0; i < n; i++) {
+		uint32_t barred = 0;
+		for (size_t k = 0; k < n; k++)
+			barred |= peers[k] >= peers[i] ? site_bit(holders[k]->row.site) : 0;
+		holders[i]->held.open_sites |= ~barred | site_bit(holders[i]->row.site);
+		holders[i]->held.replicas++;
+		distinct += !repeated[i];
+	}
+	return distinct;
+}
+
+static bool read_load(struct survey *s, uint32_t p, double *out)
+{
+	const struct fsm_report_key key = { FSM_REPORT_PARTITION_STATS, p, s->topic_key };
+	struct fsm_stats stats;
+	if (s->reports_version == 0 || !fsm_stats_get(s->view->reports, key, &stats, s->view->reports_ms))
+		return false;
+	const struct fsm_stat *stat = fsm_stats_find(&stats, s->query->metric);
+	if (!stat)
+		return false;
+	const int64_t expiry_ms = s->view->reports_ms - stats.age_ms + FSM_STATS_TTL_MS;
+	if (expiry_ms < s->summary->valid_until_ms)
+		s->summary->valid_until_ms = expiry_ms;
+	*out = stat->value;
+	return true;
+}
+
+static void count_load(struct survey *s, uint32_t p, struct tally *const *holders, size_t n)
+{
+	double value = 0;
+	const bool known = read_load(s, p, &value);
+	s->summary->reported += known;
+	s->summary->reported_sum += value;
+	for (size_t i = 0; i < n; i++) {
+		struct survey_holding *h = &holders[i]->held;
+		h->load += value;
+		h->unreported += !known;
+		if (known && value < h->lightest)
+			h->lightest = value;
+	}
+}
+
+static int count_history(struct survey *s, const struct fsm_topic *t, uint32_t partition)
+{
+	struct view_partition p = { .topic = t->name, .topic_key = s->topic_key, .partition = partition };
+	struct fsm_history history;
+	const int rc = view_partition_history(s->view, &p, &history);
+	if (rc != 0)
+		return rc;
+	fsm_topic_owner(t, partition, &p.owner);
+	if (t->replicated && history.preferred[0] && !str_is(p.owner.owner, history.preferred))
+		add_finding(s, (struct survey_finding){ SURVEY_DISPLACED, .partition = partition });
+	if (history.at > s->summary->moved_at)
+		s->summary->moved_at = history.at;
+	return 0;
+}
+
+static int count_partition(struct survey *s, const struct fsm_topic *t, uint32_t p)
+{
+	struct tally *holders[FSM_REPLICAS_MAX];
+	size_t n = 0;
+	bool misplaced = false;
+	const int rc = list_holders(s, t, p, holders, &n);
+	if (rc != 0 || n == 0)
+		return rc;
+	count_load(s, p, holders, n);
+	for (size_t i = 0; i < n; i++) {
+		struct tally *m = holders[i];
+		if (m->in_topic++ == 0)
+			s->holders[s->summary->holding_count++] = m;
+		if (m->in_topic >= SKEW && m->row.weight > 0)
+			s->peak = m;
+		misplaced |= s->query->label.len && !str_eq(m->row.pool_name, s->pool_name);
+	}
+	const size_t sites = t->replicated ? count_sites(holders, n) : 1;
+	if (sites < n && sites < s->pool_sites[holders[0]->row.pool])
+		add_finding(s, (struct survey_finding){ SURVEY_CROWDED, .partition = p });
+	if (misplaced)
+		add_finding(s, (struct survey_finding){ SURVEY_MISPLACED, .partition = p });
+	if (n < s->wanted)
+		add_finding(s, (struct survey_finding){ SURVEY_LACKING, .partition = p });
+	return s->query->with_history ? count_history(s, t, p) : 0;
+}
+
+/* ---- one topic ---- */
+
+static double excess(const struct tally *m)
+{
+	return m ? ((double)m->in_topic - (SKEW - 1)) / m->row.weight : 0;
+}
+
+static bool is_comparable(const struct survey *s, const struct tally *m)
+{
+	return m->row.weight > 0 && m->row.pool == s->peak->row.pool;
+}
+
+static void add_to_group(struct site *group, const struct tally *m)
+{
+	group->in_topic += m->in_topic;
+	group->weight += m->row.weight;
+	if (excess(m) > excess(group->fullest))
+		group->fullest = m;
+}
+
+/* Finds the two members that differ most, if the fuller one is well above its share. A site that has a replica
+ * per partition is compared only within itself. */
+static void find_skew(struct survey *s, const struct fsm_topic *t)
+{
+	struct site pool = { 0 };
+	struct survey_finding worst = { .kind = SURVEY_SKEWED };
+	double widest = 0;
+	for (uint32_t i = 0; i <= s->query->site_count; i++)
+		s->sites[i] = (struct site){ 0 };
+	for (struct tally *m = s->members; m < s->members + s->query->count; m++) {
+		if (is_comparable(s, m)) {
+			add_to_group(&s->sites[m->row.site], m);
+			add_to_group(&pool, m);
+		}
+	}
+	for (const struct tally *m = s->members; m < s->members + s->query->count; m++) {
+		const struct site *site = &s->sites[m->row.site];
+		const bool saturated =
+		    t->replicated && m->row.site != SURVEY_NO_SITE && site->in_topic >= t->partition_count;
+		const struct site *group = saturated ? site : &pool;
+		if (!is_comparable(s, m) || excess(group->fullest) < group->in_topic / group->weight ||
+		    group->fullest->in_topic / group->fullest->row.weight <
+		        SKEW_RATIO * group->in_topic / group->weight)
+			continue;
+		const double gap = excess(group->fullest) - (m->in_topic + 1) / m->row.weight;
+		if (gap >= widest) {
+			widest = gap;
+			worst.from = group->fullest->held.member;
+			worst.to = m->held.member;
+		}
+	}
+	if (worst.from != worst.to)
+		add_finding(s, worst);
+}
+
+static int count_topic(struct survey *s, const struct fsm_topic *t)
+{
+	const struct str label = s->query->label;
+	struct topic_extra extra = { 0 };
+	int rc = t->replicated || label.len ? fsm_get_topic_extra(s->view->txn, t->name, &s->arena, &extra) : 0;
+	s->peak = NULL;
+	s->wanted = (uint32_t)extra.replicas;
+	s->pool_name = STR_LIT("");
+	s->result->partitions_read += t->partition_count;
+	for (size_t i = 0; rc == 0 && i < extra.labels.count; i++) {
+		if (str_eq(extra.labels.items[i].key, label))
+			s->pool_name = extra.labels.items[i].value;
+	}
+	for (uint32_t p = 0; rc == 0 && p < t->partition_count; p++)
+		rc = count_partition(s, t, p);
+	if (rc == 0 && s->peak)
+		find_skew(s, t);
+	return rc;
+}
+
+/* ---- summaries ---- */
+
+/* Counts the topic, and inserts its summary at `link`. */
+static int summarize(struct survey *s, const struct fsm_topic *t, uint64_t stamp, struct topic_summary **link)
+{
+	*s->summary = (struct topic_summary){ .next = *link, .stamp = stamp, .valid_until_ms = INT64_MAX };
+	buf_clear(&s->findings);
+	const int rc = count_topic(s, t);
+	if (rc != 0)
+		return rc;
+	const size_t count = s->summary->holding_count, finding_bytes = s->findings.len;
+	struct topic_summary *sum =
+	    mem_alloc(sizeof(*sum) + count * sizeof(sum->holdings[0]) + finding_bytes + t->name.len);
+	*sum = *s->summary;
+	for (size_t i = 0; i < count; i++) {
+		struct tally *m = s->holders[i];
+		sum->holdings[i] = m->held;
+		m->held = empty_holding(m->held.member);
+		m->in_topic = 0;
+	}
+	char *tail = (char *)&sum->holdings[count];
+	sum->findings = finding_bytes ? memcpy(tail, s->findings.data, finding_bytes) : NULL;
+	sum->name = (struct str){ memcpy(tail + finding_bytes, t->name.p, t->name.len), t->name.len };
+	*link = sum;
+	return 0;
+}
+
+static void drop_summary(struct topic_summary **link)
+{
+	struct topic_summary *sum = *link;
+	*link = sum->next;
+	mem_free(sum);
+}
+
+void survey_cache_clear(struct survey_cache *cache)
+{
+	while (cache->first)
+		drop_summary(&cache->first);
+}
+
+/* Makes `link` point to an up-to-date summary of the topic. Summaries before it belong to deleted topics. */
+static int refresh_summary(struct survey *s, const struct fsm_topic *t, struct topic_summary **link)
+{
+	arena_reset(&s->arena);
+	const int rc = fsm_topic_key(t, &s->arena, &s->topic_key);
+	if (rc != 0)
+		return rc;
+	/* Read the version before the reports, so that one which arrives meanwhile invalidates the summary. */
+	s->reports_version = s->query->metric.len ? fsm_reports_topic_version(s->view->reports, s->topic_key) : 0;
+	const uint64_t inputs[] = { s->query_hash,          s->topic_key,       s->reports_version,
+		                    t->changed.assignments, t->partition_count, fsm_hash(t->tail) };
+	const uint64_t stamp = fsm_hash((struct str){ (const char *)inputs, sizeof(inputs) });
+	for (; *link && str_cmp((*link)->name, t->name) <= 0; drop_summary(link)) {
+		if ((*link)->stamp == stamp && s->view->reports_ms <= (*link)->valid_until_ms)
+			return 0;
+	}
+	return summarize(s, t, stamp, link);
+}
+
+/* Reservoir sampling, so that findings which cannot be fixed do not hide the others in every pass. */
+static void add_to_sample(struct survey *s, struct str topic, struct survey_finding f)
+{
+	struct survey_sample *sample = &s->result->found[f.kind];
+	if (!sample->items)
+		sample->items = arena_alloc(s->view->scratch, SURVEY_SAMPLE_MAX * sizeof(*sample->items));
+	const size_t at = sample->total < SURVEY_SAMPLE_MAX ? sample->total : rand_below(&s->rand, sample->total + 1);
+	sample->total++;
+	if (at < SURVEY_SAMPLE_MAX)
+		sample->items[at] = (struct survey_item){ arena_str(s->view->scratch, topic), f };
+}
+
+static void add_to_result(struct survey *s, const struct topic_summary *sum)
+{
+	struct survey_result *r = s->result;
+	const struct survey_holding *end = sum->holdings + sum->holding_count;
+	r->reported += sum->reported;
+	r->reported_sum += sum->reported_sum;
+	if (sum->moved_at > r->moved_at)
+		r->moved_at = sum->moved_at;
+	for (const struct survey_holding *h = sum->holdings; h < end; h++) {
+		struct survey_holding *total = &r->members[h->member];
+		total->load += h->load;
+		total->lightest = h->lightest < total->lightest ? h->lightest : total->lightest;
+		total->unreported += h->unreported;
+		total->replicas += h->replicas;
+		total->open_sites |= h->open_sites;
+	}
+	for (uint32_t i = 0; i < sum->finding_count; i++)
+		add_to_sample(s, sum->name, sum->findings[i]);
+}
+
+static int add_topics(struct survey *s)
+{
+	struct survey_cache *cache = s->view->surveys;
+	struct topic_summary *temporary = NULL, **link = cache ? &cache->first : &temporary;
+	struct fsm_topic_iter it = { 0 };
+	struct fsm_topic t;
+	int rc = fsm_topic_iter_open(&it, s->view->txn, STR_LIT(""), STR_LIT(""));
+	while (rc == 0 && (rc = fsm_topic_iter_next(&it, &t)) == 0 && (rc = refresh_summary(s, &t, link)) == 0) {
+		s->result->partitions += t.partition_count;
+		s->result->topics++;
+		add_to_result(s, *link);
+		if (cache)
+			link = &(*link)->next;
+	}
+	fsm_topic_iter_close(&it);
+	while (*link)
+		drop_summary(link);
+	return rc == ERR_NOTFOUND ? 0 : rc;
+}
+
+/* ---- the query ---- */
+
+static uint64_t hash_query(const struct survey_query *q, raft_term term)
+{
+	const uint64_t options[] = { term, fsm_hash(q->metric), fsm_hash(q->label), q->with_history };
+	uint64_t hash = fsm_hash((struct str){ (const char *)options, sizeof(options) });
+	for (const struct survey_member *m = q->members; m < q->members + q->count; m++) {
+		const uint64_t weight = fsm_hash((struct str){ (const char *)&m->weight, sizeof(m->weight) });
+		const uint64_t row[] = { hash, fsm_hash(m->id), fsm_hash(m->pool_name), m->site, m->pool, weight };
+		hash = fsm_hash((struct str){ (const char *)row, sizeof(row) });
+	}
+	return hash;
+}
+
+/* Counts the sites in which each pool has an eligible member. A member without a site counts as one. */
+static void count_pool_sites(struct survey *s, size_t pools)
+{
+	s->pool_sites = arena_zalloc(s->view->scratch, (pools + 1) * sizeof(*s->pool_sites));
+	for (uint32_t pool = 0; pool <= pools; pool++) {
+		for (const struct tally *m = s->members; m < s->members + s->query->count; m++) {
+			if (m->row.pool == pool && m->row.weight > 0) {
+				s->pool_sites[pool] +=
+				    m->row.site == SURVEY_NO_SITE || s->sites[m->row.site].pool != pool + 1;
+				s->sites[m->row.site].pool = pool + 1;
+			}
+		}
+	}
+}
+
+int survey_run(const struct cluster_view *v, const struct survey_query *q, struct survey_result *out)
+{
+	struct survey s = { .view = v, .query = q, .query_hash = hash_query(q, v->term), .result = out };
+	while (s.table_mask < 4 * q->count)
+		s.table_mask = 2 * s.table_mask + 1;
+	s.table = arena_zalloc(v->scratch, (s.table_mask + 1) * sizeof(struct tally *));
+	s.holders = arena_alloc(v->scratch, (q->count + 1) * sizeof(struct tally *));
+	s.members = arena_alloc(v->scratch, (q->count + 1) * sizeof(*s.members));
+	s.sites = arena_zalloc(v->scratch, (q->site_count + 1) * sizeof(*s.sites));
+	s.summary = arena_alloc(v->scratch, sizeof(*s.summary));
+	*out = (struct survey_result){ .members = arena_alloc(v->scratch, (q->count + 1) * sizeof(*out->members)) };
+	for (size_t i = 0; i < q->count; i++) {
+		out->members[i] = empty_holding(i);
+		s.members[i] = (struct tally){ .row = q->members[i], .held = empty_holding(i) };
+		*find_slot(&s, q->members[i].id) = &s.members[i];
+	}
+	count_pool_sites(&s, q->pool_count);
+	/* The index of an idle cluster stands still, and the sample must still change. */
+	rand_seed(&s.rand, v->index + (uint64_t)(int64_t)v->now_s);
+	const int rc = add_topics(&s);
+	arena_fini(&s.arena);
+	buf_fini(&s.findings);
+	return rc;
+}

@@ -2,6 +2,7 @@
 --
 --   veena agent redis.lua --id r1 --dir /srv/r1 --addr 127.0.0.1:26379 --tag rack=a
 
+local credentials = require "veena.credentials"
 local files = require "veena.files"
 local loop = require "veena.member.loop"
 local member = require "veena.member"
@@ -43,8 +44,7 @@ function driver.configure(o)
   o.first_port, o.last_port = tonumber(first or ""), tonumber(last or "")
   check(first and o.first_port <= o.last_port and o.last_port < 65536, "--ports must be a range such as 7000-7899")
   if o.redis_password_file then
-    net.password = check(files.read(o.redis_password_file):gsub("^\u{FEFF}", ""):match("[^\r\n]+"),
-      o.redis_password_file .. " is empty")
+    net.password = check(credentials.read_password(o.redis_password_file))
   end
   check(net.password or o.bind:find("^127%.") or o.bind == "::1",
     "--addr is not a loopback address, so --redis-password-file is required")

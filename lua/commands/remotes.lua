@@ -5,6 +5,7 @@
 local EXIT = require "veena.exit_codes"
 local changes = require "veena.commands.dry_run"
 local client = require "veena.client"
+local credentials = require "veena.credentials"
 local http = require "veena.http"
 local output = require "veena.output"
 
@@ -40,12 +41,15 @@ local function child_path(call, what)
   return ("/v1/topics/%s/children/%s/%s"):format(http.escape(call.args[1]), http.escape(call.args[2]), what)
 end
 
-local function read_file(option, path, how)
+local function read_file(option, path)
+  if path == "-" then
+    return io.read("a")
+  end
   local file, why = io.open(path, "rb")
   if not file then
     client.fail(EXIT.USAGE, ("--%s: %s"):format(option, why))
   end
-  local text = file:read(how) or ""
+  local text = file:read("a") or ""
   file:close()
   return text
 end
@@ -58,10 +62,10 @@ local function read_password(call)
   if stdin and call.global["password-stdin"] then
     client.fail(EXIT.USAGE, "use only one of --password-stdin and --remote-password-stdin")
   end
-  if path then
-    return read_file("remote-password-file", path, "l")
+  if path or stdin then
+    local password, problem = credentials.read_password(path)
+    return password or client.fail(EXIT.USAGE, (path and "--remote-password-file: " or "") .. problem)
   end
-  return stdin and (io.read("l") or "") or nil
 end
 
 -- What the options say, as the body of a request.
@@ -70,7 +74,7 @@ local function read_fields(c, call)
   local o = call.options
   local body = { url = o.url, username = o.username, password = read_password(call) }
   if o["ca-file"] then
-    body.ca_pem = read_file("ca-file", o["ca-file"], "a")
+    body.ca_pem = read_file("ca-file", o["ca-file"])
   elseif o["no-ca"] then
     body.ca_pem = ""
   end

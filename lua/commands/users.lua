@@ -6,6 +6,7 @@
 local EXIT = require "veena.exit_codes"
 local changes = require "veena.commands.dry_run"
 local client = require "veena.client"
+local credentials = require "veena.credentials"
 local http = require "veena.http"
 local json = require "veena.json"
 local output = require "veena.output"
@@ -61,10 +62,6 @@ end
 
 -- ---- passwords ----
 
-local function first_line(file)
-  return file:read("l") or ""
-end
-
 local function ask_twice(name)
   local one, why = term.secret(("new password for %s: "):format(name))
   if not one then
@@ -87,16 +84,11 @@ local function read_password(c, call, name)
   if call.options["user-password-stdin"] and call.global["password-stdin"] then
     client.fail(EXIT.USAGE, "use only one of --password-stdin and --user-password-stdin")
   end
-  if path then
-    local file, why = io.open(path, "r")
-    if not file then
-      client.fail(EXIT.USAGE, ("--user-password-file: %s"):format(why))
-    end
-    local line = first_line(file)
-    file:close()
-    return line
+  if not path and not call.options["user-password-stdin"] then
+    return ask_twice(name)
   end
-  return call.options["user-password-stdin"] and first_line(io.stdin) or ask_twice(name)
+  local password, problem = credentials.read_password(path)
+  return password or client.fail(EXIT.USAGE, (path and "--user-password-file: " or "") .. problem)
 end
 
 -- ---- the verbs ----

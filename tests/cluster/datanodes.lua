@@ -15,9 +15,22 @@ function datanodes.command(c, program, user, ...)
 	local argv = { program, "--url", table.concat(urls, ",") }
 	local function add(words) table.move(words, 1, #words, #argv + 1, argv) end
 	if c.cacert then add { "--cacert", c.cacert } end
-	if c.credentials then add { "--user", user, "--password-file", c.dir .. "/admin-password" } end
+	if c.token_user and c.token_user == user then
+		add { "--token-file", c.dir .. "/token" }
+	elseif c.credentials then
+		add { "--user", user, "--password-file", c.dir .. "/admin-password" }
+	end
 	add { ... }
 	return argv
+end
+
+-- Writes a new token for `user` to the file that its commands read, and revokes the previous one.
+function datanodes.rotate_token(c, user)
+	local admin = table.concat(datanodes.command(c, VEENA, "admin"), " ")
+	local old = c.token_user and harness.read(c.dir .. "/token")
+	assert(os.execute(("%s tokens create %s --ttl 1d >%s/token 2>/dev/null"):format(admin, user, c.dir)))
+	assert(not old or os.execute(("%s >/dev/null --yes tokens revoke %s"):format(admin, old)))
+	c.token_user = user
 end
 
 -- c.datanode_tree selects the data node of another source tree, and c.datanode_user its user.

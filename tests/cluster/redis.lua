@@ -57,6 +57,7 @@ end
 function redis.begin(c, count, prepare)
 	datanodes.post(c, "/v1/users", { username = "agent", password = redis.PASSWORD,
 		grants = { { action = "member", patterns = { "r*" } } } }, 201)
+	datanodes.rotate_token(c, "agent")
 	c.agents, c.sentinels = {}, proc.free_ports(count)
 	for i, port in ipairs(c.sentinels) do
 		c.agents["r" .. i] = { port = port, rack = i % 3 }

@@ -40,6 +40,7 @@ local function begin(c, agents, prepare)
 	datanodes.post(c, "/v1/control/rebalance/pause", { reason = "test" }, 200)
 	datanodes.post(c, "/v1/topics", { name = "kv", partitions = SHARDS, replicas = 3, min_in_sync = 2 }, 201)
 	redis.start_traffic(c, SHARDS, 0.01)
+	datanodes.rotate_token(c, "agent") -- The agents continue with the new one.
 	verify(c)
 end
 

@@ -239,7 +239,7 @@ static void test_loopback_is_not_announced_to_far_peers(void **state)
 			fail_msg("refused: %s: %s", cases[i].own, e.msg);
 		} else {
 			assert_int_equal(c.secret.len, 20); /* the line's end is not part of it */
-			assert_memory_equal(c.secret, "0123456789abcdef0123", 20);
+			assert_memory_equal(c.secret.text, "0123456789abcdef0123", 20);
 			assert_true(strncmp(c.advertise_cluster, "127", 3) != 0);
 		}
 		config_fini(&c);
@@ -289,6 +289,9 @@ static void test_admin_password_has_bounds(void **state)
 		      { "a\0b", 3, 0 },
 		      { "geheim", 6, 6 },
 		      { "geheim\n", 7, 6 },
+		      { "\xef\xbb\xbfgeheim\r\n\r\n", 13, 6 },
+		      { "geheim\nnote", 11, 6 },
+		      { "\r\n", 2, 0 },
 		      { bytes, PASSWORD_MAX, PASSWORD_MAX },
 		      { bytes, PASSWORD_MAX + 1, 0 },
 		      { bytes, PASSWORD_MAX + 2, 0 } };

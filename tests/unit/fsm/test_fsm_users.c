@@ -171,6 +171,45 @@ static void test_readers_find_users_in_order(void **state)
 	fsm_user_iter_close(&it);
 }
 
+static int do_token(struct rig *r, uint64_t number, const char *user, uint64_t expires_at_ms)
+{
+	char id[HEX64_SIZE];
+	hex64(id, number);
+	const struct bearer_token t = { .id = str_of(id), .username = str_of(user), .expires_at_ms = expires_at_ms };
+	return rig_do(r, CMD_TOKEN_CREATE, &t);
+}
+
+static void test_tokens_are_bounded_and_deleted_with_their_user(void **state)
+{
+	struct rig *r = *state;
+	const uint64_t expiry_ms = r->time_ms + 1000000;
+	uint64_t count;
+	assert_int_equal(do_token(r, 0, "ann", 0), FSM_USER_NOT_FOUND);
+	assert_int_equal(do_user(r, "ann", false), 0);
+	assert_int_equal(do_user(r, "bob", false), 0);
+	assert_int_equal(do_token(r, 0, "ann", expiry_ms), 0);
+	assert_int_equal(do_token(r, 0, "bob", 0), FSM_INVALID);
+	for (uint64_t n = 1; n < TOKENS_MAX;) {
+		struct entry_builder b;
+		char id[HEX64_SIZE];
+		entry_builder_init(&b);
+		do {
+			hex64(id, n);
+			entry_builder_add(&b, CMD_TOKEN_CREATE,
+			                  &(struct bearer_token){ .id = str_of(id), .username = S("ann") });
+		} while (++n % 500 != 0);
+		assert_int_equal(rig_run(r, &b).refusal, 0);
+	}
+	assert_int_equal(do_token(r, TOKENS_MAX, "bob", 0), FSM_TOKEN_LIMIT);
+	r->time_ms = expiry_ms;
+	assert_int_equal(do_token(r, TOKENS_MAX, "bob", 0), 0);
+	assert_int_equal(rig_do(r, CMD_TOKEN_REVOKE, &(struct cmd_token_revoke){ S("0000000000000000") }),
+	                 FSM_TOKEN_NOT_FOUND);
+	assert_int_equal(do_name(r, CMD_USER_DELETE, "ann"), 0);
+	assert_int_equal(store_count(rig_read(r), STORE_X_TOKENS, &count), 0);
+	assert_int_equal(count, 1);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -181,6 +220,7 @@ int main(void)
 		CASE(test_grants_spare_root),
 		CASE(test_delete_releases_only_by_its_own_type),
 		CASE(test_delete_spares_root),
+		CASE(test_tokens_are_bounded_and_deleted_with_their_user),
 		CASE(test_readers_find_users_in_order),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);

@@ -21,26 +21,25 @@ local TIERS = {
   { reason = "unclean election of the out-of-sync replica with the best log", fits = function(r) return r.best end },
 }
 
--- One run elects many leaders on the same view, so each member is decoded once.
-local cached_view, cached_members
+-- One run elects many leaders on the same view, so the setting and each member are read once.
+local view, members, wait
+
 local function member(cluster, id)
-  if cached_view ~= cluster then
-    cached_view, cached_members = cluster, {}
-  end
-  cached_members[id] = cached_members[id] or cluster:member(id)
-  return cached_members[id]
+  members[id] = members[id] or cluster:member(id)
+  return members[id]
 end
 
 -- Returns the best replica that `fits` accepts and whose member has a recent heartbeat, or nil.
 local function best(cluster, assignment, fits)
-  local chosen
-  for _, replica in ipairs(assignment.replicas or {}) do
+  local replicas, chosen, fewest = assignment.replicas or {}, nil, nil
+  for i = 1, #replicas do
+    local replica = replicas[i]
     local m = replica.id ~= assignment.owner_id and fits(replica) and member(cluster, replica.id)
-    if m and m.status == "alive" and m.silent_s < cluster:setting("failover_after_s") then
-      local candidate = { id = m.id, draining = m.draining and 1 or 0, leads = cluster:counts(m.id).leads }
-      if not chosen or candidate.draining < chosen.draining or (candidate.draining == chosen.draining and
-        (candidate.leads < chosen.leads or (candidate.leads == chosen.leads and candidate.id < chosen.id))) then
-        chosen = candidate
+    if m and m.status == "alive" and m.silent_s < wait then
+      local leads = cluster:counts(m.id).leads
+      if not chosen or (chosen.draining and not m.draining) or
+        (m.draining == chosen.draining and (leads < fewest or (leads == fewest and m.id < chosen.id))) then
+        chosen, fewest = m, leads
       end
     end
   end
@@ -72,8 +71,10 @@ end
 
 -- Returns the id of the next leader, or nil to wait; and the reason.
 function failover.elect(cluster, assignment)
+  if view ~= cluster then
+    view, members, wait = cluster, {}, cluster:setting("failover_after_s")
+  end
   local leader = member(cluster, assignment.owner_id)
-  local wait = cluster:setting("failover_after_s")
   if leader and leader.silent_s < wait and not has_left(cluster, leader) then
     if leader.status == "alive" then
       return while_it_serves(cluster, assignment, leader)

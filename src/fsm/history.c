@@ -5,8 +5,6 @@
  * A row of zeros is not stored, so creating a topic writes none, and older data needs no migration. */
 #include "fsm/history.h"
 
-#include <stdio.h>
-
 #include "fsm/fsm_internal.h"
 
 #define ROW_VERSION 1
@@ -35,7 +33,7 @@ static int write_row(struct apply *a, struct str key, const struct fsm_history *
 	put_le64(row + 1, (uint64_t)h->at);
 	put_le32(row + 9, h->changes);
 	memcpy(row + ROW_HEADER, h->preferred, sizeof(h->preferred));
-	return fsm_put(a, STORE_X_HISTORY, key, (struct str){ row, ROW_HEADER + strlen(h->preferred) }, 0);
+	return fsm_put(a, STORE_X_HISTORY, key, (struct str){ row, ROW_HEADER + strlen(h->preferred) }, PUT_NEW);
 }
 
 /* ---- members ---- */
@@ -133,12 +131,23 @@ void fsm_history_note_holders(struct fsm_history *h, struct fsm_holders before, 
 	struct str gained[FSM_REPLICAS_MAX];
 	const struct fsm_replica *r = next_preferred(fsm_history_preferred(h, before.set), before.set, now.set);
 	h->preferred[0] = '\0';
-	if (r && r != &now.set->items[0])
-		snprintf(h->preferred, sizeof(h->preferred), "%.*s", (int)r->id.len, r->id.p);
+	if (r && r != &now.set->items[0] && r->id.len < sizeof(h->preferred)) {
+		memcpy(h->preferred, r->id.p, r->id.len);
+		h->preferred[r->id.len] = '\0';
+	}
 	if (!is_placed(before) || !is_placed(now))
 		h->at = 0;
 	else if (fsm_holders_subtract(now, before, gained) > 0)
 		h->at = now_s;
+}
+
+static bool has_same_holders(const struct place *x, const struct place *y)
+{
+	bool same = x->set.count > 0 && x->set.count == y->set.count;
+	for (size_t i = 0; same && i < x->set.count; i++)
+		same =
+		    str_eq(x->set.items[i].id, y->set.items[i].id) && x->set.items[i].coming == y->set.items[i].coming;
+	return same;
 }
 
 int history_update_place(struct apply *a, const struct place *before, const struct place *now)
@@ -146,7 +155,7 @@ int history_update_place(struct apply *a, const struct place *before, const stru
 	const struct fsm_holders was = { before->owner, &before->set }, is = { now->owner, &now->set };
 	uint8_t bytes[STORE_KEY_MAX];
 	struct fsm_history old;
-	if (!is_placed(was) || format_of(a) < FSM_FORMAT_2)
+	if (!is_placed(was) || has_same_holders(before, now) || format_of(a) < FSM_FORMAT_2)
 		return 0;
 	const struct str key = key_place(bytes, now->topic, now->partition);
 	const int rc = read_row(a->txn, key, &old);

@@ -9,6 +9,7 @@
 /* LMDB's own two databases, which hold the free list and the names of ours. */
 #define DBI_FREE 0
 #define DBI_MAIN 1
+#define STEPS_MAX 6   /* A search within a page costs about as much as this many steps. */
 #define BULK_READS 16 /* After this many replica sets, a row cache and read cursors pay for their allocation. */
 
 static int fail(struct store_txn *t, int rc, const char *what, enum store_db db)
@@ -296,11 +297,34 @@ static int place_of(struct store_txn *t, enum store_db db, MDB_cursor **out)
 	return rc;
 }
 
-static bool is_on_key(struct store_txn *t, enum store_db db, struct str key, MDB_val *value)
+static bool is_on_key(struct store_txn *t, enum store_db db, struct str key)
 {
 	MDB_val at;
-	return t->position[db] != STORE_OFF_RECORD && mdb_cursor_get(t->near[db], &at, value, MDB_GET_CURRENT) == 0 &&
+	return t->position[db] != STORE_OFF_RECORD && mdb_cursor_get(t->near[db], &at, NULL, MDB_GET_CURRENT) == 0 &&
 	       str_eq(str_of_val(&at), key);
+}
+
+/* Partitions are mostly read in order, so try the next few records when the key differs only near its end. */
+static int seek(struct store_txn *t, enum store_db db, struct str key, MDB_val *value)
+{
+	MDB_cursor *c = t->near[db];
+	MDB_val at;
+	if (t->position[db] != STORE_OFF_RECORD && mdb_cursor_get(c, &at, value, MDB_GET_CURRENT) == 0 &&
+	    at.mv_size == key.len && key.len >= 2 && memcmp(at.mv_data, key.p, key.len - 2) == 0) {
+		int steps = get_be16(key.p + key.len - 2) - get_be16((const char *)at.mv_data + key.len - 2);
+		if (steps == 0)
+			return 0;
+		steps = steps % 256 ? steps : steps / 256; /* A checksum's key has one more byte after the number. */
+		while (steps > 0 && steps <= STEPS_MAX && mdb_cursor_get(c, &at, value, MDB_NEXT) == 0)
+			steps--;
+		t->position[db] = STORE_ON_RECORD;
+		if (steps == 0 && str_eq(str_of_val(&at), key))
+			return 0;
+	}
+	at = val_of(key);
+	const int rc = mdb_cursor_get(c, &at, value, MDB_SET);
+	t->position[db] = rc == 0 ? STORE_ON_RECORD : STORE_OFF_RECORD;
+	return rc;
 }
 
 /* A missing record is a value whose `p` is NULL. */
@@ -309,10 +333,8 @@ static int read_record(struct store_txn *t, enum store_db db, struct str key, st
 	MDB_val k = val_of(key), v = { 0 };
 	MDB_cursor *near;
 	int rc = place_of(t, db, &near);
-	if (rc == 0 && !is_on_key(t, db, key, &v)) {
-		rc = near ? mdb_cursor_get(near, &k, &v, MDB_SET) : mdb_get(t->txn, t->store->dbi[db], &k, &v);
-		t->position[db] = near && rc == 0 ? STORE_ON_RECORD : STORE_OFF_RECORD;
-	}
+	if (rc == 0)
+		rc = near ? seek(t, db, key, &v) : mdb_get(t->txn, t->store->dbi[db], &k, &v);
 	if (rc && rc != MDB_NOTFOUND)
 		return fail(t, rc, "read", db);
 	*value = rc ? (struct str){ 0 } : str_of_val(&v);
@@ -357,11 +379,11 @@ static int put(struct store_txn *t, enum store_db db, struct str key, struct str
 	note_write(t, db, key);
 	MDB_cursor *near;
 	int rc = place_of(t, db, &near);
-	if (!flags && is_on_key(t, db, key, NULL))
+	if (!flags && is_on_key(t, db, key))
 		flags = MDB_CURRENT;
 	if (rc == 0)
 		rc = near ? mdb_cursor_put(near, &k, &v, flags) : mdb_put(t->txn, t->store->dbi[db], &k, &v, flags);
-	t->position[db] = STORE_OFF_RECORD;
+	t->position[db] = near && rc == 0 ? STORE_ON_RECORD : STORE_OFF_RECORD;
 	if (rc == MDB_KEYEXIST)
 		return ERR_EXISTS;
 	return rc ? fail(t, rc, "write", db) : 0;
@@ -384,7 +406,7 @@ int store_del(struct store_txn *t, enum store_db db, struct str key)
 	if (!is_key(key) || !t->store->has_db[db])
 		return ERR_NOTFOUND;
 	note_write(t, db, key);
-	if (!is_on_key(t, db, key, NULL))
+	if (!is_on_key(t, db, key))
 		forget_place(t, db);
 	const int rc = t->near[db] ? mdb_cursor_del(t->near[db], 0) : mdb_del(t->txn, t->store->dbi[db], &k, NULL);
 	forget_place(t, db);

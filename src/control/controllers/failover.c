@@ -1,8 +1,8 @@
 /* Elect leaders for partitions whose leader is dead, silent, stopped, draining or missing.
  *
  * The failover policy chooses; this file checks that the choice is safe and that the old lease has run out. A leader
- * that is gone and has no successor is removed, which asks the replicas to report their log ends. The changes of one
- * turn share an entry, and are planned again if it is refused. */
+ * that is gone and has no successor is removed, which asks the replicas to report their log ends. One entry is
+ * applied while the next is planned, and a refused entry is planned again. */
 #include <lauxlib.h>
 #include <stdio.h>
 #include <string.h>
@@ -21,9 +21,9 @@
 #include "fsm/topics/topics.h"
 #include "model/commands.h"
 
-#define TURN_PARTITIONS 900    /* A turn ends with the topic that reaches this, so that heartbeats get in between. */
-#define BATCH_MAX 256          /* partitions asked about in one run */
-#define ENTRY_BYTES (1u << 20) /* of leader changes in one entry; what is more goes into the next */
+#define BATCH_MAX 256        /* partitions asked about in one run */
+#define ENTRY_CHANGES 1024   /* Heartbeats are applied between entries. */
+#define TURN_PARTITIONS 4000 /* A turn ends with the topic that reaches this. */
 
 struct election {
 	struct fsm_partition partition;
@@ -68,7 +68,7 @@ static LUA_JUMPS int run_elect(lua_State *L)
 		struct election *e = &run->items[i];
 		lua_pushvalue(L, fn);
 		lua_pushvalue(L, fn + 1);
-		cluster_view_push_assignment(L, run->view, e->partition.at.topic, (uint32_t)e->partition.at.partition);
+		view_push_partition(L, run->view, &e->partition);
 		lua_call(L, 2, 2);
 		if (lua_type(L, -2) != LUA_TSTRING && lua_type(L, -2) != LUA_TNIL)
 			luaL_error(L, "elect: returned a %s; expected a member id or nil", luaL_typename(L, -2));
@@ -258,7 +258,7 @@ static bool ask(struct passes *p, struct election *items, size_t count, struct b
 	bool room = true;
 	for (size_t i = 0; i < count && room; i++) {
 		gather(p, &items[i], ballot);
-		if (entry_builder_size(&ballot->b) >= ENTRY_BYTES)
+		if (ballot->changes == ENTRY_CHANGES)
 			room = cast(p, ballot);
 	}
 	return room;

@@ -23,5 +23,7 @@ MUST_CHECK int view_get_replicas(const struct cluster_view *v, struct str topic,
                                  uint32_t partition, struct str leader, struct fsm_replicas *out);
 /* The reason why `id` may not be the next leader, or NULL. Leases are checked separately. */
 const char *view_check_candidate(const struct cluster_view *v, const struct fsm_partition *p, struct str id);
+/* view_topics.c: push the result of view_get_partition as cluster:assignment returns it. */
+LUA_JUMPS void view_push_partition(lua_State *L, const struct cluster_view *v, const struct fsm_partition *p);
 
 #endif /* CONTROL_VIEW_VIEW_REPLICAS_H */

@@ -5,6 +5,7 @@
 #include "control/sandbox/lua_value.h"
 #include "control/view/view_internal.h"
 #include "control/view/view_load.h"
+#include "control/view/view_replicas.h"
 #include "fsm/partitions/assignments.h"
 #include "fsm/topics/topics.h"
 #include "model/records.h"
@@ -123,17 +124,15 @@ static LUA_JUMPS void set_replicas(lua_State *L, const struct cluster_view *v, c
 	lua_setfield(L, -2, "replicas");
 }
 
-static LUA_JUMPS void push_assignment(lua_State *L, const struct cluster_view *v, const struct fsm_topic *t,
-                                      struct str topic_id, uint32_t p)
+static LUA_JUMPS void push_partition(lua_State *L, const struct cluster_view *v, struct str topic_id,
+                                     const struct view_partition *at)
 {
-	struct view_partition at;
-	view_check_read(L, view_read_partition(v, t, topic_id, p, &at));
-	const struct fsm_owner o = at.owner;
+	const struct fsm_owner o = at->owner;
 	view_charge(v, L, VIEW_LOOKUP_WORK);
-	lua_createtable(L, 0, at.set.count ? 16 : 8);
-	lua_set_str(L, "topic", t->name);
+	lua_createtable(L, 0, at->set.count ? 16 : 8);
+	lua_set_str(L, "topic", at->topic);
 	lua_set_str(L, "topic_id", topic_id);
-	lua_set_integer(L, "partition", p);
+	lua_set_integer(L, "partition", at->partition);
 	lua_set_str(L, "state", str_of(partition_state(v, &o)));
 	lua_set_str(L, "owner_id", o.owner);
 	lua_set_integer(L, "version", (int64_t)o.version);
@@ -143,8 +142,31 @@ static LUA_JUMPS void push_assignment(lua_State *L, const struct cluster_view *v
 	}
 	if (o.pinned)
 		lua_set_bool(L, "pinned", true);
-	set_replicas(L, v, &at.set);
-	view_set_partition_load(L, v, &at);
+	set_replicas(L, v, &at->set);
+	view_set_partition_load(L, v, at);
+}
+
+static LUA_JUMPS void push_assignment(lua_State *L, const struct cluster_view *v, const struct fsm_topic *t,
+                                      struct str topic_id, uint32_t p)
+{
+	struct view_partition at;
+	view_check_read(L, view_read_partition(v, t, topic_id, p, &at));
+	push_partition(L, v, topic_id, &at);
+}
+
+void view_push_partition(lua_State *L, const struct cluster_view *v, const struct fsm_partition *p)
+{
+	const struct view_partition at = {
+		.topic = p->at.topic,
+		.topic_key = fsm_topic_key_of(p->at.topic, p->at.topic_id),
+		.partition = (uint32_t)p->at.partition,
+		.owner = { .owner = p->leader,
+		           .version = p->at.version,
+		           .leaderless = !p->leader.len,
+		           .pinned = p->pinned },
+		.set = p->set,
+	};
+	push_partition(L, v, p->at.topic_id, &at);
 }
 
 static LUA_JUMPS struct str topic_id_of(lua_State *L, const struct cluster_view *v, const struct fsm_topic *t)

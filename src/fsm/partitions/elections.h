@@ -11,6 +11,7 @@ struct fsm_partition {
 	struct partition_version at;
 	struct str leader; /* Empty if there is none. */
 	struct fsm_replicas set;
+	bool pinned;
 };
 /* ERR_NOTFOUND: the partition does not exist or has no replicas. */
 MUST_CHECK int fsm_get_partition(struct store_txn *txn, struct str topic, uint32_t partition,

@@ -647,9 +647,9 @@ static void test_failover_is_independent_and_bounded(void **state)
 	assert_int_equal(apply_command(CMD_BROKER_STOP, &(struct cmd_name){ S("b1") }), 0);
 	for (uint32_t left = owned("b1"); left > 0; left = owned("b1")) {
 		(void)control_turn(control, CONTROL_FAILOVER, now);
-		assert_int_equal(world.proposal_count, 1);
+		assert_in_range(world.proposal_count, 1, 2);
 		commit_one();
-		assert_in_range(left - owned("b1"), 1, 1000);
+		assert_in_range(left - owned("b1"), 1, 1024);
 	}
 	assert_in_range(owned("b2"), 1000, 1001);
 }

@@ -59,20 +59,20 @@ static struct str value_of(size_t row)
 
 static void run_steps(struct store_txn *t, struct model *m, bool writes)
 {
-	char name = 0;
+	char name[] = { 0, 0 };
 	for (int step = 0; step < 500; step++) {
-		if (rand_below(&dice, 6) == 0)
-			name = (char)rand_below(&dice, KEYS);
+		if (rand_below(&dice, 4) == 0)
+			name[1] = (char)(((uint64_t)name[1] + rand_below(&dice, step % 4 ? 4 : KEYS)) % KEYS);
 		const size_t db = rand_below(&dice, DBS), action = rand_below(&dice, writes ? 6 : 3);
-		const struct str key = { &name, 1 };
-		size_t *row = &m->rows[db][(size_t)name];
+		const struct str key = { name, 2 };
+		size_t *row = &m->rows[db][(size_t)name[1]];
 		const int expected = *row == ABSENT ? ERR_NOTFOUND : 0;
 		struct str value;
 		if (action < 2) {
 			assert_int_equal(store_get(t, dbs[db], key, &value), expected);
 			assert_true(expected || str_eq(value, value_of(*row)));
 		} else if (action == 2) {
-			assert_true(store_find(t, dbs[db], key, true, &value, NULL) != 0 || value.p[0] > name);
+			assert_true(store_find(t, dbs[db], key, true, &value, NULL) != 0 || value.p[1] > name[1]);
 		} else if (action == 3) {
 			assert_int_equal(store_del(t, dbs[db], key), expected);
 			*row = ABSENT;

@@ -3991,6 +3991,7 @@ components:
           description: "Lua modules by name"
           maxProperties: 32
         note: { type: string, maxLength: 1024 }
+        params: {}
         source: { type: string, maxLength: 524288 }
       required: [source]
     policy_record:

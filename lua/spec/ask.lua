@@ -100,7 +100,7 @@ local function load(veena, kind, text, warnings, changes)
   end
   for name, value in pairs(changes or {}) do
     overrides[name] = value
-    if value == veena.null and declared[name] ~= nil then
+    if value == veena.null and (declared[name] ~= nil or (text.params or {})[name] ~= nil) then
       overrides[name] = nil
     end
   end

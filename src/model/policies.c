@@ -58,6 +58,7 @@ const struct record_type control_pause_type = RECORD_TYPE("pause", control_pause
 static const struct field policy_put_fields[] = {
 	FIELD(STR, policy_put, source, "source", FIELD_REQUIRED),
 	FIELD(STR_MAP, policy_put, lib, "lib", OPTIONAL),
+	FIELD(JSON, policy_put, params, "params", OPTIONAL),
 	FIELD(STR, policy_put, note, "note", OPTIONAL),
 	FIELD(OPT_U64, policy_put, expected_version, "expected_version", 0),
 };

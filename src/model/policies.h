@@ -78,6 +78,7 @@ struct control_pause {
 struct policy_put {
 	struct str source;
 	struct str_map lib; /* absent: those of the version before */
+	struct str params;  /* JSON: overrides to change in the same version */
 	struct str note;
 	struct opt_u64 expected_version;
 };

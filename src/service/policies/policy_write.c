@@ -46,7 +46,7 @@ struct policy_write {
 		struct policies_put policies;
 		struct policy_rollback rollback;
 	} body;
-	struct str changes; /* of parameters, as JSON; p NULL in a push */
+	struct str changes; /* of parameters, as JSON; p NULL in a push without any */
 	struct svc_policy_call call;
 	struct smoke smoke;
 	uint64_t tested_version;
@@ -72,6 +72,13 @@ static bool check_texts(const struct str_map *texts, const char *field, struct s
 		return false;
 	}
 	return true;
+}
+
+static bool check_params(struct str params, struct svc_answer *a)
+{
+	if (str_starts(params, STR_LIT("{")) && params.len <= POLICY_PARAMS_MAX)
+		return true;
+	return svc_bad_field(a, "params", "params: must be an object of at most 64 KiB");
 }
 
 /* Of a push, whichever way it came. */
@@ -124,6 +131,10 @@ static bool one_parse(struct svc_task *t, struct svc_answer *a)
 	if (!utf8_valid(body.source.p, body.source.len) ||
 	    (body.source.len && memchr(body.source.p, 0, body.source.len)))
 		return svc_bad_field(a, "source", "source: must be valid UTF-8");
+	if (body.params.len > 0 && !check_params(body.params, a))
+		return false;
+	if (body.params.len > 0 && memchr(body.params.p, ':', body.params.len)) /* not an empty object */
+		w->changes = body.params;
 	*kind = (struct str_pair){ t->rq.kind, body.source.len ? body.source : STR_LIT("") };
 	*p = (struct policies_put){ .kinds = { kind, 1 },
 		                    .lib = body.lib,
@@ -141,8 +152,8 @@ static bool set_parse(struct svc_task *t, struct svc_answer *a)
 
 	if (!svc_policy_kind(&t->rq, &unused, a) || !svc_write_read_body(t, &policy_patch_type, &body, a))
 		return false;
-	if (!str_starts(body.params, STR_LIT("{")) || body.params.len > POLICY_PARAMS_MAX)
-		return svc_bad_field(a, "params", "params: must be an object of at most 64 KiB");
+	if (!check_params(body.params, a))
+		return false;
 	kind->key = t->rq.kind;
 	w->changes = body.params;
 	w->body.policies =
@@ -243,7 +254,8 @@ static enum svc_verdict check_smoke(struct svc_task *t, struct svc_answer *a, in
 	if (w->changes.p) {
 		(void)policy_kind_find(t->rq.kind, &q->kind); /* validated by parse */
 		q->args = arena_str(&q->arena, w->changes);
-	} else {
+	}
+	if (t->rq.op != SVC_POLICY_SET) {
 		q->kinds = copy_map(&q->arena, &w->body.policies.kinds);
 		q->lib = copy_map(&q->arena, &w->body.policies.lib);
 	}

@@ -1,0 +1,187 @@
+-- The dump format: one JSON object per line, with sorted keys.
+
+local files = require "veena.files"
+local json = require "veena.json"
+
+---@alias veena.DumpEntry table<string, any> The fields of a line. An entry from a file also has its `line` number.
+---@alias veena.DumpProblem { line: integer, message: string }
+
+local format = {}
+
+format.FIELDS = {
+  topic = { "name", "partitions", "retention_ms", "visibility_timeout_ms", "max_in_flight_per_partition",
+    "max_acked_ahead_per_partition", "parent", "fanout_delay_ms", "labels" },
+  child = { "name", "parent", "remote", "remote_topic", "from", "lanes", "delay_ms" }, -- on another cluster
+  schema = { "topic", "version", "schema" },
+  setting = { "name", "value" },
+  policy = { "name", "source", "file", "lib", "params" },
+  user = { "name", "grants" },
+}
+format.TOPIC_DEFAULTS = {}
+for _, option in ipairs(require "veena.topic_options") do
+  table.insert(format.FIELDS.topic, option.name)
+  format.TOPIC_DEFAULTS[option.name] = option.default
+end
+-- The options of 0.1.0. A dump omits any other at its default, so that 0.1.0 can load it after a rollback.
+format.ALWAYS_DUMPED = { replicas = true, unclean = true, replica_lag = true }
+
+local KINDS = "topic, child, schema, setting, policy or user"
+local RANK = { topic = 1, child = 2, schema = 3, setting = 4, policy = 5, user = 6 }
+local REQUIRED = { topic = { "name" }, child = { "name", "parent", "remote" },
+  schema = { "topic", "version", "schema" }, setting = { "name", "value" }, policy = { "name" },
+  user = { "name", "grants" } }
+-- The types that planning relies on. The server's rules check the other fields.
+local TYPES = { name = "a string", parent = "a string", remote = "a string", topic = "a string", file = "a string",
+  version = "an integer", labels = "an object", lib = "an object", params = "an object", grants = "an array" }
+
+---@param value any
+---@return string?
+local function type_of(value)
+  if type(value) == "table" then
+    return (value[1] ~= nil or next(value) == nil and json.encode(value) == "[]") and "an array" or "an object"
+  end
+  return type(value) == "string" and "a string" or math.type(value) == "integer" and "an integer" or nil
+end
+
+-- Equal values give equal bytes.
+---@param value any
+---@return string
+function format.encode(value)
+  if type(value) ~= "table" or next(value) == nil then
+    return value == nil and "" or json.encode(value)
+  end
+  local parts = {}
+  if value[1] ~= nil then
+    for i, item in ipairs(value) do
+      parts[i] = format.encode(item)
+    end
+    return "[" .. table.concat(parts, ",") .. "]"
+  end
+  for key in pairs(value) do
+    parts[#parts + 1] = key
+  end
+  table.sort(parts)
+  for i, key in ipairs(parts) do
+    parts[i] = json.encode(key) .. ":" .. format.encode(value[key])
+  end
+  return "{" .. table.concat(parts, ",") .. "}"
+end
+
+---@param a any
+---@param b any
+---@return boolean
+function format.equal(a, b)
+  return a == b or format.encode(a) == format.encode(b)
+end
+
+-- Identifies an entry, as in "topic orders" or "schema orders/2".
+---@param entry veena.DumpEntry
+---@return string
+function format.key(entry)
+  return entry.kind .. " " .. (entry.kind == "schema" and entry.topic .. "/" .. entry.version or entry.name)
+end
+
+---@param entries veena.DumpEntry[]
+---@return veena.DumpEntry[]
+function format.sort(entries)
+  table.sort(entries, function(a, b)
+    if a.kind ~= b.kind then
+      return RANK[a.kind] < RANK[b.kind]
+    elseif a.kind ~= "schema" then
+      return a.name < b.name
+    elseif a.topic == b.topic then
+      return a.version < b.version
+    end
+    return format.key(a) < format.key(b)
+  end)
+  return entries
+end
+
+---@param entry any
+---@param all boolean?
+---@return string? problem
+local function check_fields(entry, all)
+  if type(entry) ~= "table" or type(entry.kind) ~= "string" then
+    return "expected a JSON object whose kind is " .. KINDS
+  end
+  local fields, known = format.FIELDS[entry.kind], { kind = true }
+  if not fields then
+    return ("unknown kind %q; expected %s"):format(entry.kind, KINDS)
+  elseif RANK[entry.kind] >= RANK.policy and not all then
+    return ("a %s is loaded only with --all"):format(entry.kind)
+  end
+  for _, field in ipairs(fields) do
+    known[field] = true
+  end
+  for field, value in pairs(entry) do
+    if not known[field] then
+      return ("a %s has no field %q; expected %s"):format(entry.kind, field, table.concat(fields, ", "))
+    elseif TYPES[field] and type_of(value) ~= TYPES[field] then
+      return ("%s must be %s"):format(field, TYPES[field])
+    end
+  end
+  for _, field in ipairs(REQUIRED[entry.kind]) do
+    if entry[field] == nil then
+      return ("a %s needs the field %s"):format(entry.kind, field)
+    end
+  end
+  return nil
+end
+
+-- Replaces a policy's `file`, which is relative to the dump, with its source.
+---@param entry veena.DumpEntry
+---@param path string
+---@return string? problem
+local function read_source(entry, path)
+  if entry.source ~= nil then
+    return "a policy takes source or file, not both"
+  end
+  local directory = not entry.file:find("^/") and path:match("^.*/") or ""
+  local ok, result = pcall(files.read_policy, directory .. entry.file)
+  if not ok then
+    return result.message
+  end
+  entry.source, entry.file = result, nil
+  return nil
+end
+
+---@param path string "-" is standard input
+---@param all boolean? accept policies and users
+---@return veena.DumpEntry[], veena.DumpProblem[]
+function format.read(path, all)
+  local text = files.read(path)
+  if text:find("^\xFF\xFE") or text:find("^\xFE\xFF") or text:find("^.?\0") then
+    return {}, { { line = 1, message = "the file is not UTF-8 text; save it as UTF-8" } }
+  end
+  local entries, problems, seen, number = {}, {}, {}, 0
+
+  local function add(line)
+    local entry, problem = json.decode(line)
+    if problem then
+      return problem .. "; expected one JSON object per line"
+    end
+    problem = check_fields(entry, all) or entry.file and read_source(entry, path)
+    if problem then
+      return problem
+    end
+    local first = seen[format.key(entry)]
+    entry.line = first and first.line or number
+    if not first then
+      entries[#entries + 1], seen[format.key(entry)] = entry, entry
+    elseif not format.equal(first, entry) then
+      return ("%s is already defined in line %d"):format(format.key(entry), first.line)
+    end
+  end
+
+  for line in (text:gsub("\r+\n", "\n") .. "\n"):gmatch("([^\r\n]*)[\r\n]") do
+    number = number + 1
+    line = line:gsub("^\u{FEFF}", "")
+    local problem = line:find("^%s*[^%s#]") and add(line)
+    if problem then
+      problems[#problems + 1] = { line = number, message = problem }
+    end
+  end
+  return format.sort(entries), problems
+end
+
+return format

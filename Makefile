@@ -56,7 +56,10 @@ below_daemon := control http $(below_control)
 FILES := $(sort $(shell find src lua policies spec tests contrib -name corpus -prune -o -name node_modules -prune \
 	-o -type f ! -name '.*' -print))
 sources_of = $(filter src/$1/%.c,$(FILES))
-objects_of = $(if $(filter gen,$2),$(GEN:%=$(B)/$1/gen/%.o),$(patsubst src/%.c,$(B)/$1/obj/%.o,$(call sources_of,$2)))
+# The simulator shares the release objects, except those with deliberate faults or with system calls that it replaces.
+SIM_OWN := $(shell grep -rl SIM_FAULT src) $(addprefix src/,base/% wal/% store/% net/% node/%)
+object_of = $(2:src/%.c=$(B)/$(if $(filter $(SIM_OWN),$2),$1,$(1:sim=release))/obj/%.o)
+objects_of = $(if $(filter gen,$2),$(GEN:%=$(B)/$1/gen/%.o),$(foreach s,$(call sources_of,$2),$(call object_of,$1,$s)))
 archives_of = $(foreach f,$2 $(below_$2),$(B)/$1/lib$f.a)
 
 # ---- flags ----

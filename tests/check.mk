@@ -9,11 +9,14 @@ endef
 # $1 suite, $2 programs, $3 an optional wrapper command
 unit_lines = $(foreach p,$2,cmocka 300 $1/$(notdir $p) $3 $p$(newline))
 spec_line = busted 600 policies/spec $(call LUA_PATHS,release) $(BUSTED) $(SPECS)
-# $1 seconds, $2 scale, $3 specs. Short specs mostly wait, so they run side by side, except for the one that saturates
-# the machine. At full scale every spec runs alone.
+# $1 seconds, $2 scale, $3 specs. Short specs mostly wait, so they run beside the other suites, except for the one that
+# saturates the machine. At full scale every spec runs alone.
 cluster_lines = $(foreach f,$3,busted$(if $(filter full %/overload_spec.lua,$2 $f),!) $1 \
 	cluster/$(basename $(notdir $f)) SCALE=$2 RESPONSES=$(RESPONSES) \
 	$(call cluster_run,$(call variant_of,$f)) $f$(newline))
+
+# test_raft_faults runs deliberately broken copies of Raft, whose memory errors do not matter.
+ASAN_UNITS := $(filter-out %/test_raft_faults,$(call all_units_of,asan))
 
 responses_line = exit! 300 cluster/openapi-responses $(MAKE) B=$(B) openapi-responses
 
@@ -24,7 +27,7 @@ $(call cluster_lines,300,short,tests/cluster/replication_spec.lua)
 endef
 
 define plan_common
-$(foreach t,$(LINTS),exit 900 lint/$(t:lint-%=%) $(MAKE) -k B=$(B) $t$(newline))
+$(foreach t,$(filter-out lint-cppcheck,$(LINTS)),exit 900 lint/$(t:lint-%=%) $(MAKE) -k B=$(B) $t$(newline))
 exit 60 lint/edge-cases $(LUA) tests/lint/facts.lua .
 exit 60 lint/hardened $(LUA) tests/lint/hardened.lua $(B)/veenad $(B)/veena
 busted 300 tools/specs $(call LUA_PATHS,release) $(BUSTED) $(TOOL_SPECS)
@@ -33,15 +36,15 @@ busted 600 policies-asan/spec LD_PRELOAD=$$(gcc -print-file-name=libasan.so) $(c
 	--filter-out=checker $(SPECS)
 counts 300 instructions/micro BENCH=$(B)/release/bench $(LUA) tests/bench/micro.lua
 $(call unit_lines,unit,$(call all_units_of,release))
-$(call unit_lines,unit-asan,$(call all_units_of,asan))
+$(call unit_lines,unit-asan,$(ASAN_UNITS))
 $(call unit_lines,unit-tsan,$(TSAN_UNITS),$(NO_ASLR))
 $(foreach f,$(FUZZERS),counts 300 fuzz-corpus/$f $(B)/asan/fuzz/$f tests/fuzz/corpus/$(f:fuzz_%=%)$(newline))
 endef
 
 define plan_check
+counts 900 simulator/sim nice $(B)/sim/simulator check
 $(plan_common)
-counts! 900 simulator/sim $(B)/sim/simulator check
-jobs $(shell expr 2 \* $(JOBS))
+jobs $(shell expr $(JOBS) + 1)
 $(call cluster_lines,400,short,$(CLUSTER_SPECS))
 $(responses_line)
 endef
@@ -49,6 +52,7 @@ endef
 define plan_faults
 $(plan_common)
 exit! 3600 lint/analyze $(MAKE) -k -j$(JOBS) B=$(B) analyze
+exit! 3600 lint/cppcheck $(MAKE) B=$(B) lint-cppcheck
 counts! 7200 simulator/sim $(B)/sim/simulator full
 $(call cluster_lines,3600,full,$(CLUSTER_SPECS))
 $(responses_line)
@@ -63,7 +67,7 @@ faults: deps ## Run every suite at full length, and the slow analyzers
 	@$(MAKE) WERROR=1 faults-run
 
 test-build: all $(call all_units_of,release) $(CLUSTER_HELPERS)
-check-build faults-build: test-build $(OLD_VEENAD) $(call all_units_of,asan) $(TSAN_UNITS) $(REPLAYS) \
+check-build faults-build: test-build $(OLD_VEENAD) $(ASAN_UNITS) $(TSAN_UNITS) $(REPLAYS) \
 	$(B)/asan/lib/veena/spec.so $(B)/tsan/veenad $(MICRO_PROGRAMS) $(API_TABLES) $(B)/sim/simulator
 
 $(B)/check/log:

@@ -2,13 +2,13 @@
 --
 --   lua5.4 tests/tally.lua [-j N] [-s SUITE]... -o DIR PLAN
 --
--- A plan line is KIND SECONDS SUITE/NAME COMMAND, or `jobs N` to change the parallelism from there on. The kind selects
--- the summary that the program must print:
+-- A plan line is KIND SECONDS SUITE/NAME COMMAND, or `jobs N` to start another group of programs, N at a time. All
+-- groups run side by side. The kind selects the summary that the program must print:
 --   cmocka  "[  PASSED  ] N test(s)." and "[  FAILED  ] N test(s)"
 --   busted  "N successes / N failures / N errors / N pending"
 --   counts  "N passed, N failed", optionally with ", N skipped"
 --   exit    none: the program is one test, which is skipped if it prints a line "skipped: REASON"
--- A `!` after the kind runs the program alone.
+-- A `!` after the kind runs the program alone, after the groups.
 --
 -- A program that crashes, leaks, times out or prints no summary has failed, whatever it printed before. Output goes to
 -- DIR/<name>.log and is shown on failure. Otherwise only skips and measurements (lines that start with "# ") are shown.
@@ -36,18 +36,18 @@ if not dir or not plan_path then
 end
 
 local function read_plan(path)
-	local plan = {}
+	local plan, group = {}, { free = jobs }
 	for line in io.lines(path) do
 		line = line:match("^%s*(.-)%s*$")
 		if line:find("^jobs %d+$") then
-			jobs = tonumber(line:match("%d+"))
+			group = { free = tonumber(line:match("%d+")) }
 		elseif line ~= "" then
 			local kind, alone, seconds, name, command = line:match("^(%l+)(!?)%s+(%d+)%s+(%S+)%s+(.+)$")
 			assert(kind, "plan: cannot read this line: " .. line)
 			local suite = name:match("^[^/]+")
 			if not selected or selected[suite] or suite == "build" then
 				plan[#plan + 1] = { kind = kind, alone = alone == "!", seconds = tonumber(seconds), name = name,
-					suite = suite, command = command, jobs = jobs }
+					suite = suite, command = command, group = group }
 			end
 		end
 	end
@@ -185,22 +185,33 @@ local function finish(item)
 	io.stdout:flush()
 end
 
-local running, count = {}, 0
+local plan, running = read_plan(plan_path), {}
+
+local function launch(item)
+	assert(not running[item.name], "plan: two have the name " .. item.name)
+	running[item.name], item.group.free = start(item), item.group.free - 1
+end
 
 -- Waits for the first that ends, whichever it is.
 local function finish_one()
-	local name = ended:read("l")
-	finish(running[name])
-	running[name], count = nil, count - 1
+	local item = running[ended:read("l")]
+	finish(item)
+	running[item.name], item.group.free = nil, item.group.free + 1
 end
 
-local is_alone = false
-for _, item in ipairs(read_plan(plan_path)) do
-	while count > 0 and (item.alone or is_alone or count >= item.jobs) do finish_one() end
-	assert(not running[item.name], "plan: two have the name " .. item.name)
-	running[item.name], count, is_alone = start(item), count + 1, item.alone
+while true do
+	for _, item in ipairs(plan) do
+		if not item.started and not item.alone and item.group.free > 0 then launch(item) end
+	end
+	if not next(running) then break end
+	finish_one()
 end
-while count > 0 do finish_one() end
+for _, item in ipairs(plan) do
+	if not item.started then
+		launch(item)
+		finish_one()
+	end
+end
 os.remove(ended_path)
 
 print(("\n%-16s %7s %7s %7s %8s"):format("suite", "passed", "failed", "skipped", "seconds"))

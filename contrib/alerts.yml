@@ -59,8 +59,21 @@ groups:
         for: 5m
         labels: { severity: ticket }
         annotations: { summary: "{{ $value }} dead members of kind {{ $labels.kind }}" }
+      - alert: VeenaCertificateExpiring
+        expr: veena_alarm{code="certificate_expiring"} > 0
+        for: 15m
+        labels: { severity: ticket }
+        annotations: { summary: "a certificate of {{ $labels.instance }} expires soon; renew it and reload" }
+      # An expired HTTPS certificate also stops the scrape, so this rule uses the last known expiry.
+      - alert: VeenaCertificateExpired
+        expr: >-
+          last_over_time(veena_raft_tls_cert_not_after_seconds[1h]) <= time()
+          or last_over_time(veena_http_tls_cert_not_after_seconds[1h]) <= time()
+          or veena_alarm{code="certificate_expired"} > 0
+        labels: { severity: page }
+        annotations: { summary: "a certificate of {{ $labels.instance }} is not valid; new connections fail" }
       - alert: VeenaAlarm
-        expr: max by (code) (veena_alarm{code!~"unplaced|leaderless|offline|under_replicated|below_min_in_sync|disk_low"}) > 0
+        expr: max by (code) (veena_alarm{code!~"certificate_expir.*|unplaced|leaderless|offline|under_replicated|below_min_in_sync|disk_low"}) > 0
         for: 5m
         labels: { severity: ticket }
         annotations: { summary: "alarm {{ $labels.code }}; run veena status for details" }

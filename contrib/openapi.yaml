@@ -1023,6 +1023,35 @@ paths:
         "4XX": { $ref: "#/components/responses/error" }
         "5XX": { $ref: "#/components/responses/error" }
       tags: [decisions]
+  "/v1/health":
+    get:
+      operationId: health
+      summary: "Get the cluster's health, with reasons"
+      description: "Permission: observe or member."
+      parameters:
+        - name: without
+          in: query
+          description: "Also report whether this member can be stopped now"
+          schema: { type: string }
+        - { $ref: "#/components/parameters/min_index" }
+        - { $ref: "#/components/parameters/max_age_ms" }
+        - { $ref: "#/components/parameters/consistency" }
+        - { $ref: "#/components/parameters/if_none_match" }
+      responses:
+        "200":
+          content: { application/json: { schema: { $ref: "#/components/schemas/cluster_health" } } }
+          description: OK
+          headers:
+            ETag: { $ref: "#/components/headers/ETag" }
+            X-Veena-Cluster: { $ref: "#/components/headers/X-Veena-Cluster" }
+            X-Veena-Contact-Ms: { $ref: "#/components/headers/X-Veena-Contact-Ms" }
+            X-Veena-Index: { $ref: "#/components/headers/X-Veena-Index" }
+            X-Veena-Leader: { $ref: "#/components/headers/X-Veena-Leader" }
+            X-Veena-Node: { $ref: "#/components/headers/X-Veena-Node" }
+        "304": { $ref: "#/components/responses/not_modified" }
+        "4XX": { $ref: "#/components/responses/error" }
+        "5XX": { $ref: "#/components/responses/error" }
+      tags: [health]
   "/v1/log":
     get:
       operationId: log
@@ -3141,6 +3170,21 @@ components:
       additionalProperties: false
       properties: { offset: { type: integer, format: int64 }, partition: { type: integer, format: int64 } }
       required: [partition, offset]
+    cluster_health:
+      type: object
+      properties:
+        servers: { type: array, items: { $ref: "#/components/schemas/server_health" } }
+        cluster_id: { type: string }
+        leader: { type: string }
+        members: { $ref: "#/components/schemas/member_health" }
+        node: { type: string }
+        partitions: { $ref: "#/components/schemas/partition_health" }
+        quorum: { $ref: "#/components/schemas/quorum" }
+        reasons: { type: array, items: { $ref: "#/components/schemas/health_reason" } }
+        stale: { type: boolean }
+        status: { type: string, enum: [healthy, degraded, critical] }
+        without: { $ref: "#/components/schemas/stop_check" }
+      required: [status, node, cluster_id, leader, stale, reasons, quorum, servers, members, partitions]
     cluster_stats:
       type: object
       properties: { members: { type: array, items: { $ref: "#/components/schemas/member_load" } } }
@@ -3465,6 +3509,14 @@ components:
       type: object
       properties: { degraded: { type: array, items: { type: string } }, status: { type: string } }
       required: [status]
+    health_reason:
+      type: object
+      properties:
+        code: { type: string }
+        message: { type: string }
+        server: { type: string }
+        severity: { type: string, enum: [critical, degraded, notice] }
+      required: [code, severity, message]
     held_back:
       type: object
       properties: { type: { type: integer, format: int64, minimum: 0 }, build: { type: string }, by: { type: string } }
@@ -3674,6 +3726,12 @@ components:
         members: { type: integer, format: int64, minimum: 0 }
         replicas: { type: integer, format: int64, minimum: 0 }
       required: [name, members, down, draining, leaders, replicas]
+    member_health:
+      type: object
+      properties:
+        alive: { type: integer, format: int64, minimum: 0 }
+        down: { type: integer, format: int64, minimum: 0 }
+      required: [alive, down]
     member_leave:
       type: object
       additionalProperties: false
@@ -3841,6 +3899,13 @@ components:
         topic_id: { type: string, description: "Fail unless the topic has this id" }
       required: [topic_id]
     partition_explanation: { $ref: "#/components/schemas/topic_explanation" }
+    partition_health:
+      type: object
+      properties:
+        below_min_in_sync: { type: integer, format: int64, minimum: 0, nullable: true }
+        offline: { type: integer, format: int64, minimum: 0 }
+        under_replicated: { type: integer, format: int64, minimum: 0, nullable: true }
+      required: [offline, under_replicated, below_min_in_sync]
     partition_load:
       type: object
       properties:
@@ -4068,6 +4133,14 @@ components:
         node: { type: string }
         op: { type: string, enum: [progress] }
       required: [op, index, node, leader, contact_ms]
+    quorum:
+      type: object
+      properties:
+        available: { type: boolean }
+        fault_tolerance: { type: integer, format: int64, minimum: 0 }
+        healthy_voters: { type: integer, format: int64, minimum: 0 }
+        voters: { type: integer, format: int64, minimum: 0 }
+      required: [available, voters, healthy_voters, fault_tolerance]
     reason:
       type: object
       properties: { code: { type: string }, message: { type: string } }
@@ -4494,6 +4567,14 @@ components:
         op: { type: string, enum: [put, delete] }
         record: { $ref: "#/components/schemas/server_role" }
       required: [op, index, key, domain, record]
+    server_health:
+      type: object
+      properties:
+        http_addr: { type: string }
+        id: { type: string }
+        state: { type: string, enum: [healthy, behind, down, unknown] }
+        voter: { type: boolean }
+      required: [id, voter, http_addr, state]
     server_list: { type: array, items: { $ref: "#/components/schemas/server" } }
     server_role:
       type: object
@@ -4644,6 +4725,13 @@ components:
         - disk
         - members
         - uptime_s
+    stop_check:
+      type: object
+      properties:
+        id: { type: string }
+        reasons: { type: array, items: { $ref: "#/components/schemas/health_reason" } }
+        safe: { type: boolean }
+      required: [id, safe, reasons]
     synced_event:
       type: object
       properties: { index: { type: integer, format: int64, minimum: 0 }, op: { type: string, enum: [synced] } }

@@ -14,9 +14,12 @@ local function translate(c, text)
 	local function address(i, last_digit)
 		return "127.0.0.1:" .. c.nodes[tonumber(i)][last_digit == "2" and "http_port" or "cluster_port"]
 	end
+	if text:find("^veena init ") then
+		text = text:gsub("10%.0%.0%.(%d)", function(i) return address(i, "2") .. ":" .. c.nodes[tonumber(i)].cluster_port end)
+	end
 	return (text:gsub("127%.0%.0%.1:79(%d)([23])%f[%D]", function(tens, digit) return address(tens - 3, digit) end)
-		:gsub("10%.0%.0%.(%d):794([23])", address):gsub("IP:10%.0%.0%.%$i", "IP:127.0.0.1")
-		:gsub("runuser %-u veena %-%- ", ""):gsub("chgrp veena", "chgrp $(id -g)")
+		:gsub("10%.0%.0%.(%d):794([23])", address)
+		:gsub("runuser %-u veena %-%- ", ""):gsub("install %-g veena", "install")
 		:gsub("/var/lib/veena/", c.dir .. "/"):gsub("/backup/", c.dir .. "/"):gsub("/etc/veena/", c.dir .. "/etc/"))
 end
 
@@ -87,15 +90,8 @@ local function systemctl(c, action, id)
 	end
 end
 
--- Creates a second CA and its certificates, for the rotation.
-local function make_new_certificates(c)
-	c:make_ca("ca")
-	for _, node in ipairs(c.nodes) do c:make_cert("ca", node.id, "IP:127.0.0.1,DNS:" .. node.id) end
-	assert(os.execute(("cd %s && mkdir etc/new && mv ca.pem n?.pem n?.key etc/new"):format(c.dir)))
-end
-
 local function assert_writable(c, prefix)
-	c.credentials = "admin:" .. read(c.dir .. "/etc/admin"):match("[^\n]+")
+	c.credentials = "admin:" .. read(c.dir .. "/cluster/admin"):match("[^\n]+")
 	for _, node in ipairs(c.nodes) do
 		if node.pid then
 			harness.eventually(10000, node.id .. " accepts a write", function()
@@ -175,7 +171,6 @@ describe("the commands in", function()
 				for _, name in ipairs { "security", "brokers", "cli", "configuration" } do
 					run_page(c, "docs/" .. name .. ".md")
 				end
-				make_new_certificates(c)
 			elseif action and step.section == "Rotate certificates and secrets" then
 				assert_writable(c, ("t%d-"):format(i))
 				rotations = rotations + 1

@@ -250,7 +250,7 @@ static void put_auth(struct buf *out, struct svc_shared *sh)
 {
 	const struct auth_counts *n = auth_counts(sh->auth);
 
-	prom_put_head(out, "veena_auth_failures_total", "counter", "Logins refused for a wrong password.");
+	prom_put_head(out, "veena_auth_failures_total", "counter", "Logins refused for a wrong password or token.");
 	buf_printf(out, "veena_auth_failures_total %" PRIu64 "\n", atomic_load(&n->failed));
 	prom_put_head(out, "veena_auth_throttled_total", "counter", "Logins refused after too many wrong passwords.");
 	buf_printf(out, "veena_auth_throttled_total %" PRIu64 "\n", atomic_load(&n->throttled));

@@ -1,6 +1,5 @@
 /* The checks on a node's own certificate, at load and at reload. */
-#include <time.h>
-
+#include "base/clock.h"
 #include "base/mem.h"
 #include "tests/support/net_harness.h"
 #include "tests/support/tls_files.h"
@@ -82,7 +81,7 @@ static void test_load_and_reload_find_the_same_problems(void **state)
 		assert_int_equal(net_tls_new(cases[i].use, &started, &at_start) == 0, cases[i].starts);
 		if (started) {
 			net_tls_get_status(started, &status);
-			if (net_tls_expiry(&status, time(NULL), &at_start) == NET_CERT_VALID) {
+			if (net_tls_expiry(&status, (int64_t)(clock_wall_ms() / 1000), &at_start) == NET_CERT_VALID) {
 				at_start = status.warning;
 				assert_int_equal(net_tls_reload(started, NULL), 0); /* a known warning allows renewal */
 			}
@@ -92,7 +91,7 @@ static void test_load_and_reload_find_the_same_problems(void **state)
 			fail_msg("case %zu: start: %s; reload: %s", i, at_start.msg, at_reload.msg);
 		net_tls_get_status(running, &status);
 		assert_int_equal(status.reload.code, rc);
-		assert_int_equal(net_tls_expiry(&status, time(NULL), NULL), NET_CERT_VALID);
+		assert_int_equal(net_tls_expiry(&status, (int64_t)(clock_wall_ms() / 1000), NULL), NET_CERT_VALID);
 		net_tls_free(running);
 		net_tls_free(started);
 	}

@@ -7,8 +7,6 @@
 #include "base/mem.h"
 #include "fsm/idem.h"
 
-#define INDEX_PLANNED_TEXT "9223372036854775807"
-
 #define BUCKETS 256
 
 struct svc_idem {
@@ -165,12 +163,13 @@ enum svc_verdict svc_idem_check(struct svc_task *t, struct store_txn *txn, struc
 /* The index is the one thing that is not known before: its decimal text becomes a mark. */
 static struct str mark_index(struct svc_task *t, const struct buf *body)
 {
-	const size_t n = sizeof(INDEX_PLANNED_TEXT) - 1;
+	char planned[20];
+	const size_t n = decimal_text(planned, SVC_INDEX_PLANNED);
 	char *out = arena_alloc(&t->arena, body->len + 1);
 	size_t len = 0;
 
 	for (size_t i = 0; i < body->len;) {
-		if (body->len - i >= n && memcmp(body->data + i, INDEX_PLANNED_TEXT, n) == 0) {
+		if (body->len - i >= n && memcmp(body->data + i, planned, n) == 0) {
 			out[len++] = ENTRY_INDEX_MARK;
 			i += n;
 		} else {

@@ -25,8 +25,9 @@ enum svc_verdict {
 	SVC_VERDICT_DEFERRED,  /* see svc_write_defer */
 };
 
-/* Passed to `answer` before the write is applied, to get the response that is stored for idempotent retries. */
-#define SVC_INDEX_PLANNED INT64_MAX
+/* Passed to `answer` before the write is applied, to get the response that is stored for idempotent retries.
+ * Its digits are replaced by the real index, so it must not be a value that users send, such as INT64_MAX. */
+#define SVC_INDEX_PLANNED INT64_C(9164837250918273641)
 
 /* A proposal that is not applied in this time ends as outcome_unknown. Shorter than the forwarding timeout. */
 #define SVC_COMMIT_MS 10000

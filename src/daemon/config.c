@@ -24,7 +24,7 @@ static int read_flags(struct config *c, int argc, char *const *argv, struct flag
 	out->items = arena_alloc(&c->arena, ((size_t)argc + 1) * sizeof(*out->items));
 	out->count = 0;
 	for (int i = 1; i < argc; i++) {
-		const char *word = argv[i];
+		const char *word = strcmp(argv[i], "-h") == 0 ? "--help" : argv[i];
 		char shown[128];
 		log_quote(shown, sizeof(shown), word, strlen(word));
 		if (strncmp(word, "--", 2) != 0 || !word[2])
@@ -75,33 +75,58 @@ static bool has_lower(struct str s)
 	return false;
 }
 
+struct variable {
+	struct str name; /* without the prefix */
+	const char *value;
+	const struct setting *setting; /* NULL: not an option of veenad */
+};
+
+/* Returns false unless `text` has the prefix. */
+static bool read_variable(struct config *c, const char *text, struct variable *out)
+{
+	if (strncmp(text, ENV_PREFIX, strlen(ENV_PREFIX)) != 0)
+		return false;
+	const char *key = text + strlen(ENV_PREFIX);
+	out->name = (struct str){ key, strcspn(key, "=") };
+	out->value = key[out->name.len] ? key + out->name.len + 1 : "";
+	out->setting = has_lower(out->name) ? NULL : find_underscored(c, out->name);
+	return true;
+}
+
+/* The variables of the veena command, and those that Kubernetes and Docker inject for a service named veena. */
+static bool is_foreign(struct str name)
+{
+	static const char *const names[] = { "URL",     "USER",  "PASSWORD",   "CACERT",
+		                             "CONTEXT", "TOKEN", "TOKEN_FILE", "PORT" };
+	for (size_t i = 0; i < ARRAY_LEN(names); i++) {
+		if (str_is(name, names[i]))
+			return true;
+	}
+	return str_starts(name, STR_LIT("SERVICE_")) || str_starts(name, STR_LIT("PORT_"));
+}
+
+/* The value is not logged, because it may be a secret. */
+static void warn_ignored(struct config *c, char *const *env)
+{
+	for (struct variable v; *env; env++) {
+		if (read_variable(c, *env, &v) && (v.setting ? !v.value[0] : !is_foreign(v.name)))
+			log_warn("config.ignored", "variable=%s reason=\"%s\"",
+			         arena_printf(&c->arena, ENV_PREFIX STR_FMT, STR_ARG(v.name)),
+			         v.setting ? "it is empty" : "it is not an option; see veenad --help");
+	}
+}
+
 static int assign_environment(struct config *c, char *const *env, bool config_only, struct err *e)
 {
-	static const char *const others[] = { "URL", "USER", "PASSWORD" }; /* of the command veena */
-	for (; *env; env++) {
-		if (strncmp(*env, ENV_PREFIX, strlen(ENV_PREFIX)) != 0)
-			continue;
-		const char *key = *env + strlen(ENV_PREFIX);
-		const struct str name = { key, strcspn(key, "=") };
-		bool is_other = false;
-		for (size_t i = 0; i < ARRAY_LEN(others); i++)
-			is_other = is_other || str_is(name, others[i]);
-		if (is_other)
-			continue;
-		const struct setting *s = has_lower(name) ? NULL : find_underscored(c, name);
-		if (!s) {
-			char shown[128];
-			return err_set(e, ERR_INVALID,
-			               "unknown environment variable " ENV_PREFIX "%s; unset it, or see veenad --help",
-			               log_quote(shown, sizeof(shown), name.p, name.len));
-		}
-		if (config_only != config_is_file_setting(s))
+	for (struct variable v; *env; env++) {
+		if (!read_variable(c, *env, &v) || !v.setting || !v.value[0] ||
+		    config_only != config_is_file_setting(v.setting))
 			continue;
 		const struct config_value a = {
-			.s = s,
+			.s = v.setting,
 			.layer = CONFIG_ENVIRONMENT,
-			.name = arena_printf(&c->arena, ENV_PREFIX STR_FMT, STR_ARG(name)),
-			.value = key[name.len] ? key + name.len + 1 : "",
+			.name = arena_printf(&c->arena, ENV_PREFIX STR_FMT, STR_ARG(v.name)),
+			.value = v.value,
 		};
 		const int rc = config_assign(c, &a, e);
 		if (rc)
@@ -167,6 +192,7 @@ void config_set_defaults(struct config *c)
 	c->snapshot_interval_s = 120;
 	c->snapshots_kept = 2;
 	c->create_gate_s = 60;
+	c->shutdown_timeout_s = 25; /* Kubernetes kills after 30 */
 	c->member_heartbeat_ms = (uint64_t)fsm_settings[FSM_SETTING_MEMBER_HEARTBEAT_MS].value;
 	c->dead_after_s = (uint64_t)fsm_settings[FSM_SETTING_DEAD_AFTER_S].value;
 	c->max_moves = (uint64_t)fsm_settings[FSM_SETTING_MAX_MOVES].value;
@@ -200,6 +226,7 @@ int config_load(struct config *c, int argc, char *const *argv, char *const *env,
 	log_configure((enum log_level)c->log_level, (enum log_format)c->log_format);
 	if (rc || c->help || c->version)
 		return rc;
+	warn_ignored(c, env);
 	return config_check(c, e);
 }
 

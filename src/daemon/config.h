@@ -1,9 +1,9 @@
 /* config.h - the daemon's settings: defaults, --config file, environment, flags; the later layer wins.
  *
  * One table (config.c) holds name, kind, bounds and help of each setting, and everything else is made from it: parsing
- * of all three layers, --help, --check-config. Whatever is unknown or wrong is refused with the name as it was written,
- * the value, and what is allowed. What depends on several settings at once is in config_check.c.
- * Ownership: all strings live in the config's arena until config_fini.   Thread: main, before the others start.
+ * of all three layers, --help, --check-config. An unknown flag or a wrong value is refused with the name as it was
+ * written, the value, and what is allowed. What depends on several settings at once is in config_check.c. Ownership:
+ * all strings live in the config's arena until config_fini.   Thread: main, before the others start.
  */
 #ifndef DAEMON_CONFIG_H
 #define DAEMON_CONFIG_H
@@ -69,7 +69,7 @@ struct config {
 	uint64_t max_entry_type, http_threads, map_gib;
 	uint64_t http_connections; /* 0 = what the limit of open files leaves */
 	uint64_t http_request_mib, http_request_ms, http_answer_ms, http_idle_ms;
-	uint64_t heartbeat_ms, election_ms;
+	uint64_t heartbeat_ms, election_ms, shutdown_timeout_s;
 	uint64_t snapshot_entries, snapshot_interval_s, snapshots_kept, create_gate_s;
 	uint64_t member_heartbeat_ms, dead_after_s, max_moves, min_voters;
 

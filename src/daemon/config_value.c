@@ -128,12 +128,14 @@ static const struct setting settings[] = {
 	  .help = "Minimum severity to log", .group = "General" },
 	{ "log-format", KIND_WORD, AT(log_format), .words = format_words, .value = "text|json", .help = "Log format",
 	  .default_text = "text on a terminal, otherwise json" },
+	{ "shutdown-timeout-s", KIND_NUMBER, AT(shutdown_timeout_s), 1, 3600, .value = "N",
+	  .help = "Exit with status 1 if a shutdown takes longer" },
 	{ "config", KIND_PATH, AT(config_file), .value = "FILE",
 	  .help = "Lua file that returns a table of these options, with _ for -" },
 	{ "check-config", KIND_SWITCH, AT(check_only), .help = "Validate and print the configuration, then exit",
 	  .flag_only = true },
 	{ "version", KIND_SWITCH, AT(version), .help = "Print the version", .flag_only = true },
-	{ "help", KIND_SWITCH, AT(help), .help = "Show this help", .flag_only = true },
+	{ "help", KIND_SWITCH, AT(help), .help = "Show this help; also -h", .flag_only = true },
 };
 
 static_assert(ARRAY_LEN(settings) <= CONFIG_SETTINGS_MAX, "struct config counts layers for every setting");

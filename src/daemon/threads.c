@@ -6,10 +6,12 @@
 #include <sched.h>
 #include <stdatomic.h>
 #include <stdio.h>
+#include <string.h>
 
 #include "base/clock.h"
 #include "base/mem.h"
 #include "control/control.h"
+#include "daemon/notify.h"
 #include "http/server.h"
 #include "node/gossip.h"
 #include "service/status/verdict.h"
@@ -63,7 +65,8 @@ struct threads {
 	struct thread pool[POOL_THREADS];
 	struct lane lanes[CONTROL_LANE_COUNT];
 	struct http_loop *http;
-	ev_timer health; /* on the first HTTP loop */
+	ev_timer health;  /* on the first HTTP loop */
+	char status[320]; /* as last sent to systemd */
 	struct pace pace;
 	_Atomic bool many_writes;
 	/* One for each thing to end, set before its wake is signalled. */
@@ -231,9 +234,15 @@ static void on_health_timer(struct ev_loop *loop, ev_timer *w, int revents)
 {
 	(void)loop;
 	(void)revents;
-	const struct threads *t = CONTAINER_OF(w, struct threads, health);
-	char why[300];
-	(void)svc_health_publish(http_server_service(t->o.http), why, sizeof(why));
+	struct threads *t = CONTAINER_OF(w, struct threads, health);
+	char why[300], status[sizeof(t->status)];
+	if (svc_health_publish(http_server_service(t->o.http), why, sizeof(why)))
+		snprintf(status, sizeof(status), "ready, %s", node_is_leader(t->o.node) ? "leader" : "follower");
+	else
+		snprintf(status, sizeof(status), "not ready: %s", why);
+	if (strcmp(status, t->status) != 0)
+		notify_send("STATUS=%s", status);
+	memcpy(t->status, status, strlen(status) + 1);
 }
 
 static void *http_main(void *arg)

@@ -22,6 +22,8 @@
 #include "base/slab.h"
 #include "control/control.h"
 #include "daemon/config.h"
+#include "daemon/notify.h"
+#include "daemon/shutdown.h"
 #include "daemon/threads.h"
 #include "fsm/settings.h"
 #include "http/server.h"
@@ -35,6 +37,8 @@
 #define STOPPED_GRACE_MS 5000 /* a node that stopped applying says why in /v1/status for so long before it ends */
 /* Peers redial within a second. A node without a secret or TLS is a trial on loopback, and does not wait. */
 #define FOUNDER_WAIT_MS 1500
+#define THREAD_FDS 8       /* An HTTP thread has a loop, a wake-up and forwarding links. */
+#define RESERVED_THREADS 4 /* HTTP_RESERVED_FDS covers this many. */
 
 enum exit_status { EXIT_OK = 0, EXIT_FAILED = 1, EXIT_SETTINGS = 2, EXIT_DATA = 3, EXIT_STOPPED = STORE_EXIT_DAMAGED };
 
@@ -56,6 +60,7 @@ struct daemon {
 static enum exit_status refuse(enum exit_status status, const struct err *e)
 {
 	log_error("start.refused", "exit=%d reason=\"%s\"", (int)status, e->msg);
+	notify_send("STATUS=%.*s", (int)strcspn(e->msg, "\n"), e->msg);
 	return status;
 }
 
@@ -147,6 +152,29 @@ static void on_forward(void *arg, const struct net_hello *from, struct net_strea
 	http_server_give_link(arg, from, stream);
 }
 
+/* Clients must not use up the descriptors that the log, the peers and the threads need. */
+static size_t client_connections(const struct config *c)
+{
+	const size_t wanted = c->http_connections ? c->http_connections : http_default_connections();
+	const size_t extra_threads = c->http_threads > RESERVED_THREADS ? c->http_threads - RESERVED_THREADS : 0;
+	const size_t reserved = HTTP_RESERVED_FDS + extra_threads * THREAD_FDS;
+	struct rlimit lim;
+	if (getrlimit(RLIMIT_NOFILE, &lim) < 0)
+		return wanted;
+	const rlim_t available = lim.rlim_cur / 2 > reserved ? lim.rlim_cur - reserved : lim.rlim_cur / 2;
+	if (c->http_connections > available)
+		log_warn("start.connections",
+		         "limit=%zu remedy=\"raise the limit of open files to allow --http-connections\"",
+		         (size_t)available);
+	return wanted < available ? wanted : (size_t)available;
+}
+
+/* The leadership transfer and the requests in flight may each take this long. The rest is for closing the files. */
+static uint32_t shutdown_step_ms(const struct config *c)
+{
+	return (uint32_t)c->shutdown_timeout_s * 400;
+}
+
 static int open_http(struct daemon *d, struct err *e)
 {
 	const struct config *c = &d->config;
@@ -174,7 +202,8 @@ static int open_http(struct daemon *d, struct err *e)
 		.remotes = { c->remote_hosts.items, c->remote_hosts.count, c->remote_ports.items,
 		             c->remote_ports.count },
 		.thread_count = c->http_threads,
-		.connections_max = c->http_connections,
+		.connections_max = client_connections(c),
+		.stop_ms = shutdown_step_ms(c),
 		.request_bytes_max = (size_t)c->http_request_mib << 20,
 		.request_ms = (uint32_t)c->http_request_ms,
 		.write_ms = (uint32_t)c->http_answer_ms,
@@ -200,7 +229,6 @@ static void open_net(struct daemon *d)
 {
 	struct net_options o = {
 		.loop = d->loop,
-		.pool = d->pool,
 		.listen_fd = d->cluster_fd,
 		.secrets = config_secrets(&d->config),
 		.tls = d->config.cluster_tls,
@@ -238,6 +266,8 @@ static enum exit_status start(struct daemon *d)
 	take_signals(d);
 	log_set_node(c->id);
 	log_start();
+	if (shutdown_watch((unsigned)c->shutdown_timeout_s, &e))
+		return refuse(EXIT_FAILED, &e);
 	if (c->dev)
 		log_info("start.dev", "id=%s data=%s http=%s note=\"one node, no auth, loopback only\"", c->id, c->data,
 		         c->http);
@@ -290,6 +320,8 @@ static enum exit_status start(struct daemon *d)
 	log_info("start.running", "build=%s http=%s cluster=%s data=%s", embedded_version, c->http, c->cluster,
 	         c->data);
 	tell_trust(c);
+	/* Waiting for a quorum here would block `systemctl start` on the first server of a cluster. */
+	notify_send("READY=1");
 	return EXIT_OK;
 }
 
@@ -345,9 +377,11 @@ static enum exit_status run(const struct daemon *d)
 			stopped_ms = clock_mono_ms();
 		if (sig == SIGHUP) {
 			log_info("reload", "signal=HUP");
+			notify_send("RELOADING=1\nMONOTONIC_USEC=%" PRIu64, clock_mono_ns() / 1000);
 			control_reload(d->control);
 			reload_certificates("http", d->config.tls);
 			reload_certificates("cluster", d->config.cluster_tls);
+			notify_send("READY=1");
 		} else if (sig) {
 			log_info("stop.begin", "signal=%s", sig == SIGTERM ? "TERM" : "INT");
 			return stopped_ms ? stopped_status(d) : EXIT_OK;
@@ -361,8 +395,10 @@ static enum exit_status run(const struct daemon *d)
  * not wait for that. */
 static void drain(const struct daemon *d)
 {
+	const uint64_t deadline_ms = clock_mono_ms() + shutdown_step_ms(&d->config);
+	notify_send("STOPPING=1");
 	node_begin_stop(d->node);
-	while (!node_is_drained(d->node)) {
+	while (!node_is_drained(d->node) && clock_mono_ms() < deadline_ms) {
 		if (wait_signal(d, DRAIN_LOOK_MS))
 			return;
 	}
@@ -410,15 +446,16 @@ int main(int argc, char **argv)
 	} else {
 		status = start(&d);
 		const bool is_running = status == EXIT_OK;
-		if (is_running) {
+		if (is_running)
 			status = run(&d);
+		shutdown_begin();
+		if (is_running)
 			drain(&d);
-		}
 		stop(&d);
 		if (is_running)
 			log_info("stop.done", "exit=%d", (int)status);
 	}
-	log_stop();
+	shutdown_finish((int)status);
 	slab_drain_pool();
 	config_fini(&d.config);
 	return (int)status;

@@ -245,7 +245,6 @@ static struct http_uplink *uplink_new(struct http_thread *t, const char *addr)
 	struct http_uplink *u = mem_zalloc(sizeof(*u));
 	struct net_forward_options o = {
 		.loop = t->loop,
-		.pool = t->server->o.pool,
 		.secrets = t->server->o.secrets,
 		.tls = t->server->o.link_tls,
 		.hooks = { .arg = u, .on_up = on_up, .on_answer = on_answer, .on_down = on_down },

@@ -13,6 +13,7 @@
 #include "net/addr.h"
 #include "net/dial.h" /* net_is_misfit */
 #include "net/link.h"
+#include "net/lookup.h"
 
 #define ACCEPTS_PER_TURN 16
 #define REST_MS 100 /* no descriptors left: accept would fail again at once and burn the processor */
@@ -21,6 +22,7 @@ struct incoming {
 	struct net_acceptor *a;
 	struct incoming *next, **link_at; /* in a->unfinished (oldest last) or a->peers */
 	struct net_link *link;
+	int fd; /* owned by the link */
 	struct net_exchange exchange;
 	ev_timer limit; /* of the hello */
 	char from[NET_ADDR_MAX + 1];
@@ -104,6 +106,7 @@ static void finish_hello(struct incoming *in)
 	a->unfinished_count--;
 	net_link_set_checksums(in->link, in->exchange.checksums);
 	if (in->exchange.purpose == NET_PURPOSE_PEER) {
+		net_lookup_note_peer(in->exchange.peer.addr, in->fd);
 		replace_older(a, &in->exchange.peer);
 		list_put(&a->peers, in);
 		a->peer_count++;
@@ -201,6 +204,7 @@ void net_acceptor_add(struct net_acceptor *a, int fd)
 	make_room(a);
 	struct incoming *in = mem_zalloc(sizeof(*in));
 	in->a = a;
+	in->fd = fd;
 	net_peer_text(fd, in->from);
 	const struct net_link_hooks hooks = {
 		.arg = in, .on_frame = on_link_frame, .on_close = on_link_close, .on_partial = on_link_partial

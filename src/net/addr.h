@@ -1,7 +1,7 @@
 /* net/addr.h - host:port texts, name look-ups and listening sockets.
  *
  * A host is a name, an IPv4 address or an IPv6 address in brackets: "node1:7943", "10.0.0.1:7943", "[::1]:7943".
- * Thread: any; net_resolve and net_listen may wait for a name server, so they are for boot and the work pool.
+ * Thread: any; net_resolve and net_listen may wait for a name server, so they are for boot and lookup.c.
  */
 #ifndef NET_ADDR_H
 #define NET_ADDR_H

@@ -17,7 +17,8 @@
 
 #define CONNECT_MS 1500 /* for each address */
 #define HELLO_MS 3000
-#define LOOKUP_RETRY_MS 20 /* while another look-up runs */
+#define LOOKUP_POLL_MS 5
+#define LOOKUP_WAIT_MS 250 /* After this, the attempt uses the last known addresses and the lookup goes on. */
 #define DELAY_MIN_MS 100   /* waits are drawn from half to one and a half of it */
 #define DELAY_MAX_MS 666
 #define STEADY_MS 1000 /* a link that lived so long was a good one: begin with short waits again */
@@ -27,11 +28,8 @@ enum dial_report { REPORT_NONE, REPORT_UP, REPORT_DOWN, REPORT_IDENTITY, REPORT_
 
 struct net_dialler {
 	struct ev_loop *loop;
-	struct pool *pool;
 	struct net_identity id;
 	struct rand rand;
-	struct net_bell *bell;
-	ev_io bell_io;
 	struct net_dial *dials;
 };
 
@@ -47,13 +45,13 @@ struct net_dial {
 	uint64_t delay_ms; /* centre of the next wait */
 	uint64_t up_since_ms;
 	ev_timer timer; /* of the state: wait, retry or limit */
-	struct net_lookup *lookup;
-	struct net_resolved found; /* last good answer */
-	size_t tried;              /* addresses of `found` tried in this attempt */
-	bool all_refused;          /* each of them refused */
-	unsigned refused_proofs;   /* selects the secret for the next attempt */
-	struct err why;            /* why the last address failed */
-	int fd;                    /* while connecting, else -1 */
+	uint64_t lookup_until_ms;
+	struct net_resolved found;
+	size_t tried;            /* addresses of `found` tried in this attempt */
+	bool all_refused;        /* each of them refused */
+	unsigned refused_proofs; /* selects the secret for the next attempt */
+	struct err why;          /* why the last address failed */
+	int fd;                  /* while connecting, else -1 */
 	ev_io connect_io;
 	struct net_link *link; /* hello and up */
 	struct net_exchange exchange;
@@ -70,13 +68,11 @@ static void set_timer(struct net_dial *d, uint64_t ms)
 	ev_timer_start(d->m->loop, &d->timer);
 }
 
-/* Back to nothing: no look-up, no descriptor, no link. */
+/* Back to nothing: no descriptor, no link. */
 static void drop_attempt(struct net_dial *d)
 {
 	ev_timer_stop(d->m->loop, &d->timer);
 	ev_io_stop(d->m->loop, &d->connect_io);
-	net_lookup_free(d->lookup);
-	d->lookup = NULL;
 	if (d->fd >= 0)
 		close(d->fd);
 	d->fd = -1;
@@ -257,41 +253,20 @@ static void begin_attempt(struct net_dial *d)
 		return;
 	}
 	d->state = DIAL_LOOKING_UP;
-	d->lookup = net_lookup_start(d->m->pool, d->m->bell, &d->addr);
-	if (!d->lookup)
-		set_timer(d, LOOKUP_RETRY_MS);
+	d->lookup_until_ms = clock_mono_ms() + LOOKUP_WAIT_MS;
+	net_lookup_start(&d->addr);
+	set_timer(d, LOOKUP_POLL_MS);
 }
 
-static void finish_lookup(struct net_dial *d)
+static void poll_lookup(struct net_dial *d)
 {
-	int rc;
 	struct err e;
-	struct net_resolved found;
-	if (!net_lookup_is_done(d->lookup, &rc, &found, &e))
-		return;
-	net_lookup_free(d->lookup);
-	d->lookup = NULL;
-	if (rc == 0)
-		d->found = found;
-	/* A name server that is down must not cut off a peer that is where it was. */
-	if (d->found.count > 0)
+	if (net_lookup_result(&d->addr, &d->found, &e) == ERR_BUSY && clock_mono_ms() < d->lookup_until_ms)
+		set_timer(d, LOOKUP_POLL_MS);
+	else if (d->found.count > 0)
 		begin_connecting(d);
 	else
 		fail(d, false, &e);
-}
-
-static void on_bell(struct ev_loop *loop, ev_io *w, int revents)
-{
-	(void)loop;
-	(void)revents;
-	struct net_dialler *m = CONTAINER_OF(w, struct net_dialler, bell_io);
-	wake_clear(&m->bell->wake);
-	wake_prepare(&m->bell->wake);
-	/* Hooks may free any dial, so none is walked over: each timer asks for its own dial at once. */
-	for (struct net_dial *d = m->dials; d; d = d->next) {
-		if (d->lookup)
-			set_timer(d, 0);
-	}
 }
 
 static void on_timer(struct ev_loop *loop, ev_timer *w, int revents)
@@ -302,12 +277,7 @@ static void on_timer(struct ev_loop *loop, ev_timer *w, int revents)
 	struct err e;
 	switch (d->state) {
 	case DIAL_WAITING: begin_attempt(d); return;
-	case DIAL_LOOKING_UP:
-		if (d->lookup)
-			finish_lookup(d);
-		else
-			begin_attempt(d);
-		return;
+	case DIAL_LOOKING_UP: poll_lookup(d); return;
 	case DIAL_CONNECTING: connect_failed(d, ETIMEDOUT); return;
 	case DIAL_HELLO:
 		err_set(&e, ERR_TIMEOUT, "%s did not finish the handshake within %d ms", d->text, HELLO_MS);
@@ -371,19 +341,14 @@ const char *net_dial_addr(const struct net_dial *d)
 	return d->text;
 }
 
-struct net_dialler *net_dialler_new(struct ev_loop *loop, struct pool *pool, const struct net_identity *id)
+struct net_dialler *net_dialler_new(struct ev_loop *loop, const struct net_identity *id)
 {
 	struct net_dialler *m = mem_zalloc(sizeof(*m));
 	m->loop = loop;
-	m->pool = pool;
 	m->id = *id;
 	uint64_t seed;
 	rand_secure(&seed, sizeof(seed));
 	rand_seed(&m->rand, seed);
-	m->bell = net_bell_new();
-	wake_prepare(&m->bell->wake);
-	ev_io_init(&m->bell_io, on_bell, m->bell->wake.fd, EV_READ);
-	ev_io_start(loop, &m->bell_io);
 	return m;
 }
 
@@ -392,8 +357,6 @@ void net_dialler_free(struct net_dialler *m)
 	if (!m)
 		return;
 	assert(!m->dials);
-	ev_io_stop(m->loop, &m->bell_io);
-	net_bell_unref(m->bell);
 	mem_free(m);
 }
 

@@ -4,9 +4,8 @@
  *      ^            |                 |                            |       |
  *      +---- 50-150 ms at first, doubling up to 333-999 ms --------+-------+
  *
- * The name is looked up anew each time; when that fails, the addresses found last are tried. A struct net_dialler is
- * what the dials of one thread share.
- * Thread: the loop's.
+ * The name is looked up anew each time; when that fails or hangs, the addresses found last are tried. A struct
+ * net_dialler is what the dials of one thread share. Thread: the loop's.
  */
 #ifndef NET_DIAL_H
 #define NET_DIAL_H
@@ -14,11 +13,10 @@
 #include "net/hello.h"
 #include "net/link.h"
 
-struct pool;
 struct net_dialler;
 struct net_dial;
 
-struct net_dialler *net_dialler_new(struct ev_loop *loop, struct pool *pool, const struct net_identity *id);
+struct net_dialler *net_dialler_new(struct ev_loop *loop, const struct net_identity *id);
 void net_dialler_free(struct net_dialler *m);                                   /* its dials were freed; accepts NULL */
 void net_dialler_set_self(struct net_dialler *m, const struct net_hello *self); /* for hellos from here on */
 

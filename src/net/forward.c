@@ -66,7 +66,7 @@ struct net_forward *net_forward_new(const struct net_forward_options *o)
 	struct net_forward *f = mem_zalloc(sizeof(*f));
 	f->hooks = o->hooks;
 	const struct net_identity id = { .self = o->self, .secrets = o->secrets, .tls = o->tls };
-	f->dialler = net_dialler_new(o->loop, o->pool, &id);
+	f->dialler = net_dialler_new(o->loop, &id);
 	return f;
 }
 

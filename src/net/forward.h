@@ -19,7 +19,6 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#include "base/pool.h"
 #include "net/link.h"
 #include "net/peers.h"
 
@@ -45,7 +44,6 @@ struct net_forward_hooks {
 
 struct net_forward_options {
 	struct ev_loop *loop;
-	struct pool *pool;          /* name look-ups */
 	struct net_hello self;      /* copied */
 	struct net_secrets secrets; /* what they point at is borrowed until net_forward_free, */
 	struct net_tls *tls;        /* and so is this; NULL = plain */

@@ -1,34 +1,19 @@
-/* net/lookup.h - name look-ups on the work pool.
+/* Resolve peers' names in the background, and remember their addresses for a DNS outage.
  *
- * One look-up at a time in the whole process: a name server that does not answer may hold one pool thread, never all
- * of them. A look-up nobody waits for any more runs to its end and frees itself.
- * Thread: the asking loop's; the look-up itself runs on the pool.
- */
+ * getaddrinfo cannot be cancelled, so each lookup has a detached thread. A resolver that hangs then delays neither
+ * other names, nor the work pool, nor a shutdown. All links of the process share the results, with one lookup per name
+ * at a time. Thread: any. */
 #ifndef NET_LOOKUP_H
 #define NET_LOOKUP_H
 
-#include <stdatomic.h>
-#include <stdbool.h>
-
-#include "base/pool.h"
-#include "base/wake.h"
 #include "net/addr.h"
 
-/* Where finished look-ups ring: shared by the loop that asks and the jobs still running. */
-struct net_bell {
-	_Atomic unsigned refs;
-	struct wake wake;
-};
-
-struct net_bell *net_bell_new(void); /* refs 1 */
-void net_bell_unref(struct net_bell *b);
-
-struct net_lookup;
-
-/* NULL: another one is running, ask again later. */
-struct net_lookup *net_lookup_start(struct pool *pool, struct net_bell *bell, const struct net_addr *addr);
-/* False: not yet. Else the result of net_resolve; the bell rings when it is there. */
-bool net_lookup_is_done(const struct net_lookup *l, int *rc, struct net_resolved *out, struct err *e);
-void net_lookup_free(struct net_lookup *l); /* done or not; accepts NULL */
+void net_lookup_start(const struct net_addr *addr);
+/* Returns the result of the last lookup, or ERR_BUSY while it runs. On every error, `out` holds the addresses at which
+ * the name was last known, if any. */
+MUST_CHECK int net_lookup_result(const struct net_addr *addr, struct net_resolved *out, struct err *e);
+/* Records that an authenticated peer which advertises this host:port is at the other end of `fd`. A server that starts
+ * during an outage has no other way to find it. */
+void net_lookup_note_peer(const char *advertised, int fd);
 
 #endif /* NET_LOOKUP_H */

@@ -195,7 +195,7 @@ struct net_peers *net_peers_new(const struct net_options *o)
 		.on_other_cluster = on_accept_other_cluster,
 		.on_misfit = on_accept_misfit,
 	};
-	n->dialler = net_dialler_new(o->loop, o->pool, &id);
+	n->dialler = net_dialler_new(o->loop, &id);
 	n->acceptor = net_acceptor_new(o->loop, o->listen_fd, &id, &hooks);
 	return n;
 }

@@ -83,7 +83,6 @@ struct net_hooks {
 
 struct net_options {
 	struct ev_loop *loop; /* of EVBACKEND_POLL, see net/accept.h */
-	struct pool *pool;    /* name look-ups */
 	int listen_fd;        /* from net_listen (net/addr.h): bound before the data directory is touched; taken */
 	struct net_secrets secrets;
 	struct net_tls *tls; /* of the links between nodes; NULL = plain */
@@ -91,7 +90,7 @@ struct net_options {
 	struct net_hooks hooks;
 };
 
-/* Accepts as soon as the loop runs, dials nobody yet. Everything in `o` but secrets, TLS, loop and pool is copied;
+/* Accepts as soon as the loop runs, dials nobody yet. Everything in `o` but secrets, TLS and loop is copied;
  * those are borrowed until net_peers_free. */
 struct net_peers *net_peers_new(const struct net_options *o);
 void net_peers_free(struct net_peers *n); /* accepts NULL */

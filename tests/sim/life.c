@@ -458,7 +458,7 @@ static void start_node(uint64_t number, uint64_t run, void *p)
 		start_failed(s, e.msg);
 		return;
 	}
-	struct net_options net = { .pool = s->pool, .hooks = node_net_hooks(s->node) };
+	struct net_options net = { .hooks = node_net_hooks(s->node) };
 	node_self_hello(s->node, &net.self);
 	s->net = net_peers_new(&net);
 	node_attach_net(s->node, s->net);

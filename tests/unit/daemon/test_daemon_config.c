@@ -111,10 +111,7 @@ static void test_wrong_settings_are_refused_by_name(void **state)
 		  NULL,
 		  { "--cluster-secret-previous-file", "--cluster-secret-file" } },
 		/* the environment */
-		{ GOOD, "VEENA_NOSUCH=1", { "VEENA_NOSUCH", "unset" } },
-		{ GOOD, "VEENA_id=n2", { "VEENA_id" } },
 		{ GOOD, "VEENA_HEARTBEAT_MS=soon", { "VEENA_HEARTBEAT_MS", "soon", "10 to 10000" } },
-		{ GOOD, "VEENA_VERSION=1", { "VEENA_VERSION" } },
 		{ GOOD "--bootstrap", "VEENA_TLS_CERT=f", { "--tls-key", "missing" } },
 		{ GOOD, "VEENA_CONFIG=/nonexistent.lua", { "/nonexistent.lua" } },
 		/* what is missing */

@@ -617,7 +617,6 @@ static void follower_open(struct follower *w)
 		.arg = rig.server, .on_frame = no_frame, .on_forward = give_link, .on_misfit = no_misfit
 	};
 	struct net_forward_options o = {
-		.pool = rig.pool,
 		.self = { .cluster_id = 0x1234, .incarnation = 9, .name = "n5", .addr = "127.0.0.1:3" },
 		.hooks = { .arg = &w->seen, .on_up = on_up, .on_answer = on_answer, .on_down = on_down },
 	};

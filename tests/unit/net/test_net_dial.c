@@ -16,8 +16,9 @@
 #include "tests/support/net_harness.h"
 
 /* What the resolver answers next: addresses as text, none = the name server is down. Takes libc's place by linking. */
-static const char *answer[3];
-static int asked;
+static const char *_Atomic answer[3];
+static _Atomic int asked;
+static _Atomic bool hanging; /* for the name hung.test */
 
 static struct addrinfo *make_info(const char *text, const char *service, struct addrinfo *next)
 {
@@ -45,12 +46,15 @@ int getaddrinfo(const char *restrict node, const char *restrict service, const s
 	if (hints->ai_flags & AI_NUMERICHOST)
 		return EAI_NONAME;
 	asked++;
+	while (hanging && strcmp(node, "hung.test") == 0)
+		usleep(1000);
 	if (!answer[0])
 		return EAI_AGAIN;
 	*res = NULL;
 	for (int i = 2; i >= 0; i--) {
-		if (answer[i])
-			*res = make_info(answer[i], service, *res);
+		const char *text = answer[i];
+		if (text)
+			*res = make_info(text, service, *res);
 	}
 	return 0;
 }
@@ -66,7 +70,6 @@ void freeaddrinfo(struct addrinfo *res)
 
 struct side {
 	struct ev_loop *loop;
-	struct pool *pool;
 	struct net_peers *peers;
 	int ups, downs;
 	bool refused;
@@ -106,14 +109,12 @@ static void on_forward(void *arg, const struct net_hello *from, struct net_strea
 	net_stream_close(&stream);
 }
 
-static void start(struct side *s, struct ev_loop *loop, struct pool *pool, const char *name, const char *addr)
+static void start(struct side *s, struct ev_loop *loop, const char *name, const char *addr)
 {
 	memset(s, 0, sizeof(*s));
 	s->loop = loop;
-	s->pool = pool;
 	struct net_options o = {
 		.loop = loop,
-		.pool = pool,
 		.hooks = { .arg = s,
 		           .on_up = on_up,
 		           .on_down = on_down,
@@ -126,18 +127,6 @@ static void start(struct side *s, struct ev_loop *loop, struct pool *pool, const
 	(void)snprintf(o.self.addr, sizeof(o.self.addr), "%s", addr);
 	assert_int_equal(net_listen(addr, &o.listen_fd, NULL), 0);
 	s->peers = net_peers_new(&o);
-}
-
-/* As run_until, with the pool's jobs run between two turns. */
-static bool run_pooled(struct side *s, const int *done, int want)
-{
-	const uint64_t end = clock_mono_ms() + 4000;
-	while (*done < want && clock_mono_ms() < end) {
-		run_for(s->loop, NULL, 5);
-		while (pool_turn(s->pool))
-			;
-	}
-	return *done >= want;
 }
 
 static char port_text[8];
@@ -159,7 +148,7 @@ static int setup(void **state)
 	close(listen_anywhere(addr));
 	(void)snprintf(port_text, sizeof(port_text), "%s", strchr(addr, ':') + 1);
 	log_configure(LOG_LEVEL_ERROR, LOG_FORMAT_TEXT);
-	memset(answer, 0, sizeof(answer));
+	answer[0] = answer[1] = answer[2] = NULL;
 	asked = 0;
 	return 0;
 }
@@ -169,22 +158,20 @@ static void test_moved_name_is_looked_up_again(void **state)
 {
 	(void)state;
 	struct ev_loop *loop = ev_loop_new(EVBACKEND_POLL);
-	struct pool *pool = pool_new();
 	struct side a, b;
-	start(&b, loop, pool, "n2", at("127.0.0.2"));
-	start(&a, loop, pool, "n1", at("127.0.0.1"));
+	start(&b, loop, "n2", at("127.0.0.2"));
+	start(&a, loop, "n1", at("127.0.0.1"));
 	answer[0] = "127.0.0.2";
-	net_peers_set(a.peers, "n2", at("peer.test"));
-	assert_true(run_pooled(&a, &a.ups, 1));
+	net_peers_set(a.peers, "n2", at("moved.test"));
+	assert_true(run_until(loop, NULL, &a.ups, 1, 8000));
 	assert_int_equal(asked, 1);
 	net_peers_free(b.peers);
-	start(&b, loop, pool, "n2", at("127.0.0.3"));
+	start(&b, loop, "n2", at("127.0.0.3"));
 	answer[0] = "127.0.0.3";
-	assert_true(run_pooled(&a, &a.ups, 2));
+	assert_true(run_until(loop, NULL, &a.ups, 2, 8000));
 	assert_true(asked > 1);
 	net_peers_free(a.peers);
 	net_peers_free(b.peers);
-	pool_free(pool);
 	ev_loop_destroy(loop);
 }
 
@@ -193,23 +180,21 @@ static void test_dead_name_server_cuts_nobody_off(void **state)
 {
 	(void)state;
 	struct ev_loop *loop = ev_loop_new(EVBACKEND_POLL);
-	struct pool *pool = pool_new();
 	struct side a, b;
-	start(&b, loop, pool, "n2", at("127.0.0.2"));
-	start(&a, loop, pool, "n1", at("127.0.0.1"));
-	net_peers_set(a.peers, "n2", at("peer.test"));
-	assert_true(run_pooled(&a, &a.downs, 1));
+	start(&b, loop, "n2", at("127.0.0.2"));
+	start(&a, loop, "n1", at("127.0.0.1"));
+	net_peers_set(a.peers, "n2", at("outage.test"));
+	assert_true(run_until(loop, NULL, &a.downs, 1, 8000));
 	assert_false(a.refused);
 	answer[0] = "127.0.0.2";
-	assert_true(run_pooled(&a, &a.ups, 1));
+	assert_true(run_until(loop, NULL, &a.ups, 1, 8000));
 	answer[0] = NULL;
 	net_peers_free(b.peers);
-	assert_true(run_pooled(&a, &a.downs, 2));
-	start(&b, loop, pool, "n2", at("127.0.0.2"));
-	assert_true(run_pooled(&a, &a.ups, 2));
+	assert_true(run_until(loop, NULL, &a.downs, 2, 8000));
+	start(&b, loop, "n2", at("127.0.0.2"));
+	assert_true(run_until(loop, NULL, &a.ups, 2, 8000));
 	net_peers_free(a.peers);
 	net_peers_free(b.peers);
-	pool_free(pool);
 	ev_loop_destroy(loop);
 }
 
@@ -218,22 +203,42 @@ static void test_all_addresses_are_tried(void **state)
 {
 	(void)state;
 	struct ev_loop *loop = ev_loop_new(EVBACKEND_POLL);
-	struct pool *pool = pool_new();
 	struct side a, b;
-	start(&a, loop, pool, "n1", at("127.0.0.1"));
+	start(&a, loop, "n1", at("127.0.0.1"));
 	answer[0] = "127.0.0.4";
 	answer[1] = "127.0.0.5";
 	answer[2] = "127.0.0.2";
 	net_peers_set(a.peers, "n2", at("peer.test"));
-	assert_true(run_pooled(&a, &a.downs, 1));
+	assert_true(run_until(loop, NULL, &a.downs, 1, 8000));
 	assert_true(a.refused);
-	start(&b, loop, pool, "n2", at("127.0.0.2"));
-	assert_true(run_pooled(&a, &a.ups, 1));
+	start(&b, loop, "n2", at("127.0.0.2"));
+	assert_true(run_until(loop, NULL, &a.ups, 1, 8000));
 	assert_int_equal(a.downs, 1);
 	net_peers_free(a.peers);
 	net_peers_free(b.peers);
-	pool_free(pool);
 	ev_loop_destroy(loop);
+}
+
+static void test_hung_lookup_blocks_nothing(void **state)
+{
+	(void)state;
+	struct ev_loop *loop = ev_loop_new(EVBACKEND_POLL);
+	struct side a, b;
+	start(&a, loop, "n1", at("127.0.0.1"));
+	start(&b, loop, "n2", at("127.0.0.2"));
+	answer[0] = "127.0.0.2";
+	net_peers_set(a.peers, "n2", at("hung.test"));
+	assert_true(run_until(loop, NULL, &a.ups, 1, 8000));
+	hanging = true;
+	net_peers_drop(a.peers, "n2");
+	net_peers_set(a.peers, "n2", at("hung.test"));
+	assert_true(run_until(loop, NULL, &a.ups, 2, 8000));
+	net_peers_set(a.peers, "n2", at("other.test"));
+	assert_true(run_until(loop, NULL, &a.ups, 3, 8000));
+	net_peers_free(a.peers);
+	net_peers_free(b.peers);
+	ev_loop_destroy(loop);
+	hanging = false;
 }
 
 int main(void)
@@ -242,6 +247,7 @@ int main(void)
 		cmocka_unit_test_setup(test_moved_name_is_looked_up_again, setup),
 		cmocka_unit_test_setup(test_dead_name_server_cuts_nobody_off, setup),
 		cmocka_unit_test_setup(test_all_addresses_are_tried, setup),
+		cmocka_unit_test_setup(test_hung_lookup_blocks_nothing, setup),
 	};
 	return cmocka_run_group_tests_name("net_dial", tests, NULL, NULL);
 }

@@ -523,48 +523,6 @@ static void test_newer_link_of_a_peer_replaces_the_older(void **state)
 	ev_loop_destroy(loop);
 }
 
-static void *pool_main(void *arg)
-{
-	while (pool_wait(arg, -1))
-		(void)pool_turn(arg);
-	return NULL;
-}
-
-/* Names are looked up on the pool, while the loop turns; ending in the middle of a look-up is allowed. */
-static void test_names_are_looked_up_on_the_pool(void **state)
-{
-	(void)state;
-	struct ev_loop *loop = ev_loop_new(EVBACKEND_POLL);
-	struct pool *pool = pool_new();
-	struct side a, b;
-	start(&b, loop, "n2", 7, NULL);
-	char by_name[NET_ADDR_MAX + 1];
-	(void)snprintf(by_name, sizeof(by_name), "localhost:%s", strchr(b.addr, ':') + 1);
-
-	memset(&a, 0, sizeof(a));
-	a.loop = loop;
-	const int fd = listen_anywhere(a.addr);
-	struct net_options o = options(&a, "n1", 7, NULL);
-	o.listen_fd = fd;
-	o.pool = pool;
-	a.peers = net_peers_new(&o);
-	net_peers_set(a.peers, "n2", by_name);
-	net_peers_set(a.peers, "n3", by_name); /* waits for the process' one look-up */
-	run_for(loop, NULL, 100);
-	assert_int_equal(a.ups, 0); /* nobody runs the pool yet */
-	pthread_t t;
-	assert_int_equal(pthread_create(&t, NULL, pool_main, pool), 0);
-	assert_true(run_until(loop, NULL, &a.ups, 2, 2000));
-	net_peers_set(a.peers, "n4", by_name);
-	run_for(loop, NULL, 2);
-	net_peers_free(a.peers);
-	net_peers_free(b.peers);
-	pool_close(pool);
-	assert_int_equal(pthread_join(t, NULL), 0);
-	pool_free(pool);
-	ev_loop_destroy(loop);
-}
-
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -579,7 +537,6 @@ int main(void)
 		cmocka_unit_test_setup(test_send_queue_is_bounded, setup),
 		cmocka_unit_test_setup(test_address_change_moves_the_link, setup),
 		cmocka_unit_test_setup(test_newer_link_of_a_peer_replaces_the_older, setup),
-		cmocka_unit_test_setup(test_names_are_looked_up_on_the_pool, setup),
 	};
 	return cmocka_run_group_tests_name("net_peers", tests, NULL, NULL);
 }

@@ -1,7 +1,14 @@
 /* The checks on a node's own certificate, at load and at reload. */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+#include <unistd.h>
+
+#include <cmocka.h>
+
 #include "base/clock.h"
 #include "base/mem.h"
-#include "tests/support/net_harness.h"
 #include "tests/support/tls_files.h"
 
 #define DAY ((int64_t)86400)

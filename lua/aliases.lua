@@ -13,7 +13,6 @@ local ALIASES = {
   verbs_policy = "commands.policy",
   verbs_remotes = "commands.remotes",
   verbs_users = "commands.users",
-  ["commands.watch_and_settings"] = "commands.watch",
 }
 
 for old, new in pairs(ALIASES) do

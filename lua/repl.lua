@@ -416,8 +416,11 @@ local function from_terminal(env, session)
         if text:find("%S") and not has_password(text) then
           edit.remember((text:gsub("\n", " ")))
         end
+        local word = text:match("^%s*(%a%a+)%s*$")
         if not chunk then
           complain(wrong)
+        elseif word and env[word] == nil and load("local " .. word) and not session.is_command(text, env) then
+          complain(("%s is nil; %s"):format(word, help.unknown{ word }))
         elseif select(2, run(terminal.guard, chunk)) then
           return 0
         end

@@ -33,6 +33,9 @@ local function is_argument(word)
 end
 
 local function find_action(group, action)
+  if group == "contexts" and (action == "add" or action == "create") then
+    action = "set"
+  end
   for _, name in ipairs{ action, table.unpack(ACTIONS[action] or {}) } do
     local verb = verbs.find(group .. " " .. name)
     if verb then

@@ -167,6 +167,7 @@ function fanout.add(verb)
   local function add(name, args, about, example, run, options)
     verb{
       name = name, args = args, options = options, about = about, example = example, run = run,
+      names = name:find(" list$") and "many" or false,
     }
   end
   add("children list", { "PARENT" }, "List a topic's fan-out children", "veena children list orders", list_children)

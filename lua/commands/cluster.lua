@@ -255,7 +255,7 @@ local function follow_log(c, call, query, limit, passes)
 end
 
 local function run_log(c, call, topic)
-  local is_period = call.options.since and not tonumber(call.options.since) and not call.global.json
+  local is_period = call.options.since and not tonumber(call.options.since)
   local limit = call.options.limit or is_period and NO_LIMIT or LOG_SHOWN
   local since = call.options.since and index_since(c, tostring(call.options.since))
   if limit < 1 or (since and since < 0) then
@@ -264,12 +264,13 @@ local function run_log(c, call, topic)
   local passes = call.options.all and function() return true end or new_sieve()
   if call.options.follow then
     return follow_log(c, call, { topic = topic, since = since }, limit, passes)
-  elseif call.global.json then -- one answer as it came: next_since says how to go on
+  elseif call.global.json and not is_period then -- one answer as it came: next_since says how to go on
     local _, answer = c:call("GET", client.path("/v1/log", { topic = topic, since = since, limit = limit }))
     io.write(answer.body)
     return
   end
-  output.answer(call, read_log(c, { topic = topic, since = since }, limit, passes), { method = "GET" }, show_log)
+  local entries = json.array(read_log(c, { topic = topic, since = since }, limit, passes))
+  output.pages(call, entries, call.global.json and { json.encode{ entries = entries }, "\n" }, show_log)
 end
 
 local LOG_OPTIONS = {

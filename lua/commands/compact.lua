@@ -20,6 +20,7 @@ local function run(c, call)
     local body, response = c:peer(server.http_addr):call("POST", "/v1/cluster/compact", {})
     results[i], texts[i] = body, response.body
   end
+  call.json_lines = true
   output.pages(call, results, texts, function()
     for _, body in ipairs(results) do
       show(body)

@@ -24,7 +24,7 @@ local function try(fn, ...)
   local ok, result = pcall(fn, ...)
   if ok then
     return result
-  elseif type(result) ~= "table" then
+  elseif type(result) ~= "table" or result.interrupted then
     error(result, 0)
   end
   return nil, result

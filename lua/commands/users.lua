@@ -155,9 +155,14 @@ return function(verb, kit)
       if (given == nil) == (call.options.none == nil) then
         client.fail(EXIT.USAGE, "users grant: list all of the user's grants with --grant, or use --none")
       end
-      local user, answer = c:call("PUT", user_path(call.args[1], "grants"), { grants = read_grants(given) })
+      local grants = read_grants(given)
+      local before = show_grants((c:call("GET", user_path(call.args[1]) .. "?consistency=leader")))
+      local user, answer = c:call("PUT", user_path(call.args[1], "grants"), { grants = grants })
       output.answer(call, user, answer, function(u)
         print(("%s now has: %s"):format(u.username, show_grants(u) or "no grants"))
+        if before and before ~= show_grants(u) then
+          io.stderr:write("this replaced: ", output.clean(before), "\n")
+        end
       end)
     end,
   }

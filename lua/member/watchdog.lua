@@ -4,6 +4,7 @@
 -- partition starts or stops accepting writes. MODE is leased, unleased (write_without_lease) or fenced.
 
 local api = require "veena.member.api"
+local client = require "veena.client"
 local loop = require "veena.member.loop"
 local uv = require "luv"
 local view = require "veena.member.view"
@@ -27,8 +28,9 @@ end
 function watchdog.start(file, args, on_exit)
   pipe = uv.new_pipe()
   uv.os_setenv(VARIABLE, "1")
-  assert(uv.spawn(uv.exepath(),
-    { args = { "agent", file, table.unpack(args) }, stdio = { pipe, 1, 2 }, detached = true }, on_exit))
+  -- Without a URL, the watchdog would load the user's current context, which may be for another cluster.
+  local argv = { "--url", client.current.global.url, "agent", file, table.unpack(args) }
+  assert(uv.spawn(uv.exepath(), { args = argv, stdio = { pipe, 1, 2 }, detached = true }, on_exit))
   uv.os_unsetenv(VARIABLE)
 end
 

@@ -11,6 +11,7 @@
 #include <errno.h>
 #include <histedit.h>
 #include <lauxlib.h>
+#include <locale.h>
 #include <signal.h>
 #include <stdbool.h>
 #include <stdio.h>
@@ -131,6 +132,9 @@ static int edit_open(lua_State *L)
 
 	if (edit.el)
 		return 0;
+	/* In the C locale, libedit silently drops every non-ASCII character. The API takes UTF-8. */
+	if (!setlocale(LC_CTYPE, "C.UTF-8"))
+		(void)setlocale(LC_CTYPE, "");
 	edit.el = el_init("veena", stdin, stdout, stderr);
 	edit.history = history_init();
 	if (!edit.el || !edit.history)
@@ -204,6 +208,8 @@ static int edit_remember(lua_State *L)
 
 static int raise_interrupted(lua_State *L)
 {
+	/* Restart the count, so that the hook does not also interrupt the cleanup that follows. */
+	lua_sethook(L, lua_gethook(L), lua_gethookmask(L), lua_gethookcount(L));
 	lua_createtable(L, 0, 1);
 	lua_pushboolean(L, 1);
 	lua_setfield(L, -2, "interrupted");

@@ -52,6 +52,7 @@ describe("the command", function()
 		prints("1017\n", field("assignments", "#d.assignments"))
 		prints("2\n", "veena --json assignments | wc -l")
 		prints("n1\n", field("status --all", "d[1].id"))
+		prints("true\n", field("log --since 1h", "#d.entries > 12"))
 		prints("string\n", field("policy show drain", "type(d.output)"))
 
 		sh:write("lines", "\u{FEFF}topics create foo --partitions 3\r\n\ntopics rm 'foo' --dry-run\n"
@@ -104,6 +105,10 @@ describe("the command", function()
 		sh:ok("veena remotes create eu --url $N1/eu --username u --remote-password-file secret -o json", '/eu"')
 		sh:exits(1, [[printf 'topics -q\ncontexts use guest\ntopics\n' | veena repl]],
 			"t\nthe current context is guest\nauthentication required")
+		sh:ok("veena use context prod && veena tokens create admin >token && VEENA_TOKEN=$(<token) veena whoami", "(token)")
+		sh:ok("veena context add guest --token-file token && veena --context guest whoami", "(token)")
+		sh:ok("veena user add bo --grant observe --user-password-file secret && veena users grant bo --none",
+			"this replaced: observe")
 		for words, code in pairs {
 			["--user admin:s3cret-word status"] = 0, ["--user ann:s3cret status"] = 1, ["--password=s3cret status"] = 2,
 			["--cacert ca.pem --url https://admin:s3cret%2dword@${N1#*//} whoami"] = 0, ["status -ps3cret"] = 2,

@@ -140,8 +140,7 @@ static int look(const struct restore_options *o, struct snapfile_info *info, str
 static bool is_harmless(const char *dir, const char *name)
 {
 	char path[OFFLINE_PATH_MAX];
-	if (strcmp(name, ".") == 0 || strcmp(name, "..") == 0 || strcmp(name, "lost+found") == 0 ||
-	    strcmp(name, TEMP) == 0 || strcmp(name, PREDECESSOR_FILE) == 0)
+	if (offline_is_volume_entry(name) || strcmp(name, TEMP) == 0 || strcmp(name, PREDECESSOR_FILE) == 0)
 		return true;
 	/* rmdir is the question and does no harm: the directory is made anew. */
 	return strcmp(name, SNAPFILE_DIR) == 0 && offline_path(path, NULL, "%s/%s", dir, name) == 0 && rmdir(path) == 0;
@@ -187,6 +186,13 @@ static int check_restored(const char *data_dir, const struct snapfile_info *info
 	return offline_sync_dir_of(path, e);
 }
 
+/* The parent of a mounted volume may be read-only, and then it neither needs nor allows a sync. */
+static bool can_write_parent(const char *dir)
+{
+	char parent[OFFLINE_PATH_MAX];
+	return offline_path(parent, NULL, "%s/..", dir) == 0 && access(parent, W_OK) == 0;
+}
+
 static int write_state(const struct restore_options *o, const struct snapfile_info *info, struct err *e)
 {
 	char temp[OFFLINE_PATH_MAX], dir[OFFLINE_PATH_MAX];
@@ -196,7 +202,7 @@ static int write_state(const struct restore_options *o, const struct snapfile_in
 		rc = offline_path(dir, e, "%s/.", o->data_dir); /* it may be a link */
 	if (rc == 0 && mkdir(o->data_dir, 0700) != 0 && errno != EEXIST)
 		rc = err_set_errno(e, ERR_IO, errno, "could not create %s", o->data_dir);
-	if (rc == 0)
+	if (rc == 0 && can_write_parent(o->data_dir))
 		rc = offline_sync_dir_of(o->data_dir, e);
 	if (rc == 0)
 		rc = offline_claim(dir, &claim, e);

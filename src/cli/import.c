@@ -3,7 +3,10 @@
  * Everything is built beside the directory, as <data>.veena-import, and renamed when it is whole: a snapshot of the
  * imported index that belongs to no cluster (node/boot/imported.c makes it one at the first start), and, if there were
  * buckets that nobody here knows, narad-other.db with those. The file is walked twice: whole, which is what checks it,
- * and bucket by bucket in the order in which fsm/load.h wants them. */
+ * and bucket by bucket in the order in which fsm/load.h wants them.
+ *
+ * A directory that exists may be a mount point, which no rename can replace. Then the import is built inside it, and
+ * the rename of snapshots/ completes it. */
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
@@ -26,6 +29,7 @@
 
 #define NARAD_MAX_TYPE 37
 #define ASIDE_FILE "narad-other.db"
+#define TEMP_NAME ".veena-import"
 #define TOLD_MAX 20 /* refusals, members and buckets that are told one by one */
 
 static const enum store_db order[] = { STORE_TOPICS, STORE_SCHEMAS, STORE_ASSIGNMENTS,    STORE_MEMBERS,
@@ -38,8 +42,9 @@ struct tally {
 struct import {
 	const struct import_options *o;
 	struct bbolt_file *file;
-	char temp[OFFLINE_PATH_MAX];
-	int claim; /* of temp; -1: nothing there is ours */
+	char dir[OFFLINE_PATH_MAX], temp[OFFLINE_PATH_MAX];
+	bool inside; /* temp is inside dir */
+	int claim;   /* of temp; -1: nothing there is ours */
 	uint64_t index, term;
 	uint64_t applied, txid, max_type;     /* of fsm_meta; 0 = not there */
 	struct bbolt_snapshot snapshot;       /* index 0: a bare file */
@@ -299,36 +304,65 @@ static int seal(struct import *m, struct err *e)
 	return rc;
 }
 
-/* Onto nothing, or onto an empty directory: rename refuses anything else. */
+static int move_durably(const char *from, const char *to, struct err *e)
+{
+	if (rename(from, to) != 0)
+		return err_set_errno(e, errno == ENOTEMPTY || errno == EEXIST ? ERR_EXISTS : ERR_IO, errno,
+		                     "could not rename %s to %s", from, to);
+	return offline_sync_dir_of(to, e);
+}
+
+static int move_up(const struct import *m, const char *name, struct err *e)
+{
+	char from[OFFLINE_PATH_MAX], to[OFFLINE_PATH_MAX];
+	int rc = offline_path(from, e, "%s/%s", m->temp, name);
+	if (rc == 0)
+		rc = offline_path(to, e, "%s/%s", m->dir, name);
+	return rc ? rc : move_durably(from, to, e);
+}
+
 static int publish(struct import *m, struct err *e)
 {
-	const char *dir = m->o->data_dir;
 	int rc = seal(m, e);
-	if (rc)
-		return rc;
-	if (rename(m->temp, dir) != 0)
-		return err_set_errno(e, errno == ENOTEMPTY || errno == EEXIST ? ERR_EXISTS : ERR_IO, errno,
-		                     "could not rename %s to %s", m->temp, dir);
-	return offline_sync_dir_of(dir, e);
+	if (rc == 0 && !m->inside)
+		return move_durably(m->temp, m->dir, e);
+	if (rc == 0 && m->aside)
+		rc = move_up(m, ASIDE_FILE, e);
+	return rc ? rc : move_up(m, SNAPFILE_DIR, e);
+}
+
+static int name_directories(struct import *m, struct err *e)
+{
+	const char *dir = m->o->data_dir ? m->o->data_dir : "";
+	size_t len = strlen(dir);
+	while (len > 1 && dir[len - 1] == '/')
+		len--;
+	const int rc = offline_path(m->dir, e, "%.*s", (int)len, dir);
+	m->inside = access(m->dir, F_OK) == 0;
+	return rc ? rc : offline_path(m->temp, e, "%s%s" TEMP_NAME, m->dir, m->inside ? "/" : "");
+}
+
+static bool is_left_by_killed_run(const struct import *m, const char *name)
+{
+	return strcmp(name, TEMP_NAME) == 0 || (strcmp(name, ASIDE_FILE) == 0 && access(m->temp, F_OK) == 0);
 }
 
 static int check_target(const struct import *m, struct err *e)
 {
-	if (m->o->data_dir[0] == '\0' || m->o->data_dir[strlen(m->o->data_dir) - 1] == '/')
-		return err_set(e, ERR_INVALID, "--data is \"%s\"; write the directory's name, without a final /",
-		               m->o->data_dir);
-	DIR *dir = opendir(m->o->data_dir);
-	if (!dir && errno == ENOENT)
+	if (m->dir[0] == '\0')
+		return err_set(e, ERR_INVALID, "--data is empty; specify a directory");
+	if (!m->inside)
 		return 0;
-	unsigned entries = 0;
-	while (dir && readdir(dir))
-		entries++;
+	DIR *dir = opendir(m->dir);
+	bool empty = dir != NULL;
+	for (const struct dirent *entry; empty && (entry = readdir(dir)) != NULL;)
+		empty = offline_is_volume_entry(entry->d_name) || is_left_by_killed_run(m, entry->d_name);
 	if (dir)
 		closedir(dir);
-	if (dir && entries == 2) /* . and .. */
+	if (empty)
 		return 0;
 	return err_set(e, ERR_EXISTS, "%s already exists and is not an empty directory; import into a new directory",
-	               m->o->data_dir);
+	               m->dir);
 }
 
 static int make_temp(struct import *m, struct err *e)
@@ -464,10 +498,10 @@ int cli_import(const struct import_options *o, struct json_writer *report, struc
 	struct import *m = mem_zalloc(sizeof(*m));
 	m->o = o;
 	m->claim = -1;
-	int rc = offline_path(m->temp, e, "%s.veena-import", o->data_dir);
+	int rc = name_directories(m, e);
 	if (rc == 0)
 		rc = import(m, report, e);
-	if (rc && m->claim >= 0)
+	if ((rc || m->inside) && m->claim >= 0)
 		offline_remove_tree(m->temp);
 	if (m->claim >= 0)
 		close(m->claim);

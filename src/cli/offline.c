@@ -108,6 +108,16 @@ void offline_empty_tree(const char *path)
 		closedir(dir);
 }
 
+bool offline_is_volume_entry(const char *name)
+{
+	static const char *const names[] = { ".", "..", "lost+found", ".snapshot", ".zfs" };
+	for (size_t i = 0; i < ARRAY_LEN(names); i++) {
+		if (strcmp(name, names[i]) == 0)
+			return true;
+	}
+	return false;
+}
+
 void offline_remove_tree(const char *path)
 {
 	offline_empty_tree(path);

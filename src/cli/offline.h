@@ -56,6 +56,7 @@ MUST_CHECK int offline_tick(uint64_t done, uint64_t all, struct err *e);
 MUST_CHECK int offline_claim(const char *path, int *fd, struct err *e);
 /* Removes what a directory that this command made holds; then also itself. One that is not there is as good. */
 void offline_empty_tree(const char *path);
+bool offline_is_volume_entry(const char *name); /* Does a newly mounted volume have this directory entry? */
 void offline_remove_tree(const char *path);
 MUST_CHECK int offline_sync_dir_of(const char *path, struct err *e); /* the directory that `path` stands in */
 /* a/b; ERR_INVALID when it is too long. */

@@ -15,7 +15,7 @@
 #include "store/store.h"
 
 #define STORE_MAXDBS 64
-#define STORE_MAXREADERS 254
+#define STORE_MAXREADERS 766 /* Each of 64 HTTP threads can hold 9; the rest are for lanes and jobs. */
 #define STORE_MAP_DEFAULT (UINT64_C(1) << 40)
 #define STORE_MAP_MIN (UINT64_C(1) << 24) /* halving stops here */
 

@@ -250,6 +250,20 @@ describe("Narad's file", function()
 		os.execute("rm -rf " .. dir)
 	end)
 
+	it("goes into a mounted volume without replacing it", function()
+		local dir = assert(proc.mkdtemp((os.getenv("TMPDIR") or "/tmp") .. "/veena-import-"))
+		finally(function() os.execute("rm -rf " .. dir) end)
+		local file, data, state = dir .. "/fsm.db", dir .. "/data", narads_state()
+		state.unknown = { key = "value" }
+		bolt.write(file, state)
+		assert(os.execute(("cd %s && mkdir -p volume/lost+found volume/.veena-import && ln -s volume data"):format(dir)))
+		local code, text = veena("import", file, "--data", data .. "/")
+		assert.equal(0, code, text)
+		assert.is_true(exists(dir .. "/volume/snapshots") and exists(dir .. "/volume/narad-other.db"))
+		assert.is_false(exists(data .. "/.veena-import"))
+		assert.equal(1, (veena("import", file, "--data", data)))
+	end)
+
 	-- A run that died is cleaned up after; one that is under way is left alone.
 	it("is made by one at a time", function()
 		local dir = assert(proc.mkdtemp((os.getenv("TMPDIR") or "/tmp") .. "/veena-import-"))

@@ -1,10 +1,11 @@
--- A loopback TCP relay that damages one message. It runs until it is killed.
+-- A loopback TCP relay that damages one message, or limits the bandwidth. It runs until it is killed.
 --
---   lua5.4 relay.lua LISTEN_PORT TARGET_PORT FROM TO
+--   [BYTES_PER_S=N] lua5.4 relay.lua LISTEN_PORT TARGET_PORT [FROM TO]
 
 local socket = require "socket"
 
 local server = assert(socket.bind("127.0.0.1", arg[1]))
+local rate = tonumber(os.getenv("BYTES_PER_S") or "")
 local other_end, changed = {}, 0
 
 local function accept()
@@ -18,9 +19,10 @@ end
 
 local function pass_on(from, to)
 	from:settimeout(0)
-	local bytes, err, partial = from:receive(65536)
+	local bytes, err, partial = from:receive(rate and 1400 or 65536)
 	bytes = bytes or partial
-	if changed == 0 then bytes, changed = bytes:gsub(arg[3], arg[4], 1) end
+	if rate then socket.sleep(#bytes / rate) end
+	if arg[3] and changed == 0 then bytes, changed = bytes:gsub(arg[3], arg[4], 1) end
 	to:settimeout(5)
 	if to:send(bytes) and (not err or err == "timeout") then return end
 	other_end[from], other_end[to] = nil, nil

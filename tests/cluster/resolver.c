@@ -1,0 +1,36 @@
+/* A mock resolver to preload into veenad. It never performs a real lookup.
+ *
+ * The file named by TEST_RESOLVER holds "up" (every name is 127.0.0.1), "fail" or "hang". */
+#include <dlfcn.h>
+#include <netdb.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <unistd.h>
+
+static int read_mode(void)
+{
+	const char *path = getenv("TEST_RESOLVER");
+	FILE *f = path ? fopen(path, "re") : NULL;
+	if (!f)
+		abort();
+	const int mode = fgetc(f);
+	(void)fclose(f);
+	return mode;
+}
+
+int getaddrinfo(const char *restrict node, const char *restrict service, const struct addrinfo *restrict hints,
+                struct addrinfo **restrict res)
+{
+	int (*real)(const char *, const char *, const struct addrinfo *, struct addrinfo **);
+	void *symbol = dlsym(RTLD_NEXT, "getaddrinfo");
+	struct addrinfo numeric = *hints;
+	memcpy(&real, &symbol, sizeof(real));
+	numeric.ai_flags |= AI_NUMERICHOST;
+	const int rc = real(node, service, &numeric, res);
+	if (rc == 0 || (hints->ai_flags & AI_NUMERICHOST))
+		return rc;
+	while (read_mode() == 'h')
+		usleep(100000);
+	return read_mode() == 'u' ? real("127.0.0.1", service, &numeric, res) : EAI_AGAIN;
+}

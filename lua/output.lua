@@ -70,7 +70,7 @@ end
 -- What is wrong is red, what waits for somebody yellow, titles are bold: on a terminal, unless NO_COLOR says no.
 local COLOURS = {
   dead = 31, unreachable = 31, owner_dead = 31, leaderless = 31, unplaced = 31, STOPPED = 31, ALARM = 31,
-  draining = 33, paused = 33, fallback = 33, PAUSED = 33, ["HELD BACK"] = 33,
+  draining = 33, paused = 33, fallback = 33, PAUSED = 33, ["HELD BACK"] = 33, DEGRADED = 33, CRITICAL = 31,
 }
 local TITLE = 1
 local has_colours = term.is_terminal("stdout") and (os.getenv("NO_COLOR") or "") == "" and os.getenv("TERM") ~= "dumb"

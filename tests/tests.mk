@@ -92,7 +92,9 @@ export FIRST SEEDS FAULT SCENARIO
 
 # ---- specs and cluster tests ----
 
-LUA_PATHS = LUA_PATH='lua/?.lua;tests/?.lua;;' LUA_CPATH='$(B)/$1/lib/?.so;$(B)/release/lib/?.so;;'
+# XDG_CONFIG_HOME hides the developer's contexts, so that no test can reach a real cluster through one.
+LUA_PATHS = XDG_CONFIG_HOME=$(call quote,$(abspath $(B))/config) \
+	LUA_PATH='lua/?.lua;tests/?.lua;;' LUA_CPATH='$(B)/$1/lib/?.so;$(B)/release/lib/?.so;;'
 SPECS := spec contrib/policies
 CLUSTER_SPECS := $(sort $(wildcard tests/cluster/*_spec.lua))
 # What the tree is checked with is tested too.

@@ -89,7 +89,8 @@ function api.request(action, method, path, options)
     response, message = loop.read_http(transfer, false)
   end
   if response and response.headers and not response.headers["x-veena-node"] then
-    response, message = nil, ("HTTP %d from %s, which is not a veena node"):format(response.status, c.urls[server])
+    message = ("HTTP %d from %s, which is not a veena node"):format(response.status, c.urls[server])
+    response = nil
   end
   local body = response and json.decode(response.body)
   body = type(body) == "table" and body or {}

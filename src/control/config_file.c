@@ -6,7 +6,9 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "control/config_errors.h"
 #include "control/sandbox/sandbox.h"
+#include "control/sandbox/source.h"
 
 #define LIST_MAX 256 /* texts of one setting, and settings of one file */
 
@@ -22,6 +24,7 @@ struct reading {
 	struct arena *arena; /* the caller's: what it gives survives a jump */
 	struct settings_item *items;
 	size_t count;
+	const char *where; /* of the setting being read */
 };
 
 /* The text of a string, integer or boolean at the top; raises on anything else. */
@@ -92,9 +95,9 @@ static int compare_items(const void *a, const void *b)
 LUA_JUMPS static int read_settings(lua_State *L)
 {
 	struct reading *r = lua_touserdata(L, 1);
-	sandbox_push_chunk(L, r->path, r->source);
+	sandbox_push_chunk(L, CONFIG_CHUNK, r->source);
 	if (!lua_istable(L, -1))
-		luaL_error(L, "the file must return a table of settings, not a %s", luaL_typename(L, -1));
+		luaL_error(L, "the file must return a table of settings, as in " CONFIG_EXAMPLE);
 	r->items = arena_zalloc(r->arena, LIST_MAX * sizeof(*r->items));
 	lua_pushnil(L);
 	while (lua_next(L, -2)) {
@@ -104,6 +107,8 @@ LUA_JUMPS static int read_settings(lua_State *L)
 			luaL_error(L, "more than %d settings", LIST_MAX);
 		struct settings_item *item = &r->items[r->count++];
 		item->name = arena_strdup(r->arena, lua_tostring(L, -2));
+		item->where = r->where =
+		    config_position(r->arena, r->path, r->source, source_find_key(r->source, str_of(item->name)));
 		if (lua_istable(L, -1)) {
 			read_table(L, r->arena, item);
 		} else {
@@ -112,6 +117,7 @@ LUA_JUMPS static int read_settings(lua_State *L)
 			item->values = one;
 			item->count = 1;
 		}
+		r->where = NULL;
 		lua_pop(L, 1);
 	}
 	return 0;
@@ -120,16 +126,15 @@ LUA_JUMPS static int read_settings(lua_State *L)
 int settings_file_parse(const char *path, struct str source, struct arena *a, struct settings_item **items,
                         size_t *count, struct err *e)
 {
-	struct reading r = { .path = path, .source = source, .arena = a };
+	struct reading r = { .path = path, .source = source_without_bom(source), .arena = a };
 	struct sandbox_fault fault;
 	struct sandbox *sb = sandbox_new(&budget, NULL);
 	int rc = sandbox_host_call(sb, read_settings, &r, 0, &fault);
 	sandbox_free(sb);
-	if (rc) {
-		/* Lua's own messages begin with the chunk's name and the line. */
-		const bool named = strncmp(fault.message, path, strlen(path)) == 0;
-		return err_set(e, rc, "%s%s%s", named ? "" : path, named ? "" : ": ", fault.message);
-	}
+	if (rc && r.where)
+		return err_set(e, rc, "%s: %s", r.where, fault.message);
+	if (rc)
+		return err_set(e, rc, "%s", config_explain(a, path, r.source, &fault));
 	if (r.count > 0)
 		qsort(r.items, r.count, sizeof(*r.items), compare_items);
 	*items = r.items;

@@ -19,6 +19,7 @@
 
 struct settings_item {
 	const char *name;
+	const char *where;         /* "path:line:column", or the path if the name is computed */
 	const char *const *values; /* at least one */
 	size_t count;
 };

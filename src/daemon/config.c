@@ -152,16 +152,16 @@ static int assign_file(struct config *c, struct err *e)
 			char shown[128];
 			return err_set(e, ERR_INVALID,
 			               "%s: unknown setting \"%s\"; use the names in veenad --help, with _ for -",
-			               c->config_file, log_quote(shown, sizeof(shown), item->name, strlen(item->name)));
+			               item->where, log_quote(shown, sizeof(shown), item->name, strlen(item->name)));
 		}
 		if (item->count > 1 && !config_takes_many(s))
-			return err_set(e, ERR_INVALID, "%s: %s takes one value, not %zu", c->config_file, item->name,
+			return err_set(e, ERR_INVALID, "%s: %s takes one value, not %zu", item->where, item->name,
 			               item->count);
 		for (size_t j = 0; !rc && j < item->count; j++) {
 			const struct config_value a = {
 				.s = s,
 				.layer = CONFIG_FILE,
-				.name = arena_printf(&c->arena, "%s in %s", item->name, c->config_file),
+				.name = arena_printf(&c->arena, "%s in %s", item->name, item->where),
 				.value = item->values[j],
 			};
 			rc = config_assign(c, &a, e);

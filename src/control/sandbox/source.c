@@ -98,6 +98,41 @@ static bool is_code(struct token t, const char *text)
 	return t.kind == TOKEN_CODE && str_is(t.text, text);
 }
 
+const char *source_find_key(struct str source, struct str name)
+{
+	const char *found = NULL;
+	int depth = 0, found_depth = 0;
+	struct token previous = { 0 };
+	for (struct token t; (t = next_token(&source)).kind != TOKEN_END; previous = t) {
+		struct str rest = source;
+		depth += is_code(t, "{") - is_code(t, "}");
+		const bool is_indexed = t.kind == TOKEN_STRING || is_code(previous, ".");
+		if (t.kind == TOKEN_COMMENT || !str_eq(t.text, name) || (depth <= 0 && !is_indexed))
+			continue;
+		if (t.kind == TOKEN_STRING && !is_code(next_token(&rest), "]"))
+			continue;
+		if (is_code(next_token(&rest), "=") && (!found || depth <= found_depth)) {
+			found = t.text.p;
+			found_depth = depth;
+		}
+	}
+	return found;
+}
+
+const char *source_find_name(struct str source, struct str name)
+{
+	const char *assigned = NULL; /* may be a table key instead */
+	for (struct token t; (t = next_token(&source)).kind != TOKEN_END;) {
+		struct str rest = source;
+		if (t.kind != TOKEN_CODE || !str_eq(t.text, name))
+			continue;
+		if (!is_code(next_token(&rest), "="))
+			return t.text.p;
+		assigned = assigned ? assigned : t.text.p;
+	}
+	return assigned;
+}
+
 /* ---- warnings ---- */
 
 static bool contains_any(struct str s, const char *const *parts)

@@ -10,6 +10,10 @@
 struct str source_without_bom(struct str source);
 /* The API that a first line "--!veena N" selects: 1 without a marker, 0 for an unknown version. */
 int source_api(struct str source);
+/* The outermost table key `name`, written as `name =` or `["name"] =`. NULL: there is none, or it is computed. */
+const char *source_find_key(struct str source, struct str name);
+/* The first use of the variable `name` outside strings and comments, or NULL. */
+const char *source_find_name(struct str source, struct str name);
 /* Appends a line "chunk:line: message" for each place where API 1 source appears to expect API 2. */
 void source_warnings(const char *chunk, struct str source, struct buf *out);
 

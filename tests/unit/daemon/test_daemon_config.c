@@ -437,6 +437,22 @@ static void test_bad_files_are_refused(void **state)
 		{ "return { [1] = 'x' }", "names" },
 		{ "return { id = 'a\\0b' }", "NUL" },
 		{ "return { tls_keys = 'f' }", "tls_keys" },
+		{ "return {\r\n  id = 'n1'\r\n  data = 'd' }", ":3:3: invalid configuration: '}' expected" },
+		{ "\xef\xbb\xbfreturn { auth=off }", ":1:15: invalid configuration: 'off' is not defined" },
+		{ "return { id = 'é', http = 127.0.0.1 }", ":1:27: invalid configuration: malformed number" },
+		{ "return {\n id = 'n1,\n}", ":2:7: invalid configuration: unfinished string" },
+		{ "-- id\nid = 'n1'", ":2:1: invalid configuration: 'id' is set outside" },
+		{ "-- nosuch = 1\nreturn {\n\tnosuch = 1 }", ":3:2: unknown setting" },
+		{ "local id = {}\nreturn { id = id, tag = { id = 'x' } }", ":2:10: id: the list is empty" },
+		{ "return { ['heartbeat_ms'] = 'soon' }", ":1:12" },
+		{ "return {\n  id = 'n' .. {} }", ":2:3: invalid configuration: attempt to concatenate" },
+		{ "{ \"id\": \"n1\" }", "not JSON, YAML" },
+		{ "id: n1\ndata: d\n", "not JSON, YAML" },
+		{ "VEENA_ID=n1\nVEENA_HTTP=127.0.0.1:1\n", "environment file" },
+		{ "\xff\xfer", "UTF-8" },
+		{ "return require 'other'", "cannot load modules" },
+		{ "--!veena 2\nreturn { id = os.getenv('ID') }", "not available in a configuration file" },
+		{ "--!veena 9\nreturn {}", ":1:1: " },
 		{ "while true do end", "budget" },
 		{ "return os.getenv('HOME')", "os" },
 		{ "\x1bLua", "binary" },
@@ -448,6 +464,7 @@ static void test_bad_files_are_refused(void **state)
 		struct config c;
 		struct err e = { 0 };
 		assert_int_equal(load(&c, flags, NULL, &e), ERR_INVALID);
+		assert_null(strstr(e.msg, "polic"));
 		if (!strstr(e.msg, cases[i].says) || !strstr(e.msg, path))
 			fail_msg("\"%s\" and %s are not in: %s", cases[i].says, path, e.msg);
 		config_fini(&c);

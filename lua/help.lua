@@ -12,6 +12,7 @@ local help = {}
 
 help.EXITS = {
   { 0, "done" }, { 1, "refused or failed" }, { 2, "usage" }, { 3, "no node reachable" }, { 4, "outcome unknown" },
+  { 5, "drift (load --exit-code)" },
 }
 
 -- No line is longer than the terminal is wide, or 80 columns.

@@ -27,8 +27,9 @@ function ENTRY_OF.topics(record)
   return entry
 end
 
-function ENTRY_OF.schemas(record)
-  return { kind = "schema", topic = record.topic, version = record.version, schema = record.schema }
+function ENTRY_OF.schemas(record, line)
+  return { kind = "schema", topic = record.topic, version = record.version,
+    schema = format.schema(record.schema, json.field_text(line, "record")) }
 end
 
 function ENTRY_OF.settings(record)
@@ -68,7 +69,7 @@ end
 ---@return table<string, integer> policy_versions
 function cluster.read(c, all)
   local entries, ids, versions, is_child = {}, {}, {}, {}
-  watch.follow(c, { initial = "true", domains = "topics,schemas,settings" }, function(event)
+  watch.follow(c, { initial = "true", domains = "topics,schemas,settings" }, function(event, line)
     if event.op == "synced" then
       return false
     end
@@ -77,7 +78,7 @@ function cluster.read(c, all)
       ids[record.name], is_child[record.name] = record.id, (record.parent or "") ~= ""
     end
     if record and not (event.domain == "schemas" and is_child[record.topic]) then -- A child has its parent's schemas.
-      entries[#entries + 1] = ENTRY_OF[event.domain](record)
+      entries[#entries + 1] = ENTRY_OF[event.domain](record, line)
     end
   end)
   if all then

@@ -43,11 +43,26 @@ local function type_of(value)
   return type(value) == "string" and "a string" or math.type(value) == "integer" and "an integer" or nil
 end
 
+local SCHEMA = {}
+
+-- The `schema` field of a JSON object. Its keys are sorted, unless decoding would round one of its numbers.
+---@param decoded any the field
+---@param object string
+---@return { text: string, rounded: string? }
+function format.schema(decoded, object)
+  local text = json.field_text(object, "schema")
+  local ok, sorted = pcall(format.encode, decoded)
+  return setmetatable({ text = ok and json.equal(sorted, text) and sorted or text, rounded = ok and sorted or nil },
+    SCHEMA)
+end
+
 -- Equal values give equal bytes.
 ---@param value any
 ---@return string
 function format.encode(value)
-  if type(value) ~= "table" or next(value) == nil then
+  if getmetatable(value) == SCHEMA then
+    return value.text
+  elseif type(value) ~= "table" or next(value) == nil then
     return value == nil and "" or json.encode(value)
   end
   local parts = {}
@@ -163,6 +178,11 @@ function format.read(path, all)
     problem = check_fields(entry, all) or entry.file and read_source(entry, path)
     if problem then
       return problem
+    end
+    if entry.kind == "schema" then
+      entry.schema = format.schema(entry.schema, line)
+    elseif not pcall(json.encode, entry) then
+      return "a number is out of range"
     end
     local first = seen[format.key(entry)]
     entry.line = first and first.line or number

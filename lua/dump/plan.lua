@@ -59,7 +59,7 @@ end
 ---@param p veena.LoadPlan
 ---@return table body, integer status
 local function probe(p, method, path, body)
-  local response = p.c:send(method, path, body and json.encode(body))
+  local response = p.c:send(method, path, body and format.encode(body))
   local decoded = json.decode(response.body)
   if response.status >= 500 or response.status == 401 or type(decoded) ~= "table" then
     p.c:refuse(response)
@@ -199,7 +199,9 @@ end
 
 function PLANNERS.schema(p, want, have)
   if have then
-    return not format.equal(have.schema, want.schema) and "differs and cannot be changed; add a new version" or nil
+    -- A dump of 0.1.0 has rounded numbers.
+    local is_same = json.equal(have.schema.text, want.schema.text) or have.schema.rounded == want.schema.text
+    return not is_same and "differs and cannot be changed; add a new version" or nil
   end
   local key = format.key{ kind = "schema", topic = want.topic, version = want.version - 1 }
   local previous = p.current[key] or p.wanted[key]
@@ -208,7 +210,7 @@ function PLANNERS.schema(p, want, have)
   end
   add(p, "schemas", want, { what = "put " .. format.key(want), method = "PUT", body = want.schema,
     path = ("/v1/topics/%s/schema/%d"):format(http.escape(want.topic), want.version) })
-  return rules.check("schema", json.encode(want.schema)) or check_root_topic(p, want.topic)
+  return rules.check("schema", want.schema.text) or check_root_topic(p, want.topic)
     or try_schema(p, want, previous)
 end
 

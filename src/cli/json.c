@@ -2,6 +2,7 @@
 
 #include "base/buf.h"
 #include "cli/cli.h"
+#include "codec/json_equal.h"
 #include "control/sandbox/lua_value.h"
 
 /* ---- veena.json ---- */
@@ -62,13 +63,47 @@ static int json_array(lua_State *L)
 	return 1;
 }
 
+/* field_text(text, key) returns a field of a JSON object as it is written, or nil. */
+static int json_field_text(lua_State *L)
+{
+	struct json_reader r;
+	struct str text, found = { 0 };
+	text.p = luaL_checklstring(L, 1, &text.len);
+	const char *key = luaL_checkstring(L, 2);
+	struct arena a = { 0 };
+	json_reader_init(&r, text, JSON_DEPTH_MAX);
+	const bool is_object = json_next(&r) == JSON_OBJECT;
+	while (is_object && json_next(&r) == JSON_KEY) {
+		const bool matches = str_is(json_token_str(&r, &a), key);
+		const enum json_event first = json_next(&r);
+		const size_t from = r.token_pos;
+		if (json_skip(&r, first) && matches)
+			found = (struct str){ text.p + from, r.pos - from };
+	}
+	arena_fini(&a);
+	if (!found.p)
+		return 0;
+	lua_pushlstring(L, found.p, found.len);
+	return 1;
+}
+
+/* equal(a, b): do two JSON texts have the same value? Numbers are compared exactly. */
+static int json_texts_equal(lua_State *L)
+{
+	struct str x, y;
+	x.p = luaL_checklstring(L, 1, &x.len);
+	y.p = luaL_checklstring(L, 2, &y.len);
+	struct arena a = { 0 };
+	lua_pushboolean(L, json_equal(x, y, &a));
+	arena_fini(&a);
+	return 1;
+}
+
 int cli_open_json(lua_State *L)
 {
 	static const luaL_Reg functions[] = {
-		{ "decode", json_decode },
-		{ "encode", json_encode },
-		{ "array", json_array },
-		{ NULL, NULL },
+		{ "decode", json_decode },         { "encode", json_encode },     { "array", json_array },
+		{ "field_text", json_field_text }, { "equal", json_texts_equal }, { NULL, NULL },
 	};
 	luaL_newlib(L, functions);
 	sandbox_push_null(L);

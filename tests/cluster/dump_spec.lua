@@ -83,6 +83,8 @@ describe("load", function()
 			'{"kind":"topic","name":"b"}',
 			'{"kind":"schema","topic":"a","version":1,"schema":{"anyOf":[{"type":"string","title":"t","minLength":1}]}}',
 			'{"kind":"schema","topic":"b","version":1,"schema":true}',
+			'{"kind":"topic","name":"big"}',
+			'{"kind":"schema","topic":"big","version":1,"schema":{"enum":[1e400,18446744073709551617]}}',
 		}, "\n"))
 		assert.matches("f:1: a policy is loaded only with %-%-all", veena(c, 2, "load", file))
 		assert.matches("would push policy admission", veena(c, 5, "load", "--all", "--exit-code", file))
@@ -98,6 +100,7 @@ describe("load", function()
 
 		local dumped = veena(c, 0, "dump", "--all")
 		assert.truthy(dumped:find('[{"minLength":1,"title":"t","type":"string"}]', 1, true))
+		assert.truthy(dumped:find("[1e400,18446744073709551617]", 1, true))
 		assert.is_nil(veena(c, 0, "dump"):find("admission"))
 		file = write(c, "f", dumped)
 		local other = write(c, "other",

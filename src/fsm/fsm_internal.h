@@ -113,6 +113,14 @@ struct apply {
 	bool places_follow; /* and this one is one too */
 };
 
+/* Drops the cached values, which point into the arena. Call it before that arena is freed. */
+static inline void apply_clear_caches(struct apply *a)
+{
+	a->judged = NULL;
+	a->extra_topic = STR_LIT("");
+	a->places = NULL;
+}
+
 /* Every check of a command stands before its first write; there it asks this and, when only judged, is done. */
 static inline bool is_judging(const struct apply *a)
 {

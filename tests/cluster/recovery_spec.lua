@@ -207,6 +207,17 @@ describe("the recovery hold", function()
 		end
 	end)
 
+	harness.case("does not finish while a broker without a session may run beside a server",
+		{ nodes = 1, alone = true }, function(c)
+		local before = create(c, "t", 1)
+		veena(c, 0, "backup", c.dir .. "/backup")
+		restore(c)
+		assert.matches("data_loss", veena(c, 1, "recovery", "finish"))
+		confirm(c.nodes[1], GONE, "n1", 503)
+		veena(c, 0, "recovery", "finish", "--accept-data-loss")
+		assert.is_true(confirm(c.nodes[1], before, "n1", 200).holds)
+	end)
+
 	harness.case("after load covers only unknown ids, which can be adopted in bulk", ALONE, function(c)
 		local node, old = c.nodes[1], { topic = "t", topic_id = OTHER_ID }
 		assert(assert(io.open(c.dir .. "/dump", "w")):write('{"kind":"topic","name":"t","retention_ms":7200000}\n')):close()

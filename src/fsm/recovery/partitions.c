@@ -63,9 +63,7 @@ static int run_step(struct apply *a, fsm_command_fn *step, const void *arg)
 	a->arena = &scratch;
 	const int rc = step(a, arg);
 	a->arena = outer;
-	a->judged = NULL;
-	a->extra_topic = empty;
-	a->places = NULL;
+	apply_clear_caches(a);
 	arena_fini(&scratch);
 	return rc;
 }

@@ -41,8 +41,7 @@ struct survey {
 	struct fsm_recovery hold;
 	struct json_list waiting, differences, deletable;
 	uint64_t counts[DIFFERENCE_COUNT];
-	uint64_t silent_brokers; /* waiting members that are known to run a broker */
-	uint64_t at_risk;        /* logs that may hold records which the partition's leader lacks */
+	uint64_t at_risk; /* logs that may hold records which the partition's leader lacks */
 	uint64_t resumed;
 	bool more;
 	bool partial; /* only the topics that this request changes are surveyed */
@@ -152,15 +151,9 @@ static int list_waiting(struct svc *svc, struct store_txn *txn, struct survey *s
 
 	for (size_t i = 0; rc == 0 && i < members->count; i++) {
 		const struct fsm_member *m = &members->rows[i];
-		struct fsm_member_extra x;
 		struct json_writer w;
 
-		rc = fsm_get_member_extra(txn, m->id, &x);
-		if (rc != 0 || !fsm_recovery_waits_for(txn, m))
-			continue;
-		s->silent_brokers +=
-		    x.kind == FSM_KIND_BROKER || x.session.len || (s->hold.restored && x.counts.follows);
-		if (list_add(&s->waiting, &w))
+		if (fsm_recovery_waits_for(txn, m) && list_add(&s->waiting, &w))
 			json_put_str(&w, m->id);
 	}
 	return rc;
@@ -281,7 +274,8 @@ static void answer(struct svc_task *t, raft_index index, struct svc_answer *a)
 	a->index = index;
 }
 
-/* Returns true if `a` holds a refusal. */
+/* Returns true if `a` holds a refusal. A server that has not reported counts too: a 0.1.0 broker beside it has no
+ * session, so nothing shows whether one exists. */
 static bool refuse_unsafe(const struct recovery_write *w, raft_index index, struct svc_answer *a)
 {
 	const struct survey *s = &w->survey;
@@ -294,11 +288,11 @@ static bool refuse_unsafe(const struct recovery_write *w, raft_index index, stru
 	else if (guarded && s->hold.rolled_back)
 		svc_fail_write(a, 409, "data_loss", "none", index,
 		               "the cluster was rolled back; stop it and run `veena recover`, or set accept_data_loss");
-	else if (guarded && (s->at_risk || s->silent_brokers))
+	else if (guarded && (s->at_risk || s->waiting.count))
 		svc_fail_write(a, 409, "data_loss", "none", index,
 		               "%" PRIu64 " log(s) hold records that were not adopted, and %" PRIu64
-		               " broker(s) have not reported; adopt their data, or set accept_data_loss",
-		               s->at_risk, s->silent_brokers);
+		               " member(s) have not reported; adopt their data, or set accept_data_loss",
+		               s->at_risk, s->waiting.count);
 	else
 		return false;
 	return true;

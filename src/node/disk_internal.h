@@ -202,8 +202,7 @@ void node_fetch_discard(struct node *n);
 
 /* ---- room on the disk (room.c) ---- */
 
-#define NODE_ROOM_HEADROOM (4u << 20) /* the ballast file shrinks to keep this much free */
-#define NODE_ROOM_LAST 9              /* the last ninth of the reserve is not taken for what a leader sends */
+#define NODE_ROOM_LAST 9 /* the last ninth of the reserve is not taken for what a leader sends */
 
 /* Consensus' while not `busy`; `status` and `found` are the job's while it is. */
 struct node_room_side {
@@ -223,10 +222,11 @@ struct node_room_side {
 
 uint64_t node_room_turn(struct node *n); /* returns the next deadline */
 bool node_room_drops(const struct node *n, const struct raft_msg *m);
-/* These three block, so they are for the pool and for startup. */
+/* These block, so they are for the pool and for startup. */
 bool node_has_space(const struct node *n, uint64_t bytes);
 MUST_CHECK int node_check_copy_space(const struct node *n, struct err *e); /* ERR_FULL: the live data does not fit */
 void node_free_ballast(const struct node *n);                              /* if a start needs its space */
+void node_fill_ballast(struct node *n); /* before the log can take the space for a spare segment */
 
 /* ---- scrub (scrub.c) ---- */
 

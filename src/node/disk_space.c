@@ -27,6 +27,7 @@
 #define FAST_LOOK_BYTES (512u << 20)
 #define HAND_OVER_MS 60000
 #define BALLAST_BYTES (16u << 20)
+#define HEADROOM (4u << 20)    /* the ballast shrinks to keep this much free */
 #define COPY_MARGIN (2u << 20) /* for the writes during a copy */
 
 bool node_has_space(const struct node *n, uint64_t bytes)
@@ -62,7 +63,7 @@ static bool resize_ballast(struct node *n, uint64_t free_bytes)
 	ballast_path(n, path);
 	const uint64_t size = stat(path, &st) == 0 ? (uint64_t)st.st_size : 0;
 	const uint64_t least = MIN(size, NODE_ROOM_RESERVE);
-	const uint64_t affordable = MAX(size + free_bytes, least + NODE_ROOM_HEADROOM) - NODE_ROOM_HEADROOM;
+	const uint64_t affordable = MAX(size + free_bytes, least + HEADROOM) - HEADROOM;
 	const uint64_t target = MIN(affordable, BALLAST_BYTES);
 	if (target == size)
 		return false;
@@ -86,6 +87,13 @@ static int read_free_bytes(const struct node *n, uint64_t *out)
 		return errno;
 	*out = (uint64_t)st.f_bavail * st.f_frsize;
 	return 0;
+}
+
+void node_fill_ballast(struct node *n)
+{
+	uint64_t free_bytes = 0;
+	if (n->o.room_reserve > 0 && read_free_bytes(n, &free_bytes) == 0)
+		(void)resize_ballast(n, free_bytes);
 }
 
 static void run_room_job(struct job *j)

@@ -192,7 +192,7 @@ static void run_segment_job(struct job *j)
 	struct node *n = s->node;
 	struct err e = { 0 };
 	/* The spare is optional, and must not take the space that deletes and compaction need. */
-	if (n->o.room_reserve > 0 && !node_has_space(n, n->o.room_reserve + NODE_ROOM_HEADROOM)) {
+	if (n->o.room_reserve > 0 && !node_has_space(n, 2 * n->o.room_reserve)) {
 		atomic_store_explicit(&s->retry_ms, clock_mono_ms() + SEGMENT_RETRY_MS, memory_order_relaxed);
 	} else if (wal_prepare_segment(n->wal, &e) != 0) {
 		/* Not final: appending makes its own segment when it must, and fails for good if it cannot. */

@@ -196,6 +196,39 @@ describe("a node that is struck", function()
 			end
 		end)
 
+	harness.case("at any call of a compaction keeps what it acknowledged",
+		{ alone = true, nodes = 1, faults = true, flags = NEVER, dir = DIR }, function(c)
+			local node, base = c.nodes[1], c.dir .. "/base"
+			fill_log(node)
+			node:stop()
+			run("cp -a --sparse=always '%s' '%s'", node.data, base)
+
+			local function compact(strike)
+				local account = new_account()
+				node:wipe()
+				run("cp -a --sparse=always '%s' '%s'", base, node.data)
+				node:start():wait_ready()
+				delete(node, account, "base-1")
+				node:faults { strike = strike }
+				http.request(node.http_port, "POST", "/v1/cluster/compact", {}, nil, 20)
+				create(node, account, "new-1")
+				if not node:ended() then node:kill() end
+				node:faults {}
+				node:start():wait_ready()
+				check(node, account)
+				node:post("/v1/cluster/compact", {}, 200)
+				node:kill()
+			end
+			compact { how = "r" }
+			check_names_are_synced(node)
+			local strikes = combinations(points_of(node), 2)
+			table.insert(strikes, { at = "rename fsm.mdb", how = "K" })
+			table.insert(strikes, { at = "rename fsm.mark", how = "n" })
+			for _, strike in ipairs(strikes) do
+				round(node, strike, function() compact(strike) end)
+			end
+		end)
+
 	harness.case("at any call of taking in an image has the whole of it after the next start",
 		{ nodes = 1, joiners = 1, faults = true, flags = NEVER, dir = DIR }, function(c)
 			local leader, joiner = c.nodes[1], c.nodes[2]

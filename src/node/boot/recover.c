@@ -487,6 +487,7 @@ int node_recover(struct node *n, struct node_found *f, struct err *e)
 		rc = node_dir_sign_lock(&n->dir, e);
 	if (rc != 0)
 		return rc;
+	node_fill_ballast(n);
 	if (f->log.dropped_index > 0)
 		log_warn("log.torn_tail", "index=%" PRIu64 " note=\"half-written, never acknowledged\"",
 		         f->log.dropped_index);

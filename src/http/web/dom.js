@@ -1,68 +1,79 @@
-// Elements from data. Text becomes text nodes and attributes only, so nothing a record holds is ever read as markup.
+// Build elements and update the page. Strings become text nodes or attribute values, and are never parsed as markup.
 
-// h("p", { class: "quiet", hidden: false }, "text", [more]): attributes that are null or false are left out.
+const SVG_TAGS = new Set(["svg", "rect", "title"]);
+const HANDLERS = ["onclick", "oninput", "onchange"];
+
+/** @typedef {(event: {target: HTMLInputElement}) => unknown} Handler */
+
+/**
+ * An absent child leaves an empty node, so that its siblings keep their positions, and their focus, when it appears.
+ * @param {Element} parent
+ * @param {Child} child
+ */
+function append(parent, child) {
+  if (Array.isArray(child)) child.forEach((item) => append(parent, item));
+  else parent.append(child instanceof Node ? child : child === false ? "" : String(child ?? ""));
+}
+
+/** @param {Element} element */
+const isField = (element) => element.matches("input:not([type=file]), select, textarea");
+
+/**
+ * @param {string} tag
+ * @param {Record<string, Query[string] | Handler>} attributes false, null and undefined are left out
+ * @param {Child[]} children
+ */
 export function h(tag, attributes, ...children) {
-  const element = document.createElement(tag);
-  for (const [name, value] of Object.entries(attributes ?? {})) {
-    if (value !== null && value !== undefined && value !== false) {
-      element.setAttribute(name, value === true ? "" : value);
-    }
+  const element = SVG_TAGS.has(tag)
+    ? document.createElementNS("http://www.w3.org/2000/svg", tag)
+    : document.createElement(tag);
+  append(element, children);
+  for (const [name, value] of Object.entries(attributes)) {
+    if (HANDLERS.includes(name) || (name === "value" && isField(element))) Reflect.set(element, name, value);
+    else if ((value ?? false) !== false) element.setAttribute(name, value === true ? "" : String(value));
   }
-  element.append(...children.flat(2).filter((child) => child !== null && child !== undefined && child !== false));
   return element;
 }
 
-function morphAttributes(old, next) {
-  for (const { name } of [...old.attributes]) {
-    if (!next.hasAttribute(name)) old.removeAttribute(name);
+/** @param {Element} old @param {Element} next */
+function updateElement(old, next) {
+  const value = Reflect.get(next, "value"); // Read first: a select loses it when its options move.
+  for (const name of old.getAttributeNames()) {
+    if (!next.hasAttribute(name) && name !== "open") old.removeAttribute(name);
   }
   for (const { name, value } of next.attributes) {
     if (old.getAttribute(name) !== value) old.setAttribute(name, value);
   }
+  for (const name of HANDLERS) Reflect.set(old, name, Reflect.get(next, name));
+  updateChildren(old, next);
+  if (isField(old) && Reflect.get(old, "value") !== value) Reflect.set(old, "value", value);
 }
 
-// Makes `old` show the children of `next` and keeps the elements that are alike: focus, selection and scroll stay.
-function morphChildren(old, next) {
+/** @param {Element} old @param {Element} next */
+function updateChildren(old, next) {
+  const current = [...old.childNodes];
   const wanted = [...next.childNodes];
-  while (old.childNodes.length > wanted.length) old.lastChild.remove();
+  current.slice(wanted.length).forEach((node) => node.remove());
   wanted.forEach((child, i) => {
-    const now = old.childNodes[i];
-    if (!now) {
-      old.append(child);
-    } else if (now.nodeName !== child.nodeName) {
-      now.replaceWith(child);
-    } else if (child.nodeType === Node.TEXT_NODE) {
-      if (now.data !== child.data) now.data = child.data;
-    } else {
-      morphAttributes(now, child);
-      morphChildren(now, child);
-    }
+    const node = current[i];
+    if (!node) old.append(child);
+    else if (node.nodeName !== child.nodeName) node.replaceWith(child);
+    else if (node instanceof Element && child instanceof Element) updateElement(node, child);
+    else if (node.nodeValue !== child.nodeValue) node.nodeValue = child.nodeValue;
   });
 }
 
+/** @param {string} id */
+export const byId = (id) => /** @type {HTMLElement} */ (document.getElementById(id));
+
+/**
+ * Update an element's content in place, which preserves focus, selection and scroll positions.
+ * @param {string} id
+ * @param {Child[]} children
+ */
 export function show(id, ...children) {
-  morphChildren(document.getElementById(id), h("div", {}, ...children));
+  updateChildren(byId(id), h("div", {}, children));
 }
 
-// ---- how things are said ----
-
-const numbers = new Intl.NumberFormat("en");
-export const count = (n) => numbers.format(n);
-export const plural = (n, one, many = `${one}s`) => `${count(n)} ${n === 1 ? one : many}`;
-
-// Entries that a node may lack without anybody caring: they are on their way.
-export const LAG_SAID = 100;
-
-export function age(seconds) {
-  if (seconds < 60) return `${Math.round(seconds)} s`;
-  if (seconds < 3600) return `${Math.floor(seconds / 60)} min`;
-  if (seconds < 86400) return `${Math.floor(seconds / 3600)} h`;
-  return `${Math.floor(seconds / 86400)} d`;
-}
-
-export function bytes(n) {
-  const units = ["B", "KiB", "MiB", "GiB", "TiB"];
-  let unit = 0;
-  for (; n >= 1024 && unit < units.length - 1; unit++) n /= 1024;
-  return `${unit ? n.toFixed(1) : n} ${units[unit]}`;
-}
+/** Ask main.js to render the current view again. */
+export const redraw = () => dispatchEvent(new Event("redraw"));

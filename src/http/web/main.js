@@ -1,127 +1,96 @@
-// What is asked when, and who draws it. Owners live by the stream of changes; ages and progress are no events, so they
-// are asked for every few seconds, while somebody looks.
+// Choose the view from the URL, and render it with the navigation and the connection status.
 
-import { Cluster } from "./cluster.js";
-import { count, show } from "./dom.js";
-import { follow, get, getFromLeader } from "./feed.js";
-import { members } from "./members.js";
-import { moves } from "./moves.js";
-import { alarms, overview, troubles } from "./overview.js";
-import { owners, PAGE } from "./owners.js";
-import { act, edit, policies } from "./policies.js";
+import { isSignedOut, poll, track, useHealth, useNode, useStatus } from "./api.js";
+import { decisionsView, decisionView } from "./decisions.js";
+import { byId, h, show } from "./dom.js";
+import { count } from "./format.js";
+import { logView } from "./log.js";
+import { membersView, memberView } from "./members.js";
+import { movesView } from "./moves.js";
+import { overviewView } from "./overview.js";
+import { partitionsView, partitionView } from "./partitions.js";
+import { policiesView, policyView } from "./policies.js";
+import { currentPath, href } from "./route.js";
+import { topicsView, topicView } from "./topics.js";
+import { badge, empty, notice } from "./widgets.js";
 
-const ASK_MS = 2000;
-const DRAW_MS = 250; // however fast changes come
+const TICK_MS = 500;
+const DRAW_MS = 30; // Responses that arrive together cause one render.
+const STALE_AFTER_MS = 5000;
 
-const cluster = new Cluster();
-const filter = document.getElementById("filter");
-let shown = PAGE;
-let facts = null; // { status, leader, members, servers, moves, policies }: the last answers; leader: its status
-let feed = { isLive: false, why: "connecting" };
-let unanswered = null; // why the last questions were not answered
+/** @type {{path: string, title: string, views: ((...args: string[]) => Child)[]}[]} views by number of arguments */
+const SECTIONS = [
+  { path: "", title: "Overview", views: [overviewView] },
+  { path: "members", title: "Members", views: [membersView, memberView] },
+  { path: "topics", title: "Topics", views: [topicsView, topicView, partitionView] },
+  { path: "partitions", title: "Partitions", views: [partitionsView] },
+  { path: "moves", title: "Moves", views: [movesView] },
+  { path: "decisions", title: "Decisions", views: [decisionsView, decisionView] },
+  { path: "policies", title: "Policies", views: [policiesView, policyView] },
+  { path: "log", title: "Log", views: [logView] },
+];
 
-// ---- drawing ----
-
-function drawFeed() {
-  const element = document.getElementById("feed");
-  const status = facts?.status;
-  const why = unanswered ?? (feed.isLive ? null : feed.why);
-  element.className = why ? "lost" : "live";
-  element.textContent = why ? `Not live: ${why}` : "Live";
-  const wrong = status ? troubles(status, facts.leader).length : 0;
-  document.title = `${wrong ? `(${count(wrong)}) ` : ""}veena ${status?.id ?? ""}`;
-  if (status) show("where", `${status.id} in cluster ${status.cluster_id}, release ${status.build}`);
+/** @returns {{tone: Tone, label: string, warning?: string}} */
+function connection() {
+  const { data, error } = useNode();
+  if (isSignedOut()) {
+    return { tone: "bad", label: "Signed out", warning: "Your credentials were rejected. Reload the page to sign in." };
+  }
+  if (error) {
+    return { tone: "bad", label: "Disconnected", warning: `This page is not updating: ${error.message}. Retrying.` };
+  }
+  if (!data) return { tone: "plain", label: "Connecting" };
+  const inContact = data.leader && data.contactMs >= 0 && data.contactMs <= STALE_AFTER_MS;
+  if (inContact && !useHealth().data?.stale) return { tone: "good", label: "Live" };
+  const cause = data.leader ? "is not in sync with the leader" : "knows no leader";
+  const warning = `Stale data: ${data.node} ${cause}. This page shows its local replica at index ${count(data.index)}`
+    + ", which may lack recent changes and member failures.";
+  return { tone: "warn", label: "Stale", warning };
 }
 
-function draw() {
-  drawFeed();
-  if (!facts) return;
-  cluster.setDead(facts.members.filter((member) => member.status !== "alive").map((member) => member.id));
-  show("overview", overview(facts.status, cluster.totals()));
-  show("alarms", alarms(facts.status, facts.leader));
-  show("members", members(facts.members, facts.servers, facts.leader.role === "leader"));
-  show("moves", moves(facts.moves, facts.leader.role === "leader"));
-  show("policies", policies(facts.policies));
-  show("owners", owners(cluster, facts.members, filter.value, shown));
-  document.querySelector("main").hidden = false;
+function render() {
+  const [path = "", ...args] = currentPath();
+  const section = SECTIONS.find((item) => item.path === path);
+  const { tone, label, warning } = connection();
+  const node = useNode().data;
+  const status = useStatus().data;
+  const problems = useHealth().data?.reasons.filter((reason) => reason.severity !== "notice").length;
+
+  document.title = `${problems ? `(${problems}) ` : ""}${args.join("/") || section?.title || "Not found"} · veena`;
+  document.body.classList.toggle("stale", Boolean(warning));
+  show("nav", SECTIONS.map((item) => h("a", { href: href([item.path]), "aria-current": item === section && "page" },
+    item.title, !item.path && Boolean(problems) && badge("bad", problems))));
+  show("connection", badge(tone, label));
+  show("banner", warning && notice(tone, warning));
+  show("footer", node && `Served by ${node.node} · cluster ${node.cluster}`, status && ` · veena ${status.build}`);
+  show("view", section?.views[args.length]?.(...args) ?? empty("This page does not exist."));
 }
 
-let isDue = false;
-function drawSoon() {
-  if (isDue) return;
-  isDue = true;
-  setTimeout(() => {
-    isDue = false;
-    draw();
+let drawTimer = 0;
+addEventListener("redraw", () => {
+  drawTimer ||= setTimeout(() => {
+    drawTimer = 0;
+    track(render);
   }, DRAW_MS);
-}
-
-// ---- asking ----
-
-// Who leads runs them; without a leader nobody does, and that is no failure of this page.
-async function askPolicies() {
-  try {
-    const [{ kinds, policies: list }, { control }, { decisions }] = await Promise.all([
-      get("/v1/policies"), get("/v1/control"), get("/v1/decisions?limit=50"),
-    ]);
-    return { kinds, policies: list, control, decisions };
-  } catch (e) {
-    if (e.status === 503) return null;
-    throw e;
-  }
-}
-
-async function askAll() {
-  const [status, leader, { members: list }, servers, { moves: under_way }, known] = await Promise.all([
-    get("/v1/status"), getFromLeader("/v1/status"), getFromLeader("/v1/cluster/members"),
-    getFromLeader("/v1/cluster/servers"), getFromLeader("/v1/cluster/moves?detail=true"), askPolicies(),
-  ]);
-  facts = { status, leader, members: list, servers, moves: under_way, policies: known };
-}
-
-async function keepAsking() {
-  for (;;) {
-    if (!document.hidden) {
-      try {
-        await askAll();
-        unanswered = null;
-      } catch (e) {
-        unanswered = e.message;
-      }
-      draw();
-    }
-    await new Promise((resolve) => setTimeout(resolve, ASK_MS));
-  }
-}
-
-// ---- acting ----
-
-filter.addEventListener("input", () => {
-  shown = PAGE;
-  draw();
 });
 
-document.addEventListener("click", (event) => {
-  if (event.target.closest("[data-action='more-topics']")) {
-    shown += PAGE;
-    draw();
+addEventListener("hashchange", ({ oldURL, newURL }) => {
+  const [before, after] = [oldURL, newURL].map((url) => new URL(url).hash.split("?")[0]);
+  if (before !== after) show("view");
+  track(render);
+  if (before !== after || document.activeElement === document.body) {
+    byId("view").focus();
+    scrollTo(0, 0);
   }
-  const { edit: kind, editor: action } = event.target.dataset;
-  if (kind) edit(kind);
-  if (action) act(action);
 });
 
-document.addEventListener("visibilitychange", () => drawSoon());
-
-follow("assignments", {
-  reset: () => cluster.reset(),
-  events: (list) => {
-    list.forEach((event) => cluster.apply(event));
-    if (list.length) drawSoon();
-  },
-  state: (isLive, why) => {
-    feed = { isLive, why };
-    drawSoon();
-  },
+addEventListener("keydown", (event) => {
+  const search = document.querySelector("input[type=search]");
+  if (event.key === "/" && search instanceof HTMLElement && !document.activeElement?.matches("input, textarea")) {
+    event.preventDefault();
+    search.focus();
+  }
 });
-keepAsking();
+
+setInterval(poll, TICK_MS);
+track(render);

@@ -1,45 +1,133 @@
-// Members: who is alive and how fresh, what each owns.
+// The members grouped by rack, and one member with its replicas.
 
-import { age, count, h, LAG_SAID } from "./dom.js";
+import { use, useSiteTag } from "./api.js";
+import { recentDecisions } from "./decisions.js";
+import { h } from "./dom.js";
+import { ago, bytes, count, natural, percent, plural, UNKNOWN } from "./format.js";
+import { partitionList } from "./partitions.js";
+import { currentQuery, hrefWith } from "./route.js";
+import {
+  badge, bar, card, empty, facts, failure, heading, inline, link, loaded, memberLink, muted, notice, pairs, searchBox,
+  selector, sortRows, table,
+} from "./widgets.js";
 
-function roleOf(member, server) {
-  if (server?.leader) return "leader";
-  if (server) return server.voter ? "voter" : "learner";
-  return member.kind;
+const ROWS_SHOWN = 120; // Shared by the groups, each of which links to its full list.
+const GROUP_ROWS_MIN = 5;
+const DISK_WARNING = 0.85;
+const UNGROUPED = "(none)";
+
+/** @param {Api.Member} m */
+const isDown = (m) => m.status !== "alive" || (m.broker_status ?? "active") !== "active";
+
+/** Problems sort first. @param {Api.Member} m */
+const rank = (m) => (isDown(m) ? 0 : m.draining ? 1 : 2);
+
+/** @param {Api.Member} m */
+const statusBadges = (m) => inline(
+  badge(isDown(m) ? "bad" : "good", m.status === "alive" && isDown(m) ? `broker ${m.broker_status}` : m.status),
+  m.draining && badge("warn", "draining"),
+  !m.placeable && badge("plain", "not placeable"));
+
+function useLoad() {
+  /** @type {import("./api.js").Resource<{members: {id: string, stats?: Api.Stats}[]}>} */
+  const reports = use(["cluster", "stats"], {}, { leader: "required" });
+  const byMember = new Map(reports.data?.members.map((m) => [m.id, m.stats]));
+  return { byMember, warning: reports.error?.status !== 403 && failure(reports, "load reports") };
 }
 
-// Servers are heard by the leader all the time, brokers by their heartbeats.
-function heard(member, server) {
-  if (server?.leader) return "now";
-  if (server && server.contact_ms >= 0) {
-    return server.contact_ms < 1000 ? `${server.contact_ms} ms ago` : `${age(server.contact_ms / 1000)} ago`;
-  }
-  return member.heartbeat_age_seconds === undefined ? "no heartbeat" : `${age(member.heartbeat_age_seconds)} ago`;
+/** @param {Api.Stats} stats */
+const diskUse = ({ bytes: used, capacity } = {}) => (used !== undefined && capacity ? used / capacity : undefined);
+
+/** @param {Api.Stats} [stats] */
+function diskBar(stats) {
+  const used = diskUse(stats);
+  return used === undefined ? UNKNOWN : bar(used, 1, percent(used), used > DISK_WARNING ? "bad" : "plain");
 }
 
-function notes(member, server) {
+/**
+ * @param {Api.Member[]} members @param {Map<string, Api.Stats | undefined>} load
+ * @returns {import("./widgets.js").Column<Api.Member>[]}
+ */
+function memberColumns(members, load) {
+  const most = Math.max(...members.map((m) => m.replicas));
   return [
-    member.status !== "alive" && member.status,
-    member.draining && "draining",
-    !member.placeable && "not placeable",
-    server?.lag > LAG_SAID && `${count(server.lag)} entries behind`,
-    server?.reason,
-  ].filter(Boolean).join(", ");
+    { title: "Member", sort: (m) => m.id, cell: (m) => inline(memberLink(m.id), m.kind === "server" && muted(m.kind)) },
+    { title: "Status", sort: rank, cell: statusBadges },
+    { title: "Leaders", style: "number wide", sort: (m) => m.owned_partitions, cell: (m) => count(m.owned_partitions) },
+    { title: "Replicas", sort: (m) => m.replicas, cell: (m) => bar(m.replicas, most) },
+    { title: "Data", style: "number wide", sort: (m) => load.get(m.id)?.bytes,
+      cell: (m) => bytes(load.get(m.id)?.bytes) },
+    { title: "Disk", style: "wide", sort: (m) => diskUse(load.get(m.id)), cell: (m) => diskBar(load.get(m.id)) },
+    { title: "Heartbeat", style: "number wide", sort: (m) => m.heartbeat_age_seconds,
+      cell: (m) => ago(m.heartbeat_age_seconds * 1000) },
+  ];
 }
 
-// Without a leader nobody judges who is alive: what is shown is what was known last.
-export function members(list, servers, isJudged) {
-  const most = Math.max(1, ...list.map((member) => member.owned_partitions));
-  return h("ul", {}, list.map((member) => {
-    const server = servers.find((one) => one.id === member.id);
-    const state = member.status !== "alive" ? "dead" : member.draining ? "draining" : "alive";
-    return h("li", { class: isJudged ? state : `${state} unsure` },
-      h("span", { class: "id", title: `${member.id} at ${member.addr}` }, h("i", { "aria-hidden": "true" }), member.id),
-      h("span", { class: "role" }, roleOf(member, server)),
-      h("span", { class: "heard" }, heard(member, server)),
-      h("span", { class: "owned" },
-        h("progress", { role: "meter", max: most, value: member.owned_partitions, "aria-label": `partitions of ${member.id}` }),
-        h("b", {}, count(member.owned_partitions))),
-      h("span", { class: "notes" }, notes(member, server)));
+/** Filter, group and order the members. Groups with a problem come first. @param {Api.Member[]} members @param {string} tag */
+function groupMembers(members, tag) {
+  const { q = "", only } = currentQuery();
+  /** @type {Map<string, Api.Member[]>} */
+  const groups = new Map();
+  for (const m of [...members].sort((a, b) => rank(a) - rank(b) || natural(a.id, b.id))) {
+    const name = Object.hasOwn(m.tags, tag) ? m.tags[tag] : "";
+    const text = [m.id, m.addr, m.status, ...Object.entries(m.tags).map((pair) => pair.join("="))].join(" ");
+    if (!text.toLowerCase().includes(q.trim().toLowerCase()) || (only && only !== `${tag}=${name}`)) continue;
+    if (!groups.has(name)) groups.set(name, []);
+    groups.get(name)?.push(m);
+  }
+  return [...groups].sort(([a, [x]], [b, [y]]) => rank(x) - rank(y) || +!a - +!b || natural(a, b));
+}
+
+/** @param {Api.Member[]} members @param {string} tag */
+function groupCards(members, tag) {
+  const groups = groupMembers(members, tag);
+  const columns = memberColumns(members, useLoad().byMember);
+  const total = groups.reduce((sum, [, rows]) => sum + rows.length, 0);
+  const showAll = currentQuery().only || total <= ROWS_SHOWN;
+  const limit = showAll ? total : Math.max(GROUP_ROWS_MIN, Math.floor(ROWS_SHOWN / groups.length));
+  if (!total) return card(null, empty("No matching members"));
+  return h("div", { class: "members" }, groups.map(([name, rows]) => {
+    const down = rows.filter(isDown).length;
+    return card(name ? `${tag} ${name}` : tag === UNGROUPED ? "All members" : `No ${tag}`, [
+      table(sortRows(columns, rows).slice(0, limit), columns),
+      rows.length > limit &&
+        h("p", { class: "pager" }, link(hrefWith({ only: `${tag}=${name}` }), `Show all ${count(rows.length)}`)),
+    ], inline(down > 0 && badge("bad", `${count(down)} down`), muted(plural(rows.length, "member"))));
   }));
 }
+
+export function membersView() {
+  /** @type {import("./api.js").Resource<{members: Api.Member[]}>} */
+  const list = use(["cluster", "members"]);
+  const { only, group: tag = useSiteTag() } = currentQuery();
+  const tags = new Set([tag, UNGROUPED, ...list.data?.members.flatMap((m) => Object.keys(m.tags)) ?? []]);
+  return [
+    heading("Members",
+      only ? link(hrefWith({ only: null }), "All groups")
+        : selector("group", "Group by", tag, [...tags].sort(natural).map((name) => [name])),
+      searchBox("q", "Search members")),
+    useLoad().warning,
+    loaded(list, "the members", ({ members }) => groupCards(members, tag)),
+  ];
+}
+
+/** @param {Api.Member} m */
+function memberDetails(m) {
+  const load = useLoad();
+  const stats = load.byMember.get(m.id);
+  const custom = Object.entries(stats ?? {}).filter(([name]) => !["bytes", "capacity", "age_s"].includes(name));
+  return [
+    h("div", {}, load.warning, m.decommission_blocked?.map((b) => notice("warn", `Drain blocked: ${b.message}`))),
+    card(null, facts({
+      Status: statusBadges(m), Kind: m.kind, Address: m.addr, Heartbeat: ago(m.heartbeat_age_seconds * 1000),
+      Leaders: count(m.owned_partitions), Replicas: count(m.replicas), Data: bytes(stats?.bytes), Disk: diskBar(stats),
+      Tags: pairs(m.tags), Labels: pairs(m.labels), Load: custom.length > 0 && pairs(Object.fromEntries(custom)),
+    })),
+    card("Replicas", partitionList({ member: m.id })),
+    recentDecisions({ member: m.id }),
+  ];
+}
+
+/** @param {string} id */
+export const memberView = (id) =>
+  [heading([muted("Member "), id]), loaded(use(["cluster", "members", id]), "this member", memberDetails)];

@@ -1,51 +1,116 @@
-// What to know at a glance, and what is wrong.
+// The first view: health and problems, then totals, racks, servers and recent decisions.
 
-import { age, count, h, LAG_SAID, plural } from "./dom.js";
+import { use, useHealth, useSiteTag, useStatus, useSummary } from "./api.js";
+import { recentDecisions } from "./decisions.js";
+import { h } from "./dom.js";
+import { count, natural, plural, UNKNOWN, words } from "./format.js";
+import { FILTERS } from "./partitions.js";
+import { href } from "./route.js";
+import { topicsView } from "./topics.js";
+import { badge, bar, card, failure, inline, link, loaded, memberLink, muted, prose, table } from "./widgets.js";
 
-const fact = (name, value, note, bad) =>
-  h("div", { class: bad ? "bad" : null }, h("dt", {}, name), h("dd", {}, value, note ? h("small", {}, note) : null));
+const GROUPS_SHOWN = 12;
 
-export function overview(status, totals) {
-  const { alive, dead, draining } = status.members;
-  const without = totals.without ? `${count(totals.without)} not served` : "all served";
-  return h("dl", {},
-    fact("Leader", status.leader || "none", `term ${status.term}`, !status.leader),
-    fact("Members", `${count(alive)} alive`,
-      [dead && `${dead} dead`, draining && `${draining} draining`].filter(Boolean).join(", ") || "none dead", dead > 0),
-    fact("Topics", count(totals.topics)),
-    fact("Partitions", count(totals.partitions),
-      [without, totals.pinned && `${count(totals.pinned)} pinned`].filter(Boolean).join(", "), totals.without > 0),
-    fact("Moves", count(totals.moving), totals.moving ? "in flight" : "none in flight"),
-    fact("Log", count(status.applied_index), status.commit_index - status.applied_index > LAG_SAID
-      ? `${count(status.commit_index - status.applied_index)} entries to apply` : "all applied"));
+/** @type {Record<string, Tone>} */
+const TONES = {
+  healthy: "good", degraded: "warn", critical: "bad", notice: "info", behind: "warn", down: "bad", unknown: "plain",
+};
+
+/** @param {Api.Health["reasons"][0]} reason */
+function detailsUrl({ code, server }) {
+  if (code in FILTERS) return href(["partitions"], { show: code });
+  if (code === "leaderless") return href(["partitions"], { show: "offline" });
+  if (code === "members_down") return href(["members"]);
+  if (code === "paused" || code.startsWith("policy_")) return href(["policies"]);
+  return server && href(["members", server]);
 }
 
-// Alarms of this node and of the leader, who alone runs policies; and what is as bad and no alarm of its own: a node that
-// stopped, one that hears no leader, entry types that an older server holds back.
-export function troubles(status, leader) {
-  const list = [];
-  if (status.stopped) list.push({ code: "stopped", message: `${status.id} stopped applying: ${status.stopped}`, bad: true });
-  if (!status.leader) {
-    list.push({ code: "no_leader", message: "No leader is known: writes fail, and this page may be incomplete or stale.", bad: true });
-  } else if (status.contact_ms > 5000) {
-    list.push({ code: "stale", message: `${status.id} last heard from the leader ${age(status.contact_ms / 1000)} ago: this page may be stale.`, bad: true });
-  }
-  for (const { code, message, since } of leader.id === status.id ? status.alarms : [...status.alarms, ...leader.alarms]) {
-    if (!list.some((known) => known.code === code && known.message === message)) list.push({ code, message, since });
-  }
-  const held = status.held_back;
-  if (held.length) {
-    const by = [...new Set(held.map((one) => `${one.by} (${one.build})`))].join(", ");
-    list.push({ code: "held_back", message: `${plural(held.length, "entry type")} held back until ${by} runs a newer release.` });
-  }
-  return list;
+/** Conditions that are worth knowing and do not affect health. @returns {Api.Health["reasons"]} */
+function notices() {
+  const { paused = [], held_back: held = [] } = useStatus().data ?? {};
+  const list = paused.map((p) => ({ code: "paused", message: `${p.author} paused the ${p.kind} policy: ${p.reason}` }));
+  if (held.length) list.push({ code: "upgrade", message: `new features are disabled until ${held[0].by} is upgraded` });
+  return list.map((item) => ({ ...item, severity: "notice" }));
 }
 
-export function alarms(status, leader) {
-  const now = Date.now() / 1000;
-  const list = troubles(status, leader);
-  if (!list.length) return h("p", { class: "fine" }, "No alarms");
-  return h("ul", {}, list.map(({ code, message, since, bad }) =>
-    h("li", { class: bad ? "bad" : null }, h("code", {}, code), h("span", {}, message),
-      since ? h("small", {}, `for ${age(Math.max(0, now - since))}`) : null)));
+/** @param {Api.Health} health */
+function verdict({ status, quorum, reasons }) {
+  return h("section", { class: `card verdict ${TONES[status]}` },
+    h("div", { class: "card-head" }, h("h1", {}, `Cluster is ${status}`), muted(quorum.available
+      ? `${quorum.healthy_voters} of ${plural(quorum.voters, "voter")} healthy, `
+        + `tolerates ${plural(quorum.fault_tolerance, "server failure")}`
+      : "No quorum")),
+    h("ul", {}, [...reasons, ...notices()].map((reason) => {
+      const url = detailsUrl(reason);
+      return h("li", {}, badge(TONES[reason.severity], words(reason.code)), h("span", {}, prose(reason.message)),
+        url && h("a", { href: url, "aria-label": `Details: ${words(reason.code)}` }, "Details"));
+    })));
+}
+
+/** @param {string} url @param {string} name @param {number | null} [value] @param {Child} [note] */
+const tile = (url, name, value, note) =>
+  h("a", { class: "tile", href: url }, muted(name), h("strong", {}, count(value)), h("small", {}, note));
+
+/** @param {Tone} tone @param {number | null | undefined} n @param {string} text */
+const flag = (tone, n, text) => Boolean(n) && badge(tone, `${count(n)} ${text}`);
+
+/** @param {Api.Summary} summary */
+function tiles(summary) {
+  const unhealthy = useHealth().data?.partitions;
+  return h("div", { class: "tiles" },
+    tile(href(["members"]), "Members", summary.members, flag("bad", summary.down.length, "down")),
+    tile(href(["topics"]), "Topics", summary.topics),
+    tile(href(["partitions"]), "Partitions", summary.partitions, flag("warn", summary.unplaced, "unplaced")),
+    tile(href(["partitions"], { show: "offline" }), "Offline", unhealthy?.offline,
+      Boolean(unhealthy?.offline) && badge("bad", "not served")),
+    tile(href(["partitions"], { show: "under_replicated" }), "Under-replicated", unhealthy?.under_replicated,
+      flag("bad", unhealthy?.below_min_in_sync, "below minimum")),
+    tile(href(["moves"]), "Moves", summary.moving + summary.copying));
+}
+
+/** @param {Api.Group[]} groups @param {string} tag */
+function groupTable(groups, tag) {
+  const most = Math.max(...groups.map((group) => group.replicas));
+  const rows = [...groups].sort((a, b) => b.down - a.down || +!a.name - +!b.name || natural(a.name, b.name));
+  return [
+    table(rows.slice(0, GROUPS_SHOWN), [
+      { title: "Name", cell: (g) => link(href(["members"], { only: `${tag}=${g.name}` }), g.name || `No ${tag}`) },
+      { title: "Members",
+        cell: (g) => inline(count(g.members), flag("bad", g.down, "down"), flag("warn", g.draining, "draining")) },
+      { title: "Leaders", style: "number wide", cell: (g) => count(g.leaders) },
+      { title: "Replicas", cell: (g) => bar(g.replicas, most) },
+    ]),
+    rows.length > GROUPS_SHOWN && h("p", { class: "pager" }, muted(`and ${count(rows.length - GROUPS_SHOWN)} more`)),
+  ];
+}
+
+/** @param {Api.Health} health */
+function serverTable({ servers, leader }) {
+  /** @type {import("./api.js").Resource<Api.Server[]>} */
+  const { data = [] } = use(["cluster", "servers"], {}, { leader: "preferred" });
+  const details = new Map(data.map((server) => [server.id, server]));
+  return table([...servers].sort((a, b) => natural(a.id, b.id)), [
+    { title: "Server", cell: (s) => memberLink(s.id) },
+    { title: "Role", cell: (s) => (s.id === leader ? h("b", {}, "leader") : s.voter ? "voter" : "learner") },
+    { title: "State", cell: (s) => badge(TONES[s.state], s.state) },
+    { title: "Lag", style: "number", cell: (s) => count(leader ? details.get(s.id)?.lag : null) },
+    { title: "Version", style: "wide", cell: (s) => details.get(s.id)?.build || UNKNOWN },
+  ]);
+}
+
+export function overviewView() {
+  const health = useHealth();
+  if (health.error?.status === 403) return [failure(health, "health, members, moves and policies"), topicsView()];
+  const tag = useSiteTag();
+  const summary = useSummary(tag);
+  const term = useStatus().data?.term;
+  return [
+    loaded(health, "the cluster's health", verdict),
+    loaded(summary, "the totals", tiles),
+    h("div", { class: "columns" },
+      card(`Members by ${tag}`, loaded(summary, "the members", ({ groups = [] }) => groupTable(groups, tag)),
+        link(href(["members"]), "All members")),
+      card("Raft servers", loaded(health, "the servers", serverTable), muted(`Term ${count(term)}`))),
+    recentDecisions({}),
+  ];
 }

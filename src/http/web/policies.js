@@ -1,108 +1,214 @@
-// Policies: whose is in force, what it decided last; and the editor, where one is tried and pushed.
+// The policy list, and one policy with its parameters, source and history.
 
-import { age, count, h, plural } from "./dom.js";
-import { ask, exchange } from "./feed.js";
+import { request, use, useHistory, useLoader } from "./api.js";
+import { diff } from "./diff.js";
+import { h } from "./dom.js";
+import { changePanel, draftOf, parseJson } from "./editor.js";
+import { UNKNOWN } from "./format.js";
+import { buildPath, currentQuery, href, hrefWith } from "./route.js";
+import {
+  badge, button, card, codeBlock, empty, facts, failure, heading, inline, link, loaded, muted, notice, pairs, selector,
+  table, tabs, time,
+} from "./widgets.js";
 
-const since = (at) => `${age(Math.max(0, Date.now() / 1000 - at))} ago`;
+/** @type {Api.Version} The state before the first push. */
+const ORIGINAL = { version: 0, source: "file" };
+const SOURCE_POLL_MS = 30000;
+/** What the server stores when only parameters of a built-in policy are set. */
+const BUILT_IN_REFERENCE = /^--!veena 2\nreturn \(require "shipped\.\w+"\)\n$/;
 
+/** @returns {import("./api.js").Resource<Api.Policies>} */
+const usePolicies = () => use(["policies"], {}, { leader: "required" });
+
+/** @returns {Api.Pause[]} */
+const usePauses = () => use(["control"]).data?.control ?? [];
+
+/** @param {string} kind */
+const usePolicy = (kind) => usePolicies().data?.policies.find((policy) => policy.kind === kind);
+
+/**
+ * The server loads the policy for this, so it is requested once per version. It needs the admin grant.
+ * @param {string} kind @param {Api.Version} active
+ * @returns {import("./api.js").Resource<{params: Api.Params, defaults: Api.Params}>}
+ */
+function useParams(kind, active) {
+  if (!usePolicies().data) return { error: usePolicies().error };
+  return useLoader(`params ${kind} ${active.version} ${usePolicy(kind)?.sha256}`, async () =>
+    ({ ...await request("POST", buildPath(["policies", kind, "try"]), { show_params: true }), pollMs: Infinity }));
+}
+
+/** @param {string} kind @param {Api.Version} active */
+const isReadOnly = (kind, active) => useParams(kind, active).error?.status === 403;
+
+/** @param {string} kind @param {Api.Version} v @param {string} [lib] @returns {import("./api.js").Resource<string>} */
+function useSource(kind, v, lib) {
+  if (lib && !v.lib?.includes(lib)) return { data: "" };
+  const version = v.source === "pushed" ? v.version : 0;
+  const source = use(["policies", kind], { version, lib }, { leader: "required", pollMs: SOURCE_POLL_MS });
+  return version === 0 && source.error?.status === 404 ? { data: "" } : source;
+}
+
+/** @param {string} kind */
+function stateBadges(kind) {
+  const policy = usePolicy(kind);
+  const paused = usePauses().some((pause) => pause.kind === kind && pause.paused) && badge("warn", "paused");
+  if (policy?.fault) return inline(badge("bad", policy.state === "active" ? "failing" : policy.state), paused);
+  return paused || (policy ? badge("good", policy.state) : badge("plain", usePolicies().data ? "not set" : "unknown"));
+}
+
+/** @param {Api.Policy} [policy] */
 function origin(policy) {
-  if (!policy) return "none";
-  if (policy.source !== "pushed") return policy.source;
-  return `version ${policy.version} by ${policy.author || "anonymous"}, ${since(policy.at)}${policy.note ? `: ${policy.note}` : ""}`;
+  if (!policy) return UNKNOWN;
+  return { pushed: `version ${policy.version}`, shipped: "built-in" }[policy.source] ?? policy.source;
 }
 
-function decided(decision) {
-  if (!decision) return "no recent decisions";
-  const did = decision.intents.length ? plural(decision.intents.length, "intent") : "nothing to do";
-  return `${since(decision.at)}: ${did}${decision.reason ? `, ${decision.reason}` : ""}`;
+export function policiesView() {
+  const list = usePolicies();
+  const pausable = usePauses().map((pause) => pause.kind); // Known without a leader.
+  const rows = (list.data?.kinds ?? (list.error ? pausable : [])).map((kind) => ({ kind, policy: usePolicy(kind) }));
+  return [
+    heading("Policies"),
+    card(null, [loaded(list, "the active policies", () => null), rows.length > 0 && table(rows, [
+      { title: "Policy", cell: ({ kind }) => link(href(["policies", kind]), kind) },
+      { title: "State", cell: ({ kind }) => stateBadges(kind) },
+      { title: "Source", cell: ({ policy }) => origin(policy) },
+      { title: "Overrides", style: "wide", cell: ({ policy }) => (policy ? pairs(policy.params) : UNKNOWN) },
+      { title: "Changed", style: "wide", cell: ({ policy: p }) => [time(p?.at), p?.author && ` by ${p.author}`] },
+      { title: "Note", style: "text wide", cell: ({ policy }) => policy?.fault?.message ?? policy?.note },
+    ])]),
+  ];
 }
 
-// known: { kinds, policies, control, decisions }, decisions the newest last; null: nobody leads, and nobody decides.
-export function policies(known) {
-  if (!known) return h("p", { class: "fine" }, "Unavailable without a leader");
-  return h("ul", {}, known.kinds.map((kind) => {
-    const policy = known.policies.find((one) => one.kind === kind);
-    const paused = known.control.find((one) => one.kind === kind && one.paused);
-    const fault = policy?.fault && `${policy.state === "fallback" ? "failed, using the fallback" : "failed"}: ${policy.fault.message}`;
-    return h("li", { class: fault ? "dead" : paused ? "draining" : null },
-      h("span", { class: "id" }, kind),
-      h("span", { class: "role" }, origin(policy)),
-      h("span", { class: "notes" }, fault ?? (paused ? `paused: ${paused.reason}` : decided(known.decisions.findLast((one) => one.kind === kind)))),
-      h("button", { type: "button", "data-edit": kind, "aria-label": `Edit the ${kind} policy` }, "Edit"));
-  }));
+/** @param {import("./editor.js").Draft} draft @param {Api.Version} active @param {string} method @param {() => object} change */
+function panel(draft, active, method, change) {
+  if (isReadOnly(draft.kind, active)) return notice("plain", "You need the `admin` grant to preview or apply changes.");
+  const subject = usePolicies().data?.subjects?.[draft.kind] ?? "";
+  return changePanel(draft, { method, subject, version: active.version, change });
 }
 
-// ---- the editor ----
+// ---- parameters ----
 
-// Prompts for the subject of a trial run, by the field of the request.
-const PROMPTS = { topic: "a topic (optional)", member: "a member", assignment: "TOPIC/PARTITION", new: "the new schema, JSON" };
-const EMPTY = "-- No policy of this kind is active.\n";
+/** @param {unknown} value */
+const paramText = (value) => (typeof value === "string" ? value : JSON.stringify(value));
 
-const element = (name) => document.getElementById(`editor-${name}`);
-const pathOf = (kind) => `/v1/policies/${kind}`;
-let edited = null; // { kind, etag }: what was in force when it was opened
+/** A value that equals its default is reset. @param {Map<string, string>} edits @param {Api.Params} defaults */
+const changedParams = (edits, defaults) => Object.fromEntries([...edits].map(([name, text]) => {
+  if (text === paramText(defaults[name])) return [name, null];
+  return [name, typeof defaults[name] === "string" ? text : parseJson(name, text)];
+}));
 
-function say(text, isBad) {
-  element("result").className = isBad ? "bad" : "";
-  element("result").textContent = text;
+/** @param {string} kind @param {Api.Version[]} versions */
+function paramsTab(kind, [active]) {
+  if (usePolicies().data && !usePolicy(kind)) return card(null, empty("No policy is set. Write one in the Source tab."));
+  const resource = useParams(kind, active);
+  const draft = draftOf(kind, "params");
+  const { params = {}, defaults = {} } = resource.data ?? {};
+  /** @param {string} name */
+  const input = (name) => h("input", {
+    "aria-label": name, spellcheck: "false", value: draft.edits.get(name) ?? paramText(params[name]),
+    oninput: ({ target }) => draft.edit(name, target.value, paramText(params[name]), active.version),
+  });
+  /** @param {string} name */
+  const state = (name) => (draft.edits.has(name) ? badge("warn", "edited")
+    : Object.hasOwn(active.params ?? {}, name) ? badge("info", "override") : badge("plain", "default"));
+  return [
+    card(null, [
+      resource.error && facts({ Overrides: pairs(active.params) }),
+      loaded(resource, "the other parameters' values", () => table(Object.keys(params).sort(), [
+        { title: "Parameter", cell: (name) => name },
+        { title: "Value", style: "text", cell: input },
+        { title: "State", style: "wide", cell: state },
+        { title: "Default", style: "name wide", cell: (name) => muted(paramText(defaults[name])) },
+      ], "This policy declares no parameters"), "the `admin` grant"),
+    ]),
+    panel(draft, active, "PATCH", () => ({ params: changedParams(draft.edits, defaults) })),
+  ];
 }
 
-export async function edit(kind) {
-  let source = EMPTY;
-  edited = { kind, etag: null };
-  try {
-    edited.field = (await ask("GET", "/v1/policies")).subjects?.[kind];
-    const answer = await exchange("GET", pathOf(kind));
-    source = answer.value;
-    edited.etag = answer.headers.get("ETag");
-    say("");
-  } catch (e) {
-    say(e.message, e.status !== 404);
-  }
-  element("title").textContent = `The ${kind} policy`;
-  element("source").value = source;
-  element("note").value = "";
-  element("subject").value = "";
-  element("subject").hidden = !PROMPTS[edited.field];
-  element("subject").placeholder = `Try for ${PROMPTS[edited.field]}`;
-  document.getElementById("editor").showModal();
-  element("source").setSelectionRange(0, 0);
+// ---- source and history ----
+
+/** @param {string} kind @param {Api.Version[]} versions */
+function sourceTab(kind, [active]) {
+  const draft = draftOf(kind, "source");
+  const source = useSource(kind, active);
+  const edited = draft.edits.get("source");
+  return [
+    card(`${kind}.lua`, loaded(source, "the source", (text) => h("textarea", {
+      "aria-label": "Source", spellcheck: "false", wrap: "off", readonly: isReadOnly(kind, active), value: edited ?? text,
+      oninput: ({ target }) => draft.edit("source", target.value, text, active.version),
+    }))),
+    BUILT_IN_REFERENCE.test(source.data ?? "") &&
+      card("File or built-in policy", loaded(useSource(kind, ORIGINAL), "the source", codeBlock)),
+    edited !== undefined && source.data !== undefined && card("Your changes", diff(source.data, edited)),
+    panel(draft, active, "PUT", () => ({ source: draft.edits.get("source") })),
+  ];
 }
 
-const intent = ({ topic, partition, member, to, leader, reason }) =>
-  [topic ? `${topic}/${partition}` : member, to && `to ${to}`, leader && `led by ${leader}`, reason && `(${reason})`].filter(Boolean).join(" ");
-
-const warnings = (result) => (result.warnings ?? []).map((text) => `warning: ${text}`);
-
-async function tryIt() {
-  const body = { source: element("source").value };
-  const { field } = edited;
-  const subject = element("subject").value.trim();
-  if (subject) body[field] = field === "new" ? JSON.parse(subject) : subject;
-  const result = await ask("POST", `${pathOf(edited.kind)}/try`, JSON.stringify(body), { "Content-Type": "application/json" });
-  say([
-    `${result.reason || "No reason given"}. Nothing was changed; ${count(result.instructions)} instructions, ${result.ms} ms.`,
-    ...result.intents.map((one) => `would: ${intent(one)}`),
-    ...result.refused.map((one) => `refused, ${one.code}: ${intent(one.intent)}`),
-    ...warnings(result),
-    ...result.logs.map((line) => `log: ${line}`),
-  ].join("\n"));
+/** @param {string} kind @param {Api.Version} from @param {Api.Version} to @param {string} [lib] */
+function sourceDiff(kind, from, to, lib) {
+  const [old, next] = [useSource(kind, from, lib), useSource(kind, to, lib)];
+  return [
+    h("h3", {}, lib ? `lib/${lib}.lua` : `${kind}.lua`),
+    loaded(old, "the source", (before) => loaded(next, "the source", (after) =>
+      (from.source !== "pushed" && BUILT_IN_REFERENCE.test(after)
+        ? empty(`Version ${to.version} runs the built-in policy`) : diff(before, after)))),
+  ];
 }
 
-async function push() {
-  const headers = { "Content-Type": "text/x-lua", ...(edited.etag && { "If-Match": edited.etag }) };
-  const note = encodeURIComponent(element("note").value);
-  const answer = await exchange("PUT", `${pathOf(edited.kind)}?note=${note}`, element("source").value, headers);
-  edited.etag = (await exchange("GET", pathOf(edited.kind))).headers.get("ETag");
-  say([`Active on all servers as version ${answer.value.policies[0].version}.`, ...warnings(answer.value)].join("\n"));
+/** @param {Api.Version} v */
+const versionName = (v) => (v.version ? `version ${v.version}` : "file or built-in");
+
+/** @param {Api.Version} v */
+const paramLines = ({ params = {} }) =>
+  Object.keys(params).sort().map((name) => `${name} = ${JSON.stringify(params[name])}`).join("\n");
+
+/** @param {string} kind @param {Api.Version[]} versions */
+function comparison(kind, versions) {
+  const query = currentQuery();
+  const to = versions.find((v) => String(v.version) === query.to) ?? versions[0];
+  const from = versions.find((v) => String(v.version) === query.from) ?? versions[versions.indexOf(to) + 1] ?? to;
+  const options = versions.map((v) => [String(v.version), versionName(v)]);
+  return card("Diff", [
+    h("h3", {}, "Overrides"),
+    diff(paramLines(from), paramLines(to)),
+    [undefined, ...new Set([...from.lib ?? [], ...to.lib ?? []])].map((lib) => sourceDiff(kind, from, to, lib)),
+  ], inline(selector("from", "From", String(from.version), options), selector("to", "to", String(to.version), options)));
 }
 
-const actions = { try: tryIt, push, close: () => document.getElementById("editor").close() };
+/** @param {string} kind @param {Api.Version[]} versions */
+function historyTab(kind, versions) {
+  if (versions.length === 1) return card(null, empty("This policy has never been changed"));
+  const draft = draftOf(kind, "history");
+  /** @param {Api.Version} v */
+  const rollBack = (v) => draft.run(() => (v.source === "pushed"
+    ? draft.write(`Roll ${kind} back to version ${v.version}?`, "POST", ["rollback"], { version: v.version })
+    : draft.write(`Roll ${kind} back to the file or built-in policy?`, "DELETE", [])));
+  return [
+    card(null, [draft.status(), table(versions, [
+      { title: "Version", cell: (v) => link(hrefWith({ to: v.version, from: null }), versionName(v)) },
+      { title: "When", style: "wide", cell: (v) => time(v.at) },
+      { title: "Author", style: "wide", cell: (v) => v.author ?? UNKNOWN },
+      { title: "Note", style: "text", cell: (v) => v.note },
+      { title: "State", style: "number", cell: (v) => (v === versions[0] ? badge("good", "current")
+        : !isReadOnly(kind, versions[0]) && button("Roll back", () => rollBack(v))) },
+    ])]),
+    comparison(kind, versions),
+  ];
+}
 
-export async function act(name) {
-  try {
-    await actions[name]();
-  } catch (e) {
-    say(e.message, true);
-  }
+/** @param {string} kind */
+export function policyView(kind) {
+  const { tab = "" } = currentQuery();
+  const render = tab === "source" ? sourceTab : tab === "history" ? historyTab : paramsTab;
+  const policy = usePolicy(kind);
+  const pause = usePauses().find((item) => item.kind === kind && item.paused);
+  return [
+    heading([muted("Policy "), kind], stateBadges(kind), muted(origin(policy)),
+      link(href(["decisions"], { kind }), "Decisions")),
+    usePolicies().data && failure(usePolicies(), "the policy's state"),
+    pause && notice("info", `Paused by ${pause.author}: ${pause.reason}`),
+    policy?.fault && card("Fault", [notice("bad", policy.fault.message), codeBlock(policy.fault.traceback)]),
+    tabs("tab", tab, { "": "Parameters", source: "Source", history: "History" }),
+    loaded(useHistory(kind), "this policy", ({ versions }) => render(kind, [...versions, ORIGINAL])),
+  ];
 }

@@ -1,0 +1,194 @@
+// Send requests and keep their results fresh. A view calls use() while it renders, and gets the latest result at once.
+// Only what the last render used is polled.
+
+import { redraw } from "./dom.js";
+import { buildPath } from "./route.js";
+
+export const PAGE_SIZE = 50;
+const POLL_MS = 2000;
+const SLOW_POLL_MS = 60000;
+const BYTES_PER_MS = 30; // Large responses are polled less often.
+const READ_TIMEOUT_MS = 8000;
+const WRITE_TIMEOUT_MS = 30000;
+const SCAN_REQUESTS_MAX = 40;
+
+export class ApiError extends Error {
+  /** @param {number} status 0 if no response arrived @param {string} message */
+  constructor(status, message) {
+    super(message);
+    this.status = status;
+  }
+}
+
+/**
+ * @param {string} method
+ * @param {string} path below v1/
+ * @param {unknown} [body]
+ * @returns {Promise<{data: any, headers: Headers, pollMs: number}>}
+ */
+export async function request(method, path, body) {
+  // Resolve against the page's URL without its credentials, which fetch would reject.
+  const url = new URL(`v1/${path}`, location.origin + location.pathname);
+  let response, text, data;
+  try {
+    response = await fetch(url, {
+      method,
+      body: JSON.stringify(body),
+      cache: "no-store",
+      headers: { "X-Veena-Client": "dashboard", ...(body ? { "Content-Type": "application/json" } : {}) },
+      signal: AbortSignal.timeout(method === "GET" ? READ_TIMEOUT_MS : WRITE_TIMEOUT_MS),
+    });
+    text = await response.text();
+    data = response.headers.get("Content-Type")?.startsWith("application/json") ? JSON.parse(text) : text;
+  } catch {
+    throw new ApiError(0, "the server did not respond");
+  }
+  if (!response.ok) throw new ApiError(response.status, data?.error ?? `HTTP status ${response.status}`);
+  if (!response.headers.has("X-Veena-Node")) throw new ApiError(0, "the response did not come from veena");
+  return { data, headers: response.headers, pollMs: POLL_MS + text.length / BYTES_PER_MS };
+}
+
+// ---- polling ----
+
+/**
+ * After a temporary error, `data` is the last good result and `at` its time.
+ * @template T
+ * @typedef {{data?: T, error?: ApiError, at?: number}} Resource
+ */
+/** @typedef {() => Promise<{data: unknown, pollMs: number}>} Loader */
+/** @typedef {Resource<any> & {load: Loader, due: number, used: boolean, busy?: boolean}} Entry */
+
+/** @type {Map<string, Entry>} */
+const entries = new Map();
+let signedOut = false;
+
+/** After a 401 polling stops, because repeated failures would get the user throttled. */
+export const isSignedOut = () => signedOut;
+
+/** @param {Entry} entry */
+async function refresh(entry) {
+  let pollMs = POLL_MS;
+  entry.busy = true;
+  entry.due = Infinity;
+  try {
+    const result = await entry.load();
+    Object.assign(entry, { data: result.data, error: undefined, at: Date.now() });
+    pollMs = result.pollMs;
+  } catch (e) {
+    entry.error = e instanceof ApiError ? e : new ApiError(0, String(e));
+    const { status } = entry.error;
+    if ([403, 404].includes(status)) entry.data = undefined;
+    if ([400, 403, 422].includes(status)) pollMs = SLOW_POLL_MS;
+    signedOut ||= status === 401;
+  }
+  entry.busy = false;
+  entry.due = Math.min(entry.due, performance.now() + pollMs); // refreshAll may have run meanwhile.
+  redraw();
+}
+
+export function poll() {
+  if (document.hidden || signedOut) return;
+  for (const entry of entries.values()) {
+    if (!entry.busy && entry.due <= performance.now()) refresh(entry);
+  }
+}
+
+export function refreshAll() {
+  for (const entry of entries.values()) entry.due = 0;
+  poll();
+}
+
+/** Render, then drop the resources that are no longer used and load the new ones. @param {() => void} render */
+export function track(render) {
+  for (const entry of entries.values()) entry.used = false;
+  render();
+  for (const [key, entry] of entries) {
+    if (!entry.used) entries.delete(key);
+  }
+  poll();
+}
+
+/** @param {string} key @param {Loader} load @returns {Resource<any>} */
+export function useLoader(key, load) {
+  const entry = entries.get(key) ?? { load, due: 0, used: true };
+  entry.used = true;
+  entries.set(key, entry);
+  return entry;
+}
+
+// ---- reads ----
+
+/**
+ * The serving node's state, from the headers of a read that every user may send.
+ * @returns {Resource<{node: string, cluster: string, leader: string, contactMs: number, index: number}>}
+ */
+export const useNode = () => useLoader("node", async () => {
+  const { headers, pollMs } = await request("GET", "topics?prefix=-&limit=1");
+  const [node, cluster, leader, contactMs, index] = ["Node", "Cluster", "Leader", "Contact-Ms", "Index"]
+    .map((name) => headers.get(`X-Veena-${name}`) ?? "");
+  return { data: { node, cluster, leader, contactMs: Number(contactMs), index: Number(index) }, pollMs };
+});
+
+/**
+ * @typedef {object} ReadOptions
+ * @property {"required" | "preferred"} [leader] "preferred" falls back to the local replica
+ * @property {number} [pollMs]
+ */
+
+/** @param {(string | number)[]} parts @param {Query} query @param {ReadOptions} options */
+async function read(parts, query, { leader }) {
+  const noLeader = useNode().data?.leader === "";
+  const local = () => request("GET", buildPath(parts, query));
+  if (leader === "required" && noLeader) throw new ApiError(503, "this needs a leader, and none is known");
+  if (leader !== "preferred" || noLeader) return local();
+  return request("GET", buildPath(parts, { ...query, consistency: "leader" })).catch(local);
+}
+
+/** @param {(string | number)[]} parts @param {Query} query @param {ReadOptions} options */
+export function use(parts, query = {}, options = {}) {
+  return useLoader(buildPath(parts, query), async () => {
+    const { data, pollMs } = await read(parts, query, options);
+    return { data, pollMs: options.pollMs ?? pollMs };
+  });
+}
+
+/**
+ * @template T
+ * @typedef {Resource<{rows: T[], next?: string}>} Page
+ */
+
+/**
+ * One page of a list. The server limits its work per request, so filling a filtered page can take several requests.
+ * @param {string[]} parts the last one also names the response's array
+ * @param {Query} query
+ * @param {ReadOptions} options
+ * @returns {Page<any>}
+ */
+export function usePage(parts, query, options = {}) {
+  return useLoader(`page ${buildPath(parts, query)}`, async () => {
+    const rows = [];
+    let next = query.page_token;
+    let requests = 0;
+    do {
+      const { data } = await read(parts, { ...query, page_token: next, limit: PAGE_SIZE - rows.length }, options);
+      rows.push(...data[parts[parts.length - 1]]);
+      next = data.next_page_token;
+    } while (++requests < SCAN_REQUESTS_MAX && next && rows.length < PAGE_SIZE);
+    return { data: { rows, next }, pollMs: requests > 1 ? SLOW_POLL_MS : POLL_MS };
+  });
+}
+
+/** @returns {Resource<Api.Health>} */
+export const useHealth = () => use(["health"]);
+
+/** @returns {Resource<Api.Status>} */
+export const useStatus = () => use(["status"]);
+
+/** @param {string} [tag] @returns {Resource<Api.Summary>} */
+export const useSummary = (tag) => use(["summary"], { group_by: tag });
+
+/** Newest first. @param {string} kind @returns {Resource<{versions: Api.Version[]}>} */
+export const useHistory = (kind) => use(["policies", kind, "history"], {}, { pollMs: 10000 });
+
+/** The member tag that the placement policy treats as the failure domain. */
+export const useSiteTag = () => String(useHistory("placement").data?.versions[0]?.params?.site_tag || "rack");

@@ -1,0 +1,112 @@
+// Lists of partitions, and one partition with its replicas and the reason for its state.
+
+import { use, usePage, useSummary } from "./api.js";
+import { recentDecisions } from "./decisions.js";
+import { h } from "./dom.js";
+import { count, UNKNOWN, words } from "./format.js";
+import { currentQuery, href } from "./route.js";
+import {
+  badge, card, facts, heading, inline, link, loaded, memberLink, muted, pager, partitionLink, prose, table, tabs, time,
+  topicLink,
+} from "./widgets.js";
+
+export const TOPIC_GRANT = "a grant on its name";
+export const FILTERS = {
+  "": "All", offline: "Offline", under_replicated: "Under-replicated", below_min_in_sync: "Below minimum",
+  unplaced: "Unplaced",
+};
+
+/** @param {string} id */
+export const isKnownDown = (id) => Boolean(useSummary().data?.down.includes(id));
+
+/** An unreplicated partition has its owner and, during a move, its target. @param {Api.Assignment} a */
+function replicasOf(a) {
+  /** @type {Api.Replica[]} */
+  const own = [{ id: a.owner_id, in_sync: true }, { id: a.target_id ?? "", in_sync: false, coming: true }];
+  return a.replicas ?? own.filter((replica) => replica.id);
+}
+
+/** @param {Api.Replica} replica @returns {[Tone, string]} */
+function replicaState({ id, in_sync: inSync, coming }) {
+  if (isKnownDown(id)) return ["bad", "down"];
+  return inSync ? ["good", "in sync"] : coming ? ["info", "copying"] : ["warn", "out of sync"];
+}
+
+/** @param {Api.Replica} replica */
+function replicaBadge(replica) {
+  const [tone, text] = replicaState(replica);
+  return tone === "good" ? badge("plain", memberLink(replica.id)) : badge(tone, [memberLink(replica.id), ` ${text}`]);
+}
+
+/** @param {Api.Assignment} a @returns {[Tone, string]} */
+function partitionState(a) {
+  const behind = replicasOf(a).filter((replica) => !replica.in_sync);
+  if (a.state === "unplaced") return ["warn", "unplaced"];
+  if (!a.owner_id || a.state === "owner_dead" || isKnownDown(a.owner_id)) return ["bad", "offline"];
+  if (behind.some((replica) => !replica.coming)) return ["warn", "degraded"];
+  return behind.length ? ["info", "moving"] : ["good", "online"];
+}
+
+/** @param {Api.Assignment} a */
+const stateBadges = (a) => inline(badge(...partitionState(a)), a.pinned && badge("plain", "pinned"));
+
+/** @returns {import("./widgets.js").Column<Api.Assignment>[]} */
+export const partitionColumns = () => [
+  { title: "Partition", style: "name", cell: partitionLink },
+  { title: "State", cell: stateBadges },
+  { title: "Leader", cell: (a) => memberLink(a.owner_id) },
+  { title: "Replicas", style: "wide", cell: (a) => inline(replicasOf(a).map(replicaBadge)) },
+];
+
+/** @param {Query} filter */
+export function partitionList(filter) {
+  /** @type {import("./api.js").Page<Api.Assignment>} */
+  const page = usePage(["assignments"], { ...filter, page_token: currentQuery().after });
+  return loaded(page, "the partitions", ({ rows, next }) => [
+    table(rows, [
+      ...partitionColumns(),
+      { title: "Why", style: "wide", cell: (a) => link(href(["topics", a.topic, a.partition]), "Explain") },
+    ], next ? "No matching partitions on this page" : "No matching partitions"),
+    pager(next),
+  ]);
+}
+
+export function partitionsView() {
+  const { show = "" } = currentQuery();
+  return [
+    heading("Partitions"),
+    tabs("show", show, FILTERS),
+    card(null, partitionList(show === "unplaced" ? { state: show } : { health: show })),
+  ];
+}
+
+/** @param {{partitions: Api.Why[]}} response */
+const explanation = ({ partitions: [why] }) => h("div", { class: "stacked" }, facts({
+  Reason: why.reason ? prose(why.reason) : muted("The current leader has recorded no decision for this partition"),
+  "Waiting for": why.blocked_by && inline(memberLink(why.blocked_by.member), muted(words(why.blocked_by.status))),
+  Next: prose(why.next),
+  Since: time(why.since),
+  Decision: why.decision_id && link(href(["decisions", why.decision_id]), why.decision_id),
+}));
+
+/** @param {Api.Assignment} a */
+function partitionDetails(a) {
+  const why = use(["why", "topics", a.topic, "partitions", a.partition], {}, { leader: "required" });
+  return [
+    card("Why", loaded(why, "the reason", explanation, TOPIC_GRANT), stateBadges(a)),
+    card("Replicas", table(replicasOf(a), [
+      { title: "Member", cell: (r) => memberLink(r.id) },
+      { title: "Role", cell: (r) => (r.id === a.owner_id ? "leader" : r.coming ? "move target" : "follower") },
+      { title: "State", cell: (r) => badge(...replicaState(r)) },
+      { title: "Log end", style: "number", cell: (r) => count(r.leo) },
+    ]), a.replicas && muted(`Leader epoch ${a.leader_epoch ?? UNKNOWN}`)),
+    recentDecisions({ topic: a.topic, partition: a.partition }),
+  ];
+}
+
+/** @param {string} topic @param {string} partition */
+export const partitionView = (topic, partition) => [
+  heading([muted("Partition "), topicLink(topic), `/${partition}`]),
+  loaded(use(["topics", topic, "partitions", partition], {}, { leader: "preferred" }), "this topic", partitionDetails,
+    TOPIC_GRANT),
+];

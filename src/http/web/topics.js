@@ -1,0 +1,106 @@
+// The topic list with its search, and one topic with its partitions.
+
+import { PAGE_SIZE, use, useHealth, usePage } from "./api.js";
+import { recentDecisions } from "./decisions.js";
+import { bytes, count, duration, UNKNOWN } from "./format.js";
+import { partitionColumns, TOPIC_GRANT } from "./partitions.js";
+import { currentQuery } from "./route.js";
+import {
+  badge, card, facts, failure, heading, inline, loaded, muted, pager, pairs, prose, searchBox, table, topicLink,
+} from "./widgets.js";
+
+/** @type {[keyof Api.Topic["partition_counts"], Tone, string][]} */
+const CONDITIONS = [
+  ["offline", "bad", "offline"],
+  ["below_min_in_sync", "bad", "below minimum"],
+  ["under_replicated", "warn", "under-replicated"],
+  ["unplaced", "warn", "unplaced"],
+  ["moving", "info", "moving"],
+];
+
+/** @param {Api.Topic} topic */
+function healthBadges({ partition_counts: counts }) {
+  const found = CONDITIONS.filter(([key]) => counts[key] > 0);
+  if (!found.length) return badge("good", "healthy");
+  return inline(found.map(([key, tone, text]) => badge(tone, `${count(counts[key])} ${text}`)));
+}
+
+/** @param {Api.Topic} topic */
+const retention = ({ retention_ms: ms }) => (ms === undefined ? UNKNOWN : ms > 0 ? duration(ms) : "forever");
+
+/** @param {boolean} incomplete */
+function noTopicsText(incomplete) {
+  const { q, after } = currentQuery();
+  const health = useHealth();
+  if (incomplete || after) return "No matching topics on this page";
+  if (q) return "No matching topics";
+  if (health.error?.status === 403) return "Your grants match no topic";
+  if (health.data?.stale !== false) return "This server's replica has no topics";
+  return "No topics yet. Create one with `veena topics create orders`.";
+}
+
+export function topicsView() {
+  const { q, after } = currentQuery();
+  /** @type {import("./api.js").Page<Api.Topic>} */
+  const page = usePage(["topics"], { search: q?.trim(), detail: true, page_token: after });
+  return [
+    heading("Topics", searchBox("q", "Search topics")),
+    card(null, loaded(page, "the topics", ({ rows, next }) => [
+      table(rows, [
+        { title: "Topic", style: "name", cell: (t) => topicLink(t.name) },
+        { title: "Health", cell: healthBadges },
+        { title: "Partitions", style: "number", cell: (t) => count(t.partitions) },
+        { title: "Replicas", style: "number wide", cell: (t) => count(t.replicas ?? 1) },
+        { title: "Retention", style: "number wide", cell: retention },
+        { title: "Owner", style: "wide", cell: (t) => t.owner || muted("none") },
+        { title: "Labels", style: "wide", cell: (t) => pairs(t.labels) },
+      ], noTopicsText(Boolean(next))),
+      pager(next),
+    ])),
+  ];
+}
+
+/** @param {Api.Topic} t */
+const topicFacts = (t) => facts({
+  Health: healthBadges(t), Partitions: count(t.partitions), Replicas: t.replicas ?? 1,
+  "Minimum in sync": t.min_in_sync ?? 1, Retention: retention(t), Owner: t.owner, Id: t.id, Labels: pairs(t.labels),
+  Parent: t.parent && topicLink(t.parent), Children: Boolean(t.children?.length) && inline(t.children?.map(topicLink)),
+});
+
+/** @param {string} name @param {Api.Assignment[]} rows @param {{first: number, limit: number}} range */
+function topicDetails(name, rows, range) {
+  // A name sorts first among those that start with it. Unlike the topic's own route, this lists no partitions.
+  /** @type {import("./api.js").Resource<{topics: Api.Topic[]}>} */
+  const list = use(["topics"], { prefix: name, limit: 1, detail: true });
+  /** @type {import("./api.js").Resource<{partitions: Api.Why[]}>} */
+  const why = use(["why", "topics", name], range, { leader: "required" });
+  /** @type {import("./api.js").Resource<{partitions: {stats?: Api.Stats}[]}>} */
+  const load = use(["topics", name, "stats"], range, { leader: "required" });
+  const topic = list.data?.topics.find((t) => t.name === name);
+  const next = range.first + range.limit;
+  return [
+    card(null, loaded(list, "the topic's settings", () => topic && topicFacts(topic))),
+    card("Partitions", [
+      failure(why.error ? why : load, "sizes and reasons", TOPIC_GRANT),
+      table(rows, [
+        ...partitionColumns(),
+        { title: "Size", style: "number wide",
+          cell: (a) => bytes(load.data?.partitions[a.partition - range.first]?.stats?.bytes) },
+        { title: "Why", style: "text wide",
+          cell: (a) => prose(why.data?.partitions[a.partition - range.first]?.reason || UNKNOWN) },
+      ], "No partitions on this page"),
+      pager(topic && next < topic.partitions && next),
+    ]),
+    recentDecisions({ topic: name }),
+  ];
+}
+
+/** @param {string} name */
+export function topicView(name) {
+  const range = { first: Number(currentQuery().after) || 0, limit: PAGE_SIZE };
+  return [
+    heading([muted("Topic "), name]),
+    loaded(use(["topics", name, "assignments"], range), "this topic",
+      ({ assignments }) => topicDetails(name, assignments, range), TOPIC_GRANT),
+  ];
+}

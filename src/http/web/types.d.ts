@@ -1,0 +1,89 @@
+// The parts of the API's responses that the dashboard reads. contrib/openapi.yaml describes them in full.
+
+type Child = Node | string | number | null | undefined | false | Child[];
+type Query = Record<string, string | number | boolean | null | undefined>;
+type Tone = "good" | "warn" | "bad" | "info" | "plain";
+
+declare namespace Api {
+  type Stats = Record<string, number | undefined>;
+  type Params = Record<string, unknown>;
+  type Condition = "offline" | "under_replicated" | "below_min_in_sync";
+
+  interface Health {
+    status: "healthy" | "degraded" | "critical";
+    stale: boolean;
+    leader: string;
+    reasons: { code: string; severity: "critical" | "degraded" | "notice"; message: string; server?: string }[];
+    quorum: { available: boolean; voters: number; healthy_voters: number; fault_tolerance: number };
+    servers: { id: string; voter: boolean; http_addr: string; state: "healthy" | "behind" | "down" | "unknown" }[];
+    partitions: Record<Condition, number | null>;
+  }
+  interface Status {
+    build: string; term: number; log_first: number; applied_index: number;
+    paused: Pause[]; held_back: { by: string }[];
+  }
+  interface Group { name: string; members: number; down: number; draining: number; leaders: number; replicas: number }
+  interface Summary {
+    members: number; down: string[]; topics: number; partitions: number; unplaced: number;
+    moving: number; copying: number; groups?: Group[];
+  }
+  interface Server { id: string; lag: number | null; build: string; reason?: string }
+  interface Member {
+    id: string; addr: string; kind: string; status: string; broker_status?: string;
+    draining: boolean; placeable: boolean; owned_partitions: number; replicas: number; heartbeat_age_seconds: number;
+    tags: Record<string, string>; labels: Record<string, string>; decommission_blocked?: { message: string }[];
+  }
+
+  interface Topic {
+    name: string; id?: string; partitions: number; replicas?: number; min_in_sync?: number; retention_ms?: number;
+    owner?: string; parent?: string; children?: string[]; labels?: Record<string, string>;
+    partition_counts: Record<Condition | "unplaced" | "moving", number>;
+  }
+  interface Replica { id: string; in_sync: boolean; coming?: boolean; replaces?: string; leo?: number }
+  interface Assignment {
+    topic: string; partition: number; state: string; owner_id: string; target_id?: string; pinned?: boolean;
+    leader_epoch?: number; replicas?: Replica[];
+  }
+  interface Why {
+    partition: number; code: string; reason: string; next: string; since?: number; decision_id?: string;
+    blocked_by?: { member: string; status: string };
+  }
+  interface Move {
+    topic: string; partition: number; from: string; to: string; blocked?: string; way_out?: string;
+    progress?: { phase: string; copied_bytes: number; total_bytes: number };
+  }
+  interface LogEntry {
+    index: number; kind: string; time_ms?: number; actor?: string;
+    commands?: { name: string; args?: Params }[]; servers?: unknown[];
+  }
+
+  interface Intent {
+    topic?: string; partition?: number; member?: string; from?: string; to?: string; leader?: string;
+    replicas?: string[]; abort?: boolean; dead?: boolean; remove?: boolean;
+    reason?: string; outcome?: string; code?: string;
+  }
+  interface Decision {
+    id: string; kind: string; at: number; topic?: string; reason: string; intents: Intent[]; left_out?: number;
+    repeated?: number; trigger: string; source: string; policy_version: number; duration_ms: number; index: number;
+    logs?: string[];
+  }
+  interface Pause { kind: string; paused: boolean; reason?: string; author?: string }
+  interface Version {
+    version: number; source: string; author?: string; at?: number; note?: string; params?: Params; lib?: string[];
+  }
+  interface Policy extends Version {
+    kind: string; state: string; sha256: string; fault?: { message: string; traceback?: string };
+  }
+  interface Policies { kinds: string[]; policies: Policy[]; subjects?: Record<string, string> }
+  interface Trial {
+    intents: Intent[]; refused: { intent?: Intent; code: string }[]; logs: string[]; reason?: string;
+    warnings?: string[]; simulation?: Simulation;
+  }
+  interface MemberScore { id: string; site?: string; state: string; replicas: number; leaders: number; bytes: number }
+  interface Score { members: MemberScore[]; offline: number; under_replicated: number; site_violations: number }
+  interface Simulation {
+    before: Score; after: Score; moves: Intent[]; move_count?: number; bytes: number; unsized_moves: number;
+    leader_changes: number; converged: boolean; quorum: boolean; passes: number; reason: string;
+    refused: Record<string, number>;
+  }
+}

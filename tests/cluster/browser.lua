@@ -23,7 +23,7 @@ local START_MS, WAIT_MS = 60000, 30000 -- a cold start reads 300 MB, and others 
 -- What chromium would ask the outside for at each start is switched off: nobody answers there.
 local FLAGS = {
 	"--headless", "--disable-gpu", "--disable-quic", "--no-first-run", "--disable-background-networking",
-	"--disable-component-update", "--disable-sync", "--disable-dev-shm-usage", "--no-proxy-server",
+	"--disable-component-update", "--disable-sync", "--disable-dev-shm-usage", "--no-proxy-server", "--hide-scrollbars",
 	"--remote-debugging-pipe", -- it ends when the driver does
 }
 
@@ -32,6 +32,11 @@ local function output(command)
 	local text = pipe:read("a")
 	pipe:close()
 	return (text:gsub("%s+$", ""))
+end
+
+-- The path of a program, or nil if it is not installed.
+function browser.find_program(name)
+	return output("PATH=$PATH:/usr/sbin command -v " .. name):match(".+")
 end
 
 local function ask(port, method, path, body)
@@ -89,7 +94,7 @@ end
 
 -- The whole page, as long as it is, or so much of it as `height` says, into a file.
 function Browser:shot(path, options)
-	self:look(options)
+	self:look { width = options.width, dark = options.dark, height = 300 }
 	local height = options.height or self:run("return document.documentElement.scrollHeight")
 	self:look { width = options.width, dark = options.dark, height = math.min(math.max(height, 300), 4000) }
 	local file = assert(io.open(path, "wb"))
@@ -108,7 +113,7 @@ end
 
 function browser.with(c, fn)
 	local port = harness.proc.free_ports(1)[1]
-	local pid = c:spawn { output("command -v chromedriver"), "--port=" .. port, out = c.dir .. "/chromedriver.log" }
+	local pid = c:spawn { browser.find_program("chromedriver"), "--port=" .. port, out = c.dir .. "/chromedriver.log" }
 	harness.eventually(START_MS, "chromedriver is ready", function()
 		return ask(port, "GET", "/status").ready
 	end)
@@ -116,7 +121,7 @@ function browser.with(c, fn)
 	if output("id -u") == "0" then args[#args + 1] = "--no-sandbox" end -- chromium does not start as root with it
 	local self = setmetatable({ port = port, pid = pid }, Browser)
 	self.session = ask(port, "POST", "/session", { capabilities = { alwaysMatch = {
-		["goog:chromeOptions"] = { binary = output("command -v chromium"), args = args },
+		["goog:chromeOptions"] = { binary = browser.find_program("chromium"), args = args },
 		["goog:loggingPrefs"] = { browser = "ALL" },
 	} } }).sessionId
 	local ok, err = xpcall(fn, debug.traceback, self)

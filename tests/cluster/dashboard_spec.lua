@@ -1,133 +1,306 @@
--- The dashboard in a real browser: what it shows, live; on a phone, in the dark, by keyboard; nothing hostile runs.
--- Pictures of it are left in build/dashboard/, to be looked at.
+-- The dashboard in Chromium, with authentication on, served by a follower behind nginx under a sub-path.
+-- With SHOTS=DIRECTORY in the environment, the test also saves screenshots there.
 
 local browser = require "cluster.browser"
 local harness = require "cluster.harness"
 
-local SHOTS = "build/dashboard"
-local BROKERS = 9
-local TOPICS = harness.scaled(60, 5000)
+local SHOTS = os.getenv("SHOTS")
+local BROKERS, TOPICS = 12, 52
+local MARKUP = "<img src=x> & <b>text</b>"
+local GIB = 1 << 30
 
-local HAS_TEXT = "return document.querySelector(arguments[0]).innerText.includes(arguments[1])"
+-- ---- the page ----
 
--- Its message is markup, and shown to whoever looks.
-local HOSTILE = [[return { place = function()
-	error("<img src=x onerror='document.title=`hit`'> is \"no\" & policy") end }]]
+local Page = {}
+Page.__index = Page
 
-local function write(path, text)
-	local file = assert(io.open(path, "w"))
-	file:write(text)
-	file:close()
+-- Waits until an element's text, with its white space collapsed, contains `text`.
+function Page:sees(text, selector)
+	self.b:wait(text, [[const [text, selector] = arguments;
+		return document.querySelector(selector)?.innerText.replace(/\s+/g, " ").includes(text)]], text, selector or "body")
 end
 
--- Brokers and many topics; returns a session for each broker.
-local function fill(leader)
+function Page:lacks(text)
+	assert.is_nil(self.b:run("return document.body.innerText"):find(text, 1, true), text)
+end
+
+function Page:loaded()
+	self.b:wait("all data", "return !document.querySelector('[aria-busy]')")
+end
+
+function Page:go(route, text)
+	self.b:run("location.hash = arguments[0]", "#/" .. route)
+	self:sees(text)
+end
+
+function Page:texts(selector)
+	return self.b:run("return [...document.querySelectorAll(arguments[0])].map((e) => e.innerText)", selector)
+end
+
+-- Focuses a link or button and presses Enter.
+function Page:press(label)
+	self.b:wait(label, [[const found = [...document.querySelectorAll("main a, main button:enabled")]
+		.find((e) => e.innerText === arguments[0]); found?.focus(); return Boolean(found)]], label)
+	self.b:type(browser.ENTER)
+end
+
+function Page:confirm(label)
+	self:press(label)
+	harness.eventually(5000, "the confirmation", function() return self.b:ask("GET", "/alert/text") end)
+	self.b:ask("POST", "/alert/accept", "{}")
+end
+
+function Page:fill(selector, text)
+	self.b:wait(selector, "const e = document.querySelector(arguments[0]); e?.focus(); e?.select(); return !!e", selector)
+	self.b:devtools("Input.insertText", { text = text })
+end
+
+-- Checks what every view must satisfy.
+function Page:inspect(name)
+	self:loaded()
+	self.b:look { width = 390 }
+	assert.same({}, self.b:run([[return [...document.querySelectorAll("html, .card")]
+		.filter((e) => e.scrollWidth > e.clientWidth).map((e) => e.innerText.slice(0, 40))]]), name .. " overflows")
+	assert.same({}, self:texts("main img"))
+	for _, word in ipairs { "undefined", "NaN", "[object" } do self:lacks(word) end
+	if SHOTS then
+		self.b:shot(("%s/%s-narrow.png"):format(SHOTS, name), { width = 390, dark = true })
+		self.b:shot(("%s/%s.png"):format(SHOTS, name), { width = 1200 })
+	end
+	self.b:look { width = 1200 }
+end
+
+-- ---- the cluster ----
+
+local function start_proxy(c, node)
+	local port, path = harness.proc.free_ports(1)[1], c.dir .. "/nginx.conf"
+	assert(assert(io.open(path, "w")):write(([[daemon off; master_process off; pid nginx.pid; events {}
+		http {
+			access_log off; client_body_temp_path tmp; proxy_temp_path tmp; fastcgi_temp_path tmp;
+			uwsgi_temp_path tmp; scgi_temp_path tmp;
+			server { listen 127.0.0.1:%d; location /ops/veena/ { proxy_pass http://127.0.0.1:%d/; } }
+		}]]):format(port, node.http_port))):close()
+	c:spawn { browser.find_program("nginx"), "-p", c.dir, "-c", path, "-e", "stderr", out = c.dir .. "/nginx.log" }
+	harness.eventually(10000, "nginx", function() return harness.http.request(port, "GET", "/ops/veena/healthz") end)
+	return ("127.0.0.1:%d/ops/veena/"):format(port)
+end
+
+-- Returns each broker's session header. The last broker reports no load.
+local function populate(leader)
 	local sessions = {}
-	harness.eventually(10000, "three members", function() return leader:status().members.alive == 3 end)
 	for i = 1, BROKERS do
-		local id = ("broker-%02d"):format(i)
-		sessions[id] = leader:post("/v1/cluster/members", { id = id, addr = "127.0.0.1:9092" }, 201).json.session
+		local id = "broker-" .. i
+		local member = { id = id, addr = "127.0.0.1:" .. 9000 + i, tags = { rack = "r" .. (i - 1) % 3 + 1 } }
+		sessions[id] = { ["X-Veena-Session"] = id .. ":" .. leader:post("/v1/cluster/members", member, 201).json.session }
+		local stats = { bytes = (200 + 30 * i) * GIB, capacity = 1000 * GIB }
+		if i < BROKERS then leader:post("/v1/cluster/members/" .. id .. "/stats", { stats = stats }, 200, sessions[id]) end
 	end
-	for i = 1, TOPICS do
-		leader:post("/v1/topics", { name = ("orders-%04d"):format(i), partitions = 3 + i * i % 17 }, 201)
-	end
+	for i = 1, TOPICS - 2 do leader:post("/v1/topics", { name = ("events-%02d"):format(i), partitions = 3 }, 201) end
+	leader:post("/v1/topics", { name = "logs", partitions = 60, labels = { note = MARKUP } }, 201)
+	leader:post("/v1/topics", { name = "shop.orders", partitions = 12, replicas = 3 }, 201)
 	return sessions
 end
 
--- Moves to brokers, each but the last as far as its target says.
-local function move(leader, sessions)
-	for i = 1, 6 do
-		local id, path = ("broker-%02d"):format(BROKERS - i % 2), ("/v1/topics/orders-%04d/partitions/0/move"):format(i)
-		local row = leader:post(path, { target = id }, 202).json
-		if i < 6 then
-			leader:post(path .. "/progress", {
-				topic_id = row.topic_id, move_id = row.move_id, phase = i == 5 and "frozen" or "copying",
-				copied_bytes = i * i * 160 << 20, total_bytes = 4 << 30,
-			}, 200, { ["X-Veena-Session"] = id .. ":" .. sessions[id] })
-		end
-	end
+-- ---- the steps, which share one cluster and one browser ----
+
+local function browse_members(page)
+	page.b:type(browser.TAB:rep(3) .. browser.ENTER) -- the logo, Overview, Members
+	page:sees("230.0 GiB 23%")
+	assert.same({ "rack r1", "rack r2", "rack r3", "No rack" }, page:texts("h2"))
+	local first_rack = ".members .card:first-child td a"
+	assert.same({ "broker-1", "broker-4", "broker-7", "broker-10" }, page:texts(first_rack))
+	page:inspect("members")
+	page:press("Disk")
+	page:sees("Disk", "[aria-sort=ascending]")
+	page.b:type(browser.ENTER) -- The focus survives the render.
+	page:sees("Disk", "[aria-sort=descending]")
+	assert.same({ "broker-10", "broker-7", "broker-4", "broker-1" }, page:texts(first_rack))
+	page:press("broker-12")
+	page:sees("Data – Disk –")
+	page:sees("shop.orders/")
+	page:inspect("member")
 end
 
--- One that does not load is refused with its line, one that does is tried, and then in force.
-local function push_policy(b)
-	local function press(action) b:run("document.querySelector(`[data-editor=${arguments[0]}]`).click()", action) end
-	b:run("document.querySelector('[data-edit=rebalance]').click()")
-	b:wait("the text in force", "return document.querySelector('#editor-source').value.includes('return')")
-	b:run("window.kept = document.querySelector('#editor-source').value")
-	b:run("document.querySelector('#editor-source').value = 'return {'")
-	press("push")
-	b:wait("the refusal", HAS_TEXT, "#editor-result.bad", "rebalance.lua:1:")
-	b:run("document.querySelector('#editor-source').value = window.kept")
-	press("try")
-	b:wait("what it would do", HAS_TEXT, "#editor-result", "Nothing was changed")
-	b:shot(SHOTS .. "/editor.png", { width = 1200, height = 900 })
-	press("push")
-	b:wait("it is in force", HAS_TEXT, "#editor-result", "as version 1")
-	b:type(browser.ESCAPE)
-	b:wait("it in the list", HAS_TEXT, "#policies", "version 1 by")
+local function browse_topics(page)
+	page:go("topics", "events-50")
+	page:lacks("logs")
+	page:press("Next page")
+	page:sees(MARKUP)
+	page:inspect("topics")
+	page:press("logs")
+	page:sees("logs/49")
+	page:press("Next page")
+	page:sees("logs/59")
+	page:go("topics", "events-50")
+	page.b:type("/ORD")
+	page:sees("shop.orders", "tbody tr:only-child")
+	page.b:type(browser.TAB .. browser.ENTER)
+	page:sees("Partitions 12 Replicas 3")
+	page:inspect("topic")
+	page:go("topics/missing", "topic not found")
+	page:go("decisions?topic=logs", "placement logs 60")
+	page:inspect("decisions")
+	page:press(page:texts("td a")[1])
+	page:sees("logs/59")
+	page:go("log", "admin")
+	page:inspect("log")
+end
+
+local function change_policy(page, leader)
+	local function versions() return leader:get("/v1/policies/rebalance/history", 200).json.versions end
+	page:go("policies/rebalance", "tolerance")
+	page:fill("[aria-label=tolerance]", "0.25")
+	page:fill("[name=add]", "3")
+	page:press("Simulate")
+	page:sees("Replicas before 20 to 21 per member")
+	assert.same({ true, false }, page.b:run([[return [...document.querySelectorAll("svg")].slice(0, 2)
+		.map((svg) => [...svg.children].slice(-3).every((bar) => bar.getAttribute("height") === "0"))]]))
+	page:inspect("preview")
+	assert.same({}, versions())
+	page:fill("[name=note]", MARKUP)
+	page:confirm("Apply")
+	page:sees("Version 1 is active")
+	assert.same({ tolerance = 0.25 }, versions()[1].params)
+
+	page:sees("override", "table")
+	page:press("Source")
+	page:fill("textarea", "return {")
+	page:press("Run once")
+	page:sees("rebalance.lua:1:", ".result .bad")
+	page:fill("textarea", "--!veena 2\nreturn { plan = function() return {}, 'idle' end }\n")
+	page:sees("'idle'", "ins")
+	leader:patch("/v1/policies/rebalance", { params = { tolerance = 0.3 } }, 200)
+	page:confirm("Apply")
+	page:sees("now at version 2", ".result .bad")
+	page:inspect("source")
+	page:press("Keep my changes")
+	page:confirm("Apply")
+	page:sees("Version 3 is active")
+
+	page:press("History")
+	page:sees(MARKUP)
+	page:sees("'idle'")
+	assert.same({ "- tolerance = 0.3", '- return (require "shipped.rebalance")' }, page:texts("del"))
+	page:inspect("history")
+	page:confirm("Roll back")
+	page:sees("Version 4 is active")
+	assert.equal(2, versions()[1].copy_of)
+	page:go("policies", "tolerance=0.3")
+	page:inspect("policies")
+end
+
+-- For every pair of short texts, the diff must reproduce both.
+local function check_diff(page)
+	assert.same({}, page.b:run([[return import("./ui/diff.js").then(({ diffLines }) => {
+		const texts = Array.from({ length: 100 }, (_, n) => [...n.toString(3).slice(1)].join("\n"));
+		const side = (a, b, sign) => diffLines(a, b).filter((l) => l.sign !== sign).map((l) => l.text).join("\n");
+		return texts.flatMap((a) => texts.filter((b) => side(a, b, "+") !== a || side(a, b, "-") !== b));
+	})]]))
+end
+
+local function degrade(page, leader, sessions)
+	local row = leader:get("/v1/assignments?owner=broker-1&prefix=logs", 200).json.assignments[1]
+	local path = "/v1/topics/logs/partitions/" .. row.partition .. "/move"
+	row = leader:post(path, { target = "broker-2" }, 202).json
+	leader:post(path .. "/progress", { topic_id = row.topic_id, move_id = row.move_id, phase = "copying",
+		copied_bytes = GIB, total_bytes = 4 * GIB }, 200, sessions["broker-2"])
+	row = leader:get("/v1/assignments?owner=broker-1&prefix=shop", 200).json.assignments[1]
+	leader:post("/v1/topics/shop.orders/partitions/" .. row.partition .. "/replicas",
+		{ topic_id = row.topic_id, add = "broker-4" }, 200)
+	leader:post("/v1/replicas/fetch", { reports = { { topic = row.topic, topic_id = row.topic_id,
+		partition = row.partition, replica = "broker-4", leader_epoch = row.leader_epoch, leo = 60000, leader_leo = 90000,
+		high_watermark = 90000 } } }, 200, sessions["broker-1"])
+	page:go("moves", "copying, 25% of 4.0 GiB")
+	page:sees("offset 60,000 of 90,000")
+	page:inspect("moves")
+
+	leader:post("/v1/cluster/members/broker-6/leave", { mode = "restart" }, 200, sessions["broker-6"])
+	page:go("", "Under-replicated 3")
+	page:sees("Members 15 1 down")
+	page:inspect("degraded")
+	page:press("Details")
+	page:sees("offline broker-6", "table")
+	page:press("Explain")
+	page:sees("the only replica is on broker-6")
+	page:inspect("partition")
+	page:go("members", "rack r1")
+	assert.equal("broker-6", page:texts("td a")[1])
+end
+
+local function browse_with_few_grants(page, leader)
+	local function sign_in(name, grant)
+		leader:post("/v1/users", { username = name, password = "long-enough", grants = { grant } }, 201)
+		-- A browser keeps one user per origin, so each user has a node of its own.
+		local node = leader.cluster.nodes[grant.patterns and 1 or 2]
+		node:post("/v1/barrier", "{}", 200)
+		page.b:open(("http://%s:long-enough@127.0.0.1:%d/"):format(name, node.http_port))
+	end
+	sign_in("shop", { action = "consume", patterns = { "shop.*" } })
+	page:sees("You need the observe grant")
+	page:sees("shop.orders", "tbody tr:only-child")
+	page:inspect("few-grants")
+	page:press("shop.orders")
+	page:sees("shop.orders/11")
+	page:go("topics/logs", "You need a grant on its name")
+	sign_in("viewer", { action = "observe" })
+	page:go("policies/rebalance", "You need the admin grant to preview")
+	page:sees("tolerance=0.3")
+end
+
+local function lose_quorum(page, survivor, url)
+	for _, node in ipairs(survivor.cluster.nodes) do
+		if node ~= survivor then node:kill() end
+	end
+	harness.eventually(10000, "no leader", function() return survivor:status().leader == "" end)
+	page.b:open(url)
+	page:sees("Stale data", "#banner")
+	page:sees("Topics 52 Partitions 222")
+	page:sees("Cannot show decisions")
+	page:inspect("no-quorum")
+	page:go("topics/shop.orders", "shop.orders/11")
+	survivor:kill()
+	page:sees("Disconnected")
+	page:sees("shop.orders/11")
+	page:go("topics", "Cannot show the topics")
+	page:lacks("No topics")
 end
 
 describe("the dashboard", function()
-	harness.case("shows the cluster, live", { start = false, auth = "pw" }, function(c)
-		assert(os.execute("mkdir -p " .. SHOTS .. " " .. c.dir .. "/policies"))
-		-- nothing moves or dies but what the test does
-		c.flags = { "--policy-dir", c.dir .. "/policies", "--max-moves", "0", "--dead-after-s", "3600" }
-		c:start()
+	for _, name in ipairs { "chromium", "chromedriver", "nginx" } do
+		if not browser.find_program(name) then return pending("needs " .. name) end
+	end
+	local flags = { "--own-partitions", "off", "--dead-after-s", "3600" }
+	harness.case("shows an empty, healthy, degraded and leaderless cluster", { auth = "pw", flags = flags }, function(c)
 		local leader, follower = c:leader(), c:follower()
-		local sessions = fill(leader)
-		move(leader, sessions)
-		local pinned = leader:get("/v1/topics/orders-0009/assignments", 200).json.assignments[1]
-		leader:post("/v1/topics/orders-0009/partitions/0/move", { target = pinned.owner_id, pin = true }, 202)
+		local address = start_proxy(c, follower)
+		leader:patch("/v1/settings", { failover_after_s = 3600 }, 200)
 		browser.with(c, function(b)
-			-- Said once, as by somebody who is asked; from then on the browser says it by itself.
-			b:open(("http://%s@127.0.0.1:%d/"):format(c.credentials, follower.http_port))
-			b:open(("http://127.0.0.1:%d/"):format(follower.http_port))
-			b:wait("every topic", HAS_TEXT, "#overview", (("%d"):format(TOPICS):gsub("(%d)(%d%d%d)$", "%1,%2")))
-			b:wait("progress, which only the leader knows", HAS_TEXT, "#moves", "copying 15% of 4.0 GiB")
-			b:wait("a pin in all", HAS_TEXT, "#overview", "1 pinned")
-			b:wait("and where it is", HAS_TEXT, "#owners", "1 pinned")
-			b:wait("what was decided last, of many", HAS_TEXT, "#policies", 3 + TOPICS * TOPICS % 17 .. " intents")
-			b:shot(SHOTS .. "/readme.png", { width = 1200, height = 860 })
-			b:shot(SHOTS .. "/calm.png", { width = 1200 })
-			b:shot(SHOTS .. "/phone.png", { width = 390, dark = true })
-			assert(b:run("return document.documentElement.scrollWidth <= 390"), "a phone must not scroll sideways")
+			local page = setmetatable({ b = b }, Page)
+			b:open(("http://%s@%s"):format(c.credentials, address))
+			page:sees("Members 3 Topics 0 Partitions 0")
+			page:inspect("empty")
+			page:go("topics", "No topics yet")
 
-			b:look { width = 1200 }
-			push_policy(b)
-			b:complaints() -- the refusal was one
-
-			-- What changes is there without a reload, markup is text, and what a dead member held stands out.
-			write(c.dir .. "/policies/placement.lua", HOSTILE)
-			for _, node in ipairs(c.nodes) do node:signal(harness.proc.SIGHUP) end
-			local late = 0
-			harness.eventually(30000, "the leader's alarm, on a follower's page", function()
-				if not leader:get("/v1/status", 200).body:find('"policy_fault"') then -- it faults only when run
-					late = late + 1
-					leader:post("/v1/topics", { name = "late-" .. late, partitions = 3 }, 201)
-				end
-				return b:run(HAS_TEXT, "#alarms", "<img src=x onerror=")
-			end)
-			leader:post("/v1/cluster/members/broker-03/leave", { mode = "restart" }, 200,
-				{ ["X-Veena-Session"] = "broker-03:" .. sessions["broker-03"] })
-			b:look { width = 1200 }
-			b:wait("a dead member", HAS_TEXT, "#members .dead", "broker-03")
-			-- by keyboard alone, from the button that the editor gave the focus back to
-			for _ = 1, 10 do
-				if b:run("return document.activeElement.id") ~= "filter" then b:type(browser.TAB) end
+			leader:post("/v1/control/rebalance/pause", { reason = "disk replacement" }, 200)
+			local sessions = populate(leader)
+			b:open("http://" .. address)
+			page:sees("Members 15 Topics 52 Partitions 222 Offline 0")
+			page:sees("Cluster is healthy")
+			page:inspect("healthy")
+			for _, url in ipairs(b:run("return performance.getEntriesByType('resource').map((e) => e.name)")) do
+				assert.matches(address, url, 1, true)
+				assert(not url:find("assignments") and not url:find("cluster/members"), "the first view reads " .. url)
 			end
-			b:type("late-")
-			b:wait("the new topic alone", "const t = document.querySelector('#owners').innerText;" ..
-				"return t.includes('late-') && !t.includes('orders-')")
-			assert(b:run("return document.activeElement.id") == "filter", "drawing must not take the focus")
-			assert(b:run("return document.querySelector('main img') === null && document.title !== 'hit'"))
-			b:shot(SHOTS .. "/trouble.png", { width = 1200 })
-			assert.same({}, b:complaints())
 
-			for _, node in ipairs(c.nodes) do
-				if node ~= follower then node:kill() end
-			end
-			b:wait("that nobody leads", HAS_TEXT, "#alarms", "No leader is known")
-			b:shot(SHOTS .. "/alone.png", { width = 1200, dark = true })
+			browse_members(page)
+			browse_topics(page)
+			change_policy(page, leader)
+			check_diff(page)
+			degrade(page, leader, sessions)
+			browse_with_few_grants(page, leader)
+			lose_quorum(page, follower, "http://" .. address)
+			-- The failed requests were deliberate; a script error or a blocked source is not.
+			for _, message in ipairs(b:complaints()) do assert.matches("/v1/.*Failed to load resource", message) end
 		end)
 	end)
 end)

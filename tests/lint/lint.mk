@@ -13,7 +13,8 @@ $(B)/lint/%.tidy: %.c .clang-tidy tests/.clang-tidy $(filter %.h,$(C_FILES))
 	$(Q)clang-tidy --quiet $< -- $(TIDY_FLAGS) $(if $(filter tests/sim/%,$<),-DVEENA_SIM) >$@.log 2>&1 && mv $@.log $@ || \
 		{ cat $@.log; exit 1; }
 
-LINTS := lint-tidy lint-cppcheck lint-arrows lint-format lint-lua lint-types lint-js lint-cycles lint-openapi
+LINTS := lint-tidy lint-cppcheck lint-arrows lint-format lint-lua lint-types lint-js lint-js-types lint-cycles \
+	lint-openapi
 .PHONY: lint $(LINTS)
 lint: $(LINTS) ## Run all linters
 lint-arrows:
@@ -41,6 +42,8 @@ lint-types:
 lint-js:
 	$(call if_installed,$(NPM_BIN)/eslint,$(NPM_BIN)/eslint -c tests/lint/eslint.config.mjs \
 		$(filter %.js %.mjs,$(NEW_FILES)))
+lint-js-types:
+	$(call if_installed,$(NPM_BIN)/tsc,$(NPM_BIN)/tsc -p tests/lint)
 
 lint-cycles: $(foreach f,service control,$(call objects_of,release,$f))
 	$(Q)$(LUA) tests/lint/cycles.lua $^

@@ -63,7 +63,7 @@ function memberColumns(members, load) {
   ];
 }
 
-/** Filter, group and order the members. Groups with a problem come first. @param {Api.Member[]} members @param {string} tag */
+/** Filter and group the members, with problems first. @param {Api.Member[]} members @param {string} tag */
 function groupMembers(members, tag) {
   const { q = "", only } = currentQuery();
   /** @type {Map<string, Api.Member[]>} */

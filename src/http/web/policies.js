@@ -79,7 +79,10 @@ export function policiesView() {
   ];
 }
 
-/** @param {import("./editor.js").Draft} draft @param {Api.Version} active @param {string} method @param {() => object} change */
+/**
+ * @param {import("./editor.js").Draft} draft @param {Api.Version} active
+ * @param {string} method @param {() => object} change
+ */
 function panel(draft, active, method, change) {
   if (isReadOnly(draft.kind, active)) return notice("plain", "You need the `admin` grant to preview or apply changes.");
   const subject = usePolicies().data?.subjects?.[draft.kind] ?? "";
@@ -99,7 +102,7 @@ const changedParams = (edits, defaults) => Object.fromEntries([...edits].map(([n
 
 /** @param {string} kind @param {Api.Version[]} versions */
 function paramsTab(kind, [active]) {
-  if (usePolicies().data && !usePolicy(kind)) return card(null, empty("No policy is set. Write one in the Source tab."));
+  if (usePolicies().data && !usePolicy(kind)) return card(null, empty("No policy is set. Write one under Source."));
   const resource = useParams(kind, active);
   const draft = draftOf(kind, "params");
   const { params = {}, defaults = {} } = resource.data ?? {};
@@ -134,7 +137,8 @@ function sourceTab(kind, [active]) {
   const edited = draft.edits.get("source");
   return [
     card(`${kind}.lua`, loaded(source, "the source", (text) => h("textarea", {
-      "aria-label": "Source", spellcheck: "false", wrap: "off", readonly: isReadOnly(kind, active), value: edited ?? text,
+      "aria-label": "Source", spellcheck: "false", wrap: "off", readonly: isReadOnly(kind, active),
+      value: edited ?? text,
       oninput: ({ target }) => draft.edit("source", target.value, text, active.version),
     }))),
     BUILT_IN_REFERENCE.test(source.data ?? "") &&
@@ -172,7 +176,8 @@ function comparison(kind, versions) {
     h("h3", {}, "Overrides"),
     diff(paramLines(from), paramLines(to)),
     [undefined, ...new Set([...from.lib ?? [], ...to.lib ?? []])].map((lib) => sourceDiff(kind, from, to, lib)),
-  ], inline(selector("from", "From", String(from.version), options), selector("to", "to", String(to.version), options)));
+  ], inline(selector("from", "From", String(from.version), options),
+    selector("to", "to", String(to.version), options)));
 }
 
 /** @param {string} kind @param {Api.Version[]} versions */

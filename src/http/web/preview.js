@@ -43,7 +43,7 @@ function chartPair(title, before, after, format = count) {
 function conclusion({ quorum, converged, passes, reason }) {
   if (!quorum) return notice("bad", "The servers would lose their quorum, so no policy could run.");
   if (converged) return notice("info", `Converged in pass ${count(passes)}: ${reason || "no reason given"}`);
-  return notice("warn", `Partial result: not converged by pass ${count(passes)}. \`veena simulate\` has no time limit.`);
+  return notice("warn", `Partial result: stopped after pass ${count(passes)}. \`veena simulate\` has no time limit.`);
 }
 
 /** @param {Api.Simulation} report */

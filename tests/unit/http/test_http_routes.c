@@ -445,7 +445,7 @@ static void test_head_is_get_without_body(void **state)
 	assert_reply(&get, 200, NULL);
 	assert_null(reply_field(&get, "Content-Security-Policy"));
 	/* What a browser shows may run what lies beside it, and nothing else. */
-	client_ask(&c, GET("/ui/feed.js"), &get);
+	client_ask(&c, GET("/ui/main.js"), &get);
 	assert_string_equal(reply_field(&get, "Content-Type"), "text/javascript; charset=utf-8");
 	client_ask(&c, GET("/"), &get);
 	assert_int_equal(get.status, 200);

@@ -2,6 +2,17 @@
 groups:
   - name: veena
     rules:
+      # A stopped server exports nothing. These two rules work with any job name.
+      - alert: VeenaAllServersDown
+        expr: absent(veena_raft_has_leader)
+        for: 1m
+        labels: { severity: page }
+        annotations: { summary: "no veena server can be scraped" }
+      - alert: VeenaServerDown
+        expr: up == 0 and on (job) last_over_time(veena_raft_has_leader[1d])
+        for: 5m
+        labels: { severity: page }
+        annotations: { summary: "{{ $labels.instance }} cannot be scraped; run veena health" }
       - alert: VeenaNoLeader
         expr: max(veena_raft_has_leader) == 0
         for: 30s

@@ -42,15 +42,15 @@ local function execute(c, command)
 	return proc.wait(spawn(c, command, out), 60000), read(out)
 end
 
--- Runs a step and compares the output, if the page shows any. As the manual instructs, a barrier is repeated until it
--- succeeds. Other commands are repeated only while no node is listening (exit status 3).
+-- Runs a step and compares the output, if the page shows any. Unlike systemd, the test does not wait for a
+-- server to listen, so it repeats a command that reached none (exit status 3).
 local function run(c, step)
 	local command = translate(c, step.command)
 	if command:find("^%w+%(%)") then write(c.dir .. "/functions", command) end
 	local code, output
 	harness.eventually(20000, command, function()
 		code, output = execute(c, command)
-		return code == 0 or code ~= 3 and not command:find(" barrier$"), output
+		return code ~= 3, output
 	end)
 	assert(code == 0, ("%s: %s"):format(command, output))
 	local shown = page.normalize(table.concat(step.prints or {}, "\n"))
@@ -97,6 +97,7 @@ local function assert_writable(c, prefix)
 			harness.eventually(10000, node.id .. " accepts a write", function()
 				return node:post("/v1/topics", { name = prefix .. node.id, partitions = 3 }, 201)
 			end)
+			node:delete("/v1/topics/" .. prefix .. node.id, 204) -- Without brokers it would stay unplaced.
 		end
 	end
 end
@@ -171,6 +172,9 @@ describe("the commands in", function()
 				for _, name in ipairs { "security", "brokers", "cli", "configuration" } do
 					run_page(c, "docs/" .. name .. ".md")
 				end
+				-- Those pages leave a stopped broker and its topics, and the procedures expect a healthy cluster.
+				run(c, { command = "for t in $(veena topics list -o name); do veena --yes topics delete $t; done" })
+				run(c, { command = "veena --yes decommission b1 --wait" })
 			elseif action and step.section == "Rotate certificates and secrets" then
 				assert_writable(c, ("t%d-"):format(i))
 				rotations = rotations + 1

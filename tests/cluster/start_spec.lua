@@ -219,7 +219,7 @@ describe("a start that would do harm", function()
 		["whose log is older than its state"] = { { "fsm.mdb", "log" }, function(data)
 			assert(os.execute("rm -r '" .. data .. "/wal' && mv '" .. data .. "/../wal.old' '" .. data .. "/wal'"))
 		end },
-		["that holds newer entry types"] = { { "type", "release" }, function() end, { "--max-entry-type", "2" } },
+		["that holds newer entry types"] = { { "type", "release" }, function() end, { "--max-entry-type", "22" } },
 	}
 	for what, wrong in pairs(wrongs) do
 		harness.case("refuses a directory " .. what, ONE, function(c)

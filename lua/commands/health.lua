@@ -93,7 +93,7 @@ end
 ---@return table health
 local function check(nodes, without)
   local health, node, clusters = survey(nodes)
-  local veto = #clusters > 1 and critical("other_cluster", table.concat(clusters, ", but "))
+  local veto = #clusters > 1 and critical("other_cluster", table.concat(clusters, ", but ")) or nil
   -- A strong read proves that there is a quorum now, and sees a broker that stopped a moment ago.
   local confirmed, failure
   if not health.stale and not veto then

@@ -251,9 +251,29 @@ static void test_own_apply_fetches_what_left_memory(void **state)
 	solo_log_fini(&log);
 }
 
+static void test_partial_message_counts_as_heartbeat(void **state)
+{
+	(void)state;
+	struct solo *s = member_from_101();
+	const uint64_t contact_ms = solo_view(s).contact_ms;
+	for (int i = 0; i < 30; i++) {
+		solo_tick(s, 100);
+		raft_peer_sending(s->raft, 2);
+		solo_expect(s, "> n2 append-reply t3 match 100 last 105\n");
+	}
+	assert_int_equal(solo_view(s).contact_ms, contact_ms); /* Reads have become no fresher. */
+	for (int i = 0; i < 30; i++) {
+		solo_tick(s, 100);
+		raft_peer_sending(s->raft, 3); /* not the leader */
+	}
+	assert_int_equal(solo_view(s).role, RAFT_PRECANDIDATE);
+	solo_free(s);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
+		cmocka_unit_test(test_partial_message_counts_as_heartbeat),
 		cmocka_unit_test(test_F08_previous_index_below_the_log),
 		cmocka_unit_test(test_F08_refusals_carry_a_usable_hint),
 		cmocka_unit_test(test_F08_repeats_and_straddling),

@@ -462,9 +462,26 @@ static void test_start_with_an_empty_log_beside_a_snapshot(void **state)
 	solo_free(s);
 }
 
+static void test_arriving_chunk_is_not_sent_again(void **state)
+{
+	(void)state;
+	struct solo *s = leader_with_snapshot();
+	refuse(s, 2, 20, 3);
+	solo_forget(s);
+	raft_snapshot_read_done(s->raft, 2, 0);
+	for (int i = 0; i < 50; i++) {
+		solo_tick(s, 100);
+		STEP(s, .type = RAFT_MSG_APPEND_REPLY, .from = 2, .term = 2, .index = 3, .flag = true, .offset = 1);
+		assert_null(strstr(solo_look(s), "image for n2"));
+	}
+	assert_int_equal(solo_view(s).role, RAFT_LEADER);
+	solo_free(s);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
+		cmocka_unit_test(test_arriving_chunk_is_not_sent_again),
 		cmocka_unit_test(test_image_is_sent_chunk_by_chunk),
 		cmocka_unit_test(test_lost_chunks_are_sent_again),
 		cmocka_unit_test(test_silent_peer_is_not_sent_an_image),

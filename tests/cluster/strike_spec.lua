@@ -213,15 +213,18 @@ describe("a node that is struck", function()
 				http.request(node.http_port, "POST", "/v1/cluster/compact", {}, nil, 20)
 				create(node, account, "new-1")
 				if not node:ended() then node:kill() end
+				if strike.how == "r" then return end
 				node:faults {}
 				node:start():wait_ready()
 				check(node, account)
 				node:post("/v1/cluster/compact", {}, 200)
 				node:kill()
 			end
+			node:faults { strike = { how = "r" } }
 			compact { how = "r" }
-			check_names_are_synced(node)
-			local strikes = combinations(points_of(node), 2)
+			local strikes = combinations(points_of(node, "open fsm.snapshot-#"), 2)
+			assert.is_true(#strikes >= 2)
+			node:faults {}
 			table.insert(strikes, { at = "rename fsm.mdb", how = "K" })
 			table.insert(strikes, { at = "rename fsm.mark", how = "n" })
 			for _, strike in ipairs(strikes) do

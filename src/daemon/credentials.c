@@ -64,9 +64,12 @@ static int read_file(const char *flag, const char *path, struct config_secret *o
 	memcpy(out->text, out->raw, len);
 	out->len = secret_text_clean(out->text, len);
 	out->raw_len = len - (len > 0 && out->raw[len - 1] == '\n');
-	if (out->len > 0 && (out->text[out->len - 1] == ' ' || out->text[out->len - 1] == '\t'))
-		warn("start.secret", path, "the value ends in a space or tab, which is part of it");
 	return 0;
+}
+
+static bool ends_in_space(const char *text, size_t len)
+{
+	return len > 0 && (text[len - 1] == ' ' || text[len - 1] == '\t');
 }
 
 int config_read_secret(const char *flag, const char *path, struct config_secret *out, struct err *e)
@@ -74,6 +77,8 @@ int config_read_secret(const char *flag, const char *path, struct config_secret 
 	const int rc = read_file(flag, path, out, e);
 	if (rc)
 		return rc;
+	while (ends_in_space(out->text, out->len) && utf8_valid(out->text, out->len))
+		out->len--;
 	/* 0.1.0 counted a BOM and a CR towards the minimum. */
 	if (out->len == 0 || out->raw_len < CONFIG_SECRET_MIN)
 		return err_set(e, ERR_INVALID, "--%s: %s contains %zu bytes; a secret must have %d to %d", flag, path,
@@ -96,6 +101,8 @@ int config_read_password(const char *flag, const char *path, char out[PASSWORD_M
 	if (!rc && !rule_password(line))
 		rc = err_set(e, ERR_INVALID, "--%s: %s contains %zu bytes; a password must have 1 to %d", flag, path,
 		             line.len, PASSWORD_MAX);
+	if (!rc && ends_in_space(line.p, line.len))
+		warn("start.secret", path, "the password ends in a space or tab, which is part of it");
 	if (!rc && end)
 		warn("start.secret", path, "only the first line is the password");
 	if (!rc)

@@ -103,7 +103,7 @@ end)
 describe("the admin password", function()
 	harness.case("is logged at any level, and can be reset through one node", { nodes = 2, start = false }, function(c)
 		c.auth_flags = { "--auth", "on", "--log-level", "error" }
-		for i, text in ipairs { SECRET, BOM .. SECRET .. "\r\n\r\n" } do
+		for i, text in ipairs { SECRET, BOM .. SECRET .. " \r\n\r\n" } do
 			write(c.dir .. "/secret" .. i, text)
 			c.nodes[i].flags = { "--cluster-secret-file", c.dir .. "/secret" .. i }
 		end

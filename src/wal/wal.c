@@ -101,10 +101,7 @@ static int settle(struct wal *w, const struct wal_found *f, struct err *e)
 		return rc;
 	if (f->segment_count) {
 		struct wal_header h = f->tail;
-		rc = f->leftovers ? remove_file(w, WAL_SPARE_NAME, e)
-		                  : 0; /* on a full disk the rewrite needs its space */
-		if (!rc)
-			rc = wal_segment_rewrite(w, &h, f->bytes, e);
+		rc = wal_segment_rewrite(w, &h, f->bytes, e);
 	} else {
 		rc = wal_make_spare(w, false, e);
 		if (!rc)
@@ -211,6 +208,8 @@ int wal_open(const struct wal_options *o, struct wal **out, struct wal_recovered
 	struct wal *w = new_handle(o);
 	struct wal_found found = { 0 };
 	int rc = wal_examine(w, &found, e);
+	if (!rc && !w->read_only && o->disk_full)
+		rc = remove_file(w, WAL_SPARE_NAME, e);
 	if (!rc && !w->read_only)
 		rc = settle(w, &found, e);
 	if (!rc)

@@ -21,6 +21,7 @@ struct wal_options {
 	uint64_t cluster_id;   /* stamped into segment headers; a segment of another: ERR_IDENTITY. 0 = not known yet */
 	size_t segment_bytes;  /* 0 = 8 MiB; tests and the simulator use small ones, 512 bytes at least */
 	size_t tail_bytes_max; /* payload of the last entries to load; 0 = 4 MiB */
+	bool disk_full;        /* delete the spare segment first: rewriting the tail needs its space */
 	bool read_only;        /* look, change nothing (tools) */
 };
 

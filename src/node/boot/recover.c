@@ -92,6 +92,7 @@ static int open_log(struct node *n, struct node_found *f, bool read_only, struct
 		                       .cluster_id = n->self.cluster_id,
 		                       .segment_bytes = n->o.segment_bytes,
 		                       .tail_bytes_max = read_only ? 1 : 0,
+		                       .disk_full = !node_has_space(n, NODE_ROOM_RESERVE),
 		                       .read_only = read_only };
 	return wal_open(&o, &n->wal, &f->log, e);
 }

@@ -18,6 +18,7 @@ struct node; /* node_internal.h */
 /* ---- the data directory (dir.c) ---- */
 
 #define NODE_DIR_PATH_MAX 4096
+#define NODE_BALLAST_FILE "ballast"
 
 struct node_dir {
 	char path[NODE_DIR_PATH_MAX];

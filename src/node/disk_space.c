@@ -44,7 +44,7 @@ int node_check_copy_space(const struct node *n, struct err *e)
 
 static void ballast_path(const struct node *n, char out[SNAPFILE_PATH_MAX])
 {
-	snprintf(out, SNAPFILE_PATH_MAX, "%s/ballast", n->o.data_dir);
+	snprintf(out, SNAPFILE_PATH_MAX, "%s/" NODE_BALLAST_FILE, n->o.data_dir);
 }
 
 void node_free_ballast(const struct node *n)

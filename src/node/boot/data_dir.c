@@ -101,7 +101,8 @@ static int check_folder(const struct node_dir *d, const char *name, struct err *
  * one that finds everything closed clean writes nothing before it serves. */
 static int check_rights(const struct node_dir *d, struct err *e)
 {
-	static const char *const files[] = { LOCK_NAME, NODE_NAME, STORE_FILE, STORE_LOCK_FILE, STORE_MARK_FILE };
+	static const char *const files[] = { LOCK_NAME,       NODE_NAME,       STORE_FILE,
+		                             STORE_LOCK_FILE, STORE_MARK_FILE, NODE_BALLAST_FILE };
 	int rc = check_right(d->path, W_OK | X_OK, e);
 	for (size_t i = 0; rc == 0 && i < ARRAY_LEN(files); i++)
 		rc = check_right(path_of(d, files[i]).text, R_OK | W_OK, e);

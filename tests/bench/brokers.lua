@@ -2,13 +2,14 @@
 -- copy data instantly, and share one watch of the assignments.
 
 local json = require "dkjson"
+local mime = require "mime"
 local tasks = require "bench.tasks"
 
 local Fleet = {}
 Fleet.__index = Fleet
 
 function Fleet:request(method, path, body, broker)
-	return tasks.request(self.leader.http_port, method, path, body, broker and broker.header)
+	return tasks.request(self.leader.http_port, method, path, body, self.login .. (broker and broker.header or ""))
 end
 
 -- Retries while the server is overloaded.
@@ -83,7 +84,7 @@ function Fleet:watch(node)
 	tasks.spawn(function()
 		while true do
 			local path = "/v1/watch?domains=assignments&" .. (self.index and "since=" .. self.index or "initial=true")
-			tasks.stream(node.http_port, "GET", path, nil, nil, function(text)
+			tasks.stream(node.http_port, "GET", path, nil, self.login, function(text)
 				if text:find("^HTTP/1.1 410") then self.index = nil end
 				local from = 1
 				while from <= #text do
@@ -117,13 +118,19 @@ function Fleet:offline()
 	return count
 end
 
+-- 0.1.0 has no such metric, and leaves in-sync changes to the brokers.
+function Fleet:under_replicated()
+	return tonumber(self:call("GET", "/metrics"):match('{health="under_replicated"} (%d+)'))
+end
+
 function Fleet:await_failover()
 	tasks.await("new leaders", function() return self:offline() == 0 end)
 end
 
-return function(leader, count)
+return function(leader, count, credentials)
 	local fleet = setmetatable({ leader = leader, brokers = {}, by_id = {}, owners = {}, slowest_heartbeat = 0,
-		deposed = 0, copied = 0 }, Fleet)
+		deposed = 0, copied = 0, login = "Authorization: Basic " .. mime.b64(credentials) .. "\r\n" }, Fleet)
+	fleet:call("GET", "/v1/status")
 	tasks.each(count, 8, function(i) fleet:register(i, count) end)
 	return fleet
 end

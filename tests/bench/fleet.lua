@@ -102,15 +102,20 @@ function parts.rack(f)
 	local memory, logged = anonymous_mib(f.leader), #f.leader:log()
 	f.lost, f.slowest_heartbeat, f.deposed = f:offline(), 0, 0
 	f.record("rack loss, leaderships", f.lost)
+	local detected
 	timed(f, "rack loss", function()
 		tasks.await("detection", function()
 			local log = f.leader:log()
 			return log:find("broker.silent", logged, true) or log:find("failover.leaders", logged, true)
 		end)
-		local detected = now()
+		detected = now()
 		f:await_failover()
 		return detected
 	end)
+	if f:under_replicated() then
+		tasks.await("evictions", function() return f:under_replicated() == f.partitions or tasks.sleep(0.05) end)
+		f.record("rack loss with in-sync changes, s", now() - detected)
+	end
 	f.record("rack loss, anonymous MiB added", anonymous_mib(f.leader) - memory)
 	tasks.sleep(2)
 	f.record("rack loss, slowest heartbeat s", f.slowest_heartbeat)
@@ -124,7 +129,7 @@ function parts.readers(f)
 	tasks.sleep(9)
 	f.slowest_heartbeat, f.deposed = 0, 0
 	tasks.each(16, 16, function()
-		tasks.stream(f.leader.http_port, "GET", "/v1/watch?domains=assignments&initial=true", nil, nil, function(text)
+		tasks.stream(f.leader.http_port, "GET", "/v1/watch?domains=assignments&initial=true", nil, f.login, function(text)
 			local synced = text:find('{"op":"synced"', 1, true)
 			finished = finished + (synced and 1 or 0)
 			return synced
@@ -199,7 +204,7 @@ local function run_veena(c, build, size, record)
 		node.program = build == "old" and assert(os.getenv("VEENAD_OLD"), "no previous release; set OLD_TREE") or nil
 	end
 	c:start()
-	local f = new_fleet(c:leader(), tonumber(brokers))
+	local f = new_fleet(c:leader(), tonumber(brokers), c.credentials)
 	f.partitions, f.record = tonumber(partitions), record
 	for name in ORDER:gmatch("%S+") do
 		if PARTS[name] or name == "create" then parts[name](f, c) end
@@ -232,7 +237,7 @@ for _, size in ipairs(option("SIZES", "10x10000 100x100000")) do
 			end
 			rows[name][build] = value
 		end
-		local c = harness.new { nodes = SERVERS, flags = { "--own-partitions", "off" } }
+		local c = harness.new { nodes = SERVERS, auth = "benchmark-password", flags = { "--own-partitions", "off" } }
 		local ok, err = pcall(tasks.run, function()
 			if build ~= "etcd" then
 				fleet = run_veena(c, build, size, record)

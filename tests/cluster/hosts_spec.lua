@@ -73,6 +73,22 @@ describe("a server", function()
 		node:faults {}
 		node:start():wait_ready():get("/v1/topics/kept", 200)
 	end)
+
+	harness.case("exits although its start hangs", { nodes = 1, alone = true, faults = true, start = false }, function(c)
+		local node = c.nodes[1]
+		node:faults { sync = "h" }
+		node:start { "--shutdown-timeout-s", "1", "--log-level", "debug" }:wait_said("start.limits")
+		node:signal(proc.SIGTERM)
+		assert.equal(1, (node:wait_exit()))
+		assert.is_nil(node:log():find("start.running", 1, true))
+	end)
+
+	harness.case("exits although its standard error is a full pipe", ALONE, function(c)
+		local node = c.nodes[1]
+		node.under = { "sh", "-c", 'mkfifo "$0"; exec 3<>"$0"; dd if=/dev/zero of="$0" oflag=nonblock; exec "$@" 2>&3',
+			c.dir .. "/pipe" }
+		node:start():wait_ready():stop()
+	end)
 end)
 
 describe("a cluster", function()

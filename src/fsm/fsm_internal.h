@@ -229,6 +229,10 @@ MUST_CHECK bool packed_decode(struct str bytes, struct arena *a, struct packed *
 /* Set the version of one slot in an encoded row. */
 void packed_touch_slot(struct buf *row, uint32_t partition, raft_index index);
 void packed_encode(const struct packed *p, struct buf *out);
+static inline bool slot_is_unplaced(const struct slot *s)
+{
+	return s->owner.len == 0 && !s->leaderless;
+}
 uint32_t packed_unplaced(const struct packed *p); /* how many slots have neither owner nor copies */
 /* What a reader wants of it; name and record are the caller's to fill. */
 MUST_CHECK bool packed_read_topic(struct str bytes, struct fsm_topic *out);

@@ -101,6 +101,7 @@ struct fsm_member_extra {
 	struct fsm_member_counts counts;
 	struct fsm_broker broker;
 };
+MUST_CHECK int fsm_get_member_counts(struct store_txn *txn, struct str id, struct fsm_member_counts *out);
 MUST_CHECK int fsm_get_member_extra(struct store_txn *txn, struct str id, struct fsm_member_extra *out);
 /* Tags or labels as they stand there, in the arena. */
 struct str fsm_tags_json(const struct str_map *tags, struct arena *arena);

@@ -18,14 +18,29 @@ int fsm_get_member_record(struct store_txn *txn, struct str id, struct str *reco
 	return store_get(txn, STORE_MEMBERS, id, record);
 }
 
+static int get_member_row(struct store_txn *txn, struct str id, struct member_row *out)
+{
+	struct str v;
+	const int rc = store_get(txn, STORE_X_MEMBER, id, &v);
+	*out = member_row_default;
+	if (rc)
+		return rc == ERR_NOTFOUND ? 0 : rc;
+	return member_row_decode(v, out) ? 0 : ERR_CORRUPT;
+}
+
+int fsm_get_member_counts(struct store_txn *txn, struct str id, struct fsm_member_counts *out)
+{
+	struct member_row row;
+	const int rc = get_member_row(txn, id, &row);
+	*out = row.counts;
+	return rc;
+}
+
 int fsm_get_member_extra(struct store_txn *txn, struct str id, struct fsm_member_extra *out)
 {
-	struct member_row row = member_row_default;
-	struct str v;
-	int rc = store_get(txn, STORE_X_MEMBER, id, &v);
-	if (rc == 0 && !member_row_decode(v, &row))
-		return ERR_CORRUPT;
-	if (rc && rc != ERR_NOTFOUND)
+	struct member_row row;
+	int rc = get_member_row(txn, id, &row);
+	if (rc)
 		return rc;
 	*out = (struct fsm_member_extra){
 		.kind = row.kind,

@@ -79,7 +79,7 @@ int redundancy_update_topic(struct apply *a, const struct topic_state *t, const 
 	if (rc || (old.replicas == now->replicas && old.min_in_sync == now->min_in_sync))
 		return rc;
 	for (uint32_t p = 0; p < t->packed.count && rc == 0; p++)
-		rc = index_stored(a, t->rec.name, p, now);
+		rc = slot_is_unplaced(&t->packed.slots[p]) ? 0 : index_stored(a, t->rec.name, p, now);
 	return rc;
 }
 

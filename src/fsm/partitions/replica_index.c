@@ -61,6 +61,8 @@ int copies_want(struct apply *a, const struct topic_state *t, int64_t was, int64
 {
 	for (uint32_t p = 0; p < t->packed.count; p++) {
 		struct place row;
+		if (slot_is_unplaced(&t->packed.slots[p]))
+			continue;
 		int rc = place_load(a, t->rec.name, p, &row);
 		if (rc == 0)
 			rc = move_rank(a, &row, rank_of(&row.set, was), rank_of(&row.set, is));

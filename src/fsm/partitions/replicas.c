@@ -272,6 +272,8 @@ static int convert(struct apply *a, const struct topic_state *t, bool replicated
 {
 	for (uint32_t p = 0; p < t->packed.count; p++) {
 		struct place before, now;
+		if (slot_is_unplaced(&t->packed.slots[p]))
+			continue;
 		int rc = place_load(a, t->rec.name, p, &before);
 		if (rc == ERR_NOTFOUND)
 			continue;

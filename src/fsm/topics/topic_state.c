@@ -3,6 +3,7 @@
 #include <string.h>
 
 #include "fsm/fsm_internal.h"
+#include "fsm/partitions/protocol_internal.h"
 
 static const struct str nothing = { "", 0 };
 static const struct packed no_slots; /* before a topic is there */
@@ -302,9 +303,13 @@ static int clear_schemas(struct apply *a, struct str name)
 
 int topic_state_clear_rows(struct apply *a, struct str name)
 {
+	a->places_follow = true; /* Write each member's counts once. */
 	int rc = clear_assignments(a, name);
 	if (rc == 0)
 		rc = replicas_clear_topic(a, name);
+	a->places_follow = false;
+	if (rc == 0)
+		rc = places_flush(a);
 	return rc ? rc : clear_schemas(a, name);
 }
 

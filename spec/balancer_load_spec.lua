@@ -122,3 +122,30 @@ describe("the balancer with load reports", function()
     end
   end)
 end)
+
+describe("a large cluster with even bytes and uneven counts", function()
+  -- Odd members have 1,000 partitions of 3 GiB, and even ones 500 of 6 GiB. m1 also has empty ones.
+  local function large(empty)
+    local d = { now = NOW, members = {}, topics = {}, assignments = {} }
+    for i = 1, 8 do
+      local count = i % 2 == 1 and 1000 or 500
+      d.members[i], d.topics[i] = { id = "m" .. i }, { name = "t" .. i, partitions = count + (i == 1 and empty or 0) }
+      for p = 0, d.topics[i].partitions - 1 do
+        table.insert(d.assignments, { topic = "t" .. i, partition = p, owner_id = "m" .. i,
+          stats = { bytes = p < count and 3000 // count * GIB or 0 } })
+      end
+    end
+    return veena.cluster(d)
+  end
+  local params = { tolerance = 0.001, goals = { "constraints", "load", "replicas" } }
+
+  it("stops searching when every partition is too heavy to move", function()
+    assert.equal("balanced", try(large(0), params).reason)
+  end)
+
+  it("finds the few that are light enough, without reading the others", function()
+    local r = try(large(3), params)
+    assert.equal(3, #r.intents)
+    assert(r.instructions < 100000, r.instructions)
+  end)
+end)

@@ -128,6 +128,27 @@ describe("the balancer", function()
     within(15, 20, fewest, "fewest successors")
   end)
 
+  it("balances large topics on one rack per replica, whatever the racks' sizes", function()
+    for _, racks in ipairs{ ("abc"):rep(10), "aaaaaaabbc", ("aab"):rep(15) } do
+      local f = Fleet.new(racks)
+      for size = 17, 108, 13 do
+        f:create(1, size, racks:find("c") and 3 or 2)
+      end
+      assert.same({ 0, 0, 0 }, { f:rack_violations(), f:settle() })
+    end
+    local f = Fleet.new(("abc"):rep(10)):create(15, 60, 3)
+    assert.same({ 450, 6, 6 }, { f:per_topic() })
+    for _, id in ipairs(f.ids) do
+      assert(f:successors(id) >= 15, id)
+    end
+  end)
+
+  it("needs no more moves when few slots make it read the topics in slices", function()
+    local f = Fleet.new("abcabc", { max_moves = 8 }):create(260, 3, 3)
+    grow(f, "a", 780, 3)
+    drain(f, f.ids[1])
+  end)
+
   it("transfers each leadership once in a rolling restart", function()
     local f, transfers = Fleet.new("abcabcabc", { max_moves = 8 }):create(15, 12, 3), 0
     for _, id in ipairs(f.ids) do

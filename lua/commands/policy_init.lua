@@ -191,7 +191,10 @@ local TYPES = [[
 ---@field params table<string, any>
 ---@field has_allowed boolean
 ---@field placement_overrides table<string, any>
----@field fleet fun(self): table[]
+---@field fleet fun(self, with_status?: boolean): table[]
+---@field holders fun(self, topic: string): table<string, integer>
+---@field lightest fun(self, id: string, metric: string): table[]
+---@field overview fun(self): { topics: integer, has_load: boolean }
 ---@field holdings fun(self, id: string, slice?: integer, slices?: integer): table[]
 ---@field survey fun(self, fleet: table[], options: table): table
 ---@field members fun(self, filter?: veena.MemberFilter): veena.Member[]

@@ -41,17 +41,21 @@ local function run_goals(plan)
   for _, goal in ipairs(plan.options.goals ~= goals.DEFAULT and plan.options.goals or {}) do
     plan.has_own_goals = plan.has_own_goals or type(goal) == "table"
   end
+  model.prepare(plan)
   for position, goal in ipairs(plan.goals) do
     if goal.plan and plan.slots > 0 and (goal.urgent or not plan.options.calm) then
       local moving = plan.moving
       plan.goal, plan.position = goal, position
+      if not goal.urgent then
+        model.survey(plan)
+      end
       goal.plan(plan)
       if plan.is_paused or plan.moving > moving and plan.work <= model.WORK / 2 then
         return -- the goal may have more to do, so later goals would plan on counts that are about to change
       end
       model.renew(plan)
     end
-    plan.done[goal.name] = goal
+    plan.done[goal.name] = true
   end
 end
 
@@ -77,8 +81,6 @@ function balance.plan(cluster, options)
   local plan = model.new(cluster, options, (assert(goals.resolve(options.goals))))
   flight.review(plan)
   if plan.slots > 0 then
-    model.renew(plan)
-    model.survey(plan)
     run_goals(plan)
   end
   return plan.intents, explain(plan)

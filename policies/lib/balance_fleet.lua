@@ -65,11 +65,12 @@ local function set_weights(eligible, options)
 end
 
 ---@param options table
+---@param with_status boolean? adds `alive`, `draining` and `silent_s`
 ---@return balance.Member[] all
 ---@return balance.Member[] eligible
 ---@return boolean weighted whether the weights differ
-function fleet.read(cluster, options)
-  local all, eligible = cluster:fleet(), {}
+function fleet.read(cluster, options, with_status)
+  local all, eligible = cluster:fleet(with_status), {}
   local site_tag, pool_tag = options.site_tag, options.pool_tag
   local has_callbacks = options.site or options.weight or options.pool or options.fits
   for i = 1, #all do

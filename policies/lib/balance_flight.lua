@@ -9,13 +9,13 @@ local flight = {}
 local DEAD_S = 120 -- how long a move waits for a dead source or target
 
 local function why_lost(m)
-  return m and not m.alive and m.record.silent_s >= DEAD_S
-    and ("%s has been dead for %d s"):format(m.id, m.record.silent_s // 1)
+  return m and not m.alive and m.silent_s >= DEAD_S
+    and ("%s has been dead for %d s"):format(m.id, m.silent_s // 1)
 end
 
 local function why_no_target(plan, id)
   local m = plan.by_id[id]
-  return not m and id .. " is no longer a member" or m.record.draining and id .. " is draining" or why_lost(m)
+  return not m and id .. " is no longer a member" or m.draining and id .. " is draining" or why_lost(m)
 end
 
 -- The view lists the partition at both members. The target's report may include part of it, which errs towards safety.
@@ -80,7 +80,7 @@ local function removal_rank(plan, p, r)
   for _, other in ipairs(p.members) do
     peers = peers + (m and m.site and other ~= m and other.site == m.site and 1 or 0)
   end
-  return (r.in_sync and 0 or 1e12) + ((not m or m.record.draining) and 1e11 or 0) + peers * 1e9
+  return (r.in_sync and 0 or 1e12) + ((not m or m.draining) and 1e11 or 0) + peers * 1e9
     + (m and math.min(m.replicas / m.weight, 1e8) or 0)
 end
 

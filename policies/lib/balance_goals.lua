@@ -70,19 +70,21 @@ end
 -- Members carry their share of the reported load. Without reports this goal does nothing.
 local load = { name = "load" }
 
--- A later goal may move load downhill, or within half of the tolerance.
-function load.accepts(plan, p, from, to)
-  if p.load == 0 then
-    return true
-  end
+-- Returns the most load that a later goal may move: downhill, or within half of the tolerance.
+local function load_limit(plan, from, to)
   local pool = plan.pool_of[to.pool]
-  local low, high = (from.load - p.load) / from.size, (to.load + p.load) / to.size
-  return high <= from.load / from.size and low >= to.load / to.size
-    or high <= pool.mean + pool.tolerance / 4 and low >= pool.mean - pool.tolerance / 4
+  local downhill = (from.load / from.size - to.load / to.size) * math.min(from.size, to.size)
+  local low, high = pool.mean - pool.tolerance / 4, pool.mean + pool.tolerance / 4
+  return math.max(0, downhill, math.min(from.load - low * from.size, high * to.size - to.load))
+end
+
+function load.accepts(plan, p, from, to)
+  return p.load == 0 or p.load <= load_limit(plan, from, to)
 end
 
 function load.plan(plan)
   search().even_load(plan)
+  plan.load_limit = plan.survey.mean > 0 and load_limit -- lets later searches skip what `accepts` would refuse
 end
 
 -- Members hold their share of the unreplicated partitions, and of the replicas.
@@ -141,6 +143,23 @@ function goals.resolve(list)
     return nil, "goals must be a list that starts with constraints"
   end
   return resolved
+end
+
+---Returns true if no rule of a placement forbids the member.
+---@param plan table
+---@param p table
+---@param m balance.Member
+---@param is_last_resort boolean? ignore soft rules
+---@return boolean
+function goals.permits(plan, p, m, is_last_resort)
+  local rules = plan.rules
+  for i = 1, #rules do
+    if rules[i].forbids(plan, p, m) and not (is_last_resort and rules[i].soft) then
+      plan.forbidden_by = rules[i].name
+      return false
+    end
+  end
+  return true
 end
 
 return goals

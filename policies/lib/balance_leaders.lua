@@ -107,7 +107,7 @@ end
 local function find_share(plan, pool)
   local members, is_restarting = {}, false
   for _, m in ipairs(plan.members) do
-    local is_away = not m.responsive and m.replicas > 0 and not m.record.draining and m.record.silent_s < RESTART_S
+    local is_away = not m.responsive and m.replicas > 0 and not m.draining and m.silent_s < RESTART_S
     if m.pool == pool[1].pool and (m.eligible or is_away) then
       members[#members + 1], is_restarting = m, is_restarting or is_away
     end

@@ -44,7 +44,7 @@ function model.renew(plan)
       end
     end
     for _, m in ipairs(plan.members) do
-      m.slice, m.holdings, m.held = nil, nil, nil
+      m.slice, m.holdings, m.held, m.light = nil, nil, nil, nil
     end
   end
   plan.work = model.WORK
@@ -116,6 +116,18 @@ function model.holdings(plan, m)
     model.charge(plan, READ_WORK + 60 * #m.holdings + math.min(3 * (m.singles + m.replicas), model.WORK / 10))
   end
   return m.holdings
+end
+
+---Returns the member's partitions with the least load, as cluster:lightest lists them.
+---@param plan table
+---@param m balance.Member
+---@return table
+function model.lightest(plan, m)
+  if not m.light then
+    m.light = plan.cluster:lightest(m.id, plan.options.metric)
+    model.charge(plan, READ_WORK + math.min(4 * (m.singles + m.replicas), model.WORK / 10))
+  end
+  return m.light
 end
 
 ---Returns how many replicas of a topic the member will hold.
@@ -281,7 +293,7 @@ end
 ---@param goals balance.Goal[]
 ---@return table plan
 function model.new(cluster, options, goals)
-  local members, eligible, weighted = fleet.read(cluster, options)
+  local members, eligible, weighted = fleet.read(cluster, options, true)
   local plan = { cluster = cluster, options = options, goals = goals, rules = {}, members = members,
     eligible = eligible, weighted = weighted, by_id = {}, topics = {}, partitions = {}, read = {}, intents = {},
     holders = {}, bytes = 0, moving = 0, work = model.WORK, slots = cluster:setting("max_moves"),
@@ -289,9 +301,8 @@ function model.new(cluster, options, goals)
     seed = (cluster.index + math.floor(cluster.now)) * 0x9e3779b97f4a7c15 >> 34 }
   local wait = cluster:setting("failover_after_s")
   for _, m in ipairs(members) do
-    m.record = m.record or cluster:member(m.id)
-    m.alive, m.change, m.load, m.size = m.record.status == "alive", {}, 0, m.weight
-    m.responsive = m.alive and m.record.silent_s < wait
+    m.change, m.load, m.size = {}, 0, m.weight
+    m.responsive = m.alive and m.silent_s < wait
     plan.by_id[m.id] = m
   end
   for _, goal in ipairs(goals) do
@@ -314,20 +325,29 @@ local function set_sizes(plan, pool)
   pool.tolerance = math.max(pool.mean * plan.options.tolerance, (capacity or 0) * NOISE)
 end
 
--- A plan with few move slots needs few topics to choose from, so it reads thinner slices.
-local function set_slices(plan)
-  local most = 0
+---Prepares for the goals, once the free move slots are known. Few slots need few topics to choose from, so the slices
+---are thinner then.
+---@param plan table
+function model.prepare(plan)
+  local overview, most = plan.cluster:overview(), 0
   for _, m in ipairs(plan.members) do
     most = math.max(most, m.singles + m.replicas)
   end
-  local thin = math.min(most, plan.survey.topics) // (SLOT_TOPICS * math.max(plan.slots, 8))
+  local thin = math.min(most, overview.topics) // (SLOT_TOPICS * math.max(plan.slots, 8))
   plan.slices, plan.is_large = math.max(most // SLICE + 1, thin), most * #plan.members > SLICE
   plan.slice = plan.seed % plan.slices + 1
+  model.renew(plan)
+  if overview.has_load or plan.has_own_goals or plan.options.pool_tag ~= "" then
+    model.survey(plan) -- otherwise repairs need none, and they may use up the slots
+  end
 end
 
----Adds the counts over all partitions, and groups the eligible members into pools.
+---Adds the counts over all partitions, and groups the eligible members into pools, unless that is done.
 ---@param plan table
 function model.survey(plan)
+  if plan.survey then
+    return
+  end
   local options = plan.options
   local history = options.leaders == "preferred"
   for _, m in ipairs(plan.members) do
@@ -336,7 +356,6 @@ function model.survey(plan)
   plan.survey = plan.cluster:survey(plan.members,
     { metric = options.metric, pool_label = options.pool_tag, history = history })
   plan.pools, plan.pool_of = {}, {}
-  set_slices(plan)
   for i, m in ipairs(plan.members) do
     local row = plan.survey.members[i]
     m.load, m.lightest, m.barred = row.load, row.lightest, row.barred

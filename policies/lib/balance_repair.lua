@@ -209,30 +209,33 @@ local function add_missing(plan, drafts)
     end
     add(model.partition(plan, a.topic, a.partition, a))
   end
-  each_listed(plan, drafts, plan.survey.lacking, add)
+  if seen > 0 and wants_more(plan, drafts) then
+    model.survey(plan)
+    each_listed(plan, drafts, plan.survey.lacking, add)
+  end
 end
 
 -- With the operator's consent, a drain drops a replica that no member can take, provided that the others are in sync.
-local function may_drop(p, m)
+local function may_drop(plan, p, m)
   for _, r in ipairs(p.record.replicas or {}) do
     if r.id ~= m.id and not r.in_sync then
       return false
     end
   end
-  return m.record.draining and m ~= p.leader and m.record.labels["veena.allow-fewer-replicas"] == "true"
+  return m.draining and m ~= p.leader and plan.cluster:member(m.id).labels["veena.allow-fewer-replicas"] == "true"
 end
 
 -- A dead member keeps its unreplicated partitions, because it has their only copy.
 local function evacuate(plan, drafts)
   local limit = plan.options.replace_dead_after_s
   for m in model.rotate(plan, plan.members) do
-    local reason = m.record.draining and m.id .. " is draining" or limit > 0 and not m.alive
-      and m.record.silent_s >= limit and ("%s has been dead for %d s"):format(m.id, m.record.silent_s // 1)
+    local reason = m.draining and m.id .. " is draining" or limit > 0 and not m.alive
+      and m.silent_s >= limit and ("%s has been dead for %d s"):format(m.id, m.silent_s // 1)
     if reason then
       drafts.lookahead = m.replicas > plan.slots + FAR and 0 or nil
       each_held(plan, drafts, m, function(p)
         local obstacle = draft(plan, drafts, p, m, reason)
-        if (obstacle == "too few members" or obstacle == "constraints") and may_drop(p, m) then
+        if (obstacle == "too few members" or obstacle == "constraints") and may_drop(plan, p, m) then
           model.emit(plan, p, { from = m.id, reason = reason .. ", and no other member can take its replica" })
         end
       end)
@@ -256,7 +259,7 @@ local function move_strays(plan, drafts)
     end
   end
   each_listed(plan, drafts, plan.options.strays or {}, move)
-  each_listed(plan, drafts, plan.survey.misplaced, move)
+  each_listed(plan, drafts, plan.survey and plan.survey.misplaced or {}, move)
 end
 
 -- Strays that wait for a slot will leave too, so targets are chosen by the load that will remain.
@@ -319,7 +322,7 @@ end
 function repair.relieve(plan, is_full)
   local drafts = {}
   for m in model.rotate(plan, plan.eligible) do
-    if is_full(m) and plan.now - m.record.stats.age_s < plan.survey.moved_at then
+    if is_full(m) and plan.now - plan.cluster:member(m.id).stats.age_s < plan.survey.moved_at then
       -- The report may include partitions that have left. Further moves would make the next report just as stale.
       plan.waiting, plan.is_paused = ("the disk of %s was full before the last move"):format(m.id), true
     elseif is_full(m) then

@@ -24,8 +24,24 @@ function search.topic_gap(plan, topic, from, to)
   return (model.count(plan, from, topic) - 0.5) / from.weight - (model.count(plan, to, topic) + 0.5) / to.weight + 1
 end
 
--- Returns a partition of one holdings entry that can move. One that would join its parent is kept as a fallback. A
--- leader's replica comes last, because moving it also takes a leadership transfer.
+-- Records the obstacle in the query. A partition that would join its parent is kept there as a fallback.
+local function is_movable(plan, p, from, to, query)
+  if model.holds(p, to) or query.fits and not query.fits(p, from, to) then
+    return false
+  end
+  local obstacle = model.objection(plan, p, from, to) or model.immovable(plan, p, from)
+  if not obstacle and not model.is_beside_parent(plan, p, to) then
+    return true
+  end
+  query.fallback = query.fallback or not obstacle and p
+  if obstacle == model.IN_FLIGHT or not query.obstacle or query.obstacle == "sites" then
+    query.obstacle = obstacle or query.obstacle
+  end
+  return false
+end
+
+-- Returns a partition of one holdings entry that can move. A leader's replica comes last, because moving it also takes
+-- a leadership transfer.
 local function pick_in_topic(plan, entry, from, to, query)
   local start = entry.replicated and (plan.seed + #plan.intents) * 0x9e3779b97f4a7c15 >> 34
     or query.looks and plan.seed or 0
@@ -34,15 +50,8 @@ local function pick_in_topic(plan, entry, from, to, query)
     if (entry.owners[at] == from.id) == (i >= #entry) then
       local p = model.partition(plan, entry.topic, entry[at])
       model.charge(plan, 80)
-      if not model.holds(p, to) and (not query.fits or query.fits(p, from, to)) then
-        local obstacle = model.objection(plan, p, from, to) or model.immovable(plan, p, from)
-        if not obstacle and not model.is_beside_parent(plan, p, to) then
-          return p
-        end
-        query.fallback = query.fallback or not obstacle and p
-        if obstacle == model.IN_FLIGHT or not query.obstacle or query.obstacle == "sites" then
-          query.obstacle = obstacle or query.obstacle
-        end
+      if is_movable(plan, p, from, to, query) then
+        return p
       end
       query.looks = query.looks and query.looks - 1
       if plan.work <= (query.reserve or 0) or query.looks == 0 then
@@ -109,39 +118,68 @@ local function is_barred(plan, measure, from, to)
   return from.barred[to.site] and plan.done.sites and (measure.replicated or measure.is_load and from.singles == 0)
 end
 
--- Plans one move between two members. Returns true, or false and the obstacle.
+-- Would the load goal, if it came earlier, refuse to move this much?
+local function is_too_heavy(plan, load, from, to)
+  return plan.load_limit and load > plan.load_limit(plan, from, to)
+end
+
+-- Once the load is even, only light partitions can move, and a search by topic would read all the others first.
+-- Returns a partition, or nil and true if no partition beyond the list can move either.
+local function pick_light(plan, from, to, query)
+  local limit = plan.load_limit(plan, from, to)
+  for _, at in ipairs(model.lightest(plan, from)) do
+    if at.load > limit then
+      return query.fallback, true
+    end
+    local p = model.partition(plan, at.topic, at.partition)
+    model.charge(plan, 40)
+    if (p.counter == "replicas") == query.replicated and is_movable(plan, p, from, to, query) then
+      return p
+    end
+  end
+end
+
+-- Plans one move between two members. Returns true, or false, the obstacle, and whether that holds for all slices.
 local function try_pair(plan, measure, from, to, looks)
+  if is_too_heavy(plan, from.lightest, from, to) then
+    model.charge(plan, 60)
+    return false, "load", true
+  end
   local query = { replicated = measure.replicated, fits = measure.fits, looks = looks, measure = not looks and measure,
     reserve = not looks and model.WORK / 2 or 0 }
-  local p = pick(plan, from, to, query)
+  local p, is_final
+  if plan.is_large and is_too_heavy(plan, plan.survey.mean, from, to) then
+    p, is_final = pick_light(plan, from, to, query)
+  end
+  p = p or not is_final and pick(plan, from, to, query)
   if p then
     model.move(plan, p, from, to, measure.describe(from, to))
     return true
   elseif query.obstacle and query.obstacle ~= "sites" and query.obstacle ~= "load" then
     model.note(plan, query.obstacle, "%s", measure.describe(from, to))
   end
-  return false, query.obstacle
+  return false, query.obstacle, is_final
 end
 
--- Moves a replica to `to` from the fullest member that can give one. Returns that member, or nil and whether any
--- partition was examined.
+-- Moves a replica to `to` from the fullest member that can give one. Returns that member or nil, whether the sites
+-- permitted any pair, and whether another slice might have a partition to move.
 local function pull(plan, measure, donors, to)
-  local examined = false
+  local examined, may_retry = false, false
   for _, from in ipairs(donors) do
     model.charge(plan, 40)
     if not measure.is_uneven(from, to) or plan.work <= model.WORK / 2 then
       break
     elseif not is_barred(plan, measure, from, to) then
-      local moved, obstacle = try_pair(plan, measure, from, to)
-      examined = true
+      local moved, obstacle, is_final = try_pair(plan, measure, from, to)
+      examined, may_retry = true, may_retry or not is_final
       if moved then
-        return from, true
+        return from, true, true
       elseif obstacle == model.IN_FLIGHT then
         break -- taking from an emptier member instead would cost a second move later
       end
     end
   end
-  return nil, examined
+  return nil, examined, may_retry
 end
 
 -- The ordered search has used its work on pairs that are blocked. Random pairs differ in each pass, so every possible
@@ -157,7 +195,7 @@ local function probe(plan, measure, donors, receivers)
   end
 end
 
--- Returns true if the counters alone showed that nothing can move.
+-- Returns true if nothing can move in any slice.
 local function even_out(plan, pool, measure)
   local field, scale, step = measure.field, measure.scale, measure.is_load and 0 or 1
   local function emptier(a, b)
@@ -178,9 +216,9 @@ local function even_out(plan, pool, measure)
   table.sort(donors, fuller)
   table.sort(receivers, emptier)
   while receivers[1] and plan.slots > 0 and measure.is_uneven(donors[1], receivers[1]) do
-    local to, from, examined, work = receivers[1], nil, false, plan.work
+    local to, from, examined, may_retry, work = receivers[1], nil, false, false, plan.work
     if not settled_sites[to.site] then
-      from, examined = pull(plan, measure, donors, to)
+      from, examined, may_retry = pull(plan, measure, donors, to)
     end
     if from and (plan.refunded or 0) < REFUNDS then
       plan.refunded, plan.work = (plan.refunded or 0) + work - plan.work, work
@@ -188,7 +226,7 @@ local function even_out(plan, pool, measure)
     if plan.work <= model.WORK / 2 then
       return #plan.intents == planned and probe(plan, measure, donors, receivers)
     end
-    is_even = is_even and not examined
+    is_even = is_even and not may_retry
     table.remove(receivers, 1)
     if from then
       fleet.remove(receivers, from)

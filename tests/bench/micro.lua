@@ -21,7 +21,11 @@ local subjects = {
 	{ "raft", "micro raft %d", 1000, 3000 },
 	{ "evict", "controller evict %d", 2, 10 },
 	{ "failover", "controller failover %d", 2, 10 },
-	{ "plan", "plan 2160 20 %d", 5, 15 },
+	{ "single", "plan 2160 20 %d", 2, 4 },
+	{ "place", "plan 108 99 %d 3 place", 2, 6 },
+	{ "idle", "plan 3240 30 %d 3 idle", 2, 6 },
+	{ "plan", "plan 3240 30 %d 3 plan", 2, 6 },
+	{ "drain", "plan 3240 30 %d 3 drain", 2, 6 },
 }
 
 local function instructions(command)

@@ -384,7 +384,6 @@ static int add_topics(struct survey *s)
 	int rc = fsm_topic_iter_open(&it, s->view->txn, STR_LIT(""), STR_LIT(""));
 	while (rc == 0 && (rc = fsm_topic_iter_next(&it, &t)) == 0 && (rc = refresh_summary(s, &t, link)) == 0) {
 		s->result->partitions += t.partition_count;
-		s->result->topics++;
 		add_to_result(s, *link);
 		if (cache)
 			link = &(*link)->next;

@@ -52,7 +52,7 @@ struct survey_sample {
 struct survey_result {
 	struct survey_holding *members; /* in the order of the query */
 	struct survey_sample found[SURVEY_KINDS];
-	uint64_t topics, partitions, partitions_read, reported;
+	uint64_t partitions, partitions_read, reported;
 	double reported_sum;
 	int64_t moved_at;
 };

@@ -7,6 +7,7 @@
 #include "fsm/changes/changes.h"
 #include "fsm/partitions/assignments.h"
 
+#define LIGHTEST_MAX 128
 #define ROW_FIELDS 16 /* includes space for the fields that a policy adds */
 
 static LUA_JUMPS void set_stat(lua_State *L, const struct cluster_view *v, struct str id, const char *name)
@@ -32,9 +33,25 @@ static LUA_JUMPS void set_tags(lua_State *L, int cache, struct str json)
 	lua_setfield(L, -2, "tags");
 }
 
+static LUA_JUMPS void set_status(lua_State *L, const struct cluster_view *v, const struct fsm_member *m)
+{
+	const double silent_s = cluster_view_watched_silence(v, m->id);
+	lua_set_bool(L, "alive", m->alive);
+	lua_set_bool(L, "draining", m->draining);
+	if (silent_s >= 0) {
+		lua_pushnumber(L, silent_s);
+	} else {
+		cluster_view_push_member(L, v, m->id);
+		lua_getfield(L, -1, "silent_s");
+		lua_remove(L, -2);
+	}
+	lua_setfield(L, -2, "silent_s");
+}
+
 static LUA_JUMPS int view_fleet(lua_State *L)
 {
 	const struct cluster_view *v = cluster_view_check(L);
+	const bool with_status = lua_toboolean(L, 2);
 	lua_newtable(L);
 	const int tags = lua_gettop(L);
 	lua_createtable(L, (int)v->members->count, 0);
@@ -42,7 +59,7 @@ static LUA_JUMPS int view_fleet(lua_State *L)
 		const struct fsm_member *m = &v->members->rows[i];
 		const struct fsm_member_counts counts = view_member_counts(L, v, m->id);
 		view_charge(v, L, VIEW_LOOKUP_WORK);
-		lua_createtable(L, 0, ROW_FIELDS);
+		lua_createtable(L, 0, with_status ? 2 * ROW_FIELDS : ROW_FIELDS);
 		lua_set_str(L, "id", m->id);
 		lua_set_bool(L, "eligible", fsm_receiver_refusal(m->alive, m->draining, m->placeable) == 0);
 		lua_set_integer(L, "singles", (int64_t)fsm_member_load(&counts) - counts.leads);
@@ -51,8 +68,21 @@ static LUA_JUMPS int view_fleet(lua_State *L)
 		set_tags(L, tags, m->tags);
 		set_stat(L, v, m->id, "bytes");
 		set_stat(L, v, m->id, "capacity");
+		if (with_status)
+			set_status(L, v, m);
 		lua_rawseti(L, -2, (lua_Integer)i + 1);
 	}
+	return 1;
+}
+
+static LUA_JUMPS int view_overview(lua_State *L)
+{
+	const struct cluster_view *v = cluster_view_check(L);
+	uint64_t topics = 0;
+	view_check_read(L, fsm_count_topics(v->txn, &topics));
+	lua_createtable(L, 0, 2);
+	lua_set_integer(L, "topics", (int64_t)topics);
+	lua_set_bool(L, "has_load", fsm_reports_ever_had_load(v->reports));
 	return 1;
 }
 
@@ -130,6 +160,54 @@ static LUA_JUMPS int view_holdings(lua_State *L)
 	return 1;
 }
 
+struct weighed {
+	const struct held *row;
+	double value;
+};
+
+/* Inserts into an ascending list that has space for one item more than LIGHTEST_MAX. Returns the new length. */
+static size_t keep_lightest(struct weighed *list, size_t count, struct weighed item)
+{
+	size_t at = count;
+	for (; at > 0 && list[at - 1].value > item.value; at--)
+		list[at] = list[at - 1];
+	list[at] = item;
+	return count < LIGHTEST_MAX ? count + 1 : count;
+}
+
+static LUA_JUMPS int view_lightest(lua_State *L)
+{
+	const struct cluster_view *v = cluster_view_check(L);
+	const struct str id = view_check_name(L, 2), metric = view_check_name(L, 3);
+	struct weighed list[LIGHTEST_MAX + 1];
+	struct held *first = NULL;
+	struct fsm_topic t = { 0 };
+	uint64_t rows = 0, key = 0;
+	size_t count = 0;
+	view_check_read(L, list_held(v, id, 0, 1, &first, &rows));
+	view_charge(v, L, 4 * rows);
+	for (const struct held *h = first; h; h = h->next) {
+		struct weighed item = { h, 0 };
+		if (t.name.p != h->topic.p) {
+			t = (struct fsm_topic){ .name = h->topic }; /* An orphan row's topic has no partitions. */
+			const int rc = fsm_get_topic(v->txn, h->topic, &t);
+			view_check_read(L, rc ? rc : fsm_topic_key(&t, v->scratch, &key));
+		}
+		if (h->partition < t.partition_count && view_partition_stat(v, key, h->partition, metric, &item.value))
+			count = keep_lightest(list, count, item);
+	}
+	lua_createtable(L, (int)count, 0);
+	for (size_t i = 0; i < count; i++) {
+		lua_createtable(L, 0, 3);
+		lua_set_str(L, "topic", list[i].row->topic);
+		lua_set_integer(L, "partition", list[i].row->partition);
+		lua_pushnumber(L, list[i].value);
+		lua_setfield(L, -2, "load");
+		lua_rawseti(L, -2, (lua_Integer)i + 1);
+	}
+	return 1;
+}
+
 static void count_holder(const struct fsm_members *members, struct str id, uint32_t *counts)
 {
 	const struct fsm_member *m = id.len ? fsm_members_find(members, id) : NULL;
@@ -180,6 +258,11 @@ static LUA_JUMPS int view_holders(lua_State *L)
 }
 
 const luaL_Reg view_bulk_methods[] = {
-	{ "fleet", view_fleet }, { "holdings", view_holdings }, { "holders", view_holders }, { "survey", view_survey },
+	{ "fleet", view_fleet },
+	{ "holdings", view_holdings },
+	{ "holders", view_holders },
+	{ "lightest", view_lightest },
+	{ "overview", view_overview },
+	{ "survey", view_survey },
 	{ NULL, NULL },
 };

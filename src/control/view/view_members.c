@@ -186,12 +186,8 @@ static LUA_JUMPS int view_servers(lua_State *L)
 
 struct fsm_member_counts view_member_counts(lua_State *L, const struct cluster_view *v, struct str id)
 {
-	struct fsm_member_extra extra;
-	const int rc = fsm_get_member_extra(v->txn, id, &extra);
-	view_check_read(L, rc);
-	struct fsm_member_counts counts = { 0 };
-	if (rc == 0)
-		counts = extra.counts;
+	struct fsm_member_counts counts;
+	view_check_read(L, fsm_get_member_counts(v->txn, id, &counts));
 	const struct view_pending pending = pending_of(v, id);
 	counts.coming += pending.partitions;
 	counts.leads += pending.leads;

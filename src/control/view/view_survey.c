@@ -128,7 +128,6 @@ int view_survey(lua_State *L)
 	lua_newtable(L);
 	lua_pushnumber(L, mean);
 	lua_setfield(L, -2, "mean");
-	lua_set_integer(L, "topics", (int64_t)r.topics);
 	lua_set_integer(L, "moved_at", r.moved_at);
 	for (size_t kind = 0; kind < SURVEY_KINDS; kind++) {
 		push_sample(L, &q, &r.found[kind]);

@@ -2,6 +2,7 @@
 #include "fsm/reports/reports.h"
 
 #include <pthread.h>
+#include <stdatomic.h>
 
 #include "base/mem.h"
 #include "fsm/changes/changes.h"
@@ -26,6 +27,7 @@ struct fsm_reports {
 	struct report **buckets;
 	size_t bucket_count, count, bytes, max_bytes, swept;
 	uint64_t topic_versions[TOPIC_VERSIONS];
+	atomic_bool had_load;
 };
 
 uint64_t fsm_topic_key_of(struct str name, struct str id)
@@ -79,8 +81,10 @@ static void resize(struct fsm_reports *r, size_t bucket_count)
 
 static void note_change(struct fsm_reports *r, struct fsm_report_key key)
 {
-	if (key.kind == FSM_REPORT_PARTITION_STATS)
-		r->topic_versions[key.subject % TOPIC_VERSIONS]++;
+	if (key.kind != FSM_REPORT_PARTITION_STATS)
+		return;
+	r->topic_versions[key.subject % TOPIC_VERSIONS]++;
+	atomic_store_explicit(&r->had_load, true, memory_order_relaxed);
 }
 
 static void insert(struct fsm_reports *r, struct fsm_report_key key, const void *value, size_t len, int64_t at_ms)
@@ -196,6 +200,11 @@ uint64_t fsm_reports_topic_version(struct fsm_reports *r, uint64_t topic_key)
 	const uint64_t version = r->topic_versions[topic_key % TOPIC_VERSIONS];
 	pthread_mutex_unlock(&r->lock);
 	return version;
+}
+
+bool fsm_reports_ever_had_load(struct fsm_reports *r)
+{
+	return r && atomic_load_explicit(&r->had_load, memory_order_relaxed);
 }
 
 void fsm_write_move_progress(struct json_writer *w, const struct fsm_move_progress *p)

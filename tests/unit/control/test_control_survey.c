@@ -1,0 +1,102 @@
+/* The survey's cache: it never changes a result, and it spares reading the topics that have not changed. */
+#include "tests/support/control_world.h"
+
+#include "control/view/survey.h"
+#include "fsm/reports/reports.h"
+
+enum { MEMBERS = 6, TOPICS = 5, PARTITIONS = 8 };
+
+static const char *const ids[MEMBERS] = { "a", "b", "c", "d", "e", "f" };
+static struct survey_member members[MEMBERS];
+static struct survey_cache cache;
+static struct fsm_reports *reports;
+static struct rand dice;
+
+static void assert_same_sample(const struct survey_sample *a, const struct survey_sample *b)
+{
+	assert_int_equal(a->total, b->total);
+	for (size_t i = 0; i < a->total; i++) {
+		assert_true(str_eq(a->items[i].topic, b->items[i].topic));
+		assert_memory_equal(&a->items[i].finding, &b->items[i].finding, sizeof(struct survey_finding));
+	}
+}
+
+/* Returns the number of partitions that the survey with the cache has read. */
+static uint64_t compare_surveys(void)
+{
+	const struct survey_query q = { S("bytes"), S("pool"), true, members, MEMBERS, 3, 1 };
+	struct arena arena = { 0 };
+	struct cluster_view v = { .txn = look(), .reports = reports, .reports_ms = (int64_t)now, .scratch = &arena };
+	struct survey_result fresh, cached;
+	assert_int_equal(survey_run(&v, &q, &fresh), 0);
+	v.surveys = &cache;
+	assert_int_equal(survey_run(&v, &q, &cached), 0);
+	assert_int_equal(fresh.partitions_read, cached.partitions);
+	assert_int_equal(fresh.reported, cached.reported);
+	assert_int_equal(fresh.moved_at, cached.moved_at);
+	assert_memory_equal(fresh.members, cached.members, MEMBERS * sizeof(*fresh.members));
+	for (size_t kind = 0; kind < SURVEY_KINDS; kind++)
+		assert_same_sample(&fresh.found[kind], &cached.found[kind]);
+	fsm_read_end(&reader);
+	arena_fini(&arena);
+	return cached.partitions_read;
+}
+
+/* Returns the refusal, if the random command does not suit the state. */
+static int change_topic(struct str name)
+{
+	const uint32_t p = (uint32_t)rand_below(&dice, PARTITIONS);
+	const struct str on[] = { members[rand_below(&dice, 3)].id, members[3 + rand_below(&dice, 3)].id };
+	const struct str_pair label = { S("pool"), p % 2 ? S("x") : S("y") };
+	const struct cmd_topic_replicas wanted = { name, S(ID1), .replicas = { .value = 2 + p % 2, .set = true } };
+	const struct fsm_stats stats = { .count = p > 0, .items = { { (double)rand_below(&dice, 100), 5, "bytes" } } };
+	const struct fsm_report_key key = { FSM_REPORT_PARTITION_STATS, p / 2, fsm_topic_key_of(name, S(ID1)) };
+	switch (rand_below(&dice, 8)) {
+	case 0:
+		if (p == 0)
+			return apply_command(CMD_TOPIC_DELETE, &(struct cmd_name){ name });
+		return apply_command(CMD_TOPIC_CREATE,
+		                     &(struct topic){ .name = name, .id = S(ID1), .partitions = PARTITIONS });
+	case 1: return apply_command(CMD_TOPIC_REPLICAS, &wanted);
+	case 2: return apply_command(CMD_TOPIC_LABELS, &(struct cmd_topic_labels){ name, S(ID1), { &label, 1 } });
+	case 3:
+		return apply_command(CMD_REPLICAS_CHANGE,
+		                     &(struct cmd_replicas_change){ name, S(ID1), p, 1, on[0], on[1], S("") });
+	case 4: return apply_command(CMD_PARTITION_PLACE, &(struct cmd_partition_place){ name, p, on[0], S(ID1) });
+	case 5: return apply_command(CMD_REPLICAS_PLACE, &(struct cmd_replicas_place){ name, S(ID1), p, { on, 2 } });
+	default: return !fsm_stats_put(reports, key, &stats, (int64_t)now);
+	}
+}
+
+static void test_cache_follows_random_changes(void **state)
+{
+	unsigned applied = 0;
+	(void)state;
+	rand_seed(&dice, 1);
+	reports = fsm_reports_new(SIZE_MAX);
+	for (uint32_t i = 0; i < MEMBERS; i++) {
+		add_broker(ids[i]);
+		members[i] = (struct survey_member){ str_of(ids[i]), S("x"), 1 + i % 3, 1, 1 };
+	}
+	for (int step = 1; step <= 1500; step++) {
+		applied += change_topic(str_of(ids[rand_below(&dice, TOPICS)])) == 0;
+		const uint64_t read = compare_surveys();
+		assert_int_equal(compare_surveys(), 0);
+		if (step <= 750) { /* Later, a report may also evict expired ones of other topics. */
+			assert_in_range(read, 0, PARTITIONS);
+			continue;
+		}
+		now += rand_below(&dice, FSM_STATS_TTL_MS / 20);
+		if (step % 20 == 0)
+			members[rand_below(&dice, MEMBERS)].site = (uint32_t)rand_below(&dice, 4);
+	}
+	assert_true(applied > 600);
+	survey_cache_clear(&cache);
+	fsm_reports_free(reports);
+}
+
+int main(void)
+{
+	const struct CMUnitTest tests[] = { TEST(test_cache_follows_random_changes) };
+	return cmocka_run_group_tests(tests, NULL, NULL);
+}

@@ -177,11 +177,12 @@ local function rebalance(run, limit, deadline_ms)
     local searching, waiting = reason:find("^searching"), reason:find("^waiting")
     if idle > ((searching or waiting) and IDLE_PASSES_MAX or 0) then
       return not searching
-    elseif deadline_ms and veena.now_ms() > deadline_ms then
-      break
     end
     -- The steps grow while the policy waits, so that timers of up to several hours run out.
     advance(run, PASS_S * (waiting and math.max(idle, 1) ^ 2 or 1))
+    if deadline_ms and veena.now_ms() > deadline_ms then
+      break
+    end
   end
   return false
 end

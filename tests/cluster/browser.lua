@@ -60,6 +60,12 @@ end
 -- Until the script returns something true; then that. At the end of patience the page says what is there instead.
 function Browser:wait(what, script, ...)
 	local args = { ... }
+	-- Polling inside the page costs far less CPU than one WebDriver request per attempt.
+	script = ([[const test = () => { %s }, end = performance.now() + 1000;
+		return new Promise(function poll(resolve) {
+			const value = test();
+			value || performance.now() > end ? resolve(value) : setTimeout(poll, 25, resolve);
+		})]]):format(script)
 	return harness.eventually(WAIT_MS, what, function()
 		local value = self:run(script, table.unpack(args))
 		if value and value ~= http.null then return value end

@@ -58,11 +58,11 @@ end
 -- Checks what every view must satisfy.
 function Page:inspect(name)
 	self:loaded()
+	assert.same({}, self.b:run([[return [...document.querySelectorAll("main img"),
+		...document.body.innerText.matchAll(/undefined|NaN|\[object/g)].map(String)]]))
 	self.b:look { width = 390 }
 	assert.same({}, self.b:run([[return [...document.querySelectorAll("html, .card")]
 		.filter((e) => e.scrollWidth > e.clientWidth).map((e) => e.innerText.slice(0, 40))]]), name .. " overflows")
-	assert.same({}, self:texts("main img"))
-	for _, word in ipairs { "undefined", "NaN", "[object" } do self:lacks(word) end
 	if SHOTS then
 		self.b:shot(("%s/%s-narrow.png"):format(SHOTS, name), { width = 390, dark = true })
 		self.b:shot(("%s/%s.png"):format(SHOTS, name), { width = 1200 })
@@ -142,7 +142,10 @@ local function browse_topics(page)
 	page:inspect("decisions")
 	page:press(page:texts("td a")[1])
 	page:sees("logs/59")
-	page:go("log", "admin")
+	page:go("log?topic=logs", "admin")
+	page:sees("admin", "tbody tr:only-child")
+	page:go("log", "Heartbeats are hidden")
+	page:sees("admin", "tbody tr:nth-child(40)")
 	page:inspect("log")
 end
 
@@ -187,6 +190,22 @@ local function change_policy(page, leader)
 	assert.equal(2, versions()[1].copy_of)
 	page:go("policies", "tolerance=0.3")
 	page:inspect("policies")
+end
+
+local function preview_placement(page, c)
+	page:go("policies/placement?tab=source", "placement.lua")
+	page:fill("textarea", "return { place = function() return { [0] = 'broker-1', 'broker-1', 'broker-1' } end }")
+	page:press("Run once")
+	page:sees("to 1 per member", "figure")
+	page:sees("replicas after 0 to 3 per member")
+	page:press("Discard")
+
+	local path = c.dir .. "/report.json"
+	assert(os.execute(("VEENA_USER=admin VEENA_PASSWORD=pw %s --url 127.0.0.1:%d --json simulate --add 1 >%s")
+		:format(os.getenv("VEENA") or "build/veena", c:leader().http_port, path)))
+	local _, input = next(page.b:ask("POST", "/element", { using = "css selector", value = "[type=file]" }))
+	page.b:ask("POST", "/element/" .. input .. "/value", { text = path })
+	page:sees("new-1", ".axis")
 end
 
 -- For every pair of short texts, the diff must reproduce both.
@@ -257,19 +276,23 @@ local function lose_quorum(page, survivor, url)
 	page:sees("Topics 52 Partitions 222")
 	page:sees("Cannot show decisions")
 	page:inspect("no-quorum")
+	page:go("members", "unreachable")
 	page:go("topics/shop.orders", "shop.orders/11")
 	survivor:kill()
 	page:sees("Disconnected")
 	page:sees("shop.orders/11")
 	page:go("topics", "Cannot show the topics")
 	page:lacks("No topics")
+	survivor:start()
+	page:sees("events-50")
+	page:sees("Stale data", "#banner")
 end
 
 describe("the dashboard", function()
 	for _, name in ipairs { "chromium", "chromedriver", "nginx" } do
 		if not browser.find_program(name) then return pending("needs " .. name) end
 	end
-	local flags = { "--own-partitions", "off", "--dead-after-s", "3600" }
+	local flags = { "--own-partitions", "off", "--dead-after-s", "3600", "--election-ms", "1000" }
 	harness.case("shows an empty, healthy, degraded and leaderless cluster", { auth = "pw", flags = flags }, function(c)
 		local leader, follower = c:leader(), c:follower()
 		local address = start_proxy(c, follower)
@@ -295,6 +318,7 @@ describe("the dashboard", function()
 			browse_members(page)
 			browse_topics(page)
 			change_policy(page, leader)
+			preview_placement(page, c)
 			check_diff(page)
 			degrade(page, leader, sessions)
 			browse_with_few_grants(page, leader)

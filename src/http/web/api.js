@@ -112,6 +112,7 @@ export function track(render) {
 export function useLoader(key, load) {
   const entry = entries.get(key) ?? { load, due: 0, used: true };
   entry.used = true;
+  entry.load = load;
   entries.set(key, entry);
   return entry;
 }
@@ -174,7 +175,7 @@ export function usePage(parts, query, options = {}) {
       rows.push(...data[parts[parts.length - 1]]);
       next = data.next_page_token;
     } while (++requests < SCAN_REQUESTS_MAX && next && rows.length < PAGE_SIZE);
-    return { data: { rows, next }, pollMs: requests > 1 ? SLOW_POLL_MS : POLL_MS };
+    return { data: { rows, next }, pollMs: requests > 1 ? SLOW_POLL_MS : options.pollMs ?? POLL_MS };
   });
 }
 

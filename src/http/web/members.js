@@ -1,6 +1,6 @@
 // The members grouped by rack, and one member with its replicas.
 
-import { use, useSiteTag } from "./api.js";
+import { use, useHealth, useSiteTag } from "./api.js";
 import { recentDecisions } from "./decisions.js";
 import { h } from "./dom.js";
 import { ago, bytes, count, natural, percent, plural, UNKNOWN } from "./format.js";
@@ -19,12 +19,16 @@ const UNGROUPED = "(none)";
 /** @param {Api.Member} m */
 const isDown = (m) => m.status !== "alive" || (m.broker_status ?? "active") !== "active";
 
+/** Without a quorum, no leader marks a stopped server dead. @param {Api.Member} m */
+const isUnreachable = (m) => useHealth().data?.servers.some(({ id, state }) => id === m.id && state === "down");
+
 /** Problems sort first. @param {Api.Member} m */
 const rank = (m) => (isDown(m) ? 0 : m.draining ? 1 : 2);
 
 /** @param {Api.Member} m */
 const statusBadges = (m) => inline(
-  badge(isDown(m) ? "bad" : "good", m.status === "alive" && isDown(m) ? `broker ${m.broker_status}` : m.status),
+  !isDown(m) && isUnreachable(m) ? badge("bad", "unreachable") :
+    badge(isDown(m) ? "bad" : "good", m.status === "alive" && isDown(m) ? `broker ${m.broker_status}` : m.status),
   m.draining && badge("warn", "draining"),
   !m.placeable && badge("plain", "not placeable"));
 

@@ -6,10 +6,10 @@ import { h } from "./dom.js";
 import { count, natural, plural, UNKNOWN, words } from "./format.js";
 import { FILTERS } from "./partitions.js";
 import { href } from "./route.js";
-import { topicsView } from "./topics.js";
-import { badge, bar, card, failure, inline, link, loaded, memberLink, muted, prose, table } from "./widgets.js";
+import { FIRST_TOPIC_HINT, topicsView } from "./topics.js";
+import { badge, bar, card, empty, failure, inline, link, loaded, memberLink, muted, prose, table } from "./widgets.js";
 
-const GROUPS_SHOWN = 12;
+const GROUPS_SHOWN = 8;
 
 /** @type {Record<string, Tone>} */
 const TONES = {
@@ -47,9 +47,12 @@ function verdict({ status, quorum, reasons }) {
     })));
 }
 
-/** @param {string} url @param {string} name @param {number | null} [value] @param {Child} [note] */
-const tile = (url, name, value, note) =>
-  h("a", { class: "tile", href: url }, muted(name), h("strong", {}, count(value)), h("small", {}, note));
+/**
+ * @param {string} url @param {string} name @param {number | null} [value] @param {Child} [note]
+ * @param {Tone} [tone] of a value above zero
+ */
+const tile = (url, name, value, note, tone) => h("a", { class: "tile", href: url },
+  muted(name), inline(h("strong", { class: value ? tone : null }, count(value)), note));
 
 /** @param {Tone} tone @param {number | null | undefined} n @param {string} text */
 const flag = (tone, n, text) => Boolean(n) && badge(tone, `${count(n)} ${text}`);
@@ -61,10 +64,9 @@ function tiles(summary) {
     tile(href(["members"]), "Members", summary.members, flag("bad", summary.down.length, "down")),
     tile(href(["topics"]), "Topics", summary.topics),
     tile(href(["partitions"]), "Partitions", summary.partitions, flag("warn", summary.unplaced, "unplaced")),
-    tile(href(["partitions"], { show: "offline" }), "Offline", unhealthy?.offline,
-      Boolean(unhealthy?.offline) && badge("bad", "not served")),
+    tile(href(["partitions"], { show: "offline" }), "Offline", unhealthy?.offline, null, "bad"),
     tile(href(["partitions"], { show: "under_replicated" }), "Under-replicated", unhealthy?.under_replicated,
-      flag("bad", unhealthy?.below_min_in_sync, "below minimum")),
+      flag("bad", unhealthy?.below_min_in_sync, "below minimum"), "warn"),
     tile(href(["moves"]), "Moves", summary.moving + summary.copying));
 }
 
@@ -107,6 +109,7 @@ export function overviewView() {
   return [
     loaded(health, "the cluster's health", verdict),
     loaded(summary, "the totals", tiles),
+    summary.data?.topics === 0 && health.data?.stale === false && card(null, empty(FIRST_TOPIC_HINT)),
     h("div", { class: "columns" },
       card(`Members by ${tag}`, loaded(summary, "the members", ({ groups = [] }) => groupTable(groups, tag)),
         link(href(["members"]), "All members")),

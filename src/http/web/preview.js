@@ -70,13 +70,15 @@ export function simulationResult(report) {
   ];
 }
 
-/** @param {Api.Trial} trial @returns {Bar[]} */
-function placedReplicas({ intents }) {
-  const totals = new Map();
-  for (const id of intents.flatMap((intent) => intent.replicas ?? intent.to ?? [])) {
-    totals.set(id, (totals.get(id) ?? 0) + 1);
-  }
-  return [...totals].map(([id, value]) => ({ id, value }));
+/** Compare the members that either placement uses. @param {Api.Trial[]} trials before and after */
+function placementCharts(...trials) {
+  const placed = trials.map(({ intents }) => intents.flatMap((intent) => intent.replicas ?? intent.to ?? []));
+  const [before, after] = placed.map((ids) => {
+    const totals = new Map(placed.flat().map((id) => [id, 0]));
+    for (const id of ids) totals.set(id, (totals.get(id) ?? 0) + 1);
+    return [...totals].map(([id, value]) => ({ id, value }));
+  });
+  return chartPair("New topic's replicas", before, after);
 }
 
 /** @param {Api.Trial} trial @param {Api.Trial} [active] the same placement by the active policy */
@@ -84,7 +86,7 @@ export function trialResult(trial, active) {
   const intents = [...trial.refused.map(({ intent, code }) => ({ ...intent, code })), ...trial.intents];
   return [
     notice("info", `Nothing was changed. Result: ${trial.reason || "no reason given"}`),
-    active && chartPair("New topic's replicas", placedReplicas(active), placedReplicas(trial)),
+    active && placementCharts(active, trial),
     intentTable(intents.slice(0, INTENTS_SHOWN), intents.length - INTENTS_SHOWN),
     trial.logs.length > 0 && codeBlock(trial.logs.join("\n")),
   ];

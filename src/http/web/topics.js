@@ -4,10 +4,13 @@ import { PAGE_SIZE, use, useHealth, usePage } from "./api.js";
 import { recentDecisions } from "./decisions.js";
 import { bytes, count, duration, UNKNOWN } from "./format.js";
 import { partitionColumns, TOPIC_GRANT } from "./partitions.js";
-import { currentQuery } from "./route.js";
+import { currentQuery, href } from "./route.js";
 import {
-  badge, card, facts, failure, heading, inline, loaded, muted, pager, pairs, prose, searchBox, table, topicLink,
+  badge, card, facts, failure, heading, inline, link, loaded, muted, pager, pairs, prose, searchBox, table, topicLink,
 } from "./widgets.js";
+
+const FILTERED_POLL_MS = 30000; // With a search or few grants, the server may skip many topics to fill a page.
+export const FIRST_TOPIC_HINT = "No topics yet. Create one with `veena topics create orders`.";
 
 /** @type {[keyof Api.Topic["partition_counts"], Tone, string][]} */
 const CONDITIONS = [
@@ -36,13 +39,14 @@ function noTopicsText(incomplete) {
   if (q) return "No matching topics";
   if (health.error?.status === 403) return "Your grants match no topic";
   if (health.data?.stale !== false) return "This server's replica has no topics";
-  return "No topics yet. Create one with `veena topics create orders`.";
+  return FIRST_TOPIC_HINT;
 }
 
 export function topicsView() {
   const { q, after } = currentQuery();
+  const options = q || useHealth().error?.status === 403 ? { pollMs: FILTERED_POLL_MS } : {};
   /** @type {import("./api.js").Page<Api.Topic>} */
-  const page = usePage(["topics"], { search: q?.trim(), detail: true, page_token: after });
+  const page = usePage(["topics"], { search: q?.trim(), detail: true, page_token: after }, options);
   return [
     heading("Topics", searchBox("q", "Search topics")),
     card(null, loaded(page, "the topics", ({ rows, next }) => [
@@ -99,7 +103,7 @@ function topicDetails(name, rows, range) {
 export function topicView(name) {
   const range = { first: Number(currentQuery().after) || 0, limit: PAGE_SIZE };
   return [
-    heading([muted("Topic "), name]),
+    heading([muted("Topic "), name], link(href(["log"], { topic: name }), "Change log")),
     loaded(use(["topics", name, "assignments"], range), "this topic",
       ({ assignments }) => topicDetails(name, assignments, range), TOPIC_GRANT),
   ];

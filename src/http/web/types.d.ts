@@ -27,7 +27,7 @@ declare namespace Api {
     members: number; down: string[]; topics: number; partitions: number; unplaced: number;
     moving: number; copying: number; groups?: Group[];
   }
-  interface Server { id: string; lag: number | null; build: string; reason?: string }
+  interface Server { id: string; lag: number | null; build: string }
   interface Member {
     id: string; addr: string; kind: string; status: string; broker_status?: string;
     draining: boolean; placeable: boolean; owned_partitions: number; replicas: number; heartbeat_age_seconds: number;

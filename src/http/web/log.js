@@ -46,6 +46,13 @@ function change({ kind, commands, servers }) {
   return lines ? h("details", {}, h("summary", {}, names), codeBlock(lines.join("\n"))) : muted(names);
 }
 
+/** The first name in an entry's arguments. @param {unknown} value @returns {string | undefined} */
+function subjectOf(value) {
+  if (typeof value !== "object" || !value) return undefined;
+  const names = ["topic", "name", "username", "kind", "id"].map((key) => Reflect.get(value, key));
+  return names.find((name) => typeof name === "string") ?? Object.values(value).map(subjectOf).find(Boolean);
+}
+
 export function logView() {
   const last = Number(currentQuery().after) || Infinity;
   const topic = currentQuery().topic?.trim();
@@ -60,6 +67,7 @@ export function logView() {
         { title: "Index", cell: (entry) => count(entry.index) },
         { title: "When", style: "wide", cell: (entry) => time((entry.time_ms ?? 0) / 1000) },
         { title: "Requested by", cell: (entry) => entry.actor || muted("veena") },
+        { title: "Subject", style: "name wide", cell: (entry) => subjectOf(entry.commands?.[0]?.args) },
         { title: "Change", style: "text progress", cell: change },
       ], next ? "No changes on this page" : "No changes in the rest of the retained log"),
       pager(next),

@@ -65,7 +65,7 @@ get("/v1/topics/@t/partitions/2147483647", 404, "partition_not_found")
 for _, partition in ipairs(NO_PARTITION) do
 	get("/v1/topics/@t/partitions/" .. partition, 400, "bad_parameter", { '"field":"partition"' })
 end
-get("/v1/topics/@t/assignments?limit=1", 400, "bad_parameter")
+get("/v1/topics/@t/assignments?role=child", 400, "bad_parameter")
 get("/v1/topics/@t/partitions/0?limit=1", 400, "bad_parameter")
 get("/v1/assignments?prefix=@t", 200, nil, {
 	'{"assignments":[{"topic":"@t",', '"partition":2', '"next_page_token":""}' })
@@ -135,7 +135,7 @@ for _, query in ipairs { "", "?detail", "?detail=true", "?detail=false" } do
 		.. '"from_status":"alive","to_status":"alive","topic_id":"$topic_id","move_id":$move_id}]}' })
 end
 get("/v1/cluster/moves?detail=maybe", 400, "bad_parameter")
-get("/v1/cluster/moves?limit=1", 400, "bad_parameter")
+get("/v1/cluster/moves?role=child", 400, "bad_parameter")
 
 -- ---- progress: the leader alone remembers it, and shows it in its list ----
 

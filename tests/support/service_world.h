@@ -28,6 +28,7 @@
 #include "model/entry.h"
 #include "model/records.h"
 #include "model/rules.h"
+#include "node/gossip.h"
 #include "service/errors.h"
 #include "service/hooks.h"
 #include "service/service.h"
@@ -120,6 +121,21 @@ bool node_is_leader(const struct node *n)
 raft_term node_term(const struct node *n)
 {
 	return n->status.term;
+}
+
+/* The mock node has no links, so no health reports travel. */
+void node_gossip_publish(struct node *n, struct str report)
+{
+	(void)n;
+	(void)report;
+}
+
+struct str node_gossip_get(struct node *n, node_id server, struct arena *a)
+{
+	(void)n;
+	(void)server;
+	(void)a;
+	return STR_LIT("");
 }
 
 int64_t node_staleness_ms(const struct node *n)

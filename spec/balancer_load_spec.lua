@@ -149,3 +149,16 @@ describe("a large cluster with even bytes and uneven counts", function()
     assert(r.instructions < 100000, r.instructions)
   end)
 end)
+
+describe("members with one huge partition and many tiny ones", function()
+  it("do not keep the load goal searching", function()
+    local sizes = {}
+    for i = 1, 60 do
+      sizes[i] = { i <= 10 and 500 or 100 }
+      for k = 2, i <= 10 and 100 or 0 do
+        sizes[i][k] = 0
+      end
+    end
+    assert.equal("balanced", try(cluster(sizes), { goals = { "constraints", "load" } }).reason)
+  end)
+end)

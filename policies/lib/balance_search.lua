@@ -26,7 +26,7 @@ end
 
 -- Records the obstacle in the query. A partition that would join its parent is kept there as a fallback.
 local function is_movable(plan, p, from, to, query)
-  if model.holds(p, to) or query.fits and not query.fits(p, from, to) then
+  if query.fits and not query.fits(p) or model.holds(p, to) then
     return false
   end
   local obstacle = model.objection(plan, p, from, to) or model.immovable(plan, p, from)
@@ -139,19 +139,50 @@ local function pick_light(plan, from, to, query)
   end
 end
 
+local function load_gap(from, to)
+  return from.load / from.size - to.load / to.size
+end
+
+-- The move must narrow the gap clearly, or noise in the reports would reverse it. Tiny partitions do not help. If a
+-- member has only tiny and huge ones, the range between them is kept, to save the same search for every receiver.
+local function pick_by_load(plan, from, to, query)
+  local gap, holdings = load_gap(from, to), model.holdings(plan, from)
+  local least, most = gap * from.size / 10 / (from.singles + from.replicas), 1.5 * gap / (1 / from.size + 1 / to.size)
+  local tiny, huge, any_fits = -math.huge, math.huge, false
+  model.charge(plan, 100)
+  if holdings.tiny and holdings.tiny < least and most < holdings.huge then
+    return nil
+  end
+  function query.fits(p)
+    if p.load < least then
+      tiny = p.load > tiny and p.load or tiny
+    elseif p.load > most then
+      huge = p.load < huge and p.load or huge
+    else
+      any_fits = true
+      return true
+    end
+  end
+  local p = pick(plan, from, to, query)
+  if not (any_fits or query.gave_up) and plan.work > 0 then
+    holdings.tiny, holdings.huge = tiny, huge
+  end
+  return p
+end
+
 -- Plans one move between two members. Returns true, or false, the obstacle, and whether that holds for all slices.
 local function try_pair(plan, measure, from, to, looks)
   if is_too_heavy(plan, from.lightest, from, to) then
     model.charge(plan, 60)
     return false, "load", true
   end
-  local query = { replicated = measure.replicated, fits = measure.fits, looks = looks, measure = not looks and measure,
+  local query = { replicated = measure.replicated, looks = looks, measure = not looks and measure,
     reserve = not looks and model.WORK / 2 or 0 }
   local p, is_final
   if plan.is_large and is_too_heavy(plan, plan.survey.mean, from, to) then
     p, is_final = pick_light(plan, from, to, query)
   end
-  p = p or not is_final and pick(plan, from, to, query)
+  p = p or not is_final and (measure.is_load and pick_by_load or pick)(plan, from, to, query)
   if p then
     model.move(plan, p, from, to, measure.describe(from, to))
     return true
@@ -278,18 +309,10 @@ end
 
 ---@param plan table
 function search.even_load(plan)
-  local function gap(from, to)
-    return from.load / from.size - to.load / to.size
-  end
   for pool in model.rotate(plan, plan.survey.mean > 0 and plan.pools or {}) do
     local measure = { field = "load", scale = "size", is_load = true, replicated = plan.only_replicated }
     function measure.is_uneven(from, to)
-      return gap(from, to) > pool.tolerance
-    end
-    -- The move must narrow the gap clearly, or noise in the reports would reverse it. Tiny partitions do not help.
-    function measure.fits(p, from, to)
-      return p.load / from.size + p.load / to.size <= 1.5 * gap(from, to)
-        and p.load * (from.singles + from.replicas) >= gap(from, to) * from.size / 10
+      return load_gap(from, to) > pool.tolerance
     end
     function measure.describe(from, to)
       return ("%s has %.4g %s, %s has %.4g"):format(from.id, from.load, plan.options.metric, to.id, to.load)

@@ -90,6 +90,9 @@ dump.load = {
     local name = path == "-" and "stdin" or path
     local entries, malformed = format.read(path, options.all)
     fail_on_problems(EXIT.USAGE, name, malformed)
+    if #entries == 0 then
+      io.stderr:write("veena: warning: ", output.clean(name), " is empty\n")
+    end
     local steps, problems, fills_empty_cluster = plan(c, entries, options.all)
     fail_on_problems(EXIT.FAILED, name, problems)
     if #steps == 0 then

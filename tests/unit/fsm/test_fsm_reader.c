@@ -140,6 +140,28 @@ static void test_reads_go_on_while_a_replacement_waits_for_a_copy(void **state)
 	assert_int_equal(other.rc, 0);
 }
 
+/* The initial state of a watch is such a paused read. */
+static void test_compaction_waits_for_a_paused_reader(void **state)
+{
+	struct rig *r = *state;
+	struct store_txn *txn;
+	struct fsm_topic topic;
+	char path[128];
+	snprintf(path, sizeof(path), "%s/copy", r->dir);
+	struct store_copy *copy = store_compact_begin(fsm_store(r->f), path);
+	assert_int_equal(store_compact_copy(copy, NULL), 0);
+	assert_int_equal(do_create(r, "a", ID1, 3), 0);
+	(void)rig_read(r);
+	assert_int_equal(fsm_switch_to_copy(r->f, copy, NULL), ERR_BUSY);
+	fsm_read_pause(&r->reader);
+	assert_int_equal(fsm_switch_to_copy(r->f, copy, NULL), ERR_BUSY);
+	assert_int_equal(fsm_read_resume(&r->reader, &txn), 0);
+	fsm_read_end(&r->reader);
+	assert_int_equal(fsm_switch_to_copy(r->f, copy, NULL), 0);
+	store_compact_free(copy);
+	assert_int_equal(fsm_get_topic(rig_read(r), S("a"), &topic), 0);
+}
+
 struct race {
 	struct rig *r;
 	_Atomic bool stop;
@@ -300,6 +322,7 @@ int main(void)
 		CASE(test_replace_waits_for_turns),
 		CASE(test_reads_go_on_while_a_replacement_waits_for_a_copy),
 		CASE(test_readers_beside_apply),
+		CASE(test_compaction_waits_for_a_paused_reader),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -4,6 +4,7 @@
 
 #include <sys/statvfs.h>
 
+#include "node/node_internal.h"
 #include "node/snapshot/files.h"
 
 /* ---- a file system of the test's own size ---- */
@@ -122,7 +123,7 @@ static void test_F16_damaged_copy_is_no_snapshot(void **state)
 	assert_int_equal(snap_ask(w, 0).code, ERR_CORRUPT);
 	world_until(w, world_status(w, 0).stopped[0] != '\0');
 	assert_non_null(strstr(world_status(w, 0).stopped, "copy of fsm.mdb: bucket topics"));
-	assert_int_equal(snap_count(snap_path(w, 0, "snapshots"), ""), 1);
+	assert_int_equal(w->nodes[0].node->snap.files.count, 1);
 	world_stop(w, 0);
 	world_start_leader(w);
 	assert_true(world_status(w, 0).snapshot_index >= good);
@@ -284,9 +285,33 @@ static void test_F23_follower_with_a_full_disk_waits(void **state)
 	expect_equal_states(w);
 }
 
+static void test_mostly_unused_database_is_compacted(void **state)
+{
+	static char zeros[33 * MIB];
+	struct world *w = *state;
+	struct store_txn *t;
+	world_start_leader(w);
+	world_create(w, 0, "a");
+	snap_take(w, 0);
+	struct store *s = fsm_store(w->nodes[0].node->fsm);
+	assert_int_equal(store_begin_write(s, &t, NULL), 0);
+	assert_int_equal(store_put(t, STORE_X_META, STR_LIT("large"), (struct str){ zeros, sizeof(zeros) }), 0);
+	assert_int_equal(store_del(t, STORE_X_META, STR_LIT("large")), 0);
+	assert_int_equal(store_commit(t, NULL), 0);
+	world_create(w, 0, "b");
+	world_run(w, 290000);
+	assert_true(snap_size(snap_path(w, 0, "fsm.mdb")) > (off_t)sizeof(zeros));
+	world_until(w, world_status(w, 0).snapshots.taken == 2);
+	world_run(w, 1000);
+	assert_true(snap_size(snap_path(w, 0, "fsm.mdb")) < (off_t)MIB);
+	assert_int_equal(snap_count(snap_path(w, 0, "snapshots"), ""), 2); /* the fallback stays */
+	assert_true(world_has_topic(w, 0, "b"));
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
+		cmocka_unit_test_setup_teardown(test_mostly_unused_database_is_compacted, setup_one, world_teardown),
 		cmocka_unit_test_setup_teardown(test_F16_flipped_bit_is_found, setup_one, world_teardown),
 		cmocka_unit_test_setup_teardown(test_F16_damaged_copy_is_no_snapshot, setup_one, world_teardown),
 		cmocka_unit_test_setup_teardown(test_undecodable_entry_is_consumed, setup_three, world_teardown),

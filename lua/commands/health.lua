@@ -47,6 +47,21 @@ local function is_permanent(failure)
   return failure.exit == EXIT.USAGE or status ~= nil and status < 500 and status ~= 429
 end
 
+-- A server that is still catching up may not know the caller's password or grants yet.
+---@return table? health
+---@return table? failure
+local function poll(node)
+  local health, failure = try(fetch, node, {})
+  if not failure or not failure.answer or not is_permanent(failure) then
+    return health, failure
+  end
+  local readiness = node:exchange("GET", "/readyz")
+  if readiness and readiness.status == 503 then
+    return nil, { exit = EXIT.FAILED, message = ("%s is not ready: %s"):format(node.urls[1], failure.message) }
+  end
+  return try(fetch, node, {}) -- It may have caught up between the two requests.
+end
+
 -- Returns the reasons that make the command fail.
 ---@param ignored table<string, true>
 ---@return veena.HealthReason[]
@@ -68,7 +83,7 @@ local function survey(nodes)
   local best, best_node, last_failure
   local seen, clusters = { [""] = true }, {}
   for _, node in ipairs(nodes) do
-    local health, failure = try(fetch, node, {})
+    local health, failure = poll(node)
     if failure and is_permanent(failure) then
       error(failure, 0)
     end

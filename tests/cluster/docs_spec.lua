@@ -175,6 +175,7 @@ describe("the commands in", function()
 				-- Those pages leave a stopped broker and its topics, and the procedures expect a healthy cluster.
 				run(c, { command = "for t in $(veena topics list -o name); do veena --yes topics delete $t; done" })
 				run(c, { command = "veena --yes decommission b1 --wait" })
+				run(c, { command = "veena settings set dead_after_s=10" }) -- shortens the replacement
 			elseif action and step.section == "Rotate certificates and secrets" then
 				assert_writable(c, ("t%d-"):format(i))
 				rotations = rotations + 1

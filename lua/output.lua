@@ -9,6 +9,7 @@ local ELLIPSIS = "~"
 
 local WORDS = 20 -- a column wider than this holds sentences; times, ids and names are read whole or not at all
 local LEAST = 8
+local ALIGNED_MAX = 512 -- a wider cell overflows its column instead of widening every row
 
 -- The column that gives way next: sentences first, then the last column, then whoever is widest; nil: nobody can.
 local function next_to_cut(widths, titles)
@@ -89,7 +90,7 @@ local function cell(text, width, is_last)
     local cut = utf8.offset(text, width) or width
     return text:sub(1, cut - 1) .. ELLIPSIS
   end
-  return is_last and text or text .. (" "):rep(width - n)
+  return is_last and text or text .. (" "):rep(math.min(width, ALIGNED_MAX) - n)
 end
 
 -- Escapes all control characters, so that a note, a reason or a name stays on its line.
@@ -125,7 +126,8 @@ function output.table(titles, rows, spare, continued)
       local text = r == 1 and clean(row[shown[k]]) or row[shown[k]]
       line[k] = paint(cell(text, width, k == #widths), r == 1 and TITLE or COLOURS[text])
     end
-    terminal.print_trusted((table.concat(line, "  "):gsub("%s+$", "")))
+    -- Without the frontier, the pattern takes quadratic time on padding.
+    terminal.print_trusted((table.concat(line, "  "):gsub("%f[%s]%s+$", "")))
   end
   if #shown < #titles then
     print(("(%d more column%s; use --json)"):format(#titles - #shown, #titles - #shown == 1 and "" or "s"))

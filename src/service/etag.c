@@ -120,10 +120,12 @@ void svc_etag_check_read(const struct svc_request *rq, struct svc_answer *a)
 		return;
 	const struct str tag = a->etag[0] ? (struct str){ a->etag + 1, strlen(a->etag) - 2 } : STR_LIT("");
 
-	if (rq->if_match.p && !has_tag(rq->if_match, tag, STRONG))
+	if (rq->if_match.p && !has_tag(rq->if_match, tag, STRONG)) {
+		a->etag[0] = '\0';
 		svc_fail(a, 412, "changed", NULL, "the resource no longer matches If-Match");
-	else if (rq->if_none_match.p && has_tag(rq->if_none_match, tag, WEAK))
+	} else if (rq->if_none_match.p && has_tag(rq->if_none_match, tag, WEAK)) {
 		become_not_modified(a);
+	}
 }
 
 bool svc_etag_list(struct store_txn *txn, const struct svc_request *rq, const enum fsm_domain *domains, size_t count,

@@ -28,7 +28,8 @@ describe("limits", function()
 			assert.matches("at most " .. max, method(node, path, body:format(list(item, max + 1)), 400).json.error)
 			method(node, path, body:format(list(item, max)), status)
 		end
-		assert.matches("ann", veena(node, "users list"))
+		local titles, row = veena(node, "users list"):match("^(.-)\n(ann.*)")
+		assert(#titles < 1000 and #row > 20000, "a wide cell is printed whole, and does not pad the other rows")
 	end)
 
 	harness.case("let every command read back an extreme schema", ALONE, function(c)
@@ -58,18 +59,13 @@ describe("limits", function()
 	end)
 
 	harness.case("refuse to forward a response that exceeds a frame", { nodes = 2 }, function(c)
-		local leader, follower, labels = c:leader(), c:follower(), {}
-		for i = 1, 32 do labels[i] = ('"k%d":"%s"'):format(i, ("<"):rep(256)) end -- six bytes each when escaped
-		local conn = assert(harness.http.connect(leader.http_port))
-		for i = 1, 175 do
-			conn:send(harness.http.format("POST", "/v1/topics",
-				('{"name":"t%d","labels":{%s}}'):format(i, table.concat(labels, ","))))
-			local r = conn:receive("HEAD") -- Decoding the bodies would take most of the test's time.
-			assert.equal(201, r.status)
-			assert(conn.sock:receive(tonumber(r.headers["content-length"])))
+		local follower = c:follower()
+		local function try(count, status) -- JSON escapes each "<" as six bytes, and the response has the list twice.
+			local source = "local s = string.rep('<', 60000) return { place = function() end, params = { list = { %s } } }"
+			return follower:post("/v1/policies/placement/try",
+				{ show_params = true, source = source:format(("s"):rep(count, ",")) }, status)
 		end
-		assert.equal("too_large", follower:get("/v1/topics?limit=1000&consistency=leader", 413).json.code)
-		follower:get("/v1/topics?limit=1&consistency=leader", 200)
-		assert.matches("t175", veena(follower, "topics list"))
+		assert.equal("too_large", try(12, 413).json.code)
+		try(0, 200)
 	end)
 end)

@@ -229,12 +229,13 @@ end
 -- Returns true if nothing can move in any slice.
 local function even_out(plan, pool, measure)
   local field, scale, step = measure.field, measure.scale, measure.is_load and 0 or 1
+  local bonus = {}
   local function emptier(a, b)
     local x, y = (a[field] + step) / a[scale], (b[field] + step) / b[scale]
     return x < y or x == y and a.index < b.index
   end
   local function fuller(a, b)
-    local x, y = a[field] / a[scale], b[field] / b[scale]
+    local x, y = a[field] / a[scale] + (bonus[a] or 0), b[field] / b[scale] + (bonus[b] or 0)
     if x ~= y or not measure.replicated then
       return x > y or x == y and a.index < b.index
     end
@@ -260,6 +261,8 @@ local function even_out(plan, pool, measure)
     is_even = is_even and not may_retry
     table.remove(receivers, 1)
     if from then
+      -- A large plan cannot read every donor, so it takes a little more from those that it has read.
+      bonus[from] = measure.is_load and plan.refunded > REFUNDS / 4 and pool.tolerance / 10 or nil
       fleet.remove(receivers, from)
       fleet.remove(donors, to)
       fleet.insert(donors, fleet.remove(donors, from), fuller)

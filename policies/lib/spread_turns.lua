@@ -109,7 +109,7 @@ local function build_queues(plan, eligible, list, weighted)
   local by_site, queues, fit, weight = {}, {}, {}, 0
   for i = 1, #eligible do
     local m = eligible[i]
-    local site = plan.copies > 1 and m.site or false
+    local site = (plan.copies > 1 and m.site or false) --[[@as any]]
     by_site[site] = by_site[site] or { site = site, head = 1 }
     m.queue, m.placed, m.led, m.turns, m.rank = by_site[site], m.placed or 0, m.led or 0, 1, 0
     if plan.rules_vary or not (m.capacity or list[1].pool) or permits(plan, list[1], m) then

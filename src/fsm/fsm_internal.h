@@ -462,8 +462,9 @@ MUST_CHECK int control_render(struct store_txn *txn, struct arena *arena, struct
 
 /* ---- change_record.c ---- */
 
-/* The record of a partition without copies, as the list of changes keeps it. False: only JSON will do. */
-MUST_CHECK bool change_put_short(struct buf *out, struct str topic_id, const struct fsm_owner *o, bool alive);
+/* Append the compact record of a partition, up to its replicas. False: only JSON will do. */
+MUST_CHECK bool change_put_short(struct buf *out, raft_index index, struct str topic_id, const struct fsm_owner *o,
+                                 bool alive);
 
 /* ---- changes.c ---- */
 

@@ -1,7 +1,9 @@
 /* The record of a change as the list keeps it. Most records are JSON. Partitions change by the thousand, so they have a
  * compact form that is only rendered for a watcher:
  *
- *   u8 1   u8 flags   u64 version   u64 move id   topic id, owner, target: u8 length, bytes   row of x_replicas, if any
+ *   u8 1   u8 flags   topic id, owner, target: u8 length, bytes
+ *   with the flag INDEXES: u64 version, u64 move id; otherwise the change's own index, and no move
+ *   its row of x_replicas, if any
  *
  * Nothing else begins with a 1, since JSON begins with a brace. */
 #include <assert.h>
@@ -9,12 +11,14 @@
 #include "fsm/partitions/protocol_internal.h"
 
 #define SHORT 1
-#define HEADER 18
+#define HEADER 2
 #define ALIVE 1u
 #define LEADERLESS 2u
 #define PINNED 4u
+#define INDEXES 8u
+#define INDEXES_SIZE 16
 
-bool change_put_short(struct buf *out, struct str topic_id, const struct fsm_owner *o, bool alive)
+bool change_put_short(struct buf *out, raft_index index, struct str topic_id, const struct fsm_owner *o, bool alive)
 {
 	const struct str texts[] = { topic_id, o->owner, o->target };
 	uint8_t b[HEADER] = { SHORT, (uint8_t)((alive ? ALIVE : 0) | (o->leaderless ? LEADERLESS : 0) |
@@ -22,12 +26,18 @@ bool change_put_short(struct buf *out, struct str topic_id, const struct fsm_own
 	for (size_t i = 0; i < 3; i++)
 		if (texts[i].len > UINT8_MAX)
 			return false;
-	put_le64(b + 2, o->version);
-	put_le64(b + 10, o->move_id);
+	if (o->version != index || o->move_id)
+		b[1] |= INDEXES;
 	buf_put(out, b, sizeof(b));
 	for (size_t i = 0; i < 3; i++) {
 		buf_putc(out, (char)texts[i].len);
 		buf_put(out, texts[i].p, texts[i].len);
+	}
+	if (b[1] & INDEXES) {
+		uint8_t *indexes = buf_reserve(out, INDEXES_SIZE);
+		put_le64(indexes, o->version);
+		put_le64(indexes + 8, o->move_id);
+		buf_advance(out, INDEXES_SIZE);
 	}
 	return true;
 }
@@ -54,9 +64,12 @@ void fsm_change_put_record(const struct fsm_change *c, struct buf *out)
 	assert(is_partition);
 	const uint8_t *at = b + HEADER;
 	const struct str id = next_text(&at), owner = next_text(&at), target = next_text(&at);
-	const struct fsm_owner o = {
-		owner, target, get_le64(b + 2), get_le64(b + 10), (b[1] & LEADERLESS) != 0, (b[1] & PINNED) != 0
-	};
+	struct fsm_owner o = { owner, target, c->index, 0, (b[1] & LEADERLESS) != 0, (b[1] & PINNED) != 0 };
+	if (b[1] & INDEXES) {
+		o.version = get_le64(at);
+		o.move_id = get_le64(at + 8);
+		at += INDEXES_SIZE;
+	}
 	if (!replicas_decode((struct str){ (const char *)at, c->record.len - (size_t)(at - b) }, &set))
 		set.count = 0;
 	fsm_write_assignment(&w, topic, id, p, &o, fsm_assignment_state(&o, (b[1] & ALIVE) != 0), &set);

@@ -42,6 +42,7 @@ struct partitions {
 	struct store_txn *txn;
 	struct arena *arena;
 	struct members_seen *seen; /* apply's; NULL: a reader's */
+	raft_index index;          /* of the entry, with `seen` */
 	struct fsm_topic topic;    /* of the last one; name "" = none yet */
 	struct str topic_id;
 };
@@ -101,7 +102,7 @@ static int put_partition(struct partitions *r, struct str topic, struct str id, 
 	bool alive;
 	int rc = is_alive(r, o->owner, &alive);
 	/* What apply notes is kept, what a reader asks for is read at once. */
-	if (rc == 0 && r->seen && change_put_short(out, id, o, alive))
+	if (rc == 0 && r->seen && change_put_short(out, r->index, id, o, alive))
 		return append_replicas(r->txn, topic, p, out);
 	if (rc == 0)
 		rc = fsm_get_replicas(r->txn, topic, p, &set);
@@ -171,7 +172,7 @@ static int note_slot(struct apply *a, struct str topic, struct str id, uint32_t 
 	if (!now) {
 		const struct fsm_owner last = { was->owner,   was->target,     was->version,
 			                        was->move_id, was->leaderless, was->pinned };
-		struct partitions r = { .txn = a->txn, .arena = a->arena, .seen = &a->work->seen };
+		struct partitions r = { .txn = a->txn, .arena = a->arena, .seen = &a->work->seen, .index = a->index };
 		rc = put_partition(&r, topic, id, p, &last, record);
 	}
 	if (rc == 0)
@@ -429,7 +430,7 @@ static int seal_one(struct apply *a, struct partitions *r, struct change_note *n
 int notes_seal(struct apply *a, size_t from)
 {
 	struct buf *notes = &a->work->notes, *sealed = &a->work->sealed;
-	struct partitions r = { .txn = a->txn, .arena = a->arena, .seen = &a->work->seen };
+	struct partitions r = { .txn = a->txn, .arena = a->arena, .seen = &a->work->seen, .index = a->index };
 	struct table table = { .mask = 7 };
 	struct change_note n;
 	size_t count = 0, kept = 0;

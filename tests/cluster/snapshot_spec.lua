@@ -143,7 +143,7 @@ describe("a snapshot", function()
 	harness.case("is taken while others write", { alone = true, nodes = 1, flags = NEVER, faults = true }, function(c)
 		local node = c.nodes[1]
 		create(node, "a", 1, 20)
-		node:faults { strike = { at = "write fsm.snapshot-#", how = "h", passed = 1 } }
+		node:faults { strike = { at = "pwrite fsm.snapshot-#", how = "h", passed = 1 } }
 		local conn = assert(http.connect(node.http_port, 60))
 		assert(conn:send(http.format("POST", "/v1/cluster/snapshot", nil, { ["X-Veena-Client"] = "test" })))
 		harness.eventually(5000, "the copy has begun", function()

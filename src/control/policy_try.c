@@ -57,7 +57,8 @@ static void on_count(lua_State *L, lua_Debug *ar)
 	const struct asking *k = lua_touserdata(L, -1);
 	lua_pop(L, 1);
 	if (clock_mono_ms() > k->deadline_ms)
-		luaL_error(L, "the trial run took longer than %d ms; request fewer passes", ASK_MS);
+		luaL_error(L, "the trial run took longer than %d ms; request fewer passes, or run `veena simulate`",
+		           ASK_MS);
 }
 
 /* The lane's view as a cluster of specs: over the node's own state, so nothing is copied before it is changed. */

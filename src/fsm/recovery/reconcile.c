@@ -17,11 +17,14 @@ struct rows {
 	size_t count;
 };
 
+#define STEP_PARTITIONS 2000 /* A walk with a position pauses after the topic that reaches this. */
+
 struct walk {
 	struct store_txn *txn;
 	const struct reconcile_options *o;
 	struct arena arena; /* reset for each topic */
 	struct buf rows;
+	size_t partitions; /* visited so far */
 };
 
 /* One id of a topic name, and what is planned for it. */
@@ -266,6 +269,7 @@ static int visit_incarnation(struct walk *w, struct incarnation *t)
 		t->adopt.replicas = infer_replicas(rest);
 	if (rest.count && rest.items[rest.count - 1].partition >= t->adopt.partitions)
 		t->adopt.partitions = rest.items[rest.count - 1].partition + 1;
+	w->partitions += t->adopt.partitions;
 	for (uint32_t p = 0; rc == 0 && p < t->adopt.partitions; p++) {
 		const struct rows rows =
 		    rest.count && rest.items->partition == p ? take_group(&rest, true) : (struct rows){ 0 };
@@ -387,9 +391,11 @@ static int find_next_name(struct store_txn *txn, enum store_db db, struct str af
 
 static int visit_all(struct walk *w)
 {
-	struct str name = STR_LIT("");
+	struct buf *position = w->o->position;
+	struct str name =
+	    position && position->len ? (struct str){ (const char *)position->data, position->len } : STR_LIT("");
 	int rc = 0;
-	while (rc == 0 && name.p) {
+	while (rc == 0 && name.p && !(position && w->partitions >= STEP_PARTITIONS)) {
 		struct str next = { 0 };
 		rc = find_next_name(w->txn, STORE_X_HELD, name, &next);
 		if (rc == 0 && !w->o->held_only)
@@ -398,6 +404,10 @@ static int visit_all(struct walk *w)
 			rc = visit_topic(w, next);
 		name = next;
 	}
+	if (position)
+		buf_clear(position);
+	if (position && name.p)
+		buf_put(position, name.p, name.len);
 	return rc;
 }
 

@@ -69,6 +69,9 @@ struct reconcile_options {
 	bool held_only;           /* skip topics without held partitions */
 	bool skip_settled;        /* skip topics that have nothing to adopt or resume */
 	bool keep_topics;         /* plan no new topic, partition or id */
+	/* If set, a walk over all topics starts after the one named here and pauses after a few thousand partitions. It
+	 * leaves the name to continue from, or nothing at the end. */
+	struct buf *position;
 	/* Returns false to stop. */
 	bool (*visit)(void *arg, const struct difference *d);
 	void *arg;

@@ -5,9 +5,11 @@
 #include <inttypes.h>
 
 #include "fsm/recovery/reconcile.h"
+#include "service/reads.h"
 #include "service/write.h"
 
 #define LISTED_MAX 1000 /* per list in a report; the counts cover everything */
+#define STEP_PAUSE_MS 1
 
 /* The fields of all request bodies. */
 struct recovery_body {
@@ -46,6 +48,7 @@ struct survey {
 	bool more;
 	bool partial; /* only the topics that this request changes are surveyed */
 	struct entry_builder commands;
+	struct buf position; /* the topic after which a status request continues */
 };
 
 struct recovery_write {
@@ -165,6 +168,7 @@ static void survey_fini(struct survey *s)
 	buf_fini(&s->differences.items);
 	buf_fini(&s->deletable.items);
 	entry_builder_fini(&s->commands);
+	buf_fini(&s->position);
 }
 
 static int survey(struct svc *svc, struct store_txn *txn, const struct svc_request *rq, const struct recovery_body *b,
@@ -177,6 +181,7 @@ static int survey(struct svc *svc, struct store_txn *txn, const struct svc_reque
 		.leader = b->leader,
 		.replace = b->replace,
 		.keep_topics = rq->op == SVC_RECOVERY_FINISH,
+		.position = rq->op == SVC_RECOVERY_GET ? &s->position : NULL,
 		.visit = visit,
 		.arg = s,
 	};
@@ -222,17 +227,54 @@ static void put_report(struct json_writer *w, const struct survey *s)
 	json_end_object(w);
 }
 
-int svc_recovery_get(struct svc *s, struct store_txn *txn, const struct svc_request *rq, struct svc_answer *a)
-{
-	struct survey found;
-	const int rc = survey(s, txn, rq, &(struct recovery_body){ .topic = rq->topic }, &found);
+/* ---- status ---- */
 
-	if (rc == 0) {
-		put_report(&(struct json_writer){ .out = &a->body }, &found);
-		svc_answer_json(a, 200);
+static void status_cleanup(struct svc_task *t)
+{
+	survey_fini(t->data);
+}
+
+static int continue_survey(struct svc_task *t, struct store_txn *txn, struct survey *s)
+{
+	if (s->position.len == 0)
+		return survey(t->svc, txn, &t->rq, &(struct recovery_body){ .topic = t->rq.topic }, s);
+	return fsm_reconcile(txn, &(struct reconcile_options){ .position = &s->position, .visit = visit, .arg = s });
+}
+
+/* The thread serves heartbeats and other requests between two steps. */
+static void status_step(struct svc_task *t, enum svc_wake why)
+{
+	struct survey *s = t->data;
+	struct svc_answer a = { 0 };
+	struct store_txn *txn;
+	struct err e;
+
+	(void)why;
+	if (fsm_read(&t->svc->reader, &txn, &e) != 0 || continue_survey(t, txn, s) != 0) {
+		svc_fail(&a, 503, "not_ready", NULL, "the leader cannot read its replica; try again");
+	} else if (s->position.len > 0) {
+		svc_task_wait_applied(t, UINT64_MAX, STEP_PAUSE_MS); /* Only the timeout ends this wait. */
+		return;
+	} else {
+		put_report(&(struct json_writer){ .out = &a.body }, s);
+		svc_answer_json(&a, 200);
+		a.index = fsm_reader_index(&t->svc->reader);
 	}
-	survey_fini(&found);
-	return rc;
+	svc_task_answer(t, &a);
+}
+
+void svc_recovery_get(struct svc_task *t)
+{
+	struct svc_answer a = { 0 };
+
+	if (!svc_may_read_replica(t->svc, &t->rq, &a) || !svc_task_authorize(t, &a)) {
+		svc_task_answer(t, &a);
+		return;
+	}
+	t->data = arena_zalloc(&t->arena, sizeof(struct survey));
+	t->cleanup = status_cleanup;
+	t->resume = status_step;
+	status_step(t, SVC_WAKE_REACHED);
 }
 
 /* ---- writes ---- */

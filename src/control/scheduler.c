@@ -332,7 +332,7 @@ static uint64_t failover_lane_turn(struct passes *p, uint64_t now_ms)
 		p->next_look_ms = now_ms + look_ms;
 		heartbeats_publish(heard, lv, false);
 		liveness_turn(p, now_ms);
-		p->evictions.wanted |= p->evictions.retry;
+		p->evictions.wanted |= evictions_need_scan(p);
 	}
 	heartbeats_publish(heard, lv, true);
 	if (looks)

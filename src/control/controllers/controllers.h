@@ -31,6 +31,7 @@ void failover_turn(struct passes *p); /* starts or continues a scan */
 bool failover_needs_scan(struct passes *p, uint64_t elapsed_ms);
 void liveness_turn(struct passes *p, uint64_t now_ms);
 void leases_expire(struct passes *p, uint64_t now_ms);
+bool evictions_need_scan(const struct passes *p);
 void evictions_turn(struct passes *p, uint64_t now_ms); /* starts or continues a scan */
 void liveness_reset(struct passes *p);
 

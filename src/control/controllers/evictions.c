@@ -6,6 +6,7 @@
 #include "control/controllers/controllers.h"
 #include "control/controllers/topic_walk.h"
 #include "control/view/view_replicas.h"
+#include "fsm/changes/changes.h"
 
 #define TURN_PARTITIONS 2000 /* A turn ends with the topic that reaches this. */
 
@@ -38,7 +39,9 @@ static void plan_topic(struct passes *p, const struct topic_walk *walk, uint64_t
 	for (size_t i = 0; i < walk->count && walk->partitions[i] < topic.partition_count; i++) {
 		struct fsm_owner leader;
 		fsm_topic_owner(&topic, walk->partitions[i], &leader);
-		if (!view_member_is_live(v, leader.owner) || !has_silent_follower(v, walk->topic, walk->partitions[i]))
+		/* A leader that is only late can return without a change that would start another scan. */
+		if (!fsm_member_is_serving(fsm_members_find(v->members, leader.owner)) ||
+		    !has_silent_follower(v, walk->topic, walk->partitions[i]))
 			continue;
 		if (has_listened && view_member_is_responsive(v, leader.owner))
 			partitions[count++] = walk->partitions[i];
@@ -50,6 +53,28 @@ static void plan_topic(struct passes *p, const struct topic_walk *walk, uint64_t
 		                  &(struct cmd_replicas_evict){ walk->topic, { partitions, count } });
 }
 
+/* Until a silent broker is marked dead, new partitions can be placed on it, and they start with it in sync. Returns a
+ * number that changes then. The version of the topics covers a create that follows a delete of the same size. */
+static uint64_t hash_placements(const struct cluster_view *v)
+{
+	uint64_t replicas = 0;
+	raft_index version;
+	for (const struct fsm_member *m = v->members->rows; m < v->members->rows + v->members->count; m++) {
+		struct fsm_member_counts counts;
+		if (m->alive && m->broker_status == FSM_BROKER_SILENT &&
+		    fsm_get_member_counts(v->txn, m->id, &counts) == 0)
+			replicas += (uint64_t)counts.leads + counts.follows;
+	}
+	if (replicas == 0 || fsm_get_domain_version(v->txn, FSM_DOMAIN_TOPICS, &version) != 0)
+		return 0;
+	return version << 32 ^ replicas;
+}
+
+bool evictions_need_scan(const struct passes *p)
+{
+	return p->evictions.retry || p->evictions.placements != hash_placements(&p->lane.lv.view);
+}
+
 void evictions_turn(struct passes *p, uint64_t now_ms)
 {
 	const struct fsm_members *members = p->lane.lv.view.members;
@@ -58,6 +83,7 @@ void evictions_turn(struct passes *p, uint64_t now_ms)
 	struct entry_builder b;
 	if (!scan->running) {
 		scan->wanted = scan->retry = false;
+		scan->placements = hash_placements(&p->lane.lv.view);
 		buf_clear(&scan->position);
 	}
 	topic_walk_open(&walk, &p->lane.lv, &scan->position);

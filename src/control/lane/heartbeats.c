@@ -10,6 +10,7 @@
 #include "control/view/view_replicas.h"
 
 #define STALL_MS 3000 /* A longer gap between two updates does not count as the members' silence. */
+#define STAMP_MS 1000 /* The resolution of the timestamp in a member's record. */
 
 static uint64_t elapsed_ms(uint64_t since_ms, uint64_t now_ms)
 {
@@ -90,6 +91,14 @@ static bool read_member(struct lane_view *lv, struct str id, struct heard *out)
 	return true;
 }
 
+/* A heartbeat that renews no lease shows only in the timestamp, so further ones in the same second are invisible. If
+ * the timeout is too short to absorb that, the member counts as heard for the whole second. */
+static uint64_t stamp_grace_ms(const struct heard *h, const struct member_timing *timing)
+{
+	const bool only_stamped = !fsm_broker_is_known(&h->broker) || h->broker.beside;
+	return only_stamped && timing->late_ms < STAMP_MS ? STAMP_MS : 0;
+}
+
 /* Keep the timers that nothing has restarted. */
 static void carry_over(struct heard *h, const struct heard *before, uint64_t stalled_ms)
 {
@@ -143,7 +152,8 @@ void heartbeats_update(struct heartbeats *all, struct lane_view *lv, uint64_t no
 	pthread_mutex_lock(&all->lock);
 	for (struct heard *h = items; h < items + count; h++) {
 		const struct heard *before = heartbeats_find(all, str_of(h->id));
-		h->since_ms = h->broker_since_ms = now_ms;
+		h->since_ms = now_ms + stamp_grace_ms(h, &timing);
+		h->broker_since_ms = now_ms;
 		h->lease_since_ms = h->longer_since_ms = seen_ms;
 		if (before) {
 			carry_over(h, before, stalled_ms);

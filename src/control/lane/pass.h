@@ -31,7 +31,8 @@ struct failover_scan {
 
 struct eviction_scan {
 	bool wanted, running;
-	bool retry; /* Something was left for the next look at the heartbeats. */
+	bool retry;          /* Something was left for the next look at the heartbeats. */
+	uint64_t placements; /* A hash of what silent brokers held when the scan began. */
 	struct buf position;
 };
 

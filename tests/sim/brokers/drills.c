@@ -5,8 +5,7 @@
 
 #define FOREVER_US (3600 * SECOND)
 #define SETTLE_MS 30000
-/* The timeout under test is 1 s and the other one is 15 s. The controller looks at heartbeats once a second, so it may
- * notice both the last heartbeat and the timeout a second late. */
+/* Covers the timeout under test, at most 2 s, and the election and reports after it, but not the 15 s stall timeout. */
 #define RESUME_MS 4000
 
 static uint32_t last_record_id;
@@ -73,13 +72,15 @@ static void crash_last_in_sync(void)
 	crash_leader();
 }
 
+enum { FOLLOWER_CRASH = 1 };
+
 static const struct drill {
 	const char *name;
 	void (*inject)(void);
 	int replica_stall_s;
 } drills[] = {
 	{ "its leader crashed", crash_leader, 15 },
-	{ "a follower crashed", crash_follower, 15 },
+	[FOLLOWER_CRASH] = { "a follower crashed", crash_follower, 15 },
 	{ "a follower stalled", stall_follower, 1 },
 	{ "a follower lost its log", empty_follower, 15 },
 	{ "its last in-sync replica crashed", crash_last_in_sync, 1 },
@@ -116,9 +117,9 @@ static void run_drill(const struct drill *d, int failover_after_s)
  */
 void drills_run(void)
 {
-	static const struct drill beside = { "a follower crashed", crash_follower, 15 };
 	if (one_in(6))
 		run_drill(&drills[world_draw(ARRAY_LEN(drills))], 1);
 	else if (w.plan.partition_owners > 0 && one_in(3))
-		run_drill(&beside, 2); /* longer than the one-second resolution of a server's heartbeats */
+		run_drill(&drills[FOLLOWER_CRASH],
+		          2); /* longer than the one-second resolution of a server's heartbeats */
 }

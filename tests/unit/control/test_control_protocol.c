@@ -426,6 +426,81 @@ static void test_new_controller_finishes_the_evictions(void **state)
 	assert_int_equal(evicted, 2501);
 }
 
+static void test_silent_broker_is_evicted_from_a_new_topic(void **state)
+{
+	(void)state;
+	begin(MODERN, NULL);
+	hear("12", 12);
+	assert_int_equal(call(0, SVC_TOPIC_DELETE, "{}"), 204);
+	create_replicated("t", 1);
+	hear("12", 2);
+	EXPECT("1: b1 *b1 *b2 b3");
+}
+
+/* The leader passes the timeout and returns, but no member's state changes. */
+static void test_eviction_outlasts_a_late_leader(void **state)
+{
+	(void)state;
+	begin(LEGACY, NULL);
+	brake("failover", true);
+	hear("23", 6);
+	time_out(3);
+	hear("2", 6);
+	EXPECT("1: b1 *b1 *b2 *b3");
+	hear("12", 1);
+	brake("failover", false);
+	hear("12", 2);
+	EXPECT("1: b1 *b1 *b2 b3");
+}
+
+/* Servers `first` to 3 each send 20 heartbeats stamped in whole seconds. */
+static void hear_servers(int first)
+{
+	for (int i = 0; i < 20; i++) {
+		for (int b = first; b <= 3; b++) {
+			const struct cmd_member_at heartbeat = { str_of(ids[b]), (int64_t)now / 1000 };
+			assert_int_equal(apply_command(CMD_MEMBER_HEARTBEAT, &heartbeat), 0);
+			run(100);
+		}
+	}
+}
+
+static void test_one_second_timeout_spares_a_server(void **state)
+{
+	(void)state;
+	for (int b = 1; b <= 3; b++)
+		add_member(ids[b], true);
+	brake("liveness", true); /* They are not in the Raft configuration. */
+	begin_term();
+	create_replicated("t", 1);
+	assert_int_equal(call(0, SVC_SETTINGS_SET, "{'failover_after_s':1}"), 200);
+	hear_servers(1);
+	EXPECT("1: b1 *b1 *b2 *b3");
+	hear_servers(2);
+	assert_int_equal(owned("b1"), 0);
+}
+
+static void test_recovery_status_yields_to_heartbeats(void **state)
+{
+	(void)state;
+	struct answered status = { 0 };
+	begin(MODERN, NULL);
+	assert_int_equal(apply_command(CMD_RECOVERY_BEGIN, &(struct cmd_recovery_begin){ 0 }), 0);
+	for (char name[] = "a"; name[0] < 'k'; name[0]++) {
+		const struct inventory_item item = { str_of(name), S(ID1), 999, 1, 1, 0 };
+		create(name, 1000);
+		assert_int_equal(apply_command(CMD_INVENTORY, &(struct cmd_inventory){ S("b1"), { &item, 1 }, false }),
+		                 0);
+	}
+	const struct svc_request rq = request_of(SVC_RECOVERY_GET, NULL, "");
+	svc_run(world.svc[0], &rq, on_done, &status);
+	assert_int_equal(call(1, SVC_MEMBER_HEARTBEAT, "{}"), 200);
+	assert_int_equal(status.count, 0);
+	for (int turns = 0; turns < 10; turns++)
+		svc_turn(world.svc[0], ++now);
+	assert_holds(&status, "\"deletable_count\":10,");
+}
+
 static void test_heartbeat_voids_a_planned_eviction(void **state)
 {
 	(void)state;
@@ -691,6 +766,10 @@ int main(void)
 		TEST(test_operator_elects_best_log),
 		TEST(test_lease_survives_setting_change_and_controller_failover),
 		TEST(test_new_controller_finishes_the_evictions),
+		TEST(test_silent_broker_is_evicted_from_a_new_topic),
+		TEST(test_eviction_outlasts_a_late_leader),
+		TEST(test_one_second_timeout_spares_a_server),
+		TEST(test_recovery_status_yields_to_heartbeats),
 		TEST(test_heartbeat_voids_a_planned_eviction),
 		TEST(test_heartbeat_voids_a_planned_election),
 		TEST(test_unclean_election_and_lost_wait_for_legacy_lease),

@@ -127,7 +127,9 @@ static bool is_sticky(const struct raft *r)
 {
 	if (r->role == RAFT_LEADER)
 		return true;
-	return r->leader != 0 && !r->election.lost && r->now_ms - r->follow.contact_ms < r->p.election_ms;
+	const struct follow *f = &r->follow;
+	const uint64_t heard_ms = f->partial_ms > f->contact_ms ? f->partial_ms : f->contact_ms;
+	return r->leader != 0 && !r->election.lost && r->now_ms - heard_ms < r->p.election_ms;
 }
 
 /* A node that was not told any configuration knows nobody and answers everybody: so a first leader comes about. Whose

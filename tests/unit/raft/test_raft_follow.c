@@ -262,6 +262,8 @@ static void test_partial_message_counts_as_heartbeat(void **state)
 		solo_expect(s, "> n2 append-reply t3 match 100 last 105\n");
 	}
 	assert_int_equal(solo_view(s).contact_ms, contact_ms); /* Reads have become no fresher. */
+	STEP(s, .type = RAFT_MSG_PREVOTE, .from = 3, .term = 4, .index = 105, .log_term = 2);
+	solo_expect(s, "> n3 prevote-reply t3 no\n"); /* The leader is slow, not gone. */
 	for (int i = 0; i < 30; i++) {
 		solo_tick(s, 100);
 		raft_peer_sending(s->raft, 3); /* not the leader */

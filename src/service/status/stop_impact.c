@@ -1,5 +1,6 @@
 /* Find the partitions that would become unavailable if one member stopped. */
 #include "fsm/partitions/assignments.h"
+#include "fsm/recovery/recovery.h"
 #include "model/records.h"
 #include "service/status/verdict.h"
 
@@ -22,7 +23,7 @@ static enum svc_stop_risk classify(const struct fsm_place *at, const struct fsm_
 	return others < topic_min_in_sync(topic) ? SVC_STOP_BELOW_MIN : NO_RISK;
 }
 
-int svc_stop_impact(struct store_txn *txn, const struct fsm_members *members, struct str member,
+int svc_stop_impact(struct store_txn *txn, const struct fsm_members *members, struct str member, bool failover_paused,
                     struct svc_stop_impact out[SVC_STOP_RISK_COUNT])
 {
 	struct arena scratch = { 0 };
@@ -41,8 +42,11 @@ int svc_stop_impact(struct store_txn *txn, const struct fsm_members *members, st
 		}
 		if (rc == 0)
 			rc = fsm_get_replicas(txn, name, at.partition, &set);
-		const enum svc_stop_risk risk = rc ? NO_RISK : classify(&at, &set, &topic, members, member);
+		enum svc_stop_risk risk = rc ? NO_RISK : classify(&at, &set, &topic, members, member);
 
+		if (risk == NO_RISK && (at.roles & FSM_ROLE_OWNER) &&
+		    (failover_paused || fsm_partition_is_held(txn, name, at.partition)))
+			risk = SVC_STOP_NO_FAILOVER;
 		if (risk != NO_RISK && out[risk].count++ == 0)
 			out[risk] = (struct svc_stop_impact){ 1, name, at.partition };
 	}

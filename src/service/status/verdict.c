@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "fsm/partitions/redundancy.h"
+#include "fsm/policies/policies.h"
 #include "node/gossip.h"
 #include "service/status/status.h"
 
@@ -310,11 +311,15 @@ static int check_stop(struct verdict *v, struct store_txn *txn, struct str id)
 		[SVC_STOP_ONLY_REPLICA] = { "only_replica", "without replication would go offline" },
 		[SVC_STOP_LAST_IN_SYNC] = { "last_in_sync", "would have no in-sync replica left" },
 		[SVC_STOP_BELOW_MIN] = { "min_in_sync_at_risk", "would have fewer in-sync replicas than min_in_sync" },
+		[SVC_STOP_NO_FAILOVER] = { "no_failover", "would get no new leader while failover is paused or held" },
 	};
 	struct svc_stop_impact impact[SVC_STOP_RISK_COUNT] = { 0 };
 	const int at = find_server(v, id);
 	const bool serving = fsm_member_is_serving(fsm_members_find(v->members, id));
-	const int rc = serving ? svc_stop_impact(txn, v->members, id, impact) : 0;
+	struct control_pause pause;
+	const bool paused =
+	    fsm_get_pause(txn, POLICY_FAILOVER, fsm_steady_ms(v->svc->shared->fsm), v->arena, &pause) != ERR_NOTFOUND;
+	const int rc = serving ? svc_stop_impact(txn, v->members, id, paused, impact) : 0;
 
 	memset(v->reasons, 0, sizeof(v->reasons));
 	if (v->stale)

@@ -14,6 +14,7 @@ enum svc_stop_risk {
 	SVC_STOP_ONLY_REPLICA,
 	SVC_STOP_LAST_IN_SYNC,
 	SVC_STOP_BELOW_MIN,
+	SVC_STOP_NO_FAILOVER,
 	SVC_STOP_RISK_COUNT,
 };
 
@@ -25,6 +26,6 @@ struct svc_stop_impact {
 
 /* Adds to `out`, which starts zeroed. Reads only the partitions that `member` holds. */
 MUST_CHECK int svc_stop_impact(struct store_txn *txn, const struct fsm_members *members, struct str member,
-                               struct svc_stop_impact out[SVC_STOP_RISK_COUNT]);
+                               bool failover_paused, struct svc_stop_impact out[SVC_STOP_RISK_COUNT]);
 
 #endif /* SERVICE_STATUS_VERDICT_H */

@@ -112,10 +112,21 @@ local function decode_percent(text)
   return (text:gsub("%%(%x%x)", function(hex) return string.char(tonumber(hex, 16)) end))
 end
 
+-- A slash, comma or space in a password would turn its first part into a port, which messages show.
+local function check_logins(urls)
+  for _, url in ipairs(urls:find("@") and client.split_urls(urls) or {}) do
+    local authority, path = url:match("://([^/]*)(.*)$")
+    if path:find("[^/]@") or authority:match("[^]@]*$"):find(":%d*%D") then
+      client.fail(EXIT.USAGE, "invalid URL; in a password, write / as %2F and a comma as %2C, or use --password-file")
+    end
+  end
+end
+
 -- A copy of `source` whose URL and user name hold no password, so that messages can show them.
 local function separate_password(source)
   local layer = setmetatable({}, { __index = source })
-  layer.url = source.url and source.url:gsub("([^/,%s]*)@", function(login)
+  check_logins(source.url or "")
+  layer.url = source.url and source.url:gsub("([^/,%s]+)@", function(login)
     layer.user = layer.user or decode_percent(login)
     return ""
   end)

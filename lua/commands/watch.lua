@@ -100,7 +100,8 @@ end
 ---@param c table the client
 ---@param query table
 ---@param on_event fun(event: table, line: string): boolean?
-function watch.follow(c, query, on_event)
+---@param on_restart? fun() discards an incomplete initial state, which the next node sends again from its start
+function watch.follow(c, query, on_event, on_restart)
   local state = { failed_nodes = 0 }
   while true do
     local response, _, message = read_stream(c, query, state, on_event)
@@ -119,6 +120,9 @@ function watch.follow(c, query, on_event)
         c:refuse(state.refused) -- A refusal explains more than the other nodes' silence.
       end
       client.fail(EXIT.UNREACHABLE, ("no node can serve this watch: %s"):format(message or "every stream ended"))
+    end
+    if on_restart and not state.index then
+      on_restart()
     end
     c:next_node()
     c:check_timeout()

@@ -80,6 +80,8 @@ function cluster.read(c, all)
     if record and not (event.domain == "schemas" and is_child[record.topic]) then -- A child has its parent's schemas.
       entries[#entries + 1] = ENTRY_OF[event.domain](record, line)
     end
+  end, function()
+    entries, ids, is_child = {}, {}, {}
   end)
   if all then
     for _, kind in ipairs(c:call("GET", "/v1/policies").kinds) do

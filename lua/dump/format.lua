@@ -128,6 +128,9 @@ local function check_fields(entry, all)
   for _, field in ipairs(fields) do
     known[field] = true
   end
+  if type(entry.labels) == "table" and next(entry.labels) == nil then
+    entry.labels = {} -- Some encoders write an empty map as [].
+  end
   for field, value in pairs(entry) do
     if not known[field] then
       return ("a %s has no field %q; expected %s"):format(entry.kind, field, table.concat(fields, ", "))

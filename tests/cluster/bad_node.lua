@@ -17,6 +17,10 @@ end
 local MODES = {
 	drops_writes = function(line) return line:find("^GET") and response(200, "{}") end,
 	gateway = function(line) return response(line:find("/healthz") and 200 or 504, "<html>", "") end,
+	cuts_the_initial_state = function()
+		local line = '{"op":"put","domain":"topics","key":"T","record":{"name":"T","id":"1"},"index":8,"more":true}\n'
+		return response(200, line:gsub("T", "deleted") .. line:gsub("T", "kept"))
+	end,
 	splits_a_batch = function(line, count)
 		if not line:find("since=7") then return response(410, '{"error":"the end","code":"compacted"}') end
 		return response(200, event("a", true) .. (count > 1 and event("b", false) or ""))

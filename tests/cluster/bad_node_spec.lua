@@ -72,5 +72,12 @@ describe("the command", function()
 
 		local out = sh:exits(1, "veena watch --since 7 --url " .. bad_node(c, "splits_a_batch"), "the end")
 		assert.same({ 1, 1 }, { count(out, " a\n"), count(out, " b\n") })
+
+		sh:ok([[echo '{"kind":"topic","name":"kept","labels":[]}' | veena load -]])
+		assert.equal(sh:ok("veena dump"), sh:ok(("veena dump --url %s,$N1"):format(bad_node(c, "cuts_the_initial_state"))))
+		sh:exits(1, "veena status --url $N1/@ann", "/@ann/v1/status")
+		for _, password in ipairs { "hid/den", "hid,den", "12/hid" } do
+			assert.is_nil(sh:exits(2, ("veena status --url http://localhost:%s@%s"):format(password, url), "%2F"):find("hid"))
+		end
 	end)
 end)

@@ -13,6 +13,7 @@
 #include "base/mem.h"
 #include "codec/json.h"
 #include "daemon/config_internal.h"
+#include "model/commands.h"
 #include "model/rules.h"
 #include "net/addr.h"
 
@@ -401,8 +402,19 @@ static int check_required(const struct config *c, struct err *e)
 	return 0;
 }
 
+/* The oldest entry types are not gated, so a node without them would stop when it meets one. */
+static void raise_max_entry_type(struct config *c)
+{
+	if (c->max_entry_type >= COMMAND_LEGACY_MAX)
+		return;
+	c->max_entry_type = COMMAND_LEGACY_MAX;
+	log_warn("config.ignored", "option=--max-entry-type reason=\"using %d, which every release supports\"",
+	         COMMAND_LEGACY_MAX);
+}
+
 int config_check(struct config *c, struct err *e)
 {
+	raise_max_entry_type(c);
 	int rc = check_dev(c, e);
 	if (!rc)
 		rc = check_required(c, e);

@@ -35,6 +35,8 @@ static int load_certificate(const struct config *c, const char *flags, const str
 	const enum net_expiry expiry = net_tls_expiry(&status, (int64_t)(clock_wall_ms() / 1000), &why);
 	if (expiry == NET_CERT_EXPIRED && c->check_only)
 		return err_set(e, ERR_INVALID, "%s: %s", flags, why.msg);
+	if (status.warning.code && files->ca && c->check_only)
+		return err_set(e, ERR_INVALID, "%s: %s", flags, status.warning.msg);
 	if (expiry != NET_CERT_VALID)
 		warn("start.certificate", files->cert, why.msg);
 	if (status.warning.code)

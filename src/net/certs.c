@@ -71,13 +71,19 @@ static const char *verify_chain(SSL_CTX *ctx, bool has_ca, int purpose, struct n
 	return problem;
 }
 
-static int check_trust(SSL_CTX *ctx, const struct net_tls_files *f, struct net_validity *issuers, struct err *e)
+static int check_trust(SSL_CTX *ctx, const struct net_tls_files *f, struct net_tls_status *s, struct err *e)
 {
 	X509 *cert = SSL_CTX_get0_certificate(ctx);
-	const char *problem = verify_chain(ctx, f->ca != NULL, X509_PURPOSE_SSL_SERVER, issuers);
+	const char *problem = verify_chain(ctx, f->ca != NULL, X509_PURPOSE_SSL_SERVER, &s->ca);
 	if (!problem && f->ca)
-		problem = verify_chain(ctx, true, X509_PURPOSE_SSL_CLIENT, issuers);
-	if (problem)
+		problem = verify_chain(ctx, true, X509_PURPOSE_SSL_CLIENT, &s->ca);
+	/* Nodes may pin each other's self-signed certificates. Only the peers' CA files then need this one. */
+	if (problem && f->ca && X509_self_signed(cert, 1) == 1)
+		err_set(&s->warning, ERR_INVALID,
+		        "the certificate in %s is self-signed and does not verify against %s; add it to the CA file of "
+		        "every node",
+		        f->cert, f->ca);
+	else if (problem)
 		return err_set(e, ERR_INVALID,
 		               "the certificate in %s does not verify against %s: %s; use the CA that signed it, and "
 		               "append any intermediate CAs to the certificate",
@@ -99,8 +105,8 @@ int net_cert_check(SSL_CTX *ctx, const struct net_tls_files *f, struct net_tls_s
 		return err_set(e, ERR_INVALID, "the certificate in %s has the wrong key usage; issue one for %s",
 		               f->cert, f->ca ? "both serverAuth and clientAuth" : "serverAuth");
 	if (f->ca)
-		return check_trust(ctx, f, &out->ca, e);
-	(void)check_trust(ctx, f, &out->ca, &out->warning);
+		return check_trust(ctx, f, out, e);
+	(void)check_trust(ctx, f, out, &out->warning);
 	return 0;
 }
 

@@ -40,7 +40,7 @@ struct net_validity {
 struct net_tls_status {
 	const struct net_tls_files *files;
 	struct net_validity leaf, ca;
-	struct err warning; /* a wrong name or chain for HTTPS, where clients may use other names and CAs */
+	struct err warning; /* a wrong name or chain that may still work, as the other side has its own CAs */
 	struct err reload;  /* why the last reload failed */
 };
 

@@ -511,6 +511,16 @@ static void test_help_and_version_need_no_settings(void **state)
 	config_fini(&c);
 }
 
+static void test_entry_types_of_every_release_stay_enabled(void **state)
+{
+	(void)state;
+	struct config c;
+	struct err e;
+	assert_int_equal(load(&c, "--dev --max-entry-type 8", NULL, &e), 0);
+	assert_int_equal(c.max_entry_type, 22);
+	config_fini(&c);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -520,6 +530,7 @@ int main(void)
 		cmocka_unit_test(test_admin_password_has_bounds),
 		cmocka_unit_test(test_auth_opens_the_http_address),
 		cmocka_unit_test(test_dev_needs_nothing),
+		cmocka_unit_test(test_entry_types_of_every_release_stay_enabled),
 		cmocka_unit_test(test_later_layers_win),
 		cmocka_unit_test(test_peers_are_taken_apart),
 		cmocka_unit_test(test_bad_files_are_refused),

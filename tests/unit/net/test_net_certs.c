@@ -28,6 +28,7 @@ static int setup(void **state)
 	tls_make_cert(&files, "ca", "server", "IP:10.0.0.1\\nextendedKeyUsage=serverAuth");
 	tls_make_cert(&files, "ca", "client", "IP:10.0.0.1\\nextendedKeyUsage=clientAuth");
 	tls_make_ca(&files, "other");
+	tls_make_ca(&files, "n1"); /* self-signed */
 	tls_run("openssl genpkey -algorithm ed25519 -out ed.key");
 	tls_run("openssl req -x509 " TLS_NEW_KEY " -subj /CN=mid -CA ca.pem -CAkey ca.key -keyout mid.key -out mid.pem"
 	        " 2>/dev/null");
@@ -63,6 +64,9 @@ static void test_load_and_reload_find_the_same_problems(void **state)
 		{ &cluster, "good.pem", "good.key", "expired-ca.pem other.pem ca.pem", NULL, true },
 		{ &cluster, "deep.pem", "deep.key", "ca.pem", "does not verify against trust.pem", false },
 		{ &cluster, "good.pem", "good.key", "other.pem", "does not verify against trust.pem", false },
+		{ &cluster, "n1.pem", "n1.key", "other.pem n1.pem", NULL, true },
+		{ &cluster, "n1.pem", "n1.key", "other.pem", "is self-signed", true },
+		{ &cluster, "other.pem", "other.key", "n1.pem", "does not name n1", false },
 		{ &cluster, "good.pem", "ed.key", "ca.pem", "is not the key of", false },
 		{ &cluster, "n9.pem", "n9.key", "ca.pem", "does not name n1 or 10.0.0.1", false },
 		{ &cluster, "server.pem", "server.key", "ca.pem", "both serverAuth and clientAuth", false },

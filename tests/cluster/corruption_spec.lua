@@ -74,7 +74,13 @@ describe("a damaged record", function()
 		node:kill()
 		damage(node, "\2b1", "\2b3")
 		node:start()
-		assert.equal(503, harness.eventually(10000, "a response", function() return node:get(path) end).status)
+		local released
+		harness.eventually(10000, "the scrub stops the node", function()
+			local ok, response = pcall(node.get, node, path)
+			released = released or ok and response and response.status == 200 and not response.json.holds
+			return ok and response and response.status == 503
+		end)
+		assert.is_falsy(released)
 		restart_after_stop(node)
 		assert.is_true(node:get(path, 200).json.holds)
 	end)

@@ -110,6 +110,9 @@ local function start_old_brokers(c)
 	run("mkdir %s/contrib && cp -r --no-preserve=mode %s/contrib/datanode %s/contrib", c.dir, release.tree, c.dir)
 	run([[sed -i 's|"X-Veena-Client: datanode"|&, "Authorization: %s"|' %s/contrib/datanode/datanode.lua]],
 		harness.as("broker:upgrade password").Authorization, c.dir)
+	-- It also never recovers from a 410, which it gets if every server restarts between two of its watches.
+	run([[sed -i 's|^ *node.client:next_node()|& if answer and answer.status == 410 then node.index = nil end|' %s]],
+		c.dir .. "/contrib/datanode/datanode.lua")
 	c.datanode_tree, c.datanode_user = c.dir, "broker"
 	for _, id in ipairs(BROKERS) do datanodes.start(c, id) end
 	harness.eventually(15000, "the brokers register", function()
@@ -191,7 +194,10 @@ describe("F26: a cluster of the earlier release", function()
 		n1:start():wait_ready():wait_said("restored fsm.mdb from a snapshot")
 		assert_works()
 
+		-- The brokers sleep through these restarts, so no server has the changes that they missed.
+		for _, pid in pairs(c.datanodes) do harness.proc.kill(pid, harness.proc.SIGSTOP) end
 		for _, node in ipairs(c.nodes) do restart(node, nil) end
+		for _, pid in pairs(c.datanodes) do harness.proc.kill(pid, harness.proc.SIGCONT) end
 		for _, node in ipairs(c.nodes) do wait_migrated(node) end
 		assert.same({}, c:leader():status().held_back)
 		n1:patch("/v1/settings", { replica_stall_s = 20 }, 200)

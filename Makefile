@@ -36,7 +36,7 @@ parallel = $(if $(filter -j%,$(MAKEFLAGS)),,-j$(JOBS))
 
 # `gen` holds the generated sources: the embedded files and the version.
 FOLDERS := base codec model raft wal store bbolt fsm net node service http control cli daemon gen
-VARIANTS := release debug lto asan tsan sim
+VARIANTS := release debug lto asan tsan sim fuzz
 
 below_codec := base
 below_model := codec base

@@ -42,7 +42,7 @@ $(foreach f,$(FUZZERS),counts 300 fuzz-corpus/$f $(B)/asan/fuzz/$f tests/fuzz/co
 endef
 
 define plan_check
-counts 900 simulator/sim nice $(B)/sim/simulator check
+counts 900 simulator/sim $(B)/sim/simulator check
 $(plan_common)
 jobs $(shell expr $(JOBS) + 1)
 $(call cluster_lines,400,short,$(CLUSTER_SPECS))

@@ -5,13 +5,14 @@ LUA_FILES := $(filter %.lua,$(FILES))
 # Run the command $2 if the optional tool $1 is installed, and report a skip otherwise.
 if_installed = $(Q)if command -v $1 >/dev/null; then $2; else echo "skipped: $1 is not installed"; fi
 TIDY_FLAGS = -std=c11 -D_GNU_SOURCE $(INCLUDES) -I.
-TIDIED := $(patsubst %.c,$(B)/lint/%.tidy,$(filter %.c,$(C_FILES)))
+TIDIED := $(patsubst %/,$(B)/lint/%.tidy,$(sort $(dir $(filter %.c,$(C_FILES)))))
 
-# A file is looked at again when it or a header changed.
-$(B)/lint/%.tidy: %.c .clang-tidy tests/.clang-tidy $(filter %.h,$(C_FILES))
+# One run per folder, because starting clang-tidy takes as long as checking a file.
+$(foreach f,$(filter %.c,$(C_FILES)),$(eval $(patsubst %/,$(B)/lint/%.tidy,$(dir $f)): $f))
+$(B)/lint/%.tidy: .clang-tidy tests/.clang-tidy $(filter %.h,$(C_FILES))
 	@mkdir -p $(@D)
-	$(Q)clang-tidy --quiet $< -- $(TIDY_FLAGS) $(if $(filter tests/sim/%,$<),-DVEENA_SIM) >$@.log 2>&1 && mv $@.log $@ || \
-		{ cat $@.log; exit 1; }
+	$(Q)clang-tidy --quiet $(filter %.c,$^) -- $(TIDY_FLAGS) $(if $(filter tests/sim%,$*),-DVEENA_SIM) >$@.log 2>&1 && \
+		mv $@.log $@ || { cat $@.log; exit 1; }
 
 LINTS := lint-tidy lint-cppcheck lint-arrows lint-format lint-lua lint-types lint-js lint-js-types lint-cycles \
 	lint-openapi

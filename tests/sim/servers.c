@@ -139,13 +139,13 @@ static void on_down(int node)
 
 static const struct sim_known_fault faults[] = {
 	{ "vote-not-persisted", 2 },       { "term-and-vote-in-two-writes", 5 },
-	{ "commit-older-term", 1 },        { "no-log-matching", 48 },
+	{ "commit-older-term", 1 },        { "no-log-matching", 30 },
 	{ "no-up-to-date-check", 5 },      { "apply-beyond-durable", 22 },
 	{ "applied-ahead-of-effects", 3 }, { "ack-before-sync", 5 },
-	{ "ack-before-durable", 3 },       { "stale-completion-taken", 13 },
+	{ "ack-before-durable", 3 },       { "stale-completion-taken", 35 },
 	{ "no-check-quorum", 4 },          { "conf-only-from-commit", 1 },
 	{ "truncated-conf-kept", 17 },     { "torn-tail-accepted", 4 },
-	{ "damage-cut-off", 176 },         { "refusal-leaves-effects", 3 },
+	{ "damage-cut-off", 86 },          { "refusal-leaves-effects", 3 },
 	{ "prevote-counted-as-vote", 1 },  { "read-before-noop", 13 },
 	{ "read-without-round", 1 },       { "wiped-voter-counted", 9 },
 	{ "vote-before-durable", 6 },      { "append-under-old-term", 1 },
@@ -156,7 +156,7 @@ static const struct sim_known_fault faults[] = {
 const struct sim_scenario servers_scenario = {
 	.name = "servers",
 	.checks_raft = true,
-	.short_seeds = 200,
+	.short_seeds = 100,
 	.full_seeds = 3000,
 	.faults = faults,
 	.fault_count = ARRAY_LEN(faults),

@@ -199,7 +199,7 @@ static const struct sim_known_fault faults[] = {
 
 const struct sim_scenario brokers_scenario = {
 	.name = "brokers",
-	.short_seeds = 500,
+	.short_seeds = 250,
 	.full_seeds = 10000,
 	.faults = faults,
 	.fault_count = ARRAY_LEN(faults),

@@ -11,7 +11,7 @@ unit_sources_of = $(filter tests/unit/$1/%.c,$(FILES))
 unit_programs_of = $(patsubst tests/unit/$2/%.c,$(B)/$1/unit/%,$(call unit_sources_of,$2))
 all_units_of = $(foreach f,$(FOLDERS),$(call unit_programs_of,$1,$f))
 # Only what crosses threads gains anything under TSan.
-TSAN_UNITS := $(patsubst %.c,$(B)/tsan/unit/%,$(notdir $(shell grep -ls pthread_create tests/unit/*/*.c)))
+TSAN_UNITS := $(patsubst %.c,$(B)/tsan/unit/%,$(notdir $(shell grep -lsF '<pthread.h>' tests/unit/*/*.c)))
 
 # The reference that our HTTP parser is compared with.
 TEST_LIBS_http := -lhttp_parser

@@ -431,13 +431,13 @@ static void check_access(struct http_thread *t, struct http_watch_list *l, size_
 	const uint64_t wall_ms = clock_wall_ms();
 
 	for (struct http_watch *w = l->first; w; w = w->links[which].next) {
-		if (token_is_expired(w->conn->call.rq.principal.expires_at_ms, wall_ms))
-			doom(w, HTTP_WATCH_END_FORBIDDEN);
-		else if (!users_changed)
+		const bool expired = token_is_expired(w->conn->call.rq.principal.expires_at_ms, wall_ms);
+
+		if (!expired && !users_changed)
 			continue;
-		else if (w->is_routes)
+		if (!expired && w->is_routes)
 			watch_routes_mark(w, t->watch.users);
-		else if (!svc_watch_may_go_on(t->svc, &w->conn->call.rq.principal, &w->filter))
+		else if (expired || !svc_watch_may_go_on(t->svc, &w->conn->call.rq.principal, &w->filter))
 			doom(w, HTTP_WATCH_END_FORBIDDEN);
 	}
 }

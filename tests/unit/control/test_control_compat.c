@@ -356,7 +356,7 @@ static void test_faults_fail_closed(void **state)
 		  "reason is a table" },
 		{ "return { compatible = function() while true do end end }", SANDBOX_FAULT_BUDGET, "instructions" },
 		{ "return { compatible = function() local t = {} while true do t[#t+1] = {} end end }",
-		  SANDBOX_FAULT_BUDGET, "exceeded" },
+		  SANDBOX_FAULT_BUDGET, "budget of" }, /* Under ASan, the CPU time may run out first. */
 		{ "return { compatible = function() while true do pcall(function() while true do end end) end end }",
 		  SANDBOX_FAULT_BUDGET, "exceeded" },
 	};

@@ -74,6 +74,9 @@ function parts.moves(f)
 	f.copying, f.copied = true, 0
 	set_max_moves(f, 8)
 	f:call("POST", path)
+	-- A drain starts by handing over every leadership, and the broker then rejoins those in-sync sets.
+	tasks.await("the first moves", function() return f.copied >= count // 2 end)
+	f.copied = 0
 	local cpu, began = cpu_s(f.leader), now()
 	tasks.await("moves", function() return f.copied >= count end)
 	f.record("instant moves per second", f.copied / (now() - began))

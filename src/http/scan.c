@@ -35,6 +35,13 @@ static bool is_nocase(struct str s, const char *z)
 	return s.len == strlen(z) && strncasecmp(s.p, z, s.len) == 0;
 }
 
+static size_t scheme_len(struct str url)
+{
+	if (url.len >= 7 && strncasecmp(url.p, "http://", 7) == 0)
+		return 7;
+	return url.len >= 8 && strncasecmp(url.p, "https://", 8) == 0 ? 8 : 0;
+}
+
 static struct str trim(struct str s)
 {
 	while (s.len > 0 && (s.p[0] == ' ' || s.p[0] == '\t')) {
@@ -99,7 +106,7 @@ static bool parse_target(struct http_scan *s, const uint8_t *bytes, struct str t
 	size_t skip = 0;
 
 	if (target.p[0] != '/' && !(s->head.is_options && str_is(target, "*"))) {
-		skip = strncasecmp(target.p, "http://", 7) == 0 ? 7 : strncasecmp(target.p, "https://", 8) == 0 ? 8 : 0;
+		skip = scheme_len(target);
 		while (skip > 0 && !strchr("/?# ", target.p[skip]))
 			skip++;
 		if (skip == 0 || target.p[skip] == '#')
@@ -355,7 +362,7 @@ struct str http_scan_field(const struct http_scan *s, const uint8_t *bytes, cons
 	char *joined = NULL;
 
 	for (const char *line = (const char *)bytes; (lf = memchr(line, '\n', (size_t)(end - line))); line = lf + 1) {
-		if (strncasecmp(line, name, name_len) != 0 || line[name_len] != ':')
+		if ((size_t)(lf - line) <= name_len || line[name_len] != ':' || strncasecmp(line, name, name_len) != 0)
 			continue;
 		const struct str value = trim((struct str){ line + name_len + 1, (size_t)(lf - line) - name_len - 2 });
 

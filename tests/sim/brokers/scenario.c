@@ -188,7 +188,7 @@ static const struct sim_known_fault faults[] = {
 	{ "lease-revocation-hidden", 4 },
 	{ "legacy-lease-ignored", 102 },
 	{ "lost-ignores-lease", 23 },
-	{ "beside-uses-server-heartbeat", 36 },
+	{ "beside-uses-server-heartbeat", 35 },
 	{ "shutdown-keeps-in-sync", 2 },
 	{ "restore-keeps-leaders", 30 },
 	{ "recovery-does-not-wait", 33 },

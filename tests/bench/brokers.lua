@@ -59,6 +59,17 @@ function Fleet:report_caught_up(line)
 	end
 end
 
+-- A drain causes thousands of reports at once, and select() takes only 1,024 descriptors.
+function Fleet:queue_report(line)
+	table.insert(self.reports, line)
+	if self.reporters == 64 then return end
+	self.reporters = self.reporters + 1
+	tasks.spawn(function()
+		while self.reports[1] do self:report_caught_up(table.remove(self.reports, 1)) end
+		self.reporters = self.reporters - 1
+	end)
+end
+
 function Fleet:take_event(line)
 	local key = line:match('^{"op":"put","index":%d+,"domain":"assignments","key":"([^"]+)"')
 	if key then
@@ -69,7 +80,7 @@ function Fleet:take_event(line)
 		if new then new.leads = new.leads + 1 end
 		if old and old.up and old ~= new then self.deposed = self.deposed + 1 end
 		if self.copying and line:find('"in_sync":false', 1, true) then
-			tasks.spawn(function() self:report_caught_up(line) end)
+			self:queue_report(line)
 		end
 	end
 	if line:sub(-12) == '"more":true}' then return end
@@ -129,7 +140,8 @@ end
 
 return function(leader, count, credentials)
 	local fleet = setmetatable({ leader = leader, brokers = {}, by_id = {}, owners = {}, slowest_heartbeat = 0,
-		deposed = 0, copied = 0, login = "Authorization: Basic " .. mime.b64(credentials) .. "\r\n" }, Fleet)
+		deposed = 0, copied = 0, reports = {}, reporters = 0,
+		login = "Authorization: Basic " .. mime.b64(credentials) .. "\r\n" }, Fleet)
 	fleet:call("GET", "/v1/status")
 	tasks.each(count, 8, function(i) fleet:register(i, count) end)
 	return fleet

@@ -75,7 +75,7 @@ function parts.moves(f)
 	set_max_moves(f, 8)
 	f:call("POST", path)
 	-- A drain starts by handing over every leadership, and the broker then rejoins those in-sync sets.
-	tasks.await("the first moves", function() return f.copied >= count // 2 end)
+	tasks.await("the first moves", function() return f.copied >= count // 2 and not f.reports[1] end)
 	f.copied = 0
 	local cpu, began = cpu_s(f.leader), now()
 	tasks.await("moves", function() return f.copied >= count end)
@@ -84,6 +84,7 @@ function parts.moves(f)
 	set_max_moves(f, 0)
 	f:call("DELETE", path)
 	tasks.sleep(1)
+	tasks.await("the last reports", function() return f.reporters == 0 end)
 	f.copying = false
 end
 

@@ -35,6 +35,11 @@ $(spec_line)
 busted 600 policies-asan/spec LD_PRELOAD=$$(gcc -print-file-name=libasan.so) $(call LUA_PATHS,asan) $(BUSTED) \
 	--filter-out=checker $(SPECS)
 counts 300 instructions/micro BENCH=$(B)/release/bench $(LUA) tests/bench/micro.lua
+endef
+
+# Unit tests can saturate the disk, which makes a Raft leader step down. They never run beside the cluster specs.
+define plan_units
+wait
 $(call unit_lines,unit,$(call all_units_of,release))
 $(call unit_lines,unit-asan,$(ASAN_UNITS))
 $(call unit_lines,unit-tsan,$(TSAN_UNITS),$(NO_ASLR))
@@ -46,6 +51,7 @@ counts 900 simulator/sim $(B)/sim/simulator check
 $(plan_common)
 jobs $(shell expr $(JOBS) + 1)
 $(call cluster_lines,400,short,$(CLUSTER_SPECS))
+$(plan_units)
 $(responses_line)
 endef
 
@@ -55,6 +61,7 @@ exit! 3600 lint/analyze $(MAKE) -k -j$(JOBS) B=$(B) analyze
 exit! 3600 lint/cppcheck $(MAKE) B=$(B) lint-cppcheck
 counts! 7200 simulator/sim $(B)/sim/simulator full
 $(call cluster_lines,3600,full,$(CLUSTER_SPECS))
+$(plan_units)
 $(responses_line)
 endef
 

@@ -3,7 +3,8 @@
 --   lua5.4 tests/tally.lua [-j N] [-s SUITE]... -o DIR PLAN
 --
 -- A plan line is KIND SECONDS SUITE/NAME COMMAND, or `jobs N` to start another group of programs, N at a time. All
--- groups run side by side. The kind selects the summary that the program must print:
+-- groups run side by side, except that `wait` starts a group only when those above it have ended.
+-- The kind selects the summary that the program must print:
 --   cmocka  "[  PASSED  ] N test(s)." and "[  FAILED  ] N test(s)"
 --   busted  "N successes / N failures / N errors / N pending"
 --   counts  "N passed, N failed", optionally with ", N skipped"
@@ -41,6 +42,8 @@ local function read_plan(path)
 		line = line:match("^%s*(.-)%s*$")
 		if line:find("^jobs %d+$") then
 			group = { free = tonumber(line:match("%d+")) }
+		elseif line == "wait" then
+			group = { free = jobs, waits = true }
 		elseif line ~= "" then
 			local kind, alone, seconds, name, command = line:match("^(%l+)(!?)%s+(%d+)%s+(%S+)%s+(.+)$")
 			assert(kind, "plan: cannot read this line: " .. line)
@@ -200,8 +203,11 @@ local function finish_one()
 end
 
 while true do
+	local first_busy
 	for _, item in ipairs(plan) do
+		if item.group.waits and first_busy and first_busy ~= item.group then break end
 		if not item.started and not item.alone and item.group.free > 0 then launch(item) end
+		if running[item.name] then first_busy = first_busy or item.group end
 	end
 	if not next(running) then break end
 	finish_one()

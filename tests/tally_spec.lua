@@ -16,16 +16,18 @@ end
 local CMOCKA = "printf '[==========] 3 test(s) run.\\n[  PASSED  ] 3 test(s).\\n'"
 
 describe("tally", function()
-	it("runs groups side by side, and a program marked alone after them", function()
+	it("runs groups side by side, then a waiting group, then a program marked alone", function()
 		local path = os.tmpname()
 		finally(function() os.remove(path) end)
-		assert.equal("4 passed, 0 failed", (run((([[
+		assert.equal("5 passed, 0 failed", (run((([[
 			jobs 1
-			exit! 20 alone grep second @
+			exit! 20 alone grep last @
 			exit 20 first until grep other @; do sleep 0.05; done; echo first >>@
 			exit 20 second grep first @ && echo second >>@
 			jobs 1
-			exit 20 other echo other >>@]]):gsub("@", path)))))
+			exit 20 other echo other >>@
+			wait
+			exit 20 last grep second @ && echo last >>@]]):gsub("@", path)))))
 	end)
 
 	-- The sums and the form of the last line.

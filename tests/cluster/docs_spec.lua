@@ -42,8 +42,7 @@ local function execute(c, command)
 	return proc.wait(spawn(c, command, out), 60000), read(out)
 end
 
--- Runs a step and compares the output, if the page shows any. Unlike systemd, the test does not wait for a
--- server to listen, so it repeats a command that reached none (exit status 3).
+-- Runs a step and compares the output, if the page shows any. Repeats a command that reached no server (exit status 3).
 local function run(c, step)
 	local command = translate(c, step.command)
 	if command:find("^%w+%(%)") then write(c.dir .. "/functions", command) end
@@ -85,7 +84,10 @@ local function systemctl(c, action, id)
 			if action ~= "start" then node:stop() end
 			node.env = {}
 			for line in io.lines(c.dir .. "/etc/" .. id .. ".env") do table.insert(node.env, translate(c, line)) end
-			if action ~= "stop" then node:start() end
+			if action == "stop" then return end
+			-- Wait as Type=notify does. The nodes share one etc/ here, and the next step may overwrite its files.
+			local logged = #node:log()
+			node:start():wait_said("start.running", 10000, logged + 1)
 		end
 	end
 end

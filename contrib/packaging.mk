@@ -48,7 +48,7 @@ dist: ## Pack the current commit as build/dist/veena-VERSION.tar.gz
 	@ls $(B)/dist/*.tar.gz
 deps-deb:
 	$(call install_debs,$(BUILD_DEBS) $(PACK_DEBS))
-# A tree of its own, as whoever packs the release has it.
+# Build from the tarball, as a distribution would.
 deb: deps-deb dist ## Build a Debian package in build/dist
 	$(Q)cd $(B)/dist && tar xzf *.tar.gz && cd veena-*/ && cp -r contrib/debian debian && \
 		debian/rules debian/changelog && dpkg-buildpackage -b -us -uc

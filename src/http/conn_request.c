@@ -60,7 +60,7 @@ static void end_with(struct http_conn *c, const struct svc_answer *a)
 	http_conn_linger(c);
 }
 
-/* The request cannot be taken, so nobody can say where the next one would begin. */
+/* Reject the request and close the connection, because the start of the next request is unknown. */
 void http_conn_refuse(struct http_conn *c, const struct http_refusal *why)
 {
 	struct http_thread *t = c->thread;

@@ -4,7 +4,7 @@
  *      ^            |                 |                            |       |
  *      +---- 50-150 ms at first, doubling up to 333-999 ms --------+-------+
  *
- * The name is looked up anew each time; when that fails or hangs, the addresses found last are tried. A struct
+ * The name is resolved on every attempt; when that fails or hangs, the addresses found last are tried. A struct
  * net_dialler is what the dials of one thread share. Thread: the loop's.
  */
 #ifndef NET_DIAL_H

@@ -90,7 +90,7 @@ struct net_options {
 	struct net_hooks hooks;
 };
 
-/* Accepts as soon as the loop runs, dials nobody yet. Everything in `o` but secrets, TLS and loop is copied;
+/* Accepts connections once the loop runs, but dials no peer yet. Everything in `o` but secrets, TLS and loop is copied;
  * those are borrowed until net_peers_free. */
 struct net_peers *net_peers_new(const struct net_options *o);
 void net_peers_free(struct net_peers *n); /* accepts NULL */

@@ -1,8 +1,8 @@
 -- Simulated brokers in three racks. They use the 0.1.0 protocol, so that every release gets the same requests. They
 -- copy data instantly, and share one watch of the assignments.
 
+local harness = require "cluster.harness"
 local json = require "dkjson"
-local mime = require "mime"
 local tasks = require "bench.tasks"
 
 local Fleet = {}
@@ -141,7 +141,7 @@ end
 return function(leader, count, credentials)
 	local fleet = setmetatable({ leader = leader, brokers = {}, by_id = {}, owners = {}, slowest_heartbeat = 0,
 		deposed = 0, copied = 0, reports = {}, reporters = 0,
-		login = "Authorization: Basic " .. mime.b64(credentials) .. "\r\n" }, Fleet)
+		login = "Authorization: " .. harness.as(credentials).Authorization .. "\r\n" }, Fleet)
 	fleet:call("GET", "/v1/status")
 	tasks.each(count, 8, function(i) fleet:register(i, count) end)
 	return fleet

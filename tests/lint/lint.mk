@@ -63,9 +63,8 @@ RESPONSES ?= $(B)/check/responses
 openapi-responses:
 	$(call if_installed,$(NPM_BIN)/yaml,node tests/openapi/validate.mjs $(RESPONSES)/*)
 
-# The slow analyzers, clang's and gcc's. Both follow a path through one file and guess what lies beyond; the findings
-# that were looked at and are none stand with their reasons in tests/lint/analyze_known.lua. gcc's finds more or less by
-# where its memory lies, which is why that must not change.
+# The analyzers of clang and gcc see one file at a time, so they report false positives. tests/lint/analyze_known.lua
+# lists those with reasons. gcc's findings depend on its memory layout, so address randomisation is off.
 ANALYZED := $(patsubst %.c,$(B)/analyze/%.log,$(filter src/%.c,$(C_FILES)))
 ANALYZER_CHECKS := -*,clang-analyzer-*,-clang-analyzer-security.insecureAPI.DeprecatedOrUnsafeBufferHandling
 $(B)/analyze/%.log: %.c $(filter src/%.h,$(C_FILES))

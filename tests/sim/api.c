@@ -37,7 +37,7 @@ struct client {
 	size_t topic;
 	uint32_t partitions;
 	bool narrows; /* the schema asked for refuses what the one before takes */
-	char name[32], body[64];
+	char name[32], body[96];
 	struct asked_topic topics[TOPICS_PER_CLIENT];
 	size_t count;
 };

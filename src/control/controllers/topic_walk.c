@@ -42,8 +42,8 @@ void topic_walk_add_leaderless(struct topic_walk *w)
 
 void topic_walk_add_member(struct topic_walk *w, struct str id, bool leads)
 {
-	struct fsm_member_extra x;
-	if (fsm_get_member_extra(w->lv->view.txn, id, &x) == 0 && (leads ? x.counts.leads : x.counts.follows) > 0)
+	struct fsm_member_counts counts;
+	if (fsm_get_member_counts(w->lv->view.txn, id, &counts) == 0 && (leads ? counts.leads : counts.follows) > 0)
 		add_source(w, id, FSM_ROLE_REPLICA | (leads ? FSM_ROLE_OWNER : 0));
 }
 

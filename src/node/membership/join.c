@@ -1,11 +1,10 @@
-/* Joining a running cluster, seen from the server that joins, and passing on what a joiner asks.
+/* Send and forward requests to join a running cluster.
  *
- * A server without a configuration asks everybody it can reach, by --peers or --join, every two seconds; whoever does
- * not lead passes the question on to the leader, which dials back, looks at who is there and takes it in
- * (membership.c). The configuration then comes as part of the log. A server that has one asks only when no leader was
- * heard for long: it may have been removed while it was cut off, or its admission was undone by a change of leaders.
- * Once it was a member it is no newcomer ("fresh"): the cluster then answers that it was removed, it stops asking, and
- * comes back only when an operator adds it, since whoever removed it meant it.
+ * A server without a configuration sends a request to every address in --peers and --join, every two seconds. Followers
+ * forward it to the leader, which connects back, checks the server's identity and adds it (membership.c). The
+ * configuration then arrives through the log. A server with a configuration sends requests only after a long time
+ * without a leader: it may have been removed during a partition, or a leader change may have undone its admission.
+ * A former member is not "fresh". The cluster responds that it was removed, and only an operator can add it again.
  *
  * The same requests reunite a cluster whose addresses have all changed. A server without a leader passes each request
  * on to every server that it reaches, so one correct address in --join is enough for all to find each other. */
@@ -20,7 +19,7 @@
 #define ASK_EVERY_MS 2000
 #define LEADERLESS_MS 15000 /* a member that hears no leader for so long asks whether it still is one */
 #define DIAL_DELAY_MAX_MS 16000
-#define LINK_KEPT_MS 10000 /* to whoever answered at an address of --join */
+#define LINK_KEPT_MS 10000 /* for a server that responded at a --join address */
 #define REPLY_TEXT_MAX 511
 
 static bool is_member(const struct node *n)

@@ -170,8 +170,16 @@ _veena() {
 complete -o default -F _veena veena
 ]]
 
--- zsh runs bash's functions.
-local ZSH = "#compdef veena\nautoload -U +X bashcompinit && bashcompinit\n"
+-- zsh either sources this script, or loads it from fpath as the body of `_veena` during the first completion.
+local ZSH = [[
+#compdef veena
+_veena() {
+  local -a found=(${(f)"$(${(Q)~words[1]} __complete "${words[1,CURRENT-1]} $PREFIX" 2>/dev/null </dev/null)"})
+  compset -P 1 '--*='
+  compadd -a found || _files
+}
+if [ "$funcstack[1]" = _veena ]; then _veena; else compdef _veena veena; fi
+]]
 
 function completion.run(_, call)
   local shell = call.args[1]
@@ -183,7 +191,7 @@ function completion.run(_, call)
     local actions = table.concat(command_words(group), " ")
     cases[#cases + 1] = actions ~= "" and ("    2:%s) words=%q ;;\n"):format(group, actions) or nil
   end
-  io.write(shell == "zsh" and ZSH or "", BASH:format(table.concat(cases)))
+  io.write(shell == "zsh" and ZSH or BASH:format(table.concat(cases)))
 end
 
 return completion

@@ -15,13 +15,12 @@ local function shell(command)
 	return text
 end
 
-local function open_screen(c, columns, lines, words)
+local function open_screen(c, columns, lines, words, program)
 	local self = setmetatable({ name = "veena-" .. proc.free_ports(1)[1], c = c }, Screen)
 	local urls = {}
 	for i, node in ipairs(c.nodes) do urls[i] = "http://127.0.0.1:" .. node.http_port end
-	shell(("env -u TMUX HOME=%s tmux -L %s -f /dev/null new-session -d -x %d -y %d 'NO_COLOR=1 %s --url %s %s'"):format(
-		c.dir, self.name, columns, lines, VEENA,
-		table.concat(urls, ","), words or ""))
+	shell(("env -u TMUX HOME=%s tmux -L %s -f /dev/null new-session -d -x %d -y %d 'NO_COLOR=1 %s %s'"):format(
+		c.dir, self.name, columns, lines, program or VEENA .. " --url " .. table.concat(urls, ","), words or ""))
 	return self
 end
 
@@ -55,8 +54,8 @@ function Screen:interrupt()
 	self:prompt()
 end
 
-local function with_screen(c, columns, lines, fn, words)
-	local screen = open_screen(c, columns, lines, words)
+local function with_screen(c, columns, lines, fn, words, program)
+	local screen = open_screen(c, columns, lines, words, program)
 	local ok, err = xpcall(fn, function(e) return e .. "\n" .. screen:text() end, screen)
 	screen:close()
 	if not ok then error(err, 0) end
@@ -313,5 +312,32 @@ describe("the REPL", function()
 		local words = shell(([[%s completion bash > %s && bash -c '. %s; COMP_WORDS=(veena topics cr); COMP_CWORD=2; _veena;
 			echo "${COMPREPLY[@]}"']]):format(VEENA, path, path))
 		assert.are.equal("create\n", words)
+	end)
+end)
+
+describe("zsh", function()
+	harness.case("completes commands, options, names and files, sourced or installed", { nodes = 1 }, function(c)
+		c:leader():post("/v1/topics", { name = "orders" }, 201)
+		for _, setup in ipairs {
+			"compinit -u -D; source <(veena completion zsh)",
+			"veena completion zsh >_veena; fpath=(~ $fpath); compinit -u -D",
+		} do
+			local file = assert(io.open(c.dir .. "/.zshrc", "w"))
+			file:write(("path=(${${:-%s}:A:h} $path); cd; autoload compinit; %s; PS1='> '\n"):format(VEENA, setup))
+			file:write(("export VEENA_URL=http://127.0.0.1:%d\n"):format(c:leader().http_port)):close()
+			with_screen(c, 100, 30, function(screen)
+				for _, case in ipairs {
+					{ "veena top\tcr\t--parti\t", "veena topics create --partitions" },
+					{ "veena topics get or\t", "veena topics get orders" },
+					{ "veena topics list --output=js\t", "veena topics list --output=json" },
+					{ "veena load .zshr\t", "veena load .zshrc" },
+				} do
+					screen:prompt()
+					screen:type(case[1])
+					screen:wait(case[2])
+					screen:keys("C-u")
+				end
+			end, "-d", "env -u ZDOTDIR zsh")
+		end
 	end)
 end)

@@ -187,8 +187,17 @@ local function fail_unreachable(c, problems)
     (c.global.clock or {}).has_written and "; this command's earlier changes were applied" or ""))
 end
 
+-- 0.1.0 would accept an API 2 policy and run it as API 1. Its status has no `database`.
+local function check_policy_api(c, method, path, body)
+  if method == "PUT" and path:find("^/v1/policies") and body and body:find("--!veena", 1, true)
+    and not c:call("GET", "/v1/status").database then
+    fail(EXIT.FAILED, ("%s runs 0.1.0, which cannot run policy API 2; upgrade all servers first"):format(c.urls[c.at]))
+  end
+end
+
 -- One request. Returns the answer, with its method; every refusal and failure is an error with an exit code.
 function client:send(method, path, body)
+  check_policy_api(self, method, path, body)
   self:password()
   self:check_timeout()
   local is_read, deadline = changes_nothing(method, path), deadline_of(self)

@@ -1,5 +1,7 @@
 -- `veena compact`: return the space of deleted data to the file system.
 
+local EXIT = require "veena.exit_codes"
+local client = require "veena.client"
 local format_bytes = require "veena.format_bytes"
 local output = require "veena.output"
 
@@ -15,10 +17,16 @@ local function run(c, call)
     output.answer(call, body, response, show)
     return
   end
-  local results, texts = {}, {}
-  for i, server in ipairs((c:from_leader("/v1/cluster/servers"))) do
-    local body, response = c:peer(server.http_addr):call("POST", "/v1/cluster/compact", {})
-    results[i], texts[i] = body, response.body
+  local results, texts, too_old = {}, {}, {}
+  for _, server in ipairs((c:from_leader("/v1/cluster/servers"))) do
+    local ok, body, response = pcall(c.call, c:peer(server.http_addr), "POST", "/v1/cluster/compact", {})
+    if ok then
+      results[#results + 1], texts[#texts + 1] = body, response.body
+    elseif body.code == "no_such_path" then
+      too_old[#too_old + 1] = server.id
+    else
+      error(body, 0)
+    end
   end
   call.json_lines = true
   output.pages(call, results, texts, function()
@@ -26,6 +34,9 @@ local function run(c, call)
       show(body)
     end
   end)
+  if too_old[1] then
+    client.fail(EXIT.FAILED, ("compact: skipped %s; upgrade from 0.1.0 first"):format(table.concat(too_old, ", ")))
+  end
 end
 
 return {

@@ -7,6 +7,7 @@
 
 #include "base/clock.h"
 #include "base/mem.h"
+#include "http/held_back.h"
 #include "http/thread.h"
 #include "http/wire.h"
 #include "net/forward.h"
@@ -19,6 +20,7 @@ struct http_uplink {
 	struct http_thread *thread;
 	struct net_forward *link;
 	char addr[NET_ADDR_MAX + 1];
+	struct net_hello leader; /* valid while the link is up */
 	struct http_call *first, *last;
 	struct http_uplink *next; /* in the thread's list of old ones */
 	uint64_t retire_ms;       /* old: monotonic */
@@ -66,6 +68,13 @@ static void add_waiting(struct http_call *c)
 
 /* ---- ends ---- */
 
+static void finish(struct http_call *c, struct svc_answer *a)
+{
+	c->fwd.state = HTTP_FORWARD_NONE;
+	http_call_finish(c, a);
+	buf_fini(&a->body);
+}
+
 static void fail(struct http_call *c, const char *code, const char *outcome, const char *text)
 {
 	struct svc_answer a = { 0 };
@@ -76,9 +85,7 @@ static void fail(struct http_call *c, const char *code, const char *outcome, con
 		svc_fail_write(&a, 503, code, outcome, 0, "%s", text);
 	if (c->match.route->flags & OP_WRITE && strcmp(outcome, "none") != 0)
 		svc_audit_lost(&c->rq, &a);
-	c->fwd.state = HTTP_FORWARD_NONE;
-	http_call_finish(c, &a);
-	buf_fini(&a.body);
+	finish(c, &a);
 }
 
 static void fail_unknown(struct http_call *c)
@@ -100,11 +107,9 @@ static void on_caught_up(void *arg, bool reached)
 
 	svc_note_stage(c->thread->svc, SVC_STAGE_CATCHUP, clock_mono_ns() - c->fwd.since_ns);
 	c->fwd.answer = (struct svc_answer){ 0 };
-	c->fwd.state = HTTP_FORWARD_NONE;
 	if (!reached && a.status < 300)
 		a.not_applied = true;
-	http_call_finish(c, &a);
-	buf_fini(&a.body);
+	finish(c, &a);
 }
 
 /* ---- links ---- */
@@ -157,6 +162,7 @@ static void on_answer(void *arg, uint64_t id, struct slab *slab, const uint8_t *
 		return;
 	}
 	buf_put(&a.body, bytes.p, bytes.len);
+	http_hold_back_response(&u->leader, &c->rq, &a);
 	/* The frame has no number for this content type, and 0.1.0 would reject a new one. */
 	if (c->rq.op == SVC_POLICY_GET && a.status == 200)
 		a.content_type = "text/x-lua";
@@ -205,7 +211,14 @@ static bool try_waiting(struct http_thread *t, struct http_call *c)
 		http_call_run(c);
 		return true;
 	}
-	return u && net_forward_is_up(u->link) && send_call(u, c);
+	if (!u || !net_forward_is_up(u->link))
+		return false;
+	struct svc_answer a = { 0 };
+
+	if (!http_hold_back_request(&u->leader, &c->rq, &a))
+		return send_call(u, c);
+	finish(c, &a);
+	return true;
 }
 
 /* A call that ends may bring the next request of its connection, so the list is taken off whole first. */
@@ -229,9 +242,11 @@ static void carry_on_waiting(struct http_thread *t, uint64_t now_ms)
 }
 
 /* The turn's end, which comes before the loop blocks, sends what waits. */
-static void on_up(void *arg)
+static void on_up(void *arg, const struct net_hello *leader)
 {
-	(void)arg;
+	struct http_uplink *u = arg;
+
+	u->leader = *leader;
 }
 
 static void on_down(void *arg, bool refused)

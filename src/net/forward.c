@@ -22,7 +22,7 @@ static void on_dial_up(void *arg, struct net_dial *d, const struct net_hello *he
 {
 	struct net_forward *f = arg;
 	log_debug("forward.up", "peer=%s addr=%s", hello->name, net_dial_addr(d));
-	f->hooks.on_up(f->hooks.arg);
+	f->hooks.on_up(f->hooks.arg, hello);
 }
 
 static void on_dial_failed(void *arg, struct net_dial *d, bool is_news, bool refused, const struct err *why)

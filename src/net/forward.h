@@ -34,7 +34,7 @@ struct net_forward;
 
 struct net_forward_hooks {
 	void *arg;
-	void (*on_up)(void *arg); /* the hello is done: requests may be sent */
+	void (*on_up)(void *arg, const struct net_hello *leader); /* the hello is done: requests may be sent */
 	/* Answer to request `id`. `slab` holds `body`: borrowed for the call, take a count to keep it. */
 	void (*on_answer)(void *arg, uint64_t id, struct slab *slab, const uint8_t *body, size_t len);
 	/* The link is gone, or there is none yet and an attempt failed: once per change, not per attempt. It redials by

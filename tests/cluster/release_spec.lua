@@ -152,6 +152,31 @@ local function lead(c, node)
 	end)
 end
 
+local function assert_old_leader_holds_back(c, new, old)
+	local source = "return { admit = function() return true end }"
+	local marked = "--!veena 2\n" .. source
+	for _, response in ipairs {
+		new:patch("/v1/topics/orders", { min_in_sync = 2 }, 412),
+		new:patch("/v1/settings", { replica_stall_s = 20 }, 412),
+		new:patch("/v1/policies/schema", { params = { widening = true } }, 412),
+		new:post("/v1/recovery/hold", "{}", 412),
+		new:post("/v1/topics", { name = "ghost", replicas = 2, write_without_lease = true }, 412),
+		new:put("/v1/policies/admission", { source = marked }, 412),
+		new:put("/v1/policies", { kinds = { admission = source }, lib = { rules = marked } }, 412),
+	} do
+		assert.same({ "held_back", { old.id } }, { response.json.code, response.json.members })
+	end
+	assert.equal("unknown_field", new:patch("/v1/topics/orders", { typo = 2 }, 400).json.code)
+	new:patch("/v1/topics/ghost", { partitions = 9 }, 404)
+	new:put("/v1/policies/admission?dry_run=true", { source = source }, 200)
+
+	local cli = ("%s --url http://127.0.0.1:%d"):format(release.cli(c, VEENA):gsub("%-%-url %S+", ""), old.http_port)
+	assert.matches("cannot run policy API 2", run("! echo '%s' | %s policy push admission -", marked, cli))
+	local out = run("! %s compact --all", cli)
+	assert.matches(new.id .. ": compacted", out)
+	assert.matches("skipped " .. old.id, out)
+end
+
 describe("F26: a cluster of the earlier release", function()
 	if not release.tree then return pending(release.missing) end
 
@@ -176,6 +201,7 @@ describe("F26: a cluster of the earlier release", function()
 		restart(n2, nil)
 		lead(c, n3)
 		assert_works()
+		assert_old_leader_holds_back(c, n1, n3)
 		lead(c, n1)
 		assert_works()
 		assert.equal("held_back", n1:patch("/v1/topics/orders", { min_in_sync = 2 }, 412).json.code)

@@ -562,8 +562,9 @@ struct answer_seen {
 	unsigned downs;
 };
 
-static void on_up(void *arg)
+static void on_up(void *arg, const struct net_hello *leader)
 {
+	(void)leader;
 	(void)arg;
 }
 

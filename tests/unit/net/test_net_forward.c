@@ -128,8 +128,9 @@ struct follower {
 	char last_text[64];
 };
 
-static void on_up(void *arg)
+static void on_up(void *arg, const struct net_hello *leader)
 {
+	(void)leader;
 	((struct follower *)arg)->ups++;
 }
 

@@ -11,79 +11,43 @@
 --   strays           list of assignments that must leave their owner, and every member that `allowed` forbids
 --   calm             if true, only restore missing replicas, move strays and empty draining members
 
-local fleet = require "lib.balance_fleet"
-local flight = require "lib.balance_flight"
-local goals = require "lib.balance_goals"
-local model = require "lib.balance_model"
+local copies = require "lib.copies"
+local planner = require "lib.balance_planner"
 
-local balance = {}
+local balance = { check_options = planner.check_options }
 
-local OPTIONS = { weight = false, site = false, pool = false, strays = false, calm = false, goals = goals.DEFAULT,
-  metric = "bytes", tolerance = 0.1, max_bytes = 0, cooldown_s = 0, replace_dead_after_s = 0, leaders = "balanced",
-  only_replicated = false }
-
--- Returns true, or false and what is wrong with the options.
-function balance.check_options(options)
-  for _, name in ipairs{ "tolerance", "max_bytes", "cooldown_s", "replace_dead_after_s" } do
-    if (options[name] or 0) < 0 then
-      return false, name .. " must not be negative"
-    end
+-- A policy's own lib.copies plans the replicated topics. Its repairs get the first slots, and its balancing the last.
+local function plan_with_copies(cluster, options)
+  local free = cluster:setting("max_moves") - #cluster:moves()
+  local shared = { intents = {}, budget = free, receivers = {}, load = {}, weight = {} }
+  function shared.site(id)
+    local member = options.site and cluster:member(id)
+    return member and options.site(member) or id
   end
-  if not ({ balanced = true, preferred = true, off = true })[options.leaders or "off"] then
-    return false, "leaders must be balanced, preferred or off"
+  local has_replicas = copies.begin(cluster, shared, cluster:members())
+  if has_replicas then
+    copies.mend(cluster, shared)
   end
-  local list, problem = goals.resolve(options.goals)
-  return list ~= nil, problem
-end
-
-local function run_goals(plan)
-  plan.done, plan.only_replicated = {}, plan.options.only_replicated or nil
-  for _, goal in ipairs(plan.options.goals ~= goals.DEFAULT and plan.options.goals or {}) do
-    plan.has_own_goals = plan.has_own_goals or type(goal) == "table"
+  local plan, reason = planner.run(cluster, options, false, free - shared.budget)
+  table.move(plan.intents, 1, #plan.intents, #shared.intents + 1, shared.intents)
+  shared.budget = plan.slots
+  for i, m in ipairs(plan.eligible) do
+    shared.receivers[i], shared.load[m.id], shared.weight[m.id] = m.id, m.singles, m.weight
   end
-  model.prepare(plan)
-  for position, goal in ipairs(plan.goals) do
-    if goal.plan and plan.slots > 0 and (goal.urgent or not plan.options.calm) then
-      local moving = plan.moving
-      plan.goal, plan.position = goal, position
-      if not goal.urgent then
-        model.survey(plan)
-      end
-      goal.plan(plan)
-      if plan.is_paused or plan.moving > moving and plan.work <= model.WORK / 2 then
-        return -- the goal may have more to do, so later goals would plan on counts that are about to change
-      end
-      model.renew(plan)
-    end
-    plan.done[goal.name] = true
+  if has_replicas and plan.slots > 0 and plan.eligible[1] and not options.calm then
+    copies.spread(cluster, shared)
   end
-end
-
-local function explain(plan)
-  if #plan.intents > 0 then
-    return ("%d moves to balance %d members"):format(#plan.intents, #plan.eligible)
-  elseif plan.moving > 0 or plan.slots <= 0 then
-    return ("%d moves are in flight"):format(plan.moving)
-  elseif #plan.eligible == 0 then
-    return "no member can take partitions"
-  elseif plan.gave_up then
-    return ("searching: goal %s continues in the next pass%s"):format(plan.gave_up,
-      plan.note and "; so far " .. plan.note or "")
-  end
-  return plan.note or plan.waiting and "waiting: " .. plan.waiting
-    or plan.options.calm and "no member is draining" or "balanced"
+  local extra = #shared.intents - #plan.intents
+  return shared.intents, extra > 0 and ("%d moves, %d of them from lib.copies"):format(#shared.intents, extra) or reason
 end
 
 -- Returns a list of rebalance intents and the reason.
 function balance.plan(cluster, options)
-  options = fleet.options(cluster, "balance.plan", options, OPTIONS)
-  assert(balance.check_options(options))
-  local plan = model.new(cluster, options, (assert(goals.resolve(options.goals))))
-  flight.review(plan)
-  if plan.slots > 0 then
-    run_goals(plan)
+  if not copies.is_built_in then
+    return plan_with_copies(cluster, options or {})
   end
-  return plan.intents, explain(plan)
+  local plan, reason = planner.run(cluster, options)
+  return plan.intents, reason
 end
 
 return balance

@@ -107,6 +107,10 @@ function flight.review(plan)
   for _, a in ipairs(plan.cluster:moves()) do
     review_move(plan, model.partition(plan, a.topic, a.partition, a))
   end
+  if plan.replicated == false then
+    plan.moving = plan.moving + #plan.cluster:copying()
+    return
+  end
   for _, a in ipairs(plan.cluster:copying()) do
     review_copy(plan, model.partition(plan, a.topic, a.partition, a))
   end

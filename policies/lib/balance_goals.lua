@@ -114,7 +114,7 @@ end
 local leaders = { name = "leaders" }
 
 function leaders.plan(plan)
-  require("lib.balance_leaders")[plan.options.leaders](plan)
+  require("lib.balance_leaders")[plan.replicated == false and "off" or plan.options.leaders](plan)
 end
 
 local DEFAULT = { constraints, sites, capacity, load, replicas, topics, leaders }

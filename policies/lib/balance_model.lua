@@ -172,6 +172,14 @@ end
 
 -- ---- what may move ----
 
+---Returns true if the plan includes the replicated topics, or with false the unreplicated ones.
+---@param plan table
+---@param replicated boolean
+---@return boolean
+function model.covers(plan, replicated)
+  return plan.replicated == nil or plan.replicated == replicated
+end
+
 ---@param p balance.Partition
 ---@param m balance.Member
 ---@return boolean

@@ -111,7 +111,7 @@ end
 local function draft(plan, drafts, p, from, reason, must_improve)
   local obstacle, best, choices = model.immovable(plan, p, from), nil, nil
   model.charge(plan, 50)
-  if plan.only_replicated and not p.record.replicas then
+  if not model.covers(plan, p.record.replicas ~= nil) then
     return
   elseif not obstacle then
     local targets, why = list_targets(plan, ranking(plan, drafts, p), p, from, must_improve)

@@ -291,7 +291,7 @@ end
 ---@param field "singles"|"replicas"
 function search.even_counts(plan, field)
   model.renew(plan)
-  for pool in model.rotate(plan, (field == "replicas" or not plan.only_replicated) and plan.pools or {}) do
+  for pool in model.rotate(plan, model.covers(plan, field == "replicas") and plan.pools or {}) do
     local measure, limit = { field = field, scale = "weight", replicated = field == "replicas" }, math.huge
     local mean = search.mean(pool, field)
     for _, m in ipairs(measure.replicated and pool or {}) do
@@ -313,7 +313,7 @@ end
 ---@param plan table
 function search.even_load(plan)
   for pool in model.rotate(plan, plan.survey.mean > 0 and plan.pools or {}) do
-    local measure = { field = "load", scale = "size", is_load = true, replicated = plan.only_replicated }
+    local measure = { field = "load", scale = "size", is_load = true, replicated = plan.replicated }
     function measure.is_uneven(from, to)
       return load_gap(from, to) > pool.tolerance
     end
@@ -364,8 +364,7 @@ function search.spread_topics(plan)
       local from, to = plan.by_id[skew.from], plan.by_id[skew.to]
       local entry = plan.slots > 0 and from.responsive and to.responsive and model.holdings(plan, from)
         and from.held[skew.topic]
-      if entry and (entry.replicated or not plan.only_replicated) and search.topic_gap(plan, skew.topic, from, to) > 1
-      then
+      if entry and model.covers(plan, entry.replicated) and search.topic_gap(plan, skew.topic, from, to) > 1 then
         spread_topic(plan, entry, from, to)
       end
     end

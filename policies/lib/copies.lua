@@ -3,12 +3,12 @@
 --
 -- `plan` is the caller's table with `intents` and `budget`, the number of free move slots.
 
-local balance = require "lib.balance"
+local planner = require "lib.balance_planner"
 
-local copies = {}
+local copies = { is_built_in = true } -- Remove this field from a modified copy, so that lib.balance calls it.
 
 local function extend(cluster, plan, calm)
-  for _, intent in ipairs((balance.plan(cluster, { only_replicated = true, calm = calm }))) do
+  for _, intent in ipairs(planner.run(cluster, { calm = calm }, true).intents) do
     local key, slots = intent.topic .. "/" .. intent.partition, (intent.to or intent.leader) and 1 or 0
     if not intent.abort and not plan.planned[key] and (slots == 0 or plan.budget > 0) then
       plan.intents[#plan.intents + 1], plan.planned[key], plan.budget = intent, true, plan.budget - slots

@@ -1,0 +1,84 @@
+--!veena 2
+-- Runs the goals, for lib.balance and lib.copies. A policy may replace either of those, so this requires neither.
+
+local fleet = require "lib.balance_fleet"
+local flight = require "lib.balance_flight"
+local goals = require "lib.balance_goals"
+local model = require "lib.balance_model"
+
+local planner = {}
+
+local OPTIONS = { weight = false, site = false, pool = false, strays = false, calm = false, goals = goals.DEFAULT,
+  metric = "bytes", tolerance = 0.1, max_bytes = 0, cooldown_s = 0, replace_dead_after_s = 0, leaders = "balanced" }
+
+---Returns true, or false and what is wrong with the options.
+---@param options table
+function planner.check_options(options)
+  for _, name in ipairs{ "tolerance", "max_bytes", "cooldown_s", "replace_dead_after_s" } do
+    if (options[name] or 0) < 0 then
+      return false, name .. " must not be negative"
+    end
+  end
+  if not ({ balanced = true, preferred = true, off = true })[options.leaders or "off"] then
+    return false, "leaders must be balanced, preferred or off"
+  end
+  local list, problem = goals.resolve(options.goals)
+  return list ~= nil, problem
+end
+
+local function run_goals(plan)
+  plan.done = {}
+  for _, goal in ipairs(plan.options.goals ~= goals.DEFAULT and plan.options.goals or {}) do
+    plan.has_own_goals = plan.has_own_goals or type(goal) == "table"
+  end
+  model.prepare(plan)
+  for position, goal in ipairs(plan.goals) do
+    if goal.plan and plan.slots > 0 and (goal.urgent or not plan.options.calm) then
+      local moving = plan.moving
+      plan.goal, plan.position = goal, position
+      if not goal.urgent then
+        model.survey(plan)
+      end
+      goal.plan(plan)
+      if plan.is_paused or plan.moving > moving and plan.work <= model.WORK / 2 then
+        return -- the goal may have more to do, so later goals would plan on counts that are about to change
+      end
+      model.renew(plan)
+    end
+    plan.done[goal.name] = true
+  end
+end
+
+local function explain(plan)
+  if #plan.intents > 0 then
+    return ("%d moves to balance %d members"):format(#plan.intents, #plan.eligible)
+  elseif plan.moving > 0 or plan.slots <= 0 then
+    return ("%d moves are in flight"):format(plan.moving)
+  elseif #plan.eligible == 0 then
+    return "no member can take partitions"
+  elseif plan.gave_up then
+    return ("searching: goal %s continues in the next pass%s"):format(plan.gave_up,
+      plan.note and "; so far " .. plan.note or "")
+  end
+  return plan.note or plan.waiting and "waiting: " .. plan.waiting
+    or plan.options.calm and "no member is draining" or "balanced"
+end
+
+---@param options table? as for lib.balance
+---@param replicated boolean? plan only replicated topics if true, and only the others if false
+---@param reserved integer? move slots that the caller has used
+---@return table plan
+---@return string reason
+function planner.run(cluster, options, replicated, reserved)
+  options = fleet.options(cluster, "balance.plan", options, OPTIONS)
+  assert(planner.check_options(options))
+  local plan = model.new(cluster, options, (assert(goals.resolve(options.goals))))
+  plan.replicated, plan.slots = replicated, plan.slots - (reserved or 0)
+  flight.review(plan)
+  if plan.slots > 0 then
+    run_goals(plan)
+  end
+  return plan, explain(plan)
+end
+
+return planner

@@ -205,3 +205,25 @@ describe("copies", function()
     assert.is_nil(refused{ partition = 0, text = "from = 'b', to = 'c'" })
   end)
 end)
+
+describe("a leader's replacement that dies before the handover", function()
+  local function stranded(is_c_in_sync)
+    return cluster({ { id = "a", draining = true }, "b", "c", "d", "e" },
+      { { "a", "b", { id = "c", in_sync = is_c_in_sync }, { id = "d", replaces = "a", in_sync = false } } },
+      { replicas = 3 }):after{ dead = { "d", not is_c_in_sync and "c" or nil } }
+  end
+
+  it("gets time to restart", function()
+    assert.same({}, plan(stranded(true)))
+  end)
+
+  for is_c_in_sync, expected in pairs{ [true] = "b* c* e*", [false] = "b* c e*" } do
+    it("does not block the drain: " .. expected, function()
+      local c = stranded(is_c_in_sync):after{ seconds = 120 }
+      for _ = 1, 5 do
+        c = c:apply(plan(c)):after{ complete = true }
+      end
+      assert.equal(expected, copies(c, 0))
+    end)
+  end
+end)

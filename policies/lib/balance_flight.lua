@@ -6,17 +6,7 @@ local model = require "lib.balance_model"
 
 local flight = {}
 
-local DEAD_S = 120 -- how long a move waits for a dead source or target
-
-local function why_lost(m)
-  return m and not m.alive and m.silent_s >= DEAD_S
-    and ("%s has been dead for %d s"):format(m.id, m.silent_s // 1)
-end
-
-local function why_no_target(plan, id)
-  local m = plan.by_id[id]
-  return not m and id .. " is no longer a member" or m.draining and id .. " is draining" or why_lost(m)
-end
+local why_lost, why_no_target = model.why_lost, model.why_no_target
 
 -- The view lists the partition at both members. The target's report may include part of it, which errs towards safety.
 local function reserve(plan, p, to)
@@ -87,7 +77,7 @@ end
 local function review_surplus(plan, p)
   local wanted, in_sync, extra = plan.topics[p.topic].replicas, 0, nil
   for _, r in ipairs(p.record.replicas) do
-    if r.replaces then
+    if model.is_replacing(plan, r) then
       model.account(p, plan.by_id[r.replaces], -1)
       plan.moving = plan.moving + 1
       return r.in_sync and p.leader and r.replaces == p.leader.id and hand_over(plan, p)

@@ -22,6 +22,7 @@ model.WORK = 3000000 -- per goal, roughly in instructions
 local READ_WORK, CHECK_WORK, ALLOWED_WORK = 500, 120, 400
 local SLICE = 4000     -- partitions of one member to read at a time
 local SLOT_TOPICS = 16 -- topics in a slice for each move slot
+local DEAD_S = 120     -- how long a move waits for a dead source or target
 local NOISE = 0.001    -- differences below this fraction of a disk are not worth a move
 
 ---@param plan table
@@ -65,6 +66,28 @@ function model.note(plan, obstacle, text, ...)
   plan.note = plan.note or ("blocked: %s (goal %s, blocked by %s)"):format(text:format(...), plan.goal.name, obstacle)
 end
 
+---@param m balance.Member?
+---@return string|false|nil
+function model.why_lost(m)
+  return m and not m.alive and m.silent_s >= DEAD_S and ("%s has been dead for %d s"):format(m.id, m.silent_s // 1)
+end
+
+---@param plan table
+---@param id string
+---@return string|false|nil
+function model.why_no_target(plan, id)
+  local m = plan.by_id[id]
+  return not m and id .. " is no longer a member" or m.draining and id .. " is draining" or model.why_lost(m)
+end
+
+---Returns true if the replica will replace another. One that is lost before the handover is only a surplus replica.
+---@param plan table
+---@param r table
+---@return boolean
+function model.is_replacing(plan, r)
+  return r.replaces ~= nil and (r.in_sync or not model.why_no_target(plan, r.id))
+end
+
 ---@param plan table
 ---@param name string
 ---@return table
@@ -96,7 +119,7 @@ function model.partition(plan, name, number, record)
   for _, r in ipairs(a.replicas or {}) do
     local m = plan.by_id[r.id]
     p.members[#p.members + 1] = m
-    p.busy = p.busy or r.coming or r.replaces ~= nil
+    p.busy = p.busy or r.coming or r.replaces and model.is_replacing(plan, r)
     p.degraded = p.degraded or not (r.in_sync and m and m.responsive) or r.lagging
   end
   plan.partitions[name][number], plan.read[#plan.read + 1] = p, p

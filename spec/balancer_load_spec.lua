@@ -51,6 +51,18 @@ describe("the balancer with load reports", function()
     assert.same({ 100, 300 }, (settle(cluster{ { 50, 50, 50, 50 }, { 50, 50, 50, 50, capacity = 3000 } })))
   end)
 
+  it("keeps that proportion when a member has not reported its disk", function()
+    for missing = 1, 4 do
+      local large = { 50, 50, 50, 50, capacity = 4000 }
+      local d = describe_cluster{ { 50 }, { 50 }, large, large }
+      d.members[missing].stats = nil
+      assert.equal("balanced", try(veena.cluster(d)).reason)
+    end
+    local d = describe_cluster{ { 50, 50, 50, 50 }, {} }
+    d.members[2].stats = nil
+    assert.same({ 100, 100 }, (settle(veena.cluster(d))))
+  end)
+
   it("spreads hot partitions", function()
     assert.same({ 91, 91 }, (settle(cluster({ { 90, 90 }, { 1, 1 } }, "rate"), { metric = "rate" })))
   end)

@@ -342,14 +342,28 @@ function model.new(cluster, options, goals)
   return plan
 end
 
+-- Sets each member's `disk` and returns the mean, or nil if no capacity is known. An unreported disk is assumed to be
+-- as full as the others, within the range of their sizes, so that a missing report causes no moves.
+local function estimate_disks(pool)
+  local least, most, total, load, mean = math.huge, 0, 0, 0, 0
+  for _, m in ipairs(pool) do
+    if (m.capacity or 0) > 0 then
+      m.disk, total, load = m.capacity, total + m.capacity, load + m.load
+      least, most = math.min(least, m.disk), math.max(most, m.disk)
+    end
+  end
+  for _, m in ipairs(total > 0 and pool or {}) do
+    m.disk = m.disk or math.max(least, math.min(most, total * m.load / math.max(load, 1)))
+    mean = mean + m.disk / #pool
+  end
+  return total > 0 and mean or nil
+end
+
 -- Sets each member's `size`, by which its load is divided. Bytes go by disk capacity, unless there are weights.
 local function set_sizes(plan, pool)
-  local capacity, load, size = plan.options.metric == "bytes" and 0, 0, 0
+  local capacity, load, size = plan.options.metric == "bytes" and estimate_disks(pool), 0, 0
   for _, m in ipairs(pool) do
-    capacity = capacity and (m.capacity or 0) > 0 and capacity + m.capacity / #pool
-  end
-  for _, m in ipairs(pool) do
-    m.size = capacity and not plan.weighted and m.capacity / capacity or m.weight
+    m.size = capacity and not plan.weighted and m.disk / capacity or m.weight
     load, size = load + m.load, size + m.size
   end
   pool.mean = load / size

@@ -99,6 +99,21 @@ describe("the balancer with load reports", function()
     assert.equal(2, #try(c:after{ draining = { "m1" } }, params).intents)
   end)
 
+  for unreported = 4, 10, 6 do
+    it(("keeps both limits when %d of 10 sizes are unreported"):format(unreported), function()
+      local d = describe_cluster{ { 100, 100, 100, 100 }, { 100, 100, 100, 100, 100, 100 } }
+      for i = 1, unreported do
+        d.assignments[i].stats = nil
+      end
+      local c = veena.cluster(d):after{ draining = { "m1" } }
+      for moves, params in ipairs{ { max_bytes = 150 * GIB }, { max_bytes = 0 } } do
+        local intents = try(c, params).intents
+        assert.equal(moves, #intents)
+        assert.same({}, try(c:apply(intents), params).intents)
+      end
+    end)
+  end
+
   it("waits for the cool-down, except in a drain", function()
     local d, params = describe_cluster{ { 10, 10 }, {} }, { cooldown_s = 60 }
     d.assignments[1].moved_at, d.assignments[2].moved_at = NOW - 50, NOW - 50

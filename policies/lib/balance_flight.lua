@@ -10,9 +10,9 @@ local why_lost, why_no_target = model.why_lost, model.why_no_target
 
 -- The view lists the partition at both members. The target's report may include part of it, which errs towards safety.
 local function reserve(plan, p, to)
-  plan.slots, plan.moving, plan.bytes = plan.slots - 1, plan.moving + 1, plan.bytes + (p.bytes or 0)
+  plan.slots, plan.moving, plan.bytes = plan.slots - 1, plan.moving + 1, plan.bytes + p.bytes
   if to and to.bytes then
-    to.bytes = to.bytes + (p.bytes or 0)
+    to.bytes = to.bytes + p.bytes
   end
 end
 

@@ -99,6 +99,24 @@ function model.topic(plan, name)
   return plan.topics[name]
 end
 
+local function read_survey(plan)
+  local options = plan.options
+  local history = options.leaders == "preferred"
+  for _, m in ipairs(plan.members) do
+    history = history or m.bytes and m.capacity and m.bytes > m.capacity * options.max_disk
+  end
+  return plan.cluster:survey(plan.members,
+    { metric = options.metric, pool_label = options.pool_tag, history = history })
+end
+
+-- Returns the size assumed for an unreported partition: the mean of the others, or else used disk space per replica.
+local function estimate_bytes(plan)
+  local has_sizes = plan.options.metric == "bytes" and plan.cluster:overview().has_load
+  local mean = has_sizes and (plan.survey or read_survey(plan)).mean or 0
+  plan.mean_bytes = mean > 0 and mean or plan.used_by > 0 and plan.used_bytes / plan.used_by or 0
+  return plan.mean_bytes
+end
+
 ---@param plan table
 ---@param name string topic
 ---@param number integer
@@ -113,7 +131,8 @@ function model.partition(plan, name, number, record)
   local a, tag = record or plan.cluster:assignment(name, number), plan.options.pool_tag
   local stats, leader = a.stats or {}, plan.by_id[a.owner_id]
   local p = { topic = name, partition = number, record = a, leader = leader, members = a.replicas and {} or { leader },
-    counter = a.replicas and "replicas" or "singles", busy = a.target_id ~= nil, bytes = stats.bytes,
+    counter = a.replicas and "replicas" or "singles", busy = a.target_id ~= nil,
+    bytes = stats.bytes or plan.mean_bytes or estimate_bytes(plan),
     load = stats[plan.options.metric] or plan.survey and plan.survey.mean or 0,
     pool = tag ~= "" and (topic.labels[tag] or "") or nil, degraded = a.replicas and #a.replicas < topic.replicas }
   for _, r in ipairs(a.replicas or {}) do
@@ -246,7 +265,7 @@ function model.immovable(plan, p, from)
     return "degraded partitions"
   elseif not urgent and options.cooldown_s > 0 and plan.now - (p.record.moved_at or 0) < options.cooldown_s then
     return "cooldown_s"
-  elseif options.max_bytes > 0 and plan.bytes > 0 and plan.bytes + (p.bytes or 0) > options.max_bytes then
+  elseif options.max_bytes > 0 and plan.bytes > 0 and plan.bytes + p.bytes > options.max_bytes then
     return model.IN_FLIGHT -- a partition that is larger than the limit moves alone
   end
 end
@@ -283,7 +302,7 @@ end
 function model.account(p, m, sign)
   if m then
     m[p.counter], m.change[p.topic] = m[p.counter] + sign, (m.change[p.topic] or 0) + sign
-    m.load, m.bytes = m.load + sign * p.load, m.bytes and m.bytes + sign * (p.bytes or 0)
+    m.load, m.bytes = m.load + sign * p.load, m.bytes and m.bytes + sign * p.bytes
   end
 end
 
@@ -305,7 +324,7 @@ function model.move(plan, p, from, to, reason)
   model.emit(plan, p, { from = p.record.replicas and from and from.id, to = to.id, reason = reason })
   model.account(p, from, -1)
   model.account(p, to, 1)
-  plan.slots, plan.bytes, plan.moving = plan.slots - 1, plan.bytes + (p.bytes or 0), plan.moving + 1
+  plan.slots, plan.bytes, plan.moving = plan.slots - 1, plan.bytes + p.bytes, plan.moving + 1
 end
 
 ---Plans a leadership transfer.
@@ -328,13 +347,16 @@ function model.new(cluster, options, goals)
   local plan = { cluster = cluster, options = options, goals = goals, rules = {}, members = members,
     eligible = eligible, weighted = weighted, by_id = {}, topics = {}, partitions = {}, read = {}, intents = {},
     holders = {}, bytes = 0, moving = 0, work = model.WORK, slots = cluster:setting("max_moves"),
-    has_allowed = cluster.has_allowed, now = cluster.now,
+    has_allowed = cluster.has_allowed, now = cluster.now, used_bytes = 0, used_by = 0,
     seed = (cluster.index + math.floor(cluster.now)) * 0x9e3779b97f4a7c15 >> 34 }
   local wait = cluster:setting("failover_after_s")
   for _, m in ipairs(members) do
     m.change, m.load, m.size = {}, 0, m.weight
     m.responsive = m.alive and m.silent_s < wait
     plan.by_id[m.id] = m
+    if m.bytes then
+      plan.used_bytes, plan.used_by = plan.used_bytes + m.bytes, plan.used_by + m.singles + m.replicas
+    end
   end
   for _, goal in ipairs(goals) do
     plan.rules[#plan.rules + 1] = goal.forbids and goal or nil
@@ -393,13 +415,7 @@ function model.survey(plan)
   if plan.survey then
     return
   end
-  local options = plan.options
-  local history = options.leaders == "preferred"
-  for _, m in ipairs(plan.members) do
-    history = history or m.bytes and m.capacity and m.bytes > m.capacity * options.max_disk
-  end
-  plan.survey = plan.cluster:survey(plan.members,
-    { metric = options.metric, pool_label = options.pool_tag, history = history })
+  plan.survey = read_survey(plan)
   plan.pools, plan.pool_of = {}, {}
   for i, m in ipairs(plan.members) do
     local row = plan.survey.members[i]

@@ -330,7 +330,7 @@ function repair.relieve(plan, is_full)
       local average = plan.options.metric == "bytes" and m.load / math.max(1, m.singles + m.replicas) or 0
       for _, least in ipairs{ math.max(1, average), 1 } do
         each_held(plan, drafts, m, function(p)
-          if is_full(m) and (p.bytes or 0) >= least then
+          if is_full(m) and (p.record.stats and p.record.stats.bytes or 0) >= least then
             draft(plan, drafts, p, m, reason)
           end
           return not is_full(m)

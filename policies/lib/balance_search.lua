@@ -345,9 +345,9 @@ local function spread_topic(plan, entry, from, to)
   p = pick_in_topic(plan, entry, from, to, { fits = is_settled })
   if p then
     local query = { replicated = entry.replicated, fits = is_settled, least_gap = 1 }
-    plan.bytes = plan.bytes + (p.bytes or 0)
+    plan.bytes = plan.bytes + p.bytes
     local other = pick(plan, to, from, query)
-    plan.bytes = plan.bytes - (p.bytes or 0)
+    plan.bytes = plan.bytes - p.bytes
     if other and other ~= query.fallback then
       model.move(plan, p, from, to, reason)
       model.move(plan, other, to, from, ("in exchange for %s/%d"):format(p.topic, p.partition))

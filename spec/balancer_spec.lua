@@ -398,3 +398,34 @@ describe("a wrapper of the shipped rebalance", function()
     assert.same({}, (wrapper.plan(veena.cluster{ members = { "a", "b" } })))
   end)
 end)
+
+describe("a member of weight 0", function()
+  -- The first `placed` partitions are spread over a to e. The member z shares a rack with a.
+  local function cluster(partitions, replicas, placed)
+    local d = { members = {}, topics = { { name = "t", partitions = partitions, replicas = replicas } },
+      assignments = {} }
+    for id, rack in ("a1 b2 c2 d3 e3 z1"):gmatch("(%a)(%d)") do
+      table.insert(d.members, { id = id, tags = { rack = rack, w = id == "z" and "0" or "1" } })
+    end
+    for i = 1, placed do
+      d.assignments[i] = { topic = "t", partition = i - 1, owner_id = d.members[i % 5 + 1].id, stats = { bytes = 100 } }
+    end
+    return veena.cluster(d)
+  end
+
+  it("gets nothing of a new or growing topic", function()
+    for _, start in ipairs{ "least_loaded", "first" } do
+      for c, count in pairs{ [cluster(60, 1, 0)] = 60, [cluster(60, 3, 0)] = 60, [cluster(66, 1, 60)] = 6 } do
+        local r = veena.try(veena.shipped("placement", { weight_tag = "w", start = start }), c, { topic = "t" })
+        local z = c:apply(r.intents):counts("z")
+        assert.same({ count, 0, 0 }, { #r.intents, z.owned, z.replicas })
+      end
+    end
+  end)
+
+  it("gets nothing in a drain with load reports", function()
+    local r = veena.try(veena.shipped("rebalance"), cluster(5, 1, 5):after{ draining = { "a" } },
+      { placement = veena.shipped("placement", { weight_tag = "w" }) })
+    assert.same({ 1, "b" }, { #r.intents, r.intents[1].to })
+  end)
+end)

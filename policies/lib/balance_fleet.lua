@@ -45,7 +45,8 @@ function fleet.options(cluster, caller, given, defaults)
   return options
 end
 
-local ZERO_WEIGHT = 1e-9 -- stands for 0, so that counts can be divided by it
+-- Stands for 0, so that counts can be divided by it. The quotient must exceed any other rank in lib.spread_turns.
+local ZERO_WEIGHT = 1e-18
 
 -- Scales the weights to a mean of 1, which is also what a member without a valid weight gets.
 local function set_weights(eligible, options)
@@ -54,12 +55,12 @@ local function set_weights(eligible, options)
     local weight = tonumber(options.weight and (options.weight(m.record) or 1) or m.tags[options.weight_tag] or "")
     if weight and weight >= 0 and weight < math.huge then
       raw[i] = math.max(weight, ZERO_WEIGHT)
-      uneven = uneven or count > 0 and math.abs(raw[i] * count / sum - 1) > ZERO_WEIGHT
+      uneven = uneven or count > 0 and math.abs(raw[i] * count / sum - 1) > 1e-9
       sum, count = sum + raw[i], count + 1
     end
   end
   for i, m in ipairs(uneven and eligible or {}) do
-    m.weight = raw[i] and raw[i] * count / sum or 1
+    m.weight, m.has_zero_weight = raw[i] and raw[i] * count / sum or 1, raw[i] == ZERO_WEIGHT or nil
   end
   return uneven
 end

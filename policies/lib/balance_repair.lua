@@ -21,7 +21,7 @@ end
 
 -- Returns the member's load if it received one more partition like `p`.
 local function fill(p, m)
-  return p.load > 0 and m.load / m.size or (m[p.counter] + 1) / m.weight
+  return p.load > 0 and (m.load + p.load) / m.size or (m[p.counter] + 1) / m.weight
 end
 
 -- Returns the eligible members in ascending order of `fill`.

@@ -122,7 +122,7 @@ local function build_queues(plan, eligible, list, weighted)
   for i = 1, #fit do
     local m = fit[i]
     if weighted then -- a round gives each member its share of the topic instead of one replica
-      m.turns = math.ceil(#list * plan.copies * m.weight / weight) + 1
+      m.turns = math.ceil(plan.topic_size * plan.copies * m.weight / weight) + 1
     end
     set_rank(plan, m)
     if not m.queue[1] then
@@ -292,10 +292,11 @@ local function next_apart(plan, p, ring, start)
   for i = 0, #ring - 1 do
     local m = ring[(start + i) % #ring + 1]
     if permits(plan, p, m) then
-      if not is_beside_parent(plan, p, m) then
+      if not (m.has_zero_weight or is_beside_parent(plan, p, m)) then
         return m
+      elseif not fallback or not m.has_zero_weight and (fallback == p.parent or fallback.has_zero_weight) then
+        fallback = m
       end
-      fallback = (not fallback or fallback == p.parent) and m or fallback
     end
   end
   return fallback
@@ -369,7 +370,8 @@ end
 
 local function place_in_turns(plan, topic, list, eligible, weighted)
   local placed, sets, owners = {}, {}, {}
-  if #list < (topic.partitions or 0) then
+  plan.topic_size = math.max(#list, topic.partitions or 0)
+  if #list < plan.topic_size then
     count_existing(plan, topic)
   end
   build_queues(plan, eligible, list, weighted)

@@ -429,3 +429,40 @@ describe("a member of weight 0", function()
     assert.same({ 1, "b" }, { #r.intents, r.intents[1].to })
   end)
 end)
+
+describe("placement with forbidden members", function()
+  local function create(racks, rule, partitions, replicas)
+    local f = Fleet.new(racks)
+    f.placement = veena.policy{ source = ([[--!veena 2
+      return { place = require("shipped.placement").place,
+        allowed = function(_, _, p, m) return %s end }]]):format(rule) }
+    return f:create(1, partitions, replicas)
+  end
+
+  it("applies a rule for some partitions only to those", function()
+    local f = create("abcabc", "p ~= 0 or m.tags.rack ~= 'a'", 13, 3)
+    assert.same({ 1, 6, 6 }, { f:rack_violations(), f:held("b0001"), f:held("b0004") })
+    assert.equal(54, create(("abc"):rep(100), "p % 2 == 1 or m.tags.rack ~= 'a'", 108, 3):rack_violations())
+    assert.equal(4, create("---", "p ~= 0 or m.id ~= 'b0001'", 12):held("b0001"))
+  end)
+
+  it("stays within the budget when most of 1,000 brokers are forbidden", function()
+    for _, rule in ipairs{ "m.tags.rack == 'a'", "m.id > 'b0998'" } do
+      within(0, 4e6, create(("abcd"):rep(250), rule, 108, 3).placed.instructions, "instructions with " .. rule)
+    end
+  end)
+
+  it("places every replica when all disks are full", function()
+    local members = {}
+    for i = 1, 300 do
+      members[i] = { id = "m" .. i, tags = { rack = "r" .. i % 2 }, stats = { bytes = 86, capacity = 100 } }
+    end
+    for _, start in ipairs{ "least_loaded", "first" } do
+      for replicas = 1, 3 do
+        local f = Fleet.new("", { placement = { start = start } })
+        f.c:with({ members = members }, true)
+        assert.same({ 64 * replicas, 1, 1 }, { f:create(1, 64, replicas):per_topic() })
+      end
+    end
+  end)
+end)

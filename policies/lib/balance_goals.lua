@@ -155,7 +155,7 @@ function goals.permits(plan, p, m, is_last_resort)
   local rules = plan.rules
   for i = 1, #rules do
     if rules[i].forbids(plan, p, m) and not (is_last_resort and rules[i].soft) then
-      plan.forbidden_by = rules[i].name
+      plan.forbidden_by, plan.met_soft_rule = rules[i], plan.met_soft_rule or rules[i].soft
       return false
     end
   end

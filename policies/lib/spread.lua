@@ -50,7 +50,7 @@ function spread.place(cluster, topic, partitions, options)
   local owners = not weighted and place_by_quota(plan, topic, partitions, eligible)
     or require("lib.spread_turns")(plan, topic, partitions, eligible, weighted)
   if plan.forbidden_by and not next(owners) then
-    local rule = plan.forbidden_by ~= "constraints" and "the goal " .. plan.forbidden_by
+    local rule = plan.forbidden_by.name ~= "constraints" and "the goal " .. plan.forbidden_by.name
       or plan.has_allowed and "`allowed`" or "the topic's pool"
     return owners, rule .. " forbids every eligible member"
   end

@@ -7,6 +7,7 @@ local permits = require("lib.balance_goals").permits
 
 local SHIFTS = 8   -- rotations to try when separating a child from its parent
 local ASIDE = 5000 -- limit on second looks at members that were set aside
+local RETRY = 1000 -- the same, for looks that only improve the spread
 local SMALL = 16   -- topics of up to this many partitions choose their replicas with leadership in mind
 local ROUND = 2 ^ 32
 
@@ -94,6 +95,63 @@ local function close(plan, queue)
   end
 end
 
+-- ---- members that were set aside ----
+
+-- Asking about a forbidden member for every partition would exhaust the budget on a large fleet. It waits in
+-- `plan.full` if the rule was soft, as for a full disk, and otherwise in `plan.aside`. Both have a list for each site.
+local function set_aside(plan, m)
+  local lists = plan.forbidden_by.soft and plan.full or plan.aside
+  if not lists[m.queue] then
+    lists[m.queue] = { site = m.queue.site }
+    lists[#lists + 1] = lists[m.queue]
+  end
+  table.insert(lists[m.queue], m)
+  plan.excluded = plan.excluded + 1
+end
+
+local function count_peers(p, site)
+  local peers = 0
+  for i = 1, site and #p.members or 0 do
+    peers = peers + (p.members[i].site == site and 1 or 0)
+  end
+  return peers
+end
+
+-- Takes a permitted member from the site with the fewest of the partition's replicas, which is at most `most_peers`.
+-- Sites and their members take turns. Each refusal uses one of `budget.looks`.
+local function recall(plan, p, lists, most_peers, budget)
+  for peers = 0, budget.looks > 0 and lists[1] and most_peers or -1 do
+    for i, list in ipairs(lists) do
+      local is_due = list[1] and count_peers(p, list.site) == peers
+      for _ = 1, is_due and math.min(#list, budget.looks, budget.per_site) or 0 do
+        local m = table.remove(list, 1)
+        plan.excluded = plan.excluded - 1
+        if permits(plan, p, m, lists == plan.full) then
+          table.insert(lists, table.remove(lists, i))
+          return m
+        end
+        budget.looks = budget.looks - 1
+        set_aside(plan, m)
+      end
+    end
+  end
+end
+
+-- A member that was forbidden for an earlier partition may be permitted for this one, and then takes turns again.
+local function readmit(plan, p)
+  for _ = 1, plan.copies do
+    local m = recall(plan, p, plan.aside, 0, plan.budgets.turns)
+    if not m then
+      return
+    end
+    close(plan, m.queue)
+    fleet.insert(m.queue, m, member_first, m.queue.head)
+    open(plan, m.queue)
+  end
+end
+
+-- ---- filling the queues ----
+
 -- Returns the queue of each replica if that is the same for every partition, as with three replicas on three racks.
 local function find_stripe(plan, queues, has_siteless)
   if #queues == 1 and #queues[1] >= plan.copies then
@@ -114,9 +172,11 @@ local function build_queues(plan, eligible, list, weighted)
     m.queue, m.placed, m.led, m.turns, m.rank = by_site[site], m.placed or 0, m.led or 0, 1, 0
     if plan.rules_vary or not (m.capacity or list[1].pool) or permits(plan, list[1], m) then
       fit[#fit + 1], weight = m, weight + m.weight
-    else
+    elseif plan.forbidden_by.soft then
       set_rank(plan, m)
-      plan.aside[#plan.aside + 1] = m
+      set_aside(plan, m)
+    else
+      plan.excluded = plan.excluded + 1
     end
   end
   for i = 1, #fit do
@@ -134,7 +194,7 @@ local function build_queues(plan, eligible, list, weighted)
     table.sort(queue, member_first)
     open(plan, queue)
   end
-  plan.rules_vary = plan.rules_vary or plan.aside[1] and #fit < plan.copies -- then full disks take turns too
+  plan.rules_vary = plan.rules_vary or plan.full[1] and #fit < plan.copies -- then full disks take turns too
   plan.stripe = not plan.rules_vary and find_stripe(plan, queues, by_site[false])
   plan.is_small = #list <= SMALL or #list * plan.copies < #fit
   plan.dice = not (plan.is_small or weighted or #fit < plan.copies) and fit[1].tie
@@ -142,8 +202,7 @@ end
 
 -- ---- one partition ----
 
--- Takes the next member from a site that the partition has not used. A forbidden member is set aside, because asking
--- about it for every partition would exhaust the budget on a large fleet.
+-- Takes the next member from a site that the partition has not used.
 local function take_next(plan, p)
   while plan.queues[1] do
     local queue = table.remove(plan.queues, 1)
@@ -156,37 +215,23 @@ local function take_next(plan, p)
     if is_permitted then
       return m
     end
-    plan.aside[#plan.aside + 1] = m
+    set_aside(plan, m)
   end
-end
-
-local function take_from_aside(plan, p)
-  local best, best_peers
-  for _, m in ipairs(plan.aside_budget > 0 and plan.aside or {}) do
-    local peers = 0
-    for _, other in ipairs(p.members) do
-      peers = peers + (m.site and other.site == m.site and 1 or 0)
-    end
-    if (not best or peers < best_peers) and permits(plan, p, m, true) then
-      best, best_peers = m, peers
-    end
-    if best_peers == 0 then
-      break
-    end
-    plan.aside_budget = plan.aside_budget - 1
-  end
-  return best and fleet.remove(plan.aside, best)
 end
 
 local function take_replicas(plan, p)
-  local members = p.members
+  local members, budgets = p.members, plan.budgets
+  if plan.aside[1] then
+    readmit(plan, p)
+  end
   for i = 1, plan.copies do
-    members[i] = take_next(plan, p)
+    members[i] = take_next(plan, p) or recall(plan, p, plan.aside, 0, budgets.sites)
     if not members[i] then -- there are more replicas than sites
       for _, m in ipairs(members) do
         open(plan, m.queue)
       end
-      members[i] = take_next(plan, p) or take_from_aside(plan, p)
+      members[i] = take_next(plan, p) or recall(plan, p, plan.aside, i - 1, budgets.aside)
+        or recall(plan, p, plan.full, i - 1, budgets.full)
     end
     if not members[i] then
       break
@@ -287,11 +332,11 @@ local function is_beside_parent(plan, p, m)
 end
 
 -- Returns the first permitted member from `start`, wrapping around, that is apart from the parent.
-local function next_apart(plan, p, ring, start)
+local function next_apart(plan, p, ring, start, is_last_resort)
   local fallback
   for i = 0, #ring - 1 do
     local m = ring[(start + i) % #ring + 1]
-    if permits(plan, p, m) then
+    if permits(plan, p, m, is_last_resort) then
       if not (m.has_zero_weight or is_beside_parent(plan, p, m)) then
         return m
       elseif not fallback or not m.has_zero_weight and (fallback == p.parent or fallback.has_zero_weight) then
@@ -374,6 +419,8 @@ local function place_in_turns(plan, topic, list, eligible, weighted)
   if #list < plan.topic_size then
     count_existing(plan, topic)
   end
+  plan.budgets = { turns = { looks = RETRY, per_site = 1 }, sites = { looks = RETRY, per_site = RETRY // #list + 1 },
+    aside = { looks = ASIDE, per_site = ASIDE }, full = { looks = RETRY, per_site = RETRY } }
   build_queues(plan, eligible, list, weighted)
   for _, p in ipairs(list) do
     local set = choose(plan, p)
@@ -383,7 +430,7 @@ local function place_in_turns(plan, topic, list, eligible, weighted)
     fill_skipped(plan, sets)
   end
   if plan.copies > 1 then
-    local share = #sets / math.max(1, #eligible - #plan.aside)
+    local share = #sets / math.max(1, #eligible - plan.excluded)
     fleet.level(eligible, sets, "leads", function(m) return share * m.weight end)
   end
   for i, set in ipairs(topic.parent and avoid_parent(plan, placed, sets, eligible) or sets) do
@@ -398,10 +445,13 @@ local function place_in_turns(plan, topic, list, eligible, weighted)
 end
 
 local function place_by_number(plan, _, list, eligible)
-  local owners = {}
+  local owners, is_full = {}, false
   for _, p in ipairs(list) do
-    local m = next_apart(plan, p, eligible, p.partition)
-    owners[p.partition] = m and m.id
+    local m = not is_full and next_apart(plan, p, eligible, p.partition)
+    if not m and plan.met_soft_rule then
+      m, is_full = next_apart(plan, p, eligible, p.partition, true), not plan.rules_vary
+    end
+    owners[p.partition] = m and m.id or nil
   end
   return owners
 end
@@ -415,7 +465,8 @@ end
 return function(plan, topic, partitions, eligible, weighted)
   local place = plan.options.start == "first" and plan.copies == 1 and place_by_number or place_in_turns
   local list = list_partitions(plan, topic, partitions)
-  plan.counter, plan.queues, plan.aside, plan.aside_budget = plan.copies > 1 and "replicas" or "singles", {}, {}, ASIDE
+  plan.counter, plan.queues = plan.copies > 1 and "replicas" or "singles", {}
+  plan.aside, plan.full, plan.excluded = {}, {}, 0
   plan.first = eligible[(partitions[1] or 0) % #eligible + 1].index
   return list[1] and place(plan, topic, list, eligible, weighted) or {}
 end

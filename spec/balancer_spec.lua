@@ -466,3 +466,19 @@ describe("placement with forbidden members", function()
     end
   end)
 end)
+
+describe("a drain", function()
+  it("keeps a parent and its child apart, although the other member has more", function()
+    for _, owners in ipairs{ { "a", "b" }, { "b", "a" }, { "a", "a" } } do
+      local c = veena.cluster{ members = { { id = "a", draining = true }, "b", "c" },
+        topics = { { name = "parent", partitions = 1, children = { "child" } },
+          { name = "child", partitions = 1, parent = "parent" }, { name = "t", partitions = 2 } },
+        assignments = { { topic = "parent", partition = 0, owner_id = owners[1] },
+          { topic = "child", partition = 0, owner_id = owners[2] },
+          { topic = "t", partition = 0, owner_id = "c" }, { topic = "t", partition = 1, owner_id = "c" } } }
+      c = veena.settle({ rebalance = veena.shipped("rebalance") }, c)
+      assert.same({ 2, 2 }, { c:load("b"), c:load("c") })
+      assert.not_equal(c:assignment("parent", 0).owner_id, c:assignment("child", 0).owner_id)
+    end
+  end)
+end)

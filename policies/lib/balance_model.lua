@@ -14,6 +14,7 @@ local model = {}
 ---@field record table the assignment
 ---@field members balance.Member[] those that hold it
 ---@field counter "singles"|"replicas" the members' counter that includes it
+---@field target balance.Member? where this plan moves it, if it is unreplicated
 ---@field busy boolean? a change is in flight or planned
 ---@field degraded boolean? a replica is missing, behind or unreachable
 
@@ -234,16 +235,27 @@ function model.holds(p, m)
   return false
 end
 
----Returns true if the member is in the failure domain of the partition's parent.
+local function is_beside(plan, name, number, m)
+  local topic = model.topic(plan, name)
+  local other = topic and number < topic.partitions and model.partition(plan, name, number)
+  local owner = other and (other.target or plan.by_id[other.record.target_id] or other.leader)
+  model.charge(plan, 80)
+  return owner and (owner == m or plan.options.site and m.site ~= nil and m.site == owner.site)
+end
+
+---Returns true if the member will be in the failure domain of the partition's parent or of one of its children.
 ---@param plan table
 ---@param p balance.Partition
 ---@param m balance.Member
 ---@return boolean?
-function model.is_beside_parent(plan, p, m)
-  local name = plan.topics[p.topic].parent
-  local topic = name and model.topic(plan, name)
-  local owner = topic and p.partition < topic.partitions and model.partition(plan, name, p.partition).leader
-  return owner and (owner == m or plan.options.site and m.site ~= nil and m.site == owner.site)
+function model.is_beside_relative(plan, p, m)
+  local topic = plan.topics[p.topic]
+  for i = 1, topic.children and #topic.children or 0 do
+    if is_beside(plan, topic.children[i], p.partition, m) then
+      return true
+    end
+  end
+  return topic.parent and is_beside(plan, topic.parent, p.partition, m)
 end
 
 model.IN_FLIGHT = "moves in flight"
@@ -322,6 +334,7 @@ end
 ---@param reason string
 function model.move(plan, p, from, to, reason)
   model.emit(plan, p, { from = p.record.replicas and from and from.id, to = to.id, reason = reason })
+  p.target = not p.record.replicas and to or nil
   model.account(p, from, -1)
   model.account(p, to, 1)
   plan.slots, plan.bytes, plan.moving = plan.slots - 1, plan.bytes + p.bytes, plan.moving + 1

@@ -13,7 +13,7 @@ local LOOKAHEAD = 24 -- drafts beyond the free slots
 local FAR = 200      -- a drain with this many replicas to go needs none
 local CHOICES = 12   -- equally good targets to compare for each replica
 local LACKING = 500  -- under-replicated partitions to take in order of urgency, before a random sample
-local BESIDE = 1e6   -- score of a target that holds the partition's parent
+local BESIDE = 1e6   -- score of a target that holds the partition's parent or child
 
 local function wants_more(plan, drafts)
   return plan.work > 0 and #drafts < plan.slots + (drafts.lookahead or LOOKAHEAD)
@@ -93,9 +93,10 @@ local function choose_target(plan, p, targets)
   local slack = p.load == 0 and p.record.replicas and 1 or 0
   for i, m in ipairs(targets) do
     if m.responsive or not p.record.replicas then
-      scores[i] = topic_fill(plan, p, m) + (model.is_beside_parent(plan, p, m) and BESIDE or 0)
+      scores[i] = topic_fill(plan, p, m) + ((m.has_zero_weight or model.is_beside_relative(plan, p, m)) and BESIDE or 0)
       least = math.min(least, scores[i])
-      if not best or scores[i] < best_score and fill(p, m) <= fill(p, targets[1]) + slack then
+      if not best or scores[i] < BESIDE and best_score >= BESIDE
+        or scores[i] < best_score and fill(p, m) <= fill(p, targets[1]) + slack then
         best, best_score = m, scores[i]
       end
     end
@@ -123,7 +124,7 @@ local function draft(plan, drafts, p, from, reason, must_improve)
     return obstacle
   end
   local members = ranking(plan, drafts, p)
-  p.busy = true
+  p.busy, p.target = true, not p.record.replicas and best or nil
   if p.discounted then
     from.singles = from.singles + 1 -- it is subtracted again below
   end
@@ -157,7 +158,7 @@ local function commit(plan, drafts)
     d.first[counter] = d.first[counter] + 1
     model.account(d.p, d.first, -1)
     model.account(d.p, d.from, 1)
-    d.p.busy = false
+    d.p.busy, d.p.target = false, nil
   end
   for _, d in ipairs(drafts) do
     if plan.slots > 0 and not model.immovable(plan, d.p, d.from) and not model.objection(plan, d.p, d.from, d.member)

@@ -24,13 +24,13 @@ function search.topic_gap(plan, topic, from, to)
   return (model.count(plan, from, topic) - 0.5) / from.weight - (model.count(plan, to, topic) + 0.5) / to.weight + 1
 end
 
--- Records the obstacle in the query. A partition that would join its parent is kept there as a fallback.
+-- Records the obstacle in the query. A partition that would join its parent or child is kept there as a fallback.
 local function is_movable(plan, p, from, to, query)
   if query.fits and not query.fits(p) or model.holds(p, to) then
     return false
   end
   local obstacle = model.objection(plan, p, from, to) or model.immovable(plan, p, from)
-  if not obstacle and not model.is_beside_parent(plan, p, to) then
+  if not obstacle and not model.is_beside_relative(plan, p, to) then
     return true
   end
   query.fallback = query.fallback or not obstacle and p

@@ -17,8 +17,10 @@ local function report(node)
     end
   end
   for from = 1, math.max(#items, 1), ITEMS_MAX do
+    local is_last = from + ITEMS_MAX > #items -- A new leader starts to balance once it has the broker's own figures.
     api.request("report the load", "POST", ("/v1/cluster/members/%s/stats"):format(node.id),
-      { body = { stats = stats, partitions = items[1] and table.move(items, from, from + ITEMS_MAX - 1, 1, {}) } })
+      { body = { stats = is_last and stats or nil,
+        partitions = items[1] and table.move(items, from, from + ITEMS_MAX - 1, 1, {}) } })
   end
 end
 

@@ -100,10 +100,13 @@ end
 
 local function register(node)
   local sent, o = loop.now(), node.options
+  local features = { "lease", "min_in_sync", "fencing", "log_ends" }
+  for _, name in ipairs{ "byte_offsets", "load" } do
+    features[#features + 1] = node.driver[name] and name or nil
+  end
   local response, code, message = api.request("register", "POST", session.path(node, "/v1/cluster/members"), { body = {
     id = node.id, addr = o.addr, tags = o.tags, store_id = node.store_id, previous_session = node.previous_session,
-    features = { "lease", "min_in_sync", "fencing", "log_ends", node.driver.byte_offsets and "byte_offsets" or nil },
-    beside = o.beside, accept_data_loss = o.accept_data_loss, fresh = o.fresh,
+    features = features, beside = o.beside, accept_data_loss = o.accept_data_loss, fresh = o.fresh,
   }, timeout_s = REGISTER_TIMEOUT_S })
   if code == "store_changed" then
     error("this is not the disk that " .. node.id .. " had; mount that disk, or start with --accept-data-loss", 0)

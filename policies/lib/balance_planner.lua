@@ -8,6 +8,8 @@ local model = require "lib.balance_model"
 
 local planner = {}
 
+local REPORT_S = 75 -- brokers report at least every 60 s
+
 local OPTIONS = { weight = false, site = false, pool = false, strays = false, calm = false, goals = goals.DEFAULT,
   metric = "bytes", tolerance = 0.1, max_bytes = 0, cooldown_s = 0, replace_dead_after_s = 0, leaders = "balanced" }
 
@@ -26,14 +28,24 @@ function planner.check_options(options)
   return list ~= nil, problem
 end
 
+-- A new Raft leader has no load reports. Balancing by count meanwhile would undo a balance by size.
+local function why_too_early(plan)
+  for _, m in ipairs(plan.cluster.leader_for_s < REPORT_S and plan.eligible or {}) do
+    if m.reports_load and m.singles + m.replicas > 0 and not m.bytes and not plan.cluster:member(m.id).stats then
+      return m.id .. " has not reported its load since the election"
+    end
+  end
+end
+
 local function run_goals(plan)
-  plan.done = {}
+  plan.done, plan.waiting = {}, why_too_early(plan)
+  local is_calm = plan.options.calm or plan.waiting
   for _, goal in ipairs(plan.options.goals ~= goals.DEFAULT and plan.options.goals or {}) do
     plan.has_own_goals = plan.has_own_goals or type(goal) == "table"
   end
   model.prepare(plan)
   for position, goal in ipairs(plan.goals) do
-    if goal.plan and plan.slots > 0 and (goal.urgent or not plan.options.calm) then
+    if goal.plan and plan.slots > 0 and (goal.urgent or not is_calm) then
       local moving = plan.moving
       plan.goal, plan.position = goal, position
       if not goal.urgent then

@@ -11,6 +11,7 @@ enum broker_feature {
 	BROKER_FENCING = 1 << 2,      /* Its reports name the assignment version and the follower's registration. */
 	BROKER_LOG_ENDS = 1 << 3,     /* It reports its log end for partitions without a leader. */
 	BROKER_BYTE_OFFSETS = 1 << 4, /* Its offsets count bytes, so the cluster's replica_lag does not apply. */
+	BROKER_LOAD = 1 << 5,         /* It sends load reports, so a new leader waits for one. */
 };
 
 /* Unknown names are ignored, so that a newer broker can register with an older cluster. */

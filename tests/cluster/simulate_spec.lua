@@ -21,13 +21,13 @@ local function veena(c, want, ...)
 end
 
 -- Registers brokers b1, b2, ... in three racks, and returns a function that sends a report.
-local function start_fleet(c, count)
+local function start_fleet(c, count, features)
 	local node, sessions = c:leader(), {}
 	node:patch("/v1/settings", { dead_after_s = 3600, failover_after_s = 3600 }, 200)
 	veena(c, 0, "control", "pause", "rebalance", "keep the layout")
 	for i = 1, count do
 		local r = node:post("/v1/cluster/members",
-			{ id = "b" .. i, addr = "127.0.0.1:1", tags = { rack = "r" .. i % 3 } }, 201)
+			{ id = "b" .. i, addr = "127.0.0.1:1", tags = { rack = "r" .. i % 3 }, features = features }, 201)
 		sessions["b" .. i] = { ["X-Veena-Session"] = ("b%d:%s"):format(i, r.json.session) }
 	end
 	return function(id, body, want, as)
@@ -85,6 +85,24 @@ describe("load reports", function()
 		follower = c:leader()
 		assert.same({ partition = 0, preferred = a.owner_id }, first("r"))
 		assert.near(os.time(), follower:get("/v1/cluster/stats", 200).json.members[1].status_since, 600)
+	end)
+
+	harness.case("are awaited by a new leader, except for a drain", options(1), function(c)
+		local report, node = start_fleet(c, 2, { "load" }), c:leader()
+		local function plan() return node:post("/v1/policies/rebalance/try", "{}", 200).json end
+		create(c, { name = "s", partitions = 6 })
+		node:post("/v1/cluster/members", { id = "new", addr = "127.0.0.1:2" }, 201)
+		node:stop()
+		node:start()
+		c:leader()
+		for _, id in ipairs { "b1", "b2" } do
+			assert.matches("^waiting: " .. id .. " has not reported", plan().reason)
+			report(id, { stats = { cpu = 1 } }, 200)
+		end
+		assert.equal(2, #plan().intents)
+		report("b2", '{"stats": {}}', 200)
+		node:post("/v1/cluster/members/b1/decommission", "{}")
+		assert.equal(3, #plan().intents)
 	end)
 end)
 

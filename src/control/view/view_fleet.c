@@ -6,6 +6,7 @@
 #include "control/view/view_load.h"
 #include "fsm/changes/changes.h"
 #include "fsm/partitions/assignments.h"
+#include "model/protocol.h"
 
 #define LIGHTEST_MAX 128
 #define ROW_FIELDS 16 /* includes space for the fields that a policy adds */
@@ -38,6 +39,8 @@ static LUA_JUMPS void set_status(lua_State *L, const struct cluster_view *v, con
 	const double silent_s = cluster_view_watched_silence(v, m->id);
 	lua_set_bool(L, "alive", m->alive);
 	lua_set_bool(L, "draining", m->draining);
+	if (m->features & BROKER_LOAD)
+		lua_set_bool(L, "reports_load", true);
 	if (silent_s >= 0) {
 		lua_pushnumber(L, silent_s);
 	} else {

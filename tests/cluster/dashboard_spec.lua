@@ -98,6 +98,11 @@ local function populate(leader)
 	for i = 1, TOPICS - 2 do leader:post("/v1/topics", { name = ("events-%02d"):format(i), partitions = 3 }, 201) end
 	leader:post("/v1/topics", { name = "logs", partitions = 60, labels = { note = MARKUP } }, 201)
 	leader:post("/v1/topics", { name = "shop.orders", partitions = 12, replicas = 3 }, 201)
+	harness.eventually(20000, "a heartbeat in the log", function()
+		local since = leader:status().applied_index
+		leader:post("/v1/cluster/members/broker-1/heartbeat", "{}", 200, sessions["broker-1"])
+		return leader:get("/v1/log?since=" .. since, 200).body:find("member session")
+	end)
 	return sessions
 end
 
@@ -146,6 +151,7 @@ local function browse_topics(page)
 	page:sees("admin logs", "tbody tr:only-child")
 	page:go("log", "Heartbeats are hidden")
 	page:sees("admin", "tbody tr:nth-child(40)")
+	page:lacks("member session")
 	page:inspect("log")
 end
 

@@ -9,8 +9,12 @@ import { button, card, codeBlock, heading, loaded, muted, pager, searchBox, tabl
 const STEPS_MAX = 20;
 const TOPIC_STEP = 2000; // The server filters by topic, so a step can cover more entries.
 
-/** A server's heartbeat is stored as a repeated join. @param {Api.LogEntry} entry */
-const isHeartbeat = ({ commands }) => commands?.every(({ name }) => /^(member|broker) (join|heartbeat)$/.test(name));
+/**
+ * A server's heartbeat is stored as a repeated join, and a broker's follows a session check.
+ * @param {Api.LogEntry} entry
+ */
+const isHeartbeat = ({ commands }) =>
+  commands?.every(({ name }) => /^(member|broker) (join|heartbeat|session)$/.test(name));
 
 /** @param {number} since @param {number} end @param {string} [topic] */
 async function readRange(since, end, topic) {

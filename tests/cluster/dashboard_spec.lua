@@ -252,6 +252,18 @@ local function degrade(page, leader, sessions)
 	assert.equal("broker-6", page:texts("td a")[1])
 end
 
+local function lack_replicas(page, leader)
+	for i, state in ipairs { "degraded", "below minimum" } do
+		local name = "short" .. i
+		leader:post("/v1/topics", { name = name, partitions = 3, replicas = 2 }, 201)
+		leader:patch("/v1/topics/" .. name, { replicas = 3, min_in_sync = i + 1 }, 200)
+		page:go("topics/" .. name, name .. "/0 " .. state)
+		page:go("partitions?show=under_replicated", "Explain")
+		page:sees(name .. "/0 " .. state)
+		leader:delete("/v1/topics/" .. name, 204)
+	end
+end
+
 local function browse_with_few_grants(page, leader)
 	local function sign_in(name, grant)
 		leader:post("/v1/users", { username = name, password = "long-enough", grants = { grant } }, 201)
@@ -326,6 +338,7 @@ describe("the dashboard", function()
 			change_policy(page, leader)
 			preview_placement(page, c)
 			check_diff(page)
+			lack_replicas(page, leader)
 			degrade(page, leader, sessions)
 			browse_with_few_grants(page, leader)
 			lose_quorum(page, follower, "http://" .. address)

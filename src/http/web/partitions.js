@@ -10,6 +10,7 @@ import {
   topicLink,
 } from "./widgets.js";
 
+const TOPIC_POLL_MS = 30000; // A page of partitions can need one request per row.
 export const TOPIC_GRANT = "a grant on its name";
 export const FILTERS = {
   "": "All", offline: "Offline", under_replicated: "Under-replicated", below_min_in_sync: "Below minimum",
@@ -38,13 +39,24 @@ function replicaBadge(replica) {
   return tone === "good" ? badge("plain", memberLink(replica.id)) : badge(tone, [memberLink(replica.id), ` ${text}`]);
 }
 
+/** The topic's settings. A name sorts first among those that start with it. @param {string} name */
+function useTopic(name) {
+  /** @type {import("./api.js").Resource<{topics: Api.Topic[]}>} */
+  const list = use(["topics"], { prefix: name, limit: 1 }, { pollMs: TOPIC_POLL_MS });
+  return list.data?.topics.find((topic) => topic.name === name);
+}
+
 /** @param {Api.Assignment} a @returns {[Tone, string]} */
 function partitionState(a) {
   const behind = replicasOf(a).filter((replica) => !replica.in_sync);
   if (a.state === "unplaced") return ["warn", "unplaced"];
   if (!a.owner_id || a.state === "owner_dead" || isKnownDown(a.owner_id)) return ["bad", "offline"];
-  if (behind.some((replica) => !replica.coming)) return ["warn", "degraded"];
-  return behind.length ? ["info", "moving"] : ["good", "online"];
+  const topic = a.replicas && useTopic(a.topic);
+  const inSync = replicasOf(a).length - behind.length;
+  if (inSync < (topic?.min_in_sync ?? 1)) return ["bad", "below minimum"];
+  if (inSync < (topic?.replicas ?? 1) || behind.some((replica) => !replica.coming)) return ["warn", "degraded"];
+  if (behind.length) return ["info", "moving"];
+  return a.replicas && !topic ? ["plain", "unknown"] : ["good", "online"];
 }
 
 /** @param {Api.Assignment} a */

@@ -44,9 +44,10 @@ function Page:press(label)
 	self.b:type(browser.ENTER)
 end
 
-function Page:confirm(label)
+function Page:confirm(label, meanwhile)
 	self:press(label)
 	harness.eventually(5000, "the confirmation", function() return self.b:ask("GET", "/alert/text") end)
+	if meanwhile then meanwhile() end
 	self.b:ask("POST", "/alert/accept", "{}")
 end
 
@@ -194,6 +195,9 @@ local function change_policy(page, leader)
 	page:confirm("Roll back")
 	page:sees("Version 4 is active")
 	assert.equal(2, versions()[1].copy_of)
+	page:sees("version 4", "table")
+	page:confirm("Roll back", function() leader:patch("/v1/policies/rebalance", { params = { cooldown_s = 1 } }, 200) end)
+	page:sees("now at version 5", ".result .bad")
 	page:go("policies", "tolerance=0.3")
 	page:inspect("policies")
 end

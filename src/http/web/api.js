@@ -24,9 +24,10 @@ export class ApiError extends Error {
  * @param {string} method
  * @param {string} path below v1/
  * @param {unknown} [body]
+ * @param {Record<string, string>} [headers]
  * @returns {Promise<{data: any, headers: Headers, pollMs: number}>}
  */
-export async function request(method, path, body) {
+export async function request(method, path, body, headers) {
   // Resolve against the page's URL without its credentials, which fetch would reject.
   const url = new URL(`v1/${path}`, location.origin + location.pathname);
   let response, text, data;
@@ -35,7 +36,7 @@ export async function request(method, path, body) {
       method,
       body: JSON.stringify(body),
       cache: "no-store",
-      headers: { "X-Veena-Client": "dashboard", ...(body ? { "Content-Type": "application/json" } : {}) },
+      headers: { "X-Veena-Client": "dashboard", ...(body ? { "Content-Type": "application/json" } : {}), ...headers },
       signal: AbortSignal.timeout(method === "GET" ? READ_TIMEOUT_MS : WRITE_TIMEOUT_MS),
     });
     text = await response.text();

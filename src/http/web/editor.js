@@ -77,11 +77,15 @@ export class Draft {
     redraw();
   }
 
-  /** @param {string} question @param {string} method @param {string[]} path below the policy @param {object} [body] */
-  async write(question, method, path, body) {
+  /**
+   * @param {string} question @param {number} version the server rejects the change unless this is still the newest
+   * @param {string} method @param {string[]} path below the policy @param {object} [body]
+   */
+  async write(question, version, method, path, body) {
     if (!confirm(`${question} This takes effect at once in cluster ${useNode().data?.cluster}.`)) return this.result;
     try {
-      const { data } = await request(method, buildPath(["policies", this.kind, ...path]), body);
+      const { data } = await request(method, buildPath(["policies", this.kind, ...path]), body,
+        { "If-Match": `"${version.toString(16).padStart(16, "0")}"` });
       this.discard();
       return () => [notice("good", `Version ${data.version} is active.`), warningsOf(data)];
     } catch (error) {
@@ -178,8 +182,8 @@ export function changePanel(draft, { method, subject, version, change }) {
   const disabled = !draft.edits.size;
   const simulated = SIMULATED.includes(draft.kind);
   const [label, example] = SUBJECTS[subject] ?? [];
-  const apply = async () => draft.write(`Change the ${draft.kind} policy?`, method, [],
-    { ...change(), note: draft.inputs.note, expected_version: draft.baseVersion });
+  const apply = async () => draft.write(`Change the ${draft.kind} policy?`, draft.baseVersion, method, [],
+    { ...change(), note: draft.inputs.note });
   const rebase = () => {
     draft.baseVersion = version;
     draft.clearResult();

@@ -184,10 +184,11 @@ function comparison(kind, versions) {
 function historyTab(kind, versions) {
   if (versions.length === 1) return card(null, empty("This policy has never been changed"));
   const draft = draftOf(kind, "history");
+  const current = versions[0].version;
   /** @param {Api.Version} v */
   const rollBack = (v) => draft.run(() => (v.source === "pushed"
-    ? draft.write(`Roll ${kind} back to version ${v.version}?`, "POST", ["rollback"], { version: v.version })
-    : draft.write(`Roll ${kind} back to the file or built-in policy?`, "DELETE", [])));
+    ? draft.write(`Roll ${kind} back to version ${v.version}?`, current, "POST", ["rollback"], { version: v.version })
+    : draft.write(`Roll ${kind} back to the file or built-in policy?`, current, "DELETE", [])));
   return [
     card(null, [draft.status(), table(versions, [
       { title: "Version", cell: (v) => link(hrefWith({ to: v.version, from: null }), versionName(v)) },

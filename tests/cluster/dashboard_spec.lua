@@ -208,6 +208,9 @@ local function preview_placement(page, c)
 	page:press("Run once")
 	page:sees("to 1 per member", "figure")
 	page:sees("replicas after 0 to 3 per member")
+	c:leader():patch("/v1/policies/rebalance", { params = { cooldown_s = 2 } }, 200)
+	page:sees("A policy has changed")
+	page:lacks("0 to 3 per member")
 	page:press("Discard")
 
 	local path = c.dir .. "/report.json"

@@ -189,6 +189,9 @@ export const useStatus = () => use(["status"]);
 /** @param {string} [tag] @returns {Resource<Api.Summary>} */
 export const useSummary = (tag) => use(["summary"], { group_by: tag });
 
+/** @returns {Resource<Api.Policies>} */
+export const usePolicies = () => use(["policies"], {}, { leader: "required" });
+
 /** Newest first. @param {string} kind @returns {Resource<{versions: Api.Version[]}>} */
 export const useHistory = (kind) => use(["policies", kind, "history"], {}, { pollMs: 10000 });
 

@@ -1,6 +1,6 @@
 // Drafts of policy changes, and the requests that preview and apply them.
 
-import { ApiError, refreshAll, request, useNode } from "./api.js";
+import { ApiError, refreshAll, request, useNode, usePolicies } from "./api.js";
 import { h, redraw } from "./dom.js";
 import { simulationResult, trialResult } from "./preview.js";
 import { buildPath } from "./route.js";
@@ -28,6 +28,9 @@ export function parseJson(name, text) {
 
 /** @param {{warnings?: string[]}} response */
 const warningsOf = ({ warnings = [] }) => warnings.map((text) => notice("warn", text));
+
+/** Changes with any policy, since a preview also runs those of other kinds. */
+const usePolicyStamp = () => usePolicies().data?.policies.map((p) => `${p.kind} ${p.version} ${p.sha256}`).join();
 
 /** The unsaved state of one tab of one policy. It survives navigation within the dashboard. */
 export class Draft {
@@ -75,6 +78,18 @@ export class Draft {
     this.result = await action().catch((error) => () => notice("bad", error.message));
     this.busy = false;
     redraw();
+  }
+
+  /** Like run, for a result that depends on the active policies. @param {() => Promise<() => Child>} action */
+  preview(action) {
+    let stamp = usePolicyStamp();
+    return this.run(async () => {
+      const render = await action();
+      return () => {
+        stamp ??= usePolicyStamp();
+        return stamp === usePolicyStamp() ? render() : notice("warn", "A policy has changed. Run the preview again.");
+      };
+    });
   }
 
   /**
@@ -188,12 +203,12 @@ export function changePanel(draft, { method, subject, version, change }) {
     draft.baseVersion = version;
     draft.clearResult();
   };
-  const once = button("Run once", () => draft.run(async () => runOnce(draft, change(), subject)));
+  const once = button("Run once", () => draft.preview(async () => runOnce(draft, change(), subject)));
   return card("Preview and apply", [
     simulated && h("div", { class: "form" },
       field(draft, "add", "Add brokers", "0"), field(draft, "drain", "Drain", "member ids or TAG=VALUE"),
       field(draft, "fail", "Fail", "member ids or TAG=VALUE"),
-      button("Simulate", () => draft.run(async () => simulate(draft, change()))), !label && once),
+      button("Simulate", () => draft.preview(async () => simulate(draft, change()))), !label && once),
     label && h("div", { class: "form" }, field(draft, "subject", label, example), once),
     draft.status(),
     !disabled && draft.baseVersion !== version && h("p", { class: "notice warn" },

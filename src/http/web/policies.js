@@ -1,6 +1,6 @@
 // The policy list, and one policy with its parameters, source and history.
 
-import { request, use, useHistory, useLoader } from "./api.js";
+import { request, use, useHistory, useLoader, usePolicies } from "./api.js";
 import { diff } from "./diff.js";
 import { h } from "./dom.js";
 import { changePanel, draftOf, parseJson } from "./editor.js";
@@ -16,9 +16,6 @@ const ORIGINAL = { version: 0, source: "file" };
 const SOURCE_POLL_MS = 30000;
 /** What the server stores when only parameters of a built-in policy are set. */
 const BUILT_IN_REFERENCE = /^--!veena 2\nreturn \(require "shipped\.\w+"\)\n$/;
-
-/** @returns {import("./api.js").Resource<Api.Policies>} */
-const usePolicies = () => use(["policies"], {}, { leader: "required" });
 
 /** @returns {Api.Pause[]} */
 const usePauses = () => use(["control"]).data?.control ?? [];

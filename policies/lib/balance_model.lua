@@ -363,7 +363,8 @@ function model.new(cluster, options, goals)
     has_allowed = cluster.has_allowed, now = cluster.now, used_bytes = 0, used_by = 0,
     seed = (cluster.index + math.floor(cluster.now)) * 0x9e3779b97f4a7c15 >> 34 }
   local wait = cluster:setting("failover_after_s")
-  for _, m in ipairs(members) do
+  for i = 1, #members do
+    local m = members[i]
     m.change, m.load, m.size = {}, 0, m.weight
     m.responsive = m.alive and m.silent_s < wait
     plan.by_id[m.id] = m
@@ -396,7 +397,7 @@ end
 
 -- Sets each member's `size`, by which its load is divided. Bytes go by disk capacity, unless there are weights.
 local function set_sizes(plan, pool)
-  local capacity, load, size = plan.options.metric == "bytes" and estimate_disks(pool), 0, 0
+  local capacity, load, size = plan.options.metric == "bytes" and plan.survey.mean > 0 and estimate_disks(pool), 0, 0
   for _, m in ipairs(pool) do
     m.size = capacity and not plan.weighted and m.disk / capacity or m.weight
     load, size = load + m.load, size + m.size

@@ -30,7 +30,9 @@ end
 
 -- A new Raft leader has no load reports. Balancing by count meanwhile would undo a balance by size.
 local function why_too_early(plan)
-  for _, m in ipairs(plan.cluster.leader_for_s < REPORT_S and plan.eligible or {}) do
+  local members = plan.eligible
+  for i = 1, plan.cluster.leader_for_s < REPORT_S and #members or 0 do
+    local m = members[i]
     if m.reports_load and m.singles + m.replicas > 0 and not m.bytes and not plan.cluster:member(m.id).stats then
       return m.id .. " has not reported its load since the election"
     end

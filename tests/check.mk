@@ -8,7 +8,8 @@ endef
 
 # $1 suite, $2 programs, $3 an optional wrapper command
 unit_lines = $(foreach p,$2,cmocka 300 $1/$(notdir $p) $3 $p$(newline))
-spec_line = busted 600 policies/spec $(call LUA_PATHS,release) $(BUSTED) $(SPECS)
+# $1 seconds, $2 scale
+spec_line = busted $1 policies/spec SCALE=$2 $(call LUA_PATHS,release) $(BUSTED) $(SPECS)
 # $1 seconds, $2 scale, $3 specs. Short specs mostly wait, so they run beside the other suites, except for the one that
 # saturates the machine. At full scale every spec runs alone.
 cluster_lines = $(foreach f,$3,busted$(if $(filter full %/overload_spec.lua,$2 $f),!) $1 \
@@ -21,7 +22,7 @@ ASAN_UNITS := $(filter-out %/test_raft_faults,$(call all_units_of,asan))
 responses_line = exit! 300 cluster/openapi-responses $(MAKE) B=$(B) openapi-responses
 
 define plan_test
-$(spec_line)
+$(call spec_line,600,short)
 $(call unit_lines,unit,$(call all_units_of,release))
 $(call cluster_lines,300,short,tests/cluster/replication_spec.lua)
 endef
@@ -31,7 +32,6 @@ $(foreach t,$(filter-out lint-cppcheck,$(LINTS)),exit 900 lint/$(t:lint-%=%) $(M
 exit 60 lint/edge-cases $(LUA) tests/lint/facts.lua .
 exit 60 lint/hardened $(LUA) tests/lint/hardened.lua $(B)/veenad $(B)/veena
 busted 300 tools/specs $(call LUA_PATHS,release) $(BUSTED) $(TOOL_SPECS)
-$(spec_line)
 busted 600 policies-asan/spec LD_PRELOAD=$$(gcc -print-file-name=libasan.so) $(call LUA_PATHS,asan) $(BUSTED) \
 	--filter-out=checker $(SPECS)
 counts 300 instructions/micro BENCH=$(B)/release/bench $(LUA) tests/bench/micro.lua
@@ -48,6 +48,7 @@ endef
 
 define plan_check
 counts 900 simulator/sim $(B)/sim/simulator check
+$(call spec_line,600,short)
 $(plan_common)
 jobs $(shell expr $(JOBS) + 1)
 $(call cluster_lines,400,short,$(CLUSTER_SPECS))
@@ -56,6 +57,7 @@ $(responses_line)
 endef
 
 define plan_faults
+$(call spec_line,3600,full)
 $(plan_common)
 exit! 3600 lint/analyze $(MAKE) -k -j$(JOBS) B=$(B) analyze
 exit! 3600 lint/cppcheck $(MAKE) B=$(B) lint-cppcheck

@@ -337,7 +337,9 @@ static int read_record(struct store_txn *t, enum store_db db, struct str key, st
 		rc = near ? seek(t, db, key, &v) : mdb_get(t->txn, t->store->dbi[db], &k, &v);
 	if (rc && rc != MDB_NOTFOUND)
 		return fail(t, rc, "read", db);
-	*value = rc ? (struct str){ 0 } : str_of_val(&v);
+	*value = (struct str){ 0 };
+	if (rc == 0)
+		*value = str_of_val(&v);
 	if (!t->verify || t->position[db] == STORE_ON_VERIFIED)
 		return 0;
 	rc = t->verify(t, db, key, value->p ? value : NULL);

@@ -7,13 +7,13 @@
 
 package.path = "tests/lint/?.lua;" .. package.path
 
--- "path [check]" -> how many rows know it
+-- "path [check]" -> the number of known findings
 local known = {}
 for _, row in ipairs(require "analyze_known") do
 	local path, check, reason = row[1], row[2], row[3]
 	assert(path and check and reason, "analyze_known.lua: a row is { path, check, reason }")
 	local key = path .. " [" .. check .. "]"
-	known[key] = (known[key] or 0) + 1
+	known[key] = (known[key] or 0) + (row[4] or 1)
 end
 
 local bad = 0

@@ -9,6 +9,8 @@ static struct ledger {
 	/* The last permitted loss: its entry, and the last record that any broker had accepted by then. */
 	uint64_t loss_index;
 	uint32_t loss_record_id;
+	/* The last entry that declared the only complete replica lost. Its broker may still run. */
+	uint64_t abandoned_at;
 	/* For each broker, the last entry that took the partition from it on the grounds that it no longer writes. */
 	uint64_t fenced_at[BROKERS_MAX];
 	/* The last entry that took the partition from it without waiting for its lease. */
@@ -144,9 +146,9 @@ static bool is_covered_by_loss(const struct broker *b, int p, uint32_t record_id
 {
 	const struct ledger *l = &ledgers[p];
 	const struct metadata *view = b->process.view;
-	if (view->index >= l->loss_index)
+	if (view->index >= l->loss_index && view->index >= l->abandoned_at)
 		return false;
-	if (record_id <= l->loss_record_id)
+	if (view->index < l->loss_index && record_id <= l->loss_record_id)
 		return true; /* The write was in flight. */
 	if (!b->legacy)
 		return view->partitions[p].write_without_lease;
@@ -179,6 +181,8 @@ void checks_on_entry(const struct metadata *before, const struct metadata *now, 
 		if (owners && !assigned_brokers(a) && a->topic_id[0] && !a->held &&
 		    !(owners & now->members & ~ledgers[p].damaged))
 			accept_loss(p, NOBODY, "its only disk was replaced or declared lost");
+		if (complete_replicas(was) && !(complete_replicas(was) & now->members))
+			ledgers[p].abandoned_at = now->index;
 		check_damage_report(before, p, e->registered | e->reported_loss[p]);
 		check_new_leader(before, p, e);
 		note_deposed_leader(before, p, e);

@@ -105,7 +105,7 @@ describe("one server", function()
 		end)
 	end)
 
-	harness.case("elects the best log on `veena elect`", {
+	harness.case("keeps every log until `veena elect` chooses the best", {
 		nodes = 1, alone = true, flags = { "--own-partitions", "off" },
 	}, function(c)
 		local node, sessions = c:leader(), {}
@@ -134,8 +134,13 @@ describe("one server", function()
 		end
 		assert.matches("b2: epoch 1, log end 7 (would lead)", elect("--dry-run"), 1, true)
 		assert.equal("leaderless", records.assignments(c)[1].state)
+		local replicas = "/v1/topics/orders/partitions/0/replicas"
+		for id in pairs(sessions) do
+			assert.equal("not_in_sync", node:post(replicas, { topic_id = a.topic_id, remove = id }, 409).json.code)
+		end
 		elect("--yes")
 		assert.equal("b2", records.assignments(c)[1].owner_id)
+		node:post(replicas, { topic_id = a.topic_id, remove = "b3" }, 200)
 	end)
 end)
 

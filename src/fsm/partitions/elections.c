@@ -28,6 +28,14 @@ bool fsm_replicas_any_eligible(const struct fsm_replicas *set)
 	return false;
 }
 
+bool fsm_replicas_complete_without(const struct fsm_replicas *set, struct str id)
+{
+	for (size_t i = 0; i < set->count; i++)
+		if (fsm_replica_is_complete(&set->items[i]) && !str_eq(set->items[i].id, id))
+			return true;
+	return false;
+}
+
 bool fsm_replicas_below_minimum(const struct fsm_replicas *set, const struct topic_extra *topic, uint32_t features)
 {
 	if (SIM_FAULT("eligible-always"))

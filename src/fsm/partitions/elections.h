@@ -18,6 +18,8 @@ MUST_CHECK int fsm_get_partition(struct store_txn *txn, struct str topic, uint32
                                  struct fsm_partition *out);
 
 bool fsm_replicas_any_eligible(const struct fsm_replicas *set);
+/* Is a replica on a member other than `id` known to hold every acknowledged record? */
+bool fsm_replicas_complete_without(const struct fsm_replicas *set, struct str id);
 /* Does a leader with these features refuse to acknowledge writes with this in-sync set? */
 bool fsm_replicas_below_minimum(const struct fsm_replicas *set, const struct topic_extra *topic, uint32_t features);
 /* Make `next`, one of the replicas, the leader in a new epoch. */

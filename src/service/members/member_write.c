@@ -4,6 +4,7 @@
 
 #include "base/clock.h"
 #include "base/fault.h"
+#include "fsm/partitions/elections.h"
 #include "fsm/partitions/redundancy.h"
 #include "service/members/members.h"
 #include "service/write.h"
@@ -328,12 +329,10 @@ static int count_lost(struct store_txn *txn, struct str id, uint32_t *lost)
 	*lost = 0;
 	while (rc == 0 && (rc = fsm_place_next(&it, &at)) == 0) {
 		struct fsm_replicas set;
-		bool is_elsewhere = !(at.roles & (FSM_ROLE_OWNER | FSM_ROLE_REPLICA));
+		const bool holds = at.roles & (FSM_ROLE_OWNER | FSM_ROLE_REPLICA);
 
 		rc = fsm_get_replicas(txn, at.topic, at.partition, &set);
-		for (size_t i = 0; rc == 0 && i < set.count; i++)
-			is_elsewhere |= fsm_replica_is_complete(&set.items[i]) && !str_eq(set.items[i].id, id);
-		*lost += !is_elsewhere;
+		*lost += holds && (rc != 0 || !fsm_replicas_complete_without(&set, id));
 	}
 	fsm_place_close(&it);
 	return rc == ERR_NOTFOUND ? 0 : rc;

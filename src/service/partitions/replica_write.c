@@ -350,6 +350,21 @@ static struct cmd_replicas_change replicas_command(const struct replica_write *w
 	};
 }
 
+/* The entry protects only the last in-sync replica. When none is in sync, any replica may hold the best log. */
+static enum svc_verdict check_removal(struct svc_task *t, struct str id, struct svc_answer *a)
+{
+	const struct replica_write *w = t->data;
+
+	if (fsm_replicas_complete_without(&w->copies->set, id))
+		return SVC_VERDICT_OK;
+	svc_fail_write(
+	    a, 409, "not_in_sync", "none", fsm_reader_index(&t->svc->reader),
+	    "cannot remove the replica on " STR_FMT
+	    ": no other replica is known to hold every acknowledged record; wait for a leader, or run `veena elect`",
+	    STR_ARG(id));
+	return SVC_VERDICT_REFUSED;
+}
+
 static enum svc_verdict replicas_check(struct svc_task *t, struct store_txn *txn, struct svc_answer *a, int *rc)
 {
 	struct replica_write *w = t->data;
@@ -368,8 +383,10 @@ static enum svc_verdict replicas_check(struct svc_task *t, struct store_txn *txn
 	v = svc_write_require_entry(t, CMD_REPLICAS_CHANGE, a);
 	if (v == SVC_VERDICT_OK)
 		v = svc_topic_validate(t, txn, &w->plan, CMD_REPLICAS_CHANGE, &cmd, a, rc);
-	if (v != SVC_VERDICT_OK || cmd.add.len == 0)
+	if (v != SVC_VERDICT_OK)
 		return v;
+	if (cmd.add.len == 0)
+		return check_removal(t, cmd.remove, a);
 	v = judge_member(t, cmd.add, true, a);
 	return v == SVC_VERDICT_OK ? svc_policy_check_allowed(t, txn, t->rq.topic, t->rq.partition, cmd.add, a, rc) : v;
 }

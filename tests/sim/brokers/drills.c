@@ -100,8 +100,19 @@ static void settle(void)
 		world_fail("not served: t0 does not return to three in-sync replicas");
 }
 
+static bool has_controller(void)
+{
+	for (int i = 0; i < w.plan.nodes; i++)
+		if (world_is_up(i) && node_is_leader(w.nodes[i].node))
+			return true;
+	return false;
+}
+
 static void run_drill(const struct drill *d, int failover_after_s)
 {
+	/* Brokers keep writing through a short outage, so the servers may still be starting. */
+	if (!world_wait(has_controller, SETTLE_MS))
+		world_fail("not served: no server leads");
 	call_send(NULL, SVC_TOPIC_ALTER, 0, NULL, "{\"replicas\":3,\"min_in_sync\":2}");
 	operator_set_timeouts(failover_after_s, 30, d->replica_stall_s);
 	settle();

@@ -40,6 +40,11 @@ describe("the checker", function()
     assert(r.ok, broken(r))
   end)
 
+  it("accepts uneven leaderships while a dead member has replicas", function()
+    local r = veena.check({ veena.shipped("rebalance") }, { seed = 559, clusters = 1 })
+    assert(r.ok, broken(r))
+  end)
+
   it("stops at the first broken property, unless all are wanted", function()
     local rotate = veena.policy{ source = [[return { plan = function(c)
       local members, moves = c:members(), {}

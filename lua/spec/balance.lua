@@ -37,7 +37,8 @@ local function check_replica(trial, state, a, holders, id)
     trial:fail("replicas", "%s has %d replicas and %s has %d, and %s could move", id, counts[id].replicas, to,
       counts[to].replicas, name)
   end
-  local leader = counts[a.owner_id]
+  -- A policy may leave leaderships uneven until a dead member returns and takes its share.
+  local leader = not state.has_dead_replica and counts[a.owner_id]
   if leader and counts[id] and leader.leads - counts[id].leads > trial.spread then
     trial:fail("leadership", "%s leads %d partitions and %s only %d, although it could lead %s", a.owner_id,
       leader.leads, id, counts[id].leads, name)
@@ -68,6 +69,7 @@ function balance.check_settled(trial, all)
   local is_restricted = trial.has_allowed or c:setting("max_moves") < 2
   for _, m in ipairs(c:members()) do
     state.rack[m.id] = m.tags[trial.site_tag] or m.id
+    state.has_dead_replica = state.has_dead_replica or m.status == "dead" and c:counts(m.id).replicas > 0
   end
   for _, m in ipairs(all) do
     state.counts[m.id] = c:counts(m.id)

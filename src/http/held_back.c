@@ -13,19 +13,12 @@ static bool contains(struct str s, const char *text)
 
 static void fail(const struct net_hello *leader, struct svc_answer *a)
 {
-	struct json_writer w;
-
 	buf_fini(&a->body);
 	*a = (struct svc_answer){ 0 };
 	svc_fail_write(a, 412, "held_back", "none", 0,
 	               "the release on the leader %s is too old for this request; upgrade that server first",
 	               leader->name);
-	svc_fail_open(a, &w);
-	json_key(&w, "members");
-	json_begin_array(&w);
-	json_put_cstr(&w, leader->name);
-	json_end_array(&w);
-	svc_fail_close(a, &w);
+	svc_fail_add_blocker(a, leader->name);
 }
 
 /* 0.1.0 reads the API marker as a comment and runs the policy as API 1, where patterns silently match other strings. */

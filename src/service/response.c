@@ -78,6 +78,19 @@ void svc_fail_close(struct svc_answer *a, struct json_writer *w)
 	buf_putc(&a->body, '\n');
 }
 
+void svc_fail_add_blocker(struct svc_answer *a, const char *id)
+{
+	struct json_writer w;
+
+	svc_fail_open(a, &w);
+	json_key(&w, "members");
+	json_begin_array(&w);
+	if (id)
+		json_put_cstr(&w, id);
+	json_end_array(&w);
+	svc_fail_close(a, &w);
+}
+
 void svc_fail_not_leader(struct svc_answer *a)
 {
 	svc_fail_write(a, 503, "no_leader", "none", 0, "no leader is known; nothing was done, try again");

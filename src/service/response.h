@@ -11,6 +11,8 @@ void svc_fail_not_leader(struct svc_answer *a);                                /
 /* Reopen a finished JSON body to add fields, and close it again. */
 void svc_fail_open(struct svc_answer *a, struct json_writer *w);
 void svc_fail_close(struct svc_answer *a, struct json_writer *w);
+/* Add `members` to a held_back error. `id` is NULL if the server to upgrade is unknown. */
+void svc_fail_add_blocker(struct svc_answer *a, const char *id);
 
 /* `refusal` is an enum fsm_refusal. */
 void svc_fail_refusal(struct svc_answer *a, int refusal, const char *hint, raft_index index);

@@ -12,7 +12,6 @@ void svc_write_fail_held_back(struct svc_task *t, unsigned type, struct svc_answ
 {
 	const struct node_blocker *by = node_held_back_by(svc_node_status(t->svc, NULL), type);
 	const struct command_info *info = command_info(type);
-	struct json_writer w;
 
 	if (by)
 		node_note_held_back(t->svc->shared->node, type, by, false);
@@ -21,13 +20,7 @@ void svc_write_fail_held_back(struct svc_task *t, unsigned type, struct svc_answ
 	               "; upgrade that member first",
 	               type, info ? info->name : "unknown", by ? by->id : "a member",
 	               by && by->build[0] ? by->build : "unknown", by ? by->entry_types : 0);
-	svc_fail_open(a, &w);
-	json_key(&w, "members");
-	json_begin_array(&w);
-	if (by)
-		json_put_cstr(&w, by->id);
-	json_end_array(&w);
-	svc_fail_close(a, &w);
+	svc_fail_add_blocker(a, by ? by->id : NULL);
 }
 
 bool svc_write_entry_enabled(struct svc_task *t, unsigned type)

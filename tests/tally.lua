@@ -13,6 +13,7 @@
 --
 -- A program that crashes, leaks, times out or prints no summary has failed, whatever it printed before. Output goes to
 -- DIR/<name>.log and is shown on failure. Otherwise only skips and measurements (lines that start with "# ") are shown.
+-- The start of each failure's message is repeated before the totals, where a truncated CI log keeps it.
 
 local selected
 local jobs, dir, plan_path = 1, nil, nil
@@ -152,6 +153,22 @@ local function print_skips(text)
 	end
 end
 
+local EXCERPT_LINES, EXCERPT_WIDTH = 8, 200
+local failures = {}
+
+-- The lines from the first error that a test framework or sanitizer reported, or else the last lines.
+local function excerpt(text)
+	local lines, first = {}, nil
+	for line in text:gmatch("[^\n]+") do
+		lines[#lines + 1] = "\n        " .. line:sub(1, EXCERPT_WIDTH)
+		for _, pattern in ipairs { "^Failure %->", "^Error %->", "%[  ERROR   %]", "Sanitizer: " } do
+			first = first or line:find(pattern) and #lines
+		end
+	end
+	first = first or math.max(1, #lines - EXCERPT_LINES + 1)
+	return table.concat(lines, "", first, math.min(#lines, first + EXCERPT_LINES - 1))
+end
+
 local function finish(item)
 	local status = tonumber((item.pipe:read("a"):match("(%d+)%s*$"))) or 255
 	local seconds = now() - item.started
@@ -184,6 +201,7 @@ local function finish(item)
 		end
 		print(string.format("FAILED  %-44s %d of %d%s, %.1f s", item.name, failed, passed + failed,
 			why and ": " .. why or "", seconds))
+		failures[#failures + 1] = ("\n%s failed; see %s%s"):format(item.name, item.log, excerpt(text))
 	end
 	io.stdout:flush()
 end
@@ -220,6 +238,7 @@ for _, item in ipairs(plan) do
 end
 os.remove(ended_path)
 
+for _, failure in ipairs(failures) do print(failure) end
 print(("\n%-16s %7s %7s %7s %8s"):format("suite", "passed", "failed", "skipped", "seconds"))
 for _, s in ipairs(suites) do
 	print(("%-16s %7d %7d %7d %8.0f"):format(s.name, s.passed, s.failed, s.skipped, s.seconds))

@@ -69,6 +69,17 @@ describe("tally", function()
 		assert.matches("skipped: no eslint", out)
 	end)
 
+	it("repeats each failure's message after the last program", function()
+		local _, _, out = run([[
+			busted 5 a seq 100 150; printf 'Error -> a @ 1\nthe cause\n'; seq 200 250; exit 1
+			exit 5 b seq 300 350; exit 1
+			exit! 5 last true]])
+		local recap = out:match("\nok +last(.*)\nsuite ")
+		assert.matches("\na failed; see %S+/a%.log\n +Error %-> a @ 1\n +the cause\n", recap)
+		assert.matches("\nb failed; see %S+/b%.log\n +343\n.* 350\n", recap)
+		assert.is_nil(recap:find(" 250\n"))
+	end)
+
 	-- One case for each way to fail: said by the output, by the status, or by what is missing.
 	local failures = {
 		["a failed cmocka test"] = { "cmocka 5 a printf '[==========] 3 test(s) run.\\n[  PASSED  ] 2 test(s).\\n"

@@ -46,7 +46,8 @@ measure.part("plans", {}, function()
 		for line in pipe:lines() do
 			local name, median_us, worst_us, kib = line:match("^(%S+) (%S+) (%S+) (%S+)$")
 			local what = { idle = "a pass that moves nothing", plan = "a plan of 8 moves, one member added",
-				place = "owners for 108 partitions", drain = "a plan of 8 moves, one member draining" }
+				place = "owners for 108 partitions", small = "owners for 3 partitions",
+				drain = "a plan of 8 moves, one member draining" }
 			took[name] = median_us / 1000
 			measure.say("  %-40s median %8.2f ms  worst %8.2f ms  %6d KiB", what[name], took[name], worst_us / 1000, kib)
 		end

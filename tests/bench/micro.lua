@@ -23,6 +23,7 @@ local subjects = {
 	{ "failover", "controller failover %d", 2, 10 },
 	{ "single", "plan 2160 20 %d", 2, 4 },
 	{ "place", "plan 108 99 %d 3 place", 2, 6 },
+	{ "small", "plan 108 3 %d 1 small", 2, 42 },
 	{ "idle", "plan 3240 30 %d 3 idle", 2, 6 },
 	{ "plan", "plan 3240 30 %d 3 plan", 2, 6 },
 	{ "drain", "plan 3240 30 %d 3 drain", 2, 6 },

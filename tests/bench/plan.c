@@ -6,6 +6,7 @@
  *   idle   a rebalance pass that finds nothing to move
  *   plan   the pass after one more member came: eight moves
  *   place  owners for a new topic of 108 partitions
+ *   small  owners for a new topic of 3 partitions
  *   drain  the pass after a member began to drain: eight moves
  * or only NAME, each as the daemon does it - a fresh sandbox, the shipped policy, the core's judgement - and the most
  * memory that the sandbox held. One line each: name, median and worst in microseconds, KiB. There is one rack per
@@ -222,18 +223,18 @@ static void decide_moves(struct round *r)
 	decide_plan(r, 8);
 }
 
-static void decide_place(struct round *r)
+static void place_topic(struct round *r, uint32_t count)
 {
 	const struct sandbox_budget budget = patient(sandbox_budget_request);
 	uint32_t partitions[TOPIC_PARTITIONS];
-	for (uint32_t i = 0; i < TOPIC_PARTITIONS; i++)
+	for (uint32_t i = 0; i < count; i++)
 		partitions[i] = i;
 	char topic[64];
-	snprintf(topic, sizeof(topic), "{\"name\":\"new\",\"partitions\":108,\"replicas\":%u}", replicas);
+	snprintf(topic, sizeof(topic), "{\"name\":\"new\",\"partitions\":%u,\"replicas\":%u}", count, replicas);
 	const struct place_request q = {
 		.topic_json = str_of(topic),
 		.partitions = partitions,
-		.count = TOPIC_PARTITIONS,
+		.count = count,
 		.replicas = replicas,
 	};
 	struct place_result a;
@@ -241,9 +242,19 @@ static void decide_place(struct round *r)
 	open_view(r);
 	if (place_call(r->policies, &budget, &r->view, &q, &r->arena, &a, &fault) != 0)
 		die(fault.message, NULL);
-	if (a.placed != TOPIC_PARTITIONS)
+	if (a.placed != count)
 		die("partitions were left out", NULL);
 	fsm_read_end(&r->b->reader);
+}
+
+static void decide_place(struct round *r)
+{
+	place_topic(r, TOPIC_PARTITIONS);
+}
+
+static void decide_small(struct round *r)
+{
+	place_topic(r, 3);
 }
 
 static int by_size(const void *a, const void *b)
@@ -297,6 +308,7 @@ int main(int argc, char **argv)
 	fill(&b, partitions, members);
 	measure(&b, "idle", decide_idle);
 	measure(&b, "place", decide_place);
+	measure(&b, "small", decide_small);
 	struct entry_builder eb;
 	entry_builder_init(&eb);
 	join(&b, &eb, members);

@@ -108,6 +108,7 @@ void policy_set_free(struct policy_set *ps)
 	arena_fini(&ps->lib.memory);
 	bytecode_cache_free(ps->codes);
 	sandbox_free(ps->sandbox);
+	sandbox_free(ps->placement_sandbox);
 	mem_free(ps->dir);
 	mem_free(ps);
 }
@@ -237,13 +238,29 @@ static bool validates_requests(enum policy_kind k)
 	return (policy_kinds[k].flags & (POLICY_IN_REQUEST | POLICY_FALLS_BACK)) == POLICY_IN_REQUEST;
 }
 
+/* Placement runs for every create, and loading its library takes longer than placing a small topic. */
+static struct sandbox *renew_sandbox(struct policy_set *ps, const struct policy_call *call,
+                                     const struct sandbox_modules *modules)
+{
+	static const char *const library[] = {
+		"lib.spread_turns", "lib.spread_quota", "lib.spread", "lib.balance_fleet", "lib.balance_goals", NULL,
+	};
+	if (call->kind != POLICY_PLACEMENT)
+		return ps->sandbox = sandbox_renew(ps->sandbox, call->budget, modules);
+	if (!ps->placement_sandbox) {
+		const struct sandbox_modules shipped = policy_modules_of(&(struct policy_text){ 0 });
+		ps->placement_sandbox = sandbox_new_precompiled(&shipped, library);
+	}
+	return sandbox_renew(ps->placement_sandbox, call->budget, modules);
+}
+
 static int try_version(struct policy_set *ps, struct policy_held *v, const struct policy_call *call,
                        struct sandbox_fault *fault)
 {
 	struct attempt at = { .version = v, .call = call };
 	const struct policy_text text = text_of(v);
 	const struct sandbox_modules modules = policy_modules_of(&text);
-	struct sandbox *sb = ps->sandbox = sandbox_renew(ps->sandbox, call->budget, &modules);
+	struct sandbox *sb = renew_sandbox(ps, call, &modules);
 	sandbox_use_cache(sb, ps->codes);
 	/* A client's document decides how long a validation takes, so that is always counted. */
 	if (v == &ps->versions[call->kind][POLICY_SHIPPED] && !validates_requests(call->kind))

@@ -41,8 +41,9 @@ struct policy_set {
 		struct str_map modules; /* of all files */
 	} lib;
 	struct policy_held versions[POLICY_KIND_COUNT][POLICY_SOURCE_COUNT];
-	struct bytecode_cache *codes; /* of these texts and their modules */
-	struct sandbox *sandbox;      /* put back to new for each run; NULL before the first */
+	struct bytecode_cache *codes;      /* of these texts and their modules */
+	struct sandbox *sandbox;           /* put back to new for each run; NULL before the first */
+	struct sandbox *placement_sandbox; /* the same, with the placement library precompiled */
 	struct policy_stats stats[POLICY_KIND_COUNT];
 	size_t peak; /* bytes */
 	struct policy_origin answered[POLICY_KIND_COUNT];

@@ -174,6 +174,32 @@ static LUA_JUMPS void compile(lua_State *L, const char *name, struct str source,
 	sb->allocations.tables = tables;
 }
 
+/* The registry holds each precompiled chunk under the address of its source. */
+void loader_precompile(lua_State *L)
+{
+	const struct sandbox *sb = sandbox_of(L);
+	const struct sandbox_modules *modules = &sb->precompiled.modules;
+	for (const char *const *name = sb->precompiled.names; name && *name; name++) {
+		struct str source;
+		if (!modules->find(modules->arg, str_of(*name), &source))
+			luaL_error(L, "no module '%s'", *name);
+		compile(L, *name, source_without_bom(source), source_api(source));
+		lua_rawsetp(L, LUA_REGISTRYINDEX, source.p);
+	}
+}
+
+/* A chunk is bound to the globals of one scope, so a run can take it only once. */
+static LUA_JUMPS bool take_precompiled(lua_State *L, struct str source)
+{
+	if (lua_rawgetp(L, LUA_REGISTRYINDEX, source.p) != LUA_TFUNCTION) {
+		lua_pop(L, 1);
+		return false;
+	}
+	lua_pushnil(L);
+	lua_rawsetp(L, LUA_REGISTRYINDEX, source.p);
+	return true;
+}
+
 /* Pushes the chunk as a function and returns its API. */
 static LUA_JUMPS int push_function(lua_State *L, const char *name, struct str source)
 {
@@ -185,7 +211,8 @@ static LUA_JUMPS int push_function(lua_State *L, const char *name, struct str so
 		luaL_error(L, "%s:1: unknown policy API; expected '--!veena 1' or '--!veena 2'", name);
 	luaL_checkstack(L, LUA_MINSTACK, name);
 	sandbox_charge_bytes(L, source.len);
-	compile(L, name, source_without_bom(source), api);
+	if (!take_precompiled(L, source))
+		compile(L, name, source_without_bom(source), api);
 	push_globals(L, api);
 	lua_setupvalue(L, -2, 1);
 	return api;

@@ -223,6 +223,7 @@ static LUA_JUMPS int open_libraries(lua_State *L)
 {
 	keys_init(L);
 	loader_init(L);
+	loader_precompile(L);
 	return 0;
 }
 
@@ -280,6 +281,15 @@ struct sandbox *sandbox_renew(struct sandbox *sb, const struct sandbox_budget *b
 struct sandbox *sandbox_new(const struct sandbox_budget *budget, const struct sandbox_modules *modules)
 {
 	return sandbox_renew(NULL, budget, modules);
+}
+
+struct sandbox *sandbox_new_precompiled(const struct sandbox_modules *modules, const char *const *names)
+{
+	struct sandbox *sb = mem_zalloc(sizeof(*sb));
+	sb->precompiled.modules = *modules;
+	sb->precompiled.names = names;
+	create_state(sb);
+	return sb;
 }
 
 void sandbox_set_context(struct sandbox *sb, const struct sandbox_context *context)

@@ -128,6 +128,51 @@ static void test_runs_do_not_depend_on_the_cache(void **state)
 	bytecode_cache_free(cache);
 }
 
+static bool find_text(void *text, struct str name, struct str *source)
+{
+	(void)name;
+	*source = str_of(text);
+	return true;
+}
+
+static void assert_logs(struct sandbox *sb, const char *source, const char *expected)
+{
+	struct sandbox_fault fault;
+	struct buf log = { 0 };
+	sandbox_set_context(sb, &(struct sandbox_context){ .log = &log });
+	assert_int_equal(script_run(sb, "t", str_of(source), &fault), 0);
+	assert_string_equal(buf_cstr(&log), expected);
+	buf_fini(&log);
+}
+
+static char counter[] = API2 "n = 0\nreturn function() n = n + 1 return n end";
+
+static bool find_counter(void *arg, struct str name, struct str *source)
+{
+	(void)arg;
+	return find_text(counter, name, source);
+}
+
+static void test_precompiled_modules_keep_no_state(void **state)
+{
+	(void)state;
+	static const char *const names[] = { "m", NULL };
+	char replacement[] = "return 'replaced'";
+	const struct sandbox_modules first = { find_counter, NULL }, second = { find_counter, counter };
+	struct sandbox *sb = sandbox_new_precompiled(&first, names);
+	for (int run = 0; run < 2; run++) {
+		sandbox_renew(sb, &budget, &first);
+		assert_logs(sb, API2 "print(n) print(require 'm'()) print(require 'm'())", "nil\n1\n2\n");
+		sandbox_use_modules(sandbox_lua(sb), &second);
+		assert_logs(sb, API2 "print(require 'm'())", "1\n");
+		sandbox_use_modules(sandbox_lua(sb), &first);
+		assert_logs(sb, API2 "print(require 'm'())", "3\n");
+	}
+	sandbox_renew(sb, &budget, &(struct sandbox_modules){ find_text, replacement });
+	assert_logs(sb, API2 "print((require 'm'))", "replaced\n");
+	sandbox_free(sb);
+}
+
 static void test_misuse_warns_once_in_api_1(void **state)
 {
 	(void)state;
@@ -185,6 +230,7 @@ int main(void)
 #endif
 		cmocka_unit_test(test_faults_carry_traceback_and_logs),
 		cmocka_unit_test(test_runs_do_not_depend_on_the_cache),
+		cmocka_unit_test(test_precompiled_modules_keep_no_state),
 		cmocka_unit_test(test_misuse_warns_once_in_api_1),
 		cmocka_unit_test(test_patterns_in_api_1_are_reported),
 	};

@@ -159,6 +159,7 @@ local function assert_old_leader_holds_back(c, new, old)
 		new:patch("/v1/topics/orders", { min_in_sync = 2 }, 412),
 		new:patch("/v1/settings", { replica_stall_s = 20 }, 412),
 		new:patch("/v1/policies/schema", { params = { widening = true } }, 412),
+		new:post("/v1/cluster/members/" .. next(c.datanodes) .. "/decommission?allow_fewer_replicas=true", "{}", 412),
 		new:post("/v1/recovery/hold", "{}", 412),
 		new:post("/v1/topics", { name = "ghost", replicas = 2, write_without_lease = true }, 412),
 		new:put("/v1/policies/admission", { source = marked }, 412),

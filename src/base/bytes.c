@@ -14,6 +14,11 @@ bool str_starts(struct str s, struct str prefix)
 	return s.len >= prefix.len && (prefix.len == 0 || memcmp(s.p, prefix.p, prefix.len) == 0);
 }
 
+bool str_contains(struct str s, const char *text)
+{
+	return s.len > 0 && memmem(s.p, s.len, text, strlen(text)) != NULL;
+}
+
 int hex_digit(char c)
 {
 	if (c >= '0' && c <= '9')

@@ -116,9 +116,9 @@ static const char *reword(struct arena *a, const char *message)
 
 static const char *format_hint(struct str source, bool is_syntax_error)
 {
-	if (memmem(source.p, source.len, "return", strlen("return")))
+	if (str_contains(source, "return"))
 		return "";
-	if (memmem(source.p, source.len, "VEENA_", strlen("VEENA_")))
+	if (str_contains(source, "VEENA_"))
 		return "; --config takes Lua, so check an environment file with: env $(cat FILE) veenad --check-config";
 	return is_syntax_error ? "; the file must be Lua, not JSON, YAML or TOML, as in " CONFIG_EXAMPLE : "";
 }

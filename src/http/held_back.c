@@ -1,15 +1,8 @@
 #include "http/held_back.h"
 
-#include <string.h>
-
 #include "model/commands.h"
 #include "service/ops.h"
 #include "service/response.h"
-
-static bool contains(struct str s, const char *text)
-{
-	return s.len > 0 && memmem(s.p, s.len, text, strlen(text)) != NULL;
-}
 
 static void fail(const struct net_hello *leader, struct svc_answer *a)
 {
@@ -26,7 +19,7 @@ bool http_hold_back_request(const struct net_hello *leader, const struct svc_req
 {
 	const bool is_push = rq->op == SVC_POLICY_PUT || rq->op == SVC_POLICIES_PUT;
 
-	if (leader->entry_types >= CMD_POLICY_PUSH_2 || !is_push || !contains(rq->body, "--!veena"))
+	if (leader->entry_types >= CMD_POLICY_PUSH_2 || !is_push || !str_contains(rq->body, "--!veena"))
 		return false;
 	fail(leader, a);
 	return true;
@@ -50,8 +43,8 @@ void http_hold_back_response(const struct net_hello *leader, const struct svc_re
 	if (leader->entry_types >= COMMAND_MAX || a->status < 400 || !(svc_ops[rq->op].flags & OP_WRITE))
 		return;
 	/* Quotes in users' text are escaped, so these can match only the response's own fields. */
-	if (a->status == 405 || contains(body, "\"code\":\"no_such_path\"") ||
-	    contains(body, "\"error\":\"this path does not take ") ||
-	    (contains(body, "\"code\":\"unknown_field\"") && has_valid_body(rq)))
+	if (a->status == 405 || str_contains(body, "\"code\":\"no_such_path\"") ||
+	    str_contains(body, "\"error\":\"this path does not take ") ||
+	    (str_contains(body, "\"code\":\"unknown_field\"") && has_valid_body(rq)))
 		fail(leader, a);
 }

@@ -199,17 +199,12 @@ struct policy_text policy_active(const struct policy_set *ps, enum policy_kind k
 	return v->present ? text_of(v) : (struct policy_text){ 0 };
 }
 
-static bool mentions_allowed(struct str source)
-{
-	return source.len > 0 && memmem(source.p, source.len, "allowed", strlen("allowed")) != NULL;
-}
-
 /* A policy that does not load cannot be inspected, so its source decides whether a fallback is free of its rule. */
 static bool may_define_allowed(const struct policy_held *v)
 {
-	bool found = v->unreadable || mentions_allowed(text_of(v).text);
+	bool found = v->unreadable || str_contains(text_of(v).text, "allowed");
 	for (size_t i = 0; i < v->lib.count; i++)
-		found = found || mentions_allowed(v->lib.items[i].value);
+		found = found || str_contains(v->lib.items[i].value, "allowed");
 	return found;
 }
 

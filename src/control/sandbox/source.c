@@ -137,7 +137,7 @@ const char *source_find_name(struct str source, struct str name)
 
 static bool contains_any(struct str s, const char *const *parts)
 {
-	while (*parts && !memmem(s.p, s.len, *parts, strlen(*parts)))
+	while (*parts && !str_contains(s, *parts))
 		parts++;
 	return *parts != NULL;
 }

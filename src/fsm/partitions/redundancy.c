@@ -161,8 +161,7 @@ int fsm_health_next(struct store_txn *txn, const struct fsm_members *members, en
 bool fsm_allows_fewer_replicas(struct str member_labels)
 {
 	/* Labels are stored as canonical JSON, and a quote inside a value is escaped. */
-	const struct str pair = STR_LIT("\"" FSM_ALLOW_FEWER_REPLICAS "\":\"true\"");
-	return member_labels.len > 0 && memmem(member_labels.p, member_labels.len, pair.p, pair.len) != NULL;
+	return str_contains(member_labels, "\"" FSM_ALLOW_FEWER_REPLICAS "\":\"true\"");
 }
 
 static bool has_spare_member(const struct fsm_members *members, const struct fsm_replicas *set)

@@ -196,13 +196,16 @@ void *heap_resize(struct heap *r, void *p, size_t old, size_t size)
 
 /* ---- how it was ---- */
 
-void heap_save(struct heap *r)
+bool heap_save(struct heap *r)
 {
-	assert(!r->copy && r->newest == r->first && r->larges.next == &r->larges);
+	assert(!r->copy);
+	if (r->newest != r->first || r->larges.next != &r->larges)
+		return false;
 	r->marked_used = r->first->used;
 	memcpy(r->marked_free, r->free, sizeof(r->free));
 	r->copy = mem_alloc(r->marked_used);
 	memcpy(r->copy, r->first->data, r->marked_used);
+	return true;
 }
 
 void heap_restore(struct heap *r)

@@ -7,6 +7,7 @@
 #ifndef CONTROL_SANDBOX_HEAP_H
 #define CONTROL_SANDBOX_HEAP_H
 
+#include <stdbool.h>
 #include <stddef.h>
 
 /* Under AddressSanitizer every block comes from malloc, so that overflows and uses after free are detected. Such a heap
@@ -35,8 +36,8 @@ size_t heap_footprint(const struct heap *r);
 void *heap_resize(struct heap *r, void *p, size_t old, size_t size);
 void heap_free_block(struct heap *r, void *p, size_t old);
 
-/* Call once, while the heap has at most HEAP_SAVE_MAX bytes and no block above HEAP_SMALL. Requires HEAP_POOLED. */
-void heap_save(struct heap *r);
+/* Call once. Fails if the heap has more than HEAP_SAVE_MAX bytes or a block above HEAP_SMALL. Requires HEAP_POOLED. */
+bool heap_save(struct heap *r);
 void heap_restore(struct heap *r);
 
 #endif /* CONTROL_SANDBOX_HEAP_H */

@@ -227,7 +227,7 @@ static LUA_JUMPS int open_libraries(lua_State *L)
 	return 0;
 }
 
-static void create_state(struct sandbox *sb)
+static bool try_create_state(struct sandbox *sb)
 {
 	sb->heap = heap_new();
 	sb->allocations = (struct allocations){ 0 };
@@ -236,15 +236,23 @@ static void create_state(struct sandbox *sb)
 		mem_exhausted(sizeof(*sb));
 	memcpy(lua_getextraspace(sb->L), &sb, sizeof(sb)); /* NOLINT(bugprone-sizeof-expression) */
 	lua_pushcfunction(sb->L, open_libraries);
-	const int status = lua_pcall(sb->L, 0, 0, 0);
-	assert(status == LUA_OK); /* nothing here depends on input, and memory is not limited yet */
+	if (lua_pcall(sb->L, 0, 0, 0) != LUA_OK)
+		return false;
 	/* Put off the first collection of each run. Most runs end before it, and their heap is dropped whole. */
 	const int pause = lua_gc(sb->L, LUA_GCSETPAUSE, FIRST_GC_PAUSE);
 	lua_gc(sb->L, LUA_GCCOLLECT);
 	lua_gc(sb->L, LUA_GCSETPAUSE, pause);
 	sb->saved = sb->allocations;
-	if (HEAP_POOLED)
-		heap_save(sb->heap);
+	return !HEAP_POOLED || heap_save(sb->heap);
+}
+
+static void create_state(struct sandbox *sb)
+{
+	while (!try_create_state(sb)) {
+		assert(sb->precompiled.names); /* nothing else depends on input, and memory is not limited yet */
+		sb->precompiled.names = NULL;
+		heap_free(sb->heap);
+	}
 }
 
 void sandbox_reset(struct sandbox *sb)

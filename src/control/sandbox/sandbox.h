@@ -60,7 +60,8 @@ struct sandbox;
 struct sandbox *sandbox_new(const struct sandbox_budget *budget, const struct sandbox_modules *modules);
 /* A sandbox whose initial state holds the compiled code of the named modules, so that runs need not load it. A module
  * still runs only when it is required, and only if the run's own lookup finds the same source. The names, which end
- * with NULL, and the sources must be static and fit HEAP_SAVE_MAX. Call sandbox_renew before the first run. */
+ * with NULL, and the sources must be static. If a module is missing, invalid or too large, runs load them all as
+ * usual. Call sandbox_renew before the first run. */
 struct sandbox *sandbox_new_precompiled(const struct sandbox_modules *modules, const char *const *names);
 /* Returns the sandbox to its initial state for another run, or creates one if `sb` is NULL. */
 struct sandbox *sandbox_renew(struct sandbox *sb, const struct sandbox_budget *budget,

@@ -3,6 +3,7 @@
 #include <stdarg.h>
 #include <stddef.h>
 #include <stdint.h>
+#include <stdio.h>
 #include <string.h>
 #include <unistd.h>
 
@@ -173,6 +174,20 @@ static void test_precompiled_modules_keep_no_state(void **state)
 	sandbox_free(sb);
 }
 
+static void test_modules_that_cannot_be_precompiled_load_as_usual(void **state)
+{
+	(void)state;
+	static const char *const names[] = { "m", NULL };
+	static char invalid[] = "return {", large[2 * HEAP_SMALL];
+	snprintf(large, sizeof(large), "return '%*s'", HEAP_SMALL + 1, "");
+	const struct sandbox_modules cases[] = { { find_text, invalid }, { find_text, large } };
+	for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+		struct sandbox *sb = sandbox_renew(sandbox_new_precompiled(&cases[i], names), &budget, &cases[i]);
+		assert_logs(sb, API2 "print((pcall(require, 'm')))", cases[i].arg == large ? "true\n" : "false\n");
+		sandbox_free(sb);
+	}
+}
+
 static void test_misuse_warns_once_in_api_1(void **state)
 {
 	(void)state;
@@ -231,6 +246,7 @@ int main(void)
 		cmocka_unit_test(test_faults_carry_traceback_and_logs),
 		cmocka_unit_test(test_runs_do_not_depend_on_the_cache),
 		cmocka_unit_test(test_precompiled_modules_keep_no_state),
+		cmocka_unit_test(test_modules_that_cannot_be_precompiled_load_as_usual),
 		cmocka_unit_test(test_misuse_warns_once_in_api_1),
 		cmocka_unit_test(test_patterns_in_api_1_are_reported),
 	};

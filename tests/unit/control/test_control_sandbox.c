@@ -289,7 +289,7 @@ static void test_a_region_keeps_its_blocks_apart(void **state)
 	memset(marked, 'm', 100);
 	heap_free_block(r, heap_resize(r, NULL, 0, 700), 700);
 	if (HEAP_POOLED)
-		heap_save(r);
+		assert_true(heap_save(r));
 	struct rand dice;
 	rand_seed(&dice, 7);
 	for (int round = 0; round < 5; round++) {

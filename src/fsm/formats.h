@@ -19,7 +19,8 @@ struct fsm;
 enum fsm_format {
 	FSM_FORMAT_1 = 1, /* release 0.1.0 */
 	FSM_FORMAT_2,     /* release 0.2.0 */
-	FSM_FORMAT_NEWEST = FSM_FORMAT_2,
+	FSM_FORMAT_3,     /* release 0.3.0 */
+	FSM_FORMAT_NEWEST = FSM_FORMAT_3,
 };
 
 struct fsm_format_info {

@@ -102,7 +102,8 @@
 	X(TOPIC_DURABILITY, 107, "topic durability", cmd_topic_durability, cmd_topic_durability_type)                  \
 	X(REPLICAS_EVICT, 108, "replicas evict", cmd_replicas_evict, cmd_replicas_evict_type)                          \
 	X(TOKEN_CREATE, 109, "create token", bearer_token, bearer_token_type)                                          \
-	X(TOKEN_REVOKE, 110, "revoke token", cmd_token_revoke, cmd_token_revoke_type)
+	X(TOKEN_REVOKE, 110, "revoke token", cmd_token_revoke, cmd_token_revoke_type)                                  \
+	X(MIGRATE_3, 111, "migrate to format 3", cmd_migrate, cmd_migrate_type)
 
 enum command_type {
 #define COMMAND_ENUM(name, number, text, tag, type) CMD_##name = (number),
@@ -111,7 +112,7 @@ enum command_type {
 };
 
 #define COMMAND_NARAD_MAX 37
-#define COMMAND_MAX 110 /* newest type this release applies: what a server reports as entry_types */
+#define COMMAND_MAX 111 /* newest type this release applies: what a server reports as entry_types */
 
 struct command_info {
 	unsigned type;                     /* enum command_type */
@@ -519,7 +520,7 @@ struct cmd_control_pause {
 	struct str reason, author;
 };
 
-/* 89: one step of a migration */
+/* 89, 111: one step of a migration */
 struct cmd_migrate {
 	uint32_t rows; /* source rows to visit */
 };

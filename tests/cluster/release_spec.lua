@@ -7,7 +7,7 @@ local history = require "cluster.history"
 local release = require "cluster.release"
 
 local VEENA = os.getenv("VEENA") or "build/veena"
-local FORMAT = 2
+local FORMAT = 3
 local run = release.run
 
 local function wait_migrated(node)

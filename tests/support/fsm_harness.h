@@ -180,8 +180,10 @@ static UNUSED void rig_noop(struct rig *r)
 
 static UNUSED void rig_migrate(struct rig *r)
 {
-	while (fsm_migrated_format(r->f) < FSM_FORMAT_NEWEST)
-		assert_int_equal(rig_do(r, CMD_MIGRATE, &(struct cmd_migrate){ FSM_MIGRATE_ROWS_MAX }), 0);
+	while (fsm_migrated_format(r->f) < FSM_FORMAT_NEWEST) {
+		const enum command_type type = fsm_formats[fsm_migrated_format(r->f) + 1].migrate_type;
+		assert_int_equal(rig_do(r, type, &(struct cmd_migrate){ FSM_MIGRATE_ROWS_MAX }), 0);
+	}
 }
 
 /* ---- short commands ---- */

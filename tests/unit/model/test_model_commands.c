@@ -118,6 +118,7 @@ static const struct {
 	{ 108, "replicas evict", "topic partitions" },
 	{ 109, "create token", "id username hash note? created_by created_at_ms expires_at_ms?" },
 	{ 110, "revoke token", "id" },
+	{ 111, "migrate to format 3", "rows" },
 };
 
 static void describe(const struct record_type *t, struct buf *out)

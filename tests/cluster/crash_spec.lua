@@ -104,7 +104,7 @@ describe("a cluster whose processes die", function()
 	end)
 
 	-- All three at once, then all back: what was answered is on disk, not in memory.
-	harness.case("survives a kill of all nodes at once", {}, function(c)
+	harness.case("survives a kill of all nodes at once", { disk = true }, function(c)
 		local loads = {}
 		for round = 1, harness.scaled(2, 10) do
 			loads[round] = history.start_load(c, "r" .. round)

@@ -275,16 +275,26 @@ end
 local Cluster = {}
 Cluster.__index = Cluster
 
+-- A stalled disk makes a Raft leader step down, so specs keep their data in memory. Benchmarks do not run under busted
+-- and use the disk. A container's /dev/shm may be too small, or may forbid the scripts that some specs write.
+local IN_MEMORY = package.loaded.busted and os.execute([[test -w /dev/shm &&
+	! grep -q ' /dev/shm .*noexec' /proc/mounts &&
+	test "$(df -Pk /dev/shm | awk 'NR == 2 { print $4 }')" -gt 2000000]])
+
+local function parent_dir(options)
+	return options.dir or IN_MEMORY and not options.disk and "/dev/shm" or os.getenv("TMPDIR") or "/tmp"
+end
+
 -- options: nodes (count, default 3), joiners (further nodes that are started by the test and come in by --join), flags
 -- (list for every node), faults (true: Node:faults works), alone (true: --bootstrap instead of --peers), dir (where its
--- folder is made; the temporary directory), auth (the password of admin: clients must say who they are), tls (true:
+-- folder is made), disk (true: on a real disk), auth (the password of admin: clients must say who they are), tls (true:
 -- certificates for clients and between nodes).
 function harness.new(options)
 	local members = options.nodes or 3
 	local count = members + (options.joiners or 0)
 	local ports = proc.free_ports(2 * count)
 	local c = setmetatable({ nodes = {}, flags = options.flags, extra_pids = {},
-		dir = assert(proc.mkdtemp((options.dir or os.getenv("TMPDIR") or "/tmp") .. "/veena-cluster-")) }, Cluster)
+		dir = assert(proc.mkdtemp(parent_dir(options) .. "/veena-cluster-")) }, Cluster)
 	local peers = {}
 	for i = 1, count do
 		local id = "n" .. i

@@ -117,7 +117,8 @@ end
 
 describe("topics that come and go", function()
 	-- F25: the pages they leave are used again: neither the file nor the time of a commit grows.
-	harness.case("F25: leave a file as large and commits as fast as before", { alone = true, nodes = 1 }, function(c)
+	harness.case("F25: leave a file as large and commits as fast as before",
+		{ alone = true, nodes = 1, disk = true }, function(c)
 		local node = c.nodes[1]
 		local rounds, count = harness.scaled(5, 20), harness.scaled(100, 20000)
 		local second_ms, second_bytes, last_ms
@@ -142,7 +143,7 @@ local SMALL_MAP = { "sh", "-c", 'ulimit -v 510000; ulimit -s 512; exec "$0" "$@"
 if harness.scaled(false, true) then
 	describe("a map that is full", function()
 		harness.case("F23: refuses creates and not deletes, and recovers by itself",
-			{ alone = true, nodes = 1, start = false }, function(c)
+			{ alone = true, nodes = 1, start = false, disk = true }, function(c)
 				local node = c.nodes[1]
 				node.under, node.env = SMALL_MAP, { "MALLOC_ARENA_MAX=1" }
 				node:start():wait_ready()

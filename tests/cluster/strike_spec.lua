@@ -6,8 +6,6 @@ local harness = require "cluster.harness"
 local http, proc = harness.http, harness.proc
 
 local NEVER = { "--snapshot-entries", "1000000000" }
--- Many files are copied; where they may be in memory a round takes half as long.
-local DIR = os.execute("test -w /dev/shm") and "/dev/shm" or nil
 
 local STRIKES = { "k", "i", "n", "K", "s" }
 
@@ -159,7 +157,7 @@ end
 
 describe("a node that is struck", function()
 	harness.case("at any call of a start, a write, a snapshot, a cut of the log or a stop keeps what it acknowledged",
-		{ alone = true, nodes = 1, faults = true, flags = NEVER, dir = DIR }, function(c)
+		{ alone = true, nodes = 1, faults = true, flags = NEVER }, function(c)
 			local node = c.nodes[1]
 			local base = c.dir .. "/base"
 			fill_log(node)
@@ -197,7 +195,7 @@ describe("a node that is struck", function()
 		end)
 
 	harness.case("at any call of a compaction keeps what it acknowledged",
-		{ alone = true, nodes = 1, faults = true, flags = NEVER, dir = DIR }, function(c)
+		{ alone = true, nodes = 1, faults = true, flags = NEVER }, function(c)
 			local node, base = c.nodes[1], c.dir .. "/base"
 			fill_log(node)
 			node:stop()
@@ -233,7 +231,7 @@ describe("a node that is struck", function()
 		end)
 
 	harness.case("at any call of taking in an image has the whole of it after the next start",
-		{ nodes = 1, joiners = 1, faults = true, flags = NEVER, dir = DIR }, function(c)
+		{ nodes = 1, joiners = 1, faults = true, flags = NEVER }, function(c)
 			local leader, joiner = c.nodes[1], c.nodes[2]
 			joiner.flags = { "--learner" }
 			fill_log(leader)

@@ -1,4 +1,4 @@
-# Alert rules for Prometheus. `page` needs action now, `ticket` this week. See docs/monitoring.md.
+# Alert rules for Prometheus. `page` needs action now, `ticket` this week. See docs/operations/monitoring.md.
 groups:
   - name: veena
     rules:

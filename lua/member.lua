@@ -1,5 +1,5 @@
--- The member protocol of docs/brokers.md, as a library. A driver supplies the callbacks that touch the data;
--- docs/agent.md describes them.
+-- The member protocol of docs/brokers/README.md, as a library. A driver supplies the callbacks that touch the data;
+-- docs/brokers/driver.md describes them.
 
 local EXIT = require "veena.exit_codes"
 local api = require "veena.member.api"
@@ -121,7 +121,7 @@ end
 ---@param file string? the script that the watchdog loads; by default the caller's
 function member.run(driver, args, file)
   for _, name in ipairs{ "lead", "follow", "list", "position", "drop" } do
-    require_that(type(driver[name]) == "function", "the driver has no function %q; see docs/agent.md", name)
+    require_that(type(driver[name]) == "function", "the driver has no function %q; see docs/brokers/driver.md", name)
   end
   local o = read_options(driver, args)
   api.member = o.id

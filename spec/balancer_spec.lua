@@ -1,4 +1,4 @@
--- The shipped placement and rebalance on whole fleets. docs/balancing.md has the figures; FIGURES=1 prints them.
+-- The shipped placement and rebalance on whole fleets. FIGURES=1 prints the figures of the manual.
 
 local veena = require "veena.spec"
 

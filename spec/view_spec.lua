@@ -236,7 +236,7 @@ describe("try", function()
   end)
 
   it("does what the guide shows", function()
-    local file = assert(io.open("docs/policy-reference.md"))
+    local file = assert(io.open("docs/reference/policies.md"))
     local shown = file:read("a"):match('\n(    local veena = require "veena.spec"\n    local c = .-)\n\n')
     file:close()
     shown = shown:gsub('policy%("', '%0policies/'):gsub("clusters = 200", "clusters = 2")

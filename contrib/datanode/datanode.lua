@@ -1,4 +1,4 @@
--- An example broker that stores partitions as files: a driver for veena.member (docs/agent.md).
+-- An example broker that stores partitions as files: a driver for veena.member (docs/brokers/driver.md).
 --
 --   veena --url http://n1:7942,http://n2:7942 run datanode.lua --id b1 --root /srv/data [--beside] [--keep-s 600]
 --

@@ -15,7 +15,7 @@ local function run(global, file, ...)
   local chunk, problem = loadfile(file, "t")
   local driver = chunk and chunk(...)
   if type(driver) ~= "table" then
-    return client.fail(EXIT.USAGE, problem or file .. " must return a table of callbacks; see docs/agent.md")
+    return client.fail(EXIT.USAGE, problem or file .. " must return a table of callbacks; see docs/brokers/driver.md")
   end
   member.run(driver, { ... }, file)
 end

@@ -1,5 +1,5 @@
--- The rules for a partition leader in docs/replication.md: what it may acknowledge, and the reports that maintain the
--- in-sync set.
+-- The rules for a partition leader (docs/reference/protocol.md): what it may acknowledge, and the reports that maintain
+-- the in-sync set.
 
 local api = require "veena.member.api"
 local loop = require "veena.member.loop"

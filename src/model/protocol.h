@@ -1,4 +1,4 @@
-/* model/protocol.h - records and entry payloads of the partition protocol. See docs/brokers.md. */
+/* model/protocol.h - records and entry payloads of the partition protocol. See docs/brokers/README.md. */
 #ifndef MODEL_PROTOCOL_H
 #define MODEL_PROTOCOL_H
 

@@ -1,4 +1,4 @@
-/* node/node_internal.h - what the files of node/ share. docs/architecture.md describes the threads.
+/* node/node_internal.h - what the files of node/ share. docs/contributing/architecture.md describes the threads.
  *
  * Everything in struct node belongs to the consensus thread unless it stands in struct node_log_side (log thread),
  * struct node_apply_side (apply thread) or is atomic. What crosses a thread crosses in a queue and changes its owner.

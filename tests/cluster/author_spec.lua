@@ -117,7 +117,7 @@ describe("an author of policies", function()
 		local veena, mine = installed(c)
 		assert(veena("version") == 0)
 		local url, add, ids = "http://127.0.0.1:" .. node.http_port, "", {}
-		local steps = page.steps("docs/policies.md")
+		local steps = page.steps("docs/policies/README.md")
 		assert(#steps > 20, "the guide has lost its commands")
 		for _, step in ipairs(steps) do
 			local command = step.command:gsub("http://127.0.0.1:7942", url):gsub("%d+%-%d+$", ids)

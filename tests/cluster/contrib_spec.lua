@@ -8,7 +8,8 @@ describe("contrib", function()
 		local node = c:leader()
 		node:post("/v1/topics", { name = "t", partitions = 3 }, 201)
 		local metrics = node:get("/metrics", 200).body
-		for _, file in ipairs { "contrib/grafana.json", "contrib/alerts.yml", "docs/operations.md", "docs/monitoring.md" } do
+		for _, file in ipairs { "contrib/grafana.json", "contrib/alerts.yml", "docs/operations/setup.md",
+			"docs/operations/monitoring.md", "docs/reference/health.md" } do
 			for name in read(file):gmatch("veena_[%l_]+") do
 				assert(metrics:find("\n" .. name .. "[ {]") or metrics:find("\n# TYPE " .. name .. " "),
 					file .. ": no series is called " .. name)
@@ -24,7 +25,7 @@ describe("contrib", function()
 		end
 
 		local known = {}
-		for cell in read("docs/monitoring.md"):match("\n| Event (.*)"):gmatch("\n| (`[^|]+) |") do
+		for cell in read("docs/reference/log-events.md"):match("\n| Event (.*)"):gmatch("\n| (`[^|]+) |") do
 			for name in cell:gsub(" exit=%d", ""):gmatch("`([%w:;,._ ]+)`") do
 				-- A line may go on behind a semicolon.
 				assert(os.execute(("grep -rqF -e '\"%s\"' -e '\"%s; ' src"):format(name, name)), "nothing logs " .. name)
@@ -34,7 +35,7 @@ describe("contrib", function()
 		local logged = assert(io.popen([[grep -rhoE 'log_(warn|error)\("[^"]*(refused|stopped)[^"]*"' src]]))
 		for line in logged:lines() do
 			local name = line:match('"(.*)"')
-			assert(known[name], "docs/monitoring.md does not say what to do about " .. name)
+			assert(known[name], "docs/reference/log-events.md does not say what to do about " .. name)
 		end
 		logged:close()
 	end)

@@ -150,15 +150,15 @@ describe("the commands in", function()
 		node:stop()
 		open_terminal(c)
 		run(c, { command = "mkdir metastore && veena export --drop --data n1 metastore/fsm.db" })
-		run_page(c, "docs/narad.md")
+		run_page(c, "docs/reference/narad.md")
 		assert(read(c.dir .. "/fsm.db"):find('"name":"orders"', 1, true))
 	end)
 
-	harness.case("operations.md, and the pages that use its cluster, work", { nodes = 4, start = false }, function(c)
+	harness.case("the runbook, and the pages that use its cluster, work", { nodes = 4, start = false }, function(c)
 		open_terminal(c)
 		assert(os.execute("mkdir " .. c.dir .. "/etc"))
 		c.peers, c.auth_flags, c.cacert = nil, {}, c.dir .. "/etc/ca.pem"
-		local steps, rotations = page.steps("docs/operations.md"), 0
+		local steps, rotations = page.runbook(), 0
 		for i, step in ipairs(steps) do
 			local action, id = step.command:match("^systemctl (%a+) '?veenad@([%w*]+)'?$")
 			if action then
@@ -171,7 +171,7 @@ describe("the commands in", function()
 				run(c, step)
 			end
 			if step.section == "Set up a cluster" and steps[i + 1].section ~= step.section then
-				for _, name in ipairs { "security", "brokers", "cli", "configuration" } do
+				for _, name in ipairs { "operations/security", "brokers/README", "operations/cli", "reference/configuration" } do
 					run_page(c, "docs/" .. name .. ".md")
 				end
 				-- Those pages leave a stopped broker and its topics, and the procedures expect a healthy cluster.

@@ -37,22 +37,22 @@ describe("the manual", function()
 				if not read(path):find("\n|[^|]*`" .. name .. "`") then table.insert(missing, path .. ": " .. name) end
 			end
 		end
-		expect_rows("docs/monitoring.md", node:get("/metrics", 200).body, 'veena_alarm{code="([%w_]+)"')
-		expect_rows("docs/configuration.md",
+		expect_rows("docs/reference/health.md", node:get("/metrics", 200).body, 'veena_alarm{code="([%w_]+)"')
+		expect_rows("docs/reference/configuration.md",
 			output_of(("%s --url 127.0.0.1:%d settings get"):format(VEENA, node.http_port)), "\n([%l_]+) ")
 		assert.same({}, missing)
 	end)
 
 	it("has no broken links", function()
 		assert.same({ "gone.md", "cli.md#gone", "#gone" },
-			page.broken_links("docs/cli.md", "[a](gone.md) [b](cli.md#gone) [c](#gone) [d](#the-repl) [e](../src)"))
+			page.broken_links("docs/operations/cli.md",
+				"[a](gone.md) [b](cli.md#gone) [c](#gone) [d](#the-repl) [e](../../src)"))
 		for path in markdown_files() do assert.same({}, page.broken_links(path, read(path)), path) end
 	end)
 
-	it("links every page from the README", function()
-		for path in output_of("ls docs/*.md"):gmatch("[^\n]+") do
-			assert(read("README.md"):find("(" .. path .. ")", 1, true), path)
-		end
+	it("leads to every page from the README", function()
+		local reached = page.reachable("README.md")
+		for path in output_of("find docs -name '*.md'"):gmatch("[^\n]+") do assert(reached[path], path) end
 	end)
 
 	it("names only make targets that exist", function()

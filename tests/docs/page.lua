@@ -25,6 +25,15 @@ function page.steps(path)
 	return steps
 end
 
+-- The steps of the operator's pages, which continue one another.
+function page.runbook()
+	local steps = {}
+	for _, name in ipairs { "setup", "routine", "disasters" } do
+		for _, step in ipairs(page.steps("docs/operations/" .. name .. ".md")) do steps[#steps + 1] = step end
+	end
+	return steps
+end
+
 -- Masks what differs between runs: numbers and column widths.
 function page.normalize(output)
 	return (output:gsub("%d[%d.:-]*", "#"):gsub("[ -]+", " "):gsub("%s+$", ""))
@@ -41,19 +50,39 @@ local function has_anchor(text, anchor)
 	return false
 end
 
+-- Returns the relative links in `text`, the contents of `path`, as { text, file, anchor }.
+local function links(path, text)
+	local list = {}
+	for link in without_code_blocks(text):gsub("`[^`\n]*`", ""):gmatch("%]%(([^)]+)%)") do
+		local name, anchor = link:match("^([^#]*)#?(.*)$")
+		local file, steps_up = name == "" and path or path:gsub("[^/]+$", "") .. name, 1
+		while steps_up > 0 do file, steps_up = file:gsub("[^/]*[^/.]/%.%./", "", 1) end
+		if not name:find("^https?://") then list[#list + 1] = { text = link, file = file, anchor = anchor } end
+	end
+	return list
+end
+
 -- Lists the relative links in `text`, the contents of `path`, whose file or heading does not exist.
 function page.broken_links(path, text)
 	local broken = {}
-	for link in without_code_blocks(text):gsub("`[^`\n]*`", ""):gmatch("%]%(([^)]+)%)") do
-		local name, anchor = link:match("^([^#]*)#?(.*)$")
-		if not name:find("^https?://") then
-			local file <close> = io.open(name == "" and path or path:gsub("[^/]+$", "") .. name)
-			if not file or anchor ~= "" and not has_anchor(file:read("a") or "", anchor) then
-				broken[#broken + 1] = link
-			end
+	for _, link in ipairs(links(path, text)) do
+		local file <close> = io.open(link.file)
+		if not file or link.anchor ~= "" and not has_anchor(file:read("a") or "", link.anchor) then
+			broken[#broken + 1] = link.text
 		end
 	end
 	return broken
+end
+
+-- Returns the set of pages that a reader reaches from `path` by following links.
+function page.reachable(path, reached)
+	reached = reached or {}
+	local file <close> = not reached[path] and path:find("%.md$") and io.open(path)
+	if file then
+		reached[path] = true
+		for _, link in ipairs(links(path, file:read("a"))) do page.reachable(link.file, reached) end
+	end
+	return reached
 end
 
 return page

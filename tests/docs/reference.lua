@@ -35,7 +35,7 @@ end
 local pages = {}
 
 function pages.veena()
-	title("veena commands", "[CLI and REPL](../cli.md)")
+	title("veena commands", "[CLI and REPL](../operations/cli.md)")
 	print("\n## Global options")
 	option_table(options.GLOBAL)
 	for _, section in ipairs(help.sections()) do
@@ -50,7 +50,7 @@ function pages.veena()
 end
 
 function pages.veenad()
-	title("veenad options", "[Configuration](../configuration.md)")
+	title("veenad options", "[Configuration](configuration.md)")
 	for line in io.read("a"):gsub("\n    +", "  "):gmatch("[^\n]+") do
 		local group, flag, text = line:match("^(%u.*):$"), line:match("^  (%-%-.-)  +(.*)")
 		if group then
@@ -65,13 +65,13 @@ function pages.veenad()
 end
 
 function pages.errors()
-	title("Error codes", "[Errors and retries](../http-api.md#errors-and-retries)")
+	title("Error codes", "[Errors and retries](http-api.md#errors-and-retries)")
 	header("Status", "Code", "Meaning")
 	for _, each in ipairs(require "veena.codes") do row(each.status, code(each.code), prose(each.meaning)) end
 end
 
 function pages.metrics()
-	title("Metrics", "[Monitoring](../monitoring.md)")
+	title("Metrics", "[Monitoring](../operations/monitoring.md)")
 	local metrics = {}
 	for name, text, kind in io.read("a"):gmatch("# HELP (%S+) ([^\n]*)\n# TYPE %S+ (%l+)") do
 		metrics[#metrics + 1] = { code(name), kind, prose(text) }

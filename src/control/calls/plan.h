@@ -1,8 +1,8 @@
 /* control/calls/plan.h - asks the rebalance policy what shall move, and lets nothing unsafe through.
  *
- * What the core promises whatever a policy returns (docs/policy-reference.md) is judged here, in the state the plan was
- * made on; the state machine judges the same again when the entry is applied. Thread: that of the caller's policy set
- * and view.
+ * What the core promises whatever a policy returns (docs/reference/policies.md) is judged here, in the state the plan
+ * was made on; the state machine judges the same again when the entry is applied. Thread: that of the caller's policy
+ * set and view.
  */
 #ifndef CONTROL_CALLS_PLAN_H
 #define CONTROL_CALLS_PLAN_H

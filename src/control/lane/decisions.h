@@ -53,7 +53,7 @@ struct decision_draft {
 	const struct decision_intent *items;
 	size_t count;
 	const struct cluster_view *view;
-	/* Writes the arguments that the policy was called with as elements of an array: see docs/policy-reference.md.
+	/* Writes the arguments that the policy was called with as elements of an array: see docs/reference/policies.md.
 	 */
 	void (*put_calls)(const void *arg, struct json_writer *w);
 	const void *arg;

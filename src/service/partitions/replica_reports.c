@@ -3,7 +3,7 @@
  * Ends of logs stay in memory (progress.h). Only a change of an in-sync set goes through the log, all of a request in
  * one entry behind the leader's session. Each answer is of a confirmed state, also when nothing changed: a leader
  * advances its high watermark over the set it is given, so one from a server that was deposed must not reach it. What a
- * leader must keep to is in docs/brokers.md.
+ * leader must keep to is in docs/brokers/README.md.
  *
  * A report of a past epoch changes nothing. That happens at each election and is no news; any other refusal is. */
 #include <stdio.h>

@@ -1,6 +1,7 @@
-/* The `brokers` scenario: brokers, their disks and producers against the real service. See docs/simulator.md.
+/* The `brokers` scenario: brokers, their disks and producers against the real service. See
+ * docs/contributing/simulator.md.
  *
- *   session.c, replication.c, storage.c   a broker that follows docs/brokers.md, or the rules of release 0.1.0
+ *   session.c, replication.c, storage.c   a broker that follows docs/brokers/README.md, or the rules of release 0.1.0
  *   network.c                             requests to the servers, and messages between brokers
  *   metadata.c                            the committed state after each entry
  *   checks.c                              the acknowledged records, and the safety checks

@@ -1,5 +1,5 @@
-/* Replication as docs/brokers.md wants it of a partition's leader, run against the service and the real log: members
- * die, pause and come back, messages are late or lost, leaders change hands, copies come and go.
+/* Replication as docs/brokers/README.md wants it of a partition's leader, run against the service and the real log:
+ * members die, pause and come back, messages are late or lost, leaders change hands, copies come and go.
  *
  * The cluster is one process and one seed. Five brokers keep a log each, believe what they heard last, and append,
  * copy, report and acknowledge in an order drawn from the seed. What is checked after every step:

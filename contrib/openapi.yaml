@@ -1008,6 +1008,7 @@ paths:
       parameters:
         - { name: id, in: path, description: "Decision id", required: true, schema: { type: string } }
         - { $ref: "#/components/parameters/if_none_match" }
+        - { $ref: "#/components/parameters/x_veena_format" }
       responses:
         "200":
           content: { application/json: { schema: { $ref: "#/components/schemas/decision" } } }
@@ -1360,6 +1361,7 @@ paths:
           description: "Policy kind"
           required: true
           schema: { $ref: "#/components/schemas/policy_kind" }
+        - { $ref: "#/components/parameters/x_veena_format" }
       requestBody:
         content:
           application/json: { schema: { $ref: "#/components/schemas/policy_try" } }
@@ -3027,6 +3029,11 @@ components:
       name: min_index
       in: query
       description: "Wait up to 3 seconds until this node has applied this index"
+      schema: { type: integer, format: int64, minimum: 0 }
+    x_veena_format:
+      name: X-Veena-Format
+      in: header
+      description: "Send 3 to get the fields and settings that the policy view gained in 0.3.0"
       schema: { type: integer, format: int64, minimum: 0 }
     x_veena_session:
       name: X-Veena-Session

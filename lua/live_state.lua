@@ -38,6 +38,6 @@ return function(c)
     policies, token = policies or page.policies, page.next_page_token or ""
     progress.show(#assignments, 0)
   until token == ""
-  page.view.topics, page.view.assignments = topics, assignments
+  page.view.topics, page.view.assignments, page.view.ignore_unknown = topics, assignments, true
   return page.view, policies
 end

@@ -264,6 +264,7 @@ end
 -- Makes the decision again, and returns the spec that does so.
 local function remake(decision, texts)
   local saw = decision.saw.cluster
+  saw.ignore_unknown = true -- The server may be newer than this command.
   local policy, placement = spec.policy(texts[decision.kind]), nil
   if decision.kind == "rebalance" and texts.placement then
     placement = spec.policy(texts.placement)

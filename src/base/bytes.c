@@ -19,6 +19,17 @@ bool str_contains(struct str s, const char *text)
 	return s.len > 0 && memmem(s.p, s.len, text, strlen(text)) != NULL;
 }
 
+bool str_in_words(struct str s, const char *words)
+{
+	for (const char *p = words; *p; p += strspn(p, " ")) {
+		const size_t n = strcspn(p, " ");
+		if (str_eq(s, (struct str){ p, n }))
+			return true;
+		p += n;
+	}
+	return false;
+}
+
 int hex_digit(char c)
 {
 	if (c >= '0' && c <= '9')

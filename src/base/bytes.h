@@ -39,7 +39,8 @@ static inline bool str_is_among(struct str s, const struct str *all, size_t n)
 }
 int str_cmp(struct str a, struct str b); /* byte order, shorter first */
 bool str_starts(struct str s, struct str prefix);
-bool str_contains(struct str s, const char *text); /* `text` is not empty */
+bool str_contains(struct str s, const char *text);  /* `text` is not empty */
+bool str_in_words(struct str s, const char *words); /* `words` are separated by spaces */
 
 static inline void put_le16(void *p, uint16_t v)
 {

@@ -1,4 +1,4 @@
-/* Settings: types 76 and 90. A row of x_settings is a name and a decimal number; what is not patched has none. */
+/* Settings: types 76, 90 and 112. A row of x_settings is a name and a decimal number; what is not patched has none. */
 #include "fsm/settings.h"
 
 #include <inttypes.h>
@@ -83,7 +83,9 @@ static int unset(struct apply *a, enum fsm_setting s, struct str name)
 
 enum command_type fsm_setting_command(enum fsm_setting s)
 {
-	return s <= FSM_SETTING_REPLICA_LAG ? CMD_SETTING : CMD_SETTING_2;
+	if (s <= FSM_SETTING_REPLICA_LAG)
+		return CMD_SETTING;
+	return s <= FSM_SETTING_MAX_PARTITIONS ? CMD_SETTING_2 : CMD_SETTING_3;
 }
 
 static int set(struct apply *a, enum command_type type, const struct cmd_setting *c)
@@ -113,4 +115,9 @@ int fsm_setting_set(struct apply *a, const void *command)
 int fsm_setting_set_2(struct apply *a, const void *command)
 {
 	return set(a, CMD_SETTING_2, command);
+}
+
+int fsm_setting_set_3(struct apply *a, const void *command)
+{
+	return set(a, CMD_SETTING_3, command);
 }

@@ -88,6 +88,7 @@ static fsm_command_fn *const commands[COMMAND_MAX + 1] = {
 	[CMD_TOKEN_CREATE] = fsm_token_create,
 	[CMD_TOKEN_REVOKE] = fsm_token_revoke,
 	[CMD_MIGRATE_3] = fsm_migrate_to_3,
+	[CMD_SETTING_3] = fsm_setting_set_3,
 };
 
 fsm_command_fn *fsm_command_of(unsigned type)

@@ -13,6 +13,7 @@
 #include "base/clock.h"
 #include "base/log.h"
 #include "fsm/changes/changes.h"
+#include "fsm/formats.h"
 #include "http/forward.h"
 #include "http/thread.h"
 #include "model/rules.h"
@@ -199,6 +200,20 @@ static bool read_key(struct http_call *c, struct svc_answer *a)
 	return true;
 }
 
+/* Without the header, a client is taken to be written for 0.2.0. The commands of 0.1.0 and 0.2.0 look alike. */
+static bool read_format(struct http_call *c, struct svc_answer *a)
+{
+	const struct str text = c->fields[HTTP_FIELD_FORMAT];
+	uint64_t format = str_is(c->fields[HTTP_FIELD_CLIENT], "veena") ? FSM_FORMAT_1 : FSM_FORMAT_2;
+
+	if (c->forwarded)
+		return true;
+	if (text.p && (!u64_parse(text, &format) || format == 0))
+		return http_call_bad_param(a, "X-Veena-Format", "X-Veena-Format must be a positive integer");
+	c->rq.client_format = format < FSM_FORMAT_NEWEST ? (uint32_t)format : FSM_FORMAT_NEWEST;
+	return true;
+}
+
 static bool fail_no_route(struct http_call *c, struct str path, struct svc_answer *a)
 {
 	char name[96];
@@ -250,7 +265,7 @@ static bool prepare(struct http_call *c, struct svc_answer *a)
 		return false;
 	}
 	return check_origin(c, a) && check_content_type(c, a) && check_fields(c, a) && http_read_params(c, query, a) &&
-	       read_key(c, a);
+	       read_key(c, a) && read_format(c, a);
 }
 
 /* ---- running ---- */

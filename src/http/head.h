@@ -25,7 +25,7 @@ struct http_span {
 /* Header fields kept from a request. Only lists may repeat; see http_scan_join_repeats. */
 enum http_field {
 	HTTP_FIELD_CONTENT_TYPE,
-	HTTP_FIELD_CLIENT, /* X-Veena-Client or X-Narad-Client: only that it is there counts */
+	HTTP_FIELD_CLIENT, /* X-Veena-Client or X-Narad-Client */
 	HTTP_FIELD_IF_MATCH,
 	HTTP_FIELD_IF_NONE_MATCH,
 	HTTP_FIELD_IDEMPOTENCY_KEY,
@@ -33,6 +33,7 @@ enum http_field {
 	HTTP_FIELD_ACCEPT, /* a list */
 	HTTP_FIELD_LAST_EVENT_ID,
 	HTTP_FIELD_SESSION, /* X-Veena-Session: a broker's */
+	HTTP_FIELD_FORMAT,  /* X-Veena-Format */
 	HTTP_FIELD_HOST,
 	HTTP_FIELD_ORIGIN,   /* whose page a browser asks for */
 	HTTP_FIELD_LANGUAGE, /* Accept-Language, a list: browsers always send it */

@@ -4,9 +4,11 @@
 #include <string.h>
 
 #include "codec/mp.h"
+#include "fsm/formats.h"
 
 #define WIRE_VERSION 1
-#define REQUEST_ITEMS 17
+#define REQUEST_ITEMS 18
+#define REQUEST_ITEMS_0_2 17
 #define REQUEST_ITEMS_MIN 15 /* of a release that does not know the session yet */
 #define ANSWER_ITEMS 9
 
@@ -103,6 +105,7 @@ void http_wire_put_request(struct buf *out, const struct http_call *c)
 	mp_put_str(&w, str_of(c->rq.origin));
 	put_optional(&w, c->fields[HTTP_FIELD_SESSION]);
 	mp_put_bool(&w, c->rq.in_clear);
+	mp_put_u64(&w, c->rq.client_format);
 	end_head(out, from);
 }
 
@@ -136,7 +139,12 @@ int http_wire_get_request(const uint8_t *bytes, size_t len, struct http_call *c,
 	get_text(&r, c->rq.origin, sizeof(c->rq.origin));
 	if (count > REQUEST_ITEMS_MIN)
 		c->fields[HTTP_FIELD_SESSION] = get_optional(&r);
-	c->rq.in_clear = count < REQUEST_ITEMS || mp_read_bool(&r);
+	c->rq.in_clear = count < REQUEST_ITEMS_0_2 || mp_read_bool(&r);
+	/* An older follower forwards only whether the client named itself, as the commands do. */
+	if (count > REQUEST_ITEMS_0_2)
+		c->rq.client_format = mp_read_u32(&r);
+	else
+		c->rq.client_format = c->fields[HTTP_FIELD_CLIENT].p ? FSM_FORMAT_1 : FSM_FORMAT_2;
 	if (c->rq.body.len > HTTP_BODY_MAX || c->target.len > HTTP_TARGET_MAX)
 		return err_set(e, ERR_CORRUPT, "a forwarded request exceeds the size limit");
 	return close_head(&r, count < REQUEST_ITEMS ? count : REQUEST_ITEMS, count, e);

@@ -103,7 +103,8 @@
 	X(REPLICAS_EVICT, 108, "replicas evict", cmd_replicas_evict, cmd_replicas_evict_type)                          \
 	X(TOKEN_CREATE, 109, "create token", bearer_token, bearer_token_type)                                          \
 	X(TOKEN_REVOKE, 110, "revoke token", cmd_token_revoke, cmd_token_revoke_type)                                  \
-	X(MIGRATE_3, 111, "migrate to format 3", cmd_migrate, cmd_migrate_type)
+	X(MIGRATE_3, 111, "migrate to format 3", cmd_migrate, cmd_migrate_type)                                        \
+	X(SETTING_3, 112, "setting of format 3", cmd_setting, cmd_setting_type)
 
 enum command_type {
 #define COMMAND_ENUM(name, number, text, tag, type) CMD_##name = (number),
@@ -112,7 +113,7 @@ enum command_type {
 };
 
 #define COMMAND_NARAD_MAX 37
-#define COMMAND_MAX 111 /* newest type this release applies: what a server reports as entry_types */
+#define COMMAND_MAX 112 /* newest type this release applies: what a server reports as entry_types */
 
 struct command_info {
 	unsigned type;                     /* enum command_type */
@@ -489,7 +490,7 @@ struct cmd_partition_pin {
 };
 
 extern const struct record_type cmd_move_set_if_type, cmd_move_complete_if_type, cmd_move_abort_if_type;
-/* 76, 90: a setting of the cluster; without a value it is as the servers' flags have it */
+/* 76, 90, 112: a setting of the cluster; without a value it is as the servers' flags have it */
 struct cmd_setting {
 	struct str name;
 	struct opt_i64 value;

@@ -59,6 +59,7 @@ struct svc_request {
 	bool in_clear;                  /* others on the network may have read the request on its way to this cluster */
 	char origin[RAFT_NAME_MAX + 1]; /* server the client spoke to */
 	struct str body;                /* as received */
+	uint32_t client_format;         /* an enum fsm_format, from X-Veena-Format; see view_format.h */
 
 	/* From here on nothing outlives the request: the next one on a connection begins clean. */
 	enum svc_op op;

@@ -108,6 +108,13 @@ void spec_check_fields(lua_State *L, int index, const char *what, const char *co
 	}
 }
 
+void spec_check_record(lua_State *L, const struct spec_cluster *c, int index, const char *what,
+                       const char *const *names)
+{
+	if (!c->ignore_unknown)
+		spec_check_fields(L, index, what, names);
+}
+
 void spec_add_command(lua_State *L, struct spec_cluster *c, enum command_type type, const void *payload)
 {
 	if (c->entry_count == ENTRIES_MAX)
@@ -216,16 +223,19 @@ struct spec_cluster *spec_check_cluster(lua_State *L, int arg)
 
 static LUA_JUMPS int spec_cluster_new(lua_State *L)
 {
-	static const char *const fields[] = { "now",     "index",  "leader",      "leader_for_s", "term",    "servers",
-		                              "members", "topics", "assignments", "settings",     "pending", NULL };
+	static const char *const fields[] = { "now",     "index",          "leader", "leader_for_s", "term",
+		                              "servers", "members",        "topics", "assignments",  "settings",
+		                              "pending", "ignore_unknown", NULL };
 	if (lua_isnoneornil(L, 1)) {
 		lua_settop(L, 0);
 		lua_newtable(L);
 	}
 	luaL_checktype(L, 1, LUA_TTABLE);
 	lua_settop(L, 1);
-	spec_check_fields(L, 1, "a cluster", fields);
 	struct spec_cluster *c = spec_push_cluster(L); /* 2: freed by the collector, whatever is raised from here on */
+	lua_getfield(L, 1, "ignore_unknown");
+	c->ignore_unknown = lua_toboolean(L, -1);
+	spec_check_record(L, c, 1, "a cluster", fields);
 	lua_getfield(L, 1, "now");
 	c->view.now_s = luaL_optnumber(L, -1, NOW_DEFAULT);
 	lua_getfield(L, 1, "index");

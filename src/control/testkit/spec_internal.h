@@ -36,15 +36,19 @@ struct spec_cluster {
 	struct arena step;  /* their strings */
 	struct view_server servers[SPEC_SERVERS_MAX];
 	struct cluster_view view;
-	bool follows;     /* from another: records may be there already */
-	bool is_borrowed; /* fsm and view are a node's own: the cluster of now */
-	int64_t ahead;    /* of the view's index is the store's */
+	bool ignore_unknown; /* skip unknown fields and settings: a server wrote the description */
+	bool follows;        /* from another: records may be there already */
+	bool is_borrowed;    /* fsm and view are a node's own: the cluster of now */
+	int64_t ahead;       /* of the view's index is the store's */
 };
 
 /* ---- spec.c ---- */
 
 /* Every field of the table at `index` must be in `names`, which end with NULL. */
 LUA_JUMPS void spec_check_fields(lua_State *L, int index, const char *what, const char *const *names);
+/* The same for a part of the description of `c`, unless `c` ignores unknown fields. */
+LUA_JUMPS void spec_check_record(lua_State *L, const struct spec_cluster *c, int index, const char *what,
+                                 const char *const *names);
 LUA_JUMPS struct spec_cluster *spec_check_cluster(lua_State *L, int arg);
 
 /* A cluster is made in steps: pushed, given commands, a store (a fresh one where everything up to `applied` counts as

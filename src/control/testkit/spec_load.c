@@ -4,6 +4,7 @@
 #include <lauxlib.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
 
 #include "control/sandbox/lua_value.h"
 #include "control/testkit/spec_internal.h"
@@ -69,10 +70,11 @@ static LUA_JUMPS void read_progress(lua_State *L, struct spec_cluster *c, int re
 		return;
 	const int table = lua_gettop(L);
 	luaL_checktype(L, table, LUA_TTABLE);
-	spec_check_fields(L, table, "progress", fields);
+	spec_check_record(L, c, table, "progress", fields);
 	lua_getfield(L, table, "phase");
 	const struct fsm_move_progress progress = {
-		.frozen = luaL_checkoption(L, table + 1, "copying", phases) == 1,
+		.frozen = c->ignore_unknown ? strcmp(luaL_optstring(L, table + 1, ""), "frozen") == 0
+		                            : luaL_checkoption(L, table + 1, "copying", phases) == 1,
 		.copied_bytes = (uint64_t)read_count(L, table, "copied_bytes", 0),
 		.total_bytes = (uint64_t)read_count(L, table, "total_bytes", 0),
 		.at_ms = (uint64_t)read_count(L, table, "at", (int64_t)c->view.now_s) * 1000,

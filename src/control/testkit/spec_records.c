@@ -25,13 +25,31 @@ static LUA_JUMPS void split_fields(lua_State *L, const char *const *names)
 	}
 }
 
+/* Pushes a copy of the table at `index` with only the fields of record type `t`. */
+static LUA_JUMPS void push_known_fields(lua_State *L, int index, const struct record_type *t)
+{
+	lua_newtable(L);
+	for (const struct field *f = t->fields; f < t->fields + t->count; f++) {
+		if (lua_getfield(L, index, f->name) == LUA_TTABLE && f->kind == FIELD_RECORD_PTR) {
+			push_known_fields(L, lua_gettop(L), f->sub);
+			lua_remove(L, -2);
+		}
+		lua_setfield(L, -2, f->name);
+	}
+}
+
 /* The table at `index` as a record of type t: the strict reader names an unknown or ill-typed field. */
 static LUA_JUMPS void read_record(lua_State *L, struct spec_cluster *c, int index, const struct record_type *t,
                                   void *out)
 {
 	buf_clear(&c->json);
 	struct json_writer w = { .out = &c->json };
-	lua_write_json(L, index, &w);
+	if (c->ignore_unknown)
+		push_known_fields(L, index, t);
+	else
+		lua_pushvalue(L, index);
+	lua_write_json(L, lua_gettop(L), &w);
+	lua_pop(L, 1);
 	const struct str text = { arena_dup(&c->arena, c->json.data, c->json.len), c->json.len };
 	struct err e;
 	if (record_read_json(t, text, &c->arena, out, NULL, &e) != 0)
@@ -116,6 +134,8 @@ static LUA_JUMPS void add_member(lua_State *L, struct spec_cluster *c)
 		luaL_error(L, "a member has no id");
 	if (m.status.len == 0)
 		m.status = STR_LIT(MEMBER_ALIVE);
+	if (c->ignore_unknown && !str_is(m.status, MEMBER_ALIVE))
+		m.status = STR_LIT(MEMBER_DEAD); /* An unknown status is not healthy. */
 	if (m.addr.len == 0)
 		m.addr = STR_LIT("127.0.0.1:7942");
 	if (m.last_heartbeat == 0 && str_is(m.status, MEMBER_ALIVE))
@@ -241,7 +261,7 @@ static LUA_JUMPS void read_copies(lua_State *L, struct spec_cluster *c, int inde
 		const int list = lua_gettop(L);
 		for (; lua_rawgeti(L, list, (lua_Integer)out->count + 1) != LUA_TNIL; out->count++) {
 			luaL_checktype(L, -1, LUA_TTABLE);
-			spec_check_fields(L, lua_gettop(L), "a replica", names);
+			spec_check_record(L, c, lua_gettop(L), "a replica", names);
 			if (out->count == FSM_REPLICAS_MAX)
 				luaL_error(L, "a partition can have at most %d replicas", FSM_REPLICAS_MAX);
 			const bool coming = field_flag(L, list + 1, "coming", false);
@@ -357,7 +377,7 @@ static LUA_JUMPS void add_pending(lua_State *L, struct spec_cluster *c)
 	const int at = lua_gettop(L);
 	const size_t n = c->view.pending_count;
 	struct view_pending *all = arena_alloc(&c->arena, (n + 1) * sizeof(*all));
-	spec_check_fields(L, at, "a plan", names);
+	spec_check_record(L, c, at, "a plan", names);
 	if (n > 0)
 		memcpy(all, c->view.pending, n * sizeof(*all));
 	lua_getfield(L, at, "partitions");
@@ -378,7 +398,7 @@ static LUA_JUMPS void add_server(lua_State *L, struct spec_cluster *c)
 	static const char *const names[] = { "id", "voter", "leader", "alive", NULL };
 	luaL_checktype(L, -1, LUA_TTABLE);
 	const int at = lua_gettop(L);
-	spec_check_fields(L, at, "a server", names);
+	spec_check_record(L, c, at, "a server", names);
 	if (c->view.server_count == SPEC_SERVERS_MAX)
 		luaL_error(L, "a cluster has at most %d servers", SPEC_SERVERS_MAX);
 	c->servers[c->view.server_count++] = (struct view_server){
@@ -416,9 +436,10 @@ static LUA_JUMPS void read_settings(lua_State *L, struct spec_cluster *c)
 		for (lua_pushnil(L); lua_next(L, -2); lua_pop(L, 1)) {
 			const char *key = luaL_checkstring(L, -2);
 			enum fsm_setting s;
-			if (!fsm_setting_find(str_of(key), &s))
+			if (fsm_setting_find(str_of(key), &s))
+				c->view.settings[s] = luaL_checkinteger(L, -1);
+			else if (!c->ignore_unknown)
 				luaL_error(L, "unknown setting '%s'", key);
-			c->view.settings[s] = luaL_checkinteger(L, -1);
 		}
 	}
 	lua_pop(L, 1);

@@ -27,19 +27,6 @@ bool http_call_bad_param(struct svc_answer *a, const char *key, const char *fmt,
 	return false;
 }
 
-static bool has_word(const char *list, struct str key)
-{
-	for (const char *p = list; *p;) {
-		size_t n = strcspn(p, " ");
-
-		if (n == key.len && memcmp(p, key.p, n) == 0)
-			return true;
-		p += n;
-		p += strspn(p, " ");
-	}
-	return false;
-}
-
 /* Text from outside inside a message: what is not printable is escaped, what is long is cut. */
 static const char *shown(char *out, size_t cap, struct str s)
 {
@@ -52,7 +39,7 @@ static bool accepts(const struct http_match *m, struct str key)
 		if (i >= m->arg_count && str_is(key, m->route->params[i]->name))
 			return true;
 	}
-	return m->route->flags & OP_LOCAL && has_word("min_index consistency max_age_ms", key);
+	return m->route->flags & OP_LOCAL && str_in_words(key, "min_index consistency max_age_ms");
 }
 
 static bool fail_query(struct svc_answer *a, enum http_query_fault fault, struct str bad)
@@ -123,7 +110,8 @@ static bool read_value(struct http_call *c, const struct svc_param *p, struct st
 
 	switch (p->type) {
 	case SVC_PARAM_TEXT:
-		if ((p->max && v.len > p->max) || (p->values && !has_word(p->values, v)) || (p->valid && !p->valid(v)))
+		if ((p->max && v.len > p->max) || (p->values && !str_in_words(v, p->values)) ||
+		    (p->valid && !p->valid(v)))
 			break;
 		store(c, p->offset, &v, sizeof(v));
 		return true;

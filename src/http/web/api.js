@@ -36,7 +36,12 @@ export async function request(method, path, body, headers) {
       method,
       body: JSON.stringify(body),
       cache: "no-store",
-      headers: { "X-Veena-Client": "dashboard", ...(body ? { "Content-Type": "application/json" } : {}), ...headers },
+      headers: {
+        "X-Veena-Client": "dashboard",
+        "X-Veena-Format": "3",
+        ...(body ? { "Content-Type": "application/json" } : {}),
+        ...headers,
+      },
       signal: AbortSignal.timeout(method === "GET" ? READ_TIMEOUT_MS : WRITE_TIMEOUT_MS),
     });
     text = await response.text();

@@ -5,7 +5,9 @@
 #include <openssl/evp.h>
 #include <string.h>
 
+#include "fsm/formats.h"
 #include "service/policies/policies.h"
+#include "service/view_format.h"
 
 bool svc_policy_kind(const struct svc_request *rq, enum policy_kind *out, struct svc_answer *a)
 {
@@ -193,6 +195,57 @@ int svc_policy_get(struct svc *s, struct store_txn *txn, const struct svc_reques
 	a->content_type = "text/x-lua";
 	svc_etag_number(a, t.pushed.version, fsm_hash(t.text));
 	return 0;
+}
+
+/* True in any doubt, for example about a version that is no longer kept. */
+static bool reads_details(struct svc *s, struct store_txn *txn, enum policy_kind kind, uint64_t version)
+{
+	struct text t = { 0 };
+
+	if (version == 0)
+		load_own(kind, &s->arena, &t);
+	else if (fsm_get_policy(txn, kind, version, &s->arena, &t.pushed) != 0)
+		return true;
+	else if (!(t.text = t.pushed.source).p)
+		load_own(kind, &s->arena, &t);
+	for (size_t i = 0; i < t.pushed.lib.count; i++) {
+		if (svc_view_policy_reads_details(t.pushed.lib.items[i].value))
+			return true;
+	}
+	return svc_view_policy_reads_details(t.text);
+}
+
+/* Whether the decision in `json` may depend on details of the view. A rebalance also consults the placement policy. */
+static bool needs_details(struct svc *s, struct store_txn *txn, struct str json)
+{
+	enum policy_kind kind = POLICY_KIND_COUNT;
+	struct json_reader r;
+	uint64_t version;
+
+	json_reader_init(&r, json, JSON_DEPTH_MAX);
+	for (json_next(&r); json_next(&r) == JSON_KEY;) {
+		const struct str key = r.token;
+
+		if (!json_skip(&r, json_next(&r)) || (str_is(key, "kind") && !policy_kind_find(r.token, &kind)))
+			break;
+		if (!str_is(key, "policy_version") || kind == POLICY_KIND_COUNT || !json_number_u64(r.token, &version))
+			continue;
+		if (reads_details(s, txn, kind, version))
+			break;
+		return kind == POLICY_REBALANCE && (fsm_get_policy_number(txn, POLICY_PLACEMENT, &version) != 0 ||
+		                                    reads_details(s, txn, POLICY_PLACEMENT, version));
+	}
+	return true;
+}
+
+void svc_decision_restrict(struct svc *s, struct store_txn *txn, const struct svc_request *rq, struct buf *body)
+{
+	if (rq->client_format >= FSM_FORMAT_3)
+		return;
+	const bool minimal = rq->client_format == FSM_FORMAT_1 &&
+	                     !needs_details(s, txn, (struct str){ (const char *)body->data, body->len });
+
+	svc_view_restrict(body, minimal ? SVC_VIEW_FORMAT_2_MINIMAL : SVC_VIEW_FORMAT_2);
 }
 
 int svc_policy_history(struct svc *s, struct store_txn *txn, const struct svc_request *rq, struct svc_answer *a)

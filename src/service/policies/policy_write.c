@@ -8,7 +8,9 @@
 #include <string.h>
 
 #include "codec/utf8.h"
+#include "fsm/formats.h"
 #include "service/policies/policies.h"
+#include "service/view_format.h"
 #include "service/write.h"
 
 struct policy_patch {
@@ -578,6 +580,12 @@ static enum svc_verdict try_check(struct svc_task *t, struct store_txn *txn, str
 	if (q->result != SVC_POLICY_YES)
 		return fail_policy(q, a);
 	buf_put(&a->body, q->json.data, q->json.len);
+	if (t->rq.client_format < FSM_FORMAT_3) {
+		/* The command of 0.2.0 reads the view in pages, and that of 0.1.0 does not. */
+		const bool is_0_1 = t->rq.client_format == FSM_FORMAT_1 && !str_contains(t->rq.body, "\"page_token\"");
+
+		svc_view_restrict(&a->body, is_0_1 ? SVC_VIEW_FORMAT_1 : SVC_VIEW_FORMAT_2);
+	}
 	svc_answer_json(a, 200);
 	a->index = q->index;
 	return SVC_VERDICT_FAILED; /* it depends on nothing that a confirmation could mend */

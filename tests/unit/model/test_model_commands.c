@@ -119,6 +119,7 @@ static const struct {
 	{ 109, "create token", "id username hash note? created_by created_at_ms expires_at_ms?" },
 	{ 110, "revoke token", "id" },
 	{ 111, "migrate to format 3", "rows" },
+	{ 112, "setting of format 3", "name value?" },
 };
 
 static void describe(const struct record_type *t, struct buf *out)

@@ -1,0 +1,25 @@
+/* Reduce a policy view in a response to what an older client accepts.
+ *
+ * The commands of 0.1.0 and 0.2.0 reject a view that has an unknown field, setting or status. Later clients ignore
+ * them, and send the header X-Veena-Format to get the whole view. Thread: any. */
+#ifndef SERVICE_VIEW_FORMAT_H
+#define SERVICE_VIEW_FORMAT_H
+
+#include "base/buf.h"
+#include "base/bytes.h"
+
+enum svc_view_level {
+	SVC_VIEW_FORMAT_1,
+	/* For a request that either command may have sent: format 2 without default settings and details. 0.1.0 accepts
+	 * it unless the cluster uses features of 0.2.0. */
+	SVC_VIEW_FORMAT_2_MINIMAL,
+	SVC_VIEW_FORMAT_2,
+};
+
+/* Rewrite `body`, a JSON object with the view in `view` or `saw.cluster`. */
+void svc_view_restrict(struct buf *body, enum svc_view_level level);
+
+/* Whether this Lua source may read a field that SVC_VIEW_FORMAT_2_MINIMAL omits. */
+bool svc_view_policy_reads_details(struct str source);
+
+#endif /* SERVICE_VIEW_FORMAT_H */

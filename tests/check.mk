@@ -63,6 +63,7 @@ exit! 3600 lint/analyze $(MAKE) -k -j$(JOBS) B=$(B) analyze
 exit! 3600 lint/cppcheck $(MAKE) B=$(B) lint-cppcheck
 counts! 7200 simulator/sim $(B)/sim/simulator full
 $(call cluster_lines,3600,full,$(CLUSTER_SPECS))
+$(foreach t,$(EARLIER_TREES),busted! 3600 cluster/from-$(notdir $t) $(call cluster_run,release,$t) $(RELEASE_SPECS)$(newline))
 $(plan_units)
 $(responses_line)
 endef
@@ -78,6 +79,7 @@ faults: deps ## Run every suite at full length, and the slow analyzers
 test-build: all $(call all_units_of,release) $(CLUSTER_HELPERS)
 check-build faults-build: test-build $(OLD_VEENAD) $(ASAN_UNITS) $(TSAN_UNITS) $(REPLAYS) \
 	$(B)/asan/lib/veena/spec.so $(B)/tsan/veenad $(MICRO_PROGRAMS) $(API_TABLES) $(B)/sim/simulator
+faults-build: $(EARLIER_TREES:%=%/build/veenad)
 
 $(B)/check/log:
 	@mkdir -p $@

@@ -116,14 +116,20 @@ CLUSTER_HELPERS := $(B)/release/lib/proc.so $(B)/release/lib/faults.so $(B)/rele
 
 # Upgrade tests run against the newest release in tests/releases.txt, built from git history. FROM=COMMIT selects
 # another commit, and OLD_TREE=DIR a tree that is already built. Without either, those tests report a skip.
-FROM ?= $(shell awk '/^[0-9]/ { commit = $$2 } END { print commit }' tests/releases.txt)
-OLD_COMMIT := $(shell git rev-parse -q --verify --short '$(FROM)^{commit}' 2>/dev/null)
+RELEASES := $(shell awk '/^[0-9]/ { print $$2 }' tests/releases.txt)
+FROM ?= $(lastword $(RELEASES))
+commit_of = $(shell git rev-parse -q --verify --short '$1^{commit}' 2>/dev/null)
+OLD_COMMIT := $(call commit_of,$(FROM))
 # Tests build it without optimisation, to save time. Benchmarks need it optimised like the build they compare it with.
 OLD_FLAGS := $(if $(filter bench%,$(MAKECMDGOALS)),-O2 -flto=auto)
 OLD_DIR := $(B)/from$(if $(OLD_FLAGS),-lto)
 OLD_TREE ?= $(if $(OLD_COMMIT),$(OLD_DIR)/$(OLD_COMMIT))
 OLD_VEENAD := $(if $(OLD_TREE),$(OLD_TREE)/build/veenad)
-OLD_ENV := $(if $(OLD_TREE),OLD_TREE=$(OLD_TREE) VEENAD_OLD=$(OLD_VEENAD) OLD_VEENA=$(OLD_TREE)/build/veena)
+old_env = $(if $1,OLD_TREE=$1 VEENAD_OLD=$1/build/veenad OLD_VEENA=$1/build/veena)
+OLD_ENV := $(call old_env,$(OLD_TREE))
+# The trees of the other releases, which only `make faults` builds.
+EARLIER_TREES := $(addprefix $(OLD_DIR)/,$(filter-out $(OLD_COMMIT),$(foreach r,$(RELEASES),$(call commit_of,$r))))
+RELEASE_SPECS := tests/cluster/release_spec.lua tests/cluster/old_clients_spec.lua
 # The overrides let 0.1.0 build with newer compilers and either name of msgpack-c.
 $(OLD_DIR)/%/build/veenad:
 	$(say) "BUILD $*"
@@ -134,7 +140,9 @@ $(OLD_DIR)/%/build/veenad:
 		LIBS_model='$(LIBS_codec) $(LIBS_model)' build/veena build/veenad >$(OLD_DIR)/$*.log
 
 # $1: the variant of the daemon. What several threads share is looked at by the thread sanitizer.
-cluster_run = $(call LUA_PATHS,release) VEENAD=$(B)/$1/veenad VEENA=$(B)/veena $(OLD_ENV) $(runner_$1) $(BUSTED)
+# $2, optional: the tree of another release than the newest.
+cluster_run = $(call LUA_PATHS,release) VEENAD=$(B)/$1/veenad VEENA=$(B)/veena \
+	$(call old_env,$(or $2,$(OLD_TREE))) $(runner_$1) $(BUSTED)
 variant_of = $(if $(filter %/threads_spec.lua,$1),tsan,release)
 
 .PHONY: spec cluster
@@ -150,7 +158,7 @@ docs: all $(CLUSTER_HELPERS) ## Regenerate docs/reference from the programs
 .PHONY: upgrade
 upgrade: all $(CLUSTER_HELPERS) $(OLD_VEENAD) ## Test a rolling upgrade from the last release (FROM=commit)
 	@test -n "$(OLD_TREE)" || { echo "commit $(FROM) is not in this clone; fetch it or set OLD_TREE" >&2; exit 2; }
-	$(call cluster_run,release) --output=TAP tests/cluster/release_spec.lua
+	$(call cluster_run,release) --output=TAP $(RELEASE_SPECS)
 
 .PHONY: fixtures
 fixtures: $(CLUSTER_HELPERS) $(OLD_VEENAD) ## Write tests/fixtures/VERSION with the last release in tests/releases.txt

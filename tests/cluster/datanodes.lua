@@ -33,9 +33,10 @@ function datanodes.rotate_token(c, user)
 	c.token_user = user
 end
 
--- c.datanode_tree selects the data node of another source tree, and c.datanode_user its user.
+-- c.datanode_tree selects the data node of another source tree, c.datanode_program the command that runs it, and
+-- c.datanode_user its user.
 function datanodes.start(c, id, beside)
-	local argv = datanodes.command(c, VEENA, c.datanode_user or "admin", "run",
+	local argv = datanodes.command(c, c.datanode_program or VEENA, c.datanode_user or "admin", "run",
 		(c.datanode_tree or ".") .. "/contrib/datanode/datanode.lua", "--id", id, "--root", c.dir .. "/disks",
 		"--keep-s", "1")
 	argv[#argv + 1], argv.out = beside and "--beside" or nil, c.dir .. "/" .. id .. ".datanode.log"

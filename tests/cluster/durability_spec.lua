@@ -3,12 +3,12 @@
 
 local datanodes = require "cluster.datanodes"
 local harness = require "cluster.harness"
+local release = require "cluster.release"
 local records = require "cluster.records"
 local registers = require "cluster.registers"
 
 local SECONDS = tonumber(os.getenv("CHAOS_S")) or harness.scaled(0, 120)
 local SEED = tonumber(os.getenv("CHAOS_SEED")) or os.time()
-local OLD_TREE = os.getenv("OLD_TREE")
 local PARTITIONS = 4
 
 local function start(c, id)
@@ -167,10 +167,10 @@ describe("acknowledged records", function()
 		end)
 
 	local name = "of 0.1.0 data nodes survive a controller failover and a lost tail"
-	if not OLD_TREE then return pending(name .. " (needs OLD_TREE)") end
+	if not release.has_first then return pending(name .. ": " .. release.missing) end
 	harness.case(name, { flags = { "--own-partitions", "off", "--max-moves", "0" } }, function(c)
 		local ids = { "b1", "b2", "b3" }
-		c.datanode_tree = OLD_TREE
+		release.use_first_datanode(c)
 		local before = begin(c, ids)
 		c:leader():patch("/v1/settings", { failover_after_s = 30 }, 200)
 

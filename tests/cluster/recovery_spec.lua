@@ -2,6 +2,7 @@
 
 local datanodes = require "cluster.datanodes"
 local harness = require "cluster.harness"
+local release = require "cluster.release"
 local proc, eventually = harness.proc, harness.eventually
 
 local VEENA = os.getenv("VEENA") or "build/veena"
@@ -382,11 +383,9 @@ describe("data nodes", function()
 		assert.same(records, table.move(lines(c, "b1", a), 1, #records, 1, {}))
 	end)
 
-	if not os.getenv("OLD_TREE") then
-		return pending("of release 0.1.0 are protected by the hold (needs OLD_TREE)")
-	end
+	if not release.has_first then return pending("of release 0.1.0 are protected by the hold: " .. release.missing) end
 	harness.case("of release 0.1.0 are protected by the hold", ALONE, function(c)
-		c.datanode_tree = os.getenv("OLD_TREE")
+		release.use_first_datanode(c)
 		local acknowledged, down = diverge_from_backup(c)
 		local before = { moved = row(c, "moved"), failed = row(c, "failed"), young = row(c, "young") }
 		restore(c)

@@ -1,6 +1,9 @@
--- The previous release (tests/releases.txt), and helpers for the data that releases wrote (tests/fixtures).
+-- An earlier release (tests/releases.txt), and helpers for the data that releases wrote (tests/fixtures).
+--
+-- `release.tree` is the built release that OLD_TREE names, with its `version` and its data `format`.
 
 local datanodes = require "cluster.datanodes"
+local harness = require "cluster.harness"
 
 local release = {
 	tree = os.getenv("OLD_TREE"),
@@ -19,6 +22,25 @@ function release.run(format, ...)
 	local text = pipe:read("a")
 	assert(pipe:close(), command .. ": " .. text)
 	return text
+end
+
+-- Every release as { version, commit }, oldest first. Each has a format of its own.
+release.all = {}
+for version, commit in harness.read("tests/releases.txt"):gmatch("\n(%d%S+) (%x+)") do
+	table.insert(release.all, { version = version, commit = commit })
+end
+if release.tree then
+	release.version = harness.read(release.tree .. "/contrib/CHANGELOG.md"):match("\n## (%d[%d.]+)")
+	for format, each in ipairs(release.all) do
+		if each.version == release.version then release.format = format end
+	end
+end
+
+-- The data node of 0.1.0 is one script that today's command runs, so tests need only its source.
+release.has_first = os.execute(("git cat-file -e %s 2>/dev/null"):format(release.all[1].commit))
+function release.use_first_datanode(c)
+	release.run("git archive %s contrib/datanode | tar -xC %s", release.all[1].commit, c.dir)
+	c.datanode_tree = c.dir
 end
 
 -- The start of a shell command that runs `program` as admin.

@@ -7,7 +7,7 @@ local history = require "cluster.history"
 local release = require "cluster.release"
 
 local VEENA = os.getenv("VEENA") or "build/veena"
-local FORMAT = 3
+local FORMAT = #release.all + 1
 local run = release.run
 
 local function wait_migrated(node)
@@ -44,11 +44,16 @@ local function assert_responses(c, except)
 			assert_extends(json.decode(body), json.decode(node:get(path, 200).body), path)
 		end
 	end
+	local has_token, token = pcall(harness.read, c.dir .. "/token")
+	if has_token then
+		node:post("/v1/topics", { name = "ann.token" }, 201, { Authorization = "Bearer " .. token:match("%S+") })
+	end
 	node:post("/v1/topics", { name = "ann.banned" }, 403, ann)
 	node:post("/v1/topics", { name = "ann.new" }, 201, ann)
 end
 
-for version in harness.read("tests/releases.txt"):gmatch("\n(%d%S+)") do
+for format, each in ipairs(release.all) do
+	local version = each.version
 	local function case(name, fn)
 		harness.case(name, release.FIXTURE_CLUSTER, function(c)
 			run("tar -C %s --no-same-owner -xzf tests/fixtures/%s/state.tar.gz", c.dir, version)
@@ -61,6 +66,9 @@ for version in harness.read("tests/releases.txt"):gmatch("\n(%d%S+)") do
 			node.data = c.dir .. "/data"
 			local counts = row_counts(node.data .. "/fsm.mdb")
 			assert.is_true(counts.topics > 0)
+			for name, rows in pairs(format > 1 and row_counts(c.dir .. "/held/fsm.mdb") or {}) do
+				counts[name] = counts[name] + rows
+			end
 			-- The API cannot leave an orphan row. The recorded entries cover those.
 			for name, rows in pairs(counts) do assert(rows > 0 or name == "x_orphan", name .. " is empty") end
 			c:start()
@@ -88,6 +96,18 @@ for version in harness.read("tests/releases.txt"):gmatch("\n(%d%S+)") do
 			assert.equal(2, #node:get("/v1/topics/events/assignments", 200).json.assignments[2].replicas)
 		end)
 
+		if format > 1 then
+			case("a recovery hold continues", function(c, node)
+				node.data = c.dir .. "/held"
+				c:start()
+				wait_migrated(node)
+				assert_extends(json.decode(harness.read(c.dir .. "/recovery.json")), node:get("/v1/recovery", 200).json, "hold")
+				assert.equal("data_loss", node:post("/v1/recovery/finish", "{}", 409).json.code)
+				run("%s --yes recovery release", release.cli(c, VEENA))
+				assert.equal("9f2c4e6a8b0d1f35", node:get("/v1/topics/young", 200).json.id)
+			end)
+		end
+
 		case("the dump loads", function(c, node)
 			c:start()
 			-- A dump holds no credentials.
@@ -102,18 +122,22 @@ end
 
 local BROKERS = { "b1", "b2", "b3" }
 
-local function start_old_brokers(c)
-	run("mkdir %s/disks", c.dir)
-	datanodes.post(c, "/v1/users", { username = "broker", password = "upgrade password",
-		grants = { { action = "member", patterns = { "b*" } } } }, 201)
-	-- The data node of 0.1.0 sends no credentials with its watch, so the test adds that one header to a copy.
-	run("mkdir %s/contrib && cp -r --no-preserve=mode %s/contrib/datanode %s/contrib", c.dir, release.tree, c.dir)
+local function use_patched_first_datanode(c)
+	release.use_first_datanode(c)
+	-- The data node of 0.1.0 sends no credentials with its watch, so the test adds that one header to its copy.
 	run([[sed -i 's|"X-Veena-Client: datanode"|&, "Authorization: %s"|' %s/contrib/datanode/datanode.lua]],
 		harness.as("broker:upgrade password").Authorization, c.dir)
 	-- It also never recovers from a 410, which it gets if every server restarts between two of its watches.
 	run([[sed -i 's|^ *node.client:next_node()|& if answer and answer.status == 410 then node.index = nil end|' %s]],
 		c.dir .. "/contrib/datanode/datanode.lua")
-	c.datanode_tree, c.datanode_user = c.dir, "broker"
+end
+
+local function start_old_brokers(c)
+	run("mkdir %s/disks", c.dir)
+	datanodes.post(c, "/v1/users", { username = "broker", password = "upgrade password",
+		grants = { { action = "member", patterns = { "b*" } } } }, 201)
+	c.datanode_tree, c.datanode_program, c.datanode_user = release.tree, release.veena, "broker"
+	if release.format == 1 then use_patched_first_datanode(c) end
 	for _, id in ipairs(BROKERS) do datanodes.start(c, id) end
 	harness.eventually(15000, "the brokers register", function()
 		return #datanodes.get(c, "/v1/cluster/members").members == #c.nodes + #BROKERS
@@ -152,7 +176,17 @@ local function lead(c, node)
 	end)
 end
 
-local function assert_old_leader_holds_back(c, new, old)
+-- Today's data node takes over each directory in turn, so brokers of both releases replicate together.
+local function upgrade_brokers(c)
+	c.datanode_tree, c.datanode_program = nil, nil
+	for _, id in ipairs(BROKERS) do
+		datanodes.restart(c, id)
+		assert_brokers_write(c, "orders")
+		run("%s health --wait --timeout 60", release.cli(c, VEENA))
+	end
+end
+
+local function assert_first_release_holds_back(c, new, old)
 	local source = "return { admit = function() return true end }"
 	local marked = "--!veena 2\n" .. source
 	for _, response in ipairs {
@@ -202,12 +236,14 @@ describe("F26: a cluster of the earlier release", function()
 		restart(n2, nil)
 		lead(c, n3)
 		assert_works()
-		assert_old_leader_holds_back(c, n1, n3)
+		if release.format == 1 then assert_first_release_holds_back(c, n1, n3) end
 		lead(c, n1)
 		assert_works()
-		assert.equal("held_back", n1:patch("/v1/topics/orders", { min_in_sync = 2 }, 412).json.code)
-		assert.equal("held_back", n3:patch("/v1/settings", { replica_stall_s = 20 }, 412).json.code)
-		assert.equal(FORMAT - 1, n1:status().database.format)
+		if release.format == 1 then
+			assert.equal("held_back", n1:patch("/v1/topics/orders", { min_in_sync = 2 }, 412).json.code)
+			assert.equal("held_back", n3:patch("/v1/settings", { replica_stall_s = 20 }, 412).json.code)
+		end
+		assert.equal(release.format, n1:status().database.format)
 
 		-- The old release reads the new one's dump, backup, database and snapshot.
 		run("%s dump >%s/dump", release.cli(c, VEENA), c.dir)
@@ -232,6 +268,7 @@ describe("F26: a cluster of the earlier release", function()
 		datanodes.post(c, "/v1/topics", { name = "later", partitions = 1, replicas = 3 }, 201)
 		assert_brokers_write(c, "later")
 		assert_works()
+		upgrade_brokers(c)
 		load.stop()
 		c:settle()
 		history.check(c, { load }, { orders = true, later = true })

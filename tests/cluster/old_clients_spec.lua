@@ -1,0 +1,63 @@
+-- The command and the agent of an earlier release work against today's daemon.
+
+local datanodes = require "cluster.datanodes"
+local harness = require "cluster.harness"
+local release = require "cluster.release"
+local run, eventually = release.run, harness.eventually
+
+local VEENA = os.getenv("VEENA") or "build/veena"
+local BROKERS = { "b1", "b2", "b3" }
+
+local function orders(c) return datanodes.get(c, "/v1/topics/orders/assignments").assignments end
+
+local function wait_for_writes(c)
+	for partition = 1, 3 do
+		local before
+		eventually(20000, "the leader acknowledges a record", function()
+			local a = orders(c)[partition]
+			local now = c.datanodes[a.owner_id] and #datanodes.lines(c, a.owner_id, "acknowledged", a)
+			before = before or now
+			return now and now > before
+		end)
+	end
+end
+
+describe("the earlier release's", function()
+	if not release.tree then return pending(release.missing) end
+
+	harness.case("agent and command work", {
+		nodes = 1, alone = true, auth = "old password", flags = { "--own-partitions", "off" },
+	}, function(c)
+		local node, old = c.nodes[1], release.cli(c, release.veena)
+		node:patch("/v1/settings", { failover_after_s = 3 }, 200)
+		run("mkdir %s/disks", c.dir)
+		-- 0.1.0 has no agent. release_spec.lua runs its data node.
+		if release.format > 1 then c.datanode_tree, c.datanode_program = release.tree, release.veena end
+		for _, id in ipairs(BROKERS) do datanodes.start(c, id) end
+		eventually(15000, "the brokers register", function()
+			return #datanodes.get(c, "/v1/cluster/members").members == 1 + #BROKERS
+		end)
+		run("%s topics create orders --partitions 3 --replicas 3", old)
+		run("%s topics create single --partitions 3", old)
+		wait_for_writes(c)
+
+		local function assert_reads_the_cluster()
+			assert.matches("^3%s*$", run([[%s -e 'print(cluster():topic("orders").partitions)']], old))
+			if release.format > 1 then assert.matches("converged", run("%s simulate --add 1", old)) end
+		end
+		assert_reads_the_cluster()
+
+		datanodes.kill(c, orders(c)[1].owner_id)
+		wait_for_writes(c)
+		assert_reads_the_cluster()
+		local kinds = {}
+		for _, decision in ipairs(node:get("/v1/decisions", 200).json.decisions) do
+			if not kinds[decision.kind] then
+				kinds[decision.kind] = true
+				local spec = run("%s policy fixture %s %s", old, decision.id, c.dir):match("%S+_spec%.lua")
+				assert.matches("1 success", run("%s policy test %s", VEENA, spec))
+			end
+		end
+		assert(kinds.placement and kinds.failover)
+	end)
+end)

@@ -54,8 +54,9 @@ describe("the earlier release's", function()
 		for _, decision in ipairs(node:get("/v1/decisions", 200).json.decisions) do
 			if not kinds[decision.kind] then
 				kinds[decision.kind] = true
-				local spec = run("%s policy fixture %s %s", old, decision.id, c.dir):match("%S+_spec%.lua")
-				assert.matches("1 success", run("%s policy test %s", VEENA, spec))
+				local dir = c.dir .. "/" .. decision.kind
+				run("mkdir %s && %s policy fixture %s %s", dir, old, decision.id, dir)
+				assert.matches("1 success", run("%s policy test %s", VEENA, dir))
 			end
 		end
 		assert(kinds.placement and kinds.failover)

@@ -175,7 +175,7 @@ local SECTIONS = {
   { "Backup and migration", "backup restore recover recovery dump load snapshot barrier import export" },
   { "Users and remotes", "users tokens remotes" },
   { "Connection", "contexts whoami" },
-  { "Scripting", "run agent repl version completion" },
+  { "Scripting", "run agent conformance repl version completion" },
 }
 help.SECTIONS = SECTIONS
 

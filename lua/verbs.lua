@@ -485,6 +485,7 @@ verb{
 }
 
 verb((require "veena.commands.agent"))
+verb((require "veena.commands.conformance"))
 
 local dump = require "veena.commands.dump"
 verb(dump.dump)

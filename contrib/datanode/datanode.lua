@@ -11,17 +11,20 @@
 local disk = require "disk"
 local loop = require "veena.member.loop"
 local member = require "veena.member"
+local producer = require "producer"
 local term = require "veena.term"
 
 local RECORDS_MAX = 1000 -- per fetch
 local FREEZE_S = 10 -- A source of release 0.1.0 thaws by itself after this long.
 local SETTLE_S = 3 -- The target completes a move only while this much of the freeze is left.
 
-local driver = { options = { { name = "root", kind = "text" } }, list = disk.list, close = disk.flush }
+local driver = { options = { { name = "root", kind = "text" }, { name = "producer", kind = "flag" } },
+  list = disk.list, close = disk.flush }
 
 function driver.configure(options)
   disk.root, disk.id = options.root or error("--root is required: the directory that the brokers share", 0), options.id
   options.dir, options.addr = options.root .. "/" .. options.id, options.addr or "127.0.0.1:1"
+  driver.tick_s = options.producer and 0.05 or nil
 end
 
 -- The file ROOT/ID/requests/restart requests a controlled shutdown, as SIGTERM does.
@@ -73,15 +76,20 @@ function driver.lead(p)
     request.size = disk.size(p.key)
     disk.send(disk.id, p.key .. ".frozen", request)
   end
-  if p:may_write() then
-    disk.append(p.key, log, { ("%d %s %d%s"):format(#log + 1, disk.id, math.floor(term.now() * 1000),
+  local values = p:may_write() and (p.node.options.producer and producer.receive(p, #log) or { disk.id })
+  for _, value in ipairs(values or {}) do
+    disk.append(p.key, log, { ("%d %s %d%s"):format(#log + 1, value, math.floor(term.now() * 1000),
       a.replicas and (" %d %d"):format(p.epoch, p.config.schema_version or 0) or "") })
+  end
+  if not a.replicas and p:may_write() then
+    producer.acknowledge(p, #log)
   end
   return #log
 end
 
 function driver.commit(p, offset)
   disk.note_acknowledged(p.key, offset, log_of(p)[offset])
+  producer.acknowledge(p, offset)
 end
 
 function driver.follow(p)

@@ -136,12 +136,16 @@ local function resume_ready()
   end
 end
 
--- Starts `fn`, and runs the loop until the process exits.
+-- Starts `fn`, and runs the loop until it returns.
 ---@param fn function
 function loop.run(fn, ...)
-  loop.spawn(fn, ...)
+  local returned = false
+  loop.spawn(function(...)
+    fn(...)
+    returned = true
+  end, ...)
   uv.new_timer():start(1000, 1000, function() end) -- Without a handle, libuv's timeout would be 0.
-  while true do
+  while not returned do
     resume_ready()
     uv.run("nowait")
     -- libuv starts to poll a new socket only in its next run, so do not block after coroutines have run.

@@ -1,0 +1,208 @@
+-- `veena conformance`: test a broker against the member protocol. The tester is in lua/conformance/.
+
+local EXIT = require "veena.exit_codes"
+local client = require "veena.client"
+local files = require "veena.files"
+local json = require "veena.json"
+local output = require "veena.output"
+local term = require "veena.term"
+
+local ROUND_S = 60
+local BOUNDS = { jobs = { 1, 32 }, seed = { 0, 1 << 40 }, ["failover-s"] = { 1, 60 } }
+local FIELDS = { start = "function", append = "function", read = "function", stores = "function", faults = "table",
+  min_replicas = "number", quorum = "boolean", skip = "table" }
+
+local function usage(format, ...)
+  client.fail(EXIT.USAGE, "conformance: " .. format:format(...))
+end
+
+local function find_scenario(name)
+  for _, scenario in ipairs((require "veena.conformance.scenarios")) do
+    if name == scenario.name or name == tostring(scenario.number) then
+      return scenario
+    end
+  end
+  usage("unknown scenario %q; `veena conformance --list` shows them", name)
+end
+
+local function load_adapter(file)
+  package.path = (file:match("^(.*/)") or "./") .. "?.lua;" .. package.path
+  local chunk, problem = loadfile(file, "t")
+  local ok, adapter = pcall(chunk or function() error(problem, 0) end)
+  if not ok or type(adapter) ~= "table" then
+    usage("%s", ok and file .. " must return a table with the functions start, append and read" or tostring(adapter))
+  end
+  for name, value in pairs(adapter) do
+    if type(value) ~= FIELDS[name] then
+      usage(FIELDS[name] and "%s: %q must be a %s" or "%s: unknown field %q", file, tostring(name), FIELDS[name])
+    end
+  end
+  for _, name in ipairs{ "start", "append", "read" } do
+    if not adapter[name] then
+      usage("%s has no function %q", file, name)
+    end
+  end
+  for name in pairs(adapter.skip or {}) do
+    find_scenario(name)
+  end
+  return adapter
+end
+
+local function read_options(o)
+  for name, bounds in pairs(BOUNDS) do
+    if o[name] and (o[name] < bounds[1] or o[name] > bounds[2]) then
+      usage("--%s must be %d to %d", name, bounds[1], bounds[2])
+    end
+  end
+  if o.random and o.scenario or o.seed and not o.random then
+    usage(o.scenario and o.random and "use --scenario or --random, not both" or "--seed needs --random")
+  elseif (o.random or 1) <= 0 or (o.patience or 1) <= 0 then
+    usage("--random and --patience must be longer than 0")
+  end
+  local veenad = o.veenad or require("luv").exepath():match("^(.*/)") .. "veenad"
+  if not files.exists(veenad) then
+    usage("cannot find %s; name the program with --veenad", veenad)
+  end
+  return { veenad = veenad, failover_s = o["failover-s"] or 2, patience_s = (o.patience or 60000) / 1000 }
+end
+
+local function word(text)
+  return text:find("^[%w_./-]+$") and text or files.quoted(text)
+end
+
+-- Returns a function that gives the next scenario and the options that select it, or nothing at the end.
+local function plan(o, runner)
+  local at = 0
+  if o.random then
+    local seed, left = o.seed or math.random(1, 999999), o.random / 1000
+    return function()
+      local seconds = math.min(left, ROUND_S)
+      at, left = at + 1, left - seconds
+      if seconds > 0 then
+        return runner.random_round(seed + at - 1, seconds), ("--random %gs --seed %d"):format(seconds, seed + at - 1)
+      end
+    end, math.ceil(left / ROUND_S)
+  end
+  local list = o.scenario and {} or require "veena.conformance.scenarios"
+  for i, name in ipairs(o.scenario or {}) do
+    list[i] = find_scenario(name)
+  end
+  return function()
+    at = at + 1
+    return list[at], list[at] and "--scenario " .. list[at].name
+  end, #list
+end
+
+local function show(result, done, total)
+  local is_run = result.status ~= "skipped"
+  io.stderr:write(("[%2d/%d] %-7s %-14s %s\n"):format(done, total, is_run and result.status ~= "passed" and
+    result.status:upper() or result.status, result.name, not is_run and result.message or
+    ("%5.1f s, %d writes, longest pause %.2f s"):format(result.seconds, result.acknowledged, result.longest_pause_s)))
+end
+
+local function show_failure(result)
+  local rule = result.rule
+  print(("\n%s: %s"):format(result.name, result.message))
+  print(rule and ("  Rule %d: %s\n  %s"):format(rule.number, rule.title, rule.docs) or
+    "  The test could not run; check the adapter and the logs.")
+  for _, line in ipairs(result.timeline) do
+    print("  " .. line)
+  end
+  print(("  Logs and disks: %s\n  Repeat with: %s"):format(result.logs, result.repeat_with))
+end
+
+local function summarize(results)
+  local report = { passed = 0, failed = 0, error = 0, skipped = 0, acknowledged = 0, longest_pause_s = 0,
+    results = json.array(results) }
+  for _, result in ipairs(results) do
+    report[result.status] = report[result.status] + 1
+    report.acknowledged = report.acknowledged + result.acknowledged
+    if result.longest_pause_s > report.longest_pause_s then
+      report.longest_pause_s, report.longest_pause_in = result.longest_pause_s, result.name
+    end
+  end
+  return report
+end
+
+local function show_report(report)
+  local skipped = {}
+  for _, result in ipairs(report.results) do
+    skipped[#skipped + 1] = result.status == "skipped" and result.name or nil
+    if result.logs then
+      show_failure(result)
+    end
+  end
+  print(("\n%d passed, %d failed, %d skipped%s%s"):format(report.passed, report.failed + report.error, report.skipped,
+    skipped[1] and " (" .. table.concat(skipped, ", ") .. ")" or "", report.interrupted and "; interrupted" or ""))
+  if report.longest_pause_in then
+    print(("%d writes acknowledged in %.0f s; the longest pause was %.2f s, in %s"):format(report.acknowledged,
+      report.seconds, report.longest_pause_s, report.longest_pause_in))
+  end
+end
+
+local function answer(call, value, show_text)
+  output.answer(call, value, { method = "GET", body = call.global.json and json.encode(value) .. "\n" }, show_text)
+end
+
+local function list_scenarios(call)
+  local rows = {}
+  for i, s in ipairs((require "veena.conformance.scenarios")) do
+    rows[i] = { number = s.number, name = s.name, title = s.title }
+  end
+  answer(call, { scenarios = rows }, function()
+    for _, row in ipairs(rows) do
+      print(("%2d  %-12s %s"):format(row.number, row.name, row.title))
+    end
+  end)
+end
+
+local function run(_, call)
+  local o, file = call.options, call.args[1]
+  if not pcall(require, "luv") then
+    client.fail(EXIT.FAILED, "conformance needs the Lua module luv; install the package lua-luv")
+  elseif o.list then
+    return list_scenarios(call)
+  elseif package.loaded["veena.repl"] then -- The event loop cannot be started twice.
+    usage("run `veena conformance` from a shell")
+  elseif not file then
+    usage("ADAPTER.lua is missing")
+  end
+  local runner, options, adapter = require "veena.conformance.runner", read_options(o), load_adapter(file)
+  local command = "veena conformance " .. word(file) .. (o.veenad and " --veenad " .. word(o.veenad) or "") ..
+    (o["failover-s"] and " --failover-s " .. o["failover-s"] or "") ..
+    (o.patience and (" --patience %gs"):format(options.patience_s) or "")
+  local results, started, next_scenario, total = {}, term.monotonic(), plan(o, runner)
+  runner.in_parallel(options, o.jobs or 1, function()
+    for scenario, selection in next_scenario do
+      local result = runner.run(adapter, options, scenario)
+      result.repeat_with, results[#results + 1] = result.logs and command .. " " .. selection, result
+      show(result, #results, total)
+      if options.interrupted then
+        return
+      end
+    end
+  end)
+  local report = summarize(results)
+  report.seconds, report.interrupted = (term.monotonic() - started) // 1, options.interrupted
+  answer(call, report, function() show_report(report) end)
+  return report.failed > 0 and EXIT.FAILED or (report.error > 0 or report.interrupted) and EXIT.UNREACHABLE or 0
+end
+
+return {
+  name = "conformance",
+  is_local = true,
+  args = { "[ADAPTER.lua]" },
+  options = {
+    { name = "list", kind = "flag", help = "List the scenarios" },
+    { name = "scenario", kind = "list", help = "Run only this scenario, by name or rule number; repeatable" },
+    { name = "random", kind = "duration", help = "Inject random, overlapping faults for this long instead" },
+    { name = "seed", kind = "integer", help = "Seed of the first random round" },
+    { name = "jobs", kind = "integer", help = "Run this many clusters at once; default 1" },
+    { name = "failover-s", kind = "integer", help = "Shortest failover_after_s to use; default 2" },
+    { name = "patience", kind = "duration", help = "Longest wait for a broker to recover; default 60s" },
+    { name = "veenad", kind = "text", help = "The server program; default: the one beside veena" },
+  },
+  about = "Test a broker against the member protocol",
+  example = "veena conformance adapter.lua --random 10m",
+  run = run,
+}

@@ -1,0 +1,183 @@
+-- One broker under test, and the faults of its process, disk and network. Adapters read its public fields.
+
+local kit = require "veena.conformance.kit"
+local process = require "veena.conformance.process"
+local proxy = require "veena.conformance.proxy"
+local uv = require "luv"
+
+local DISK_TIMEOUT_S = 60
+
+---@class conformance.Broker
+---@field id string
+---@field root string the directory that holds every broker's `dir`
+---@field dir string its disk
+---@field host string
+---@field port integer
+---@field listen string HOST:PORT
+---@field addr string a proxy to `listen`, for other brokers
+---@field urls string proxies to the servers, separated by commas
+---@field token_file string
+---@field user string
+---@field password_file string
+---@field keep_s integer
+---@field accept_data_loss boolean? it starts on a new disk
+---@field veena string the path of the `veena` program
+---@field world conformance.World
+---@field link conformance.Link to veena
+---@field inbound conformance.Link from other brokers
+---@field process conformance.Process? nil while it is meant to be down
+---@field claimed boolean? a task of the random mode is using it
+---@field frozen boolean?
+---@field accused boolean? it has reported a leader as unreachable
+---@field may_exit boolean? the protocol allows this process to give up
+local Broker = {}
+Broker.__index = Broker
+
+local broker = {}
+
+---@param w conformance.World
+---@param id string
+---@return conformance.Broker
+function broker.new(w, id)
+  local port, proxy_port, urls = w:new_port(), w:new_port(), {}
+  local b = setmetatable({ id = id, root = w.dir .. "/disks", dir = w.dir .. "/disks/" .. id, host = w.host,
+    port = port, listen = w.host .. ":" .. port, addr = w.host .. ":" .. proxy_port, token_file = w.dir .. "/token",
+    user = "broker", password_file = w.dir .. "/password", keep_s = 1, veena = uv.exepath(), world = w,
+    link = proxy.new(), inbound = proxy.new() }, Broker)
+  b.inbound:listen(w.host, proxy_port, port)
+  for i, server in ipairs(w.servers) do
+    local link_port = w:new_port()
+    b.link:listen(w.host, link_port, server.http_port)
+    urls[i] = ("http://%s:%d"):format(w.host, link_port)
+  end
+  b.urls = table.concat(urls, ",")
+  function b.link.observe(direction, bytes)
+    local code = direction == "response" and bytes:match('"code":"([%w_]+)"')
+    b.accused = b.accused or direction == "request" and bytes:find('"leader_unreachable"', 1, true) ~= nil
+    b.may_exit = b.may_exit or code == "session_replaced" or code == "store_changed" or code == "member_removed"
+  end
+  kit.run{ "mkdir", "-p", b.dir }
+  return b
+end
+
+---@return string
+function Broker:log_path()
+  return ("%s/%s.log"):format(self.world.dir, self.id)
+end
+
+function Broker:start()
+  local argv = self.world.adapter.start(self)
+  assert(type(argv) == "table" and argv[1], "the adapter's `start` must return a command line")
+  self.world:note("start %s%s", self.id, self.accept_data_loss and ", accepting the loss of its data" or "")
+  self.process, self.may_exit = process.start(self.world, argv, self:log_path()), nil
+end
+
+-- Also cleans up after a process that has ended.
+function Broker:kill()
+  local p = self.process
+  self.process, self.frozen = nil, nil
+  if p and not p.status then
+    self.world:note("kill -9 %s", self.id)
+  end
+  return p and p:kill()
+end
+
+-- A controlled shutdown.
+---@return integer status
+function Broker:stop()
+  local p = assert(self.process)
+  self.world:note("send SIGTERM to %s", self.id)
+  self.process = nil
+  p:family()
+  if not p.status then
+    uv.kill(p.pid, "sigterm")
+  end
+  self.world:wait(self.id .. " did not exit after SIGTERM", function() return p.status end, "shutdown")
+  p:kill()
+  return p.status
+end
+
+function Broker:freeze()
+  self.world:note("freeze %s", self.id)
+  self.frozen = true
+  self.process:signal_all("sigstop")
+  -- A thread may run on for a moment after the signal.
+  self.world:wait(self.id .. " did not freeze", function()
+    for _, pid in ipairs(self.process:family()) do
+      local tasks = uv.fs_scandir(("/proc/%d/task"):format(pid))
+      for task in tasks and uv.fs_scandir_next or next, tasks or {} do
+        if (kit.read_file(("/proc/%d/task/%s/stat"):format(pid, task)) or ""):find("^.*%) [RS] %d") then
+          return false
+        end
+      end
+    end
+    return true
+  end)
+end
+
+function Broker:thaw()
+  if self.frozen then
+    self.world:note("thaw %s", self.id)
+    self.frozen = nil
+    self.process:signal_all("sigcont")
+  end
+end
+
+-- Copies the disk as a volume snapshot would: at one instant, while the broker runs.
+function Broker:snapshot_disk()
+  self:freeze()
+  self.world:note("take a snapshot of %s's disk", self.id)
+  local copy = ("%s/%s.snapshot"):format(self.world.dir, self.id)
+  -- Other brokers may still deliver files here, so one that vanishes is not an error.
+  kit.run({ "sh", "-c", 'rm -rf "$2"; cp -a "$1" "$2" || [ -d "$2" ]', "sh", self.dir, copy }, DISK_TIMEOUT_S)
+  self:thaw()
+end
+
+local function discard_disk(b)
+  local old = ("%s/%s.discarded"):format(b.world.dir, b.id)
+  kit.run({ "rm", "-rf", old }, DISK_TIMEOUT_S)
+  assert(os.rename(b.dir, old))
+end
+
+function Broker:revert_disk()
+  self.world:note("revert %s's disk to the snapshot", self.id)
+  discard_disk(self)
+  assert(os.rename(("%s/%s.snapshot"):format(self.world.dir, self.id), self.dir))
+end
+
+function Broker:wipe_disk()
+  self.world:note("give %s an empty disk", self.id)
+  discard_disk(self)
+  assert(uv.fs_mkdir(self.dir, tonumber("777", 8)))
+end
+
+-- Makes every write to a file fail until the broker restarts.
+function Broker:break_disk()
+  self.world:note("make %s's disk fail", self.id)
+  self.may_exit = true
+  for i, pid in ipairs(self.process:family()) do
+    local ok, problem = pcall(kit.run, { "prlimit", "--pid", tostring(pid), "--fsize=0" })
+    assert(ok or i > 1, problem) -- The others may have ended with the first.
+  end
+end
+
+local VERBS = { lose = "lose", hold = "hold back", delay = "delay" }
+
+---@param fault conformance.LinkFault
+---@param link conformance.Link? the one to veena by default
+---@return fun() heal
+---@return fun(): boolean has_struck
+function Broker:disturb(fault, link)
+  link = link or self.link
+  local what = ("%s between %s and %s%s%s"):format(fault.direction and fault.direction .. "s" or "traffic", self.id,
+    link == self.link and "veena" or "the brokers that call it", fault.only and " for " .. fault.only or "",
+    fault.except and " except " .. fault.except or "")
+  self.world:note("%s %s", VERBS[fault.mode], what)
+  link:add(fault)
+  return function()
+    self.world:note("let through %s", what)
+    link:heal(fault)
+  end, function() return (link.faults[fault] or 0) > 0 end
+end
+
+return broker

@@ -1,0 +1,146 @@
+-- Child processes, each in a process group of its own.
+--
+-- A guardian shell is told about every group. When its input closes, it kills those that are left, so that not even
+-- `kill -9` of the tester leaves a process behind.
+
+local kit = require "veena.conformance.kit"
+local loop = require "veena.member.loop"
+local uv = require "luv"
+
+local GUARDIAN = [[
+groups=
+while read -r line; do groups=$line; done
+for group in $groups; do kill -s KILL -- "-$group" 2>/dev/null; done]]
+
+---@class conformance.Process
+---@field pid integer
+---@field status integer? the exit status, or 128 plus the signal, once it has ended
+---@field groups table<integer, boolean> its process group and those of its descendants
+local Process = {}
+Process.__index = Process
+
+local process = {}
+
+local guardian
+local running = {} -- the processes whose groups may have members, with their owners
+
+local function update_guardian()
+  if not guardian then
+    guardian = uv.new_pipe()
+    assert(uv.spawn("sh", { args = { "-c", GUARDIAN }, stdio = { guardian }, detached = true }, function() end))
+  end
+  local groups = {}
+  for p in pairs(running) do
+    for group in pairs(p.groups) do
+      groups[#groups + 1] = group
+    end
+  end
+  guardian:write(table.concat(groups, " ") .. "\n")
+end
+
+-- The user's VEENA_* variables name another cluster, and must not reach a child.
+local function environment(extra)
+  local list = {}
+  for name, value in pairs(uv.os_environ()) do
+    list[#list + 1] = not (name:find("^VEENA_") or extra[name]) and name .. "=" .. value or nil
+  end
+  for name, value in pairs(extra) do
+    list[#list + 1] = name .. "=" .. value
+  end
+  return list
+end
+
+-- The output goes through a pipe, so that a broker can still log while its disk is made to fail.
+---@param owner table the world whose end also ends the process
+---@param argv table the command line, and optionally `env`, a map of further variables
+---@param log_path string the file to which its output is appended
+---@return conformance.Process
+function process.start(owner, argv, log_path)
+  assert(not owner.ended, "the test has ended")
+  local self, ends, args = setmetatable({}, Process), assert(uv.pipe({ nonblock = true }, { nonblock = false })), {}
+  for i = 2, #argv do
+    args[i - 1] = tostring(argv[i])
+  end
+  local child, pid
+  child, pid = uv.spawn(argv[1], { args = args, env = environment(argv.env or {}), detached = true,
+    stdio = { nil, ends.write, ends.write } }, function(code, signal)
+    self.status = signal == 0 and code or 128 + signal
+    child:close()
+  end)
+  uv.fs_close(ends.write)
+  if not child then
+    uv.fs_close(ends.read)
+    error(("cannot run %s: %s"):format(argv[1], pid), 0)
+  end
+  local output, log = uv.new_pipe(), assert(io.open(log_path, "ab"))
+  output:open(ends.read)
+  output:read_start(function(_, bytes)
+    if bytes then
+      log:write(bytes)
+      log:flush()
+    else
+      log:close()
+      output:close()
+    end
+  end)
+  self.pid, self.groups, running[self] = pid, { [pid] = true }, owner
+  update_guardian()
+  return self
+end
+
+-- The live processes in its groups, and their descendants, which may have groups of their own.
+---@return integer[] pids
+function Process:family()
+  local all, found, pids = {}, {}, {}
+  for name in uv.fs_scandir_next, assert(uv.fs_scandir("/proc")) do
+    local stat = name:find("^%d+$") and kit.read_file("/proc/" .. name .. "/stat") or ""
+    local state, parent, group = stat:match("^.*%) (%S) (%d+) (%d+)")
+    all[#all + 1] = state and state ~= "Z" and { tonumber(name), tonumber(parent), tonumber(group) } or nil
+  end
+  local groups = {}
+  repeat
+    local before = #pids
+    for _, row in ipairs(all) do
+      local pid, parent, group = table.unpack(row)
+      if not found[pid] and (self.groups[group] or found[parent]) then
+        found[pid], groups[group], pids[#pids + 1] = true, true, pid
+      end
+    end
+  until #pids == before
+  self.groups = groups -- The id of an empty group may be reused by a stranger.
+  update_guardian()
+  return pids
+end
+
+-- Signals the process and all its descendants, as a fault of their host would.
+---@param signal string
+function Process:signal_all(signal)
+  self:family()
+  for group in pairs(self.groups) do
+    uv.kill(-group, signal)
+  end
+end
+
+-- Returns once the process and its descendants are gone.
+function Process:kill()
+  while running[self] do
+    self:signal_all("sigkill")
+    if self.status and not next(self.groups) then
+      running[self] = nil
+    else
+      loop.sleep(0.01)
+    end
+  end
+end
+
+---@param owner table
+function process.kill_all(owner)
+  for p, its_owner in pairs(running) do
+    if its_owner == owner then
+      p:kill()
+      return process.kill_all(owner) -- The table may have changed meanwhile.
+    end
+  end
+end
+
+return process

@@ -1,0 +1,142 @@
+-- Runs scenarios or random rounds, each in a cluster of its own, and describes their results.
+
+local history = require "veena.conformance.history"
+local kit = require "veena.conformance.kit"
+local loop = require "veena.member.loop"
+local process = require "veena.conformance.process"
+local random = require "veena.conformance.random"
+local scenarios = require "veena.conformance.scenarios"
+local traffic = require "veena.conformance.traffic"
+local uv = require "luv"
+local world = require "veena.conformance.world"
+
+local TIMELINE_EVENTS = 15
+local LONG_LEASE = 8 -- times the short one
+
+---@class conformance.Result
+---@field name string
+---@field status "passed"|"failed"|"skipped"|"error" an error is the tester's or the adapter's, not the broker's
+---@field message string?
+---@field rule { number: integer, name: string, title: string, docs: string }?
+---@field timeline string[]?
+---@field logs string? the directory that was kept
+---@field repeat_with string? a command line
+---@field seconds number
+---@field acknowledged integer
+---@field longest_pause_s number
+
+local runner = {}
+
+-- The page in the source tree or the installation that this program belongs to.
+local function protocol_page()
+  local page = "docs/reference/protocol.md"
+  for _, root in ipairs{ "/../", "/../share/doc/veena/" } do
+    local path = uv.fs_realpath(uv.exepath():match("^(.*)/") .. root .. page)
+    if path then
+      return path
+    end
+  end
+  return page
+end
+
+local function rule_of(name)
+  for _, s in ipairs(scenarios) do
+    if s.name == name then
+      local anchor = ("%d %s"):format(s.number, s.title):lower():gsub("[^%w _-]", ""):gsub(" ", "-")
+      return { number = s.number, name = s.name, title = s.title, docs = protocol_page() .. "#" .. anchor }
+    end
+  end
+end
+
+local function play(w, scenario)
+  w.servers:create(w.options.failover_s * (scenario.short and 1 or LONG_LEASE))
+  if scenario.number then -- Partitions stay where a scenario puts them.
+    w.servers:call("POST", "/v1/control/rebalance/pause", { reason = "conformance scenario" })
+  end
+  w.is_ready = true
+  w:spawn(traffic.follow_routes, w)
+  w:add_brokers(scenario.brokers or 3)
+  scenario.run(w)
+  traffic.verify(w)
+end
+
+local function describe_failure(result, w, scenario, problem)
+  local is_broken = type(problem) == "table" and w.is_ready
+  result.status, result.message = is_broken and "failed" or "error", tostring(problem.message or problem)
+  result.rule = is_broken and rule_of(problem.rule or scenario.number and scenario.name or "records") or nil
+  local lines = {}
+  for i, event in ipairs(w.timeline) do
+    lines[i] = ("%6.1f s  %s"):format(event.at, event.text)
+  end
+  kit.write_file(w.dir .. "/timeline.log", table.concat(lines, "\n") .. "\n")
+  result.timeline = table.move(lines, math.max(1, #lines - TIMELINE_EVENTS + 1), #lines, 1, {})
+  result.logs = w.dir
+end
+
+---@param adapter conformance.Adapter
+---@param options conformance.Options
+---@param scenario conformance.Scenario
+---@return conformance.Result
+function runner.run(adapter, options, scenario)
+  local result = { name = scenario.name, status = "passed", seconds = 0, acknowledged = 0, longest_pause_s = 0 }
+  if (adapter.skip or {})[scenario.name] then
+    result.status, result.message = "skipped", adapter.skip[scenario.name]
+    return result
+  end
+  local w = world.new(adapter, options, assert(uv.fs_mkdtemp(uv.os_tmpdir() .. "/veena-conformance-XXXXXX")))
+  ---@type boolean, any
+  local ok, problem = pcall(play, w, scenario)
+  w:close()
+  process.kill_all(w)
+  result.seconds = (loop.now() - w.started) // 0.1 / 10
+  for _, p in ipairs(w.partitions) do
+    local count, pause_s = history.summarize(p.writes)
+    result.acknowledged = result.acknowledged + count
+    result.longest_pause_s = math.max(result.longest_pause_s, pause_s // 0.01 / 100)
+  end
+  if not ok and (options.interrupted or type(problem) == "table" and problem.skipped) then
+    result.status, result.message = "skipped", options.interrupted and "interrupted" or problem.message
+  elseif not ok then
+    describe_failure(result, w, scenario, type(problem) == "table" and problem or tostring(problem))
+  end
+  if not result.logs then
+    pcall(kit.run, { "rm", "-rf", w.dir }, 60) -- Ctrl-C may end it too.
+  end
+  return result
+end
+
+---@param seed integer
+---@param seconds number
+---@return conformance.Scenario
+function runner.random_round(seed, seconds)
+  return { name = "random-" .. seed, title = "Random faults", brokers = random.brokers, short = true,
+    run = function(w) random.run(w, seed, seconds) end }
+end
+
+-- Runs `work` in `jobs` coroutines, and returns when all have. Ctrl-C sets options.interrupted.
+---@param options conformance.Options
+---@param jobs integer
+---@param work fun()
+function runner.in_parallel(options, jobs, work)
+  local finished = loop.signal()
+  for _, name in ipairs{ "sigint", "sigterm", "sighup" } do
+    uv.new_signal():start(name, function() options.interrupted = true end)
+  end
+  loop.run(function()
+    for _ = 1, jobs do
+      loop.spawn(function()
+        work()
+        jobs = jobs - 1
+        finished:notify()
+      end)
+    end
+    while jobs > 0 do
+      finished:wait()
+    end
+  end)
+  -- luv crashes at exit if a handle is still being closed.
+  uv.walk(function(handle) return handle:is_closing() or handle:close() end)
+  uv.run("nowait")
+end
+
+return runner

@@ -1,0 +1,171 @@
+-- The writers, and the checks of what they were told against what the brokers store.
+
+local history = require "veena.conformance.history"
+local loop = require "veena.member.loop"
+
+local WRITERS = 2 -- per partition
+local PAUSE_S = 0.05 -- between one writer's values
+local WRITE_TIMEOUT_S = 1 -- The writer then goes on; a later acknowledgement still counts.
+local ROUTES_S = 0.1
+local PROBE_S = 0.25
+
+local traffic = {}
+
+local function append(w, b, p, done)
+  w.values, w.in_flight = w.values + 1, w.in_flight + 1
+  local write = { value = "v" .. w.values, broker = b.id, started = loop.now() }
+  p.writes[#p.writes + 1] = write
+  loop.spawn(function()
+    local ok, result = pcall(w.adapter.append, b, p, write.value)
+    w.in_flight = w.in_flight - 1
+    if ok and result == true then
+      write.acknowledged, p.acknowledged_from = loop.now(), math.max(p.acknowledged_from, write.started)
+    else
+      p.last_error = ("%s: %s"):format(b.id, ok and "not acknowledged" or tostring(result))
+    end
+    done(write.acknowledged)
+  end)
+end
+
+-- A writer stays with its broker for as long as that acknowledges, so it finds a deposed leader that still does.
+local function write(w, p)
+  local b
+  while w.writing and not p.deleted do
+    b = b or w.by_id[p.route]
+    if b and not loop.await(function(done) append(w, b, p, done) end, WRITE_TIMEOUT_S) then
+      b = nil
+    end
+    loop.sleep(PAUSE_S)
+  end
+end
+
+---@param w conformance.World
+---@param p conformance.Partition
+function traffic.start_writers(w, p)
+  for _ = 1, WRITERS do
+    w:spawn(write, w, p)
+  end
+end
+
+local function describe(a)
+  local words = { a.owner_id == "" and "has no leader" or "is led by " .. a.owner_id }
+  words[#words + 1] = a.target_id and "moving to " .. a.target_id
+  for _, r in ipairs(a.replicas or {}) do
+    words[#words + 1] = r.id ~= a.owner_id and
+      r.id .. (r.in_sync and " in sync" or r.eligible and " eligible" or " out of sync") or nil
+  end
+  return table.concat(words, ", ")
+end
+
+-- Keeps the writers' routes current, and adds veena's decisions to the timeline.
+---@param w conformance.World
+function traffic.follow_routes(w)
+  local seen = {}
+  while not w.ended do
+    local list, by_key = w.servers:try("GET", "/v1/assignments?limit=1000&max_age_ms=1000"), {}
+    for _, a in ipairs(list and list.assignments or {}) do
+      by_key[("%s-%s-%d"):format(a.topic, a.topic_id, a.partition)] = a
+    end
+    for _, p in ipairs(w.partitions) do
+      local a = by_key[p.key]
+      if a and seen[p] ~= describe(a) then
+        p.route, seen[p] = a.owner_id, describe(a)
+        w:note("  %s %s", p.name, seen[p])
+      end
+    end
+    loop.sleep(ROUTES_S)
+  end
+end
+
+-- Sends values straight to one broker for a while. Returns a write, sent in that time, that the broker acknowledged.
+---@param w conformance.World
+---@param b conformance.Broker
+---@param p conformance.Partition
+---@param seconds number
+---@return conformance.Write?
+function traffic.probe(w, b, p, seconds)
+  local first, deadline = #p.writes + 1, loop.now() + seconds
+  repeat
+    append(w, b, p, function() end)
+    w:sleep(PROBE_S)
+    for i = first, #p.writes do
+      if p.writes[i].acknowledged and p.writes[i].broker == b.id then
+        return p.writes[i]
+      end
+    end
+  until loop.now() > deadline
+end
+
+-- Fails if the broker acknowledges a write. `why` completes "although".
+---@param w conformance.World
+---@param b conformance.Broker
+---@param p conformance.Partition
+---@param why string
+function traffic.expect_refusal(w, b, p, why)
+  local acknowledged = traffic.probe(w, b, p, 1.5)
+  if acknowledged then
+    w:fail(("%s acknowledged %s on %s although %s"):format(b.id, acknowledged.value, p.name, why))
+  end
+end
+
+-- Returns true once all replicas have the same log and that log passes the check.
+local function check_logs(w, p)
+  local a, logs = w:assignment(p), {}
+  if not a.leader then
+    return nil, "it has no leader"
+  end
+  for i, b in ipairs{ a.leader, table.unpack(a.followers) } do
+    local ok, log = pcall(w.adapter.read, b, p)
+    if not ok or type(log) ~= "table" then
+      return nil, ("cannot read it on %s: %s"):format(b.id, tostring(log))
+    end
+    logs[i] = log
+  end
+  local problem, culprit = history.check(p.writes, logs[1])
+  if problem and w:assignment(p).version == a.version then
+    w:fail(("%s on %s %s%s"):format(p.name, a.owner_id, problem, culprit and
+      (" (sent to %s at %.1f s)"):format(culprit.broker, culprit.started - w.started) or ""))
+  end
+  for i, b in ipairs(a.followers) do
+    local at = history.first_difference(logs[1], logs[i + 1])
+    problem = problem or at and ("at position %d, %s has %s and %s has %s")
+      :format(at, a.owner_id, logs[1][at] or "nothing", b.id, logs[i + 1][at] or "nothing")
+  end
+  return not problem, problem
+end
+
+local function check_deleted(w, p)
+  local holds = p.deleted and {} or w:assignment(p).holds
+  for id, b in pairs(w.by_id) do
+    if not holds[id] and w.adapter.stores(b, p) then
+      return nil, id .. " still stores it"
+    end
+  end
+  return true
+end
+
+-- Ends a scenario: heals every fault, waits for service to resume, and checks every partition. The logs are checked
+-- after the deletions, which must not have taken any that is needed.
+---@param w conformance.World
+function traffic.verify(w)
+  local live = {}
+  w:note("end all faults, and check the logs")
+  w:heal()
+  for _, p in ipairs(w.partitions) do
+    live[#live + 1] = not p.deleted and p or nil
+  end
+  for _, p in ipairs(live) do
+    w:wait_healthy(p)
+  end
+  for _, p in ipairs(w.adapter.stores and w.partitions or {}) do
+    w:wait(("the unassigned data of %s was not deleted"):format(p.name), function() return check_deleted(w, p) end,
+      "delete")
+  end
+  w.writing = false
+  w:wait("the adapter's `append` did not return", function() return w.in_flight == 0 end)
+  for _, p in ipairs(live) do
+    w:wait(("the replicas of %s did not agree"):format(p.name), function() return check_logs(w, p) end)
+  end
+end
+
+return traffic

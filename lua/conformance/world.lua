@@ -1,0 +1,321 @@
+-- One test cluster: servers, brokers, topics and the timeline, with the steps that scenarios share.
+
+local broker = require "veena.conformance.broker"
+local kit = require "veena.conformance.kit"
+local loop = require "veena.member.loop"
+local servers = require "veena.conformance.servers"
+local traffic = require "veena.conformance.traffic"
+local uv = require "luv"
+
+local POLL_S = 0.05
+local PORTS = { 10000, 30000 } -- below the range that the kernel gives to outgoing connections
+
+---@class conformance.Adapter
+---@field start fun(b: conformance.Broker): table
+---@field append fun(b: conformance.Broker, p: conformance.Partition, value: string): boolean?
+---@field read fun(b: conformance.Broker, p: conformance.Partition): string[]
+---@field stores? fun(b: conformance.Broker, p: conformance.Partition): boolean
+---@field faults table<string, fun(b: conformance.Broker)>?
+---@field min_replicas integer?
+---@field quorum boolean?
+---@field skip table<string, string>?
+
+---@class conformance.Options
+---@field veenad string
+---@field failover_s integer
+---@field patience_s number
+---@field interrupted boolean?
+
+---@class conformance.Partition: member.Name
+---@field name string TOPIC/PARTITION
+---@field path string its route
+---@field writes conformance.Write[]
+---@field acknowledged_from number when the newest acknowledged write was sent
+---@field route string? the leader that the writers last heard of
+---@field last_error string?
+---@field deleted boolean?
+
+---@class conformance.Failure
+---@field message string
+---@field rule string? the name of the broken rule, if it is not the scenario's
+---@field skipped boolean?
+
+---@class conformance.World
+---@field adapter conformance.Adapter
+---@field options conformance.Options
+---@field dir string
+---@field host string
+---@field port integer the last one that was given out
+---@field started number
+---@field timeline { at: number, text: string }[]
+---@field servers conformance.Servers
+---@field brokers conformance.Broker[]
+---@field by_id table<string, conformance.Broker>
+---@field partitions conformance.Partition[]
+---@field writing boolean
+---@field in_flight integer
+---@field values integer
+---@field problem any the first error of a background task
+---@field is_ready boolean? the servers work, so a failure is the broker's
+---@field ended boolean?
+local World = {}
+World.__index = World
+
+local world = {}
+
+-- Each cluster has a loopback address of its own, so the port of a killed broker cannot pass to another program.
+---@param adapter conformance.Adapter
+---@param options conformance.Options
+---@param dir string
+---@return conformance.World
+function world.new(adapter, options, dir)
+  local a, b, c, port = ("BBBI2"):unpack(uv.random(5))
+  local w = setmetatable({ adapter = adapter, options = options, dir = dir, started = loop.now(), timeline = {},
+    host = ("127.%d.%d.%d"):format(1 + a % 254, b, 1 + c % 254), port = PORTS[1] + port % (PORTS[2] - PORTS[1]),
+    brokers = {}, by_id = {}, partitions = {}, writing = true, in_flight = 0, values = 0 }, World)
+  w.servers = servers.new(w)
+  return w
+end
+
+---@return integer
+function World:new_port()
+  repeat
+    local tcp = uv.new_tcp()
+    self.port = self.port + 1
+    local is_free = tcp:bind(self.host, self.port) and tcp:listen(1, function() end)
+    tcp:close()
+  until is_free
+  return self.port
+end
+
+---@param format string
+function World:note(format, ...)
+  self.timeline[#self.timeline + 1] = { at = loop.now() - self.started, text = format:format(...) }
+end
+
+---@param message string
+---@param rule string?
+function World.fail(_, message, rule)
+  error({ message = message, rule = rule }, 0)
+end
+
+---@param reason string
+function World.skip(_, reason)
+  error({ message = reason, skipped = true }, 0)
+end
+
+-- Runs a background task. Its error fails the scenario.
+---@param fn function
+function World:spawn(fn, ...)
+  loop.spawn(function(...)
+    local ok, problem = pcall(fn, ...)
+    self.problem = self.problem or not ok and problem or nil
+  end, ...)
+end
+
+---@param seconds number
+function World:sleep(seconds)
+  local deadline = loop.now() + seconds
+  repeat
+    loop.sleep(math.min(deadline - loop.now(), 0.2))
+    if self.problem or self.ended or self.options.interrupted then
+      error(self.problem or "interrupted", 0)
+    end
+    for _, b in ipairs(self.brokers) do
+      if b.process and b.process.status and not b.may_exit then
+        self:fail(("%s exited with status %d: %s"):format(b.id, b.process.status,
+          (kit.read_file(b:log_path()) or ""):sub(-300):match("([^\n]*)\n*$")))
+      end
+    end
+  until loop.now() >= deadline
+end
+
+-- Calls `fn` until it returns something, and fails with `message` and its second result when patience runs out.
+---@param message string
+---@param fn fun(): any, any
+---@param rule string?
+---@return any
+function World:wait(message, fn, rule)
+  local deadline = loop.now() + self.options.patience_s
+  while true do
+    local is_late = loop.now() > deadline
+    local result, detail = fn()
+    if result then
+      return result
+    elseif is_late then
+      self:fail(("%s within %g s%s"):format(message, self.options.patience_s, detail and ": " .. detail or ""), rule)
+    end
+    self:sleep(POLL_S)
+  end
+end
+
+---@param b conformance.Broker
+---@return table? member
+function World:member(b)
+  return (self.servers:try("GET", "/v1/cluster/members/" .. b.id .. "?consistency=strong"))
+end
+
+---@param count integer
+function World:add_brokers(count)
+  local first = #self.brokers + 1
+  for i = first, first + count - 1 do
+    local b = broker.new(self, "b" .. i)
+    self.brokers[i], self.by_id[b.id] = b, b
+    b:start()
+  end
+  for i = first, #self.brokers do
+    self:wait(("b%d did not register"):format(i), function() return self:member(self.brokers[i]) end, "register")
+  end
+end
+
+-- Creates a topic, starts its writers and waits for their first acknowledgements.
+---@param topic table the request; by default one partition, and `min_in_sync` 2 if it is replicated
+---@return conformance.Partition ...
+function World:create(topic)
+  topic.name, topic.partitions = topic.name or "t", topic.partitions or 1
+  topic.min_in_sync = topic.min_in_sync or topic.replicas > 1 and 2 or nil
+  if topic.replicas < (self.adapter.min_replicas or 1) then
+    self:skip(("the adapter needs at least %d replicas"):format(self.adapter.min_replicas))
+  end
+  self:note("create %s, partitions: %d, replicas: %d", topic.name, topic.partitions, topic.replicas)
+  self.servers:call("POST", "/v1/topics", topic, "topic_exists")
+  local id, created = self.servers:call("GET", "/v1/topics/" .. topic.name .. "?consistency=strong").id, {}
+  for i = 0, topic.partitions - 1 do
+    local p = { topic = topic.name, topic_id = id, partition = i, key = ("%s-%s-%d"):format(topic.name, id, i),
+      name = topic.name .. "/" .. i, path = ("/v1/topics/%s/partitions/%d"):format(topic.name, i), writes = {},
+      acknowledged_from = 0 }
+    created[i + 1], self.partitions[#self.partitions + 1] = p, p
+    traffic.start_writers(self, p)
+  end
+  for _, p in ipairs(created) do
+    self:wait_healthy(p)
+  end
+  return table.unpack(created)
+end
+
+---@param topic string
+function World:delete(topic)
+  self:note("delete %s", topic)
+  for _, p in ipairs(self.partitions) do
+    p.deleted = p.deleted or p.topic == topic
+  end
+  self.servers:call("DELETE", "/v1/topics/" .. topic, nil, "topic_not_found")
+end
+
+---@param topic string
+---@param replicas integer
+function World:set_replicas(topic, replicas)
+  self:note("set the replicas of %s to %d", topic, replicas)
+  self.servers:call("PATCH", "/v1/topics/" .. topic, { replicas = replicas, min_in_sync = math.min(replicas, 2) })
+end
+
+-- The current assignment, with `leader`, `followers`, and the sets `holds` and `in_sync` of broker ids.
+---@param p conformance.Partition
+---@return table
+function World:assignment(p)
+  local a = self.servers:call("GET", p.path .. "?consistency=strong")
+  a.leader, a.followers, a.in_sync = self.by_id[a.owner_id], {}, {}
+  a.holds = { [a.owner_id] = true, [a.target_id or ""] = true }
+  for _, replica in ipairs(a.replicas or {}) do
+    a.followers[#a.followers + 1] = replica.id ~= a.owner_id and self.by_id[replica.id] or nil
+    a.holds[replica.id], a.in_sync[replica.id] = true, replica.in_sync
+  end
+  return a
+end
+
+-- Waits until the partition has its replicas, all in sync, and is not moving.
+---@param p conformance.Partition
+---@return table assignment
+function World:wait_in_sync(p)
+  local wanted = self.servers:call("GET", "/v1/topics/" .. p.topic .. "?consistency=strong").replicas or 1
+  return self:wait(p.name .. " did not get all its replicas in sync", function()
+    local a = self:assignment(p)
+    for _, replica in ipairs(a.replicas or {}) do
+      if not replica.in_sync then
+        return nil, ("it is %s, and %s is not in sync"):format(a.state, replica.id)
+      end
+    end
+    local count = a.replicas and #a.replicas or 1
+    return a.state == "placed" and count == wanted and a, ("it is %s, with %d of %d"):format(a.state, count, wanted)
+  end)
+end
+
+-- Waits until a write that is sent from now on is acknowledged.
+---@param p conformance.Partition
+function World:wait_writes(p)
+  local from = loop.now()
+  self:wait(p.name .. " acknowledged no write", function()
+    return p.acknowledged_from > from, p.last_error or "it has no leader"
+  end)
+end
+
+-- Writes come first: until a restarted broker has registered, the assignment still shows it in sync.
+---@param p conformance.Partition
+---@return table assignment
+function World:wait_healthy(p)
+  self:wait_writes(p)
+  return self:wait_in_sync(p)
+end
+
+---@param p conformance.Partition
+---@param b conformance.Broker
+function World:set_leader(p, b)
+  self:note("make %s the leader of %s", b.id, p.name)
+  self:wait("veena did not change the leader", function()
+    local a = self:assignment(p)
+    return a.leader == b, a.leader ~= b and select(2, self.servers:try("POST", p.path .. "/leader",
+      { topic_id = p.topic_id, leader = b.id, expected_epoch = a.leader_epoch }))
+  end)
+end
+
+---@param b conformance.Broker
+---@param feature string
+function World:require_feature(b, feature)
+  local member = self:wait(b.id .. " is not a member", function() return self:member(b) end)
+  if not (" " .. table.concat(member.features or {}, " ") .. " "):find(" " .. feature .. " ", 1, true) then
+    self:skip("the broker does not declare the feature " .. feature)
+  end
+end
+
+-- Starts a move of an unreplicated partition.
+---@param p conformance.Partition
+---@param b conformance.Broker
+function World:move(p, b)
+  self:note("move %s to %s", p.name, b.id)
+  self.servers:call("POST", p.path .. "/move", { topic_id = p.topic_id, target = b.id }, "move_in_flight")
+end
+
+-- A broker that the partition is not assigned to.
+---@param p conformance.Partition
+---@return conformance.Broker? broker
+function World:outsider(p)
+  local holds = self:assignment(p).holds
+  for _, b in ipairs(self.brokers) do
+    if self.by_id[b.id] and not holds[b.id] then
+      return b
+    end
+  end
+end
+
+-- Ends every fault, and restarts the brokers that are down.
+function World:heal()
+  for _, b in ipairs(self.brokers) do
+    b.link:heal()
+    b.inbound:heal()
+    b:thaw()
+    if self.by_id[b.id] and not (b.process and not b.process.status) then
+      b:kill()
+      b:start()
+    end
+  end
+end
+
+function World:close()
+  self.ended, self.writing = true, false
+  for _, b in ipairs(self.brokers) do
+    b.link:close()
+    b.inbound:close()
+  end
+end
+
+return world

@@ -230,6 +230,9 @@ local function show_try(kind, r)
   else
     table.insert(said, 1, spec.kinds[kind] and spec.kinds[kind].idle or "nothing to do")
   end
+  if r.offline then
+    print("the partition goes offline: its leader is down and has no successor")
+  end
   output.warnings(r.warnings)
   for _, line in ipairs(r.logs) do
     print("log: " .. output.clean(line))

@@ -258,6 +258,7 @@ local function intents_of(r)
   for _, refused in ipairs(r.refused) do
     all[#all + 1] = refused.intent
   end
+  all[#all + 1] = r.offline
   return all
 end
 

@@ -334,6 +334,7 @@ function ask.try(veena, texts, c, kind, args)
       out.logs[#out.logs + 1] = line
     end
     out.reason = type(r.reason) == "string" and r.reason or out.reason
+    out.offline = r.offline and true
     out.instructions = out.instructions + r.instructions
     if #r.intents == 0 or pass == passes then
       out.passes = passes > 1 and pass or nil

@@ -39,10 +39,14 @@ local function complete(p)
     end
     policies[kind], simulates = policy, simulates or kind ~= "admission"
   end
+  local given = {}
+  for _, kind in ipairs(veena.kinds) do
+    given[#given + 1] = policies[kind.name] and kind or nil
+  end
   for _, kind in ipairs((simulates or not policies.admission) and { "placement", "rebalance" } or {}) do
     policies[kind] = policies[kind] or veena.shipped(kind)
   end
-  return policies
+  return policies, given
 end
 
 -- Which tags and labels the policies speak of.
@@ -83,13 +87,14 @@ end
 
 return function(p, options)
   options = options or {}
-  local policies, left = complete(p), wanted(options.properties)
+  local policies, given = complete(p)
+  local left, called = wanted(options.properties), {}
   local hints = hints_of(policies)
   local first, count = options.seed or 1, options.clusters or CLUSTERS
   local failures, ran = {}, 0
   while ran < count and next(left) and (options.all or not failures[1]) do
     local case = clusters.draw(first + ran, hints)
-    local broken = trial.run(policies, case, left, failures[1] and { left = WORK // 100 })
+    local broken = trial.run(policies, case, left, failures[1] and { left = WORK // 100 }, called)
     while broken do
       if options.found then
         options.found{ property = broken.property, about = trial.PROPERTIES[broken.property], seed = case.seed }
@@ -101,6 +106,17 @@ return function(p, options)
     ran = ran + 1
     if options.progress then
       options.progress(ran, count)
+    end
+  end
+  for _, kind in ipairs(failures[1] and {} or given) do
+    if not called[kind.name] then
+      local failure = { property = "answers", about = trial.PROPERTIES.answers, seed = first,
+        message = ("`%s` was never called on %d clusters, so nothing is known about it; check more clusters, or " ..
+          "write a spec"):format(kind.fn, ran) }
+      failures[#failures + 1] = failure
+      if options.found then
+        options.found(failure)
+      end
     end
   end
   local warnings = {}

@@ -118,6 +118,9 @@ local function decide(run, kind, args)
   if #r.intents > 0 then
     run.cluster:apply(r.intents, true)
   end
+  if r.offline then
+    run.cluster:apply({ r.offline }, true)
+  end
   run.progress(#report.moves + report.leader_changes)
   return #r.intents > 0, r.reason
 end

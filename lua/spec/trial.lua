@@ -5,6 +5,7 @@
 --
 -- `story` is what happened, in lines to read. Looked at are those PROPERTIES that `wanted` has as keys.
 -- With a `budget`, calls are charged to `budget.left`, and the case ends without a verdict when that is spent.
+-- `called`, if given, gets `true` by the name of each kind that was called.
 
 local balance = require "veena.spec.balance"
 local dice = require "veena.spec.dice"
@@ -83,7 +84,7 @@ function Trial:ask(kind, c, args)
   if self.budget.left <= 0 then
     error(OUT_OF_WORK)
   end
-  args.kind = kind
+  args.kind, self.called[kind] = kind, true
   local ok, r = pcall(veena.try, self.policies[kind], c, args)
   self.budget.left = self.budget.left - CALL_WORK - (r.instructions or 0)
     - (ok and INTENT_WORK * (#r.intents + #r.refused) or 0)
@@ -96,7 +97,9 @@ function Trial:ask(kind, c, args)
   end
   for _, refused in ipairs(args.request and {} or r.refused) do
     local what = refused.intent
-    if what.topic then
+    if refused.code == "lease_active" then
+      self:tell("%s waits for a lease", place_name(what))
+    elseif what.topic then
       self:fail(PROPERTY_OF[refused.code] or "targets", "%s %s: %s", place_name(what),
         what.abort and "has its move aborted" or "to " .. (what.to or what.leader or "no member"), refused.code)
     else
@@ -214,13 +217,26 @@ local function live_in_sync(c, a)
   end
 end
 
+-- The partitions whose leader is dead, or was removed for lack of a successor.
+function Trial:without_leader()
+  local list = led_by(self.cluster, { status = "dead" })
+  for _, a in ipairs(self.leaderless) do
+    list[#list + 1] = self.cluster:assignment(a.topic, a.partition)
+  end
+  return list
+end
+
 -- Replaces dead leaders: by the failover policy if one is checked, else with the first live in-sync replica.
 function Trial:fail_over()
   local c, intents = self.cluster, {}
-  for _, a in ipairs(led_by(c, { status = "dead" })) do
+  local partitions = self:without_leader()
+  self.leaderless = {}
+  for _, a in ipairs(partitions) do
     local id = live_in_sync(c, a)
     if self.policies.failover then
-      intents[#intents + 1] = self:ask("failover", c, { assignment = place_name(a) }).intents[1]
+      local r = self:ask("failover", c, { assignment = place_name(a) })
+      intents[#intents + 1] = r.intents[1] or r.offline
+      self.leaderless[#self.leaderless + 1] = (r.offline or a.owner_id == "" and not r.intents[1]) and a or nil
     elseif id then
       intents[#intents + 1] = { topic = a.topic, partition = a.partition, leader = id }
     end
@@ -383,9 +399,11 @@ function Trial:judge_spread(all)
 end
 
 function Trial:judge_leaders()
-  for _, a in ipairs(led_by(self.cluster, { status = "dead" })) do
+  for _, a in ipairs(self:without_leader()) do
     local id = live_in_sync(self.cluster, a)
-    if id then
+    if id and a.owner_id == "" then
+      self:fail("leaders", "%s has no leader, and %s is in sync", place_name(a), id)
+    elseif id then
       self:fail("leaders", "%s keeps its dead leader %s, and %s is in sync", place_name(a), a.owner_id, id)
     end
   end
@@ -512,7 +530,7 @@ function Trial:play()
   end
 end
 
-function trial.run(policies, case, wanted, budget)
+function trial.run(policies, case, wanted, budget, called)
   local placement = policies.placement and veena.fields(policies.placement) or {}
   local rebalance = policies.rebalance and veena.fields(policies.rebalance) or {}
   local t = setmetatable({
@@ -522,7 +540,7 @@ function trial.run(policies, case, wanted, budget)
     is_fresh = (placement.check or {}).balanced and (rebalance.check or {}).spread and not placement.allowed
       and not case.assignments[1],
     waiting = {}, partitions = 0, moved = {}, causes = 0, next_event = 1, looks = 0,
-    budget = budget or { left = math.huge },
+    leaderless = {}, called = called or {}, budget = budget or { left = math.huge },
   }, Trial)
   local ok, broken = pcall(t.play, t)
   if ok or broken == OUT_OF_WORK then

@@ -78,21 +78,6 @@ void svc_control_placed(uint64_t decision, enum svc_intent_outcome outcome, size
 		control.placed(control.arg, decision, outcome, count, code, index);
 }
 
-void svc_place_add(struct entry_builder *b, unsigned type, const struct topic *t, uint32_t partition,
-                   const struct str_list *owners)
-{
-	const struct cmd_replicas_place copies = { t->name, t->id, partition, *owners };
-	const struct cmd_partition_place single = { t->name, partition, owners->items[0], t->id };
-	const struct assignment older = { t->name, partition, owners->items[0], { "", 0 } };
-	const void *command = &single;
-
-	if (type == CMD_REPLICAS_PLACE)
-		command = &copies;
-	else if (type == CMD_PARTITION_ASSIGN)
-		command = &older;
-	entry_builder_add(b, type, command);
-}
-
 void svc_control_admitted_finished(void)
 {
 	if (control.admitted_finished)

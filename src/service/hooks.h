@@ -63,11 +63,6 @@ struct svc_placement {
  * cluster (2 s) fits in. */
 #define SVC_PLACE_WAIT_MS 4000
 
-/* The command that carries a placement out: CMD_REPLICAS_PLACE where partitions have copies, the leader first; else
- * CMD_PARTITION_PLACE, or CMD_PARTITION_ASSIGN while a server does not know that one. */
-void svc_place_add(struct entry_builder *b, unsigned type, const struct topic *t, uint32_t partition,
-                   const struct str_list *owners);
-
 void svc_placement_unref(struct svc_placement *p); /* the last holder frees it; accepts NULL */
 
 /* `place` takes over one hold of `p` when it answers true. False: not now (queue full, control plane not running);

@@ -114,7 +114,7 @@ return {
 	scenario = "add?:uint drain?:string[] fail?:string[]",
 	policy_trial = [[intents:trial_intent[] refused:trial_refusal[] logs:string[] reason? instructions:uint index:uint
 		passes?:uint ms:number view?:any{} next_page_token? policies?:any{} warnings?:string[]
-		params?:any{} defaults?:any{} simulation?:any{}]],
+		params?:any{} defaults?:any{} simulation?:any{} offline?:bool]],
 	trial_intent = "+policy_intent pass?:uint",
 	trial_refusal = "intent?:policy_intent code pass?:uint",
 	decision_list = "decisions:decision[]",

@@ -1,5 +1,6 @@
 #include "control/calls/admission.h"
 
+#include <lauxlib.h>
 #include <string.h>
 
 #include "base/mem.h"
@@ -28,4 +29,38 @@ bool admission_adapt_request(lua_State *L, struct str policy_source)
 	if (!known && has_topic)
 		lua_set_str(L, "op", STR_LIT("topic.alter"));
 	return known || has_topic;
+}
+
+struct admit_run {
+	struct cluster_view *view;
+	struct str request, source;
+	struct arena *arena;
+	struct admission_result *out;
+};
+
+static LUA_JUMPS int run_admit(lua_State *L)
+{
+	const struct admit_run *run = lua_touserdata(L, 1);
+	policy_push_function(L, "admit");
+	cluster_view_push(L, run->view);
+	lua_push_json(L, run->request);
+	if (!admission_adapt_request(L, run->source))
+		return 0;
+	lua_call(L, 2, 2);
+	/* A forgotten `return` must neither let everything pass nor refuse everything without a word. */
+	if (!lua_isboolean(L, -2))
+		return luaL_error(L, "admit: returned a %s; expected true or false", luaL_typename(L, -2));
+	run->out->admitted = lua_toboolean(L, -2);
+	run->out->reason = lua_copy_text(L, -1, run->arena, POLICY_RESULT_REASON_MAX);
+	return 0;
+}
+
+int admission_call(struct policy_set *ps, const struct sandbox_budget *budget, struct cluster_view *view,
+                   struct str request, struct arena *a, struct admission_result *out, struct sandbox_fault *fault)
+{
+	const struct policy_text active = policy_active(ps, POLICY_ADMISSION);
+	struct admit_run run = { view, request, active.text, a, out };
+	const struct policy_call call = { POLICY_ADMISSION, budget, run_admit, view, &run, NULL };
+	*out = (struct admission_result){ .admitted = true, .reason = STR_LIT("") };
+	return active.chunk ? policy_run(ps, &call, fault) : 0; /* It may have been removed since the write began. */
 }

@@ -2,50 +2,68 @@
 
 #include "control/sandbox/lua_value.h"
 
-void allowed_evaluate(lua_State *L, const struct allowed_batch *b)
+/* The function is on top of the stack. */
+static LUA_JUMPS void evaluate(lua_State *L, const struct allowed_batch *b, struct allowed_target *t)
 {
-	const int fn = lua_gettop(L);
-	for (size_t i = 0; i < b->count; i++) {
-		struct allowed_target *t = &b->items[i];
-		if (t->refused || t->member.len == 0)
-			continue;
-		lua_pushvalue(L, fn);
-		cluster_view_push(L, b->view);
-		if (b->topic_json.len > 0)
-			lua_push_json(L, b->topic_json);
-		else
-			cluster_view_push_topic(L, b->view, t->topic);
-		lua_pushinteger(L, t->partition);
-		cluster_view_push_member(L, b->view, t->member);
-		lua_call(L, 4, 2);
-		if (!lua_toboolean(L, -2)) {
-			t->refused = "not_allowed";
-			t->reason = lua_copy_text(L, -1, b->arena, POLICY_RESULT_REASON_MAX);
-			if (t->reason.len == 0)
-				t->reason = str_of(arena_printf(
-				    b->arena, "the placement policy does not allow " STR_FMT, STR_ARG(t->member)));
-		}
-		lua_settop(L, fn);
+	lua_pushvalue(L, -1);
+	cluster_view_push(L, b->view);
+	if (b->topic_json.len > 0)
+		lua_push_json(L, b->topic_json);
+	else
+		cluster_view_push_topic(L, b->view, t->choice.topic);
+	lua_pushinteger(L, t->choice.partition);
+	cluster_view_push_member(L, b->view, t->choice.member);
+	lua_call(L, 4, 2);
+	if (!lua_toboolean(L, -2)) {
+		t->refused = "not_allowed";
+		t->reason = lua_copy_text(L, -1, b->arena, POLICY_RESULT_REASON_MAX);
+		if (t->reason.len == 0)
+			t->reason = str_of(arena_printf(b->arena, "the placement policy does not allow " STR_FMT,
+			                                STR_ARG(t->choice.member)));
 	}
+	lua_pop(L, 2);
 }
 
 static LUA_JUMPS int run_allowed(lua_State *L)
 {
-	if (policy_push_optional(L, "allowed"))
-		allowed_evaluate(L, lua_touserdata(L, 1));
+	const struct allowed_batch *b = lua_touserdata(L, 1);
+	struct str name = STR_LIT("");
+	bool leader_refused = false; /* Then the partition waits, and its followers get nothing. */
+	if (!policy_push_optional(L, "allowed"))
+		return 0;
+	if (b->topic_json.len > 0) {
+		lua_push_json(L, b->topic_json);
+		lua_getfield(L, -1, "name");
+		name = lua_copy_text(L, -1, b->arena, LUA_NAME_READ);
+		lua_pop(L, 2);
+	}
+	for (struct allowed_target *t = b->items; t < b->items + b->count; t++) {
+		if (t->choice.member.len == 0)
+			continue;
+		if (name.len > 0)
+			t->choice.topic = name;
+		if (!t->refused)
+			evaluate(L, b, t);
+		if (t->choice.role != VIEW_CHOICE_FOLLOWER)
+			leader_refused = t->refused != NULL;
+		if (!t->refused && !leader_refused)
+			view_choices_add(b->view, b->arena, &t->choice);
+	}
 	return 0;
 }
 
 enum sandbox_fault_kind allowed_check(struct policy_set *ps, const struct sandbox_budget *budget,
                                       struct allowed_batch *b)
 {
-	const struct policy_call call = { POLICY_PLACEMENT, budget, run_allowed, b->view, b };
+	const struct policy_call call = { POLICY_PLACEMENT, budget, run_allowed, b->view, b, NULL };
 	struct sandbox_fault fault;
-	if (b->count == 0 || policy_run_allowed(ps, &call, &fault) == 0)
+	const int rc = b->count > 0 ? policy_run_allowed(ps, &call, &fault) : 0;
+	b->view->choices = NULL;
+	if (rc == 0)
 		return SANDBOX_OK;
 	const struct str reason = str_of(arena_printf(b->arena, "`allowed` failed: %.230s", fault.message));
 	for (size_t i = 0; i < b->count; i++) {
-		if (b->items[i].refused || b->items[i].member.len == 0)
+		if (b->items[i].refused || b->items[i].choice.member.len == 0)
 			continue;
 		b->items[i].refused = "policy_failed";
 		b->items[i].reason = reason;

@@ -4,14 +4,13 @@
 #define CONTROL_CALLS_ALLOWED_H
 
 #include "control/policy/policy.h"
+#include "control/view/view_choices.h"
 
 #define POLICY_RESULT_REASON_MAX 256 /* bytes */
 
 /* A member that is about to receive a partition. */
 struct allowed_target {
-	struct str topic;
-	int64_t partition;
-	struct str member;
+	struct view_choice choice;
 	const char *refused; /* error code, or NULL. A target that is already refused is skipped */
 	struct str reason;   /* of the refusal */
 };
@@ -24,11 +23,9 @@ struct allowed_batch {
 	size_t count;
 };
 
-/* Refuses forbidden targets with "not_allowed". If `allowed` fails, refuses all with "policy_failed" and returns the
- * kind of fault. */
+/* Refuses forbidden targets with "not_allowed"; each is evaluated as if those accepted before it were applied. If
+ * `allowed` fails, refuses all with "policy_failed" and returns the kind of fault. */
 enum sandbox_fault_kind allowed_check(struct policy_set *ps, const struct sandbox_budget *budget,
                                       struct allowed_batch *b);
-/* The part that runs in the sandbox, with the function on top of the stack. */
-LUA_JUMPS void allowed_evaluate(lua_State *L, const struct allowed_batch *b);
 
 #endif /* CONTROL_CALLS_ALLOWED_H */

@@ -7,6 +7,7 @@
 #include "control/sandbox/lua_value.h"
 #include "fsm/fsm.h"
 #include "fsm/partitions/assignments.h"
+#include "fsm/recovery/recovery.h"
 
 struct place_run {
 	struct cluster_view *view;
@@ -52,6 +53,18 @@ bool place_receivers_grew(struct buf *seen, const struct fsm_members *m)
 	return grew;
 }
 
+size_t place_list_unplaced(struct store_txn *txn, const struct fsm_topic *t, uint32_t *out)
+{
+	size_t n = 0;
+	for (uint32_t i = 0; i < t->partition_count; i++) {
+		struct fsm_owner o;
+		fsm_topic_owner(t, i, &o);
+		if (o.owner.len == 0 && !o.leaderless && !fsm_partition_is_held(txn, t->name, i))
+			out[n++] = i;
+	}
+	return n;
+}
+
 static LUA_JUMPS void push_partitions(lua_State *L, const struct place_request *q)
 {
 	lua_createtable(L, (int)q->count, 0);
@@ -92,6 +105,8 @@ static LUA_JUMPS void read_reasons(lua_State *L, int index, const struct place_r
                                    struct place_result *out)
 {
 	struct str summary = lua_copy_text(L, index, a, POLICY_RESULT_REASON_MAX);
+	if (!lua_istable(L, index))
+		out->summary = summary;
 	out->reasons = arena_alloc(a, (q->count + 1) * sizeof(*out->reasons));
 	for (size_t i = 0; i < q->count; i++) {
 		out->reasons[i] = summary;
@@ -134,7 +149,8 @@ static LUA_JUMPS struct str_list read_copies(lua_State *L, int index, struct are
 	return (struct str_list){ ids, n };
 }
 
-void place_read(lua_State *L, int index, const struct place_request *q, struct arena *a, struct place_result *out)
+static LUA_JUMPS void place_read(lua_State *L, int index, const struct place_request *q, struct arena *a,
+                                 struct place_result *out)
 {
 	if (!lua_istable(L, index))
 		luaL_error(L, "place: returned a %s; expected a table of partition = member id",
@@ -143,7 +159,8 @@ void place_read(lua_State *L, int index, const struct place_request *q, struct a
 	*out = (struct place_result){ .owners = arena_zalloc(a, (q->count + 1) * sizeof(*out->owners)) };
 	read_reasons(L, index + 1, q, a, out);
 	for (size_t i = 0; i < q->count; i++) {
-		if (lua_rawgeti(L, index, q->partitions[i]) != LUA_TNIL)
+		lua_rawgeti(L, index, q->partitions[i]);
+		if (lua_toboolean(L, -1))
 			out->owners[i] = read_copies(L, lua_gettop(L), a, q->partitions[i]);
 		lua_pop(L, 1);
 	}
@@ -177,28 +194,30 @@ static const struct place_refusal *replica_refusal(const struct fsm_members *mem
 	return why || at < q->replicas ? why : &more;
 }
 
-struct allowed_batch place_list_targets(struct cluster_view *view, const struct place_request *q, struct arena *a,
-                                        const struct place_result *r)
+static struct allowed_batch place_list_targets(struct cluster_view *view, const struct place_request *q,
+                                               struct arena *a, const struct place_result *r)
 {
 	struct allowed_batch b = { .view = view, .arena = a, .topic_json = q->topic_json };
+	const enum view_choice_role first = q->replicas > 1 ? VIEW_CHOICE_LEADER : VIEW_CHOICE_OWNER;
 	for (size_t i = 0; i < q->count; i++)
 		b.count += r->owners[i].count;
 	struct allowed_target *t = b.items = arena_zalloc(a, (b.count + 1) * sizeof(*t));
 	for (size_t i = 0; i < q->count; i++) {
 		for (size_t k = 0; k < r->owners[i].count; k++, t++) {
 			const struct place_refusal *why = replica_refusal(view->members, q, r->owners[i].items, k);
-			t->partition = q->partitions[i];
-			t->member = r->owners[i].items[k];
+			t->choice.partition = q->partitions[i];
+			t->choice.member = r->owners[i].items[k];
+			t->choice.role = k > 0 ? VIEW_CHOICE_FOLLOWER : first;
 			t->refused = why ? why->code : NULL;
 			if (why)
-				t->reason = str_of(arena_printf(a, "%.64s %s", t->member.p, why->text));
+				t->reason = str_of(arena_printf(a, "%.64s %s", t->choice.member.p, why->text));
 		}
 	}
 	return b;
 }
 
 /* A refused replica is left out and added later. If the leader is refused, the whole partition waits. */
-void place_drop_refused(const struct place_request *q, const struct allowed_batch *b, struct place_result *r)
+static void place_drop_refused(const struct place_request *q, const struct allowed_batch *b, struct place_result *r)
 {
 	const struct allowed_target *t = b->items;
 	r->refusals = arena_alloc(b->arena, (b->count + 1) * sizeof(*r->refusals));
@@ -212,7 +231,7 @@ void place_drop_refused(const struct place_request *q, const struct allowed_batc
 				snprintf(r->reason, sizeof(r->reason), "partition %u: %.230s", q->partitions[i],
 				         t->reason.p);
 			} else if (has_leader) {
-				kept[n++] = t->member;
+				kept[n++] = t->choice.member;
 			}
 		}
 		r->owners[i] = (struct str_list){ kept, n };
@@ -224,7 +243,7 @@ int place_call(struct policy_set *ps, const struct sandbox_budget *budget, struc
                const struct place_request *q, struct arena *a, struct place_result *out, struct sandbox_fault *fault)
 {
 	struct place_run run = { .view = view, .q = q, .arena = a, .out = out };
-	const struct policy_call call = { POLICY_PLACEMENT, budget, run_place, run.view, &run };
+	const struct policy_call call = { POLICY_PLACEMENT, budget, run_place, run.view, &run, NULL };
 	const int rc = policy_run(ps, &call, fault);
 	if (rc != 0)
 		return rc;

@@ -29,6 +29,7 @@ struct place_request {
 struct place_result {
 	struct str_list *owners; /* per partition: its owner, or its leader and other replicas; empty if it waits */
 	struct str *reasons;     /* per partition, from the policy */
+	struct str summary;      /* the policy's reason for all partitions; p NULL if it gave a table */
 	size_t placed;           /* partitions with an owner */
 	struct allowed_target *refusals; /* members that the policy named and that were refused */
 	size_t refused;
@@ -46,13 +47,8 @@ const struct place_refusal *place_refusal(const struct fsm_members *members, str
 /* Is there a member that may be given partitions and that `seen` does not hold? `seen` becomes those of `m`. */
 bool place_receivers_grew(struct buf *seen, const struct fsm_members *m);
 
-/* The steps of place_call, shared with the test kit. Read takes the owners at `index` and the reason after them, and
- * raises if they are malformed. The list has the core's refusals; the caller adds those of `allowed`. */
-LUA_JUMPS void place_read(lua_State *L, int index, const struct place_request *q, struct arena *a,
-                          struct place_result *out);
-struct allowed_batch place_list_targets(struct cluster_view *view, const struct place_request *q, struct arena *a,
-                                        const struct place_result *r);
-void place_drop_refused(const struct place_request *q, const struct allowed_batch *b, struct place_result *r);
+/* Lists the partitions that wait for an owner. `out` has space for all partitions of the topic. */
+size_t place_list_unplaced(struct store_txn *txn, const struct fsm_topic *t, uint32_t *out);
 
 /* `view` has no sandbox yet; results live in `a`. ERR_INVALID when no policy in force answered. */
 MUST_CHECK int place_call(struct policy_set *ps, const struct sandbox_budget *budget, struct cluster_view *view,

@@ -6,6 +6,7 @@
 #include "control/calls/place.h"
 #include "control/sandbox/lua_value.h"
 #include "fsm/partitions/assignments.h"
+#include "fsm/partitions/elections.h"
 #include "fsm/topics/topics.h"
 #include "model/records.h"
 
@@ -15,7 +16,7 @@
 static LUA_JUMPS struct str field_text(lua_State *L, struct arena *a, const char *name, size_t max)
 {
 	const int type = lua_getfield(L, -1, name);
-	if (type != LUA_TSTRING && type != LUA_TNIL)
+	if (type != LUA_TSTRING && lua_toboolean(L, -1))
 		luaL_error(L, "plan: intent field '%s' is a %s; expected a string", name, luaL_typename(L, -1));
 	const struct str s = lua_copy_text(L, -1, a, max);
 	lua_pop(L, 1);
@@ -57,7 +58,7 @@ static LUA_JUMPS void read_intent(lua_State *L, struct arena *a, struct plan_int
 		luaL_error(L, "plan: an intent needs one of 'to', 'from' (or both), 'leader' and 'abort'");
 }
 
-void plan_read(lua_State *L, int list, struct arena *a, struct plan_result *out)
+static LUA_JUMPS void plan_read(lua_State *L, int list, struct arena *a, struct plan_result *out)
 {
 	list = lua_absindex(L, list);
 	if (!lua_istable(L, list))
@@ -90,9 +91,9 @@ static bool is_planned(const struct plan_result *plan, const struct plan_intent 
 	return false;
 }
 
-/* The partition as it stands. A word: it is none that can be moved. */
-static int load(const struct cluster_view *v, struct arena *a, struct plan_intent *in, const char **why)
+int plan_load_intent(const struct cluster_view *v, struct arena *a, struct plan_intent *in)
 {
+	const char **why = &in->refused;
 	struct fsm_topic t;
 	struct fsm_owner o;
 	struct topic record;
@@ -154,7 +155,7 @@ static int judge_copies(const struct cluster_view *v, struct arena *a, struct pl
 	return 0;
 }
 
-int plan_validate(const struct cluster_view *v, struct arena *a, struct plan_result *plan)
+static int plan_validate(const struct cluster_view *v, struct arena *a, struct plan_result *plan)
 {
 	uint64_t moves, copying;
 	int rc = fsm_count_moves(v->txn, &moves);
@@ -165,7 +166,7 @@ int plan_validate(const struct cluster_view *v, struct arena *a, struct plan_res
 	int64_t budget = v->settings[FSM_SETTING_MAX_MOVES] - (int64_t)(moves + copying);
 	for (size_t i = 0; i < plan->count; i++) {
 		struct plan_intent *in = &plan->items[i];
-		rc = load(v, a, in, &in->refused);
+		rc = plan_load_intent(v, a, in);
 		if (rc)
 			return rc;
 		if (in->refused)
@@ -209,7 +210,7 @@ int plan_call(struct policy_set *ps, const struct sandbox_budget *budget, struct
               struct plan_result *out, struct sandbox_fault *fault)
 {
 	struct plan_run run = { .view = view, .arena = a, .out = out };
-	const struct policy_call call = { POLICY_REBALANCE, budget, run_plan, run.view, &run };
+	const struct policy_call call = { POLICY_REBALANCE, budget, run_plan, run.view, &run, NULL };
 	const int rc = policy_run(ps, &call, fault);
 	if (rc != 0) {
 		*out = (struct plan_result){ 0 };
@@ -218,22 +219,45 @@ int plan_call(struct policy_set *ps, const struct sandbox_budget *budget, struct
 	return plan_validate(view, a, out);
 }
 
-struct allowed_batch plan_list_targets(struct cluster_view *view, struct arena *a, const struct plan_result *plan)
+void plan_check_allowed(struct policy_set *ps, const struct sandbox_budget *budget, struct cluster_view *view,
+                        struct arena *a, struct plan_result *plan)
 {
 	struct allowed_batch b = { .view = view, .arena = a, .count = plan->count };
 	b.items = arena_alloc(a, (b.count + 1) * sizeof(*b.items));
 	for (size_t i = 0; i < b.count; i++) {
 		const struct plan_intent *in = &plan->items[i];
-		b.items[i] = (struct allowed_target){ in->topic, in->partition, in->to, in->refused, { 0 } };
+		const struct view_choice choice = { in->topic, in->partition, in->to,
+			                            in->replicated ? VIEW_CHOICE_REPLICA : VIEW_CHOICE_MOVE,
+			                            in->replicated ? in->from : in->owner };
+		b.items[i] = (struct allowed_target){ .choice = choice, .refused = in->refused };
 	}
-	return b;
-}
-
-void plan_check_allowed(struct policy_set *ps, const struct sandbox_budget *budget, struct cluster_view *view,
-                        struct arena *a, struct plan_result *plan)
-{
-	struct allowed_batch b = plan_list_targets(view, a, plan);
 	(void)allowed_check(ps, budget, &b);
 	for (size_t i = 0; i < b.count; i++)
 		plan->items[i].refused = b.items[i].refused;
+}
+
+void plan_add_intent(struct entry_builder *b, const struct plan_intent *in, int64_t max_moves, bool legacy)
+{
+	if (in->abort)
+		entry_builder_add(b, CMD_MOVE_ABORT_IF,
+		                  &(struct cmd_move_abort_if){ in->topic, in->partition, in->topic_id, in->move_id });
+	else if (in->leader.len)
+		fsm_add_election(b, &in->election, in->epoch, legacy);
+	else if (in->replicated)
+		entry_builder_add(b, CMD_REPLICAS_CHANGE,
+		                  &(struct cmd_replicas_change){ .topic = in->topic,
+		                                                 .partition = in->partition,
+		                                                 .expect_id = in->topic_id,
+		                                                 .expect_epoch = in->epoch,
+		                                                 .add = in->to,
+		                                                 .remove = in->from,
+		                                                 .reason = in->reason });
+	else
+		entry_builder_add(b, CMD_MOVE_SET_IF,
+		                  &(struct cmd_move_set_if){ .topic = in->topic,
+		                                             .partition = in->partition,
+		                                             .expect_id = in->topic_id,
+		                                             .expected_owner = in->owner,
+		                                             .target = in->to,
+		                                             .max_moves = max_moves });
 }

@@ -6,6 +6,7 @@
 #include "control/calls/place.h"
 #include "control/calls/plan.h"
 #include "control/view/view_replicas.h"
+#include "fsm/fsm.h"
 #include "fsm/partitions/redundancy.h"
 
 /* It lives by its record, and so it does until it is marked dead: before that only silence tells. */
@@ -20,17 +21,19 @@ static const char *refuse_member(const struct cluster_view *v, struct str id)
 	return why ? why->code : is_silent(v, id) ? "target_silent" : NULL;
 }
 
-static const char *judge_leader(const struct cluster_view *v, const struct plan_intent *in,
-                                const struct fsm_replicas *set)
+/* The member must also be one that may receive partitions, since the change is optional. */
+static const char *check_transfer(const struct cluster_view *v, struct plan_intent *in)
 {
-	const struct fsm_replica *r = fsm_replicas_find(set, in->leader);
 	struct fsm_partition p;
-	if (!r || !r->in_sync || view_get_partition(v, in->topic, (uint32_t)in->partition, &p) != 0 ||
-	    p.set.items[r - set->items].lagging)
+	if (view_get_partition(v, in->topic, (uint32_t)in->partition, &p) != 0)
 		return "not_in_sync";
-	if (!view_member_is_responsive(v, p.leader) && fsm_find_blocking_lease(v->members, &p, true))
-		return "lease_active";
-	return str_eq(in->leader, in->owner) ? "already_owner" : refuse_member(v, in->leader);
+	const struct fsm_election e = view_election(v, FSM_ELECT_BALANCE, &p, in->leader);
+	const int refusal = fsm_plan_election(&e, &in->election);
+	in->election.reason = in->reason;
+	if (refusal == FSM_NOT_IN_SYNC || refusal == FSM_LEASE_ACTIVE)
+		return fsm_refusal_word(refusal);
+	const char *why = str_eq(in->leader, in->owner) ? "already_owner" : refuse_member(v, in->leader);
+	return why || !refusal ? why : fsm_refusal_word(refusal);
 }
 
 static bool is_copying(const struct fsm_replicas *set)
@@ -81,8 +84,8 @@ static const char *judge_less(const struct cluster_view *v, const struct plan_in
 	return "below_replicas";
 }
 
-const char *plan_validate_replicas(const struct cluster_view *v, const struct plan_intent *in,
-                                   const struct fsm_replicas *set, int64_t wanted, int64_t *budget)
+const char *plan_validate_replicas(const struct cluster_view *v, struct plan_intent *in, const struct fsm_replicas *set,
+                                   int64_t wanted, int64_t *budget)
 {
 	const char *why = NULL;
 	if (set->count == 0)
@@ -90,7 +93,7 @@ const char *plan_validate_replicas(const struct cluster_view *v, const struct pl
 	if (in->from.len && !fsm_replicas_find(set, in->from))
 		return "not_in_sync";
 	if (in->leader.len)
-		why = judge_leader(v, in, set);
+		why = check_transfer(v, in);
 	else if (in->to.len)
 		why = judge_more(v, in, set, wanted);
 	else

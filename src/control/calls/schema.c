@@ -198,13 +198,16 @@ static LUA_JUMPS int run_compatible(lua_State *L)
 	else
 		lua_pushnil(L);
 	lua_push_json(L, run->q->new_json);
-	lua_push_json(L, run->q->topic_json);
+	if (run->q->topic_json.p)
+		lua_push_json(L, run->q->topic_json);
+	else
+		lua_pushnil(L);
 	lua_call(L, 3, 2);
 	/* A forgotten `return` must not count as consent, nor as a refusal that a client takes for its document's
 	 * fault. */
 	if (!lua_isboolean(L, -2))
 		return luaL_error(L, "compatible: returned a %s; expected true or false", luaL_typename(L, -2));
-	if (!lua_isnil(L, -1) && lua_type(L, -1) != LUA_TSTRING)
+	if (lua_toboolean(L, -1) && lua_type(L, -1) != LUA_TSTRING)
 		return luaL_error(L, "compatible: the reason is a %s; expected a string", luaL_typename(L, -1));
 	struct str reason = STR_LIT("");
 	if (lua_type(L, -1) == LUA_TSTRING)
@@ -225,7 +228,7 @@ int compat_call(struct policy_set *ps, const struct sandbox_budget *budget, cons
 	if (!check_documents(q, scratch, out))
 		return 0;
 	struct compat_run run = { .q = q, .out = out };
-	const struct policy_call call = { POLICY_SCHEMA, budget, run_compatible, NULL, &run };
+	const struct policy_call call = { POLICY_SCHEMA, budget, run_compatible, NULL, &run, NULL };
 	const int rc = policy_run(ps, &call, fault);
 	if (rc == 0 && !out->compatible && !out->reason[0])
 		snprintf(out->reason, sizeof(out->reason), "rejected by the schema policy, which gave no reason");

@@ -18,6 +18,7 @@
 #include "base/bytes.h"
 #include "control/policy/policy.h"
 
+#define COMPAT_REFUSAL "schema_conflict"
 #define COMPAT_REASON_MAX 256 /* bytes */
 #define COMPAT_BYTES_MAX (256u << 10)
 #define COMPAT_DEPTH_MAX 64

@@ -1,8 +1,8 @@
-/* One word about one member: is it dead, may it go. */
+#include "control/calls/verdict.h"
+
 #include <lauxlib.h>
 #include <string.h>
 
-#include "control/calls/plan.h"
 #include "control/sandbox/lua_value.h"
 
 struct verdict_run {
@@ -13,7 +13,7 @@ struct verdict_run {
 	size_t count;
 };
 
-bool verdict_read(lua_State *L, int index, enum policy_kind kind)
+static LUA_JUMPS bool verdict_read(lua_State *L, int index, enum policy_kind kind)
 {
 	const int type = lua_type(L, index);
 	if (kind == POLICY_DRAIN) {
@@ -23,7 +23,7 @@ bool verdict_read(lua_State *L, int index, enum policy_kind kind)
 	}
 	if (type == LUA_TSTRING && strcmp(lua_tostring(L, index), "dead") == 0)
 		return true;
-	if (type != LUA_TNIL && !(type == LUA_TBOOLEAN && !lua_toboolean(L, index)))
+	if (lua_toboolean(L, index))
 		luaL_error(L, "judge: returned a %s; expected \"dead\" or nil", luaL_typename(L, index));
 	return false;
 }
@@ -38,22 +38,16 @@ static LUA_JUMPS int run_verdicts(lua_State *L)
 		struct verdict *v = &run->items[i];
 		lua_pushvalue(L, fn);
 		lua_pushvalue(L, fn + 1);
-		cluster_view_push_member(L, run->view, v->member);
+		if (v->record.len > 0)
+			lua_push_json(L, v->record);
+		else
+			cluster_view_push_member(L, run->view, v->member);
 		lua_call(L, 2, 2);
 		v->yes = verdict_read(L, -2, run->kind);
-		v->reason = lua_copy_text(L, -1, run->arena, PLAN_REASON_MAX);
+		v->reason = lua_copy_text(L, -1, run->arena, POLICY_RESULT_REASON_MAX);
 		lua_settop(L, fn + 1);
 	}
 	return 0;
-}
-
-int verdict_call(struct policy_set *ps, enum policy_kind kind, const struct sandbox_budget *budget,
-                 struct cluster_view *view, struct arena *a, struct verdict *v, size_t count,
-                 struct sandbox_fault *fault)
-{
-	struct verdict_run run = { .kind = kind, .view = view, .arena = a, .items = v, .count = count };
-	const struct policy_call call = { kind, budget, run_verdicts, run.view, &run };
-	return policy_run(ps, &call, fault);
 }
 
 static bool is_called_dead(const struct verdict *all, size_t count, struct str id)
@@ -65,32 +59,85 @@ static bool is_called_dead(const struct verdict *all, size_t count, struct str i
 	return false;
 }
 
-static const struct view_server *voter_of(const struct cluster_view *v, struct str id)
+const struct view_server *verdict_find_server(const struct cluster_view *v, struct str id)
 {
 	for (size_t i = 0; i < v->server_count; i++) {
-		if (v->servers[i].voter && str_eq(v->servers[i].id, id))
+		if (str_eq(v->servers[i].id, id))
 			return &v->servers[i];
 	}
 	return NULL;
 }
 
-size_t verdict_keep_quorum(const struct cluster_view *v, struct verdict *all, size_t count)
+static void refuse(struct verdict *v, const char *code, const char *message)
 {
-	size_t voters = 0, left = 0, taken_back = 0;
-	for (size_t i = 0; i < v->server_count; i++) {
-		const struct view_server *s = &v->servers[i];
-		if (!s->voter)
-			continue;
-		voters++;
-		left += s->leader || (s->alive && !is_called_dead(all, count, s->id));
+	v->yes = false;
+	v->refused = code;
+	v->refusal = message;
+}
+
+/* No voter is marked dead if, with all verdicts, too few would remain for a quorum. The leader itself is alive. */
+static void check_dead(const struct cluster_view *v, struct verdict *all, size_t count)
+{
+	size_t voters = 0, left = 0;
+	for (size_t i = 0; i < count; i++) {
+		if (all[i].yes && all[i].silent_s < (double)v->settings[FSM_SETTING_DEAD_AFTER_S])
+			refuse(&all[i], "not_watched", NULL);
+	}
+	for (const struct view_server *s = v->servers; s < v->servers + v->server_count; s++) {
+		voters += s->voter;
+		left += s->voter && (s->leader || (s->alive && !is_called_dead(all, count, s->id)));
 	}
 	for (size_t i = 0; i < count; i++) {
-		const struct view_server *s = all[i].yes ? voter_of(v, all[i].member) : NULL;
-		if (!s || (!s->leader && left >= voters / 2 + 1))
-			continue;
-		all[i].yes = false;
-		all[i].refused = "no_healthy_majority";
-		taken_back++;
+		const struct view_server *s = all[i].yes ? verdict_find_server(v, all[i].member) : NULL;
+		if (s && s->voter && (s->leader || left * 2 <= voters))
+			refuse(&all[i], "no_healthy_majority", NULL);
 	}
-	return taken_back;
+}
+
+static void check_removal(const struct cluster_view *v, struct verdict *verdict)
+{
+	const struct view_server *going = verdict_find_server(v, verdict->member);
+	const bool votes = going && going->voter;
+	struct fsm_member_counts n;
+	int64_t left = 0, alive = 0;
+	for (const struct view_server *s = v->servers; s < v->servers + v->server_count; s++) {
+		left += s->voter && s != going;
+		alive += s->voter && s != going && (s->leader || s->alive);
+	}
+	if (fsm_get_member_counts(v->txn, verdict->member, &n) != 0 || n.owned || n.coming || n.follows)
+		refuse(verdict, "member_holds", "the member still has partitions assigned");
+	else if (votes && left < v->settings[FSM_SETTING_MIN_VOTERS])
+		refuse(verdict, "below_min_voters", "fewer than min_voters voters would remain; add a server first");
+	else if (votes && alive * 2 <= left)
+		refuse(verdict, "no_healthy_majority", "the remaining live voters would not form a quorum");
+}
+
+int verdict_call(struct policy_set *ps, enum policy_kind kind, const struct sandbox_budget *budget,
+                 struct cluster_view *view, struct arena *a, struct verdict *all, size_t count,
+                 struct sandbox_fault *fault)
+{
+	struct verdict_run run = { .kind = kind, .view = view, .arena = a, .items = all, .count = count };
+	const struct policy_call call = { kind, budget, run_verdicts, view, &run, NULL };
+	const int rc = policy_run(ps, &call, fault);
+	if (rc == 0 && kind == POLICY_LIVENESS)
+		check_dead(view, all, count);
+	for (size_t i = 0; i < count && rc == 0 && kind == POLICY_DRAIN; i++) {
+		if (all[i].yes)
+			check_removal(view, &all[i]);
+	}
+	return rc;
+}
+
+void verdict_add_dead(struct entry_builder *b, struct str member, int64_t heartbeat, bool legacy)
+{
+	if (legacy)
+		entry_builder_add(b, CMD_MEMBER_DEAD, &(struct cmd_name){ member });
+	else
+		entry_builder_add(b, CMD_MEMBER_DEAD_IF, &(struct cmd_member_dead_if){ member, heartbeat });
+}
+
+void verdict_add_removal(struct entry_builder *b, struct str member, int64_t now_s, bool legacy)
+{
+	entry_builder_add(b, legacy ? CMD_MEMBER_REMOVE : CMD_MEMBER_REMOVE_IF,
+	                  &(struct cmd_member_at){ member, now_s });
 }

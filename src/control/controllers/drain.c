@@ -27,52 +27,6 @@ static void say(struct passes *p, struct str member, const char *code, struct st
 	         STR_ARG(reason));
 }
 
-static void refuse(struct passes *p, struct str member, const char *code, const char *reason)
-{
-	lane_count_intents(p->lane.shared, POLICY_DRAIN, SVC_INTENT_REFUSED, 1);
-	decisions_settle(p->lane.shared->decisions, p->decision, p->said++, 1, SVC_INTENT_REFUSED, code,
-	                 p->lane.lv.view.index);
-	say(p, member, code, str_of(reason));
-}
-
-static bool holds_nothing(const struct passes *p, struct str id)
-{
-	struct fsm_member_extra x;
-	return fsm_get_member_extra(p->lane.lv.view.txn, id, &x) == 0 && x.counts.owned == 0 && x.counts.coming == 0 &&
-	       x.counts.follows == 0;
-}
-
-static const struct view_server *server_of(const struct passes *p, struct str id)
-{
-	const struct cluster_view *v = &p->lane.lv.view;
-	for (size_t i = 0; i < v->server_count; i++) {
-		if (str_eq(v->servers[i].id, id))
-			return &v->servers[i];
-	}
-	return NULL;
-}
-
-/* Why a voter may not go; NULL: it may. */
-static const char *judge_voters(const struct passes *p, const struct view_server *going, const char **code)
-{
-	const struct cluster_view *v = &p->lane.lv.view;
-	size_t left = 0, alive = 0;
-	for (size_t i = 0; i < v->server_count; i++) {
-		const struct view_server *s = &v->servers[i];
-		if (!s->voter || s == going)
-			continue;
-		left++;
-		alive += s->leader || s->alive;
-	}
-	*code = left < (size_t)p->lane.lv.view.settings[FSM_SETTING_MIN_VOTERS] ? "below_min_voters"
-	        : alive * 2 <= left                                             ? "no_healthy_majority"
-	                                                                        : NULL;
-	if (!*code)
-		return NULL;
-	return strcmp(*code, "below_min_voters") == 0 ? "fewer than min_voters voters would remain; add a server first"
-	                                              : "the remaining live voters would not form a quorum";
-}
-
 static void hand_over(struct passes *p, struct str id)
 {
 	log_info("drain.hands_over", "member=" STR_FMT, STR_ARG(id));
@@ -95,11 +49,10 @@ static void leave_configuration(struct passes *p, struct str id)
 
 static void remove_record(struct passes *p, const struct verdict *v)
 {
-	const struct cmd_member_at c = { v->member, (int64_t)(clock_wall_ms() / 1000) };
 	struct entry_builder b;
 	entry_builder_init(&b);
-	entry_builder_add(&b, pass_held_back(p, CMD_MEMBER_REMOVE_IF, true) ? CMD_MEMBER_REMOVE : CMD_MEMBER_REMOVE_IF,
-	                  &c);
+	verdict_add_removal(&b, v->member, (int64_t)(clock_wall_ms() / 1000),
+	                    pass_held_back(p, CMD_MEMBER_REMOVE_IF, true));
 	log_info("drain.removed", "member=" STR_FMT " reason=\"" STR_FMT "\"", STR_ARG(v->member), STR_ARG(v->reason));
 	(void)pass_propose(p, POLICY_DRAIN, &b, 1); /* if not now, the next pass asks again */
 }
@@ -107,22 +60,13 @@ static void remove_record(struct passes *p, const struct verdict *v)
 /* The next step of a member that the policy lets go. True: something is under way. */
 static bool step(struct passes *p, const struct verdict *v)
 {
-	const struct view_server *s = server_of(p, v->member);
-	const char *code, *why;
-	if (!holds_nothing(p, v->member)) {
-		refuse(p, v->member, "member_holds", "the member still has partitions assigned");
-		return false;
-	}
-	if (!s) {
+	const struct view_server *s = verdict_find_server(&p->lane.lv.view, v->member);
+	if (!s)
 		remove_record(p, v);
-	} else if (s->voter && (why = judge_voters(p, s, &code)) != NULL) {
-		refuse(p, v->member, code, why);
-		return false;
-	} else if (s->leader) {
+	else if (s->leader)
 		hand_over(p, v->member);
-	} else {
+	else
 		leave_configuration(p, v->member);
-	}
 	return p->outstanding > 0;
 }
 
@@ -144,7 +88,10 @@ void drain_turn(struct passes *p)
 		return;
 	decision_begin_verdicts(p, POLICY_DRAIN, all, n, began_ns);
 	for (size_t i = 0; i < n; i++) {
-		if (!all[i].yes)
+		lane_count_intents(p->lane.shared, POLICY_DRAIN, SVC_INTENT_REFUSED, all[i].refused != NULL);
+		if (all[i].refused)
+			say(p, all[i].member, all[i].refused, str_of(all[i].refusal));
+		else if (!all[i].yes)
 			say(p, all[i].member, "waits", all[i].reason);
 		else if (step(p, &all[i]))
 			break;

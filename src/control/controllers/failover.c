@@ -1,18 +1,15 @@
 /* Elect leaders for partitions whose leader is dead, silent, stopped, draining or missing.
  *
- * The failover policy chooses; this file checks that the choice is safe and that the old lease has run out. A leader
- * that is gone and has no successor is removed, which asks the replicas to report their log ends. One entry is
- * applied while the next is planned, and a refused entry is planned again. */
-#include <lauxlib.h>
+ * This file finds the partitions and proposes what calls/failover.c decides. One entry is applied while the next is
+ * planned, and a refused entry is planned again. */
 #include <stdio.h>
 #include <string.h>
 
 #include "base/clock.h"
 #include "base/log.h"
+#include "control/calls/failover.h"
 #include "control/controllers/controllers.h"
 #include "control/controllers/topic_walk.h"
-#include "control/sandbox/lua_value.h"
-#include "control/view/view_replicas.h"
 #include "fsm/changes/changes.h"
 #include "fsm/fsm.h"
 #include "fsm/members/members.h"
@@ -25,22 +22,6 @@
 #define ENTRY_CHANGES 1024   /* Heartbeats are applied between entries. */
 #define TURN_PARTITIONS 4000 /* A turn ends with the topic that reaches this. */
 
-struct election {
-	struct fsm_partition partition;
-	struct str leader; /* the policy's word; "" = it waits */
-	struct str reason;
-};
-
-struct election_run {
-	struct cluster_view *view;
-	struct arena *arena;
-	struct election *items;
-	size_t count;
-};
-
-/* ---- asking ---- */
-
-/* What the policy sees of members counts the leaders it has just chosen: else all would go to whoever led least. */
 static void begin_counting(struct lane_view *lv)
 {
 	const struct fsm_members *m = lv->view.members;
@@ -51,42 +32,14 @@ static void begin_counting(struct lane_view *lv)
 	lv->view.pending_count = m->count;
 }
 
-static void count_leader(const struct cluster_view *v, struct str leader)
-{
-	const struct fsm_member *m = leader.len ? fsm_members_find(v->members, leader) : NULL;
-	if (m)
-		v->pending[m - v->members->rows].leads++;
-}
-
-static LUA_JUMPS int run_elect(lua_State *L)
-{
-	const struct election_run *run = lua_touserdata(L, 1);
-	policy_push_function(L, "elect");
-	const int fn = lua_gettop(L);
-	cluster_view_push(L, run->view);
-	for (size_t i = 0; i < run->count; i++) {
-		struct election *e = &run->items[i];
-		lua_pushvalue(L, fn);
-		lua_pushvalue(L, fn + 1);
-		view_push_partition(L, run->view, &e->partition);
-		lua_call(L, 2, 2);
-		if (lua_type(L, -2) != LUA_TSTRING && lua_type(L, -2) != LUA_TNIL)
-			luaL_error(L, "elect: returned a %s; expected a member id or nil", luaL_typename(L, -2));
-		e->leader = lua_copy_text(L, -2, run->arena, LUA_NAME_READ);
-		e->reason = lua_copy_text(L, -1, run->arena, PLAN_REASON_MAX);
-		count_leader(run->view, e->leader);
-		lua_settop(L, fn + 1);
-	}
-	return 0;
-}
-
 /* ---- which partitions ---- */
 
 /* False: the partition is not replicated, or recovery from a backup holds it. */
-static bool load(struct passes *p, struct str topic, uint32_t partition, struct election *out)
+static bool load(struct passes *p, struct str topic, uint32_t partition, struct failover_choice *out)
 {
 	struct lane_view *lv = &p->lane.lv;
 	arena_reset(&lv->scratch);
+	*out = (struct failover_choice){ 0 };
 	return !fsm_partition_is_held(lv->view.txn, topic, partition) &&
 	       view_get_partition(&lv->view, topic, partition, &out->partition) == 0;
 }
@@ -95,38 +48,6 @@ static bool load(struct passes *p, struct str topic, uint32_t partition, struct 
 static bool needs_successors(const struct cluster_view *v, const struct fsm_member *m, bool paused)
 {
 	return m->broker_status == FSM_BROKER_STOPPED || (!paused && (m->draining || !view_member_is_live(v, m->id)));
-}
-
-/* ---- validating the policy's choice ---- */
-
-static bool has_candidate(const struct cluster_view *v, const struct fsm_partition *p)
-{
-	for (size_t i = 0; i < p->set.count; i++)
-		if (!view_check_candidate(v, p, p->set.items[i].id))
-			return true;
-	return false;
-}
-
-/* Fill in the election that the policy asked for. Returns why it is refused, or NULL. */
-static const char *plan_election(const struct cluster_view *v, const struct election *e, struct cmd_leader_elect *out)
-{
-	const struct fsm_partition *p = &e->partition;
-	const char *refusal = view_check_candidate(v, p, e->leader);
-	*out = (struct cmd_leader_elect){ .at = p->at, .leader = e->leader, .reason = e->reason };
-	if (refusal)
-		return refusal;
-	out->unclean = !fsm_replica_is_complete(fsm_replicas_find(&p->set, e->leader));
-	out->handover = !out->unclean && view_member_is_responsive(v, p->leader);
-	return !out->handover && fsm_find_blocking_lease(v->members, p, !out->unclean) ? "lease_active" : NULL;
-}
-
-static bool goes_offline(const struct cluster_view *v, const struct election *e)
-{
-	const struct fsm_partition *p = &e->partition;
-	const struct fsm_member *leader = fsm_members_find(v->members, p->leader);
-	if (p->leader.len == 0 || fsm_member_is_serving(leader) || (leader && leader->leased))
-		return false;
-	return (leader && leader->broker_status == FSM_BROKER_STOPPED) || (e->leader.len == 0 && !has_candidate(v, p));
 }
 
 /* ---- one entry, and the decision it is kept as ---- */
@@ -219,41 +140,33 @@ static void add_intent(struct passes *p, struct ballot *ballot, const struct cmd
 	ballot->changes++;
 }
 
-static void gather(struct passes *p, const struct election *e, struct ballot *ballot)
+static void gather(struct passes *p, const struct failover_choice *c, struct ballot *ballot)
 {
-	const struct cluster_view *v = &p->lane.lv.view;
-	const struct asked asked = { e->partition.at.topic, (uint32_t)e->partition.at.partition };
-	struct cmd_leader_elect c;
+	const struct asked asked = { c->partition.at.topic, (uint32_t)c->partition.at.partition };
 	buf_put(&ballot->asked, &asked, sizeof(asked));
-	ballot->reason = e->reason;
-	p->scan.actionable = p->scan.actionable || has_candidate(v, &e->partition) || goes_offline(v, e);
-	if (e->leader.len > 0) {
-		const char *refusal = plan_election(v, e, &c);
-		add_intent(p, ballot, &c, e->partition.set.epoch, refusal);
-		if (!refusal)
-			return;
+	ballot->reason = c->election.reason;
+	p->scan.actionable |= c->actionable;
+	if (c->election.leader.len > 0)
+		add_intent(p, ballot, &c->election, c->partition.set.epoch, c->refused);
+	if (c->goes_offline) {
+		const struct cmd_leader_elect offline = failover_offline(&c->partition);
+		add_intent(p, ballot, &offline, c->partition.set.epoch, NULL);
 	}
-	if (!goes_offline(v, e))
-		return;
-	c = (struct cmd_leader_elect){ .at = e->partition.at,
-		                       .leader = STR_LIT(""),
-		                       .reason = STR_LIT("the leader is down and has no successor") };
-	add_intent(p, ballot, &c, e->partition.set.epoch, NULL);
 }
 
 /* ---- the turn ---- */
 
 /* False: the policy failed, or no more can be proposed now. */
-static bool ask(struct passes *p, struct election *items, size_t count, struct ballot *ballot)
+static bool ask(struct passes *p, struct failover_choice *items, size_t count, struct ballot *ballot)
 {
 	struct lane_view *lv = &p->lane.lv;
 	struct sandbox_fault fault;
-	struct election_run run = { .view = &lv->view, .arena = &lv->arena, .items = items, .count = count };
-	const struct policy_call call = { POLICY_FAILOVER, &sandbox_budget_pass, run_elect, run.view, &run };
+	struct failover_batch batch = { &lv->view, &lv->arena, items, count, lv->view.pending, &p->scan.exhausted };
 	if (count == 0)
 		return true;
 	p->scan.visited += count;
-	if (pass_held_back(p, CMD_LEADER_CHANGE, false) || policy_run(p->lane.policies, &call, &fault) != 0)
+	if (pass_held_back(p, CMD_LEADER_CHANGE, false) ||
+	    failover_call(p->lane.policies, &sandbox_budget_pass, &batch, &fault) != 0)
 		return false;
 	bool room = true;
 	for (size_t i = 0; i < count && room; i++) {
@@ -279,7 +192,7 @@ static void open_walk(struct passes *p, struct topic_walk *walk)
 /* Returns false as `ask` does. */
 static bool visit(struct passes *p, struct topic_walk *walk, struct ballot *ballot)
 {
-	struct election *items = arena_alloc(&p->lane.lv.arena, BATCH_MAX * sizeof(*items));
+	struct failover_choice *items = arena_alloc(&p->lane.lv.arena, BATCH_MAX * sizeof(*items));
 	const size_t limit = p->scan.visited + TURN_PARTITIONS;
 	size_t n = 0;
 	while (p->scan.visited + n < limit && topic_walk_next(walk)) {

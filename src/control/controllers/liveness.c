@@ -33,15 +33,19 @@ static size_t candidates(struct passes *p, uint64_t now_ms, struct verdict **out
 		const struct heard *h = heartbeats_find(p->heartbeats, m->rows[i].id);
 		if (m->rows[i].alive && h && now_ms >= h->since_ms + limit_ms &&
 		    !str_eq(m->rows[i].id, p->lane.lv.view.leader))
-			(*out)[n++].member = m->rows[i].id;
+			(*out)[n++] = (struct verdict){ .member = m->rows[i].id,
+				                        .silent_s = (double)(now_ms - h->since_ms) / 1000 };
 	}
 	return n;
 }
 
-static void keep_quorum(struct passes *p, struct verdict *all, size_t count)
+static void note_refusals(struct passes *p, const struct verdict *all, size_t count)
 {
-	const size_t taken_back = verdict_keep_quorum(&p->lane.lv.view, all, count);
-	lane_count_intents(p->lane.shared, POLICY_LIVENESS, SVC_INTENT_REFUSED, taken_back);
+	size_t taken_back = 0;
+	for (size_t i = 0; i < count; i++) {
+		lane_count_intents(p->lane.shared, POLICY_LIVENESS, SVC_INTENT_REFUSED, all[i].refused != NULL);
+		taken_back += all[i].refused && strcmp(all[i].refused, "no_healthy_majority") == 0;
+	}
 	const bool refused = taken_back > 0;
 	if (refused && !p->dead_refused)
 		log_error("dead.refused",
@@ -58,13 +62,8 @@ static bool mark_dead(struct passes *p, const struct verdict *v)
 {
 	struct entry_builder b;
 	entry_builder_init(&b);
-	if (pass_held_back(p, CMD_MEMBER_DEAD_IF, true)) {
-		const struct cmd_name c = { v->member };
-		entry_builder_add(&b, CMD_MEMBER_DEAD, &c);
-	} else {
-		const struct cmd_member_dead_if c = { v->member, heartbeats_find(p->heartbeats, v->member)->heartbeat };
-		entry_builder_add(&b, CMD_MEMBER_DEAD_IF, &c);
-	}
+	verdict_add_dead(&b, v->member, heartbeats_find(p->heartbeats, v->member)->heartbeat,
+	                 pass_held_back(p, CMD_MEMBER_DEAD_IF, true));
 	log_warn("member.dead", "member=" STR_FMT " reason=\"" STR_FMT "\"", STR_ARG(v->member), STR_ARG(v->reason));
 	return pass_propose(p, POLICY_LIVENESS, &b, 1);
 }
@@ -72,13 +71,7 @@ static bool mark_dead(struct passes *p, const struct verdict *v)
 /* A server that left the Raft configuration, by whatever way, is none any more: nobody waits for its silence. */
 static bool has_left(const struct cluster_view *v, const struct fsm_member *m)
 {
-	if (!m->alive || m->kind != FSM_KIND_SERVER || v->server_count == 0)
-		return false;
-	for (size_t i = 0; i < v->server_count; i++) {
-		if (str_eq(v->servers[i].id, m->id))
-			return false;
-	}
-	return true;
+	return m->alive && m->kind == FSM_KIND_SERVER && v->server_count > 0 && !verdict_find_server(v, m->id);
 }
 
 static void mark_those_that_left(struct passes *p)
@@ -107,7 +100,7 @@ void liveness_turn(struct passes *p, uint64_t now_ms)
 	if (n > 0 && verdict_call(p->lane.policies, POLICY_LIVENESS, &sandbox_budget_pass, &lv->view, &lv->arena, all,
 	                          n, &fault) != 0)
 		return; /* nobody is dead for a policy that failed */
-	keep_quorum(p, all, n);
+	note_refusals(p, all, n);
 	if (n > 0)
 		decision_begin_verdicts(p, POLICY_LIVENESS, all, n, began_ns);
 	for (size_t i = 0; i < n && p->outstanding < PASS_PROPOSALS_MAX; i++) {

@@ -10,6 +10,7 @@
 #include "control/controllers/controllers.h"
 #include "fsm/changes/changes.h"
 #include "fsm/partitions/assignments.h"
+#include "fsm/partitions/placements.h"
 #include "fsm/recovery/recovery.h"
 #include "fsm/topics/topics.h"
 #include "model/commands.h"
@@ -19,18 +20,6 @@
 
 /* ---- one topic ---- */
 
-static size_t unplaced_partitions(struct store_txn *txn, const struct fsm_topic *t, uint32_t *out)
-{
-	size_t n = 0;
-	for (uint32_t i = 0; i < t->partition_count; i++) {
-		struct fsm_owner o;
-		fsm_topic_owner(t, i, &o);
-		if (o.owner.len == 0 && !o.leaderless && !fsm_partition_is_held(txn, t->name, i))
-			out[n++] = i;
-	}
-	return n;
-}
-
 /* One entry with a placement per partition that got an owner. */
 static bool propose(struct passes *p, const struct topic *t, const struct place_request *q,
                     const struct place_result *a)
@@ -39,12 +28,11 @@ static bool propose(struct passes *p, const struct topic *t, const struct place_
 	if (copies && pass_held_back(p, CMD_REPLICAS_PLACE, false))
 		return true;
 	const bool older = !copies && pass_held_back(p, CMD_PARTITION_PLACE, true);
-	const unsigned type = copies ? CMD_REPLICAS_PLACE : older ? CMD_PARTITION_ASSIGN : CMD_PARTITION_PLACE;
 	struct entry_builder b;
 	entry_builder_init(&b);
 	for (size_t i = 0; i < q->count; i++) {
 		if (a->owners[i].count > 0)
-			svc_place_add(&b, type, t, q->partitions[i], &a->owners[i]);
+			fsm_add_placement(&b, t, q->partitions[i], &a->owners[i], copies, older);
 	}
 	log_debug("sweep.place", "topic=" STR_FMT " partitions=%zu reason=\"%s\"", STR_ARG(t->name), a->placed,
 	          a->reason);
@@ -93,7 +81,7 @@ static bool sweep_topic(struct passes *p, const struct fsm_topic *t, uint64_t no
 		.replicas = (uint32_t)extra.replicas,
 		.topic_json = fsm_topic_json(t, &lv->arena),
 		.partitions = partitions,
-		.count = unplaced_partitions(lv->view.txn, t, partitions),
+		.count = place_list_unplaced(lv->view.txn, t, partitions),
 	};
 	for (size_t at = 0; at < q.count; at += SWEEP_PARTITIONS) {
 		struct place_request part = q;

@@ -4,76 +4,27 @@
 #include "base/clock.h"
 #include "base/log.h"
 #include "control/controllers/controllers.h"
-#include "control/view/view_replicas.h"
 #include "fsm/members/members.h"
 #include "fsm/partitions/assignments.h"
 #include "fsm/topics/topics.h"
 #include "model/commands.h"
 #include "model/entry.h"
 
-/* Copies are not moved: one is added, one taken away, or another leads. */
-static void add_handover(struct passes *p, struct entry_builder *b, const struct plan_intent *in)
-{
-	const struct cmd_leader_elect c = {
-		.at = { in->topic, in->topic_id, in->partition, in->version },
-		.leader = in->leader,
-		.handover = view_member_is_responsive(&p->lane.lv.view, in->owner),
-		.reason = in->reason,
-	};
-	fsm_add_election(b, &c, in->epoch, pass_held_back(p, CMD_LEADER_ELECT, true));
-}
-
-static void add_copies(struct passes *p, struct entry_builder *b, const struct plan_intent *in)
-{
-	const struct cmd_replicas_change set = {
-		.topic = in->topic,
-		.partition = in->partition,
-		.expect_id = in->topic_id,
-		.expect_epoch = in->epoch,
-		.add = in->to,
-		.remove = in->from,
-		.reason = in->reason,
-	};
-	if (in->leader.len)
-		add_handover(p, b, in);
-	else
-		entry_builder_add(b, CMD_REPLICAS_CHANGE, &set);
-	log_info(in->leader.len ? "copies.leader" : "copies.planned",
-	         "topic=" STR_FMT " partition=%lld from=" STR_FMT " to=" STR_FMT " reason=\"" STR_FMT "\"",
-	         STR_ARG(in->topic), (long long)in->partition, STR_ARG(in->leader.len ? in->owner : in->from),
-	         STR_ARG(in->leader.len ? in->leader : in->to), STR_ARG(in->reason));
-}
-
-static void add_move(struct passes *p, struct entry_builder *b, const struct plan_intent *in)
-{
-	if (in->abort) {
-		const struct cmd_move_abort_if c = { in->topic, in->partition, in->topic_id, in->move_id };
-		entry_builder_add(b, CMD_MOVE_ABORT_IF, &c);
-	} else {
-		const struct cmd_move_set_if c = {
-			.topic = in->topic,
-			.partition = in->partition,
-			.expect_id = in->topic_id,
-			.expected_owner = in->owner,
-			.target = in->to,
-			.max_moves = p->lane.lv.view.settings[FSM_SETTING_MAX_MOVES],
-		};
-		entry_builder_add(b, CMD_MOVE_SET_IF, &c);
-	}
-	log_info(in->abort ? "move.taken_back" : "move.planned",
-	         "topic=" STR_FMT " partition=%lld from=" STR_FMT " to=" STR_FMT " reason=\"" STR_FMT "\"",
-	         STR_ARG(in->topic), (long long)in->partition, STR_ARG(in->owner),
-	         STR_ARG(in->abort ? in->target : in->to), STR_ARG(in->reason));
-}
-
 static bool propose(struct passes *p, const struct plan_intent *in)
 {
+	const bool transfer = in->leader.len > 0;
+	const char *event = transfer         ? "copies.leader"
+	                    : in->replicated ? "copies.planned"
+	                    : in->abort      ? "move.taken_back"
+	                                     : "move.planned";
+	const struct str from = in->replicated && !transfer ? in->from : in->owner;
+	const struct str to = transfer ? in->leader : in->abort ? in->target : in->to;
 	struct entry_builder b;
 	entry_builder_init(&b);
-	if (in->replicated)
-		add_copies(p, &b, in);
-	else
-		add_move(p, &b, in);
+	plan_add_intent(&b, in, p->lane.lv.view.settings[FSM_SETTING_MAX_MOVES],
+	                transfer && pass_held_back(p, CMD_LEADER_ELECT, true));
+	log_info(event, "topic=" STR_FMT " partition=%lld from=" STR_FMT " to=" STR_FMT " reason=\"" STR_FMT "\"",
+	         STR_ARG(in->topic), (long long)in->partition, STR_ARG(from), STR_ARG(to), STR_ARG(in->reason));
 	return pass_propose(p, POLICY_REBALANCE, &b, 1);
 }
 

@@ -66,8 +66,8 @@ struct decision_draft decision_draft_placement(struct lane *l, struct str topic,
 		items[n++] = (struct decision_intent){
 			.verb = DECISION_TO,
 			.topic = topic,
-			.partition = a->refusals[i].partition,
-			.member = a->refusals[i].member,
+			.partition = a->refusals[i].choice.partition,
+			.member = a->refusals[i].choice.member,
 			.reason = a->refusals[i].reason,
 			.code = a->refusals[i].refused,
 		};

@@ -3,6 +3,7 @@
 #define CONTROL_LANE_PASS_H
 
 #include "control/calls/plan.h"
+#include "control/calls/verdict.h"
 #include "control/lane/heartbeats.h"
 #include "control/lane/lane.h"
 #include "model/entry.h"
@@ -25,8 +26,9 @@ struct failover_scan {
 	bool running;
 	bool actionable; /* Some partition could change, so the policy is asked again every second. */
 	size_t visited;
-	uint64_t inputs;  /* A hash of what elections depend on, at the start. */
-	uint64_t idle_ms; /* Time since its end. */
+	unsigned exhausted; /* See struct policy_call. */
+	uint64_t inputs;    /* A hash of what elections depend on, at the start. */
+	uint64_t idle_ms;   /* Time since its end. */
 };
 
 struct eviction_scan {

@@ -95,6 +95,14 @@ struct policy_set *policy_set_new(const char *dir)
 	return ps;
 }
 
+struct policy_set *policy_set_new_trial(struct policy_trial *trial)
+{
+	struct policy_set *ps = mem_zalloc(sizeof(*ps));
+	ps->codes = bytecode_cache_new();
+	ps->trial = trial;
+	return ps;
+}
+
 void policy_set_free(struct policy_set *ps)
 {
 	if (!ps)
@@ -131,7 +139,9 @@ size_t policy_set_peak(const struct policy_set *ps)
 /* ---- running ---- */
 
 struct attempt {
-	struct policy_held *version;
+	struct policy_text text;
+	struct str inherited; /* for a fallback, the operator's parameters of the active policy */
+	bool *lacks_allowed;  /* set when it has loaded; may be NULL */
 	const struct policy_call *call;
 	bool loading; /* a fault now is one of loading */
 };
@@ -143,7 +153,7 @@ static struct policy_text text_of(const struct policy_held *v)
 	return (struct policy_text){ v->chunk, { (const char *)v->text.data, v->text.len }, &v->lib, v->params };
 }
 
-void policy_push_table(lua_State *L, const struct policy_text *t)
+static LUA_JUMPS void policy_push_table(lua_State *L, const struct policy_text *t)
 {
 	cluster_view_load_policy(L, t->chunk, t->text, t->params);
 	cluster_view_use_params(L, -1);
@@ -155,10 +165,13 @@ bool policy_push_optional(lua_State *L, const char *function)
 	struct attempt *at = lua_touserdata(L, -1);
 	lua_pop(L, 1);
 	at->loading = true;
-	const struct policy_text text = text_of(at->version);
-	policy_push_table(L, &text);
+	policy_push_table(L, &at->text);
+	if (at->inherited.len > 0)
+		cluster_view_inherit_params(L, at->inherited);
 	lua_pushliteral(L, "allowed");
-	at->version->lacks_allowed = lua_rawget(L, -2) != LUA_TFUNCTION;
+	const bool has_allowed = lua_rawget(L, -2) == LUA_TFUNCTION;
+	if (at->lacks_allowed)
+		*at->lacks_allowed = !has_allowed;
 	lua_pop(L, 1);
 	lua_pushstring(L, function);
 	const bool found = lua_rawget(L, -2) == LUA_TFUNCTION;
@@ -176,7 +189,7 @@ void policy_push_function(lua_State *L, const char *function)
 	lua_rawgetp(L, LUA_REGISTRYINDEX, &attempt_key);
 	struct attempt *at = lua_touserdata(L, -1);
 	at->loading = true;
-	luaL_error(L, "%s: the returned table has no function '%s'", at->version->chunk, function);
+	luaL_error(L, "%s: the returned table has no function '%s'", at->text.chunk, function);
 }
 
 static enum policy_source active_source(const struct policy_set *ps, enum policy_kind k)
@@ -196,6 +209,8 @@ static bool may_run(const struct policy_set *ps, enum policy_kind k, enum policy
 struct policy_text policy_active(const struct policy_set *ps, enum policy_kind k)
 {
 	const struct policy_held *v = &ps->versions[k][active_source(ps, k)];
+	if (ps->trial)
+		return ps->trial->text;
 	return v->present ? text_of(v) : (struct policy_text){ 0 };
 }
 
@@ -224,8 +239,8 @@ static LUA_JUMPS int run_attempt(lua_State *L)
 	lua_rawsetp(L, LUA_REGISTRYINDEX, &attempt_key);
 	lua_pushcfunction(L, at->call->run);
 	lua_pushlightuserdata(L, at->call->arg);
-	lua_call(L, 1, 0);
-	return 0;
+	lua_call(L, 1, 2);
+	return 2;
 }
 
 static bool validates_requests(enum policy_kind k)
@@ -240,7 +255,7 @@ static struct sandbox *renew_sandbox(struct policy_set *ps, const struct policy_
 	static const char *const library[] = {
 		"lib.spread_turns", "lib.spread_quota", "lib.spread", "lib.balance_fleet", "lib.balance_goals", NULL,
 	};
-	if (call->kind != POLICY_PLACEMENT)
+	if (call->kind != POLICY_PLACEMENT || ps->trial)
 		return ps->sandbox = sandbox_renew(ps->sandbox, call->budget, modules);
 	if (!ps->placement_sandbox) {
 		const struct sandbox_modules shipped = policy_modules_of(&(struct policy_text){ 0 });
@@ -249,29 +264,51 @@ static struct sandbox *renew_sandbox(struct policy_set *ps, const struct policy_
 	return sandbox_renew(ps->placement_sandbox, call->budget, modules);
 }
 
+/* Leaves two results in the sandbox. */
+static int attempt_call(struct policy_set *ps, struct sandbox *sb, struct attempt *at, struct sandbox_fault *fault)
+{
+	struct cluster_view *view = at->call->view;
+	struct buf *warnings = ps->trial ? &ps->trial->warnings : NULL;
+	sandbox_use_cache(sb, ps->codes);
+	if (view)
+		cluster_view_attach(view, sb, warnings);
+	else if (warnings)
+		sandbox_set_context(sb, &(struct sandbox_context){ (double)clock_wall_ms() / 1000, 0, NULL, warnings });
+	const int rc = sandbox_host_call(sb, run_attempt, at, 2, fault);
+	if (rc != 0 && at->loading)
+		sandbox_fault_in_load(fault);
+	if (view)
+		view->sb = NULL;
+	return rc;
+}
+
 static int try_version(struct policy_set *ps, struct policy_held *v, const struct policy_call *call,
                        struct sandbox_fault *fault)
 {
-	struct attempt at = { .version = v, .call = call };
-	const struct policy_text text = text_of(v);
-	const struct sandbox_modules modules = policy_modules_of(&text);
+	const struct policy_held *active = &ps->versions[call->kind][active_source(ps, call->kind)];
+	struct attempt at = { text_of(v), v == active ? STR_LIT("") : active->params, &v->lacks_allowed, call, false };
+	const struct sandbox_modules modules = policy_modules_of(&at.text);
 	struct sandbox *sb = renew_sandbox(ps, call, &modules);
-	sandbox_use_cache(sb, ps->codes);
 	/* A client's document decides how long a validation takes, so that is always counted. */
 	if (v == &ps->versions[call->kind][POLICY_SHIPPED] && !validates_requests(call->kind))
 		sandbox_trust(sb);
-	if (call->view)
-		cluster_view_attach(call->view, sb, NULL);
-	const int rc = sandbox_host_call(sb, run_attempt, &at, 0, fault);
-	if (rc != 0 && at.loading) {
-		sandbox_fault_in_load(fault);
+	const int rc = attempt_call(ps, sb, &at, fault);
+	if (rc != 0 && at.loading)
 		v->lacks_allowed = v->lacks_allowed || !may_define_allowed(v);
-	}
-	if (call->view)
-		call->view->sb = NULL;
 	if (sandbox_peak_bytes(sb) > ps->peak)
 		ps->peak = sandbox_peak_bytes(sb);
 	sandbox_reset(sb);
+	return rc;
+}
+
+static int run_trial(struct policy_set *ps, const struct policy_call *call, struct sandbox_fault *fault)
+{
+	struct attempt at = { .text = ps->trial->text, .call = call };
+	const struct sandbox_modules modules = policy_modules_of(&at.text);
+	ps->trial->sandbox = renew_sandbox(ps, call, &modules);
+	const int rc = attempt_call(ps, ps->trial->sandbox, &at, fault);
+	if (rc != 0)
+		ps->trial->fault = *fault;
 	return rc;
 }
 
@@ -332,12 +369,18 @@ void policy_try_file(struct policy_set *ps, enum policy_kind k)
 
 int policy_run(struct policy_set *ps, const struct policy_call *call, struct sandbox_fault *fault)
 {
+	if (ps->trial) {
+		const int rc = run_trial(ps, call, fault);
+		ps->trial->instructions = sandbox_instructions(ps->sandbox);
+		ps->trial->bytes = sandbox_peak_bytes(ps->sandbox);
+		return rc;
+	}
 	*fault = (struct sandbox_fault){ .kind = SANDBOX_FAULT_LOAD };
 	snprintf(fault->message, sizeof(fault->message), "the %s policy is disabled after repeated faults",
 	         policy_kind_name(call->kind));
 	for (int s = 0; s < POLICY_SOURCE_COUNT; s++) {
 		struct policy_held *v = &ps->versions[call->kind][s];
-		if (!may_run(ps, call->kind, (enum policy_source)s))
+		if (!may_run(ps, call->kind, (enum policy_source)s) || (call->exhausted && *call->exhausted & 1u << s))
 			continue;
 		const uint64_t began_ns = clock_mono_ns();
 		const int rc = try_version(ps, v, call, fault);
@@ -347,6 +390,8 @@ int policy_run(struct policy_set *ps, const struct policy_call *call, struct san
 			ps->answered[call->kind] = (struct policy_origin){ (enum policy_source)s, v->number };
 			return 0;
 		}
+		if (call->exhausted && fault->kind == SANDBOX_FAULT_BUDGET && s != POLICY_SHIPPED)
+			*call->exhausted |= 1u << s;
 		add_strike(ps, call->kind, (enum policy_source)s, fault);
 		take_fault(ps, call->kind, (enum policy_source)s, fault);
 	}
@@ -359,6 +404,8 @@ int policy_run_allowed(struct policy_set *ps, const struct policy_call *call, st
 {
 	const enum policy_source s = active_source(ps, POLICY_PLACEMENT);
 	struct policy_held *v = &ps->versions[POLICY_PLACEMENT][s];
+	if (ps->trial)
+		return run_trial(ps, call, fault);
 	if (v->lacks_allowed)
 		return 0;
 	const uint64_t began_ns = clock_mono_ns();

@@ -64,6 +64,9 @@ struct policy_call {
 	lua_CFunction run;
 	struct cluster_view *view; /* charged to the run; may be NULL */
 	void *arg;
+	/* May be NULL. A bit for each source that exhausted its budget; those are skipped. Several calls that make one
+	 * decision share it, so that they wait for a spinning policy only once. */
+	unsigned *exhausted;
 };
 MUST_CHECK int policy_run(struct policy_set *ps, const struct policy_call *call, struct sandbox_fault *fault);
 
@@ -71,15 +74,23 @@ MUST_CHECK int policy_run(struct policy_set *ps, const struct policy_call *call,
  * is disabled. Returns 0 without a run if the policy is known to have no `allowed`. */
 MUST_CHECK int policy_run_allowed(struct policy_set *ps, const struct policy_call *call, struct sandbox_fault *fault);
 
+/* A trial set runs one text for every kind, without fallbacks, and keeps its faults out of the node's status. */
+struct policy_trial {
+	struct policy_text text;
+	struct buf warnings;        /* lines from sandbox_misuse, of all runs */
+	uint64_t instructions;      /* of the last policy_run */
+	size_t bytes;               /* its peak */
+	struct sandbox_fault fault; /* the last one; the owner resets it */
+	struct sandbox *sandbox;    /* holds the two results of the last `run` function, until sandbox_reset */
+};
+struct policy_set *policy_set_new_trial(struct policy_trial *trial); /* borrows it */
+
 /* Who answered the last policy_run of the kind that answered 0. Thread: that of the set. */
 struct policy_origin {
 	enum policy_source source;
 	uint64_t version; /* of a pushed one; else 0 */
 };
 struct policy_origin policy_set_last_origin(const struct policy_set *ps, enum policy_kind k);
-
-/* Pushes what a policy's text returns; raises when that is no table. */
-LUA_JUMPS void policy_push_table(lua_State *L, const struct policy_text *t);
 
 /* For run functions: pushes the named function of the policy that is being tried; raises (a fault of loading) when the
  * policy does not return a table with it. */

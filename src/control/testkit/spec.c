@@ -117,10 +117,16 @@ void spec_check_record(lua_State *L, const struct spec_cluster *c, int index, co
 
 void spec_add_command(lua_State *L, struct spec_cluster *c, enum command_type type, const void *payload)
 {
+	entry_builder_add(&c->builder, type, payload);
+	spec_end_entry(L, c);
+}
+
+void spec_end_entry(lua_State *L, struct spec_cluster *c)
+{
+	if (c->builder.count == 0)
+		return;
 	if (c->entry_count == ENTRIES_MAX)
 		luaL_error(L, "a test cluster can have at most %d records", ENTRIES_MAX);
-	entry_builder_clear(&c->builder);
-	entry_builder_add(&c->builder, type, payload);
 	const struct entry_header h = { .actor = STR_LIT("spec"), .origin = STR_LIT("spec") };
 	struct slab *entry;
 	struct err e;
@@ -128,6 +134,7 @@ void spec_add_command(lua_State *L, struct spec_cluster *c, enum command_type ty
 		luaL_error(L, "%s", e.msg);
 	buf_put(&c->entries, &entry, sizeof(entry)); /* NOLINT(bugprone-sizeof-expression) */
 	c->entry_count++;
+	entry_builder_clear(&c->builder);
 }
 
 /* ---- building the state ---- */
@@ -202,6 +209,7 @@ void spec_open_view(lua_State *L, struct spec_cluster *c)
 	c->view.servers = c->servers;
 	c->view.scratch = &c->scratch;
 	c->view.log = &c->log;
+	c->view.ages_from_records = true;
 }
 
 void spec_push_view(lua_State *L, struct spec_cluster *c, int box)
@@ -255,6 +263,7 @@ static LUA_JUMPS int spec_cluster_new(lua_State *L)
 	spec_apply_entries(L, c);
 	spec_drop_entries(c);
 	spec_open_view(L, c);
+	spec_expire_leases(L, c);
 	spec_push_view(L, c, 2);
 	return 1;
 }

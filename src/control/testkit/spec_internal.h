@@ -55,6 +55,7 @@ LUA_JUMPS struct spec_cluster *spec_check_cluster(lua_State *L, int arg);
  * applied, or a copy of another's), the commands applied, the view opened. */
 LUA_JUMPS struct spec_cluster *spec_push_cluster(lua_State *L);
 LUA_JUMPS void spec_add_command(lua_State *L, struct spec_cluster *c, enum command_type type, const void *payload);
+LUA_JUMPS void spec_end_entry(lua_State *L, struct spec_cluster *c); /* of the commands in c->builder, if any */
 LUA_JUMPS void spec_open_store(lua_State *L, struct spec_cluster *c, struct spec_cluster *from, raft_index applied);
 LUA_JUMPS void spec_apply_entries(lua_State *L, struct spec_cluster *c);
 void spec_drop_entries(struct spec_cluster *c);
@@ -73,6 +74,9 @@ LUA_JUMPS void spec_read_changes(lua_State *L, struct spec_cluster *c, int index
 LUA_JUMPS void spec_each(lua_State *L, struct spec_cluster *c, int table, const char *name,
                          void (*add)(lua_State *L, struct spec_cluster *c));
 LUA_JUMPS struct str_list spec_check_ids(lua_State *L, struct spec_cluster *c); /* of the list on top */
+/* The `replicas` of the assignment at `index`. A description must have only known fields, and is in sync by default. */
+LUA_JUMPS void spec_read_replicas(lua_State *L, struct spec_cluster *c, int index, bool is_description,
+                                  struct fsm_replicas *out);
 LUA_JUMPS void spec_copy_table(lua_State *L); /* pushes a shallow copy of the table on top */
 
 /* ---- spec_load.c ---- */
@@ -97,20 +101,16 @@ struct spec_policy {
 	struct arena arena;
 	struct str_map lib; /* in it */
 	struct buf params;  /* JSON overrides */
-	struct bytecode_cache *codes;
-	struct sandbox *sandbox; /* of all its calls; NULL before the first */
-	uint64_t instructions;   /* of the last call */
-	size_t bytes;            /* its peak */
-	struct buf warnings;     /* lines from sandbox_misuse, of all runs */
+	struct policy_trial trial;
+	struct policy_set *set; /* runs the trial */
 };
 
 LUA_JUMPS int spec_policy_new(lua_State *L);
-/* What cluster:allowed uses, and the core's check; both do nothing if the value at `policy` is nil or has no `allowed`.
- */
+/* What cluster:allowed uses. The value at `policy` may be nil. */
 LUA_JUMPS struct view_placement spec_placement(lua_State *L, int policy);
-LUA_JUMPS void spec_check_allowed(lua_State *L, int policy, struct allowed_batch *b);
-/* What the daemon calls a fault of the answer: raises {kind="runtime", message=, line=0} with the text on top. */
-LUA_JUMPS void spec_raise_answer(lua_State *L);
+const struct sandbox_budget *spec_budget(enum policy_kind kind);
+/* Ends a call through p->set: raises its fault as {kind=, message=, line=}, if it had one. */
+LUA_JUMPS void spec_end_call(lua_State *L, struct spec_policy *p);
 LUA_JUMPS int spec_fields(lua_State *L);  /* veena.fields */
 LUA_JUMPS int spec_params(lua_State *L);  /* veena.params: the effective values */
 LUA_JUMPS int spec_inspect(lua_State *L); /* veena.inspect: { warnings =, api =, overrides = } */
@@ -129,6 +129,8 @@ LUA_JUMPS int spec_try(lua_State *L);
 /* ---- spec_step.c: what follows from a cluster: apply, after ---- */
 
 LUA_JUMPS void spec_add_methods(lua_State *L);
+/* Applies the timeouts of registered brokers that are dead or have been silent, and opens the view again. */
+LUA_JUMPS void spec_expire_leases(lua_State *L, struct spec_cluster *c);
 
 /* ---- spec_lua.c: settle, check ---- */
 

@@ -1,5 +1,4 @@
-/* Policies in specs: called in the daemon's sandbox under the daemon's budgets, their answers validated as the core
- * does. */
+/* veena.policy: a policy's source in a trial set. Calling its functions directly returns their raw results. */
 #include "control/testkit/spec_internal.h"
 
 #include <lauxlib.h>
@@ -9,9 +8,7 @@
 #include "base/buf.h"
 #include "base/mem.h"
 #include "control/calls/admission.h"
-#include "control/calls/place.h"
 #include "control/policy/policy.h"
-#include "control/sandbox/bytecode_cache.h"
 #include "control/sandbox/lua_value.h"
 #include "control/sandbox/source.h"
 #include "control/view/view.h"
@@ -21,11 +18,10 @@ static int policy_gc(lua_State *L)
 {
 	struct spec_policy *p = luaL_checkudata(L, 1, SPEC_POLICY_TYPE);
 	buf_fini(&p->text);
-	buf_fini(&p->warnings);
+	buf_fini(&p->trial.warnings);
 	buf_fini(&p->params);
 	arena_fini(&p->arena);
-	sandbox_free(p->sandbox);
-	bytecode_cache_free(p->codes);
+	policy_set_free(p->set);
 	return 0;
 }
 
@@ -81,24 +77,13 @@ struct spec_call {
 	int count; /* arguments in `from`, the view among them */
 	struct spec_policy *policy;
 	const char *function;
-	struct cluster_view view;            /* a copy, charged to this call's sandbox */
-	const struct allowed_batch *targets; /* not NULL: the function is called for each of these instead */
-	bool loading;
+	struct cluster_view view; /* a copy, charged to this call's sandbox */
 };
 
 static LUA_JUMPS int call_in_sandbox(lua_State *L)
 {
 	struct spec_call *call = lua_touserdata(L, 1);
-	const struct policy_text text = text_of(call->policy);
-	policy_push_table(L, &text);
-	lua_pushstring(L, call->function);
-	if (lua_rawget(L, -2) != LUA_TFUNCTION)
-		luaL_error(L, "%s: the returned table has no function '%s'", call->policy->chunk, call->function);
-	call->loading = false;
-	if (call->targets) {
-		allowed_evaluate(L, call->targets);
-		return 0;
-	}
+	policy_push_function(L, call->function);
 	for (int i = 1; i <= call->count; i++) {
 		if (cluster_view_at(call->from, i))
 			cluster_view_push(L, &call->view);
@@ -107,7 +92,7 @@ static LUA_JUMPS int call_in_sandbox(lua_State *L)
 		if (i == 2 && strcmp(call->function, "place") == 0)
 			cluster_view_offer_topic(L);
 	}
-	if (strcmp(call->function, "admit") == 0 && !admission_adapt_request(L, text.text)) {
+	if (strcmp(call->function, "admit") == 0 && !admission_adapt_request(L, call->policy->trial.text.text)) {
 		lua_pushboolean(L, 1);
 		return 1;
 	}
@@ -155,45 +140,37 @@ void spec_name_to_topic(lua_State *L, int view_at, int arg)
 	lua_replace(L, arg);
 }
 
-/* While a client waits, or in a pass: as in the daemon, but with more CPU time, since specs also run under sanitizers.
- */
-static struct sandbox_budget budget_of(const char *function)
+const struct sandbox_budget *spec_budget(enum policy_kind kind)
 {
-	for (int k = 0; k < POLICY_KIND_COUNT; k++) {
-		if ((policy_kinds[k].flags & POLICY_IN_REQUEST) && strcmp(function, policy_kinds[k].function) == 0) {
-			struct sandbox_budget b = sandbox_budget_request;
-			b.cpu_ms = sandbox_budget_pass.cpu_ms;
-			return b;
-		}
-	}
-	return sandbox_budget_pass;
+	return policy_kinds[kind].flags & POLICY_IN_REQUEST ? &sandbox_budget_request : &sandbox_budget_pass;
+}
+
+void spec_end_call(lua_State *L, struct spec_policy *p)
+{
+	if (p->trial.sandbox)
+		sandbox_reset(p->trial.sandbox);
+	p->trial.sandbox = NULL;
+	if (p->trial.fault.kind == SANDBOX_OK)
+		return;
+	const struct sandbox_fault fault = p->trial.fault;
+	p->trial.fault.kind = SANDBOX_OK;
+	raise_fault(L, &fault);
 }
 
 /* Runs `fn` in the policy's sandbox and pushes copies of its two results. Raises a fault as a table. */
 static LUA_JUMPS void run(lua_State *L, struct spec_call *call, lua_CFunction fn)
 {
-	const struct sandbox_budget budget = budget_of(call->function);
-	const struct policy_text text = text_of(call->policy);
-	const struct sandbox_modules modules = policy_modules_of(&text);
-	struct sandbox *sb = call->policy->sandbox = sandbox_renew(call->policy->sandbox, &budget, &modules);
+	struct policy_call how = { POLICY_REBALANCE, &sandbox_budget_pass, fn, &call->view, call, NULL };
 	struct sandbox_fault fault;
-	if (!call->policy->codes)
-		call->policy->codes = bytecode_cache_new();
-	sandbox_use_cache(sb, call->policy->codes);
-	cluster_view_attach(&call->view, sb, &call->policy->warnings);
-	call->loading = true;
-	if (sandbox_host_call(sb, fn, call, 2, &fault) != 0) {
-		if (call->loading)
-			sandbox_fault_in_load(&fault);
-		raise_fault(L, &fault);
+	for (enum policy_kind k = 0; k < POLICY_KIND_COUNT; k++) {
+		if (strcmp(call->function, policy_kinds[k].function) == 0)
+			how.budget = spec_budget(k);
 	}
-	if (fn == call_in_sandbox && !call->targets) {
-		call->policy->instructions = sandbox_instructions(sb);
-		call->policy->bytes = sandbox_peak_bytes(sb);
+	if (policy_run(call->policy->set, &how, &fault) == 0) {
+		lua_copy_value(sandbox_lua(call->policy->trial.sandbox), -2, L);
+		lua_copy_value(sandbox_lua(call->policy->trial.sandbox), -1, L);
 	}
-	lua_copy_value(sandbox_lua(sb), -2, L);
-	lua_copy_value(sandbox_lua(sb), -1, L);
-	sandbox_reset(sb);
+	spec_end_call(L, call->policy);
 }
 
 struct view_placement spec_placement(lua_State *L, int policy)
@@ -206,19 +183,6 @@ struct view_placement spec_placement(lua_State *L, int policy)
 	return (struct view_placement){ t.chunk, t.text, t.params, policy_modules_of(&t) };
 }
 
-void spec_check_allowed(lua_State *L, int policy, struct allowed_batch *b)
-{
-	if (b->count == 0 || !spec_placement(L, policy).chunk)
-		return;
-	struct allowed_batch targets = *b;
-	struct spec_call call = {
-		.policy = lua_touserdata(L, policy), .function = "allowed", .view = *b->view, .targets = &targets
-	};
-	targets.view = &call.view;
-	run(L, &call, call_in_sandbox);
-	lua_pop(L, 2);
-}
-
 /* Upvalues: policy, name of the function. Arguments: the function's, which begin with a cluster for all but one. */
 static LUA_JUMPS int policy_function(lua_State *L)
 {
@@ -229,12 +193,10 @@ static LUA_JUMPS int policy_function(lua_State *L)
 		.function = lua_tostring(L, lua_upvalueindex(2)),
 	};
 	struct cluster_view *view = call.count ? cluster_view_at(L, 1) : NULL;
-	if (view) {
+	if (view)
 		call.view = *view;
-		view->placement = (struct view_placement){ 0 }; /* veena.try lends it for one call */
-	} else if (strcmp(call.function, "compatible") != 0) {
+	else if (strcmp(call.function, "compatible") != 0)
 		return luaL_error(L, "the first argument must be a cluster from veena.cluster{...}");
-	}
 	if (strcmp(call.function, "place") == 0 && call.count >= 2) {
 		spec_name_to_topic(L, 1, 2);
 		call.view.placement = spec_placement(L, lua_upvalueindex(1));
@@ -261,12 +223,14 @@ static LUA_JUMPS int policy_index(lua_State *L)
 	return 1;
 }
 
-static void scan_sources(struct spec_policy *p)
+static void finish_loading(struct spec_policy *p)
 {
-	source_warnings(p->chunk, text_of(p).text, &p->warnings);
+	p->trial.text = text_of(p);
+	p->set = policy_set_new_trial(&p->trial);
+	source_warnings(p->chunk, text_of(p).text, &p->trial.warnings);
 	for (size_t i = 0; i < p->lib.count; i++)
 		source_warnings(arena_printf(&p->arena, "lib.%s", p->lib.items[i].key.p), p->lib.items[i].value,
-		                &p->warnings);
+		                &p->trial.warnings);
 }
 
 int spec_policy_new(lua_State *L)
@@ -291,7 +255,7 @@ int spec_policy_new(lua_State *L)
 	}
 	if (lua_type(L, 1) == LUA_TSTRING) {
 		read_source_file(L, lua_tostring(L, 1), p);
-		scan_sources(p);
+		finish_loading(p);
 		return 1;
 	}
 	luaL_checktype(L, 1, LUA_TTABLE);
@@ -305,25 +269,16 @@ int spec_policy_new(lua_State *L)
 	buf_put(&p->text, text, len);
 	lua_pop(L, 2);
 	read_lib(L, 1, p);
-	scan_sources(p);
+	finish_loading(p);
 	return 1;
-}
-
-void spec_raise_answer(lua_State *L)
-{
-	struct sandbox_fault f = { .kind = SANDBOX_FAULT_RUNTIME };
-	const char *text = lua_tostring(L, -1);
-	snprintf(f.message, sizeof(f.message), "%.500s", text ? text : "");
-	raise_fault(L, &f);
 }
 
 /* ---- what its table holds ---- */
 
 static LUA_JUMPS int push_fields(lua_State *L)
 {
-	const struct spec_call *call = lua_touserdata(L, 1);
-	const struct policy_text text = text_of(call->policy);
-	policy_push_table(L, &text);
+	(void)policy_push_optional(L, "");
+	cluster_view_push_policy(L);
 	lua_newtable(L);
 	for (lua_pushnil(L); lua_next(L, -3); lua_pop(L, 1)) {
 		if (lua_type(L, -2) != LUA_TSTRING || !lua_isfunction(L, -1))
@@ -380,9 +335,7 @@ int spec_functions(lua_State *L)
 
 static LUA_JUMPS int push_params(lua_State *L)
 {
-	const struct spec_call *call = lua_touserdata(L, 1);
-	const struct policy_text text = text_of(call->policy);
-	policy_push_table(L, &text);
+	(void)policy_push_optional(L, "");
 	cluster_view_push_params(L);
 	return 1;
 }
@@ -396,7 +349,7 @@ int spec_params(lua_State *L)
 
 void spec_push_warnings(lua_State *L, const struct spec_policy *p)
 {
-	spec_push_lines(L, (struct str){ (const char *)p->warnings.data, p->warnings.len });
+	spec_push_lines(L, (struct str){ (const char *)p->trial.warnings.data, p->trial.warnings.len });
 }
 
 int spec_inspect(lua_State *L)

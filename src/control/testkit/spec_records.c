@@ -7,6 +7,7 @@
 #include "base/mem.h"
 #include "control/sandbox/lua_value.h"
 #include "control/testkit/spec_internal.h"
+#include "control/view/view_replicas.h"
 #include "fsm/partitions/assignments.h"
 #include "model/commands.h"
 #include "model/records.h"
@@ -113,11 +114,27 @@ static LUA_JUMPS void add_silence(lua_State *L, struct spec_cluster *c, int inde
 	lua_pop(L, 1);
 }
 
+/* A broker that declares the `features` on top of the stack registers, and so holds a lease. */
+static LUA_JUMPS void register_broker(lua_State *L, struct spec_cluster *c, const struct member *m)
+{
+	luaL_checktype(L, -1, LUA_TTABLE);
+	const struct str_list names = spec_check_ids(L, c);
+	const struct cmd_member_register member = { .id = m->id,
+		                                    .addr = m->addr,
+		                                    .session = STR_LIT("0000000000000001") };
+	const struct member_timing timing = view_timing(&c->view);
+	struct cmd_broker_register command = { .member = &member,
+		                               .features = broker_features_parse(&names),
+		                               .running_session = member.session };
+	command.lease_ms = command.features & BROKER_LEASE ? timing.lease_ms : timing.legacy_lease_ms;
+	spec_add_command(L, c, CMD_BROKER_REGISTER, &command);
+}
+
 /* A member may be given as its id alone. */
 static LUA_JUMPS void add_member(lua_State *L, struct spec_cluster *c)
 {
-	static const char *const beyond[] = { "kind",  "placeable",    "tags",           "labels", "silent_s",
-		                              "stats", "status_since", "status_changes", NULL };
+	static const char *const beyond[] = { "kind",  "placeable",    "tags",           "labels",   "silent_s",
+		                              "stats", "status_since", "status_changes", "features", NULL };
 	if (lua_type(L, -1) == LUA_TSTRING) {
 		lua_newtable(L);
 		lua_pushvalue(L, -2);
@@ -142,13 +159,16 @@ static LUA_JUMPS void add_member(lua_State *L, struct spec_cluster *c)
 		m.last_heartbeat = (int64_t)c->view.now_s;
 	const bool draining = m.draining;
 	m.draining = false;
+	const bool registers = lua_getfield(L, extra_at, "features") != LUA_TNIL && !c->follows;
+	if (registers)
+		register_broker(L, c, &m);
 	spec_add_command(L, c, CMD_MEMBER_JOIN, &m);
 	if (draining || c->follows)
 		spec_add_command(L, c, CMD_MEMBER_DRAINING,
 		                 &(struct cmd_member_draining){ .id = m.id, .draining = draining });
 	const struct member_extra x = {
 		.id = m.id,
-		.kind = field_text(L, c, extra_at, "kind", MEMBER_KIND_SERVER),
+		.kind = field_text(L, c, extra_at, "kind", registers ? MEMBER_KIND_BROKER : MEMBER_KIND_SERVER),
 		.placeable = field_flag(L, extra_at, "placeable", true),
 		.tags = field_map(L, c, extra_at, "tags"),
 	};
@@ -252,7 +272,7 @@ static LUA_JUMPS struct opt_u64 field_offset(lua_State *L, int index, const char
 }
 
 /* The copies of a partition: [{ id=, in_sync=, coming=, replaces= }], in sync when that is not said. */
-static LUA_JUMPS void read_copies(lua_State *L, struct spec_cluster *c, int index, struct fsm_replicas *out)
+void spec_read_replicas(lua_State *L, struct spec_cluster *c, int index, bool is_description, struct fsm_replicas *out)
 {
 	static const char *const names[] = { "id",      "in_sync", "coming", "replaces",   "eligible",
 		                             "lagging", "best",    "leo",    "last_epoch", NULL };
@@ -261,14 +281,15 @@ static LUA_JUMPS void read_copies(lua_State *L, struct spec_cluster *c, int inde
 		const int list = lua_gettop(L);
 		for (; lua_rawgeti(L, list, (lua_Integer)out->count + 1) != LUA_TNIL; out->count++) {
 			luaL_checktype(L, -1, LUA_TTABLE);
-			spec_check_record(L, c, lua_gettop(L), "a replica", names);
+			if (is_description)
+				spec_check_record(L, c, lua_gettop(L), "a replica", names);
 			if (out->count == FSM_REPLICAS_MAX)
 				luaL_error(L, "a partition can have at most %d replicas", FSM_REPLICAS_MAX);
 			const bool coming = field_flag(L, list + 1, "coming", false);
 			const bool eligible = field_flag(L, list + 1, "eligible", false);
 			out->items[out->count] = (struct fsm_replica){
 				.id = field_text(L, c, list + 1, "id", ""),
-				.in_sync = field_flag(L, list + 1, "in_sync", !coming && !eligible),
+				.in_sync = field_flag(L, list + 1, "in_sync", is_description && !coming && !eligible),
 				.eligible = eligible,
 				.lagging = field_flag(L, list + 1, "lagging", false),
 				.best = field_flag(L, list + 1, "best", false),
@@ -347,7 +368,7 @@ static LUA_JUMPS void add_assignment(lua_State *L, struct spec_cluster *c)
 	split_fields(L, beyond);
 	const int extra_at = lua_gettop(L);
 	const bool pinned = field_flag(L, extra_at, "pinned", false);
-	read_copies(L, c, extra_at, &set);
+	spec_read_replicas(L, c, extra_at, true, &set);
 	read_record(L, c, extra_at - 1, &assignment_type, &a);
 	const struct str target = a.target_id;
 	a.target_id = STR_LIT("");

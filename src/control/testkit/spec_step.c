@@ -3,13 +3,17 @@
  * Each step is a new cluster on a copy of the store, changed by the real commands; the old one stays as it was. A long
  * run that needs only the latest says so by a last argument `true`: the step then changes the cluster itself. */
 #include <lauxlib.h>
+#include <math.h>
 #include <string.h>
 
 #include "base/mem.h"
+#include "control/calls/failover.h"
+#include "control/calls/plan.h"
+#include "control/calls/verdict.h"
 #include "control/sandbox/lua_value.h"
 #include "control/testkit/spec_internal.h"
-#include "control/view/view_replicas.h"
 #include "fsm/partitions/assignments.h"
+#include "fsm/partitions/placements.h"
 #include "fsm/topics/topics.h"
 #include "model/commands.h"
 #include "model/records.h"
@@ -56,6 +60,31 @@ static LUA_JUMPS struct spec_cluster *begin(lua_State *L, struct spec_cluster **
 	return *from;
 }
 
+void spec_expire_leases(lua_State *L, struct spec_cluster *c)
+{
+	const double silent_after_ms = (double)c->view.settings[FSM_SETTING_FAILOVER_AFTER_S] * 1000;
+	for (const struct fsm_member *m = c->view.members->rows; m < c->view.members->rows + c->view.members->count;
+	     m++) {
+		struct fsm_broker b;
+		if (fsm_get_broker(c->view.txn, m->id, &b) != 0 || !fsm_broker_is_known(&b))
+			continue;
+		const double ms = m->alive ? cluster_view_watched_silence(&c->view, m->id) * 1000 : HUGE_VAL;
+		const struct cmd_broker_timeout timeout = {
+			.id = m->id,
+			.lease_from = b.lease.ms && ms > (double)b.lease.ms ? b.lease.from : 0,
+			.longer_lease_from = b.longer.ms && ms > (double)b.longer.ms ? b.longer.from : 0,
+			.silent_from = b.status == FSM_BROKER_ACTIVE && ms >= silent_after_ms ? b.lease.from : 0,
+		};
+		if (timeout.lease_from || timeout.longer_lease_from || timeout.silent_from)
+			spec_add_command(L, c, CMD_BROKER_TIMEOUT, &timeout);
+	}
+	if (c->entry_count == 0)
+		return;
+	spec_apply_entries(L, c);
+	spec_drop_entries(c);
+	spec_open_view(L, c);
+}
+
 static LUA_JUMPS int finish(lua_State *L, struct spec_cluster *c, struct spec_cluster *from)
 {
 	if (c != from)
@@ -64,6 +93,7 @@ static LUA_JUMPS int finish(lua_State *L, struct spec_cluster *c, struct spec_cl
 	spec_open_view(L, c);
 	spec_update_load(L, c);
 	spec_drop_entries(c);
+	spec_expire_leases(L, c);
 	if (c == from)
 		lua_settop(L, STEP_FROM);
 	else
@@ -96,7 +126,6 @@ struct stored {
 	struct str id;
 	struct fsm_owner owner;
 	struct fsm_replicas set;
-	bool unclean;
 };
 
 static LUA_JUMPS void find(lua_State *L, struct spec_cluster *c, struct spec_cluster *from, struct str topic,
@@ -104,78 +133,80 @@ static LUA_JUMPS void find(lua_State *L, struct spec_cluster *c, struct spec_clu
 {
 	struct fsm_topic t;
 	struct topic record;
-	struct topic_extra extra;
 	if (fsm_get_topic(from->view.txn, topic, &t) != 0 || partition < 0 || partition >= (int64_t)t.partition_count ||
 	    record_read_json(&topic_type, t.record, &c->step, &record, NULL, NULL) != 0 ||
-	    fsm_get_topic_extra(from->view.txn, topic, &c->step, &extra) != 0 ||
 	    fsm_get_replicas(from->view.txn, topic, (uint32_t)partition, &out->set) != 0)
 		luaL_error(L, "apply: the cluster has no partition %s/%d", topic.p, (int)partition);
 	out->id = record.id;
-	out->unclean = extra.unclean;
 	fsm_topic_owner(&t, (uint32_t)partition, &out->owner);
 	spec_track_partition(L, c, &from->view,
 	                     &(struct view_partition){ topic, fsm_topic_key_of(topic, record.id), (uint32_t)partition,
 	                                               out->owner, out->set });
 }
 
-/* A described cluster stores an eligible or best replica as out of sync. */
-static bool is_candidate(const struct cluster_view *v, struct str topic, int64_t partition, struct str id)
+/* An intent may be written by hand to set up a state, so only the state machine can refuse it. */
+static LUA_JUMPS void add_election(lua_State *L, struct spec_cluster *c, const struct cluster_view *v,
+                                   const struct plan_intent *in)
 {
 	struct fsm_partition p;
-	return view_get_partition(v, topic, (uint32_t)partition, &p) == 0 && !view_check_candidate(v, &p, id);
+	if (view_get_partition(v, in->topic, (uint32_t)in->partition, &p) != 0)
+		luaL_error(L, "apply: %s/%d has no replicas", in->topic.p, (int)in->partition);
+	const struct fsm_election e = view_election(v, FSM_ELECT_FAILOVER, &p, in->leader);
+	struct cmd_leader_elect election = failover_offline(&p);
+	if (in->leader.len > 0) {
+		/* A described cluster stores an eligible or best replica as out of sync. */
+		const int refusal = fsm_plan_election(&e, &election);
+		election.unclean = e.allows_unclean || refusal == 0 || refusal == FSM_LEASE_ACTIVE;
+	}
+	fsm_add_election(&c->builder, &election, p.set.epoch, false);
 }
 
 static LUA_JUMPS void apply_partition(lua_State *L, struct spec_cluster *c, struct spec_cluster *from, struct str topic)
 {
+	struct plan_intent in = { .topic = topic,
+		                  .abort = flag_of(L, "abort"),
+		                  .to = text_of(L, c, "to"),
+		                  .from = text_of(L, c, "from"),
+		                  .leader = text_of(L, c, "leader") };
+	const bool elects = in.leader.len > 0 || (flag_of(L, "leader") && in.to.len + in.from.len == 0);
 	struct stored s;
 	lua_getfield(L, -1, "partition");
-	const int64_t p = luaL_checkinteger(L, -1);
-	lua_pop(L, 1);
-	const struct str to = text_of(L, c, "to"), leader = text_of(L, c, "leader"), gone = text_of(L, c, "from");
-	find(L, c, from, topic, p, &s);
-	if (flag_of(L, "abort"))
-		spec_add_command(L, c, CMD_MOVE_ABORT_IF,
-		                 &(struct cmd_move_abort_if){ topic, p, s.id, s.owner.move_id });
-	else if (leader.len)
-		spec_add_command(
-		    L, c, CMD_LEADER_CHANGE,
-		    &(struct cmd_leader_change){ .topic = topic,
-		                                 .expect_id = s.id,
-		                                 .partition = p,
-		                                 .expect_epoch = s.set.epoch,
-		                                 .leader = leader,
-		                                 .unclean = s.unclean || is_candidate(&from->view, topic, p, leader) });
-	else if (s.owner.owner.len == 0 && lua_getfield(L, -1, "replicas") == LUA_TTABLE)
-		spec_add_command(L, c, CMD_REPLICAS_PLACE,
-		                 &(struct cmd_replicas_place){ topic, s.id, p, spec_check_ids(L, c) });
-	else if (s.set.count > 0)
-		spec_add_command(L, c, CMD_REPLICAS_CHANGE,
-		                 &(struct cmd_replicas_change){ .topic = topic,
-		                                                .partition = p,
-		                                                .expect_id = s.id,
-		                                                .expect_epoch = s.set.epoch,
-		                                                .add = to,
-		                                                .remove = gone,
-		                                                .reason = STR_LIT("") });
-	else if (s.owner.owner.len == 0)
-		spec_add_command(L, c, CMD_PARTITION_PLACE, &(struct cmd_partition_place){ topic, p, to, s.id });
-	else
-		spec_add_command(L, c, CMD_MOVE_SET_IF,
-		                 &(struct cmd_move_set_if){ .topic = topic,
-		                                            .partition = p,
-		                                            .expect_id = s.id,
-		                                            .expected_owner = s.owner.owner,
-		                                            .target = to });
+	in.partition = luaL_checkinteger(L, -1);
+	find(L, c, from, topic, in.partition, &s);
+	in.epoch = s.set.epoch;
+	if (elects && !in.abort) {
+		add_election(L, c, &from->view, &in);
+	} else if (s.owner.owner.len == 0 && s.set.count == 0 && !in.abort) {
+		const bool replicated = lua_getfield(L, -2, "replicas") == LUA_TTABLE;
+		const struct str_list owners = replicated ? spec_check_ids(L, c) : (struct str_list){ &in.to, 1 };
+		if (owners.count == 0)
+			luaL_error(L, "apply: `replicas` is empty");
+		fsm_add_placement(&c->builder, &(struct topic){ .name = topic, .id = s.id }, (uint32_t)in.partition,
+		                  &owners, replicated, false);
+	} else if (plan_load_intent(&from->view, &c->step, &in) == 0) {
+		plan_add_intent(&c->builder, &in, 0, false);
+	} else {
+		luaL_error(L, "the state could not be read");
+	}
 }
 
 static LUA_JUMPS void apply_member(lua_State *L, struct spec_cluster *c, struct str member)
 {
-	if (flag_of(L, "dead"))
-		spec_add_command(L, c, CMD_MEMBER_DEAD, &(struct cmd_name){ member });
+	const bool dead = flag_of(L, "dead");
+	size_t kept = 0;
+	if (dead)
+		verdict_add_dead(&c->builder, member, INT64_MAX, false); /* No heartbeat can have overtaken it. */
 	else if (flag_of(L, "remove"))
-		spec_add_command(L, c, CMD_MEMBER_REMOVE_IF, &(struct cmd_member_at){ member, (int64_t)c->view.now_s });
+		verdict_add_removal(&c->builder, member, (int64_t)c->view.now_s, false);
 	else
 		luaL_error(L, "apply: a member intent must set dead or remove");
+	for (size_t i = 0; i < c->view.server_count; i++) {
+		const bool is_subject = str_eq(c->servers[i].id, member);
+		c->servers[i].alive &= !is_subject;
+		if (dead || !is_subject)
+			c->servers[kept++] = c->servers[i];
+	}
+	c->view.server_count = kept;
 }
 
 /* c:apply(intents) */
@@ -190,6 +221,7 @@ static LUA_JUMPS int apply(lua_State *L)
 			apply_partition(L, c, from, topic);
 		else
 			apply_member(L, c, text_of(L, c, "member"));
+		spec_end_entry(L, c);
 		lua_settop(L, STEP_TOP);
 	}
 	return finish(L, c, from);
@@ -230,15 +262,25 @@ static LUA_JUMPS void step_member(lua_State *L, struct spec_cluster *c, struct s
 {
 	struct str record;
 	struct member m;
+	struct fsm_broker broker = { 0 };
 	if (fsm_get_member_record(from->view.txn, id, &record) != 0 ||
+	    fsm_get_broker(from->view.txn, id, &broker) != 0 ||
 	    record_read_json(&member_type, record, &c->arena, &m, NULL, NULL) != 0)
 		luaL_error(L, "after: cannot decode member '%s'", id.p);
 	if (is_listed(L, "dead", id)) {
-		spec_add_command(L, c, CMD_MEMBER_DEAD, &(struct cmd_name){ m.id });
+		verdict_add_dead(&c->builder, m.id, m.last_heartbeat, false);
+		spec_end_entry(L, c);
 	} else if ((is_listed(L, "alive", id) || str_is(m.status, MEMBER_ALIVE)) && !is_listed(L, "silent", id)) {
 		m.status = STR_LIT(MEMBER_ALIVE);
 		m.last_heartbeat = (int64_t)c->view.now_s;
-		spec_add_command(L, c, CMD_MEMBER_JOIN, &m);
+		const struct member_timing timing = view_timing(&from->view);
+		const struct cmd_broker_heartbeat beat = { m.id, m.last_heartbeat,
+			                                   broker.features & BROKER_LEASE ? timing.lease_ms
+			                                                                  : timing.legacy_lease_ms };
+		if (!fsm_broker_is_known(&broker) || broker.beside)
+			spec_add_command(L, c, CMD_MEMBER_JOIN, &m);
+		if (fsm_broker_is_known(&broker))
+			spec_add_command(L, c, CMD_BROKER_HEARTBEAT, &beat);
 	}
 	const bool drains = is_listed(L, "draining", id);
 	if (drains || is_listed(L, "staying", id))
@@ -288,7 +330,7 @@ static bool is_replaced(const struct fsm_replicas *set, struct str id)
 	return false;
 }
 
-/* Every replica on a live member catches up with a live leader. */
+/* A live leader reports that every replica on a live member has caught up. Its report also ends eligibility. */
 static LUA_JUMPS void complete_partition(lua_State *L, struct spec_cluster *c, struct spec_cluster *from,
                                          struct str topic, uint32_t p)
 {
@@ -296,14 +338,18 @@ static LUA_JUMPS void complete_partition(lua_State *L, struct spec_cluster *c, s
 	if (fsm_get_replicas(from->view.txn, topic, p, &set) != 0)
 		luaL_error(L, "the state could not be read");
 	for (const struct fsm_replica *r = set.items; r < set.items + set.count; r++) {
+		const bool catches_up = !r->in_sync && is_alive(from, r->id) && !is_replaced(&set, r->id);
 		struct stored s;
-		if (r->in_sync || !is_alive(from, r->id) || is_replaced(&set, r->id))
+		if (!catches_up && !r->eligible)
 			continue;
 		find(L, c, from, topic, p, &s);
+		const struct cmd_replica_report report = { .at = { topic, s.id, p, s.owner.version },
+			                                   .replica = catches_up ? r->id : s.owner.owner,
+			                                   .in_sync = true };
 		if (is_alive(from, s.owner.owner))
-			spec_add_command(L, c, CMD_IN_SYNC_CHANGE,
-			                 &(struct cmd_in_sync_change){ topic, s.id, p, set.epoch, r->id, true });
+			entry_builder_add(&c->builder, CMD_REPLICA_REPORT, &report);
 	}
+	spec_end_entry(L, c);
 }
 
 static LUA_JUMPS void complete_copies(lua_State *L, struct spec_cluster *c, struct spec_cluster *from)

@@ -1,18 +1,29 @@
-/* veena.try: one call of a policy and what the core makes of its answer. */
+/* veena.try: turn Lua arguments into a call of control/calls/, and its result into Lua tables. No rule lives here. */
 #include <lauxlib.h>
 #include <string.h>
 
 #include "base/mem.h"
+#include "control/calls/admission.h"
+#include "control/calls/failover.h"
 #include "control/calls/place.h"
 #include "control/calls/plan.h"
-#include "control/policy/policy.h"
+#include "control/calls/schema.h"
+#include "control/calls/verdict.h"
 #include "control/sandbox/lua_value.h"
 #include "control/testkit/spec_internal.h"
-#include "control/view/view_replicas.h"
-#include "fsm/topics/topics.h"
+
+struct trial {
+	struct spec_cluster *cluster;
+	struct spec_policy *policy;
+	enum policy_kind kind;
+	const struct sandbox_budget *budget;
+	struct cluster_view view;
+	struct arena *arena;
+	struct sandbox_fault fault;
+};
 
 /* The stack of spec_try; what a branch needs beyond these it pushes above. */
-enum { TRY_POLICY = 1, TRY_CLUSTER, TRY_ARGS, TRY_INTENTS, TRY_REFUSED, TRY_REASON, TRY_TOP = TRY_REASON };
+enum { TRY_POLICY = 1, TRY_CLUSTER, TRY_ARGS, TRY_INTENTS, TRY_REFUSED, TRY_RESULT, TRY_TOP = TRY_RESULT };
 
 static LUA_JUMPS void push_new_list(lua_State *L)
 {
@@ -33,16 +44,48 @@ static LUA_JUMPS void sort_in(lua_State *L, const char *code)
 	lua_rawseti(L, list, (lua_Integer)lua_rawlen(L, list) + 1);
 }
 
-/* Of the table on top; as much of it as the core takes. */
-static LUA_JUMPS void set_reason(lua_State *L, int from)
+static LUA_JUMPS void set_text(lua_State *L, int table, const char *name, struct str text)
 {
-	struct str reason;
-	if (lua_type(L, from) != LUA_TSTRING)
+	table = lua_absindex(L, table);
+	if (text.len == 0)
 		return;
-	reason.p = lua_tolstring(L, from, &reason.len);
-	if (reason.len > PLAN_REASON_MAX)
-		reason.len = PLAN_REASON_MAX;
-	lua_set_str(L, "reason", reason);
+	lua_push_str(L, text);
+	lua_setfield(L, table, name);
+}
+
+static LUA_JUMPS void push_intent(lua_State *L, struct str topic, int64_t partition, struct str reason)
+{
+	lua_createtable(L, 0, 5);
+	lua_set_str(L, "topic", topic);
+	lua_set_integer(L, "partition", partition);
+	set_text(L, -1, "reason", reason);
+}
+
+/* The value at `index` as JSON; p NULL for nil. */
+static LUA_JUMPS struct str to_json(lua_State *L, struct trial *t, int index)
+{
+	struct buf *json = &t->cluster->json;
+	if (lua_isnil(L, index))
+		return (struct str){ 0 };
+	buf_clear(json);
+	lua_write_json(L, lua_absindex(L, index), &(struct json_writer){ .out = json });
+	return arena_str(t->arena, (struct str){ (const char *)json->data, json->len });
+}
+
+static LUA_JUMPS struct str get_text(lua_State *L, struct trial *t, int table, const char *name)
+{
+	lua_getfield(L, table, name);
+	const struct str text = lua_copy_text(L, -1, t->arena, LUA_NAME_READ);
+	lua_pop(L, 1);
+	return text;
+}
+
+/* Raises the policy's fault, or else the store's error. */
+static LUA_JUMPS void check_call(lua_State *L, struct trial *t, int rc)
+{
+	spec_end_call(L, t->policy);
+	if (rc != 0)
+		luaL_error(L, "the state could not be read");
 }
 
 /* A policy that is asked about nothing would fail at a line of its own. */
@@ -53,68 +96,6 @@ static LUA_JUMPS void check_given(lua_State *L, bool is_given, const char *name)
 }
 
 /* ---- place ---- */
-
-static LUA_JUMPS void push_unplaced(lua_State *L, const struct cluster_view *v, struct str topic)
-{
-	struct fsm_topic t;
-	push_new_list(L);
-	if (fsm_get_topic(v->txn, topic, &t) != 0)
-		luaL_error(L, "the cluster has no topic '%s'; specify partitions", topic.p);
-	lua_Integer n = 0;
-	for (uint32_t p = 0; p < t.partition_count; p++) {
-		struct fsm_owner o;
-		fsm_topic_owner(&t, p, &o);
-		if (o.owner.len || o.leaderless)
-			continue;
-		lua_pushinteger(L, p);
-		lua_rawseti(L, -2, ++n);
-	}
-}
-
-/* What place() says of a partition: its own reason, or the one for all. */
-static LUA_JUMPS void set_place_reason(lua_State *L, lua_Integer partition)
-{
-	if (lua_type(L, TRY_REASON) != LUA_TTABLE) {
-		set_reason(L, TRY_REASON);
-		return;
-	}
-	lua_rawgeti(L, TRY_REASON, partition);
-	lua_insert(L, -2);
-	set_reason(L, -2);
-	lua_remove(L, -2);
-}
-
-static LUA_JUMPS void push_placement(lua_State *L, struct str topic, lua_Integer partition, struct str to)
-{
-	lua_createtable(L, 0, 5);
-	lua_set_str(L, "topic", topic);
-	lua_set_integer(L, "partition", partition);
-	lua_set_str(L, "to", to);
-	set_place_reason(L, partition);
-}
-
-static LUA_JUMPS void report_placements(lua_State *L, struct str topic, const struct place_request *q,
-                                        const struct place_result *r)
-{
-	for (size_t i = 0; i < r->refused; i++) {
-		push_placement(L, topic, r->refusals[i].partition, r->refusals[i].member);
-		sort_in(L, r->refusals[i].refused);
-	}
-	for (size_t i = 0; i < q->count; i++) {
-		if (r->owners[i].count == 0)
-			continue;
-		push_placement(L, topic, q->partitions[i], r->owners[i].items[0]);
-		if (q->replicas > 1) {
-			lua_newtable(L);
-			for (size_t k = 0; k < r->owners[i].count; k++) {
-				lua_push_str(L, r->owners[i].items[k]);
-				lua_rawseti(L, -2, (lua_Integer)k + 1);
-			}
-			lua_setfield(L, -2, "replicas");
-		}
-		sort_in(L, NULL);
-	}
-}
 
 /* The list on top as the core has it. */
 static LUA_JUMPS void read_partitions(lua_State *L, struct arena *a, struct place_request *q)
@@ -132,333 +113,227 @@ static LUA_JUMPS void read_partitions(lua_State *L, struct arena *a, struct plac
 	q->partitions = partitions;
 }
 
-struct owners_reading {
-	const struct place_request *q;
-	struct arena *arena;
-	struct place_result result;
-};
-
-/* Arguments: what the policy returned, the reason, a struct owners_reading. */
-static LUA_JUMPS int read_owners(lua_State *L)
+static LUA_JUMPS void list_unplaced(lua_State *L, struct trial *t, struct str topic, struct place_request *q)
 {
-	struct owners_reading *r = lua_touserdata(L, 3);
-	place_read(L, 1, r->q, r->arena, &r->result);
-	return 0;
+	struct fsm_topic stored;
+	if (fsm_get_topic(t->view.txn, topic, &stored) != 0)
+		luaL_error(L, "the cluster has no topic '%s'; specify partitions", topic.p);
+	uint32_t *partitions = arena_alloc(t->arena, (stored.partition_count + 1) * sizeof(*partitions));
+	q->count = place_list_unplaced(t->view.txn, &stored, partitions);
+	q->partitions = partitions;
 }
 
-static LUA_JUMPS void try_place(lua_State *L, struct spec_cluster *c)
+static LUA_JUMPS void report_placements(lua_State *L, struct str topic, const struct place_request *q,
+                                        const struct place_result *r)
 {
-	const int topic_at = TRY_TOP + 1, list = TRY_TOP + 2;
-	struct place_request q = { .replicas = 1 };
-	struct str topic;
-	lua_getfield(L, TRY_ARGS, "topic");
-	spec_name_to_topic(L, TRY_CLUSTER, topic_at);
-	check_given(L, lua_istable(L, topic_at), "topic");
-	lua_getfield(L, topic_at, "name");
-	topic.p = luaL_checklstring(L, -1, &topic.len); /* kept alive by the record */
-	lua_getfield(L, topic_at, "replicas");
-	q.replicas = (uint32_t)luaL_optinteger(L, -1, 1);
-	lua_pop(L, 2);
-	if (lua_getfield(L, TRY_ARGS, "partitions") == LUA_TNIL) {
-		lua_pop(L, 1);
-		push_unplaced(L, &c->view, topic);
+	const struct allowed_target *refusal = r->refusals;
+	lua_newtable(L); /* the reasons by partition */
+	for (size_t i = 0; i < q->count; i++) {
+		if (!r->summary.p && r->reasons[i].len > 0) {
+			lua_push_str(L, r->reasons[i]);
+			lua_rawseti(L, -2, q->partitions[i]);
+		}
+		for (; refusal < r->refusals + r->refused && refusal->choice.partition == q->partitions[i]; refusal++) {
+			push_intent(L, topic, q->partitions[i], r->reasons[i]);
+			lua_set_str(L, "to", refusal->choice.member);
+			sort_in(L, refusal->refused);
+		}
+		if (r->owners[i].count == 0)
+			continue;
+		push_intent(L, topic, q->partitions[i], r->reasons[i]);
+		lua_set_str(L, "to", r->owners[i].items[0]);
+		if (q->replicas > 1) {
+			lua_newtable(L);
+			for (size_t k = 0; k < r->owners[i].count; k++) {
+				lua_push_str(L, r->owners[i].items[k]);
+				lua_rawseti(L, -2, (lua_Integer)k + 1);
+			}
+			lua_setfield(L, -2, "replicas");
+		}
+		sort_in(L, NULL);
 	}
-	read_partitions(L, &c->arena, &q);
-	struct owners_reading reading = { .q = &q, .arena = &c->arena };
-	lua_pushcfunction(L, read_owners);
-	lua_getfield(L, TRY_POLICY, "place");
-	lua_pushvalue(L, TRY_CLUSTER);
-	lua_pushvalue(L, topic_at);
-	lua_pushvalue(L, list);
-	lua_call(L, 3, 2);
-	lua_copy(L, -1, TRY_REASON);
-	lua_pushlightuserdata(L, &reading);
-	if (lua_pcall(L, 3, 0, 0) != LUA_OK)
-		spec_raise_answer(L);
-	buf_clear(&c->json);
-	lua_write_json(L, topic_at, &(struct json_writer){ .out = &c->json });
-	q.topic_json = (struct str){ (const char *)c->json.data, c->json.len };
-	struct allowed_batch targets = place_list_targets(&c->view, &q, &c->arena, &reading.result);
-	spec_check_allowed(L, TRY_POLICY, &targets);
-	place_drop_refused(&q, &targets, &reading.result);
-	report_placements(L, topic, &q, &reading.result);
+	if (r->summary.p)
+		set_text(L, TRY_RESULT, "reason", r->summary);
+	else
+		lua_setfield(L, TRY_RESULT, "reason");
+}
+
+static LUA_JUMPS void try_place(lua_State *L, struct trial *t)
+{
+	const int record = TRY_TOP + 1;
+	struct place_result result;
+	lua_getfield(L, TRY_ARGS, "topic");
+	spec_name_to_topic(L, TRY_CLUSTER, record);
+	check_given(L, lua_istable(L, record), "topic");
+	const struct str topic = get_text(L, t, record, "name");
+	check_given(L, topic.len > 0, "topic");
+	lua_getfield(L, record, "replicas");
+	struct place_request q = { .replicas = (uint32_t)luaL_optinteger(L, -1, 1) };
+	q.topic_json = to_json(L, t, record);
+	if (lua_getfield(L, TRY_ARGS, "partitions") == LUA_TNIL)
+		list_unplaced(L, t, topic, &q);
+	else
+		read_partitions(L, t->arena, &q);
+	t->view.placement = spec_placement(L, TRY_POLICY);
+	check_call(L, t, place_call(t->policy->set, t->budget, &t->view, &q, t->arena, &result, &t->fault));
+	report_placements(L, topic, &q, &result);
 }
 
 /* ---- plan ---- */
 
-static LUA_JUMPS void push_intent(lua_State *L, const struct plan_intent *in)
+static LUA_JUMPS void try_plan(lua_State *L, struct trial *t)
 {
-	lua_createtable(L, 0, 5);
-	lua_set_str(L, "topic", in->topic);
-	lua_set_integer(L, "partition", in->partition);
-	if (in->abort)
-		lua_set_bool(L, "abort", true);
-	if (in->to.len)
-		lua_set_str(L, "to", in->to);
-	if (in->from.len)
-		lua_set_str(L, "from", in->from);
-	if (in->leader.len)
-		lua_set_str(L, "leader", in->leader);
-	if (in->reason.len)
-		lua_set_str(L, "reason", in->reason);
-}
-
-struct reading {
-	struct arena *arena;
-	struct plan_result *out;
-};
-
-/* Arguments: what the policy returned, the reason, a struct reading. */
-static LUA_JUMPS int read_plan(lua_State *L)
-{
-	const struct reading *r = lua_touserdata(L, 3);
-	plan_read(L, 1, r->arena, r->out);
-	return 0;
-}
-
-static LUA_JUMPS void try_plan(lua_State *L, struct spec_cluster *c)
-{
-	struct cluster_view *v = &c->view;
 	struct plan_result plan;
-	const int placement = TRY_TOP + 1;
 	lua_getfield(L, TRY_ARGS, "placement");
-	v->placement = spec_placement(L, placement);
-	lua_getfield(L, TRY_POLICY, "plan");
-	lua_pushvalue(L, TRY_CLUSTER);
-	lua_call(L, 1, 2);
-	lua_pushvalue(L, -1);
-	lua_replace(L, TRY_REASON);
-	struct reading reading = { &c->arena, &plan };
-	lua_pushcfunction(L, read_plan);
-	lua_pushvalue(L, placement + 1);
-	lua_pushvalue(L, placement + 2);
-	lua_pushlightuserdata(L, &reading);
-	if (lua_pcall(L, 3, 0, 0) != LUA_OK)
-		spec_raise_answer(L);
-	if (plan_validate(v, &c->arena, &plan) != 0)
-		luaL_error(L, "the state could not be read");
-	struct allowed_batch targets = plan_list_targets(v, &c->arena, &plan);
-	spec_check_allowed(L, placement, &targets);
-	for (size_t i = 0; i < plan.count; i++) {
-		push_intent(L, &plan.items[i]);
-		sort_in(L, targets.items[i].refused);
+	t->view.placement = spec_placement(L, lua_gettop(L));
+	struct spec_policy *placement = lua_touserdata(L, -1);
+	check_call(L, t, plan_call(t->policy->set, t->budget, &t->view, t->arena, &plan, &t->fault));
+	if (t->view.placement.chunk) {
+		plan_check_allowed(placement->set, t->budget, &t->view, t->arena, &plan);
+		spec_end_call(L, placement);
+	}
+	set_text(L, TRY_RESULT, "reason", plan.reason);
+	for (const struct plan_intent *in = plan.items; in < plan.items + plan.count; in++) {
+		push_intent(L, in->topic, in->partition, in->reason);
+		if (in->abort)
+			lua_set_bool(L, "abort", true);
+		set_text(L, -1, "to", in->to);
+		set_text(L, -1, "from", in->from);
+		set_text(L, -1, "leader", in->leader);
+		sort_in(L, in->refused);
 	}
 }
 
-/* ---- judge, finished, elect, compatible ---- */
+/* ---- judge, finished ---- */
 
-/* "orders/3" */
-static LUA_JUMPS void push_partition(lua_State *L, const struct cluster_view *v, struct str name)
+static LUA_JUMPS void try_member(lua_State *L, struct trial *t)
+{
+	const int record = TRY_TOP + 1;
+	struct verdict v = { 0 };
+	if (lua_getfield(L, TRY_ARGS, "member") == LUA_TSTRING) {
+		v.member = get_text(L, t, TRY_ARGS, "member");
+		cluster_view_push_member(L, &t->view, v.member);
+		if (lua_isnil(L, -1))
+			luaL_error(L, "the cluster has no member '%s'", v.member.p);
+	} else {
+		check_given(L, lua_istable(L, record), "member");
+		v.member = get_text(L, t, record, "id");
+		check_given(L, v.member.len > 0, "member");
+		v.record = to_json(L, t, record);
+	}
+	lua_getfield(L, -1, "silent_s");
+	v.silent_s = lua_tonumber(L, -1);
+	check_call(L, t, verdict_call(t->policy->set, t->kind, t->budget, &t->view, t->arena, &v, 1, &t->fault));
+	set_text(L, TRY_RESULT, "reason", v.reason);
+	if (!v.yes && !v.refused)
+		return;
+	lua_createtable(L, 0, 3);
+	lua_set_str(L, "member", v.member);
+	lua_set_bool(L, t->kind == POLICY_LIVENESS ? "dead" : "remove", true);
+	set_text(L, -1, "reason", v.reason);
+	sort_in(L, v.refused);
+}
+
+/* ---- elect ---- */
+
+/* Reads "orders/3". False: it is not replicated, so the record is pushed instead. */
+static LUA_JUMPS bool load_partition(lua_State *L, struct trial *t, struct str name, struct fsm_partition *out)
 {
 	const char *slash = name.len ? memrchr(name.p, '/', name.len) : NULL;
 	uint64_t p = 0;
 	if (!slash || !u64_parse((struct str){ slash + 1, name.len - (size_t)(slash + 1 - name.p) }, &p) ||
 	    p > UINT32_MAX)
 		luaL_error(L, "try: invalid assignment '%s'; expected TOPIC/PARTITION", name.p);
-	cluster_view_push_assignment(L, v, (struct str){ name.p, (size_t)(slash - name.p) }, (uint32_t)p);
+	const struct str topic = { name.p, (size_t)(slash - name.p) };
+	if (view_get_partition(&t->view, topic, (uint32_t)p, out) == 0)
+		return true;
+	cluster_view_push_assignment(L, &t->view, topic, (uint32_t)p);
+	if (lua_isnil(L, -1))
+		luaL_error(L, "the cluster has no assignment '%s'", name.p);
+	return false;
 }
 
-/* The member or assignment of the arguments: a record, or its id, or TOPIC/PARTITION. */
-static LUA_JUMPS void push_subject(lua_State *L, const struct cluster_view *v, const char *name)
+/* A record on top of the stack is taken at its word. */
+static LUA_JUMPS void read_partition(lua_State *L, struct trial *t, struct failover_choice *out)
 {
-	if (lua_getfield(L, TRY_ARGS, name) == LUA_TSTRING) {
-		struct str id;
-		id.p = lua_tolstring(L, -1, &id.len);
-		if (strcmp(name, "assignment") == 0)
-			push_partition(L, v, id);
-		else
-			cluster_view_push_member(L, v, id);
-		if (lua_isnil(L, -1))
-			luaL_error(L, "the cluster has no %s '%s'", name, id.p);
-		lua_remove(L, -2);
+	const int record = lua_gettop(L);
+	check_given(L, lua_istable(L, record), "assignment");
+	lua_getfield(L, record, "partition");
+	out->partition = (struct fsm_partition){
+		.at = { .topic = get_text(L, t, record, "topic"), .partition = lua_tointeger(L, record + 1) },
+		.leader = get_text(L, t, record, "owner_id"),
+	};
+	spec_read_replicas(L, t->cluster, record, false, &out->partition.set);
+	out->record = to_json(L, t, record);
+}
+
+static LUA_JUMPS void push_election(lua_State *L, const struct cmd_leader_elect *e)
+{
+	push_intent(L, e->at.topic, e->at.partition, e->reason);
+	lua_set_str(L, "leader", e->leader);
+}
+
+static LUA_JUMPS void try_elect(lua_State *L, struct trial *t)
+{
+	struct failover_choice c = { 0 };
+	struct failover_batch batch = { .view = &t->view, .arena = t->arena, .items = &c, .count = 1 };
+	if (lua_getfield(L, TRY_ARGS, "assignment") != LUA_TSTRING ||
+	    !load_partition(L, t, str_of(lua_tostring(L, -1)), &c.partition))
+		read_partition(L, t, &c);
+	check_call(L, t, failover_call(t->policy->set, t->budget, &batch, &t->fault));
+	set_text(L, TRY_RESULT, "reason", c.election.reason);
+	if (c.election.leader.len > 0) {
+		push_election(L, &c.election);
+		sort_in(L, c.refused);
 	}
-	check_given(L, lua_istable(L, -1), name);
-}
-
-static LUA_JUMPS struct str id_on(lua_State *L, int at)
-{
-	struct str id;
-	lua_getfield(L, at, "id");
-	id.p = luaL_checklstring(L, -1, &id.len);
-	lua_pop(L, 1); /* kept alive by the record */
-	return id;
-}
-
-static LUA_JUMPS const char *judge_dead(lua_State *L, const struct cluster_view *v, struct str id)
-{
-	struct verdict all = { .member = id, .yes = true };
-	lua_getfield(L, TRY_TOP + 1, "silent_s");
-	const double silent_s = lua_tonumber(L, -1);
-	lua_pop(L, 1);
-	if (silent_s < (double)v->settings[FSM_SETTING_DEAD_AFTER_S])
-		return "not_watched";
-	return verdict_keep_quorum(v, &all, 1) ? "no_healthy_majority" : NULL;
-}
-
-static LUA_JUMPS const char *judge_finished(const struct cluster_view *v, struct str id)
-{
-	struct fsm_member_extra x;
-	if (fsm_get_member_extra(v->txn, id, &x) != 0 || x.counts.owned || x.counts.coming || x.counts.follows)
-		return "member_holds";
-	size_t left = 0;
-	bool votes = false;
-	for (size_t i = 0; i < v->server_count; i++) {
-		votes = votes || (v->servers[i].voter && str_eq(v->servers[i].id, id));
-		left += v->servers[i].voter && !str_eq(v->servers[i].id, id);
+	if (c.goes_offline && c.partition.set.count > 0) {
+		const struct cmd_leader_elect offline = failover_offline(&c.partition);
+		push_election(L, &offline);
+		lua_setfield(L, TRY_RESULT, "offline");
 	}
-	return votes && (int64_t)left < v->settings[FSM_SETTING_MIN_VOTERS] ? "below_min_voters" : NULL;
 }
 
-/* Arguments: the word, and whether it is judge's. */
-static LUA_JUMPS int read_word(lua_State *L)
-{
-	lua_pushboolean(L, verdict_read(L, 1, lua_toboolean(L, 2) ? POLICY_LIVENESS : POLICY_DRAIN));
-	return 1;
-}
+/* ---- compatible, admit ---- */
 
-static LUA_JUMPS void try_member(lua_State *L, const struct cluster_view *v, bool judge)
+static LUA_JUMPS void report_request(lua_State *L, const char *refusal, struct str reason)
 {
-	push_subject(L, v, "member");
-	const struct str id = id_on(L, TRY_TOP + 1);
-	lua_pushvalue(L, TRY_TOP + 1); /* stays: the id is its */
-	lua_getfield(L, TRY_POLICY, judge ? "judge" : "finished");
-	lua_insert(L, -2);
-	lua_pushvalue(L, TRY_CLUSTER);
-	lua_insert(L, -2);
-	lua_call(L, 2, 2);
-	lua_pushvalue(L, -1);
-	lua_replace(L, TRY_REASON);
-	lua_pushcfunction(L, read_word);
-	lua_pushvalue(L, -3);
-	lua_pushboolean(L, judge);
-	if (lua_pcall(L, 2, 1, 0) != LUA_OK)
-		spec_raise_answer(L);
-	if (!lua_toboolean(L, -1))
+	set_text(L, TRY_RESULT, "reason", reason);
+	if (!refusal)
 		return;
-	lua_createtable(L, 0, 3);
-	lua_set_str(L, "member", id);
-	lua_set_bool(L, judge ? "dead" : "remove", true);
-	set_reason(L, TRY_REASON);
-	sort_in(L, judge ? judge_dead(L, v, id) : judge_finished(v, id));
+	lua_createtable(L, 0, 1);
+	set_text(L, -1, "reason", reason);
+	sort_in(L, refusal);
 }
 
-static LUA_JUMPS const char *judge_leader(lua_State *L, const struct cluster_view *v, struct str id)
+static LUA_JUMPS void try_compatible(lua_State *L, struct trial *t)
 {
-	bool in_sync = false, is_replica = false;
-	lua_getfield(L, TRY_TOP + 1, "replicas");
-	for (lua_Integer i = 1; lua_istable(L, -1) && lua_rawgeti(L, -1, i) == LUA_TTABLE; i++) {
-		if (str_eq(id_on(L, lua_gettop(L)), id)) {
-			is_replica = true;
-			lua_getfield(L, -1, "in_sync");
-			in_sync = lua_toboolean(L, -1);
-			lua_pop(L, 1);
-		}
-		lua_pop(L, 1);
-	}
-	lua_settop(L, TRY_TOP + 4);
-	const struct fsm_member *m = fsm_members_find(v->members, id);
-	lua_getfield(L, TRY_TOP + 1, "topic");
-	struct str topic;
-	topic.p = luaL_checklstring(L, -1, &topic.len);
-	cluster_view_push_topic(L, v, topic);
-	bool unclean = false;
-	if (lua_istable(L, -1)) {
-		lua_getfield(L, -1, "unclean");
-		unclean = lua_toboolean(L, -1);
-	}
-	lua_settop(L, TRY_TOP + 4);
-	if (!m || !m->alive)
-		return m ? "target_not_alive" : "member_not_found";
-	return !is_replica || (!in_sync && !unclean) ? "not_in_sync" : NULL;
-}
-
-/* A stored partition gets the controller's own check; a record written by hand is taken at its word. */
-static LUA_JUMPS const char *check_leader(lua_State *L, const struct cluster_view *v, struct str id)
-{
-	struct fsm_partition p;
-	const bool is_stored = lua_getfield(L, TRY_ARGS, "assignment") == LUA_TSTRING;
-	lua_getfield(L, TRY_TOP + 1, "topic");
-	lua_getfield(L, TRY_TOP + 1, "partition");
-	const bool found =
-	    is_stored && view_get_partition(v, str_of(lua_tostring(L, -2)), (uint32_t)lua_tointeger(L, -1), &p) == 0;
-	lua_settop(L, TRY_TOP + 4);
-	return found ? view_check_candidate(v, &p, id) : judge_leader(L, v, id);
-}
-
-static LUA_JUMPS void try_judge(lua_State *L, struct spec_cluster *c)
-{
-	try_member(L, &c->view, true);
-}
-
-static LUA_JUMPS void try_finished(lua_State *L, struct spec_cluster *c)
-{
-	try_member(L, &c->view, false);
-}
-
-static LUA_JUMPS void try_elect(lua_State *L, struct spec_cluster *c)
-{
-	const struct cluster_view *v = &c->view;
-	push_subject(L, v, "assignment");
-	lua_getfield(L, TRY_POLICY, "elect");
-	lua_pushvalue(L, TRY_CLUSTER);
-	lua_pushvalue(L, TRY_TOP + 1);
-	lua_call(L, 2, 2);
-	lua_pushvalue(L, -1);
-	lua_replace(L, TRY_REASON);
-	if (!lua_toboolean(L, -2))
-		return;
-	struct str id;
-	id.p = luaL_checklstring(L, -2, &id.len);
-	lua_createtable(L, 0, 4); /* TRY_TOP + 4 */
-	lua_getfield(L, TRY_TOP + 1, "topic");
-	lua_setfield(L, -2, "topic");
-	lua_getfield(L, TRY_TOP + 1, "partition");
-	lua_setfield(L, -2, "partition");
-	lua_set_str(L, "leader", id);
-	set_reason(L, TRY_REASON);
-	sort_in(L, check_leader(L, v, id));
-}
-
-static LUA_JUMPS void try_compatible(lua_State *L, struct spec_cluster *c)
-{
-	(void)c; /* it is not asked about one */
-	lua_getfield(L, TRY_POLICY, "compatible");
+	struct compat_result r;
+	lua_getfield(L, TRY_ARGS, "topic");
 	lua_getfield(L, TRY_ARGS, "old");
 	check_given(L, lua_getfield(L, TRY_ARGS, "new") != LUA_TNIL, "new");
-	lua_getfield(L, TRY_ARGS, "topic");
-	lua_call(L, 3, 2);
-	lua_replace(L, TRY_REASON);
-	if (lua_toboolean(L, -1))
-		return;
-	lua_createtable(L, 0, 1);
-	set_reason(L, TRY_REASON);
-	sort_in(L, "schema_conflict");
+	const struct compat_request q = { to_json(L, t, TRY_TOP + 1), to_json(L, t, TRY_TOP + 2),
+		                          to_json(L, t, TRY_TOP + 3) };
+	check_call(L, t, compat_call(t->policy->set, t->budget, &q, t->arena, &r, &t->fault));
+	report_request(L, r.compatible ? NULL : COMPAT_REFUSAL, str_of(r.reason));
 }
 
-static LUA_JUMPS void try_admit(lua_State *L, struct spec_cluster *c)
+static LUA_JUMPS void try_admit(lua_State *L, struct trial *t)
 {
-	(void)c; /* the answer has no intents to judge */
-	lua_getfield(L, TRY_POLICY, "admit");
+	struct admission_result r;
+	spec_push_function(L, "veena.spec.requests", "complete");
 	lua_pushvalue(L, TRY_CLUSTER);
 	check_given(L, lua_getfield(L, TRY_ARGS, "request") == LUA_TTABLE, "request");
-	lua_call(L, 2, 2);
-	lua_replace(L, TRY_REASON);
-	if (!lua_isboolean(L, -1)) {
-		lua_pushfstring(L, "admit: returned a %s; expected true or false", luaL_typename(L, -1));
-		spec_raise_answer(L);
-	}
-	if (lua_toboolean(L, -1))
-		return;
-	lua_createtable(L, 0, 1);
-	set_reason(L, TRY_REASON);
-	sort_in(L, "refused_by_policy");
+	lua_call(L, 2, 1);
+	check_call(L, t,
+	           admission_call(t->policy->set, t->budget, &t->view, to_json(L, t, -1), t->arena, &r, &t->fault));
+	report_request(L, r.admitted ? NULL : ADMISSION_REFUSAL, r.reason);
 }
 
 /* ---- the whole ---- */
 
-static LUA_JUMPS void (*const trials[])(lua_State *L, struct spec_cluster *c) = {
-	[POLICY_PLACEMENT] = try_place, [POLICY_REBALANCE] = try_plan, [POLICY_LIVENESS] = try_judge,
-	[POLICY_DRAIN] = try_finished,  [POLICY_FAILOVER] = try_elect, [POLICY_SCHEMA] = try_compatible,
+static LUA_JUMPS void (*const trials[])(lua_State *L, struct trial *t) = {
+	[POLICY_PLACEMENT] = try_place, [POLICY_REBALANCE] = try_plan, [POLICY_LIVENESS] = try_member,
+	[POLICY_DRAIN] = try_member,    [POLICY_FAILOVER] = try_elect, [POLICY_SCHEMA] = try_compatible,
 	[POLICY_ADMISSION] = try_admit,
 };
 _Static_assert(ARRAY_LEN(trials) == POLICY_KIND_COUNT, "every policy kind needs a trial function");
@@ -506,23 +381,23 @@ int spec_try(lua_State *L)
 	buf_clear(c->view.log);
 	push_new_list(L);
 	push_new_list(L);
-	lua_pushnil(L);
+	lua_createtable(L, 0, 8);
 	const enum policy_kind kind = choose(L);
 	if (kind == POLICY_KIND_COUNT)
 		return luaL_error(L, "%s defines no policy function", p->chunk);
-	trials[kind](L, c);
-	lua_createtable(L, 0, 6);
+	arena_reset(&c->step);
+	p->trial.instructions = p->trial.bytes = 0;
+	trials[kind](L, &(struct trial){ c, p, kind, spec_budget(kind), c->view, &c->step, { 0 } });
+	lua_settop(L, TRY_RESULT);
 	lua_pushvalue(L, TRY_INTENTS);
 	lua_setfield(L, -2, "intents");
 	lua_pushvalue(L, TRY_REFUSED);
 	lua_setfield(L, -2, "refused");
-	lua_pushvalue(L, TRY_REASON);
-	lua_setfield(L, -2, "reason");
 	spec_push_warnings(L, p);
 	lua_setfield(L, -2, "warnings");
 	spec_push_lines(L, (struct str){ (const char *)c->view.log->data, c->view.log->len });
 	lua_setfield(L, -2, "logs");
-	lua_set_integer(L, "instructions", (int64_t)p->instructions);
-	lua_set_integer(L, "bytes", (int64_t)p->bytes);
+	lua_set_integer(L, "instructions", (int64_t)p->trial.instructions);
+	lua_set_integer(L, "bytes", (int64_t)p->trial.bytes);
 	return 1;
 }

@@ -68,6 +68,8 @@ struct cluster_view {
 	const struct view_silence *silences; /* by member; NULL: told from heartbeats and leader_for_s */
 	size_t silence_count;
 	int64_t (*silence_ms)(struct str member); /* used without `silences`; may be NULL; returns -1 if unknown */
+	bool ages_from_records;                   /* a test cluster: silence is the age of `last_heartbeat` */
+	struct view_choices *choices;             /* view_choices.h; set only while `allowed` checks a decision */
 	struct fsm_progress *log_ends;            /* what partition leaders reported; may be NULL */
 	struct fsm_reports *reports;              /* may be NULL */
 	int64_t reports_ms;                       /* the monotonic time at which their age is measured */
@@ -110,6 +112,8 @@ LUA_JUMPS void cluster_view_offer_topic(lua_State *L);
 
 /* view_params.c: runs a policy's source, applies the JSON object `overrides` to its `params`, and pushes its table. */
 LUA_JUMPS void cluster_view_load_policy(lua_State *L, const char *chunk, struct str source, struct str overrides);
+/* Applies those `overrides` that the policy on top of the stack declares and accepts, and skips the others. */
+LUA_JUMPS void cluster_view_inherit_params(lua_State *L, struct str overrides);
 LUA_JUMPS void cluster_view_use_params(lua_State *L, int policy); /* cluster.params becomes that policy's */
 LUA_JUMPS void cluster_view_push_policy(lua_State *L); /* the table last given to cluster_view_use_params, or nil */
 LUA_JUMPS void cluster_view_push_params(lua_State *L);

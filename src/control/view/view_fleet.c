@@ -2,6 +2,7 @@
 #include <string.h>
 
 #include "control/sandbox/lua_value.h"
+#include "control/view/view_choices.h"
 #include "control/view/view_internal.h"
 #include "control/view/view_load.h"
 #include "fsm/changes/changes.h"
@@ -241,15 +242,19 @@ static int count_holders(const struct cluster_view *v, const struct fsm_topic *t
 static LUA_JUMPS int view_holders(lua_State *L)
 {
 	const struct cluster_view *v = cluster_view_check(L);
+	const struct str name = view_check_name(L, 2);
 	struct fsm_topic t;
-	const int rc = fsm_get_topic(v->txn, view_check_name(L, 2), &t);
+	const int rc = fsm_get_topic(v->txn, name, &t);
 	view_check_read(L, rc);
 	lua_newtable(L);
-	if (rc != 0)
+	if (rc != 0 && !v->choices)
 		return 1;
 	uint32_t *counts = arena_zalloc(v->scratch, (v->members->count + 1) * sizeof(*counts));
-	view_charge(v, L, 4 * (uint64_t)t.partition_count + v->members->count / 8);
-	view_check_read(L, count_holders(v, &t, counts));
+	view_charge(v, L, (rc == 0 ? 4 * (uint64_t)t.partition_count : 0) + v->members->count / 8);
+	if (rc == 0)
+		view_check_read(L, count_holders(v, &t, counts));
+	if (v->choices)
+		view_choices_count_holders(v, name, counts);
 	for (size_t i = 0; i < v->members->count; i++) {
 		if (counts[i] == 0)
 			continue;

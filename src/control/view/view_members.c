@@ -3,6 +3,7 @@
 #include <string.h>
 
 #include "control/sandbox/lua_value.h"
+#include "control/view/view_choices.h"
 #include "control/view/view_internal.h"
 #include "control/view/view_load.h"
 #include "fsm/members/members.h"
@@ -21,6 +22,22 @@ static struct view_pending pending_of(const struct cluster_view *v, struct str i
 	return (struct view_pending){ .member = id };
 }
 
+static double record_age(const struct cluster_view *v, int64_t last_heartbeat)
+{
+	const double since_s = v->now_s - (double)last_heartbeat;
+	return since_s < 0 ? 0 : since_s < v->leader_for_s ? since_s : v->leader_for_s;
+}
+
+static double read_record_age(const struct cluster_view *v, struct str id)
+{
+	struct str record;
+	struct member m;
+	if (fsm_get_member_record(v->txn, id, &record) != 0 ||
+	    record_read_json(&member_type, record, v->scratch, &m, NULL, NULL) != 0)
+		return -1;
+	return record_age(v, m.last_heartbeat);
+}
+
 double cluster_view_watched_silence(const struct cluster_view *v, struct str id)
 {
 	/* A lane lists the ages in the order of the members. */
@@ -32,6 +49,8 @@ double cluster_view_watched_silence(const struct cluster_view *v, struct str id)
 		if (str_eq(v->silences[i].member, id))
 			return v->silences[i].silent_s;
 	}
+	if (m && v->ages_from_records)
+		return read_record_age(v, id);
 	const int64_t ms = v->silence_ms && !v->silences ? v->silence_ms(id) : -1;
 	return ms < 0 ? -1 : (double)ms / 1000;
 }
@@ -43,9 +62,9 @@ static LUA_JUMPS double silence_of(lua_State *L, const struct cluster_view *v, s
 	if (watched_s >= 0)
 		return watched_s;
 	lua_getfield(L, -1, "last_heartbeat");
-	const double since_s = v->now_s - (double)lua_tointeger(L, -1);
+	const double age_s = record_age(v, lua_tointeger(L, -1));
 	lua_pop(L, 1);
-	return since_s < 0 ? 0 : since_s < v->leader_for_s ? since_s : v->leader_for_s;
+	return age_s;
 }
 
 static LUA_JUMPS void push_member(lua_State *L, const struct cluster_view *v, const struct fsm_member *m)
@@ -192,6 +211,8 @@ struct fsm_member_counts view_member_counts(lua_State *L, const struct cluster_v
 	counts.coming += pending.partitions;
 	counts.leads += pending.leads;
 	counts.follows += pending.copies - pending.leads;
+	if (v->choices)
+		view_choices_count(v, id, &counts);
 	return counts;
 }
 

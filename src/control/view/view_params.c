@@ -103,6 +103,40 @@ void cluster_view_load_policy(lua_State *L, const char *chunk, struct str source
 	lua_settop(L, policy);
 }
 
+static LUA_JUMPS bool accepts_params(lua_State *L, int policy, int params)
+{
+	const int top = lua_gettop(L);
+	bool accepts = push_field(L, policy, "check_params") != LUA_TFUNCTION;
+	if (!accepts) {
+		lua_pushvalue(L, params);
+		accepts = sandbox_pcall(L, 1, 1) && lua_toboolean(L, -1);
+	}
+	lua_settop(L, top);
+	return accepts;
+}
+
+void cluster_view_inherit_params(lua_State *L, struct str overrides)
+{
+	const int policy = lua_gettop(L), params = policy + 1, name = policy + 3, value = policy + 4, old = policy + 5;
+	if (push_field(L, policy, "params") == LUA_TTABLE) {
+		lua_push_json(L, overrides);
+		for (lua_pushnil(L); lua_next(L, params + 1); lua_settop(L, name)) {
+			lua_pushvalue(L, name);
+			if (lua_rawget(L, params) != lua_type(L, value) ||
+			    (lua_isinteger(L, old) && !lua_isinteger(L, value)))
+				continue;
+			lua_pushvalue(L, name);
+			lua_pushvalue(L, value);
+			lua_rawset(L, params);
+			if (accepts_params(L, policy, params))
+				continue;
+			lua_copy(L, name, value);
+			lua_rawset(L, params);
+		}
+	}
+	lua_settop(L, policy);
+}
+
 void cluster_view_use_params(lua_State *L, int policy)
 {
 	lua_pushvalue(L, policy);

@@ -17,9 +17,8 @@ bool view_member_is_live(const struct cluster_view *v, struct str id)
 
 bool view_member_is_responsive(const struct cluster_view *v, struct str id)
 {
-	const struct fsm_member *m = fsm_members_find(v->members, id);
-	return m && m->broker_status == FSM_BROKER_ACTIVE &&
-	       cluster_view_watched_silence(v, id) * 1000 < (double)view_timing(v).late_ms;
+	return fsm_member_is_responsive(fsm_members_find(v->members, id), cluster_view_watched_silence(v, id) * 1000,
+	                                view_timing(v).late_ms);
 }
 
 struct fsm_report_key view_replica_key(struct str topic, uint32_t partition, struct str id)
@@ -92,20 +91,16 @@ int view_get_replicas(const struct cluster_view *v, struct str topic, struct str
 	return rc == ERR_NOTFOUND ? 0 : rc;
 }
 
-const char *view_check_candidate(const struct cluster_view *v, const struct fsm_partition *p, struct str id)
+struct fsm_election view_election(const struct cluster_view *v, enum fsm_election_cause cause,
+                                  const struct fsm_partition *p, struct str candidate)
 {
-	const struct fsm_replica *r = fsm_replicas_find(&p->set, id);
-	const struct fsm_member *m = fsm_members_find(v->members, id);
-	if (!m)
-		return "member_not_found";
-	if (!fsm_member_is_serving(m))
-		return "target_not_alive";
-	if (!r || str_eq(id, p->leader))
-		return "not_in_sync";
-	if (fsm_replica_is_complete(r) || r->best)
-		return NULL;
-	/* The log of a 0.1.0 broker cannot be compared reliably, so on an unclean topic the policy's choice stands. */
-	if (!(m->features & BROKER_LOG_ENDS) && !r->coming && allows_unclean(v, p->at.topic))
-		return NULL;
-	return "not_in_sync";
+	const struct fsm_replica *r = fsm_replicas_find(&p->set, candidate);
+	return (struct fsm_election){
+		.cause = cause,
+		.members = v->members,
+		.partition = p,
+		.candidate = candidate,
+		.leader_responsive = view_member_is_responsive(v, p->leader),
+		.allows_unclean = r && !fsm_replica_is_complete(r) && allows_unclean(v, p->at.topic),
+	};
 }

@@ -21,8 +21,9 @@ MUST_CHECK int view_get_partition(const struct cluster_view *v, struct str topic
 /* The replicas as policies see them. `best` is computed only where the leader may need a successor. */
 MUST_CHECK int view_get_replicas(const struct cluster_view *v, struct str topic, struct str topic_id,
                                  uint32_t partition, struct str leader, struct fsm_replicas *out);
-/* The reason why `id` may not be the next leader, or NULL. Leases are checked separately. */
-const char *view_check_candidate(const struct cluster_view *v, const struct fsm_partition *p, struct str id);
+/* The input of fsm_check_candidate and fsm_plan_election for a policy's choice. It borrows `p`. */
+struct fsm_election view_election(const struct cluster_view *v, enum fsm_election_cause cause,
+                                  const struct fsm_partition *p, struct str candidate);
 /* view_topics.c: push the result of view_get_partition as cluster:assignment returns it. */
 LUA_JUMPS void view_push_partition(lua_State *L, const struct cluster_view *v, const struct fsm_partition *p);
 

@@ -3,6 +3,7 @@
 #include <string.h>
 
 #include "control/sandbox/lua_value.h"
+#include "control/view/view_choices.h"
 #include "control/view/view_internal.h"
 #include "control/view/view_load.h"
 #include "control/view/view_replicas.h"
@@ -151,6 +152,8 @@ static LUA_JUMPS void push_assignment(lua_State *L, const struct cluster_view *v
 {
 	struct view_partition at;
 	view_check_read(L, view_read_partition(v, t, topic_id, p, &at));
+	if (v->choices)
+		view_choices_overlay(v, &at);
 	push_partition(L, v, topic_id, &at);
 }
 

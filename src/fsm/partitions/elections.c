@@ -68,16 +68,63 @@ bool fsm_lease_blocks_election(const struct fsm_member *m, const struct fsm_repl
 	       !SIM_FAULT("legacy-lease-ignored");
 }
 
-const struct fsm_member *fsm_find_blocking_lease(const struct fsm_members *members, const struct fsm_partition *p,
-                                                 bool clean)
+static bool has_blocking_lease(const struct fsm_members *members, const struct fsm_partition *p, bool clean)
 {
 	for (size_t i = 0; i < p->set.count; i++) {
 		const struct fsm_replica *r = &p->set.items[i];
-		const struct fsm_member *m = fsm_members_find(members, r->id);
-		if (fsm_lease_blocks_election(m, r, str_eq(r->id, p->leader), clean))
-			return m;
+		if (fsm_lease_blocks_election(fsm_members_find(members, r->id), r, str_eq(r->id, p->leader), clean))
+			return true;
 	}
-	return NULL;
+	return false;
+}
+
+bool fsm_member_is_responsive(const struct fsm_member *m, double silent_ms, uint64_t late_ms)
+{
+	return m && m->broker_status == FSM_BROKER_ACTIVE && (silent_ms < 0 ? m->alive : silent_ms < (double)late_ms);
+}
+
+int fsm_check_candidate(const struct fsm_election *e)
+{
+	const struct fsm_replica *r = fsm_replicas_find(&e->partition->set, e->candidate);
+	const struct fsm_member *m = fsm_members_find(e->members, e->candidate);
+	if (e->cause == FSM_ELECT_BALANCE && (!r || !r->in_sync || r->lagging))
+		return FSM_NOT_IN_SYNC;
+	if (!fsm_member_is_serving(m))
+		return m ? FSM_TARGET_NOT_ALIVE : FSM_MEMBER_NOT_FOUND;
+	if (!r || (e->cause == FSM_ELECT_FAILOVER && str_eq(r->id, e->partition->leader)))
+		return FSM_NOT_IN_SYNC;
+	if (fsm_replica_is_complete(r))
+		return 0;
+	if (e->cause == FSM_ELECT_OPERATOR)
+		return e->allows_unclean ? 0 : FSM_NOT_IN_SYNC;
+	/* The log of a 0.1.0 broker cannot be compared reliably, so on an unclean topic the policy's choice stands. */
+	return r->best || (e->allows_unclean && !(m->features & BROKER_LOG_ENDS) && !r->coming) ? 0 : FSM_NOT_IN_SYNC;
+}
+
+/* A responsive leader learns of the change at once, so its lease need not run out. An unclean successor does not fence
+ * it, though. Only an operator may take that risk, and only if the broker does not rely on its lease. */
+static bool may_hand_over(const struct fsm_election *e, bool clean)
+{
+	const struct fsm_member *leader = fsm_members_find(e->members, e->partition->leader);
+	if (!leader || !e->leader_responsive)
+		return false;
+	return clean || (e->cause == FSM_ELECT_OPERATOR && !(leader->features & BROKER_LEASE));
+}
+
+int fsm_plan_election(const struct fsm_election *e, struct cmd_leader_elect *out)
+{
+	const struct fsm_replica *r = fsm_replicas_find(&e->partition->set, e->candidate);
+	const bool clean = r && fsm_replica_is_complete(r);
+	const int refusal = fsm_check_candidate(e);
+	*out = (struct cmd_leader_elect){
+		.at = e->partition->at,
+		.leader = e->candidate,
+		.unclean = e->cause == FSM_ELECT_OPERATOR ? e->allows_unclean : !clean && !refusal,
+		.handover = may_hand_over(e, clean),
+	};
+	if (refusal)
+		return refusal;
+	return !out->handover && has_blocking_lease(e->members, e->partition, clean) ? FSM_LEASE_ACTIVE : 0;
 }
 
 /* Sets of replicas, one bit for each. */

@@ -28,9 +28,30 @@ void fsm_replicas_promote(struct fsm_replicas *set, struct str *leader, struct s
 /* Must an election wait for the lease of replica `r` on member `m` (may be NULL)? `clean`: the successor is complete.
  */
 bool fsm_lease_blocks_election(const struct fsm_member *m, const struct fsm_replica *r, bool leads, bool clean);
-/* The member whose lease an election must wait for, or NULL. */
-const struct fsm_member *fsm_find_blocking_lease(const struct fsm_members *members, const struct fsm_partition *p,
-                                                 bool clean);
+
+/* Is the broker heartbeating on time, so that it will learn of a leader change promptly? `m` may be NULL, and
+ * `silent_ms` is negative if the Raft leader has not watched it yet. */
+bool fsm_member_is_responsive(const struct fsm_member *m, double silent_ms, uint64_t late_ms);
+
+enum fsm_election_cause {
+	FSM_ELECT_FAILOVER, /* The successor must be complete, or have the best log. */
+	FSM_ELECT_BALANCE,  /* The change is optional, so the successor must be in sync and caught up. */
+	FSM_ELECT_OPERATOR, /* The successor must be complete, unless the operator accepts a loss. */
+};
+
+/* A proposed leader change, with the facts that the state does not hold. */
+struct fsm_election {
+	enum fsm_election_cause cause;
+	const struct fsm_members *members;
+	const struct fsm_partition *partition;
+	struct str candidate;
+	bool leader_responsive; /* See fsm_member_is_responsive. */
+	bool allows_unclean;    /* The topic's setting, or for an operator the request's. */
+};
+/* May the candidate lead? Returns 0, FSM_MEMBER_NOT_FOUND, FSM_TARGET_NOT_ALIVE or FSM_NOT_IN_SYNC. */
+int fsm_check_candidate(const struct fsm_election *e);
+/* May it lead now? Also returns FSM_LEASE_ACTIVE. Fills in the command in any case, except for its reason. */
+int fsm_plan_election(const struct fsm_election *e, struct cmd_leader_elect *out);
 
 /* How long a partition without a live, complete replica waits before it takes the best log. */
 enum fsm_wait_for {

@@ -105,31 +105,29 @@ static struct fsm_partition partition_of(const struct replica_write *w)
 	};
 }
 
-/* A responsive leader learns of the change at once. An unclean successor does not fence it, though, so a broker that
- * relies on its lease must resign first. */
-static bool may_hand_over(const struct svc_task *t, const struct fsm_member *leader, bool clean)
-{
-	return fsm_member_is_serving(leader) && (clean || !(leader->features & BROKER_LEASE)) &&
-	       svc_control_silence_ms(leader->id) < (int64_t)svc_member_timing(t->svc->shared).late_ms;
-}
-
 /* Complete and validate w->election, whose `leader` and `unclean` are set. */
 static enum svc_verdict check_election(struct svc_task *t, struct store_txn *txn, struct svc_answer *a, int *rc)
 {
 	struct replica_write *w = t->data;
-	struct cmd_leader_elect *c = &w->election;
 	const struct fsm_partition p = partition_of(w);
-	const struct fsm_replica *r = fsm_replicas_find(&p.set, c->leader);
-	const bool clean = r && fsm_replica_is_complete(r);
+	const struct fsm_election e = {
+		.cause = FSM_ELECT_OPERATOR,
+		.members = w->members,
+		.partition = &p,
+		.candidate = w->election.leader,
+		.leader_responsive = fsm_member_is_responsive(fsm_members_find(w->members, p.leader),
+		                                              (double)svc_control_silence_ms(p.leader),
+		                                              svc_member_timing(t->svc->shared).late_ms),
+		.allows_unclean = w->election.unclean,
+	};
+	const int refusal = fsm_plan_election(&e, &w->election);
 	enum svc_verdict v = svc_write_require_entry(t, CMD_LEADER_CHANGE, a);
 
-	c->at = p.at;
-	c->handover = may_hand_over(t, fsm_members_find(w->members, p.leader), clean);
 	if (v == SVC_VERDICT_OK)
-		v = svc_topic_validate(t, txn, &w->plan, CMD_LEADER_ELECT, c, a, rc);
-	if (v == SVC_VERDICT_OK && !c->handover && fsm_find_blocking_lease(w->members, &p, clean))
-		return svc_write_refuse(t, FSM_LEASE_ACTIVE, "", a);
-	return v == SVC_VERDICT_OK ? judge_member(t, c->leader, false, a) : v;
+		v = svc_topic_validate(t, txn, &w->plan, CMD_LEADER_ELECT, &w->election, a, rc);
+	if (v != SVC_VERDICT_OK || !refusal)
+		return v;
+	return svc_write_refuse(t, refusal, refusal == FSM_LEASE_ACTIVE ? "" : arena_str(&t->arena, e.candidate).p, a);
 }
 
 static enum svc_verdict leader_check(struct svc_task *t, struct store_txn *txn, struct svc_answer *a, int *rc)

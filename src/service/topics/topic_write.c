@@ -5,6 +5,7 @@
 
 #include "base/clock.h"
 #include "base/rand.h"
+#include "fsm/partitions/placements.h"
 #include "service/topics/topic_write.h"
 
 static int64_t or_default(const struct opt_i64 *v, int64_t value)
@@ -54,13 +55,13 @@ static void want_partitions(struct svc_task *t, int64_t from, int64_t to)
 static void add_placements(struct svc_task *t, struct entry_builder *b)
 {
 	const struct svc_topic_write *w = t->data;
-	const unsigned single =
-	    svc_write_entry_enabled(t, CMD_PARTITION_PLACE) ? CMD_PARTITION_PLACE : CMD_PARTITION_ASSIGN;
-	const unsigned type = w->has_extra && w->extra.replicas > 1 ? CMD_REPLICAS_PLACE : single;
+	const bool legacy = !svc_write_entry_enabled(t, CMD_PARTITION_PLACE);
+	const bool replicated = w->has_extra && w->extra.replicas > 1;
 
 	for (size_t i = 0; i < w->want_count; i++) {
 		if (w->wants[i].owners.count > 0)
-			svc_place_add(b, type, &w->plan.topic, w->wants[i].partition, &w->wants[i].owners);
+			fsm_add_placement(b, &w->plan.topic, w->wants[i].partition, &w->wants[i].owners, replicated,
+			                  legacy);
 	}
 }
 

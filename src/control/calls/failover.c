@@ -1,0 +1,90 @@
+#include "control/calls/failover.h"
+
+#include <lauxlib.h>
+
+#include "control/sandbox/lua_value.h"
+#include "fsm/fsm.h"
+
+/* The policy sees the leaders that it has just chosen; otherwise all would go to the member that led the fewest. */
+static void count_leader(const struct failover_batch *b, struct str leader, int change)
+{
+	const struct fsm_member *m = b->leads && leader.len ? fsm_members_find(b->view->members, leader) : NULL;
+	if (m)
+		b->leads[m - b->view->members->rows].leads += (uint32_t)change;
+}
+
+static LUA_JUMPS int run_elect(lua_State *L)
+{
+	const struct failover_batch *b = lua_touserdata(L, 1);
+	for (size_t i = 0; i < b->count; i++) { /* A fallback starts without the choices of the policy that failed. */
+		count_leader(b, b->items[i].election.leader, -1);
+		b->items[i].election.leader.len = 0;
+	}
+	policy_push_function(L, "elect");
+	const int fn = lua_gettop(L);
+	cluster_view_push(L, b->view);
+	for (struct failover_choice *c = b->items; c < b->items + b->count; c++) {
+		lua_pushvalue(L, fn);
+		lua_pushvalue(L, fn + 1);
+		if (c->record.len > 0)
+			lua_push_json(L, c->record);
+		else
+			view_push_partition(L, b->view, &c->partition);
+		lua_call(L, 2, 2);
+		if (lua_toboolean(L, -2) && lua_type(L, -2) != LUA_TSTRING)
+			luaL_error(L, "elect: returned a %s; expected a member id or nil", luaL_typename(L, -2));
+		c->election.leader = lua_copy_text(L, -2, b->arena, LUA_NAME_READ);
+		c->election.reason = lua_copy_text(L, -1, b->arena, POLICY_RESULT_REASON_MAX);
+		count_leader(b, c->election.leader, 1);
+		lua_settop(L, fn + 1);
+	}
+	return 0;
+}
+
+static bool has_candidate(const struct cluster_view *v, const struct fsm_partition *p)
+{
+	for (size_t i = 0; i < p->set.count; i++) {
+		const struct fsm_election e = view_election(v, FSM_ELECT_FAILOVER, p, p->set.items[i].id);
+		if (fsm_check_candidate(&e) == 0)
+			return true;
+	}
+	return false;
+}
+
+static void validate(const struct cluster_view *v, struct failover_choice *c)
+{
+	const struct fsm_partition *p = &c->partition;
+	const struct str chosen = c->election.leader, reason = c->election.reason;
+	c->actionable = true;
+	if (chosen.len > 0) {
+		const struct fsm_election e = view_election(v, FSM_ELECT_FAILOVER, p, chosen);
+		const int refusal = fsm_plan_election(&e, &c->election);
+		c->election.reason = reason;
+		if (!refusal)
+			return;
+		c->refused = fsm_refusal_word(refusal);
+	}
+	const struct fsm_member *leader = fsm_members_find(v->members, p->leader);
+	const bool is_gone = p->leader.len > 0 && !fsm_member_is_serving(leader) && !(leader && leader->leased);
+	const bool has_stopped = leader && leader->broker_status == FSM_BROKER_STOPPED;
+	const bool has_successor = has_candidate(v, p);
+	c->goes_offline = is_gone && (has_stopped || (chosen.len == 0 && !has_successor));
+	c->actionable = has_successor || c->goes_offline;
+}
+
+int failover_call(struct policy_set *ps, const struct sandbox_budget *budget, struct failover_batch *b,
+                  struct sandbox_fault *fault)
+{
+	const struct policy_call call = { POLICY_FAILOVER, budget, run_elect, b->view, b, b->exhausted };
+	const int rc = policy_run(ps, &call, fault);
+	for (size_t i = 0; i < b->count && rc == 0; i++)
+		validate(b->view, &b->items[i]);
+	return rc;
+}
+
+struct cmd_leader_elect failover_offline(const struct fsm_partition *p)
+{
+	return (struct cmd_leader_elect){ .at = p->at,
+		                          .leader = STR_LIT(""),
+		                          .reason = STR_LIT("the leader is down and has no successor") };
+}

@@ -2885,6 +2885,10 @@ paths:
           in: query
           description: "Match assignments that name this member"
           schema: { type: string, maxLength: 63 }
+        - name: topics_of
+          in: query
+          description: "Send only the topics in which this member has a partition, each with its schema"
+          schema: { type: string }
         - { name: cluster, in: query, description: "Fail unless the cluster has this id", schema: { type: string } }
         - name: domains
           in: query
@@ -4968,7 +4972,7 @@ components:
         key: { type: string }
         more: { type: boolean }
         op: { type: string, enum: [put, delete] }
-        record: { $ref: "#/components/schemas/topic" }
+        record: { $ref: "#/components/schemas/watched_topic" }
       required: [op, index, key, domain, record]
     topic_explanation:
       type: object
@@ -5073,5 +5077,44 @@ components:
         - { $ref: "#/components/schemas/synced_event" }
         - { $ref: "#/components/schemas/progress_event" }
         - { $ref: "#/components/schemas/error_event" }
+    watched_topic:
+      type: object
+      properties:
+        name: { type: string }
+        attach_epoch: { type: string }
+        attach_offsets: { type: array, items: { type: integer, format: int64 } }
+        children: { type: array, items: { type: string } }
+        created_at: { type: integer, format: int64 }
+        fanout_delay_ms: { type: integer, format: int64 }
+        id: { type: string }
+        labels: { type: object, additionalProperties: { type: string } }
+        max_acked_ahead_per_partition: { type: integer, format: int64 }
+        max_in_flight_per_partition: { type: integer, format: int64 }
+        min_in_sync: { type: integer, format: int64 }
+        owner: { type: string }
+        parent: { type: string }
+        partitions: { type: integer, format: int64 }
+        remote: { $ref: "#/components/schemas/remote_link" }
+        replica_lag: { type: integer, format: int64 }
+        replicas: { type: integer, format: int64 }
+        retention_ms: { type: integer, format: int64 }
+        role: { type: string }
+        schema: { $ref: "#/components/schemas/json_schema" }
+        schema_version: { type: integer, format: int64, minimum: 0 }
+        unclean: { type: boolean }
+        visibility_timeout_ms: { type: integer, format: int64 }
+        warnings: { type: array, items: { type: string } }
+        write_without_lease: { type: boolean }
+      required:
+        - name
+        - partitions
+        - retention_ms
+        - visibility_timeout_ms
+        - max_in_flight_per_partition
+        - max_acked_ahead_per_partition
+        - created_at
+        - replicas
+        - unclean
+        - labels
   securitySchemes: { basic: { type: http, scheme: basic }, bearer: { type: http, scheme: bearer } }
 security: [{ basic: [] }, { bearer: [] }]

@@ -100,6 +100,8 @@ PARAM(key_prefix, "prefix", "Match keys that start with this", TEXT(prefix), .ma
       .error = "exceeds the maximum key length");
 PARAM(watch_member, "member", "Match assignments that name this member", TEXT(member), .max = RAFT_NAME_MAX,
       .error = "exceeds the maximum length of a member id");
+PARAM(topics_of, "topics_of", "Send only the topics in which this member has a partition, each with its schema",
+      TEXT(topics_of), .valid = rule_member_id, .error = "invalid member id");
 
 PARAM(ignored_force, "force", "Ignored; Narad clients send it", .type = SVC_PARAM_FLAG);
 PARAM(ignored_detail, "detail", "Ignored; Narad clients send it", .type = SVC_PARAM_FLAG);

@@ -104,6 +104,7 @@ struct svc_request {
 	raft_index since;      /* entries of the log, or changes, behind this one */
 	uint32_t domains;      /* of a watch: bit per enum fsm_domain; 0: none named */
 	bool initial;          /* of a watch: the state first */
+	struct str topics_of;  /* of a watch: only this member's topics */
 	raft_index seen_index; /* the highest index that a broker has acted on */
 	struct str cluster;    /* id that this cluster must have */
 

@@ -80,6 +80,10 @@ void svc_watch_read(struct svc *s, const struct svc_request *rq, struct svc_watc
 		memcpy(out->prefix, rq->prefix.p, rq->prefix.len);
 	if (rq->member.len)
 		memcpy(out->member, rq->member.p, rq->member.len);
+	if (rq->topics_of.len) {
+		memcpy(out->topics_of, rq->topics_of.p, rq->topics_of.len);
+		out->domains |= SVC_WATCH_CONFIG;
+	}
 }
 
 raft_index svc_watch_users_version(struct svc *s)
@@ -105,17 +109,27 @@ bool svc_watch_may_go_on(struct svc *s, const struct svc_principal *p, const str
 	return auth_rights_of(s, txn, p, &r) == 0 && r->reads_all && (r->is_admin || !(w->domains & SVC_WATCH_SECRET));
 }
 
+bool svc_watch_includes(struct str members, const char *member)
+{
+	for (size_t at = 0; at < members.len; at += strlen(members.p + at) + 1) {
+		if (strcmp(members.p + at, member) == 0)
+			return true;
+	}
+	return false;
+}
+
+static bool is_replaced_by_topics_of(const struct svc_watch *w, unsigned domain)
+{
+	return w->topics_of[0] && SVC_WATCH_CONFIG & 1u << domain;
+}
+
 bool svc_watch_passes(const struct svc_watch *w, enum fsm_domain domain, struct str key, struct str members)
 {
 	if (!(w->domains & 1u << domain) || !str_starts(key, (struct str){ w->prefix, w->prefix_len }))
 		return false;
-	if (domain != FSM_DOMAIN_ASSIGNMENTS || w->member_len == 0)
-		return true;
-	for (size_t at = 0; at < members.len; at += strlen(members.p + at) + 1) {
-		if (strcmp(members.p + at, w->member) == 0)
-			return true;
-	}
-	return false;
+	if (domain != FSM_DOMAIN_ASSIGNMENTS)
+		return !is_replaced_by_topics_of(w, domain);
+	return w->member_len == 0 || svc_watch_includes(members, w->member);
 }
 
 /* ---- the state ---- */
@@ -183,7 +197,9 @@ static int next_key(struct svc_state *st, struct store_txn *txn)
 	for (; st->domain < FSM_DOMAIN_COUNT; st->domain++) {
 		int rc = ERR_NOTFOUND;
 
-		if (w->domains & 1u << st->domain)
+		if (w->topics_of[0] && st->domain == FSM_DOMAIN_TOPICS)
+			rc = fsm_held_topic_next(txn, str_of(w->topics_of), &st->key);
+		else if (w->domains & 1u << st->domain && !is_replaced_by_topics_of(w, st->domain))
 			rc =
 			    fsm_watched_next(txn, (enum fsm_domain)st->domain, (struct str){ w->prefix, w->prefix_len },
 			                     (struct str){ w->member, w->member_len }, &st->key);
@@ -208,7 +224,9 @@ static int give(struct svc_state *st, struct store_txn *txn, size_t bytes, svc_s
 
 		buf_clear(&st->record);
 		arena_reset(&st->arena);
-		rc = fsm_watched_record(txn, &st->arena, domain, key, &st->record);
+		rc = is_replaced_by_topics_of(&st->filter, domain)
+		         ? fsm_watched_topic_config(txn, &st->arena, key, &st->record)
+		         : fsm_watched_record(txn, &st->arena, domain, key, &st->record);
 		given += 64 + st->record.len;
 		if (rc == ERR_NOTFOUND)
 			continue;

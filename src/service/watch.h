@@ -22,6 +22,7 @@
 	(1u << FSM_DOMAIN_TOPICS | 1u << FSM_DOMAIN_SCHEMAS | 1u << FSM_DOMAIN_ASSIGNMENTS |                           \
 	 1u << FSM_DOMAIN_MEMBERS | 1u << FSM_DOMAIN_SERVERS | 1u << FSM_DOMAIN_REMOTES | 1u << FSM_DOMAIN_POLICIES |  \
 	 1u << FSM_DOMAIN_CONTROL | 1u << FSM_DOMAIN_SETTINGS | 1u << FSM_DOMAIN_USERS)
+#define SVC_WATCH_CONFIG (1u << FSM_DOMAIN_TOPICS | 1u << FSM_DOMAIN_SCHEMAS)
 #define SVC_WATCH_SECRET (1u << FSM_DOMAIN_USERS) /* for admins */
 
 /* What passes. */
@@ -30,6 +31,7 @@ struct svc_watch {
 	uint16_t prefix_len, member_len;
 	char prefix[FSM_CHANGE_KEY_MAX + 1]; /* of keys */
 	char member[RAFT_NAME_MAX + 1];      /* of assignments; "" = all */
+	char topics_of[RAFT_NAME_MAX + 1];   /* see watch_topics.h; "" = topics and schemas pass like other changes */
 };
 
 /* Takes the filter out of a request that was answered 200. The domains are those its caller may see. */
@@ -40,6 +42,9 @@ bool svc_watch_may_go_on(struct svc *s, const struct svc_principal *p, const str
 raft_index svc_watch_users_version(struct svc *s);
 /* Does the change pass? Of assignments `members` are all that it names. */
 bool svc_watch_passes(const struct svc_watch *w, enum fsm_domain domain, struct str key, struct str members);
+
+/* Whether `members`, as a change has them, includes `member`. */
+bool svc_watch_includes(struct str members, const char *member);
 
 struct svc_state;
 

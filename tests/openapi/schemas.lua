@@ -136,7 +136,8 @@ return {
 	watch_event = [[topic_event|schema_event|assignment_event|member_event|server_event|remote_event|policy_event
 		|control_event|setting_event|user_event|synced_event|progress_event|error_event]],
 	change = "op:(put,delete) index:uint key more?:bool",
-	topic_event = "+change domain:(topics) record:topic",
+	topic_event = "+change domain:(topics) record:watched_topic",
+	watched_topic = "+topic schema_version?:uint schema?:json_schema",
 	schema_event = "+change domain:(schemas) record:schema",
 	assignment_event = "+change domain:(assignments) record:assignment",
 	member_event = "+change domain:(members) record:member_record",

@@ -49,28 +49,55 @@ static struct str next_text(const uint8_t **at)
 	return s;
 }
 
+struct short_record {
+	struct str topic_id;
+	struct fsm_owner owner;
+	struct fsm_replicas set;
+	bool alive;
+};
+
+static bool read_short(const struct fsm_change *c, struct short_record *out)
+{
+	const uint8_t *b = (const uint8_t *)c->record.p;
+	if (c->record.len == 0 || b[0] != SHORT)
+		return false;
+	const uint8_t *at = b + HEADER;
+	const struct str id = next_text(&at), owner = next_text(&at), target = next_text(&at);
+	out->topic_id = id;
+	out->owner = (struct fsm_owner){ owner, target, c->index, 0, (b[1] & LEADERLESS) != 0, (b[1] & PINNED) != 0 };
+	out->alive = (b[1] & ALIVE) != 0;
+	if (b[1] & INDEXES) {
+		out->owner.version = get_le64(at);
+		out->owner.move_id = get_le64(at + 8);
+		at += INDEXES_SIZE;
+	}
+	if (!replicas_decode((struct str){ (const char *)at, c->record.len - (size_t)(at - b) }, &out->set))
+		out->set.count = 0;
+	return true;
+}
+
 void fsm_change_put_record(const struct fsm_change *c, struct buf *out)
 {
-	struct fsm_replicas set;
-	const uint8_t *b = (const uint8_t *)c->record.p;
+	struct short_record r;
 	struct json_writer w = { .out = out };
 	struct str topic;
 	uint32_t p;
-	if (c->record.len == 0 || b[0] != SHORT) {
+	if (!read_short(c, &r)) {
 		buf_put(out, c->record.p, c->record.len);
 		return;
 	}
 	const bool is_partition = notes_split_row(c->key, &topic, &p);
 	assert(is_partition);
-	const uint8_t *at = b + HEADER;
-	const struct str id = next_text(&at), owner = next_text(&at), target = next_text(&at);
-	struct fsm_owner o = { owner, target, c->index, 0, (b[1] & LEADERLESS) != 0, (b[1] & PINNED) != 0 };
-	if (b[1] & INDEXES) {
-		o.version = get_le64(at);
-		o.move_id = get_le64(at + 8);
-		at += INDEXES_SIZE;
-	}
-	if (!replicas_decode((struct str){ (const char *)at, c->record.len - (size_t)(at - b) }, &set))
-		set.count = 0;
-	fsm_write_assignment(&w, topic, id, p, &o, fsm_assignment_state(&o, (b[1] & ALIVE) != 0), &set);
+	fsm_write_assignment(&w, topic, r.topic_id, p, &r.owner, fsm_assignment_state(&r.owner, r.alive), &r.set);
+}
+
+bool fsm_change_names(const struct fsm_change *c, struct str member)
+{
+	struct short_record r;
+	if (c->op != FSM_OP_PUT || !read_short(c, &r))
+		return false;
+	for (size_t i = 0; i < r.set.count; i++)
+		if (str_eq(r.set.items[i].id, member))
+			return true;
+	return str_eq(r.owner.owner, member) || str_eq(r.owner.target, member);
 }

@@ -72,6 +72,9 @@ struct fsm_change {
 /* Appends the record of a change that has one, as JSON. */
 void fsm_change_put_record(const struct fsm_change *c, struct buf *out);
 
+/* Whether an assignment still names `member` after this change. False in doubt. */
+bool fsm_change_names(const struct fsm_change *c, struct str member);
+
 struct change_chunk; /* a piece of the list */
 
 /* A place in the list; the reader's own. Zeroed is none. It holds a count of the piece it is in. */

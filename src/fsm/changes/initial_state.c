@@ -216,3 +216,46 @@ int fsm_watched_record(struct store_txn *txn, struct arena *arena, enum fsm_doma
 		return render_server(txn, key, out);
 	return notes_render(txn, arena, domain, key, out);
 }
+
+int fsm_held_topic_next(struct store_txn *txn, struct str member, struct fsm_watched_key *key)
+{
+	int rc = key->len ? set_row(key, key_str(key), PARTITION_MAX) : 0;
+	if (rc == 0)
+		rc = next_held(txn, member, key);
+	if (rc == 0)
+		key->len = cut_at_slash(key_str(key)).len;
+	return rc;
+}
+
+int fsm_find_held_topic(struct store_txn *txn, struct str member, struct str topic)
+{
+	uint8_t bytes[STORE_KEY_MAX];
+	struct str found;
+	if (member.len + topic.len + 4 > STORE_KEY_MAX)
+		return ERR_NOTFOUND;
+	const struct str first = key_held(bytes, member, topic, 0);
+	const int rc = store_find(txn, STORE_X_BY_MEMBER, first, false, &found, NULL);
+	return rc == 0 && !str_starts(found, (struct str){ first.p, first.len - sizeof(uint16_t) }) ? ERR_NOTFOUND : rc;
+}
+
+int fsm_watched_topic_config(struct store_txn *txn, struct arena *arena, struct str topic, struct buf *out)
+{
+	struct fsm_topic t;
+	struct str schema = nothing;
+	int rc = fsm_get_topic(txn, topic, &t);
+	if (rc == 0 && t.schema_version > 0)
+		rc = fsm_get_schema(txn, topic, t.schema_version, &schema);
+	if (rc == 0)
+		rc = fsm_put_topic_public(&t, arena, out);
+	if (rc)
+		return rc;
+	out->len--; /* the closing brace */
+	buf_printf(out, ",\"schema_version\":%u", t.schema_version);
+	/* The log may hold any bytes as a document, and those must not break the line. */
+	if (schema.len > 0 && json_check(schema, 0, arena, NULL, NULL) == 0) {
+		buf_puts(out, ",\"schema\":");
+		json_put_doc(&(struct json_writer){ .out = out }, schema);
+	}
+	buf_putc(out, '}');
+	return 0;
+}

@@ -27,4 +27,11 @@ MUST_CHECK int fsm_watched_next(struct store_txn *txn, enum fsm_domain domain, s
 MUST_CHECK int fsm_watched_record(struct store_txn *txn, struct arena *arena, enum fsm_domain domain, struct str key,
                                   struct buf *out);
 
+/* The next topic in which `member` holds or gets a partition. ERR_NOTFOUND: the end. */
+MUST_CHECK int fsm_held_topic_next(struct store_txn *txn, struct str member, struct fsm_watched_key *key);
+/* 0 if `member` holds or gets a partition of `topic`, otherwise ERR_NOTFOUND. */
+MUST_CHECK int fsm_find_held_topic(struct store_txn *txn, struct str member, struct str topic);
+/* Appends a topic's watched record with `schema_version` and the latest `schema`. ERR_NOTFOUND. */
+MUST_CHECK int fsm_watched_topic_config(struct store_txn *txn, struct arena *arena, struct str topic, struct buf *out);
+
 #endif /* FSM_CHANGES_INITIAL_STATE_H */

@@ -48,7 +48,20 @@ static bool read_since(struct http_call *c, struct svc_answer *a)
 	return true;
 }
 
+/* A topic is sent along with its assignments, so the watch must include all of that member's. */
+static bool check_topics_of(const struct svc_request *rq, struct svc_answer *a)
+{
+	if (rq->topics_of.len == 0)
+		return true;
+	if (rq->domains && !(rq->domains & 1u << FSM_DOMAIN_ASSIGNMENTS))
+		return http_call_bad_param(a, "topics_of", "topics_of needs the domain assignments");
+	if (rq->prefix.len || (rq->member.len && !str_eq(rq->member, rq->topics_of)))
+		return http_call_bad_param(a, "topics_of",
+		                           "topics_of cannot be used with prefix or with another member");
+	return true;
+}
+
 bool http_read_watch(struct http_call *c, struct svc_answer *a)
 {
-	return read_domains(c, a) && read_since(c, a);
+	return read_domains(c, a) && read_since(c, a) && check_topics_of(&c->rq, a);
 }

@@ -100,6 +100,7 @@ void http_watch_free(struct http_watch *w)
 	if (!w)
 		return;
 	leave(w, HTTP_WATCH_END_CLIENT);
+	mem_free(w->sent_topics);
 	mem_free(w);
 }
 
@@ -123,6 +124,16 @@ static void offer(struct http_watch *w, struct str line, raft_index index)
 		doom(w, HTTP_WATCH_END_SLOW);
 }
 
+/* A client that resumed after an unreadable topic would keep the old record, so it must list again. The stream ends
+ * only in flush_dirty, since half an index would look complete. */
+static void offer_topic(struct http_watch *w, const struct fsm_change *c)
+{
+	if (w->sent_topics && !w->is_doomed && !watch_put_topic(w, c)) {
+		w->lacks_topic = true;
+		watch_link(&watch_room(w)->dirty, w, LINK_DIRTY);
+	}
+}
+
 static void offer_list(struct http_watch_room *r, struct http_watch *first, size_t which, const struct fsm_change *c)
 {
 	struct str line = { NULL, 0 };
@@ -134,6 +145,8 @@ static void offer_list(struct http_watch_room *r, struct http_watch *first, size
 				watch_routes_mark(w, c->index);
 			continue;
 		}
+		if (w->state == LIVE)
+			offer_topic(w, c);
 		/* Two members may share a slot of the index: a stream gets the line once. */
 		if (w->is_doomed || w->offered == r->change ||
 		    !svc_watch_passes(&w->filter, c->domain, c->key, c->members))
@@ -259,6 +272,8 @@ static void read_on(struct http_watch *w)
 		if (rc != 0 || c.index > r->index)
 			break;
 		looked += 64;
+		if (c.record.len)
+			offer_topic(w, &c);
 		if (c.record.len && svc_watch_passes(&w->filter, c.domain, c.key, c.members)) {
 			const struct str line = watch_change_line(&r->line, &c);
 			const uint64_t cost = line.len + LINE_OVERHEAD;
@@ -288,6 +303,8 @@ static void on_state_line(void *arg, enum fsm_domain domain, struct str key, str
 	struct http_watch *w = arg;
 	const raft_index index = svc_state_index(w->given);
 
+	if (w->sent_topics && domain == FSM_DOMAIN_TOPICS)
+		svc_sent_topics_add(w->sent_topics, key);
 	w->line_open = false; /* they all have their `more`: the synced line is the last of the index */
 	watch_put_line(w, watch_make_line(&watch_room(w)->line, "put", index, domain, key, record), index, true);
 }
@@ -399,6 +416,8 @@ void http_watch_begin(struct http_conn *c)
 	w->is_chunked = c->scan.minor > 0;
 	w->state = QUEUED;
 	svc_watch_read(t->svc, rq, &w->filter);
+	if (w->filter.topics_of[0])
+		w->sent_topics = mem_zalloc(sizeof(*w->sent_topics));
 	c->watch = w;
 	open_room(t);
 	t->watch.count++;
@@ -470,8 +489,8 @@ static void flush_dirty(struct http_watch_room *r)
 
 	while ((w = r->dirty.first) != NULL) {
 		watch_unlink(&r->dirty, w, LINK_DIRTY);
-		if (w->is_doomed) {
-			http_watch_end(w, w->doom);
+		if (w->is_doomed || w->lacks_topic) {
+			http_watch_end(w, w->lacks_topic ? HTTP_WATCH_END_COMPACTED : w->doom);
 			continue;
 		}
 		struct http_conn *c = w->conn;

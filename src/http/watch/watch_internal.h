@@ -7,6 +7,7 @@
 
 #include "http/conn.h"
 #include "http/watch/watch.h"
+#include "service/watch_topics.h"
 
 enum link { LINK_MEMBER, LINK_READING, LINK_PROGRESS, LINK_DIRTY, LINK_DOMAIN };
 #define LINKS (LINK_DOMAIN + FSM_DOMAIN_COUNT)
@@ -16,6 +17,8 @@ enum state { QUEUED, STATE, BEHIND, LIVE, ENDED };
 struct http_watch {
 	struct http_conn *conn;
 	struct svc_watch filter;
+	struct svc_sent_topics *sent_topics; /* with topics_of, otherwise NULL */
+	bool lacks_topic;                    /* one could not be read */
 	enum state state;
 	bool is_sse, is_chunked;
 	bool is_routes;          /* always LIVE; also in the `reading` list while its table may have changed */
@@ -70,6 +73,8 @@ struct str watch_change_line(struct buf *out, const struct fsm_change *c);
 /* Adds a line to what its connection sends. The lines of one index come together: if the one before has the same, that
  * one gets its `more` now. */
 void watch_put_line(struct http_watch *w, struct str text, raft_index index, bool more);
+/* With topics_of: adds the topic line that goes before this change, if any. False: the replica cannot be read. */
+bool watch_put_topic(struct http_watch *w, const struct fsm_change *c);
 void watch_put_synced(struct http_watch *w, raft_index index);
 void watch_put_progress(struct http_watch *w);
 

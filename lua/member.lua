@@ -4,12 +4,15 @@
 local EXIT = require "veena.exit_codes"
 local api = require "veena.member.api"
 local client = require "veena.client"
+local descriptors = require "veena.member.descriptors"
 local inventory = require "veena.member.inventory"
 local load = require "veena.member.load"
 local loop = require "veena.member.loop"
 local options = require "veena.options"
 local partitions = require "veena.member.partitions"
+local queue = require "veena.member.queue"
 local replicas = require "veena.member.replicas"
+local schedule = require "veena.member.schedule"
 local session = require "veena.member.session"
 local storage = require "veena.member.storage"
 local view = require "veena.member.view"
@@ -32,6 +35,7 @@ local watchdog = require "veena.member.watchdog"
 ---@field drop fun(p: member.Name)
 ---@field load? fun(): table<string, number>
 ---@field tick_s number?
+---@field event_driven boolean?
 ---@field near integer?
 ---@field byte_offsets boolean?
 ---@field watch_all boolean?
@@ -46,13 +50,20 @@ local watchdog = require "veena.member.watchdog"
 ---@field session member.Session?
 ---@field view member.View
 ---@field partitions table<string, member.Partition> those in service, by key
+---@field leaderless table<string, member.Partition> those of them that have no leader
+---@field schedule member.Schedule of their next callbacks
+---@field unchecked member.Queue the keys of partitions to supervise
+---@field watched table<string, boolean> the keys to supervise again shortly
+---@field unreported member.Queue leaders that may have something to report
+---@field tick_until number until then, an event-driven driver gets ticks too
 ---@field unassigned_since table<string, number>
 ---@field dropping string? the key of the partition that is being deleted
 ---@field changed member.Signal the view, the lease or an in-sync set changed
 ---@field report_due member.Signal
 ---@field stopping boolean? set it to start a controlled shutdown
 
-local member = { log = api.log, has_lease = session.has_lease, key_of = view.key_of }
+local member = { log = api.log, has_lease = session.has_lease, key_of = view.key_of,
+  client_limit = descriptors.client_limit }
 
 local OPTIONS = {
   { name = "id", kind = "text" }, { name = "dir", kind = "text" }, { name = "addr", kind = "text" },
@@ -60,6 +71,13 @@ local OPTIONS = {
   { name = "accept-data-loss", kind = "flag" }, { name = "fresh", kind = "flag" },
 }
 local STOP_TIMEOUT_S = 30
+
+-- Background tasks, with their priorities. Only what the lease depends on is urgent.
+local TASKS = {
+  { session.run, "urgent" }, { view.run, "urgent" }, { partitions.follow_lease, "urgent" },
+  { partitions.run, "normal" }, { replicas.run, "normal" }, { inventory.run, "normal" }, { load.run, "normal" },
+  { partitions.dispatch, "bulk" }, { inventory.sweep, "bulk" },
+}
 
 local function require_that(condition, format, ...)
   return condition or client.fail(EXIT.USAGE, format:format(...))
@@ -94,9 +112,8 @@ local function serve(node)
   if node.driver.open then
     node.driver.open(node)
   end
-  for _, task in ipairs{ session.run, view.run, partitions.run, replicas.run, inventory.run, inventory.sweep,
-    load.run } do
-    loop.spawn(task, node)
+  for _, task in ipairs(TASKS) do
+    loop.spawn_at(task[2], task[1], node)
   end
   while not node.stopping do
     node.changed:wait(0.2)
@@ -123,14 +140,16 @@ function member.run(driver, args, file)
   for _, name in ipairs{ "lead", "follow", "list", "position", "drop" } do
     require_that(type(driver[name]) == "function", "the driver has no function %q; see docs/brokers/driver.md", name)
   end
+  descriptors.setup()
   local o = read_options(driver, args)
   api.member = o.id
   if watchdog.is_this_process() then
     loop.run(watchdog.run, driver)
   end
   client.current:password()
-  local node = { id = o.id, driver = driver, options = o, partitions = {}, unassigned_since = {},
-    changed = loop.signal(), report_due = loop.signal() }
+  local node = { id = o.id, driver = driver, options = o, partitions = {}, leaderless = {}, unassigned_since = {},
+    schedule = schedule.new(), unchecked = queue.new(), watched = {}, unreported = queue.new(),
+    tick_until = 0, changed = loop.signal(), report_due = loop.signal() }
   loop.on_terminate(function()
     node.stopping = true
     node.changed:notify()

@@ -1,7 +1,8 @@
 -- Requests to veena, with the URLs, credentials and CA certificate that the command was given.
 --
 -- Each request is tried once, with a short timeout, so that a hung server does not cost the lease. After a failure the
--- next request goes to the next server.
+-- next request goes to the next server. Each priority has its own few requests in flight, so a heartbeat never queues
+-- behind those of partitions.
 
 local client = require "veena.client"
 local credentials = require "veena.credentials"
@@ -11,6 +12,7 @@ local loop = require "veena.member.loop"
 local output = require "veena.output"
 
 local TIMEOUT_S = 3
+local IN_FLIGHT_MAX = 8 -- per priority
 local STREAM_POLL_S = 0.2
 local STREAM_SILENCE_S = 15 -- A server sends a progress line every 10 s.
 
@@ -20,8 +22,11 @@ local STREAM_SILENCE_S = 15 -- A server sends a progress line every 10 s.
 local api = { member = "", path = client.path }
 
 local last_failure = {} -- by action; a repeated failure is logged once
+local take_slot = { urgent = loop.semaphore(IN_FLIGHT_MAX), normal = loop.semaphore(IN_FLIGHT_MAX),
+  bulk = loop.semaphore(IN_FLIGHT_MAX) }
 
 ---@param format string
+---@param ... any
 function api.log(format, ...)
   io.stderr:write(("%s %s: %s\n"):format(os.date("!%H:%M:%S"), api.member, output.clean(format:format(...))))
 end
@@ -36,6 +41,7 @@ end
 -- pcall that logs the error.
 ---@param action string
 ---@param fn function
+---@param ... any
 ---@return boolean ok
 ---@return any result
 function api.try(action, fn, ...)
@@ -61,6 +67,7 @@ end
 ---@class member.Request
 ---@field body table?
 ---@field timeout_s number?
+---@field expected string? an error code that is not worth logging
 ---@field on_body? fun(bytes: string): boolean receives a stream, or "" while it is idle; false ends it
 
 ---@param action string what the request is for, as the log names it
@@ -73,10 +80,12 @@ end
 function api.request(action, method, path, options)
   options = options or {}
   local c = client.current
-  local server, headers = c.at, { "X-Veena-Client: agent" }
+  local headers = { "X-Veena-Client: agent" }
   headers[#headers + 1] = options.body and "Content-Type: application/json" or nil
   headers[#headers + 1] = api.session and ("X-Veena-Session: %s:%s"):format(api.member, api.session) or nil
-  local password = c:password()
+  -- The request belongs to the session in which it was made, however long it waits for a slot.
+  local _ <close> = take_slot[loop.priority()]()
+  local server, password = c.at, c:password()
   local transfer <close> = http.start(credentials.apply(c.global, {
     method = method, url = c.urls[server] .. path, headers = headers, body = options.body and json.encode(options.body),
     cacert = c.global.cacert,
@@ -98,9 +107,9 @@ function api.request(action, method, path, options)
     note_result(action, nil)
     return body
   end
-  local code = body.code or "unreachable"
+  local code = type(body.code) == "string" and body.code or "unreachable"
   message = body.error or response and "HTTP status " .. response.status or message
-  note_result(action, code, ("%s (%s)"):format(message, code))
+  note_result(action, code ~= options.expected and code or nil, ("%s (%s)"):format(message, code))
   if (code == "unauthenticated" or code == "throttled") and password == c.global.password then
     credentials.retry(c.global) -- The next request tries another reading of the password file.
   end

@@ -9,6 +9,7 @@ local view = require "veena.member.view"
 local ITEMS_MAX = 1000 -- per request
 local REPORT_S = 0.2
 local SWEEP_S = 0.5
+local SWEEP_S_PER_PARTITION = 0.002 -- This keeps the cost of sweeping constant.
 
 local inventory = {}
 
@@ -16,11 +17,13 @@ local function list(node)
   local names = {}
   for _, key in ipairs(node.driver.list()) do
     names[key] = view.name_of(key)
+    loop.pause()
   end
   return names
 end
 
 local function item_of(node, name, leader_epoch)
+  loop.pause()
   local epoch, leo = node.driver.position(name)
   return { topic = name.topic, topic_id = name.topic_id, partition = name.partition, epoch = epoch, leo = leo,
     leader_epoch = leader_epoch }
@@ -63,7 +66,7 @@ end
 
 local function report_leaderless(node, s)
   local due, items = {}, {}
-  for key, p in pairs(node.partitions) do
+  for key, p in pairs(node.leaderless) do
     local a = node.view.assignments[key]
     if a and a.owner_id == "" and #due < ITEMS_MAX and s.reported[key] ~= a.leader_epoch and is_settled(p) and
       not session.is_held(node, a) then
@@ -125,10 +128,13 @@ end
 function inventory.sweep(node)
   while true do
     local ok, names = api.try("list the partitions", list, node)
+    local count = 0
     for _, name in pairs(ok and node.view.index > 0 and names or {}) do
       sweep_one(node, name)
+      count = count + 1
+      loop.pause()
     end
-    loop.sleep(SWEEP_S)
+    loop.sleep(SWEEP_S + count * SWEEP_S_PER_PARTITION)
   end
 end
 

@@ -4,7 +4,9 @@ local api = require "veena.member.api"
 local loop = require "veena.member.loop"
 local session = require "veena.member.session"
 
-local INTERVAL_S = 5
+local FIRST_S = 5
+local INTERVAL_MIN_S, INTERVAL_MAX_S = 10, 60
+local INTERVAL_S_PER_PARTITION = 0.01
 local ITEMS_MAX = 1000 -- per request
 
 local load = {}
@@ -12,9 +14,11 @@ local load = {}
 local function report(node)
   local stats, items = node.driver.load(), {}
   for _, p in pairs(node.partitions) do
-    if p.role == "lead" and p.stats then
-      items[#items + 1] = { topic = p.topic, topic_id = p.topic_id, partition = p.partition, stats = p.stats }
-    end
+    items[#items + 1] = p.role == "lead" and p.stats and p or nil
+  end
+  for i, p in ipairs(items) do
+    items[i] = { topic = p.topic, topic_id = p.topic_id, partition = p.partition, stats = p.stats }
+    loop.pause()
   end
   for from = 1, math.max(#items, 1), ITEMS_MAX do
     local is_last = from + ITEMS_MAX > #items -- A new leader starts to balance once it has the broker's own figures.
@@ -22,14 +26,17 @@ local function report(node)
       { body = { stats = is_last and stats or nil,
         partitions = items[1] and table.move(items, from, from + ITEMS_MAX - 1, 1, {}) } })
   end
+  return #items
 end
 
 ---@param node member.Node
 function load.run(node)
+  local interval_s = FIRST_S
   while node.driver.load do
-    loop.sleep(INTERVAL_S)
+    loop.sleep(interval_s)
     if session.is_serving(node) then
-      api.try("measure the load", report, node)
+      local ok, count = api.try("measure the load", report, node)
+      interval_s = math.min(INTERVAL_MAX_S, math.max(INTERVAL_MIN_S, ok and count * INTERVAL_S_PER_PARTITION or 0))
     end
   end
 end

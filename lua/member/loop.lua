@@ -1,7 +1,12 @@
 -- Coroutines on libuv's event loop. A function here that waits suspends only the calling coroutine.
+--
+-- Every coroutine has a priority, which those that it spawns inherit. In each turn, every priority runs for at most one
+-- time slice before sockets and timers are served again. A backlog of partitions therefore cannot delay a heartbeat.
 
 local EXIT = require "veena.exit_codes"
+local heap = require "veena.member.heap"
 local http = require "veena.http"
+local queue = require "veena.member.queue"
 local term = require "veena.term"
 
 local found, uv = pcall(require, "luv")
@@ -9,42 +14,116 @@ if not found then
   error("an agent needs the Lua module luv; install the package lua-luv", 0)
 end
 
-local loop = { now = term.monotonic }
+local SLICE_S = 0.005
+local TIMERS_PER_TURN = 2048
+local WAIT_MAX_MS = 1000
 
-local ready = {} -- coroutines to resume, each with its arguments
+---@alias member.Priority "urgent"|"normal"|"bulk" the lease; other tasks; the callbacks of partitions
+
+local PRIORITIES = { "urgent", "normal", "bulk" }
+
+local now = term.monotonic
+local loop = { now = now }
+
+local ready = { urgent = queue.new(), normal = queue.new(), bulk = queue.new() } -- of { coroutine, arguments... }
+local timers = {} -- a heap of { due, done }
 local readers = {} -- by HTTP transfer: { stream, done }
+local priority, slice_end = "normal", 0.0 -- of the running coroutine
+
+local function resume(co, ...)
+  local ok, problem = coroutine.resume(co, ...)
+  if not ok then
+    io.stderr:write("veena: agent: ", tostring(type(problem) == "table" and problem.message or problem), "\n")
+    os.exit(EXIT.FAILED)
+  end
+end
+
+---@return member.Priority priority of the calling coroutine
+function loop.priority()
+  return priority
+end
+
+---@param at member.Priority
+---@param fn function
+---@param ... any
+function loop.spawn_at(at, fn, ...)
+  ready[at]:push(table.pack(coroutine.create(fn), ...))
+end
 
 -- Starts a coroutine. An error that it does not catch ends the process.
 ---@param fn function
+---@param ... any
 function loop.spawn(fn, ...)
-  ready[#ready + 1] = table.pack(coroutine.create(fn), ...)
+  loop.spawn_at(priority, fn, ...)
+end
+
+local spare -- a coroutine that has finished its job
+
+local function work(fn, argument)
+  fn(argument)
+  if not spare then
+    spare = coroutine.running()
+    return work(coroutine.yield())
+  end
+end
+
+-- Runs `fn(argument)` in another coroutine, and returns once it has finished or waits. If it does not wait, this costs
+-- little more than a call.
+---@param fn function
+---@param argument any
+function loop.start(fn, argument)
+  local co = spare or coroutine.create(work)
+  spare = nil
+  resume(co, fn, argument)
+end
+
+-- Lets others run if the time slice is used up. Call it in long loops.
+function loop.pause()
+  if now() >= slice_end then
+    ready[priority]:push{ coroutine.running(), n = 1 }
+    coroutine.yield()
+  end
 end
 
 -- Calls `start(done)`, and returns the arguments of the first call of `done`, or nothing after the timeout.
----@param start fun(done: function)
+-- It raises if `start` raises, or returns nil and a message, as a libuv function does that fails without its callback.
+---@param start fun(done: function): any, any
 ---@param timeout_s number?
 ---@return any ...
 function loop.await(start, timeout_s)
-  local co, timer, finished = coroutine.running(), timeout_s and uv.new_timer(), false
+  local co, own_queue = coroutine.running(), ready[priority]
+  local timer, call, is_waiting
   local function done(...)
-    if not finished then
-      finished, ready[#ready + 1] = true, table.pack(co, ...)
+    if not call then
+      call = table.pack(co, ...)
+      if is_waiting then
+        own_queue:push(call)
+      end
       if timer then
-        timer:close()
+        heap.remove(timers, timer)
       end
     end
   end
-  if timer then
-    uv.update_time()
-    timer:start(math.max(1, math.ceil(timeout_s * 1000)), 0, done)
+  local ok, result, problem = pcall(start, done)
+  if not ok then
+    error(result, 0)
+  elseif call then
+    own_queue:push(call)
+  elseif result == nil and type(problem) == "string" then
+    error(problem, 0)
+  elseif timeout_s then
+    timer = { done = done }
+    heap.put(timers, timer, now() + math.max(timeout_s, 0.001))
   end
-  start(done)
+  is_waiting = true
   return coroutine.yield()
 end
 
+local function nothing() end
+
 ---@param seconds number
 function loop.sleep(seconds)
-  loop.await(function() end, seconds)
+  loop.await(nothing, seconds)
 end
 
 ---@class member.Signal
@@ -65,26 +144,44 @@ function Signal:wait(timeout_s)
 end
 
 function Signal:notify()
-  for _, done in pairs(self.waiting) do
-    done()
+  local waiting = self.waiting
+  if next(waiting) then
+    self.waiting = {}
+    for _, done in pairs(waiting) do
+      done()
+    end
+  end
+end
+
+-- Returns a function that takes one of `count` slots until the end of the block: `local _ <close> = take()`.
+-- Slots are granted in the order of the calls.
+---@param count integer
+---@return fun(): table
+function loop.semaphore(count)
+  local waiting
+  local guard = setmetatable({}, { __close = function()
+    local grant = waiting and waiting:pop()
+    if grant then
+      grant()
+    else
+      count = count + 1
+    end
+  end })
+  return function()
+    if count > 0 then
+      count = count - 1
+    else
+      waiting = waiting or queue.new()
+      loop.await(function(done) waiting:push(done) end)
+    end
+    return guard
   end
 end
 
 -- Returns a function that takes the mutex until the end of the block: `local _ <close> = lock()`.
 ---@return fun(): table
 function loop.mutex()
-  local held, freed = false, loop.signal()
-  local guard = setmetatable({}, { __close = function()
-    held = false
-    freed:notify()
-  end })
-  return function()
-    while held do
-      freed:wait()
-    end
-    held = true
-    return guard
-  end
+  return loop.semaphore(1)
 end
 
 -- Runs a program to its end.
@@ -92,10 +189,10 @@ end
 ---@param stdin integer? a file descriptor
 ---@return boolean succeeded
 function loop.execute(argv, stdin)
-  local process
+  local process, problem
   local code, signal = loop.await(function(done)
-    process = uv.spawn(argv[1], { args = { table.unpack(argv, 2) }, stdio = { stdin, 1, 2 } }, done)
-    assert(process, "cannot run " .. argv[1])
+    process, problem = uv.spawn(argv[1], { args = { table.unpack(argv, 2) }, stdio = { stdin, 1, 2 } }, done)
+    return process, not process and ("cannot run %s: %s"):format(argv[1], problem)
   end)
   process:close()
   return code == 0 and signal == 0
@@ -108,56 +205,78 @@ end
 ---@return any result
 ---@return string? problem
 function loop.read_http(transfer, stream, timeout_s)
-  local result, problem = http.read(transfer, stream)
-  if result == nil then
-    result, problem = loop.await(function(done) readers[transfer] = { stream = stream, done = done } end, timeout_s)
+  local reader = { stream = stream }
+  reader.result, reader.problem = http.read(transfer, stream)
+  if reader.result == nil then
+    loop.await(function(done) reader.done, readers[transfer] = done, reader end, timeout_s)
     readers[transfer] = nil
   end
-  return result, problem
+  return reader.result, reader.problem
 end
 
 ---@param fn function called on SIGTERM and SIGINT
 function loop.on_terminate(fn)
-  uv.new_signal():start("sigterm", fn)
-  uv.new_signal():start("sigint", fn)
+  assert(uv.new_signal():start("sigterm", fn))
+  assert(uv.new_signal():start("sigint", fn))
 end
 
-local function resume_ready()
-  while #ready > 0 do
-    local batch = ready
-    ready = {}
-    for _, call in ipairs(batch) do
-      local ok, problem = coroutine.resume(table.unpack(call, 1, call.n))
-      if not ok then
-        io.stderr:write("veena: agent: ", tostring(type(problem) == "table" and problem.message or problem), "\n")
-        os.exit(EXIT.FAILED)
+local function run_slices()
+  for _, name in ipairs(PRIORITIES) do
+    local calls = ready[name]
+    priority, slice_end = name, now() + SLICE_S
+    repeat
+      local call = calls:pop()
+      if call then
+        resume(table.unpack(call, 1, call.n))
       end
+    until not call or now() >= slice_end
+  end
+  priority = "normal"
+end
+
+local function idle_ms()
+  if ready.urgent:size() + ready.normal:size() + ready.bulk:size() > 0 then
+    return 0
+  end
+  local timer_ms = timers[1] and (timers[1].due - now()) * 1000 or WAIT_MAX_MS
+  return math.ceil(math.max(0, math.min(timer_ms, uv.backend_timeout())))
+end
+
+-- Sockets go before timers, so that a response which arrived during a stall does not count as a timeout.
+local function poll()
+  uv.run("nowait") -- libuv starts to poll a new socket only in its next run.
+  http.wait(uv.backend_fd(), idle_ms())
+  uv.run("nowait")
+  for transfer, reader in pairs(readers) do
+    reader.result, reader.problem = http.read(transfer, reader.stream)
+    if reader.result ~= nil then
+      readers[transfer] = nil
+      reader.done()
     end
+  end
+  local time = now()
+  for _ = 1, TIMERS_PER_TURN do
+    if not timers[1] or timers[1].due > time then
+      break
+    end
+    timers[1].done()
   end
 end
 
 -- Starts `fn`, and runs the loop until it returns.
 ---@param fn function
+---@param ... any
 function loop.run(fn, ...)
   local returned = false
   loop.spawn(function(...)
     fn(...)
     returned = true
   end, ...)
-  uv.new_timer():start(1000, 1000, function() end) -- Without a handle, libuv's timeout would be 0.
+  uv.new_timer():start(WAIT_MAX_MS, WAIT_MAX_MS, nothing) -- Without a handle, libuv's timeout would be 0.
+  run_slices()
   while not returned do
-    resume_ready()
-    uv.run("nowait")
-    -- libuv starts to poll a new socket only in its next run, so do not block after coroutines have run.
-    local timeout_ms = #ready > 0 and 0 or uv.backend_timeout()
-    resume_ready() -- A reader that has timed out must be gone before its bytes are taken.
-    http.wait(uv.backend_fd(), timeout_ms)
-    for transfer, reader in pairs(readers) do
-      local result, problem = http.read(transfer, reader.stream)
-      if result ~= nil then
-        reader.done(result, problem)
-      end
-    end
+    poll()
+    run_slices()
   end
 end
 

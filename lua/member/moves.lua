@@ -35,7 +35,8 @@ function moves.freeze(p, move_id)
     return false
   elseif not (p.frozen and p.frozen.move_id == known) then
     p.frozen = { move_id = known, deadline = loop.now() + FREEZE_S }
-    p.node.changed:notify()
+    p:recheck()
+    p:wake()
   end
   return true
 end

@@ -1,214 +1,185 @@
--- One coroutine per partition calls the driver for the partition's role. Fencing runs beside them and never waits
--- for a callback.
+-- Decides when each partition's callbacks run, and fences partitions without waiting for those callbacks.
+--
+-- Nothing here scans all partitions on a timer. A partition is supervised when something has queued its key in
+-- `node.unchecked`, and it has a coroutine only while a callback runs.
 
 local api = require "veena.member.api"
 local loop = require "veena.member.loop"
-local moves = require "veena.member.moves"
-local replicas = require "veena.member.replicas"
+local partition = require "veena.member.partition"
 local session = require "veena.member.session"
 local view = require "veena.member.view"
 local watchdog = require "veena.member.watchdog"
 
 local TICK_S = 0.2
+local WATCH_S = 0.2 -- between checks of the partitions in `node.watched`
 
 local partitions = {}
 
----@class member.Partition: member.Name
----@field node member.Node
----@field assignment table the one that the current callback acts on
----@field role string? lead, follow, copy or idle
----@field epoch integer the leader epoch; 0 without replicas
----@field registration integer? this broker's; a follower sends it to its leader
----@field config table? the topic's record, on the leader
----@field state table the driver's; emptied when the role, leader, epoch or session changes
----@field stats table<string, number>? the driver's load figures
----@field term string? identifies that role, leader, epoch and session
----@field settled boolean? the driver has completed a callback in this term
----@field lead table? the leader's state of replication
----@field frozen table? the move for which writes are frozen
----@field move table the target's progress
----@field resigned string? the term that the broker gave up
----@field armed string? the watchdog's mode, while the driver may be accepting writes
----@field fencing boolean?
----@field busy_since number? when the current callback started
----@field due number when to call the driver again
----@field woken member.Signal
-local Partition = {}
-Partition.__index = Partition
+---- Callbacks
 
-local function role_of(node, a)
-  if not (session.is_serving(node) and view.names_us(a)) or a.owner_id == "" or session.is_held(node, a) then
-    return "idle", "idle"
-  end
-  local role = a.owner_id == node.id and "lead" or a.replicas and "follow" or "copy"
-  return role, ("%s %s %s"):format(api.session, a.owner_id, role == "copy" and a.move_id or a.leader_epoch)
+local function is_released(p)
+  local node = p.node
+  return p.role == "idle" and p.settled and not p.armed and
+    (node.stopping or not view.names_us(node.view.assignments[p.key]))
 end
 
--- Whether the role and epoch of the current callback still hold.
----@return boolean
-function Partition:is_current()
-  return self.term == select(2, role_of(self.node, self.node.view.assignments[self.key]))
+local function needs_tick(p, started)
+  local node = p.node
+  return p.waiting or p.role ~= "idle" and (not node.driver.event_driven or started < node.tick_until)
 end
 
-local function arm(p, mode)
-  if p.armed ~= mode then
-    p.armed = mode
-    watchdog.send(mode or "fenced", p.key)
+local function finish(p, ok, problem)
+  p.running, p.busy_since = false, nil
+  if ok then
+    p.failure = nil
+  else
+    p.failure = p.failure or { since = loop.now() }
+    p.failure.problem = problem
   end
 end
 
--- Whether the broker may accept a write now. After it has returned true, `fence` is called when that ends.
----@return boolean
-function Partition:may_write()
-  local allowed = self.role == "lead" and self.config ~= nil and self:is_current() and self.resigned ~= self.term and
-    not self.frozen and (self.config.write_without_lease or session.has_lease(self.node)) and
-    (not self.lead or replicas.may_acknowledge(self))
-  if allowed and self.node.driver.fence then
-    arm(self, self.config.write_without_lease and "unleased" or "leased")
-  end
-  return allowed
-end
-
--- Calls the driver again before the next tick.
----@param after_s number?
-function Partition:wake(after_s)
-  self.due = math.min(self.due, loop.now() + (after_s or 0))
-  self.woken:notify()
-end
-
-Partition.fetched = replicas.fetched
-Partition.freeze = moves.freeze
-
--- Gives up the leadership and the in-sync status, and returns once veena knows.
----@param data_lost boolean?
-function Partition:resign(data_lost)
-  local node = self.node
-  local path = ("/v1/topics/%s/partitions/%d/resign"):format(self.topic, self.partition)
-  self.resigned = self.lead and self.term
-  node.changed:notify()
-  repeat
-    local a = node.view.assignments[self.key]
-    if node.stopping or not (view.names_us(a) and a.replicas) then
-      return
-    end
-    local ok, code = api.request("resign " .. self.key, "POST", path,
-      { body = { topic_id = self.topic_id, leader_epoch = self.epoch, data_lost = data_lost } })
-  until ok or code == "stale_epoch" or code == "recovery_hold" or loop.sleep(TICK_S)
-end
-
-local steps = { copy = moves.receive }
-
-function steps.lead(p)
-  local driver, topics = p.node.driver, p.node.view.topics
-  local loaded, config = pcall(topics.get, topics, p.topic)
-  p.config = loaded and config or p.config
-  moves.try_to_thaw(p)
-  if not p:is_current() then
+local function call_driver(p)
+  local node, started = p.node, loop.now()
+  p.running, p.due = true, math.huge
+  finish(p, api.try(p.action, partition.step, p))
+  if is_released(p) then
+    node.partitions[p.key], node.leaderless[p.key] = nil, nil
     return
-  elseif p.lead then
-    replicas.read_assignment(p)
   end
-  p.busy_since = loop.now()
-  local leo = driver.lead(p)
-  local committed = p.lead and leo and replicas.advance(p, leo)
-  if committed and driver.commit then
-    driver.commit(p, committed)
+  if needs_tick(p, started) then
+    node.schedule:put(p, started + math.max(node.driver.tick_s or TICK_S, 0.001))
+  end
+  if p.due < math.huge then
+    node.schedule:put(p, math.max(p.due, loop.now() + 0.001)) -- A callback that wakes itself must not spin.
   end
 end
 
-function steps.follow(p)
-  p.node.driver.follow(p)
-end
-
-function steps.idle(p)
-  if p.node.driver.idle and not p.settled then
-    p.node.driver.idle(p)
-  end
-end
-
-local function step(p)
-  local node = p.node
-  local a = node.view.assignments[p.key]
-  local role, term = role_of(node, a)
-  p.assignment = a
-  if term ~= p.term then
-    p.role, p.term, p.state, p.move, p.settled = role, term, {}, {}, false
-    p.epoch, p.registration = a and a.leader_epoch or 0, node.session and node.session.registration
-    p.lead = role == "lead" and a.replicas and replicas.new_lead() or nil
-    if role == "lead" and a.move_id then
-      p:freeze(a.move_id) -- The previous process may have promised a freeze.
+-- Calls the driver for the partitions that are due.
+---@param node member.Node
+function partitions.dispatch(node)
+  node.schedule:run(function(p)
+    loop.start(call_driver, p)
+    if p.running then
+      node.watched[p.key] = true
     end
-  end
-  if role ~= "idle" then
-    session.save_index(node, a.version)
-  end
-  if p:is_current() then
-    steps[role](p)
-    p.settled = true
-  end
+  end)
 end
 
-local function work(p)
-  local node = p.node
-  while true do
-    p.due = loop.now() + (node.driver.tick_s or TICK_S)
-    api.try("serve " .. p.key, step, p)
-    p.busy_since = nil
-    if p.role == "idle" and p.settled and not p.armed and
-      (node.stopping or not view.names_us(node.view.assignments[p.key])) then
-      break
-    end
-    repeat
-      p.woken:wait(p.due - loop.now())
-    until loop.now() >= p.due
-  end
-  node.partitions[p.key] = nil
-end
+---- Supervision
 
 -- A callback that was running meanwhile may have enabled writes again, so the partition then stays armed.
 local function fence(p)
   local was_busy = p.busy_since
+  p.fencing = true
   local ok = api.try("fence " .. p.key, p.node.driver.fence, p)
   if ok and not (was_busy or p.busy_since or p:may_write()) then
-    arm(p, nil)
+    p.armed = nil
+    watchdog.send("fenced", p.key)
   end
-  p.fencing = false
+  p.fencing, p.refused = false, true
+  if not p.armed and p.role == "idle" or p:is_writable() then
+    p:wake()
+  end
 end
 
 local function supervise(p)
-  local node = p.node
-  if p.armed and not p.fencing and not p:may_write() then
-    p.fencing = true
-    loop.spawn(fence, p)
+  local node, a = p.node, p.node.view.assignments[p.key]
+  local is_writable = p:is_writable()
+  node.leaderless[p.key] = a and a.owner_id == "" and p or nil
+  if p.armed and not is_writable and not p.fencing then
+    loop.start(fence, p)
+  elseif is_writable and node.driver.fence then
+    is_writable = p:may_write()
   end
-  if not p:is_current() or p.assignment ~= node.view.assignments[p.key] or
-    node.driver.fence and not p.armed and p:may_write() then
+  if not p:is_current() or p.assignment ~= a or is_writable and p.refused or is_released(p) then
+    p.refused = p.refused and not is_writable
     p:wake()
   elseif p.lead and p.lead.in_sync_count > 1 and p.busy_since and p.resigned ~= p.term and
     loop.now() - p.busy_since > node.session.terms.lease_ms / 1000 and p.lead.leo then
     api.log("%s: resigning, because the driver has not responded for a whole lease", p.key)
     p.resigned = p.term
-    loop.spawn(p.resign, p)
+    loop.spawn_at("bulk", api.try, "resign " .. p.key, p.resign, p)
+  end
+  p.refused = p.refused or not is_writable
+  if p.running or p.armed and not is_writable then
+    node.watched[p.key] = true
   end
 end
 
+local function check(node, key)
+  local p, a = node.partitions[key], node.view.assignments[key]
+  if not p and session.is_serving(node) and view.names_us(a) then
+    if node.dropping == key then
+      node.watched[key] = true
+      return
+    end
+    p = partition.new(node, key, a)
+    node.partitions[key], node.unassigned_since[key] = p, nil
+  end
+  if p then
+    supervise(p)
+  end
+end
+
+local function queue_keys(node, set)
+  for key in pairs(set) do
+    node.unchecked:push(key)
+  end
+end
+
+-- Starts and supervises partitions.
 ---@param node member.Node
 function partitions.run(node)
+  local watch_at = 0
   while true do
-    local lease_until = session.lease_until(node)
-    watchdog.send("lease", lease_until)
-    for key, a in pairs(session.is_serving(node) and node.view.assignments or {}) do
-      if not node.partitions[key] and node.dropping ~= key and view.names_us(a) then
-        node.partitions[key] = setmetatable({ key = key, topic = a.topic, topic_id = a.topic_id,
-          partition = a.partition, node = node, due = 0, woken = loop.signal() }, Partition)
-        node.unassigned_since[key] = nil
-        loop.spawn(work, node.partitions[key])
+    if loop.now() >= watch_at then
+      queue_keys(node, node.watched)
+      node.watched, watch_at = {}, loop.now() + WATCH_S
+    end
+    local key = node.unchecked:pop()
+    if key then
+      api.try("supervise a partition", check, node, key)
+      loop.pause()
+    else
+      node.changed:wait(watch_at - loop.now())
+    end
+  end
+end
+
+---- The lease
+
+-- Everything outside its assignment that a partition's role or `may_write` depends on.
+local function node_state(node)
+  local recovery = node.session and node.session.terms.recovery
+  return ("%s %s %s %s %s"):format(api.session, session.is_serving(node), session.has_lease(node), node.stopping,
+    recovery and recovery.index)
+end
+
+-- Passes the lease to the watchdog, and has all partitions supervised when the broker's own state changes.
+---@param node member.Node
+function partitions.follow_lease(node)
+  local sent_until, state, assignments = 0, nil, nil
+  while true do
+    local lease_until, now = session.lease_until(node), loop.now()
+    local had_lapsed = sent_until > 0 and now >= sent_until and lease_until > sent_until
+    if lease_until ~= sent_until then
+      watchdog.send("lease", lease_until)
+      sent_until = lease_until
+    end
+    if had_lapsed and node.driver.fence then
+      node.tick_until = lease_until -- The watchdog's fences may arrive late, and only a tick undoes them.
+    end
+    local new_state = node_state(node)
+    if had_lapsed or new_state ~= state or assignments ~= node.view.assignments then
+      state, assignments = new_state, node.view.assignments
+      for key, p in pairs(node.partitions) do
+        p.refused = p.refused or had_lapsed
+        node.unchecked:push(key)
       end
+      queue_keys(node, assignments)
+      node.changed:notify()
     end
-    for _, p in pairs(node.partitions) do
-      supervise(p)
-    end
-    node.changed:wait(lease_until > loop.now() and math.min(TICK_S, lease_until - loop.now()) or TICK_S)
+    node.changed:wait(lease_until > now and math.min(WATCH_S, lease_until - now) or WATCH_S)
   end
 end
 

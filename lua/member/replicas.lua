@@ -9,6 +9,7 @@ local replicas = {}
 local ACTIVE_S = 2       -- a follower that made progress this recently is active
 local NEAR = 10          -- the leader waits for an active follower that lags by at most this
 local REPORTS_MAX = 1000 -- per request
+local REPLICAS_MAX = 16  -- of one partition, with room to spare
 local INTERVAL_S = 0.1
 
 ---@return table
@@ -45,6 +46,7 @@ function replicas.read_assignment(p)
   end
   lead.followers, lead.assignment = followers, a
   update_state(lead, a.version, in_sync, has_eligible)
+  p.node.unreported:push(p)
 end
 
 -- Records that a follower's log is a prefix of the leader's, and ends at `leo`.
@@ -57,11 +59,18 @@ function replicas.fetched(p, id, leo, registration)
   if not follower or (registration or math.huge) < (follower.registration or 0) then
     return
   end
+  local has_moved = leo ~= follower.leo
   -- Fetching is not progress: a follower with a full disk fetches the same records forever.
-  if leo ~= follower.leo or leo == p.lead.leo then
+  if has_moved or leo == p.lead.leo then
     follower.progressed = loop.now()
   end
   follower.leo, follower.registration = leo, registration
+  if has_moved or not p.lead.in_sync[id] then
+    p.node.unreported:push(p)
+  end
+  if has_moved and p.node.driver.event_driven then
+    p:wake()
+  end
 end
 
 local function is_active(follower)
@@ -77,22 +86,32 @@ function replicas.may_acknowledge(p)
     lead.in_sync_count >= math.max(lead.min_in_sync, p.config and p.config.min_in_sync or 1)
 end
 
+local function lowest_leo(p, ids, least)
+  for id in pairs(ids) do
+    local follower = p.lead.followers[id]
+    least = id == p.node.id and least or math.min(least, follower and follower.leo or 0)
+  end
+  return least
+end
+
 ---@param p member.Partition
 ---@param leo integer the leader's log end
 ---@return integer? offset up to which records may now be acknowledged
 function replicas.advance(p, leo)
-  local lead, least = assert(p.lead), leo
+  local lead = assert(p.lead)
   if not lead.leo then
     lead.high_watermark = leo -- A new leader must assume that its whole log was acknowledged.
     api.log("%s: leads in epoch %d from offset %d", p.key, p.epoch, leo)
     p.node.report_due:notify()
   end
-  lead.leo = leo
-  for _, set in ipairs{ lead.in_sync, lead.pending } do
-    for id in pairs(set) do
-      least = id == p.node.id and least or math.min(least, lead.followers[id] and lead.followers[id].leo or 0)
-    end
+  if leo ~= lead.leo then
+    lead.leo = leo
+    p.node.unreported:push(p)
   end
+  if leo <= lead.acked then
+    return nil
+  end
+  local least = lowest_leo(p, lead.pending, lowest_leo(p, lead.in_sync, leo))
   -- Also wait for a follower that has nearly caught up, which would otherwise always be one step behind.
   for _, follower in pairs(lead.followers) do
     if is_active(follower) and follower.leo + (p.node.driver.near or NEAR) >= lead.high_watermark then
@@ -129,7 +148,7 @@ end
 local function add_reports(p, reports, sources)
   local lead = p.lead
   for _, replica in ipairs(lead.assignment.replicas) do
-    local r = #reports < REPORTS_MAX and news_of(p, replica.id)
+    local r = news_of(p, replica.id)
     if r then
       r.topic, r.topic_id, r.partition, r.replica = p.topic, p.topic_id, p.partition, replica.id
       r.leader_epoch, r.version, r.leader_leo, r.high_watermark = p.epoch, lead.version, lead.leo, lead.high_watermark
@@ -139,29 +158,63 @@ local function add_reports(p, reports, sources)
   end
 end
 
--- Returns true if a leader was confirmed. Others may be waiting for their first report.
-local function report(node)
-  local reports, sources, confirmed = {}, {}, false
-  for _, p in pairs(node.partitions) do
-    if p.lead and p.lead.leo and p:is_current() and p.resigned ~= p.term then
-      add_reports(p, reports, sources)
+-- Whether time alone can make a report due. Everything else that can, queues the partition again.
+local function may_have_news(p)
+  local lead = p.lead
+  for id, follower in pairs(lead.followers) do
+    if lead.pending[id] or lead.in_sync[id] and (follower.leo or 0) < lead.leo or
+      not lead.in_sync[id] and is_active(follower) then
+      return true
     end
   end
+  return not replicas.may_acknowledge(p)
+end
+
+-- Fills one request from the queue. The partitions that did not fit go first next time.
+local function collect(node)
+  local reports, sources, session = {}, {}, node.session
+  for _ = 1, node.unreported:size() do
+    if #reports + REPLICAS_MAX > REPORTS_MAX or node.session ~= session then
+      break
+    end
+    local p = node.unreported:pop()
+    if p.lead and p.lead.leo and p:is_current() and p.resigned ~= p.term then
+      add_reports(p, reports, sources)
+      if may_have_news(p) then
+        node.unreported:push(p)
+      end
+    end
+    loop.pause()
+  end
+  return node.session == session and reports or {}, sources
+end
+
+-- Returns true if the result confirmed the leader.
+local function accept_result(p, lead, report, result)
+  local was_confirmed, version, min_in_sync = lead.confirmed, lead.version, lead.min_in_sync
+  if result.leader_epoch == report.leader_epoch then
+    update_state(lead, result.version, result.in_sync, result.eligible ~= nil)
+    lead.min_in_sync, lead.confirmed = result.min_in_sync, lead.confirmed or not result.code
+  elseif result.code == "stale_epoch" or result.code == "not_partition_leader" then
+    lead.confirmed = false
+  end
+  if lead.confirmed ~= was_confirmed or lead.version ~= version or lead.min_in_sync ~= min_in_sync then
+    p.node.unreported:push(p)
+    p:recheck()
+    p:wake()
+  end
+  return lead.confirmed and not was_confirmed
+end
+
+-- Returns true if a leader was confirmed. Others may be waiting for their first report.
+local function report(node)
+  local reports, sources = collect(node)
   local response = #reports > 0 and
     api.request("report replicas", "POST", "/v1/replicas/fetch", { body = { reports = reports } })
+  local confirmed = false
   for i, result in ipairs(response and response.reports or {}) do
-    local p, lead = table.unpack(sources[i])
-    if result.leader_epoch == reports[i].leader_epoch then
-      update_state(lead, result.version, result.in_sync, result.eligible ~= nil)
-      lead.min_in_sync = result.min_in_sync
-      if not (lead.confirmed or result.code) then
-        lead.confirmed, confirmed = true, true
-        p:wake()
-      end
-    elseif result.code == "stale_epoch" or result.code == "not_partition_leader" then
-      lead.confirmed = false
-    end
-    node.changed:notify()
+    confirmed = accept_result(sources[i][1], sources[i][2], reports[i], result) or confirmed
+    loop.pause()
   end
   return confirmed
 end
@@ -169,7 +222,8 @@ end
 ---@param node member.Node
 function replicas.run(node)
   while true do
-    if not report(node) then
+    local ok, confirmed = api.try("collect replica reports", report, node)
+    if not (ok and confirmed) then
       node.report_due:wait(INTERVAL_S)
     end
   end

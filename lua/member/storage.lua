@@ -16,7 +16,7 @@ end
 ---@param path string a file or a directory
 function storage.sync(path)
   local fd = assert(uv.fs_open(path, "r", 0))
-  local problem = loop.await(function(done) uv.fs_fsync(fd, done) end)
+  local _, problem = pcall(loop.await, function(done) return uv.fs_fsync(fd, done) end)
   uv.fs_close(fd)
   assert(not problem, ("cannot flush %s: %s"):format(path, problem))
 end

@@ -4,6 +4,7 @@
  *   veena.json  JSON text and Lua values              json.c, on control/sandbox/lua_value.h
  *   veena.term  what the terminal is and can          term.c
  *   veena.edit  lines typed there, Ctrl-C             edit.c
+ *   veena.process  an agent's descriptors             process.c
  *   veena.progress  the line about long work          progress.c
  *   veena.secrets  keys, certificates and private files   secrets.c
  *   veena.rules  the server's validation of requests  rules.c
@@ -25,6 +26,7 @@ int cli_open_term(lua_State *L);
 int cli_open_edit(lua_State *L);
 int cli_open_offline(lua_State *L);
 int cli_open_rules(lua_State *L);
+int cli_open_process(lua_State *L);
 int cli_open_progress(lua_State *L);
 int cli_open_secrets(lua_State *L);
 

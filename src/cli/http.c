@@ -350,6 +350,7 @@ static int http_request(lua_State *L)
 /* ---- concurrent requests, for an event loop ---- */
 
 #define TRANSFER_TYPE "veena.http.transfer"
+#define KEPT_CONNECTIONS_MAX 24 /* as many as an agent can have in flight */
 
 struct transfer {
 	struct exchange x;
@@ -361,10 +362,12 @@ static CURLM *the_multi(lua_State *L)
 {
 	static CURLM *multi;
 
-	if (!multi)
-		multi = curl_multi_init();
+	if (multi)
+		return multi;
+	multi = curl_multi_init();
 	if (!multi)
 		luaL_error(L, "cannot initialise libcurl");
+	curl_multi_setopt(multi, CURLMOPT_MAXCONNECTS, (long)KEPT_CONNECTIONS_MAX);
 	return multi;
 }
 

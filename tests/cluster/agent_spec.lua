@@ -2,6 +2,8 @@
 
 local datanodes = require "cluster.datanodes"
 local harness = require "cluster.harness"
+local probe = require "cluster.probe"
+local release = require "cluster.release"
 local socket = require "socket"
 local proc, eventually = harness.proc, harness.eventually
 
@@ -50,6 +52,57 @@ describe("an agent", function()
 		assert.is_nil(harness.read(c.dir .. "/out"):find("fenced"))
 		c.nodes[1]:delete("/v1/topics/t", 204)
 		wait_for(c, "fenced t")
+	end)
+
+	it("has a loop that survives failed calls and backlogs", function()
+		local text = release.run("%s run tests/cluster/loop_cases.lua", VEENA)
+		assert.equal(5, select(2, text:gsub("%f[%w]ok\t", "")), text)
+	end)
+
+	local function follows_its_topics(c)
+		local node, figures = c.nodes[1], probe.start(c, "events", nil, { "prlimit", "--nofile=64:64" })
+		for i = 1, 100 do
+			node:post("/v1/topics", { name = "t" .. i, partitions = 3, schema = { title = "a", maxLength = 1 } }, 201)
+		end
+		eventually(20000, "all partitions are writable", function() return figures().writable == 300 end)
+		node:patch("/v1/topics/t7", { schema = { title = "b", maxLength = 2 } }, 200)
+		eventually(5000, "the new schema", function() return figures().schemas.t7 == "b" end)
+		assert.equal("a", figures().schemas.t8)
+		local since = figures()
+		eventually(5000, "a second without callbacks", function()
+			local now = figures()
+			since = now.calls == since.calls and since or now
+			return now.time > since.time + 1
+		end)
+		assert.is_nil(harness.read(c.dir .. "/b1.log"):match("cannot[^\n]*"))
+	end
+
+	harness.case("calls an event-driven driver only for changes, with 64 descriptors", ALONE, follows_its_topics)
+
+	if release.veenad then
+		harness.case("does the same on the previous release's server", { nodes = 1, alone = true, start = false,
+			flags = ALONE.flags }, function(c)
+			c.nodes[1].program = release.veenad
+			follows_its_topics(c:start())
+		end)
+	else
+		pending("on the previous release's server: " .. release.missing)
+	end
+
+	harness.case("wakes an event-driven driver for a new leadership and a renewed lease", ALONE, function(c)
+		local node = c.nodes[1]
+		node:post("/v1/control/rebalance/pause", { reason = "test" }, 200)
+		local peer, figures = probe.fake(c, "b2"), probe.start(c, "events")
+		node:post("/v1/topics", { name = "t", partitions = 100, replicas = 2 }, 201)
+		eventually(10000, "half are writable", function() return figures().writable == 50 end)
+		peer("leave", { mode = "restart" })
+		eventually(10000, "all are writable", function() return figures().writable == 100 end)
+		node:patch("/v1/settings", { failover_after_s = 1 }, 200)
+		node:pause()
+		eventually(10000, "the lease runs out", function() return figures().lease_losses > 0 end)
+		local calls = figures().calls
+		node:resume()
+		eventually(10000, "every leader is called", function() return figures().calls >= calls + 100 end)
 	end)
 
 	harness.case("names what is wrong with a driver or an option", { nodes = 1, start = false }, function(c)

@@ -1,0 +1,225 @@
+-- One partition on this broker: its role, whether it may accept writes, and one call of the driver.
+
+local api = require "veena.member.api"
+local loop = require "veena.member.loop"
+local moves = require "veena.member.moves"
+local replicas = require "veena.member.replicas"
+local session = require "veena.member.session"
+local view = require "veena.member.view"
+local watchdog = require "veena.member.watchdog"
+
+local RETRY_S = 0.2
+
+local partition = {}
+
+---@class member.Partition: member.Name
+---@field node member.Node
+---@field action string what the log calls its callbacks
+---@field assignment table the one that the current callback acts on
+---@field role string? lead, follow, copy or idle
+---@field epoch integer the leader epoch; 0 without replicas
+---@field registration integer? this broker's; a follower sends it to its leader
+---@field config table? the topic's record, on the leader
+---@field state table the driver's; emptied when the role, leader, epoch or session changes
+---@field stats table<string, number>? the driver's load figures
+---@field term string? identifies that role, leader, epoch and session
+---@field latest { assignment: table?, session: string?, role: string?, term: string? } the cache of `role_of`
+---@field settled boolean? the driver has completed a callback in this term
+---@field waiting boolean? the last step left something undone, so it is repeated even without an event
+---@field failure { since: number, problem: any }? the last callback raised, as have all since that time
+---@field lead table? the leader's state of replication
+---@field frozen table? the move for which writes are frozen
+---@field move table the target's progress
+---@field resigned string? the term that the broker gave up
+---@field refused boolean? `may_write` was false, so the driver is called when it turns true
+---@field armed string? the watchdog's mode, while the driver may be accepting writes
+---@field fencing boolean?
+---@field running boolean? a step has started and not finished
+---@field busy_since number? when the current `lead` started
+---@field due number when to call the driver again, if it was woken while it ran
+local Partition = {}
+Partition.__index = Partition
+
+---@param node member.Node
+---@param key string
+---@param a table its assignment
+---@return member.Partition
+function partition.new(node, key, a)
+  return setmetatable({ key = key, topic = a.topic, topic_id = a.topic_id, partition = a.partition, node = node,
+    action = "serve " .. key, latest = {}, due = math.huge }, Partition)
+end
+
+local function role_of(p, a)
+  local node, latest = p.node, p.latest
+  if not (a and session.is_serving(node)) or session.is_held(node, a) then
+    return "idle", "idle"
+  elseif latest.assignment ~= a or latest.session ~= api.session then
+    local role = (a.owner_id == "" or not view.names_us(a)) and "idle" or a.owner_id == node.id and "lead" or
+      a.replicas and "follow" or "copy"
+    latest.assignment, latest.session, latest.role = a, api.session, role
+    latest.term = role == "idle" and role or
+      ("%s %s %s"):format(api.session, a.owner_id, role == "copy" and a.move_id or a.leader_epoch)
+  end
+  return latest.role, latest.term
+end
+
+-- Whether the role and epoch of the current callback still hold.
+---@return boolean
+function Partition:is_current()
+  local _, term = role_of(self, self.node.view.assignments[self.key])
+  return self.term == term
+end
+
+-- `may_write` without its effect on fencing.
+---@return boolean
+function Partition:is_writable()
+  return self.role == "lead" and self.config ~= nil and self:is_current() and self.resigned ~= self.term and
+    not self.frozen and (self.config.write_without_lease or session.has_lease(self.node)) and
+    (not self.lead or replicas.may_acknowledge(self))
+end
+
+-- The watchdog must know of a partition before it accepts a write.
+local function arm(p)
+  local mode = p.config.write_without_lease and "unleased" or "leased"
+  if p.armed ~= mode and watchdog.deliver(mode, p.key) then
+    p.armed = mode
+  elseif p.armed ~= mode then
+    p.node.watched[p.key] = true
+  end
+  return p.armed == mode
+end
+
+-- Whether the broker may accept a write now. After it has returned true, `fence` is called when that ends.
+---@return boolean
+function Partition:may_write()
+  local allowed = self:is_writable() and (not self.node.driver.fence or arm(self))
+  self.refused = self.refused or not allowed
+  return allowed
+end
+
+-- Calls the driver again, at the latest after this delay.
+---@param after_s number?
+function Partition:wake(after_s)
+  local node, due = self.node, loop.now() + (after_s or 0)
+  if self.running then
+    self.due = math.min(self.due, due)
+  elseif node.partitions[self.key] == self then
+    node.schedule:put(self, due)
+  end
+end
+
+-- Call after a change that can affect `may_write`.
+function Partition:recheck()
+  self.node.unchecked:push(self.key)
+  self.node.changed:notify()
+end
+
+Partition.fetched = replicas.fetched
+Partition.freeze = moves.freeze
+
+-- Gives up the leadership and the in-sync status, and returns once veena knows.
+---@param data_lost boolean?
+function Partition:resign(data_lost)
+  local node = self.node
+  local path = ("/v1/topics/%s/partitions/%d/resign"):format(self.topic, self.partition)
+  self.resigned = self.lead and self.term
+  self:recheck()
+  repeat
+    local a = node.view.assignments[self.key]
+    if node.stopping or not (view.names_us(a) and a.replicas) then
+      return
+    end
+    local ok, code = api.request("resign " .. self.key, "POST", path,
+      { body = { topic_id = self.topic_id, leader_epoch = self.epoch, data_lost = data_lost } })
+  until ok or code == "stale_epoch" or code == "recovery_hold" or loop.sleep(RETRY_S)
+end
+
+-- Each returns true if it must be repeated even without an event.
+local steps = {}
+
+function steps.lead(p)
+  local driver, lead = p.node.driver, p.lead
+  local config, is_stale = view.topic(p.node.view, p.topic)
+  if config and config ~= p.config then
+    p.config = config
+    p.node.unreported:push(p)
+    p:recheck()
+  end
+  if p.frozen then
+    moves.try_to_thaw(p)
+  end
+  if not p:is_current() then
+    return true
+  elseif lead and lead.assignment ~= p.assignment then
+    replicas.read_assignment(p)
+    p:recheck()
+  end
+  p.busy_since = loop.now()
+  local leo = driver.lead(p)
+  local committed = lead and leo and replicas.advance(p, leo)
+  if committed and driver.commit then
+    driver.commit(p, committed)
+  end
+  -- The wait for a follower that has nearly caught up ends by time.
+  return driver.event_driven and (not leo or is_stale or p.frozen or lead and lead.acked < leo and p:is_writable())
+end
+
+-- A follower joins the in-sync set only while it keeps fetching.
+function steps.follow(p)
+  local node = p.node
+  node.driver.follow(p)
+  if node.driver.event_driven then
+    for _, replica in ipairs(p.assignment.replicas) do
+      if replica.id == node.id then
+        return not replica.in_sync
+      end
+    end
+  end
+  return true
+end
+
+function steps.copy(p)
+  moves.receive(p)
+  return true
+end
+
+function steps.idle(p)
+  if p.node.driver.idle and not p.settled then
+    p.node.driver.idle(p)
+  end
+end
+
+local function start_term(p, a, role, term)
+  local node = p.node
+  p.role, p.term, p.state, p.move, p.settled, p.refused = role, term, {}, {}, false, true
+  p.epoch, p.registration = a and a.leader_epoch or 0, node.session and node.session.registration
+  p.lead = role == "lead" and a.replicas and replicas.new_lead() or nil
+  if role == "lead" and a.move_id then
+    p:freeze(a.move_id) -- The previous process may have promised a freeze.
+  end
+  if p.armed then
+    p:recheck()
+  end
+end
+
+-- Calls the driver once, for the partition's current role.
+---@param p member.Partition
+function partition.step(p)
+  local node = p.node
+  local a = node.view.assignments[p.key]
+  local role, term = role_of(p, a)
+  p.assignment, p.waiting = a, true
+  if term ~= p.term then
+    start_term(p, a, role, term)
+  end
+  if role ~= "idle" and a.version > (node.cluster.index or 0) then
+    session.save_index(node, a.version)
+    if not p:is_current() then
+      return
+    end
+  end
+  p.waiting = steps[role](p)
+  p.settled = true
+end
+
+return partition

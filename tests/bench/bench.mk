@@ -36,3 +36,7 @@ bench-fleet: $(if $(filter etcd,$(or $(BUILDS),etcd)),deps-fleet) $(BENCH_VEENAD
 .PHONY: deps-fleet
 deps-fleet:
 	@command -v etcd >/dev/null || { echo "etcd is missing: run make deps-peers, or pass BUILDS='old new'" >&2; exit 2; }
+
+.PHONY: bench-agent
+bench-agent: all $(OLD_VEENAD) $(B)/release/lib/proc.so ## Benchmark a large agent against the last release (REPLICAS=10000)
+	@$(call LUA_PATHS,release) $(OLD_ENV) VEENAD=$(B)/veenad VEENA=$(B)/veena $(LUA) tests/bench/agent.lua

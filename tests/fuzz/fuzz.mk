@@ -6,7 +6,6 @@ REPLAYS := $(FUZZERS:%=$(B)/asan/fuzz/%)
 fuzz_folder = $(or $(filter $(FOLDERS),$(word 2,$(subst _, ,$1))),model)
 # Its world is that of the unit tests, which has a clock and peers of its own.
 fuzz_libs_fuzz_node := -lcmocka -Wl,--allow-multiple-definition
-fuzz_libs_fuzz_resp := -llua5.4
 
 # $1 fuzzer, $2 variant, $3 program, $4 extra objects
 define fuzzer_rules

@@ -1,6 +1,6 @@
 /* Schedule the background controllers. Failover has its own lane, so that no plan or trial run delays it.
  *
- *   failover lane   heartbeat ages -> liveness -> lease timeouts -> elections -> evictions
+ *   failover lane   heartbeat ages -> liveness -> lease timeouts -> elections -> member steps -> evictions
  *   pass lane       prune -> sweep -> recovery -> rebalance -> drain
  *
  * Applied entries wake a lane, and version counters tell it which controllers are affected. Timers cover the rest:
@@ -21,6 +21,7 @@
 #include "control/view/view_replicas.h"
 #include "fsm/changes/changes.h"
 #include "fsm/fsm.h"
+#include "fsm/members/steps.h"
 #include "fsm/topics/topics.h"
 #include "model/entry.h"
 
@@ -225,9 +226,10 @@ static bool is_due(struct passes *p, enum policy_kind kind)
 	if (!p->wanted[kind] || p->outstanding > 0 || lane_is_paused(&p->lane, kind))
 		return false;
 	/* While partitions are held, it is not known what each member stores. During a failover, a move
-	 * could invalidate a whole entry of elections. */
+	 * could invalidate a whole entry of elections. While a member has steps left, in-sync sets overstate. */
 	return (kind != POLICY_REBALANCE && kind != POLICY_DRAIN) ||
-	       (!recovery_holds_partitions(p) && !atomic_load(&p->lane.shared->failing_over));
+	       (!recovery_holds_partitions(p) && !atomic_load(&p->lane.shared->failing_over) &&
+	        !fsm_member_has_steps(p->lane.lv.view.txn, STR_LIT("")));
 }
 
 static bool has_moves(const struct passes *p)
@@ -341,6 +343,7 @@ static uint64_t failover_lane_turn(struct passes *p, uint64_t now_ms)
 		p->wanted[POLICY_FAILOVER] = true;
 	if (elections_are_due(p))
 		failover_turn(p);
+	member_steps_turn(p); /* After the elections, whose versions a step could void. */
 	if (evictions_are_due(p))
 		evictions_turn(p, now_ms);
 	return elections_are_due(p) || evictions_are_due(p) ? now_ms : p->next_look_ms;

@@ -109,8 +109,9 @@ struct apply {
 	struct topic_extra extra;
 	/* What placements share, written behind the last of them; see places.c. */
 	struct places_open *places;
-	bool next_places;   /* the next command is a placement */
-	bool places_follow; /* and this one is one too */
+	bool next_places;         /* the next command is a placement */
+	bool places_follow;       /* and this one is one too */
+	uint32_t step_partitions; /* of an earlier MEMBER_STEP in this entry, or 0 */
 };
 
 /* Drops the cached values, which point into the arena. Call it before that arena is freed. */

@@ -258,7 +258,7 @@ static bool prepare(struct http_call *c, struct svc_answer *a)
 	c->rq.op = c->match.route->op;
 	c->rq.grant = c->match.route->grant;
 	c->rq.is_lua = c->match.route->flags & OP_LUA && is_lua_type(c->fields[HTTP_FIELD_CONTENT_TYPE]);
-	if (c->overloaded) {
+	if (c->overloaded && !(svc_op_is_urgent(c->rq.op) && c->rq.body.len <= HTTP_REQUEST_FREE)) {
 		svc_fail_write(
 		    a, 503, "overloaded", "none", 0,
 		    "this node reached its memory limit for requests and responses; nothing was done, try again");

@@ -224,9 +224,13 @@ static bool accept_one(struct http_thread *t)
 
 static void on_listen(struct ev_loop *loop, ev_io *w, int revents)
 {
+	struct http_thread *t = w->data;
+	/* With a backlog the turns are long, and a heartbeat may be among the connections that wait. */
+	const int burst = svc_has_backlog(t->svc) ? HTTP_ACCEPT_BURST_BUSY : HTTP_ACCEPT_BURST;
+
 	(void)loop;
 	(void)revents;
-	for (int i = 0; i < HTTP_ACCEPT_BURST && accept_one(w->data); i++)
+	for (int i = 0; i < burst && accept_one(t); i++)
 		;
 }
 
@@ -464,6 +468,7 @@ struct http_thread *http_thread_new(struct http_server *s, struct ev_loop *loop)
 	wake_init(&t->wake);
 	t->links = queue_new(LINK_SLOTS, sizeof(struct http_new_link), &t->wake);
 	t->svc = svc_new(s->shared, s->connections_per_thread + FORWARDED_SLOTS, &t->wake);
+	svc_limit_turns(t->svc);
 	http_forward_init(t);
 
 	ev_io_init(&t->listen_io, on_listen, s->o.listen_fd, EV_READ);

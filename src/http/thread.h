@@ -38,7 +38,8 @@ enum http_deadline {
 };
 
 #define HTTP_LINGER_MS 1000
-#define HTTP_ACCEPT_BURST 4        /* connections taken at once: the other threads shall get some */
+#define HTTP_ACCEPT_BURST 4 /* connections taken at once: the other threads shall get some */
+#define HTTP_ACCEPT_BURST_BUSY 128
 #define HTTP_ACCEPT_BACKOFF_MS 100 /* pause when nobody gives way; the first one when accept failed */
 #define HTTP_ACCEPT_BACKOFF_MAX_MS 1000
 #define HTTP_UNSENT_HIGH (256u << 10)    /* a connection with more unsent is not read from */

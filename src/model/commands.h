@@ -104,7 +104,9 @@
 	X(TOKEN_CREATE, 109, "create token", bearer_token, bearer_token_type)                                          \
 	X(TOKEN_REVOKE, 110, "revoke token", cmd_token_revoke, cmd_token_revoke_type)                                  \
 	X(MIGRATE_3, 111, "migrate to format 3", cmd_migrate, cmd_migrate_type)                                        \
-	X(SETTING_3, 112, "setting of format 3", cmd_setting, cmd_setting_type)
+	X(SETTING_3, 112, "setting of format 3", cmd_setting, cmd_setting_type)                                        \
+	X(BROKER_RENEW, 113, "broker heartbeat", cmd_broker_renew, cmd_broker_renew_type)                              \
+	X(MEMBER_STEP, 114, "member step", cmd_member_step, cmd_member_step_type)
 
 enum command_type {
 #define COMMAND_ENUM(name, number, text, tag, type) CMD_##name = (number),
@@ -113,7 +115,7 @@ enum command_type {
 };
 
 #define COMMAND_NARAD_MAX 37
-#define COMMAND_MAX 112 /* newest type this release applies: what a server reports as entry_types */
+#define COMMAND_MAX 114 /* newest type this release applies: what a server reports as entry_types */
 
 struct command_info {
 	unsigned type;                     /* enum command_type */

@@ -47,6 +47,17 @@ void entry_builder_add(struct entry_builder *b, enum command_type type, const vo
 		b->max_type = type;
 }
 
+void entry_builder_add_all(struct entry_builder *b, const struct slab *entry)
+{
+	struct entry_view v = { 0 };
+	const int rc = entry_decode(entry->data, entry->len, &v, NULL);
+	assert(rc == 0);
+	buf_put(&b->commands, v.commands, (size_t)(v.end - v.commands));
+	b->count += v.count;
+	if (v.max_type > b->max_type)
+		b->max_type = v.max_type;
+}
+
 size_t entry_builder_size(const struct entry_builder *b)
 {
 	return b->commands.len;

@@ -68,6 +68,7 @@ void entry_builder_fini(struct entry_builder *b);  /* accepts a zeroed struct; m
 void entry_builder_clear(struct entry_builder *b); /* for the next entry; memory kept */
 /* Adds one command; `payload` is the struct that COMMAND_MAP names for `type`, borrowed for the call. */
 void entry_builder_add(struct entry_builder *b, enum command_type type, const void *payload);
+void entry_builder_add_all(struct entry_builder *b, const struct slab *entry); /* the commands of a finished entry */
 size_t entry_builder_size(const struct entry_builder *b); /* bytes of the commands added: for keeping entries small */
 /* Makes the envelope; the builder keeps its commands. *out has one reference, the caller's. ERR_TOO_LARGE over
  * ENTRY_PAYLOAD_MAX; ERR_INVALID for no command, a name over ENTRY_NAME_MAX or an idempotency record out of bounds. */

@@ -60,6 +60,20 @@ static const struct field broker_heartbeat_fields[] = {
 const struct record_type cmd_broker_heartbeat_type =
     RECORD_TYPE("broker heartbeat", cmd_broker_heartbeat, broker_heartbeat_fields);
 
+static const struct field broker_renew_fields[] = {
+	FIELD(STR, cmd_broker_renew, id, "id", 0),
+	FIELD(STR, cmd_broker_renew, session, "session", 0),
+	FIELD(I64, cmd_broker_renew, at, "at", 0),
+	FIELD(U64, cmd_broker_renew, lease_ms, "lease_ms", 0),
+};
+const struct record_type cmd_broker_renew_type = RECORD_TYPE("broker heartbeat", cmd_broker_renew, broker_renew_fields);
+
+static const struct field member_step_fields[] = {
+	FIELD(STR, cmd_member_step, id, "id", 0),
+	FIELD(U32, cmd_member_step, partitions, "partitions", 0),
+};
+const struct record_type cmd_member_step_type = RECORD_TYPE("member step", cmd_member_step, member_step_fields);
+
 static const struct field broker_timeout_fields[] = {
 	FIELD(STR, cmd_broker_timeout, id, "id", 0),
 	FIELD(U64, cmd_broker_timeout, lease_from, "lease_from", FIELD_OMITEMPTY),

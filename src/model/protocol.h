@@ -46,6 +46,21 @@ struct cmd_broker_heartbeat {
 	uint64_t lease_ms;
 };
 
+/* A heartbeat that can share an entry. It is never rejected: with a stale session, it does nothing. */
+struct cmd_broker_renew {
+	struct str id, session;
+	int64_t at; /* Unix seconds */
+	uint64_t lease_ms;
+};
+
+/* Visit the next partitions of a change that concerns all of a member's; see fsm/members/steps.h. Such a change later
+ * in the same entry is left to further steps if the member has more partitions than this. */
+struct cmd_member_step {
+	struct str id;
+	uint32_t partitions;
+};
+extern const struct record_type cmd_broker_renew_type, cmd_member_step_type;
+
 /* Record which of a broker's timers ran out. Each is named by the index that started it (0: it is still running), so a
  * heartbeat that is applied first voids the timeout. */
 struct cmd_broker_timeout {

@@ -23,6 +23,7 @@
 #define OLD_READER_MS 50  /* a reader older than this keeps pages alive ... */
 #define PACED_COMMIT_MS 2 /* ... so commits are spaced, else the file grows manyfold */
 #define SYNC_EVERY_MS 10000
+#define IDLE_SYNC_EVERY_MS 30000 /* when only heartbeats were applied; the kernel writes pages back as often */
 /* Consensus learns in its next turn what was applied, at the latest after this. Nothing there is in a hurry for it:
  * clients are answered by apply, and raft hands out far ahead. To be woken for each transaction cost it a quarter of
  * its turns. */
@@ -37,9 +38,15 @@ void node_apply_hand_out(struct node *n, const struct entry *committed, size_t c
 	b->committed = n->view.commit_index;
 	b->count = count;
 	for (size_t i = 0; i < count; i++) {
-		b->items[i].entry = committed[i];
+		b->items[i] = (struct node_apply_item){ .entry = committed[i] };
 		entry_ref(&committed[i]);
-		b->items[i].reply = node_pending_take(n, committed[i].index);
+		node_pending_take(n, &b->items[i]);
+		if (node_entry_is_heartbeat(&committed[i])) {
+			n->heartbeats.entries++;
+			n->heartbeats.bytes += committed[i].len;
+		} else {
+			n->sync.last_write = committed[i].index;
+		}
 	}
 	const bool put = queue_put(n->apply_in, &b);
 	assert(put); /* raft hands out at most as many entries as there are slots */
@@ -87,13 +94,18 @@ static void run_sync_job(struct job *j)
 	wake_signal(&n->wake);
 }
 
+static uint64_t next_sync_ms(const struct node_sync_job *s)
+{
+	return s->next_ms + (s->last_write > s->last_applied ? 0 : IDLE_SYNC_EVERY_MS - SYNC_EVERY_MS);
+}
+
 /* Not for safety, which is the log's: only who syncs is told of pages that the disk did not take, and the last sync, at
  * a stop, is a short one. The first write after a pause is synced at once. Oftener it would write the same pages again
  * and again, and the log's syncs wait behind them: each second, one write in a hundred took three times as long. */
 static void sync_in_turn(struct node *n)
 {
 	struct node_sync_job *s = &n->sync;
-	if (n->o.sync_fsm || n->now < s->next_ms || n->applied_told == s->last_applied ||
+	if (n->o.sync_fsm || n->now < next_sync_ms(s) || n->applied_told == s->last_applied ||
 	    atomic_load_explicit(&s->busy, memory_order_acquire))
 		return;
 	s->next_ms = n->now + SYNC_EVERY_MS;
@@ -113,8 +125,8 @@ uint64_t node_apply_timers(struct node *n)
 	else if (due != 0)
 		next = due;
 	sync_in_turn(n);
-	if (!n->o.sync_fsm && n->applied_told != n->sync.last_applied && n->sync.next_ms > n->now)
-		next = node_sooner(next, n->sync.next_ms);
+	if (!n->o.sync_fsm && n->applied_told != n->sync.last_applied && next_sync_ms(&n->sync) > n->now)
+		next = node_sooner(next, next_sync_ms(&n->sync));
 	return next;
 }
 
@@ -245,10 +257,10 @@ static void finish_one(struct node_apply_side *a, const struct fsm_result *resul
 {
 	struct node_apply_batch *b = a->first;
 	struct node_apply_item *it = &b->items[a->done];
-	if (result)
-		node_answer(&it->reply, result->refusal, it->entry.index, result->command);
-	else
-		node_answer(&it->reply, ERR_CLOSED, it->entry.index, 0);
+	for (size_t i = 0; i <= it->other_count; i++)
+		node_answer(i == 0 ? &it->reply : &it->others[i - 1], result ? result->refusal : ERR_CLOSED,
+		            it->entry.index, result ? result->command : 0);
+	mem_free(it->others);
 	entry_unref(&it->entry);
 	if (++a->done < b->count)
 		return;
@@ -480,6 +492,7 @@ void node_apply_discard(struct node *n)
 	take_queued(n);
 	while (a->first) {
 		a->first->items[a->done].reply.queue = NULL; /* whoever waited has ended before the node */
+		a->first->items[a->done].other_count = 0;
 		finish_one(a, NULL);
 	}
 	fsm_reader_fini(&a->reader);

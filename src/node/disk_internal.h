@@ -129,6 +129,8 @@ void node_log_discard(struct node *n);
 struct node_apply_item {
 	struct entry entry; /* count owned */
 	struct node_reply_to reply;
+	struct node_reply_to *others; /* of proposals that share the entry; owned */
+	size_t other_count;
 };
 
 struct node_apply_batch {
@@ -173,6 +175,7 @@ struct node_sync_job {
 	struct node *node;
 	_Atomic bool busy;
 	raft_index last_applied; /* consensus': what the last sync covers */
+	raft_index last_write;   /* the newest entry handed to apply that is not a heartbeat */
 	uint64_t next_ms;
 };
 

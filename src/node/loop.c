@@ -96,7 +96,7 @@ static uint64_t stopped_turn(struct node *n)
 	node_look(n);
 	take_office(n);
 	node_pending_fail(n);
-	node_propose_drain(n); /* judged: all refused */
+	(void)node_propose_drain(n); /* judged: all refused */
 	node_read_refuse(n, ERR_STOPPED);
 	(void)node_transfer_turn(n);
 	node_snapshot_refuse(n, ERR_STOPPED);
@@ -140,7 +140,7 @@ uint64_t node_turn(struct node *n, uint64_t now_ms)
 	node_register_drain(n);
 	next = node_sooner(next, node_register_turn(n)); /* before proposals: it makes one on the leader */
 	node_migrate_turn(n);
-	node_propose_drain(n);
+	next = node_sooner(next, node_propose_drain(n));
 	node_read_drain(n);
 	next = node_sooner(next, node_transfer_turn(n));
 	next = node_sooner(next, node_promote_turn(n));

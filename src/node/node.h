@@ -120,7 +120,11 @@ struct node_proposal {
 	raft_term term;    /* refuse unless this is the term at append; 0 = any */
 	uint32_t max_type; /* newest entry type inside: the gate looks at it again at append */
 	bool urgent;       /* says that somebody lives: goes before all that waits, and is not refused for it */
-	uint64_t put_ns;   /* node_propose's own */
+	/* Not 0: it may wait this long to share an entry, and loses its header. It must be urgent and small, and apply
+	 * must never reject it. */
+	uint32_t share_ms;
+	uint32_t partitions; /* How many it changes without naming them, which counts like size under overload. */
+	uint64_t put_ns;     /* node_propose's own */
 };
 
 /* Times of a proposal's way through the node: into the log's queue, each sync, appended until committed, each

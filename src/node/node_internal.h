@@ -17,6 +17,7 @@
 #include "node/cluster_internal.h"
 #include "node/disk_internal.h"
 #include "node/gossip.h"
+#include "node/heartbeats.h"
 #include "node/integrity/integrity.h"
 #include "node/membership/identity.h"
 #include "node/node.h"
@@ -30,6 +31,7 @@
  * appended. Far more than a sync and a transaction take at once, so that nothing is lost by it. */
 #define NODE_IN_HAND_MAX 1024
 #define NODE_WINDOW_BYTES (256u << 10) /* The same limit by size: at most two such windows are not yet applied. */
+#define NODE_PARTITION_BYTES 64        /* what changing one partition counts toward a window */
 #define NODE_TURN_WAIT_MS 2000         /* who waited so long to be appended is refused: the rest comes sooner */
 #define NODE_ASK_SLOTS 64              /* transfers; changes of the configuration */
 #define NODE_WATCHERS_MAX 72           /* 64 HTTP threads and the control lanes */
@@ -47,7 +49,7 @@ struct node_pending {
 	struct node_reply_to reply;
 };
 
-/* Proposals in the log and not yet handed to apply, by ascending index. */
+/* Proposals in the log and not yet handed to apply, by ascending index. Those that share an entry repeat it. */
 struct node_pending_ring {
 	struct node_pending *slots;
 	size_t cap; /* power of two */
@@ -55,11 +57,11 @@ struct node_pending_ring {
 };
 
 void node_answer(const struct node_reply_to *to, int code, raft_index index, uint64_t detail); /* any thread */
-void node_propose_drain(struct node *n);
-bool node_propose_has_more(const struct node *n); /* that may be taken now */
-struct node_reply_to node_pending_take(struct node *n, raft_index index);
-void node_pending_fail(struct node *n);             /* all: outcome unknown */
-void node_propose_refuse(struct node *n, int code); /* all that queued */
+uint64_t node_propose_drain(struct node *n);                          /* returns the next deadline */
+bool node_propose_has_more(const struct node *n);                     /* that may be taken now */
+void node_pending_take(struct node *n, struct node_apply_item *item); /* fills in the replies for its entry */
+void node_pending_fail(struct node *n);                               /* all: outcome unknown */
+void node_propose_refuse(struct node *n, int code);                   /* all that queued */
 
 /* ---- reads (certain.c) ---- */
 
@@ -181,6 +183,8 @@ struct node {
 	struct node_clock clock;
 	struct node_log_feed log_feed;
 	struct node_pending_ring pending;
+	struct node_shared shared;
+	struct node_heartbeat_count heartbeats;
 	struct node_reads reads;
 	struct node_start start;
 	struct node_transfer transfer;

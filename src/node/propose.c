@@ -51,24 +51,31 @@ static void ring_grow(struct node_pending_ring *r)
 static void pending_add(struct node *n, raft_index index, const struct node_reply_to *reply, uint64_t now_ns)
 {
 	struct node_pending_ring *r = &n->pending;
-	assert(r->count == 0 || ring_at(r, r->count - 1)->index < index);
+	assert(r->count == 0 || ring_at(r, r->count - 1)->index <= index);
 	if (r->count == r->cap)
 		ring_grow(r);
 	*ring_at(r, r->count) = (struct node_pending){ .index = index, .since_ns = now_ns, .reply = *reply };
 	r->count++;
 }
 
-struct node_reply_to node_pending_take(struct node *n, raft_index index)
+void node_pending_take(struct node *n, struct node_apply_item *item)
 {
 	struct node_pending_ring *r = &n->pending;
-	if (r->count == 0 || ring_at(r, 0)->index > index)
-		return (struct node_reply_to){ .queue = NULL };
+	const raft_index index = item->entry.index;
+	size_t count = 0;
+	while (count < r->count && ring_at(r, count)->index <= index)
+		count++;
+	if (count == 0)
+		return;
 	assert(ring_at(r, 0)->index == index); /* entries are handed out in order, none is passed over */
-	const struct node_reply_to reply = ring_at(r, 0)->reply;
 	prom_observe(&n->stages.replicate, clock_mono_ns() - ring_at(r, 0)->since_ns);
-	r->head = (r->head + 1) & (r->cap - 1);
-	r->count--;
-	return reply;
+	item->reply = ring_at(r, 0)->reply;
+	item->other_count = count - 1;
+	item->others = count > 1 ? mem_alloc(item->other_count * sizeof(*item->others)) : NULL;
+	for (size_t i = 1; i < count; i++)
+		item->others[i - 1] = ring_at(r, i)->reply;
+	r->head = (r->head + count) & (r->cap - 1);
+	r->count -= count;
 }
 
 void node_pending_fail(struct node *n)
@@ -153,7 +160,31 @@ static void append(struct node *n, struct batch *b)
 	b->bytes = 0;
 }
 
-void node_propose_drain(struct node *n)
+/* The node's role may have changed while the proposals waited, so they are validated again. */
+static void append_shared(struct node *n, uint64_t now_ns)
+{
+	struct node_shared *s = &n->shared;
+	const struct node_proposal all = { .term = s->term, .max_type = s->builder.max_type, .urgent = true };
+	struct slab *slab = node_shared_finish(s, n->o.id, n->now);
+	struct entry entry = { .kind = ENTRY_COMMAND, .len = (uint32_t)slab->len, .data = slab->data, .slab = slab };
+	int rc = judge(n, &all, now_ns);
+	if (rc == 0) {
+		entry_stamp_time(slab, node_clock_stamp(n));
+		rc = raft_propose(n->raft, &entry, 1);
+	}
+	for (size_t i = 0; i < s->count; i++) {
+		if (rc != 0)
+			node_answer(&s->replies[i], rc, 0, 0);
+		else
+			pending_add(n, entry.index, &s->replies[i], now_ns);
+	}
+	if (rc == 0)
+		node_gate_note_use(n, &entry);
+	entry_unref(&entry);
+	s->count = 0;
+}
+
+uint64_t node_propose_drain(struct node *n)
 {
 	struct batch b;
 	b.count = 0;
@@ -174,6 +205,13 @@ void node_propose_drain(struct node *n)
 			slab_unref(p.entry);
 			continue;
 		}
+		if (p.share_ms > 0) {
+			if (n->shared.count == NODE_SHARED_MAX ||
+			    (n->shared.count > 0 && n->shared.term != n->view.term))
+				append_shared(n, now_ns);
+			node_shared_add(&n->shared, &p, n->view.term, n->now);
+			continue;
+		}
 		if (b.count == BATCH_ENTRIES || b.bytes + p.entry->len > BATCH_BYTES)
 			append(n, &b);
 		b.entries[b.count] = (struct entry){
@@ -181,11 +219,15 @@ void node_propose_drain(struct node *n)
 		};
 		b.replies[b.count++] = p.reply;
 		b.bytes += p.entry->len;
-		n->window_bytes += p.entry->len;
+		n->window_bytes += p.entry->len + (size_t)p.partitions * NODE_PARTITION_BYTES;
 		if (n->window_bytes >= NODE_WINDOW_BYTES)
 			left = 0;
 	}
+	/* Other entries bring a sync anyway, and the heartbeats must not end up after them. */
+	if (n->shared.count > 0 && (b.count > 0 || n->now >= n->shared.due_ms || n->stopped[0] != '\0'))
+		append_shared(n, now_ns);
 	append(n, &b);
+	return n->shared.count > 0 ? n->shared.due_ms : UINT64_MAX;
 }
 
 /* ---- any thread ---- */

@@ -8,6 +8,7 @@
 #include "fsm/partitions/progress.h"
 #include "fsm/reports/reports.h"
 #include "service/auth/auth.h"
+#include "service/backlog.h"
 #include "service/idem.h"
 #include "service/reads.h"
 #include "service/remotes/remotes.h"
@@ -214,28 +215,48 @@ void svc_wait_index(struct svc *s, raft_index index, uint32_t timeout_ms, svc_re
 
 /* ---- dispatch ---- */
 
-void svc_run(struct svc *s, const struct svc_request *rq, svc_done done, void *arg)
+static bool is_plain_read(const struct svc *s, const struct svc_request *rq)
 {
 	const struct svc_operation *op = &svc_ops[rq->op];
 
-	if (rq->cluster.p && svc_names_other_cluster(s, rq)) {
-		fail_other_cluster(s, done, arg);
-		return;
-	}
-	if (op->read && !(op->flags & OP_CONFIRM) && !rq->strong && rq->min_index <= svc_applied_index(s)) {
-		read_now(s, rq, done, arg);
-		return;
-	}
-	struct svc_task *t = svc_task_begin(s, rq, done, arg);
+	return op->read && !(op->flags & OP_CONFIRM) && !rq->strong && rq->min_index <= svc_applied_index(s);
+}
 
-	if (!t)
-		fail_overloaded(s, done, arg);
-	else if (op->write)
+static void start_task(struct svc_task *t, enum svc_wake why)
+{
+	const struct svc_operation *op = &svc_ops[t->rq.op];
+
+	(void)why;
+	if (op->write)
 		svc_write_start(t);
 	else if (op->read || op->flags & OP_LOCAL)
 		svc_read_start(t);
 	else
 		op->task(t);
+}
+
+void svc_run(struct svc *s, const struct svc_request *rq, svc_done done, void *arg)
+{
+	if (rq->cluster.p && svc_names_other_cluster(s, rq)) {
+		fail_other_cluster(s, done, arg);
+		return;
+	}
+	const bool admitted = svc_backlog_admits(s, rq);
+
+	if (admitted && is_plain_read(s, rq)) {
+		read_now(s, rq, done, arg);
+		return;
+	}
+	struct svc_task *t = svc_task_begin(s, rq, done, arg);
+
+	if (!t) {
+		fail_overloaded(s, done, arg);
+	} else if (admitted) {
+		start_task(t, SVC_WAKE_REACHED);
+	} else {
+		t->resume = start_task;
+		svc_backlog_add(t, SVC_WAKE_REACHED, false);
+	}
 }
 
 void svc_turn(struct svc *s, uint64_t now_ms)

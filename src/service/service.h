@@ -193,6 +193,10 @@ void svc_turn(struct svc *s, uint64_t now_ms);
 /* Last thing before the thread blocks, after wake_prepare: ends the read transaction and arms the watcher. Lowers
  * *next_ms to the next monotonic deadline. False: there is work, do not block but call svc_turn. */
 bool svc_prepare_sleep(struct svc *s, uint64_t *next_ms);
+/* From now on, postpone requests once a turn has run for a few milliseconds. svc_prepare_sleep ends a turn. */
+void svc_limit_turns(struct svc *s);
+bool svc_has_backlog(const struct svc *s);
+bool svc_op_is_urgent(enum svc_op op);       /* It keeps a lease alive, so overload neither delays nor rejects it. */
 size_t svc_outstanding(const struct svc *s); /* operations not yet answered */
 
 /* The node's status, copied when it moved; borrowed until the next call. `version` (may be NULL) moves when it does. */

@@ -4,6 +4,7 @@
 
 #include "base/clock.h"
 #include "base/mem.h"
+#include "service/backlog.h"
 #include "service/task.h"
 
 #define ARENA_KEEP (16u << 10) /* a task that used more gives its memory back */
@@ -75,6 +76,11 @@ static void link_waiting(struct svc_task *t, enum svc_task_state state, uint64_t
 static void resume(struct svc_task *t, enum svc_wake why)
 {
 	unlink_waiting(t);
+	/* Only a task with `done` has a request. The others wait for an index or a login, which costs little. */
+	if (t->done && !svc_backlog_admits(t->svc, &t->rq)) {
+		svc_backlog_add(t, why, true);
+		return;
+	}
 	t->state = SVC_TASK_RUNNING;
 	t->resume(t, why);
 }
@@ -280,6 +286,7 @@ void svc_tasks_turn(struct svc *s, uint64_t now_ms)
 	take_completions(s);
 	take_asked(s);
 	take_waiting(s, now_ms);
+	svc_backlog_turn(s);
 }
 
 /* What changed between the turn and now is seen once more before the thread sleeps, after its wish to be woken stands.
@@ -287,8 +294,9 @@ void svc_tasks_turn(struct svc *s, uint64_t now_ms)
 bool svc_tasks_prepare_sleep(struct svc *s, uint64_t *next_ms)
 {
 	raft_index want = s->follow ? s->follow + 1 : 0;
-	bool work = !queue_is_empty(s->completions) || !queue_is_empty(s->asked);
+	bool work = !queue_is_empty(s->completions) || !queue_is_empty(s->asked) || svc_has_backlog(s);
 
+	s->backlog.turn_ends_ns = 0;
 	for (const struct svc_task *t = s->waiting; t; t = t->next) {
 		if (t->state == SVC_TASK_NAME && svc_name_is_free(&s->shared->names, t->stripe))
 			work = true;

@@ -66,6 +66,7 @@ struct svc_shared {
 enum svc_task_state {
 	SVC_TASK_FREE,
 	SVC_TASK_RUNNING,   /* inside one of its steps */
+	SVC_TASK_QUEUED,    /* until the thread has time for it; see backlog.h */
 	SVC_TASK_APPLIED,   /* until this node has applied `want` */
 	SVC_TASK_READ,      /* until the node answers with a read index */
 	SVC_TASK_NAME,      /* until the topic's name is free */
@@ -95,6 +96,8 @@ struct svc_task {
 	uint32_t asked_seq; /* of the question asked last */
 	struct node_completion completion;
 	void (*resume)(struct svc_task *t, enum svc_wake why);
+	struct svc_task *queued_next; /* SVC_TASK_QUEUED */
+	enum svc_wake queued_why;
 
 	struct svc_request rq; /* a copy; its texts are the caller's */
 	svc_done done;         /* one of these two is called, once */
@@ -107,6 +110,10 @@ struct svc_task {
 	svc_task_fn *cleanup;        /* optional; runs once when the task ends or the service is freed */
 	struct str target;           /* for the audit log, when the body and not the path names the resource */
 	struct svc_task *login_next; /* auth.c's own */
+};
+
+struct svc_task_queue {
+	struct svc_task *first, *last;
 };
 
 struct svc {
@@ -125,6 +132,11 @@ struct svc {
 	size_t free_count;
 	size_t outstanding;
 	struct svc_task *waiting; /* those with a deadline */
+	struct {
+		bool enabled;
+		uint64_t turn_ends_ns; /* 0 until the turn's first request */
+		struct svc_task_queue begun, fresh;
+	} backlog;
 	struct fsm_reader reader;
 	struct buf scratch; /* body of an answer given at once */
 	struct arena arena; /* of one read */

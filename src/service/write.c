@@ -253,6 +253,11 @@ static enum svc_verdict check(struct svc_task *t, struct store_txn *txn, struct 
 	return v == SVC_VERDICT_OK ? svc_policy_admit(t, txn, a, rc) : v;
 }
 
+bool svc_write_is_confirmed(const struct svc_task *t)
+{
+	return t->write->is_confirmed && fsm_reader_index(&t->svc->reader) >= t->write->confirmed;
+}
+
 void svc_write_check(struct svc_task *t)
 {
 	const struct node_status *st = svc_node_status(t->svc, NULL);
@@ -298,7 +303,7 @@ void svc_write_check(struct svc_task *t)
 		return;
 	case SVC_VERDICT_UNCHANGED:
 	case SVC_VERDICT_REFUSED:
-		if (w->is_confirmed && fsm_reader_index(&t->svc->reader) >= w->confirmed)
+		if (svc_write_is_confirmed(t))
 			answer_refused(t, &a);
 		else
 			write_confirm(t, &a);
@@ -406,7 +411,10 @@ void svc_write_propose(struct svc_task *t)
 	entry_builder_init(&b);
 	const bool verified = fsm_reader_verify(&t->svc->reader, true);
 
+	w->share_ms = 0;
 	w->kind->build(t, &b);
+	p.share_ms = w->share_ms;
+	p.partitions = w->partitions;
 	fsm_reader_verify(&t->svc->reader, verified);
 	svc_idem_plan(t, &h);
 	p.max_type = w->max_type = h.has_idem && b.max_type < FSM_IDEM_TYPE ? FSM_IDEM_TYPE : b.max_type;

@@ -71,7 +71,8 @@ struct svc_write {
 	raft_index confirmed;        /* a read index obtained after the request arrived */
 	bool is_confirmed;
 	unsigned changed_tries;
-	bool uses_reserve; /* starts as the kind's; `check` may change it */
+	bool uses_reserve;             /* starts as the kind's; `check` may change it */
+	uint32_t share_ms, partitions; /* for struct node_proposal; `build` may set them */
 	svc_task_fn *deferred;
 	struct svc_policy_call admission, allowed, *pending_call;
 	bool idem_entered; /* the write runs under an Idempotency-Key */
@@ -100,6 +101,8 @@ bool svc_write_no_body(struct svc_task *t, struct svc_answer *a);
 
 /* ---- for `check` and `answer` ---- */
 
+/* Will a refusal or an unchanged result of this check be sent? Otherwise the check runs again on a confirmed state. */
+bool svc_write_is_confirmed(const struct svc_task *t);
 /* Validate a command with the code that will apply it. */
 enum svc_verdict svc_write_validate(struct svc_task *t, struct store_txn *txn, unsigned type, const void *command,
                                     struct svc_answer *a, int *rc);

@@ -9,33 +9,6 @@
 
 /* ---- giving up what a member held ---- */
 
-/* Rows are written while they are walked, so they are gathered first. */
-int member_list_partitions(struct apply *a, struct str id, struct fsm_place **out, size_t *count)
-{
-	struct member_row row;
-	struct fsm_place_iter it = { 0 };
-	struct fsm_place at;
-	size_t n = 0;
-	int rc = member_row_load(a, id, &row);
-	if (rc)
-		return rc;
-	const size_t room = (size_t)row.counts.owned + row.counts.coming + row.counts.follows;
-	*out = arena_alloc(a->arena, (room + 1) * sizeof(**out));
-	rc = fsm_held_open(&it, a->txn, id, NULL);
-	while (rc == 0 && (rc = fsm_place_next(&it, &at)) == 0) {
-		if (n == room) {
-			rc = fsm_corrupt(a, STORE_X_MEMBER, id,
-			                 "its partition count is lower than the number of assignments");
-			break;
-		}
-		at.topic = arena_str(a->arena, at.topic);
-		(*out)[n++] = at;
-	}
-	fsm_place_close(&it);
-	*count = n;
-	return rc == ERR_NOTFOUND ? 0 : rc;
-}
-
 /* What `p` is without the member's copy. `stays`: it goes on as a replica that lacks everything. */
 static struct place without(const struct place *p, struct str id, bool stays)
 {
@@ -55,22 +28,14 @@ static struct place without(const struct place *p, struct str id, bool stays)
 
 /* A partition that it alone held has no owner any more, one with other copies waits for a leader among them, and a move
  * to it ends. */
-static int release(struct apply *a, struct str id, bool stays)
+int member_release_partition(struct apply *a, struct str id, const struct fsm_place *at, bool stays)
 {
-	struct fsm_place *held;
-	size_t count;
-	int rc = member_list_partitions(a, id, &held, &count);
-	for (size_t i = 0; rc == 0 && i < count; i++) {
-		struct place row;
-		rc = place_load(a, held[i].topic, held[i].partition, &row);
-		if (rc == ERR_NOTFOUND)
-			return fsm_corrupt(a, STORE_X_BY_MEMBER, id, "it names a partition without a row");
-		if (rc)
-			return rc;
-		const struct place now = without(&row, id, stays);
-		rc = place_store(a, &row, &now);
-	}
-	return rc;
+	struct place row;
+	const int rc = place_load(a, at->topic, at->partition, &row);
+	if (rc)
+		return rc;
+	const struct place now = without(&row, id, stays);
+	return place_store(a, &row, &now);
 }
 
 /* ---- 67 ---- */
@@ -156,7 +121,7 @@ int member_register(struct apply *a, const struct cmd_member_register *c, bool b
 	};
 	rc = fsm_del(a, STORE_REMOVED_MEMBERS, c->id);
 	if (rc == 0 && other_store)
-		rc = release(a, c->id, true);
+		rc = member_on_event(a, c->id, BROKER_DISK_LOST);
 	if (rc == 0 && !beside)
 		rc = member_store(a, is_new ? NULL : &old, &now);
 	return rc ? rc : store_row(a, c, is_new, beside);
@@ -195,6 +160,6 @@ int fsm_member_lost(struct apply *a, const void *command)
 		return FSM_MEMBER_ALIVE;
 	if (is_judging(a))
 		return 0;
-	rc = release(a, c->id, false);
+	rc = member_on_event(a, c->id, BROKER_LOST);
 	return rc ? rc : member_erase(a, c->id, c->at);
 }

@@ -128,8 +128,8 @@ int fsm_broker_register(struct apply *a, const void *command)
 	if (rc || running)
 		return rc;
 	if (!emptied && (stopped || SIM_FAULT("restart-keeps-status")))
-		return row.counts.leads ? replicas_on_broker_event(a, m->id, BROKER_RETURNED) : 0;
-	return replicas_on_broker_event(a, m->id, emptied ? BROKER_EMPTIED : BROKER_RESTARTED);
+		return row.counts.leads ? member_on_event(a, m->id, BROKER_RETURNED) : 0;
+	return member_on_event(a, m->id, emptied ? BROKER_EMPTIED : BROKER_RESTARTED);
 }
 
 static int load_broker(struct apply *a, struct str id, struct member *m, struct fsm_broker *b)
@@ -158,6 +158,15 @@ int fsm_broker_heartbeat(struct apply *a, const void *command)
 	heard.status = STR_LIT(MEMBER_ALIVE);
 	heard.last_heartbeat = c->at;
 	return member_store(a, &member, &heard);
+}
+
+int fsm_broker_renew(struct apply *a, const void *command)
+{
+	const struct cmd_broker_renew *c = command;
+	const int rc = fsm_member_session(a, &(struct cmd_member_session){ c->id, c->session });
+	if (rc)
+		return rc < 0 ? rc : 0;
+	return fsm_broker_heartbeat(a, &(struct cmd_broker_heartbeat){ c->id, c->at, c->lease_ms });
 }
 
 int fsm_broker_timeout(struct apply *a, const void *command)
@@ -204,7 +213,7 @@ int fsm_broker_stop(struct apply *a, const void *command)
 		rc = broker_finish_stop(a, id);
 	if (rc || SIM_FAULT("shutdown-keeps-in-sync"))
 		return rc;
-	return replicas_on_broker_event(a, id, BROKER_STOPPED);
+	return member_on_event(a, id, BROKER_STOPPED);
 }
 
 /* A server may return with an empty data directory. A broker beside it that has no session cannot report whether its
@@ -222,7 +231,7 @@ int brokers_on_conf_change(struct apply *a, const struct raft_conf *before, cons
 			continue;
 		rc = fsm_get_broker(a->txn, id, &b);
 		if (rc == 0 && !fsm_broker_is_known(&b))
-			rc = replicas_on_broker_event(a, id, BROKER_RESTARTED);
+			rc = member_on_event(a, id, BROKER_RESTARTED);
 	}
 	return rc ? rc : notes_seal(a, noted);
 }

@@ -111,24 +111,14 @@ static int apply_event(struct apply *a, const struct place *before, struct str i
 	return rc ? rc : store_set(a, before, &now);
 }
 
-int replicas_on_broker_event(struct apply *a, struct str id, enum broker_event event)
+int replicas_on_broker_event(struct apply *a, struct str id, const struct fsm_place *at, enum broker_event event)
 {
-	struct fsm_place *held;
-	size_t count;
-	int rc = member_list_partitions(a, id, &held, &count);
-	a->places_follow = true;
-	for (size_t i = 0; rc == 0 && i < count; i++) {
-		struct place p;
-		if (!(held[i].roles & FSM_ROLE_REPLICA) ||
-		    (event == BROKER_STOPPED && (held[i].roles & FSM_ROLE_OWNER)) ||
-		    fsm_partition_is_held(a->txn, held[i].topic, held[i].partition))
-			continue;
-		rc = place_load(a, held[i].topic, held[i].partition, &p);
-		if (rc == 0)
-			rc = apply_event(a, &p, id, event);
-	}
-	a->places_follow = false;
-	return rc ? rc : places_flush(a);
+	struct place p;
+	if (!(at->roles & FSM_ROLE_REPLICA) || (event == BROKER_STOPPED && (at->roles & FSM_ROLE_OWNER)) ||
+	    fsm_partition_is_held(a->txn, at->topic, at->partition))
+		return 0;
+	const int rc = place_load(a, at->topic, at->partition, &p);
+	return rc ? rc : apply_event(a, &p, id, event);
 }
 
 static int evict_silent_followers(struct apply *a, const struct place *before)

@@ -5,12 +5,13 @@
 #include "fsm/fsm_internal.h"
 
 fsm_command_fn fsm_broker_register, fsm_broker_heartbeat, fsm_broker_timeout, fsm_broker_stop;
+fsm_command_fn fsm_broker_renew, fsm_member_step;
 fsm_command_fn fsm_leader_elect, fsm_replica_report, fsm_replica_resign, fsm_replicas_evict, fsm_topic_durability;
 
 /* members/brokers.c */
 
-/* The partitions that name a member, copied into the arena in topic order. */
-MUST_CHECK int member_list_partitions(struct apply *a, struct str id, struct fsm_place **out, size_t *count);
+/* Remove the member's data from one partition. With `stays`, it remains a replica that has no records. */
+MUST_CHECK int member_release_partition(struct apply *a, struct str id, const struct fsm_place *at, bool stays);
 MUST_CHECK int member_register(struct apply *a, const struct cmd_member_register *c, bool beside);
 
 /* members/leases.c */
@@ -41,13 +42,22 @@ MUST_CHECK int place_version(struct apply *a, struct str topic, uint32_t partiti
 
 /* partitions/in_sync.c */
 
+/* The numbers are stored, and give the order in which several events are applied to a partition. */
 enum broker_event {
 	BROKER_STOPPED,   /* It stopped cleanly, and keeps its data. */
 	BROKER_RETURNED,  /* It started again after a clean stop. */
 	BROKER_RESTARTED, /* It may have lost the tail of any log. */
+	BROKER_DISK_LOST, /* The disk that had its data is gone. */
 	BROKER_EMPTIED,   /* It has a new disk. */
+	BROKER_LOST,      /* It will not return. */
 };
-/* Update every replica set that names the member. */
-MUST_CHECK int replicas_on_broker_event(struct apply *a, struct str id, enum broker_event event);
+/* Update one replica set that names the member. */
+MUST_CHECK int replicas_on_broker_event(struct apply *a, struct str id, const struct fsm_place *at,
+                                        enum broker_event event);
+
+/* members/steps.c */
+
+/* Apply the event to every partition that names the member, now or in later steps. */
+MUST_CHECK int member_on_event(struct apply *a, struct str id, enum broker_event event);
 
 #endif /* FSM_PARTITIONS_PROTOCOL_INTERNAL_H */

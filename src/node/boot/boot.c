@@ -306,6 +306,7 @@ static void discard_queued(struct node *n)
 	node_read_fini(n);
 	mem_free(n->inbox.events);
 	mem_free(n->pending.slots);
+	entry_builder_fini(&n->shared.builder);
 	mem_free(n->reports);
 }
 

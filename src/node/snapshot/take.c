@@ -22,6 +22,9 @@
 #include "base/fault.h"
 #include "base/mem.h"
 
+#define HEARTBEAT_BYTES_MIN (16u << 20)
+#define RECORD_HEADER_BYTES 64 /* of an entry in the log */
+
 #define DEFAULT_ENTRIES 8192
 #define DEFAULT_INTERVAL_S 120
 #define DEFAULT_KEPT 2
@@ -150,12 +153,22 @@ static const struct snapfile *current_file(const struct node *n)
 	return f && f->index == n->applied_told ? f : NULL;
 }
 
+/* A snapshot rewrites the whole database, which pays off only once the heartbeats in the log are as large. */
+static bool has_many_heartbeats(const struct node *n)
+{
+	const uint64_t bytes = n->heartbeats.bytes + n->heartbeats.entries * RECORD_HEADER_BYTES;
+	struct store_space space;
+	store_get_space(fsm_store(n->fsm), &space);
+	return bytes >= HEARTBEAT_BYTES_MIN && bytes >= space.used_bytes;
+}
+
 static bool is_due(const struct node *n)
 {
 	const struct node_snapshot_side *s = &n->snap;
 	if (n->applied_told == 0 || current_file(n))
 		return false;
-	return s->wanted || n->applied_told >= s->counted_from + n->o.snapshot_entries;
+	return s->wanted || has_many_heartbeats(n) ||
+	       n->applied_told >= s->counted_from + n->heartbeats.entries + n->o.snapshot_entries;
 }
 
 static void begin_take(struct node *n)
@@ -212,8 +225,11 @@ void node_snapshot_note(struct node *n, const struct snapfile_info *info)
 		.index = info->index, .term = info->term, .bytes = info->file_len, .verified = true
 	};
 	snapfiles_put(&s->files, &f);
-	if (info->index > s->counted_from)
+	if (info->index > s->counted_from) {
 		s->counted_from = info->index;
+		/* Those that were applied while the snapshot was written count as ordinary entries. */
+		n->heartbeats = (struct node_heartbeat_count){ 0 };
+	}
 	node_snapshot_show(n);
 }
 

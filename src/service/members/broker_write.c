@@ -7,11 +7,14 @@
 #include "base/clock.h"
 #include "base/fault.h"
 #include "base/rand.h"
+#include "fsm/members/steps.h"
 #include "service/members/members.h"
 #include "service/members/rollback.h"
 #include "service/write.h"
 
 #define SHUTDOWN_STALL_MS 8000 /* A shutdown fails if no leadership moves for this long. */
+#define SHARE_DIVISOR 30       /* A heartbeat waits at most this part of its interval for others, */
+#define SHARE_MAX_MS 100       /* and no longer than this. */
 
 struct broker_write {
 	union {
@@ -174,6 +177,9 @@ static void register_build(struct svc_task *t, struct entry_builder *b)
 	const struct cmd_member_register cmd = register_command(w);
 	const struct cmd_broker_register broker = broker_command(t, &cmd);
 
+	/* A stored response could be replayed before the last step. */
+	if (t->rq.idem_key.len == 0)
+		svc_steps_build(t, cmd.id, b);
 	if (w->legacy)
 		entry_builder_add(b, CMD_MEMBER_REGISTER, &cmd);
 	else
@@ -257,8 +263,10 @@ static void register_answer(struct svc_task *t, raft_index index, struct svc_ans
 	hex64(hex, svc_node_status(t->svc, NULL)->cluster_id);
 	json_field_cstr(&w, "cluster_id", hex);
 	if (!wr->legacy) {
+		const raft_index entry = index == SVC_INDEX_PLANNED ? index : t->completion.index;
+
 		json_field_u64(&w, "registration",
-		               wr->broker.registration == SVC_INDEX_PLANNED ? index : wr->broker.registration);
+		               wr->broker.registration == SVC_INDEX_PLANNED ? entry : wr->broker.registration);
 		broker_features_write(&w, wr->broker.features);
 	}
 	put_terms(t, wr->body.member_register.id, index, &w);
@@ -267,21 +275,13 @@ static void register_answer(struct svc_task *t, raft_index index, struct svc_ans
 	a->index = index;
 }
 
-/* A restart may have left partitions without a leader. */
-static void register_ended(struct svc_task *t, const struct svc_answer *a)
-{
-	(void)t;
-	if (a->status == 201)
-		(void)svc_control_wake();
-}
-
 const struct svc_write_kind svc_member_register_kind = {
 	.state_size = sizeof(struct broker_write),
 	.urgent = true,
 	.parse = register_parse,
 	.check = register_check,
 	.build = register_build,
-	.ended = register_ended,
+	.applied = svc_steps_applied,
 	.answer = register_answer,
 };
 
@@ -402,6 +402,36 @@ static void answer_standing(struct svc_task *t, raft_index index, struct svc_ans
 
 /* ---- heartbeat ---- */
 
+/* A heartbeat shares an entry, unless it has more to record. */
+static bool build_shared(struct svc_task *t, int64_t now_s, struct entry_builder *b)
+{
+	const struct broker_write *w = t->data;
+	const struct cmd_broker_renew c = { t->rq.member_id, presented_session(t, t->rq.member_id), now_s,
+		                            w->broker.lease.ms };
+	const uint64_t share_ms = w->timing.heartbeat_ms / SHARE_DIVISOR;
+
+	if (t->rq.idem_key.len > 0 || t->rq.seen_index > fsm_reader_index(&t->svc->reader) ||
+	    !svc_write_entry_enabled(t, CMD_BROKER_RENEW))
+		return false;
+	t->write->share_ms = (uint32_t)(share_ms < SHARE_MAX_MS ? share_ms : SHARE_MAX_MS);
+	entry_builder_add(b, CMD_BROKER_RENEW, &c);
+	return true;
+}
+
+/* A shared entry skips a heartbeat whose session has ended. Sessions never return, so one that is current now was
+ * current at apply. Otherwise the check runs again, and reports why. */
+static bool heartbeat_completed(struct svc_task *t)
+{
+	struct fsm_member_extra x;
+	struct store_txn *txn;
+	struct err e;
+
+	return t->completion.code == 0 && t->write->max_type == CMD_BROKER_RENEW &&
+	       (fsm_read(&t->svc->reader, &txn, &e) != 0 || fsm_get_member_extra(txn, t->rq.member_id, &x) != 0 ||
+	        !str_eq(x.session, presented_session(t, t->rq.member_id)) ||
+	        (x.kind == FSM_KIND_SERVER && !x.broker.beside));
+}
+
 /* One that was dead is alive again by it, which takes the whole record. */
 static void heartbeat_build(struct svc_task *t, struct entry_builder *b)
 {
@@ -411,6 +441,8 @@ static void heartbeat_build(struct svc_task *t, struct entry_builder *b)
 	struct member m = w->member;
 
 	svc_control_note_heartbeat(t->rq.member_id);
+	if (build_shared(t, now_s, b))
+		return;
 	build_session(t, b);
 	if (!w->legacy) {
 		const struct cmd_broker_heartbeat renewal = { t->rq.member_id, now_s, w->broker.lease.ms };
@@ -434,6 +466,7 @@ const struct svc_write_kind svc_member_heartbeat_kind = {
 	.urgent = true,
 	.check = check_session,
 	.build = heartbeat_build,
+	.completed = heartbeat_completed,
 	.answer = answer_standing,
 };
 
@@ -471,7 +504,9 @@ static void leave_build(struct svc_task *t, struct entry_builder *b)
 	build_session(t, b);
 	for (const struct svc_successor *h = w->successors; h; h = h->next)
 		entry_builder_add(b, CMD_LEADER_CHANGE, &h->change);
-	if (is_restart(t->data))
+	if (is_restart(w))
+		svc_steps_build(t, t->rq.member_id, b);
+	if (is_restart(w))
 		entry_builder_add(b, w->legacy ? CMD_MEMBER_DEAD : CMD_BROKER_STOP, &dead);
 	else
 		entry_builder_add(b, CMD_MEMBER_DRAINING, &drain);
@@ -488,7 +523,7 @@ static void await_successors(struct svc_task *t, enum svc_wake why)
 	const bool known =
 	    fsm_read(&t->svc->reader, &txn, &e) == 0 && fsm_get_member_extra(txn, t->rq.member_id, &x) == 0;
 
-	if (known && x.counts.leads == 0) {
+	if (known && x.counts.leads == 0 && !fsm_member_has_steps(txn, t->rq.member_id)) {
 		answer_standing(t, fsm_reader_index(&t->svc->reader), &a);
 		svc_write_answer(t, &a);
 		return;
@@ -498,8 +533,9 @@ static void await_successors(struct svc_task *t, enum svc_wake why)
 		w->deadline_ms = now_ms + SHUTDOWN_STALL_MS;
 	}
 	if (!known || why == SVC_WAKE_TIMEOUT || now_ms >= w->deadline_ms) {
-		svc_write_fail(t, 503, "outcome_unknown", "unknown",
-		               "the broker is marked as stopped but still leads partitions; repeat the request");
+		svc_write_fail(
+		    t, 503, "outcome_unknown", "unknown",
+		    "the broker is marked as stopped but still leads or follows partitions; repeat the request");
 		return;
 	}
 	t->resume = await_successors;
@@ -508,10 +544,11 @@ static void await_successors(struct svc_task *t, enum svc_wake why)
 
 static void leave_applied(struct svc_task *t)
 {
-	const struct broker_write *w = t->data;
+	struct broker_write *w = t->data;
 	struct svc_answer a = { 0 };
 
 	if (is_restart(w) && !w->legacy && svc_control_wake()) {
+		w->deadline_ms = clock_mono_ms() + SHUTDOWN_STALL_MS;
 		await_successors(t, SVC_WAKE_REACHED);
 		return;
 	}

@@ -419,8 +419,10 @@ static enum svc_verdict lost_check(struct svc_task *t, struct store_txn *txn, st
 {
 	struct member_write *w = t->data;
 	struct fsm_member_extra x;
-	enum svc_verdict v = svc_member_load(t, txn, &w->member, &x, a, rc);
+	enum svc_verdict v = svc_steps_check(t, txn);
 
+	if (v == SVC_VERDICT_OK)
+		v = svc_member_load(t, txn, &w->member, &x, a, rc);
 	if (v != SVC_VERDICT_OK)
 		return v;
 	w->counts = x.counts;
@@ -442,6 +444,7 @@ static void lost_build(struct svc_task *t, struct entry_builder *b)
 {
 	const struct cmd_member_lost cmd = lost_command(t);
 
+	svc_steps_build(t, cmd.id, b);
 	entry_builder_add(b, CMD_MEMBER_LOST, &cmd);
 }
 
@@ -468,5 +471,6 @@ const struct svc_write_kind svc_member_lost_kind = {
 	.parse = lost_parse,
 	.check = lost_check,
 	.build = lost_build,
+	.applied = svc_steps_applied,
 	.answer = lost_answer,
 };

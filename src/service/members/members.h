@@ -43,6 +43,13 @@ enum svc_verdict svc_session_check(struct svc_task *t, struct store_txn *txn, st
 /* Add the request's session as the first command, so that the entry is rejected if the session was replaced. */
 void svc_session_build(struct svc_task *t, struct str id, struct entry_builder *b);
 
+/* Let the following command of the entry change a large member's partitions in steps. */
+void svc_steps_build(struct svc_task *t, struct str id, struct entry_builder *b);
+/* An `applied` hook that calls `answer` after the last step, with an index that includes it. */
+svc_task_fn svc_steps_applied;
+/* For a `check` that relies on in-sync sets: defers it while any member has steps left. */
+enum svc_verdict svc_steps_check(struct svc_task *t, struct store_txn *txn);
+
 /* The member that X-Veena-Session names. Its `p` is NULL without that header. */
 struct str svc_session_member(const struct svc_task *t);
 struct member_timing svc_member_timing(const struct svc_shared *sh);

@@ -100,6 +100,8 @@ static enum svc_verdict check(struct svc_task *t, struct store_txn *txn, struct 
 		v = svc_member_load(t, txn, &m, &extra, a, rc);
 	if (v != SVC_VERDICT_OK)
 		return v;
+	if (!svc_write_is_confirmed(t))
+		return SVC_VERDICT_UNCHANGED; /* The next check stores the report. */
 	if (r->stats.p)
 		store_stats(t, fsm_member_key(FSM_REPORT_MEMBER_STATS, m.id), r->stats);
 	for (size_t i = 0; i < r->partitions.count; i++) {

@@ -428,6 +428,8 @@ static enum svc_verdict check(struct svc_task *t, struct store_txn *txn, struct 
 		return svc_write_require_entry(t, all->legacy ? CMD_IN_SYNC_CHANGE : CMD_REPLICA_REPORT, a);
 	}
 	all->planning = false;
+	if (!svc_write_is_confirmed(t))
+		return SVC_VERDICT_UNCHANGED; /* This response would be discarded. */
 	*rc = put_reports(t, txn, a);
 	return *rc ? SVC_VERDICT_FAILED : SVC_VERDICT_UNCHANGED;
 }

@@ -504,6 +504,8 @@ static void alter_build(struct svc_task *t, struct entry_builder *b)
 	if (w->has_config)
 		svc_add_topic_update(t, b, &update);
 	svc_schema_build(t, b);
+	if (w->has_replication || w->has_durability)
+		t->write->partitions = (uint32_t)w->plan.topic.partitions;
 	add_replication(w, b);
 	w->lead = b->count;
 	add_placements(t, b);
@@ -552,6 +554,7 @@ static void delete_build(struct svc_task *t, struct entry_builder *b)
 	struct svc_topic_write *w = t->data;
 	struct cmd_topic_delete_if cmd = { .name = w->plan.topic.name, .expect_id = w->plan.topic.id };
 
+	t->write->partitions = (uint32_t)w->plan.topic.partitions;
 	svc_add_topic_delete(t, b, &cmd);
 }
 

@@ -5,6 +5,7 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "fsm/members/steps.h"
 #include "fsm/partitions/elections.h"
 
 #define MODERN "'features':['lease','min_in_sync','fencing','log_ends','from_the_future']"
@@ -501,6 +502,43 @@ static void test_recovery_status_yields_to_heartbeats(void **state)
 	assert_holds(&status, "\"deletable_count\":10,");
 }
 
+static size_t count_in_sync(const char *topic, uint32_t partitions, const char *id)
+{
+	size_t count = 0;
+	for (uint32_t p = 0; p < partitions; p++) {
+		struct fsm_replicas set;
+		assert_int_equal(fsm_get_replicas(look(), str_of(topic), p, &set), 0);
+		const struct fsm_replica *r = fsm_replicas_find(&set, str_of(id));
+		count += r && r->in_sync;
+	}
+	fsm_read_end(&reader);
+	return count;
+}
+
+/* A broker must not serve while a replica that it may have lost still counts as complete. */
+static void test_large_member_changes_in_steps(void **state)
+{
+	enum { MANY = FSM_STEP_PARTITIONS + 100 };
+	struct fsm_partition p;
+	(void)state;
+	begin(MODERN, NULL);
+	create_replicated("large", MANY);
+
+	restart(2, MODERN);
+	assert_true(number("index") >= registrations[2] + 2);
+	assert_int_equal(fsm_get_partition(look(), S("large"), MANY - 1, &p), 0);
+	assert_in_range(p.at.version, registrations[2] + 2, number("index"));
+	assert_int_equal(count_in_sync("large", MANY, "b2"), 0);
+
+	assert_int_equal(call(3, SVC_MEMBER_LEAVE, "{'mode':'restart'}"), 200);
+	assert_int_equal(count_in_sync("large", MANY, "b3"), 0);
+
+	assert_int_equal(call(3, SVC_MEMBER_LOST, "{'if_nothing_lost':true}"), 200);
+	assert_int_equal(fsm_get_partition(look(), S("large"), MANY - 1, &p), 0);
+	assert_null(fsm_replicas_find(&p.set, S("b3")));
+	fsm_read_end(&reader);
+}
+
 static void test_heartbeat_voids_a_planned_eviction(void **state)
 {
 	(void)state;
@@ -780,6 +818,7 @@ int main(void)
 		TEST(test_registration_during_an_upgrade),
 		TEST(test_brokers_register_on_a_low_disk),
 		TEST(test_broker_beside_a_server),
+		TEST(test_large_member_changes_in_steps),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);

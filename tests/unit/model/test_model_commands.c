@@ -120,6 +120,8 @@ static const struct {
 	{ 110, "revoke token", "id" },
 	{ 111, "migrate to format 3", "rows" },
 	{ 112, "setting of format 3", "name value?" },
+	{ 113, "broker heartbeat", "id session at lease_ms" },
+	{ 114, "member step", "id partitions" },
 };
 
 static void describe(const struct record_type *t, struct buf *out)

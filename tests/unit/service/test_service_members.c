@@ -90,6 +90,7 @@ static void test_session_that_is_replaced_meanwhile(void **state)
 	assert_int_equal(world.proposal_count, 1);
 	assert_int_equal(apply_command(CMD_MEMBER_REGISTER, &newer), 0);
 	commit_one();
+	answer_read(0, world.index);
 	assert_answer(&a, 409, "session_replaced");
 }
 

@@ -1,0 +1,62 @@
+#include "service/backlog.h"
+
+#include "base/clock.h"
+#include "service/write.h"
+
+#define TURN_NS 4000000       /* for requests as they arrive, and as much again for the queue */
+#define BULK_BYTES (4u << 10) /* A request with a larger body does not overtake the queue. */
+
+bool svc_op_is_urgent(enum svc_op op)
+{
+	return svc_ops[op].write && svc_ops[op].write->urgent;
+}
+
+bool svc_has_backlog(const struct svc *s)
+{
+	return s->backlog.begun.first || s->backlog.fresh.first;
+}
+
+bool svc_backlog_admits(struct svc *s, const struct svc_request *rq)
+{
+	if (!s->backlog.enabled || svc_op_is_urgent(rq->op))
+		return true;
+	if (rq->body.len > BULK_BYTES && svc_has_backlog(s))
+		return false;
+	const uint64_t now_ns = clock_mono_ns();
+
+	if (s->backlog.turn_ends_ns == 0)
+		s->backlog.turn_ends_ns = now_ns + TURN_NS;
+	return now_ns < s->backlog.turn_ends_ns;
+}
+
+void svc_backlog_add(struct svc_task *t, enum svc_wake why, bool has_begun)
+{
+	struct svc_task_queue *q = has_begun ? &t->svc->backlog.begun : &t->svc->backlog.fresh;
+
+	t->state = SVC_TASK_QUEUED;
+	t->queued_why = why;
+	t->queued_next = NULL;
+	*(q->first ? &q->last->queued_next : &q->first) = t;
+	q->last = t;
+}
+
+void svc_backlog_turn(struct svc *s)
+{
+	if (!svc_has_backlog(s))
+		return;
+	const uint64_t ends_ns = clock_mono_ns() + TURN_NS;
+
+	do {
+		struct svc_task_queue *q = s->backlog.begun.first ? &s->backlog.begun : &s->backlog.fresh;
+		struct svc_task *t = q->first;
+
+		q->first = t->queued_next;
+		t->state = SVC_TASK_RUNNING;
+		t->resume(t, t->queued_why);
+	} while (svc_has_backlog(s) && clock_mono_ns() < ends_ns);
+}
+
+void svc_limit_turns(struct svc *s)
+{
+	s->backlog.enabled = true;
+}

@@ -8,7 +8,7 @@ local json = require "veena.json"
 
 local DEFAULT_URL = "http://127.0.0.1:7942"
 local VARIABLES = { url = "VEENA_URL", cacert = "VEENA_CACERT", user = "VEENA_USER", password = "VEENA_PASSWORD",
-  token = "VEENA_TOKEN", ["token-file"] = "VEENA_TOKEN_FILE" }
+  token = "VEENA_TOKEN", ["token-file"] = "VEENA_TOKEN_FILE", ["password-file"] = "VEENA_PASSWORD_FILE" }
 
 local contexts = { FIELDS = { "url", "cacert", "user", "password-file", "token-file" } }
 

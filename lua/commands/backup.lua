@@ -162,7 +162,7 @@ return function(verb, kit)
           show_state(r)
         end
         if r.written then
-          print(("created %s; start veenad on it with --bootstrap once"):format(data))
+          print(("created %s; start this server, and the others with empty directories"):format(data))
           print("then start the brokers and run `veena recovery status`")
         elseif not problem then
           print("the backup is valid, and this release can restore it")
@@ -198,7 +198,7 @@ return function(verb, kit)
         if not problem then
           print(("%s starts a new cluster at index %d; its old files are in %s/%s"):format(o.id, r.index, o.data,
             r.aside))
-          print("start it with --bootstrap once; the others --join it with empty directories")
+          print("start this server, and the others with empty directories")
           print("then start the brokers and run `veena recovery status`")
         end
       end)

@@ -217,7 +217,7 @@ local function print_next_steps(cluster, dir, known, renew)
   local etc = quote(cluster.config_dir or "/etc/veena")
   print(("wrote %s; keep it private, because it holds the CA key and the admin password"):format(dir))
   if renew then
-    print("renewed the certificates; install each node's ID.pem and ID.key, then reload it (SIGHUP)")
+    print("renewed the certificates; copy each node's ID.pem and ID.key to it, and it loads them")
   end
   for i = known + 1, #cluster.nodes do
     local node = cluster.nodes[i]

@@ -136,11 +136,12 @@ static int look(const struct restore_options *o, struct snapfile_info *info, str
 	return rc ? rc : count_records(o->file, report, e);
 }
 
-/* Nothing but what a killed run, a mount point or an empty snapshots/ leaves there. */
+/* Nothing but what a killed run, a refused start, a mount point or an empty snapshots/ leaves there. */
 static bool is_harmless(const char *dir, const char *name)
 {
 	char path[OFFLINE_PATH_MAX];
-	if (offline_is_volume_entry(name) || strcmp(name, TEMP) == 0 || strcmp(name, PREDECESSOR_FILE) == 0)
+	if (offline_is_volume_entry(name) || strcmp(name, TEMP) == 0 || strcmp(name, PREDECESSOR_FILE) == 0 ||
+	    strcmp(name, "LOCK") == 0)
 		return true;
 	/* rmdir is the question and does no harm: the directory is made anew. */
 	return strcmp(name, SNAPFILE_DIR) == 0 && offline_path(path, NULL, "%s/%s", dir, name) == 0 && rmdir(path) == 0;
@@ -193,19 +194,24 @@ static bool can_write_parent(const char *dir)
 	return offline_path(parent, NULL, "%s/..", dir) == 0 && access(parent, W_OK) == 0;
 }
 
-static int write_state(const struct restore_options *o, const struct snapfile_info *info, struct err *e)
+/* Creates and locks the directory, and marks it so that no server starts there until a restore has succeeded. */
+static int claim_directory(const struct restore_options *o, int *claim, struct err *e)
 {
-	char temp[OFFLINE_PATH_MAX], dir[OFFLINE_PATH_MAX];
-	int claim = -1;
-	int rc = offline_path(temp, e, "%s/" TEMP, o->data_dir);
-	if (rc == 0)
-		rc = offline_path(dir, e, "%s/.", o->data_dir); /* it may be a link */
+	char dir[OFFLINE_PATH_MAX];
+	int rc = offline_path(dir, e, "%s/.", o->data_dir); /* it may be a link */
 	if (rc == 0 && mkdir(o->data_dir, 0700) != 0 && errno != EEXIST)
 		rc = err_set_errno(e, ERR_IO, errno, "could not create %s", o->data_dir);
 	if (rc == 0 && can_write_parent(o->data_dir))
 		rc = offline_sync_dir_of(o->data_dir, e);
 	if (rc == 0)
-		rc = offline_claim(dir, &claim, e);
+		rc = offline_claim(dir, claim, e);
+	return rc ? rc : node_write_predecessor(o->data_dir, SNAPFILE_NO_CLUSTER, e);
+}
+
+static int write_state(const struct restore_options *o, const struct snapfile_info *info, struct err *e)
+{
+	char temp[OFFLINE_PATH_MAX];
+	int rc = offline_path(temp, e, "%s/" TEMP, o->data_dir);
 	if (rc)
 		return rc;
 	/* The first start makes fsm.mdb of it and another snapshot of that. */
@@ -218,7 +224,6 @@ static int write_state(const struct restore_options *o, const struct snapfile_in
 		rc = offline_publish_state(o->data_dir, temp, info->time_ms, e);
 	if (rc)
 		unlink(temp);
-	close(claim);
 	return rc;
 }
 
@@ -226,12 +231,17 @@ int cli_restore(const struct restore_options *o, struct json_writer *report, str
 {
 	struct snapfile_info *info = mem_alloc(sizeof(*info));
 	bool has_snapshots = false;
+	int claim = -1;
 	int rc = o->data_dir ? check_directory(o->data_dir, &has_snapshots, e) : 0;
+	if (rc == 0 && o->data_dir && !has_snapshots)
+		rc = claim_directory(o, &claim, e);
 	if (rc == 0)
 		rc = look(o, info, report, e);
 	if (rc == 0 && o->data_dir)
 		rc = has_snapshots ? check_restored(o->data_dir, info, e) : write_state(o, info, e);
 	json_field_bool(report, "written", rc == 0 && o->data_dir);
+	if (claim >= 0)
+		close(claim);
 	mem_free(info);
 	return rc;
 }

@@ -96,7 +96,7 @@ static bool read_variable(struct config *c, const char *text, struct variable *o
 /* The variables of the veena command, and those that Kubernetes and Docker inject for a service named veena. */
 static bool is_foreign(struct str name)
 {
-	static const char *const names[] = { "URL",     "USER",  "PASSWORD",   "CACERT",
+	static const char *const names[] = { "URL",     "USER",  "PASSWORD",   "PASSWORD_FILE", "CACERT",
 		                             "CONTEXT", "TOKEN", "TOKEN_FILE", "PORT" };
 	for (size_t i = 0; i < ARRAY_LEN(names); i++) {
 		if (str_is(name, names[i]))

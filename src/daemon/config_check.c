@@ -123,9 +123,6 @@ static bool is_initial_member(const struct config *c, const char *name)
 
 static int check_members(const struct config *c, struct err *e)
 {
-	if (c->peer_count > 0 && !find_peer(c, c->id))
-		return err_set(e, ERR_INVALID, "--peers does not include this node's own id %s; add %s@HOST:PORT",
-		               c->id, c->id);
 	for (size_t i = 0; i < c->initial_members.count; i++) {
 		const char *name = c->initial_members.items[i];
 		if (!find_peer(c, name))
@@ -153,7 +150,7 @@ static int check_members(const struct config *c, struct err *e)
 
 static bool has_company(const struct config *c)
 {
-	return c->peer_count > 1 || c->join.count > 0;
+	return c->peer_count > (find_peer(c, c->id) ? 1 : 0) || c->join.count > 0;
 }
 
 /* Some address of another node, which is not on this machine; NULL: there is none. */

@@ -33,7 +33,8 @@ static const struct setting settings[] = {
 	  .help = "Address announced to other nodes", .default_text = "same as --cluster" },
 
 	{ "peers", KIND_PEERS, AT(peer_texts), .value = "ID@HOST:PORT,...",
-	  .help = "Id and cluster address of every initial node, including this one", .group = "Cluster membership" },
+	  .help = "Id and cluster address of every initial node; a node that is not listed joins them",
+	  .group = "Cluster membership" },
 	{ "initial-members", KIND_IDS, AT(initial_members), .value = "ID,...",
 	  .help = "Peers that may form the cluster; the others join it", .default_text = "all peers" },
 	{ "join", KIND_ADDRESSES, AT(join), .value = "HOST:PORT,...",
@@ -56,7 +57,7 @@ static const struct setting settings[] = {
 	{ "allow-insecure", KIND_SWITCH, AT(allow_insecure),
 	  .help = "Allow non-loopback addresses without authentication or mTLS" },
 	{ "tls-cert", KIND_PATH, AT(tls_cert), .value = "FILE",
-	  .help = "HTTPS certificate chain (PEM); reloaded on SIGHUP" },
+	  .help = "HTTPS certificate chain (PEM); reloaded when it changes, and on SIGHUP" },
 	{ "tls-key", KIND_PATH, AT(tls_key), .value = "FILE", .help = "Private key for --tls-cert" },
 	{ "cluster-tls-cert", KIND_PATH, AT(cluster_tls_cert), .value = "FILE",
 	  .help = "Certificate for mTLS between nodes; a SAN must match this node's id or address" },

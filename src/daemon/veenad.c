@@ -23,6 +23,7 @@
 #include "control/control.h"
 #include "daemon/config.h"
 #include "daemon/notify.h"
+#include "daemon/reload.h"
 #include "daemon/shutdown.h"
 #include "daemon/threads.h"
 #include "fsm/settings.h"
@@ -53,6 +54,7 @@ struct daemon {
 	struct http_server *http;
 	struct control *control;
 	struct threads *threads;
+	struct reload certificates[2]; /* for clients, and between nodes */
 };
 
 /* ---- ending badly ---- */
@@ -271,6 +273,8 @@ static enum exit_status start(struct daemon *d)
 	if (c->dev)
 		log_info("start.dev", "id=%s data=%s http=%s note=\"one node, no auth, loopback only\"", c->id, c->data,
 		         c->http);
+	reload_init(&d->certificates[0], "http", c->tls);
+	reload_init(&d->certificates[1], "cluster", c->cluster_tls);
 	/* Before anything counts descriptors. */
 	raise_limits();
 	/* Whatever this process makes is its owner's alone. */
@@ -346,19 +350,6 @@ static bool has_stopped(const struct daemon *d, uint64_t *seen)
 	return s.stopped[0] != '\0';
 }
 
-/* Connections keep what they began with; what cannot be read leaves everything as it was. */
-static void reload_certificates(const char *what, struct net_tls *tls)
-{
-	struct err e;
-	if (!tls)
-		return;
-	if (net_tls_reload(tls, &e))
-		log_error("reload.certificate", "of=%s error=\"%s\" note=\"keeping the previous certificate\"", what,
-		          e.msg);
-	else
-		log_info("reload.certificate", "of=%s", what);
-}
-
 static enum exit_status stopped_status(const struct daemon *d)
 {
 	struct node_status s;
@@ -367,7 +358,7 @@ static enum exit_status stopped_status(const struct daemon *d)
 }
 
 /* Until somebody asks for an end, or the node cannot go on. */
-static enum exit_status run(const struct daemon *d)
+static enum exit_status run(struct daemon *d)
 {
 	uint64_t seen = UINT64_MAX, stopped_ms = 0;
 	for (;;) {
@@ -379,13 +370,15 @@ static enum exit_status run(const struct daemon *d)
 			log_info("reload", "signal=HUP");
 			notify_send("RELOADING=1\nMONOTONIC_USEC=%" PRIu64, clock_mono_ns() / 1000);
 			control_reload(d->control);
-			reload_certificates("http", d->config.tls);
-			reload_certificates("cluster", d->config.cluster_tls);
+			reload_now(&d->certificates[0]);
+			reload_now(&d->certificates[1]);
 			notify_send("READY=1");
 		} else if (sig) {
 			log_info("stop.begin", "signal=%s", sig == SIGTERM ? "TERM" : "INT");
 			return stopped_ms ? stopped_status(d) : EXIT_OK;
 		}
+		reload_if_changed(&d->certificates[0]);
+		reload_if_changed(&d->certificates[1]);
 		if (stopped_ms && clock_mono_ms() - stopped_ms >= STOPPED_GRACE_MS)
 			return stopped_status(d);
 	}

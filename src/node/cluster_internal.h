@@ -130,6 +130,7 @@ struct node_join {
 	uint64_t next_nag_ms;
 	uint64_t leaderless_ms; /* since when; 0 = a leader is known */
 	bool removed;           /* the leader said so */
+	bool knew_leader;       /* since the start */
 	bool asked;             /* since the start */
 	char last_text[512];    /* of the cluster's answer: logged when it changes */
 };

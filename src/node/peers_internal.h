@@ -110,5 +110,6 @@ void node_bootstrap_on_up(struct node *n);
 void node_bootstrap_on_probe(struct node *n, const struct node_event *ev);
 void node_bootstrap_on_reply(struct node *n, const struct node_event *ev);
 bool node_may_bootstrap(const struct node_options *o);
+bool node_is_founder(const struct node_options *o); /* the one server that forms a cluster with these options */
 
 #endif /* NODE_PEERS_INTERNAL_H */

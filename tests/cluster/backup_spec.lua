@@ -4,6 +4,7 @@
 local harness = require "cluster.harness"
 local history = require "cluster.history"
 local proc, read = harness.proc, harness.read
+local run = require("cluster.release").run
 
 local VEENA = os.getenv("VEENA") or "build/veena"
 
@@ -131,10 +132,6 @@ describe("backup", function()
 		must(c, "restore", file, "--data", c.nodes[1].data)
 		local code, text = veena(c, "restore", c.dir .. "/sunday.backup", "--data", c.nodes[1].data)
 		assert(code == 1 and text:find("is not empty", 1, true), text)
-		-- Whoever forgets --bootstrap is told, and nothing happens to the data.
-		c.nodes[1]:start()
-		assert.equal(2, (c.nodes[1]:wait_exit()))
-		assert(c.nodes[1]:log():find("belongs to no cluster yet", 1, true))
 
 		begin_anew(c, c.nodes[1])
 		assert.not_equal(old, c.nodes[1]:status().cluster_id)
@@ -191,7 +188,7 @@ describe("backup", function()
 			assert(assert(io.open(bad, "wb")):write(text)):close()
 			local code, said = veena(c, "restore", bad, "--data", data)
 			assert(code == 1 and said:find("corrupt", 1, true), what .. ": " .. said)
-			assert(not os.rename(data, data), what .. " left a directory")
+			assert.equal("predecessor\n", run("ls %s", data), what)
 		end
 
 		-- Who may look at all but users may not have their passwords' hashes.

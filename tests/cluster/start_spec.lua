@@ -96,9 +96,9 @@ describe("flags", function()
 		assert(line:find('^{"time":"') and line:find('"event":"start.refused"', 1, true), line)
 	end)
 
-	harness.case("refuses a peer list without its own id", THREE_STOPPED, function(c)
+	harness.case("refuses a peer list that has its address under another id", THREE_STOPPED, function(c)
 		c.peers = c.peers:gsub("n1@", "n9@")
-		refuses(c.nodes[1], 2, { "n1", "peers" })
+		refuses(c.nodes[1], 2, { "n9", "peers" })
 	end)
 
 	harness.case("refuses a peer list that names an id twice", THREE_STOPPED, function(c)

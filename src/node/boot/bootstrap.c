@@ -53,6 +53,11 @@ static bool is_smallest(const struct node_options *o)
 	return true;
 }
 
+bool node_is_founder(const struct node_options *o)
+{
+	return o->bootstrap || (node_may_bootstrap(o) && is_smallest(o));
+}
+
 static bool is_peer(const struct node_options *o, const char *name)
 {
 	for (size_t i = 0; i < o->peer_count; i++) {
@@ -105,7 +110,7 @@ int node_bootstrap_init(struct node *n, struct err *e)
 		}
 		return 0;
 	}
-	if (!node_may_bootstrap(&n->o) || !is_smallest(&n->o))
+	if (!node_is_founder(&n->o))
 		return 0;
 	b->state = NODE_BOOT_ASKING;
 	return add_candidates(n, e);

@@ -1,6 +1,6 @@
 /* The first start on a directory that `veena import`, `restore` or `recover` made. It holds a snapshot that belongs to
- * no cluster, and nothing else that counts; --bootstrap makes this node the only voter of a new cluster that begins
- * with that state.
+ * no cluster, and nothing else that counts. This node becomes the only voter of a new cluster that begins with that
+ * state, and the others join it.
  *
  *   node       identity and a new cluster id
  *   fsm.mdb    the snapshot's image under the recovery hold, which advances its index, with this one voter
@@ -211,6 +211,30 @@ static int adopt(struct node *n, struct snapfile_info *info, struct err *e)
 	return rc ? rc : remove_import(n, imported, info->term, e);
 }
 
+/* `veena restore` writes the predecessor before anything else. Without this check, a restore that failed would leave a
+ * directory that forms an empty cluster. */
+static int check_restore_finished(const struct node *n, struct err *e)
+{
+	if (faccessat(n->dir.fd, PREDECESSOR_FILE, F_OK, 0) != 0 || faccessat(n->dir.fd, "node", F_OK, 0) == 0)
+		return 0;
+	struct snapfiles files = { 0 };
+	int rc = snapfiles_list(n->o.data_dir, &files, e);
+	if (rc == 0 && files.count == 0)
+		rc = err_set(e, ERR_CORRUPT,
+		             "a restore into %s did not finish; run `veena restore` again, or delete the file "
+		             "`" PREDECESSOR_FILE "` there to start empty",
+		             n->o.data_dir);
+	snapfiles_fini(&files);
+	return rc;
+}
+
+/* An operator may restore one backup on every server, and each would form a cluster of its own. So a restored directory
+ * starts only on the founder. `veena recover` has already asked the operator to choose one server. */
+static bool may_adopt(const struct node *n, const struct snapfile_info *info)
+{
+	return node_is_founder(&n->o) || node_salvage_made(n->o.data_dir, info);
+}
+
 int node_take_import(struct node *n, struct err *e)
 {
 	struct snapfile_info *info = mem_zalloc(sizeof(*info));
@@ -218,13 +242,16 @@ int node_take_import(struct node *n, struct err *e)
 	if (rc == 0)
 		rc = find_import(n, info, e);
 	if (rc == ERR_NOTFOUND) {
-		rc = 0;
-	} else if (rc == 0 && !n->o.bootstrap) {
-		rc = err_set(e, ERR_INVALID,
-		             "%s holds a state that belongs to no cluster yet (imported, restored or recovered): start "
-		             "it once with --bootstrap, and let the others --join it with empty directories",
-		             n->o.data_dir);
+		rc = check_restore_finished(n, e);
+	} else if (rc == 0 && !may_adopt(n, info)) {
+		rc = err_set(
+		    e, ERR_INVALID,
+		    "%s holds a restored or imported state that belongs to no cluster yet; restore only on the "
+		    "server with the lowest id in --peers and start the others empty, or start this one once with "
+		    "--bootstrap",
+		    n->o.data_dir);
 	} else if (rc == 0) {
+		n->o.bootstrap = true; /* raises other_cluster if the old cluster still runs */
 		rc = adopt(n, info, e);
 		if (rc == 0)
 			log_info("node.import_begun",

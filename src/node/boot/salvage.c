@@ -121,6 +121,13 @@ static void name_aside(const struct snapfile_info *info, char out[SALVAGE_ASIDE_
 	snprintf(out, SALVAGE_ASIDE_SIZE, "salvaged-%" PRIu64 "-%" PRIu64, info->index, info->term);
 }
 
+bool node_salvage_made(const char *data_dir, const struct snapfile_info *info)
+{
+	char aside[SALVAGE_ASIDE_SIZE];
+	name_aside(info, aside);
+	return is_there(data_dir, aside);
+}
+
 static int write_state(struct node *n, struct err *e)
 {
 	char aside[SALVAGE_ASIDE_SIZE];

@@ -40,8 +40,10 @@ MUST_CHECK int node_salvage(const char *data_dir, const char *id, salvage_tick t
                             struct err *e);
 /* ERR_CORRUPT, with the remedy: it was cut short here. For starts. */
 MUST_CHECK int node_salvage_check(const char *data_dir, struct err *e);
+bool node_salvage_made(const char *data_dir, const struct snapfile_info *info); /* Did node_salvage write this one? */
 
-/* Beside a snapshot of no cluster, this file names the cluster that the state came from, until the first start. */
+/* Beside a snapshot of no cluster, this file names the cluster that the state came from, until the first start. Without
+ * a snapshot, it marks a restore that did not finish. */
 #define PREDECESSOR_FILE "predecessor"
 MUST_CHECK int node_write_predecessor(const char *data_dir, uint64_t cluster_id, struct err *e);
 

@@ -160,6 +160,7 @@ static uint64_t quiet_until(struct node *n)
 		return n->o.bootstrap && n->boot.state != NODE_BOOT_NEVER ? UINT64_MAX : 0;
 	if (n->view.leader != 0) {
 		j->leaderless_ms = 0;
+		j->knew_leader = true;
 		if (is_member(n))
 			j->removed = false; /* added anew */
 		return UINT64_MAX;
@@ -168,7 +169,8 @@ static uint64_t quiet_until(struct node *n)
 		j->leaderless_ms = n->now;
 	const struct raft_server *self = raft_conf_find(&n->conf, n->self.incarnation);
 	const bool moved = self && strcmp(self->addr, n->o.cluster_addr) != 0;
-	return j->removed ? UINT64_MAX : j->leaderless_ms + (moved ? ASK_EVERY_MS : LEADERLESS_MS);
+	/* A server that finds no leader after its start may have been removed while it was down. */
+	return j->removed ? UINT64_MAX : j->leaderless_ms + (moved || !j->knew_leader ? ASK_EVERY_MS : LEADERLESS_MS);
 }
 
 /* Once a committed configuration holds it, this directory is no newcomer's any more. */

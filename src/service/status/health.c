@@ -29,6 +29,8 @@ bool svc_is_ready(struct svc *s, char *why, size_t cap)
 		text = st->stopped;
 	else if (st->stopping)
 		text = "shutting down";
+	else if (st->removed)
+		text = "this server was removed from the cluster; stop it, or empty its data directory to rejoin";
 	else if (st->leader[0] == '\0')
 		text = "no leader known";
 	else if (contact_ms < 0)

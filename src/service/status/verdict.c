@@ -234,7 +234,9 @@ static void check_quorum(struct verdict *v)
 	if (!v->has_quorum)
 		add_reason(v, CRITICAL, "no_quorum", NULL,
 		           arena_printf(v->arena, "%s %s, so writes fail", v->st.id,
-		                        is_member ? "has no leader" : "is not a member of a cluster"));
+		                        v->st.removed ? "was removed from the cluster"
+		                        : is_member   ? "has no leader"
+		                                      : "is not a member of a cluster"));
 	for (uint32_t i = 0; i < v->st.conf.count; i++) {
 		const struct raft_server *server = &v->st.conf.servers[i];
 

@@ -119,7 +119,6 @@ static void test_wrong_settings_are_refused_by_name(void **state)
 		{ "--id n1 --auth off", NULL, { "--data is missing" } },
 		{ GOOD, NULL, { "--peers", "--join", "--bootstrap" } },
 		/* lists of peers */
-		{ GOOD "--peers n2@127.0.0.1:1,n3@127.0.0.1:2", NULL, { "--peers", "own id n1" } },
 		{ GOOD "--peers n1@127.0.0.1:1,n2@127.0.0.1:2,n2@127.0.0.1:3", NULL, { "--peers", "n2", "twice" } },
 		{ GOOD "--peers n1@127.0.0.1:1,n2@127.0.0.1:2,n3@127.0.0.1:2",
 		  NULL,

@@ -70,9 +70,6 @@ static void test_everything_in_the_log_counts(void **state)
 	salvage(w, l, &again);
 	assert_int_equal(again.last, done.last);
 	assert_string_equal(again.aside, done.aside);
-	/* Without --bootstrap nobody takes it for a member of the old cluster. */
-	assert_int_equal(world_try_start(w, l, &e), ERR_INVALID);
-	assert_non_null(strstr(e.msg, "belongs to no cluster yet"));
 	expect_beginning(w, l, seen.cluster_id);
 	world_start(w, l);
 	snap_expect_topics(w, l, "tail", 1);

@@ -1,80 +1,106 @@
 # Alert rules for Prometheus. `page` needs action now, `ticket` this week. See docs/operations/monitoring.md.
+#
+# Servers belong to one cluster if their labels cluster, job and namespace agree; a missing label counts as empty.
 groups:
   - name: veena
     rules:
       # A stopped server exports nothing. These two rules work with any job name.
       - alert: VeenaAllServersDown
-        expr: absent(veena_raft_has_leader)
+        expr: >-
+          group by (cluster, job, namespace) (last_over_time(veena_raft_has_leader[1d]))
+            unless group by (cluster, job, namespace) (veena_raft_has_leader)
+          or absent_over_time(veena_raft_has_leader[1d])
         for: 1m
         labels: { severity: page }
-        annotations: { summary: "no veena server can be scraped" }
+        annotations:
+          summary: "{{ or $labels.cluster $labels.job \"veena\" }}: no server can be scraped"
       - alert: VeenaServerDown
-        expr: up == 0 and on (job) last_over_time(veena_raft_has_leader[1d])
+        expr: up == 0 and on (cluster, job, namespace) last_over_time(veena_raft_has_leader[1d])
         for: 5m
         labels: { severity: page }
-        annotations: { summary: "{{ $labels.instance }} cannot be scraped; run veena health" }
+        annotations:
+          summary: "{{ or $labels.cluster $labels.job }}: {{ $labels.instance }} cannot be scraped; run veena health"
       - alert: VeenaNoLeader
-        expr: max(veena_raft_has_leader) == 0
+        expr: max by (cluster, job, namespace) (veena_raft_has_leader) == 0
         for: 30s
         labels: { severity: page }
-        annotations: { summary: "no leader is known: writes fail, local reads continue" }
+        annotations:
+          summary: "{{ or $labels.cluster $labels.job }}: no leader is known: writes fail, local reads continue"
       - alert: VeenaNodeStopped
         expr: veena_metastore_apply_stopped == 1
         labels: { severity: page }
-        annotations: { summary: "{{ $labels.instance }} stopped applying; check its log" }
+        annotations:
+          summary: "{{ or $labels.cluster $labels.job }}: {{ $labels.instance }} stopped applying; check its log"
       - alert: VeenaDiskLow
         expr: veena_disk_low == 1
         labels: { severity: page }
-        annotations: { summary: "{{ $labels.instance }} is low on disk space and rejects new data" }
+        annotations:
+          summary: "{{ or $labels.cluster $labels.job }}: {{ $labels.instance }} is low on disk space and rejects new data"
       - alert: VeenaNodeStale
         expr: veena_raft_last_contact_seconds > 10
         for: 1m
         labels: { severity: page }
-        annotations: { summary: "{{ $labels.instance }} has lost contact with the leader; its reads are stale" }
+        annotations:
+          summary: "{{ or $labels.cluster $labels.job }}: {{ $labels.instance }} has lost contact with the leader; its reads are stale"
       - alert: VeenaUnplaced
-        expr: max(veena_partitions{state="unplaced"}) > 0
+        expr: max by (cluster, job, namespace) (veena_partitions{state="unplaced"}) > 0
         for: 5m
         labels: { severity: page }
-        annotations: { summary: "{{ $value }} partitions have no owner; run veena why TOPIC" }
+        annotations:
+          summary: "{{ or $labels.cluster $labels.job }}: {{ $value }} partitions have no owner; run veena why TOPIC"
       - alert: VeenaLeaderless
-        expr: max(veena_alarm{code="leaderless"}) > 0
+        expr: max by (cluster, job, namespace) (veena_alarm{code="leaderless"}) > 0
         for: 1m
         labels: { severity: page }
-        annotations: { summary: "replicated partitions have no leader; run veena status" }
+        annotations:
+          summary: "{{ or $labels.cluster $labels.job }}: replicated partitions have no leader; run veena status"
       - alert: VeenaPartitionsOffline
-        expr: max(veena_partitions_unhealthy{health="offline"}) > 0
+        expr: max by (cluster, job, namespace) (veena_partitions_unhealthy{health="offline"}) > 0
         for: 1m
         labels: { severity: page }
-        annotations: { summary: "{{ $value }} partitions have no live owner; see veena assignments --health offline" }
+        annotations:
+          summary: "{{ or $labels.cluster $labels.job }}: {{ $value }} partitions have no live owner; see veena assignments --health offline"
       - alert: VeenaBelowMinInSync
-        expr: max(veena_partitions_unhealthy{health="below_min_in_sync"}) > 0
+        expr: max by (cluster, job, namespace) (veena_partitions_unhealthy{health="below_min_in_sync"}) > 0
         for: 1m
         labels: { severity: page }
-        annotations: { summary: "{{ $value }} partitions have fewer in-sync replicas than min_in_sync" }
+        annotations:
+          summary: "{{ or $labels.cluster $labels.job }}: {{ $value }} partitions have fewer in-sync replicas than min_in_sync"
       - alert: VeenaUnderReplicated
-        expr: max(veena_partitions_unhealthy{health="under_replicated"}) > 0
+        expr: max by (cluster, job, namespace) (veena_partitions_unhealthy{health="under_replicated"}) > 0
         for: 10m
         labels: { severity: ticket }
-        annotations: { summary: "{{ $value }} partitions have fewer in-sync replicas than configured" }
+        annotations:
+          summary: "{{ or $labels.cluster $labels.job }}: {{ $value }} partitions have fewer in-sync replicas than configured"
       - alert: VeenaDrainBlocked
-        expr: max by (node, reason) (veena_decommission_blocked) > 0
+        expr: max by (cluster, job, namespace, node, reason) (veena_decommission_blocked) > 0
         for: 30m
         labels: { severity: ticket }
-        annotations: { summary: "{{ $labels.node }} cannot finish draining: {{ $labels.reason }}" }
+        annotations:
+          summary: "{{ or $labels.cluster $labels.job }}: {{ $labels.node }} cannot finish draining: {{ $labels.reason }}"
       - alert: VeenaServerIdentity
-        expr: max by (code) (veena_alarm{code=~"other_cluster|server_(rolled_back|ahead|duplicate)"}) > 0
+        expr: max by (cluster, job, namespace, code) (veena_alarm{code=~"other_cluster|server_(rolled_back|ahead|duplicate)"}) > 0
         labels: { severity: page }
-        annotations: { summary: "{{ $labels.code }}: a data directory was wiped, rolled back or copied" }
+        annotations:
+          summary: "{{ or $labels.cluster $labels.job }}: {{ $labels.code }}: a data directory was wiped, rolled back or copied"
+      - alert: VeenaCriticalAlarm
+        expr: max by (cluster, job, namespace, code) (veena_alarm{code=~"digest_mismatch|rolled_back"}) > 0
+        for: 1m
+        labels: { severity: page }
+        annotations:
+          summary: "{{ or $labels.cluster $labels.job }}: critical alarm {{ $labels.code }}; run veena health"
       - alert: VeenaMemberDead
-        expr: max by (kind) (veena_members{status="dead"}) > 0
+        expr: max by (cluster, job, namespace, kind) (veena_members{status="dead"}) > 0
         for: 5m
         labels: { severity: ticket }
-        annotations: { summary: "{{ $value }} dead members of kind {{ $labels.kind }}" }
+        annotations:
+          summary: "{{ or $labels.cluster $labels.job }}: {{ $value }} dead members of kind {{ $labels.kind }}"
       - alert: VeenaCertificateExpiring
         expr: veena_alarm{code="certificate_expiring"} > 0
         for: 15m
         labels: { severity: ticket }
-        annotations: { summary: "a certificate of {{ $labels.instance }} expires soon; renew it and reload" }
+        annotations:
+          summary: "{{ or $labels.cluster $labels.job }}: a certificate of {{ $labels.instance }} expires soon; renew it"
       # An expired HTTPS certificate also stops the scrape, so this rule uses the last known expiry.
       - alert: VeenaCertificateExpired
         expr: >-
@@ -82,18 +108,22 @@ groups:
           or last_over_time(veena_http_tls_cert_not_after_seconds[1h]) <= time()
           or veena_alarm{code="certificate_expired"} > 0
         labels: { severity: page }
-        annotations: { summary: "a certificate of {{ $labels.instance }} is not valid; new connections fail" }
+        annotations:
+          summary: "{{ or $labels.cluster $labels.job }}: a certificate of {{ $labels.instance }} is not valid; new connections fail"
       - alert: VeenaAlarm
-        expr: max by (code) (veena_alarm{code!~"certificate_expir.*|unplaced|leaderless|offline|under_replicated|below_min_in_sync|disk_low"}) > 0
+        expr: max by (cluster, job, namespace, code) (veena_alarm{code!~"certificate_expir.*|unplaced|leaderless|offline|under_replicated|below_min_in_sync|disk_low|digest_mismatch|rolled_back"}) > 0
         for: 5m
         labels: { severity: ticket }
-        annotations: { summary: "alarm {{ $labels.code }}; run veena status for details" }
+        annotations:
+          summary: "{{ or $labels.cluster $labels.job }}: alarm {{ $labels.code }}; run veena status for details"
       - alert: VeenaSnapshotFails
         expr: increase(veena_metastore_snapshot_failures_total[1h]) > 0
         labels: { severity: ticket }
-        annotations: { summary: "{{ $labels.instance }} could not take a snapshot: its Raft log is growing" }
+        annotations:
+          summary: "{{ or $labels.cluster $labels.job }}: {{ $labels.instance }} could not take a snapshot: its Raft log is growing"
       - alert: VeenaPaused
-        expr: max by (kind) (veena_control_paused) > 0
+        expr: max by (cluster, job, namespace, kind) (veena_control_paused) > 0
         for: 1d
         labels: { severity: ticket }
-        annotations: { summary: "the {{ $labels.kind }} policy has been paused for a day" }
+        annotations:
+          summary: "{{ or $labels.cluster $labels.job }}: the {{ $labels.kind }} policy has been paused for a day"

@@ -11,11 +11,11 @@ REDIS_DEBS := redis-server python3-redis
 SENTINEL_DEBS := redis-sentinel
 # `make check`
 CHECK_DEBS := git valgrind tmux chromium chromium-driver fonts-dejavu-core lua-check clang-format clang-tidy cppcheck \
-	strace systemd procps zsh nginx-light haproxy $(REDIS_DEBS)
+	shellcheck strace systemd procps zsh nginx-light haproxy $(REDIS_DEBS)
 FUZZ_DEBS := clang libclang-rt-dev libcmocka-dev
 PACK_DEBS := build-essential
 # `make deb-trial` boots a Debian in a container.
-TRIAL_DEBS := debootstrap systemd-container
+TRIAL_DEBS := debootstrap systemd-container iproute2
 # The systems that `make bench-peers` compares with.
 PEER_DEBS := lua-socket lua-dkjson etcd-server redis-server nginx-light nghttp2-client
 # Half a gigabyte of Go, only for `make interop`.

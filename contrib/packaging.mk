@@ -28,6 +28,7 @@ install: all man ## Install into PREFIX (DESTDIR= for packages)
 		install -D -m 644 $$f $(TO)/share/veena/$$f; done
 	install -m 644 README.md LICENSE $(filter-out %/README.md %.mk,$(wildcard contrib/*.*)) $(TO)/share/doc/veena
 	set -e; for f in $$(find docs -type f); do install -D -m 644 $$f $(TO)/share/doc/veena/$$f; done
+	cp -RL --no-preserve=mode contrib/helm $(TO)/share/veena/contrib && chmod -R a+rX $(TO)/share/veena/contrib/helm
 	install -m 755 contrib/three-nodes $(TO)/share/doc/veena
 	sed $(call quote,s|@PREFIX@\([^ ]*\)|$(unit_quote)$(subst &,\&,$(PREFIX))\1$(unit_quote)|) \
 		contrib/systemd/veenad@.service >$(TO)/lib/systemd/system/veenad@.service
@@ -55,6 +56,24 @@ deb: deps-deb dist ## Build a Debian package in build/dist
 	@ls $(B)/dist/*.deb
 
 .PHONY: deb-trial
-deb-trial: deb ## Test the package as a service in a container (needs root)
+deb-trial: deb ## Test the package and the runbook under systemd, in containers (needs root)
 	$(call install_debs,$(TRIAL_DEBS))
 	contrib/debian/trial $(B)/dist/*.deb $(B)/debian
+	tests/deploy/runbook-trial $(B)/dist/*.deb $(B)/debian
+
+# ---- container images ----
+
+BUILDER ?= $(firstword $(shell command -v podman || command -v docker || command -v buildah) podman)
+BASE ?= debian:bookworm-slim
+IMAGE ?= localhost/veena:$(RELEASE)
+BROKER_IMAGE ?= localhost/veena-example-broker:latest
+build_image = $(BUILDER) build $(IMAGE_FLAGS) -f contrib/Containerfile --build-arg BASE=$(BASE) \
+	--build-arg VERSION=$(VERSION) --target $1 -t $2 .
+
+.PHONY: image image-example-broker kube-trial
+image: ## Build the container image (IMAGE=name BASE=debian image BUILDER=podman, docker or buildah)
+	$(call build_image,veena,$(IMAGE))
+image-example-broker: ## Build the example broker's image (BROKER_IMAGE=name)
+	$(call build_image,example-broker,$(BROKER_IMAGE))
+kube-trial: ## Test the chart in a new namespace of the current kubeconfig's cluster, which must have both images
+	tests/deploy/kube-trial $(IMAGE) $(BROKER_IMAGE)

@@ -15,7 +15,7 @@ $(B)/lint/%.tidy: .clang-tidy tests/.clang-tidy $(filter %.h,$(C_FILES))
 		mv $@.log $@ || { cat $@.log; exit 1; }
 
 LINTS := lint-tidy lint-cppcheck lint-arrows lint-format lint-lua lint-types lint-js lint-js-types lint-cycles \
-	lint-openapi
+	lint-openapi lint-shell lint-chart lint-alerts
 .PHONY: lint $(LINTS)
 lint: $(LINTS) ## Run all linters
 lint-arrows:
@@ -45,6 +45,16 @@ lint-js:
 		$(filter %.js %.mjs,$(NEW_FILES)))
 lint-js-types:
 	$(call if_installed,$(NPM_BIN)/tsc,$(NPM_BIN)/tsc -p tests/lint)
+
+SHELL_FILES = $(shell grep -lE '^\#!/bin/(ba)?sh' .ci/run $(filter-out $(wildcard $(addsuffix *.*,$(sort $(dir $(FILES))))),$(NEW_FILES)))
+lint-shell:
+	$(Q)shellcheck $(SHELL_FILES)
+HELM ?= helm
+PROMTOOL ?= promtool
+lint-chart:
+	$(call if_installed,$(HELM),tests/deploy/check-chart $(HELM) $(RELEASE))
+lint-alerts:
+	$(call if_installed,$(PROMTOOL),$(LUA) tests/deploy/alerts.lua $(PROMTOOL) $(B)/lint/alerts.json)
 
 lint-cycles: $(foreach f,service control,$(call objects_of,release,$f))
 	$(Q)$(LUA) tests/lint/cycles.lua $^

@@ -1,0 +1,47 @@
+{{- /* Hooks run before any server exists, and a failed one fails the installation. */}}
+{{- if and .Values.restore.file .Release.IsInstall }}
+{{- $name := include "veena.name" . }}
+{{- range untilStep 1 16 1 }}
+{{- if lookup "v1" "PersistentVolumeClaim" $.Release.Namespace (printf "data-%s-%d" $name .) }}
+{{- fail (printf "the volume claim data-%s-%d belongs to the old cluster; delete the servers' claims before a restore" $name .) }}
+{{- end }}
+{{- end }}
+{{- if not (lookup "v1" "PersistentVolumeClaim" .Release.Namespace (printf "data-%s-0" $name)) }}
+apiVersion: v1
+kind: PersistentVolumeClaim
+metadata:
+  name: data-{{ $name }}-0
+  labels: {{- include "veena.serverLabels" . | nindent 4 }}
+  annotations:
+    helm.sh/hook: pre-install
+    helm.sh/hook-weight: "-1"
+    # The default policy would delete an existing claim.
+    helm.sh/hook-delete-policy: hook-failed
+spec: {{- include "veena.claim" .Values.storage | nindent 2 }}
+{{- end }}
+---
+apiVersion: batch/v1
+kind: Job
+metadata:
+  name: {{ $name }}-restore
+  labels: {{- include "veena.labels" . | nindent 4 }}
+  annotations: {helm.sh/hook: pre-install, helm.sh/hook-delete-policy: "before-hook-creation,hook-succeeded"}
+spec:
+  backoffLimit: 0
+  template:
+    metadata:
+      labels: {{- include "veena.labels" . | nindent 8 }}
+    spec:
+      {{- include "veena.pod" . | nindent 6 }}
+      restartPolicy: Never
+      containers:
+        - name: veena
+          {{- include "veena.container" . | nindent 10 }}
+          command: [veena, restore, {{ printf "/backups/%s" .Values.restore.file | quote }}, --data, /data/veena]
+          volumeMounts:
+            - {name: backups, mountPath: /backups, readOnly: true}
+            - {name: data, mountPath: /data}
+      volumes:
+        - {name: backups, persistentVolumeClaim: {claimName: {{ include "veena.backupClaim" . | quote }}}}
+        - {name: data, persistentVolumeClaim: {claimName: data-{{ $name }}-0}}
+{{- end }}

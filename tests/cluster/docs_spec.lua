@@ -1,5 +1,5 @@
--- Runs the commands in the manual as a reader would type them. Only addresses, directories, file ownership and systemd
--- are replaced. author_spec.lua runs the policy guide.
+-- Runs the commands in the manual as a reader would type them. Addresses are replaced, and tests/docs/hosts stands in
+-- for the servers' machines; `make deb-trial` runs the runbook on real ones. author_spec.lua runs the policy guide.
 
 local harness = require "cluster.harness"
 local page = require "docs.page"
@@ -9,18 +9,12 @@ local BIN = (os.getenv("VEENA") or "build/veena"):gsub("[^/]*$", "")
 
 local function write(path, text) assert(assert(io.open(path, "wb")):write(text)):close() end
 
--- Maps the manual's machines 10.0.0.N, and its local ports 7942 to 7983, to the ports of the test cluster.
+-- Maps the manual's local ports 7942 to 7983 to those of the test cluster, and its machines to loopback addresses.
 local function translate(c, text)
-	local function address(i, last_digit)
-		return "127.0.0.1:" .. c.nodes[tonumber(i)][last_digit == "2" and "http_port" or "cluster_port"]
-	end
-	if text:find("^veena init ") then
-		text = text:gsub("10%.0%.0%.(%d)", function(i) return address(i, "2") .. ":" .. c.nodes[tonumber(i)].cluster_port end)
-	end
-	return (text:gsub("127%.0%.0%.1:79(%d)([23])%f[%D]", function(tens, digit) return address(tens - 3, digit) end)
-		:gsub("10%.0%.0%.(%d):794([23])", address)
-		:gsub("runuser %-u veena %-%- ", ""):gsub("install %-g veena", "install")
-		:gsub("/var/lib/veena/", c.dir .. "/"):gsub("/backup/", c.dir .. "/"):gsub("/etc/veena/", c.dir .. "/etc/"))
+	return (text:gsub("127%.0%.0%.1:79(%d)([23])%f[%D]", function(tens, digit)
+		return "127.0.0.1:" .. c.nodes[tens - 3][digit == "2" and "http_port" or "cluster_port"]
+	end):gsub("%-%-cacert /etc/veena/", "--cacert cluster/")
+		:gsub("10%.0%.0%.", ("127.%d.%d."):format(c.nodes[1].http_port // 256, c.nodes[1].http_port % 256)))
 end
 
 -- The file `session` carries exported variables from one command to the next, and `functions` shell functions.
@@ -42,14 +36,14 @@ local function execute(c, command)
 	return proc.wait(spawn(c, command, out), 60000), read(out)
 end
 
--- Runs a step and compares the output, if the page shows any. Repeats a command that reached no server (exit status 3).
+-- Runs a step and compares the output, if the page shows any. Repeats a single command that reached no server.
 local function run(c, step)
 	local command = translate(c, step.command)
 	if command:find("^%w+%(%)") then write(c.dir .. "/functions", command) end
 	local code, output
 	harness.eventually(20000, command, function()
 		code, output = execute(c, command)
-		return code ~= 3, output
+		return code ~= 3 or command:find("^%(set"), output
 	end)
 	assert(code == 0, ("%s: %s"):format(command, output))
 	local shown = page.normalize(table.concat(step.prints or {}, "\n"))
@@ -62,47 +56,21 @@ local function run_page(c, path)
 	for _, step in ipairs(steps) do run(c, step) end
 end
 
-local function reload(node)
-	local function count()
-		local n = 0
-		for what in node:log():gmatch("reload%.certificate([^\n]*)") do
-			assert(not what:find("error"), what)
-			n = n + 1
-		end
-		return n
+local function use_hosts(c)
+	for _, name in ipairs { "ssh", "scp", "systemctl", "runuser", "chgrp", "chown" } do
+		assert(os.execute(("mkdir -p %s/bin && ln -s $PWD/tests/docs/hosts %s/bin/%s"):format(c.dir, c.dir, name)))
 	end
-	local before = count()
-	node:signal(proc.SIGHUP)
-	harness.eventually(10000, node.id .. " has read its certificates", function() return count() == before + 2 end)
+	run(c, { command = 'export HOSTS="$PWD/hosts" PATH="$PWD/bin:$PATH"' })
+	return setmetatable({}, { __close = function(_, failure)
+		execute(c, 'for n in n1 n2 n3 n4; do ssh $n systemctl stop veenad@$n; done')
+		if failure then os.execute(("tail -n 20 %s/hosts/*/log >&2"):format(c.dir)) end
+	end })
 end
 
-local function systemctl(c, action, id)
-	for _, node in ipairs(c.nodes) do
-		if action == "reload" and node.pid and (id == "*" or id == node.id) then
-			reload(node)
-		elseif id == node.id then
-			if action ~= "start" then node:stop() end
-			node.env = {}
-			for line in io.lines(c.dir .. "/etc/" .. id .. ".env") do table.insert(node.env, translate(c, line)) end
-			if action == "stop" then return end
-			-- Wait as Type=notify does. The nodes share one etc/ here, and the next step may overwrite its files.
-			local logged = #node:log()
-			node:start():wait_said("start.running", 10000, logged + 1)
-		end
-	end
-end
-
-local function assert_writable(c, prefix)
-	c.credentials = "admin:" .. read(c.dir .. "/cluster/admin"):match("[^\n]+")
-	for _, node in ipairs(c.nodes) do
-		if node.pid then
-			harness.eventually(10000, node.id .. " accepts a write", function()
-				return node:post("/v1/topics", { name = prefix .. node.id, partitions = 3 }, 201)
-			end)
-			node:delete("/v1/topics/" .. prefix .. node.id, 204) -- Without brokers it would stay unplaced.
-		end
-	end
-end
+-- Without brokers the topic would stay unplaced, so it is deleted again.
+local WRITE_EVERYWHERE = [[for url in $(echo $VEENA_URL | tr , ' '); do
+	veena --url $url topics create probe && veena --url $url --yes topics delete probe || exit
+done]]
 
 local DEFAULT_ADDRESSES = "VEENA_URL=http://127.0.0.1:7942 VEENA_HTTP=127.0.0.1:7942 VEENA_CLUSTER=127.0.0.1:7943"
 
@@ -154,23 +122,13 @@ describe("the commands in", function()
 		assert(read(c.dir .. "/fsm.db"):find('"name":"orders"', 1, true))
 	end)
 
-	harness.case("the runbook, and the pages that use its cluster, work", { nodes = 4, start = false }, function(c)
+	harness.case("the runbook, and the pages that use its cluster, work", { nodes = 1, start = false }, function(c)
 		open_terminal(c)
-		assert(os.execute("mkdir " .. c.dir .. "/etc"))
-		c.peers, c.auth_flags, c.cacert = nil, {}, c.dir .. "/etc/ca.pem"
+		local _ <close> = use_hosts(c)
 		local steps, rotations = page.runbook(), 0
 		for i, step in ipairs(steps) do
-			local action, id = step.command:match("^systemctl (%a+) '?veenad@([%w*]+)'?$")
-			if action then
-				systemctl(c, action, id)
-			elseif step.command:find("^env .*check%-config") then
-				local file = c.dir .. "/etc/n1.env"
-				write(file, translate(c, read(file)))
-				run(c, step)
-			else
-				run(c, step)
-			end
-			if step.section == "Set up a cluster" and steps[i + 1].section ~= step.section then
+			run(c, step)
+			if step.section == "Three servers" and steps[i + 1].section ~= step.section then
 				for _, name in ipairs { "operations/security", "brokers/README", "operations/cli", "reference/configuration" } do
 					run_page(c, "docs/" .. name .. ".md")
 				end
@@ -178,11 +136,12 @@ describe("the commands in", function()
 				run(c, { command = "for t in $(veena topics list -o name); do veena --yes topics delete $t; done" })
 				run(c, { command = "veena --yes decommission b1 --wait" })
 				run(c, { command = "veena settings set dead_after_s=10" }) -- shortens the replacement
-			elseif action and step.section == "Rotate certificates and secrets" then
-				assert_writable(c, ("t%d-"):format(i))
+			elseif step.command:find("^%(set") and step.section == "Rotate certificates and secrets" then
+				run(c, { command = WRITE_EVERYWHERE })
 				rotations = rotations + 1
 			end
 		end
-		assert(#steps > 60 and rotations > 0, "commands were skipped")
+		assert(#steps > 25 and rotations == 4, "commands were skipped")
+		run(c, { command = "veena settings get dead_after_s | grep -w 10" })
 	end)
 end)

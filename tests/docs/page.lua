@@ -2,18 +2,24 @@
 
 local page = {}
 
+local function continues(command)
+	return command:find("\\$") or command:find("^%(set %-e") and not command:find("%)$")
+end
+
 -- Returns the indented `$ ` commands of a page as { command, prints, section }. A command includes its continuation
--- lines and here-document; `prints` lists the output lines shown below it.
+-- lines, here-document or `(set -e ...)` block; `prints` lists the output lines shown below it. After the comment
+-- `# on HOST`, a command runs there through ssh.
 function page.steps(path)
-	local steps, step, section, terminator = {}, nil, nil, nil
+	local steps, step, section, terminator, host = {}, nil, nil, nil, nil
 	for line in io.lines(path) do
 		local text = line:match("^    (.*)") or line == "" and "" or nil
 		section = line:match("^## (.*)") or section
-		if terminator or step and step.command:find("\\$") then
+		host = text and (text:match("^# on (%w+)$") or host)
+		if terminator or step and continues(step.command) then
 			step.command = step.command .. "\n" .. text
 			if text == terminator then terminator = nil end
 		elseif text and text:find("^%$ ") then
-			step = { command = text:sub(3), prints = {}, section = section }
+			step = { command = text:sub(3), prints = {}, section = section, host = host }
 			steps[#steps + 1] = step
 			terminator = text:match("<<'?(%w+)")
 		elseif text and step then
@@ -21,6 +27,9 @@ function page.steps(path)
 		else
 			step = nil
 		end
+	end
+	for _, each in ipairs(steps) do
+		if each.host then each.command = ("ssh %s '%s'"):format(each.host, each.command:gsub("'", "'\\''")) end
 	end
 	return steps
 end

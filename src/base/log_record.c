@@ -3,8 +3,13 @@
 
 #include <assert.h>
 #include <stdio.h>
+#include <string.h>
+#include <strings.h>
 
+#include "base/bytes.h"
 #include "base/clock.h"
+
+#define TOKEN_ID_DIGITS 16
 
 #define SHORT_ARG 64                /* an argument is never shortened below this */
 #define ARG_RESERVE (SHORT_ARG + 3) /* space kept for each later argument */
@@ -98,6 +103,31 @@ static const char *append_argument(struct log_record *r, const char *fmt, va_lis
 	return fmt;
 }
 
+/* Skip an underscore, plain or percent-encoded. Returns NULL if there is none. */
+static char *skip_underscore(char *p, const char *end)
+{
+	if (p < end && *p == '_')
+		return p + 1;
+	return end - p >= 3 && strncasecmp(p, "%5f", 3) == 0 ? p + 3 : NULL;
+}
+
+/* Overwrite the secret of each bearer token, "veena_ID_SECRET". Clients can put one in any logged text, such as a URL.
+ */
+static void mask_tokens(char *p, const char *end)
+{
+	while ((p = memmem(p, (size_t)(end - p), "veena", 5)) != NULL) {
+		p += 5;
+		char *id = skip_underscore(p, end);
+		char *secret = id && end - id > TOKEN_ID_DIGITS ? skip_underscore(id + TOKEN_ID_DIGITS, end) : NULL;
+		uint64_t unused;
+
+		if (!secret || !hex64_parse((struct str){ id, TOKEN_ID_DIGITS }, &unused))
+			continue;
+		for (p = secret; p < end && hex_digit(*p) >= 0; p++)
+			*p = '*';
+	}
+}
+
 void log_record_fill(struct log_record *r, enum log_level level, const char *event, const char *fmt, va_list *args)
 {
 	r->at_ms = clock_wall_ms();
@@ -116,5 +146,6 @@ void log_record_fill(struct log_record *r, enum log_level level, const char *eve
 		arg->start = r->len;
 		fmt = append_argument(r, fmt + literal + 1, args, &arg->is_number);
 		arg->len = (uint16_t)(r->len - arg->start);
+		mask_tokens(r->text + arg->start, r->text + r->len);
 	}
 }

@@ -5,6 +5,7 @@
 #include "base/mem.h"
 #include "http/backup.h"
 #include "http/conn.h"
+#include "service/auth/header.h"
 
 static uint8_t *request_bytes(const struct http_conn *c)
 {
@@ -16,6 +17,7 @@ static uint8_t *request_bytes(const struct http_conn *c)
 static void put_answer(struct http_conn *c, const struct svc_answer *a, bool is_head, bool shows_leader, bool is_stream)
 {
 	struct http_thread *t = c->thread;
+	struct str token;
 	struct http_answer_style style = {
 		.is_head = is_head,
 		.is_stream = is_stream,
@@ -23,6 +25,8 @@ static void put_answer(struct http_conn *c, const struct svc_answer *a, bool is_
 		.http10 = c->scan.minor == 0,
 		.is_page = a->status == 200 && c->call.match.route && c->call.match.route->flags & OP_PAGE,
 		.is_private = c->call.match.route && c->call.match.route->flags & OP_PRIVATE,
+		.has_token = (a->status == 401 || a->status == 403) &&
+		             auth_parse_bearer(c->call.fields[HTTP_FIELD_AUTHORIZATION], &token),
 		.shows_leader = shows_leader,
 		.location = c->call.location,
 	};

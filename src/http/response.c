@@ -137,6 +137,18 @@ static void put_stream_fields(struct buf *out, const struct http_answer_style *s
 		buf_puts(out, "Transfer-Encoding: chunked\r\n");
 }
 
+/* RFC 6750, section 3. Many clients read only the first challenge, so the scheme that the client used comes first. */
+static void put_challenges(struct buf *out, int status, bool has_token)
+{
+	if (has_token)
+		buf_printf(out, "WWW-Authenticate: Bearer realm=\"veena\", error=\"%s\"\r\n",
+		           status == 401 ? "invalid_token" : "insufficient_scope");
+	if (status == 401)
+		buf_puts(out, "WWW-Authenticate: Basic realm=\"veena\"\r\n");
+	if (status == 401 && !has_token)
+		buf_puts(out, "WWW-Authenticate: Bearer realm=\"veena\"\r\n");
+}
+
 static void put_rare_fields(struct buf *out, const struct svc_answer *a, const struct http_answer_style *style)
 {
 	char allow[64];
@@ -149,8 +161,8 @@ static void put_rare_fields(struct buf *out, const struct svc_answer *a, const s
 		buf_puts(out, "Cache-Control: no-store\r\n");
 	if (a->status == 302 && style->location)
 		put_text_field(out, "Location: ", style->location);
-	if (a->status == 401)
-		buf_puts(out, "WWW-Authenticate: Basic realm=\"veena\"\r\n");
+	if (a->status == 401 || a->status == 403)
+		put_challenges(out, a->status, style->has_token);
 	if (a->retry_after_s)
 		put_number_field(out, "Retry-After: ", a->retry_after_s);
 	if (a->replayed)

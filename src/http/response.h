@@ -33,6 +33,7 @@ struct http_answer_style {
 	bool http10;          /* the client speaks 1.0 and asked to keep the connection */
 	bool is_page;         /* of the dashboard: a browser is told what it may do with it */
 	bool is_private;      /* Cache-Control: no-store */
+	bool has_token;       /* the request has a bearer token */
 	bool shows_leader;    /* reads: X-Veena-Leader and X-Veena-Contact-Ms */
 	const char *location; /* of a 302 */
 	int64_t contact_ms;

@@ -39,7 +39,8 @@ struct auth {
 	uint8_t key[KEY_SIZE];
 	struct bcrypt_queue *bcrypt;
 	struct auth_counts counts;
-	const char *recovery_password; /* NULL: none */
+	const char *recovery_password;     /* NULL: none */
+	_Atomic uint64_t guarded_until_ms; /* until then some caller may not try remembered passwords */
 
 	pthread_mutex_t lock;         /* of what follows */
 	uint64_t recovery_credential; /* the root user's when the recovery password was first used; 0: unused */
@@ -235,17 +236,24 @@ static enum boarding board(struct auth *au, struct svc_task *t, const char *peer
 {
 	const uint8_t *mac = login_of(t)->mac;
 	const uint64_t now_ms = clock_mono_ms();
+	struct throttle_claim claim;
+
+	throttle_claim_init(&claim, peer, str_of(u->name));
+	*retry_s = throttle_guess_wait(&au->throttle, &claim, now_ms);
+	if (*retry_s > 0)
+		return THROTTLED;
 	struct flight *f = find_flight(au, u->name, mac);
 
 	if (!f) {
-		struct throttle_claim claim;
-
 		if (is_verified(au, u->name, mac))
 			return KNOWN;
-		throttle_claim_init(&claim, peer, str_of(u->name));
 		*retry_s = throttle_take(&au->throttle, &claim, now_ms);
-		if (*retry_s > 0)
+		if (*retry_s > 0) {
+			/* The remembered password would have passed, so this 429 reveals a wrong guess. */
+			if (throttle_count_guess(&au->throttle, &claim, get_le64(mac), now_ms))
+				atomic_store(&au->guarded_until_ms, now_ms + THROTTLE_PAIR_MS);
 			return THROTTLED;
+		}
 		if (accept_recovery(au, u, password)) {
 			throttle_give_back(&au->throttle, &claim, now_ms);
 			log_warn("auth.admin_recovery", "peer=%s user=%s", peer, u->name);
@@ -312,6 +320,33 @@ static void refuse(struct svc_answer *a, svc_auth_done done, void *arg)
 {
 	done(arg, NULL, a);
 	buf_fini(&a->body);
+}
+
+/* ---- passwords in a request body ---- */
+
+bool auth_attempt_begin(struct svc_task *t, struct throttle_claim *claim, struct svc_answer *a)
+{
+	struct auth *au = t->svc->shared->auth;
+
+	throttle_claim_init(claim, t->rq.peer, str_of(t->rq.principal.name));
+	pthread_mutex_lock(&au->lock);
+	const uint32_t retry_s = throttle_take(&au->throttle, claim, clock_mono_ms());
+
+	pthread_mutex_unlock(&au->lock);
+	if (retry_s > 0)
+		fail_throttled(t->svc, retry_s, a);
+	return retry_s == 0;
+}
+
+void auth_attempt_end(struct svc_task *t, const struct throttle_claim *claim, bool failed)
+{
+	struct auth *au = t->svc->shared->auth;
+
+	pthread_mutex_lock(&au->lock);
+	(failed ? throttle_failed : throttle_give_back)(&au->throttle, claim, clock_mono_ms());
+	pthread_mutex_unlock(&au->lock);
+	if (failed)
+		note_failure(t->svc, t->rq.peer, t->rq.principal.name, "wrong current_password");
 }
 
 /* ---- authenticating ---- */
@@ -435,7 +470,10 @@ static void verify(struct svc *s, struct auth_user *u, const struct auth_basic *
 		keep_mac(u, mac);
 		land(t, &p, &a);
 		return;
-	case WRONG: fail_credentials(&a); break;
+	case WRONG:
+		note_failure(s, peer, p.name, "wrong password");
+		fail_credentials(&a);
+		break;
 	case THROTTLED: fail_throttled(s, retry_s, &a); break;
 	case NO_ROOM: fail_busy(&a); break;
 	}
@@ -482,6 +520,13 @@ static bool accept_token(struct svc *s, struct str text, const char *peer, struc
 	return false;
 }
 
+static bool is_guarded(struct auth *au)
+{
+	const uint64_t until_ms = atomic_load_explicit(&au->guarded_until_ms, memory_order_relaxed);
+
+	return until_ms != 0 && clock_mono_ms() < until_ms;
+}
+
 void svc_authenticate(struct svc *s, struct str header, const char *peer, svc_auth_done done, void *arg)
 {
 	struct svc_answer a = { 0 };
@@ -503,7 +548,7 @@ void svc_authenticate(struct svc *s, struct str header, const char *peer, svc_au
 		refuse(&a, done, arg);
 	} else {
 		make_mac(s->known->mac, u->rights.credential, b.password, mac);
-		if (u->has_mac && CRYPTO_memcmp(u->mac, mac, AUTH_MAC_SIZE) == 0) {
+		if (u->has_mac && !is_guarded(s->shared->auth) && CRYPTO_memcmp(u->mac, mac, AUTH_MAC_SIZE) == 0) {
 			p = principal_of(u);
 			done(arg, &p, NULL);
 		} else {
@@ -528,71 +573,4 @@ void svc_session_keep(struct svc_session *session, struct str header, const stru
 	memcpy(session->header, header.p, header.len);
 	session->len = header.len;
 	session->principal = *p;
-}
-
-/* ---- what a request may ---- */
-
-int auth_rights_of(struct svc *s, struct store_txn *txn, const struct svc_principal *p, const struct rights **out)
-{
-	struct auth_user *u;
-
-	*out = &rights_of_all;
-	if (!s->shared->auth)
-		return 0;
-	if (p->anonymous)
-		return ERR_NOTFOUND;
-	int rc = auth_get_user(s, txn, str_of(p->name), &u);
-
-	if (rc != 0)
-		return rc;
-	*out = &u->rights;
-	return u->rights.credential == p->credential ? 0 : auth_recheck_token(txn, p, u->version);
-}
-
-static bool has_grant(const struct rights *r, enum svc_grant grant)
-{
-	switch (grant) {
-	case SVC_GRANT_ADMIN: return r->is_admin;
-	case SVC_GRANT_MEMBER: return r->is_broker;
-	case SVC_GRANT_OBSERVE: return r->reads_all;
-	default: return true;
-	}
-}
-
-int auth_check(struct svc *s, struct store_txn *txn, const struct svc_request *rq, const struct rights **out, bool *may,
-               struct svc_answer *a)
-{
-	int rc = auth_rights_of(s, txn, &rq->principal, out);
-
-	*may = false;
-	if (rc == ERR_NOTFOUND) {
-		fail_credentials(a);
-		return 0;
-	}
-	if (rc != 0)
-		return rc;
-	*may = has_grant(*out, rq->grant);
-	if (!*may)
-		svc_fail(a, 403, "forbidden", NULL,
-		         rq->grant == SVC_GRANT_ADMIN    ? "admin privileges required"
-		         : rq->grant == SVC_GRANT_MEMBER ? "this request requires the member or admin grant"
-		                                         : "this request requires the observe, member or admin grant");
-	return 0;
-}
-
-bool svc_task_authorize(struct svc_task *t, struct svc_answer *a)
-{
-	struct svc *s = t->svc;
-	const struct rights *rights;
-	struct store_txn *txn;
-	struct err e = { 0 };
-	bool may = false;
-
-	if (fsm_read(&s->reader, &txn, &e) != 0 || auth_check(s, txn, &t->rq, &rights, &may, a) != 0) {
-		fail_not_ready(a, "this node cannot read its replica; try another node");
-		return false;
-	}
-	if (!may)
-		a->index = fsm_reader_index(&s->reader);
-	return may;
 }

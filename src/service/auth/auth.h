@@ -17,6 +17,7 @@
 
 #include "service/auth/bcrypt.h"
 #include "service/auth/permissions.h"
+#include "service/auth/throttle.h"
 #include "service/task.h"
 
 #define AUTH_MAC_SIZE 32
@@ -33,6 +34,11 @@ struct auth_counts {
 	_Atomic uint64_t failed, throttled;
 };
 struct auth_counts *auth_counts(struct auth *au);
+
+/* Put these around each comparison of the caller's password outside a login, so that it is throttled, counted and
+ * logged like one. False: `a` holds the 429, and there is no attempt to end. */
+bool auth_attempt_begin(struct svc_task *t, struct throttle_claim *claim, struct svc_answer *a);
+void auth_attempt_end(struct svc_task *t, const struct throttle_claim *claim, bool failed);
 
 /* One user as a thread knows it. */
 struct auth_user {

@@ -30,6 +30,7 @@ void throttle_claim_init(struct throttle_claim *c, const char *peer, struct str 
 		name.len = 64;
 	*c = (struct throttle_claim){
 		.pair = key_of('p', address, name),
+		.guesses = key_of('g', address, name),
 		.address = key_of('a', address, nothing),
 		.name = key_of('n', name, nothing),
 	};
@@ -102,4 +103,22 @@ void throttle_give_back(struct throttle *t, const struct throttle_claim *c, uint
 void throttle_failed(struct throttle *t, const struct throttle_claim *c, uint64_t now_ms)
 {
 	bucket_of(t, c->name)->full_ms = now_ms + THROTTLE_RECENT_MS;
+}
+
+uint32_t throttle_guess_wait(struct throttle *t, const struct throttle_claim *c, uint64_t now_ms)
+{
+	const uint64_t wait = wait_ms(bucket_of(t, c->guesses), THROTTLE_GUESS_BURST, THROTTLE_PAIR_MS, now_ms);
+
+	return (uint32_t)((wait + 999) / 1000);
+}
+
+bool throttle_count_guess(struct throttle *t, const struct throttle_claim *c, uint64_t password_hash, uint64_t now_ms)
+{
+	struct throttle_bucket *seen = bucket_of(t, (c->guesses ^ password_hash) | 1);
+
+	if (seen->full_ms > now_ms)
+		return false;
+	seen->full_ms = now_ms + THROTTLE_RECENT_MS;
+	take(bucket_of(t, c->guesses), THROTTLE_PAIR_MS, now_ms);
+	return throttle_guess_wait(t, c, now_ms) > 0;
 }

@@ -14,8 +14,9 @@
 
 #include "base/bytes.h"
 
-#define THROTTLE_PAIR_BURST 5  /* attempts: the sixth wrong password is refused */
-#define THROTTLE_PAIR_MS 12000 /* until one more is allowed */
+#define THROTTLE_PAIR_BURST 5   /* attempts: the sixth wrong password is refused */
+#define THROTTLE_PAIR_MS 12000  /* until one more is allowed */
+#define THROTTLE_GUESS_BURST 10 /* different passwords while throttled; then the remembered one is refused too */
 #define THROTTLE_ADDRESS_BURST 64
 #define THROTTLE_ADDRESS_MS 1000
 #define THROTTLE_NODE_BURST 32
@@ -37,7 +38,7 @@ struct throttle {
 
 /* Who tries. */
 struct throttle_claim {
-	uint64_t pair, address, name; /* keys */
+	uint64_t pair, guesses, address, name; /* keys */
 	bool took_node;
 };
 
@@ -47,5 +48,11 @@ void throttle_claim_init(struct throttle_claim *c, const char *peer, struct str 
 uint32_t throttle_take(struct throttle *t, struct throttle_claim *c, uint64_t now_ms);
 void throttle_give_back(struct throttle *t, const struct throttle_claim *c, uint64_t now_ms); /* it did not fail */
 void throttle_failed(struct throttle *t, const struct throttle_claim *c, uint64_t now_ms);
+
+/* A throttled caller may still log in with a remembered password, so that one misconfigured client does not lock out
+ * the others at its address. That comparison has a limit of its own, in which a repeated password counts once. */
+uint32_t throttle_guess_wait(struct throttle *t, const struct throttle_claim *c, uint64_t now_ms); /* in seconds */
+/* Returns true if this guess reached the limit. */
+bool throttle_count_guess(struct throttle *t, const struct throttle_claim *c, uint64_t password_hash, uint64_t now_ms);
 
 #endif /* SERVICE_AUTH_THROTTLE_H */

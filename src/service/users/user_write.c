@@ -7,6 +7,7 @@
 #include "base/mem.h"
 #include "fsm/changes/changes.h"
 #include "fsm/users/users.h"
+#include "service/auth/auth.h"
 #include "service/write.h"
 
 /* What bcrypt is asked in the course of a write, and what it said. */
@@ -16,6 +17,8 @@ struct svc_hash {
 	char made[BCRYPT_LEN + 1];    /* "" = not yet */
 	uint64_t tried;               /* fsm_hash of the stored hash that was compared with; 0 = none */
 	bool matched;
+	bool is_attempt; /* `claim` is taken from the login throttle */
+	struct throttle_claim claim;
 };
 
 struct user_write {
@@ -50,6 +53,9 @@ static void free_job(struct svc_task *t)
 {
 	struct user_write *w = t->data;
 
+	if (w->hash.is_attempt) /* The caller learned nothing. */
+		auth_attempt_end(t, &w->hash.claim, false);
+	w->hash.is_attempt = false;
 	job_unref(w->hash.job);
 	w->hash.job = NULL;
 }
@@ -97,6 +103,8 @@ static void take_result(struct svc_task *t)
 	if (h->against.p) {
 		h->tried = fsm_hash(h->against);
 		h->matched = j->ok;
+		h->is_attempt = false;
+		auth_attempt_end(t, &h->claim, !j->ok);
 	} else if (j->ok) {
 		memcpy(h->made, j->hash, sizeof(h->made));
 	}
@@ -445,6 +453,9 @@ static enum svc_verdict knows_current(struct svc_task *t, struct svc_answer *a)
 	if (!rule_password(current))
 		return forbid(t, "current_password is missing or wrong", a);
 	if (w->hash.tried != fsm_hash(w->user.password_hash)) {
+		if (!auth_attempt_begin(t, &w->hash.claim, a))
+			return SVC_VERDICT_FAILED;
+		w->hash.is_attempt = true;
 		w->hash.password = current;
 		w->hash.against = w->user.password_hash;
 		return svc_write_defer(t, start_hash);

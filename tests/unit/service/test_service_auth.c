@@ -251,6 +251,32 @@ static void test_six_wrong_passwords_are_too_many(void **state)
 	assert_true(l.ok);
 }
 
+/* The remembered password passes the throttle, so it must not let a throttled caller test any number of guesses. */
+static void test_guesses_at_a_remembered_password_are_limited(void **state)
+{
+	struct login l;
+	char text[32];
+
+	(void)state;
+	add_user(CMD_USER_CREATE, "ann", NULL, NULL);
+	assert_true(log_in("ann:pw").ok);
+	for (int i = 0; i < 50; i++) {
+		l = log_in("ann:outdated");
+		assert_refused(&l, i < 5 ? 401 : 429, i < 5 ? "unauthenticated" : "throttled");
+	}
+	assert_true(log_in("ann:pw").ok);
+	for (int i = 0; i < 10; i++) {
+		snprintf(text, sizeof(text), "ann:guess%d", i);
+		l = log_in(text);
+		assert_refused(&l, 429, "throttled");
+	}
+	for (int thread = 0; thread < 2; thread++) {
+		l = log_in_from(thread, "ann:pw", "10.0.0.1:1");
+		assert_refused(&l, 429, "throttled");
+		assert_true(log_in_from(thread, "ann:pw", "10.0.0.2:1").ok);
+	}
+}
+
 /* A changed password counts at once, on every thread, and so does a deleted user; other changes forget nothing. */
 static void test_changes_count_at_once(void **state)
 {
@@ -567,6 +593,7 @@ int main(void)
 		CASE_AUTH(test_who_was_not_seen_for_long_is_verified_anew),
 		CASE_AUTH(test_same_passwords_wait_for_one_bcrypt),
 		CASE_AUTH(test_six_wrong_passwords_are_too_many),
+		CASE_AUTH(test_guesses_at_a_remembered_password_are_limited),
 		CASE_AUTH(test_changes_count_at_once),
 		CASE_AUTH(test_hash_that_changes_meanwhile),
 		CASE_AUTH(test_logins_that_cannot_be_answered),

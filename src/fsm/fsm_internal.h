@@ -501,7 +501,7 @@ struct fsm_times {
 	size_t count;
 	struct fsm_time items[FSM_TIMES_MAX];
 };
-fsm_command_fn fsm_clock_step, fsm_idem_response;
+fsm_command_fn fsm_clock_step, fsm_idem_response, fsm_idem_amend;
 uint64_t steady_time_of(const struct apply *a); /* of the entry being applied; not during validation */
 void times_note(struct fsm_times *t, raft_index index, uint64_t time_ms); /* apply thread */
 void times_restart(struct fsm_times *t); /* behind entries that were never applied here */

@@ -134,15 +134,49 @@ int idem_keep(struct apply *a, const struct entry_header *h)
 	return rc;
 }
 
+static bool is_valid(const struct cmd_idem_response *c)
+{
+	return c->actor.len <= ENTRY_NAME_MAX && rule_idem_key(c->key) && c->status >= 200 && c->status <= 499;
+}
+
 int fsm_idem_response(struct apply *a, const void *command)
 {
 	const struct cmd_idem_response *c = command;
 	const struct entry_header h = { .actor = c->actor,
 		                        .idem = { c->key, c->request_hash, (uint16_t)c->status, c->body } };
-	if (c->actor.len > ENTRY_NAME_MAX || !rule_idem_key(c->key) || c->status < 200 || c->status > 499)
+	if (!is_valid(c))
 		return FSM_INVALID;
 	if (is_judging(a))
 		return 0;
 	const int rc = idem_judge(a, &h);
 	return rc ? rc : idem_keep(a, &h);
+}
+
+/* Replace the status and body of a record, and keep its time and index. Without a record there is nothing to replay. */
+int fsm_idem_amend(struct apply *a, const void *command)
+{
+	const struct cmd_idem_response *c = command;
+	uint8_t name[STORE_KEY_MAX];
+	struct buf row = { 0 };
+	struct fsm_idem old;
+	uint64_t time_ms;
+	struct str v;
+	if (!is_valid(c))
+		return FSM_INVALID;
+	if (is_judging(a))
+		return 0;
+	const struct str key = key_pair(name, c->actor, c->key);
+	int rc = store_get(a->txn, STORE_X_IDEM, key, &v);
+	if (rc)
+		return rc == ERR_NOTFOUND ? 0 : rc;
+	if (!decode(v, &time_ms, &old))
+		return fsm_corrupt(a, STORE_X_IDEM, key, "unsupported record format");
+	if (old.request_hash != c->request_hash)
+		return 0;
+	buf_put(&row, v.p, HEADER);
+	put_le16(row.data + 24, (uint16_t)c->status);
+	buf_put(&row, c->body.p, c->body.len);
+	rc = fsm_put(a, STORE_X_IDEM, key, (struct str){ (const char *)row.data, row.len }, 0);
+	buf_fini(&row);
+	return rc;
 }

@@ -91,6 +91,7 @@ static fsm_command_fn *const commands[COMMAND_MAX + 1] = {
 	[CMD_SETTING_3] = fsm_setting_set_3,
 	[CMD_BROKER_RENEW] = fsm_broker_renew,
 	[CMD_MEMBER_STEP] = fsm_member_step,
+	[CMD_IDEM_AMEND] = fsm_idem_amend,
 };
 
 fsm_command_fn *fsm_command_of(unsigned type)

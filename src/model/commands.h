@@ -106,7 +106,8 @@
 	X(MIGRATE_3, 111, "migrate to format 3", cmd_migrate, cmd_migrate_type)                                        \
 	X(SETTING_3, 112, "setting of format 3", cmd_setting, cmd_setting_type)                                        \
 	X(BROKER_RENEW, 113, "broker heartbeat", cmd_broker_renew, cmd_broker_renew_type)                              \
-	X(MEMBER_STEP, 114, "member step", cmd_member_step, cmd_member_step_type)
+	X(MEMBER_STEP, 114, "member step", cmd_member_step, cmd_member_step_type)                                      \
+	X(IDEM_AMEND, 115, "amended idempotent response", cmd_idem_response, cmd_idem_response_type)
 
 enum command_type {
 #define COMMAND_ENUM(name, number, text, tag, type) CMD_##name = (number),
@@ -115,7 +116,7 @@ enum command_type {
 };
 
 #define COMMAND_NARAD_MAX 37
-#define COMMAND_MAX 114 /* newest type this release applies: what a server reports as entry_types */
+#define COMMAND_MAX 115 /* newest type this release applies: what a server reports as entry_types */
 
 struct command_info {
 	unsigned type;                     /* enum command_type */

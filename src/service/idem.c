@@ -127,6 +127,26 @@ static bool may_replay(struct svc_task *t, struct store_txn *txn, const struct f
 	return true;
 }
 
+/* Set the top-level field lease_ms of a JSON body to 0. */
+static void drop_lease(struct buf *body)
+{
+	struct json_reader r;
+
+	json_reader_init(&r, (struct str){ (const char *)body->data, body->len }, JSON_DEPTH_MAX);
+	for (json_next(&r); json_next(&r) == JSON_KEY;) {
+		const bool is_lease = str_is(r.token, "lease_ms");
+
+		if (!json_skip(&r, json_next(&r)))
+			return;
+		if (is_lease) {
+			body->data[r.token_pos] = '0';
+			memmove(body->data + r.token_pos + 1, body->data + r.pos, body->len - r.pos);
+			body->len -= r.pos - r.token_pos - 1;
+			return;
+		}
+	}
+}
+
 enum svc_verdict svc_idem_check(struct svc_task *t, struct store_txn *txn, struct svc_answer *a, int *rc)
 {
 	struct fsm_idem kept;
@@ -153,6 +173,8 @@ enum svc_verdict svc_idem_check(struct svc_task *t, struct store_txn *txn, struc
 		return *rc ? SVC_VERDICT_FAILED : SVC_VERDICT_REFUSED;
 	}
 	entry_put_body(&a->body, kept.body, kept.index);
+	if (t->rq.op == SVC_MEMBER_REGISTER) /* The broker would count the lease from its retry. */
+		drop_lease(&a->body);
 	a->status = kept.status;
 	a->content_type = kept.body.len ? "application/json" : NULL;
 	a->index = kept.index;
@@ -160,23 +182,27 @@ enum svc_verdict svc_idem_check(struct svc_task *t, struct store_txn *txn, struc
 	return SVC_VERDICT_FAILED;
 }
 
-/* The index is the one thing that is not known before: its decimal text becomes a mark. */
+/* Replace each number that stands for the entry's index with a mark. Strings are the user's text and stay untouched. */
 static struct str mark_index(struct svc_task *t, const struct buf *body)
 {
-	char planned[20];
-	const size_t n = decimal_text(planned, SVC_INDEX_PLANNED);
 	char *out = arena_alloc(&t->arena, body->len + 1);
-	size_t len = 0;
+	size_t len = 0, copied = 0;
+	struct json_reader r;
+	int64_t number;
 
-	for (size_t i = 0; i < body->len;) {
-		if (body->len - i >= n && memcmp(body->data + i, planned, n) == 0) {
-			out[len++] = ENTRY_INDEX_MARK;
-			i += n;
-		} else {
-			out[len++] = (char)body->data[i++];
-		}
+	if (body->len == 0)
+		return (struct str){ out, 0 };
+	json_reader_init(&r, (struct str){ (const char *)body->data, body->len }, JSON_DEPTH_MAX);
+	for (enum json_event event; (event = json_next(&r)) != JSON_END && event != JSON_ERROR;) {
+		if (event != JSON_NUMBER || !json_number_i64(r.token, &number) || number != SVC_INDEX_PLANNED)
+			continue;
+		memcpy(out + len, body->data + copied, r.token_pos - copied);
+		len += r.token_pos - copied;
+		out[len++] = ENTRY_INDEX_MARK;
+		copied = r.pos;
 	}
-	return (struct str){ out, len };
+	memcpy(out + len, body->data + copied, body->len - copied);
+	return (struct str){ out, len + body->len - copied };
 }
 
 void svc_idem_plan(struct svc_task *t, struct entry_header *h)
@@ -186,8 +212,11 @@ void svc_idem_plan(struct svc_task *t, struct entry_header *h)
 	if (!t->write->idem_entered)
 		return;
 	t->write->kind->answer(t, SVC_INDEX_PLANNED, &a);
+	/* A lease is safe only with the revocations up to its entry, and a plan cannot know them. */
+	if (t->rq.grant == SVC_GRANT_MEMBER)
+		drop_lease(&a.body);
 	h->has_idem = true;
-	h->idem = (struct entry_idem){
+	h->idem = t->write->idem_planned = (struct entry_idem){
 		.key = t->rq.idem_key,
 		.request_hash = t->rq.request_hash,
 		.status = (uint16_t)a.status,
@@ -206,21 +235,9 @@ bool svc_idem_must_store(struct svc_task *t, const struct svc_answer *a)
 	       svc_write_entry_enabled(t, CMD_IDEM_RESPONSE);
 }
 
-static void on_stored(struct svc_task *t, enum svc_wake why)
-{
-	struct svc_answer a = t->write->idem_answer;
-
-	if (why != SVC_WAKE_COMPLETED || t->completion.code != 0) {
-		/* An earlier attempt under this key may have committed in the meantime. */
-		svc_write_fail(t, 503, "outcome_unknown", "unknown",
-		               "could not store the response; retry with the same Idempotency-Key");
-		return;
-	}
-	t->write->idem_answer.body = (struct buf){ 0 };
-	svc_write_answer(t, &a);
-}
-
-void svc_idem_store(struct svc_task *t, struct svc_answer *a)
+/* Takes `a`, proposes it in an entry of `type`, and calls `resume` with the result. False: nothing was proposed. */
+static bool propose_response(struct svc_task *t, unsigned type, struct svc_answer *a,
+                             void (*resume)(struct svc_task *t, enum svc_wake why))
 {
 	const struct entry_header h = { .actor = svc_actor(&t->rq.principal), .origin = str_of(t->rq.origin) };
 	const struct cmd_idem_response c = { h.actor,
@@ -230,21 +247,88 @@ void svc_idem_store(struct svc_task *t, struct svc_answer *a)
 		                             { (const char *)a->body.data, a->body.len } };
 	struct node_proposal p = { .reply = svc_task_reply_to(t),
 		                   .term = t->write->term,
-		                   .max_type = CMD_IDEM_RESPONSE };
+		                   .max_type = type,
+		                   .urgent = type == CMD_IDEM_AMEND && t->write->kind->urgent };
 	struct entry_builder b;
 
-	t->write->idem_unstored = false;
 	t->write->idem_answer = *a;
 	entry_builder_init(&b);
-	entry_builder_add(&b, CMD_IDEM_RESPONSE, &c);
+	entry_builder_add(&b, type, &c);
 	const int rc = entry_builder_finish(&b, &h, &p.entry, NULL);
 
 	entry_builder_fini(&b);
-	if (rc != 0 || !node_propose(t->svc->shared->node, &p)) {
-		svc_write_fail(t, 503, "overloaded", "none", "too many writes are queued on the leader; retry");
-		return;
-	}
-	t->resume = on_stored;
+	if (rc != 0 || !node_propose(t->svc->shared->node, &p))
+		return false;
+	t->resume = resume;
 	svc_task_expect(t);
 	svc_task_wait_expected(t, SVC_COMMIT_MS);
+	return true;
+}
+
+/* The response that was held back, or 503 if its entry may not have committed. */
+static struct svc_answer take_response(struct svc_task *t, bool stored)
+{
+	struct svc_answer a = { 0 };
+
+	if (stored) {
+		a = t->write->idem_answer;
+		t->write->idem_answer.body = (struct buf){ 0 };
+	} else {
+		svc_fail_write(&a, 503, "outcome_unknown", "unknown", 0,
+		               "could not store the response; retry with the same Idempotency-Key");
+	}
+	return a;
+}
+
+static void on_stored(struct svc_task *t, enum svc_wake why)
+{
+	/* After a failure, an earlier attempt under this key may have committed. */
+	struct svc_answer a = take_response(t, why == SVC_WAKE_COMPLETED && t->completion.code == 0);
+
+	svc_write_answer(t, &a);
+}
+
+void svc_idem_store(struct svc_task *t, struct svc_answer *a)
+{
+	t->write->idem_unstored = false;
+	if (!propose_response(t, CMD_IDEM_RESPONSE, a, on_stored))
+		svc_write_fail(t, 503, "overloaded", "none", "too many writes are queued on the leader; retry");
+}
+
+/* ---- responses that differ from their plan ----
+ *
+ * A write's entry carries a response that was rendered before apply. Only apply knows some fields, so the real response
+ * replaces it before the client sees either. */
+
+static void on_amended(struct svc_task *t, enum svc_wake why)
+{
+	struct svc_answer a = take_response(t, why == SVC_WAKE_COMPLETED && t->completion.code == 0);
+
+	svc_task_answer(t, &a);
+}
+
+static bool is_as_planned(struct svc_task *t, const struct svc_answer *a)
+{
+	struct buf planned = { 0 };
+
+	entry_put_body(&planned, t->write->idem_planned.body, a->index);
+	const bool same = a->status == t->write->idem_planned.status &&
+	                  str_eq((struct str){ (const char *)planned.data, planned.len },
+	                         (struct str){ (const char *)a->body.data, a->body.len });
+
+	buf_fini(&planned);
+	return same;
+}
+
+bool svc_idem_amend(struct svc_task *t, struct svc_answer *a)
+{
+	if (!t->write->idem_applied || a->replayed || a->status >= 300 || is_as_planned(t, a) ||
+	    !svc_write_entry_enabled(t, CMD_IDEM_AMEND))
+		return false;
+	if (!propose_response(t, CMD_IDEM_AMEND, a, on_amended)) {
+		struct svc_answer failure = take_response(t, false);
+
+		svc_task_answer(t, &failure);
+	}
+	return true;
 }

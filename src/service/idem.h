@@ -27,5 +27,8 @@ bool svc_idem_must_store(struct svc_task *t, const struct svc_answer *a);
 void svc_idem_store(struct svc_task *t, struct svc_answer *a);
 /* What the entry is to carry. Its body is in the task's arena. */
 void svc_idem_plan(struct svc_task *t, struct entry_header *h);
+/* If the write's entry stored another response than `a`, take `a`, commit it under the key, and end the task with it.
+ * False: the caller sends `a`. */
+bool svc_idem_amend(struct svc_task *t, struct svc_answer *a);
 
 #endif /* SERVICE_IDEM_H */

@@ -49,7 +49,8 @@ void svc_write_answer(struct svc_task *t, struct svc_answer *a)
 	svc_audit(t, a);
 	if (t->write->kind->ended)
 		t->write->kind->ended(t, a);
-	svc_task_answer(t, a);
+	if (!svc_idem_amend(t, a))
+		svc_task_answer(t, a);
 }
 
 void svc_write_fail(struct svc_task *t, int status, const char *code, const char *outcome, const char *text)
@@ -325,6 +326,7 @@ static void answer_applied(struct svc_task *t)
 	struct svc_answer a = { 0 };
 
 	t->write->idem_unstored = false;
+	t->write->idem_applied = t->write->idem_entered;
 	if (t->write->kind->applied) {
 		t->write->kind->applied(t);
 		return;

@@ -26,7 +26,7 @@ enum svc_verdict {
 };
 
 /* Passed to `answer` before the write is applied, to get the response that is stored for idempotent retries.
- * Its digits are replaced by the real index, so it must not be a value that users send, such as INT64_MAX. */
+ * A number with this value is replaced by the real index. If the real response differs, svc_idem_amend stores it. */
 #define SVC_INDEX_PLANNED INT64_C(9164837250918273641)
 
 /* A proposal that is not applied in this time ends as outcome_unknown. Shorter than the forwarding timeout. */
@@ -77,8 +77,10 @@ struct svc_write {
 	struct svc_policy_call admission, allowed, *pending_call;
 	bool idem_entered; /* the write runs under an Idempotency-Key */
 	struct svc_task *idem_next;
-	bool idem_unstored;            /* no response is stored under that key yet */
-	struct svc_answer idem_answer; /* held back until it is stored */
+	bool idem_unstored;             /* no response is stored under that key yet */
+	struct entry_idem idem_planned; /* the response in the last proposal */
+	bool idem_applied;              /* that proposal was applied */
+	struct svc_answer idem_answer;  /* held back until it is stored */
 };
 
 void svc_write_start(struct svc_task *t);

@@ -92,7 +92,8 @@ local function play(node, ROWS, letter)
 		judge(i, row, r, filled)
 		if has_entry and r.status < 300 then
 			local again = ask(row.method, target, body, headers)
-			assert(not again.headers["idempotency-replayed"] or plain(again.body, letter) == plain(r.body, letter),
+			local first = r.status == 201 and r.body:gsub('"lease_ms":%d+,"rev', '"lease_ms":0,"rev') or r.body
+			assert(not again.headers["idempotency-replayed"] or again.body == first,
 				("row %d: %s %s\nfirst: %s\nagain: %s"):format(i, row.method, target, r.body, again.body))
 		end
 		answers[i] = plain(r.body, letter)

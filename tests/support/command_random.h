@@ -459,7 +459,7 @@ static inline void dice_adjust(struct command_dice *d, enum command_type type, v
 		((struct cmd_recovery_begin *)payload)->restored = d->restores && dice_roll(d, 8) == 0;
 	else if (type == CMD_RECOVERY_FINISH && fsm_get_recovery(d->txn, &hold) == 0)
 		((struct cmd_recovery_finish *)payload)->evidence = hold.evidence;
-	else if (type == CMD_IDEM_RESPONSE)
+	else if (type == CMD_IDEM_RESPONSE || type == CMD_IDEM_AMEND)
 		((struct cmd_idem_response *)payload)->status *= 100;
 	else if (type == CMD_RECOVERY_TOPIC && dice_roll(d, 8))
 		((struct cmd_recovery_topic *)payload)->expect_id = d->id;

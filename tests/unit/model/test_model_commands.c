@@ -122,6 +122,7 @@ static const struct {
 	{ 112, "setting of format 3", "name value?" },
 	{ 113, "broker heartbeat", "id session at lease_ms" },
 	{ 114, "member step", "id partitions" },
+	{ 115, "amended idempotent response", "actor key request_hash status body" },
 };
 
 static void describe(const struct record_type *t, struct buf *out)

@@ -119,7 +119,7 @@ static const struct setting settings[] = {
 	{ "snapshots-kept", KIND_NUMBER, AT(snapshots_kept), 2, 64, .value = "N",
 	  .help = "Number of snapshots to keep" },
 	{ "map-gib", KIND_NUMBER, AT(map_gib), 1, 65536, .value = "N",
-	  .help = "Address space for the database, in GiB; halved until it can be mapped" },
+	  .help = "Address space for the database, in GiB; at most a quarter of ulimit -v" },
 	{ "sync", KIND_WORD, AT(sync), .words = sync_words, .value = "log|fsm",
 	  .help = "Sync only the log on each write (log), or the database too (fsm)" },
 	{ "max-entry-type", KIND_NUMBER, AT(max_entry_type), 1, COMMAND_MAX, .value = "N",

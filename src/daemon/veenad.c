@@ -422,12 +422,21 @@ static void return_large_blocks(void)
 	(void)mallopt(M_MMAP_THRESHOLD, 1 << 20);
 }
 
+/* glibc reserves 64 MiB of address space for each thread's heap, and would use up `ulimit -v` with that. */
+static void limit_heaps(void)
+{
+	struct rlimit limit;
+	if (getrlimit(RLIMIT_AS, &limit) == 0 && limit.rlim_cur >> 30 < 64)
+		(void)mallopt(M_ARENA_MAX, 1 + (int)(limit.rlim_cur >> 30));
+}
+
 int main(int argc, char **argv)
 {
 	struct daemon d = { .http_fd = -1, .cluster_fd = -1 };
 	enum exit_status status = EXIT_OK;
 	struct err e;
 	return_large_blocks();
+	limit_heaps();
 	if (config_load(&d.config, argc, argv, environ, &e)) {
 		status = refuse(EXIT_SETTINGS, &e);
 	} else if (d.config.help) {

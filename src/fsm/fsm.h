@@ -256,8 +256,9 @@ MUST_CHECK int fsm_set_conf(struct fsm *f, const void *bytes, size_t len, struct
 MUST_CHECK int fsm_replace(struct fsm *f, const char *path, struct err *e);
 
 /* Ends a compaction: brings the copy up to date and puts it in the database's place. Reads wait briefly, and watches
- * are unaffected. ERR_BUSY: the database is in use; try again. Apply thread. */
-MUST_CHECK int fsm_switch_to_copy(struct fsm *f, struct store_copy *copy, struct err *e);
+ * are unaffected. ERR_BUSY: the database is in use; try again. With `evicts`, paused readers lose their
+ * transactions instead. Apply thread. */
+MUST_CHECK int fsm_switch_to_copy(struct fsm *f, struct store_copy *copy, bool evicts, struct err *e);
 
 /* After a failed commit that left the store broken (store_is_broken): opens the same file anew in the same way, and
  * goes on from what it holds. Does nothing to a store that is not broken. Any failure may be tried again. */

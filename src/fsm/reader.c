@@ -212,8 +212,8 @@ void readers_give_back(struct fsm *f)
 	store_release(f->store);
 }
 
-/* Gives up quickly, because new reads wait meanwhile. A paused reader still needs its transaction. */
-static bool park_all(struct fsm *f)
+/* Gives up quickly, because new reads wait meanwhile. A paused reader keeps its transaction unless `evicts`. */
+static bool park_all(struct fsm *f, bool evicts)
 {
 	int tries = PARK_TRIES;
 	atomic_store(&f->parking, true);
@@ -223,14 +223,15 @@ static bool park_all(struct fsm *f)
 				return false;
 			nanosleep(&(struct timespec){ .tv_nsec = PARK_SLEEP_NS }, NULL);
 		}
-		if (atomic_load(&r->since_ms) != 0)
+		if (!evicts && atomic_load(&r->since_ms) != 0)
 			return false;
+		atomic_store(&r->since_ms, 0);
 		let_go(r);
 	}
 	return true;
 }
 
-int fsm_switch_to_copy(struct fsm *f, struct store_copy *copy, struct err *e)
+int fsm_switch_to_copy(struct fsm *f, struct store_copy *copy, bool evicts, struct err *e)
 {
 	int rc = store_compact_catch_up(copy, e);
 	if (rc)
@@ -238,7 +239,8 @@ int fsm_switch_to_copy(struct fsm *f, struct store_copy *copy, struct err *e)
 	if (!store_try_claim(f->store))
 		return err_set(e, ERR_BUSY, "a snapshot or a sync is using the database");
 	pthread_mutex_lock(&f->readers_lock);
-	rc = park_all(f) ? store_compact_switch(copy, e) : err_set(e, ERR_BUSY, "a long read is using the database");
+	rc = park_all(f, evicts) ? store_compact_switch(copy, e)
+	                         : err_set(e, ERR_BUSY, "a long read is using the database");
 	if (!store_is_open(f->store))
 		atomic_store(&f->closed, ERR_CLOSED);
 	readers_give_back(f);

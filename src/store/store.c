@@ -9,8 +9,10 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/mman.h>
+#include <sys/resource.h>
 #include <sys/stat.h>
 #include <sys/sysmacros.h>
 #include <unistd.h>
@@ -164,8 +166,36 @@ static int try_env(struct store *s, uint64_t map_bytes, unsigned flags)
 	return rc;
 }
 
-/* Opens the environment. A map of a size once and for all: growing it under a reader kills the reader. Where the
- * address space is limited (ulimit -v, a sanitizer) half as much is tried until it fits. */
+static uint64_t mapped_bytes(void)
+{
+	char text[32] = "";
+	FILE *f = fopen("/proc/self/statm", "re");
+	if (f && !fgets(text, sizeof(text), f))
+		text[0] = '\0';
+	if (f)
+		fclose(f);
+	return strtoull(text, NULL, 10) * (uint64_t)sysconf(_SC_PAGESIZE);
+}
+
+/* Under `ulimit -v` the database takes a quarter of the address space: its compaction maps over twice as much again,
+ * and the heap needs the rest. Any number of scratch stores may be open, so each takes only a part of what is left. */
+static uint64_t map_size(const struct store *s)
+{
+	struct rlimit limit;
+	struct stat st;
+	if (s->read_only || getrlimit(RLIMIT_AS, &limit) != 0 || limit.rlim_cur == RLIM_INFINITY)
+		return s->map_asked;
+	const uint64_t used = mapped_bytes();
+	uint64_t share =
+	    is_file_backed(s) ? limit.rlim_cur / 4 : (limit.rlim_cur > used ? limit.rlim_cur - used : 0) / 4;
+	if (stat(s->path, &st) == 0 && (uint64_t)st.st_size > share) /* It grew under a higher limit. */
+		share = (uint64_t)st.st_size / 4 * 5;
+	share = (share / STORE_MAP_MIN + 1) * STORE_MAP_MIN;
+	return share < s->map_asked ? share : s->map_asked;
+}
+
+/* Opens the environment. A map of a size once and for all: growing it under a reader kills the reader. If it
+ * does not fit, as under a sanitizer, half as much is tried. */
 static int open_env(struct store *s, struct err *e)
 {
 	s->length = 0;
@@ -173,7 +203,7 @@ static int open_env(struct store *s, struct err *e)
 	/* Never synced by LMDB itself: its commit does not say whether a write or the sync failed, and only one of them
 	 * may be tried again. */
 	flags |= s->read_only ? MDB_RDONLY | MDB_NOLOCK : MDB_NOSYNC;
-	uint64_t map = s->map_asked;
+	uint64_t map = map_size(s);
 	int rc = try_env(s, map, flags);
 	while ((rc == ENOMEM || rc == EINVAL) && map / 2 >= STORE_MAP_MIN) {
 		map /= 2;

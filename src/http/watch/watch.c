@@ -50,6 +50,7 @@ static void leave(struct http_watch *w, enum http_watch_end why)
 	if (w->state == ENDED)
 		return;
 	watch_part(w);
+	watch_routes_leave(w);
 	if (w->state == STATE) {
 		t->watch.states--;
 		t->watch.fresh = true; /* A queued stream can take its slot. */
@@ -140,8 +141,7 @@ static void offer_list(struct http_watch_room *r, struct http_watch *first, size
 
 	for (struct http_watch *w = first; w; w = w->links[which].next) {
 		if (w->is_routes) {
-			if (c->domain == FSM_DOMAIN_MEMBERS ||
-			    svc_watch_passes(&w->filter, c->domain, c->key, c->members))
+			if (watch_routes_concern(w, c))
 				watch_routes_mark(w, c->index);
 			continue;
 		}

@@ -56,6 +56,8 @@ enum http_watch_end {
 };
 extern const char *const http_watch_end_words[HTTP_WATCH_ENDS];
 
+#define HTTP_WATCH_ROUTE_SLOTS 256
+
 struct http_watch_list {
 	struct http_watch *first, *last;
 };
@@ -72,9 +74,10 @@ struct http_watch_room {
 	raft_index users;                                   /* version of the users at which all were allowed */
 	uint64_t expiry_check_ms;                           /* monotonic time of the next check for expired tokens */
 	size_t count, states;
-	uint64_t change; /* number of the one being offered */
-	struct buf line; /* scratch */
-	bool fresh;      /* something is left to do: the turn goes round once more */
+	uint64_t change;                                          /* number of the one being offered */
+	struct http_routes_table *routes[HTTP_WATCH_ROUTE_SLOTS]; /* hash chains of the watched topics */
+	struct buf line;                                          /* scratch */
+	bool fresh; /* something is left to do: the turn goes round once more */
 };
 
 /* Is this answer the beginning of a stream? Then of this type. */

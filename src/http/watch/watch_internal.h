@@ -21,10 +21,11 @@ struct http_watch {
 	bool lacks_topic;                    /* one could not be read */
 	enum state state;
 	bool is_sse, is_chunked;
-	bool is_routes;          /* always LIVE; also in the `reading` list while its table may have changed */
-	raft_index routes_index; /* the next table must reflect this index */
-	uint64_t routes_hash;    /* of the last table sent */
-	bool is_doomed;          /* to be ended with `doom` when the room is not being walked */
+	bool is_routes;                   /* always LIVE; also in the `reading` list while its table may have changed */
+	struct http_routes_table *routes; /* shared with the topic's other streams */
+	raft_index routes_index;          /* the next table must reflect this index */
+	uint64_t routes_hash;             /* of the last table sent */
+	bool is_doomed;                   /* to be ended with `doom` when the room is not being walked */
 	enum http_watch_end doom;
 	struct svc_state *given;   /* STATE */
 	struct fsm_change_pos pos; /* BEHIND; STATE and QUEUED: where it will go on */
@@ -81,6 +82,8 @@ void watch_put_progress(struct http_watch *w);
 /* ---- streams of a topic's routes ---- */
 
 void watch_routes_begin(struct http_watch *w);
+void watch_routes_leave(struct http_watch *w); /* accepts any stream */
+bool watch_routes_concern(const struct http_watch *w, const struct fsm_change *c);
 /* The routes, or the permission to read them, may have changed at `index`. */
 void watch_routes_mark(struct http_watch *w, raft_index index);
 /* Send the table if it has changed. Returns why the stream must end, or HTTP_WATCH_ENDS. */

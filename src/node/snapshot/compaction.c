@@ -11,7 +11,8 @@
 
 #define POLL_MS 20
 #define SWITCH_RETRY_MS 250
-#define SWITCH_ATTEMPTS 120
+#define SWITCH_ATTEMPTS 160
+#define PATIENT_ATTEMPTS 40 /* after these, the initial state of a slow watch ends with `compacted` */
 #define SPARSE_MIN_BYTES (32u << 20)
 #define SPARSE_WAIT_MS 300000 /* pages that are reused sooner are not worth returning */
 #define LOW_RETRY_MS 60000
@@ -84,8 +85,9 @@ static bool try_switch(struct node *n)
 	struct node_compaction *c = &n->compaction;
 	if (clock_mono_ms() < c->next_switch_ms)
 		return false;
+	const bool evicts = c->switch_attempts >= PATIENT_ATTEMPTS;
 	const int rc = n->apply.stopped ? err_set(&c->why, ERR_STOPPED, "this node stopped applying")
-	                                : fsm_switch_to_copy(n->fsm, c->copy, &c->why);
+	                                : fsm_switch_to_copy(n->fsm, c->copy, evicts, &c->why);
 	if (rc == ERR_BUSY && ++c->switch_attempts < SWITCH_ATTEMPTS) {
 		c->next_switch_ms = clock_mono_ms() + SWITCH_RETRY_MS;
 		return false;

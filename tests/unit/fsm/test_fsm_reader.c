@@ -152,13 +152,33 @@ static void test_compaction_waits_for_a_paused_reader(void **state)
 	assert_int_equal(store_compact_copy(copy, NULL), 0);
 	assert_int_equal(do_create(r, "a", ID1, 3), 0);
 	(void)rig_read(r);
-	assert_int_equal(fsm_switch_to_copy(r->f, copy, NULL), ERR_BUSY);
+	assert_int_equal(fsm_switch_to_copy(r->f, copy, false, NULL), ERR_BUSY);
 	fsm_read_pause(&r->reader);
-	assert_int_equal(fsm_switch_to_copy(r->f, copy, NULL), ERR_BUSY);
+	assert_int_equal(fsm_switch_to_copy(r->f, copy, false, NULL), ERR_BUSY);
 	assert_int_equal(fsm_read_resume(&r->reader, &txn), 0);
 	fsm_read_end(&r->reader);
-	assert_int_equal(fsm_switch_to_copy(r->f, copy, NULL), 0);
+	assert_int_equal(fsm_switch_to_copy(r->f, copy, false, NULL), 0);
 	store_compact_free(copy);
+	assert_int_equal(fsm_get_topic(rig_read(r), S("a"), &topic), 0);
+}
+
+static void test_compaction_evicts_a_paused_reader(void **state)
+{
+	struct rig *r = *state;
+	struct store_txn *txn;
+	struct fsm_topic topic;
+	char path[128];
+	snprintf(path, sizeof(path), "%s/copy", r->dir);
+	assert_int_equal(do_create(r, "a", ID1, 3), 0);
+	struct store_copy *copy = store_compact_begin(fsm_store(r->f), path);
+	assert_int_equal(store_compact_copy(copy, NULL), 0);
+	(void)rig_read(r);
+	assert_int_equal(fsm_switch_to_copy(r->f, copy, true, NULL), ERR_BUSY);
+	fsm_read_pause(&r->reader);
+	assert_int_equal(fsm_switch_to_copy(r->f, copy, true, NULL), 0);
+	store_compact_free(copy);
+	assert_int_equal(fsm_oldest_read_ms(r->f, UINT64_MAX), 0);
+	assert_int_equal(fsm_read_resume(&r->reader, &txn), ERR_BUSY);
 	assert_int_equal(fsm_get_topic(rig_read(r), S("a"), &topic), 0);
 }
 
@@ -323,6 +343,7 @@ int main(void)
 		CASE(test_reads_go_on_while_a_replacement_waits_for_a_copy),
 		CASE(test_readers_beside_apply),
 		CASE(test_compaction_waits_for_a_paused_reader),
+		CASE(test_compaction_evicts_a_paused_reader),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -4,7 +4,7 @@ BUILD_DEBS := curl gcc libc6-dev pkg-config lua5.4 liblua5.4-dev libev-dev liblm
 	libssl-dev libcrypt-dev libcurl4-openssl-dev libedit-dev libxxhash-dev libzstd-dev lua-luv
 # `make test`
 TEST_DEBS := libcmocka-dev libhttp-parser-dev apache2-utils lmdb-utils openssl lua-busted lua-socket lua-dkjson \
-	lua-inspect
+	lua-inspect python3-jsonschema
 # contrib/redis and `make demo`
 REDIS_DEBS := redis-server python3-redis
 # `make bench-sentinel`

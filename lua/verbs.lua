@@ -113,7 +113,8 @@ local function topic_body(call, record)
     record.labels = fanout.read_labels(call.options.labels)
   end
   if call.options.schema then
-    return fanout.with_document(record, fanout.read_document(call.options.schema))
+    call.schema = fanout.read_document(call.options.schema)
+    return fanout.with_document(record, call.schema)
   end
   return record
 end
@@ -241,6 +242,10 @@ verb{
       client.fail(EXIT.USAGE, "topics alter: nothing to change; `veena help topics alter` lists the fields")
     end
     local body, answer = c:call("PATCH", topic_path(call.args[1]), topic_body(call, change))
+    local note = call.schema and fanout.explain_unstored(c, call.args[1], call.schema)
+    if note then
+      io.stderr:write(note, "\n")
+    end
     output.answer(call, body, answer, function(t)
       print(("altered %s"):format(t.name))
     end)

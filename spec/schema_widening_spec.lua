@@ -41,6 +41,56 @@ describe("schema widening", function()
     end
   end)
 
+  local function record(more) return ('{"type":"object","properties":{"a":%s%s}}'):format(INT, more or "") end
+  local function closed(name, tail)
+    return ('{"type":"object","required":["%s"],"additionalProperties":false,"properties":{"%s":%s%s}}')
+      :format(name, name, '{"items":{"$ref":"#"}}', tail or "")
+  end
+  local GAINS = ',"b":' .. INT
+
+  -- In each shape, BODY is a record.
+  local function evolves(policy, draft, shape, old, new)
+    local function document(body)
+      local text = ('{"$schema":"%s",%s,"definitions":{"body":%s}}'):format(draft, shape, body)
+      return veena.json((text:gsub("BODY", '"$ref":"#/definitions/body"')))
+    end
+    assert(policy.compatible(nil, document(old)))
+    return (policy.compatible(document(old), document(new)))
+  end
+  local DRAFT_7, DRAFT_2020 = "http://json-schema.org/draft-07/schema#", "https://json-schema.org/draft/2020-12/schema"
+
+  it("lets a record evolve in tuples, behind a $ref with siblings and in recursive unions", function()
+    local children = ',"children":{"items":{"$ref":"#"}},"body":{BODY}'
+    for _, case in ipairs{
+      { DRAFT_7, '"items":[{"type":"number"},{BODY}],"additionalItems":false' },
+      { DRAFT_7, '"items":[{"type":"number"}],"additionalItems":{BODY}' },
+      { DRAFT_2020, '"prefixItems":[{BODY}],"items":false' },
+      { DRAFT_7, '"type":"object",BODY' },
+      { DRAFT_2020, '"type":"object",BODY,"properties":{"c":true}' },
+      { DRAFT_2020, 'BODY,"unevaluatedProperties":false' },
+      { DRAFT_7, ('"oneOf":[%s,%s,{"enum":[1,null]}]'):format(variant("and", children), variant("or", children)) },
+      { DRAFT_7, ('"oneOf":[%s,%s]'):format(closed("and", ',"body":{BODY}'), closed("or")) },
+      { DRAFT_7, '"type":"array","oneOf":[{"minItems":2,"items":[{"const":1},{"$ref":"#"},{BODY}]},'
+        .. '{"minItems":2,"items":[{"const":2},{"$ref":"#"}]}]' },
+    } do
+      local function check(policy, old, new) return evolves(policy, case[1], case[2], old, new) end
+      local one, two = record ',"e":{"enum":[1]}', record ',"e":{"enum":[1,2]}'
+      local required = record():gsub("^{", '{"required":["a"],')
+      for _, change in ipairs{ { record(), record(GAINS) }, { one, two }, { required, record() } } do
+        assert.is_true(check(widening, change[1], change[2]), case[2])
+        assert.is_false(check(widening, change[2], change[1]), case[2])
+        assert.is_false(check(strict, change[1], change[2]), case[2])
+      end
+    end
+  end)
+
+  it("rejects a new property that the siblings of a $ref already declare otherwise", function()
+    for _, siblings in ipairs{ '"properties":{"b":{"type":"string"}}', '"required":["b"]',
+      '"additionalProperties":{"type":"number"}', '"allOf":[{"properties":{"b":{"type":"string"}}}]' } do
+      assert.is_false(evolves(widening, DRAFT_2020, "BODY," .. siblings, record(), record(GAINS)), siblings)
+    end
+  end)
+
   it("rejects changes that lose values", function()
     for name, change in pairs{
       narrower_branch = { '{"type":"number"}', union("anyOf", INT, NULL) },

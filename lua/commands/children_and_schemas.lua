@@ -153,13 +153,33 @@ local function get_schema(c, call)
   io.write(call.global.json and answer.body or document .. "\n")
 end
 
+---A PATCH succeeds without storing a schema whose only changes are annotations.
+---@param c table
+---@param topic string
+---@param text string the document that was sent
+---@return string? note nil if the latest version is that document, or cannot be read
+function fanout.explain_unstored(c, topic, text)
+  local ok, note = pcall(function()
+    local version = c:call("GET", topic_path(topic)).schema_version
+    return not json.equal((fetch_schema(c, topic, version)), text)
+      and ("the schema of %s was not stored: it changes only annotations, so version %d stays the latest; PUT %s "
+        .. "stores it"):format(topic, version, topic_path(topic, "schema", version + 1))
+  end)
+  return ok and note or nil
+end
+
 local function put_schema(c, call)
   local change = { schema_base_version = call.options["schema-base-version"] }
   local given = call.args[2]
   local text = fanout.read_document(given == "-" and given or "@" .. given)
-  local body, answer = c:call("PATCH", topic_path(call.args[1]), fanout.with_document(change, text))
+  local topic = call.args[1]
+  local body, answer = c:call("PATCH", topic_path(topic), fanout.with_document(change, text))
+  local note = fanout.explain_unstored(c, topic, text)
+  if note and call.global.json then
+    io.stderr:write(note, "\n")
+  end
   output.answer(call, body, answer, function()
-    print(("updated the schema of %s"):format(call.args[1]))
+    print(note or ("updated the schema of %s"):format(topic))
   end)
 end
 

@@ -8,8 +8,10 @@
 
 local base = require "lib.schema_base"
 local document = require "lib.schema_document"
+local overlap = require "lib.schema_overlap"
 local pattern = require "lib.schema_pattern"
 local same = require "lib.schema_same"
+local union = require "lib.schema_union"
 
 local change = {}
 local reason = same.reason
@@ -54,8 +56,40 @@ end
 local function frozen(s, old, new, name)
   return same.differ(s, old, new) and reason(s, name, "is supported only if unchanged")
 end
-for _, name in ipairs{ "unevaluatedProperties", "unevaluatedItems", "$dynamicRef", "$recursiveRef" } do
+for _, name in ipairs{ "unevaluatedItems", "$dynamicRef", "$recursiveRef" } do
   rules[name] = frozen
+end
+
+local EVALUATING = { "allOf", "anyOf", "oneOf", "if", "dependentSchemas", "$dynamicRef", "$recursiveRef" }
+
+-- Does `new` evaluate every property that `old` does, along a chain of references? The rule for `properties` keeps
+-- the named ones.
+local function evaluates_as_much(s, old, new, depth)
+  if type(old) ~= "table" or type(new) ~= "table" or depth > base.DEPTH_MAX then
+    return false
+  end
+  base.spend(s.meter, 6)
+  for _, name in ipairs(EVALUATING) do
+    if old[name] ~= nil or new[name] ~= nil then
+      return false
+    end
+  end
+  for _, name in ipairs{ "properties", "patternProperties", "additionalProperties", "unevaluatedProperties", "$ref" } do
+    if old[name] ~= nil and new[name] == nil then
+      return false
+    end
+  end
+  return (old.patternProperties == nil or #base.keys(s.meter, new.patternProperties) > 0)
+    and (old["$ref"] == nil
+      or evaluates_as_much(s, document.target(s.old, old["$ref"]), document.target(s.new, new["$ref"]), depth + 1))
+end
+
+-- With `widening`, a record that is closed this way may gain properties.
+function rules.unevaluatedProperties(s, old, new, name)
+  if s.widening and old[name] == false and new[name] == false and evaluates_as_much(s, old, new, 0) then
+    return nil
+  end
+  return frozen(s, old, new, name)
 end
 
 function rules.type(s, old, new)
@@ -278,6 +312,23 @@ local function property_added(s, old, name, schema)
   return below(s, "properties", name, before, schema)
 end
 
+-- With `widening`, it must also accept what the other side of a $ref with siblings declared for that name.
+local function property_shared(s, old, name, schema)
+  s.partners = s.partners or overlap.find(s.old)
+  for _, other in ipairs(s.partners[old] or {}) do
+    local declared = (other.properties or {})[name]
+    if declared == nil and contains(s, other.required or {}, name, 1) then
+      declared = true
+    end
+    local why = declared ~= nil and below(s, "properties", name, declared, schema)
+      or declared == nil and property_added(s, other, name, schema)
+    if why then
+      return why
+    end
+  end
+  return nil
+end
+
 function rules.properties(s, old, new)
   local before, after = old.properties or {}, new.properties or {}
   for _, name in ipairs(base.keys(s.meter, before)) do
@@ -290,7 +341,8 @@ function rules.properties(s, old, new)
     end
   end
   for _, name in ipairs(base.keys(s.meter, after)) do
-    local why = before[name] == nil and property_added(s, old, name, after[name])
+    local why = before[name] == nil
+      and (property_added(s, old, name, after[name]) or s.widening and property_shared(s, old, name, after[name]))
     if why then
       return why
     end
@@ -323,10 +375,36 @@ function rules.patternProperties(s, old, new)
   return kept(s, old, new, "patternProperties")
 end
 
+-- Compares two arrays position by position, then the remaining items.
+local function tuple_widens(s, old, new)
+  local before, old_rest = document.tuple(s.old, old)
+  local after, new_rest = document.tuple(s.new, new)
+  local keyword = s.keywords.prefixItems and "prefixItems" or "items"
+  for i = 1, math.min(math.max(#before, #after) + 1, old.maxItems or math.maxinteger) do
+    local was, is = before[i], after[i]
+    if was == nil then
+      was = old[old_rest]
+    end
+    if is == nil then
+      is = new[new_rest]
+    end
+    local name, key = i <= #after and keyword or new_rest, i <= #after and i - 1 or nil
+    local why = was == nil and is ~= nil and not document.is_open(s.new, (document.resolve(s.new, is)))
+      and reason(s, name, "may not constrain more items")
+      or was ~= nil and is ~= nil and below(s, name, key, was, is)
+    if why then
+      return why
+    end
+  end
+  return nil
+end
+
 -- Compares items, prefixItems and additionalItems. A tuple in `items` (before 2020-12) may be kept, or removed
--- together with additionalItems.
-local function items(s, old, new)
-  if base.is_list(old.items) or base.is_list(new.items) then
+-- together with additionalItems. With `widening`, each of its positions may widen.
+local function items(s, old, new, name)
+  if s.widening and (#document.tuple(s.old, old) > 0 or #document.tuple(s.new, new) > 0) then
+    return name == (s.keywords.prefixItems and "prefixItems" or "items") and tuple_widens(s, old, new)
+  elseif base.is_list(old.items) or base.is_list(new.items) then
     return new.items ~= nil and (kept(s, old, new, "items") or kept(s, old, new, "additionalItems"))
   elseif s.keywords.prefixItems and (old.prefixItems ~= nil or new.prefixItems ~= nil) then
     if new.prefixItems == nil then
@@ -393,54 +471,9 @@ function rules.anyOf(s, old, new, name)
   return nil
 end
 
--- Does every object require the property `name`, with values that no other object allows?
-local function discriminates(s, objects, name)
-  local seen = {}
-  for _, object in ipairs(objects) do
-    local tag = object.properties and object.properties[name]
-    tag = tag and document.resolve(s.new, tag)
-    local tags = type(tag) == "table" and tag["$ref"] == nil and values_of(s, tag)
-    if not tags or not contains(s, object.required or {}, name, 1) then
-      return false
-    end
-    base.spend(s.meter, 4 + #tags)
-    for _, value in ipairs(tags) do
-      if type(value) == "table" or seen[value] then
-        return false
-      end
-      seen[value] = true
-    end
-  end
-  return true
-end
-
--- If no value can match two branches, oneOf means the same as anyOf. False when in doubt.
-local function are_disjoint(s, branches)
-  local types, objects = {}, {}
-  base.spend(s.meter, 4 * #branches)
-  for _, branch in ipairs(branches) do
-    branch = document.resolve(s.new, branch)
-    local kind = type(branch) == "table" and branch["$ref"] == nil and branch.type
-    kind = kind == "integer" and "number" or kind
-    if type(kind) ~= "string" or types[kind] then
-      return false
-    elseif kind == "object" then
-      objects[#objects + 1] = branch
-    else
-      types[kind] = true
-    end
-  end
-  for _, name in ipairs(objects[2] and objects[1].required or {}) do
-    base.spend(s.meter, 2)
-    if discriminates(s, objects, name) then
-      return true
-    end
-  end
-  return #objects < 2
-end
-
+-- If no value can match two branches, oneOf means the same as anyOf.
 function rules.oneOf(s, old, new, name)
-  if s.widening and new.oneOf and are_disjoint(s, new.oneOf) then
+  if s.widening and new.oneOf and union.is_disjoint(s.new, new, name) then
     return rules.anyOf(s, old, new, name)
   end
   return kept(s, old, new, name)
@@ -448,19 +481,19 @@ end
 
 -- Is `new` nothing but a union, with a branch that covers `old`? Generators make a field nullable this way.
 local function wraps(s, old, new)
-  local union = new.anyOf and "anyOf" or new.oneOf and are_disjoint(s, new.oneOf) and "oneOf"
-  if not union then
+  local keyword = new.anyOf and "anyOf" or new.oneOf and union.is_disjoint(s.new, new, "oneOf") and "oneOf"
+  if not keyword or new["$ref"] ~= nil then
     return false
   end
   for _, name in ipairs(base.keys(s.meter, new)) do
-    if name ~= union and s.keywords[name] and rules[name] then
+    if name ~= keyword and s.keywords[name] and rules[name] then
       return false
     end
   end
   -- A branch that leads back to an enclosing union proves nothing.
   local outer = s.wrapping[new]
   s.wrapping[new] = old
-  local found = one_fits(s, new[union], 1, function(branch)
+  local found = one_fits(s, new[keyword], 1, function(branch)
     return s.wrapping[document.resolve(s.new, branch)] ~= old and not covers(s, old, branch)
   end)
   s.wrapping[new] = outer
@@ -486,10 +519,7 @@ end
 
 -- ---- comparing two schemas ----
 
-local function compare(s, old, new)
-  if s.widening and wraps(s, old, new) then
-    return nil
-  end
+local function compare_keywords(s, old, new)
   for _, name in ipairs(base.keys(s.meter, old)) do
     local rule = s.keywords[name] and rules[name]
     local why = rule and rule(s, old, new, name)
@@ -507,6 +537,31 @@ local function compare(s, old, new)
   return nil
 end
 
+local function compare_targets(s, old, new)
+  local path = s.path
+  s.path = { base = string.sub(new["$ref"], 2) }
+  local why = covers(s, document.target(s.old, old["$ref"]), document.target(s.new, new["$ref"]))
+  s.path = path
+  return why
+end
+
+-- A $ref with siblings gets here only with `widening`. Its target and its siblings must both widen, which is safe
+-- whether or not the validator applies the siblings.
+local function compare(s, old, new)
+  if s.widening and wraps(s, old, new) then
+    return nil
+  elseif old["$ref"] == nil and new["$ref"] == nil then
+    return compare_keywords(s, old, new)
+  elseif old["$ref"] == nil then
+    return reason(s, "$ref", "with sibling keywords or an anchor may not be added")
+  elseif new["$ref"] ~= nil then
+    return compare_targets(s, old, new) or compare_keywords(s, old, new)
+  elseif old.properties ~= nil then
+    return reason(s, "properties", "may not be removed from beside $ref")
+  end
+  return covers(s, document.target(s.old, old["$ref"]), new)
+end
+
 local ANYTHING = {} -- equivalent to the schema `true`
 
 -- Checks that `new` accepts every value that `old` accepts. Only a subschema may change to accept everything.
@@ -522,8 +577,11 @@ function covers(s, old, new, is_root)
   end
   old, new = old == true and ANYTHING or old, new == true and ANYTHING or new
   if old["$ref"] ~= nil or new["$ref"] ~= nil then
-    return same.differ(s, old, new) and
-      reason(s, "$ref", "with sibling keywords or an anchor is supported only if unchanged")
+    if not same.differ(s, old, new) then
+      return nil
+    elseif not s.widening then
+      return reason(s, "$ref", "with sibling keywords or an anchor is supported only if unchanged")
+    end
   end
   local path = s.path
   s.path = reference and { base = string.sub(reference, 2) } or path

@@ -118,6 +118,27 @@ function document.is_open(doc, schema)
   return schema == true or type(schema) == "table" and schema["$ref"] == nil and doc.asserting[schema] == 0
 end
 
+---Up to draft 7, validators may ignore the keywords beside $ref.
+---@param doc table
+---@param schema table
+---@return boolean
+function document.siblings_apply(doc, schema)
+  return schema["$ref"] == nil or doc.draft > 7
+end
+
+---@param doc table
+---@param schema table
+---@return table[] tuple the schemas of an array's first items
+---@return string rest the keyword that constrains the other items
+function document.tuple(doc, schema)
+  if doc.keywords.prefixItems then
+    return schema.prefixItems or {}, "items"
+  elseif base.is_list(schema.items) then
+    return schema.items, "additionalItems"
+  end
+  return {}, "items"
+end
+
 -- ---- reading ----
 
 local function note_anchor(doc, at, keyword, name, schema)

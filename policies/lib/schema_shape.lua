@@ -2,13 +2,15 @@
 -- Rejects schemas whose validation is exponential or ambiguous:
 --
 --   - more than 64 paths apply one schema to one value, as when each definition in a chain applies the next twice;
---   - recursion reaches a nested value twice per level, as when two allOf branches both recurse through `items`;
+--   - recursion reaches a nested value twice per level, as when two allOf branches both recurse through `items`,
+--     unless the two paths are variants of a union that exclude each other;
 --   - a reference cycle passes through not, if or oneOf, so the result depends on where the cycle is entered.
 --
 -- All of these need references, so a document without any passes immediately.
 
 local base = require "lib.schema_base"
 local pattern = require "lib.schema_pattern"
+local union = require "lib.schema_union"
 
 local shape = {}
 
@@ -99,25 +101,47 @@ local function can_meet(a, b)
   return a.owner ~= b.owner or one == two or one == "contains" or two == "contains"
 end
 
+-- Returns true if two paths take different branches of a union, and no value matches both. A path is a linked list of
+-- the branches that it has taken.
+local function are_exclusive(doc, a, b)
+  while a do
+    local other = b
+    while other do
+      base.spend(doc.meter, 1)
+      if a.owner == other.owner and a.edge.keyword == other.edge.keyword and a.edge ~= other.edge
+        and (union.is_disjoint(doc, a.owner, a.edge.keyword)
+          or union.containers_differ(doc, a.edge.target, other.edge.target)) then
+        return true
+      end
+      other = other.outer
+    end
+    a = a.outer
+  end
+  return false
+end
+
 -- Records an edge through which recursion returns to the owner's schema.
 local function note_recursion(s, owner, edge)
-  local met = { owner = owner, edge = edge }
+  local met = { owner = owner, edge = edge, branch = s.branch }
   local by_name = edge.keyword == "properties"
   for _, other in ipairs(by_name and s.unnamed or s.recursions) do
     base.spend(s.doc.meter, 2)
-    if can_meet(met, other) then
+    if can_meet(met, other) and not are_exclusive(s.doc, met.branch, other.branch) then
       refuse(s.doc, s.entry, "the recursion reaches one inner value in two ways, by " .. edge.keyword .. " and " ..
         other.edge.keyword)
     end
   end
   s.recursions[#s.recursions + 1] = met
-  if not by_name then
-    s.unnamed[#s.unnamed + 1] = met
-  elseif s.named[edge.key] then
-    refuse(s.doc, s.entry, "the recursion reaches one inner value in two ways, both by the property " ..
-      base.show(edge.key))
-  else
-    s.named[edge.key] = true
+  local peers = by_name and (s.named[edge.key] or {}) or s.unnamed
+  for _, other in ipairs(by_name and peers or {}) do
+    if not are_exclusive(s.doc, met.branch, other.branch) then
+      refuse(s.doc, s.entry, "the recursion reaches one inner value in two ways, both by the property " ..
+        base.show(edge.key))
+    end
+  end
+  peers[#peers + 1] = met
+  if by_name then
+    s.named[edge.key] = peers
   end
 end
 
@@ -159,7 +183,12 @@ local function follow(s, schema, depth, negated)
       note_inner(s, schema, edge)
     elseif edge.how ~= "store" and type(to) == "table" then
       if not s.negated[to] then
+        local outer = s.branch
+        if edge.keyword == "oneOf" or edge.keyword == "anyOf" then
+          s.branch = { owner = schema, edge = edge, outer = outer }
+        end
         follow(s, to, depth + 1, inner)
+        s.branch = outer
       elseif inner > s.negated[to] then
         refuse(s.doc, to, "a cycle applies this schema to the same value again through not, if or oneOf")
       end

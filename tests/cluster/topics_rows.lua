@@ -218,7 +218,7 @@ end
 row("PUT", "/v1/topics/@orders/schema/4", "{}", 409, "schema_conflict")
 row("PUT", "/v1/topics/@orders/schema/2", "{}", 409, "schema_conflict")
 row("PUT", "/v1/topics/@orders/schema/2", NUMBER, 200, nil, { '"version":2,' })
-row("PUT", "/v1/topics/@orders/schema/3", NUMBER, 409, "schema_conflict")
+row("PUT", "/v1/topics/@orders/schema/3", NUMBER, 409, "schema_conflict", { "the same as version 2" })
 row("PUT", "/v1/topics/@orders/schema/3", '{"type":"string"}', 400, "bad_field")
 row("PUT", "/v1/topics/@orders/schema/3", "null", 400, "bad_field")
 row("PUT", "/v1/topics/@orders/schema/3", "{", 400, "bad_json")

@@ -132,7 +132,8 @@ static enum svc_verdict use_judgement(struct svc_task *t, struct svc_answer *a)
 	struct svc_topic_write *w = t->data;
 	struct svc_schema_change *s = &w->schema;
 
-	s->is_new = s->result == SVC_SCHEMA_COMPATIBLE;
+	/* A PUT names its version, so it also stores a change of annotations. A PATCH does not, as in Narad. */
+	s->is_new = s->result == SVC_SCHEMA_COMPATIBLE || t->rq.op == SVC_SCHEMA_PUT;
 	if (s->result != SVC_SCHEMA_REFUSED)
 		return SVC_VERDICT_OK;
 	a->index = fsm_reader_index(&t->svc->reader);
@@ -268,8 +269,11 @@ static enum svc_verdict put_check(struct svc_task *t, struct store_txn *txn, str
 	if (t->rq.version <= (int64_t)stored.schema_version)
 		return check_stored(t, txn, a, rc);
 	v = svc_schema_check_next(t, txn, &stored, &no_base, a, rc);
-	/* The number was asked for, so a document that says the same as the one before is no way to it. */
-	return v == SVC_VERDICT_OK && !w->schema.is_new ? svc_write_refuse(t, FSM_SCHEMA_EXISTS, "", a) : v;
+	if (v != SVC_VERDICT_OK || w->schema.is_new)
+		return v;
+	svc_fail_write(a, 409, "schema_conflict", "none", fsm_reader_index(&t->svc->reader),
+	               "not stored: the document is the same as version %lld", (long long)stored.schema_version);
+	return SVC_VERDICT_REFUSED;
 }
 
 static void put_answer(struct svc_task *t, raft_index index, struct svc_answer *a)

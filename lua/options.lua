@@ -29,6 +29,15 @@ options.GLOBAL = {
   { name = "version", short = "V", kind = "flag", help = "Print the version" },
 }
 
+local function is_choice(option, text)
+  for _, choice in ipairs(option.choices) do
+    if choice == text then
+      return true
+    end
+  end
+  return false
+end
+
 -- The option of `list` that a word names, and the value attached to it: `--name=value`, `-o=value` or `-ovalue`.
 function options.find(list, word)
   local name, value = word:match("^%-%-([%w-]+)=(.*)$")
@@ -40,7 +49,8 @@ function options.find(list, word)
     elseif letter and option.short == letter then
       if attached == "" then
         return option
-      elseif option.choices or option.kind == "integer" and attached:find("^%d+$") then
+      elseif option.choices and (word:find("^..=") or is_choice(option, attached))
+        or option.kind == "integer" and attached:find("^%d+$") then
         return option, attached
       end
     end
@@ -75,10 +85,8 @@ local function convert(option, text)
   elseif option.kind == "boolean" then
     return ({ ["true"] = true, ["false"] = false })[text], "true or false"
   end
-  for _, choice in ipairs(option.choices or { text }) do
-    if choice == text then
-      return text
-    end
+  if not option.choices or is_choice(option, text) then
+    return text
   end
   return nil, "one of " .. table.concat(option.choices, ", ")
 end
@@ -196,20 +204,22 @@ local function unexpected(verb, word)
 end
 
 -- A command's own words: { args = {...}, options = {...} }, or nil and the problem. In a call from Lua, a string that
--- starts with one dash is an argument.
+-- starts with one dash is an argument. Elsewhere it is one if it names no option and a required argument is due,
+-- unless it would name something new: a mistyped option must not create anything.
 function options.read_verb(verb, words, from_lua)
-  local call, i = { args = {}, options = {} }, 1
+  local call, i, dashed = { args = {}, options = {} }, 1, {}
   while i <= #words do
     if words[i] == "--" then
       table.move(words, i + 1, #words, #call.args + 1, call.args)
       break
-    elseif words[i]:find("^%-%-") or not from_lua and words[i]:find("^%-%S+$") then
+    elseif words[i]:find("^%-%-") or not from_lua and options.find(verb.options, words[i]) then
       local after, problem = read_option(words, i, verb.options, call.options)
       if not after then
         return nil, problem
       end
       i = after
     else
+      dashed[#dashed + 1] = not from_lua and words[i]:find("^%-%S+$") and #call.args + 1 or nil
       call.args[#call.args + 1], i = words[i], i + 1
     end
   end
@@ -223,6 +233,12 @@ function options.read_verb(verb, words, from_lua)
   local final = verb.args and verb.args[#verb.args] or ""
   if final:find("...", 1, true) then
     most = math.huge
+  end
+  for _, at in ipairs(dashed) do
+    if at > least or #call.args > most or verb.name:find(" create$")
+      or verb.args[at]:find("...", 1, true) and #call.args > least then
+      return nil, unknown_option(call.args[at])
+    end
   end
   if #call.args < least then
     return nil, ("%s is missing"):format(verb.args[#call.args + 1])

@@ -250,6 +250,24 @@ static bool names_topic(struct svc_log *l, const struct entry_view *v, struct st
 	return k.found;
 }
 
+/* Format 2 nested a registration's fields in `member`, and a partition's in `at`. Readers written for 0.1.0 expect them
+ * directly in `args`, so they appear in both places. */
+static void put_nested_fields(struct json_writer *w, const struct record_type *top, const struct record_type *type,
+                              const void *rec)
+{
+	for (const struct field *f = type->fields; f < type->fields + type->count; f++) {
+		const struct record_type one = { type->name, f, 1, type->size };
+		const void *nested = f->kind == FIELD_RECORD ? (const char *)rec + f->offset : NULL;
+
+		if (f->kind == FIELD_RECORD_PTR)
+			memcpy(&nested, (const char *)rec + f->offset, sizeof(nested));
+		if (nested && str_in_words(field_name(f), "member at"))
+			put_nested_fields(w, top, f->sub, nested);
+		else if (type != top && !record_field(top, field_name(f)))
+			record_write_json_fields(&one, rec, RECORD_PUBLIC, w);
+	}
+}
+
 static void put_command(struct svc_log *l, const struct entry_command *c)
 {
 	const struct command_info *info = command_info(c->type);
@@ -263,6 +281,11 @@ static void put_command(struct svc_log *l, const struct entry_command *c)
 	if (info && entry_command_read(c, &l->scratch, &payload, NULL) == 0) {
 		json_key(&l->w, "args");
 		walk_payload(&k, info->payload, &payload);
+		if (c->type > CMD_MIGRATE) {
+			l->w.out->len--; /* Reopen `args`. */
+			put_nested_fields(&l->w, info->payload, info->payload, &payload);
+			json_end_object(&l->w);
+		}
 	}
 	json_end_object(&l->w);
 }

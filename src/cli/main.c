@@ -133,6 +133,7 @@ static int run_main(lua_State *L)
 	preload(L, "veena.edit", cli_open_edit);
 	preload(L, "veena.offline", cli_open_offline);
 	preload(L, "veena.process", cli_open_process);
+	preload(L, "veena.tls", cli_open_tls);
 	preload(L, "veena.progress", cli_open_progress);
 	preload(L, "veena.secrets", cli_open_secrets);
 	preload(L, "veena.rules", cli_open_rules);

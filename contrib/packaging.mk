@@ -30,13 +30,14 @@ install: all man ## Install into PREFIX (DESTDIR= for packages)
 	set -e; for f in $$(find docs -type f); do install -D -m 644 $$f $(TO)/share/doc/veena/$$f; done
 	cp -RL --no-preserve=mode contrib/helm $(TO)/share/veena/contrib && chmod -R a+rX $(TO)/share/veena/contrib/helm
 	install -m 755 contrib/three-nodes $(TO)/share/doc/veena
-	sed $(call quote,s|@PREFIX@\([^ ]*\)|$(unit_quote)$(subst &,\&,$(PREFIX))\1$(unit_quote)|) \
-		contrib/systemd/veenad@.service >$(TO)/lib/systemd/system/veenad@.service
+	set -e; for unit in veenad@.service veena-redis@.service; do \
+		sed $(call quote,s|@PREFIX@\([^ ]*\)|$(unit_quote)$(subst &,\&,$(PREFIX))\1$(unit_quote)|g) \
+		contrib/systemd/$$unit >$(TO)/lib/systemd/system/$$unit; done
 	install -m 644 contrib/systemd/veena.sysusers $(TO)/lib/sysusers.d/veena.conf
 	install -m 644 contrib/systemd/veena.tmpfiles $(TO)/lib/tmpfiles.d/veena.conf
 	$(B)/veena completion bash >$(TO)/share/bash-completion/completions/veena
 	$(B)/veena completion zsh >$(TO)/share/zsh/site-functions/_veena
-	chmod 644 $(TO)/lib/systemd/system/veenad@.service $(TO)/share/bash-completion/completions/veena \
+	chmod 644 $(TO)/lib/systemd/system/veena*@.service $(TO)/share/bash-completion/completions/veena \
 		$(TO)/share/zsh/site-functions/_veena
 
 # A commit that has the release's tag is the release; any other one says which it is.

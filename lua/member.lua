@@ -23,6 +23,7 @@ local watchdog = require "veena.member.watchdog"
 ---@field configure? fun(options: table)
 ---@field open? fun(node: member.Node)
 ---@field close? fun()
+---@field exit? fun()
 ---@field lead fun(p: member.Partition): integer?
 ---@field commit? fun(p: member.Partition, offset: integer)
 ---@field follow fun(p: member.Partition)
@@ -129,7 +130,11 @@ local function serve(node)
   if node.driver.close then
     node.driver.close()
   end
-  os.exit(session.leave(node) and not node.failed)
+  local has_left = session.leave(node)
+  if node.driver.exit then
+    node.driver.exit()
+  end
+  os.exit(has_left and not node.failed)
 end
 
 -- Runs the agent, and ends the process when it stops.

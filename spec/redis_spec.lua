@@ -1,5 +1,7 @@
 -- The parts of contrib/redis that need no server.
 
+local config = dofile "contrib/redis/config.lua"
+local glob = dofile "contrib/redis/glob.lua"
 local quorum = dofile "contrib/redis/quorum.lua"
 local resp = dofile "contrib/redis/resp.lua"
 
@@ -37,8 +39,26 @@ describe("a new Redis primary", function()
       { __index = { epoch = 2, joined = 2, led = 0, offset = offset, exact = true, peers = ABC } })
   end
 
-  local function choose(positions, replicas, lost)
-    return quorum.choose("b", replicas or ABC, positions, lost or {})
+  local function choose(positions, replicas, lost, dead)
+    return (quorum.choose("b", replicas or ABC, positions, lost or {}, dead))
+  end
+
+  local function restarted(offset, fields)
+    fields.exact, fields.saved = false, offset
+    return at(offset, fields)
+  end
+
+  local function primary(offset, fields)
+    fields.led, fields.durable = 7, fields.durable ~= false
+    return restarted(offset, fields)
+  end
+
+  local function commands(count)
+    local text = ""
+    for i = 1, count do
+      text = text .. "SADDvalues" .. i
+    end
+    return text
   end
 
   it("starts from the longest log of the newest epoch", function()
@@ -55,15 +75,79 @@ describe("a new Redis primary", function()
     assert.equal("b", choose({ b = at(5) }, ABC, { a = true, c = true }))
   end)
 
-  it("trusts a restarted primary only if it flushed every write", function()
-    assert.equal("a", choose{ a = at(0, { led = 7, exact = false, durable = true }), b = at(5, { exact = false }) })
-    assert.is_nil(choose{ a = at(0, { led = 7, exact = false }), b = at(5) })
-    assert.equal("c", choose{ a = at(0, { led = 7, exact = false }), b = at(5), c = at(6) })
+  it("prefers running replicas to a restarted primary, unless it has provably more", function()
+    assert.equal("c", choose{ a = primary(1, { grown = 99 }), b = at(5), c = at(6) })
+    assert.equal("a", choose{ a = primary(7, {}), b = at(5), c = at(6) })
+    assert.equal("c", choose{ a = primary(7, { short = true }), b = at(5), c = at(6) })
+    assert.equal("c", choose{ a = primary(7, { down = true }), b = at(5), c = at(6) })
+  end)
+
+  it("does without a replica only if it is dead, and the restarted primary is whole", function()
+    local DEAD = { c = true }
+    assert.is_nil(choose{ a = primary(9, {}), b = at(5) })
+    assert.equal("a", choose({ a = primary(9, {}), b = at(5) }, ABC, {}, DEAD))
+    assert.equal("a", choose({ a = primary(0, {}), b = restarted(5, {}) }, ABC, {}, DEAD))
+    assert.equal("a", choose({ a = primary(1, { tail = commands(40) }), b = at(5, { tail = commands(30) }) }, ABC, {},
+      DEAD))
+    for _, doubtful in ipairs{ primary(1, {}), primary(9, { durable = false }), primary(9, { short = true }),
+      primary(9, { damaged = true }), primary(1, { tail = commands(20) }) } do
+      assert.is_nil(choose({ a = doubtful, b = at(5, { tail = commands(30) }) }, ABC, {}, DEAD))
+    end
+  end)
+
+  it("compares the AOFs when every replica has responded", function()
+    local function choose_among(a, b, c)
+      return choose{ a = primary(1, a), b = restarted(2, b), c = restarted(3, c) }
+    end
+    assert.equal("a", choose_among({}, {}, {}))
+    assert.equal("a", choose_among({ tail = commands(40) }, { tail = commands(40) }, { tail = commands(39) }))
+    assert.equal("b", choose_among({ tail = commands(20) }, { tail = commands(40) }, { tail = commands(39) }))
+    assert.equal("c", choose_among({}, { witness = 2 }, {}))
+    assert.equal("c", choose_among({ damaged = true }, {}, {}))
+  end)
+
+  it("does not wait for the primary because of a replica that is still filling", function()
+    local function filling(offset) return restarted(1, { ceiling = { epoch = 2, offset = offset } }) end
+    assert.equal("b", choose{ b = at(5), c = filling(5) })
+    assert.is_nil(choose{ b = at(5), c = filling(6) })
   end)
 
   it("counts a replica that has just left, and does not wait for a new one to fill", function()
     local BCD = { b = "", c = "", d = "" }
     assert.is_nil(choose({ b = at(5), d = at(5) }, BCD))
     assert.equal("c", choose({ b = at(5), c = at(6), d = EMPTY }, BCD))
+  end)
+end)
+
+describe("the Redis driver's files", function()
+  local function check(text)
+    local files = { main = "# comment\r\n\r\ninclude other\r\n", other = text }
+    return config.check({ redis_config = "main", redis_password_file = "p" }, function(path) return files[path] end)
+  end
+
+  it("names the line of a setting that breaks failover or opens the server", function()
+    for _, line in ipairs{ 'rename-command Config ""', "CLUSTER-ENABLED yes", "tls-replication yes", "maxclients 2",
+      "user default on nopass", "user veena-x on", 'dir "open', "include other" } do
+      assert.matches("^other:2: ", select(2, pcall(check, "maxmemory 1gb\n" .. line)))
+    end
+    local lines = check('rename-command KEYS ""\nmaxmemroy  "1gb"')
+    assert.equal("other:2", config.locate(lines, ">>> 'maxmemroy  \"1gb\"'"))
+  end)
+
+  it("reads users, with several passwords and without rules that would undo the restrictions", function()
+    local users = config.parse_users("f", '\239\187\191app old\r\n\r\napp "new one" ~app:* +@read\r\n')
+    assert.same({ app = { passwords = { "old", "new one" }, rules = { "~app:*", "+@read" }, place = "f:1" } }, users)
+    for _, line in ipairs{ "app", "app x nopass", "app x (+@all)", "veena-a x", "default x +get" } do
+      assert.matches("^f:1: ", select(2, pcall(config.parse_users, "f", line)))
+    end
+  end)
+end)
+
+describe("a PSUBSCRIBE pattern", function()
+  it("matches as in Redis", function()
+    for pattern, expected in pairs{ ["*"] = true, ["+switch-*"] = true, ["[+-]s*r"] = true, ["?s*[a-s]"] = true,
+      ["\\+*t*t*r**"] = true, ["[^+]*"] = false, ["+switch"] = false, ["*?x"] = false, [""] = false, ["["] = false } do
+      assert.equal(expected, glob.matches(pattern, "+switch-master"), pattern)
+    end
   end)
 end)

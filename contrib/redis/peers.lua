@@ -1,58 +1,58 @@
--- Requests from other agents: `VEENA ACTION JSON`. A null reply means "not now".
+-- Requests from other agents and from shards.lua: `VEENA ACTION JSON`. A null reply means "not now".
 
+local directory = require "directory"
+local import = require "import"
 local json = require "veena.json"
-local process = require "process"
+local loop = require "veena.member.loop"
+local replication = require "replication"
 local shard = require "shard"
+local takeover = require "takeover"
 
 local peers = {}
 
-local actions = {}
+local actions = { import = import.serve }
 
 -- The primary of a new epoch wants this replica's final position.
 function actions.seal(s, request)
   if request.epoch < s.promised then
     return nil
-  elseif not s.process and s.at.joined then
-    s:start()
+  elseif request.epoch > s.promised then
+    replication.seal(s, request.epoch)
   end
-  if request.epoch > s.promised then
-    s:seal(request.epoch)
-  end
-  return s.at
+  return takeover.position(s, request.tail)
 end
 
 -- It wants the data too. Only a primary can feed a replica, so the server becomes one, and stays fenced.
 function actions.lend(s, request)
-  if request.epoch == s.promised and s.process then
-    s.stream = nil
-    s:refresh{ "REPLICAOF", "NO", "ONE" }
-    return s:admit(request)
+  if request.epoch ~= s.promised or request.exact and not s.at.exact then
+    return nil
+  elseif not s:start() then
+    return request.can_shift and { activity = s:activity() } or nil -- Agents of 0.2.0 know no other reply.
   end
+  s.stream, s.lent_at = nil, loop.now()
+  s:refresh{ "REPLICAOF", "NO", "ONE" }
+  return replication.admit(s, request)
 end
 
 -- A follower, or the target of a move, wants to replicate from this primary.
 function actions.follow(s, request, p)
-  if not (p and s.stream and s.stream.leads == p.term and p.epoch == request.epoch) or
+  local stream = s.stream
+  if not (p and stream and stream.leads == p.term and p.epoch == request.epoch) or
     not (p.assignment.target_id == request.id or p.lead and p.lead.followers[request.id]) then
     return nil
+  elseif stream.shift ~= 0 and not request.can_shift then
+    error("this shard was imported; upgrade the agent " .. request.id, 0)
   end
-  local source = s:admit(request)
-  source.epoch, source.peers, source.single, source.start = s.at.epoch, s.at.peers, s.at.single, s.stream.start
+  local source, at = replication.admit(s, request), s.at
+  source.epoch, source.peers, source.single, source.history = at.epoch, at.peers, at.single, at.history
+  source.start, source.shift, source.saved = stream.start, stream.shift, at.saved
   if request.freeze then
-    source.start = p:freeze(request.freeze) and
-      s:refresh{ "CONFIG", "SET", "min-replicas-to-write", process.FENCED }.offset
+    source.start = p:freeze(request.freeze) and s:refresh(replication.allow_writes(false)).offset
+    source.is_final = true
+  elseif request.is_restarted then
+    source.offset = s:refresh().offset + stream.shift
   end
   return source.start and source
-end
-
--- The ports of the running servers, for discovery.
----@return table<string, integer>
-function peers.ports()
-  local ports = {}
-  for key, s in pairs(shard.all) do
-    ports[key] = s.process and s.port
-  end
-  return ports
 end
 
 local function is_name(text)
@@ -65,7 +65,9 @@ end
 ---@return string|false
 function peers.serve(node, action, text)
   if action == "ports" then
-    return json.encode(peers.ports())
+    return json.encode(directory.own_ports())
+  elseif action == "shards" then
+    return json.encode(json.array(directory.list(text)))
   end
   local request = json.decode(text or "")
   if not (actions[action] and type(request) == "table" and is_name(request.key) and request.key:find("%-%d+$") and

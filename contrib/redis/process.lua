@@ -1,43 +1,19 @@
--- Starting and stopping the redis-server of one replica.
+-- Starting, probing and stopping a redis-server.
 
+local access = require "access"
+local config = require "config"
 local loop = require "veena.member.loop"
 local net = require "net"
+local resp = require "resp"
 local storage = require "veena.member.storage"
 local uv = require "luv"
 
--- Redis rejects every write while it has fewer replicas than min-replicas-to-write.
-local process = { FENCED = 1000000 }
+local PROBE_TIMEOUT_S = 2
+local TRIAL_TIMEOUT_S = 30
+local OUTPUT_MAX = 8192 -- bytes of the log that explain an exit
+local PRIVATE_FILE, PRIVATE_DIR = tonumber("600", 8), tonumber("700", 8)
 
-local DEFAULTS = [[
-appendfsync always
-save ""
-loglevel warning
-repl-backlog-size 16mb
-repl-diskless-sync-delay 0
-]]
-
--- A server starts as a replica of port 0, where nothing listens. It then takes no writes and feeds no replica.
-local REQUIRED = [[
-port %d
-bind %s
-dir %s
-requirepass %s
-replica-announce-ip %s
-min-replicas-to-write %d
-min-replicas-max-lag 10
-replicaof 127.0.0.1 0
-replica-read-only yes
-replica-serve-stale-data no
-repl-backlog-ttl 0
-repl-diskless-load disabled
-appendonly yes
-appenddirname appendonlydir
-daemonize no
-]]
-
-local function quote(text)
-  return '"' .. text:gsub('[%c"\\]', function(c) return ("\\x%02x"):format(c:byte()) end) .. '"'
-end
+local process = {}
 
 -- A shard keeps its port. It avoids those of other shards, which their clients may still have cached.
 ---@param options table
@@ -65,36 +41,129 @@ function process.choose_port(options, previous, taken)
   error("no port is free for another Redis server; widen --ports", 0)
 end
 
--- The kernel kills the server when the agent dies, so no primary runs unsupervised.
----@param options table
+---@class redis.Process
+---@field handle any
+---@field pid integer
+---@field log string the path
+---@field log_start integer where this run's output begins
+---@field ended boolean?
+---@field is_clean boolean? it exited with 0
+local Process = {}
+Process.__index = Process
+
+-- The kernel kills the server when its parent dies, so no primary runs unsupervised.
+---@param program string
 ---@param dir string
----@param port integer
----@param on_exit fun(clean: boolean)
----@return any handle
-function process.start(options, dir, port, on_exit)
-  local include = options.redis_config and ("include %s\n"):format(quote(options.redis_config)) or ""
-  storage.write(dir .. "/redis.conf", DEFAULTS .. include .. REQUIRED:format(port, options.bind,
-    quote(assert(uv.fs_realpath(dir))), quote(net.password or ""), options.host, process.FENCED), true)
-  local log = assert(uv.fs_open(dir .. "/redis.log", "a", tonumber("600", 8)))
-  local handle, problem
-  handle, problem = uv.spawn("setpriv", {
-    args = { "--pdeathsig", "KILL", "--", options.redis_server, dir .. "/redis.conf" },
-    stdio = { log, log, log }, detached = true,
+---@param settings string the text of its redis.conf
+---@param on_exit? fun() must neither wait nor raise
+---@return redis.Process
+function process.start(program, dir, settings, on_exit)
+  storage.write(dir .. "/redis.conf", settings, true)
+  local self = setmetatable({ log = dir .. "/redis.log" }, Process)
+  local log = assert(uv.fs_open(self.log, "a", PRIVATE_FILE))
+  self.log_start = (uv.fs_fstat(log) or { size = 0 }).size
+  self.handle, self.pid = uv.spawn("setpriv", {
+    args = { "--pdeathsig", "KILL", "--", program, dir .. "/redis.conf" }, stdio = { log, log, log }, detached = true,
   }, function(code, signal)
-    assert(handle):close()
-    on_exit(code == 0 and signal == 0)
+    self.handle:close()
+    self.ended, self.is_clean = true, code == 0 and signal == 0
+    return on_exit and on_exit()
   end)
   uv.fs_close(log)
-  return handle or error("cannot run setpriv: " .. problem, 0)
+  return self.handle and self or error("cannot run setpriv: " .. self.pid, 0)
 end
 
--- Repeats the signal, because Redis refuses to stop while it writes its first append-only file.
----@param handle any
+-- The end of what this run has logged.
+---@return string
+function Process:output()
+  local file <close> = io.open(self.log, "rb")
+  return file and file:seek("set", math.max(self.log_start, file:seek("end") - OUTPUT_MAX)) and file:read("a") or ""
+end
+
+-- The last line of that, without its prefix.
+---@return string
+function Process:last_words()
+  local last = ""
+  for line in self:output():gmatch("[^\n]*") do
+    last = line:find("%w") and not line:find("WARNING") and not line:find("Server initialized") and
+      not line:find("MASTER 127.0.0.1:0", 1, true) and not line:find("condition on socket for SYNC") and line or last
+  end
+  return last:match("^%d+:%a %d+ %a+ %d+ [%d:.]+ . (.*)") or last
+end
+
 ---@param signal string
-function process.stop(handle, signal)
-  while handle and not handle:is_closing() do
-    handle:kill(signal)
-    loop.sleep(0.05)
+function Process:signal(signal)
+  if not self.ended then
+    self.handle:kill(signal)
+  end
+end
+
+function Process:kill()
+  while not self.ended do
+    self:signal("sigkill")
+    loop.sleep(0.01)
+  end
+end
+
+-- Asks a starting server for its state. Raises if it listens, but not as the agent's settings demand.
+---@param addr string
+---@return table? info nil until it responds
+function Process:probe(addr)
+  local client <close> = net.client(addr, PROBE_TIMEOUT_S)
+  local ok, reply = pcall(client.call, client, { "INFO", "server", "persistence" })
+  if ok then
+    local info = resp.info(reply)
+    return info.process_id == tostring(self.pid) and info or nil -- Another process may have taken the port.
+  elseif reply:find("without any password configured", 1, true) then
+    error("Redis accepts clients without a password; give the user default its password in the aclfile", 0)
+  elseif reply:find(": WRONGPASS") or reply:find(": NOPERM") or reply:find(": ERR ") or reply:find("certificate") then
+    error("Redis rejects the agent: " .. reply, 0)
+  end
+end
+
+local function try_commands(client)
+  client.login = {}
+  if net.password and not select(2, pcall(client.call, client, { "INFO" })):find("NOAUTH") then
+    error("Redis accepts clients without a password; give the user default its password in the aclfile", 0)
+  end
+  client:call(net.password and { "AUTH", net.password } or { "INFO" },
+    { "CONFIG", "SET", table.unpack(config.ENFORCED) }, access.replica_command("veena-trial"),
+    { "ACL", "DELUSER", "veena-trial" }, { "REPLICAOF", "NO", "ONE" }, { "PING" },
+    { "WAIT", 0, 1 }, { "CLIENT", "KILL", "TYPE", "pubsub" })
+  for name, user in pairs(access.users) do
+    local ok, problem = pcall(client.call, client, access.user_command(name))
+    if not ok then
+      error(("%s: %s"):format(user.place, problem:match("ERR (.*)") or problem), 0)
+    end
+  end
+end
+
+local function try_server(server, addr)
+  local deadline = loop.now() + TRIAL_TIMEOUT_S
+  repeat
+    loop.sleep(0.02)
+    if server.ended or loop.now() > deadline then
+      error("Redis does not start: " .. server:last_words(), 0)
+    end
+  until (server:probe(addr) or {}).loading == "0"
+  local client <close> = net.client(addr, TRIAL_TIMEOUT_S)
+  try_commands(client)
+end
+
+-- Runs an empty server with the agent's settings, and raises if a shard could not work with them.
+---@param options table
+function process.check_settings(options)
+  local lines = options.redis_config and config.check(options, storage.read) or {}
+  local dir, port = options.dir .. "/trial", net.free_port(options.bind)
+  assert(loop.execute{ "rm", "-rf", "--", dir } and uv.fs_mkdir(dir, PRIVATE_DIR))
+  local server = process.start(options.redis_server, dir,
+    config.render(options, { dir = assert(uv.fs_realpath(dir)), port = port, password = net.password }))
+  local ok, problem = pcall(try_server, server, options.bind .. ":" .. port)
+  local place = config.locate(lines, server:output())
+  server:kill()
+  loop.execute{ "rm", "-rf", "--", dir }
+  if not ok then
+    error(place and place .. ": " .. problem or problem, 0)
   end
 end
 

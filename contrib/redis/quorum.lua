@@ -2,28 +2,72 @@
 --
 -- veena elects any in-sync replica, but `WAIT 1` puts a write on only two servers. The new primary therefore seals all
 -- replicas but one. That set includes one of any two servers, and leaves the old primary no replica to acknowledge it.
+--
+-- Only a server that has kept running, or was stopped cleanly, vouches for what it acknowledged. A restarted one may
+-- have lost the end of its AOF, so its data is used only on evidence, or when no running replica can be missing.
 
 local quorum = {}
+
+local NEEDLE, NEEDLE_MIN = 256, 48 -- characters at the end of a tail
 
 ---@class redis.Position
 ---@field epoch integer of the data
 ---@field led integer the assignment version at which the replica was the primary of that epoch, or 0
 ---@field offset integer the replication offset
----@field exact boolean false after a restart, when the fields above are lower bounds
+---@field exact boolean false after a crash, when the fields above are lower bounds
 ---@field joined integer? the highest epoch in which it may have received writes; nil if it is empty
 ---@field peers table<string, string> the agents whose replicas may have acknowledged writes: addresses by id
 ---@field durable boolean? as a primary, it flushed each write before replicating it
 ---@field single boolean? the partition had no replicas
+---@field short boolean? its AOF is known to have lost data
+---@field grown integer? bytes that its AOF has gained since `offset`; negative if it is short
+---@field saved integer? the offset in its state.json
+---@field witness integer? the same of its primary, which a disk that was rolled back no longer has
+---@field ceiling { epoch: integer, offset: integer }? it has acknowledged nothing after this
+---@field tail string? see aof.tail
+---@field down boolean? its server fails to start
+---@field damaged boolean? its files cannot be loaded
+---@field history table[]? of a partition without replicas; see takeover.lua
+---@field is_final boolean? it was copied from a frozen owner
 
--- A primary has everything of its epoch. Redis keeps no offset without replicas or across a restart.
-local function is_ahead(a, b)
-  local has_offsets = a.exact and b.exact and not (a.single or b.single)
+local function contains(a, b)
+  return a.tail ~= nil and b.tail ~= nil and #b.tail >= NEEDLE_MIN and a.tail:find(b.tail:sub(-NEEDLE), 1, true) ~= nil
+end
+
+-- Whether a's AOF goes on where b's ends. Repeated commands give no evidence.
+local function extends(a, b)
+  return a.epoch == b.epoch and contains(a, b) and not contains(b, a)
+end
+
+local function is_short(at, positions)
+  for _, other in pairs(not at.exact and at.led > 0 and positions or {}) do
+    if extends(other, at) or other.epoch == at.epoch and at.saved and (other.witness or 0) > at.saved then
+      return true
+    end
+  end
+  return at.short == true
+end
+
+-- Without `may_guess`, a restarted replica is ahead of a running one only if its checked lower bound is.
+local function is_ahead(a, b, positions, may_guess)
   if a.epoch ~= b.epoch then
     return a.epoch > b.epoch
-  elseif a.led ~= b.led and not has_offsets then
+  elseif (a.single or b.single) and a.led ~= b.led then
+    return a.led > b.led -- Redis counts no offsets without replicas.
+  end
+  local a_is_short, b_is_short = is_short(a, positions), is_short(b, positions)
+  if a_is_short ~= b_is_short then
+    return b_is_short
+  elseif a.exact and b.exact or not may_guess then
+    return a.offset > b.offset or a.offset == b.offset and a.exact and not b.exact
+  elseif a.exact and a.led > 0 or b.exact and b.led > 0 then
+    return a.exact
+  elseif extends(a, b) or extends(b, a) then
+    return extends(a, b)
+  elseif a.led ~= b.led and (a.durable or b.durable) and not a_is_short then
     return a.led > b.led
   end
-  return a.offset > b.offset
+  return a.offset + (a.grown or 0) > b.offset + (b.grown or 0)
 end
 
 -- The replicas that may hold acknowledged writes. They can include one that has just left the assignment.
@@ -42,54 +86,91 @@ function quorum.holders(positions)
   return holders
 end
 
+-- Whether a running replica has everything that this one can have acknowledged.
+local function is_under_ceiling(at, positions)
+  local ceiling = at.ceiling
+  for _, other in pairs(ceiling and positions or {}) do
+    if ceiling and other.exact and
+      (other.epoch > ceiling.epoch or other.epoch == ceiling.epoch and other.offset >= ceiling.offset) then
+      return true
+    end
+  end
+  return false
+end
+
+-- Whether this former primary has all the writes of its epoch, as far as the running replicas can tell.
+local function is_whole_primary(at, positions)
+  if at.led == 0 or at.exact then
+    return at.led > 0
+  end
+  for _, other in pairs(positions) do
+    if other.exact and other.epoch == at.epoch and other.offset > at.offset and not contains(at, other) then
+      return false
+    end
+  end
+  return at.durable and at.joined == at.epoch and not at.damaged and not is_short(at, positions)
+end
+
 ---@param self_id string wins a tie
 ---@param replicas table<string, any> the assignment's, by id
 ---@param positions table<string, redis.Position> of the sealed replicas
 ---@param lost table<string, boolean> replicas that will never respond
+---@param dead table<string, boolean>? replicas whose brokers veena has declared dead
 ---@return string? id of the replica to start from; nil if more must respond
-function quorum.choose(self_id, replicas, positions, lost)
-  local holders, voters, covered = quorum.holders(positions), {}, -1
+---@return boolean? is_guess the running replicas did not suffice
+function quorum.choose(self_id, replicas, positions, lost, dead)
+  local holders, voters, ids = quorum.holders(positions), {}, {}
   for _, set in ipairs{ replicas, holders } do
     for id in pairs(set) do
-      voters[id] = true
+      ids[#ids + 1], voters[id] = not voters[id] and id or nil, true
     end
   end
-  for _, at in pairs(positions) do
-    if at.led > 0 and (at.exact or at.durable and at.joined == at.epoch) then
-      covered = math.max(covered, at.epoch)
+  table.sort(ids, function(a, b) return b ~= self_id and (a == self_id or a < b) end)
+
+  local function count(is_counted)
+    local n = 0
+    for _, id in ipairs(ids) do
+      n = n + (is_counted(positions[id], id) and 1 or 0)
     end
+    return n
   end
-  local function best_of(is_trusted, may_miss)
-    local best
-    for id in pairs(voters) do
-      local at = positions[id]
-      if not (at and is_trusted(at, id)) then
-        may_miss = may_miss - 1
-      elseif not best or is_ahead(at, positions[best]) or id == self_id and not is_ahead(positions[best], at) then
-        best = id
+  local function best(may_guess)
+    local found
+    for _, id in ipairs(ids) do
+      local at, other = positions[id], positions[found]
+      if at and not at.damaged and (may_guess or not at.down) and (not other or at.joined and not other.joined or
+        at.joined and is_ahead(at, other, positions, may_guess)) then
+        found = id
       end
     end
-    return may_miss >= 0 and best or nil
+    return found
   end
   -- An empty replica counts if it is new, and not if it has lost its disk.
   local function is_intact(at, id)
-    return at.exact or not at.joined and not holders[id]
+    return at and (at.exact or not at.joined and not holders[id] or is_under_ceiling(at, positions))
   end
-  -- A restarted replica has nothing that the primary of its last epoch lacks.
-  local function is_covered(at, id)
-    return is_intact(at, id) or at.joined and at.joined <= covered
+
+  if #ids - count(is_intact) <= 1 and (count(function(at) return at and at.exact end) > 0 or
+    count(function(at) return at and at.joined end) == 0) then
+    return best(false)
+  elseif count(function(at, id) return not at and not lost[id] end) == 0 then
+    return best(true), true
   end
-  local best = best_of(is_intact, 1)
-  best = best and positions[best].joined and best or best_of(is_covered, 1)
-  local complete, has_data = true, false
-  for id in pairs(voters) do
-    complete = complete and (positions[id] ~= nil or lost[id] == true)
-    has_data = has_data or positions[id] ~= nil and positions[id].joined ~= nil
+  -- A restarted replica has nothing that the primary of its last epoch lacks. If that primary has restarted too, the
+  -- missing replica must be dead: one that is only slow may be running with more.
+  local missing_may_run = count(function(at, id) return not at and not (lost[id] or dead and dead[id]) end) > 0
+  for _, primary_id in ipairs(ids) do
+    local primary = positions[primary_id]
+    local function is_covered(at, id)
+      return is_intact(at, id) or at and at.joined and at.joined <= primary.epoch
+    end
+    if primary and is_whole_primary(primary, positions) and (primary.exact or not missing_may_run) and
+      #ids - count(is_covered) <= 1 then
+      local running = positions[best(false)]
+      return running and running.exact and contains(running, primary) and best(false) or best(true), true
+    end
   end
-  if best and (positions[best].joined or not has_data) then
-    return best
-  end
-  return complete and best_of(function() return true end, math.huge) or nil
+  return nil, true
 end
 
 return quorum

@@ -1,230 +1,278 @@
--- The agent's port. It serves Sentinel's discovery commands for every shard of the cluster, as TOPIC-PARTITION.
+-- The commands of the agent's port: Sentinel's discovery commands for every shard of the cluster, as TOPIC-PARTITION.
 
-local json = require "veena.json"
+local access = require "access"
+local directory = require "directory"
+local glob = require "glob"
 local loop = require "veena.member.loop"
 local member = require "veena.member"
 local net = require "net"
 local peers = require "peers"
 local resp = require "resp"
 
-local PORTS_S = 0.5 -- how often the other agents are asked for their ports
-local AUTH_TIMEOUT_S = 10
 local CHANNELS_MAX = 64
 local SWITCH = "+switch-master"
+local VERSION = "7.0.0" -- of the Sentinel whose replies these are
 local OK = { ok = "OK" }
 
 local sentinel = {}
 
-local node ---@type member.Node
-local ports = {} -- by member id, then by shard key
-local masters ---@type table? the cached reply to SENTINEL MASTERS
-local subscribers = {} -- connections
+---@class redis.Session
+---@field id integer
+---@field node member.Node
+---@field connection redis.Connection
+---@field user string? set once it has logged in
+---@field name string?
+---@field is_resp3 boolean?
+---@field is_peer boolean? it has made a request as an agent
+---@field channels table<string, boolean>
+---@field patterns table<string, boolean> true if the pattern matches +switch-master
+---@field count integer of channels and patterns
 
-local function name_of(a)
-  return a.topic .. "-" .. a.partition
+local subscribers = {} ---@type table<redis.Session, boolean>
+
+local function send(session, value)
+  session.connection:write(resp.encode(value, session.is_resp3))
 end
 
-local function locate(a, id)
-  local record, port = node.view.members[id], (ports[id] or {})[member.key_of(a)]
-  return record and port and net.split(record.addr), tostring(port or 0)
+---- SENTINEL
+
+local function describe(a, others)
+  local host, port = directory.locate_primary(a)
+  return { map = true, "name", directory.name_of(a), "ip", host or "?", "port", port, "runid", a.owner_id,
+    "flags", host and "master" or "master,s_down,o_down", "role-reported", "master",
+    "config-epoch", tostring(a.leader_epoch or 0), "num-slaves", tostring(a.replicas and #a.replicas - 1 or 0),
+    "num-other-sentinels", tostring(others), "quorum", "1" }
 end
 
--- Without a lease the view may be stale, so the client should ask another agent. The exception is a primary that this
--- agent knows to be writable.
-local function locate_primary(a)
-  local p, host, port = node.partitions[member.key_of(a)], locate(a, a.owner_id)
-  return (member.has_lease(node) or p and p:may_write()) and host, port
-end
+---@type table<string, fun(a: table): any>
+local queries = {}
 
-local function other_agents()
+function queries.sentinels()
   local list = {}
-  for id, record in pairs(node.view.members) do
-    local host, port = net.split(record.addr)
-    if id ~= node.id and next(ports[id] or {}) then
-      list[#list + 1] = { "name", id, "ip", host, "port", tostring(port), "runid", id, "flags", "sentinel" }
-    end
+  for i, agent in ipairs(directory.other_agents()) do
+    list[i] = { map = true, "name", agent.id, "ip", agent.host, "port", agent.port, "runid", agent.id,
+      "flags", "sentinel" }
   end
   return list
 end
 
-local function describe(a, others)
-  local host, port = locate_primary(a)
-  return { "name", name_of(a), "ip", host or "?", "port", port, "runid", a.owner_id,
-    "flags", host and "master" or "master,s_down,o_down", "config-epoch", tostring(a.leader_epoch or 0),
-    "num-slaves", tostring(a.replicas and #a.replicas - 1 or 0), "num-other-sentinels", tostring(others) }
-end
-
----@type table<string, fun(a: table): any>
-local queries = { sentinels = other_agents }
-
 function queries.master(a)
-  return describe(a, #other_agents())
+  return describe(a, #directory.other_agents())
 end
 
 queries["get-master-addr-by-name"] = function(a)
-  local host, port = locate_primary(a)
+  local host, port = directory.locate_primary(a)
   return host and { host, port } or false
 end
 
 function queries.replicas(a)
-  local list = {}
+  local list, primary_host, primary_port = {}, directory.locate_primary(a)
   for _, replica in ipairs(a.replicas or {}) do
-    local host, port = locate(a, replica.id)
+    local host, port = directory.locate(a, replica.id)
     if host and replica.id ~= a.owner_id then
-      list[#list + 1] = { "name", host .. ":" .. port, "ip", host, "port", port, "runid", replica.id,
-        "flags", replica.in_sync and "slave" or "slave,s_down",
-        "master-link-status", replica.in_sync and "ok" or "err" }
+      list[#list + 1] = { map = true, "name", host .. ":" .. port, "ip", host, "port", port, "runid", replica.id,
+        "flags", replica.in_sync and "slave" or "slave,s_down", "role-reported", "slave",
+        "master-link-status", replica.in_sync and "ok" or "err", "master-host", primary_host or "?",
+        "master-port", primary_port }
     end
   end
   return list
 end
 queries.slaves = queries.replicas
 
--- During a failover, every waiting client asks for the whole list again and again.
-local function encode_masters()
-  local leased = member.has_lease(node)
-  if not (masters and masters.leased == leased) then
-    local list, others = {}, #other_agents()
-    for _, a in pairs(node.view.assignments) do
-      list[#list + 1] = describe(a, others)
-    end
-    masters = { leased = leased, bytes = resp.encode(list) }
-  end
-  return masters.bytes
+function queries.ckquorum(a)
+  return directory.locate_primary(a) and { ok = "OK veena can fail this shard over" } or
+    { err = "NOQUORUM this agent knows no primary for the shard" }
 end
 
+-- During a failover, every waiting client asks for the whole list again and again.
+local masters = {} -- by is_resp3: { version, bytes }
+
+local function encode_masters(is_resp3)
+  local version, cached = directory.version, masters[is_resp3]
+  if not (cached and cached.version == version) then
+    local parts, others = { "" }, #directory.other_agents()
+    directory.each(function(_, a) parts[#parts + 1] = resp.encode(describe(a, others), is_resp3) end)
+    parts[1] = ("*%d\r\n"):format(#parts - 1)
+    cached = { version = version, bytes = table.concat(parts) }
+    masters[is_resp3] = cached
+  end
+  return cached.bytes
+end
+
+---@type table<string, fun(session: redis.Session, ...: string): any>
 local commands = {}
 
-function commands.sentinel(client, query, name)
+function commands.sentinel(session, query, name)
   query = (query or ""):lower()
   if query == "masters" then
-    return client.connection:write(encode_masters())
+    return session.connection:write(encode_masters(session.is_resp3 == true))
+  elseif query == "myid" then
+    return session.node.id
   elseif not queries[query] then
     return { err = "ERR this agent serves discovery only; manage shards with the veena command" }
   end
-  for _, a in pairs(node.view.assignments) do
-    if name_of(a) == name then
-      return queries[query](a)
-    end
+  -- The directory may be a moment behind the view.
+  local known = directory.by_name[name or ""]
+  local a = known and session.node.view.assignments[member.key_of(known)]
+  if a then
+    return queries[query](a)
   end
   return query ~= "get-master-addr-by-name" and { err = "ERR No such master with that name" }
 end
 
--- The comparison takes the same time wherever the passwords differ.
-function commands.auth(client, first, second)
-  local given, wanted = second or first or "", net.password
-  if not wanted then
+function commands.role()
+  local names = {}
+  directory.each(function(name) names[#names + 1] = name end)
+  return { "sentinel", names }
+end
+
+function commands.info(session)
+  local lines, agents = {}, #directory.other_agents() + 1
+  directory.each(function(name, a)
+    local host, port = directory.locate_primary(a)
+    lines[#lines + 1] = ("master%d:name=%s,status=%s,address=%s:%s,slaves=%d,sentinels=%d\r\n"):format(#lines, name,
+      host and "ok" or "odown", host or "?", port, a.replicas and #a.replicas - 1 or 0, agents)
+  end)
+  return ("# Server\r\nredis_version:%s\r\nredis_mode:sentinel\r\nrun_id:%s\r\ntcp_port:%d\r\n\r\n# Sentinel\r\n" ..
+    "sentinel_masters:%d\r\nsentinel_tilt:0\r\nsentinel_running_scripts:0\r\nsentinel_scripts_queue_length:0\r\n" ..
+    "sentinel_simulate_failure_flags:0\r\n%s"):format(VERSION, session.node.id, session.node.options.port, #lines,
+      table.concat(lines))
+end
+
+---- The session
+
+function commands.auth(session, first, second)
+  local user, password = second and first or "default", second or first or ""
+  if not net.password and not second then
     return { err = "ERR AUTH called without any password configured" }
+  elseif not (access.accepts(user, password) or not net.password and user == "default") then
+    return { err = "WRONGPASS invalid username-password pair" }
   end
-  local difference = #given ~ #wanted
-  for i = 1, #wanted do
-    difference = difference | (wanted:byte(i) ~ (given:byte(i) or 0))
-  end
-  client.trusted = difference == 0 and (not second or first == "default")
-  return client.trusted and OK or { err = "WRONGPASS invalid username-password pair" }
+  session.user = user
+  return OK
 end
 
-local function set_channels(client, kind, channels)
-  for _, channel in ipairs(channels) do
-    local wanted = kind == "subscribe" or nil
-    assert(not wanted or client.count < CHANNELS_MAX, "too many channels")
-    client.count = client.count + (wanted and 1 or 0) - (client.channels[channel] and 1 or 0)
-    client.channels[channel] = wanted
-    client.connection:write(resp.encode{ kind, channel, client.count })
+function commands.hello(session, version, ...)
+  if version and version ~= "2" and version ~= "3" then
+    return { err = "NOPROTO unsupported protocol version" }
   end
-  subscribers[client.connection] = client.channels[SWITCH]
-end
-
-function commands.subscribe(client, ...)
-  assert(..., "SUBSCRIBE needs a channel")
-  set_channels(client, "subscribe", { ... })
-end
-
-function commands.unsubscribe(client, ...)
-  local channels = { ... }
-  for channel in pairs(... and {} or client.channels) do
-    channels[#channels + 1] = channel
+  local words, at = { ... }, 1
+  while words[at] do
+    local option = words[at]:lower()
+    if option == "auth" and words[at + 2] then
+      local reply = commands.auth(session, words[at + 1], words[at + 2])
+      if reply.err then
+        return reply
+      end
+      at = at + 3
+    elseif option == "setname" and words[at + 1] then
+      session.name, at = words[at + 1], at + 2
+    else
+      return { err = "ERR Syntax error in HELLO option" }
+    end
   end
-  set_channels(client, "unsubscribe", channels[1] and channels or { "" })
+  if not session.user then
+    return { err = "NOAUTH HELLO must be called with the client already authenticated, or with AUTH" }
+  end
+  session.is_resp3 = version == "3" or not version and session.is_resp3
+  return { map = true, "server", "redis", "version", VERSION, "proto", session.is_resp3 and 3 or 2, "id", session.id,
+    "mode", "sentinel", "modules", {} }
 end
 
-function commands.ping(client, text) return client.count > 0 and { "pong", text or "" } or text or { ok = "PONG" } end
-function commands.info() return "# Server\r\nredis_mode:sentinel\r\n" end
+function commands.client(session, action, name)
+  action = (action or ""):lower()
+  session.name = action == "setname" and name or session.name
+  return action == "id" and session.id or action == "getname" and (session.name or "") or
+    action:find("^set") and OK or { err = "ERR unknown subcommand" }
+end
+
+function commands.ping(session, text)
+  return session.count > 0 and not session.is_resp3 and { "pong", text or "" } or text or { ok = "PONG" }
+end
+
+function commands.command() return {} end
 function commands.quit() return OK end
-function commands.veena(_, ...) return peers.serve(node, ...) end
 
-function commands.client(_, action)
-  return (action or ""):lower():find("^set") and OK or { err = "ERR unknown subcommand" }
+function commands.veena(session, ...)
+  if session.user ~= "default" then
+    return { err = "NOPERM only the user default may run VEENA" }
+  end
+  session.is_peer = true
+  return peers.serve(session.node, ...)
 end
 
-local function execute(client, name, words)
+---- Events
+
+local function change_subscriptions(session, kind, set, names)
+  local is_adding = not kind:find("unsub")
+  assert(names[1] or not is_adding, "a channel is required")
+  for name in pairs(names[1] and {} or set) do
+    names[#names + 1] = name
+  end
+  for _, name in ipairs(names) do
+    assert(not is_adding or set[name] ~= nil or session.count < CHANNELS_MAX, "too many channels")
+    session.count = session.count + (is_adding and 1 or 0) - (set[name] ~= nil and 1 or 0)
+    set[name] = nil
+    if is_adding then
+      set[name] = set == session.channels or glob.matches(name, SWITCH)
+    end
+    send(session, { push = true, kind, name, session.count })
+  end
+  subscribers[session] = session.count > 0 or nil
+  return not names[1] and { push = true, kind, "", session.count } or nil
+end
+
+for kind, field in pairs{ subscribe = "channels", unsubscribe = "channels", psubscribe = "patterns",
+  punsubscribe = "patterns" } do
+  commands[kind] = function(session, ...) return change_subscriptions(session, kind, session[field], { ... }) end
+end
+
+local function notify(session, message)
+  if session.channels[SWITCH] then
+    send(session, { push = true, "message", SWITCH, message })
+  end
+  for pattern, matches in pairs(session.patterns) do
+    if matches then
+      send(session, { push = true, "pmessage", pattern, SWITCH, message })
+    end
+  end
+end
+
+---@param message string
+function sentinel.publish_switch(message)
+  local sessions = {}
+  for session in pairs(subscribers) do
+    sessions[#sessions + 1] = session
+  end
+  for _, session in ipairs(sessions) do
+    pcall(notify, session, message)
+    loop.pause()
+  end
+end
+
+---@param session redis.Session
+function sentinel.forget(session)
+  subscribers[session] = nil
+end
+
+-- Runs one command, and sends its reply.
+---@param session redis.Session
+---@param name string in lower case
+---@param words string[]
+function sentinel.execute(session, name, words)
+  local ok = true
+  local reply
   if not commands[name] then
-    return { err = ("ERR unknown command '%s'"):format(name:sub(1, 64)) }
-  elseif not client.trusted and name ~= "auth" then
-    return { err = "NOAUTH Authentication required." }
+    reply = { err = ("ERR unknown command '%s'"):format(name:sub(1, 64)) }
+  elseif not session.user and name ~= "auth" and name ~= "hello" and name ~= "quit" then
+    reply = { err = "NOAUTH Authentication required." }
+  else
+    ok, reply = pcall(commands[name], session, table.unpack(words, 2))
   end
-  local ok, reply = pcall(commands[name], client, table.unpack(words, 2))
-  return not ok and { err = "ERR " .. tostring(reply) } or reply
-end
-
-local function serve(connection)
-  local client = { connection = connection, trusted = not net.password, channels = {}, count = 0 }
-  local _ <close> = setmetatable({}, { __close = function() subscribers[connection] = nil end })
-  repeat
-    local words = connection:read(not client.trusted and AUTH_TIMEOUT_S or nil)
-    assert(type(words) == "table" and type(words[1]) == "string", "Protocol error: expected a command")
-    local name = words[1]:lower()
-    local reply = execute(client, name, words)
-    if reply ~= nil then
-      connection:write(resp.encode(reply))
-    end
-    loop.sleep(0) -- A long pipeline must not hold up heartbeats.
-  until name == "quit"
-end
-
-local function poll_ports(id)
-  local addr = (node.view.members[id] or {}).addr
-  local link <close> = net.client(addr, 2)
-  while addr and (node.view.members[id] or {}).addr == addr do
-    local ok, reply = pcall(link.call, link, { "VEENA", "ports" })
-    ports[id] = ok and json.decode(reply) or {}
-    loop.sleep(PORTS_S)
+  if reply ~= nil then
+    send(session, not ok and { err = "ERR " .. tostring(reply) } or reply)
   end
-  ports[id] = nil
-end
-
-local function follow_changes()
-  local primaries = {}
-  while true do
-    -- Only Redis agents are sent the password.
-    for id, record in pairs(node.view.members) do
-      if not ports[id] and (record.tags or {}).driver == "redis" then
-        ports[id] = {}
-        loop.spawn(poll_ports, id)
-      end
-    end
-    local previous = primaries
-    primaries, masters = {}, nil
-    for key, a in pairs(node.view.assignments) do
-      local host, port = locate_primary(a)
-      primaries[key] = host and host .. " " .. port or previous[key]
-      for connection in pairs(previous[key] and previous[key] ~= primaries[key] and subscribers or {}) do
-        pcall(connection.write, connection,
-          resp.encode{ "message", SWITCH, table.concat({ name_of(a), previous[key], primaries[key] }, " ") })
-      end
-    end
-    node.changed:wait(PORTS_S)
-  end
-end
-
----@param agent member.Node
-function sentinel.start(agent)
-  node = agent
-  local listener, problem = net.listen(node.options.bind, node.options.port, serve)
-  if not listener then
-    error(("cannot listen on %s: %s; choose another --addr"):format(node.options.addr, problem), 0)
-  end
-  loop.spawn(follow_changes)
 end
 
 return sentinel

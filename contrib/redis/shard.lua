@@ -1,39 +1,56 @@
--- One local replica: its Redis server, its place in the replication history, and the replicas that may copy from it.
+-- One local replica: its Redis server, and the position of its data in the replication history.
 -- Callers hold `lock` around the methods.
+--
+-- The position comes from what Redis reports. state.json only gives a lower bound after a restart, and is checked
+-- against the append-only files (AOF).
 
+local aof = require "aof"
+local config = require "config"
 local json = require "veena.json"
 local loop = require "veena.member.loop"
 local member = require "veena.member"
 local net = require "net"
 local process = require "process"
+local resp = require "resp"
 local storage = require "veena.member.storage"
 local uv = require "luv"
 
-local PEER_TIMEOUT_S = 2
-local RESTART_S = 1
+local RESTART_S, RESTART_MAX_S = 0.25, 30
+local STABLE_S = 60 -- A server that ran this long restarts without delay.
+local CHECKPOINT_S = 2
+local SAVED_FIELDS = { "epoch", "led", "offset", "peers", "single", "durable", "witness", "history", "is_final" }
 
 ---@class redis.Shard
 ---@field key string
 ---@field dir string
 ---@field lock fun(): table
 ---@field at redis.Position
----@field saved table the contents of state.json: the position and the port
+---@field saved table the contents of state.json
 ---@field promised integer the replica takes part in no older epoch
 ---@field stream table? what advances the position: the server leads, or replicates from a primary
+---@field import table? the server replicates from a foreign Redis; see import.lua
 ---@field followers table<string, table> by member id: { user, addr, registration }
 ---@field links table<string, redis.Client> to other agents, by address
 ---@field info table the last INFO
----@field process any
+---@field process redis.Process?
+---@field ready boolean? the process has loaded its data
 ---@field port integer?
----@field started number?
 ---@field redis redis.Client
+---@field stuck_since number? since when commands have hung or failed
 ---@field crashed boolean? the server exited, and veena does not know yet
----@field aof_pending boolean? the append-only file may predate a full resynchronisation
----@field exited_cleanly boolean?
----@field on_exit function?
+---@field problem string? why the server does not run
+---@field damage string? why its files cannot be used
+---@field aof_is_current boolean? the AOF holds the data that is in memory
+---@field audited table? see audit.lua
+---@field lent_at number? when a new primary last asked for its data
+---@field exits integer? in quick succession
+---@field wake function? calls the driver again
 local Shard = {}
 Shard.__index = Shard
 
+---@class redis.Shards
+---@field options table
+---@field was_stopped_cleanly boolean? the previous agent left its clean-shutdown marker
 local shard = { options = {} }
 
 ---@type table<string, redis.Shard>
@@ -47,12 +64,35 @@ function shard.read_saved(key)
   return type(saved) == "table" and saved or error(path .. " is damaged; move the shard's directory away", 0)
 end
 
+local function position_from(saved)
+  local at = { joined = saved.joined, short = saved.short, saved = saved.offset, exact = false }
+  for _, name in ipairs(SAVED_FIELDS) do
+    at[name] = saved[name]
+  end
+  at.epoch, at.led, at.offset, at.peers = at.epoch or 0, at.led or 0, at.offset or 0, at.peers or {}
+  return at
+end
+
+-- A rewrite since the checkpoint has replaced the files that it measured, with newer data.
+local function compare_with_files(at, mark, files)
+  if at.joined and not files or mark and files and files.base == mark.base and files.size < mark.epoch_start then
+    at.epoch, at.led, at.offset, at.short, at.history = 0, 0, 0, true, nil
+  elseif mark and files and files.base == mark.base then
+    at.short, at.grown = at.short or files.size < mark.size or nil, files.size - mark.size
+  end
+end
+
+-- Takes the position from the disk.
 function Shard:reset()
-  self.saved = shard.read_saved(self.key)
-  local at = uv.fs_stat(self.dir .. "/appendonlydir") and self.saved or {}
-  self.at = { epoch = at.epoch or 0, led = at.led or 0, offset = at.offset or 0, joined = at.joined,
-    peers = at.peers or {}, single = at.single, durable = at.durable, exact = false }
-  self.port, self.followers, self.info, self.stream, self.aof_pending = self.saved.port, {}, {}, nil, nil
+  local saved, files = shard.read_saved(self.key), aof.measure(self.dir)
+  self.saved = uv.fs_stat(self.dir .. "/appendonlydir") and saved or { port = saved.port }
+  self.port, self.at = saved.port, position_from(self.saved)
+  compare_with_files(self.at, self.saved.aof, files)
+  if self.saved.stopped and shard.was_stopped_cleanly and not self.at.short and
+    (uv.fs_stat(self.dir .. "/dump.rdb") or {}).size == self.saved.stopped.rdb_size then
+    self.at = position_from(self.saved.stopped)
+    self.at.exact, self.at.saved = true, self.saved.offset
+  end
 end
 
 ---@param key string
@@ -60,169 +100,332 @@ end
 function shard.get(key)
   if not shard.all[key] then
     local s = setmetatable({ key = key, dir = shard.options.dir .. "/shards/" .. key, lock = loop.mutex(),
-      promised = 0, links = {} }, Shard)
+      promised = 0, links = {}, followers = {}, info = {} }, Shard)
     s:reset()
     shard.all[key] = s
   end
   return shard.all[key]
 end
 
--- The saved position never claims more than the append-only file holds.
-function Shard:save()
-  local at = self.aof_pending and self.saved or self.at
-  local saved = { port = self.port, joined = self.at.joined, epoch = at.epoch, led = at.led, offset = at.offset,
-    peers = at.peers, single = at.single, durable = at.durable }
+-- Writes state.json with these fields changed; false removes one.
+---@param changes table
+function Shard:save(changes)
+  local saved = {}
+  for _, fields in ipairs{ self.saved, changes } do
+    for name, value in pairs(fields) do
+      saved[name] = value or nil
+    end
+  end
   storage.write(self.dir .. "/state.json", json.encode(saved))
   self.saved = saved
 end
 
-function Shard:start()
-  loop.sleep((self.started or -math.huge) + RESTART_S > loop.now() and RESTART_S or 0)
-  self:reset()
-  local taken = {}
-  for _, other in pairs(shard.all) do
-    taken[other ~= self and other.port or 0] = true
+local function fields_of(at)
+  local fields = { joined = at.joined }
+  for _, name in ipairs(SAVED_FIELDS) do
+    fields[name] = at[name] or false
   end
-  self.port, self.started = process.choose_port(shard.options, self.port, taken), loop.now()
-  uv.fs_mkdir(self.dir, tonumber("700", 8))
-  self:save()
-  -- No timeout: a command that was given up could still run later, out of order.
-  local redis = net.client(shard.options.bind .. ":" .. self.port)
-  self.redis, self.process = redis, process.start(shard.options, self.dir, self.port, function(clean)
-    self.process, self.stream, self.crashed, self.exited_cleanly = nil, nil, true, clean
-    redis:close()
-    if self.on_exit then
-      self.on_exit()
-    end
-  end)
-  -- Another process may have taken the port.
-  while self.process do
-    local probe <close> = net.client(redis.addr, PEER_TIMEOUT_S)
-    local ok, text = pcall(probe.call, probe, { "INFO", "server", "persistence" })
-    if ok and self.process and text:find(("\nprocess_id:%d\r.*\nloading:0"):format(self.process:get_pid())) then
-      return
-    end
-    loop.sleep(0.03)
-  end
-  error(("redis-server exited; see %s/redis.log"):format(self.dir), 0)
+  return fields
 end
 
--- Few of INFO's fields are used, so they are parsed on demand.
-local Info = { __index = function(info, name)
-  local _, colon = info.text:find("\n" .. name .. ":", 1, true)
-  return colon and info.text:match("[^\r]*", colon + 1)
-end }
+-- Saves the position with the size of the AOF that holds it, unless that AOF is outdated.
+---@param at_once boolean? even if little has changed
+---@return boolean saved
+function Shard:checkpoint(at_once)
+  local at, saved = self.at, self.saved
+  local is_new = saved.epoch ~= at.epoch or saved.led ~= at.led or saved.is_final ~= at.is_final or saved.short
+  local has_grown = (saved.aof or {}).reported ~= self.info.aof_current_size or
+    at.led > 0 and at.offset ~= saved.offset
+  if not (at.exact and (at_once or self.aof_is_current and
+    (is_new or has_grown and loop.now() >= (self.checkpoint_at or 0)))) then
+    return false
+  end
+  local before, info, files = aof.measure(self.dir), self:refresh(), aof.measure(self.dir)
+  if not (self.aof_is_current and before and files and before.base == files.base) then
+    return false
+  end
+  -- The files may end in bytes that are not flushed yet, and Redis's count includes a torn command that it has cut off.
+  local size, old = math.min(files.size, math.tointeger(info.aof_current_size) or 0), saved.aof or {}
+  local changes = fields_of(at)
+  changes.short, changes.aof = false, { base = files.base, size = size, reported = info.aof_current_size,
+    epoch_start = saved.epoch ~= at.epoch and size or old.base == files.base and old.epoch_start or files.base_size }
+  self.checkpoint_at = loop.now() + CHECKPOINT_S
+  self:save(changes)
+  at.saved = changes.offset
+  return true
+end
+
+-- The data is no longer known to be any part of the shard's history, so every other replica is preferred.
+function Shard:disown()
+  self.at = { epoch = 0, led = 0, offset = 0, joined = self.at.joined, peers = {}, short = true, exact = false }
+  local changes = fields_of(self.at)
+  changes.short, changes.aof = true, false
+  self:save(changes)
+end
+
+---- The process
+
+local function is_about_files(output)
+  for _, words in ipairs{ "Bad file format", "Unexpected end of file", "Unrecoverable error reading", "RDB file",
+    "AOF manifest", "AOF base", "Unknown command", "Short read", "append log file", "RDB preamble" } do
+    if output:find(words, 1, true) then
+      return true
+    end
+  end
+  return false
+end
+
+local function on_exit(s, server, started)
+  local was_ready, from_rdb = s.ready, s.expected
+  s.process, s.ready, s.stream, s.import, s.expected, s.audited, s.stuck_since = nil, nil, nil, nil, nil, nil, nil
+  s.followers, s.info, s.aof_is_current, s.crashed = {}, {}, nil, s.crashed or was_ready or from_rdb ~= nil
+  s.redis:close()
+  s.exits = loop.now() - started > STABLE_S and 1 or (s.exits or 0) + 1
+  s.restart_at = loop.now() + math.min(RESTART_MAX_S, RESTART_S * 2 ^ math.min(s.exits - 1, 16))
+  s.problem = server.reason or ("redis-server exited: %s (%s)"):format(server:last_words(), server.log)
+  s.damage = not (was_ready or from_rdb or server.reason) and is_about_files(server:output()) and s.problem or nil
+  if not pcall(s.reset, s) then
+    s.at = position_from(s.saved)
+  end
+  return s.wake and s.wake()
+end
+
+-- Ends the process. The driver then resigns, and starts it again.
+---@param reason string
+function Shard:kill(reason)
+  if self.process and not self.process.reason then
+    member.log("%s: killing redis-server: %s", self.key, reason)
+    self.process.reason, self.at.exact, self.stream = reason, false, nil
+    self.process:signal("sigkill")
+  end
+end
+
+local function modified(path)
+  local stat = uv.fs_stat(path)
+  return stat and stat.mtime.sec + stat.mtime.nsec / 1e9 or 0
+end
+
+-- Redis would start empty beside a dump.rdb, and a synchronisation would overwrite files that someone put here.
+local function check_foreign_files(s)
+  local rdb, files = s.dir .. "/dump.rdb", aof.measure(s.dir)
+  local found = not s.saved.joined and (modified(rdb) > 0 and rdb or files and not s.saved.port and "an AOF")
+  if found then
+    s.damage = ("%s is not this shard's data; remove it from %s, and load it with shards.lua"):format(
+      found == rdb and "dump.rdb" or found, s.dir)
+    error(s.damage, 0)
+  elseif modified(rdb) > math.max(modified(s.dir .. "/state.json"), files and files.last and modified(files.last) or 0)
+  then
+    member.log("%s: dump.rdb is newer than the AOF, which Redis loads instead; keeping it as unused.rdb", s.key)
+    assert(os.rename(rdb, s.dir .. "/unused.rdb"))
+  end
+end
+
+local function launch(s)
+  local options, taken = shard.options, {}
+  s:reset()
+  check_foreign_files(s)
+  for _, other in pairs(shard.all) do
+    taken[other ~= s and other.port or 0] = true
+  end
+  s.port = process.choose_port(options, s.port, taken)
+  uv.fs_mkdir(s.dir, tonumber("700", 8))
+  -- The shutdown's RDB is outdated by the first write, so it is used only once.
+  local expected = s.at.exact and s.saved.stopped or nil
+  s:save{ port = s.port, stopped = false }
+  local settings = config.render(options,
+    { dir = assert(uv.fs_realpath(s.dir)), port = s.port, password = net.password, from_rdb = expected ~= nil })
+  local started, server = loop.now(), nil
+  server = process.start(options.redis_server, s.dir, settings, function() on_exit(s, server, started) end)
+  -- No timeout: a command that was given up could still run later, out of order.
+  s.process, s.expected, s.stuck_since, s.redis = server, expected, started, net.client(options.bind .. ":" .. s.port)
+  storage.write(s.dir .. "/pid", tostring(server.pid), true) -- for the watchdog
+end
+
+local function check_loaded(s)
+  local server, expected = s.process, s.expected
+  local ok, info = pcall(server.probe, server, s.redis.addr)
+  if s.process ~= server or server.reason or not info then
+    return
+  elseif not ok then
+    return s:kill(info)
+  end
+  s.info, s.stuck_since = info, nil
+  if info.loading == "0" then
+    info = s:refresh()
+    if expected and info.master_replid .. ":" .. info.offset ~= expected.replication then
+      return s:kill("dump.rdb is not the one of the last shutdown")
+    end
+    s.ready, s.expected, s.problem, s.damage = true, nil, nil, nil
+  end
+end
+
+-- Starts the server, without waiting for it. Raises while the last attempt's failure stands.
+---@return boolean ready
+function Shard:start()
+  if not self.process and loop.now() >= (self.restart_at or 0) then
+    launch(self)
+  end
+  if self.process and not self.ready then
+    check_loaded(self)
+  end
+  if not self.ready and (self.damage or self.problem and self.exits > 1) then
+    error(self.damage or self.problem, 0)
+  end
+  return self.ready == true
+end
+
+-- Ends the server with an RDB, from which its next start can continue the replication stream. The AOF cannot do that.
+function Shard:stop()
+  local server, at = self.process, self.at
+  if not server then
+    return
+  end
+  local ok, info = pcall(self.refresh, self)
+  local can_resume = ok and self.ready and at.exact and not at.single and not self.stream and info.role == "slave" and
+    info.loading == "0"
+  if not (self.ready and ok) then
+    return server:kill()
+  end
+  pcall(self.redis.call, self.redis, { "SHUTDOWN", can_resume and "SAVE" or "NOSAVE", "NOW", "FORCE" })
+  for _ = 1, 500 do
+    if server.ended then
+      break
+    end
+    loop.sleep(0.01)
+  end
+  server:kill()
+  assert(server.is_clean, ("redis-server did not stop cleanly; see %s"):format(server.log))
+  local rdb = can_resume and uv.fs_stat(self.dir .. "/dump.rdb")
+  if rdb then
+    local stopped = fields_of(at)
+    stopped.replication, stopped.rdb_size = info.master_replid .. ":" .. info.offset, rdb.size
+    self:save{ stopped = stopped }
+  end
+end
+
+---- What Redis reports
+
+---@param ... table commands
+---@return any reply to the last one
+function Shard:call(...)
+  local server = self.process or error(self.problem or "redis-server is not running", 0)
+  self.stuck_since = self.stuck_since or loop.now()
+  local ok, reply = pcall(self.redis.call, self.redis, ...)
+  if self.process ~= server or server.reason then
+    error(server.reason or self.problem, 0)
+  elseif ok or reply:find(": LOADING") or reply:find(": MISCONF") then
+    self.stuck_since = nil
+  end
+  if not ok then
+    error(reply, 0)
+  end
+  return reply
+end
+
+-- An administrator has run REPLICAOF or FAILOVER.
+local function give_up(s, stream, info)
+  local reason = "its replication was changed by hand"
+  if stream.replid and info.master_replid ~= stream.replid and info.master_replid2 ~= stream.replid or
+    info.role == "slave" and info.master_port ~= "0" then
+    pcall(s.disown, s)
+  end
+  s:kill(reason)
+  error(reason, 0)
+end
+
+local function observe_primary(s, stream, info)
+  if info.role ~= "master" or stream.replid and info.master_replid ~= stream.replid then
+    give_up(s, stream, info)
+  end
+  -- The first replica makes Redis create its backlog, with a new id.
+  stream.replid, s.at.offset = info.repl_backlog_active == "1" and info.master_replid or nil, info.offset + stream.shift
+end
+
+local function observe_replica(s, stream, info)
+  if info.role ~= "slave" or stream.is_set and (info.master_port ~= tostring(stream.port) or
+    info.master_host ~= stream.host) then
+    give_up(s, stream, info)
+  end
+  -- The link may have come and gone since the last call. A replica enters the primary's epoch only when it has
+  -- everything from before that epoch.
+  stream.synced = info.offset >= stream.start and
+    (info.master_link_status == "up" or info.master_replid .. info.offset ~= stream.before or stream.synced)
+  stream.replid = stream.synced and info.master_replid or nil
+  if stream.synced and stream.epoch then
+    s.at = { epoch = stream.epoch, joined = s.at.joined, led = 0, offset = info.offset + (stream.shift or 0),
+      peers = stream.peers, exact = true, single = stream.single, history = stream.history, witness = stream.saved,
+      is_final = stream.is_final }
+  end
+end
+
+-- Redis empties itself before it loads a primary's RDB. If that fails, it keeps reporting its old offset.
+local function has_lost_its_data(s, info, previous)
+  return info.master_link_status == "down" and (tonumber(info.slave_repl_offset) or 0) <= 1 and
+    (info.offset > 1 or info.master_replid == previous.master_replid) and
+    (uv.fs_stat(s.dir .. "/dump.rdb") or {}).ino ~= s.rdb_inode
+end
+
+-- A rewrite is known to be an ordinary one once it has been seen twice without a temporary file.
+local function is_aof_current(s, info)
+  local seen = s.plain_rewrite
+  s.plain_rewrite = info.aof_rewrite_in_progress == "1" and not aof.has_temporary(s.dir) and info.aof_rewrites
+  return info.aof_enabled == "1" and info.aof_rewrite_scheduled == "0" and
+    (info.aof_rewrite_in_progress == "0" or s.plain_rewrite and s.plain_rewrite == seen)
+end
 
 -- Runs the commands, and then updates `info` and the position.
 ---@param ... table
 ---@return table info
 function Shard:refresh(...)
-  local commands = { ... }
+  local commands, rdb_inode = { ... }, (uv.fs_stat(self.dir .. "/dump.rdb") or {}).ino
   commands[#commands + 1] = { "INFO", "replication", "persistence", "memory" }
-  assert(self.process, "redis-server is not running")
-  local info = setmetatable({ text = self.redis:call(table.unpack(commands)) }, Info)
-  info.offset, self.info = math.tointeger(info.master_repl_offset), info
-  local at, stream = self.at, self.stream
-  if stream and not stream.leads and info.loading == "0" then
-    -- The link may have come and gone since the last call. A replica enters the primary's epoch only when it has
-    -- everything from before that epoch.
-    stream.synced = info.offset >= stream.start and
-      (info.master_link_status == "up" or info.master_replid .. info.offset ~= stream.before or stream.synced)
-    if stream.synced and stream.epoch then
-      at.epoch, at.led, at.offset, at.peers, at.exact = stream.epoch, 0, info.offset, stream.peers, true
-      at.single = stream.single
-    end
-  elseif stream and stream.leads then
-    at.offset = info.offset
+  local info, previous, stream = resp.info(self:call(table.unpack(commands))), self.info, self.stream
+  info.offset, self.info = assert(math.tointeger(info.master_repl_offset), "INFO has no offset"), info
+  self.aof_is_current = info.loading == "0" and is_aof_current(self, info)
+  if info.loading ~= "0" then
+    return info
+  elseif self.ready and has_lost_its_data(self, info, previous) then
+    local reason = "cannot load the primary's data, perhaps from a newer Redis: " .. self.process:last_words()
+    self:kill(reason)
+    error(reason, 0)
+  elseif stream then
+    (stream.leads and observe_primary or observe_replica)(self, stream, info)
   end
-  if info.aof_rewrite_in_progress == "0" and info.aof_rewrite_scheduled == "0" and (not stream or stream.synced) then
-    self.aof_pending = false
-  end
+  self.rdb_inode = rdb_inode
   return info
 end
 
--- Deleting a replica's user also disconnects it.
----@param id string
-function Shard:dismiss(id)
-  self.redis:call{ "ACL", "DELUSER", self.followers[id].user }
-  self.followers[id] = nil
+-- A text that changes while the server loads, receives or rewrites data.
+---@return string
+function Shard:activity()
+  local info = self.info
+  return ("%s %s %s"):format(info.loading_loaded_bytes, info.master_sync_read_bytes, info.aof_current_rewrite_time_sec)
 end
 
--- Stops all writes and replication, which makes the position final.
----@param epoch integer
-function Shard:seal(epoch)
-  if self.process then
-    if self:refresh{ "CONFIG", "SET", "min-replicas-to-write", process.FENCED }.role == "slave" then
-      self:refresh{ "REPLICAOF", "127.0.0.1", 0 }
-    else
-      self:refresh({ "CLIENT", "KILL", "TYPE", "normal" }, { "CLIENT", "KILL", "TYPE", "pubsub" })
-    end
-    for id in pairs(self.followers) do
-      self:dismiss(id)
-    end
-  end
-  self.stream, self.promised = nil, math.max(self.promised, epoch)
-end
+---- The files
 
--- Lets a replica connect until the next seal. Its user is unique, so a replica of an older epoch cannot return.
----@param request table
----@return table source
-function Shard:admit(request)
-  local follower = self.followers[request.id]
-  if not follower then
-    follower = { user = ("veena-%s-%x"):format(request.id, math.random(0)) }
-    self.redis:call{ "ACL", "SETUSER", follower.user, "on", net.password and ">" .. net.password or "nopass",
-      "+psync", "+replconf", "+ping" }
+-- Moves unusable data to `damaged`, where it replaces the previous such data. The server must not be running.
+function Shard:set_aside()
+  local aside = self.dir .. "/damaged"
+  member.log("%s: moving the data to %s and copying the primary's: %s", self.key, aside, self.damage)
+  assert(loop.execute{ "rm", "-rf", "--", aside } and uv.fs_mkdir(aside, tonumber("700", 8)))
+  self:disown()
+  for _, name in ipairs{ "dump.rdb", "appendonlydir" } do
+    assert(not uv.fs_stat(self.dir .. "/" .. name) or os.rename(self.dir .. "/" .. name, aside .. "/" .. name))
   end
-  self.followers[request.id], follower.addr, follower.registration = follower, request.addr, request.registration
-  return { host = shard.options.host, port = self.port, user = follower.user, start = self.info.offset }
-end
-
--- Replicates from a source that `admit` has described.
----@param source table
----@param epoch integer
----@return boolean synced
-function Shard:attach(source, epoch)
-  if not (self.stream and self.stream.user == source.user) then
-    self:seal(epoch)
-    self.at.joined = math.max(self.at.joined or 0, epoch)
-    self:save()
-    -- A primary's offset can still advance, so read it only as a replica.
-    local info = self:refresh{ "REPLICAOF", "127.0.0.1", 0 }
-    source.before = info.master_replid .. info.offset
-    self.stream, self.aof_pending = source, true
-  end
-  self.stream.peers, self.stream.start = source.peers, source.start
-  if self:refresh().master_port ~= tostring(source.port) then
-    self:refresh({ "CONFIG", "SET", "masteruser", source.user, "masterauth", net.password or "none" },
-      { "REPLICAOF", source.host, source.port })
-  end
-  if not self.aof_pending and (self.saved.epoch ~= self.at.epoch or self.saved.led ~= self.at.led) then
-    self:save()
-  end
-  return self.stream.synced and not self.aof_pending
-end
-
--- Sends a request about this shard to another agent. It needs no lock.
----@param addr string
----@param action string
----@param request table
----@return table? reply nil: not ready
-function Shard:ask(addr, action, request)
-  self.links[addr] = self.links[addr] or net.client(addr, PEER_TIMEOUT_S)
-  request.key, request.id, request.addr = self.key, shard.options.id, ("%s:%s"):format(shard.options.host, self.port)
-  local reply = self.links[addr]:call{ "VEENA", action, json.encode(request) }
-  return reply and json.decode(reply) or nil
+  self.damage, self.problem, self.restart_at = nil, nil, nil
 end
 
 -- The rename comes first, so that a crash cannot leave half a replica.
 function Shard:delete()
   local trash = shard.options.dir .. "/deleted"
-  process.stop(self.process, "sigkill")
+  if self.process then
+    self.process:kill()
+  end
   assert(loop.execute{ "rm", "-rf", "--", trash })
   assert(os.rename(self.dir, trash))
   self:reset()
-  self.crashed = nil
+  self.crashed, self.damage, self.problem, self.exits, self.restart_at = nil, nil, nil, nil, nil
   for _, link in pairs(self.links) do
     link:close()
   end

@@ -1,10 +1,15 @@
 -- Becoming the primary: seal the other replicas, copy what one of them has in addition, and promote the local server.
 
+local aof = require "aof"
 local loop = require "veena.member.loop"
 local member = require "veena.member"
 local quorum = require "quorum"
+local replication = require "replication"
 
 local POLL_S = 0.01
+local RETRY_S = 0.1
+local STRAGGLER_S = 0.1
+local EPOCHS_MAX = 64
 
 local takeover = {}
 
@@ -15,46 +20,110 @@ function takeover.addr_of(p, id)
   return (p.node.view.members[id] or {}).addr
 end
 
--- Returns the id and address of the best replica as soon as enough of them have responded.
-local function collect(p, s)
-  local self_id, replied, pending = p.node.id, loop.signal(), 0
-  local replicas, positions, lost, asked, problems = {}, { [self_id] = s.at }, {}, { [self_id] = "" }, {}
-  local function seal(id, epoch)
-    local ok, reply = pcall(s.ask, s, asked[id], "seal", { epoch = epoch, to = id })
-    positions[id], pending = ok and reply or nil, pending - 1
-    if not positions[id] then
-      problems[#problems + 1] = ("%s (%s)"):format(id, reply or "in a newer epoch")
-      lost[id] = not ok and (not p.node.view.members[id] or p.config ~= nil and p.config.unclean == true)
-    end
-    replied:notify()
+-- The position of a sealed replica, as a new primary gets it.
+---@param s redis.Shard
+---@param with_tail boolean?
+---@return redis.Position
+function takeover.position(s, with_tail)
+  local at = { down = not s.ready and s.problem ~= nil and s.exits > 1 or nil, damaged = s.damage and true }
+  for name, value in pairs(s.at) do
+    at[name] = value
   end
+  at.tail = with_tail and (s.aof_is_current or not at.exact) and aof.tail(s.dir) or nil
+  return at
+end
+
+local function is_position(at)
+  for _, name in ipairs{ "epoch", "led", "offset" } do
+    if math.type(at[name]) ~= "integer" then
+      return false
+    end
+  end
+  return type(at.peers) == "table"
+end
+
+-- A failed request proves nothing. Only veena can declare a broker dead, and only an operator can give up its data.
+local function choose(p, replicas, positions, asked)
+  local lost, dead = {}, {}
+  for id in pairs(asked) do
+    local record = p.node.view.members[id]
+    dead[id] = asked[id].problem ~= nil and (not record or record.status == "dead")
+    lost[id] = dead[id] and (not record or p.config ~= nil and p.config.unclean == true)
+  end
+  return quorum.choose(p.node.id, replicas, positions, lost, dead)
+end
+
+local function seal_peer(s, round, id)
+  local peer = round.asked[id]
+  local request = { epoch = round.epoch, to = id, tail = round.with_tails }
+  local ok, reply = pcall(replication.ask, s, peer.addr, "seal", request)
+  round.positions[id], round.pending = ok and reply and is_position(reply) and reply or nil, round.pending - 1
+  peer.problem = not round.positions[id] and (not ok and reply or "in a newer epoch") or nil
+  round.replied:notify()
+end
+
+-- Asks every replica once. Returns the id of the best one as soon as enough have responded, the round, and whether
+-- restarted replicas had to be compared.
+local function collect(p, s, with_tails)
+  local replicas, own = {}, p.node.id
+  local round = { epoch = p.epoch, with_tails = with_tails, pending = 0, replied = loop.signal(),
+    positions = { [own] = takeover.position(s, with_tails) }, asked = { [own] = {} } }
   for _, replica in ipairs(p.assignment.replicas) do
     replicas[replica.id] = ""
   end
+  local deadline
   while true do
-    for _, set in ipairs{ quorum.holders(positions), replicas } do
+    for _, set in ipairs{ quorum.holders(round.positions), replicas } do
       for id, addr in pairs(set) do
-        if not asked[id] then
-          asked[id], pending = takeover.addr_of(p, id) or addr, pending + 1
-          loop.spawn(seal, id, p.epoch)
+        if not round.asked[id] then
+          round.asked[id], round.pending = { addr = takeover.addr_of(p, id) or addr }, round.pending + 1
+          loop.spawn(seal_peer, s, round, id)
         end
       end
     end
     -- Wait a moment for a live former primary, whose last writes may not have been replicated.
-    local best = quorum.choose(self_id, replicas, positions, lost)
-    if best and pending > 0 then
-      replied:wait(POLL_S)
-      best = quorum.choose(self_id, replicas, positions, lost)
+    local best, is_guess = choose(p, replicas, round.positions, round.asked)
+    deadline = deadline or best and loop.now() + STRAGGLER_S
+    if round.pending == 0 or best and loop.now() >= deadline then
+      return best, round, is_guess
     end
-    if best then
-      return best, asked[best]
-    elseif pending == 0 then
-      table.sort(problems)
-      error("acknowledged writes may exist only on " .. table.concat(problems, " and ") ..
-        "; start that agent, or accept the loss with `veena members lost`", 0)
-    end
-    replied:wait(0.1)
+    round.replied:wait(best and deadline - loop.now() or RETRY_S)
   end
+end
+
+-- Returns the replica to start from. The AOFs are compared only after a crash.
+local function find_best(p, s)
+  local best, round, is_guess = collect(p, s, false)
+  if is_guess then
+    best, round = collect(p, s, true)
+  end
+  if not best then
+    local problems = {}
+    for id, peer in pairs(round.asked) do
+      problems[#problems + 1] = peer.problem and ("%s (%s)"):format(id, peer.problem) or nil
+    end
+    table.sort(problems)
+    p:wake(RETRY_S)
+    error("acknowledged writes may exist only on " .. table.concat(problems, " and ") ..
+      "; start that agent, or accept the loss with `veena members lost`", 0)
+  end
+  return { id = best, addr = round.asked[best].addr, is_exact = round.positions[best].exact }
+end
+
+-- Redis counts no offsets without replicas, so veena gets a stand-in log with one entry per owner's epoch. An owner's
+-- log reaches `ends`, and a copy of it one less. The next epoch starts at `ends` only if nothing was left behind.
+local function extend_history(p, at)
+  local old = at.history or {}
+  local history = table.move(old, math.max(1, #old - EPOCHS_MAX + 2), #old, 1, {})
+  local last, entry = history[#history], { epoch = p.log_epoch, start = 0, writer = p.node.id }
+  if last and last.epoch >= p.log_epoch then
+    entry.epoch, entry.start, entry.writer = last.epoch, last.start, table.remove(history).writer
+  elseif last then
+    entry.start = last.ends - ((at.led > 0 or at.is_final) and 0 or 1)
+  end
+  entry.ends = math.max(entry.start + 2, p.assignment.version + 1, last and last.ends or 0)
+  history[#history + 1] = entry
+  return history
 end
 
 local function promote(p, s)
@@ -63,11 +132,20 @@ local function promote(p, s)
     peers[replica.id] = replica.in_sync and takeover.addr_of(p, replica.id) or peers[replica.id]
   end
   s.stream = nil
-  local offset, epoch = s:refresh{ "REPLICAOF", "NO", "ONE" }.offset, math.max(p.epoch, s.at.epoch)
+  local before = s.at
+  local offset = s:refresh{ "REPLICAOF", "NO", "ONE" }.offset
+  local epoch = math.max(p.epoch, p.log_epoch or 0, before.epoch)
   s.at = { epoch = epoch, joined = epoch, led = a.version, offset = offset, exact = true, peers = peers,
-    single = not a.replicas, durable = s.redis:call{ "CONFIG", "GET", "appendfsync" }[2] == "always" }
-  s:save()
-  s.stream = { leads = p.term, start = offset }
+    single = not a.replicas or nil, durable = s.audited.is_durable or nil,
+    history = not a.replicas and p.log_epoch and extend_history(p, before) or nil }
+  local at = s.at
+  local ok, is_saved = pcall(s.checkpoint, s, true)
+  if ok and is_saved and s.at == at and at.exact then
+    s.stream = { leads = p.term, start = offset, shift = 0 }
+    return true
+  end
+  s.at = s.at == at and at.exact and before or s.at
+  return not ok and error(is_saved, 0)
 end
 
 -- One step. The local replica is sealed, and the caller holds its lock.
@@ -75,31 +153,33 @@ end
 ---@param s redis.Shard
 ---@return boolean promoted
 function takeover.step(p, s)
-  local best, addr = p.state.best, p.state.addr
+  local best = p.state.best
   if not best and p.assignment.replicas then
-    best, addr = collect(p, s)
-    if best ~= p.node.id then
-      member.log("%s: copying newer writes from %s", p.key, best)
+    if s.stream then
+      replication.seal(s, p.epoch)
+    end
+    best = find_best(p, s)
+    if best.id ~= p.node.id then
+      member.log("%s: copying newer writes from %s", p.key, best.id)
     end
   end
   p.state.best = nil -- After an error, choose again.
   local ready
-  if best and best ~= p.node.id then
-    local source = assert(s:ask(addr, "lend", { epoch = p.epoch, to = best }), best .. " is no longer sealed")
-    ready = s:attach(source, p.epoch)
+  if best and best.id ~= p.node.id then
+    local source = replication.ask(s, best.addr, "lend", { epoch = p.epoch, to = best.id, exact = best.is_exact }) or
+      error(best.id .. " can no longer supply its data", 0)
+    p.state.lender_activity = source.activity -- set while its server is loading
+    ready = not source.activity and replication.attach(s, source, p.epoch)
   else
-    if s.stream then
-      s:seal(p.epoch)
-    end
-    ready = s:refresh() and not s.aof_pending
+    -- After a full synchronisation, Redis keeps its outdated AOF until a rewrite has ended.
+    ready = s:refresh() and s.aof_is_current
   end
-  if ready then
-    promote(p, s)
-  else
-    p.state.best, p.state.addr = best, addr
-    p:wake(POLL_S)
+  if ready and promote(p, s) then
+    return true
   end
-  return ready
+  p.state.best = not ready and best or nil
+  p:wake(POLL_S)
+  return false
 end
 
 return takeover

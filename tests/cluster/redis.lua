@@ -43,9 +43,52 @@ function redis.start(c, id, ...)
 	local agent = c.agents[id]
 	local argv = datanodes.command(agent.via or c, VEENA, "agent", "agent", "contrib/redis/redis.lua", "--id", id,
 		"--dir", c.dir .. "/" .. id, "--addr", "127.0.0.1:" .. agent.port, "--tag", "rack=" .. agent.rack,
-		"--ports", "2000-7899", "--keep-s", "2", "--redis-password-file", c.dir .. "/admin-password", ...)
+		"--ports", "2000-7899", "--keep-s", "2",
+		"--redis-password-file", c.dir .. "/" .. (agent.password_file or "admin-password"), ...)
+	table.move(agent.flags or {}, 1, #(agent.flags or {}), #argv + 1, argv)
+	for i, word in ipairs(agent.under or {}) do table.insert(argv, i, word) end
 	argv.out = c.dir .. "/" .. id .. ".agent.log"
 	agent.pid = c:spawn(argv)
+end
+
+-- A test with one server unless `nodes` is given. If it fails, it shows the agents' logs.
+function redis.case(name, fn, nodes)
+	local options = { nodes = nodes or 1, alone = not nodes, auth = redis.PASSWORD, flags = { "--own-partitions", "off" } }
+	harness.case(name, options, function(c)
+		c:leader():patch("/v1/settings", { failover_after_s = 2 }, 200)
+		local ok, problem = xpcall(fn, debug.traceback, c)
+		if not ok then
+			os.execute("tail -n 20 " .. c.dir .. "/*.agent.log >&2")
+			error(problem, 0)
+		end
+	end)
+end
+
+-- Replaces a file in the cluster's folder, and returns its path.
+function redis.write_file(c, name, text)
+	local path = c.dir .. "/" .. name
+	assert(assert(io.open(path .. ".new", "wb")):write(text)):close()
+	assert(os.rename(path .. ".new", path))
+	return path
+end
+
+function redis.row(c)
+	return datanodes.get(c, "/v1/topics/kv/partitions/0?consistency=strong")
+end
+
+-- The directory of kv-0 on an agent.
+function redis.dir(c, id)
+	return ("%s/%s/shards/kv-%s-0"):format(c.dir, id, redis.row(c).topic_id)
+end
+
+function redis.port_of(c, id)
+	return tonumber(harness.read(redis.dir(c, id) .. "/state.json"):match('"port":(%d+)'))
+end
+
+function redis.wait_logged(c, id, text)
+	harness.eventually(20000, id .. " logs: " .. text, function()
+		return harness.read(c.dir .. "/" .. id .. ".agent.log"):find(text, 1, true)
+	end)
 end
 
 function redis.stop(c, id, signal)
@@ -65,7 +108,8 @@ function redis.begin(c, count, prepare)
 		redis.start(c, "r" .. i)
 	end
 	harness.eventually(30000, "the agents register", function()
-		return #datanodes.get(c, "/v1/cluster/members").members == #c.nodes + count
+		for id in pairs(c.agents) do assert(datanodes.get(c, "/v1/cluster/members/" .. id), id) end
+		return true
 	end)
 end
 

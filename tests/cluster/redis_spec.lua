@@ -7,24 +7,10 @@ local proc, eventually, call = harness.proc, harness.eventually, redis.call
 
 local SHARDS = harness.scaled(1, 4)
 
+local row, port_of = redis.row, redis.port_of
+
 local function case(name, fn)
-	harness.case(name, { auth = redis.PASSWORD, flags = { "--own-partitions", "off" } }, function(c)
-		c:leader():patch("/v1/settings", { failover_after_s = 2 }, 200)
-		local ok, problem = xpcall(fn, debug.traceback, c)
-		if not ok then
-			os.execute("tail -n 20 " .. c.dir .. "/*.agent.log >&2")
-			error(problem, 0)
-		end
-	end)
-end
-
-local function row(c, topic)
-	return datanodes.get(c, "/v1/topics/" .. (topic or "kv") .. "/partitions/0?consistency=strong")
-end
-
-local function port_of(c, id)
-	local path = ("%s/%s/shards/kv-%s-0/state.json"):format(c.dir, id, row(c).topic_id)
-	return tonumber(harness.read(path):match('"port":(%d+)'))
+	redis.case(name, fn, 3)
 end
 
 local function verify(c)

@@ -1,5 +1,9 @@
 -- The parsers of the Redis driver. Each may raise only its own error.
 
+package.loaded.luv = {}
+local aof = dofile "contrib/redis/aof.lua"
+local config = dofile "contrib/redis/config.lua"
+local glob = dofile "contrib/redis/glob.lua"
 local resp = dofile "contrib/redis/resp.lua"
 
 -- It must wait for the rest of a message that is cut short, and must read back what it writes.
@@ -15,6 +19,29 @@ local function check_resp(bytes)
 	assert(stop == #written + 1 and resp.encode(again) == written)
 end
 
+local function check_command(bytes)
+	local ok, words, after = pcall(resp.decode_command, bytes, 1)
+	assert(ok or words == "Protocol error", words)
+	assert(not ok or (after > 1) == (words ~= nil))
+	for _, word in ipairs(ok and words or {}) do assert(type(word) == "string") end
+end
+
+-- An error must name the line.
+local function check_files(bytes)
+	local options = { redis_config = "f", redis_password_file = "p" }
+	local ok, result = pcall(config.check, options, function(path) return path == "f" and bytes or nil end)
+	assert(ok or result:find("^f:%d+: "), result)
+	if ok then config.locate(result, bytes) end
+	ok, result = pcall(config.parse_users, "f", bytes)
+	assert(ok or result:find("^f:%d+: "), result)
+	for _, file in ipairs(aof.parse_manifest(bytes)) do assert(not file.name:find("/")) end
+end
+
 return function(bytes)
 	check_resp(bytes)
+	check_command(bytes)
+	check_files(bytes)
+	glob.matches(bytes, "+switch-master")
+	assert(glob.matches(bytes:sub(1, 64):gsub(".", "\\%0") .. "*", bytes))
+	assert(not (resp.info(bytes).role or ""):find("\r"))
 end

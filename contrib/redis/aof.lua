@@ -1,0 +1,82 @@
+-- What a shard's append-only files hold, as far as that can be told without loading them.
+
+local uv = require "luv"
+
+local TAIL_BYTES = 32 << 10
+
+local aof = {}
+
+---@class redis.Files
+---@field base string the name of the base file, which every rewrite changes
+---@field base_size integer
+---@field size integer of all files
+---@field last string? the path of the file that is appended to
+
+local function names_in(dir)
+  local names, scan = {}, uv.fs_scandir(dir .. "/appendonlydir")
+  for name in scan and uv.fs_scandir_next or next, scan or {} do
+    names[#names + 1] = name
+  end
+  return names
+end
+
+---@param manifest string
+---@return { name: string, is_base: boolean }[] files that Redis loads, in order
+function aof.parse_manifest(manifest)
+  local files = {}
+  for line in manifest:gmatch("[^\n]+") do
+    local name, kind = line:match('^file "?([^/"]+)"? seq %d+ type ([bi])')
+    files[#files + 1] = name and { name = name, is_base = kind == "b" }
+  end
+  return files
+end
+
+---@param dir string the shard's
+---@return redis.Files? files nil without a manifest
+function aof.measure(dir)
+  for _, name in ipairs(names_in(dir)) do
+    if name:find("%.manifest$") and not name:find("^temp%-") then
+      local manifest <close> = assert(io.open(dir .. "/appendonlydir/" .. name, "rb"))
+      local files = { base = "", base_size = 0, size = 0 }
+      for _, file in ipairs(aof.parse_manifest(assert(manifest:read("a")))) do
+        local path = dir .. "/appendonlydir/" .. file.name
+        local size = (uv.fs_stat(path) or { size = 0 }).size
+        files.size = files.size + size
+        if file.is_base then
+          files.base, files.base_size = file.name, size
+        else
+          files.last = path
+        end
+      end
+      return files
+    end
+  end
+end
+
+-- After a full synchronisation, Redis appends to a temporary file until a rewrite has replaced the outdated ones.
+-- An ordinary rewrite has no such file.
+---@param dir string
+---@return boolean
+function aof.has_temporary(dir)
+  for _, name in ipairs(names_in(dir)) do
+    if name:find("^temp%-.*%.incr$") then
+      return true
+    end
+  end
+  return false
+end
+
+-- The letters and digits of the last commands. All replicas append the same commands, so tails can be compared.
+---@param dir string
+---@return string
+function aof.tail(dir)
+  local files = aof.measure(dir)
+  local file <close> = files and files.last and io.open(files.last, "rb")
+  if not file then
+    return ""
+  end
+  file:seek("set", math.max(0, file:seek("end") - TAIL_BYTES))
+  return ((file:read(TAIL_BYTES) or ""):gsub("%W+", ""))
+end
+
+return aof

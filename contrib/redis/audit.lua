@@ -1,0 +1,85 @@
+-- Checks that a server can serve, and restores the settings and users that someone has changed.
+
+local access = require "access"
+local config = require "config"
+local loop = require "veena.member.loop"
+local member = require "veena.member"
+local net = require "net"
+local shard = require "shard"
+
+local INTERVAL_S = 2
+
+local audit = {}
+
+-- Deletes the replication users that belong to no follower, which also disconnects them. ACL LOAD can bring one back.
+---@param s redis.Shard
+function audit.remove_strangers(s)
+  local known = {}
+  for _, follower in pairs(s.followers) do
+    known[follower.user] = true
+  end
+  for _, name in ipairs(s:call{ "ACL", "USERS" }) do
+    if name:find("^veena%-") and not known[name] then
+      s:call{ "ACL", "DELUSER", name }
+    end
+  end
+end
+
+local function restore_users(s, previous_users)
+  local users = access.users
+  s:call(access.user_command("default"))
+  for _, follower in pairs(s.followers) do
+    s:call(access.replica_command(follower.user))
+  end
+  audit.remove_strangers(s)
+  for name, user in pairs(users) do
+    -- A mistake in the file must not take every shard down.
+    local ok, problem = pcall(function() s:call(access.user_command(name)) end)
+    if not ok then
+      member.log("%s: cannot set the user of %s: %s", s.key, user.place, problem)
+    end
+  end
+  for name in pairs(previous_users) do
+    if name ~= "default" and not users[name] then
+      s:call{ "ACL", "DELUSER", name }
+    end
+  end
+  return users
+end
+
+local function restore(s)
+  local last, version, options = s.audited or { users = {} }, access.version, shard.options
+  s:call{ "CONFIG", "SET", "appendonly", "yes", "replica-announce-ip", options.host, table.unpack(config.ENFORCED) }
+  if s.stream and s.stream.is_set then
+    s:call{ "CONFIG", "SET", "masteruser", s.stream.user, "masterauth", net.password or "none" }
+  end
+  if options.redis_tls_cert and last.version and last.version ~= version then
+    s:call{ "CONFIG", "SET", "tls-cert-file", options.redis_tls_cert } -- This reloads all the files.
+  end
+  local acl, users = table.concat(s:call{ "ACL", "LIST" }, "\n"), last.users
+  if acl ~= last.acl or version ~= last.version then
+    users = restore_users(s, users)
+    acl = table.concat(s:call{ "ACL", "LIST" }, "\n")
+  end
+  s.audited = { acl = acl, users = users, version = version, due = loop.now() + INTERVAL_S,
+    is_durable = s:call{ "CONFIG", "GET", "appendfsync" }[2] == "always" and
+      s:call{ "CONFIG", "GET", "no-appendfsync-on-rewrite" }[2] == "no" }
+end
+
+-- Raises with the reason if the server, as of its last INFO, cannot store writes.
+---@param s redis.Shard
+function audit.run(s)
+  local info = s.info
+  if info.loading == "0" and not s.import and loop.now() >= (s.audited and s.audited.due or 0) then
+    restore(s)
+  end
+  if info.aof_last_write_status == "err" then
+    error("Redis cannot write its AOF: " .. s.process:last_words(), 0)
+  elseif not s.aof_is_current and info.aof_last_bgrewrite_status == "err" then
+    error("Redis cannot rewrite its AOF: " .. s.process:last_words(), 0)
+  elseif info.role == "master" and info.rdb_last_bgsave_status == "err" then
+    s:call{ "PING" } -- It fails if the settings make Redis refuse writes after a failed save.
+  end
+end
+
+return audit

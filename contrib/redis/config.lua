@@ -1,0 +1,191 @@
+-- The text files of the driver: a shard's redis.conf, the operator's additions to it, and the applications' users.
+
+-- Redis rejects every write while it has fewer replicas than min-replicas-to-write.
+local config = { FENCED = 1000000 }
+
+local INCLUDE_DEPTH_MAX = 8
+
+local DEFAULTS = [[
+appendfsync always
+save ""
+loglevel warning
+repl-backlog-size 16mb
+repl-diskless-sync-delay 0
+]]
+
+-- Failover depends on these. They override the operator's, and are restored if someone changes them.
+config.ENFORCED = {
+  "min-replicas-max-lag", "10", "replica-read-only", "yes", "replica-serve-stale-data", "no", "repl-backlog-ttl", "0",
+  "repl-diskless-load", "disabled", "replica-announce-port", "0", "replica-ignore-maxmemory", "yes",
+  "replica-ignore-disk-write-errors", "no", "shutdown-on-sigterm", "default",
+}
+
+local function quote(text)
+  return '"' .. tostring(text):gsub('[%c"\\]', function(c) return ("\\x%02x"):format(c:byte()) end) .. '"'
+end
+
+-- A server starts as a replica of port 0, where nothing listens. It then takes no writes and feeds no replica.
+---@param options table the agent's
+---@param server { dir: string, port: integer, password: string?, from_rdb: boolean? }
+---@return string
+function config.render(options, server)
+  local lines = { DEFAULTS, "replicaof 127.0.0.1 0" }
+  local function add(settings)
+    for i = 1, #settings, 2 do
+      lines[#lines + 1] = settings[i] .. " " .. quote(settings[i + 1])
+    end
+  end
+  if options.redis_config then
+    table.insert(lines, 2, "include " .. quote(options.redis_config))
+  end
+  add(config.ENFORCED)
+  add{ "port", options.redis_tls_cert and 0 or server.port, "bind", options.bind, "dir", server.dir,
+    "requirepass", server.password or "", "replica-announce-ip", options.host, "min-replicas-to-write", config.FENCED,
+    "appendonly", server.from_rdb and "no" or "yes", "appenddirname", "appendonlydir", "dbfilename", "dump.rdb",
+    "daemonize", "no" }
+  add(options.redis_tls_cert and { "tls-port", server.port, "tls-cert-file", options.redis_tls_cert,
+    "tls-key-file", options.redis_tls_key, "tls-ca-cert-file", options.redis_tls_ca, "tls-replication", "yes",
+    "tls-auth-clients", "no" } or {})
+  return table.concat(lines, "\n") .. "\n"
+end
+
+-- Splits a line into words. Quotes group, and a backslash within them keeps the next character.
+local function words_of(line)
+  local words, word, quote_mark, escaped = {}, nil, nil, false
+  for c in (line .. " "):gmatch(".") do
+    if escaped or quote_mark and c ~= quote_mark and c ~= "\\" then
+      word, escaped = word .. c, false
+    elseif quote_mark then
+      escaped, quote_mark = c == "\\", c == "\\" and quote_mark or nil
+    elseif c:find("%s") then
+      words[#words + 1], word = word, nil
+    else
+      quote_mark = not word and (c == '"' or c == "'") and c or nil
+      word = (word or "") .. (quote_mark and "" or c)
+    end
+  end
+  return words, quote_mark == nil
+end
+
+-- Calls `take(words, line)` for each line that is no comment. A problem that it returns is raised with the place.
+local function each_line(path, text, take)
+  local number = 0
+  for line in (text:gsub("^\239\187\191", "") .. "\n"):gmatch("([^\n]*)\n") do
+    number = number + 1
+    if #line > 4096 then
+      error(("%s:%d: the line is longer than 4096 bytes"):format(path, number), 0)
+    elseif line:find("^%s*[^#%s]") then
+      local words, is_closed = words_of(line)
+      local problem = not is_closed and "a quote is not closed" or take(words, ("%s:%d"):format(path, number))
+      if problem then
+        error(("%s:%d: %s"):format(path, number, problem), 0)
+      end
+    end
+  end
+end
+
+local NEEDED = { acl = true, auth = true, client = true, config = true, info = true, ping = true, psync = true,
+  replconf = true, replicaof = true, shutdown = true, wait = true, select = true, multi = true, exec = true }
+
+-- By directive: returns why it is unsafe.
+local rules = {}
+
+rules["rename-command"] = function(words)
+  return NEEDED[(words[2] or ""):lower()] and
+    ("failover needs %s; restrict applications with --redis-users instead"):format(words[2]:upper())
+end
+
+rules["cluster-enabled"] = function(words)
+  return (words[2] or ""):lower() == "yes" and "a shard cannot be part of a Redis Cluster"
+end
+
+rules["tls-replication"] = function(words, options)
+  return (words[2] or ""):lower() == "yes" and not options.redis_tls_cert and "enable TLS with --redis-tls-cert instead"
+end
+
+function rules.maxclients(words)
+  return (tonumber(words[2] or "") or math.huge) < 16 and "replicas and the agent need connections; allow at least 16"
+end
+
+function rules.user(words, options)
+  for i = 3, #words do
+    if words[i]:lower() == "nopass" and words[2] == "default" and options.redis_password_file then
+      return "this opens Redis to clients without a password"
+    end
+  end
+  return (words[2] or ""):find("^veena%-") and "user names that start with veena- are reserved for replication"
+end
+
+-- Raises for a setting that breaks failover or opens the server. Redis itself checks the rest.
+---@param options table
+---@param read fun(path: string): string? returns nil for a missing file
+---@return { place: string, name: string }[] lines of all the files, for `config.locate`
+function config.check(options, read)
+  local lines = {}
+  local function check_file(path, text, depth)
+    each_line(path, text, function(words, place)
+      local name = words[1]:lower()
+      lines[#lines + 1] = { place = place, name = name, words = words }
+      if name ~= "include" and name ~= "aclfile" then
+        return rules[name] and rules[name](words, options)
+      end
+      local inner = words[2] and read(words[2]) -- Redis expands a pattern, and reports a missing file.
+      if depth >= INCLUDE_DEPTH_MAX then
+        return "the includes are nested too deeply"
+      elseif inner then
+        check_file(words[2], inner, depth + 1)
+      end
+    end)
+  end
+  check_file(options.redis_config, read(options.redis_config) or "", 0)
+  return lines
+end
+
+-- Finds the line that Redis's complaint is about.
+---@param lines table[] from `config.check`
+---@param output string what Redis printed
+---@return string? place FILE:LINE
+function config.locate(lines, output)
+  local quoted = output:match(">>> '([^\n]*)'")
+  local wanted = quoted and table.concat(words_of(quoted), " ")
+  for _, line in ipairs(lines) do
+    if wanted == table.concat(line.words, " ") or not quoted and line.name == "aclfile" then
+      return line.place
+    end
+  end
+end
+
+---@class redis.User
+---@field passwords string[]
+---@field rules string[]
+---@field place string
+
+-- Parses lines of `NAME PASSWORD [ACL RULE...]`. A repeated name adds a password and rules.
+---@param path string
+---@param text string
+---@return table<string, redis.User>
+function config.parse_users(path, text)
+  local users = {}
+  each_line(path, text, function(words, place)
+    local name, password = words[1], words[2]
+    if not (name:find("^[%w._-]+$") and password and password ~= "") then
+      return "expected NAME PASSWORD [RULE...]"
+    elseif name:find("^veena%-") then
+      return "user names that start with veena- are reserved for replication"
+    elseif name == "default" and words[3] then
+      return "the user default takes only a password"
+    end
+    local user = users[name] or { passwords = {}, rules = {}, place = place }
+    users[name], user.passwords[#user.passwords + 1] = user, password
+    for i = 3, #words do
+      -- A selector has its own commands, from which the administrative ones would not be removed.
+      if not (words[i]:find("^[~%%&+-]") or words[i]:find("^all%a+$")) then
+        return ("word %d is not a rule for keys, channels or commands"):format(i)
+      end
+      user.rules[#user.rules + 1] = words[i]
+    end
+  end)
+  return users
+end
+
+return config

@@ -1,0 +1,109 @@
+-- The Redis driver's adapter: veena conformance contrib/redis/conformance.lua
+--
+-- A partition's log is the list `log`. REDIS_SERVER names another program, such as valkey-server. REDIS_BALLAST_MB adds
+-- that much other data to each shard. REDIS_MISCHIEF=1 also lets clients run endless scripts and force full
+-- resynchronisations now and then.
+
+local kit = require "veena.conformance.kit"
+local uv = require "luv"
+
+local HERE = debug.getinfo(1, "S").source:match("^@(.*/)") or "./"
+local BALLAST_MB = math.tointeger(tonumber(os.getenv("REDIS_BALLAST_MB") or "")) or 0
+local MISCHIEF_ONE_IN = os.getenv("REDIS_MISCHIEF") and 1500 -- writes
+local WAIT_MS = 1500
+
+local resp = dofile(HERE .. "resp.lua")
+
+local function read_reply(c)
+  local line = c:line()
+  local kind, count = line:sub(1, 1), math.tointeger(tonumber(line:sub(2)))
+  if kind == "-" then
+    error(line:sub(2), 0)
+  elseif kind == "$" and count >= 0 then
+    return c:bytes(count + 2):sub(1, -3)
+  end
+  local items = {}
+  for i = 1, kind == "*" and count or 0 do
+    items[i] = read_reply(c)
+  end
+  return kind == "*" and items or count or line:sub(2)
+end
+
+local function shard_dir(b, p)
+  return ("%s/shards/%s"):format(b.dir, p.key)
+end
+
+-- Sends the commands to the broker's own server for the partition, and returns the last reply.
+local function call(b, p, ...)
+  local port = (kit.read_file(shard_dir(b, p) .. "/state.json") or ""):match('"port":(%d+)')
+  local c <close> = kit.connect(b.host, math.tointeger(tonumber(port or error("the shard has no server", 0))) or 0)
+  -- A port can pass to another shard.
+  c:send(resp.command{ "CONFIG", "GET", "dir" })
+  assert(read_reply(c)[2] == uv.fs_realpath(shard_dir(b, p)), "another server has the port")
+  local commands, reply = { ... }, nil
+  for _, words in ipairs(commands) do
+    c:send(resp.command(words))
+  end
+  for _ in ipairs(commands) do
+    reply = read_reply(c)
+  end
+  return reply
+end
+
+local function make_mischief(b, p)
+  if math.random(2) == 1 then
+    call(b, p, { "EVAL", "redis.call('set', 'busy', 1) while true do end", 0 })
+  else
+    call(b, p, { "CLIENT", "KILL", "TYPE", "replica" }, { "SETRANGE", "overflow", 20 << 20, "x" },
+      { "APPEND", "overflow", ("x"):rep(20 << 20) }, { "DEL", "overflow" })
+  end
+end
+
+local function damage_aofs(b, damage)
+  for path in kit.run{ "find", b.dir, "-path", "*/shards/*/appendonlydir/*.incr.aof" }:gmatch("[^\n]+") do
+    kit.write_file(path, damage(kit.read_file(path) or ""))
+  end
+end
+
+---@type conformance.Adapter
+return {
+  quorum = true,
+
+  start = function(b)
+    local first = 20000 + 100 * (tonumber(b.id:match("%d+$")) or 0)
+    return { b.veena, "--url", b.urls, "--token-file", b.token_file, "agent", HERE .. "redis.lua", "--id", b.id,
+      "--dir", b.dir, "--addr", b.addr, "--listen-port", b.port, "--keep-s", b.keep_s,
+      "--ports", ("%d-%d"):format(first, first + 99), "--redis-server", os.getenv("REDIS_SERVER") or "redis-server",
+      b.accept_data_loss and "--accept-data-loss" or nil }
+  end,
+
+  -- A shard without replicas has only its AOF, which is flushed before each reply.
+  append = function(b, p, value)
+    if MISCHIEF_ONE_IN and math.random(MISCHIEF_ONE_IN) == 1 then
+      make_mischief(b, p)
+    end
+    local ballast = BALLAST_MB > 0 and call(b, p, { "DBSIZE" }) or math.huge
+    if ballast <= BALLAST_MB then
+      call(b, p, { "SET", "ballast:" .. ballast, uv.random(1 << 20) })
+    end
+    local is_single = (kit.read_file(shard_dir(b, p) .. "/state.json") or ""):find('"single":true', 1, true)
+    return call(b, p, { "RPUSH", "log", value }, { "WAIT", is_single and 0 or 1, WAIT_MS }) >= (is_single and 0 or 1)
+  end,
+
+  read = function(b, p)
+    return call(b, p, { "LRANGE", "log", 0, -1 })
+  end,
+
+  stores = function(b, p)
+    return uv.fs_stat(shard_dir(b, p)) ~= nil
+  end,
+
+  faults = {
+    cut_aof = function(b)
+      damage_aofs(b, function(bytes) return bytes:sub(1, #bytes // 2) end)
+    end,
+    corrupt_aof = function(b)
+      damage_aofs(b, function(bytes) return bytes .. ("\0"):rep(4096) end)
+    end,
+  },
+}

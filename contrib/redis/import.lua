@@ -1,0 +1,86 @@
+-- Replacing a shard's data with that of another Redis, on the agent of the primary. shards.lua drives it.
+--
+-- The primary replicates from the source, while its own replicas keep the old data. If the import is abandoned, the
+-- primary gives up its data and one of them takes over. Once it has finished, offsets are shifted to continue after the
+-- old ones, so that a replica with the new data is ahead of every replica without it.
+
+local loop = require "veena.member.loop"
+local member = require "veena.member"
+local net = require "net"
+local replication = require "replication"
+
+local ABANDON_S = 15
+
+local import = {}
+
+local function check(condition, message)
+  return condition or error(message, 0)
+end
+
+local function set_tls(s, enabled)
+  if net.tls or enabled then
+    s:call{ "CONFIG", "SET", "tls-replication", enabled and "yes" or "no" }
+  end
+end
+
+local function begin(s, request, p)
+  local source, stream = request.source, s.stream
+  check(p and stream and stream.leads == p.term and p:may_write(), "the shard has no writable primary; try again")
+  check(not p.assignment.move_id, "the shard is moving; try again")
+  check(net.tls or not source.tls, "a source with TLS needs agents with TLS")
+  for id, follower in pairs(s.followers) do
+    check(follower.can_shift, "upgrade the agent " .. id .. " first")
+  end
+  s:refresh(replication.allow_writes(false))
+  check(request.replace or not s:call{ "INFO", "keyspace" }:find("\ndb%d"),
+    "the shard is not empty; use --replace to discard its data")
+  member.log("%s: importing from %s:%s", s.key, source.host, source.port)
+  replication.seal(s, p.epoch)
+  s.import = { token = request.token, stream = stream, at = s.at, deadline = loop.now() + ABANDON_S }
+  s:disown()
+  set_tls(s, source.tls)
+  s:call({ "CONFIG", "SET", "masteruser", source.user or "", "masterauth", source.password or "" },
+    { "REPLICAOF", source.host, source.port })
+end
+
+local function finish(s)
+  local at, term = s.import.at, s.import.stream.leads
+  set_tls(s, net.tls ~= nil)
+  local offset = s:refresh({ "REPLICAOF", "NO", "ONE" }, { "CONFIG", "SET", "masteruser", "", "masterauth", "" }).offset
+  s.at, at.offset = at, at.offset + 1
+  s.import, s.stream = nil, { leads = term, start = offset, shift = at.offset - offset }
+  s:checkpoint(true)
+  member.log("%s: imported", s.key)
+end
+
+-- Starts or continues an import. With `finish_at`, it ends once the source's stream has arrived up to that offset.
+---@param s redis.Shard
+---@param request { token: string, source: table?, replace: boolean?, finish_at: integer? }
+---@param p member.Partition?
+---@return table state
+function import.serve(s, request, p)
+  if request.source and not s.import then
+    begin(s, request, p)
+  end
+  check(s.import and s.import.token == request.token, s.import and "another import is running" or
+    "the import was interrupted: " .. (s.problem or "the shard has a new primary"))
+  s.import.deadline = loop.now() + ABANDON_S
+  local info = s:refresh()
+  local state = { synced = info.master_link_status == "up" and s.aof_is_current, offset = info.offset,
+    replid = info.master_replid, activity = s:activity(), log = s.process:last_words() }
+  if state.synced and request.finish_at and info.offset >= request.finish_at then
+    finish(s)
+    state.finished = true
+  end
+  return state
+end
+
+-- Call on each tick of the primary.
+---@param s redis.Shard
+function import.check_deadline(s)
+  if loop.now() > s.import.deadline then
+    s:kill("the import was abandoned")
+  end
+end
+
+return import

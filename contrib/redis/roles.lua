@@ -1,0 +1,227 @@
+-- What a replica does in each role. An error here is a fault of this replica, which the library reports to veena.
+
+local aof = require "aof"
+local audit = require "audit"
+local import = require "import"
+local loop = require "veena.member.loop"
+local member = require "veena.member"
+local replication = require "replication"
+local shard = require "shard"
+local storage = require "veena.member.storage"
+local takeover = require "takeover"
+
+local RETRY_S = 0.02
+local START_POLL_S = 0.03
+local LINK_DOWN_S = 3 -- Redis reconnects once a second.
+local ASK_S = 0.25
+local LEND_S = 5 -- how long a stopping server waits for a successor that copies from it
+
+local roles = {}
+
+-- Returns the shard, once veena knows of any crash.
+local function shard_of(p)
+  local s = shard.get(p.key)
+  s.wake = function() p:wake() end
+  if s.crashed then
+    s.crashed = false
+    member.log("%s: %s; restarting it", p.key, s.problem)
+    p:resign()
+  end
+  return s
+end
+
+local function note_progress(p, s, reason)
+  local activity = s:activity() .. (p.state.lender_activity or "")
+  if activity ~= (p.state.activity or activity) then
+    p.state.progress = reason
+  end
+  p.state.activity = activity
+end
+
+-- Starts the server, and seals it once per term. Returns false if it cannot act yet. The caller holds the lock.
+local function prepare(p, s)
+  if not s:start() or s.crashed then
+    note_progress(p, s, "Redis is loading its data")
+    p:wake(START_POLL_S)
+    return false
+  elseif p.resigned == p.term or p.epoch > 0 and p.epoch < s.promised then
+    return false
+  elseif s.info.loading ~= "0" and s:refresh().loading ~= "0" then
+    note_progress(p, s, "Redis is loading the primary's data")
+    return false
+  elseif not p.state.sealed and (p.role ~= "follow" or p.epoch > s.promised) then
+    replication.seal(s, p.epoch)
+  end
+  p.state.sealed = true
+  return true
+end
+
+-- Reports the followers' offsets. A replica that has left stays among the peers until another has all it acknowledged.
+local function track_followers(p, s)
+  local assigned, online, highest = p.lead and p.lead.followers or {}, replication.online(s.info), -1
+  for id, follower in pairs(s.followers) do
+    local offset = online[follower.addr] and online[follower.addr] + s.stream.shift
+    if not assigned[id] and id ~= p.assignment.target_id then
+      replication.dismiss(s, id)
+    elseif assigned[id] and offset then
+      p:fetched(id, math.max(offset, 0), follower.registration)
+      s.at.peers[id], highest = takeover.addr_of(p, id), math.max(highest, offset)
+    end
+  end
+  local left_at = {}
+  for id in pairs(s.at.peers) do
+    if id ~= p.node.id and not assigned[id] then
+      left_at[id] = (p.state.left_at or {})[id] or s:refresh() and s.at.offset
+      s.at.peers[id] = highest < left_at[id] and s.at.peers[id] or nil
+    end
+  end
+  p.state.left_at = left_at
+end
+
+---@param p member.Partition
+---@return integer? offset
+function roles.lead(p)
+  local s = shard_of(p)
+  local _ <close> = s.lock()
+  if s.import and s.import.stream.leads == p.term then
+    return import.check_deadline(s)
+  elseif not prepare(p, s) then
+    return nil
+  elseif not (s.stream and s.stream.leads) then
+    s:refresh()
+    audit.run(s)
+    if not takeover.step(p, s) then
+      return note_progress(p, s, "copying the newest data")
+    end
+  end
+  local info = s:refresh(replication.allow_writes(p:may_write()))
+  audit.run(s)
+  track_followers(p, s)
+  s.at.durable = s.audited.is_durable or nil
+  -- Someone has turned the AOF off, so it lacks writes until it has been rewritten.
+  if s.saved.durable and (info.aof_enabled == "0" or not s.at.durable) then
+    s:save{ durable = false }
+  end
+  s:checkpoint()
+  p.stats = { bytes = tonumber(info.used_memory) or 0 }
+  return s.at.offset
+end
+
+-- Neither the lock nor the callback may wait for a frozen primary, because its successor needs both. So this starts a
+-- request, and a later call returns its result.
+local function ask_primary(p, s, final)
+  local state, a = p.state, p.assignment
+  local reply = state.reply
+  state.reply = nil
+  if not reply and not state.asking then
+    state.asking = true
+    local request = { epoch = p.epoch, to = a.owner_id, registration = p.registration, freeze = final and a.move_id,
+      is_restarted = not s.at.exact, is_cut_off = state.down_since ~= nil }
+    local server = s.process
+    loop.spawn(function()
+      local ok, source = pcall(replication.ask, s, takeover.addr_of(p, a.owner_id) or "", "follow", request)
+      state.asking, state.reply = false, { source = ok and source, problem = not ok and source, server = server }
+      p:wake()
+    end)
+  end
+  return reply
+end
+
+local function accuse(p, problem)
+  if problem and problem ~= p.state.problem then
+    member.log("%s: cannot follow %s: %s", p.key, p.assignment.owner_id, problem)
+  end
+  p.state.problem = problem
+end
+
+local function link_problem(p, s)
+  local is_down = s.info.master_link_status == "down" and s.info.master_sync_in_progress == "0"
+  p.state.down_since = is_down and (p.state.down_since or loop.now()) or nil
+  return is_down and loop.now() - p.state.down_since > LINK_DOWN_S and "Redis cannot connect to the primary" or nil
+end
+
+-- Serves a follower, and the target of a move.
+---@param p member.Partition
+---@param final boolean? freeze the source
+---@return boolean? synced
+---@return integer? bytes
+function roles.follow(p, final)
+  local s = shard_of(p)
+  local ok, is_prepared = pcall(function()
+    local _ <close> = s.lock()
+    return prepare(p, s)
+  end)
+  if ok and not is_prepared or not ok and not s.damage then
+    return not ok and error(is_prepared, 0) or nil
+  end
+  local reply = ask_primary(p, s, final)
+  local _ <close> = s.lock()
+  local source = reply and reply.server == s.process and p:is_current() and reply.source
+  if not ok then
+    -- A primary that admits this replica has every confirmed write.
+    if not (source and s.damage and not s.process) then
+      error(is_prepared, 0)
+    end
+    s:set_aside()
+    return p:wake()
+  elseif reply and s.ready and source and (p.epoch == 0 or p.epoch == s.promised) then
+    local is_synced = replication.attach(s, source, p.epoch)
+    accuse(p, link_problem(p, s))
+    p.state.retry_s = nil
+    audit.run(s)
+    return is_synced, math.tointeger(s.info.used_memory)
+  elseif reply then
+    accuse(p, reply.problem or nil)
+    p.state.retry_s = (p.state.retry_s or RETRY_S / 2) * 1.5
+    p:wake(p.state.retry_s)
+    s:refresh()
+  end
+  -- Every call must see a fault, or the library would take it for cured.
+  if s.ready then
+    audit.run(s)
+  end
+end
+
+-- A former primary becomes a replica of nothing, which freezes its offset and lets it resynchronise partially.
+---@param p member.Partition
+function roles.idle(p)
+  local s = shard.get(p.key)
+  local _ <close> = s.lock()
+  if s.ready and s.stream and s.stream.leads and p.node.stopping then
+    replication.drain(s)
+  end
+  local stream = s.stream
+  replication.seal(s, 0)
+  if s.ready then
+    local info = s:refresh(replication.DETACH)
+    if stream and stream.leads then
+      s.at.offset = info.offset + stream.shift
+    end
+    s:checkpoint(true)
+  end
+end
+
+---@param s redis.Shard
+function roles.flush(s)
+  local files = aof.measure(s.dir)
+  if files and files.last then
+    storage.sync(files.last)
+  end
+end
+
+-- The lock is never released, so no request can start the server again.
+---@param s redis.Shard
+function roles.stop(s)
+  -- A successor that lacks anything asks at once, and then keeps asking while it copies.
+  local deadline = loop.now() + LEND_S
+  repeat
+    loop.sleep(ASK_S)
+  until loop.now() > math.min(deadline, (s.lent_at or 0) + ASK_S)
+  s.lock()
+  if s.ready then
+    pcall(s.refresh, s, replication.DETACH)
+  end
+  s:stop()
+end
+
+return roles

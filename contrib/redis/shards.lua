@@ -1,0 +1,254 @@
+-- Moves data into and out of Redis shards, and lists their servers for Prometheus. See docs/redis.md.
+
+package.path = (debug.getinfo(1, "S").source:match("^@(.*/)") or "./") .. "?.lua;" .. package.path
+
+local EXIT = require "veena.exit_codes"
+local access = require "access"
+local config = require "config"
+local credentials = require "veena.credentials"
+local json = require "veena.json"
+local loop = require "veena.member.loop"
+local net = require "net"
+local options = require "veena.options"
+local process = require "process"
+local resp = require "resp"
+local storage = require "veena.member.storage"
+local term = require "veena.term"
+local uv = require "luv"
+
+local USAGE = [[
+Usage: veena run shards.lua [OPTION...] COMMAND
+
+  import SHARD HOST:PORT   Replicate a running Redis into a shard, and then make that Redis refuse writes
+  load SHARD FILE          Load an RDB file into a shard
+  backup TOPIC DIR         Write each shard to DIR/TOPIC-PARTITION.rdb
+  restore TOPIC DIR        Load each shard from there
+  targets                  Print all Redis servers as Prometheus targets
+
+  --agent HOST:PORT        Any agent; the default is 127.0.0.1:26379
+  --redis-password-file, --redis-server, --redis-tls-ca, --redis-tls-cert, --redis-tls-key
+                           As for the agent; only load and restore need a certificate
+  --replace                Discard the data that the shard has
+  --source-user NAME, --source-password-file FILE, --source-tls
+                           How to log in to the Redis that is imported
+]]
+
+local OPTIONS = {
+  { name = "agent", kind = "text" }, { name = "redis-password-file", kind = "text" },
+  { name = "redis-server", kind = "text" }, { name = "redis-tls-ca", kind = "text" },
+  { name = "redis-tls-cert", kind = "text" }, { name = "redis-tls-key", kind = "text" },
+  { name = "replace", kind = "flag" }, { name = "source-user", kind = "text" },
+  { name = "source-password-file", kind = "text" }, { name = "source-tls", kind = "flag" },
+}
+
+local TIMEOUT_S = 10
+local STALL_S = 60 -- without progress
+local REPLICAS_S = 600 -- for the shard's replicas to copy what was imported
+local POLL_S = 0.05
+
+local o = {}
+
+local function check(value, problem)
+  return value or error(problem, 0)
+end
+
+local function list_shards(topic)
+  local agent <close> = net.client(o.agent, TIMEOUT_S)
+  local list = json.decode(agent:call{ "VEENA", "shards", topic })
+  table.sort(list, function(a, b) return a.topic < b.topic or a.topic == b.topic and a.partition < b.partition end)
+  check(list[1] or not topic, ("no topic %q; `veena topics` lists them"):format(topic))
+  return list, agent.connection.tcp:getsockname().ip
+end
+
+local function find_shard(name)
+  for _, shard in ipairs((list_shards(check(name:match("^(.+)%-%d+$"), "a shard is named TOPIC-PARTITION")))) do
+    if shard.name == name then
+      return shard
+    end
+  end
+  error(("no shard %q"):format(name), 0)
+end
+
+local function primary_of(shard)
+  for _, server in ipairs(shard.servers) do
+    if server.id == shard.owner then
+      return server
+    end
+  end
+  error(shard.name .. " has no primary; see `veena why`", 0)
+end
+
+local function wait_for_replicas(shard)
+  local primary = primary_of(shard)
+  local client <close> = net.client(primary.host .. ":" .. primary.port, REPLICAS_S + TIMEOUT_S)
+  local count = client:call({ "INFO", "server" }, { "WAIT", shard.replicas - 1, REPLICAS_S * 1000 })
+  check(count >= shard.replicas - 1, ("%s was imported, but only %d replicas have copied it"):format(shard.name, count))
+end
+
+-- `cut_over` is called once the shard has caught up. It returns the source's final offset, or nil to keep replicating.
+local function import_from(shard, source, cut_over)
+  primary_of(shard)
+  local agent <close> = net.client(shard.agent, TIMEOUT_S)
+  local request = { key = shard.key, id = "import", to = shard.owner, epoch = shard.epoch, source = source,
+    replace = o.replace, token = ("%x"):format(math.random(0)) }
+  local activity, active_at
+  repeat
+    local state = json.decode(agent:call{ "VEENA", "import", json.encode(request) })
+    if state.activity .. state.offset ~= activity or state.synced then
+      activity, active_at = state.activity .. state.offset, loop.now()
+    end
+    check(loop.now() - active_at < STALL_S, ("%s cannot replicate from the source: %s"):format(shard.name, state.log))
+    request.source, request.finish_at = nil, request.finish_at or state.synced and cut_over(state) or nil
+    loop.sleep(POLL_S)
+  until state.finished
+end
+
+local commands = {}
+
+-- Returns a function that tells whether the final pause may begin.
+local function ask_operator()
+  if not term.is_terminal("stdin") then
+    return function() return true end
+  end
+  local entered = false
+  io.stderr:write("The shard has caught up. Press Enter to stop writes on the source and finish.\n")
+  uv.fs_read(0, 256, -1, function() entered = true end)
+  return function() return entered end
+end
+
+function commands.import(name, addr)
+  local shard, host, port = find_shard(name), net.split(addr)
+  local password = o.source_password_file and check(credentials.read_password(o.source_password_file))
+  local source <close> = net.client(addr, TIMEOUT_S)
+  source.plain, source.login = not o.source_tls, o.source_user and { o.source_user, password } or { password }
+  check(resp.info(source:call{ "INFO", "replication" }).role == "master", addr .. " is not a primary")
+  local before = source:call{ "CONFIG", "GET", "min-replicas-to-write" }[2]
+  local is_confirmed, is_fenced
+  local ok, problem = pcall(import_from, shard,
+    { host = host, port = port, user = o.source_user, password = password, tls = o.source_tls }, function(state)
+      is_confirmed = is_confirmed or ask_operator()
+      local info = resp.info(source:call{ "INFO", "replication" })
+      if is_confirmed() and info.master_repl_offset - state.offset < 1 << 20 then
+        is_fenced = true
+        info = resp.info(source:call({ "CONFIG", "SET", "min-replicas-max-lag", 10 },
+          { "CONFIG", "SET", "min-replicas-to-write", config.FENCED }, { "INFO", "replication" }))
+        check(info.master_replid == state.replid, "the shard replicates from another server than " .. addr)
+        return math.tointeger(info.master_repl_offset)
+      end
+    end)
+  if ok then
+    ok, problem = pcall(wait_for_replicas, shard)
+  end
+  if not ok and is_fenced then
+    problem = ("%s\n%s refuses writes; to go back to it, run CONFIG SET min-replicas-to-write %s there"):format(problem,
+      addr, before)
+  end
+  check(ok, problem)
+  print(("%s has the data of %s, which now refuses writes"):format(name, addr))
+end
+
+-- A temporary server loads the file, which validates it, and the shard then replicates from that server.
+local function load_file(shard, path, dir)
+  local ip = select(2, list_shards(shard.topic))
+  local port, password = net.free_port(ip), ("%x%x"):format(("i8i8"):unpack(uv.random(16)))
+  check(uv.fs_symlink(check(uv.fs_realpath(path), "cannot read " .. path), dir .. "/dump.rdb"))
+  check(not net.tls or o.redis_tls_cert, "with TLS, this command needs --redis-tls-cert and --redis-tls-key")
+  local settings = { bind = ip, host = ip, redis_tls_ca = net.tls and uv.fs_realpath(o.redis_tls_ca),
+    redis_tls_cert = net.tls and uv.fs_realpath(o.redis_tls_cert),
+    redis_tls_key = net.tls and uv.fs_realpath(o.redis_tls_key) }
+  local server = process.start(o.redis_server, dir,
+    config.render(settings, { dir = dir, port = port, password = password, from_rdb = true }) ..
+    "repl-diskless-sync yes\ndatabases 1024\n")
+  local _ <close> = setmetatable({}, { __close = function() server:kill() end })
+  local client <close> = net.client(ip .. ":" .. port, TIMEOUT_S)
+  client.login = { password }
+  repeat
+    loop.sleep(POLL_S)
+    check(not server.ended, ("cannot load %s: %s"):format(path, server:last_words()))
+    local ok, problem = pcall(client.call, client, { "REPLICAOF", "NO", "ONE" })
+    check(ok or problem:find("LOADING") or problem:find("ECONN") or server.ended, problem)
+  until ok
+  import_from(shard, { host = ip, port = port, password = password, tls = net.tls ~= nil }, function() return 0 end)
+  wait_for_replicas(shard)
+end
+
+local function load_shard(shard, path)
+  local dir = check(uv.fs_mkdtemp((os.getenv("TMPDIR") or "/tmp") .. "/veena-load-XXXXXX"))
+  local ok, problem = pcall(load_file, shard, path, uv.fs_realpath(dir))
+  loop.execute{ "rm", "-rf", "--", dir }
+  check(ok, problem)
+  print(("%s has the data of %s"):format(shard.name, path))
+end
+
+function commands.load(name, path)
+  load_shard(find_shard(name), path)
+end
+
+function commands.restore(topic, dir)
+  local shards = list_shards(topic)
+  local function path_of(partition) return ("%s/%s-%d.rdb"):format(dir, topic, partition) end
+  -- Clients choose a key's shard by the number of shards.
+  for partition = 0, #shards do
+    check((uv.fs_stat(path_of(partition)) ~= nil) == (partition < #shards),
+      ("%s has %d shards, but %s %s"):format(topic, #shards, path_of(partition),
+        partition < #shards and "is missing" or "exists too"))
+  end
+  for _, shard in ipairs(shards) do
+    load_shard(find_shard(shard.name), path_of(shard.partition))
+  end
+end
+
+function commands.backup(topic, dir)
+  local shards = list_shards(topic)
+  check(loop.execute{ "mkdir", "-p", "-m", "700", "--", dir }, "cannot create " .. dir)
+  uv.os_unsetenv("REDISCLI_AUTH")
+  if net.password then
+    uv.os_setenv("REDISCLI_AUTH", net.password)
+  end
+  for _, shard in ipairs(shards) do
+    local primary, path = primary_of(shard), ("%s/%s.rdb"):format(dir, shard.name)
+    check(loop.execute{ (o.redis_server:gsub("%-server$", "-cli")), "-h", primary.host, "-p", tostring(primary.port),
+      "--rdb", path .. ".new", table.unpack(net.tls and { "--tls", "--cacert", o.redis_tls_ca } or {}) },
+      "cannot back up " .. shard.name)
+    storage.sync(path .. ".new")
+    check(os.rename(path .. ".new", path))
+  end
+  storage.sync(dir)
+end
+
+function commands.targets()
+  local targets = json.array{}
+  for _, shard in ipairs((list_shards())) do
+    for _, server in ipairs(shard.servers) do
+      local host = server.host:find(":") and "[" .. server.host .. "]" or server.host
+      targets[#targets + 1] = { targets = { ("%s://%s:%d"):format(net.tls and "rediss" or "redis", host, server.port) },
+        labels = { topic = shard.topic, shard = shard.name, member = server.id } }
+    end
+  end
+  print(json.encode(targets))
+end
+
+local function main(args)
+  local call, problem = options.read_verb({ options = OPTIONS, args = { "COMMAND", "[ARG...]" } }, args)
+  local words = call and call.args or {}
+  local command = commands[words[1]]
+  if not command or #words - 1 ~= debug.getinfo(command, "u").nparams then
+    io.stderr:write(problem and problem .. "\n" or "", USAGE)
+    os.exit(EXIT.USAGE)
+  end
+  for name, value in pairs(call.options) do
+    o[name:gsub("-", "_")] = value
+  end
+  o.agent, o.redis_server = o.agent or "127.0.0.1:26379", o.redis_server or "redis-server"
+  access.load(o)
+  command(table.unpack(words, 2))
+end
+
+local args = { ... }
+loop.run(function()
+  local ok, problem = pcall(main, args)
+  if not ok then
+    io.stderr:write("shards.lua: ", tostring(problem), "\n")
+  end
+  os.exit(ok)
+end)

@@ -1,0 +1,146 @@
+-- Running Redis shards: configuration, credentials, TLS, discovery, and moving data in and out.
+
+local datanodes = require "cluster.datanodes"
+local harness = require "cluster.harness"
+local redis = require "cluster.redis"
+local release = require "cluster.release"
+local socket = require "socket"
+local proc, eventually, call = harness.proc, harness.eventually, redis.call
+
+local VEENA = os.getenv("VEENA") or "build/veena"
+
+local function create(c)
+	datanodes.post(c, "/v1/topics", { name = "kv", partitions = 1, replicas = 2 }, 201)
+end
+
+local function tool(c, format, ...)
+	return release.run("%s run contrib/redis/shards.lua --agent 127.0.0.1:%d --redis-password-file %s/admin-password %s",
+		VEENA, c.sentinels[1], c.dir, format:format(...))
+end
+
+-- Sends the text, closes this side, and returns all that arrives.
+local function exchange(port, text)
+	local tcp = assert(socket.connect("127.0.0.1", port))
+	tcp:settimeout(10)
+	tcp:send(text)
+	tcp:shutdown("send")
+	return assert(tcp:receive("*a")), tcp:close()
+end
+
+describe("Redis agents", function()
+	harness.case("refuse a configuration that cannot work, and name its line", { nodes = 1, start = false }, function(c)
+		c.agents = { r1 = { port = proc.free_ports(1)[1], rack = 1 } }
+		redis.write_file(c, "admin-password", redis.PASSWORD)
+		local acl = redis.write_file(c, "users.acl", "user app on >password ~* +@all\n")
+		for text, args in pairs {
+			["extra:2: Redis does not start"] = { "--redis-config", "maxmemory 1gb\nmaxmemroy 1gb\n" },
+			["extra:1: failover needs CONFIG"] = { "--redis-config", 'rename-command CONFIG ""\n' },
+			["extra:1: Redis accepts clients without a password"] = { "--redis-config", "aclfile " .. acl },
+			["extra:2: Error in ACL SETUSER"] = { "--redis-users", "a password\nb password +nonsense\n" },
+		} do
+			redis.start(c, "r1", args[1], redis.write_file(c, "extra", args[2]))
+			assert.equal(1, proc.wait(c.agents.r1.pid, 30000))
+			redis.wait_logged(c, "r1", text)
+		end
+	end)
+
+	redis.case("serve RESP3 and applications' users, and rotate the password without a restart", function(c)
+		local users = redis.write_file(c, "users", "app app-password\n")
+		redis.write_file(c, "shared", redis.PASSWORD)
+		redis.begin(c, 2, function(agent) agent.flags, agent.password_file = { "--redis-users", users }, "shared" end)
+		create(c)
+		local port, agent, as_app = redis.primary(c, "kv-0"), c.sentinels[1], { "AUTH", "app", "app-password" }
+		local _, stored, role, refused = redis.raw(port, as_app, { "SET", "k", 1 }, { "ROLE" }, { "CONFIG", "GET", "*" })
+		assert.same({ "OK", "master", "NOPERM" }, { stored, role[1], refused.err:sub(1, 6) })
+		assert.matches("NOPERM", select(2, redis.raw(agent, as_app, { "VEENA", "ports" })).err)
+		eventually(5000, "discovery", function() return call(agent, { "SENTINEL", "ckquorum", "kv-0" }):find("^OK") end)
+		local text = exchange(agent, "HELLO 3 AUTH app app-password\r\nSENTINEL masters\r\nROLE\r\nINFO\r\n" ..
+			"SENTINEL get-master-addr-by-name other-0\r\nPSUBSCRIBE *\r\nPING\r\n")
+		assert.matches("^%%6\r\n.*%*1\r\n%%%d+\r\n%$4\r\nname.*sentinel.*name=kv%-0,status=ok", text)
+		assert.matches("\n_\r\n>3\r\n.*%+PONG\r\n$", text)
+
+		local function wait_for_login(login, expected)
+			for _, at in ipairs { redis.port_of(c, "r1"), redis.port_of(c, "r2"), table.unpack(c.sentinels) } do
+				eventually(10000, "the new credentials", function() return (redis.raw(at, login) == "OK") == expected end)
+			end
+		end
+		redis.write_file(c, "users", "app app-password\ndefault new-password\n")
+		wait_for_login({ "AUTH", "new-password" }, true)
+		redis.write_file(c, "shared", "new-password")
+		redis.write_file(c, "users", "")
+		wait_for_login({ "AUTH", redis.PASSWORD }, false)
+		wait_for_login(as_app, false)
+		eventually(10000, "a replica that reconnects", function()
+			local as_admin = { "AUTH", "new-password" }
+			redis.raw(port, as_admin, { "CLIENT", "KILL", "TYPE", "replica" })
+			return select(3, redis.raw(port, as_admin, { "SET", "k", 2 }, { "WAIT", 1, 3000 })) == 1
+		end)
+		assert.equal(1, redis.row(c).leader_epoch)
+	end)
+
+	redis.case("import a running Redis, back it up and restore it", function(c)
+		local source = proc.free_ports(1)[1]
+		c:spawn { "redis-server", "--port", tostring(source), "--bind", "127.0.0.1", "--dir", c.dir, "--save", "",
+			"--repl-diskless-sync-delay", "0", out = c.dir .. "/source.log" }
+		redis.begin(c, 2)
+		create(c)
+		call(redis.primary(c, "kv-0"), { "SET", "filler", ("x"):rep(100000) }, { "WAIT", 1, 5000 })
+		c:spawn { "redis-cli", "-p", tostring(source), "-r", "-1", "-i", "0.005", "INCR", "count", out = c.dir .. "/counts" }
+		eventually(10000, "writes to the source", function() return redis.raw(source, { "GET", "count" }) end)
+		assert.matches("not empty", select(2, pcall(tool, c, "import kv-0 127.0.0.1:%d </dev/null", source)))
+		tool(c, "import kv-0 127.0.0.1:%d --replace </dev/null", source)
+		assert.matches("NOREPLICAS", redis.raw(source, { "INCR", "count" }).err)
+		local count, first = redis.raw(source, { "GET", "count" }), redis.row(c).owner_id
+		proc.kill(redis.pid(redis.primary(c, "kv-0")), proc.SIGKILL)
+		eventually(10000, "a failover", function() return redis.row(c).owner_id ~= first end)
+		assert.same({ count, false }, call(redis.primary(c, "kv-0"), { "MGET", "count", "filler" }))
+
+		eventually(10000, "a backup", function() return tool(c, "backup kv %s/backup", c.dir) end)
+		eventually(10000, "both replicas", function()
+			local flushed, replicas = call(redis.primary(c, "kv-0"), { "FLUSHALL" }, { "WAIT", 1, 500 })
+			return flushed == "OK" and replicas == 1
+		end)
+		local junk = redis.write_file(c, "junk.rdb", "REDIS0010 junk")
+		assert.matches("cannot load", select(2, pcall(tool, c, "load kv-0 %s", junk)))
+		tool(c, "restore kv %s/backup --replace", c.dir)
+		assert.equal(count, call(redis.primary(c, "kv-0"), { "GET", "count" }))
+		assert.equal(2, #harness.http.decode(tool(c, "targets")))
+
+		-- A file that someone puts into a shard's directory is not ignored.
+		redis.stop(c, "r2", proc.SIGTERM)
+		release.run("cd %s && rm -r appendonlydir && cp %s/backup/kv-0.rdb dump.rdb", redis.dir(c, "r2"), c.dir)
+		redis.start(c, "r2")
+		redis.wait_logged(c, "r2", "dump.rdb is not this shard's data")
+	end)
+
+	redis.case("use TLS for clients, replication and discovery", function(c)
+		c:make_ca("ca")
+		c:make_ca("other")
+		c:make_cert("ca", "redis", "IP:127.0.0.1")
+		local flags = { "--redis-tls-cert", c.dir .. "/redis.pem", "--redis-tls-key", c.dir .. "/redis.key",
+			"--redis-tls-ca", c.dir .. "/ca.pem" }
+		redis.begin(c, 2, function(agent) agent.flags = flags end)
+		create(c)
+		local function cli(port, lines)
+			return release.run("printf '%s' | REDISCLI_AUTH=%s redis-cli --tls --cacert %s/ca.pem -p %d", lines,
+				redis.PASSWORD, c.dir, port)
+		end
+		local function write()
+			return eventually(20000, "a confirmed write", function()
+				local port = tonumber(cli(c.sentinels[1], "SENTINEL get-master-addr-by-name kv-0"):match("\n(%d+)"))
+				return cli(port, "SET k kept\\nWAIT 1 500") == "OK\n1\n" and port
+			end)
+		end
+		local port = write()
+		assert.is_false((pcall(redis.raw, c.sentinels[1], { "PING" })))
+		assert.matches("certificate", select(2, pcall(tool, c, "--redis-tls-ca %s/other.pem targets", c.dir)))
+		tool(c, "%s backup kv %s/backup", table.concat(flags, " "), c.dir)
+		cli(port, "FLUSHALL")
+		tool(c, "%s restore kv %s/backup", table.concat(flags, " "), c.dir)
+		proc.kill(tonumber(cli(port, "INFO server"):match("process_id:(%d+)")), proc.SIGKILL)
+		eventually(10000, "a failover", function()
+			return redis.port_of(c, redis.row(c).owner_id) ~= port and
+				cli(redis.port_of(c, redis.row(c).owner_id), "GET k") == "kept\n"
+		end)
+	end)
+end)

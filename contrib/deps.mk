@@ -11,7 +11,7 @@ REDIS_DEBS := redis-server python3-redis
 SENTINEL_DEBS := redis-sentinel
 # `make check`
 CHECK_DEBS := git valgrind tmux chromium chromium-driver fonts-dejavu-core lua-check clang-format clang-tidy cppcheck \
-	shellcheck strace systemd procps zsh nginx-light haproxy $(REDIS_DEBS)
+	shellcheck python3-yaml strace systemd procps zsh nginx-light haproxy $(REDIS_DEBS)
 FUZZ_DEBS := clang libclang-rt-dev libcmocka-dev
 PACK_DEBS := build-essential
 # `make deb-trial` boots a Debian in a container.

@@ -51,7 +51,7 @@ counts 900 simulator/sim $(B)/sim/simulator check
 $(call spec_line,600,short)
 $(plan_common)
 jobs $(shell expr $(JOBS) + 1)
-$(call cluster_lines,400,short,$(CLUSTER_SPECS))
+$(call cluster_lines,400,short,$(CLUSTER_SPECS) tests/compat/interfaces_spec.lua)
 $(plan_units)
 $(responses_line)
 endef
@@ -64,6 +64,8 @@ exit! 3600 lint/cppcheck $(MAKE) B=$(B) lint-cppcheck
 counts! 7200 simulator/sim $(B)/sim/simulator full
 $(call cluster_lines,3600,full,$(CLUSTER_SPECS))
 $(foreach t,$(EARLIER_TREES),busted! 3600 cluster/from-$(notdir $t) $(call cluster_run,release,$t) $(RELEASE_SPECS)$(newline))
+$(foreach t,$(EARLIER_TREES) $(OLD_TREE),busted! 3600 cluster/compat-$(notdir $t) \
+	$(call cluster_run,release,$t) tests/compat$(newline))
 $(plan_units)
 $(responses_line)
 endef

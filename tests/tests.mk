@@ -160,6 +160,10 @@ upgrade: all $(CLUSTER_HELPERS) $(OLD_VEENAD) ## Test a rolling upgrade from the
 	@test -n "$(OLD_TREE)" || { echo "commit $(FROM) is not in this clone; fetch it or set OLD_TREE" >&2; exit 2; }
 	$(call cluster_run,release) --output=TAP $(RELEASE_SPECS)
 
+.PHONY: compat
+compat: all $(CLUSTER_HELPERS) $(B)/release/lib/veena/spec.so $(OLD_VEENAD) ## Run the last release's specs, policies and driver, and compare interfaces (FROM=commit)
+	$(call cluster_run,release) --output=TAP $(if $(FILTER),--filter='$(FILTER)') tests/compat
+
 .PHONY: fixtures
 fixtures: $(CLUSTER_HELPERS) $(OLD_VEENAD) ## Write tests/fixtures/VERSION with the last release in tests/releases.txt
 	$(call LUA_PATHS,release) $(OLD_ENV) $(LUA) tests/fixtures/write.lua $$(awk 'END { print $$1 }' tests/releases.txt)

@@ -1,0 +1,52 @@
+-- The accepted differences from each release, as Lua patterns with their reason. Any other difference fails a test.
+
+local DIFFERENCES = {
+	["0.1.0"] = {
+		openapi = {
+			["^%u+ /v1/cluster/servers%S* parameter Idempotency%-Key"] = "0.1.0 listed this header, but rejected it",
+			["^POST /v1/cluster/leader parameter Idempotency%-Key"] = "likewise",
+			["^POST %S+/forget parameter Idempotency%-Key"] = "likewise",
+			["^POST %S+/try parameter Idempotency%-Key"] = "likewise",
+			["^POST /v1/remotes/{name}/test 2XX"] = "it has always returned 501",
+		},
+		log = {
+			["^start%.certificate"] = "logged through a helper function, which the scan does not follow",
+			["^svc%.%l+ op: number %-> text"] = "0.2.0 replaced an internal number with the operation's name",
+		},
+		specs = {
+			["^command does what it is asked"] = "it looks for a message's wording in the README",
+			["^command cordons, labels"] = "the wording of an error",
+			["^command tries, pushes"] = "the wording of an error",
+			["^command shows and changes the servers"] = "the wording of an error",
+			["^command does the jobs of an operator"] = "it waits for the wording of an alarm",
+			["^command has examples that are right"] = "it compares the old manual page with today's daemon",
+			["when they run wild$"] = "since 0.2.0 a policy is disabled only after repeated faults",
+			["^policies cannot fill the memory"] = "a trial reports a malformed intent as 422 bad_policy",
+			["^the checker finds nothing wrong with the shipped"] = "today's checker also tests the balance of replicas",
+			["^copies go without another in their place"] = "since 0.2.0 a drain does not reduce the replica count",
+			["^the view is read%-only"] = "the wording of an error",
+		},
+	},
+	["0.2.0"] = {
+		specs = {
+			["^policies cannot fill the memory"] = "a trial reports a malformed intent as 422 bad_policy",
+		},
+	},
+}
+
+local known = {}
+
+-- Returns the elements of `found` that no pattern of this release and subject matches.
+function known.unexplained(version, subject, found)
+	local rest = {}
+	for _, text in ipairs(found) do
+		local is_known = false
+		for pattern in pairs((DIFFERENCES[version] or {})[subject] or {}) do
+			is_known = is_known or text:find(pattern) ~= nil
+		end
+		rest[#rest + 1] = not is_known and text or nil
+	end
+	return rest
+end
+
+return known

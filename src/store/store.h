@@ -156,6 +156,9 @@ const struct err *store_txn_error(const struct store_txn *t);
 
 /* ---- records. A key that is empty or longer than STORE_KEY_MAX is in no database. ---- */
 
+/* Call it before each step of work that may repeat many times. After a few steps the transaction caches the rows that
+ * it reads and keeps its cursors, until it ends or is reset. */
+void store_request_bulk(struct store_txn *t);
 MUST_CHECK int store_get(struct store_txn *t, enum store_db db, struct str key, struct str *value);
 MUST_CHECK int store_put(struct store_txn *t, enum store_db db, struct str key, struct str value);
 /* ERR_EXISTS: something lies under the key, and stays. */

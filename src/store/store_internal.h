@@ -64,8 +64,8 @@ struct store_txn {
 	 * on the same page without a descent from the root. */
 	MDB_cursor *near[STORE_DB_COUNT];
 	uint8_t position[STORE_DB_COUNT]; /* enum store_position, of `near` */
-	uint32_t replica_reads;
-	struct row_cache *rows;      /* Set once the transaction has read many partitions. */
+	uint32_t bulk_steps;
+	struct row_cache *rows;      /* Set once the transaction is in bulk mode. */
 	bool made_dbs;               /* store_create_missing ran: handles live or die with the commit */
 	bool had_db[STORE_DB_COUNT]; /* before it did */
 	struct err error;

@@ -10,7 +10,7 @@
 #define DBI_FREE 0
 #define DBI_MAIN 1
 #define STEPS_MAX 6   /* A search within a page costs about as much as this many steps. */
-#define BULK_READS 16 /* After this many replica sets, a row cache and read cursors pay for their allocation. */
+#define BULK_STEPS 16 /* After this many steps, a row cache and read cursors pay for their allocation. */
 
 static int fail(struct store_txn *t, int rc, const char *what, enum store_db db)
 {
@@ -49,7 +49,7 @@ static void forget_places(struct store_txn *t)
 /* LMDB closes the cursors of a write transaction itself. */
 static void end_bulk_reads(struct store_txn *t)
 {
-	t->replica_reads = 0;
+	t->bulk_steps = 0;
 	if (!t->rows)
 		return;
 	if (!t->writes)
@@ -304,7 +304,7 @@ static bool is_on_key(struct store_txn *t, enum store_db db, struct str key)
 	       str_eq(str_of_val(&at), key);
 }
 
-/* Partitions are mostly read in order, so try the next few records when the key differs only near its end. */
+/* Loops mostly read keys that count up in one of their last two bytes, so try the next few records first. */
 static int seek(struct store_txn *t, enum store_db db, struct str key, MDB_val *value)
 {
 	MDB_cursor *c = t->near[db];
@@ -314,7 +314,7 @@ static int seek(struct store_txn *t, enum store_db db, struct str key, MDB_val *
 		int steps = get_be16(key.p + key.len - 2) - get_be16((const char *)at.mv_data + key.len - 2);
 		if (steps == 0)
 			return 0;
-		steps = steps % 256 ? steps : steps / 256; /* A checksum's key has one more byte after the number. */
+		steps = steps % 256 ? steps : steps / 256;
 		while (steps > 0 && steps <= STEPS_MAX && mdb_cursor_get(c, &at, value, MDB_NEXT) == 0)
 			steps--;
 		t->position[db] = STORE_ON_RECORD;
@@ -350,13 +350,17 @@ static int read_record(struct store_txn *t, enum store_db db, struct str key, st
 	return rc;
 }
 
+void store_request_bulk(struct store_txn *t)
+{
+	if (!t->rows && ++t->bulk_steps == BULK_STEPS)
+		t->rows = row_cache_new(t->writes);
+}
+
 int store_get(struct store_txn *t, enum store_db db, struct str key, struct str *value)
 {
 	struct str found = { 0 };
 	if (!is_key(key) || !t->store->has_db[db])
 		return ERR_NOTFOUND;
-	if (db == STORE_X_REPLICAS && !t->rows && ++t->replica_reads == BULK_READS)
-		t->rows = row_cache_new(t->writes);
 	const int rc = t->rows && row_cache_get(t->rows, db, key, &found) ? 0 : read_record(t, db, key, &found);
 	if (rc || !found.p)
 		return rc ? rc : ERR_NOTFOUND;

@@ -85,6 +85,7 @@ static int append_replicas(struct store_txn *txn, struct str topic, uint32_t p, 
 {
 	uint8_t key[STORE_KEY_MAX];
 	struct str row;
+	store_request_bulk(txn);
 	/* Like every read for a watcher, this one needs no checksum. */
 	store_verify_reads(txn, false);
 	const int rc = store_get(txn, STORE_X_REPLICAS, key_place(key, topic, p), &row);

@@ -89,6 +89,7 @@ int fsm_get_replicas(struct store_txn *txn, struct str topic, uint32_t partition
 {
 	uint8_t key[STORE_KEY_MAX];
 	struct str row;
+	store_request_bulk(txn);
 	int rc = store_get(txn, STORE_X_REPLICAS, key_place(key, topic, partition), &row);
 	out->epoch = 0;
 	out->count = 0;
@@ -122,6 +123,7 @@ int replicas_load(struct apply *a, struct str topic, uint32_t partition, struct 
 	uint8_t key[STORE_KEY_MAX];
 	struct str row;
 	const struct str at = key_place(key, topic, partition);
+	store_request_bulk(a->txn);
 	int rc = fsm_get_copy(a, STORE_X_REPLICAS, at, &row);
 	out->epoch = out->count = 0;
 	if (rc)

@@ -69,6 +69,8 @@ static void run_steps(struct store_txn *t, struct model *m, bool writes)
 		const int expected = *row == ABSENT ? ERR_NOTFOUND : 0;
 		struct str value;
 		if (action < 2) {
+			if (db == 0)
+				store_request_bulk(t);
 			assert_int_equal(store_get(t, dbs[db], key, &value), expected);
 			assert_true(expected || str_eq(value, value_of(*row)));
 		} else if (action == 2) {

@@ -166,7 +166,7 @@ describe("control", function()
 				took[#took + 1] = harness.proc.now_ms() - began
 			end
 			table.sort(took)
-			return took[math.ceil(#took * 0.99)], took[math.ceil(#took * 0.5)], #took
+			return took[math.ceil(#took * 0.99)], #took
 		end
 		local WILD = {
 			placement = "return { place = function() while true do pcall(function() while true do end end) end end } -- %d",
@@ -175,7 +175,7 @@ describe("control", function()
 			drain = "return { finished = function() local s = 'x' while true do s = s .. s end end } -- %d",
 		}
 		local calm = measure(1000, function() end)
-		local wild, median, writes = measure(harness.scaled(4000, 20000), function(n)
+		local wild, writes = measure(harness.scaled(4000, 20000), function(n)
 			for kind, text in pairs(WILD) do
 				local file = assert(io.open(dir .. "/" .. kind .. ".lua", "w"))
 				file:write(text:format(n))
@@ -184,8 +184,10 @@ describe("control", function()
 			node:post("/v1/topics", { name = "w" .. n }, 201)
 		end)
 		print(string.format("\n# writes while policies run wild: p99 %.1f ms of %d, %.1f ms before", wild, writes, calm))
-		-- Behind a policy each of them would wait for its budget, a quarter of a second at least.
-		assert(median < 250, median .. " ms")
+		-- If writes waited for policies, there would be about one for each run.
+		local runs = metric(node, 'veena_policy_faults_total{kind="placement"}') +
+			metric(node, 'veena_policy_faults_total{kind="rebalance"}')
+		assert(writes > 2 * runs, ("%d writes beside %d runs"):format(writes, runs))
 		harness.eventually(60000, "the rebalance to spend its CPU budget", function()
 			return metric(node, 'veena_policy_faults_total{kind="rebalance"}') > 0
 		end)

@@ -334,8 +334,8 @@ describe("policies", function()
 			for _ = 1, 4 do s = s .. s end
 			local list = {}
 			for i = 1, 1000 do list[i] = s end
-			return list]]), 400)
-		assert.matches("exceeded its memory limit", r.error)
+			return list]]), 422)
+		assert.matches("an intent is a string", r.error)
 		r = try("placement", { topic = { name = "new", partitions = 1000000000000 } }, 400)
 		assert.matches("partitions: must be 1 to 4096", r.error)
 	end)

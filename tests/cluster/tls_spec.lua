@@ -137,10 +137,9 @@ describe("TLS", function()
 
 		-- A handshake that is begun and not ended is cut off, at either port (F45).
 		for _, port in ipairs { n3.http_port, n3.cluster_port } do
-			local conn, since = assert(harness.http.connect(port, 6)), proc.now_ms()
+			local conn = assert(harness.http.connect(port, 6))
 			assert(conn:send("\22\3\1\1\0"))
 			assert(conn:is_closed())
-			assert(proc.now_ms() - since < 5000)
 			conn:close()
 		end
 

@@ -24,6 +24,7 @@ local function read_page(c, token)
 end
 
 ---Each topic is consistent, but later pages may come from later log indexes. The members are those of the last page.
+---@param c table
 ---@return table description for veena.cluster
 ---@return table? policies the active ones by kind, for veena.policy; nil from a 0.1.0 leader
 return function(c)

@@ -48,6 +48,7 @@ function terminal.escape(text, replace)
 end
 
 -- The line that `print` would write, without its line break.
+---@param ... any
 ---@return string
 function terminal.line(...)
   local parts = table.pack(...)
@@ -60,6 +61,7 @@ end
 -- Sets t[key] until the end of the block: `local _ <close> = terminal.override(t, key, value)`.
 ---@param t table
 ---@param key string
+---@param value any
 ---@return table
 function terminal.override(t, key, value)
   local previous = rawget(t, key)
@@ -78,6 +80,7 @@ end
 
 -- Calls `fn` with its output escaped. A script's own output is not guarded, so scripts can still use colours.
 ---@param fn function
+---@param ... any
 ---@return any ...
 function terminal.guard(fn, ...)
   if unguarded_print then
@@ -98,6 +101,7 @@ end
 
 -- Calls `fn` under guard, and collects what it prints.
 ---@param fn function
+---@param ... any
 ---@return string text
 ---@return boolean ok
 ---@return any result of `fn`, or its error

@@ -13,6 +13,9 @@ local peers = {}
 local actions = { import = import.serve }
 
 -- The primary of a new epoch wants this replica's final position.
+---@param s redis.Shard
+---@param request table
+---@return table? position
 function actions.seal(s, request)
   if request.epoch < s.promised then
     return nil
@@ -23,6 +26,9 @@ function actions.seal(s, request)
 end
 
 -- It wants the data too. Only a primary can feed a replica, so the server becomes one, and stays fenced.
+---@param s redis.Shard
+---@param request table
+---@return table? source
 function actions.lend(s, request)
   if request.epoch ~= s.promised or request.exact and not s.at.exact then
     return nil
@@ -35,6 +41,10 @@ function actions.lend(s, request)
 end
 
 -- A follower, or the target of a move, wants to replicate from this primary.
+---@param s redis.Shard
+---@param request table
+---@param p table?
+---@return table? source
 function actions.follow(s, request, p)
   local stream = s.stream
   if not (p and stream and stream.leads == p.term and p.epoch == request.epoch) or

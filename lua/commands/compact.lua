@@ -11,6 +11,8 @@ local function show(body)
     format_bytes(body.bytes)))
 end
 
+---@param c table
+---@param call table
 local function run(c, call)
   if not call.options.all then
     local body, response = c:call("POST", "/v1/cluster/compact", {})

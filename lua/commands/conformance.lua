@@ -156,6 +156,8 @@ local function list_scenarios(call)
   end)
 end
 
+---@param call table
+---@return integer? status
 local function run(_, call)
   local o, file = call.options, call.args[1]
   if not pcall(require, "luv") then

@@ -188,6 +188,9 @@ local function wait(nodes, without, ignored, timeout_ms)
   end
 end
 
+---@param c table
+---@param call table
+---@return integer? status
 local function run(c, call)
   local nodes, ignored, timeout_ms = {}, {}, call.global.timeout
   for code in table.concat(call.options.ignore or {}, ","):gmatch("[^,%s]+") do

@@ -75,6 +75,7 @@ local function count_members(node, health, consistency)
 end
 
 -- Builds the body of /v1/health from older routes, with every server's state unknown.
+---@param node table
 ---@param query { without: string?, consistency: string? }
 ---@return table health
 function legacy.fetch(node, query)
@@ -159,6 +160,8 @@ local function recount(health)
 end
 
 -- Gets the status of each server that sends no reports from its advertised address, and updates the verdict.
+---@param node table
+---@param health table
 function legacy.check_old_servers(node, health)
   if not find(health.reasons, "server_unknown") then
     return

@@ -233,6 +233,7 @@ local function print_next_steps(cluster, dir, known, renew)
   print(("\nconnect:\n  . %s && veena health --wait"):format(quote(dir .. "/client.env")))
 end
 
+---@param call table
 local function run(_, call)
   local cluster, known = plan(call)
   local dir, renew = check(secrets.mkdir(call.args[1])), call.options.renew

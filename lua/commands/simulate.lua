@@ -254,6 +254,9 @@ local function download(c, max_moves)
   return try(spec.cluster, state), assert(active)
 end
 
+---@param c table
+---@param call table
+---@return integer status
 local function simulate(c, call)
   local o, policies = call.options, {}
   check_options(o)

@@ -73,6 +73,7 @@ function Broker:start()
 end
 
 -- Also cleans up after a process that has ended.
+---@return any
 function Broker:kill()
   local p = self.process
   self.process, self.frozen = nil, nil

@@ -134,6 +134,7 @@ function Process:kill()
 end
 
 ---@param owner table
+---@return nil
 function process.kill_all(owner)
   for p, its_owner in pairs(running) do
     if its_owner == owner then

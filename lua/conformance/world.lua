@@ -89,6 +89,7 @@ function World:new_port()
 end
 
 ---@param format string
+---@param ... any
 function World:note(format, ...)
   self.timeline[#self.timeline + 1] = { at = loop.now() - self.started, text = format:format(...) }
 end
@@ -106,6 +107,7 @@ end
 
 -- Runs a background task. Its error fails the scenario.
 ---@param fn function
+---@param ... any
 function World:spawn(fn, ...)
   loop.spawn(function(...)
     local ok, problem = pcall(fn, ...)

@@ -9,6 +9,8 @@ local cluster = {}
 
 local ENTRY_OF = {}
 
+---@param record table
+---@return table? entry
 function ENTRY_OF.topics(record)
   local link = record.remote
   if link then
@@ -27,11 +29,16 @@ function ENTRY_OF.topics(record)
   return entry
 end
 
+---@param record table
+---@param line string
+---@return table? entry
 function ENTRY_OF.schemas(record, line)
   return { kind = "schema", topic = record.topic, version = record.version,
     schema = format.schema(record.schema, json.field_text(line, "record")) }
 end
 
+---@param record table
+---@return table? entry
 function ENTRY_OF.settings(record)
   return { kind = "setting", name = record.name, value = record.value }
 end

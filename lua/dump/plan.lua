@@ -127,6 +127,10 @@ end
 ---@type table<string, fun(p: veena.LoadPlan, want: veena.DumpEntry, have: veena.DumpEntry?): string?>
 local PLANNERS = {}
 
+---@param p table
+---@param want table
+---@param have table?
+---@return string? problem
 function PLANNERS.topic(p, want, have)
   local base, body = have or format.TOPIC_DEFAULTS, {}
   fill_omitted(want)
@@ -152,6 +156,10 @@ function PLANNERS.topic(p, want, have)
   end
 end
 
+---@param p table
+---@param want table
+---@param have table?
+---@return string? problem
 function PLANNERS.child(p, want, have)
   if have then
     for _, field in ipairs(format.FIELDS.child) do
@@ -197,6 +205,10 @@ local function try_schema(p, want, previous)
   return objection and (objection.intent.reason or result.reason or "rejected by the schema policy") or nil
 end
 
+---@param p table
+---@param want table
+---@param have table?
+---@return string? problem
 function PLANNERS.schema(p, want, have)
   if have then
     -- A dump of 0.1.0 has rounded numbers.
@@ -226,6 +238,10 @@ local function add_setting(p, phase, want, value)
   first.body[want.name] = value
 end
 
+---@param p table
+---@param want table
+---@param have table?
+---@return string? problem
 function PLANNERS.setting(p, want, have)
   local min, max = rules.setting_range(want.name)
   local value = want.value
@@ -239,6 +255,10 @@ function PLANNERS.setting(p, want, have)
   end
 end
 
+---@param p table
+---@param want table
+---@param have table?
+---@return string? problem
 function PLANNERS.policy(p, want, have)
   if not have then
     return "unknown policy kind; `veena policy list` lists them"
@@ -277,6 +297,10 @@ local function describe_grants(grants)
   return words[1] and table.concat(words, " ") or "none"
 end
 
+---@param p table
+---@param want table
+---@param have table?
+---@return string? problem
 function PLANNERS.user(p, want, have)
   if not have then
     return "no such user, or the root user; a dump has no passwords, so run `veena users create` first"

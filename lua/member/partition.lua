@@ -137,6 +137,8 @@ end
 -- Each returns true if it must be repeated even without an event.
 local steps = {}
 
+---@param p table
+---@return boolean? again
 function steps.lead(p)
   local driver, lead = p.node.driver, p.lead
   local config, is_stale = view.topic(p.node.view, p.topic)
@@ -165,6 +167,8 @@ function steps.lead(p)
 end
 
 -- A follower joins the in-sync set only while it keeps fetching.
+---@param p table
+---@return boolean? again
 function steps.follow(p)
   local node = p.node
   node.driver.follow(p)
@@ -178,11 +182,14 @@ function steps.follow(p)
   return true
 end
 
+---@param p table
+---@return boolean? again
 function steps.copy(p)
   moves.receive(p)
   return true
 end
 
+---@param p table
 function steps.idle(p)
   if p.node.driver.idle and not p.settled then
     p.node.driver.idle(p)

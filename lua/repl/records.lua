@@ -17,6 +17,8 @@ local records = {}
 local Record, List = { __name = "record" }, { __name = "list" }
 
 -- A field hides a method of the same name; `call` still reaches the method.
+---@param key any
+---@return any
 function Record.__index(self, key)
   local value = rawget(self, "record")[key]
   if value ~= nil then
@@ -40,6 +42,7 @@ local function new_record(record, display, methods)
   return setmetatable({ record = record, methods = methods, display = display }, Record)
 end
 
+---@param value any
 ---@return boolean
 function records.is_record(value)
   return getmetatable(value) == Record
@@ -57,6 +60,8 @@ local function fetch(self, wanted)
   end
 end
 
+---@param key any
+---@return any
 function List.__index(self, key)
   if math.type(key) == "integer" then
     fetch(self, key)
@@ -64,6 +69,7 @@ function List.__index(self, key)
   end
 end
 
+---@return integer
 function List.__len(self)
   fetch(self, math.huge)
   return #self.items

@@ -54,6 +54,7 @@ local function json_list(items, limit)
 end
 
 ---@param policies table<string, userdata> by kind
+---@param c table cluster
 ---@param scenario veena.Scenario
 ---@return table report
 return function(policies, c, scenario)

@@ -59,6 +59,7 @@ local function add_replicas(by_id, a)
   return holders, in_sync, moving
 end
 
+---@param c table cluster
 ---@param options? { site_tag?: string }
 ---@return table
 return function(c, options)

@@ -191,6 +191,7 @@ local function rebalance(run, limit, deadline_ms)
 end
 
 ---@param policies table<string, userdata> by kind; the built-in policy replaces a missing one
+---@param c table cluster
 ---@param scenario? veena.Scenario
 ---@return table report, userdata cluster
 return function(policies, c, scenario)

@@ -19,6 +19,7 @@ local SHARED = { site_tag = "rack", weight_tag = "", pool_tag = "", max_disk = 0
 
 ---Completes the options that a policy passed to `caller`. The option `params` takes a policy's parameters. A wrapper
 ---may have added its own, so only those that have a default here are used.
+---@param cluster table
 ---@param caller string
 ---@param given table?
 ---@param defaults table<string, any> false for an option without a default
@@ -65,6 +66,7 @@ local function set_weights(eligible, options)
   return uneven
 end
 
+---@param cluster table
 ---@param options table
 ---@param with_status boolean? adds `alive`, `draining` and `silent_s`
 ---@return balance.Member[] all
@@ -110,6 +112,7 @@ end
 
 ---Inserts an item into a list that is sorted by `less`.
 ---@param list table
+---@param item any
 ---@param less fun(a: any, b: any): boolean
 ---@param first integer? where the sorted part starts
 function fleet.insert(list, item, less, first)
@@ -126,6 +129,8 @@ function fleet.insert(list, item, less, first)
 end
 
 ---@param list table
+---@param item any
+---@return any item
 function fleet.remove(list, item)
   for i = 1, #list do
     if list[i] == item then

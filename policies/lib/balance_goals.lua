@@ -24,14 +24,23 @@ end
 -- Every partition has its replicas, on members that may hold them and that are staying.
 local constraints = { name = "constraints", urgent = true }
 
+---@param plan table
+---@param p table
+---@param to table
+---@return boolean?
 function constraints.forbids(plan, p, to)
   return p.pool and p.pool ~= to.pool or plan.has_allowed and not plan.cluster:allowed(p.topic, p.partition, to.id)
 end
 
+---@param p table
+---@param m table
+---@param from table?
+---@return number
 function constraints.cost(_, p, m, from)
   return (p.pool or p.stray or m.pool == (from or p.leader).pool) and 0 or 1
 end
 
+---@param plan table
 function constraints.plan(plan)
   repair().restore(plan)
 end
@@ -39,6 +48,10 @@ end
 -- The replicas of a partition are in different failure domains.
 local sites = { name = "sites" }
 
+---@param p table
+---@param m table
+---@param from table?
+---@return number
 function sites.cost(_, p, m, from)
   local peers = 0
   for i = 1, m.site and #p.members or 0 do
@@ -48,6 +61,7 @@ function sites.cost(_, p, m, from)
   return peers
 end
 
+---@param plan table
 function sites.plan(plan)
   repair().separate(plan, plan.survey.crowded, "shares a site with another replica")
 end
@@ -55,14 +69,23 @@ end
 -- No disk is fuller than max_disk.
 local capacity = { name = "capacity", soft = true }
 
+---@param plan table
+---@param p table
+---@param to table
+---@return boolean?
 function capacity.forbids(plan, p, to)
   return to.capacity and exceeds(to, p, plan.options.max_disk)
 end
 
+---@param plan table
+---@param p table
+---@param to table
+---@return boolean?
 function capacity.accepts(plan, p, _, to)
   return not exceeds(to, p, plan.options.max_disk - DISK_MARGIN)
 end
 
+---@param plan table
 function capacity.plan(plan)
   repair().relieve(plan, function(m) return exceeds(m, {}, plan.options.max_disk) end)
 end
@@ -78,10 +101,16 @@ local function load_limit(plan, from, to)
   return math.max(0, downhill, math.min(from.load - low * from.size, high * to.size - to.load))
 end
 
+---@param plan table
+---@param p table
+---@param from table
+---@param to table
+---@return boolean?
 function load.accepts(plan, p, from, to)
   return p.load == 0 or p.load <= load_limit(plan, from, to)
 end
 
+---@param plan table
 function load.plan(plan)
   search().even_load(plan)
   plan.load_limit = plan.survey.mean > 0 and load_limit -- lets later searches skip what `accepts` would refuse
@@ -90,10 +119,16 @@ end
 -- Members hold their share of the unreplicated partitions, and of the replicas.
 local replicas = { name = "replicas" }
 
+---@param plan table
+---@param p table
+---@param from table
+---@param to table
+---@return boolean?
 function replicas.accepts(plan, p, from, to)
   return plan.swapping or (to[p.counter] + 1) / to.weight <= from[p.counter] / from.weight
 end
 
+---@param plan table
 function replicas.plan(plan)
   search().even_counts(plan, "singles")
   search().even_counts(plan, "replicas")
@@ -102,10 +137,16 @@ end
 -- No member holds much more than its share of a topic.
 local topics = { name = "topics" }
 
+---@param plan table
+---@param p table
+---@param from table
+---@param to table
+---@return boolean?
 function topics.accepts(plan, p, from, to)
   return search().topic_gap(plan, p.topic, from, to) >= 0
 end
 
+---@param plan table
 function topics.plan(plan)
   search().spread_topics(plan)
 end
@@ -113,6 +154,7 @@ end
 -- Members lead their share of the replicated partitions.
 local leaders = { name = "leaders" }
 
+---@param plan table
 function leaders.plan(plan)
   require("lib.balance_leaders")[plan.replicated == false and "off" or plan.options.leaders](plan)
 end

@@ -63,6 +63,7 @@ end
 ---@param plan table
 ---@param obstacle string
 ---@param text string format
+---@param ... any
 function model.note(plan, obstacle, text, ...)
   plan.note = plan.note or ("blocked: %s (goal %s, blocked by %s)"):format(text:format(...), plan.goal.name, obstacle)
 end
@@ -352,6 +353,7 @@ end
 
 -- ---- reading the cluster ----
 
+---@param cluster table
 ---@param options table
 ---@param goals balance.Goal[]
 ---@return table plan

@@ -15,6 +15,7 @@ local OPTIONS = { weight = false, site = false, pool = false, strays = false, ca
 
 ---Returns true, or false and what is wrong with the options.
 ---@param options table
+---@return boolean valid, string? problem
 function planner.check_options(options)
   for _, name in ipairs{ "tolerance", "max_bytes", "cooldown_s", "replace_dead_after_s" } do
     if (options[name] or 0) < 0 then
@@ -78,6 +79,7 @@ local function explain(plan)
     or plan.options.calm and "no member is draining" or "balanced"
 end
 
+---@param cluster table
 ---@param options table? as for lib.balance
 ---@param replicated boolean? plan only replicated topics if true, and only the others if false
 ---@param reserved integer? move slots that the caller has used

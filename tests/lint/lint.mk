@@ -15,7 +15,7 @@ $(B)/lint/%.tidy: .clang-tidy tests/.clang-tidy $(filter %.h,$(C_FILES))
 		mv $@.log $@ || { cat $@.log; exit 1; }
 
 LINTS := lint-tidy lint-cppcheck lint-arrows lint-format lint-lua lint-types lint-js lint-js-types lint-cycles \
-	lint-openapi lint-shell lint-chart lint-alerts
+	lint-annotations lint-openapi lint-shell lint-chart lint-alerts
 .PHONY: lint $(LINTS)
 lint: $(LINTS) ## Run all linters
 lint-arrows:
@@ -37,9 +37,11 @@ lint-lua:
 NEW_FILES = $(filter-out $(file <tests/lint/exempt.txt),$(FILES))
 export LUALS ?= lua-language-server
 NPM_BIN := tests/node_modules/.bin
+TYPED_LUA = $(filter-out tests/% spec/% %_spec.lua,$(filter %.lua,$(NEW_FILES)))
 lint-types:
-	$(call if_installed,$(LUALS),tests/lint/types $(B)/lint/types \
-		$(filter-out tests/% spec/% %_spec.lua,$(filter %.lua,$(NEW_FILES))))
+	$(call if_installed,$(LUALS),tests/lint/types $(B)/lint/types $(TYPED_LUA))
+lint-annotations:
+	$(Q)$(LUA) tests/lint/annotations.lua $(TYPED_LUA)
 lint-js:
 	$(call if_installed,$(NPM_BIN)/eslint,$(NPM_BIN)/eslint -c tests/lint/eslint.config.mjs \
 		$(filter %.js %.mjs,$(NEW_FILES)))

@@ -6,6 +6,8 @@ local shipped = require "shipped.placement"
 
 local placement = { params = shipped.params, check_params = shipped.check_params, place = shipped.place }
 
+---@param cluster table
+---@param member table
 ---@return boolean
 function placement.allowed(cluster, _, _, member)
   return not is_damped(cluster, member)

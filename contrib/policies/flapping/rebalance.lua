@@ -6,6 +6,7 @@ local shipped = require "shipped.rebalance"
 
 local rebalance = { params = shipped.params, check_params = shipped.check_params }
 
+---@param cluster table
 ---@return table[] intents, string reason
 function rebalance.plan(cluster)
   local intents, reason = shipped.plan(cluster)

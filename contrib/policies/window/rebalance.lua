@@ -12,6 +12,7 @@ local rebalance = {
   },
 }
 
+---@param params table
 ---@return boolean valid, string reason
 function rebalance.check_params(params)
   for day in params.days:gmatch("%w+") do
@@ -22,6 +23,7 @@ function rebalance.check_params(params)
   return params.hours > 0 and params.hours <= 24, "hours must be above 0 and at most 24"
 end
 
+---@param cluster table
 ---@return table[] intents, string reason
 function rebalance.plan(cluster)
   local params = rebalance.params

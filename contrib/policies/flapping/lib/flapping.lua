@@ -4,6 +4,7 @@
 local FREE_CHANGES = 2 -- one failure and return, as in a restart
 local HOLD_S = 150 -- for each further change of status
 
+---@param cluster table
 ---@param member table
 ---@return boolean damped
 return function(cluster, member)

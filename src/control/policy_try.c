@@ -61,23 +61,6 @@ static void on_count(lua_State *L, lua_Debug *ar)
 		           ASK_MS);
 }
 
-/* The lane's view as a cluster of specs: over the node's own state, so nothing is copied before it is changed. */
-static LUA_JUMPS void push_live(lua_State *L, struct lane *l)
-{
-	const struct lane_view *lv = &l->lv;
-	struct spec_cluster *c = spec_push_cluster(L);
-	static_assert(SPEC_SERVERS_MAX >= RAFT_SERVERS_MAX, "a view fits in");
-	c->fsm = node_fsm(l->shared->node);
-	c->is_borrowed = true;
-	c->view = lv->view;
-	memcpy(c->servers, lv->view.servers, lv->view.server_count * sizeof(c->servers[0]));
-	c->view.servers = c->servers;
-	c->view.scratch = &c->scratch;
-	c->view.log = &c->log;
-	spec_push_view(L, c, -1);
-	lua_remove(L, -2);
-}
-
 /* { source =, name =, lib = } for veena.policy. */
 static LUA_JUMPS void push_text(lua_State *L, const struct policy_text *t)
 {
@@ -145,7 +128,8 @@ static LUA_JUMPS int run(lua_State *L)
 	                                           : "try");
 	lua_insert(L, -2);
 	push_texts(L, k);
-	push_live(L, k->lane);
+	static_assert(SPEC_SERVERS_MAX >= RAFT_SERVERS_MAX, "a view fits in");
+	spec_push_borrowed(L, node_fsm(k->lane->shared->node), &k->lane->lv.view);
 	if (q->ask == SVC_ASK_SMOKE) {
 		lua_createtable(L, (int)q->kinds.count, 0);
 		for (size_t i = 0; i < q->kinds.count; i++) {

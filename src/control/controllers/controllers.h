@@ -1,5 +1,5 @@
-/* control/controllers/controllers.h - one controller per policy kind. A controller selects the subjects, calls the
- * policy, validates its result, and then proposes entries or replies to the waiting request. */
+/* control/controllers/controllers.h - one controller per policy kind. A controller selects the subjects, passes them
+ * to control/calls/, and then proposes entries or replies to the waiting request. */
 #ifndef CONTROL_CONTROLLERS_CONTROLLERS_H
 #define CONTROL_CONTROLLERS_CONTROLLERS_H
 

@@ -220,6 +220,20 @@ void spec_push_view(lua_State *L, struct spec_cluster *c, int box)
 	lua_setiuservalue(L, -2, 1);
 }
 
+void spec_push_borrowed(lua_State *L, struct fsm *fsm, const struct cluster_view *view)
+{
+	struct spec_cluster *c = spec_push_cluster(L);
+	c->fsm = fsm;
+	c->is_borrowed = true;
+	c->view = *view;
+	memcpy(c->servers, view->servers, view->server_count * sizeof(c->servers[0]));
+	c->view.servers = c->servers;
+	c->view.scratch = &c->scratch;
+	c->view.log = &c->log;
+	spec_push_view(L, c, -1);
+	lua_remove(L, -2);
+}
+
 struct spec_cluster *spec_check_cluster(lua_State *L, int arg)
 {
 	if (!cluster_view_at(L, arg) || lua_getiuservalue(L, arg, 1) != LUA_TUSERDATA)

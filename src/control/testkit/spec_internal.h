@@ -61,6 +61,8 @@ LUA_JUMPS void spec_apply_entries(lua_State *L, struct spec_cluster *c);
 void spec_drop_entries(struct spec_cluster *c);
 LUA_JUMPS void spec_open_view(lua_State *L, struct spec_cluster *c);
 LUA_JUMPS void spec_push_view(lua_State *L, struct spec_cluster *c, int box); /* box: where spec_push_cluster left it */
+/* Pushes a cluster over a node's own state. Nothing is copied until a step changes it. */
+LUA_JUMPS void spec_push_borrowed(lua_State *L, struct fsm *fsm, const struct cluster_view *view);
 
 /* ---- spec_records.c ---- */
 

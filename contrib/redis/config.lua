@@ -103,10 +103,15 @@ rules["tls-replication"] = function(words, options)
   return (words[2] or ""):lower() == "yes" and not options.redis_tls_cert and "enable TLS with --redis-tls-cert instead"
 end
 
+---@param words any
+---@return any
 function rules.maxclients(words)
   return (tonumber(words[2] or "") or math.huge) < 16 and "replicas and the agent need connections; allow at least 16"
 end
 
+---@param words any
+---@param options any
+---@return any
 function rules.user(words, options)
   for i = 3, #words do
     if words[i]:lower() == "nopass" and words[2] == "default" and options.redis_password_file then

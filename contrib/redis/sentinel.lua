@@ -47,6 +47,7 @@ end
 ---@type table<string, fun(a: table): any>
 local queries = {}
 
+---@return any
 function queries.sentinels()
   local list = {}
   for i, agent in ipairs(directory.other_agents()) do
@@ -56,6 +57,8 @@ function queries.sentinels()
   return list
 end
 
+---@param a table
+---@return table reply
 function queries.master(a)
   return describe(a, #directory.other_agents())
 end
@@ -65,6 +68,8 @@ queries["get-master-addr-by-name"] = function(a)
   return host and { host, port } or false
 end
 
+---@param a table
+---@return table reply
 function queries.replicas(a)
   local list, primary_host, primary_port = {}, directory.locate_primary(a)
   for _, replica in ipairs(a.replicas or {}) do
@@ -80,6 +85,8 @@ function queries.replicas(a)
 end
 queries.slaves = queries.replicas
 
+---@param a table
+---@return any
 function queries.ckquorum(a)
   return directory.locate_primary(a) and { ok = "OK veena can fail this shard over" } or
     { err = "NOQUORUM this agent knows no primary for the shard" }
@@ -103,6 +110,10 @@ end
 ---@type table<string, fun(session: redis.Session, ...: string): any>
 local commands = {}
 
+---@param session any
+---@param query string?
+---@param name string?
+---@return any reply
 function commands.sentinel(session, query, name)
   query = (query or ""):lower()
   if query == "masters" then
@@ -121,12 +132,15 @@ function commands.sentinel(session, query, name)
   return query ~= "get-master-addr-by-name" and { err = "ERR No such master with that name" }
 end
 
+---@return any reply
 function commands.role()
   local names = {}
   directory.each(function(name) names[#names + 1] = name end)
   return { "sentinel", names }
 end
 
+---@param session any
+---@return string reply
 function commands.info(session)
   local lines, agents = {}, #directory.other_agents() + 1
   directory.each(function(name, a)
@@ -142,6 +156,10 @@ end
 
 ---- The session
 
+---@param session any
+---@param first string?
+---@param second string?
+---@return any reply
 function commands.auth(session, first, second)
   local user, password = second and first or "default", second or first or ""
   if not net.password and not second then
@@ -153,6 +171,10 @@ function commands.auth(session, first, second)
   return OK
 end
 
+---@param session any
+---@param version any
+---@param ... string
+---@return any reply
 function commands.hello(session, version, ...)
   if version and version ~= "2" and version ~= "3" then
     return { err = "NOPROTO unsupported protocol version" }
@@ -180,6 +202,10 @@ function commands.hello(session, version, ...)
     "mode", "sentinel", "modules", {} }
 end
 
+---@param session any
+---@param action string?
+---@param name string?
+---@return any reply
 function commands.client(session, action, name)
   action = (action or ""):lower()
   session.name = action == "setname" and name or session.name
@@ -187,13 +213,21 @@ function commands.client(session, action, name)
     action:find("^set") and OK or { err = "ERR unknown subcommand" }
 end
 
+---@param session any
+---@param text string?
+---@return any reply
 function commands.ping(session, text)
   return session.count > 0 and not session.is_resp3 and { "pong", text or "" } or text or { ok = "PONG" }
 end
 
+---@return any reply
 function commands.command() return {} end
+---@return any reply
 function commands.quit() return OK end
 
+---@param session any
+---@param ... string
+---@return any reply
 function commands.veena(session, ...)
   if session.user ~= "default" then
     return { err = "NOPERM only the user default may run VEENA" }

@@ -275,6 +275,7 @@ function Shard:start()
 end
 
 -- Ends the server with an RDB, from which its next start can continue the replication stream. The AOF cannot do that.
+---@return any
 function Shard:stop()
   local server, at = self.process, self.at
   if not server then

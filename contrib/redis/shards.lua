@@ -116,6 +116,8 @@ local function ask_operator()
   return function() return entered end
 end
 
+---@param name string?
+---@param addr any
 function commands.import(name, addr)
   local shard, host, port = find_shard(name), net.split(addr)
   local password = o.source_password_file and check(credentials.read_password(o.source_password_file))
@@ -180,10 +182,14 @@ local function load_shard(shard, path)
   print(("%s has the data of %s"):format(shard.name, path))
 end
 
+---@param name string?
+---@param path any
 function commands.load(name, path)
   load_shard(find_shard(name), path)
 end
 
+---@param topic any
+---@param dir any
 function commands.restore(topic, dir)
   local shards = list_shards(topic)
   local function path_of(partition) return ("%s/%s-%d.rdb"):format(dir, topic, partition) end
@@ -198,6 +204,8 @@ function commands.restore(topic, dir)
   end
 end
 
+---@param topic any
+---@param dir any
 function commands.backup(topic, dir)
   local shards = list_shards(topic)
   check(loop.execute{ "mkdir", "-p", "-m", "700", "--", dir }, "cannot create " .. dir)

@@ -59,7 +59,7 @@ groups:
         for: 1m
         labels: { severity: page }
         annotations:
-          summary: "{{ or $labels.cluster $labels.job }}: {{ $value }} partitions have no live owner; see veena assignments --health offline"
+          summary: "{{ or $labels.cluster $labels.job }}: {{ $value }} partitions are not served; see veena assignments --health offline"
       - alert: VeenaBelowMinInSync
         expr: max by (cluster, job, namespace) (veena_partitions_unhealthy{health="below_min_in_sync"}) > 0
         for: 1m

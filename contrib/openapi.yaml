@@ -368,6 +368,32 @@ paths:
         "4XX": { $ref: "#/components/responses/error" }
         "5XX": { $ref: "#/components/responses/error" }
       tags: [members]
+  "/v1/cluster/members/{id}/faults":
+    post:
+      operationId: member_faults
+      summary: "Report what a broker cannot serve or reach"
+      description: "Permission: member. Any node forwards this request to the leader."
+      parameters:
+        - { name: id, in: path, description: "Member id", required: true, schema: { type: string } }
+        - { $ref: "#/components/parameters/idempotency_key" }
+        - { $ref: "#/components/parameters/x_veena_session" }
+      requestBody:
+        content: { application/json: { schema: { $ref: "#/components/schemas/member_faults" } } }
+        required: true
+      responses:
+        "200":
+          content: { application/json: { schema: { $ref: "#/components/schemas/barrier" } } }
+          description: OK
+          headers:
+            ETag: { $ref: "#/components/headers/ETag" }
+            Idempotency-Replayed: { $ref: "#/components/headers/Idempotency-Replayed" }
+            X-Veena-Applied: { $ref: "#/components/headers/X-Veena-Applied" }
+            X-Veena-Cluster: { $ref: "#/components/headers/X-Veena-Cluster" }
+            X-Veena-Index: { $ref: "#/components/headers/X-Veena-Index" }
+            X-Veena-Node: { $ref: "#/components/headers/X-Veena-Node" }
+        "4XX": { $ref: "#/components/responses/error" }
+        "5XX": { $ref: "#/components/responses/error" }
+      tags: [members]
   "/v1/cluster/members/{id}/forget":
     post:
       operationId: member_forget
@@ -410,7 +436,9 @@ paths:
           schema: { type: integer, format: int64, minimum: 0 }
         - { $ref: "#/components/parameters/idempotency_key" }
         - { $ref: "#/components/parameters/x_veena_session" }
-      requestBody: { content: { application/json: { schema: { $ref: "#/components/schemas/empty" } } }, required: true }
+      requestBody:
+        content: { application/json: { schema: { $ref: "#/components/schemas/member_heartbeat" } } }
+        required: true
       responses:
         "200":
           content: { application/json: { schema: { $ref: "#/components/schemas/member_state" } } }
@@ -3093,6 +3121,10 @@ components:
     assignment:
       type: object
       properties:
+        fault:
+          type: string
+          enum: [down, server_down, unresponsive, failed, no_lease, starting, not_started, isolated]
+        fault_reason: { type: string }
         leader_epoch: { type: integer, format: int64, minimum: 0 }
         move_id: { type: integer, format: int64, minimum: 0 }
         owner_id: { type: string }
@@ -3134,7 +3166,13 @@ components:
     barrier: { type: object, properties: { index: { type: integer, format: int64, minimum: 0 } }, required: [index] }
     blocker:
       type: object
-      properties: { member: { type: string }, status: { type: string } }
+      properties:
+        fault:
+          type: string
+          enum: [down, server_down, unresponsive, failed, no_lease, starting, not_started, isolated]
+        fault_reason: { type: string }
+        member: { type: string }
+        status: { type: string }
       required: [member, status]
     budget:
       type: object
@@ -3681,7 +3719,13 @@ components:
         addr: { type: string }
         broker_status: { type: string, enum: [active, silent, stopped] }
         decommission_blocked: { type: array, items: { $ref: "#/components/schemas/reason" } }
+        delayed: { type: boolean }
         draining: { type: boolean }
+        failures: { type: integer, format: int64, minimum: 0 }
+        fault:
+          type: string
+          enum: [down, server_down, unresponsive, failed, no_lease, starting, not_started, isolated]
+        fault_reason: { type: string }
         features: { type: array, items: { type: string } }
         heartbeat_age_seconds: { type: integer, format: int64, minimum: 0 }
         id: { type: string }
@@ -3691,6 +3735,7 @@ components:
         outbound_moves: { type: integer, format: int64, minimum: 0 }
         owned_partitions: { type: integer, format: int64, minimum: 0 }
         placeable: { type: boolean }
+        prompt: { type: integer, format: int64, minimum: 0 }
         replicas: { type: integer, format: int64, minimum: 0 }
         status: { type: string, enum: [alive, dead] }
         store_id: { type: string }
@@ -3727,6 +3772,14 @@ components:
         op: { type: string, enum: [put, delete] }
         record: { $ref: "#/components/schemas/member_record" }
       required: [op, index, key, domain, record]
+    member_faults:
+      type: object
+      additionalProperties: false
+      properties:
+        broker: { type: string, description: "Why the whole broker cannot serve" }
+        replicas: { type: array, items: { $ref: "#/components/schemas/replica_fault" }, maxItems: 1000 }
+        sequence: { type: integer, description: "Rises with each report of a session", format: int64, minimum: 1 }
+      required: [sequence]
     member_group:
       type: object
       properties:
@@ -3743,6 +3796,11 @@ components:
         alive: { type: integer, format: int64, minimum: 0 }
         down: { type: integer, format: int64, minimum: 0 }
       required: [alive, down]
+    member_heartbeat:
+      type: object
+      additionalProperties: false
+      properties:
+        lease_valid: { type: boolean, description: "False if the broker's lease had run out when it sent this" }
     member_leave:
       type: object
       additionalProperties: false
@@ -3778,12 +3836,19 @@ components:
       properties:
         addr: { type: string }
         broker_status: { type: string, enum: [active, silent, stopped] }
+        delayed: { type: boolean }
         draining: { type: boolean }
+        failures: { type: integer, format: int64, minimum: 0 }
+        fault:
+          type: string
+          enum: [down, server_down, unresponsive, failed, no_lease, starting, not_started, isolated]
+        fault_reason: { type: string }
         features: { type: array, items: { type: string } }
         id: { type: string }
         kind: { type: string, enum: [server, broker] }
         labels: { type: object, additionalProperties: { type: string } }
         placeable: { type: boolean }
+        prompt: { type: integer, format: int64, minimum: 0 }
         status: { type: string, enum: [alive, dead] }
         store_id: { type: string }
         tags: { type: object, additionalProperties: { type: string } }
@@ -4233,7 +4298,13 @@ components:
             addr: { type: string }
             broker_status: { type: string, enum: [active, silent, stopped] }
             decommission_blocked: { type: array, items: { $ref: "#/components/schemas/reason" } }
+            delayed: { type: boolean }
             draining: { type: boolean }
+            failures: { type: integer, format: int64, minimum: 0 }
+            fault:
+              type: string
+              enum: [down, server_down, unresponsive, failed, no_lease, starting, not_started, isolated]
+            fault_reason: { type: string }
             features: { type: array, items: { type: string } }
             heartbeat_age_seconds: { type: integer, format: int64, minimum: 0 }
             id: { type: string }
@@ -4243,6 +4314,7 @@ components:
             outbound_moves: { type: integer, format: int64, minimum: 0 }
             owned_partitions: { type: integer, format: int64, minimum: 0 }
             placeable: { type: boolean }
+            prompt: { type: integer, format: int64, minimum: 0 }
             replicas: { type: integer, format: int64, minimum: 0 }
             status: { type: string, enum: [alive, dead] }
             store_id: { type: string }
@@ -4437,6 +4509,17 @@ components:
         leo: { type: integer, format: int64, minimum: 0 }
         replaces: { type: string }
       required: [id, in_sync]
+    replica_fault:
+      type: object
+      additionalProperties: false
+      properties:
+        leader_epoch: { type: integer, format: int64, minimum: 0 }
+        partition: { type: integer, format: int64, minimum: 0 }
+        reason: { type: string, description: "Cut to 200 bytes" }
+        state: { type: string, enum: [failed, starting, leader_unreachable] }
+        topic: { type: string }
+        topic_id: { type: string, description: "The item is ignored unless the topic has this id" }
+      required: [topic, topic_id, partition, state]
     replica_report:
       type: object
       additionalProperties: false
@@ -4501,6 +4584,10 @@ components:
         addr: { type: string }
         alive: { type: boolean }
         epoch: { type: integer, format: int64, minimum: 0 }
+        fault:
+          type: string
+          enum: [down, server_down, unresponsive, failed, no_lease, starting, not_started, isolated]
+        fault_reason: { type: string }
         leader: { type: string }
         partition: { type: integer, format: int64, minimum: 0 }
         version: { type: integer, format: int64, minimum: 0 }

@@ -5,6 +5,7 @@ local EXIT = require "veena.exit_codes"
 local api = require "veena.member.api"
 local client = require "veena.client"
 local descriptors = require "veena.member.descriptors"
+local faults = require "veena.member.faults"
 local inventory = require "veena.member.inventory"
 local load = require "veena.member.load"
 local loop = require "veena.member.loop"
@@ -39,6 +40,7 @@ local watchdog = require "veena.member.watchdog"
 ---@field event_driven boolean?
 ---@field near integer?
 ---@field byte_offsets boolean?
+---@field early_handover boolean?
 ---@field watch_all boolean?
 
 ---@class member.Node
@@ -61,10 +63,14 @@ local watchdog = require "veena.member.watchdog"
 ---@field dropping string? the key of the partition that is being deleted
 ---@field changed member.Signal the view, the lease or an in-sync set changed
 ---@field report_due member.Signal
+---@field troubled table<member.Partition, boolean> those that may have a fault to report
+---@field fault string? why the whole broker cannot serve
+---@field faults_due member.Signal
+---@field prompted member.Signal veena has asked for a heartbeat
 ---@field stopping boolean? set it to start a controlled shutdown
 
 local member = { log = api.log, has_lease = session.has_lease, key_of = view.key_of,
-  client_limit = descriptors.client_limit }
+  client_limit = descriptors.client_limit, fail = faults.fail_broker }
 
 local OPTIONS = {
   { name = "id", kind = "text" }, { name = "dir", kind = "text" }, { name = "addr", kind = "text" },
@@ -77,7 +83,7 @@ local STOP_TIMEOUT_S = 30
 local TASKS = {
   { session.run, "urgent" }, { view.run, "urgent" }, { partitions.follow_lease, "urgent" },
   { partitions.run, "normal" }, { replicas.run, "normal" }, { inventory.run, "normal" }, { load.run, "normal" },
-  { partitions.dispatch, "bulk" }, { inventory.sweep, "bulk" },
+  { faults.run, "normal" }, { partitions.dispatch, "bulk" }, { inventory.sweep, "bulk" },
 }
 
 local function require_that(condition, format, ...)
@@ -154,7 +160,8 @@ function member.run(driver, args, file)
   client.current:password()
   local node = { id = o.id, driver = driver, options = o, partitions = {}, leaderless = {}, unassigned_since = {},
     schedule = schedule.new(), unchecked = queue.new(), watched = {}, unreported = queue.new(),
-    tick_until = 0, changed = loop.signal(), report_due = loop.signal() }
+    tick_until = 0, changed = loop.signal(), report_due = loop.signal(),
+    troubled = {}, faults_due = loop.signal(), prompted = loop.signal() }
   loop.on_terminate(function()
     node.stopping = true
     node.changed:notify()

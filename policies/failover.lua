@@ -2,21 +2,28 @@
 -- Elects a new leader for a replicated partition.
 --
 -- A silent leader has failover_after_s to return. Then the live in-sync replica that leads the fewest partitions takes
--- over. Ties go to the lower id, and draining members come last.
+-- over. Ties go to the lower id. Members that are not placeable, such as cordoned or flapping ones, come later, and
+-- draining members last.
 --
--- If no live replica is in sync, an eligible one takes over. Failing that, the partition waits until the core has
--- compared the logs.
+-- If no live replica is in sync, an eligible one takes over, and then a complete one that has a fault. Failing that,
+-- the partition waits until the core has compared the logs.
+--
+-- A leader with a fault hands over immediately, but only to a complete replica without one.
 --
 -- A draining leader hands over immediately, but only to an in-sync replica on a member that is not draining.
 
 local failover = {}
 
 -- Candidates, from the safest to the least safe.
-local TIERS = {
-  { reason = "in sync, and leads the fewest partitions", fits = function(r) return r.in_sync and not r.lagging end },
-  { reason = "eligible: it holds every acknowledged record", fits = function(r) return r.eligible end },
+local WORKING = {
+  { reason = "in sync, and leads the fewest partitions",
+    fits = function(r) return r.in_sync and not r.lagging and not r.fault end },
+  { reason = "eligible: it holds every acknowledged record", fits = function(r) return r.eligible and not r.fault end },
   -- A new leader overstates the high watermark, so an in-sync replica that has not reached it yet is still complete.
-  { reason = "in sync, but still catching up", fits = function(r) return r.in_sync end },
+  { reason = "in sync, but still catching up", fits = function(r) return r.in_sync and not r.fault end },
+}
+local LAST_RESORT = {
+  { reason = "complete, though it has a fault", fits = function(r) return r.in_sync or r.eligible end },
   -- The core marks `best` on an unclean topic, or once every replica has reported its log end.
   { reason = "unclean election of the out-of-sync replica with the best log", fits = function(r) return r.best end },
 }
@@ -29,21 +36,42 @@ local function member(cluster, id)
   return members[id]
 end
 
--- Returns the best replica that `fits` accepts and whose member has a recent heartbeat, or nil.
-local function best(cluster, assignment, fits)
-  local replicas, chosen, fewest = assignment.replicas or {}, nil, nil
+-- Returns the best replica that `fits` accepts and whose member has a recent heartbeat, or nil. With `early`, the
+-- replica must be one that need not wait for the leader's lease.
+local function best(cluster, assignment, fits, early)
+  local replicas, chosen, lowest, fewest = assignment.replicas or {}, nil, nil, nil
   for i = 1, #replicas do
     local replica = replicas[i]
-    local m = replica.id ~= assignment.owner_id and fits(replica) and member(cluster, replica.id)
+    local m = replica.id ~= assignment.owner_id and fits(replica) and (replica.early or not early) and
+      member(cluster, replica.id)
     if m and m.status == "alive" and m.silent_s < wait then
-      local leads = cluster:counts(m.id).leads
-      if not chosen or (chosen.draining and not m.draining) or
-        (m.draining == chosen.draining and (leads < fewest or (leads == fewest and m.id < chosen.id))) then
-        chosen, fewest = m, leads
+      local rank, leads = m.draining and 2 or m.placeable and 0 or 1, cluster:counts(m.id).leads
+      if not chosen or rank < lowest or
+        (rank == lowest and (leads < fewest or (leads == fewest and m.id < chosen.id))) then
+        chosen, lowest, fewest = m, rank, leads
       end
     end
   end
   return chosen and chosen.id
+end
+
+local function best_of(cluster, assignment, tiers, early)
+  for _, tier in ipairs(tiers) do
+    local next_leader = best(cluster, assignment, tier.fits, early)
+    if next_leader then
+      return next_leader, tier.reason
+    end
+  end
+end
+
+-- A leader that is starting makes progress. An unresponsive one cannot be told to stop, so its lease still counts.
+local function despite_heartbeats(cluster, assignment)
+  local problem = assignment.owner_id .. " cannot serve: " .. (assignment.fault_reason or assignment.fault)
+  if assignment.fault == "starting" then
+    return nil, assignment.owner_id .. " is still taking over"
+  end
+  local next_leader = best_of(cluster, assignment, WORKING, assignment.fault == "unresponsive")
+  return next_leader, next_leader and problem or "no working replica can take over yet, and " .. problem
 end
 
 -- A healthy leader is replaced only if it is draining.
@@ -53,7 +81,7 @@ local function while_it_serves(cluster, assignment, leader)
   end
   local next_leader = best(cluster, assignment, function(r)
     local m = member(cluster, r.id)
-    return r.in_sync and not r.lagging and m and not m.draining
+    return r.in_sync and not r.lagging and not r.fault and m and not m.draining
   end)
   return next_leader, next_leader and leader.id .. " is draining" or "no in-sync replica is on a non-draining member"
 end
@@ -76,18 +104,18 @@ function failover.elect(cluster, assignment)
   end
   local leader = member(cluster, assignment.owner_id)
   if leader and leader.silent_s < wait and not has_left(cluster, leader) then
-    if leader.status == "alive" then
+    if assignment.fault then
+      return despite_heartbeats(cluster, assignment)
+    elseif leader.status == "alive" then
       return while_it_serves(cluster, assignment, leader)
     end
     return nil, string.format("%s may come back within %d s", leader.id, wait)
   end
-  for _, tier in ipairs(TIERS) do
-    local next_leader = best(cluster, assignment, tier.fits)
-    if next_leader then
-      return next_leader, tier.reason
-    end
+  local next_leader, reason = best_of(cluster, assignment, WORKING)
+  if not next_leader then
+    next_leader, reason = best_of(cluster, assignment, LAST_RESORT)
   end
-  return nil, "no live replica is in sync"
+  return next_leader, reason or "no live replica is in sync"
 end
 
 return failover

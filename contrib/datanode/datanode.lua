@@ -15,11 +15,15 @@ local producer = require "producer"
 local term = require "veena.term"
 
 local RECORDS_MAX = 1000 -- per fetch
+local REPLY_S = 2 -- A follower that gets no reply for this long accuses its leader.
 local FREEZE_S = 10 -- A source of release 0.1.0 thaws by itself after this long.
 local SETTLE_S = 3 -- The target completes a move only while this much of the freeze is left.
 
 local driver = { options = { { name = "root", kind = "text" }, { name = "producer", kind = "flag" } },
   list = disk.list, close = disk.flush }
+
+-- A leader acknowledges only what every in-sync replica has fetched, and its successor no longer fetches from it.
+driver.early_handover = true
 
 function driver.configure(options)
   disk.root, disk.id = options.root or error("--root is required: the directory that the brokers share", 0), options.id
@@ -95,6 +99,8 @@ end
 function driver.follow(p)
   disk.require_broker(p.assignment.owner_id)
   local log, reply = log_of(p), disk.receive(p.key .. ".records")
+  p.state.replied = not reply and p.state.replied or loop.now()
+  p:accuse(loop.now() - p.state.replied > REPLY_S and "no reply to a fetch" or nil)
   if reply and reply.epoch == p.epoch and reply.for_end == #log then
     if reply.is_same then
       disk.append(p.key, log, reply.records)

@@ -27,6 +27,11 @@ local TITLES = { "ID", "KIND", "STATUS", "PLACEABLE", "DRAINING", "OWNED", "RAFT
 local SPARE = { 5, 4 } -- columns that can be missed where there is little room
 
 local function show_blocked(m)
+  if m.fault then
+    print(("%s does not serve: %s (%s)"):format(m.id, output.clean(m.fault_reason), m.fault))
+  elseif m.delayed then
+    print(("%s gets no new work for now; recent failures: %d"):format(m.id, m.failures or 0))
+  end
   for _, reason in ipairs(m.decommission_blocked or {}) do
     print(("%s cannot leave yet: %s (%s)"):format(m.id, output.clean(reason.message), reason.code))
   end

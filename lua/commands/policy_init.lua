@@ -95,6 +95,8 @@ local TYPES = [[
 ---@field placeable boolean
 ---@field last_heartbeat integer
 ---@field silent_s number
+---@field fault? string
+---@field fault_reason? string
 ---@field status_since? integer
 ---@field status_changes? integer
 ---@field stats? table<string, number?>
@@ -130,6 +132,9 @@ local TYPES = [[
 ---@class veena.Replica
 ---@field id string
 ---@field in_sync boolean
+---@field fault? string
+---@field fault_reason? string
+---@field early? boolean
 ---@field coming? boolean
 ---@field replaces? string
 ---@field eligible? boolean
@@ -144,6 +149,8 @@ local TYPES = [[
 ---@field partition integer
 ---@field state string
 ---@field owner_id string
+---@field fault? string
+---@field fault_reason? string
 ---@field version integer
 ---@field target_id? string
 ---@field move_id? integer

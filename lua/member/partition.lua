@@ -1,6 +1,7 @@
 -- One partition on this broker: its role, whether it may accept writes, and one call of the driver.
 
 local api = require "veena.member.api"
+local faults = require "veena.member.faults"
 local loop = require "veena.member.loop"
 local moves = require "veena.member.moves"
 local replicas = require "veena.member.replicas"
@@ -26,7 +27,7 @@ local partition = {}
 ---@field latest { assignment: table?, session: string?, role: string?, term: string? } the cache of `role_of`
 ---@field settled boolean? the driver has completed a callback in this term
 ---@field waiting boolean? the last step left something undone, so it is repeated even without an event
----@field failure { since: number, problem: any }? the last callback raised, as have all since that time
+---@field trouble member.Trouble
 ---@field lead table? the leader's state of replication
 ---@field frozen table? the move for which writes are frozen
 ---@field move table the target's progress
@@ -46,7 +47,7 @@ Partition.__index = Partition
 ---@return member.Partition
 function partition.new(node, key, a)
   return setmetatable({ key = key, topic = a.topic, topic_id = a.topic_id, partition = a.partition, node = node,
-    action = "serve " .. key, latest = {}, due = math.huge }, Partition)
+    action = "serve " .. key, latest = {}, trouble = {}, due = math.huge }, Partition)
 end
 
 local function role_of(p, a)
@@ -116,6 +117,9 @@ end
 
 Partition.fetched = replicas.fetched
 Partition.freeze = moves.freeze
+Partition.fail = faults.fail
+Partition.accuse = faults.accuse
+Partition.progress = faults.progress
 
 -- Gives up the leadership and the in-sync status, and returns once veena knows.
 ---@param data_lost boolean?

@@ -4,6 +4,7 @@
 -- `node.unchecked`, and it has a coroutine only while a callback runs.
 
 local api = require "veena.member.api"
+local faults = require "veena.member.faults"
 local loop = require "veena.member.loop"
 local partition = require "veena.member.partition"
 local session = require "veena.member.session"
@@ -28,20 +29,11 @@ local function needs_tick(p, started)
   return p.waiting or p.role ~= "idle" and (not node.driver.event_driven or started < node.tick_until)
 end
 
-local function finish(p, ok, problem)
-  p.running, p.busy_since = false, nil
-  if ok then
-    p.failure = nil
-  else
-    p.failure = p.failure or { since = loop.now() }
-    p.failure.problem = problem
-  end
-end
-
 local function call_driver(p)
   local node, started = p.node, loop.now()
   p.running, p.due = true, math.huge
-  finish(p, api.try(p.action, partition.step, p))
+  faults.finished(p, started, api.try(p.action, partition.step, p))
+  p.running, p.busy_since = false, nil
   if is_released(p) then
     node.partitions[p.key], node.leaderless[p.key] = nil, nil
     return
@@ -61,6 +53,7 @@ function partitions.dispatch(node)
     loop.start(call_driver, p)
     if p.running then
       node.watched[p.key] = true
+      faults.waiting(p)
     end
   end)
 end

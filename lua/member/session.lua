@@ -19,8 +19,12 @@ local RETRY_S = 0.1
 ---@field registration integer followers send it with each fetch
 ---@field index integer nothing is served before the view has reached it
 ---@field terms table the last response to a registration or heartbeat
+---@field protocol_3 boolean? the cluster has accepted that feature
 ---@field sent number when that request was sent
 ---@field lease_until number
+---@field prompt integer? the last prompt that was answered
+---@field faults string? identifies the last fault report that was accepted
+---@field fault_sequence integer?
 ---@field reported table<string, integer> the leader epoch in which each leaderless partition was reported
 
 local session = {}
@@ -100,8 +104,8 @@ end
 
 local function register(node)
   local sent, o = loop.now(), node.options
-  local features = { "lease", "min_in_sync", "fencing", "log_ends" }
-  for _, name in ipairs{ "byte_offsets", "load" } do
+  local features = { "lease", "min_in_sync", "fencing", "log_ends", "protocol_3" }
+  for _, name in ipairs{ "byte_offsets", "load", "early_handover" } do
     features[#features + 1] = node.driver[name] and name or nil
   end
   local response, code, message = api.request("register", "POST", session.path(node, "/v1/cluster/members"), { body = {
@@ -124,14 +128,26 @@ local function register(node)
   api.session, node.previous_session, o.fresh, node.view = response.session, nil, nil, view.new(response.cluster_id)
   node.session = { registration = response.registration, index = response.index, lease_until = 0, reported = {},
     terms = {}, sent = sent }
+  for _, name in ipairs(response.features or {}) do
+    node.session.protocol_3 = node.session.protocol_3 or name == "protocol_3"
+  end
   accept_terms(node, response, sent)
 end
 
+local function new_prompt(node)
+  local prompt = (node.view.members[node.id] or {}).prompt
+  return node.session and prompt ~= node.session.prompt and prompt or nil
+end
+
 local function heartbeat(node)
-  local sent = loop.now()
+  local sent, s, body = loop.now(), node.session, {}
+  if s.protocol_3 and sent >= session.lease_until(node) then
+    body.lease_valid = false
+  end
+  s.prompt = new_prompt(node) or s.prompt
   local path = session.path(node, ("/v1/cluster/members/%s/heartbeat"):format(node.id))
   local response, code = api.request("send a heartbeat", "POST", path,
-    { body = {}, timeout_s = math.max(0.5, node.session.terms.lease_ms / 3000) })
+    { body = body, timeout_s = math.max(0.5, s.terms.lease_ms / 3000) })
   if response then
     accept_terms(node, response, sent)
   elseif code == "session_replaced" then
@@ -156,7 +172,9 @@ function session.run(node)
     end
     node.changed:notify()
     local s = node.session
-    loop.sleep(math.max(RETRY_S / 2, s and s.sent + s.terms.heartbeat_ms / 1000 - loop.now() or 0))
+    if not new_prompt(node) then
+      node.prompted:wait(math.max(RETRY_S / 2, s and s.sent + s.terms.heartbeat_ms / 1000 - loop.now() or 0))
+    end
   end
 end
 

@@ -120,6 +120,9 @@ end
 local function apply_member(node, v, event)
   local before, record = v.members[event.key], event.op == "put" and event.record or nil
   v.members[event.key] = record
+  if record and record.prompt and event.key == node.id then
+    node.prompted:notify()
+  end
   if before and record and before.addr ~= record.addr then
     for key in pairs(node.partitions) do
       wake(node, key)

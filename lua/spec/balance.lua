@@ -14,9 +14,10 @@ local function replicas_of(c, a)
   return ids, healthy
 end
 
--- Counts the replicas in the rack of `id`, apart from the one on `without`.
+-- Counts the replicas in the rack of `id`, apart from the one on `without`. A member without a rack, among members that
+-- have one, may be in any of them.
 local function peers(state, a, id, without)
-  local count = 0
+  local count = state.has_racks and state.rack[id] == id and id ~= without and 1 or 0
   for _, r in ipairs(a.replicas) do
     count = count + (r.id ~= without and state.rack[r.id] == state.rack[id] and 1 or 0)
   end
@@ -68,7 +69,8 @@ function balance.check_settled(trial, all)
   local c, state, unreplicated = trial.cluster, { all = all, rack = {}, counts = {} }, {}
   local is_restricted = trial.has_allowed or c:setting("max_moves") < 2
   for _, m in ipairs(c:members()) do
-    state.rack[m.id] = m.tags[trial.site_tag] or m.id
+    state.rack[m.id] = m.tags[trial.site_tag] or m.labels[trial.site_tag] or m.id
+    state.has_racks = state.has_racks or state.rack[m.id] ~= m.id
     state.has_dead_replica = state.has_dead_replica or m.status == "dead" and c:counts(m.id).replicas > 0
   end
   for _, m in ipairs(all) do

@@ -8,6 +8,7 @@ local fleet = {}
 ---@field index integer position in the order of ids
 ---@field eligible boolean alive, placeable and not draining
 ---@field site any failure domain; nil if the member is its own
+---@field lacks_site boolean? most members have a site, so this one may be in any of them
 ---@field pool any
 ---@field weight number relative capacity; 1 on average
 ---@field singles integer unreplicated partitions, including planned changes
@@ -72,13 +73,15 @@ end
 ---@return balance.Member[] all
 ---@return balance.Member[] eligible
 ---@return boolean weighted whether the weights differ
+---@return boolean lacks_sites whether some member has `lacks_site`
 function fleet.read(cluster, options, with_status)
-  local all, eligible = cluster:fleet(with_status), {}
+  local all, eligible, siteless = cluster:fleet(with_status), {}, 0
   local site_tag, pool_tag = options.site_tag, options.pool_tag
   local has_callbacks = options.site or options.weight or options.pool or options.fits
   for i = 1, #all do
     local m = all[i]
     m.index, m.weight, m.site, m.pool = i, 1, m.tags[site_tag], m.tags[pool_tag] or ""
+    m.site = m.site or m.labels and m.labels[site_tag]
     if has_callbacks then
       m.record = cluster:member(m.id)
       m.eligible = m.eligible and (not options.fits or options.fits(m.record))
@@ -94,10 +97,14 @@ function fleet.read(cluster, options, with_status)
       m.pool = m.pool or ""
     end
     if m.eligible then
-      eligible[#eligible + 1] = m
+      eligible[#eligible + 1], siteless = m, siteless + (m.site and 0 or 1)
     end
   end
-  return all, eligible, (options.weight or options.weight_tag ~= "") and set_weights(eligible, options)
+  local lacks_sites = siteless > 0 and 2 * siteless <= #eligible and not options.site
+  for i = 1, lacks_sites and #eligible or 0 do
+    eligible[i].lacks_site = not eligible[i].site or nil
+  end
+  return all, eligible, (options.weight or options.weight_tag ~= "") and set_weights(eligible, options), lacks_sites
 end
 
 ---Returns a tie-breaker below 2^24 that changes with the member's count. Ties by id would form fixed groups of members,

@@ -53,6 +53,9 @@ local sites = { name = "sites" }
 ---@param from table?
 ---@return number
 function sites.cost(_, p, m, from)
+  if m.lacks_site and m ~= from and #p.members > (from and 1 or 0) then
+    return 1 -- It may share a site with another replica.
+  end
   local peers = 0
   for i = 1, m.site and #p.members or 0 do
     local other = p.members[i]

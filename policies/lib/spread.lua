@@ -33,13 +33,31 @@ local function place_by_quota(plan, topic, partitions, eligible)
   return require("lib.spread_quota")(plan.members, fit, partitions, plan.copies)
 end
 
+-- A member without a site could share one with any other. Such members get replicas only if the known sites are too
+-- few, and then count as one more site.
+local function with_known_sites(eligible, copies)
+  local known, sites, count = {}, {}, 0
+  for i = 1, #eligible do
+    local m = eligible[i]
+    if m.lacks_site then
+      m.site = ""
+    elseif m.site then
+      known[#known + 1], count, sites[m.site] = m, count + (sites[m.site] and 0 or 1), true
+    end
+  end
+  return count >= copies and known or eligible
+end
+
 function spread.place(cluster, topic, partitions, options)
   options = fleet.options(cluster, "spread.place", options, OPTIONS)
-  local members, eligible, weighted = fleet.read(cluster, options)
+  local members, eligible, weighted, lacks_sites = fleet.read(cluster, options)
   if #eligible == 0 then
     return {}, "no member is alive, placeable and not draining"
   end
   local copies = math.max(topic.replicas or 1, 1)
+  if copies > 1 and lacks_sites then
+    eligible = with_known_sites(eligible, copies)
+  end
   local plan = { cluster = cluster, options = options, has_allowed = cluster.has_allowed, members = members,
     copies = copies, rules = {} }
   for _, goal in ipairs((assert(goals.resolve(options.goals)))) do

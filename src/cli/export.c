@@ -314,6 +314,8 @@ static int count_losses_of(struct export *x, enum store_db db, struct err *e)
 	/* Leases end with their sessions. */
 	case STORE_X_HISTORY:
 	case STORE_X_BROKER:
+	case STORE_X_OBSERVED:
+	case STORE_X_CONDITIONS:
 	/* Derived. */
 	case STORE_X_META:
 	case STORE_X_CHECKSUMS:

@@ -168,9 +168,14 @@ static int64_t silence_ms(void *arg, struct str member)
 	return heartbeats_silence_ms(&c->heartbeats, member);
 }
 
-static void on_heartbeat(void *arg, struct str member)
+static void on_heartbeat(void *arg, struct str member, bool lease_valid)
 {
-	heartbeats_note_arrival(&((struct control *)arg)->heartbeats, member);
+	heartbeats_note_arrival(&((struct control *)arg)->heartbeats, member, lease_valid);
+}
+
+static uint32_t leaders_accused(void *arg)
+{
+	return atomic_load(&((struct control *)arg)->shared.leaders_accused);
 }
 
 static void wake_passes(void *arg)
@@ -196,6 +201,7 @@ void report_register(struct control *c)
 	    .last_word = last_word,
 	    .silence_ms = silence_ms,
 	    .heartbeat = on_heartbeat,
+	    .leaders_accused = leaders_accused,
 	    .wake = wake_passes,
 	});
 }

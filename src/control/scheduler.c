@@ -1,6 +1,6 @@
 /* Schedule the background controllers. Failover has its own lane, so that no plan or trial run delays it.
  *
- *   failover lane   heartbeat ages -> liveness -> lease timeouts -> elections -> member steps -> evictions
+ *   failover lane   heartbeat ages -> liveness -> faults -> lease timeouts -> elections -> member steps -> evictions
  *   pass lane       prune -> sweep -> recovery -> rebalance -> drain
  *
  * Applied entries wake a lane, and version counters tell it which controllers are affected. Timers cover the rest:
@@ -216,8 +216,10 @@ static void begin_term(struct passes *p, raft_term term, uint64_t now_ms)
 	p->drain_said[0] = '\0';
 	p->scan = (struct failover_scan){ 0 };
 	p->evictions.running = false;
-	if (p->is_failover)
+	if (p->is_failover) {
 		liveness_reset(p);
+		atomic_store(&p->lane.shared->leaders_accused, 0);
+	}
 }
 
 /* A paused kind stays wanted: it goes on as soon as it may. */
@@ -326,7 +328,7 @@ static uint64_t failover_lane_turn(struct passes *p, uint64_t now_ms)
 	if (changed) {
 		p->trigger = "change";
 		p->members_seen = lv->view.members->version;
-		p->wanted[POLICY_FAILOVER] = p->evictions.wanted = true;
+		p->wanted[POLICY_FAILOVER] = p->evictions.wanted = p->observer_wanted = true;
 	}
 	if (p->outstanding > 0)
 		return heard->looked_ms + look_ms;
@@ -337,6 +339,8 @@ static uint64_t failover_lane_turn(struct passes *p, uint64_t now_ms)
 		p->evictions.wanted |= evictions_need_scan(p);
 	}
 	heartbeats_publish(heard, lv, true);
+	if (looks || p->observer_wanted)
+		observer_turn(p, now_ms, looks);
 	if (looks)
 		leases_expire(p, now_ms);
 	if (looks && failover_needs_scan(p, look_ms))

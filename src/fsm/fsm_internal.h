@@ -360,6 +360,9 @@ MUST_CHECK int redundancy_backfill(struct apply *a, struct str key);
 /* Iterates over an index that is keyed by key_place. */
 MUST_CHECK int place_index_open(struct fsm_place_iter *it, struct store_txn *txn, enum store_db db,
                                 const struct fsm_place *after);
+/* The same for the keys of key_held that start with `member`. */
+MUST_CHECK int place_prefix_open(struct fsm_place_iter *it, struct store_txn *txn, enum store_db db, struct str member,
+                                 const struct fsm_place *after);
 /* First part of a key of x_unsettled: so many copies, too few; 0 = too many. */
 struct str copies_rank(size_t count);
 /* That of a row as it ought to be; "" = none. */

@@ -4,6 +4,7 @@
  * proposes it. A row, once there, never changes its meaning: the log holds it. */
 #include "fsm/partitions/protocol_internal.h"
 #include "fsm/recovery/recovery_internal.h"
+#include "fsm/serving/serving_internal.h"
 #include "fsm/users/users_internal.h"
 
 static fsm_command_fn *const commands[COMMAND_MAX + 1] = {
@@ -92,6 +93,9 @@ static fsm_command_fn *const commands[COMMAND_MAX + 1] = {
 	[CMD_BROKER_RENEW] = fsm_broker_renew,
 	[CMD_MEMBER_STEP] = fsm_member_step,
 	[CMD_IDEM_AMEND] = fsm_idem_amend,
+	[CMD_BROKER_FAULTS] = fsm_broker_faults,
+	[CMD_BROKER_MARKS] = fsm_broker_marks,
+	[CMD_EARLY_HANDOVER] = fsm_early_handover,
 };
 
 fsm_command_fn *fsm_command_of(unsigned type)

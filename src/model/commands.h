@@ -13,6 +13,7 @@
 #include <stdint.h>
 
 #include "codec/field.h"
+#include "model/faults.h"
 #include "model/protocol.h"
 #include "model/records.h"
 #include "model/recovery.h"
@@ -107,7 +108,10 @@
 	X(SETTING_3, 112, "setting of format 3", cmd_setting, cmd_setting_type)                                        \
 	X(BROKER_RENEW, 113, "broker heartbeat", cmd_broker_renew, cmd_broker_renew_type)                              \
 	X(MEMBER_STEP, 114, "member step", cmd_member_step, cmd_member_step_type)                                      \
-	X(IDEM_AMEND, 115, "amended idempotent response", cmd_idem_response, cmd_idem_response_type)
+	X(IDEM_AMEND, 115, "amended idempotent response", cmd_idem_response, cmd_idem_response_type)                   \
+	X(BROKER_FAULTS, 116, "broker faults", cmd_broker_faults, cmd_broker_faults_type)                              \
+	X(BROKER_MARKS, 117, "broker marks", cmd_broker_marks, cmd_broker_marks_type)                                  \
+	X(EARLY_HANDOVER, 118, "early handover", cmd_leader_elect, cmd_leader_elect_type)
 
 enum command_type {
 #define COMMAND_ENUM(name, number, text, tag, type) CMD_##name = (number),
@@ -116,7 +120,7 @@ enum command_type {
 };
 
 #define COMMAND_NARAD_MAX 37
-#define COMMAND_MAX 115 /* newest type this release applies: what a server reports as entry_types */
+#define COMMAND_MAX 118 /* newest type this release applies: what a server reports as entry_types */
 
 struct command_info {
 	unsigned type;                     /* enum command_type */

@@ -5,7 +5,8 @@
 #include "model/commands.h"
 
 /* In the order of the bits of enum broker_feature. */
-static const char *const feature_names[] = { "lease", "min_in_sync", "fencing", "log_ends", "byte_offsets", "load" };
+static const char *const feature_names[] = { "lease",        "min_in_sync", "fencing",    "log_ends",
+	                                     "byte_offsets", "load",        "protocol_3", "early_handover" };
 
 uint32_t broker_features_parse(const struct str_list *names)
 {

@@ -6,12 +6,14 @@
 
 /* The rules that a broker declares it follows. These bits are stored in the log. */
 enum broker_feature {
-	BROKER_LEASE = 1 << 0,        /* It stops writing when lease_ms runs out. */
-	BROKER_MIN_IN_SYNC = 1 << 1,  /* It acknowledges nothing below the topic's min_in_sync. */
-	BROKER_FENCING = 1 << 2,      /* Its reports name the assignment version and the follower's registration. */
-	BROKER_LOG_ENDS = 1 << 3,     /* It reports its log end for partitions without a leader. */
-	BROKER_BYTE_OFFSETS = 1 << 4, /* Its offsets count bytes, so the cluster's replica_lag does not apply. */
-	BROKER_LOAD = 1 << 5,         /* It sends load reports, so a new leader waits for one. */
+	BROKER_LEASE = 1 << 0,          /* It stops writing when lease_ms runs out. */
+	BROKER_MIN_IN_SYNC = 1 << 1,    /* It acknowledges nothing below the topic's min_in_sync. */
+	BROKER_FENCING = 1 << 2,        /* Its reports name the assignment version and the follower's registration. */
+	BROKER_LOG_ENDS = 1 << 3,       /* It reports its log end for partitions without a leader. */
+	BROKER_BYTE_OFFSETS = 1 << 4,   /* Its offsets count bytes, so the cluster's replica_lag does not apply. */
+	BROKER_LOAD = 1 << 5,           /* It sends load reports, so a new leader waits for one. */
+	BROKER_PROTOCOL_3 = 1 << 6,     /* It follows the rules of release 0.3.0. */
+	BROKER_EARLY_HANDOVER = 1 << 7, /* Once its successor acknowledges, it cannot, even within its lease. */
 };
 
 /* Unknown names are ignored, so that a newer broker can register with an older cluster. */
@@ -91,6 +93,7 @@ struct cmd_leader_elect {
 	bool unclean;  /* The new leader need not be in sync or eligible. */
 	bool handover; /* The current leader is responsive, so its lease is revoked instead of waited out. */
 	struct str reason;
+	bool early; /* Not stored: it selects the entry type CMD_EARLY_HANDOVER. */
 };
 
 /* The result of a leader's report on one replica, which may be its own. It always raises the version. */

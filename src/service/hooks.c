@@ -14,10 +14,15 @@ int64_t svc_control_silence_ms(struct str member)
 	return control.silence_ms ? control.silence_ms(control.arg, member) : -1;
 }
 
-void svc_control_note_heartbeat(struct str member)
+void svc_control_note_heartbeat(struct str member, bool lease_valid)
 {
 	if (control.heartbeat)
-		control.heartbeat(control.arg, member);
+		control.heartbeat(control.arg, member, lease_valid);
+}
+
+uint32_t svc_control_leaders_accused(void)
+{
+	return control.leaders_accused ? control.leaders_accused(control.arg) : 0;
 }
 
 bool svc_control_wake(void)

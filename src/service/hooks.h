@@ -217,7 +217,8 @@ struct svc_control_hooks {
 	void (*placed)(void *arg, uint64_t decision, enum svc_intent_outcome outcome, size_t count, const char *code,
 	               raft_index index);
 	int64_t (*silence_ms)(void *arg, struct str member);
-	void (*heartbeat)(void *arg, struct str member);
+	void (*heartbeat)(void *arg, struct str member, bool lease_valid);
+	uint32_t (*leaders_accused)(void *arg);
 	void (*wake)(void *arg);
 };
 void svc_set_control(const struct svc_control_hooks *hooks); /* copied; NULL: there is no control plane */
@@ -225,8 +226,10 @@ void svc_set_control(const struct svc_control_hooks *hooks); /* copied; NULL: th
 /* Without a control plane: nothing. */
 /* How long this Raft leader has not heard the member's broker, to within a second. -1: unknown. */
 int64_t svc_control_silence_ms(struct str member);
-void svc_control_note_heartbeat(struct str member); /* A valid heartbeat has arrived and is not yet applied. */
-bool svc_control_wake(void);                        /* Run the controllers now. False: there are none. */
+/* A valid heartbeat has arrived and is not yet applied. */
+void svc_control_note_heartbeat(struct str member, bool lease_valid);
+uint32_t svc_control_leaders_accused(void); /* 0 unless most are, and none is replaced for that reason. */
+bool svc_control_wake(void);                /* Run the controllers now. False: there are none. */
 size_t svc_control_faults(struct svc_policy_fault out[SVC_POLICY_FAULTS_MAX]);
 const char *svc_control_own_text(enum policy_kind kind, struct buf *out);
 bool svc_control_has_file(enum policy_kind kind);

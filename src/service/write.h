@@ -98,6 +98,7 @@ void svc_write_end_stage(struct svc_task *t, enum svc_stage stage); /* record it
 /* `type` must be the one in the operation's row. An absent OPTIONAL_BODY leaves `out` untouched. */
 bool svc_write_read_body(struct svc_task *t, const struct record_type *type, void *out, struct svc_answer *a);
 bool svc_write_check_rules(int rc, const struct record_fault *fault, const struct err *e, struct svc_answer *a);
+bool svc_write_body_is_empty(const struct svc_task *t);
 /* Reject all fields, so that a "dry_run" sent in the body is never ignored. */
 bool svc_write_no_body(struct svc_task *t, struct svc_answer *a);
 

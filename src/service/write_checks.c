@@ -114,15 +114,18 @@ bool svc_write_read_body(struct svc_task *t, const struct record_type *type, voi
 	return svc_write_check_rules(rc, &fault, &e, a);
 }
 
+/* What encoders make of nothing, and of an empty Lua table. */
+bool svc_write_body_is_empty(const struct svc_task *t)
+{
+	return t->rq.body.len == 0 || str_is(t->rq.body, "null") || str_is(t->rq.body, "[]");
+}
+
 bool svc_write_no_body(struct svc_task *t, struct svc_answer *a)
 {
 	static const struct record_type nothing = { .name = "nothing" };
 	char none;
 
-	/* What encoders make of nothing, and of an empty Lua table. */
-	if (t->rq.body.len == 0 || str_is(t->rq.body, "null") || str_is(t->rq.body, "[]"))
-		return true;
-	return svc_write_read_body(t, &nothing, &none, a);
+	return svc_write_body_is_empty(t) || svc_write_read_body(t, &nothing, &none, a);
 }
 
 void svc_write_no_content(struct svc_task *t, raft_index index, struct svc_answer *a)

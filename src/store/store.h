@@ -62,7 +62,9 @@
 	X(X_UNDER_REPLICATED, "x_under_replicated")                                                                    \
 	X(X_BELOW_MIN, "x_below_min")                                                                                  \
 	X(X_HISTORY, "x_history")                                                                                      \
-	X(X_TOKENS, "x_tokens")
+	X(X_TOKENS, "x_tokens")                                                                                        \
+	X(X_OBSERVED, "x_observed")                                                                                    \
+	X(X_CONDITIONS, "x_conditions")
 
 enum store_db {
 #define STORE_DB_ENUM(id, name) STORE_##id,

@@ -38,9 +38,10 @@ return {
 	-- Partitions
 	partition_state = "(placed,unplaced,moving,leaderless,owner_dead)",
 	assignment = [[topic topic_id partition:uint state:partition_state owner_id target_id? move_id?:uint pinned?:bool
-		version:uint leader_epoch?:uint replicas?:replica[] ]],
+		version:uint leader_epoch?:uint replicas?:replica[] +serving_fault]],
+	serving_fault = [[fault?:(down,server_down,unresponsive,failed,no_lease,starting,not_started,isolated) fault_reason?]],
 	replica = "id in_sync:bool coming?:bool replaces? leo?:uint eligible?:bool lagging?:bool best?:bool last_epoch?:uint",
-	route = "partition:uint leader addr alive:bool epoch:uint version:uint",
+	route = "partition:uint leader addr alive:bool +serving_fault epoch:uint version:uint",
 	topic_routes = "topic topic_id routes:route[]",
 	routes_change = "op:(put,delete) index:uint record?:topic_routes",
 	routes_event = "routes_change|progress_event|error_event",
@@ -76,7 +77,8 @@ return {
 
 	-- Members
 	member_record = [[id addr status:(alive,dead) draining:bool kind:(server,broker) placeable:bool tags:string{}
-		labels:string{} store_id? features?:string[] broker_status?:(active,silent,stopped)]],
+		labels:string{} store_id? features?:string[] broker_status?:(active,silent,stopped) +serving_fault
+		failures?:uint delayed?:bool prompt?:uint]],
 	member = [[+member_record owned_partitions:uint outbound_moves:uint voter:bool leader:bool
 		heartbeat_age_seconds:uint replicas?:uint decommission_blocked?:reason[] ]],
 	member_list = "members:member[]",
@@ -127,7 +129,7 @@ return {
 	topic_explanation = "index:uint partitions:explanation[]",
 	partition_explanation = "topic_explanation",
 	explanation = "partition:uint state since?:uint code reason blocked_by?:blocker decision_id? next",
-	blocker = "member status",
+	blocker = "member status +serving_fault",
 	pause = "kind:policy_kind paused:bool reason? author? since?:int until?:int",
 	control = "control:pause[]",
 	pause_result = "kind:policy_kind paused:bool aborted?:uint more?:bool",

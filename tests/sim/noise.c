@@ -40,6 +40,8 @@ static uint64_t draw(uint64_t n)
  * entry types back for as long as it is there: not while the cluster is to converge. */
 static bool is_unwanted(enum command_type type)
 {
+	if (type == CMD_EARLY_HANDOVER) /* It would bring brokers of its own. */
+		return true;
 	if (w.healing && (type == CMD_MEMBER_JOIN || type == CMD_MEMBER_EXTRA))
 		return true;
 	return w.plan.service && (type == CMD_SETTING || type == CMD_POLICY_PUSH || type == CMD_POLICY_PUSH_2 ||

@@ -21,6 +21,7 @@
 #include "fsm/fsm.h"
 #include "fsm/members/members.h"
 #include "fsm/partitions/assignments.h"
+#include "fsm/partitions/elections.h"
 #include "fsm/policies/policies.h"
 #include "fsm/recovery/recovery.h"
 #include "fsm/topics/topics.h"
@@ -93,6 +94,7 @@ enum dice_what {
 	DICE_KIND,
 	DICE_POLICY,
 	DICE_ACTION,
+	DICE_CONDITION,
 	DICE_ONE,
 	DICE_PARTITION,
 	DICE_PARTITIONS,
@@ -136,6 +138,7 @@ static const struct dice_rule dice_texts[] = {
 	{ "sealed tuple", "trust_anchor", DICE_ANCHOR },
 	{ "sealed tuple", NULL, DICE_NOTHING },
 	{ "recovered topic", "id", DICE_ID },
+	{ "replica fault", "state", DICE_CONDITION },
 	{ NULL, "predecessor", DICE_KEY },
 	{ NULL, "topic_id", DICE_ID },
 	{ "setting", "name", DICE_SETTING },
@@ -255,6 +258,7 @@ static inline struct str dice_text(struct command_dice *d, const struct record_t
 	case DICE_KIND: return DICE_WORD(d, "server", "broker");
 	case DICE_POLICY: return DICE_WORD(d, "drain", "placement", "weather");
 	case DICE_ACTION: return DICE_WORD(d, "create", "admin", "member");
+	case DICE_CONDITION: return DICE_WORD(d, "failed", "starting", "leader_unreachable");
 	default: return DICE_WORD(d, "one", "two", "h:1");
 	}
 }
@@ -465,12 +469,48 @@ static inline void dice_adjust(struct command_dice *d, enum command_type type, v
 		((struct cmd_recovery_topic *)payload)->expect_id = d->id;
 }
 
+/* An early handover needs a chain of events that chance never produces. Each call adds the next link, on a topic and
+ * brokers of its own. */
+static inline void dice_add_early_handover(struct command_dice *d, struct entry_builder *b)
+{
+	const struct str name = STR_LIT("early"), id = STR_LIT("eeeeeeeeeeeeeeee"),
+			 ids[] = { STR_LIT("e1"), STR_LIT("e2") };
+	const struct replica_fault accusation = { name, id, 0, 1, STR_LIT("leader_unreachable"), STR_LIT("") };
+	struct fsm_partition p;
+	struct fsm_observed o;
+	if (fsm_get_partition(d->txn, name, 0, &p) != 0) {
+		for (size_t i = 0; i < 2; i++) {
+			const struct cmd_member_register m = { .id = ids[i], .addr = STR_LIT("h:1"), .session = id };
+			entry_builder_add(b, CMD_BROKER_REGISTER,
+			                  &(struct cmd_broker_register){ .member = &m,
+			                                                 .features = BROKER_LEASE | BROKER_PROTOCOL_3 |
+			                                                             BROKER_EARLY_HANDOVER,
+			                                                 .lease_ms = 1 });
+		}
+		entry_builder_add(b, CMD_TOPIC_CREATE, &(struct topic){ .name = name, .id = id, .partitions = 1 });
+		entry_builder_add(b, CMD_TOPIC_REPLICAS,
+		                  &(struct cmd_topic_replicas){ name, id, .replicas = { .value = 2, .set = true } });
+		entry_builder_add(b, CMD_REPLICAS_PLACE, &(struct cmd_replicas_place){ name, id, 0, { ids, 2 } });
+	} else if (fsm_get_observed(d->txn, ids[0], &o) != 0 || !o.prompt) {
+		entry_builder_add(b, CMD_BROKER_FAULTS,
+		                  &(struct cmd_broker_faults){ ids[1], 1, .replicas = { &accusation, 1 } });
+	} else {
+		entry_builder_add(b, CMD_BROKER_MARKS,
+		                  &(struct cmd_broker_marks){ ids[0], o.version, .marks = MARK_UNRESPONSIVE });
+		entry_builder_add(b, CMD_EARLY_HANDOVER, &(struct cmd_leader_elect){ .at = p.at, .leader = ids[1] });
+	}
+}
+
 /* Adds one command of the type to an entry: mostly one that the state does not refuse, if a few draws find any, since
  * most names are free at a time and few partitions have copies. */
 static inline void dice_add(struct command_dice *d, enum command_type type, struct entry_builder *b)
 {
 	alignas(16) uint8_t payload[COMMAND_PAYLOAD_SIZE];
 	size_t tries = dice_roll(d, 4) ? 16 : 1;
+	if (type == CMD_EARLY_HANDOVER) {
+		dice_add_early_handover(d, b);
+		return;
+	}
 	do {
 		arena_reset(&d->arena);
 		memset(payload, 0, sizeof(payload));

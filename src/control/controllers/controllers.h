@@ -30,6 +30,8 @@ bool recovery_holds_partitions(const struct passes *p);
 void failover_turn(struct passes *p); /* starts or continues a scan */
 bool failover_needs_scan(struct passes *p, uint64_t elapsed_ms);
 void liveness_turn(struct passes *p, uint64_t now_ms);
+/* May bring the next look forward. Counting the leaders that have not started is costly, hence `checks_starts`. */
+void observer_turn(struct passes *p, uint64_t now_ms, bool checks_starts);
 void leases_expire(struct passes *p, uint64_t now_ms);
 bool evictions_need_scan(const struct passes *p);
 void evictions_turn(struct passes *p, uint64_t now_ms); /* starts or continues a scan */

@@ -1,4 +1,4 @@
-/* Remove silent brokers from the in-sync sets of the partitions that they follow.
+/* Remove silent and faulty brokers from the in-sync sets of the partitions that they follow.
  *
  * Until then the leader waits for the broker, which is safe. Elections therefore go first, and the work is split into
  * bounded entries. Nothing records its progress: a new controller scans again and finds what is left. */
@@ -7,10 +7,17 @@
 #include "control/controllers/topic_walk.h"
 #include "control/view/view_replicas.h"
 #include "fsm/changes/changes.h"
+#include "fsm/serving/serving.h"
 
 #define TURN_PARTITIONS 2000 /* A turn ends with the topic that reaches this. */
 
-static bool has_silent_follower(const struct cluster_view *v, struct str topic, uint32_t partition)
+static bool may_need_eviction(const struct fsm_member *m)
+{
+	return m->broker_status == FSM_BROKER_SILENT || m->observed.reason.len ||
+	       (m->observed.marks & MARK_UNRESPONSIVE) || fsm_has_reported(&m->observed, REPLICA_FAILED);
+}
+
+static bool has_lost_follower(const struct cluster_view *v, struct str topic, uint32_t partition)
 {
 	struct fsm_replicas set;
 	if (fsm_get_replicas(v->txn, topic, partition, &set) != 0)
@@ -18,7 +25,8 @@ static bool has_silent_follower(const struct cluster_view *v, struct str topic, 
 	for (size_t i = 1; i < set.count; i++) {
 		const struct fsm_member *m =
 		    set.items[i].in_sync ? fsm_members_find(v->members, set.items[i].id) : NULL;
-		if (m && m->broker_status == FSM_BROKER_SILENT)
+		if (m && (m->broker_status == FSM_BROKER_SILENT ||
+		          fsm_cannot_follow(v->txn, m->id, &m->observed, topic, partition)))
 			return true;
 	}
 	return false;
@@ -41,9 +49,10 @@ static void plan_topic(struct passes *p, const struct topic_walk *walk, uint64_t
 		fsm_topic_owner(&topic, walk->partitions[i], &leader);
 		/* A leader that is only late can return without a change that would start another scan. */
 		if (!fsm_member_is_serving(fsm_members_find(v->members, leader.owner)) ||
-		    !has_silent_follower(v, walk->topic, walk->partitions[i]))
+		    !has_lost_follower(v, walk->topic, walk->partitions[i]))
 			continue;
-		if (has_listened && view_member_is_responsive(v, leader.owner))
+		if (has_listened && view_member_is_responsive(v, leader.owner) &&
+		    !fsm_leader_fault(v->txn, v->members, leader.owner, walk->topic, walk->partitions[i]).cause)
 			partitions[count++] = walk->partitions[i];
 		else
 			p->evictions.retry = true;
@@ -61,8 +70,7 @@ static uint64_t hash_placements(const struct cluster_view *v)
 	raft_index version;
 	for (const struct fsm_member *m = v->members->rows; m < v->members->rows + v->members->count; m++) {
 		struct fsm_member_counts counts;
-		if (m->alive && m->broker_status == FSM_BROKER_SILENT &&
-		    fsm_get_member_counts(v->txn, m->id, &counts) == 0)
+		if (m->alive && may_need_eviction(m) && fsm_get_member_counts(v->txn, m->id, &counts) == 0)
 			replicas += (uint64_t)counts.leads + counts.follows;
 	}
 	if (replicas == 0 || fsm_get_domain_version(v->txn, FSM_DOMAIN_TOPICS, &version) != 0)
@@ -88,7 +96,7 @@ void evictions_turn(struct passes *p, uint64_t now_ms)
 	}
 	topic_walk_open(&walk, &p->lane.lv, &scan->position);
 	for (size_t i = 0; i < members->count && !SIM_FAULT("silent-follower-stays"); i++)
-		if (members->rows[i].broker_status == FSM_BROKER_SILENT)
+		if (may_need_eviction(&members->rows[i]))
 			topic_walk_add_member(&walk, members->rows[i].id, false);
 	entry_builder_init(&b);
 	for (size_t visited = 0; visited < TURN_PARTITIONS && topic_walk_next(&walk); visited += walk.count)

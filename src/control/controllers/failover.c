@@ -15,6 +15,7 @@
 #include "fsm/members/members.h"
 #include "fsm/partitions/assignments.h"
 #include "fsm/recovery/recovery.h"
+#include "fsm/serving/serving.h"
 #include "fsm/topics/topics.h"
 #include "model/commands.h"
 
@@ -34,20 +35,30 @@ static void begin_counting(struct lane_view *lv)
 
 /* ---- which partitions ---- */
 
-/* False: the partition is not replicated, or recovery from a backup holds it. */
+/* A member with one faulty replica keeps its other partitions. */
+static bool keeps_leader(const struct cluster_view *v, const struct fsm_partition *p)
+{
+	const struct fsm_member *m = fsm_members_find(v->members, p->leader);
+	return m && !m->draining && view_member_is_live(v, m->id) &&
+	       !fsm_leader_fault(v->txn, v->members, m->id, p->at.topic, (uint32_t)p->at.partition).cause;
+}
+
+/* False: the partition is not replicated or needs no successor, or recovery from a backup holds it. */
 static bool load(struct passes *p, struct str topic, uint32_t partition, struct failover_choice *out)
 {
 	struct lane_view *lv = &p->lane.lv;
 	arena_reset(&lv->scratch);
 	*out = (struct failover_choice){ 0 };
 	return !fsm_partition_is_held(lv->view.txn, topic, partition) &&
-	       view_get_partition(&lv->view, topic, partition, &out->partition) == 0;
+	       view_get_partition(&lv->view, topic, partition, &out->partition) == 0 &&
+	       !keeps_leader(&lv->view, &out->partition);
 }
 
 /* A controlled shutdown is served even while failover is paused, because the broker is waiting for it. */
 static bool needs_successors(const struct cluster_view *v, const struct fsm_member *m, bool paused)
 {
-	return m->broker_status == FSM_BROKER_STOPPED || (!paused && (m->draining || !view_member_is_live(v, m->id)));
+	return m->broker_status == FSM_BROKER_STOPPED ||
+	       (!paused && (m->draining || !view_member_is_live(v, m->id) || fsm_member_may_have_faults(m)));
 }
 
 /* ---- one entry, and the decision it is kept as ---- */

@@ -51,13 +51,31 @@ int64_t heartbeats_silence_ms(struct heartbeats *all, struct str id)
 	return age_ms;
 }
 
-void heartbeats_note_arrival(struct heartbeats *all, struct str id)
+struct heard *heartbeats_edit(struct heartbeats *all, struct str id)
+{
+	const struct heard *h = heartbeats_find(all, id);
+	return h ? &all->items[h - all->items] : NULL;
+}
+
+void heartbeats_note_arrival(struct heartbeats *all, struct str id, bool lease_valid)
+{
+	const uint64_t now_ms = lease_valid ? 0 : clock_mono_ms();
+	pthread_mutex_lock(&all->lock);
+	struct heard *h = heartbeats_edit(all, id);
+	if (h && h->broker.status != FSM_BROKER_STOPPED) {
+		const uint64_t since_ms = now_ms && h->lease.invalid_since_ms ? h->lease.invalid_since_ms : now_ms;
+		h->lease = (struct heard_lease){ true, since_ms, elapsed_ms(since_ms, now_ms) };
+		h->arrived = true;
+	}
+	pthread_mutex_unlock(&all->lock);
+}
+
+struct heard_lease heartbeats_lease(struct heartbeats *all, const struct heard *h)
 {
 	pthread_mutex_lock(&all->lock);
-	const struct heard *h = heartbeats_find(all, id);
-	if (h && h->broker.status != FSM_BROKER_STOPPED)
-		all->items[h - all->items].arrived = true;
+	const struct heard_lease lease = h->lease;
 	pthread_mutex_unlock(&all->lock);
+	return lease;
 }
 
 void heartbeats_publish(struct heartbeats *all, struct lane_view *lv, bool of_brokers)
@@ -113,6 +131,13 @@ static void carry_over(struct heard *h, const struct heard *before, uint64_t sta
 		h->lease_since_ms = before->lease_since_ms;
 	if (h->broker.longer.from == before->broker.longer.from)
 		h->longer_since_ms = before->longer_since_ms;
+	if (h->broker.registration == before->broker.registration && h->broker.status == FSM_BROKER_ACTIVE)
+		h->lease = before->lease;
+	if (h->lease.invalid_since_ms)
+		h->lease.invalid_since_ms += stalled_ms;
+	for (size_t i = 0; i < TIMER_COUNT; i++)
+		h->timers[i] = (struct heard_timer){ before->timers[i].key, before->timers[i].since_ms + stalled_ms };
+	h->unconfirmed = before->unconfirmed;
 }
 
 /* A broker that waits for the response to its heartbeat sends no other, so it is heard for as long as it waits. */

@@ -43,9 +43,10 @@ struct lane_shared {
 	_Atomic uint64_t leading_since_ms; /* monotonic */
 	_Atomic uint64_t intents[POLICY_KIND_COUNT][SVC_INTENT_OUTCOME_COUNT];
 	_Atomic uint32_t moves_source_dead, moves_target_dead; /* gauges of blocked moves */
-	_Atomic bool dead_refused; /* marking the silent voters dead would break the quorum */
-	_Atomic bool failing_over; /* the failover lane has proposals in flight */
-	_Atomic uint64_t wakeups;  /* calls of svc_control_wake */
+	_Atomic bool dead_refused;        /* marking the silent voters dead would break the quorum */
+	_Atomic uint32_t leaders_accused; /* how many, if they are the majority */
+	_Atomic bool failing_over;        /* the failover lane has proposals in flight */
+	_Atomic uint64_t wakeups;         /* calls of svc_control_wake */
 	struct pending pending;
 	struct decisions *decisions;
 };

@@ -43,6 +43,7 @@ struct passes {
 	bool is_failover; /* The failover lane; otherwise the pass lane. */
 	struct failover_scan scan;
 	struct eviction_scan evictions;
+	bool observer_wanted;
 	uint64_t wakeups;          /* lane_shared.wakeups before the view was opened */
 	raft_index index_seen;     /* of the last turn's view */
 	struct queue *completions; /* of struct node_completion */

@@ -6,8 +6,10 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "codec/utf8.h"
 #include "control/sandbox/lua_value.h"
 #include "control/testkit/spec_internal.h"
+#include "control/view/view_faults.h"
 #include "control/view/view_replicas.h"
 
 static void put(struct spec_cluster *c, struct fsm_report_key key, const void *value, size_t len)
@@ -47,6 +49,39 @@ static LUA_JUMPS void read_stats(lua_State *L, struct spec_cluster *c, int recor
 	fsm_stats_put(c->view.reports, key, &stats, c->view.reports_ms);
 }
 
+static LUA_JUMPS void read_fault(lua_State *L, struct spec_cluster *c, int record, struct fsm_report_key key)
+{
+	const int top = lua_gettop(L);
+	struct view_fault f = { .early = lua_getfield(L, record, "early") != LUA_TNIL && lua_toboolean(L, -1) };
+	const char *name = lua_getfield(L, record, "fault") == LUA_TNIL ? "" : luaL_checkstring(L, -1);
+	const char *reason = lua_getfield(L, record, "fault_reason") == LUA_TNIL ? name : luaL_checkstring(L, -1);
+	while (f.cause < FSM_FAULT_COUNT && !str_is(str_of(name), fsm_fault_names[f.cause]))
+		f.cause++;
+	if (f.cause == FSM_FAULT_COUNT || f.cause == FSM_FAULT_DOWN)
+		luaL_error(L,
+		           "unknown fault '%s'; expected failed, no_lease, starting, not_started, isolated, "
+		           "unresponsive or server_down",
+		           name);
+	utf8_copy_clean(f.reason, sizeof(f.reason), str_of(reason));
+	if (f.cause || f.early)
+		put(c, key, &f, sizeof(f));
+	lua_settop(L, top);
+}
+
+static LUA_JUMPS void read_replica_faults(lua_State *L, struct spec_cluster *c, int record,
+                                          const struct view_partition *p)
+{
+	const int top = lua_gettop(L);
+	const bool listed = lua_getfield(L, record, "replicas") == LUA_TTABLE;
+	for (lua_Integer i = 1; listed && lua_rawgeti(L, top + 1, i) == LUA_TTABLE; i++) {
+		lua_getfield(L, top + 2, "id");
+		read_fault(L, c, top + 2, view_fault_key(str_of(luaL_optstring(L, -1, "")), p->topic, p->partition));
+		lua_settop(L, top + 1);
+	}
+	read_fault(L, c, record, view_fault_key(p->owner.owner, p->topic, p->partition));
+	lua_settop(L, top);
+}
+
 void spec_read_member_load(lua_State *L, struct spec_cluster *c, int record, const struct member *m)
 {
 	const struct fsm_report_key key = fsm_member_key(FSM_REPORT_MEMBER_HISTORY, m->id);
@@ -59,6 +94,9 @@ void spec_read_member_load(lua_State *L, struct spec_cluster *c, int record, con
 	h.history.at = since;
 	h.history.changes = (uint32_t)read_count(L, record, "status_changes", h.history.changes);
 	put(c, key, &h, sizeof(h));
+	const struct fsm_report_key fault = view_fault_key(m->id, STR_LIT(""), 0);
+	put(c, fault, "", 0); /* A member that is described again has recovered, unless it says otherwise. */
+	read_fault(L, c, record, fault);
 	read_stats(L, c, record, fsm_member_key(FSM_REPORT_MEMBER_STATS, m->id));
 }
 
@@ -100,6 +138,7 @@ void spec_read_partition_load(lua_State *L, struct spec_cluster *c, int record, 
 	}
 	if (h.at || h.preferred[0] || replacing)
 		put(c, view_partition_key(FSM_REPORT_PARTITION_HISTORY, p), &h, sizeof(h));
+	read_replica_faults(L, c, record, p);
 	read_stats(L, c, record, view_partition_key(FSM_REPORT_PARTITION_STATS, p));
 	read_progress(L, c, record, view_partition_key(FSM_REPORT_MOVE, p));
 }

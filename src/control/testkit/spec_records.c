@@ -133,8 +133,9 @@ static LUA_JUMPS void register_broker(lua_State *L, struct spec_cluster *c, cons
 /* A member may be given as its id alone. */
 static LUA_JUMPS void add_member(lua_State *L, struct spec_cluster *c)
 {
-	static const char *const beyond[] = { "kind",  "placeable",    "tags",           "labels",   "silent_s",
-		                              "stats", "status_since", "status_changes", "features", NULL };
+	static const char *const beyond[] = { "kind",     "placeable", "tags",         "labels",
+		                              "silent_s", "stats",     "status_since", "status_changes",
+		                              "features", "fault",     "fault_reason", NULL };
 	if (lua_type(L, -1) == LUA_TSTRING) {
 		lua_newtable(L);
 		lua_pushvalue(L, -2);
@@ -274,8 +275,9 @@ static LUA_JUMPS struct opt_u64 field_offset(lua_State *L, int index, const char
 /* The copies of a partition: [{ id=, in_sync=, coming=, replaces= }], in sync when that is not said. */
 void spec_read_replicas(lua_State *L, struct spec_cluster *c, int index, bool is_description, struct fsm_replicas *out)
 {
-	static const char *const names[] = { "id",      "in_sync", "coming", "replaces",   "eligible",
-		                             "lagging", "best",    "leo",    "last_epoch", NULL };
+	static const char *const names[] = { "id",           "in_sync", "coming", "replaces",   "eligible",
+		                             "lagging",      "best",    "leo",    "last_epoch", "fault",
+		                             "fault_reason", "early",   NULL };
 	*out = (struct fsm_replicas){ 0 };
 	if (lua_getfield(L, index, "replicas") == LUA_TTABLE) {
 		const int list = lua_gettop(L);
@@ -359,9 +361,8 @@ static LUA_JUMPS void add_copies(lua_State *L, struct spec_cluster *c, const str
 static LUA_JUMPS void add_assignment(lua_State *L, struct spec_cluster *c)
 {
 	luaL_checktype(L, -1, LUA_TTABLE);
-	static const char *const beyond[] = {
-		"pinned", "replicas", "stats", "progress", "preferred", "moved_at", NULL
-	};
+	static const char *const beyond[] = { "pinned",   "replicas", "stats",        "progress", "preferred",
+		                              "moved_at", "fault",    "fault_reason", NULL };
 	struct fsm_replicas set;
 	struct assignment a;
 	spec_copy_table(L);
@@ -387,7 +388,8 @@ static LUA_JUMPS void add_assignment(lua_State *L, struct spec_cluster *c)
 	if (t) /* else the row is an orphan */
 		spec_read_partition_load(L, c, extra_at,
 		                         &(struct view_partition){ a.topic, fsm_topic_key_of(t->name, t->id),
-		                                                   (uint32_t)a.partition, .set = set });
+		                                                   (uint32_t)a.partition, .owner.owner = a.owner_id,
+		                                                   .set = set });
 }
 
 /* What was planned for a member and is not applied yet. */

@@ -2,6 +2,7 @@
  * has the same cluster before them, but for epochs, which begin at 1 there. */
 #include "codec/json.h"
 #include "control/view/view.h"
+#include "control/view/view_faults.h"
 #include "control/view/view_load.h"
 #include "fsm/partitions/assignments.h"
 #include "fsm/topics/topics.h"
@@ -92,6 +93,9 @@ static int put_member(struct describing *d, const struct fsm_member *m)
 		json_key(w, "silent_s");
 		json_put_double(w, silent_s);
 	}
+	struct view_fault fault;
+	view_member_fault(d->view, m->id, &fault);
+	view_write_fault(w, &fault);
 	rc = view_write_member_load(w, d->view, m->id);
 	json_end_object(w);
 	return rc;
@@ -112,6 +116,27 @@ static int put_members(struct describing *d)
 	return rc;
 }
 
+static void put_fault(struct describing *d, const struct view_partition *p, struct str id)
+{
+	struct view_fault fault;
+	view_replica_fault(d->view, p->topic, p->partition, p->owner.owner, &p->set, id, &fault);
+	view_write_fault(&d->assignments, &fault);
+}
+
+static void put_replicas(struct describing *d, const struct view_partition *p)
+{
+	struct json_writer *w = &d->assignments;
+	json_key(w, "replicas");
+	json_begin_array(w);
+	for (size_t i = 0; i < p->set.count; i++) {
+		json_begin_object(w);
+		fsm_write_replica_fields(w, &p->set.items[i]);
+		put_fault(d, p, p->set.items[i].id);
+		json_end_object(w);
+	}
+	json_end_array(w);
+}
+
 static int put_partition(struct describing *d, const struct fsm_topic *t, struct str topic_id, uint32_t partition)
 {
 	struct json_writer *w = &d->assignments;
@@ -127,8 +152,9 @@ static int put_partition(struct describing *d, const struct fsm_topic *t, struct
 		json_field_str(w, "target_id", p.owner.target);
 	if (p.owner.pinned)
 		json_field_bool(w, "pinned", true);
+	put_fault(d, &p, p.owner.owner);
 	if (p.set.count > 0)
-		fsm_write_replicas(w, &p.set);
+		put_replicas(d, &p);
 	rc = view_write_partition_load(w, d->view, &p);
 	json_end_object(w);
 	return rc;

@@ -22,7 +22,7 @@ static LUA_JUMPS void set_stat(lua_State *L, const struct cluster_view *v, struc
 }
 
 /* Members of one rack usually have the same tags, so each distinct text is parsed once. */
-static LUA_JUMPS void set_tags(lua_State *L, int cache, struct str json)
+static LUA_JUMPS void set_tags(lua_State *L, int cache, const char *name, struct str json)
 {
 	lua_push_str(L, json);
 	if (lua_rawget(L, cache) == LUA_TNIL) {
@@ -32,7 +32,7 @@ static LUA_JUMPS void set_tags(lua_State *L, int cache, struct str json)
 		lua_pushvalue(L, -2);
 		lua_rawset(L, cache);
 	}
-	lua_setfield(L, -2, "tags");
+	lua_setfield(L, -2, name);
 }
 
 static LUA_JUMPS void set_status(lua_State *L, const struct cluster_view *v, const struct fsm_member *m)
@@ -69,7 +69,9 @@ static LUA_JUMPS int view_fleet(lua_State *L)
 		lua_set_integer(L, "singles", (int64_t)fsm_member_load(&counts) - counts.leads);
 		lua_set_integer(L, "replicas", counts.leads + counts.follows);
 		lua_set_integer(L, "leads", counts.leads);
-		set_tags(L, tags, m->tags);
+		set_tags(L, tags, "tags", m->tags);
+		if (!str_is(m->labels, "{}"))
+			set_tags(L, tags, "labels", m->labels);
 		set_stat(L, v, m->id, "bytes");
 		set_stat(L, v, m->id, "capacity");
 		if (with_status)

@@ -4,6 +4,7 @@
 
 #include "control/sandbox/lua_value.h"
 #include "control/view/view_choices.h"
+#include "control/view/view_faults.h"
 #include "control/view/view_internal.h"
 #include "control/view/view_load.h"
 #include "fsm/members/members.h"
@@ -88,6 +89,9 @@ static LUA_JUMPS void push_member(lua_State *L, const struct cluster_view *v, co
 	lua_push_json(L, m->labels);
 	lua_setfield(L, -2, "labels");
 	view_set_member_load(L, v, m->id);
+	struct view_fault fault;
+	view_member_fault(v, m->id, &fault);
+	view_set_fault(L, &fault);
 }
 
 struct member_filter {

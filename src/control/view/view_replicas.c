@@ -2,6 +2,7 @@
 #include "control/view/view_replicas.h"
 
 #include "fsm/partitions/progress.h"
+#include "fsm/serving/serving.h"
 
 struct member_timing view_timing(const struct cluster_view *v)
 {
@@ -102,5 +103,6 @@ struct fsm_election view_election(const struct cluster_view *v, enum fsm_electio
 		.candidate = candidate,
 		.leader_responsive = view_member_is_responsive(v, p->leader),
 		.allows_unclean = r && !fsm_replica_is_complete(r) && allows_unclean(v, p->at.topic),
+		.allows_early = fsm_check_early_handover(v->txn, p->at.topic, p->leader, &p->set, candidate) == 0,
 	};
 }

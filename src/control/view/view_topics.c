@@ -4,6 +4,7 @@
 
 #include "control/sandbox/lua_value.h"
 #include "control/view/view_choices.h"
+#include "control/view/view_faults.h"
 #include "control/view/view_internal.h"
 #include "control/view/view_load.h"
 #include "control/view/view_replicas.h"
@@ -94,8 +95,17 @@ static const char *partition_state(const struct cluster_view *v, const struct fs
 	return fsm_assignment_state(o, m && m->alive);
 }
 
-static LUA_JUMPS void set_replicas(lua_State *L, const struct cluster_view *v, const struct fsm_replicas *set)
+static LUA_JUMPS void set_fault(lua_State *L, const struct cluster_view *v, const struct view_partition *at,
+                                struct str id)
 {
+	struct view_fault fault;
+	view_replica_fault(v, at->topic, at->partition, at->owner.owner, &at->set, id, &fault);
+	view_set_fault(L, &fault);
+}
+
+static LUA_JUMPS void set_replicas(lua_State *L, const struct cluster_view *v, const struct view_partition *at)
+{
+	const struct fsm_replicas *set = &at->set;
 	if (set->count == 0)
 		return;
 	view_charge(v, L, VIEW_LOOKUP_WORK);
@@ -119,6 +129,7 @@ static LUA_JUMPS void set_replicas(lua_State *L, const struct cluster_view *v, c
 			lua_set_integer(L, "leo", (int64_t)set->items[i].leo.value);
 		if (set->items[i].last_epoch.set)
 			lua_set_integer(L, "last_epoch", (int64_t)set->items[i].last_epoch.value);
+		set_fault(L, v, at, set->items[i].id);
 		lua_rawseti(L, -2, (lua_Integer)i + 1);
 	}
 	sandbox_mark_array(L, -1);
@@ -143,7 +154,8 @@ static LUA_JUMPS void push_partition(lua_State *L, const struct cluster_view *v,
 	}
 	if (o.pinned)
 		lua_set_bool(L, "pinned", true);
-	set_replicas(L, v, &at->set);
+	set_fault(L, v, at, o.owner);
+	set_replicas(L, v, at);
 	view_set_partition_load(L, v, at);
 }
 

@@ -305,7 +305,7 @@ static int render_member(struct store_txn *txn, struct arena *arena, struct str 
 	json_field_str(&w, "addr", m.addr);
 	json_field_str(&w, "status", m.status);
 	json_field_bool(&w, "draining", m.draining);
-	fsm_write_member_extra(&w, &x);
+	fsm_write_member_extra(&w, &x, str_is(m.status, MEMBER_ALIVE));
 	json_end_object(&w);
 	return 0;
 }

@@ -5,6 +5,7 @@
  * back, no longer holds what rows say it holds; then, and only by an operator's word, its single copies lose their
  * owner and are placed anew, empty. */
 #include "fsm/partitions/protocol_internal.h"
+#include "fsm/serving/serving_internal.h"
 #include "model/rules.h"
 
 /* ---- giving up what a member held ---- */
@@ -158,8 +159,9 @@ int fsm_member_lost(struct apply *a, const void *command)
 		return rc;
 	if (str_is(m.status, MEMBER_ALIVE))
 		return FSM_MEMBER_ALIVE;
-	if (is_judging(a))
-		return 0;
+	rc = observed_check_deposed(a);
+	if (rc || is_judging(a))
+		return rc;
 	rc = member_on_event(a, c->id, BROKER_LOST);
 	return rc ? rc : member_erase(a, c->id, c->at);
 }

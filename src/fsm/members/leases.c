@@ -5,6 +5,7 @@
  *   24 u64 resumed   32 u64 lease index   40 u64 lease ms   48 u64 longer lease index   56 u64 longer lease ms */
 #include "base/fault.h"
 #include "fsm/partitions/protocol_internal.h"
+#include "fsm/serving/serving_internal.h"
 
 #define ROW_FORMAT 1
 #define ROW_SIZE 64
@@ -62,12 +63,13 @@ static int store_broker(struct apply *a, struct str id, const struct fsm_broker 
 	put_le64(b + 48, now->longer.from);
 	put_le64(b + 56, now->longer.ms);
 	/* Watchers are notified of what the API shows. Other changes only refresh the cached member table. */
-	if (old->features != now->features || old->beside != now->beside || (now->beside && old->status != now->status))
+	if (old->features != now->features || old->beside != now->beside || old->status != now->status)
 		fsm_note(a, FSM_DOMAIN_MEMBERS, id, FSM_OP_PUT);
-	else if (old->status != now->status || old->registration != now->registration || !fsm_broker_is_known(old) ||
+	else if (old->registration != now->registration || !fsm_broker_is_known(old) ||
 	         fsm_broker_is_leased(old, true) != fsm_broker_is_leased(now, true))
 		fsm_touch(a, FSM_DOMAIN_MEMBERS);
-	return fsm_put(a, STORE_X_BROKER, id, (struct str){ (const char *)b, sizeof(b) }, 0);
+	const int rc = fsm_put(a, STORE_X_BROKER, id, (struct str){ (const char *)b, sizeof(b) }, 0);
+	return rc ? rc : observed_update_broker(a, id, old, now);
 }
 
 int broker_note_revoked(struct apply *a, struct str id)
@@ -125,6 +127,8 @@ int fsm_broker_register(struct apply *a, const void *command)
 		now.lease.ms = now.longer.ms = 0;
 	renew(&now, a->index, c->lease_ms);
 	rc = store_broker(a, m->id, &old, &now);
+	if (rc == 0)
+		rc = observed_on_register(a, m->id, !running, !running && !stopped && fsm_broker_is_known(&old));
 	if (rc || running)
 		return rc;
 	if (!emptied && (stopped || SIM_FAULT("restart-keeps-status")))

@@ -1,5 +1,6 @@
 /* Members: types 6, 7, 8, 18, 19, 20, 31, and veena's 64, 66 and 68. What only brokers do is in brokers.c. */
 #include "fsm/fsm_internal.h"
+#include "fsm/serving/serving_internal.h"
 #include "model/rules.h"
 
 int member_load(struct apply *a, struct str id, struct member *out)
@@ -118,6 +119,8 @@ static int forget_extra(struct apply *a, struct str id)
 	rc = fsm_del(a, STORE_X_BROKER, id);
 	if (rc == 0)
 		rc = fsm_del(a, STORE_X_HISTORY, id);
+	if (rc == 0)
+		rc = observed_erase(a, id);
 	return rc ? rc : member_row_store(a, id, &bare);
 }
 

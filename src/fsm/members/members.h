@@ -21,6 +21,7 @@
 #include "codec/field.h"
 #include "codec/json.h"
 #include "fsm/members/brokers.h"
+#include "fsm/serving/observed.h"
 #include "store/store.h"
 
 enum fsm_member_kind {
@@ -61,9 +62,11 @@ struct fsm_member {
 	uint32_t features; /* enum broker_feature */
 	raft_index registration;
 	bool leased; /* it may still be writing */
+	struct fsm_observed observed;
 };
 
-/* Is the member alive, and its broker neither silent nor stopped? Accepts NULL. */
+/* Is the member alive, and its broker neither silent nor stopped? Accepts NULL. It may still have faults;
+ * see fsm/serving/serving.h. */
 static inline bool fsm_member_is_serving(const struct fsm_member *m)
 {
 	return m && m->alive && m->broker_status == FSM_BROKER_ACTIVE;
@@ -100,6 +103,7 @@ struct fsm_member_extra {
 	struct str store_id; /* of a broker's disk; "" = not said */
 	struct fsm_member_counts counts;
 	struct fsm_broker broker;
+	struct fsm_observed observed;
 };
 MUST_CHECK int fsm_get_member_counts(struct store_txn *txn, struct str id, struct fsm_member_counts *out);
 MUST_CHECK int fsm_get_member_extra(struct store_txn *txn, struct str id, struct fsm_member_extra *out);
@@ -110,7 +114,7 @@ MUST_CHECK int fsm_merge_member_labels(struct str old, const struct str_map *cha
                                        struct str_map *out);
 
 /* What answers and watchers show of it, inside an object the caller opened. */
-void fsm_write_member_extra(struct json_writer *w, const struct fsm_member_extra *x);
+void fsm_write_member_extra(struct json_writer *w, const struct fsm_member_extra *x, bool alive);
 
 /* Records in order of id. Starts behind `after` (empty: at the first). */
 struct fsm_member_iter {

@@ -5,6 +5,7 @@
 
 #include "base/mem.h"
 #include "fsm/fsm_internal.h"
+#include "fsm/serving/serving.h"
 
 /* ---- single rows ---- */
 
@@ -57,10 +58,32 @@ int fsm_get_member_extra(struct store_txn *txn, struct str id, struct fsm_member
 	/* The server stays alive when the broker beside it is down, but could not serve a new partition. */
 	if (out->broker.beside && out->broker.status != FSM_BROKER_ACTIVE)
 		out->placeable = false;
+	if (rc == 0)
+		rc = fsm_get_observed(txn, id, &out->observed);
+	if (out->observed.reason.len || (out->observed.marks & (MARK_NO_LEASE | MARK_UNRESPONSIVE | MARK_DELAYED)))
+		out->placeable = false;
 	return rc;
 }
 
-void fsm_write_member_extra(struct json_writer *w, const struct fsm_member_extra *x)
+static void write_observed(struct json_writer *w, const struct fsm_member_extra *x, bool alive)
+{
+	const struct fsm_member m = { .kind = x->kind,
+		                      .alive = alive,
+		                      .broker_status = x->broker.status,
+		                      .registration = x->broker.registration,
+		                      .observed = x->observed };
+	const struct fsm_fault fault = fsm_member_fault(&m);
+	if (alive || fault.cause != FSM_FAULT_DOWN) /* "dead" says it all. */
+		fsm_write_fault(w, fault);
+	if (x->observed.failures)
+		json_field_u64(w, "failures", x->observed.failures);
+	if (x->observed.marks & MARK_DELAYED)
+		json_field_bool(w, "delayed", true);
+	if (x->observed.prompt)
+		json_field_u64(w, "prompt", x->observed.prompt);
+}
+
+void fsm_write_member_extra(struct json_writer *w, const struct fsm_member_extra *x, bool alive)
 {
 	static const char *const statuses[] = { "active", "silent", "stopped" };
 	json_field_cstr(w, "kind", fsm_member_kind_name(x->kind));
@@ -75,6 +98,7 @@ void fsm_write_member_extra(struct json_writer *w, const struct fsm_member_extra
 		broker_features_write(w, x->broker.features);
 	if (x->broker.beside)
 		json_field_cstr(w, "broker_status", statuses[x->broker.status]);
+	write_observed(w, x, alive);
 }
 
 int fsm_get_tombstone(struct store_txn *txn, struct str id, int64_t *removed_at_s)
@@ -206,7 +230,10 @@ static int read_row(struct store_txn *txn, struct str id, struct str record, str
 		.leased = fsm_broker_is_leased(&extra.broker, str_is(m.status, MEMBER_ALIVE)),
 		.tags = { arena_dup(a, extra.tags.p, extra.tags.len), extra.tags.len },
 		.labels = { arena_dup(a, extra.labels.p, extra.labels.len), extra.labels.len },
+		.observed = extra.observed,
 	};
+	if (extra.observed.reason.len)
+		out->observed.reason = arena_str(a, extra.observed.reason);
 	return 0;
 }
 

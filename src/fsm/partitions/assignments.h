@@ -91,6 +91,7 @@ static inline bool fsm_replica_is_complete(const struct fsm_replica *r)
 {
 	return r->in_sync || r->eligible;
 }
+void fsm_write_replica_fields(struct json_writer *w, const struct fsm_replica *r);
 /* Write the "replicas" field of an open JSON object. */
 struct fsm_replicas;
 void fsm_write_replicas(struct json_writer *w, const struct fsm_replicas *set);
@@ -106,6 +107,8 @@ MUST_CHECK int fsm_get_replicas(struct store_txn *txn, struct str topic, uint32_
 /* One partition as answers and watchers have it. */
 void fsm_write_assignment(struct json_writer *w, struct str topic, struct str id, uint32_t p, const struct fsm_owner *o,
                           const char *state, const struct fsm_replicas *set);
+void fsm_write_assignment_fields(struct json_writer *w, struct str topic, struct str id, uint32_t p,
+                                 const struct fsm_owner *o, const char *state, const struct fsm_replicas *set);
 /* NULL: it has no copy. */
 const struct fsm_replica *fsm_replicas_find(const struct fsm_replicas *r, struct str id);
 /* What the entries of an operator make of the copies, once they were judged. */

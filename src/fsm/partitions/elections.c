@@ -75,12 +75,16 @@ static bool has_blocking_lease(const struct fsm_members *members, const struct f
 		if (fsm_lease_blocks_election(fsm_members_find(members, r->id), r, str_eq(r->id, p->leader), clean))
 			return true;
 	}
+	for (size_t i = 0; i < members->count && !clean; i++)
+		if (members->rows[i].observed.marks & MARK_DEPOSED)
+			return true;
 	return false;
 }
 
 bool fsm_member_is_responsive(const struct fsm_member *m, double silent_ms, uint64_t late_ms)
 {
-	return m && m->broker_status == FSM_BROKER_ACTIVE && (silent_ms < 0 ? m->alive : silent_ms < (double)late_ms);
+	return m && m->broker_status == FSM_BROKER_ACTIVE && !(m->observed.marks & MARK_UNRESPONSIVE) &&
+	       (silent_ms < 0 ? m->alive : silent_ms < (double)late_ms);
 }
 
 int fsm_check_candidate(const struct fsm_election *e)
@@ -124,7 +128,10 @@ int fsm_plan_election(const struct fsm_election *e, struct cmd_leader_elect *out
 	};
 	if (refusal)
 		return refusal;
-	return !out->handover && has_blocking_lease(e->members, e->partition, clean) ? FSM_LEASE_ACTIVE : 0;
+	if (out->handover || !has_blocking_lease(e->members, e->partition, clean))
+		return 0;
+	out->early = e->allows_early && e->cause != FSM_ELECT_BALANCE;
+	return out->early ? 0 : FSM_LEASE_ACTIVE;
 }
 
 /* Sets of replicas, one bit for each. */
@@ -206,5 +213,5 @@ void fsm_add_election(struct entry_builder *b, const struct cmd_leader_elect *c,
 	if (legacy)
 		entry_builder_add(b, CMD_LEADER_CHANGE, &change);
 	else
-		entry_builder_add(b, CMD_LEADER_ELECT, c);
+		entry_builder_add(b, c->early ? CMD_EARLY_HANDOVER : CMD_LEADER_ELECT, c);
 }

@@ -47,6 +47,7 @@ struct fsm_election {
 	struct str candidate;
 	bool leader_responsive; /* See fsm_member_is_responsive. */
 	bool allows_unclean;    /* The topic's setting, or for an operator the request's. */
+	bool allows_early;      /* See fsm_check_early_handover. */
 };
 /* May the candidate lead? Returns 0, FSM_MEMBER_NOT_FOUND, FSM_TARGET_NOT_ALIVE or FSM_NOT_IN_SYNC. */
 int fsm_check_candidate(const struct fsm_election *e);

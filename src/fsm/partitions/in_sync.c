@@ -7,6 +7,8 @@
 #include "fsm/partitions/elections.h"
 #include "fsm/partitions/protocol_internal.h"
 #include "fsm/recovery/recovery.h"
+#include "fsm/serving/serving.h"
+#include "fsm/serving/serving_internal.h"
 
 static struct fsm_replica *find_replica(struct place *p, struct str id)
 {
@@ -121,6 +123,27 @@ int replicas_on_broker_event(struct apply *a, struct str id, const struct fsm_pl
 	return rc ? rc : apply_event(a, &p, id, event);
 }
 
+static int cannot_follow(struct apply *a, const struct place *p, struct str id, bool *out)
+{
+	struct fsm_observed o;
+	const int rc = fsm_get_observed(a->txn, id, &o);
+	*out = rc == 0 && fsm_cannot_follow(a->txn, id, &o, p->topic, p->partition);
+	return rc;
+}
+
+/* A fault does not take away a replica's complete status: the leader may be dead, and this the last one. Only the
+ * leader's next report ends its eligibility. */
+static int evict_faulty_follower(struct apply *a, struct place *p, struct fsm_replica *r)
+{
+	bool faulty = false;
+	const int rc = r->in_sync ? cannot_follow(a, p, r->id, &faulty) : 0;
+	if (faulty) {
+		r->in_sync = false;
+		r->eligible = true;
+	}
+	return rc;
+}
+
 static int evict_silent_followers(struct apply *a, const struct place *before)
 {
 	struct place now = *before;
@@ -130,6 +153,8 @@ static int evict_silent_followers(struct apply *a, const struct place *before)
 		rc = fsm_get_broker(a->txn, now.set.items[i].id, &b);
 		if (rc == 0 && b.status == FSM_BROKER_SILENT)
 			rc = leave_in_sync(a, &now, &now.set.items[i]);
+		else if (rc == 0)
+			rc = evict_faulty_follower(a, &now, &now.set.items[i]);
 	}
 	return rc || replicas_equal(&before->set, &now.set) ? rc : store_set(a, before, &now);
 }
@@ -190,7 +215,7 @@ static int check_leases(struct apply *a, const struct place *p, const struct cmd
 			return rc;
 		}
 	}
-	return 0;
+	return c->leader.len && !clean ? observed_check_deposed(a) : 0;
 }
 
 /* A new leader must not wait for brokers that are down. It has acknowledged nothing yet, so they stay eligible. */
@@ -289,6 +314,8 @@ int fsm_replica_report(struct apply *a, const void *command)
 	replicas_drop_replaced(&now);
 	if (rc == 0)
 		rc = end_eligibility(a, &now);
+	if (rc == 0)
+		rc = conditions_on_report(a, &now);
 	return rc ? rc : place_store(a, &before, &now);
 }
 
@@ -307,8 +334,10 @@ int fsm_replica_resign(struct apply *a, const void *command)
 	if (str_eq(now.owner, r->id)) {
 		now.owner = STR_LIT("");
 		fsm_touch(a, FSM_DOMAIN_MEMBERS); /* Triggers a failover pass. */
+		rc = observed_on_leadership_lost(a, r->id, false);
 	}
-	rc = c->data_lost ? distrust(a, &now, r) : leave_in_sync(a, &now, r);
+	if (rc == 0)
+		rc = c->data_lost ? distrust(a, &now, r) : leave_in_sync(a, &now, r);
 	/* Its registration is unchanged, so only a new epoch voids the positions reported for it so far. */
 	if (c->data_lost)
 		now.set.epoch = before.set.epoch + 1;

@@ -11,6 +11,7 @@
 #include "fsm/formats.h"
 #include "fsm/fsm_internal.h"
 #include "fsm/members/brokers.h"
+#include "fsm/serving/serving.h"
 
 const char *const fsm_health_names[FSM_HEALTH_COUNT] = { "offline", "under_replicated", "below_min_in_sync" };
 static const enum store_db indexes[FSM_HEALTH_COUNT] = { STORE_X_LEADERLESS, STORE_X_UNDER_REPLICATED,
@@ -24,9 +25,11 @@ static int64_t count_in_sync(const struct fsm_replicas *set)
 	return n;
 }
 
-bool fsm_is_offline(const struct fsm_owner *o, const struct fsm_members *members)
+bool fsm_is_offline(struct store_txn *txn, const struct fsm_members *members, const struct fsm_topic *t, uint32_t p)
 {
-	return o->owner.len ? !fsm_member_is_serving(fsm_members_find(members, o->owner)) : o->leaderless;
+	struct fsm_owner o;
+	fsm_topic_owner(t, p, &o);
+	return o.owner.len ? fsm_leader_fault(txn, members, o.owner, t->name, p).cause != FSM_FAULT_NONE : o.leaderless;
 }
 
 bool fsm_lacks_replicas(enum fsm_health h, const struct fsm_replicas *set, const struct topic_extra *topic)
@@ -101,21 +104,12 @@ bool fsm_health_is_indexed(struct store_txn *txn, enum fsm_health h)
 	return h == FSM_HEALTH_OFFLINE || fsm_is_migrated(txn, FSM_FORMAT_2);
 }
 
-/* The number of partitions that are offline because `m` owns them. */
-static int count_unserved(struct store_txn *txn, const struct fsm_member *m, uint32_t *out)
-{
-	struct fsm_member_extra x = { 0 };
-	const int rc = fsm_member_is_serving(m) ? 0 : fsm_get_member_extra(txn, m->id, &x);
-	*out = x.counts.owned;
-	return rc;
-}
-
 int fsm_health_count(struct store_txn *txn, const struct fsm_members *members, enum fsm_health h, uint64_t *out)
 {
 	int rc = store_count(txn, indexes[h], out);
 	for (size_t i = 0; h == FSM_HEALTH_OFFLINE && i < members->count && rc == 0; i++) {
 		uint32_t unserved;
-		rc = count_unserved(txn, &members->rows[i], &unserved);
+		rc = fsm_count_unserved(txn, members, &members->rows[i], &unserved);
 		*out += unserved;
 	}
 	return rc;
@@ -147,9 +141,10 @@ int fsm_health_next(struct store_txn *txn, const struct fsm_members *members, en
 	struct fsm_place least = { 0 };
 	int rc = take_least(&it, place_index_open(&it, txn, indexes[h], after), &least);
 	for (size_t i = 0; h == FSM_HEALTH_OFFLINE && i < members->count && rc == 0; i++) {
-		uint32_t unserved;
-		rc = count_unserved(txn, &members->rows[i], &unserved);
-		if (rc == 0 && unserved > 0)
+		struct fsm_member_counts counts = { 0 };
+		if (fsm_member_may_have_faults(&members->rows[i]))
+			rc = fsm_get_member_counts(txn, members->rows[i].id, &counts);
+		if (rc == 0 && counts.owned > 0)
 			rc = take_least(&it, fsm_held_open(&it, txn, members->rows[i].id, after), &least);
 	}
 	*out = least;

@@ -17,7 +17,7 @@ enum fsm_health {
 };
 extern const char *const fsm_health_names[FSM_HEALTH_COUNT];
 
-bool fsm_is_offline(const struct fsm_owner *o, const struct fsm_members *members);
+bool fsm_is_offline(struct store_txn *txn, const struct fsm_members *members, const struct fsm_topic *t, uint32_t p);
 /* Evaluates one of the two other conditions. */
 bool fsm_lacks_replicas(enum fsm_health h, const struct fsm_replicas *set, const struct topic_extra *topic);
 

@@ -6,6 +6,7 @@
 #include "base/mem.h"
 #include "fsm/partitions/protocol_internal.h"
 #include "fsm/recovery/recovery_internal.h"
+#include "fsm/serving/serving_internal.h"
 
 /* ---- x_member ----
  *
@@ -481,6 +482,8 @@ int place_store(struct apply *a, const struct place *before, const struct place 
 		rc = redundancy_update_place(a, before, now);
 	if (rc == 0)
 		rc = history_update_place(a, before, now);
+	if (rc == 0)
+		rc = conditions_update_place(a, before, now);
 	if (rc == 0)
 		notes_holders(a, before, now);
 	if (rc == 0)

@@ -21,38 +21,41 @@ const char *fsm_assignment_state(const struct fsm_owner *o, bool owner_alive)
 	return o->target.len > 0 ? "moving" : "placed";
 }
 
+void fsm_write_replica_fields(struct json_writer *w, const struct fsm_replica *r)
+{
+	json_field_str(w, "id", r->id);
+	json_field_bool(w, "in_sync", r->in_sync);
+	if (r->eligible)
+		json_field_bool(w, "eligible", true);
+	if (r->coming)
+		json_field_bool(w, "coming", true);
+	if (r->replaces.len > 0)
+		json_field_str(w, "replaces", r->replaces);
+	if (r->leo.set)
+		json_field_u64(w, "leo", r->leo.value);
+	if (r->last_epoch.set)
+		json_field_u64(w, "last_epoch", r->last_epoch.value);
+	if (r->lagging)
+		json_field_bool(w, "lagging", true);
+	if (r->best)
+		json_field_bool(w, "best", true);
+}
+
 void fsm_write_replicas(struct json_writer *w, const struct fsm_replicas *set)
 {
 	json_key(w, "replicas");
 	json_begin_array(w);
 	for (size_t i = 0; i < set->count; i++) {
-		const struct fsm_replica *r = &set->items[i];
 		json_begin_object(w);
-		json_field_str(w, "id", r->id);
-		json_field_bool(w, "in_sync", r->in_sync);
-		if (r->eligible)
-			json_field_bool(w, "eligible", true);
-		if (r->coming)
-			json_field_bool(w, "coming", true);
-		if (r->replaces.len > 0)
-			json_field_str(w, "replaces", r->replaces);
-		if (r->leo.set)
-			json_field_u64(w, "leo", r->leo.value);
-		if (r->last_epoch.set)
-			json_field_u64(w, "last_epoch", r->last_epoch.value);
-		if (r->lagging)
-			json_field_bool(w, "lagging", true);
-		if (r->best)
-			json_field_bool(w, "best", true);
+		fsm_write_replica_fields(w, &set->items[i]);
 		json_end_object(w);
 	}
 	json_end_array(w);
 }
 
-void fsm_write_assignment(struct json_writer *w, struct str topic, struct str id, uint32_t p, const struct fsm_owner *o,
-                          const char *state, const struct fsm_replicas *set)
+void fsm_write_assignment_fields(struct json_writer *w, struct str topic, struct str id, uint32_t p,
+                                 const struct fsm_owner *o, const char *state, const struct fsm_replicas *set)
 {
-	json_begin_object(w);
 	json_field_str(w, "topic", topic);
 	json_field_str(w, "topic_id", id);
 	json_field_u64(w, "partition", p);
@@ -69,12 +72,19 @@ void fsm_write_assignment(struct json_writer *w, struct str topic, struct str id
 		json_field_u64(w, "leader_epoch", set->epoch);
 		fsm_write_replicas(w, set);
 	}
+}
+
+void fsm_write_assignment(struct json_writer *w, struct str topic, struct str id, uint32_t p, const struct fsm_owner *o,
+                          const char *state, const struct fsm_replicas *set)
+{
+	json_begin_object(w);
+	fsm_write_assignment_fields(w, topic, id, p, o, state, set);
 	json_end_object(w);
 }
 
 /* Begins a walk over keys "<prefix><topic>\0<partition>", behind `after`. Nothing names a member or topic too long. */
-static int open_walk(struct fsm_place_iter *it, struct store_txn *txn, enum store_db db, struct str member,
-                     const struct fsm_place *after)
+int place_prefix_open(struct fsm_place_iter *it, struct store_txn *txn, enum store_db db, struct str member,
+                      const struct fsm_place *after)
 {
 	size_t at = 0;
 	it->cursor = NULL;
@@ -99,7 +109,7 @@ static int open_walk(struct fsm_place_iter *it, struct store_txn *txn, enum stor
 
 int place_index_open(struct fsm_place_iter *it, struct store_txn *txn, enum store_db db, const struct fsm_place *after)
 {
-	return open_walk(it, txn, db, STR_LIT(""), after);
+	return place_prefix_open(it, txn, db, STR_LIT(""), after);
 }
 
 int fsm_held_open(struct fsm_place_iter *it, struct store_txn *txn, struct str member, const struct fsm_place *after)
@@ -108,17 +118,17 @@ int fsm_held_open(struct fsm_place_iter *it, struct store_txn *txn, struct str m
 		*it = (struct fsm_place_iter){ 0 };
 		return 0;
 	}
-	return open_walk(it, txn, STORE_X_BY_MEMBER, member, after);
+	return place_prefix_open(it, txn, STORE_X_BY_MEMBER, member, after);
 }
 
 int fsm_moves_open(struct fsm_place_iter *it, struct store_txn *txn, const struct fsm_place *after)
 {
-	return open_walk(it, txn, STORE_X_MOVE, (struct str){ "", 0 }, after);
+	return place_prefix_open(it, txn, STORE_X_MOVE, (struct str){ "", 0 }, after);
 }
 
 int fsm_orphans_open(struct fsm_place_iter *it, struct store_txn *txn, const struct fsm_place *after)
 {
-	return open_walk(it, txn, STORE_X_ORPHAN, (struct str){ "", 0 }, after);
+	return place_prefix_open(it, txn, STORE_X_ORPHAN, (struct str){ "", 0 }, after);
 }
 
 int fsm_leaderless_open(struct fsm_place_iter *it, struct store_txn *txn)
@@ -128,17 +138,17 @@ int fsm_leaderless_open(struct fsm_place_iter *it, struct store_txn *txn)
 
 int fsm_leaderless_open_after(struct fsm_place_iter *it, struct store_txn *txn, const struct fsm_place *after)
 {
-	return open_walk(it, txn, STORE_X_LEADERLESS, (struct str){ "", 0 }, after);
+	return place_prefix_open(it, txn, STORE_X_LEADERLESS, (struct str){ "", 0 }, after);
 }
 
 int fsm_unsettled_open(struct fsm_place_iter *it, struct store_txn *txn, uint32_t copies, const struct fsm_place *after)
 {
-	return open_walk(it, txn, STORE_X_UNSETTLED, copies_rank(copies), after);
+	return place_prefix_open(it, txn, STORE_X_UNSETTLED, copies_rank(copies), after);
 }
 
 int fsm_copying_open(struct fsm_place_iter *it, struct store_txn *txn, const struct fsm_place *after)
 {
-	return open_walk(it, txn, STORE_X_COPYING, (struct str){ "", 0 }, after);
+	return place_prefix_open(it, txn, STORE_X_COPYING, (struct str){ "", 0 }, after);
 }
 
 int fsm_place_next(struct fsm_place_iter *it, struct fsm_place *out)

@@ -19,6 +19,7 @@ enum fsm_report_kind {
 	FSM_REPORT_MEMBER_HISTORY,
 	FSM_REPORT_PARTITION_HISTORY,
 	FSM_REPORT_REPLICA,
+	FSM_REPORT_FAULT,
 };
 
 struct fsm_report_key {

@@ -17,7 +17,14 @@ const DISK_WARNING = 0.85;
 const UNGROUPED = "(none)";
 
 /** @param {Api.Member} m */
-const isDown = (m) => m.status !== "alive" || (m.broker_status ?? "active") !== "active";
+const isDown = (m) => m.status !== "alive" || (m.broker_status ?? "active") !== "active" || Boolean(m.fault);
+
+/** @param {Api.Member} m */
+function statusText({ status, broker_status: broker = "active", fault }) {
+  if (status !== "alive") return status;
+  if (broker !== "active") return `broker ${broker}`;
+  return fault === "down" ? "silent" : fault ? "not serving" : status;
+}
 
 /** Without a quorum, no leader marks a stopped server dead. @param {Api.Member} m */
 const isUnreachable = (m) => useHealth().data?.servers.some(({ id, state }) => id === m.id && state === "down");
@@ -28,9 +35,9 @@ const rank = (m) => (isDown(m) ? 0 : m.draining ? 1 : 2);
 /** @param {Api.Member} m */
 const statusBadges = (m) => inline(
   !isDown(m) && isUnreachable(m) ? badge("bad", "unreachable") :
-    badge(isDown(m) ? "bad" : "good", m.status === "alive" && isDown(m) ? `broker ${m.broker_status}` : m.status),
+    badge(isDown(m) ? "bad" : "good", statusText(m)),
   m.draining && badge("warn", "draining"),
-  !m.placeable && badge("plain", "not placeable"));
+  m.delayed ? badge("warn", "delayed") : !m.placeable && badge("plain", "not placeable"));
 
 function useLoad() {
   /** @type {import("./api.js").Resource<{members: {id: string, stats?: Api.Stats}[]}>} */
@@ -124,6 +131,7 @@ function memberDetails(m) {
     h("div", {}, load.warning, m.decommission_blocked?.map((b) => notice("warn", `Drain blocked: ${b.message}`))),
     card(null, facts({
       Status: statusBadges(m), Kind: m.kind, Address: m.addr, Heartbeat: ago(m.heartbeat_age_seconds * 1000),
+      Fault: m.fault_reason, "Recent failures": m.failures ? count(m.failures) : undefined,
       Leaders: count(m.owned_partitions), Replicas: count(m.replicas), Data: bytes(stats?.bytes), Disk: diskBar(stats),
       Tags: pairs(m.tags), Labels: pairs(m.labels), Load: custom.length > 0 && pairs(Object.fromEntries(custom)),
     })),

@@ -20,7 +20,7 @@ const TONES = {
 function detailsUrl({ code, server }) {
   if (code in FILTERS) return href(["partitions"], { show: code });
   if (code === "leaderless") return href(["partitions"], { show: "offline" });
-  if (code === "members_down") return href(["members"]);
+  if (["members_down", "broker_fault", "flapping"].includes(code)) return href(["members"]);
   if (code === "paused" || code.startsWith("policy_")) return href(["policies"]);
   return server && href(["members", server]);
 }

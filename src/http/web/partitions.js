@@ -50,7 +50,7 @@ function useTopic(name) {
 function partitionState(a) {
   const behind = replicasOf(a).filter((replica) => !replica.in_sync);
   if (a.state === "unplaced") return ["warn", "unplaced"];
-  if (!a.owner_id || a.state === "owner_dead" || isKnownDown(a.owner_id)) return ["bad", "offline"];
+  if (!a.owner_id || a.state === "owner_dead" || a.fault || isKnownDown(a.owner_id)) return ["bad", "offline"];
   const topic = a.replicas && useTopic(a.topic);
   const inSync = replicasOf(a).length - behind.length;
   if (inSync < (topic?.min_in_sync ?? 1)) return ["bad", "below minimum"];

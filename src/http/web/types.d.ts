@@ -30,6 +30,7 @@ declare namespace Api {
   interface Server { id: string; lag: number | null; build: string }
   interface Member {
     id: string; addr: string; kind: string; status: string; broker_status?: string;
+    fault?: string; fault_reason?: string; failures?: number; delayed?: boolean;
     draining: boolean; placeable: boolean; owned_partitions: number; replicas: number; heartbeat_age_seconds: number;
     tags: Record<string, string>; labels: Record<string, string>; decommission_blocked?: { message: string }[];
   }
@@ -42,7 +43,7 @@ declare namespace Api {
   interface Replica { id: string; in_sync: boolean; coming?: boolean; replaces?: string; leo?: number }
   interface Assignment {
     topic: string; partition: number; state: string; owner_id: string; target_id?: string; pinned?: boolean;
-    leader_epoch?: number; replicas?: Replica[];
+    leader_epoch?: number; replicas?: Replica[]; fault?: string;
   }
   interface Why {
     partition: number; code: string; reason: string; next: string; since?: number; decision_id?: string;

@@ -20,6 +20,7 @@ struct broker_write {
 	union {
 		struct member_register member_register;
 		struct member_leave member_leave;
+		struct member_heartbeat heartbeat;
 	} body;
 	struct member member;
 	char session[HEX64_SIZE];
@@ -146,6 +147,8 @@ static enum svc_verdict plan_registration(struct svc_task *t, struct store_txn *
 		x.broker.registration = SVC_INDEX_PLANNED;
 	x.broker.status = FSM_BROKER_ACTIVE;
 	x.broker.features = broker_features_parse(&w->body.member_register.features);
+	if (!svc_write_entry_enabled(t, CMD_BROKER_FAULTS))
+		x.broker.features &= ~(uint32_t)(BROKER_PROTOCOL_3 | BROKER_EARLY_HANDOVER);
 	x.broker.beside = w->body.member_register.beside.value;
 	plan_lease(t, &x.broker);
 	if (w->legacy && (x.broker.features || x.broker.beside)) {
@@ -432,6 +435,13 @@ static bool heartbeat_completed(struct svc_task *t)
 	        (x.kind == FSM_KIND_SERVER && !x.broker.beside));
 }
 
+static bool heartbeat_parse(struct svc_task *t, struct svc_answer *a)
+{
+	struct broker_write *w = t->data;
+
+	return svc_write_body_is_empty(t) || svc_write_read_body(t, &member_heartbeat_type, &w->body.heartbeat, a);
+}
+
 /* One that was dead is alive again by it, which takes the whole record. */
 static void heartbeat_build(struct svc_task *t, struct entry_builder *b)
 {
@@ -440,7 +450,8 @@ static void heartbeat_build(struct svc_task *t, struct entry_builder *b)
 	const struct cmd_member_at beat = { t->rq.member_id, now_s };
 	struct member m = w->member;
 
-	svc_control_note_heartbeat(t->rq.member_id);
+	svc_control_note_heartbeat(t->rq.member_id,
+	                           w->body.heartbeat.lease_valid.value || !w->body.heartbeat.lease_valid.set);
 	if (build_shared(t, now_s, b))
 		return;
 	build_session(t, b);
@@ -464,6 +475,7 @@ const struct svc_write_kind svc_member_heartbeat_kind = {
 	.state_size = sizeof(struct broker_write),
 	.uses_reserve = true,
 	.urgent = true,
+	.parse = heartbeat_parse,
 	.check = check_session,
 	.build = heartbeat_build,
 	.completed = heartbeat_completed,

@@ -221,7 +221,7 @@ static int put_member(struct svc *s, struct store_txn *txn, struct svc_answer *a
 
 	tag->joined = svc_etag_fold(tag->joined, a, from);
 	from = a->body.len;
-	fsm_write_member_extra(&w, x);
+	fsm_write_member_extra(&w, x, str_is(m->status, MEMBER_ALIVE));
 	json_end_object(&w);
 	tag->own = svc_etag_fold(tag->own, a, from);
 	return rc;

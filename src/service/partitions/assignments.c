@@ -10,6 +10,7 @@
 #include "fsm/partitions/assignments.h"
 #include "fsm/partitions/progress.h"
 #include "fsm/partitions/redundancy.h"
+#include "fsm/serving/serving.h"
 #include "model/records.h"
 #include "model/rules.h"
 #include "service/partitions/assignments.h"
@@ -40,6 +41,20 @@ static void fill_ends(struct svc *s, struct str id, uint32_t p, struct fsm_repli
 }
 
 /* Rows of the partitions from..to-1, with commas between them. */
+/* The state "owner_dead" needs no fault beside it. */
+static void put_assignment(struct json_writer *w, struct store_txn *txn, const struct fsm_members *members,
+                           struct str topic, struct str id, uint32_t p, const struct fsm_owner *o,
+                           const struct fsm_replicas *set)
+{
+	const struct fsm_member *owner = fsm_members_find(members, o->owner);
+
+	json_begin_object(w);
+	fsm_write_assignment_fields(w, topic, id, p, o, fsm_assignment_state(o, owner && owner->alive), set);
+	if (owner && owner->alive)
+		fsm_write_fault(w, fsm_leader_fault(txn, members, o->owner, topic, p));
+	json_end_object(w);
+}
+
 static int put_rows(struct svc *s, struct store_txn *txn, const struct fsm_topic *t, uint32_t from, uint32_t to,
                     bool ends, struct buf *out)
 {
@@ -61,7 +76,7 @@ static int put_rows(struct svc *s, struct store_txn *txn, const struct fsm_topic
 		if (ends)
 			fill_ends(s, id, p, &set);
 		fsm_topic_owner(t, p, &o);
-		fsm_write_assignment(&w, t->name, id, p, &o, svc_assignment_state(&o, members), &set);
+		put_assignment(&w, txn, members, t->name, id, p, &o, &set);
 	}
 	return rc;
 }
@@ -313,13 +328,13 @@ static bool matches(const struct svc_request *rq, const struct source *src, cons
 }
 
 /* Returns 0 if the partition passes the health filter, else ERR_NOTFOUND or a store error. */
-static int match_health(const struct source *src, const struct fsm_owner *o, const struct fsm_replicas *set)
+static int match_health(const struct source *src, uint32_t p, const struct fsm_replicas *set)
 {
 	struct arena scratch = { 0 };
 	struct topic_extra extra;
 
 	if (src->health == FSM_HEALTH_OFFLINE)
-		return fsm_is_offline(o, src->members) ? 0 : ERR_NOTFOUND;
+		return fsm_is_offline(src->txn, src->members, &src->topic, p) ? 0 : ERR_NOTFOUND;
 	if (src->health == FSM_HEALTH_COUNT || src->kind == SOURCE_HEALTH)
 		return 0;
 	const int rc = fsm_get_topic_extra(src->txn, src->topic.name, &scratch, &extra);
@@ -362,7 +377,7 @@ static int put_page(struct svc *s, struct source *src, const struct svc_request 
 		state = svc_assignment_state(&o, members);
 		rc = svc_get_replicas(src->txn, &src->topic, p, &set);
 		if (rc == 0)
-			rc = matches(rq, src, &o, state, &set) ? match_health(src, &o, &set) : ERR_NOTFOUND;
+			rc = matches(rq, src, &o, state, &set) ? match_health(src, p, &set) : ERR_NOTFOUND;
 		if (rc == ERR_NOTFOUND)
 			continue;
 		if (rc != 0)
@@ -370,7 +385,7 @@ static int put_page(struct svc *s, struct source *src, const struct svc_request 
 		if (shown++ > 0)
 			buf_putc(&a->body, ',');
 		fill_ends(s, src->id, p, &set);
-		fsm_write_assignment(&w, src->topic.name, src->id, p, &o, state, &set);
+		put_assignment(&w, src->txn, members, src->topic.name, src->id, p, &o, &set);
 	}
 	if (rc != 0 && rc != ERR_NOTFOUND)
 		return rc;

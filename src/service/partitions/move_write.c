@@ -7,6 +7,7 @@
 
 #include "base/clock.h"
 #include "fsm/partitions/assignments.h"
+#include "fsm/serving/serving.h"
 #include "service/members/members.h"
 #include "service/partitions/assignments.h"
 #include "service/partitions/moves.h"
@@ -299,6 +300,8 @@ static enum svc_verdict judge_source(struct svc_task *t, struct store_txn *txn, 
 		return SVC_VERDICT_FAILED;
 	const struct fsm_member *source = fsm_members_find(members, w->moves->owner);
 
+	if (fsm_find_deposed(txn, &record) != ERR_NOTFOUND)
+		return svc_write_refuse(t, FSM_LEASE_ACTIVE, "", a);
 	return source && source->leased ? refuse_dead(t, a, "the source's lease has not expired yet; retry later")
 	                                : SVC_VERDICT_OK;
 }

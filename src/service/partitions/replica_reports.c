@@ -14,6 +14,7 @@
 #include "base/mem.h"
 #include "fsm/partitions/elections.h"
 #include "fsm/partitions/progress.h"
+#include "fsm/serving/serving.h"
 #include "service/members/members.h"
 #include "service/partitions/assignments.h"
 #include "service/write.h"
@@ -124,6 +125,8 @@ struct reported {
 	struct fsm_replicas set;
 	struct topic_extra extra;
 	uint32_t features; /* of the leader */
+	bool unconfirmed;  /* the log does not show yet that the leader has started */
+	bool follower_failed;
 };
 
 /* The partition as it stands. ERR_* of the store; `code` when the report is not about what is there. */
@@ -226,7 +229,8 @@ static struct fsm_replica_progress note_progress(struct svc_task *t, const struc
 	const struct fsm_replica_progress progress = {
 		.in_sync = replica && replica->in_sync,
 		/* The log records the silence of registered brokers only. */
-		.alive = fsm_member_is_serving(m) && (m->registration || svc_control_silence_ms(m->id) < failover_ms),
+		.alive = fsm_member_is_serving(m) && !at->follower_failed &&
+		         (m->registration || svc_control_silence_ms(m->id) < failover_ms),
 		.leo = r->leo.value,
 		.leader_leo = r->leader_leo.value,
 		.high_watermark = r->high_watermark.value,
@@ -267,7 +271,7 @@ static void decide(struct svc_task *t, const struct fsm_members *members, const 
 		.add = !replica && !removal,
 	};
 	r->changes = r->command.add || progress.in_sync != r->command.in_sync;
-	r->proposes = r->changes || removal || must_end_eligibility(at) ||
+	r->proposes = r->changes || removal || at->unconfirmed || must_end_eligibility(at) ||
 	              (replica && replica->eligible && r->command.incomplete);
 }
 
@@ -312,6 +316,12 @@ static enum svc_verdict judge(struct svc_task *t, struct store_txn *txn, const s
 		r->code = "not_partition_leader";
 		return SVC_VERDICT_OK;
 	}
+	const struct fsm_member *m = fsm_members_find(members, r->said->replica);
+	const uint32_t partition = (uint32_t)r->said->partition.value;
+
+	at.unconfirmed = (at.features & BROKER_PROTOCOL_3) &&
+	                 fsm_get_condition(txn, REPLICA_UNCONFIRMED, at.owner.owner, at.topic.name, partition, NULL);
+	at.follower_failed = m && fsm_cannot_follow(txn, m->id, &m->observed, at.topic.name, partition);
 	decide(t, members, &at, r);
 	return r->command.add ? check_allowed(t, txn, r, rc) : SVC_VERDICT_OK;
 }

@@ -4,6 +4,7 @@
 #include "fsm/partitions/elections.h"
 #include "fsm/partitions/progress.h"
 #include "fsm/recovery/recovery.h"
+#include "fsm/serving/serving.h"
 #include "service/members/members.h"
 #include "service/partitions/assignments.h"
 #include "service/topics/topics.h"
@@ -119,12 +120,14 @@ static enum svc_verdict check_election(struct svc_task *t, struct store_txn *txn
 		                                              (double)svc_control_silence_ms(p.leader),
 		                                              svc_member_timing(t->svc->shared).late_ms),
 		.allows_unclean = w->election.unclean,
+		.allows_early = fsm_check_early_handover(txn, p.at.topic, p.leader, &p.set, w->election.leader) == 0,
 	};
 	const int refusal = fsm_plan_election(&e, &w->election);
 	enum svc_verdict v = svc_write_require_entry(t, CMD_LEADER_CHANGE, a);
 
 	if (v == SVC_VERDICT_OK)
-		v = svc_topic_validate(t, txn, &w->plan, CMD_LEADER_ELECT, &w->election, a, rc);
+		v = svc_topic_validate(t, txn, &w->plan, w->election.early ? CMD_EARLY_HANDOVER : CMD_LEADER_ELECT,
+		                       &w->election, a, rc);
 	if (v != SVC_VERDICT_OK || !refusal)
 		return v;
 	return svc_write_refuse(t, refusal, refusal == FSM_LEASE_ACTIVE ? "" : arena_str(&t->arena, e.candidate).p, a);

@@ -1,5 +1,6 @@
 /* Routing for clients: the leader, address and epoch of each partition of one topic. */
 #include "fsm/partitions/assignments.h"
+#include "fsm/serving/serving.h"
 #include "service/partitions/assignments.h"
 #include "service/topics/topics.h"
 
@@ -14,12 +15,15 @@ static int put_route(struct json_writer *w, struct store_txn *txn, const struct 
 		return rc;
 	fsm_topic_owner(t, p, &o);
 	const struct fsm_member *leader = o.owner.len > 0 ? fsm_members_find(members, o.owner) : NULL;
+	const struct fsm_fault fault = fsm_leader_fault(txn, members, o.owner, t->name, p);
 
 	json_begin_object(w);
 	json_field_u64(w, "partition", p);
 	json_field_str(w, "leader", o.owner);
 	json_field_str(w, "addr", leader ? leader->addr : STR_LIT(""));
-	json_field_bool(w, "alive", leader && leader->alive);
+	json_field_bool(w, "alive", fault.cause == FSM_FAULT_NONE);
+	if (leader)
+		fsm_write_fault(w, fault);
 	json_field_u64(w, "epoch", set.count > 0 ? set.epoch : 0);
 	json_field_u64(w, "version", o.version);
 	json_end_object(w);

@@ -33,6 +33,10 @@ const char *const svc_alarm_names[SVC_ALARM_COUNT] = {
 	[SVC_ALARM_CERTIFICATE_EXPIRING] = "certificate_expiring",
 	[SVC_ALARM_CERTIFICATE_EXPIRED] = "certificate_expired",
 	[SVC_ALARM_CERTIFICATE_RELOAD_FAILED] = "certificate_reload_failed",
+	[SVC_ALARM_BROKER_FAULT] = "broker_fault",
+	[SVC_ALARM_LEADER_UNREACHABLE] = "leader_unreachable",
+	[SVC_ALARM_FLAPPING] = "flapping",
+	[SVC_ALARM_LEADERS_ACCUSED] = "leaders_accused",
 };
 
 /* Where the alarms go. */
@@ -124,7 +128,7 @@ static int report_redundancy(const struct ear *to, struct store_txn *txn, const 
 		enum svc_alarm code;
 		const char *problem;
 	} conditions[FSM_HEALTH_COUNT] = {
-		[FSM_HEALTH_OFFLINE] = { SVC_ALARM_OFFLINE, "no live owner" },
+		[FSM_HEALTH_OFFLINE] = { SVC_ALARM_OFFLINE, "no owner that serves" },
 		[FSM_HEALTH_UNDER_REPLICATED] = { SVC_ALARM_UNDER_REPLICATED,
 		                                  "fewer in-sync replicas than configured" },
 		[FSM_HEALTH_BELOW_MIN] = { SVC_ALARM_BELOW_MIN_IN_SYNC, "fewer in-sync replicas than min_in_sync" },
@@ -382,6 +386,7 @@ int svc_each_alarm(struct svc *s, struct store_txn *txn, const struct fsm_member
 		rc = report_redundancy(&to, txn, members);
 	if (rc != 0)
 		return rc;
+	svc_fault_alarms(txn, members, fn, arg);
 	report_node(&to, st);
 	svc_certificate_alarms(s, fn, arg);
 	tell_holders(&to, st);

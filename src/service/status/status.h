@@ -31,6 +31,10 @@ enum svc_alarm {
 	SVC_ALARM_CERTIFICATE_EXPIRING,
 	SVC_ALARM_CERTIFICATE_EXPIRED,
 	SVC_ALARM_CERTIFICATE_RELOAD_FAILED,
+	SVC_ALARM_BROKER_FAULT,
+	SVC_ALARM_LEADER_UNREACHABLE,
+	SVC_ALARM_FLAPPING,
+	SVC_ALARM_LEADERS_ACCUSED,
 	SVC_ALARM_COUNT,
 };
 extern const char *const svc_alarm_names[SVC_ALARM_COUNT];
@@ -38,6 +42,9 @@ typedef void svc_alarm_fn(void *arg, enum svc_alarm code, const char *message, u
 /* Calls `fn` for each thing that an operator should look at now. */
 int svc_each_alarm(struct svc *s, struct store_txn *txn, const struct fsm_members *members, svc_alarm_fn *fn,
                    void *arg);
+
+void svc_fault_alarms(struct store_txn *txn, const struct fsm_members *members, svc_alarm_fn *fn, void *arg);
+void svc_fault_metrics(const struct fsm_members *members, struct buf *out);
 
 void svc_certificate_alarms(struct svc *s, svc_alarm_fn *fn, void *arg);
 void svc_certificate_metrics(const struct svc *s, struct buf *out);

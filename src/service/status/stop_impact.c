@@ -1,12 +1,13 @@
 /* Find the partitions that would become unavailable if one member stopped. */
 #include "fsm/partitions/assignments.h"
 #include "fsm/recovery/recovery.h"
+#include "fsm/serving/serving.h"
 #include "model/records.h"
 #include "service/status/verdict.h"
 
 #define NO_RISK SVC_STOP_RISK_COUNT
 
-static enum svc_stop_risk classify(const struct fsm_place *at, const struct fsm_replicas *set,
+static enum svc_stop_risk classify(struct store_txn *txn, const struct fsm_place *at, const struct fsm_replicas *set,
                                    const struct topic_extra *topic, const struct fsm_members *members,
                                    struct str member)
 {
@@ -17,7 +18,8 @@ static enum svc_stop_risk classify(const struct fsm_place *at, const struct fsm_
 		return NO_RISK;
 	/* A broker that just went down stays in sync until failover has run. */
 	for (const struct fsm_replica *r = set->items; r < set->items + set->count; r++)
-		others += r != own && r->in_sync && fsm_member_is_serving(fsm_members_find(members, r->id));
+		others += r != own && r->in_sync &&
+		          !fsm_replica_fault(txn, fsm_members_find(members, r->id), at->topic, at->partition).cause;
 	if (others == 0)
 		return topic->replicas <= 1 ? SVC_STOP_ONLY_REPLICA : SVC_STOP_LAST_IN_SYNC;
 	return others < topic_min_in_sync(topic) ? SVC_STOP_BELOW_MIN : NO_RISK;
@@ -42,7 +44,7 @@ int svc_stop_impact(struct store_txn *txn, const struct fsm_members *members, st
 		}
 		if (rc == 0)
 			rc = fsm_get_replicas(txn, name, at.partition, &set);
-		enum svc_stop_risk risk = rc ? NO_RISK : classify(&at, &set, &topic, members, member);
+		enum svc_stop_risk risk = rc ? NO_RISK : classify(txn, &at, &set, &topic, members, member);
 
 		if (risk == NO_RISK && (at.roles & FSM_ROLE_OWNER) &&
 		    (failover_paused || fsm_partition_is_held(txn, name, at.partition)))

@@ -2,6 +2,7 @@
 #include <stdlib.h>
 
 #include "fsm/partitions/assignments.h"
+#include "fsm/serving/serving.h"
 #include "service/members/members.h"
 
 struct group {
@@ -42,7 +43,7 @@ static void write_down(struct json_writer *w, const struct fsm_members *members)
 	json_key(w, "down");
 	json_begin_array(w);
 	for (size_t i = 0; i < members->count; i++) {
-		if (!fsm_member_is_serving(&members->rows[i]))
+		if (fsm_member_fault(&members->rows[i]).cause)
 			json_put_str(w, members->rows[i].id);
 	}
 	json_end_array(w);
@@ -90,7 +91,7 @@ static int write_groups(struct json_writer *w, struct store_txn *txn, const stru
 		if (rc != 0)
 			return rc;
 		rows[i] = (struct group){ .name = value.p ? value : STR_LIT(""),
-			                  .down = !fsm_member_is_serving(m),
+			                  .down = fsm_member_fault(m).cause != FSM_FAULT_NONE,
 			                  .draining = m->draining,
 			                  .leaders = x.counts.owned,
 			                  .replicas = (uint64_t)x.counts.owned + x.counts.follows };

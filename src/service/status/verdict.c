@@ -5,6 +5,7 @@
 
 #include "fsm/partitions/redundancy.h"
 #include "fsm/policies/policies.h"
+#include "fsm/serving/serving.h"
 #include "node/gossip.h"
 #include "service/status/status.h"
 
@@ -26,6 +27,7 @@ static enum severity severity_of(enum svc_alarm code)
 	case SVC_ALARM_DIGEST_MISMATCH:
 	case SVC_ALARM_OTHER_CLUSTER:
 	case SVC_ALARM_SERVER_AHEAD:
+	case SVC_ALARM_LEADERS_ACCUSED:
 	case SVC_ALARM_ROLLED_BACK: return CRITICAL;
 	/* Past events, and the differences that a rolling change of configuration causes, must not block a restart. */
 	case SVC_ALARM_SERVER_ROLLED_BACK:
@@ -45,6 +47,9 @@ static bool is_replicated(enum svc_alarm code)
 	case SVC_ALARM_OFFLINE:
 	case SVC_ALARM_UNDER_REPLICATED:
 	case SVC_ALARM_BELOW_MIN_IN_SYNC:
+	case SVC_ALARM_BROKER_FAULT:
+	case SVC_ALARM_LEADER_UNREACHABLE:
+	case SVC_ALARM_FLAPPING:
 	case SVC_ALARM_RECOVERY_HOLD:
 	case SVC_ALARM_ROLLED_BACK:
 	case SVC_ALARM_POLICY_FILES_DIFFER:
@@ -170,6 +175,11 @@ static void add_alarm(void *arg, enum svc_alarm code, const char *message, uint6
 	add_reason(v, severity_of(code), svc_alarm_names[code], is_replicated(code) ? NULL : v->st.id, message);
 }
 
+static void add_notice(void *arg, const char *code, const char *message)
+{
+	add_reason(arg, NOTICE, code, NULL, message);
+}
+
 static enum server_state take_report(struct verdict *v, const char *name, const struct report *report)
 {
 	const struct reason *alarms = report->alarms.items;
@@ -270,10 +280,11 @@ static void check_members(struct verdict *v)
 		const int at = m->kind == FSM_KIND_SERVER ? find_server(v, m->id) : -1;
 		const bool has_reason = at >= 0 && v->states[at] == DOWN;
 
-		if (!has_reason && fsm_member_is_serving(m))
+		if (!has_reason && !fsm_member_fault(m).cause)
 			continue;
 		v->members_down++;
-		if (!has_reason && listed++ < NAMES_SHOWN)
+		/* A broker that still sends heartbeats is covered by the alarm broker_fault. */
+		if (!has_reason && !fsm_member_is_serving(m) && listed++ < NAMES_SHOWN)
 			buf_printf(&names, "%s" STR_FMT, names.len ? ", " : "", STR_ARG(m->id));
 	}
 	if (listed > 0)
@@ -441,6 +452,7 @@ int svc_health_get(struct svc *s, struct store_txn *txn, const struct svc_reques
 		return 0;
 	}
 	check_members(&v);
+	svc_check_registrations(txn, v.members, v.arena, add_notice, &v);
 	rc = svc_each_alarm(s, txn, v.members, add_alarm, &v);
 	if (v.st.cluster_id != 0)
 		hex64(cluster_id, v.st.cluster_id);

@@ -9,6 +9,11 @@
  * so that a server that no longer serves clients stops reporting. Returns whether the server is ready. */
 bool svc_health_publish(struct svc_shared *sh, char *why, size_t cap);
 
+typedef void svc_notice_fn(void *arg, const char *code, const char *message);
+/* Calls `fn` for each way in which some brokers' registrations conflict with the others'. */
+void svc_check_registrations(struct store_txn *txn, const struct fsm_members *members, struct arena *arena,
+                             svc_notice_fn *fn, void *arg);
+
 /* What stopping a member would do to a partition. */
 enum svc_stop_risk {
 	SVC_STOP_ONLY_REPLICA,

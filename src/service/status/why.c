@@ -9,6 +9,7 @@
 #include "fsm/members/brokers.h"
 #include "fsm/partitions/assignments.h"
 #include "fsm/recovery/recovery.h"
+#include "fsm/serving/serving.h"
 #include "service/partitions/assignments.h"
 #include "service/partitions/moves.h"
 #include "service/policies/policies.h"
@@ -29,7 +30,8 @@ struct why {
 	struct svc_last_word word; /* id "": no policy said anything of it */
 	char reason[400], next[400];
 	struct str blocker;
-	uint64_t since_ms; /* Unix; 0 = not known */
+	struct fsm_fault fault; /* the blocker's */
+	uint64_t since_ms;      /* Unix; 0 = not known */
 };
 
 static const char *status_of(const struct why *y, struct str id)
@@ -220,6 +222,54 @@ static void explain_leaderless(struct why *y)
 	    "lose the newest records");
 }
 
+/* The leader sends heartbeats, or did a moment ago, but does not serve. */
+static void explain_leader_fault(struct why *y, struct fsm_fault f)
+{
+	y->code = "owner_not_serving";
+	y->blocker = y->o.owner;
+	y->fault = f;
+	snprintf(y->reason, sizeof(y->reason), STR_FMT " does not serve the partition: " STR_FMT, STR_ARG(y->o.owner),
+	         STR_ARG(f.reason));
+	if (f.cause == FSM_FAULT_STARTING) {
+		snprintf(y->next, sizeof(y->next),
+		         STR_FMT " finishes the takeover, or is replaced if it stops making progress",
+		         STR_ARG(y->o.owner));
+	} else if (y->set.count > 1) {
+		ask(y, POLICY_FAILOVER);
+		set_next(y, POLICY_FAILOVER,
+		         "a complete replica without a fault takes over; if there is none, repair the leader");
+	} else {
+		snprintf(y->next, sizeof(y->next), "repair " STR_FMT ", which has the only replica",
+		         STR_ARG(y->o.owner));
+	}
+}
+
+/* A follower on a running broker has failed, or cannot reach the leader. False: none has. */
+static bool explain_follower_fault(struct why *y)
+{
+	for (size_t i = 1; i < y->set.count; i++) {
+		const struct str id = y->set.items[i].id;
+		const struct fsm_fault f =
+		    fsm_replica_fault(y->txn, fsm_members_find(y->members, id), y->topic->name, y->partition);
+		struct fsm_condition c = { .reason = f.reason };
+
+		if (is_down(y, id) ||
+		    !(f.cause || fsm_get_condition(y->txn, REPLICA_ACCUSES, id, y->topic->name, y->partition, &c)))
+			continue;
+		y->code = f.cause ? "replica_fault" : "leader_unreachable";
+		y->blocker = id;
+		y->fault = f;
+		snprintf(y->reason, sizeof(y->reason), "the replica on " STR_FMT " cannot %s: " STR_FMT, STR_ARG(id),
+		         f.cause ? "serve" : "reach the leader", STR_ARG(c.reason));
+		snprintf(y->next, sizeof(y->next),
+		         f.cause ? "repair " STR_FMT " so that its replica can catch up"
+		                 : "check the network between " STR_FMT " and the leader",
+		         STR_ARG(id));
+		return true;
+	}
+	return false;
+}
+
 /* It is led, but a copy is missing or behind. False: neither. */
 static bool explain_copies(struct why *y)
 {
@@ -262,7 +312,7 @@ static void explain_placed(struct why *y)
 		                                     : "the partition moves once another member accepts partitions");
 		return;
 	}
-	if (explain_copies(y))
+	if (explain_follower_fault(y) || explain_copies(y))
 		return;
 	y->code = "placed";
 	if (!ask_who_did(y, POLICY_PLACEMENT, y->o.version)) {
@@ -290,6 +340,7 @@ static void put(const struct why *y, const char *state, struct json_writer *w)
 		json_begin_object(w);
 		json_field_str(w, "member", y->blocker);
 		json_field_cstr(w, "status", status_of(y, y->blocker));
+		fsm_write_fault(w, y->fault);
 		json_end_object(w);
 	}
 	if (y->word.id[0])
@@ -310,6 +361,7 @@ static int explain(struct why *y, struct json_writer *w)
 	fsm_topic_owner(y->topic, y->partition, &y->o);
 
 	const char *state = svc_assignment_state(&y->o, y->members);
+	const struct fsm_fault fault = fsm_leader_fault(y->txn, y->members, y->o.owner, y->topic->name, y->partition);
 	int rc = svc_get_replicas(y->txn, y->topic, y->partition, &y->set);
 
 	if (rc != 0)
@@ -321,6 +373,8 @@ static int explain(struct why *y, struct json_writer *w)
 		explain_unplaced(y);
 	else if (strcmp(state, "leaderless") == 0)
 		explain_leaderless(y);
+	else if (fault.cause != FSM_FAULT_NONE && fault.cause != FSM_FAULT_DOWN)
+		explain_leader_fault(y, fault);
 	else if (strcmp(state, "moving") == 0 || y->o.target.len > 0)
 		explain_moving(y);
 	else if (is_down(y, y->o.owner))

@@ -229,11 +229,10 @@ struct partition_counts {
 };
 
 static void count_partition(struct partition_counts *n, const struct fsm_owner *o, const struct fsm_replicas *set,
-                            const struct topic_extra *extra, const struct fsm_members *members)
+                            const struct topic_extra *extra)
 {
 	n->unplaced += o->owner.len == 0 && !o->leaderless;
 	n->moving += o->target.len > 0 || fsm_is_copying(set);
-	n->health[FSM_HEALTH_OFFLINE] += fsm_is_offline(o, members);
 	for (enum fsm_health h = FSM_HEALTH_UNDER_REPLICATED; h < FSM_HEALTH_COUNT; h++)
 		n->health[h] += fsm_lacks_replicas(h, set, extra);
 }
@@ -256,7 +255,8 @@ static int put_partition_counts(struct svc *s, struct store_txn *txn, const stru
 		fsm_topic_owner(t, p, &o);
 		rc = t->replicated ? fsm_get_replicas(txn, t->name, p, &set) : 0;
 		if (rc == 0)
-			count_partition(&n, &o, &set, &extra, members);
+			count_partition(&n, &o, &set, &extra);
+		n.health[FSM_HEALTH_OFFLINE] += fsm_is_offline(txn, members, t, p);
 	}
 	buf_puts(out, ",\"partition_counts\":");
 	json_begin_object(&w);

@@ -123,6 +123,9 @@ static const struct {
 	{ 113, "broker heartbeat", "id session at lease_ms" },
 	{ 114, "member step", "id partitions" },
 	{ 115, "amended idempotent response", "actor key request_hash status body" },
+	{ 116, "broker faults", "id sequence broker? replicas?{topic topic_id partition leader_epoch? state reason?}" },
+	{ 117, "broker marks", "id version marks failures overdue" },
+	{ 118, "early handover", "at{topic topic_id? partition version} leader? unclean? handover? reason?" },
 };
 
 static void describe(const struct record_type *t, struct buf *out)

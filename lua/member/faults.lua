@@ -1,0 +1,235 @@
+-- Reports to veena what this broker cannot serve, and which leaders it cannot reach.
+--
+-- Only partitions in `node.troubled` are examined: those with a callback that waits or fails, a takeover in progress,
+-- or a report from the driver. The whole list is sent whenever it changes.
+
+local api = require "veena.member.api"
+local loop = require "veena.member.loop"
+local output = require "veena.output"
+
+local ITEMS_MAX = 1000 -- per report
+local REASON_MAX = 200 -- bytes
+local CHECK_S = 0.2
+local GAP_S = 0.05 -- between two reports
+local PERIOD_MIN_S = 3 -- Deadlines are measured in leases, but a busy machine must be able to meet them.
+
+---@class member.Trouble
+---@field called number? when the running callback started
+---@field failing_since number? when the first of an unbroken run of failed callbacks in this term started
+---@field problem any the last of their errors
+---@field term string? the term that the next four fields belong to
+---@field began number?
+---@field progressed number?
+---@field progress string?
+---@field accusation string?
+---@field declared string? the fault that the driver has reported
+---@field reported string? the fault that was found; it stands until a callback succeeds
+---@field patience integer? the factor for the deadline of a takeover, which doubles after each that was abandoned
+---@field abandoned string? the last term in which one was
+
+local faults = {}
+
+local function trouble_of(p)
+  local t = p.trouble
+  if t.term ~= p.term then
+    t.term, t.began, t.progressed, t.progress, t.accusation, t.failing_since = p.term, loop.now(), nil, nil, nil, nil
+    t.patience = t.abandoned and (t.patience or 1) * 2 or t.patience
+    t.abandoned = nil
+  end
+  return t
+end
+
+local function is_starting(p)
+  return p.lead ~= nil and p.lead.leo == nil and p.resigned ~= p.term
+end
+
+local function check_soon(p)
+  p.node.troubled[p] = true
+  p.node.faults_due:notify()
+end
+
+---- What the library observes
+
+-- Call when a callback has had to wait.
+---@param p member.Partition
+function faults.waiting(p)
+  trouble_of(p).called, p.node.troubled[p] = loop.now(), true
+end
+
+-- Call after each callback.
+---@param p member.Partition
+---@param started number
+---@param ok boolean
+---@param problem any
+function faults.finished(p, started, ok, problem)
+  if ok and not p.node.troubled[p] and not is_starting(p) then
+    return
+  end
+  local t = trouble_of(p)
+  t.called, p.node.troubled[p] = nil, true
+  if ok then
+    t.failing_since, t.problem, t.reported = nil, nil, nil
+  elseif t.failing_since then
+    t.problem = problem
+  else
+    t.failing_since, t.problem = started, problem
+    check_soon(p)
+  end
+end
+
+---- What the driver reports
+
+-- Reports that this replica cannot serve, until it is called with nil.
+---@param p member.Partition
+---@param reason string?
+function faults.fail(p, reason)
+  if (reason == nil) ~= (p.trouble.declared == nil) then
+    check_soon(p)
+  end
+  p.trouble.declared = reason
+end
+
+-- Reports that this follower cannot reach its leader, until it is called with nil or the term ends.
+---@param p member.Partition
+---@param reason string?
+function faults.accuse(p, reason)
+  local t = trouble_of(p)
+  if (reason == nil) ~= (t.accusation == nil) then
+    check_soon(p)
+  end
+  t.accusation = reason
+end
+
+-- Restarts the deadline of a slow takeover or callback.
+---@param p member.Partition
+---@param description string?
+function faults.progress(p, description)
+  local t = trouble_of(p)
+  t.progressed, t.progress = loop.now(), description or t.progress
+end
+
+-- Reports that the whole broker cannot serve, until it is called with nil.
+---@param node member.Node
+---@param reason string?
+function faults.fail_broker(node, reason)
+  node.fault = reason
+  node.faults_due:notify()
+end
+
+---- The report
+
+local function seconds_since(time, t)
+  return time and loop.now() - math.max(time, t and t.progressed or time) or 0
+end
+
+-- A follower also fails when its leader has died, so it is blamed only once that leader would have been replaced.
+local function find_failure(p, t, period)
+  local leader = p.role == "follow" and p.node.view.members[p.assignment.owner_id]
+  local error_s, wait_s = period / 2, period
+  if p.role == "follow" then
+    error_s, wait_s = period * 1.25, period * 1.25
+  end
+  if leader and leader.fault then
+    return nil
+  elseif seconds_since(t.failing_since) >= error_s then
+    return tostring(t.problem)
+  elseif is_starting(p) then
+    if seconds_since(t.began, t) >= period * (t.patience or 1) then
+      t.abandoned = p.term
+      return "the takeover makes no progress" .. (t.progress and ": " .. t.progress or "")
+    end
+  elseif seconds_since(t.called, t) >= wait_s then
+    return ("the driver's %s has not returned for %d s"):format(p.role, wait_s // 1)
+  end
+end
+
+-- Returns the replica's state and the reason; or nil, and whether it must still be watched.
+local function examine(p, period)
+  local t, is_active = trouble_of(p), p.role == "lead" or p.role == "follow"
+  if p.node.partitions[p.key] ~= p then
+    return nil, false
+  elseif p.lead and p.lead.leo then
+    t.patience, t.abandoned = nil, nil
+  end
+  t.reported = is_active and find_failure(p, t, period) or t.reported
+  if t.declared or t.reported then
+    return "failed", t.declared or t.reported
+  elseif is_starting(p) and seconds_since(t.began) >= period / 2 then
+    return "starting", t.progress or ""
+  elseif p.role == "follow" and t.accusation then
+    return "leader_unreachable", t.accusation
+  elseif p.role == "follow" and t.failing_since and
+    (p.node.driver.early_handover or seconds_since(t.failing_since) >= period / 4) then
+    return "leader_unreachable", tostring(t.problem)
+  end
+  return nil, t.called ~= nil or t.failing_since ~= nil or is_starting(p)
+end
+
+-- The server rejects a body that is not UTF-8.
+local function clean(reason)
+  local text = output.clean(tostring(reason):sub(1, REASON_MAX))
+  local length, invalid_at = utf8.len(text)
+  while not length do
+    text = text:sub(1, invalid_at - 1) .. "?" .. text:sub(invalid_at + 1)
+    length, invalid_at = utf8.len(text)
+  end
+  return text
+end
+
+-- Returns the items, and a text that changes when they do. Reasons are left out of it, because they can hold counters.
+local function collect(node)
+  local period = math.max(node.session.terms.lease_ms / 1000, PERIOD_MIN_S)
+  local partitions, leaders, followers, names = {}, {}, {}, {}
+  for p in pairs(node.troubled) do
+    partitions[#partitions + 1] = p
+  end
+  for _, p in ipairs(partitions) do
+    local state, reason = examine(p, period)
+    local list = p.role == "lead" and leaders or followers
+    node.troubled[p] = (state or reason) and true or nil
+    if state and #list < ITEMS_MAX then
+      list[#list + 1] = { topic = p.topic, topic_id = p.topic_id, partition = p.partition, leader_epoch = p.epoch,
+        state = state, reason = reason }
+    end
+    loop.pause()
+  end
+  local items = table.move(followers, 1, math.min(#followers, ITEMS_MAX - #leaders), #leaders + 1, leaders)
+  for i, item in ipairs(items) do
+    names[i] = ("%s %s %d %s %d"):format(item.topic, item.topic_id, item.partition, item.state,
+      item.state == "failed" and 0 or item.leader_epoch)
+  end
+  table.sort(names)
+  return items, (node.fault and "broker\n" or "") .. table.concat(names, "\n")
+end
+
+local function send(node, s, items)
+  for _, item in ipairs(items) do
+    item.reason = clean(item.reason)
+  end
+  s.fault_sequence = (s.fault_sequence or 0) + 1
+  local broker = node.fault and clean(node.fault)
+  return api.request("report faults", "POST", ("/v1/cluster/members/%s/faults"):format(node.id), { body = {
+    sequence = s.fault_sequence, broker = broker == "" and "failed" or broker, replicas = items[1] and items } })
+end
+
+---@param node member.Node
+function faults.run(node)
+  while true do
+    local s, started = node.session, loop.now()
+    if s and s.protocol_3 and not node.stopping then
+      local items, signature = collect(node)
+      if node.session == s and signature ~= (s.faults or "") then
+        local rest_s = math.max(GAP_S, loop.now() - started)
+        s.faults = send(node, s, items) and signature or "unknown" -- A request that failed may still be applied.
+        loop.sleep(s.faults == signature and rest_s or CHECK_S)
+        started = nil
+      end
+    end
+    if started then
+      loop.sleep(4 * (loop.now() - started))
+      node.faults_due:wait(CHECK_S)
+    end
+  end
+end
+
+return faults

@@ -1,0 +1,168 @@
+/* A broker's observed state, and the events that change it.
+ *
+ *   x_observed   member -> struct fsm_observed as MessagePack */
+#include "fsm/serving/serving_internal.h"
+
+/* The partitions of a failing broker are handed over in several entries. That is one failure. */
+#define SAME_FAILURE_MS 3000
+#define FAILURES_MAX 100
+
+static const struct field observed_fields[] = {
+	FIELD(U64, fsm_observed, version, "version", 0),
+	FIELD(U64, fsm_observed, sequence, "sequence", 0),
+	FIELD(U32, fsm_observed, conditions, "conditions", 0),
+	FIELD(STR, fsm_observed, reason, "reason", FIELD_OMITEMPTY),
+	FIELD(U32, fsm_observed, marks, "marks", 0),
+	FIELD(U64, fsm_observed, prompt, "prompt", 0),
+	FIELD(U64, fsm_observed, overdue, "overdue", 0),
+	FIELD(U32, fsm_observed, failures, "failures", 0),
+	FIELD(U64, fsm_observed, failed_index, "failed_index", 0),
+	FIELD(U64, fsm_observed, failed_ms, "failed_ms", 0),
+	FIELD(U64, fsm_observed, deposed_index, "deposed_index", 0),
+	FIELD(U64, fsm_observed, deposed_ms, "deposed_ms", 0),
+};
+static const struct record_type observed_type = RECORD_TYPE("observed state", fsm_observed, observed_fields);
+
+static int decode(struct str row, struct fsm_observed *out)
+{
+	struct arena unused = { 0 }; /* The string points into the row. */
+	struct err e;
+	const int rc = record_read_mp(&observed_type, row.p, row.len, &unused, out, &e);
+	arena_fini(&unused);
+	return rc;
+}
+
+int fsm_get_observed(struct store_txn *txn, struct str id, struct fsm_observed *out)
+{
+	struct str row;
+	const int rc = store_get(txn, STORE_X_OBSERVED, id, &row);
+	*out = (struct fsm_observed){ 0 };
+	return rc == ERR_NOTFOUND ? 0 : rc ? rc : decode(row, out);
+}
+
+int fsm_find_deposed(struct store_txn *txn, struct str *id)
+{
+	struct fsm_observed o = { 0 };
+	struct str row;
+	int rc = 0;
+	*id = STR_LIT("");
+	while (rc == 0 && !(o.marks & MARK_DEPOSED)) {
+		rc = store_find(txn, STORE_X_OBSERVED, *id, true, id, &row);
+		if (rc == 0)
+			rc = decode(row, &o);
+	}
+	return rc;
+}
+
+int observed_load(struct apply *a, struct str id, struct fsm_observed *out)
+{
+	const int rc = fsm_get_observed(a->txn, id, out);
+	if (rc == 0 && out->reason.len)
+		out->reason = arena_str(a->arena, out->reason);
+	return rc;
+}
+
+int observed_store(struct apply *a, struct str id, struct fsm_observed *o)
+{
+	if (o->version != a->index)
+		fsm_note(a, FSM_DOMAIN_MEMBERS, id, FSM_OP_PUT);
+	o->version = a->index;
+	buf_clear(&a->value);
+	record_write_mp(&observed_type, o, &(struct mp_writer){ &a->value });
+	return fsm_put(a, STORE_X_OBSERVED, id, (struct str){ (const char *)a->value.data, a->value.len }, 0);
+}
+
+int observed_erase(struct apply *a, struct str id)
+{
+	const int rc = conditions_withdraw(a, id);
+	return rc ? rc : fsm_del(a, STORE_X_OBSERVED, id);
+}
+
+int observed_check_deposed(struct apply *a)
+{
+	struct str id;
+	const int rc = fsm_find_deposed(a->txn, &id);
+	if (rc)
+		return rc == ERR_NOTFOUND ? 0 : rc;
+	fsm_set_hint(a, id);
+	return FSM_LEASE_ACTIVE;
+}
+
+static void count_failure(struct apply *a, struct fsm_observed *o)
+{
+	o->failures += o->failures < FAILURES_MAX;
+	o->failed_index = a->index;
+	o->failed_ms = steady_time_of(a);
+	if (o->failures >= FSM_FLAPPING_FAILURES)
+		o->marks |= MARK_BACKOFF;
+}
+
+int observed_on_leadership_lost(struct apply *a, struct str id, bool by_fault)
+{
+	struct fsm_observed o;
+	const int rc = observed_load(a, id, &o);
+	if (rc || format_of(a) < FSM_FORMAT_3 || o.failed_index == a->index)
+		return rc;
+	if (o.failures == 0 || steady_time_of(a) >= o.failed_ms + SAME_FAILURE_MS)
+		count_failure(a, &o);
+	/* A broker that follows well but cannot lead would otherwise get the partition back at once. */
+	if (by_fault)
+		o.marks |= MARK_BACKOFF;
+	return observed_store(a, id, &o);
+}
+
+/* Any renewal answers a prompt, and so does a shutdown. */
+int observed_update_broker(struct apply *a, struct str id, const struct fsm_broker *old, const struct fsm_broker *now)
+{
+	struct fsm_observed o;
+	if (now->lease.from == old->lease.from || format_of(a) < FSM_FORMAT_3)
+		return 0;
+	const int rc = observed_load(a, id, &o);
+	const bool returned = now->status == FSM_BROKER_ACTIVE && now->registration == old->registration &&
+	                      (old->status == FSM_BROKER_SILENT || (o.marks & MARK_UNRESPONSIVE));
+	if (rc || !(returned || o.prompt))
+		return rc;
+	if (returned)
+		count_failure(a, &o);
+	o.prompt = 0;
+	o.marks &= ~(uint32_t)MARK_UNRESPONSIVE;
+	return observed_store(a, id, &o);
+}
+
+int observed_on_register(struct apply *a, struct str id, bool restarted, bool crashed)
+{
+	struct fsm_observed o;
+	int rc = observed_load(a, id, &o);
+	if (rc || format_of(a) < FSM_FORMAT_3 || !(crashed || o.version))
+		return rc;
+	if (crashed)
+		count_failure(a, &o);
+	if (restarted) {
+		o.marks &= MARK_BACKOFF | MARK_DELAYED;
+		o.overdue = 0;
+	}
+	o.sequence = o.conditions = 0;
+	o.reason = STR_LIT("");
+	rc = conditions_withdraw(a, id);
+	return rc ? rc : observed_store(a, id, &o);
+}
+
+/* A stale command is not refused, because the entry may carry the marks of other brokers. */
+int fsm_broker_marks(struct apply *a, const void *command)
+{
+	const struct cmd_broker_marks *c = command;
+	struct fsm_observed o;
+	struct member m;
+	if (!rule_member_id(c->id) || (c->marks & ~(uint32_t)MARK_ALL) || c->failures > FAILURES_MAX)
+		return FSM_INVALID;
+	int rc = member_load(a, c->id, &m);
+	if (rc)
+		return rc == FSM_MEMBER_NOT_FOUND ? 0 : rc;
+	rc = observed_load(a, c->id, &o);
+	if (rc || is_judging(a) || o.version != c->version)
+		return rc;
+	o.marks = o.prompt ? c->marks : c->marks & ~(uint32_t)MARK_UNRESPONSIVE;
+	o.failures = c->failures;
+	o.overdue = c->overdue;
+	return observed_store(a, c->id, &o);
+}

@@ -1,0 +1,63 @@
+/* fsm/serving/observed.h - what is known about a broker beyond its heartbeats.
+ *
+ * This state is replicated, so every server shows the same and a new controller inherits it. It affects availability
+ * only: no row here makes a replica complete or takes that status away. It is bounded by one row per member, one per
+ * leader that has not reported yet, and FAULT_ITEMS_MAX reported ones per broker. It is empty before format 3.
+ *
+ * Ownership: strings are borrowed from the transaction.   Thread: any, each with its own transaction.
+ */
+#ifndef FSM_SERVING_OBSERVED_H
+#define FSM_SERVING_OBSERVED_H
+
+#include "base/entry.h"
+#include "model/faults.h"
+#include "store/store.h"
+
+#define FSM_FLAPPING_FAILURES 3 /* A broker with this many recent failures is flapping. */
+
+/* All zero if nothing is known. */
+struct fsm_observed {
+	raft_index version;
+	uint64_t sequence;   /* Of the last report in this session. */
+	uint32_t conditions; /* A bit for each enum replica_condition in that report. Its rows may be gone since. */
+	struct str reason;   /* Why the whole broker cannot serve, or empty. */
+	uint32_t marks;      /* enum broker_mark */
+	raft_index prompt;   /* It has been asked for a heartbeat at this index, and has sent none since. */
+	raft_index overdue;  /* Its unconfirmed leaderships up to this index should have started by now. */
+	uint32_t failures;
+	raft_index failed_index;  /* The last of them, */
+	uint64_t failed_ms;       /* and its steady time. */
+	raft_index deposed_index; /* The last early handover, */
+	uint64_t deposed_ms;      /* and how long the lease could last from then. */
+};
+
+static inline bool fsm_has_reported(const struct fsm_observed *o, enum replica_condition condition)
+{
+	return o->conditions & (1u << condition);
+}
+
+static inline bool fsm_is_flapping(const struct fsm_observed *o)
+{
+	return (o->marks & MARK_BACKOFF) && o->failures >= FSM_FLAPPING_FAILURES;
+}
+
+/* Never ERR_NOTFOUND. */
+MUST_CHECK int fsm_get_observed(struct store_txn *txn, struct str id, struct fsm_observed *out);
+
+/* One replica in one condition. */
+struct fsm_condition {
+	raft_index index; /* The entry that wrote the row. */
+	struct str reason;
+};
+/* False also on a store error. `out` may be NULL. */
+bool fsm_get_condition(struct store_txn *txn, enum replica_condition condition, struct str member, struct str topic,
+                       uint32_t partition, struct fsm_condition *out);
+/* Iterates over a member's replicas in that condition, with fsm_place_next. */
+struct fsm_place_iter;
+MUST_CHECK int fsm_conditions_open(struct fsm_place_iter *it, struct store_txn *txn, enum replica_condition condition,
+                                   struct str member);
+
+/* Finds a broker that was replaced early and may still rely on its lease. ERR_NOTFOUND: there is none. */
+MUST_CHECK int fsm_find_deposed(struct store_txn *txn, struct str *id);
+
+#endif /* FSM_SERVING_OBSERVED_H */

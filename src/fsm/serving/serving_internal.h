@@ -1,0 +1,31 @@
+/* fsm/serving/serving_internal.h - the commands on observed state, and its hooks in other commands. */
+#ifndef FSM_SERVING_SERVING_INTERNAL_H
+#define FSM_SERVING_SERVING_INTERNAL_H
+
+#include "fsm/fsm_internal.h"
+
+fsm_command_fn fsm_broker_faults, fsm_broker_marks, fsm_early_handover;
+
+/* observed.c */
+
+MUST_CHECK int observed_load(struct apply *a, struct str id, struct fsm_observed *out); /* into the arena */
+MUST_CHECK int observed_store(struct apply *a, struct str id, struct fsm_observed *o);  /* notifies watchers */
+/* Call whenever a broker's row is stored. */
+MUST_CHECK int observed_update_broker(struct apply *a, struct str id, const struct fsm_broker *old,
+                                      const struct fsm_broker *now);
+/* A session began. `restarted`: in a new process. `crashed`: the previous process did not stop cleanly. */
+MUST_CHECK int observed_on_register(struct apply *a, struct str id, bool restarted, bool crashed);
+/* The broker lost a leadership by resigning or, with `by_fault`, because it could not serve. */
+MUST_CHECK int observed_on_leadership_lost(struct apply *a, struct str id, bool by_fault);
+MUST_CHECK int observed_erase(struct apply *a, struct str id);
+/* FSM_LEASE_ACTIVE while a broker that was replaced early may still rely on its lease. */
+MUST_CHECK int observed_check_deposed(struct apply *a);
+
+/* conditions.c */
+
+MUST_CHECK int conditions_update_place(struct apply *a, const struct place *before, const struct place *now);
+MUST_CHECK int conditions_on_report(struct apply *a, const struct place *p); /* its leader has reported */
+/* Deletes the rows that the member reported before this entry. */
+MUST_CHECK int conditions_withdraw(struct apply *a, struct str id);
+
+#endif /* FSM_SERVING_SERVING_INTERNAL_H */

@@ -1,0 +1,102 @@
+/* A broker reports what it cannot serve, and the leaders that it cannot reach. */
+#include <stdio.h>
+
+#include "codec/utf8.h"
+#include "service/members/members.h"
+#include "service/write.h"
+
+static const struct field member_faults_fields[] = {
+	FIELD(U64, cmd_broker_faults, sequence, "sequence", FIELD_REQUIRED),
+	FIELD(STR, cmd_broker_faults, broker, "broker", FIELD_OMITEMPTY),
+	FIELD_SUB(RECORD_LIST, cmd_broker_faults, replicas, "replicas", FIELD_OMITEMPTY, replica_fault),
+};
+const struct record_type member_faults_type = RECORD_TYPE("fault report", cmd_broker_faults, member_faults_fields);
+
+/* A reason ends up in logs and terminals. A long one is cut instead of refused, so that the fault is not lost. */
+static struct str shorten(struct svc_task *t, struct str reason)
+{
+	char text[FAULT_REASON_MAX + 1];
+
+	return arena_str(&t->arena, (struct str){ text, utf8_copy_clean(text, sizeof(text), reason) });
+}
+
+static bool parse(struct svc_task *t, struct svc_answer *a)
+{
+	struct cmd_broker_faults *c = t->data;
+
+	if (!svc_write_read_body(t, &member_faults_type, c, a))
+		return false;
+	if (c->sequence == 0)
+		return svc_bad_field(a, "sequence", "sequence must be at least 1");
+	if (c->replicas.count > FAULT_ITEMS_MAX)
+		return svc_bad_field(a, "replicas", "replicas has more than 1000 items; send the leaders first");
+	c->id = t->rq.member_id;
+	c->broker = shorten(t, c->broker);
+	for (size_t i = 0; i < c->replicas.count; i++) {
+		struct replica_fault *f = (struct replica_fault *)c->replicas.items + i; /* in the task's arena */
+		char path[64];
+
+		f->reason = shorten(t, f->reason);
+		const char *field = replica_fault_invalid_field(f);
+
+		if (!field)
+			continue;
+		snprintf(path, sizeof(path), "replicas[%zu].%s", i, field);
+		svc_fail(a, 400, "bad_field", path, "%s is malformed or out of range", path);
+		return false;
+	}
+	return true;
+}
+
+static enum svc_verdict check(struct svc_task *t, struct store_txn *txn, struct svc_answer *a, int *rc)
+{
+	struct fsm_member_extra x;
+	struct member m;
+	enum svc_verdict v = svc_member_authorize(t, t->rq.member_id, a);
+
+	if (v == SVC_VERDICT_OK)
+		v = svc_member_load(t, txn, &m, &x, a, rc);
+	if (v == SVC_VERDICT_OK)
+		v = svc_session_check(t, txn, t->rq.member_id, a, rc);
+	if (v != SVC_VERDICT_OK)
+		return v;
+	if (t->rq.session.p)
+		return svc_write_require_entry(t, CMD_BROKER_FAULTS, a);
+	svc_fail(a, 400, "bad_parameter", "X-Veena-Session", "a fault report requires X-Veena-Session: ID:SESSION");
+	return SVC_VERDICT_FAILED;
+}
+
+static void build(struct svc_task *t, struct entry_builder *b)
+{
+	svc_session_build(t, t->rq.member_id, b);
+	entry_builder_add(b, CMD_BROKER_FAULTS, t->data);
+}
+
+static void answer(struct svc_task *t, raft_index index, struct svc_answer *a)
+{
+	struct json_writer w = { .out = &a->body };
+
+	(void)t;
+	json_begin_object(&w);
+	json_field_u64(&w, "index", index);
+	json_end_object(&w);
+	svc_answer_json(a, 200);
+	a->index = index;
+}
+
+static void ended(struct svc_task *t, const struct svc_answer *a)
+{
+	(void)t;
+	if (a->status == 200)
+		(void)svc_control_wake();
+}
+
+const struct svc_write_kind svc_member_faults_kind = {
+	.state_size = sizeof(struct cmd_broker_faults),
+	.uses_reserve = true,
+	.parse = parse,
+	.check = check,
+	.build = build,
+	.ended = ended,
+	.answer = answer,
+};

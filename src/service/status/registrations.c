@@ -1,0 +1,129 @@
+/* Compare each broker's registration with those of the others.
+ *
+ * The findings are notices, because each can be intended: brokers behind one load balancer share an address. */
+#include <stdlib.h>
+#include <string.h>
+
+#include "fsm/policies/policies.h"
+#include "service/members/members.h"
+#include "service/status/verdict.h"
+
+#define NAMES_SHOWN 5
+
+struct names {
+	struct buf text;
+	size_t count;
+};
+
+static void add_name(struct names *n, const struct fsm_member *m, bool with_addr)
+{
+	if (n->count++ >= NAMES_SHOWN)
+		return;
+	buf_printf(&n->text, "%s" STR_FMT, n->count > 1 ? ", " : "", STR_ARG(m->id));
+	if (with_addr)
+		buf_printf(&n->text, " (" STR_FMT ")", STR_ARG(m->addr));
+}
+
+static void report(struct names *n, const char *code, const char *problem, svc_notice_fn *fn, void *arg)
+{
+	if (n->count > NAMES_SHOWN)
+		buf_printf(&n->text, " and %zu more", n->count - NAMES_SHOWN);
+	buf_printf(&n->text, ": %s", problem);
+	if (n->count > 0)
+		fn(arg, code, buf_cstr(&n->text));
+	buf_fini(&n->text);
+}
+
+/* Is the host missing, or all zeros as in 0.0.0.0 and [::]? */
+static bool is_wildcard(struct str addr)
+{
+	const char *colon = memrchr(addr.p, ':', addr.len);
+
+	for (const char *c = addr.p; colon && c < colon; c++)
+		if (!strchr("0.:[]*", *c))
+			return false;
+	return colon != NULL;
+}
+
+/* Host names are not case-sensitive. */
+static int compare_addrs(const struct fsm_member *a, const struct fsm_member *b)
+{
+	if (a->addr.len != b->addr.len)
+		return a->addr.len < b->addr.len ? -1 : 1;
+	return strncasecmp(a->addr.p, b->addr.p, a->addr.len);
+}
+
+static int compare_members(const void *x, const void *y)
+{
+	const struct fsm_member *a = *(const struct fsm_member *const *)x, *b = *(const struct fsm_member *const *)y;
+	const int order = compare_addrs(a, b);
+
+	return order ? order : str_cmp(a->id, b->id);
+}
+
+static void check_addresses(const struct fsm_members *members, struct arena *arena, svc_notice_fn *fn, void *arg)
+{
+	const struct fsm_member **sorted =
+	    (const struct fsm_member **)arena_alloc(arena, (members->count + 1) * sizeof(void *));
+	struct names duplicates = { 0 }, wildcards = { 0 };
+	size_t n = 0;
+
+	for (const struct fsm_member *m = members->rows; m < members->rows + members->count; m++) {
+		if (!m->alive || m->addr.len == 0)
+			continue;
+		if (!is_wildcard(m->addr))
+			sorted[n++] = m;
+		else if (m->kind == FSM_KIND_BROKER)
+			add_name(&wildcards, m, true);
+	}
+	qsort((void *)sorted, n, sizeof(void *), compare_members);
+	for (size_t i = 0; i < n; i++)
+		if ((i > 0 && compare_addrs(sorted[i - 1], sorted[i]) == 0) ||
+		    (i + 1 < n && compare_addrs(sorted[i], sorted[i + 1]) == 0))
+			add_name(&duplicates, sorted[i], true);
+	report(&duplicates, "duplicate_address", "registered with the same address; give each broker its own", fn, arg);
+	report(&wildcards, "wildcard_address", "registered with a wildcard address, which clients cannot connect to",
+	       fn, arg);
+}
+
+/* The placement policy's `site_tag`, if an operator has set it. Empty if sites are disabled. */
+static struct str site_tag(struct store_txn *txn, struct arena *arena)
+{
+	struct policy_version policy;
+	struct str tag = { 0 };
+
+	if (fsm_get_policy(txn, POLICY_PLACEMENT, 0, arena, &policy) == 0 && policy.params.len)
+		tag = svc_find_tag(policy.params, STR_LIT("site_tag"), arena);
+	return tag.p ? tag : STR_LIT("rack");
+}
+
+static void check_sites(struct store_txn *txn, const struct fsm_members *members, struct arena *arena,
+                        svc_notice_fn *fn, void *arg)
+{
+	const struct str tag = site_tag(txn, arena);
+	struct names missing = { 0 };
+	bool any = false;
+
+	for (const struct fsm_member *m = members->rows; m < members->rows + members->count; m++) {
+		if (!m->offers)
+			continue;
+		if (svc_find_tag(m->tags, tag, arena).len || svc_find_tag(m->labels, tag, arena).len)
+			any = true;
+		else if (m->alive && !m->draining)
+			add_name(&missing, m, false);
+	}
+	missing.count = any ? missing.count : 0;
+	report(&missing, "site_missing",
+	       arena_printf(arena,
+	                    "no " STR_FMT
+	                    " tag, unlike the other members; add it, or run `veena members label ID " STR_FMT "=NAME`",
+	                    STR_ARG(tag), STR_ARG(tag)),
+	       fn, arg);
+}
+
+void svc_check_registrations(struct store_txn *txn, const struct fsm_members *members, struct arena *arena,
+                             svc_notice_fn *fn, void *arg)
+{
+	check_addresses(members, arena, fn, arg);
+	check_sites(txn, members, arena, fn, arg);
+}

@@ -1,0 +1,398 @@
+/* Brokers that run but do not serve: what veena shows, and what it does about them. The timeouts are the defaults. */
+#include "tests/support/protocol_world.h"
+
+#define OLD "'features':['lease','min_in_sync','fencing','log_ends']"
+#define NEW "'features':['lease','min_in_sync','fencing','log_ends','protocol_3']"
+#define EARLY "'features':['lease','min_in_sync','fencing','log_ends','protocol_3','early_handover']"
+
+static unsigned sequence;
+
+static void create_fleet(const char *broker_fields, const char *topic_fields)
+{
+	assert_int_equal(apply_command(CMD_MIGRATE_3, &(struct cmd_migrate){ 1024 }), 0);
+	begin(broker_fields, topic_fields);
+}
+
+static void start(const char *broker_fields, const char *topic_fields)
+{
+	create_fleet(broker_fields, topic_fields);
+	report(1, 0, 0, 0);
+	hear("123", 5); /* A new controller trusts no unanswered prompt. */
+}
+
+static void report_epoch(int broker, const char *state, unsigned long long epoch)
+{
+	assert_int_equal(call(broker, SVC_MEMBER_FAULTS,
+	                      "{'sequence':%u,'replicas':[{'topic':'t','topic_id':'" ID1 "','partition':0,"
+	                      "'leader_epoch':%llu,'state':'%s','reason':'disk on fire'}]}",
+	                      ++sequence, epoch, state),
+	                 200);
+}
+
+static void report_state(int broker, const char *state)
+{
+	describe();
+	report_epoch(broker, state, seen.epoch);
+	run(100);
+}
+
+static void withdraw(int broker)
+{
+	assert_int_equal(call(broker, SVC_MEMBER_FAULTS, "{'sequence':%u}", ++sequence), 200);
+	run(100);
+}
+
+static bool shows(int broker, enum svc_op op, const char *text)
+{
+	assert_int_equal(call(broker, op, "%s", ""), 200);
+	return strstr(last.body, text) != NULL;
+}
+#define MEMBER_HAS(broker, text) shows(broker, SVC_MEMBER_GET, text)
+#define HEALTH_HAS(text) shows(0, SVC_HEALTH, text)
+#define ROUTE_HAS(text) shows(0, SVC_TOPIC_ROUTES, text)
+
+static void test_failed_leader_hands_over_to_a_working_replica(void **state)
+{
+	(void)state;
+	start(NEW, "'min_in_sync':2");
+	report_epoch(2, "failed", 1);
+	report_epoch(1, "failed", 1);
+	assert_true(ROUTE_HAS("\"alive\":false,\"fault\":\"failed\",\"fault_reason\":\"disk on fire\""));
+	assert_true(HEALTH_HAS("\"offline\":1") && HEALTH_HAS("b1 cannot serve t/0: disk on fire"));
+	assert_true(shows(0, SVC_WHY_PARTITION, "b1 does not serve the partition: disk on fire"));
+	run(200);
+	EXPECT("2: b3 +b1 +b2 *b3");
+	assert_true(ROUTE_HAS("\"alive\":true") && HEALTH_HAS("\"offline\":0"));
+	assert_true(MEMBER_HAS(1, "\"placeable\":false") && MEMBER_HAS(1, "\"failures\":1,\"delayed\":true"));
+}
+
+static void test_last_complete_replica_keeps_its_status(void **state)
+{
+	(void)state;
+	start(NEW, NULL);
+	report_state(2, "failed");
+	EXPECT("1: b1 *b1 +b2 *b3");
+	report(1, 0, 0, 0);
+	report(2, 0, 0, 0); /* It cannot rejoin while it has the fault. */
+	EXPECT("1: b1 *b1 b2 *b3");
+	report_state(3, "failed");
+	hear("23", 12); /* The leader has died before it could end b3's eligibility. */
+	EXPECT("2: b3 +b1 b2 *b3");
+	assert_int_equal(call(3, SVC_MEMBER_FAULTS, "{'sequence':%u,'broker':'no disk'}", ++sequence), 200);
+	hear("23", 12);
+	EXPECT("2: b3 +b1 b2 *b3");
+	assert_true(HEALTH_HAS("b2 cannot serve t/0") && MEMBER_HAS(3, "\"fault_reason\":\"no disk\""));
+}
+
+static void test_reports_are_ordered_and_bound_to_the_session(void **state)
+{
+	(void)state;
+	start(NEW, NULL);
+	assert_int_equal(call(3, SVC_MEMBER_FAULTS, "{'sequence':2,'broker':'new'}"), 200);
+	assert_int_equal(call(3, SVC_MEMBER_FAULTS, "{'sequence':1}"), 200);
+	assert_true(MEMBER_HAS(3, "\"fault_reason\":\"new\""));
+	register_again(3, NEW);
+	assert_false(MEMBER_HAS(3, "fault"));
+	assert_int_equal(call(3, SVC_MEMBER_FAULTS, "{'sequence':1,'broker':'a\\u001bb%0300d'}", 0), 200);
+	assert_true(MEMBER_HAS(3, "\"a?b000"));
+	assert_int_equal(strcspn(field("fault_reason") + 1, "\""), FAULT_REASON_MAX);
+	assert_int_equal(call(3, SVC_MEMBER_FAULTS, "{'sequence':0}"), 400);
+	assert_int_equal(call(3, SVC_MEMBER_FAULTS,
+	                      "{'sequence':9,'replicas':[{'topic':'t','topic_id':'','partition':0,'state':'sad'}]}"),
+	                 400);
+	assert_holds(&last, "replicas[0].state");
+	sessions[3][3] ^= 1;
+	assert_int_equal(call(3, SVC_MEMBER_FAULTS, "{'sequence':9}"), 409);
+	assert_int_equal(call(3, SVC_MEMBER_HEARTBEAT, "{'dry_run':true}"), 400);
+}
+
+static void test_deleted_topic_leaves_no_conditions(void **state)
+{
+	(void)state;
+	uint64_t rows;
+	create_fleet(NEW, NULL);
+	report_state(1, "starting");
+	report_state(2, "failed");
+	report_state(3, "leader_unreachable");
+	assert_int_equal(store_count(look(), STORE_X_CONDITIONS, &rows), 0);
+	fsm_read_end(&reader);
+	assert_int_equal(rows, 4);
+	assert_int_equal(call(0, SVC_TOPIC_DELETE, "%s", ""), 204);
+	hear("123", 1);
+	assert_int_equal(store_count(look(), STORE_X_CONDITIONS, &rows), 0);
+	fsm_read_end(&reader);
+	assert_int_equal(rows, 0);
+}
+
+static void hear_without_lease(const char *deaf, const char *others, int seconds)
+{
+	for (int s = 0; s < seconds; s++) {
+		for (const char *b = deaf; *b; b++)
+			assert_int_equal(call(*b - '0', SVC_MEMBER_HEARTBEAT, "{'lease_valid':false}"), 200);
+		hear(others, 1);
+	}
+}
+
+static void test_leader_without_a_lease(void **state)
+{
+	(void)state;
+	start(NEW, NULL);
+	hear_without_lease("123", "", 2); /* as after an outage of veena */
+	hear("123", 6);
+	EXPECT("1: b1 *b1 *b2 *b3");
+	hear_without_lease("1", "", 1);
+	hear_without_lease("123", "", 7);
+	EXPECT("1: b1 *b1 *b2 *b3");
+	assert_true(ROUTE_HAS("no_lease"));
+	hear_without_lease("12", "3", 2);
+	EXPECT("2: b3 +b1 *b2 *b3");
+	begin_term();
+	run(2000);
+	assert_true(MEMBER_HAS(1, "no_lease"));
+	hear("123", 2);
+	assert_false(MEMBER_HAS(1, "fault"));
+}
+
+static void test_takeover_that_makes_no_progress(void **state)
+{
+	(void)state;
+	create_fleet(NEW, NULL);
+	report_state(1, "starting");
+	hear("123", 20);
+	EXPECT("1: b1 *b1 *b2 *b3");
+	assert_true(ROUTE_HAS("\"fault\":\"starting\"") && HEALTH_HAS("\"offline\":1"));
+	withdraw(1);
+	EXPECT("2: b2 +b1 *b2 *b3");
+	begin_term(); /* The new controller still knows that b2 has not started. */
+	hear("123", 9);
+	EXPECT("3: b3 +b1 +b2 *b3");
+	report(3, 0, 0, 0);
+	hear("123", 20);
+	EXPECT("3: b3 b1 b2 *b3");
+}
+
+static void test_older_broker_has_no_deadline(void **state)
+{
+	(void)state;
+	create_fleet(OLD, NULL);
+	hear("123", 20);
+	EXPECT("1: b1 *b1 *b2 *b3");
+}
+
+static void test_crash_is_detected(void **state)
+{
+	(void)state;
+	start(EARLY, NULL);
+	report_state(2, "leader_unreachable");
+	assert_true(MEMBER_HAS(1, "\"prompt\":"));
+	EXPECT("1: b1 *b1 *b2 *b3");
+	run(500);
+	EXPECT("2: b2 +b1 *b2 *b3");
+	assert_true(MEMBER_HAS(1, "unresponsive"));
+	assert_false(HEALTH_HAS("leader_unreachable"));
+}
+
+static void test_one_bad_link_deposes_no_leader(void **state)
+{
+	(void)state;
+	start(EARLY, NULL);
+	report_state(2, "leader_unreachable");
+	hear("123", 1);
+	for (int i = 0; i < 5; i++) {
+		report_state(2, "leader_unreachable");
+		assert_false(MEMBER_HAS(1, "prompt"));
+		hear("23", 2);
+		hear("123", 1);
+	}
+	EXPECT("1: b1 *b1 *b2 *b3");
+	assert_true(HEALTH_HAS("b2 cannot reach the leader of t/0: disk on fire"));
+	report_state(3, "leader_unreachable");
+	hear("123", 3);
+	EXPECT("1: b1 *b1 *b2 *b3");
+	hear("123", 3);
+	EXPECT("2: b2 +b1 *b2 *b3");
+}
+
+static void expect_no_early_handover(void)
+{
+	hear("23", 5);
+	EXPECT("1: b1 *b1 *b2 *b3");
+	const struct cmd_leader_elect election = { .at = { S("t"), S(ID1), 0, seen.version }, .leader = S("b2") };
+	assert_int_equal(apply_command(CMD_EARLY_HANDOVER, &election), FSM_LEASE_ACTIVE);
+	hear("23", 7);
+	EXPECT("2: b2 +b1 *b2 *b3");
+}
+
+static void test_late_accusation_is_ignored(void **state)
+{
+	(void)state;
+	start(EARLY, NULL);
+	report_epoch(2, "leader_unreachable", 0);
+	expect_no_early_handover();
+}
+
+static void test_unclean_topic_waits_for_the_lease(void **state)
+{
+	(void)state;
+	start(EARLY, "'unclean':true");
+	report_state(2, "leader_unreachable");
+	expect_no_early_handover();
+}
+
+static void test_every_replica_must_promise(void **state)
+{
+	(void)state;
+	start(EARLY, NULL);
+	register_again(3, NEW);
+	report_state(2, "leader_unreachable");
+	expect_no_early_handover();
+}
+
+static void test_heartbeat_voids_a_planned_early_handover(void **state)
+{
+	(void)state;
+	start(EARLY, NULL);
+	assert_int_equal(
+	    apply_command(CMD_CONTROL_PAUSE, &(struct cmd_control_pause){ .kind = S("failover"), .paused = true }), 0);
+	report_state(2, "leader_unreachable");
+	run(500);
+	assert_true(ROUTE_HAS("unresponsive"));
+	hear("1", 1);
+	EXPECT("1: b1 *b1 *b2 *b3");
+	const struct cmd_leader_elect election = { .at = { S("t"), S(ID1), 0, seen.version }, .leader = S("b2") };
+	assert_int_equal(apply_command(CMD_EARLY_HANDOVER, &election), FSM_LEASE_ACTIVE);
+}
+
+/* b1 goes on sending heartbeats, but may not receive the responses. */
+static void test_unclean_election_waits_for_the_deposed_leader(void **state)
+{
+	(void)state;
+	start(EARLY, NULL);
+	report_with(3, 0, 0, 0, ",'in_sync':false");
+	report_state(2, "leader_unreachable");
+	run(500);
+	report(2, 0, 0, 0);
+	assert_int_equal(call(2, SVC_MEMBER_LEAVE, "{'mode':'restart'}"), 200);
+	EXPECT("2: none b1 *b2 b3");
+	begin_term();
+	hear("13", 8);
+	describe();
+	const struct cmd_leader_elect unclean = { { S("t"), S(ID1), 0, seen.version }, S("b3"), .unclean = true };
+	assert_int_equal(apply_command(CMD_LEADER_ELECT, &unclean), FSM_LEASE_ACTIVE);
+	assert_int_equal(call(2, SVC_MEMBER_LOST, "{'accept_data_loss':true}"), 409);
+	assert_holds(&last, "lease_active");
+	hear("13", 4);
+	assert_int_equal(apply_command(CMD_LEADER_ELECT, &unclean), 0);
+}
+
+static void test_mass_accusation_shuffles_nothing(void **state)
+{
+	(void)state;
+	create_fleet(NEW, NULL);
+	create_replicated("u", 1);
+	assert_int_equal(apply_command(CMD_LEADER_CHANGE,
+	                               &(struct cmd_leader_change){ S("u"), S(ID1), 0, 1, S("b2"), false, S("") }),
+	                 0);
+	report(1, 0, 0, 0);
+	assert_int_equal(call(2, SVC_REPLICAS_FETCH,
+	                      "{'reports':[{'topic':'u','topic_id':'" ID1 "','partition':0,'leader_epoch':2,"
+	                      "'replica':'b2','leo':0,'leader_leo':0,'high_watermark':0}]}"),
+	                 200);
+	for (int b = 1; b <= 3; b++)
+		assert_int_equal(call(b, SVC_MEMBER_FAULTS,
+		                      "{'sequence':%u,'replicas':["
+		                      "{'topic':'t','topic_id':'" ID1
+		                      "','partition':0,'leader_epoch':1,'state':'leader_unreachable'},"
+		                      "{'topic':'u','topic_id':'" ID1
+		                      "','partition':0,'leader_epoch':2,'state':'leader_unreachable'}]}",
+		                      ++sequence),
+		                 200);
+	hear("123", 15);
+	EXPECT("1: b1 *b1 *b2 *b3");
+	assert_true(HEALTH_HAS("\"leaders_accused\",\"severity\":\"critical\""));
+	withdraw(1);
+	hear("123", 1);
+	EXPECT("2: b3 +b1 *b2 *b3");
+	assert_false(HEALTH_HAS("leaders_accused"));
+}
+
+static int seconds_delayed(int broker)
+{
+	int s = 0;
+	for (run(100); MEMBER_HAS(broker, "\"placeable\":false"); s++)
+		hear("123", 1);
+	return s;
+}
+
+static void test_crash_loop_is_delayed_for_longer_each_time(void **state)
+{
+	(void)state;
+	char proof[200];
+	start(OLD, NULL);
+	for (int i = 0; i < 5; i++) {
+		snprintf(proof, sizeof(proof), OLD ",'previous_session':'%s'", sessions[3] + 3);
+		restart(3, proof);
+	}
+	restart(3, OLD);
+	restart(3, OLD);
+	assert_int_equal(seconds_delayed(3), 0);
+	restart(3, OLD);
+	assert_true(HEALTH_HAS("b3 has failed or restarted uncleanly 3 times"));
+	assert_in_range(seconds_delayed(3), 19, 22);
+	assert_false(HEALTH_HAS("flapping"));
+	restart(3, OLD);
+	assert_in_range(seconds_delayed(3), 39, 42);
+	hear("123", 302);
+	assert_false(MEMBER_HAS(3, "failures"));
+}
+
+static void test_delay_leaves_half_of_the_fleet(void **state)
+{
+	(void)state;
+	start(OLD, NULL);
+	for (int i = 0; i < 9; i++)
+		restart(1 + i % 3, OLD);
+	assert_int_equal(seconds_delayed(2) + seconds_delayed(3), 0);
+	assert_true(HEALTH_HAS("(and 2 other brokers)"));
+}
+
+static void test_registrations_are_compared(void **state)
+{
+	(void)state;
+	begin_term();
+	assert_int_equal(call(1, SVC_MEMBER_REGISTER, "{'id':'b1','addr':'H:1','tags':{'rack':'a'}}"), 201);
+	assert_false(HEALTH_HAS("_address") || HEALTH_HAS("b1: no rack"));
+	assert_int_equal(call(2, SVC_MEMBER_REGISTER, "{'id':'b2','addr':'h:1','tags':{'rack':'b'}}"), 201);
+	assert_int_equal(call(3, SVC_MEMBER_REGISTER, "{'id':'b3','addr':'[::]:1'}"), 201);
+	assert_true(HEALTH_HAS("\"duplicate_address\",\"severity\":\"notice\",\"message\":\"b1 (H:1), b2 (h:1):"));
+	assert_true(HEALTH_HAS("\"wildcard_address\",\"severity\":\"notice\",\"message\":\"b3 ([::]:1):"));
+	assert_true(HEALTH_HAS("\"site_missing\",\"severity\":\"notice\",\"message\":\"b3"));
+	assert_int_equal(call(3, SVC_MEMBER_PATCH, "{'labels':{'rack':'c'}}"), 200);
+	assert_false(HEALTH_HAS("\"site_missing\",\"severity\":\"notice\",\"message\":\"b3"));
+}
+
+int main(void)
+{
+	const struct CMUnitTest tests[] = {
+		TEST(test_failed_leader_hands_over_to_a_working_replica),
+		TEST(test_last_complete_replica_keeps_its_status),
+		TEST(test_reports_are_ordered_and_bound_to_the_session),
+		TEST(test_deleted_topic_leaves_no_conditions),
+		TEST(test_leader_without_a_lease),
+		TEST(test_takeover_that_makes_no_progress),
+		TEST(test_older_broker_has_no_deadline),
+		TEST(test_crash_is_detected),
+		TEST(test_one_bad_link_deposes_no_leader),
+		TEST(test_late_accusation_is_ignored),
+		TEST(test_unclean_topic_waits_for_the_lease),
+		TEST(test_every_replica_must_promise),
+		TEST(test_heartbeat_voids_a_planned_early_handover),
+		TEST(test_unclean_election_waits_for_the_deposed_leader),
+		TEST(test_mass_accusation_shuffles_nothing),
+		TEST(test_crash_loop_is_delayed_for_longer_each_time),
+		TEST(test_delay_leaves_half_of_the_fleet),
+		TEST(test_registrations_are_compared),
+	};
+
+	return cmocka_run_group_tests(tests, NULL, NULL);
+}

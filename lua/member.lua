@@ -19,6 +19,10 @@ local storage = require "veena.member.storage"
 local view = require "veena.member.view"
 local watchdog = require "veena.member.watchdog"
 
+---@class member.History what lets veena prove that one log is a prefix of another
+---@field epochs { epoch: integer, start: integer, writer: string? }[]? those that have records, oldest first
+---@field unreplicated boolean? the last record was written without replicas
+
 ---@class member.Driver
 ---@field options table[]? further command-line options, as { name, kind }
 ---@field configure? fun(options: table)
@@ -33,7 +37,7 @@ local watchdog = require "veena.member.watchdog"
 ---@field copy? fun(p: member.Partition, final: boolean): boolean?, integer?
 ---@field install? fun(p: member.Partition)
 ---@field list fun(): string[]
----@field position fun(p: member.Name): integer, integer
+---@field position fun(p: member.Name): integer, integer, member.History?
 ---@field drop fun(p: member.Name)
 ---@field load? fun(): table<string, number>
 ---@field tick_s number?

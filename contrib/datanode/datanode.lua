@@ -7,6 +7,7 @@
 --
 -- A record is the line "SEQUENCE ID MILLISECONDS EPOCH SCHEMA_VERSION". One leader writes in each epoch, so two logs
 -- that end in the same epoch agree up to the shorter one's end. A follower uses that to find what it must truncate.
+-- A single owner writes "SEQUENCE ID MILLISECONDS @LOG_EPOCH", in which older data nodes see no epoch.
 
 local disk = require "disk"
 local loop = require "veena.member.loop"
@@ -28,7 +29,7 @@ driver.early_handover = true
 function driver.configure(options)
   disk.root, disk.id = options.root or error("--root is required: the directory that the brokers share", 0), options.id
   options.dir, options.addr = options.root .. "/" .. options.id, options.addr or "127.0.0.1:1"
-  driver.tick_s = options.producer and 0.05 or nil
+  driver.tick_s, disk.names_writer = options.producer and 0.05 or nil, not options.producer
 end
 
 -- The file ROOT/ID/requests/restart requests a controlled shutdown, as SIGTERM does.
@@ -63,6 +64,9 @@ local function serve_fetch(p, log, id)
   end
   local ends, of = ends_at(log, fetch.last)
   local is_same = of == fetch.last and fetch.ends <= ends
+  if fetch.record then -- Epochs alone cannot compare what a single owner wrote.
+    is_same = fetch.record == log[fetch.ends]
+  end
   if is_same then
     p:fetched(id, fetch.ends, fetch.registration)
   end
@@ -83,7 +87,8 @@ function driver.lead(p)
   local values = p:may_write() and (p.node.options.producer and producer.receive(p, #log) or { disk.id })
   for _, value in ipairs(values or {}) do
     disk.append(p.key, log, { ("%d %s %d%s"):format(#log + 1, value, math.floor(term.now() * 1000),
-      a.replicas and (" %d %d"):format(p.epoch, p.config.schema_version or 0) or "") })
+      a.replicas and (" %d %d"):format(p.epoch, p.config.schema_version or 0) or
+      p.log_epoch and " @" .. p.log_epoch or "") })
   end
   if not a.replicas and p:may_write() then
     producer.acknowledge(p, #log)
@@ -105,11 +110,13 @@ function driver.follow(p)
     if reply.is_same then
       disk.append(p.key, log, reply.records)
     else
-      disk.truncate(p.key, log, math.min(reply.ends, (ends_at(log, reply.of))))
+      local common = math.min(reply.ends, (ends_at(log, reply.of)))
+      disk.truncate(p.key, log, common < #log and common or 0) -- A leftover may differ within its last epoch.
     end
   end
   disk.send(p.assignment.owner_id, p.key .. "." .. disk.id .. ".fetch",
-    { epoch = p.epoch, by = disk.id, registration = p.registration, ends = #log, last = disk.epoch_of(log[#log]) })
+    { epoch = p.epoch, by = disk.id, registration = p.registration, ends = #log, last = disk.epoch_of(log[#log]),
+      record = log[#log] })
 end
 
 function driver.copy(p, final)

@@ -5,7 +5,7 @@ local json = require "veena.json"
 local storage = require "veena.member.storage"
 local uv = require "luv"
 
-local disk = { root = "", id = "" }
+local disk = { root = "", id = "", names_writer = true }
 
 local function path(folder, name, id)
   return ("%s/%s/%s/%s"):format(disk.root, id or disk.id, folder, name)
@@ -46,9 +46,39 @@ function disk.flush()
   storage.sync(path("live", ""))
 end
 
--- A single owner's records have epoch 0.
+-- The leader epoch. A single owner's records have epoch 0.
 function disk.epoch_of(record)
   return record and math.tointeger(tonumber(record:match("^%d+ %S+ %d+ (%d+)") or 0)) or 0
+end
+
+-- Returns the highest epoch, the number of records and the history. A record without a stamp starts the history over.
+local function position_of(log)
+  local highest, history = 0, { epochs = {} }
+  for i, record in ipairs(log) do
+    local writer, mark, stamp = record:match("^%d+ (%S+) %d+ (@?)(%d+)")
+    local epoch, last = math.tointeger(tonumber(stamp or 0)) or 0, history.epochs[#history.epochs]
+    if epoch == 0 or epoch < highest then
+      history.epochs = {}
+    elseif not last or epoch > last.epoch then
+      table.insert(history.epochs, { epoch = epoch, start = i - 1, writer = disk.names_writer and writer or nil })
+    end
+    highest, history.unreplicated = math.max(highest, epoch), mark ~= ""
+  end
+  return highest, #log, history
+end
+
+-- The response to a move's completion may have been lost, so a staged copy counts unless the live log is newer.
+local function newest_log(key)
+  local live, staged = read_log("live", key), read_log("staging", key)
+  if #staged == 0 then
+    return live, false
+  end
+  local live_epoch, _, history = position_of(live)
+  local staged_epoch, _, staged_history = position_of(staged)
+  local by_epoch = live_epoch ~= staged_epoch and #history.epochs > 0 and #staged_history.epochs > 0
+  local is_staged = by_epoch and staged_epoch > live_epoch or not by_epoch and #staged >= #live and
+    (staged_epoch >= live_epoch or disk.epoch_of(live[#live]) == 0)
+  return is_staged and staged or live, is_staged
 end
 
 function disk.size(key, folder)
@@ -57,11 +87,9 @@ end
 
 -- Returns the records. It creates the file, and removes a half-written last record.
 function disk.open_log(key)
-  local log = read_log("live", key)
-  -- The response to a move's completion may have been lost. A shorter staged copy is a leftover.
-  if disk.epoch_of(log[#log]) == 0 and (disk.size(key, "staging") or -1) >= (disk.size(key) or 0) then
+  local log, is_staged = newest_log(key)
+  if is_staged then
     disk.install(key)
-    log = read_log("live", key)
   end
   if disk.size(key) ~= #text_of(log, #log) then
     disk.truncate(key, log, #log)
@@ -84,13 +112,8 @@ function disk.truncate(key, log, count)
   table.move({}, 1, #log - count, count + 1, log)
 end
 
--- The highest epoch and the number of records. A longer staged copy of a single owner's log counts in its place.
 function disk.log_end(key)
-  local log, epoch = read_log("live", key), 0
-  for _, record in ipairs(log) do
-    epoch = math.max(epoch, disk.epoch_of(record))
-  end
-  return epoch, math.max(#log, epoch == 0 and #read_log("staging", key) or 0)
+  return position_of((newest_log(key)))
 end
 
 function disk.note_acknowledged(key, count, last)

@@ -7,7 +7,7 @@ local output = require "veena.output"
 local REASONS = {
   restore = "the state was restored, and no deletion is confirmed",
   load = "deletions of topic ids that this cluster never issued are not confirmed",
-  rollback = "a broker has seen a later state, and no deletion is confirmed",
+  rollback = "a broker has seen a later state, so no broker gets a lease",
 }
 
 local function show_table(titles, items, total, row_of)

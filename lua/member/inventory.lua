@@ -7,6 +7,8 @@ local session = require "veena.member.session"
 local view = require "veena.member.view"
 
 local ITEMS_MAX = 1000 -- per request
+local EPOCHS_MAX = 64  -- per item
+local PAGE_EPOCHS = 4000 -- With more, a request could exceed the size limit.
 local REPORT_S = 0.2
 local SWEEP_S = 0.5
 local SWEEP_S_PER_PARTITION = 0.002 -- This keeps the cost of sweeping constant.
@@ -24,16 +26,31 @@ end
 
 local function item_of(node, name, leader_epoch)
   loop.pause()
-  local epoch, leo = node.driver.position(name)
-  return { topic = name.topic, topic_id = name.topic_id, partition = name.partition, epoch = epoch, leo = leo,
+  local epoch, leo, history = node.driver.position(name)
+  local item = { topic = name.topic, topic_id = name.topic_id, partition = name.partition, epoch = epoch, leo = leo,
     leader_epoch = leader_epoch }
+  if history and node.session and node.session.protocol_3 then
+    local all = history.epochs or {}
+    item.epochs = #all > 0 and table.move(all, math.max(1, #all - EPOCHS_MAX + 1), #all, 1, {}) or nil
+    item.unreplicated = history.unreplicated or nil
+  end
+  return item
 end
 
--- A report counts only in the session in which it was collected.
+-- Sends the items in pages. A report counts only in the session in which it was collected.
 local function send(node, s, items, complete)
-  local path = session.path(node, ("/v1/cluster/members/%s/inventory"):format(node.id))
-  return node.session == s and api.request("report the inventory", "POST", path,
-    { body = { partitions = #items > 0 and items or nil, complete = complete } })
+  local path, from = session.path(node, ("/v1/cluster/members/%s/inventory"):format(node.id)), 1
+  repeat
+    local page, epochs = {}, 0
+    while items[from] and #page < ITEMS_MAX and epochs < PAGE_EPOCHS do
+      page[#page + 1], epochs, from = items[from], epochs + #(items[from].epochs or {}), from + 1
+    end
+    local body = { partitions = #page > 0 and page or nil, complete = not items[from] and complete or nil }
+    if not (node.session == s and api.request("report the inventory", "POST", path, { body = body })) then
+      return false
+    end
+  until not items[from]
+  return true
 end
 
 -- A log end is final only once the driver has stopped writing and fetching.

@@ -19,6 +19,7 @@ local partition = {}
 ---@field assignment table the one that the current callback acts on
 ---@field role string? lead, follow, copy or idle
 ---@field epoch integer the leader epoch; 0 without replicas
+---@field log_epoch integer? the epoch to stamp records with, also without replicas; nil under older servers
 ---@field registration integer? this broker's; a follower sends it to its leader
 ---@field config table? the topic's record, on the leader
 ---@field state table the driver's; emptied when the role, leader, epoch or session changes
@@ -96,6 +97,12 @@ function Partition:may_write()
   local allowed = self:is_writable() and (not self.node.driver.fence or arm(self))
   self.refused = self.refused or not allowed
   return allowed
+end
+
+-- Whether the broker may delete or compact records by the topic's retention.
+---@return boolean
+function Partition:may_expire()
+  return self.role ~= "idle" and self:is_current() and session.allows_expiry(self.node)
 end
 
 -- Calls the driver again, at the latest after this delay.
@@ -220,6 +227,7 @@ function partition.step(p)
   local a = node.view.assignments[p.key]
   local role, term = role_of(p, a)
   p.assignment, p.waiting = a, true
+  p.log_epoch = role ~= "idle" and node.session.protocol_3 and a.log_epoch or nil
   if term ~= p.term then
     start_term(p, a, role, term)
   end

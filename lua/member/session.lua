@@ -34,6 +34,11 @@ local lock_cluster = loop.mutex()
 ---@param node member.Node
 function session.open(node)
   local dir = node.options.dir
+  local owner = (storage.read(dir .. "/member") or ""):match("%S+")
+  if owner and owner ~= node.id then
+    error(("%s holds the data of %s; start the agent with --id %s, or give %s an empty directory")
+      :format(dir, owner, owner, node.id), 0)
+  end
   local store_id, cluster = storage.read(dir .. "/store_id"), storage.read(dir .. "/cluster")
   node.store_id = store_id or ("%016x"):format((("i8"):unpack(uv.random(8))))
   if not store_id then
@@ -97,7 +102,11 @@ end
 local function accept_terms(node, terms, sent)
   local s = node.session
   if terms.rolled_back and not s.terms.rolled_back then
-    api.log("stopped serving: the cluster was rolled back and is behind index %d", node.cluster.index or 0)
+    api.log("stopped serving: the cluster was rolled back")
+  end
+  -- The inventory may have taken partitions from this broker, to keep their logs from being overwritten.
+  if s.terms.recovery and s.terms.recovery.index ~= (terms.recovery or {}).index then
+    s.index = math.max(s.index, terms.revoked_index or 0)
   end
   s.terms, s.sent, node.view.wanted_index = terms, sent, math.max(s.index, terms.revoked_index or 0)
 end
@@ -114,12 +123,16 @@ local function register(node)
   }, timeout_s = REGISTER_TIMEOUT_S })
   if code == "store_changed" then
     error("this is not the disk that " .. node.id .. " had; mount that disk, or start with --accept-data-loss", 0)
-  elseif code == "member_is_server" or code == "bad_field" then
+  elseif code == "member_is_server" or code == "store_in_use" or code == "bad_field" then
     error(message, 0)
   elseif not response then
     return loop.sleep(code == "member_removed" and 5 or RETRY_S)
   end
   api.log("registered")
+  -- A store belongs to one member. veena cannot check that for a member that it has removed or does not know.
+  if not storage.read(o.dir .. "/member") then
+    storage.write(o.dir .. "/member", node.id)
+  end
   if not node.cluster.id then
     session.join_cluster(node, response.cluster_id, response.index)
   elseif node.cluster.id ~= response.cluster_id then
@@ -192,6 +205,13 @@ end
 function session.is_held(node, assignment)
   local recovery = node.session.terms.recovery
   return recovery ~= nil and assignment.version <= recovery.index
+end
+
+-- A restored or rolled-back cluster may have a shorter retention than the one that the records were kept for.
+---@param node member.Node
+---@return boolean
+function session.allows_expiry(node)
+  return session.is_serving(node) and not node.session.terms.recovery
 end
 
 -- A response renews the lease only once the broker has seen which leaderships it lost.

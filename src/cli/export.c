@@ -230,8 +230,8 @@ static int lose_pins(struct export *x, enum store_db db, struct str key, struct 
 
 static int lose_replica(struct export *x, enum store_db db, struct str key, struct str value, void *arg, struct err *e)
 {
-	(void)db, (void)key, (void)value, (void)arg, (void)e;
-	x->losses.replicas++;
+	(void)db, (void)key, (void)arg, (void)e;
+	x->losses.replicas += value.len > 1 && value.p[1] != 0; /* A row without replicas only keeps an epoch. */
 	return 0;
 }
 

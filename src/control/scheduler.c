@@ -227,6 +227,8 @@ static bool is_due(struct passes *p, enum policy_kind kind)
 {
 	if (!p->wanted[kind] || p->outstanding > 0 || lane_is_paused(&p->lane, kind))
 		return false;
+	if (kind == POLICY_PLACEMENT && recovery_freezes_assignments(p))
+		return false;
 	/* While partitions are held, it is not known what each member stores. During a failover, a move
 	 * could invalidate a whole entry of elections. While a member has steps left, in-sync sets overstate. */
 	return (kind != POLICY_REBALANCE && kind != POLICY_DRAIN) ||
@@ -345,6 +347,8 @@ static uint64_t failover_lane_turn(struct passes *p, uint64_t now_ms)
 		leases_expire(p, now_ms);
 	if (looks && failover_needs_scan(p, look_ms))
 		p->wanted[POLICY_FAILOVER] = true;
+	if (recovery_freezes_assignments(p))
+		return p->next_look_ms;
 	if (elections_are_due(p))
 		failover_turn(p);
 	member_steps_turn(p); /* After the elections, whose versions a step could void. */

@@ -44,11 +44,7 @@ enum fsm_format fsm_format_of_type(uint32_t type)
 
 enum fsm_format format_of(struct apply *a)
 {
-	struct fsm_state stored;
-	if (a->work)
-		return fsm_format_of_type(a->work->state.max_entry_type);
-	/* Only validation gets here, and apply repeats it. */
-	return fsm_state_load(a->txn, &stored) == 0 ? fsm_format_of_type(stored.max_entry_type) : FSM_FORMAT_1;
+	return a->work ? fsm_format_of_type(a->work->state.max_entry_type) : fsm_get_format(a->txn);
 }
 
 struct position {

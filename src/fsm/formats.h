@@ -35,6 +35,9 @@ extern const struct fsm_format_info fsm_formats[FSM_FORMAT_NEWEST + 1];
 /* The format of a state whose highest applied entry type is `type`. */
 enum fsm_format fsm_format_of_type(uint32_t type);
 
+/* The format of a committed state. Format 1 on a store error. */
+enum fsm_format fsm_get_format(struct store_txn *txn);
+
 /* Are the derived indexes of this format complete? False also on a store error. */
 bool fsm_is_migrated(struct store_txn *txn, enum fsm_format format);
 /* The newest format whose migration has finished. One atomic load. */

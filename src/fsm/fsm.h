@@ -50,6 +50,12 @@
 	X(SCHEMA_FULL, 29, "schema_full")           /* versions or bytes at their limit */                             \
 	X(RECOVERY_HOLD, 30, "recovery_hold")       /* the partition is held after a restore */                        \
 	X(RECOVERY_CHANGED, 31, "recovery_changed") /* the hold or a report changed since the plan */                  \
+	X(ROLLBACK_HOLD, 32, "rollback_hold")       /* the cluster was rolled back */                                  \
+	X(LOG_AT_RISK, 33, "log_at_risk")           /* hint.name = the member whose log a hold protects */             \
+	X(NAME_REPORTED, 34, "name_reported")       /* brokers store a topic of this name */                           \
+	X(DATA_LOSS, 35, "data_loss")               /* the member has the only complete replica */                     \
+	X(STORE_IN_USE, 36, "store_in_use")         /* hint.name = the member that has this store */                   \
+	X(OWNER_DOWN, 37, "owner_down")             /* hint.name = the leader */                                       \
 	X(REPLICA_LIMIT, 39, "replica_limit")       /* the partition has as many copies as there may be */             \
 	X(ASSIGNMENT_NOT_FOUND, 40, "assignment_not_found")                                                            \
 	X(PARTITION_RANGE, 41, "partition_range")                                                                      \

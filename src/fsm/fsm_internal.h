@@ -331,6 +331,8 @@ uint8_t place_roles(const struct place *p, struct str member); /* bits of enum f
 MUST_CHECK int place_pin(struct apply *a, struct str topic, uint32_t partition, bool pinned);
 /* The row becomes `now` (owner "": goes, and its pin with it). */
 MUST_CHECK int place_store(struct apply *a, const struct place *before, const struct place *now);
+/* Call it before an unreplicated partition changes its owner or disk. */
+void place_end_epoch(struct apply *a, struct place *p);
 /* The list of a topic that has none yet, for the placements that follow. */
 void places_begin(struct apply *a, struct str topic, const struct packed *packed);
 
@@ -469,7 +471,7 @@ MUST_CHECK int control_render(struct store_txn *txn, struct arena *arena, struct
 
 /* Append the compact record of a partition, up to its replicas. False: only JSON will do. */
 MUST_CHECK bool change_put_short(struct buf *out, raft_index index, struct str topic_id, const struct fsm_owner *o,
-                                 bool alive);
+                                 bool alive, bool shows_log_epoch);
 
 /* ---- changes.c ---- */
 

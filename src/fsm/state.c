@@ -131,6 +131,12 @@ int fsm_get_index(struct store_txn *txn, raft_index *out)
 	return get_number(txn, STORE_FSM_META, KEY_APPLIED, out);
 }
 
+enum fsm_format fsm_get_format(struct store_txn *txn)
+{
+	uint64_t type = 0;
+	return get_number(txn, STORE_FSM_META, KEY_MAX_TYPE, &type) ? FSM_FORMAT_1 : fsm_format_of_type((uint32_t)type);
+}
+
 int fsm_get_applied(struct store_txn *txn, struct fsm_applied *out)
 {
 	struct fsm_applied a = { 0 };

@@ -96,6 +96,9 @@ static fsm_command_fn *const commands[COMMAND_MAX + 1] = {
 	[CMD_BROKER_FAULTS] = fsm_broker_faults,
 	[CMD_BROKER_MARKS] = fsm_broker_marks,
 	[CMD_EARLY_HANDOVER] = fsm_early_handover,
+	[CMD_BROKER_REGISTER_3] = fsm_broker_register,
+	[CMD_INVENTORY_3] = fsm_inventory,
+	[CMD_MEMBER_DOWN] = fsm_member_down,
 };
 
 fsm_command_fn *fsm_command_of(unsigned type)

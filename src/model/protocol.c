@@ -53,6 +53,25 @@ static const struct field broker_register_fields[] = {
 const struct record_type cmd_broker_register_type =
     RECORD_TYPE("broker registration", cmd_broker_register, broker_register_fields);
 
+static const struct field broker_register_3_fields[] = {
+	FIELD_SUB(RECORD_PTR, cmd_broker_register, member, "member", 0, cmd_member_register),
+	FIELD(U32, cmd_broker_register, features, "features", 0),
+	FIELD(U64, cmd_broker_register, lease_ms, "lease_ms", 0),
+	FIELD(BOOL, cmd_broker_register, beside, "beside", FIELD_OMITEMPTY),
+	FIELD(STR, cmd_broker_register, running_session, "running_session", FIELD_SECRET),
+	FIELD(STR, cmd_broker_register, stopped_session, "stopped_session", FIELD_SECRET),
+	FIELD(BOOL, cmd_broker_register, from_predecessor, "from_predecessor", FIELD_OMITEMPTY),
+	FIELD(U64, cmd_broker_register, seen_index, "seen_index", FIELD_OMITEMPTY),
+};
+const struct record_type cmd_broker_register_3_type =
+    RECORD_TYPE("broker registration", cmd_broker_register, broker_register_3_fields);
+
+static const struct field member_down_fields[] = {
+	FIELD(STR, cmd_member_down, id, "id", 0),
+	FIELD(BOOL, cmd_member_down, nothing_lost, "nothing_lost", FIELD_OMITEMPTY),
+};
+const struct record_type cmd_member_down_type = RECORD_TYPE("member down", cmd_member_down, member_down_fields);
+
 static const struct field broker_heartbeat_fields[] = {
 	FIELD(STR, cmd_broker_heartbeat, id, "id", 0),
 	FIELD(I64, cmd_broker_heartbeat, at, "at", 0),

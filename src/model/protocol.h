@@ -15,6 +15,7 @@ enum broker_feature {
 	BROKER_PROTOCOL_3 = 1 << 6,     /* It follows the rules of release 0.3.0. */
 	BROKER_EARLY_HANDOVER = 1 << 7, /* Once its successor acknowledges, it cannot, even within its lease. */
 };
+#define BROKER_FEATURES_OF_FORMAT_2 (BROKER_PROTOCOL_3 - 1u)
 
 /* Unknown names are ignored, so that a newer broker can register with an older cluster. */
 uint32_t broker_features_parse(const struct str_list *names);
@@ -40,6 +41,15 @@ struct cmd_broker_register {
 	bool beside;                /* The member is a server, which keeps its own record. */
 	struct str running_session; /* The session of a process that has not restarted, or empty. */
 	struct str stopped_session; /* The session of a process that stopped cleanly, or empty. */
+	/* Only in BROKER_REGISTER_3: */
+	bool from_predecessor; /* Its data belongs to a cluster that this one succeeds, */
+	uint64_t seen_index;   /* in which it acted on this index. */
+};
+
+/* Refuses the whole entry unless the member is dead and its lease has run out. It changes nothing. */
+struct cmd_member_down {
+	struct str id;
+	bool nothing_lost; /* The member must also not have the only complete replica of any records. */
 };
 
 struct cmd_broker_heartbeat {
@@ -132,6 +142,7 @@ struct partition_elect {
 };
 
 extern const struct record_type cmd_broker_register_type, cmd_broker_heartbeat_type, cmd_broker_timeout_type;
+extern const struct record_type cmd_broker_register_3_type, cmd_member_down_type;
 extern const struct record_type cmd_leader_elect_type, cmd_replica_report_type, cmd_replica_resign_type;
 extern const struct record_type cmd_topic_durability_type, partition_resign_type, partition_elect_type,
     cmd_replicas_evict_type;

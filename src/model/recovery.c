@@ -1,6 +1,13 @@
 /* Field tables of the records in recovery.h. */
 #include "model/recovery.h"
 
+static const struct field log_epoch_fields[] = {
+	FIELD(U64, log_epoch, epoch, "epoch", FIELD_REQUIRED),
+	FIELD(U64, log_epoch, start, "start", FIELD_REQUIRED),
+	FIELD(STR, log_epoch, writer, "writer", FIELD_OMITEMPTY),
+};
+const struct record_type log_epoch_type = RECORD_TYPE("log epoch", log_epoch, log_epoch_fields);
+
 static const struct field inventory_item_fields[] = {
 	FIELD(STR, inventory_item, topic, "topic", FIELD_REQUIRED),
 	FIELD(STR, inventory_item, topic_id, "topic_id", FIELD_REQUIRED),
@@ -8,12 +15,39 @@ static const struct field inventory_item_fields[] = {
 	FIELD(U64, inventory_item, epoch, "epoch", FIELD_REQUIRED),
 	FIELD(U64, inventory_item, leo, "leo", FIELD_REQUIRED),
 	FIELD(U64, inventory_item, leader_epoch, "leader_epoch", FIELD_OMITEMPTY),
+	FIELD_SUB(RECORD_LIST, inventory_item, epochs, "epochs", FIELD_OMITEMPTY, log_epoch),
+	FIELD(BOOL, inventory_item, unreplicated, "unreplicated", FIELD_OMITEMPTY),
 };
 const struct record_type inventory_item_type = RECORD_TYPE("inventory item", inventory_item, inventory_item_fields);
 
-static const struct field inventory_fields[] = {
+static const struct field inventory_3_fields[] = {
 	FIELD(STR, cmd_inventory, member, "member", 0),
 	FIELD_SUB(RECORD_LIST, cmd_inventory, partitions, "partitions", FIELD_OMITEMPTY, inventory_item),
+	FIELD(BOOL, cmd_inventory, complete, "complete", FIELD_OMITEMPTY),
+	FIELD(BOOL, cmd_inventory, from_predecessor, "from_predecessor", FIELD_OMITEMPTY),
+};
+const struct record_type cmd_inventory_3_type = RECORD_TYPE("inventory", cmd_inventory, inventory_3_fields);
+
+/* The item as format 2 encodes it. */
+static const struct field inventory_item_2_fields[] = {
+	FIELD(STR, inventory_item, topic, "topic", FIELD_REQUIRED),
+	FIELD(STR, inventory_item, topic_id, "topic_id", FIELD_REQUIRED),
+	FIELD(U32, inventory_item, partition, "partition", FIELD_REQUIRED),
+	FIELD(U64, inventory_item, epoch, "epoch", FIELD_REQUIRED),
+	FIELD(U64, inventory_item, leo, "leo", FIELD_REQUIRED),
+	FIELD(U64, inventory_item, leader_epoch, "leader_epoch", FIELD_OMITEMPTY),
+};
+static const struct record_type inventory_item_2_type =
+    RECORD_TYPE("inventory item", inventory_item, inventory_item_2_fields);
+
+static const struct field inventory_fields[] = {
+	FIELD(STR, cmd_inventory, member, "member", 0),
+	{ .name = "partitions",
+	  .name_len = sizeof("partitions") - 1,
+	  .kind = FIELD_RECORD_LIST,
+	  .flags = FIELD_OMITEMPTY,
+	  .offset = offsetof(struct cmd_inventory, partitions),
+	  .sub = &inventory_item_2_type },
 	FIELD(BOOL, cmd_inventory, complete, "complete", FIELD_OMITEMPTY),
 };
 const struct record_type cmd_inventory_type = RECORD_TYPE("inventory", cmd_inventory, inventory_fields);

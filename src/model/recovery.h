@@ -8,20 +8,32 @@
 #include "codec/field.h"
 
 #define INVENTORY_ITEMS_MAX 1000 /* per request and per command */
+#define INVENTORY_EPOCHS_MAX 64  /* per item */
+
+/* The records of one epoch in a log. */
+struct log_epoch {
+	uint64_t epoch;
+	uint64_t start;    /* offset of the first one */
+	struct str writer; /* the member that wrote them, or empty */
+};
 
 /* One partition on a broker's disk. */
 struct inventory_item {
 	struct str topic, topic_id;
 	uint32_t partition;
-	uint64_t epoch;        /* highest leader epoch of any record in the log */
+	uint64_t epoch;        /* highest epoch of any record in the log */
 	uint64_t leo;          /* log end offset */
 	uint64_t leader_epoch; /* of the leaderless assignment that prompted the report, or 0 */
+	/* Only in INVENTORY_3: */
+	struct record_list epochs; /* struct log_epoch: the newest ones, in order */
+	bool unreplicated;         /* the last record was written without replicas */
 };
 
 struct cmd_inventory {
 	struct str member;
 	struct record_list partitions; /* struct inventory_item */
 	bool complete;                 /* this session has now reported everything that it stores */
+	bool from_predecessor;         /* only in INVENTORY_3: the data belongs to a cluster that this one succeeds */
 };
 
 /* A broker has acted on `index`. If the log is shorter than that, the cluster was rolled back. */
@@ -68,6 +80,6 @@ struct held_partition {
 
 extern const struct record_type inventory_item_type, cmd_inventory_type, cmd_member_seen_type, cmd_recovery_begin_type;
 extern const struct record_type cmd_recovery_topic_type, cmd_recovery_resume_type, cmd_recovery_finish_type;
-extern const struct record_type held_partition_type;
+extern const struct record_type held_partition_type, log_epoch_type, cmd_inventory_3_type;
 
 #endif /* MODEL_RECOVERY_H */

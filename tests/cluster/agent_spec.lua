@@ -54,6 +54,18 @@ describe("an agent", function()
 		wait_for(c, "fenced t")
 	end)
 
+	harness.case("suspends retention during a recovery hold", ALONE, function(c)
+		local node = c.nodes[1]
+		node:patch("/v1/settings", { member_heartbeat_ms = 200 }, 200)
+		agent(c, [[local function nothing() return {} end
+			return { follow = nothing, list = nothing, position = nothing, drop = nothing,
+			  lead = function(p) io.stderr:write(("epoch %s expires %s\n"):format(p.log_epoch, p:may_expire())) end }]])
+		node:post("/v1/topics", { name = "t", partitions = 1 }, 201)
+		wait_for(c, "epoch 1 expires true")
+		node:post("/v1/recovery/hold", { predecessor = "0123456789abcdef" }, 204)
+		wait_for(c, "epoch 1 expires false")
+	end)
+
 	it("has a loop that survives failed calls and backlogs", function()
 		local text = release.run("%s run tests/cluster/loop_cases.lua", VEENA)
 		assert.equal(5, select(2, text:gsub("%f[%w]ok\t", "")), text)

@@ -33,12 +33,12 @@ function datanodes.rotate_token(c, user)
 	c.token_user = user
 end
 
--- c.datanode_tree selects the data node of another source tree, c.datanode_program the command that runs it, and
--- c.datanode_user its user.
+-- c.datanode_tree selects the data node of another source tree, c.datanode_program the command that runs it,
+-- c.datanode_user its user, and c.datanode_keep_s how long it keeps leftovers.
 function datanodes.start(c, id, beside)
 	local argv = datanodes.command(c, c.datanode_program or VEENA, c.datanode_user or "admin", "run",
 		(c.datanode_tree or ".") .. "/contrib/datanode/datanode.lua", "--id", id, "--root", c.dir .. "/disks",
-		"--keep-s", "1")
+		"--keep-s", tostring(c.datanode_keep_s or 1))
 	argv[#argv + 1], argv.out = beside and "--beside" or nil, c.dir .. "/" .. id .. ".datanode.log"
 	c.datanodes = c.datanodes or {}
 	c.datanodes[id] = c:spawn(argv)

@@ -7,6 +7,7 @@ local proc, eventually = harness.proc, harness.eventually
 
 local VEENA = os.getenv("VEENA") or "build/veena"
 local OTHER_ID = "0123456789abcdef"
+local CLOCK_START_S, TICKS_PER_S = 1704067200, 100000 -- of the clock from which a restore continues the tokens
 local FLAGS = { "--own-partitions", "off", "--member-heartbeat-ms", "300" }
 local ALONE = { nodes = 1, alone = true, flags = FLAGS }
 
@@ -104,8 +105,12 @@ describe("the cluster id", function()
 		node:start():wait_ready()
 
 		assert.equal("not_confirmed", confirm(node, young, "b1", 503, "&" .. seen).code)
-		eventually(5000, "the alarm", function() return has_alarm(node, "rolled_back") end)
 		assert.is_true(select(2, register(node, "b2", "?" .. seen)).rolled_back)
+		assert.is_true(has_alarm(node, "rolled_back"))
+		assert.equal(0, b1("heartbeat?cluster=" .. registration.cluster_id).lease_ms)
+		assert.equal("rolled_back", b1("heartbeat", nil, 409).code)
+		node:post("/v1/topics", { name = "new" }, 201)
+		assert.equal("unplaced", row(c, "new").state)
 		repeat
 			local response = b1("heartbeat?" .. seen)
 			assert.is_true(response.rolled_back)
@@ -125,21 +130,34 @@ describe("the cluster id", function()
 		assert.is_false(has_alarm(node, "rolled_back"))
 	end)
 
-	harness.case("and index reveal a rollback in a broker's confirmation that names no member",
+	harness.case("and index raise the alarm only in a member's registration or heartbeat",
 		{ nodes = 1, alone = true, auth = "correct horse" }, function(c)
-		local node = c.nodes[1]
-		local function confirm_as(grant)
-			node:post("/v1/users", { username = grant.action, password = "correct horse", grants = { grant } }, 201)
-			node:get("/v1/confirm/topics/gone?seen_index=1000000", 503, harness.as(grant.action .. ":correct horse"))
-			node:post("/v1/topics", { name = "after-" .. grant.action }, 201)
+		local node, as_broker = c.nodes[1], harness.as("broker:correct horse")
+		node:post("/v1/users", { username = "broker", password = "correct horse",
+			grants = { { action = "member", patterns = { "b*" } } } }, 201)
+		as_broker["Content-Type"] = "application/json"
+		local b1 = register(node, "b1")
+		local ahead, own = "seen_index=1000000", "&cluster=" .. node:status().cluster_id
+		local function post(path, want)
+			local body = path:find("^%?") and { id = "b9", addr = "127.0.0.1:1" } or "{}"
+			return node:post("/v1/cluster/members" .. path, body, want, as_broker).json.code
 		end
-		confirm_as { action = "observe" }
+		node:get("/v1/confirm/topics/gone?" .. ahead, 503, as_broker)
+		node:get("/v1/confirm/topics/gone/partitions/0?member=b1&" .. ahead .. own, 503, as_broker)
+		assert.equal("rolled_back", post("?" .. ahead, 409))
+		assert.equal("rolled_back", b1("heartbeat?" .. ahead, nil, 409).code)
+		assert.equal("rolled_back", b1("inventory?" .. ahead .. own, nil, 409).code)
+		assert.equal("forbidden", post("/x1/heartbeat?" .. ahead .. own, 403))
+		node:get("/v1/cluster/members/b9?consistency=strong", 404)
 		assert.is_false(has_alarm(node, "rolled_back"))
-		confirm_as { action = "member", patterns = { "b*" } }
-		assert.is_true(has_alarm(node, "rolled_back"))
+		node:get("/v1/confirm/topics/gone", 200)
+
+		assert.equal("member_not_found", post("/b9/heartbeat?" .. ahead .. own, 404))
+		eventually(5000, "the alarm", function() return has_alarm(node, "rolled_back") end)
 		node:get("/v1/confirm/topics/gone", 503)
 		veena(c, 0, "recovery", "finish", "--accept-data-loss")
 		node:get("/v1/confirm/topics/gone", 200)
+		assert.is_true(b1("heartbeat").lease_ms > 0)
 	end)
 end)
 
@@ -192,7 +210,7 @@ describe("the recovery hold", function()
 
 	harness.case("begins once, wherever the first start is killed", { nodes = 1, alone = true, faults = true }, function(c)
 		local node = c.nodes[1]
-		local before, old_id = create(c, "t", 1), node:status().cluster_id
+		local version, old_id = create(c, "t", 1).version, node:status().cluster_id
 		veena(c, 0, "backup", c.dir .. "/backup")
 		for _, point in ipairs { "rename fsm.mdb", "rename snapshots/#-#.mdb", "unlink snapshots/#-#.mdb" } do
 			node:kill()
@@ -203,7 +221,11 @@ describe("the recovery hold", function()
 			assert(node:struck(), point)
 			node:faults {}
 			node:start():wait_ready()
-			assert.equal(1, (row(c, "t").version - before.version) // 1e10)
+			-- The same backup is restored each time, and the tokens still rise. A second hold could overtake the clock.
+			local held = row(c, "t")
+			assert.is_true(held.version > version and held.version <= (os.time() + 1 - CLOCK_START_S) * TICKS_PER_S)
+			assert.equal(held.version + 1, held.log_epoch)
+			version = held.version
 			assert.is_true(select(2, register(node, "b1", "?cluster=" .. old_id)).recovery.inventory_wanted)
 		end
 	end)
@@ -239,8 +261,12 @@ describe("the recovery hold", function()
 		b1("inventory", { partitions = { stored(old, 7) }, complete = true })
 		assert.same({ conflict = 1, new_topic = pages * 1000 }, node:get("/v1/recovery", 200).json.counts)
 		assert.matches(("resumed %d partition"):format(pages * 1000), veena(c, 0, "recovery", "adopt"))
+		veena(c, 0, "recovery", "adopt", "--replace")
+		assert.is_true(b1("heartbeat").recovery.inventory_wanted, "b1 may have written to the replaced id")
+		assert.matches("data_loss", veena(c, 1, "recovery", "finish"))
+		b1("inventory", { partitions = { stored(old, 7) }, complete = true })
 		assert(assert(io.open(c.dir .. "/adopt.lua", "w")):write(
-			"recovery.adopt{ replace = true } recovery.finish() assert(recovery.status().active == false)")):close()
+			"recovery.finish() assert(recovery.status().active == false)")):close()
 		veena(c, 0, "run", c.dir .. "/adopt.lua")
 		assert.equal("owner", confirm(node, old, "b1", 200).as)
 		assert.equal(7200000, node:get("/v1/topics/t", 200).json.retention_ms)
@@ -352,6 +378,139 @@ describe("data nodes", function()
 		for _, id in ipairs(IDS) do datanodes.kill(c, id) end
 		c:leader():patch("/v1/settings", { failover_after_s = 20, member_heartbeat_ms = 5000 }, 200)
 		c:settle()
+	end)
+
+	-- Starts data nodes with a token that has only their grant. No policy moves anything.
+	local function start_fleet(c, ...)
+		local node = c.nodes[1]
+		node:patch("/v1/settings", { failover_after_s = 2 }, 200)
+		node:post("/v1/control/rebalance/pause", { reason = "the test moves partitions" }, 200)
+		node:post("/v1/users", { username = "broker", password = "correct horse",
+			grants = { { action = "member", patterns = { "b*" } } } }, 201)
+		datanodes.rotate_token(c, "broker")
+		c.datanode_user, c.datanode_keep_s = "broker", 600
+		for _, id in ipairs { ... } do datanodes.start(c, id) end
+		for _, id in ipairs { ... } do
+			eventually(15000, id .. " registers", function() return node:get("/v1/cluster/members/" .. id).status == 200 end)
+		end
+		return node
+	end
+
+	local function shell(c, command) assert(os.execute(("cd %s/disks && %s"):format(c.dir, command))) end
+
+	local function stop(c, id)
+		proc.kill(c.datanodes[id], proc.SIGTERM)
+		assert.equal(0, (proc.wait(c.datanodes[id], 15000)))
+	end
+
+	local function move(c, topic, target)
+		datanodes.post(c, "/v1/topics/" .. topic .. "/partitions/0/move", { target = target }, 202)
+		eventually(20000, "the move", function() return row(c, topic).owner_id == target end)
+		return wait_for_writes(c, topic)
+	end
+
+	local function wait_for_reports(c)
+		return eventually(20000, "the brokers report", function()
+			local report = datanodes.get(c, "/v1/recovery")
+			return #report.waiting_for == 0 and report
+		end)
+	end
+
+	local SECURED = { nodes = 1, alone = true, auth = "correct horse", flags = FLAGS }
+
+	harness.case("lose nothing to an older or foreign disk after a clean stop", SECURED, function(c)
+		local node = start_fleet(c, "b1", "b2")
+		create(c, "t", 2)
+		node:patch("/v1/topics/t", { min_in_sync = 2 }, 200)
+		wait_for_writes(c, "t")
+		datanodes.hold(c, "b1", function() shell(c, "cp -a b1 snapshot") end)
+		local records = wait_for_writes(c, "t")
+		stop(c, "b2")
+		stop(c, "b1")
+		for command, message in pairs { ["cp -a b1 b3"] = "holds the data of b1",
+			["cp -a b1 b3 && rm b3/member"] = "store_id belongs to b1" } do
+			shell(c, "rm -rf b3 ../b3.datanode.log && " .. command)
+			datanodes.start(c, "b3")
+			assert.equal(1, (proc.wait(c.datanodes.b3, 15000)))
+			assert.matches(message, harness.read(c.dir .. "/b3.datanode.log"))
+		end
+		shell(c, "rm -r b1 b3 && mv snapshot b1")
+		datanodes.start(c, "b1")
+		eventually(10000, "b1 is distrusted", function()
+			for _, replica in ipairs(row(c, "t").replicas) do
+				if replica.id == "b1" then return not (replica.in_sync or replica.eligible) end
+			end
+		end)
+		datanodes.start(c, "b2")
+		assert_served(c, "t", records)
+	end)
+
+	harness.case("finish an ordinary restore with the leftovers of moves", SECURED, function(c)
+		local node = start_fleet(c, "b1", "b2", "b3")
+		local first, replicated = create(c, "single", 1), create(c, "double", 2)
+		local function other_than(x, y)
+			for _, id in ipairs(IDS) do
+				if id ~= x and id ~= y then return id end
+			end
+		end
+		wait_for_writes(c, "single")
+		local second = other_than(first.owner_id)
+		move(c, "single", second)
+		assert.equal(first.log_epoch + 1, row(c, "single").log_epoch)
+		veena(c, 0, "backup", c.dir .. "/backup")
+		local dropped = replicated.replicas[2].id
+		node:post("/v1/topics/double/partitions/0/replicas",
+			{ topic_id = replicated.topic_id, add = other_than(replicated.owner_id, dropped), remove = dropped }, 200)
+		create(c, "young", 1)
+		local records = { single = move(c, "single", other_than(first.owner_id, second)),
+			young = move(c, "young", other_than(row(c, "young").owner_id)), double = wait_for_writes(c, "double") }
+		restore(c)
+		assert.equal(0, wait_for_reports(c).at_risk)
+		veena(c, 0, "recovery", "adopt")
+		assert.matches("4 reported log%(s%) become deletable", veena(c, 0, "recovery", "finish"))
+		assert.equal(1, node:get("/v1/topics/young", 200).json.replicas)
+		for topic, acknowledged in pairs(records) do assert_served(c, topic, acknowledged) end
+	end)
+
+	harness.case("keep the newer log of a broker that starts late", SECURED, function(c)
+		local node = start_fleet(c, "b1")
+		local a = create(c, "t", 1)
+		veena(c, 0, "backup", c.dir .. "/backup")
+		datanodes.start(c, "b2")
+		eventually(15000, "b2 registers", function() return node:get("/v1/cluster/members/b2").status == 200 end)
+		move(c, "t", "b2")
+		datanodes.kill(c, "b2")
+		local newer = lines(c, "b2", a)
+		restore(c)
+		wait_for_reports(c)
+		veena(c, 0, "recovery", "adopt")
+		wait_for_writes(c, "t")
+		datanodes.start(c, "b2")
+		eventually(15000, "b2 reports", function() return datanodes.get(c, "/v1/recovery").counts.diverged end)
+		assert.equal("recovery_hold", node:post("/v1/topics/t/partitions/0/move", { target = "b2" }, 409).json.code)
+		node:patch("/v1/topics/t", { replicas = 2 }, 200)
+		node:post("/v1/control/rebalance/resume", "{}", 200, { ["Content-Type"] = "application/json" })
+		eventually(15000, "the policy asks for a replica on b2", function()
+			return node:get("/v1/decisions?kind=rebalance", 200).body:find("recovery_hold")
+		end)
+		assert.matches("data_loss", veena(c, 1, "recovery", "finish"))
+		assert.same(newer, lines(c, "b2", a))
+	end)
+
+	harness.case("catch up on a long log after replicas went to 1 and back", SECURED, function(c)
+		local node = start_fleet(c, "b1", "b2")
+		local a = create(c, "t", 2)
+		wait_for_writes(c, "t")
+		node:patch("/v1/topics/t", { replicas = 1 }, 200)
+		assert.equal(a.log_epoch + 1, row(c, "t").log_epoch)
+		stop(c, a.owner_id)
+		shell(c, ("rm */live/*.log; seq -f '%%g b1 1 1 0' 1500 >%s/live/t-%s-0.log"):format(a.owner_id, a.topic_id))
+		datanodes.start(c, a.owner_id)
+		local records = wait_for_writes(c, "t")
+		node:patch("/v1/topics/t", { replicas = 2 }, 200)
+		node:post("/v1/topics/t/partitions/0/replicas", { topic_id = a.topic_id, add = a.replicas[2].id }, 200)
+		eventually(15000, "the follower is in sync", function() return row(c, "t").replicas[2].in_sync end)
+		assert.same(records, table.move(lines(c, a.replicas[2].id, a), 1, #records, 1, {}))
 	end)
 
 	harness.case("beside a server register again and resume by themselves",

@@ -38,6 +38,7 @@ return function(limits)
 		["replica_fault.topic_id"] = about("The item is ignored unless the topic has this id"),
 		lease_valid = about("False if the broker's lease had run out when it sent this"),
 		["inventory.partitions"] = { maxItems = 1000 },
+		["inventory_item.epochs"] = { maxItems = 64 },
 		["policy_try.partitions"] = { maxItems = limits.TOPIC_PARTITIONS_MAX },
 		["policy_try.lib"] = { maxProperties = limits.POLICY_MODULES_MAX },
 		["scenario.drain"] = { maxItems = 1000 },

@@ -38,7 +38,7 @@ return {
 	-- Partitions
 	partition_state = "(placed,unplaced,moving,leaderless,owner_dead)",
 	assignment = [[topic topic_id partition:uint state:partition_state owner_id target_id? move_id?:uint pinned?:bool
-		version:uint leader_epoch?:uint replicas?:replica[] +serving_fault]],
+		version:uint log_epoch?:uint leader_epoch?:uint replicas?:replica[] +serving_fault]],
 	serving_fault = [[fault?:(down,server_down,unresponsive,failed,no_lease,starting,not_started,isolated) fault_reason?]],
 	replica = "id in_sync:bool coming?:bool replaces? leo?:uint eligible?:bool lagging?:bool best?:bool last_epoch?:uint",
 	route = "partition:uint leader addr alive:bool +serving_fault epoch:uint version:uint",

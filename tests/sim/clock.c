@@ -8,7 +8,7 @@
 #include "sim.h"
 #include "store/mark.h"
 
-#define WALL_START_MS 1700000000000u
+#define WALL_START_MS 1800000000000u
 #define MONO_START_MS 100000u
 
 uint64_t clock_mono_ms(void)

@@ -7,6 +7,7 @@
 #include "control/sandbox/lua_value.h"
 #include "fsm/partitions/assignments.h"
 #include "fsm/partitions/elections.h"
+#include "fsm/recovery/recovery.h"
 #include "fsm/topics/topics.h"
 #include "model/records.h"
 
@@ -173,6 +174,9 @@ static int plan_validate(const struct cluster_view *v, struct arena *a, struct p
 			continue;
 		if (is_planned(plan, in)) {
 			in->refused = "move_in_flight";
+		} else if (in->to.len &&
+		           fsm_recovery_protects_log(v->txn, in->topic, (uint32_t)in->partition, in->to)) {
+			in->refused = "recovery_hold";
 		} else if (in->replicated) {
 			rc = judge_copies(v, a, in, &budget);
 			if (rc)

@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "control/sandbox/lua_value.h"
+#include "fsm/recovery/recovery.h"
 
 struct verdict_run {
 	struct cluster_view *view;
@@ -106,6 +107,8 @@ static void check_removal(const struct cluster_view *v, struct verdict *verdict)
 	}
 	if (fsm_get_member_counts(v->txn, verdict->member, &n) != 0 || n.owned || n.coming || n.follows)
 		refuse(verdict, "member_holds", "the member still has partitions assigned");
+	else if (fsm_recovery_needs_member(v->txn, verdict->member))
+		refuse(verdict, "recovery_hold", "the member may store records that were not adopted");
 	else if (votes && left < v->settings[FSM_SETTING_MIN_VOTERS])
 		refuse(verdict, "below_min_voters", "fewer than min_voters voters would remain; add a server first");
 	else if (votes && alive * 2 <= left)

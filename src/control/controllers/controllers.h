@@ -25,6 +25,7 @@ void placement_prune(struct passes *p);                  /* deletes assignments 
 void rebalance_check_blocked(struct passes *p);          /* counts blocked moves and logs each once */
 void recovery_turn(struct passes *p, uint64_t now_ms);   /* resumes held partitions */
 bool recovery_holds_partitions(const struct passes *p);
+bool recovery_freezes_assignments(const struct passes *p); /* after a rollback */
 
 /* These run in the failover lane. */
 void failover_turn(struct passes *p); /* starts or continues a scan */

@@ -1,5 +1,6 @@
 /* Resumes the held partitions on which the restored metadata and the brokers' inventories agree. No policy is involved.
  */
+#include "base/fault.h"
 #include "base/log.h"
 #include "control/controllers/controllers.h"
 #include "fsm/recovery/reconcile.h"
@@ -30,7 +31,26 @@ static bool add_if_agreed(void *arg, const struct difference *d)
 bool recovery_holds_partitions(const struct passes *p)
 {
 	struct fsm_recovery hold;
-	return fsm_get_recovery(p->lane.lv.view.txn, &hold) != 0 || hold.held > 0;
+	return fsm_get_recovery(p->lane.lv.view.txn, &hold) != 0 || hold.held > 0 || recovery_freezes_assignments(p);
+}
+
+bool recovery_freezes_assignments(const struct passes *p)
+{
+	return fsm_is_rolled_back(p->lane.lv.view.txn) && !SIM_FAULT("rollback-grants-leases");
+}
+
+/* Brokers that joined after the backup are unknown until they register, so wait while brokers keep arriving. */
+static bool expects_brokers(struct passes *p, uint64_t now_ms)
+{
+	const struct cluster_view *view = &p->lane.lv.view;
+	const uint64_t grace_ms = (uint64_t)view->settings[FSM_SETTING_FAILOVER_AFTER_S] * 1000;
+	size_t registered = 0;
+	for (size_t i = 0; i < view->members->count; i++)
+		registered += view->members->rows[i].registration > 0;
+	if (registered != p->recovery_brokers)
+		p->recovery_arrival_ms = now_ms;
+	p->recovery_brokers = registered;
+	return now_ms < p->term_began_ms + grace_ms || now_ms < p->recovery_arrival_ms + grace_ms;
 }
 
 void recovery_turn(struct passes *p, uint64_t now_ms)
@@ -38,9 +58,7 @@ void recovery_turn(struct passes *p, uint64_t now_ms)
 	const struct cluster_view *view = &p->lane.lv.view;
 	struct batch batch = { .passes = p };
 	const struct reconcile_options options = { .held_only = true, .visit = add_if_agreed, .arg = &batch };
-	/* Brokers that joined after the backup are unknown until they register, so give them time. */
-	const uint64_t grace_ms = (uint64_t)view->settings[FSM_SETTING_FAILOVER_AFTER_S] * 1000;
-	if (!recovery_holds_partitions(p) || now_ms < p->term_began_ms + grace_ms)
+	if (!recovery_holds_partitions(p) || recovery_freezes_assignments(p) || expects_brokers(p, now_ms))
 		return;
 	for (size_t i = 0; i < view->members->count; i++)
 		if (fsm_recovery_waits_for(view->txn, &view->members->rows[i]))

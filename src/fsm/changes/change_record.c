@@ -16,13 +16,15 @@
 #define LEADERLESS 2u
 #define PINNED 4u
 #define INDEXES 8u
+#define LOG_EPOCH 16u
 #define INDEXES_SIZE 16
 
-bool change_put_short(struct buf *out, raft_index index, struct str topic_id, const struct fsm_owner *o, bool alive)
+bool change_put_short(struct buf *out, raft_index index, struct str topic_id, const struct fsm_owner *o, bool alive,
+                      bool shows_log_epoch)
 {
 	const struct str texts[] = { topic_id, o->owner, o->target };
 	uint8_t b[HEADER] = { SHORT, (uint8_t)((alive ? ALIVE : 0) | (o->leaderless ? LEADERLESS : 0) |
-		                               (o->pinned ? PINNED : 0)) };
+		                               (o->pinned ? PINNED : 0) | (shows_log_epoch ? LOG_EPOCH : 0)) };
 	for (size_t i = 0; i < 3; i++)
 		if (texts[i].len > UINT8_MAX)
 			return false;
@@ -72,7 +74,8 @@ static bool read_short(const struct fsm_change *c, struct short_record *out)
 		at += INDEXES_SIZE;
 	}
 	if (!replicas_decode((struct str){ (const char *)at, c->record.len - (size_t)(at - b) }, &out->set))
-		out->set.count = 0;
+		out->set.epoch = out->set.count = 0;
+	out->set.shows_log_epoch = (b[1] & LOG_EPOCH) != 0;
 	return true;
 }
 

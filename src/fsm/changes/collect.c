@@ -39,6 +39,7 @@ static struct str partition_key(char out[ROW_KEY_MAX], struct str topic, uint32_
 
 /* What several partitions have in common is read once: their topic, and whether their owners are alive. */
 struct partitions {
+	enum fsm_format format; /* 0 until it is first needed */
 	struct store_txn *txn;
 	struct arena *arena;
 	struct members_seen *seen; /* apply's; NULL: a reader's */
@@ -102,11 +103,15 @@ static int put_partition(struct partitions *r, struct str topic, struct str id, 
 	struct fsm_replicas set;
 	bool alive;
 	int rc = is_alive(r, o->owner, &alive);
+	if (!r->format)
+		r->format = fsm_get_format(r->txn);
+	const bool shows_log_epoch = r->format >= FSM_FORMAT_3;
 	/* What apply notes is kept, what a reader asks for is read at once. */
-	if (rc == 0 && r->seen && change_put_short(out, r->index, id, o, alive))
+	if (rc == 0 && r->seen && change_put_short(out, r->index, id, o, alive, shows_log_epoch))
 		return append_replicas(r->txn, topic, p, out);
 	if (rc == 0)
 		rc = fsm_get_replicas(r->txn, topic, p, &set);
+	set.shows_log_epoch = shows_log_epoch;
 	if (rc == 0)
 		fsm_write_assignment(&w, topic, id, p, o, fsm_assignment_state(o, alive), &set);
 	return rc;
@@ -173,7 +178,11 @@ static int note_slot(struct apply *a, struct str topic, struct str id, uint32_t 
 	if (!now) {
 		const struct fsm_owner last = { was->owner,   was->target,     was->version,
 			                        was->move_id, was->leaderless, was->pinned };
-		struct partitions r = { .txn = a->txn, .arena = a->arena, .seen = &a->work->seen, .index = a->index };
+		struct partitions r = { .txn = a->txn,
+			                .arena = a->arena,
+			                .format = format_of(a),
+			                .seen = &a->work->seen,
+			                .index = a->index };
 		rc = put_partition(&r, topic, id, p, &last, record);
 	}
 	if (rc == 0)
@@ -431,7 +440,9 @@ static int seal_one(struct apply *a, struct partitions *r, struct change_note *n
 int notes_seal(struct apply *a, size_t from)
 {
 	struct buf *notes = &a->work->notes, *sealed = &a->work->sealed;
-	struct partitions r = { .txn = a->txn, .arena = a->arena, .seen = &a->work->seen, .index = a->index };
+	struct partitions r = {
+		.txn = a->txn, .arena = a->arena, .format = format_of(a), .seen = &a->work->seen, .index = a->index
+	};
 	struct table table = { .mask = 7 };
 	struct change_note n;
 	size_t count = 0, kept = 0;

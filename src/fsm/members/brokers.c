@@ -5,25 +5,28 @@
  * back, no longer holds what rows say it holds; then, and only by an operator's word, its single copies lose their
  * owner and are placed anew, empty. */
 #include "fsm/partitions/protocol_internal.h"
+#include "fsm/recovery/recovery_internal.h"
 #include "fsm/serving/serving_internal.h"
 #include "model/rules.h"
 
 /* ---- giving up what a member held ---- */
 
 /* What `p` is without the member's copy. `stays`: it goes on as a replica that lacks everything. */
-static struct place without(const struct place *p, struct str id, bool stays)
+static struct place without(struct apply *a, const struct place *p, struct str id, bool stays)
 {
 	struct place now = *p;
 	now.target = (struct str){ "", 0 };
-	if (str_eq(p->owner, id))
+	if (str_eq(p->owner, id)) {
+		place_end_epoch(a, &now);
 		now.owner = now.target;
+	}
 	for (size_t i = 0; i < now.set.count; i++)
 		if (str_eq(now.set.items[i].id, id))
 			replicas_set_in_sync(&now.set.items[i], false);
 	if (!stays || now.set.count == 1)
 		replicas_drop(&now.set, id);
 	if (now.set.count == 0)
-		now.set = (struct fsm_replicas){ .epoch = p->set.epoch }; /* it is placed anew */
+		now.set = (struct fsm_replicas){ .epoch = now.set.epoch }; /* it is placed anew */
 	return now;
 }
 
@@ -35,7 +38,7 @@ int member_release_partition(struct apply *a, struct str id, const struct fsm_pl
 	const int rc = place_load(a, at->topic, at->partition, &row);
 	if (rc)
 		return rc;
-	const struct place now = without(&row, id, stays);
+	const struct place now = without(a, &row, id, stays);
 	return place_store(a, &row, &now);
 }
 
@@ -76,7 +79,7 @@ static int store_row(struct apply *a, const struct cmd_member_register *c, bool 
 
 int fsm_member_register(struct apply *a, const void *command)
 {
-	return member_register(a, command, false);
+	return member_register(a, command, false, false);
 }
 
 static int check_kind(bool is_new, enum fsm_member_kind kind, bool beside)
@@ -87,7 +90,7 @@ static int check_kind(bool is_new, enum fsm_member_kind kind, bool beside)
 	return is_server ? FSM_MEMBER_IS_SERVER : FSM_MEMBER_NOT_FOUND;
 }
 
-int member_register(struct apply *a, const struct cmd_member_register *c, bool beside)
+int member_register(struct apply *a, const struct cmd_member_register *c, bool beside, bool keeps_partitions)
 {
 	struct member_row row;
 	struct member old;
@@ -108,11 +111,13 @@ int member_register(struct apply *a, const struct cmd_member_register *c, bool b
 	rc = check_kind(is_new, row.kind, beside);
 	if (rc)
 		return rc;
-	const bool other_store = is_other_store(c, &row);
-	if (other_store && !c->accept_data_loss)
-		return FSM_STORE_CHANGED;
-	if (is_judging(a))
-		return 0;
+	const bool other_store = is_other_store(c, &row) && !keeps_partitions;
+	if (other_store)
+		rc = rollback_check(a);
+	if (rc == 0 && other_store && !c->accept_data_loss)
+		rc = FSM_STORE_CHANGED;
+	if (rc || is_judging(a))
+		return rc;
 	const struct member now = {
 		.id = c->id,
 		.addr = c->addr,

@@ -53,6 +53,9 @@ static inline bool fsm_store_id_changed(struct str before, struct str now)
 /* Never ERR_NOTFOUND. */
 MUST_CHECK int fsm_get_broker(struct store_txn *txn, struct str id, struct fsm_broker *out);
 
+/* Counts the partitions of which no other member has a complete replica. */
+MUST_CHECK int fsm_count_sole_replicas(struct store_txn *txn, struct str id, uint32_t *out);
+
 /* Does `presented` show that the process behind the member's current `session` is still running? */
 bool fsm_broker_is_running(const struct fsm_broker *b, struct str session, struct str presented);
 

@@ -5,6 +5,7 @@
  *   24 u64 resumed   32 u64 lease index   40 u64 lease ms   48 u64 longer lease index   56 u64 longer lease ms */
 #include "base/fault.h"
 #include "fsm/partitions/protocol_internal.h"
+#include "fsm/recovery/recovery_internal.h"
 #include "fsm/serving/serving_internal.h"
 
 #define ROW_FORMAT 1
@@ -97,6 +98,57 @@ bool fsm_broker_is_running(const struct fsm_broker *b, struct str session, struc
 	return presented.len && (str_eq(presented, session) || (b->resumed && b->resumed == fsm_hash(presented)));
 }
 
+/* The index of the member's last registration, also after a restore has ended its session. 0 if there is none. */
+static int load_last_registration(struct apply *a, struct str id, raft_index *out)
+{
+	struct str row;
+	const int rc = store_get(a->txn, STORE_X_BROKER, id, &row);
+	*out = rc == 0 && row.len == ROW_SIZE ? get_le64(row.p + 8) : 0;
+	return rc == ERR_NOTFOUND ? 0 : rc;
+}
+
+/* What a restored state knows about a member may be older than the member's disk. Since the backup, the disk may have
+ * been replaced, and a removed id may have come back. Such a broker must be able to report its data. */
+static int admit(struct apply *a, const struct cmd_broker_register *c, const struct member_row *row)
+{
+	struct cmd_member_register m = *c->member;
+	struct fsm_recovery hold;
+	raft_index registered;
+	if (format_of(a) < FSM_FORMAT_3)
+		return member_register(a, &m, c->beside, false);
+	int rc = fsm_get_recovery(a->txn, &hold);
+	if (rc == 0)
+		rc = load_last_registration(a, m.id, &registered);
+	if (rc == 0 && (c->features & BROKER_PROTOCOL_3) && m.store_id.len && !str_eq(m.store_id, row->store_id) &&
+	    !SIM_FAULT("store-changes-hands"))
+		rc = member_check_store_is_free(a, m.id, m.store_id);
+	if (rc)
+		return rc;
+	const bool is_first = row->session.len == 0; /* registration in this cluster */
+	const bool readmits = hold.restored && !m.fresh && fsm_get_tombstone(a->txn, m.id, NULL) == 0 &&
+	                      !recovery_has_reviewed(a->txn, m.id);
+	m.fresh = m.fresh || readmits;
+	rc = member_register(a, &m, c->beside, is_first && c->from_predecessor && c->seen_index >= registered);
+	if (rc || is_judging(a))
+		return rc;
+	if (readmits)
+		rc = fsm_member_draining(a, &(struct cmd_member_draining){ m.id, true });
+	/* A broker that missed the whole hold gets one of its own, so that no assignment overwrites its data. */
+	if (rc == 0 && is_first && c->from_predecessor)
+		rc = fsm_recovery_begin(a, &(struct cmd_recovery_begin){ 0 });
+	return rc ? rc : recovery_note_evidence(a);
+}
+
+/* Only the marker on the disk shows that this is the disk that stopped. A broker without features writes none. */
+static bool stopped_cleanly(struct apply *a, const struct cmd_broker_register *c, const struct fsm_broker *old,
+                            struct str last_session)
+{
+	if (last_session.len && str_eq(c->stopped_session, last_session))
+		return true;
+	return old->status == FSM_BROKER_STOPPED &&
+	       (!c->features || format_of(a) < FSM_FORMAT_3 || SIM_FAULT("stop-trusts-any-disk"));
+}
+
 int fsm_broker_register(struct apply *a, const void *command)
 {
 	const struct cmd_broker_register *c = command;
@@ -109,14 +161,13 @@ int fsm_broker_register(struct apply *a, const void *command)
 	if (rc == 0)
 		rc = fsm_get_broker(a->txn, m->id, &old);
 	if (rc == 0)
-		rc = member_register(a, m, c->beside);
+		rc = admit(a, c, &row);
 	if (rc || is_judging(a))
 		return rc;
 
 	const bool emptied = fsm_store_id_changed(row.store_id, m->store_id);
 	const bool running = !emptied && fsm_broker_is_running(&old, row.session, c->running_session);
-	const bool stopped =
-	    old.status == FSM_BROKER_STOPPED || (row.session.len && str_eq(c->stopped_session, row.session));
+	const bool clean = !emptied && (stopped_cleanly(a, c, &old, row.session) || SIM_FAULT("restart-keeps-status"));
 	struct fsm_broker now = old;
 	now.beside = c->beside;
 	now.features = c->features;
@@ -128,10 +179,12 @@ int fsm_broker_register(struct apply *a, const void *command)
 	renew(&now, a->index, c->lease_ms);
 	rc = store_broker(a, m->id, &old, &now);
 	if (rc == 0)
-		rc = observed_on_register(a, m->id, !running, !running && !stopped && fsm_broker_is_known(&old));
+		rc = observed_on_register(a, m->id, !running, !running && !clean && fsm_broker_is_known(&old));
 	if (rc || running)
 		return rc;
-	if (!emptied && (stopped || SIM_FAULT("restart-keeps-status")))
+	if (rollback_check(a))
+		return rollback_defer_restart(a, m->id, clean);
+	if (clean)
 		return row.counts.leads ? member_on_event(a, m->id, BROKER_RETURNED) : 0;
 	return member_on_event(a, m->id, emptied ? BROKER_EMPTIED : BROKER_RESTARTED);
 }

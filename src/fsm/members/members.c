@@ -1,5 +1,6 @@
 /* Members: types 6, 7, 8, 18, 19, 20, 31, and veena's 64, 66 and 68. What only brokers do is in brokers.c. */
 #include "fsm/fsm_internal.h"
+#include "fsm/recovery/recovery.h"
 #include "fsm/serving/serving_internal.h"
 #include "model/rules.h"
 
@@ -161,6 +162,8 @@ int fsm_member_remove_if(struct apply *a, const void *command)
 		return FSM_NOT_DRAINING;
 	if (row.counts.owned || row.counts.coming || row.counts.follows)
 		return FSM_MEMBER_HOLDS;
+	if (format_of(a) >= FSM_FORMAT_3 && fsm_recovery_needs_member(a->txn, c->id))
+		return FSM_RECOVERY_HOLD;
 	return fsm_member_remove(a, command);
 }
 

@@ -33,6 +33,8 @@ int fsm_partition_assign(struct apply *a, const void *command)
 	if (rc || is_judging(a))
 		return rc;
 	struct place now = before;
+	if (!str_eq(before.owner, c->owner_id))
+		place_end_epoch(a, &now);
 	now.owner = c->owner_id;
 	now.target = c->target_id;
 	return place_store(a, &before, &now);
@@ -153,6 +155,7 @@ int fsm_move_complete(struct apply *a, const void *command)
 	if (is_judging(a))
 		return 0;
 	struct place now = row;
+	place_end_epoch(a, &now);
 	now.owner = row.target;
 	now.target = (struct str){ "", 0 };
 	return place_store(a, &row, &now);

@@ -101,7 +101,16 @@ struct fsm_replicas {
 	uint64_t epoch; /* of its leader, from 1; never goes back */
 	size_t count;   /* 0 = the partition is not replicated */
 	struct fsm_replica items[FSM_REPLICAS_MAX];
+	bool shows_log_epoch; /* Not stored. Before format 3, a change of owner did not raise the epoch. */
 };
+
+/* The epoch with which the owner stamps its records. Without replicas, `epoch` is the last one that has ended, so a
+ * partition that is still with its first owner needs no row. */
+static inline uint64_t fsm_log_epoch(const struct fsm_replicas *set)
+{
+	return set->epoch + (set->count == 0);
+}
+
 /* Never ERR_NOTFOUND: `count` 0 says that there are none. ERR_CORRUPT, ERR_IO. */
 MUST_CHECK int fsm_get_replicas(struct store_txn *txn, struct str topic, uint32_t partition, struct fsm_replicas *out);
 /* One partition as answers and watchers have it. */

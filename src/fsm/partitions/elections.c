@@ -169,21 +169,36 @@ static int survey_replicas(struct store_txn *txn, const struct fsm_members *memb
 	return 0;
 }
 
-/* The replicas of `among` with the best log. Epochs are compared only if all of them reported one. */
-static uint32_t best_logs(const struct fsm_replicas *set, uint32_t among, uint32_t reported)
+/* The replicas of `among` with the highest log end. */
+static uint32_t highest_logs(const struct fsm_replicas *set, uint32_t among, bool by_epoch, struct fsm_log_end *highest)
 {
-	struct fsm_log_end best_end = { 0 };
 	uint32_t best = 0;
+	*highest = (struct fsm_log_end){ 0 };
 	for (size_t i = 0; i < set->count; i++) {
 		const struct fsm_replica *r = &set->items[i];
-		const struct fsm_log_end end = { among & ~reported ? 0 : r->last_epoch.value, r->leo.value };
-		const int order = SIM_FAULT("recovery-any-replica") ? 0 : fsm_log_end_cmp(end, best_end);
+		const struct fsm_log_end end = { by_epoch ? r->last_epoch.value : 0, r->leo.value };
+		const int order = SIM_FAULT("recovery-any-replica") ? 0 : fsm_log_end_cmp(end, *highest);
 		if (!(among & (1u << i)) || order < 0)
 			continue;
 		best = (order == 0 ? best : 0) | 1u << i;
-		best_end = end;
+		*highest = end;
 	}
 	return best;
+}
+
+/* The replicas of `among` with the best log. Epochs are compared only if all of them reported one. An older broker
+ * reports epoch 0 for what it wrote as the single owner; its log wins if it is longer, unless it is a leftover or
+ * another log has records of the current epoch. */
+static uint32_t best_logs(const struct fsm_replicas *set, uint32_t among, uint32_t reported)
+{
+	struct fsm_log_end best_end, unstamped_end;
+	uint32_t unstamped = 0;
+	for (size_t i = 0; i < set->count; i++)
+		if (set->items[i].last_epoch.value == 0 && !set->items[i].coming)
+			unstamped |= 1u << i;
+	const uint32_t best = highest_logs(set, among, !(among & ~reported), &best_end);
+	unstamped = highest_logs(set, among & unstamped, false, &unstamped_end);
+	return unstamped_end.leo > best_end.leo && best_end.epoch < set->epoch ? unstamped : best;
 }
 
 int fsm_mark_best_replicas(struct store_txn *txn, const struct fsm_members *members, struct fsm_partition *p,

@@ -6,7 +6,7 @@
 #include "base/fault.h"
 #include "fsm/partitions/elections.h"
 #include "fsm/partitions/protocol_internal.h"
-#include "fsm/recovery/recovery.h"
+#include "fsm/recovery/recovery_internal.h"
 #include "fsm/serving/serving.h"
 #include "fsm/serving/serving_internal.h"
 
@@ -96,10 +96,24 @@ static int distrust(struct apply *a, struct place *p, struct fsm_replica *r)
 	return 0;
 }
 
+/* The owner may have lost records, and will reuse their offsets. A move gets a new id too, so the target copies again
+ * and the owner freezes again. An older broker stamps nothing, so only a new disk ends its epoch. */
+static int restart_single_owner(struct apply *a, const struct place *before, enum broker_event event)
+{
+	struct place now = *before;
+	struct fsm_broker b;
+	const int rc = fsm_get_broker(a->txn, before->owner, &b);
+	if (rc == 0 && (event == BROKER_EMPTIED || (event == BROKER_RESTARTED && (b.features & BROKER_PROTOCOL_3))))
+		place_end_epoch(a, &now);
+	return rc || now.set.epoch == before->set.epoch ? rc : place_store(a, before, &now);
+}
+
 static int apply_event(struct apply *a, const struct place *before, struct str id, enum broker_event event)
 {
 	struct place now = *before;
 	struct fsm_replica *r = find_replica(&now, id);
+	if (now.set.count == 0)
+		return str_eq(now.owner, id) ? restart_single_owner(a, before, event) : 0;
 	if (event == BROKER_RETURNED) {
 		/* It has forgotten its high watermark. A new epoch gives its followers time to reach the new one. */
 		now.set.epoch++;
@@ -116,7 +130,9 @@ static int apply_event(struct apply *a, const struct place *before, struct str i
 int replicas_on_broker_event(struct apply *a, struct str id, const struct fsm_place *at, enum broker_event event)
 {
 	struct place p;
-	if (!(at->roles & FSM_ROLE_REPLICA) || (event == BROKER_STOPPED && (at->roles & FSM_ROLE_OWNER)) ||
+	const bool may_have_lost = event == BROKER_RESTARTED || event == BROKER_EMPTIED;
+	if (!(at->roles & (FSM_ROLE_REPLICA | (may_have_lost ? FSM_ROLE_OWNER : 0))) ||
+	    (event == BROKER_STOPPED && (at->roles & FSM_ROLE_OWNER)) ||
 	    fsm_partition_is_held(a->txn, at->topic, at->partition))
 		return 0;
 	const int rc = place_load(a, at->topic, at->partition, &p);
@@ -164,6 +180,8 @@ int fsm_replicas_evict(struct apply *a, const void *command)
 {
 	const struct cmd_replicas_evict *c = command;
 	int rc = rule_stored_topic_name(c->topic) ? 0 : FSM_INVALID;
+	if (rc == 0)
+		rc = rollback_check(a);
 	if (rc || is_judging(a))
 		return rc;
 	a->places_follow = true;

@@ -78,6 +78,8 @@ int fsm_move_set_if(struct apply *a, const void *command)
 		return FSM_ALREADY_OWNER;
 	rc = judge_target(a, c->target);
 	if (rc == 0)
+		rc = recovery_check_receiver(a, &at.row, c->target);
+	if (rc == 0)
 		rc = judge_limit(a, &at.row, c->max_moves);
 	if (rc || is_judging(a) || str_eq(at.row.target, c->target))
 		return rc;
@@ -100,6 +102,7 @@ int fsm_move_complete_if(struct apply *a, const void *command)
 	if (is_judging(a))
 		return 0;
 	struct place now = at.row;
+	place_end_epoch(a, &now);
 	now.owner = at.row.target;
 	now.target = (struct str){ "", 0 };
 	return place_store(a, &at.row, &now);

@@ -5,14 +5,23 @@
 #include "fsm/fsm_internal.h"
 
 fsm_command_fn fsm_broker_register, fsm_broker_heartbeat, fsm_broker_timeout, fsm_broker_stop;
-fsm_command_fn fsm_broker_renew, fsm_member_step;
+fsm_command_fn fsm_broker_renew, fsm_member_step, fsm_member_down;
 fsm_command_fn fsm_leader_elect, fsm_replica_report, fsm_replica_resign, fsm_replicas_evict, fsm_topic_durability;
 
 /* members/brokers.c */
 
 /* Remove the member's data from one partition. With `stays`, it remains a replica that has no records. */
 MUST_CHECK int member_release_partition(struct apply *a, struct str id, const struct fsm_place *at, bool stays);
-MUST_CHECK int member_register(struct apply *a, const struct cmd_member_register *c, bool beside);
+/* `keeps_partitions`: another store than the recorded one is no loss, because the record is out of date. */
+MUST_CHECK int member_register(struct apply *a, const struct cmd_member_register *c, bool beside,
+                               bool keeps_partitions);
+
+/* members/guards.c */
+
+/* Does a member other than `id` have a complete replica? One with steps left may be about to lose it. */
+bool member_has_stand_in(struct store_txn *txn, const struct fsm_replicas *set, struct str id);
+/* FSM_STORE_IN_USE if a member other than `id` has the store. It reads every member. */
+MUST_CHECK int member_check_store_is_free(struct apply *a, struct str id, struct str store_id);
 
 /* members/leases.c */
 

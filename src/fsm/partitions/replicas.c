@@ -14,6 +14,8 @@
 #include <assert.h>
 #include <string.h>
 
+#include "base/fault.h"
+#include "fsm/members/steps.h"
 #include "fsm/partitions/protocol_internal.h"
 #include "fsm/recovery/recovery_internal.h"
 #include "model/rules.h"
@@ -93,6 +95,7 @@ int fsm_get_replicas(struct store_txn *txn, struct str topic, uint32_t partition
 	int rc = store_get(txn, STORE_X_REPLICAS, key_place(key, topic, partition), &row);
 	out->epoch = 0;
 	out->count = 0;
+	out->shows_log_epoch = false;
 	if (rc)
 		return rc == ERR_NOTFOUND ? 0 : rc;
 	return replicas_decode(row, out) ? 0 : ERR_CORRUPT;
@@ -173,6 +176,15 @@ int replicas_clear_topic(struct apply *a, struct str topic)
 }
 
 /* ---- changing a set ---- */
+
+void place_end_epoch(struct apply *a, struct place *p)
+{
+	struct str topic;
+	/* An orphan, whose topic is gone, has no epoch. */
+	if (p->set.count == 0 && p->owner.len && format_of(a) >= FSM_FORMAT_3 &&
+	    store_get(a->txn, STORE_TOPICS, p->topic, &topic) != ERR_NOTFOUND && !SIM_FAULT("single-owner-keeps-epoch"))
+		p->set.epoch++;
+}
 
 /* A new one: whole from the beginning, or on its way. */
 static struct fsm_replica copy_on(struct str id, bool in_sync, struct str replaces)
@@ -306,6 +318,40 @@ static int judge_conversion(const struct topic_state *t, bool replicated)
 	return 0;
 }
 
+/* Only the leaders' replicas remain, so none may be on a broker that is down and may have lost its data. */
+static int check_leaders_are_up(struct apply *a, const struct topic_state *t)
+{
+	for (uint32_t p = 0; p < t->packed.count && format_of(a) >= FSM_FORMAT_3; p++) {
+		const struct str leader = t->packed.slots[p].owner;
+		struct fsm_broker b;
+		const int rc = fsm_get_broker(a->txn, leader, &b);
+		if (rc)
+			return rc;
+		if (b.status != FSM_BROKER_ACTIVE || (leader.len && fsm_member_has_steps(a->txn, leader))) {
+			fsm_set_hint(a, leader);
+			return FSM_OWNER_DOWN;
+		}
+	}
+	return 0;
+}
+
+/* An unclean election that was planned while the topic allowed it names the version before this one. */
+static int void_planned_elections(struct apply *a, const struct topic_state *t)
+{
+	int rc = 0;
+	a->places_follow = true;
+	for (uint32_t p = 0; rc == 0 && p < t->packed.count; p++) {
+		struct place place;
+		if (slot_is_unplaced(&t->packed.slots[p]))
+			continue;
+		rc = place_load(a, t->rec.name, p, &place);
+		if (rc == 0)
+			rc = place_store(a, &place, &place);
+	}
+	a->places_follow = false;
+	return rc ? rc : places_flush(a);
+}
+
 int fsm_topic_replicas(struct apply *a, const void *command)
 {
 	const struct cmd_topic_replicas *c = command;
@@ -330,10 +376,12 @@ int fsm_topic_replicas(struct apply *a, const void *command)
 		rc = recovery_check_topic(a, &t.rec);
 	if (rc == 0 && was != is)
 		rc = judge_conversion(&t, is);
+	if (rc == 0 && was && !is)
+		rc = check_leaders_are_up(a, &t);
 	if (rc || is_judging(a))
 		return rc;
-	if (was != is) {
-		rc = convert(a, &t, is);
+	if (was != is || (is && old.unclean && !now.unclean && format_of(a) >= FSM_FORMAT_3)) {
+		rc = was != is ? convert(a, &t, is) : void_planned_elections(a, &t);
 		if (rc == 0)
 			rc = topic_state_load(a, c->topic, &t);
 	}
@@ -475,7 +523,7 @@ int fsm_in_sync_change(struct apply *a, const void *command)
 
 /* ---- 84 ---- */
 
-static int judge_removal(const struct place *p, struct str id, bool at_once)
+static int judge_removal(struct apply *a, const struct place *p, struct str id, bool at_once)
 {
 	const struct fsm_replica *r = fsm_replicas_find(&p->set, id);
 	if (!r)
@@ -484,6 +532,10 @@ static int judge_removal(const struct place *p, struct str id, bool at_once)
 	if (!at_once)
 		return 0;
 	if (str_eq(id, p->owner) || (r->in_sync && replicas_count_in_sync(&p->set) == 1))
+		return FSM_LAST_IN_SYNC;
+	/* While no other replica is complete, this one may have the best log. */
+	if (!member_has_stand_in(a->txn, &p->set, id) && format_of(a) >= FSM_FORMAT_3 &&
+	    !SIM_FAULT("removal-checked-before-apply"))
 		return FSM_LAST_IN_SYNC;
 	return 0;
 }
@@ -511,9 +563,11 @@ int fsm_replicas_change(struct apply *a, const void *command)
 			rc = FSM_PARTITION_ASSIGNED;
 		if (rc == 0 && before.set.count == FSM_REPLICAS_MAX)
 			rc = FSM_REPLICA_LIMIT;
+		if (rc == 0)
+			rc = recovery_check_receiver(a, &before, c->add);
 	}
 	if (rc == 0 && c->remove.len)
-		rc = judge_removal(&before, c->remove, c->add.len == 0);
+		rc = judge_removal(a, &before, c->remove, c->add.len == 0);
 	if (rc || is_judging(a))
 		return rc;
 	struct place now = before;

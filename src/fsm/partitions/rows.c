@@ -461,7 +461,7 @@ static int store_row(struct apply *a, const struct place *before, const struct p
 	return 0;
 }
 
-int place_store(struct apply *a, const struct place *before, const struct place *now)
+static int store_place(struct apply *a, const struct place *before, const struct place *now)
 {
 	assert(str_eq(before->topic, now->topic) && before->partition == now->partition);
 	assert(now->owner.len || now->target.len == 0);
@@ -489,4 +489,13 @@ int place_store(struct apply *a, const struct place *before, const struct place 
 	if (rc == 0)
 		rc = update_slot(a, before, now);
 	return rc || a->places_follow ? rc : store_shared(a);
+}
+
+int place_store(struct apply *a, const struct place *before, const struct place *now)
+{
+	if (!recovery_is_active(a))
+		return store_place(a, before, now);
+	struct place reviewed = *now;
+	const int rc = recovery_review(a, &reviewed, NULL);
+	return rc ? rc : store_place(a, before, &reviewed);
 }

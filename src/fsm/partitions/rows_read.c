@@ -68,6 +68,8 @@ void fsm_write_assignment_fields(struct json_writer *w, struct str topic, struct
 	if (o->pinned)
 		json_field_bool(w, "pinned", true);
 	json_field_u64(w, "version", o->version);
+	if (set->shows_log_epoch)
+		json_field_u64(w, "log_epoch", fsm_log_epoch(set));
 	if (set->count > 0) {
 		json_field_u64(w, "leader_epoch", set->epoch);
 		fsm_write_replicas(w, set);

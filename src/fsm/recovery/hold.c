@@ -1,4 +1,4 @@
-/* The cluster-wide recovery hold: beginning it, lifting it, and detecting a rollback. */
+/* The cluster-wide recovery hold: beginning it, lifting it, and the marks that it keeps. */
 #include <string.h>
 
 #include "base/fault.h"
@@ -8,9 +8,12 @@
 
 #define KEY_HOLD STR_LIT("hold")
 #define PREDECESSOR STR_LIT("predecessor")
-#define AHEAD STR_LIT("ahead")
 #define DELETED STR_LIT("deleted")
+#define REPLACED STR_LIT("replaced")
+#define FORKED STR_LIT("forked")
+#define EVIDENCE STR_LIT("evidence")
 #define HOLD_BYTES 9
+#define TOKEN_MAX (1ull << 52) /* A clock that is further ahead than this is wrong. */
 
 static const struct str empty = { "", 0 };
 
@@ -46,11 +49,21 @@ static int count_evidence(struct store_txn *txn, uint64_t *out)
 	return rc;
 }
 
+/* 0 if nothing was noted, as always in format 2. */
+static int get_noted_evidence(struct store_txn *txn, uint64_t *out)
+{
+	struct str row;
+	const int rc = recovery_get_mark(txn, EVIDENCE, empty, &row);
+	*out = rc == 0 && row.len == sizeof(*out) ? get_le64(row.p) : 0;
+	return rc == ERR_NOTFOUND ? 0 : rc;
+}
+
 int fsm_get_recovery(struct store_txn *txn, struct fsm_recovery *out)
 {
 	struct str row;
+	uint64_t noted;
 	*out = (struct fsm_recovery){ 0 };
-	int rc = recovery_find_prefix(txn, STORE_X_RECOVERY, AHEAD, &row);
+	int rc = recovery_find_prefix(txn, STORE_X_RECOVERY, MARK_AHEAD, &row);
 	out->rolled_back = rc == 0;
 	if (rc == 0 || rc == ERR_NOTFOUND)
 		rc = count_evidence(txn, &out->evidence);
@@ -62,11 +75,14 @@ int fsm_get_recovery(struct store_txn *txn, struct fsm_recovery *out)
 		return ERR_CORRUPT;
 	out->index = get_le64(row.p);
 	out->restored = row.p[8] != 0;
-	return store_count(txn, STORE_X_HELD, &out->held);
+	out->forked = recovery_get_mark(txn, FORKED, empty, &row) != ERR_NOTFOUND;
+	rc = get_noted_evidence(txn, &noted);
+	out->evidence += noted << 32;
+	return rc ? rc : store_count(txn, STORE_X_HELD, &out->held);
 }
 
 /* `name` may come straight from a request. */
-static int get_mark(struct store_txn *txn, struct str kind, struct str name, struct str *value)
+int recovery_get_mark(struct store_txn *txn, struct str kind, struct str name, struct str *value)
 {
 	uint8_t key[STORE_KEY_MAX];
 	if (name.len > MEMBER_ID_MAX)
@@ -77,40 +93,76 @@ static int get_mark(struct store_txn *txn, struct str kind, struct str name, str
 bool fsm_is_predecessor(struct store_txn *txn, struct str cluster_id)
 {
 	struct str value;
-	return get_mark(txn, PREDECESSOR, cluster_id, &value) == 0;
+	return recovery_get_mark(txn, PREDECESSOR, cluster_id, &value) == 0;
 }
 
-bool fsm_member_is_ahead(struct store_txn *txn, struct str member)
+bool recovery_has_reviewed(struct store_txn *txn, struct str member)
+{
+	struct str session;
+	return recovery_get_mark(txn, MARK_REPORTED, member, &session) == 0;
+}
+
+bool fsm_member_must_report_again(struct store_txn *txn, struct str member)
 {
 	struct str value;
-	return get_mark(txn, AHEAD, member, &value) != ERR_NOTFOUND;
+	return recovery_get_mark(txn, MARK_AGAIN, member, &value) != ERR_NOTFOUND;
 }
 
 bool fsm_member_has_reported(struct store_txn *txn, struct str member)
 {
 	struct fsm_member_extra extra;
 	struct str session;
-	return get_mark(txn, RECOVERY_REPORTED, member, &session) == 0 &&
+	return recovery_get_mark(txn, MARK_REPORTED, member, &session) == 0 &&
 	       fsm_get_member_extra(txn, member, &extra) == 0 && str_eq(session, extra.session);
 }
 
-static struct str deleted_key(uint8_t *out, struct str topic, struct str id)
+static struct str topic_key(uint8_t *out, struct str kind, struct str topic, struct str id)
 {
 	uint8_t name[STORE_KEY_MAX];
-	return key_pair(out, DELETED, key_pair(name, topic, id));
+	return key_pair(out, kind, key_pair(name, topic, id));
 }
 
-bool fsm_topic_was_deleted(struct store_txn *txn, struct str topic, struct str id)
+static bool has_topic_mark(struct store_txn *txn, struct str kind, struct str topic, struct str id)
 {
 	uint8_t bytes[STORE_KEY_MAX];
 	struct str found;
 	if (topic.len > TOPIC_STORED_NAME_MAX || id.len > INCARNATION_LEN)
 		return false;
-	const struct str key = deleted_key(bytes, topic, id);
+	const struct str key = topic_key(bytes, kind, topic, id);
 	return recovery_find_prefix(txn, STORE_X_RECOVERY, key, &found) == 0 && (!id.p || found.len == key.len);
 }
 
+bool fsm_topic_was_deleted(struct store_txn *txn, struct str topic, struct str id)
+{
+	return has_topic_mark(txn, DELETED, topic, id);
+}
+
+bool fsm_topic_was_replaced(struct store_txn *txn, struct str topic, struct str id)
+{
+	return has_topic_mark(txn, REPLACED, topic, id);
+}
+
 /* ---- commands ---- */
+
+int recovery_put_mark(struct apply *a, struct str kind, struct str name, struct str value)
+{
+	uint8_t key[STORE_KEY_MAX];
+	return fsm_put(a, STORE_X_RECOVERY, key_pair(key, kind, name), value, 0);
+}
+
+int recovery_note_evidence(struct apply *a)
+{
+	struct str row;
+	uint64_t noted;
+	char bytes[sizeof(noted)];
+	int rc = format_of(a) < FSM_FORMAT_3 ? ERR_NOTFOUND : store_get(a->txn, STORE_X_RECOVERY, KEY_HOLD, &row);
+	if (rc == 0)
+		rc = get_noted_evidence(a->txn, &noted);
+	if (rc)
+		return rc == ERR_NOTFOUND ? 0 : rc;
+	put_le64(bytes, noted + 1);
+	return recovery_put_mark(a, EVIDENCE, empty, (struct str){ bytes, sizeof(bytes) });
+}
 
 int recovery_on_topic_deleted(struct apply *a, const struct topic *topic)
 {
@@ -122,19 +174,20 @@ int recovery_on_topic_deleted(struct apply *a, const struct topic *topic)
 		                            key_pair(key, topic->name, empty));
 	if (rc || !hold.index || topic->id.len > INCARNATION_LEN)
 		return rc;
-	return fsm_put(a, STORE_X_RECOVERY, deleted_key(key, topic->name, topic->id), empty, 0);
+	return fsm_put(a, STORE_X_RECOVERY, topic_key(key, DELETED, topic->name, topic->id), empty, 0);
 }
 
-/* The mark is stored because the log soon grows past the broker's index, which would hide the rollback. */
-int fsm_member_seen(struct apply *a, const void *command)
+int recovery_on_id_replaced(struct apply *a, const struct topic *topic, struct str id)
 {
-	const struct cmd_member_seen *c = command;
 	uint8_t key[STORE_KEY_MAX];
-	if (c->member.len && !rule_member_id(c->member)) /* A confirmation need not name its broker. */
-		return FSM_INVALID;
-	if (is_judging(a) || c->index < a->index)
-		return 0;
-	return fsm_put(a, STORE_X_RECOVERY, key_pair(key, AHEAD, c->member), empty, 0);
+	if (format_of(a) < FSM_FORMAT_3 || topic->id.len > INCARNATION_LEN || SIM_FAULT("hold-forgets-replaced-id"))
+		return recovery_on_topic_deleted(a, topic);
+	int rc = recovery_delete_prefix(a, STORE_X_HELD, key_pair(key, topic->name, empty));
+	if (rc == 0)
+		rc = inventory_unaccount(a, topic);
+	if (rc == 0)
+		rc = fsm_del(a, STORE_X_RECOVERY, topic_key(key, REPLACED, topic->name, id));
+	return rc ? rc : fsm_put(a, STORE_X_RECOVERY, topic_key(key, REPLACED, topic->name, topic->id), empty, 0);
 }
 
 static int end_sessions(struct apply *a)
@@ -156,16 +209,20 @@ static int end_sessions(struct apply *a)
 
 static int clear_marks(struct apply *a)
 {
-	const struct str kinds[] = { RECOVERY_REPORTED, AHEAD, DELETED };
+	const struct str kinds[] = {
+		MARK_REPORTED, MARK_AHEAD, MARK_AGAIN, MARK_RESTARTED, DELETED, REPLACED, EVIDENCE
+	};
 	int rc = 0;
 	for (size_t i = 0; rc == 0 && i < ARRAY_LEN(kinds); i++)
 		rc = recovery_delete_prefix(a, STORE_X_RECOVERY, kinds[i]);
 	return rc;
 }
 
-static int distrust_state(struct apply *a)
+static int distrust_state(struct apply *a, bool rolled_back)
 {
 	int rc = clear_marks(a);
+	if (rc == 0 && rolled_back && format_of(a) >= FSM_FORMAT_3)
+		rc = recovery_put_mark(a, FORKED, empty, empty);
 	if (rc == 0)
 		rc = recovery_delete_prefix(a, STORE_X_INVENTORY, empty);
 	if (rc == 0 && !SIM_FAULT("restore-keeps-leaders"))
@@ -190,7 +247,7 @@ int fsm_recovery_begin(struct apply *a, const void *command)
 		return rc;
 	put_le64(row, a->index);
 	rc = fsm_put(a, STORE_X_RECOVERY, KEY_HOLD, (struct str){ row, sizeof(row) }, 0);
-	return rc == 0 && c->restored ? distrust_state(a) : rc;
+	return rc == 0 && c->restored ? distrust_state(a, hold.rolled_back) : rc;
 }
 
 int fsm_recovery_finish(struct apply *a, const void *command)
@@ -198,18 +255,32 @@ int fsm_recovery_finish(struct apply *a, const void *command)
 	const struct cmd_recovery_finish *c = command;
 	struct fsm_recovery hold;
 	int rc = fsm_get_recovery(a->txn, &hold);
-	if (rc == 0 && (hold.held > 0 || hold.evidence != c->evidence))
+	/* Held partitions can resume only after a rollback is dismissed, so that takes a finish of its own. */
+	const bool dismisses = rollback_check(a) != 0;
+	if (rc == 0 && ((hold.held > 0 && !dismisses) || hold.evidence != c->evidence))
 		rc = FSM_RECOVERY_CHANGED;
-	if (rc || is_judging(a))
+	if (rc == 0 && dismisses && !is_judging(a))
+		rc = rollback_dismiss(a);
+	if (rc || is_judging(a) || hold.held > 0)
 		return rc;
 	rc = fsm_del(a, STORE_X_RECOVERY, KEY_HOLD);
+	if (rc == 0)
+		rc = recovery_delete_prefix(a, STORE_X_RECOVERY, FORKED);
 	if (rc == 0)
 		rc = clear_marks(a);
 	return rc ? rc : inventory_prune(a);
 }
 
+static raft_index first_index_after(raft_index applied, uint64_t now_ms)
+{
+	const uint64_t ticks =
+	    now_ms > RECOVERY_CLOCK_START_MS ? (now_ms - RECOVERY_CLOCK_START_MS) * RECOVERY_TICKS_PER_MS : 0;
+	const bool is_usable = ticks > applied && ticks < TOKEN_MAX && !SIM_FAULT("restore-repeats-tokens");
+	return is_usable ? ticks : applied + RECOVERY_INDEX_MARGIN;
+}
+
 /* The command is applied as an entry that no log holds: the new cluster's log starts after it. */
-int fsm_begin_recovery(struct fsm *f, uint64_t predecessor, uint64_t time_ms, struct err *e)
+int fsm_begin_recovery(struct fsm *f, uint64_t predecessor, uint64_t time_ms, uint64_t now_ms, struct err *e)
 {
 	char hex[HEX64_SIZE] = "";
 	struct entry_builder b;
@@ -218,6 +289,10 @@ int fsm_begin_recovery(struct fsm *f, uint64_t predecessor, uint64_t time_ms, st
 	if (predecessor)
 		hex64(hex, predecessor);
 	entry_builder_init(&b);
+	/* The new cluster has one server, which would migrate at once. Starting here gives the hold the newest rules.
+	 */
+	if (f->max_entry_type >= fsm_formats[FSM_FORMAT_3].last_type)
+		entry_builder_add(&b, CMD_MIGRATE_3, &(struct cmd_migrate){ 1 });
 	entry_builder_add(&b, CMD_RECOVERY_BEGIN, &(struct cmd_recovery_begin){ true, str_of(hex) });
 	int rc = entry_builder_finish(&b, &(struct entry_header){ .actor = empty, .origin = empty }, &bytes, e);
 	entry_builder_fini(&b);
@@ -225,7 +300,7 @@ int fsm_begin_recovery(struct fsm *f, uint64_t predecessor, uint64_t time_ms, st
 		return rc;
 	entry_stamp_time(bytes, time_ms);
 	const struct entry entry = {
-		.index = f->state.applied + RECOVERY_INDEX_MARGIN,
+		.index = first_index_after(f->state.applied, now_ms),
 		.term = f->state.term,
 		.kind = ENTRY_COMMAND,
 		.data = bytes->data,

@@ -5,14 +5,10 @@
 #include "fsm/recovery/recovery_internal.h"
 
 #define ROW_HEADER 25
+#define ROW_ACCOUNTED 1u
+#define ROW_UNREPLICATED 2u
+#define ROW_EPOCHS 4u
 #define EPOCH_MAX (1ull << 52) /* leaves room to count on in clients that parse numbers as doubles */
-
-int fsm_log_end_cmp(struct fsm_log_end a, struct fsm_log_end b)
-{
-	if (a.epoch != b.epoch)
-		return a.epoch > b.epoch ? 1 : -1;
-	return (a.leo > b.leo) - (a.leo < b.leo);
-}
 
 const char *fsm_inventory_item_fault(const struct inventory_item *item)
 {
@@ -22,7 +18,9 @@ const char *fsm_inventory_item_fault(const struct inventory_item *item)
 		return "topic_id";
 	if (item->partition >= FSM_PARTITIONS_MAX)
 		return "partition";
-	return item->epoch > EPOCH_MAX ? "epoch" : NULL;
+	if (item->epoch > EPOCH_MAX)
+		return "epoch";
+	return log_epochs_are_valid(item) ? NULL : "epochs";
 }
 
 /* ---- rows ---- */
@@ -52,28 +50,45 @@ static int decode_value(struct str value, struct inventory_row *out)
 {
 	if (value.len < ROW_HEADER)
 		return ERR_CORRUPT;
-	out->end = (struct fsm_log_end){ get_le64(value.p), get_le64(value.p + 8) };
+	const uint8_t flags = (uint8_t)value.p[24];
+	struct str rest = { value.p + ROW_HEADER, value.len - ROW_HEADER };
+	out->log =
+	    (struct fsm_log){ { get_le64(value.p), get_le64(value.p + 8) }, flags & ROW_UNREPLICATED, { "", 0 } };
+	if (flags & ROW_EPOCHS) {
+		const size_t len = rest.len ? (size_t)(uint8_t)rest.p[0] * LOG_EPOCH_BYTES : 0;
+		if (rest.len < 1 + len)
+			return ERR_CORRUPT;
+		out->log.epochs = (struct str){ rest.p + 1, len };
+		rest = (struct str){ rest.p + 1 + len, rest.len - 1 - len };
+	}
 	out->leader_epoch = get_le64(value.p + 16);
-	out->accounted = value.p[24] != 0;
-	out->session = (struct str){ value.p + ROW_HEADER, value.len - ROW_HEADER };
+	out->accounted = flags & ROW_ACCOUNTED;
+	out->session = rest;
 	return 0;
 }
 
-static int put_row(struct apply *a, const struct inventory_row *row)
+int inventory_put(struct apply *a, const struct inventory_row *row)
 {
 	uint8_t key[STORE_KEY_MAX];
-	uint8_t head[ROW_HEADER] = { [24] = row->accounted };
-	put_le64(head, row->end.epoch);
-	put_le64(head + 8, row->end.leo);
+	const struct fsm_log *log = &row->log;
+	uint8_t head[ROW_HEADER] = { [24] = (uint8_t)((row->accounted ? ROW_ACCOUNTED : 0) |
+		                                      (log->unreplicated ? ROW_UNREPLICATED : 0) |
+		                                      (log->epochs.len ? ROW_EPOCHS : 0)) };
+	put_le64(head, log->end.epoch);
+	put_le64(head + 8, log->end.leo);
 	put_le64(head + 16, row->leader_epoch);
 	buf_clear(&a->value);
 	buf_put(&a->value, head, sizeof(head));
+	if (log->epochs.len) {
+		buf_putc(&a->value, (char)(log->epochs.len / LOG_EPOCH_BYTES));
+		buf_put(&a->value, log->epochs.p, log->epochs.len);
+	}
 	buf_put(&a->value, row->session.p, row->session.len);
 	return fsm_put(a, STORE_X_INVENTORY, key_of(key, row),
 	               (struct str){ (const char *)a->value.data, a->value.len }, 0);
 }
 
-static int get_row(struct store_txn *txn, struct inventory_row *row)
+int inventory_get_any(struct store_txn *txn, struct inventory_row *row)
 {
 	uint8_t key[STORE_KEY_MAX];
 	struct str value;
@@ -116,7 +131,7 @@ static int check_session(struct store_txn *txn, const struct inventory_row *row)
 
 int inventory_get(struct store_txn *txn, struct inventory_row *row)
 {
-	const int rc = get_row(txn, row);
+	const int rc = inventory_get_any(txn, row);
 	return rc ? rc : check_session(txn, row);
 }
 
@@ -125,25 +140,63 @@ int fsm_get_log_end(struct store_txn *txn, struct str topic, struct str topic_id
 {
 	struct inventory_row row = { .topic = topic, .topic_id = topic_id, .partition = partition, .member = member };
 	const int rc = inventory_get(txn, &row);
-	*out = row.end;
+	*out = row.log.end;
 	return rc == 0 && row.leader_epoch != leader_epoch ? ERR_NOTFOUND : rc;
 }
 
-int inventory_list(struct store_txn *txn, struct str topic, struct buf *out)
+int inventory_list(struct store_txn *txn, struct str topic, struct buf *out, struct buf *missing)
 {
 	uint8_t prefix[STORE_KEY_MAX];
 	struct row_iter it = { .prefix = key_pair(prefix, topic, STR_LIT("")) };
 	struct inventory_row row;
 	int rc;
 	buf_clear(out);
+	buf_clear(missing);
 	while ((rc = next_row(txn, &it, &row)) == 0) {
 		rc = check_session(txn, &row);
 		if (rc == 0)
 			buf_put(out, &row, sizeof(row));
 		else if (rc != ERR_NOTFOUND)
 			return rc;
+		else if (inventory_is_at_risk(&row) && fsm_member_has_reported(txn, row.member))
+			buf_put(missing, &row, sizeof(row));
 	}
 	return rc == ERR_NOTFOUND ? 0 : rc;
+}
+
+int inventory_load_partition(struct apply *a, struct str topic, struct str id, uint32_t partition,
+                             struct inventory_row **out, size_t *count)
+{
+	uint8_t prefix[STORE_KEY_MAX];
+	struct inventory_row row = { topic, id, .partition = partition };
+	struct row_iter it = { .prefix = key_of(prefix, &row) };
+	struct buf rows = { 0 };
+	int rc;
+	while ((rc = next_row(a->txn, &it, &row)) == 0) {
+		row.topic = topic;
+		row.topic_id = id;
+		row.member = arena_str(a->arena, row.member);
+		row.session = arena_str(a->arena, row.session);
+		row.log.epochs = arena_str(a->arena, row.log.epochs);
+		buf_put(&rows, &row, sizeof(row));
+	}
+	*count = rows.len / sizeof(row);
+	*out = rows.len ? arena_dup(a->arena, rows.data, rows.len) : NULL;
+	buf_fini(&rows);
+	return rc == ERR_NOTFOUND ? 0 : rc;
+}
+
+int inventory_find_at_risk(struct store_txn *txn, struct str topic, struct str member)
+{
+	uint8_t prefix[STORE_KEY_MAX];
+	struct row_iter it = { .prefix = topic.len ? key_pair(prefix, topic, STR_LIT("")) : STR_LIT("") };
+	struct inventory_row row;
+	int rc;
+	while ((rc = next_row(txn, &it, &row)) == 0)
+		if (inventory_is_at_risk(&row) && (!member.len || str_eq(row.member, member)) &&
+		    !fsm_topic_was_deleted(txn, row.topic, row.topic_id))
+			return 0;
+	return rc;
 }
 
 int inventory_find_beyond(struct store_txn *txn, const struct topic *topic)
@@ -159,51 +212,94 @@ int inventory_find_beyond(struct store_txn *txn, const struct topic *topic)
 /* ---- writing ---- */
 
 struct relevance {
-	bool assigned; /* the partition is in service and names the member */
-	bool electing; /* it also has no leader, in the reported leader epoch */
+	bool in_service; /* the partition exists and is not held */
+	bool assigned;   /* it also names the member */
+	bool electing;   /* it also has no leader, in the reported leader epoch */
+	struct fsm_replicas set;
 };
 
 static int get_relevance(struct store_txn *txn, const struct inventory_row *row, struct relevance *out)
 {
-	struct fsm_replicas set;
 	struct fsm_topic topic;
 	struct fsm_owner owner;
-	*out = (struct relevance){ 0 };
+	out->in_service = out->assigned = out->electing = false;
 	int rc = fsm_get_topic(txn, row->topic, &topic);
 	if (rc || !str_eq(fsm_topic_id(topic.record), row->topic_id) || row->partition >= topic.partition_count ||
 	    fsm_partition_is_held(txn, row->topic, row->partition))
 		return rc == ERR_NOTFOUND ? 0 : rc;
-	rc = fsm_get_replicas(txn, row->topic, row->partition, &set);
+	rc = fsm_get_replicas(txn, row->topic, row->partition, &out->set);
 	if (rc)
 		return rc;
 	fsm_topic_owner(&topic, row->partition, &owner);
-	out->assigned = str_eq(owner.owner, row->member) || fsm_replicas_find(&set, row->member);
-	out->electing = out->assigned && owner.leaderless && set.epoch == row->leader_epoch;
+	out->in_service = true;
+	out->assigned = str_eq(owner.owner, row->member) || fsm_replicas_find(&out->set, row->member);
+	out->electing = out->assigned && owner.leaderless && out->set.epoch == row->leader_epoch;
 	return 0;
 }
 
-static int store_report(struct apply *a, struct inventory_row *row, bool holding)
+/* Did the member get this log from this cluster? Any other log of a partition in service needs proof that it is
+ * superseded. `old` is the member's earlier report of the partition, or NULL. */
+static bool is_own_log(struct apply *a, const struct fsm_recovery *hold, const struct inventory_row *row,
+                       const struct inventory_row *old, const struct relevance *is, bool from_predecessor)
+{
+	const struct log_context context = { .replicated = is->set.count > 0, .forked = hold->forked };
+	const uint64_t epoch = row->log.end.epoch;
+	const bool reviewed = recovery_has_reviewed(a->txn, row->member);
+	if (hold->restored && epoch > hold->index && epoch <= fsm_log_epoch(&is->set))
+		return true;
+	if (old && inventory_is_at_risk(old))
+		return false;
+	if (old &&
+	    (fsm_log_end_cmp(row->log.end, old->log.end) == 0 || log_is_superseded(&row->log, &old->log, context)))
+		return true;
+	if (!recovery_has_resumed(hold, &is->set))
+		return reviewed || !(hold->restored || from_predecessor);
+	/* After a restore, each session may come with another snapshot of the disk. */
+	return is->assigned && (hold->restored ? fsm_member_has_reported(a->txn, row->member) : reviewed);
+}
+
+/* The report may prove other logs superseded, or may take the partition from its own member. */
+static int review_partition(struct apply *a, const struct inventory_row *row)
+{
+	struct place before, now;
+	int rc = place_load(a, row->topic, row->partition, &before);
+	if (rc)
+		return rc == ERR_NOTFOUND ? 0 : rc;
+	now = before;
+	rc = recovery_review(a, &now, NULL);
+	if (rc || (now.set.count == before.set.count && now.target.len == before.target.len))
+		return rc;
+	return place_store(a, &before, &now);
+}
+
+static int store_report(struct apply *a, struct inventory_row *row, const struct fsm_recovery *hold,
+                        bool from_predecessor)
 {
 	struct inventory_row old = *row;
 	struct relevance is;
 	int rc = get_relevance(a->txn, row, &is);
-	if (rc || !(holding || is.electing))
+	if (rc || !(hold->index || is.electing))
 		return rc;
-	rc = get_row(a->txn, &old);
+	rc = inventory_get_any(a->txn, &old);
 	if (rc && rc != ERR_NOTFOUND)
 		return rc;
 	/* A late report must not replace the one that an election is waiting for. */
 	if (rc == 0 && str_eq(old.session, row->session) && !is.electing && is.assigned)
 		return 0;
-	row->accounted = is.assigned || old.accounted;
-	return put_row(a, row);
+	if (!hold->index || format_of(a) < FSM_FORMAT_3) {
+		row->accounted = is.assigned || old.accounted;
+		return inventory_put(a, row);
+	}
+	row->accounted = is.in_service && is_own_log(a, hold, row, rc ? NULL : &old, &is, from_predecessor);
+	rc = inventory_put(a, row);
+	return rc || !is.in_service ? rc : review_partition(a, row);
 }
 
 int fsm_inventory(struct apply *a, const void *command)
 {
 	const struct cmd_inventory *c = command;
 	const struct inventory_item *items = c->partitions.items;
-	uint8_t key[STORE_KEY_MAX];
+	uint8_t key[STORE_KEY_MAX], epochs[INVENTORY_EPOCHS_MAX * LOG_EPOCH_BYTES];
 	struct fsm_recovery hold;
 	struct member_row sender;
 	if (!rule_member_id(c->member) || c->partitions.count > INVENTORY_ITEMS_MAX)
@@ -223,14 +319,17 @@ int fsm_inventory(struct apply *a, const void *command)
 			.member = c->member,
 			.session = sender.session,
 			.partition = items[i].partition,
-			.end = { items[i].epoch, items[i].leo },
+			.log = log_of_item(&items[i], epochs),
 			.leader_epoch = items[i].leader_epoch,
 		};
-		rc = store_report(a, &row, hold.index > 0);
+		rc = store_report(a, &row, &hold, c->from_predecessor);
 	}
+	if (rc == 0)
+		rc = recovery_note_evidence(a);
 	if (rc || !hold.index || !c->complete)
 		return rc;
-	return fsm_put(a, STORE_X_RECOVERY, key_pair(key, RECOVERY_REPORTED, c->member), sender.session, 0);
+	rc = fsm_del(a, STORE_X_RECOVERY, key_pair(key, MARK_AGAIN, c->member));
+	return rc ? rc : recovery_put_mark(a, MARK_REPORTED, c->member, sender.session);
 }
 
 int inventory_account(struct apply *a, const struct cmd_recovery_resume *c, uint64_t *max_epoch)
@@ -241,11 +340,29 @@ int inventory_account(struct apply *a, const struct cmd_recovery_resume *c, uint
 	int rc;
 	*max_epoch = 0;
 	while ((rc = next_row(a->txn, &it, &row)) == 0) {
-		if (row.end.epoch > *max_epoch)
-			*max_epoch = row.end.epoch;
-		row.accounted = fsm_log_end_cmp(row.end, (struct fsm_log_end){ c->epoch, c->leo }) <= 0;
+		if (row.log.end.epoch > *max_epoch)
+			*max_epoch = row.log.end.epoch;
+		row.accounted = format_of(a) < FSM_FORMAT_3 &&
+		                fsm_log_end_cmp(row.log.end, (struct fsm_log_end){ c->epoch, c->leo }) <= 0;
 		row.leader_epoch = 0;
-		rc = put_row(a, &row);
+		rc = inventory_put(a, &row);
+		if (rc)
+			return rc;
+	}
+	return rc == ERR_NOTFOUND ? 0 : rc;
+}
+
+int inventory_unaccount(struct apply *a, const struct topic *topic)
+{
+	uint8_t prefix[STORE_KEY_MAX];
+	struct row_iter it = { .prefix = key_pair(prefix, topic->name, STR_LIT("")) };
+	struct inventory_row row;
+	int rc;
+	while ((rc = next_row(a->txn, &it, &row)) == 0) {
+		if (!str_eq(row.topic_id, topic->id))
+			continue;
+		row.accounted = false;
+		rc = inventory_put(a, &row);
 		if (rc)
 			return rc;
 	}

@@ -45,15 +45,36 @@ static int refuse_if_found(int rc)
 int recovery_check_partition(struct apply *a, struct str topic, int64_t partition)
 {
 	struct str row;
-	return refuse_if_found(get_row(a->txn, topic, partition, &row));
+	const int rc = rollback_check(a);
+	return rc ? rc : refuse_if_found(get_row(a->txn, topic, partition, &row));
 }
 
 int recovery_check_topic(struct apply *a, const struct topic *topic)
 {
 	uint8_t prefix[STORE_KEY_MAX];
 	struct str key;
+	if (rollback_check(a))
+		return FSM_ROLLBACK_HOLD;
 	const int rc = recovery_find_prefix(a->txn, STORE_X_HELD, key_pair(prefix, topic->name, empty), &key);
 	return refuse_if_found(rc == ERR_NOTFOUND ? inventory_find_beyond(a->txn, topic) : rc);
+}
+
+/* The cluster that was restored may have had these partitions too, so their epochs must not start at 1 again. Only a
+ * restore takes the index this high. */
+int recovery_on_topic_grown(struct apply *a, const struct topic *topic, int64_t count)
+{
+	int rc = 0;
+	if (a->index < RECOVERY_INDEX_MARGIN || format_of(a) < FSM_FORMAT_3)
+		return 0;
+	for (int64_t p = topic->partitions; rc == 0 && p < count; p++) {
+		struct place before = { .topic = topic->name, .partition = (uint32_t)p };
+		rc = replicas_load(a, topic->name, before.partition, &before.set);
+		struct place now = before;
+		now.set.epoch = a->index;
+		if (rc == 0 && before.set.epoch < a->index)
+			rc = replicas_save(a, &before, &now);
+	}
+	return rc;
 }
 
 /* Runs one step in an arena of its own, because an entry may cover every partition of the cluster. */
@@ -91,6 +112,8 @@ static int remember(struct apply *a, const struct place *p, bool pinned)
 	struct held_partition held = { p->owner.len ? p->owner : empty, p->set.epoch, { in_sync, 0 }, pinned };
 	if (fsm_partition_is_held(a->txn, p->topic, p->partition))
 		return 0;
+	if (p->owner.len && format_of(a) >= FSM_FORMAT_3)
+		held.epoch = fsm_log_epoch(&p->set);
 	for (size_t i = 0; i < p->set.count; i++)
 		if (p->set.items[i].in_sync)
 			in_sync[held.in_sync.count++] = p->set.items[i].id;
@@ -115,7 +138,9 @@ static int withdraw_leader(struct apply *a, const struct place *before, struct p
 		else
 			add_replica(&now->set, before->owner, false);
 	}
-	if (now->set.count || before->set.epoch)
+	if (format_of(a) >= FSM_FORMAT_3)
+		now->set.epoch = before->set.epoch < a->index ? a->index : before->set.epoch + RECOVERY_EPOCH_MARGIN;
+	else if (now->set.count || before->set.epoch)
 		now->set.epoch = before->set.epoch + RECOVERY_EPOCH_MARGIN;
 	return 0;
 }
@@ -178,10 +203,28 @@ static int create_topic(struct apply *a, const struct cmd_recovery_topic *c)
 	return rc ? rc : topic_extra_end(a, &state, &extra);
 }
 
-/* Ends the topic's current incarnation. Its settings, schemas and links stay. */
-static int unassign_topic(struct apply *a, const struct topic *old)
+/* A partition in service may have been written to since its members reported. */
+static int ask_for_reports(struct apply *a, const struct topic *topic, uint32_t partition)
 {
-	int rc = recovery_on_topic_deleted(a, old);
+	struct place p;
+	if (format_of(a) < FSM_FORMAT_3 || fsm_partition_is_held(a->txn, topic->name, partition))
+		return 0;
+	int rc = load_place(a, topic->name, partition, &p);
+	if (rc == 0 && p.owner.len)
+		rc = recovery_put_mark(a, MARK_AGAIN, p.owner, empty);
+	for (size_t i = 0; rc == 0 && i < p.set.count; i++)
+		rc = recovery_put_mark(a, MARK_AGAIN, p.set.items[i].id, empty);
+	return rc;
+}
+
+/* Ends the topic's current incarnation. Its settings, schemas and links stay. */
+static int unassign_topic(struct apply *a, const struct topic *old, struct str next_id)
+{
+	int rc = 0;
+	for (uint32_t p = 0; rc == 0 && p < old->partitions; p++)
+		rc = ask_for_reports(a, old, p);
+	if (rc == 0)
+		rc = recovery_on_id_replaced(a, old, next_id);
 	for (uint32_t p = 0; rc == 0 && p < old->partitions; p++) {
 		struct place before;
 		rc = load_place(a, old->name, p, &before);
@@ -198,7 +241,7 @@ static int change_topic(struct apply *a, const struct cmd_recovery_topic *c, con
 	struct topic now = *old;
 	now.id = c->id;
 	now.partitions = c->partitions;
-	const int rc = str_eq(old->id, c->id) ? 0 : unassign_topic(a, old);
+	const int rc = str_eq(old->id, c->id) ? 0 : unassign_topic(a, old, c->id);
 	return rc ? rc : topic_rewrite(a, old, &now);
 }
 
@@ -211,6 +254,8 @@ static int adopt_topic(struct apply *a, const void *command)
 	if (fsm_inventory_item_fault(&last) || c->replicas < 1 || c->replicas > FSM_REPLICAS_MAX)
 		return FSM_INVALID;
 	int rc = fsm_get_recovery(a->txn, &hold);
+	if (rc == 0)
+		rc = rollback_check(a);
 	if (rc == 0)
 		rc = topic_load(a, c->topic, &old);
 	if (rc && rc != ERR_NOTFOUND)
@@ -241,7 +286,7 @@ static int check_report(struct apply *a, const struct cmd_recovery_resume *c, st
 	const int rc = inventory_get(a->txn, &row);
 	if (rc && rc != ERR_NOTFOUND)
 		return rc;
-	return rc == 0 && row.end.epoch == c->epoch && row.end.leo == c->leo ? 0 : FSM_RECOVERY_CHANGED;
+	return rc == 0 && row.log.end.epoch == c->epoch && row.log.end.leo == c->leo ? 0 : FSM_RECOVERY_CHANGED;
 }
 
 static int build_set(struct apply *a, const struct cmd_recovery_resume *c, struct fsm_replicas *set)
@@ -253,15 +298,30 @@ static int build_set(struct apply *a, const struct cmd_recovery_resume *c, struc
 		if (!rule_member_id(id) || fsm_replicas_find(set, id))
 			return FSM_INVALID;
 		add_replica(set, id, in_sync);
+		if (i == 0 && format_of(a) >= FSM_FORMAT_3 && fsm_get_tombstone(a->txn, id, NULL) == 0)
+			return FSM_RECOVERY_CHANGED;
 		if (in_sync && c->reported)
 			rc = check_report(a, c, id);
 	}
 	return rc;
 }
 
-static int store_resumed(struct apply *a, const struct cmd_recovery_resume *c, struct place *now, bool pinned)
+/* The logs are ahead of the state if the topic was adopted, or if the same backup was restored twice. */
+static uint64_t next_epoch(struct apply *a, const struct fsm_recovery *hold, uint64_t stored, uint64_t reported,
+                           bool replicated)
+{
+	if (format_of(a) >= FSM_FORMAT_3 && stored < hold->index)
+		stored = hold->index;
+	if (reported < stored)
+		return stored + 1;
+	return reported > 0 || replicated ? reported + RECOVERY_EPOCH_MARGIN : 0;
+}
+
+static int store_resumed(struct apply *a, const struct cmd_recovery_resume *c, struct place *now,
+                         const struct held_partition *held)
 {
 	uint8_t key[STORE_KEY_MAX];
+	struct fsm_recovery hold;
 	struct topic_extra extra;
 	struct place before;
 	uint64_t reported_epoch;
@@ -270,20 +330,20 @@ static int store_resumed(struct apply *a, const struct cmd_recovery_resume *c, s
 		rc = topic_extra_load(a, c->topic, &extra);
 	if (rc == 0)
 		rc = inventory_account(a, c, &reported_epoch);
+	if (rc == 0)
+		rc = fsm_get_recovery(a->txn, &hold);
 	if (rc)
 		return rc;
-	/* The logs are ahead of the state if the topic was adopted, or if the same backup was restored twice. */
-	if (reported_epoch < before.set.epoch)
-		now->set.epoch = before.set.epoch + 1;
-	else if (reported_epoch > 0 || extra.replicas > 1)
-		now->set.epoch = reported_epoch + RECOVERY_EPOCH_MARGIN;
+	now->set.epoch = next_epoch(a, &hold, before.set.epoch, reported_epoch, extra.replicas > 1);
 	if (extra.replicas == 1)
 		now->set.count = 0;
-	rc = fsm_del(a, STORE_X_HELD, key_place(key, c->topic, c->partition));
+	rc = recovery_is_active(a) ? recovery_review(a, now, held) : 0;
+	if (rc == 0)
+		rc = fsm_del(a, STORE_X_HELD, key_place(key, c->topic, c->partition));
 	if (rc == 0)
 		rc = place_store(a, &before, now);
 	fsm_touch(a, FSM_DOMAIN_ASSIGNMENTS);
-	return rc == 0 && pinned && now->owner.len ? place_pin(a, c->topic, c->partition, true) : rc;
+	return rc == 0 && held->pinned && now->owner.len ? place_pin(a, c->topic, c->partition, true) : rc;
 }
 
 static int resume(struct apply *a, const void *command)
@@ -294,12 +354,14 @@ static int resume(struct apply *a, const void *command)
 	struct topic topic;
 	int rc = topic_record_load(a, c->topic, c->expect_id, &topic);
 	if (rc == 0)
+		rc = rollback_check(a);
+	if (rc == 0)
 		rc = recovery_get_held(a->txn, c->topic, c->partition, a->arena, &held);
 	if (rc == 0)
 		rc = build_set(a, c, &now.set);
 	if (rc || is_judging(a))
 		return rc == ERR_NOTFOUND ? FSM_RECOVERY_CHANGED : rc;
-	return store_resumed(a, c, &now, held.pinned);
+	return store_resumed(a, c, &now, &held);
 }
 
 int fsm_recovery_resume(struct apply *a, const void *command)

@@ -1,7 +1,8 @@
 /* The comparison of metadata and inventories, one topic name at a time.
  *
  * A log with a record of epoch E holds everything that was acknowledged before E, and one leader writes in each epoch.
- * So the longest log of the highest epoch holds every acknowledged record, and its member can lead. */
+ * So the longest log of the highest epoch holds every acknowledged record, and its member can lead. The
+ * other logs are at risk unless it provably supersedes them (logs.h). */
 #include "fsm/recovery/reconcile.h"
 
 #include <stdlib.h>
@@ -23,7 +24,8 @@ struct walk {
 	struct store_txn *txn;
 	const struct reconcile_options *o;
 	struct arena arena; /* reset for each topic */
-	struct buf rows;
+	struct buf rows, missing;
+	bool forked;
 	size_t partitions; /* visited so far */
 };
 
@@ -44,6 +46,7 @@ struct plan {
 	struct held_partition held;
 	struct fsm_replicas set; /* the current members; a single owner is a set of one */
 	size_t wanted;
+	bool replicated;
 	struct str replicas[FSM_REPLICAS_MAX], in_sync[FSM_REPLICAS_MAX];
 	struct cmd_recovery_resume command;
 };
@@ -80,13 +83,38 @@ static struct rows take_group(struct rows *all, bool by_partition)
 
 /* ---- one partition ---- */
 
+static struct fsm_log_end usable_end(const struct reported_log *l)
+{
+	return (struct fsm_log_end){ l->has_epoch ? l->log.end.epoch : 0, l->log.end.leo };
+}
+
+static bool end_alike(const struct reported_log *a, const struct reported_log *b)
+{
+	return a->log.end.leo == b->log.end.leo &&
+	       (!a->has_epoch || !b->has_epoch || a->log.end.epoch == b->log.end.epoch);
+}
+
 static int newest_first(const void *left, const void *right)
 {
 	const struct reported_log *a = left, *b = right;
-	const int order = fsm_log_end_cmp(b->end, a->end);
+	const int order = fsm_log_end_cmp(usable_end(b), usable_end(a));
 	if (order)
 		return order;
 	return a->assigned != b->assigned ? b->assigned - a->assigned : str_cmp(a->member, b->member);
+}
+
+/* The longest log without an epoch comes first if it is longer than the newest of the others. */
+static void sort_logs(struct difference *d)
+{
+	size_t i = 0;
+	qsort(d->logs, d->log_count, sizeof(*d->logs), newest_first);
+	while (i < d->log_count && d->logs[i].has_epoch)
+		i++;
+	if (i == d->log_count || d->logs[i].log.end.leo <= d->logs[0].log.end.leo)
+		return;
+	const struct reported_log longest = d->logs[i];
+	memmove(d->logs + 1, d->logs, i * sizeof(longest));
+	d->logs[0] = longest;
 }
 
 static const struct reported_log *find_log(const struct difference *d, struct str member)
@@ -115,8 +143,8 @@ static struct str choose_leader(const struct walk *w, const struct difference *d
 		return restored;
 	const struct reported_log *own = find_log(d, restored);
 	if (own)
-		return fsm_log_end_cmp(own->end, best->end) == 0 ? restored : best->member;
-	if (restored.len == 0 || fsm_member_has_reported(w->txn, restored) || best->end.epoch > p->held.epoch)
+		return end_alike(own, best) ? restored : best->member;
+	if (restored.len == 0 || fsm_member_has_reported(w->txn, restored) || usable_end(best).epoch > p->held.epoch)
 		return best->member;
 	/* The restored leader has not reported, and no log proves that it was replaced. A follower takes over only if
 	 * the leader is down. Any other log may be left over from before the backup. */
@@ -127,7 +155,7 @@ static bool is_in_sync(const struct walk *w, const struct difference *d, const s
 {
 	const struct reported_log *log = find_log(d, member);
 	if (p->command.reported)
-		return log && log->end.epoch == p->command.epoch && log->end.leo == p->command.leo;
+		return log && log->log.end.epoch == p->command.epoch && log->log.end.leo == p->command.leo;
 	/* With no report to go by, the restored in-sync set is as good as the restored leader. */
 	return d->log_count == 0 && !w->o->leader.len && recovery_list_has(&p->held.in_sync, member) &&
 	       !fsm_member_has_reported(w->txn, member);
@@ -136,19 +164,38 @@ static bool is_in_sync(const struct walk *w, const struct difference *d, const s
 static void add_member(const struct walk *w, const struct difference *d, struct plan *p, struct str member)
 {
 	struct cmd_recovery_resume *c = &p->command;
-	if (member.len == 0 || c->replicas.count == p->wanted || recovery_list_has(&c->replicas, member))
+	const struct reported_log *log = find_log(d, member);
+	if ((log && !log->accounted && !SIM_FAULT("hold-assigns-over-log")) || member.len == 0 ||
+	    c->replicas.count == p->wanted || recovery_list_has(&c->replicas, member))
 		return;
 	if (c->replicas.count == 0 || is_in_sync(w, d, p, member))
 		p->in_sync[c->in_sync.count++] = member;
 	p->replicas[c->replicas.count++] = member;
 }
 
-/* The members with the newest logs become the replicas, and the restored ones fill the remaining places. */
+static void account_logs(const struct walk *w, struct difference *d, const struct plan *p,
+                         const struct reported_log *by)
+{
+	for (size_t i = 0; i < d->log_count; i++) {
+		struct reported_log *log = &d->logs[i];
+		const struct log_context context = {
+			.replicated = p->replicated,
+			.forked = w->forked,
+			.in_sync = by && recovery_list_has(&p->held.in_sync, log->member) &&
+			           recovery_list_has(&p->held.in_sync, by->member),
+		};
+		log->accounted =
+		    log == by || log->log.end.leo == 0 || (by && log_is_superseded(&log->log, &by->log, context));
+	}
+}
+
+/* The members with the newest logs become the replicas, and the restored ones fill the remaining places. A member whose
+ * log is at risk gets no place, because it would truncate that log. */
 static void plan_resume(const struct walk *w, struct difference *d, struct plan *p)
 {
 	const struct str leader = choose_leader(w, d, p);
 	const struct reported_log *log = find_log(d, leader);
-	const struct fsm_log_end end = log ? log->end : (struct fsm_log_end){ 0 };
+	const struct fsm_log_end end = log ? log->log.end : (struct fsm_log_end){ 0 };
 	p->command = (struct cmd_recovery_resume){
 		.topic = d->topic,
 		.expect_id = d->topic_id,
@@ -159,15 +206,14 @@ static void plan_resume(const struct walk *w, struct difference *d, struct plan 
 		.epoch = end.epoch,
 		.leo = end.leo,
 	};
+	account_logs(w, d, p, log);
 	add_member(w, d, p, leader);
 	for (size_t i = 0; log && i < d->log_count; i++)
 		add_member(w, d, p, d->logs[i].member);
 	for (size_t i = 0; i < p->set.count; i++)
 		add_member(w, d, p, p->set.items[i].id);
-	for (size_t i = 0; i < d->log_count; i++) {
+	for (size_t i = 0; i < d->log_count; i++)
 		d->logs[i].kept = recovery_list_has(&p->command.replicas, d->logs[i].member);
-		d->logs[i].accounted = fsm_log_end_cmp(d->logs[i].end, end) <= 0;
-	}
 	d->restored_leader = p->held.leader;
 	d->resume = &p->command;
 }
@@ -183,14 +229,15 @@ static enum difference_kind classify_held(const struct plan *p)
 	return str_eq(p->replicas[0], p->held.leader) ? DIFFERENCE_AGREES : DIFFERENCE_LEADER_CHANGED;
 }
 
-/* A partition in service differs only by logs that its assignment does not name. Returns false if there are none. */
+/* For a partition that is in service, or whose id was replaced. It differs only by logs that are at risk or that its
+ * assignment does not name. Returns false if there are none. */
 static bool classify_served(struct difference *d)
 {
 	bool differs = false;
 	d->kind = DIFFERENCE_STALE;
 	for (size_t i = 0; i < d->log_count; i++) {
-		differs = differs || !d->logs[i].kept;
-		if (!d->logs[i].kept && !d->logs[i].accounted)
+		differs = differs || !d->logs[i].kept || !d->logs[i].accounted;
+		if (!d->logs[i].accounted)
 			d->kind = DIFFERENCE_DIVERGED;
 	}
 	return differs;
@@ -214,7 +261,7 @@ static int load_assignment(struct walk *w, const struct fsm_topic *topic, uint32
 static int visit_partition(struct walk *w, struct incarnation *t, uint32_t partition, struct rows rows)
 {
 	struct difference d = { t->unknown, t->name, t->id, partition, .log_count = rows.count };
-	struct plan p = { .wanted = t->adopt.replicas };
+	struct plan p = { .wanted = t->adopt.replicas, .replicated = t->adopt.replicas > 1 };
 	const bool known = t->stored && partition < t->stored->partition_count;
 	const int rc = known ? load_assignment(w, t->stored, partition, &p) : ERR_NOTFOUND;
 	if (rc && rc != ERR_NOTFOUND)
@@ -223,10 +270,12 @@ static int visit_partition(struct walk *w, struct incarnation *t, uint32_t parti
 	for (size_t i = 0; i < rows.count; i++) {
 		const struct inventory_row *row = &rows.items[i];
 		const bool assigned = fsm_replicas_find(&p.set, row->member) != NULL;
-		const bool accounted = row->accounted || row->end.leo == 0 || t->unknown == DIFFERENCE_STALE;
-		d.logs[i] = (struct reported_log){ row->member, row->end, assigned, assigned, accounted };
+		const bool accounted =
+		    t->unknown == DIFFERENCE_STALE || row->log.end.leo == 0 || (known && row->accounted);
+		d.logs[i] = (struct reported_log){ row->member, row->log, log_has_epoch(&row->log, p.replicated),
+			                           assigned,    assigned, accounted };
 	}
-	qsort(d.logs, d.log_count, sizeof(*d.logs), newest_first);
+	sort_logs(&d);
 	if (rc == 0) {
 		plan_resume(w, &d, &p);
 		d.kind = t->contested ? DIFFERENCE_CONFLICT : classify_held(&p);
@@ -234,7 +283,7 @@ static int visit_partition(struct walk *w, struct incarnation *t, uint32_t parti
 		plan_resume(w, &d, &p);
 		d.adopt = t->adopt_visited ? NULL : &t->adopt;
 		t->adopt_visited = true;
-	} else if (known ? !classify_served(&d) : rows.count == 0) {
+	} else if (known || t->unknown == DIFFERENCE_DIVERGED ? !classify_served(&d) : rows.count == 0) {
 		return 0;
 	}
 	return w->o->visit(w->o->arg, &d) ? 0 : STOPPED;
@@ -242,20 +291,24 @@ static int visit_partition(struct walk *w, struct incarnation *t, uint32_t parti
 
 /* ---- one topic name ---- */
 
-/* Only replicated logs have epochs. Several single-owner logs with records are the traces of a move. */
+/* Several logs of an unreplicated partition are the traces of a move. Older brokers stamp only replicated logs. */
 static uint32_t infer_replicas(struct rows rows)
 {
-	bool has_epoch = false, has_records = false;
+	struct fsm_log_end newest = { 0 };
+	bool replicated = true;
 	size_t most = 1;
 	for (size_t i = 0; i < rows.count; i++) {
-		has_epoch = has_epoch || rows.items[i].end.epoch > 0;
-		has_records = has_records || rows.items[i].end.leo > 0;
+		const struct fsm_log *log = &rows.items[i].log;
+		if (fsm_log_end_cmp(log->end, newest) > 0) {
+			newest = log->end;
+			replicated = newest.epoch > 0 && !log->unreplicated;
+		}
 	}
-	while (rows.count && (has_epoch || !has_records)) {
+	while (rows.count && replicated) {
 		const size_t count = take_group(&rows, true).count;
 		most = count > most ? count : most;
 	}
-	if (has_epoch && most == 1)
+	if (replicated && newest.epoch > 0 && most == 1)
 		return 2;
 	return most < FSM_REPLICAS_MAX ? (uint32_t)most : FSM_REPLICAS_MAX;
 }
@@ -290,7 +343,8 @@ static const struct inventory_row *choose_successor(const struct walk *w, struct
 		const struct str id = group.items->topic_id;
 		if (current->stored && str_eq(id, current->id)) {
 			current->rows = group;
-		} else if (!fsm_topic_was_deleted(w->txn, current->name, id) && (!wanted.p || str_eq(id, wanted))) {
+		} else if (!fsm_topic_was_deleted(w->txn, current->name, id) &&
+		           (wanted.p ? str_eq(id, wanted) : !fsm_topic_was_replaced(w->txn, current->name, id))) {
 			successor = group.items;
 			candidates++;
 		}
@@ -338,6 +392,32 @@ static bool is_settled(struct store_txn *txn, const struct incarnation *t)
 	return rc == ERR_NOTFOUND || (rc == 0 && !str_starts(key, name));
 }
 
+/* A member no longer reports a log that was at risk. It may have started from another snapshot of its disk, and the
+ * disk with that log may still return. */
+static int visit_missing(struct walk *w)
+{
+	const struct inventory_row *rows = (const void *)w->missing.data;
+	for (size_t i = 0; i < w->missing.len / sizeof(*rows); i++) {
+		const struct inventory_row *row = &rows[i];
+		struct reported_log log = { .member = row->member, .log = row->log };
+		const struct difference d = { DIFFERENCE_DIVERGED, row->topic,   row->topic_id,
+			                      row->partition,      .logs = &log, .log_count = 1 };
+		if (fsm_topic_was_deleted(w->txn, row->topic, row->topic_id) ||
+		    (w->o->partition.set && w->o->partition.value != row->partition))
+			continue;
+		if (!w->o->visit(w->o->arg, &d))
+			return STOPPED;
+	}
+	return 0;
+}
+
+static enum difference_kind classify_other_id(struct store_txn *txn, struct str name, struct str id)
+{
+	if (fsm_topic_was_deleted(txn, name, id))
+		return DIFFERENCE_STALE;
+	return fsm_topic_was_replaced(txn, name, id) ? DIFFERENCE_DIVERGED : DIFFERENCE_CONFLICT;
+}
+
 static int visit_topic(struct walk *w, struct str name)
 {
 	struct incarnation current;
@@ -347,7 +427,9 @@ static int visit_topic(struct walk *w, struct str name)
 	if (rc == 0 && w->o->skip_settled && is_settled(w->txn, &current))
 		return 0;
 	if (rc == 0)
-		rc = inventory_list(w->txn, name, &w->rows);
+		rc = inventory_list(w->txn, name, &w->rows, &w->missing);
+	if (rc == 0)
+		rc = visit_missing(w);
 	if (rc)
 		return rc;
 	struct rows all = { (const void *)w->rows.data, w->rows.len / sizeof(*all.items) };
@@ -355,7 +437,7 @@ static int visit_topic(struct walk *w, struct str name)
 	while (rc == 0 && all.count) {
 		struct incarnation other = { .name = name, .rows = take_group(&all, false), .adopt = current.adopt };
 		other.id = other.rows.items->topic_id;
-		other.unknown = fsm_topic_was_deleted(w->txn, name, other.id) ? DIFFERENCE_STALE : DIFFERENCE_CONFLICT;
+		other.unknown = classify_other_id(w->txn, name, other.id);
 		if (other.rows.items == successor) {
 			other.unknown = current.stored ? DIFFERENCE_RECREATED : DIFFERENCE_NEW_TOPIC;
 			other.adopts = !w->o->keep_topics;
@@ -368,7 +450,7 @@ static int visit_topic(struct walk *w, struct str name)
 	if (successor && !w->o->keep_topics) {
 		current.stored = NULL;
 		current.adopts = false;
-		current.unknown = DIFFERENCE_STALE;
+		current.unknown = DIFFERENCE_DIVERGED;
 	}
 	return visit_incarnation(w, &current);
 }
@@ -413,9 +495,13 @@ static int visit_all(struct walk *w)
 
 int fsm_reconcile(struct store_txn *txn, const struct reconcile_options *o)
 {
-	struct walk w = { .txn = txn, .o = o };
-	const int rc = o->topic.p ? visit_topic(&w, o->topic) : visit_all(&w);
+	struct fsm_recovery hold;
+	int rc = fsm_get_recovery(txn, &hold);
+	struct walk w = { .txn = txn, .o = o, .forked = hold.forked };
+	if (rc == 0)
+		rc = o->topic.p ? visit_topic(&w, o->topic) : visit_all(&w);
 	arena_fini(&w.arena);
 	buf_fini(&w.rows);
+	buf_fini(&w.missing);
 	return rc == STOPPED ? 0 : rc;
 }

@@ -28,7 +28,7 @@ static inline bool reconcile_entry_is_full(const struct entry_builder *b)
 	X(NEW_PARTITION, "new_partition")                                                                              \
 	X(RECREATED, "recreated") /* the topic takes the id under which brokers store it */                            \
 	X(CONFLICT, "conflict")   /* the name has several ids, and an operator must choose */                          \
-	X(DIVERGED, "diverged")   /* the partition resumed without this log, which may be newer */                     \
+	X(DIVERGED, "diverged")   /* the partition resumed without this log, which nothing supersedes */               \
 	X(STALE, "stale")         /* a superseded log, or one of a deleted topic */
 
 enum difference_kind {
@@ -41,10 +41,11 @@ const char *difference_name(enum difference_kind kind);
 
 struct reported_log {
 	struct str member;
-	struct fsm_log_end end;
+	struct fsm_log log;
+	bool has_epoch; /* see log_has_epoch */
 	bool assigned;  /* the current assignment names the member */
 	bool kept;      /* the planned assignment does, or the current one if nothing is planned */
-	bool accounted; /* the partition is or will be served from a log that is at least as new */
+	bool accounted; /* the partition is or will be served from this log, or from one that supersedes it */
 };
 
 /* One partition. Valid only during the callback. */

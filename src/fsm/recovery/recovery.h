@@ -11,24 +11,31 @@
 
 #include "base/entry.h"
 #include "codec/field.h"
+#include "fsm/recovery/logs.h"
 #include "store/store.h"
 
-/* How far a restore advances the fencing tokens, so that they exceed those issued since the backup. */
+/* A restore continues the index and the epochs from a clock that runs faster than any log grows. They then exceed every
+ * token issued before, also by an earlier restore that the backup does not know. The clock stays below 10^14, which
+ * JSON encoders with 14 digits write exactly, until 2055. */
+#define RECOVERY_CLOCK_START_MS 1704067200000ull /* 2024-01-01 */
+#define RECOVERY_TICKS_PER_MS 100
+/* How far a restore advances them if that clock is behind the state. */
 #define RECOVERY_INDEX_MARGIN 10000000000ull
 #define RECOVERY_EPOCH_MARGIN 1000000ull
 
 struct fsm;
-struct inventory_item;
 
 /* Starts the hold on a restored state that does not serve yet. `predecessor` is the id of the cluster that the state
- * came from, or 0. The applied index grows by RECOVERY_INDEX_MARGIN. */
-MUST_CHECK int fsm_begin_recovery(struct fsm *f, uint64_t predecessor, uint64_t time_ms, struct err *e);
+ * came from, or 0. `time_ms` is the state's own time. */
+MUST_CHECK int fsm_begin_recovery(struct fsm *f, uint64_t predecessor, uint64_t time_ms, uint64_t now_ms,
+                                  struct err *e);
 
 struct fsm_recovery {
 	raft_index index;  /* at which the hold began; 0 = no hold */
 	bool restored;     /* false: only topic ids that this cluster never issued are held */
 	bool rolled_back;  /* a broker has acted on an index that the log had not reached */
-	uint64_t evidence; /* reports and marks; more of them void a planned finish */
+	bool forked;       /* the restored state had been rolled back */
+	uint64_t evidence; /* registrations, reports and marks; more of them void a planned finish */
 	uint64_t held;     /* partitions */
 };
 MUST_CHECK int fsm_get_recovery(struct store_txn *txn, struct fsm_recovery *out); /* constant time */
@@ -36,17 +43,21 @@ MUST_CHECK int fsm_get_recovery(struct store_txn *txn, struct fsm_recovery *out)
 /* When the store fails, these predicates return the value that keeps the data. */
 bool fsm_partition_is_held(struct store_txn *txn, struct str topic, uint32_t partition);
 bool fsm_is_predecessor(struct store_txn *txn, struct str cluster_id);
+bool fsm_is_rolled_back(struct store_txn *txn);
 bool fsm_member_is_ahead(struct store_txn *txn, struct str member);
 /* Was the topic deleted during the hold? An absent id (p NULL) matches any. */
 bool fsm_topic_was_deleted(struct store_txn *txn, struct str topic, struct str id);
+/* Did an adoption give the topic another id in place of this one? */
+bool fsm_topic_was_replaced(struct store_txn *txn, struct str topic, struct str id);
 /* Has the member's current session sent a complete inventory during the hold? */
 bool fsm_member_has_reported(struct store_txn *txn, struct str member);
+/* Has a topic id that the member served been replaced since then? */
+bool fsm_member_must_report_again(struct store_txn *txn, struct str member);
+/* May the member store records of the partition that were not adopted? */
+bool fsm_recovery_protects_log(struct store_txn *txn, struct str topic, uint32_t partition, struct str member);
+/* The same for any partition. It reads every report. */
+bool fsm_recovery_needs_member(struct store_txn *txn, struct str member);
 
-struct fsm_log_end {
-	uint64_t epoch, leo;
-};
-/* Positive if `a` is the newer log. */
-int fsm_log_end_cmp(struct fsm_log_end a, struct fsm_log_end b);
 /* What a replica of a leaderless partition stores. ERR_NOTFOUND: the member's current session has reported nothing for
  * this leader epoch. */
 MUST_CHECK int fsm_get_log_end(struct store_txn *txn, struct str topic, struct str topic_id, uint32_t partition,

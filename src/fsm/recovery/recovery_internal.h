@@ -5,8 +5,14 @@
  *                 "reported" \0 member                  the session that sent a complete inventory
  *                 "ahead" \0 member                     the member has seen more than the log held
  *                 "deleted" \0 topic \0 id              deleted during the hold
+ *                 "replaced" \0 topic \0 id             an adoption gave the topic another id
+ *                 "again" \0 member                     the member served a replaced id, and must report again
+ *                 "restarted" \0 member                 during a rollback; not empty if unclean
+ *                 "forked" \0                           the restored state had been rolled back
+ *                 "evidence" \0                         u64 registrations and inventories so far
  *   x_held        topic \0 u16be                        struct held_partition, as JSON
- *   x_inventory   topic \0 id \0 u16be member           u64 epoch, u64 leo, u64 leader epoch, u8 accounted, session
+ *   x_inventory   topic \0 id \0 u16be member           u64 epoch, u64 leo, u64 leader epoch, u8 flags,
+ *                                                       with ROW_EPOCHS u8 count and the epochs, session
  */
 #ifndef FSM_RECOVERY_RECOVERY_INTERNAL_H
 #define FSM_RECOVERY_RECOVERY_INTERNAL_H
@@ -15,7 +21,10 @@
 #include "fsm/recovery/recovery.h"
 #include "model/recovery.h"
 
-#define RECOVERY_REPORTED STR_LIT("reported")
+#define MARK_REPORTED STR_LIT("reported")
+#define MARK_AHEAD STR_LIT("ahead")
+#define MARK_AGAIN STR_LIT("again")
+#define MARK_RESTARTED STR_LIT("restarted")
 
 fsm_command_fn fsm_inventory, fsm_member_seen, fsm_recovery_begin, fsm_recovery_finish;
 fsm_command_fn fsm_recovery_topic, fsm_recovery_resume;
@@ -28,18 +37,52 @@ static inline bool recovery_list_has(const struct str_list *list, struct str id)
 	return false;
 }
 
+/* Did the partition come back into service during this hold? If not, it was created in it or was never held. */
+static inline bool recovery_has_resumed(const struct fsm_recovery *hold, const struct fsm_replicas *set)
+{
+	return set->epoch >= hold->index;
+}
+
 /* ---- hooks ---- */
 
-/* FSM_RECOVERY_HOLD if the partition is held. */
+/* FSM_RECOVERY_HOLD if the partition is held, and FSM_ROLLBACK_HOLD if all are. */
 MUST_CHECK int recovery_check_partition(struct apply *a, struct str topic, int64_t partition);
 /* FSM_RECOVERY_HOLD if a partition of the topic is held, or brokers store partitions that the topic lacks. */
 MUST_CHECK int recovery_check_topic(struct apply *a, const struct topic *topic);
+/* Call it before the topic grows to `count` partitions. */
+MUST_CHECK int recovery_on_topic_grown(struct apply *a, const struct topic *topic, int64_t count);
 MUST_CHECK int recovery_on_topic_deleted(struct apply *a, const struct topic *topic);
 /* The partition is no longer leaderless, so its replicas' reports are obsolete. */
 MUST_CHECK int inventory_on_leader(struct apply *a, struct str topic, uint32_t partition);
 
+/* ---- review.c ---- */
+
+/* Is there a hold with reports, in format 3? */
+bool recovery_is_active(struct apply *a);
+/* Accounts for the partition's reported logs, and drops from `p` the members whose logs stay at risk. `held` is NULL
+ * unless the partition is being resumed. */
+MUST_CHECK int recovery_review(struct apply *a, struct place *p, const struct held_partition *held);
+/* FSM_LOG_AT_RISK if giving the partition to the member could overwrite records. */
+MUST_CHECK int recovery_check_receiver(struct apply *a, const struct place *p, struct str member);
+/* FSM_NAME_REPORTED if brokers store records under the name that were not adopted. */
+MUST_CHECK int recovery_check_name(struct apply *a, struct str topic);
+
+/* ---- rollback.c ---- */
+
+MUST_CHECK int rollback_check(struct apply *a); /* 0 or FSM_ROLLBACK_HOLD */
+MUST_CHECK int rollback_defer_restart(struct apply *a, struct str member, bool clean);
+MUST_CHECK int rollback_dismiss(struct apply *a);
+
 /* ---- hold.c ---- */
 
+MUST_CHECK int recovery_get_mark(struct store_txn *txn, struct str kind, struct str name, struct str *value);
+MUST_CHECK int recovery_put_mark(struct apply *a, struct str kind, struct str name, struct str value);
+/* Has any session of the member sent a complete inventory during the hold? */
+bool recovery_has_reviewed(struct store_txn *txn, struct str member);
+/* Voids a finish that was planned before this entry. It does nothing outside a hold. */
+MUST_CHECK int recovery_note_evidence(struct apply *a);
+/* An adoption gives the topic `id` in place of its own. */
+MUST_CHECK int recovery_on_id_replaced(struct apply *a, const struct topic *topic, struct str id);
 /* The first key that starts with `prefix`. ERR_NOTFOUND. */
 MUST_CHECK int recovery_find_prefix(struct store_txn *txn, enum store_db db, struct str prefix, struct str *key);
 MUST_CHECK int recovery_delete_prefix(struct apply *a, enum store_db db, struct str prefix);
@@ -56,18 +99,33 @@ MUST_CHECK int recovery_get_held(struct store_txn *txn, struct str topic, uint32
 struct inventory_row {
 	struct str topic, topic_id, member, session;
 	uint32_t partition;
-	struct fsm_log_end end;
+	struct fsm_log log;
 	uint64_t leader_epoch;
-	bool accounted; /* the partition is served from a log that is at least as new */
+	bool accounted; /* the partition is served from this log, or from one that supersedes it */
 };
 
+static inline bool inventory_is_at_risk(const struct inventory_row *row)
+{
+	return !row->accounted && row->log.end.leo > 0;
+}
+
 /* The rows of a topic name that current sessions reported, ordered by id, partition and member. `*out` is an array of
- * struct inventory_row whose strings are borrowed from the transaction. */
-MUST_CHECK int inventory_list(struct store_txn *txn, struct str topic, struct buf *out);
+ * struct inventory_row whose strings are borrowed from the transaction. `*missing` gets the logs at risk
+ * that only an earlier session of their member reported. */
+MUST_CHECK int inventory_list(struct store_txn *txn, struct str topic, struct buf *out, struct buf *missing);
+/* The rows of one partition, of any session, copied into the arena. */
+MUST_CHECK int inventory_load_partition(struct apply *a, struct str topic, struct str id, uint32_t partition,
+                                        struct inventory_row **out, size_t *count);
+/* Is a log at risk? An empty `topic` or `member` matches any. 0 or ERR_NOTFOUND. */
+MUST_CHECK int inventory_find_at_risk(struct store_txn *txn, struct str topic, struct str member);
+MUST_CHECK int inventory_put(struct apply *a, const struct inventory_row *row);
 /* Fills in the row that `row` names. ERR_NOTFOUND: the member's current session has not reported it. */
 MUST_CHECK int inventory_get(struct store_txn *txn, struct inventory_row *row);
-/* Marks the partition's logs up to the one that it resumes from, and returns the highest reported epoch. */
+MUST_CHECK int inventory_get_any(struct store_txn *txn, struct inventory_row *row); /* of any session */
+/* Returns the highest reported epoch of a partition that resumes. Format 2 also accounts for every older log. */
 MUST_CHECK int inventory_account(struct apply *a, const struct cmd_recovery_resume *c, uint64_t *max_epoch);
+/* The topic's id is replaced, so its logs are at risk again. */
+MUST_CHECK int inventory_unaccount(struct apply *a, const struct topic *topic);
 /* Deletes every row that no leaderless partition needs. */
 MUST_CHECK int inventory_prune(struct apply *a);
 /* Is a partition at or beyond the topic's partition count reported? 0 or ERR_NOTFOUND. */

@@ -24,7 +24,9 @@ static int judge_free(struct apply *a, struct str name)
 {
 	struct str v;
 	int rc = store_get(a->txn, STORE_TOPICS, name, &v);
-	return rc == ERR_NOTFOUND ? 0 : rc ? rc : FSM_TOPIC_EXISTS;
+	if (rc == ERR_NOTFOUND)
+		return rule_stored_topic_name(name) ? recovery_check_name(a, name) : 0;
+	return rc ? rc : FSM_TOPIC_EXISTS;
 }
 
 int fsm_topic_create(struct apply *a, const void *command)
@@ -115,7 +117,10 @@ static int update(struct apply *a, const struct topic *old, const struct topic *
 		rc = FSM_INVALID;
 	if (rc == 0 && now->partitions != old->partitions)
 		rc = recovery_check_topic(a, old);
-	return rc || is_judging(a) ? rc : topic_rewrite(a, old, now);
+	if (rc || is_judging(a))
+		return rc;
+	rc = recovery_on_topic_grown(a, old, now->partitions);
+	return rc ? rc : topic_rewrite(a, old, now);
 }
 
 int fsm_topic_update(struct apply *a, const void *command)

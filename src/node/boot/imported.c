@@ -19,6 +19,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "base/clock.h"
 #include "base/fs.h"
 #include "base/mem.h"
 #include "base/rand.h"
@@ -162,7 +163,7 @@ static int configure(const struct node *n, const struct snapfile_info *info, con
 	if (rc)
 		return rc;
 	raft_conf_encode(&info->conf, &bytes);
-	rc = fsm_begin_recovery(f, predecessor, info->time_ms, e);
+	rc = fsm_begin_recovery(f, predecessor, info->time_ms, clock_wall_ms(), e);
 	if (rc == 0)
 		rc = fsm_set_conf(f, bytes.data, bytes.len, e);
 	if (rc == 0)

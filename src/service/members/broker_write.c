@@ -8,6 +8,7 @@
 #include "base/fault.h"
 #include "base/rand.h"
 #include "fsm/members/steps.h"
+#include "fsm/recovery/recovery.h"
 #include "service/members/members.h"
 #include "service/members/rollback.h"
 #include "service/write.h"
@@ -26,7 +27,8 @@ struct broker_write {
 	char session[HEX64_SIZE];
 	int64_t created_at;
 	const struct svc_successor *successors;
-	bool legacy;                 /* The cluster still has 0.1.0 servers, so their entry types are used. */
+	bool legacy; /* The cluster still has 0.1.0 servers, so their entry types are used. */
+	enum command_type register_type;
 	struct member_timing timing; /* The response must grant the lease that the entry records. */
 	struct fsm_broker broker;    /* As the entry is expected to leave it. */
 	uint32_t leads;              /* Leaderships that a shutdown still waits for. */
@@ -126,12 +128,14 @@ static struct cmd_broker_register broker_command(const struct svc_task *t, const
 		.beside = w->broker.beside,
 		.running_session = rule_incarnation(running) ? running : STR_LIT(""),
 		.stopped_session = w->body.member_register.previous_session,
+		.from_predecessor = svc_names_predecessor(t->svc, &t->rq),
+		.seen_index = t->rq.seen_index,
 	};
 }
 
 static enum svc_verdict plan_registration(struct svc_task *t, struct store_txn *txn, struct svc_answer *a, int *rc)
 {
-	const struct broker_write *w = t->data;
+	struct broker_write *w = t->data;
 	const struct cmd_member_register member = register_command(w);
 	struct fsm_member_extra x;
 	struct str record;
@@ -147,8 +151,10 @@ static enum svc_verdict plan_registration(struct svc_task *t, struct store_txn *
 		x.broker.registration = SVC_INDEX_PLANNED;
 	x.broker.status = FSM_BROKER_ACTIVE;
 	x.broker.features = broker_features_parse(&w->body.member_register.features);
-	if (!svc_write_entry_enabled(t, CMD_BROKER_FAULTS))
-		x.broker.features &= ~(uint32_t)(BROKER_PROTOCOL_3 | BROKER_EARLY_HANDOVER);
+	w->register_type =
+	    svc_write_entry_enabled(t, CMD_BROKER_REGISTER_3) ? CMD_BROKER_REGISTER_3 : CMD_BROKER_REGISTER;
+	if (w->register_type != CMD_BROKER_REGISTER_3)
+		x.broker.features &= BROKER_FEATURES_OF_FORMAT_2;
 	x.broker.beside = w->body.member_register.beside.value;
 	plan_lease(t, &x.broker);
 	if (w->legacy && (x.broker.features || x.broker.beside)) {
@@ -157,7 +163,7 @@ static enum svc_verdict plan_registration(struct svc_task *t, struct store_txn *
 	}
 	const struct cmd_broker_register cmd = broker_command(t, &member);
 
-	return svc_write_validate(t, txn, CMD_BROKER_REGISTER, &cmd, a, rc);
+	return svc_write_validate(t, txn, w->register_type, &cmd, a, rc);
 }
 
 static enum svc_verdict register_check(struct svc_task *t, struct store_txn *txn, struct svc_answer *a, int *rc)
@@ -166,6 +172,8 @@ static enum svc_verdict register_check(struct svc_task *t, struct store_txn *txn
 	const struct cmd_member_register cmd = register_command(w);
 	enum svc_verdict v = svc_member_authorize(t, cmd.id, a);
 
+	if (v == SVC_VERDICT_OK)
+		v = svc_rollback_check(t, txn, cmd.id, broker_features_parse(&w->body.member_register.features), a);
 	if (v == SVC_VERDICT_OK)
 		v = svc_write_require_entry(t, CMD_MEMBER_REGISTER, a);
 	/* A server that has not registered yet has no row that the state machine could see. */
@@ -180,14 +188,14 @@ static void register_build(struct svc_task *t, struct entry_builder *b)
 	const struct cmd_member_register cmd = register_command(w);
 	const struct cmd_broker_register broker = broker_command(t, &cmd);
 
+	svc_rollback_build(t->svc, &t->rq, cmd.id, b);
 	/* A stored response could be replayed before the last step. */
 	if (t->rq.idem_key.len == 0)
 		svc_steps_build(t, cmd.id, b);
 	if (w->legacy)
 		entry_builder_add(b, CMD_MEMBER_REGISTER, &cmd);
 	else
-		entry_builder_add(b, CMD_BROKER_REGISTER, &broker);
-	svc_rollback_build(t->svc, &t->rq, cmd.id, b);
+		entry_builder_add(b, w->register_type, &broker);
 }
 
 /* A lease is granted only together with the latest revocation, which may have been applied just before the renewal. */
@@ -206,9 +214,10 @@ static void put_terms(struct svc_task *t, struct str id, raft_index index, struc
 	               wr->broker.features & BROKER_LEASE ? wr->timing.heartbeat_ms : wr->timing.legacy_heartbeat_ms);
 	json_field_u64(w, "dead_after_ms", wr->timing.dead_after_ms);
 	json_field_u64(w, "index", index);
-	json_field_u64(w, "lease_ms", granted ? wr->timing.lease_ms : 0);
 	json_field_u64(w, "revoked_index", SIM_FAULT("lease-revocation-hidden") ? 0 : now.revoked);
-	svc_put_recovery_terms(txn, id, w);
+	const bool may_serve = svc_put_recovery_terms(t, txn, id, w);
+
+	json_field_u64(w, "lease_ms", granted && may_serve ? wr->timing.lease_ms : 0);
 }
 
 /* As fsm/members/brokers.c stores it. */
@@ -312,6 +321,10 @@ static enum svc_verdict check_session(struct svc_task *t, struct store_txn *txn,
 	struct fsm_member_extra x;
 	enum svc_verdict v = svc_member_authorize(t, t->rq.member_id, a);
 
+	if (v == SVC_VERDICT_OK && t->rq.op == SVC_MEMBER_HEARTBEAT) {
+		*rc = rule_member_id(t->rq.member_id) ? fsm_get_broker(txn, t->rq.member_id, &w->broker) : 0;
+		v = *rc ? SVC_VERDICT_FAILED : svc_rollback_check(t, txn, t->rq.member_id, w->broker.features, a);
+	}
 	/* Whoever is not known hears that first: it registers, whatever session it has. */
 	if (v == SVC_VERDICT_OK)
 		v = svc_member_load(t, txn, &w->member, &x, a, rc);
@@ -535,7 +548,7 @@ static void await_successors(struct svc_task *t, enum svc_wake why)
 	const bool known =
 	    fsm_read(&t->svc->reader, &txn, &e) == 0 && fsm_get_member_extra(txn, t->rq.member_id, &x) == 0;
 
-	if (known && x.counts.leads == 0 && !fsm_member_has_steps(txn, t->rq.member_id)) {
+	if (known && (x.counts.leads == 0 || fsm_is_rolled_back(txn)) && !fsm_member_has_steps(txn, t->rq.member_id)) {
 		answer_standing(t, fsm_reader_index(&t->svc->reader), &a);
 		svc_write_answer(t, &a);
 		return;

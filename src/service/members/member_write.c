@@ -3,9 +3,8 @@
 #include <string.h>
 
 #include "base/clock.h"
-#include "base/fault.h"
-#include "fsm/partitions/elections.h"
 #include "fsm/partitions/redundancy.h"
+#include "fsm/recovery/recovery.h"
 #include "service/members/members.h"
 #include "service/write.h"
 
@@ -319,26 +318,7 @@ static void put_counts(struct json_writer *w, const struct fsm_member_counts *n)
 	json_field_u64(w, "replicas_dropped", (uint64_t)n->leads + n->follows);
 }
 
-/* Of how many partitions has nobody else all that was acknowledged? Of a copy another one must be in sync. */
-static int count_lost(struct store_txn *txn, struct str id, uint32_t *lost)
-{
-	struct fsm_place_iter it = { 0 };
-	struct fsm_place at;
-	int rc = fsm_held_open(&it, txn, id, NULL);
-
-	*lost = 0;
-	while (rc == 0 && (rc = fsm_place_next(&it, &at)) == 0) {
-		struct fsm_replicas set;
-		const bool holds = at.roles & (FSM_ROLE_OWNER | FSM_ROLE_REPLICA);
-
-		rc = fsm_get_replicas(txn, at.topic, at.partition, &set);
-		*lost += holds && (rc != 0 || !fsm_replicas_complete_without(&set, id));
-	}
-	fsm_place_close(&it);
-	return rc == ERR_NOTFOUND ? 0 : rc;
-}
-
-static enum svc_verdict refuse_loss(struct svc_task *t, uint32_t lost, struct svc_answer *a)
+static enum svc_verdict refuse_loss(struct svc_task *t, uint32_t lost, bool unreconciled, struct svc_answer *a)
 {
 	struct member_write *wr = t->data;
 	const raft_index index = fsm_reader_index(&t->svc->reader);
@@ -349,6 +329,12 @@ static enum svc_verdict refuse_loss(struct svc_task *t, uint32_t lost, struct sv
 		               "declaring " STR_FMT " lost discards %" PRIu32
 		               " partitions that have no other complete replica; set accept_data_loss: true to proceed",
 		               STR_ARG(t->rq.member_id), lost);
+	else if (unreconciled)
+		svc_fail_write(
+		    a, 409, "data_loss", "none", index,
+		    STR_FMT
+		    " may store records that were not adopted; see `veena recovery status`, or set accept_data_loss",
+		    STR_ARG(t->rq.member_id));
 	else
 		svc_fail_write(a, 409, "data_loss", "none", index,
 		               "declaring " STR_FMT
@@ -368,10 +354,13 @@ static enum svc_verdict weigh_loss(struct svc_task *t, struct store_txn *txn, st
 
 	if (b->accept_data_loss.value)
 		return SVC_VERDICT_OK;
-	*rc = count_lost(txn, t->rq.member_id, &lost);
+	*rc = fsm_count_sole_replicas(txn, t->rq.member_id, &lost);
 	if (*rc)
 		return SVC_VERDICT_FAILED;
-	return lost == 0 && b->if_nothing_lost.value ? SVC_VERDICT_OK : refuse_loss(t, lost, a);
+	const bool unreconciled = fsm_recovery_needs_member(txn, t->rq.member_id);
+
+	return lost == 0 && !unreconciled && b->if_nothing_lost.value ? SVC_VERDICT_OK
+	                                                              : refuse_loss(t, lost, unreconciled, a);
 }
 
 static enum svc_verdict lost_would(struct svc_task *t, struct svc_answer *a)
@@ -427,10 +416,9 @@ static enum svc_verdict lost_check(struct svc_task *t, struct store_txn *txn, st
 		return v;
 	w->counts = x.counts;
 	v = judge_lost(t, txn, a, rc);
-	/* A broker can be marked dead within its lease if the timeouts were lowered after the lease was granted. */
-	if (v == SVC_VERDICT_OK && x.counts.owned + x.counts.follows > 0 && fsm_broker_is_leased(&x.broker, false) &&
-	    !SIM_FAULT("lost-ignores-lease"))
-		v = svc_write_refuse(t, FSM_LEASE_ACTIVE, "", a);
+	if (v == SVC_VERDICT_OK)
+		v = svc_write_validate(t, txn, CMD_MEMBER_DOWN, &(struct cmd_member_down){ .id = t->rq.member_id }, a,
+		                       rc);
 	if (!t->rq.dry_run)
 		return v;
 	if (v == SVC_VERDICT_OK)
@@ -443,7 +431,11 @@ static enum svc_verdict lost_check(struct svc_task *t, struct store_txn *txn, st
 static void lost_build(struct svc_task *t, struct entry_builder *b)
 {
 	const struct cmd_member_lost cmd = lost_command(t);
+	const struct member_write *w = t->data;
+	const struct cmd_member_down down = { cmd.id, !w->body.member_lost.accept_data_loss.value };
 
+	if (svc_write_entry_enabled(t, CMD_MEMBER_DOWN))
+		entry_builder_add(b, CMD_MEMBER_DOWN, &down);
 	svc_steps_build(t, cmd.id, b);
 	entry_builder_add(b, CMD_MEMBER_LOST, &cmd);
 }
@@ -468,6 +460,7 @@ static void lost_answer(struct svc_task *t, raft_index index, struct svc_answer 
 const struct svc_write_kind svc_member_lost_kind = {
 	.state_size = sizeof(struct member_write),
 	.uses_reserve = true,
+	.replans = true,
 	.parse = lost_parse,
 	.check = lost_check,
 	.build = lost_build,

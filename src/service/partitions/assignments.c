@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "base/mem.h"
+#include "fsm/formats.h"
 #include "fsm/partitions/assignments.h"
 #include "fsm/partitions/progress.h"
 #include "fsm/partitions/redundancy.h"
@@ -27,8 +28,15 @@ const char *svc_assignment_state(const struct fsm_owner *o, const struct fsm_mem
 
 int svc_get_replicas(struct store_txn *txn, const struct fsm_topic *t, uint32_t p, struct fsm_replicas *out)
 {
-	out->count = 0;
-	return t->replicated ? fsm_get_replicas(txn, t->name, p, out) : 0;
+	const int rc = fsm_get_replicas(txn, t->name, p, out);
+
+	/* A held partition has its single owner as a replica. */
+	if (!t->replicated && out->count > 0) {
+		out->count = 0;
+		out->epoch--;
+	}
+	out->shows_log_epoch = fsm_get_format(txn) >= FSM_FORMAT_3;
+	return rc;
 }
 
 /* Ends of logs as this node heard of them since it leads; none on others. */

@@ -11,7 +11,6 @@
 #include "fsm/partitions/assignments.h"
 #include "fsm/recovery/recovery.h"
 #include "model/records.h"
-#include "service/members/rollback.h"
 #include "service/partitions/assignments.h"
 #include "service/topics/topics.h"
 
@@ -45,14 +44,13 @@ static bool withhold(struct svc *s, struct store_txn *txn, const struct svc_requ
 {
 	const char *doubt = keeps ? NULL : find_doubt(s, txn, rq, exists && rq->id.p);
 
-	if (rq->member.p && fsm_member_is_ahead(txn, rq->member)) {
+	if (rq->member.p && fsm_member_is_ahead(txn, rq->member))
 		doubt = "the cluster was rolled back";
-	} else if (rq->seen_index > a->index) {
+	else if (rq->seen_index > a->index)
 		doubt = "the cluster is behind seen_index, so it was rolled back";
-		/* The mark stops all deletions, so an observer cannot set it. */
-		if (rq->member.p ? rights_may(s->rights, "member", rq->member) : s->rights->is_broker)
-			svc_rollback_propose(s, rq, rq->member.p ? rq->member : STR_LIT(""));
-	}
+	else if (!doubt && !keeps && exists && rq->op == SVC_CONFIRM_PARTITION &&
+	         fsm_recovery_protects_log(txn, rq->topic, (uint32_t)rq->partition, rq->member))
+		doubt = "this log may hold records that were not adopted; see `veena recovery status`";
 	if (doubt)
 		svc_fail_not_confirmed(a, rq->op, doubt);
 	return doubt != NULL;

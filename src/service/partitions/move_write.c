@@ -24,6 +24,7 @@ struct move_write {
 	size_t move_count;
 	bool more_moves; /* than fit into one entry */
 	bool sets_target, sets_pin;
+	bool forces; /* the completion of a move whose source is down */
 };
 
 /* The partition of the path as it stands, into w->moves. Refuses another incarnation than `expect` (p NULL: any). */
@@ -273,7 +274,7 @@ static enum svc_verdict refuse_dead(struct svc_task *t, struct svc_answer *a, co
  * has passed for it to come back. */
 static enum svc_verdict judge_source(struct svc_task *t, struct store_txn *txn, struct svc_answer *a, int *rc)
 {
-	const struct move_write *w = t->data;
+	struct move_write *w = t->data;
 	struct str record;
 	struct member m;
 	int r = fsm_get_member_record(txn, w->moves->owner, &record);
@@ -284,7 +285,8 @@ static enum svc_verdict judge_source(struct svc_task *t, struct store_txn *txn, 
 		*rc = r;
 		return SVC_VERDICT_FAILED;
 	}
-	if (r == 0 && str_is(m.status, MEMBER_ALIVE))
+	w->forces = r != 0 || !str_is(m.status, MEMBER_ALIVE);
+	if (!w->forces)
 		return SVC_VERDICT_OK;
 	if (!w->body.complete.force.value)
 		return refuse_dead(t, a,
@@ -339,10 +341,13 @@ static enum svc_verdict complete_check(struct svc_task *t, struct store_txn *txn
 
 static void complete_build(struct svc_task *t, struct entry_builder *b)
 {
-	const struct cmd_move_complete_if cmd = complete_command(t->data);
+	const struct move_write *w = t->data;
+	const struct cmd_move_complete_if cmd = complete_command(w);
 
 	if (t->rq.session.p)
 		svc_session_build(t, cmd.target, b);
+	if (w->forces && svc_write_entry_enabled(t, CMD_MEMBER_DOWN))
+		entry_builder_add(b, CMD_MEMBER_DOWN, &(struct cmd_member_down){ .id = cmd.expected_owner });
 	entry_builder_add(b, CMD_MOVE_COMPLETE_IF, &cmd);
 }
 

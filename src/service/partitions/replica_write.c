@@ -351,7 +351,7 @@ static struct cmd_replicas_change replicas_command(const struct replica_write *w
 	};
 }
 
-/* The entry protects only the last in-sync replica. When none is in sync, any replica may hold the best log. */
+/* When no other replica is complete, this one may hold the best log. Format 3 checks that again in the entry. */
 static enum svc_verdict check_removal(struct svc_task *t, struct str id, struct svc_answer *a)
 {
 	const struct replica_write *w = t->data;
@@ -382,12 +382,13 @@ static enum svc_verdict replicas_check(struct svc_task *t, struct store_txn *txn
 		return SVC_VERDICT_REFUSED;
 	}
 	v = svc_write_require_entry(t, CMD_REPLICAS_CHANGE, a);
+	if (v == SVC_VERDICT_OK && cmd.add.len == 0 && w->copies->owner.owner.len == 0 &&
+	    fsm_replicas_find(&w->copies->set, cmd.remove))
+		v = check_removal(t, cmd.remove, a);
 	if (v == SVC_VERDICT_OK)
 		v = svc_topic_validate(t, txn, &w->plan, CMD_REPLICAS_CHANGE, &cmd, a, rc);
-	if (v != SVC_VERDICT_OK)
+	if (v != SVC_VERDICT_OK || cmd.add.len == 0)
 		return v;
-	if (cmd.add.len == 0)
-		return check_removal(t, cmd.remove, a);
 	v = judge_member(t, cmd.add, true, a);
 	return v == SVC_VERDICT_OK ? svc_policy_check_allowed(t, txn, t->rq.topic, t->rq.partition, cmd.add, a, rc) : v;
 }

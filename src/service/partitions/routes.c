@@ -9,7 +9,7 @@ static int put_route(struct json_writer *w, struct store_txn *txn, const struct 
 {
 	struct fsm_replicas set;
 	struct fsm_owner o;
-	const int rc = svc_get_replicas(txn, t, p, &set);
+	const int rc = t->replicated ? fsm_get_replicas(txn, t->name, p, &set) : 0;
 
 	if (rc != 0)
 		return rc;
@@ -24,7 +24,7 @@ static int put_route(struct json_writer *w, struct store_txn *txn, const struct 
 	json_field_bool(w, "alive", fault.cause == FSM_FAULT_NONE);
 	if (leader)
 		fsm_write_fault(w, fault);
-	json_field_u64(w, "epoch", set.count > 0 ? set.epoch : 0);
+	json_field_u64(w, "epoch", t->replicated && set.count > 0 ? set.epoch : 0);
 	json_field_u64(w, "version", o.version);
 	json_end_object(w);
 	return 0;

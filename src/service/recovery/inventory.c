@@ -18,6 +18,7 @@ static bool parse(struct svc_task *t, struct svc_answer *a)
 	if (!svc_write_read_body(t, &inventory_type, c, a))
 		return false;
 	c->member = t->rq.member_id;
+	c->from_predecessor = svc_names_predecessor(t->svc, &t->rq);
 	if (c->partitions.count > INVENTORY_ITEMS_MAX)
 		return svc_bad_field(a, "partitions", "partitions has more than 1000 items; send them in pages");
 	for (size_t i = 0; i < c->partitions.count; i++) {
@@ -35,8 +36,10 @@ static bool parse(struct svc_task *t, struct svc_answer *a)
 
 static enum svc_verdict check(struct svc_task *t, struct store_txn *txn, struct svc_answer *a, int *rc)
 {
-	const enum svc_verdict v = svc_session_check(t, txn, t->rq.member_id, a, rc);
+	enum svc_verdict v = svc_session_check(t, txn, t->rq.member_id, a, rc);
 
+	if (v == SVC_VERDICT_OK)
+		v = svc_rollback_check(t, txn, t->rq.member_id, 0, a);
 	if (v != SVC_VERDICT_OK)
 		return v;
 	if (t->rq.session.p)
@@ -48,8 +51,7 @@ static enum svc_verdict check(struct svc_task *t, struct store_txn *txn, struct 
 static void build(struct svc_task *t, struct entry_builder *b)
 {
 	svc_session_build(t, t->rq.member_id, b);
-	svc_rollback_build(t->svc, &t->rq, t->rq.member_id, b);
-	entry_builder_add(b, CMD_INVENTORY, t->data);
+	entry_builder_add(b, svc_write_entry_enabled(t, CMD_INVENTORY_3) ? CMD_INVENTORY_3 : CMD_INVENTORY, t->data);
 }
 
 static void answer(struct svc_task *t, raft_index index, struct svc_answer *a)

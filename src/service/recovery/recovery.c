@@ -4,6 +4,7 @@
  * the plan as fits into one entry, and sets `more` if the client must repeat the request. */
 #include <inttypes.h>
 
+#include "base/fault.h"
 #include "fsm/recovery/reconcile.h"
 #include "service/reads.h"
 #include "service/write.h"
@@ -43,7 +44,8 @@ struct survey {
 	struct fsm_recovery hold;
 	struct json_list waiting, differences, deletable;
 	uint64_t counts[DIFFERENCE_COUNT];
-	uint64_t at_risk; /* logs that may hold records which the partition's leader lacks */
+	uint64_t at_risk;    /* logs that may hold records which the partition's leader lacks */
+	uint64_t unreported; /* those of `waiting` that have sent no inventory at all in their session */
 	uint64_t resumed;
 	bool more;
 	bool partial; /* only the topics that this request changes are surveyed */
@@ -85,8 +87,8 @@ static void begin_partition(struct json_writer *w, const struct difference *d)
 static void end_log(struct json_writer *w, const struct reported_log *log)
 {
 	json_field_str(w, "member", log->member);
-	json_field_u64(w, "epoch", log->end.epoch);
-	json_field_u64(w, "leo", log->end.leo);
+	json_field_u64(w, "epoch", log->log.end.epoch);
+	json_field_u64(w, "leo", log->log.end.leo);
 	json_field_bool(w, "at_risk", !log->accounted);
 	json_end_object(w);
 }
@@ -112,7 +114,8 @@ static void plan_commands(struct survey *s, const struct difference *d)
 {
 	const enum svc_op op = s->rq->op;
 
-	if (!d->resume || op == SVC_RECOVERY_GET || (op == SVC_RECOVERY_ADOPT && d->kind == DIFFERENCE_CONFLICT))
+	if (!d->resume || s->hold.rolled_back || op == SVC_RECOVERY_GET ||
+	    (op == SVC_RECOVERY_ADOPT && d->kind == DIFFERENCE_CONFLICT))
 		return;
 	s->more = reconcile_entry_is_full(&s->commands);
 	s->resumed += !s->more;
@@ -137,7 +140,7 @@ static bool visit(void *arg, const struct difference *d)
 	for (size_t i = 0; i < d->log_count; i++) {
 		const struct reported_log *log = &d->logs[i];
 
-		s->at_risk += !log->accounted && (d->resume || !log->kept);
+		s->at_risk += !log->accounted;
 		if (!log->kept && list_add(&s->deletable, &w)) {
 			begin_partition(&w, d);
 			end_log(&w, log);
@@ -154,9 +157,11 @@ static int list_waiting(struct svc *svc, struct store_txn *txn, struct survey *s
 
 	for (size_t i = 0; rc == 0 && i < members->count; i++) {
 		const struct fsm_member *m = &members->rows[i];
+		const bool unreported = fsm_recovery_waits_for(txn, m);
 		struct json_writer w;
 
-		if (fsm_recovery_waits_for(txn, m) && list_add(&s->waiting, &w))
+		s->unreported += unreported;
+		if ((unreported || fsm_member_must_report_again(txn, m->id)) && list_add(&s->waiting, &w))
 			json_put_str(&w, m->id);
 	}
 	return rc;
@@ -323,14 +328,17 @@ static bool refuse_unsafe(const struct recovery_write *w, raft_index index, stru
 	const struct survey *s = &w->survey;
 	const bool guarded = s->rq->op == SVC_RECOVERY_FINISH && !w->body.accept_data_loss;
 
-	if (s->rq->op == SVC_RECOVERY_ADOPT && s->waiting.count)
+	if (s->rq->op != SVC_RECOVERY_FINISH && s->hold.rolled_back)
+		svc_fail_write(a, 409, "recovery_hold", "none", index,
+		               "the cluster was rolled back; stop it and run `veena recover`");
+	else if (s->rq->op == SVC_RECOVERY_ADOPT && s->unreported)
 		svc_fail_write(a, 409, "recovery_hold", "none", index,
 		               "%" PRIu64 " member(s) have not reported their inventory; wait for them, or use release",
-		               s->waiting.count);
+		               s->unreported);
 	else if (guarded && s->hold.rolled_back)
 		svc_fail_write(a, 409, "data_loss", "none", index,
 		               "the cluster was rolled back; stop it and run `veena recover`, or set accept_data_loss");
-	else if (guarded && (s->at_risk || s->waiting.count))
+	else if (guarded && ((s->at_risk && !SIM_FAULT("finish-ignores-risk")) || s->waiting.count))
 		svc_fail_write(a, 409, "data_loss", "none", index,
 		               "%" PRIu64 " log(s) hold records that were not adopted, and %" PRIu64
 		               " member(s) have not reported; adopt their data, or set accept_data_loss",
@@ -385,6 +393,7 @@ static enum svc_verdict check(struct svc_task *t, struct store_txn *txn, struct 
 		return SVC_VERDICT_REFUSED;
 	if (t->rq.op == SVC_RECOVERY_FINISH && !s->more && (s->hold.index || s->hold.rolled_back))
 		entry_builder_add(&s->commands, CMD_RECOVERY_FINISH, &(struct cmd_recovery_finish){ s->hold.evidence });
+	s->more |= s->hold.rolled_back && s->hold.held > 0; /* The first request only dismisses the rollback. */
 	if (s->commands.count > 0 || t->rq.dry_run)
 		return SVC_VERDICT_OK;
 	answer(t, index, a);

@@ -18,9 +18,11 @@ static void evict(int replica)
 static void report_log_end(int broker, int epoch, int leo)
 {
 	describe();
-	const struct inventory_item item = { S("t"), S(ID1), 0, (uint64_t)epoch, (uint64_t)leo, seen.epoch };
+	const struct inventory_item item = { S("t"),          S(ID1),        0,
+		                             (uint64_t)epoch, (uint64_t)leo, .leader_epoch = seen.epoch };
 	assert_int_equal(
-	    apply_command(CMD_INVENTORY, &(struct cmd_inventory){ str_of(ids[broker]), { &item, 1 }, false }), 0);
+	    apply_command(CMD_INVENTORY, &(struct cmd_inventory){ str_of(ids[broker]), .partitions = { &item, 1 } }),
+	    0);
 }
 
 static void test_unclean_restart_loses_leadership(void **state)
@@ -327,10 +329,10 @@ static void test_recovery_status_yields_to_heartbeats(void **state)
 	begin(MODERN, NULL);
 	assert_int_equal(apply_command(CMD_RECOVERY_BEGIN, &(struct cmd_recovery_begin){ 0 }), 0);
 	for (char name[] = "a"; name[0] < 'k'; name[0]++) {
-		const struct inventory_item item = { str_of(name), S(ID1), 999, 1, 1, 0 };
+		const struct inventory_item item = { str_of(name), S(ID1), 999, 1, .leo = 1 };
 		create(name, 1000);
-		assert_int_equal(apply_command(CMD_INVENTORY, &(struct cmd_inventory){ S("b1"), { &item, 1 }, false }),
-		                 0);
+		assert_int_equal(
+		    apply_command(CMD_INVENTORY, &(struct cmd_inventory){ S("b1"), .partitions = { &item, 1 } }), 0);
 	}
 	const struct svc_request rq = request_of(SVC_RECOVERY_GET, NULL, "");
 	svc_run(world.svc[0], &rq, on_done, &status);
@@ -445,9 +447,29 @@ static void test_last_replica_shuts_down_and_returns(void **state)
 	hear("1", 11);
 	assert_int_equal(call(1, SVC_MEMBER_LEAVE, "{'mode':'restart'}"), 200);
 	EXPECT("1: none *b1 b2 b3");
-	restart(1, MODERN);
+	char fields[256];
+	snprintf(fields, sizeof(fields), "%s,'previous_session':'%s'", MODERN, sessions[1] + strlen("b1:"));
+	restart(1, fields);
 	run(100);
 	EXPECT("2: b1 *b1 b2 b3");
+}
+
+/* An older broker reports epoch 0 for the records that it wrote as the single owner. */
+static void test_longer_unstamped_log_wins_after_replicas_went_to_one(void **state)
+{
+	(void)state;
+	begin(MODERN, NULL);
+	for (int64_t count = 1; count <= 2; count++) {
+		const struct cmd_topic_replicas c = { S("t"), S(ID1), .replicas = { .value = count, .set = true } };
+		assert_int_equal(apply_command(CMD_TOPIC_REPLICAS, &c), 0);
+	}
+	const struct cmd_replicas_change add = { S("t"), S(ID1), 0, 2, .add = S("b2") };
+	assert_int_equal(apply_command(CMD_REPLICAS_CHANGE, &add), 0);
+	restart(1, MODERN);
+	report_log_end(1, 0, 150);
+	report_log_end(2, 1, 100);
+	hear("123", 2);
+	EXPECT("3: b1 *b1 b2");
 }
 
 static void test_resign(void **state)
@@ -652,6 +674,7 @@ int main(void)
 		TEST(test_unclean_election_and_lost_wait_for_legacy_lease),
 		TEST(test_shutdown_moves_every_leadership_by_policy),
 		TEST(test_last_replica_shuts_down_and_returns),
+		TEST(test_longer_unstamped_log_wins_after_replicas_went_to_one),
 		TEST(test_resign),
 		TEST(test_wiped_server_without_a_broker_session),
 		TEST(test_registration_during_an_upgrade),

@@ -1,0 +1,82 @@
+/* Conditions on a member that must hold when an entry is applied, and not only when it is planned. */
+#include "base/fault.h"
+#include "fsm/members/steps.h"
+#include "fsm/partitions/protocol_internal.h"
+#include "fsm/recovery/recovery_internal.h"
+
+bool member_has_stand_in(struct store_txn *txn, const struct fsm_replicas *set, struct str id)
+{
+	for (size_t i = 0; i < set->count; i++) {
+		const struct fsm_replica *r = &set->items[i];
+		if (fsm_replica_is_complete(r) && !str_eq(r->id, id) && !fsm_member_has_steps(txn, r->id))
+			return true;
+	}
+	return false;
+}
+
+int fsm_count_sole_replicas(struct store_txn *txn, struct str id, uint32_t *out)
+{
+	struct fsm_place_iter it = { 0 };
+	struct fsm_place at;
+	int rc = fsm_held_open(&it, txn, id, NULL);
+	*out = 0;
+	while (rc == 0 && (rc = fsm_place_next(&it, &at)) == 0) {
+		struct fsm_replicas set;
+		rc = fsm_get_replicas(txn, at.topic, at.partition, &set);
+		if (rc == 0 && (at.roles & (FSM_ROLE_OWNER | FSM_ROLE_REPLICA)))
+			*out += !member_has_stand_in(txn, &set, id);
+	}
+	fsm_place_close(&it);
+	return rc == ERR_NOTFOUND ? 0 : rc;
+}
+
+/* A broker can be marked dead within its lease if the timeouts were lowered after the lease was granted. */
+static int check_down(struct apply *a, struct str id)
+{
+	struct fsm_member_extra x;
+	struct member m;
+	int rc = member_load(a, id, &m);
+	if (rc == 0)
+		rc = fsm_get_member_extra(a->txn, id, &x);
+	if (rc)
+		return rc == FSM_MEMBER_NOT_FOUND ? 0 : rc;
+	if (str_is(m.status, MEMBER_ALIVE))
+		return FSM_MEMBER_ALIVE;
+	const bool may_write = x.counts.owned + x.counts.follows > 0 && fsm_broker_is_leased(&x.broker, false);
+	return may_write && !SIM_FAULT("lost-ignores-lease") ? FSM_LEASE_ACTIVE : 0;
+}
+
+int fsm_member_down(struct apply *a, const void *command)
+{
+	const struct cmd_member_down *c = command;
+	uint32_t sole;
+	if (!rule_member_id(c->id))
+		return FSM_INVALID;
+	if (!is_judging(a) && SIM_FAULT("lost-checked-before-apply"))
+		return 0;
+	int rc = rollback_check(a);
+	if (rc == 0)
+		rc = check_down(a, c->id);
+	if (rc || !c->nothing_lost)
+		return rc;
+	rc = fsm_count_sole_replicas(a->txn, c->id, &sole);
+	if (rc)
+		return rc;
+	return sole > 0 || fsm_recovery_needs_member(a->txn, c->id) ? FSM_DATA_LOSS : 0;
+}
+
+int member_check_store_is_free(struct apply *a, struct str id, struct str store_id)
+{
+	struct str other = STR_LIT(""), bytes;
+	struct member_row row;
+	int rc;
+	while ((rc = store_find(a->txn, STORE_X_MEMBER, other, other.len > 0, &other, &bytes)) == 0) {
+		if (!member_row_decode(bytes, &row))
+			return fsm_corrupt(a, STORE_X_MEMBER, other, "unsupported row format");
+		if (str_eq(row.store_id, store_id) && !str_eq(other, id)) {
+			fsm_set_hint(a, other);
+			return FSM_STORE_IN_USE;
+		}
+	}
+	return rc == ERR_NOTFOUND ? 0 : rc;
+}

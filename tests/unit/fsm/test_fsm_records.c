@@ -1,0 +1,472 @@
+/* No acknowledged record is lost around restarts, operator commands and recovery. */
+#include "tests/support/recovery_rig.h"
+
+#define FEATURES (BROKER_LEASE | BROKER_MIN_IN_SYNC | BROKER_FENCING | BROKER_LOG_ENDS | BROKER_PROTOCOL_3)
+
+struct arrival {
+	const char *store; /* NULL: the member's id */
+	bool with_marker;  /* of its last session */
+	bool without_features, accept_data_loss;
+	uint64_t seen_index; /* in a predecessor */
+};
+
+static struct fsm_member_extra extra_of(struct rig *r, const char *id)
+{
+	struct fsm_member_extra x;
+	assert_int_equal(fsm_get_member_extra(rig_read(r), str_of(id), &x), 0);
+	return x;
+}
+
+static int arrive(struct rig *r, const char *id, struct arrival how)
+{
+	char session[HEX64_SIZE], marker[HEX64_SIZE] = "";
+	hex64(session, r->index);
+	if (how.with_marker)
+		snprintf(marker, sizeof(marker), STR_FMT, STR_ARG(extra_of(r, id).session));
+	const struct cmd_member_register member = { .id = str_of(id),
+		                                    .addr = S("10.0.0.7:9000"),
+		                                    .store_id = str_of(how.store ? how.store : id),
+		                                    .session = str_of(session),
+		                                    .accept_data_loss = how.accept_data_loss };
+	const struct cmd_broker_register c = { .member = &member,
+		                               .features = how.without_features ? 0 : FEATURES,
+		                               .lease_ms = 1000,
+		                               .stopped_session = str_of(marker),
+		                               .from_predecessor = how.seen_index > 0,
+		                               .seen_index = how.seen_index };
+	return rig_do(r, CMD_BROKER_REGISTER_3, &c);
+}
+
+static void restart(struct rig *r, const char *id)
+{
+	assert_int_equal(arrive(r, id, (struct arrival){ 0 }), 0);
+}
+
+static void stop(struct rig *r, const char *id)
+{
+	assert_int_equal(rig_do(r, CMD_BROKER_STOP, &(struct cmd_name){ str_of(id) }), 0);
+}
+
+/* Like `create`, with brokers that declare every feature. */
+static void create_fleet(struct rig *r, size_t replicas)
+{
+	rig_migrate(r);
+	for (size_t i = 0; i < BROKERS; i++)
+		restart(r, brokers[i]);
+	create(r, replicas);
+}
+
+static uint64_t log_epoch(struct rig *r)
+{
+	const struct fsm_replicas set = set_of(r, "t", 0);
+	return fsm_log_epoch(&set);
+}
+
+static int set_replicas(struct rig *r, int64_t count)
+{
+	return rig_do(r, CMD_TOPIC_REPLICAS,
+	              &(struct cmd_topic_replicas){ S("t"), S(ID), .replicas = { count, true } });
+}
+
+static int change_replicas(struct rig *r, const char *add, const char *remove)
+{
+	const struct cmd_replicas_change c = { S("t"),      S(ID),
+		                               0,           set_of(r, "t", 0).epoch,
+		                               str_of(add), .remove = str_of(remove) };
+	return rig_do(r, CMD_REPLICAS_CHANGE, &c);
+}
+
+static int start_move(struct rig *r, const char *from, const char *to)
+{
+	return rig_do(r, CMD_MOVE_SET_IF,
+	              &(struct cmd_move_set_if){ S("t"), 0, S(ID), str_of(from), .target = str_of(to) });
+}
+
+static int complete_move(struct rig *r, uint64_t move_id, const char *from, const char *to)
+{
+	const struct cmd_move_complete_if c = { S("t"), 0, S(ID), move_id, str_of(from), str_of(to) };
+	return rig_do(r, CMD_MOVE_COMPLETE_IF, &c);
+}
+
+static int declare_lost(struct rig *r, const char *id, bool nothing_lost)
+{
+	struct entry_builder b;
+	entry_builder_init(&b);
+	entry_builder_add(&b, CMD_MEMBER_DOWN, &(struct cmd_member_down){ str_of(id), nothing_lost });
+	entry_builder_add(&b, CMD_MEMBER_LOST, &(struct cmd_member_lost){ .id = str_of(id) });
+	return rig_run(r, &b).refusal;
+}
+
+static void take_offline(struct rig *r)
+{
+	const struct cmd_leader_change c = { S("t"), S(ID), 0, set_of(r, "t", 0).epoch, .leader = S("") };
+	assert_int_equal(rig_do(r, CMD_LEADER_CHANGE, &c), 0);
+}
+
+/* A log whose records up to `split` have epoch 1, and the rest `epoch`. */
+static void report_log(struct rig *r, const char *member, uint64_t split, uint64_t epoch, uint64_t leo)
+{
+	const struct log_epoch epochs[] = { { .epoch = 1 }, { epoch, .start = split } };
+	const struct inventory_item item = { S("t"), S(ID), 0, epoch, leo, .epochs = { epochs, epoch > 1 ? 2 : 1 } };
+	assert_int_equal(send_item(r, member, item), 0);
+}
+
+/* ---- disks ---- */
+
+static void test_a_clean_stop_needs_its_marker(void **state)
+{
+	struct rig *r = *state;
+	create_fleet(r, 2);
+	stop(r, "b1");
+	assert_int_equal(arrive(r, "b1", (struct arrival){ .with_marker = true }), 0);
+	assert_string_equal(assignment(r, "t", 0), "b1: b1* b2*");
+	stop(r, "b1");
+	assert_int_equal(arrive(r, "b1", (struct arrival){ .without_features = true }), 0);
+	assert_string_equal(assignment(r, "t", 0), "b1: b1* b2*");
+	stop(r, "b1");
+	restart(r, "b1");
+	assert_string_equal(assignment(r, "t", 0), ": b1 b2*");
+}
+
+static void test_a_store_belongs_to_one_member(void **state)
+{
+	struct rig *r = *state;
+	create_fleet(r, 2);
+	assert_int_equal(arrive(r, "b9", (struct arrival){ .store = "b1" }), FSM_STORE_IN_USE);
+	assert_int_equal(arrive(r, "b2", (struct arrival){ .store = "b1", .accept_data_loss = true }),
+	                 FSM_STORE_IN_USE);
+	assert_int_equal(arrive(r, "b9", (struct arrival){ .store = "b1", .without_features = true }), 0);
+	restart(r, "b1");
+}
+
+static void test_a_restore_admits_only_a_newer_store(void **state)
+{
+	struct rig *r = *state;
+	create_fleet(r, 1);
+	const raft_index backup = r->index;
+	restore(r);
+	assert_int_equal(arrive(r, "b1", (struct arrival){ .store = "blank" }), FSM_STORE_CHANGED);
+	assert_int_equal(arrive(r, "b1", (struct arrival){ .store = "older", .seen_index = 1 }), FSM_STORE_CHANGED);
+	assert_int_equal(arrive(r, "b1", (struct arrival){ .store = "newer", .seen_index = backup + 1 }), 0);
+	assert_string_equal(assignment(r, "t", 0), ": b1");
+	assert_int_equal(arrive(r, "b1", (struct arrival){ .store = "third", .seen_index = backup + 2 }),
+	                 FSM_STORE_CHANGED);
+}
+
+static void test_a_restore_readmits_a_removed_id_once(void **state)
+{
+	struct rig *r = *state;
+	create_fleet(r, 1);
+	assert_int_equal(do_remove(r, "b4"), 0);
+	assert_int_equal(arrive(r, "b4", (struct arrival){ 0 }), FSM_MEMBER_REMOVED);
+	restore(r);
+	start_session(r, "b1");
+	restart(r, "b4");
+	const struct cmd_member_at removal = { .id = S("b4") };
+	assert_int_equal(rig_do(r, CMD_MEMBER_REMOVE_IF, &removal), FSM_RECOVERY_HOLD);
+	assert_int_equal(rig_do(r, CMD_INVENTORY_3, &(struct cmd_inventory){ S("b4"), .complete = true }), 0);
+	assert_int_equal(rig_do(r, CMD_MEMBER_REMOVE_IF, &removal), 0);
+	assert_int_equal(arrive(r, "b4", (struct arrival){ 0 }), FSM_MEMBER_REMOVED);
+}
+
+/* ---- epochs ---- */
+
+static void test_the_epoch_rises_with_each_owner_and_disk(void **state)
+{
+	struct rig *r = *state;
+	create_fleet(r, 1);
+	assert_int_equal(log_epoch(r), 1);
+	assert_int_equal(start_move(r, "b1", "b2"), 0);
+	assert_int_equal(complete_move(r, r->index, "b1", "b2"), 0);
+	assert_int_equal(log_epoch(r), 2);
+	assert_int_equal(arrive(r, "b2", (struct arrival){ .with_marker = true }), 0);
+	assert_int_equal(log_epoch(r), 2);
+	restart(r, "b2");
+	assert_int_equal(log_epoch(r), 3);
+	assert_int_equal(set_replicas(r, 2), 0);
+	assert_int_equal(log_epoch(r), 3);
+	assert_int_equal(set_replicas(r, 1), 0);
+	assert_int_equal(log_epoch(r), 4);
+	assert_int_equal(arrive(r, "b2", (struct arrival){ .store = "new", .accept_data_loss = true }), 0);
+	assert_int_equal(do_place(r, "t", ID, 0, "b2"), 0);
+	assert_int_equal(log_epoch(r), 5);
+	rig_check(r);
+}
+
+static void test_a_restart_of_the_source_voids_a_completion(void **state)
+{
+	struct rig *r = *state;
+	create_fleet(r, 1);
+	assert_int_equal(start_move(r, "b1", "b2"), 0);
+	const raft_index move_id = r->index;
+	restart(r, "b1");
+	assert_int_equal(complete_move(r, move_id, "b1", "b2"), FSM_MOVE_CHANGED);
+}
+
+static void test_tokens_continue_from_the_clock(void **state)
+{
+	struct rig *r = *state;
+	const uint64_t now_ms = RECOVERY_CLOCK_START_MS + 1000000;
+	create_fleet(r, 1);
+	restore_at(r, now_ms);
+	assert_int_equal(r->index, 1000000 * RECOVERY_TICKS_PER_MS);
+	assert_int_equal(log_epoch(r), r->index);
+	restore_at(r, now_ms + 1);
+	assert_int_equal(owner_at(r, "t", 0).version, 1000001 * RECOVERY_TICKS_PER_MS);
+	restore_at(r, now_ms);
+	assert_true(log_epoch(r) > RECOVERY_INDEX_MARGIN);
+}
+
+static void test_a_partition_that_is_added_again_gets_a_new_epoch(void **state)
+{
+	struct rig *r = *state;
+	restore_with(r, 1);
+	resolve(r, "unreported");
+	const struct cmd_topic_update_if grow = { .topic = topic_of("t", ID, 2), .expect_id = S(ID) };
+	assert_int_equal(rig_do(r, CMD_TOPIC_UPDATE_IF, &grow), 0);
+	assert_int_equal(do_place(r, "t", ID, 1, "b1"), 0);
+	assert_true(set_of(r, "t", 1).epoch > hold_of(r).index);
+	rig_check(r);
+}
+
+/* ---- conditions at apply ---- */
+
+static void test_lost_is_checked_at_apply(void **state)
+{
+	struct rig *r = *state;
+	create_fleet(r, 2);
+	assert_int_equal(declare_lost(r, "b2", false), FSM_MEMBER_ALIVE);
+	assert_int_equal(rig_do(r, CMD_MEMBER_DEAD, &(struct cmd_name){ S("b2") }), 0);
+	assert_int_equal(declare_lost(r, "b2", false), FSM_LEASE_ACTIVE);
+	take_offline(r);
+	stop(r, "b1");
+	stop(r, "b2");
+	assert_int_equal(declare_lost(r, "b2", true), 0);
+	assert_int_equal(declare_lost(r, "b1", true), FSM_DATA_LOSS);
+	assert_int_equal(declare_lost(r, "b1", false), 0);
+}
+
+static void test_dropping_replicas_is_checked_at_apply(void **state)
+{
+	struct rig *r = *state;
+	create_fleet(r, 2);
+	stop(r, "b1");
+	assert_int_equal(set_replicas(r, 1), FSM_OWNER_DOWN);
+	restart(r, "b1");
+	restart(r, "b2");
+	assert_string_equal(assignment(r, "t", 0), ": b1 b2");
+	assert_int_equal(change_replicas(r, "", "b2"), FSM_LAST_IN_SYNC);
+}
+
+static void test_forbidding_unclean_elections_voids_a_planned_one(void **state)
+{
+	struct rig *r = *state;
+	struct cmd_topic_replicas unclean = { S("t"), S(ID), .unclean = { true, true } };
+	create_fleet(r, 2);
+	assert_int_equal(rig_do(r, CMD_TOPIC_REPLICAS, &unclean), 0);
+	restart(r, "b2");
+	take_offline(r);
+	const struct cmd_leader_elect planned = { { S("t"), S(ID), 0, r->index }, S("b2"), .unclean = true };
+	unclean.unclean.value = false;
+	assert_int_equal(rig_do(r, CMD_TOPIC_REPLICAS, &unclean), 0);
+	assert_int_equal(rig_do(r, CMD_LEADER_ELECT, &planned), FSM_STALE_VERSION);
+	rig_check(r);
+}
+
+static void test_any_news_voids_a_planned_finish(void **state)
+{
+	struct rig *r = *state;
+	restore_with(r, 1);
+	report_log(r, "b1", 0, 1, 5);
+	report_log(r, "b2", 0, 1, 3);
+	resolve(r, "agrees");
+	struct cmd_recovery_finish planned = { hold_of(r).evidence };
+	report_log(r, "b2", 0, 1, 9);
+	assert_int_equal(rig_do(r, CMD_RECOVERY_FINISH, &planned), FSM_RECOVERY_CHANGED);
+	planned.evidence = hold_of(r).evidence;
+	restart(r, "b9");
+	assert_int_equal(rig_do(r, CMD_RECOVERY_FINISH, &planned), FSM_RECOVERY_CHANGED);
+}
+
+/* ---- the hold ---- */
+
+static void test_a_log_at_risk_is_neither_overwritten_nor_removed(void **state)
+{
+	struct rig *r = *state;
+	restore_with(r, 1);
+	report_log(r, "b1", 0, 1, 5);
+	report_log(r, "b3", 0, 1, 4);
+	resolve(r, "agrees");
+	assert_int_equal(start_move(r, "b1", "b2"), FSM_LOG_AT_RISK);
+	report_log(r, "b2", 5, 2, 9);
+	complete_all(r);
+	expect(r, "diverged");
+	assert_int_equal(start_move(r, "b1", "b2"), FSM_LOG_AT_RISK);
+	assert_int_equal(rig_do(r, CMD_MEMBER_DRAINING, &(struct cmd_member_draining){ S("b2"), true }), 0);
+	assert_int_equal(rig_do(r, CMD_MEMBER_REMOVE_IF, &(struct cmd_member_at){ .id = S("b2") }), FSM_RECOVERY_HOLD);
+	stop(r, "b2");
+	assert_int_equal(declare_lost(r, "b2", true), FSM_DATA_LOSS);
+	assert_int_equal(start_move(r, "b1", "b3"), 0);
+}
+
+static void test_a_log_stays_at_risk_when_its_report_is_not_repeated(void **state)
+{
+	struct rig *r = *state;
+	restore_with(r, 1);
+	report_log(r, "b1", 0, 1, 5);
+	resolve(r, "agrees");
+	report_log(r, "b2", 5, 2, 9);
+	start_session(r, "b2");
+	complete_all(r);
+	expect(r, "diverged");
+}
+
+static void test_a_follower_with_a_log_at_risk_is_dropped(void **state)
+{
+	struct rig *r = *state;
+	restore_with(r, 3);
+	report_log(r, "b1", 0, 1, 5);
+	resolve(r, "agrees");
+	report_log(r, "b2", 0, 1, 4);
+	report_log(r, "b3", 5, 2, 9);
+	assert_string_equal(assignment(r, "t", 0), "b1: b1* b2");
+	complete_all(r);
+	assert_int_equal(change_replicas(r, "b3", ""), FSM_LOG_AT_RISK);
+	assert_int_equal(change_replicas(r, "b4", ""), 0);
+	rig_check(r);
+}
+
+static void test_a_report_after_the_plan_is_protected(void **state)
+{
+	struct rig *r = *state;
+	restore_with(r, 2);
+	report_log(r, "b1", 0, 1, 5);
+	struct entry_builder planned = plan(r, (struct reconcile_options){ 0 }, "agrees");
+	report_log(r, "b2", 0, 1, 9);
+	assert_int_equal(rig_run(r, &planned).refusal, 0);
+	assert_string_equal(assignment(r, "t", 0), "b1: b1*");
+}
+
+static void test_a_restart_in_the_hold_keeps_a_follower(void **state)
+{
+	struct rig *r = *state;
+	restore_with(r, 2);
+	report_log(r, "b1", 0, 1, 5);
+	report_log(r, "b2", 0, 1, 5);
+	complete_all(r);
+	resolve(r, "agrees");
+	start_session(r, "b2");
+	report_log(r, "b2", 5, log_epoch(r), 30);
+	assert_string_equal(assignment(r, "t", 0), "b1: b1* b2*");
+	expect(r, "");
+}
+
+static void test_an_older_brokers_leftover_proves_nothing(void **state)
+{
+	struct rig *r = *state;
+	restore_with(r, 1);
+	report(r, "b1", 0, 9);
+	report(r, "b2", 4, 5);
+	resolve(r, "agrees");
+	expect(r, "diverged");
+}
+
+static void test_a_name_and_a_replaced_id_keep_their_records(void **state)
+{
+	struct rig *r = *state;
+	start_sessions(r);
+	restore(r);
+	start_sessions(r);
+	assert_int_equal(do_create(r, "t", ID, 1), 0);
+	assert_int_equal(do_place(r, "t", ID, 0, "b1"), 0);
+	assert_int_equal(send_item(r, "b2", (struct inventory_item){ S("t"), S(OTHER_ID), .leo = 4 }), 0);
+	assert_int_equal(send_item(r, "b2", (struct inventory_item){ S("u"), S(OTHER_ID), .leo = 4 }), 0);
+	complete_all(r);
+	assert_int_equal(do_create(r, "u", ID, 1), FSM_NAME_REPORTED);
+	resolve_with(r, (struct reconcile_options){ .topic = S("t"), .topic_id = S(OTHER_ID) }, "recreated");
+	assert_true(fsm_member_must_report_again(rig_read(r), S("b1")));
+	report_log(r, "b1", 0, 1, 7);
+	complete_all(r);
+	assert_false(fsm_member_must_report_again(rig_read(r), S("b1")));
+	expect(r, "diverged new_topic");
+}
+
+static void test_a_broker_that_missed_the_hold_gets_its_own(void **state)
+{
+	struct rig *r = *state;
+	restore_with(r, 2);
+	report_log(r, "b1", 0, 1, 5);
+	resolve(r, "agrees");
+	assert_int_equal(finish(r), 0);
+	assert_int_equal(arrive(r, "b3", (struct arrival){ .seen_index = 1 }), 0);
+	assert_int_equal(hold_of(r).index, 0);
+	assert_int_equal(arrive(r, "b9", (struct arrival){ .seen_index = 1 }), 0);
+	assert_int_equal(hold_of(r).index, r->index);
+}
+
+/* ---- rollback ---- */
+
+static void test_a_rollback_freezes_assignments_until_it_is_dismissed(void **state)
+{
+	struct rig *r = *state;
+	create_fleet(r, 2);
+	assert_int_equal(do_create(r, "u", ID, 1), 0);
+	assert_int_equal(rig_do(r, CMD_MEMBER_SEEN, &(struct cmd_member_seen){ S("b9"), r->index + 9 }), 0);
+	const struct cmd_leader_change elect = { S("t"), S(ID), 0, 1, .leader = S("b2") };
+	assert_int_equal(rig_do(r, CMD_LEADER_CHANGE, &elect), FSM_ROLLBACK_HOLD);
+	assert_int_equal(do_place(r, "u", ID, 0, "b1"), FSM_ROLLBACK_HOLD);
+	assert_int_equal(set_replicas(r, 1), FSM_ROLLBACK_HOLD);
+	assert_int_equal(declare_lost(r, "b2", false), FSM_ROLLBACK_HOLD);
+	assert_int_equal(arrive(r, "b2", (struct arrival){ .store = "new", .accept_data_loss = true }),
+	                 FSM_ROLLBACK_HOLD);
+	restart(r, "b1");
+	assert_int_equal(arrive(r, "b1", (struct arrival){ .with_marker = true }), 0);
+	assert_string_equal(assignment(r, "t", 0), "b1: b1* b2*");
+	assert_int_equal(log_epoch(r), 1);
+	assert_int_equal(finish(r), 0);
+	assert_string_equal(assignment(r, "t", 0), ": b1 b2*");
+	assert_int_equal(rows(r, STORE_X_RECOVERY), 0);
+}
+
+static void test_a_recovered_rollback_trusts_no_election(void **state)
+{
+	struct rig *r = *state;
+	create_fleet(r, 2);
+	assert_int_equal(rig_do(r, CMD_MEMBER_SEEN, &(struct cmd_member_seen){ S("b2"), r->index + 9 }), 0);
+	restore(r);
+	start_sessions(r);
+	report_log(r, "b1", 0, 1, 9);
+	report_log(r, "b2", 5, 2, 7);
+	resolve(r, "leader_changed");
+	assert_string_equal(assignment(r, "t", 0), "b2: b2*");
+	expect(r, "diverged");
+}
+
+int main(void)
+{
+	const struct CMUnitTest tests[] = {
+		CASE(test_a_clean_stop_needs_its_marker),
+		CASE(test_a_store_belongs_to_one_member),
+		CASE(test_a_restore_admits_only_a_newer_store),
+		CASE(test_a_restore_readmits_a_removed_id_once),
+		CASE(test_the_epoch_rises_with_each_owner_and_disk),
+		CASE(test_a_restart_of_the_source_voids_a_completion),
+		CASE(test_tokens_continue_from_the_clock),
+		CASE(test_a_partition_that_is_added_again_gets_a_new_epoch),
+		CASE(test_lost_is_checked_at_apply),
+		CASE(test_dropping_replicas_is_checked_at_apply),
+		CASE(test_forbidding_unclean_elections_voids_a_planned_one),
+		CASE(test_any_news_voids_a_planned_finish),
+		CASE(test_a_log_at_risk_is_neither_overwritten_nor_removed),
+		CASE(test_a_log_stays_at_risk_when_its_report_is_not_repeated),
+		CASE(test_a_follower_with_a_log_at_risk_is_dropped),
+		CASE(test_a_report_after_the_plan_is_protected),
+		CASE(test_a_restart_in_the_hold_keeps_a_follower),
+		CASE(test_an_older_brokers_leftover_proves_nothing),
+		CASE(test_a_name_and_a_replaced_id_keep_their_records),
+		CASE(test_a_broker_that_missed_the_hold_gets_its_own),
+		CASE(test_a_rollback_freezes_assignments_until_it_is_dismissed),
+		CASE(test_a_recovered_rollback_trusts_no_election),
+	};
+	return cmocka_run_group_tests(tests, NULL, NULL);
+}

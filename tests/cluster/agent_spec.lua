@@ -60,7 +60,7 @@ describe("an agent", function()
 		agent(c, [[local function nothing() return {} end
 			return { follow = nothing, list = nothing, position = nothing, drop = nothing,
 			  lead = function(p) io.stderr:write(("epoch %s expires %s\n"):format(p.log_epoch, p:may_expire())) end }]])
-		node:post("/v1/topics", { name = "t", partitions = 1 }, 201)
+		node:post("/v1/topics", { name = "t" }, 201)
 		wait_for(c, "epoch 1 expires true")
 		node:post("/v1/recovery/hold", { predecessor = "0123456789abcdef" }, 204)
 		wait_for(c, "epoch 1 expires false")

@@ -47,7 +47,7 @@ local function plain(body, letter)
 		:gsub('"session":"%x+"', '"session":"-"'):gsub('"heartbeat_age_seconds":%d+', '"heartbeat_age_seconds":0')
 		:gsub('"index":%d+,', '"index":0,'):gsub('"(%w+_at_ms)":%d+', '"%1":0')
 		:gsub('"topic_id":"%x+"', '"topic_id":"-"'):gsub('"move_id":%d+', '"move_id":0')
-		:gsub('"version":%d+}', '"version":0}'):gsub('"at":%d+', '"at":0')
+		:gsub('"version":%d+([,}])', '"version":0%1'):gsub('"at":%d+', '"at":0')
 		:gsub('"registration":%d+', '"registration":0'):gsub('"revoked_index":%d+', '"revoked_index":0')
 		:gsub('"' .. letter, '"@'):gsub(" " .. letter, " @"):gsub("/" .. letter, "/@"))
 end
@@ -92,7 +92,7 @@ local function play(node, ROWS, letter)
 		judge(i, row, r, filled)
 		if has_entry and r.status < 300 then
 			local again = ask(row.method, target, body, headers)
-			local first = r.status == 201 and r.body:gsub('"lease_ms":%d+,"rev', '"lease_ms":0,"rev') or r.body
+			local first = r.status == 201 and r.body:gsub('"lease_ms":%d+', '"lease_ms":0') or r.body
 			assert(not again.headers["idempotency-replayed"] or again.body == first,
 				("row %d: %s %s\nfirst: %s\nagain: %s"):format(i, row.method, target, r.body, again.body))
 		end

@@ -122,7 +122,7 @@ row("DELETE", "/v1/topics/@r", nil, 204)
 get("/v1/cluster/moves", 200, nil, { '{"moves":[]}' })
 move("0", '{"target":"@b","topic_id":"$topic_id","expected_target":""}', 202, nil, {
 	'"partition":0,"state":"moving","owner_id":"@a","target_id":"@b","move_id":' })
-move("0", '{"target":"@b"}', 202, nil, { '"target_id":"@b","move_id":$move_id,"version":$move_id}' })
+move("0", '{"target":"@b"}', 202, nil, { '"target_id":"@b","move_id":$move_id,"version":$move_id,"log_epoch":1}' })
 move("0", '{"target":"@c"}', 409, "move_in_flight")
 move("0", '{"target":"@c","expected_target":"@c"}', 409, "move_changed")
 move("0", '{"target":"@c","expected_target":"@b"}', 202, nil, { '"target_id":"@c"' })

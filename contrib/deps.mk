@@ -9,9 +9,11 @@ TEST_DEBS := libcmocka-dev libhttp-parser-dev apache2-utils lmdb-utils openssl l
 REDIS_DEBS := redis-server python3-redis
 # `make bench-sentinel`
 SENTINEL_DEBS := redis-sentinel
+# contrib/go and `make demo-broker`
+GO_DEBS := golang-go
 # `make check`
 CHECK_DEBS := git valgrind tmux chromium chromium-driver fonts-dejavu-core lua-check clang-format clang-tidy cppcheck \
-	shellcheck python3-yaml strace systemd procps zsh nginx-light haproxy $(REDIS_DEBS)
+	shellcheck python3-yaml strace systemd procps zsh nginx-light haproxy $(REDIS_DEBS) $(GO_DEBS) go-staticcheck
 FUZZ_DEBS := clang libclang-rt-dev libcmocka-dev
 PACK_DEBS := build-essential
 # `make deb-trial` boots a Debian in a container.

@@ -29,6 +29,8 @@ endef
 
 define plan_common
 $(foreach t,$(filter-out lint-cppcheck,$(LINTS)),exit 900 lint/$(t:lint-%=%) $(MAKE) -k B=$(B) $t$(newline))
+exit 900 lint/go $(MAKE) B=$(B) lint-go
+exit 900 go/race $(MAKE) B=$(B) go-test
 exit 60 lint/edge-cases $(LUA) tests/lint/facts.lua .
 exit 60 lint/hardened $(LUA) tests/lint/hardened.lua $(B)/veenad $(B)/veena
 busted 300 tools/specs $(call LUA_PATHS,release) $(BUSTED) $(TOOL_SPECS)

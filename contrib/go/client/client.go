@@ -1,0 +1,269 @@
+// Package client calls the HTTP API of a veena cluster. It keeps a topic's routes current, and administers topics with
+// retries that cannot apply a change twice.
+package client
+
+import (
+	"bufio"
+	"bytes"
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"net/url"
+	"os"
+	"strconv"
+	"strings"
+	"sync/atomic"
+	"time"
+)
+
+const (
+	connectTimeout = 2 * time.Second
+	streamSilence  = 15 * time.Second // A server sends a progress line every 10 seconds.
+	maxBodyBytes   = 16 << 20
+)
+
+// Config names a cluster and the credentials for it.
+type Config struct {
+	// URLs are the servers, such as "https://n1:7942". List them all: the client moves on when one fails.
+	URLs []string
+	// TokenFile holds a bearer token. It is read for every request, so the token can be rotated.
+	TokenFile string
+	// User and Password are used when there is no TokenFile.
+	User, Password string
+	// CAFile holds the PEM certificates to trust in place of the system's.
+	CAFile string
+}
+
+// A Client is safe for concurrent use.
+type Client struct {
+	config Config
+	http   *http.Client
+	server atomic.Uint32          // counts failures; modulo the number of URLs, it is the server in use
+	token  atomic.Pointer[string] // the last one that was read
+}
+
+// New validates the configuration. It does not connect.
+func New(config Config) (*Client, error) {
+	if len(config.URLs) == 0 {
+		return nil, errors.New("veena: no server URL is configured")
+	}
+	config.URLs = append([]string(nil), config.URLs...)
+	for i, text := range config.URLs {
+		config.URLs[i] = strings.TrimRight(strings.TrimSpace(text), "/")
+		u, err := url.Parse(config.URLs[i])
+		if err != nil || u.Host == "" || u.Scheme != "http" && u.Scheme != "https" {
+			return nil, fmt.Errorf("veena: %q is not a server URL such as https://n1:7942", text)
+		}
+	}
+	transport := &http.Transport{
+		DialContext:         (&net.Dialer{Timeout: connectTimeout}).DialContext,
+		TLSHandshakeTimeout: connectTimeout,
+		IdleConnTimeout:     30 * time.Second, // less than the server's
+		MaxIdleConnsPerHost: 8,
+	}
+	if config.CAFile != "" {
+		pem, err := os.ReadFile(config.CAFile)
+		if err != nil {
+			return nil, fmt.Errorf("veena: read the CA certificates: %w", err)
+		}
+		transport.TLSClientConfig = &tls.Config{RootCAs: x509.NewCertPool(), MinVersion: tls.VersionTLS12}
+		if !transport.TLSClientConfig.RootCAs.AppendCertsFromPEM(pem) {
+			return nil, fmt.Errorf("veena: %s has no PEM certificate", config.CAFile)
+		}
+	}
+	c := &Client{config: config, http: &http.Client{Transport: transport,
+		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}}
+	if err := c.authorize(&http.Request{Header: http.Header{}}); err != nil {
+		return nil, err
+	}
+	return c, nil
+}
+
+// Close closes the idle connections.
+func (c *Client) Close() { c.http.CloseIdleConnections() }
+
+// Error is a server's rejection of a request.
+type Error struct {
+	Status  int    `json:"-"`
+	Code    string `json:"code"` // stable; see docs/reference/errors.md
+	Message string `json:"error"`
+	// RetryAfter is how long the server asked the client to wait.
+	RetryAfter time.Duration `json:"-"`
+}
+
+func (e *Error) Error() string { return fmt.Sprintf("%s (%s)", e.Message, e.Code) }
+
+// Code returns the code of the [Error] that err wraps, or "".
+func Code(err error) string {
+	var e *Error
+	if errors.As(err, &e) {
+		return e.Code
+	}
+	return ""
+}
+
+// Request is a call of any route.
+type Request struct {
+	Method string // GET by default
+	Path   string // such as "/v1/topics"
+	Query  url.Values
+	Header http.Header
+	Body   any // encoded as JSON
+}
+
+// authorize keeps the last token while the file is missing or empty, as it may be during a replacement.
+func (c *Client) authorize(r *http.Request) error {
+	if c.config.TokenFile == "" {
+		if c.config.User != "" {
+			r.SetBasicAuth(c.config.User, c.config.Password)
+		}
+		return nil
+	}
+	text, err := os.ReadFile(c.config.TokenFile)
+	if words := strings.Fields(strings.TrimPrefix(string(text), "\uFEFF")); len(words) > 0 {
+		c.token.Store(&words[0])
+	}
+	token := c.token.Load()
+	if token == nil && err != nil {
+		return fmt.Errorf("veena: read the token: %w", err)
+	} else if token == nil {
+		return fmt.Errorf("veena: %s has no token; create one with `veena tokens create`", c.config.TokenFile)
+	}
+	r.Header.Set("Authorization", "Bearer "+*token)
+	return nil
+}
+
+func (c *Client) send(ctx context.Context, server uint32, r Request) (*http.Response, error) {
+	var body io.Reader
+	if r.Body != nil {
+		text, err := json.Marshal(r.Body)
+		if err != nil {
+			return nil, &Error{Status: http.StatusBadRequest, Code: "bad_json", Message: err.Error()}
+		}
+		body = bytes.NewReader(text)
+	}
+	target := c.config.URLs[server%uint32(len(c.config.URLs))] + r.Path
+	if len(r.Query) > 0 {
+		target += "?" + r.Query.Encode()
+	}
+	request, err := http.NewRequestWithContext(ctx, r.Method, target, body)
+	if err != nil {
+		return nil, err
+	}
+	for name, values := range r.Header {
+		request.Header[name] = values
+	}
+	request.Header.Set("Content-Type", "application/json")
+	if err := c.authorize(request); err != nil {
+		return nil, err
+	}
+	response, err := c.http.Do(request)
+	if err != nil {
+		return nil, err
+	}
+	isVeena := response.Header.Get("X-Veena-Node") != ""
+	if isVeena && response.StatusCode < 300 {
+		return response, nil
+	}
+	defer response.Body.Close()
+	e := &Error{Status: response.StatusCode}
+	if !isVeena || json.NewDecoder(io.LimitReader(response.Body, maxBodyBytes)).Decode(e) != nil {
+		return nil, fmt.Errorf("%s: HTTP status %d is not a response of veena", request.URL.Host, e.Status)
+	}
+	seconds, _ := strconv.Atoi(response.Header.Get("Retry-After"))
+	e.RetryAfter = time.Duration(seconds) * time.Second
+	return nil, e
+}
+
+// finish wraps an error, and moves on to the next server if another one might do better.
+func (c *Client) finish(server uint32, r Request, err error) error {
+	if err == nil {
+		return nil
+	}
+	var e *Error
+	if !errors.As(err, &e) || e.Status >= 500 || e.Status == http.StatusUnauthorized || e.Code == "other_cluster" {
+		c.server.CompareAndSwap(server, server+1)
+	}
+	return fmt.Errorf("veena: %s: %w", r.Path, err)
+}
+
+// Do sends a request once, and decodes the response into result unless that is nil. After a server has failed, the next
+// request goes to another. If the error is not an [Error] with a status below 500, a write may have been applied.
+func (c *Client) Do(ctx context.Context, r Request, result any) error {
+	server := c.server.Load()
+	response, err := c.send(ctx, server, r)
+	if err != nil {
+		return c.finish(server, r, err)
+	}
+	defer response.Body.Close()
+	body, err := io.ReadAll(io.LimitReader(response.Body, maxBodyBytes))
+	if err == nil && result != nil {
+		err = json.Unmarshal(body, result)
+	}
+	return c.finish(server, r, err)
+}
+
+// Event is a line of a watch.
+type Event struct {
+	Op     string          `json:"op"` // put, delete, synced or progress
+	Index  uint64          `json:"index"`
+	Domain string          `json:"domain"`
+	Key    string          `json:"key"`
+	Record json.RawMessage `json:"record"`
+	More   bool            `json:"more"` // the next event belongs to the same atomic change
+	// Cluster is the id of the cluster that sent it.
+	Cluster string `json:"-"`
+}
+
+// Watch opens a stream once, and calls handle for each event. It returns when the stream ends or goes silent, or when
+// handle returns an error, so its result is never nil. The next request then goes to another server.
+func (c *Client) Watch(ctx context.Context, r Request, handle func(Event) error) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	server, silence := c.server.Load(), time.AfterFunc(2*connectTimeout, cancel)
+	defer silence.Stop()
+	response, err := c.send(ctx, server, r)
+	if err != nil {
+		return c.finish(server, r, err)
+	}
+	defer response.Body.Close()
+	silence.Reset(streamSilence)
+	lines := bufio.NewScanner(response.Body)
+	lines.Buffer(nil, maxBodyBytes)
+	for err == nil && lines.Scan() {
+		event := Event{Cluster: response.Header.Get("X-Veena-Cluster")}
+		if err = json.Unmarshal(lines.Bytes(), &event); err == nil && event.Op == "error" {
+			e := &Error{Status: http.StatusServiceUnavailable}
+			if err = json.Unmarshal(lines.Bytes(), e); err == nil {
+				err = e
+			}
+		} else if err == nil {
+			silence.Stop()
+			err = handle(event)
+			silence.Reset(streamSilence)
+		}
+	}
+	if err == nil {
+		err = lines.Err()
+	}
+	if err == nil {
+		err = io.ErrUnexpectedEOF
+	}
+	return c.finish(server, r, err)
+}
+
+func sleep(ctx context.Context, d time.Duration) bool {
+	timer := time.NewTimer(d)
+	defer timer.Stop()
+	select {
+	case <-timer.C:
+	case <-ctx.Done():
+	}
+	return ctx.Err() == nil
+}

@@ -1,0 +1,92 @@
+package client
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"sync/atomic"
+	"time"
+)
+
+// Route says where a partition's requests go.
+type Route struct {
+	Partition int    `json:"partition"`
+	Leader    string `json:"leader"` // "" while there is none
+	Addr      string `json:"addr"`
+	Alive     bool   `json:"alive"`
+	Epoch     uint64 `json:"epoch"`
+}
+
+// Table is a topic's routes at one moment. It must not be modified.
+type Table struct {
+	TopicID string  `json:"topic_id"` // "" once the topic is deleted
+	Routes  []Route `json:"routes"`   // by partition
+
+	cluster  string
+	index    uint64
+	outdated chan struct{}
+}
+
+// Outdated is closed when there is a newer table.
+func (t *Table) Outdated() <-chan struct{} { return t.outdated }
+
+// Routes follows a topic's routes. While no server is reachable, it keeps the last table.
+type Routes struct{ table atomic.Pointer[Table] }
+
+// Table returns the current routes without a lock or a request.
+func (r *Routes) Table() *Table { return r.table.Load() }
+
+var errLagging = errors.New("the server is behind the previous one")
+
+func (r *Routes) apply(event Event) error {
+	if event.Op != "put" && event.Op != "delete" {
+		return nil
+	}
+	old, table := r.Table(), &Table{cluster: event.Cluster, index: event.Index, outdated: make(chan struct{})}
+	if event.Cluster == old.cluster && event.Index < old.index {
+		return errLagging
+	}
+	if event.Op == "put" {
+		if err := json.Unmarshal(event.Record, table); err != nil {
+			return err
+		}
+	}
+	r.table.Store(table)
+	close(old.outdated)
+	return nil
+}
+
+// WatchRoutes returns once it has the topic's routes, and keeps them current until ctx ends.
+func (c *Client) WatchRoutes(ctx context.Context, topic string) (*Routes, error) {
+	// The watch alone cannot tell a missing topic from a server that lags.
+	if _, err := c.Topic(ctx, topic); err != nil {
+		return nil, err
+	}
+	routes, empty := &Routes{}, &Table{outdated: make(chan struct{})}
+	routes.table.Store(empty)
+	go func() {
+		for ctx.Err() == nil {
+			err := c.Watch(ctx, Request{Path: topicPath(topic) + "/routes/watch"}, routes.apply)
+			if Code(err) == "topic_not_found" {
+				c.server.Add(1)
+				// The deletion may have happened between two streams.
+				if _, err = c.Topic(ctx, topic); Code(err) == "topic_not_found" {
+					if t := routes.Table(); t.TopicID != "" || t == empty {
+						_ = routes.apply(Event{Op: "delete", Cluster: t.cluster, Index: t.index}) // cannot fail
+					}
+				}
+			}
+			if code := Code(err); code == "topic_not_found" || code == "unauthenticated" || code == "forbidden" {
+				sleep(ctx, time.Second)
+			}
+			sleep(ctx, 2*firstBackoff)
+		}
+	}()
+	select {
+	case <-empty.outdated:
+		return routes, nil
+	case <-ctx.Done():
+		return nil, fmt.Errorf("veena: watch the routes of %s: %w", topic, ctx.Err())
+	}
+}

@@ -1,0 +1,132 @@
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"log"
+	"net"
+	"time"
+
+	"veena/member"
+)
+
+// server is the leader's side: it serves producers, consumers, followers and the targets of moves.
+type server struct {
+	broker *broker
+	member *member.Member
+}
+
+func (s *server) serve(listener net.Listener) {
+	for {
+		conn, err := listener.Accept()
+		if errors.Is(err, net.ErrClosed) {
+			return
+		} else if err != nil {
+			log.Printf("cannot accept a connection: %v", err)
+			time.Sleep(100 * time.Millisecond)
+			continue
+		}
+		go s.serveConnection(newConnection(conn, ""))
+	}
+}
+
+func (s *server) serveConnection(conn *connection) {
+	defer conn.Close()
+	for {
+		var req request
+		if err := conn.receive(&req); err != nil {
+			_ = json.NewEncoder(conn).Encode(errorResponse(fmt.Errorf("%w: %v", errInvalid, err))) // It may be gone.
+			return
+		}
+		resp, err := s.handle(req)
+		if err != nil {
+			resp = errorResponse(err)
+		}
+		if json.NewEncoder(conn).Encode(resp) != nil {
+			return
+		}
+	}
+}
+
+func (s *server) handle(req request) (resp response, err error) {
+	ctx, cancel := context.WithTimeout(context.Background(), requestTimeout)
+	defer cancel()
+	leader, err := s.member.Leader(req.Topic, req.Number)
+	isBroker := req.Op == "fetch" || req.Op == "freeze"
+	if err != nil || leader.Partition() != req.Partition || isBroker && req.Epoch != leader.Stamp().Epoch {
+		return resp, member.ErrNotLeader
+	}
+	value, ok := s.broker.replicas.Load(req.Partition) // Lead has opened it.
+	if !ok {
+		return resp, member.ErrNotLeader
+	}
+	switch log := value.(*replica).log; {
+	case req.Offset < 0:
+		err = fmt.Errorf("%w: the offset is negative", errInvalid)
+	case req.Op == "produce":
+		return produce(ctx, leader, log, req.Values)
+	case req.Op == "consume":
+		resp, err = poll(leader, log, req.Offset, true)
+	case req.Op == "fetch":
+		resp, err = fetch(leader, log, req)
+	case req.Op == "freeze":
+		resp.End, err = leader.Freeze(ctx, req.MoveID)
+	default:
+		err = fmt.Errorf("%w: unknown op %q", errInvalid, req.Op)
+	}
+	if leader.Err() != nil { // The log may have been truncated while it was read.
+		return resp, leader.Err()
+	}
+	return resp, err
+}
+
+func produce(ctx context.Context, leader *member.Leader, log *partitionLog, values []string) (response, error) {
+	records := make([]record, len(values))
+	for i, value := range values {
+		if records[i] = (record{leader.Stamp(), value}); len(value) > maxValueBytes {
+			return response{}, fmt.Errorf("%w: a value is larger than %d bytes", errInvalid, maxValueBytes)
+		}
+	}
+	end, err := leader.Write(ctx, func() (int64, error) { return log.append(records) })
+	return response{End: end}, err
+}
+
+func fetch(leader *member.Leader, log *partitionLog, req request) (response, error) {
+	own := log.position()
+	if epoch, end := own.EndOf(req.LastEpoch); epoch != req.LastEpoch || end < req.Offset {
+		return response{Diverged: true, Epoch: epoch, End: end}, nil
+	}
+	if req.Follower == "" { // The target of a move does not wait for new records.
+		records, err := log.read(req.Offset, own.End)
+		return response{End: own.End, Records: records}, err
+	}
+	leader.Fetched(req.Follower, req.Offset, req.Registration)
+	return poll(leader, log, req.Offset, false)
+}
+
+// poll waits briefly for records after the offset. Consumers see only those below the high watermark.
+func poll(leader *member.Leader, log *partitionLog, offset int64, isConsumer bool) (response, error) {
+	timeout := time.NewTimer(longPoll)
+	defer timeout.Stop()
+	for {
+		end, highWatermark, changed := leader.Offsets()
+		resp := response{End: end}
+		if isConsumer {
+			resp = response{End: highWatermark, Unsettled: highWatermark < leader.StartOffset()}
+		}
+		if resp.End > offset {
+			var err error
+			resp.Records, err = log.read(offset, resp.End)
+			return resp, err
+		}
+		select {
+		case <-changed:
+		case <-leader.Done():
+			return response{}, member.ErrNotLeader
+		case <-timeout.C:
+			return resp, nil
+		}
+	}
+}

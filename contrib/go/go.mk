@@ -1,0 +1,42 @@
+# The Go module: the example broker, its demo and its checks.
+
+# Debian's Go is the oldest that the module supports, so it is preferred. GO_BIN selects another.
+GO_BIN ?= $(dir $(firstword $(wildcard /usr/lib/go/bin/go) $(shell command -v go)))
+GO_ENV = env -u GOROOT PATH=$(call quote,$(GO_BIN)):"$$PATH" GOFLAGS=-buildvcs=false GOPROXY=off
+GO_FILES := contrib/go/go.mod $(filter contrib/go/%.go,$(FILES))
+
+$(B)/example-broker: $(GO_FILES)
+	$(say) "GO $@"
+	$(Q)cd contrib/go && $(GO_ENV) CGO_ENABLED=0 go build -o $(call quote,$(abspath $@)) ./cmd/example-broker
+
+# One program with a switch for each deliberate fault.
+$(B)/broken-broker: $(GO_FILES) $(wildcard tests/conformance/*)
+	$(say) "GO $@"
+	$(Q)mkdir -p $(B)/broken && $(LUA) tests/conformance/overlay.lua $(call quote,$(CURDIR)) $(call quote,$(abspath $(B)/broken))
+	$(Q)cd contrib/go && $(GO_ENV) CGO_ENABLED=0 go build -overlay $(call quote,$(abspath $(B)/broken/overlay.json)) \
+		-o $(call quote,$(abspath $@)) ./cmd/example-broker
+
+check-build faults-build $(if $(findstring conformance,$(or $(SPEC),conformance)),cluster): $(B)/example-broker \
+	$(B)/broken-broker
+chaos: $(B)/example-broker
+
+.PHONY: deps-go example-broker demo-broker lint-go go-test bench-broker
+deps-go:
+	$(if $(GO_BIN),,$(call install_debs,$(GO_DEBS)))
+example-broker: deps-go ## Build the example broker in Go
+	@$(MAKE) $(B)/example-broker
+
+demo-broker: deps-build example-broker ## Install dependencies, and run a server and three example brokers under load
+	@$(MAKE) $(parallel) all
+	@BIN=$(B) exec contrib/go/demo
+
+lint: lint-go
+lint-go:
+	$(Q)! $(GO_ENV) gofmt -l contrib/go | sed 's/$$/ is not formatted; run gofmt -w/' | grep .
+	$(Q)cd contrib/go && $(GO_ENV) CGO_ENABLED=0 go vet ./... && $(GO_ENV) CGO_ENABLED=0 go-staticcheck ./...
+
+go-test: $(B)/veenad ## Test the Go module with the race detector
+	$(Q)cd contrib/go && $(GO_ENV) VEENAD=$(call quote,$(abspath $(B)/veenad)) go test -race -count=1 ./...
+
+bench-broker: all example-broker ## Measure failover and a rolling restart of the example broker (ROUNDS=10)
+	@$(B)/veena run tests/bench/broker.lua

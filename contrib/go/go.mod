@@ -1,0 +1,3 @@
+module veena
+
+go 1.19

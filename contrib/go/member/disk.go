@@ -1,0 +1,84 @@
+package member
+
+import (
+	"crypto/rand"
+	"encoding/hex"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"syscall"
+)
+
+const identityFile = "veena.json"
+
+// identity is what the disk says about itself. It must share the fate of the data, also in a snapshot.
+type identity struct {
+	Member  string `json:"member"`
+	StoreID string `json:"store_id"`
+	// Cluster is the one that the data belongs to, and SeenIndex the highest of its indexes that the broker acted on.
+	Cluster   string `json:"cluster,omitempty"`
+	SeenIndex uint64 `json:"seen_index,omitempty"`
+	// ReportedTo is the restored cluster that has accepted the inventory.
+	ReportedTo string `json:"reported_to,omitempty"`
+	// CleanStop is the session that ended with every log flushed.
+	CleanStop string `json:"clean_stop,omitempty"`
+}
+
+// lockDir creates the directory, and locks it until the file is closed.
+func lockDir(path string) (*os.File, error) {
+	if err := os.MkdirAll(path, 0o777); err != nil {
+		return nil, err
+	}
+	dir, err := os.Open(path)
+	if err != nil {
+		return nil, err
+	}
+	if err := syscall.Flock(int(dir.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); err != nil {
+		dir.Close()
+		return nil, fmt.Errorf("lock %s, which another broker may be using: %w", path, err)
+	}
+	return dir, nil
+}
+
+// loadIdentity also removes the marker of a clean stop from the disk. It must be gone for good before the next write.
+func loadIdentity(dir *os.File, member string) (identity, error) {
+	path, disk := filepath.Join(dir.Name(), identityFile), identity{}
+	text, err := os.ReadFile(path)
+	if errors.Is(err, fs.ErrNotExist) {
+		var id [8]byte
+		_, err = rand.Read(id[:])
+		disk = identity{Member: member, StoreID: hex.EncodeToString(id[:])}
+	} else if err == nil && (json.Unmarshal(text, &disk) != nil || disk.StoreID == "") {
+		err = fmt.Errorf("%s is damaged; restore it, or start with an empty directory", path)
+	} else if err == nil && disk.Member != member {
+		err = fmt.Errorf("%s belongs to the member %s, not to %s", dir.Name(), disk.Member, member)
+	}
+	if err != nil {
+		return identity{}, err
+	}
+	unmarked := disk
+	unmarked.CleanStop = ""
+	return disk, saveIdentity(dir, unmarked)
+}
+
+func saveIdentity(dir *os.File, disk identity) error {
+	path := filepath.Join(dir.Name(), identityFile)
+	file, err := os.Create(path + ".new")
+	if err != nil {
+		return err
+	}
+	defer file.Close()
+	if err := json.NewEncoder(file).Encode(disk); err != nil {
+		return err
+	}
+	if err := file.Sync(); err != nil {
+		return err
+	}
+	if err := os.Rename(file.Name(), path); err != nil {
+		return err
+	}
+	return dir.Sync()
+}

@@ -1,0 +1,207 @@
+package member
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"veena/client"
+)
+
+// A Leader is this broker's leadership of one partition in one epoch. It is safe for concurrent use.
+type Leader struct {
+	partition Partition
+	session   string
+	stamp     Stamp
+	start     int64
+	lease     *atomic.Int64 // the broker's deadline
+	done      <-chan struct{}
+	attention signal // wakes the goroutine that leads the partition
+
+	// writing is held during a write's function, so that a freeze and the end of the term wait for it. It is a channel
+	// so that a write can give up on a disk that hangs.
+	writing chan struct{}
+
+	mu           sync.Mutex // never held during I/O
+	replicas     *replicas
+	topic        client.Topic
+	changed      chan struct{}
+	frozenFor    uint64 // the id of the move
+	frozenAt     time.Duration
+	writingSince time.Duration
+	failure      error // of the last write
+	failedAt     time.Duration
+	lostData     bool
+}
+
+// Partition returns the partition, with its topic's id.
+func (l *Leader) Partition() Partition { return l.partition }
+
+// Stamp returns what must be stored with each record that this leader appends.
+func (l *Leader) Stamp() Stamp { return l.stamp }
+
+// StartOffset returns the log end at which this leadership began. Earlier leaders may have acknowledged all before it.
+func (l *Leader) StartOffset() int64 { return l.start }
+
+// Topic returns the topic's current configuration, with its newest schema.
+func (l *Leader) Topic() client.Topic {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.topic
+}
+
+// Done is closed when the leadership ends.
+func (l *Leader) Done() <-chan struct{} { return l.done }
+
+// Err returns [ErrNotLeader] once the leadership has ended. The log may be truncated from then on, so check it after
+// reading records and before sending them to a follower or consumer.
+func (l *Leader) Err() error {
+	select {
+	case <-l.done:
+		return ErrNotLeader
+	default:
+		return nil
+	}
+}
+
+// Offsets returns the log end, the high watermark below which consumers may read, and a channel that is closed when
+// either has changed.
+func (l *Leader) Offsets() (end, highWatermark int64, changed <-chan struct{}) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.replicas.end, l.replicas.committed, l.changed
+}
+
+// update changes the state under the lock, and wakes those who wait for an offset.
+func (l *Leader) update(change func(now time.Duration)) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	now, r := clock(), l.replicas
+	end, committed := r.end, r.committed
+	change(now)
+	if r.advance(now); r.end != end || r.committed != committed {
+		close(l.changed)
+		l.changed = make(chan struct{})
+	}
+}
+
+// checkLease needs l.mu.
+func (l *Leader) checkLease() error {
+	if !l.topic.WriteWithoutLease && clock() >= time.Duration(l.lease.Load()) {
+		return fmt.Errorf("%w: the broker's lease has run out", ErrUnavailable)
+	}
+	return l.Err()
+}
+
+func (l *Leader) lockWrites(ctx context.Context) error {
+	select {
+	case l.writing <- struct{}{}:
+		return nil
+	case <-l.done:
+		return ErrNotLeader
+	case <-ctx.Done():
+		return fmt.Errorf("%w: %v", ErrUnavailable, ctx.Err())
+	}
+}
+
+func (l *Leader) appendRecords(ctx context.Context, write func() (int64, error)) (end int64, err error) {
+	if err := l.lockWrites(ctx); err != nil {
+		return 0, err
+	}
+	defer func() { <-l.writing }()
+	l.update(func(now time.Duration) {
+		if err = l.checkLease(); err == nil {
+			err = l.replicas.obstacle()
+		}
+		if err == nil && l.frozenFor != 0 {
+			err = fmt.Errorf("%w: it is frozen for a move", ErrUnavailable)
+		} else if err == nil && l.lostData {
+			err = ErrNotLeader
+		} else if err == nil {
+			l.writingSince = now
+		}
+	})
+	if err != nil {
+		return 0, err
+	}
+	end, err = write()
+	l.update(func(now time.Duration) {
+		if err != nil || l.failure != nil {
+			l.attention.notify()
+		}
+		l.writingSince, l.failure, l.failedAt, l.lostData = 0, err, now, errors.Is(err, ErrDataLost)
+		if err == nil {
+			l.replicas.end = end
+		}
+	})
+	return end, err
+}
+
+// Write calls write, which appends records with [Leader.Stamp] and returns the new log end. It returns that offset
+// once the records may be acknowledged. Writes of one partition call their functions one at a time, and then wait for
+// the followers together. An error of the function counts as a failure of the replica, so validate requests first.
+//
+// After [ErrNotLeader] or [ErrUnavailable] nothing was written. After [ErrOutcomeUnknown] a retry may be a duplicate.
+func (l *Leader) Write(ctx context.Context, write func() (end int64, err error)) (int64, error) {
+	end, err := l.appendRecords(ctx, write)
+	if err != nil {
+		return 0, err
+	}
+	for err == nil {
+		l.mu.Lock()
+		isCommitted, changed := l.replicas.committed >= end, l.changed
+		err = l.checkLease()
+		l.mu.Unlock()
+		if err != nil {
+			break
+		} else if isCommitted {
+			return end, nil
+		}
+		select {
+		case <-changed:
+		case <-l.done:
+		case <-ctx.Done():
+			err = ctx.Err()
+		}
+	}
+	return 0, fmt.Errorf("%w: %v", ErrOutcomeUnknown, err)
+}
+
+// Fetched records that a follower has the records before end. Call it only for a fetch of this leader's epoch, from a
+// log that is a prefix of the leader's; see [Position.EndOf]. The registration is that of the follower's [Source].
+func (l *Leader) Fetched(id string, end int64, registration uint64) {
+	l.update(func(now time.Duration) { l.replicas.fetched(now, id, end, registration) })
+}
+
+// Freeze stops writes until veena confirms that the move has ended, and returns the final log end. It fails with
+// [ErrNotLeader] if this broker does not know the move yet. A move that is not complete after 10 seconds is aborted.
+func (l *Leader) Freeze(ctx context.Context, moveID uint64) (end int64, err error) {
+	if err := l.lockWrites(ctx); err != nil {
+		return 0, err
+	}
+	defer func() { <-l.writing }()
+	l.update(func(now time.Duration) {
+		if moveID == 0 || moveID != l.replicas.assignment.MoveID || l.Err() != nil {
+			err = fmt.Errorf("%w: it does not know move %d", ErrNotLeader, moveID)
+		} else if end = l.replicas.end; l.frozenFor != moveID {
+			l.frozenFor, l.frozenAt = moveID, now
+			l.attention.notify()
+		}
+	})
+	return end, err
+}
+
+// signal wakes one goroutine, now or when it next waits.
+type signal chan struct{}
+
+func newSignal() signal { return make(signal, 1) }
+
+func (s signal) notify() {
+	select {
+	case s <- struct{}{}:
+	default:
+	}
+}

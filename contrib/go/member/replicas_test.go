@@ -1,0 +1,111 @@
+package member
+
+import (
+	"math/rand"
+	"testing"
+	"time"
+)
+
+// controller is veena's side of one partition.
+type controller struct {
+	version uint64
+	inSync  map[string]bool
+	// The stall timeout has passed, so a follower that is behind the leader is removed.
+	isImpatient bool
+}
+
+func (c *controller) assignment() assignment {
+	a := assignment{Partition: testPartition, Owner: "b1", Version: c.version, LeaderEpoch: 1}
+	for _, id := range []string{"b1", "b2", "b3"} {
+		a.Replicas = append(a.Replicas, replica{ID: id, InSync: c.inSync[id]})
+	}
+	return a
+}
+
+func (c *controller) apply(r report) reportResult {
+	result := reportResult{LeaderEpoch: 1, MinInSync: 2}
+	isStalled := c.isImpatient && r.End < r.LeaderEnd
+	if inSync := r.InSync == nil && r.End >= r.HighWatermark && !isStalled; r.Version != c.version {
+		result.Code = "stale_version"
+	} else if inSync != c.inSync[r.Replica] || r.InSync != nil {
+		c.inSync[r.Replica], c.version = inSync, c.version+1
+	}
+	for _, replica := range c.assignment().Replicas {
+		if replica.InSync {
+			result.InSync = append(result.InSync, replica.ID)
+		}
+	}
+	result.Version = c.version
+	return result
+}
+
+// Reports and responses are lost, delayed and reordered, and the watch lags. Every replica that veena could elect must
+// still have every committed record, and commits must resume when the faults end.
+func TestCommittedRecordsAreOnEveryElectableReplica(t *testing.T) {
+	for seed := int64(0); seed < 200; seed++ {
+		dice, now := rand.New(rand.NewSource(seed)), time.Duration(0)
+		c := &controller{version: 1, inSync: map[string]bool{"b1": true, "b2": true}}
+		r, ends := newReplicas("b1", 1, c.assignment(), 0), map[string]int64{}
+		var network []func()
+		for i := 0; i < 300; i++ {
+			now += time.Duration(dice.Intn(400)) * time.Millisecond
+			switch id := []string{"b2", "b3"}[dice.Intn(2)]; dice.Intn(9) {
+			case 0:
+				r.end++
+			case 1, 2:
+				ends[id] = r.end
+				r.fetched(now, id, r.end, 1)
+			case 3:
+				for _, sent := range r.reports(now, time.Second) {
+					sent := sent
+					network = append(network, func() {
+						result := c.apply(sent)
+						network = append(network, func() { r.answered(result) })
+					})
+				}
+			case 4:
+				r.assign(c.assignment())
+			case 5:
+				if dice.Intn(4) == 0 {
+					c.inSync[id], c.version = false, c.version+1
+				}
+			default:
+				if n := len(network); n > 0 {
+					k := dice.Intn(n)
+					deliver := network[k]
+					if network = append(network[:k], network[k+1:]...); dice.Intn(5) > 0 {
+						deliver()
+					}
+				}
+			}
+			r.advance(now)
+			for _, id := range []string{"b2", "b3"} {
+				if c.inSync[id] && ends[id] < r.committed {
+					t.Fatalf("seed %d: %s is in sync with %d of %d committed records", seed, id, ends[id], r.committed)
+				}
+			}
+		}
+		r.end, c.isImpatient = r.end+1, true
+		for i := 0; i < 10; i++ {
+			now += time.Second
+			r.assign(c.assignment())
+			r.fetched(now, "b2", r.end, 1)
+			for _, sent := range r.reports(now, time.Second) {
+				r.answered(c.apply(sent))
+			}
+			r.advance(now)
+		}
+		if r.committed != r.end {
+			t.Fatalf("seed %d: only %d of %d records were committed", seed, r.committed, r.end)
+		}
+	}
+}
+
+func TestFetchOfAnOlderProcessIsIgnored(t *testing.T) {
+	c := &controller{version: 1, inSync: map[string]bool{"b1": true}}
+	r := newReplicas("b1", 1, c.assignment(), 9)
+	r.fetched(0, "b2", 3, 20)
+	if r.fetched(0, "b2", 9, 10); r.followers["b2"].end != 3 {
+		t.Fatal(r.followers["b2"])
+	}
+}

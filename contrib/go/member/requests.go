@@ -1,0 +1,287 @@
+package member
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/url"
+	"strconv"
+	"time"
+
+	"veena/client"
+)
+
+const (
+	requestTimeout = 3 * time.Second
+	// Longer than a server takes to give up on a write. An abandoned registration could commit after its retry, and
+	// would then replace the retry's session.
+	registerTimeout = 30 * time.Second
+	reportInterval  = 100 * time.Millisecond
+	loadInterval    = 5 * time.Second
+)
+
+var errOldServers = errors.New("the cluster does not offer protocol_3; upgrade every server")
+
+type object = map[string]any
+
+func (d identity) query() url.Values {
+	if d.Cluster == "" {
+		return url.Values{}
+	}
+	return url.Values{"cluster": {d.Cluster}, "seen_index": {strconv.FormatUint(d.SeenIndex, 10)}}
+}
+
+func (m *Member) request(session, path string, query url.Values, body any) client.Request {
+	return client.Request{Method: http.MethodPost, Path: path, Query: query, Body: body,
+		Header: http.Header{"X-Veena-Session": {m.config.ID + ":" + session}}}
+}
+
+func (m *Member) path(suffix string) string { return "/v1/cluster/members/" + m.config.ID + suffix }
+
+func call(ctx context.Context, c *client.Client, timeout time.Duration, r client.Request, result any) error {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	return c.Do(ctx, r, result)
+}
+
+func (m *Member) send(ctx context.Context, session, path string, query url.Values, body, result any) error {
+	return call(ctx, m.api, requestTimeout, m.request(session, path, query, body), result)
+}
+
+func (m *Member) register(ctx context.Context, disk identity) {
+	// The library replicates synchronously, and a follower never fetches in an old epoch. A deposed leader therefore
+	// cannot acknowledge once its successor does, which is the promise of early_handover.
+	features := []string{"protocol_3", "lease", "min_in_sync", "fencing", "log_ends", "early_handover"}
+	if m.config.ByteOffsets {
+		features = append(features, "byte_offsets")
+	}
+	if _, ok := m.broker.(LoadReporter); ok {
+		features = append(features, "load")
+	}
+	body := struct {
+		ID             string            `json:"id"`
+		Addr           string            `json:"addr"`
+		Tags           map[string]string `json:"tags,omitempty"`
+		StoreID        string            `json:"store_id"`
+		Previous       string            `json:"previous_session,omitempty"`
+		Features       []string          `json:"features"`
+		Beside         bool              `json:"beside,omitempty"`
+		AcceptDataLoss bool              `json:"accept_data_loss,omitempty"`
+		Fresh          bool              `json:"fresh,omitempty"`
+	}{m.config.ID, m.config.Addr, m.config.Tags, disk.StoreID, disk.CleanStop, features, m.config.Beside,
+		m.config.AcceptDataLoss, m.config.Fresh && disk.Cluster == ""}
+	e := responded{}
+	// A frozen server would hold a registration for its whole timeout, so look for one that responds first.
+	if e.err = call(ctx, m.beats, requestTimeout, client.Request{Path: "/healthz"}, nil); e.err == nil {
+		r := client.Request{Method: http.MethodPost, Path: "/v1/cluster/members", Query: disk.query(), Body: body}
+		e.sent = clock()
+		e.err = call(ctx, m.beats, registerTimeout, r, &e.terms)
+	}
+	if e.err == nil {
+		e.err = errOldServers
+		for _, feature := range e.terms.Features {
+			if feature == "protocol_3" {
+				e.err = nil
+			}
+		}
+	}
+	m.note("register", e.err)
+	m.post(e)
+}
+
+func (m *Member) heartbeat(ctx context.Context, session string, disk identity, a sendHeartbeat) {
+	body, timeout := object{}, milliseconds(a.terms.LeaseMs)/3
+	if !a.leaseValid {
+		body["lease_valid"] = false
+	}
+	if timeout < 500*time.Millisecond {
+		timeout = 500 * time.Millisecond
+	}
+	e := responded{session: session, sent: clock()}
+	e.err = call(ctx, m.beats, timeout, m.request(session, m.path("/heartbeat"), disk.query(), body), &e.terms)
+	m.note("send a heartbeat", e.err)
+	m.post(e)
+}
+
+// leave ends a controlled shutdown. Every job has ended.
+func (m *Member) leave(ctx context.Context) error {
+	disk, session := m.core.disk, m.core.session.Session
+	if err := m.broker.Flush(); err != nil {
+		return fmt.Errorf("flush the logs: %w", err)
+	}
+	if session != "" {
+		disk.CleanStop = session
+	}
+	if err := saveIdentity(m.dir, disk); err != nil || session == "" {
+		return err
+	}
+	// After dead_after_ms, veena has replaced this broker anyway.
+	ctx, cancel := context.WithTimeout(ctx, milliseconds(m.core.terms.DeadAfterMs))
+	defer cancel()
+	for {
+		err := call(ctx, m.beats, requestTimeout, m.request(session, m.path("/leave"), nil, object{"mode": "restart"}), nil)
+		if code := client.Code(err); err == nil || code == "member_not_found" || code == "member_removed" {
+			return nil
+		} else if code == "session_replaced" || !sleep(ctx, retryDelay, nil) {
+			return fmt.Errorf("hand over the leaderships: %w", err)
+		}
+	}
+}
+
+func (m *Member) sendFaults(ctx context.Context, a sendFaults) {
+	err := m.send(ctx, a.session, m.path("/faults"), nil, object{"sequence": a.sequence, "replicas": a.faults}, nil)
+	m.post(faultsSent{m.note("report faults", err)})
+}
+
+// sendReports sends the reports of all leaders, in batches.
+func (m *Member) sendReports(ctx context.Context) {
+	for sleep(ctx, reportInterval, m.reportDue) {
+		var reports []report
+		var senders []*Leader
+		status := m.status.Load()
+		m.leaders.Range(func(_, value any) bool {
+			if l := value.(*Leader); l.Err() == nil && l.session == status.session {
+				l.update(func(now time.Duration) {
+					if !l.lostData {
+						reports = append(reports, l.replicas.reports(now, status.heartbeat)...)
+					}
+				})
+				for len(senders) < len(reports) {
+					senders = append(senders, l)
+				}
+			}
+			return true
+		})
+		for from := 0; from < len(reports); from += maxItems {
+			var response struct{ Reports []reportResult }
+			batch := page(reports, from)
+			err := m.send(ctx, status.session, "/v1/replicas/fetch", nil, object{"reports": batch}, &response)
+			if m.note("report replicas", err) != nil || len(response.Reports) != len(batch) {
+				break
+			}
+			for i, result := range response.Reports {
+				l := senders[from+i]
+				l.update(func(time.Duration) { l.replicas.answered(result) })
+			}
+		}
+	}
+}
+
+func page[T any](list []T, from int) []T {
+	if len(list) > from+maxItems {
+		return list[from : from+maxItems]
+	}
+	return list[from:]
+}
+
+func (m *Member) sendItems(ctx context.Context, session string, items []inventoryItem, isComplete bool) error {
+	body := struct {
+		Items    []inventoryItem `json:"partitions,omitempty"`
+		Complete bool            `json:"complete,omitempty"`
+	}{items, isComplete}
+	return m.send(ctx, session, m.path("/inventory"), m.status.Load().disk.query(), body, nil)
+}
+
+// An item with all its epochs takes up to 9 KiB, and a request body at most 1 MiB.
+const maxInventoryItems = 100
+
+func (m *Member) sendInventory(ctx context.Context, session string) error {
+	stored, err := m.broker.List()
+	if err != nil {
+		return err
+	}
+	var items []inventoryItem
+	for _, p := range stored {
+		position, err := m.broker.Position(p)
+		if err != nil {
+			return fmt.Errorf("%s: %w", p, err)
+		}
+		if items = append(items, newInventoryItem(p, position)); len(items) == maxInventoryItems {
+			if err := m.sendItems(ctx, session, items, false); err != nil {
+				return err
+			}
+			items = nil
+		}
+	}
+	return m.sendItems(ctx, session, items, true)
+}
+
+// logEnd is the report of a partition without a leader. It counts only in the session in which it was read.
+type logEnd struct {
+	session string
+	item    inventoryItem
+	result  chan error
+}
+
+func (m *Member) sendLogEnds(ctx context.Context) {
+	for {
+		var batch []logEnd
+		select {
+		case e := <-m.logEnds:
+			batch = append(batch, e)
+		case <-ctx.Done():
+			return
+		}
+		for len(batch) < maxInventoryItems && len(m.logEnds) > 0 {
+			batch = append(batch, <-m.logEnds)
+		}
+		var items []inventoryItem
+		session := batch[len(batch)-1].session
+		for _, e := range batch {
+			if e.session == session {
+				items = append(items, e.item)
+			}
+		}
+		err := m.sendItems(ctx, session, items, false)
+		for _, e := range batch {
+			if e.session == session {
+				e.result <- err
+			} else {
+				e.result <- errors.New("the session has changed")
+			}
+		}
+	}
+}
+
+func (m *Member) sendLoad(ctx context.Context) {
+	type item struct {
+		Partition
+		Stats map[string]float64 `json:"stats"`
+	}
+	reporter, ok := m.broker.(LoadReporter)
+	for ok && sleep(ctx, loadInterval, nil) {
+		session := m.status.Load().session
+		if session == "" {
+			continue
+		}
+		own, partitions, err := reporter.Load()
+		items := []item{}
+		for p, stats := range partitions {
+			if l, err := m.Leader(p.Topic, p.Number); err == nil && l.partition == p {
+				items = append(items, item{p, stats})
+			}
+		}
+		for from := 0; err == nil && (from == 0 || from < len(items)); from += maxItems {
+			body := object{"partitions": page(items, from)}
+			if from+maxItems >= len(items) && own != nil {
+				body["stats"] = own // A new Raft leader starts to balance once it has these, so they go last.
+			}
+			err = m.send(ctx, session, m.path("/stats"), nil, body, nil)
+		}
+		m.note("report the load", err)
+	}
+}
+
+// confirm asks the Raft leader what this broker is to a partition.
+func (m *Member) confirm(ctx context.Context, p Partition, query url.Values) (confirmation, error) {
+	var c confirmation
+	query.Set("id", p.TopicID)
+	query.Set("member", m.config.ID)
+	path := fmt.Sprintf("/v1/confirm/topics/%s/partitions/%d", p.Topic, p.Number)
+	err := call(ctx, m.api, requestTimeout, client.Request{Path: path, Query: query}, &c)
+	if err == nil && (!c.Confirmed || c.Holds == nil) {
+		err = errors.New("the response is not a confirmation")
+	}
+	return c, err
+}

@@ -1,0 +1,101 @@
+package member
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"net/url"
+	"strconv"
+	"sync/atomic"
+
+	"veena/client"
+)
+
+// cursor turns a session's streams into atomic changes that never move backwards.
+type cursor struct {
+	m        *Member
+	session  string
+	index    uint64
+	mustList bool
+	change   changed // not yet complete
+	isLive   atomic.Bool
+}
+
+func (c *cursor) decode(event client.Event) error {
+	switch {
+	case event.Domain == "assignments":
+		var a assignment
+		err := json.Unmarshal(event.Record, &a)
+		if event.Op == "put" {
+			c.change.assignments = append(c.change.assignments, a)
+		} else {
+			c.change.assignments = append(c.change.assignments, assignment{Partition: a.Partition})
+		}
+		return err
+	case event.Domain == "topics" && event.Op == "put":
+		var topic client.Topic
+		err := json.Unmarshal(event.Record, &topic)
+		c.change.topics = append(c.change.topics, topic)
+		return err
+	case event.Domain == "members" && event.Op == "put":
+		var member struct {
+			Addr   string `json:"addr"`
+			Prompt uint64 `json:"prompt"`
+		}
+		err := json.Unmarshal(event.Record, &member)
+		if c.m.addrs.Store(event.Key, member.Addr); event.Key == c.m.config.ID {
+			c.change.prompt = member.Prompt
+		}
+		return err
+	}
+	return nil
+}
+
+func (c *cursor) handle(event client.Event) error {
+	if c.mustList && event.Index < c.index {
+		return errors.New("the server is behind the previous one")
+	}
+	if err := c.decode(event); err != nil {
+		return err
+	}
+	if !event.More && event.Index >= c.index {
+		c.change.session, c.change.index, c.change.isComplete = c.session, event.Index, c.mustList
+		c.m.post(c.change)
+		c.change, c.index, c.mustList = changed{}, event.Index, false
+		c.isLive.Store(true)
+	}
+	return nil
+}
+
+func (m *Member) watch(ctx context.Context, session terms) {
+	c := &cursor{m: m, session: session.Session, mustList: true}
+	for ctx.Err() == nil {
+		query := url.Values{"domains": {"assignments,members,topics,schemas"}, "cluster": {session.Cluster},
+			"member": {m.config.ID}, "topics_of": {m.config.ID}}
+		if c.mustList {
+			query.Set("initial", "true")
+		} else {
+			query.Set("since", strconv.FormatUint(c.index, 10))
+		}
+		c.change = changed{}
+		c.isLive.Store(false)
+		stream, cancel := context.WithCancel(ctx)
+		go func() {
+			for stream.Err() == nil {
+				select {
+				case <-m.watchDue:
+					if c.isLive.Load() { // A long list must get the time to finish.
+						cancel()
+					}
+				case <-stream.Done():
+				}
+			}
+		}()
+		err := m.note("watch", m.api.Watch(stream, client.Request{Path: "/v1/watch", Query: query}, c.handle))
+		c.mustList = c.mustList || client.Code(err) == "compacted"
+		if stream.Err() == nil {
+			sleep(ctx, retryDelay, nil)
+		}
+		cancel()
+	}
+}

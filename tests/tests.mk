@@ -169,9 +169,11 @@ fixtures: $(CLUSTER_HELPERS) $(OLD_VEENAD) ## Write tests/fixtures/VERSION with 
 	$(call LUA_PATHS,release) $(OLD_ENV) $(LUA) tests/fixtures/write.lua $$(awk 'END { print $$1 }' tests/releases.txt)
 
 .PHONY: chaos
-chaos: all $(CLUSTER_HELPERS) ## Inject faults into servers, then into data nodes, for T seconds each
+chaos: all $(CLUSTER_HELPERS) ## Inject faults into servers, then into brokers, for T seconds each
 	CHAOS_S=$(T) $(call LUA_PATHS,release) VEENAD=$(B)/veenad VEENA=$(B)/veena $(BUSTED) --output=TAP \
 		--filter-out=0.1.0 tests/cluster/chaos_spec.lua tests/cluster/durability_spec.lua
+	$(B)/veena conformance contrib/go/cmd/example-broker/conformance.lua --random $(T)s
+	$(B)/veena conformance contrib/datanode/conformance.lua --random $(T)s
 
 .PHONY: soak
 soak: all $(CLUSTER_HELPERS) ## Load a cluster for T seconds and fail if its resource use grows

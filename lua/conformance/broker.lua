@@ -29,11 +29,24 @@ local DISK_TIMEOUT_S = 60
 ---@field claimed boolean? a task of the random mode is using it
 ---@field frozen boolean?
 ---@field accused boolean? it has reported a leader as unreachable
+---@field session string? once this process has registered
+---@field heartbeat_at number? when it last sent one
 ---@field may_exit boolean? the protocol allows this process to give up
 local Broker = {}
 Broker.__index = Broker
 
 local broker = {}
+
+local function observe(b, direction, bytes)
+  if direction == "request" then
+    b.accused = b.accused or bytes:find('"leader_unreachable"', 1, true) ~= nil
+    b.heartbeat_at = bytes:find("^POST %S*/heartbeat") and kit.now() or b.heartbeat_at
+  else
+    local code = bytes:match('"code":"([%w_]+)"')
+    b.may_exit = b.may_exit or code == "session_replaced" or code == "store_changed" or code == "member_removed"
+    b.session = bytes:find('"registration":', 1, true) and bytes:match('"session":"(%x+)"') or b.session
+  end
+end
 
 ---@param w conformance.World
 ---@param id string
@@ -51,11 +64,7 @@ function broker.new(w, id)
     urls[i] = ("http://%s:%d"):format(w.host, link_port)
   end
   b.urls = table.concat(urls, ",")
-  function b.link.observe(direction, bytes)
-    local code = direction == "response" and bytes:match('"code":"([%w_]+)"')
-    b.accused = b.accused or direction == "request" and bytes:find('"leader_unreachable"', 1, true) ~= nil
-    b.may_exit = b.may_exit or code == "session_replaced" or code == "store_changed" or code == "member_removed"
-  end
+  b.link.observe = function(direction, bytes) observe(b, direction, bytes) end
   kit.run{ "mkdir", "-p", b.dir }
   return b
 end
@@ -69,7 +78,7 @@ function Broker:start()
   local argv = self.world.adapter.start(self)
   assert(type(argv) == "table" and argv[1], "the adapter's `start` must return a command line")
   self.world:note("start %s%s", self.id, self.accept_data_loss and ", accepting the loss of its data" or "")
-  self.process, self.may_exit = process.start(self.world, argv, self:log_path()), nil
+  self.process, self.may_exit, self.session = process.start(self.world, argv, self:log_path()), nil, nil
 end
 
 -- Also cleans up after a process that has ended.

@@ -165,12 +165,9 @@ local function damage_disk(w, roll, round)
   end
   linger(w, roll)
   b.accept_data_loss = kind == "empty" or nil
-  local before = (w:wait(b.id .. " is not a member", function() return w:member(b) end)).store_id
   b:start()
   round.calm = true
-  w:wait(b.id .. " did not register its new disk", function()
-    return kind ~= "empty" or (w:member(b) or { store_id = before }).store_id ~= before
-  end, "store")
+  w:wait(b.id .. " did not register", function() return b.session end, "register")
   b.accept_data_loss = nil
   wait_all_healthy(w)
   round.calm = false

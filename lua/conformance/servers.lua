@@ -94,6 +94,7 @@ function Servers:start(server, ...)
     "--http", w.host .. ":" .. server.http_port, "--cluster", w.host .. ":" .. server.cluster_port,
     "--admin-password-file", w.dir .. "/password", "--cluster-secret-file", w.dir .. "/secret",
     "--own-partitions", "off", "--member-heartbeat-ms", "300", "--http-threads", "1", "--log-format", "text",
+    "--http-request-ms", "600000", -- The connection of a request that a proxy holds back must stay open.
     table.unpack(... and { ... } or { "--peers", table.concat(peers, ",") }) }, server.dir .. ".log")
 end
 

@@ -53,7 +53,7 @@ return {
   { name = "freeze", title = "Stay frozen across a restart", run = function(w)
     local p = w:create{ replicas = 1 }
     local source, _, let_complete = stall_move(w, p)
-    source:kill()
+    source:stop() -- After a crash, veena would restart the move.
     source:start()
     traffic.probe(w, source, p, 2.5) -- The completion would lose what the source acknowledges now.
     let_complete()

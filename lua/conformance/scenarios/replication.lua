@@ -1,5 +1,6 @@
 -- Scenarios for the leaders and followers of replicated partitions.
 
+local kit = require "veena.conformance.kit"
 local traffic = require "veena.conformance.traffic"
 
 local REPORTS = "^/v1/replicas/fetch"
@@ -164,5 +165,44 @@ return {
     end)
     w:wait_writes(p)
     leader:kill()
+  end },
+
+  { name = "accuse", title = "Accuse a leader that is unreachable", run = function(w)
+    w:require_feature(w.brokers[1], "early_handover")
+    local p = w:create{ replicas = 3 }
+    local a = w:assignment(p)
+    -- Without a failover, the followers have all the time that they need.
+    w.servers:call("POST", "/v1/control/failover/pause", { reason = "conformance scenario" })
+    a.followers[1].accused, a.followers[2].accused = false, false
+    a.leader:kill()
+    w:wait("no follower accused its leader", function() return a.followers[1].accused or a.followers[2].accused end)
+    w.servers:call("POST", "/v1/control/failover/resume")
+    w:wait_writes(p)
+  end },
+
+  { name = "prompt", title = "Answer a prompt with a heartbeat", run = function(w)
+    w:require_feature(w.brokers[1], "early_handover")
+    local p = w:create{ replicas = 3 }
+    local a = w:assignment(p)
+    local leader, accuser, patience_s = a.leader, a.followers[1], w.options.patience_s
+    w.servers:call("PATCH", "/v1/settings", { member_heartbeat_ms = 60000, failover_after_s = 600, dead_after_s = 600 })
+    w:wait(leader.id .. " did not slow its heartbeats", function()
+      return leader.heartbeat_at and kit.now() - leader.heartbeat_at > 1
+    end)
+    local before = leader.heartbeat_at
+    w:note("accuse %s in the name of %s", leader.id, accuser.id)
+    w:wait("veena did not accept the accusation", function()
+      return w.servers:try("POST", ("/v1/cluster/members/%s/faults"):format(accuser.id), { sequence = 1 << 20,
+        replicas = { { topic = p.topic, topic_id = p.topic_id, partition = p.partition, leader_epoch = a.leader_epoch,
+          state = "leader_unreachable", reason = "conformance scenario" } },
+      }, { header = ("X-Veena-Session: %s:%s"):format(accuser.id, accuser.session) })
+    end)
+    while leader.heartbeat_at == before do
+      if kit.now() - before > math.min(patience_s, 30) then
+        w:fail(leader.id .. " sent no heartbeat after its prompt")
+      end
+      w:sleep(0.05)
+    end
+    accuser:kill() -- A registration withdraws the accusation.
   end },
 }

@@ -14,7 +14,7 @@ return {
   { name = "register", title = "Register at every start", run = function(w)
     local member = assert(w:member(w.brokers[1]))
     local features = " " .. table.concat(member.features or {}, " ") .. " "
-    for _, feature in ipairs{ "lease", "min_in_sync", "fencing", "log_ends" } do
+    for _, feature in ipairs{ "protocol_3", "lease", "min_in_sync", "fencing", "log_ends" } do
       if not features:find(" " .. feature .. " ", 1, true) then
         w:fail("b1 registered without the feature " .. feature)
       end
@@ -42,15 +42,11 @@ return {
     local b = w:assignment(p).leader
     b:kill()
     b:wipe_disk()
-    local version = w:assignment(p).version
     b:start()
-    w:wait(b.id .. " did not try to register", function()
-      local a = w:assignment(p)
-      if not b.may_exit and a.version > version and a.in_sync[b.id] and a.leader ~= b and p.route ~= b.id then
-        w:fail(b.id .. " passed an empty disk off as its old one")
-      end
-      return b.may_exit
-    end)
+    w:wait(b.id .. " did not try to register", function() return b.may_exit or b.session end)
+    if b.session then
+      w:fail(b.id .. " passed an empty disk off as its old one")
+    end
     b:kill()
     b.accept_data_loss = true
     b:start()

@@ -1,0 +1,156 @@
+-- `veena conformance` passes our brokers, and catches a broken one for each rule. The short form runs a sample.
+
+local harness = require "cluster.harness"
+local history = require "conformance.history"
+local json = require "dkjson"
+local proc = harness.proc
+
+local VEENA = os.getenv("VEENA") or "build/veena"
+local BIN = VEENA:match("^(.*/)")
+local EXAMPLE = "contrib/go/cmd/example-broker/conformance.lua"
+local DATANODE = "contrib/datanode/conformance.lua"
+local RANDOM_S = harness.scaled(6, 240)
+local SEED = tonumber(os.getenv("CHAOS_SEED")) or os.time()
+local FAULTS = dofile "tests/conformance/faults.lua"
+local NO_CLUSTER = { nodes = 1, start = false }
+
+local runs = 0
+
+-- Returns the pid, and a function that waits for the exit status and returns it with the output.
+local function start(c, env, ...)
+	runs = runs + 1
+	local out = ("%s/run-%d"):format(c.dir, runs)
+	local pid = c:spawn { "sh", "-c", 'exec "$@" 2>"$0.progress"', out, VEENA, "conformance", out = out,
+		env = { "TMPDIR=" .. c.dir, table.unpack(env) }, ... }
+	return pid, function()
+		local status = proc.wait(pid, (RANDOM_S + 1800) * 1000)
+		return status, harness.read(out), harness.read(out .. ".progress")
+	end
+end
+
+-- Runs the named scenarios, or all in the full form, beside the random mode.
+local function expect_pass(c, adapter, sample, may_skip)
+	local args = { adapter, "--json", "--jobs", "3" }
+	for _, name in ipairs(harness.scaled(sample, {})) do table.move({ "--scenario", name }, 1, 2, #args + 1, args) end
+	local waits = { select(2, start(c, {}, table.unpack(args))),
+		(select(2, start(c, {}, adapter, "--json", "--random", RANDOM_S .. "s", "--seed", tostring(SEED)))) }
+	for _, wait in ipairs(waits) do
+		local status, out, progress = wait()
+		assert(status == 0, progress .. out)
+		local report = json.decode(out)
+		assert(report.passed > 0 and report.acknowledged > 0 and (may_skip or report.skipped == 0), progress)
+	end
+end
+
+local function write_adapter(c, source)
+	assert(assert(io.open(c.dir .. "/adapter.lua", "w")):write(source)):close()
+	return c.dir .. "/adapter.lua"
+end
+
+local function count_processes(c)
+	local pgrep <close> = assert(io.popen(("pgrep -cf '%s/[v]eena-conformance-'"):format(c.dir)))
+	return pgrep:read("n")
+end
+
+describe("the conformance tester", function()
+	harness.case("passes the Go example", NO_CLUSTER, function(c)
+		expect_pass(c, EXAMPLE, { "shutdown", "marker", "truncate", "accuse", "freeze", "inventory" })
+	end)
+
+	harness.case("passes the data node", NO_CLUSTER, function(c)
+		expect_pass(c, DATANODE, { "shutdown", "log-end", "move" })
+	end)
+
+	harness.case("passes the Redis driver", NO_CLUSTER, function(c)
+		expect_pass(c, "contrib/redis/conformance.lua", { "shutdown", "truncate" }, true)
+	end)
+
+	harness.case("catches a broken broker", NO_CLUSTER, function(c)
+		local sample, running = { records = true, lease = true, move = true }, {}
+		local function finish_oldest()
+			local row, wait = table.unpack(table.remove(running, 1))
+			local status, out = wait()
+			local result = json.decode(out).results[1]
+			assert(status == 1 and result.message:find(row[5]), row[1] .. ": " .. out)
+			assert.equal(row[1], result.rule.name)
+			assert.matches("--scenario " .. row[1], result.repeat_with, 1, true)
+			assert.is_true(#result.timeline > 0)
+		end
+		for _, row in ipairs(FAULTS) do
+			if harness.scaled(sample[row[1]], true) then
+				running[#running + 1] = { row, (select(2, start(c, { "EXAMPLE_BROKER=" .. BIN .. "broken-broker",
+					"BROKEN_RULE=" .. row[1] }, EXAMPLE, "--json", "--patience", "25s", "--scenario", row[1]))) }
+			end
+			if #running == 3 then finish_oldest() end
+		end
+		while running[1] do finish_oldest() end
+	end)
+
+	harness.case("has a documented rule and a broken broker for each scenario", NO_CLUSTER, function(c)
+		local scenarios, rules = json.decode((select(2, select(2, start(c, {}, "--list", "--json"))()))).scenarios, {}
+		for heading in harness.read("docs/reference/protocol.md"):gmatch("\n### (%d+%. [^\n]+)") do
+			rules[#rules + 1] = heading
+		end
+		assert.same({ #scenarios, #scenarios }, { #rules, #FAULTS })
+		for i, s in ipairs(scenarios) do
+			assert.same({ ("%d. %s"):format(s.number, s.title), s.name }, { rules[i], FAULTS[i][1] })
+		end
+	end)
+
+	harness.case("explains a wrong adapter, a broker that exits and a skip", NO_CLUSTER, function(c)
+		local base = "return { append = print, read = print, start = function() return { %s } end, %s }"
+		for _, case in ipairs {
+			{ "return 1", 2, "must return a table" }, { "return {", 2, "adapter.lua:1:" },
+			{ "return { start = print }", 2, 'no function "append"' },
+			{ base:format("", "reed = 1"), 2, 'unknown field "reed"' },
+			{ base:format("'/no/broker'", ""), 3, "cannot run /no/broker" },
+			{ base:format("'sh', '-c', 'echo bad flag; exit 7'", ""), 1, "exited with status 7: bad flag.*protocol.md#1%-keep" },
+			{ base:format("", "skip = { records = 'not yet' }"), 0, "1 skipped %(records%).*not yet" },
+		} do
+			local status, out, progress = select(2, start(c, {}, write_adapter(c, case[1]), "--scenario", "1"))()
+			assert.matches(case[3], out .. progress)
+			assert.equal(case[2], status)
+		end
+	end)
+
+	harness.case("leaves no process behind, even after kill -9", NO_CLUSTER, function(c)
+		local adapter = write_adapter(c, [[return { append = print, read = print, start = function(b)
+			return { "sh", "-c", "sh -c 'sleep 600; :' $0 & wait", b.dir } end }]])
+		for _, signal in ipairs { proc.SIGTERM, proc.SIGKILL } do
+			local pid, wait = start(c, {}, adapter)
+			harness.eventually(30000, "three servers and six shells run", function() return count_processes(c) == 9 end)
+			proc.kill(pid, signal)
+			assert.equal(signal == proc.SIGTERM and 3 or nil, (wait()))
+			harness.eventually(10000, "they end", function() return count_processes(c) == 0 end)
+		end
+	end)
+
+	it("finds values that are lost, duplicated, reordered or invented", function()
+		local writes = { { value = "a", started = 1, acknowledged = 3 }, { value = "b", started = 2, acknowledged = 4 },
+			{ value = "c", started = 5 } }
+		for _, log in ipairs { { "a", "b" }, { "b", "a", "c" } } do assert.is_nil((history.check(writes, log))) end
+		for problem, log in pairs { ["lost 1 of 2"] = { "a", "c" }, twice = { "a", "b", "c", "c" },
+			["b after c"] = { "a", "c", "b" }, ["never written"] = { "a", "b", "d" } } do
+			assert.matches(problem, (history.check(writes, log)))
+		end
+	end)
+end)
+
+describe("the broker demo", function()
+	harness.case("takes writes and cleans up", NO_CLUSTER, function(c)
+		local port = harness.eventually(5000, "consecutive ports", function()
+			local free = proc.free_ports(5)
+			return free[5] == free[1] + 4 and free[1]
+		end)
+		local out = c.dir .. "/out"
+		local pid = c:spawn { "contrib/go/demo", out = out, env = { "PORT=" .. port, "TMPDIR=" .. c.dir, "BIN=" .. BIN } }
+		local consume = harness.eventually(30000, "the instructions", function()
+			return harness.read(out):match("(%S+ consume [^\n]*)\n.*Ctrl%-C")
+		end)
+		local values <close> = assert(io.popen((consume:gsub("%-%-follow", ""))))
+		assert.matches("^%d%d:%d%d:%d%d\n", values:read("a"))
+		proc.kill(pid, proc.SIGTERM)
+		assert.equal(0, proc.wait(pid, 30000))
+		assert.is_nil((io.open(harness.read(out):match("removes (%S+)%.\n"))))
+	end)
+end)

@@ -1,0 +1,27 @@
+-- Writes an overlay for `go build` that adds the faults of faults.lua. The variable BROKEN_RULE then selects one.
+--
+--   lua5.4 overlay.lua SOURCE_TREE OUTPUT_DIR
+
+local tree, out = ...
+local texts, packages, entries = {}, {}, {}
+
+local function add(path, text)
+	local copy = out .. "/" .. path:gsub("/", "_")
+	assert(assert(io.open(copy, "wb")):write(text)):close()
+	entries[#entries + 1] = ("%q: %q"):format(tree .. "/contrib/go/" .. path, copy)
+end
+
+for _, row in ipairs(dofile(tree .. "/tests/conformance/faults.lua")) do
+	local rule, path, old, new = table.unpack(row)
+	local text = texts[path] or assert(io.open(tree .. "/contrib/go/" .. path)):read("a")
+	local from, to = text:find(old, 1, true)
+	assert(from and not text:find(old, to + 1, true), ("%s: %s must contain %q once"):format(rule, path, old))
+	texts[path] = text:sub(1, from - 1) .. new:gsub("BROKEN", ("(brokenRule == %q)"):format(rule)) .. text:sub(to + 1)
+	packages[path:match("^(.*)/")] = text:match("\npackage (%w+)") or text:match("^package (%w+)")
+end
+for path, text in pairs(texts) do add(path, text) end
+for dir, name in pairs(packages) do
+	add(dir .. "/broken.go", ('package %s\nimport "os"\nvar brokenRule = os.Getenv("BROKEN_RULE")\n'):format(name))
+end
+local overlay <close> = assert(io.open(out .. "/overlay.json", "wb"))
+assert(overlay:write('{"Replace": {', table.concat(entries, ", "), "}}\n"))

@@ -4713,6 +4713,7 @@ components:
         failover_after_s: { type: integer, format: int64 }
         max_moves: { type: integer, format: int64 }
         max_partitions: { type: integer, format: int64 }
+        max_transfers: { type: integer, format: int64 }
         member_heartbeat_ms: { type: integer, format: int64 }
         min_voters: { type: integer, format: int64 }
         replica_lag: { type: integer, format: int64 }
@@ -4726,6 +4727,7 @@ components:
         failover_after_s: { type: integer, format: int64, maximum: 3600, minimum: 1, nullable: true }
         max_moves: { type: integer, format: int64, maximum: 1000, minimum: 0, nullable: true }
         max_partitions: { type: integer, format: int64, maximum: 4096, minimum: 3, nullable: true }
+        max_transfers: { type: integer, format: int64, maximum: 1000, minimum: 1, nullable: true }
         member_heartbeat_ms: { type: integer, format: int64, maximum: 60000, minimum: 50, nullable: true }
         min_voters: { type: integer, format: int64, maximum: 64, minimum: 1, nullable: true }
         replica_lag: { type: integer, format: int64, maximum: 1000000000, minimum: 0, nullable: true }

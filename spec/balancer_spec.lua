@@ -158,6 +158,25 @@ describe("the balancer", function()
     within(180, 200, transfers, "transfers in a rolling restart")
   end)
 
+  it("limits leadership transfers by max_transfers, not by max_moves", function()
+    local f = Fleet.new("abc", { max_moves = 1, max_transfers = 40 }):create(3, 100, 3)
+    for a in f.c:owned(f.ids[1]) do
+      f.c:apply({ { topic = a.topic, partition = a.partition, leader = f.ids[2] } }, true)
+    end
+    assert.equal(40, #f:plan())
+    assert.same({ 0, 100 }, { f:settle() })
+  end)
+
+  it("adds a replica although a replaced leader has not handed over", function()
+    local f = Fleet.new("")
+    f.c = require("veena.spec").cluster{ members = { { id = "a" }, { id = "b" }, { id = "c" } },
+      topics = { { name = "t", partitions = 1, replicas = 3 } },
+      assignments = { { topic = "t", partition = 0, owner_id = "a",
+        replicas = { { id = "a", in_sync = true }, { id = "b", in_sync = true, replaces = "a" } } } } }
+    f:settle()
+    assert.equal(3, #f.c:assignment("t", 0).replicas)
+  end)
+
   it("places 108 x 3 on 1,000 brokers within a request's budget", function()
     local f = Fleet.new(("abcc"):rep(250)):create(2, 108, 3)
     within(0, 1000000, f.placed.instructions, "instructions to place 108 x 3")

@@ -11,7 +11,7 @@ local failover = veena.shipped("failover")
 function Fleet.new(racks, options)
   options = options or {}
   local f = setmetatable({ ids = {}, rack = {}, topics = {}, instructions = 0,
-    c = veena.cluster{ settings = { max_moves = options.max_moves or 64 } },
+    c = veena.cluster{ settings = { max_moves = options.max_moves or 64, max_transfers = options.max_transfers } },
     placement = veena.shipped("placement", options.placement),
     rebalance = veena.shipped("rebalance", options.rebalance) }, Fleet)
   f:add(racks)

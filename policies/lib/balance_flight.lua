@@ -59,7 +59,7 @@ local function hand_over(plan, p)
       best = m
     end
   end
-  if best and plan.slots > 0 and p.leader.responsive then
+  if best and plan.slots > 0 and plan.transfers ~= 0 and p.leader.responsive then
     model.transfer(plan, p, best, ("the replica on %s has been replaced"):format(p.leader.id))
   end
 end

@@ -10,6 +10,7 @@
 ---@field cost? fun(plan: table, p: table, m: balance.Member, from: balance.Member?): number later goals never raise it
 ---@field accepts? fun(plan: table, p: table, from: balance.Member, to: balance.Member): any vets later goals' moves
 ---@field plan? fun(plan: table) plans moves
+---@field only_transfers? boolean it needs no move slot; `plan.slots` is then what is left of max_transfers
 ---@field urgent? boolean it also plans when `calm` is set, and ignores the cool-down
 
 local DISK_MARGIN = 0.05 -- balancing stays this far below max_disk, so that growth does not move a partition back
@@ -155,7 +156,7 @@ function topics.plan(plan)
 end
 
 -- Members lead their share of the replicated partitions.
-local leaders = { name = "leaders" }
+local leaders = { name = "leaders", only_transfers = true }
 
 ---@param plan table
 function leaders.plan(plan)

@@ -73,8 +73,8 @@ local function find_chain(plan, to, seen)
   for _, step in ipairs(queue) do
     local m = step.member
     local best = plan.work > 0 and best_link(plan, m, to)
-    if not best and (plan.work <= 0 or plan.moving > 0) then
-      return -- the moves may yet open a direct way
+    if not best and (plan.work <= 0 or plan.moving > 0 or plan.has_direct and plan.slices > 1) then
+      return -- the moves, or another slice, may yet open a direct way
     end
     for _, link in ipairs(best and { best } or list_links(plan, m)) do
       local p = (best or not seen[link.leader]) and find_partition(plan, link, m)
@@ -93,9 +93,10 @@ end
 local function transfer_along(plan, step, to)
   local reason = ("%s leads %d, %s only %d"):format(step.member.id, step.member.leads, to.id, to.leads)
   if step.length > plan.slots and (plan.weighted or #plan.intents > 0) then
-    model.note(plan, "max_moves", "%s", reason)
+    model.note(plan, "max_transfers", "%s", reason)
     return false
   end
+  plan.has_direct = plan.has_direct or step.length == 1
   while step.p and plan.slots > 0 do
     model.transfer(plan, step.p, step.next.member, reason)
     step = step.next

@@ -23,6 +23,7 @@ model.WORK = 3000000 -- per goal, roughly in instructions
 local READ_WORK, CHECK_WORK, ALLOWED_WORK = 500, 120, 400
 local SLICE = 4000     -- partitions of one member to read at a time
 local SLOT_TOPICS = 16 -- topics in a slice for each move slot
+local TRANSFERS_PER_SLOT = 4 -- transfers that need as many topics to choose from as one move
 local DEAD_S = 120     -- how long a move waits for a dead source or target
 local NOISE = 0.001    -- differences below this fraction of a disk are not worth a move
 
@@ -140,7 +141,8 @@ function model.partition(plan, name, number, record)
   for _, r in ipairs(a.replicas or {}) do
     local m = plan.by_id[r.id]
     p.members[#p.members + 1] = m
-    p.busy = p.busy or r.coming or r.replaces and model.is_replacing(plan, r)
+    -- If the topic's replica count was raised meanwhile, no surplus review will finish the replacement.
+    p.busy = p.busy or r.coming or r.replaces and #a.replicas > topic.replicas and model.is_replacing(plan, r)
     p.degraded = p.degraded or not (r.in_sync and m and m.responsive) or r.lagging
   end
   plan.partitions[name][number], plan.read[#plan.read + 1] = p, p
@@ -165,8 +167,14 @@ end
 ---Returns the member's partitions with the least load, as cluster:lightest lists them.
 ---@param plan table
 ---@param m balance.Member
+---@param in_slice boolean? only those of the current slice of topics
 ---@return table
-function model.lightest(plan, m)
+function model.lightest(plan, m, in_slice)
+  if in_slice then
+    local holdings = model.holdings(plan, m)
+    holdings.light = holdings.light or plan.cluster:lightest(m.id, plan.options.metric, plan.slice, plan.slices)
+    return holdings.light
+  end
   if not m.light then
     m.light = plan.cluster:lightest(m.id, plan.options.metric)
     model.charge(plan, READ_WORK + math.min(4 * (m.singles + m.replicas), model.WORK / 10))
@@ -349,6 +357,7 @@ end
 function model.transfer(plan, p, to, reason)
   model.emit(plan, p, { leader = to.id, reason = reason })
   p.leader.leads, to.leads, plan.slots = p.leader.leads - 1, to.leads + 1, plan.slots - 1
+  plan.transfers = plan.transfers and plan.transfers - 1
 end
 
 -- ---- reading the cluster ----
@@ -364,6 +373,8 @@ function model.new(cluster, options, goals)
     holders = {}, bytes = 0, moving = 0, work = model.WORK, slots = cluster:setting("max_moves"),
     has_allowed = cluster.has_allowed, now = cluster.now, used_bytes = 0, used_by = 0,
     seed = (cluster.index + math.floor(cluster.now)) * 0x9e3779b97f4a7c15 >> 34 }
+  local has_limit, limit = pcall(cluster.setting, cluster, "max_transfers") -- older commands run this text too
+  plan.transfers = has_limit and plan.slots > 0 and limit or nil
   local wait = cluster:setting("failover_after_s")
   for i = 1, #members do
     local m = members[i]
@@ -408,17 +419,37 @@ local function set_sizes(plan, pool)
   pool.tolerance = math.max(pool.mean * plan.options.tolerance, (capacity or 0) * NOISE)
 end
 
----Prepares for the goals, once the free move slots are known. Few slots need few topics to choose from, so the slices
----are thinner then.
----@param plan table
-function model.prepare(plan)
-  local overview, most = plan.cluster:overview(), 0
+-- Few slots need few topics to choose from, so the slices are thinner then.
+local function set_slices(plan, slots)
+  local most = 0
   for _, m in ipairs(plan.members) do
-    most = math.max(most, m.singles + m.replicas)
+    most, m.slice = math.max(most, m.singles + m.replicas), nil
   end
-  local thin = math.min(most, overview.topics) // (SLOT_TOPICS * math.max(plan.slots, 8))
+  local thin = math.min(most, plan.cluster:overview().topics) // (SLOT_TOPICS * math.max(slots, 8))
   plan.slices, plan.is_large = math.max(most // SLICE + 1, thin), most * #plan.members > SLICE
   plan.slice = plan.seed % plan.slices + 1
+end
+
+---Runs a goal that plans only transfers. They have their own limit, which it sees as `plan.slots`.
+---@param plan table
+---@param run fun(plan: table)
+function model.with_transfers(plan, run)
+  if not plan.transfers then
+    return run(plan)
+  end
+  local slots = plan.slots
+  plan.slots, plan.transfers = plan.transfers, nil
+  set_slices(plan, plan.slots // TRANSFERS_PER_SLOT)
+  run(plan)
+  plan.slots, plan.transfers = slots, plan.slots
+  set_slices(plan, slots)
+end
+
+---Prepares for the goals, once the free move slots are known.
+---@param plan table
+function model.prepare(plan)
+  local overview = plan.cluster:overview()
+  set_slices(plan, plan.slots)
   model.renew(plan)
   if overview.has_load or plan.has_own_goals or plan.options.pool_tag ~= "" then
     model.survey(plan) -- otherwise repairs need none, and they may use up the slots

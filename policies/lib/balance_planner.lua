@@ -48,13 +48,17 @@ local function run_goals(plan)
   end
   model.prepare(plan)
   for position, goal in ipairs(plan.goals) do
-    if goal.plan and plan.slots > 0 and (goal.urgent or not is_calm) then
+    if goal.plan and (goal.only_transfers and plan.transfers or plan.slots) > 0 and (goal.urgent or not is_calm) then
       local moving = plan.moving
       plan.goal, plan.position = goal, position
       if not goal.urgent then
         model.survey(plan)
       end
-      goal.plan(plan)
+      if goal.only_transfers then
+        model.with_transfers(plan, goal.plan)
+      else
+        goal.plan(plan)
+      end
       if plan.is_paused or plan.moving > moving and plan.work <= model.WORK / 2 then
         return -- the goal may have more to do, so later goals would plan on counts that are about to change
       end
@@ -91,7 +95,7 @@ function planner.run(cluster, options, replicated, reserved)
   local plan = model.new(cluster, options, (assert(goals.resolve(options.goals))))
   plan.replicated, plan.slots = replicated, plan.slots - (reserved or 0)
   flight.review(plan)
-  if plan.slots > 0 then
+  if plan.slots > 0 or (plan.transfers or 0) > 0 then
     run_goals(plan)
   end
   return plan, explain(plan)

@@ -12,6 +12,7 @@ local search = {}
 local SETTLE_S = 600 -- a partition that moved this recently is not moved again just to spread its topic
 local PROBE = 20     -- partitions to examine for each random pair of members
 local MANY = 100     -- topics on one member from which ranking them is costly
+local THIN = 8       -- slices from which a search of one is worth trying before that of a whole member
 local REFUNDS = 8e6  -- work that a plan gets back for searches that found a move
 
 ---Returns how many more replicas of the topic `from` has than `to`, relative to their weights.
@@ -125,9 +126,9 @@ end
 
 -- Once the load is even, only light partitions can move, and a search by topic would read all the others first.
 -- Returns a partition, or nil and true if no partition beyond the list can move either.
-local function pick_light(plan, from, to, query)
+local function pick_light(plan, from, to, query, in_slice)
   local limit = plan.load_limit(plan, from, to)
-  for _, at in ipairs(model.lightest(plan, from)) do
+  for _, at in ipairs(model.lightest(plan, from, in_slice)) do
     if at.load > limit then
       return query.fallback, true
     end
@@ -180,7 +181,10 @@ local function try_pair(plan, measure, from, to, looks)
     reserve = not looks and model.WORK / 2 or 0 }
   local p, is_final
   if plan.is_large and is_too_heavy(plan, plan.survey.mean, from, to) then
-    p, is_final = pick_light(plan, from, to, query)
+    p = plan.slices >= THIN and not from.light and pick_light(plan, from, to, query, true)
+    if not p then
+      p, is_final = pick_light(plan, from, to, query)
+    end
   end
   p = p or not is_final and (measure.is_load and pick_by_load or pick)(plan, from, to, query)
   if p then

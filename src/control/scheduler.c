@@ -243,7 +243,7 @@ static bool has_moves(const struct passes *p)
 	return (fsm_count_moves(txn, &n) == 0 && n > 0) || (fsm_count_copying(txn, &n) == 0 && n > 0);
 }
 
-/* A plan visits every topic. After an empty one, a large cluster waits for the next unless a member changes. */
+/* A plan can search for long. After an empty one, a large cluster waits for the next unless a member changes. */
 static void pace_rebalance(struct passes *p, uint64_t now_ms)
 {
 	uint64_t count;

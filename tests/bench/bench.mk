@@ -30,7 +30,7 @@ bench-peers: deps-peers all $(BENCH_VEENAD) $(BENCH_PROGRAMS) $(B)/release/lib/p
 	@$(call LUA_PATHS,release) VEENAD=$(BENCH_VEENAD) BENCH=$(B)/release/bench $(LUA) tests/bench/peers.lua
 
 .PHONY: bench-fleet
-bench-fleet: $(if $(filter etcd,$(or $(BUILDS),etcd)),deps-fleet) $(BENCH_VEENAD) $(OLD_VEENAD) $(B)/release/lib/proc.so ## Benchmark the controller with simulated brokers (SIZES=100x100000 PART=rack)
+bench-fleet: all $(if $(filter etcd,$(or $(BUILDS),etcd)),deps-fleet) $(BENCH_VEENAD) $(OLD_VEENAD) $(B)/release/lib/proc.so ## Benchmark the controller with simulated brokers (SIZES=100x100000 PART=rack)
 	@$(call LUA_PATHS,release) $(OLD_ENV) BENCH=$(B)/release/bench VEENAD=$(BENCH_VEENAD) $(LUA) tests/bench/fleet.lua
 
 .PHONY: deps-fleet

@@ -12,10 +12,12 @@ local function option(name, default)
 	return list
 end
 
-local ORDER = "create list moves shutdown rack readers controller idle delete"
+local ORDER = "create list quiet restart moves shutdown rack readers controller idle delete"
 local PARTS, BUILDS = option("PART", ORDER), option("BUILDS", "old new etcd")
 local SERVERS = tonumber(option("SERVERS", "3")[1])
-local PER_TOPIC, ETCD_BATCH = 100, 128 -- the latter is etcd's default limit per transaction
+local AGENTS, QUIET_S = tonumber(option("AGENTS", "2")[1]), tonumber(option("QUIET_S", "130")[1])
+local ETCD_BATCH = 128 -- etcd's default limit per transaction
+local SAMPLE_S = 30    -- CPU time after which a slow rebalance is judged by what it has done
 local now = tasks.now
 
 local function cpu_s(node)
@@ -36,26 +38,48 @@ local function timed(f, name, work)
 	f.record(name .. ", leader CPU s", cpu_s(f.leader) - cpu)
 end
 
-local function set_max_moves(f, count)
-	f:call("PATCH", "/v1/settings", { max_moves = count })
+local function written_bytes(node)
+	return tonumber(harness.read(("/proc/%d/io"):format(node.pid)):match("\nwrite_bytes: (%d+)"))
+end
+
+-- Runs `work`. Records the slowest heartbeat of a broker without partitions, and the healthy brokers that timed out.
+local function watch_heartbeats(f, c, name, work)
+	local out, logged = ("%s/%s"):format(c.dir, (name:gsub("%W", ""))), #f.leader:log()
+	local path = "/v1/cluster/members/pulse"
+	local session = f:call("POST", "/v1/cluster/members", { id = "pulse", addr = "127.0.0.1:1", fresh = true })
+	f:call("PATCH", path, { placeable = false })
+	local pid = c:spawn { "lua5.4", "tests/bench/pulse.lua", tostring(f.leader.http_port), tostring(f.leader.pid),
+		path .. "/heartbeat", f.login .. "X-Veena-Session: pulse:" .. session:match('"session":"(%x+)"'), out = out }
+	work()
+	assert(not harness.proc.wait(pid, 0), harness.read(out))
+	harness.proc.kill(pid, harness.proc.SIGKILL)
+	local slowest, most_cpu, silent = 0, 0, 0
+	for seconds, cpu in harness.read(out):gmatch("(%S+)\t(%S+)\n") do
+		slowest, most_cpu = math.max(slowest, tonumber(seconds)), math.max(most_cpu, tonumber(cpu))
+	end
+	for id in f.leader:log():sub(logged):gmatch("broker%.silent[^\n]-member=(b%d+)") do
+		silent = silent + (f.by_id[id].up and 1 or 0)
+	end
+	f.record(name .. ", slowest heartbeat s", slowest)
+	f.record(name .. ", most CPU s per heartbeat", most_cpu)
+	f.record(name .. ", false failovers", silent)
 end
 
 local parts = {}
 
 function parts.create(f, c)
 	timed(f, "create", function()
-		tasks.each(f.partitions // PER_TOPIC, 8, function(i)
-			f:call("POST", "/v1/topics", { name = ("topic-%06d"):format(i), partitions = PER_TOPIC, replicas = 3 })
+		tasks.each(f.partitions // f.per_topic, 64, function(i)
+			f:call("POST", "/v1/topics", { name = ("topic-%06d"):format(i), partitions = f.per_topic, replicas = 3 })
 		end)
 		tasks.await("placement", function()
 			return f:call("GET", "/metrics"):find('veena_partitions{state="unplaced"} 0\n', 1, true)
 		end)
 	end)
 	f.record("anonymous memory after create, MiB", anonymous_mib(f.leader))
-	set_max_moves(f, 0) -- From here on, only a failover can replace a healthy leader.
-	f.copying = true
 	f:watch(SERVERS > 1 and c:follower() or f.leader)
-	f.copying = false
+	tasks.sleep(10) -- for the first load reports
+	f:settle(60)
 end
 
 function parts.list(f)
@@ -68,82 +92,110 @@ function parts.list(f)
 	end)
 end
 
+-- The default time includes one of the previous release's snapshots.
+function parts.quiet(f)
+	f:call("POST", "/v1/cluster/snapshot")
+	tasks.sleep(11) -- The database is synced by then.
+	local bytes, cpu, began = written_bytes(f.leader), cpu_s(f.leader), now()
+	tasks.sleep(QUIET_S)
+	f.record("idle fleet, GB written a day", (written_bytes(f.leader) - bytes) / (now() - began) * 86400 / 1e9)
+	f.record("idle fleet, % of a core", (cpu_s(f.leader) - cpu) / (now() - began) * 100)
+end
+
+-- Timed from when the broker is in sync again, so that only the rebalance is measured.
+function parts.restart(f)
+	local broker = f.brokers[4]
+	local share = broker.leads
+	f:call("POST", "/v1/control/rebalance/pause", { reason = "benchmark" })
+	broker.up = false
+	f:call("POST", broker.path .. "/leave", { mode = "restart" }, broker)
+	f:await_failover()
+	f:register(broker)
+	f:settle(60)
+	local cpu, began = cpu_s(f.leader), now()
+	f:call("POST", "/v1/control/rebalance/resume")
+	tasks.await("the leaderships", function()
+		return broker.leads >= 0.9 * share or tasks.sleep(0.05) or cpu_s(f.leader) - cpu > SAMPLE_S
+	end)
+	f.record("leaderships returned per second", broker.leads / (now() - began))
+	f.record("one returned leadership, leader CPU ms", 1000 * (cpu_s(f.leader) - cpu) / broker.leads)
+	f:settle(10)
+end
+
 function parts.moves(f)
 	local path = f.brokers[1].path .. "/decommission"
-	local count = math.min(400, f.partitions // #f.brokers)
-	f.copying, f.copied = true, 0
-	set_max_moves(f, 8)
+	local count = math.min(500, f.partitions // #f.brokers)
+	f.copied = 0
 	f:call("POST", path)
 	-- A drain starts by handing over every leadership, and the broker then rejoins those in-sync sets.
-	tasks.await("the first moves", function() return f.copied >= count // 2 and not f.reports[1] end)
+	tasks.await("the first moves", function() return f.copied >= count // 4 and f.brokers[1].leads == 0 end)
 	f.copied = 0
 	local cpu, began = cpu_s(f.leader), now()
 	tasks.await("moves", function() return f.copied >= count end)
 	f.record("instant moves per second", f.copied / (now() - began))
 	f.record("one move, leader CPU ms", 1000 * (cpu_s(f.leader) - cpu) / f.copied)
-	set_max_moves(f, 0)
 	f:call("DELETE", path)
-	tasks.sleep(1)
-	tasks.await("the last reports", function() return f.reporters == 0 end)
-	f.copying = false
+	f:settle(20)
 end
 
-function parts.shutdown(f)
+function parts.shutdown(f, c)
 	local broker = f.brokers[2]
-	broker.up = false
-	tasks.sleep(0.3)
 	f.record("shutdown, leaderships", broker.leads)
-	timed(f, "shutdown", function()
-		f:call("POST", broker.path .. "/leave", { mode = "restart" }, broker)
-		f:await_failover()
+	watch_heartbeats(f, c, "shutdown", function()
+		tasks.sleep(0.3)
+		broker.up = false
+		timed(f, "shutdown", function()
+			f:call("POST", broker.path .. "/leave", { mode = "restart" }, broker)
+			f:await_failover()
+		end)
+		f:settle(10)
 	end)
 end
 
--- Detection is the first log line about the loss. 0.1.0 writes it only after planning a batch, which favours 0.1.0.
-function parts.rack(f)
+-- Detection is the first log line about the loss. Until then, the leaders report their silent followers.
+local function lose_rack(f)
+	local logged, reports = #f.leader:log(), f.reports
 	f:silence(2)
 	tasks.sleep(9)
-	local memory, logged = anonymous_mib(f.leader), #f.leader:log()
-	f.lost, f.slowest_heartbeat, f.deposed = f:offline(), 0, 0
+	local memory, detected = anonymous_mib(f.leader), nil
+	f.lost = f:offline()
 	f.record("rack loss, leaderships", f.lost)
-	local detected
 	timed(f, "rack loss", function()
-		tasks.await("detection", function()
-			local log = f.leader:log()
-			return log:find("broker.silent", logged, true) or log:find("failover.leaders", logged, true)
-		end)
+		tasks.await("detection", function() return f.leader:log():find("broker.silent", logged, true) end)
 		detected = now()
 		f:await_failover()
 		return detected
 	end)
-	if f:under_replicated() then
-		tasks.await("evictions", function() return f:under_replicated() == f.partitions or tasks.sleep(0.05) end)
-		f.record("rack loss with in-sync changes, s", now() - detected)
-	end
+	tasks.await("evictions", function() return f:under_replicated() == f.partitions or tasks.sleep(0.05) end)
+	f.record("rack loss with in-sync changes, s", now() - detected)
 	f.record("rack loss, anonymous MiB added", anonymous_mib(f.leader) - memory)
-	tasks.sleep(2)
-	f.record("rack loss, slowest heartbeat s", f.slowest_heartbeat)
-	f.record("rack loss, false failovers", f.deposed)
+	f:settle(20)
+	f.has_silent = false
+	f.record("rack loss, replica reports", f.reports - reports)
+end
+
+function parts.rack(f, c)
+	watch_heartbeats(f, c, "rack loss", function() lose_rack(f) end)
 end
 
 -- Another rack is lost while 16 clients read the whole state from the leader.
-function parts.readers(f)
+function parts.readers(f, c)
 	local finished = 0
 	f:silence(1)
 	tasks.sleep(9)
-	f.slowest_heartbeat, f.deposed = 0, 0
-	tasks.each(16, 16, function()
-		tasks.stream(f.leader.http_port, "GET", "/v1/watch?domains=assignments&initial=true", nil, f.login, function(text)
-			local synced = text:find('{"op":"synced"', 1, true)
-			finished = finished + (synced and 1 or 0)
-			return synced
+	watch_heartbeats(f, c, "16 readers", function()
+		tasks.each(16, 16, function()
+			tasks.stream(f.leader.http_port, "GET", "/v1/watch?domains=assignments&initial=true", nil, f.login, function(text)
+				local synced = text:find('{"op":"synced"', 1, true)
+				finished = finished + (synced and 1 or 0)
+				return synced
+			end)
 		end)
+		f:await_failover()
+		tasks.sleep(2)
 	end)
-	f:await_failover()
-	tasks.sleep(2)
+	f.has_silent = false
 	f.record("16 readers, finished", finished)
-	f.record("16 readers, slowest heartbeat s", f.slowest_heartbeat)
-	f.record("16 readers, false failovers", f.deposed)
 end
 
 function parts.controller(f, c)
@@ -151,7 +203,7 @@ function parts.controller(f, c)
 	local began = now()
 	f.leader:kill()
 	f.leader = c:leader()
-	set_max_moves(f, 0)
+	f:call("POST", "/v1/barrier")
 	f.record("controller failover, s", now() - began)
 end
 
@@ -167,7 +219,7 @@ end
 
 function parts.delete(f)
 	timed(f, "delete everything", function()
-		tasks.each(f.partitions // PER_TOPIC, 8, function(i) f:call("DELETE", ("/v1/topics/topic-%06d"):format(i)) end)
+		tasks.each(f.partitions // f.per_topic, 8, function(i) f:call("DELETE", ("/v1/topics/topic-%06d"):format(i)) end)
 	end)
 end
 
@@ -202,14 +254,14 @@ local function run_etcd(c, count, value, record)
 end
 
 local function run_veena(c, build, size, record)
-	local brokers, partitions = size:match("^(%d+)x(%d+)$")
-	assert(brokers, "SIZES: expected BROKERSxPARTITIONS, such as 100x100000")
+	local brokers, partitions, per_topic = size:match("^(%d+)x(%d+)/?(%d*)$")
+	assert(brokers, "SIZES: expected BROKERSxPARTITIONS[/PER_TOPIC], such as 100x100000 or 30x100000/1")
 	for _, node in ipairs(c.nodes) do
 		node.program = build == "old" and assert(os.getenv("VEENAD_OLD"), "no previous release; set OLD_TREE") or nil
 	end
 	c:start()
-	local f = new_fleet(c:leader(), tonumber(brokers), c.credentials)
-	f.partitions, f.record = tonumber(partitions), record
+	local f = new_fleet(c, tonumber(brokers), AGENTS)
+	f.partitions, f.per_topic, f.record = tonumber(partitions), tonumber(per_topic) or 100, record
 	for name in ORDER:gmatch("%S+") do
 		if PARTS[name] or name == "create" then parts[name](f, c) end
 	end
@@ -217,7 +269,7 @@ local function run_veena(c, build, size, record)
 end
 
 local function print_table(size, rows)
-	local format = "%-38s %10s %10s %10s %8s %8s"
+	local format = "%-42s %10s %10s %10s %8s %8s"
 	local function cell(value) return value and ("%.3f"):format(value):gsub("%.000$", "") or "-" end
 	local function ratio(a, b) return a and b and b > 0 and ("%.1f"):format(a / b) or "-" end
 	print(format:format(("%s, servers: %d"):format(size, SERVERS), "old", "new", "etcd", "old/new", "etcd/new"))
@@ -231,7 +283,7 @@ for _, name in ipairs(PARTS) do assert(parts[name], "PART: expected some of: " .
 for _, name in ipairs(BUILDS) do
 	assert(name == "old" or name == "new" or name == "etcd", "BUILDS: expected some of: old new etcd")
 end
-for _, size in ipairs(option("SIZES", "10x10000 100x100000")) do
+for _, size in ipairs(option("SIZES", "10x10000 100x100000 30x100000/1")) do
 	local rows, fleet = {}, {}
 	for _, build in ipairs(BUILDS) do
 		local function record(name, value)

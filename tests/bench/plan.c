@@ -186,6 +186,7 @@ static void open_view(struct round *r)
 		.scratch = &r->scratch,
 		.surveys = &r->surveys,
 	};
+	r->surveys.fsm = r->b->fsm;
 	fsm_settings_default(r->view.settings);
 	if (fsm_reader_members(&r->b->reader, &r->view.members, &e) != 0)
 		die("members", &e);

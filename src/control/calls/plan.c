@@ -165,6 +165,8 @@ static int plan_validate(const struct cluster_view *v, struct arena *a, struct p
 	if (rc)
 		return rc;
 	int64_t budget = v->settings[FSM_SETTING_MAX_MOVES] - (int64_t)(moves + copying);
+	/* A transfer copies nothing, so it needs no move slot. But max_moves 0 stops the whole rebalance. */
+	int64_t transfers = v->settings[FSM_SETTING_MAX_MOVES] > 0 ? v->settings[FSM_SETTING_MAX_TRANSFERS] : 0;
 	for (size_t i = 0; i < plan->count; i++) {
 		struct plan_intent *in = &plan->items[i];
 		rc = plan_load_intent(v, a, in);
@@ -178,7 +180,7 @@ static int plan_validate(const struct cluster_view *v, struct arena *a, struct p
 		           fsm_recovery_protects_log(v->txn, in->topic, (uint32_t)in->partition, in->to)) {
 			in->refused = "recovery_hold";
 		} else if (in->replicated) {
-			rc = judge_copies(v, a, in, &budget);
+			rc = judge_copies(v, a, in, in->leader.len ? &transfers : &budget);
 			if (rc)
 				return rc;
 		} else if (in->abort) {

@@ -1,4 +1,5 @@
 /* The rebalance: the policy plans, the core judges, and each intent that is left becomes one compare-and-set entry.
+ * Consecutive leadership transfers share entries.
  *
  * The entries go out in the plan's order, since a move that is taken back makes room for another. */
 #include "base/clock.h"
@@ -10,7 +11,9 @@
 #include "model/commands.h"
 #include "model/entry.h"
 
-static bool propose(struct passes *p, const struct plan_intent *in)
+#define ENTRY_TRANSFERS 16 /* One stale transfer rejects its whole entry, so they stay small. */
+
+static void add_intent(struct passes *p, struct entry_builder *b, const struct plan_intent *in)
 {
 	const bool transfer = in->leader.len > 0;
 	const char *event = transfer         ? "copies.leader"
@@ -19,13 +22,22 @@ static bool propose(struct passes *p, const struct plan_intent *in)
 	                                     : "move.planned";
 	const struct str from = in->replicated && !transfer ? in->from : in->owner;
 	const struct str to = transfer ? in->leader : in->abort ? in->target : in->to;
-	struct entry_builder b;
-	entry_builder_init(&b);
-	plan_add_intent(&b, in, p->lane.lv.view.settings[FSM_SETTING_MAX_MOVES],
+	plan_add_intent(b, in, p->lane.lv.view.settings[FSM_SETTING_MAX_MOVES],
 	                transfer && pass_held_back(p, CMD_LEADER_ELECT, true));
 	log_info(event, "topic=" STR_FMT " partition=%lld from=" STR_FMT " to=" STR_FMT " reason=\"" STR_FMT "\"",
 	         STR_ARG(in->topic), (long long)in->partition, STR_ARG(from), STR_ARG(to), STR_ARG(in->reason));
-	return pass_propose(p, POLICY_REBALANCE, &b, 1);
+}
+
+/* Proposes one entry that starts with the first of `count` intents. Returns how many it has, or 0 on failure. */
+static size_t propose(struct passes *p, const struct plan_intent *in, size_t count)
+{
+	struct entry_builder b;
+	size_t n = 0;
+	entry_builder_init(&b);
+	do
+		add_intent(p, &b, &in[n++]);
+	while (n < count && n < ENTRY_TRANSFERS && in[0].leader.len && in[n].leader.len && !in[n].refused);
+	return pass_propose(p, POLICY_REBALANCE, &b, n) ? n : 0;
 }
 
 static void note_refused(struct passes *p, const struct plan_intent *in, size_t *shown)
@@ -119,11 +131,13 @@ void rebalance_turn(struct passes *p)
 	plan_check_allowed(ps, &sandbox_budget_pass, &lv->view, &lv->arena, &plan);
 	hold_copies_back(p, &plan);
 	decision_begin_plan(p, &plan, began_ns);
-	for (size_t i = 0; i < plan.count; i++) {
+	/* What cannot be proposed now is planned again once the others are applied. */
+	for (size_t i = 0, n = 1; n > 0 && i < plan.count; i += n) {
+		n = 1;
 		if (plan.items[i].refused)
 			note_refused(p, &plan.items[i], &shown);
-		else if (p->outstanding == PASS_PROPOSALS_MAX || !propose(p, &plan.items[i]))
-			break; /* the rest is planned anew once these are applied */
+		else
+			n = p->outstanding < PASS_PROPOSALS_MAX ? propose(p, &plan.items[i], plan.count - i) : 0;
 	}
 	decision_end(p);
 }

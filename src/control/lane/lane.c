@@ -18,6 +18,7 @@ void lane_init(struct lane *l, struct lane_shared *c, const char *policy_dir)
 	node_add_watcher(c->node, &l->watcher);
 	fsm_reader_init(&l->reader, node_fsm(c->node));
 	fsm_reader_verify(&l->reader, true);
+	l->lv.surveys.fsm = node_fsm(c->node);
 	l->policies = policy_set_new(policy_dir);
 }
 

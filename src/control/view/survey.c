@@ -1,449 +1,404 @@
+/* Keep the summaries of all topics, and running totals over them.
+ *
+ * The list of changes names the topics to read again. Load reports have no such list, and may all change every few
+ * seconds, so each survey checks a share of the topics for them, in proportion to the time since the last one.
+ *
+ * A minimum or a set of sites cannot be subtracted from a total, and sums of doubles drift. So between two recounts,
+ * `lightest` can be too low and `open_sites` too many. Both only make a policy search where it will find nothing. */
 #include "control/view/survey.h"
 
-#include <math.h>
+#include <stdlib.h>
+#include <string.h>
 
 #include "base/mem.h"
-#include "control/view/view_load.h"
+#include "control/view/summary.h"
 #include "fsm/changes/changes.h"
-#include "fsm/partitions/assignments.h"
+#include "fsm/fsm.h"
+#include "fsm/reports/reports.h"
 
-#define SKEW 3         /* the smallest difference in one topic's replicas that is reported */
-#define SKEW_RATIO 1.5 /* and the smallest multiple of a member's share */
+#define BUCKET_TOPICS 8          /* on average, when the table is built */
+#define RECOUNT_MS 1000          /* after a change, at the latest */
+#define RECOUNT_FRACTION 16      /* or once this part of the topics has changed */
+#define NEW_REPORTS_DIVISOR 1000 /* When this part of the partitions has a first report, all topics are checked. */
+#define CANCELLATION 1e6         /* Subtracting a load this much larger than the rest leaves mostly rounding error. */
 
-/* One allocation: the findings and the name follow the holdings. */
-struct topic_summary {
-	struct topic_summary *next;
-	struct str name;
-	uint64_t stamp;         /* a hash of everything that it was computed from */
-	int64_t valid_until_ms; /* when the first of its reports expires */
-	int64_t moved_at;
-	double reported_sum;
-	uint32_t reported, holding_count, finding_count;
-	const struct survey_finding *findings;
-	struct survey_holding holdings[];
+struct survey_bucket {
+	struct topic_summary *first; /* in order of hash, so that no result depends on the size of the table */
+	uint32_t findings[SURVEY_KINDS];
 };
 
-/* A member, and its part of the current topic. */
-struct tally {
-	struct survey_member row;
-	struct survey_holding held;
-	uint32_t in_topic;
-};
-
-struct site {
-	uint32_t pool;     /* scratch of count_pool_sites */
-	uint32_t in_topic; /* scratch of find_skew */
-	double weight;
-	const struct tally *fullest;
-};
-
-struct survey {
+struct update {
 	const struct cluster_view *view;
-	const struct survey_query *query;
-	uint64_t query_hash;
-	struct survey_result *result;
-	struct rand rand;
-	struct tally *members, **table;
-	size_t table_mask;
-	struct site *sites;
-	uint32_t *pool_sites;
-	/* the current topic */
-	struct arena arena;
-	struct topic_summary *summary;
-	struct tally **holders;
-	struct buf findings;
-	uint64_t topic_key, reports_version;
-	uint32_t wanted;
-	struct str pool_name;
-	const struct tally *peak; /* a member with at least SKEW of its replicas */
+	struct survey_cache *cache;
+	struct summarizer *summarizer;
+	uint64_t partitions_read;
 };
 
-static struct tally **find_slot(const struct survey *s, struct str id)
+/* ---- totals ---- */
+
+static struct survey_bucket *bucket_of(const struct survey_cache *c, uint64_t hash)
 {
-	size_t i = fsm_hash(id) & s->table_mask;
-	while (s->table[i] && !str_eq(s->table[i]->row.id, id))
-		i = (i + 1) & s->table_mask;
-	return &s->table[i];
+	return &c->buckets[survey_slice_of(hash, c->bucket_count)];
 }
 
-static struct survey_holding empty_holding(size_t member)
+static void add_totals(struct survey_cache *c, const struct topic_summary *sum)
 {
-	return (struct survey_holding){ .member = (uint32_t)member, .lightest = INFINITY };
-}
-
-static void add_finding(struct survey *s, struct survey_finding f)
-{
-	buf_put(&s->findings, &f, sizeof(f));
-	s->summary->finding_count++;
-}
-
-/* ---- one partition ---- */
-
-static bool is_replaced(const struct fsm_replicas *set, struct str id)
-{
-	for (size_t i = 0; i < set->count; i++) {
-		if (set->items[i].replaces.len && str_eq(set->items[i].replaces, id))
-			return true;
-	}
-	return false;
-}
-
-static int list_holders(const struct survey *s, const struct fsm_topic *t, uint32_t p, struct tally **out, size_t *n)
-{
-	struct fsm_replicas set;
-	if (!t->replicated) {
-		struct fsm_owner o;
-		fsm_topic_owner(t, p, &o);
-		out[0] = *find_slot(s, o.target.len ? o.target : o.owner);
-		*n = out[0] != NULL;
-		return 0;
-	}
-	const int rc = fsm_get_replicas(s->view->txn, t->name, p, &set);
-	for (size_t i = 0; rc == 0 && i < set.count; i++) {
-		out[*n] = *find_slot(s, set.items[i].id);
-		*n += out[*n] && !is_replaced(&set, set.items[i].id);
-	}
-	return rc;
-}
-
-static uint32_t site_bit(uint32_t site)
-{
-	return site != SURVEY_NO_SITE && site <= SURVEY_BARRED_SITES ? 1u << (site - 1) : 0;
-}
-
-/* Returns the number of distinct sites. */
-static size_t count_sites(struct tally *const *holders, size_t n)
-{
-	uint32_t peers[FSM_REPLICAS_MAX] = { 0 };
-	bool repeated[FSM_REPLICAS_MAX] = { false };
-	size_t distinct = 0;
-	for (size_t i = 0; i < n; i++) {
-		for (size_t k = 0; k < i && holders[i]->row.site != SURVEY_NO_SITE; k++) {
-			const bool same = holders[k]->row.site == holders[i]->row.site;
-			peers[i] += same;
-			peers[k] += same;
-			repeated[i] |= same;
-		}
-	}
-	for (size_t i = 0; i < n; i++) {
-		uint32_t barred = 0;
-		for (size_t k = 0; k < n; k++)
-			barred |= peers[k] >= peers[i] ? site_bit(holders[k]->row.site) : 0;
-		holders[i]->held.open_sites |= ~barred | site_bit(holders[i]->row.site);
-		holders[i]->held.replicas++;
-		distinct += !repeated[i];
-	}
-	return distinct;
-}
-
-static bool read_load(struct survey *s, uint32_t p, double *out)
-{
-	const struct fsm_report_key key = { FSM_REPORT_PARTITION_STATS, p, s->topic_key };
-	struct fsm_stats stats;
-	if (s->reports_version == 0 || !fsm_stats_get(s->view->reports, key, &stats, s->view->reports_ms))
-		return false;
-	const struct fsm_stat *stat = fsm_stats_find(&stats, s->query->metric);
-	if (!stat)
-		return false;
-	const int64_t expiry_ms = s->view->reports_ms - stats.age_ms + FSM_STATS_TTL_MS;
-	if (expiry_ms < s->summary->valid_until_ms)
-		s->summary->valid_until_ms = expiry_ms;
-	*out = stat->value;
-	return true;
-}
-
-static void count_load(struct survey *s, uint32_t p, struct tally *const *holders, size_t n)
-{
-	double value = 0;
-	const bool known = read_load(s, p, &value);
-	s->summary->reported += known;
-	s->summary->reported_sum += value;
-	for (size_t i = 0; i < n; i++) {
-		struct survey_holding *h = &holders[i]->held;
-		h->load += value;
-		h->unreported += !known;
-		if (known && value < h->lightest)
-			h->lightest = value;
-	}
-}
-
-static int count_history(struct survey *s, const struct fsm_topic *t, uint32_t partition)
-{
-	struct view_partition p = { .topic = t->name, .topic_key = s->topic_key, .partition = partition };
-	struct fsm_history history;
-	const int rc = view_partition_history(s->view, &p, &history);
-	if (rc != 0)
-		return rc;
-	fsm_topic_owner(t, partition, &p.owner);
-	if (t->replicated && history.preferred[0] && !str_is(p.owner.owner, history.preferred))
-		add_finding(s, (struct survey_finding){ SURVEY_DISPLACED, .partition = partition });
-	if (history.at > s->summary->moved_at)
-		s->summary->moved_at = history.at;
-	return 0;
-}
-
-static int count_partition(struct survey *s, const struct fsm_topic *t, uint32_t p)
-{
-	struct tally *holders[FSM_REPLICAS_MAX];
-	size_t n = 0;
-	bool misplaced = false;
-	const int rc = list_holders(s, t, p, holders, &n);
-	if (rc != 0 || n == 0)
-		return rc;
-	count_load(s, p, holders, n);
-	for (size_t i = 0; i < n; i++) {
-		struct tally *m = holders[i];
-		if (m->in_topic++ == 0)
-			s->holders[s->summary->holding_count++] = m;
-		if (m->in_topic >= SKEW && m->row.weight > 0)
-			s->peak = m;
-		misplaced |= s->query->label.len && !str_eq(m->row.pool_name, s->pool_name);
-	}
-	const size_t sites = t->replicated ? count_sites(holders, n) : 1;
-	if (sites < n && sites < s->pool_sites[holders[0]->row.pool])
-		add_finding(s, (struct survey_finding){ SURVEY_CROWDED, .partition = p });
-	if (misplaced)
-		add_finding(s, (struct survey_finding){ SURVEY_MISPLACED, .partition = p });
-	if (n < s->wanted)
-		add_finding(s, (struct survey_finding){ SURVEY_LACKING, .partition = p });
-	return s->query->with_history ? count_history(s, t, p) : 0;
-}
-
-/* ---- one topic ---- */
-
-static double excess(const struct tally *m)
-{
-	return m ? ((double)m->in_topic - (SKEW - 1)) / m->row.weight : 0;
-}
-
-static bool is_comparable(const struct survey *s, const struct tally *m)
-{
-	return m->row.weight > 0 && m->row.pool == s->peak->row.pool;
-}
-
-static void add_to_group(struct site *group, const struct tally *m)
-{
-	group->in_topic += m->in_topic;
-	group->weight += m->row.weight;
-	if (excess(m) > excess(group->fullest))
-		group->fullest = m;
-}
-
-/* Finds the two members that differ most, if the fuller one is well above its share. A site that has a replica
- * per partition is compared only within itself. */
-static void find_skew(struct survey *s, const struct fsm_topic *t)
-{
-	struct site pool = { 0 };
-	struct survey_finding worst = { .kind = SURVEY_SKEWED };
-	double widest = 0;
-	for (uint32_t i = 0; i <= s->query->site_count; i++)
-		s->sites[i] = (struct site){ 0 };
-	for (struct tally *m = s->members; m < s->members + s->query->count; m++) {
-		if (is_comparable(s, m)) {
-			add_to_group(&s->sites[m->row.site], m);
-			add_to_group(&pool, m);
-		}
-	}
-	for (const struct tally *m = s->members; m < s->members + s->query->count; m++) {
-		const struct site *site = &s->sites[m->row.site];
-		const bool saturated =
-		    t->replicated && m->row.site != SURVEY_NO_SITE && site->in_topic >= t->partition_count;
-		const struct site *group = saturated ? site : &pool;
-		if (!is_comparable(s, m) || excess(group->fullest) < group->in_topic / group->weight ||
-		    group->fullest->in_topic / group->fullest->row.weight <
-		        SKEW_RATIO * group->in_topic / group->weight)
-			continue;
-		const double gap = excess(group->fullest) - (m->in_topic + 1) / m->row.weight;
-		if (gap >= widest) {
-			widest = gap;
-			worst.from = group->fullest->held.member;
-			worst.to = m->held.member;
-		}
-	}
-	if (worst.from != worst.to)
-		add_finding(s, worst);
-}
-
-static int count_topic(struct survey *s, const struct fsm_topic *t)
-{
-	const struct str label = s->query->label;
-	struct topic_extra extra = { 0 };
-	int rc = t->replicated || label.len ? fsm_get_topic_extra(s->view->txn, t->name, &s->arena, &extra) : 0;
-	s->peak = NULL;
-	s->wanted = (uint32_t)extra.replicas;
-	s->pool_name = STR_LIT("");
-	s->result->partitions_read += t->partition_count;
-	for (size_t i = 0; rc == 0 && i < extra.labels.count; i++) {
-		if (str_eq(extra.labels.items[i].key, label))
-			s->pool_name = extra.labels.items[i].value;
-	}
-	for (uint32_t p = 0; rc == 0 && p < t->partition_count; p++)
-		rc = count_partition(s, t, p);
-	if (rc == 0 && s->peak)
-		find_skew(s, t);
-	return rc;
-}
-
-/* ---- summaries ---- */
-
-/* Counts the topic, and inserts its summary at `link`. */
-static int summarize(struct survey *s, const struct fsm_topic *t, uint64_t stamp, struct topic_summary **link)
-{
-	*s->summary = (struct topic_summary){ .next = *link, .stamp = stamp, .valid_until_ms = INT64_MAX };
-	buf_clear(&s->findings);
-	const int rc = count_topic(s, t);
-	if (rc != 0)
-		return rc;
-	const size_t count = s->summary->holding_count, finding_bytes = s->findings.len;
-	struct topic_summary *sum =
-	    mem_alloc(sizeof(*sum) + count * sizeof(sum->holdings[0]) + finding_bytes + t->name.len);
-	*sum = *s->summary;
-	for (size_t i = 0; i < count; i++) {
-		struct tally *m = s->holders[i];
-		sum->holdings[i] = m->held;
-		m->held = empty_holding(m->held.member);
-		m->in_topic = 0;
-	}
-	char *tail = (char *)&sum->holdings[count];
-	sum->findings = finding_bytes ? memcpy(tail, s->findings.data, finding_bytes) : NULL;
-	sum->name = (struct str){ memcpy(tail + finding_bytes, t->name.p, t->name.len), t->name.len };
-	*link = sum;
-	return 0;
-}
-
-static void drop_summary(struct topic_summary **link)
-{
-	struct topic_summary *sum = *link;
-	*link = sum->next;
-	mem_free(sum);
-}
-
-void survey_cache_clear(struct survey_cache *cache)
-{
-	while (cache->first)
-		drop_summary(&cache->first);
-}
-
-/* Makes `link` point to an up-to-date summary of the topic. Summaries before it belong to deleted topics. */
-static int refresh_summary(struct survey *s, const struct fsm_topic *t, struct topic_summary **link)
-{
-	arena_reset(&s->arena);
-	const int rc = fsm_topic_key(t, &s->arena, &s->topic_key);
-	if (rc != 0)
-		return rc;
-	/* Read the version before the reports, so that one which arrives meanwhile invalidates the summary. */
-	s->reports_version = s->query->metric.len ? fsm_reports_topic_version(s->view->reports, s->topic_key) : 0;
-	const uint64_t inputs[] = { s->query_hash,          s->topic_key,       s->reports_version,
-		                    t->changed.assignments, t->partition_count, fsm_hash(t->tail) };
-	const uint64_t stamp = fsm_hash((struct str){ (const char *)inputs, sizeof(inputs) });
-	for (; *link && str_cmp((*link)->name, t->name) <= 0; drop_summary(link)) {
-		if ((*link)->stamp == stamp && s->view->reports_ms <= (*link)->valid_until_ms)
-			return 0;
-	}
-	return summarize(s, t, stamp, link);
-}
-
-/* Reservoir sampling, so that findings which cannot be fixed do not hide the others in every pass. */
-static void add_to_sample(struct survey *s, struct str topic, struct survey_finding f)
-{
-	struct survey_sample *sample = &s->result->found[f.kind];
-	if (!sample->items)
-		sample->items = arena_alloc(s->view->scratch, SURVEY_SAMPLE_MAX * sizeof(*sample->items));
-	const size_t at = sample->total < SURVEY_SAMPLE_MAX ? sample->total : rand_below(&s->rand, sample->total + 1);
-	sample->total++;
-	if (at < SURVEY_SAMPLE_MAX)
-		sample->items[at] = (struct survey_item){ arena_str(s->view->scratch, topic), f };
-}
-
-static void add_to_result(struct survey *s, const struct topic_summary *sum)
-{
-	struct survey_result *r = s->result;
-	const struct survey_holding *end = sum->holdings + sum->holding_count;
-	r->reported += sum->reported;
-	r->reported_sum += sum->reported_sum;
-	if (sum->moved_at > r->moved_at)
-		r->moved_at = sum->moved_at;
-	for (const struct survey_holding *h = sum->holdings; h < end; h++) {
-		struct survey_holding *total = &r->members[h->member];
+	c->topics++;
+	c->totals.partitions += sum->partitions;
+	c->totals.reported += sum->reported;
+	c->totals.reported_sum += sum->reported_sum;
+	if (sum->moved_at > c->totals.moved_at)
+		c->totals.moved_at = sum->moved_at;
+	for (const struct survey_holding *h = sum->holdings; h < sum->holdings + sum->holding_count; h++) {
+		struct survey_holding *total = &c->totals.members[h->member];
 		total->load += h->load;
 		total->lightest = h->lightest < total->lightest ? h->lightest : total->lightest;
 		total->unreported += h->unreported;
 		total->replicas += h->replicas;
 		total->open_sites |= h->open_sites;
 	}
-	for (uint32_t i = 0; i < sum->finding_count; i++)
-		add_to_sample(s, sum->name, sum->findings[i]);
+	for (uint32_t i = 0; i < sum->finding_count; i++) {
+		bucket_of(c, sum->name_hash)->findings[sum->findings[i].kind]++;
+		c->totals.found[sum->findings[i].kind].total++;
+	}
 }
 
-static int add_topics(struct survey *s)
+static void subtract_totals(struct survey_cache *c, const struct topic_summary *sum)
 {
-	struct survey_cache *cache = s->view->surveys;
-	struct topic_summary *temporary = NULL, **link = cache ? &cache->first : &temporary;
+	c->topics--;
+	c->totals.partitions -= sum->partitions;
+	c->totals.reported -= sum->reported;
+	c->totals.reported_sum -= sum->reported_sum;
+	for (const struct survey_holding *h = sum->holdings; h < sum->holdings + sum->holding_count; h++) {
+		struct survey_holding *total = &c->totals.members[h->member];
+		total->load -= h->load;
+		total->unreported -= h->unreported;
+		total->replicas -= h->replicas;
+		if (!(h->load <= CANCELLATION * total->load))
+			c->changes += c->topics;
+	}
+	for (uint32_t i = 0; i < sum->finding_count; i++) {
+		bucket_of(c, sum->name_hash)->findings[sum->findings[i].kind]--;
+		c->totals.found[sum->findings[i].kind].total--;
+	}
+}
+
+static void recount(struct survey_cache *c, size_t members, int64_t now_ms)
+{
+	c->totals = (struct survey_result){ .members = c->totals.members };
+	c->topics = c->changes = 0;
+	c->recounted_ms = now_ms;
+	for (size_t i = 0; i < members; i++)
+		c->totals.members[i] = summary_empty_holding(i);
+	for (struct survey_bucket *b = c->buckets; b < c->buckets + c->bucket_count; b++) {
+		memset(b->findings, 0, sizeof(b->findings));
+		for (const struct topic_summary *sum = b->first; sum; sum = sum->next)
+			add_totals(c, sum);
+	}
+}
+
+/* ---- one topic ---- */
+
+/* Returns the link to the topic's summary, or to the place where it belongs. */
+static struct topic_summary **find_link(const struct survey_cache *c, struct str name, bool *found)
+{
+	const uint64_t hash = fsm_hash(name);
+	struct topic_summary **link = &bucket_of(c, hash)->first;
+	while (*link && ((*link)->name_hash < hash || ((*link)->name_hash == hash && str_cmp((*link)->name, name) < 0)))
+		link = &(*link)->next;
+	*found = *link && str_eq((*link)->name, name);
+	return link;
+}
+
+static void drop_summary(struct survey_cache *c, struct topic_summary **link)
+{
+	struct topic_summary *sum = *link;
+	*link = sum->next;
+	c->changes++;
+	subtract_totals(c, sum);
+	mem_free(sum);
+}
+
+/* Reads the topic's partitions if it has changed, or with `force`. */
+static int refresh_topic(struct update *u, const struct fsm_topic *t, bool force)
+{
+	const uint64_t inputs[] = { fsm_hash(t->record), t->changed.assignments, t->partition_count,
+		                    fsm_hash(t->tail) };
+	const uint64_t stamp = fsm_hash((struct str){ (const char *)inputs, sizeof(inputs) });
+	struct topic_summary *sum;
+	bool found;
+	struct topic_summary **link = find_link(u->cache, t->name, &found);
+	if (force || !found || (*link)->stamp != stamp) {
+		const int rc = summarizer_run(u->summarizer, t, &sum);
+		if (rc != 0)
+			return rc;
+		u->partitions_read += t->partition_count;
+		u->cache->changes += !found;
+		sum->stamp = stamp;
+		add_totals(u->cache, sum);
+		if (found)
+			drop_summary(u->cache, link);
+		sum->next = *link;
+		*link = sum;
+	}
+	(*link)->is_seen = true;
+	return 0;
+}
+
+/* The name may belong to the summary that this frees. */
+static int refresh_name(struct update *u, struct str name, bool force)
+{
+	struct fsm_topic t;
+	bool found;
+	const int rc = fsm_get_topic(u->view->txn, name, &t);
+	if (rc != ERR_NOTFOUND)
+		return rc ? rc : refresh_topic(u, &t, force);
+	struct topic_summary **link = find_link(u->cache, name, &found);
+	if (found)
+		drop_summary(u->cache, link);
+	return 0;
+}
+
+/* ---- finding what has changed ---- */
+
+static int walk_topics(struct update *u)
+{
+	struct survey_cache *c = u->cache;
 	struct fsm_topic_iter it = { 0 };
 	struct fsm_topic t;
-	int rc = fsm_topic_iter_open(&it, s->view->txn, STR_LIT(""), STR_LIT(""));
-	while (rc == 0 && (rc = fsm_topic_iter_next(&it, &t)) == 0 && (rc = refresh_summary(s, &t, link)) == 0) {
-		s->result->partitions += t.partition_count;
-		add_to_result(s, *link);
-		if (cache)
-			link = &(*link)->next;
-	}
+	for (size_t i = 0; i < c->bucket_count; i++)
+		for (struct topic_summary *sum = c->buckets[i].first; sum; sum = sum->next)
+			sum->is_seen = false;
+	int rc = fsm_topic_iter_open(&it, u->view->txn, STR_LIT(""), STR_LIT(""));
+	while (rc == 0 && (rc = fsm_topic_iter_next(&it, &t)) == 0)
+		rc = refresh_topic(u, &t, false);
 	fsm_topic_iter_close(&it);
-	while (*link)
-		drop_summary(link);
+	for (size_t i = 0; i < c->bucket_count; i++) {
+		for (struct topic_summary **link = &c->buckets[i].first; *link;) {
+			if ((*link)->is_seen)
+				link = &(*link)->next;
+			else
+				drop_summary(c, link);
+		}
+	}
+	c->index = u->view->index;
 	return rc == ERR_NOTFOUND ? 0 : rc;
 }
 
-/* ---- the query ---- */
-
-static uint64_t hash_query(const struct survey_query *q, raft_term term)
+/* ERR_NOTFOUND: the list no longer reaches back to the last survey. */
+static int follow_changes(struct update *u)
 {
-	const uint64_t options[] = { term, fsm_hash(q->metric), fsm_hash(q->label), q->with_history };
-	uint64_t hash = fsm_hash((struct str){ (const char *)options, sizeof(options) });
-	for (const struct survey_member *m = q->members; m < q->members + q->count; m++) {
-		const uint64_t weight = fsm_hash((struct str){ (const char *)&m->weight, sizeof(m->weight) });
-		const uint64_t row[] = { hash, fsm_hash(m->id), fsm_hash(m->pool_name), m->site, m->pool, weight };
-		hash = fsm_hash((struct str){ (const char *)row, sizeof(row) });
+	struct survey_cache *c = u->cache;
+	/* A view can show a commit just before its changes are listed. The next survey then reads them. */
+	const raft_index listed = fsm_applied_index(c->fsm), end = listed < u->view->index ? listed : u->view->index;
+	struct fsm_change_pos pos = { 0 };
+	struct fsm_change change;
+	int rc = fsm_changes_seek(c->fsm, c->index, &pos);
+	while (rc == 0 && (rc = fsm_changes_next(c->fsm, &pos, &change)) == 0 && change.index <= end) {
+		const char *slash = memrchr(change.key.p, '/', change.key.len);
+		if (change.domain == FSM_DOMAIN_TOPICS)
+			rc = refresh_name(u, change.key, false);
+		else if (change.domain == FSM_DOMAIN_ASSIGNMENTS && slash)
+			rc = refresh_name(u, (struct str){ change.key.p, (size_t)(slash - change.key.p) }, false);
 	}
+	fsm_changes_leave(&pos);
+	c->index = end > c->index ? end : c->index;
+	return rc == ERR_TIMEOUT ? 0 : rc;
+}
+
+static bool has_new_load(const struct cluster_view *v, const struct topic_summary *sum)
+{
+	return v->reports_ms > sum->valid_until_ms ||
+	       sum->reports_version != fsm_reports_topic_version(v->reports, sum->topic_key);
+}
+
+static bool uses_weights(const struct cluster_view *v, const struct topic_summary *sum)
+{
+	(void)v;
+	return sum->uses_weights;
+}
+
+static int refresh_bucket(struct update *u, const struct survey_bucket *b,
+                          bool (*is_stale)(const struct cluster_view *, const struct topic_summary *))
+{
+	int rc = 0;
+	for (const struct topic_summary *sum = b->first, *next; rc == 0 && sum; sum = next) {
+		next = sum->next;
+		if (is_stale(u->view, sum))
+			rc = refresh_name(u, sum->name, true);
+	}
+	return rc;
+}
+
+/* Balancing without the first reports of a member would move partitions that its reports then move back. */
+static int follow_load(struct update *u)
+{
+	struct survey_cache *c = u->cache;
+	const uint64_t first_reports = fsm_reports_count_first(u->view->reports);
+	const uint64_t due = (uint64_t)u->view->reports_ms * c->bucket_count / SURVEY_LOAD_MS;
+	int rc = 0;
+	if (c->totals.partitions <= SURVEY_EXACT_PARTITIONS || due - c->checked >= c->bucket_count ||
+	    first_reports - c->first_reports > c->totals.partitions / NEW_REPORTS_DIVISOR) {
+		c->checked = due - c->bucket_count;
+		c->first_reports = first_reports;
+	}
+	for (; rc == 0 && c->checked != due; c->checked++)
+		rc = refresh_bucket(u, &c->buckets[c->checked % c->bucket_count], has_new_load);
+	return rc;
+}
+
+void survey_cache_clear(struct survey_cache *cache)
+{
+	for (size_t i = 0; i < cache->bucket_count; i++) {
+		for (struct topic_summary *sum = cache->buckets[i].first, *next; sum; sum = next) {
+			next = sum->next;
+			mem_free(sum);
+		}
+	}
+	mem_free(cache->buckets);
+	mem_free(cache->totals.members);
+	*cache = (struct survey_cache){ .fsm = cache->fsm };
+}
+
+static int rebuild(struct update *u, const struct survey_query *q, uint64_t topics)
+{
+	struct survey_cache *c = u->cache;
+	survey_cache_clear(c);
+	for (c->bucket_count = 1; c->bucket_count * BUCKET_TOPICS < topics;)
+		c->bucket_count *= 2;
+	c->buckets = mem_zalloc(c->bucket_count * sizeof(*c->buckets));
+	c->totals.members = mem_alloc((q->count + 1) * sizeof(*c->totals.members));
+	c->first_reports = fsm_reports_count_first(u->view->reports);
+	c->checked = (uint64_t)u->view->reports_ms * c->bucket_count / SURVEY_LOAD_MS;
+	recount(c, q->count, u->view->reports_ms);
+	return walk_topics(u);
+}
+
+static uint64_t hash_weights(const struct survey_query *q)
+{
+	uint64_t hash = 0;
+	for (const struct survey_member *m = q->members; m < q->members + q->count; m++)
+		hash = hash * 31 + fsm_hash((struct str){ (const char *)&m->weight, sizeof(m->weight) });
 	return hash;
 }
 
-/* Counts the sites in which each pool has an eligible member. A member without a site counts as one. */
-static void count_pool_sites(struct survey *s, size_t pools)
+static int follow(struct update *u, const struct survey_query *q, bool weights_changed)
 {
-	s->pool_sites = arena_zalloc(s->view->scratch, (pools + 1) * sizeof(*s->pool_sites));
-	for (uint32_t pool = 0; pool <= pools; pool++) {
-		for (const struct tally *m = s->members; m < s->members + s->query->count; m++) {
-			if (m->row.pool == pool && m->row.weight > 0) {
-				s->pool_sites[pool] +=
-				    m->row.site == SURVEY_NO_SITE || s->sites[m->row.site].pool != pool + 1;
-				s->sites[m->row.site].pool = pool + 1;
-			}
-		}
+	struct survey_cache *c = u->cache;
+	int rc = c->fsm ? follow_changes(u) : ERR_NOTFOUND;
+	if (rc == ERR_NOTFOUND)
+		rc = walk_topics(u);
+	for (size_t i = 0; rc == 0 && weights_changed && i < c->bucket_count; i++)
+		rc = refresh_bucket(u, &c->buckets[i], uses_weights);
+	return rc == 0 && q->metric.len && fsm_reports_ever_had_load(u->view->reports) ? follow_load(u) : rc;
+}
+
+static int update_cache(struct update *u, const struct survey_query *q)
+{
+	struct survey_cache *c = u->cache;
+	const uint64_t query_hash = summarizer_hash(u->summarizer), weights_hash = hash_weights(q);
+	const int64_t now_ms = u->view->reports_ms;
+	uint64_t topics;
+	int rc = fsm_count_topics(u->view->txn, &topics);
+	if (rc != 0)
+		return rc;
+	if (!c->buckets || c->query_hash != query_hash || topics > 4 * BUCKET_TOPICS * c->bucket_count)
+		rc = rebuild(u, q, topics);
+	else
+		rc = follow(u, q, c->weights_hash != weights_hash);
+	c->query_hash = query_hash;
+	c->weights_hash = weights_hash;
+	if (c->changes > 0 && (c->totals.partitions <= SURVEY_EXACT_PARTITIONS ||
+	                       c->changes * RECOUNT_FRACTION >= c->topics || now_ms >= c->recounted_ms + RECOUNT_MS))
+		recount(c, q->count, now_ms);
+	return rc;
+}
+
+/* ---- the result ---- */
+
+static int compare_items(const void *a, const void *b)
+{
+	const struct survey_item *x = a, *y = b;
+	const int order = str_cmp(x->topic, y->topic);
+	return order ? order
+	             : (x->finding.partition > y->finding.partition) - (x->finding.partition < y->finding.partition);
+}
+
+/* Reservoir sampling. `seen` counts the findings that were offered. */
+static void sample_topic(const struct cluster_view *v, const struct topic_summary *sum, enum survey_kind kind,
+                         struct rand *rand, struct survey_sample *sample, size_t *seen)
+{
+	struct str name = { 0 };
+	for (const struct survey_finding *f = sum->findings; f < sum->findings + sum->finding_count; f++) {
+		if (f->kind != kind)
+			continue;
+		const size_t at = *seen < SURVEY_SAMPLE_MAX ? *seen : rand_below(rand, *seen + 1);
+		++*seen;
+		name = name.p ? name : arena_str(v->scratch, sum->name);
+		if (at < SURVEY_SAMPLE_MAX)
+			sample->items[at] = (struct survey_item){ name, *f };
 	}
+}
+
+/* Starts at a random bucket, so that findings which cannot be fixed do not hide the others in every pass. */
+static void take_sample(const struct cluster_view *v, const struct survey_cache *c, enum survey_kind kind,
+                        struct rand *rand, struct survey_sample *sample)
+{
+	const size_t count = sample->total < SURVEY_SAMPLE_MAX ? sample->total : SURVEY_SAMPLE_MAX;
+	size_t seen = 0;
+	sample->items = arena_alloc(v->scratch, SURVEY_SAMPLE_MAX * sizeof(*sample->items));
+	for (size_t i = rand_below(rand, c->bucket_count); seen < count; i = (i + 1) % c->bucket_count) {
+		for (const struct topic_summary *sum = c->buckets[i].first; sum && c->buckets[i].findings[kind];
+		     sum = sum->next)
+			if (sum->finding_count > 0)
+				sample_topic(v, sum, kind, rand, sample, &seen);
+	}
+	qsort(sample->items, count, sizeof(*sample->items), compare_items);
 }
 
 int survey_run(const struct cluster_view *v, const struct survey_query *q, struct survey_result *out)
 {
-	struct survey s = { .view = v, .query = q, .query_hash = hash_query(q, v->term), .result = out };
-	while (s.table_mask < 4 * q->count)
-		s.table_mask = 2 * s.table_mask + 1;
-	s.table = arena_zalloc(v->scratch, (s.table_mask + 1) * sizeof(struct tally *));
-	s.holders = arena_alloc(v->scratch, (q->count + 1) * sizeof(struct tally *));
-	s.members = arena_alloc(v->scratch, (q->count + 1) * sizeof(*s.members));
-	s.sites = arena_zalloc(v->scratch, (q->site_count + 1) * sizeof(*s.sites));
-	s.summary = arena_alloc(v->scratch, sizeof(*s.summary));
-	*out = (struct survey_result){ .members = arena_alloc(v->scratch, (q->count + 1) * sizeof(*out->members)) };
-	for (size_t i = 0; i < q->count; i++) {
-		out->members[i] = empty_holding(i);
-		s.members[i] = (struct tally){ .row = q->members[i], .held = empty_holding(i) };
-		*find_slot(&s, q->members[i].id) = &s.members[i];
+	struct survey_cache temporary = { 0 };
+	struct update u = { v, v->surveys ? v->surveys : &temporary, summarizer_new(v, q), 0 };
+	struct rand rand;
+	const int rc = update_cache(&u, q);
+	summarizer_fini(u.summarizer);
+	if (rc == 0) {
+		*out = u.cache->totals;
+		out->members = arena_dup(v->scratch, out->members, (q->count + 1) * sizeof(*out->members));
+		out->partitions_read = u.partitions_read;
+		/* The index of an idle cluster stands still, and the sample must still change. */
+		rand_seed(&rand, v->index + (uint64_t)(int64_t)v->now_s);
+		for (enum survey_kind kind = 0; kind < SURVEY_KINDS; kind++)
+			if (out->found[kind].total > 0)
+				take_sample(v, u.cache, kind, &rand, &out->found[kind]);
 	}
-	count_pool_sites(&s, q->pool_count);
-	/* The index of an idle cluster stands still, and the sample must still change. */
-	rand_seed(&s.rand, v->index + (uint64_t)(int64_t)v->now_s);
-	const int rc = add_topics(&s);
-	arena_fini(&s.arena);
-	buf_fini(&s.findings);
+	if (rc != 0 || !v->surveys)
+		survey_cache_clear(u.cache);
 	return rc;
+}
+
+/* ---- the topics of a member ---- */
+
+static int compare_names(const void *a, const void *b)
+{
+	return str_cmp(*(const struct str *)a, *(const struct str *)b);
+}
+
+bool survey_list_topics(const struct cluster_view *v, struct str member, uint64_t slice, uint64_t slices,
+                        struct buf *names)
+{
+	const struct survey_cache *c = v->surveys;
+	const unsigned bit = summary_filter_bit(fsm_hash(member));
+	if (!c || !c->buckets || !c->fsm || c->index != v->index || slice >= slices)
+		return false;
+	const size_t last = ((slice + 1) * c->bucket_count - 1) / slices;
+	for (size_t i = slice * c->bucket_count / slices; i <= last; i++) {
+		for (const struct topic_summary *sum = c->buckets[i].first; sum; sum = sum->next)
+			if (sum->filter[bit / 64] >> bit % 64 & 1 && survey_slice_of(sum->name_hash, slices) == slice)
+				buf_put(names, &sum->name, sizeof(sum->name));
+	}
+	if (names->len > 0)
+		qsort(names->data, names->len / sizeof(struct str), sizeof(struct str), compare_names);
+	return true;
 }

@@ -1,13 +1,16 @@
 /* Counts over all partitions, for cluster:survey. A replica that is being moved counts at its target.
  *
  * Each topic is reduced to a summary. A view with a cache keeps the summaries, so its next survey reads only the
- * partitions of topics that have changed. The result is the same with and without a cache. */
+ * topics that have changed. Up to SURVEY_EXACT_PARTITIONS, the result is the same with and without a cache. Above that,
+ * a change of a reported load may take SURVEY_LOAD_MS to show. */
 #ifndef CONTROL_VIEW_SURVEY_H
 #define CONTROL_VIEW_SURVEY_H
 
 #include "control/view/view.h"
 
 #define SURVEY_SAMPLE_MAX 1000
+#define SURVEY_EXACT_PARTITIONS 2000
+#define SURVEY_LOAD_MS 10000
 #define SURVEY_NO_SITE 0
 #define SURVEY_BARRED_SITES 32 /* sites with a higher number are never reported as barred */
 
@@ -57,14 +60,34 @@ struct survey_result {
 	int64_t moved_at;
 };
 
-/* Zeroed when empty. It must see the states of one store, in order within each term. */
+/* Zeroed when empty, except for `fsm`. It must see the states of one store, in order within each term. */
 struct survey_cache {
-	struct topic_summary *first; /* in order of name */
+	const struct fsm *fsm; /* whose list of changes it follows; NULL: each survey compares all topics */
+	struct survey_bucket *buckets;
+	size_t bucket_count; /* a power of two */
+	uint64_t query_hash, weights_hash;
+	raft_index index;            /* Changes up to here are included. */
+	struct survey_result totals; /* without samples */
+	uint64_t topics, changes;    /* summaries; those replaced since the totals were counted afresh */
+	int64_t recounted_ms;
+	uint64_t checked;       /* modulo bucket_count, the next bucket to check for new load */
+	uint64_t first_reports; /* fsm_reports_count_first, when all buckets were last checked */
 };
+
+/* The slice of the topics that has this hash of a name. `slices` is below 2^32. */
+static inline uint64_t survey_slice_of(uint64_t hash, uint64_t slices)
+{
+	return (hash >> 32) * slices >> 32;
+}
 
 void survey_cache_clear(struct survey_cache *cache);
 
 /* The result lives in the view's scratch arena. */
 MUST_CHECK int survey_run(const struct cluster_view *v, const struct survey_query *q, struct survey_result *out);
+
+/* Append the names (struct str, sorted) of the slice's topics in which the member may have a partition. They are valid
+ * until the next survey. False: the cache is not at the view's index. */
+bool survey_list_topics(const struct cluster_view *v, struct str member, uint64_t slice, uint64_t slices,
+                        struct buf *names);
 
 #endif /* CONTROL_VIEW_SURVEY_H */

@@ -2,6 +2,7 @@
 #include <string.h>
 
 #include "control/sandbox/lua_value.h"
+#include "control/view/survey.h"
 #include "control/view/view_choices.h"
 #include "control/view/view_internal.h"
 #include "control/view/view_load.h"
@@ -10,6 +11,7 @@
 #include "model/protocol.h"
 
 #define LIGHTEST_MAX 128
+#define SEEK_SLICES 8 /* With fewer, a walk over all rows of a member is faster than a seek for each topic. */
 #define ROW_FIELDS 16 /* includes space for the fields that a policy adds */
 
 static LUA_JUMPS void set_stat(lua_State *L, const struct cluster_view *v, struct str id, const char *name)
@@ -98,26 +100,72 @@ struct held {
 	uint32_t partition;
 };
 
+struct held_list {
+	struct held *first, **tail;
+	struct str topic; /* of the last row */
+};
+
+static void append_held(const struct cluster_view *v, const struct fsm_place *at, struct held_list *list)
+{
+	if (!str_eq(list->topic, at->topic))
+		list->topic = arena_str(v->scratch, at->topic);
+	*list->tail = arena_alloc(v->scratch, sizeof(struct held));
+	**list->tail = (struct held){ NULL, list->topic, at->partition };
+	list->tail = &(*list->tail)->next;
+}
+
+static int list_held_in_topics(const struct cluster_view *v, struct str id, const struct buf *names,
+                               struct held_list *list)
+{
+	const struct str *all = (const void *)names->data;
+	int rc = 0;
+	for (size_t i = 0; (rc == 0 || rc == ERR_NOTFOUND) && i < names->len / sizeof(*all); i++) {
+		struct fsm_place_iter it = { 0 };
+		struct fsm_place at;
+		rc = fsm_held_open_topic(&it, v->txn, id, all[i]);
+		while (rc == 0 && (rc = fsm_place_next(&it, &at)) == 0 && str_eq(at.topic, all[i]))
+			append_held(v, &at, list);
+		fsm_place_close(&it);
+	}
+	return rc;
+}
+
 /* Copy the rows first: no cursor may be open when Lua raises an error. */
-static int list_held(const struct cluster_view *v, struct str id, uint64_t slice, uint64_t slices, struct held **tail,
-                     uint64_t *rows)
+static int list_held(const struct cluster_view *v, struct str id, uint64_t slice, uint64_t slices,
+                     struct held_list *list)
 {
 	struct fsm_place_iter it = { 0 };
 	struct fsm_place at;
-	struct str topic = STR_LIT("");
-	int rc = fsm_held_open(&it, v->txn, id, NULL);
+	struct buf names = { 0 };
+	int rc;
+	if (slices >= SEEK_SLICES && survey_list_topics(v, id, slice, slices, &names)) {
+		rc = list_held_in_topics(v, id, &names, list);
+		buf_fini(&names);
+		return rc;
+	}
+	rc = fsm_held_open(&it, v->txn, id, NULL);
 	while (rc == 0 && (rc = fsm_place_next(&it, &at)) == 0) {
-		++*rows;
-		if (slices > 1 && fsm_hash(at.topic) % slices != slice)
-			continue;
-		if (!str_eq(topic, at.topic))
-			topic = arena_str(v->scratch, at.topic);
-		*tail = arena_alloc(v->scratch, sizeof(**tail));
-		**tail = (struct held){ NULL, topic, at.partition };
-		tail = &(*tail)->next;
+		if (slices == 1 || survey_slice_of(fsm_hash(at.topic), slices) == slice)
+			append_held(v, &at, list);
 	}
 	fsm_place_close(&it);
 	return rc;
+}
+
+/* Reads the member from argument 2, and the slice from `slice_arg` and the argument after it. The charge is `work` for
+ * each of the member's partitions, so that it does not depend on the survey's cache. */
+static LUA_JUMPS const struct held *read_held(lua_State *L, const struct cluster_view *v, int slice_arg, uint64_t work)
+{
+	const struct str id = view_check_name(L, 2);
+	const lua_Integer slice = luaL_optinteger(L, slice_arg, 1), slices = luaL_optinteger(L, slice_arg + 1, 1);
+	struct held_list list = { NULL, &list.first, STR_LIT("") };
+	struct fsm_member_counts n = { 0 };
+	luaL_argcheck(L, slice >= 1 && slice <= slices, slice_arg, "must be between 1 and the number of slices");
+	view_check_read(
+	    L, list_held(v, id, (uint64_t)slice - 1, slices > UINT32_MAX ? UINT32_MAX : (uint64_t)slices, &list));
+	view_check_read(L, id.len ? fsm_get_member_counts(v->txn, id, &n) : 0);
+	view_charge(v, L, work * ((uint64_t)n.owned + n.coming + n.follows));
+	return list.first;
 }
 
 /* Appends the entry for the topic of `first` to the list on top. Returns the first row of the next topic. */
@@ -153,13 +201,7 @@ static LUA_JUMPS const struct held *append_topic(lua_State *L, const struct clus
 static LUA_JUMPS int view_holdings(lua_State *L)
 {
 	const struct cluster_view *v = cluster_view_check(L);
-	const struct str id = view_check_name(L, 2);
-	const lua_Integer slice = luaL_optinteger(L, 3, 1), slices = luaL_optinteger(L, 4, 1);
-	struct held *first = NULL;
-	uint64_t rows = 0;
-	luaL_argcheck(L, slice >= 1 && slice <= slices, 3, "must be between 1 and the number of slices");
-	view_check_read(L, list_held(v, id, (uint64_t)slice - 1, (uint64_t)slices, &first, &rows));
-	view_charge(v, L, rows);
+	const struct held *first = read_held(L, v, 3, 1);
 	lua_newtable(L);
 	for (const struct held *h = first; h; h = append_topic(L, v, h))
 		view_charge(v, L, VIEW_LOOKUP_WORK);
@@ -184,14 +226,12 @@ static size_t keep_lightest(struct weighed *list, size_t count, struct weighed i
 static LUA_JUMPS int view_lightest(lua_State *L)
 {
 	const struct cluster_view *v = cluster_view_check(L);
-	const struct str id = view_check_name(L, 2), metric = view_check_name(L, 3);
+	const struct str metric = view_check_name(L, 3);
+	const struct held *first = read_held(L, v, 4, 4);
 	struct weighed list[LIGHTEST_MAX + 1];
-	struct held *first = NULL;
 	struct fsm_topic t = { 0 };
-	uint64_t rows = 0, key = 0;
+	uint64_t key = 0;
 	size_t count = 0;
-	view_check_read(L, list_held(v, id, 0, 1, &first, &rows));
-	view_charge(v, L, 4 * rows);
 	for (const struct held *h = first; h; h = h->next) {
 		struct weighed item = { h, 0 };
 		if (t.name.p != h->topic.p) {

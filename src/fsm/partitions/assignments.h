@@ -48,6 +48,9 @@ struct fsm_place_iter {
 MUST_CHECK int fsm_held_open(struct fsm_place_iter *it, struct store_txn *txn, struct str member,
                              const struct fsm_place *after);
 /* Moves under way (rows with a target), all topics, by topic and partition. */
+/* The same from the first partition of `topic` on. */
+MUST_CHECK int fsm_held_open_topic(struct fsm_place_iter *it, struct store_txn *txn, struct str member,
+                                   struct str topic);
 MUST_CHECK int fsm_moves_open(struct fsm_place_iter *it, struct store_txn *txn, const struct fsm_place *after);
 /* Rows of topics that are gone or of partitions past the topic's count: what type 30 prunes. */
 MUST_CHECK int fsm_orphans_open(struct fsm_place_iter *it, struct store_txn *txn, const struct fsm_place *after);

@@ -123,6 +123,14 @@ int fsm_held_open(struct fsm_place_iter *it, struct store_txn *txn, struct str m
 	return place_prefix_open(it, txn, STORE_X_BY_MEMBER, member, after);
 }
 
+int fsm_held_open_topic(struct fsm_place_iter *it, struct store_txn *txn, struct str member, struct str topic)
+{
+	const int rc = fsm_held_open(it, txn, member, &(struct fsm_place){ topic, 0, 0 });
+	if (it->key_len > 0)
+		it->key_len--; /* Start at partition 0, not after it. */
+	return rc;
+}
+
 int fsm_moves_open(struct fsm_place_iter *it, struct store_txn *txn, const struct fsm_place *after)
 {
 	return place_prefix_open(it, txn, STORE_X_MOVE, (struct str){ "", 0 }, after);

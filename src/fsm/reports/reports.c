@@ -28,6 +28,7 @@ struct fsm_reports {
 	size_t bucket_count, count, bytes, max_bytes, swept;
 	uint64_t topic_versions[TOPIC_VERSIONS];
 	atomic_bool had_load;
+	_Atomic uint64_t first_count;
 };
 
 uint64_t fsm_topic_key_of(struct str name, struct str id)
@@ -168,11 +169,19 @@ bool fsm_reports_put(struct fsm_reports *r, struct fsm_report_key key, const voi
 	for (int i = 0; i < SWEEP_BUCKETS; i++)
 		sweep_bucket(r, at_ms);
 	struct report **link = find(r, key);
+	if (*link && (*link)->len == len && !is_expired(*link, at_ms) && memcmp((*link)->value, value, len) == 0) {
+		(*link)->at_ms = at_ms; /* The topic's version stays. */
+		pthread_mutex_unlock(&r->lock);
+		return true;
+	}
+	const bool is_first = !*link && len > 0 && key.kind == FSM_REPORT_PARTITION_STATS;
 	if (*link)
 		erase(r, link);
 	const bool fits = len == 0 || key.kind == FSM_REPORT_MEMBER_STATS || r->bytes < r->max_bytes;
 	if (fits && len > 0)
 		insert(r, key, value, len, at_ms);
+	if (fits && is_first)
+		atomic_fetch_add_explicit(&r->first_count, 1, memory_order_relaxed);
 	pthread_mutex_unlock(&r->lock);
 	return fits;
 }
@@ -200,6 +209,11 @@ uint64_t fsm_reports_topic_version(struct fsm_reports *r, uint64_t topic_key)
 	const uint64_t version = r->topic_versions[topic_key % TOPIC_VERSIONS];
 	pthread_mutex_unlock(&r->lock);
 	return version;
+}
+
+uint64_t fsm_reports_count_first(struct fsm_reports *r)
+{
+	return r ? atomic_load_explicit(&r->first_count, memory_order_relaxed) : 0;
 }
 
 bool fsm_reports_ever_had_load(struct fsm_reports *r)

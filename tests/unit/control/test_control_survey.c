@@ -26,7 +26,9 @@ static uint64_t compare_surveys(void)
 {
 	const struct survey_query q = { S("bytes"), S("pool"), true, members, MEMBERS, 3, 1 };
 	struct arena arena = { 0 };
-	struct cluster_view v = { .txn = look(), .reports = reports, .reports_ms = (int64_t)now, .scratch = &arena };
+	struct cluster_view v = {
+		.txn = look(), .reports = reports, .reports_ms = (int64_t)now, .scratch = &arena, .index = world.index
+	};
 	struct survey_result fresh, cached;
 	assert_int_equal(survey_run(&v, &q, &fresh), 0);
 	v.surveys = &cache;
@@ -74,6 +76,7 @@ static void test_cache_follows_random_changes(void **state)
 	(void)state;
 	rand_seed(&dice, 1);
 	reports = fsm_reports_new(SIZE_MAX);
+	cache.fsm = world.fsm;
 	for (uint32_t i = 0; i < MEMBERS; i++) {
 		add_broker(ids[i]);
 		members[i] = (struct survey_member){ str_of(ids[i]), S("x"), 1 + i % 3, 1, 1 };
@@ -87,6 +90,8 @@ static void test_cache_follows_random_changes(void **state)
 			continue;
 		}
 		now += rand_below(&dice, FSM_STATS_TTL_MS / 20);
+		if (step % 7 == 0)
+			members[rand_below(&dice, MEMBERS)].weight = (double)rand_below(&dice, 3);
 		if (step % 20 == 0)
 			members[rand_below(&dice, MEMBERS)].site = (uint32_t)rand_below(&dice, 4);
 	}
@@ -95,8 +100,107 @@ static void test_cache_follows_random_changes(void **state)
 	fsm_reports_free(reports);
 }
 
+enum { MANY = 3 * SURVEY_EXACT_PARTITIONS / 2 };
+
+static struct str many_name(char *buffer, size_t size, unsigned i)
+{
+	return (struct str){ buffer, (size_t)snprintf(buffer, size, "t%u", i) };
+}
+
+static void report_all(double bytes)
+{
+	const struct fsm_stats stats = { .count = 1, .items = { { bytes, 5, "bytes" } } };
+	char name[16];
+	for (unsigned i = 0; i < MANY; i++) {
+		const uint64_t topic = fsm_topic_key_of(many_name(name, sizeof(name), i), S(ID1));
+		assert_true(fsm_stats_put(reports, (struct fsm_report_key){ FSM_REPORT_PARTITION_STATS, 0, topic },
+		                          &stats, (int64_t)now));
+	}
+}
+
+/* Returns the partitions that it read. Also checks that the slices of a member's topics add up to its partitions. */
+static uint64_t survey_many(double *load_of_a)
+{
+	const struct survey_query q = { S("bytes"), S(""), false, members, MEMBERS, 3, 1 };
+	struct arena arena = { 0 };
+	const struct cluster_view v = { .txn = look(),
+		                        .index = world.index,
+		                        .reports = reports,
+		                        .reports_ms = (int64_t)now,
+		                        .scratch = &arena,
+		                        .surveys = &cache };
+	struct survey_result r;
+	struct buf names = { 0 };
+	uint32_t owned_by_a = 0;
+	assert_int_equal(survey_run(&v, &q, &r), 0);
+	for (uint64_t slice = 0; slice < 11; slice++)
+		assert_true(survey_list_topics(&v, S("a"), slice, 11, &names));
+	for (size_t i = 0; i < names.len / sizeof(struct str); i++) {
+		struct fsm_topic t;
+		struct fsm_owner o;
+		assert_int_equal(fsm_get_topic(v.txn, ((const struct str *)(const void *)names.data)[i], &t), 0);
+		fsm_topic_owner(&t, 0, &o);
+		owned_by_a += str_is(o.owner, "a");
+	}
+	struct fsm_member_counts counts;
+	assert_int_equal(fsm_get_member_counts(v.txn, S("a"), &counts), 0);
+	assert_int_equal(owned_by_a, counts.owned);
+	*load_of_a = r.members[0].load;
+	buf_fini(&names);
+	fsm_read_end(&reader);
+	arena_fini(&arena);
+	return r.partitions_read;
+}
+
+static void test_large_survey_costs_what_has_changed(void **state)
+{
+	enum { SHARE = MANY / MEMBERS };
+	char name[16];
+	double load;
+	(void)state;
+	reports = fsm_reports_new(SIZE_MAX);
+	cache.fsm = world.fsm;
+	for (uint32_t i = 0; i < MEMBERS; i++) {
+		add_broker(ids[i]);
+		members[i] = (struct survey_member){ str_of(ids[i]), S(""), 1 + i % 3, 1, 1 };
+	}
+	for (unsigned i = 0; i < MANY; i++) {
+		const struct str topic = many_name(name, sizeof(name), i);
+		const struct cmd_partition_place place = { topic, 0, members[i % MEMBERS].id, S(ID1) };
+		assert_int_equal(
+		    apply_command(CMD_TOPIC_CREATE, &(struct topic){ .name = topic, .id = S(ID1), .partitions = 1 }),
+		    0);
+		assert_int_equal(apply_command(CMD_PARTITION_PLACE, &place), 0);
+	}
+	assert_int_equal(survey_many(&load), MANY);
+	report_all(1e18); /* First reports count at once. */
+	assert_int_equal(survey_many(&load), MANY);
+	assert_true(load > 0.99e18 * SHARE);
+
+	report_all(2); /* Later ones are read over SURVEY_LOAD_MS. */
+	for (int i = 0; i < 10; i++) {
+		now += SURVEY_LOAD_MS / 10;
+		assert_in_range(survey_many(&load), 1, MANY / 5);
+	}
+	assert_int_equal(load, 2 * SHARE);
+	report_all(2);
+	now += SURVEY_LOAD_MS;
+	members[1].weight = 0;
+	assert_int_equal(survey_many(&load), 0);
+
+	assert_int_equal(apply_command(CMD_PARTITION_ASSIGN, &(struct assignment){ S("t1"), 0, S("a"), S("") }), 0);
+	assert_int_equal(survey_many(&load), 1);
+	assert_int_equal(load, 2 * SHARE + 2);
+	assert_int_equal(apply_command(CMD_TOPIC_DELETE, &(struct cmd_name){ S("t0") }), 0);
+	assert_int_equal(survey_many(&load), 0);
+	assert_int_equal(load, 2 * SHARE);
+	survey_cache_clear(&cache);
+	fsm_reports_free(reports);
+}
+
 int main(void)
 {
-	const struct CMUnitTest tests[] = { TEST(test_cache_follows_random_changes) };
+	const struct CMUnitTest tests[] = { TEST(test_cache_follows_random_changes),
+		                            TEST(test_large_survey_costs_what_has_changed) };
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -206,6 +206,7 @@ static int open_http(struct daemon *d, struct err *e)
 		.thread_count = c->http_threads,
 		.connections_max = client_connections(c),
 		.stop_ms = shutdown_step_ms(c),
+		.limit_turns = true,
 		.request_bytes_max = (size_t)c->http_request_mib << 20,
 		.request_ms = (uint32_t)c->http_request_ms,
 		.write_ms = (uint32_t)c->http_answer_ms,

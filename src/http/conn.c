@@ -222,6 +222,10 @@ static size_t read_size(const struct http_conn *c)
 	size_t grow = have > READ_STEP ? have : READ_STEP;
 	size_t most = room >= READ_STEP ? room : grow;
 
+	/* A heartbeat that arrives in pieces must not need the memory that bulk requests may have used up. */
+	if ((c->state == HTTP_CONN_BODY && !c->scan.chunked ? whole : have) <= HTTP_REQUEST_FREE / 2 &&
+	    have <= HTTP_REQUEST_FREE / 2)
+		return HTTP_REQUEST_FREE - have;
 	if (c->state != HTTP_CONN_BODY || c->scan.chunked || whole - have < READ_STEP)
 		return READ_STEP;
 	return whole - have < most ? (size_t)(whole - have) : most;

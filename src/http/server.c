@@ -468,7 +468,8 @@ struct http_thread *http_thread_new(struct http_server *s, struct ev_loop *loop)
 	wake_init(&t->wake);
 	t->links = queue_new(LINK_SLOTS, sizeof(struct http_new_link), &t->wake);
 	t->svc = svc_new(s->shared, s->connections_per_thread + FORWARDED_SLOTS, &t->wake);
-	svc_limit_turns(t->svc);
+	if (s->o.limit_turns)
+		svc_limit_turns(t->svc);
 	http_forward_init(t);
 
 	ev_io_init(&t->listen_io, on_listen, s->o.listen_fd, EV_READ);

@@ -44,6 +44,7 @@ struct http_options {
 	struct net_tls *link_tls;   /* likewise; NULL = plain */
 	struct net_tls *tls;        /* of clients; NULL = plain HTTP */
 	bool hop_encrypted;         /* who sends plain HTTP here got it encrypted: a proxy on a safe way */
+	bool limit_turns;           /* see svc_limit_turns; off where a test must not depend on the clock */
 	struct http_proxy_options proxy;
 	struct svc_remote_rules remotes;
 	size_t thread_count;      /* how many threads will be made */

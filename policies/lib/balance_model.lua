@@ -435,7 +435,8 @@ end
 ---@param run fun(plan: table)
 function model.with_transfers(plan, run)
   if not plan.transfers then
-    return run(plan)
+    run(plan)
+    return
   end
   local slots = plan.slots
   plan.slots, plan.transfers = plan.transfers, nil

@@ -300,8 +300,14 @@ static void put_commands(struct svc_log *l, const struct entry_view *v)
 	json_field_str(&l->w, "node", v->header.origin);
 	json_key(&l->w, "commands");
 	json_begin_array(&l->w);
-	while (entry_next(v, &at, &c))
-		put_command(l, &c);
+	while (entry_next(v, &at, &c)) {
+		const uint8_t *ahead = at;
+		struct entry_command next;
+
+		/* Readers name an entry by its first command, and this step only limits the one after it. */
+		if (c.type != CMD_MEMBER_STEP || !entry_next(v, &ahead, &next) || next.type == CMD_MEMBER_STEP)
+			put_command(l, &c);
+	}
 	json_end_array(&l->w);
 }
 

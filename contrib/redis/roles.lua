@@ -33,7 +33,7 @@ end
 local function note_progress(p, s, reason)
   local activity = s:activity() .. (p.state.lender_activity or "")
   if activity ~= (p.state.activity or activity) then
-    p.state.progress = reason
+    p:progress(reason)
   end
   p.state.activity = activity
 end
@@ -84,6 +84,7 @@ function roles.lead(p)
   local s = shard_of(p)
   local _ <close> = s.lock()
   if s.import and s.import.stream.leads == p.term then
+    p:progress("importing data")
     return import.check_deadline(s)
   elseif not prepare(p, s) then
     return nil
@@ -132,6 +133,9 @@ local function accuse(p, problem)
     member.log("%s: cannot follow %s: %s", p.key, p.assignment.owner_id, problem)
   end
   p.state.problem = problem
+  if p.role == "follow" then
+    p:accuse(problem)
+  end
 end
 
 local function link_problem(p, s)

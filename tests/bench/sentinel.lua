@@ -1,16 +1,16 @@
--- Redis failover under veena and under three Sentinels: the time from kill -9 to the next write that WAIT 1 confirms.
+-- Redis failover under veena and under three Sentinels: the time from a fault to the next write that WAIT 1 confirms.
 --
--- Both sides have three hosts, three replicas per shard, 1 s detection, the same Redis settings and the same client.
--- Each round kills the host with the most primaries: its Redis servers, and its agent or Sentinel. A surviving agent
--- would notice the exit at once, which is not a test of failure detection.
+-- Both sides have three hosts, three replicas per shard, the same detection time, the same Redis settings and the same
+-- client. Each round strikes the host with the most primaries. `kill` and `freeze` hit its Redis servers and its agent
+-- or Sentinel, and `script` runs an endless script on its primaries.
 
 local datanodes = require "cluster.datanodes"
 local harness = require "cluster.harness"
 local redis = require "cluster.redis"
 local proc = harness.proc
 
-local ROUNDS = tonumber(os.getenv("ROUNDS") or "") or 5
-local DETECT_S = tonumber(os.getenv("DETECT_S") or "") or 1
+local ROUNDS = tonumber(os.getenv("ROUNDS") or "") or 3
+local DETECT_S = tonumber(os.getenv("DETECT_S") or "") or 10
 local AUTH = ("bind 127.0.0.1\nrequirepass %s\n"):format(redis.PASSWORD)
 
 local function write_config(dir, port, text)
@@ -52,8 +52,8 @@ function sides.sentinel(c, shards)
 		end
 		table.insert(hosts[(shard + 1) % 3 + 1].primaries, name)
 		monitors[#monitors + 1] = ("sentinel monitor @ 127.0.0.1 %d 2\nsentinel auth-pass @ %s\n" ..
-			"sentinel down-after-milliseconds @ %d\nsentinel failover-timeout @ 5000\n")
-			:format(primary, redis.PASSWORD, DETECT_S * 1000):gsub("@", name)
+			"sentinel down-after-milliseconds @ %d\nsentinel failover-timeout @ %d\n")
+			:format(primary, redis.PASSWORD, DETECT_S * 1000, math.max(5, DETECT_S) * 1000):gsub("@", name)
 	end
 	c.sentinels = { table.unpack(ports, 3 * shards + 1) }
 	for h, port in ipairs(c.sentinels) do
@@ -70,18 +70,45 @@ function sides.sentinel(c, shards)
 	end
 end
 
-local function round(c, side, shards, result)
+local faults = {}
+
+function faults.kill(_, host)
+	for _, pid in ipairs(host.pids) do proc.kill(pid, proc.SIGKILL) end
+end
+
+function faults.freeze(_, host)
+	for _, pid in ipairs(host.pids) do
+		proc.kill(pid, proc.SIGSTOP)
+		for child in harness.read(("/proc/%d/task/%d/children"):format(pid, pid)):gmatch("%d+") do
+			proc.kill(tonumber(child), proc.SIGSTOP)
+			table.insert(host.frozen_children, tonumber(child))
+		end
+	end
+end
+
+function faults.script(c, _, ports)
+	for _, port in pairs(ports) do
+		c:spawn { "redis-cli", "-p", tostring(port), "EVAL", "redis.call('set', 'x', 1) while true do end", "0",
+			env = { "REDISCLI_AUTH=" .. redis.PASSWORD }, out = "/dev/null" }
+	end
+end
+
+local function round(c, side, shards, fault, result)
 	local list_hosts, victim = sides[side](c, shards), nil
 	redis.start_traffic(c, shards, math.max(0.02, shards / 300)) -- at most 300 writes a second
 	-- Leases of the default length must run out, and the kill must not be in step with either side's timers.
-	proc.sleep_ms(12000 + math.random(1000))
+	proc.sleep_ms((DETECT_S < 10 and 12000 or 6000) + math.random(1000))
 	for _, host in pairs(list_hosts()) do
 		victim = victim and #victim.primaries >= #host.primaries and victim or host
 	end
 	local old = {}
 	for _, name in ipairs(victim.primaries) do old[name] = redis.write_after(c, name, 0) and redis.primary(c, name) end
 	local killed = proc.now_ms()
-	for _, pid in ipairs(victim.pids) do proc.kill(pid, proc.SIGKILL) end
+	victim.frozen_children = {}
+	local _ <close> = setmetatable({}, { __close = function()
+		for _, pid in ipairs(victim.frozen_children) do proc.kill(pid, proc.SIGCONT) end
+	end })
+	faults[fault](c, victim, old)
 	for name, port in pairs(old) do
 		table.insert(result, harness.eventually(30000, name .. " fails over", function()
 			for _, write in ipairs(redis.writes(c, name)) do
@@ -95,21 +122,28 @@ local function round(c, side, shards, result)
 	end
 end
 
-print("| Shards | System | Median | Range | Failovers | Lost writes |\n|---|---|---|---|---|---|")
-for word in (os.getenv("SHARDS") or "1 30"):gmatch("%d+") do
+local function compare(shards, fault)
 	local medians = {}
 	for _, side in ipairs { "veena", "sentinel" } do
 		local result = { lost = 0, total = 0 }
 		for _ = 1, ROUNDS do
 			local c = harness.new { auth = redis.PASSWORD, flags = { "--own-partitions", "off" } }
-			local ok, problem = pcall(round, c, side, tonumber(word), result)
+			local ok, problem = pcall(round, c, side, shards, fault, result)
 			c:close()
 			assert(ok, problem)
 		end
 		table.sort(result)
 		medians[side] = (result[(#result + 1) // 2] + result[#result // 2 + 1]) / 2
-		print(("| %s | %s | %.0f ms | %.0f to %.0f ms | %d | %d of %d |"):format(word, side, medians[side], result[1],
-			result[#result], #result, result.lost, result.total))
+		print(("| %d | %s | %s | %.0f ms | %.0f to %.0f ms | %d | %d of %d |"):format(shards, fault, side, medians[side],
+			result[1], result[#result], #result, result.lost, result.total))
 	end
-	print(("| %s | ratio | %.2f | | | |"):format(word, medians.veena / medians.sentinel))
+	print(("| %d | %s | ratio | %.2f | | | |"):format(shards, fault, medians.veena / medians.sentinel))
+end
+
+print("| Shards | Fault | System | Median | Range | Failovers | Lost writes |\n|---|---|---|---|---|---|---|")
+for shards in (os.getenv("SHARDS") or "1 30"):gmatch("%d+") do
+	-- Many endless scripts would only compete for the cores.
+	for fault in (os.getenv("FAULTS") or shards == "1" and "kill freeze script" or "kill freeze"):gmatch("%a+") do
+		compare(tonumber(shards), fault)
+	end
 end

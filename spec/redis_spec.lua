@@ -2,6 +2,7 @@
 
 local config = dofile "contrib/redis/config.lua"
 local glob = dofile "contrib/redis/glob.lua"
+local history = dofile "contrib/redis/history.lua"
 local quorum = dofile "contrib/redis/quorum.lua"
 local resp = dofile "contrib/redis/resp.lua"
 
@@ -102,6 +103,7 @@ describe("a new Redis primary", function()
     assert.equal("a", choose_among({}, {}, {}))
     assert.equal("a", choose_among({ tail = commands(40) }, { tail = commands(40) }, { tail = commands(39) }))
     assert.equal("b", choose_among({ tail = commands(20) }, { tail = commands(40) }, { tail = commands(39) }))
+    assert.equal("b", choose_among({ tail = "", grown = 0 }, { tail = commands(9), grown = 200 }, {}))
     assert.equal("c", choose_among({}, { witness = 2 }, {}))
     assert.equal("c", choose_among({ damaged = true }, {}, {}))
   end)
@@ -116,6 +118,34 @@ describe("a new Redis primary", function()
     local BCD = { b = "", c = "", d = "" }
     assert.is_nil(choose({ b = at(5), d = at(5) }, BCD))
     assert.equal("c", choose({ b = at(5), c = at(6), d = EMPTY }, BCD))
+  end)
+end)
+
+describe("a Redis replica's history", function()
+  local function promote(at, epoch, offset, single)
+    return { epoch = epoch, joined = epoch, led = 9, offset = offset, single = single,
+      history = history.extend(at, { epoch = epoch, writer = "b" .. epoch, offset = offset, version = 9 }) }
+  end
+
+  local function changed(at, fields)
+    return setmetatable(fields, { __index = at })
+  end
+
+  it("continues where its data ended, although Redis's offset starts over", function()
+    local old = { epoch = 3, joined = 3, led = 0, offset = 500 }
+    local new = promote(old, 4, 0)
+    assert.same({ 4, 542, { epochs = { { epoch = 3, start = 0 }, { epoch = 4, start = 501, writer = "b4" } } } },
+      { history.report(changed(new, { offset = 40 })) })
+    assert.is_true(history.log_end(promote(new, 5, 0, true)) > history.log_end(new))
+  end)
+
+  it("covers a former owner only if the move copied everything", function()
+    local owner = promote({ epoch = 0, led = 0, offset = 0 }, 1, 0, true)
+    local copy = changed(owner, { led = 0 })
+    assert.is_true(history.log_end(copy) < history.log_end(owner))
+    assert.is_true(promote(copy, 2, 0, true).history[2].start < history.log_end(owner))
+    assert.equal(history.log_end(owner), promote(changed(copy, { is_final = true }), 2, 0, true).history[2].start)
+    assert.equal(1, #promote(owner, 1, 0, true).history)
   end)
 end)
 

@@ -76,7 +76,9 @@ function aof.tail(dir)
     return ""
   end
   file:seek("set", math.max(0, file:seek("end") - TAIL_BYTES))
-  return ((file:read(TAIL_BYTES) or ""):gsub("%W+", ""))
+  -- Each server adds its own SELECT commands and timestamps.
+  local bytes = (file:read(TAIL_BYTES) or ""):gsub("%*2\r\n%$6\r\nSELECT\r\n%$%d\r\n%d+\r\n", "")
+  return (bytes:gsub("#TS:%d+\r\n", ""):gsub("%W+", ""))
 end
 
 return aof

@@ -34,6 +34,7 @@ local function shard_dir(b, p)
 end
 
 -- Sends the commands to the broker's own server for the partition, and returns the last reply.
+---@return any
 local function call(b, p, ...)
   local port = (kit.read_file(shard_dir(b, p) .. "/state.json") or ""):match('"port":(%d+)')
   local c <close> = kit.connect(b.host, math.tointeger(tonumber(port or error("the shard has no server", 0))) or 0)

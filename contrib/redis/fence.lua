@@ -15,7 +15,7 @@ local DISCONNECT_S = 1
 
 local fence = {}
 
-local runs = {} -- by key, of consecutive fences: { first, last, failing_since }
+local runs = {} -- by key, of consecutive fences: { first, last, failed_s }
 
 -- The pid may have been reused, but only the shard's server works in the shard's directory.
 local function kill_by_directory(key, reason)
@@ -55,12 +55,14 @@ function fence.run(key)
   end
   run = run and now - run.last < DISCONNECT_S and run or { first = now }
   local ok, problem = pcall(s and send_on_own_connection or send_on_new_connection, s or key, run)
-  runs[key], run.last, run.failing_since = run, loop.now(), not ok and (run.failing_since or now) or nil
+  -- Time in which this process was frozen does not count against the server.
+  run.failed_s = not ok and (run.failed_s or 0) + math.min(loop.now() - (run.last or now), TIMEOUT_S) or nil
+  runs[key], run.last = run, loop.now()
   if ok or problem:find("ECONNREFUSED") then
     return
   end
   local is_serving_others = problem:find("max number of clients") or problem:find(": NO%u") or problem:find("WRONGPASS")
-  if is_serving_others or loop.now() - run.failing_since >= PATIENCE_S then
+  if is_serving_others or run.failed_s >= PATIENCE_S then
     local reason = "it cannot be fenced: " .. problem
     if s then
       s:kill(reason)

@@ -46,6 +46,7 @@ end
 ---@field pid integer
 ---@field log string the path
 ---@field log_start integer where this run's output begins
+---@field reason string? why the agent has killed it
 ---@field ended boolean?
 ---@field is_clean boolean? it exited with 0
 local Process = {}

@@ -8,7 +8,8 @@
 
 local quorum = {}
 
-local NEEDLE, NEEDLE_MIN = 256, 48 -- characters at the end of a tail
+local NEEDLE, NEEDLE_MIN = 64, 24 -- characters at the end of a tail
+local COVERED_BYTES = 16 << 10 -- A tail reaches well beyond this much of the AOF.
 
 ---@class redis.Position
 ---@field epoch integer of the data
@@ -27,7 +28,7 @@ local NEEDLE, NEEDLE_MIN = 256, 48 -- characters at the end of a tail
 ---@field tail string? see aof.tail
 ---@field down boolean? its server fails to start
 ---@field damaged boolean? its files cannot be loaded
----@field history table[]? of a partition without replicas; see takeover.lua
+---@field history redis.Epoch[]?
 ---@field is_final boolean? it was copied from a frozen owner
 
 local function contains(a, b)
@@ -39,9 +40,21 @@ local function extends(a, b)
   return a.epoch == b.epoch and contains(a, b) and not contains(b, a)
 end
 
+-- Whether a restarted primary's tail would have to include the replica's last command, and does not.
+local function misses_last_command(primary, replica)
+  if not (primary.tail and replica.tail and #replica.tail >= NEEDLE_MIN and primary.epoch == replica.epoch and
+    primary.grown and primary.grown < COVERED_BYTES and replica.offset + (replica.grown or 0) > primary.offset) then
+    return false
+  end
+  -- Otherwise that command may predate a rewrite of the primary's AOF.
+  local is_covered = (replica.grown or 0) > 0 or #primary.tail > primary.grown + NEEDLE_MIN
+  return is_covered and not primary.tail:find(replica.tail:sub(-NEEDLE_MIN), 1, true)
+end
+
 local function is_short(at, positions)
   for _, other in pairs(not at.exact and at.led > 0 and positions or {}) do
-    if extends(other, at) or other.epoch == at.epoch and at.saved and (other.witness or 0) > at.saved then
+    if extends(other, at) or misses_last_command(at, other) or
+      other.epoch == at.epoch and at.saved and (other.witness or 0) > at.saved then
       return true
     end
   end

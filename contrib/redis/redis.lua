@@ -6,6 +6,7 @@ local access = require "access"
 local api = require "veena.member.api"
 local fence = require "fence"
 local files = require "veena.files"
+local history = require "history"
 local listener = require "listener"
 local loop = require "veena.member.loop"
 local member = require "veena.member"
@@ -73,11 +74,13 @@ function driver.configure(o)
 end
 
 -- A callback that waits for a hung server cannot do this itself. A primary is first given time to be replaced.
+-- This runs once a second, and counts its runs, so time in which the agent was frozen does not count.
 local function restart_stuck_servers(node)
   for key, s in pairs(shard.all) do
-    local p, stuck_s = node.partitions[key], loop.now() - (s.stuck_since or math.huge)
-    if stuck_s > (p and p.role == "lead" and p:is_current() and STUCK_PRIMARY_S or STUCK_S) then
-      s:kill(("it has served no command for %.0f s"):format(stuck_s))
+    local p = node.partitions[key]
+    s.stuck_s = s.stuck_s and s.stuck_s + 1
+    if (s.stuck_s or 0) > (p and p.role == "lead" and p:is_current() and STUCK_PRIMARY_S or STUCK_S) then
+      s:kill(("it has served no command for %d s"):format(s.stuck_s))
     end
   end
 end
@@ -117,22 +120,12 @@ function driver.list()
   return storage.list(shard.options.dir .. "/shards")
 end
 
--- Only an empty replica reports 0. See takeover.lua for a shard without replicas.
 ---@param p member.Name
 ---@return integer epoch
 ---@return integer leo
----@return table? history
+---@return table history
 function driver.position(p)
-  local at = shard.get(p.key).at
-  if at.single and at.history then
-    local epochs = {}
-    for i, entry in ipairs(at.history) do
-      epochs[i] = { epoch = entry.epoch, start = entry.start, writer = entry.writer }
-    end
-    local last = at.history[#at.history]
-    return last.epoch, last.ends - (at.led > 0 and 0 or 1), { epochs = epochs, unreplicated = true }
-  end
-  return at.epoch, at.single and at.led + 1 or at.joined and at.offset + 1 or 0, { unreplicated = at.single }
+  return history.report(shard.get(p.key).at)
 end
 
 ---@param p member.Name

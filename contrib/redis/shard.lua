@@ -36,7 +36,7 @@ local SAVED_FIELDS = { "epoch", "led", "offset", "peers", "single", "durable", "
 ---@field ready boolean? the process has loaded its data
 ---@field port integer?
 ---@field redis redis.Client
----@field stuck_since number? since when commands have hung or failed
+---@field stuck_s integer? for how long commands have hung or failed
 ---@field crashed boolean? the server exited, and veena does not know yet
 ---@field problem string? why the server does not run
 ---@field damage string? why its files cannot be used
@@ -177,7 +177,7 @@ end
 
 local function on_exit(s, server, started)
   local was_ready, from_rdb = s.ready, s.expected
-  s.process, s.ready, s.stream, s.import, s.expected, s.audited, s.stuck_since = nil, nil, nil, nil, nil, nil, nil
+  s.process, s.ready, s.stream, s.import, s.expected, s.audited, s.stuck_s = nil, nil, nil, nil, nil, nil, nil
   s.followers, s.info, s.aof_is_current, s.crashed = {}, {}, nil, s.crashed or was_ready or from_rdb ~= nil
   s.redis:close()
   s.exits = loop.now() - started > STABLE_S and 1 or (s.exits or 0) + 1
@@ -224,6 +224,9 @@ local function launch(s)
   local options, taken = shard.options, {}
   s:reset()
   check_foreign_files(s)
+  if s.at.short or not s.at.joined and shard.read_saved(s.key).joined then
+    member.log("%s: the AOF has lost data that it had", s.key)
+  end
   for _, other in pairs(shard.all) do
     taken[other ~= s and other.port or 0] = true
   end
@@ -237,7 +240,7 @@ local function launch(s)
   local started, server = loop.now(), nil
   server = process.start(options.redis_server, s.dir, settings, function() on_exit(s, server, started) end)
   -- No timeout: a command that was given up could still run later, out of order.
-  s.process, s.expected, s.stuck_since, s.redis = server, expected, started, net.client(options.bind .. ":" .. s.port)
+  s.process, s.expected, s.stuck_s, s.redis = server, expected, 0, net.client(options.bind .. ":" .. s.port)
   storage.write(s.dir .. "/pid", tostring(server.pid), true) -- for the watchdog
 end
 
@@ -249,7 +252,7 @@ local function check_loaded(s)
   elseif not ok then
     return s:kill(info)
   end
-  s.info, s.stuck_since = info, nil
+  s.info, s.stuck_s = info, nil
   if info.loading == "0" then
     info = s:refresh()
     if expected and info.master_replid .. ":" .. info.offset ~= expected.replication then
@@ -310,12 +313,12 @@ end
 ---@return any reply to the last one
 function Shard:call(...)
   local server = self.process or error(self.problem or "redis-server is not running", 0)
-  self.stuck_since = self.stuck_since or loop.now()
+  self.stuck_s = self.stuck_s or 0
   local ok, reply = pcall(self.redis.call, self.redis, ...)
   if self.process ~= server or server.reason then
     error(server.reason or self.problem, 0)
   elseif ok or reply:find(": LOADING") or reply:find(": MISCONF") then
-    self.stuck_since = nil
+    self.stuck_s = nil
   end
   if not ok then
     error(reply, 0)
@@ -414,7 +417,8 @@ function Shard:set_aside()
   for _, name in ipairs{ "dump.rdb", "appendonlydir" } do
     assert(not uv.fs_stat(self.dir .. "/" .. name) or os.rename(self.dir .. "/" .. name, aside .. "/" .. name))
   end
-  self.damage, self.problem, self.restart_at = nil, nil, nil
+  self.damage, self.problem, self.restart_at, self.crashed = nil, "its data was set aside", nil, true
+  self.exits = 0
 end
 
 -- The rename comes first, so that a crash cannot leave half a replica.

@@ -240,7 +240,7 @@ local function main(args)
   local call, problem = options.read_verb({ options = OPTIONS, args = { "COMMAND", "[ARG...]" } }, args)
   local words = call and call.args or {}
   local command = commands[words[1]]
-  if not command or #words - 1 ~= debug.getinfo(command, "u").nparams then
+  if not (call and command) or #words - 1 ~= debug.getinfo(command, "u").nparams then
     io.stderr:write(problem and problem .. "\n" or "", USAGE)
     os.exit(EXIT.USAGE)
   end

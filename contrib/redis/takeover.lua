@@ -1,6 +1,7 @@
 -- Becoming the primary: seal the other replicas, copy what one of them has in addition, and promote the local server.
 
 local aof = require "aof"
+local history = require "history"
 local loop = require "veena.member.loop"
 local member = require "veena.member"
 local quorum = require "quorum"
@@ -9,7 +10,6 @@ local replication = require "replication"
 local POLL_S = 0.01
 local RETRY_S = 0.1
 local STRAGGLER_S = 0.1
-local EPOCHS_MAX = 64
 
 local takeover = {}
 
@@ -107,26 +107,10 @@ local function find_best(p, s)
     error("acknowledged writes may exist only on " .. table.concat(problems, " and ") ..
       "; start that agent, or accept the loss with `veena members lost`", 0)
   end
-  return { id = best, addr = round.asked[best].addr, is_exact = round.positions[best].exact }
+  return { id = best, addr = round.asked[best].addr, at = round.positions[best] }
 end
 
--- Redis counts no offsets without replicas, so veena gets a stand-in log with one entry per owner's epoch. An owner's
--- log reaches `ends`, and a copy of it one less. The next epoch starts at `ends` only if nothing was left behind.
-local function extend_history(p, at)
-  local old = at.history or {}
-  local history = table.move(old, math.max(1, #old - EPOCHS_MAX + 2), #old, 1, {})
-  local last, entry = history[#history], { epoch = p.log_epoch, start = 0, writer = p.node.id }
-  if last and last.epoch >= p.log_epoch then
-    entry.epoch, entry.start, entry.writer = last.epoch, last.start, table.remove(history).writer
-  elseif last then
-    entry.start = last.ends - ((at.led > 0 or at.is_final) and 0 or 1)
-  end
-  entry.ends = math.max(entry.start + 2, p.assignment.version + 1, last and last.ends or 0)
-  history[#history + 1] = entry
-  return history
-end
-
-local function promote(p, s)
+local function promote(p, s, source)
   local a, peers = p.assignment, { [p.node.id] = p.node.options.addr }
   for _, replica in ipairs(a.replicas or {}) do
     peers[replica.id] = replica.in_sync and takeover.addr_of(p, replica.id) or peers[replica.id]
@@ -134,10 +118,11 @@ local function promote(p, s)
   s.stream = nil
   local before = s.at
   local offset = s:refresh{ "REPLICAOF", "NO", "ONE" }.offset
-  local epoch = math.max(p.epoch, p.log_epoch or 0, before.epoch)
+  local epoch = math.max(p.epoch, p.log_epoch or 0, before.epoch, source.epoch)
   s.at = { epoch = epoch, joined = epoch, led = a.version, offset = offset, exact = true, peers = peers,
     single = not a.replicas or nil, durable = s.audited.is_durable or nil,
-    history = not a.replicas and p.log_epoch and extend_history(p, before) or nil }
+    history = p.log_epoch and
+      history.extend(source, { epoch = epoch, writer = p.node.id, offset = offset, version = a.version }) }
   local at = s.at
   local ok, is_saved = pcall(s.checkpoint, s, true)
   if ok and is_saved and s.at == at and at.exact then
@@ -166,7 +151,7 @@ function takeover.step(p, s)
   p.state.best = nil -- After an error, choose again.
   local ready
   if best and best.id ~= p.node.id then
-    local source = replication.ask(s, best.addr, "lend", { epoch = p.epoch, to = best.id, exact = best.is_exact }) or
+    local source = replication.ask(s, best.addr, "lend", { epoch = p.epoch, to = best.id, exact = best.at.exact }) or
       error(best.id .. " can no longer supply its data", 0)
     p.state.lender_activity = source.activity -- set while its server is loading
     ready = not source.activity and replication.attach(s, source, p.epoch)
@@ -174,7 +159,7 @@ function takeover.step(p, s)
     -- After a full synchronisation, Redis keeps its outdated AOF until a rewrite has ended.
     ready = s:refresh() and s.aof_is_current
   end
-  if ready and promote(p, s) then
+  if ready and promote(p, s, best and best.at or s.at) then
     return true
   end
   p.state.best = not ready and best or nil

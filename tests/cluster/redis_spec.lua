@@ -3,6 +3,7 @@
 local datanodes = require "cluster.datanodes"
 local harness = require "cluster.harness"
 local redis = require "cluster.redis"
+local release = require "cluster.release"
 local proc, eventually, call = harness.proc, harness.eventually, redis.call
 
 local SHARDS = harness.scaled(1, 4)
@@ -195,6 +196,21 @@ describe("Redis agents", function()
 		begin(c, 4)
 		inject(c, "rolling_restart lose_controller restore drain")
 	end)
+
+	if release.tree then
+		redis.case("lose no confirmed write in an upgrade from the previous release", function(c)
+			c.redis_tree, c.redis_program = release.tree, release.veena
+			begin(c, 3)
+			c.redis_tree, c.redis_program = nil, nil
+			for id in pairs(c.agents) do
+				assert.equal(0, redis.stop(c, id, proc.SIGTERM))
+				redis.start(c, id)
+				inject(c, "kill_redis")
+			end
+		end)
+	else
+		pending("upgrade from the previous release: " .. release.missing)
+	end
 
 	case("require the password, and move and delete a shard without replicas", function(c)
 		redis.begin(c, 2)

@@ -82,7 +82,7 @@ const struct record_type cmd_broker_heartbeat_type =
 
 static const struct field broker_renew_fields[] = {
 	FIELD(STR, cmd_broker_renew, id, "id", 0),
-	FIELD(STR, cmd_broker_renew, session, "session", 0),
+	FIELD(STR, cmd_broker_renew, session, "session", FIELD_SECRET),
 	FIELD(I64, cmd_broker_renew, at, "at", 0),
 	FIELD(U64, cmd_broker_renew, lease_ms, "lease_ms", 0),
 };

@@ -6,7 +6,7 @@ local json = require "dkjson"
 local tasks = require "bench.tasks"
 
 local PAGE, LOAD_S = 1000, 10
-local BULK_MAX = 400 -- requests in flight; select() takes only 1,024 descriptors
+local CONNECTIONS = 400 -- for heartbeats, and again for bulk requests; select() takes only 1,024 descriptors
 local REPORT = '{%s,"leader_epoch":%s,"replica":"%s","leo":%d,"leader_leo":%d,"high_watermark":%d}'
 
 local Fleet = {}
@@ -27,17 +27,22 @@ function Fleet:call(method, path, body, broker)
 	return text
 end
 
-function Fleet:heartbeat(broker)
-	self:request("POST", broker.path .. "/heartbeat", nil, broker)
+-- Returns the status and the response, once one of the connections of this kind is free.
+function Fleet:post(kind, broker, path, body)
+	while self.in_flight[kind] >= CONNECTIONS do tasks.sleep(0.05) end
+	self.in_flight[kind] = self.in_flight[kind] + 1
+	local status, text = self:request("POST", path, body, broker)
+	self.in_flight[kind] = self.in_flight[kind] - 1
+	return status, text
 end
 
--- Returns whether the server accepted the request, and its response.
+function Fleet:heartbeat(broker)
+	self:post("heartbeats", broker, broker.path .. "/heartbeat")
+end
+
+-- Returns whether the server accepted the request.
 function Fleet:send_bulk(broker, path, body)
-	tasks.await("a connection", function() return self.in_flight < BULK_MAX end)
-	self.in_flight = self.in_flight + 1
-	local status, text = self:request("POST", path, body, broker)
-	self.in_flight = self.in_flight - 1
-	return status == 200, text
+	return self:post("bulk", broker, path, body) == 200
 end
 
 -- ---- replica reports ----
@@ -230,7 +235,8 @@ end
 -- The first `agents` brokers of rack 0 are real agents. That rack is the last to go silent.
 return function(c, count, agents)
 	local fleet = setmetatable({ leader = c:leader(), count = count, brokers = {}, by_id = {}, parts = {}, known = 0,
-		copied = 0, reports = 0, reporters = 0, in_flight = 0, began = tasks.now(), changed_at = 0,
+		copied = 0, reports = 0, reporters = 0, in_flight = { heartbeats = 0, bulk = 0 }, began = tasks.now(),
+		changed_at = 0,
 		login = "Authorization: " .. harness.as(c.credentials).Authorization .. "\r\n" }, Fleet)
 	local urls = {}
 	for i, node in ipairs(c.nodes) do urls[i] = "127.0.0.1:" .. node.http_port end

@@ -14,93 +14,109 @@ groups:
         labels: { severity: page }
         annotations:
           summary: "{{ or $labels.cluster $labels.job \"veena\" }}: no server can be scraped"
+          runbook: "docs/operations/troubleshooting.md#no_quorum"
       - alert: VeenaServerDown
         expr: up == 0 and on (cluster, job, namespace) last_over_time(veena_raft_has_leader[1d])
         for: 5m
         labels: { severity: page }
         annotations:
           summary: "{{ or $labels.cluster $labels.job }}: {{ $labels.instance }} cannot be scraped; run veena health"
+          runbook: "docs/operations/troubleshooting.md#server_down"
       - alert: VeenaNoLeader
         expr: max by (cluster, job, namespace) (veena_raft_has_leader) == 0
         for: 30s
         labels: { severity: page }
         annotations:
           summary: "{{ or $labels.cluster $labels.job }}: no leader is known: writes fail, local reads continue"
+          runbook: "docs/operations/troubleshooting.md#no_quorum"
       - alert: VeenaNodeStopped
         expr: veena_metastore_apply_stopped == 1
         labels: { severity: page }
         annotations:
           summary: "{{ or $labels.cluster $labels.job }}: {{ $labels.instance }} stopped applying; check its log"
+          runbook: "docs/operations/troubleshooting.md#stopped"
       - alert: VeenaDiskLow
         expr: veena_disk_low == 1
         labels: { severity: page }
         annotations:
           summary: "{{ or $labels.cluster $labels.job }}: {{ $labels.instance }} is low on disk space and rejects new data"
+          runbook: "docs/operations/troubleshooting.md#disk_low"
       - alert: VeenaNodeStale
         expr: veena_raft_last_contact_seconds > 10
         for: 1m
         labels: { severity: page }
         annotations:
           summary: "{{ or $labels.cluster $labels.job }}: {{ $labels.instance }} has lost contact with the leader; its reads are stale"
+          runbook: "docs/operations/troubleshooting.md#server_behind"
       - alert: VeenaUnplaced
         expr: max by (cluster, job, namespace) (veena_partitions{state="unplaced"}) > 0
         for: 5m
         labels: { severity: page }
         annotations:
           summary: "{{ or $labels.cluster $labels.job }}: {{ $value }} partitions have no owner; run veena why TOPIC"
+          runbook: "docs/operations/troubleshooting.md#unplaced"
       - alert: VeenaLeaderless
         expr: max by (cluster, job, namespace) (veena_alarm{code="leaderless"}) > 0
         for: 1m
         labels: { severity: page }
         annotations:
           summary: "{{ or $labels.cluster $labels.job }}: replicated partitions have no leader; run veena status"
+          runbook: "docs/operations/troubleshooting.md#leaderless"
       - alert: VeenaPartitionsOffline
         expr: max by (cluster, job, namespace) (veena_partitions_unhealthy{health="offline"}) > 0
         for: 1m
         labels: { severity: page }
         annotations:
           summary: "{{ or $labels.cluster $labels.job }}: {{ $value }} partitions are not served; see veena assignments --health offline"
+          runbook: "docs/operations/troubleshooting.md#offline"
       - alert: VeenaBelowMinInSync
         expr: max by (cluster, job, namespace) (veena_partitions_unhealthy{health="below_min_in_sync"}) > 0
         for: 1m
         labels: { severity: page }
         annotations:
           summary: "{{ or $labels.cluster $labels.job }}: {{ $value }} partitions have fewer in-sync replicas than min_in_sync"
+          runbook: "docs/operations/troubleshooting.md#below_min_in_sync"
       - alert: VeenaUnderReplicated
         expr: max by (cluster, job, namespace) (veena_partitions_unhealthy{health="under_replicated"}) > 0
         for: 10m
         labels: { severity: ticket }
         annotations:
           summary: "{{ or $labels.cluster $labels.job }}: {{ $value }} partitions have fewer in-sync replicas than configured"
+          runbook: "docs/operations/troubleshooting.md#under_replicated"
       - alert: VeenaDrainBlocked
         expr: max by (cluster, job, namespace, node, reason) (veena_decommission_blocked) > 0
         for: 30m
         labels: { severity: ticket }
         annotations:
           summary: "{{ or $labels.cluster $labels.job }}: {{ $labels.node }} cannot finish draining: {{ $labels.reason }}"
+          runbook: "docs/operations/troubleshooting.md#nothing-moves"
       - alert: VeenaServerIdentity
         expr: max by (cluster, job, namespace, code) (veena_alarm{code=~"other_cluster|server_(rolled_back|ahead|duplicate)"}) > 0
         labels: { severity: page }
         annotations:
           summary: "{{ or $labels.cluster $labels.job }}: {{ $labels.code }}: a data directory was wiped, rolled back or copied"
+          runbook: "docs/operations/troubleshooting.md#{{ $labels.code }}"
       - alert: VeenaCriticalAlarm
-        expr: max by (cluster, job, namespace, code) (veena_alarm{code=~"digest_mismatch|rolled_back"}) > 0
+        expr: max by (cluster, job, namespace, code) (veena_alarm{code=~"digest_mismatch|rolled_back|leaders_accused"}) > 0
         for: 1m
         labels: { severity: page }
         annotations:
           summary: "{{ or $labels.cluster $labels.job }}: critical alarm {{ $labels.code }}; run veena health"
+          runbook: "docs/operations/troubleshooting.md#{{ $labels.code }}"
       - alert: VeenaMemberDead
         expr: max by (cluster, job, namespace, kind) (veena_members{status="dead"}) > 0
         for: 5m
         labels: { severity: ticket }
         annotations:
           summary: "{{ or $labels.cluster $labels.job }}: {{ $value }} dead members of kind {{ $labels.kind }}"
+          runbook: "docs/operations/troubleshooting.md#members_down"
       - alert: VeenaCertificateExpiring
         expr: veena_alarm{code="certificate_expiring"} > 0
         for: 15m
         labels: { severity: ticket }
         annotations:
           summary: "{{ or $labels.cluster $labels.job }}: a certificate of {{ $labels.instance }} expires soon; renew it"
+          runbook: "docs/operations/troubleshooting.md#certificate_expiring"
       # An expired HTTPS certificate also stops the scrape, so this rule uses the last known expiry.
       - alert: VeenaCertificateExpired
         expr: >-
@@ -110,20 +126,24 @@ groups:
         labels: { severity: page }
         annotations:
           summary: "{{ or $labels.cluster $labels.job }}: a certificate of {{ $labels.instance }} is not valid; new connections fail"
+          runbook: "docs/operations/troubleshooting.md#certificate_expired"
       - alert: VeenaAlarm
-        expr: max by (cluster, job, namespace, code) (veena_alarm{code!~"certificate_expir.*|unplaced|leaderless|offline|under_replicated|below_min_in_sync|disk_low|digest_mismatch|rolled_back"}) > 0
+        expr: max by (cluster, job, namespace, code) (veena_alarm{code!~"certificate_expir.*|unplaced|leaderless|offline|under_replicated|below_min_in_sync|disk_low|digest_mismatch|rolled_back|leaders_accused"}) > 0
         for: 5m
         labels: { severity: ticket }
         annotations:
           summary: "{{ or $labels.cluster $labels.job }}: alarm {{ $labels.code }}; run veena status for details"
+          runbook: "docs/operations/troubleshooting.md#{{ $labels.code }}"
       - alert: VeenaSnapshotFails
         expr: increase(veena_metastore_snapshot_failures_total[1h]) > 0
         labels: { severity: ticket }
         annotations:
           summary: "{{ or $labels.cluster $labels.job }}: {{ $labels.instance }} could not take a snapshot: its Raft log is growing"
+          runbook: "docs/operations/troubleshooting.md#snapshot_failed"
       - alert: VeenaPaused
         expr: max by (cluster, job, namespace, kind) (veena_control_paused) > 0
         for: 1d
         labels: { severity: ticket }
         annotations:
           summary: "{{ or $labels.cluster $labels.job }}: the {{ $labels.kind }} policy has been paused for a day"
+          runbook: "docs/operations/troubleshooting.md#nothing-moves"

@@ -26,13 +26,15 @@ install: all man ## Install into PREFIX (DESTDIR= for packages)
 	install -D -m 644 $(B)/lib/veena/spec.so $(TO)/lib/lua/5.4/veena/spec.so
 	set -e; for f in $(POLICY_FILES) contrib/redis/*.lua contrib/datanode/*.lua $(GO_FILES) contrib/go/cmd/*/*.lua; do \
 		install -D -m 644 $$f $(TO)/share/veena/$$f; done
-	install -m 644 README.md LICENSE $(filter-out %/README.md %.mk,$(wildcard contrib/*.*)) $(TO)/share/doc/veena
+	install -m 644 README.md LICENSE $(filter-out %/README.md %.mk %.lua,$(wildcard contrib/*.*)) $(TO)/share/doc/veena
 	set -e; for f in $$(find docs -type f); do install -D -m 644 $$f $(TO)/share/doc/veena/$$f; done
 	cp -RL --no-preserve=mode contrib/helm $(TO)/share/veena/contrib && chmod -R a+rX $(TO)/share/veena/contrib/helm
 	install -m 755 contrib/three-nodes $(TO)/share/doc/veena
+	sed -i 's,(\.\./docs/,(docs/,g' $(TO)/share/doc/veena/CHANGELOG.md
 	set -e; for unit in veenad@.service veena-redis@.service; do \
 		sed $(call quote,s|@PREFIX@\([^ ]*\)|$(unit_quote)$(subst &,\&,$(PREFIX))\1$(unit_quote)|g) \
 		contrib/systemd/$$unit >$(TO)/lib/systemd/system/$$unit; done
+	$(LUA) contrib/install-manual.lua $(TO)/share/doc/veena README.md $$(find docs -name '*.md')
 	install -m 644 contrib/systemd/veena.sysusers $(TO)/lib/sysusers.d/veena.conf
 	install -m 644 contrib/systemd/veena.tmpfiles $(TO)/lib/tmpfiles.d/veena.conf
 	$(B)/veena completion bash >$(TO)/share/bash-completion/completions/veena

@@ -153,6 +153,10 @@ local function show(health, ignored)
   for _, reason in ipairs(health.reasons) do
     facts[#facts + 1] = { ignored[reason.code] and "ignored" or reason.severity:upper(), describe(reason) }
   end
+  local first = obstacles({ reasons = health.reasons }, ignored)[1]
+  if first then
+    facts[#facts + 1] = { "see", "docs/operations/troubleshooting.md#" .. first.code }
+  end
   if health.without then
     facts[#facts + 1] = { health.without.id, #obstacles(health, ignored) == 0 and "can be stopped now"
       or "must not be stopped now" }

@@ -7,6 +7,7 @@ local fleet = {}
 ---@field id string
 ---@field index integer position in the order of ids
 ---@field eligible boolean alive, placeable and not draining
+---@field is_unfit boolean? excluded by the option `fits` alone
 ---@field site any failure domain; nil if the member is its own
 ---@field lacks_site boolean? most members have a site, so this one may be in any of them
 ---@field pool any
@@ -84,7 +85,9 @@ function fleet.read(cluster, options, with_status)
     m.site = m.site or m.labels and m.labels[site_tag]
     if has_callbacks then
       m.record = cluster:member(m.id)
-      m.eligible = m.eligible and (not options.fits or options.fits(m.record))
+      if m.eligible and options.fits and not options.fits(m.record) then
+        m.eligible, m.is_unfit = false, true
+      end
       for _, name in ipairs{ "site", "pool" } do
         local callback = options[name]
         if callback and m.eligible then

@@ -60,6 +60,9 @@ describe("contrib", function()
 				assert.equal(mode .. "\n", run(("stat -c %%a %s/usr/%s"):format(dir, path)), path)
 				assert(#read(dir .. "/usr/" .. path) > 0, path .. " is empty")
 			end
+			for path in run(("find %s/usr/share/doc -name '*.md'"):format(dir)):gmatch("[^\n]+") do
+				assert.same({}, require("docs.page").broken_links(path, read(path)), path)
+			end
 			local unit = dir .. "/usr/lib/systemd/system/veenad@.service"
 			assert(read(unit):find("\nExecStart=/usr/bin/veenad ", 1, true))
 			-- Where it is missing it finds nothing. A line with a number is about a setting, others about this machine.

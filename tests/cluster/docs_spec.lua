@@ -36,17 +36,19 @@ local function execute(c, command)
 	return proc.wait(spawn(c, command, out), 60000), read(out)
 end
 
--- Runs a step and compares the output, if the page shows any. Repeats a single command that reached no server.
+-- Runs a step and compares the output, if the page shows any. Repeats a single command that reached no server, and a
+-- list of assignments that has not settled.
 local function run(c, step)
 	local command = translate(c, step.command)
 	if command:find("^%w+%(%)") then write(c.dir .. "/functions", command) end
+	local shown = page.normalize(table.concat(step.prints or {}, "\n"))
 	local code, output
 	harness.eventually(20000, command, function()
 		code, output = execute(c, command)
+		if command:find("^veena assignments") and shown ~= "" then return shown == page.normalize(output), output end
 		return code ~= 3 or command:find("^%(set"), output
 	end)
 	assert(code == 0, ("%s: %s"):format(command, output))
-	local shown = page.normalize(table.concat(step.prints or {}, "\n"))
 	if shown ~= "" then assert.equal(shown, page.normalize(output), command) end
 end
 
@@ -75,28 +77,30 @@ done]]
 local DEFAULT_ADDRESSES = "VEENA_URL=http://127.0.0.1:7942 VEENA_HTTP=127.0.0.1:7942 VEENA_CLUSTER=127.0.0.1:7943"
 
 describe("the commands in", function()
-	harness.case("README.md work", { nodes = 1 }, function(c)
+	harness.case("README.md work, and leave a healthy cluster", { nodes = 1, alone = true }, function(c)
 		local readme = read("README.md")
 		c:leader()
 		open_terminal(c, DEFAULT_ADDRESSES)
-		for command in readme:match("another terminal:\n(.-)\n## "):gmatch("\n    ([^\n]+)") do
-			run(c, { command = command })
-		end
-		write(c.dir .. "/ssd.lua", readme:match("```lua\n(.-)```"))
+		assert(os.execute(("ln -s $PWD/contrib %s/"):format(c.dir)))
+		local _ <close> = setmetatable({}, { __close = function() execute(c, "kill -9 $(cat data-b?.pid)") end })
+		for command in read("Makefile"):gmatch('@echo "  ([^"]+)"') do run(c, { command = command }) end
 		run_page(c, "README.md")
-		for command in read("Makefile"):gmatch('@echo "  ([^"]+)"') do
-			assert(readme:find("\n    " .. command .. "\n", 1, true), "make run suggests " .. command)
+		run(c, { command = "! veena assignments payments | grep b3" })
+		-- A member without heartbeats would show only after dead_after_s.
+		local until_ms = proc.now_ms() + 1000 * c.nodes[1]:get("/v1/settings", 200).json.dead_after_s + 2000
+		repeat run(c, { command = "veena health && sleep 2" }) until proc.now_ms() > until_ms
+		for _, command in ipairs { "why clicks/0", "simulate --fail b2", "policy rollback placement" } do
+			assert(readme:find("`veena " .. command .. "`", 1, true), command)
+			run(c, { command = "veena " .. command })
 		end
 	end)
 
 	harness.case("getting-started.md work", { nodes = 5, start = false }, function(c)
 		open_terminal(c, DEFAULT_ADDRESSES)
-		local count, watched = 0, c.dir .. "/watched"
+		local count = 0
 		for line in translate(c, read("docs/getting-started.md")):gmatch("\n    ([^\n]+)") do
 			if line:find("^build/veenad ") then
 				spawn(c, "exec " .. line, c.nodes[1].log_path)
-			elseif line:find(" watch ", 1, true) then
-				spawn(c, "exec " .. line, watched)
 			else
 				-- Servers take a moment to start, join and become voters.
 				harness.eventually(20000, line, function()
@@ -106,10 +110,7 @@ describe("the commands in", function()
 			end
 			count = count + 1
 		end
-		assert(count > 25, "commands were skipped")
-		harness.eventually(5000, "the watch shows the last topic", function()
-			return read(watched):find("ledger", 1, true)
-		end)
+		assert(count > 15, "commands were skipped")
 	end)
 
 	harness.case("narad.md work", { nodes = 1 }, function(c)

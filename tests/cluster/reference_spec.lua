@@ -43,6 +43,18 @@ describe("the manual", function()
 		assert.same({}, missing)
 	end)
 
+	it("has a troubleshooting entry for every health reason, alarm and alert", function()
+		local links, alerts = {}, read("contrib/alerts.yml")
+		local function expect(anchor) links[#links + 1] = ("[entry](docs/operations/troubleshooting.md#%s)"):format(anchor) end
+		for codes in read("docs/reference/health.md"):match("^(.-)\n## Can a member"):gmatch("\n|([^|]*)|") do
+			for code in codes:gmatch("`([%l_]+)`") do expect(code) end
+		end
+		for anchor in alerts:gmatch('runbook: "docs/operations/troubleshooting.md#([^"{]+)"') do expect(anchor) end
+		assert(#links > 50)
+		assert.same({}, page.broken_links("README.md", table.concat(links)))
+		assert.equal(select(2, alerts:gsub("alert: ", "")), select(2, alerts:gsub("runbook: ", "")))
+	end)
+
 	it("has no broken links", function()
 		assert.same({ "gone.md", "cli.md#gone", "#gone" },
 			page.broken_links("docs/operations/cli.md",

@@ -56,7 +56,7 @@ local function has_anchor(text, anchor)
 	for heading in without_code_blocks(text):gmatch("\n#+ ([^\n]+)") do
 		if heading:lower():gsub("[^%w _-]", ""):gsub(" ", "-") == anchor then return true end
 	end
-	return false
+	return text:find(('<a id="%s">'):format(anchor), 1, true) ~= nil
 end
 
 -- Returns the relative links in `text`, the contents of `path`, as { text, file, anchor }.

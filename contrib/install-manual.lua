@@ -1,7 +1,7 @@
 -- Copies the manual to a folder: lua5.4 contrib/install-manual.lua DIR PAGE...
 --
--- `make install` puts the other files in place first. A link is redirected to the installed copy of its target, and a link
--- to a file that exists only in the source tree becomes plain text.
+-- `make install` puts the other files in place first. A link is redirected to the installed copy of its target, and a
+-- link to a file that exists only in the source tree becomes plain text.
 
 local dir = assert(arg[1], "usage: install-manual.lua DIR PAGE...")
 
@@ -24,7 +24,8 @@ end
 
 for page in pairs(pages) do
   local folder = page:gsub("[^/]+$", "")
-  local text = assert(io.open(page)):read("a"):gsub("%[([^]]*)%]%(([%w./_-]+)(#?[^)%s]*)%)", function(label, name, anchor)
+  local source = assert(io.open(page)):read("a")
+  local text = source:gsub("%[([^]]*)%]%(([%w./_-]+)(#?[^)%s]*)%)", function(label, name, anchor)
     local path, steps_up = folder .. name, 1
     while steps_up > 0 do
       path, steps_up = path:gsub("[^/]*[^/.]/%.%./", "", 1)

@@ -56,9 +56,12 @@ function spread.place(cluster, topic, partitions, options)
     for _, m in ipairs(members) do
       unfit[#unfit + 1] = m.is_unfit and m.id or nil
     end
-    return {}, #unfit == 0 and "no member is alive, placeable and not draining"
-      or ("the filter `fits` excludes every available member: %s%s")
-      :format(table.concat(unfit, ", ", 1, math.min(#unfit, 3)), #unfit > 3 and (" and %d more"):format(#unfit - 3) or "")
+    if #unfit == 0 then
+      return {}, "no member is alive, placeable and not draining"
+    end
+    local names = table.concat(unfit, ", ", 1, math.min(#unfit, 3))
+    return {}, "the filter `fits` excludes every available member: " .. names
+      .. (#unfit > 3 and (" and %d more"):format(#unfit - 3) or "")
   end
   local copies = math.max(topic.replicas or 1, 1)
   if copies > 1 and lacks_sites then

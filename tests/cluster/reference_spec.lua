@@ -45,7 +45,7 @@ describe("the manual", function()
 
 	it("has a troubleshooting entry for every health reason, alarm and alert", function()
 		local links, alerts = {}, read("contrib/alerts.yml")
-		local function expect(anchor) links[#links + 1] = ("[entry](docs/operations/troubleshooting.md#%s)"):format(anchor) end
+		local function expect(anchor) links[#links + 1] = "[entry](docs/operations/troubleshooting.md#" .. anchor .. ")" end
 		for codes in read("docs/reference/health.md"):match("^(.-)\n## Can a member"):gmatch("\n|([^|]*)|") do
 			for code in codes:gmatch("`([%l_]+)`") do expect(code) end
 		end

@@ -68,6 +68,40 @@ describe("`allowed`", function()
     assert.equal(2, accepted("p == 0 or c:assignment(t.name, p - 1).owner_id ~= m.id", {}))
   end)
 
+  it("sees them in a member's lists, also of a topic that is being created", function()
+    local function count(iterator)
+      return ("(function() local n = 0 for _ in %s do n = n + 1 end return n end)()"):format(iterator)
+    end
+    for _, topic in ipairs{ "t", { name = "new", partitions = 4 } } do
+      local args = { topic = topic }
+      assert.equal(2, accepted(count "c:owned(m.id)" .. " < 2", args))
+      assert.equal(3, accepted("#(c:holdings(m.id)[1] or {}) < 3", args))
+      assert.equal(4, accepted("p == 0 or c:holdings(m.id)[1].owners[p] == m.id", args))
+      assert.equal(2, accepted("p == 0 or (c:assignments(t.name)[p] or {}).owner_id ~= m.id", args))
+    end
+    assert.equal(1, accepted("m.id == 'b' or " .. count "c:copies(m.id)" .. " == 0", { rf = 2 },
+      "{ [0] = { 'b', 'a' }, 'a' }"))
+  end)
+
+  it("sees the earlier moves of a plan among the stored ones, in order", function()
+    local assignments = {}
+    for p = 0, 3 do
+      assignments[p + 1] = { topic = "t", partition = p, owner_id = "a", target_id = p == 1 and "b" or nil }
+    end
+    local c = veena.cluster{ members = { "a", "b" }, topics = { { name = "t", partitions = 4 } },
+      assignments = assignments }
+    local r = veena.try(policy [[plan = function()
+      local function move(p) return { topic = "t", partition = p, to = "b" } end
+      return { move(2), move(0), move(3) }
+    end]], c, { placement = policy [[allowed = function(c, _, p)
+      local seen = ""
+      for _, a in ipairs(c:moves()) do seen = seen .. a.partition end
+      return p ~= 3 or seen ~= "012"
+    end]] })
+    assert.equal(2, #r.intents)
+    assert.equal("not_allowed", r.refused[1].code)
+  end)
+
   it("does not count the followers of a refused leader", function()
     assert.equal(1, accepted("m.id == 'b' and c:counts('b').replicas == 0", { rf = 2 }, "{ [0] = { 'a', 'b' }, 'b' }"))
   end)

@@ -4,6 +4,8 @@
 
 #include "control/sandbox/lua_value.h"
 #include "fsm/fsm.h"
+#include "fsm/recovery/recovery.h"
+#include "fsm/serving/serving.h"
 
 /* The policy sees the leaders that it has just chosen; otherwise all would go to the member that led the fewest. */
 static void count_leader(const struct failover_batch *b, struct str leader, int change)
@@ -51,10 +53,15 @@ static bool has_candidate(const struct cluster_view *v, const struct fsm_partiti
 	return false;
 }
 
-static void validate(const struct cluster_view *v, struct failover_choice *c)
+static void validate(const struct cluster_view *v, const char *hold, struct failover_choice *c)
 {
 	const struct fsm_partition *p = &c->partition;
 	const struct str chosen = c->election.leader, reason = c->election.reason;
+	if (hold &&
+	    (fsm_is_rolled_back(v->txn) || fsm_partition_is_held(v->txn, p->at.topic, (uint32_t)p->at.partition))) {
+		c->refused = hold;
+		return;
+	}
 	c->actionable = true;
 	if (chosen.len > 0) {
 		const struct fsm_election e = view_election(v, FSM_ELECT_FAILOVER, p, chosen);
@@ -77,8 +84,9 @@ int failover_call(struct policy_set *ps, const struct sandbox_budget *budget, st
 {
 	const struct policy_call call = { POLICY_FAILOVER, budget, run_elect, b->view, b, b->exhausted };
 	const int rc = policy_run(ps, &call, fault);
+	const char *hold = view_check_hold(b->view);
 	for (size_t i = 0; i < b->count && rc == 0; i++)
-		validate(b->view, &b->items[i]);
+		validate(b->view, hold, &b->items[i]);
 	return rc;
 }
 
@@ -87,4 +95,57 @@ struct cmd_leader_elect failover_offline(const struct fsm_partition *p)
 	return (struct cmd_leader_elect){ .at = p->at,
 		                          .leader = STR_LIT(""),
 		                          .reason = STR_LIT("the leader is down and has no successor") };
+}
+
+/* ---- evictions ---- */
+
+bool failover_may_evict(const struct fsm_member *m)
+{
+	return m->broker_status == FSM_BROKER_SILENT || m->observed.reason.len ||
+	       (m->observed.marks & MARK_UNRESPONSIVE) || fsm_has_reported(&m->observed, REPLICA_FAILED);
+}
+
+static bool has_lost_follower(const struct cluster_view *v, struct str topic, uint32_t partition)
+{
+	struct fsm_replicas set;
+	if (fsm_get_replicas(v->txn, topic, partition, &set) != 0)
+		return false;
+	for (size_t i = 1; i < set.count; i++) {
+		const struct fsm_member *m =
+		    set.items[i].in_sync ? fsm_members_find(v->members, set.items[i].id) : NULL;
+		if (m && (m->broker_status == FSM_BROKER_SILENT ||
+		          fsm_cannot_follow(v->txn, m->id, &m->observed, topic, partition)))
+			return true;
+	}
+	return false;
+}
+
+/* When many brokers are cut off at once, they time out one after another. Evicting each from the in-sync sets of the
+ * next would leave a single replica that may lead, although no write was acknowledged meanwhile. So the leader must
+ * be responsive, which a new controller knows only after one heartbeat interval. */
+bool failover_add_evictions(struct entry_builder *b, const struct cluster_view *v, struct arena *a, struct str name,
+                            const uint16_t *partitions, size_t count, bool has_listened)
+{
+	int64_t *due = arena_alloc(a, count * sizeof(*due));
+	struct fsm_topic topic;
+	size_t n = 0;
+	bool complete = true;
+	if (fsm_get_topic(v->txn, name, &topic) != 0)
+		return true;
+	for (size_t i = 0; i < count && partitions[i] < topic.partition_count; i++) {
+		struct fsm_owner leader;
+		fsm_topic_owner(&topic, partitions[i], &leader);
+		/* A leader that is only late can return without a change that would start another scan. */
+		if (!fsm_member_is_serving(fsm_members_find(v->members, leader.owner)) ||
+		    !has_lost_follower(v, name, partitions[i]))
+			continue;
+		if (has_listened && view_member_is_responsive(v, leader.owner) &&
+		    !fsm_leader_fault(v->txn, v->members, leader.owner, name, partitions[i]).cause)
+			due[n++] = partitions[i];
+		else
+			complete = false;
+	}
+	if (n > 0)
+		entry_builder_add(b, CMD_REPLICAS_EVICT, &(struct cmd_replicas_evict){ name, { due, n } });
+	return complete;
 }

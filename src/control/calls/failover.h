@@ -30,4 +30,10 @@ MUST_CHECK int failover_call(struct policy_set *ps, const struct sandbox_budget 
 /* The election that removes the leader, which asks the replicas to report their log ends. */
 struct cmd_leader_elect failover_offline(const struct fsm_partition *p);
 
+/* Does the member have to leave some in-sync sets? */
+bool failover_may_evict(const struct fsm_member *m);
+/* Adds the removal of silent and faulty followers from these partitions, which ascend. False: some must wait. */
+bool failover_add_evictions(struct entry_builder *b, const struct cluster_view *v, struct arena *a, struct str name,
+                            const uint16_t *partitions, size_t count, bool has_listened);
+
 #endif /* CONTROL_CALLS_FAILOVER_H */

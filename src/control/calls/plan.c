@@ -5,6 +5,7 @@
 
 #include "control/calls/place.h"
 #include "control/sandbox/lua_value.h"
+#include "control/view/view_replicas.h"
 #include "fsm/partitions/assignments.h"
 #include "fsm/partitions/elections.h"
 #include "fsm/recovery/recovery.h"
@@ -158,6 +159,7 @@ static int judge_copies(const struct cluster_view *v, struct arena *a, struct pl
 
 static int plan_validate(const struct cluster_view *v, struct arena *a, struct plan_result *plan)
 {
+	const char *hold = plan->count ? view_check_hold(v) : NULL;
 	uint64_t moves, copying;
 	int rc = fsm_count_moves(v->txn, &moves);
 	if (rc == 0)
@@ -174,7 +176,9 @@ static int plan_validate(const struct cluster_view *v, struct arena *a, struct p
 			return rc;
 		if (in->refused)
 			continue;
-		if (is_planned(plan, in)) {
+		if (hold) {
+			in->refused = hold;
+		} else if (is_planned(plan, in)) {
 			in->refused = "move_in_flight";
 		} else if (in->to.len &&
 		           fsm_recovery_protects_log(v->txn, in->topic, (uint32_t)in->partition, in->to)) {

@@ -97,8 +97,10 @@ const char *plan_validate_replicas(const struct cluster_view *v, struct plan_int
 	else if (in->to.len)
 		why = judge_more(v, in, set, wanted);
 	else
-		return judge_less(v, in, set, wanted);
-	if (why)
+		why = judge_less(v, in, set, wanted);
+	if (!why && v->replica_changes_held_back)
+		why = "held_back";
+	if (why || in->leader.len + in->to.len == 0) /* A removal needs no budget. */
 		return why;
 	if (*budget <= 0)
 		return "move_budget_full";

@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "control/sandbox/lua_value.h"
+#include "control/view/view_replicas.h"
 #include "fsm/recovery/recovery.h"
 
 struct verdict_run {
@@ -99,6 +100,7 @@ static void check_removal(const struct cluster_view *v, struct verdict *verdict)
 {
 	const struct view_server *going = verdict_find_server(v, verdict->member);
 	const bool votes = going && going->voter;
+	const char *hold = view_check_hold(v);
 	struct fsm_member_counts n;
 	int64_t left = 0, alive = 0;
 	for (const struct view_server *s = v->servers; s < v->servers + v->server_count; s++) {
@@ -107,6 +109,8 @@ static void check_removal(const struct cluster_view *v, struct verdict *verdict)
 	}
 	if (fsm_get_member_counts(v->txn, verdict->member, &n) != 0 || n.owned || n.coming || n.follows)
 		refuse(verdict, "member_holds", "the member still has partitions assigned");
+	else if (hold)
+		refuse(verdict, hold, "recovery holds partitions");
 	else if (fsm_recovery_needs_member(v->txn, verdict->member))
 		refuse(verdict, "recovery_hold", "the member may store records that were not adopted");
 	else if (votes && left < v->settings[FSM_SETTING_MIN_VOTERS])

@@ -43,6 +43,8 @@ static size_t propose(struct passes *p, const struct plan_intent *in, size_t cou
 static void note_refused(struct passes *p, const struct plan_intent *in, size_t *shown)
 {
 	lane_count_intents(p->lane.shared, POLICY_REBALANCE, SVC_INTENT_REFUSED, 1);
+	if (str_is(str_of(in->refused), "held_back"))
+		(void)pass_held_back(p, CMD_REPLICAS_CHANGE, false); /* Logs which server is behind. */
 	if ((*shown)++ < 8)
 		log_info("move.refused", "topic=" STR_FMT " partition=%lld to=" STR_FMT " code=%s", STR_ARG(in->topic),
 		         (long long)in->partition, STR_ARG(in->to), in->refused);
@@ -95,20 +97,6 @@ void rebalance_check_blocked(struct passes *p)
 
 /* ---- the pass ---- */
 
-/* While a server cannot read what changes copies, the other moves go on. */
-static void hold_copies_back(struct passes *p, struct plan_result *plan)
-{
-	bool any = false;
-	for (size_t i = 0; i < plan->count; i++)
-		any = any || plan->items[i].replicated;
-	if (!any || !pass_held_back(p, CMD_REPLICAS_CHANGE, false))
-		return;
-	for (size_t i = 0; i < plan->count; i++) {
-		if (plan->items[i].replicated && !plan->items[i].refused)
-			plan->items[i].refused = "held_back";
-	}
-}
-
 void rebalance_turn(struct passes *p)
 {
 	struct lane_view *lv = &p->lane.lv;
@@ -129,7 +117,6 @@ void rebalance_turn(struct passes *p)
 		return;
 	}
 	plan_check_allowed(ps, &sandbox_budget_pass, &lv->view, &lv->arena, &plan);
-	hold_copies_back(p, &plan);
 	decision_begin_plan(p, &plan, began_ns);
 	/* What cannot be proposed now is planned again once the others are applied. */
 	for (size_t i = 0, n = 1; n > 0 && i < plan.count; i += n) {

@@ -3,6 +3,7 @@
 #include "base/fault.h"
 #include "base/log.h"
 #include "control/controllers/controllers.h"
+#include "control/view/view_replicas.h"
 #include "fsm/recovery/reconcile.h"
 
 #define ENTRIES_PER_TURN 8
@@ -30,8 +31,7 @@ static bool add_if_agreed(void *arg, const struct difference *d)
 
 bool recovery_holds_partitions(const struct passes *p)
 {
-	struct fsm_recovery hold;
-	return fsm_get_recovery(p->lane.lv.view.txn, &hold) != 0 || hold.held > 0 || recovery_freezes_assignments(p);
+	return view_check_hold(&p->lane.lv.view) != NULL;
 }
 
 bool recovery_freezes_assignments(const struct passes *p)

@@ -9,6 +9,7 @@
 #include "fsm/changes/changes.h"
 #include "fsm/fsm.h"
 #include "fsm/policies/policies.h"
+#include "model/commands.h"
 
 void lane_init(struct lane *l, struct lane_shared *c, const char *policy_dir)
 {
@@ -123,6 +124,7 @@ bool lane_open_view(struct lane *l, uint64_t now_ms)
 		.leader = str_of(lv->status.leader),
 		.term = term,
 		.silence_ms = svc_control_silence_ms,
+		.replica_changes_held_back = node_held_back_by(&lv->status, CMD_REPLICAS_CHANGE) != NULL,
 		.log_ends = l->shared->log_ends,
 		.reports = l->shared->reports,
 		.reports_ms = (int64_t)now_ms,

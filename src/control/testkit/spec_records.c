@@ -173,7 +173,7 @@ static LUA_JUMPS void add_member(lua_State *L, struct spec_cluster *c)
 		.placeable = field_flag(L, extra_at, "placeable", true),
 		.tags = field_map(L, c, extra_at, "tags"),
 	};
-	if (c->follows || !x.placeable || !str_is(x.kind, MEMBER_KIND_SERVER) || x.tags.count)
+	if (c->follows || registers || !x.placeable || !str_is(x.kind, MEMBER_KIND_SERVER) || x.tags.count)
 		spec_add_command(L, c, CMD_MEMBER_EXTRA, &x);
 	const struct cmd_member_labels labels = { m.id, field_map(L, c, extra_at, "labels") };
 	if (labels.labels.count)

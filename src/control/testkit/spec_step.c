@@ -14,6 +14,8 @@
 #include "control/testkit/spec_internal.h"
 #include "fsm/partitions/assignments.h"
 #include "fsm/partitions/placements.h"
+#include "fsm/recovery/recovery.h"
+#include "fsm/serving/serving.h"
 #include "fsm/topics/topics.h"
 #include "model/commands.h"
 #include "model/records.h"
@@ -34,6 +36,7 @@ static LUA_JUMPS struct spec_cluster *push_copy(lua_State *L, const struct spec_
 	c->view.leader = arena_str(&c->arena, from->view.leader);
 	c->view.reports = fsm_reports_copy(from->view.reports);
 	c->view.reports_ms = from->view.reports_ms;
+	c->view.replica_changes_held_back = from->view.replica_changes_held_back;
 	c->ahead = from->ahead;
 	c->follows = true;
 	return c;
@@ -60,6 +63,15 @@ static LUA_JUMPS struct spec_cluster *begin(lua_State *L, struct spec_cluster **
 	return *from;
 }
 
+static LUA_JUMPS void apply_added(lua_State *L, struct spec_cluster *c)
+{
+	if (c->entry_count == 0)
+		return;
+	spec_apply_entries(L, c);
+	spec_drop_entries(c);
+	spec_open_view(L, c);
+}
+
 void spec_expire_leases(lua_State *L, struct spec_cluster *c)
 {
 	const double silent_after_ms = (double)c->view.settings[FSM_SETTING_FAILOVER_AFTER_S] * 1000;
@@ -78,11 +90,7 @@ void spec_expire_leases(lua_State *L, struct spec_cluster *c)
 		if (timeout.lease_from || timeout.longer_lease_from || timeout.silent_from)
 			spec_add_command(L, c, CMD_BROKER_TIMEOUT, &timeout);
 	}
-	if (c->entry_count == 0)
-		return;
-	spec_apply_entries(L, c);
-	spec_drop_entries(c);
-	spec_open_view(L, c);
+	apply_added(L, c);
 }
 
 static LUA_JUMPS int finish(lua_State *L, struct spec_cluster *c, struct spec_cluster *from)
@@ -157,6 +165,11 @@ static LUA_JUMPS void add_election(lua_State *L, struct spec_cluster *c, const s
 		/* A described cluster stores an eligible or best replica as out of sync. */
 		const int refusal = fsm_plan_election(&e, &election);
 		election.unclean = e.allows_unclean || refusal == 0 || refusal == FSM_LEASE_ACTIVE;
+		/* Nor does it store why an early handover is allowed, so the lease is revoked instead. */
+		if (election.early && fsm_check_early_handover(v->txn, in->topic, p.leader, &p.set, in->leader) != 0) {
+			election.early = false;
+			election.handover = true;
+		}
 	}
 	fsm_add_election(&c->builder, &election, p.set.epoch, false);
 }
@@ -291,7 +304,7 @@ static LUA_JUMPS void step_member(lua_State *L, struct spec_cluster *c, struct s
 static bool is_alive(const struct spec_cluster *c, struct str id)
 {
 	const struct fsm_member *m = fsm_members_find(c->view.members, id);
-	return m && m->alive;
+	return fsm_member_is_serving(m);
 }
 
 /* Every move whose two ends live comes to its end. */
@@ -365,6 +378,26 @@ static LUA_JUMPS void complete_copies(lua_State *L, struct spec_cluster *c, stru
 	}
 }
 
+static LUA_JUMPS void evict_followers(lua_State *L, struct spec_cluster *c)
+{
+	bool any = false;
+	for (size_t i = 0; i < c->view.members->count; i++)
+		any |= failover_may_evict(&c->view.members->rows[i]);
+	if (!any || fsm_is_rolled_back(c->view.txn))
+		return;
+	for (struct fsm_topic t = { .name = STR_LIT("") }; view_next_topic(&c->view, STR_LIT(""), t.name, &t) == 0;) {
+		arena_reset(&c->step);
+		uint16_t *all = arena_alloc(&c->step, t.partition_count * sizeof(*all));
+		for (uint32_t p = 0; p < t.partition_count; p++)
+			all[p] = (uint16_t)p;
+		if (t.replicated)
+			(void)failover_add_evictions(&c->builder, &c->view, &c->step, t.name, all, t.partition_count,
+			                             true);
+		spec_end_entry(L, c);
+	}
+	apply_added(L, c);
+}
+
 /* Another server leads from now on. */
 static LUA_JUMPS void step_leader(lua_State *L, struct spec_cluster *c)
 {
@@ -423,7 +456,9 @@ static LUA_JUMPS int after(lua_State *L)
 		step_member(L, c, from, from->view.members->rows[i].id);
 	step_leader(L, c);
 	step_servers(L, c);
-	return finish(L, c, from);
+	finish(L, c, from);
+	evict_followers(L, c);
+	return 1;
 }
 
 /* c:with{ members = {...}, topics = {...} }: the same cluster, where these are so. */

@@ -69,6 +69,7 @@ struct cluster_view {
 	size_t silence_count;
 	int64_t (*silence_ms)(struct str member); /* used without `silences`; may be NULL; returns -1 if unknown */
 	bool ages_from_records;                   /* a test cluster: silence is the age of `last_heartbeat` */
+	bool replica_changes_held_back;           /* a server cannot apply them yet */
 	struct view_choices *choices;             /* view_choices.h; set only while `allowed` checks a decision */
 	struct fsm_progress *log_ends;            /* what partition leaders reported; may be NULL */
 	struct fsm_reports *reports;              /* may be NULL */

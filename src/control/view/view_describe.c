@@ -6,6 +6,7 @@
 #include "control/view/view_load.h"
 #include "fsm/partitions/assignments.h"
 #include "fsm/topics/topics.h"
+#include "model/protocol.h"
 #include "model/records.h"
 
 #define PAGE_BYTES (1u << 20)
@@ -74,8 +75,11 @@ static int put_member(struct describing *d, const struct fsm_member *m)
 {
 	struct json_writer *w = &d->w;
 	struct member rec;
+	struct fsm_broker broker;
 	struct str record;
-	int rc = fsm_get_member_record(d->view->txn, m->id, &record);
+	int rc = fsm_get_broker(d->view->txn, m->id, &broker);
+	if (rc == 0)
+		rc = fsm_get_member_record(d->view->txn, m->id, &record);
 	if (rc == 0)
 		rc = record_read_json(&member_type, record, &d->arena, &rec, NULL, NULL) ? ERR_CORRUPT : 0;
 	if (rc)
@@ -89,6 +93,8 @@ static int put_member(struct describing *d, const struct fsm_member *m)
 	json_put_raw(w, m->tags);
 	json_key(w, "labels");
 	json_put_raw(w, m->labels);
+	if (fsm_broker_is_known(&broker) && m->leased) /* A described member with features holds a lease. */
+		broker_features_write(w, broker.features);
 	if (silent_s >= 0) {
 		json_key(w, "silent_s");
 		json_put_double(w, silent_s);

@@ -200,11 +200,14 @@ static LUA_JUMPS const struct held *append_topic(lua_State *L, const struct clus
 
 static LUA_JUMPS int view_holdings(lua_State *L)
 {
+	const bool is_first_slice = luaL_optinteger(L, 3, 1) == 1;
 	const struct cluster_view *v = cluster_view_check(L);
 	const struct held *first = read_held(L, v, 3, 1);
 	lua_newtable(L);
 	for (const struct held *h = first; h; h = append_topic(L, v, h))
 		view_charge(v, L, VIEW_LOOKUP_WORK);
+	if (v->choices && is_first_slice)
+		view_choices_extend_holdings(L, v, view_check_name(L, 2));
 	return 1;
 }
 

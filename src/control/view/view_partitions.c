@@ -2,6 +2,7 @@
 #include <lauxlib.h>
 
 #include "control/sandbox/lua_value.h"
+#include "control/view/view_choices.h"
 #include "control/view/view_internal.h"
 #include "fsm/partitions/assignments.h"
 #include "fsm/topics/topics.h"
@@ -29,6 +30,18 @@ static int open_walk(struct fsm_place_iter *it, const struct cluster_view *v, co
 	return ERR_INVALID;
 }
 
+/* The roles of the choices that would add a row to the walk's index. */
+static unsigned choice_roles(const struct walk *w)
+{
+	if (w->kind == WALK_MOVES)
+		return 1u << VIEW_CHOICE_MOVE;
+	if (w->kind == WALK_COPYING)
+		return 1u << VIEW_CHOICE_REPLICA;
+	if (w->roles == FSM_ROLE_OWNER)
+		return 1u << VIEW_CHOICE_OWNER | 1u << VIEW_CHOICE_LEADER;
+	return w->roles ? 1u << VIEW_CHOICE_LEADER | 1u << VIEW_CHOICE_FOLLOWER | 1u << VIEW_CHOICE_REPLICA : 0;
+}
+
 /* What stands behind `after` (NULL: the first), its topic copied into the arena, since the key is the cursor's. Opens,
  * takes one, closes: between two steps of a Lua iterator nothing is held. */
 static int place_behind(const struct cluster_view *v, const struct walk *w, const struct fsm_place *after,
@@ -44,6 +57,8 @@ static int place_behind(const struct cluster_view *v, const struct walk *w, cons
 	if (rc == 0)
 		out->topic = arena_str(v->scratch, out->topic);
 	fsm_place_close(&it);
+	if (v->choices && (rc == 0 || rc == ERR_NOTFOUND))
+		rc = view_choices_next(v, w->member, choice_roles(w), after, rc == 0, out) ? 0 : ERR_NOTFOUND;
 	return rc;
 }
 

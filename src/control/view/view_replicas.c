@@ -1,7 +1,11 @@
 /* Join a partition's replicas with heartbeat ages and reported log ends. */
 #include "control/view/view_replicas.h"
 
+#include "base/fault.h"
+#include "control/view/view_faults.h"
+#include "fsm/fsm.h"
 #include "fsm/partitions/progress.h"
+#include "fsm/recovery/recovery.h"
 #include "fsm/serving/serving.h"
 
 struct member_timing view_timing(const struct cluster_view *v)
@@ -20,6 +24,16 @@ bool view_member_is_responsive(const struct cluster_view *v, struct str id)
 {
 	return fsm_member_is_responsive(fsm_members_find(v->members, id), cluster_view_watched_silence(v, id) * 1000,
 	                                view_timing(v).late_ms);
+}
+
+const char *view_check_hold(const struct cluster_view *v)
+{
+	struct fsm_recovery hold;
+	if (fsm_get_recovery(v->txn, &hold) != 0)
+		return fsm_refusal_word(FSM_RECOVERY_HOLD);
+	if (hold.rolled_back && !SIM_FAULT("rollback-grants-leases"))
+		return fsm_refusal_word(FSM_ROLLBACK_HOLD);
+	return hold.held > 0 ? fsm_refusal_word(FSM_RECOVERY_HOLD) : NULL;
 }
 
 struct fsm_report_key view_replica_key(struct str topic, uint32_t partition, struct str id)
@@ -92,11 +106,25 @@ int view_get_replicas(const struct cluster_view *v, struct str topic, struct str
 	return rc == ERR_NOTFOUND ? 0 : rc;
 }
 
+/* A test cluster has the faults of its description only among its reports, where the state machine does not see them.
+ */
+static void apply_described_faults(const struct cluster_view *v, struct fsm_election *e)
+{
+	const struct fsm_partition *p = e->partition;
+	struct view_fault fault;
+	view_replica_fault(v, p->at.topic, (uint32_t)p->at.partition, p->leader, &p->set, p->leader, &fault);
+	if (fault.cause != FSM_FAULT_UNRESPONSIVE)
+		return;
+	view_replica_fault(v, p->at.topic, (uint32_t)p->at.partition, p->leader, &p->set, e->candidate, &fault);
+	e->leader_responsive = false;
+	e->allows_early = fault.early;
+}
+
 struct fsm_election view_election(const struct cluster_view *v, enum fsm_election_cause cause,
                                   const struct fsm_partition *p, struct str candidate)
 {
 	const struct fsm_replica *r = fsm_replicas_find(&p->set, candidate);
-	return (struct fsm_election){
+	struct fsm_election e = {
 		.cause = cause,
 		.members = v->members,
 		.partition = p,
@@ -105,4 +133,7 @@ struct fsm_election view_election(const struct cluster_view *v, enum fsm_electio
 		.allows_unclean = r && !fsm_replica_is_complete(r) && allows_unclean(v, p->at.topic),
 		.allows_early = fsm_check_early_handover(v->txn, p->at.topic, p->leader, &p->set, candidate) == 0,
 	};
+	if (!v->log_ends)
+		apply_described_faults(v, &e);
+	return e;
 }

@@ -15,6 +15,9 @@ bool view_member_is_live(const struct cluster_view *v, struct str id);
 /* Is it also heartbeating on time, so that it will learn of a leader change promptly? */
 bool view_member_is_responsive(const struct cluster_view *v, struct str id);
 
+/* The error code while recovery holds any partition, else NULL. Nothing is rebalanced or drained meanwhile. */
+const char *view_check_hold(const struct cluster_view *v);
+
 /* Like fsm_get_partition, with log ends, `lagging` and `best` filled in. Allocates from the view's scratch arena. */
 MUST_CHECK int view_get_partition(const struct cluster_view *v, struct str topic, uint32_t partition,
                                   struct fsm_partition *out);

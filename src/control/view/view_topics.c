@@ -196,11 +196,21 @@ static LUA_JUMPS struct str topic_id_of(lua_State *L, const struct cluster_view 
 	return record.id.p ? record.id : STR_LIT("");
 }
 
+/* A partition that the decision under way creates, and so is not stored yet. */
+static LUA_JUMPS void push_new_assignment(lua_State *L, const struct cluster_view *v, struct str topic, uint32_t p)
+{
+	struct view_partition at = { .topic = topic, .partition = p, .owner.owner = STR_LIT("") };
+	view_choices_overlay(v, &at);
+	push_partition(L, v, STR_LIT(""), &at);
+}
+
 void cluster_view_push_assignment(lua_State *L, const struct cluster_view *v, struct str topic, uint32_t p)
 {
 	struct fsm_topic t;
 	if (find_topic(L, v, topic, &t) && p < t.partition_count)
 		push_assignment(L, v, &t, topic_id_of(L, v, &t), p);
+	else if (p < view_choices_extent(v, topic))
+		push_new_assignment(L, v, topic, p);
 	else
 		lua_pushnil(L);
 }
@@ -208,15 +218,18 @@ void cluster_view_push_assignment(lua_State *L, const struct cluster_view *v, st
 static LUA_JUMPS int view_assignments(lua_State *L)
 {
 	const struct cluster_view *v = cluster_view_check(L);
+	const struct str name = view_check_name(L, 2);
 	struct fsm_topic t;
-	lua_settop(L, 2);
+	const uint32_t stored = find_topic(L, v, name, &t) ? t.partition_count : 0;
+	const uint32_t extent = view_choices_extent(v, name);
+	const struct str id = stored ? topic_id_of(L, v, &t) : STR_LIT("");
 	lua_newtable(L);
 	sandbox_mark_array(L, -1);
-	if (!find_topic(L, v, view_check_name(L, 2), &t))
-		return 1;
-	const struct str id = topic_id_of(L, v, &t);
-	for (uint32_t p = 0; p < t.partition_count; p++) {
-		push_assignment(L, v, &t, id, p);
+	for (uint32_t p = 0; p < stored || p < extent; p++) {
+		if (p < stored)
+			push_assignment(L, v, &t, id, p);
+		else
+			push_new_assignment(L, v, name, p);
 		lua_rawseti(L, -2, (lua_Integer)p + 1);
 	}
 	return 1;
@@ -226,11 +239,7 @@ static LUA_JUMPS int view_assignment(lua_State *L)
 {
 	const struct cluster_view *v = cluster_view_check(L);
 	const lua_Integer p = luaL_checkinteger(L, 3);
-	struct fsm_topic t;
-	if (find_topic(L, v, view_check_name(L, 2), &t) && p >= 0 && p < (lua_Integer)t.partition_count)
-		push_assignment(L, v, &t, topic_id_of(L, v, &t), (uint32_t)p);
-	else
-		lua_pushnil(L);
+	cluster_view_push_assignment(L, v, view_check_name(L, 2), p < 0 || p > UINT32_MAX ? UINT32_MAX : (uint32_t)p);
 	return 1;
 }
 

@@ -44,6 +44,54 @@ local function reset(settings)
 	world.apply("MEMBER_EXTRA", { id = "cordoned", kind = "broker", placeable = false })
 end
 
+-- Bits of enum broker_feature.
+local LEASE, LOG_ENDS, PROTOCOL_3, EARLY_HANDOVER = 1, 8, 64, 128
+local LEASE_SETTINGS, LEASE_MS = { failover_after_s = 10, dead_after_s = 30 }, 9000
+
+local function hear(ids, seconds)
+	for _ = 1, seconds do
+		for _, id in ipairs(ids) do world.apply("BROKER_HEARTBEAT", { id = id, at = os.time(), lease_ms = LEASE_MS }) end
+		for _, id in ipairs { "n1", "n2", "n3" } do world.apply("MEMBER_HEARTBEAT", { id = id, at = os.time() }) end
+		world.advance(1000)
+	end
+end
+
+-- Partition r/0 on b1, b2 and b3, which hold leases. `case.event` then happens to them.
+local function add_leased_partition(case)
+	world.apply("MIGRATE_3", { rows = 1024 })
+	for _, id in ipairs { "b1", "b2", "b3" } do
+		world.apply("BROKER_REGISTER_3", { member = { id = id, addr = "h:1", session = ID, at = os.time() },
+			features = case.features, lease_ms = LEASE_MS })
+	end
+	add_topic("r", 1, 3, case.unclean)
+	place("r", 0, { "b1", "b2", "b3" }, case.lagging)
+	hear({ "b1", "b2", "b3" }, 5)
+	case.event()
+end
+
+local function leader_fails()
+	world.apply("BROKER_FAULTS", { id = "b1", sequence = 1, broker = "no disk" })
+end
+
+local function leader_hangs()
+	world.apply("BROKER_FAULTS", { id = "b2", sequence = 1,
+		replicas = { { topic = "r", topic_id = ID, partition = 0, leader_epoch = 1, state = "leader_unreachable" } } })
+	hear({ "b2", "b3" }, 2)
+end
+
+local function leader_is_silent(seconds)
+	return function() hear({ "b2", "b3" }, seconds) end
+end
+
+-- A restored cluster, whose brokers have registered again.
+local function restore()
+	world.apply("RECOVERY_BEGIN", { restored = true })
+	for _, id in ipairs { "b1", "b2", "b3" } do
+		world.apply("BROKER_REGISTER_3", { member = { id = id, addr = "h:1", session = ID, at = os.time() },
+			features = LEASE, lease_ms = LEASE_MS })
+	end
+end
+
 -- A scene builds a state with one subject for its kind, and returns the arguments of veena.try.
 local scenes = {}
 
@@ -55,6 +103,10 @@ function scenes.placement(case)
 end
 
 function scenes.rebalance(case)
+	if case.event then
+		add_leased_partition(case)
+		return {}
+	end
 	add_topic("s", 4)
 	for p = 0, 3 do world.apply("PARTITION_PLACE", { t = "s", p = p, o = "b1", x = ID }) end
 	add_topic("r", 4, 2)
@@ -66,24 +118,33 @@ function scenes.rebalance(case)
 	kill("dead")
 	drain("draining")
 	if case.silent then silence(case.silent) end
+	if case.hold_back then world.hold_back(case.hold_back) end
 	return {}
 end
 
 function scenes.liveness(case)
 	if case.dead then kill(case.dead) end
-	silence(case.member or "b1")
+	silence(case.silent or case.member or "b1")
 	return { member = case.member or "b1" }
 end
 
 function scenes.drain(case)
-	add_topic("r", 1, 2)
-	place("r", 0, { "b2", "b3" })
+	if case.event then
+		add_leased_partition(case)
+	else
+		add_topic("r", 1, 2)
+		place("r", 0, { "b2", "b3" })
+	end
 	if case.dead then kill(case.dead) end
 	drain(case.member or "b1")
 	return { member = case.member or "b1" }
 end
 
 function scenes.failover(case)
+	if case.event then
+		add_leased_partition(case)
+		return { assignment = "r/0" }
+	end
 	add_topic("r", 1, 4, case.unclean)
 	place("r", 0, { "b1", "b2", "b3", "dead" }, case.lagging or { "b3" })
 	kill("dead")
@@ -146,7 +207,7 @@ local function in_kit(c, case, args)
 		refused.intent.code = refused.code
 		all[#all + 1] = refused.intent
 	end
-	return { verdict, describe_intents(all) .. "\n" .. state }
+	return { verdict, case.uncalled and state or describe_intents(all) .. "\n" .. state }
 end
 
 local function resume(kind)
@@ -158,8 +219,16 @@ local function resume(kind)
 	error("the controller did not call the policy")
 end
 
+-- The kit reports as a refusal why the controller would not call the policy at all.
+local function without_call(case)
+	world.apply("CONTROL_PAUSE", { kind = case.kind, paused = false })
+	world.advance(1500)
+	return { world.decisions()[1] and "called" or case.expected, world.inspect(describe_state) }
+end
+
 local function in_controller(case)
 	local code
+	if case.uncalled then return without_call(case) end
 	if case.kind == "admission" then world.apply("CONTROL_PAUSE", { kind = "admission", paused = false }) end
 	if is_request(case.kind) then
 		local schema = case.kind == "schema" and ',"schema":' .. (case.document or '{"type":"object"}') or ""
@@ -274,6 +343,29 @@ add("failover", "return 'b3'", "acts", { unclean = true })
 add("failover", "return 'b3'", "lease_active", { unclean = true, leased = true })
 add("failover", "return 'b2'", "acts", { leased = true })
 add("failover", "return nil", "acts", { lagging = { "b2", "b3" } }) -- It goes offline.
+add("liveness", "return 'dead'", "not_watched", { silent = "none", uncalled = true })
+add("rebalance", "return { { topic = 'r', partition = 2, to = 'b3' } }", "held_back",
+	{ hold_back = "REPLICAS_CHANGE", live_only = true })
+
+local TRANSFER = "return { { topic = 'r', partition = 0, leader = 'b2' } }"
+for _, row in ipairs {
+	{ "rebalance", TRANSFER, "acts", { event = leader_is_silent(1) } },
+	{ "rebalance", TRANSFER, "lease_active", { event = leader_is_silent(6) } },
+	{ "rebalance", TRANSFER, "lease_active", { event = leader_hangs, features = EARLY_HANDOVER } },
+	{ "failover", "return 'b2'", "acts", { event = leader_fails } },
+	{ "failover", "return 'b2'", "acts", { event = leader_is_silent(11) } },
+	{ "failover", "return 'b2'", "acts", { event = leader_hangs, features = EARLY_HANDOVER } },
+	{ "failover", "return 'b2'", "lease_active", { event = leader_hangs, features = EARLY_HANDOVER, unclean = true } },
+	{ "failover", "return 'b3'", "not_in_sync",
+		{ event = leader_is_silent(11), features = LOG_ENDS, unclean = true, lagging = { "b3" } } },
+	{ "failover", "return 'b2'", "recovery_hold", { event = restore, uncalled = true, live_only = true } },
+	{ "rebalance", TRANSFER, "recovery_hold", { event = restore, uncalled = true, live_only = true } },
+	{ "drain", "return true", "recovery_hold",
+		{ event = restore, member = "draining", uncalled = true, live_only = true } },
+} do
+	row[4].settings, row[4].features = LEASE_SETTINGS, LEASE | PROTOCOL_3 | (row[4].features or 0)
+	add(table.unpack(row))
+end
 add("schema", "return true", "schema_conflict", { document = ('{"not":'):rep(70) .. "true" .. ("}"):rep(70) })
 
 -- ---- the tests ----
@@ -292,7 +384,7 @@ function tests.agreement()
 		push { placement = case.placement, [case.kind] = case.source }
 		local outcomes = world.inspect(function(c)
 			return { live = in_kit(c, case, args),
-				described = in_kit(veena.cluster(veena.json(veena.describe(c))), case, args) }
+				described = not case.live_only and in_kit(veena.cluster(veena.json(veena.describe(c))), case, args) or nil }
 		end)
 		local real = in_controller(case)
 		for name, kit in pairs(outcomes) do
@@ -327,6 +419,25 @@ function tests.one_budget()
 	resume("failover")
 	assert(world.inspect(function(c) return c:counts("b2").leads end) == 600)
 	assert(world.fault().kind == "budget" and world.fault().count == 1, world.fault().count)
+end
+
+-- A silent follower leaves the in-sync set, but not while its leader is silent too.
+function tests.evictions()
+	for _, case in ipairs {
+		{ silent = { "b3" }, heard = { "b1", "b2" }, in_sync = false },
+		{ silent = { "b1", "b3" }, heard = { "b2" }, in_sync = true },
+	} do
+		reset(LEASE_SETTINGS)
+		add_leased_partition { features = LEASE, event = function() end }
+		push { failover = "return { elect = function() end }" }
+		world.apply("CONTROL_PAUSE", { kind = "failover", paused = false })
+		local kit = world.inspect(function(c)
+			return veena.cluster(veena.json(veena.describe(c))):after { seconds = 12, silent = case.silent }
+		end)
+		hear(case.heard, 12)
+		assert(describe_state(kit) == world.inspect(describe_state), describe_state(kit))
+		assert(kit:after { complete = true, silent = case.silent }:assignment("r", 0).replicas[3].in_sync == case.in_sync)
+	end
 end
 
 tests[test_name]()

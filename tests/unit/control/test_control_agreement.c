@@ -44,14 +44,19 @@ static int reset(lua_State *L)
 	return 0;
 }
 
-/* apply("TOPIC_CREATE", payload) */
-static int apply(lua_State *L)
+static enum command_type check_command(lua_State *L)
 {
 #define NAME(id, ...) #id,
 #define TYPE(id, ...) CMD_##id,
 	static const char *const names[] = { COMMAND_MAP(NAME) NULL };
 	static const enum command_type types[] = { COMMAND_MAP(TYPE) };
-	const enum command_type type = types[luaL_checkoption(L, 1, NULL, names)];
+	return types[luaL_checkoption(L, 1, NULL, names)];
+}
+
+/* apply("TOPIC_CREATE", payload) */
+static int apply(lua_State *L)
+{
+	const enum command_type type = check_command(L);
 	struct arena arena = { 0 };
 	struct buf json = { 0 };
 	struct err e;
@@ -68,6 +73,13 @@ static int apply(lua_State *L)
 static int advance(lua_State *L)
 {
 	run((uint64_t)luaL_checkinteger(L, 1));
+	return 0;
+}
+
+/* hold_back("REPLICAS_CHANGE"): a server that lacks this entry type joins. */
+static int hold_back(lua_State *L)
+{
+	world_hold_back(check_command(L) - 1);
 	return 0;
 }
 
@@ -129,8 +141,9 @@ static int fault(lua_State *L)
 static void run_cases(void **state, const char *name)
 {
 	static const luaL_Reg functions[] = {
-		{ "reset", reset },         { "apply", apply },         { "advance", advance }, { "inspect", inspect },
-		{ "create", create_topic }, { "decisions", decisions }, { "fault", fault },     { NULL, NULL },
+		{ "reset", reset },     { "apply", apply },         { "advance", advance },
+		{ "inspect", inspect }, { "create", create_topic }, { "decisions", decisions },
+		{ "fault", fault },     { "hold_back", hold_back }, { NULL, NULL },
 	};
 	lua_State *L = luaL_newstate();
 	fixture = state;
@@ -159,12 +172,18 @@ static void test_scan_waits_for_one_budget(void **state)
 	run_cases(state, "one_budget");
 }
 
+static void test_kit_evicts_like_the_controller(void **state)
+{
+	run_cases(state, "evictions");
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		TEST(test_kit_and_controllers_agree),
 		TEST(test_fallback_keeps_parameters),
 		TEST(test_scan_waits_for_one_budget),
+		TEST(test_kit_evicts_like_the_controller),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -197,7 +197,7 @@ describe("Redis agents", function()
 		inject(c, "rolling_restart lose_controller restore drain")
 	end)
 
-	if release.tree then
+	if release.tree and harness.scaled(false, true) then
 		redis.case("lose no confirmed write in an upgrade from the previous release", function(c)
 			c.redis_tree, c.redis_program = release.tree, release.veena
 			begin(c, 3)
@@ -208,7 +208,7 @@ describe("Redis agents", function()
 				inject(c, "kill_redis")
 			end
 		end)
-	else
+	elseif harness.scaled(false, true) then
 		pending("upgrade from the previous release: " .. release.missing)
 	end
 

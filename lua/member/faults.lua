@@ -11,19 +11,23 @@ local ITEMS_MAX = 1000 -- per report
 local REASON_MAX = 200 -- bytes
 local CHECK_S = 0.2
 local GAP_S = 0.05 -- between two reports
+-- A callback can alternate between failing on real work and succeeding on none, so one success is not a recovery.
+local RECOVERY_CALLS, RECOVERY_S = 3, 1
 local PERIOD_MIN_S = 3 -- Deadlines are measured in leases, but a busy machine must be able to meet them.
 
 ---@class member.Trouble
 ---@field called number? when the running callback started
----@field failing_since number? when the first of an unbroken run of failed callbacks in this term started
----@field problem any the last of their errors
+---@field failing_since number? when the first failed callback of this term started, unless it has recovered
+---@field problem any the last error
+---@field successes integer? calls that have succeeded since that error
+---@field succeeded number? when the first of them did
 ---@field term string? the term that the next four fields belong to
 ---@field began number?
 ---@field progressed number?
 ---@field progress string?
 ---@field accusation string?
 ---@field declared string? the fault that the driver has reported
----@field reported string? the fault that was found; it stands until a callback succeeds
+---@field reported string? the fault that was found; it stands until the callbacks recover
 ---@field patience integer? the factor for the deadline of a takeover, which doubles after each that was abandoned
 ---@field abandoned string? the last term in which one was
 
@@ -37,6 +41,10 @@ local function trouble_of(p)
     t.abandoned = nil
   end
   return t
+end
+
+local function recover(t)
+  t.failing_since, t.problem, t.reported, t.successes, t.succeeded = nil, nil, nil, nil, nil
 end
 
 local function is_starting(p)
@@ -68,13 +76,15 @@ function faults.finished(p, started, ok, problem)
   local t = trouble_of(p)
   t.called, p.node.troubled[p] = nil, true
   if ok then
-    t.failing_since, t.problem, t.reported = nil, nil, nil
-  elseif t.failing_since then
-    t.problem = problem
-  else
-    t.failing_since, t.problem = started, problem
+    t.successes, t.succeeded = (t.successes or 0) + 1, t.succeeded or loop.now()
+    if not t.failing_since or t.successes >= RECOVERY_CALLS then
+      recover(t)
+    end
+    return
+  elseif not t.failing_since then
     check_soon(p)
   end
+  t.failing_since, t.problem, t.successes, t.succeeded = t.failing_since or started, problem, nil, nil
 end
 
 ---- What the driver reports
@@ -131,7 +141,7 @@ local function find_failure(p, t, period)
   end
   if leader and leader.fault then
     return nil
-  elseif seconds_since(t.failing_since) >= error_s then
+  elseif not t.succeeded and seconds_since(t.failing_since) >= error_s then
     return tostring(t.problem)
   elseif is_starting(p) then
     if seconds_since(t.began, t) >= period * (t.patience or 1) then
@@ -150,6 +160,9 @@ local function examine(p, period)
     return nil, false
   elseif p.lead and p.lead.leo then
     t.patience, t.abandoned = nil, nil
+  end
+  if seconds_since(t.succeeded) >= RECOVERY_S then
+    recover(t)
   end
   t.reported = is_active and find_failure(p, t, period) or t.reported
   if t.declared or t.reported then

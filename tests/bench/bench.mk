@@ -40,3 +40,8 @@ deps-fleet:
 .PHONY: bench-agent
 bench-agent: all $(OLD_VEENAD) $(B)/release/lib/proc.so ## Benchmark a large agent against the last release (REPLICAS=10000)
 	@$(call LUA_PATHS,release) $(OLD_ENV) VEENAD=$(B)/veenad VEENA=$(B)/veena $(LUA) tests/bench/agent.lua
+
+.PHONY: bench-failures
+bench-failures: all $(B)/release/lib/proc.so ## Benchmark the detection of crashed and broken leaders (PART='crash fault calm' ROUNDS=3)
+	$(call install_debs,$(TEST_DEBS) $(REDIS_DEBS))
+	@$(call LUA_PATHS,release) VEENAD=$(B)/veenad VEENA=$(B)/veena $(LUA) tests/bench/failures.lua

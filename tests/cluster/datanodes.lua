@@ -34,10 +34,11 @@ function datanodes.rotate_token(c, user)
 end
 
 -- c.datanode_tree selects the data node of another source tree, c.datanode_program the command that runs it,
--- c.datanode_user its user, and c.datanode_keep_s how long it keeps leftovers.
+-- c.datanode_user its user, and c.datanode_keep_s how long it keeps leftovers. c.datanode_script replaces it.
 function datanodes.start(c, id, beside)
 	local argv = datanodes.command(c, c.datanode_program or VEENA, c.datanode_user or "admin", "run",
-		(c.datanode_tree or ".") .. "/contrib/datanode/datanode.lua", "--id", id, "--root", c.dir .. "/disks",
+		c.datanode_script or (c.datanode_tree or ".") .. "/contrib/datanode/datanode.lua",
+		"--id", id, "--root", c.dir .. "/disks",
 		"--keep-s", tostring(c.datanode_keep_s or 1))
 	argv[#argv + 1], argv.out = beside and "--beside" or nil, c.dir .. "/" .. id .. ".datanode.log"
 	c.datanodes = c.datanodes or {}
@@ -51,6 +52,11 @@ function datanodes.lines(c, id, folder, a)
 	local lines = {}
 	for line in (found and text or ""):gmatch("([^\n]*)\n") do lines[#lines + 1] = line end
 	return lines
+end
+
+-- Needs c.datanode_script = "tests/cluster/failing_datanode.lua".
+function datanodes.fail(c, id)
+	assert(io.open(("%s/disks/%s/failing"):format(c.dir, id), "w")):close()
 end
 
 function datanodes.kill(c, id)

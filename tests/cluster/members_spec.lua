@@ -176,9 +176,10 @@ describe("brokers", function()
 		register("b2", "disk")
 		node:post("/v1/topics", { name = "t", partitions = 8 }, 201)
 		for i = 1, 4 do
-			register("b1", "disk-" .. i)
+			local id = "b" .. i % 2 + 1 -- A third unclean restart would delay the broker.
+			register(id, "disk-" .. i)
 			harness.eventually(5000, "all are placed", function()
-				return node:get(MEMBERS .. "/b1", 200).json.owned_partitions == 4
+				return node:get(MEMBERS .. "/" .. id, 200).json.owned_partitions == 4
 			end)
 		end
 		assert.is_nil(node:get("/v1/log?limit=1000", 200).body:find("compare-and-set move", 1, true))

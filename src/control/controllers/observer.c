@@ -10,6 +10,7 @@
 #include "fsm/serving/serving.h"
 
 #define PROMPT_MIN_MS 250
+#define RECONNECT_MS 5000 /* Brokers get at most this long to find a server after an election. */
 #define START_MIN_MS 3000
 #define BACKOFF_DOUBLINGS_MAX 6
 #define FORGET_PERIODS 30      /* Failures are forgotten after this many failover periods without another. */
@@ -71,13 +72,14 @@ static void find_isolated_leaders(const struct observer *o, const struct fsm_mem
 static void check_prompt(const struct observer *o, struct subject *s)
 {
 	const uint64_t wait_ms = at_least(o->failover_ms / 25, PROMPT_MIN_MS);
+	const uint64_t reconnect_ms = o->timing.late_ms < RECONNECT_MS ? o->timing.late_ms : RECONNECT_MS;
 	struct heard_timer *t = &s->heard->timers[TIMER_PROMPT];
 	(void)elapsed_ms(o, t, s->m->observed.prompt);
 	if (!t->key || (s->c.marks & MARK_UNRESPONSIVE))
 		return;
 	/* A heartbeat counts from its arrival. After an election, the broker must first find a server again. */
-	const uint64_t deadline_ms = at_least(at_least(t->since_ms, s->heard->broker_since_ms) + wait_ms,
-	                                      o->p->term_began_ms + o->timing.late_ms);
+	const uint64_t deadline_ms =
+	    at_least(at_least(t->since_ms, s->heard->broker_since_ms) + wait_ms, o->p->term_began_ms + reconnect_ms);
 	uint64_t next_ms = deadline_ms;
 	if (o->now_ms > deadline_ms + wait_ms / 2) {
 		/* This thread ran late, so the prompt or its answer may have been held up as well. */

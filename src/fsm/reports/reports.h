@@ -15,6 +15,7 @@ enum fsm_report_kind {
 	FSM_REPORT_MEMBER_STATS,
 	FSM_REPORT_PARTITION_STATS,
 	FSM_REPORT_MOVE,
+	FSM_REPORT_STALL, /* one for the cluster: the last follower that was seen holding up writes */
 	/* Only the test kit stores these, since its clusters have neither brokers nor a past. */
 	FSM_REPORT_MEMBER_HISTORY,
 	FSM_REPORT_PARTITION_HISTORY,

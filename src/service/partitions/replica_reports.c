@@ -17,6 +17,7 @@
 #include "fsm/serving/serving.h"
 #include "service/members/members.h"
 #include "service/partitions/assignments.h"
+#include "service/status/status.h"
 #include "service/write.h"
 
 #define REPORTS_MAX 1000
@@ -270,6 +271,8 @@ static void decide(struct svc_task *t, const struct fsm_members *members, const 
 		.incomplete = fsm_replica_lacks_records(&progress),
 		.add = !replica && !removal,
 	};
+	if (progress.in_sync && r->command.in_sync && 2 * progress.history.stalled_ms >= progress.grace_ms)
+		svc_note_stalled_replica(t->svc, said);
 	r->changes = r->command.add || progress.in_sync != r->command.in_sync;
 	r->proposes = r->changes || removal || at->unconfirmed || must_end_eligibility(at) ||
 	              (replica && replica->eligible && r->command.incomplete);

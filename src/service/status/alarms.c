@@ -35,6 +35,7 @@ const char *const svc_alarm_names[SVC_ALARM_COUNT] = {
 	[SVC_ALARM_CERTIFICATE_RELOAD_FAILED] = "certificate_reload_failed",
 	[SVC_ALARM_BROKER_FAULT] = "broker_fault",
 	[SVC_ALARM_LEADER_UNREACHABLE] = "leader_unreachable",
+	[SVC_ALARM_REPLICA_STALLED] = "replica_stalled",
 	[SVC_ALARM_FLAPPING] = "flapping",
 	[SVC_ALARM_LEADERS_ACCUSED] = "leaders_accused",
 };
@@ -386,7 +387,7 @@ int svc_each_alarm(struct svc *s, struct store_txn *txn, const struct fsm_member
 		rc = report_redundancy(&to, txn, members);
 	if (rc != 0)
 		return rc;
-	svc_fault_alarms(txn, members, fn, arg);
+	svc_fault_alarms(s, txn, members, fn, arg);
 	report_node(&to, st);
 	svc_certificate_alarms(s, fn, arg);
 	tell_holders(&to, st);

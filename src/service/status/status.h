@@ -33,6 +33,7 @@ enum svc_alarm {
 	SVC_ALARM_CERTIFICATE_RELOAD_FAILED,
 	SVC_ALARM_BROKER_FAULT,
 	SVC_ALARM_LEADER_UNREACHABLE,
+	SVC_ALARM_REPLICA_STALLED,
 	SVC_ALARM_FLAPPING,
 	SVC_ALARM_LEADERS_ACCUSED,
 	SVC_ALARM_COUNT,
@@ -43,7 +44,9 @@ typedef void svc_alarm_fn(void *arg, enum svc_alarm code, const char *message, u
 int svc_each_alarm(struct svc *s, struct store_txn *txn, const struct fsm_members *members, svc_alarm_fn *fn,
                    void *arg);
 
-void svc_fault_alarms(struct store_txn *txn, const struct fsm_members *members, svc_alarm_fn *fn, void *arg);
+void svc_note_stalled_replica(struct svc *s, const struct replica_report *r);
+void svc_fault_alarms(struct svc *s, struct store_txn *txn, const struct fsm_members *members, svc_alarm_fn *fn,
+                      void *arg);
 void svc_fault_metrics(const struct fsm_members *members, struct buf *out);
 
 void svc_certificate_alarms(struct svc *s, svc_alarm_fn *fn, void *arg);

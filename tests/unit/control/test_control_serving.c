@@ -84,6 +84,21 @@ static void test_last_complete_replica_keeps_its_status(void **state)
 	assert_true(HEALTH_HAS("b2 cannot serve t/0") && MEMBER_HAS(3, "\"fault_reason\":\"no disk\""));
 }
 
+static void test_follower_that_holds_up_writes_is_a_health_reason(void **state)
+{
+	(void)state;
+	start(OLD, NULL);
+	for (int i = 0; i < 3; i++) {
+		assert_false(HEALTH_HAS("replica_stalled"));
+		report(2, 0, 5, 0);
+		hear("123", 3);
+	}
+	assert_true(HEALTH_HAS("writes to t/0 wait for b2"));
+	report(2, 5, 5, 0);
+	hear("123", 3);
+	assert_false(HEALTH_HAS("replica_stalled"));
+}
+
 static void test_reports_are_ordered_and_bound_to_the_session(void **state)
 {
 	(void)state;
@@ -376,6 +391,7 @@ int main(void)
 	const struct CMUnitTest tests[] = {
 		TEST(test_failed_leader_hands_over_to_a_working_replica),
 		TEST(test_last_complete_replica_keeps_its_status),
+		TEST(test_follower_that_holds_up_writes_is_a_health_reason),
 		TEST(test_reports_are_ordered_and_bound_to_the_session),
 		TEST(test_deleted_topic_leaves_no_conditions),
 		TEST(test_leader_without_a_lease),

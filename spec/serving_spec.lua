@@ -1,0 +1,62 @@
+-- The built-in policies with faulty members, and with a member that has no rack.
+
+local veena = require "veena.spec"
+
+describe("failover with faults", function()
+  -- "a" leads. Each argument holds further fields of the replicas on a, b and c.
+  local function elect(a, b, c, members)
+    a.id, b.id, c.id = "a", "b", "c"
+    local cluster = veena.cluster{ members = members or { "a", "b", "c" },
+      topics = { { name = "t", partitions = 1, replicas = 3 } },
+      assignments = { { topic = "t", partition = 0, owner_id = "a", replicas = { a, b, c } } } }
+    return veena.policy("policies/failover.lua").elect(cluster, cluster:assignment("t", 0))
+  end
+
+  it("replaces a faulty leader only by a complete replica that works", function()
+    assert.same({ "c", "a cannot serve: disk full" },
+      { elect({ fault = "failed", fault_reason = "disk full" }, { fault = "failed" }, { eligible = true }) })
+    assert.is_nil(elect({ fault = "no_lease" }, { fault = "failed" }, { in_sync = false }))
+    assert.is_nil(elect({ fault = "starting" }, {}, {}))
+  end)
+
+  it("replaces an unresponsive leader only by a replica that may take over early", function()
+    assert.is_nil(elect({ fault = "unresponsive" }, {}, {}))
+    assert.equal("c", (elect({ fault = "unresponsive" }, {}, { early = true })))
+  end)
+
+  it("elects a faulty or unplaceable member only as a last resort", function()
+    local gone = { id = "a", status = "dead", silent_s = 60 }
+    assert.equal("c", (elect({}, {}, {}, { gone, { id = "b", placeable = false }, "c" })))
+    assert.equal("c", (elect({}, {}, { eligible = true }, { gone, { id = "b", fault = "failed" }, "c" })))
+    assert.equal("b", (elect({}, { fault = "failed" }, { in_sync = false }, { gone, "b", "c" })))
+  end)
+end)
+
+describe("a member without a rack", function()
+  local function replicas_on_newcomer(racks, labels)
+    local members, rows = { { id = "new", labels = labels } }, {}
+    for i = 0, 5 do
+      members[#members + 1] = { id = "b" .. i, tags = { rack = "r" .. i % racks } }
+    end
+    for p = 0, 23 do
+      rows[p + 1] = { topic = "old", partition = p, owner_id = "b" .. p % 6,
+        replicas = { { id = "b" .. p % 6 }, { id = "b" .. (p + 1) % 6 }, { id = "b" .. (p + 2) % 6 } } }
+    end
+    local c = veena.cluster{ members = members, assignments = rows,
+      topics = { { name = "old", partitions = 24, replicas = 3 }, { name = "next", partitions = 24, replicas = 3 } } }
+    for _, m in ipairs(veena.simulate({}, c, {}).after.members) do
+      if m.id == "new" then
+        return m.replicas
+      end
+    end
+  end
+
+  it("gets no replica that a known rack could hold alone", function()
+    assert.equal(0, replicas_on_newcomer(3))
+    assert.is_true(replicas_on_newcomer(2) > 0)
+  end)
+
+  it("takes its rack from a label", function()
+    assert.is_true(replicas_on_newcomer(3, { rack = "r0" }) > 0)
+  end)
+end)

@@ -129,7 +129,7 @@ old_env = $(if $1,OLD_TREE=$1 VEENAD_OLD=$1/build/veenad OLD_VEENA=$1/build/veen
 OLD_ENV := $(call old_env,$(OLD_TREE))
 # The trees of the other releases, which only `make faults` builds.
 EARLIER_TREES := $(addprefix $(OLD_DIR)/,$(filter-out $(OLD_COMMIT),$(foreach r,$(RELEASES),$(call commit_of,$r))))
-RELEASE_SPECS := $(patsubst %,tests/cluster/%_spec.lua,release old_clients health)
+RELEASE_SPECS := $(patsubst %,tests/cluster/%_spec.lua,release old_clients old_policies health corruption credentials)
 # The overrides let 0.1.0 build with newer compilers and either name of msgpack-c.
 $(OLD_DIR)/%/build/veenad:
 	$(say) "BUILD $*"

@@ -110,6 +110,7 @@ describe("a damaged peer frame", function()
 	end)
 
 	if not release.tree then return pending(release.missing) end
+	if release.format > 1 then return end -- `make faults` runs the rest against 0.1.0.
 
 	harness.case("that 0.1.0 accepted blocks deletions until a majority settles it", {
 		nodes = 1, joiners = 2, start = false,

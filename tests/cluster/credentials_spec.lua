@@ -126,8 +126,9 @@ describe("the admin password", function()
 end)
 
 describe("files with a BOM and CRLF", function()
-	local name = "keep the logins, remotes and links that the last release derived from them"
+	local name = "keep the logins, remotes and links that 0.1.0 derived from them"
 	if not release.veenad then return pending(name .. ": " .. release.missing) end
+	if release.format > 1 then return end -- `make faults` runs the rest against 0.1.0.
 
 	harness.case(name, { nodes = 2, auth = PASSWORD, start = false }, function(c)
 		local n1, n2 = table.unpack(c.nodes)

@@ -1,14 +1,15 @@
 /* Conditions on a member that must hold when an entry is applied, and not only when it is planned. */
 #include "base/fault.h"
-#include "fsm/members/steps.h"
 #include "fsm/partitions/protocol_internal.h"
 #include "fsm/recovery/recovery_internal.h"
+#include "fsm/serving/serving.h"
 
-bool member_has_stand_in(struct store_txn *txn, const struct fsm_replicas *set, struct str id)
+bool member_has_stand_in(struct store_txn *txn, const struct place *p, struct str id)
 {
-	for (size_t i = 0; i < set->count; i++) {
-		const struct fsm_replica *r = &set->items[i];
-		if (fsm_replica_is_complete(r) && !str_eq(r->id, id) && !fsm_member_has_steps(txn, r->id))
+	for (size_t i = 0; i < p->set.count; i++) {
+		const struct fsm_replica *r = &p->set.items[i];
+		if (fsm_replica_is_complete(r) && !str_eq(r->id, id) &&
+		    !fsm_replica_is_in_doubt(txn, r->id, p->topic, p->partition))
 			return true;
 	}
 	return false;
@@ -21,10 +22,10 @@ int fsm_count_sole_replicas(struct store_txn *txn, struct str id, uint32_t *out)
 	int rc = fsm_held_open(&it, txn, id, NULL);
 	*out = 0;
 	while (rc == 0 && (rc = fsm_place_next(&it, &at)) == 0) {
-		struct fsm_replicas set;
-		rc = fsm_get_replicas(txn, at.topic, at.partition, &set);
+		struct place p = { .topic = at.topic, .partition = at.partition };
+		rc = fsm_get_replicas(txn, at.topic, at.partition, &p.set);
 		if (rc == 0 && (at.roles & (FSM_ROLE_OWNER | FSM_ROLE_REPLICA)))
-			*out += !member_has_stand_in(txn, &set, id);
+			*out += !member_has_stand_in(txn, &p, id);
 	}
 	fsm_place_close(&it);
 	return rc == ERR_NOTFOUND ? 0 : rc;

@@ -4,6 +4,7 @@
  * It does not wait for eligible ones, so it acknowledges nothing while there is one. Only the leader's own report ends
  * that state, and the response to the report is sent after the entry is applied. */
 #include "base/fault.h"
+#include "fsm/members/steps.h"
 #include "fsm/partitions/elections.h"
 #include "fsm/partitions/protocol_internal.h"
 #include "fsm/recovery/recovery_internal.h"
@@ -253,6 +254,19 @@ static int evict_down_brokers(struct apply *a, struct place *p)
 	return 0;
 }
 
+/* An election drops a leader that was being replaced. A successor with steps left may have come back without its
+ * records, and the step that demotes it could not bring that replica back. */
+static int check_replacements(struct apply *a, const struct place *p, struct str leader)
+{
+	for (size_t i = 0; i < p->set.count && leader.len; i++) {
+		if (p->set.items[i].replaces.len && fsm_member_has_steps(a->txn, leader)) {
+			fsm_set_hint(a, leader);
+			return FSM_TARGET_NOT_ALIVE;
+		}
+	}
+	return 0;
+}
+
 int fsm_leader_elect(struct apply *a, const void *command)
 {
 	const struct cmd_leader_elect *c = command;
@@ -267,6 +281,8 @@ int fsm_leader_elect(struct apply *a, const void *command)
 	if (c->leader.len && !clean && !(r && c->unclean))
 		return FSM_NOT_IN_SYNC;
 	rc = check_leases(a, &before, c, clean);
+	if (rc == 0)
+		rc = check_replacements(a, &before, c->leader);
 	if (rc || is_judging(a))
 		return rc;
 

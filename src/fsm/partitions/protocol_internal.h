@@ -18,8 +18,8 @@ MUST_CHECK int member_register(struct apply *a, const struct cmd_member_register
 
 /* members/guards.c */
 
-/* Does a member other than `id` have a complete replica? One with steps left may be about to lose it. */
-bool member_has_stand_in(struct store_txn *txn, const struct fsm_replicas *set, struct str id);
+/* Does a member other than `id` have a complete replica that is not in doubt? */
+bool member_has_stand_in(struct store_txn *txn, const struct place *p, struct str id);
 /* FSM_STORE_IN_USE if a member other than `id` has the store. It reads every member. */
 MUST_CHECK int member_check_store_is_free(struct apply *a, struct str id, struct str store_id);
 

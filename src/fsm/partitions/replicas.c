@@ -15,9 +15,9 @@
 #include <string.h>
 
 #include "base/fault.h"
-#include "fsm/members/steps.h"
 #include "fsm/partitions/protocol_internal.h"
 #include "fsm/recovery/recovery_internal.h"
+#include "fsm/serving/serving.h"
 #include "model/rules.h"
 
 #define HEADER 10
@@ -318,7 +318,7 @@ static int judge_conversion(const struct topic_state *t, bool replicated)
 	return 0;
 }
 
-/* Only the leaders' replicas remain, so none may be on a broker that is down and may have lost its data. */
+/* Only the leaders' replicas remain, so none may be on a broker that is down or may have lost its data. */
 static int check_leaders_are_up(struct apply *a, const struct topic_state *t)
 {
 	for (uint32_t p = 0; p < t->packed.count && format_of(a) >= FSM_FORMAT_3; p++) {
@@ -327,7 +327,8 @@ static int check_leaders_are_up(struct apply *a, const struct topic_state *t)
 		const int rc = fsm_get_broker(a->txn, leader, &b);
 		if (rc)
 			return rc;
-		if (b.status != FSM_BROKER_ACTIVE || (leader.len && fsm_member_has_steps(a->txn, leader))) {
+		if (b.status != FSM_BROKER_ACTIVE ||
+		    (leader.len && fsm_replica_is_in_doubt(a->txn, leader, t->rec.name, p))) {
 			fsm_set_hint(a, leader);
 			return FSM_OWNER_DOWN;
 		}
@@ -534,7 +535,7 @@ static int judge_removal(struct apply *a, const struct place *p, struct str id, 
 	if (str_eq(id, p->owner) || (r->in_sync && replicas_count_in_sync(&p->set) == 1))
 		return FSM_LAST_IN_SYNC;
 	/* While no other replica is complete, this one may have the best log. */
-	if (!member_has_stand_in(a->txn, &p->set, id) && format_of(a) >= FSM_FORMAT_3 &&
+	if (!member_has_stand_in(a->txn, p, id) && format_of(a) >= FSM_FORMAT_3 &&
 	    !SIM_FAULT("removal-checked-before-apply"))
 		return FSM_LAST_IN_SYNC;
 	return 0;

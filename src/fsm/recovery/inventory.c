@@ -245,7 +245,9 @@ static bool is_own_log(struct apply *a, const struct fsm_recovery *hold, const s
 	const struct log_context context = { .replicated = is->set.count > 0, .forked = hold->forked };
 	const uint64_t epoch = row->log.end.epoch;
 	const bool reviewed = recovery_has_reviewed(a->txn, row->member);
-	if (hold->restored && epoch > hold->index && epoch <= fsm_log_epoch(&is->set))
+	/* A member serves nothing before its first inventory, so until then such an epoch is from an earlier restore.
+	 */
+	if (hold->restored && reviewed && epoch > hold->index && epoch <= fsm_log_epoch(&is->set))
 		return true;
 	if (old && inventory_is_at_risk(old))
 		return false;

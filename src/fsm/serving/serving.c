@@ -2,6 +2,7 @@
 #include "fsm/serving/serving.h"
 
 #include "base/fault.h"
+#include "fsm/members/steps.h"
 
 const char *const fsm_fault_names[FSM_FAULT_COUNT] = {
 	[FSM_FAULT_NONE] = "",
@@ -135,6 +136,14 @@ bool fsm_cannot_follow(struct store_txn *txn, struct str id, const struct fsm_ob
 	return o->reason.len || (o->marks & MARK_UNRESPONSIVE) ||
 	       (fsm_has_reported(o, REPLICA_FAILED) &&
 	        fsm_get_condition(txn, REPLICA_FAILED, id, topic, partition, NULL));
+}
+
+bool fsm_replica_is_in_doubt(struct store_txn *txn, struct str id, struct str topic, uint32_t partition)
+{
+	struct fsm_member m = { .id = id };
+	return fsm_member_has_steps(txn, id) || fsm_get_observed(txn, id, &m.observed) != 0 || m.observed.reason.len ||
+	       has_condition(txn, &m, REPLICA_FAILED, topic, partition, NULL) ||
+	       has_condition(txn, &m, REPLICA_STARTING, topic, partition, NULL);
 }
 
 static bool has_unreported_faults(const struct fsm_member *m)

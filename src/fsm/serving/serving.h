@@ -47,6 +47,9 @@ MUST_CHECK int fsm_count_unserved(struct store_txn *txn, const struct fsm_member
 /* Is the replica known to be unable to fetch? It then neither stays in the in-sync set nor joins it. */
 bool fsm_cannot_follow(struct store_txn *txn, struct str id, const struct fsm_observed *o, struct str topic,
                        uint32_t partition);
+/* Might the replica lack records, whatever its assignment shows? Its broker reports that it has failed or is still
+ * taking over, or the broker's restart has not reached all partitions. No other replica is given up for such a one. */
+bool fsm_replica_is_in_doubt(struct store_txn *txn, struct str id, struct str topic, uint32_t partition);
 /* Has the leader a fault that is its own, as opposed to being down or still starting? */
 bool fsm_is_leader_at_fault(struct store_txn *txn, const struct fsm_member *leader, struct str topic,
                             uint32_t partition);

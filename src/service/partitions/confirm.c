@@ -10,6 +10,7 @@
 #include "fsm/members/members.h"
 #include "fsm/partitions/assignments.h"
 #include "fsm/recovery/recovery.h"
+#include "fsm/serving/serving.h"
 #include "model/records.h"
 #include "service/partitions/assignments.h"
 #include "service/topics/topics.h"
@@ -105,16 +106,23 @@ static const char *role_of(const struct fsm_owner *o, const struct fsm_replicas 
 	return o->target.len > 0 && str_eq(o->target, member) ? "target" : NULL;
 }
 
+static bool is_dependable(struct store_txn *txn, const struct fsm_members *members, const struct svc_request *rq,
+                          struct str id)
+{
+	return fsm_member_is_serving(fsm_members_find(members, id)) &&
+	       !fsm_replica_is_in_doubt(txn, id, rq->topic, (uint32_t)rq->partition);
+}
+
 /* Why a member that the assignment does not name must keep its data all the same, or NULL. */
 static const char *reason_to_keep(struct store_txn *txn, const struct fsm_members *members, const struct fsm_owner *o,
-                                  const struct fsm_replicas *set, struct str member)
+                                  const struct fsm_replicas *set, const struct svc_request *rq)
 {
-	if (!fsm_members_find(members, member) && fsm_get_tombstone(txn, member, NULL) != 0)
+	if (!fsm_members_find(members, rq->member) && fsm_get_tombstone(txn, rq->member, NULL) != 0)
 		return "unknown_member";
 	for (size_t i = 0; i < set->count; i++)
-		if (set->items[i].in_sync && fsm_member_is_serving(fsm_members_find(members, set->items[i].id)))
+		if (set->items[i].in_sync && is_dependable(txn, members, rq, set->items[i].id))
 			return NULL;
-	return fsm_member_is_serving(fsm_members_find(members, o->owner)) ? NULL : "fallback";
+	return is_dependable(txn, members, rq, o->owner) ? NULL : "fallback";
 }
 
 static int put_partition(struct svc *s, struct store_txn *txn, struct svc_answer *a, const struct svc_request *rq,
@@ -134,7 +142,7 @@ static int put_partition(struct svc *s, struct store_txn *txn, struct svc_answer
 	const char *as = rq->member.p || o.owner.len == 0 ? role_of(&o, &set, rq->member) : NULL;
 
 	if (!as && rq->member.p && !SIM_FAULT("confirm-ignores-fallback"))
-		as = reason_to_keep(txn, members, &o, &set, rq->member);
+		as = reason_to_keep(txn, members, &o, &set, rq);
 	if (withhold(s, txn, rq, true, as || !rq->member.p, a))
 		return 0;
 	json_begin_object(&w);

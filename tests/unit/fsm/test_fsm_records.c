@@ -7,6 +7,7 @@ struct arrival {
 	const char *store; /* NULL: the member's id */
 	bool with_marker;  /* of its last session */
 	bool without_features, accept_data_loss;
+	bool in_steps;
 	uint64_t seen_index; /* in a predecessor */
 };
 
@@ -34,7 +35,11 @@ static int arrive(struct rig *r, const char *id, struct arrival how)
 		                               .stopped_session = str_of(marker),
 		                               .from_predecessor = how.seen_index > 0,
 		                               .seen_index = how.seen_index };
-	return rig_do(r, CMD_BROKER_REGISTER_3, &c);
+	struct entry_builder b = { 0 };
+	if (how.in_steps)
+		entry_builder_add(&b, CMD_MEMBER_STEP, &(struct cmd_member_step){ str_of(id), 1 });
+	entry_builder_add(&b, CMD_BROKER_REGISTER_3, &c);
+	return rig_run(r, &b).refusal;
 }
 
 static void restart(struct rig *r, const char *id)
@@ -258,6 +263,52 @@ static void test_dropping_replicas_is_checked_at_apply(void **state)
 	assert_int_equal(change_replicas(r, "", "b2"), FSM_LAST_IN_SYNC);
 }
 
+static void test_an_election_between_steps_drops_no_replica(void **state)
+{
+	struct rig *r = *state;
+	create_fleet(r, 2);
+	assert_int_equal(do_create(r, "u", OTHER_ID, 1), 0);
+	assert_int_equal(do_place(r, "u", OTHER_ID, 0, "b3"), 0);
+	assert_int_equal(change_replicas(r, "b3", "b1"), 0);
+	const struct cmd_in_sync_change joins = { S("t"), S(ID), 0, log_epoch(r), S("b3"), .in_sync = true };
+	assert_int_equal(rig_do(r, CMD_IN_SYNC_CHANGE, &joins), 0);
+	restart(r, "b2");
+	stop(r, "b1");
+	assert_int_equal(arrive(r, "b3", (struct arrival){ .in_steps = true }), 0);
+	assert_string_equal(assignment(r, "t", 0), "b1: b1* b2 b3*");
+	const struct cmd_leader_elect elect = { { S("t"), S(ID), 0, owner_at(r, "t", 0).version }, .leader = S("b3") };
+	assert_int_equal(rig_do(r, CMD_LEADER_ELECT, &elect), FSM_TARGET_NOT_ALIVE);
+	assert_int_equal(rig_do(r, CMD_MEMBER_STEP, &(struct cmd_member_step){ S("b3"), 9 }), 0);
+	assert_string_equal(assignment(r, "t", 0), "b1: b1* b2 b3");
+}
+
+/* Without a state, the whole broker has failed. */
+static void report_fault(struct rig *r, const char *id, const char *state)
+{
+	const struct replica_fault fault = { S("t"), S(ID), 0, log_epoch(r), str_of(state ? state : ""), S("busy") };
+	const struct cmd_broker_faults c = {
+		str_of(id), r->index, str_of(state ? "" : "disk error"), { &fault, !!state }
+	};
+	assert_int_equal(rig_do(r, CMD_BROKER_FAULTS, &c), 0);
+}
+
+static void test_no_replica_is_given_up_for_a_faulty_one(void **state)
+{
+	static const char *const states[] = { NULL, "failed", "starting" };
+	struct rig *r = *state;
+	create_fleet(r, 2);
+	stop(r, "b2");
+	for (size_t i = 0; i < ARRAY_LEN(states); i++) {
+		report_fault(r, "b1", states[i]);
+		assert_int_equal(set_replicas(r, 1), FSM_OWNER_DOWN);
+		assert_int_equal(change_replicas(r, "", "b2"), FSM_LAST_IN_SYNC);
+		assert_int_equal(declare_lost(r, "b2", true), FSM_DATA_LOSS);
+	}
+	assert_int_equal(
+	    rig_do(r, CMD_BROKER_FAULTS, &(struct cmd_broker_faults){ S("b1"), r->index, .broker = S("") }), 0);
+	assert_int_equal(declare_lost(r, "b2", true), 0);
+}
+
 static void test_forbidding_unclean_elections_voids_a_planned_one(void **state)
 {
 	struct rig *r = *state;
@@ -361,6 +412,18 @@ static void test_a_restart_in_the_hold_keeps_a_follower(void **state)
 	expect(r, "");
 }
 
+/* The clock was set back, so an earlier restore of this backup issued the same epoch. */
+static void test_a_first_report_cannot_be_from_this_cluster(void **state)
+{
+	struct rig *r = *state;
+	restore_with(r, 2);
+	report_log(r, "b1", 0, 1, 5);
+	resolve(r, "agrees");
+	report_log(r, "b2", 5, log_epoch(r), 30);
+	assert_string_equal(assignment(r, "t", 0), "b1: b1*");
+	expect(r, "diverged");
+}
+
 static void test_an_older_brokers_leftover_proves_nothing(void **state)
 {
 	struct rig *r = *state;
@@ -455,6 +518,8 @@ int main(void)
 		CASE(test_a_partition_that_is_added_again_gets_a_new_epoch),
 		CASE(test_lost_is_checked_at_apply),
 		CASE(test_dropping_replicas_is_checked_at_apply),
+		CASE(test_an_election_between_steps_drops_no_replica),
+		CASE(test_no_replica_is_given_up_for_a_faulty_one),
 		CASE(test_forbidding_unclean_elections_voids_a_planned_one),
 		CASE(test_any_news_voids_a_planned_finish),
 		CASE(test_a_log_at_risk_is_neither_overwritten_nor_removed),
@@ -462,6 +527,7 @@ int main(void)
 		CASE(test_a_follower_with_a_log_at_risk_is_dropped),
 		CASE(test_a_report_after_the_plan_is_protected),
 		CASE(test_a_restart_in_the_hold_keeps_a_follower),
+		CASE(test_a_first_report_cannot_be_from_this_cluster),
 		CASE(test_an_older_brokers_leftover_proves_nothing),
 		CASE(test_a_name_and_a_replaced_id_keep_their_records),
 		CASE(test_a_broker_that_missed_the_hold_gets_its_own),

@@ -98,11 +98,22 @@ static bool find_shared_epoch(const struct fsm_log *log, const struct fsm_log *b
 	return false;
 }
 
+/* An election in a new partition can cut off all of a log, which leaves no shared epoch. Losing every replica looks the
+ * same, but an operator has accepted that loss, and it made this log deletable. */
+static bool was_cut_off_whole(const struct fsm_log *log, const struct fsm_log *by)
+{
+	if (log->epochs.len == 0 || log->unreplicated || by->unreplicated)
+		return false;
+	const struct epoch ours = epoch_at(log, 0), theirs = epoch_at(by, 0);
+	return ours.start == 0 && theirs.start == 0 && theirs.number > log->end.epoch &&
+	       theirs.number - ours.number < RESTORE_GAP;
+}
+
 static bool is_superseded_by_epochs(const struct fsm_log *log, const struct fsm_log *by, bool forked)
 {
 	size_t shared;
 	if (!find_shared_epoch(log, by, &shared))
-		return false;
+		return !forked && was_cut_off_whole(log, by);
 	const uint64_t number = epoch_at(by, shared).number;
 	const uint64_t end = shared + 1 < count_epochs(by) ? epoch_at(by, shared + 1).start : by->end.leo;
 	if (number == log->end.epoch && log->end.leo <= end)

@@ -67,7 +67,22 @@ static void test_a_prefix_is_superseded(void **state)
 static void test_a_log_on_a_new_disk_supersedes_nothing(void **state)
 {
 	(void)state;
-	assert_false(proves(start(3), extend(start(0), 0, 3, "b2", 20), replicated));
+	struct model old = start(3), fresh = extend(start(0), 0, 3, "b2", 20);
+	fresh.unreplicated = true;
+	assert_false(proves(old, fresh, single));
+	old.unreplicated = true;
+	fresh.unreplicated = false;
+	assert_false(proves(old, fresh, replicated));
+}
+
+static void test_an_election_can_cut_off_a_whole_log(void **state)
+{
+	(void)state;
+	const struct model elected = extend(start(0), 0, 2, "b2", 20);
+	assert_true(proves(start(3), elected, replicated));
+	assert_false(proves(elected, start(3), replicated));
+	assert_false(proves(start(3), elected, forked));
+	assert_false(proves(start(3), extend(start(0), 0, RESTORE, "b2", 20), replicated));
 }
 
 static void test_only_an_election_supersedes_a_tail(void **state)
@@ -148,6 +163,7 @@ int main(void)
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(test_a_prefix_is_superseded),
 		cmocka_unit_test(test_a_log_on_a_new_disk_supersedes_nothing),
+		cmocka_unit_test(test_an_election_can_cut_off_a_whole_log),
 		cmocka_unit_test(test_only_an_election_supersedes_a_tail),
 		cmocka_unit_test(test_an_epoch_that_was_issued_twice_proves_nothing),
 		cmocka_unit_test(test_older_brokers_prove_only_replicated_logs),

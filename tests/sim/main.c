@@ -29,6 +29,7 @@
 #define SEED_CPU_S 120  /* of processor time: a seed that takes more hangs, however busy the machine is */
 #define SEED_WALL_S 600 /* of any: it waits for what never comes, a lock say, and takes none */
 #define WORKERS_MAX 16
+#define VARIANTS_TRIED 40
 
 static const struct sim_scenario *const scenarios[] = { &servers_scenario, &brokers_scenario };
 static const struct sim_scenario *scenario;
@@ -70,6 +71,7 @@ struct verdict {
 	uint64_t hash;
 	char why[512];
 	bool applied_types[256];
+	uint8_t coverage[SVC_OP_END];
 };
 
 static int run_child(uint64_t seed, const char *fault, int out)
@@ -82,11 +84,13 @@ static int run_child(uint64_t seed, const char *fault, int out)
 	struct verdict v = { .failed = w.failed, .hash = w.trace_hash };
 	snprintf(v.why, sizeof(v.why), "%s", w.failure);
 	memcpy(v.applied_types, w.applied_types, sizeof(v.applied_types));
+	memcpy(v.coverage, w.coverage, sizeof(v.coverage));
 	const ssize_t n = write(out, &v, sizeof(v));
 	_exit(n == (ssize_t)sizeof(v) ? 0 : 1);
 }
 
 static unsigned applied_types[256]; /* in so many seeds so far */
+static uint8_t coverage[SVC_OP_END];
 
 struct worker {
 	pid_t pid;
@@ -131,6 +135,8 @@ static struct verdict collect(struct worker *k)
 	}
 	for (size_t i = 0; i < ARRAY_LEN(applied_types); i++)
 		applied_types[i] += v.applied_types[i];
+	for (size_t i = 0; i < ARRAY_LEN(coverage); i++)
+		coverage[i] |= v.coverage[i];
 	remove_tree(k->seed);
 	k->pid = 0;
 	return v;
@@ -257,15 +263,21 @@ static int run_one(uint64_t seed, const char *fault, bool verbose)
 	return w.failed ? 1 : 0;
 }
 
-/* Searches a seed that catches the fault, the recorded one first. */
+/* Searches a seed that catches the fault, the recorded one and its variants first. */
 static bool catch_fault(const char *fault, uint64_t recorded, uint64_t limit)
 {
 	uint64_t ran = 0;
 	uint64_t seed = 0;
 	struct verdict why = { 0 };
 	uint64_t caught = recorded ? run_seeds(recorded, 1, fault, true, &ran, &seed, &why) : 0;
+	for (uint64_t i = 1; i < VARIANTS_TRIED && !caught && recorded && scenario->has_variants; i++)
+		caught = run_seeds(recorded + i * SIM_VARIANT_STEP, 1, fault, true, &ran, &seed, &why);
 	if (!caught)
-		caught = run_seeds(1, limit, fault, true, &ran, &seed, &why);
+		caught = run_seeds(number_from("FIRST", 1), limit, fault, true, &ran, &seed, &why);
+	if (caught && seed != recorded && run_seeds(seed, 1, NULL, true, &(uint64_t){ 0 }, &seed, &why)) {
+		printf("UNPROVEN %s: seed %" PRIu64 " also fails without it: %s\n", fault, seed, why.why);
+		return false;
+	}
 	if (caught)
 		printf("caught %s seed %" PRIu64 " after %" PRIu64 " seeds: %s\n", fault, seed, ran, why.why);
 	else
@@ -326,6 +338,11 @@ static void run_verb(const char *verb, struct tally *t)
 		for (uint64_t seed = 1; seed <= 5; seed++)
 			run_twice(seed, t);
 		run_range(first, number_from("SEEDS", full ? scenario->full_seeds : scenario->short_seeds), t);
+		if (scenario->check_coverage) {
+			const size_t missing = scenario->check_coverage(coverage);
+			t->passed += missing == 0;
+			t->failed += missing;
+		}
 		run_faults(false, t);
 	}
 }

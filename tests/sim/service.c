@@ -130,7 +130,8 @@ struct svc_request service_request(enum svc_op op, const char *body)
 void service_run(int node, struct svc_request *rq, svc_done done, void *arg)
 {
 	struct service *s = install_hooks(node);
-	snprintf(rq->origin, sizeof(rq->origin), "%s", w.nodes[node].name);
+	if (!rq->origin[0])
+		snprintf(rq->origin, sizeof(rq->origin), "%s", w.nodes[node].name);
 	w.current = node;
 	svc_run(s->svc, rq, done, arg);
 	wake_signal(&s->wake);

@@ -74,6 +74,10 @@ struct sim_plan {
 	uint64_t pool_every_us;     /* least time between two jobs of a work pool */
 };
 
+/* In a scenario with variants, seeds that differ by a multiple of this have the same fleet and the same kinds of
+ * faults, and differ in timing. */
+#define SIM_VARIANT_STEP 1000000
+
 /* A deliberate fault, and a seed that last caught it. Other changes shift traces; the search then finds a new seed. */
 struct sim_known_fault {
 	const char *name;
@@ -87,7 +91,7 @@ sim_apply_fn __real_fsm_apply;
 /* A workload with its faults and checks. */
 struct sim_scenario {
 	const char *name;
-	bool checks_raft;
+	bool checks_raft, has_variants;
 	uint64_t short_seeds, full_seeds; /* for `make check` and `make faults` */
 	const struct sim_known_fault *faults;
 	size_t fault_count;
@@ -96,6 +100,8 @@ struct sim_scenario {
 	sim_apply_fn *apply;       /* wraps __real_fsm_apply */
 	void (*on_turn)(int node); /* optional */
 	void (*on_down)(int node); /* optional */
+	/* Optional. Gets the union of all seeds' w.coverage, prints what is missing, and returns how much is. */
+	size_t (*check_coverage)(const uint8_t *coverage);
 };
 extern const struct sim_scenario servers_scenario, brokers_scenario;
 
@@ -125,6 +131,9 @@ struct sim_node {
 	int64_t wall_skew_ms;
 };
 
+/* What a seed did with an operation of the API. */
+enum sim_coverage { SIM_SUCCEEDED = 1, SIM_IN_HOLD = 2 };
+
 struct sim_world {
 	const struct sim_scenario *scenario;
 	struct sim_plan plan;
@@ -138,6 +147,7 @@ struct sim_world {
 	uint64_t removal_term;                  /* in which a voter was last to go */
 	uint64_t trace_hash;                    /* over everything that happened, in order */
 	bool applied_types[256];                /* entry types of which noise had a command applied */
+	uint8_t coverage[SVC_OP_END];           /* enum sim_coverage */
 	bool verbose;                           /* print the trace */
 	bool restored;                          /* the first server starts a new cluster from a backup */
 	bool failed;

@@ -1,196 +1,122 @@
-/* Keep the records that producers saw acknowledged, and compare the brokers' disks and the metadata with them.
- *
- * Records leave that ledger only through accept_loss(). Its callers are the complete list of permitted losses. */
+/* Check fencing, confirmations and what the responses promise. ledger.c checks the records. */
+#include <sys/param.h>
+
 #include "fleet.h"
 
-static struct ledger {
-	/* A fault destroyed data on these brokers, and they have not been able to tell the cluster yet. */
-	broker_set damaged;
-	/* The last permitted loss: its entry, and the last record that any broker had accepted by then. */
-	uint64_t loss_index;
-	uint32_t loss_record_id;
-	/* The last entry that declared the only complete replica lost. Its broker may still run. */
-	uint64_t abandoned_at;
-	/* For each broker, the last entry that took the partition from it on the grounds that it no longer writes. */
-	uint64_t fenced_at[BROKERS_MAX];
-	/* The last entry that took the partition from it without waiting for its lease. */
-	uint64_t deposed_at[BROKERS_MAX];
-	uint32_t last_acked_id;
-	struct record_log acked;
-} ledgers[PARTITIONS];
+struct tokens {
+	unsigned timeline;
+	uint64_t version, epoch;
+};
 
-/* How many acknowledged records, from the first, does the broker store? */
-static uint32_t count_stored(int broker, int p)
-{
-	const struct record_log *acked = &ledgers[p].acked, *log = &fleet.brokers[broker].disk.partitions[p].log;
-	uint32_t n = 0;
-	if (log->end >= acked->end && memcmp(log->records, acked->records, acked->end * sizeof(*log->records)) == 0)
-		return acked->end;
-	while (n < log->end && log->records[n].id == acked->records[n].id)
-		n++;
-	return n;
-}
+static struct fences {
+	/* For each broker, the last state that took the partition from it on the grounds that it no longer writes. */
+	const struct metadata *fenced_at[BROKERS_MAX];
+	/* The last step that took the partition from it without waiting for its lease. */
+	uint64_t deposed_step[BROKERS_MAX];
+	/* The highest tokens that were used for a write, in the latest timeline that had one and in those before it. */
+	struct tokens latest, earlier;
+	struct log_record newest; /* The last record of the highest epoch. */
+} fences[PARTITIONS_MAX];
 
-/* The brokers that store every acknowledged record. */
-static broker_set find_holders(int p)
-{
-	broker_set holders = 0;
-	for (int i = 0; i < fleet.count; i++)
-		holders |= count_stored(i, p) == ledgers[p].acked.end ? set_of(i) : 0;
-	return holders;
-}
-
-static void accept_loss(int p, int survivor, const char *reason)
-{
-	struct ledger *l = &ledgers[p];
-	const uint32_t kept = survivor == NOBODY ? 0 : count_stored(survivor, p);
-	world_trace("%s keeps %u of %u acknowledged records: %s", topic_names[p], kept, l->acked.end, reason);
-	l->acked.end = kept;
-	l->loss_index = fleet.metadata->index;
-	l->loss_record_id = fleet.last_record_id;
-}
-
-uint32_t checks_last_acked_id(int p)
-{
-	return ledgers[p].last_acked_id;
-}
-
-/* ---- 1. No acknowledged record is lost ---- */
-
-void checks_on_data_loss(const struct broker *b, int p)
-{
-	ledgers[p].damaged |= set_of(b->number);
-}
-
-void checks_verify_replicas(int p)
-{
-	const broker_set trusted = complete_replicas(&fleet.metadata->partitions[p]) & ~ledgers[p].damaged;
-	for (int i = 0; i < fleet.count; i++)
-		if (set_has(trusted, i) && count_stored(i, p) < ledgers[p].acked.end)
-			world_fail("lost record: %s may lead %s, but has %u of %u acknowledged records",
-			           fleet.brokers[i].name, topic_names[p], count_stored(i, p), ledgers[p].acked.end);
-}
-
-void checks_verify_end(int p)
-{
-	const bool exists = fleet.metadata->partitions[p].topic_id[0];
-	if (!exists && ledgers[p].acked.end > 0 && find_holders(p))
-		world_fail("lost record: %s was not recovered", topic_names[p]);
-	ledgers[p].damaged = 0;
-	checks_verify_replicas(p);
-}
-
-/* The comparison of logs must find a complete one. After an earlier loss, it may prefer an abandoned branch. */
-static void check_best_log(int p, int chosen, broker_set compared)
-{
-	if (ledgers[p].acked.end == 0)
-		return;
-	if (!(find_holders(p) & compared))
-		accept_loss(p, chosen, "every replica lost data");
-	else if (ledgers[p].loss_index)
-		accept_loss(p, chosen, "the logs diverged in an earlier loss");
-}
-
-static void check_new_leader(const struct metadata *before, int p, const struct entry_effects *e)
-{
-	const struct assignment_state *was = &before->partitions[p], *a = &fleet.metadata->partitions[p];
-	if (a->leader == NOBODY || set_has(complete_replicas(was) | set_of(was->target), a->leader))
-		return;
-	if (was->held || !was->topic_id[0])
-		check_best_log(p, a->leader, all_brokers());
-	else if (was->replicas && (was->unclean || e->by_operator))
-		accept_loss(p, a->leader, "unclean election");
-	else
-		check_best_log(p, a->leader, was->replicas);
-}
-
-/* A broker that has reported possible damage may stay in sync only if no safer replica can be identified. */
-static void check_damage_report(const struct metadata *before, int p, broker_set reporter)
-{
-	const struct assignment_state *was = &before->partitions[p], *a = &fleet.metadata->partitions[p];
-	const bool can_compare = set_size(a->replicas) > 1 && !(a->replicas & ~fleet.metadata->modern);
-	if (!(ledgers[p].damaged & reporter))
-		return;
-	ledgers[p].damaged &= ~reporter;
-	if (a->replicas && complete_replicas(was) == reporter && complete_replicas(a) == reporter && !can_compare)
-		accept_loss(p, __builtin_ctz(reporter), "the last complete replica lost data");
-}
-
-/* ---- 2. No conflicting writes ---- */
+/* ---- No conflicting writes ---- */
 
 static void note_deposed_leader(const struct metadata *before, int p, const struct entry_effects *e)
 {
 	const struct metadata *now = fleet.metadata;
 	const struct assignment_state *was = &before->partitions[p], *a = &now->partitions[p];
-	if (!was->topic_id[0] || was->leader == NOBODY || was->leader == a->leader || now->index != before->index + 1)
+	if (!a->exists || a->held || was->leader == NOBODY || was->leader == a->leader ||
+	    now->timeline != before->timeline)
 		return;
 	if (e->handover[p] || (a->leader == NOBODY && set_has(now->serving, was->leader)))
-		ledgers[p].deposed_at[was->leader] = now->index;
+		fences[p].deposed_step[was->leader] = now->step;
 	else
-		ledgers[p].fenced_at[was->leader] = now->index;
+		fences[p].fenced_at[was->leader] = now;
 }
 
-void checks_on_write(const struct broker *b, int p)
+/* A 0.1.0 broker renews its lease without learning that it was replaced. */
+bool checks_legacy_may_write(const struct broker *b, int p)
+{
+	const struct metadata *fenced_at = fences[p].fenced_at[b->number];
+	return b->process.view->step < fences[p].deposed_step[b->number] ||
+	       b->process.lease.index > (fenced_at ? fenced_at->index : 0);
+}
+
+static void check_tokens(const struct broker *b, int p, const struct log_record *record)
+{
+	struct fences *f = &fences[p];
+	const struct tokens now = { b->process.view->timeline, b->process.view->partitions[p].version, record->epoch };
+	if (now.timeline < f->latest.timeline || fleet.rolled_back)
+		return;
+	if (now.timeline > f->latest.timeline)
+		f->earlier = f->latest;
+	if (now.version <= f->earlier.version || (now.epoch && now.epoch <= f->earlier.epoch))
+		world_fail("fencing: %s writes to %s with a token that an earlier cluster has used", b->name,
+		           partition_name(p));
+	f->latest =
+	    (struct tokens){ now.timeline, MAX(f->latest.version, now.version), MAX(f->latest.epoch, now.epoch) };
+}
+
+/* Logs are compared by epoch, which is sound only if each epoch is one unbroken run of records from one broker. */
+static void check_epoch(const struct broker *b, int p, const struct log_record *record)
+{
+	struct log_record *newest = &fences[p].newest;
+	const struct record_log *log = &b->disk.partitions[p].log;
+	if (record->epoch == 0)
+		return;
+	if (record->epoch < log_last_epoch(log))
+		world_fail("fencing: the epoch falls in the log of %s on %s", partition_name(p), b->name);
+	if (record->epoch == newest->epoch && (record->writer != newest->writer || record->offset <= newest->offset))
+		world_fail("fencing: %s starts a second history of %s in epoch %" PRIu64, b->name, partition_name(p),
+		           record->epoch);
+	if (record->epoch >= newest->epoch)
+		*newest = *record;
+}
+
+void checks_on_write(const struct broker *b, int p, const struct log_record *record)
 {
 	const struct metadata *view = b->process.view, *now = fleet.metadata;
-	if (b->legacy || view->partitions[p].write_without_lease)
+	const struct metadata *fenced_at = fences[p].fenced_at[b->number];
+	check_tokens(b, p, record);
+	check_epoch(b, p, record);
+	if (is_legacy(b) || view->partitions[p].write_without_lease)
 		return;
-	if (view->index < ledgers[p].fenced_at[b->number])
-		world_fail("two writers: %s accepts a write to %s after it was replaced", b->name, topic_names[p]);
-	if (!now->recovery && set_has(now->members & ~now->leased, b->number))
+	if (fenced_at && view->timeline == fenced_at->timeline && view->step < fenced_at->step)
+		world_fail("two writers: %s accepts a write to %s after it was replaced", b->name, partition_name(p));
+	if (view->timeline == fleet.timeline && view->timeline == now->timeline && !fleet.rolled_back &&
+	    set_has(now->members & ~now->leased, b->number))
 		world_fail("two writers: %s writes under a lease that the cluster has recorded as expired", b->name);
 }
 
-/* May a permitted loss also cover what a former leader acknowledges after it? */
-static bool is_covered_by_loss(const struct broker *b, int p, uint32_t record_id)
+static void check_store(const struct metadata *before, const struct metadata *now, const struct call *registration)
 {
-	const struct ledger *l = &ledgers[p];
-	const struct metadata *view = b->process.view;
-	if (view->index >= l->loss_index && view->index >= l->abandoned_at)
-		return false;
-	if (view->index < l->loss_index && record_id <= l->loss_record_id)
-		return true; /* The write was in flight. */
-	if (!b->legacy)
-		return view->partitions[p].write_without_lease;
-	/* A 0.1.0 broker renews its lease without learning that it was replaced. */
-	return view->index < l->deposed_at[b->number] || b->process.lease.index > l->fenced_at[b->number];
-}
-
-void checks_on_ack(const struct broker *b, int p, uint32_t end)
-{
-	struct ledger *l = &ledgers[p];
-	const struct record_log *log = &b->disk.partitions[p].log;
-	const uint32_t agreed = count_stored(b->number, p), id = log->records[end - 1].id;
-	world_trace("%s acknowledges %s up to %u", b->name, topic_names[p], end);
-	if (end <= agreed || is_covered_by_loss(b, p, id))
+	static unsigned stores[BROKERS_MAX]; /* with which each member registered in this cluster */
+	if (before->timeline != now->timeline)
+		memset(stores, 0, sizeof(stores));
+	if (!registration)
 		return;
-	if (agreed < l->acked.end)
-		world_fail("two writers: %s acknowledges a second record at offset %u of %s", b->name, agreed,
-		           topic_names[p]);
-	memcpy(&l->acked.records[agreed], &log->records[agreed], (end - agreed) * sizeof(*log->records));
-	l->acked.end = end;
-	l->last_acked_id = id;
-	checks_verify_replicas(p);
+	const int number = registration->from->number;
+	for (int i = 0; i < fleet.count; i++)
+		if (i != number && set_has(now->members, i) && stores[i] == registration->store_id)
+			world_fail("two owners: %s registers with the store of %s", registration->from->name,
+			           fleet.brokers[i].name);
+	stores[number] = registration->store_id;
 }
 
 void checks_on_entry(const struct metadata *before, const struct metadata *now, const struct entry_effects *e)
 {
-	for (int p = 0; p < PARTITIONS; p++) {
+	if (now->rolled_back && !fleet.rolled_back)
+		world_fail("rollback: the cluster reports one that did not happen");
+	check_store(before, now, now->registered_now && e->call && e->call->from ? e->call : NULL);
+	for (int p = 0; p < fleet.partition_count; p++) {
 		const struct assignment_state *was = &before->partitions[p], *a = &now->partitions[p];
-		const broker_set owners = was->replicas | was->in_sync;
-		if (owners && !assigned_brokers(a) && a->topic_id[0] && !a->held &&
-		    !(owners & now->members & ~ledgers[p].damaged))
-			accept_loss(p, NOBODY, "its only disk was replaced or declared lost");
-		if (complete_replicas(was) && !(complete_replicas(was) & now->members))
-			ledgers[p].abandoned_at = now->index;
-		check_damage_report(before, p, e->registered | e->reported_loss[p]);
-		check_new_leader(before, p, e);
 		note_deposed_leader(before, p, e);
-		checks_verify_replicas(p);
+		if (before->rolled_back && now->rolled_back && a->leader != NOBODY &&
+		    (a->leader != was->leader || a->log_epoch != was->log_epoch))
+			world_fail("rollback: %s gets a new epoch in spite of the alarm", partition_name(p));
 	}
 }
 
-/* ---- 3. No confirmation releases a needed replica ---- */
+/* ---- No confirmation releases a needed replica ---- */
 
 static void check_release(const struct broker *b, int p, const struct metadata *m)
 {
@@ -198,10 +124,10 @@ static void check_release(const struct broker *b, int p, const struct metadata *
 	const char *need = NULL;
 	if (set_has(assigned_brokers(a), b->number))
 		need = "it is assigned to that broker";
-	else if (count_stored(b->number, p) > 0 && !(a->in_sync & m->serving))
+	else if (ledger_count_stored(b->number, p) > 0 && !(a->in_sync & m->serving))
 		need = "no in-sync replica is serving";
 	if (need)
-		world_fail("unsafe deletion: %s may delete %s, although %s", b->name, topic_names[p], need);
+		world_fail("unsafe deletion: %s may delete %s, although %s", b->name, partition_name(p), need);
 }
 
 /* ---- What other responses promise ---- */
@@ -209,7 +135,7 @@ static void check_release(const struct broker *b, int p, const struct metadata *
 /* A successor could have been elected in any state that shows the lease as expired. */
 static void check_lease(const struct call *c, uint64_t lease_ms, uint64_t index)
 {
-	if (w.now_us >= c->sent_us + lease_ms * MS || c->from->legacy)
+	if (w.now_us >= c->sent_us + lease_ms * MS || lease_ms == 0 || is_legacy(c->from))
 		return;
 	for (const struct metadata *m = fleet.metadata; m->index >= index; m = m->previous) {
 		if (set_has(m->stopped, c->from->number))
@@ -220,18 +146,28 @@ static void check_lease(const struct call *c, uint64_t lease_ms, uint64_t index)
 	}
 }
 
+/* Brokers suspend retention, and stop after a rollback, only because the terms of their session demand it. */
+static void check_terms(const struct call *c, struct str body, const struct metadata *m)
+{
+	const bool stops = body_flag(body, "rolled_back");
+	if (m->rolled_back && (!stops || body_number(body, "lease_ms") > 0))
+		world_fail("rollback: %s is granted a lease in spite of the alarm", c->from->name);
+	if (m->recovery && fleet.metadata->recovery && !stops && !body_field(body, "recovery").len)
+		world_fail("unsafe deletion: %s is not told to suspend retention during the hold", c->from->name);
+}
+
 /* A placement that raced with the shutdown may still name the broker. The leader's next report removes it. */
 static void check_shutdown(const struct broker *b, const struct metadata *m)
 {
 	const struct metadata *running = m;
 	while (set_has(running->stopped, b->number))
 		running = running->previous;
-	for (int p = 0; p < PARTITIONS && set_has(m->stopped, b->number); p++) {
+	for (int p = 0; p < fleet.partition_count && set_has(m->stopped, b->number); p++) {
 		const struct assignment_state *a = &m->partitions[p];
 		if (a->replicas && a->leader != NOBODY &&
 		    set_has(a->in_sync & running->partitions[p].in_sync, b->number))
 			world_fail("not served: %s has shut down, but is still in sync for %s", b->name,
-			           topic_names[p]);
+			           partition_name(p));
 	}
 }
 
@@ -240,7 +176,7 @@ static void check_removals(struct str reports, struct str results)
 {
 	for (size_t i = 0; body_item(reports, i).len; i++) {
 		const struct str report = body_item(reports, i), result = body_item(results, i);
-		if (body_field(report, "in_sync").len &&
+		if (body_field(report, "in_sync").len && !fleet.rolled_back &&
 		    body_number(result, "version") == body_number(report, "version"))
 			world_fail("not served: a leader's request to remove a follower had no effect");
 	}
@@ -249,11 +185,13 @@ static void check_removals(struct str reports, struct str results)
 void checks_on_response(const struct call *c, struct str body, uint64_t index)
 {
 	const enum svc_op op = c->request.op;
+	if (op == SVC_MEMBER_REGISTER || op == SVC_MEMBER_HEARTBEAT)
+		check_terms(c, body, metadata_at(index));
 	if (op == SVC_CONFIRM_PARTITION && str_is(body_field(body, "holds"), "false"))
 		check_release(c->from, c->partition, metadata_at(index));
 	else if (op == SVC_MEMBER_HEARTBEAT)
 		check_lease(c, body_number(body, "lease_ms"), index);
-	else if (op == SVC_MEMBER_LEAVE)
+	else if (op == SVC_MEMBER_LEAVE && strstr(c->request.body.p, "restart") && !fleet.rolled_back)
 		check_shutdown(c->from, metadata_at(index));
 	else if (op == SVC_REPLICAS_FETCH && strstr(c->request.body.p, "in_sync"))
 		check_removals(body_field(c->request.body, "reports"), body_field(body, "reports"));

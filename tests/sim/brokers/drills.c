@@ -10,9 +10,14 @@
 
 static uint32_t last_record_id;
 
+static int subject_partition(void)
+{
+	return fleet.metadata->first_partition[0];
+}
+
 static const struct assignment_state *subject(void)
 {
-	return &fleet.metadata->partitions[0];
+	return &fleet.metadata->partitions[subject_partition()];
 }
 
 /* Prefer a broker beside a server: its server keeps sending heartbeats. */
@@ -25,7 +30,7 @@ static struct broker *any_follower(void)
 
 static bool is_served(void)
 {
-	return checks_last_acked_id(0) > last_record_id;
+	return ledger_last_acked_id(subject_partition()) > last_record_id;
 }
 
 static void expect_writes(const char *after)
@@ -48,7 +53,7 @@ static void crash_follower(void)
 /* A 0.1.0 leader waits for a nearly current follower for as long as it fetches, whatever the in-sync set is. */
 static void stall_follower(void)
 {
-	const bool fetches = !fleet.brokers[subject()->leader].legacy && one_in(2);
+	const bool fetches = !is_legacy(&fleet.brokers[subject()->leader]) && one_in(2);
 	fault_begin_outage(any_follower(), fetches ? DISK_STALLED : CUT_FROM_PEERS, FOREVER_US);
 }
 
@@ -57,15 +62,14 @@ static void empty_follower(void)
 {
 	struct broker *b = any_follower();
 	fault_begin_outage(b, DISK_STALLED, FOREVER_US);
-	checks_on_data_loss(b, 0);
-	storage_truncate(b, 0, 0);
+	storage_damage(b, subject_partition(), 0);
 }
 
 /* The last follower to leave the in-sync set stays eligible, and takes over when it returns. */
 static void crash_last_in_sync(void)
 {
 	const int leader = subject()->leader;
-	for (int i = 0; i < fleet.count && !fleet.brokers[leader].legacy; i++)
+	for (int i = 0; i < fleet.count && !is_legacy(&fleet.brokers[leader]); i++)
 		if (i != leader)
 			fault_begin_outage(&fleet.brokers[i], CUT_FROM_PEERS, 2500 * MS);
 	world_pass(2400 * MS);
@@ -93,10 +97,18 @@ static bool is_healthy(void)
 	       subject()->min_in_sync == 2 && m->serving == all_brokers() && !(m->longer_lease & m->modern);
 }
 
+/* The change is refused while the partition is moving, so it is repeated. */
+static bool restore_health(void)
+{
+	if (!is_healthy() && one_in(8))
+		call_send(NULL, SVC_TOPIC_ALTER, subject_partition(), NULL, "{\"replicas\":3,\"min_in_sync\":2}");
+	return is_healthy();
+}
+
 static void settle(void)
 {
 	world_pass(600 * MS);
-	if (!world_wait(is_healthy, SETTLE_MS))
+	if (!world_wait(restore_health, SETTLE_MS))
 		world_fail("not served: t0 does not return to three in-sync replicas");
 }
 
@@ -113,10 +125,11 @@ static void run_drill(const struct drill *d, int failover_after_s)
 	/* Brokers keep writing through a short outage, so the servers may still be starting. */
 	if (!world_wait(has_controller, SETTLE_MS))
 		world_fail("not served: no server leads");
-	call_send(NULL, SVC_TOPIC_ALTER, 0, NULL, "{\"replicas\":3,\"min_in_sync\":2}");
+	call_send(NULL, SVC_TOPIC_ALTER, subject_partition(), NULL,
+	          "{\"unclean\":false,\"write_without_lease\":false}");
 	operator_set_timeouts(failover_after_s, 30, d->replica_stall_s);
 	settle();
-	call_send(NULL, SVC_SETTINGS_SET, -1, NULL, "{\"max_moves\":0}");
+	call_send(NULL, SVC_CONTROL_PAUSE, -1, NULL, "{\"reason\":\"drill\"}")->request.kind = STR_LIT("rebalance");
 	settle();
 	expect_writes("it became healthy");
 	world_trace("drill: %s", d->name);
@@ -128,9 +141,9 @@ static void run_drill(const struct drill *d, int failover_after_s)
  */
 void drills_run(void)
 {
-	if (one_in(6))
-		run_drill(&drills[world_draw(ARRAY_LEN(drills))], 1);
-	else if (w.plan.partition_owners > 0 && one_in(3))
+	if (plan_one_in("has drill", 6))
+		run_drill(&drills[plan_draw("drill", ARRAY_LEN(drills))], 1);
+	else if (w.plan.partition_owners > 0 && plan_one_in("has follower drill", 3))
 		run_drill(&drills[FOLLOWER_CRASH],
 		          2); /* longer than the one-second resolution of a server's heartbeats */
 }

@@ -1,9 +1,9 @@
 /* Inject faults into the fleet. Each seed enables a few kinds, because all kinds together would mask one another. */
 #include "fleet.h"
 
-static uint64_t enabled; /* One bit for each element of `kinds`. */
 static uint64_t interval_us, admission_one_in;
-static int favourite; /* Most faults hit the replicas of this partition. */
+static uint64_t move_one_in;
+static int favourite; /* Most faults hit the replicas of this topic. */
 
 struct broker *fault_choose_broker(broker_set among)
 {
@@ -14,8 +14,17 @@ struct broker *fault_choose_broker(broker_set among)
 	}
 }
 
+struct broker *fault_choose_victim(int *p)
+{
+	*p = fleet.metadata->first_partition[favourite];
+	if (*p < 0 || one_in(3))
+		*p = (int)world_draw((uint64_t)fleet.partition_count);
+	const struct assignment_state *a = &fleet.metadata->partitions[*p];
+	return fault_choose_broker(one_in(2) ? set_of(a->leader) : assigned_brokers(a));
+}
+
 /* Either well within the timeouts, or around and beyond them. */
-static uint64_t draw_duration_us(void)
+uint64_t fault_draw_duration_us(void)
 {
 	return world_draw(one_in(3) ? 300 * MS : 5 * SECOND);
 }
@@ -46,19 +55,18 @@ void fault_crash(struct broker *b, uint64_t down_us)
 {
 	broker_exit(b);
 	fault_begin_outage(b, DOWN, down_us);
-	for (int p = 0; p < PARTITIONS; p++) {
+	for (int p = 0; p < fleet.partition_count; p++) {
 		const struct stored_partition *s = &b->disk.partitions[p];
 		if (s->synced == s->log.end)
 			continue;
-		checks_on_data_loss(b, p);
-		storage_truncate(b, p, draw_surviving_end(s, p));
+		storage_damage(b, p, draw_surviving_end(s, p));
 	}
 }
 
 static void crash(struct broker *b, int p)
 {
 	(void)p;
-	fault_crash(b, one_in(2) ? 0 : draw_duration_us());
+	fault_crash(b, one_in(2) ? 0 : fault_draw_duration_us());
 }
 
 static void crash_replicas(struct broker *b, int p)
@@ -72,32 +80,41 @@ static void crash_replicas(struct broker *b, int p)
 	}
 }
 
-static void replace_disk(struct broker *b, int p)
+void fault_halt(struct broker *b, uint64_t down_us)
+{
+	if (!fleet.calm && one_in(2)) {
+		fault_crash(b, down_us);
+		return;
+	}
+	broker_stop(b);
+	fault_begin_outage(b, DOWN, down_us);
+}
+
+static void leave_for_good(struct broker *b, int p)
 {
 	(void)p;
-	storage_replace_disk(b);
-	fault_begin_outage(b, DOWN, draw_duration_us());
+	broker_leave_for_good(b);
 }
 
 static void shut_down(struct broker *b, int p)
 {
 	(void)p;
 	broker_stop(b);
-	fault_begin_outage(b, DOWN, draw_duration_us());
+	fault_begin_outage(b, DOWN, fault_draw_duration_us());
 }
 
 static void upgrade(struct broker *b, int p)
 {
 	(void)p;
 	broker_exit(b);
-	b->legacy = false;
+	b->generation = is_legacy(b) && one_in(2) ? RELEASE_0_2 : PROTOCOL_3;
 }
 
 static void disturb(struct broker *b, int p)
 {
 	(void)p;
 	const enum outage outage = (enum outage)(PAUSED + world_draw(OUTAGE_COUNT - PAUSED));
-	fault_begin_outage(b, outage, draw_duration_us());
+	fault_begin_outage(b, outage, fault_draw_duration_us());
 }
 
 /* The broker's watch recovers later than its heartbeats. */
@@ -139,8 +156,7 @@ static void rewind_leader(struct broker *b, int p)
 	const uint32_t end = follower->disk.partitions[p].log.end;
 	if (!followers || !broker_assignment(b, p) || end == 0 || end > b->disk.partitions[p].log.end)
 		return;
-	checks_on_data_loss(b, p);
-	storage_truncate(b, p, end - 1);
+	storage_damage(b, p, end - 1);
 	fault_crash(b, 0);
 	fault_begin_outage(follower, CUT_FROM_PEERS, 1500 * MS);
 }
@@ -204,53 +220,76 @@ static void resign(struct broker *b, int p)
 {
 	const struct assignment_state *a = broker_assignment(b, p);
 	struct served_partition *s = &b->process.partitions[p];
-	if (b->legacy || !a || !a->replicas || !b->disk.partitions[p].topic_id[0])
+	if (is_legacy(b) || !a || !a->replicas || !b->disk.partitions[p].present)
 		return;
 	s->resigning = one_in(2) ? RESIGN_DATA_LOST : RESIGN_KEEPING_DATA;
 	s->resigned_epoch = a->epoch;
 	if (s->resigning == RESIGN_DATA_LOST) {
-		checks_on_data_loss(b, p);
-		storage_truncate(b, p, 0);
+		storage_damage(b, p, 0);
 	}
 }
 
-static fault_fn *const kinds[] = {
-	crash,
-	crash,
-	crash_replicas,
-	replace_disk,
-	shut_down,
-	upgrade,
-	disturb,
-	disturb,
-	isolate,
-	lose_last_replica,
-	lose_last_replica,
-	strand_with_long_lease,
-	delay_apply,
-	isolate_and_force,
-	resign,
-	operator_change_settings,
-	operator_alter_topic,
-	operator_move,
-	operator_remove_replica,
-	operator_set_leader,
-	operator_force_leader,
-	operator_drain,
+/* Each request may be validated while the other replicas still count as complete. */
+static void declare_all_lost(uint64_t victims, uint64_t p, void *arg)
+{
+	if (w.healing || (fleet.metadata->members & victims) != victims)
+		return;
+	world_at(400 * MS, declare_all_lost, victims, p, arg);
+	for (int i = 0; i < fleet.count; i++)
+		if (set_has((broker_set)victims, i) && suffers(&fleet.brokers[i], DOWN))
+			operator_declare_lost(&fleet.brokers[i], (int)p);
+}
+
+static void lose_all_replicas(struct broker *b, int p)
+{
+	const broker_set victims = fleet.metadata->partitions[p].replicas | set_of(b->number);
+	operator_set_timeouts(1, 1, 1);
+	for (int i = 0; i < fleet.count; i++)
+		if (set_has(victims, i))
+			fault_halt(&fleet.brokers[i], 2 * SECOND + world_draw(2 * SECOND));
+	world_at(1200 * MS, declare_all_lost, victims, (uint64_t)p, NULL);
+}
+
+#define KIND(name, one_seed_in)                                                                                        \
+	{                                                                                                              \
+#name, name, one_seed_in                                                                               \
+	}
+
+static const struct kind {
+	const char *name;
+	fault_fn *inject;
+	uint64_t one_seed_in;
+} kinds[] = {
+	KIND(crash, 4),
+	KIND(crash_replicas, 6),
+	KIND(disks_replace, 8),
+	KIND(disks_go_back, 8),
+	KIND(disks_stop_all_and_go_back, 10),
+	KIND(disks_change_hands, 8),
+	KIND(shut_down, 8),
+	KIND(leave_for_good, 12),
+	KIND(upgrade, 12),
+	KIND(disturb, 4),
+	KIND(isolate, 8),
+	KIND(lose_last_replica, 4),
+	KIND(lose_all_replicas, 8),
+	KIND(strand_with_long_lease, 8),
+	KIND(delay_apply, 8),
+	KIND(isolate_and_force, 6),
+	KIND(resign, 8),
 };
+
+static fault_fn *enabled[ARRAY_LEN(kinds)];
+static uint64_t enabled_count;
 
 static void inject(uint64_t x, uint64_t y, void *arg)
 {
-	const int p = one_in(3) ? (int)world_draw(PARTITIONS) : favourite;
-	const struct assignment_state *a = &fleet.metadata->partitions[p];
-	uint64_t kind;
+	int p;
 	if (w.healing)
 		return;
 	world_at(world_draw(2 * interval_us), inject, x, y, arg);
-	do
-		kind = world_draw(ARRAY_LEN(kinds));
-	while (!(enabled >> kind & 1));
-	kinds[kind](fault_choose_broker(one_in(2) ? set_of(a->leader) : assigned_brokers(a)), p);
+	struct broker *b = fault_choose_victim(&p);
+	enabled[world_draw(enabled_count)](b, p);
 }
 
 /* Races between an admission and the follower's failure are too short for random timing to find. */
@@ -264,12 +303,26 @@ void faults_on_admission(int follower)
 	fault_begin_outage(b, CUT_FROM_PEERS, world_draw(2 * SECOND));
 }
 
+/* The source forgets that it was frozen while the completion is on its way. */
+void faults_on_move_completion(int source)
+{
+	if (!w.healing && one_in(move_one_in))
+		disks_revert(&fleet.brokers[source]);
+}
+
 void faults_start(void)
 {
-	for (uint64_t n = 2 + world_draw(7); n > 0; n--)
-		enabled |= UINT64_C(1) << world_draw(ARRAY_LEN(kinds));
-	interval_us = 300 * MS + world_draw(1200 * MS);
-	admission_one_in = one_in(3) ? 3 : 0;
-	favourite = (int)world_draw(PARTITIONS - 1);
-	world_at(world_draw(SECOND), inject, 0, 0, NULL);
+	favourite = (int)plan_draw("favourite", TOPICS - 1);
+	if (fleet.calm)
+		return;
+	for (size_t i = 0; i < ARRAY_LEN(kinds); i++)
+		if (plan_one_in(kinds[i].name, kinds[i].one_seed_in))
+			enabled[enabled_count++] = kinds[i].inject;
+	for (int i = 0; i < fleet.count; i++)
+		disks_take_snapshot(&fleet.brokers[i]);
+	interval_us = 300 * MS + plan_draw("fault interval", 1400 * MS);
+	admission_one_in = plan_one_in("admission races", 3) ? 3 : 0;
+	move_one_in = plan_one_in("move races", 4) ? 2 : 0;
+	if (enabled_count > 0)
+		world_at(world_draw(SECOND), inject, 0, 0, NULL);
 }

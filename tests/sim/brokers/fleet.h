@@ -1,11 +1,12 @@
-/* The `brokers` scenario: brokers, their disks and producers against the real service. See
- * docs/contributing/simulator.md.
+/* The `brokers` scenario: brokers, disks and producers against the service. See docs/contributing/simulator.md.
  *
- *   session.c, replication.c, storage.c   a broker that follows docs/brokers/README.md, or the rules of release 0.1.0
+ *   session.c, replication.c, storage.c   a broker of any generation
  *   network.c                             requests to the servers, and messages between brokers
  *   metadata.c                            the committed state after each entry
- *   checks.c                              the acknowledged records, and the safety checks
- *   faults.c, operator.c, restore.c       what happens to the fleet
+ *   ledger.c                              the acknowledged records, and the permitted losses
+ *   checks.c                              the other safety checks
+ *   faults.c, disks.c, disasters.c        what happens to the brokers, to their disks, and to all servers
+ *   operations.c, operator.c, policies.c  the operator's commands
  *   scenario.c, drills.c                  the phases of a run, and the liveness checks
  *
  * A broker acts only on its disk, its view and what it receives. Faults and checks may read everything.
@@ -23,7 +24,8 @@
 #include "tests/sim/sim.h"
 
 #define BROKERS_MAX 5
-#define PARTITIONS 4 /* Each is partition 0 of its own topic. */
+#define TOPICS 4
+#define PARTITIONS_MAX 16 /* over all incarnations of all topics */
 #define RECORDS_MAX 4096
 #define NOBODY (-1)
 #define MS UINT64_C(1000)
@@ -53,6 +55,20 @@ static inline bool one_in(uint64_t n)
 	return n > 0 && world_draw(n) == 0;
 }
 
+/* scenario.c. The choices that shape a run depend only on its seed and on their own names. A seed therefore keeps its
+ * character when a change to the code shifts its trace. */
+uint64_t plan_draw_nth(const char *name, int nth, uint64_t n);
+
+static inline uint64_t plan_draw(const char *name, uint64_t n)
+{
+	return plan_draw_nth(name, 0, n);
+}
+
+static inline bool plan_one_in(const char *name, uint64_t n)
+{
+	return plan_draw(name, n) == 0;
+}
+
 static inline const char *json_bool(bool value)
 {
 	return value ? "true" : "false";
@@ -60,12 +76,20 @@ static inline const char *json_bool(bool value)
 
 /* ---- Metadata ---- */
 
+/* One partition of one incarnation of a topic. Its position in fleet.partitions, called `p`, never changes. */
+struct partition_id {
+	int topic;
+	uint32_t number;
+	char topic_id[HEX64_SIZE];
+	char name[16]; /* for messages */
+};
+
 struct assignment_state {
-	char topic_id[HEX64_SIZE]; /* Empty if the topic does not exist. */
 	uint64_t version, epoch, move_id;
+	uint64_t log_epoch;
 	int leader, target, min_in_sync;
 	broker_set replicas, in_sync, eligible; /* A single owner is its own in-sync set, and has no `replicas`. */
-	bool held, unclean, write_without_lease;
+	bool exists, held, unclean, write_without_lease;
 };
 
 static inline broker_set complete_replicas(const struct assignment_state *a)
@@ -82,17 +106,26 @@ static inline broker_set assigned_brokers(const struct assignment_state *a)
 struct metadata {
 	const struct metadata *previous;
 	uint64_t index;
-	bool recovery;
-	broker_set members, serving, draining, stopped, leased, longer_lease, modern;
-	struct assignment_state partitions[PARTITIONS];
+	uint64_t step;     /* Orders all states of a run. Unlike the index, it never goes back. */
+	unsigned timeline; /* Counts restores and rollbacks. */
+	bool recovery, restored, rolled_back;
+	unsigned pushed_policies, paused_policies; /* One bit for each kind. */
+	uint64_t policy_version;
+	broker_set members, serving, draining, cordoned, stopped, leased, longer_lease, modern, registered_now;
+	broker_set stepping;         /* A registration or `lost` has not reached all of their partitions yet. */
+	int first_partition[TOPICS]; /* -1 if the topic does not exist */
+	struct assignment_state partitions[PARTITIONS_MAX];
 };
+
+struct call;
 
 /* What an entry did that the state does not show. */
 struct entry_effects {
-	broker_set registered; /* by the process that started last */
-	broker_set reported_loss[PARTITIONS];
-	bool handover[PARTITIONS];
-	bool by_operator;
+	const struct call *call; /* The request that proposed it, or NULL. */
+	bool accepts_loss;       /* That request, or the one whose work it continues, had accept_data_loss. */
+	broker_set registered;   /* by the process that started last */
+	broker_set restarted;    /* The same, but only once the registration has reached all of its partitions. */
+	bool handover[PARTITIONS_MAX];
 };
 
 sim_apply_fn metadata_apply;
@@ -100,8 +133,15 @@ const struct metadata *metadata_at(uint64_t index);
 
 /* ---- Brokers ---- */
 
+/* The release of veena that a broker was written for. */
+enum generation { RELEASE_0_1, RELEASE_0_2, PROTOCOL_3 };
+
 struct log_record {
-	uint32_t id, epoch; /* Ids are unique, and grow with time. */
+	uint64_t epoch; /* 0: an older broker wrote it while the partition was not replicated */
+	uint32_t id;    /* Ids are unique, and grow with time. */
+	uint16_t offset;
+	uint8_t writer;
+	bool unreplicated;
 };
 
 struct record_log {
@@ -110,7 +150,7 @@ struct record_log {
 };
 
 struct stored_partition {
-	char topic_id[HEX64_SIZE]; /* Empty if the disk does not have the partition. */
+	bool present;
 	uint64_t frozen_move;
 	uint32_t synced;
 	struct record_log log;
@@ -118,11 +158,9 @@ struct stored_partition {
 
 struct broker_disk {
 	unsigned store_id;
-	bool fresh;
-	char clean_stop[HEX64_SIZE], cluster[HEX64_SIZE];
-	bool inventory_accepted;
+	char clean_stop[HEX64_SIZE], cluster[HEX64_SIZE], reported_to[HEX64_SIZE];
 	uint64_t seen_index;
-	struct stored_partition partitions[PARTITIONS];
+	struct stored_partition partitions[PARTITIONS_MAX];
 };
 
 struct follower {
@@ -153,16 +191,19 @@ struct served_partition {
 /* Everything that a crash erases. */
 struct process {
 	bool running, registered, stopping;
+	bool protocol_3; /* The cluster has accepted the feature. */
 	bool session_busy, report_busy, inventory_busy;
-	bool inventory_wanted;
+	bool inventory_wanted, in_hold, rolled_back;
+	uint64_t inventory_accepted_us;
 	char session[HEX64_SIZE], previous_session[HEX64_SIZE], cluster[HEX64_SIZE];
-	uint64_t registration, registered_index, recovery_index;
+	uint64_t registration, recovery_index;
+	uint64_t registered_index; /* It serves nothing before its view has reached this. */
 	uint64_t heartbeat_us, next_heartbeat_us;
 	struct lease {
 		uint64_t until_us, index, revoked_index;
 	} lease, offered;
 	const struct metadata *view;
-	struct served_partition partitions[PARTITIONS];
+	struct served_partition partitions[PARTITIONS_MAX];
 };
 
 /* Each lasts until the time in broker.until_us. */
@@ -180,12 +221,21 @@ enum outage {
 struct broker {
 	int number;
 	char name[8];
-	bool legacy, beside;
-	unsigned run; /* Counts starts. */
+	enum generation generation;
+	bool beside;
+	bool fresh, accepts_loss; /* Flags that the operator passes until a registration succeeds. */
+	bool turned_away;         /* The cluster does not know the cluster id on its disk. */
+	unsigned run;             /* Counts starts. */
 	uint64_t until_us[OUTAGE_COUNT];
 	struct process process;
 	struct broker_disk disk;
+	struct broker_disk *own_disk; /* Set aside while `disk` is one that the cluster has not accepted, or NULL. */
 };
+
+static inline bool is_legacy(const struct broker *b)
+{
+	return b->generation == RELEASE_0_1;
+}
 
 static inline bool suffers(const struct broker *b, enum outage outage)
 {
@@ -193,26 +243,46 @@ static inline bool suffers(const struct broker *b, enum outage outage)
 }
 
 struct fleet {
-	int count;
+	int count, partition_count;
 	uint64_t delay_max_us, late_one_in, loss_one_in, write_one_in, sync_one_in;
+	bool calm;                       /* No broker or disk fails, and the operator never accepts a loss. */
+	bool reports_highest_epoch;      /* Release 0.2.0 documented both this and the last record's epoch. */
 	const struct metadata *metadata; /* The latest. */
+	unsigned timeline;
+	bool rolled_back; /* The servers run on an old disk, whether they know it or not. */
 	uint32_t last_record_id;
+	unsigned last_store_id;
 	struct arena arena; /* Lasts for the run. */
+	struct partition_id partitions[PARTITIONS_MAX];
 	struct broker brokers[BROKERS_MAX];
 };
 extern struct fleet fleet;
-extern const char *const topic_names[PARTITIONS];
+extern const char *const topic_names[TOPICS];
+
+static inline const char *partition_name(int p)
+{
+	return fleet.partitions[p].name;
+}
 
 static inline broker_set all_brokers(void)
 {
 	return set_of(fleet.count) - 1;
 }
 
+static inline broker_set brokers_of(enum generation generation)
+{
+	broker_set set = 0;
+	for (int i = 0; i < fleet.count; i++)
+		set |= fleet.brokers[i].generation == generation ? set_of(i) : 0;
+	return set;
+}
+
 /* session.c */
-void broker_init(int number, bool legacy, bool beside);
+void broker_init(int number, enum generation generation, bool beside);
 int broker_find(struct str name);
 void broker_exit(struct broker *b); /* It starts again once it is no longer DOWN. */
 void broker_stop(struct broker *b);
+void broker_leave_for_good(struct broker *b);
 bool broker_has_lease(const struct broker *b, int p);
 const struct assignment_state *broker_assignment(const struct broker *b, int p); /* NULL: it must not serve `p`. */
 
@@ -223,19 +293,21 @@ void replication_report(struct broker *b);
 void replication_resign(struct broker *b, int p);
 
 /* storage.c */
-uint32_t log_last_epoch(const struct record_log *log);
+uint64_t log_last_epoch(const struct record_log *log);
+uint32_t log_common_end(const struct record_log *log, const struct log_record *records, uint32_t count);
+void storage_put_partition(int p, struct buf *out); /* Opens a JSON object that names the partition. */
 void storage_append(struct broker *b, int p, const struct log_record *records, uint32_t count);
-void storage_truncate(struct broker *b, int p, uint32_t end);
+void storage_truncate(struct broker *b, int p, uint32_t end); /* as the protocol demands */
+void storage_damage(struct broker *b, int p, uint32_t end);   /* as a fault does */
 void storage_sync(struct broker *b);
-void storage_replace_disk(struct broker *b);
-bool storage_accept_write(struct broker *b, int p, uint64_t epoch);
+bool storage_accept_write(struct broker *b, int p, const struct assignment_state *a);
 void storage_serve_unreplicated(struct broker *b, int p, const struct assignment_state *a);
 void storage_sweep(struct broker *b, int p);
 void storage_report_inventory(struct broker *b);
+void storage_report_load(struct broker *b);
 
 /* ---- network.c ---- */
 
-struct call;
 typedef void call_done(struct broker *b, const struct call *c);
 
 struct call {
@@ -244,8 +316,8 @@ struct call {
 	int partition;
 	const void *context;
 	call_done *done; /* Called once, unless the process has exited. May be NULL. */
-	unsigned run, store_id;
-	bool restored, finished;
+	unsigned run, store_id, timeline;
+	bool finished;
 	uint64_t sent_us;
 	int status; /* 0: timed out */
 	struct str code, body;
@@ -255,6 +327,8 @@ struct call {
 /* Send a request about partition `p`, or about none if p < 0. The caller may amend the call before the next event. */
 struct call *call_send(struct broker *from, enum svc_op op, int p, call_done *done, const char *body_format, ...)
     PRINTF_LIKE(5, 6);
+const struct call *call_find(struct str origin); /* By the origin in an entry's header; NULL for any other entry. */
+bool body_flag(struct str object, const char *key);
 struct str body_field(struct str object, const char *key); /* Its text, unquoted; empty if absent. */
 struct str body_item(struct str array, size_t index);
 uint64_t body_number(struct str object, const char *key);
@@ -263,44 +337,88 @@ struct message {
 	void (*receive)(struct broker *b, const struct message *m);
 	int from, partition;
 	uint64_t epoch, registration, move_id;
-	uint32_t leo, last_epoch; /* of the follower */
+	uint32_t leo, last_id; /* of the follower */
+	uint64_t last_epoch;
 	bool diverged;
-	uint32_t common_end, common_epoch;
+	uint32_t common_end;
+	uint64_t common_epoch;
 	const struct log_record *records;
 	uint32_t count;
 };
 void message_send(const struct broker *from, int to, struct message m);
 
+/* ---- ledger.c ---- */
+
+void ledger_on_entry(const struct metadata *before, const struct metadata *now, const struct entry_effects *e);
+void ledger_on_ack(const struct broker *b, int p, uint32_t end);
+void ledger_on_damage(const struct broker *b, int p);                 /* Call it before a fault destroys data. */
+void ledger_on_deletion(const struct broker *b, int p, uint32_t end); /* Call it before the protocol does. */
+void ledger_on_disaster(void);
+void ledger_verify_replicas(int p);
+void ledger_verify_end(int p);
+uint32_t ledger_count_stored(int broker, int p); /* How many acknowledged records, from the first, does it store? */
+uint32_t ledger_last_acked_id(int p);
+
 /* ---- checks.c ---- */
 
 void checks_on_entry(const struct metadata *before, const struct metadata *now, const struct entry_effects *e);
 void checks_on_response(const struct call *c, struct str body, uint64_t index);
-void checks_on_write(const struct broker *b, int p);
-void checks_on_ack(const struct broker *b, int p, uint32_t end);
-void checks_on_data_loss(const struct broker *b, int p); /* Call it before a fault destroys data. */
-void checks_verify_replicas(int p);
-void checks_verify_end(int p);
-uint32_t checks_last_acked_id(int p);
+void checks_on_write(const struct broker *b, int p, const struct log_record *record);
+bool checks_legacy_may_write(const struct broker *b, int p);
 
 /* ---- Faults ---- */
 
-struct broker *fault_choose_broker(broker_set among); /* Any broker if the set is empty. */
-void fault_begin_outage(struct broker *b, enum outage outage, uint64_t us);
-void fault_crash(struct broker *b, uint64_t down_us);
-void faults_start(void);
-void faults_on_admission(int follower); /* A report that may add it to an in-sync set was sent. */
-
 /* Each acts on a partition, on a broker, or on both. */
 typedef void fault_fn(struct broker *b, int p);
-fault_fn operator_change_settings, operator_alter_topic, operator_move, operator_remove_replica, operator_set_leader,
-    operator_force_leader, operator_drain, operator_declare_lost;
-void operator_set_timeouts(int failover_s, int dead_s, int stall_s);
-void operator_create_topic(int p);
-void operator_recover(void);
-void operator_repair(void);
 
-bool restore_take_backup(void);
-void restore_cluster(void);
+/* faults.c */
+struct broker *fault_choose_broker(broker_set among); /* Any broker if the set is empty. */
+struct broker *fault_choose_victim(int *p);
+uint64_t fault_draw_duration_us(void);
+void fault_begin_outage(struct broker *b, enum outage outage, uint64_t us);
+void fault_crash(struct broker *b, uint64_t down_us);
+void fault_halt(struct broker *b, uint64_t down_us); /* Crash it or shut it down. */
+void faults_start(void);
+void faults_on_admission(int follower);     /* A report that may add it to an in-sync set was sent. */
+void faults_on_move_completion(int source); /* The target has sent it. */
+
+/* disks.c */
+fault_fn disks_replace, disks_go_back, disks_change_hands, disks_stop_all_and_go_back;
+void disks_take_snapshot(struct broker *b);
+void disks_revert(struct broker *b);
+void disks_on_refusal(struct broker *b, struct str code); /* The operator reacts to a refused registration. */
+
+/* disasters.c */
+void disasters_take_backup(void);
+void disasters_take_snapshot(void);
+void disasters_restore(void);
+void disasters_roll_back(void); /* Returns after the operator has run `recover`. */
+bool disasters_hide_servers(void);
+bool disasters_admit(const struct call *c);
+void disasters_on_response(void); /* A server has accepted or refused a request. */
+
+/* operations.c */
+void operations_start(void);
+void operations_on_request(const struct call *c); /* A server is about to handle it. */
+size_t operations_check_coverage(const uint8_t *coverage);
+
+/* operator.c */
+fault_fn operator_create_topic, operator_alter_topic, operator_delete_topic, operator_attach_child,
+    operator_detach_child, operator_move, operator_move_here, operator_abort_move, operator_abort_moves,
+    operator_set_replicas, operator_set_leader, operator_elect, operator_force_leader, operator_patch_member,
+    operator_decommission, operator_recommission, operator_declare_lost, operator_set_server, operator_remove_server,
+    operator_transfer_leadership, operator_change_settings, operator_adopt, operator_release, operator_finish,
+    operator_hold;
+void operator_set_timeouts(int failover_s, int dead_s, int stall_s);
+void operator_create(int topic);
+void operator_recover(void);
+bool operator_repair(void); /* Returns true if nothing was left to do. */
+
+/* policies.c */
+fault_fn policies_push, policies_push_several, policies_set, policies_delete, policies_roll_back, policies_pause,
+    policies_resume;
+bool policies_repair(void); /* Returns true if nothing was left to do. */
+
 void drills_run(void);
 
 #endif /* SIM_BROKERS_FLEET_H */

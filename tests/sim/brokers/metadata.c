@@ -1,12 +1,20 @@
 /* Record the committed state after each entry, for the brokers' views and for the checks. */
 #include "fleet.h"
 #include "fsm/members/members.h"
+#include "fsm/members/steps.h"
 #include "fsm/partitions/assignments.h"
+#include "fsm/policies/policies.h"
 #include "fsm/recovery/recovery.h"
 #include "model/commands.h"
 #include "model/entry.h"
 
 static struct arena scratch;
+
+/* For each broker, what is known about the request that later entries continue. */
+static struct unfinished {
+	bool accepts_loss;
+	unsigned run; /* of the process that registered, or 0 */
+} unfinished[BROKERS_MAX];
 
 static void require(int rc)
 {
@@ -21,11 +29,14 @@ static void read_members(struct store_txn *txn, struct metadata *out)
 	for (size_t i = 0; i < members->count; i++) {
 		const struct fsm_member *m = &members->rows[i];
 		const broker_set self = set_of(broker_find(m->id));
-		struct fsm_broker broker;
-		require(fsm_get_broker(txn, m->id, &broker));
+		struct fsm_member_extra extra;
+		require(fsm_get_member_extra(txn, m->id, &extra));
+		const struct fsm_broker broker = extra.broker;
 		out->members |= self;
 		out->serving |= fsm_member_is_serving(m) ? self : 0;
 		out->draining |= m->draining ? self : 0;
+		out->cordoned |= extra.cordoned ? self : 0;
+		out->registered_now |= broker.registration == out->index ? self : 0;
 		out->stopped |= broker.status == FSM_BROKER_STOPPED ? self : 0;
 		out->leased |= broker.lease.ms || broker.longer.ms ? self : 0;
 		out->longer_lease |= broker.longer.ms ? self : 0;
@@ -34,31 +45,49 @@ static void read_members(struct store_txn *txn, struct metadata *out)
 	fsm_members_unref(members);
 }
 
-static void read_assignment(struct store_txn *txn, struct str name, const struct assignment_state *before,
-                            struct assignment_state *out)
+static void read_policies(struct store_txn *txn, uint64_t now_ms, struct metadata *out)
 {
-	struct fsm_topic topic;
+	require(fsm_get_policy_newest(txn, &out->policy_version));
+	for (enum policy_kind kind = 0; kind < POLICY_KIND_COUNT; kind++) {
+		struct policy_version version;
+		struct control_pause pause;
+		if (out->policy_version && fsm_get_policy(txn, kind, 0, &scratch, &version) == 0 && version.source.p)
+			out->pushed_policies |= 1u << kind;
+		if (fsm_get_pause(txn, kind, now_ms, &scratch, &pause) == 0)
+			out->paused_policies |= 1u << kind;
+	}
+}
+
+/* A partition gets its place in fleet.partitions when the first state shows it. */
+static int find_partition(int topic, struct str topic_id, uint32_t number)
+{
+	for (int p = 0; p < fleet.partition_count; p++)
+		if (fleet.partitions[p].number == number && str_is(topic_id, fleet.partitions[p].topic_id))
+			return p;
+	if (fleet.partition_count == PARTITIONS_MAX)
+		world_fail("more partitions than the simulator holds");
+	struct partition_id *id = &fleet.partitions[fleet.partition_count];
+	*id = (struct partition_id){ .topic = topic, .number = number };
+	snprintf(id->topic_id, sizeof(id->topic_id), STR_FMT, STR_ARG(topic_id));
+	snprintf(id->name, sizeof(id->name), "%.2s.%.4s/%c", topic_names[topic], topic_id.p, '0' + (char)number);
+	return fleet.partition_count++;
+}
+
+static void read_assignment(struct store_txn *txn, const struct fsm_topic *topic, int p, struct metadata *now)
+{
+	const struct partition_id *id = &fleet.partitions[p];
+	struct assignment_state *out = &now->partitions[p];
 	struct fsm_owner owner;
 	struct fsm_replicas set;
-	struct topic_extra extra;
-	*out = (struct assignment_state){ .leader = NOBODY, .target = NOBODY };
-	if (fsm_get_topic(txn, name, &topic) != 0)
-		return;
-	fsm_topic_owner(&topic, 0, &owner);
-	require(fsm_get_replicas(txn, name, 0, &set));
-	require(fsm_get_topic_extra(txn, name, &scratch, &extra));
-	*out = (struct assignment_state){
-		.version = owner.version,
-		.epoch = set.epoch,
-		.move_id = owner.move_id,
-		.leader = broker_find(owner.owner),
-		.target = broker_find(owner.target),
-		.min_in_sync = (int)topic_min_in_sync(&extra),
-		.held = fsm_partition_is_held(txn, name, 0),
-		.unclean = extra.unclean,
-		.write_without_lease = extra.write_without_lease,
-	};
-	snprintf(out->topic_id, sizeof(out->topic_id), STR_FMT, STR_ARG(fsm_topic_id(topic.record)));
+	fsm_topic_owner(topic, id->number, &owner);
+	require(fsm_get_replicas(txn, topic->name, id->number, &set));
+	out->version = owner.version;
+	out->epoch = set.count ? set.epoch : 0;
+	out->log_epoch = fsm_log_epoch(&set);
+	out->move_id = owner.move_id;
+	out->leader = broker_find(owner.owner);
+	out->target = broker_find(owner.target);
+	out->held = fsm_partition_is_held(txn, topic->name, id->number);
 	out->in_sync = set_of(out->leader);
 	for (size_t i = 0; i < set.count; i++) {
 		const broker_set self = set_of(broker_find(set.items[i].id));
@@ -66,81 +95,126 @@ static void read_assignment(struct store_txn *txn, struct str name, const struct
 		out->in_sync |= set.items[i].in_sync ? self : 0;
 		out->eligible |= set.items[i].eligible ? self : 0;
 	}
-	if (out->version == before->version)
+	if (out->version == now->previous->partitions[p].version)
 		return;
 	struct buf text = { 0 };
-	fsm_write_assignment(&(struct json_writer){ .out = &text }, name, STR_LIT(""), 0, &owner, "", &set);
-	world_trace("assignment %s", buf_cstr(&text));
+	fsm_write_assignment(&(struct json_writer){ .out = &text }, topic->name, STR_LIT(""), id->number, &owner, "",
+	                     &set);
+	world_trace("assignment %s %s", id->name, buf_cstr(&text));
 	buf_fini(&text);
 }
 
-static int find_partition(struct str topic)
+static void read_topic(struct store_txn *txn, int t, struct metadata *now)
 {
-	for (int p = 0; p < PARTITIONS; p++)
-		if (str_is(topic, topic_names[p]))
-			return p;
-	world_fail("unknown topic " STR_FMT, STR_ARG(topic));
+	struct fsm_topic topic;
+	struct topic_extra extra;
+	now->first_partition[t] = -1;
+	if (fsm_get_topic(txn, str_of(topic_names[t]), &topic) != 0)
+		return;
+	require(fsm_get_topic_extra(txn, topic.name, &scratch, &extra));
+	for (uint32_t number = 0; number < topic.partition_count; number++) {
+		const int p = find_partition(t, fsm_topic_id(topic.record), number);
+		now->partitions[p] = (struct assignment_state){
+			.exists = true,
+			.min_in_sync = (int)topic_min_in_sync(&extra),
+			.unclean = extra.unclean,
+			.write_without_lease = extra.write_without_lease,
+		};
+		read_assignment(txn, &topic, p, now);
+		if (number == 0)
+			now->first_partition[t] = p;
+	}
 }
 
-/* A broker registers with its run as the port, which tells its requests from those of an earlier process. */
-static broker_set latest_process(const struct cmd_member_register *c)
+static void read_state(struct fsm *f, struct metadata *now)
 {
-	const int number = broker_find(c->id);
-	char addr[32];
-	snprintf(addr, sizeof(addr), "broker:%u", fleet.brokers[number].run);
-	return str_is(c->addr, addr) && fleet.brokers[number].process.running ? set_of(number) : 0;
+	struct fsm_recovery hold;
+	struct store_txn *txn;
+	require(store_begin_read(fsm_store(f), &txn, NULL));
+	require(fsm_get_recovery(txn, &hold));
+	now->recovery = hold.index != 0;
+	now->restored = hold.restored;
+	now->rolled_back = hold.rolled_back;
+	read_members(txn, now);
+	for (int i = 0; i < fleet.count; i++)
+		now->stepping |= fsm_member_has_steps(txn, str_of(fleet.brokers[i].name)) ? set_of(i) : 0;
+	read_policies(txn, fsm_steady_ms(f), now);
+	for (int p = 0; p < PARTITIONS_MAX; p++)
+		now->partitions[p] = (struct assignment_state){ .leader = NOBODY, .target = NOBODY };
+	for (int t = 0; t < TOPICS; t++)
+		read_topic(txn, t, now);
+	store_abort(txn);
 }
 
 static void read_command(const struct entry_command *c, struct entry_effects *out)
 {
-	union {
-		struct cmd_broker_register registration;
-		struct cmd_leader_elect election;
-		struct cmd_replica_resign resignation;
-	} u;
+	struct cmd_leader_elect election;
+	struct cmd_member_step step;
 	w.applied_types[c->type] = true;
-	if (c->type != CMD_BROKER_REGISTER && c->type != CMD_LEADER_ELECT && c->type != CMD_REPLICA_RESIGN)
+	if (c->type == CMD_MEMBER_STEP) {
+		require(entry_command_read(c, &scratch, &step, NULL));
+		out->accepts_loss |= broker_find(step.id) != NOBODY && unfinished[broker_find(step.id)].accepts_loss;
+	}
+	if (c->type != CMD_LEADER_ELECT)
 		return;
-	require(entry_command_read(c, &scratch, &u, NULL));
-	if (c->type == CMD_LEADER_ELECT)
-		out->handover[find_partition(u.election.at.topic)] = u.election.handover;
-	else if (c->type == CMD_BROKER_REGISTER && !u.registration.running_session.len)
-		out->registered = latest_process(u.registration.member);
-	else if (c->type == CMD_REPLICA_RESIGN && u.resignation.data_lost)
-		out->reported_loss[find_partition(u.resignation.at.topic)] = set_of(broker_find(u.resignation.replica));
+	require(entry_command_read(c, &scratch, &election, NULL));
+	for (int p = 0; p < fleet.partition_count; p++)
+		if (str_is(election.at.topic_id, fleet.partitions[p].topic_id) &&
+		    election.at.partition == fleet.partitions[p].number)
+			out->handover[p] = election.handover;
 }
 
-static void read_effects(const struct entry *entry, struct entry_effects *out)
+static void read_effects(const struct entry *entry, const struct metadata *now, struct entry_effects *out)
 {
 	struct entry_view view;
 	struct entry_command command;
 	const uint8_t *at = NULL;
 	require(entry_decode(entry->data, entry->len, &view, NULL));
-	out->by_operator = str_is(view.header.actor, "anonymous");
 	while (entry_next(&view, &at, &command))
 		read_command(&command, out);
+	const struct call *c = out->call = call_find(view.header.origin);
+	if (c && c->request.op == SVC_MEMBER_REGISTER && c->run == c->from->run && c->from->process.running)
+		out->registered = now->registered_now & set_of(c->from->number);
+	if (!c || !body_flag(c->request.body, "accept_data_loss"))
+		return;
+	out->accepts_loss = true;
+	if (broker_find(c->request.member_id) != NOBODY)
+		unfinished[broker_find(c->request.member_id)].accepts_loss = true;
+}
+
+static void follow_steps(const struct metadata *now, struct entry_effects *e)
+{
+	for (int i = 0; i < fleet.count; i++) {
+		const struct broker *b = &fleet.brokers[i];
+		if (set_has(e->registered, i))
+			unfinished[i].run = b->run;
+		if (set_has(now->stepping, i))
+			continue;
+		if (unfinished[i].run == b->run && b->process.running)
+			e->restarted |= set_of(i);
+		unfinished[i] = (struct unfinished){ 0 };
+	}
 }
 
 static void record_entry(struct fsm *f, const struct entry *entry, bool refused)
 {
+	static uint64_t last_step;
 	struct metadata *now = arena_alloc(&fleet.arena, sizeof(*now));
 	const struct metadata *before = fleet.metadata;
 	struct entry_effects effects = { 0 };
-	struct fsm_recovery hold;
-	struct store_txn *txn;
 	arena_reset(&scratch);
-	require(store_begin_read(fsm_store(f), &txn, NULL));
-	require(fsm_get_recovery(txn, &hold));
-	*now = (struct metadata){ .previous = before, .index = entry->index, .recovery = hold.index != 0 };
-	read_members(txn, now);
-	for (int p = 0; p < PARTITIONS; p++)
-		read_assignment(txn, str_of(topic_names[p]), &before->partitions[p], &now->partitions[p]);
-	store_abort(txn);
-	if (hold.rolled_back)
-		world_fail("the cluster reports a rollback that did not happen");
+	*now = (struct metadata){
+		.previous = before,
+		.index = entry->index,
+		.step = ++last_step,
+		.timeline = fleet.timeline,
+	};
+	read_state(f, now);
 	if (entry->kind == ENTRY_COMMAND && !refused)
-		read_effects(entry, &effects);
+		read_effects(entry, now, &effects);
+	follow_steps(now, &effects);
 	fleet.metadata = now;
+	ledger_on_entry(before, now, &effects);
 	checks_on_entry(before, now, &effects);
 }
 

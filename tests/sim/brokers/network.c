@@ -5,7 +5,10 @@
 #include "fleet.h"
 
 #define TIMEOUT_US (700 * MS)
-#define BODY_MAX 8192
+#define BODY_MAX 16384
+#define ORIGIN_PREFIX "call-"
+
+static struct buf calls; /* Pointers to all calls. An entry names its call by position. */
 
 static uint64_t draw_delay_us(void)
 {
@@ -74,8 +77,11 @@ static void on_response(void *arg, struct svc_answer *a)
 	            c->sent_us / MS, status, a->code ? a->code : "", STR_ARG(c->request.body));
 	if (status == 500 || (status == 400 && c->from))
 		world_fail("%s returned " STR_FMT, svc_ops[c->request.op].path, STR_ARG(body));
+	w.coverage[c->request.op] |= (status < 300 ? SIM_SUCCEEDED : 0) | (fleet.metadata->restored ? SIM_IN_HOLD : 0);
 	if (status < 300)
 		checks_on_response(c, body, a->index);
+	if (status < 500)
+		disasters_on_response();
 	if (!is_lost(c->from, CUT_FROM_SERVERS) && !(c->from && suffers(c->from, RESPONSES_LOST)))
 		respond((struct response){ c, status, str_of(a->code ? a->code : ""), body, a->index },
 		        draw_delay_us());
@@ -86,14 +92,19 @@ static void deliver_request(uint64_t a, uint64_t b, void *arg)
 {
 	struct call *c = arg;
 	const int node = service_choose_node();
-	if (c->restored != w.restored || (c->from && c->from->disk.store_id != c->store_id))
+	if (c->timeline != fleet.timeline || (c->from && c->from->disk.store_id != c->store_id))
 		return;
-	if (!world_is_up(node))
+	if (world_is_up(node) && !disasters_admit(c))
+		return;
+	if (!world_is_up(node)) {
 		respond((struct response){ .call = c, .status = 503 }, 100 * MS);
-	else if (w.now_us < w.nodes[node].paused_until_us)
+	} else if (w.now_us < w.nodes[node].paused_until_us) {
 		world_at(100 * MS + world_draw(100 * MS), deliver_request, a, b, c);
-	else
+	} else {
+		if (node_is_leader(w.nodes[node].node))
+			operations_on_request(c);
 		service_run(node, &c->request, on_response, c);
+	}
 }
 
 static void identify_sender(struct call *c, const struct broker *b)
@@ -105,8 +116,8 @@ static void identify_sender(struct call *c, const struct broker *b)
 	c->request.member_id = c->request.member = str_of(b->name);
 	snprintf(session, sizeof(session), "%s:%s", b->name, b->process.session);
 	if (b->process.session[0])
-		c->request.session = arena_str(&fleet.arena, str_of(session));
-	if (!b->legacy && b->disk.cluster[0] &&
+		c->request.session = str_of(arena_strndup(&fleet.arena, session, strlen(session)));
+	if (!is_legacy(b) && b->disk.cluster[0] &&
 	    (op == SVC_MEMBER_REGISTER || op == SVC_MEMBER_HEARTBEAT || op == SVC_MEMBER_INVENTORY ||
 	     op == SVC_CONFIRM_PARTITION)) {
 		c->request.cluster = arena_str(&fleet.arena, str_of(b->disk.cluster));
@@ -122,23 +133,38 @@ struct call *call_send(struct broker *from, enum svc_op op, int p, call_done *do
 	va_start(args, body_format);
 	vsnprintf(body, sizeof(body), body_format, args);
 	va_end(args);
-	*c = (struct call){ .from = from, .partition = p, .done = done, .restored = w.restored, .sent_us = w.now_us };
+	*c = (struct call){
+		.from = from, .partition = p, .done = done, .timeline = fleet.timeline, .sent_us = w.now_us
+	};
 	c->request = service_request(op, arena_strndup(&fleet.arena, body, strlen(body)));
 	c->request.member_id = STR_LIT("");
+	snprintf(c->request.origin, sizeof(c->request.origin), ORIGIN_PREFIX "%zu", calls.len / sizeof(struct call *));
+	buf_put(&calls, (const void *)&c, sizeof(struct call *));
 	if (p >= 0) {
-		c->request.topic = str_of(topic_names[p]);
-		c->request.partition = 0;
+		c->request.topic = str_of(topic_names[fleet.partitions[p].topic]);
+		c->request.partition = fleet.partitions[p].number;
 	}
 	if (from)
 		identify_sender(c, from);
 	respond((struct response){ .call = c }, TIMEOUT_US);
 	if (is_lost(from, CUT_FROM_SERVERS))
 		return c;
-	world_at(draw_delay_us(), deliver_request, 0, 0, c);
+	/* Commands that arrive together are all validated before the first one is applied. */
+	world_at(!from && !one_in(3) ? 100 : draw_delay_us(), deliver_request, 0, 0, c);
 	/* A 0.1.0 report has no version, so its sender must never repeat it. */
-	if (from && !from->legacy && op != SVC_MEMBER_REGISTER && !w.healing && one_in(fleet.late_one_in / 4))
+	if (from && !is_legacy(from) && op != SVC_MEMBER_REGISTER && !w.healing && one_in(fleet.late_one_in / 4))
 		world_at(world_draw(LATE_MAX_US), deliver_request, 0, 0, c);
 	return c;
+}
+
+const struct call *call_find(struct str origin)
+{
+	const struct str prefix = STR_LIT(ORIGIN_PREFIX);
+	uint64_t position;
+	if (!str_starts(origin, prefix) ||
+	    !json_number_u64((struct str){ origin.p + prefix.len, origin.len - prefix.len }, &position))
+		return NULL;
+	return ((const struct call *const *)(const void *)calls.data)[position];
 }
 
 /* ---- Response bodies ---- */
@@ -176,6 +202,11 @@ struct str body_item(struct str array, size_t index)
 	while (index-- > 0)
 		take_value(&r);
 	return take_value(&r);
+}
+
+bool body_flag(struct str object, const char *key)
+{
+	return str_is(body_field(object, key), "true");
 }
 
 uint64_t body_number(struct str object, const char *key)

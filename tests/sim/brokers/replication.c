@@ -8,12 +8,25 @@
 #define FETCH_MAX 16
 
 /* The number of records of this epoch or older. */
-static uint32_t end_of_epoch(const struct record_log *log, uint32_t epoch)
+static uint32_t end_of_epoch(const struct record_log *log, uint64_t epoch)
 {
 	uint32_t end = log->end;
 	while (end > 0 && log->records[end - 1].epoch > epoch)
 		end--;
 	return end;
+}
+
+static uint32_t last_id(const struct record_log *log)
+{
+	return log->end ? log->records[log->end - 1].id : 0;
+}
+
+static bool lacks_epochs(const struct log_record *records, uint32_t count)
+{
+	for (uint32_t i = 0; i < count; i++)
+		if (records[i].epoch == 0)
+			return true;
+	return false;
 }
 
 static bool is_active(const struct follower *f)
@@ -43,7 +56,7 @@ void replication_follow_view(struct broker *b, int p)
 	if (!lead->since || s->epoch != a->epoch)
 		*lead = (struct leadership){ .since = a->version, .high_watermark = b->disk.partitions[p].log.end };
 	s->epoch = a->epoch;
-	if (!b->legacy)
+	if (!is_legacy(b))
 		adopt_state(lead, a->version, a->in_sync, a->eligible);
 	for (int i = 0; i < fleet.count; i++)
 		if (!set_has(a->replicas, i))
@@ -56,7 +69,7 @@ static bool is_blocked(const struct broker *b, int p)
 {
 	const struct leadership *lead = &b->process.partitions[p].lead;
 	const int min_in_sync = MAX(lead->min_in_sync, b->process.view->partitions[p].min_in_sync);
-	return !lead->confirmed || (!b->legacy && (lead->eligible || set_size(lead->in_sync) < min_in_sync));
+	return !lead->confirmed || (!is_legacy(b) && (lead->eligible || set_size(lead->in_sync) < min_in_sync));
 }
 
 static void acknowledge(struct broker *b, int p)
@@ -74,15 +87,15 @@ static void acknowledge(struct broker *b, int p)
 	if (end <= lead->high_watermark)
 		return;
 	lead->high_watermark = end;
-	checks_on_ack(b, p, end);
+	ledger_on_ack(b, p, end);
 }
 
 static void on_records(struct broker *b, const struct message *m)
 {
 	const struct assignment_state *a = broker_assignment(b, m->partition);
 	const struct record_log *log = &b->disk.partitions[m->partition].log;
-	if (a->epoch != m->epoch || a->leader != m->from || log->end != m->leo ||
-	    log_last_epoch(log) != m->last_epoch || suffers(b, DISK_STALLED))
+	if (a->epoch != m->epoch || a->leader != m->from || log->end != m->leo || last_id(log) != m->last_id ||
+	    suffers(b, DISK_STALLED))
 		return;
 	if (m->diverged)
 		storage_truncate(b, m->partition, MIN(m->common_end, end_of_epoch(log, m->common_epoch)));
@@ -90,7 +103,21 @@ static void on_records(struct broker *b, const struct message *m)
 		storage_append(b, m->partition, m->records, m->count);
 }
 
-/* One leader writes in each epoch, so two logs that end in the same epoch agree up to the shorter one's end. */
+/* One leader writes in each epoch, so two logs that end in the same epoch agree up to the shorter one's end. Where
+ * records have no epoch, the brokers compare the records themselves. */
+static void find_divergence(const struct record_log *log, const struct message *fetch, struct message *reply)
+{
+	if (lacks_epochs(log->records, log->end) || lacks_epochs(fetch->records, fetch->count)) {
+		reply->common_end = log_common_end(log, fetch->records, fetch->count);
+		reply->common_epoch = UINT64_MAX;
+		reply->diverged = fetch->leo > reply->common_end;
+		return;
+	}
+	reply->common_end = end_of_epoch(log, fetch->last_epoch);
+	reply->common_epoch = reply->common_end ? log->records[reply->common_end - 1].epoch : 0;
+	reply->diverged = reply->common_epoch != fetch->last_epoch || fetch->leo > reply->common_end;
+}
+
 static void on_fetch(struct broker *b, const struct message *m)
 {
 	struct served_partition *s = &b->process.partitions[m->partition];
@@ -101,14 +128,13 @@ static void on_fetch(struct broker *b, const struct message *m)
 	    !set_has(broker_assignment(b, m->partition)->replicas, m->from))
 		return;
 	reply.receive = on_records;
-	reply.common_end = end_of_epoch(log, m->last_epoch);
-	reply.common_epoch = reply.common_end ? log->records[reply.common_end - 1].epoch : 0;
-	reply.diverged = reply.common_epoch != m->last_epoch || m->leo > reply.common_end;
+	reply.count = 0;
+	find_divergence(log, m, &reply);
 	if (!reply.diverged) {
-		if (b->legacy || !f->progress_us || m->leo != f->leo || m->leo == log->end)
+		if (is_legacy(b) || !f->progress_us || m->leo != f->leo || m->leo == log->end)
 			f->progress_us = w.now_us;
 		f->leo = m->leo;
-		f->registration = b->legacy ? 0 : m->registration;
+		f->registration = is_legacy(b) ? 0 : m->registration;
 		reply.records = &log->records[m->leo];
 		reply.count = MIN(log->end - m->leo, FETCH_MAX);
 		acknowledge(b, m->partition);
@@ -127,11 +153,14 @@ void replication_serve(struct broker *b, int p, const struct assignment_state *a
 			.epoch = a->epoch,
 			.registration = b->process.registration,
 			.leo = log->end,
+			.last_id = last_id(log),
 			.last_epoch = log_last_epoch(log),
+			.records = log->records,
+			.count = log->end,
 		};
 		message_send(b, a->leader, fetch);
 	} else if (b->process.partitions[p].lead.since && !is_blocked(b, p)) {
-		storage_accept_write(b, p, a->epoch);
+		storage_accept_write(b, p, a);
 		acknowledge(b, p);
 	}
 }
@@ -145,7 +174,7 @@ struct sent_reports {
 	struct sent_report {
 		int partition;
 		uint64_t since;
-	} items[PARTITIONS * BROKERS_MAX];
+	} items[PARTITIONS_MAX * BROKERS_MAX];
 };
 
 static enum report_kind choose_report(const struct broker *b, int p, int replica)
@@ -158,8 +187,8 @@ static enum report_kind choose_report(const struct broker *b, int p, int replica
 	                             (f->leo + NEAR < b->disk.partitions[p].log.end || !is_active(f) || one_in(16));
 	bool wanted;
 	if (replica == b->number)
-		wanted = !lead->confirmed || (due && (is_blocked(b, p) || (b->legacy && one_in(8))));
-	else if (b->legacy)
+		wanted = !lead->confirmed || (due && (is_blocked(b, p) || (is_legacy(b) && one_in(8))));
+	else if (is_legacy(b))
 		wanted = due && lead->confirmed && (set_has(lead->in_sync, replica) ? holds_up_writes : is_active(f));
 	else if (set_has(lead->in_sync, replica))
 		wanted = due && holds_up_writes;
@@ -177,12 +206,12 @@ static void put_report(struct broker *b, int p, int replica, enum report_kind ki
 	const struct stored_partition *stored = &b->disk.partitions[p];
 	struct leadership *lead = &b->process.partitions[p].lead;
 	struct follower *f = &lead->followers[replica];
-	buf_printf(out, "%s{\"topic\":\"%s\",\"topic_id\":\"%s\",\"partition\":0,\"leader_epoch\":%" PRIu64,
-	           out->len ? "," : "", topic_names[p], stored->topic_id, b->process.partitions[p].epoch);
+	storage_put_partition(p, out);
+	buf_printf(out, ",\"leader_epoch\":%" PRIu64, b->process.partitions[p].epoch);
 	buf_printf(out, ",\"replica\":\"%s\",\"leo\":%u,\"leader_leo\":%u,\"high_watermark\":%u",
 	           fleet.brokers[replica].name, replica == b->number ? stored->log.end : f->leo, stored->log.end,
 	           lead->high_watermark);
-	if (!b->legacy)
+	if (!is_legacy(b))
 		buf_printf(out, ",\"version\":%" PRIu64, lead->version);
 	if (f->registration)
 		buf_printf(out, ",\"replica_registration\":%" PRIu64, f->registration);
@@ -212,7 +241,7 @@ static void take_result(struct broker *b, const struct sent_report *sent, struct
 	if (lead->since != sent->since || body_number(result, "leader_epoch") != s->epoch)
 		return;
 	lead->confirmed |= accepted;
-	if (!b->legacy) {
+	if (!is_legacy(b)) {
 		adopt_state(lead, body_number(result, "version"), read_set(result, "in_sync"),
 		            read_set(result, "eligible"));
 		lead->min_in_sync = (int)body_number(result, "min_in_sync");
@@ -228,7 +257,7 @@ static void on_reported(struct broker *b, const struct call *c)
 	b->process.report_busy = false;
 	if (c->status != 200) {
 		/* A 0.1.0 broker fences a report that may still be in flight by registering again. */
-		b->process.registered &= !b->legacy;
+		b->process.registered &= !is_legacy(b);
 		return;
 	}
 	const struct str results = body_field(c->body, "reports");
@@ -240,7 +269,7 @@ void replication_report(struct broker *b)
 {
 	struct sent_reports sent = { 0 };
 	struct buf body = { 0 };
-	for (int p = 0; p < PARTITIONS && !b->process.report_busy; p++) {
+	for (int p = 0; p < fleet.partition_count && !b->process.report_busy; p++) {
 		const uint64_t since = b->process.partitions[p].lead.since;
 		for (int i = 0; since && i < fleet.count; i++) {
 			const enum report_kind kind = choose_report(b, p, i);
@@ -279,6 +308,6 @@ void replication_resign(struct broker *b, int p)
 		return;
 	s->busy = true;
 	call_send(b, SVC_REPLICA_RESIGN, p, on_resigned,
-	          "{\"topic_id\":\"%s\",\"leader_epoch\":%" PRIu64 ",\"data_lost\":%s}", b->disk.partitions[p].topic_id,
+	          "{\"topic_id\":\"%s\",\"leader_epoch\":%" PRIu64 ",\"data_lost\":%s}", fleet.partitions[p].topic_id,
 	          s->resigned_epoch, json_bool(s->resigning == RESIGN_DATA_LOST));
 }

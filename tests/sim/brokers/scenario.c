@@ -1,115 +1,198 @@
 /* One run: form a fleet, inject faults, heal, and check that every partition is served again. */
+#include "base/crc32c.h"
 #include "fleet.h"
 
 #define WAIT_MS 40000
-#define LATE_TOPIC (PARTITIONS - 1) /* It is created after the backup. */
+#define LATE_TOPIC (TOPICS - 1) /* It is created after the backup. */
 
 struct fleet fleet;
 
 static uint32_t healed_record_id;
 
-static uint64_t draw_interval_ms(uint64_t one_seed_in)
+uint64_t plan_draw_nth(const char *name, int nth, uint64_t n)
 {
-	return one_in(one_seed_in) ? 3000 + world_draw(5000) : 0;
+	struct rand r;
+	rand_seed(&r, (uint64_t)crc32c((uint32_t)nth, name, strlen(name)) << 32 | w.plan.seed % SIM_VARIANT_STEP);
+	return rand_below(&r, n);
+}
+
+static uint64_t draw_interval_ms(const char *name, uint64_t one_seed_in)
+{
+	return plan_one_in(name, one_seed_in) ? 3000 + world_draw(5000) : 0;
 }
 
 /* Most seeds have one server, which is cheaper. Its restart is a controller failover too. */
 static void draw_plan(struct sim_plan *p)
 {
 	p->service = true;
-	p->nodes = p->initial = one_in(8) ? 3 : 1;
-	p->partition_owners = one_in(3) ? p->nodes : 0;
-	p->safety_ms = 4000 + world_draw(5000);
+	p->nodes = p->initial = plan_one_in("three servers", 8) ? 3 : 1;
+	p->partition_owners = plan_one_in("co-located", 3) ? p->nodes : 0;
+	p->safety_ms = 4000 + plan_draw("length", 5000);
 	p->slow_node = -1;
 	p->pool_every_us = 30 * MS;
 	p->segment_bytes = 64u << 10;
 	p->delay_max_us = 500 + world_draw(10 * MS);
-	p->disk_max_us = 200 + world_draw(one_in(3) ? 100 * MS : 2 * MS);
-	p->apply_max_us = 200 + world_draw(one_in(3) ? 50 * MS : 2 * MS);
+	p->disk_max_us = 200 + plan_draw("disk", plan_one_in("slow disk", 3) ? 100 * MS : 2 * MS);
+	p->apply_max_us = 200 + plan_draw("apply", plan_one_in("slow apply", 3) ? 50 * MS : 2 * MS);
 	p->power_per_cent = 20;
-	p->crash_every_ms = draw_interval_ms(5);
-	p->pause_every_ms = draw_interval_ms(8);
-	p->hang_every_ms = draw_interval_ms(8);
+	p->crash_every_ms = draw_interval_ms("server crashes", 5);
+	p->pause_every_ms = draw_interval_ms("server pauses", 8);
+	p->hang_every_ms = draw_interval_ms("server disk hangs", 8);
 	if (p->nodes > 1) {
-		p->split_every_ms = draw_interval_ms(2);
-		p->transfer_every_ms = draw_interval_ms(2);
+		p->split_every_ms = draw_interval_ms("server splits", 2);
+		p->transfer_every_ms = draw_interval_ms("transfers", 2);
 	}
 }
 
 /* ---- Forming the fleet ---- */
 
+static broker_set founders; /* The other brokers join after the backup. */
+
 static bool has_formed(void)
 {
-	return fleet.metadata->leased == all_brokers();
+	return fleet.metadata->leased == founders;
 }
 
 static bool create_topics(void)
 {
 	bool created = true;
-	for (int p = 0; p < LATE_TOPIC; p++) {
-		if (!fleet.metadata->partitions[p].topic_id[0]) {
-			operator_create_topic(p);
+	for (int t = 0; t < LATE_TOPIC; t++) {
+		if (fleet.metadata->first_partition[t] < 0) {
+			operator_create(t);
 			created = false;
 		}
 	}
 	return created;
 }
 
-static void form_fleet(uint64_t legacy_one_in)
+static void form_fleet(enum generation oldest)
 {
 	static const struct metadata nothing;
+	const uint64_t older_one_in =
+	    !fleet.calm && (oldest == RELEASE_0_1 || plan_one_in("0.2.0", 3)) ? 1 + plan_draw("older", 3) : 0;
 	fleet.metadata = &nothing;
-	fleet.count = 3 + (int)world_draw(BROKERS_MAX - 2);
-	fleet.delay_max_us = one_in(3) ? 100 * MS : 5 * MS;
-	fleet.write_one_in = one_in(3) ? 12 : 2;
-	fleet.sync_one_in = one_in(2) ? 20 : 200;
+	fleet.count = 3 + (int)plan_draw("brokers", BROKERS_MAX - 2);
+	fleet.delay_max_us = plan_one_in("slow network", 3) ? 100 * MS : 5 * MS;
+	fleet.write_one_in = plan_one_in("few writes", 3) ? 12 : 2;
+	fleet.sync_one_in = plan_one_in("frequent syncs", 2) ? 20 : 200;
+	fleet.reports_highest_epoch = plan_one_in("highest epoch", 2);
 	for (int i = 0; i < fleet.count; i++) {
 		const bool beside = i < w.plan.partition_owners;
-		broker_init(i, !beside && one_in(legacy_one_in), beside);
+		const enum generation older =
+		    beside || plan_draw_nth("not the oldest", i, 4) == 0 ? RELEASE_0_2 : oldest;
+		const bool is_older = older_one_in && plan_draw_nth("is older", i, older_one_in) == 0;
+		broker_init(i, is_older ? older : PROTOCOL_3, beside);
+		if (i < 3 || fleet.calm || plan_draw_nth("founder", i, 2))
+			founders |= set_of(i);
+		else
+			fleet.brokers[i].until_us[DOWN] = UINT64_MAX;
 	}
 	if (!world_wait(has_formed, WAIT_MS) || !world_wait(create_topics, WAIT_MS))
 		world_fail("the fleet did not form");
-	operator_change_settings(NULL, 0);
+	operator_set_timeouts(plan_one_in("slow failover", 4) ? 3 : 1, plan_one_in("slow death", 2) ? 6 : 2,
+	                      plan_one_in("slow stall", 3) ? 15 : 1);
 }
 
 /* ---- Faults ---- */
 
+enum disaster { NO_DISASTER, RESTORE, ROLLBACK };
+
+static bool repaired, is_drilling;
+static bool operator_is_late; /* The hold then lasts until the faults stop. */
+
 static void operate(uint64_t x, uint64_t y, void *arg)
 {
-	world_at(world_draw(SECOND), operate, x, y, arg);
-	operator_recover();
-	if (w.healing)
-		operator_repair();
+	if (is_drilling)
+		return;
+	world_at(world_draw(w.healing ? 400 * MS : SECOND), operate, x, y, arg);
+	if (w.healing || !operator_is_late)
+		operator_recover();
+	repaired = w.healing && operator_repair();
 }
 
-static void inject_faults(bool restores)
+/* Make a broker that the backup does not know the only owner of a partition. */
+static void move_to_newcomer(uint64_t topic, uint64_t newcomer, void *arg)
+{
+	const int p = fleet.metadata->first_partition[topic];
+	if (fleet.timeline > 0 || p < 0 || fleet.metadata->partitions[p].leader == (int)newcomer)
+		return;
+	world_at(200 * MS, move_to_newcomer, topic, newcomer, arg);
+	if (fleet.metadata->partitions[p].replicas)
+		call_send(NULL, SVC_TOPIC_ALTER, p, NULL, "{\"replicas\":1,\"min_in_sync\":1,\"unclean\":false}");
+	else
+		call_send(NULL, SVC_MOVE_SET, p, NULL, "{\"target\":\"%s\",\"pin\":true}",
+		          fleet.brokers[newcomer].name);
+}
+
+static void grow_fleet(enum disaster disaster)
+{
+	for (int i = 0; i < fleet.count; i++) {
+		if (set_has(founders, i))
+			continue;
+		fault_begin_outage(&fleet.brokers[i], DOWN, 0);
+		if (disaster != NO_DISASTER && plan_draw_nth("newcomer owns", i, 3))
+			world_at(200 * MS, move_to_newcomer, 1 + plan_draw_nth("its topic", i, 2), (uint64_t)i, NULL);
+	}
+	operator_create(LATE_TOPIC);
+}
+
+/* A client creates the topic that the backup lacks as soon as it can. */
+static void create_on_demand(uint64_t x, uint64_t y, void *arg)
+{
+	if (w.healing || (fleet.metadata->restored && fleet.metadata->first_partition[LATE_TOPIC] >= 0))
+		return;
+	world_at(100 * MS, create_on_demand, x, y, arg);
+	operator_create(LATE_TOPIC);
+}
+
+static void inject_faults(enum disaster disaster)
 {
 	const uint64_t third_us = w.plan.safety_ms * MS / 3;
-	fleet.late_one_in = one_in(2) ? 8 + world_draw(40) : 0;
-	fleet.loss_one_in = one_in(2) ? 10 + world_draw(60) : 0;
+	fleet.late_one_in = !fleet.calm && plan_one_in("late messages", 2) ? 8 + world_draw(40) : 0;
+	fleet.loss_one_in = !fleet.calm && plan_one_in("lost messages", 2) ? 10 + world_draw(60) : 0;
+	operator_is_late = plan_one_in("late operator", 3);
 	operate(0, 0, NULL);
+	world_pass(world_draw(500 * MS));
 	faults_start();
+	operations_start();
 	world_pass(world_draw(third_us));
-	strike_start();
-	const bool has_backup = restores && restore_take_backup();
-	operator_create_topic(LATE_TOPIC);
+	if (disaster == RESTORE)
+		disasters_take_backup();
+	else if (disaster == ROLLBACK)
+		disasters_take_snapshot();
+	if (!fleet.calm)
+		strike_start();
+	grow_fleet(disaster);
 	world_pass(third_us);
-	if (has_backup)
-		restore_cluster();
-	world_pass(2 * third_us);
+	if (disaster == RESTORE)
+		disasters_restore();
+	else if (disaster == ROLLBACK)
+		disasters_roll_back();
+	if (disaster != NO_DISASTER && !fleet.calm && plan_one_in("create on demand", 3))
+		create_on_demand(0, 0, NULL);
+	world_pass(third_us);
+	if (disaster != NO_DISASTER && !fleet.calm && plan_one_in("second restore", 3)) {
+		if (plan_one_in("second backup", 3))
+			disasters_take_backup();
+		world_pass(world_draw(third_us));
+		disasters_restore();
+	}
+	world_pass(third_us);
 }
 
-/* ---- 4. Every partition is served again ---- */
+/* ---- Every partition is served again ---- */
 
 static const char *find_unserved(void)
 {
-	for (int p = 0; p < PARTITIONS; p++)
-		if (fleet.metadata->partitions[p].topic_id[0] && checks_last_acked_id(p) <= healed_record_id)
-			return topic_names[p];
 	for (int i = 0; i < fleet.count; i++)
-		if (!fleet.brokers[i].process.registered)
+		if (!fleet.brokers[i].process.registered || !set_has(fleet.metadata->members, i))
 			return fleet.brokers[i].name;
-	return fleet.metadata->recovery ? "the recovery hold" : NULL;
+	if (fleet.metadata->recovery)
+		return "the recovery hold";
+	for (int p = 0; p < fleet.partition_count; p++)
+		if (fleet.metadata->partitions[p].exists && ledger_last_acked_id(p) <= healed_record_id)
+			return partition_name(p);
+	return repaired ? NULL : "the operator's repairs";
 }
 
 static bool is_served(void)
@@ -138,8 +221,8 @@ static void heal(void)
 	if (!world_wait(is_served, WAIT_MS))
 		world_fail("not served: still waiting for %s, %d s after the last fault", find_unserved(),
 		           WAIT_MS / 1000);
-	for (int p = 0; p < PARTITIONS; p++)
-		checks_verify_end(p);
+	for (int p = 0; p < fleet.partition_count; p++)
+		ledger_verify_end(p);
 }
 
 static void check_indexes(void)
@@ -157,10 +240,16 @@ static void check_indexes(void)
 /* 0.1.0 brokers send no inventory, so a restore promises them nothing. */
 static void run(void)
 {
-	const bool has_legacy = one_in(3);
-	form_fleet(has_legacy ? 1 + world_draw(3) : 0);
-	inject_faults(!has_legacy && one_in(4));
+	const bool has_legacy = plan_one_in("0.1.0", 4);
+	enum disaster disaster = NO_DISASTER;
+	if (!has_legacy && plan_one_in("disaster", 2))
+		disaster = w.plan.nodes == 1 && plan_one_in("rollback", 4) ? ROLLBACK : RESTORE;
+	fleet.calm = disaster == RESTORE && plan_one_in("calm", 6);
+	world_trace("%s run", fleet.calm ? "a calm" : "an ordinary");
+	form_fleet(has_legacy ? RELEASE_0_1 : RELEASE_0_2);
+	inject_faults(disaster);
 	heal();
+	is_drilling = true;
 	drills_run();
 	check_indexes();
 }
@@ -195,10 +284,24 @@ static const struct sim_known_fault faults[] = {
 	{ "hold-confirms-deletions", 30 },
 	{ "confirm-ignores-replicas", 3 },
 	{ "confirm-ignores-fallback", 160 },
+	{ "stop-trusts-any-disk", 0 },
+	{ "store-changes-hands", 0 },
+	{ "single-owner-keeps-epoch", 0 },
+	{ "restore-repeats-tokens", 0 },
+	{ "shorter-log-is-prefix", 0 },
+	{ "lost-checked-before-apply", 0 },
+	{ "removal-checked-before-apply", 0 },
+	{ "hold-assigns-over-log", 0 },
+	{ "hold-removes-reporter", 0 },
+	{ "hold-forgets-replaced-id", 0 },
+	{ "finish-ignores-risk", 0 },
+	{ "rollback-grants-leases", 0 },
+	{ "rollback-needs-session", 0 },
 };
 
 const struct sim_scenario brokers_scenario = {
 	.name = "brokers",
+	.has_variants = true,
 	.short_seeds = 250,
 	.full_seeds = 10000,
 	.faults = faults,
@@ -206,4 +309,5 @@ const struct sim_scenario brokers_scenario = {
 	.draw_plan = draw_plan,
 	.run = run,
 	.apply = metadata_apply,
+	.check_coverage = operations_check_coverage,
 };

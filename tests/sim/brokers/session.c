@@ -20,12 +20,13 @@ int broker_find(struct str name)
 
 static void start(struct broker *b)
 {
-	world_trace("%s starts%s", b->name, b->legacy ? " release 0.1.0" : "");
+	static const char *const releases[] = { " release 0.1.0", " release 0.2.0", "" };
+	world_trace("%s starts%s", b->name, releases[b->generation]);
 	b->run++;
 	b->process.running = true;
 	memcpy(b->process.previous_session, b->disk.clean_stop, HEX64_SIZE);
 	b->disk.clean_stop[0] = '\0';
-	for (int p = 0; p < PARTITIONS; p++)
+	for (int p = 0; p < PARTITIONS_MAX; p++)
 		b->process.partitions[p].assigned_us = w.now_us;
 }
 
@@ -37,7 +38,7 @@ void broker_exit(struct broker *b)
 
 void broker_stop(struct broker *b)
 {
-	for (int p = 0; p < PARTITIONS; p++)
+	for (int p = 0; p < fleet.partition_count; p++)
 		if (b->process.partitions[p].resigning == RESIGN_DATA_LOST)
 			return; /* A clean stop would hide the loss. */
 	if (!b->process.registered)
@@ -45,8 +46,14 @@ void broker_stop(struct broker *b)
 	world_trace("%s stops", b->name);
 	b->process.stopping = true;
 	storage_sync(b);
-	if (!b->legacy)
+	if (!is_legacy(b))
 		memcpy(b->disk.clean_stop, b->process.session, HEX64_SIZE);
+}
+
+void broker_leave_for_good(struct broker *b)
+{
+	if (b->process.registered && !b->beside)
+		call_send(b, SVC_MEMBER_LEAVE, -1, NULL, "{\"mode\":\"remove\"}");
 }
 
 /* ---- The session ---- */
@@ -57,7 +64,7 @@ static void accept_terms(struct broker *b, const struct call *c)
 	const struct str recovery = body_field(c->body, "recovery");
 	s->heartbeat_us = body_number(c->body, "heartbeat_ms") * MS;
 	s->next_heartbeat_us = c->sent_us + s->heartbeat_us - TICK_US;
-	if (b->legacy) {
+	if (is_legacy(b)) {
 		s->offered = (struct lease){ c->sent_us + body_number(c->body, "dead_after_ms") * MS - s->heartbeat_us,
 			                     c->index, 0 };
 		return;
@@ -65,33 +72,44 @@ static void accept_terms(struct broker *b, const struct call *c)
 	const uint64_t lease_us = body_number(c->body, "lease_ms") * MS;
 	s->offered = (struct lease){ c->sent_us + lease_us + lease_us / SLOW_CLOCK_DIVISOR, c->index,
 		                     body_number(c->body, "revoked_index") };
+	if (s->protocol_3 && s->recovery_index != body_number(recovery, "index") &&
+	    s->registered_index < s->offered.revoked_index)
+		s->registered_index = s->offered.revoked_index;
 	s->recovery_index = body_number(recovery, "index");
-	s->inventory_wanted = str_is(body_field(recovery, "inventory_wanted"), "true");
-	if (!b->disk.cluster[0] || (b->disk.inventory_accepted && !recovery.len))
+	s->in_hold = recovery.len > 0;
+	s->inventory_wanted = body_flag(recovery, "inventory_wanted");
+	s->rolled_back = body_flag(c->body, "rolled_back");
+	if (strcmp(b->disk.cluster, s->cluster) == 0 || s->rolled_back)
+		return;
+	if (!b->disk.cluster[0] || (strcmp(b->disk.reported_to, s->cluster) == 0 && !s->in_hold)) {
 		memcpy(b->disk.cluster, s->cluster, HEX64_SIZE);
+		b->disk.seen_index = c->index;
+	}
 }
 
 static void on_registered(struct broker *b, const struct call *c)
 {
 	struct process *s = &b->process;
 	s->session_busy = false;
-	if (str_is(c->code, "member_removed")) {
-		storage_replace_disk(b);
-		b->disk.fresh = true;
-		b->until_us[DOWN] = w.now_us + KEEP_US;
-	}
+	b->turned_away = str_is(c->code, "other_cluster");
+	if (c->status == 409 && c->timeline == fleet.timeline)
+		disks_on_refusal(b, c->code);
 	if (c->status != 201)
 		return;
 	/* A 0.1.0 broker that registers again after a lost report serves on from the same view. */
-	if (!b->legacy || !s->registered_index)
+	if (!is_legacy(b) || !s->registered_index)
 		s->registered_index = c->index;
+	if (!str_is(body_field(c->body, "cluster_id"), s->cluster))
+		s->view = NULL;
 	copy_id(s->session, body_field(c->body, "session"));
 	copy_id(s->cluster, body_field(c->body, "cluster_id"));
-	s->registration = b->legacy ? 0 : body_number(c->body, "registration");
+	s->registration = is_legacy(b) ? 0 : body_number(c->body, "registration");
 	s->registered = true;
+	s->protocol_3 = memmem(c->body.p, c->body.len, "\"protocol_3\"", strlen("\"protocol_3\"")) != NULL;
 	s->previous_session[0] = '\0';
-	b->disk.fresh = false;
-	for (int p = 0; p < PARTITIONS; p++)
+	s->inventory_accepted_us = 0;
+	b->fresh = b->accepts_loss = false;
+	for (int p = 0; p < fleet.partition_count; p++)
 		s->partitions[p].inventory_epoch = 0;
 	accept_terms(b, c);
 }
@@ -99,15 +117,15 @@ static void on_registered(struct broker *b, const struct call *c)
 static void send_registration(struct broker *b)
 {
 	struct buf extra = { 0 };
-	if (!b->legacy)
-		buf_printf(&extra, ",\"features\":[\"lease\",\"min_in_sync\",\"fencing\",\"log_ends\"],\"beside\":%s",
-		           json_bool(b->beside));
+	if (!is_legacy(b))
+		buf_printf(&extra, ",\"features\":[\"lease\",\"min_in_sync\",\"fencing\",\"log_ends\"%s],\"beside\":%s",
+		           b->generation == PROTOCOL_3 ? ",\"protocol_3\"" : "", json_bool(b->beside));
 	if (b->process.previous_session[0])
 		buf_printf(&extra, ",\"previous_session\":\"%s\"", b->process.previous_session);
 	call_send(
 	    b, SVC_MEMBER_REGISTER, -1, on_registered,
-	    "{\"id\":\"%s\",\"addr\":\"broker:%u\",\"store_id\":\"disk-%u\",\"accept_data_loss\":true,\"fresh\":%s%s}",
-	    b->name, b->run, b->disk.store_id, json_bool(b->disk.fresh), buf_cstr(&extra));
+	    "{\"id\":\"%s\",\"addr\":\"broker:%u\",\"store_id\":\"disk-%u\",\"accept_data_loss\":%s,\"fresh\":%s%s}",
+	    b->name, b->run, b->disk.store_id, json_bool(b->accepts_loss), json_bool(b->fresh), buf_cstr(&extra));
 	buf_fini(&extra);
 }
 
@@ -117,7 +135,7 @@ static void on_heartbeat(struct broker *b, const struct call *c)
 	s->session_busy = false;
 	if (c->status == 200) {
 		accept_terms(b, c);
-	} else if (c->status == 404) {
+	} else if (c->status == 404 || str_is(c->code, "other_cluster")) {
 		s->registered = false;
 		s->registered_index = 0;
 		s->lease = s->offered = (struct lease){ 0 };
@@ -157,7 +175,7 @@ static void watch(struct broker *b)
 	struct process *s = &b->process;
 	const int node = (int)world_draw((uint64_t)w.plan.nodes);
 	char cluster[HEX64_SIZE];
-	if (suffers(b, CUT_FROM_SERVERS) || suffers(b, WATCH_STALLED) || !world_is_up(node))
+	if (suffers(b, CUT_FROM_SERVERS) || suffers(b, WATCH_STALLED) || !world_is_up(node) || disasters_hide_servers())
 		return;
 	hex64(cluster, w.nodes[node].node->self.cluster_id);
 	const uint64_t index = fsm_applied_index(node_fsm(w.nodes[node].node));
@@ -171,7 +189,7 @@ static void watch(struct broker *b)
 const struct assignment_state *broker_assignment(const struct broker *b, int p)
 {
 	const struct process *s = &b->process;
-	if (!s->registered_index || s->stopping || !s->view || s->view->index < s->registered_index)
+	if (!s->registered_index || s->stopping || s->rolled_back || !s->view || s->view->index < s->registered_index)
 		return NULL;
 	if (s->partitions[p].resigning || s->view->index < s->partitions[p].resume_index)
 		return NULL;
@@ -182,7 +200,7 @@ const struct assignment_state *broker_assignment(const struct broker *b, int p)
 bool broker_has_lease(const struct broker *b, int p)
 {
 	return w.now_us < b->process.lease.until_us ||
-	       (!b->legacy && b->process.view->partitions[p].write_without_lease);
+	       (!is_legacy(b) && b->process.view->partitions[p].write_without_lease);
 }
 
 /* ---- The main loop ---- */
@@ -195,7 +213,7 @@ static void serve_partition(struct broker *b, int p)
 	storage_sweep(b, p);
 	if (!a || a->leader == NOBODY)
 		return;
-	memcpy(b->disk.partitions[p].topic_id, a->topic_id, HEX64_SIZE);
+	b->disk.partitions[p].present = true;
 	if (a->replicas)
 		replication_serve(b, p, a);
 	else
@@ -217,22 +235,26 @@ static void tick(uint64_t x, uint64_t y, void *arg)
 		return;
 	if (s->view->index >= s->offered.revoked_index)
 		s->lease = s->offered;
-	for (int p = 0; p < PARTITIONS; p++)
+	for (int p = 0; p < fleet.partition_count; p++)
 		serve_partition(b, p);
 	if (one_in(fleet.sync_one_in))
 		storage_sync(b);
 	if (!s->registered)
 		return;
 	replication_report(b);
-	if (!b->legacy)
-		storage_report_inventory(b);
+	if (is_legacy(b))
+		return;
+	storage_report_inventory(b);
+	if (one_in(100))
+		storage_report_load(b);
 }
 
-void broker_init(int number, bool legacy, bool beside)
+void broker_init(int number, enum generation generation, bool beside)
 {
 	struct broker *b = &fleet.brokers[number];
 	b->number = number;
-	b->legacy = legacy;
+	b->generation = generation;
+	b->disk.store_id = ++fleet.last_store_id;
 	b->beside = beside;
 	b->name[0] = beside ? 'n' : 'b';
 	b->name[1] = (char)('1' + number);

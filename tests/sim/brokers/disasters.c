@@ -1,0 +1,194 @@
+/* All servers lose their recent state: they are restored from a backup, or rolled back to a snapshot of their disk.
+ * The brokers keep running, or return late and in any order. */
+#include <limits.h>
+#include <stdlib.h>
+#include <sys/param.h>
+
+#include "base/clock.h"
+#include "fleet.h"
+#include "node/boot/salvage.h"
+#include "node/node_internal.h"
+
+#define DISCOVERY_MS 3000
+#define INDEX_MARGIN 8 /* for the entries that a server appends while it handles a request */
+
+static struct backup {
+	const struct metadata *state;
+	char path[SNAPFILE_PATH_MAX];
+	struct snapfile_info info;
+	uint64_t cluster_id;
+} backup;
+
+static const struct metadata *snapshot;
+
+static struct {
+	broker_set witnesses; /* Only these brokers may prove the rollback. */
+	uint64_t at_us, run;  /* When a server responded to a proof, and in which of its runs. */
+} proof;
+
+static bool try_backup(void)
+{
+	static unsigned count;
+	const int number = service_choose_node();
+	struct node *n = w.nodes[number].node;
+	struct fsm_image image;
+	struct err e = { 0 };
+	char root[256];
+	if (!world_is_up(number) || !node_is_leader(n) || metadata_at(fsm_applied_index(n->fsm))->index == 0)
+		return false;
+	sim_root(w.plan.seed, root, sizeof(root));
+	snprintf(backup.path, sizeof(backup.path), "%s/backup-%u", root, count++);
+	if (store_copy(fsm_store(n->fsm), backup.path, &e) || fsm_read_image(backup.path, 0, &image, &e))
+		world_fail("cannot take a backup: %s", e.msg);
+	backup.info = (struct snapfile_info){
+		.index = image.index,
+		.term = image.term,
+		.cluster_id = SNAPFILE_NO_CLUSTER,
+		.digest = image.digest,
+		.max_entry_type = image.max_entry_type,
+		.time_ms = clock_wall_ms(),
+	};
+	if (raft_conf_decode(image.conf, image.conf_len, &backup.info.conf, &e) ||
+	    snapfile_seal(backup.path, &backup.info, &e))
+		world_fail("cannot seal the backup: %s", e.msg);
+	backup.cluster_id = n->self.cluster_id;
+	backup.state = metadata_at(image.index);
+	world_trace("backup at index %" PRIu64, image.index);
+	return true;
+}
+
+void disasters_take_backup(void)
+{
+	if (!world_wait(try_backup, 30000))
+		world_fail("not served: no server leads");
+}
+
+static void begin_timeline(const struct metadata *state)
+{
+	for (int i = 0; i < w.plan.nodes; i++)
+		life_wipe(i);
+	disk_crash_after(0, 0);
+	fleet.metadata = state;
+	fleet.timeline++;
+	ledger_on_disaster();
+	for (int i = 0; i < fleet.count; i++)
+		if (!set_has(state->members, i) && !one_in(3))
+			fault_halt(&fleet.brokers[i], SECOND + world_draw(3 * SECOND));
+		else if (one_in(4))
+			fault_halt(&fleet.brokers[i], fault_draw_duration_us());
+}
+
+/* This leaves the first server's directory as `veena restore` does. The others join it, empty. */
+void disasters_restore(void)
+{
+	const char *dir = w.nodes[0].dir;
+	char temp[SNAPFILE_PATH_MAX];
+	struct err e;
+	world_trace("restore of index %" PRIu64, backup.info.index);
+	begin_timeline(backup.state);
+	fleet.rolled_back = false;
+	w.restored = true;
+	w.plan.initial = 1;
+	snprintf(temp, sizeof(temp), "%s/restore.tmp", dir);
+	if (snapfile_copy(backup.path, &backup.info, true, temp, &e) ||
+	    node_write_predecessor(dir, backup.cluster_id, &e) || snapfile_make_dir(dir, &e) ||
+	    snapfile_publish(dir, temp, &backup.info, &e))
+		world_fail("cannot restore the backup: %s", e.msg);
+}
+
+/* ---- Rolling back a single server ---- */
+
+static void copy_server_disk(const char *from, const char *to)
+{
+	char root[256], command[PATH_MAX];
+	sim_root(w.plan.seed, root, sizeof(root));
+	snprintf(command, sizeof(command), "cp -a %s/%s/. %s/%s", root, from, root, to);
+	if (system(command) != 0)
+		world_fail("cannot copy the server's disk");
+}
+
+static bool is_server_up(void)
+{
+	return world_is_up(0);
+}
+
+void disasters_take_snapshot(void)
+{
+	if (!world_wait(is_server_up, 30000))
+		world_fail("not served: the server does not start");
+	copy_server_disk("n1", "snapshot");
+	snapshot = fleet.metadata;
+	world_trace("snapshot of the server's disk at index %" PRIu64, snapshot->index);
+}
+
+static bool has_alarm(void)
+{
+	return fleet.metadata->rolled_back;
+}
+
+/* Nothing protects a cluster that has not noticed its rollback. So until it has, brokers cannot reach it, except with
+ * a request that proves the rollback. */
+bool disasters_hide_servers(void)
+{
+	return fleet.rolled_back && !has_alarm();
+}
+
+static bool has_seen_proof(void)
+{
+	return proof.at_us && proof.run == w.nodes[0].run;
+}
+
+/* One proof must suffice, even if the request is refused. */
+bool disasters_admit(const struct call *c)
+{
+	const struct node *n = w.nodes[0].node;
+	char cluster[HEX64_SIZE];
+	if (!disasters_hide_servers())
+		return true;
+	hex64(cluster, n->self.cluster_id);
+	return (c->request.op == SVC_MEMBER_REGISTER || c->request.op == SVC_MEMBER_HEARTBEAT) && !has_seen_proof() &&
+	       set_has(proof.witnesses, c->from->number) && str_is(c->request.cluster, cluster) &&
+	       c->request.seen_index > wal_last_index(n->wal) + INDEX_MARGIN;
+}
+
+void disasters_on_response(void)
+{
+	if (!disasters_hide_servers())
+		return;
+	proof.at_us = w.now_us;
+	proof.run = w.nodes[0].run;
+}
+
+/* The alarm may follow the response, but only by as long as its entry takes. */
+static bool await_alarm(void)
+{
+	const struct sim_node *s = &w.nodes[0];
+	if (!has_alarm() && has_seen_proof() && world_is_up(0) &&
+	    w.now_us > MAX(proof.at_us, MAX(s->hung_until_us, s->paused_until_us)) + 300 * MS &&
+	    fsm_applied_index(s->node->fsm) == wal_last_index(s->node->wal))
+		world_fail("rollback: the cluster raises no alarm, although a broker has proved the rollback");
+	return has_alarm();
+}
+
+/* Prefer the brokers whose session, or whose very id, the snapshot lacks. */
+static broker_set choose_witnesses(void)
+{
+	broker_set unknown = 0;
+	for (int i = 0; i < fleet.count; i++)
+		unknown |= fleet.brokers[i].process.registration > snapshot->index ? set_of(i) : 0;
+	return unknown && one_in(2) ? unknown : all_brokers();
+}
+
+/* `veena recover` makes of the server's state what a restore makes of a backup. */
+void disasters_roll_back(void)
+{
+	world_trace("rollback to index %" PRIu64, snapshot->index);
+	begin_timeline(snapshot);
+	fleet.rolled_back = true;
+	proof.witnesses = choose_witnesses();
+	copy_server_disk("snapshot", "n1");
+	if (world_wait(await_alarm, DISCOVERY_MS))
+		world_pass(world_draw(4 * SECOND));
+	disasters_take_backup();
+	disasters_restore();
+}

@@ -1,0 +1,394 @@
+/* Keep the records that producers saw acknowledged, and compare the brokers' disks with them.
+ *
+ * A record leaves the ledger only through accept_loss() or write_off(). Their callers are the complete list of
+ * permitted losses: the operator accepted the loss or deleted the topic, an election was unclean, or faults destroyed
+ * every complete copy. */
+#include "fleet.h"
+
+static struct ledger {
+	/* A fault destroyed data on these brokers, and they have not been able to tell the cluster yet. */
+	broker_set damaged;
+	/* The last permitted loss: its step, and the last record that any broker had accepted by then. */
+	uint64_t loss_step;
+	uint32_t loss_record_id;
+	/* The last step that declared the only complete replica lost. Its broker may still run. */
+	uint64_t abandoned_step;
+	bool deleted;
+	bool suspended; /* The servers lost their state, or gave the name another id, and have named no leader since. */
+	bool incomparable; /* Some record has no epoch. */
+	uint32_t last_acked_id;
+	struct record_log acked;    /* What every future leader must hold. */
+	struct record_log stranded; /* The partition resumed without these. They must stay on some disk. */
+} ledgers[PARTITIONS_MAX];
+
+static broker_set expected;    /* The members of the restored state. The cluster can wait only for these. */
+static broker_set written_off; /* The operator accepted the loss of these brokers' disks. */
+
+static const struct record_log *log_of(int broker, int p)
+{
+	const struct broker *b = &fleet.brokers[broker];
+	return &(b->own_disk ? b->own_disk : &b->disk)->partitions[p].log;
+}
+
+uint32_t ledger_count_stored(int broker, int p)
+{
+	return log_common_end(log_of(broker, p), ledgers[p].acked.records, ledgers[p].acked.end);
+}
+
+uint32_t ledger_last_acked_id(int p)
+{
+	return ledgers[p].last_acked_id;
+}
+
+static bool log_has(const struct record_log *log, const struct log_record *r)
+{
+	return r->offset < log->end && log->records[r->offset].id == r->id;
+}
+
+static broker_set find_copies(int p, const struct log_record *r)
+{
+	broker_set copies = 0;
+	for (int i = 0; i < fleet.count; i++)
+		copies |= log_has(log_of(i, p), r) ? set_of(i) : 0;
+	return copies & ~written_off;
+}
+
+/* The brokers that store every acknowledged record. A log that has a record also has all before it. */
+static broker_set find_holders(int p)
+{
+	const struct record_log *acked = &ledgers[p].acked;
+	return acked->end ? find_copies(p, &acked->records[acked->end - 1]) : all_brokers();
+}
+
+static bool is_request(const struct entry_effects *e, enum svc_op op)
+{
+	return e->call && e->call->request.op == op;
+}
+
+/* ---- Removing records from the ledger ---- */
+
+/* Keep only the records that all survivors have. */
+static void accept_loss(int p, broker_set survivors, const char *reason)
+{
+	struct ledger *l = &ledgers[p];
+	uint32_t kept = survivors ? l->acked.end : 0;
+	for (int i = 0; i < fleet.count; i++)
+		if (set_has(survivors, i) && ledger_count_stored(i, p) < kept)
+			kept = ledger_count_stored(i, p);
+	world_trace("%s keeps %u of %u acknowledged records: %s", partition_name(p), kept, l->acked.end, reason);
+	l->acked.end = kept;
+	l->loss_step = fleet.metadata->step;
+	l->loss_record_id = fleet.last_record_id;
+}
+
+/* Give up the stranded records of which one of these brokers has a copy, or none has. */
+static void write_off(int p, broker_set brokers, const char *reason)
+{
+	struct record_log *stranded = &ledgers[p].stranded;
+	uint32_t kept = 0;
+	for (uint32_t i = 0; i < stranded->end; i++) {
+		const broker_set copies = find_copies(p, &stranded->records[i]);
+		if (copies && !(copies & brokers))
+			stranded->records[kept++] = stranded->records[i];
+	}
+	if (kept < stranded->end)
+		world_trace("%s keeps %u of %u stranded records: %s", partition_name(p), kept, stranded->end, reason);
+	stranded->end = kept;
+}
+
+static void strand(int p, const struct record_log *log, uint32_t from, uint32_t to)
+{
+	struct record_log *stranded = &ledgers[p].stranded;
+	if (from < to)
+		world_trace("%s strands the records from %u to %u", partition_name(p), from, to);
+	for (const struct log_record *r = &log->records[from]; r < &log->records[to]; r++) {
+		uint32_t i = 0;
+		while (i < stranded->end && stranded->records[i].id != r->id)
+			i++;
+		if (i == RECORDS_MAX)
+			world_fail("%s has more records than the simulator holds", partition_name(p));
+		stranded->records[i] = *r;
+		stranded->end += i == stranded->end;
+	}
+}
+
+/* ---- What brokers do ---- */
+
+void ledger_on_damage(const struct broker *b, int p)
+{
+	ledgers[p].damaged |= set_of(b->number);
+}
+
+void ledger_verify_replicas(int p)
+{
+	const struct ledger *l = &ledgers[p];
+	const broker_set trusted = complete_replicas(&fleet.metadata->partitions[p]) & ~l->damaged;
+	for (int i = 0; i < fleet.count && !l->suspended; i++)
+		if (set_has(trusted, i) && ledger_count_stored(i, p) < l->acked.end)
+			world_fail("lost record: %s may lead %s, but has %u of %u acknowledged records",
+			           fleet.brokers[i].name, partition_name(p), ledger_count_stored(i, p), l->acked.end);
+}
+
+void ledger_verify_end(int p)
+{
+	const struct ledger *l = &ledgers[p];
+	if (l->suspended && l->acked.end > 0 && find_holders(p))
+		world_fail("lost record: %s was not recovered", partition_name(p));
+	ledgers[p].damaged = 0;
+	ledger_verify_replicas(p);
+}
+
+static void check_last_copies(const struct broker *b, int p, const struct record_log *records, uint32_t end)
+{
+	for (const struct log_record *r = records->records; r < records->records + records->end; r++)
+		if (r->offset >= end && find_copies(p, r) == set_of(b->number))
+			world_fail("lost record: %s deletes the last copy of offset %u of %s", b->name, r->offset,
+			           partition_name(p));
+}
+
+/* While a partition is served, ledger_verify_replicas() protects its records. This protects all others. */
+void ledger_on_deletion(const struct broker *b, int p, uint32_t end)
+{
+	const struct metadata *view = b->process.view;
+	check_last_copies(b, p, &ledgers[p].stranded, end);
+	if (ledgers[p].suspended && (!view || view->timeline == fleet.timeline))
+		check_last_copies(b, p, &ledgers[p].acked, end);
+}
+
+/* May a permitted loss also cover what a former leader acknowledges after it? */
+static bool is_covered_by_loss(const struct broker *b, int p, uint32_t record_id)
+{
+	const struct ledger *l = &ledgers[p];
+	const struct metadata *view = b->process.view;
+	if (l->deleted)
+		return true;
+	if (view->step >= l->loss_step && view->step >= l->abandoned_step)
+		return false;
+	if (view->step < l->loss_step && record_id <= l->loss_record_id)
+		return true; /* The write was in flight. */
+	if (view->timeline != fleet.timeline)
+		return true; /* The new cluster cannot end a lease that its predecessor granted. */
+	return is_legacy(b) ? checks_legacy_may_write(b, p) : view->partitions[p].write_without_lease;
+}
+
+void ledger_on_ack(const struct broker *b, int p, uint32_t end)
+{
+	struct ledger *l = &ledgers[p];
+	const struct record_log *log = &b->disk.partitions[p].log;
+	const uint32_t agreed = ledger_count_stored(b->number, p), id = log->records[end - 1].id;
+	world_trace("%s acknowledges %s up to %u", b->name, partition_name(p), end);
+	if (end <= agreed || is_covered_by_loss(b, p, id))
+		return;
+	/* A restored cluster cannot fence a leader that it has never heard of. */
+	if (b->process.view->timeline != fleet.timeline && (!l->suspended || agreed < l->acked.end)) {
+		strand(p, log, agreed, end);
+		return;
+	}
+	if (agreed < l->acked.end)
+		world_fail("two writers: %s acknowledges a second record at offset %u of %s", b->name, agreed,
+		           partition_name(p));
+	for (uint32_t i = agreed; i < end; i++) {
+		l->acked.records[i] = log->records[i];
+		l->incomparable |= log->records[i].epoch == 0;
+	}
+	l->acked.end = end;
+	l->last_acked_id = id;
+	ledger_verify_replicas(p);
+}
+
+/* ---- A partition in service ---- */
+
+/* After a loss the abandoned records may still look like the best log, until the new leader has acknowledged one. */
+static bool may_prefer_abandoned_log(const struct ledger *l)
+{
+	return l->loss_step && l->last_acked_id <= l->loss_record_id;
+}
+
+static void check_new_leader(const struct assignment_state *was, int p, const struct entry_effects *e)
+{
+	const struct assignment_state *a = &fleet.metadata->partitions[p];
+	const bool forced = e->accepts_loss || (e->call && body_flag(e->call->request.body, "unclean"));
+	if (a->leader == NOBODY || !was->exists || set_has(complete_replicas(was) | set_of(was->target), a->leader))
+		return;
+	if (was->replicas && (was->unclean || forced))
+		accept_loss(p, a->in_sync, "unclean election");
+	else if (!(find_holders(p) & was->replicas))
+		accept_loss(p, a->in_sync, "every replica lost data or was given up");
+	else if (may_prefer_abandoned_log(&ledgers[p]))
+		accept_loss(p, a->in_sync, "the logs diverged in the previous loss");
+}
+
+/* A broker that has reported possible damage may stay in sync only if no safer replica can be identified. */
+static void check_damage_report(const struct assignment_state *was, int p, broker_set reporter)
+{
+	const struct assignment_state *a = &fleet.metadata->partitions[p];
+	const bool can_compare = set_size(a->replicas) > 1 && !(a->replicas & ~fleet.metadata->modern);
+	if (reporter && complete_replicas(was) == reporter && complete_replicas(a) == reporter && !can_compare)
+		accept_loss(p, reporter, "the last complete replica lost data");
+}
+
+/* check_new_leader() permits a loss once no replica has the records, so only the operator may drop the last one. A
+ * replica that is dropped in favour of a complete one was not the last, even if that one is damaged. */
+static void check_dropped_replicas(const struct assignment_state *was, int p, broker_set holders,
+                                   const struct entry_effects *e)
+{
+	const struct metadata *now = fleet.metadata;
+	const struct assignment_state *a = &now->partitions[p];
+	const broker_set had = holders & assigned_brokers(was);
+	if (e->accepts_loss) {
+		if (complete_replicas(was) && !(complete_replicas(was) & now->members))
+			ledgers[p].abandoned_step = now->step;
+	} else if (had && ledgers[p].acked.end > 0 && !(find_holders(p) & assigned_brokers(a)) &&
+	           (!complete_replicas(a) || (had & e->registered))) {
+		world_fail("lost record: the last copy of %s was given up without accept_data_loss", partition_name(p));
+	}
+}
+
+/* ---- Recovery ---- */
+
+void ledger_on_disaster(void)
+{
+	for (int p = 0; p < fleet.partition_count; p++)
+		ledgers[p].suspended = true;
+}
+
+static bool had_all_reported(uint64_t at_us)
+{
+	for (int i = 0; i < fleet.count; i++) {
+		const uint64_t accepted_us = fleet.brokers[i].process.inventory_accepted_us;
+		if (set_has(fleet.metadata->members, i) && (!accepted_us || accepted_us > at_us))
+			return false;
+	}
+	return true;
+}
+
+/* `release` and an accepted `finish` are unclean elections, unless the reports show which log is the newest. */
+static bool is_forced_to_resume(int p, const struct entry_effects *e)
+{
+	if (!is_request(e, SVC_RECOVERY_RELEASE) && !(is_request(e, SVC_RECOVERY_FINISH) && e->accepts_loss))
+		return false;
+	return body_field(e->call->request.body, "leader").len || !had_all_reported(e->call->sent_us) ||
+	       ledgers[p].incomparable;
+}
+
+/* The new leader's log becomes the partition's history. It may continue records that were stranded before. */
+static void adopt_log(int p, int leader)
+{
+	struct ledger *l = &ledgers[p];
+	const struct record_log *log = log_of(leader, p);
+	const uint32_t common = ledger_count_stored(leader, p);
+	uint32_t kept = 0;
+	strand(p, &l->acked, common, l->acked.end);
+	l->acked.end = common;
+	for (uint32_t i = 0; i < l->stranded.end; i++) {
+		const struct log_record r = l->stranded.records[i];
+		if (!log_has(log, &r))
+			l->stranded.records[kept++] = r;
+		else if (r.offset >= l->acked.end)
+			l->acked.end = r.offset + 1u;
+	}
+	l->stranded.end = kept;
+	memcpy(l->acked.records, log->records, l->acked.end * sizeof(*log->records));
+}
+
+static void check_resumption(int p, const struct entry_effects *e)
+{
+	struct ledger *l = &ledgers[p];
+	const broker_set intact = complete_replicas(&fleet.metadata->partitions[p]) & ~l->damaged;
+	const broker_set holders = find_holders(p);
+	l->suspended = l->deleted = false;
+	if (!intact)
+		return; /* Its leader failed after it had reported. */
+	const int leader = __builtin_ctz(intact);
+	if (is_forced_to_resume(p, e)) {
+		accept_loss(p, intact, "the operator resumed it without all reports");
+		write_off(p, fleet.metadata->members, "the operator resumed it without all reports");
+	} else if (!holders) {
+		accept_loss(p, intact, "every replica lost data or was given up");
+	} else if (!set_has(holders, leader) && (holders & expected & ~l->damaged) && !l->incomparable &&
+	           !may_prefer_abandoned_log(l) && l->stranded.end == 0) {
+		world_fail("lost record: %s resumes on %s, which has %u of %u acknowledged records", partition_name(p),
+		           fleet.brokers[leader].name, ledger_count_stored(leader, p), l->acked.end);
+	}
+	adopt_log(p, leader);
+}
+
+/* Once the hold is lifted, whatever a member stores and no leader has may be deleted. */
+static void check_finish(int p, const struct entry_effects *e)
+{
+	struct ledger *l = &ledgers[p];
+	const broker_set members = fleet.metadata->members;
+	if (l->suspended) {
+		strand(p, &l->acked, 0, l->acked.end);
+		l->acked.end = 0;
+	}
+	if (e->accepts_loss)
+		write_off(p, members, "the operator accepted the loss");
+	for (uint32_t i = 0; i < l->stranded.end; i++)
+		if (find_copies(p, &l->stranded.records[i]) & members & ~l->damaged)
+			world_fail("lost record: the hold ends, although offset %u of %s was not adopted",
+			           l->stranded.records[i].offset, partition_name(p));
+}
+
+/* ---- Entries ---- */
+
+static void note_deletion(const struct metadata *before, int p, const struct entry_effects *e)
+{
+	const int first = before->first_partition[fleet.partitions[p].topic];
+	if (first < 0 || fleet.metadata->partitions[first].exists ||
+	    strcmp(fleet.partitions[first].topic_id, fleet.partitions[p].topic_id) != 0)
+		return;
+	ledgers[p].suspended = true;
+	if (!is_request(e, SVC_TOPIC_DELETE))
+		return;
+	accept_loss(p, 0, "the topic was deleted");
+	write_off(p, all_brokers(), "the topic was deleted");
+	ledgers[p].deleted = true;
+}
+
+/* A broker that has registered has the disk that the cluster knows. Any other is gone for good. */
+static void note_disks(const struct entry_effects *e)
+{
+	if (is_request(e, SVC_MEMBER_LOST) && e->accepts_loss)
+		written_off |= set_of(broker_find(e->call->request.member_id));
+	written_off &= ~e->registered;
+	if (!e->registered || !e->call->from->own_disk)
+		return;
+	e->call->from->own_disk = NULL;
+	for (int p = 0; p < fleet.partition_count; p++)
+		ledger_on_damage(e->call->from, p);
+}
+
+static broker_set find_damage_reporter(int p, const struct entry_effects *e)
+{
+	const bool resigned = is_request(e, SVC_REPLICA_RESIGN) && e->call->partition == p &&
+	                      body_flag(e->call->request.body, "data_lost");
+	return ledgers[p].damaged & (resigned ? set_of(e->call->from->number) : e->restarted);
+}
+
+void ledger_on_entry(const struct metadata *before, const struct metadata *now, const struct entry_effects *e)
+{
+	broker_set holders[PARTITIONS_MAX] = { 0 };
+	for (int p = 0; p < fleet.partition_count; p++)
+		holders[p] = find_holders(p);
+	note_disks(e);
+	if (before->timeline != now->timeline)
+		expected = now->members;
+	for (int p = 0; p < fleet.partition_count; p++) {
+		const struct assignment_state *was = &before->partitions[p], *a = &now->partitions[p];
+		const broker_set reporter = find_damage_reporter(p, e);
+		ledgers[p].damaged &= ~reporter;
+		note_deletion(before, p, e);
+		ledgers[p].suspended |= a->held;
+		if (!ledgers[p].suspended) {
+			check_dropped_replicas(was, p, holders[p], e);
+			check_damage_report(was, p, reporter);
+			check_new_leader(was, p, e);
+		} else if (a->leader != NOBODY && !a->held && !fleet.rolled_back) {
+			check_resumption(p, e);
+		}
+		if (before->recovery && !now->recovery && !fleet.rolled_back)
+			check_finish(p, e);
+		ledger_verify_replicas(p);
+	}
+}

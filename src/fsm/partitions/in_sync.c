@@ -123,7 +123,7 @@ static int apply_event(struct apply *a, const struct place *before, struct str i
 	if (!r || (event == BROKER_STOPPED && (!r->in_sync || !now.owner.len || str_eq(now.owner, id))))
 		return 0;
 	int rc = event == BROKER_STOPPED ? leave_in_sync(a, &now, r) : distrust(a, &now, r);
-	r->coming |= event == BROKER_EMPTIED;
+	r->coming |= event == BROKER_EMPTIED && !fsm_replica_is_complete(r);
 	/* Store even an unchanged set: the new version voids reports and elections planned before the restart. */
 	return rc ? rc : store_set(a, before, &now);
 }

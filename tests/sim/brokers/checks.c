@@ -13,6 +13,7 @@ static struct fences {
 	const struct metadata *fenced_at[BROKERS_MAX];
 	/* The last step that took the partition from it without waiting for its lease. */
 	uint64_t deposed_step[BROKERS_MAX];
+	const struct metadata *replaced_early[BROKERS_MAX]; /* Only its successor keeps it from acknowledging. */
 	/* The highest tokens that were used for a write, in the latest timeline that had one and in those before it. */
 	struct tokens latest, earlier;
 	struct log_record newest; /* The last record of the highest epoch. */
@@ -27,10 +28,25 @@ static void note_deposed_leader(const struct metadata *before, int p, const stru
 	if (!a->exists || a->held || was->leader == NOBODY || was->leader == a->leader ||
 	    now->timeline != before->timeline)
 		return;
-	if (e->handover[p] || (a->leader == NOBODY && set_has(now->serving, was->leader)))
+	if (e->early_handover[p] && !was->unclean && !(was->replicas & ~early_handover_brokers()))
+		fences[p].replaced_early[was->leader] = now;
+	else if (e->handover[p] || (a->leader == NOBODY && set_has(now->serving, was->leader)))
 		fences[p].deposed_step[was->leader] = now->step;
 	else
 		fences[p].fenced_at[was->leader] = now;
+}
+
+/* A leader that is not complete fences no predecessor, so all of them must have stopped writing. */
+static void note_unclean_election(const struct assignment_state *was, int p, const struct entry_effects *e)
+{
+	struct fences *f = &fences[p];
+	const int leader = fleet.metadata->partitions[p].leader;
+	if (leader == NOBODY || set_has(complete_replicas(was), leader) ||
+	    !(was->unclean || (e->call && !e->call->from)))
+		return;
+	for (int i = 0; i < fleet.count; i++)
+		if (f->replaced_early[i] && (!f->fenced_at[i] || f->fenced_at[i]->step < f->replaced_early[i]->step))
+			f->fenced_at[i] = f->replaced_early[i];
 }
 
 /* A 0.1.0 broker renews its lease without learning that it was replaced. */
@@ -110,6 +126,7 @@ void checks_on_entry(const struct metadata *before, const struct metadata *now, 
 	for (int p = 0; p < fleet.partition_count; p++) {
 		const struct assignment_state *was = &before->partitions[p], *a = &now->partitions[p];
 		note_deposed_leader(before, p, e);
+		note_unclean_election(was, p, e);
 		if (before->rolled_back && now->rolled_back && a->leader != NOBODY &&
 		    (a->leader != was->leader || a->log_epoch != was->log_epoch))
 			world_fail("rollback: %s gets a new epoch in spite of the alarm", partition_name(p));

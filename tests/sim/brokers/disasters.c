@@ -10,6 +10,7 @@
 #include "node/node_internal.h"
 
 #define DISCOVERY_MS 3000
+#define RESUME_MS 6000
 #define INDEX_MARGIN 8 /* for the entries that a server appends while it handles a request */
 
 static struct backup {
@@ -72,10 +73,32 @@ static void begin_timeline(const struct metadata *state)
 	fleet.timeline++;
 	ledger_on_disaster();
 	for (int i = 0; i < fleet.count; i++)
-		if (!set_has(state->members, i) && !one_in(3))
-			fault_halt(&fleet.brokers[i], SECOND + world_draw(3 * SECOND));
-		else if (one_in(4))
+		if (one_in(4))
 			fault_halt(&fleet.brokers[i], fault_draw_duration_us());
+}
+
+static bool has_resumed(void)
+{
+	const struct metadata *m = fleet.metadata;
+	for (int p = 0; p < fleet.partition_count; p++)
+		if (m->partitions[p].held)
+			return false;
+	return m->timeline == fleet.timeline;
+}
+
+/* The brokers that the backup lacks return only after the partitions have resumed without them. */
+static void delay_newcomers(void)
+{
+	const broker_set late = all_brokers() & ~backup.state->members;
+	if (!late || plan_one_in("newcomers on time", 3))
+		return;
+	for (int i = 0; i < fleet.count; i++)
+		if (set_has(late, i))
+			fault_halt(&fleet.brokers[i], RESUME_MS * MS);
+	world_wait(has_resumed, RESUME_MS);
+	for (int i = 0; i < fleet.count; i++)
+		if (set_has(late, i))
+			fault_begin_outage(&fleet.brokers[i], DOWN, world_draw(SECOND));
 }
 
 /* This leaves the first server's directory as `veena restore` does. The others join it, empty. */
@@ -94,6 +117,7 @@ void disasters_restore(void)
 	    node_write_predecessor(dir, backup.cluster_id, &e) || snapfile_make_dir(dir, &e) ||
 	    snapfile_publish(dir, temp, &backup.info, &e))
 		world_fail("cannot restore the backup: %s", e.msg);
+	delay_newcomers();
 }
 
 /* ---- Rolling back a single server ---- */

@@ -5,6 +5,13 @@ static uint64_t interval_us, admission_one_in;
 static uint64_t move_one_in;
 static int favourite; /* Most faults hit the replicas of this topic. */
 
+/* A replica to remove once the awaited brokers register. */
+static struct removal {
+	const struct broker *replica;
+	int partition;
+	broker_set awaited;
+} removal;
+
 struct broker *fault_choose_broker(broker_set among)
 {
 	for (;;) {
@@ -37,9 +44,15 @@ void fault_begin_outage(struct broker *b, enum outage outage, uint64_t us)
 		                                         "cut from its peers",
 		                                         "without its watch",
 		                                         "unable to append",
-		                                         "without responses" };
+		                                         "without responses",
+		                                         "without a working disk",
+		                                         "cut from one peer",
+		                                         "accusing wrongly",
+		                                         "accusing late" };
 	world_trace("%s is %s for %" PRIu64 " ms", b->name, names[outage], us / MS);
 	b->until_us[outage] = w.now_us + us;
+	if (outage == LINK_CUT)
+		b->bad_peer = fault_choose_broker(all_brokers() & ~set_of(b->number))->number;
 }
 
 /* Prefer an end just short of another replica's, so that the two logs soon overlap again. */
@@ -78,6 +91,28 @@ static void crash_replicas(struct broker *b, int p)
 		if (set_has(victims, i))
 			crash(&fleet.brokers[i], p);
 	}
+}
+
+/* Only `b` keeps its whole log, and returns first. The operator removes it just as the others return. */
+static void remove_best_log(struct broker *b, int p)
+{
+	const broker_set others = fleet.metadata->partitions[p].replicas & ~set_of(b->number);
+	storage_sync(b);
+	fault_crash(b, 0);
+	for (int i = 0; i < fleet.count; i++)
+		if (set_has(others, i))
+			fault_crash(&fleet.brokers[i], 200 * MS + world_draw(300 * MS));
+	removal = (struct removal){ b, p, others };
+}
+
+void faults_on_registration(const struct broker *b)
+{
+	if (w.healing || !set_has(removal.awaited, b->number))
+		return;
+	removal.awaited &= ~set_of(b->number);
+	if (!removal.awaited)
+		call_send(NULL, SVC_REPLICAS_SET, removal.partition, NULL, "{\"topic_id\":\"%s\",\"remove\":\"%s\"}",
+		          fleet.partitions[removal.partition].topic_id, removal.replica->name);
 }
 
 void fault_halt(struct broker *b, uint64_t down_us)
@@ -185,6 +220,54 @@ static void lose_last_replica(struct broker *b, int p)
 	world_at(0, hit_lone_leader, (uint64_t)p, 15, NULL);
 }
 
+/* The leader works, but some or all of the other brokers report that it does not. */
+static void accuse_wrongly(struct broker *b, int p)
+{
+	const uint64_t us = fault_draw_duration_us();
+	(void)p;
+	for (int i = 0; i < fleet.count; i++)
+		if (i == b->number || !one_in(3))
+			fault_begin_outage(&fleet.brokers[i], one_in(4) ? ACCUSES_LATE : ACCUSES_WRONGLY, us);
+	if (one_in(2))
+		fault_begin_outage(b, one_in(2) ? WATCH_STALLED : CUT_FROM_SERVERS, us); /* It misses the prompt. */
+}
+
+/* The successor fails too, while the isolated leader still has its lease. */
+static void fail_successor(uint64_t p, uint64_t tries, void *isolated)
+{
+	const struct assignment_state *a = &fleet.metadata->partitions[p];
+	const int number = ((struct broker *)isolated)->number;
+	if (w.healing || tries == 0 || a->leader == NOBODY)
+		return;
+	if (a->leader == number) {
+		world_at(100 * MS, fail_successor, p, tries - 1, isolated);
+		return;
+	}
+	fault_crash(&fleet.brokers[a->leader], 0);
+	world_at(200 * MS, force_takeover, p, false, isolated);
+}
+
+static void isolate_leader(uint64_t p, uint64_t y, void *arg)
+{
+	const int leader = fleet.metadata->partitions[p].leader;
+	(void)y;
+	(void)arg;
+	if (w.healing || leader == NOBODY)
+		return;
+	fault_begin_outage(&fleet.brokers[leader], CUT_FROM_SERVERS, 3 * SECOND);
+	fault_begin_outage(&fleet.brokers[leader], CUT_FROM_PEERS, 3 * SECOND);
+	if (one_in(2))
+		world_at(0, fail_successor, p, 20, &fleet.brokers[leader]);
+}
+
+/* With a long lease, only an early handover can replace the leader in time. */
+static void provoke_early_handover(struct broker *b, int p)
+{
+	(void)b;
+	operator_set_timeouts(6, 6, 1);
+	world_at(600 * MS, isolate_leader, (uint64_t)p, 0, NULL);
+}
+
 static void shorten_timeouts(uint64_t p, uint64_t shortened, void *broker)
 {
 	if (w.healing)
@@ -277,6 +360,9 @@ static const struct kind {
 	KIND(delay_apply, 8),
 	KIND(isolate_and_force, 6),
 	KIND(resign, 8),
+	KIND(remove_best_log, 12),
+	KIND(accuse_wrongly, 6),
+	KIND(provoke_early_handover, 8),
 };
 
 static fault_fn *enabled[ARRAY_LEN(kinds)];

@@ -1,6 +1,7 @@
 /* The `brokers` scenario: brokers, disks and producers against the service. See docs/contributing/simulator.md.
  *
  *   session.c, replication.c, storage.c   a broker of any generation
+ *   troubles.c                            the faults that it reports
  *   network.c                             requests to the servers, and messages between brokers
  *   metadata.c                            the committed state after each entry
  *   ledger.c                              the acknowledged records, and the permitted losses
@@ -112,7 +113,8 @@ struct metadata {
 	unsigned pushed_policies, paused_policies; /* One bit for each kind. */
 	uint64_t policy_version;
 	broker_set members, serving, draining, cordoned, stopped, leased, longer_lease, modern, registered_now;
-	broker_set stepping;         /* A registration or `lost` has not reached all of their partitions yet. */
+	broker_set stepping; /* A registration or `lost` has not reached all of their partitions yet. */
+	uint64_t prompts[BROKERS_MAX];
 	int first_partition[TOPICS]; /* -1 if the topic does not exist */
 	struct assignment_state partitions[PARTITIONS_MAX];
 };
@@ -125,7 +127,7 @@ struct entry_effects {
 	bool accepts_loss;       /* That request, or the one whose work it continues, had accept_data_loss. */
 	broker_set registered;   /* by the process that started last */
 	broker_set restarted;    /* The same, but only once the registration has reached all of its partitions. */
-	bool handover[PARTITIONS_MAX];
+	bool handover[PARTITIONS_MAX], early_handover[PARTITIONS_MAX];
 };
 
 sim_apply_fn metadata_apply;
@@ -182,6 +184,7 @@ enum resignation { RESIGN_NONE, RESIGN_KEEPING_DATA, RESIGN_DATA_LOST };
 
 struct served_partition {
 	uint64_t epoch, inventory_epoch, assigned_us;
+	uint64_t followed_epoch, heard_us; /* A follower last heard from the leader of that epoch then. */
 	struct leadership lead;
 	enum resignation resigning;
 	uint64_t resigned_epoch, resume_index;
@@ -192,7 +195,9 @@ struct served_partition {
 struct process {
 	bool running, registered, stopping;
 	bool protocol_3; /* The cluster has accepted the feature. */
-	bool session_busy, report_busy, inventory_busy;
+	bool session_busy, report_busy, inventory_busy, faults_busy;
+	uint32_t faults_hash; /* of the last report */
+	uint64_t faults_sequence, answered_prompt;
 	bool inventory_wanted, in_hold, rolled_back;
 	uint64_t inventory_accepted_us;
 	char session[HEX64_SIZE], previous_session[HEX64_SIZE], cluster[HEX64_SIZE];
@@ -215,6 +220,10 @@ enum outage {
 	WATCH_STALLED,
 	DISK_STALLED,
 	RESPONSES_LOST,
+	DISK_FAILED,     /* It can neither lead nor follow, but sends heartbeats. */
+	LINK_CUT,        /* to broker.bad_peer */
+	ACCUSES_WRONGLY, /* It reports every leader as unreachable, although it follows. */
+	ACCUSES_LATE,    /* The same, but for the previous epoch. */
 	OUTAGE_COUNT
 };
 
@@ -222,7 +231,9 @@ struct broker {
 	int number;
 	char name[8];
 	enum generation generation;
-	bool beside;
+	bool beside, early_handover;
+	bool fails_whole; /* It reports a failed disk for the broker, not for each replica. */
+	int bad_peer;
 	bool fresh, accepts_loss; /* Flags that the operator passes until a registration succeeds. */
 	bool turned_away;         /* The cluster does not know the cluster id on its disk. */
 	unsigned run;             /* Counts starts. */
@@ -277,6 +288,14 @@ static inline broker_set brokers_of(enum generation generation)
 	return set;
 }
 
+static inline broker_set early_handover_brokers(void)
+{
+	broker_set set = 0;
+	for (int i = 0; i < fleet.count; i++)
+		set |= fleet.brokers[i].early_handover ? set_of(i) : 0;
+	return set & brokers_of(PROTOCOL_3);
+}
+
 /* session.c */
 void broker_init(int number, enum generation generation, bool beside);
 int broker_find(struct str name);
@@ -291,6 +310,9 @@ void replication_follow_view(struct broker *b, int p);
 void replication_serve(struct broker *b, int p, const struct assignment_state *a);
 void replication_report(struct broker *b);
 void replication_resign(struct broker *b, int p);
+
+/* troubles.c */
+void troubles_report(struct broker *b);
 
 /* storage.c */
 uint64_t log_last_epoch(const struct record_log *log);
@@ -339,7 +361,7 @@ struct message {
 	uint64_t epoch, registration, move_id;
 	uint32_t leo, last_id; /* of the follower */
 	uint64_t last_epoch;
-	bool diverged;
+	bool wants_reply, diverged;
 	uint32_t common_end;
 	uint64_t common_epoch;
 	const struct log_record *records;
@@ -379,8 +401,9 @@ void fault_begin_outage(struct broker *b, enum outage outage, uint64_t us);
 void fault_crash(struct broker *b, uint64_t down_us);
 void fault_halt(struct broker *b, uint64_t down_us); /* Crash it or shut it down. */
 void faults_start(void);
-void faults_on_admission(int follower);     /* A report that may add it to an in-sync set was sent. */
-void faults_on_move_completion(int source); /* The target has sent it. */
+void faults_on_admission(int follower);              /* A report that may add it to an in-sync set was sent. */
+void faults_on_move_completion(int source);          /* The target has sent it. */
+void faults_on_registration(const struct broker *b); /* A server is about to handle it. */
 
 /* disks.c */
 fault_fn disks_replace, disks_go_back, disks_change_hands, disks_stop_all_and_go_back;

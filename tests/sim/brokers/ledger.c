@@ -239,7 +239,7 @@ static void check_dropped_replicas(const struct assignment_state *was, int p, br
 		if (complete_replicas(was) && !(complete_replicas(was) & now->members))
 			ledgers[p].abandoned_step = now->step;
 	} else if (had && ledgers[p].acked.end > 0 && !(find_holders(p) & assigned_brokers(a)) &&
-	           (!complete_replicas(a) || (had & e->registered))) {
+	           (!(complete_replicas(a) & ~now->stepping) || (had & e->registered))) {
 		world_fail("lost record: the last copy of %s was given up without accept_data_loss", partition_name(p));
 	}
 }

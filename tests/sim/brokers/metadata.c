@@ -33,6 +33,8 @@ static void read_members(struct store_txn *txn, struct metadata *out)
 		require(fsm_get_member_extra(txn, m->id, &extra));
 		const struct fsm_broker broker = extra.broker;
 		out->members |= self;
+		if (self)
+			out->prompts[broker_find(m->id)] = m->observed.prompt;
 		out->serving |= fsm_member_is_serving(m) ? self : 0;
 		out->draining |= m->draining ? self : 0;
 		out->cordoned |= extra.cordoned ? self : 0;
@@ -155,13 +157,16 @@ static void read_command(const struct entry_command *c, struct entry_effects *ou
 		require(entry_command_read(c, &scratch, &step, NULL));
 		out->accepts_loss |= broker_find(step.id) != NOBODY && unfinished[broker_find(step.id)].accepts_loss;
 	}
-	if (c->type != CMD_LEADER_ELECT)
+	if (c->type != CMD_LEADER_ELECT && c->type != CMD_EARLY_HANDOVER)
 		return;
 	require(entry_command_read(c, &scratch, &election, NULL));
-	for (int p = 0; p < fleet.partition_count; p++)
-		if (str_is(election.at.topic_id, fleet.partitions[p].topic_id) &&
-		    election.at.partition == fleet.partitions[p].number)
-			out->handover[p] = election.handover;
+	for (int p = 0; p < fleet.partition_count; p++) {
+		if (!str_is(election.at.topic_id, fleet.partitions[p].topic_id) ||
+		    election.at.partition != fleet.partitions[p].number)
+			continue;
+		out->early_handover[p] = c->type == CMD_EARLY_HANDOVER;
+		out->handover[p] = election.handover && !out->early_handover[p];
+	}
 }
 
 static void read_effects(const struct entry *entry, const struct metadata *now, struct entry_effects *out)

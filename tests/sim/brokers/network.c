@@ -103,6 +103,8 @@ static void deliver_request(uint64_t a, uint64_t b, void *arg)
 	} else {
 		if (node_is_leader(w.nodes[node].node))
 			operations_on_request(c);
+		if (c->request.op == SVC_MEMBER_REGISTER)
+			faults_on_registration(c->from);
 		service_run(node, &c->request, on_response, c);
 	}
 }
@@ -224,15 +226,21 @@ static void deliver_message(uint64_t to, uint64_t run, void *arg)
 	const struct message *m = arg;
 	if (defer_if_paused(b, deliver_message, run, arg))
 		return;
-	if (b->run == run && !suffers(b, CUT_FROM_PEERS) && broker_assignment(b, m->partition))
+	if (b->run == run && !suffers(b, CUT_FROM_PEERS) && !suffers(b, DISK_FAILED) &&
+	    broker_assignment(b, m->partition))
 		m->receive(b, m);
 	mem_free(arg);
+}
+
+static bool is_link_cut(const struct broker *b, int peer)
+{
+	return suffers(b, LINK_CUT) && b->bad_peer == peer;
 }
 
 void message_send(const struct broker *from, int to, struct message m)
 {
 	const size_t bytes = m.count * sizeof(*m.records);
-	if (is_lost(from, CUT_FROM_PEERS))
+	if (is_lost(from, CUT_FROM_PEERS) || is_link_cut(from, to) || is_link_cut(&fleet.brokers[to], from->number))
 		return;
 	struct message *copy = mem_alloc(sizeof(m) + bytes);
 	*copy = m;

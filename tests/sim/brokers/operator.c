@@ -34,10 +34,10 @@ static bool may_add_partition(void)
 	return fleet.partition_count < PARTITIONS_MAX - PARTITIONS_SPARE;
 }
 
-/* t0 has the recommended settings, t1 has a single owner in half of the seeds, and the others vary. */
+/* t0 has the recommended settings, t1 and t3 have a single owner in half of the seeds, and the others vary. */
 void operator_create(int t)
 {
-	const bool single = t > 0 && plan_draw_nth("single owner", t, t == 1 ? 2 : 6) == 0;
+	const bool single = t > 0 && plan_draw_nth("single owner", t, t == 2 ? 6 : 2) == 0;
 	const int replicas = t == 0 ? 3 : single ? 1 : 2 + (int)plan_draw_nth("replicas", t, 2);
 	const int min_in_sync = t == 0 || (!single && plan_draw_nth("min_in_sync", t, 4) == 0) ? 2 : 1;
 	const bool unclean = t > 0 && !single && !fleet.calm && plan_draw_nth("unclean", t, 3) == 0;
@@ -351,6 +351,17 @@ static void on_finished(struct broker *b, const struct call *c)
 		call_send(NULL, SVC_RECOVERY_GET, -1, trace_status, "%s", "");
 }
 
+/* A name has several ids, and the operator chooses the oldest. */
+static void resolve_conflict(void)
+{
+	for (int p = 0; p < fleet.partition_count; p++) {
+		if (!assignment_of(p)->exists && fleet.metadata->first_partition[fleet.partitions[p].topic] > p) {
+			operator_adopt(NULL, p);
+			return;
+		}
+	}
+}
+
 /* The documented procedure. It accepts a loss only in the end, when nothing else helps, and never in a calm run. */
 void operator_recover(void)
 {
@@ -359,6 +370,8 @@ void operator_recover(void)
 			operator_hold(&fleet.brokers[i], 0);
 	if (!fleet.metadata->recovery)
 		return;
+	if (!w.healing && !fleet.calm && one_in(2))
+		resolve_conflict();
 	if (one_in(2))
 		call_send(NULL, SVC_RECOVERY_ADOPT, -1, NULL, "{}");
 	else

@@ -5,6 +5,7 @@
 
 #define ACTIVE_US (500 * MS) /* A follower that made progress this recently is active. */
 #define NEAR 4               /* The leader waits for an active follower that lacks at most this many records. */
+#define PROBE_US (150 * MS)  /* After this long, a follower asks for a reply even if there is nothing to fetch. */
 #define FETCH_MAX 16
 
 /* The number of records of this epoch or older. */
@@ -94,6 +95,8 @@ static void on_records(struct broker *b, const struct message *m)
 {
 	const struct assignment_state *a = broker_assignment(b, m->partition);
 	const struct record_log *log = &b->disk.partitions[m->partition].log;
+	if (a->epoch == m->epoch)
+		b->process.partitions[m->partition].heard_us = w.now_us;
 	if (a->epoch != m->epoch || a->leader != m->from || log->end != m->leo || last_id(log) != m->last_id ||
 	    suffers(b, DISK_STALLED))
 		return;
@@ -139,19 +142,24 @@ static void on_fetch(struct broker *b, const struct message *m)
 		reply.count = MIN(log->end - m->leo, FETCH_MAX);
 		acknowledge(b, m->partition);
 	}
-	if (reply.diverged || reply.count)
+	if (reply.diverged || reply.count || m->wants_reply)
 		message_send(b, m->from, reply);
 }
 
 void replication_serve(struct broker *b, int p, const struct assignment_state *a)
 {
 	const struct record_log *log = &b->disk.partitions[p].log;
+	struct served_partition *s = &b->process.partitions[p];
 	if (a->leader != b->number) {
+		if (s->followed_epoch != a->epoch)
+			s->heard_us = w.now_us;
+		s->followed_epoch = a->epoch;
 		const struct message fetch = {
 			.receive = on_fetch,
 			.partition = p,
 			.epoch = a->epoch,
 			.registration = b->process.registration,
+			.wants_reply = w.now_us > s->heard_us + PROBE_US,
 			.leo = log->end,
 			.last_id = last_id(log),
 			.last_epoch = log_last_epoch(log),
@@ -159,7 +167,7 @@ void replication_serve(struct broker *b, int p, const struct assignment_state *a
 			.count = log->end,
 		};
 		message_send(b, a->leader, fetch);
-	} else if (b->process.partitions[p].lead.since && !is_blocked(b, p)) {
+	} else if (s->lead.since && !is_blocked(b, p)) {
 		storage_accept_write(b, p, a);
 		acknowledge(b, p);
 	}

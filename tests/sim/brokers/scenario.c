@@ -164,12 +164,12 @@ static void inject_faults(enum disaster disaster)
 		strike_start();
 	grow_fleet(disaster);
 	world_pass(third_us);
+	if (disaster != NO_DISASTER && !fleet.calm && plan_one_in("create on demand", 3))
+		world_at(0, create_on_demand, 0, 0, NULL);
 	if (disaster == RESTORE)
 		disasters_restore();
 	else if (disaster == ROLLBACK)
 		disasters_roll_back();
-	if (disaster != NO_DISASTER && !fleet.calm && plan_one_in("create on demand", 3))
-		create_on_demand(0, 0, NULL);
 	world_pass(third_us);
 	if (disaster != NO_DISASTER && !fleet.calm && plan_one_in("second restore", 3)) {
 		if (plan_one_in("second backup", 3))
@@ -200,9 +200,22 @@ static bool is_served(void)
 	return !find_unserved();
 }
 
+static void check_indexes(void)
+{
+	const int node = service_choose_node();
+	struct store_txn *txn;
+	struct err e;
+	if (!world_is_up(node))
+		return;
+	if (store_begin_read(fsm_store(node_fsm(w.nodes[node].node)), &txn, &e) || fsm_check(txn, &e))
+		world_fail("%s: %s", w.nodes[node].name, e.msg);
+	store_abort(txn);
+}
+
 static void heal(void)
 {
 	uint64_t quiet_us = fleet.late_one_in ? LATE_MAX_US : 200 * MS; /* Late requests are faults too. */
+	check_indexes();
 	world_heal();
 	for (int i = 0; i < fleet.count; i++) {
 		/* Outages end in any order. */
@@ -223,18 +236,6 @@ static void heal(void)
 		           WAIT_MS / 1000);
 	for (int p = 0; p < fleet.partition_count; p++)
 		ledger_verify_end(p);
-}
-
-static void check_indexes(void)
-{
-	const int node = service_choose_node();
-	struct store_txn *txn;
-	struct err e;
-	if (!world_is_up(node))
-		return;
-	if (store_begin_read(fsm_store(node_fsm(w.nodes[node].node)), &txn, &e) || fsm_check(txn, &e))
-		world_fail("%s: %s", w.nodes[node].name, e.msg);
-	store_abort(txn);
 }
 
 /* 0.1.0 brokers send no inventory, so a restore promises them nothing. */
@@ -296,6 +297,13 @@ static const struct sim_known_fault faults[] = {
 	{ "hold-forgets-replaced-id", 0 },
 	{ "finish-ignores-risk", 0 },
 	{ "rollback-grants-leases", 0 },
+	{ "handover-without-feature", 0 },
+	{ "handover-on-unclean-topic", 0 },
+	{ "unclean-ignores-earlier-lease", 0 },
+	{ "accusation-ignores-epoch", 0 },
+	{ "one-accuser-deposes", 0 },
+	{ "broken-leader-stays", 0 },
+	{ "deaf-leader-stays", 0 },
 	{ "rollback-needs-session", 0 },
 };
 

@@ -107,7 +107,7 @@ static void on_registered(struct broker *b, const struct call *c)
 	s->registered = true;
 	s->protocol_3 = memmem(c->body.p, c->body.len, "\"protocol_3\"", strlen("\"protocol_3\"")) != NULL;
 	s->previous_session[0] = '\0';
-	s->inventory_accepted_us = 0;
+	s->inventory_accepted_us = s->faults_sequence = s->faults_hash = 0;
 	b->fresh = b->accepts_loss = false;
 	for (int p = 0; p < fleet.partition_count; p++)
 		s->partitions[p].inventory_epoch = 0;
@@ -116,10 +116,11 @@ static void on_registered(struct broker *b, const struct call *c)
 
 static void send_registration(struct broker *b)
 {
+	const char *newer_features = b->early_handover ? ",\"protocol_3\",\"early_handover\"" : ",\"protocol_3\"";
 	struct buf extra = { 0 };
 	if (!is_legacy(b))
 		buf_printf(&extra, ",\"features\":[\"lease\",\"min_in_sync\",\"fencing\",\"log_ends\"%s],\"beside\":%s",
-		           b->generation == PROTOCOL_3 ? ",\"protocol_3\"" : "", json_bool(b->beside));
+		           b->generation == PROTOCOL_3 ? newer_features : "", json_bool(b->beside));
 	if (b->process.previous_session[0])
 		buf_printf(&extra, ",\"previous_session\":\"%s\"", b->process.previous_session);
 	call_send(
@@ -151,6 +152,21 @@ static void on_left(struct broker *b, const struct call *c)
 		broker_exit(b);
 }
 
+static bool is_prompted(const struct broker *b)
+{
+	const struct process *s = &b->process;
+	return s->protocol_3 && s->view && s->view->prompts[b->number] > s->answered_prompt;
+}
+
+static void send_heartbeat(struct broker *b)
+{
+	struct process *s = &b->process;
+	if (is_prompted(b))
+		s->answered_prompt = s->view->prompts[b->number];
+	call_send(b, SVC_MEMBER_HEARTBEAT, -1, on_heartbeat, "{%s}",
+	          s->protocol_3 && w.now_us >= s->lease.until_us ? "\"lease_valid\":false" : "");
+}
+
 static void keep_session(struct broker *b)
 {
 	struct process *s = &b->process;
@@ -160,8 +176,8 @@ static void keep_session(struct broker *b)
 		call_send(b, SVC_MEMBER_LEAVE, -1, on_left, "{\"mode\":\"restart\"}");
 	else if (!s->registered)
 		send_registration(b);
-	else if (w.now_us >= s->next_heartbeat_us)
-		call_send(b, SVC_MEMBER_HEARTBEAT, -1, on_heartbeat, "{}");
+	else if (w.now_us >= s->next_heartbeat_us || is_prompted(b))
+		send_heartbeat(b);
 	else
 		return;
 	s->session_busy = true;
@@ -211,7 +227,7 @@ static void serve_partition(struct broker *b, int p)
 	replication_follow_view(b, p);
 	replication_resign(b, p);
 	storage_sweep(b, p);
-	if (!a || a->leader == NOBODY)
+	if (!a || a->leader == NOBODY || suffers(b, DISK_FAILED))
 		return;
 	b->disk.partitions[p].present = true;
 	if (a->replicas)
@@ -245,6 +261,7 @@ static void tick(uint64_t x, uint64_t y, void *arg)
 	if (is_legacy(b))
 		return;
 	storage_report_inventory(b);
+	troubles_report(b);
 	if (one_in(100))
 		storage_report_load(b);
 }
@@ -256,6 +273,8 @@ void broker_init(int number, enum generation generation, bool beside)
 	b->generation = generation;
 	b->disk.store_id = ++fleet.last_store_id;
 	b->beside = beside;
+	b->early_handover = !plan_one_in("mixed handover", 3) || plan_draw_nth("early handover", number, 2);
+	b->fails_whole = plan_draw_nth("fails whole", number, 2);
 	b->name[0] = beside ? 'n' : 'b';
 	b->name[1] = (char)('1' + number);
 	world_at(world_draw(TICK_US), tick, 0, 0, b);

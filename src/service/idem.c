@@ -147,6 +147,20 @@ static void drop_lease(struct buf *body)
 	}
 }
 
+/* In format 3, a stored body may start with the response's ETag, in its quotes. A JSON body never starts with a quote.
+ */
+static struct str take_etag(struct str stored, struct svc_answer *a)
+{
+	const char *end = stored.len > 0 && stored.p[0] == '"' ? memchr(stored.p + 1, '"', stored.len - 1) : NULL;
+	const size_t len = end ? (size_t)(end + 1 - stored.p) : 0;
+
+	if (len == 0 || len >= sizeof(a->etag))
+		return stored;
+	memcpy(a->etag, stored.p, len);
+	a->etag[len] = '\0';
+	return (struct str){ end + 1, stored.len - len };
+}
+
 enum svc_verdict svc_idem_check(struct svc_task *t, struct store_txn *txn, struct svc_answer *a, int *rc)
 {
 	struct fsm_idem kept;
@@ -172,11 +186,11 @@ enum svc_verdict svc_idem_check(struct svc_task *t, struct store_txn *txn, struc
 		    "the request with this Idempotency-Key has already run, but you may no longer read its response");
 		return *rc ? SVC_VERDICT_FAILED : SVC_VERDICT_REFUSED;
 	}
-	entry_put_body(&a->body, kept.body, kept.index);
+	entry_put_body(&a->body, take_etag(kept.body, a), kept.index);
 	if (t->rq.op == SVC_MEMBER_REGISTER) /* The broker would count the lease from its retry. */
 		drop_lease(&a->body);
 	a->status = kept.status;
-	a->content_type = kept.body.len ? "application/json" : NULL;
+	a->content_type = a->body.len ? "application/json" : NULL;
 	a->index = kept.index;
 	a->replayed = true;
 	return SVC_VERDICT_FAILED;
@@ -240,14 +254,19 @@ static bool propose_response(struct svc_task *t, unsigned type, struct svc_answe
                              void (*resume)(struct svc_task *t, enum svc_wake why))
 {
 	const struct entry_header h = { .actor = svc_actor(&t->rq.principal), .origin = str_of(t->rq.origin) };
+	const bool has_etag = a->etag[0] && svc_write_entry_enabled(t, CMD_IDEM_AMEND);
+	struct buf stored = { 0 };
+
+	buf_puts(&stored, has_etag ? a->etag : "");
+	buf_put(&stored, a->body.data, a->body.len);
 	const struct cmd_idem_response c = { h.actor,
 		                             t->rq.idem_key,
 		                             t->rq.request_hash,
 		                             (uint32_t)a->status,
-		                             { (const char *)a->body.data, a->body.len } };
+		                             { (const char *)stored.data, stored.len } };
 	struct node_proposal p = { .reply = svc_task_reply_to(t),
 		                   .term = t->write->term,
-		                   .max_type = type,
+		                   .max_type = has_etag ? CMD_IDEM_AMEND : type,
 		                   .urgent = type == CMD_IDEM_AMEND && t->write->kind->urgent };
 	struct entry_builder b;
 
@@ -257,6 +276,7 @@ static bool propose_response(struct svc_task *t, unsigned type, struct svc_answe
 	const int rc = entry_builder_finish(&b, &h, &p.entry, NULL);
 
 	entry_builder_fini(&b);
+	buf_fini(&stored);
 	if (rc != 0 || !node_propose(t->svc->shared->node, &p))
 		return false;
 	t->resume = resume;
@@ -297,8 +317,8 @@ void svc_idem_store(struct svc_task *t, struct svc_answer *a)
 
 /* ---- responses that differ from their plan ----
  *
- * A write's entry carries a response that was rendered before apply. Only apply knows some fields, so the real response
- * replaces it before the client sees either. */
+ * A write's entry carries a response that was rendered before apply. Only apply knows some fields and the ETag, so the
+ * real response replaces it before the client sees either. */
 
 static void on_amended(struct svc_task *t, enum svc_wake why)
 {
@@ -312,7 +332,7 @@ static bool is_as_planned(struct svc_task *t, const struct svc_answer *a)
 	struct buf planned = { 0 };
 
 	entry_put_body(&planned, t->write->idem_planned.body, a->index);
-	const bool same = a->status == t->write->idem_planned.status &&
+	const bool same = !a->etag[0] && a->status == t->write->idem_planned.status &&
 	                  str_eq((struct str){ (const char *)planned.data, planned.len },
 	                         (struct str){ (const char *)a->body.data, a->body.len });
 

@@ -35,10 +35,10 @@ local function sender(node, untested)
 		local want = first.body
 		if route == "POST /v1/cluster/members" then
 			assert.is_true(first.json.lease_ms > 0)
-			want = want:gsub('"lease_ms":%d+,"revoked', '"lease_ms":0,"revoked')
+			want = want:gsub('^(.*"lease_ms":)%d+', "%10")
 		end
-		assert.same({ route, first.status, want, "true" },
-			{ route, again.status, again.body, again.headers["idempotency-replayed"] })
+		assert.same({ route, first.status, want, "true", first.headers.etag },
+			{ route, again.status, again.body, again.headers["idempotency-replayed"], again.headers.etag })
 		untested[route] = nil
 		return first.json
 	end
@@ -123,6 +123,8 @@ local function members(twice, node, sessions, register)
 	local path = "/v1/cluster/members/{id}"
 	twice("PATCH " .. path, { "b3" }, { labels = { n = PLACEHOLDER } })
 	twice("POST " .. path .. "/heartbeat", { "b3" }, nil, sessions.b3)
+	twice("POST " .. path .. "/faults", { "b3" }, { sequence = 1, broker = PLACEHOLDER }, sessions.b3)
+	twice("POST " .. path .. "/faults", { "b3" }, { sequence = 2 }, sessions.b3)
 	twice("POST " .. path .. "/inventory", { "b3" }, '{"partitions":[],"complete":true}', sessions.b3)
 	twice("POST " .. path .. "/decommission", { "b3" })
 	twice("DELETE " .. path .. "/decommission", { "b3" })
@@ -157,5 +159,23 @@ describe("a replay under an Idempotency-Key", function()
 		twice("POST /v1/recovery/hold", {})
 		assert.same({}, untested)
 		c:settle()
+	end)
+
+	harness.case("has the first ETag, also for a change without effect and from the next leader",
+		{ nodes = 3, auth = "a long password" }, function(c)
+		local node, first = c:follower(), {}
+		local function send(i)
+			local key = { ["Idempotency-Key"] = "key" .. i }
+			if i == 1 then return node:post("/v1/topics", { name = "t", labels = { a = "b" } }, 201, key) end
+			return node:patch("/v1/topics/t", { labels = { a = "b" } }, 200, key)
+		end
+		for i = 1, 2 do first[i] = assert(send(i).headers.etag) end
+		node:patch("/v1/topics/t", { labels = { a = "c" } }, 200, { ["If-Match"] = send(1).headers.etag })
+		c:leader():kill()
+		harness.eventually(10000, "the next leader takes writes", function()
+			return node:patch("/v1/settings", { max_moves = 5 }).status == 200
+		end)
+		for i = 1, 2 do assert.equal(first[i], send(i).headers.etag) end
+		node:patch("/v1/topics/t", { labels = { a = "d" } }, 412, { ["If-Match"] = first[1] })
 	end)
 end)

@@ -141,13 +141,36 @@ void svc_view_restrict(struct buf *body, enum svc_view_level level)
 	buf_fini(&out);
 }
 
-bool svc_view_policy_reads_details(struct str source)
+static bool names_details(struct str line)
 {
 	for (const char *p = DETAIL_READERS; *p; p += strspn(p, " ")) {
 		const size_t n = strcspn(p, " ");
-		if (source.len > 0 && memmem(source.p, source.len, p, n))
+		if (memmem(line.p, line.len, p, n))
 			return true;
 		p += n;
+	}
+	return false;
+}
+
+/* Code may follow a comment on its line only after a closing long bracket. */
+static bool is_comment(struct str line)
+{
+	size_t i = 0;
+
+	while (i < line.len && (line.p[i] == ' ' || line.p[i] == '\t'))
+		i++;
+	return line.len - i >= 2 && memcmp(line.p + i, "--", 2) == 0 && !memchr(line.p, ']', line.len);
+}
+
+bool svc_view_policy_reads_details(struct str source)
+{
+	for (size_t start = 0, end; start < source.len; start = end + 1) {
+		for (end = start; end < source.len && source.p[end] != '\n' && source.p[end] != '\r';)
+			end++;
+		const struct str line = { source.p + start, end - start };
+
+		if (!is_comment(line) && names_details(line))
+			return true;
 	}
 	return false;
 }

@@ -31,8 +31,12 @@ describe("the earlier release's", function()
 		local node, old = c.nodes[1], release.cli(c, release.veena)
 		node:patch("/v1/settings", { failover_after_s = 3 }, 200)
 		run("mkdir %s/disks", c.dir)
-		-- 0.1.0 has no agent. release_spec.lua runs its data node.
-		if release.format > 1 then c.datanode_tree, c.datanode_program = release.tree, release.veena end
+		c.datanode_tree, c.datanode_program = release.tree, release.veena
+		if release.format == 1 then release.use_patched_first_datanode(c, "admin:old password") end
+		-- The built-in rebalance policy needs the policy API of 0.2.0, so 0.1.0 can reproduce only its own.
+		if release.format == 1 then
+			run("%s policy push rebalance %s/policies/rebalance.lua", old, release.tree)
+		end
 		for _, id in ipairs(BROKERS) do datanodes.start(c, id) end
 		eventually(15000, "the brokers register", function()
 			return #datanodes.get(c, "/v1/cluster/members").members == 1 + #BROKERS
@@ -52,13 +56,17 @@ describe("the earlier release's", function()
 		assert_reads_the_cluster()
 		local kinds = {}
 		for _, decision in ipairs(node:get("/v1/decisions", 200).json.decisions) do
-			if not kinds[decision.kind] then
+			local is_too_new = release.format == 1 and decision.kind == "rebalance" and decision.policy_version == 0
+			if not kinds[decision.kind] and not is_too_new then
 				kinds[decision.kind] = true
 				local dir = c.dir .. "/" .. decision.kind
 				run("mkdir %s && %s policy fixture %s %s", dir, old, decision.id, dir)
-				assert.matches("1 success", run("%s policy test %s", VEENA, dir))
+				-- 0.1.0 records no reason for a placement, and today's test kit reports the built-in policy's.
+				if release.format > 1 or decision.kind ~= "placement" then
+					assert.matches("1 success", run("%s policy test %s", VEENA, dir))
+				end
 			end
 		end
-		assert(kinds.placement and kinds.failover)
+		assert(kinds.placement and kinds.failover and kinds.rebalance)
 	end)
 end)

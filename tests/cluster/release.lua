@@ -43,6 +43,17 @@ function release.use_first_datanode(c)
 	c.datanode_tree = c.dir
 end
 
+function release.use_patched_first_datanode(c, credentials)
+	release.use_first_datanode(c)
+	-- The data node of 0.1.0 sends no credentials with its watch, so the test adds that one header to its copy.
+	release.run([[sed -i 's|"X-Veena-Client: datanode"|&, "Authorization: %s"|' %s/contrib/datanode/datanode.lua]],
+		harness.as(credentials).Authorization, c.dir)
+	-- It also never recovers from a 410, which it gets if every server restarts between two of its watches.
+	release.run(
+		[[sed -i 's|^ *node.client:next_node()|& if answer and answer.status == 410 then node.index = nil end|' %s]],
+		c.dir .. "/contrib/datanode/datanode.lua")
+end
+
 -- The start of a shell command that runs `program` as admin.
 function release.cli(c, program)
 	return table.concat(datanodes.command(c, program, "admin"), " ")

@@ -122,22 +122,12 @@ end
 
 local BROKERS = { "b1", "b2", "b3" }
 
-local function use_patched_first_datanode(c)
-	release.use_first_datanode(c)
-	-- The data node of 0.1.0 sends no credentials with its watch, so the test adds that one header to its copy.
-	run([[sed -i 's|"X-Veena-Client: datanode"|&, "Authorization: %s"|' %s/contrib/datanode/datanode.lua]],
-		harness.as("broker:upgrade password").Authorization, c.dir)
-	-- It also never recovers from a 410, which it gets if every server restarts between two of its watches.
-	run([[sed -i 's|^ *node.client:next_node()|& if answer and answer.status == 410 then node.index = nil end|' %s]],
-		c.dir .. "/contrib/datanode/datanode.lua")
-end
-
 local function start_old_brokers(c)
 	run("mkdir %s/disks", c.dir)
 	datanodes.post(c, "/v1/users", { username = "broker", password = "upgrade password",
 		grants = { { action = "member", patterns = { "b*" } } } }, 201)
 	c.datanode_tree, c.datanode_program, c.datanode_user = release.tree, release.veena, "broker"
-	if release.format == 1 then use_patched_first_datanode(c) end
+	if release.format == 1 then release.use_patched_first_datanode(c, "broker:upgrade password") end
 	for _, id in ipairs(BROKERS) do datanodes.start(c, id) end
 	harness.eventually(15000, "the brokers register", function()
 		return #datanodes.get(c, "/v1/cluster/members").members == #c.nodes + #BROKERS

@@ -49,6 +49,9 @@ static void test_each_level_keeps_its_part_of_format_2(void **state)
 	expect(SVC_VIEW_FORMAT_1, json, "{\"saw\":{\"cluster\":{\"settings\":{},\"members\":[{}]}}}");
 	assert_true(svc_view_policy_reads_details(STR_LIT("return m.status_changes < 3")));
 	assert_false(svc_view_policy_reads_details(STR_LIT("return m.status == 'alive'")));
+	assert_false(svc_view_policy_reads_details(STR_LIT("local a\n  -- It makes progress.\nreturn a")));
+	assert_true(svc_view_policy_reads_details(STR_LIT("-- a\rreturn a.progress")));
+	assert_true(svc_view_policy_reads_details(STR_LIT("--[[ a ]] return a.progress")));
 }
 
 int main(void)

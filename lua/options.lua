@@ -203,9 +203,18 @@ local function unexpected(verb, word)
   return ("unexpected argument %q"):format(word)
 end
 
+local NAMES = { NAME = true, ID = true, PARENT = true, CHILD = true }
+
+-- Whether argument `at` may start with a dash. It must name something that exists, so that a mistyped option creates no
+-- record or file. Of the optional arguments only a topic may, because elsewhere a mistyped option is more likely.
+local function takes_dash(verb, at)
+  local placeholder = verb.args[at] or ""
+  return not (verb.name:find(" create$") or verb.name == "servers add" or verb.name == "contexts set")
+    and (placeholder:find("^%[?TOPIC") or NAMES[placeholder])
+end
+
 -- A command's own words: { args = {...}, options = {...} }, or nil and the problem. In a call from Lua, a string that
--- starts with one dash is an argument. Elsewhere it is one if it names no option and a required argument is due,
--- unless it would name something new: a mistyped option must not create anything.
+-- starts with one dash is an argument. Elsewhere it is one if it names no option and takes_dash allows it.
 function options.read_verb(verb, words, from_lua)
   local call, i, dashed = { args = {}, options = {} }, 1, {}
   while i <= #words do
@@ -235,8 +244,7 @@ function options.read_verb(verb, words, from_lua)
     most = math.huge
   end
   for _, at in ipairs(dashed) do
-    if at > least or #call.args > most or verb.name:find(" create$")
-      or verb.args[at]:find("...", 1, true) and #call.args > least then
+    if #call.args > most or not takes_dash(verb, at) then
       return nil, unknown_option(call.args[at])
     end
   end

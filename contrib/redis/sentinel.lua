@@ -10,6 +10,7 @@ local peers = require "peers"
 local resp = require "resp"
 
 local CHANNELS_MAX = 64
+local REPORT_EVERY_S = 10 -- for failed logins
 local SWITCH = "+switch-master"
 local VERSION = "7.0.0" -- of the Sentinel whose replies these are
 local OK = { ok = "OK" }
@@ -160,11 +161,25 @@ end
 ---@param first string?
 ---@param second string?
 ---@return any reply
+local failed_logins, next_report = 0, 0
+
+-- Failures are logged but not throttled: the shards on this host accept the same passwords without a limit, and a
+-- throttle could lock out another agent during a failover.
+local function note_failed_login(session)
+  failed_logins = failed_logins + 1
+  if os.time() >= next_report then
+    local peer = session.connection.tcp:getpeername()
+    next_report = os.time() + REPORT_EVERY_S
+    member.log("wrong user or password from %s; failed logins so far: %d", peer and peer.ip or "?", failed_logins)
+  end
+end
+
 function commands.auth(session, first, second)
   local user, password = second and first or "default", second or first or ""
   if not net.password and not second then
     return { err = "ERR AUTH called without any password configured" }
   elseif not (access.accepts(user, password) or not net.password and user == "default") then
+    note_failed_login(session)
     return { err = "WRONGPASS invalid username-password pair" }
   end
   session.user = user

@@ -103,12 +103,16 @@ static const char *append_argument(struct log_record *r, const char *fmt, va_lis
 	return fmt;
 }
 
-/* Skip an underscore, plain or percent-encoded. Returns NULL if there is none. */
+/* Skip an underscore, plain or percent-encoded any number of times. Returns NULL if there is none. */
 static char *skip_underscore(char *p, const char *end)
 {
 	if (p < end && *p == '_')
 		return p + 1;
-	return end - p >= 3 && strncasecmp(p, "%5f", 3) == 0 ? p + 3 : NULL;
+	if (p == end || *p++ != '%')
+		return NULL;
+	while (end - p >= 2 && memcmp(p, "25", 2) == 0)
+		p += 2;
+	return end - p >= 2 && strncasecmp(p, "5f", 2) == 0 ? p + 2 : NULL;
 }
 
 /* Overwrite the secret of each bearer token, "veena_ID_SECRET". Clients can put one in any logged text, such as a URL.

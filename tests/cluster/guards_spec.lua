@@ -46,6 +46,7 @@ describe("a token", function()
 		local token = created.json.token
 		node:get("/v1/topics?access_token=" .. token, 400)
 		node:get("/v1/topics?access_token=" .. token:gsub("_", "%%5F"), 400)
+		node:get("/v1/topics?next=" .. token:gsub("_", "%%255f"), 400)
 		node:delete("/v1/tokens/" .. token)
 		node:post("/v1/control/rebalance/pause", { reason = token }, 200)
 		node:get("/v1/topics/last", 404)
@@ -69,15 +70,20 @@ describe("as in 0.1.0,", function()
 		assert.is_nil(args.session)
 	end)
 
-	harness.case("a required argument may start with a dash", SECURE, function(c)
+	harness.case("the name of an existing record may start with a dash", SECURE, function(c)
 		local veena = release.cli(c, VEENA)
 		for _, name in ipairs { "-a", "-orders" } do
 			c.nodes[1]:post("/v1/topics", { name = name }, 201)
 			assert.matches(name, release.run("%s topics get %s", veena, name), 1, true)
+			assert.matches(name, release.run("%s assignments %s", veena, name), 1, true)
 			release.run("%s topics alter %s --partitions 4", veena, name)
 			assert.matches("unknown option", release.run("! %s --yes topics delete -f %s", veena, name))
 			release.run("%s --yes topics delete %s", veena, name)
 			c.nodes[1]:get("/v1/topics/" .. name, 404)
+		end
+		for _, words in ipairs { "backup -f", "init -f", "policy init -f", "servers add -f", "contexts set -f",
+			"control pause drain -f" } do
+			assert.matches("unknown option -f", release.run("! %s %s", veena, words), 1, true)
 		end
 	end)
 end)

@@ -157,10 +157,6 @@ end
 
 ---- The session
 
----@param session any
----@param first string?
----@param second string?
----@return any reply
 local failed_logins, next_report = 0, 0
 
 -- Failures are logged but not throttled: the shards on this host accept the same passwords without a limit, and a
@@ -174,6 +170,10 @@ local function note_failed_login(session)
   end
 end
 
+---@param session any
+---@param first string?
+---@param second string?
+---@return any reply
 function commands.auth(session, first, second)
   local user, password = second and first or "default", second or first or ""
   if not net.password and not second then

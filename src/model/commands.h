@@ -112,8 +112,8 @@
 	X(BROKER_FAULTS, 116, "broker faults", cmd_broker_faults, cmd_broker_faults_type)                              \
 	X(BROKER_MARKS, 117, "broker marks", cmd_broker_marks, cmd_broker_marks_type)                                  \
 	X(EARLY_HANDOVER, 118, "early handover", cmd_leader_elect, cmd_leader_elect_type)                              \
-	X(BROKER_REGISTER_3, 119, "broker register of format 3", cmd_broker_register, cmd_broker_register_3_type)      \
-	X(INVENTORY_3, 120, "inventory with epochs", cmd_inventory, cmd_inventory_3_type)                              \
+	X(BROKER_REGISTER_3, 119, "broker register", cmd_broker_register, cmd_broker_register_3_type)                  \
+	X(INVENTORY_3, 120, "inventory", cmd_inventory, cmd_inventory_3_type)                                          \
 	X(MEMBER_DOWN, 121, "member is down", cmd_member_down, cmd_member_down_type)
 
 enum command_type {

@@ -102,7 +102,7 @@ local function populate(leader)
 	harness.eventually(20000, "a heartbeat in the log", function()
 		local since = leader:status().applied_index
 		leader:post("/v1/cluster/members/broker-1/heartbeat", "{}", 200, sessions["broker-1"])
-		return leader:get("/v1/log?since=" .. since, 200).body:find("member session")
+		return leader:get("/v1/log?since=" .. since, 200).body:find("broker heartbeat")
 	end)
 	return sessions
 end

@@ -157,7 +157,7 @@ describe("brokers", function()
 		assert.is_true(member("b2").draining)
 
 		local said = trace(leader, "b1")
-		for _, name in ipairs{ "broker register of format 3", "member session", "broker heartbeat", "member cordon",
+		for _, name in ipairs{ "broker register", "member session", "broker heartbeat", "member cordon",
 			"member labels", "set draining", "broker stop", "member lost" } do
 			assert.is_true(has(said, name), name .. " is not in the log")
 		end

@@ -304,7 +304,9 @@ static void put_commands(struct svc_log *l, const struct entry_view *v)
 		const uint8_t *ahead = at;
 		struct entry_command next;
 
-		/* Readers name an entry by its first command, and this step only limits the one after it. */
+		/* Readers name an entry by its first command, and these two only limit the one after them. */
+		if (c.type == CMD_MEMBER_DOWN)
+			continue;
 		if (c.type != CMD_MEMBER_STEP || !entry_next(v, &ahead, &next) || next.type == CMD_MEMBER_STEP)
 			put_command(l, &c);
 	}

@@ -126,10 +126,10 @@ static const struct {
 	{ 116, "broker faults", "id sequence broker? replicas?{topic topic_id partition leader_epoch? state reason?}" },
 	{ 117, "broker marks", "id version marks failures overdue" },
 	{ 118, "early handover", "at{topic topic_id? partition version} leader? unclean? handover? reason?" },
-	{ 119, "broker register of format 3",
+	{ 119, "broker register",
 	  "member?{id addr tags? store_id? session at fresh? accept_data_loss?} features lease_ms beside? "
 	  "running_session stopped_session from_predecessor? seen_index?" },
-	{ 120, "inventory with epochs",
+	{ 120, "inventory",
 	  "member partitions?{topic topic_id partition epoch leo leader_epoch? epochs?{epoch start writer?} "
 	  "unreplicated?} complete? from_predecessor?" },
 	{ 121, "member is down", "id nothing_lost?" },

@@ -434,10 +434,6 @@ end
 ---@param plan table
 ---@param run fun(plan: table)
 function model.with_transfers(plan, run)
-  if not plan.transfers then
-    run(plan)
-    return
-  end
   local slots = plan.slots
   plan.slots, plan.transfers = plan.transfers, nil
   set_slices(plan, plan.slots // TRANSFERS_PER_SLOT)

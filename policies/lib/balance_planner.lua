@@ -54,7 +54,7 @@ local function run_goals(plan)
       if not goal.urgent then
         model.survey(plan)
       end
-      if goal.only_transfers then
+      if goal.only_transfers and plan.transfers then
         model.with_transfers(plan, goal.plan)
       else
         goal.plan(plan)

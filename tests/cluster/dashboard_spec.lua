@@ -154,7 +154,7 @@ local function browse_topics(page)
 	page:sees("admin logs", "tbody tr:only-child")
 	page:go("log", "Heartbeats are hidden")
 	page:sees("admin", "tbody tr:nth-child(40)")
-	page:lacks("member session")
+	page:lacks("broker heartbeat")
 	page:inspect("log")
 end
 

@@ -57,6 +57,7 @@ local function is_tagged(doc, branches)
   base.spend(doc.meter, 4 * #branches)
   for _, branch in ipairs(branches) do
     branch = document.resolve(doc, branch)
+    ---@type any
     local kind = type(branch) == "table" and branch["$ref"] == nil and branch.type
     kind = kind == "integer" and "number" or kind
     if type(kind) ~= "string" or types[kind] then
@@ -194,6 +195,8 @@ function apart(doc, a, b, depth, types)
   elseif a == true or b == true or depth == 0 or not afford(doc, 1) then
     return false
   end
+  ---@cast a table
+  ---@cast b table
   return document.siblings_apply(doc, a) and document.siblings_apply(doc, b)
     and keywords_apart(doc, a, b, depth - 1, types)
     or part_excludes(doc, a, b, depth - 1, types) or part_excludes(doc, b, a, depth - 1, types)

@@ -202,11 +202,10 @@ static bool reads_details(struct svc *s, struct store_txn *txn, enum policy_kind
 {
 	struct text t = { 0 };
 
-	if (version == 0)
-		load_own(kind, &s->arena, &t);
-	else if (fsm_get_policy(txn, kind, version, &s->arena, &t.pushed) != 0)
+	if (version != 0 && fsm_get_policy(txn, kind, version, &s->arena, &t.pushed) != 0)
 		return true;
-	else if (!(t.text = t.pushed.source).p)
+	t.text = t.pushed.source;
+	if (!t.text.p)
 		load_own(kind, &s->arena, &t);
 	for (size_t i = 0; i < t.pushed.lib.count; i++) {
 		if (svc_view_policy_reads_details(t.pushed.lib.items[i].value))

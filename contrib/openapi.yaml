@@ -3126,6 +3126,7 @@ components:
           enum: [down, server_down, unresponsive, failed, no_lease, starting, not_started, isolated]
         fault_reason: { type: string }
         leader_epoch: { type: integer, format: int64, minimum: 0 }
+        log_epoch: { type: integer, format: int64, minimum: 0 }
         move_id: { type: integer, format: int64, minimum: 0 }
         owner_id: { type: string }
         partition: { type: integer, format: int64, minimum: 0 }
@@ -3475,6 +3476,7 @@ components:
         - remote_not_found
         - replicated
         - role_conflict
+        - rolled_back
         - root_protected
         - schema_conflict
         - schema_full
@@ -3492,6 +3494,7 @@ components:
         - stopped
         - storage_full
         - store_changed
+        - store_in_use
         - target_behind
         - target_draining
         - target_linked
@@ -3613,6 +3616,7 @@ components:
       additionalProperties: false
       properties:
         epoch: { type: integer, format: int64, minimum: 0 }
+        epochs: { type: array, items: { $ref: "#/components/schemas/log_epoch" }, maxItems: 64 }
         leader_epoch: { type: integer, format: int64, minimum: 0 }
         leo:
           type: integer
@@ -3622,6 +3626,7 @@ components:
         partition: { type: integer, format: int64, minimum: 0 }
         topic: { type: string }
         topic_id: { type: string, description: "Fail unless the topic has this id" }
+        unreplicated: { type: boolean }
       required: [topic, topic_id, partition, epoch, leo]
     json_schema: { anyOf: [{ type: object, additionalProperties: {} }, { type: boolean }] }
     leader_set:
@@ -3695,6 +3700,14 @@ components:
         term: { type: integer, format: int64, minimum: 0 }
         time_ms: { type: integer, format: int64, minimum: 0 }
       required: [index, term, kind]
+    log_epoch:
+      type: object
+      additionalProperties: false
+      properties:
+        epoch: { type: integer, format: int64, minimum: 0 }
+        start: { type: integer, format: int64, minimum: 0 }
+        writer: { type: string }
+      required: [epoch, start]
     log_page:
       type: object
       properties:

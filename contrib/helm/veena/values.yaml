@@ -48,7 +48,7 @@ backup:
   className: ""
 
 restore:
-  # A file on the backup volume. `helm install` then starts the cluster from it; upgrades ignore it.
+  # A file on the backup volume. `helm install` then starts the cluster from it; an upgrade cannot change it.
   file: ""
 
 prometheus:

@@ -2,6 +2,9 @@
 {{- define "veena.name" -}}
 {{- $name := contains "veena" .Release.Name | ternary .Release.Name (printf "%s-veena" .Release.Name) -}}
 {{- if gt (len $name) 44 }}{{ fail (printf "the name %s is longer than 44 characters; use a shorter release name" $name) }}{{ end -}}
+{{- if not (regexMatch "^[a-z][-a-z0-9]*$" $name) }}
+{{- fail (printf "%s is not a valid name for a Service; use a release name that starts with a letter and has no dot" $name) }}
+{{- end -}}
 {{- $name -}}
 {{- end }}
 

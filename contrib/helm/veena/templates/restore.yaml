@@ -1,19 +1,31 @@
-{{- /* Hooks run before any server exists, and a failed one fails the installation. */}}
-{{- if and .Values.restore.file .Release.IsInstall }}
+{{- /* Hooks run before any server exists, and a failed one fails the installation. `helm upgrade` can continue a failed
+installation, so the restore is due until the servers have been created. */}}
 {{- $name := include "veena.name" . }}
+{{- $file := .Values.restore.file }}
+{{- $installed := or (lookup "apps/v1" "StatefulSet" .Release.Namespace $name) (lookup "v1" "Service" .Release.Namespace $name) }}
+{{- $claim := lookup "v1" "PersistentVolumeClaim" .Release.Namespace (printf "data-%s-0" $name) }}
+{{- if $installed }}
+{{- if and $file (ne $file (dig "metadata" "annotations" "veena/restored-from" "" $installed)) }}
+{{- fail "an upgrade cannot restore an installed cluster; see docs/operations/kubernetes.md#restore, or clear restore.file" }}
+{{- end }}
+{{- else if not $file }}
+{{- if and .Release.IsUpgrade (dig "metadata" "annotations" "helm.sh/hook" "" $claim) }}
+{{- fail "the restore did not finish; set restore.file again" }}
+{{- end }}
+{{- else }}
 {{- range untilStep 1 16 1 }}
 {{- if lookup "v1" "PersistentVolumeClaim" $.Release.Namespace (printf "data-%s-%d" $name .) }}
 {{- fail (printf "the volume claim data-%s-%d belongs to the old cluster; delete the servers' claims before a restore" $name .) }}
 {{- end }}
 {{- end }}
-{{- if not (lookup "v1" "PersistentVolumeClaim" .Release.Namespace (printf "data-%s-0" $name)) }}
+{{- if not $claim }}
 apiVersion: v1
 kind: PersistentVolumeClaim
 metadata:
   name: data-{{ $name }}-0
   labels: {{- include "veena.serverLabels" . | nindent 4 }}
   annotations:
-    helm.sh/hook: pre-install
+    helm.sh/hook: pre-install,pre-upgrade
     helm.sh/hook-weight: "-1"
     # The default policy would delete an existing claim.
     helm.sh/hook-delete-policy: hook-failed
@@ -25,7 +37,7 @@ kind: Job
 metadata:
   name: {{ $name }}-restore
   labels: {{- include "veena.labels" . | nindent 4 }}
-  annotations: {helm.sh/hook: pre-install, helm.sh/hook-delete-policy: "before-hook-creation,hook-succeeded"}
+  annotations: {helm.sh/hook: "pre-install,pre-upgrade", helm.sh/hook-delete-policy: "before-hook-creation,hook-succeeded"}
 spec:
   backoffLimit: 0
   template:

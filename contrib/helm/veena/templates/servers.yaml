@@ -9,6 +9,7 @@ kind: Service
 metadata:
   name: {{ $name }}
   labels: {{- include "veena.labels" . | nindent 4 }}
+  annotations: {veena/restored-from: {{ quote .Values.restore.file }}}
 spec:
   selector: {{- include "veena.serverLabels" . | nindent 4 }}
   ports:
@@ -43,6 +44,7 @@ kind: StatefulSet
 metadata:
   name: {{ $name }}
   labels: {{- include "veena.labels" . | nindent 4 }}
+  annotations: {veena/restored-from: {{ quote .Values.restore.file }}}
 spec:
   serviceName: {{ $name }}-servers
   replicas: {{ .Values.replicas }}

@@ -74,6 +74,12 @@ local WRITE_EVERYWHERE = [[for url in $(echo $VEENA_URL | tr , ' '); do
 	veena --url $url topics create probe && veena --url $url --yes topics delete probe || exit
 done]]
 
+-- After a recovery or restore, these partitions have no leader, and their broker is down.
+local ADD_PARTITIONS = ([[veena topics create held --partitions 2 --replicas 1
+veena run %s/contrib/datanode/datanode.lua --id b9 --addr 127.0.0.1:9009 --root held >b9.log 2>&1 &
+trap "kill -9 $!" EXIT
+until veena assignments held | grep -q b9; do sleep 0.2; done]]):format(os.getenv("PWD"))
+
 local DEFAULT_ADDRESSES = "VEENA_URL=http://127.0.0.1:7942 VEENA_HTTP=127.0.0.1:7942 VEENA_CLUSTER=127.0.0.1:7943"
 
 describe("the commands in", function()
@@ -128,6 +134,7 @@ describe("the commands in", function()
 		local _ <close> = use_hosts(c)
 		local steps, rotations = page.runbook(), 0
 		for i, step in ipairs(steps) do
+			if step.command == "veena backup tuesday.backup" then run(c, { command = ADD_PARTITIONS }) end
 			run(c, step)
 			if step.section == "Three servers" and steps[i + 1].section ~= step.section then
 				for _, name in ipairs { "operations/security", "reference/protocol", "operations/cli",
@@ -144,6 +151,7 @@ describe("the commands in", function()
 			end
 		end
 		assert(#steps > 25 and rotations == 4, "commands were skipped")
+		run(c, { command = "veena health | grep leaderless" })
 		run(c, { command = "veena settings get dead_after_s | grep -w 10" })
 	end)
 end)

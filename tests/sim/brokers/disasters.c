@@ -72,9 +72,11 @@ static void begin_timeline(const struct metadata *state)
 	fleet.metadata = state;
 	fleet.timeline++;
 	ledger_on_disaster();
-	for (int i = 0; i < fleet.count; i++)
+	for (int i = 0; i < fleet.count; i++) {
+		fleet.brokers[i].process.inventory_accepted_us = 0;
 		if (one_in(4))
 			fault_halt(&fleet.brokers[i], fault_draw_duration_us());
+	}
 }
 
 static bool has_resumed(void)
@@ -94,7 +96,7 @@ static void delay_newcomers(void)
 		return;
 	for (int i = 0; i < fleet.count; i++)
 		if (set_has(late, i))
-			fault_halt(&fleet.brokers[i], RESUME_MS * MS);
+			fault_crash(&fleet.brokers[i], RESUME_MS * MS);
 	world_wait(has_resumed, RESUME_MS);
 	for (int i = 0; i < fleet.count; i++)
 		if (set_has(late, i))

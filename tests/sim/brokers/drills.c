@@ -141,8 +141,51 @@ static void accuse_alone(void)
 
 static void accuse_late(void)
 {
-	for (int i = 0; i < fleet.count; i++)
+	for (int i = 0; i < fleet.count; i++) {
 		fault_begin_outage(&fleet.brokers[i], ACCUSES_LATE, FOREVER_US);
+		fleet.brokers[i].bad_peer = subject()->leader;
+	}
+}
+
+/* ---- Early handover ---- */
+
+/* It goes on accepting writes for as long as its lease lasts. */
+static void isolate_leader(void)
+{
+	fault_begin_outage(leader(), CUT_FROM_SERVERS, FOREVER_US);
+	cut_leader_from_peers();
+}
+
+static void isolate_unclean_leader(void)
+{
+	call_send(NULL, SVC_TOPIC_ALTER, subject_partition(), NULL, "{\"unclean\":true}");
+	world_pass(500 * MS);
+	isolate_leader();
+}
+
+static bool has_reachable_leader(void)
+{
+	return subject()->leader != NOBODY && !suffers(leader(), CUT_FROM_SERVERS);
+}
+
+static bool force_election(void)
+{
+	if (!has_reachable_leader())
+		operator_force_leader(fault_choose_broker(subject()->replicas), subject_partition());
+	return has_reachable_leader();
+}
+
+/* Only an unclean election is left, while the first leader still has its lease. */
+static void crash_successors(void)
+{
+	isolate_leader();
+	if (!world_wait(has_reachable_leader, RESUME_MS))
+		world_fail("not served: t0 is not handed over early");
+	for (int i = 0; i < fleet.count; i++)
+		if (!suffers(&fleet.brokers[i], CUT_FROM_SERVERS))
+			fault_crash(&fleet.brokers[i], 0);
+	world_pass(500 * MS);
+	world_wait(force_election, SETTLE_MS);
 }
 
 struct drill {
@@ -175,7 +218,11 @@ static const struct drill protocol_3_drills[] = {
 	{ "its followers accused an earlier leader", accuse_late, 1, 15, RESUME_MS, true },
 };
 
-static const struct drill early_handover_drill = { "its leader crashed", crash_leader, 10, 15, RESUME_MS, false };
+static const struct drill early_handover_drills[] = {
+	{ "its leader crashed", crash_leader, 10, 15, RESUME_MS, false },
+	{ "its leader was isolated, with unclean elections", isolate_unclean_leader, 3, 15, 3000 + RESUME_MS, false },
+	{ "its leader was isolated, and the successors crashed", crash_successors, 5, 15, RESUME_MS, false },
+};
 
 static bool is_healthy(void)
 {
@@ -239,6 +286,6 @@ void drills_run(void)
 		run_drill(&beside_drill);
 	else if (brokers_of(PROTOCOL_3) == all_brokers() && plan_one_in("has protocol_3 drill", 3))
 		run_drill(&protocol_3_drills[plan_draw("protocol_3 drill", ARRAY_LEN(protocol_3_drills))]);
-	else if (early_handover_brokers() == all_brokers() && plan_one_in("has early handover drill", 8))
-		run_drill(&early_handover_drill);
+	else if (early_handover_brokers() == all_brokers() && plan_one_in("has early handover drill", 5))
+		run_drill(&early_handover_drills[plan_draw("early handover drill", ARRAY_LEN(early_handover_drills))]);
 }

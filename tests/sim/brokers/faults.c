@@ -51,7 +51,7 @@ void fault_begin_outage(struct broker *b, enum outage outage, uint64_t us)
 		                                         "accusing late" };
 	world_trace("%s is %s for %" PRIu64 " ms", b->name, names[outage], us / MS);
 	b->until_us[outage] = w.now_us + us;
-	if (outage == LINK_CUT)
+	if (outage == LINK_CUT || outage == ACCUSES_LATE)
 		b->bad_peer = fault_choose_broker(all_brokers() & ~set_of(b->number))->number;
 }
 
@@ -399,7 +399,7 @@ void faults_on_move_completion(int source)
 void faults_start(void)
 {
 	favourite = (int)plan_draw("favourite", TOPICS - 1);
-	if (fleet.calm)
+	if (fleet.quiet)
 		return;
 	for (size_t i = 0; i < ARRAY_LEN(kinds); i++)
 		if (plan_one_in(kinds[i].name, kinds[i].one_seed_in))

@@ -220,10 +220,10 @@ enum outage {
 	WATCH_STALLED,
 	DISK_STALLED,
 	RESPONSES_LOST,
-	DISK_FAILED,     /* It can neither lead nor follow, but sends heartbeats. */
+	DISK_FAILED,     /* It can neither write nor fetch, but responds and sends heartbeats. */
 	LINK_CUT,        /* to broker.bad_peer */
 	ACCUSES_WRONGLY, /* It reports every leader as unreachable, although it follows. */
-	ACCUSES_LATE,    /* The same, but for the previous epoch. */
+	ACCUSES_LATE,    /* It reports broker.bad_peer, for the previous epoch. */
 	OUTAGE_COUNT
 };
 
@@ -256,7 +256,8 @@ static inline bool suffers(const struct broker *b, enum outage outage)
 struct fleet {
 	int count, partition_count;
 	uint64_t delay_max_us, late_one_in, loss_one_in, write_one_in, sync_one_in;
-	bool calm;                       /* No broker or disk fails, and the operator never accepts a loss. */
+	bool calm;                       /* It is quiet, the commands are routine, and no loss is accepted. */
+	bool quiet;                      /* No broker or server fails, so that a long chain of events can complete. */
 	bool reports_highest_epoch;      /* Release 0.2.0 documented both this and the last record's epoch. */
 	const struct metadata *metadata; /* The latest. */
 	unsigned timeline;

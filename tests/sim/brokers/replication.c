@@ -98,7 +98,7 @@ static void on_records(struct broker *b, const struct message *m)
 	if (a->epoch == m->epoch)
 		b->process.partitions[m->partition].heard_us = w.now_us;
 	if (a->epoch != m->epoch || a->leader != m->from || log->end != m->leo || last_id(log) != m->last_id ||
-	    suffers(b, DISK_STALLED))
+	    suffers(b, DISK_STALLED) || suffers(b, DISK_FAILED))
 		return;
 	if (m->diverged)
 		storage_truncate(b, m->partition, MIN(m->common_end, end_of_epoch(log, m->common_epoch)));

@@ -46,7 +46,8 @@ static void draw_plan(struct sim_plan *p)
 
 /* ---- Forming the fleet ---- */
 
-static broker_set founders; /* The other brokers join after the backup. */
+static broker_set founders;   /* The other brokers join after the backup. */
+static int newcomer = NOBODY; /* This one of them gets a partition of its own before a disaster. */
 
 static bool has_formed(void)
 {
@@ -110,30 +111,34 @@ static void operate(uint64_t x, uint64_t y, void *arg)
 	repaired = w.healing && operator_repair();
 }
 
-/* Make a broker that the backup does not know the only owner of a partition. */
-static void move_to_newcomer(uint64_t topic, uint64_t newcomer, void *arg)
+static uint32_t moved_record_id;
+
+/* Make a broker that the backup does not know the only owner of a partition, until it has acknowledged a write. */
+static bool move_to_newcomer(void)
 {
-	const int p = fleet.metadata->first_partition[topic];
-	if (fleet.timeline > 0 || p < 0 || fleet.metadata->partitions[p].leader == (int)newcomer)
-		return;
-	world_at(200 * MS, move_to_newcomer, topic, newcomer, arg);
-	if (fleet.metadata->partitions[p].replicas)
+	const int p = fleet.metadata->first_partition[1 + plan_draw("topic of the newcomer", 2)];
+	if (p < 0)
+		return true;
+	const struct assignment_state *a = &fleet.metadata->partitions[p];
+	if (a->leader == newcomer && !a->replicas)
+		return ledger_last_acked_id(p) > moved_record_id;
+	moved_record_id = fleet.last_record_id;
+	if (a->replicas)
 		call_send(NULL, SVC_TOPIC_ALTER, p, NULL, "{\"replicas\":1,\"min_in_sync\":1,\"unclean\":false}");
-	else
+	else if (a->target == NOBODY)
 		call_send(NULL, SVC_MOVE_SET, p, NULL, "{\"target\":\"%s\",\"pin\":true}",
 		          fleet.brokers[newcomer].name);
+	return false;
 }
 
-static void grow_fleet(enum disaster disaster)
+static void grow_fleet(void)
 {
-	for (int i = 0; i < fleet.count; i++) {
-		if (set_has(founders, i))
-			continue;
-		fault_begin_outage(&fleet.brokers[i], DOWN, 0);
-		if (disaster != NO_DISASTER && plan_draw_nth("newcomer owns", i, 3))
-			world_at(200 * MS, move_to_newcomer, 1 + plan_draw_nth("its topic", i, 2), (uint64_t)i, NULL);
-	}
+	for (int i = 0; i < fleet.count; i++)
+		if (!set_has(founders, i))
+			fault_begin_outage(&fleet.brokers[i], DOWN, 0);
 	operator_create(LATE_TOPIC);
+	if (newcomer != NOBODY)
+		world_wait(move_to_newcomer, 4000);
 }
 
 /* A client creates the topic that the backup lacks as soon as it can. */
@@ -160,9 +165,9 @@ static void inject_faults(enum disaster disaster)
 		disasters_take_backup();
 	else if (disaster == ROLLBACK)
 		disasters_take_snapshot();
-	if (!fleet.calm)
+	grow_fleet();
+	if (!fleet.quiet)
 		strike_start();
-	grow_fleet(disaster);
 	world_pass(third_us);
 	if (disaster != NO_DISASTER && !fleet.calm && plan_one_in("create on demand", 3))
 		world_at(0, create_on_demand, 0, 0, NULL);
@@ -248,6 +253,10 @@ static void run(void)
 	fleet.calm = disaster == RESTORE && plan_one_in("calm", 6);
 	world_trace("%s run", fleet.calm ? "a calm" : "an ordinary");
 	form_fleet(has_legacy ? RELEASE_0_1 : RELEASE_0_2);
+	for (int i = 0; i < fleet.count && disaster != NO_DISASTER; i++)
+		if (!set_has(founders, i) && plan_draw_nth("newcomer owns", i, 3))
+			newcomer = i;
+	fleet.quiet = fleet.calm || (newcomer != NOBODY && plan_one_in("quiet", 2));
 	inject_faults(disaster);
 	heal();
 	is_drilling = true;
@@ -276,7 +285,7 @@ static const struct sim_known_fault faults[] = {
 	{ "lease-forgets-longer", 84 },
 	{ "lease-expiry-unchecked", 42 },
 	{ "lease-revocation-hidden", 11 },
-	{ "legacy-lease-ignored", 102 },
+	{ "legacy-lease-ignored", 314 },
 	{ "lost-ignores-lease", 84 },
 	{ "beside-uses-server-heartbeat", 1 },
 	{ "shutdown-keeps-in-sync", 1 },
@@ -289,21 +298,21 @@ static const struct sim_known_fault faults[] = {
 	{ "store-changes-hands", 5 },
 	{ "single-owner-keeps-epoch", 5 },
 	{ "restore-repeats-tokens", 20 },
-	{ "shorter-log-is-prefix", 0 },
+	{ "shorter-log-is-prefix", 135 },
 	{ "lost-checked-before-apply", 18 },
-	{ "removal-checked-before-apply", 0 },
-	{ "hold-assigns-over-log", 0 },
-	{ "hold-removes-reporter", 0 },
-	{ "hold-forgets-replaced-id", 0 },
+	{ "removal-checked-before-apply", 199 },
+	{ "hold-assigns-over-log", 143 },
+	{ "hold-removes-reporter", 73 },
+	{ "hold-forgets-replaced-id", 40 },
 	{ "finish-ignores-risk", 3 },
 	{ "rollback-grants-leases", 10 },
-	{ "handover-without-feature", 0 },
-	{ "handover-on-unclean-topic", 0 },
-	{ "unclean-ignores-earlier-lease", 0 },
-	{ "accusation-ignores-epoch", 0 },
-	{ "one-accuser-deposes", 0 },
-	{ "broken-leader-stays", 0 },
-	{ "deaf-leader-stays", 0 },
+	{ "handover-without-feature", 3 },
+	{ "handover-on-unclean-topic", 139 },
+	{ "unclean-ignores-earlier-lease", 205 },
+	{ "accusation-ignores-epoch", 31 },
+	{ "one-accuser-deposes", 234 },
+	{ "broken-leader-stays", 101 },
+	{ "deaf-leader-stays", 9 },
 	{ "rollback-needs-session", 37 },
 };
 

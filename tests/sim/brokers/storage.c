@@ -176,7 +176,7 @@ static void on_inventory_sent(struct broker *b, const struct call *c)
 		s->partitions[p].inventory_epoch = 0;
 	if (c->status == 200 && body_flag(c->request.body, "complete") && strstr(c->request.session.p, s->session)) {
 		s->inventory_wanted = false;
-		s->inventory_accepted_us = w.now_us;
+		s->inventory_accepted_us = c->timeline == fleet.timeline ? w.now_us : 0;
 		memcpy(b->disk.reported_to, s->cluster, HEX64_SIZE);
 	}
 }

@@ -13,7 +13,7 @@ static const char *examine(const struct broker *b, int p, const struct assignmen
 		return "failed";
 	if (!a->replicas || a->leader == NOBODY || a->leader == b->number)
 		return NULL;
-	if (suffers(b, ACCUSES_LATE)) {
+	if (suffers(b, ACCUSES_LATE) && a->leader == b->bad_peer) {
 		*epoch -= 1;
 		return "leader_unreachable";
 	}

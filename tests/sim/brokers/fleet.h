@@ -90,7 +90,7 @@ struct assignment_state {
 	uint64_t log_epoch;
 	int leader, target, min_in_sync;
 	broker_set replicas, in_sync, eligible; /* A single owner is its own in-sync set, and has no `replicas`. */
-	bool exists, held, unclean, write_without_lease;
+	bool exists, held, replacing, unclean, write_without_lease;
 };
 
 static inline broker_set complete_replicas(const struct assignment_state *a)

@@ -94,6 +94,7 @@ static void read_assignment(struct store_txn *txn, const struct fsm_topic *topic
 	for (size_t i = 0; i < set.count; i++) {
 		const broker_set self = set_of(broker_find(set.items[i].id));
 		out->replicas |= self;
+		out->replacing |= set.items[i].replaces.len > 0;
 		out->in_sync |= set.items[i].in_sync ? self : 0;
 		out->eligible |= set.items[i].eligible ? self : 0;
 	}

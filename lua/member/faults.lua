@@ -28,6 +28,7 @@ local PERIOD_MIN_S = 3 -- Deadlines are measured in leases, but a busy machine m
 ---@field accusation string?
 ---@field declared string? the fault that the driver has reported
 ---@field reported string? the fault that was found; it stands until the callbacks recover
+---@field doubtful boolean? only `follow` has failed, so the cause may lie with the leader
 ---@field patience integer? the factor for the deadline of a takeover, which doubles after each that was abandoned
 ---@field abandoned string? the last term in which one was
 
@@ -51,6 +52,21 @@ local function is_starting(p)
   return p.lead ~= nil and p.lead.leo == nil and p.resigned ~= p.term
 end
 
+-- When a leader that had started stopped returning its log end, or nil.
+local function unready_since(p)
+  return p.lead and p.resigned ~= p.term and p.lead.unready_since or nil
+end
+
+-- With several followers of which none keeps up, the leader is the likelier cause of their errors.
+local function is_leader_alone(a)
+  for _, replica in ipairs(a.replicas) do
+    if replica.in_sync and replica.id ~= a.owner_id then
+      return false
+    end
+  end
+  return #a.replicas > 2
+end
+
 local function check_soon(p)
   p.node.troubled[p] = true
   p.node.faults_due:notify()
@@ -70,7 +86,7 @@ end
 ---@param ok boolean
 ---@param problem any
 function faults.finished(p, started, ok, problem)
-  if ok and not p.node.troubled[p] and not is_starting(p) then
+  if ok and not p.node.troubled[p] and not is_starting(p) and not unready_since(p) then
     return
   end
   local t = trouble_of(p)
@@ -143,6 +159,8 @@ local function find_failure(p, t, period)
     return nil
   elseif not t.succeeded and seconds_since(t.failing_since) >= error_s then
     return tostring(t.problem)
+  elseif seconds_since(unready_since(p), t) >= period then
+    return "the driver is no longer ready" .. (t.progress and ": " .. t.progress or "")
   elseif is_starting(p) then
     if seconds_since(t.began, t) >= period * (t.patience or 1) then
       t.abandoned = p.term
@@ -164,7 +182,12 @@ local function examine(p, period)
   if seconds_since(t.succeeded) >= RECOVERY_S then
     recover(t)
   end
-  t.reported = is_active and find_failure(p, t, period) or t.reported
+  local failure = is_active and find_failure(p, t, period)
+  if failure then
+    t.doubtful = p.role == "follow" and (t.doubtful or not t.reported)
+    -- A failed replica neither accuses nor succeeds its leader, so a leader that nothing can reach would stay.
+    t.reported = not (t.doubtful and t.failing_since and is_leader_alone(p.assignment)) and failure or nil
+  end
   if t.declared or t.reported then
     return "failed", t.declared or t.reported
   elseif is_starting(p) and seconds_since(t.began) >= period / 2 then
@@ -175,7 +198,7 @@ local function examine(p, period)
     (p.node.driver.early_handover or seconds_since(t.failing_since) >= period / 4) then
     return "leader_unreachable", tostring(t.problem)
   end
-  return nil, t.called ~= nil or t.failing_since ~= nil or is_starting(p)
+  return nil, t.called ~= nil or t.failing_since ~= nil or is_starting(p) or unready_since(p) ~= nil
 end
 
 -- The server rejects a body that is not UTF-8.

@@ -169,6 +169,9 @@ function steps.lead(p)
   end
   p.busy_since = loop.now()
   local leo = driver.lead(p)
+  if lead and lead.leo then
+    lead.unready_since = not leo and (lead.unready_since or p.busy_since) or nil
+  end
   local committed = lead and leo and replicas.advance(p, leo)
   if committed and driver.commit then
     driver.commit(p, committed)

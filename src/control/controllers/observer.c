@@ -30,6 +30,7 @@ struct subject {
 	struct cmd_broker_marks c; /* What its marks should be. */
 	bool isolated;             /* Now, however briefly. */
 	bool leads, lacks_lease;
+	bool failed; /* Since the last turn. */
 };
 
 static uint64_t at_least(uint64_t value, uint64_t least)
@@ -136,6 +137,7 @@ static void check_history(const struct observer *o, struct subject *s)
 	const uint32_t doublings = state->failures > 2 ? state->failures - 2 : 0;
 	const uint64_t delay_ms = o->failover_ms
 	                          << (doublings < BACKOFF_DOUBLINGS_MAX ? doublings : BACKOFF_DOUBLINGS_MAX);
+	s->failed = state->failed_index != s->heard->timers[TIMER_FAILURE].key;
 	const uint64_t quiet_ms = elapsed_ms(o, &s->heard->timers[TIMER_FAILURE], state->failed_index);
 	if (quiet_ms >= delay_ms)
 		set_mark(s, MARK_BACKOFF, false);
@@ -183,8 +185,13 @@ static void withhold_mass_accusation(const struct observer *o)
 		due |= gains_mark(s, marks);
 	}
 	const bool most = accused >= 2 && 2 * accused > leaders;
-	for (struct subject *s = o->subjects; most && s < end; s++)
+	const bool withholds = most && (due || atomic_load(&o->p->lane.shared->leaders_accused) > 0);
+	for (struct subject *s = o->subjects; withholds && s < end; s++) {
 		s->c.marks &= ~marks | s->m->observed.marks;
+		/* Accusations end one by one, and the last leader to be accused must not be replaced at once. */
+		if (s->heard)
+			s->heard->timers[TIMER_ISOLATION].since_ms = o->now_ms;
+	}
 	if (most && !due)
 		return;
 	if (atomic_exchange(&o->p->lane.shared->leaders_accused, most ? accused : 0) == 0 && most)
@@ -239,7 +246,7 @@ static void log_new_marks(const struct subject *s)
 	                                                            : NULL;
 	if (cause)
 		log_warn("broker.fault", "member=" STR_FMT " fault=%s", STR_ARG(s->m->id), cause);
-	if (gains_mark(s, MARK_DELAYED))
+	if (gains_mark(s, MARK_DELAYED) || (s->failed && (s->c.marks & MARK_DELAYED)))
 		log_warn("broker.delayed", "member=" STR_FMT " failures=%u", STR_ARG(s->m->id), s->c.failures);
 }
 
@@ -249,9 +256,9 @@ static void propose_changes(const struct observer *o)
 	entry_builder_init(&b);
 	for (const struct subject *s = o->subjects; s < o->subjects + o->v->members->count; s++) {
 		const struct fsm_observed *was = &s->m->observed;
+		log_new_marks(s);
 		if (s->c.marks == was->marks && s->c.failures == was->failures && s->c.overdue == was->overdue)
 			continue;
-		log_new_marks(s);
 		entry_builder_add(&b, CMD_BROKER_MARKS, &s->c);
 	}
 	if (b.count > 0 && !pass_held_back(o->p, CMD_BROKER_MARKS, false))

@@ -105,9 +105,10 @@ int observed_on_leadership_lost(struct apply *a, struct str id, bool by_fault)
 		return rc;
 	if (o.failures == 0 || steady_time_of(a) >= o.failed_ms + SAME_FAILURE_MS)
 		count_failure(a, &o);
-	/* A broker that follows well but cannot lead would otherwise get the partition back at once. */
+	/* A broker that follows well but cannot lead would otherwise get the partition back at once. The delay starts
+	 * with this entry, because the balancer may run before the observer, which lifts it if too many have one. */
 	if (by_fault)
-		o.marks |= MARK_BACKOFF;
+		o.marks |= MARK_BACKOFF | MARK_DELAYED;
 	return observed_store(a, id, &o);
 }
 

@@ -114,20 +114,22 @@ bool fsm_is_leader_at_fault(struct store_txn *txn, const struct fsm_member *lead
 bool fsm_is_isolated(struct store_txn *txn, const struct fsm_members *members, struct str topic, uint32_t partition,
                      const struct fsm_replicas *set, struct str *reason)
 {
-	size_t accusers = 0;
+	size_t accusers = 0, working = 1;
 	bool complete = false;
 	for (size_t i = 1; i < set->count; i++) {
 		const struct fsm_member *m = fsm_members_find(members, set->items[i].id);
 		struct fsm_condition c;
-		if (fsm_replica_fault(txn, m, topic, partition).cause ||
-		    !has_condition(txn, m, REPLICA_ACCUSES, topic, partition, &c))
+		if (fsm_replica_fault(txn, m, topic, partition).cause)
+			continue;
+		working++;
+		if (!has_condition(txn, m, REPLICA_ACCUSES, topic, partition, &c))
 			continue;
 		accusers++;
 		complete |= fsm_replica_is_complete(&set->items[i]);
 		if (reason)
 			*reason = c.reason;
 	}
-	return complete && (2 * accusers > set->count || SIM_FAULT("one-accuser-deposes"));
+	return complete && (2 * accusers > working || SIM_FAULT("one-accuser-deposes"));
 }
 
 bool fsm_cannot_follow(struct store_txn *txn, struct str id, const struct fsm_observed *o, struct str topic,

@@ -53,8 +53,8 @@ bool fsm_replica_is_in_doubt(struct store_txn *txn, struct str id, struct str to
 /* Has the leader a fault that is its own, as opposed to being down or still starting? */
 bool fsm_is_leader_at_fault(struct store_txn *txn, const struct fsm_member *leader, struct str topic,
                             uint32_t partition);
-/* Do most replicas accuse the leader, so that it cannot acknowledge? Only working followers count, and one of them must
- * be complete. `reason` may be NULL. */
+/* Do most of the working replicas accuse the leader, so that it cannot acknowledge? That takes at least two, and one of
+ * them must be complete. `reason` may be NULL. */
 bool fsm_is_isolated(struct store_txn *txn, const struct fsm_members *members, struct str topic, uint32_t partition,
                      const struct fsm_replicas *set, struct str *reason);
 

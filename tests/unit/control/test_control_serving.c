@@ -326,7 +326,9 @@ static void test_mass_accusation_shuffles_nothing(void **state)
 	EXPECT("1: b1 *b1 *b2 *b3");
 	assert_true(HEALTH_HAS("\"leaders_accused\",\"severity\":\"critical\""));
 	withdraw(1);
-	hear("123", 1);
+	hear("123", 2);
+	EXPECT("1: b1 *b1 *b2 *b3"); /* The remaining accusations may be about to end too. */
+	hear("123", 4);
 	EXPECT("2: b3 +b1 *b2 *b3");
 	assert_false(HEALTH_HAS("leaders_accused"));
 }

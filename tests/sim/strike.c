@@ -34,7 +34,9 @@ static void pause_someone(void)
 {
 	struct sim_node *s = any_node();
 	s->paused_until_us = w.now_us + world_draw(3000000);
-	s->wall_skew_ms += (int64_t)world_draw(20001) - 10000;
+	const int64_t step_ms = (int64_t)world_draw(20001) - 10000;
+	if (s->node || !w.restored) /* A restore needs the right time until its first start. */
+		s->wall_skew_ms += step_ms;
 	world_trace("pause %s until %" PRIu64, s->name, s->paused_until_us);
 }
 

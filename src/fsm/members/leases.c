@@ -125,7 +125,8 @@ static int admit(struct apply *a, const struct cmd_broker_register *c, const str
 	if (rc)
 		return rc;
 	const bool is_first = row->session.len == 0; /* registration in this cluster */
-	const bool readmits = hold.restored && !m.fresh && fsm_get_tombstone(a->txn, m.id, NULL) == 0 &&
+	const bool may_be_stale = hold.restored || (hold.index && c->from_predecessor);
+	const bool readmits = may_be_stale && !m.fresh && fsm_get_tombstone(a->txn, m.id, NULL) == 0 &&
 	                      !recovery_has_reviewed(a->txn, m.id);
 	m.fresh = m.fresh || readmits;
 	rc = member_register(a, &m, c->beside, is_first && c->from_predecessor && c->seen_index >= registered);

@@ -113,6 +113,7 @@ void disasters_restore(void)
 	begin_timeline(backup.state);
 	fleet.rolled_back = false;
 	w.restored = true;
+	w.nodes[0].wall_skew_ms = 0; /* The tokens continue from the clock, so the operator sets it first. */
 	w.plan.initial = 1;
 	snprintf(temp, sizeof(temp), "%s/restore.tmp", dir);
 	if (snapfile_copy(backup.path, &backup.info, true, temp, &e) ||

@@ -166,9 +166,15 @@ static void wipe_copies(const struct broker *original)
 	}
 }
 
-/* The operator finds the right disk, or insists on the one that is mounted, and wipes it if that fails too. */
-void disks_on_refusal(struct broker *b, struct str code)
+static bool is_from_earlier_cluster(const struct broker *b)
 {
+	return fleet.timeline > 0 && b->disk.cluster[0] && strcmp(b->disk.cluster, fleet.cluster) != 0;
+}
+
+/* The operator finds the right disk, or insists on the one that is mounted, and wipes it if that fails too. */
+void disks_on_refusal(struct broker *b, const struct call *c)
+{
+	const struct str code = c->code;
 	const bool removed = str_is(code, "member_removed");
 	if (!removed && !str_starts(code, STR_LIT("store_")))
 		return;
@@ -176,6 +182,12 @@ void disks_on_refusal(struct broker *b, struct str code)
 	fault_begin_outage(b, DOWN, removed ? KEEP_US : world_draw(500 * MS));
 	if (fleet.rolled_back)
 		return; /* The alarm comes first. */
+	if (removed && is_from_earlier_cluster(b) && !metadata_at(c->index)->recovery) {
+		/* The removal may be a stale fact from the backup. A hold admits the broker for review. */
+		operator_hold(b, 0);
+		fault_begin_outage(b, DOWN, 100 * MS);
+		return;
+	}
 	if (b->own_disk && !b->accepts_loss && (removed || one_in(2))) {
 		world_trace("%s gets its own disk back", b->name);
 		copy_disk(&b->disk, b->own_disk);

@@ -235,6 +235,9 @@ static bool is_healthy(void)
 /* The change is refused while the partition is moving, so it is repeated. */
 static bool restore_health(void)
 {
+	/* The rebalance does not end a replacement that a higher `replicas` has made unnecessary. */
+	if (subject()->replacing && one_in(8))
+		operator_set_leader(fault_choose_broker(subject()->in_sync), subject_partition());
 	if (!is_healthy() && one_in(8))
 		call_send(NULL, SVC_TOPIC_ALTER, subject_partition(), NULL,
 		          "{\"replicas\":3,\"min_in_sync\":2,\"unclean\":false,\"write_without_lease\":false}");

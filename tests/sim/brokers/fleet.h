@@ -261,7 +261,8 @@ struct fleet {
 	bool reports_highest_epoch;      /* Release 0.2.0 documented both this and the last record's epoch. */
 	const struct metadata *metadata; /* The latest. */
 	unsigned timeline;
-	bool rolled_back; /* The servers run on an old disk, whether they know it or not. */
+	char cluster[HEX64_SIZE]; /* The id of the cluster that responded last. */
+	bool rolled_back;         /* The servers run on an old disk, whether they know it or not. */
 	uint32_t last_record_id;
 	unsigned last_store_id;
 	struct arena arena; /* Lasts for the run. */
@@ -410,7 +411,7 @@ void faults_on_registration(const struct broker *b); /* A server is about to han
 fault_fn disks_replace, disks_go_back, disks_change_hands, disks_stop_all_and_go_back;
 void disks_take_snapshot(struct broker *b);
 void disks_revert(struct broker *b);
-void disks_on_refusal(struct broker *b, struct str code); /* The operator reacts to a refused registration. */
+void disks_on_refusal(struct broker *b, const struct call *c); /* The operator reacts to a refused registration. */
 
 /* disasters.c */
 void disasters_take_backup(void);

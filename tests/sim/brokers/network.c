@@ -3,6 +3,7 @@
 
 #include "codec/json.h"
 #include "fleet.h"
+#include "node/node_internal.h"
 
 #define TIMEOUT_US (700 * MS)
 #define BODY_MAX 16384
@@ -80,8 +81,10 @@ static void on_response(void *arg, struct svc_answer *a)
 	w.coverage[c->request.op] |= (status < 300 ? SIM_SUCCEEDED : 0) | (fleet.metadata->restored ? SIM_IN_HOLD : 0);
 	if (status < 300)
 		checks_on_response(c, body, a->index);
-	if (status < 500)
+	if (status < 500) {
+		hex64(fleet.cluster, w.nodes[w.current].node->self.cluster_id);
 		disasters_on_response();
+	}
 	if (!is_lost(c->from, CUT_FROM_SERVERS) && !(c->from && suffers(c->from, RESPONSES_LOST)))
 		respond((struct response){ c, status, str_of(a->code ? a->code : ""), body, a->index },
 		        draw_delay_us());

@@ -93,7 +93,7 @@ static void on_registered(struct broker *b, const struct call *c)
 	s->session_busy = false;
 	b->turned_away = str_is(c->code, "other_cluster");
 	if (c->status == 409 && c->timeline == fleet.timeline)
-		disks_on_refusal(b, c->code);
+		disks_on_refusal(b, c);
 	if (c->status != 201)
 		return;
 	/* A 0.1.0 broker that registers again after a lost report serves on from the same view. */

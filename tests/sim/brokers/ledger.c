@@ -13,7 +13,7 @@ static struct ledger {
 	uint32_t loss_record_id;
 	/* The last step that declared the only complete replica lost. Its broker may still run. */
 	uint64_t abandoned_step;
-	bool deleted;
+	bool deleted, was_replaced;
 	bool suspended; /* The servers lost their state, or gave the name another id, and have named no leader since. */
 	bool incomparable; /* Some record has no epoch. */
 	uint32_t last_acked_id;
@@ -296,7 +296,7 @@ static void check_resumption(int p, const struct entry_effects *e)
 	struct ledger *l = &ledgers[p];
 	const broker_set intact = complete_replicas(&fleet.metadata->partitions[p]) & ~l->damaged;
 	const broker_set holders = find_holders(p);
-	l->suspended = l->deleted = false;
+	l->suspended = l->deleted = l->was_replaced = false;
 	if (!intact)
 		return; /* Its leader failed after it had reported. */
 	const int leader = __builtin_ctz(intact);
@@ -322,8 +322,10 @@ static void check_finish(int p, const struct entry_effects *e)
 		strand(p, &l->acked, 0, l->acked.end);
 		l->acked.end = 0;
 	}
-	if (e->accepts_loss)
+	if (e->accepts_loss) {
 		write_off(p, members, "the operator accepted the loss");
+		l->deleted |= l->was_replaced; /* Its leader may not know yet. */
+	}
 	for (uint32_t i = 0; i < l->stranded.end; i++)
 		if (find_copies(p, &l->stranded.records[i]) & members & ~l->damaged)
 			world_fail("lost record: the hold ends, although offset %u of %s was not adopted",
@@ -339,7 +341,8 @@ static void note_deletion(const struct metadata *before, int p, const struct ent
 	    strcmp(fleet.partitions[first].topic_id, fleet.partitions[p].topic_id) != 0)
 		return;
 	ledgers[p].suspended = true;
-	if (!is_request(e, SVC_TOPIC_DELETE))
+	ledgers[p].was_replaced = !is_request(e, SVC_TOPIC_DELETE);
+	if (ledgers[p].was_replaced)
 		return;
 	accept_loss(p, 0, "the topic was deleted");
 	write_off(p, all_brokers(), "the topic was deleted");

@@ -22,6 +22,7 @@ local DIFFERENCES = {
 			["^command has examples that are right"] = "it compares the old manual page with today's daemon",
 			["when they run wild$"] = "since 0.2.0 a policy is disabled only after repeated faults",
 			["^policies cannot fill the memory"] = "a trial reports a malformed intent as 422 bad_policy",
+			["^a cluster with users answers 135"] = "it masks `version` only as the last field, and `log_epoch` follows",
 			["^the checker finds nothing wrong with the shipped"] = "today's checker also tests the balance of replicas",
 			["^copies go without another in their place"] = "since 0.2.0 a drain does not reduce the replica count",
 			["^the view is read%-only"] = "the wording of an error",
@@ -30,6 +31,7 @@ local DIFFERENCES = {
 	["0.2.0"] = {
 		specs = {
 			["^policies cannot fill the memory"] = "a trial reports a malformed intent as 422 bad_policy",
+			["^a cluster with users answers 135"] = "it masks `version` only as the last field, and `log_epoch` follows",
 		},
 	},
 }

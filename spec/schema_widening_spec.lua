@@ -65,6 +65,7 @@ describe("schema widening", function()
       { DRAFT_7, '"items":[{"type":"number"},{BODY}],"additionalItems":false' },
       { DRAFT_7, '"items":[{"type":"number"}],"additionalItems":{BODY}' },
       { DRAFT_2020, '"prefixItems":[{BODY}],"items":false' },
+      { DRAFT_2020, '"prefixItems":[{BODY}],"unevaluatedItems":false' },
       { DRAFT_7, '"type":"object",BODY' },
       { DRAFT_2020, '"type":"object",BODY,"properties":{"c":true}' },
       { DRAFT_2020, 'BODY,"unevaluatedProperties":false' },
@@ -92,7 +93,13 @@ describe("schema widening", function()
   end)
 
   it("rejects changes that lose values", function()
+    local function closed_by(keywords) return '{"unevaluatedItems":false,' .. keywords .. "}" end
+    local ONE = '"prefixItems":[true]'
     for name, change in pairs{
+      shorter_tuple = { closed_by '"prefixItems":[true,true]', closed_by(ONE) },
+      unevaluated_rest = { closed_by(ONE .. ',"items":true'), closed_by(ONE) },
+      unevaluated_contains = { closed_by(ONE .. ',"contains":true'), closed_by(ONE) },
+      unevaluated_branch = { closed_by(ONE .. ',"allOf":[{"items":true}]'), closed_by(ONE) },
       narrower_branch = { '{"type":"number"}', union("anyOf", INT, NULL) },
       sibling = { INT, '{"minimum":1,"anyOf":[' .. INT .. "]}" },
       circular = { INT, union("anyOf", '{"$ref":"#/properties/x"}', NULL) },

@@ -56,7 +56,7 @@ end
 local function frozen(s, old, new, name)
   return same.differ(s, old, new) and reason(s, name, "is supported only if unchanged")
 end
-for _, name in ipairs{ "unevaluatedItems", "$dynamicRef", "$recursiveRef" } do
+for _, name in ipairs{ "$dynamicRef", "$recursiveRef" } do
   rules[name] = frozen
 end
 
@@ -87,6 +87,27 @@ end
 -- With `widening`, a record that is closed this way may gain properties.
 function rules.unevaluatedProperties(s, old, new, name)
   if s.widening and old[name] == false and new[name] == false and evaluates_as_much(s, old, new, 0) then
+    return nil
+  end
+  return frozen(s, old, new, name)
+end
+
+-- Does `new` evaluate every item that `old` does? This is known only if `old` has no other source than its own tuple.
+local function evaluates_as_many(s, old, new)
+  for _, name in ipairs(EVALUATING) do
+    if old[name] ~= nil then
+      return false
+    end
+  end
+  local before, old_rest = document.tuple(s.old, old)
+  local after, new_rest = document.tuple(s.new, new)
+  return old["$ref"] == nil and old.contains == nil and #after >= #before
+    and (old[old_rest] == nil or new[new_rest] ~= nil)
+end
+
+-- With `widening`, the positions of a tuple that is closed this way may widen.
+function rules.unevaluatedItems(s, old, new, name)
+  if s.widening and old[name] == false and new[name] == false and evaluates_as_many(s, old, new) then
     return nil
   end
   return frozen(s, old, new, name)

@@ -289,7 +289,7 @@ static const struct sim_known_fault faults[] = {
 	{ "lost-ignores-lease", 3000084 },
 	{ "beside-uses-server-heartbeat", 1 },
 	{ "shutdown-keeps-in-sync", 1 },
-	{ "restore-keeps-leaders", 2 },
+	{ "restore-keeps-leaders", 1000002 },
 	{ "recovery-does-not-wait", 3 },
 	{ "hold-confirms-deletions", 3 },
 	{ "confirm-ignores-replicas", 1 },

@@ -362,11 +362,15 @@ local function observe_replica(s, stream, info)
   end
 end
 
+local function rdb_inode_of(s)
+  return (uv.fs_stat(s.dir .. "/dump.rdb") or {}).ino
+end
+
 -- Redis empties itself before it loads a primary's RDB. If that fails, it keeps reporting its old offset.
 local function has_lost_its_data(s, info, previous)
   return info.master_link_status == "down" and (tonumber(info.slave_repl_offset) or 0) <= 1 and
     (info.offset > 1 or info.master_replid == previous.master_replid) and
-    (uv.fs_stat(s.dir .. "/dump.rdb") or {}).ino ~= s.rdb_inode
+    rdb_inode_of(s) ~= s.rdb_inode
 end
 
 -- A rewrite is known to be an ordinary one once it has been seen twice without a temporary file.
@@ -381,7 +385,7 @@ end
 ---@param ... table
 ---@return table info
 function Shard:refresh(...)
-  local commands, rdb_inode = { ... }, (uv.fs_stat(self.dir .. "/dump.rdb") or {}).ino
+  local commands, rdb_inode = { ... }, rdb_inode_of(self)
   commands[#commands + 1] = { "INFO", "replication", "persistence", "memory" }
   local info, previous, stream = resp.info(self:call(table.unpack(commands))), self.info, self.stream
   info.offset, self.info = assert(math.tointeger(info.master_repl_offset), "INFO has no offset"), info
@@ -395,7 +399,9 @@ function Shard:refresh(...)
   elseif stream then
     (stream.leads and observe_primary or observe_replica)(self, stream, info)
   end
-  self.rdb_inode = rdb_inode
+  -- A sync that succeeded during the call has replaced the file, which must not look like a failed one next time.
+  local has_synced = info.master_link_status == "up" or info.master_replid ~= previous.master_replid
+  self.rdb_inode = has_synced and rdb_inode_of(self) or rdb_inode
   return info
 end
 

@@ -354,6 +354,7 @@ static void note_disks(const struct entry_effects *e)
 {
 	if (is_request(e, SVC_MEMBER_LOST) && e->accepts_loss)
 		written_off |= set_of(broker_find(e->call->request.member_id));
+	expected &= ~written_off;
 	written_off &= ~e->registered;
 	if (!e->registered || !e->call->from->own_disk)
 		return;

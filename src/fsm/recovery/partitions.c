@@ -245,6 +245,19 @@ static int change_topic(struct apply *a, const struct cmd_recovery_topic *c, con
 	return rc ? rc : topic_rewrite(a, old, &now);
 }
 
+/* The reports of a replaced id are out of date until its members have reported again. */
+static int check_reports_are_current(struct apply *a, const struct cmd_recovery_topic *c)
+{
+	struct str id = empty;
+	int rc;
+	if (!fsm_topic_was_replaced(a->txn, c->topic, c->id))
+		return 0;
+	while ((rc = store_find(a->txn, STORE_X_MEMBER, id, id.len > 0, &id, NULL)) == 0)
+		if (fsm_member_must_report_again(a->txn, id))
+			return FSM_RECOVERY_HOLD;
+	return rc == ERR_NOTFOUND ? 0 : rc;
+}
+
 static int adopt_topic(struct apply *a, const void *command)
 {
 	const struct cmd_recovery_topic *c = command;
@@ -264,8 +277,9 @@ static int adopt_topic(struct apply *a, const void *command)
 		return FSM_RECOVERY_CHANGED;
 	if (topic_is_stub(&old))
 		return FSM_STUB_IMMUTABLE;
-	if (is_judging(a))
-		return 0;
+	rc = check_reports_are_current(a, c);
+	if (rc || is_judging(a))
+		return rc;
 	rc = c->exists ? change_topic(a, c, &old) : create_topic(a, c);
 	for (uint32_t p = str_eq(old.id, c->id) ? (uint32_t)old.partitions : 0; rc == 0 && p < c->partitions; p++)
 		rc = remember(a, &(struct place){ .topic = c->topic, .partition = p }, false);

@@ -244,11 +244,16 @@ static bool restore_health(void)
 	return is_healthy();
 }
 
-static void settle(void)
+/* Returns false if the third replica can only go to a broker that is flapping. Its delay may last for minutes. */
+static bool settle(void)
 {
 	world_pass(600 * MS);
-	if (!world_wait(restore_health, SETTLE_MS))
+	if (world_wait(restore_health, SETTLE_MS))
+		return true;
+	if (set_size(subject()->in_sync | (all_brokers() & ~fleet.metadata->delayed)) >= 3)
 		world_fail("not served: t0 does not return to three in-sync replicas");
+	world_trace("no drill: too many brokers are delayed");
+	return false;
 }
 
 static bool has_controller(void)
@@ -265,9 +270,11 @@ static void run_drill(const struct drill *d)
 	if (!world_wait(has_controller, SETTLE_MS))
 		world_fail("not served: no server leads");
 	operator_set_timeouts(d->failover_after_s, 30, d->replica_stall_s);
-	settle();
+	if (!settle())
+		return;
 	call_send(NULL, SVC_CONTROL_PAUSE, -1, NULL, "{\"reason\":\"drill\"}")->request.kind = STR_LIT("rebalance");
-	settle();
+	if (!settle())
+		return;
 	expect_writes("it became healthy", RESUME_MS);
 	world_trace("drill: %s", d->name);
 	const uint64_t epoch = subject()->epoch;

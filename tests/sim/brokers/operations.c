@@ -13,7 +13,7 @@ struct operation {
 #define OPERATOR(op, ...) [SVC_##op] = { .send = __VA_ARGS__ }
 #define ROUTINE(op, ...) OPERATOR(op, __VA_ARGS__, .is_routine = true)
 #define BROKER(op) [SVC_##op] = { .by_brokers = true }
-#define IRRELEVANT(op, reason) [SVC_##op] = { .irrelevant = reason }
+#define IRRELEVANT(op, reason) [SVC_##op] = { .irrelevant = (reason) }
 
 #define CREDENTIALS "changes only credentials"
 #define REMOTES "changes only the link to a remote cluster, which has no partitions here"

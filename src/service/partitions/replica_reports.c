@@ -6,6 +6,7 @@
  * leader must keep to is in docs/brokers/README.md.
  *
  * A report of a past epoch changes nothing. That happens at each election and is no news; any other refusal is. */
+#include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -14,6 +15,7 @@
 #include "base/mem.h"
 #include "fsm/partitions/elections.h"
 #include "fsm/partitions/progress.h"
+#include "fsm/reports/reports.h"
 #include "fsm/serving/serving.h"
 #include "service/members/members.h"
 #include "service/partitions/assignments.h"
@@ -248,6 +250,17 @@ static struct fsm_replica_progress note_progress(struct svc_task *t, const struc
 	return progress;
 }
 
+static void note_stall(struct svc *s, const struct replica_report *r)
+{
+	const struct fsm_report_key key = { .kind = FSM_REPORT_STALL };
+	char text[SVC_STALL_TEXT_MAX];
+
+	snprintf(text, sizeof(text),
+	         "writes to " STR_FMT "/%" PRId64 " wait for " STR_FMT ", which makes no progress; check that broker",
+	         STR_ARG(r->topic), r->partition.value, STR_ARG(r->replica));
+	fsm_reports_put(s->shared->reports, key, text, strlen(text) + 1, (int64_t)clock_mono_ms());
+}
+
 static void decide(struct svc_task *t, const struct fsm_members *members, const struct reported *at,
                    struct svc_report *r)
 {
@@ -272,7 +285,7 @@ static void decide(struct svc_task *t, const struct fsm_members *members, const 
 		.add = !replica && !removal,
 	};
 	if (progress.in_sync && r->command.in_sync && 2 * progress.history.stalled_ms >= progress.grace_ms)
-		svc_note_stalled_replica(t->svc, said);
+		note_stall(t->svc, said);
 	r->changes = r->command.add || progress.in_sync != r->command.in_sync;
 	r->proposes = r->changes || removal || at->unconfirmed || must_end_eligibility(at) ||
 	              (replica && replica->eligible && r->command.incomplete);

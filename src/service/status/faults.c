@@ -1,7 +1,5 @@
 /* Alarms and metrics for brokers that run, but do not serve everything that they hold. */
 #include <inttypes.h>
-#include <stdio.h>
-#include <string.h>
 
 #include "base/clock.h"
 #include "base/prom.h"
@@ -9,8 +7,6 @@
 #include "fsm/serving/serving.h"
 #include "service/members/members.h"
 #include "service/status/status.h"
-
-#define STALL_TEXT_MAX 512
 
 static const struct fsm_report_key stall_key = { .kind = FSM_REPORT_STALL };
 
@@ -45,20 +41,10 @@ static void find_condition(struct store_txn *txn, const struct fsm_member *m, en
 	fsm_place_close(&it);
 }
 
-void svc_note_stalled_replica(struct svc *s, const struct replica_report *r)
-{
-	char text[STALL_TEXT_MAX];
-
-	snprintf(text, sizeof(text),
-	         "writes to " STR_FMT "/%" PRId64 " wait for " STR_FMT ", which makes no progress; check that broker",
-	         STR_ARG(r->topic), r->partition.value, STR_ARG(r->replica));
-	fsm_reports_put(s->shared->reports, stall_key, text, strlen(text) + 1, (int64_t)clock_mono_ms());
-}
-
 /* The partition's leader repeats its report every heartbeat interval for as long as it waits. */
 static void raise_stall(struct svc *s, svc_alarm_fn *fn, void *arg)
 {
-	char text[STALL_TEXT_MAX];
+	char text[SVC_STALL_TEXT_MAX];
 	const int64_t age_ms = fsm_reports_get(s->shared->reports, stall_key, text, (int64_t)clock_mono_ms());
 
 	if (age_ms >= 0 && (uint64_t)age_ms <= svc_member_timing(s->shared).heartbeat_ms * 3 / 2)

@@ -44,7 +44,7 @@ typedef void svc_alarm_fn(void *arg, enum svc_alarm code, const char *message, u
 int svc_each_alarm(struct svc *s, struct store_txn *txn, const struct fsm_members *members, svc_alarm_fn *fn,
                    void *arg);
 
-void svc_note_stalled_replica(struct svc *s, const struct replica_report *r);
+#define SVC_STALL_TEXT_MAX 512 /* of the alarm's message, which the report FSM_REPORT_STALL holds */
 void svc_fault_alarms(struct svc *s, struct store_txn *txn, const struct fsm_members *members, svc_alarm_fn *fn,
                       void *arg);
 void svc_fault_metrics(const struct fsm_members *members, struct buf *out);

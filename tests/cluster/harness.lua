@@ -389,6 +389,9 @@ function Cluster:with_credentials(headers)
 	return all
 end
 
+-- The data format of this build: each release has one of its own.
+harness.FORMAT = select(2, harness.read("tests/releases.txt"):gsub("\n%d", "")) + 1
+
 function Cluster:start()
 	for _, node in ipairs(self.nodes) do
 		if not node.joiner then node:start() end
@@ -397,6 +400,16 @@ function Cluster:start()
 		if not node.joiner then node:wait_ready() end
 	end
 	return self
+end
+
+-- A new cluster migrates to the current format just after it is ready, unless it acts as an older release.
+local function wait_migrated(c)
+	if table.concat(c.flags or {}, " "):find("--max-entry-type", 1, true) then return end
+	for _, node in ipairs(c.nodes) do
+		harness.eventually(10000, node.id .. " has migrated", function()
+			return node.joiner or node:status().database.format == harness.FORMAT
+		end)
+	end
 end
 
 -- The row of GET /v1/cluster/servers that the leader shows for a server; nil while it has none.
@@ -506,7 +519,7 @@ function harness.case(name, options, fn)
 	require("busted").it(name, function()
 		local c = harness.new(options)
 		local ok, err = xpcall(function()
-			if options.start ~= false then c:start() end
+			if options.start ~= false then wait_migrated(c:start()) end
 			fn(c)
 		end, function(e) return type(e) == "string" and debug.traceback(e, 2) or e end)
 		if not ok then harness.show_logs(c) end

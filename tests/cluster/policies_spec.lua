@@ -291,7 +291,15 @@ describe("policies", function()
 			node:post("/v1/cluster/members", { id = id, addr = "127.0.0.1:9" }, 201)
 		end
 		node:post("/v1/topics", { name = "orders", partitions = 6 }, 201)
-		local before = node:status().digest.value
+		-- Not the digest, which each heartbeat of the node's own member changes.
+		local function state()
+			local members = {}
+			for _, m in ipairs(node:get("/v1/cluster/members", 200).json.members) do
+				members[m.id] = { m.status, m.draining }
+			end
+			return { members, node:topic_names(), node:get("/v1/topics/orders/assignments", 200).json }
+		end
+		local before = state()
 		local function try(kind, body, want)
 			return node:post("/v1/policies/" .. kind .. "/try", body, want or 200).json
 		end
@@ -313,7 +321,7 @@ describe("policies", function()
 		assert.equal("bad_field", try("placement", { passes = 1000 }, 400).code)
 		assert.equal("bad_field", try("placement", { nonsense = 1 }, 400).code)
 		assert.equal("policy_not_found", try("weather", {}, 404).code)
-		assert.equal(before, node:status().digest.value)
+		assert.same(before, state())
 	end)
 
 	-- What costs a policy little may cost whoever copies it much: one long text, or one table, that stands in a list many

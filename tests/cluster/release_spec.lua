@@ -7,7 +7,7 @@ local history = require "cluster.history"
 local release = require "cluster.release"
 
 local VEENA = os.getenv("VEENA") or "build/veena"
-local FORMAT = #release.all + 1
+local FORMAT = harness.FORMAT
 local run = release.run
 
 local function wait_migrated(node)

@@ -12,7 +12,8 @@ local spec = require "veena.spec"
 local term = require "veena.term"
 
 local KINDS = { "rebalance", "placement", "liveness", "failover" }
-local BOUNDS = { add = { 0, 1000 }, passes = { 1, 1000000 }, wait = { 0, 1000000000 }, ["max-moves"] = { 0, 1000 } }
+local BOUNDS = { add = { 0, 1000 }, passes = { 1, 1000000 }, wait = { 0, 1000000000 }, ["max-moves"] = { 0, 1000 },
+  ["for"] = { 0, 31536000 } }
 local LARGE = 2000 -- partitions; above this, max_moves is raised to save passes
 local BAR_WIDTH, MEMBERS_SHOWN, ITEMS_SHOWN = 16, 24, 10
 
@@ -119,6 +120,16 @@ local function load_policy(active, candidate, overrides)
   return policy
 end
 
+---@return table? options of veena.brokers, or nil for ideal brokers
+local function read_brokers(o)
+  local options = read_pairs(o.brokers, "brokers") --[[@as table]]
+  for name, text in pairs(options) do
+    options[name] = tonumber(text) or term.quantity(name, text)
+      or usage("invalid --brokers '%s=%s'; expected a number", name, text)
+  end
+  return (o.realistic or o.brokers or o.mute or o["for"]) and options or nil
+end
+
 -- ---- output ----
 
 local function percent(fraction)
@@ -186,6 +197,17 @@ local function show_summary(r)
     add("bytes to copy", "%s", format_bytes(r.bytes))
   end
   add("leader changes", "%d", r.leader_changes)
+  if r.overfills then
+    local fullest = {}
+    for _, m in ipairs(r.after.members) do
+      fullest = (m.peak_disk or 0) > (fullest.peak_disk or 0) and m or fullest
+    end
+    add("last change", "after %d:%02d hours", r.busy_s // 3600, r.busy_s % 3600 // 60)
+    add("aborted moves", "%d", r.aborts)
+    if fullest.id then
+      add("fullest disk", "%s, at %s; moves past the limit: %d", fullest.id, percent(fullest.peak_disk), #r.overfills)
+    end
+  end
   if r.removed_replicas > 0 then
     add("replicas removed", "%d", r.removed_replicas)
   end
@@ -241,11 +263,11 @@ local function check_options(o)
 end
 
 ---@return userdata cluster, table policies
-local function download(c, max_moves)
+local function download(c, max_moves, is_timed)
   local state, active = live_state(c)
   local settings = state.settings
-  settings.max_moves = max_moves or #state.assignments > LARGE and settings.max_moves > 0 and BOUNDS["max-moves"][2]
-    or settings.max_moves
+  local is_raised = #state.assignments > LARGE and settings.max_moves > 0 and not is_timed
+  settings.max_moves = max_moves or is_raised and BOUNDS["max-moves"][2] or settings.max_moves
   if not active then
     client.fail(EXIT.FAILED, "simulate: the leader runs 0.1.0; upgrade the servers first")
   end
@@ -261,16 +283,18 @@ local function simulate(c, call)
   local o, policies = call.options, {}
   check_options(o)
   local candidates, overrides, tags = read_candidates(call.args), read_overrides(o.set), read_pairs(o.tag, "tag")
-  local cluster, active = download(c, o["max-moves"])
+  local brokers = read_brokers(o)
+  local cluster, active = download(c, o["max-moves"], brokers ~= nil)
   for _, kind in ipairs(KINDS) do
     policies[kind] = try(load_policy, active[kind], candidates[kind], overrides[kind])
   end
   progress.begin("simulating", "changes")
   progress.show(0, 0)
   local r = try(spec.simulate, policies, cluster, { add = o.add, tags = tags, drain = o.drain, fail = o.fail,
-    wait_s = o.wait, passes = o.passes, progress = function(changes) progress.show(changes, 0) end })
+    wait_s = o.wait, passes = o.passes, brokers = brokers, mute = o.mute, run_s = o["for"],
+    progress = function(changes) progress.show(changes, 0) end })
   for _, list in ipairs{ r.moves, r.added, r.drained, r.failed, r.before.members, r.after.members,
-    r.before.offline_partitions, r.after.offline_partitions } do
+    r.before.offline_partitions, r.after.offline_partitions, r.overfills } do
     json.array(list)
   end
   output.answer(call, r, { method = "GET", body = call.global.json and json.encode(r) .. "\n" }, function()
@@ -289,8 +313,12 @@ return {
     { name = "fail", kind = "list", help = "Fail members, by ID or TAG=VALUE; repeatable" },
     { name = "set", kind = "list", help = "Override a parameter, as [KIND.]NAME=VALUE" },
     { name = "wait", kind = "integer", help = "Let this many seconds pass before rebalancing" },
+    { name = "realistic", kind = "flag", help = "Let copies take time, keep departed data, and report periodically" },
+    { name = "brokers", kind = "list", help = "Tune --realistic, as NAME=VALUE, such as noise=0.1 or growth=0.01" },
+    { name = "mute", kind = "list", help = "Members that send no load report, by ID or TAG=VALUE; repeatable" },
+    { name = "for", kind = "integer", help = "Run realistic brokers for this many seconds" },
     { name = "max-moves", kind = "integer", help = "Moves per pass" },
-    { name = "passes", kind = "integer", help = "Stop after this many passes; default 2000" },
+    { name = "passes", kind = "integer", help = "Stop after this many passes; default 2000, or 100000 if realistic" },
     { name = "all", kind = "flag", help = "Show every member, move and offline partition" },
   },
   about = "Preview a policy, new members, a drain or a failure",

@@ -16,6 +16,18 @@ function dice:roll(n)
   return ((z ~ (z >> 31)) >> 1) % n + 1
 end
 
+---Returns a number from 0 to below 1.
+---@return number
+function dice:fraction()
+  return (self:roll(1 << 53) - 1) / (1 << 53)
+end
+
+---Returns a normally distributed number with mean 0 and standard deviation 1.
+---@return number
+function dice:normal()
+  return math.sqrt(-2 * math.log(1 - self:fraction())) * math.cos(2 * math.pi * self:fraction())
+end
+
 function dice:chance(percent)
   return self:roll(100) <= percent
 end

@@ -1,6 +1,7 @@
 -- veena.simulate(policies, cluster, scenario): apply a scenario to a copy of the cluster, and run the policies until
 -- nothing changes. Returns the report that docs/policies/simulate.md describes, and the final cluster.
 
+local leader = require "veena.spec.leader"
 local veena = require "veena.spec"
 
 ---@class veena.Scenario
@@ -9,17 +10,15 @@ local veena = require "veena.spec"
 ---@field drain? string[] member ids, or TAG=VALUE
 ---@field fail? string[] member ids, or TAG=VALUE
 ---@field wait_s? number time that passes before the rebalance starts
+---@field brokers? veena.BrokerOptions realistic brokers instead of ideal ones
+---@field mute? string[] members that send no load report; needs `brokers`
+---@field run_s? number time for which the policies run even if nothing moves; needs `brokers`
 ---@field passes? integer
 ---@field deadline_ms? number no further pass starts after this value of veena.now_ms()
 ---@field progress? fun(changes: integer)
 
 local FIELDS = { add = true, tags = true, drain = true, fail = true, wait_s = true, passes = true, progress = true,
-  deadline_ms = true }
-local PASS_S = 10 -- the leader's timer
-local PASSES_DEFAULT = 2000
-local IDLE_PASSES_MAX = 20 -- in a row, while the policy reports that it is searching or waiting
-
--- ---- the scenario ----
+  deadline_ms = true, brokers = true, mute = true, run_s = true }
 
 ---@param selectors? string[]
 ---@return string[] ids
@@ -86,108 +85,18 @@ local function has_quorum(c, down)
   return voters == 0 or 2 * up > voters
 end
 
--- ---- the leader's passes ----
-
-local function record_move(run, intent)
-  local report, a = run.report, run.cluster:assignment(intent.topic, intent.partition)
-  local bytes = a.stats and a.stats.bytes
-  report.moves[#report.moves + 1] = { topic = a.topic, partition = a.partition, to = intent.to, bytes = bytes,
-    from = intent.from or not a.replicas and a.owner_id or nil, reason = intent.reason }
-  report.bytes = report.bytes + (bytes or 0)
-  report.unsized_moves = report.unsized_moves + (bytes and 0 or 1)
-end
-
----Calls one policy and applies its intents.
----@param kind string
----@return boolean changed, string? reason
-local function decide(run, kind, args)
-  args.kind = kind
-  local report, r = run.report, veena.try(run.policies[kind], run.cluster, args)
-  for _, intent in ipairs(r.intents) do
-    if intent.leader then
-      report.leader_changes = report.leader_changes + 1
-    elseif intent.to and kind == "rebalance" then
-      record_move(run, intent)
-    elseif intent.from then
-      report.removed_replicas = report.removed_replicas + 1
-    end
+---@param scenario veena.Scenario
+---@param down string[]
+---@return veena.Brokers
+local function new_brokers(c, scenario, down)
+  local brokers = veena.brokers(c, scenario.brokers)
+  for _, id in ipairs(down) do
+    brokers:set(id, { down = true })
   end
-  for _, refusal in ipairs(r.refused) do
-    report.refused[refusal.code] = (report.refused[refusal.code] or 0) + 1
+  for _, id in ipairs(select_members(c, scenario.mute)) do
+    brokers:set(id, { mute = true })
   end
-  if #r.intents > 0 then
-    run.cluster:apply(r.intents, true)
-  end
-  if r.offline then
-    run.cluster:apply({ r.offline }, true)
-  end
-  run.progress(#report.moves + report.leader_changes)
-  return #r.intents > 0, r.reason
-end
-
-local function advance(run, seconds)
-  run.cluster:after({ seconds = seconds, silent = run.silent, complete = true }, true)
-end
-
-local function elect(run, a)
-  return a.replicas ~= nil and (decide(run, "failover", { assignment = a.topic .. "/" .. a.partition }))
-end
-
----Marks silent members dead, replaces their leaders, and places the partitions that have no owner.
-local function restore_service(run)
-  local c = run.cluster
-  for _, id in ipairs(run.silent) do
-    if c:member(id).status == "alive" then
-      decide(run, "liveness", { member = id })
-    end
-  end
-  for topic in c:topics() do
-    local unplaced = false
-    for _, a in ipairs(c:assignments(topic.name)) do
-      unplaced = unplaced or a.state == "unplaced"
-      if run.down[a.owner_id] or a.state == "leaderless" or a.state == "owner_dead" then
-        elect(run, a)
-      end
-    end
-    if unplaced then
-      decide(run, "placement", { topic = topic.name })
-    end
-  end
-end
-
----@return boolean changed
-local function hand_over(run)
-  local changed = false
-  for _, m in ipairs(run.cluster:members{ status = "alive", draining = true }) do
-    for a in run.cluster:owned(m.id) do
-      changed = elect(run, a) or changed
-    end
-  end
-  return changed
-end
-
----@param limit integer
----@param deadline_ms? number
----@return boolean converged
-local function rebalance(run, limit, deadline_ms)
-  local report, idle = run.report, 0
-  for pass = 1, limit do
-    local handed_over = hand_over(run)
-    local changed, reason = decide(run, "rebalance", { placement = run.policies.placement })
-    reason = type(reason) == "string" and reason or ""
-    report.passes, report.reason = pass, reason
-    idle = (changed or handed_over) and 0 or idle + 1
-    local searching, waiting = reason:find("^searching"), reason:find("^waiting")
-    if idle > ((searching or waiting) and IDLE_PASSES_MAX or 0) then
-      return not searching
-    end
-    -- The steps grow while the policy waits, so that timers of up to several hours run out.
-    advance(run, PASS_S * (waiting and math.max(idle, 1) ^ 2 or 1))
-    if deadline_ms and veena.now_ms() > deadline_ms then
-      break
-    end
-  end
-  return false
+  return brokers
 end
 
 ---@param policies table<string, userdata> by kind; the built-in policy replaces a missing one
@@ -201,22 +110,21 @@ return function(policies, c, scenario)
       error(("a scenario has no field '%s'"):format(name), 2)
     end
   end
-  local report = { moves = {}, bytes = 0, unsized_moves = 0, leader_changes = 0, removed_replicas = 0, refused = {},
-    passes = 0, converged = false, reason = "", max_moves = c:setting("max_moves"),
-    drained = select_members(c, scenario.drain), failed = select_members(c, scenario.fail), added = {} }
-  local run = { report = report, policies = {}, down = {}, silent = {}, progress = scenario.progress or function() end }
-  for _, kind in ipairs{ "placement", "rebalance", "liveness", "failover" } do
-    run.policies[kind] = policies[kind] or veena.shipped(kind)
+  if (scenario.mute or scenario.run_s) and not scenario.brokers then
+    error("`mute` and `run_s` need realistic brokers; add `brokers = {}` to the scenario", 2)
   end
+  local run = leader.new(policies, scenario.progress)
+  local report, down = run.report, {}
+  report.max_moves, report.added = c:setting("max_moves"), {}
+  report.drained, report.failed = select_members(c, scenario.drain), select_members(c, scenario.fail)
   local measure = { site_tag = veena.params(run.policies.placement).site_tag or "rack" }
   report.before = veena.score(c, measure)
   for _, id in ipairs(report.failed) do
-    run.down[id] = true
+    down[id] = true
   end
-  report.quorum = has_quorum(c, run.down)
+  report.quorum = has_quorum(c, down)
   for _, m in ipairs(report.before.members) do
-    run.down[m.id] = run.down[m.id] or m.state == "down"
-    run.silent[#run.silent + 1] = run.down[m.id] and m.id or nil
+    run.silent[#run.silent + 1] = (down[m.id] or m.state == "down") and m.id or nil
   end
 
   local timeout_s = #run.silent > 0 and math.max(c:setting("dead_after_s"), c:setting("failover_after_s")) + 1 or 0
@@ -226,11 +134,18 @@ return function(policies, c, scenario)
   for i, m in ipairs(members) do
     report.added[i] = m.id
   end
+  if scenario.brokers then
+    run:use(new_brokers(run.cluster, scenario, run.silent))
+  end
   if report.quorum then
-    restore_service(run)
-    advance(run, scenario.wait_s or 0)
-    report.converged = rebalance(run, scenario.passes or PASSES_DEFAULT, scenario.deadline_ms)
+    run:restore_service()
+    run:advance(scenario.wait_s or 0)
+    local limits = { passes = scenario.passes, deadline_ms = scenario.deadline_ms, run_s = scenario.run_s }
+    report.converged = (run.brokers and run.settle or run.settle_ideal)(run, limits)
   end
   report.after = veena.score(run.cluster, measure)
+  for _, row in ipairs(run.brokers and report.after.members or {}) do
+    row.disk, row.peak_disk = run.brokers:disk(row.id)
+  end
   return report, run.cluster
 end

@@ -39,6 +39,7 @@ struct spec_cluster {
 	bool ignore_unknown; /* skip unknown fields and settings: a server wrote the description */
 	bool follows;        /* from another: records may be there already */
 	bool is_borrowed;    /* fsm and view are a node's own: the cluster of now */
+	bool has_reporters;  /* c:report was called: reports age, and change only through it */
 	int64_t ahead;       /* of the view's index is the store's */
 };
 
@@ -91,6 +92,8 @@ LUA_JUMPS void spec_read_partition_load(lua_State *L, struct spec_cluster *c, in
 LUA_JUMPS void spec_track_partition(lua_State *L, struct spec_cluster *c, const struct cluster_view *from,
                                     const struct view_partition *p);
 LUA_JUMPS void spec_update_load(lua_State *L, struct spec_cluster *c);
+/* Stores the item of c:report that is on top of the stack. */
+LUA_JUMPS void spec_read_report(lua_State *L, struct spec_cluster *c);
 void spec_renew_report(struct spec_cluster *c, struct str member); /* as a broker does after a move */
 
 /* ---- spec_policy.c: veena.policy; a policy's functions as C calls them ---- */

@@ -1,6 +1,7 @@
 /* Reports and history of a test cluster: read them from its description, and update them after each step.
  *
- * The reports' clock stands still, as if the brokers kept reporting. */
+ * Brokers are ideal until the first c:report: the reports' clock stands still, as if they kept reporting, and their
+ * used space follows each move at once. */
 #include <lauxlib.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -29,11 +30,11 @@ static LUA_JUMPS int64_t read_count(lua_State *L, int table, const char *name, i
 	return n;
 }
 
-static LUA_JUMPS void read_stats(lua_State *L, struct spec_cluster *c, int record, struct fsm_report_key key)
+/* Returns false if the record has no `stats`. */
+static LUA_JUMPS bool parse_stats(lua_State *L, struct spec_cluster *c, int record, struct fsm_stats *out)
 {
-	struct fsm_stats stats;
 	if (lua_getfield(L, record, "stats") == LUA_TNIL)
-		return;
+		return false;
 	if (!lua_istable(L, -1))
 		luaL_error(L, "stats must be a table of named numbers");
 	const int64_t age_s = read_count(L, -1, "age_s", 0);
@@ -42,11 +43,18 @@ static LUA_JUMPS void read_stats(lua_State *L, struct spec_cluster *c, int recor
 	lua_setfield(L, -2, "age_s");
 	buf_clear(&c->json);
 	lua_write_json(L, lua_gettop(L), &(struct json_writer){ .out = &c->json });
-	const char *fault = fsm_stats_parse((struct str){ (const char *)c->json.data, c->json.len }, &stats);
+	const char *fault = fsm_stats_parse((struct str){ (const char *)c->json.data, c->json.len }, out);
 	if (fault)
 		luaL_error(L, "stats %s", fault);
-	stats.age_ms = age_s > FSM_STATS_TTL_MS / 1000 ? FSM_STATS_TTL_MS + 1 : age_s * 1000;
-	fsm_stats_put(c->view.reports, key, &stats, c->view.reports_ms);
+	out->age_ms = age_s > FSM_STATS_TTL_MS / 1000 ? FSM_STATS_TTL_MS + 1 : age_s * 1000;
+	return true;
+}
+
+static LUA_JUMPS void read_stats(lua_State *L, struct spec_cluster *c, int record, struct fsm_report_key key)
+{
+	struct fsm_stats stats;
+	if (parse_stats(L, c, record, &stats))
+		fsm_stats_put(c->view.reports, key, &stats, c->view.reports_ms);
 }
 
 static LUA_JUMPS void read_fault(lua_State *L, struct spec_cluster *c, int record, struct fsm_report_key key)
@@ -143,6 +151,45 @@ void spec_read_partition_load(lua_State *L, struct spec_cluster *c, int record, 
 	read_progress(L, c, record, view_partition_key(FSM_REPORT_MOVE, p));
 }
 
+/* ---- c:report ---- */
+
+/* Stores a report as the leader does when a broker sends one. */
+static LUA_JUMPS void store_report(lua_State *L, struct spec_cluster *c, int record, struct fsm_report_key key)
+{
+	struct fsm_stats stats;
+	if (parse_stats(L, c, record, &stats))
+		fsm_stats_put(c->view.reports, key, &stats, c->view.reports_ms);
+}
+
+void spec_read_report(lua_State *L, struct spec_cluster *c)
+{
+	static const char *const member_fields[] = { "member", "stats", NULL };
+	static const char *const partition_fields[] = { "topic", "partition", "stats", "progress", NULL };
+	const int item = lua_gettop(L);
+	struct fsm_topic t;
+	struct view_partition p = { 0 };
+	luaL_checktype(L, item, LUA_TTABLE);
+	if (lua_getfield(L, item, "member") == LUA_TSTRING) {
+		const struct str id = str_of(lua_tostring(L, -1));
+		spec_check_fields(L, item, "a member's report", member_fields);
+		if (!fsm_members_find(c->view.members, id))
+			luaL_error(L, "report: no member '%s'", id.p);
+		store_report(L, c, item, fsm_member_key(FSM_REPORT_MEMBER_STATS, id));
+		return;
+	}
+	spec_check_fields(L, item, "a partition's report", partition_fields);
+	const int64_t number = read_count(L, item, "partition", INT64_MAX);
+	const char *name = lua_getfield(L, item, "topic") == LUA_TSTRING ? lua_tostring(L, -1) : "";
+	if (!name[0] || number == INT64_MAX)
+		luaL_error(L, "report: an item needs a member, or a topic and a partition");
+	else if (fsm_get_topic(c->view.txn, str_of(name), &t) != 0 || number >= t.partition_count ||
+	         fsm_topic_key(&t, &c->step, &p.topic_key) != 0)
+		luaL_error(L, "report: the cluster has no partition %s/%I", name, (LUAI_UACINT)number);
+	p.partition = (uint32_t)number;
+	store_report(L, c, item, view_partition_key(FSM_REPORT_PARTITION_STATS, &p));
+	read_progress(L, c, item, view_partition_key(FSM_REPORT_MOVE, &p));
+}
+
 /* ---- steps ---- */
 
 struct tracked {
@@ -199,7 +246,7 @@ static LUA_JUMPS void update_partition(lua_State *L, struct spec_cluster *c, str
 	put(c, view_partition_key(FSM_REPORT_PARTITION_HISTORY, p), &t->history, sizeof(t->history));
 	if (owner.move_id != p->owner.move_id)
 		put(c, view_partition_key(FSM_REPORT_MOVE, p), NULL, 0);
-	if (view_partition_stat(&c->view, p->topic_key, p->partition, STR_LIT("bytes"), &bytes)) {
+	if (!c->has_reporters && view_partition_stat(&c->view, p->topic_key, p->partition, STR_LIT("bytes"), &bytes)) {
 		add_bytes(&c->view, now, before, bytes);
 		add_bytes(&c->view, before, now, -bytes);
 	}
@@ -220,7 +267,7 @@ void spec_renew_report(struct spec_cluster *c, struct str member)
 {
 	const struct fsm_report_key key = fsm_member_key(FSM_REPORT_MEMBER_STATS, member);
 	struct fsm_stats stats;
-	if (!fsm_stats_get(c->view.reports, key, &stats, c->view.reports_ms))
+	if (c->has_reporters || !fsm_stats_get(c->view.reports, key, &stats, c->view.reports_ms))
 		return;
 	stats.age_ms = 0;
 	fsm_stats_put(c->view.reports, key, &stats, c->view.reports_ms);

@@ -37,6 +37,7 @@ static LUA_JUMPS struct spec_cluster *push_copy(lua_State *L, const struct spec_
 	c->view.reports = fsm_reports_copy(from->view.reports);
 	c->view.reports_ms = from->view.reports_ms;
 	c->view.replica_changes_held_back = from->view.replica_changes_held_back;
+	c->has_reporters = from->has_reporters;
 	c->ahead = from->ahead;
 	c->follows = true;
 	return c;
@@ -93,6 +94,15 @@ void spec_expire_leases(lua_State *L, struct spec_cluster *c)
 	apply_added(L, c);
 }
 
+static LUA_JUMPS int push_result(lua_State *L, struct spec_cluster *c, const struct spec_cluster *from)
+{
+	if (c == from)
+		lua_settop(L, STEP_FROM);
+	else
+		spec_push_view(L, c, STEP_NEXT);
+	return 1;
+}
+
 static LUA_JUMPS int finish(lua_State *L, struct spec_cluster *c, struct spec_cluster *from)
 {
 	if (c != from)
@@ -102,11 +112,7 @@ static LUA_JUMPS int finish(lua_State *L, struct spec_cluster *c, struct spec_cl
 	spec_update_load(L, c);
 	spec_drop_entries(c);
 	spec_expire_leases(L, c);
-	if (c == from)
-		lua_settop(L, STEP_FROM);
-	else
-		spec_push_view(L, c, STEP_NEXT);
-	return 1;
+	return push_result(L, c, from);
 }
 
 /* ---- apply ---- */
@@ -307,6 +313,20 @@ static bool is_alive(const struct spec_cluster *c, struct str id)
 	return fsm_member_is_serving(m);
 }
 
+static LUA_JUMPS bool is_unfinished(lua_State *L, struct str topic, uint32_t partition)
+{
+	bool found = false;
+	if (lua_getfield(L, STEP_ARGS, "unfinished") == LUA_TTABLE) {
+		lua_push_str(L, topic);
+		lua_pushfstring(L, "/%d", (int)partition);
+		lua_concat(L, 2);
+		lua_rawget(L, -2);
+		found = lua_toboolean(L, -1);
+	}
+	lua_settop(L, STEP_TOP);
+	return found;
+}
+
 /* Every move whose two ends live comes to its end. */
 static LUA_JUMPS void complete_moves(lua_State *L, struct spec_cluster *c, struct spec_cluster *from)
 {
@@ -326,7 +346,8 @@ static LUA_JUMPS void complete_moves(lua_State *L, struct spec_cluster *c, struc
 	for (size_t i = 0; i < n; i++) {
 		struct stored s;
 		find(L, c, from, all[i].topic, all[i].partition, &s);
-		if (is_alive(from, s.owner.owner) && is_alive(from, s.owner.target))
+		if (is_alive(from, s.owner.owner) && is_alive(from, s.owner.target) &&
+		    !is_unfinished(L, all[i].topic, all[i].partition))
 			spec_add_command(L, c, CMD_MOVE_COMPLETE,
 			                 &(struct cmd_move_complete){ all[i].topic, all[i].partition, s.owner.owner,
 			                                              s.owner.target });
@@ -351,7 +372,8 @@ static LUA_JUMPS void complete_partition(lua_State *L, struct spec_cluster *c, s
 	if (fsm_get_replicas(from->view.txn, topic, p, &set) != 0)
 		luaL_error(L, "the state could not be read");
 	for (const struct fsm_replica *r = set.items; r < set.items + set.count; r++) {
-		const bool catches_up = !r->in_sync && is_alive(from, r->id) && !is_replaced(&set, r->id);
+		const bool catches_up = !r->in_sync && is_alive(from, r->id) && !is_replaced(&set, r->id) &&
+		                        !(r->coming && is_unfinished(L, topic, p));
 		struct stored s;
 		if (!catches_up && !r->eligible)
 			continue;
@@ -409,6 +431,8 @@ static LUA_JUMPS void step_leader(lua_State *L, struct spec_cluster *c)
 		return;
 	c->view.leader = id;
 	c->view.term++;
+	if (c->has_reporters)
+		c->view.leader_for_s = 0;
 	for (size_t i = 0; i < c->view.server_count; i++)
 		c->servers[i].leader = str_eq(c->servers[i].id, id);
 }
@@ -429,11 +453,11 @@ static LUA_JUMPS double number_of(lua_State *L, const char *name)
 	return n;
 }
 
-/* c:after{ seconds=, complete=, dead={}, alive={}, silent={}, draining={}, staying={}, leader= } */
+/* c:after{ seconds=, complete=, dead={}, alive={}, silent={}, draining={}, staying={}, leader=, unfinished={} } */
 static LUA_JUMPS int after(lua_State *L)
 {
-	static const char *const fields[] = { "seconds",  "complete", "dead",   "alive", "silent",
-		                              "draining", "staying",  "leader", NULL };
+	static const char *const fields[] = { "seconds",  "complete", "dead",   "alive",      "silent",
+		                              "draining", "staying",  "leader", "unfinished", NULL };
 	static const char *const named[] = { "dead", "alive", "silent", "draining", "staying" };
 	struct spec_cluster *from;
 	struct spec_cluster *c = begin(L, &from);
@@ -443,6 +467,8 @@ static LUA_JUMPS int after(lua_State *L)
 	const double seconds = number_of(L, "seconds");
 	c->view.now_s += seconds;
 	c->view.leader_for_s += seconds;
+	if (c->has_reporters)
+		c->view.reports_ms += (int64_t)(seconds * 1000);
 	lua_getfield(L, STEP_ARGS, "complete");
 	const bool complete = lua_toboolean(L, -1);
 	lua_settop(L, STEP_TOP);
@@ -470,9 +496,28 @@ static LUA_JUMPS int with(lua_State *L)
 	return finish(L, c, from);
 }
 
+/* c:report{ { member=, stats= }, { topic=, partition=, stats=, progress= } } */
+static LUA_JUMPS int report(lua_State *L)
+{
+	struct spec_cluster *from;
+	struct spec_cluster *c = begin(L, &from);
+	if (c != from) {
+		spec_open_store(L, c, from, 0);
+		spec_open_view(L, c);
+	}
+	c->has_reporters = true;
+	for (lua_Integer i = 1; lua_rawgeti(L, STEP_ARGS, i) != LUA_TNIL; i++) {
+		spec_read_report(L, c);
+		lua_settop(L, STEP_TOP);
+	}
+	return push_result(L, c, from);
+}
+
 void spec_add_methods(lua_State *L)
 {
-	static const luaL_Reg methods[] = { { "apply", apply }, { "after", after }, { "with", with }, { NULL, NULL } };
+	static const luaL_Reg methods[] = {
+		{ "apply", apply }, { "after", after }, { "with", with }, { "report", report }, { NULL, NULL }
+	};
 	cluster_view_push_metatable(L);
 	lua_getfield(L, -1, "__index");
 	lua_getupvalue(L, -1, 1);

@@ -1,0 +1,365 @@
+-- veena.brokers(cluster, options): realistic brokers for a test cluster. docs/reference/test-kit.md describes them.
+--
+-- The cluster's described `stats` are the truth. From then on the policies see only what the brokers report.
+
+local Disks = require "veena.spec.disks"
+local dice = require "veena.spec.dice"
+local leader = require "veena.spec.leader"
+
+---@class veena.BrokerOptions
+---@field seed? integer
+---@field copy_rate? number bytes per second into one broker
+---@field keep_s? number how long departed data stays
+---@field report_s? number time between reports
+---@field late_s? number the longest delay of a report
+---@field loss? number fraction of reports that never arrive
+---@field noise? number relative standard deviation of each number other than `bytes` and `capacity`
+---@field size_noise? number the same for a partition's `bytes`
+---@field growth? number fraction by which partitions grow in an hour
+---@field stall? number fraction of copies that stall
+---@field stall_s? number how long they stall
+---@field max_disk? number a copy onto a fuller disk is recorded as an overfill
+
+-- Each option's default, minimum and maximum.
+local OPTIONS = {
+  seed = { 1, 0, 2 ^ 53 }, copy_rate = { 100e6, 1, math.huge }, keep_s = { 600, 0, 86400 }, report_s = { 30, 1, 86400 },
+  late_s = { 0, 0, 86400 }, loss = { 0, 0, 1 }, noise = { 0, 0, 1 }, size_noise = { 0, 0, 1 }, growth = { 0, 0, 10 },
+  stall = { 0, 0, 1 }, stall_s = { 900, 0, math.huge }, max_disk = { 0.85, 0, 1 },
+}
+local SETTABLE = { mute = "boolean", stalled = "boolean", down = "boolean", capacity = "number",
+  other_bytes = "number" }
+local VALUE_MAX = 9e18 -- of a reported number
+
+---@class veena.Brokers
+---@field cluster table changed in place
+---@field options table
+---@field overfills table[]
+---@field private disks veena.Disks
+---@field private dice table
+---@field private in_transit table[] reports that have not arrived
+---@field private may_lack_owners boolean
+local Brokers = {}
+Brokers.__index = Brokers
+
+local function reject_name(what, name, known)
+  local names = {}
+  for key in pairs(known) do
+    names[#names + 1] = key
+  end
+  table.sort(names)
+  error(("brokers: unknown %s '%s'; expected one of %s"):format(what, name, table.concat(names, ", ")), 0)
+end
+
+local function read_options(given)
+  local options = {}
+  for name, value in pairs(given) do
+    local rule = OPTIONS[name] or reject_name("option", name, OPTIONS)
+    if not (type(value) == "number" and value >= rule[2] and value <= rule[3]) then
+      error(("brokers: %s must be a number from %g to %g"):format(name, rule[2], rule[3]), 0)
+    end
+  end
+  for name, rule in pairs(OPTIONS) do
+    options[name] = given[name] or rule[1]
+  end
+  return options
+end
+
+-- ---- the truth ----
+
+local function without_age(stats)
+  if stats then
+    stats.age_s = nil
+  end
+  return stats
+end
+
+local function add_partitions(self, topic)
+  for _, a in ipairs(self.cluster:assignments(topic)) do
+    local p = self.disks:follow(a)
+    if a.stats and not p.stats then
+      p.stats = without_age(a.stats)
+      self.disks:resize(p, a.stats.bytes or 0)
+    end
+  end
+  self.may_lack_owners = true
+end
+
+-- Space that the member's partitions do not explain is other data.
+local function read_member(self, m)
+  local disk = self.disks.by_id[m.id]
+  disk.down, disk.stats = m.status ~= "alive", without_age(m.stats)
+  if m.stats then
+    disk.capacity, disk.other_bytes = m.stats.capacity, 0
+    disk.other_bytes = math.max(0, (m.stats.bytes or 0) - self.disks:used(disk))
+  end
+end
+
+local function find_disk(self, id)
+  return self.disks.by_id[id] or error(("brokers: no member '%s'"):format(id), 0)
+end
+
+---Changes how a broker behaves.
+---@param id string
+---@param changes { mute?: boolean, stalled?: boolean, down?: boolean, capacity?: number, other_bytes?: number }
+function Brokers:set(id, changes)
+  local disk = find_disk(self, id)
+  for name, value in pairs(changes) do
+    if type(value) ~= (SETTABLE[name] or reject_name("field", name, SETTABLE)) then
+      error(("brokers: %s must be a %s"):format(name, SETTABLE[name]), 0)
+    end
+    disk[name] = value
+  end
+  disk.stats = disk.stats or disk.capacity and {}
+  if changes.down == false then
+    self.cluster:after({ alive = { id }, silent = self:list_down() }, true)
+  end
+  self.may_lack_owners = self.may_lack_owners or changes.down ~= nil
+end
+
+---Changes the true numbers of a partition. Its leader's next report has them.
+---@param topic string
+---@param partition integer
+---@param stats table<string, number>
+function Brokers:set_load(topic, partition, stats)
+  local p = self.disks.by_name[topic .. "/" .. partition]
+    or error(("brokers: no partition %s/%d"):format(topic, partition), 0)
+  p.stats = p.stats or {}
+  for name, value in pairs(stats) do
+    p.stats[name] = value
+  end
+  if stats.bytes then
+    self.disks:resize(p, stats.bytes)
+  end
+end
+
+---@param id string
+---@return number? used the true fraction of the disk; nil without a capacity
+---@return number? peak the highest so far
+function Brokers:disk(id)
+  local disk = find_disk(self, id)
+  if (disk.capacity or 0) > 0 then
+    local used = self.disks:used(disk)
+    return used / disk.capacity, math.max(used, disk.peak) / disk.capacity
+  end
+end
+
+---Returns the true sum of a number over the member's replicas.
+---@param id string
+---@param metric string
+---@param only_led? boolean
+---@return number
+function Brokers:load(id, metric, only_led)
+  local disk, sum = find_disk(self, id), 0
+  for _, p in ipairs(self.disks.partitions) do
+    if p.owner == disk or p.holders[disk] and not only_led then
+      sum = sum + (metric == "bytes" and p.size * self.disks.growth or p.stats and p.stats[metric] or 0)
+    end
+  end
+  return sum
+end
+
+---@return string[] ids of the brokers that are down
+function Brokers:list_down()
+  local ids = {}
+  for _, disk in ipairs(self.disks.members) do
+    ids[#ids + 1] = disk.down and disk.id or nil
+  end
+  return ids
+end
+
+---Returns true if the liveness, failover or placement policy may have work to do.
+---@return boolean
+function Brokers:needs_service()
+  local needs = self.may_lack_owners
+  self.may_lack_owners = false
+  for _, id in ipairs(self:list_down()) do
+    needs = needs or self.cluster:member(id).status == "alive" or self.cluster:counts(id).leads > 0
+  end
+  return needs
+end
+
+---@return number? seconds until the next copy ends; nil if there is none
+function Brokers:next_copy_s()
+  return self.disks:next_copy_s()
+end
+
+-- ---- reports ----
+
+local function blur(self, value, noise)
+  return math.min(VALUE_MAX, noise > 0 and value * math.max(0, 1 + noise * self.dice:normal()) or value)
+end
+
+local function measure(self, truth, bytes)
+  local stats, names = {}, {}
+  for name in pairs(truth) do
+    names[#names + 1] = name ~= "bytes" and name ~= "capacity" and name or nil
+  end
+  table.sort(names) -- The order of `pairs` would change the noise from run to run.
+  for _, name in ipairs(names) do
+    stats[name] = blur(self, truth[name], self.options.noise)
+  end
+  stats.bytes = bytes and math.floor(math.min(VALUE_MAX, bytes) + 0.5)
+  return stats
+end
+
+-- Each broker that is due measures its disk and the partitions that it leads.
+local function send_reports(self)
+  local disks, options, due = self.disks, self.options, {}
+  for _, disk in ipairs(disks.members) do
+    if disk.report_at <= disks.now then
+      disk.report_at = disk.report_at + options.report_s
+      if not (disk.down or disk.mute) and self.dice:fraction() >= options.loss then
+        local stats = disk.stats and measure(self, disk.stats, (disk.stats.bytes or disk.capacity) and disks:used(disk))
+        if stats then
+          stats.capacity = disk.capacity
+        end
+        disk.arrival = math.max(disk.arrival, disks.now + options.late_s * self.dice:fraction())
+        due[disk] = { sender = disk, arrival = disk.arrival, stats = stats }
+        table.insert(self.in_transit, due[disk])
+      end
+    end
+  end
+  for _, p in ipairs(next(due) and disks.partitions or {}) do
+    local report = p.stats and due[p.owner]
+    if report then
+      local bytes = p.stats.bytes and blur(self, p.size * disks.growth, options.size_noise)
+      report[#report + 1] = { topic = p.topic, partition = p.partition, stats = measure(self, p.stats, bytes) }
+    end
+  end
+end
+
+local function deliver_reports(self)
+  local disks, items, waiting = self.disks, {}, {}
+  for _, report in ipairs(self.in_transit) do
+    if report.arrival > disks.now then
+      waiting[#waiting + 1] = report
+    else
+      for _, item in ipairs(report) do -- The leader ignores a partition that the sender no longer leads.
+        items[#items + 1] = disks.by_name[item.topic .. "/" .. item.partition].owner == report.sender and item or nil
+      end
+      items[#items + 1] = report.stats and { member = report.sender.id, stats = report.stats }
+    end
+  end
+  for _, p in ipairs(disks.active) do
+    if p.copy and not p.copy.to.down then
+      items[#items + 1] = { topic = p.topic, partition = p.partition,
+        progress = { copied_bytes = math.floor(p.copy.done), total_bytes = math.ceil(p.size * disks.growth) } }
+    end
+  end
+  self.in_transit = waiting
+  self.cluster:report(items, true)
+end
+
+-- A new Raft leader starts without reports.
+local function forget_reports(self)
+  local items = {}
+  for _, disk in ipairs(self.disks.members) do
+    items[#items + 1] = { member = disk.id, stats = {} }
+  end
+  for _, p in ipairs(self.disks.partitions) do
+    items[#items + 1] = { topic = p.topic, partition = p.partition, stats = {} }
+  end
+  self.cluster:report(items, true)
+end
+
+-- ---- steps ----
+
+---Applies intents, as cluster:apply does.
+---@param intents table[]
+function Brokers:apply(intents)
+  self.cluster:apply(intents, true)
+  for _, intent in ipairs(intents) do
+    if intent.topic then
+      self.disks:follow(self.cluster:assignment(intent.topic, intent.partition))
+    end
+  end
+end
+
+---Adds or replaces members and topics, as cluster:with does.
+---@param records { members?: table[], topics?: table[] }
+function Brokers:with(records)
+  self.cluster:with(records, true)
+  for _, m in ipairs(records.members or {}) do
+    local id = m.id or m
+    if not self.disks.by_id[id] then
+      self.disks:add_member(id)
+      read_member(self, self.cluster:member(id))
+    end
+  end
+  for _, topic in ipairs(records.topics or {}) do
+    add_partitions(self, topic.name or topic)
+  end
+end
+
+---Applies the events of cluster:after, and then lets `seconds` pass without calling a policy.
+---@param change table
+function Brokers:after(change)
+  local events = {}
+  for name, value in pairs(change) do
+    if name == "complete" or name == "unfinished" or name == "silent" then
+      error(("brokers: `after` has no field '%s'; the brokers decide that"):format(name), 0)
+    end
+    events[name] = name ~= "seconds" and value or nil
+  end
+  for name, down in pairs{ dead = true, alive = false } do
+    for _, id in ipairs(change[name] or {}) do
+      self:set(id, { down = down })
+    end
+  end
+  local down, left = self:list_down(), change.seconds or 0
+  if next(events) then
+    events.silent = down
+    self.cluster:after(events, true)
+  end
+  if change.leader then
+    forget_reports(self)
+  end
+  while left > 0 do
+    local seconds = math.min(left, self.options.report_s)
+    local unfinished = self.disks:advance(seconds, self.overfills)
+    self.cluster:after({ seconds = seconds, silent = down, complete = true, unfinished = unfinished }, true)
+    self.disks:follow_active(self.cluster)
+    send_reports(self)
+    deliver_reports(self)
+    left = left - seconds
+  end
+end
+
+---Runs the policies until nothing has changed for `quiet_s`, or at most for `limit_s`.
+---@param policies? table<string, userdata> by kind; the built-in policy replaces a missing one
+---@param limits? veena.RunLimits
+---@return table report
+function Brokers:settle(policies, limits)
+  local run = leader.new(policies):use(self)
+  run.report.converged = run:settle(limits or {})
+  return run.report
+end
+
+---Runs the policies for a fixed time.
+---@param policies table<string, userdata>?
+---@param seconds number
+---@return table report
+function Brokers:run(policies, seconds)
+  return self:settle(policies, { run_s = seconds })
+end
+
+---@param c table cluster; it stays unchanged
+---@param options? veena.BrokerOptions
+---@return veena.Brokers
+return function(c, options)
+  local checked = read_options(options or {})
+  local random = dice.new(math.floor(checked.seed))
+  local self = setmetatable({ cluster = c:report{}, options = checked, dice = random,
+    disks = Disks.new(checked, random), in_transit = {}, overfills = {} }, Brokers)
+  local members = c:members()
+  for _, m in ipairs(members) do
+    self.disks:add_member(m.id)
+  end
+  for topic in c:topics() do
+    add_partitions(self, topic.name)
+  end
+  for _, m in ipairs(members) do
+    read_member(self, m)
+  end
+  return self
+end

@@ -9,8 +9,6 @@ local term = require "veena.term"
 
 local ROUND_S = 60
 local BOUNDS = { jobs = { 1, 32 }, seed = { 0, 1 << 40 }, ["failover-s"] = { 1, 60 } }
-local FIELDS = { start = "function", append = "function", read = "function", stores = "function", faults = "table",
-  min_replicas = "number", quorum = "boolean", skip = "table" }
 
 local function usage(format, ...)
   client.fail(EXIT.USAGE, "conformance: " .. format:format(...))
@@ -23,29 +21,6 @@ local function find_scenario(name)
     end
   end
   usage("unknown scenario %q; `veena conformance --list` shows them", name)
-end
-
-local function load_adapter(file)
-  package.path = (file:match("^(.*/)") or "./") .. "?.lua;" .. package.path
-  local chunk, problem = loadfile(file, "t")
-  local ok, adapter = pcall(chunk or function() error(problem, 0) end)
-  if not ok or type(adapter) ~= "table" then
-    usage("%s", ok and file .. " must return a table with the functions start, append and read" or tostring(adapter))
-  end
-  for name, value in pairs(adapter) do
-    if type(value) ~= FIELDS[name] then
-      usage(FIELDS[name] and "%s: %q must be a %s" or "%s: unknown field %q", file, tostring(name), FIELDS[name])
-    end
-  end
-  for _, name in ipairs{ "start", "append", "read" } do
-    if not adapter[name] then
-      usage("%s has no function %q", file, name)
-    end
-  end
-  for name in pairs(adapter.skip or {}) do
-    find_scenario(name)
-  end
-  return adapter
 end
 
 local function read_options(o)
@@ -98,6 +73,9 @@ local function show(result, done, total)
   io.stderr:write(("[%2d/%d] %-7s %-14s %s\n"):format(done, total, is_run and result.status ~= "passed" and
     result.status:upper() or result.status, result.name, not is_run and result.message or
     ("%5.1f s, %d writes, longest pause %.2f s"):format(result.seconds, result.acknowledged, result.longest_pause_s)))
+  if is_run and result.message and done < total then -- The report may be an hour away.
+    io.stderr:write("        ", result.message, result.logs and "; see " .. result.logs or "", "\n")
+  end
 end
 
 local function show_failure(result)
@@ -130,6 +108,8 @@ local function show_report(report)
     skipped[#skipped + 1] = result.status == "skipped" and result.name or nil
     if result.logs then
       show_failure(result)
+    elseif result.status == "error" then
+      print(("\n%s: %s"):format(result.name, result.message))
     end
   end
   print(("\n%d passed, %d failed, %d skipped%s%s"):format(report.passed, report.failed + report.error, report.skipped,
@@ -169,7 +149,11 @@ local function run(_, call)
   elseif not file then
     usage("ADAPTER.lua is missing")
   end
-  local runner, options, adapter = require "veena.conformance.runner", read_options(o), load_adapter(file)
+  local runner, options = require "veena.conformance.runner", read_options(o)
+  local adapter, problem = require("veena.conformance.adapter").load(file)
+  if not adapter then
+    return usage("%s", problem)
+  end
   local command = "veena conformance " .. word(file) .. (o.veenad and " --veenad " .. word(o.veenad) or "") ..
     (o["failover-s"] and " --failover-s " .. o["failover-s"] or "") ..
     (o.patience and (" --patience %gs"):format(options.patience_s) or "")

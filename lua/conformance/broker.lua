@@ -76,7 +76,6 @@ end
 
 function Broker:start()
   local argv = self.world.adapter.start(self)
-  assert(type(argv) == "table" and argv[1], "the adapter's `start` must return a command line")
   self.world:note("start %s%s", self.id, self.accept_data_loss and ", accepting the loss of its data" or "")
   self.process, self.may_exit, self.session = process.start(self.world, argv, self:log_path()), nil, nil
 end

@@ -1,5 +1,6 @@
 -- Helpers for adapters. Each one suspends only its caller, so the other writers and the proxies keep running.
 
+local guardian = require "veena.conformance.guardian"
 local loop = require "veena.member.loop"
 local uv = require "luv"
 
@@ -79,7 +80,8 @@ function Connection:bytes(count)
   return receive(self, function() return #self.buffer >= count and count end)
 end
 
--- Runs a program to its end and returns its standard output. A failure raises, with its standard error.
+-- Runs a program to its end and returns its standard output. A failure raises, with its standard error. What the
+-- program leaves running in its process group is killed.
 ---@param argv string[]
 ---@param timeout_s number?
 ---@return string
@@ -90,13 +92,14 @@ function kit.run(argv, timeout_s)
     left = left - 1
     finished:notify()
   end
-  local child, problem
-  child, problem = uv.spawn(argv[1], { args = { table.unpack(argv, 2) }, stdio = { nil, pipes[1], pipes[2] } },
-    function(code, signal)
-      status = signal == 0 and code or 128 + signal
-      child:close()
-      finish()
-    end)
+  local child, pid
+  child, pid = uv.spawn(argv[1], { args = { table.unpack(argv, 2) }, stdio = { nil, pipes[1], pipes[2] },
+    detached = true }, function(code, signal)
+    status = signal == 0 and code or 128 + signal
+    child:close()
+    finish()
+  end)
+  guardian.watch(finished, child and { [pid] = true })
   for i, pipe in ipairs(child and pipes or {}) do
     pipe:read_start(function(_, bytes) return bytes and table.insert(texts[i], bytes) or not bytes and finish() end)
   end
@@ -106,11 +109,12 @@ function kit.run(argv, timeout_s)
   end
   pipes[1]:close()
   pipes[2]:close()
-  if child and not status then
-    child:kill("sigkill")
+  if child then
+    uv.kill(-pid, "sigkill")
+    guardian.watch(finished, nil)
   end
   if status ~= 0 then
-    error(("%s failed: %s"):format(argv[1], not child and problem or
+    error(("%s failed: %s"):format(argv[1], not child and pid or
       status and ("exit status %d: %s"):format(status, (table.concat(texts[2]):gsub("%s+$", ""))) or "timeout"), 0)
   end
   return table.concat(texts[1])

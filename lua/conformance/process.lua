@@ -1,42 +1,21 @@
 -- Child processes, each in a process group of its own.
---
--- A guardian shell is told about every group. When its input closes, it kills those that are left, so that not even
--- `kill -9` of the tester leaves a process behind.
 
+local guardian = require "veena.conformance.guardian"
 local kit = require "veena.conformance.kit"
 local loop = require "veena.member.loop"
 local uv = require "luv"
 
-local GUARDIAN = [[
-groups=
-while read -r line; do groups=$line; done
-for group in $groups; do kill -s KILL -- "-$group" 2>/dev/null; done]]
-
 ---@class conformance.Process
 ---@field pid integer
 ---@field status integer? the exit status, or 128 plus the signal, once it has ended
+---@field killed boolean? the tester ended it
 ---@field groups table<integer, boolean> its process group and those of its descendants
 local Process = {}
 Process.__index = Process
 
 local process = {}
 
-local guardian
 local running = {} -- the processes whose groups may have members, with their owners
-
-local function update_guardian()
-  if not guardian then
-    guardian = uv.new_pipe()
-    assert(uv.spawn("sh", { args = { "-c", GUARDIAN }, stdio = { guardian }, detached = true }, function() end))
-  end
-  local groups = {}
-  for p in pairs(running) do
-    for group in pairs(p.groups) do
-      groups[#groups + 1] = group
-    end
-  end
-  guardian:write(table.concat(groups, " ") .. "\n")
-end
 
 -- The user's VEENA_* variables name another cluster, and must not reach a child.
 local function environment(extra)
@@ -57,10 +36,8 @@ end
 ---@return conformance.Process
 function process.start(owner, argv, log_path)
   assert(not owner.ended, "the test has ended")
-  local self, ends, args = setmetatable({}, Process), assert(uv.pipe({ nonblock = true }, { nonblock = false })), {}
-  for i = 2, #argv do
-    args[i - 1] = tostring(argv[i])
-  end
+  local self, ends = setmetatable({}, Process), assert(uv.pipe({ nonblock = true }, { nonblock = false }))
+  local args = { table.unpack(argv, 2) }
   local child, pid
   child, pid = uv.spawn(argv[1], { args = args, env = environment(argv.env or {}), detached = true,
     stdio = { nil, ends.write, ends.write } }, function(code, signal)
@@ -84,7 +61,7 @@ function process.start(owner, argv, log_path)
     end
   end)
   self.pid, self.groups, running[self] = pid, { [pid] = true }, owner
-  update_guardian()
+  guardian.watch(self, self.groups)
   return self
 end
 
@@ -108,7 +85,7 @@ function Process:family()
     end
   until #pids == before
   self.groups = groups -- The id of an empty group may be reused by a stranger.
-  update_guardian()
+  guardian.watch(self, next(groups) and groups)
   return pids
 end
 
@@ -123,6 +100,7 @@ end
 
 -- Returns once the process and its descendants are gone.
 function Process:kill()
+  self.killed = self.killed or not self.status
   while running[self] do
     self:signal_all("sigkill")
     if self.status and not next(self.groups) then

@@ -160,8 +160,8 @@ local function damage_disk(w, roll, round)
   elseif kind == "empty" then
     b:wipe_disk()
   else
-    w:note("inject the adapter's fault %s on %s", kind, b.id)
-    w.adapter.faults[kind](b)
+    w:note("inject the adapter's fault %s on %s", kind.name, b.id)
+    w.adapter.faults[kind.name](b)
   end
   linger(w, roll)
   b.accept_data_loss = kind == "empty" or nil
@@ -213,10 +213,14 @@ function random.run(w, seed, seconds)
   local least = w.adapter.min_replicas or 1
   local round = { damages_disks = seed % 2 == 0 or least > 1, disk_faults = { "old", "empty" }, tasks = 0,
     lock_servers = loop.mutex() }
+  local names = {}
   for name in pairs(w.adapter.faults or {}) do
-    round.disk_faults[#round.disk_faults + 1] = name
+    names[#names + 1] = name
   end
-  table.sort(round.disk_faults)
+  table.sort(names)
+  for _, name in ipairs(names) do
+    table.insert(round.disk_faults, { name = name })
+  end
   w:create{ name = "triple", replicas = 3, partitions = 2 }
   w:create{ name = "varying", replicas = 2 }
   if not round.damages_disks then

@@ -83,7 +83,12 @@ function runner.run(adapter, options, scenario)
     result.status, result.message = "skipped", adapter.skip[scenario.name]
     return result
   end
-  local w = world.new(adapter, options, assert(uv.fs_mkdtemp(uv.os_tmpdir() .. "/veena-conformance-XXXXXX")))
+  local dir, why = uv.fs_mkdtemp(uv.os_tmpdir() .. "/veena-conformance-XXXXXX")
+  if not dir then
+    result.status, result.message = "error", "cannot create a directory in TMPDIR: " .. why
+    return result
+  end
+  local w = world.new(adapter, options, dir)
   ---@type boolean, any
   local ok, problem = pcall(play, w, scenario)
   w:close()
@@ -100,7 +105,7 @@ function runner.run(adapter, options, scenario)
     describe_failure(result, w, scenario, type(problem) == "table" and problem or tostring(problem))
   end
   if not result.logs then
-    pcall(kit.run, { "rm", "-rf", w.dir }, 60) -- Ctrl-C may end it too.
+    pcall(kit.run, { "rm", "-rf", w.dir }, 60) -- A broker may have left files that cannot be removed.
   end
   return result
 end
@@ -113,15 +118,24 @@ function runner.random_round(seed, seconds)
     run = function(w) random.run(w, seed, seconds) end }
 end
 
+local function catch_signals(options)
+  local function interrupt() options.interrupted = true end
+  -- A second Ctrl-C ends the tester even if an adapter blocks it.
+  uv.signal_start_oneshot(uv.new_signal(), "sigint", interrupt)
+  uv.new_signal():start("sigterm", interrupt)
+  local is_under_nohup = (kit.read_file("/proc/self/status") or ""):find("\nSigIgn:%s*%x*[13579bdf]\n")
+  if not is_under_nohup then
+    uv.new_signal():start("sighup", interrupt)
+  end
+end
+
 -- Runs `work` in `jobs` coroutines, and returns when all have. Ctrl-C sets options.interrupted.
 ---@param options conformance.Options
 ---@param jobs integer
 ---@param work fun()
 function runner.in_parallel(options, jobs, work)
   local finished = loop.signal()
-  for _, name in ipairs{ "sigint", "sigterm", "sighup" } do
-    uv.new_signal():start(name, function() options.interrupted = true end)
-  end
+  catch_signals(options)
   loop.run(function()
     for _ = 1, jobs do
       loop.spawn(function()

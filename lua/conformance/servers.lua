@@ -98,12 +98,18 @@ function Servers:start(server, ...)
     table.unpack(... and { ... } or { "--peers", table.concat(peers, ",") }) }, server.dir .. ".log")
 end
 
+-- A server that ends by itself is a fault of veena or the machine, never of the broker.
+function Servers:check_running()
+  for _, server in ipairs(self) do
+    if server.process and server.process.status and not server.process.killed then
+      error(("%s exited with status %d; see %s.log"):format(server.id, server.process.status, server.dir), 0)
+    end
+  end
+end
+
 ---@param server conformance.Server
 function Servers:wait_ready(server)
   self.world:wait(server.id .. " did not become ready", function()
-    if server.process.status then
-      error(("%s exited with status %d; see %s.log"):format(server.id, server.process.status, server.dir), 0)
-    end
     return self:try("GET", "/readyz", nil, { server = server })
   end)
 end

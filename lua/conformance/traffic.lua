@@ -18,7 +18,7 @@ local function append(w, b, p, done)
   loop.spawn(function()
     local ok, result = pcall(w.adapter.append, b, p, write.value)
     w.in_flight = w.in_flight - 1
-    if ok and result == true then
+    if ok and result then
       write.acknowledged, p.acknowledged_from = loop.now(), math.max(p.acknowledged_from, write.started)
     else
       p.last_error = ("%s: %s"):format(b.id, ok and "not acknowledged" or tostring(result))
@@ -116,7 +116,7 @@ local function check_logs(w, p)
   end
   for i, b in ipairs{ a.leader, table.unpack(a.followers) } do
     local ok, log = pcall(w.adapter.read, b, p)
-    if not ok or type(log) ~= "table" then
+    if not ok then
       return nil, ("cannot read it on %s: %s"):format(b.id, tostring(log))
     end
     logs[i] = log

@@ -1,5 +1,6 @@
 -- One test cluster: servers, brokers, topics and the timeline, with the steps that scenarios share.
 
+local adapter = require "veena.conformance.adapter"
 local broker = require "veena.conformance.broker"
 local kit = require "veena.conformance.kit"
 local loop = require "veena.member.loop"
@@ -9,16 +10,6 @@ local uv = require "luv"
 
 local POLL_S = 0.05
 local PORTS = { 10000, 30000 } -- below the range that the kernel gives to outgoing connections
-
----@class conformance.Adapter
----@field start fun(b: conformance.Broker): table
----@field append fun(b: conformance.Broker, p: conformance.Partition, value: string): boolean?
----@field read fun(b: conformance.Broker, p: conformance.Partition): string[]
----@field stores? fun(b: conformance.Broker, p: conformance.Partition): boolean
----@field faults table<string, fun(b: conformance.Broker)>?
----@field min_replicas integer?
----@field quorum boolean?
----@field skip table<string, string>?
 
 ---@class conformance.Options
 ---@field veenad string
@@ -64,16 +55,16 @@ World.__index = World
 local world = {}
 
 -- Each cluster has a loopback address of its own, so the port of a killed broker cannot pass to another program.
----@param adapter conformance.Adapter
+---@param raw conformance.Adapter
 ---@param options conformance.Options
 ---@param dir string
 ---@return conformance.World
-function world.new(adapter, options, dir)
+function world.new(raw, options, dir)
   local a, b, c, port = ("BBBI2"):unpack(uv.random(5))
-  local w = setmetatable({ adapter = adapter, options = options, dir = dir, started = loop.now(), timeline = {},
+  local w = setmetatable({ options = options, dir = dir, started = loop.now(), timeline = {},
     host = ("127.%d.%d.%d"):format(1 + a % 254, b, 1 + c % 254), port = PORTS[1] + port % (PORTS[2] - PORTS[1]),
     brokers = {}, by_id = {}, partitions = {}, writing = true, in_flight = 0, values = 0 }, World)
-  w.servers = servers.new(w)
+  w.adapter, w.servers = adapter.guard(w, raw), servers.new(w)
   return w
 end
 
@@ -123,6 +114,7 @@ function World:sleep(seconds)
     if self.problem or self.ended or self.options.interrupted then
       error(self.problem or "interrupted", 0)
     end
+    self.servers:check_running()
     for _, b in ipairs(self.brokers) do
       if b.process and b.process.status and not b.may_exit then
         self:fail(("%s exited with status %d: %s"):format(b.id, b.process.status,

@@ -43,8 +43,9 @@ local function expect_pass(c, adapter, sample, may_skip)
 end
 
 local function write_adapter(c, source)
-	assert(assert(io.open(c.dir .. "/adapter.lua", "w")):write(source)):close()
-	return c.dir .. "/adapter.lua"
+	local path = ("%s/%d-adapter.lua"):format(c.dir, runs)
+	assert(assert(io.open(path, "w")):write(source)):close()
+	return path
 end
 
 local function count_processes(c)
@@ -103,8 +104,11 @@ describe("the conformance tester", function()
 			{ "return 1", 2, "must return a table" }, { "return {", 2, "adapter.lua:1:" },
 			{ "return { start = print }", 2, 'no function "append"' },
 			{ base:format("", "reed = 1"), 2, 'unknown field "reed"' },
+			{ base:format("", "faults = { print }"), 2, "names to functions" },
+			{ base:format("", "skip = { ['1'] = 'by number' }"), 2, "it has 1 = by number" },
+			{ base:format("", "min_replicas = 3"), 2, "must be 1 or 2" },
 			{ base:format("'/no/broker'", ""), 3, "cannot run /no/broker" },
-			{ base:format("'sh', '-c', 'echo bad flag; exit 7'", ""), 1, "exited with status 7: bad flag.*protocol.md#1%-keep" },
+			{ base:format("'sh', nil, false, '-c', 'echo bad flag; exit 7'", ""), 1, "status 7: bad flag.*protocol.md#1%-keep" },
 			{ base:format("", "skip = { records = 'not yet' }"), 0, "1 skipped %(records%).*not yet" },
 		} do
 			local status, out, progress = select(2, start(c, {}, write_adapter(c, case[1]), "--scenario", "1"))()
@@ -113,16 +117,52 @@ describe("the conformance tester", function()
 		end
 	end)
 
+	harness.case("does not blame the broker for the adapter or a server", NO_CLUSTER, function(c)
+		local base, waits = "local a, kit = dofile %q, require 'veena.conformance.kit'; %s; return a", {}
+		for message, change in pairs {
+			["`append` must return true or false"] = "a.append = function() return 'OK' end",
+			["`read` must return a list of strings"] = "a.read = function() return { 1 } end",
+			["`start` did not return"] = "a.start = function(b) b.world.options.patience_s = 0.1; kit.sleep(600) end",
+			["n1 exited with status 137"] = "a.append = function(b) b.world.servers[1].process:signal_all('sigkill') end",
+		} do
+			waits[message] = select(2, start(c, {}, write_adapter(c, base:format(EXAMPLE, change)), "--scenario", "1"))
+		end
+		waits["cannot create a directory"] = select(2, start(c, { "TMPDIR=" .. c.dir .. "/none" }, EXAMPLE))
+		for message, wait in pairs(waits) do
+			local status, out = wait()
+			assert.matches(message, out, 1, true)
+			assert.equal(3, status)
+		end
+	end)
+
 	harness.case("leaves no process behind, even after kill -9", NO_CLUSTER, function(c)
+		-- Two brokers have a child in a process group of its own, and the third `start` waits for a command with a child.
 		local adapter = write_adapter(c, [[return { append = print, read = print, start = function(b)
-			return { "sh", "-c", "sh -c 'sleep 600; :' $0 & wait", b.dir } end }]])
+			if b.id == "b3" then
+				require("veena.member.loop").spawn(io.open, os.getenv("TMPDIR") .. "/waiting", "w")
+				require("veena.conformance.kit").run({ "sh", "-c", "sh -c 'sleep 600; :' $0 & wait", b.dir }, 600)
+			end
+			return { "sh", "-c", "setsid sh -c 'sleep 600; :' $0 & wait", b.dir } end }]])
 		for _, signal in ipairs { proc.SIGTERM, proc.SIGKILL } do
 			local pid, wait = start(c, {}, adapter)
+			harness.eventually(30000, "`start` waits", function() return os.remove(c.dir .. "/waiting") end)
 			harness.eventually(30000, "three servers and six shells run", function() return count_processes(c) == 9 end)
 			proc.kill(pid, signal)
 			assert.equal(signal == proc.SIGTERM and 3 or nil, (wait()))
 			harness.eventually(10000, "they end", function() return count_processes(c) == 0 end)
 		end
+	end)
+
+	harness.case("ends on a second Ctrl-C while the adapter blocks", NO_CLUSTER, function(c)
+		local pid, wait = start(c, {}, write_adapter(c, ([[return { append = print, read = print, start = function()
+			io.open(%q, "w"):close()
+			while true do require("luv").sleep(100) end end }]]):format(c.dir .. "/blocked")))
+		harness.eventually(30000, "the adapter blocks", function() return os.remove(c.dir .. "/blocked") end)
+		harness.eventually(30000, "the servers end", function()
+			proc.kill(pid, proc.SIGINT)
+			return count_processes(c) == 0
+		end)
+		assert.is_nil((wait()))
 	end)
 
 	it("finds values that are lost, duplicated, reordered or invented", function()

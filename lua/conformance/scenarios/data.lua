@@ -70,9 +70,14 @@ return {
 
   { name = "delete", title = "Delete data that is no longer assigned", brokers = 4, run = function(w)
     require_stores(w)
-    w:create{ name = "gone", replicas = 3 }
+    local gone = w:create{ name = "gone", replicas = 3 }
     local p = w:create{ replicas = 3 }
+    -- This broker misses the deletion, and has to find the data on its disk.
+    local absent = w:assignment(gone).followers[1]
+    absent:stop()
     w:delete("gone")
+    absent:start()
+    w:wait_healthy(p)
     local b = w:assignment(p).leader
     w:note("replace %s as a replica of %s", b.id, p.name)
     w.servers:call("POST", p.path .. "/replicas", { topic_id = p.topic_id, add = w:outsider(p).id, remove = b.id })

@@ -81,7 +81,9 @@ func (c *partitionClient) produce(ctx context.Context, in io.Reader, out io.Writ
 			return err
 		}
 	}
-	if lines.Err() != nil {
+	if errors.Is(lines.Err(), bufio.ErrTooLong) {
+		return fmt.Errorf("line %d must be shorter than %d bytes", number, maxValueBytes)
+	} else if lines.Err() != nil {
 		return fmt.Errorf("line %d: %w", number, lines.Err())
 	}
 	return nil

@@ -88,7 +88,7 @@ sim-seed: $(B)/sim/simulator ## Replay one SEED with its trace (FAULT=NAME enabl
 	$(B)/sim/simulator seed $(SEED)
 sim-faults: $(B)/sim/simulator ## Find a seed that catches each deliberate fault
 	$(B)/sim/simulator faults
-export FIRST SEEDS FAULT SCENARIO
+export FIRST SEEDS WORKERS FAULT SCENARIO
 
 # ---- specs and cluster tests ----
 

@@ -38,14 +38,17 @@ local function item_of(node, name, leader_epoch)
 end
 
 -- Sends the items in pages. A report counts only in the session in which it was collected.
-local function send(node, s, items, complete)
+-- The last page of a full inventory has `index`, the view's index when the collection began.
+local function send(node, s, items, index)
   local path, from = session.path(node, ("/v1/cluster/members/%s/inventory"):format(node.id)), 1
   repeat
     local page, epochs = {}, 0
     while items[from] and #page < ITEMS_MAX and epochs < PAGE_EPOCHS do
       page[#page + 1], epochs, from = items[from], epochs + #(items[from].epochs or {}), from + 1
     end
-    local body = { partitions = #page > 0 and page or nil, complete = not items[from] and complete or nil }
+    local complete = not items[from] and index ~= nil or nil
+    local body = { partitions = #page > 0 and page or nil, complete = complete,
+      index = complete and s.protocol_3 and index or nil }
     if not (node.session == s and api.request("report the inventory", "POST", path, { body = body })) then
       return false
     end
@@ -59,7 +62,7 @@ local function is_settled(p)
 end
 
 local function report_everything(node, s)
-  local items, cluster_id = {}, node.view.cluster_id
+  local items, cluster_id, index = {}, node.view.cluster_id, node.view.index
   for _, p in pairs(node.partitions) do
     if not is_settled(p) then
       return
@@ -74,7 +77,7 @@ local function report_everything(node, s)
       items = {}
     end
   end
-  if send(node, s, items, true) then
+  if send(node, s, items, index) then
     (s.terms.recovery or {}).inventory_wanted = false
     session.save_reported(node, cluster_id)
     api.log("reported the inventory")

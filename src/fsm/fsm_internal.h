@@ -36,12 +36,19 @@
 
 /* ---- where a store stands: written to fsm_meta and x_meta with every batch ---- */
 
+/* See recovery/tokens.c. */
+struct fsm_tokens {
+	uint64_t offset; /* version minus index */
+	uint64_t floor;  /* No earlier cluster is known to have issued a higher token. */
+};
+
 struct fsm_state {
 	raft_index applied;
 	raft_term term;
 	uint32_t max_entry_type;
 	uint32_t migrated;                   /* newest format whose migration has finished */
 	uint64_t clock_offset;               /* see times.c; stored in x_state */
+	struct fsm_tokens tokens;            /* stored in x_state */
 	uint64_t digest[STORE_DB_COUNT];     /* x_meta and fsm_meta stay 0: see digest.c */
 	raft_index domain[FSM_DOMAIN_COUNT]; /* last changed */
 	uint64_t schema_bytes;               /* of all documents of all topics */
@@ -126,6 +133,12 @@ static inline void apply_clear_caches(struct apply *a)
 static inline bool is_judging(const struct apply *a)
 {
 	return !a->work;
+}
+
+/* The version of the assignments that this entry changes; 0 during validation. */
+static inline uint64_t version_of(const struct apply *a)
+{
+	return a->work ? a->index + a->work->state.tokens.offset : 0;
 }
 
 void fsm_work_fini(struct fsm_work *w);
@@ -229,7 +242,7 @@ struct packed {
 MUST_CHECK bool packed_decode(struct str bytes, struct arena *a, struct packed *out);
 /* Canonical: equal contents, equal bytes. */
 /* Set the version of one slot in an encoded row. */
-void packed_touch_slot(struct buf *row, uint32_t partition, raft_index index);
+void packed_touch_slot(struct buf *row, uint32_t partition, raft_index index, uint64_t version);
 void packed_encode(const struct packed *p, struct buf *out);
 static inline bool slot_is_unplaced(const struct slot *s)
 {

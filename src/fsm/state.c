@@ -3,7 +3,7 @@
 #include <assert.h>
 #include <string.h>
 
-#include "fsm/fsm_internal.h"
+#include "fsm/recovery/recovery_internal.h"
 
 #define LIST_MAX 64 /* numbers in a list of x_meta */
 
@@ -89,6 +89,8 @@ int fsm_state_load(struct store_txn *txn, struct fsm_state *out)
 		rc = format_load_migrated(txn, &s.migrated);
 	if (rc == 0)
 		rc = fsm_get_clock_offset(txn, &s.clock_offset);
+	if (rc == 0)
+		rc = tokens_load(txn, &s.tokens);
 	if (rc)
 		return rc;
 	s.max_entry_type = max_type > UINT32_MAX ? UINT32_MAX : (uint32_t)max_type;

@@ -25,6 +25,7 @@ static const struct field inventory_3_fields[] = {
 	FIELD_SUB(RECORD_LIST, cmd_inventory, partitions, "partitions", FIELD_OMITEMPTY, inventory_item),
 	FIELD(BOOL, cmd_inventory, complete, "complete", FIELD_OMITEMPTY),
 	FIELD(BOOL, cmd_inventory, from_predecessor, "from_predecessor", FIELD_OMITEMPTY),
+	FIELD(U64, cmd_inventory, index, "index", FIELD_OMITEMPTY),
 };
 const struct record_type cmd_inventory_3_type = RECORD_TYPE("inventory", cmd_inventory, inventory_3_fields);
 

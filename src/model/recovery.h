@@ -34,6 +34,7 @@ struct cmd_inventory {
 	struct record_list partitions; /* struct inventory_item */
 	bool complete;                 /* this session has now reported everything that it stores */
 	bool from_predecessor;         /* only in INVENTORY_3: the data belongs to a cluster that this one succeeds */
+	uint64_t index;                /* only in INVENTORY_3: how far its watch was when it began to collect, or 0 */
 };
 
 /* A broker has acted on `index`. If the log is shorter than that, the cluster was rolled back. */

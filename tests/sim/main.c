@@ -162,7 +162,8 @@ static struct worker *wait_any(struct worker *workers, size_t count)
 
 static size_t worker_count(void)
 {
-	const long cores = sysconf(_SC_NPROCESSORS_ONLN);
+	const char *wanted = getenv("WORKERS");
+	const long cores = wanted && *wanted ? strtol(wanted, NULL, 10) : sysconf(_SC_NPROCESSORS_ONLN);
 	return cores < 1 ? 1 : cores > WORKERS_MAX ? WORKERS_MAX : (size_t)cores;
 }
 

@@ -3,6 +3,7 @@
 #include "fsm/partitions/protocol_internal.h"
 #include "fsm/recovery/recovery_internal.h"
 #include "fsm/serving/serving.h"
+#include "fsm/serving/serving_internal.h"
 
 bool member_has_stand_in(struct store_txn *txn, const struct place *p, struct str id)
 {
@@ -15,7 +16,13 @@ bool member_has_stand_in(struct store_txn *txn, const struct place *p, struct st
 	return false;
 }
 
-int fsm_count_sole_replicas(struct store_txn *txn, struct str id, uint32_t *out)
+/* Only a recovery takes an epoch this high, so a partition that was created since does not count. */
+static bool was_resumed(struct store_txn *txn, const struct place *p)
+{
+	return p->set.epoch >= RECOVERY_INDEX_MARGIN && !fsm_partition_is_held(txn, p->topic, p->partition);
+}
+
+static int count_sole_replicas(struct store_txn *txn, struct str id, bool only_resumed, uint32_t *out)
 {
 	struct fsm_place_iter it = { 0 };
 	struct fsm_place at;
@@ -24,11 +31,26 @@ int fsm_count_sole_replicas(struct store_txn *txn, struct str id, uint32_t *out)
 	while (rc == 0 && (rc = fsm_place_next(&it, &at)) == 0) {
 		struct place p = { .topic = at.topic, .partition = at.partition };
 		rc = fsm_get_replicas(txn, at.topic, at.partition, &p.set);
-		if (rc == 0 && (at.roles & (FSM_ROLE_OWNER | FSM_ROLE_REPLICA)))
+		if (rc == 0 && (at.roles & (FSM_ROLE_OWNER | FSM_ROLE_REPLICA)) &&
+		    (!only_resumed || was_resumed(txn, &p)))
 			*out += !member_has_stand_in(txn, &p, id);
 	}
 	fsm_place_close(&it);
 	return rc == ERR_NOTFOUND ? 0 : rc;
+}
+
+int fsm_count_sole_replicas(struct store_txn *txn, struct str id, uint32_t *out)
+{
+	return count_sole_replicas(txn, id, false, out);
+}
+
+/* Nothing proves that the store is the member's own. That is tolerable while the reports still decide where its
+ * partitions resume, but not once a partition has resumed on the strength of the old disk. */
+bool member_may_have_new_store(struct store_txn *txn, const struct cmd_member_register *m)
+{
+	uint32_t sole;
+	return !recovery_knew_store(txn, m->store_id) &&
+	       (m->accept_data_loss || (count_sole_replicas(txn, m->id, true, &sole) == 0 && sole == 0));
 }
 
 /* A broker can be marked dead within its lease if the timeouts were lowered after the lease was granted. */
@@ -58,6 +80,8 @@ int fsm_member_down(struct apply *a, const void *command)
 	int rc = rollback_check(a);
 	if (rc == 0)
 		rc = check_down(a, c->id);
+	if (rc == 0)
+		rc = observed_check_deposed(a);
 	if (rc || !c->nothing_lost)
 		return rc;
 	rc = fsm_count_sole_replicas(a->txn, c->id, &sole);

@@ -129,7 +129,9 @@ static int admit(struct apply *a, const struct cmd_broker_register *c, const str
 	const bool readmits = may_be_stale && !m.fresh && fsm_get_tombstone(a->txn, m.id, NULL) == 0 &&
 	                      !recovery_has_reviewed(a->txn, m.id);
 	m.fresh = m.fresh || readmits;
-	rc = member_register(a, &m, c->beside, is_first && c->from_predecessor && c->seen_index >= registered);
+	const bool is_newer_store =
+	    is_first && c->from_predecessor && c->seen_index >= registered && member_may_have_new_store(a->txn, &m);
+	rc = member_register(a, &m, c->beside, is_newer_store);
 	if (rc || is_judging(a))
 		return rc;
 	if (readmits)
@@ -137,6 +139,8 @@ static int admit(struct apply *a, const struct cmd_broker_register *c, const str
 	/* A broker that missed the whole hold gets one of its own, so that no assignment overwrites its data. */
 	if (rc == 0 && is_first && c->from_predecessor)
 		rc = fsm_recovery_begin(a, &(struct cmd_recovery_begin){ 0 });
+	if (rc == 0 && c->from_predecessor)
+		rc = tokens_on_evidence(a, &hold, c->seen_index, true);
 	return rc ? rc : recovery_note_evidence(a);
 }
 
@@ -183,8 +187,6 @@ int fsm_broker_register(struct apply *a, const void *command)
 		rc = observed_on_register(a, m->id, !running, !running && !clean && fsm_broker_is_known(&old));
 	if (rc || running)
 		return rc;
-	if (rollback_check(a))
-		return rollback_defer_restart(a, m->id, clean);
 	if (clean)
 		return row.counts.leads ? member_on_event(a, m->id, BROKER_RETURNED) : 0;
 	return member_on_event(a, m->id, emptied ? BROKER_EMPTIED : BROKER_RESTARTED);

@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "fsm/partitions/protocol_internal.h"
+#include "fsm/recovery/recovery_internal.h"
 
 #define PREFIX STR_LIT("steps")
 #define HEADER 3
@@ -132,7 +133,7 @@ int member_on_event(struct apply *a, struct str id, enum broker_event event)
 		return rc;
 	struct progress now = { .events = before.events | 1u << event };
 	const uint64_t held = (uint64_t)row.counts.owned + row.counts.coming + row.counts.follows;
-	if (a->step_partitions == 0 || held <= a->step_partitions)
+	if ((a->step_partitions == 0 || held <= a->step_partitions) && !rollback_check(a))
 		rc = visit(a, id, &now, SIZE_MAX);
 	return rc || (before.events == 0 && now.events == 0) ? rc : store_progress(a, id, &now);
 }
@@ -145,8 +146,24 @@ int fsm_member_step(struct apply *a, const void *command)
 		return FSM_INVALID;
 	int rc = load_progress(a, c->id, &p);
 	a->step_partitions = c->partitions;
-	if (rc || is_judging(a) || p.events == 0)
+	if (rc || is_judging(a) || p.events == 0 || rollback_check(a))
 		return rc;
 	rc = visit(a, c->id, &p, c->partitions);
 	return rc ? rc : store_progress(a, c->id, &p);
+}
+
+int member_finish_steps(struct apply *a)
+{
+	struct str id = STR_LIT("");
+	int rc = 0;
+	while (rc == 0 && (rc = fsm_next_member_with_steps(a->txn, id, &id)) == 0) {
+		struct progress p;
+		id = arena_str(a->arena, id);
+		rc = load_progress(a, id, &p);
+		if (rc == 0)
+			rc = visit(a, id, &p, SIZE_MAX);
+		if (rc == 0)
+			rc = store_progress(a, id, &p);
+	}
+	return rc == ERR_NOTFOUND ? 0 : rc;
 }

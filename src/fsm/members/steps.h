@@ -6,6 +6,8 @@
  * A partition that has not been visited is as it was before the decision: its broker is down and veena has not noticed.
  * The protocol is safe in that state for any length of time, provided that the broker does not serve. So a registration
  * gets its response, and the index that its watch must reach, only after the last step.
+ *
+ * No partition is visited while the cluster is rolled back. It grants no lease then, so no response needs to wait.
  */
 #ifndef FSM_MEMBERS_STEPS_H
 #define FSM_MEMBERS_STEPS_H

@@ -209,7 +209,7 @@ static int load_partition(struct apply *a, const struct partition_version *at, s
 	if (rc)
 		return rc;
 	/* An earlier command of the same entry has already compared the version, and then raised it. */
-	return version == at->version || version == a->index ? 0 : FSM_STALE_VERSION;
+	return version == at->version || version == version_of(a) ? 0 : FSM_STALE_VERSION;
 }
 
 /* Check the leases again: a heartbeat may have been applied since the election was planned. */

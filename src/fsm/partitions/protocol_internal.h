@@ -22,6 +22,8 @@ MUST_CHECK int member_register(struct apply *a, const struct cmd_member_register
 bool member_has_stand_in(struct store_txn *txn, const struct place *p, struct str id);
 /* FSM_STORE_IN_USE if a member other than `id` has the store. It reads every member. */
 MUST_CHECK int member_check_store_is_free(struct apply *a, struct str id, struct str store_id);
+/* May the member have got this store after the backup from which the cluster was restored? */
+bool member_may_have_new_store(struct store_txn *txn, const struct cmd_member_register *m);
 
 /* members/leases.c */
 
@@ -68,5 +70,6 @@ MUST_CHECK int replicas_on_broker_event(struct apply *a, struct str id, const st
 
 /* Apply the event to every partition that names the member, now or in later steps. */
 MUST_CHECK int member_on_event(struct apply *a, struct str id, enum broker_event event);
+MUST_CHECK int member_finish_steps(struct apply *a); /* of all members, in this entry */
 
 #endif /* FSM_PARTITIONS_PROTOCOL_INTERNAL_H */

@@ -363,7 +363,7 @@ static int touch_slot(struct apply *a, const struct place *before, const struct 
 	fsm_topic_owner(&o->encoded, now->partition, &slot);
 	if (!str_eq(slot.owner, now->owner) || slot.target.len || slot.move_id || slot.leaderless)
 		return ERR_NOTFOUND;
-	packed_touch_slot(row, now->partition, a->index);
+	packed_touch_slot(row, now->partition, a->index, version_of(a));
 	o->is_changed = true;
 	return 0;
 }
@@ -392,7 +392,7 @@ static int update_slot(struct apply *a, const struct place *before, const struct
 	packed->changed.assignments = a->index;
 	s->owner = now->owner;
 	s->target = now->target;
-	s->version = a->index;
+	s->version = version_of(a);
 	s->leaderless = is_leaderless(now);
 	s->pinned = s->pinned && now->owner.len > 0;
 	s->move_id = now->target.len ? a->index : 0; /* no row is written with a target but to set it, or its source */
@@ -412,7 +412,7 @@ int place_pin(struct apply *a, struct str topic, uint32_t partition, bool pinned
 	packed.slots = arena_dup(a->arena, old.slots, old.count * sizeof(*old.slots));
 	packed.changed.assignments = a->index;
 	packed.slots[partition].pinned = pinned;
-	packed.slots[partition].version = a->index;
+	packed.slots[partition].version = version_of(a);
 	fsm_touch(a, FSM_DOMAIN_ASSIGNMENTS);
 	return packed_store(a, topic, &old, &packed);
 }

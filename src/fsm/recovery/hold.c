@@ -12,8 +12,8 @@
 #define REPLACED STR_LIT("replaced")
 #define FORKED STR_LIT("forked")
 #define EVIDENCE STR_LIT("evidence")
+#define STORE STR_LIT("store")
 #define HOLD_BYTES 9
-#define TOKEN_MAX (1ull << 52) /* A clock that is further ahead than this is wrong. */
 
 static const struct str empty = { "", 0 };
 
@@ -116,7 +116,36 @@ bool fsm_member_has_reported(struct store_txn *txn, struct str member)
 	       fsm_get_member_extra(txn, member, &extra) == 0 && str_eq(session, extra.session);
 }
 
-static struct str topic_key(uint8_t *out, struct str kind, struct str topic, struct str id)
+bool fsm_member_missed_restore(struct store_txn *txn, struct str member)
+{
+	struct fsm_member_extra extra;
+	struct str row;
+	if (!rule_member_id(member) || recovery_find_prefix(txn, STORE_X_RECOVERY, PREDECESSOR, &row) == ERR_NOTFOUND)
+		return false;
+	const int rc = fsm_get_member_record(txn, member, &row);
+	if (rc)
+		return fsm_get_tombstone(txn, member, NULL) != 0;
+	if (fsm_get_member_extra(txn, member, &extra) != 0)
+		return true;
+	/* A 0.1.0 broker beside a server never registers. */
+	return extra.session.len == 0 &&
+	       (extra.kind == FSM_KIND_BROKER || store_get(txn, STORE_X_BROKER, member, &row) != ERR_NOTFOUND);
+}
+
+static struct str store_name(char out[HEX64_SIZE], struct str store_id)
+{
+	hex64(out, fsm_hash(store_id));
+	return str_of(out);
+}
+
+bool recovery_knew_store(struct store_txn *txn, struct str store_id)
+{
+	char name[HEX64_SIZE];
+	struct str value;
+	return store_id.len && recovery_get_mark(txn, STORE, store_name(name, store_id), &value) != ERR_NOTFOUND;
+}
+
+struct str recovery_topic_key(uint8_t *out, struct str kind, struct str topic, struct str id)
 {
 	uint8_t name[STORE_KEY_MAX];
 	return key_pair(out, kind, key_pair(name, topic, id));
@@ -128,13 +157,18 @@ static bool has_topic_mark(struct store_txn *txn, struct str kind, struct str to
 	struct str found;
 	if (topic.len > TOPIC_STORED_NAME_MAX || id.len > INCARNATION_LEN)
 		return false;
-	const struct str key = topic_key(bytes, kind, topic, id);
+	const struct str key = recovery_topic_key(bytes, kind, topic, id);
 	return recovery_find_prefix(txn, STORE_X_RECOVERY, key, &found) == 0 && (!id.p || found.len == key.len);
+}
+
+bool recovery_has_deleted(struct store_txn *txn, struct str topic, struct str id)
+{
+	return has_topic_mark(txn, DELETED, topic, id);
 }
 
 bool fsm_topic_was_deleted(struct store_txn *txn, struct str topic, struct str id)
 {
-	return has_topic_mark(txn, DELETED, topic, id);
+	return recovery_has_deleted(txn, topic, id) || tombstone_version(txn, topic, id) > 0;
 }
 
 bool fsm_topic_was_replaced(struct store_txn *txn, struct str topic, struct str id)
@@ -170,11 +204,13 @@ int recovery_on_topic_deleted(struct apply *a, const struct topic *topic)
 	struct fsm_recovery hold;
 	int rc = fsm_get_recovery(a->txn, &hold);
 	if (rc == 0)
+		rc = tombstone_add(a, topic);
+	if (rc == 0)
 		rc = recovery_delete_prefix(a, hold.index ? STORE_X_HELD : STORE_X_INVENTORY,
 		                            key_pair(key, topic->name, empty));
 	if (rc || !hold.index || topic->id.len > INCARNATION_LEN)
 		return rc;
-	return fsm_put(a, STORE_X_RECOVERY, topic_key(key, DELETED, topic->name, topic->id), empty, 0);
+	return fsm_put(a, STORE_X_RECOVERY, recovery_topic_key(key, DELETED, topic->name, topic->id), empty, 0);
 }
 
 int recovery_on_id_replaced(struct apply *a, const struct topic *topic, struct str id)
@@ -186,32 +222,33 @@ int recovery_on_id_replaced(struct apply *a, const struct topic *topic, struct s
 	if (rc == 0)
 		rc = inventory_unaccount(a, topic);
 	if (rc == 0)
-		rc = fsm_del(a, STORE_X_RECOVERY, topic_key(key, REPLACED, topic->name, id));
-	return rc ? rc : fsm_put(a, STORE_X_RECOVERY, topic_key(key, REPLACED, topic->name, topic->id), empty, 0);
+		rc = fsm_del(a, STORE_X_RECOVERY, recovery_topic_key(key, REPLACED, topic->name, id));
+	return rc ? rc
+	          : fsm_put(a, STORE_X_RECOVERY, recovery_topic_key(key, REPLACED, topic->name, topic->id), empty, 0);
 }
 
+/* A member's row forgets its store when the member gets another or is removed, so the stores are marked too. */
 static int end_sessions(struct apply *a)
 {
 	struct str id = empty;
-	int rc;
-	while ((rc = store_find(a->txn, STORE_X_MEMBER, id, id.len > 0, &id, NULL)) == 0) {
+	int rc = recovery_delete_prefix(a, STORE_X_RECOVERY, STORE);
+	while (rc == 0 && (rc = store_find(a->txn, STORE_X_MEMBER, id, id.len > 0, &id, NULL)) == 0) {
+		char name[HEX64_SIZE];
 		struct member_row row;
 		id = arena_str(a->arena, id);
 		rc = member_row_load(a, id, &row);
 		row.session = empty;
 		if (rc == 0)
 			rc = member_row_store(a, id, &row);
-		if (rc)
-			return rc;
+		if (rc == 0 && row.store_id.len && format_of(a) >= FSM_FORMAT_3)
+			rc = recovery_put_mark(a, STORE, store_name(name, row.store_id), empty);
 	}
 	return rc == ERR_NOTFOUND ? 0 : rc;
 }
 
 static int clear_marks(struct apply *a)
 {
-	const struct str kinds[] = {
-		MARK_REPORTED, MARK_AHEAD, MARK_AGAIN, MARK_RESTARTED, DELETED, REPLACED, EVIDENCE
-	};
+	const struct str kinds[] = { MARK_REPORTED, MARK_AHEAD, MARK_AGAIN, DELETED, REPLACED, EVIDENCE };
 	int rc = 0;
 	for (size_t i = 0; rc == 0 && i < ARRAY_LEN(kinds); i++)
 		rc = recovery_delete_prefix(a, STORE_X_RECOVERY, kinds[i]);
@@ -221,6 +258,8 @@ static int clear_marks(struct apply *a)
 static int distrust_state(struct apply *a, bool rolled_back)
 {
 	int rc = clear_marks(a);
+	if (rc == 0)
+		rc = tokens_on_restore(a);
 	if (rc == 0 && rolled_back && format_of(a) >= FSM_FORMAT_3)
 		rc = recovery_put_mark(a, FORKED, empty, empty);
 	if (rc == 0)
@@ -271,14 +310,6 @@ int fsm_recovery_finish(struct apply *a, const void *command)
 	return rc ? rc : inventory_prune(a);
 }
 
-static raft_index first_index_after(raft_index applied, uint64_t now_ms)
-{
-	const uint64_t ticks =
-	    now_ms > RECOVERY_CLOCK_START_MS ? (now_ms - RECOVERY_CLOCK_START_MS) * RECOVERY_TICKS_PER_MS : 0;
-	const bool is_usable = ticks > applied && ticks < TOKEN_MAX && !SIM_FAULT("restore-repeats-tokens");
-	return is_usable ? ticks : applied + RECOVERY_INDEX_MARGIN;
-}
-
 /* The command is applied as an entry that no log holds: the new cluster's log starts after it. */
 int fsm_begin_recovery(struct fsm *f, uint64_t predecessor, uint64_t time_ms, uint64_t now_ms, struct err *e)
 {
@@ -300,7 +331,7 @@ int fsm_begin_recovery(struct fsm *f, uint64_t predecessor, uint64_t time_ms, ui
 		return rc;
 	entry_stamp_time(bytes, time_ms);
 	const struct entry entry = {
-		.index = first_index_after(f->state.applied, now_ms),
+		.index = tokens_first_index(&f->state, now_ms),
 		.term = f->state.term,
 		.kind = ENTRY_COMMAND,
 		.data = bytes->data,

@@ -247,7 +247,7 @@ static bool is_own_log(struct apply *a, const struct fsm_recovery *hold, const s
 	const bool reviewed = recovery_has_reviewed(a->txn, row->member);
 	/* A member serves nothing before its first inventory, so until then such an epoch is from an earlier restore.
 	 */
-	if (hold->restored && reviewed && epoch > hold->index && epoch <= fsm_log_epoch(&is->set))
+	if (hold->restored && reviewed && epoch > tokens_floor(a, hold) && epoch <= fsm_log_epoch(&is->set))
 		return true;
 	if (old && inventory_is_at_risk(old))
 		return false;
@@ -274,6 +274,26 @@ static int review_partition(struct apply *a, const struct inventory_row *row)
 	return place_store(a, &before, &now);
 }
 
+/* An epoch that is newer than the topic's deletion shows that another restore has brought the topic back. */
+static int note_epoch(struct apply *a, const struct inventory_row *row, const struct fsm_recovery *hold)
+{
+	const uint64_t epoch = row->log.end.epoch, deleted = tombstone_version(a->txn, row->topic, row->topic_id);
+	const int rc = deleted && epoch > deleted ? tombstone_remove(a, row->topic, row->topic_id) : 0;
+	return rc ? rc : tokens_on_evidence(a, hold, epoch, !recovery_has_reviewed(a->txn, row->member));
+}
+
+/* A late report must replace neither the one that an election is waiting for, nor the last one of a replaced id. */
+static bool is_late(struct store_txn *txn, const struct inventory_row *row, const struct inventory_row *old,
+                    const struct relevance *is)
+{
+	if (!str_eq(old->session, row->session))
+		return false;
+	if (is->assigned)
+		return !is->electing;
+	return fsm_log_end_cmp(row->log.end, old->log.end) < 0 &&
+	       fsm_topic_was_replaced(txn, row->topic, row->topic_id);
+}
+
 static int store_report(struct apply *a, struct inventory_row *row, const struct fsm_recovery *hold,
                         bool from_predecessor)
 {
@@ -285,23 +305,43 @@ static int store_report(struct apply *a, struct inventory_row *row, const struct
 	rc = inventory_get_any(a->txn, &old);
 	if (rc && rc != ERR_NOTFOUND)
 		return rc;
-	/* A late report must not replace the one that an election is waiting for. */
-	if (rc == 0 && str_eq(old.session, row->session) && !is.electing && is.assigned)
+	if (rc == 0 && is_late(a->txn, row, &old, &is))
 		return 0;
 	if (!hold->index || format_of(a) < FSM_FORMAT_3) {
 		row->accounted = is.assigned || old.accounted;
 		return inventory_put(a, row);
 	}
 	row->accounted = is.in_service && is_own_log(a, hold, row, rc ? NULL : &old, &is, from_predecessor);
-	rc = inventory_put(a, row);
+	rc = note_epoch(a, row, hold);
+	if (rc == 0)
+		rc = inventory_put(a, row);
 	return rc || !is.in_service ? rc : review_partition(a, row);
+}
+
+/* An inventory may be delayed or repeated, so only one that was collected after the replacement shows the final logs
+ * of a replaced id. An older broker does not state when it collected one, but it cannot have been asked for it before
+ * its next heartbeat. */
+static int note_reported_again(struct apply *a, const struct cmd_inventory *c)
+{
+	uint8_t key[STORE_KEY_MAX];
+	struct fsm_broker broker;
+	struct str mark;
+	int rc = recovery_get_mark(a->txn, MARK_AGAIN, c->member, &mark);
+	if (rc)
+		return rc == ERR_NOTFOUND ? 0 : rc;
+	const raft_index replaced = mark.len == sizeof(replaced) ? get_le64(mark.p) : 0;
+	rc = fsm_get_broker(a->txn, c->member, &broker);
+	const bool was_asked = !fsm_broker_is_known(&broker) || broker.lease.from > replaced;
+	if (rc || !(c->index ? c->index >= replaced : was_asked))
+		return rc;
+	return fsm_del(a, STORE_X_RECOVERY, key_pair(key, MARK_AGAIN, c->member));
 }
 
 int fsm_inventory(struct apply *a, const void *command)
 {
 	const struct cmd_inventory *c = command;
 	const struct inventory_item *items = c->partitions.items;
-	uint8_t key[STORE_KEY_MAX], epochs[INVENTORY_EPOCHS_MAX * LOG_EPOCH_BYTES];
+	uint8_t epochs[INVENTORY_EPOCHS_MAX * LOG_EPOCH_BYTES];
 	struct fsm_recovery hold;
 	struct member_row sender;
 	if (!rule_member_id(c->member) || c->partitions.count > INVENTORY_ITEMS_MAX)
@@ -330,7 +370,7 @@ int fsm_inventory(struct apply *a, const void *command)
 		rc = recovery_note_evidence(a);
 	if (rc || !hold.index || !c->complete)
 		return rc;
-	rc = fsm_del(a, STORE_X_RECOVERY, key_pair(key, MARK_AGAIN, c->member));
+	rc = note_reported_again(a, c);
 	return rc ? rc : recovery_put_mark(a, MARK_REPORTED, c->member, sender.session);
 }
 

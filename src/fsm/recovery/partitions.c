@@ -60,18 +60,18 @@ int recovery_check_topic(struct apply *a, const struct topic *topic)
 }
 
 /* The cluster that was restored may have had these partitions too, so their epochs must not start at 1 again. Only a
- * restore takes the index this high. */
+ * recovery takes the version this high. */
 int recovery_on_topic_grown(struct apply *a, const struct topic *topic, int64_t count)
 {
 	int rc = 0;
-	if (a->index < RECOVERY_INDEX_MARGIN || format_of(a) < FSM_FORMAT_3)
+	if (version_of(a) < RECOVERY_INDEX_MARGIN || format_of(a) < FSM_FORMAT_3)
 		return 0;
 	for (int64_t p = topic->partitions; rc == 0 && p < count; p++) {
 		struct place before = { .topic = topic->name, .partition = (uint32_t)p };
 		rc = replicas_load(a, topic->name, before.partition, &before.set);
 		struct place now = before;
-		now.set.epoch = a->index;
-		if (rc == 0 && before.set.epoch < a->index)
+		now.set.epoch = version_of(a);
+		if (rc == 0 && before.set.epoch < now.set.epoch)
 			rc = replicas_save(a, &before, &now);
 	}
 	return rc;
@@ -206,14 +206,17 @@ static int create_topic(struct apply *a, const struct cmd_recovery_topic *c)
 /* A partition in service may have been written to since its members reported. */
 static int ask_for_reports(struct apply *a, const struct topic *topic, uint32_t partition)
 {
+	char bytes[sizeof(a->index)];
+	const struct str index = { bytes, sizeof(bytes) };
 	struct place p;
 	if (format_of(a) < FSM_FORMAT_3 || fsm_partition_is_held(a->txn, topic->name, partition))
 		return 0;
+	put_le64(bytes, a->index);
 	int rc = load_place(a, topic->name, partition, &p);
 	if (rc == 0 && p.owner.len)
-		rc = recovery_put_mark(a, MARK_AGAIN, p.owner, empty);
+		rc = recovery_put_mark(a, MARK_AGAIN, p.owner, index);
 	for (size_t i = 0; rc == 0 && i < p.set.count; i++)
-		rc = recovery_put_mark(a, MARK_AGAIN, p.set.items[i].id, empty);
+		rc = recovery_put_mark(a, MARK_AGAIN, p.set.items[i].id, index);
 	return rc;
 }
 
@@ -280,7 +283,11 @@ static int adopt_topic(struct apply *a, const void *command)
 	rc = check_reports_are_current(a, c);
 	if (rc || is_judging(a))
 		return rc;
-	rc = c->exists ? change_topic(a, c, &old) : create_topic(a, c);
+	rc = tokens_on_adoption(a, &hold);
+	if (rc == 0)
+		rc = tombstone_remove(a, c->topic, c->id);
+	if (rc == 0)
+		rc = c->exists ? change_topic(a, c, &old) : create_topic(a, c);
 	for (uint32_t p = str_eq(old.id, c->id) ? (uint32_t)old.partitions : 0; rc == 0 && p < c->partitions; p++)
 		rc = remember(a, &(struct place){ .topic = c->topic, .partition = p }, false);
 	return rc;
@@ -324,8 +331,8 @@ static int build_set(struct apply *a, const struct cmd_recovery_resume *c, struc
 static uint64_t next_epoch(struct apply *a, const struct fsm_recovery *hold, uint64_t stored, uint64_t reported,
                            bool replicated)
 {
-	if (format_of(a) >= FSM_FORMAT_3 && stored < hold->index)
-		stored = hold->index;
+	if (format_of(a) >= FSM_FORMAT_3 && stored < tokens_floor(a, hold))
+		stored = tokens_floor(a, hold);
 	if (reported < stored)
 		return stored + 1;
 	return reported > 0 || replicated ? reported + RECOVERY_EPOCH_MARGIN : 0;

@@ -332,6 +332,14 @@ static int visit_incarnation(struct walk *w, struct incarnation *t)
 	return rc;
 }
 
+/* Only an operator who names it brings back an id that was replaced, or deleted before the hold. */
+static bool may_adopt(const struct walk *w, struct str name, struct str id)
+{
+	if (w->o->topic_id.p)
+		return str_eq(id, w->o->topic_id) && !recovery_has_deleted(w->txn, name, id);
+	return !fsm_topic_was_deleted(w->txn, name, id) && !fsm_topic_was_replaced(w->txn, name, id);
+}
+
 /* Finds the rows of the id in the metadata, and returns the first row of the id that should take its place, or NULL. */
 static const struct inventory_row *choose_successor(const struct walk *w, struct incarnation *current, struct rows all)
 {
@@ -343,8 +351,7 @@ static const struct inventory_row *choose_successor(const struct walk *w, struct
 		const struct str id = group.items->topic_id;
 		if (current->stored && str_eq(id, current->id)) {
 			current->rows = group;
-		} else if (!fsm_topic_was_deleted(w->txn, current->name, id) &&
-		           (wanted.p ? str_eq(id, wanted) : !fsm_topic_was_replaced(w->txn, current->name, id))) {
+		} else if (may_adopt(w, current->name, id)) {
 			successor = group.items;
 			candidates++;
 		}

@@ -23,6 +23,8 @@
 #define RECOVERY_INDEX_MARGIN 10000000000ull
 #define RECOVERY_EPOCH_MARGIN 1000000ull
 
+#define RECOVERY_TOMBSTONES 16384 /* The state remembers the ids of this many deleted topics. */
+
 struct fsm;
 
 /* Starts the hold on a restored state that does not serve yet. `predecessor` is the id of the cluster that the state
@@ -40,17 +42,22 @@ struct fsm_recovery {
 };
 MUST_CHECK int fsm_get_recovery(struct store_txn *txn, struct fsm_recovery *out); /* constant time */
 
+/* The log index at which an assignment got this version, for display. */
+raft_index fsm_index_of_version(struct store_txn *txn, uint64_t version);
+
 /* When the store fails, these predicates return the value that keeps the data. */
 bool fsm_partition_is_held(struct store_txn *txn, struct str topic, uint32_t partition);
 bool fsm_is_predecessor(struct store_txn *txn, struct str cluster_id);
 bool fsm_is_rolled_back(struct store_txn *txn);
 bool fsm_member_is_ahead(struct store_txn *txn, struct str member);
-/* Was the topic deleted during the hold? An absent id (p NULL) matches any. */
+/* Is the topic known to be deleted? An absent id (p NULL) matches any that was deleted during the hold. */
 bool fsm_topic_was_deleted(struct store_txn *txn, struct str topic, struct str id);
 /* Did an adoption give the topic another id in place of this one? */
 bool fsm_topic_was_replaced(struct store_txn *txn, struct str topic, struct str id);
 /* Has the member's current session sent a complete inventory during the hold? */
 bool fsm_member_has_reported(struct store_txn *txn, struct str member);
+/* May a broker with this id still act on the assignments of a predecessor, because it has not registered since? */
+bool fsm_member_missed_restore(struct store_txn *txn, struct str member);
 /* Has a topic id that the member served been replaced since then? */
 bool fsm_member_must_report_again(struct store_txn *txn, struct str member);
 /* May the member store records of the partition that were not adopted? */

@@ -6,8 +6,8 @@
  *                 "ahead" \0 member                     the member has seen more than the log held
  *                 "deleted" \0 topic \0 id              deleted during the hold
  *                 "replaced" \0 topic \0 id             an adoption gave the topic another id
- *                 "again" \0 member                     the member served a replaced id, and must report again
- *                 "restarted" \0 member                 during a rollback; not empty if unclean
+ *                 "again" \0 member                     u64 index at which an id that it served was replaced
+ *                 "store" \0 hash of a store id         a member of the restored state had it; outlives the hold
  *                 "forked" \0                           the restored state had been rolled back
  *                 "evidence" \0                         u64 registrations and inventories so far
  *   x_held        topic \0 u16be                        struct held_partition, as JSON
@@ -24,7 +24,6 @@
 #define MARK_REPORTED STR_LIT("reported")
 #define MARK_AHEAD STR_LIT("ahead")
 #define MARK_AGAIN STR_LIT("again")
-#define MARK_RESTARTED STR_LIT("restarted")
 
 fsm_command_fn fsm_inventory, fsm_member_seen, fsm_recovery_begin, fsm_recovery_finish;
 fsm_command_fn fsm_recovery_topic, fsm_recovery_resume;
@@ -70,11 +69,32 @@ MUST_CHECK int recovery_check_name(struct apply *a, struct str topic);
 /* ---- rollback.c ---- */
 
 MUST_CHECK int rollback_check(struct apply *a); /* 0 or FSM_ROLLBACK_HOLD */
-MUST_CHECK int rollback_defer_restart(struct apply *a, struct str member, bool clean);
 MUST_CHECK int rollback_dismiss(struct apply *a);
+
+/* ---- tokens.c ---- */
+
+MUST_CHECK int tokens_load(struct store_txn *txn, struct fsm_tokens *out);
+raft_index tokens_first_index(const struct fsm_state *restored, uint64_t now_ms);
+MUST_CHECK int tokens_on_restore(struct apply *a);
+MUST_CHECK int tokens_on_adoption(struct apply *a, const struct fsm_recovery *hold);
+/* A broker has reported an index or an epoch. `is_foreign`: it cannot have got it from this cluster. */
+MUST_CHECK int tokens_on_evidence(struct apply *a, const struct fsm_recovery *hold, uint64_t token, bool is_foreign);
+/* The partitions that resume from now on get higher epochs. */
+uint64_t tokens_floor(const struct apply *a, const struct fsm_recovery *hold);
+
+/* ---- tombstones.c ---- */
+
+MUST_CHECK int tombstone_add(struct apply *a, const struct topic *topic);
+MUST_CHECK int tombstone_remove(struct apply *a, struct str topic, struct str id);
+/* The version at which the topic was deleted, or 0. */
+uint64_t tombstone_version(struct store_txn *txn, struct str topic, struct str id);
 
 /* ---- hold.c ---- */
 
+struct str recovery_topic_key(uint8_t *out, struct str kind, struct str topic, struct str id);
+bool recovery_has_deleted(struct store_txn *txn, struct str topic, struct str id); /* during the hold */
+/* Did a member of the restored state have this store? */
+bool recovery_knew_store(struct store_txn *txn, struct str store_id);
 MUST_CHECK int recovery_get_mark(struct store_txn *txn, struct str kind, struct str name, struct str *value);
 MUST_CHECK int recovery_put_mark(struct apply *a, struct str kind, struct str name, struct str value);
 /* Has any session of the member sent a complete inventory during the hold? */

@@ -1,8 +1,8 @@
 /* A cluster that is behind one of its brokers.
  *
  * Its state is known to be stale, so it may already have issued any epoch that it would issue next. No assignment
- * changes until it is recovered, or until an operator dismisses the evidence. Brokers may still register, and their
- * restarts take effect after a dismissal. */
+ * changes until it is recovered, or until an operator dismisses the evidence. Brokers may still stop and register,
+ * and the steps that update their partitions wait for a dismissal. */
 #include "base/fault.h"
 #include "fsm/partitions/protocol_internal.h"
 #include "fsm/recovery/recovery_internal.h"
@@ -36,30 +36,10 @@ int rollback_check(struct apply *a)
 	return refuses && !SIM_FAULT("rollback-grants-leases") ? FSM_ROLLBACK_HOLD : 0;
 }
 
-int rollback_defer_restart(struct apply *a, struct str member, bool clean)
-{
-	struct str unclean;
-	const int rc = recovery_get_mark(a->txn, MARK_RESTARTED, member, &unclean);
-	if (rc != ERR_NOTFOUND && (rc || unclean.len))
-		return rc;
-	return recovery_put_mark(a, MARK_RESTARTED, member, clean ? STR_LIT("") : STR_LIT("unclean"));
-}
-
 int rollback_dismiss(struct apply *a)
 {
-	uint8_t bytes[STORE_KEY_MAX];
-	const struct str prefix = key_pair(bytes, MARK_RESTARTED, STR_LIT(""));
-	struct str key, unclean;
-	int rc = recovery_delete_prefix(a, STORE_X_RECOVERY, MARK_AHEAD);
-	while (rc == 0 && (rc = recovery_find_prefix(a->txn, STORE_X_RECOVERY, prefix, &key)) == 0) {
-		key = arena_str(a->arena, key);
-		const struct str member = { key.p + prefix.len, key.len - prefix.len };
-		rc = fsm_get_copy(a, STORE_X_RECOVERY, key, &unclean);
-		if (rc == 0)
-			rc = fsm_del(a, STORE_X_RECOVERY, key);
-		if (rc == 0)
-			rc = member_on_event(a, member, unclean.len ? BROKER_RESTARTED : BROKER_RETURNED);
-	}
+	const int rc = recovery_delete_prefix(a, STORE_X_RECOVERY, MARK_AHEAD);
 	fsm_touch(a, FSM_DOMAIN_MEMBERS); /* Triggers the controllers. */
-	return rc == ERR_NOTFOUND ? 0 : rc;
+	/* The brokers that registered meanwhile did not wait for their steps, and are about to get a lease. */
+	return rc ? rc : member_finish_steps(a);
 }

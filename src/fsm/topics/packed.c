@@ -175,11 +175,11 @@ void packed_encode(const struct packed *p, struct buf *out)
 	mem_free(names.refs);
 }
 
-void packed_touch_slot(struct buf *row, uint32_t partition, raft_index index)
+void packed_touch_slot(struct buf *row, uint32_t partition, raft_index index, uint64_t version)
 {
 	assert(partition < get_le32(row->data + 24));
 	put_le64(row->data + 8, index);
-	put_le64(row->data + HEADER + (size_t)partition * SLOT + 8, index);
+	put_le64(row->data + HEADER + (size_t)partition * SLOT + 8, version);
 }
 
 uint32_t packed_unplaced(const struct packed *p)

@@ -88,7 +88,7 @@ static int adopt_orphans(struct apply *a, struct topic_state *t, uint32_t from)
 		t->packed.slots[p] = (struct slot){
 			.owner = place.owner,
 			.target = place.target,
-			.version = a->index,
+			.version = version_of(a),
 			.move_id = place.target.len ? a->index : 0,
 		};
 		p++;
@@ -117,7 +117,7 @@ static int resize(struct apply *a, struct topic_state *t, const struct packed *b
 	p->changed.assignments = a->index;
 	p->slots = arena_zalloc(a->arena, count * sizeof(*p->slots));
 	for (uint32_t i = 0; i < count; i++)
-		p->slots[i] = i < kept ? before->slots[i] : (struct slot){ .version = a->index };
+		p->slots[i] = i < kept ? before->slots[i] : (struct slot){ .version = version_of(a) };
 	int rc = disown_slots(a, t->rec.name, before, count);
 	return rc ? rc : adopt_orphans(a, t, kept);
 }

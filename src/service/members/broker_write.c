@@ -548,7 +548,8 @@ static void await_successors(struct svc_task *t, enum svc_wake why)
 	const bool known =
 	    fsm_read(&t->svc->reader, &txn, &e) == 0 && fsm_get_member_extra(txn, t->rq.member_id, &x) == 0;
 
-	if (known && (x.counts.leads == 0 || fsm_is_rolled_back(txn)) && !fsm_member_has_steps(txn, t->rq.member_id)) {
+	if (known &&
+	    (fsm_is_rolled_back(txn) || (x.counts.leads == 0 && !fsm_member_has_steps(txn, t->rq.member_id)))) {
 		answer_standing(t, fsm_reader_index(&t->svc->reader), &a);
 		svc_write_answer(t, &a);
 		return;

@@ -8,6 +8,7 @@
 static const struct field inventory_fields[] = {
 	FIELD_SUB(RECORD_LIST, cmd_inventory, partitions, "partitions", FIELD_OMITEMPTY, inventory_item),
 	FIELD(BOOL, cmd_inventory, complete, "complete", FIELD_OMITEMPTY),
+	FIELD(U64, cmd_inventory, index, "index", FIELD_OMITEMPTY),
 };
 const struct record_type inventory_type = RECORD_TYPE("inventory", cmd_inventory, inventory_fields);
 

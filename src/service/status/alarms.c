@@ -92,7 +92,7 @@ static int tell_unplaced(const struct ear *to, struct svc *s, struct store_txn *
 	while ((o.owner.len > 0 || o.leaderless) && ++p < t.partition_count);
 	snprintf(text, sizeof(text), "%" PRIu64 " topic%s partitions without an owner; run `veena why " STR_FMT "`",
 	         topics, topics == 1 ? " has" : "s have", STR_ARG(name));
-	raise_alarm(to, SVC_ALARM_UNPLACED, text, fsm_time_of(s->shared->fsm, o.version));
+	raise_alarm(to, SVC_ALARM_UNPLACED, text, fsm_time_of(s->shared->fsm, fsm_index_of_version(txn, o.version)));
 	return 0;
 }
 
@@ -117,7 +117,8 @@ static int tell_leaderless(const struct ear *to, struct svc *s, struct store_txn
 		snprintf(text, sizeof(text),
 		         "%" PRIu64 " partition%s no leader; run `veena why " STR_FMT "/%" PRIu32 "`", count,
 		         count == 1 ? " has" : "s have", STR_ARG(first.topic), first.partition);
-		raise_alarm(to, SVC_ALARM_LEADERLESS, text, fsm_time_of(s->shared->fsm, o.version));
+		raise_alarm(to, SVC_ALARM_LEADERLESS, text,
+		            fsm_time_of(s->shared->fsm, fsm_index_of_version(txn, o.version)));
 	}
 	fsm_place_close(&it);
 	return rc == ERR_NOTFOUND ? 0 : rc;

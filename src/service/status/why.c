@@ -315,7 +315,7 @@ static void explain_placed(struct why *y)
 	if (explain_follower_fault(y) || explain_copies(y))
 		return;
 	y->code = "placed";
-	if (!ask_who_did(y, POLICY_PLACEMENT, y->o.version)) {
+	if (!ask_who_did(y, POLICY_PLACEMENT, fsm_index_of_version(y->txn, y->o.version))) {
 		ask(y, POLICY_REBALANCE);
 		if (!y->word.is_intent || y->word.code)
 			ask(y, POLICY_PLACEMENT);
@@ -366,7 +366,7 @@ static int explain(struct why *y, struct json_writer *w)
 
 	if (rc != 0)
 		return rc;
-	y->since_ms = fsm_time_of(y->svc->shared->fsm, y->o.version);
+	y->since_ms = fsm_time_of(y->svc->shared->fsm, fsm_index_of_version(y->txn, y->o.version));
 	if (fsm_partition_is_held(y->txn, y->topic->name, y->partition))
 		explain_held(y);
 	else if (strcmp(state, "unplaced") == 0)

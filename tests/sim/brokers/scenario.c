@@ -150,6 +150,19 @@ static void create_on_demand(uint64_t x, uint64_t y, void *arg)
 	operator_create(LATE_TOPIC);
 }
 
+static int deleted_partition;
+
+/* Brokers still store the old files when the backup is taken. */
+static bool recreate_topic(void)
+{
+	const int t = fleet.partitions[deleted_partition].topic, p = fleet.metadata->first_partition[t];
+	if (p == deleted_partition)
+		operator_delete_topic(NULL, p);
+	else if (p < 0)
+		operator_create(t);
+	return p > deleted_partition;
+}
+
 static void inject_faults(enum disaster disaster)
 {
 	const uint64_t third_us = w.plan.safety_ms * MS / 3;
@@ -161,6 +174,9 @@ static void inject_faults(enum disaster disaster)
 	faults_start();
 	operations_start();
 	world_pass(world_draw(third_us));
+	deleted_partition = fleet.metadata->first_partition[LATE_TOPIC - 1];
+	if (fleet.calm && plan_one_in("recreated topic", 3) && !world_wait(recreate_topic, WAIT_MS))
+		world_fail("not served: a topic cannot be created again");
 	if (disaster == RESTORE)
 		disasters_take_backup();
 	else if (disaster == ROLLBACK)

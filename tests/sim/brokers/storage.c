@@ -229,8 +229,11 @@ void storage_report_inventory(struct broker *b)
 		}
 	}
 	s->inventory_busy = items.len > 0 || s->inventory_wanted;
+	buf_putc(&items, ']');
+	if (s->inventory_wanted && s->protocol_3)
+		buf_printf(&items, ",\"index\":%" PRIu64, s->view->index);
 	if (s->inventory_busy)
-		call_send(b, SVC_MEMBER_INVENTORY, -1, on_inventory_sent, "{\"partitions\":[%s],\"complete\":%s}",
+		call_send(b, SVC_MEMBER_INVENTORY, -1, on_inventory_sent, "{\"partitions\":[%s,\"complete\":%s}",
 		          buf_cstr(&items), json_bool(s->inventory_wanted));
 	buf_fini(&items);
 }

@@ -1,4 +1,5 @@
 /* No acknowledged record is lost around restarts, operator commands and recovery. */
+#include "fsm/members/steps.h"
 #include "tests/support/recovery_rig.h"
 
 #define FEATURES (BROKER_LEASE | BROKER_MIN_IN_SYNC | BROKER_FENCING | BROKER_LOG_ENDS | BROKER_PROTOCOL_3)
@@ -158,6 +159,33 @@ static void test_a_restore_admits_only_a_newer_store(void **state)
 	                 FSM_STORE_CHANGED);
 }
 
+static void test_a_restore_admits_no_store_that_another_member_gave_up(void **state)
+{
+	struct rig *r = *state;
+	create_fleet(r, 2);
+	const raft_index backup = r->index;
+	restore(r);
+	assert_int_equal(arrive(r, "b2", (struct arrival){ .store = "blank", .accept_data_loss = true }), 0);
+	assert_int_equal(arrive(r, "b1", (struct arrival){ .store = "b2", .seen_index = backup }), FSM_STORE_CHANGED);
+	assert_int_equal(arrive(r, "b1", (struct arrival){ .seen_index = backup }), 0);
+}
+
+static void test_a_released_partition_relies_on_the_old_store(void **state)
+{
+	struct rig *r = *state;
+	create_fleet(r, 2);
+	struct arrival newer = { .store = "newer", .seen_index = r->index };
+	restore(r);
+	resolve(r, "unreported");
+	assert_int_equal(arrive(r, "b2", (struct arrival){ .store = "second", .seen_index = newer.seen_index }), 0);
+	assert_int_equal(arrive(r, "b1", newer), FSM_STORE_CHANGED);
+	assert_int_equal(finish(r), 0);
+	assert_int_equal(arrive(r, "b1", newer), FSM_STORE_CHANGED);
+	assert_string_equal(assignment(r, "t", 0), "b1: b1* b2");
+	newer.accept_data_loss = true;
+	assert_int_equal(arrive(r, "b1", newer), 0);
+}
+
 static void test_a_restore_readmits_a_removed_id_once(void **state)
 {
 	struct rig *r = *state;
@@ -222,6 +250,65 @@ static void test_tokens_continue_from_the_clock(void **state)
 	assert_true(log_epoch(r) > RECOVERY_INDEX_MARGIN);
 }
 
+static uint64_t version(struct rig *r)
+{
+	return owner_at(r, "t", 0).version;
+}
+
+static void test_tokens_stay_above_what_brokers_have_seen(void **state)
+{
+	struct rig *r = *state;
+	const uint64_t earlier = 7 * RECOVERY_INDEX_MARGIN; /* A restore with a later clock started here. */
+	create_fleet(r, 2);
+	restore(r);
+	assert_int_equal(arrive(r, "b1", (struct arrival){ .seen_index = earlier }), 0);
+	report_log(r, "b1", 0, 1, 5);
+	resolve(r, "agrees");
+	assert_true(version(r) > earlier && log_epoch(r) > earlier);
+	assert_int_equal(fsm_index_of_version(rig_read(r), version(r)), r->index);
+	const struct cmd_replica_report first = { { S("t"), S(ID), 0, version(r) }, .replica = S("b1") };
+	struct entry_builder b = { 0 };
+	entry_builder_add(&b, CMD_REPLICA_REPORT, &first);
+	entry_builder_add(&b, CMD_REPLICA_REPORT, &first);
+	assert_int_equal(rig_run(r, &b).refusal, 0);
+	assert_int_equal(version(r), first.at.version + 1);
+	restore(r);
+	assert_int_equal(version(r), r->index);
+	assert_true(version(r) > first.at.version + 1);
+}
+
+static void test_tokens_stay_above_the_epochs_of_an_unfinished_restore(void **state)
+{
+	struct rig *r = *state;
+	restore_with(r, 1);
+	const uint64_t earlier = r->index + 7 * RECOVERY_INDEX_MARGIN;
+	report_log(r, "b1", 5, earlier + 1, 9);
+	report_log(r, "b2", 7, earlier, 8);
+	resolve(r, "agrees");
+	assert_true(version(r) > earlier + 1 && log_epoch(r) > earlier + 1);
+	complete_all(r);
+	report_log(r, "b2", 7, earlier,
+	           8); /* This cluster did not issue that epoch, although it is within its range. */
+	expect(r, "diverged");
+}
+
+static void test_tokens_continue_from_the_clock_after_a_load(void **state)
+{
+	struct rig *r = *state;
+	r->time_ms = RECOVERY_CLOCK_START_MS + RECOVERY_INDEX_MARGIN;
+	const uint64_t earlier = RECOVERY_INDEX_MARGIN * RECOVERY_TICKS_PER_MS;
+	create_fleet(r, 1);
+	assert_int_equal(rig_do(r, CMD_RECOVERY_BEGIN, &(struct cmd_recovery_begin){ 0 }), 0);
+	assert_int_equal(send_item(r, "b2", (struct inventory_item){ S("t"), S(OTHER_ID), 0, 3, .leo = 4 }), 0);
+	assert_int_equal(version(r), fsm_index_of_version(rig_read(r), version(r)));
+	resolve_with(r, (struct reconcile_options){ .replace = true }, "recreated");
+	const uint64_t adopted = version(r);
+	assert_true(adopted > earlier && log_epoch(r) > earlier);
+	assert_int_equal(finish(r), 0);
+	restart(r, "b2");
+	assert_int_equal(version(r), adopted + 2);
+}
+
 static void test_a_partition_that_is_added_again_gets_a_new_epoch(void **state)
 {
 	struct rig *r = *state;
@@ -249,6 +336,18 @@ static void test_lost_is_checked_at_apply(void **state)
 	assert_int_equal(declare_lost(r, "b2", true), 0);
 	assert_int_equal(declare_lost(r, "b1", true), FSM_DATA_LOSS);
 	assert_int_equal(declare_lost(r, "b1", false), 0);
+}
+
+/* A forced move starts with the same command. */
+static void test_an_early_handover_voids_a_planned_forced_move(void **state)
+{
+	struct rig *r = *state;
+	const struct cmd_member_down source = { .id = S("b4") };
+	create_fleet(r, 2);
+	stop(r, "b4");
+	assert_int_equal(rig_do(r, CMD_MEMBER_DOWN, &source), 0);
+	assert_int_equal(rig_do(r, CMD_BROKER_MARKS, &(struct cmd_broker_marks){ S("b1"), .marks = MARK_DEPOSED }), 0);
+	assert_int_equal(rig_do(r, CMD_MEMBER_DOWN, &source), FSM_LEASE_ACTIVE);
 }
 
 static void test_dropping_replicas_is_checked_at_apply(void **state)
@@ -286,9 +385,8 @@ static void test_an_election_between_steps_drops_no_replica(void **state)
 static void report_fault(struct rig *r, const char *id, const char *state)
 {
 	const struct replica_fault fault = { S("t"), S(ID), 0, log_epoch(r), str_of(state ? state : ""), S("busy") };
-	const struct cmd_broker_faults c = {
-		str_of(id), r->index, str_of(state ? "" : "disk error"), { &fault, !!state }
-	};
+	const struct cmd_broker_faults c = { str_of(id), r->index, str_of(state ? "" : "disk error"),
+		                             .replicas = { &fault, !!state } };
 	assert_int_equal(rig_do(r, CMD_BROKER_FAULTS, &c), 0);
 }
 
@@ -454,6 +552,115 @@ static void test_a_name_and_a_replaced_id_keep_their_records(void **state)
 	expect(r, "diverged new_topic");
 }
 
+static bool must_report_after(struct rig *r, uint64_t index)
+{
+	assert_int_equal(
+	    rig_do(r, CMD_INVENTORY_3, &(struct cmd_inventory){ S("b1"), .complete = true, .index = index }), 0);
+	return fsm_member_must_report_again(rig_read(r), S("b1"));
+}
+
+static raft_index replace_id(struct rig *r, const char *from, const char *to)
+{
+	const struct cmd_recovery_topic c = { S("t"), str_of(to), true, str_of(from), 1, 1 };
+	assert_int_equal(rig_do(r, CMD_RECOVERY_TOPIC, &c), 0);
+	return r->index;
+}
+
+static void test_a_late_inventory_does_not_cover_a_replaced_id(void **state)
+{
+	struct rig *r = *state;
+	const struct cmd_broker_heartbeat heartbeat = { S("b1"), .lease_ms = 1000 };
+	create_fleet(r, 1);
+	assert_int_equal(rig_do(r, CMD_RECOVERY_BEGIN, &(struct cmd_recovery_begin){ 0 }), 0);
+	const raft_index replaced = replace_id(r, ID, OTHER_ID);
+	assert_true(must_report_after(r, 0));
+	assert_int_equal(rig_do(r, CMD_BROKER_HEARTBEAT, &heartbeat), 0);
+	assert_true(must_report_after(r, replaced - 1));
+	report(r, "b1", 1, 7);
+	assert_false(must_report_after(r, replaced));
+	report(r, "b1", 0, 0);
+	assert_true(fsm_recovery_needs_member(rig_read(r), S("b1")));
+}
+
+static void test_an_older_broker_reports_again_after_a_heartbeat(void **state)
+{
+	struct rig *r = *state;
+	create_fleet(r, 1);
+	assert_int_equal(rig_do(r, CMD_RECOVERY_BEGIN, &(struct cmd_recovery_begin){ 0 }), 0);
+	replace_id(r, ID, OTHER_ID);
+	assert_int_equal(rig_do(r, CMD_BROKER_HEARTBEAT, &(struct cmd_broker_heartbeat){ S("b1"), .lease_ms = 1000 }),
+	                 0);
+	assert_false(must_report_after(r, 0));
+}
+
+static void report_other(struct rig *r, const char *topic, uint64_t epoch)
+{
+	assert_int_equal(send_item(r, "b2", (struct inventory_item){ str_of(topic), S(OTHER_ID), 0, epoch, .leo = 4 }),
+	                 0);
+}
+
+static void create_and_delete(struct rig *r, const char *topic)
+{
+	assert_int_equal(do_create(r, topic, OTHER_ID, 1), 0);
+	assert_int_equal(do_delete(r, topic, OTHER_ID), 0);
+}
+
+static void test_the_files_of_a_deleted_topic_are_stale(void **state)
+{
+	struct rig *r = *state;
+	rig_migrate(r);
+	create_and_delete(r, "t");
+	create_and_delete(r, "u");
+	restore_with(r, 1);
+	report(r, "b1", 1, 5);
+	report_other(r, "t", 1);
+	report_other(r, "u", 1);
+	complete_all(r);
+	resolve(r, "stale agrees stale");
+	assert_false(fsm_recovery_needs_member(rig_read(r), S("b2")));
+	resolve_with(r, (struct reconcile_options){ .topic = S("u"), .topic_id = S(OTHER_ID) }, "new_topic");
+	assert_false(fsm_topic_was_deleted(rig_read(r), S("u"), S(OTHER_ID)));
+	report_other(r, "t", RECOVERY_INDEX_MARGIN); /* It was served again after the restore of an older backup. */
+	expect(r, "conflict");
+}
+
+static void test_only_the_newest_deletions_are_remembered(void **state)
+{
+	struct rig *r = *state;
+	rig_migrate(r);
+	for (unsigned i = 0; i <= RECOVERY_TOMBSTONES;) {
+		struct entry_builder b = { 0 };
+		do {
+			char name[16];
+			snprintf(name, sizeof(name), "t%u", i);
+			const struct topic topic = topic_of(name, ID, 1);
+			entry_builder_add(&b, CMD_TOPIC_CREATE, &topic);
+			entry_builder_add(&b, CMD_TOPIC_DELETE, &(struct cmd_name){ str_of(name) });
+		} while (i++ % 256);
+		assert_int_equal(rig_run(r, &b).refusal, 0);
+	}
+	assert_false(fsm_topic_was_deleted(rig_read(r), S("t0"), S(ID)));
+	assert_true(fsm_topic_was_deleted(rig_read(r), S("t1"), S(ID)));
+	assert_int_equal(rows(r, STORE_X_RECOVERY), 2 * RECOVERY_TOMBSTONES + 1);
+}
+
+static void test_a_broker_has_missed_a_restore_until_it_registers(void **state)
+{
+	struct rig *r = *state;
+	create_fleet(r, 1);
+	assert_int_equal(do_join(r, "n1", 1), 0);
+	assert_int_equal(do_remove(r, "b4"), 0);
+	assert_false(fsm_member_missed_restore(rig_read(r), S("b9")));
+	restore(r);
+	resolve(r, "unreported");
+	assert_int_equal(finish(r), 0);
+	assert_true(fsm_member_missed_restore(rig_read(r), S("b1")) && fsm_member_missed_restore(rig_read(r), S("b9")));
+	assert_false(fsm_member_missed_restore(rig_read(r), S("n1")) ||
+	             fsm_member_missed_restore(rig_read(r), S("b4")));
+	restart(r, "b1");
+	assert_false(fsm_member_missed_restore(rig_read(r), S("b1")));
+}
+
 static void test_a_broker_that_missed_the_hold_gets_its_own(void **state)
 {
 	struct rig *r = *state;
@@ -491,6 +698,27 @@ static void test_a_rollback_freezes_assignments_until_it_is_dismissed(void **sta
 	assert_int_equal(rows(r, STORE_X_RECOVERY), 0);
 }
 
+static void test_a_rollback_suspends_steps(void **state)
+{
+	struct rig *r = *state;
+	create_fleet(r, 2);
+	assert_int_equal(do_create(r, "u", OTHER_ID, 1), 0);
+	assert_int_equal(do_place(r, "u", OTHER_ID, 0, "b1"), 0);
+	assert_int_equal(arrive(r, "b1", (struct arrival){ .in_steps = true }), 0);
+	const uint64_t before = version(r);
+	assert_int_equal(rig_do(r, CMD_MEMBER_SEEN, &(struct cmd_member_seen){ S("b9"), r->index + 9 }), 0);
+	assert_int_equal(rig_do(r, CMD_MEMBER_STEP, &(struct cmd_member_step){ S("b1"), 9 }), 0);
+	stop(r, "b1");
+	stop(r, "b2");
+	assert_int_equal(version(r), before);
+	assert_int_equal(set_of(r, "u", 0).epoch, 0);
+	assert_int_equal(finish(r), 0);
+	assert_string_equal(assignment(r, "t", 0), ": b1 b2*");
+	assert_int_equal(set_of(r, "u", 0).epoch, 1);
+	assert_false(fsm_member_has_steps(rig_read(r), S("")));
+	rig_check(r);
+}
+
 static void test_a_recovered_rollback_trusts_no_election(void **state)
 {
 	struct rig *r = *state;
@@ -511,12 +739,18 @@ int main(void)
 		CASE(test_a_clean_stop_needs_its_marker),
 		CASE(test_a_store_belongs_to_one_member),
 		CASE(test_a_restore_admits_only_a_newer_store),
+		CASE(test_a_restore_admits_no_store_that_another_member_gave_up),
+		CASE(test_a_released_partition_relies_on_the_old_store),
 		CASE(test_a_restore_readmits_a_removed_id_once),
 		CASE(test_the_epoch_rises_with_each_owner_and_disk),
 		CASE(test_a_restart_of_the_source_voids_a_completion),
 		CASE(test_tokens_continue_from_the_clock),
+		CASE(test_tokens_stay_above_what_brokers_have_seen),
+		CASE(test_tokens_stay_above_the_epochs_of_an_unfinished_restore),
+		CASE(test_tokens_continue_from_the_clock_after_a_load),
 		CASE(test_a_partition_that_is_added_again_gets_a_new_epoch),
 		CASE(test_lost_is_checked_at_apply),
+		CASE(test_an_early_handover_voids_a_planned_forced_move),
 		CASE(test_dropping_replicas_is_checked_at_apply),
 		CASE(test_an_election_between_steps_drops_no_replica),
 		CASE(test_no_replica_is_given_up_for_a_faulty_one),
@@ -530,8 +764,14 @@ int main(void)
 		CASE(test_a_first_report_cannot_be_from_this_cluster),
 		CASE(test_an_older_brokers_leftover_proves_nothing),
 		CASE(test_a_name_and_a_replaced_id_keep_their_records),
+		CASE(test_a_late_inventory_does_not_cover_a_replaced_id),
+		CASE(test_an_older_broker_reports_again_after_a_heartbeat),
+		CASE(test_the_files_of_a_deleted_topic_are_stale),
+		CASE(test_only_the_newest_deletions_are_remembered),
+		CASE(test_a_broker_has_missed_a_restore_until_it_registers),
 		CASE(test_a_broker_that_missed_the_hold_gets_its_own),
 		CASE(test_a_rollback_freezes_assignments_until_it_is_dismissed),
+		CASE(test_a_rollback_suspends_steps),
 		CASE(test_a_recovered_rollback_trusts_no_election),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);

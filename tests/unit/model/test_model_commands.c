@@ -123,7 +123,8 @@ static const struct {
 	{ 113, "broker heartbeat", "id session at lease_ms" },
 	{ 114, "member step", "id partitions" },
 	{ 115, "amended idempotent response", "actor key request_hash status body" },
-	{ 116, "broker faults", "id sequence broker? replicas?{topic topic_id partition leader_epoch? state reason?}" },
+	{ 116, "broker faults",
+	  "id sequence broker? replicas?{topic topic_id partition leader_epoch? state reason?}" },
 	{ 117, "broker marks", "id version marks failures overdue" },
 	{ 118, "early handover", "at{topic topic_id? partition version} leader? unclean? handover? reason?" },
 	{ 119, "broker register",
@@ -131,7 +132,7 @@ static const struct {
 	  "running_session stopped_session from_predecessor? seen_index?" },
 	{ 120, "inventory",
 	  "member partitions?{topic topic_id partition epoch leo leader_epoch? epochs?{epoch start writer?} "
-	  "unreplicated?} complete? from_predecessor?" },
+	  "unreplicated?} complete? from_predecessor? index?" },
 	{ 121, "member is down", "id nothing_lost?" },
 };
 

@@ -7,7 +7,8 @@ local api = require "veena.member.api"
 local loop = require "veena.member.loop"
 local output = require "veena.output"
 
-local ITEMS_MAX = 1000 -- per report
+local ITEMS_MAX = 1000 -- per request
+local ACCUSATIONS_MAX = 1000 -- The rest follow once these leaders have been replaced.
 local REASON_MAX = 200 -- bytes
 local CHECK_S = 0.2
 local GAP_S = 0.05 -- between two reports
@@ -215,7 +216,7 @@ end
 -- Returns the items, and a text that changes when they do. Reasons are left out of it, because they can hold counters.
 local function collect(node)
   local period = math.max(node.session.terms.lease_ms / 1000, PERIOD_MIN_S)
-  local partitions, leaders, followers, names = {}, {}, {}, {}
+  local partitions, leaders, followers, names, accusations = {}, {}, {}, {}, 0
   for p in pairs(node.troubled) do
     partitions[#partitions + 1] = p
   end
@@ -223,13 +224,14 @@ local function collect(node)
     local state, reason = examine(p, period)
     local list = p.role == "lead" and leaders or followers
     node.troubled[p] = (state or reason) and true or nil
-    if state and #list < ITEMS_MAX then
+    accusations = accusations + (state == "leader_unreachable" and 1 or 0)
+    if state and (state ~= "leader_unreachable" or accusations <= ACCUSATIONS_MAX) then
       list[#list + 1] = { topic = p.topic, topic_id = p.topic_id, partition = p.partition, leader_epoch = p.epoch,
         state = state, reason = reason }
     end
     loop.pause()
   end
-  local items = table.move(followers, 1, math.min(#followers, ITEMS_MAX - #leaders), #leaders + 1, leaders)
+  local items = table.move(followers, 1, #followers, #leaders + 1, leaders)
   for i, item in ipairs(items) do
     names[i] = ("%s %s %d %s %d"):format(item.topic, item.topic_id, item.partition, item.state,
       item.state == "failed" and 0 or item.leader_epoch)
@@ -239,13 +241,21 @@ local function collect(node)
 end
 
 local function send(node, s, items)
-  for _, item in ipairs(items) do
-    item.reason = clean(item.reason)
+  local path, broker = ("/v1/cluster/members/%s/faults"):format(node.id), node.fault and clean(node.fault)
+  for page = 0, math.max(#items - 1, 0) // ITEMS_MAX do
+    local last = math.min((page + 1) * ITEMS_MAX, #items)
+    local replicas = table.move(items, page * ITEMS_MAX + 1, last, 1, {})
+    for _, item in ipairs(replicas) do
+      item.reason = clean(item.reason)
+    end
+    s.fault_sequence = (s.fault_sequence or 0) + 1
+    local body = { sequence = s.fault_sequence, broker = broker == "" and "failed" or broker,
+      replicas = replicas[1] and replicas, page = page > 0 and page or nil, more = last < #items or nil }
+    if not (node.session == s and api.request("report faults", "POST", path, { body = body })) then
+      return false
+    end
   end
-  s.fault_sequence = (s.fault_sequence or 0) + 1
-  local broker = node.fault and clean(node.fault)
-  return api.request("report faults", "POST", ("/v1/cluster/members/%s/faults"):format(node.id), { body = {
-    sequence = s.fault_sequence, broker = broker == "" and "failed" or broker, replicas = items[1] and items } })
+  return true
 end
 
 ---@param node member.Node

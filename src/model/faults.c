@@ -46,6 +46,8 @@ static const struct field broker_faults_fields[] = {
 	FIELD(U64, cmd_broker_faults, sequence, "sequence", 0),
 	FIELD(STR, cmd_broker_faults, broker, "broker", FIELD_OMITEMPTY),
 	FIELD_SUB(RECORD_LIST, cmd_broker_faults, replicas, "replicas", FIELD_OMITEMPTY, replica_fault),
+	FIELD(U32, cmd_broker_faults, page, "page", FIELD_OMITEMPTY),
+	FIELD(BOOL, cmd_broker_faults, more, "more", FIELD_OMITEMPTY),
 };
 const struct record_type cmd_broker_faults_type = RECORD_TYPE("broker faults", cmd_broker_faults, broker_faults_fields);
 

@@ -4,14 +4,15 @@
 
 #include "codec/field.h"
 
-#define FAULT_ITEMS_MAX 1000 /* in one report */
+#define FAULT_ITEMS_MAX 1000 /* in one page of a report */
 #define FAULT_REASON_MAX 200 /* bytes */
 
 enum replica_condition {
 	REPLICA_FAILED,      /* It cannot serve, as leader or follower. */
 	REPLICA_STARTING,    /* It leads, is not ready yet, and makes progress. */
 	REPLICA_ACCUSES,     /* It follows, and cannot reach the leader. */
-	REPLICA_UNCONFIRMED, /* It leads, and has sent no report in this epoch. Brokers do not report this one. */
+	REPLICA_UNCONFIRMED, /* It leads, and has sent no report in this epoch. Brokers do not report this one, */
+	REPLICA_SUCCESSOR,   /* nor this: it leads because its predecessor could not. */
 };
 /* False if brokers cannot report such a state. */
 bool replica_condition_parse(struct str name, enum replica_condition *out);
@@ -25,12 +26,14 @@ struct replica_fault {
 /* The name of the first invalid field, or NULL. */
 const char *replica_fault_invalid_field(const struct replica_fault *f);
 
-/* A broker's whole list of faults. It replaces the list with the next lower sequence number. */
+/* A page of a broker's list of faults. The last page withdraws whatever was reported before the first. */
 struct cmd_broker_faults {
 	struct str id;
 	uint64_t sequence;
 	struct str broker; /* Why the whole broker cannot serve, or empty. */
 	struct record_list replicas;
+	uint32_t page; /* from 0 */
+	bool more;
 };
 
 /* These bits are stored in the log. */

@@ -35,6 +35,18 @@ local function assert_nothing_lost(c, former, a)
 	end
 end
 
+-- Starts b1 with a driver that stores nothing. `lead` is the body of that callback.
+local function start_agent(c, lead)
+	assert(assert(io.open(c.dir .. "/driver.lua", "w")):write([[
+		local function nothing() return {} end
+		return { follow = nothing, list = nothing, position = nothing, drop = nothing, lead = function(p)
+		]], lead, " end }")):close()
+	local argv = datanodes.command(c, os.getenv("VEENA") or "build/veena", "admin", "agent", c.dir .. "/driver.lua",
+		"--id", "b1", "--dir", c.dir .. "/b1", "--addr", "127.0.0.1:1")
+	argv.out = c.dir .. "/b1.log"
+	c:spawn(argv)
+end
+
 describe("a leader", function()
 	harness.case("whose disk fails is replaced, and health gives its reason", CLUSTER, function(c)
 		c.datanode_script = "tests/cluster/failing_datanode.lua"
@@ -49,16 +61,8 @@ describe("a leader", function()
 	end)
 
 	harness.case("without replicas is offline while its callback fails", CLUSTER, function(c)
-		assert(assert(io.open(c.dir .. "/driver.lua", "w")):write([[
-			local function nothing() return {} end
-			return { follow = nothing, list = nothing, position = nothing, drop = nothing, lead = function(p)
-				assert(require("luv").fs_stat(p.node.options.dir .. "/repaired"), "bad sector \255")
-			end }]])):close()
 		c.nodes[1]:patch("/v1/settings", { failover_after_s = 4 }, 200)
-		local argv = datanodes.command(c, os.getenv("VEENA") or "build/veena", "admin", "agent", c.dir .. "/driver.lua",
-			"--id", "b1", "--dir", c.dir .. "/b1", "--addr", "127.0.0.1:1")
-		argv.out = c.dir .. "/b1.log"
-		c:spawn(argv)
+		start_agent(c, [[assert(require("luv").fs_stat(p.node.options.dir .. "/repaired"), "bad sector \255")]])
 		post(c, "/v1/topics", { name = "t", partitions = 1, replicas = 1 }, 201)
 		local route = eventually(30000, "the route shows the fault", function()
 			local r = get(c, "/v1/topics/t/routes").routes[1]
@@ -71,6 +75,19 @@ describe("a leader", function()
 		assert.equal("failed", get(c, "/v1/assignments?health=offline").assignments[1].fault)
 		assert(io.open(c.dir .. "/b1/repaired", "w")):close()
 		eventually(30000, "the fault is withdrawn", function() return get(c, "/v1/health").status == "healthy" end)
+	end)
+
+	harness.case("reports more faults than fit into one request", CLUSTER, function(c)
+		start_agent(c, [[p:fail(p.partition < 1100 and "bad sector" or nil)]])
+		c.nodes[1]:patch("/v1/settings", { max_partitions = 2000 }, 200)
+		post(c, "/v1/topics", { name = "t", partitions = 1101, replicas = 1 }, 201)
+		eventually(30000, "exactly the failed partitions are offline", function()
+			local failed = 0
+			for _, route in ipairs(get(c, "/v1/topics/t/routes").routes) do
+				failed = failed + (route.fault == "failed" and not route.alive and 1 or 0)
+			end
+			return failed == 1100 and get(c, "/v1/health").partitions.offline == 1100
+		end)
 	end)
 
 	-- The lease lasts 54 s, which is longer than this test waits. The frozen leader wakes up within it.

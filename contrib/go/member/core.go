@@ -148,9 +148,12 @@ type (
 		sequence uint64
 		faults   []fault
 	}
-	sendInventory struct{ session string }
-	leave         struct{} // every job has ended, and no request of the session is in flight
-	abort         struct{ err error }
+	sendInventory struct {
+		session string
+		index   uint64 // that the watch has reached
+	}
+	leave struct{} // every job has ended, and no request of the session is in flight
+	abort struct{ err error }
 )
 
 type leaderConfig struct {
@@ -453,7 +456,7 @@ func (c *core) setFault(f fault) {
 	}
 }
 
-// faultList returns as many faults as fit in a report, those of leaders first.
+// faultList returns all faults, those of leaders first.
 func (c *core) faultList() []fault {
 	list := make([]fault, 0, len(c.faults))
 	for _, f := range c.faults {
@@ -466,9 +469,6 @@ func (c *core) faultList() []fault {
 		}
 		return p.less(q)
 	})
-	if len(list) > maxItems {
-		return list[:maxItems]
-	}
 	return list
 }
 
@@ -492,15 +492,16 @@ func (c *core) sendRequests(now time.Duration) {
 		c.emit(sendHeartbeat{c.terms, now < c.leaseUntil})
 	}
 	if c.faultsChanged && !c.sendingFaults && now >= c.nextFaults {
-		c.faultsChanged, c.sendingFaults, c.sequence = false, true, c.sequence+1
-		c.emit(sendFaults{session, c.sequence, c.faultList()})
+		c.faultsChanged, c.sendingFaults = false, true
+		c.emit(sendFaults{session, c.sequence + 1, c.faultList()})
+		c.sequence += uint64(1 + len(c.faults)/maxItems) // one for each page
 	}
 	// A log end is final only once the jobs of held partitions have ended. A heartbeat that was sent before the last
 	// inventory says nothing about the need for another.
 	isWanted := c.terms.Recovery != nil && c.terms.Recovery.InventoryWanted && c.sent >= c.inventoryAt
 	if isWanted && c.gate.session != "" && c.cancelled == 0 && !c.collecting {
 		c.collecting = true
-		c.emit(sendInventory{session})
+		c.emit(sendInventory{session, c.index})
 	}
 }
 

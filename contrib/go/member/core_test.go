@@ -102,6 +102,19 @@ func TestLeaveWaitsForJobsAndHeartbeats(t *testing.T) {
 	c.expect(response, "leave")
 }
 
+func TestEveryFaultIsSent(t *testing.T) {
+	c := leading(t)
+	for i := 0; i < maxItems; i++ {
+		p := testPartition
+		p.Topic = strings.Repeat("x", i+2)
+		c.setFault(fault{Partition: p, State: stateFailed})
+	}
+	sent := c.expect(faultSeen{fault{Partition: testPartition, State: stateFailed}}, "sendFaults")[0].(sendFaults)
+	if len(sent.faults) != maxItems+1 || c.sequence != sent.sequence+1 {
+		t.Fatal(len(sent.faults), sent.sequence, c.sequence)
+	}
+}
+
 func TestFaultsAreSentOnChangeUntilAccepted(t *testing.T) {
 	c := leading(t)
 	failed := faultSeen{fault{Partition: testPartition, State: stateFailed}}

@@ -239,7 +239,7 @@ func (m *Member) perform(ctx context.Context, action any) error {
 		go m.sendFaults(ctx, a)
 	case sendInventory:
 		go func() {
-			m.post(inventorySent{a.session, m.note("report the inventory", m.sendInventory(ctx, a.session))})
+			m.post(inventorySent{a.session, m.note("report the inventory", m.sendInventory(ctx, a))})
 		}()
 	}
 	return nil

@@ -130,7 +130,12 @@ func (m *Member) leave(ctx context.Context) error {
 }
 
 func (m *Member) sendFaults(ctx context.Context, a sendFaults) {
-	err := m.send(ctx, a.session, m.path("/faults"), nil, object{"sequence": a.sequence, "replicas": a.faults}, nil)
+	var err error
+	for n, more := 0, true; more && err == nil; n++ {
+		more = len(a.faults) > (n+1)*maxItems
+		body := object{"sequence": a.sequence + uint64(n), "replicas": page(a.faults, n*maxItems), "page": n, "more": more}
+		err = m.send(ctx, a.session, m.path("/faults"), nil, body, nil)
+	}
 	m.post(faultsSent{m.note("report faults", err)})
 }
 
@@ -175,18 +180,20 @@ func page[T any](list []T, from int) []T {
 	return list[from:]
 }
 
-func (m *Member) sendItems(ctx context.Context, session string, items []inventoryItem, isComplete bool) error {
+// sendItems sends one page. Only the last page of a full inventory has an index.
+func (m *Member) sendItems(ctx context.Context, session string, items []inventoryItem, index *uint64) error {
 	body := struct {
 		Items    []inventoryItem `json:"partitions,omitempty"`
 		Complete bool            `json:"complete,omitempty"`
-	}{items, isComplete}
+		Index    *uint64         `json:"index,omitempty"`
+	}{items, index != nil, index}
 	return m.send(ctx, session, m.path("/inventory"), m.status.Load().disk.query(), body, nil)
 }
 
 // An item with all its epochs takes up to 9 KiB, and a request body at most 1 MiB.
 const maxInventoryItems = 100
 
-func (m *Member) sendInventory(ctx context.Context, session string) error {
+func (m *Member) sendInventory(ctx context.Context, a sendInventory) error {
 	stored, err := m.broker.List()
 	if err != nil {
 		return err
@@ -198,13 +205,13 @@ func (m *Member) sendInventory(ctx context.Context, session string) error {
 			return fmt.Errorf("%s: %w", p, err)
 		}
 		if items = append(items, newInventoryItem(p, position)); len(items) == maxInventoryItems {
-			if err := m.sendItems(ctx, session, items, false); err != nil {
+			if err := m.sendItems(ctx, a.session, items, nil); err != nil {
 				return err
 			}
 			items = nil
 		}
 	}
-	return m.sendItems(ctx, session, items, true)
+	return m.sendItems(ctx, a.session, items, &a.index)
 }
 
 // logEnd is the report of a partition without a leader. It counts only in the session in which it was read.
@@ -233,7 +240,7 @@ func (m *Member) sendLogEnds(ctx context.Context) {
 				items = append(items, e.item)
 			}
 		}
-		err := m.sendItems(ctx, session, items, false)
+		err := m.sendItems(ctx, session, items, nil)
 		for _, e := range batch {
 			if e.session == session {
 				e.result <- err

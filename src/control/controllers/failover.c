@@ -36,11 +36,14 @@ static void begin_counting(struct lane_view *lv)
 /* ---- which partitions ---- */
 
 /* A member with one faulty replica keeps its other partitions. */
-static bool keeps_leader(const struct cluster_view *v, const struct fsm_partition *p)
+static bool keeps_leader(const struct cluster_view *v, const struct fsm *f, const struct fsm_partition *p)
 {
 	const struct fsm_member *m = fsm_members_find(v->members, p->leader);
+	const uint32_t partition = (uint32_t)p->at.partition;
+	const uint64_t failover_ms = (uint64_t)v->settings[FSM_SETTING_FAILOVER_AFTER_S] * 1000;
 	return m && !m->draining && view_member_is_live(v, m->id) &&
-	       !fsm_leader_fault(v->txn, v->members, m->id, p->at.topic, (uint32_t)p->at.partition).cause;
+	       (!fsm_leader_fault(v->txn, v->members, m->id, p->at.topic, partition).cause ||
+	        fsm_steady_ms(f) < fsm_next_handover_ms(v->txn, m, p->at.topic, partition, p->set.count, failover_ms));
 }
 
 /* False: the partition is not replicated or needs no successor, or recovery from a backup holds it. */
@@ -51,7 +54,7 @@ static bool load(struct passes *p, struct str topic, uint32_t partition, struct 
 	*out = (struct failover_choice){ 0 };
 	return !fsm_partition_is_held(lv->view.txn, topic, partition) &&
 	       view_get_partition(&lv->view, topic, partition, &out->partition) == 0 &&
-	       !keeps_leader(&lv->view, &out->partition);
+	       !keeps_leader(&lv->view, node_fsm(p->lane.shared->node), &out->partition);
 }
 
 /* A controlled shutdown is served even while failover is paused, because the broker is waiting for it. */

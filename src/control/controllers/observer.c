@@ -70,17 +70,27 @@ static void find_isolated_leaders(const struct observer *o, const struct fsm_mem
 	fsm_place_close(&it);
 }
 
+/* After an election, the broker must first find a server again, also for its watch. One that has reached this
+ * controller needs no prompt to send its next heartbeat, so the wait ends when that is overdue. */
+static uint64_t reconnect_deadline_ms(const struct observer *o, const struct subject *s, uint64_t wait_ms)
+{
+	const uint64_t reconnected_ms =
+	    o->p->term_began_ms + (o->timing.late_ms < RECONNECT_MS ? o->timing.late_ms : RECONNECT_MS);
+	const uint64_t overdue_ms = s->heard->broker_since_ms + o->timing.heartbeat_ms + wait_ms;
+	return heartbeats_lease(o->p->heartbeats, s->heard).known && overdue_ms < reconnected_ms ? overdue_ms
+	                                                                                         : reconnected_ms;
+}
+
 static void check_prompt(const struct observer *o, struct subject *s)
 {
 	const uint64_t wait_ms = at_least(o->failover_ms / 25, PROMPT_MIN_MS);
-	const uint64_t reconnect_ms = o->timing.late_ms < RECONNECT_MS ? o->timing.late_ms : RECONNECT_MS;
 	struct heard_timer *t = &s->heard->timers[TIMER_PROMPT];
 	(void)elapsed_ms(o, t, s->m->observed.prompt);
 	if (!t->key || (s->c.marks & MARK_UNRESPONSIVE))
 		return;
-	/* A heartbeat counts from its arrival. After an election, the broker must first find a server again. */
+	/* A heartbeat counts from its arrival. */
 	const uint64_t deadline_ms =
-	    at_least(at_least(t->since_ms, s->heard->broker_since_ms) + wait_ms, o->p->term_began_ms + reconnect_ms);
+	    at_least(at_least(t->since_ms, s->heard->broker_since_ms) + wait_ms, reconnect_deadline_ms(o, s, wait_ms));
 	uint64_t next_ms = deadline_ms;
 	if (o->now_ms > deadline_ms + wait_ms / 2) {
 		/* This thread ran late, so the prompt or its answer may have been held up as well. */

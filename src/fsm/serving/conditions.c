@@ -49,7 +49,7 @@ int fsm_conditions_open(struct fsm_place_iter *it, struct store_txn *txn, enum r
 	return place_prefix_open(it, txn, STORE_X_CONDITIONS, key_prefix(prefix, condition, member), NULL);
 }
 
-static int put_row(struct apply *a, enum replica_condition condition, struct str member, const struct place *p,
+int conditions_put(struct apply *a, enum replica_condition condition, struct str member, const struct place *p,
                    struct str reason)
 {
 	uint8_t key[STORE_KEY_MAX], value[HEADER + FAULT_REASON_MAX];
@@ -60,7 +60,7 @@ static int put_row(struct apply *a, enum replica_condition condition, struct str
 	               (struct str){ (const char *)value, HEADER + reason.len }, 0);
 }
 
-static int delete_row(struct apply *a, enum replica_condition condition, struct str member, const struct place *p)
+int conditions_delete(struct apply *a, enum replica_condition condition, struct str member, const struct place *p)
 {
 	uint8_t key[STORE_KEY_MAX];
 	return fsm_del(a, STORE_X_CONDITIONS, key_of(key, condition, member, p->topic, p->partition));
@@ -71,16 +71,19 @@ static int delete_row(struct apply *a, enum replica_condition condition, struct 
 static int end_epoch(struct apply *a, const struct place *before, const struct place *now)
 {
 	struct fsm_member leader = { .id = before->owner, .alive = true };
-	int rc = fsm_get_observed(a->txn, leader.id, &leader.observed);
-	if (rc == 0 && now->owner.len && !str_eq(now->owner, leader.id) &&
+	bool blames_partition = false;
+	int rc = observed_load(a, leader.id, &leader.observed);
+	if (rc == 0 && before->set.count)
+		rc = succession_on_epoch(a, &leader, before, now, &blames_partition);
+	if (rc == 0 && !blames_partition && now->owner.len && !str_eq(now->owner, leader.id) &&
 	    fsm_is_leader_at_fault(a->txn, &leader, before->topic, before->partition))
 		rc = observed_on_leadership_lost(a, leader.id, true);
 	if (rc == 0)
-		rc = delete_row(a, REPLICA_STARTING, leader.id, before);
+		rc = conditions_delete(a, REPLICA_STARTING, leader.id, before);
 	if (rc == 0)
-		rc = delete_row(a, REPLICA_UNCONFIRMED, leader.id, before);
+		rc = conditions_delete(a, REPLICA_UNCONFIRMED, leader.id, before);
 	for (size_t i = 1; rc == 0 && i < before->set.count; i++)
-		rc = delete_row(a, REPLICA_ACCUSES, before->set.items[i].id, before);
+		rc = conditions_delete(a, REPLICA_ACCUSES, before->set.items[i].id, before);
 	return rc;
 }
 
@@ -91,7 +94,7 @@ static int begin_epoch(struct apply *a, const struct place *p)
 	const int rc = fsm_get_broker(a->txn, p->owner, &leader);
 	if (rc || !(leader.features & BROKER_PROTOCOL_3))
 		return rc;
-	return put_row(a, REPLICA_UNCONFIRMED, p->owner, p, STR_LIT(""));
+	return conditions_put(a, REPLICA_UNCONFIRMED, p->owner, p, STR_LIT(""));
 }
 
 int conditions_update_place(struct apply *a, const struct place *before, const struct place *now)
@@ -109,23 +112,24 @@ int conditions_update_place(struct apply *a, const struct place *before, const s
 		const struct str id = i < before->set.count ? before->set.items[i].id : before->owner;
 		if (id.len == 0 || place_roles(now, id))
 			continue;
-		rc = delete_row(a, REPLICA_FAILED, id, before);
+		rc = conditions_delete(a, REPLICA_FAILED, id, before);
 		if (rc == 0)
-			rc = delete_row(a, REPLICA_ACCUSES, id, before);
+			rc = conditions_delete(a, REPLICA_ACCUSES, id, before);
 	}
 	return rc;
 }
 
 int conditions_on_report(struct apply *a, const struct place *p)
 {
-	return delete_row(a, REPLICA_UNCONFIRMED, p->owner, p);
+	return conditions_delete(a, REPLICA_UNCONFIRMED, p->owner, p);
 }
 
 /* ---- Reports ---- */
 
-int conditions_withdraw(struct apply *a, struct str id)
+int conditions_withdraw(struct apply *a, struct str id, raft_index since, uint32_t *left)
 {
 	int rc = 0;
+	*left = 0;
 	for (enum replica_condition c = REPLICA_FAILED; rc == 0 && c < REPLICA_UNCONFIRMED; c++) {
 		char first[MEMBER_ID_MAX + 2] = "";
 		const struct str prefix = { first, key_prefix(first, c, id).len + 1 }; /* with its NUL */
@@ -133,8 +137,10 @@ int conditions_withdraw(struct apply *a, struct str id)
 		while ((rc = store_find(a->txn, STORE_X_CONDITIONS, key, true, &key, &row)) == 0 &&
 		       str_starts(key, prefix)) {
 			key = arena_str(a->arena, key); /* Copy first: a write invalidates LMDB pointers. */
-			if (row.len >= HEADER && get_le64((const uint8_t *)row.p) == a->index)
+			if (row.len >= HEADER && get_le64((const uint8_t *)row.p) >= since) {
+				*left |= 1u << c;
 				continue;
+			}
 			rc = fsm_del(a, STORE_X_CONDITIONS, key);
 			if (rc)
 				return rc;
@@ -181,11 +187,14 @@ static int store_fault(struct apply *a, struct str id, const struct replica_faul
 		                                                     : ERR_NOTFOUND;
 	if (rc || !replica_condition_parse(f->state, &condition) || !is_current(&p, id, condition, f->leader_epoch))
 		return rc == ERR_NOTFOUND ? 0 : rc;
+	const bool is_new = !fsm_get_condition(a->txn, condition, id, p.topic, p.partition, NULL);
 	/* Only a new accusation prompts, so a follower with a bad link does not keep testing a healthy leader. */
-	if (condition == REPLICA_ACCUSES && !fsm_get_condition(a->txn, condition, id, p.topic, p.partition, NULL))
+	if (is_new && condition == REPLICA_ACCUSES)
 		rc = prompt(a, p.owner);
+	else if (is_new && condition == REPLICA_FAILED && str_eq(id, p.owner))
+		rc = succession_on_failure(a, &p);
 	*conditions |= 1u << condition;
-	return rc ? rc : put_row(a, condition, id, &p, f->reason);
+	return rc ? rc : conditions_put(a, condition, id, &p, f->reason);
 }
 
 int fsm_broker_faults(struct apply *a, const void *command)
@@ -207,10 +216,11 @@ int fsm_broker_faults(struct apply *a, const void *command)
 
 	o.sequence = c->sequence;
 	o.reason = c->broker;
-	o.conditions = 0;
+	if (c->page == 0)
+		o.listed = a->index;
 	for (size_t i = 0; rc == 0 && i < c->replicas.count; i++)
 		rc = store_fault(a, c->id, &items[i], &o.conditions);
-	if (rc == 0)
-		rc = conditions_withdraw(a, c->id);
+	if (rc == 0 && !c->more)
+		rc = conditions_withdraw(a, c->id, o.listed, &o.conditions);
 	return rc ? rc : observed_store(a, c->id, &o);
 }

@@ -10,6 +10,7 @@
 static const struct field observed_fields[] = {
 	FIELD(U64, fsm_observed, version, "version", 0),
 	FIELD(U64, fsm_observed, sequence, "sequence", 0),
+	FIELD(U64, fsm_observed, listed, "listed", 0),
 	FIELD(U32, fsm_observed, conditions, "conditions", 0),
 	FIELD(STR, fsm_observed, reason, "reason", FIELD_OMITEMPTY),
 	FIELD(U32, fsm_observed, marks, "marks", 0),
@@ -74,7 +75,8 @@ int observed_store(struct apply *a, struct str id, struct fsm_observed *o)
 
 int observed_erase(struct apply *a, struct str id)
 {
-	const int rc = conditions_withdraw(a, id);
+	uint32_t left;
+	const int rc = conditions_withdraw(a, id, a->index, &left);
 	return rc ? rc : fsm_del(a, STORE_X_OBSERVED, id);
 }
 
@@ -142,9 +144,9 @@ int observed_on_register(struct apply *a, struct str id, bool restarted, bool cr
 		o.marks &= MARK_BACKOFF | MARK_DELAYED;
 		o.overdue = 0;
 	}
-	o.sequence = o.conditions = 0;
+	o.sequence = 0;
 	o.reason = STR_LIT("");
-	rc = conditions_withdraw(a, id);
+	rc = conditions_withdraw(a, id, a->index, &o.conditions);
 	return rc ? rc : observed_store(a, id, &o);
 }
 

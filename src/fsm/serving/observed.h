@@ -1,8 +1,8 @@
 /* fsm/serving/observed.h - what is known about a broker beyond its heartbeats.
  *
  * This state is replicated, so every server shows the same and a new controller inherits it. It affects availability
- * only: no row here makes a replica complete or takes that status away. It is bounded by one row per member, one per
- * leader that has not reported yet, and FAULT_ITEMS_MAX reported ones per broker. It is empty before format 3.
+ * only: no row here makes a replica complete or takes that status away. It is bounded by one row per member, two per
+ * leader, and two reported ones per replica. It is empty before format 3.
  *
  * Ownership: strings are borrowed from the transaction.   Thread: any, each with its own transaction.
  */
@@ -19,6 +19,7 @@
 struct fsm_observed {
 	raft_index version;
 	uint64_t sequence;   /* Of the last report in this session. */
+	raft_index listed;   /* The first page of that report. */
 	uint32_t conditions; /* A bit for each enum replica_condition in that report. Its rows may be gone since. */
 	struct str reason;   /* Why the whole broker cannot serve, or empty. */
 	uint32_t marks;      /* enum broker_mark */

@@ -74,9 +74,7 @@ struct fsm_fault fsm_replica_fault(struct store_txn *txn, const struct fsm_membe
 	return fault_of(FSM_FAULT_FAILED, c.reason);
 }
 
-/* The faults that do not depend on the other replicas. */
-static struct fsm_fault own_fault(struct store_txn *txn, const struct fsm_member *m, struct str topic,
-                                  uint32_t partition)
+struct fsm_fault fsm_own_fault(struct store_txn *txn, const struct fsm_member *m, struct str topic, uint32_t partition)
 {
 	const struct fsm_fault fault = fsm_replica_fault(txn, m, topic, partition);
 	struct fsm_condition c;
@@ -94,7 +92,7 @@ struct fsm_fault fsm_leader_fault(struct store_txn *txn, const struct fsm_member
                                   struct str topic, uint32_t partition)
 {
 	const struct fsm_member *m = fsm_members_find(members, leader);
-	const struct fsm_fault fault = own_fault(txn, m, topic, partition);
+	const struct fsm_fault fault = fsm_own_fault(txn, m, topic, partition);
 	struct fsm_replicas set;
 	struct str reason;
 	if (fault.cause || !(m->observed.marks & MARK_ISOLATED) || fsm_get_replicas(txn, topic, partition, &set) != 0 ||
@@ -106,7 +104,7 @@ struct fsm_fault fsm_leader_fault(struct store_txn *txn, const struct fsm_member
 bool fsm_is_leader_at_fault(struct store_txn *txn, const struct fsm_member *leader, struct str topic,
                             uint32_t partition)
 {
-	const enum fsm_fault_cause cause = own_fault(txn, leader, topic, partition).cause;
+	const enum fsm_fault_cause cause = fsm_own_fault(txn, leader, topic, partition).cause;
 	return cause == FSM_FAULT_FAILED || cause == FSM_FAULT_NO_LEASE || cause == FSM_FAULT_NOT_STARTED ||
 	       (leader->observed.marks & MARK_ISOLATED);
 }

@@ -35,6 +35,8 @@ void fsm_write_fault(struct json_writer *w, struct fsm_fault f);
 struct fsm_fault fsm_member_fault(const struct fsm_member *m);
 struct fsm_fault fsm_replica_fault(struct store_txn *txn, const struct fsm_member *m, struct str topic,
                                    uint32_t partition);
+/* A leader's faults that do not depend on the other replicas. */
+struct fsm_fault fsm_own_fault(struct store_txn *txn, const struct fsm_member *m, struct str topic, uint32_t partition);
 struct fsm_fault fsm_leader_fault(struct store_txn *txn, const struct fsm_members *members, struct str leader,
                                   struct str topic, uint32_t partition);
 
@@ -57,6 +59,11 @@ bool fsm_is_leader_at_fault(struct store_txn *txn, const struct fsm_member *lead
  * them must be complete. `reason` may be NULL. */
 bool fsm_is_isolated(struct store_txn *txn, const struct fsm_members *members, struct str topic, uint32_t partition,
                      const struct fsm_replicas *set, struct str *reason);
+
+/* The steady time until which a failing leader keeps the partition, because all its `replicas` have just failed in
+ * turn. 0 if it need not. */
+uint64_t fsm_next_handover_ms(struct store_txn *txn, const struct fsm_member *leader, struct str topic,
+                              uint32_t partition, size_t replicas, uint64_t failover_ms);
 
 /* May `successor` replace `leader` before its lease has run out? Returns 0, FSM_LEASE_ACTIVE or a store error. */
 MUST_CHECK int fsm_check_early_handover(struct store_txn *txn, struct str topic, struct str leader,

@@ -25,7 +25,19 @@ MUST_CHECK int observed_check_deposed(struct apply *a);
 
 MUST_CHECK int conditions_update_place(struct apply *a, const struct place *before, const struct place *now);
 MUST_CHECK int conditions_on_report(struct apply *a, const struct place *p); /* its leader has reported */
-/* Deletes the rows that the member reported before this entry. */
-MUST_CHECK int conditions_withdraw(struct apply *a, struct str id);
+/* Deletes the rows that the member reported before the index `since`. `*left` gets a bit for each condition that still
+ * has one. */
+MUST_CHECK int conditions_withdraw(struct apply *a, struct str id, raft_index since, uint32_t *left);
+MUST_CHECK int conditions_put(struct apply *a, enum replica_condition condition, struct str member,
+                              const struct place *p, struct str reason);
+MUST_CHECK int conditions_delete(struct apply *a, enum replica_condition condition, struct str member,
+                                 const struct place *p);
+
+/* succession.c */
+
+/* The epoch of `leader` ends. `*blames_partition`: every replica has failed in turn, so the broker is not to blame. */
+MUST_CHECK int succession_on_epoch(struct apply *a, const struct fsm_member *leader, const struct place *before,
+                                   const struct place *now, bool *blames_partition);
+MUST_CHECK int succession_on_failure(struct apply *a, const struct place *p); /* Its leader reports a new one. */
 
 #endif /* FSM_SERVING_SERVING_INTERNAL_H */

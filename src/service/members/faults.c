@@ -9,6 +9,8 @@ static const struct field member_faults_fields[] = {
 	FIELD(U64, cmd_broker_faults, sequence, "sequence", FIELD_REQUIRED),
 	FIELD(STR, cmd_broker_faults, broker, "broker", FIELD_OMITEMPTY),
 	FIELD_SUB(RECORD_LIST, cmd_broker_faults, replicas, "replicas", FIELD_OMITEMPTY, replica_fault),
+	FIELD(U32, cmd_broker_faults, page, "page", FIELD_OMITEMPTY),
+	FIELD(BOOL, cmd_broker_faults, more, "more", FIELD_OMITEMPTY),
 };
 const struct record_type member_faults_type = RECORD_TYPE("fault report", cmd_broker_faults, member_faults_fields);
 
@@ -29,7 +31,7 @@ static bool parse(struct svc_task *t, struct svc_answer *a)
 	if (c->sequence == 0)
 		return svc_bad_field(a, "sequence", "sequence must be at least 1");
 	if (c->replicas.count > FAULT_ITEMS_MAX)
-		return svc_bad_field(a, "replicas", "replicas has more than 1000 items; send the leaders first");
+		return svc_bad_field(a, "replicas", "replicas has more than 1000 items; send them in pages");
 	c->id = t->rq.member_id;
 	c->broker = shorten(t, c->broker);
 	for (size_t i = 0; i < c->replicas.count; i++) {

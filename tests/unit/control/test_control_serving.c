@@ -121,6 +121,67 @@ static void test_reports_are_ordered_and_bound_to_the_session(void **state)
 	assert_int_equal(call(3, SVC_MEMBER_HEARTBEAT, "{'dry_run':true}"), 400);
 }
 
+static void send_page(const char *topic, int page, bool more)
+{
+	assert_int_equal(call(1, SVC_MEMBER_FAULTS,
+	                      "{'sequence':%u,'page':%d,'more':%s,'replicas':[{'topic':'%s','topic_id':'" ID1
+	                      "','partition':0,'state':'failed'}]}",
+	                      ++sequence, page, more ? "true" : "false", topic),
+	                 200);
+}
+
+static void test_only_the_last_page_withdraws_faults(void **state)
+{
+	(void)state;
+	start(NEW, NULL);
+	create_replicated("u", 1);
+	assert_int_equal(
+	    apply_command(CMD_CONTROL_PAUSE, &(struct cmd_control_pause){ .kind = S("failover"), .paused = true }), 0);
+	send_page("t", 0, true);
+	assert_true(ROUTE_HAS("failed"));
+	send_page("u", 1, false);
+	assert_true(HEALTH_HAS("\"offline\":2"));
+	send_page("t", 0, true); /* This list is abandoned. */
+	send_page("u", 0, true);
+	assert_true(ROUTE_HAS("failed"));
+	send_page("unknown", 1, false);
+	assert_true(HEALTH_HAS("\"offline\":1") && !ROUTE_HAS("failed"));
+}
+
+/* The leader starts and fails, and recovers once it follows. Returns how long that took, by the log's clock. */
+static uint64_t seconds_to_hand_over(void)
+{
+	describe();
+	const unsigned long long epoch = seen.epoch;
+	const int leader = seen.leader;
+	const uint64_t began_ms = fsm_steady_ms(world.fsm);
+	for (int b = 1; b <= 3; b++)
+		report(b, 0, 0, 0);
+	report_state(leader, "failed");
+	describe();
+	for (int s = 0; seen.epoch == epoch && s < 100; s++, describe())
+		hear("123", 1);
+	const uint64_t took_ms = fsm_steady_ms(world.fsm) - began_ms;
+	withdraw(leader);
+	return took_ms / 1000;
+}
+
+static void test_handovers_slow_down_when_every_replica_fails(void **state)
+{
+	(void)state;
+	start(NEW, NULL);
+	for (int i = 0; i < 3; i++)
+		assert_in_range(seconds_to_hand_over(), 0, 10);
+	assert_in_range(seconds_to_hand_over(), 15, 25);
+	assert_in_range(seconds_to_hand_over(), 35, 45);
+	assert_false(HEALTH_HAS("flapping"));
+	for (int b = 1; b <= 3; b++)
+		report(b, 0, 0, 0);
+	hear("123", 31); /* This leader works. */
+	assert_in_range(seconds_to_hand_over(), 0, 10);
+	assert_in_range(seconds_to_hand_over(), 0, 10);
+}
+
 static void test_deleted_topic_leaves_no_conditions(void **state)
 {
 	(void)state;
@@ -205,6 +266,22 @@ static void test_crash_is_detected(void **state)
 	EXPECT("2: b2 +b1 *b2 *b3");
 	assert_true(MEMBER_HAS(1, "unresponsive"));
 	assert_false(HEALTH_HAS("leader_unreachable"));
+}
+
+static void test_new_controller_waits_only_for_the_next_heartbeat(void **state)
+{
+	(void)state;
+	start(EARLY, NULL);
+	assert_int_equal(call(0, SVC_SETTINGS_SET, "{'member_heartbeat_ms':2000}"), 200);
+	hear("123", 5);
+	begin_term();
+	run(100);
+	hear("123", 1);
+	report_state(2, "leader_unreachable");
+	hear("23", 1);
+	EXPECT("1: b1 *b1 *b2 *b3"); /* Its watch may not have found the new controller yet. */
+	hear("23", 2);
+	EXPECT("2: b2 +b1 *b2 *b3");
 }
 
 static void test_one_bad_link_deposes_no_leader(void **state)
@@ -395,11 +472,14 @@ int main(void)
 		TEST(test_last_complete_replica_keeps_its_status),
 		TEST(test_follower_that_holds_up_writes_is_a_health_reason),
 		TEST(test_reports_are_ordered_and_bound_to_the_session),
+		TEST(test_only_the_last_page_withdraws_faults),
+		TEST(test_handovers_slow_down_when_every_replica_fails),
 		TEST(test_deleted_topic_leaves_no_conditions),
 		TEST(test_leader_without_a_lease),
 		TEST(test_takeover_that_makes_no_progress),
 		TEST(test_older_broker_has_no_deadline),
 		TEST(test_crash_is_detected),
+		TEST(test_new_controller_waits_only_for_the_next_heartbeat),
 		TEST(test_one_bad_link_deposes_no_leader),
 		TEST(test_late_accusation_is_ignored),
 		TEST(test_unclean_topic_waits_for_the_lease),

@@ -124,7 +124,7 @@ static const struct {
 	{ 114, "member step", "id partitions" },
 	{ 115, "amended idempotent response", "actor key request_hash status body" },
 	{ 116, "broker faults",
-	  "id sequence broker? replicas?{topic topic_id partition leader_epoch? state reason?}" },
+	  "id sequence broker? replicas?{topic topic_id partition leader_epoch? state reason?} page? more?" },
 	{ 117, "broker marks", "id version marks failures overdue" },
 	{ 118, "early handover", "at{topic topic_id? partition version} leader? unclean? handover? reason?" },
 	{ 119, "broker register",

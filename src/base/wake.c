@@ -92,16 +92,21 @@ void wake_prepare(struct wake *w)
 	atomic_thread_fence(memory_order_seq_cst);
 }
 
+/* Only a signal that found us asleep writes the fd, but its thread may be preempted until after this call. Unless a
+ * later call reads that write, every sleep ends at once and the thread spins. */
 void wake_clear(struct wake *w)
 {
-	/* Only a signal that found us asleep wrote the fd. */
-	if (atomic_exchange(&w->asleep, 0) == 1)
+	static _Thread_local uint64_t unread; /* A thread sleeps on one wake. */
+	unread += atomic_exchange(&w->asleep, 0) == 0;
+	if (unread == 0)
 		return;
 	uint64_t count;
 	ssize_t n;
 	do {
 		n = read(w->fd, &count, sizeof(count));
 	} while (n < 0 && errno == EINTR);
+	if (n == sizeof(count))
+		unread -= count < unread ? count : unread;
 }
 
 void wake_wait(struct wake *w, int64_t timeout_ms)

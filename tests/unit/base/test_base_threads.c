@@ -154,6 +154,24 @@ static void test_wake_is_kept_until_looked_at(void **state)
 	wake_fini(&w);
 }
 
+/* The signalling thread is preempted between ending the sleep and writing the fd. */
+static void test_late_signal_is_read(void **state)
+{
+	(void)state;
+	uint64_t count = 1;
+	struct wake w;
+	wake_init(&w);
+	wake_prepare(&w);
+	atomic_store(&w.asleep, 0);
+	wake_clear(&w);
+	assert_int_equal(write(w.fd, &count, sizeof(count)), sizeof(count));
+	wake_prepare(&w);
+	wake_wait(&w, -1);
+	wake_clear(&w);
+	assert_int_equal(read(w.fd, &count, sizeof(count)), -1);
+	wake_fini(&w);
+}
+
 struct counting_job {
 	struct job job;
 	_Atomic unsigned *count;
@@ -227,6 +245,7 @@ int main(void)
 		cmocka_unit_test(test_gathered_signals_go_out_together),
 		cmocka_unit_test(test_gathered_signals_skip_who_is_gone),
 		cmocka_unit_test(test_wake_is_kept_until_looked_at),
+		cmocka_unit_test(test_late_signal_is_read),
 		cmocka_unit_test(test_pool_runs_every_job_once),
 		cmocka_unit_test(test_pool_wait_times_out),
 		cmocka_unit_test(test_log_limit_counts),

@@ -56,14 +56,12 @@ static void add_sent(struct http_uplink *u, struct http_call *c)
 static void add_waiting(struct http_call *c)
 {
 	struct http_thread *t = c->thread;
-	struct http_call **at = &t->fwd.waiting;
 
 	/* In order of arrival: what came first is sent first. */
-	while (*at)
-		at = &(*at)->fwd.next;
 	c->fwd.next = NULL;
 	c->fwd.state = HTTP_FORWARD_WAITING;
-	*at = c;
+	*(t->fwd.waiting ? &t->fwd.waiting_last->fwd.next : &t->fwd.waiting) = c;
+	t->fwd.waiting_last = c;
 }
 
 /* ---- ends ---- */
@@ -201,10 +199,52 @@ static bool send_call(struct http_uplink *u, struct http_call *c)
 	return true;
 }
 
+/* The turn's end, which comes before the loop blocks, sends what waits. */
+static void on_up(void *arg, const struct net_hello *leader)
+{
+	struct http_uplink *u = arg;
+
+	u->leader = *leader;
+}
+
+static void on_down(void *arg, bool refused)
+{
+	(void)refused;
+	fail_all(arg);
+}
+
+static struct http_uplink *uplink_new(struct http_thread *t, const char *addr)
+{
+	struct http_uplink *u = mem_zalloc(sizeof(*u));
+	struct net_forward_options o = {
+		.loop = t->loop,
+		.secrets = t->server->o.secrets,
+		.tls = t->server->o.link_tls,
+		.hooks = { .arg = u, .on_up = on_up, .on_answer = on_answer, .on_down = on_down },
+	};
+
+	u->thread = t;
+	snprintf(u->addr, sizeof(u->addr), "%s", addr);
+	node_self_hello(t->server->node, &o.self);
+	u->link = net_forward_new(&o);
+	net_forward_target(u->link, addr);
+	return u;
+}
+
+/* Bulk requests can fill a link, and the leader stops reading one that has too many requests in flight. */
+static struct http_uplink *uplink_for(struct http_thread *t, const struct http_call *c)
+{
+	if (!t->fwd.current || !svc_op_is_urgent(c->rq.op))
+		return t->fwd.current;
+	if (!t->fwd.urgent)
+		t->fwd.urgent = uplink_new(t, t->fwd.current->addr);
+	return t->fwd.urgent;
+}
+
 /* Here if this node leads now, else over the link if it is up; false: wait on. */
 static bool try_waiting(struct http_thread *t, struct http_call *c)
 {
-	struct http_uplink *u = t->fwd.current;
+	struct http_uplink *u = uplink_for(t, c);
 
 	if (node_is_leader(t->server->node)) {
 		c->fwd.state = HTTP_FORWARD_NONE;
@@ -241,43 +281,11 @@ static void carry_on_waiting(struct http_thread *t, uint64_t now_ms)
 	}
 }
 
-/* The turn's end, which comes before the loop blocks, sends what waits. */
-static void on_up(void *arg, const struct net_hello *leader)
+static void retire(struct http_thread *t, struct http_uplink **link, uint64_t now_ms)
 {
-	struct http_uplink *u = arg;
+	struct http_uplink *u = *link;
 
-	u->leader = *leader;
-}
-
-static void on_down(void *arg, bool refused)
-{
-	(void)refused;
-	fail_all(arg);
-}
-
-static struct http_uplink *uplink_new(struct http_thread *t, const char *addr)
-{
-	struct http_uplink *u = mem_zalloc(sizeof(*u));
-	struct net_forward_options o = {
-		.loop = t->loop,
-		.secrets = t->server->o.secrets,
-		.tls = t->server->o.link_tls,
-		.hooks = { .arg = u, .on_up = on_up, .on_answer = on_answer, .on_down = on_down },
-	};
-
-	u->thread = t;
-	snprintf(u->addr, sizeof(u->addr), "%s", addr);
-	node_self_hello(t->server->node, &o.self);
-	u->link = net_forward_new(&o);
-	net_forward_target(u->link, addr);
-	return u;
-}
-
-static void retire_current(struct http_thread *t, uint64_t now_ms)
-{
-	struct http_uplink *u = t->fwd.current;
-
-	t->fwd.current = NULL;
+	*link = NULL;
 	if (!u)
 		return;
 	if (!u->first) {
@@ -304,7 +312,8 @@ static void follow_leader(struct http_thread *t, uint64_t now_ms)
 
 	if (t->fwd.current && strcmp(t->fwd.current->addr, want) == 0)
 		return;
-	retire_current(t, now_ms);
+	retire(t, &t->fwd.current, now_ms);
+	retire(t, &t->fwd.urgent, now_ms);
 	if (want[0] != '\0')
 		t->fwd.current = uplink_new(t, want);
 }
@@ -334,16 +343,18 @@ static void sweep_old(struct http_thread *t, uint64_t now_ms)
 	}
 }
 
+static uint64_t sooner_deadline(const struct http_uplink *u, uint64_t next)
+{
+	return u && u->first && u->first->fwd.deadline_ms < next ? u->first->fwd.deadline_ms : next;
+}
+
 static uint64_t next_deadline(const struct http_thread *t, uint64_t now_ms)
 {
 	uint64_t next = t->fwd.waiting ? now_ms + LEADER_POLL_MS : UINT64_MAX;
-	const struct http_uplink *u = t->fwd.current;
 
-	if (u && u->first && u->first->fwd.deadline_ms < next)
-		next = u->first->fwd.deadline_ms;
-	for (u = t->fwd.old; u; u = u->next) {
-		if (u->first && u->first->fwd.deadline_ms < next)
-			next = u->first->fwd.deadline_ms;
+	next = sooner_deadline(t->fwd.urgent, sooner_deadline(t->fwd.current, next));
+	for (const struct http_uplink *u = t->fwd.old; u; u = u->next) {
+		next = sooner_deadline(u, next);
 		if (u->retire_ms < next)
 			next = u->retire_ms;
 	}
@@ -389,6 +400,7 @@ uint64_t http_forward_turn(struct http_thread *t, uint64_t now_ms)
 	t->fwd.fresh = false;
 	carry_on_waiting(t, now_ms);
 	expire_sent(t->fwd.current, now_ms);
+	expire_sent(t->fwd.urgent, now_ms);
 	sweep_old(t, now_ms);
 	return t->fwd.fresh ? now_ms : next_deadline(t, now_ms);
 }
@@ -409,13 +421,12 @@ void http_forward_fini(struct http_thread *t)
 {
 	drop_calls(t->fwd.waiting);
 	t->fwd.waiting = NULL;
-	while (t->fwd.current || t->fwd.old) {
-		struct http_uplink *u = t->fwd.current ? t->fwd.current : t->fwd.old;
+	retire(t, &t->fwd.current, 0);
+	retire(t, &t->fwd.urgent, 0);
+	while (t->fwd.old) {
+		struct http_uplink *u = t->fwd.old;
 
-		if (t->fwd.current)
-			t->fwd.current = NULL;
-		else
-			t->fwd.old = u->next;
+		t->fwd.old = u->next;
 		drop_calls(u->first);
 		u->first = u->last = NULL;
 		uplink_free(u);

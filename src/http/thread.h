@@ -101,8 +101,9 @@ struct http_thread {
 	struct http_inbound *inbound; /* links that other servers forward over */
 	struct {
 		struct http_uplink *current; /* to the leader; NULL: none is known, or it is this node */
+		struct http_uplink *urgent;  /* a second link to it, opened by the first heartbeat or registration */
 		struct http_uplink *old;     /* to former leaders that still owe answers */
-		struct http_call *waiting;
+		struct http_call *waiting, *waiting_last;
 		uint64_t version; /* of the node status followed so far, plus 1 */
 		uint64_t next_id;
 		bool fresh; /* something new waits: the turn goes round once more */

@@ -310,6 +310,42 @@ static void test_forward_answers_without_the_own_replica(void **state)
 	client_close(&c);
 }
 
+/* The leader reads nothing more from the first link, as if bulk requests had filled it. */
+static void test_forward_sends_heartbeats_on_their_own_link(void **state)
+{
+	(void)state;
+	struct client writer, broker;
+	struct reply r;
+
+	client_open(&writer);
+	client_sends(&writer, create_request("t"));
+	wait_seen(&other, 1);
+	struct net_link *busy = other.link;
+
+	other.link = NULL;
+	net_link_pause(busy, true);
+	client_open(&broker);
+	client_sends(&broker, "POST /v1/cluster/members/b1/heartbeat HTTP/1.1\r\nHost: a\r\nX-Veena-Client: y\r\n\r\n");
+	wait_seen(&other, 2);
+	answer_body(&other, 1, &(struct svc_answer){ .status = 200, .index = world.index }, "{}\n");
+	wait_reply(&broker, &r);
+	assert_reply(&r, 200, NULL);
+
+	follow("n3", second.addr);
+	while (second.links == 0)
+		pump_all();
+	struct net_link *idle = second.link;
+
+	second.link = NULL;
+	client_sends(&broker, "POST /v1/cluster/members/b1/heartbeat HTTP/1.1\r\nHost: a\r\nX-Veena-Client: y\r\n\r\n");
+	wait_seen(&second, 1);
+	assert_int_equal(second.links, 2);
+	net_link_free(busy);
+	net_link_free(idle);
+	client_close(&writer);
+	client_close(&broker);
+}
+
 /* Many at once, answered in any order, each to its own client. */
 static void test_forward_matches_answers(void **state)
 {
@@ -877,6 +913,7 @@ int main(void)
 		FORWARD(test_forward_only_writes),
 		FORWARD(test_forward_waits_for_the_own_replica),
 		FORWARD(test_forward_answers_without_the_own_replica),
+		PATIENT(test_forward_sends_heartbeats_on_their_own_link),
 		FORWARD(test_forward_matches_answers),
 		PATIENT(test_forward_never_sends_twice),
 		FORWARD(test_forward_gives_up_waiting),

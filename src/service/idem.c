@@ -6,6 +6,7 @@
 
 #include "base/mem.h"
 #include "fsm/idem.h"
+#include "fsm/members/steps.h"
 
 #define BUCKETS 256
 
@@ -43,6 +44,12 @@ static struct svc_task **bucket_of(const struct svc_task *t)
 	return &t->svc->shared->idem->running[fsm_hash(t->rq.idem_key) % BUCKETS];
 }
 
+static void fail_in_progress(struct svc_answer *a)
+{
+	svc_fail_write(a, 409, "idempotency_in_progress", "none", 0,
+	               "the first request with this Idempotency-Key is still running; wait, then retry");
+}
+
 bool svc_idem_enter(struct svc_task *t, struct svc_answer *a)
 {
 	struct svc_idem *m = t->svc->shared->idem;
@@ -60,8 +67,7 @@ bool svc_idem_enter(struct svc_task *t, struct svc_answer *a)
 	}
 	pthread_mutex_unlock(&m->lock);
 	if (other)
-		svc_fail_write(a, 409, "idempotency_in_progress", "none", 0,
-		               "the first request with this Idempotency-Key is still running; wait, then retry");
+		fail_in_progress(a);
 	return !other;
 }
 
@@ -127,24 +133,37 @@ static bool may_replay(struct svc_task *t, struct store_txn *txn, const struct f
 	return true;
 }
 
-/* Set the top-level field lease_ms of a JSON body to 0. */
-static void drop_lease(struct buf *body)
+/* Replace the value of a top-level field of a JSON body. */
+static void set_number(struct buf *body, const char *field, uint64_t value)
 {
 	struct json_reader r;
 
 	json_reader_init(&r, (struct str){ (const char *)body->data, body->len }, JSON_DEPTH_MAX);
 	for (json_next(&r); json_next(&r) == JSON_KEY;) {
-		const bool is_lease = str_is(r.token, "lease_ms");
+		const bool is_field = str_is(r.token, field);
 
 		if (!json_skip(&r, json_next(&r)))
 			return;
-		if (is_lease) {
-			body->data[r.token_pos] = '0';
-			memmove(body->data + r.token_pos + 1, body->data + r.pos, body->len - r.pos);
-			body->len -= r.pos - r.token_pos - 1;
+		if (is_field) {
+			struct buf changed = { 0 };
+
+			buf_put(&changed, body->data, r.token_pos);
+			buf_put_u64(&changed, value);
+			buf_put(&changed, body->data + r.pos, body->len - r.pos);
+			buf_fini(body);
+			*body = changed;
 			return;
 		}
 	}
+}
+
+/* A body that still has its marks was never sent, and its index predates the steps of the registration. */
+static void adjust_registration(struct svc_task *t, const struct fsm_idem *kept, struct buf *body)
+{
+	set_number(body, "lease_ms", 0); /* The broker would count the lease from its retry. */
+	if (kept->body.len && memchr(kept->body.p, ENTRY_INDEX_MARK, kept->body.len) &&
+	    svc_write_entry_enabled(t, CMD_MEMBER_STEP))
+		set_number(body, "index", fsm_reader_index(&t->svc->reader));
 }
 
 /* In format 3, a stored body may start with the response's ETag, in its quotes. A JSON body never starts with a quote.
@@ -186,9 +205,15 @@ enum svc_verdict svc_idem_check(struct svc_task *t, struct store_txn *txn, struc
 		    "the request with this Idempotency-Key has already run, but you may no longer read its response");
 		return *rc ? SVC_VERDICT_FAILED : SVC_VERDICT_REFUSED;
 	}
+	const bool is_registration = t->rq.op == SVC_MEMBER_REGISTER && kept.status < 300;
+
+	if (is_registration && fsm_member_has_steps(txn, t->target)) {
+		fail_in_progress(a);
+		return SVC_VERDICT_FAILED;
+	}
 	entry_put_body(&a->body, take_etag(kept.body, a), kept.index);
-	if (t->rq.op == SVC_MEMBER_REGISTER) /* The broker would count the lease from its retry. */
-		drop_lease(&a->body);
+	if (is_registration)
+		adjust_registration(t, &kept, &a->body);
 	a->status = kept.status;
 	a->content_type = a->body.len ? "application/json" : NULL;
 	a->index = kept.index;
@@ -228,7 +253,7 @@ void svc_idem_plan(struct svc_task *t, struct entry_header *h)
 	t->write->kind->answer(t, SVC_INDEX_PLANNED, &a);
 	/* A lease is safe only with the revocations up to its entry, and a plan cannot know them. */
 	if (t->rq.grant == SVC_GRANT_MEMBER)
-		drop_lease(&a.body);
+		set_number(&a.body, "lease_ms", 0);
 	h->has_idem = true;
 	h->idem = t->write->idem_planned = (struct entry_idem){
 		.key = t->rq.idem_key,

@@ -189,9 +189,7 @@ static void register_build(struct svc_task *t, struct entry_builder *b)
 	const struct cmd_broker_register broker = broker_command(t, &cmd);
 
 	svc_rollback_build(t->svc, &t->rq, cmd.id, b);
-	/* A stored response could be replayed before the last step. */
-	if (t->rq.idem_key.len == 0)
-		svc_steps_build(t, cmd.id, b);
+	svc_steps_build(t, cmd.id, b);
 	if (w->legacy)
 		entry_builder_add(b, CMD_MEMBER_REGISTER, &cmd);
 	else

@@ -60,10 +60,12 @@ static void respond_after_steps(struct svc_task *t, enum svc_wake why)
 	(void)why;
 	if (!await_steps(t, t->rq.member_id.len ? t->rq.member_id : t->target, respond_after_steps))
 		return;
-	/* Each step raises the members' version. A stored response keeps the index of its entry. */
-	const raft_index last = t->rq.idem_key.len ? 0 : members_version(t);
+	/* Each step raises the members' version. */
+	const raft_index last = svc_write_entry_enabled(t, CMD_MEMBER_STEP) ? members_version(t) : 0;
 
 	t->write->kind->answer(t, last > t->completion.index ? last : t->completion.index, &a);
+	if (t->rq.idem_key.len)
+		a.index = t->completion.index; /* as in the header of a replay */
 	svc_write_answer(t, &a);
 }
 

@@ -94,6 +94,36 @@ static void test_session_that_is_replaced_meanwhile(void **state)
 	assert_answer(&a, 409, "session_replaced");
 }
 
+/* The first response is lost. A replay must not let the broker serve from a state before the last step. */
+static void test_keyed_registration_takes_steps(void **state)
+{
+	struct svc_request rq = request_of(SVC_MEMBER_REGISTER, NULL, "{\"id\":\"b1\",\"addr\":\"h:1\"}");
+	char text[64];
+
+	(void)state;
+	run_to_end(&rq, &a);
+	ask(SVC_TOPIC_CREATE, NULL, "{\"name\":\"t\",\"partitions\":100}", &a);
+	place_with(SVC_PLACE_DONE, (const char *const[]){ "b1" }, 1);
+	commit_one();
+	assert_answer(&a, 201, "");
+
+	rq.idem_key = S("k");
+	svc_run(world.svc[0], &rq, on_done, &a);
+	assert_int_equal(apply_entry(world.proposals[0].entry, NULL), 0);
+	snprintf(text, sizeof(text), "\"registration\":%d,", (int)world.index);
+	fail_one(ERR_CLOSED);
+	run_to_end(&rq, &a);
+	assert_answer(&a, 409, "idempotency_in_progress");
+
+	assert_int_equal(apply_command(CMD_MEMBER_STEP, &(struct cmd_member_step){ S("b1"), 1000 }), 0);
+	run_to_end(&rq, &a);
+	assert_answer(&a, 201, "");
+	assert_holds(&a, text);
+	snprintf(text, sizeof(text), "\"index\":%d,\"revoked_index\"", (int)world.index);
+	assert_holds(&a, text);
+	assert_holds(&a, "\"lease_ms\":0");
+}
+
 /* An operator's change names the member it read: what others do to it meanwhile, partitions and heartbeats, is no
  * reason to refuse it. */
 static void test_patch_names_what_it_read(void **state)
@@ -342,10 +372,11 @@ static void test_complete_from_a_dead_source(void **state)
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
-		CASE_AUTH(test_grants_of_members),       CASE(test_session_that_is_replaced_meanwhile),
-		CASE(test_patch_names_what_it_read),     CASE(test_F10_decommission_keeps_a_majority),
-		CASE(test_decommission_needs_receivers), CASE(test_forget),
-		CASE(test_complete_from_a_dead_source),  CASE(test_lost_looks_for_other_copies),
+		CASE_AUTH(test_grants_of_members),         CASE(test_session_that_is_replaced_meanwhile),
+		CASE(test_patch_names_what_it_read),       CASE(test_F10_decommission_keeps_a_majority),
+		CASE(test_decommission_needs_receivers),   CASE(test_forget),
+		CASE(test_complete_from_a_dead_source),    CASE(test_lost_looks_for_other_copies),
+		CASE(test_keyed_registration_takes_steps),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }

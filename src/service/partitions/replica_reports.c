@@ -24,6 +24,8 @@
 
 #define REPORTS_MAX 1000
 #define POLICY_CALLS_MAX 16 /* per request: each one delays the response */
+#define EVICTIONS_MAX 16    /* of silent followers per request */
+#define SCATTER_COST 4      /* A reported change rewrites a whole topic, so it weighs as much as this many. */
 #define QUIET_MS 1000       /* between two lines about refusals, on one thread */
 
 struct svc_report {
@@ -41,7 +43,7 @@ struct svc_reports {
 	struct replicas_fetch body;
 	struct svc_report *items;
 	size_t count;
-	unsigned policy_calls;
+	unsigned policy_calls, evictions;
 	bool fenced;        /* some report uses a field that 0.1.0 lacks */
 	bool legacy;        /* the cluster still has 0.1.0 servers */
 	bool planning;      /* the response is for SVC_INDEX_PLANNED */
@@ -261,6 +263,13 @@ static void note_stall(struct svc *s, const struct replica_report *r)
 	fsm_reports_put(s->shared->reports, key, text, strlen(text) + 1, (int64_t)clock_mono_ms());
 }
 
+/* When a rack is silent, every leader reports its followers there. The controller evicts them far more cheaply, topic
+ * by topic, and after the elections. */
+static bool leaves_to_controller(struct svc_reports *all, const struct fsm_member *follower)
+{
+	return follower && follower->broker_status == FSM_BROKER_SILENT && ++all->evictions > EVICTIONS_MAX;
+}
+
 static void decide(struct svc_task *t, const struct fsm_members *members, const struct reported *at,
                    struct svc_report *r)
 {
@@ -287,8 +296,12 @@ static void decide(struct svc_task *t, const struct fsm_members *members, const 
 	if (progress.in_sync && r->command.in_sync && 2 * progress.history.stalled_ms >= progress.grace_ms)
 		note_stall(t->svc, said);
 	r->changes = r->command.add || progress.in_sync != r->command.in_sync;
-	r->proposes = r->changes || removal || at->unconfirmed || must_end_eligibility(at) ||
+	r->proposes = removal || at->unconfirmed || must_end_eligibility(at) ||
 	              (replica && replica->eligible && r->command.incomplete);
+	if (r->changes && !r->proposes && progress.in_sync &&
+	    leaves_to_controller(t->data, fsm_members_find(members, said->replica)))
+		r->changes = false;
+	r->proposes |= r->changes;
 }
 
 /* A report that adds a replica must pass `allowed`. A refusal leaves the other reports of the request unaffected. */
@@ -439,6 +452,7 @@ static enum svc_verdict check(struct svc_task *t, struct store_txn *txn, struct 
 	enum svc_verdict v = check_session(t, txn, a, rc);
 
 	all->vouched = (struct str){ NULL, 0 };
+	all->evictions = 0;
 	if (v == SVC_VERDICT_OK)
 		*rc = fsm_reader_members(&t->svc->reader, &members, &e);
 	if (*rc != 0)
@@ -478,6 +492,7 @@ static void build(struct svc_task *t, struct entry_builder *b)
 		else if (r->proposes)
 			entry_builder_add(b, CMD_REPLICA_REPORT, c);
 	}
+	t->write->partitions = SCATTER_COST * (uint32_t)b->count;
 }
 
 static void answer(struct svc_task *t, raft_index index, struct svc_answer *a)

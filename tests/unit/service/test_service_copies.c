@@ -172,6 +172,38 @@ static void test_the_set_changes_through_the_log(void **state)
 	assert_int_equal(world.index, before + 2);
 }
 
+/* One request evicts a silent follower from a few partitions only. A follower that is heard has no such limit. */
+static void test_mass_evictions_are_left_to_the_controller(void **state)
+{
+	const struct cmd_member_register member = {
+		.id = S("b2"), .addr = S("h:1"), .store_id = S(""), .session = S("0000000000000002"), .at = 1
+	};
+	const struct cmd_broker_register c = {
+		.member = &member, .features = BROKER_LEASE, .running_session = member.session, .stopped_session = S("")
+	};
+	struct buf text = { 0 };
+
+	(void)state;
+	assert_int_equal(apply_command(CMD_BROKER_REGISTER, &c), 0);
+	const struct cmd_broker_timeout silent = { .id = S("b2"), .silent_from = world.index };
+
+	assert_int_equal(apply_command(CMD_BROKER_TIMEOUT, &silent), 0);
+	buf_puts(&text, "{\"reports\":[");
+	for (int i = 0; i < 16; i++)
+		buf_printf(&text, "%s,", said_of(0, 1, "b2", 50, 100, 90));
+	buf_printf(&text, "%s,%s]}", said_of(1, 1, "b2", 50, 100, 90), said_of(2, 1, "b3", 50, 100, 90));
+	struct svc_request rq = request_of(SVC_REPLICAS_FETCH, NULL, buf_cstr(&text));
+
+	rq.session = str_of(sessions[1]);
+	run_to_end(&rq, &a);
+	buf_fini(&text);
+	report(1, said_of(1, 1, "b1", 100, 100, 90), said_of(2, 1, "b1", 100, 100, 90));
+	assert_holds(&a, "[{\"leader_epoch\":1,\"in_sync\":[\"b1\",\"b2\",\"b3\"],");
+	assert_holds(&a, "},{\"leader_epoch\":1,\"in_sync\":[\"b1\",\"b2\"],");
+	report(1, said_of(1, 1, "b2", 50, 100, 90), NULL);
+	assert_holds(&a, "\"in_sync\":[\"b1\",\"b3\"],\"changed\":true,");
+}
+
 /* The leader's ends are seen by whoever asks it, and count for no tag; the next leader has heard nothing yet. */
 static void test_ends_are_the_leaders_memory(void **state)
 {
@@ -504,6 +536,7 @@ int main(void)
 		cmocka_unit_test(test_who_is_in_sync),
 		COPIES(test_a_report_without_news),
 		COPIES(test_the_set_changes_through_the_log),
+		COPIES(test_mass_evictions_are_left_to_the_controller),
 		COPIES(test_ends_are_the_leaders_memory),
 		COPIES(test_reports_that_count_for_nothing),
 		COPIES(test_F38_reports_of_a_former_topic),

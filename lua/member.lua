@@ -42,6 +42,7 @@ local watchdog = require "veena.member.watchdog"
 ---@field load? fun(): table<string, number>
 ---@field tick_s number?
 ---@field event_driven boolean?
+---@field partition_stats boolean?
 ---@field near integer?
 ---@field byte_offsets boolean?
 ---@field early_handover boolean?

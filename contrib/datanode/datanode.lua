@@ -21,7 +21,7 @@ local FREEZE_S = 10 -- A source of release 0.1.0 thaws by itself after this long
 local SETTLE_S = 3 -- The target completes a move only while this much of the freeze is left.
 
 local driver = { options = { { name = "root", kind = "text" }, { name = "producer", kind = "flag" } },
-  list = disk.list, close = disk.flush }
+  partition_stats = false, list = disk.list, close = disk.flush }
 
 -- A leader acknowledges only what every in-sync replica has fetched, and its successor no longer fetches from it.
 driver.early_handover = true

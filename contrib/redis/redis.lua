@@ -20,7 +20,7 @@ local uv = require "luv"
 local STUCK_S, STUCK_PRIMARY_S = 15, 60 -- A server whose commands hang or fail for this long is restarted.
 
 local driver = {
-  tick_s = 0.5, byte_offsets = true, watch_all = true, early_handover = true,
+  tick_s = 0.5, byte_offsets = true, watch_all = true, early_handover = true, partition_stats = false,
   near = 16 << 20, -- Without WAIT, a replica reports its offset only once a second.
   options = {
     { name = "ports", kind = "text" }, { name = "listen-port", kind = "integer" },

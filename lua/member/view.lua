@@ -102,9 +102,15 @@ local function wake(node, key)
   end
 end
 
+-- Only a request for the topic returns `partition_stats`, which drivers written for 0.2.0 may read.
+local function wants_stats(driver)
+  return driver.partition_stats or driver.partition_stats == nil and not driver.event_driven
+end
+
 local function apply_topic(node, v, event, touched)
   local name = event.key:match("^[^/]*")
-  local is_complete = event.domain == "topics" and event.op == "put" and event.record.schema_version ~= nil
+  local is_complete = event.domain == "topics" and event.op == "put" and event.record.schema_version ~= nil and
+    not wants_stats(node.driver)
   local topic = is_complete and topic_named(v, name, event.index) or v.topics[name]
   if topic then
     topic.changed_index, touched[name] = event.index, true

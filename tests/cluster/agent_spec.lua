@@ -66,6 +66,19 @@ describe("an agent", function()
 		wait_for(c, "epoch 1 expires false")
 	end)
 
+	harness.case("gives a ticking driver the topic's partition_stats", ALONE, function(c)
+		agent(c, [[local function nothing() return {} end
+			return { follow = nothing, list = nothing, position = nothing, drop = nothing, lead = function(p)
+			  local stats = p.config.partition_stats
+			  io.stderr:write(("%d partitions, the last on %s\n"):format(#stats, stats[#stats].owner_node))
+			end }]])
+		eventually(30000, "the agent registers", function() return c.nodes[1]:get("/v1/cluster/members/b1", 200) end)
+		c.nodes[1]:post("/v1/topics", { name = "t", partitions = 3 }, 201)
+		wait_for(c, "3 partitions, the last on b1")
+		c.nodes[1]:patch("/v1/topics/t", { partitions = 4 }, 200)
+		wait_for(c, "4 partitions, the last on b1")
+	end)
+
 	it("has a loop that survives failed calls and backlogs", function()
 		local text = release.run("%s run tests/cluster/loop_cases.lua", VEENA)
 		assert.equal(5, select(2, text:gsub("%f[%w]ok\t", "")), text)

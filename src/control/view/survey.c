@@ -17,6 +17,7 @@
 #include "fsm/reports/reports.h"
 
 #define BUCKET_TOPICS 8          /* on average, when the table is built */
+#define LOAD_BUCKETS 2048        /* checked for load reports per SURVEY_LOAD_MS */
 #define RECOUNT_MS 1000          /* after a change, at the latest */
 #define RECOUNT_FRACTION 16      /* or once this part of the topics has changed */
 #define NEW_REPORTS_DIVISOR 1000 /* When this part of the partitions has a first report, all topics are checked. */
@@ -230,12 +231,20 @@ static int refresh_bucket(struct update *u, const struct survey_bucket *b,
 	return rc;
 }
 
+/* The number of bucket checks that are due since the clock started. With many topics, a round takes longer. */
+static uint64_t checks_due(const struct update *u)
+{
+	const uint64_t buckets = u->cache->bucket_count, factor = buckets / LOAD_BUCKETS;
+	const uint64_t slower = factor < 1 ? 1 : factor < SURVEY_LOAD_FACTOR_MAX ? factor : SURVEY_LOAD_FACTOR_MAX;
+	return (uint64_t)u->view->reports_ms * buckets / (slower * SURVEY_LOAD_MS);
+}
+
 /* Balancing without the first reports of a member would move partitions that its reports then move back. */
 static int follow_load(struct update *u)
 {
 	struct survey_cache *c = u->cache;
 	const uint64_t first_reports = fsm_reports_count_first(u->view->reports);
-	const uint64_t due = (uint64_t)u->view->reports_ms * c->bucket_count / SURVEY_LOAD_MS;
+	const uint64_t due = checks_due(u);
 	int rc = 0;
 	if (c->totals.partitions <= SURVEY_EXACT_PARTITIONS || due - c->checked >= c->bucket_count ||
 	    first_reports - c->first_reports > c->totals.partitions / NEW_REPORTS_DIVISOR) {
@@ -269,7 +278,7 @@ static int rebuild(struct update *u, const struct survey_query *q, uint64_t topi
 	c->buckets = mem_zalloc(c->bucket_count * sizeof(*c->buckets));
 	c->totals.members = mem_alloc((q->count + 1) * sizeof(*c->totals.members));
 	c->first_reports = fsm_reports_count_first(u->view->reports);
-	c->checked = (uint64_t)u->view->reports_ms * c->bucket_count / SURVEY_LOAD_MS;
+	c->checked = checks_due(u);
 	recount(c, q->count, u->view->reports_ms);
 	return walk_topics(u);
 }

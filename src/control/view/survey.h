@@ -2,7 +2,7 @@
  *
  * Each topic is reduced to a summary. A view with a cache keeps the summaries, so its next survey reads only the
  * topics that have changed. Up to SURVEY_EXACT_PARTITIONS, the result is the same with and without a cache. Above that,
- * a change of a reported load may take SURVEY_LOAD_MS to show. */
+ * a change of a reported load may take SURVEY_LOAD_MS to show, and with many topics a multiple of that. */
 #ifndef CONTROL_VIEW_SURVEY_H
 #define CONTROL_VIEW_SURVEY_H
 
@@ -11,6 +11,7 @@
 #define SURVEY_SAMPLE_MAX 1000
 #define SURVEY_EXACT_PARTITIONS 2000
 #define SURVEY_LOAD_MS 10000
+#define SURVEY_LOAD_FACTOR_MAX 6
 #define SURVEY_NO_SITE 0
 #define SURVEY_BARRED_SITES 32 /* sites with a higher number are never reported as barred */
 

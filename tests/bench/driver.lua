@@ -17,6 +17,11 @@ function driver.follow() end
 function driver.list() return {} end
 function driver.position() return 0, 0 end
 function driver.drop() end
-function driver.load() return {} end
+
+function driver.load()
+	local bytes = 0
+	for _ in pairs(node.partitions) do bytes = bytes + 1000000000 end
+	return { bytes = bytes, capacity = 1e15 }
+end
 
 return driver

@@ -15,8 +15,9 @@ end
 local ORDER = "create list quiet restart moves shutdown rack readers controller idle delete"
 local PARTS, BUILDS = option("PART", ORDER), option("BUILDS", "old new etcd")
 local SERVERS = tonumber(option("SERVERS", "3")[1])
-local AGENTS, QUIET_S = tonumber(option("AGENTS", "2")[1]), tonumber(option("QUIET_S", "130")[1])
+local AGENTS, QUIET_S = tonumber(option("AGENTS", "2")[1]), tonumber(option("QUIET_S", "120")[1])
 local ETCD_BATCH = 128 -- etcd's default limit per transaction
+local WRITEBACK_S = 30
 local SAMPLE_S = 30    -- CPU time after which a slow rebalance is judged by what it has done
 local now = tasks.now
 
@@ -92,13 +93,22 @@ function parts.list(f)
 	end)
 end
 
+-- Bytes count when a clean page is changed. Linux by default writes a page back after WRITEBACK_S, so this flushes the
+-- database as often, whatever the host's setting.
+local function measure_writes(f, name, seconds)
+	local periods, bytes, began = math.ceil(seconds / WRITEBACK_S), nil, nil
+	for period = 0, periods - 1 do
+		assert(os.execute(("sync -d '%s/fsm.mdb'"):format(f.leader.data)))
+		if period == 0 then bytes, began = written_bytes(f.leader), now() end
+		tasks.sleep(began + (period + 1) * WRITEBACK_S - now())
+	end
+	f.record(name .. ", GB written a day", (written_bytes(f.leader) - bytes) / (now() - began) * 86400 / 1e9)
+end
+
 -- The default time includes one of the previous release's snapshots.
 function parts.quiet(f)
-	f:call("POST", "/v1/cluster/snapshot")
-	tasks.sleep(11) -- The database is synced by then.
-	local bytes, cpu, began = written_bytes(f.leader), cpu_s(f.leader), now()
-	tasks.sleep(QUIET_S)
-	f.record("idle fleet, GB written a day", (written_bytes(f.leader) - bytes) / (now() - began) * 86400 / 1e9)
+	local cpu, began = cpu_s(f.leader), now()
+	measure_writes(f, "idle fleet", QUIET_S)
 	f.record("idle fleet, % of a core", (cpu_s(f.leader) - cpu) / (now() - began) * 100)
 end
 
@@ -169,8 +179,8 @@ local function lose_rack(f)
 	tasks.await("evictions", function() return f:under_replicated() == f.partitions or tasks.sleep(0.05) end)
 	f.record("rack loss with in-sync changes, s", now() - detected)
 	f.record("rack loss, anonymous MiB added", anonymous_mib(f.leader) - memory)
-	f:settle(20)
 	f.has_silent = false
+	f:settle(20)
 	f.record("rack loss, replica reports", f.reports - reports)
 end
 
@@ -292,6 +302,7 @@ for _, size in ipairs(option("SIZES", "10x10000 100x100000 30x100000/1")) do
 				rows[#rows + 1] = rows[name]
 			end
 			rows[name][build] = value
+			io.stderr:write(("%s %s: %s: %.3f\n"):format(size, build, name, value))
 		end
 		local c = harness.new { nodes = SERVERS, auth = "benchmark-password", flags = { "--own-partitions", "off" } }
 		local ok, err = pcall(tasks.run, function()

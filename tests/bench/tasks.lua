@@ -77,7 +77,7 @@ function tasks.stream(port, method, path, body, header, take)
 	local rest = ""
 	repeat
 		coroutine.yield({ sock = sock })
-		local data, err, partial = sock:receive(1 << 18)
+		local data, err, partial = sock:receive(1 << 23) -- A watch must keep up with many requests.
 		data = rest .. (data or partial)
 		local closed, cut = err and err ~= "timeout", #data
 		if not closed and not data:find("\n", 1, true) then cut = 0 end

@@ -48,6 +48,7 @@ local SOURCES = {
   kind = function() return column(spec.kinds, "name") end,
   domain = function() return (options.words(watch.DOMAINS)) end,
   shell = function() return { "bash", "zsh" } end,
+  action = function() return { "start", "stop", "list" } end,
   contexts = function()
     local names = {}
     for name in pairs(contexts.read().contexts) do

@@ -54,6 +54,8 @@ help.JOBS = {
   { "Find out why a partition has no owner", "veena why orders" },
   { "Move a partition and follow its progress", "veena moves set orders/3 n2", "veena moves" },
   { "Stop placing partitions on a member", "veena members cordon b7" },
+  { "Take a rack down for maintenance", "veena members maintenance start --rack a --wait",
+    "veena members maintenance stop --rack a --wait" },
   { "Drain and remove a member", "veena decommission b7 --wait" },
   { "Edit, preview and activate a policy", "veena policy show placement > my.lua",
     "veena policy try placement my.lua", "veena policy push placement my.lua" },
@@ -133,6 +135,7 @@ end
 
 -- What the words in capitals stand for, where it is not said by the verb.
 local WORDS = {
+  ACTION = "start, stop or list; list if none is given",
   KIND = table.concat(kinds, ", ", 1, #kinds - 1) .. " or " .. kinds[#kinds],
   DOMAIN = watch.DOMAINS:gsub(" ", ", ") .. "; all if none is given",
   ["TOPIC/P"] = "a topic and a partition number, such as orders/3",

@@ -8,13 +8,12 @@ local selector = {}
 
 ---@alias selector.Term { field: string, key: string, value: string }
 
--- Leaves the first filter of query[name] in the query, and returns the others. A comma starts a new filter only
--- before KEY=, since a value may contain commas.
----@param query table
+-- A comma starts a new filter only before KEY=, since a value may contain commas.
+---@param given string|table|nil
 ---@param name "label"|"tag"
 ---@return selector.Term[]
-function selector.extract(query, name)
-  local terms, given = {}, query[name]
+function selector.parse(given, name)
+  local terms = {}
   for index, text in pairs(type(given) == "table" and given or { given }) do
     text = type(index) == "string" and index .. "=" .. text or text:gsub(",([%w._/-]+=)", "\0%1")
     for pair in (text .. "\0"):gmatch("(.-)\0") do
@@ -25,6 +24,15 @@ function selector.extract(query, name)
       terms[#terms + 1] = { field = name .. "s", key = key, value = value }
     end
   end
+  return terms
+end
+
+-- Leaves the first filter of query[name] in the query, and returns the others.
+---@param query table
+---@param name "label"|"tag"
+---@return selector.Term[]
+function selector.extract(query, name)
+  local terms = selector.parse(query[name], name)
   local first = table.remove(terms, 1)
   query[name] = first and first.key .. "=" .. first.value
   return terms

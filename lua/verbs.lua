@@ -437,6 +437,7 @@ verb{
 
 fanout.add(verb)
 require "veena.commands.members"(verb, { confirm = confirm })
+verb((require "veena.commands.maintenance"))
 require "veena.commands.remotes"(verb, { confirm = confirm })
 require "veena.commands.users"(verb, { confirm = confirm })
 require "veena.commands.tokens"(verb, { confirm = confirm })

@@ -2,8 +2,8 @@
 -- Elects a new leader for a replicated partition.
 --
 -- A silent leader has failover_after_s to return. Then the live in-sync replica that leads the fewest partitions takes
--- over. Ties go to the lower id. Members that are not placeable, such as cordoned or flapping ones, come later, and
--- draining members last.
+-- over. Ties go to the lower id. Members that are not placeable, such as cordoned or flapping ones, come later, then
+-- draining members, and those in maintenance last.
 --
 -- If no live replica is in sync, an eligible one takes over, and then a complete one that has a fault. Failing that,
 -- the partition waits until the core has compared the logs.
@@ -11,6 +11,7 @@
 -- A leader with a fault hands over immediately, but only to a complete replica without one.
 --
 -- A draining leader hands over immediately, but only to an in-sync replica on a member that is not draining.
+-- For a leader in maintenance, the core chooses the successor unless this policy does.
 
 local failover = {}
 
@@ -45,7 +46,7 @@ local function best(cluster, assignment, fits, early)
     local m = replica.id ~= assignment.owner_id and fits(replica) and (replica.early or not early) and
       member(cluster, replica.id)
     if m and m.status == "alive" and m.silent_s < wait then
-      local rank, leads = m.draining and 2 or m.placeable and 0 or 1, cluster:counts(m.id).leads
+      local rank, leads = m.maintenance and 3 or m.draining and 2 or m.placeable and 0 or 1, cluster:counts(m.id).leads
       if not chosen or rank < lowest or
         (rank == lowest and (leads < fewest or (leads == fewest and m.id < chosen.id))) then
         chosen, lowest, fewest = m, rank, leads
@@ -81,7 +82,7 @@ local function while_it_serves(cluster, assignment, leader)
   end
   local next_leader = best(cluster, assignment, function(r)
     local m = member(cluster, r.id)
-    return r.in_sync and not r.lagging and not r.fault and m and not m.draining
+    return r.in_sync and not r.lagging and not r.fault and m and not m.draining and not m.maintenance
   end)
   return next_leader, next_leader and leader.id .. " is draining" or "no in-sync replica is on a non-draining member"
 end

@@ -66,6 +66,21 @@ local function rebalance_with(options)
     return { plan = function(c) return require("lib.balance").plan(c, %s) end }]]):format(options) }
 end
 
+describe("a member in maintenance", function()
+  it("keeps its replicas however long it is dead", function()
+    local function plan(maintenance)
+      local replicas = { { id = "a", in_sync = true }, { id = "b", in_sync = false } }
+      return veena.try(veena.shipped("rebalance", { replace_dead_after_s = 60 }), veena.cluster{
+        members = { "a", { id = "b", status = "dead", silent_s = 900, maintenance = maintenance }, "c" },
+        topics = { { name = "t", partitions = 1, replicas = 2 } },
+        assignments = { { topic = "t", partition = 0, owner_id = "a", replicas = replicas } },
+      }).intents
+    end
+    assert.equal("b", plan(false)[1].from)
+    assert.same({}, plan({ reason = "disk" }))
+  end)
+end)
+
 describe("the balancer", function()
   it("needs no move after 300 creates on 30 brokers", function()
     within(0, 0, Fleet.new(("-"):rep(30)):create(300, 3):settle(), "moves after creates")

@@ -27,6 +27,9 @@ local TITLES = { "ID", "KIND", "STATUS", "PLACEABLE", "DRAINING", "OWNED", "RAFT
 local SPARE = { 5, 4 } -- columns that can be missed where there is little room
 
 local function show_blocked(m)
+  if m.maintenance then
+    print(("%s is in maintenance until %s"):format(m.id, os.date("!%Y-%m-%d %H:%M:%S UTC", m.maintenance["until"])))
+  end
   if m.fault then
     print(("%s does not serve: %s (%s)"):format(m.id, output.clean(m.fault_reason), m.fault))
   elseif m.delayed then
@@ -157,7 +160,7 @@ return function(verb, kit)
   verb{
     name = "members cordon",
     args = { "ID" },
-    about = "Stop placing new partitions on a member",
+    about = "Stop giving a member partitions and leaderships",
     example = "veena members cordon b7",
     run = function(c, call)
       patch(c, call, { placeable = false }, "cordoned %s; undo with `veena members uncordon`")

@@ -93,6 +93,8 @@ local TYPES = [[
 ---@field kind "broker"|"server"
 ---@field draining boolean
 ---@field placeable boolean
+---@field cordoned? true
+---@field maintenance? { reason: string, author: string, since: integer, ["until"]: integer }
 ---@field last_heartbeat integer
 ---@field silent_s number
 ---@field fault? string

@@ -93,6 +93,7 @@ function requests.samples(case, hints)
     add("member.patch", { member = m.id }, { placeable = false })
     add("member.decommission", { member = m.id })
     add("member.lost", { member = m.id })
+    add("member.maintenance", {}, { members = { m.id } })
   end
   add("move.abort", {})
   return list

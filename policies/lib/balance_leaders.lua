@@ -3,6 +3,7 @@
 --
 -- A degraded partition is left alone, because a transfer can cost it another in-sync replica.
 
+local cordon = require "lib.balance_cordon"
 local fleet = require "lib.balance_fleet"
 local model = require "lib.balance_model"
 local search = require "lib.balance_search"
@@ -108,7 +109,7 @@ end
 local function find_share(plan, pool)
   local members, is_restarting = {}, false
   for _, m in ipairs(plan.members) do
-    local is_away = not m.responsive and m.replicas > 0 and not m.draining and m.silent_s < RESTART_S
+    local is_away = (m.maintenance or not m.responsive and m.silent_s < RESTART_S) and m.replicas > 0 and not m.draining
     if m.pool == pool[1].pool and (m.eligible or is_away) then
       members[#members + 1], is_restarting = m, is_restarting or is_away
     end
@@ -158,6 +159,7 @@ end
 ---Evens out the number of leaderships.
 ---@param plan table
 function leaders.balanced(plan)
+  cordon.relieve(plan)
   for pool in model.rotate(plan, plan.pools) do
     model.each_slice(plan, function() return even_out(plan, pool) end)
   end
@@ -166,6 +168,7 @@ end
 ---Returns each leadership to the partition's preferred leader.
 ---@param plan table
 function leaders.preferred(plan)
+  cordon.relieve(plan)
   for at in model.rotate(plan, plan.survey.displaced) do
     local p = plan.slots > 0 and model.partition(plan, at.topic, at.partition)
     local to = p and plan.by_id[p.record.preferred]

@@ -230,7 +230,7 @@ end
 local function evacuate(plan, drafts)
   local limit = plan.options.replace_dead_after_s
   for m in model.rotate(plan, plan.members) do
-    local reason = m.draining and m.id .. " is draining" or limit > 0 and not m.alive
+    local reason = m.draining and m.id .. " is draining" or limit > 0 and not m.alive and not m.maintenance
       and m.silent_s >= limit and ("%s has been dead for %d s"):format(m.id, m.silent_s // 1)
     if reason then
       drafts.lookahead = m.replicas > plan.slots + FAR and 0 or nil

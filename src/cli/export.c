@@ -316,6 +316,7 @@ static int count_losses_of(struct export *x, enum store_db db, struct err *e)
 	case STORE_X_BROKER:
 	case STORE_X_OBSERVED:
 	case STORE_X_CONDITIONS:
+	case STORE_X_MAINTENANCE:
 	/* Derived. */
 	case STORE_X_META:
 	case STORE_X_CHECKSUMS:

@@ -343,8 +343,10 @@ static uint64_t failover_lane_turn(struct passes *p, uint64_t now_ms)
 	heartbeats_publish(heard, lv, true);
 	if (looks || p->observer_wanted)
 		observer_turn(p, now_ms, looks);
-	if (looks)
+	if (looks) {
 		leases_expire(p, now_ms);
+		maintenance_expire(p);
+	}
 	if (looks && failover_needs_scan(p, look_ms))
 		p->wanted[POLICY_FAILOVER] = true;
 	if (recovery_freezes_assignments(p))

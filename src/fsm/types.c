@@ -99,6 +99,8 @@ static fsm_command_fn *const commands[COMMAND_MAX + 1] = {
 	[CMD_BROKER_REGISTER_3] = fsm_broker_register,
 	[CMD_INVENTORY_3] = fsm_inventory,
 	[CMD_MEMBER_DOWN] = fsm_member_down,
+	[CMD_MAINTENANCE_START] = fsm_maintenance_start,
+	[CMD_MAINTENANCE_END] = fsm_maintenance_end,
 };
 
 fsm_command_fn *fsm_command_of(unsigned type)

@@ -14,6 +14,7 @@
 
 #include "codec/field.h"
 #include "model/faults.h"
+#include "model/maintenance.h"
 #include "model/protocol.h"
 #include "model/records.h"
 #include "model/recovery.h"
@@ -114,7 +115,9 @@
 	X(EARLY_HANDOVER, 118, "early handover", cmd_leader_elect, cmd_leader_elect_type)                              \
 	X(BROKER_REGISTER_3, 119, "broker register", cmd_broker_register, cmd_broker_register_3_type)                  \
 	X(INVENTORY_3, 120, "inventory", cmd_inventory, cmd_inventory_3_type)                                          \
-	X(MEMBER_DOWN, 121, "member is down", cmd_member_down, cmd_member_down_type)
+	X(MEMBER_DOWN, 121, "member is down", cmd_member_down, cmd_member_down_type)                                   \
+	X(MAINTENANCE_START, 125, "maintenance start", cmd_maintenance_start, cmd_maintenance_start_type)              \
+	X(MAINTENANCE_END, 126, "maintenance end", cmd_maintenance_end, cmd_maintenance_end_type)
 
 enum command_type {
 #define COMMAND_ENUM(name, number, text, tag, type) CMD_##name = (number),
@@ -123,7 +126,7 @@ enum command_type {
 };
 
 #define COMMAND_NARAD_MAX 37
-#define COMMAND_MAX 121 /* newest type this release applies: what a server reports as entry_types */
+#define COMMAND_MAX 126 /* newest type this release applies: what a server reports as entry_types */
 
 struct command_info {
 	unsigned type;                     /* enum command_type */

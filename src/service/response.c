@@ -236,6 +236,9 @@ static const struct refusal_row {
 	  "this id belongs to a server; register the broker with another id" },
 	{ FSM_MEMBER_ALIVE, 409, "member_alive",
 	  "the member is alive and cannot be declared lost; decommission it, or wait until it is dead" },
+	{ FSM_CANNOT_SPARE, 409, "cannot_spare", "the cluster changed and cannot spare the members now; try again" },
+	{ FSM_IN_MAINTENANCE, 409, "in_maintenance",
+	  "%s is in maintenance for another user or reason; see `veena members maintenance`" },
 	{ FSM_STORE_CHANGED, 409, "store_changed",
 	  "store_id changed while the member has partitions assigned; restore the old disk, or register with "
 	  "accept_data_loss to recreate its unreplicated partitions empty" },

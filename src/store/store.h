@@ -64,7 +64,8 @@
 	X(X_HISTORY, "x_history")                                                                                      \
 	X(X_TOKENS, "x_tokens")                                                                                        \
 	X(X_OBSERVED, "x_observed")                                                                                    \
-	X(X_CONDITIONS, "x_conditions")
+	X(X_CONDITIONS, "x_conditions")                                                                                \
+	X(X_MAINTENANCE, "x_maintenance")
 
 enum store_db {
 #define STORE_DB_ENUM(id, name) STORE_##id,

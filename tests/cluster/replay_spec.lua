@@ -128,6 +128,11 @@ local function members(twice, node, sessions, register)
 	twice("POST " .. path .. "/inventory", { "b3" }, '{"partitions":[],"complete":true}', sessions.b3)
 	twice("POST " .. path .. "/decommission", { "b3" })
 	twice("DELETE " .. path .. "/decommission", { "b3" })
+	local risks = { "only_replica", "min_in_sync_at_risk" }
+	node:post("/v1/cluster/members", { id = "spare", addr = "127.0.0.1:1" }, 201)
+	node:patch("/v1/cluster/members/spare", { placeable = false }, 200)
+	twice("POST /v1/cluster/maintenance", {}, { members = { "spare" }, reason = PLACEHOLDER, ignore = risks })
+	twice("POST /v1/cluster/maintenance/stop", {}, { members = { "spare" } })
 
 	node:post("/v1/topics", { name = "offline", partitions = 1, replicas = 3 }, 201)
 	node:post("/v1/control/failover/pause", { reason = "an operator elects" }, 200)

@@ -54,6 +54,10 @@ return function(limits)
 		tags = { maxProperties = limits.LABELS_MAX },
 
 		["member_register.id"] = member,
+		["maintenance_start.members"] = { minItems = 1, maxItems = 1000 },
+		["maintenance_stop.members"] = { minItems = 1, maxItems = 1000 },
+		["maintenance_start.for_s"] = range(1, 2592000, "Seconds until the grant expires; the default is 3600"),
+		["maintenance_start.ignore"] = about("Risks to accept: only_replica, min_in_sync_at_risk"),
 		["server_set.id"] = member,
 		target = member, leader = member, replica = member, add = member, remove = member, to = member,
 		addr = about("HOST:PORT"),

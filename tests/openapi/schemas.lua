@@ -16,7 +16,7 @@ return {
 	intent = [[op topic? child? partition?:uint partitions?:uint children_detached?:string[] from? to? pin?:bool
 		unclean?:bool add? remove? id? cluster_addr? voter?:bool kind? version?:uint user?
 		topics_without_owner?:string[] remote? links?:string[] warnings?:string[] params?:any{}
-		replicas?:replica[] +loss]],
+		replicas?:replica[] members?:string[] +loss]],
 
 	-- Topics, schemas and children
 	topic = "@topic @topic_extra warnings?:string[]",
@@ -78,7 +78,11 @@ return {
 	-- Members
 	member_record = [[id addr status:(alive,dead) draining:bool kind:(server,broker) placeable:bool tags:string{}
 		labels:string{} store_id? features?:string[] broker_status?:(active,silent,stopped) +serving_fault
-		failures?:uint delayed?:bool prompt?:uint]],
+		failures?:uint delayed?:bool prompt?:uint cordoned?:bool maintenance?:maintenance]],
+	maintenance = "reason author since:int until:int",
+	maintenance_list = "members:maintained_member[]",
+	maintained_member = "id +maintenance leads:uint up:bool",
+	maintenance_change = "members:string[] warnings:string[]",
 	member = [[+member_record owned_partitions:uint outbound_moves:uint voter:bool leader:bool
 		heartbeat_age_seconds:uint replicas?:uint decommission_blocked?:reason[] ]],
 	member_list = "members:member[]",

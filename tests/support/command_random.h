@@ -187,6 +187,7 @@ static const struct dice_rule dice_texts[] = {
 
 static const struct dice_rule dice_numbers[] = {
 	{ "sealed password", "v", DICE_ONE },
+	{ "maintenance start", "for_s", DICE_ONE },
 	{ "change of remote limits", "max_in_flight", DICE_ONE },
 	{ "change of remote limits", NULL, DICE_NOTHING },
 	{ "policy push", "version", DICE_POLICY_VERSION },
@@ -292,7 +293,7 @@ static inline struct str_list dice_list(struct command_dice *d, const struct rec
 	if (strcmp(t->name, "topic") == 0)
 		return (struct str_list){ 0 };
 	struct str *items = arena_zalloc(&d->arena, 3 * sizeof(*items));
-	const bool members = strcmp(f->name, "replicas") == 0;
+	const bool members = strcmp(f->name, "replicas") == 0 || strcmp(f->name, "members") == 0;
 	const size_t from = dice_roll(d, 2);
 	size_t n = 0;
 	while (n < (members ? 1 + dice_roll(d, 3) : 1) && d->members[from + n]) {

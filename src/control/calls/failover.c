@@ -15,6 +15,39 @@ static void count_leader(const struct failover_batch *b, struct str leader, int 
 		b->leads[m - b->view->members->rows].leads += (uint32_t)change;
 }
 
+static uint32_t count_leads(const struct failover_batch *b, const struct fsm_member *m)
+{
+	struct fsm_member_counts counts;
+	const uint32_t chosen = b->leads ? b->leads[m - b->view->members->rows].leads : 0;
+	return fsm_get_member_counts(b->view->txn, m->id, &counts) == 0 ? counts.leads + chosen : UINT32_MAX;
+}
+
+/* A working leader in maintenance hands over even if the policy names no successor, so that the grant means the same
+ * with every policy. The in-sync replica that leads the fewest partitions takes over, if possible a placeable one. */
+static void choose_for_maintenance(const struct failover_batch *b, struct failover_choice *c)
+{
+	const struct cluster_view *v = b->view;
+	const struct fsm_partition *p = &c->partition;
+	uint64_t best = UINT64_MAX;
+	if (c->election.leader.len > 0 || !fsm_in_maintenance(fsm_members_find(v->members, p->leader)) ||
+	    !view_member_is_responsive(v, p->leader))
+		return;
+	for (const struct fsm_replica *r = p->set.items; r < p->set.items + p->set.count; r++) {
+		const struct fsm_member *m = fsm_members_find(v->members, r->id);
+		if (!r->in_sync || r->lagging || fsm_in_maintenance(m) || !view_member_is_responsive(v, r->id) ||
+		    fsm_replica_fault(v->txn, m, p->at.topic, (uint32_t)p->at.partition).cause)
+			continue;
+		const uint64_t rank = (uint64_t)(2 * m->draining + !m->placeable) << 32 | count_leads(b, m);
+		if (rank < best) {
+			best = rank;
+			c->election.leader = m->id;
+		}
+	}
+	c->election.reason =
+	    str_of(arena_printf(b->arena, STR_FMT " is in maintenance%s", STR_ARG(p->leader),
+	                        c->election.leader.len ? "" : ", and no in-sync replica can take over"));
+}
+
 static LUA_JUMPS int run_elect(lua_State *L)
 {
 	const struct failover_batch *b = lua_touserdata(L, 1);
@@ -37,6 +70,7 @@ static LUA_JUMPS int run_elect(lua_State *L)
 			luaL_error(L, "elect: returned a %s; expected a member id or nil", luaL_typename(L, -2));
 		c->election.leader = lua_copy_text(L, -2, b->arena, LUA_NAME_READ);
 		c->election.reason = lua_copy_text(L, -1, b->arena, POLICY_RESULT_REASON_MAX);
+		choose_for_maintenance(b, c);
 		count_leader(b, c->election.leader, 1);
 		lua_settop(L, fn + 1);
 	}

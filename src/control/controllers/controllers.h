@@ -37,6 +37,7 @@ void leases_expire(struct passes *p, uint64_t now_ms);
 bool evictions_need_scan(const struct passes *p);
 void evictions_turn(struct passes *p, uint64_t now_ms); /* starts or continues a scan */
 void member_steps_turn(struct passes *p);
+void maintenance_expire(struct passes *p);
 void liveness_reset(struct passes *p);
 
 #define ADMISSIONS_MAX 4096 /* waiting at once */

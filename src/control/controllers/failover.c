@@ -1,4 +1,4 @@
-/* Elect leaders for partitions whose leader is dead, silent, stopped, draining or missing.
+/* Elect leaders for partitions whose leader is dead, silent, stopped, draining, in maintenance or missing.
  *
  * This file finds the partitions and proposes what calls/failover.c decides. One entry is applied while the next is
  * planned, and a refused entry is planned again. */
@@ -41,7 +41,7 @@ static bool keeps_leader(const struct cluster_view *v, const struct fsm *f, cons
 	const struct fsm_member *m = fsm_members_find(v->members, p->leader);
 	const uint32_t partition = (uint32_t)p->at.partition;
 	const uint64_t failover_ms = (uint64_t)v->settings[FSM_SETTING_FAILOVER_AFTER_S] * 1000;
-	return m && !m->draining && view_member_is_live(v, m->id) &&
+	return m && !m->draining && !fsm_in_maintenance(m) && view_member_is_live(v, m->id) &&
 	       (!fsm_leader_fault(v->txn, v->members, m->id, p->at.topic, partition).cause ||
 	        fsm_steady_ms(f) < fsm_next_handover_ms(v->txn, m, p->at.topic, partition, p->set.count, failover_ms));
 }
@@ -57,10 +57,11 @@ static bool load(struct passes *p, struct str topic, uint32_t partition, struct 
 	       !keeps_leader(&lv->view, node_fsm(p->lane.shared->node), &out->partition);
 }
 
-/* A controlled shutdown is served even while failover is paused, because the broker is waiting for it. */
+/* A controlled shutdown is served even while failover is paused, because the broker is waiting for it. So is
+ * maintenance, which an operator is waiting for. */
 static bool needs_successors(const struct cluster_view *v, const struct fsm_member *m, bool paused)
 {
-	return m->broker_status == FSM_BROKER_STOPPED ||
+	return m->broker_status == FSM_BROKER_STOPPED || fsm_in_maintenance(m) ||
 	       (!paused && (m->draining || !view_member_is_live(v, m->id) || fsm_member_may_have_faults(m)));
 }
 

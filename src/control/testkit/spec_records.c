@@ -130,12 +130,33 @@ static LUA_JUMPS void register_broker(lua_State *L, struct spec_cluster *c, cons
 	spec_add_command(L, c, CMD_BROKER_REGISTER, &command);
 }
 
+/* The field `maintenance` is true, false, or the record that policies see. */
+static LUA_JUMPS void add_maintenance(lua_State *L, struct spec_cluster *c, int at, struct str id)
+{
+	struct cmd_maintenance_start start = {
+		{ &id, 1 }, STR_LIT(""), STR_LIT(""), MAINTENANCE_DEFAULT_S, .ignore = UINT32_MAX
+	};
+	const int type = lua_getfield(L, at, "maintenance");
+	if (type == LUA_TTABLE) {
+		struct maintenance given;
+		read_record(L, c, lua_gettop(L), &maintenance_type, &given);
+		const int64_t left_s = given.until - (int64_t)c->view.now_s;
+		start.reason = given.reason;
+		start.author = given.author;
+		start.for_s = left_s > 0 && left_s <= MAINTENANCE_MAX_S ? (uint32_t)left_s : start.for_s;
+	}
+	if (type != LUA_TNIL)
+		spec_add_command(L, c, CMD_MAINTENANCE_END, &(struct cmd_maintenance_end){ .members = start.members });
+	if (type == LUA_TTABLE || field_flag(L, at, "maintenance", false))
+		spec_add_command(L, c, CMD_MAINTENANCE_START, &start);
+}
+
 /* A member may be given as its id alone. */
 static LUA_JUMPS void add_member(lua_State *L, struct spec_cluster *c)
 {
-	static const char *const beyond[] = { "kind",     "placeable", "tags",         "labels",
-		                              "silent_s", "stats",     "status_since", "status_changes",
-		                              "features", "fault",     "fault_reason", NULL };
+	static const char *const beyond[] = { "kind",         "placeable",    "tags",           "labels",   "silent_s",
+		                              "stats",        "status_since", "status_changes", "features", "fault",
+		                              "fault_reason", "cordoned",     "maintenance",    NULL };
 	if (lua_type(L, -1) == LUA_TSTRING) {
 		lua_newtable(L);
 		lua_pushvalue(L, -2);
@@ -178,6 +199,10 @@ static LUA_JUMPS void add_member(lua_State *L, struct spec_cluster *c)
 	const struct cmd_member_labels labels = { m.id, field_map(L, c, extra_at, "labels") };
 	if (labels.labels.count)
 		spec_add_command(L, c, CMD_MEMBER_LABELS, &labels);
+	const struct cmd_member_cordon cordon = { m.id, field_flag(L, extra_at, "cordoned", false) };
+	if (cordon.cordoned || c->follows)
+		spec_add_command(L, c, CMD_MEMBER_CORDON, &cordon);
+	add_maintenance(L, c, extra_at, m.id);
 	add_silence(L, c, extra_at, m.id);
 	spec_read_member_load(L, c, extra_at, &m);
 }

@@ -4,6 +4,7 @@
 #include "control/view/view.h"
 #include "control/view/view_faults.h"
 #include "control/view/view_load.h"
+#include "fsm/members/maintenance.h"
 #include "fsm/partitions/assignments.h"
 #include "fsm/topics/topics.h"
 #include "model/protocol.h"
@@ -89,6 +90,9 @@ static int put_member(struct describing *d, const struct fsm_member *m)
 	record_write_json_fields(&member_type, &rec, RECORD_PUBLIC, w);
 	json_field_cstr(w, "kind", fsm_member_kind_name(m->kind));
 	json_field_bool(w, "placeable", m->placeable);
+	if (m->cordoned)
+		json_field_bool(w, "cordoned", true);
+	fsm_write_maintenance(w, &m->maintenance);
 	json_key(w, "tags");
 	json_put_raw(w, m->tags);
 	json_key(w, "labels");

@@ -42,6 +42,10 @@ static LUA_JUMPS void set_status(lua_State *L, const struct cluster_view *v, con
 	const double silent_s = cluster_view_watched_silence(v, m->id);
 	lua_set_bool(L, "alive", m->alive);
 	lua_set_bool(L, "draining", m->draining);
+	if (m->cordoned)
+		lua_set_bool(L, "cordoned", true);
+	if (fsm_in_maintenance(m))
+		lua_set_bool(L, "maintenance", true);
 	if (m->features & BROKER_LOAD)
 		lua_set_bool(L, "reports_load", true);
 	if (silent_s >= 0) {

@@ -68,6 +68,16 @@ static LUA_JUMPS double silence_of(lua_State *L, const struct cluster_view *v, s
 	return age_s;
 }
 
+static LUA_JUMPS void set_maintenance(lua_State *L, const struct maintenance *grant)
+{
+	lua_createtable(L, 0, 4);
+	lua_set_str(L, "reason", grant->reason);
+	lua_set_str(L, "author", grant->author);
+	lua_set_integer(L, "since", grant->since);
+	lua_set_integer(L, "until", grant->until);
+	lua_setfield(L, -2, "maintenance");
+}
+
 static LUA_JUMPS void push_member(lua_State *L, const struct cluster_view *v, const struct fsm_member *m)
 {
 	struct str record;
@@ -84,6 +94,10 @@ static LUA_JUMPS void push_member(lua_State *L, const struct cluster_view *v, co
 	lua_set_bool(L, "draining", m->draining);
 	lua_set_str(L, "kind", str_of(fsm_member_kind_name(m->kind)));
 	lua_set_bool(L, "placeable", m->placeable);
+	if (m->cordoned)
+		lua_set_bool(L, "cordoned", true);
+	if (fsm_in_maintenance(m))
+		set_maintenance(L, &m->maintenance);
 	lua_push_json(L, m->tags);
 	lua_setfield(L, -2, "tags");
 	lua_push_json(L, m->labels);

@@ -22,6 +22,7 @@
 #include "codec/json.h"
 #include "fsm/members/brokers.h"
 #include "fsm/serving/observed.h"
+#include "model/maintenance.h"
 #include "store/store.h"
 
 enum fsm_member_kind {
@@ -63,7 +64,15 @@ struct fsm_member {
 	raft_index registration;
 	bool leased; /* it may still be writing */
 	struct fsm_observed observed;
+	bool cordoned;
+	struct maintenance maintenance;
 };
+
+/* Accepts NULL. */
+static inline bool fsm_in_maintenance(const struct fsm_member *m)
+{
+	return m && m->maintenance.deadline_ms;
+}
 
 /* Is the member alive, and its broker neither silent nor stopped? Accepts NULL. It may still have faults;
  * see fsm/serving/serving.h. */
@@ -104,6 +113,7 @@ struct fsm_member_extra {
 	struct fsm_member_counts counts;
 	struct fsm_broker broker;
 	struct fsm_observed observed;
+	struct maintenance maintenance;
 };
 MUST_CHECK int fsm_get_member_counts(struct store_txn *txn, struct str id, struct fsm_member_counts *out);
 MUST_CHECK int fsm_get_member_extra(struct store_txn *txn, struct str id, struct fsm_member_extra *out);

@@ -5,6 +5,7 @@
 
 #include "base/mem.h"
 #include "fsm/fsm_internal.h"
+#include "fsm/members/maintenance.h"
 #include "fsm/serving/serving.h"
 
 /* ---- single rows ---- */
@@ -62,6 +63,10 @@ int fsm_get_member_extra(struct store_txn *txn, struct str id, struct fsm_member
 		rc = fsm_get_observed(txn, id, &out->observed);
 	if (out->observed.reason.len || (out->observed.marks & (MARK_NO_LEASE | MARK_UNRESPONSIVE | MARK_DELAYED)))
 		out->placeable = false;
+	if (rc == 0)
+		rc = fsm_get_maintenance(txn, id, &out->maintenance);
+	if (out->maintenance.deadline_ms)
+		out->placeable = false;
 	return rc;
 }
 
@@ -99,6 +104,9 @@ void fsm_write_member_extra(struct json_writer *w, const struct fsm_member_extra
 	if (x->broker.beside)
 		json_field_cstr(w, "broker_status", statuses[x->broker.status]);
 	write_observed(w, x, alive);
+	if (x->cordoned)
+		json_field_bool(w, "cordoned", true);
+	fsm_write_maintenance(w, &x->maintenance);
 }
 
 int fsm_get_tombstone(struct store_txn *txn, struct str id, int64_t *removed_at_s)
@@ -231,9 +239,15 @@ static int read_row(struct store_txn *txn, struct str id, struct str record, str
 		.tags = { arena_dup(a, extra.tags.p, extra.tags.len), extra.tags.len },
 		.labels = { arena_dup(a, extra.labels.p, extra.labels.len), extra.labels.len },
 		.observed = extra.observed,
+		.cordoned = extra.cordoned,
+		.maintenance = extra.maintenance,
 	};
 	if (extra.observed.reason.len)
 		out->observed.reason = arena_str(a, extra.observed.reason);
+	if (fsm_in_maintenance(out)) {
+		out->maintenance.reason = arena_str(a, extra.maintenance.reason);
+		out->maintenance.author = arena_str(a, extra.maintenance.author);
+	}
 	return 0;
 }
 

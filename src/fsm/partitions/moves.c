@@ -2,7 +2,7 @@
  *
  * Each says what was read when it was decided, and is refused when that is past: the incarnation of the topic, the
  * owner, the move. Whoever proposes one twice, late, or from a stale state changes nothing. */
-#include "fsm/fsm_internal.h"
+#include "fsm/partitions/protocol_internal.h"
 #include "fsm/recovery/recovery_internal.h"
 #include "model/rules.h"
 
@@ -46,6 +46,8 @@ static int judge_target(struct apply *a, struct str id)
 	if (rc)
 		return rc == ERR_NOTFOUND ? FSM_MEMBER_NOT_FOUND : rc;
 	rc = member_row_load(a, id, &row);
+	if (rc == 0)
+		rc = maintenance_check_receiver(a, id);
 	if (rc)
 		return rc;
 	return fsm_receiver_refusal(str_is(m.status, MEMBER_ALIVE), m.draining, row.offers && !row.cordoned);

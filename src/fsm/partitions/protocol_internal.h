@@ -6,6 +6,7 @@
 
 fsm_command_fn fsm_broker_register, fsm_broker_heartbeat, fsm_broker_timeout, fsm_broker_stop;
 fsm_command_fn fsm_broker_renew, fsm_member_step, fsm_member_down;
+fsm_command_fn fsm_maintenance_start, fsm_maintenance_end;
 fsm_command_fn fsm_leader_elect, fsm_replica_report, fsm_replica_resign, fsm_replicas_evict, fsm_topic_durability;
 
 /* members/brokers.c */
@@ -20,6 +21,8 @@ MUST_CHECK int member_register(struct apply *a, const struct cmd_member_register
 
 /* Does a member other than `id` have a complete replica that is not in doubt? */
 bool member_has_stand_in(struct store_txn *txn, const struct place *p, struct str id);
+/* A move that was planned before the grant must not add to what stops with the member. */
+MUST_CHECK int maintenance_check_receiver(struct apply *a, struct str id);
 /* FSM_STORE_IN_USE if a member other than `id` has the store. It reads every member. */
 MUST_CHECK int member_check_store_is_free(struct apply *a, struct str id, struct str store_id);
 /* May the member have got this store after the backup from which the cluster was restored? */

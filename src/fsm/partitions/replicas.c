@@ -566,6 +566,8 @@ int fsm_replicas_change(struct apply *a, const void *command)
 			rc = FSM_REPLICA_LIMIT;
 		if (rc == 0)
 			rc = recovery_check_receiver(a, &before, c->add);
+		if (rc == 0)
+			rc = maintenance_check_receiver(a, c->add);
 	}
 	if (rc == 0 && c->remove.len)
 		rc = judge_removal(a, &before, c->remove, c->add.len == 0);

@@ -67,8 +67,10 @@ static int put_patched(struct svc_task *t, struct store_txn *txn, struct svc_ans
 	if (rc != 0)
 		return rc;
 	x.labels = fsm_tags_json(&labels, &t->arena);
-	if (b->placeable.set)
-		x.placeable = x.offers && b->placeable.value;
+	if (b->placeable.set) {
+		x.placeable = x.offers && b->placeable.value && !x.maintenance.deadline_ms;
+		x.cordoned = !b->placeable.value;
+	}
 	return svc_put_planned_member(t->svc, txn, &w->member, &x, a);
 }
 

@@ -52,7 +52,7 @@ void svc_put_faults(struct json_writer *w, const struct svc_fault *faults, size_
 }
 
 /* The leader knows who answers; elsewhere the member records must do. */
-static bool is_healthy(const struct node_status *st, uint32_t at)
+bool svc_server_is_healthy(const struct node_status *st, uint32_t at)
 {
 	const struct node_server_view *v = &st->servers[at];
 
@@ -94,7 +94,7 @@ static void find_voter_faults(struct svc *s, struct str id, struct fault_list *l
 			continue;
 		}
 		left++;
-		healthy += is_healthy(st, i);
+		healthy += svc_server_is_healthy(st, i);
 	}
 	if (!votes)
 		return;

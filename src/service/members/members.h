@@ -35,6 +35,7 @@ void svc_put_faults(struct json_writer *w, const struct svc_fault *faults, size_
 enum svc_verdict svc_member_load(struct svc_task *t, struct store_txn *txn, struct member *m,
                                  struct fsm_member_extra *x, struct svc_answer *a, int *rc);
 bool svc_is_raft_server(struct svc_task *t, struct str id);
+bool svc_server_is_healthy(const struct node_status *st, uint32_t at); /* by its position in the configuration */
 /* Require the grant `member` on this id, or admin. */
 enum svc_verdict svc_member_authorize(struct svc_task *t, struct str id, struct svc_answer *a);
 /* Authorize a request made in a member's name. A broker must send a session, and any session must be current. */

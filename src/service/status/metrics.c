@@ -304,6 +304,7 @@ int svc_metrics_get(struct svc *s, struct store_txn *txn, const struct svc_reque
 		return rc;
 	put_members(out, members);
 	svc_fault_metrics(members, out);
+	svc_maintenance_metrics(members, out);
 	rc = put_member_partitions(out, txn, members);
 	if (rc == 0)
 		rc = put_decommission_blocked(out, s, txn, st, members);

@@ -48,6 +48,7 @@ int svc_each_alarm(struct svc *s, struct store_txn *txn, const struct fsm_member
 void svc_fault_alarms(struct svc *s, struct store_txn *txn, const struct fsm_members *members, svc_alarm_fn *fn,
                       void *arg);
 void svc_fault_metrics(const struct fsm_members *members, struct buf *out);
+void svc_maintenance_metrics(const struct fsm_members *members, struct buf *out);
 
 void svc_certificate_alarms(struct svc *s, svc_alarm_fn *fn, void *arg);
 void svc_certificate_metrics(const struct svc *s, struct buf *out);

@@ -300,8 +300,11 @@ static void check_members(struct verdict *v)
 static void check_server_stop(struct verdict *v, uint32_t at)
 {
 	const struct raft_server *servers = v->st.conf.servers;
-	const uint32_t left = v->healthy_voters - (v->states[at] == HEALTHY);
+	uint32_t left = 0;
 
+	for (uint32_t i = 0; i < v->st.conf.count; i++)
+		left += i != at && servers[i].voter && v->states[i] == HEALTHY &&
+		        !fsm_in_maintenance(fsm_members_find(v->members, str_of(servers[i].name)));
 	if (left < majority(v))
 		add_reason(v, CRITICAL, "quorum_at_risk", NULL,
 		           arena_printf(v->arena,
@@ -315,24 +318,36 @@ static void check_server_stop(struct verdict *v, uint32_t at)
 	}
 }
 
+static const struct {
+	const char *code, *effect;
+} risks[STOP_RISK_COUNT] = {
+	[STOP_ONLY_REPLICA] = { "only_replica", "without replication would go offline" },
+	[STOP_LAST_IN_SYNC] = { "last_in_sync", "would have no in-sync replica left" },
+	[STOP_BELOW_MIN] = { "min_in_sync_at_risk", "would have fewer in-sync replicas than min_in_sync" },
+	[STOP_NO_FAILOVER] = { "no_failover", "would get no new leader while failover is paused or held" },
+};
+
+const char *svc_stop_risk_code(enum stop_risk risk)
+{
+	return risks[risk].code;
+}
+
+const char *svc_describe_stop_risk(enum stop_risk risk, const struct fsm_stop_impact *impact, struct arena *arena)
+{
+	return arena_printf(arena, "%" PRIu64 " partition%s %s, starting with " STR_FMT "/%" PRIu32, impact->count,
+	                    impact->count == 1 ? "" : "s", risks[risk].effect, STR_ARG(impact->topic),
+	                    impact->partition);
+}
+
 /* Replaces the cluster's reasons with those against stopping `id`. */
 static int check_stop(struct verdict *v, struct store_txn *txn, struct str id)
 {
-	static const struct {
-		const char *code, *effect;
-	} risks[SVC_STOP_RISK_COUNT] = {
-		[SVC_STOP_ONLY_REPLICA] = { "only_replica", "without replication would go offline" },
-		[SVC_STOP_LAST_IN_SYNC] = { "last_in_sync", "would have no in-sync replica left" },
-		[SVC_STOP_BELOW_MIN] = { "min_in_sync_at_risk", "would have fewer in-sync replicas than min_in_sync" },
-		[SVC_STOP_NO_FAILOVER] = { "no_failover", "would get no new leader while failover is paused or held" },
-	};
-	struct svc_stop_impact impact[SVC_STOP_RISK_COUNT] = { 0 };
+	struct fsm_stop_impact impact[STOP_RISK_COUNT];
 	const int at = find_server(v, id);
-	const bool serving = fsm_member_is_serving(fsm_members_find(v->members, id));
 	struct control_pause pause;
 	const bool paused =
 	    fsm_get_pause(txn, POLICY_FAILOVER, fsm_steady_ms(v->svc->shared->fsm), v->arena, &pause) != ERR_NOTFOUND;
-	const int rc = serving ? svc_stop_impact(txn, v->members, id, paused, impact) : 0;
+	const int rc = fsm_stop_impact(txn, v->members, (struct str_list){ &id, 1 }, paused, impact);
 
 	memset(v->reasons, 0, sizeof(v->reasons));
 	if (v->stale)
@@ -340,13 +355,9 @@ static int check_stop(struct verdict *v, struct store_txn *txn, struct str id)
 		           arena_printf(v->arena, "%s is not in sync with a leader", v->st.id));
 	if (at >= 0 && v->st.conf.servers[at].voter)
 		check_server_stop(v, (uint32_t)at);
-	for (size_t i = 0; i < SVC_STOP_RISK_COUNT; i++) {
+	for (unsigned i = 0; i < STOP_RISK_COUNT; i++) {
 		if (impact[i].count > 0)
-			add_reason(v, CRITICAL, risks[i].code, NULL,
-			           arena_printf(v->arena,
-			                        "%" PRIu64 " partition%s %s, starting with " STR_FMT "/%" PRIu32,
-			                        impact[i].count, impact[i].count == 1 ? "" : "s", risks[i].effect,
-			                        STR_ARG(impact[i].topic), impact[i].partition));
+			add_reason(v, CRITICAL, risks[i].code, NULL, svc_describe_stop_risk(i, &impact[i], v->arena));
 	}
 	return rc;
 }
@@ -453,6 +464,7 @@ int svc_health_get(struct svc *s, struct store_txn *txn, const struct svc_reques
 	}
 	check_members(&v);
 	svc_check_registrations(txn, v.members, v.arena, add_notice, &v);
+	svc_maintenance_notice(v.members, add_notice, &v);
 	rc = svc_each_alarm(s, txn, v.members, add_alarm, &v);
 	if (v.st.cluster_id != 0)
 		hex64(cluster_id, v.st.cluster_id);

@@ -2,7 +2,7 @@
 #ifndef SERVICE_STATUS_VERDICT_H
 #define SERVICE_STATUS_VERDICT_H
 
-#include "fsm/members/members.h"
+#include "fsm/members/maintenance.h"
 #include "service/service.h"
 
 /* Sends this server's readiness and alarms to the others. Call it every NODE_GOSSIP_EVERY_MS on the first HTTP thread,
@@ -14,23 +14,9 @@ typedef void svc_notice_fn(void *arg, const char *code, const char *message);
 void svc_check_registrations(struct store_txn *txn, const struct fsm_members *members, struct arena *arena,
                              svc_notice_fn *fn, void *arg);
 
-/* What stopping a member would do to a partition. */
-enum svc_stop_risk {
-	SVC_STOP_ONLY_REPLICA,
-	SVC_STOP_LAST_IN_SYNC,
-	SVC_STOP_BELOW_MIN,
-	SVC_STOP_NO_FAILOVER,
-	SVC_STOP_RISK_COUNT,
-};
+void svc_maintenance_notice(const struct fsm_members *members, svc_notice_fn *fn, void *arg);
 
-struct svc_stop_impact {
-	uint64_t count;
-	struct str topic; /* of the first such partition; borrowed from the transaction */
-	uint32_t partition;
-};
-
-/* Adds to `out`, which starts zeroed. Reads only the partitions that `member` holds. */
-MUST_CHECK int svc_stop_impact(struct store_txn *txn, const struct fsm_members *members, struct str member,
-                               bool failover_paused, struct svc_stop_impact out[SVC_STOP_RISK_COUNT]);
+const char *svc_stop_risk_code(enum stop_risk risk);
+const char *svc_describe_stop_risk(enum stop_risk risk, const struct fsm_stop_impact *impact, struct arena *arena);
 
 #endif /* SERVICE_STATUS_VERDICT_H */

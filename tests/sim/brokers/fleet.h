@@ -431,9 +431,9 @@ size_t operations_check_coverage(const uint8_t *coverage);
 fault_fn operator_create_topic, operator_alter_topic, operator_delete_topic, operator_attach_child,
     operator_detach_child, operator_move, operator_move_here, operator_abort_move, operator_abort_moves,
     operator_set_replicas, operator_set_leader, operator_elect, operator_force_leader, operator_patch_member,
-    operator_decommission, operator_recommission, operator_declare_lost, operator_set_server, operator_remove_server,
-    operator_transfer_leadership, operator_change_settings, operator_adopt, operator_release, operator_finish,
-    operator_hold;
+    operator_start_maintenance, operator_stop_maintenance, operator_decommission, operator_recommission,
+    operator_declare_lost, operator_set_server, operator_remove_server, operator_transfer_leadership,
+    operator_change_settings, operator_adopt, operator_release, operator_finish, operator_hold;
 void operator_set_timeouts(int failover_s, int dead_s, int stall_s);
 void operator_create(int topic);
 void operator_recover(void);

@@ -32,6 +32,8 @@ static const struct operation operations[SVC_OP_END] = {
 	OPERATOR(LEADER_ELECT, operator_elect),
 	ROUTINE(REPLICAS_SET, operator_set_replicas),
 	ROUTINE(MEMBER_PATCH, operator_patch_member),
+	ROUTINE(MAINTENANCE_START, operator_start_maintenance),
+	ROUTINE(MAINTENANCE_STOP, operator_stop_maintenance),
 	OPERATOR(MEMBER_LOST, operator_declare_lost),
 	OPERATOR(MEMBER_DECOMMISSION, operator_decommission),
 	ROUTINE(MEMBER_RECOMMISSION, operator_recommission),

@@ -218,6 +218,20 @@ void operator_patch_member(struct broker *b, int p)
 	send_about_member(b, SVC_MEMBER_PATCH, bodies[world_draw(ARRAY_LEN(bodies))]);
 }
 
+/* A grant that is never stopped expires, so the fleet can settle. */
+void operator_start_maintenance(struct broker *b, int p)
+{
+	(void)p;
+	call_send(NULL, SVC_MAINTENANCE_START, -1, NULL, "{\"members\":[\"%s\"],\"for_s\":%d,\"ignore\":[%s]}", b->name,
+	          1 + (int)world_draw(5), one_in(4) ? "" : "\"only_replica\"");
+}
+
+void operator_stop_maintenance(struct broker *b, int p)
+{
+	(void)p;
+	call_send(NULL, SVC_MAINTENANCE_STOP, -1, NULL, "{\"members\":[\"%s\"]}", b->name);
+}
+
 /* A server that has been removed as a member cannot return, and the run would have too few left. */
 void operator_decommission(struct broker *b, int p)
 {

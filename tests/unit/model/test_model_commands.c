@@ -134,6 +134,8 @@ static const struct {
 	  "member partitions?{topic topic_id partition epoch leo leader_epoch? epochs?{epoch start writer?} "
 	  "unreplicated?} complete? from_predecessor? index?" },
 	{ 121, "member is down", "id nothing_lost?" },
+	{ 125, "maintenance start", "members reason? author? for_s ignore? voters? quorum?" },
+	{ 126, "maintenance end", "members expired_at?" },
 };
 
 static void describe(const struct record_type *t, struct buf *out)

@@ -1,0 +1,220 @@
+-- `veena members maintenance`: ask for members to be spared, wait for their handover, and return them to service.
+
+local EXIT = require "veena.exit_codes"
+local changes = require "veena.commands.dry_run"
+local client = require "veena.client"
+local http = require "veena.http"
+local json = require "veena.json"
+local output = require "veena.output"
+local selector = require "veena.selector"
+local term = require "veena.term"
+
+local PATH = "/v1/cluster/maintenance"
+local STRONG = "?consistency=strong"
+local WAIT_MS = 600000
+local POLL_S = 0.25
+local REFUSED_POLL_S = 1 -- Each refusal costs the leader a walk over the members' partitions.
+
+local function fail(exit, text, ...)
+  client.fail(exit, "members maintenance: " .. text:format(...))
+end
+
+-- The tag that the placement policy uses for racks.
+local function site_tag(c)
+  local versions = c:call("GET", "/v1/policies/placement/history").versions
+  return versions[1] and versions[1].params and versions[1].params.site_tag or "rack"
+end
+
+-- As in placement, a label stands in for a tag that the member does not have.
+local function matches(m, terms)
+  for _, wanted in ipairs(terms) do
+    if (m.tags[wanted.key] or m.labels[wanted.key]) ~= wanted.value then
+      return false
+    end
+  end
+  return true
+end
+
+---@return string[] ids
+local function select_members(c, call)
+  local ids, options = json.array{ table.unpack(call.args, 2) }, call.options
+  if (#ids > 0) == (options.rack ~= nil or options.tag ~= nil) then
+    fail(EXIT.USAGE, "name members, or select them with --rack or --tag")
+  elseif #ids > 0 then
+    return ids
+  end
+  local terms = selector.parse(options.tag, "tag")
+  terms[#terms + 1] = options.rack and { key = site_tag(c), value = options.rack } or nil
+  for _, m in ipairs(c:call("GET", "/v1/cluster/members" .. STRONG).members) do
+    ids[#ids + 1] = matches(m, terms) and m.id or nil
+  end
+  if #ids == 0 then
+    fail(EXIT.FAILED, "no member matches; see `veena members`")
+  end
+  return ids
+end
+
+-- Returns a function that prints each new obstacle, sleeps, and fails at the deadline.
+---@return fun(obstacle: string, pause_s: number?)
+local function waiter(call)
+  local timeout_ms = call.global.timeout or WAIT_MS
+  local deadline, reported = timeout_ms > 0 and term.monotonic() + timeout_ms / 1000 or math.huge, nil
+  return function(obstacle, pause_s)
+    if term.monotonic() + (pause_s or POLL_S) >= deadline then
+      fail(EXIT.FAILED, "timed out after %s: %s", output.duration_ms(timeout_ms), obstacle)
+    elseif obstacle:gsub("%S*%d%S*", "") ~= reported then
+      reported = obstacle:gsub("%S*%d%S*", "")
+      io.stderr:write("waiting: ", output.clean(obstacle), "\n")
+    end
+    term.sleep(pause_s or POLL_S)
+  end
+end
+
+-- Runs `step` until it returns no obstacle. The servers may be restarting too, so their failures are obstacles.
+local function wait_until(wait, step)
+  while true do
+    local ok, result = pcall(step)
+    if ok and not result then
+      return
+    elseif ok then
+      wait(result)
+    elseif type(result) == "table" and not result.interrupted and (result.exit == EXIT.UNREACHABLE
+      or result.exit == EXIT.UNKNOWN or result.answer and result.answer.status == 503
+      or result.code == "cannot_spare" or result.code == "in_maintenance") then
+      wait(result.message, REFUSED_POLL_S)
+    else
+      error(result, 0)
+    end
+  end
+end
+
+-- Returns what keeps the granted members from being stopped, or nil.
+local function why_not_ready(c, ids)
+  local grants = {}
+  for _, grant in ipairs(c:call("GET", PATH .. STRONG).members) do
+    grants[grant.id] = grant
+  end
+  for _, id in ipairs(ids) do
+    if not grants[id] then
+      fail(EXIT.FAILED, "the maintenance of %s has ended", id)
+    elseif grants[id].leads > 0 and grants[id].up then
+      return ("%s still leads %d partitions"):format(id, grants[id].leads)
+    end
+  end
+end
+
+local function show_would(body, what)
+  changes.show_would(body, what)
+  output.warnings(body.intents[1] and body.intents[1].warnings)
+end
+
+local function start(c, call, ids)
+  local options, body, answer = call.options, nil, nil
+  local request = { members = ids, reason = options.reason, for_s = options["for-s"], ignore = json.array{} }
+  for code in table.concat(options.ignore or {}, ","):gmatch("[^,%s]+") do
+    table.insert(request.ignore, code)
+  end
+  local function send()
+    body, answer = c:call("POST", PATH, request)
+  end
+  if options["dry-run"] then
+    changes.asker(show_would)(c, call, "POST", PATH, request, "maintenance of " .. table.concat(ids, ", "))
+    return
+  elseif options.wait then
+    local wait = waiter(call)
+    wait_until(wait, send)
+    wait_until(wait, function() return why_not_ready(c, ids) end)
+    wait_until(wait, send) -- Another broker may have failed during the handover.
+  else
+    send()
+  end
+  output.answer(call, body, answer, function()
+    output.warnings(body.warnings)
+    print(("in maintenance for %s%s: %s"):format(output.duration_ms((request.for_s or 3600) * 1000),
+      options.wait and " and ready to stop" or "", table.concat(ids, ", ")))
+  end)
+end
+
+-- A member that lost power looks alive for a while, so only a heartbeat from after `since_s` counts.
+local function why_not_back(c, id, since_s)
+  local m = c:call("GET", "/v1/cluster/members/" .. http.escape(id) .. STRONG)
+  if m.status ~= "alive" or m.fault then
+    return ("%s %s"):format(id, m.fault and "does not serve: " .. m.fault_reason or "is down")
+  elseif m.heartbeat_age_seconds + 1 > term.monotonic() - since_s then
+    return id .. " has yet to send a heartbeat"
+  end
+  local query = { replica = id, health = "under_replicated", consistency = "strong" }
+  for _, a in ipairs((c:pages("/v1/assignments", query, "assignments"))) do
+    for _, r in ipairs(a.replicas) do
+      if r.id == id and not r.in_sync and not r.coming then
+        return ("%s is not in sync on %s/%d"):format(id, a.topic, a.partition)
+      end
+    end
+  end
+end
+
+local function stop(c, call, ids)
+  for _, name in ipairs{ "reason", "for-s", "ignore", "dry-run" } do
+    if call.options[name] then
+      fail(EXIT.USAGE, "--%s applies only to start", name)
+    end
+  end
+  local wait, since_s, body, answer = waiter(call), term.monotonic(), nil, nil
+  local function send()
+    body, answer = c:call("POST", PATH .. "/stop", { members = ids })
+  end
+  if call.options.wait then
+    for _, id in ipairs(ids) do
+      wait_until(wait, function() return why_not_back(c, id, since_s) end)
+    end
+    wait_until(wait, send)
+  else
+    send()
+  end
+  output.answer(call, body, answer, function()
+    print("maintenance ended: " .. table.concat(ids, ", "))
+  end)
+end
+
+local function list(c, call)
+  if call.args[2] or next(call.options) then
+    fail(EXIT.USAGE, "specify start or stop")
+  end
+  local body, answer = c:call("GET", PATH)
+  output.answer(call, body, answer, function()
+    local rows = {}
+    for i, m in ipairs(body.members) do
+      rows[i] = { m.id, not m.up and "down" or m.leads > 0 and "handing over" or "ready", m.leads,
+        os.date("!%Y-%m-%d %H:%M:%S UTC", m["until"]), m.author, m.reason }
+    end
+    output.table({ "ID", "STATE", "LEADS", "UNTIL", "BY", "REASON" }, rows)
+  end)
+end
+
+return {
+  name = "members maintenance",
+  args = { "[ACTION]", "[ID...]" },
+  options = {
+    { name = "rack", kind = "text", help = "Select the members of this rack" },
+    { name = "tag", kind = "list", help = "Select members by tags, K=V,K=V; all must match" },
+    { name = "reason", kind = "text", help = "Why; only the same user and reason can renew the grant" },
+    { name = "for-s", kind = "integer", help = "Time until the grant expires, such as 30m; default 1h" },
+    { name = "ignore", kind = "list", help = "Risks to accept: only_replica, min_in_sync_at_risk" },
+    { name = "wait", kind = "flag",
+      help = "Wait, for 10m or --timeout, until the members can be stopped (start) or are in sync again (stop)" },
+    changes.DRY_RUN,
+  },
+  about = "Start, stop or list the maintenance of members",
+  example = "veena members maintenance start --rack a --reason upgrade --wait",
+  run = function(c, call)
+    local action = call.args[1] or "list"
+    local change = ({ start = start, stop = stop })[action]
+    if change then
+      change(c, call, select_members(c, call))
+    elseif action == "list" or action == "ls" then
+      list(c, call)
+    else
+      fail(EXIT.USAGE, "expected start, stop or list, not %q", action)
+    end
+  end,
+}

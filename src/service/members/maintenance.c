@@ -1,0 +1,344 @@
+/* Start, stop and list the maintenance of members, and report it in health and metrics. */
+#include "fsm/members/maintenance.h"
+
+#include <stdio.h>
+
+#include "base/prom.h"
+#include "service/members/members.h"
+#include "service/status/status.h"
+#include "service/status/verdict.h"
+
+#define NAMES_SHOWN 5
+
+struct maintenance_start {
+	struct str_list members, ignore;
+	struct str reason;
+	struct opt_i64 for_s;
+};
+static const struct field start_fields[] = {
+	FIELD(STR_LIST, maintenance_start, members, "members", FIELD_REQUIRED),
+	FIELD(STR, maintenance_start, reason, "reason", FIELD_OPTIONAL),
+	FIELD(OPT_I64, maintenance_start, for_s, "for_s", 0),
+	FIELD(STR_LIST, maintenance_start, ignore, "ignore", FIELD_OPTIONAL),
+};
+const struct record_type maintenance_start_type = RECORD_TYPE("maintenance start", maintenance_start, start_fields);
+const struct record_type maintenance_stop_type = { "maintenance stop", start_fields, 1,
+	                                           sizeof(struct maintenance_start) };
+
+struct maintenance_write {
+	struct maintenance_start body;
+	struct cmd_maintenance_start command;
+	struct str voters[RAFT_SERVERS_MAX];
+	const char *risks[STOP_RISK_COUNT]; /* A description of each risk that the request has, or NULL. */
+};
+
+static bool check_ids(struct str_list ids, struct svc_answer *a)
+{
+	if (ids.count == 0 || ids.count > MAINTENANCE_MEMBERS_MAX)
+		return svc_bad_field(a, "members", "members: must list 1 to 1000 ids");
+	for (size_t i = 0; i < ids.count; i++)
+		if (!rule_member_id(ids.items[i]))
+			return svc_bad_field(a, "members", "members: an id has 1 to 63 of the characters A-Za-z0-9._-");
+	return true;
+}
+
+/* The other risks would leave a leadership that cannot be handed over. */
+static bool parse_ignored(struct str_list codes, uint32_t *out, struct svc_answer *a)
+{
+	for (size_t i = 0; i < codes.count; i++) {
+		if (str_is(codes.items[i], svc_stop_risk_code(STOP_ONLY_REPLICA)))
+			*out |= 1u << STOP_ONLY_REPLICA;
+		else if (str_is(codes.items[i], svc_stop_risk_code(STOP_BELOW_MIN)))
+			*out |= 1u << STOP_BELOW_MIN;
+		else
+			return svc_bad_field(a, "ignore", "ignore: expected only_replica or min_in_sync_at_risk");
+	}
+	return true;
+}
+
+static bool start_parse(struct svc_task *t, struct svc_answer *a)
+{
+	struct maintenance_write *w = t->data;
+	struct maintenance_start *b = &w->body;
+
+	if (!svc_write_read_body(t, &maintenance_start_type, b, a) || !check_ids(b->members, a))
+		return false;
+	if (!rule_pause_reason(b->reason))
+		return svc_bad_field(a, "reason", "reason: must be at most 256 bytes of text");
+	if (b->for_s.set && (b->for_s.value < 1 || b->for_s.value > MAINTENANCE_MAX_S))
+		return svc_bad_field(a, "for_s", "for_s: must be 1 to 2592000 (30 days)");
+	w->command = (struct cmd_maintenance_start){
+		.members = b->members,
+		.reason = b->reason.p ? b->reason : STR_LIT(""),
+		.for_s = b->for_s.set ? (uint32_t)b->for_s.value : MAINTENANCE_DEFAULT_S,
+	};
+	return parse_ignored(b->ignore, &w->command.ignore, a);
+}
+
+/* Only the leader knows which voters respond, so the command carries that. */
+static void plan_quorum(struct svc_task *t)
+{
+	const struct node_status *st = svc_node_status(t->svc, NULL);
+	struct maintenance_write *w = t->data;
+	uint32_t voters = 0, healthy = 0;
+	bool includes_voter = false;
+
+	for (uint32_t i = 0; i < st->conf.count; i++) {
+		const struct str name = str_of(st->conf.servers[i].name);
+
+		if (!st->conf.servers[i].voter)
+			continue;
+		voters++;
+		if (svc_server_is_healthy(st, i))
+			w->voters[healthy++] = arena_str(&t->arena, name);
+		for (size_t k = 0; k < w->body.members.count; k++)
+			includes_voter |= str_eq(name, w->body.members.items[k]);
+	}
+	w->command.voters = (struct str_list){ w->voters, includes_voter ? healthy : 0 };
+	w->command.quorum = includes_voter ? voters / 2 + 1 : 0;
+}
+
+static bool is_listed(struct str_list ids, struct str id)
+{
+	for (size_t i = 0; i < ids.count; i++)
+		if (str_eq(ids.items[i], id))
+			return true;
+	return false;
+}
+
+/* Appends "b1, b2 are in maintenance", or nothing. */
+static void describe_grants(const struct fsm_members *members, struct str_list except, struct buf *out)
+{
+	size_t n = 0;
+
+	for (const struct fsm_member *m = members->rows; m < members->rows + members->count; m++)
+		if (fsm_in_maintenance(m) && !is_listed(except, m->id) && n++ < NAMES_SHOWN)
+			buf_printf(out, "%s" STR_FMT, n > 1 ? ", " : "", STR_ARG(m->id));
+	if (n > NAMES_SHOWN)
+		buf_printf(out, " and %zu more", n - NAMES_SHOWN);
+	if (n > 0)
+		buf_printf(out, " %s in maintenance", n == 1 ? "is" : "are");
+}
+
+static void refuse(struct svc_task *t, const struct fsm_members *members, struct svc_answer *a)
+{
+	const struct maintenance_write *w = t->data;
+	struct svc_fault faults[STOP_RISK_COUNT + 1];
+	struct buf text = { 0 }, others = { 0 };
+	struct json_writer out;
+	size_t count = 0;
+
+	if (fsm_maintenance_breaks_quorum(members, &w->command))
+		faults[count++] =
+		    (struct svc_fault){ "quorum_at_risk", .text = "the remaining voters would lack a quorum" };
+	for (unsigned risk = 0; risk < STOP_RISK_COUNT; risk++) {
+		if (!w->risks[risk] || (w->command.ignore & (1u << risk)))
+			continue;
+		faults[count] = (struct svc_fault){ .code = svc_stop_risk_code(risk) };
+		snprintf(faults[count++].text, sizeof(faults->text), "%s", w->risks[risk]);
+	}
+	for (size_t i = 0; i < count; i++)
+		buf_printf(&text, "%s%s (%s)", i ? "; " : "", faults[i].text, faults[i].code);
+	describe_grants(members, w->body.members, &others);
+	svc_fail_write(a, 409, "cannot_spare", "none", fsm_reader_index(&t->svc->reader), "%s%s%s", buf_cstr(&text),
+	               others.len ? "; " : "", buf_cstr(&others));
+	svc_fail_open(a, &out);
+	json_key(&out, "reasons");
+	svc_put_faults(&out, faults, count);
+	svc_fail_close(a, &out);
+	buf_fini(&text);
+	buf_fini(&others);
+}
+
+static int describe_risks(struct svc_task *t, struct store_txn *txn, const struct fsm_members *members)
+{
+	struct maintenance_write *w = t->data;
+	struct fsm_stop_impact impact[STOP_RISK_COUNT];
+	const int rc = fsm_stop_impact(txn, members, w->body.members, false, impact);
+
+	for (unsigned risk = 0; rc == 0 && risk < STOP_RISK_COUNT; risk++)
+		w->risks[risk] = impact[risk].count ? svc_describe_stop_risk(risk, &impact[risk], &t->arena) : NULL;
+	return rc;
+}
+
+/* Loads the member table, and names an id that is not in it. */
+static enum svc_verdict check_members(struct svc_task *t, const struct fsm_members **members, struct svc_answer *a,
+                                      int *rc)
+{
+	const struct str_list ids = ((const struct maintenance_write *)t->data)->body.members;
+	struct err e;
+
+	*rc = fsm_reader_members(&t->svc->reader, members, &e);
+	if (*rc)
+		return SVC_VERDICT_FAILED;
+	for (size_t i = 0; i < ids.count; i++) {
+		if (fsm_members_find(*members, ids.items[i]))
+			continue;
+		svc_fail_write(a, 404, "member_not_found", "none", fsm_reader_index(&t->svc->reader),
+		               "member " STR_FMT " not found", STR_ARG(ids.items[i]));
+		return SVC_VERDICT_REFUSED;
+	}
+	return svc_write_require_entry(t, CMD_MAINTENANCE_END, a);
+}
+
+static enum svc_verdict start_check(struct svc_task *t, struct store_txn *txn, struct svc_answer *a, int *rc)
+{
+	struct maintenance_write *w = t->data;
+	const struct fsm_members *members;
+	struct fsm_hint hint = { "" };
+	struct err e;
+	const enum svc_verdict v = check_members(t, &members, a, rc);
+
+	if (v != SVC_VERDICT_OK)
+		return v;
+	w->command.author = svc_actor(&t->rq.principal);
+	plan_quorum(t);
+	const struct fsm_question q = { .type = CMD_MAINTENANCE_START, .command = &w->command };
+	const int refusal = fsm_judge(txn, &q, &t->arena, &hint, &e);
+
+	*rc = refusal < 0 ? refusal : 0;
+	if (refusal == FSM_CANNOT_SPARE || (refusal == 0 && w->command.ignore))
+		*rc = describe_risks(t, txn, members);
+	if (*rc || refusal == 0)
+		return *rc ? SVC_VERDICT_FAILED : SVC_VERDICT_OK;
+	if (refusal != FSM_CANNOT_SPARE)
+		return svc_write_refuse(t, refusal, hint.name, a);
+	refuse(t, members, a);
+	return SVC_VERDICT_REFUSED;
+}
+
+static void start_build(struct svc_task *t, struct entry_builder *b)
+{
+	entry_builder_add(b, CMD_MAINTENANCE_START, &((const struct maintenance_write *)t->data)->command);
+}
+
+static void put_plan(const struct maintenance_write *w, struct json_writer *out)
+{
+	json_key(out, "members");
+	json_begin_array(out);
+	for (size_t i = 0; i < w->body.members.count; i++)
+		json_put_str(out, w->body.members.items[i]);
+	json_end_array(out);
+	json_key(out, "warnings");
+	json_begin_array(out);
+	for (unsigned risk = 0; risk < STOP_RISK_COUNT; risk++)
+		if (w->risks[risk] && (w->command.ignore & (1u << risk)))
+			json_put_cstr(out, w->risks[risk]);
+	json_end_array(out);
+}
+
+static void start_intents(struct svc_task *t, struct json_writer *out)
+{
+	json_begin_object(out);
+	json_field_cstr(out, "op", "maintenance");
+	put_plan(t->data, out);
+	json_end_object(out);
+}
+
+static void answer(struct svc_task *t, raft_index index, struct svc_answer *a)
+{
+	struct json_writer out = { .out = &a->body };
+
+	json_begin_object(&out);
+	put_plan(t->data, &out);
+	json_end_object(&out);
+	svc_answer_json(a, 200);
+	a->index = index;
+}
+
+const struct svc_write_kind svc_maintenance_start_kind = {
+	.state_size = sizeof(struct maintenance_write),
+	.uses_reserve = true,
+	.replans = true,
+	.parse = start_parse,
+	.check = start_check,
+	.build = start_build,
+	.answer = answer,
+	.intents = start_intents,
+};
+
+static bool stop_parse(struct svc_task *t, struct svc_answer *a)
+{
+	struct maintenance_write *w = t->data;
+
+	return svc_write_read_body(t, &maintenance_stop_type, &w->body, a) && check_ids(w->body.members, a);
+}
+
+static enum svc_verdict stop_check(struct svc_task *t, struct store_txn *txn, struct svc_answer *a, int *rc)
+{
+	const struct fsm_members *members;
+
+	(void)txn;
+	return check_members(t, &members, a, rc);
+}
+
+static void stop_build(struct svc_task *t, struct entry_builder *b)
+{
+	const struct maintenance_write *w = t->data;
+
+	entry_builder_add(b, CMD_MAINTENANCE_END, &(struct cmd_maintenance_end){ .members = w->body.members });
+}
+
+const struct svc_write_kind svc_maintenance_stop_kind = {
+	.state_size = sizeof(struct maintenance_write),
+	.uses_reserve = true,
+	.parse = stop_parse,
+	.check = stop_check,
+	.build = stop_build,
+	.answer = answer,
+};
+
+int svc_maintenance_list(struct svc *s, struct store_txn *txn, const struct svc_request *rq, struct svc_answer *a)
+{
+	struct json_writer w = { .out = &a->body };
+	const struct fsm_members *members;
+	struct fsm_member_counts counts;
+	struct err e;
+	int rc = fsm_reader_members(&s->reader, &members, &e);
+
+	(void)rq;
+	json_begin_object(&w);
+	json_key(&w, "members");
+	json_begin_array(&w);
+	for (size_t i = 0; rc == 0 && i < members->count; i++) {
+		const struct fsm_member *m = &members->rows[i];
+
+		if (!fsm_in_maintenance(m))
+			continue;
+		rc = fsm_get_member_counts(txn, m->id, &counts);
+		json_begin_object(&w);
+		json_field_str(&w, "id", m->id);
+		record_write_json_fields(&maintenance_type, &m->maintenance, RECORD_PUBLIC, &w);
+		json_field_u64(&w, "leads", counts.leads);
+		json_field_bool(&w, "up", fsm_member_is_serving(m));
+		json_end_object(&w);
+	}
+	json_end_array(&w);
+	json_end_object(&w);
+	svc_answer_json(a, 200);
+	return rc;
+}
+
+void svc_maintenance_notice(const struct fsm_members *members, svc_notice_fn *fn, void *arg)
+{
+	struct buf text = { 0 };
+
+	describe_grants(members, (struct str_list){ 0 }, &text);
+	if (text.len > 0) {
+		buf_puts(&text, "; see `veena members maintenance`");
+		fn(arg, "maintenance", buf_cstr(&text));
+	}
+	buf_fini(&text);
+}
+
+void svc_maintenance_metrics(const struct fsm_members *members, struct buf *out)
+{
+	prom_put_head(out, "veena_member_maintenance", "gauge", "1 for each member that is in maintenance.");
+	for (const struct fsm_member *m = members->rows; m < members->rows + members->count; m++) {
+		if (!fsm_in_maintenance(m))
+			continue;
+		buf_puts(out, "veena_member_maintenance{member=\"");
+		prom_put_label(out, m->id);
+		buf_puts(out, "\"} 1\n");
+	}
+}

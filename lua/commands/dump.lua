@@ -36,7 +36,7 @@ dump.dump = {
 local function hold_deletions(c)
   local response = c:send("POST", "/v1/recovery/hold")
   if response.status == 204 then
-    io.stderr:write("veena: deletions of unknown topic ids are held until `veena recovery finish`\n")
+    io.stderr:write("veena: brokers will keep any data that they have from an earlier cluster\n")
   elseif response.status == 403 or response.status == 404 or response.status == 412 then
     io.stderr:write("veena: warning: no recovery hold was started, because it needs an admin and upgraded servers; ",
       "brokers of another cluster may delete their data\n")

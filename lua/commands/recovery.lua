@@ -55,12 +55,17 @@ local function next_step(report)
   local counts = report.counts
   if report.reason == "rollback" then
     return "stop the servers and run `veena recover`"
+  elseif report.reason == "load" and report.at_risk + report.difference_count == 0 then
+    return "nothing: no broker has reported old data, and the hold can stay"
+      .. (#report.waiting_for == 0 and "; `veena recovery finish` lifts it" or "")
   elseif #report.waiting_for > 0 and report.held > 0 then
     return "start those brokers; if they cannot report, run `veena recovery release`"
   elseif report.difference_count > (counts.conflict or 0) + (counts.diverged or 0) then
     return "run `veena recovery adopt`"
   elseif counts.conflict then
     return "choose an id with `veena recovery adopt TOPIC --id ID`"
+  elseif #report.waiting_for > 0 then
+    return "wait for those members; if they cannot report, run `veena recovery finish --accept-data-loss`"
   end
   return (counts.diverged and "save the diverged logs, then " or "") .. "run `veena recovery finish`"
 end

@@ -150,6 +150,10 @@ struct svc {
 		bool pushed;
 		uint64_t paused_until_ms; /* steady time; 0: it is not paused */
 	} admission;
+	struct { /* the last recovery hold that was found to be only a precaution */
+		raft_index index;
+		uint64_t evidence;
+	} precaution;
 	struct auth_known *known;  /* auth on: the users this thread knows */
 	struct {                   /* auth on, the first thread: the root user of a cluster without users */
 		uint64_t again_ms; /* monotonic time of the next look */

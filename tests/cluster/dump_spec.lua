@@ -28,6 +28,28 @@ local function write(c, name, text)
 end
 
 describe("load", function()
+	harness.case("leaves a new cluster healthy, until a broker reports old data", OPTIONS, function(c)
+		local node, old = c.nodes[1], "/v1/confirm/topics/t/partitions/0?member=b1&id=0123456789abcdef"
+		veena(c, 0, "load", write(c, "f", '{"kind":"topic","name":"t","partitions":3}'))
+		assert.matches("deletions_held", veena(c, 0, "health", "--wait"))
+		assert.matches("next +nothing", veena(c, 0, "recovery", "status"))
+		node:get(old, 503)
+
+		local session = node:post("/v1/cluster/members", { id = "b1", addr = "127.0.0.1:1" }, 201).json.session
+		local log = { topic = "t", topic_id = "0123456789abcdef", partition = 0, epoch = 1, leo = 7 }
+		node:post("/v1/cluster/members/b1/inventory", { partitions = { log }, complete = true }, 200,
+			{ ["X-Veena-Session"] = "b1:" .. session })
+		assert.matches("recovery_hold", veena(c, 1, "health"))
+		node:get(old, 503)
+	end)
+
+	harness.case("does not keep a drained member that cannot report", OPTIONS, function(c)
+		veena(c, 0, "load", write(c, "f", '{"kind":"topic","name":"t","partitions":3}'))
+		veena(c, 0, "control", "pause", "rebalance", "b1 stays empty")
+		c.nodes[1]:post("/v1/cluster/members", { id = "b1", addr = "127.0.0.1:1" }, 201)
+		veena(c, 0, "--yes", "decommission", "b1", "--wait")
+	end)
+
 	harness.case("reports every invalid line and changes nothing", OPTIONS, function(c)
 		c.nodes[1]:post("/v1/topics", { name = "old", partitions = 6, schema = { type = "string" } }, 201)
 		c.nodes[1]:post("/v1/users", { username = "ann", password = "correct horse" }, 201)

@@ -96,6 +96,15 @@ bool fsm_is_predecessor(struct store_txn *txn, struct str cluster_id)
 	return recovery_get_mark(txn, PREDECESSOR, cluster_id, &value) == 0;
 }
 
+bool fsm_recovery_is_precaution(struct store_txn *txn)
+{
+	struct fsm_recovery hold;
+	struct str key;
+	return fsm_get_recovery(txn, &hold) == 0 && hold.index && !hold.restored && !hold.rolled_back &&
+	       recovery_find_prefix(txn, STORE_X_RECOVERY, PREDECESSOR, &key) == ERR_NOTFOUND &&
+	       inventory_find_at_risk(txn, empty, empty) == ERR_NOTFOUND;
+}
+
 bool recovery_has_reviewed(struct store_txn *txn, struct str member)
 {
 	struct str session;

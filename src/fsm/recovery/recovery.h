@@ -64,6 +64,9 @@ bool fsm_member_must_report_again(struct store_txn *txn, struct str member);
 bool fsm_recovery_protects_log(struct store_txn *txn, struct str topic, uint32_t partition, struct str member);
 /* The same for any partition. It reads every report. */
 bool fsm_recovery_needs_member(struct store_txn *txn, struct str member);
+/* Does the hold only guard against data that no broker has shown? A load into a new cluster starts such a hold.
+ * It reads every report. */
+bool fsm_recovery_is_precaution(struct store_txn *txn);
 
 /* What a replica of a leaderless partition stores. ERR_NOTFOUND: the member's current session has reported nothing for
  * this leader epoch. */

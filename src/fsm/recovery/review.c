@@ -130,7 +130,10 @@ bool fsm_recovery_needs_member(struct store_txn *txn, struct str member)
 		return true;
 	if (!hold.index || SIM_FAULT("hold-removes-reporter"))
 		return false;
-	return fsm_recovery_waits_for(txn, &(struct fsm_member){ .id = member }) ||
+	/* The hold after a load may stay for good, so it must not keep a member that has no way to report. */
+	struct fsm_broker broker;
+	const bool is_awaited = hold.restored || fsm_get_broker(txn, member, &broker) != 0 || broker.features;
+	return (is_awaited && fsm_recovery_waits_for(txn, &(struct fsm_member){ .id = member })) ||
 	       fsm_member_must_report_again(txn, member) ||
 	       inventory_find_at_risk(txn, STR_LIT(""), member) != ERR_NOTFOUND;
 }

@@ -357,12 +357,28 @@ static void report_node(const struct ear *to, const struct node_status *st)
 	buf_fini(&text);
 }
 
+/* Only new evidence can put a log at risk, so the reports are not read again until there is some. */
+bool svc_hold_is_precaution(struct svc *s, struct store_txn *txn)
+{
+	struct fsm_recovery hold;
+
+	if (fsm_get_recovery(txn, &hold) != 0 || !hold.index)
+		return false;
+	if (hold.index == s->precaution.index && hold.evidence == s->precaution.evidence)
+		return true;
+	if (!fsm_recovery_is_precaution(txn))
+		return false;
+	s->precaution.index = hold.index;
+	s->precaution.evidence = hold.evidence;
+	return true;
+}
+
 static int report_recovery(const struct ear *to, struct svc *s, struct store_txn *txn)
 {
 	struct fsm_recovery hold;
 	const int rc = fsm_get_recovery(txn, &hold);
 
-	if (rc == 0 && hold.index)
+	if (rc == 0 && hold.index && !svc_hold_is_precaution(s, txn))
 		raise_alarm(to, SVC_ALARM_RECOVERY_HOLD, "a recovery hold is active; run `veena recovery status`",
 		            fsm_time_of(s->shared->fsm, hold.index));
 	if (rc == 0 && hold.rolled_back)

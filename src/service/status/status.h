@@ -43,6 +43,7 @@ typedef void svc_alarm_fn(void *arg, enum svc_alarm code, const char *message, u
 /* Calls `fn` for each thing that an operator should look at now. */
 int svc_each_alarm(struct svc *s, struct store_txn *txn, const struct fsm_members *members, svc_alarm_fn *fn,
                    void *arg);
+bool svc_hold_is_precaution(struct svc *s, struct store_txn *txn); /* Such a hold raises no alarm. */
 
 #define SVC_STALL_TEXT_MAX 512 /* of the alarm's message, which the report FSM_REPORT_STALL holds */
 void svc_fault_alarms(struct svc *s, struct store_txn *txn, const struct fsm_members *members, svc_alarm_fn *fn,

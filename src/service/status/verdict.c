@@ -465,6 +465,10 @@ int svc_health_get(struct svc *s, struct store_txn *txn, const struct svc_reques
 	check_members(&v);
 	svc_check_registrations(txn, v.members, v.arena, add_notice, &v);
 	svc_maintenance_notice(v.members, add_notice, &v);
+	if (svc_hold_is_precaution(s, txn))
+		add_notice(&v, "deletions_held",
+		           "brokers keep any data of unknown topic ids, and none has reported any; see `veena recovery "
+		           "status`");
 	rc = svc_each_alarm(s, txn, v.members, add_alarm, &v);
 	if (v.st.cluster_id != 0)
 		hex64(cluster_id, v.st.cluster_id);

@@ -36,7 +36,8 @@ function help.flag(option)
   return short .. "--" .. option.name .. (option.kind == "flag" and "" or " " .. value)
 end
 
-local function print_options(list)
+---@param list table[] options
+function help.print_options(list)
   local width = 0
   for _, option in ipairs(list) do
     width = math.max(width, #help.flag(option))
@@ -44,7 +45,7 @@ local function print_options(list)
   for _, option in ipairs(list) do
     local flag = help.flag(option)
     local env = option.env and (" (%s)"):format(option.env) or ""
-    print_beside(("  %s%s  "):format(flag, (" "):rep(width - #flag)), option.help .. env)
+    print_beside(("  %s%s  "):format(flag, (" "):rep(width - #flag)), (option.help or "") .. env)
   end
 end
 
@@ -159,7 +160,7 @@ local function print_verb(verb)
   end
   if verb.options then
     print()
-    print_options(verb.options)
+    help.print_options(verb.options)
   end
   print()
   print_beside("example: ", verb.example)
@@ -228,7 +229,7 @@ local function print_all()
     print_beside(("  %s%s  "):format(line[1], (" "):rep(width - #line[1])), line[2])
   end
   print()
-  print_options(options.GLOBAL)
+  help.print_options(options.GLOBAL)
   local exits = {}
   for i, e in ipairs(help.EXITS) do
     exits[i] = ("%d %s"):format(e[1], e[2])
@@ -277,6 +278,9 @@ function help.print(words, as_call)
   local found = spellings.find(words)
   if found and found.alias ~= name then
     print_verb(found)
+    if found.more_help then
+      found.more_help(words[2])
+    end
     return true
   end
   local any = false -- a group's name, `topics`, stands for all of it, though it is an alias too
@@ -321,6 +325,19 @@ local NEAR = {
   function(word, _, verb) return #word > 3 and (verb.name .. " " .. verb.about):lower():find(word, 1, true) end,
 }
 
+local SUGGESTIONS_MAX = 4
+
+-- Replaces a long list of commands by their groups, such as "topics ...".
+local function shorten(names)
+  local groups, seen = {}, {}
+  for _, name in ipairs(names) do
+    local group = name:match("^%S+")
+    groups[#groups + 1] = not seen[group] and (verbs.find(group) and group or group .. " ...") or nil
+    seen[group] = true
+  end
+  return (#names <= SUGGESTIONS_MAX or #groups == 1) and names or { table.unpack(groups, 1, SUGGESTIONS_MAX) }
+end
+
 -- A sentence about words that name no verb, with the nearest that do.
 function help.unknown(words)
   local near, group = {}, spellings.group(words[1])
@@ -330,6 +347,9 @@ function help.unknown(words)
       near[#near + 1] = verb.name
     end
   end
+  -- As in `cluster health`, the first word may be one that other tools need.
+  local rest = #near == 0 and not group and words[2] and spellings.find{ table.unpack(words, 2, 3) }
+  near[1] = rest and rest.name or near[1]
   for _, is_near in ipairs(NEAR) do
     if #near > 0 then
       break
@@ -340,7 +360,8 @@ function help.unknown(words)
       end
     end
   end
-  local hint = #near > 0 and ("; did you mean %s?"):format(table.concat(near, ", ")) or "; `veena help` lists them"
+  local hint = #near > 0 and ("; did you mean %s?"):format(table.concat(shorten(near), ", "))
+    or "; `veena help` lists them"
   return ("unknown command %q%s"):format(typed, hint)
 end
 

@@ -24,7 +24,7 @@ local watchdog = require "veena.member.watchdog"
 ---@field unreplicated boolean? the last record was written without replicas
 
 ---@class member.Driver
----@field options table[]? further command-line options, as { name, kind }
+---@field options table[]? further command-line options, as { name, kind, help }
 ---@field configure? fun(options: table)
 ---@field open? fun(node: member.Node)
 ---@field close? fun()
@@ -78,10 +78,16 @@ local member = { log = api.log, has_lease = session.has_lease, key_of = view.key
   client_limit = descriptors.client_limit, fail = faults.fail_broker }
 
 local OPTIONS = {
-  { name = "id", kind = "text" }, { name = "dir", kind = "text" }, { name = "addr", kind = "text" },
-  { name = "tag", kind = "list" }, { name = "keep-s", kind = "text" }, { name = "beside", kind = "flag" },
-  { name = "accept-data-loss", kind = "flag" }, { name = "fresh", kind = "flag" },
+  { name = "id", kind = "text", value = "NAME", help = "The broker's stable name; required" },
+  { name = "dir", kind = "text", value = "DIR", help = "The data directory" },
+  { name = "addr", kind = "text", value = "HOST:PORT", help = "The address that other brokers and clients connect to" },
+  { name = "tag", kind = "list", value = "K=V", help = "A tag for policies, such as rack=a; repeatable" },
+  { name = "keep-s", kind = "text", value = "TIME", help = "How long to keep unassigned data; default 10m" },
+  { name = "beside", kind = "flag", help = "Share the member record of the server that has this id" },
+  { name = "accept-data-loss", kind = "flag", help = "Register a new disk under an id that has partitions" },
+  { name = "fresh", kind = "flag", help = "Reuse the id of a removed member, with an empty disk" },
 }
+member.OPTIONS = OPTIONS
 local STOP_TIMEOUT_S = 30
 
 -- Background tasks, with their priorities. Only what the lease depends on is urgent.

@@ -66,6 +66,17 @@ local function unknown_option(word, advice)
   return ("unknown option %s%s"):format(name, HINTS[name] and "; use " .. HINTS[name] or advice or "")
 end
 
+-- Advises the options that differ from a mistyped one only at the end, as --retention-ms does from --retention.
+local function advise(word, list)
+  local typed, names = word:match("^%-%-([%w_-][%w_-][%w_-]+)"), {}
+  typed = typed and typed:gsub("_", "-")
+  for _, option in ipairs(typed and list or {}) do
+    local is_near = option.name:find(typed, 1, true) or typed:find(option.name, 1, true) == 1
+    names[#names + 1] = is_near and "--" .. option.name or nil
+  end
+  return #names > 0 and ("; did you mean %s?"):format(table.concat(names, " or ")) or nil
+end
+
 -- A whole number, or a duration or size if `name` has a unit. Otherwise nil and what was expected.
 function options.integer(name, text)
   if text == "forever" and name:find("^retention") then
@@ -95,7 +106,7 @@ end
 local function read_option(args, i, list, values)
   local option, text = options.find(list, args[i])
   if not option then
-    return nil, unknown_option(args[i])
+    return nil, unknown_option(args[i], advise(args[i], list))
   end
   local name = option.name
   if option.kind == "flag" then

@@ -195,6 +195,17 @@ function output.age_s(s)
   return #parts > 0 and table.concat(parts, " ") or "0s"
 end
 
+-- Compares names as people do: broker-2 comes before broker-10.
+---@param a string
+---@param b string
+---@return boolean
+function output.natural_less(a, b)
+  local function key(name)
+    return (name:gsub("0*(%d+)", function(digits) return ("%03d%s"):format(#digits, digits) end))
+  end
+  return key(a) < key(b) or key(a) == key(b) and a < b
+end
+
 function output.yes_no(value)
   if value == nil then
     return nil

@@ -8,6 +8,7 @@
 --   streams      the output has no end, so -o json cannot collect it
 --   writes_file  the first argument is an output file, so "-" means standard output
 --   is_local     the command needs no connection settings
+--   more_help    prints what only the first argument can tell, after the command's help
 --   show         prints the command's records; the REPL uses it too
 
 local EXIT = require "veena.exit_codes"
@@ -401,11 +402,21 @@ local function show_assignments(assignments, widths)
   return output.table(titles, rows, nil, widths)
 end
 
+-- A mistyped id matches nothing. That is only a warning, because scripts wait for a removed member's empty list.
+local function warn_of_unknown_members(c, call)
+  for _, name in ipairs{ "owner", "target", "replica", "member" } do
+    local id = call.options[name]
+    if id and c:send("GET", "/v1/cluster/members/" .. http.escape(id)).status == 404 then
+      terminal.complain(("veena: warning: member %q not found; see `veena members`"):format(id))
+    end
+  end
+end
+
 verb{
   name = "assignments",
   names = "many",
   show = show_assignments,
-  args = { "[TOPIC]" },
+  args = { "[TOPIC[/P]]" },
   options = filter_options(),
   about = "List partition owners and replicas",
   example = "veena assignments --owner n1",
@@ -418,10 +429,15 @@ verb{
       if next(call.options) then
         client.fail(EXIT.USAGE, "assignments: specify a topic or filters, not both")
       end
-      local body, answer = c:call("GET", topic_path(call.args[1], "assignments"))
-      records, raw = body.assignments, { answer.body }
+      local topic, partition = changes.split_partition(call.args[1])
+      local body, answer = c:call("GET", topic_path(topic, partition and "partitions/" .. partition or "assignments"))
+      records = partition and json.array{ body } or body.assignments
+      raw = { partition and json.encode{ assignments = records } .. "\n" or answer.body }
     elseif not call.is_function then
       return c:each_page("/v1/assignments", fields(call, ASSIGNMENT_FILTERS), function(page, body)
+        if #page.assignments == 0 and not widths and page.next_page_token == "" then
+          warn_of_unknown_members(c, call)
+        end
         if call.global.json then
           io.write(body)
         elseif #page.assignments > 0 or (not widths and page.next_page_token == "") then

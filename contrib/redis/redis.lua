@@ -23,11 +23,16 @@ local driver = {
   tick_s = 0.5, byte_offsets = true, watch_all = true, early_handover = true, partition_stats = false,
   near = 16 << 20, -- Without WAIT, a replica reports its offset only once a second.
   options = {
-    { name = "ports", kind = "text" }, { name = "listen-port", kind = "integer" },
-    { name = "capacity", kind = "integer" }, { name = "redis-server", kind = "text" },
-    { name = "redis-config", kind = "text" }, { name = "redis-password-file", kind = "text" },
-    { name = "redis-users", kind = "text" }, { name = "redis-tls-cert", kind = "text" },
-    { name = "redis-tls-key", kind = "text" }, { name = "redis-tls-ca", kind = "text" },
+    { name = "ports", kind = "text", value = "N-N", help = "Ports for the Redis servers; default 7000-7899" },
+    { name = "listen-port", kind = "integer", help = "The port to listen on, if a proxy serves --addr" },
+    { name = "capacity", kind = "integer", help = "Bytes that the balancer may plan with; default: all memory" },
+    { name = "redis-server", kind = "text", value = "F", help = "The program; default redis-server" },
+    { name = "redis-config", kind = "text", value = "F", help = "Further Redis settings" },
+    { name = "redis-password-file", kind = "text", value = "F", help = "The password of the user default" },
+    { name = "redis-users", kind = "text", value = "F", help = "Applications' users" },
+    { name = "redis-tls-cert", kind = "text", value = "F", help = "The certificate for TLS" },
+    { name = "redis-tls-key", kind = "text", value = "F", help = "Its private key" },
+    { name = "redis-tls-ca", kind = "text", value = "F", help = "CA certificates to trust" },
   },
   lead = roles.lead, follow = roles.follow, copy = roles.follow, idle = roles.idle,
 }

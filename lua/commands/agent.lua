@@ -3,21 +3,45 @@
 local EXIT = require "veena.exit_codes"
 local client = require "veena.client"
 
+---@param file string
+---@return member.Driver
+local function load_driver(file, ...)
+  package.path = (file:match("^(.*/)") or "./") .. "?.lua;" .. package.path
+  local chunk, problem = loadfile(file, "t")
+  local driver = chunk and chunk(...)
+  if type(driver) ~= "table" then
+    client.fail(EXIT.USAGE, problem or file .. " must return a table of callbacks; see docs/brokers/driver.md")
+  end
+  return driver
+end
+
 ---@param global table
 ---@param file string?
 local function run(global, file, ...)
   if not file then
     return client.fail(EXIT.USAGE, "DRIVER.lua is missing")
   end
-  package.path = (file:match("^(.*/)") or "./") .. "?.lua;" .. package.path
   client.current = client.new(global)
   local member = require "veena.member"
-  local chunk, problem = loadfile(file, "t")
-  local driver = chunk and chunk(...)
-  if type(driver) ~= "table" then
-    return client.fail(EXIT.USAGE, problem or file .. " must return a table of callbacks; see docs/brokers/driver.md")
+  member.run(load_driver(file, ...), { ... }, file)
+end
+
+---@param file string?
+local function print_options(file)
+  local help = require "veena.help" -- Not at the top: help requires the commands.
+  print("\nOptions of every driver:")
+  help.print_options(require("veena.member").OPTIONS)
+  if not file or file:find("^%-") then
+    return
   end
-  member.run(driver, { ... }, file)
+  client.current = client.current or client.new{ url = "" }
+  local ok, driver = pcall(load_driver, file)
+  if not ok then
+    client.fail(EXIT.USAGE, "agent: " .. tostring(type(driver) == "table" and driver.message or driver))
+  elseif driver.options then
+    print(("\nOptions of %s:"):format(file))
+    help.print_options(driver.options)
+  end
 end
 
 return {
@@ -25,6 +49,7 @@ return {
   args = { "DRIVER.lua", "[ARG...]" },
   about = "Run a broker from a Lua driver",
   example = "veena agent contrib/redis/redis.lua --id r1 --dir /srv/r1 --tag rack=a",
+  more_help = print_options,
   raw = function(global, words)
     local _, problem = pcall(run, global, table.unpack(words))
     local failure = type(problem) == "table" and problem or { message = problem }

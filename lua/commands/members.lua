@@ -45,6 +45,7 @@ local function show_list(body)
   for i, m in ipairs(body.members) do
     rows[i] = row(m)
   end
+  table.sort(rows, function(a, b) return output.natural_less(a[1], b[1]) end)
   output.table(TITLES, rows, SPARE)
   for _, m in ipairs(body.members) do
     show_blocked(m)

@@ -45,7 +45,10 @@ static int check_partitions(const struct opt_i64 *n, bool replicas_given, struct
 {
 	if (!n->set || n->value == 0 || rule_partitions(n->value, replicas_given))
 		return 0;
-	return rules_refuse(f, e, "partitions", "must be %d to max_partitions",
+	if (n->value > 0 && n->value < TOPIC_PARTITIONS_MIN)
+		return rules_refuse(f, e, "partitions", "must be at least %d; for fewer, also set replicas, even to 1",
+		                    TOPIC_PARTITIONS_MIN);
+	return rules_refuse(f, e, "partitions", "must be %d to max_partitions; see `veena settings`",
 	                    replicas_given ? TOPIC_PARTITIONS_MIN_REPLICATED : TOPIC_PARTITIONS_MIN);
 }
 

@@ -71,6 +71,11 @@ for _, case in ipairs {
 	equal(case[3], options.integer(case[1], case[2]), case[1] .. "=" .. case[2])
 end
 
+local names = { "b-10", "b", "b-2", "a9", "b-02", "b-2a" }
+table.sort(names, output.natural_less)
+equal("a9 b b-02 b-2 b-2a b-10", table.concat(names, " "), "natural order")
+assert(select(2, help.unknown { "cluster" }:gsub(",", "")) < 4, "too many suggestions")
+
 -- Seeded properties: printed durations and quoted words read back, no line crashes a parser, and escaping is complete.
 local PIECES = { "a", " ", "'", '"', "\\", "-", "--", "=", "#", "~/", ";", "\27", "\r", "\n", "\x9b", "\xc2", "\u{9b}",
 	"\u{202e}", "\u{e9}", "\x7f", "topics ", "create ", "-o", "--url" }

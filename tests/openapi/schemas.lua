@@ -86,6 +86,7 @@ return {
 	member = [[+member_record owned_partitions:uint outbound_moves:uint voter:bool leader:bool
 		heartbeat_age_seconds:uint replicas?:uint decommission_blocked?:reason[] ]],
 	member_list = "members:member[]",
+	whoami = "user? admin:bool",
 	session = "session heartbeat_ms:uint dead_after_ms:uint lease_ms?:uint revoked_index?:uint index:uint",
 	registration = "member:member~ cluster_id +recovery_terms registration?:uint features?:string[] +session",
 	member_state = "status:(alive,dead) draining:bool placeable:bool +recovery_terms +session",

@@ -328,12 +328,14 @@ static void put_servers(struct svc_log *l, const struct raft_conf *conf)
 }
 
 /* Passed over, or written. An entry of a newer release shows that it is one. */
-static void take_entry(struct svc_log *l, const struct entry *e, struct str topic)
+static void take_entry(struct svc_log *l, const struct entry *e, struct str topic, struct str actor)
 {
 	struct entry_view v;
 	struct raft_conf conf;
 	const bool reads = e->kind == ENTRY_COMMAND && entry_decode(e->data, e->len, &v, NULL) == 0;
 
+	if (actor.p && !(reads && str_eq(v.header.actor, actor)))
+		return;
 	if (topic.p && !(reads && names_topic(l, &v, topic)))
 		return;
 	json_begin_object(&l->w);
@@ -417,7 +419,7 @@ static void on_piece(struct svc_task *t, enum svc_wake why)
 	}
 	l->at = h->lo;
 	for (size_t i = 0; i < h->count && !is_full(t); i++) {
-		take_entry(l, &h->entries[i], t->rq.topic);
+		take_entry(l, &h->entries[i], t->rq.topic, t->rq.user);
 		l->scanned++;
 		l->at = h->entries[i].index + 1;
 	}

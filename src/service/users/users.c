@@ -1,6 +1,7 @@
 /* Reads of users. What a hash is nobody is shown. */
 #include "fsm/users/users.h"
 #include "model/records.h"
+#include "service/auth/permissions.h"
 #include "service/task.h"
 
 static int put_user(struct str record, struct arena *arena, struct json_writer *w)
@@ -28,6 +29,20 @@ int svc_user_get(struct svc *s, struct store_txn *txn, const struct svc_request 
 	if (rc != 0)
 		return rc;
 	svc_etag_record(a, a->body.len);
+	svc_answer_json(a, 200);
+	return 0;
+}
+
+int svc_whoami(struct svc *s, struct store_txn *txn, const struct svc_request *rq, struct svc_answer *a)
+{
+	struct json_writer w = { .out = &a->body };
+
+	(void)txn;
+	json_begin_object(&w);
+	if (!rq->principal.anonymous)
+		json_field_cstr(&w, "user", rq->principal.name);
+	json_field_bool(&w, "admin", s->rights->is_admin);
+	json_end_object(&w);
 	svc_answer_json(a, 200);
 	return 0;
 }

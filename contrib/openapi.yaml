@@ -200,6 +200,84 @@ paths:
         "4XX": { $ref: "#/components/responses/error" }
         "5XX": { $ref: "#/components/responses/error" }
       tags: [leader]
+  "/v1/cluster/maintenance":
+    get:
+      operationId: maintenance_list
+      summary: "List the members that are in maintenance"
+      description: "Permission: observe or member."
+      parameters:
+        - { $ref: "#/components/parameters/min_index" }
+        - { $ref: "#/components/parameters/max_age_ms" }
+        - { $ref: "#/components/parameters/consistency" }
+        - { $ref: "#/components/parameters/if_none_match" }
+      responses:
+        "200":
+          content: { application/json: { schema: { $ref: "#/components/schemas/maintenance_list" } } }
+          description: OK
+          headers:
+            ETag: { $ref: "#/components/headers/ETag" }
+            X-Veena-Cluster: { $ref: "#/components/headers/X-Veena-Cluster" }
+            X-Veena-Contact-Ms: { $ref: "#/components/headers/X-Veena-Contact-Ms" }
+            X-Veena-Index: { $ref: "#/components/headers/X-Veena-Index" }
+            X-Veena-Leader: { $ref: "#/components/headers/X-Veena-Leader" }
+            X-Veena-Node: { $ref: "#/components/headers/X-Veena-Node" }
+        "304": { $ref: "#/components/responses/not_modified" }
+        "4XX": { $ref: "#/components/responses/error" }
+        "5XX": { $ref: "#/components/responses/error" }
+      tags: [maintenance]
+    post:
+      operationId: maintenance_start
+      summary: "Start or renew maintenance, if the cluster can spare the members"
+      description: "Permission: admin. Any node forwards this request to the leader."
+      parameters:
+        - name: dry_run
+          in: query
+          description: "Validate the request and change nothing"
+          schema: { type: boolean }
+        - { $ref: "#/components/parameters/idempotency_key" }
+      requestBody:
+        content: { application/json: { schema: { $ref: "#/components/schemas/maintenance_start" } } }
+        required: true
+      responses:
+        "200":
+          content:
+            application/json:
+              schema:
+                anyOf: [{ $ref: "#/components/schemas/maintenance_change" }, { $ref: "#/components/schemas/dry_run" }]
+          description: "OK, or the result of a dry run"
+          headers:
+            ETag: { $ref: "#/components/headers/ETag" }
+            Idempotency-Replayed: { $ref: "#/components/headers/Idempotency-Replayed" }
+            X-Veena-Applied: { $ref: "#/components/headers/X-Veena-Applied" }
+            X-Veena-Cluster: { $ref: "#/components/headers/X-Veena-Cluster" }
+            X-Veena-Index: { $ref: "#/components/headers/X-Veena-Index" }
+            X-Veena-Node: { $ref: "#/components/headers/X-Veena-Node" }
+        "4XX": { $ref: "#/components/responses/error" }
+        "5XX": { $ref: "#/components/responses/error" }
+      tags: [maintenance]
+  "/v1/cluster/maintenance/stop":
+    post:
+      operationId: maintenance_stop
+      summary: "End maintenance"
+      description: "Permission: admin. Any node forwards this request to the leader."
+      parameters: [{ $ref: "#/components/parameters/idempotency_key" }]
+      requestBody:
+        content: { application/json: { schema: { $ref: "#/components/schemas/maintenance_stop" } } }
+        required: true
+      responses:
+        "200":
+          content: { application/json: { schema: { $ref: "#/components/schemas/maintenance_change" } } }
+          description: OK
+          headers:
+            ETag: { $ref: "#/components/headers/ETag" }
+            Idempotency-Replayed: { $ref: "#/components/headers/Idempotency-Replayed" }
+            X-Veena-Applied: { $ref: "#/components/headers/X-Veena-Applied" }
+            X-Veena-Cluster: { $ref: "#/components/headers/X-Veena-Cluster" }
+            X-Veena-Index: { $ref: "#/components/headers/X-Veena-Index" }
+            X-Veena-Node: { $ref: "#/components/headers/X-Veena-Node" }
+        "4XX": { $ref: "#/components/responses/error" }
+        "5XX": { $ref: "#/components/responses/error" }
+      tags: [maintenance]
   "/v1/cluster/members":
     get:
       operationId: member_list
@@ -1088,6 +1166,10 @@ paths:
       description: "Permission: admin."
       parameters:
         - { name: topic, in: query, description: "Match this topic", schema: { type: string } }
+        - name: actor
+          in: query
+          description: "Match the user or controller that made the change"
+          schema: { type: string }
         - name: since
           in: query
           description: "Start after this log index"
@@ -2944,6 +3026,31 @@ paths:
         "4XX": { $ref: "#/components/responses/error" }
         "5XX": { $ref: "#/components/responses/error" }
       tags: [watch]
+  "/v1/whoami":
+    get:
+      operationId: whoami
+      summary: "Identify the caller"
+      description: "Permission: any user."
+      parameters:
+        - { $ref: "#/components/parameters/min_index" }
+        - { $ref: "#/components/parameters/max_age_ms" }
+        - { $ref: "#/components/parameters/consistency" }
+        - { $ref: "#/components/parameters/if_none_match" }
+      responses:
+        "200":
+          content: { application/json: { schema: { $ref: "#/components/schemas/whoami" } } }
+          description: OK
+          headers:
+            ETag: { $ref: "#/components/headers/ETag" }
+            X-Veena-Cluster: { $ref: "#/components/headers/X-Veena-Cluster" }
+            X-Veena-Contact-Ms: { $ref: "#/components/headers/X-Veena-Contact-Ms" }
+            X-Veena-Index: { $ref: "#/components/headers/X-Veena-Index" }
+            X-Veena-Leader: { $ref: "#/components/headers/X-Veena-Leader" }
+            X-Veena-Node: { $ref: "#/components/headers/X-Veena-Node" }
+        "304": { $ref: "#/components/responses/not_modified" }
+        "4XX": { $ref: "#/components/responses/error" }
+        "5XX": { $ref: "#/components/responses/error" }
+      tags: [whoami]
   "/v1/why/topics/{topic}":
     get:
       operationId: why
@@ -3414,6 +3521,7 @@ components:
         - bad_request
         - behind
         - below_min_voters
+        - cannot_spare
         - changed
         - child_limit
         - child_not_found
@@ -3430,6 +3538,7 @@ components:
         - idempotency_in_progress
         - idempotency_mismatch
         - in_clear
+        - in_maintenance
         - key_exhausted
         - learner_only
         - lease_active
@@ -3585,6 +3694,7 @@ components:
         kind: { type: string }
         leaders_lost: { type: integer, format: int64, minimum: 0 }
         links: { type: array, items: { type: string } }
+        members: { type: array, items: { type: string } }
         moves_ended: { type: integer, format: int64, minimum: 0 }
         op: { type: string }
         params: { type: object, additionalProperties: {} }
@@ -3726,11 +3836,64 @@ components:
         replicas_dropped: { type: integer, format: int64, minimum: 0 }
         unplaced: { type: integer, format: int64, minimum: 0 }
       required: [id, index]
+    maintained_member:
+      type: object
+      properties:
+        author: { type: string }
+        id: { type: string }
+        leads: { type: integer, format: int64, minimum: 0 }
+        reason: { type: string }
+        since: { type: integer, format: int64 }
+        until: { type: integer, format: int64 }
+        up: { type: boolean }
+      required: [id, reason, author, since, until, leads, up]
+    maintenance:
+      type: object
+      properties:
+        author: { type: string }
+        reason: { type: string }
+        since: { type: integer, format: int64 }
+        until: { type: integer, format: int64 }
+      required: [reason, author, since, until]
+    maintenance_change:
+      type: object
+      properties:
+        members: { type: array, items: { type: string } }
+        warnings: { type: array, items: { type: string } }
+      required: [members, warnings]
+    maintenance_list:
+      type: object
+      properties: { members: { type: array, items: { $ref: "#/components/schemas/maintained_member" } } }
+      required: [members]
+    maintenance_start:
+      type: object
+      additionalProperties: false
+      properties:
+        for_s:
+          type: integer
+          description: "Seconds until the grant expires; the default is 3600"
+          format: int64
+          maximum: 2592000
+          minimum: 1
+        ignore:
+          type: array
+          description: "Risks to accept: only_replica, min_in_sync_at_risk"
+          items: { type: string }
+          maxItems: 4
+        members: { type: array, items: { type: string }, maxItems: 1000, minItems: 1 }
+        reason: { type: string, maxLength: 256 }
+      required: [members]
+    maintenance_stop:
+      type: object
+      additionalProperties: false
+      properties: { members: { type: array, items: { type: string }, maxItems: 1000, minItems: 1 } }
+      required: [members]
     member:
       type: object
       properties:
         addr: { type: string }
         broker_status: { type: string, enum: [active, silent, stopped] }
+        cordoned: { type: boolean }
         decommission_blocked: { type: array, items: { $ref: "#/components/schemas/reason" } }
         delayed: { type: boolean }
         draining: { type: boolean }
@@ -3745,6 +3908,7 @@ components:
         kind: { type: string, enum: [server, broker] }
         labels: { type: object, additionalProperties: { type: string } }
         leader: { type: boolean }
+        maintenance: { $ref: "#/components/schemas/maintenance" }
         outbound_moves: { type: integer, format: int64, minimum: 0 }
         owned_partitions: { type: integer, format: int64, minimum: 0 }
         placeable: { type: boolean }
@@ -3849,6 +4013,7 @@ components:
       properties:
         addr: { type: string }
         broker_status: { type: string, enum: [active, silent, stopped] }
+        cordoned: { type: boolean }
         delayed: { type: boolean }
         draining: { type: boolean }
         failures: { type: integer, format: int64, minimum: 0 }
@@ -3860,6 +4025,7 @@ components:
         id: { type: string }
         kind: { type: string, enum: [server, broker] }
         labels: { type: object, additionalProperties: { type: string } }
+        maintenance: { $ref: "#/components/schemas/maintenance" }
         placeable: { type: boolean }
         prompt: { type: integer, format: int64, minimum: 0 }
         status: { type: string, enum: [alive, dead] }
@@ -4310,6 +4476,7 @@ components:
           properties:
             addr: { type: string }
             broker_status: { type: string, enum: [active, silent, stopped] }
+            cordoned: { type: boolean }
             decommission_blocked: { type: array, items: { $ref: "#/components/schemas/reason" } }
             delayed: { type: boolean }
             draining: { type: boolean }
@@ -4324,6 +4491,7 @@ components:
             kind: { type: string, enum: [server, broker] }
             labels: { type: object, additionalProperties: { type: string } }
             leader: { type: boolean }
+            maintenance: { $ref: "#/components/schemas/maintenance" }
             outbound_moves: { type: integer, format: int64, minimum: 0 }
             owned_partitions: { type: integer, format: int64, minimum: 0 }
             placeable: { type: boolean }
@@ -5218,5 +5386,6 @@ components:
         - replicas
         - unclean
         - labels
+    whoami: { type: object, properties: { admin: { type: boolean }, user: { type: string } }, required: [admin] }
   securitySchemes: { basic: { type: http, scheme: basic }, bearer: { type: http, scheme: bearer } }
 security: [{ basic: [] }, { bearer: [] }]

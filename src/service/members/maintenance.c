@@ -46,6 +46,8 @@ static bool check_ids(struct str_list ids, struct svc_answer *a)
 static bool parse_ignored(struct str_list codes, uint32_t *out, struct svc_answer *a)
 {
 	for (size_t i = 0; i < codes.count; i++) {
+		if (i == STOP_RISK_COUNT)
+			return svc_bad_field(a, "ignore", "ignore: must list at most 4 codes");
 		if (str_is(codes.items[i], svc_stop_risk_code(STOP_ONLY_REPLICA)))
 			*out |= 1u << STOP_ONLY_REPLICA;
 		else if (str_is(codes.items[i], svc_stop_risk_code(STOP_BELOW_MIN)))

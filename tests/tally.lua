@@ -160,7 +160,9 @@ local failures = {}
 local function excerpt(text)
 	local lines, first = {}, nil
 	for line in text:gmatch("[^\n]+") do
-		lines[#lines + 1] = "\n        " .. line:sub(1, EXCERPT_WIDTH)
+		-- A failed command's message ends with the cause.
+		lines[#lines + 1] = "\n        " .. (#line <= EXCERPT_WIDTH and line or
+			line:sub(1, EXCERPT_WIDTH // 2) .. " ... " .. line:sub(-EXCERPT_WIDTH))
 		for _, pattern in ipairs { "^Failure %->", "^Error %->", "%[  ERROR   %]", "Sanitizer: " } do
 			first = first or line:find(pattern) and #lines
 		end

@@ -80,6 +80,13 @@ describe("tally", function()
 		assert.is_nil(recap:find(" 250\n"))
 	end)
 
+	it("keeps the end of a long line in that message", function()
+		local _, _, out = run([[
+			exit 5 a printf 'command %0900d: the cause\n' 0; exit 1
+			exit! 5 last true]])
+		assert.matches("\n +command 0+ %.%.%. 0+: the cause\n", out:match("\nok +last(.*)"))
+	end)
+
 	-- One case for each way to fail: said by the output, by the status, or by what is missing.
 	local failures = {
 		["a failed cmocka test"] = { "cmocka 5 a printf '[==========] 3 test(s) run.\\n[  PASSED  ] 2 test(s).\\n"

@@ -109,9 +109,9 @@ end
 function Broker:freeze()
   self.world:note("freeze %s", self.id)
   self.frozen = true
-  self.process:signal_all("sigstop")
-  -- A thread may run on for a moment after the signal.
+  -- A thread may run on for a moment after the signal, and a child that was starting may have missed it.
   self.world:wait(self.id .. " did not freeze", function()
+    self.process:signal_all("sigstop")
     for _, pid in ipairs(self.process:family()) do
       local tasks = uv.fs_scandir(("/proc/%d/task"):format(pid))
       for task in tasks and uv.fs_scandir_next or next, tasks or {} do

@@ -93,6 +93,10 @@ end
 ---@param signal string
 function Process:signal_all(signal)
   self:family()
+  -- The parent goes first, since a failed host cannot report that its children have ended.
+  if self.groups[self.pid] then
+    uv.kill(-self.pid, signal)
+  end
   for group in pairs(self.groups) do
     uv.kill(-group, signal)
   end

@@ -26,9 +26,12 @@ end
 ---@param bytes string
 ---@param volatile boolean? skip the flush
 function storage.write(path, bytes, volatile)
-  local file <close> = assert(io.open(path .. ".new", "wb"))
-  assert(file:write(bytes))
-  assert(file:flush())
+  local function check(result, problem)
+    return result or error(("cannot write %s: %s"):format(path, problem), 0)
+  end
+  local file <close> = check(io.open(path .. ".new", "wb"))
+  check(file:write(bytes))
+  check(file:flush())
   if not volatile then
     storage.sync(path .. ".new")
   end

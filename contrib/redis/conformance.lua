@@ -1,15 +1,18 @@
 -- The Redis driver's adapter: veena conformance contrib/redis/conformance.lua
 --
 -- A partition's log is the list `log`. REDIS_SERVER names another program, such as valkey-server. REDIS_BALLAST_MB adds
--- that much other data to each shard. REDIS_MISCHIEF=1 also lets clients run endless scripts and force full
--- resynchronisations now and then.
+-- that much other data to each shard. With REDIS_MISCHIEF=1, clients now and then run an endless script or force a
+-- full resynchronisation, and a host's disk fills up for some seconds. Add `--patience 2m` then: a script stops a
+-- shard without replicas for a minute.
 
+local files = require "veena.files"
 local kit = require "veena.conformance.kit"
 local uv = require "luv"
 
 local HERE = debug.getinfo(1, "S").source:match("^@(.*/)") or "./"
 local BALLAST_MB = math.tointeger(tonumber(os.getenv("REDIS_BALLAST_MB") or "")) or 0
-local MISCHIEF_ONE_IN = os.getenv("REDIS_MISCHIEF") and 1500 -- writes
+local MISCHIEF_ONE_IN = os.getenv("REDIS_MISCHIEF") and 1000 -- writes
+local FULL_DISK_S = 6 -- at most
 local WAIT_MS = 1500
 
 local resp = dofile(HERE .. "resp.lua")
@@ -51,13 +54,38 @@ local function call(b, p, ...)
   return reply
 end
 
-local function make_mischief(b, p)
-  if math.random(2) == 1 then
-    call(b, p, { "EVAL", "redis.call('set', 'busy', 1) while true do end", 0 })
-  else
-    call(b, p, { "CLIENT", "KILL", "TYPE", "replica" }, { "SETRANGE", "overflow", 20 << 20, "x" },
-      { "APPEND", "overflow", ("x"):rep(20 << 20) }, { "DEL", "overflow" })
+local function run_endless_script(b, p)
+  call(b, p, { "EVAL", "redis.call('set', 'busy', 1) while true do end", 0 })
+end
+
+local function overflow_backlog(b, p)
+  call(b, p, { "CLIENT", "KILL", "TYPE", "replica" }, { "SETRANGE", "overflow", 20 << 20, "x" },
+    { "APPEND", "overflow", ("x"):rep(20 << 20) }, { "DEL", "overflow" })
+end
+
+-- Sets the soft limit of the agent and its descendants, any of which may end meanwhile.
+local function limit_file_size(agent, limit)
+  for _, pid in ipairs(agent:family()) do
+    pcall(kit.run, { "prlimit", "--pid", tostring(pid), "--fsize=" .. limit .. ":" })
   end
+end
+
+-- A file size limit of 0 makes every write fail, and needs no root.
+local function fill_disk(b)
+  local agent = b.process or error("the agent is down", 0)
+  limit_file_size(agent, 0)
+  kit.sleep(math.random() * FULL_DISK_S)
+  limit_file_size(agent, "unlimited")
+end
+
+local MISCHIEF = { run_endless_script, overflow_backlog, fill_disk }
+
+-- A write past the limit must fail as on a full disk, and not end the process with SIGXFSZ.
+local function ignoring_sigxfsz(b, name, program)
+  local path = ("%s/%s-%s"):format(b.root, name, b.id)
+  kit.write_file(path, ("#!/bin/sh\ntrap '' XFSZ\nexec %s \"$@\"\n"):format(files.quoted(program)))
+  assert(uv.fs_chmod(path, tonumber("700", 8)))
+  return path
 end
 
 local function damage_aofs(b, damage)
@@ -72,16 +100,20 @@ return {
 
   start = function(b)
     local first = 20000 + 100 * (tonumber(b.id:match("%d+$")) or 0)
-    return { b.veena, "--url", b.urls, "--token-file", b.token_file, "agent", HERE .. "redis.lua", "--id", b.id,
+    local veena, server = b.veena, os.getenv("REDIS_SERVER") or "redis-server"
+    if MISCHIEF_ONE_IN then
+      veena, server = ignoring_sigxfsz(b, "veena", veena), ignoring_sigxfsz(b, "server", server)
+    end
+    return { veena, "--url", b.urls, "--token-file", b.token_file, "agent", HERE .. "redis.lua", "--id", b.id,
       "--dir", b.dir, "--addr", b.addr, "--listen-port", b.port, "--keep-s", b.keep_s,
-      "--ports", ("%d-%d"):format(first, first + 99), "--redis-server", os.getenv("REDIS_SERVER") or "redis-server",
+      "--ports", ("%d-%d"):format(first, first + 99), "--redis-server", server,
       b.accept_data_loss and "--accept-data-loss" or nil }
   end,
 
   -- A shard without replicas has only its AOF, which is flushed before each reply.
   append = function(b, p, value)
     if MISCHIEF_ONE_IN and math.random(MISCHIEF_ONE_IN) == 1 then
-      make_mischief(b, p)
+      MISCHIEF[math.random(#MISCHIEF)](b, p)
     end
     local ballast = BALLAST_MB > 0 and call(b, p, { "DBSIZE" }) or math.huge
     if ballast <= BALLAST_MB then

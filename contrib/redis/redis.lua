@@ -130,7 +130,7 @@ end
 ---@return integer leo
 ---@return table history
 function driver.position(p)
-  return history.report(shard.get(p.key).at)
+  return history.report(shard.get(p.key):stored_position())
 end
 
 ---@param p member.Name

@@ -100,8 +100,7 @@ function replication.attach(s, source, epoch)
   local stream = s.stream
   if not (stream and stream.user == source.user) then
     replication.seal(s, epoch)
-    s.at.joined = math.max(s.at.joined or 0, epoch)
-    s:save{ joined = s.at.joined, is_final = false }
+    s:join(epoch, source)
     -- A primary's offset can still advance, so read it only as a replica.
     local info = s:refresh(replication.DETACH)
     stream = { host = source.host, port = source.port, user = source.user, before = info.master_replid .. info.offset }

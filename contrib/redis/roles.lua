@@ -179,6 +179,7 @@ function roles.follow(p, final)
     p.state.retry_s = (p.state.retry_s or RETRY_S / 2) * 1.5
     p:wake(p.state.retry_s)
     s:refresh()
+    s:checkpoint()
   end
   -- Every call must see a fault, or the library would take it for cured.
   if s.ready then

@@ -41,6 +41,7 @@ local SAVED_FIELDS = { "epoch", "led", "offset", "peers", "single", "durable", "
 ---@field problem string? why the server does not run
 ---@field damage string? why its files cannot be used
 ---@field aof_is_current boolean? the AOF holds the data that is in memory
+---@field rdb_stamp string? identifies the dump.rdb of the last INFO
 ---@field audited table? see audit.lua
 ---@field lent_at number? when a new primary last asked for its data
 ---@field exits integer? in quick succession
@@ -82,6 +83,34 @@ local function compare_with_files(at, mark, files)
   end
 end
 
+local function aof_base_of(s)
+  return (aof.measure(s.dir) or {}).base
+end
+
+-- Records that the replica is about to receive data from `source`, so it no longer counts as new.
+---@param epoch integer
+---@param source table see replication.admit
+function Shard:join(epoch, source)
+  local base, first_copy = aof_base_of(self), self.saved.first_copy
+  if not self.at.joined or first_copy and first_copy.old_base == base then
+    first_copy = { old_base = base, at = source.epoch and { epoch = source.epoch, led = 0, joined = epoch,
+      offset = source.start + (source.shift or 0), single = source.single, history = source.history } }
+  end
+  self.at.joined = math.max(self.at.joined or 0, epoch)
+  self:save{ joined = self.at.joined, is_final = false, first_copy = first_copy }
+end
+
+-- The position for a recovery, which deletes only logs whose origin it knows. A replica that stopped before its first
+-- checkpoint is empty if Redis has not replaced its AOF, and otherwise has the start of the epoch that it copied.
+---@return redis.Position
+function Shard:stored_position()
+  local first_copy = self.saved.first_copy
+  if not first_copy or self.at.epoch > 0 or self.at.short then
+    return self.at
+  end
+  return first_copy.old_base == aof_base_of(self) and position_from{} or first_copy.at or self.at
+end
+
 -- Takes the position from the disk.
 function Shard:reset()
   local saved, files = shard.read_saved(self.key), aof.measure(self.dir)
@@ -121,7 +150,7 @@ function Shard:save(changes)
 end
 
 local function fields_of(at)
-  local fields = { joined = at.joined }
+  local fields = { joined = at.joined, first_copy = false }
   for _, name in ipairs(SAVED_FIELDS) do
     fields[name] = at[name] or false
   end
@@ -220,10 +249,20 @@ local function check_foreign_files(s)
   end
 end
 
+-- A server that was killed during a synchronisation or a rewrite leaves a file as large as its data.
+local function remove_temporary_files(s)
+  for _, name in ipairs(uv.fs_stat(s.dir) and storage.list(s.dir) or {}) do
+    if name:find("^temp%-[%d.]+%.rdb$") or name:find("^temp%-rewriteaof%-[bg%d-]+%.aof$") then
+      os.remove(s.dir .. "/" .. name)
+    end
+  end
+end
+
 local function launch(s)
   local options, taken = shard.options, {}
   s:reset()
   check_foreign_files(s)
+  remove_temporary_files(s)
   if s.at.short or not s.at.joined and shard.read_saved(s.key).joined then
     member.log("%s: the AOF has lost data that it had", s.key)
   end
@@ -362,15 +401,26 @@ local function observe_replica(s, stream, info)
   end
 end
 
-local function rdb_inode_of(s)
-  return (uv.fs_stat(s.dir .. "/dump.rdb") or {}).ino
+local function rdb_stamp_of(s)
+  local stat = uv.fs_stat(s.dir .. "/dump.rdb")
+  return stat and ("%d %d %d"):format(stat.ino, stat.mtime.sec, stat.mtime.nsec)
+end
+
+-- Returns INFO, and the dump.rdb that the server had at that moment. A synchronisation can replace it at any time.
+local function read_info(s, ...)
+  local commands, stamp = { ... }, rdb_stamp_of(s)
+  commands[#commands + 1] = { "INFO", "replication", "persistence", "memory" }
+  local info = resp.info(s:call(table.unpack(commands)))
+  if rdb_stamp_of(s) ~= stamp then
+    return read_info(s)
+  end
+  return info, stamp
 end
 
 -- Redis empties itself before it loads a primary's RDB. If that fails, it keeps reporting its old offset.
-local function has_lost_its_data(s, info, previous)
+local function has_lost_its_data(s, info, previous, rdb_stamp)
   return info.master_link_status == "down" and (tonumber(info.slave_repl_offset) or 0) <= 1 and
-    (info.offset > 1 or info.master_replid == previous.master_replid) and
-    rdb_inode_of(s) ~= s.rdb_inode
+    (info.offset > 1 or info.master_replid == previous.master_replid) and rdb_stamp ~= s.rdb_stamp
 end
 
 -- A rewrite is known to be an ordinary one once it has been seen twice without a temporary file.
@@ -385,23 +435,20 @@ end
 ---@param ... table
 ---@return table info
 function Shard:refresh(...)
-  local commands, rdb_inode = { ... }, rdb_inode_of(self)
-  commands[#commands + 1] = { "INFO", "replication", "persistence", "memory" }
-  local info, previous, stream = resp.info(self:call(table.unpack(commands))), self.info, self.stream
+  local info, rdb_stamp = read_info(self, ...)
+  local previous, stream = self.info, self.stream
   info.offset, self.info = assert(math.tointeger(info.master_repl_offset), "INFO has no offset"), info
   self.aof_is_current = info.loading == "0" and is_aof_current(self, info)
   if info.loading ~= "0" then
     return info
-  elseif self.ready and has_lost_its_data(self, info, previous) then
+  elseif self.ready and has_lost_its_data(self, info, previous, rdb_stamp) then
     local reason = "cannot load the primary's data, perhaps from a newer Redis: " .. self.process:last_words()
     self:kill(reason)
     error(reason, 0)
   elseif stream then
     (stream.leads and observe_primary or observe_replica)(self, stream, info)
   end
-  -- A sync that succeeded during the call has replaced the file, which must not look like a failed one next time.
-  local has_synced = info.master_link_status == "up" or info.master_replid ~= previous.master_replid
-  self.rdb_inode = has_synced and rdb_inode_of(self) or rdb_inode
+  self.rdb_stamp = rdb_stamp
   return info
 end
 

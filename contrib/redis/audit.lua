@@ -53,6 +53,9 @@ local function restore(s)
   if s.stream and s.stream.is_set then
     s:call{ "CONFIG", "SET", "masteruser", s.stream.user, "masterauth", net.password or "none" }
   end
+  if options.redis_tls_cert then
+    s:call{ "CONFIG", "SET", "tls-replication", "yes" }
+  end
   if options.redis_tls_cert and last.version and last.version ~= version then
     s:call{ "CONFIG", "SET", "tls-cert-file", options.redis_tls_cert } -- This reloads all the files.
   end

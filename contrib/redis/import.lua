@@ -10,17 +10,13 @@ local net = require "net"
 local replication = require "replication"
 
 local ABANDON_S = 15
+-- The source's Sentinels learn its replicas' addresses, and keep pointing those servers back at it for ever.
+local UNREACHABLE = "veena-import.invalid"
 
 local import = {}
 
 local function check(condition, message)
   return condition or error(message, 0)
-end
-
-local function set_tls(s, enabled)
-  if net.tls or enabled then
-    s:call{ "CONFIG", "SET", "tls-replication", enabled and "yes" or "no" }
-  end
 end
 
 local function begin(s, request, p)
@@ -38,14 +34,16 @@ local function begin(s, request, p)
   replication.seal(s, p.epoch)
   s.import = { token = request.token, stream = stream, at = s.at, deadline = loop.now() + ABANDON_S }
   s:disown()
-  set_tls(s, source.tls)
-  s:call({ "CONFIG", "SET", "masteruser", source.user or "", "masterauth", source.password or "" },
-    { "REPLICAOF", source.host, source.port })
+  s.audited.due = 0 -- The first audit after the import restores the settings, however the import ends.
+  if net.tls then
+    s:call{ "CONFIG", "SET", "tls-replication", source.tls and "yes" or "no" }
+  end
+  s:call({ "CONFIG", "SET", "masteruser", source.user or "", "masterauth", source.password or "",
+    "replica-announce-ip", UNREACHABLE }, { "REPLICAOF", source.host, source.port })
 end
 
 local function finish(s)
   local at, term = s.import.at, s.import.stream.leads
-  set_tls(s, net.tls ~= nil)
   local offset = s:refresh({ "REPLICAOF", "NO", "ONE" }, { "CONFIG", "SET", "masteruser", "", "masterauth", "" }).offset
   s.at, at.offset = at, at.offset + 1
   s.import, s.stream = nil, { leads = term, start = offset, shift = at.offset - offset }

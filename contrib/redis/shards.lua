@@ -42,9 +42,10 @@ local OPTIONS = {
 }
 
 local TIMEOUT_S = 10
+local PRIMARY_S = 30 -- for a shard to get a primary
 local STALL_S = 60 -- without progress
 local REPLICAS_S = 600 -- for the shard's replicas to copy what was imported
-local POLL_S = 0.05
+local POLL_S, RETRY_S = 0.05, 0.25
 
 local o = {}
 
@@ -72,22 +73,40 @@ end
 local function primary_of(shard)
   for _, server in ipairs(shard.servers) do
     if server.id == shard.owner then
-      return server
+      local client <close> = net.client(server.host .. ":" .. server.port, TIMEOUT_S)
+      local ok, role = pcall(client.call, client, { "ROLE" })
+      return check(ok and role[1] == "master" and server, ("the primary of %s is not ready (%s); try again"):format(
+        shard.name, ok and "it is copying data" or role))
     end
   end
-  error(shard.name .. " has no primary; see `veena why`", 0)
+  error(shard.name .. " has no primary; see `veena why`, and try again", 0)
 end
 
-local function wait_for_replicas(shard)
-  local primary = primary_of(shard)
+-- Calls `fn(shard, primary)`. A shard that is new or failing over needs a moment, and agents learn of it in any order.
+local function with_primary(name, fn)
+  local deadline = loop.now() + PRIMARY_S
+  while true do
+    local ok, problem = pcall(function()
+      local shard = find_shard(name)
+      fn(shard, primary_of(shard))
+    end)
+    if ok then
+      return
+    end
+    check(problem:find("try again$") and loop.now() < deadline, problem)
+    loop.sleep(RETRY_S)
+  end
+end
+
+-- WAIT covers only what its own connection has replicated, and a message is the one such command that changes no data.
+local function wait_for_replicas(shard, primary)
   local client <close> = net.client(primary.host .. ":" .. primary.port, REPLICAS_S + TIMEOUT_S)
-  local count = client:call({ "INFO", "server" }, { "WAIT", shard.replicas - 1, REPLICAS_S * 1000 })
+  local count = client:call({ "PUBLISH", "__veena__", "imported" }, { "WAIT", shard.replicas - 1, REPLICAS_S * 1000 })
   check(count >= shard.replicas - 1, ("%s was imported, but only %d replicas have copied it"):format(shard.name, count))
 end
 
 -- `cut_over` is called once the shard has caught up. It returns the source's final offset, or nil to keep replicating.
-local function import_from(shard, source, cut_over)
-  primary_of(shard)
+local function replicate(shard, source, cut_over)
   local agent <close> = net.client(shard.agent, TIMEOUT_S)
   local request = { key = shard.key, id = "import", to = shard.owner, epoch = shard.epoch, source = source,
     replace = o.replace, token = ("%x"):format(math.random(0)) }
@@ -101,6 +120,13 @@ local function import_from(shard, source, cut_over)
     request.source, request.finish_at = nil, request.finish_at or state.synced and cut_over(state) or nil
     loop.sleep(POLL_S)
   until state.finished
+end
+
+local function import_from(name, source, cut_over)
+  with_primary(name, function(shard, primary)
+    replicate(shard, source, cut_over)
+    wait_for_replicas(shard, primary)
+  end)
 end
 
 local commands = {}
@@ -119,28 +145,32 @@ end
 ---@param name string?
 ---@param addr any
 function commands.import(name, addr)
-  local shard, host, port = find_shard(name), net.split(addr)
+  local host, port = net.split(addr)
   local password = o.source_password_file and check(credentials.read_password(o.source_password_file))
   local source <close> = net.client(addr, TIMEOUT_S)
   source.plain, source.login = not o.source_tls, o.source_user and { o.source_user, password } or { password }
-  check(resp.info(source:call{ "INFO", "replication" }).role == "master", addr .. " is not a primary")
+  local function read_source(...)
+    local info = resp.info(source:call(...))
+    return check(info.role == "master" and info, addr .. " is not a primary")
+  end
+  read_source{ "INFO", "replication" }
+  -- Its agent would enable writes again, and its WAIT would count the importing server.
+  check(not (source:call{ "CONFIG", "GET", "dir" }[2] or ""):find("/shards/[^/]+%-%x+%-%d+$"),
+    addr .. " belongs to a veena shard; stop its clients, and use backup and load")
   local before = source:call{ "CONFIG", "GET", "min-replicas-to-write" }[2]
   local is_confirmed, is_fenced
-  local ok, problem = pcall(import_from, shard,
+  local ok, problem = pcall(import_from, name,
     { host = host, port = port, user = o.source_user, password = password, tls = o.source_tls }, function(state)
       is_confirmed = is_confirmed or ask_operator()
-      local info = resp.info(source:call{ "INFO", "replication" })
+      local info = read_source{ "INFO", "replication" }
       if is_confirmed() and info.master_repl_offset - state.offset < 1 << 20 then
         is_fenced = true
-        info = resp.info(source:call({ "CONFIG", "SET", "min-replicas-max-lag", 10 },
-          { "CONFIG", "SET", "min-replicas-to-write", config.FENCED }, { "INFO", "replication" }))
+        info = read_source({ "CONFIG", "SET", "min-replicas-max-lag", 10 },
+          { "CONFIG", "SET", "min-replicas-to-write", config.FENCED }, { "INFO", "replication" })
         check(info.master_replid == state.replid, "the shard replicates from another server than " .. addr)
         return math.tointeger(info.master_repl_offset)
       end
     end)
-  if ok then
-    ok, problem = pcall(wait_for_replicas, shard)
-  end
   if not ok and is_fenced then
     problem = ("%s\n%s refuses writes; to go back to it, run CONFIG SET min-replicas-to-write %s there"):format(problem,
       addr, before)
@@ -170,8 +200,8 @@ local function load_file(shard, path, dir)
     local ok, problem = pcall(client.call, client, { "REPLICAOF", "NO", "ONE" })
     check(ok or problem:find("LOADING") or problem:find("ECONN") or server.ended, problem)
   until ok
-  import_from(shard, { host = ip, port = port, password = password, tls = net.tls ~= nil }, function() return 0 end)
-  wait_for_replicas(shard)
+  import_from(shard.name, { host = ip, port = port, password = password, tls = net.tls ~= nil },
+    function() return 0 end)
 end
 
 local function load_shard(shard, path)
@@ -200,7 +230,7 @@ function commands.restore(topic, dir)
         partition < #shards and "is missing" or "exists too"))
   end
   for _, shard in ipairs(shards) do
-    load_shard(find_shard(shard.name), path_of(shard.partition))
+    load_shard(shard, path_of(shard.partition))
   end
 end
 
@@ -214,10 +244,12 @@ function commands.backup(topic, dir)
     uv.os_setenv("REDISCLI_AUTH", net.password)
   end
   for _, shard in ipairs(shards) do
-    local primary, path = primary_of(shard), ("%s/%s.rdb"):format(dir, shard.name)
-    check(loop.execute{ (o.redis_server:gsub("%-server$", "-cli")), "-h", primary.host, "-p", tostring(primary.port),
-      "--rdb", path .. ".new", table.unpack(net.tls and { "--tls", "--cacert", o.redis_tls_ca } or {}) },
-      "cannot back up " .. shard.name)
+    local path = ("%s/%s.rdb"):format(dir, shard.name)
+    with_primary(shard.name, function(_, primary)
+      check(loop.execute{ (o.redis_server:gsub("%-server$", "-cli")), "-h", primary.host, "-p", tostring(primary.port),
+        "--rdb", path .. ".new", table.unpack(net.tls and { "--tls", "--cacert", o.redis_tls_ca } or {}) },
+        "cannot back up " .. shard.name)
+    end)
     storage.sync(path .. ".new")
     check(os.rename(path .. ".new", path))
   end

@@ -54,10 +54,11 @@ function redis.start(c, id, ...)
 end
 
 -- A test with one server unless `nodes` is given. If it fails, it shows the agents' logs.
-function redis.case(name, fn, nodes)
+-- No lease runs out during a pause of the machine, unless the test needs a short `failover_s`.
+function redis.case(name, fn, nodes, failover_s)
 	local options = { nodes = nodes or 1, alone = not nodes, auth = redis.PASSWORD, flags = { "--own-partitions", "off" } }
 	harness.case(name, options, function(c)
-		c:leader():patch("/v1/settings", { failover_after_s = 2 }, 200)
+		c:leader():patch("/v1/settings", { failover_after_s = failover_s or 20 }, 200)
 		local ok, problem = xpcall(fn, debug.traceback, c)
 		if not ok then
 			os.execute("tail -n 20 " .. c.dir .. "/*.agent.log >&2")
@@ -115,11 +116,11 @@ function redis.begin(c, count, prepare)
 	end)
 end
 
-function redis.wait_in_sync(c, ms)
-	return harness.eventually(ms or 30000, "three replicas are in sync", function()
+function redis.wait_in_sync(c, replicas)
+	return harness.eventually(30000, "the replicas are in sync", function()
 		local list = datanodes.get(c, "/v1/topics/kv/assignments?consistency=strong").assignments
 		for _, a in ipairs(list) do
-			assert(#a.replicas == 3 and a.owner_id ~= "")
+			assert(#a.replicas == (replicas or 3) and a.owner_id ~= "")
 			for _, replica in ipairs(a.replicas) do assert(replica.in_sync, replica.id) end
 		end
 		return list

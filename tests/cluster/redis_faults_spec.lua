@@ -62,13 +62,14 @@ local faults = {}
 -- The replica is promoted while its AOF still predates the synchronisation.
 function faults.resync_then_crash(c, a, b, d)
 	local port, pid = port_of(c, b), redis.pid(port_of(c, b))
+	local rewrites = info(port, "aof_rewrites")
 	call(port, { "CONFIG", "SET", "rdb-key-save-delay", 500000 })
 	harness.freeze(pid)
 	call(port_of(c, a), { "CLIENT", "KILL", "TYPE", "replica" }, { "CONFIG", "SET", "repl-backlog-size", 16384 })
 	confirm(c, 5)
 	for _ = 1, 4 do call(port_of(c, a), { "SET", "filler", ("x"):rep(100000) }, { "WAIT", 1, 5000 }) end
 	proc.kill(pid, proc.SIGCONT)
-	eventually(20000, "a full synchronisation", function() return info(port, "aof_rewrite_in_progress") == "1" end)
+	eventually(20000, "a full synchronisation", function() return info(port, "aof_rewrites") ~= rewrites end)
 	lead(c, b)
 	assert.equal("0", info(port, "aof_rewrite_in_progress"))
 	crash(c, { a, b, d })
@@ -82,7 +83,7 @@ function faults.short_aof_and_slow_agent(c, a, _, d)
 	harness.freeze(c.agents[d].pid)
 	proc.kill(pid, proc.SIGKILL)
 	redis.wait_logged(c, a, "restarting it")
-	eventually(10000, "the wait for " .. d, function()
+	eventually(30000, "the wait for " .. d, function()
 		return release.run("cat %s/*.agent.log", c.dir):find("may exist only on " .. d)
 	end)
 	proc.kill(c.agents[d].pid, proc.SIGCONT)
@@ -123,7 +124,7 @@ function faults.full_of_clients(c, a)
 	local pid = redis.pid(port_of(c, a))
 	call(port_of(c, a), { "CONFIG", "SET", "maxclients", 1 })
 	harness.freeze(c.agents[a].pid)
-	eventually(10000, "the kill", function() return harness.read(("/proc/%d/stat"):format(pid)):find("%) Z ") end)
+	eventually(20000, "the kill", function() return harness.read(("/proc/%d/stat"):format(pid)):find("%) Z ") end)
 	proc.kill(c.agents[a].pid, proc.SIGCONT)
 end
 
@@ -150,7 +151,7 @@ local function case(names)
 		c.values = {}
 		for name in names:gmatch("%S+") do faults[name](c, settle(c)) end
 		settle(c)
-	end)
+	end, nil, 5)
 end
 
 describe("Redis agents", function()

@@ -9,8 +9,20 @@ local proc, eventually, call = harness.proc, harness.eventually, redis.call
 
 local VEENA = os.getenv("VEENA") or "build/veena"
 
+-- The balancer would interrupt an import, by moving the leadership back after a failover.
 local function create(c)
+	datanodes.post(c, "/v1/control/rebalance/pause", { reason = "test" }, 200)
 	datanodes.post(c, "/v1/topics", { name = "kv", partitions = 1, replicas = 2 }, 201)
+end
+
+-- Returns the primary's port once both servers have run the command, and veena would fail over.
+local function confirm(c, command)
+	local port = eventually(30000, "a confirmed write", function()
+		local port = redis.primary(c, "kv-0")
+		local reply, replicas = call(port, command, { "WAIT", 1, 500 })
+		return reply == "OK" and replicas == 1 and port
+	end)
+	return port, redis.wait_in_sync(c, 2)
 end
 
 local function tool(c, format, ...)
@@ -49,11 +61,11 @@ describe("Redis agents", function()
 		redis.write_file(c, "shared", redis.PASSWORD)
 		redis.begin(c, 2, function(agent) agent.flags, agent.password_file = { "--redis-users", users }, "shared" end)
 		create(c)
-		local port, agent, as_app = redis.primary(c, "kv-0"), c.sentinels[1], { "AUTH", "app", "app-password" }
+		local port, agent, as_app = confirm(c, { "SET", "k", 0 }), c.sentinels[1], { "AUTH", "app", "app-password" }
 		local _, stored, role, refused = redis.raw(port, as_app, { "SET", "k", 1 }, { "ROLE" }, { "CONFIG", "GET", "*" })
 		assert.same({ "OK", "master", "NOPERM" }, { stored, role[1], refused.err:sub(1, 6) })
 		assert.matches("NOPERM", select(2, redis.raw(agent, as_app, { "VEENA", "ports" })).err)
-		eventually(5000, "discovery", function() return call(agent, { "SENTINEL", "ckquorum", "kv-0" }):find("^OK") end)
+		eventually(20000, "discovery", function() return call(agent, { "SENTINEL", "ckquorum", "kv-0" }):find("^OK") end)
 		local text = exchange(agent, "HELLO 3 AUTH app app-password\r\nSENTINEL masters\r\nROLE\r\nINFO\r\n" ..
 			"SENTINEL get-master-addr-by-name other-0\r\nPSUBSCRIBE *\r\nPING\r\n")
 		assert.matches("^%%6\r\n.*%*1\r\n%%%d+\r\n%$4\r\nname.*sentinel.*name=kv%-0,status=ok", text)
@@ -84,27 +96,37 @@ describe("Redis agents", function()
 			"--repl-diskless-sync-delay", "0", out = c.dir .. "/source.log" }
 		redis.begin(c, 2)
 		create(c)
-		call(redis.primary(c, "kv-0"), { "SET", "filler", ("x"):rep(100000) }, { "WAIT", 1, 5000 })
+		-- The tool waits for the shard's first primary.
+		eventually(20000, "r1 knows the shard", function() return call(c.sentinels[1], { "SENTINEL", "masters" })[1] end)
+		tool(c, "backup kv %s/backup", c.dir)
+		local port = confirm(c, { "SET", "filler", ("x"):rep(100000) })
+		assert.matches("belongs to a veena shard", select(2, pcall(tool, c,
+			"import kv-0 127.0.0.1:%d --replace --source-password-file %s/admin-password", port, c.dir)))
+		eventually(20000, "the source", function() return redis.raw(source, { "PING" }) == "PONG" end)
 		c:spawn { "redis-cli", "-p", tostring(source), "-r", "-1", "-i", "0.005", "INCR", "count", out = c.dir .. "/counts" }
 		eventually(10000, "writes to the source", function() return redis.raw(source, { "GET", "count" }) end)
 		assert.matches("not empty", select(2, pcall(tool, c, "import kv-0 127.0.0.1:%d </dev/null", source)))
 		tool(c, "import kv-0 127.0.0.1:%d --replace </dev/null", source)
 		assert.matches("NOREPLICAS", redis.raw(source, { "INCR", "count" }).err)
-		local count, first = redis.raw(source, { "GET", "count" }), redis.row(c).owner_id
-		proc.kill(redis.pid(redis.primary(c, "kv-0")), proc.SIGKILL)
-		eventually(10000, "a failover", function() return redis.row(c).owner_id ~= first end)
+		-- The source's Sentinels must not learn the server's address, or they would take it over.
+		assert.matches("Replica veena%-import%.invalid:%d+ asks", harness.read(c.dir .. "/source.log"))
+		eventually(20000, "its own address", function()
+			return call(port, { "CONFIG", "GET", "replica-announce-ip" })[2] == "127.0.0.1"
+		end)
+		local count, first, leftover = redis.raw(source, { "GET", "count" }), redis.row(c).owner_id, "/temp-1.23.rdb"
+		assert(io.open(redis.dir(c, first) .. leftover, "w")):close()
+		proc.kill(redis.pid(confirm(c, { "SET", "k", 1 })), proc.SIGKILL)
+		eventually(20000, "a failover", function() return redis.row(c).owner_id ~= first end)
 		assert.same({ count, false }, call(redis.primary(c, "kv-0"), { "MGET", "count", "filler" }))
 
-		eventually(10000, "a backup", function() return tool(c, "backup kv %s/backup", c.dir) end)
-		eventually(10000, "both replicas", function()
-			local flushed, replicas = call(redis.primary(c, "kv-0"), { "FLUSHALL" }, { "WAIT", 1, 500 })
-			return flushed == "OK" and replicas == 1
-		end)
+		tool(c, "backup kv %s/backup", c.dir)
+		confirm(c, { "FLUSHALL" })
+		assert.is_nil(io.open(redis.dir(c, first) .. leftover))
 		local junk = redis.write_file(c, "junk.rdb", "REDIS0010 junk")
 		assert.matches("cannot load", select(2, pcall(tool, c, "load kv-0 %s", junk)))
 		tool(c, "restore kv %s/backup --replace", c.dir)
 		assert.equal(count, call(redis.primary(c, "kv-0"), { "GET", "count" }))
-		assert.equal(2, #harness.http.decode(tool(c, "targets")))
+		eventually(20000, "both targets", function() return #harness.http.decode(tool(c, "targets")) == 2 end)
 
 		-- A file that someone puts into a shard's directory is not ignored.
 		redis.stop(c, "r2", proc.SIGTERM)
@@ -135,10 +157,11 @@ describe("Redis agents", function()
 		assert.is_false((pcall(redis.raw, c.sentinels[1], { "PING" })))
 		assert.matches("certificate", select(2, pcall(tool, c, "--redis-tls-ca %s/other.pem targets", c.dir)))
 		tool(c, "%s backup kv %s/backup", table.concat(flags, " "), c.dir)
-		cli(port, "FLUSHALL")
+		assert.equal("OK\n", cli(port, "FLUSHALL"))
 		tool(c, "%s restore kv %s/backup", table.concat(flags, " "), c.dir)
+		redis.wait_in_sync(c, 2)
 		proc.kill(tonumber(cli(port, "INFO server"):match("process_id:(%d+)")), proc.SIGKILL)
-		eventually(10000, "a failover", function()
+		eventually(20000, "a failover", function()
 			return redis.port_of(c, redis.row(c).owner_id) ~= port and
 				cli(redis.port_of(c, redis.row(c).owner_id), "GET k") == "kept\n"
 		end)

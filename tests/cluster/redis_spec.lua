@@ -11,7 +11,7 @@ local SHARDS = harness.scaled(1, 4)
 local row, port_of = redis.row, redis.port_of
 
 local function case(name, fn)
-	redis.case(name, fn, 3)
+	redis.case(name, fn, 3, 2)
 end
 
 local function verify(c)
@@ -38,8 +38,15 @@ local function wait_replaced(c, id)
 	end)
 end
 
+-- After an early handover, the old primary accepts writes until its lease ends, but can confirm none.
 local function assert_fenced(port)
-	assert.is_string(eventually(10000, "a reply", function() return call(port, { "SET", "stale", 1 }) end).err)
+	local confirmations = 0
+	eventually(20000, "the fence", function()
+		local stored, replicas = call(port, { "SET", "stale", 1 }, { "WAIT", 1, 20 })
+		confirmations = confirmations + (stored == "OK" and math.tointeger(replicas) or 0)
+		return stored.err
+	end)
+	assert.equal(0, confirmations)
 end
 
 local faults = {}
@@ -103,7 +110,8 @@ function faults.elect_laggard(c, id, port)
 	local a = row(c)
 	local laggard = a.replicas[2].id
 	call(port_of(c, laggard), { "CONFIG", "SET", "masterauth", "wrong" }, { "CLIENT", "KILL", "TYPE", "master" })
-	assert.same({ "OK", 1 }, { call(port, { "SET", "late", "kept" }, { "WAIT", 1, 5000 }) })
+	local stored, replicas = call(port, { "SET", "late", "kept" }, { "WAIT", 1, 5000 })
+	assert.same({ "OK", true }, { stored, replicas >= 1 }) -- The laggard's agent restores its password within seconds.
 	local pid = redis.pid(port)
 	harness.freeze(pid)
 	datanodes.post(c, "/v1/topics/kv/partitions/0/leader",
@@ -207,12 +215,12 @@ describe("Redis agents", function()
 				redis.start(c, id)
 				inject(c, "kill_redis")
 			end
-		end)
+		end, nil, 2)
 	elseif harness.scaled(false, true) then
 		pending("upgrade from the previous release: " .. release.missing)
 	end
 
-	case("require the password, and move and delete a shard without replicas", function(c)
+	redis.case("require the password, and move and delete a shard without replicas", function(c)
 		redis.begin(c, 2)
 		datanodes.post(c, "/v1/topics", { name = "kv", partitions = 1, replicas = 1 }, 201)
 		local port, agent, a = redis.primary(c, "kv-0"), c.sentinels[1], row(c)
@@ -243,5 +251,5 @@ describe("Redis agents", function()
 			return harness.read(events):find(("kv-0 127.0.0.1 %d 127.0.0.1 %d"):format(port, moved), 1, true)
 		end)
 		eventually(15000, "the deletion", function() return not pcall(port_of, c, a.owner_id) end)
-	end)
+	end, 3)
 end)

@@ -19,7 +19,7 @@ local function write_config(dir, port, text)
 	return dir .. "/conf"
 end
 
--- Each side returns the hosts as { pids, primaries }.
+-- Each side returns the hosts as { number, pids, primaries }.
 local sides = {}
 
 function sides.veena(c, shards)
@@ -31,7 +31,8 @@ function sides.veena(c, shards)
 	return function()
 		local hosts = {}
 		for _, a in ipairs(redis.wait_in_sync(c)) do
-			hosts[a.owner_id] = hosts[a.owner_id] or { pids = { c.agents[a.owner_id].pid }, primaries = {} }
+			hosts[a.owner_id] = hosts[a.owner_id] or
+				{ number = tonumber(a.owner_id:sub(2)), pids = { c.agents[a.owner_id].pid }, primaries = {} }
 			table.insert(hosts[a.owner_id].primaries, "kv-" .. a.partition)
 		end
 		return hosts
@@ -40,7 +41,7 @@ end
 
 function sides.sentinel(c, shards)
 	local ports, hosts, monitors = proc.free_ports(3 * shards + 3), {}, {}
-	for h = 1, 3 do hosts[h] = { pids = {}, primaries = {} } end
+	for h = 1, 3 do hosts[h] = { number = h, pids = {}, primaries = {} } end
 	for shard = 0, shards - 1 do
 		local name, primary = "kv-" .. shard, ports[3 * shard + 1]
 		for r = 1, 3 do
@@ -116,6 +117,8 @@ local function round(c, side, shards, fault, result)
 			end
 		end))
 	end
+	-- A frozen agent or Sentinel would delay the count of each shard until a timeout.
+	table.remove(c.sentinels, victim.number)
 	for shard = 0, shards - 1 do
 		local lost, total = redis.count_lost(c, "kv-" .. shard)
 		result.lost, result.total = result.lost + lost, result.total + total

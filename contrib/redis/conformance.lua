@@ -72,7 +72,7 @@ end
 
 -- A file size limit of 0 makes every write fail, and needs no root.
 local function fill_disk(b)
-  local agent = b.process or error("the agent is down", 0)
+  local agent = b.session and b.process or error("the agent is down, or would refuse to start", 0)
   limit_file_size(agent, 0)
   kit.sleep(math.random() * FULL_DISK_S)
   limit_file_size(agent, "unlimited")

@@ -15,6 +15,9 @@
 #define PATIENT_ATTEMPTS 40 /* after these, the initial state of a slow watch ends with `compacted` */
 #define SPARSE_MIN_BYTES (32u << 20)
 #define SPARSE_WAIT_MS 300000 /* pages that are reused sooner are not worth returning */
+#define IDLE_MIN_BYTES (4u << 20)
+#define IDLE_MIN_ENTRIES 3000        /* five minutes of a large fleet's heartbeats */
+#define IDLE_ENTRY_BYTES (16u << 10) /* what compaction saves per heartbeat entry, at least */
 #define LOW_RETRY_MS 60000
 #define LOW_RETRY_MIN_MS 1000
 
@@ -121,6 +124,17 @@ static uint64_t unused_bytes(const struct store_space *space)
 	return space->file_bytes > space->used_bytes ? space->file_bytes - space->used_bytes : 0;
 }
 
+/* LMDB reuses its oldest free pages first. Heartbeats therefore dirty every free page, and the kernel writes them all
+ * back twice a minute. Once that has cost about as much as a compaction, an idle server compacts. */
+static bool heartbeats_waste_writes(const struct node *n, const struct store_space *space)
+{
+	const raft_index begun = n->compaction.begun_index, written = n->sync.last_write;
+	const uint64_t for_size = space->used_bytes / IDLE_ENTRY_BYTES;
+	const uint64_t entries = for_size > IDLE_MIN_ENTRIES ? for_size : IDLE_MIN_ENTRIES;
+	return unused_bytes(space) >= IDLE_MIN_BYTES && n->heartbeats.entries >= entries &&
+	       n->applied_told >= (written > begun ? written : begun) + entries;
+}
+
 static bool is_due(struct node *n, const struct store_space *space)
 {
 	struct node_compaction *c = &n->compaction;
@@ -147,10 +161,11 @@ static void begin_if_due(struct node *n)
 		node_replies_answer(&c->waiting, ERR_NOTFOUND, 0, 0);
 		return;
 	}
-	if (!is_requested && !is_due(n, &space))
+	const bool is_wasteful = heartbeats_waste_writes(n, &space);
+	if (!is_requested && !is_wasteful && !is_due(n, &space))
 		return;
 	c->trims = is_requested || n->room.shown.low;
-	c->rewrites = is_requested || unused_bytes(&space) > space.used_bytes / 4;
+	c->rewrites = is_requested || is_wasteful || unused_bytes(&space) > space.used_bytes / 4;
 	c->before = space;
 	c->begun_index = n->applied_told;
 	c->begun_ms = n->now;

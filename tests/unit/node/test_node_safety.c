@@ -285,22 +285,56 @@ static void test_F23_follower_with_a_full_disk_waits(void **state)
 	expect_equal_states(w);
 }
 
-static void test_mostly_unused_database_is_compacted(void **state)
+static void add_free_pages(struct world *w, size_t bytes)
 {
 	static char zeros[33 * MIB];
-	struct world *w = *state;
 	struct store_txn *t;
+	assert_int_equal(store_begin_write(fsm_store(w->nodes[0].node->fsm), &t, NULL), 0);
+	assert_int_equal(store_put(t, STORE_X_META, STR_LIT("large"), (struct str){ zeros, bytes }), 0);
+	assert_int_equal(store_del(t, STORE_X_META, STR_LIT("large")), 0);
+	assert_int_equal(store_commit(t, NULL), 0);
+}
+
+static void send_heartbeats(struct world *w, int count)
+{
+	for (int i = 0; i < count; i++) {
+		struct entry_builder b = { 0 };
+		struct slab *entry;
+		entry_builder_add(&b, CMD_MEMBER_HEARTBEAT, &(struct cmd_member_at){ STR_LIT("n1"), i + 1 });
+		assert_int_equal(
+		    entry_builder_finish(&b, &(struct entry_header){ .actor = STR_LIT("t") }, &entry, NULL), 0);
+		entry_builder_fini(&b);
+		world_propose_entry(w, 0, entry, 0, 0, CMD_MEMBER_HEARTBEAT);
+		(void)world_wait(w, 0);
+	}
+}
+
+static void test_idle_database_loses_its_free_pages(void **state)
+{
+	struct world *w = *state;
+	world_start_leader(w);
+	add_free_pages(w, 5 * MIB);
+	send_heartbeats(w, 500);
+	world_create(w, 0, "a"); /* A write starts the count again. */
+	send_heartbeats(w, 2700);
+	world_run(w, 1000);
+	assert_true(snap_size(snap_path(w, 0, "fsm.mdb")) > (off_t)(5 * MIB));
+	send_heartbeats(w, 300);
+	world_until(w, world_logged("compaction.done"));
+	assert_true(snap_size(snap_path(w, 0, "fsm.mdb")) < (off_t)MIB);
+	assert_true(world_has_topic(w, 0, "a"));
+}
+
+static void test_mostly_unused_database_is_compacted(void **state)
+{
+	struct world *w = *state;
 	world_start_leader(w);
 	world_create(w, 0, "a");
 	snap_take(w, 0);
-	struct store *s = fsm_store(w->nodes[0].node->fsm);
-	assert_int_equal(store_begin_write(s, &t, NULL), 0);
-	assert_int_equal(store_put(t, STORE_X_META, STR_LIT("large"), (struct str){ zeros, sizeof(zeros) }), 0);
-	assert_int_equal(store_del(t, STORE_X_META, STR_LIT("large")), 0);
-	assert_int_equal(store_commit(t, NULL), 0);
+	add_free_pages(w, 33 * MIB);
 	world_create(w, 0, "b");
 	world_run(w, 290000);
-	assert_true(snap_size(snap_path(w, 0, "fsm.mdb")) > (off_t)sizeof(zeros));
+	assert_true(snap_size(snap_path(w, 0, "fsm.mdb")) > (off_t)(33 * MIB));
 	world_until(w, world_status(w, 0).snapshots.taken == 2);
 	world_run(w, 1000);
 	assert_true(snap_size(snap_path(w, 0, "fsm.mdb")) < (off_t)MIB);
@@ -312,6 +346,7 @@ int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test_setup_teardown(test_mostly_unused_database_is_compacted, setup_one, world_teardown),
+		cmocka_unit_test_setup_teardown(test_idle_database_loses_its_free_pages, setup_one, world_teardown),
 		cmocka_unit_test_setup_teardown(test_F16_flipped_bit_is_found, setup_one, world_teardown),
 		cmocka_unit_test_setup_teardown(test_F16_damaged_copy_is_no_snapshot, setup_one, world_teardown),
 		cmocka_unit_test_setup_teardown(test_undecodable_entry_is_consumed, setup_three, world_teardown),

@@ -269,7 +269,7 @@ static int review_partition(struct apply *a, const struct inventory_row *row)
 		return rc == ERR_NOTFOUND ? 0 : rc;
 	now = before;
 	rc = recovery_review(a, &now, NULL);
-	if (rc || (now.set.count == before.set.count && now.target.len == before.target.len))
+	if (rc || (replicas_equal(&now.set, &before.set) && now.target.len == before.target.len))
 		return rc;
 	return place_store(a, &before, &now);
 }

@@ -48,6 +48,24 @@ static int exclude(struct apply *a, struct place *p, struct str member)
 	return broker_note_revoked(a, member);
 }
 
+static bool has_log_of(const struct review *r, struct str member, const struct inventory_row *owner)
+{
+	for (size_t i = 0; i < r->count; i++)
+		if (str_eq(r->rows[i].member, member))
+			return fsm_log_end_cmp(r->rows[i].log.end, owner->log.end) >= 0;
+	return false;
+}
+
+/* Placement takes a partition for empty, and starts all its replicas in sync. If the leader brings records, a follower
+ * must copy them before it may lead. A resumption has already compared the logs. */
+static int adopt_owners_log(struct apply *a, const struct review *r, struct place *p, struct inventory_row *owner)
+{
+	for (size_t i = 0; i < p->set.count && !r->held && inventory_is_at_risk(owner); i++)
+		if (!has_log_of(r, p->set.items[i].id, owner))
+			replicas_set_in_sync(&p->set.items[i], false);
+	return account(a, owner);
+}
+
 static int load_review(struct apply *a, const struct place *p, struct review *out)
 {
 	struct fsm_recovery hold;
@@ -73,7 +91,7 @@ int recovery_review(struct apply *a, struct place *p, const struct held_partitio
 	rc = member_row_load(a, p->owner, &owner);
 	for (size_t i = 0; rc == 0 && i < r.count; i++)
 		if (str_eq(r.rows[i].member, p->owner) && str_eq(r.rows[i].session, owner.session))
-			rc = account(a, &r.rows[i]);
+			rc = adopt_owners_log(a, &r, p, &r.rows[i]);
 	for (size_t i = 0; rc == 0 && i < r.count; i++) {
 		struct inventory_row *row = &r.rows[i];
 		if (!inventory_is_at_risk(row))

@@ -485,6 +485,35 @@ static void test_a_follower_with_a_log_at_risk_is_dropped(void **state)
 	rig_check(r);
 }
 
+static void place_over_a_log(struct rig *r, bool reports_first)
+{
+	const struct str ids[] = { S("b1"), S("b2") };
+	start_sessions(r);
+	assert_int_equal(do_create(r, "t", ID, 1), 0);
+	assert_int_equal(set_replicas(r, 2), 0);
+	restore(r);
+	start_sessions(r);
+	resolve(r, "agrees");
+	if (reports_first)
+		report(r, "b1", 0, 2);
+	assert_int_equal(rig_do(r, CMD_REPLICAS_PLACE, &(struct cmd_replicas_place){ S("t"), S(ID), 0, { ids, 2 } }),
+	                 0);
+	if (!reports_first)
+		report(r, "b1", 0, 2);
+	assert_string_equal(assignment(r, "t", 0), "b1: b1* b2");
+	rig_check(r);
+}
+
+static void test_a_placement_over_a_log_has_no_follower_in_sync(void **state)
+{
+	place_over_a_log(*state, true);
+}
+
+static void test_a_log_that_is_reported_after_the_placement_demotes_followers(void **state)
+{
+	place_over_a_log(*state, false);
+}
+
 static void test_a_report_after_the_plan_is_protected(void **state)
 {
 	struct rig *r = *state;
@@ -759,6 +788,8 @@ int main(void)
 		CASE(test_a_log_at_risk_is_neither_overwritten_nor_removed),
 		CASE(test_a_log_stays_at_risk_when_its_report_is_not_repeated),
 		CASE(test_a_follower_with_a_log_at_risk_is_dropped),
+		CASE(test_a_placement_over_a_log_has_no_follower_in_sync),
+		CASE(test_a_log_that_is_reported_after_the_placement_demotes_followers),
 		CASE(test_a_report_after_the_plan_is_protected),
 		CASE(test_a_restart_in_the_hold_keeps_a_follower),
 		CASE(test_a_first_report_cannot_be_from_this_cluster),

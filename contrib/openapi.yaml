@@ -3720,6 +3720,11 @@ components:
       additionalProperties: false
       properties:
         complete: { type: boolean }
+        index:
+          type: integer
+          description: "The index that the watch had reached when the broker began to collect"
+          format: int64
+          minimum: 0
         partitions: { type: array, items: { $ref: "#/components/schemas/inventory_item" }, maxItems: 1000 }
     inventory_item:
       type: object
@@ -3954,6 +3959,8 @@ components:
       additionalProperties: false
       properties:
         broker: { type: string, description: "Why the whole broker cannot serve" }
+        more: { type: boolean, description: "Another page follows" }
+        page: { type: integer, description: "Counts the requests of one list, from 0", format: int64, minimum: 0 }
         replicas: { type: array, items: { $ref: "#/components/schemas/replica_fault" }, maxItems: 1000 }
         sequence: { type: integer, description: "Rises with each report of a session", format: int64, minimum: 1 }
       required: [sequence]

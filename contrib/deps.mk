@@ -20,6 +20,8 @@ PACK_DEBS := build-essential
 TRIAL_DEBS := debootstrap systemd-container iproute2
 # The systems that `make bench-peers` compares with.
 PEER_DEBS := lua-socket lua-dkjson etcd-server redis-server nginx-light nghttp2-client
+# `make bench-controllers`
+CONTROLLER_DEBS := lua-socket lua-dkjson openjdk-17-jdk-headless maven
 # Half a gigabyte of Go, only for `make interop`.
 INTEROP_DEBS := golang-go golang-github-coreos-bbolt-dev golang-golang-x-crypto-dev etcd-server curl
 

@@ -45,3 +45,22 @@ bench-agent: all $(OLD_VEENAD) $(B)/release/lib/proc.so ## Benchmark a large age
 bench-failures: all $(B)/release/lib/proc.so ## Benchmark the detection of crashed and broken leaders (PART='crash fault calm' ROUNDS=3)
 	$(call install_debs,$(TEST_DEBS) $(REDIS_DEBS))
 	@$(call LUA_PATHS,release) VEENAD=$(B)/veenad VEENA=$(B)/veena $(LUA) tests/bench/failures.lua
+
+# Each peer gets its libraries, at the versions of its pom.xml, and its driver in one directory.
+PEERS_DIR := $(B)/controllers
+.PRECIOUS: $(PEERS_DIR)/%/fetched
+$(PEERS_DIR)/%/fetched: tests/bench/controllers/%/pom.xml | deps-controllers
+	$(Q)rm -rf $(@D) && mkdir -p $(@D) && cp $< $(@D)
+	$(Q)cd $(@D) && mvn -q -B org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy-dependencies -DoutputDirectory=.
+	$(Q)touch $@
+$(PEERS_DIR)/%/Commands.class: $(PEERS_DIR)/%/fetched $(wildcard tests/bench/controllers/*.java tests/bench/controllers/*/*.java)
+	$(say) "JAVAC $*"
+	$(Q)javac -Xlint:all -Werror -proc:none -cp '$(@D)/*' -d $(@D) tests/bench/controllers/*.java tests/bench/controllers/$*/*.java
+
+.PHONY: bench-controllers deps-controllers
+deps-controllers:
+	$(call install_debs,$(BUILD_DEBS) $(CONTROLLER_DEBS))
+bench-controllers: deps-controllers all example-broker $(BENCH_VEENAD) $(B)/release/lib/proc.so \
+		$(PEERS_DIR)/kafka/Commands.class $(PEERS_DIR)/helix/Commands.class ## Benchmark against Kafka and Helix (PART='crash kafka helix balance' ROUNDS=3)
+	@$(call LUA_PATHS,release) BENCH=$(B)/release/bench PEERS=$(PEERS_DIR) VEENAD=$(BENCH_VEENAD) VEENA=$(B)/veena \
+		$(LUA) tests/bench/controllers.lua

@@ -5,7 +5,7 @@ local kit = require "veena.conformance.kit"
 local runner = require "veena.conformance.runner"
 local uv = require "luv"
 
-local BROKERS, PARTITIONS, FAILOVER_S = 6, 6, 10
+local BROKERS, PARTITIONS, FAILOVER_S = tonumber(os.getenv("BROKERS") or "") or 6, 6, 10
 local ROUNDS = tonumber(os.getenv("ROUNDS") or "") or 10
 local PAUSE_MS = 10 -- between a producer's writes
 local BIN = uv.exepath():match("^.*/")
@@ -91,6 +91,7 @@ local function measure(w)
 		w:sleep(2)
 	end
 	table.sort(pauses)
+	print(("pauses:" .. (" %.3f"):rep(ROUNDS)):format(table.unpack(pauses)))
 	local median, worst = pauses[(ROUNDS + 1) // 2], pauses[ROUNDS]
 	print(("kill -9 of a leader, %d times: median pause %.2f s, longest %.2f s (%.3f and %.3f of failover_after_s)")
 		:format(ROUNDS, median, worst, median / FAILOVER_S, worst / FAILOVER_S))

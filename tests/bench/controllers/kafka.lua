@@ -1,0 +1,107 @@
+-- Three KRaft controllers, with simulated or real brokers. They keep their defaults but for what is set here.
+
+local harness = require "cluster.harness"
+local jvm = require "bench.controllers.jvm"
+local tasks = require "bench.tasks"
+
+local CLUSTER_ID, FIRST_CONTROLLER = "dmVlbmEtYmVuY2htYXJrcw", 9000
+-- The options of Kafka's start scripts, without a minimum heap and with a full collection on request.
+local OPTIONS = "-Xmx1G -XX:+UseG1GC -XX:MaxGCPauseMillis=20 -XX:InitiatingHeapOccupancyPercent=35 "
+	.. "-XX:MaxInlineLevel=15 -Dlog4j2.level=INFO "
+local COMMON = [[
+controller.listener.names=CONTROLLER
+listener.security.protocol.map=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT
+min.insync.replicas=2
+]]
+
+local kafka = { detection = "because its session has timed out", warm_up_partitions = 10000, warm_ups = 3 }
+kafka.__index = kafka
+
+local function new_server(c, id, port, settings)
+	local path = jvm.write(("%s/kafka-%d.properties"):format(c.dir, id),
+		("%snode.id=%d\nlog.dirs=%s/kafka-%d\n%s"):format(COMMON, id, c.dir, id, settings))
+	local server = jvm.new(c, "kafka", port, OPTIONS .. "kafka.Kafka " .. path)
+	server.format = jvm.new(c, "kafka", port,
+		("-XX:TieredStopAtLevel=1 kafka.tools.StorageTool format -t %s -c %s"):format(CLUSTER_ID, path)):start()
+	return server
+end
+
+local function start_all(servers)
+	for _, server in ipairs(servers) do
+		assert(server.format:wait() == 0, "formatting failed; the log is " .. server.log_path)
+		server:start()
+	end
+	for _, server in ipairs(servers) do server:await_port() end
+	return servers
+end
+
+-- Returns the controllers, and the setting that names them.
+local function start_controllers(c, ports, settings)
+	local voters, servers = {}, {}
+	for i = 1, 3 do voters[i] = ("%d@127.0.0.1:%d"):format(FIRST_CONTROLLER + i - 1, ports[i]) end
+	local quorum = "controller.quorum.voters=" .. table.concat(voters, ",") .. "\n"
+	for i = 1, 3 do
+		servers[i] = new_server(c, FIRST_CONTROLLER + i - 1, ports[i],
+			("process.roles=controller\nlisteners=CONTROLLER://127.0.0.1:%d\n%s%s"):format(ports[i], quorum, settings))
+	end
+	return start_all(servers), quorum
+end
+
+function kafka.start(c, brokers, timeouts)
+	local ports = harness.proc.free_ports(4)
+	local servers = start_controllers(c, ports, not timeouts and "" or
+		("broker.session.timeout.ms=%d\ncontroller.quorum.fetch.timeout.ms=%d\n"):format(timeouts.broker_ms,
+			timeouts.controller_ms))
+	local fleet = jvm.new(c, "kafka", ports[4],
+		("KafkaFleet %d %s %s"):format(ports[4], CLUSTER_ID, table.concat(ports, " ", 1, 3))):start():await_port()
+	fleet:call("join", table.unpack(brokers.all))
+	return setmetatable({ servers = servers, fleet = fleet, brokers = brokers }, kafka)
+end
+
+function kafka:warm_up(topics, per_topic)
+	self:create(topics, per_topic, 3)
+	self:stop_broker(self.brokers.rack[1])
+	self.fleet:call("fence", table.unpack(self.brokers.rack, 2))
+	self.fleet:call("delete")
+	self.fleet:call("join", self.brokers.rack[1])
+end
+
+function kafka:create(topics, per_topic, replicas) self.fleet:call("create", topics, per_topic, replicas) end
+function kafka:leaderships(ids) return tonumber(self.fleet:call("leaderships", table.unpack(ids))) end
+function kafka:await_leaders(ids) self.fleet:call("await-leaders", table.unpack(ids)) end
+function kafka:silence_rack() self.fleet:call("silence", table.unpack(self.brokers.rack)) end
+function kafka:active() return self.servers[tonumber(self.fleet:call("active"))] end
+function kafka:probe() self:create(1, 1, 2) end
+function kafka.settle() tasks.sleep(2) end
+
+function kafka:stop_broker(id)
+	self.fleet:call("leave", id)
+	self:await_leaders { id }
+end
+
+-- Kills a leader among real brokers under load, `rounds` times. Returns the longest pause in writes of each round.
+function kafka.crash(c, count, partitions, rounds)
+	local ports, brokers, addresses, pauses = harness.proc.free_ports(4 + count), {}, {}, {}
+	local _, quorum = start_controllers(c, ports, "")
+	for id = 1, count do
+		addresses[id] = "127.0.0.1:" .. ports[4 + id]
+		brokers[id] = new_server(c, id, ports[4 + id],
+			("process.roles=broker\nlisteners=PLAINTEXT://%s\n%s"):format(addresses[id], quorum))
+	end
+	start_all(brokers)
+	local load = jvm.new(c, "kafka", ports[4], ("KafkaProducers %d %s"):format(ports[4], table.concat(addresses, ",")))
+	load:start():await_port():call("start", count, partitions)
+	for round = 1, rounds do
+		load:call("longest-pause", 200) -- warms up the JVMs, and resets the figure
+		local leader = brokers[tonumber(load:call("leader", round % partitions))]
+		leader:kill()
+		pauses[round] = tonumber(load:call("longest-pause", 3))
+		if round < rounds then
+			leader:start()
+			load:call("await-in-sync")
+		end
+	end
+	return pauses
+end
+
+return kafka

@@ -1,0 +1,79 @@
+import java.io.DataInputStream;
+import java.io.IOException;
+import java.net.InetAddress;
+import java.net.Socket;
+import java.nio.ByteBuffer;
+import org.apache.kafka.common.protocol.ApiKeys;
+import org.apache.kafka.common.protocol.ApiMessage;
+import org.apache.kafka.common.protocol.Errors;
+import org.apache.kafka.common.requests.AbstractResponse;
+import org.apache.kafka.common.requests.RequestHeader;
+import org.apache.kafka.common.requests.RequestUtils;
+
+/** The KRaft controllers, as a broker reaches them. */
+final class Quorum {
+    static final int FIRST_ID = 9000;
+    static final long RETRY_MS = 20;
+
+    final String clusterId;
+    final int[] ports;
+    /** An index into ports. MetadataObserver keeps it current. */
+    volatile int active;
+
+    Quorum(String clusterId, int[] ports) {
+        this.clusterId = clusterId;
+        this.ports = ports;
+    }
+
+    /** A blocking connection to the active controller, for one thread at a time. */
+    final class Connection implements AutoCloseable {
+        private Socket socket;
+
+        /** Returns null if the controller is unreachable. */
+        AbstractResponse send(ApiMessage request) throws IOException {
+            ApiKeys key = ApiKeys.forId(request.apiKey());
+            var header = new RequestHeader(key, key.latestVersion(false), "bench", 0);
+            ByteBuffer bytes = RequestUtils.serialize(header.data(), header.headerVersion(), request, header.apiVersion());
+            try {
+                if (socket == null || socket.getPort() != ports[active]) {
+                    close();
+                    socket = new Socket(InetAddress.getLoopbackAddress(), ports[active]);
+                    socket.setTcpNoDelay(true);
+                }
+                int size = bytes.remaining();
+                socket.getOutputStream().write(ByteBuffer.allocate(4 + size).putInt(size).put(bytes).array());
+                var input = new DataInputStream(socket.getInputStream());
+                byte[] response = new byte[input.readInt()];
+                input.readFully(response);
+                return AbstractResponse.parseResponse(ByteBuffer.wrap(response), header);
+            } catch (IOException e) {
+                close();
+                return null;
+            }
+        }
+
+        /** Repeats the request until an active controller has executed it. */
+        ApiMessage call(ApiMessage request) throws IOException, InterruptedException {
+            while (true) {
+                AbstractResponse response = send(request);
+                Errors error = response == null ? Errors.NOT_CONTROLLER : response.errorCounts().keySet().stream()
+                    .filter(e -> e != Errors.NONE).findAny().orElse(Errors.NONE);
+                switch (error) {
+                    case NONE, TOPIC_ALREADY_EXISTS -> {
+                        return response.data();
+                    }
+                    case NOT_CONTROLLER, REQUEST_TIMED_OUT, DUPLICATE_BROKER_REGISTRATION -> Thread.sleep(RETRY_MS);
+                    default -> throw new IOException("unexpected response: " + response);
+                }
+            }
+        }
+
+        @Override
+        public void close() throws IOException {
+            if (socket != null) {
+                socket.close();
+                socket = null;
+            }
+        }
+    }
+}

@@ -2048,11 +2048,26 @@ paths:
       operationId: topic_create
       summary: "Create a topic and place its partitions"
       description: "Permission: create. Any node forwards this request to the leader."
-      parameters: [{ $ref: "#/components/parameters/idempotency_key" }]
+      parameters:
+        - name: dry_run
+          in: query
+          description: "Validate the request and change nothing"
+          schema: { type: boolean }
+        - { $ref: "#/components/parameters/idempotency_key" }
       requestBody:
         content: { application/json: { schema: { $ref: "#/components/schemas/topic_create" } } }
         required: true
       responses:
+        "200":
+          content: { application/json: { schema: { $ref: "#/components/schemas/dry_run" } } }
+          description: "The result of a dry run"
+          headers:
+            ETag: { $ref: "#/components/headers/ETag" }
+            Idempotency-Replayed: { $ref: "#/components/headers/Idempotency-Replayed" }
+            X-Veena-Applied: { $ref: "#/components/headers/X-Veena-Applied" }
+            X-Veena-Cluster: { $ref: "#/components/headers/X-Veena-Cluster" }
+            X-Veena-Index: { $ref: "#/components/headers/X-Veena-Index" }
+            X-Veena-Node: { $ref: "#/components/headers/X-Veena-Node" }
         "201":
           content: { application/json: { schema: { $ref: "#/components/schemas/topic" } } }
           description: Created
@@ -2141,6 +2156,10 @@ paths:
       parameters:
         - { name: topic, in: path, description: "Topic name", required: true, schema: { type: string } }
         - { name: id, in: query, description: "Fail unless the topic has this id", schema: { type: string } }
+        - name: dry_run
+          in: query
+          description: "Validate the request and change nothing"
+          schema: { type: boolean }
         - { $ref: "#/components/parameters/if_none_match" }
         - { $ref: "#/components/parameters/if_match" }
         - { $ref: "#/components/parameters/idempotency_key" }
@@ -2149,8 +2168,10 @@ paths:
         required: true
       responses:
         "200":
-          content: { application/json: { schema: { $ref: "#/components/schemas/topic" } } }
-          description: OK
+          content:
+            application/json:
+              schema: { anyOf: [{ $ref: "#/components/schemas/topic" }, { $ref: "#/components/schemas/dry_run" }] }
+          description: "OK, or the result of a dry run"
           headers:
             ETag: { $ref: "#/components/headers/ETag" }
             Idempotency-Replayed: { $ref: "#/components/headers/Idempotency-Replayed" }
@@ -3228,6 +3249,7 @@ components:
     assignment:
       type: object
       properties:
+        affected_partitions: { type: object, additionalProperties: { type: integer, format: int64, minimum: 0 } }
         fault:
           type: string
           enum: [down, server_down, unresponsive, failed, no_lease, starting, not_started, isolated]
@@ -3244,6 +3266,7 @@ components:
         topic: { type: string }
         topic_id: { type: string }
         version: { type: integer, format: int64, minimum: 0 }
+        warnings: { type: array, items: { type: string } }
       required: [topic, topic_id, partition, state, owner_id, version]
     assignment_event:
       type: object
@@ -3381,8 +3404,10 @@ components:
       properties:
         at: { type: integer, format: int64, minimum: 0 }
         copied_bytes: { type: integer, format: int64, minimum: 0 }
-        phase: { type: string, enum: [copying, frozen] }
+        copied_records: { type: integer, format: int64, minimum: 0 }
+        phase: { type: string, enum: [copying, frozen, handover] }
         total_bytes: { type: integer, format: int64, minimum: 0 }
+        total_records: { type: integer, format: int64, minimum: 0 }
       required: [phase, copied_bytes, total_bytes, at]
     database:
       type: object
@@ -3467,16 +3492,28 @@ components:
         free: { type: integer, format: int64, minimum: 0 }
         total: { type: integer, format: int64, minimum: 0 }
       required: [free, total]
+    drain:
+      type: object
+      properties:
+        bytes_left: { type: integer, format: int64, minimum: 0 }
+        bytes_total: { type: integer, format: int64, minimum: 0 }
+        replicas_left: { type: integer, format: int64, minimum: 0 }
+        replicas_total: { type: integer, format: int64, minimum: 0 }
+      required: [replicas_total, replicas_left]
     dry_run:
       type: object
       properties:
+        affected_partitions: { type: object, additionalProperties: { type: integer, format: int64, minimum: 0 } }
+        bytes: { type: integer, format: int64, minimum: 0 }
         dry_run: { type: boolean }
         inbound_moves: { type: integer, format: int64, minimum: 0 }
         intents: { type: array, items: { $ref: "#/components/schemas/planned" } }
         member: { type: string }
         owned_partitions: { type: integer, format: int64, minimum: 0 }
         reasons: { type: array, items: { $ref: "#/components/schemas/reason" } }
+        replicas: { type: integer, format: int64, minimum: 0 }
         voter: { type: boolean }
+        warnings: { type: array, items: { type: string } }
         would: { type: boolean }
         would_decommission: { type: boolean }
       required: [dry_run, would, intents, reasons]
@@ -3761,6 +3798,7 @@ components:
       type: object
       properties:
         name: { type: string }
+        affected_partitions: { type: object, additionalProperties: { type: integer, format: int64, minimum: 0 } }
         attach_epoch: { type: string }
         attach_offsets: { type: array, items: { type: integer, format: int64 } }
         children: { type: array, items: { type: string } }
@@ -3771,6 +3809,7 @@ components:
         max_acked_ahead_per_partition: { type: integer, format: int64 }
         max_in_flight_per_partition: { type: integer, format: int64 }
         min_in_sync: { type: integer, format: int64 }
+        min_in_sync_wanted: { type: integer, format: int64 }
         owner: { type: string }
         parent: { type: string }
         partition_counts: { $ref: "#/components/schemas/partition_counts" }
@@ -3897,10 +3936,12 @@ components:
       type: object
       properties:
         addr: { type: string }
+        avoided: { type: boolean }
         broker_status: { type: string, enum: [active, silent, stopped] }
         cordoned: { type: boolean }
         decommission_blocked: { type: array, items: { $ref: "#/components/schemas/reason" } }
         delayed: { type: boolean }
+        drain: { $ref: "#/components/schemas/drain" }
         draining: { type: boolean }
         failures: { type: integer, format: int64, minimum: 0 }
         fault:
@@ -3910,6 +3951,7 @@ components:
         features: { type: array, items: { type: string } }
         heartbeat_age_seconds: { type: integer, format: int64, minimum: 0 }
         id: { type: string }
+        inbound_moves: { type: integer, format: int64, minimum: 0 }
         kind: { type: string, enum: [server, broker] }
         labels: { type: object, additionalProperties: { type: string } }
         leader: { type: boolean }
@@ -4019,6 +4061,7 @@ components:
       type: object
       properties:
         addr: { type: string }
+        avoided: { type: boolean }
         broker_status: { type: string, enum: [active, silent, stopped] }
         cordoned: { type: boolean }
         delayed: { type: boolean }
@@ -4074,10 +4117,13 @@ components:
         blocked: { type: string }
         from: { type: string }
         from_status: { type: string }
+        idle_s: { type: integer, format: int64, minimum: 0 }
+        kind: { type: string, enum: [replace, add] }
         move_id: { type: integer, format: int64, minimum: 0 }
         partition: { type: integer, format: int64, minimum: 0 }
         pinned: { type: boolean }
         progress: { $ref: "#/components/schemas/copy_progress" }
+        source: { type: string }
         to: { type: string }
         to_status: { type: string }
         topic: { type: string }
@@ -4116,6 +4162,7 @@ components:
       additionalProperties: false
       properties:
         expected_target: { type: string }
+        from: { type: string }
         pin: { type: boolean }
         target: { type: string, maxLength: 63, pattern: "^[A-Za-z0-9._-]*$" }
         topic_id: { type: string, description: "Fail unless the topic has this id" }
@@ -4482,10 +4529,12 @@ components:
           nullable: true
           properties:
             addr: { type: string }
+            avoided: { type: boolean }
             broker_status: { type: string, enum: [active, silent, stopped] }
             cordoned: { type: boolean }
             decommission_blocked: { type: array, items: { $ref: "#/components/schemas/reason" } }
             delayed: { type: boolean }
+            drain: { $ref: "#/components/schemas/drain" }
             draining: { type: boolean }
             failures: { type: integer, format: int64, minimum: 0 }
             fault:
@@ -4495,6 +4544,7 @@ components:
             features: { type: array, items: { type: string } }
             heartbeat_age_seconds: { type: integer, format: int64, minimum: 0 }
             id: { type: string }
+            inbound_moves: { type: integer, format: int64, minimum: 0 }
             kind: { type: string, enum: [server, broker] }
             labels: { type: object, additionalProperties: { type: string } }
             leader: { type: boolean }
@@ -4904,6 +4954,7 @@ components:
         max_transfers: { type: integer, format: int64 }
         member_heartbeat_ms: { type: integer, format: int64 }
         min_voters: { type: integer, format: int64 }
+        move_stall_s: { type: integer, format: int64 }
         replica_lag: { type: integer, format: int64 }
         replica_stall_s: { type: integer, format: int64 }
     settings_patch:
@@ -4918,6 +4969,7 @@ components:
         max_transfers: { type: integer, format: int64, maximum: 1000, minimum: 1, nullable: true }
         member_heartbeat_ms: { type: integer, format: int64, maximum: 60000, minimum: 50, nullable: true }
         min_voters: { type: integer, format: int64, maximum: 64, minimum: 1, nullable: true }
+        move_stall_s: { type: integer, format: int64, maximum: 86400, minimum: 1, nullable: true }
         replica_lag: { type: integer, format: int64, maximum: 1000000000, minimum: 0, nullable: true }
         replica_stall_s: { type: integer, format: int64, maximum: 3600, minimum: 1, nullable: true }
     snapshot:
@@ -5059,6 +5111,7 @@ components:
       type: object
       properties:
         name: { type: string }
+        affected_partitions: { type: object, additionalProperties: { type: integer, format: int64, minimum: 0 } }
         attach_epoch: { type: string }
         attach_offsets: { type: array, items: { type: integer, format: int64 } }
         children: { type: array, items: { type: string } }
@@ -5069,6 +5122,7 @@ components:
         max_acked_ahead_per_partition: { type: integer, format: int64 }
         max_in_flight_per_partition: { type: integer, format: int64 }
         min_in_sync: { type: integer, format: int64 }
+        min_in_sync_wanted: { type: integer, format: int64 }
         owner: { type: string }
         parent: { type: string }
         partitions: { type: integer, format: int64 }
@@ -5202,6 +5256,7 @@ components:
       type: object
       properties:
         name: { type: string }
+        affected_partitions: { type: object, additionalProperties: { type: integer, format: int64, minimum: 0 } }
         attach_epoch: { type: string }
         attach_offsets: { type: array, items: { type: integer, format: int64 } }
         children: { type: array, items: { type: string } }
@@ -5212,6 +5267,7 @@ components:
         max_acked_ahead_per_partition: { type: integer, format: int64 }
         max_in_flight_per_partition: { type: integer, format: int64 }
         min_in_sync: { type: integer, format: int64 }
+        min_in_sync_wanted: { type: integer, format: int64 }
         owner: { type: string }
         parent: { type: string }
         partial: { type: boolean }
@@ -5358,6 +5414,7 @@ components:
       type: object
       properties:
         name: { type: string }
+        affected_partitions: { type: object, additionalProperties: { type: integer, format: int64, minimum: 0 } }
         attach_epoch: { type: string }
         attach_offsets: { type: array, items: { type: integer, format: int64 } }
         children: { type: array, items: { type: string } }
@@ -5368,6 +5425,7 @@ components:
         max_acked_ahead_per_partition: { type: integer, format: int64 }
         max_in_flight_per_partition: { type: integer, format: int64 }
         min_in_sync: { type: integer, format: int64 }
+        min_in_sync_wanted: { type: integer, format: int64 }
         owner: { type: string }
         parent: { type: string }
         partitions: { type: integer, format: int64 }

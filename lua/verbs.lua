@@ -57,6 +57,8 @@ local function confirm(call, question)
   end
 end
 
+verbs.confirm = confirm
+
 local function topic_path(name, ...)
   return table.concat({ "/v1/topics/" .. http.escape(name), ... }, "/")
 end
@@ -99,6 +101,7 @@ table.insert(CREATE_FIELDS, { name = "fanout-delay-ms", kind = "integer", help =
 local SCHEMA_OPTION = { name = "schema", kind = "text", help = "JSON Schema, @FILE, or - for standard input" }
 local LABELS_OPTION = { name = "labels", kind = "list", help = "K=V,K=V, or a JSON object; repeatable" }
 local CREATE_OPTIONS = { SCHEMA_OPTION, LABELS_OPTION, table.unpack(CREATE_FIELDS) }
+table.insert(CREATE_OPTIONS, changes.DRY_RUN)
 local ALTER_FIELDS = { table.unpack(TOPIC_FIELDS) }
 table.insert(ALTER_FIELDS, {
   name = "schema-base-version", kind = "integer", help = "Fail unless this is the latest schema version",
@@ -107,6 +110,7 @@ local ALTER_OPTIONS = {
   SCHEMA_OPTION, { name = "labels", kind = "list", help = "K=V sets, K removes; or a JSON object; repeatable" },
   table.unpack(ALTER_FIELDS),
 }
+table.insert(ALTER_OPTIONS, changes.DRY_RUN)
 
 -- The body of a create or a change.
 local function topic_body(call, record)
@@ -118,6 +122,19 @@ local function topic_body(call, record)
     return fanout.with_document(record, call.schema)
   end
   return record
+end
+
+local function write_topic(c, call, method, path, record, show)
+  local request = { method = method, path = path, body = topic_body(call, record) }
+  if record.min_in_sync or record.partitions and method == "PATCH" then
+    changes.confirm_outage(c, call, request, confirm)
+  end
+  local what = (method == "POST" and "creating topic " or "altering topic ") .. call.args[1]
+  changes.asker(changes.show_would)(c, call, method, path, request.body, what, show)
+end
+
+local function minimum(t)
+  return t.min_in_sync_wanted and ("%d (%d wanted)"):format(t.min_in_sync or 1, t.min_in_sync_wanted) or t.min_in_sync
 end
 
 local function names_of(option_list)
@@ -139,7 +156,7 @@ end
 local function show_topic(t)
   output.facts{
     { "name", t.name }, { "id", t.id }, { "partitions", t.partitions }, { "copies", t.replicas },
-    { "retention", retention(t.retention_ms) },
+    { "min in sync", minimum(t) }, { "retention", retention(t.retention_ms) },
     { "visibility", output.duration_ms(t.visibility_timeout_ms) }, { "in flight", t.max_in_flight_per_partition },
     { "acked ahead", t.max_acked_ahead_per_partition }, { "owner", t.owner }, { "role", role(t) },
     { "parent", t.parent }, { "children", t.children and table.concat(t.children, " ") },
@@ -159,11 +176,12 @@ end
 
 ---@param topics table[]
 local function show_topics(topics)
-  local rows = {}
+  local rows, titles = {}, { "NAME", "PARTITIONS", "RETENTION", "ROLE", "LABELS" }
   for i, t in ipairs(topics) do
-    rows[i] = { t.name, t.partitions, retention(t.retention_ms), role(t), fanout.show_labels(t.labels) }
+    rows[i] = { t.name, t.partitions, retention(t.retention_ms), role(t), fanout.show_labels(t.labels), t.replicas }
+    titles[6] = titles[6] or (t.replicas or 1) > 1 and "REPLICAS" or nil
   end
-  output.table({ "NAME", "PARTITIONS", "RETENTION", "ROLE", "LABELS" }, rows)
+  output.table(titles, rows)
 end
 
 verb{
@@ -220,8 +238,7 @@ verb{
   run = function(c, call)
     local record = fields(call, names_of(CREATE_FIELDS))
     record.name = call.args[1]
-    local body, answer = c:call("POST", "/v1/topics", topic_body(call, record))
-    output.answer(call, body, answer, function(t)
+    write_topic(c, call, "POST", "/v1/topics", record, function(t, answer)
       print(("created %s with %d partitions"):format(t.name, t.partitions))
       local waiting = count_waiting(c, t.name, answer.headers["x-veena-index"])
       if waiting > 0 then
@@ -242,14 +259,13 @@ verb{
     if not next(call.options) then
       client.fail(EXIT.USAGE, "topics alter: nothing to change; `veena help topics alter` lists the fields")
     end
-    local body, answer = c:call("PATCH", topic_path(call.args[1]), topic_body(call, change))
-    local note = call.schema and fanout.explain_unstored(c, call.args[1], call.schema)
+    write_topic(c, call, "PATCH", topic_path(call.args[1]), change, function(t)
+      print(("altered %s"):format(t.name))
+    end)
+    local note = call.schema and not call.options["dry-run"] and fanout.explain_unstored(c, call.args[1], call.schema)
     if note then
       io.stderr:write(note, "\n")
     end
-    output.answer(call, body, answer, function(t)
-      print(("altered %s"):format(t.name))
-    end)
   end,
 }
 
@@ -392,10 +408,38 @@ verb{
   end,
 }
 
+local function target_of(a)
+  for _, r in ipairs(a.replicas or {}) do
+    if r.coming or r.replaces then
+      return r.id
+    end
+  end
+  return a.target_id
+end
+
+-- The API shows a replicated partition as placed while it moves, because brokers stop writing to a moving one.
+local function each_assignment_page(c, query, take)
+  local moving, target = query.state == "moving", query.target
+  c:each_page("/v1/assignments", query, take)
+  if (moving or target and not query.state) and not query.replica then
+    query.state, query.target, query.replica, query.copying = nil, nil, target, "true"
+    c:each_page("/v1/assignments", query, function(page, body)
+      local kept = json.array{}
+      for _, a in ipairs(page.assignments) do
+        kept[#kept + 1] = (not target or target_of(a) == target) and a or nil
+      end
+      body, page.assignments = #kept == #page.assignments and body, kept
+      if kept[1] then
+        take(page, body or json.encode(page) .. "\n")
+      end
+    end)
+  end
+end
+
 local function show_assignments(assignments, widths)
   local rows = {}
   for i, a in ipairs(assignments) do
-    rows[i] = { a.topic, a.partition, a.state, a.owner_id, a.target_id, show_copies(a.replicas), a.version,
+    rows[i] = { a.topic, a.partition, a.state, a.owner_id, target_of(a), show_copies(a.replicas), a.version,
       a.pinned and "pinned" }
   end
   local titles = { "TOPIC", "PARTITION", "STATE", "OWNER", "TARGET", "COPIES", "VERSION", "PIN" }
@@ -434,7 +478,7 @@ verb{
       records = partition and json.array{ body } or body.assignments
       raw = { partition and json.encode{ assignments = records } .. "\n" or answer.body }
     elseif not call.is_function then
-      return c:each_page("/v1/assignments", fields(call, ASSIGNMENT_FILTERS), function(page, body)
+      return each_assignment_page(c, fields(call, ASSIGNMENT_FILTERS), function(page, body)
         if #page.assignments == 0 and not widths and page.next_page_token == "" then
           warn_of_unknown_members(c, call)
         end
@@ -445,7 +489,11 @@ verb{
         end
       end)
     else
-      records, raw = c:pages("/v1/assignments", fields(call, ASSIGNMENT_FILTERS), "assignments")
+      records, raw = {}, {}
+      each_assignment_page(c, fields(call, ASSIGNMENT_FILTERS), function(page, body)
+        raw[#raw + 1] = body
+        table.move(page.assignments, 1, #page.assignments, #records + 1, records)
+      end)
     end
     output.pages(call, records, raw, show)
   end,

@@ -70,41 +70,6 @@ local function show_added(s, answer)
   end
 end
 
--- ---- moves ----
-
-local MOVES = "/v1/cluster/moves"
-
-local function place_of(call, text)
-  local topic, partition = changes.split_partition(text)
-  if not partition then
-    client.fail(2, ("%s: invalid partition %q; expected TOPIC/P, such as orders/3"):format(call.name or "moves", text))
-  end
-  return topic, partition
-end
-
-local function how_far(m)
-  local p = m.progress
-  if not p then
-    return nil
-  elseif p.total_bytes > 0 then
-    return ("%s %d%%"):format(p.phase, p.copied_bytes * 100 // p.total_bytes)
-  end
-  return p.phase
-end
-
-local function show_moves(body)
-  local rows = {}
-  for i, m in ipairs(body.moves) do
-    rows[i] = { m.topic .. "/" .. m.partition, m.from, m.from_status, m.to, m.to_status, how_far(m), m.blocked }
-  end
-  output.table({ "PARTITION", "FROM", "", "TO", "", "PROGRESS", "BLOCKED" }, rows)
-  for _, m in ipairs(body.moves) do
-    if m.way_out then
-      print(("%s/%d: %s"):format(m.topic, m.partition, m.way_out))
-    end
-  end
-end
-
 -- ---- the log ----
 
 local LOG_SHOWN = 50 -- entries, the newest
@@ -320,7 +285,10 @@ return function(verb, kit)
     run = function(c, call)
       local id = call.args[1]
       if not call.options["dry-run"] then
-        kit.confirm(call, ("remove server %q from the cluster?"):format(id))
+        local ok, m = pcall(c.call, c, "GET", "/v1/cluster/members/" .. http.escape(id))
+        local effect = ok and m.owned_partitions > 0
+          and (" The %d partitions that it owns go offline unless they have other replicas."):format(m.owned_partitions)
+        kit.confirm(call, ("remove server %q from the cluster?%s"):format(id, effect or ""))
       end
       asks(c, call, "DELETE", SERVERS .. "/" .. http.escape(id), nil, "removing " .. id, function()
         print("removed " .. id)
@@ -351,74 +319,7 @@ return function(verb, kit)
     }
   end
 
-  verb{
-    name = "moves list",
-    alias = "moves",
-    about = "List moves in flight",
-    example = "veena moves",
-    run = function(c, call)
-      local body, answer = c:from_leader(client.path(MOVES, { detail = "true" }))
-      output.answer(call, body, answer, function()
-        show_moves(body)
-      end)
-    end,
-  }
-
-  verb{
-    name = "moves set",
-    args = { "TOPIC/P", "ID" },
-    options = {
-      { name = "instead-of", kind = "text", help = "Redirect a move that currently has this target" },
-      { name = "pin", kind = "flag", help = "Pin the partition so that the rebalance skips it" },
-      { name = "unpin", kind = "flag", help = "Remove the pin" }, DRY_RUN,
-    },
-    about = "Move a partition to another member",
-    example = "veena moves set orders/3 n2",
-    run = function(c, call)
-      local topic, partition = place_of(call, call.args[1])
-      local target = call.args[2]
-      local body = { target = target, expected_target = call.options["instead-of"] }
-      if call.options.pin or call.options.unpin then
-        body.pin = call.options.pin or false
-      end
-      local path = ("/v1/topics/%s/partitions/%s/move"):format(http.escape(topic), partition)
-      asks(c, call, "POST", path, body, ("moving %s to %s"):format(call.args[1], target), function(a)
-        local pin = a.pinned and ", pinned" or ""
-        if a.target_id then
-          print(("%s is moving from %s to %s%s"):format(call.args[1], a.owner_id, a.target_id, pin))
-        else
-          print(("%s stays on %s%s"):format(call.args[1], a.owner_id, pin))
-        end
-      end)
-    end,
-  }
-
-  verb{
-    name = "moves abort",
-    args = { "[TOPIC/P]" },
-    options = { { name = "all", kind = "flag", help = "Abort all moves" }, DRY_RUN },
-    about = "Abort a move; the source keeps the partition",
-    example = "veena moves abort orders/3",
-    run = function(c, call)
-      if (call.args[1] == nil) == (call.options.all == nil) then
-        client.fail(2, "moves abort: specify TOPIC/P or --all")
-      end
-      if call.options.all then
-        if not call.options["dry-run"] then
-          kit.confirm(call, "abort all moves in flight?")
-        end
-        asks(c, call, "POST", MOVES .. "/abort", {}, "aborting all moves", function(body)
-          print(("aborted %d moves%s"):format(#body.moves, body.more and
-            "; more remain, so run the command again" or ""))
-        end)
-        return
-      end
-      local topic, partition = place_of(call, call.args[1])
-      asks(c, call, "POST", ("%s/%s/%s/abort"):format(MOVES, http.escape(topic), partition), {}, "aborting", function(b)
-        print(("aborted: %s/%d stays on %s"):format(b.move.topic, b.move.partition, b.move.from))
-      end)
-    end,
-  }
+  require "veena.commands.moves"(verb, kit)
 
   verb{
     name = "snapshot",

@@ -2,6 +2,7 @@
 
 local client = require "veena.client"
 local output = require "veena.output"
+local term = require "veena.term"
 
 local change = {}
 
@@ -11,6 +12,29 @@ change.DRY_RUN = { name = "dry-run", kind = "flag", help = "Show the effect with
 function change.split_partition(text)
   local topic, partition = text:match("^(.+)/(%d+)$")
   return topic or text, partition
+end
+
+---@param body table a response or a dry run
+function change.show_warnings(body)
+  for _, warning in ipairs(body.affected_partitions and body.warnings or {}) do
+    io.stderr:write("warning: ", output.clean(warning), "\n")
+  end
+end
+
+---At a terminal, previews a request and asks before it takes partitions out of service. A script gets only the warning.
+---@param c table
+---@param call table
+---@param request { method: string, path: string, body: any }
+---@param confirm fun(call: table, question: string)
+function change.confirm_outage(c, call, request, confirm)
+  if call.global.yes or call.options["dry-run"] or not (term.is_terminal("stdin") and term.is_terminal("stderr")) then
+    return
+  end
+  -- If the preview fails, the request itself reports why. An older server has no preview.
+  local ok, preview = pcall(c.call, c, request.method, client.path(request.path, { dry_run = "true" }), request.body)
+  if ok and (preview.affected_partitions or {}).below_min_in_sync then
+    confirm(call, output.clean(table.concat(preview.warnings, "; ")) .. "; continue?")
+  end
 end
 
 function change.show_would(body, what)
@@ -29,6 +53,7 @@ function change.asker(show_would)
   return function(c, call, method, path, body, what, show)
     local dry = call.options["dry-run"]
     local answer_body, answer = c:call(method, client.path(path, { dry_run = dry and "true" or nil }), body)
+    change.show_warnings(answer_body or {})
     output.answer(call, answer_body, answer, function()
       if dry then
         show_would(answer_body, what)

@@ -3,6 +3,7 @@
 local changes = require "veena.commands.dry_run"
 local client = require "veena.client"
 local fanout = require "veena.commands.children_and_schemas"
+local format_bytes = require "veena.format_bytes"
 local http = require "veena.http"
 local output = require "veena.output"
 local progress = require "veena.progress"
@@ -20,11 +21,18 @@ local function row(m)
   return {
     m.id, m.kind, m.status, output.yes_no(m.placeable), output.yes_no(m.draining), m.owned_partitions,
     m.leader and "leader" or m.voter and "voter" or nil,
-    m.heartbeat_age_seconds and output.age_s(m.heartbeat_age_seconds), m.addr,
+    m.heartbeat_age_seconds and output.age_s(m.heartbeat_age_seconds), m.addr, m.replicas,
   }
 end
-local TITLES = { "ID", "KIND", "STATUS", "PLACEABLE", "DRAINING", "OWNED", "RAFT", "HEARD", "ADDR" }
+local TITLES = { "ID", "KIND", "STATUS", "PLACEABLE", "DRAINING", "OWNED", "RAFT", "HEARD", "ADDR", "REPLICAS" }
 local SPARE = { 5, 4 } -- columns that can be missed where there is little room
+
+local function describe_drain(m)
+  local d = m.drain
+  local bytes = d.bytes_total and (", %s of %s"):format(format_bytes(d.bytes_left), format_bytes(d.bytes_total)) or ""
+  return ("%s has %d of %d replicas left%s; %d moves are in flight"):format(m.id, d.replicas_left, d.replicas_total,
+    bytes, m.outbound_moves)
+end
 
 local function show_blocked(m)
   if m.maintenance then
@@ -34,6 +42,11 @@ local function show_blocked(m)
     print(("%s does not serve: %s (%s)"):format(m.id, output.clean(m.fault_reason), m.fault))
   elseif m.delayed then
     print(("%s gets no new work for now; recent failures: %d"):format(m.id, m.failures or 0))
+  elseif m.avoided then
+    print(("%s is avoided because a move to it stalled; `veena members uncordon %s` ends that"):format(m.id, m.id))
+  end
+  if m.drain and m.drain.replicas_left > 0 then
+    print(describe_drain(m))
   end
   for _, reason in ipairs(m.decommission_blocked or {}) do
     print(("%s cannot leave yet: %s (%s)"):format(m.id, output.clean(reason.message), reason.code))
@@ -41,12 +54,13 @@ local function show_blocked(m)
 end
 
 local function show_list(body)
-  local rows = {}
+  local rows, has_followers = {}, false
   for i, m in ipairs(body.members) do
     rows[i] = row(m)
+    has_followers = has_followers or (m.replicas or 0) > m.owned_partitions
   end
   table.sort(rows, function(a, b) return output.natural_less(a[1], b[1]) end)
-  output.table(TITLES, rows, SPARE)
+  output.table(has_followers and TITLES or { table.unpack(TITLES, 1, #TITLES - 1) }, rows, SPARE)
   for _, m in ipairs(body.members) do
     show_blocked(m)
   end
@@ -64,25 +78,33 @@ local function show_one(m)
   show_blocked(m)
 end
 
-local ask = changes.asker(changes.show_would)
+local ask = changes.asker(function(body, what)
+  changes.show_would(body, what)
+  if body.would and (body.replicas or 0) > 0 then
+    print(("  %d replicas to move%s"):format(body.replicas, body.bytes > 0 and ", " .. format_bytes(body.bytes) or ""))
+  end
+end)
 
 local LOOK_EVERY_S = 0.5
-local LOOKS_PER_POLICY_RUN = 20
+local LOOKS_PER_LINE = 20 -- between two lines of progress
 
--- Only a policy knows that `allowed` blocks a drain, so the member's record does not show it.
-local function blocked_by_policy(c, id)
-  local ok, trial = pcall(c.call, c, "POST", "/v1/policies/drain/try", { member = id })
-  local message = ok and (trial.reason or ""):match("^blocked: (.*)")
-  return message and { { code = "not_allowed", message = message } } or nil
+-- Only the leader knows the sizes. `since` is the index of the drain.
+local function read_member(c, id, since)
+  local m = c:call("GET", client.path(path_of(id), { min_index = since }))
+  if m.drain and not m.drain.bytes_total then
+    local ok, newer = pcall(c.call, c, "GET", client.path(path_of(id), { consistency = "leader" }))
+    return ok and newer or m
+  end
+  return m
 end
 
 -- Until a draining member is gone, or somebody took the drain back. What holds it up is said once, when it is news.
 -- `since` is the index of the drain: no node that is behind it is believed.
 local function wait_gone(c, id, since, is_quiet)
-  local first, said
-  progress.begin("draining " .. id, "partitions")
+  local first, said, shown
+  progress.begin("draining " .. id, "replicas")
   for look = 0, math.maxinteger do
-    local ok, m = pcall(c.call, c, "GET", client.path(path_of(id), { min_index = since }))
+    local ok, m = pcall(read_member, c, id, since)
     if not ok then
       progress.finish()
       if m.answer and m.answer.status == 404 then
@@ -96,18 +118,17 @@ local function wait_gone(c, id, since, is_quiet)
       progress.finish()
       client.fail(1, ("the decommission of %s was cancelled"):format(id))
     end
-    first = math.max(first or 0, m.owned_partitions)
-    if not is_quiet and look % LOOKS_PER_POLICY_RUN == 0 then
-      m.decommission_blocked = m.decommission_blocked or blocked_by_policy(c, id)
-    end
-    local why = m.decommission_blocked and m.decommission_blocked[1]
-    if why and why.message ~= said and not is_quiet then
+    local left, why = m.replicas or m.owned_partitions, m.decommission_blocked and m.decommission_blocked[1]
+    local is_due = m.drain and left ~= shown and look % LOOKS_PER_LINE == 0
+    first = math.max(first or 0, m.drain and m.drain.replicas_total or left)
+    if not is_quiet and (why and why.message ~= said or is_due) then
       progress.finish()
-      said = why.message
+      m.decommission_blocked = why and why.message ~= said and m.decommission_blocked or nil
+      said, shown = why and why.message, left
       show_blocked(m)
-      progress.begin("draining " .. id, "partitions")
+      progress.begin("draining " .. id, "replicas")
     end
-    progress.show(first - m.owned_partitions, first)
+    progress.show(first - left, first)
     term.sleep(LOOK_EVERY_S)
   end
 end
@@ -144,6 +165,9 @@ return function(verb, kit)
     example = "veena members get n1",
     run = function(c, call)
       local body, answer = c:call("GET", path_of(call.args[1]))
+      if body.drain then -- Only the leader knows the sizes.
+        body, answer = c:from_leader(path_of(call.args[1]))
+      end
       output.answer(call, body, answer, show_one)
     end,
   }

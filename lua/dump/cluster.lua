@@ -26,6 +26,7 @@ function ENTRY_OF.topics(record)
       entry[field] = value
     end
   end
+  entry.min_in_sync = record.min_in_sync_wanted or entry.min_in_sync
   return entry
 end
 

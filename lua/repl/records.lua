@@ -1,6 +1,7 @@
 -- Topics, members and their lists as Lua values. They print through the commands that show the same data.
 
 local EXIT = require "veena.exit_codes"
+local changes = require "veena.commands.dry_run"
 local client = require "veena.client"
 local command = require "veena.command"
 local http = require "veena.http"
@@ -115,7 +116,9 @@ local function new_topic(c, record)
       for name, value in pairs(type(change) == "table" and change or {}) do
         body[name] = type(value) == "string" and options.integer(name, value) or value
       end
-      c:call("PATCH", path, body)
+      changes.confirm_outage(c, { global = c.global, options = {} }, { method = "PATCH", path = path, body = body },
+        verbs.confirm)
+      changes.show_warnings((c:call("PATCH", path, body)))
       return new_topic(c, (c:call("GET", path)))
     end,
     delete = function()

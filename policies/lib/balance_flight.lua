@@ -1,6 +1,6 @@
 --!veena 2
--- Handles changes that are already in flight: counts them at their targets, aborts those that cannot finish, and
--- removes the replicas that they leave over.
+-- Handles changes that are already in flight: counts them at their targets, aborts those that cannot finish or
+-- are in the way of a repair, and removes the replicas that they leave over. The core aborts those that stall.
 
 local model = require "lib.balance_model"
 
@@ -16,9 +16,27 @@ local function reserve(plan, p, to)
   end
 end
 
+local function why_cordoned(p, to)
+  return to and to.cordoned and not p.record.pinned and to.id .. " is cordoned"
+end
+
+-- Counts a move that continues. One that only improves the balance is listed in `plan.optional`.
+local function track(plan, p, from, to, replica)
+  for _, m in ipairs{ to, p.leader } do
+    m.moves = (m.moves or 0) + 1
+  end
+  if from and from.draining then
+    from.is_leaving = true
+  elseif from and from.alive and p.leader and not p.record.pinned then
+    local done = replica and replica.leo or p.record.progress and p.record.progress.copied_bytes
+    table.insert(plan.optional, { p = p, to = to, done = done })
+  end
+end
+
 local function review_move(plan, p)
   local to = plan.by_id[p.record.target_id]
   local why = why_no_target(plan, p.record.target_id) or why_lost(p.leader)
+  why = why or why_cordoned(p, to)
   if p.leader then
     p.leader.singles = p.leader.singles + 1 -- the view has already subtracted it
   end
@@ -27,7 +45,21 @@ local function review_move(plan, p)
     model.emit(plan, p, { abort = true, reason = why })
   else
     reserve(plan, p, to)
+    track(plan, p, p.leader, to)
   end
+end
+
+-- A draining member may receive the replica of another one while no other member could.
+local function is_only_place(plan, p, from, to)
+  if not (from and from.draining and to and to.relieves_drains) then
+    return false
+  end
+  for _, m in ipairs(plan.eligible) do
+    if not model.holds(p, m) then
+      return false
+    end
+  end
+  return true
 end
 
 local function review_copy(plan, p)
@@ -38,12 +70,16 @@ local function review_copy(plan, p)
   p.copying = true
   for _, r in ipairs(p.record.replicas) do
     if r.coming and not is_aborted then
-      local why = why_no_target(plan, r.id) or not has_source and "no replica is left to copy from"
+      local why = not is_only_place(plan, p, plan.by_id[r.replaces], plan.by_id[r.id]) and why_no_target(plan, r.id)
+        or not has_source and "no replica is left to copy from"
+      why = why or r.replaces and why_cordoned(p, plan.by_id[r.id])
       reserve(plan, p, plan.by_id[r.id]) -- after an abort, the slot becomes free in the next pass
       model.account(p, plan.by_id[why and r.id or r.replaces], -1)
       if why then
         model.emit(plan, p, { from = r.id, reason = why })
         is_aborted = true
+      else
+        track(plan, p, plan.by_id[r.replaces], plan.by_id[r.id], r)
       end
     end
   end
@@ -59,18 +95,19 @@ local function hand_over(plan, p)
       best = m
     end
   end
-  if best and plan.slots > 0 and plan.transfers ~= 0 and p.leader.responsive then
+  if best and (plan.transfers or plan.slots) > 0 and p.leader.responsive then
     model.transfer(plan, p, best, ("the replica on %s has been replaced"):format(p.leader.id))
   end
 end
 
--- Ranks a surplus replica: out of sync goes first, then on a departing member, in a shared site, on a loaded member.
+-- Ranks a surplus replica: not working goes first, then on a departing member, in a shared site, on a loaded member.
 local function removal_rank(plan, p, r)
   local m, peers = plan.by_id[r.id], 0
   for _, other in ipairs(p.members) do
     peers = peers + (m and m.site and other ~= m and other.site == m.site and 1 or 0)
   end
-  return (r.in_sync and 0 or 1e12) + ((not m or m.draining) and 1e11 or 0) + peers * 1e9
+  local works = r.in_sync and m and m.responsive and not r.fault
+  return (works and 0 or 1e12) + ((not m or m.draining) and 1e11 or 0) + peers * 1e9
     + (m and math.min(m.replicas / m.weight, 1e8) or 0)
 end
 
@@ -92,8 +129,48 @@ local function review_surplus(plan, p)
   end
 end
 
+---Aborts the optional move that has copied the least, so that a repair can start in the next pass.
+---@param plan table
+---@param p balance.Partition the partition to repair
+---@param to balance.Member its target
+---@return boolean aborted
+function flight.displace(plan, p, to)
+  local saturated, victim = model.saturated and model.saturated(plan, p, to), nil
+  for i, move in ipairs(plan.slots + #plan.optional > 0 and plan.optional or {}) do
+    if (not saturated or move.to == saturated or move.p.leader == saturated)
+      and (not victim or (move.done or 0) < (plan.optional[victim].done or 0)) then
+      victim = i
+    end
+  end
+  if not victim then
+    return false
+  end
+  local move = table.remove(plan.optional, victim)
+  local reason = ("the repair of %s/%d needs the slot"):format(p.topic, p.partition)
+  model.emit(plan, move.p, move.p.record.replicas and { from = move.to.id, reason = reason }
+    or { abort = true, reason = reason })
+  move.to.moves, move.p.leader.moves = move.to.moves - 1, move.p.leader.moves - 1
+  to.moves, p.leader.moves = (to.moves or 0) + 1, (p.leader.moves or 0) + 1
+  plan.has_deferred = true
+  return true
+end
+
+-- Is there urgent work to look at even without a free slot: a repair, or a drain that may be blocked?
+local function is_pressing(plan)
+  local may_repair = plan.optional[1] ~= nil
+  for _, m in ipairs(plan.members) do
+    if m.is_trial or m.draining and not m.is_leaving
+      or may_repair and not m.alive and plan.options.replace_dead_after_s > 0 then
+      return true
+    end
+  end
+  return may_repair and plan.cluster:lacking(#plan.members)() ~= nil
+end
+
 ---@param plan table
 function flight.review(plan)
+  local has_slots = plan.slots > 0
+  plan.optional = {}
   for _, a in ipairs(plan.cluster:moves()) do
     review_move(plan, model.partition(plan, a.topic, a.partition, a))
   end
@@ -104,6 +181,7 @@ function flight.review(plan)
   for _, a in ipairs(plan.cluster:copying()) do
     review_copy(plan, model.partition(plan, a.topic, a.partition, a))
   end
+  plan.is_pressing = has_slots and plan.slots <= 0 and is_pressing(plan)
   for a in plan.cluster:surplus() do
     local p = model.partition(plan, a.topic, a.partition, a)
     model.charge(plan, 500)

@@ -335,6 +335,32 @@ function model.emit(plan, p, intent)
   plan.intents[#plan.intents + 1] = intent
 end
 
+---Returns the target or the source of a move, if that member already has its share of the move slots.
+---@param plan table
+---@param p balance.Partition
+---@param to balance.Member
+---@return balance.Member|false
+function model.saturated(plan, p, to)
+  return (to.moves or 0) >= plan.member_slots and to or (p.leader.moves or 0) >= plan.member_slots and p.leader
+end
+
+-- A move of a saturated member is counted but left for a later pass, because another target would be a worse choice.
+-- The second half of an exchange shares the fate of the first.
+local function start_or_defer(plan, p, from, to, reason)
+  local last, is_deferred = plan.last_move, model.saturated(plan, p, to)
+  plan.last_move = { from = from, to = to, is_deferred = is_deferred }
+  if last and last.from == to and last.to == from then
+    is_deferred, plan.last_move = last.is_deferred, nil
+  end
+  if is_deferred then
+    p.busy, plan.has_deferred = true, true
+    plan.slots = plan.slots + (plan.goal.urgent and 1 or 0) -- other urgent moves may use the slot
+  else
+    model.emit(plan, p, { from = p.record.replicas and from and from.id, to = to.id, reason = reason })
+    to.moves, p.leader.moves = (to.moves or 0) + 1, (p.leader.moves or 0) + 1
+  end
+end
+
 ---Plans a move. The caller has consulted `immovable` and `objection`.
 ---@param plan table
 ---@param p balance.Partition
@@ -342,7 +368,7 @@ end
 ---@param to balance.Member
 ---@param reason string
 function model.move(plan, p, from, to, reason)
-  model.emit(plan, p, { from = p.record.replicas and from and from.id, to = to.id, reason = reason })
+  start_or_defer(plan, p, from, to, reason)
   p.target = not p.record.replicas and to or nil
   model.account(p, from, -1)
   model.account(p, to, 1)
@@ -375,6 +401,8 @@ function model.new(cluster, options, goals)
     seed = (cluster.index + math.floor(cluster.now)) * 0x9e3779b97f4a7c15 >> 34 }
   local has_limit, limit = pcall(cluster.setting, cluster, "max_transfers") -- older commands run this text too
   plan.transfers = has_limit and plan.slots > 0 and limit or nil
+  -- A broker that copies nothing must leave slots for the others.
+  plan.member_slots = #members > 2 and math.max(1, plan.slots * 3 // 4) or math.huge
   local wait = cluster:setting("failover_after_s")
   for i = 1, #members do
     local m = members[i]

@@ -48,7 +48,8 @@ local function run_goals(plan)
   end
   model.prepare(plan)
   for position, goal in ipairs(plan.goals) do
-    if goal.plan and (goal.only_transfers and plan.transfers or plan.slots) > 0 and (goal.urgent or not is_calm) then
+    local may_plan = (goal.only_transfers and plan.transfers or plan.slots) > 0 or position == 1 and plan.is_pressing
+    if goal.plan and may_plan and (goal.urgent or not is_calm) then
       local moving = plan.moving
       plan.goal, plan.position = goal, position
       if not goal.urgent then
@@ -95,7 +96,7 @@ function planner.run(cluster, options, replicated, reserved)
   local plan = model.new(cluster, options, (assert(goals.resolve(options.goals))))
   plan.replicated, plan.slots = replicated, plan.slots - (reserved or 0)
   flight.review(plan)
-  if plan.slots > 0 or (plan.transfers or 0) > 0 then
+  if plan.slots > 0 or (plan.transfers or 0) > 0 or plan.is_pressing then
     run_goals(plan)
   end
   return plan, explain(plan)

@@ -5,6 +5,7 @@
 -- of a drain often have only loaded members left to choose from, and a second move follows.
 
 local fleet = require "lib.balance_fleet"
+local flight = require "lib.balance_flight"
 local model = require "lib.balance_model"
 
 local repair = {}
@@ -108,6 +109,31 @@ local function choose_target(plan, p, targets)
   return best, choices
 end
 
+-- Returns a member that is not eligible only because it is flapping, or because a move to it has stalled.
+local function find_last_resort(plan, p, from)
+  model.charge(plan, 5 * #plan.members)
+  for _, m in ipairs(plan.members) do
+    if m.last_resort and m.responsive and not model.holds(p, m) and not model.objection(plan, p, from, m) then
+      return m
+    end
+  end
+end
+
+local function allows_fewer(plan, m)
+  return m.draining and plan.cluster:member(m.id).labels["veena.allow-fewer-replicas"] == "true"
+end
+
+-- Returns a member whose drain comes after that of `from`. Unless it takes the replica, neither drain can finish.
+local function find_later_drain(plan, p, from)
+  for i = from.drain_order and p.record.replicas and #plan.draining or 0, (from.drain_order or 0) + 1, -1 do
+    local m = plan.draining[i]
+    if m.relieves_drains and m.responsive and not model.holds(p, m) and not allows_fewer(plan, from)
+      and not model.objection(plan, p, from, m) then
+      return m
+    end
+  end
+end
+
 -- Drafts the move of the replica on `from`, or without `from` an additional replica. Returns the obstacle, if any.
 local function draft(plan, drafts, p, from, reason, must_improve)
   local obstacle, best, choices = model.immovable(plan, p, from), nil, nil
@@ -118,6 +144,9 @@ local function draft(plan, drafts, p, from, reason, must_improve)
     local targets, why = list_targets(plan, ranking(plan, drafts, p), p, from, must_improve)
     best, choices = choose_target(plan, p, targets)
     obstacle = targets[1] and "silent members" or why
+    local spare = not best and plan.goal.name == "constraints" and find_last_resort(plan, p, from)
+    best, obstacle = best or not from and spare, spare and "avoided members" or obstacle
+    best = best or from and obstacle == "too few members" and find_later_drain(plan, p, from)
   end
   if not best then
     model.note(plan, obstacle, "%s/%d: %s", p.topic, p.partition, reason)
@@ -134,7 +163,8 @@ local function draft(plan, drafts, p, from, reason, must_improve)
       fleet.insert(members, fleet.remove(members, m), members.less)
     end
   end
-  drafts[#drafts + 1] = { p = p, from = from, first = best, member = best, choices = choices, reason = reason }
+  drafts[#drafts + 1] = { p = p, from = from, first = best, member = best, choices = choices, reason = reason,
+    is_repair = not (from and from.alive) }
 end
 
 -- Levels the drafts, and plans as many of them as there are slots.
@@ -161,8 +191,11 @@ local function commit(plan, drafts)
     d.p.busy, d.p.target = false, nil
   end
   for _, d in ipairs(drafts) do
-    if plan.slots > 0 and not model.immovable(plan, d.p, d.from) and not model.objection(plan, d.p, d.from, d.member)
-    then
+    local may_displace = d.is_repair and plan.optional and plan.optional[1]
+    local is_valid = (plan.slots > 0 or may_displace) and not model.immovable(plan, d.p, d.from)
+      and not model.objection(plan, d.p, d.from, d.member)
+    local needs_slot = may_displace and (plan.slots <= 0 or model.saturated and model.saturated(plan, d.p, d.member))
+    if is_valid and not (needs_slot and flight.displace(plan, d.p, d.member)) and plan.slots > 0 then
       model.move(plan, d.p, d.from, d.member, d.reason)
     end
   end
@@ -216,33 +249,94 @@ local function add_missing(plan, drafts)
   end
 end
 
--- With the operator's consent, a drain drops a replica that no member can take, provided that the others are in sync.
-local function may_drop(plan, p, m)
-  for _, r in ipairs(p.record.replicas or {}) do
+-- With the operator's consent, a drain drops a replica that no member can take. Returns the obstacle, if any.
+local function drop(plan, p, m, reason, obstacle)
+  local replicas = p.record.replicas
+  if not (replicas and allows_fewer(plan, m)) then
+    return obstacle
+  elseif #replicas <= (plan.topics[p.topic].min_in_sync or 1) then
+    return "min_in_sync"
+  end
+  for _, r in ipairs(replicas) do
     if r.id ~= m.id and not r.in_sync then
-      return false
+      return "replicas out of sync"
     end
   end
-  return m.draining and m ~= p.leader and plan.cluster:member(m.id).labels["veena.allow-fewer-replicas"] == "true"
+  if m ~= p.leader then
+    model.emit(plan, p, { from = m.id, reason = reason .. ", and no other member can take its replica" })
+  end
 end
 
+-- The code and message of each obstacle, as the status of a drain shows them.
+local OBSTACLES = {
+  ["too few members"] = { "below_replicas", "no other member can take its replica of %s; add a broker, lower the "
+    .. "topic's replicas, or decommission with --allow-fewer-replicas" },
+  ["constraints"] = { "not_allowed", "the placement policy allows no other member for %s" },
+  ["capacity"] = { "disks_full", "no other disk has space for %s; add a broker, free space, or raise max_disk" },
+  ["min_in_sync"] = { "below_min_in_sync", "%s would reject writes without its replica; add a broker, or lower "
+    .. "min_in_sync" },
+  ["replicas out of sync"] = { "not_in_sync", "its replica of %s is dropped once the others are in sync" },
+  ["avoided members"] = { "target_avoided", "the only members that could take %s are delayed or avoided; see "
+    .. "`veena members`" },
+  ["silent members"] = { "target_silent", "the members that could take %s send no heartbeats" },
+  ["pinned partitions"] = { "pinned", "%s is pinned; move it by hand, or unpin it" },
+  ["partitions without a live owner"] = { "leaderless", "%s has no live leader to copy from" },
+}
+
+local function report_obstacle(plan, m, p, obstacle)
+  local name, known = ("%s/%d"):format(p.topic, p.partition), OBSTACLES[obstacle]
+  pcall(function() -- older commands run this text too
+    plan.cluster:blocked(m.id, known and known[1] or "not_planned",
+      known and known[2]:format(name) or ("the move of %s is blocked by %s"):format(name, obstacle))
+  end)
+end
+
+local function empty(plan, drafts, m, reason)
+  local is_reported = not m.draining
+  drafts.lookahead = m.is_trial and math.huge or m.replicas > plan.slots + FAR and 0 or nil
+  each_held(plan, drafts, m, function(p)
+    local obstacle = draft(plan, drafts, p, m, reason)
+    if obstacle == "too few members" or obstacle == "constraints" then
+      obstacle = drop(plan, p, m, reason, obstacle)
+    end
+    if obstacle and obstacle ~= model.IN_FLIGHT and not is_reported then
+      is_reported = true
+      report_obstacle(plan, m, p, obstacle)
+    end
+  end)
+end
+
+local function drains_first(a, b)
+  if a.drain_rank ~= b.drain_rank then
+    return a.drain_rank < b.drain_rank
+  end
+  local x, y = a.singles + a.replicas, b.singles + b.replicas
+  return x < y or x == y and a.index < b.index
+end
+
+-- Drains get their targets in a fixed order. If they shared too few places among them, none might finish.
 -- A dead member keeps its unreplicated partitions, because it has their only copy.
 local function evacuate(plan, drafts)
-  local limit = plan.options.replace_dead_after_s
+  local limit, draining = plan.options.replace_dead_after_s, {}
   for m in model.rotate(plan, plan.members) do
-    local reason = m.draining and m.id .. " is draining" or limit > 0 and not m.alive and not m.maintenance
-      and m.silent_s >= limit and ("%s has been dead for %d s"):format(m.id, m.silent_s // 1)
-    if reason then
-      drafts.lookahead = m.replicas > plan.slots + FAR and 0 or nil
-      each_held(plan, drafts, m, function(p)
-        local obstacle = draft(plan, drafts, p, m, reason)
-        if (obstacle == "too few members" or obstacle == "constraints") and may_drop(plan, p, m) then
-          model.emit(plan, p, { from = m.id, reason = reason .. ", and no other member can take its replica" })
-        end
-      end)
+    if m.draining then
+      draining[#draining + 1] = m
+    elseif limit > 0 and not m.alive and not m.maintenance and m.silent_s >= limit then
+      empty(plan, drafts, m, ("%s has been dead for %d s"):format(m.id, m.silent_s // 1))
     end
     if not m.alive and m.singles + m.replicas > 0 then
       plan.waiting = plan.waiting or ("%s is dead and holds %d partitions"):format(m.id, m.singles + m.replicas)
+    end
+  end
+  table.sort(draining, drains_first)
+  plan.draining = draining
+  for i, m in ipairs(draining) do
+    m.drain_order = i
+    empty(plan, drafts, m, m.id .. " is draining")
+    if plan.work <= 0 and i < #draining then
+      plan.drain_work = (plan.drain_work or model.WORK) // 2 -- a blocked drain must not use up the others' work
+      model.renew(plan)
+      plan.work = plan.drain_work
     end
   end
 end
@@ -277,14 +371,17 @@ end
 ---Adds missing replicas, and moves those on members that must not keep them.
 ---@param plan table
 function repair.restore(plan)
-  local drafts, left = {}, model.WORK
+  local drafts, left, slots = {}, model.WORK, plan.slots
+  plan.slots = math.max(slots, 1) -- without a free slot, drafts still find obstacles and moves to displace
   discount_strays(plan, -1)
   for _, step in ipairs{ add_missing, move_strays, evacuate } do
     step(plan, drafts)
     left = math.min(left, plan.work)
     model.renew(plan)
   end
+  plan.slots = slots
   commit(plan, drafts)
+  plan.slots = plan.has_deferred and math.min(plan.slots, 0) or plan.slots -- balancing waits for what is urgent
   discount_strays(plan, 1)
   for _, d in ipairs(drafts) do
     if d.p.discounted then

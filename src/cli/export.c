@@ -331,6 +331,7 @@ static int count_losses_of(struct export *x, enum store_db db, struct err *e)
 	case STORE_X_LEADERLESS:
 	case STORE_X_UNSETTLED:
 	case STORE_X_COPYING:
+	case STORE_X_PENDING:
 	case STORE_X_UNDER_REPLICATED:
 	case STORE_X_BELOW_MIN:
 	case STORE_X_BY_REMOTE: return 0;

@@ -218,7 +218,10 @@ void policy_try_turn(struct passes *p)
 	struct svc_policy_question *q;
 	if (!queue_take(p->questions, &q))
 		return;
-	ask(p, q);
+	if (q->ask == SVC_ASK_DRAIN)
+		obstacles_predict(p, q);
+	else
+		ask(p, q);
 	lane_reply(q->reply);
 	svc_policy_question_unref(q);
 }

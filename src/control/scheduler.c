@@ -1,7 +1,7 @@
 /* Schedule the background controllers. Failover has its own lane, so that no plan or trial run delays it.
  *
  *   failover lane   heartbeat ages -> liveness -> faults -> lease timeouts -> elections -> member steps -> evictions
- *   pass lane       prune -> sweep -> recovery -> rebalance -> drain
+ *   pass lane       prune -> sweep -> supervisor -> recovery -> rebalance -> drain
  *
  * Applied entries wake a lane, and version counters tell it which controllers are affected. Timers cover the rest:
  * heartbeats every second, policies every 10 s, pruning every minute. A member that becomes placeable triggers a sweep
@@ -209,9 +209,7 @@ static void begin_term(struct passes *p, raft_term term, uint64_t now_ms)
 	p->sweep_due = false;
 	p->prune_wanted = false;
 	memset(p->wanted, 0, sizeof(p->wanted));
-	memset(p->blocked_said, 0, sizeof(p->blocked_said));
-	atomic_store(&p->lane.shared->moves_source_dead, 0);
-	atomic_store(&p->lane.shared->moves_target_dead, 0);
+	supervisor_reset(p);
 	decisions_begin_term(p->lane.shared->decisions, term);
 	p->drain_said[0] = '\0';
 	p->scan = (struct failover_scan){ 0 };
@@ -261,7 +259,8 @@ static void run_passes(struct passes *p, uint64_t now_ms)
 		placement_sweep(p, now_ms);
 	if (now_ms >= p->next_look_ms && p->outstanding == 0) {
 		p->next_look_ms = now_ms + LOOK_MS;
-		rebalance_check_blocked(p);
+		supervisor_turn(p, now_ms);
+		minimums_turn(p);
 		recovery_turn(p, now_ms);
 		trigger(p, ON_SECOND);
 	}

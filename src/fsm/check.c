@@ -188,6 +188,8 @@ static int expect_derived(struct check *c, struct str key, const struct place *r
 		rc = expect(c, STORE_X_UNSETTLED, key_held(at, rank, row->topic, row->partition), NULL);
 	if (rc == 0)
 		rc = expect_redundancy(c, key, row);
+	if (rc == 0 && fsm_awaits_handover(&row->set) && fsm_is_migrated(c->txn, FSM_FORMAT_3))
+		rc = expect(c, STORE_X_PENDING, key_held(at, PENDING_HANDOVER, row->topic, row->partition), NULL);
 	return rc || !fsm_is_copying(&row->set) ? rc : expect(c, STORE_X_COPYING, key, NULL);
 }
 

@@ -27,11 +27,17 @@ static const struct backfill {
 	enum store_db source;
 	int (*visit)(struct apply *a, struct str key); /* idempotent; NULL fills x_checksums */
 } backfills[] = {
-	{ FSM_FORMAT_2, STORE_TOPICS, NULL },     { FSM_FORMAT_2, STORE_X_TOPIC, NULL },
-	{ FSM_FORMAT_2, STORE_X_LABELS, NULL },   { FSM_FORMAT_2, STORE_X_REPLICAS, NULL },
-	{ FSM_FORMAT_2, STORE_MEMBERS, NULL },    { FSM_FORMAT_2, STORE_X_MEMBER, NULL },
-	{ FSM_FORMAT_2, STORE_USERS, NULL },      { FSM_FORMAT_2, STORE_REMOTES, NULL },
-	{ FSM_FORMAT_2, STORE_X_POLICIES, NULL }, { FSM_FORMAT_2, STORE_X_REPLICAS, redundancy_backfill },
+	{ FSM_FORMAT_2, STORE_TOPICS, NULL },
+	{ FSM_FORMAT_2, STORE_X_TOPIC, NULL },
+	{ FSM_FORMAT_2, STORE_X_LABELS, NULL },
+	{ FSM_FORMAT_2, STORE_X_REPLICAS, NULL },
+	{ FSM_FORMAT_2, STORE_MEMBERS, NULL },
+	{ FSM_FORMAT_2, STORE_X_MEMBER, NULL },
+	{ FSM_FORMAT_2, STORE_USERS, NULL },
+	{ FSM_FORMAT_2, STORE_REMOTES, NULL },
+	{ FSM_FORMAT_2, STORE_X_POLICIES, NULL },
+	{ FSM_FORMAT_2, STORE_X_REPLICAS, redundancy_backfill },
+	{ FSM_FORMAT_3, STORE_X_REPLICAS, handover_backfill },
 };
 
 enum fsm_format fsm_format_of_type(uint32_t type)

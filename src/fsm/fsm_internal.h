@@ -372,12 +372,21 @@ MUST_CHECK int copies_want(struct apply *a, const struct topic_state *t, int64_t
 MUST_CHECK int redundancy_update_place(struct apply *a, const struct place *before, const struct place *now);
 MUST_CHECK int redundancy_update_topic(struct apply *a, const struct topic_state *t, const struct topic_extra *now);
 MUST_CHECK int redundancy_backfill(struct apply *a, struct str key);
+/* The first parts of the keys in x_pending, which have the form of key_held. */
+#define PENDING_HANDOVER STR_LIT("handover")
+#define PENDING_MINIMUM STR_LIT("min_in_sync")
+#define PENDING_DRAIN STR_LIT("drain")
+MUST_CHECK int handover_backfill(struct apply *a, struct str key);
+MUST_CHECK int minimum_forget(struct apply *a, struct str topic);
+MUST_CHECK int drain_forget(struct apply *a, struct str id);
 /* Iterates over an index that is keyed by key_place. */
 MUST_CHECK int place_index_open(struct fsm_place_iter *it, struct store_txn *txn, enum store_db db,
                                 const struct fsm_place *after);
 /* The same for the keys of key_held that start with `member`. */
 MUST_CHECK int place_prefix_open(struct fsm_place_iter *it, struct store_txn *txn, enum store_db db, struct str member,
                                  const struct fsm_place *after);
+/* Lowers `least`, which starts zeroed, to the iterator's first partition, and closes it. `rc` is that of opening. */
+MUST_CHECK int place_take_least(struct fsm_place_iter *it, int rc, struct fsm_place *least);
 /* First part of a key of x_unsettled: so many copies, too few; 0 = too many. */
 struct str copies_rank(size_t count);
 /* That of a row as it ought to be; "" = none. */

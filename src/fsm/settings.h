@@ -27,7 +27,8 @@ struct fsm;
 	X(REPLICA_STALL_S, "replica_stall_s", 1, 3600, 15)             /* time that it may lag without progress */     \
 	X(DEFAULT_PARTITIONS, "default_partitions", 3, 4096, 3)        /* of a topic created without a count */        \
 	X(MAX_PARTITIONS, "max_partitions", 3, 4096, 108)              /* of one topic */                              \
-	X(MAX_TRANSFERS, "max_transfers", 1, 1000, 256)                /* leadership transfers in one plan */
+	X(MAX_TRANSFERS, "max_transfers", 1, 1000, 256)                /* leadership transfers in one plan */          \
+	X(MOVE_STALL_S, "move_stall_s", 1, 86400, 60)                  /* time that a move may make no progress */
 
 enum fsm_setting {
 #define FSM_SETTING_ENUM(id, word, least, most, value) FSM_SETTING_##id,

@@ -99,6 +99,9 @@ static fsm_command_fn *const commands[COMMAND_MAX + 1] = {
 	[CMD_BROKER_REGISTER_3] = fsm_broker_register,
 	[CMD_INVENTORY_3] = fsm_inventory,
 	[CMD_MEMBER_DOWN] = fsm_member_down,
+	[CMD_MOVE_CANCEL] = fsm_move_cancel,
+	[CMD_DRAIN_STATUS] = fsm_drain_status,
+	[CMD_MIN_IN_SYNC_WANTED] = fsm_min_in_sync_wanted,
 	[CMD_MAINTENANCE_START] = fsm_maintenance_start,
 	[CMD_MAINTENANCE_END] = fsm_maintenance_end,
 };

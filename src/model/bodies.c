@@ -140,6 +140,7 @@ const struct record_type member_lost_type = RECORD_TYPE("member lost", member_lo
 
 static const struct field move_set_fields[] = {
 	FIELD(STR, move_set, target, "target", REQUIRED),
+	FIELD(STR, move_set, from, "from", OPTIONAL),
 	FIELD(STR, move_set, topic_id, "topic_id", OPTIONAL),
 	FIELD(STR, move_set, expected_target, "expected_target", OPTIONAL),
 	FIELD(OPT_BOOL, move_set, pin, "pin", 0),

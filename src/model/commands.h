@@ -15,6 +15,7 @@
 #include "codec/field.h"
 #include "model/faults.h"
 #include "model/maintenance.h"
+#include "model/moves.h"
 #include "model/protocol.h"
 #include "model/records.h"
 #include "model/recovery.h"
@@ -116,6 +117,9 @@
 	X(BROKER_REGISTER_3, 119, "broker register", cmd_broker_register, cmd_broker_register_3_type)                  \
 	X(INVENTORY_3, 120, "inventory", cmd_inventory, cmd_inventory_3_type)                                          \
 	X(MEMBER_DOWN, 121, "member is down", cmd_member_down, cmd_member_down_type)                                   \
+	X(MOVE_CANCEL, 122, "abort move", cmd_move_cancel, cmd_move_cancel_type)                                       \
+	X(DRAIN_STATUS, 123, "drain status", cmd_drain_status, cmd_drain_status_type)                                  \
+	X(MIN_IN_SYNC_WANTED, 124, "wanted min_in_sync", cmd_min_in_sync_wanted, cmd_min_in_sync_wanted_type)          \
 	X(MAINTENANCE_START, 125, "maintenance start", cmd_maintenance_start, cmd_maintenance_start_type)              \
 	X(MAINTENANCE_END, 126, "maintenance end", cmd_maintenance_end, cmd_maintenance_end_type)
 

@@ -44,7 +44,8 @@ enum broker_mark {
 	MARK_BACKOFF = 1 << 3,      /* Its last failure is too recent for new work. */
 	MARK_DELAYED = 1 << 4,      /* The same, and enough other brokers can take that work. */
 	MARK_DEPOSED = 1 << 5,      /* It was replaced early, and may still rely on its lease. */
-	MARK_ALL = (1 << 6) - 1,
+	MARK_AVOIDED = 1 << 6,      /* A move to it stalled a short while ago. */
+	MARK_ALL = (1 << 7) - 1,
 };
 
 /* The controller's conclusions. They have no effect unless the broker's observed state still has this version. */

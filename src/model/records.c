@@ -152,6 +152,7 @@ const struct record_type member_extra_type = RECORD_TYPE("member extra", member_
 #define OPTION(name, kind, flags, ...) FIELD(kind, topic_extra, name, #name, flags),
 static const struct field topic_extra_fields[] = {
 	TOPIC_OPTION_MAP(OPTION) /* one row each */
+	FIELD(I64, topic_extra, min_in_sync_wanted, "min_in_sync_wanted", FIELD_OMITEMPTY),
 	FIELD(STR_MAP, topic_extra, labels, "labels", 0),
 };
 const struct record_type topic_extra_type = RECORD_TYPE("topic extra", topic_extra, topic_extra_fields);
@@ -159,7 +160,7 @@ const struct record_type topic_extra_type = RECORD_TYPE("topic extra", topic_ext
 bool topic_options_are_default(const struct topic_extra *x)
 {
 #define IS_DEFAULT(name, ...) x->name == TOPIC_EXTRA_DEFAULT.name &&
-	return TOPIC_OPTION_MAP(IS_DEFAULT) true;
+	return TOPIC_OPTION_MAP(IS_DEFAULT) x->min_in_sync_wanted == 0;
 }
 
 /* ---- keys of rows ---- */

@@ -203,6 +203,7 @@ struct member_extra {
 /* An option with FIELD_OMITEMPTY stores its default as 0. */
 struct topic_extra {
 	TOPIC_OPTION_MAP(TOPIC_OPTION_STORED)
+	int64_t min_in_sync_wanted; /* It takes effect once every partition has so many replicas in sync. 0: none. */
 	struct str_map labels;
 };
 #define TOPIC_EXTRA_DEFAULT ((struct topic_extra){ .replicas = 1 })
@@ -347,6 +348,7 @@ struct member_lost {
 
 struct move_set {
 	struct str target;
+	struct str from; /* the member that gives up its replica; by default the owner */
 	struct str topic_id;
 	struct str expected_target;
 	struct opt_bool pin;

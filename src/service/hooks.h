@@ -114,6 +114,7 @@ enum svc_policy_ask {
 	SVC_ASK_ADMIT,   /* may this request be? */
 	SVC_ASK_SET,     /* a smoke test of the active policy with changed parameters */
 	SVC_ASK_ALLOWED, /* does `allowed` permit this member to receive this partition? */
+	SVC_ASK_DRAIN,   /* what would block the drain of `member`, if its labels were `args`? */
 };
 
 enum svc_policy_result {
@@ -146,7 +147,9 @@ struct svc_policy_question {
 	enum policy_kind fault_kind;
 	int line; /* 0 = unknown */
 	char reason[SVC_POLICY_REASON_MAX + 1];
-	struct buf json; /* an object; after a fault, the array of log lines */
+	struct str code;   /* of SVC_ASK_DRAIN: empty if nothing would */
+	bool is_transient; /* that obstacle is a pause or a hold, which says nothing about this drain */
+	struct buf json;   /* an object; after a fault, the array of log lines */
 	struct str traceback;
 	bool admitted; /* the write counts as in flight until this struct is freed */
 

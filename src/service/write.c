@@ -39,6 +39,7 @@ static bool has_room(struct svc_task *t);
 
 void svc_write_answer(struct svc_task *t, struct svc_answer *a)
 {
+	svc_write_put_warnings(t, a);
 	if (svc_idem_must_store(t, a)) {
 		if (has_room(t))
 			svc_idem_store(t, a);
@@ -292,6 +293,7 @@ void svc_write_check(struct svc_task *t)
 		               "the replica is being replaced; nothing was done, try again");
 		return;
 	}
+	w->warnings = NULL;
 	const bool verified = fsm_reader_verify(&t->svc->reader, true);
 	const enum svc_verdict verdict = check(t, txn, &a, &rc);
 

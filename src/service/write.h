@@ -63,6 +63,12 @@ struct svc_policy_call {
 	bool answered;
 };
 
+struct svc_warning {
+	const char *code, *message;
+	uint64_t partitions;
+	struct svc_warning *next;
+};
+
 struct svc_write {
 	const struct svc_write_kind *kind;
 	const struct rights *rights; /* the caller's; valid during a check */
@@ -75,7 +81,8 @@ struct svc_write {
 	uint32_t share_ms, partitions; /* for struct node_proposal; `build` may set them */
 	svc_task_fn *deferred;
 	struct svc_policy_call admission, allowed, *pending_call;
-	bool idem_entered; /* the write runs under an Idempotency-Key */
+	struct svc_warning *warnings; /* of the last check */
+	bool idem_entered;            /* the write runs under an Idempotency-Key */
 	struct svc_task *idem_next;
 	bool idem_unstored;             /* no response is stored under that key yet */
 	struct entry_idem idem_planned; /* the response in the last proposal */
@@ -112,12 +119,17 @@ enum svc_verdict svc_write_validate(struct svc_task *t, struct store_txn *txn, u
 enum svc_verdict svc_write_validate_with(struct svc_task *t, struct store_txn *txn, const struct fsm_question *q,
                                          struct svc_answer *a, int *rc);
 enum svc_verdict svc_write_refuse(struct svc_task *t, int refusal, const char *hint, struct svc_answer *a);
+enum svc_verdict svc_write_no_intents(struct svc_task *t, struct svc_answer *a); /* a dry run that changes nothing */
 /* Evaluate the preconditions, as svc_etag_check_write does. `what` names the record in the error. */
 enum svc_verdict svc_write_check_match(struct svc_task *t, const char *what, uint64_t own, struct svc_answer *a);
 /* Do all servers know this entry type? If not, the first logs a fallback and the second fails with 412. */
 bool svc_write_entry_enabled(struct svc_task *t, unsigned type);
 enum svc_verdict svc_write_require_entry(struct svc_task *t, unsigned type, struct svc_answer *a);
 void svc_write_fail_held_back(struct svc_task *t, unsigned type, struct svc_answer *a);
+/* Announce that the write takes partitions out of service, or takes effect later. The warning is added to the JSON of
+ * the response or dry run. It replaces an earlier one with the same static `code`. */
+void svc_write_warn(struct svc_task *t, const char *code, uint64_t partitions, const char *fmt, ...) PRINTF_LIKE(4, 5);
+void svc_write_put_warnings(struct svc_task *t, struct svc_answer *a);
 void svc_write_no_content(struct svc_task *t, raft_index index, struct svc_answer *a); /* 204 */
 
 /* ---- policy calls and admission ---- */

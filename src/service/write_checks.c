@@ -134,3 +134,14 @@ void svc_write_no_content(struct svc_task *t, raft_index index, struct svc_answe
 	a->status = 204;
 	a->index = index;
 }
+
+enum svc_verdict svc_write_no_intents(struct svc_task *t, struct svc_answer *a)
+{
+	struct json_writer w = { .out = &a->body };
+
+	svc_dry_run_begin(&w, true);
+	svc_dry_run_end(&w, NULL, NULL);
+	svc_answer_json(a, 200);
+	a->index = fsm_reader_index(&t->svc->reader);
+	return SVC_VERDICT_UNCHANGED;
+}

@@ -65,7 +65,8 @@
 	X(X_TOKENS, "x_tokens")                                                                                        \
 	X(X_OBSERVED, "x_observed")                                                                                    \
 	X(X_CONDITIONS, "x_conditions")                                                                                \
-	X(X_MAINTENANCE, "x_maintenance")
+	X(X_MAINTENANCE, "x_maintenance")                                                                              \
+	X(X_PENDING, "x_pending")
 
 enum store_db {
 #define STORE_DB_ENUM(id, name) STORE_##id,

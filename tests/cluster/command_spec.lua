@@ -104,7 +104,7 @@ describe("command", function()
 		says("members get b1", "placeable  no")
 		says("members uncordon b1", "uncordoned b1")
 		node:post("/v1/topics", { name = "held", partitions = 4 }, 201) -- what b1 has of it keeps it in the drain
-		says("decommission b1 --dry-run", "decommissioning b1 would succeed")
+		says("decommission b1 --dry-run", "decommissioning b1 would wait: max_moves is 0")
 		refuses(2, at .. "decommission b1", "--yes")
 		says("--yes decommission b1", "b1 is draining")
 		says("members decommission b1 --cancel", "b1 is no longer draining")
@@ -318,7 +318,8 @@ describe("command", function()
 			password = "correct horse battery staple" }, 201)
 		does("children attach orders far --remote eu --remote-topic there --lanes 2 --delay-ms 1000")
 		local before = does("dump", ">" .. path) and harness.read(path)
-		for option in does("help topics create"):gsub("%-%a, ", ""):gsub("%-%-if%-not", ""):gmatch("\n  %-%-(%S+)") do
+		local help = does("help topics create"):gsub("%-%a, ", ""):gsub("%-%-if%-not", ""):gsub("%-%-dry%-run", "")
+		for option in help:gmatch("\n  %-%-(%S+)") do
 			assert(before:find(option:gsub("-", "_"), 1, true), option .. " is not in the dump:\n" .. before)
 		end
 		assert.equal("nothing to do\n", does("load " .. path))

@@ -59,6 +59,12 @@ function datanodes.fail(c, id)
 	assert(io.open(("%s/disks/%s/failing"):format(c.dir, id), "w")):close()
 end
 
+-- Needs the same script. It may be called before the data node starts.
+function datanodes.set_stuck(c, id, is_stuck)
+	local dir = ("%s/disks/%s"):format(c.dir, id)
+	assert(os.execute(("mkdir -p %s && %s %s/stuck"):format(dir, is_stuck and "touch" or "rm -f", dir)))
+end
+
 function datanodes.kill(c, id)
 	proc.kill(c.datanodes[id], proc.SIGKILL)
 	proc.wait(c.datanodes[id], 5000)

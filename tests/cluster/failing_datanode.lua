@@ -1,4 +1,5 @@
 -- The data node, with callbacks that raise an error while the file ROOT/ID/failing exists.
+-- While ROOT/ID/stuck exists, it silently fetches nothing.
 
 package.path = "contrib/datanode/?.lua;" .. package.path
 local member = require "veena.member"
@@ -10,7 +11,7 @@ function member.run(driver, args)
 		local callback = driver[name]
 		driver[name] = function(p)
 			assert(not uv.fs_stat(p.node.options.dir .. "/failing"), "the disk is read-only")
-			return callback(p)
+			if name == "lead" or not uv.fs_stat(p.node.options.dir .. "/stuck") then return callback(p) end
 		end
 	end
 	return run(driver, args)

@@ -114,7 +114,7 @@ move("0?dry_run=true", '{"target":"@b","pin":true}', 200, nil, {
 	.. '"reasons":[]}' })
 get("/v1/topics/@t/partitions/0", 200, nil, { '"state":"placed","owner_id":"@a","version":' })
 row("POST", "/v1/topics", '{"name":"@r","partitions":1,"replicas":2}', 201)
-move("@r/0", '{"target":"@none"}', 409, "replicated")
+move("@r/0", '{"target":"@none"}', 404, "member_not_found")
 row("DELETE", "/v1/topics/@r", nil, 204)
 
 -- ---- a move under way ----

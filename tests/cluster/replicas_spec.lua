@@ -74,7 +74,9 @@ describe("a topic with replicas", function()
 		assert.is_false(follower:get("/v1/confirm/topics/orders/partitions/0?member=" .. new, 200).json.holds)
 
 		-- What knows of one owner only does not touch it.
-		assert.are.equal("replicated", leader:post(path .. "/move", { target = new }, 409).json.code)
+		assert.are.equal("replicated", leader:post(path .. "/move/complete",
+			{ topic_id = leader:get("/v1/topics/orders", 200).json.id, move_id = 1, expected_owner = old, target = new },
+			409).json.code)
 		leader:post("/v1/topics", { name = "single", partitions = 3 }, 201)
 		assert.are.equal("not_replicated", leader:post("/v1/topics/single/partitions/0/replicas",
 			{ topic_id = leader:get("/v1/topics/single", 200).json.id, add = "n1" }, 409).json.code)

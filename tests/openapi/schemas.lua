@@ -11,7 +11,9 @@ return {
 		reasons?:reason[] kind? line?:int reason? traceback? logs?:string[] +loss]],
 	reason = "code message",
 	dry_run = [[dry_run:bool would:bool intents:planned[] reasons:reason[]
-		member? would_decommission?:bool voter?:bool owned_partitions?:uint inbound_moves?:uint]],
+		member? would_decommission?:bool voter?:bool owned_partitions?:uint inbound_moves?:uint
+		replicas?:uint bytes?:uint +write_warnings]],
+	write_warnings = "warnings?:string[] affected_partitions?:uint{}",
 	planned = "intent|recovery",
 	intent = [[op topic? child? partition?:uint partitions?:uint children_detached?:string[] from? to? pin?:bool
 		unclean?:bool add? remove? id? cluster_addr? voter?:bool kind? version?:uint user?
@@ -19,7 +21,7 @@ return {
 		replicas?:replica[] members?:string[] +loss]],
 
 	-- Topics, schemas and children
-	topic = "@topic @topic_extra warnings?:string[]",
+	topic = "@topic @topic_extra +write_warnings",
 	topic_detail = "+topic schema_version:uint schema?:json_schema partition_stats:partition_stat[] partial?:bool",
 	partition_stat = "index:uint owner_node? owner_liveness:liveness status?:(owner_unavailable)",
 	liveness = "(unassigned,unknown,alive,dead)",
@@ -38,7 +40,7 @@ return {
 	-- Partitions
 	partition_state = "(placed,unplaced,moving,leaderless,owner_dead)",
 	assignment = [[topic topic_id partition:uint state:partition_state owner_id target_id? move_id?:uint pinned?:bool
-		version:uint log_epoch?:uint leader_epoch?:uint replicas?:replica[] +serving_fault]],
+		version:uint log_epoch?:uint leader_epoch?:uint replicas?:replica[] +serving_fault +write_warnings]],
 	serving_fault = [[fault?:(down,server_down,unresponsive,failed,no_lease,starting,not_started,isolated) fault_reason?]],
 	replica = "id in_sync:bool coming?:bool replaces? leo?:uint eligible?:bool lagging?:bool best?:bool last_epoch?:uint",
 	route = "partition:uint leader addr alive:bool +serving_fault epoch:uint version:uint",
@@ -51,8 +53,9 @@ return {
 	report_result = [[code? leader_epoch?:uint in_sync?:string[] changed?:bool min_isr_leo?:uint index?:uint
 		eligible?:string[] version?:uint min_in_sync?:int]],
 	move = [[topic topic_id partition:uint move_id:uint from to from_status to_status blocked? way_out? pinned?:bool
-		progress?:copy_progress]],
-	copy_progress = "phase:(copying,frozen) copied_bytes:uint total_bytes:uint at:uint",
+		progress?:copy_progress kind?:(replace,add) source? idle_s?:uint]],
+	copy_progress = [[phase:(copying,frozen,handover) copied_bytes:uint total_bytes:uint at:uint copied_records?:uint
+		total_records?:uint]],
 	move_list = "moves:move[] more?:bool next_page_token?",
 	aborted_move = "move:move note",
 	topic_confirmation = "exists:bool confirmed:bool index:uint",
@@ -78,13 +81,14 @@ return {
 	-- Members
 	member_record = [[id addr status:(alive,dead) draining:bool kind:(server,broker) placeable:bool tags:string{}
 		labels:string{} store_id? features?:string[] broker_status?:(active,silent,stopped) +serving_fault
-		failures?:uint delayed?:bool prompt?:uint cordoned?:bool maintenance?:maintenance]],
+		failures?:uint delayed?:bool avoided?:bool prompt?:uint cordoned?:bool maintenance?:maintenance]],
 	maintenance = "reason author since:int until:int",
 	maintenance_list = "members:maintained_member[]",
 	maintained_member = "id +maintenance leads:uint up:bool",
 	maintenance_change = "members:string[] warnings:string[]",
 	member = [[+member_record owned_partitions:uint outbound_moves:uint voter:bool leader:bool
-		heartbeat_age_seconds:uint replicas?:uint decommission_blocked?:reason[] ]],
+		heartbeat_age_seconds:uint replicas?:uint decommission_blocked?:reason[] inbound_moves?:uint drain?:drain]],
+	drain = "replicas_total:uint replicas_left:uint bytes_total?:uint bytes_left?:uint",
 	member_list = "members:member[]",
 	whoami = "user? admin:bool",
 	session = "session heartbeat_ms:uint dead_after_ms:uint lease_ms?:uint revoked_index?:uint index:uint",

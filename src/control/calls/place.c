@@ -186,7 +186,8 @@ static const struct place_refusal *replica_refusal(const struct fsm_members *mem
 	static const struct place_refusal again = { "refused_before", "was rejected in the previous attempt" };
 	static const struct place_refusal twice = { "already_owner", "is listed twice" };
 	static const struct place_refusal more = { "not_replicated", "exceeds the topic's replica count" };
-	const struct place_refusal *why = place_refusal(members, ids[at]);
+	const struct place_refusal *why =
+	    fsm_members_replica_receiver(members, ids[at]) ? place_refusal(members, ids[at]) : NULL;
 	if (!why && str_is_among(ids[at], q->avoid, q->avoid_count))
 		why = &again;
 	if (!why && str_is_among(ids[at], ids, at))

@@ -153,7 +153,7 @@ static int judge_copies(const struct cluster_view *v, struct arena *a, struct pl
 	if (rc)
 		return rc;
 	in->epoch = set.epoch;
-	in->refused = plan_validate_replicas(v, in, &set, extra.replicas, budget);
+	in->refused = plan_validate_replicas(v, in, &set, &extra, budget);
 	return 0;
 }
 
@@ -253,6 +253,13 @@ void plan_add_intent(struct entry_builder *b, const struct plan_intent *in, int6
 		                  &(struct cmd_move_abort_if){ in->topic, in->partition, in->topic_id, in->move_id });
 	else if (in->leader.len)
 		fsm_add_election(b, &in->election, in->epoch, legacy);
+	else if (in->cancels)
+		entry_builder_add(b, CMD_MOVE_CANCEL,
+		                  &(struct cmd_move_cancel){ .topic = in->topic,
+		                                             .expect_id = in->topic_id,
+		                                             .partition = in->partition,
+		                                             .target = in->from,
+		                                             .reason = in->reason });
 	else if (in->replicated)
 		entry_builder_add(b, CMD_REPLICAS_CHANGE,
 		                  &(struct cmd_replicas_change){ .topic = in->topic,

@@ -28,6 +28,7 @@ struct plan_intent {
 	struct str topic_id, owner, target;
 	raft_index move_id, version;
 	bool replicated;
+	bool cancels;                     /* `from` is the target of a move in flight */
 	uint64_t epoch;                   /* of its leader */
 	struct cmd_leader_elect election; /* if `leader` is given */
 };
@@ -39,10 +40,10 @@ struct plan_result {
 	struct str reason;
 };
 
-/* What stands against an intent about copies; NULL: nothing. `set` is what the partition has, `wanted` how many copies
- * its topic wants. Takes what it costs from the budget. plan_replicas.c */
+/* What stands against an intent about copies; NULL: nothing. `set` is what the partition has.
+ * Takes what it costs from the budget. plan_replicas.c */
 const char *plan_validate_replicas(const struct cluster_view *v, struct plan_intent *in, const struct fsm_replicas *set,
-                                   int64_t wanted, int64_t *budget);
+                                   const struct topic_extra *topic, int64_t *budget);
 
 /* Fills in what the intent's command compares with, and `refused` if no such command exists. ERR_* of the store. */
 MUST_CHECK int plan_load_intent(const struct cluster_view *v, struct arena *a, struct plan_intent *in);

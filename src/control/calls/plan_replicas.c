@@ -6,8 +6,10 @@
 #include "control/calls/place.h"
 #include "control/calls/plan.h"
 #include "control/view/view_replicas.h"
+#include "fsm/formats.h"
 #include "fsm/fsm.h"
 #include "fsm/partitions/redundancy.h"
+#include "fsm/serving/serving.h"
 
 /* It lives by its record, and so it does until it is marked dead: before that only silence tells. */
 static bool is_silent(const struct cluster_view *v, struct str id)
@@ -36,13 +38,14 @@ static const char *check_transfer(const struct cluster_view *v, struct plan_inte
 	return why || !refusal ? why : fsm_refusal_word(refusal);
 }
 
-static bool is_copying(const struct fsm_replicas *set)
+/* A missing replica may go to a member of last resort, and the replica of a draining member to another such member. */
+static bool is_last_resort(const struct cluster_view *v, const struct plan_intent *in)
 {
-	for (size_t i = 0; i < set->count; i++) {
-		if (set->items[i].coming)
-			return true;
-	}
-	return false;
+	const struct fsm_member *from = fsm_members_find(v->members, in->from),
+				*to = fsm_members_find(v->members, in->to);
+	if (in->from.len == 0)
+		return fsm_members_replica_receiver(v->members, in->to) == 0;
+	return from && from->draining && to && to->draining && to->alive && to->placeable;
 }
 
 static const char *judge_more(const struct cluster_view *v, const struct plan_intent *in,
@@ -50,42 +53,49 @@ static const char *judge_more(const struct cluster_view *v, const struct plan_in
 {
 	if (fsm_replicas_find(set, in->to))
 		return "already_owner";
-	if (is_copying(set))
+	if (fsm_is_copying(set))
 		return "move_in_flight";
 	if (set->count == FSM_REPLICAS_MAX || (in->from.len == 0 && (int64_t)set->count >= wanted))
 		return "enough_replicas";
 	if (in->owner.len == 0)
 		return "leaderless"; /* nobody to copy from */
+	if (is_last_resort(v, in))
+		return is_silent(v, in->to) ? "target_silent" : NULL;
 	return refuse_member(v, in->to);
 }
 
-/* How many copies are in sync but for the one on `id`. */
-static int64_t others_in_sync(const struct fsm_replicas *set, struct str id)
+/* Count the other in-sync replicas. A broker that has just crashed is still in sync, so a late one does not count. */
+static int64_t count_working(const struct cluster_view *v, const struct plan_intent *in, const struct fsm_replicas *set)
 {
 	int64_t n = 0;
-	for (size_t i = 0; i < set->count; i++)
-		n += set->items[i].in_sync && !str_eq(set->items[i].id, id);
+	for (const struct fsm_replica *r = set->items; r < set->items + set->count; r++)
+		n += r->in_sync && !str_eq(r->id, in->from) && view_member_is_responsive(v, r->id) &&
+		     !fsm_replica_is_in_doubt(v->txn, r->id, in->topic, (uint32_t)in->partition);
 	return n;
 }
 
-static const char *judge_less(const struct cluster_view *v, const struct plan_intent *in,
-                              const struct fsm_replicas *set, int64_t wanted)
+static const char *judge_less(const struct cluster_view *v, struct plan_intent *in, const struct fsm_replicas *set,
+                              const struct topic_extra *topic)
 {
 	const struct fsm_replica *r = fsm_replicas_find(set, in->from);
 	const struct fsm_member *m = fsm_members_find(v->members, in->from);
-	if (str_eq(in->from, in->owner) || others_in_sync(set, in->from) == 0)
+	const int64_t others = count_working(v, in, set);
+	bool has_other = false;
+	for (size_t i = 0; i < set->count; i++)
+		has_other |= set->items[i].in_sync && &set->items[i] != r;
+	if (str_eq(in->from, in->owner) || !has_other)
 		return "last_in_sync";
-	if (r->coming || others_in_sync(set, in->from) >= wanted)
+	in->cancels = r->coming && fsm_get_format(v->txn) >= FSM_FORMAT_3;
+	if (r->coming || others >= topic->replicas)
 		return NULL;
-	/* A drain lowers the replica count only if an operator allowed it and all other replicas are in sync. */
-	if (m && m->draining && fsm_allows_fewer_replicas(m->labels) &&
-	    others_in_sync(set, in->from) == (int64_t)set->count - 1)
-		return NULL;
+	/* A drain lowers the replica count only if an operator allowed it, and the partition stays writable. */
+	if (m && m->draining && fsm_allows_fewer_replicas(m->labels) && others == (int64_t)set->count - 1)
+		return others < topic_min_in_sync(topic) ? "below_min_in_sync" : NULL;
 	return "below_replicas";
 }
 
 const char *plan_validate_replicas(const struct cluster_view *v, struct plan_intent *in, const struct fsm_replicas *set,
-                                   int64_t wanted, int64_t *budget)
+                                   const struct topic_extra *topic, int64_t *budget)
 {
 	const char *why = NULL;
 	if (set->count == 0)
@@ -95,9 +105,9 @@ const char *plan_validate_replicas(const struct cluster_view *v, struct plan_int
 	if (in->leader.len)
 		why = check_transfer(v, in);
 	else if (in->to.len)
-		why = judge_more(v, in, set, wanted);
+		why = judge_more(v, in, set, topic->replicas);
 	else
-		why = judge_less(v, in, set, wanted);
+		why = judge_less(v, in, set, topic);
 	if (!why && v->replica_changes_held_back)
 		why = "held_back";
 	if (why || in->leader.len + in->to.len == 0) /* A removal needs no budget. */

@@ -4,6 +4,7 @@
 #define CONTROL_CONTROLLERS_CONTROLLERS_H
 
 #include "control/lane/pass.h"
+#include "fsm/partitions/move_list.h"
 
 enum pass_trigger {
 	ON_MEMBERS = 1, /* a member changed */
@@ -22,10 +23,20 @@ PASS_MAP(PASS_DECLARE)
 
 void placement_sweep(struct passes *p, uint64_t now_ms); /* places partitions that have no owner */
 void placement_prune(struct passes *p);                  /* deletes assignments of partitions that do not exist */
-void rebalance_check_blocked(struct passes *p);          /* counts blocked moves and logs each once */
 void recovery_turn(struct passes *p, uint64_t now_ms);   /* resumes held partitions */
 bool recovery_holds_partitions(const struct passes *p);
 bool recovery_freezes_assignments(const struct passes *p); /* after a rollback */
+
+/* These run in the pass lane every second. */
+void supervisor_turn(struct passes *p, uint64_t now_ms); /* aborts stalled moves, and finishes replacements */
+void minimums_turn(struct passes *p);                    /* lets wanted values of min_in_sync take effect */
+void obstacles_turn(struct passes *p, const struct fsm_moves *moves); /* replicates what blocks each drain */
+void supervisor_reset(struct passes *p);
+
+/* Remember what a plan, or the drain policy, has found in the way of drains. `code` is NULL for nothing. */
+void obstacles_note_plan(struct passes *p, const struct plan_result *plan, const struct buf *reported);
+void obstacles_note_verdict(struct passes *p, struct str member, const char *code, struct str message);
+void obstacles_predict(struct passes *p, struct svc_policy_question *q); /* serves SVC_ASK_DRAIN */
 
 /* These run in the failover lane. */
 void failover_turn(struct passes *p); /* starts or continues a scan */

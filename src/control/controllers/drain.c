@@ -89,6 +89,8 @@ void drain_turn(struct passes *p)
 	decision_begin_verdicts(p, POLICY_DRAIN, all, n, began_ns);
 	for (size_t i = 0; i < n; i++) {
 		lane_count_intents(p->lane.shared, POLICY_DRAIN, SVC_INTENT_REFUSED, all[i].refused != NULL);
+		const char *code = all[i].refused ? all[i].refused : all[i].yes ? NULL : "drain_policy";
+		obstacles_note_verdict(p, all[i].member, code, all[i].refused ? str_of(all[i].refusal) : all[i].reason);
 		if (all[i].refused)
 			say(p, all[i].member, all[i].refused, str_of(all[i].refusal));
 		else if (!all[i].yes)

@@ -224,22 +224,15 @@ static void mark_mass_lease_loss(const struct observer *o)
 		s->c.marks |= s->lacks_lease ? MARK_NO_LEASE : 0;
 }
 
-/* Would it be placeable without a delay? The result must not depend on the mark, or the marks would never settle. */
-static bool could_take_work(const struct observer *o, const struct fsm_member *m)
-{
-	struct fsm_member_extra x;
-	if (!(m->observed.marks & MARK_DELAYED))
-		return m->placeable;
-	return !fsm_member_fault(m).cause && fsm_get_member_extra(o->v->txn, m->id, &x) == 0 && x.offers && !x.cordoned;
-}
-
 /* A delay must not leave the cluster without brokers, so it applies only while at most half of them have one. */
 static void delay_failing_brokers(const struct observer *o)
 {
 	struct subject *const end = o->subjects + o->v->members->count;
 	uint32_t up = 0, failing = 0;
 	for (const struct subject *s = o->subjects; s < end; s++) {
-		const bool counts = fsm_member_is_serving(s->m) && !s->m->draining && could_take_work(o, s->m);
+		/* This must not depend on the mark, or the marks would never settle. */
+		const bool counts =
+		    fsm_member_is_serving(s->m) && !fsm_members_replica_receiver(o->v->members, s->m->id);
 		up += counts;
 		failing += counts && (s->c.marks & MARK_BACKOFF);
 	}

@@ -50,53 +50,6 @@ static void note_refused(struct passes *p, const struct plan_intent *in, size_t 
 		         (long long)in->partition, STR_ARG(in->to), in->refused);
 }
 
-/* ---- moves that stand still ---- */
-
-static bool is_dead(const struct passes *p, struct str id)
-{
-	const struct fsm_member *m = fsm_members_find(p->lane.lv.view.members, id);
-	return !m || !m->alive;
-}
-
-static void say_blocked(struct passes *p, const struct fsm_place *at, const struct fsm_owner *o, const char *reason)
-{
-	for (size_t i = 0; i < BLOCKED_SAID_MAX; i++) {
-		if (p->blocked_said[i] == o->move_id)
-			return;
-	}
-	p->blocked_said[p->blocked_next++ % BLOCKED_SAID_MAX] = o->move_id;
-	log_error("move.blocked",
-	          "topic=" STR_FMT " partition=%u from=" STR_FMT " to=" STR_FMT
-	          " reason=%s; see GET /v1/cluster/moves?detail for the remedy",
-	          STR_ARG(at->topic), at->partition, STR_ARG(o->owner), STR_ARG(o->target), reason);
-}
-
-void rebalance_check_blocked(struct passes *p)
-{
-	struct store_txn *txn = p->lane.lv.view.txn;
-	struct fsm_place_iter it = { 0 };
-	struct fsm_place at;
-	uint32_t source = 0, target = 0;
-	int rc = fsm_moves_open(&it, txn, NULL);
-	while (rc == 0 && (rc = fsm_place_next(&it, &at)) == 0) {
-		struct fsm_topic t;
-		struct fsm_owner o;
-		if (fsm_get_topic(txn, at.topic, &t) != 0 || at.partition >= t.partition_count)
-			continue; /* an orphan's */
-		fsm_topic_owner(&t, at.partition, &o);
-		const bool to_dead = is_dead(p, o.target), from_dead = !to_dead && is_dead(p, o.owner);
-		target += to_dead;
-		source += from_dead;
-		if (to_dead || from_dead)
-			say_blocked(p, &at, &o, to_dead ? "target_dead" : "source_dead");
-	}
-	fsm_place_close(&it);
-	atomic_store(&p->lane.shared->moves_source_dead, source);
-	atomic_store(&p->lane.shared->moves_target_dead, target);
-}
-
-/* ---- the pass ---- */
-
 void rebalance_turn(struct passes *p)
 {
 	struct lane_view *lv = &p->lane.lv;
@@ -110,13 +63,20 @@ void rebalance_turn(struct passes *p)
 	if (p->lane.lv.view.settings[FSM_SETTING_MAX_MOVES] <= 0 || pass_held_back(p, CMD_MOVE_ABORT_IF, false))
 		return;
 	const uint64_t began_ns = clock_mono_ns();
+	struct buf obstacles = { 0 };
+	lv->view.obstacles = &obstacles;
 	const int rc = plan_call(ps, &sandbox_budget_pass, &lv->view, &lv->arena, &plan, &fault);
+	lv->view.obstacles = NULL;
+	if (rc == 0) {
+		plan_check_allowed(ps, &sandbox_budget_pass, &lv->view, &lv->arena, &plan);
+		obstacles_note_plan(p, &plan, &obstacles);
+	}
+	buf_fini(&obstacles);
 	if (rc != 0) {
 		if (rc != ERR_INVALID)
 			log_error("rebalance.state", "code=%s", err_name(rc));
 		return;
 	}
-	plan_check_allowed(ps, &sandbox_budget_pass, &lv->view, &lv->arena, &plan);
 	decision_begin_plan(p, &plan, began_ns);
 	/* What cannot be proposed now is planned again once the others are applied. */
 	for (size_t i = 0, n = 1; n > 0 && i < plan.count; i += n) {

@@ -6,6 +6,7 @@
 #include "control/calls/verdict.h"
 #include "control/lane/heartbeats.h"
 #include "control/lane/lane.h"
+#include "fsm/partitions/move_list.h"
 #include "model/entry.h"
 
 #define PASS_PROPOSALS_MAX 64 /* outstanding at once */
@@ -38,11 +39,18 @@ struct eviction_scan {
 	struct buf position;
 };
 
+struct supervisor {
+	uint64_t turn;           /* counts them, and skips one when the term changes */
+	uint64_t alarm_until_ms; /* for the last abort that no member is avoided for */
+	char alarm[FSM_MOVE_ALARM_MAX];
+};
+
 struct passes {
 	struct lane lane;
 	bool is_failover; /* The failover lane; otherwise the pass lane. */
 	struct failover_scan scan;
 	struct eviction_scan evictions;
+	struct supervisor supervisor;
 	bool observer_wanted;
 	uint64_t wakeups;          /* lane_shared.wakeups before the view was opened */
 	raft_index index_seen;     /* of the last turn's view */
@@ -84,7 +92,8 @@ enum pass_kind {
 	PASS_CHANGE,
 	PASS_TRANSFER,
 	PASS_LEASES,
-	PASS_RECOVERY
+	PASS_RECOVERY,
+	PASS_SUPERVISOR
 };
 
 /* Proposes the builder's entry under this term and ends the builder. False: not now. */

@@ -22,6 +22,7 @@
 #include "fsm/members/members.h"
 #include "fsm/settings.h"
 #include "fsm/topics/topics.h"
+#include "model/rules.h"
 #include "store/store.h"
 
 struct view_server {
@@ -53,6 +54,13 @@ struct view_placement {
 	struct sandbox_modules modules;
 };
 
+/* What a rebalance policy has reported with cluster:blocked. */
+struct view_obstacle {
+	char member[MEMBER_ID_MAX + 1];
+	char code[OBSTACLE_CODE_MAX + 1]; /* empty: nothing is in the way */
+	char message[OBSTACLE_MESSAGE_MAX + 1];
+};
+
 struct cluster_view {
 	struct store_txn *txn;
 	const struct fsm_members *members;
@@ -76,6 +84,8 @@ struct cluster_view {
 	int64_t reports_ms;                       /* the monotonic time at which their age is measured */
 	struct survey_cache *surveys;             /* may be NULL */
 	struct view_placement placement;
+	struct buf *obstacles;  /* of struct view_obstacle, one for each member; may be NULL */
+	struct str trial_drain; /* the member whose drain is only being predicted, or empty */
 	int64_t settings[FSM_SETTING_COUNT];
 	struct arena *scratch; /* of one method call: reset when the next begins */
 	struct buf *log;       /* what cluster:log wrote, a line each; NULL = thrown away */
@@ -91,6 +101,7 @@ double cluster_view_watched_silence(const struct cluster_view *v, struct str id)
 LUA_JUMPS void cluster_view_push(lua_State *L, struct cluster_view *v);
 /* Charges the view's work to the sandbox, and gives the run the view's time, seed and log. `warnings` may be NULL. */
 void cluster_view_attach(struct cluster_view *v, struct sandbox *sb, struct buf *warnings);
+const struct view_obstacle *view_find_obstacle(const struct buf *obstacles, struct str member); /* or NULL */
 /* ---- for the files of the view ---- */
 
 #define VIEW_TYPE "veena.cluster"

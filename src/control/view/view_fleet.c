@@ -7,6 +7,7 @@
 #include "control/view/view_internal.h"
 #include "control/view/view_load.h"
 #include "fsm/changes/changes.h"
+#include "fsm/members/drains.h"
 #include "fsm/partitions/assignments.h"
 #include "model/protocol.h"
 
@@ -37,6 +38,17 @@ static LUA_JUMPS void set_tags(lua_State *L, int cache, const char *name, struct
 	lua_setfield(L, -2, name);
 }
 
+static LUA_JUMPS void set_drain(lua_State *L, const struct cluster_view *v, struct str id)
+{
+	struct fsm_drain drain;
+	view_check_read(L, fsm_get_drain(v->txn, id, &drain));
+	if (str_is(drain.code, "move_stalled")) /* Its replicas may never arrive, so it must not hold up the others. */
+		drain.rank |= FSM_DRAIN_YIELDS;
+	lua_set_integer(L, "drain_rank", (int64_t)(drain.rank ? drain.rank : v->index + 1));
+	if (str_eq(id, v->trial_drain))
+		lua_set_bool(L, "is_trial", true);
+}
+
 static LUA_JUMPS void set_status(lua_State *L, const struct cluster_view *v, const struct fsm_member *m)
 {
 	const double silent_s = cluster_view_watched_silence(v, m->id);
@@ -46,6 +58,10 @@ static LUA_JUMPS void set_status(lua_State *L, const struct cluster_view *v, con
 		lua_set_bool(L, "cordoned", true);
 	if (fsm_in_maintenance(m))
 		lua_set_bool(L, "maintenance", true);
+	if (m->draining)
+		set_drain(L, v, m->id);
+	if (m->draining && m->alive && m->placeable)
+		lua_set_bool(L, "relieves_drains", true);
 	if (m->features & BROKER_LOAD)
 		lua_set_bool(L, "reports_load", true);
 	if (silent_s >= 0) {
@@ -72,6 +88,8 @@ static LUA_JUMPS int view_fleet(lua_State *L)
 		lua_createtable(L, 0, with_status ? 2 * ROW_FIELDS : ROW_FIELDS);
 		lua_set_str(L, "id", m->id);
 		lua_set_bool(L, "eligible", fsm_receiver_refusal(m->alive, m->draining, m->placeable) == 0);
+		if (m->last_resort && m->alive && !m->draining)
+			lua_set_bool(L, "last_resort", true);
 		lua_set_integer(L, "singles", (int64_t)fsm_member_load(&counts) - counts.leads);
 		lua_set_integer(L, "replicas", counts.leads + counts.follows);
 		lua_set_integer(L, "leads", counts.leads);

@@ -1,7 +1,9 @@
 /* What the view says of members and servers. */
 #include <lauxlib.h>
+#include <stdio.h>
 #include <string.h>
 
+#include "codec/utf8.h"
 #include "control/sandbox/lua_value.h"
 #include "control/view/view_choices.h"
 #include "control/view/view_faults.h"
@@ -255,7 +257,47 @@ static LUA_JUMPS int view_counts(lua_State *L)
 	return 1;
 }
 
+/* blocked(member, code, message): the first call for a draining member counts. */
+static LUA_JUMPS int view_blocked(lua_State *L)
+{
+	const struct cluster_view *v = cluster_view_check(L);
+	const struct fsm_member *m = fsm_members_find(v->members, view_check_name(L, 2));
+	const struct str code = view_check_name(L, 3), message = view_check_name(L, 4);
+	struct view_obstacle o = { 0 };
+	luaL_argcheck(L,
+	              code.len > 0 && code.len <= OBSTACLE_CODE_MAX &&
+	                  strspn(code.p, "abcdefghijklmnopqrstuvwxyz0123456789_") == code.len,
+	              3, "must be 1 to 31 characters of a-z 0-9 _");
+	if (!m || !m->draining)
+		return 0;
+	if (v->sb)
+		sandbox_log(L,
+		            str_of(lua_pushfstring(L, "drain of %s: %s (%s)", lua_tostring(L, 2), message.p, code.p)));
+	if (!v->obstacles || view_find_obstacle(v->obstacles, m->id))
+		return 0;
+	snprintf(o.member, sizeof(o.member), STR_FMT, STR_ARG(m->id));
+	memcpy(o.code, code.p, code.len);
+	(void)utf8_copy_clean(o.message, sizeof(o.message), message);
+	buf_put(v->obstacles, &o, sizeof(o));
+	return 0;
+}
+
+const struct view_obstacle *view_find_obstacle(const struct buf *obstacles, struct str member)
+{
+	const struct view_obstacle *all = (const void *)obstacles->data;
+	for (size_t i = 0; i < obstacles->len / sizeof(*all); i++) {
+		if (str_is(member, all[i].member))
+			return &all[i];
+	}
+	return NULL;
+}
+
 const luaL_Reg view_member_methods[] = {
-	{ "members", view_members }, { "member", view_member }, { "servers", view_servers },
-	{ "load", view_load },       { "counts", view_counts }, { NULL, NULL },
+	{ "members", view_members },
+	{ "member", view_member },
+	{ "servers", view_servers },
+	{ "load", view_load },
+	{ "counts", view_counts },
+	{ "blocked", view_blocked },
+	{ NULL, NULL },
 };

@@ -105,7 +105,8 @@ int fsm_member_draining(struct apply *a, const void *command)
 		return rc;
 	now = old;
 	now.draining = c->draining;
-	return member_store(a, &old, &now);
+	rc = c->draining || is_judging(a) ? 0 : drain_forget(a, c->id);
+	return rc ? rc : member_store(a, &old, &now);
 }
 
 /* Its partitions go on counting: they name it whether it is a member or not. */
@@ -118,6 +119,8 @@ static int forget_extra(struct apply *a, struct str id)
 	struct member_row bare = member_row_default;
 	bare.counts = row.counts;
 	rc = fsm_del(a, STORE_X_BROKER, id);
+	if (rc == 0)
+		rc = drain_forget(a, id);
 	if (rc == 0)
 		rc = fsm_del(a, STORE_X_HISTORY, id);
 	if (rc == 0)

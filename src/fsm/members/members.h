@@ -57,6 +57,7 @@ struct fsm_member {
 	bool draining;
 	bool placeable;    /* it takes partitions and no operator cordoned it */
 	bool offers;       /* the first half: its own report */
+	bool last_resort;  /* Only a delay or a stalled move keeps it from being placeable. */
 	struct str tags;   /* a JSON object; "{}" = none */
 	struct str labels; /* the same, operators' */
 	enum fsm_broker_status broker_status;
@@ -93,6 +94,8 @@ const struct fsm_member *fsm_members_find(const struct fsm_members *m, struct st
 /* Why no partition may be given to it: 0, or FSM_MEMBER_NOT_FOUND, FSM_TARGET_NOT_ALIVE, FSM_TARGET_DRAINING,
  * FSM_TARGET_NOT_PLACEABLE of fsm/fsm.h. The one rule for requests, policies and the log. */
 int fsm_members_receiver(const struct fsm_members *m, struct str id);
+/* The same, but it accepts a member of last resort: a replica there is better than none. */
+int fsm_members_replica_receiver(const struct fsm_members *m, struct str id);
 int fsm_receiver_refusal(bool alive, bool draining, bool placeable);
 /* For those without a struct fsm_reader (which shares and keeps them): parses every row. One count is the caller's. */
 MUST_CHECK int fsm_members_load(struct store_txn *txn, const struct fsm_members **out);
@@ -105,6 +108,7 @@ struct fsm_member_extra {
 	enum fsm_member_kind kind;
 	bool placeable;      /* offers and not cordoned */
 	bool offers;         /* by its own report */
+	bool last_resort;    /* as in struct fsm_member */
 	bool cordoned;       /* by an operator's word */
 	struct str tags;     /* a JSON object, at least "{}" */
 	struct str labels;   /* the same: operators' */

@@ -61,12 +61,14 @@ int fsm_get_member_extra(struct store_txn *txn, struct str id, struct fsm_member
 		out->placeable = false;
 	if (rc == 0)
 		rc = fsm_get_observed(txn, id, &out->observed);
-	if (out->observed.reason.len || (out->observed.marks & (MARK_NO_LEASE | MARK_UNRESPONSIVE | MARK_DELAYED)))
+	if (out->observed.reason.len || (out->observed.marks & (MARK_NO_LEASE | MARK_UNRESPONSIVE)))
 		out->placeable = false;
 	if (rc == 0)
 		rc = fsm_get_maintenance(txn, id, &out->maintenance);
 	if (out->maintenance.deadline_ms)
 		out->placeable = false;
+	out->last_resort = out->placeable && (out->observed.marks & (MARK_DELAYED | MARK_AVOIDED));
+	out->placeable = out->placeable && !out->last_resort;
 	return rc;
 }
 
@@ -84,6 +86,8 @@ static void write_observed(struct json_writer *w, const struct fsm_member_extra 
 		json_field_u64(w, "failures", x->observed.failures);
 	if (x->observed.marks & MARK_DELAYED)
 		json_field_bool(w, "delayed", true);
+	if (x->observed.marks & MARK_AVOIDED)
+		json_field_bool(w, "avoided", true);
 	if (x->observed.prompt)
 		json_field_u64(w, "prompt", x->observed.prompt);
 }
@@ -211,6 +215,12 @@ int fsm_members_receiver(const struct fsm_members *m, struct str id)
 	return found ? fsm_receiver_refusal(found->alive, found->draining, found->placeable) : FSM_MEMBER_NOT_FOUND;
 }
 
+int fsm_members_replica_receiver(const struct fsm_members *m, struct str id)
+{
+	const int refusal = fsm_members_receiver(m, id);
+	return refusal == FSM_TARGET_NOT_PLACEABLE && fsm_members_find(m, id)->last_resort ? 0 : refusal;
+}
+
 static int read_row(struct store_txn *txn, struct str id, struct str record, struct arena *a, struct fsm_member *out)
 {
 	struct fsm_member_extra extra;
@@ -232,6 +242,7 @@ static int read_row(struct store_txn *txn, struct str id, struct str record, str
 		.draining = m.draining,
 		.placeable = extra.placeable,
 		.offers = extra.offers,
+		.last_resort = extra.last_resort,
 		.broker_status = extra.broker.status,
 		.features = extra.broker.features,
 		.registration = extra.broker.registration,

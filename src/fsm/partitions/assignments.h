@@ -129,5 +129,7 @@ void fsm_replicas_put(struct fsm_replicas *r, struct str add, struct str remove)
 
 /* Is a new replica still catching up? */
 bool fsm_is_copying(const struct fsm_replicas *set);
+/* Has a replacement caught up, while the replica that it replaces still leads? */
+bool fsm_awaits_handover(const struct fsm_replicas *set);
 
 #endif /* FSM_PARTITIONS_ASSIGNMENTS_H */

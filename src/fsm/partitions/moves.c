@@ -1,9 +1,11 @@
-/* Moves as veena makes them: types 72 to 75. Narad's 15 to 17 stand in assignments.c.
+/* Moves as veena makes them: types 72 to 75, and 122. Narad's 15 to 17 stand in assignments.c.
  *
  * Each says what was read when it was decided, and is refused when that is past: the incarnation of the topic, the
  * owner, the move. Whoever proposes one twice, late, or from a stale state changes nothing. */
+#include "fsm/partitions/move_list.h"
 #include "fsm/partitions/protocol_internal.h"
 #include "fsm/recovery/recovery_internal.h"
+#include "fsm/serving/serving_internal.h"
 #include "model/rules.h"
 
 struct live {
@@ -128,11 +130,48 @@ int fsm_move_abort_if(struct apply *a, const void *command)
 	return place_store(a, &at.row, &now);
 }
 
+/* A target that has caught up stays as an ordinary replica if the partition needs it. */
+static int cancel_replica(struct apply *a, struct place *p, struct str target)
+{
+	struct fsm_replica *r = (struct fsm_replica *)fsm_replicas_find(&p->set, target);
+	struct topic_extra topic;
+	if (!r || !fsm_replica_is_moving(r))
+		return FSM_NO_MOVE;
+	const int rc = topic_extra_load(a, p->topic, &topic);
+	const bool has_stand_in = member_has_stand_in(a->txn, p, target);
+	if (rc || (r->coming && !has_stand_in))
+		return rc ? rc : FSM_LAST_IN_SYNC;
+	if (r->coming || (has_stand_in && (int64_t)replicas_count_in_sync(&p->set) - r->in_sync >= topic.replicas))
+		replicas_drop(&p->set, target);
+	else
+		r->replaces = STR_LIT("");
+	return 0;
+}
+
+int fsm_move_cancel(struct apply *a, const void *command)
+{
+	const struct cmd_move_cancel *c = command;
+	struct live at = { 0 };
+	int rc = load(a, c->topic, c->expect_id, c->partition, &at);
+	struct place now = at.row;
+	now.target = STR_LIT("");
+	if (rc == FSM_REPLICATED)
+		rc = cancel_replica(a, &now, c->target);
+	else if (rc == 0 && (!at.row.target.len || !str_eq(at.row.target, c->target) || at.move_id != c->move_id))
+		rc = at.row.target.len ? FSM_MOVE_CHANGED : FSM_NO_MOVE;
+	if (rc || is_judging(a))
+		return rc > 0 && c->if_in_flight ? 0 : rc;
+	rc = place_store(a, &at.row, &now);
+	return rc || !c->avoids_target ? rc : observed_on_stalled_move(a, c->target);
+}
+
 int fsm_partition_pin(struct apply *a, const void *command)
 {
 	const struct cmd_partition_pin *c = command;
 	struct live at;
 	int rc = load(a, c->topic, c->expect_id, c->partition, &at);
+	if (rc == FSM_REPLICATED && format_of(a) >= FSM_FORMAT_3)
+		rc = 0;
 	if (rc || is_judging(a))
 		return rc;
 	return place_pin(a, c->topic, (uint32_t)c->partition, c->pinned);

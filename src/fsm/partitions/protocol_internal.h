@@ -8,6 +8,7 @@ fsm_command_fn fsm_broker_register, fsm_broker_heartbeat, fsm_broker_timeout, fs
 fsm_command_fn fsm_broker_renew, fsm_member_step, fsm_member_down;
 fsm_command_fn fsm_maintenance_start, fsm_maintenance_end;
 fsm_command_fn fsm_leader_elect, fsm_replica_report, fsm_replica_resign, fsm_replicas_evict, fsm_topic_durability;
+fsm_command_fn fsm_move_cancel, fsm_drain_status, fsm_min_in_sync_wanted;
 
 /* members/brokers.c */
 

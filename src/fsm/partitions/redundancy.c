@@ -122,8 +122,7 @@ static bool precedes(const struct fsm_place *a, const struct fsm_place *b)
 	return order < 0 || (order == 0 && a->partition < b->partition);
 }
 
-/* Lowers `least` to the iterator's first partition, and closes the iterator. */
-static int take_least(struct fsm_place_iter *it, int rc, struct fsm_place *least)
+int place_take_least(struct fsm_place_iter *it, int rc, struct fsm_place *least)
 {
 	struct fsm_place at;
 	if (rc == 0)
@@ -139,13 +138,13 @@ int fsm_health_next(struct store_txn *txn, const struct fsm_members *members, en
 {
 	struct fsm_place_iter it = { 0 };
 	struct fsm_place least = { 0 };
-	int rc = take_least(&it, place_index_open(&it, txn, indexes[h], after), &least);
+	int rc = place_take_least(&it, place_index_open(&it, txn, indexes[h], after), &least);
 	for (size_t i = 0; h == FSM_HEALTH_OFFLINE && i < members->count && rc == 0; i++) {
 		struct fsm_member_counts counts = { 0 };
 		if (fsm_member_may_have_faults(&members->rows[i]))
 			rc = fsm_get_member_counts(txn, members->rows[i].id, &counts);
 		if (rc == 0 && counts.owned > 0)
-			rc = take_least(&it, fsm_held_open(&it, txn, members->rows[i].id, after), &least);
+			rc = place_take_least(&it, fsm_held_open(&it, txn, members->rows[i].id, after), &least);
 	}
 	*out = least;
 	return rc ? rc : least.topic.p ? 0 : ERR_NOTFOUND;
@@ -157,47 +156,4 @@ bool fsm_allows_fewer_replicas(struct str member_labels)
 {
 	/* Labels are stored as canonical JSON, and a quote inside a value is escaped. */
 	return str_contains(member_labels, "\"" FSM_ALLOW_FEWER_REPLICAS "\":\"true\"");
-}
-
-static bool has_spare_member(const struct fsm_members *members, const struct fsm_replicas *set)
-{
-	for (size_t i = 0; i < members->count; i++) {
-		if (!fsm_replicas_find(set, members->rows[i].id) &&
-		    fsm_members_receiver(members, members->rows[i].id) == 0)
-			return true;
-	}
-	return false;
-}
-
-/* Returns 0 if the partition needs a replica that cannot move, else ERR_NOTFOUND or a store error. */
-static int check_irreplaceable(struct store_txn *txn, const struct fsm_members *members, const struct fsm_place *at)
-{
-	struct arena scratch = { 0 };
-	struct topic_extra topic;
-	struct fsm_replicas set;
-	int rc = at->roles & FSM_ROLE_REPLICA ? fsm_get_replicas(txn, at->topic, at->partition, &set) : ERR_NOTFOUND;
-	if (rc || has_spare_member(members, &set))
-		return rc ? rc : ERR_NOTFOUND;
-	rc = fsm_get_topic_extra(txn, at->topic, &scratch, &topic);
-	arena_fini(&scratch);
-	return rc ? rc : (int64_t)set.count > topic.replicas ? ERR_NOTFOUND : 0;
-}
-
-int fsm_find_irreplaceable(struct store_txn *txn, const struct fsm_members *members, struct str member,
-                           struct fsm_place *out)
-{
-	struct fsm_place_iter it = { 0 };
-	size_t receivers = 0;
-	for (size_t i = 0; i < members->count; i++)
-		receivers += fsm_members_receiver(members, members->rows[i].id) == 0;
-	/* In a large cluster every partition has a spare member, so the walk is unnecessary. */
-	int rc = receivers > FSM_REPLICAS_MAX ? ERR_NOTFOUND : fsm_held_open(&it, txn, member, NULL);
-	while (rc == 0 && (rc = fsm_place_next(&it, out)) == 0) {
-		rc = check_irreplaceable(txn, members, out);
-		if (rc != ERR_NOTFOUND)
-			break;
-		rc = 0;
-	}
-	fsm_place_close(&it);
-	return rc;
 }

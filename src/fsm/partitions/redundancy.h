@@ -33,8 +33,5 @@ MUST_CHECK int fsm_health_next(struct store_txn *txn, const struct fsm_members *
 /* With this label set to "true", a draining member gives up the replicas that no other member can take. */
 #define FSM_ALLOW_FEWER_REPLICAS "veena.allow-fewer-replicas"
 bool fsm_allows_fewer_replicas(struct str member_labels);
-/* Finds a partition that would be left with too few replicas if `member` left. ERR_NOTFOUND: there is none. */
-MUST_CHECK int fsm_find_irreplaceable(struct store_txn *txn, const struct fsm_members *members, struct str member,
-                                      struct fsm_place *out);
 
 #endif /* FSM_PARTITIONS_REDUNDANCY_H */

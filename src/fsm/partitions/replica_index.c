@@ -2,7 +2,8 @@
  * getting one. Policies find their work here, whatever else the cluster holds.
  *
  *   x_unsettled   how many there are, in hexadecimal (too few), or '+' (too many) \0 topic \0 u16be
- *   x_copying     topic \0 u16be: a copy was added and has not been in sync yet */
+ *   x_copying     topic \0 u16be: a copy was added and has not been in sync yet
+ *   x_pending     "handover" \0 topic \0 u16be: a replacement has caught up, but the old replica still leads */
 #include <assert.h>
 
 #include "fsm/fsm_internal.h"
@@ -42,6 +43,31 @@ bool fsm_is_copying(const struct fsm_replicas *set)
 	return false;
 }
 
+bool fsm_awaits_handover(const struct fsm_replicas *set)
+{
+	for (size_t i = 0; i < set->count; i++)
+		if (set->items[i].replaces.len && !set->items[i].coming)
+			return true;
+	return false;
+}
+
+static int index_handover(struct apply *a, const struct place *row)
+{
+	uint8_t bytes[STORE_KEY_MAX];
+	const struct str key = key_held(bytes, PENDING_HANDOVER, row->topic, row->partition);
+	return fsm_awaits_handover(&row->set) ? fsm_put(a, STORE_X_PENDING, key, STR_LIT(""), 0)
+	                                      : fsm_del(a, STORE_X_PENDING, key);
+}
+
+int handover_backfill(struct apply *a, struct str key)
+{
+	struct place row = { 0 };
+	if (!key_place_parse(key, &row.topic, &row.partition))
+		return fsm_corrupt(a, STORE_X_REPLICAS, key, "invalid key");
+	const int rc = replicas_load(a, row.topic, row.partition, &row.set);
+	return rc ? rc : index_handover(a, &row);
+}
+
 int copies_update(struct apply *a, const struct place *before, const struct place *now)
 {
 	uint8_t key[STORE_KEY_MAX];
@@ -51,6 +77,9 @@ int copies_update(struct apply *a, const struct place *before, const struct plac
 	int rc = 0;
 	if (was != is)
 		rc = is ? fsm_put(a, STORE_X_COPYING, at, (struct str){ "", 0 }, 0) : fsm_del(a, STORE_X_COPYING, at);
+	if (rc == 0 && fsm_awaits_handover(&before->set) != fsm_awaits_handover(&now->set) &&
+	    format_of(a) >= FSM_FORMAT_3)
+		rc = index_handover(a, now);
 	if (rc || before->set.count == now->set.count)
 		return rc;
 	rc = topic_extra_load(a, now->topic, &extra);

@@ -394,7 +394,7 @@ static int update_slot(struct apply *a, const struct place *before, const struct
 	s->target = now->target;
 	s->version = version_of(a);
 	s->leaderless = is_leaderless(now);
-	s->pinned = s->pinned && now->owner.len > 0;
+	s->pinned = s->pinned && (now->owner.len > 0 || (s->leaderless && format_of(a) >= FSM_FORMAT_3));
 	s->move_id = now->target.len ? a->index : 0; /* no row is written with a target but to set it, or its source */
 	return 0;
 }

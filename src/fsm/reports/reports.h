@@ -15,7 +15,11 @@ enum fsm_report_kind {
 	FSM_REPORT_MEMBER_STATS,
 	FSM_REPORT_PARTITION_STATS,
 	FSM_REPORT_MOVE,
-	FSM_REPORT_STALL, /* one for the cluster: the last follower that was seen holding up writes */
+	FSM_REPORT_STALL,       /* one for the cluster: the last follower that was seen holding up writes */
+	FSM_REPORT_MOVE_WATCH,  /* struct fsm_move_watch */
+	FSM_REPORT_MOVE_TARGET, /* when the moves to a member last made progress */
+	FSM_REPORT_MOVE_ALARM,  /* one for the cluster: the message of the alarm move_stalled */
+	FSM_REPORT_DRAIN,       /* what a policy found in the way of a drain; `partition` is the policy's kind */
 	/* Only the test kit stores these, since its clusters have neither brokers nor a past. */
 	FSM_REPORT_MEMBER_HISTORY,
 	FSM_REPORT_PARTITION_HISTORY,
@@ -84,6 +88,8 @@ const char *fsm_stats_parse(struct str json, struct fsm_stats *out);
 struct fsm_stat *fsm_stats_find(struct fsm_stats *s, struct str name);
 bool fsm_stats_put(struct fsm_reports *r, struct fsm_report_key key, const struct fsm_stats *s, int64_t now_ms);
 bool fsm_stats_get(struct fsm_reports *r, struct fsm_report_key key, struct fsm_stats *out, int64_t now_ms);
+/* The current report's number `bytes`. False, leaving `out` alone, if there is none. */
+bool fsm_stats_get_bytes(struct fsm_reports *r, struct fsm_report_key key, uint64_t *out);
 bool fsm_stat_is_integer(const struct fsm_stat *s);
 /* Write the field "stats", if there is a report. */
 void fsm_write_stats(struct json_writer *w, struct fsm_reports *r, struct fsm_report_key key, int64_t now_ms);

@@ -1,6 +1,7 @@
 /* Validate, store and render the named numbers of a load report. */
 #include <stdlib.h>
 
+#include "base/clock.h"
 #include "fsm/reports/reports.h"
 
 #define VALUE_MAX 1e19
@@ -95,4 +96,15 @@ void fsm_write_stats(struct json_writer *w, struct fsm_reports *r, struct fsm_re
 	}
 	json_field_i64(w, "age_s", stats.age_ms / 1000);
 	json_end_object(w);
+}
+
+bool fsm_stats_get_bytes(struct fsm_reports *r, struct fsm_report_key key, uint64_t *out)
+{
+	const double most = 1e15; /* Keeps the conversion defined, and sums of many partitions in range. */
+	struct fsm_stats stats;
+	const struct fsm_stat *bytes =
+	    fsm_stats_get(r, key, &stats, (int64_t)clock_mono_ms()) ? fsm_stats_find(&stats, STR_LIT("bytes")) : NULL;
+	if (bytes)
+		*out = bytes->value > 0 ? (uint64_t)(bytes->value < most ? bytes->value : most) : 0;
+	return bytes != NULL;
 }

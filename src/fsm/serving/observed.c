@@ -6,6 +6,7 @@
 /* The partitions of a failing broker are handed over in several entries. That is one failure. */
 #define SAME_FAILURE_MS 3000
 #define FAILURES_MAX 100
+#define STALLS_FORGOTTEN_MS (6 * 3600 * 1000)
 
 static const struct field observed_fields[] = {
 	FIELD(U64, fsm_observed, version, "version", 0),
@@ -21,6 +22,8 @@ static const struct field observed_fields[] = {
 	FIELD(U64, fsm_observed, failed_ms, "failed_ms", 0),
 	FIELD(U64, fsm_observed, deposed_index, "deposed_index", 0),
 	FIELD(U64, fsm_observed, deposed_ms, "deposed_ms", 0),
+	FIELD(U32, fsm_observed, stalls, "stalls", 0),
+	FIELD(U64, fsm_observed, stalled_ms, "stalled_ms", 0),
 };
 static const struct record_type observed_type = RECORD_TYPE("observed state", fsm_observed, observed_fields);
 
@@ -111,6 +114,18 @@ int observed_on_leadership_lost(struct apply *a, struct str id, bool by_fault)
 	 * with this entry, because the balancer may run before the observer, which lifts it if too many have one. */
 	if (by_fault)
 		o.marks |= MARK_BACKOFF | MARK_DELAYED;
+	return observed_store(a, id, &o);
+}
+
+int observed_on_stalled_move(struct apply *a, struct str id)
+{
+	struct fsm_observed o;
+	const int rc = observed_load(a, id, &o);
+	if (rc || (o.marks & MARK_AVOIDED))
+		return rc;
+	o.stalls = steady_time_of(a) < o.stalled_ms + STALLS_FORGOTTEN_MS ? o.stalls + 1 : 1;
+	o.stalled_ms = steady_time_of(a);
+	o.marks |= MARK_AVOIDED;
 	return observed_store(a, id, &o);
 }
 

@@ -30,6 +30,8 @@ struct fsm_observed {
 	uint64_t failed_ms;       /* and its steady time. */
 	raft_index deposed_index; /* The last early handover, */
 	uint64_t deposed_ms;      /* and how long the lease could last from then. */
+	uint32_t stalls;          /* How often it has been avoided because a move to it stalled, */
+	uint64_t stalled_ms;      /* and the steady time of the last. */
 };
 
 static inline bool fsm_has_reported(const struct fsm_observed *o, enum replica_condition condition)
@@ -40,6 +42,11 @@ static inline bool fsm_has_reported(const struct fsm_observed *o, enum replica_c
 static inline bool fsm_is_flapping(const struct fsm_observed *o)
 {
 	return (o->marks & MARK_BACKOFF) && o->failures >= FSM_FLAPPING_FAILURES;
+}
+
+static inline struct cmd_broker_marks fsm_stop_avoiding(struct str id, const struct fsm_observed *o)
+{
+	return (struct cmd_broker_marks){ id, o->version, o->marks & ~(uint32_t)MARK_AVOIDED, o->failures, o->overdue };
 }
 
 /* Never ERR_NOTFOUND. */

@@ -17,6 +17,7 @@ MUST_CHECK int observed_update_broker(struct apply *a, struct str id, const stru
 MUST_CHECK int observed_on_register(struct apply *a, struct str id, bool restarted, bool crashed);
 /* The broker lost a leadership by resigning or, with `by_fault`, because it could not serve. */
 MUST_CHECK int observed_on_leadership_lost(struct apply *a, struct str id, bool by_fault);
+MUST_CHECK int observed_on_stalled_move(struct apply *a, struct str target);
 MUST_CHECK int observed_erase(struct apply *a, struct str id);
 /* FSM_LEASE_ACTIVE while a broker that was replaced early may still rely on its lease. */
 MUST_CHECK int observed_check_deposed(struct apply *a);

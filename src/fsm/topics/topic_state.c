@@ -340,6 +340,8 @@ int topic_state_erase(struct apply *a, const struct topic *rec)
 	if (rc == 0)
 		rc = fsm_del(a, STORE_X_LABELS, rec->name);
 	if (rc == 0)
+		rc = minimum_forget(a, rec->name);
+	if (rc == 0)
 		rc = fsm_del(a, STORE_X_FOLD, key_fold(key, rec->name));
 	if (rc == 0)
 		rc = index_owner(a, rec->name, rec->owner, nothing);

@@ -1,15 +1,14 @@
-/* What operators say about members: cordon and labels, decommission, lost. */
+/* What operators say about members: cordon and labels, lost. */
 #include <inttypes.h>
 #include <string.h>
 
 #include "base/clock.h"
-#include "fsm/partitions/redundancy.h"
 #include "fsm/recovery/recovery.h"
 #include "service/members/members.h"
 #include "service/write.h"
 
 struct member_write {
-	struct str_pair override; /* a change of the label FSM_ALLOW_FEWER_REPLICAS; zeroed for none */
+	struct cmd_broker_marks marks; /* Uncordoning also ends the avoidance of a member; zeroed otherwise. */
 	union {
 		struct member_patch member_patch;
 		struct member_lost member_lost;
@@ -134,6 +133,8 @@ static enum svc_verdict patch_check(struct svc_task *t, struct store_txn *txn, s
 		v = check_match(t, txn, a, rc);
 	if (v == SVC_VERDICT_OK && b->placeable.set)
 		v = svc_write_require_entry(t, CMD_MEMBER_CORDON, a);
+	if (v == SVC_VERDICT_OK && b->placeable.value && (x.observed.marks & MARK_AVOIDED))
+		w->marks = fsm_stop_avoiding(t->rq.member_id, &x.observed);
 	if (v != SVC_VERDICT_OK || b->labels.count == 0)
 		return v;
 	v = svc_write_require_entry(t, CMD_MEMBER_LABELS, a);
@@ -149,6 +150,8 @@ static void patch_build(struct svc_task *t, struct entry_builder *b)
 
 	if (p->placeable.set)
 		entry_builder_add(b, CMD_MEMBER_CORDON, &cordon);
+	if (w->marks.id.p)
+		entry_builder_add(b, CMD_BROKER_MARKS, &w->marks);
 	if (p->labels.count > 0 || !p->placeable.set)
 		entry_builder_add(b, CMD_MEMBER_LABELS, &labels);
 }
@@ -159,141 +162,6 @@ const struct svc_write_kind svc_member_patch_kind = {
 	.check = patch_check,
 	.build = patch_build,
 	.answer = answer_member,
-};
-
-/* ---- decommission ---- */
-
-/* Faults that only delay the drain come last. */
-static bool may_drain(const struct svc_fault *faults, size_t count)
-{
-	return count == 0 || faults[0].only_delays;
-}
-
-/* Each decommission and cancellation sets or clears the override, so that it never outlives its request. */
-static enum svc_verdict plan_override(struct svc_task *t, struct store_txn *txn, const struct fsm_member_extra *x,
-                                      struct svc_answer *a, int *rc)
-{
-	struct member_write *w = t->data;
-	const struct cmd_member_labels labels = { t->rq.member_id, { &w->override, 1 } };
-
-	w->override = (struct str_pair){ 0 };
-	if (t->rq.allow_fewer_replicas == fsm_allows_fewer_replicas(x->labels))
-		return SVC_VERDICT_OK;
-	w->override.key = STR_LIT(FSM_ALLOW_FEWER_REPLICAS);
-	if (t->rq.allow_fewer_replicas)
-		w->override.value = STR_LIT("true");
-	return svc_write_validate(t, txn, CMD_MEMBER_LABELS, &labels, a, rc);
-}
-
-/* Narad's fields and those of every dry run here. */
-static enum svc_verdict decommission_dry_run(struct svc_task *t, const struct fsm_member_extra *x,
-                                             const struct svc_fault *faults, size_t count, struct svc_answer *a)
-{
-	const struct node_status *st = svc_node_status(t->svc, NULL);
-	struct json_writer w = { .out = &a->body };
-	bool voter = false;
-
-	for (uint32_t i = 0; i < st->conf.count; i++)
-		voter |= str_is(t->rq.member_id, st->conf.servers[i].name) && st->conf.servers[i].voter;
-	json_begin_object(&w);
-	json_field_bool(&w, "dry_run", true);
-	json_field_bool(&w, "would", may_drain(faults, count));
-	json_key(&w, "intents");
-	json_begin_array(&w);
-	if (may_drain(faults, count)) {
-		json_begin_object(&w);
-		json_field_cstr(&w, "op", "drain");
-		json_field_str(&w, "id", t->rq.member_id);
-		json_end_object(&w);
-	}
-	json_end_array(&w);
-	json_field_str(&w, "member", t->rq.member_id);
-	json_field_bool(&w, "would_decommission", may_drain(faults, count));
-	json_key(&w, "reasons");
-	svc_put_faults(&w, faults, count);
-	json_field_bool(&w, "voter", voter);
-	json_field_u64(&w, "owned_partitions", x->counts.owned);
-	json_field_u64(&w, "inbound_moves", x->counts.coming);
-	json_end_object(&w);
-	svc_answer_json(a, 200);
-	a->index = fsm_reader_index(&t->svc->reader);
-	return SVC_VERDICT_UNCHANGED;
-}
-
-static enum svc_verdict refuse_decommission(struct svc_task *t, const struct svc_fault *faults, size_t count,
-                                            struct svc_answer *a)
-{
-	struct json_writer w;
-	struct buf text = { 0 };
-
-	for (size_t i = 0; i < count; i++)
-		buf_printf(&text, "%s%s", i ? "; " : "", faults[i].text);
-	svc_fail_write(a, 409, faults[0].code, "none", fsm_reader_index(&t->svc->reader),
-	               "decommission of " STR_FMT " refused: %s", STR_ARG(t->rq.member_id), buf_cstr(&text));
-	buf_fini(&text);
-	svc_fail_open(a, &w);
-	json_key(&w, "reasons");
-	svc_put_faults(&w, faults, count);
-	svc_fail_close(a, &w);
-	return SVC_VERDICT_REFUSED;
-}
-
-static enum svc_verdict decommission_check(struct svc_task *t, struct store_txn *txn, struct svc_answer *a, int *rc)
-{
-	struct member_write *w = t->data;
-	struct svc_fault faults[SVC_FAULTS_MAX];
-	struct fsm_member_extra x;
-	enum svc_verdict v = svc_member_load(t, txn, &w->member, &x, a, rc);
-
-	if (v != SVC_VERDICT_OK)
-		return v;
-	const struct fsm_member m = { .id = t->rq.member_id, .alive = str_is(w->member.status, MEMBER_ALIVE) };
-	const int count = svc_decommission_faults_if(t->svc, txn, &m, t->rq.allow_fewer_replicas, faults);
-
-	if (count < 0) {
-		*rc = count;
-		return SVC_VERDICT_FAILED;
-	}
-	if (t->rq.dry_run)
-		return decommission_dry_run(t, &x, faults, (size_t)count, a);
-	return may_drain(faults, (size_t)count) ? plan_override(t, txn, &x, a, rc)
-	                                        : refuse_decommission(t, faults, (size_t)count, a);
-}
-
-static void decommission_build(struct svc_task *t, struct entry_builder *b)
-{
-	struct member_write *w = t->data;
-	const struct cmd_member_labels labels = { t->rq.member_id, { &w->override, 1 } };
-	const struct cmd_member_draining cmd = { t->rq.member_id, t->rq.op == SVC_MEMBER_DECOMMISSION };
-
-	entry_builder_add(b, CMD_MEMBER_DRAINING, &cmd);
-	if (w->override.key.p)
-		entry_builder_add(b, CMD_MEMBER_LABELS, &labels);
-}
-
-const struct svc_write_kind svc_member_decommission_kind = {
-	.state_size = sizeof(struct member_write),
-	.uses_reserve = true,
-	.check = decommission_check,
-	.build = decommission_build,
-	.answer = svc_write_no_content,
-};
-
-static enum svc_verdict recommission_check(struct svc_task *t, struct store_txn *txn, struct svc_answer *a, int *rc)
-{
-	struct member_write *w = t->data;
-	struct fsm_member_extra x;
-	const enum svc_verdict v = svc_member_load(t, txn, &w->member, &x, a, rc);
-
-	return v == SVC_VERDICT_OK ? plan_override(t, txn, &x, a, rc) : v;
-}
-
-const struct svc_write_kind svc_member_recommission_kind = {
-	.state_size = sizeof(struct member_write),
-	.uses_reserve = true,
-	.check = recommission_check,
-	.build = decommission_build,
-	.answer = svc_write_no_content,
 };
 
 /* ---- lost ---- */

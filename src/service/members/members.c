@@ -5,8 +5,8 @@
 #include <string.h>
 
 #include "base/clock.h"
-#include "fsm/members/members.h"
-#include "fsm/partitions/redundancy.h"
+#include "fsm/members/drains.h"
+#include "fsm/partitions/move_list.h"
 #include "model/records.h"
 #include "model/rules.h"
 #include "service/members/members.h"
@@ -120,33 +120,20 @@ static bool has_receiver(const struct fsm_members *members, const struct fsm_mem
 	return false;
 }
 
-static int find_replica_fault(struct store_txn *txn, const struct fsm_members *members, struct str id,
-                              struct fault_list *l)
+static void add_obstacle(struct svc *s, struct str code, struct str message, struct fault_list *l)
 {
-	struct fsm_place at;
-	const int rc = fsm_find_irreplaceable(txn, members, id, &at);
-
-	if (rc != 0)
-		return rc == ERR_NOTFOUND ? 0 : rc;
-	add_fault(l, "below_replicas",
-	          "no other member can take its replica of " STR_FMT "/%" PRIu32
-	          "; add a broker, lower the topic's replicas, or decommission with --allow-fewer-replicas",
-	          STR_ARG(at.topic), at.partition);
+	for (size_t i = 0; i < l->count; i++) {
+		if (str_is(code, l->items[i].code))
+			return;
+	}
+	add_fault(l, arena_printf(&s->arena, STR_FMT, STR_ARG(code)), STR_FMT, STR_ARG(message));
 	l->items[l->count - 1].only_delays = true;
-	return 0;
 }
 
-int svc_decommission_faults(struct svc *s, struct store_txn *txn, const struct fsm_member *m, struct svc_fault *out)
+int svc_decommission_faults(struct svc *s, struct store_txn *txn, const struct fsm_member *m,
+                            const struct cmd_drain_status *predicted, struct svc_fault *out)
 {
-	struct fsm_member_extra x;
-	const int rc = fsm_get_member_extra(txn, m->id, &x);
-
-	return rc ? rc : svc_decommission_faults_if(s, txn, m, fsm_allows_fewer_replicas(x.labels), out);
-}
-
-int svc_decommission_faults_if(struct svc *s, struct store_txn *txn, const struct fsm_member *m,
-                               bool allow_fewer_replicas, struct svc_fault *out)
-{
+	struct fsm_drain drain = { 0 };
 	struct fault_list l = { .items = out };
 	const struct fsm_members *members;
 	struct fsm_member_extra x;
@@ -155,9 +142,13 @@ int svc_decommission_faults_if(struct svc *s, struct store_txn *txn, const struc
 
 	if (rc == 0)
 		rc = fsm_get_member_extra(txn, m->id, &x);
+	if (rc == 0 && !predicted)
+		rc = fsm_get_drain(txn, m->id, &drain);
 	if (rc != 0)
 		return rc;
 	find_voter_faults(s, m->id, &l);
+	const size_t voter_faults = l.count;
+
 	if (x.counts.owned > 0 && !has_receiver(members, m))
 		add_fault(&l, "no_receivers", "no other live member accepts partitions; start or uncordon one");
 	if (x.counts.owned > 0 && !m->alive)
@@ -165,9 +156,11 @@ int svc_decommission_faults_if(struct svc *s, struct store_txn *txn, const struc
 		          "the member is dead, so its %" PRIu32
 		          " partitions cannot be copied; start it, or run `veena members lost`",
 		          x.counts.owned);
-	if (!allow_fewer_replicas && x.counts.leads + x.counts.follows > 0)
-		rc = find_replica_fault(txn, members, m->id, &l);
-	return rc ? rc : (int)l.count;
+	if (predicted)
+		drain = (struct fsm_drain){ .code = predicted->code, .message = predicted->message };
+	if (drain.code.len > 0 && l.count == voter_faults) /* Otherwise it would repeat the fault above. */
+		add_obstacle(s, drain.code, drain.message, &l);
+	return (int)l.count;
 }
 
 /* ---- one member ---- */
@@ -176,7 +169,7 @@ static int put_blocked(struct svc *s, struct store_txn *txn, const struct member
 {
 	struct svc_fault faults[SVC_FAULTS_MAX];
 	const struct fsm_member like = { .id = m->id, .alive = str_is(m->status, MEMBER_ALIVE) };
-	int count = m->draining ? svc_decommission_faults(s, txn, &like, faults) : 0;
+	int count = m->draining ? svc_decommission_faults(s, txn, &like, NULL, faults) : 0;
 
 	if (count <= 0)
 		return count;
@@ -185,11 +178,40 @@ static int put_blocked(struct svc *s, struct store_txn *txn, const struct member
 	return 0;
 }
 
-/* The age is no part of the tag. */
+static int put_drain(struct svc *s, struct store_txn *txn, struct str id, uint64_t replicas, struct json_writer *w)
+{
+	struct fsm_drain drain;
+	uint64_t bytes = 0;
+	const int rc = fsm_get_drain(txn, id, &drain);
+
+	json_key(w, "drain");
+	json_begin_object(w);
+	json_field_u64(w, "replicas_total", drain.replicas > replicas ? drain.replicas : replicas);
+	json_field_u64(w, "replicas_left", replicas);
+	if (node_is_leader(s->shared->node) && fsm_member_bytes(txn, s->shared->reports, id, &bytes)) {
+		json_field_u64(w, "bytes_total", drain.bytes > bytes ? drain.bytes : bytes);
+		json_field_u64(w, "bytes_left", bytes);
+	}
+	json_end_object(w);
+	return rc;
+}
+
+/* A member's counters have only the moves of unreplicated partitions, so add those of replicas. */
+static struct fsm_member_counts count_moves(const struct fsm_moves *moves, struct str id, struct fsm_member_counts n)
+{
+	for (const struct fsm_move *m = moves->items; m < moves->items + moves->count; m++) {
+		n.coming += m->kind != FSM_MOVE_OWNER && str_eq(m->target, id);
+		n.leaving += m->kind == FSM_MOVE_REPLACE && str_eq(m->from, id);
+	}
+	return n;
+}
+
+/* The age and the reported sizes are no part of the tag. */
 static int put_member(struct svc *s, struct store_txn *txn, struct svc_answer *a, const struct member *m,
-                      const struct fsm_member_extra *x, struct svc_member_tag *tag)
+                      const struct fsm_member_extra *x, const struct fsm_moves *moves, struct svc_member_tag *tag)
 {
 	const struct node_status *st = svc_node_status(s, NULL);
+	const struct fsm_member_counts counts = count_moves(moves, m->id, x->counts);
 	uint64_t now_s = clock_wall_ms() / 1000;
 	size_t from = a->body.len;
 	struct json_writer w = { .out = &a->body };
@@ -208,7 +230,7 @@ static int put_member(struct svc *s, struct store_txn *txn, struct svc_answer *a
 	tag->own = svc_etag_fold(tag->own, a, from);
 	from = a->body.len;
 	json_field_u64(&w, "owned_partitions", x->counts.owned);
-	json_field_u64(&w, "outbound_moves", x->counts.leaving);
+	json_field_u64(&w, "outbound_moves", counts.leaving);
 	json_field_bool(&w, "voter", server && server->voter);
 	json_field_bool(&w, "leader", name[0] != '\0' && strcmp(st->leader, name) == 0);
 	tag->joined = svc_etag_fold(tag->joined, a, from);
@@ -216,10 +238,13 @@ static int put_member(struct svc *s, struct store_txn *txn, struct svc_answer *a
 	    &w, "heartbeat_age_seconds",
 	    m->last_heartbeat > 0 && (uint64_t)m->last_heartbeat < now_s ? now_s - (uint64_t)m->last_heartbeat : 0);
 	from = a->body.len;
-	json_field_u64(&w, "replicas", (uint64_t)x->counts.owned + x->counts.follows);
+	json_field_u64(&w, "replicas", fsm_member_replicas(&x->counts));
+	json_field_u64(&w, "inbound_moves", counts.coming);
 	int rc = put_blocked(s, txn, m, &w);
 
 	tag->joined = svc_etag_fold(tag->joined, a, from);
+	if (rc == 0 && m->draining)
+		rc = put_drain(s, txn, m->id, fsm_member_replicas(&x->counts), &w);
 	from = a->body.len;
 	fsm_write_member_extra(&w, x, str_is(m->status, MEMBER_ALIVE));
 	json_end_object(&w);
@@ -231,6 +256,7 @@ int svc_put_member(struct svc *s, struct store_txn *txn, struct str id, struct s
                    struct svc_member_tag *tag)
 {
 	struct fsm_member_extra x;
+	struct fsm_moves moves;
 	struct str record;
 	struct member m;
 	int rc = fsm_get_member_record(txn, id, &record);
@@ -239,15 +265,19 @@ int svc_put_member(struct svc *s, struct store_txn *txn, struct str id, struct s
 		rc = record_read_json(&member_type, record, &s->arena, &m, NULL, NULL);
 	if (rc == 0)
 		rc = fsm_get_member_extra(txn, id, &x);
-	return rc == 0 ? put_member(s, txn, a, &m, &x, tag) : rc;
+	if (rc == 0)
+		rc = fsm_list_moves(txn, NULL, FSM_MOVES_MAX, &s->arena, &moves);
+	return rc == 0 ? put_member(s, txn, a, &m, &x, &moves, tag) : rc;
 }
 
 int svc_put_planned_member(struct svc *s, struct store_txn *txn, const struct member *m,
                            const struct fsm_member_extra *x, struct svc_answer *a)
 {
 	struct svc_member_tag tag = { 0 };
+	struct fsm_moves moves;
+	const int rc = fsm_list_moves(txn, NULL, FSM_MOVES_MAX, &s->arena, &moves);
 
-	return put_member(s, txn, a, m, x, &tag);
+	return rc ? rc : put_member(s, txn, a, m, x, &moves, &tag);
 }
 
 int svc_member_get(struct svc *s, struct store_txn *txn, const struct svc_request *rq, struct svc_answer *a)
@@ -276,9 +306,10 @@ static int put_members(struct svc *s, struct fsm_member_iter *it, struct store_t
 	struct member m;
 	bool any = false;
 	struct svc_member_tag tag = { 0 };
-	int rc;
+	struct fsm_moves moves;
+	int rc = fsm_list_moves(txn, NULL, FSM_MOVES_MAX, &s->arena, &moves);
 
-	while ((rc = fsm_member_iter_next(it, &id, &record)) == 0) {
+	while (rc == 0 && (rc = fsm_member_iter_next(it, &id, &record)) == 0) {
 		rc = record_read_json(&member_type, record, &s->arena, &m, NULL, NULL);
 		if (rc == 0)
 			rc = fsm_get_member_extra(txn, id, &x);
@@ -289,7 +320,7 @@ static int put_members(struct svc *s, struct fsm_member_iter *it, struct store_t
 		if (any)
 			buf_putc(&a->body, ',');
 		any = true;
-		rc = put_member(s, txn, a, &m, &x, &tag);
+		rc = put_member(s, txn, a, &m, &x, &moves, &tag);
 		if (rc != 0)
 			return rc;
 	}

@@ -18,17 +18,16 @@ int svc_put_planned_member(struct svc *s, struct store_txn *txn, const struct me
 
 /* Why a member cannot leave. */
 struct svc_fault {
-	const char *code;
+	const char *code; /* static, or in the thread's arena */
 	char text[512];
 	bool only_delays; /* the drain starts, and waits until this is resolved */
 };
 #define SVC_FAULTS_MAX 5
 /* What stands against draining and removing this member, as this node sees it; the leader's word counts. How many;
- * below 0: ERR_* of the store. `out` has room for SVC_FAULTS_MAX. */
-int svc_decommission_faults(struct svc *s, struct store_txn *txn, const struct fsm_member *m, struct svc_fault *out);
-/* The same for a drain that is being requested with or without the override, whatever the member's label says. */
-int svc_decommission_faults_if(struct svc *s, struct store_txn *txn, const struct fsm_member *m,
-                               bool allow_fewer_replicas, struct svc_fault *out);
+ * below 0: ERR_* of the store. `out` has room for SVC_FAULTS_MAX. The last one is the obstacle that the
+ * policies found: `predicted`, or with NULL the recorded one. */
+int svc_decommission_faults(struct svc *s, struct store_txn *txn, const struct fsm_member *m,
+                            const struct cmd_drain_status *predicted, struct svc_fault *out);
 void svc_put_faults(struct json_writer *w, const struct svc_fault *faults, size_t count); /* an array */
 
 /* Load the path's member. The strings of `m` are in the task's arena, and `x` borrows from `txn`. */

@@ -1,4 +1,4 @@
-/* Setting, completing and aborting moves: compare-and-set writes on what the request says it has read.
+/* Setting and completing moves: compare-and-set writes on what the request says it has read.
  *
  * Whatever is already so is answered as if it had been done now, from a confirmed state: a request may be sent again.
  */
@@ -20,14 +20,13 @@ struct move_write {
 		struct move_complete complete;
 	} body;
 	struct svc_topic_plan plan;
-	struct svc_move *moves;
-	size_t move_count;
-	bool more_moves; /* than fit into one entry */
+	struct fsm_move move;     /* `source` is the owner; `target` is empty unless the partition is moving */
+	struct fsm_replicas *set; /* empty unless it is replicated */
 	bool sets_target, sets_pin;
 	bool forces; /* the completion of a move whose source is down */
 };
 
-/* The partition of the path as it stands, into w->moves. Refuses another incarnation than `expect` (p NULL: any). */
+/* The partition of the path as it stands, into w->move. Refuses another incarnation than `expect` (p NULL: any). */
 static enum svc_verdict load(struct svc_task *t, struct store_txn *txn, struct str expect, struct svc_answer *a,
                              int *rc)
 {
@@ -39,54 +38,47 @@ static enum svc_verdict load(struct svc_task *t, struct store_txn *txn, struct s
 	if (v != SVC_VERDICT_OK)
 		return v;
 	fsm_topic_owner(&stored, (uint32_t)t->rq.partition, &o);
-	if (o.owner.len == 0)
-		return svc_write_refuse(t, FSM_ASSIGNMENT_NOT_FOUND, "", a);
-	w->moves = arena_zalloc(&t->arena, sizeof(*w->moves));
-	w->move_count = 1;
-	*w->moves = (struct svc_move){
+	w->set = arena_zalloc(&t->arena, sizeof(*w->set));
+	w->move = (struct fsm_move){
 		.topic = w->plan.topic.name,
 		.topic_id = w->plan.topic.id,
-		.owner = arena_str(&t->arena, o.owner),
+		.source = arena_str(&t->arena, o.owner),
 		.target = arena_str(&t->arena, o.target),
 		.partition = (uint32_t)t->rq.partition,
 		.move_id = o.move_id,
 		.pinned = o.pinned,
 	};
-	return SVC_VERDICT_OK;
+	*rc = svc_get_replicas(txn, &stored, w->move.partition, w->set);
+	if (*rc != 0)
+		return SVC_VERDICT_FAILED;
+	for (struct fsm_replica *r = w->set->items; r < w->set->items + w->set->count; r++) {
+		r->id = arena_str(&t->arena, r->id);
+		r->replaces = arena_str(&t->arena, r->replaces);
+	}
+	return o.owner.len || w->set->count ? SVC_VERDICT_OK : svc_write_refuse(t, FSM_ASSIGNMENT_NOT_FOUND, "", a);
 }
 
 static void answer_assignment(struct svc_task *t, int status, raft_index index, struct svc_answer *a)
 {
 	struct move_write *w = t->data;
-	static const struct fsm_replicas none;
-	const struct svc_move *m = w->moves;
+	const struct fsm_move *m = &w->move;
 	const struct fsm_owner left = {
-		.owner = m->owner,
-		.target = m->target,
+		.owner = m->source,
+		.target = w->set->count ? STR_LIT("") : m->target,
+		.leaderless = m->source.len == 0,
 		.version = index,
 		.move_id = m->move_id,
 		.pinned = m->pinned,
 	};
 
-	svc_partition_respond(t, &w->plan, status, index, &left, &none, a);
-}
-
-static enum svc_verdict no_intents(struct svc_task *t, struct svc_answer *a)
-{
-	struct json_writer w = { .out = &a->body };
-
-	svc_dry_run_begin(&w, true);
-	svc_dry_run_end(&w, NULL, NULL);
-	svc_answer_json(a, 200);
-	a->index = fsm_reader_index(&t->svc->reader);
-	return SVC_VERDICT_UNCHANGED;
+	svc_partition_respond(t, &w->plan, status, index, &left, w->set, a);
 }
 
 /* Nothing is to be done: the answer goes out once the state is confirmed. */
 static enum svc_verdict already_so(struct svc_task *t, int status, struct svc_answer *a)
 {
 	if (t->rq.dry_run)
-		return no_intents(t, a);
+		return svc_write_no_intents(t, a);
 	answer_assignment(t, status, fsm_reader_index(&t->svc->reader), a);
 	return SVC_VERDICT_UNCHANGED;
 }
@@ -103,49 +95,121 @@ static bool set_parse(struct svc_task *t, struct svc_answer *a)
 	if (!rule_member_id(b->target))
 		return svc_bad_field(a, "target",
 		                     "target must be a member id: 1 to 63 characters of A-Z a-z 0-9 . _ -");
-	return true;
+	return !b->from.p || rule_member_id(b->from) || svc_bad_field(a, "from", "from must be a member id");
 }
 
 static struct cmd_move_set_if set_command(const struct move_write *w)
 {
 	return (struct cmd_move_set_if){
-		.topic = w->moves->topic,
-		.partition = w->moves->partition,
-		.expect_id = w->moves->topic_id,
-		.expected_owner = w->moves->owner,
-		.expected_target = w->moves->target,
+		.topic = w->move.topic,
+		.partition = w->move.partition,
+		.expect_id = w->move.topic_id,
+		.expected_owner = w->move.source,
+		.expected_target = w->move.target,
 		.target = w->body.move.target,
 	};
 }
 
-/* A pin may be set where nothing moves: with the owner as target. It may stand already: then this was asked before. */
+static struct cmd_replicas_change replace_command(const struct move_write *w)
+{
+	return (struct cmd_replicas_change){
+		.topic = w->move.topic,
+		.expect_id = w->move.topic_id,
+		.partition = w->move.partition,
+		.expect_epoch = w->set->epoch,
+		.add = w->body.move.target,
+		.remove = w->move.from,
+	};
+}
+
+/* Sets the move's `target`, and `from` unless the request names it. A redirected move keeps its `from`. */
+static void find_current_move(struct move_write *w)
+{
+	const struct move_set *b = &w->body.move;
+	struct fsm_move *m = &w->move;
+
+	m->from = m->source;
+	for (const struct fsm_replica *r = w->set->items; r < w->set->items + w->set->count; r++) {
+		if (fsm_replica_is_moving(r) && (m->target.len == 0 || str_eq(r->id, b->expected_target))) {
+			m->target = r->id;
+			m->from = r->replaces;
+		}
+	}
+	if (b->from.p && !str_eq(b->target, m->target))
+		m->from = b->from;
+}
+
+static enum svc_verdict check_replacement(struct svc_task *t, struct store_txn *txn, struct svc_answer *a, int *rc)
+{
+	struct move_write *w = t->data;
+	const struct cmd_replicas_change cmd = replace_command(w);
+	const struct fsm_members *members;
+	struct err e;
+
+	if (fsm_replicas_find(w->set, cmd.add)) {
+		svc_fail_write(a, 409, "already_owner", "none", fsm_reader_index(&t->svc->reader),
+		               STR_FMT " already has a replica of the partition; `veena leader` makes it the leader",
+		               STR_ARG(cmd.add));
+		return SVC_VERDICT_REFUSED;
+	}
+	if (w->move.source.len == 0) {
+		svc_fail_write(a, 409, "source_dead", "none", fsm_reader_index(&t->svc->reader),
+		               "the partition has no leader to copy from; run `veena why`");
+		return SVC_VERDICT_REFUSED;
+	}
+	*rc = fsm_reader_members(&t->svc->reader, &members, &e);
+	if (*rc != 0)
+		return SVC_VERDICT_FAILED;
+	const int refusal = fsm_members_replica_receiver(members, cmd.add);
+	const enum svc_verdict v = refusal ? svc_write_refuse(t, refusal, arena_str(&t->arena, cmd.add).p, a)
+	                                   : svc_topic_validate(t, txn, &w->plan, CMD_REPLICAS_CHANGE, &cmd, a, rc);
+
+	return v ? v : svc_write_require_entry(t, w->move.target.len ? CMD_MOVE_CANCEL : CMD_REPLICAS_CHANGE, a);
+}
+
+static enum svc_verdict check_target(struct svc_task *t, struct store_txn *txn, struct svc_answer *a, int *rc)
+{
+	struct move_write *w = t->data;
+	const struct move_set *b = &w->body.move;
+	const struct fsm_move *m = &w->move;
+	const struct cmd_move_set_if cmd = set_command(w);
+	const bool holds = str_eq(b->from, m->source) || fsm_replicas_find(w->set, b->from);
+
+	if (b->expected_target.p ? !str_eq(b->expected_target, m->target) : m->target.len > 0)
+		return svc_write_refuse(t, b->expected_target.p ? FSM_MOVE_CHANGED : FSM_MOVE_IN_FLIGHT, "", a);
+	if (b->from.p && (!holds || str_eq(b->from, m->target))) {
+		svc_fail_write(a, 409, "move_changed", "none", fsm_reader_index(&t->svc->reader),
+		               STR_FMT " has no replica of the partition to give up", STR_ARG(b->from));
+		return SVC_VERDICT_REFUSED;
+	}
+	enum svc_verdict v = w->set->count ? check_replacement(t, txn, a, rc)
+	                                   : svc_topic_validate(t, txn, &w->plan, CMD_MOVE_SET_IF, &cmd, a, rc);
+
+	if (v == SVC_VERDICT_OK)
+		v = svc_write_require_entry(t, CMD_MOVE_SET_IF, a);
+	return v ? v : svc_policy_check_allowed(t, txn, t->rq.topic, t->rq.partition, b->target, a, rc);
+}
+
+/* A request with a pin moves nothing if its target has the partition already. It may also be a retry. */
 static enum svc_verdict set_check(struct svc_task *t, struct store_txn *txn, struct svc_answer *a, int *rc)
 {
 	struct move_write *w = t->data;
 	const struct move_set *b = &w->body.move;
+	const struct fsm_move *m = &w->move;
 	enum svc_verdict v = load(t, txn, b->topic_id, a, rc);
 
 	if (v != SVC_VERDICT_OK)
 		return v;
-	const struct svc_move *m = w->moves;
+	find_current_move(w);
+	const bool holds = str_eq(b->target, m->source) || fsm_replicas_find(w->set, b->target);
 
 	w->sets_pin = b->pin.set && b->pin.value != m->pinned;
-	w->sets_target = !str_eq(b->target, m->target) && !(b->pin.set && str_eq(b->target, m->owner));
-	if (b->expected_target.p && !str_eq(b->expected_target, m->target) && w->sets_target)
-		return svc_write_refuse(t, FSM_MOVE_CHANGED, "", a);
-	if (w->sets_target && !b->expected_target.p && m->target.len > 0)
-		return svc_write_refuse(t, FSM_MOVE_IN_FLIGHT, "", a);
-	if (w->sets_target) {
-		struct cmd_move_set_if cmd = set_command(w);
-
-		v = svc_topic_validate(t, txn, &w->plan, CMD_MOVE_SET_IF, &cmd, a, rc);
-		if (v == SVC_VERDICT_OK)
-			v = svc_write_require_entry(t, CMD_MOVE_SET_IF, a);
-		if (v == SVC_VERDICT_OK)
-			v = svc_policy_check_allowed(t, txn, t->rq.topic, t->rq.partition, b->target, a, rc);
-	}
+	w->sets_target = !str_eq(b->target, m->target) && !(b->pin.set && holds);
+	if (w->sets_target)
+		v = check_target(t, txn, a, rc);
+	/* Before format 3, the entry refuses a replicated partition. */
 	if (v == SVC_VERDICT_OK && w->sets_pin)
-		v = svc_write_require_entry(t, CMD_PARTITION_PIN, a);
+		v = svc_write_require_entry(t, w->set->count ? CMD_MOVE_CANCEL : CMD_PARTITION_PIN, a);
 	if (v == SVC_VERDICT_OK && !w->sets_pin && !w->sets_target)
 		return already_so(t, 202, a);
 	return v;
@@ -153,13 +217,20 @@ static enum svc_verdict set_check(struct svc_task *t, struct store_txn *txn, str
 
 static void set_build(struct svc_task *t, struct entry_builder *b)
 {
-	struct move_write *w = t->data;
-	struct svc_move *m = w->moves;
+	const struct move_write *w = t->data;
+	const struct fsm_move *m = &w->move;
 	const struct cmd_move_set_if set = set_command(w);
+	const struct cmd_replicas_change replace = replace_command(w);
 	const struct cmd_partition_pin pin = { m->topic, m->partition, m->topic_id, w->body.move.pin.value };
+	struct cmd_move_cancel cancel = fsm_move_cancel_command(m);
 
-	if (w->sets_target)
+	cancel.if_in_flight = false;
+	if (w->sets_target && w->set->count == 0)
 		entry_builder_add(b, CMD_MOVE_SET_IF, &set);
+	if (w->sets_target && w->set->count > 0 && m->target.len > 0)
+		entry_builder_add(b, CMD_MOVE_CANCEL, &cancel);
+	if (w->sets_target && w->set->count > 0)
+		entry_builder_add(b, CMD_REPLICAS_CHANGE, &replace);
 	if (w->sets_pin)
 		entry_builder_add(b, CMD_PARTITION_PIN, &pin);
 }
@@ -170,9 +241,9 @@ static void set_intents(struct svc_task *t, struct json_writer *w)
 
 	json_begin_object(w);
 	json_field_cstr(w, "op", "move");
-	json_field_str(w, "topic", wr->moves->topic);
-	json_field_u64(w, "partition", wr->moves->partition);
-	json_field_str(w, "from", wr->moves->owner);
+	json_field_str(w, "topic", wr->move.topic);
+	json_field_u64(w, "partition", wr->move.partition);
+	json_field_str(w, "from", wr->move.from);
 	json_field_str(w, "to", wr->body.move.target);
 	if (wr->sets_pin)
 		json_field_bool(w, "pin", wr->body.move.pin.value);
@@ -182,14 +253,21 @@ static void set_intents(struct svc_task *t, struct json_writer *w)
 static void set_answer(struct svc_task *t, raft_index index, struct svc_answer *a)
 {
 	struct move_write *w = t->data;
+	const struct fsm_move checked = w->move;
+	const struct fsm_replicas set = *w->set;
 
-	if (w->sets_target) {
-		w->moves->target = w->body.move.target;
-		w->moves->move_id = index;
+	if (w->sets_target && set.count > 0) {
+		fsm_replicas_put(w->set, STR_LIT(""), checked.target);
+		fsm_replicas_put(w->set, w->body.move.target, checked.from);
+	} else if (w->sets_target) {
+		w->move.target = w->body.move.target;
+		w->move.move_id = index;
 	}
 	if (w->sets_pin)
-		w->moves->pinned = w->body.move.pin.value;
+		w->move.pinned = w->body.move.pin.value;
 	answer_assignment(t, 202, index, a);
+	w->move = checked; /* With an Idempotency-Key, this runs twice. */
+	*w->set = set;
 }
 
 const struct svc_write_kind svc_move_set_kind = {
@@ -233,12 +311,13 @@ static enum svc_verdict progress_check(struct svc_task *t, struct store_txn *txn
 
 	if (v != SVC_VERDICT_OK)
 		return v;
-	if (w->moves->target.len == 0 || w->moves->move_id != b->move_id.value)
+	if (w->move.target.len == 0 || w->move.move_id != b->move_id.value)
 		return svc_write_refuse(t, FSM_MOVE_CHANGED, "", a);
-	v = svc_session_check(t, txn, w->moves->target, a, rc);
+	v = svc_session_check(t, txn, w->move.target, a, rc);
 	if (v != SVC_VERDICT_OK)
 		return v;
-	svc_progress_note(t->svc->shared->reports, w->moves, &said);
+	(void)fsm_reports_put(t->svc->shared->reports, fsm_move_key(FSM_REPORT_MOVE, &w->move), &said, sizeof(said),
+	                      (int64_t)clock_mono_ms());
 	return already_so(t, 200, a);
 }
 
@@ -277,7 +356,7 @@ static enum svc_verdict judge_source(struct svc_task *t, struct store_txn *txn, 
 	struct move_write *w = t->data;
 	struct str record;
 	struct member m;
-	int r = fsm_get_member_record(txn, w->moves->owner, &record);
+	int r = fsm_get_member_record(txn, w->move.source, &record);
 
 	if (r == 0)
 		r = record_read_json(&member_type, record, &t->arena, &m, NULL, NULL);
@@ -300,7 +379,7 @@ static enum svc_verdict judge_source(struct svc_task *t, struct store_txn *txn, 
 	*rc = fsm_reader_members(&t->svc->reader, &members, &e);
 	if (*rc != 0)
 		return SVC_VERDICT_FAILED;
-	const struct fsm_member *source = fsm_members_find(members, w->moves->owner);
+	const struct fsm_member *source = fsm_members_find(members, w->move.source);
 
 	if (fsm_find_deposed(txn, &record) != ERR_NOTFOUND)
 		return svc_write_refuse(t, FSM_LEASE_ACTIVE, "", a);
@@ -311,9 +390,9 @@ static enum svc_verdict judge_source(struct svc_task *t, struct store_txn *txn, 
 static struct cmd_move_complete_if complete_command(const struct move_write *w)
 {
 	return (struct cmd_move_complete_if){
-		.topic = w->moves->topic,
-		.partition = w->moves->partition,
-		.expect_id = w->moves->topic_id,
+		.topic = w->move.topic,
+		.partition = w->move.partition,
+		.expect_id = w->move.topic_id,
 		.move_id = w->body.complete.move_id.value,
 		.expected_owner = w->body.complete.expected_owner,
 		.target = w->body.complete.target,
@@ -329,7 +408,7 @@ static enum svc_verdict complete_check(struct svc_task *t, struct store_txn *txn
 		v = svc_session_check(t, txn, w->body.complete.target, a, rc);
 	if (v != SVC_VERDICT_OK)
 		return v;
-	if (str_eq(w->moves->owner, w->body.complete.target))
+	if (str_eq(w->move.source, w->body.complete.target))
 		return already_so(t, 200, a);
 	const struct cmd_move_complete_if cmd = complete_command(w);
 
@@ -355,8 +434,8 @@ static void complete_answer(struct svc_task *t, raft_index index, struct svc_ans
 {
 	struct move_write *w = t->data;
 
-	w->moves->owner = w->body.complete.target;
-	w->moves->target = STR_LIT("");
+	w->move.source = w->body.complete.target;
+	w->move.target = STR_LIT("");
 	answer_assignment(t, 200, index, a);
 }
 
@@ -367,144 +446,4 @@ const struct svc_write_kind svc_move_complete_kind = {
 	.check = complete_check,
 	.build = complete_build,
 	.answer = complete_answer,
-};
-
-/* ---- abort ---- */
-
-static enum svc_verdict abort_check(struct svc_task *t, struct store_txn *txn, struct svc_answer *a, int *rc)
-{
-	struct move_write *w = t->data;
-	const bool is_admin = t->write->rights->is_admin;
-
-	if (!is_admin && !t->rq.session.p) {
-		svc_fail(a, 403, "forbidden", NULL, "admin privileges required, or the session of the move's source");
-		return SVC_VERDICT_REFUSED;
-	}
-	enum svc_verdict v = is_admin ? SVC_VERDICT_OK : svc_member_authorize(t, svc_session_member(t), a);
-
-	if (v == SVC_VERDICT_OK)
-		v = load(t, txn, (struct str){ NULL, 0 }, a, rc);
-	/* A frozen source must be able to end a move whose target has gone silent. */
-	if (v == SVC_VERDICT_OK && !is_admin)
-		v = svc_session_check(t, txn, w->moves->owner, a, rc);
-	if (v != SVC_VERDICT_OK)
-		return v;
-	if (w->moves->target.len == 0)
-		return svc_write_refuse(t, FSM_NO_MOVE, "", a);
-	if (t->rq.target.p && !str_eq(t->rq.target, w->moves->target))
-		return svc_write_refuse(t, FSM_MOVE_CHANGED, "", a);
-	return svc_write_require_entry(t, CMD_MOVE_ABORT_IF, a);
-}
-
-static enum svc_verdict abort_all_check(struct svc_task *t, struct store_txn *txn, struct svc_answer *a, int *rc)
-{
-	struct move_write *w = t->data;
-
-	*rc = svc_moves_read(txn, &t->arena, SVC_MOVES_PER_ENTRY, &w->moves, &w->move_count, &w->more_moves);
-	if (*rc != 0)
-		return SVC_VERDICT_FAILED;
-	if (w->move_count > 0)
-		return svc_write_require_entry(t, CMD_MOVE_ABORT_IF, a);
-	if (t->rq.dry_run)
-		return no_intents(t, a);
-	buf_puts(&a->body, "{\"moves\":[],\"more\":false}");
-	svc_answer_json(a, 200);
-	a->index = fsm_reader_index(&t->svc->reader);
-	return SVC_VERDICT_UNCHANGED;
-}
-
-void svc_moves_build_abort(const struct svc_move *moves, size_t count, struct entry_builder *b)
-{
-	for (size_t i = 0; i < count; i++) {
-		const struct svc_move *m = &moves[i];
-		const struct cmd_move_abort_if cmd = { m->topic, m->partition, m->topic_id, m->move_id };
-
-		entry_builder_add(b, CMD_MOVE_ABORT_IF, &cmd);
-	}
-}
-
-static void abort_build(struct svc_task *t, struct entry_builder *b)
-{
-	struct move_write *w = t->data;
-
-	svc_moves_build_abort(w->moves, w->move_count, b);
-}
-
-static void abort_intents(struct svc_task *t, struct json_writer *w)
-{
-	struct move_write *wr = t->data;
-
-	for (size_t i = 0; i < wr->move_count; i++) {
-		const struct svc_move *m = &wr->moves[i];
-
-		json_begin_object(w);
-		json_field_cstr(w, "op", "abort");
-		json_field_str(w, "topic", m->topic);
-		json_field_u64(w, "partition", m->partition);
-		json_field_str(w, "from", m->owner);
-		json_field_str(w, "to", m->target);
-		json_end_object(w);
-	}
-}
-
-static const struct fsm_members *members_of(struct svc_task *t)
-{
-	static const struct fsm_members none; /* every status is then not_a_member */
-	const struct fsm_members *members;
-	struct store_txn *txn;
-	struct err e;
-
-	if (fsm_read(&t->svc->reader, &txn, &e) == 0 && fsm_reader_members(&t->svc->reader, &members, &e) == 0)
-		return members;
-	return &none;
-}
-
-static void abort_answer(struct svc_task *t, raft_index index, struct svc_answer *a)
-{
-	struct move_write *wr = t->data;
-	struct json_writer w = { .out = &a->body };
-
-	json_begin_object(&w);
-	json_key(&w, "move");
-	svc_put_move(&w, t->svc, wr->moves, members_of(t), false);
-	json_field_cstr(&w, "note", "move aborted: the source keeps the partition, and the target discards its copy");
-	json_end_object(&w);
-	svc_answer_json(a, 202);
-	a->index = index;
-}
-
-static void abort_all_answer(struct svc_task *t, raft_index index, struct svc_answer *a)
-{
-	struct move_write *wr = t->data;
-	struct json_writer w = { .out = &a->body };
-	const struct fsm_members *members = members_of(t);
-
-	json_begin_object(&w);
-	json_key(&w, "moves");
-	json_begin_array(&w);
-	for (size_t i = 0; i < wr->move_count; i++)
-		svc_put_move(&w, t->svc, &wr->moves[i], members, false);
-	json_end_array(&w);
-	json_field_bool(&w, "more", wr->more_moves);
-	json_end_object(&w);
-	svc_answer_json(a, 202);
-	a->index = index;
-}
-
-const struct svc_write_kind svc_move_abort_kind = {
-	.state_size = sizeof(struct move_write),
-	.uses_reserve = true,
-	.check = abort_check,
-	.build = abort_build,
-	.intents = abort_intents,
-	.answer = abort_answer,
-};
-
-const struct svc_write_kind svc_move_abort_all_kind = {
-	.state_size = sizeof(struct move_write),
-	.uses_reserve = true,
-	.check = abort_all_check,
-	.build = abort_build,
-	.intents = abort_intents,
-	.answer = abort_all_answer,
 };

@@ -9,21 +9,14 @@
 #include "service/partitions/assignments.h"
 #include "service/partitions/moves.h"
 
-/* ---- progress ---- */
+#define IDLE_SHOWN_MS 10000 /* A shorter gap is normal between two reports. */
 
-static struct fsm_report_key key_of(const struct svc_move *m)
+struct fsm_move_status svc_move_status(struct svc *s, struct store_txn *txn, const struct fsm_move *m)
 {
-	return (struct fsm_report_key){ FSM_REPORT_MOVE, m->partition, fsm_topic_key_of(m->topic, m->topic_id) };
-}
+	const struct node_status *st = svc_node_status(s, NULL);
 
-void svc_progress_note(struct fsm_reports *p, const struct svc_move *m, const struct fsm_move_progress *said)
-{
-	fsm_reports_put(p, key_of(m), said, sizeof(*said), (int64_t)clock_mono_ms());
-}
-
-bool svc_progress_get(struct fsm_reports *p, const struct svc_move *m, struct fsm_move_progress *out)
-{
-	return fsm_reports_get(p, key_of(m), out, (int64_t)clock_mono_ms()) >= 0 && out->move_id == m->move_id;
+	return fsm_get_move_status(txn, s->shared->reports, st->role == RAFT_LEADER ? s->shared->leos : NULL, st->term,
+	                           m);
 }
 
 /* ---- one move ---- */
@@ -43,7 +36,7 @@ struct block {
 	const char *code, *way_out;
 };
 
-static const struct block *blocked_by(const char *from, const char *to)
+static const struct block *blocked_by(const struct fsm_move *m, const char *source, const char *to, bool is_stalled)
 {
 	static const struct block target_gone = {
 		"target_not_member",
@@ -54,34 +47,52 @@ static const struct block *blocked_by(const char *from, const char *to)
 	static const struct block source_dead = { "source_dead",
 		                                  "restart the source, or abort the move; a target with all the data "
 		                                  "can complete it with force after 120 s" };
+	static const struct block no_leader = { "source_dead",
+		                                "the copy continues once the partition has a live leader" };
+	static const struct block stalled = { "stalled",
+		                              "check that the target can reach the source, or abort the move; "
+		                              "veena aborts it by itself unless the rebalance is paused" };
 
 	if (strcmp(to, "not_a_member") == 0)
 		return &target_gone;
 	if (strcmp(to, "dead") == 0)
 		return &target_dead;
-	return strcmp(from, "dead") == 0 || strcmp(from, "not_a_member") == 0 ? &source_dead : NULL;
+	if (strcmp(source, "dead") == 0 || strcmp(source, "not_a_member") == 0)
+		return m->kind == FSM_MOVE_OWNER ? &source_dead : &no_leader;
+	return is_stalled ? &stalled : NULL;
 }
 
-static void put_progress(struct json_writer *w, struct svc *s, const struct svc_move *m)
+static void put_progress(struct json_writer *w, const struct fsm_move *m, struct fsm_move_status s)
 {
-	struct fsm_move_progress r;
-
-	if (svc_progress_get(s->shared->reports, m, &r))
-		fsm_write_move_progress(w, &r);
+	if (m->kind == FSM_MOVE_OWNER && s.is_reported)
+		fsm_write_move_progress(w, &s.progress);
+	if (m->kind == FSM_MOVE_OWNER || !(s.is_reported || m->caught_up))
+		return;
+	json_key(w, "progress");
+	json_begin_object(w);
+	json_field_cstr(w, "phase", m->caught_up ? "handover" : "copying");
+	json_field_u64(w, "copied_bytes", m->caught_up ? s.progress.total_bytes : s.progress.copied_bytes);
+	json_field_u64(w, "total_bytes", s.progress.total_bytes);
+	json_field_u64(w, "at", s.progress.at_ms / 1000);
+	json_field_u64(w, "copied_records", s.copied_records);
+	json_field_u64(w, "total_records", s.total_records);
+	json_end_object(w);
 }
 
-void svc_put_move(struct json_writer *w, struct svc *s, const struct svc_move *m, const struct fsm_members *members,
-                  bool detail)
+void svc_put_move(struct json_writer *w, struct svc *s, struct store_txn *txn, const struct fsm_move *m,
+                  const struct fsm_members *members, bool detail)
 {
-	const char *from = status_of(members, m->owner), *to = status_of(members, m->target);
-	const struct block *b = blocked_by(from, to);
+	struct fsm_move_watch watch;
+	const bool is_watched = txn && fsm_get_move_watch(s->shared->reports, m, &watch);
+	const char *to = status_of(members, m->target);
+	const struct block *b = blocked_by(m, status_of(members, m->source), to, is_watched && watch.is_stalled);
 
 	json_begin_object(w);
 	json_field_str(w, "topic", m->topic);
 	json_field_u64(w, "partition", m->partition);
-	json_field_str(w, "from", m->owner);
+	json_field_str(w, "from", m->from);
 	json_field_str(w, "to", m->target);
-	json_field_cstr(w, "from_status", from);
+	json_field_cstr(w, "from_status", status_of(members, m->from));
 	json_field_cstr(w, "to_status", to);
 	if (b)
 		json_field_cstr(w, "blocked", b->code);
@@ -91,84 +102,24 @@ void svc_put_move(struct json_writer *w, struct svc *s, const struct svc_move *m
 	json_field_u64(w, "move_id", m->move_id);
 	if (m->pinned)
 		json_field_bool(w, "pinned", true);
-	put_progress(w, s, m);
+	if (txn)
+		put_progress(w, m, svc_move_status(s, txn, m));
+	if (m->kind != FSM_MOVE_OWNER) {
+		json_field_cstr(w, "kind", fsm_move_kind_names[m->kind]);
+		json_field_str(w, "source", m->source);
+	}
+	if (is_watched && clock_mono_ms() - watch.since_ms >= IDLE_SHOWN_MS)
+		json_field_u64(w, "idle_s", (clock_mono_ms() - watch.since_ms) / 1000);
 	json_end_object(w);
 }
 
 /* ---- the list ---- */
 
-/* False: the row is an orphan's, or the move has ended. */
-static int read_move(struct store_txn *txn, const struct fsm_place *at, struct arena *arena, struct svc_move *out,
-                     bool *found)
-{
-	struct fsm_topic t;
-	struct fsm_owner o;
-	struct topic record;
-	int rc = fsm_get_topic(txn, at->topic, &t);
-
-	*found = false;
-	if (rc == ERR_NOTFOUND || (rc == 0 && at->partition >= t.partition_count))
-		return 0;
-	if (rc == 0)
-		rc = record_read_json(&topic_type, t.record, arena, &record, NULL, NULL);
-	if (rc != 0)
-		return rc;
-	fsm_topic_owner(&t, at->partition, &o);
-	*out = (struct svc_move){
-		.topic = arena_str(arena, t.name),
-		.topic_id = record.id.p ? arena_str(arena, record.id) : STR_LIT(""),
-		.owner = arena_str(arena, o.owner),
-		.target = arena_str(arena, o.target),
-		.partition = at->partition,
-		.move_id = o.move_id,
-		.pinned = o.pinned,
-	};
-	*found = o.target.len > 0;
-	return 0;
-}
-
-static int read_moves(struct store_txn *txn, const struct fsm_place *after, struct arena *arena, size_t max,
-                      struct svc_move **out, size_t *count, bool *more)
-{
-	struct fsm_place_iter it = { 0 };
-	struct fsm_place at;
-	uint64_t n;
-	int rc = fsm_count_moves(txn, &n);
-
-	*count = 0;
-	*more = false;
-	if (rc != 0)
-		return rc;
-	*out = arena_zalloc(arena, ((n < max ? (size_t)n : max) + 1) * sizeof(**out));
-	rc = fsm_moves_open(&it, txn, after);
-	while (rc == 0 && (rc = fsm_place_next(&it, &at)) == 0) {
-		bool found;
-
-		if (*count == max) {
-			*more = true;
-			break;
-		}
-		rc = read_move(txn, &at, arena, &(*out)[*count], &found);
-		if (rc == 0 && found)
-			(*count)++;
-	}
-	fsm_place_close(&it);
-	return rc == ERR_NOTFOUND ? 0 : rc;
-}
-
-int svc_moves_read(struct store_txn *txn, struct arena *arena, size_t max, struct svc_move **out, size_t *count,
-                   bool *more)
-{
-	return read_moves(txn, NULL, arena, max, out, count, more);
-}
-
 int svc_move_list(struct svc *s, struct store_txn *txn, const struct svc_request *rq, struct svc_answer *a)
 {
 	const struct fsm_members *members;
 	struct json_writer w = { .out = &a->body };
-	struct svc_move *moves;
-	size_t count;
-	bool more;
+	struct fsm_moves moves;
 	struct err e;
 	struct fsm_place after;
 	const bool resumes = rq->page_token.len > 0;
@@ -177,8 +128,8 @@ int svc_move_list(struct svc *s, struct store_txn *txn, const struct svc_request
 		svc_fail(a, 400, "bad_parameter", "page_token", "invalid page_token for this list");
 		return 0;
 	}
-	int rc = read_moves(txn, resumes ? &after : NULL, &s->arena, rq->has_limit ? rq->limit : SVC_MOVES_SHOWN,
-	                    &moves, &count, &more);
+	int rc =
+	    fsm_list_moves(txn, resumes ? &after : NULL, rq->has_limit ? rq->limit : FSM_MOVES_MAX, &s->arena, &moves);
 
 	if (rc == 0)
 		rc = fsm_reader_members(&s->reader, &members, &e);
@@ -187,11 +138,11 @@ int svc_move_list(struct svc *s, struct store_txn *txn, const struct svc_request
 	json_begin_object(&w);
 	json_key(&w, "moves");
 	json_begin_array(&w);
-	for (size_t i = 0; i < count; i++)
-		svc_put_move(&w, s, &moves[i], members, rq->detail);
+	for (size_t i = 0; i < moves.count; i++)
+		svc_put_move(&w, s, txn, &moves.items[i], members, rq->detail);
 	json_end_array(&w);
-	if (more) {
-		const struct svc_move *last = &moves[count - 1];
+	if (moves.more) {
+		const struct fsm_move *last = &moves.items[moves.count - 1];
 		char token[ROW_KEY_MAX];
 
 		json_field_bool(&w, "more", true);

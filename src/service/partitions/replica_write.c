@@ -81,7 +81,7 @@ static enum svc_verdict judge_member(struct svc_task *t, struct str id, bool new
 	memcpy(name, id.p, id.len);
 	name[id.len] = '\0';
 
-	const int refusal = fsm_members_receiver(w->members, id);
+	const int refusal = fsm_members_replica_receiver(w->members, id);
 	const bool counts = new_copy || refusal == FSM_MEMBER_NOT_FOUND || refusal == FSM_TARGET_NOT_ALIVE;
 
 	return refusal && counts ? svc_write_refuse(t, refusal, name, a) : SVC_VERDICT_OK;
@@ -366,6 +366,23 @@ static enum svc_verdict check_removal(struct svc_task *t, struct str id, struct 
 	return SVC_VERDICT_REFUSED;
 }
 
+static enum svc_verdict warn_of_removal(struct svc_task *t, struct store_txn *txn, struct str id, int *rc)
+{
+	const struct fsm_replicas *set = &((const struct replica_write *)t->data)->copies->set;
+	struct topic_extra topic;
+	int64_t left = 0;
+
+	*rc = fsm_get_topic_extra(txn, t->rq.topic, &t->arena, &topic);
+	if (*rc != 0)
+		return SVC_VERDICT_FAILED;
+	for (size_t i = 0; i < set->count; i++)
+		left += set->items[i].in_sync && !str_eq(set->items[i].id, id);
+	if (left < topic_min_in_sync(&topic))
+		svc_write_warn(t, "below_min_in_sync", 1, "1 partition rejects writes until %lld replicas are in sync",
+		               (long long)topic_min_in_sync(&topic));
+	return SVC_VERDICT_OK;
+}
+
 static enum svc_verdict replicas_check(struct svc_task *t, struct store_txn *txn, struct svc_answer *a, int *rc)
 {
 	struct replica_write *w = t->data;
@@ -388,7 +405,7 @@ static enum svc_verdict replicas_check(struct svc_task *t, struct store_txn *txn
 	if (v == SVC_VERDICT_OK)
 		v = svc_topic_validate(t, txn, &w->plan, CMD_REPLICAS_CHANGE, &cmd, a, rc);
 	if (v != SVC_VERDICT_OK || cmd.add.len == 0)
-		return v;
+		return v == SVC_VERDICT_OK ? warn_of_removal(t, txn, cmd.remove, rc) : v;
 	v = judge_member(t, cmd.add, true, a);
 	return v == SVC_VERDICT_OK ? svc_policy_check_allowed(t, txn, t->rq.topic, t->rq.partition, cmd.add, a, rc) : v;
 }

@@ -9,9 +9,7 @@
 
 struct pause_write {
 	struct control_pause_body body;
-	struct svc_move *moves;
-	size_t move_count;
-	bool more_moves; /* than fit into one entry */
+	struct svc_aborts aborts;
 };
 
 static bool check_kind(struct svc_task *t, struct svc_answer *a)
@@ -62,13 +60,8 @@ static enum svc_verdict check(struct svc_task *t, struct store_txn *txn, struct 
 
 	if (v == SVC_VERDICT_OK)
 		v = svc_write_require_entry(t, CMD_CONTROL_PAUSE, a);
-	w->move_count = 0;
-	if (v != SVC_VERDICT_OK || !w->body.abort_moves.value)
-		return v;
-	*rc = svc_moves_read(txn, &t->arena, SVC_MOVES_PER_ENTRY, &w->moves, &w->move_count, &w->more_moves);
-	if (*rc)
-		return SVC_VERDICT_FAILED;
-	return w->move_count ? svc_write_require_entry(t, CMD_MOVE_ABORT_IF, a) : SVC_VERDICT_OK;
+	return v == SVC_VERDICT_OK && w->body.abort_moves.value ? svc_aborts_select(t, txn, NULL, &w->aborts, a, rc)
+	                                                        : v;
 }
 
 static void build(struct svc_task *t, struct entry_builder *b)
@@ -77,7 +70,7 @@ static void build(struct svc_task *t, struct entry_builder *b)
 	const struct cmd_control_pause cmd = command(t);
 
 	entry_builder_add(b, CMD_CONTROL_PAUSE, &cmd);
-	svc_moves_build_abort(w->moves, w->move_count, b);
+	svc_aborts_build(&w->aborts, b);
 }
 
 static void answer(struct svc_task *t, raft_index index, struct svc_answer *a)
@@ -89,8 +82,8 @@ static void answer(struct svc_task *t, raft_index index, struct svc_answer *a)
 	json_field_str(&w, "kind", t->rq.kind);
 	json_field_bool(&w, "paused", t->rq.op == SVC_CONTROL_PAUSE);
 	if (sw->body.abort_moves.value) {
-		json_field_u64(&w, "aborted", sw->move_count);
-		json_field_bool(&w, "more", sw->more_moves);
+		json_field_u64(&w, "aborted", sw->aborts.moves.count);
+		json_field_bool(&w, "more", sw->aborts.moves.more);
 	}
 	json_end_object(&w);
 	svc_answer_json(a, 200);

@@ -38,6 +38,8 @@ const char *const svc_alarm_names[SVC_ALARM_COUNT] = {
 	[SVC_ALARM_REPLICA_STALLED] = "replica_stalled",
 	[SVC_ALARM_FLAPPING] = "flapping",
 	[SVC_ALARM_LEADERS_ACCUSED] = "leaders_accused",
+	[SVC_ALARM_MOVE_STALLED] = "move_stalled",
+	[SVC_ALARM_MIN_IN_SYNC_PENDING] = "min_in_sync_pending",
 };
 
 /* Where the alarms go. */
@@ -405,6 +407,7 @@ int svc_each_alarm(struct svc *s, struct store_txn *txn, const struct fsm_member
 	if (rc != 0)
 		return rc;
 	svc_fault_alarms(s, txn, members, fn, arg);
+	svc_move_alarms(s, txn, fn, arg);
 	report_node(&to, st);
 	svc_certificate_alarms(s, fn, arg);
 	tell_holders(&to, st);

@@ -68,7 +68,7 @@ static int put_redundancy(struct buf *out, struct store_txn *txn, const struct f
 
 static int put_counts(struct buf *out, struct store_txn *txn)
 {
-	uint64_t topics, holed, unplaced, placed, orphans, moving;
+	uint64_t topics, holed, unplaced, placed, orphans, moving, copying;
 	int rc = fsm_count_topics(txn, &topics);
 
 	if (rc == 0)
@@ -81,11 +81,14 @@ static int put_counts(struct buf *out, struct store_txn *txn)
 		rc = fsm_count_orphans(txn, &orphans);
 	if (rc == 0)
 		rc = fsm_count_moves(txn, &moving);
+	if (rc == 0)
+		rc = fsm_count_copying(txn, &copying);
 	if (rc != 0)
 		return rc;
 	prom_put_gauge(out, "veena_topics", "Topics.", (double)topics);
 	prom_put_gauge(out, "veena_topics_unplaced", "Topics with a partition that has no owner.", (double)holed);
 	prom_put_head(out, "veena_partitions", "gauge", "Partitions by state.");
+	moving += copying;
 	/* A row that no partition has yet may be moving too. */
 	placed = placed > orphans + moving ? placed - orphans - moving : 0;
 	buf_printf(out, "veena_partitions{state=\"unplaced\"} %" PRIu64 "\n", unplaced);
@@ -258,28 +261,6 @@ static void put_auth(struct buf *out, struct svc_shared *sh)
 	               (double)bcrypt_waiting(&sh->bcrypt));
 }
 
-/* Only a leader judges who may leave. */
-static int put_decommission_blocked(struct buf *out, struct svc *s, struct store_txn *txn, const struct node_status *st,
-                                    const struct fsm_members *members)
-{
-	prom_put_head(out, "veena_decommission_blocked", "gauge",
-	              "1 for each reason that blocks a member's decommission.");
-	for (size_t i = 0; i < members->count && st->role == RAFT_LEADER; i++) {
-		struct svc_fault faults[SVC_FAULTS_MAX];
-		const struct fsm_member *m = &members->rows[i];
-		const int n = m->draining ? svc_decommission_faults(s, txn, m, faults) : 0;
-
-		if (n < 0)
-			return n;
-		for (int f = 0; f < n; f++) {
-			buf_puts(out, "veena_decommission_blocked{node=\"");
-			prom_put_label(out, m->id);
-			buf_printf(out, "\",reason=\"%s\"} 1\n", faults[f].code);
-		}
-	}
-	return 0;
-}
-
 int svc_metrics_get(struct svc *s, struct store_txn *txn, const struct svc_request *rq, struct svc_answer *a)
 {
 	const struct node_status *st = svc_node_status(s, NULL);
@@ -307,7 +288,7 @@ int svc_metrics_get(struct svc *s, struct store_txn *txn, const struct svc_reque
 	svc_maintenance_metrics(members, out);
 	rc = put_member_partitions(out, txn, members);
 	if (rc == 0)
-		rc = put_decommission_blocked(out, s, txn, st, members);
+		rc = svc_move_metrics(s, txn, members, out);
 	if (rc != 0)
 		return rc;
 	if (s->shared->auth)

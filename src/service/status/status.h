@@ -36,6 +36,8 @@ enum svc_alarm {
 	SVC_ALARM_REPLICA_STALLED,
 	SVC_ALARM_FLAPPING,
 	SVC_ALARM_LEADERS_ACCUSED,
+	SVC_ALARM_MOVE_STALLED,
+	SVC_ALARM_MIN_IN_SYNC_PENDING,
 	SVC_ALARM_COUNT,
 };
 extern const char *const svc_alarm_names[SVC_ALARM_COUNT];
@@ -50,6 +52,10 @@ void svc_fault_alarms(struct svc *s, struct store_txn *txn, const struct fsm_mem
                       void *arg);
 void svc_fault_metrics(const struct fsm_members *members, struct buf *out);
 void svc_maintenance_metrics(const struct fsm_members *members, struct buf *out);
+
+void svc_move_alarms(struct svc *s, struct store_txn *txn, svc_alarm_fn *fn, void *arg);
+MUST_CHECK int svc_move_metrics(struct svc *s, struct store_txn *txn, const struct fsm_members *members,
+                                struct buf *out);
 
 void svc_certificate_alarms(struct svc *s, svc_alarm_fn *fn, void *arg);
 void svc_certificate_metrics(const struct svc *s, struct buf *out);

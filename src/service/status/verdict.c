@@ -33,6 +33,7 @@ static enum severity severity_of(enum svc_alarm code)
 	case SVC_ALARM_SERVER_ROLLED_BACK:
 	case SVC_ALARM_SERVER_DUPLICATE:
 	case SVC_ALARM_POLICY_FILES_DIFFER:
+	case SVC_ALARM_MIN_IN_SYNC_PENDING:
 	case SVC_ALARM_FLAGS_DIFFER: return NOTICE;
 	default: return DEGRADED;
 	}
@@ -50,6 +51,7 @@ static bool is_replicated(enum svc_alarm code)
 	case SVC_ALARM_BROKER_FAULT:
 	case SVC_ALARM_LEADER_UNREACHABLE:
 	case SVC_ALARM_FLAPPING:
+	case SVC_ALARM_MIN_IN_SYNC_PENDING:
 	case SVC_ALARM_RECOVERY_HOLD:
 	case SVC_ALARM_ROLLED_BACK:
 	case SVC_ALARM_POLICY_FILES_DIFFER:

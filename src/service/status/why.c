@@ -7,6 +7,7 @@
 
 #include "base/clock.h"
 #include "fsm/members/brokers.h"
+#include "fsm/members/drains.h"
 #include "fsm/partitions/assignments.h"
 #include "fsm/recovery/recovery.h"
 #include "fsm/serving/serving.h"
@@ -107,17 +108,25 @@ static bool is_server(const struct why *y, struct str id)
 
 /* Of a server only the veenad is known to live, not the broker beside it that has the data. Until the target reports,
  * that one may be who is missing. */
-static void explain_copying(struct why *y)
+static void explain_copying(struct why *y, const struct fsm_move *m)
 {
-	const struct str to = y->o.target, from = y->o.owner;
-	const struct svc_move m = { .topic = y->topic->name,
-		                    .topic_id = fsm_topic_id(y->topic->record),
-		                    .partition = y->partition,
-		                    .move_id = y->o.move_id };
-	struct fsm_move_progress said;
+	const struct str to = m->target, from = m->source;
+	struct fsm_move_watch watch;
 
 	y->blocker = to;
-	if (svc_progress_get(y->svc->shared->reports, &m, &said) || !(is_server(y, to) || is_server(y, from))) {
+	if (fsm_get_move_watch(y->svc->shared->reports, m, &watch) && watch.is_stalled) {
+		y->code = "move_stalled";
+		set_next(y, POLICY_REBALANCE, "the move is aborted, because it makes no progress");
+		return;
+	}
+	if (m->caught_up) {
+		y->blocker = from;
+		snprintf(y->next, sizeof(y->next), STR_FMT " hands over the leadership, and its replica is dropped",
+		         STR_ARG(from));
+		return;
+	}
+	if (m->kind != FSM_MOVE_OWNER || svc_move_status(y->svc, y->txn, m).is_reported ||
+	    !(is_server(y, to) || is_server(y, from))) {
 		snprintf(y->next, sizeof(y->next),
 		         STR_FMT
 		         " copies the partition, then completes the move; `veena moves list` shows the progress",
@@ -132,17 +141,18 @@ static void explain_copying(struct why *y)
 	         STR_ARG(to), STR_ARG(from), STR_ARG(y->blocker));
 }
 
-static void explain_moving(struct why *y)
+static void explain_moving(struct why *y, const struct fsm_move *m)
 {
-	const bool to_dead = is_down(y, y->o.target), from_dead = is_down(y, y->o.owner);
+	const bool to_dead = is_down(y, m->target), from_dead = is_down(y, m->source);
+	const raft_index began = m->move_id ? m->move_id : y->o.version;
 
-	(void)ask_who_did(y, POLICY_REBALANCE, y->o.move_id);
+	(void)ask_who_did(y, POLICY_REBALANCE, began);
 	y->code = to_dead ? "target_dead" : from_dead ? "source_dead" : "moving";
-	y->blocker = to_dead ? y->o.target : y->o.owner;
-	y->since_ms = fsm_time_of(y->svc->shared->fsm, y->o.move_id);
+	y->blocker = to_dead ? m->target : m->source;
+	y->since_ms = fsm_time_of(y->svc->shared->fsm, began);
 	if (!y->word.id[0])
 		snprintf(y->reason, sizeof(y->reason), "the move from " STR_FMT " to " STR_FMT " is in progress",
-		         STR_ARG(y->o.owner), STR_ARG(y->o.target));
+		         STR_ARG(m->from), STR_ARG(m->target));
 	if (to_dead)
 		set_next(y, POLICY_REBALANCE, "the rebalance aborts the move and plans another");
 	else if (from_dead)
@@ -150,7 +160,7 @@ static void explain_moving(struct why *y)
 		         "restart " STR_FMT "; if it is gone for good, `veena members lost` discards its data",
 		         STR_ARG(y->o.owner));
 	else
-		explain_copying(y);
+		explain_copying(y, m);
 }
 
 static void since_last_heard(struct why *y, struct str member)
@@ -302,6 +312,7 @@ static bool explain_copies(struct why *y)
 static void explain_placed(struct why *y)
 {
 	const struct fsm_member *m = fsm_members_find(y->members, y->o.owner);
+	struct fsm_drain drain;
 
 	if (m && m->draining) {
 		y->code = "owner_draining";
@@ -310,6 +321,9 @@ static void explain_placed(struct why *y)
 		set_next(y, y->set.count > 1 ? POLICY_FAILOVER : POLICY_REBALANCE,
 		         somebody_receives(y, false) ? "the partition moves to another member, subject to max_moves"
 		                                     : "the partition moves once another member accepts partitions");
+		if (y->set.count <= 1 && fsm_get_drain(y->txn, m->id, &drain) == 0 && drain.code.len)
+			snprintf(y->reason, sizeof(y->reason), "the drain is blocked: " STR_FMT,
+			         STR_ARG(drain.message));
 		return;
 	}
 	if (explain_follower_fault(y) || explain_copies(y))
@@ -363,7 +377,10 @@ static int explain(struct why *y, struct json_writer *w)
 	const char *state = svc_assignment_state(&y->o, y->members);
 	const struct fsm_fault fault = fsm_leader_fault(y->txn, y->members, y->o.owner, y->topic->name, y->partition);
 	int rc = svc_get_replicas(y->txn, y->topic, y->partition, &y->set);
+	struct fsm_moves moves;
 
+	if (rc == 0)
+		rc = fsm_list_partition_moves(y->txn, y->topic->name, y->partition, &y->svc->arena, &moves);
 	if (rc != 0)
 		return rc;
 	y->since_ms = fsm_time_of(y->svc->shared->fsm, fsm_index_of_version(y->txn, y->o.version));
@@ -375,12 +392,12 @@ static int explain(struct why *y, struct json_writer *w)
 		explain_leaderless(y);
 	else if (fault.cause != FSM_FAULT_NONE && fault.cause != FSM_FAULT_DOWN)
 		explain_leader_fault(y, fault);
-	else if (strcmp(state, "moving") == 0 || y->o.target.len > 0)
-		explain_moving(y);
-	else if (is_down(y, y->o.owner))
+	else if (y->o.target.len == 0 && is_down(y, y->o.owner))
 		explain_dead_owner(y);
-	else
+	else if (moves.count == 0)
 		explain_placed(y);
+	else if (!explain_follower_fault(y))
+		explain_moving(y, moves.items);
 	put(y, state, w);
 	return 0;
 }

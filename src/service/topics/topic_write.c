@@ -82,73 +82,22 @@ static void add_labels(const struct svc_topic_write *w, const struct str_map *la
 		entry_builder_add(b, CMD_TOPIC_LABELS, &cmd);
 }
 
-/* Before the placements: those are judged by how many copies there shall be. */
-static void add_replication(const struct svc_topic_write *w, struct entry_builder *b)
-{
-	const struct cmd_topic_replicas cmd = {
-		.topic = w->plan.topic.name,
-		.expect_id = w->plan.topic.id,
-		.replicas = { .value = w->extra.replicas, .set = true },
-		.unclean = { .value = w->extra.unclean, .set = true },
-		.replica_lag = { .value = w->extra.replica_lag, .set = true },
-	};
-
-	if (w->has_replication)
-		entry_builder_add(b, CMD_TOPIC_REPLICAS, &cmd);
-	if (w->has_durability)
-		entry_builder_add(b, CMD_TOPIC_DURABILITY,
-		                  &(struct cmd_topic_durability){ cmd.topic, cmd.expect_id,
-		                                                  topic_min_in_sync(&w->extra),
-		                                                  w->extra.write_without_lease });
-}
-
-/* Call after set_replication: these fields are validated against the topic as it will be. */
-static enum svc_verdict plan_durability(struct svc_task *t, const struct opt_i64 *min_in_sync,
-                                        const struct opt_bool *without_lease, struct svc_answer *a)
-{
-	struct svc_topic_write *w = t->data;
-	const struct topic_extra old = w->extra;
-	const int64_t minimum = min_in_sync->set ? min_in_sync->value : topic_min_in_sync(&old);
-
-	w->extra.min_in_sync = minimum > 1 ? minimum : 0;
-	if (without_lease->set)
-		w->extra.write_without_lease = without_lease->value;
-	w->has_durability =
-	    w->extra.min_in_sync != old.min_in_sync || w->extra.write_without_lease != old.write_without_lease;
-	if (minimum < 1 || minimum > w->extra.replicas)
-		svc_fail(a, 400, "bad_field", "min_in_sync",
-		         "min_in_sync: must be between 1 and replicas (%lld), not %lld", (long long)w->extra.replicas,
-		         (long long)minimum);
-	else if (w->extra.write_without_lease && w->extra.unclean)
-		svc_fail(a, 400, "bad_field", "write_without_lease",
-		         "write_without_lease: cannot be combined with unclean, because two leaders could acknowledge "
-		         "writes");
-	else
-		return w->has_durability ? svc_write_require_entry(t, CMD_TOPIC_DURABILITY, a) : SVC_VERDICT_OK;
-	a->index = fsm_reader_index(&t->svc->reader);
-	return SVC_VERDICT_REFUSED;
-}
-
-static void set_replication(struct svc_topic_write *w, const struct opt_i64 *replicas, const struct opt_bool *unclean,
-                            const struct opt_i64 *lag)
-{
-	const struct topic_extra old = w->extra;
-
-	if (replicas->set)
-		w->extra.replicas = replicas->value;
-	if (unclean->set)
-		w->extra.unclean = unclean->value;
-	if (lag->set || lag->null)
-		w->extra.replica_lag = lag->value;
-	w->has_replication = w->extra.replicas != old.replicas || w->extra.unclean != old.unclean ||
-	                     w->extra.replica_lag != old.replica_lag;
-}
-
 static void put_after(struct svc_task *t, struct buf *json)
 {
 	const struct svc_topic_write *w = t->data;
 
 	svc_topic_put_planned(&w->plan, json);
+}
+
+static void put_intents(struct svc_task *t, struct json_writer *w)
+{
+	const struct topic *topic = &((const struct svc_topic_write *)t->data)->plan.topic;
+
+	json_begin_object(w);
+	json_field_cstr(w, "op", t->rq.op == SVC_TOPIC_CREATE ? "create" : "alter");
+	json_field_str(w, "topic", topic->name);
+	json_field_i64(w, "partitions", topic->partitions);
+	json_end_object(w);
 }
 
 static void cleanup(struct svc_task *t)
@@ -220,7 +169,6 @@ static void plan_create(struct svc_task *t, bool has_parent)
 	w->extra = TOPIC_EXTRA_DEFAULT;
 	w->extra.labels = b->labels;
 	w->has_extra = true;
-	set_replication(w, &b->replicas, &b->unclean, &b->replica_lag);
 	w->plan.topic = (struct topic){
 		.name = b->name,
 		.id = str_of(w->id),
@@ -276,7 +224,7 @@ static enum svc_verdict create_check(struct svc_task *t, struct store_txn *txn, 
 	if (v != SVC_VERDICT_OK)
 		return v;
 	plan_create(t, has_parent);
-	v = plan_durability(t, &w->body.create.min_in_sync, &w->body.create.write_without_lease, a);
+	v = svc_replication_check_create(t, a);
 	if (v != SVC_VERDICT_OK)
 		return v;
 	svc_topic_plan_extra(t, &w->plan, &w->extra);
@@ -286,6 +234,8 @@ static enum svc_verdict create_check(struct svc_task *t, struct store_txn *txn, 
 		v = svc_schema_check(t, txn, &w->plan.topic, 0, a, rc);
 	if (v == SVC_VERDICT_OK)
 		want_partitions(t, 0, w->plan.topic.partitions);
+	if (v == SVC_VERDICT_OK && t->rq.dry_run)
+		svc_replication_warn_new(t);
 	return v;
 }
 
@@ -296,7 +246,7 @@ static void create_build(struct svc_task *t, struct entry_builder *b)
 	struct cmd_topic_create_with cmd = create_command(w, &link);
 
 	svc_add_topic_create(t, b, &cmd);
-	add_replication(w, b);
+	svc_replication_build(w, b);
 	w->lead = b->count;
 	add_placements(t, b);
 	add_labels(w, &w->body.create.labels, b);
@@ -307,6 +257,7 @@ static void create_answer(struct svc_task *t, raft_index index, struct svc_answe
 	struct svc_topic_write *w = t->data;
 
 	warn_unplaced(t->data, "topic created without immediate partition assignment");
+	svc_replication_warn_new(t);
 	svc_topic_respond(t, &w->plan, 201, index, a);
 }
 
@@ -317,6 +268,7 @@ const struct svc_write_kind svc_topic_create_kind = {
 	.check = create_check,
 	.build = create_build,
 	.answer = create_answer,
+	.intents = put_intents,
 	.after = put_after,
 	.prepare = svc_placement_prepare,
 	.completed = svc_placement_completed,
@@ -374,53 +326,6 @@ static enum svc_verdict alter_config(struct svc_task *t, struct store_txn *txn, 
 	return v;
 }
 
-/* Lowering the replica count keeps the leader's replica and drops others, so every leader must be reachable. */
-static enum svc_verdict check_leaders_serve(struct svc_task *t, struct store_txn *txn, struct svc_answer *a, int *rc)
-{
-	const struct fsm_members *members;
-	struct fsm_topic stored;
-	struct err e;
-
-	*rc = fsm_reader_members(&t->svc->reader, &members, &e);
-	if (*rc == 0)
-		*rc = fsm_get_topic(txn, t->rq.topic, &stored);
-	if (*rc != 0)
-		return SVC_VERDICT_FAILED;
-	for (uint32_t p = 0; p < stored.partition_count; p++) {
-		struct fsm_owner o;
-
-		fsm_topic_owner(&stored, p, &o);
-		if (o.owner.len == 0 || fsm_member_is_serving(fsm_members_find(members, o.owner)))
-			continue;
-		svc_fail_write(a, 409, "owner_dead", "none", fsm_reader_index(&t->svc->reader),
-		               "cannot lower replicas: " STR_FMT
-		               " leads partition %u and is down; retry after the failover",
-		               STR_ARG(o.owner), p);
-		return SVC_VERDICT_REFUSED;
-	}
-	return SVC_VERDICT_OK;
-}
-
-static enum svc_verdict alter_replication(struct svc_task *t, struct store_txn *txn, struct svc_answer *a, int *rc)
-{
-	struct svc_topic_write *w = t->data;
-	const struct topic_alter *b = &w->body.alter;
-	struct cmd_topic_replicas cmd = { w->plan.topic.name, w->plan.topic.id, { 0 }, { 0 }, { 0 } };
-	const bool lowers = b->replicas.set && b->replicas.value < w->extra.replicas;
-
-	set_replication(w, &b->replicas, &b->unclean, &b->replica_lag);
-	if (!w->has_replication)
-		return SVC_VERDICT_OK;
-	enum svc_verdict v = svc_write_require_entry(t, CMD_TOPIC_REPLICAS, a);
-
-	if (v == SVC_VERDICT_OK && lowers)
-		v = check_leaders_serve(t, txn, a, rc);
-	if (v != SVC_VERDICT_OK)
-		return v;
-	cmd.replicas = (struct opt_i64){ .value = w->extra.replicas, .set = true };
-	return svc_topic_validate(t, txn, &w->plan, CMD_TOPIC_REPLICAS, &cmd, a, rc);
-}
-
 static enum svc_verdict alter_labels(struct svc_task *t, struct store_txn *txn, struct svc_answer *a, int *rc)
 {
 	struct svc_topic_write *w = t->data;
@@ -457,9 +362,7 @@ static enum svc_verdict alter_extra(struct svc_task *t, struct store_txn *txn, s
 	if (*rc != 0)
 		return SVC_VERDICT_FAILED;
 	w->has_extra = true;
-	v = alter_replication(t, txn, a, rc);
-	if (v == SVC_VERDICT_OK)
-		v = plan_durability(t, &w->body.alter.min_in_sync, &w->body.alter.write_without_lease, a);
+	v = svc_replication_check_alter(t, txn, a, rc);
 	if (v == SVC_VERDICT_OK)
 		v = alter_labels(t, txn, a, rc);
 	svc_topic_plan_extra(t, &w->plan, &w->extra);
@@ -492,7 +395,9 @@ static enum svc_verdict alter_check(struct svc_task *t, struct store_txn *txn, s
 		v = svc_schema_check_next(t, txn, &stored, &w->body.alter.schema_base_version, a, rc);
 	if (v == SVC_VERDICT_OK && !w->has_config && !w->schema.is_new && !w->has_replication && !w->has_durability &&
 	    w->body.alter.labels.count == 0)
-		return answer_unchanged(t, &stored, a);
+		return t->rq.dry_run ? svc_write_no_intents(t, a) : answer_unchanged(t, &stored, a);
+	if (v == SVC_VERDICT_OK && t->rq.dry_run)
+		svc_replication_warn_new(t);
 	return v;
 }
 
@@ -506,7 +411,7 @@ static void alter_build(struct svc_task *t, struct entry_builder *b)
 	svc_schema_build(t, b);
 	if (w->has_replication || w->has_durability)
 		t->write->partitions = (uint32_t)w->plan.topic.partitions;
-	add_replication(w, b);
+	svc_replication_build(w, b);
 	w->lead = b->count;
 	add_placements(t, b);
 	add_labels(w, &w->body.alter.labels, b);
@@ -517,6 +422,7 @@ static void alter_answer(struct svc_task *t, raft_index index, struct svc_answer
 	struct svc_topic_write *w = t->data;
 
 	warn_unplaced(t->data, "partitions added without immediate assignment");
+	svc_replication_warn_new(t);
 	svc_topic_respond(t, &w->plan, 200, index, a);
 }
 
@@ -527,6 +433,7 @@ const struct svc_write_kind svc_topic_alter_kind = {
 	.check = alter_check,
 	.build = alter_build,
 	.answer = alter_answer,
+	.intents = put_intents,
 	.after = put_after,
 	.prepare = svc_placement_prepare,
 	.completed = svc_placement_completed,

@@ -2,6 +2,7 @@
 #ifndef SERVICE_TOPICS_TOPIC_WRITE_H
 #define SERVICE_TOPICS_TOPIC_WRITE_H
 
+#include "service/partitions/moves.h"
 #include "service/topics/topics.h"
 
 #define SVC_AVOID_MAX 128
@@ -35,7 +36,11 @@ struct svc_topic_write {
 	struct svc_topic_plan plan;
 	struct topic_extra extra; /* valid if has_extra */
 	bool has_extra;
-	bool has_config, has_durability, has_replication; /* which parts change */
+	bool has_config, has_durability, has_replication, has_wanted_minimum; /* which parts change */
+	struct svc_aborts aborts;  /* additions that a lower replica count makes unnecessary */
+	raft_index waiting_since;  /* The leaders must send a heartbeat after this index. */
+	uint64_t waiting_since_ms; /* monotonic */
+	uint32_t below_minimum;    /* existing partitions that a higher min_in_sync stops */
 	struct svc_schema_change schema;
 	struct topic partner;                   /* the parent of a new child */
 	char id[HEX64_SIZE], epoch[HEX64_SIZE]; /* generated once, so that every attempt uses the same */
@@ -59,6 +64,13 @@ struct svc_topic_write {
 void svc_placement_prepare(struct svc_task *t);
 bool svc_placement_completed(struct svc_task *t);
 void svc_placement_cleanup(struct svc_task *t);
+
+/* replication.c. The checks apply the request's replicas, min_in_sync and related options to `extra`. */
+enum svc_verdict svc_replication_check_create(struct svc_task *t, struct svc_answer *a);
+enum svc_verdict svc_replication_check_alter(struct svc_task *t, struct store_txn *txn, struct svc_answer *a, int *rc);
+void svc_replication_build(const struct svc_topic_write *w, struct entry_builder *b);
+/* Warn of new partitions that start with fewer replicas than min_in_sync. A dry run estimates their placement. */
+void svc_replication_warn_new(struct svc_task *t);
 
 void svc_schema_set_document(struct svc_task *t, struct str document);
 /* May the document follow version `latest`? Calls the policy at most once per version. */

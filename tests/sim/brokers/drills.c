@@ -235,25 +235,17 @@ static bool is_healthy(void)
 /* The change is refused while the partition is moving, so it is repeated. */
 static bool restore_health(void)
 {
-	/* The rebalance does not end a replacement that a higher `replicas` has made unnecessary. */
-	if (subject()->replacing && one_in(8))
-		operator_set_leader(fault_choose_broker(subject()->in_sync), subject_partition());
 	if (!is_healthy() && one_in(8))
 		call_send(NULL, SVC_TOPIC_ALTER, subject_partition(), NULL,
 		          "{\"replicas\":3,\"min_in_sync\":2,\"unclean\":false,\"write_without_lease\":false}");
 	return is_healthy();
 }
 
-/* Returns false if the third replica can only go to a broker that is flapping. Its delay may last for minutes. */
-static bool settle(void)
+static void settle(void)
 {
 	world_pass(600 * MS);
-	if (world_wait(restore_health, SETTLE_MS))
-		return true;
-	if (set_size(subject()->in_sync | (all_brokers() & ~fleet.metadata->delayed)) >= 3)
+	if (!world_wait(restore_health, SETTLE_MS))
 		world_fail("not served: t0 does not return to three in-sync replicas");
-	world_trace("no drill: too many brokers are delayed");
-	return false;
 }
 
 static bool has_controller(void)
@@ -270,11 +262,9 @@ static void run_drill(const struct drill *d)
 	if (!world_wait(has_controller, SETTLE_MS))
 		world_fail("not served: no server leads");
 	operator_set_timeouts(d->failover_after_s, 30, d->replica_stall_s);
-	if (!settle())
-		return;
+	settle();
 	call_send(NULL, SVC_CONTROL_PAUSE, -1, NULL, "{\"reason\":\"drill\"}")->request.kind = STR_LIT("rebalance");
-	if (!settle())
-		return;
+	settle();
 	expect_writes("it became healthy", RESUME_MS);
 	world_trace("drill: %s", d->name);
 	const uint64_t epoch = subject()->epoch;

@@ -112,7 +112,7 @@ struct metadata {
 	bool recovery, restored, rolled_back;
 	unsigned pushed_policies, paused_policies; /* One bit for each kind. */
 	uint64_t policy_version;
-	broker_set members, serving, draining, cordoned, delayed, stopped, leased, longer_lease, modern, registered_now;
+	broker_set members, serving, draining, cordoned, stopped, leased, longer_lease, modern, registered_now;
 	broker_set stepping; /* A registration or `lost` has not reached all of their partitions yet. */
 	uint64_t prompts[BROKERS_MAX];
 	int first_partition[TOPICS]; /* -1 if the topic does not exist */

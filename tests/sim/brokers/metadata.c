@@ -33,7 +33,6 @@ static void read_members(struct store_txn *txn, struct metadata *out)
 		require(fsm_get_member_extra(txn, m->id, &extra));
 		const struct fsm_broker broker = extra.broker;
 		out->members |= self;
-		out->delayed |= m->observed.marks & MARK_DELAYED ? self : 0;
 		if (self)
 			out->prompts[broker_find(m->id)] = m->observed.prompt;
 		out->serving |= fsm_member_is_serving(m) ? self : 0;

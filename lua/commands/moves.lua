@@ -1,0 +1,150 @@
+-- Commands that list, start and abort moves, of replicated and unreplicated partitions alike.
+
+local changes = require "veena.commands.dry_run"
+local client = require "veena.client"
+local format_bytes = require "veena.format_bytes"
+local http = require "veena.http"
+local output = require "veena.output"
+
+local MOVES = "/v1/cluster/moves"
+
+local function parse_partition(call, text)
+  local topic, partition = changes.split_partition(text)
+  if not partition then
+    client.fail(2, ("%s: invalid partition %q; expected TOPIC/P, such as orders/3"):format(call.name or "moves", text))
+  end
+  return topic, partition
+end
+
+local function format_progress(p)
+  if p and p.total_bytes > 0 then
+    return ("%s %d%%"):format(p.phase, p.copied_bytes * 100 // p.total_bytes)
+  elseif p and (p.total_records or 0) > 0 then
+    return ("%s %d%%"):format(p.phase, p.copied_records * 100 // p.total_records)
+  end
+  return p and p.phase
+end
+
+local function show_moves(body)
+  local rows = {}
+  for i, m in ipairs(body.moves) do
+    local size = m.progress and m.progress.total_bytes > 0 and format_bytes(m.progress.total_bytes) or nil
+    rows[i] = { m.topic .. "/" .. m.partition, m.from, m.from_status, m.to, m.to_status, format_progress(m.progress),
+      m.blocked, m.kind or "owner", size, m.idle_s and output.age_s(m.idle_s) }
+  end
+  output.table({ "PARTITION", "FROM", "", "TO", "", "PROGRESS", "BLOCKED", "KIND", "SIZE", "IDLE" }, rows, { 9, 10 })
+  for _, m in ipairs(body.moves) do
+    if m.way_out then
+      print(("%s/%d: %s"):format(m.topic, m.partition, m.way_out))
+    end
+  end
+  if body.more then
+    print(("showing the first %d moves"):format(#body.moves))
+  end
+end
+
+local function show_preview(body, what)
+  if body.would and #body.intents == 0 then
+    print("nothing would change")
+    return
+  end
+  changes.show_would(body, what)
+  for _, intent in ipairs(body.intents) do
+    print(("  %s/%d from %s to %s"):format(intent.topic, intent.partition, intent.from, intent.to))
+  end
+end
+
+local ask = changes.asker(show_preview)
+
+local function describe_assignment(a)
+  local holders = {}
+  for i, r in ipairs(a.replicas or {}) do
+    if r.replaces then
+      return ("is moving from %s to %s"):format(r.replaces, r.id)
+    elseif r.coming then
+      return "is getting a replica on " .. r.id
+    end
+    holders[i] = r.id
+  end
+  if a.target_id then
+    return ("is moving from %s to %s"):format(a.owner_id, a.target_id)
+  end
+  return "stays on " .. (holders[1] and table.concat(holders, ", ") or a.owner_id)
+end
+
+local function run_set(c, call)
+  local topic, partition = parse_partition(call, call.args[1])
+  local target = call.args[2]
+  local body = { target = target, from = call.options.from, expected_target = call.options["instead-of"] }
+  if call.options.pin or call.options.unpin then
+    body.pin = call.options.pin or false
+  end
+  local path = ("/v1/topics/%s/partitions/%s/move"):format(http.escape(topic), partition)
+  ask(c, call, "POST", path, body, ("moving %s to %s"):format(call.args[1], target), function(a)
+    print(("%s %s%s"):format(call.args[1], describe_assignment(a), a.pinned and ", pinned" or ""))
+  end)
+end
+
+local function abort_all(c, call, confirm)
+  if not call.options["dry-run"] then
+    confirm(call, "abort all moves in flight?")
+  end
+  ask(c, call, "POST", MOVES .. "/abort", {}, "aborting all moves", function(body)
+    print(("aborted %d moves%s"):format(#body.moves, body.more and "; more remain, so run the command again" or ""))
+  end)
+end
+
+local function abort_one(c, call)
+  local topic, partition = parse_partition(call, call.args[1])
+  ask(c, call, "POST", ("%s/%s/%s/abort"):format(MOVES, http.escape(topic), partition), {}, "aborting", function(body)
+    local m = body.move
+    print(("aborted: %s/%d %s"):format(m.topic, m.partition,
+      m.kind == "add" and "gets no replica on " .. m.to or "stays on " .. m.from))
+  end)
+end
+
+---@param verb fun(definition: table)
+---@param kit { confirm: fun(call: table, question: string) }
+return function(verb, kit)
+  verb{
+    name = "moves list",
+    alias = "moves",
+    about = "List moves in flight",
+    example = "veena moves",
+    run = function(c, call)
+      local body, answer = c:from_leader(client.path(MOVES, { detail = "true" }))
+      output.answer(call, body, answer, show_moves)
+    end,
+  }
+
+  verb{
+    name = "moves set",
+    args = { "TOPIC/P", "ID" },
+    options = {
+      { name = "from", kind = "text", help = "The member that gives up its replica; default: the leader" },
+      { name = "instead-of", kind = "text", help = "Redirect a move that currently has this target" },
+      { name = "pin", kind = "flag", help = "Pin the partition so that the rebalance skips it" },
+      { name = "unpin", kind = "flag", help = "Remove the pin" }, changes.DRY_RUN,
+    },
+    about = "Move a partition, or one of its replicas, to another member",
+    example = "veena moves set orders/3 n2",
+    run = run_set,
+  }
+
+  verb{
+    name = "moves abort",
+    args = { "[TOPIC/P]" },
+    options = { { name = "all", kind = "flag", help = "Abort all moves" }, changes.DRY_RUN },
+    about = "Abort a move; the source keeps the partition",
+    example = "veena moves abort orders/3",
+    run = function(c, call)
+      if (call.args[1] == nil) == (call.options.all == nil) then
+        client.fail(2, "moves abort: specify TOPIC/P or --all")
+      elseif call.options.all then
+        abort_all(c, call, kit.confirm)
+      else
+        abort_one(c, call)
+      end
+    end,
+  }
+end

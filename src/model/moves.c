@@ -1,0 +1,32 @@
+/* Field tables of the commands in moves.h. */
+#include "model/moves.h"
+
+static const struct field move_cancel_fields[] = {
+	FIELD(STR, cmd_move_cancel, topic, "topic", 0),
+	FIELD(STR, cmd_move_cancel, expect_id, "expect_id", 0),
+	FIELD(I64, cmd_move_cancel, partition, "partition", 0),
+	FIELD(STR, cmd_move_cancel, target, "target", 0),
+	FIELD(U64, cmd_move_cancel, move_id, "move_id", FIELD_OMITEMPTY),
+	FIELD(BOOL, cmd_move_cancel, if_in_flight, "if_in_flight", FIELD_OMITEMPTY),
+	FIELD(BOOL, cmd_move_cancel, avoids_target, "avoids_target", FIELD_OMITEMPTY),
+	FIELD(STR, cmd_move_cancel, reason, "reason", FIELD_OMITEMPTY),
+};
+const struct record_type cmd_move_cancel_type = RECORD_TYPE("cancel move", cmd_move_cancel, move_cancel_fields);
+
+static const struct field drain_status_fields[] = {
+	FIELD(STR, cmd_drain_status, id, "id", 0),
+	FIELD(U64, cmd_drain_status, bytes, "bytes", FIELD_OMITEMPTY),
+	FIELD(BOOL, cmd_drain_status, yields, "yields", FIELD_OMITEMPTY),
+	FIELD(STR, cmd_drain_status, code, "code", FIELD_OMITEMPTY),
+	FIELD(STR, cmd_drain_status, message, "message", FIELD_OMITEMPTY),
+};
+const struct record_type cmd_drain_status_type = RECORD_TYPE("drain status", cmd_drain_status, drain_status_fields);
+
+static const struct field min_in_sync_wanted_fields[] = {
+	FIELD(STR, cmd_min_in_sync_wanted, topic, "topic", 0),
+	FIELD(STR, cmd_min_in_sync_wanted, expect_id, "expect_id", 0),
+	FIELD(I64, cmd_min_in_sync_wanted, min_in_sync, "min_in_sync", 0),
+	FIELD(BOOL, cmd_min_in_sync_wanted, activates, "activates", FIELD_OMITEMPTY),
+};
+const struct record_type cmd_min_in_sync_wanted_type =
+    RECORD_TYPE("wanted min_in_sync", cmd_min_in_sync_wanted, min_in_sync_wanted_fields);

@@ -1,0 +1,39 @@
+/* model/moves.h - commands on work in flight: moves, drains and changes of min_in_sync. Thread: any. */
+#ifndef MODEL_MOVES_H
+#define MODEL_MOVES_H
+
+#include "codec/field.h"
+
+#define OBSTACLE_CODE_MAX 31
+#define OBSTACLE_MESSAGE_MAX 400
+
+/* Abort a move of either kind. Unlike the removal of a replica, it cannot hit one whose move has just finished. */
+struct cmd_move_cancel {
+	struct str topic, expect_id;
+	int64_t partition;
+	struct str target;
+	uint64_t move_id;   /* 0 for a replica */
+	bool if_in_flight;  /* Do nothing, instead of refusing the entry, if the move cannot be aborted any more. */
+	bool avoids_target; /* The move has stalled, probably because of its target. */
+	struct str reason;
+};
+
+/* Record what blocks a drain. The first command of a drain also records `bytes` and `yields`. */
+struct cmd_drain_status {
+	struct str id;
+	uint64_t bytes;
+	bool yields;              /* It is not expected to finish, so later drains go first. */
+	struct str code, message; /* empty if nothing does */
+};
+
+/* Set the min_in_sync that a topic is waiting for; 0 clears it. With `activates`, let that value take effect instead,
+ * provided that it is still wanted and that every partition has so many replicas in sync. */
+struct cmd_min_in_sync_wanted {
+	struct str topic, expect_id;
+	int64_t min_in_sync;
+	bool activates;
+};
+
+extern const struct record_type cmd_move_cancel_type, cmd_drain_status_type, cmd_min_in_sync_wanted_type;
+
+#endif /* MODEL_MOVES_H */

@@ -1,0 +1,211 @@
+/* Start and cancel the drain of a member. */
+#include "fsm/members/drains.h"
+#include "fsm/partitions/redundancy.h"
+#include "service/members/members.h"
+#include "service/partitions/moves.h"
+
+struct drain_write {
+	struct member member;
+	struct str_pair override; /* a change of the label FSM_ALLOW_FEWER_REPLICAS; zeroed for none */
+	struct svc_policy_call prediction;
+	struct cmd_drain_status status;
+	struct svc_aborts aborts;
+};
+
+/* Faults that only delay the drain come last. */
+static bool may_drain(const struct svc_fault *faults, size_t count)
+{
+	return count == 0 || faults[0].only_delays;
+}
+
+/* Each decommission and cancellation sets or clears the override, so that it never outlives its request. */
+static enum svc_verdict plan_override(struct svc_task *t, struct store_txn *txn, const struct fsm_member_extra *x,
+                                      struct svc_answer *a, int *rc)
+{
+	struct drain_write *w = t->data;
+	const struct cmd_member_labels labels = { t->rq.member_id, { &w->override, 1 } };
+
+	w->override = (struct str_pair){ 0 };
+	if (t->rq.allow_fewer_replicas == fsm_allows_fewer_replicas(x->labels))
+		return SVC_VERDICT_OK;
+	w->override.key = STR_LIT(FSM_ALLOW_FEWER_REPLICAS);
+	if (t->rq.allow_fewer_replicas)
+		w->override.value = STR_LIT("true");
+	return svc_write_validate(t, txn, CMD_MEMBER_LABELS, &labels, a, rc);
+}
+
+/* Ask the rebalance policy what would block the drain. */
+static enum svc_verdict predict(struct svc_task *t, struct store_txn *txn, const struct fsm_member_extra *x, int *rc)
+{
+	struct drain_write *w = t->data;
+	struct svc_policy_question *q = w->prediction.question;
+	struct str_map labels;
+
+	w->status = (struct cmd_drain_status){ .id = t->rq.member_id };
+	if (!w->prediction.answered && fsm_member_replicas(&x->counts) > 0 && svc_control_wake()) {
+		*rc = fsm_merge_member_labels(x->labels, &(struct str_map){ &w->override, w->override.key.p != NULL },
+		                              &t->arena, &labels);
+		if (*rc != 0)
+			return SVC_VERDICT_FAILED;
+		q = svc_policy_call_init(&w->prediction, SVC_ASK_DRAIN);
+		q->member = arena_str(&q->arena, t->rq.member_id);
+		q->args = fsm_tags_json(&labels, &q->arena);
+		return svc_policy_call_defer(t, &w->prediction);
+	}
+	if (w->prediction.answered && q->code.len > 0) {
+		w->status.code = q->code;
+		w->status.message = str_of(q->reason);
+		w->status.yields = !q->is_transient;
+	}
+	(void)fsm_member_bytes(txn, t->svc->shared->reports, t->rq.member_id, &w->status.bytes);
+	return SVC_VERDICT_OK;
+}
+
+/* Narad's fields and those of every dry run here. */
+static enum svc_verdict decommission_dry_run(struct svc_task *t, const struct fsm_member_extra *x,
+                                             const struct svc_fault *faults, size_t count, struct svc_answer *a)
+{
+	const struct node_status *st = svc_node_status(t->svc, NULL);
+	struct json_writer w = { .out = &a->body };
+	bool voter = false;
+
+	for (uint32_t i = 0; i < st->conf.count; i++)
+		voter |= str_is(t->rq.member_id, st->conf.servers[i].name) && st->conf.servers[i].voter;
+	json_begin_object(&w);
+	json_field_bool(&w, "dry_run", true);
+	json_field_bool(&w, "would", may_drain(faults, count));
+	json_key(&w, "intents");
+	json_begin_array(&w);
+	if (may_drain(faults, count)) {
+		json_begin_object(&w);
+		json_field_cstr(&w, "op", "drain");
+		json_field_str(&w, "id", t->rq.member_id);
+		json_end_object(&w);
+	}
+	json_end_array(&w);
+	json_field_str(&w, "member", t->rq.member_id);
+	json_field_bool(&w, "would_decommission", may_drain(faults, count));
+	json_key(&w, "reasons");
+	svc_put_faults(&w, faults, count);
+	json_field_bool(&w, "voter", voter);
+	json_field_u64(&w, "owned_partitions", x->counts.owned);
+	json_field_u64(&w, "inbound_moves", x->counts.coming);
+	if (fsm_member_replicas(&x->counts) > 0) {
+		json_field_u64(&w, "replicas", fsm_member_replicas(&x->counts));
+		json_field_u64(&w, "bytes", ((const struct drain_write *)t->data)->status.bytes);
+	}
+	json_end_object(&w);
+	svc_answer_json(a, 200);
+	a->index = fsm_reader_index(&t->svc->reader);
+	return SVC_VERDICT_UNCHANGED;
+}
+
+static enum svc_verdict refuse_decommission(struct svc_task *t, const struct svc_fault *faults, size_t count,
+                                            struct svc_answer *a)
+{
+	struct json_writer w;
+	struct buf text = { 0 };
+
+	for (size_t i = 0; i < count; i++)
+		buf_printf(&text, "%s%s", i ? "; " : "", faults[i].text);
+	svc_fail_write(a, 409, faults[0].code, "none", fsm_reader_index(&t->svc->reader),
+	               "decommission of " STR_FMT " refused: %s", STR_ARG(t->rq.member_id), buf_cstr(&text));
+	buf_fini(&text);
+	svc_fail_open(a, &w);
+	json_key(&w, "reasons");
+	svc_put_faults(&w, faults, count);
+	svc_fail_close(a, &w);
+	return SVC_VERDICT_REFUSED;
+}
+
+static enum svc_verdict decommission_check(struct svc_task *t, struct store_txn *txn, struct svc_answer *a, int *rc)
+{
+	struct drain_write *w = t->data;
+	struct svc_fault faults[SVC_FAULTS_MAX];
+	struct fsm_member_extra x;
+	enum svc_verdict v = svc_member_load(t, txn, &w->member, &x, a, rc);
+
+	if (v == SVC_VERDICT_OK)
+		v = plan_override(t, txn, &x, a, rc);
+	if (v == SVC_VERDICT_OK)
+		v = predict(t, txn, &x, rc);
+	if (v != SVC_VERDICT_OK)
+		return v;
+	const struct fsm_member m = { .id = t->rq.member_id, .alive = str_is(w->member.status, MEMBER_ALIVE) };
+	const int count = svc_decommission_faults(t->svc, txn, &m, &w->status, faults);
+
+	if (count < 0) {
+		*rc = count;
+		return SVC_VERDICT_FAILED;
+	}
+	if (t->rq.dry_run)
+		return decommission_dry_run(t, &x, faults, (size_t)count, a);
+	return may_drain(faults, (size_t)count) ? SVC_VERDICT_OK : refuse_decommission(t, faults, (size_t)count, a);
+}
+
+static void decommission_build(struct svc_task *t, struct entry_builder *b)
+{
+	struct drain_write *w = t->data;
+	const struct cmd_member_labels labels = { t->rq.member_id, { &w->override, 1 } };
+	const struct cmd_member_draining cmd = { t->rq.member_id, t->rq.op == SVC_MEMBER_DECOMMISSION };
+
+	entry_builder_add(b, CMD_MEMBER_DRAINING, &cmd);
+	if (w->override.key.p)
+		entry_builder_add(b, CMD_MEMBER_LABELS, &labels);
+	if (cmd.draining && svc_write_entry_enabled(t, CMD_DRAIN_STATUS))
+		entry_builder_add(b, CMD_DRAIN_STATUS, &w->status);
+	svc_aborts_build(&w->aborts, b);
+}
+
+static void decommission_answer(struct svc_task *t, raft_index index, struct svc_answer *a)
+{
+	const struct cmd_drain_status *s = &((const struct drain_write *)t->data)->status;
+
+	if (s->code.len > 0 && index != SVC_INDEX_PLANNED)
+		log_warn("drain.blocked", "member=" STR_FMT " code=" STR_FMT " reason=\"" STR_FMT "\"", STR_ARG(s->id),
+		         STR_ARG(s->code), STR_ARG(s->message));
+	svc_write_no_content(t, index, a);
+}
+
+static void cleanup(struct svc_task *t)
+{
+	svc_policy_call_clear(&((struct drain_write *)t->data)->prediction);
+}
+
+const struct svc_write_kind svc_member_decommission_kind = {
+	.state_size = sizeof(struct drain_write),
+	.uses_reserve = true,
+	.check = decommission_check,
+	.build = decommission_build,
+	.answer = decommission_answer,
+	.cleanup = cleanup,
+};
+
+/* A dead member's replicas are still worth rebuilding, and a pinned move is the operator's own. */
+static bool serves_drain(struct svc_task *t, struct store_txn *txn, const struct fsm_move *m)
+{
+	const struct member *member = &((const struct drain_write *)t->data)->member;
+
+	(void)txn;
+	return member->draining && str_is(member->status, MEMBER_ALIVE) && m->kind != FSM_MOVE_ADD && !m->pinned &&
+	       str_eq(m->from, member->id);
+}
+
+static enum svc_verdict recommission_check(struct svc_task *t, struct store_txn *txn, struct svc_answer *a, int *rc)
+{
+	struct drain_write *w = t->data;
+	struct fsm_member_extra x;
+	enum svc_verdict v = svc_member_load(t, txn, &w->member, &x, a, rc);
+
+	if (v == SVC_VERDICT_OK && svc_write_entry_enabled(t, CMD_MOVE_CANCEL))
+		v = svc_aborts_select(t, txn, serves_drain, &w->aborts, a, rc);
+	return v == SVC_VERDICT_OK ? plan_override(t, txn, &x, a, rc) : v;
+}
+
+const struct svc_write_kind svc_member_recommission_kind = {
+	.state_size = sizeof(struct drain_write),
+	.uses_reserve = true,
+	.check = recommission_check,
+	.build = decommission_build,
+	.answer = svc_write_no_content,
+};

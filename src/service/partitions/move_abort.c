@@ -1,0 +1,230 @@
+/* Abort one move or many. The member that was to give up its data keeps it. */
+#include "service/members/members.h"
+#include "service/partitions/assignments.h"
+#include "service/partitions/moves.h"
+#include "service/topics/topics.h"
+
+struct abort_write {
+	struct svc_topic_plan plan;
+	struct svc_aborts aborts;
+};
+
+enum svc_verdict svc_aborts_select(struct svc_task *t, struct store_txn *txn, svc_move_filter *filter,
+                                   struct svc_aborts *out, struct svc_answer *a, int *rc)
+{
+	struct fsm_moves *moves = &out->moves;
+	size_t count = 0;
+
+	*rc = fsm_list_moves(txn, NULL, FSM_MOVES_MAX, &t->arena, moves);
+	if (*rc != 0)
+		return SVC_VERDICT_FAILED;
+	out->is_legacy = moves->count > 0 && !svc_write_entry_enabled(t, CMD_MOVE_CANCEL);
+	for (const struct fsm_move *m = moves->items; m < moves->items + moves->count; m++) {
+		if (filter && !filter(t, txn, m))
+			continue;
+		if (count == SVC_MOVES_PER_ENTRY || (out->is_legacy && m->kind != FSM_MOVE_OWNER))
+			moves->more = true;
+		else
+			moves->items[count++] = *m;
+	}
+	moves->count = count;
+	return count ? svc_write_require_entry(t, CMD_MOVE_ABORT_IF, a) : SVC_VERDICT_OK;
+}
+
+static void add_legacy_abort(const struct fsm_move *m, struct entry_builder *b)
+{
+	entry_builder_add(b, CMD_MOVE_ABORT_IF,
+	                  &(struct cmd_move_abort_if){ m->topic, m->partition, m->topic_id, m->move_id });
+}
+
+void svc_aborts_build(const struct svc_aborts *aborts, struct entry_builder *b)
+{
+	for (size_t i = 0; i < aborts->moves.count; i++) {
+		const struct fsm_move *m = &aborts->moves.items[i];
+		const struct cmd_move_cancel cmd = fsm_move_cancel_command(m);
+
+		if (aborts->is_legacy)
+			add_legacy_abort(m, b);
+		else
+			entry_builder_add(b, CMD_MOVE_CANCEL, &cmd);
+	}
+}
+
+static void abort_intents(struct svc_task *t, struct json_writer *w)
+{
+	const struct fsm_moves *moves = &((const struct abort_write *)t->data)->aborts.moves;
+
+	for (const struct fsm_move *m = moves->items; m < moves->items + moves->count; m++) {
+		json_begin_object(w);
+		json_field_cstr(w, "op", "abort");
+		json_field_str(w, "topic", m->topic);
+		json_field_u64(w, "partition", m->partition);
+		json_field_str(w, "from", m->from);
+		json_field_str(w, "to", m->target);
+		json_end_object(w);
+	}
+}
+
+static void put_aborted(struct svc_task *t, struct json_writer *w)
+{
+	static const struct fsm_members none; /* Every status is then not_a_member. */
+	const struct fsm_moves *moves = &((const struct abort_write *)t->data)->aborts.moves;
+	const struct fsm_members *members;
+	struct store_txn *txn;
+	struct err e;
+
+	if (fsm_read(&t->svc->reader, &txn, &e) != 0 || fsm_reader_members(&t->svc->reader, &members, &e) != 0)
+		members = &none;
+	for (size_t i = 0; i < moves->count; i++)
+		svc_put_move(w, t->svc, NULL, &moves->items[i], members, false);
+}
+
+/* ---- one move ---- */
+
+static struct cmd_move_cancel strict_command(const struct fsm_move *m)
+{
+	struct cmd_move_cancel cmd = fsm_move_cancel_command(m);
+
+	cmd.if_in_flight = false;
+	return cmd;
+}
+
+static enum svc_verdict authorize(struct svc_task *t, struct svc_answer *a)
+{
+	if (t->write->rights->is_admin)
+		return SVC_VERDICT_OK;
+	if (t->rq.session.p)
+		return svc_member_authorize(t, svc_session_member(t), a);
+	svc_fail(a, 403, "forbidden", NULL, "admin privileges required, or the session of the move's source");
+	return SVC_VERDICT_REFUSED;
+}
+
+static enum svc_verdict load_moves(struct svc_task *t, struct store_txn *txn, struct svc_answer *a, int *rc)
+{
+	struct abort_write *w = t->data;
+	const uint32_t partition = (uint32_t)t->rq.partition;
+	struct fsm_topic stored;
+	struct fsm_owner o;
+	const enum svc_verdict v = svc_partition_load(t, txn, &w->plan, (struct str){ 0 }, &stored, a, rc);
+
+	if (v != SVC_VERDICT_OK)
+		return v;
+	fsm_topic_owner(&stored, partition, &o);
+	if (o.owner.len == 0 && !o.leaderless)
+		return svc_write_refuse(t, FSM_ASSIGNMENT_NOT_FOUND, "", a);
+	*rc = fsm_list_partition_moves(txn, stored.name, partition, &t->arena, &w->aborts.moves);
+	if (*rc != 0)
+		return SVC_VERDICT_FAILED;
+	/* A frozen source must be able to end a move whose target has gone silent. */
+	return t->write->rights->is_admin ? SVC_VERDICT_OK : svc_session_check(t, txn, o.owner, a, rc);
+}
+
+static enum svc_verdict abort_check(struct svc_task *t, struct store_txn *txn, struct svc_answer *a, int *rc)
+{
+	struct abort_write *w = t->data;
+	struct fsm_moves *moves = &w->aborts.moves;
+	enum svc_verdict v = authorize(t, a);
+	size_t i = 0;
+
+	if (v == SVC_VERDICT_OK)
+		v = load_moves(t, txn, a, rc);
+	if (v != SVC_VERDICT_OK)
+		return v;
+	while (i < moves->count && t->rq.target.p && !str_eq(t->rq.target, moves->items[i].target))
+		i++;
+	if (i == moves->count)
+		return svc_write_refuse(t, i ? FSM_MOVE_CHANGED : FSM_NO_MOVE, "", a);
+	*moves = (struct fsm_moves){ &moves->items[i], 1, false };
+	if (moves->items->kind == FSM_MOVE_OWNER)
+		return svc_write_require_entry(t, CMD_MOVE_ABORT_IF, a);
+	if (!t->write->rights->is_admin) {
+		svc_fail(a, 403, "forbidden", NULL, "admin privileges required to abort the move of a replica");
+		return SVC_VERDICT_REFUSED;
+	}
+	const struct cmd_move_cancel cmd = strict_command(moves->items);
+
+	v = svc_write_require_entry(t, CMD_MOVE_CANCEL, a);
+	return v == SVC_VERDICT_OK ? svc_topic_validate(t, txn, &w->plan, CMD_MOVE_CANCEL, &cmd, a, rc) : v;
+}
+
+static void abort_build(struct svc_task *t, struct entry_builder *b)
+{
+	const struct fsm_move *m = ((const struct abort_write *)t->data)->aborts.moves.items;
+	const struct cmd_move_cancel cmd = strict_command(m);
+
+	if (m->kind == FSM_MOVE_OWNER)
+		add_legacy_abort(m, b);
+	else
+		entry_builder_add(b, CMD_MOVE_CANCEL, &cmd);
+}
+
+static void abort_answer(struct svc_task *t, raft_index index, struct svc_answer *a)
+{
+	struct json_writer w = { .out = &a->body };
+
+	json_begin_object(&w);
+	json_key(&w, "move");
+	put_aborted(t, &w);
+	json_field_cstr(&w, "note", "move aborted: the source keeps the partition, and the target discards its copy");
+	json_end_object(&w);
+	svc_answer_json(a, 202);
+	a->index = index;
+}
+
+const struct svc_write_kind svc_move_abort_kind = {
+	.state_size = sizeof(struct abort_write),
+	.uses_reserve = true,
+	.check = abort_check,
+	.build = abort_build,
+	.intents = abort_intents,
+	.answer = abort_answer,
+};
+
+/* ---- all moves ---- */
+
+static void abort_all_answer(struct svc_task *t, raft_index index, struct svc_answer *a)
+{
+	const struct fsm_moves *moves = &((const struct abort_write *)t->data)->aborts.moves;
+	struct json_writer w = { .out = &a->body };
+
+	json_begin_object(&w);
+	json_key(&w, "moves");
+	json_begin_array(&w);
+	put_aborted(t, &w);
+	json_end_array(&w);
+	json_field_bool(&w, "more", moves->more);
+	json_end_object(&w);
+	svc_answer_json(a, 202);
+	a->index = index;
+}
+
+static enum svc_verdict abort_all_check(struct svc_task *t, struct store_txn *txn, struct svc_answer *a, int *rc)
+{
+	struct abort_write *w = t->data;
+	const enum svc_verdict v = svc_aborts_select(t, txn, NULL, &w->aborts, a, rc);
+
+	if (v != SVC_VERDICT_OK || w->aborts.moves.count > 0)
+		return v;
+	if (w->aborts.moves.more)
+		return svc_write_require_entry(t, CMD_MOVE_CANCEL, a);
+	if (t->rq.dry_run)
+		return svc_write_no_intents(t, a);
+	buf_puts(&a->body, "{\"moves\":[],\"more\":false}");
+	svc_answer_json(a, 200);
+	a->index = fsm_reader_index(&t->svc->reader);
+	return SVC_VERDICT_UNCHANGED;
+}
+
+static void abort_all_build(struct svc_task *t, struct entry_builder *b)
+{
+	svc_aborts_build(&((const struct abort_write *)t->data)->aborts, b);
+}
+
+const struct svc_write_kind svc_move_abort_all_kind = {
+	.state_size = sizeof(struct abort_write),
+	.uses_reserve = true,
+	.check = abort_all_check,
+	.build = abort_all_build,
+	.intents = abort_intents,
+	.answer = abort_all_answer,
+};

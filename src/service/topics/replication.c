@@ -1,0 +1,281 @@
+/* Change a topic's replicas and min_in_sync without taking partitions out of service unannounced. */
+#include <inttypes.h>
+
+#include "base/clock.h"
+#include "fsm/partitions/elections.h"
+#include "fsm/serving/serving.h"
+#include "fsm/topics/minimum.h"
+#include "service/members/members.h"
+#include "service/topics/topic_write.h"
+
+#define HEARTBEAT_POLL_MS 50
+#define HEARTBEAT_SLACK_MS 3000
+#define HEARTBEAT_WAIT_MAX_MS 8000 /* A forwarded request must end in time. */
+
+/* Call this before adding placements, which are validated against the replica count. */
+void svc_replication_build(const struct svc_topic_write *w, struct entry_builder *b)
+{
+	const struct str name = w->plan.topic.name, id = w->plan.topic.id;
+	const struct topic_extra *x = &w->extra;
+
+	if (w->has_replication)
+		entry_builder_add(
+		    b, CMD_TOPIC_REPLICAS,
+		    &(struct cmd_topic_replicas){ .topic = name,
+		                                  .expect_id = id,
+		                                  .replicas = { .value = x->replicas, .set = true },
+		                                  .unclean = { .value = x->unclean, .set = true },
+		                                  .replica_lag = { .value = x->replica_lag, .set = true } });
+	if (w->has_durability)
+		entry_builder_add(
+		    b, CMD_TOPIC_DURABILITY,
+		    &(struct cmd_topic_durability){ name, id, topic_min_in_sync(x), x->write_without_lease });
+	/* The controller may have activated the wanted value since the check, and the command above undone that. */
+	if (w->has_wanted_minimum || (w->has_durability && x->min_in_sync_wanted))
+		entry_builder_add(b, CMD_MIN_IN_SYNC_WANTED,
+		                  &(struct cmd_min_in_sync_wanted){ name, id, x->min_in_sync_wanted, false });
+	svc_aborts_build(&w->aborts, b);
+}
+
+static void set_replication(struct svc_topic_write *w, const struct opt_i64 *replicas, const struct opt_bool *unclean,
+                            const struct opt_i64 *lag)
+{
+	const struct topic_extra old = w->extra;
+
+	if (replicas->set)
+		w->extra.replicas = replicas->value;
+	if (unclean->set)
+		w->extra.unclean = unclean->value;
+	if (lag->set || lag->null)
+		w->extra.replica_lag = lag->value;
+	w->has_replication = w->extra.replicas != old.replicas || w->extra.unclean != old.unclean ||
+	                     w->extra.replica_lag != old.replica_lag;
+}
+
+static enum svc_verdict set_durability(struct svc_task *t, const struct opt_i64 *min_in_sync,
+                                       const struct opt_bool *without_lease, struct svc_answer *a)
+{
+	struct topic_extra *x = &((struct svc_topic_write *)t->data)->extra;
+
+	if (min_in_sync->set) {
+		x->min_in_sync = min_in_sync->value > 1 ? min_in_sync->value : 0;
+		x->min_in_sync_wanted = 0;
+	}
+	if (without_lease->set)
+		x->write_without_lease = without_lease->value;
+	const int64_t minimum = min_in_sync->set        ? min_in_sync->value
+	                        : x->min_in_sync_wanted ? x->min_in_sync_wanted
+	                                                : topic_min_in_sync(x);
+
+	if (minimum < 1 || minimum > x->replicas)
+		svc_fail(a, 400, "bad_field", "min_in_sync",
+		         "min_in_sync: must be between 1 and replicas (%" PRId64 "), not %" PRId64, x->replicas,
+		         minimum);
+	else if (x->write_without_lease && x->unclean)
+		svc_fail(a, 400, "bad_field", "write_without_lease",
+		         "write_without_lease: cannot be combined with unclean, because two leaders could acknowledge "
+		         "writes");
+	else
+		return SVC_VERDICT_OK;
+	a->index = fsm_reader_index(&t->svc->reader);
+	return SVC_VERDICT_REFUSED;
+}
+
+static enum svc_verdict note_durability(struct svc_task *t, const struct topic_extra *old, struct svc_answer *a)
+{
+	struct svc_topic_write *w = t->data;
+
+	w->has_wanted_minimum = w->extra.min_in_sync_wanted != old->min_in_sync_wanted;
+	w->has_durability = w->extra.min_in_sync != old->min_in_sync ||
+	                    w->extra.write_without_lease != old->write_without_lease || w->has_wanted_minimum;
+	return w->has_durability ? svc_write_require_entry(t, CMD_TOPIC_DURABILITY, a) : SVC_VERDICT_OK;
+}
+
+static void warn_below_minimum(struct svc_task *t, uint64_t count)
+{
+	const struct svc_topic_write *w = t->data;
+
+	if (count > 0)
+		svc_write_warn(t, "below_min_in_sync", count,
+		               "%" PRIu64 " partition%s writes until %" PRId64 " replicas are in sync", count,
+		               count == 1 ? " rejects" : "s reject", topic_min_in_sync(&w->extra));
+}
+
+void svc_replication_warn_new(struct svc_task *t)
+{
+	const struct svc_topic_write *w = t->data;
+	const struct fsm_members *members;
+	int64_t receivers = 0;
+	uint64_t count = 0;
+	struct err e;
+
+	if (!w->has_extra || w->extra.min_in_sync == 0)
+		return;
+	if (t->rq.dry_run && fsm_reader_members(&t->svc->reader, &members, &e) == 0) {
+		for (size_t i = 0; i < members->count; i++)
+			receivers += fsm_members_replica_receiver(members, members->rows[i].id) == 0;
+	}
+	for (size_t i = 0; i < w->want_count; i++)
+		count += (t->rq.dry_run ? receivers : (int64_t)w->wants[i].owners.count) < w->extra.min_in_sync;
+	warn_below_minimum(t, count + w->below_minimum);
+}
+
+enum svc_verdict svc_replication_check_create(struct svc_task *t, struct svc_answer *a)
+{
+	struct svc_topic_write *w = t->data;
+	const struct topic_create *b = &w->body.create;
+	const struct topic_extra old = w->extra;
+
+	set_replication(w, &b->replicas, &b->unclean, &b->replica_lag);
+	const enum svc_verdict v = set_durability(t, &b->min_in_sync, &b->write_without_lease, a);
+
+	return v == SVC_VERDICT_OK ? note_durability(t, &old, a) : v;
+}
+
+/* ---- raising min_in_sync ---- */
+
+/* The new value waits for replicas that have yet to be copied. It does not wait for a broker that is down: the
+ * operator then asks for durability over availability, and gets a warning. */
+static int plan_raise(struct svc_task *t, struct store_txn *txn, const struct topic_extra *old)
+{
+	struct svc_topic_write *w = t->data;
+	const int64_t minimum = w->extra.min_in_sync;
+	struct fsm_shortfall lacking;
+	const int rc = fsm_count_shortfall(txn, t->rq.topic, minimum, UINT32_MAX, &lacking);
+
+	if (rc != 0 || lacking.replicas == 0 || !svc_write_entry_enabled(t, CMD_MIN_IN_SYNC_WANTED)) {
+		w->below_minimum = lacking.in_sync;
+		return rc;
+	}
+	w->extra.min_in_sync_wanted = minimum;
+	w->extra.min_in_sync = old->min_in_sync;
+	svc_write_warn(t, "min_in_sync_pending", lacking.in_sync,
+	               "min_in_sync stays %" PRId64 " until %" PRIu32 " partition%s %" PRId64 " replicas in sync",
+	               topic_min_in_sync(old), lacking.in_sync, lacking.in_sync == 1 ? " has" : "s have", minimum);
+	return 0;
+}
+
+/* ---- lowering replicas ---- */
+
+static void on_polled(struct svc_task *t, enum svc_wake why)
+{
+	(void)why;
+	svc_write_check(t);
+}
+
+static void poll_heartbeats(struct svc_task *t)
+{
+	t->resume = on_polled;
+	svc_task_wait_applied(t, UINT64_MAX, HEARTBEAT_POLL_MS);
+}
+
+enum leader_state { LEADER_WORKS, LEADER_UNCONFIRMED, LEADER_DOWN };
+
+/* A crashed leader looks alive until the failover. If its replica is to be the only one, the leader must therefore
+ * send a heartbeat after the request has arrived. */
+static enum leader_state check_leader(struct svc_task *t, struct store_txn *txn, const struct fsm_members *members,
+                                      struct str id, uint32_t partition)
+{
+	const struct svc_topic_write *w = t->data;
+	const struct fsm_member *m = fsm_members_find(members, id);
+	const struct member_timing timing = svc_member_timing(t->svc->shared);
+	const uint64_t waited_ms = clock_mono_ms() - w->waiting_since_ms;
+	const uint64_t limit_ms = timing.heartbeat_ms + HEARTBEAT_SLACK_MS;
+	struct fsm_broker broker;
+
+	if (!fsm_member_is_serving(m))
+		return LEADER_DOWN;
+	if (w->extra.replicas > 1)
+		return LEADER_WORKS; /* The rebalance drops a replica only while enough others work. */
+	if (fsm_leader_fault(txn, members, id, t->rq.topic, partition).cause ||
+	    !fsm_member_is_responsive(m, (double)svc_control_silence_ms(id), timing.late_ms))
+		return LEADER_DOWN;
+	if (t->rq.dry_run || !(m->features & BROKER_LEASE) || limit_ms > HEARTBEAT_WAIT_MAX_MS ||
+	    (fsm_get_broker(txn, id, &broker) == 0 && broker.lease.from > w->waiting_since))
+		return LEADER_WORKS;
+	return waited_ms < limit_ms ? LEADER_UNCONFIRMED : LEADER_DOWN;
+}
+
+static enum svc_verdict check_leaders(struct svc_task *t, struct store_txn *txn, struct svc_answer *a, int *rc)
+{
+	struct svc_topic_write *w = t->data;
+	const struct fsm_members *members;
+	struct fsm_topic stored;
+	bool waits = false;
+	struct err e;
+
+	*rc = fsm_reader_members(&t->svc->reader, &members, &e);
+	if (*rc == 0)
+		*rc = fsm_get_topic(txn, t->rq.topic, &stored);
+	if (*rc != 0)
+		return SVC_VERDICT_FAILED;
+	if (!w->waiting_since) {
+		w->waiting_since = svc_node_status(t->svc, NULL)->last_index;
+		w->waiting_since_ms = clock_mono_ms();
+	}
+	for (uint32_t p = 0; p < stored.partition_count; p++) {
+		struct fsm_owner o;
+
+		fsm_topic_owner(&stored, p, &o);
+		const enum leader_state state = o.owner.len ? check_leader(t, txn, members, o.owner, p) : LEADER_WORKS;
+
+		waits |= state == LEADER_UNCONFIRMED;
+		if (state != LEADER_DOWN)
+			continue;
+		svc_fail_write(a, 409, "owner_dead", "none", fsm_reader_index(&t->svc->reader),
+		               "cannot lower replicas: " STR_FMT
+		               " leads partition %u and is down or not serving; retry after the failover",
+		               STR_ARG(o.owner), p);
+		return SVC_VERDICT_REFUSED;
+	}
+	return waits ? svc_write_defer(t, poll_heartbeats) : SVC_VERDICT_OK;
+}
+
+static bool is_unwanted_addition(struct svc_task *t, struct store_txn *txn, const struct fsm_move *m)
+{
+	const struct svc_topic_write *w = t->data;
+	struct fsm_replicas set;
+	int64_t established = 0;
+
+	if (m->kind != FSM_MOVE_ADD || !str_eq(m->topic, t->rq.topic) ||
+	    fsm_get_replicas(txn, m->topic, m->partition, &set) != 0)
+		return false;
+	for (size_t i = 0; i < set.count; i++)
+		established += !set.items[i].coming;
+	return established >= w->extra.replicas;
+}
+
+static enum svc_verdict check_replicas(struct svc_task *t, struct store_txn *txn, const struct topic_extra *old,
+                                       struct svc_answer *a, int *rc)
+{
+	struct svc_topic_write *w = t->data;
+	const struct cmd_topic_replicas cmd = { .topic = w->plan.topic.name,
+		                                .expect_id = w->plan.topic.id,
+		                                .replicas = { .value = w->extra.replicas, .set = true } };
+	const bool lowers = w->extra.replicas < old->replicas;
+	enum svc_verdict v = svc_write_require_entry(t, CMD_TOPIC_REPLICAS, a);
+
+	if (v == SVC_VERDICT_OK && lowers)
+		v = check_leaders(t, txn, a, rc);
+	if (v == SVC_VERDICT_OK && lowers && w->extra.replicas > 1)
+		v = svc_aborts_select(t, txn, is_unwanted_addition, &w->aborts, a, rc);
+	return v == SVC_VERDICT_OK ? svc_topic_validate(t, txn, &w->plan, CMD_TOPIC_REPLICAS, &cmd, a, rc) : v;
+}
+
+enum svc_verdict svc_replication_check_alter(struct svc_task *t, struct store_txn *txn, struct svc_answer *a, int *rc)
+{
+	struct svc_topic_write *w = t->data;
+	const struct topic_alter *b = &w->body.alter;
+	const struct topic_extra old = w->extra;
+
+	w->below_minimum = 0;
+	set_replication(w, &b->replicas, &b->unclean, &b->replica_lag);
+	enum svc_verdict v = w->has_replication ? check_replicas(t, txn, &old, a, rc) : SVC_VERDICT_OK;
+
+	if (v == SVC_VERDICT_OK)
+		v = set_durability(t, &b->min_in_sync, &b->write_without_lease, a);
+	if (v != SVC_VERDICT_OK)
+		return v;
+	*rc = w->extra.min_in_sync > old.min_in_sync ? plan_raise(t, txn, &old) : 0;
+	return *rc == 0 ? note_durability(t, &old, a) : SVC_VERDICT_FAILED;
+}

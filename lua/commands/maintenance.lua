@@ -108,6 +108,9 @@ local function show_would(body, what)
   output.warnings(body.intents[1] and body.intents[1].warnings)
 end
 
+---@param c table
+---@param call table
+---@param ids string[]
 local function start(c, call, ids)
   local options, body, answer = call.options, nil, nil
   local request = { members = ids, reason = options.reason, for_s = options["for-s"], ignore = json.array{} }
@@ -153,6 +156,9 @@ local function why_not_back(c, id, since_s)
   end
 end
 
+---@param c table
+---@param call table
+---@param ids string[]
 local function stop(c, call, ids)
   for _, name in ipairs{ "reason", "for-s", "ignore", "dry-run" } do
     if call.options[name] then

@@ -1,12 +1,11 @@
 /* Start, stop and list the maintenance of members, and report it in health and metrics. */
-#include "fsm/members/maintenance.h"
+#include "service/members/maintenance.h"
 
+#include <inttypes.h>
 #include <stdio.h>
 
 #include "base/prom.h"
 #include "service/members/members.h"
-#include "service/status/status.h"
-#include "service/status/verdict.h"
 
 #define NAMES_SHOWN 5
 
@@ -31,6 +30,27 @@ struct maintenance_write {
 	struct str voters[RAFT_SERVERS_MAX];
 	const char *risks[STOP_RISK_COUNT]; /* A description of each risk that the request has, or NULL. */
 };
+
+static const struct {
+	const char *code, *effect;
+} risks[STOP_RISK_COUNT] = {
+	[STOP_ONLY_REPLICA] = { "only_replica", "without replication would go offline" },
+	[STOP_LAST_IN_SYNC] = { "last_in_sync", "would have no in-sync replica left" },
+	[STOP_BELOW_MIN] = { "min_in_sync_at_risk", "would have fewer in-sync replicas than min_in_sync" },
+	[STOP_NO_FAILOVER] = { "no_failover", "would get no new leader while failover is paused or held" },
+};
+
+const char *svc_stop_risk_code(enum stop_risk risk)
+{
+	return risks[risk].code;
+}
+
+const char *svc_describe_stop_risk(enum stop_risk risk, const struct fsm_stop_impact *impact, struct arena *arena)
+{
+	return arena_printf(arena, "%" PRIu64 " partition%s %s, starting with " STR_FMT "/%" PRIu32, impact->count,
+	                    impact->count == 1 ? "" : "s", risks[risk].effect, STR_ARG(impact->topic),
+	                    impact->partition);
+}
 
 static bool check_ids(struct str_list ids, struct svc_answer *a)
 {
@@ -108,8 +128,7 @@ static bool is_listed(struct str_list ids, struct str id)
 	return false;
 }
 
-/* Appends "b1, b2 are in maintenance", or nothing. */
-static void describe_grants(const struct fsm_members *members, struct str_list except, struct buf *out)
+void svc_describe_maintenance(const struct fsm_members *members, struct str_list except, struct buf *out)
 {
 	size_t n = 0;
 
@@ -141,7 +160,7 @@ static void refuse(struct svc_task *t, const struct fsm_members *members, struct
 	}
 	for (size_t i = 0; i < count; i++)
 		buf_printf(&text, "%s%s (%s)", i ? "; " : "", faults[i].text, faults[i].code);
-	describe_grants(members, w->body.members, &others);
+	svc_describe_maintenance(members, w->body.members, &others);
 	svc_fail_write(a, 409, "cannot_spare", "none", fsm_reader_index(&t->svc->reader), "%s%s%s", buf_cstr(&text),
 	               others.len ? "; " : "", buf_cstr(&others));
 	svc_fail_open(a, &out);
@@ -319,18 +338,6 @@ int svc_maintenance_list(struct svc *s, struct store_txn *txn, const struct svc_
 	json_end_object(&w);
 	svc_answer_json(a, 200);
 	return rc;
-}
-
-void svc_maintenance_notice(const struct fsm_members *members, svc_notice_fn *fn, void *arg)
-{
-	struct buf text = { 0 };
-
-	describe_grants(members, (struct str_list){ 0 }, &text);
-	if (text.len > 0) {
-		buf_puts(&text, "; see `veena members maintenance`");
-		fn(arg, "maintenance", buf_cstr(&text));
-	}
-	buf_fini(&text);
 }
 
 void svc_maintenance_metrics(const struct fsm_members *members, struct buf *out)

@@ -9,6 +9,7 @@
 #include "base/prom.h"
 #include "fsm/partitions/redundancy.h"
 #include "service/auth/auth.h"
+#include "service/members/maintenance.h"
 #include "service/members/members.h"
 #include "service/status/status.h"
 

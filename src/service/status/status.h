@@ -51,7 +51,6 @@ bool svc_hold_is_precaution(struct svc *s, struct store_txn *txn); /* Such a hol
 void svc_fault_alarms(struct svc *s, struct store_txn *txn, const struct fsm_members *members, svc_alarm_fn *fn,
                       void *arg);
 void svc_fault_metrics(const struct fsm_members *members, struct buf *out);
-void svc_maintenance_metrics(const struct fsm_members *members, struct buf *out);
 
 void svc_move_alarms(struct svc *s, struct store_txn *txn, svc_alarm_fn *fn, void *arg);
 MUST_CHECK int svc_move_metrics(struct svc *s, struct store_txn *txn, const struct fsm_members *members,

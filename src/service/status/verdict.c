@@ -7,6 +7,7 @@
 #include "fsm/policies/policies.h"
 #include "fsm/serving/serving.h"
 #include "node/gossip.h"
+#include "service/members/maintenance.h"
 #include "service/status/status.h"
 
 #define REPORT_ALARMS_MAX 32
@@ -297,6 +298,18 @@ static void check_members(struct verdict *v)
 	buf_fini(&names);
 }
 
+static void check_maintenance(struct verdict *v)
+{
+	struct buf text = { 0 };
+
+	svc_describe_maintenance(v->members, (struct str_list){ 0 }, &text);
+	if (text.len > 0) {
+		buf_puts(&text, "; see `veena members maintenance`");
+		add_notice(v, "maintenance", buf_cstr(&text));
+	}
+	buf_fini(&text);
+}
+
 /* ---- can a member be stopped? ---- */
 
 static void check_server_stop(struct verdict *v, uint32_t at)
@@ -320,27 +333,6 @@ static void check_server_stop(struct verdict *v, uint32_t at)
 	}
 }
 
-static const struct {
-	const char *code, *effect;
-} risks[STOP_RISK_COUNT] = {
-	[STOP_ONLY_REPLICA] = { "only_replica", "without replication would go offline" },
-	[STOP_LAST_IN_SYNC] = { "last_in_sync", "would have no in-sync replica left" },
-	[STOP_BELOW_MIN] = { "min_in_sync_at_risk", "would have fewer in-sync replicas than min_in_sync" },
-	[STOP_NO_FAILOVER] = { "no_failover", "would get no new leader while failover is paused or held" },
-};
-
-const char *svc_stop_risk_code(enum stop_risk risk)
-{
-	return risks[risk].code;
-}
-
-const char *svc_describe_stop_risk(enum stop_risk risk, const struct fsm_stop_impact *impact, struct arena *arena)
-{
-	return arena_printf(arena, "%" PRIu64 " partition%s %s, starting with " STR_FMT "/%" PRIu32, impact->count,
-	                    impact->count == 1 ? "" : "s", risks[risk].effect, STR_ARG(impact->topic),
-	                    impact->partition);
-}
-
 /* Replaces the cluster's reasons with those against stopping `id`. */
 static int check_stop(struct verdict *v, struct store_txn *txn, struct str id)
 {
@@ -359,7 +351,8 @@ static int check_stop(struct verdict *v, struct store_txn *txn, struct str id)
 		check_server_stop(v, (uint32_t)at);
 	for (unsigned i = 0; i < STOP_RISK_COUNT; i++) {
 		if (impact[i].count > 0)
-			add_reason(v, CRITICAL, risks[i].code, NULL, svc_describe_stop_risk(i, &impact[i], v->arena));
+			add_reason(v, CRITICAL, svc_stop_risk_code(i), NULL,
+			           svc_describe_stop_risk(i, &impact[i], v->arena));
 	}
 	return rc;
 }
@@ -466,7 +459,7 @@ int svc_health_get(struct svc *s, struct store_txn *txn, const struct svc_reques
 	}
 	check_members(&v);
 	svc_check_registrations(txn, v.members, v.arena, add_notice, &v);
-	svc_maintenance_notice(v.members, add_notice, &v);
+	check_maintenance(&v);
 	if (svc_hold_is_precaution(s, txn))
 		add_notice(&v, "deletions_held",
 		           "brokers keep any data of unknown topic ids, and none has reported any; see `veena recovery "

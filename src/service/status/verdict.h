@@ -2,7 +2,7 @@
 #ifndef SERVICE_STATUS_VERDICT_H
 #define SERVICE_STATUS_VERDICT_H
 
-#include "fsm/members/maintenance.h"
+#include "fsm/members/members.h"
 #include "service/service.h"
 
 /* Sends this server's readiness and alarms to the others. Call it every NODE_GOSSIP_EVERY_MS on the first HTTP thread,
@@ -13,10 +13,5 @@ typedef void svc_notice_fn(void *arg, const char *code, const char *message);
 /* Calls `fn` for each way in which some brokers' registrations conflict with the others'. */
 void svc_check_registrations(struct store_txn *txn, const struct fsm_members *members, struct arena *arena,
                              svc_notice_fn *fn, void *arg);
-
-void svc_maintenance_notice(const struct fsm_members *members, svc_notice_fn *fn, void *arg);
-
-const char *svc_stop_risk_code(enum stop_risk risk);
-const char *svc_describe_stop_risk(enum stop_risk risk, const struct fsm_stop_impact *impact, struct arena *arena);
 
 #endif /* SERVICE_STATUS_VERDICT_H */

@@ -51,6 +51,16 @@ function Page:confirm(label, meanwhile)
 	self.b:ask("POST", "/alert/accept", "{}")
 end
 
+-- Presses the dialog's button once the preview has enabled it, and closes the dialog after the result.
+function Page:act(title, result)
+	self.b:wait(title, [[const found = document.querySelector("dialog .primary:enabled");
+		found?.focus(); return found?.innerText === arguments[0];]], title)
+	self.b:type(browser.ENTER)
+	self:sees(result, "dialog .good")
+	self.b:type(browser.ESCAPE)
+	self.b:wait("the dialog closes", "return !document.querySelector('dialog').open")
+end
+
 function Page:fill(selector, text)
 	self.b:wait(selector, "const e = document.querySelector(arguments[0]); e?.focus(); e?.select(); return !!e", selector)
 	self.b:devtools("Input.insertText", { text = text })
@@ -151,16 +161,16 @@ local function browse_topics(page)
 	page:press(page:texts("td a")[1])
 	page:sees("logs/59")
 	page:go("log?topic=logs", "admin")
-	page:sees("admin logs", "tbody tr:only-child")
+	page:sees("admin logs Create topic", "tbody tr:only-child")
 	page:go("log", "Heartbeats are hidden")
 	page:sees("admin", "tbody tr:nth-child(40)")
-	page:lacks("broker heartbeat")
-	page:inspect("log")
+	page:lacks("roker heartbeat")
 end
 
 local function change_policy(page, leader)
 	local function versions() return leader:get("/v1/policies/rebalance/history", 200).json.versions end
 	page:go("policies/rebalance", "tolerance")
+	page:sees("max_bytes limit on the bytes of moves in flight")
 	page:fill("[aria-label=tolerance]", "0.25")
 	page:fill("[name=add]", "3")
 	page:press("Simulate")
@@ -245,7 +255,7 @@ local function degrade(page, leader, sessions)
 		partition = row.partition, replica = "broker-4", leader_epoch = row.leader_epoch, leo = 60000, leader_leo = 90000,
 		high_watermark = 90000 } } }, 200, sessions["broker-1"])
 	page:go("moves", "copying, 25% of 4.0 GiB")
-	page:sees("offset 60,000 of 90,000")
+	page:sees("66% of 90,000 records")
 	page:inspect("moves")
 
 	leader:post("/v1/cluster/members/broker-6/leave", { mode = "restart" }, 200, sessions["broker-6"])
@@ -263,11 +273,89 @@ local function degrade(page, leader, sessions)
 	assert.equal("broker-6", page:texts("td a")[1])
 end
 
-local function lack_replicas(page, leader)
+local function operate_members(page, leader)
+	local function member() return leader:get("/v1/cluster/members/broker-2", 200).json end
+	page:go("members/broker-2", "Start maintenance")
+	page:press("Cordon")
+	page:sees("broker-2 gets no new partitions", "dialog")
+	assert.is_nil(member().cordoned)
+	page:act("Cordon broker-2", "is cordoned")
+	assert.is_true(member().cordoned)
+	page:press("Uncordon")
+	page:act("Uncordon broker-2", "is uncordoned")
+
+	page:press("Start maintenance")
+	page:sees("without replication would go offline", "dialog .bad")
+	assert.same({}, page:texts("dialog .primary:enabled"))
+	page:fill("dialog [name=reason]", MARKUP)
+	page.b:run("document.querySelector('dialog [name=offline]').click()")
+	page:sees("The cluster can spare broker-2", "dialog")
+	page:inspect("maintenance")
+	assert.is_nil(member().maintenance)
+	page:act("Start maintenance of broker-2", "is in maintenance for 1h")
+	page:sees(MARKUP, "main .notice")
+	page:press("Stop maintenance")
+	page:act("Stop maintenance of broker-2", "has ended")
+	assert.is_nil(member().maintenance)
+
+	page:press("Drain")
+	page:sees("would move off broker-2", "dialog")
+	page:act("Drain and remove broker-2", "is draining")
+	page:sees("replicas moved")
+	page:inspect("draining")
+	page:go("moves", "paused the rebalance")
+	page:sees("broker-2 0 of")
+	page:inspect("drains")
+	page:press("Cancel drain")
+	page:act("Keep broker-2", "no longer draining")
+	assert.is_false(member().draining)
+end
+
+local function operate_moves(page, leader)
+	local function moves() return #leader:get("/v1/cluster/moves", 200).json.moves end
+	page:go("moves", "Abort all")
+	page:press("Abort")
+	page:sees("discards what it has copied", "dialog")
+	assert.equal(2, moves())
+	page:act(page:texts("#dialog-title")[1], "aborted")
+	assert.equal(1, moves())
+	page:press("Abort all")
+	page:sees("1 move would be aborted", "dialog")
+	page:act("Abort all moves", "Aborted 1 move")
+	assert.equal(0, moves())
+
+	page:go("policies/liveness", "Pause liveness")
+	page:press("Pause liveness")
+	page:sees("Enter a reason", "dialog")
+	page:fill("dialog [name=reason]", "network work")
+	page:act("Pause the liveness policy", "is paused")
+	page:sees("Paused by admin: network work")
+	page:press("Resume liveness")
+	page:act("Resume the liveness policy", "is running")
+end
+
+local function read_log(page, leader, sessions)
+	for i = 1, 2 * TOPICS do
+		leader:post("/v1/cluster/members/broker-3/faults", { sequence = i, broker = i % 2 == 1 and "disk" or nil }, 200,
+			sessions["broker-3"])
+	end
+	for _, node in ipairs(leader.cluster.nodes) do node:post("/v1/barrier", "{}", 200) end
+	page:go("log", "updates from and about brokers")
+	page:sees("admin broker-2 Cordon member")
+	page:inspect("log")
+	page:fill("[aria-label^='Exact user']", "nobody")
+	page:sees("No changes")
+	page:fill("[aria-label^='Exact user']", "admin")
+	page:sees("liveness Pause policy: network work")
+end
+
+local function lack_replicas(page, leader, sessions)
 	for i, state in ipairs { "degraded", "below minimum" } do
 		local name = "short" .. i
-		leader:post("/v1/topics", { name = name, partitions = 3, replicas = 2 }, 201)
-		leader:patch("/v1/topics/" .. name, { replicas = 3, min_in_sync = i + 1 }, 200)
+		leader:post("/v1/topics", { name = name, partitions = 1, replicas = 2, min_in_sync = i }, 201)
+		local a = leader:get("/v1/topics/" .. name .. "/partitions/0", 200).json
+		leader:post("/v1/topics/" .. name .. "/partitions/0/resign",
+			{ topic_id = a.topic_id, leader_epoch = a.leader_epoch }, 200, sessions[a.replicas[2].id])
 		page:go("topics/" .. name, name .. "/0 " .. state)
 		page:go("partitions?show=under_replicated", "Explain")
 		page:sees(name .. "/0 " .. state)
@@ -293,6 +381,9 @@ local function browse_with_few_grants(page, leader)
 	sign_in("viewer", { action = "observe" })
 	page:go("policies/rebalance", "You need the admin grant to preview")
 	page:sees("tolerance=0.3")
+	page:sees("Signed in as viewer (view only)")
+	page:go("members/broker-2", "Heartbeat")
+	assert.same({}, page:texts(".heading button"))
 end
 
 local function lose_quorum(page, survivor, url)
@@ -349,8 +440,11 @@ describe("the dashboard", function()
 			change_policy(page, leader)
 			preview_placement(page, c)
 			check_diff(page)
-			lack_replicas(page, leader)
+			lack_replicas(page, leader, sessions)
 			degrade(page, leader, sessions)
+			operate_moves(page, leader)
+			operate_members(page, leader)
+			read_log(page, leader, sessions)
 			browse_with_few_grants(page, leader)
 			lose_quorum(page, follower, "http://" .. address)
 			-- The failed requests were deliberate; a script error or a blocked source is not.

@@ -185,6 +185,9 @@ export function usePage(parts, query, options = {}) {
   });
 }
 
+/** @returns {Resource<{user?: string, admin: boolean}>} */
+export const useWhoami = () => use(["whoami"], {}, { pollMs: 10000 });
+
 /** @returns {Resource<Api.Health>} */
 export const useHealth = () => use(["health"]);
 

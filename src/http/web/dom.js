@@ -16,7 +16,7 @@ function append(parent, child) {
 }
 
 /** @param {Element} element */
-const isField = (element) => element.matches("input:not([type=file]), select, textarea");
+const isField = (element) => element.matches("input:not([type=file], [type=checkbox]), select, textarea");
 
 /**
  * @param {string} tag

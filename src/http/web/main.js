@@ -1,7 +1,8 @@
 // Choose the view from the URL, and render it with the navigation and the connection status.
 
-import { isSignedOut, poll, track, useHealth, useNode, useStatus } from "./api.js";
+import { isSignedOut, poll, track, useHealth, useNode, useStatus, useWhoami } from "./api.js";
 import { decisionsView, decisionView } from "./decisions.js";
+import { renderDialog } from "./dialog.js";
 import { byId, h, show } from "./dom.js";
 import { count } from "./format.js";
 import { logView } from "./log.js";
@@ -12,7 +13,7 @@ import { partitionsView, partitionView } from "./partitions.js";
 import { policiesView, policyView } from "./policies.js";
 import { currentPath, href } from "./route.js";
 import { topicsView, topicView } from "./topics.js";
-import { badge, empty, notice } from "./widgets.js";
+import { badge, empty, muted, notice } from "./widgets.js";
 
 const TICK_MS = 500;
 const DRAW_MS = 30; // Responses that arrive together cause one render.
@@ -48,6 +49,12 @@ function connection() {
   return { tone: "warn", label: "Stale", warning };
 }
 
+function identity() {
+  const me = useWhoami().data;
+  if (!me) return null;
+  return me.user ? [muted("Signed in as "), me.user, !me.admin && muted(" (view only)")] : muted("Authentication is off");
+}
+
 function render() {
   const [path = "", ...args] = currentPath();
   const section = SECTIONS.find((item) => item.path === path);
@@ -60,10 +67,12 @@ function render() {
   document.body.classList.toggle("stale", Boolean(warning));
   show("nav", SECTIONS.map((item) => h("a", { href: href([item.path]), "aria-current": item === section && "page" },
     item.title, !item.path && Boolean(problems) && badge("bad", problems))));
+  show("user", identity());
   show("connection", badge(tone, label));
   show("banner", warning && notice(tone, warning));
   show("footer", node && `Served by ${node.node} · cluster ${node.cluster}`, status && ` · veena ${status.build}`);
   show("view", section?.views[args.length]?.(...args) ?? empty("This page does not exist."));
+  renderDialog();
 }
 
 let drawTimer = 0;
@@ -86,7 +95,7 @@ addEventListener("hashchange", ({ oldURL, newURL }) => {
 
 addEventListener("keydown", (event) => {
   const search = document.querySelector("input[type=search]");
-  if (event.key === "/" && search instanceof HTMLElement && !document.activeElement?.matches("input, textarea")) {
+  if (event.key === "/" && search instanceof HTMLElement && !document.activeElement?.matches("input, textarea, dialog *")) {
     event.preventDefault();
     search.focus();
   }

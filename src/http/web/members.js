@@ -1,11 +1,14 @@
 // The members grouped by rack, and one member with its replicas.
 
+import { cordon, drain, maintenance } from "./actions.js";
 import { use, useHealth, useSiteTag } from "./api.js";
 import { recentDecisions } from "./decisions.js";
+import { actionButton } from "./dialog.js";
 import { h } from "./dom.js";
 import { ago, bytes, count, natural, percent, plural, UNKNOWN } from "./format.js";
+import { drainProgress } from "./moves.js";
 import { partitionList } from "./partitions.js";
-import { currentQuery, hrefWith } from "./route.js";
+import { currentQuery, href, hrefWith } from "./route.js";
 import {
   badge, bar, card, empty, facts, failure, heading, inline, link, loaded, memberLink, muted, notice, pairs, searchBox,
   selector, sortRows, table,
@@ -30,14 +33,34 @@ function statusText({ status, broker_status: broker = "active", fault }) {
 const isUnreachable = (m) => useHealth().data?.servers.some(({ id, state }) => id === m.id && state === "down");
 
 /** Problems sort first. @param {Api.Member} m */
-const rank = (m) => (isDown(m) ? 0 : m.draining ? 1 : 2);
+const rank = (m) => (isDown(m) ? 0 : m.draining || m.maintenance ? 1 : 2);
+
+/** @param {Api.Member} m */
+function maintenanceBadge(m) {
+  /** @type {import("./api.js").Resource<{members: {id: string, leads: number}[]}>} */
+  const { data } = use(["cluster", "maintenance"]);
+  const leads = isDown(m) ? undefined : data?.members.find(({ id }) => id === m.id)?.leads;
+  return [badge("info", "maintenance"), leads !== undefined && badge(leads ? "warn" : "good", leads ? "handing over" : "ready")];
+}
+
+/** @param {Api.Member} m */
+function restrictionBadge({ delayed, avoided, cordoned, placeable, maintenance: grant }) {
+  if (delayed || avoided) return badge("warn", delayed ? "delayed" : "avoided");
+  return cordoned ? badge("plain", "cordoned") : !placeable && !grant && badge("plain", "not placeable");
+}
+
+/** @param {Api.Member} m */
+const drainBadge = ({ drain: d, decommission_blocked: blocked }) => (blocked?.length ? badge("bad", "drain blocked")
+  : badge("warn", d?.replicas_total ? `draining ${percent(1 - d.replicas_left / d.replicas_total)}` : "draining"));
 
 /** @param {Api.Member} m */
 const statusBadges = (m) => inline(
   !isDown(m) && isUnreachable(m) ? badge("bad", "unreachable") :
     badge(isDown(m) ? "bad" : "good", statusText(m)),
-  m.draining && badge("warn", "draining"),
-  m.delayed ? badge("warn", "delayed") : !m.placeable && badge("plain", "not placeable"));
+  m.draining && drainBadge(m), m.maintenance && maintenanceBadge(m), restrictionBadge(m));
+
+/** As in placement, a label stands in for a missing tag. @param {Api.Member} m @param {string} tag */
+const groupOf = (m, tag) => [m.tags, m.labels].find((map) => Object.hasOwn(map, tag))?.[tag] ?? "";
 
 function useLoad() {
   /** @type {import("./api.js").Resource<{members: {id: string, stats?: Api.Stats}[]}>} */
@@ -80,7 +103,7 @@ function groupMembers(members, tag) {
   /** @type {Map<string, Api.Member[]>} */
   const groups = new Map();
   for (const m of [...members].sort((a, b) => rank(a) - rank(b) || natural(a.id, b.id))) {
-    const name = Object.hasOwn(m.tags, tag) ? m.tags[tag] : "";
+    const name = groupOf(m, tag);
     const text = [m.id, m.addr, m.status, ...Object.entries(m.tags).map((pair) => pair.join("="))].join(" ");
     if (!text.toLowerCase().includes(q.trim().toLowerCase()) || (only && only !== `${tag}=${name}`)) continue;
     if (!groups.has(name)) groups.set(name, []);
@@ -103,7 +126,9 @@ function groupCards(members, tag) {
       table(sortRows(columns, rows).slice(0, limit), columns),
       rows.length > limit &&
         h("p", { class: "pager" }, link(hrefWith({ only: `${tag}=${name}` }), `Show all ${count(rows.length)}`)),
-    ], inline(down > 0 && badge("bad", `${count(down)} down`), muted(plural(rows.length, "member"))));
+    ], inline(down > 0 && badge("bad", `${count(down)} down`), muted(plural(rows.length, "member")),
+      // The action covers the whole group, also the members that a search hides.
+      actionButton(name !== "" && maintenance(`${tag} ${name}`, members.filter((m) => groupOf(m, tag) === name)))));
   }));
 }
 
@@ -122,13 +147,19 @@ export function membersView() {
   ];
 }
 
+/** @param {NonNullable<Api.Member["maintenance"]>} grant */
+const describeGrant = ({ author, reason, until }) =>
+  `${author} started maintenance until ${new Date(until * 1000).toLocaleString()}${reason && `: ${reason}`}`;
+
 /** @param {Api.Member} m */
 function memberDetails(m) {
   const load = useLoad();
   const stats = load.byMember.get(m.id);
   const custom = Object.entries(stats ?? {}).filter(([name]) => !["bytes", "capacity", "age_s"].includes(name));
   return [
-    h("div", {}, load.warning, m.decommission_blocked?.map((b) => notice("warn", `Drain blocked: ${b.message}`))),
+    h("div", {}, load.warning, m.maintenance && notice("info", describeGrant(m.maintenance))),
+    m.draining && card("Drain", [h("div", { class: "form drain" }, drainProgress(m)),
+      m.decommission_blocked?.map((b) => notice("warn", `Blocked: ${b.message}`))], link(href(["moves"]), "Moves")),
     card(null, facts({
       Status: statusBadges(m), Kind: m.kind, Address: m.addr, Heartbeat: ago(m.heartbeat_age_seconds * 1000),
       Fault: m.fault_reason, "Recent failures": m.failures ? count(m.failures) : undefined,
@@ -141,5 +172,12 @@ function memberDetails(m) {
 }
 
 /** @param {string} id */
-export const memberView = (id) =>
-  [heading([muted("Member "), id]), loaded(use(["cluster", "members", id]), "this member", memberDetails)];
+export function memberView(id) {
+  /** @type {import("./api.js").Resource<Api.Member>} */
+  const member = use(["cluster", "members", id], {}, { leader: "preferred" });
+  const m = member.data;
+  return [
+    heading([muted("Member "), id], m && [maintenance(id, [m]), cordon(m), drain(m)].map(actionButton)),
+    loaded(member, "this member", memberDetails),
+  ];
+}

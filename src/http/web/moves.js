@@ -1,59 +1,71 @@
-// Moves of unreplicated partitions, and new replicas that are catching up. Only the leader knows their progress.
+// Drains and moves with their progress, which only the leader knows.
 
-import { usePage, useStatus, useSummary } from "./api.js";
-import { bytes, count, percent, words } from "./format.js";
-import { isKnownDown } from "./partitions.js";
+import { abortAllMoves, abortMove, drain, pause } from "./actions.js";
+import { use, usePage, useStatus, useSummary } from "./api.js";
+import { actionButton } from "./dialog.js";
+import { h } from "./dom.js";
+import { bytes, count, natural, percent, plural, words } from "./format.js";
 import { currentQuery } from "./route.js";
 import {
-  badge, bar, card, heading, inline, loaded, memberLink, muted, notice, pager, partitionLink, table,
+  badge, bar, card, heading, inline, loaded, memberLink, muted, notice, pager, partitionLink, prose, table,
 } from "./widgets.js";
 
-/** @param {Api.Move} move */
-function moveProgress({ progress: p, blocked, way_out: advice }) {
-  if (blocked) return inline(badge("bad", words(blocked)), advice);
+const IDLE_SHOWN_S = 10;
+
+/** @param {Api.Move["progress"]} p */
+function copyBar(p) {
   if (!p) return muted("No progress report");
-  if (!p.total_bytes) return p.phase;
-  const done = p.copied_bytes / p.total_bytes;
-  return bar(done, 1, `${p.phase}, ${percent(done)} of ${bytes(p.total_bytes)}`);
+  const [copied, total] = p.total_bytes ? [p.copied_bytes, p.total_bytes] : [p.copied_records ?? 0, p.total_records];
+  if (!total) return p.phase;
+  const size = p.total_bytes ? bytes(total) : plural(total, "record");
+  return bar(copied, total, `${p.phase}, ${percent(Math.min(copied / total, 1))} of ${size}`);
 }
 
-/** @param {Api.Assignment} a @param {Api.Replica} replica */
-function replicaProgress(a, { id, leo }) {
-  const end = a.replicas?.find((replica) => replica.id === a.owner_id)?.leo;
-  if (isKnownDown(id)) return badge("bad", "target down");
-  if (!a.owner_id) return badge("bad", "no leader");
-  if (leo === undefined || end === undefined) return muted("No progress report");
-  return bar(leo, end, `offset ${count(leo)} of ${count(end)}`);
-}
+/** @param {Api.Move} move */
+const moveProgress = ({ progress, blocked, way_out: advice = "", idle_s: idle = 0 }) => (blocked
+  ? inline(badge("bad", words(blocked)), h("span", {}, prose(advice)))
+  : inline(copyBar(progress), idle >= IDLE_SHOWN_S && badge("warn", `no progress for ${idle}s`)));
 
-/** @param {Api.Assignment} a */
-const newReplicas = (a) => (a.replicas ?? []).filter((replica) => replica.coming)
-  .map((replica) => ({ ...a, from: replica.replaces, to: replica.id, status: replicaProgress(a, replica) }));
-
-/** @param {{topic: string, partition: number, from?: string, to: string, status: Child}[]} rows */
+/** @param {Api.Move[]} rows */
 const moveTable = (rows) => table(rows, [
   { title: "Partition", style: "name", cell: partitionLink },
-  { title: "From", style: "wide", cell: (move) => (move.from ? memberLink(move.from) : muted("new replica")) },
+  { title: "From", style: "wide", cell: (move) => (move.kind === "add" ? muted("new replica") : memberLink(move.from)) },
   { title: "To", cell: (move) => memberLink(move.to) },
-  { title: "Progress", style: "text progress", cell: (move) => move.status },
+  { title: "Progress", style: "text progress", cell: moveProgress },
+  { title: "", style: "number", cell: (move) => actionButton(abortMove(move)) },
 ], "No moves in flight");
 
+/** @param {Api.Member} m */
+export function drainProgress({ drain: d, replicas, decommission_blocked: blocked }) {
+  const [total, left] = [d?.replicas_total ?? replicas, d?.replicas_left ?? replicas];
+  const data = d?.bytes_left === undefined ? "" : `, ${bytes(d.bytes_left)} left`;
+  return bar(total - left, total, `${count(total - left)} of ${plural(total, "replica")} moved${data}`,
+    blocked?.length ? "bad" : "plain");
+}
+
+/** @param {Api.Member[]} members */
+const drainTable = (members) => table(members.filter((m) => m.draining).sort((a, b) => natural(a.id, b.id)), [
+  { title: "Member", style: "name", cell: (m) => memberLink(m.id) },
+  { title: "Progress", style: "text progress", cell: (m) => [drainProgress(m), m.decommission_blocked?.map((b) =>
+    h("p", { class: "obstacle" }, badge("bad", "blocked"), " ", prose(b.message)))] },
+  { title: "Moves", style: "number wide", cell: (m) => count(m.outbound_moves) },
+  { title: "", style: "number", cell: (m) => actionButton(drain(m)) },
+], "No member is draining");
+
 export function movesView() {
-  const { after, replicas_after: replicasAfter } = currentQuery();
   /** @type {import("./api.js").Page<Api.Move>} */
-  const moves = usePage(["cluster", "moves"], { detail: true, page_token: after }, { leader: "preferred" });
-  /** @type {import("./api.js").Page<Api.Assignment>} */
-  const copying = usePage(["assignments"], { copying: true, page_token: replicasAfter }, { leader: "preferred" });
+  const moves = usePage(["cluster", "moves"], { detail: true, page_token: currentQuery().after }, { leader: "preferred" });
+  /** @type {import("./api.js").Resource<{members: Api.Member[]}>} */
+  const members = use(["cluster", "members"], {}, { leader: "preferred" });
   const totals = useSummary().data;
-  const pause = useStatus().data?.paused.find(({ kind }) => kind === "rebalance");
+  const paused = useStatus().data?.paused;
+  const brake = paused?.find(({ kind }) => kind === "rebalance");
   return [
-    heading("Moves"),
-    pause && notice("info", `${pause.author} paused the rebalance: ${pause.reason}`),
-    card("Replicated partitions", loaded(copying, "the moves", ({ rows, next }) =>
-      [moveTable(rows.flatMap(newReplicas)), pager(next, "replicas_after")]),
-    totals && muted(`${count(totals.copying)} in flight`)),
-    card("Unreplicated partitions", loaded(moves, "the moves", ({ rows, next }) =>
-      [moveTable(rows.map((move) => ({ ...move, status: moveProgress(move) }))), pager(next)]),
-    totals && muted(`${count(totals.moving)} in flight`)),
+    heading("Moves", actionButton(paused && pause("rebalance", Boolean(brake))),
+      actionButton(Boolean(moves.data?.rows.length) && abortAllMoves)),
+    brake && notice("info", `${brake.author} paused the rebalance: ${brake.reason}`),
+    card("Drains", loaded(members, "the drains", (data) => drainTable(data.members))),
+    card("Moves", loaded(moves, "the moves", ({ rows, next }) => [moveTable(rows), pager(next)]),
+      totals && muted(`${count(totals.moving + totals.copying)} in flight`)),
   ];
 }

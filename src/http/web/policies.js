@@ -1,6 +1,8 @@
 // The policy list, and one policy with its parameters, source and history.
 
+import { pause as pauseAction } from "./actions.js";
 import { request, use, useHistory, useLoader, usePolicies } from "./api.js";
+import { actionButton } from "./dialog.js";
 import { diff } from "./diff.js";
 import { h } from "./dom.js";
 import { changePanel, draftOf, parseJson } from "./editor.js";
@@ -97,12 +99,32 @@ const changedParams = (edits, defaults) => Object.fromEntries([...edits].map(([n
   return [name, typeof defaults[name] === "string" ? text : parseJson(name, text)];
 }));
 
+/**
+ * A parameter's description is the comment after its declaration, or else the comment lines above it.
+ * @param {string} source @param {string} name
+ */
+function describeParam(source, name) {
+  const lines = source.slice(Math.max(source.search(/\bparams\s*=\s*\{/), 0)).split(/\r?\n/);
+  const declares = lines.map((line) => /^\s*(?:params\s*=\s*\{\s*)?(\w+)\s*=/.exec(line)?.[1]);
+  const at = declares.indexOf(name);
+  if (at < 0) return "";
+  const trailing = /^(?:[^"'-]|"[^"]*"|'[^']*'|-(?!-))*--+\s*(.*)/.exec(lines[at])?.[1];
+  let first = at;
+  while (!trailing && first > 0 && /^\s*--/.test(lines[first - 1])) first--;
+  return trailing ?? lines.slice(first, at).map((line) => line.replace(/^\s*--+\s*/, "")).join(" ");
+}
+
 /** @param {string} kind @param {Api.Version[]} versions */
 function paramsTab(kind, [active]) {
   if (usePolicies().data && !usePolicy(kind)) return card(null, empty("No policy is set. Write one under Source."));
   const resource = useParams(kind, active);
   const draft = draftOf(kind, "params");
   const { params = {}, defaults = {} } = resource.data ?? {};
+  // A wrapper inherits the parameters of the built-in policy.
+  const sources = [active, ORIGINAL].map((version) => useSource(kind, version).data ?? "");
+  /** @param {string} name */
+  const description = (name) => sources.map((source) => describeParam(source, name)).find(Boolean)
+    ?.replace(/^or /, () => `${JSON.stringify(defaults[name])}, or `);
   /** @param {string} name */
   const input = (name) => h("input", {
     "aria-label": name, spellcheck: "false", value: draft.edits.get(name) ?? paramText(params[name]),
@@ -115,7 +137,7 @@ function paramsTab(kind, [active]) {
     card(null, [
       resource.error && facts({ Overrides: pairs(active.params) }),
       loaded(resource, "the other parameters' values", () => table(Object.keys(params).sort(), [
-        { title: "Parameter", cell: (name) => name },
+        { title: "Parameter", style: "text", cell: (name) => [name, h("p", { class: "muted" }, description(name))] },
         { title: "Value", style: "text", cell: input },
         { title: "State", style: "wide", cell: state },
         { title: "Default", style: "name wide", cell: (name) => muted(paramText(defaults[name])) },
@@ -207,7 +229,8 @@ export function policyView(kind) {
   const pause = usePauses().find((item) => item.kind === kind && item.paused);
   return [
     heading([muted("Policy "), kind], stateBadges(kind), muted(origin(policy)),
-      link(href(["decisions"], { kind }), "Decisions")),
+      link(href(["decisions"], { kind }), "Decisions"),
+      actionButton(usePauses().some((item) => item.kind === kind) && pauseAction(kind, Boolean(pause)))),
     usePolicies().data && failure(usePolicies(), "the policy's state"),
     pause && notice("info", `Paused by ${pause.author}: ${pause.reason}`),
     policy?.fault && card("Fault", [notice("bad", policy.fault.message), codeBlock(policy.fault.traceback)]),

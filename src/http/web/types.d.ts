@@ -33,6 +33,13 @@ declare namespace Api {
     fault?: string; fault_reason?: string; failures?: number; delayed?: boolean;
     draining: boolean; placeable: boolean; owned_partitions: number; replicas: number; heartbeat_age_seconds: number;
     tags: Record<string, string>; labels: Record<string, string>; decommission_blocked?: { message: string }[];
+    cordoned?: boolean; avoided?: boolean; outbound_moves: number;
+    maintenance?: { reason: string; author: string; until: number };
+    drain?: { replicas_total: number; replicas_left: number; bytes_left?: number };
+  }
+  interface DryRun {
+    would: boolean; intents: unknown[]; reasons: { message: string }[]; warnings?: string[];
+    replicas?: number; bytes?: number;
   }
 
   interface Topic {
@@ -51,7 +58,10 @@ declare namespace Api {
   }
   interface Move {
     topic: string; partition: number; from: string; to: string; blocked?: string; way_out?: string;
-    progress?: { phase: string; copied_bytes: number; total_bytes: number };
+    kind?: "owner" | "replace" | "add"; idle_s?: number;
+    progress?: {
+      phase: string; copied_bytes: number; total_bytes: number; copied_records?: number; total_records?: number;
+    };
   }
   interface LogEntry {
     index: number; kind: string; time_ms?: number; actor?: string;

@@ -167,6 +167,9 @@ void decision_begin_verdicts(struct passes *p, enum policy_kind kind, const stru
 				.reason = all[i].reason,
 				.code = all[i].refused,
 			};
+		else if (kind == POLICY_DRAIN) /* Without an intent, nothing else names the member. */
+			reason = str_of(arena_printf(&p->lane.lv.arena, STR_FMT ": " STR_FMT, STR_ARG(all[i].member),
+			                             STR_ARG(all[i].reason)));
 		else
 			reason = all[i].reason; /* of one that stays: the others' stand with their intents */
 	}

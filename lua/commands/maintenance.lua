@@ -103,11 +103,6 @@ local function why_not_ready(c, ids)
   end
 end
 
-local function show_would(body, what)
-  changes.show_would(body, what)
-  output.warnings(body.intents[1] and body.intents[1].warnings)
-end
-
 ---@param c table
 ---@param call table
 ---@param ids string[]
@@ -121,7 +116,7 @@ local function start(c, call, ids)
     body, answer = c:call("POST", PATH, request)
   end
   if options["dry-run"] then
-    changes.asker(show_would)(c, call, "POST", PATH, request, "maintenance of " .. table.concat(ids, ", "))
+    changes.asker(changes.show_would)(c, call, "POST", PATH, request, "maintenance of " .. table.concat(ids, ", "))
     return
   elseif options.wait then
     local wait = waiter(call)
@@ -131,8 +126,8 @@ local function start(c, call, ids)
   else
     send()
   end
+  changes.show_warnings(body)
   output.answer(call, body, answer, function()
-    output.warnings(body.warnings)
     print(("in maintenance for %s%s: %s"):format(output.duration_ms((request.for_s or 3600) * 1000),
       options.wait and " and ready to stop" or "", table.concat(ids, ", ")))
   end)

@@ -85,7 +85,7 @@ return {
 	maintenance = "reason author since:int until:int",
 	maintenance_list = "members:maintained_member[]",
 	maintained_member = "id +maintenance leads:uint up:bool",
-	maintenance_change = "members:string[] warnings:string[]",
+	maintenance_change = "members:string[] +write_warnings",
 	member = [[+member_record owned_partitions:uint outbound_moves:uint voter:bool leader:bool
 		heartbeat_age_seconds:uint replicas?:uint decommission_blocked?:reason[] inbound_moves?:uint drain?:drain]],
 	drain = "replicas_total:uint replicas_left:uint bytes_total?:uint bytes_left?:uint",

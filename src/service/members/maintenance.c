@@ -177,8 +177,11 @@ static int describe_risks(struct svc_task *t, struct store_txn *txn, const struc
 	struct fsm_stop_impact impact[STOP_RISK_COUNT];
 	const int rc = fsm_stop_impact(txn, members, w->body.members, false, impact);
 
-	for (unsigned risk = 0; rc == 0 && risk < STOP_RISK_COUNT; risk++)
+	for (unsigned risk = 0; rc == 0 && risk < STOP_RISK_COUNT; risk++) {
 		w->risks[risk] = impact[risk].count ? svc_describe_stop_risk(risk, &impact[risk], &t->arena) : NULL;
+		if (w->risks[risk] && (w->command.ignore & (1u << risk)))
+			svc_write_warn(t, svc_stop_risk_code(risk), impact[risk].count, "%s", w->risks[risk]);
+	}
 	return rc;
 }
 
@@ -233,18 +236,12 @@ static void start_build(struct svc_task *t, struct entry_builder *b)
 	entry_builder_add(b, CMD_MAINTENANCE_START, &((const struct maintenance_write *)t->data)->command);
 }
 
-static void put_plan(const struct maintenance_write *w, struct json_writer *out)
+static void put_members(const struct maintenance_write *w, struct json_writer *out)
 {
 	json_key(out, "members");
 	json_begin_array(out);
 	for (size_t i = 0; i < w->body.members.count; i++)
 		json_put_str(out, w->body.members.items[i]);
-	json_end_array(out);
-	json_key(out, "warnings");
-	json_begin_array(out);
-	for (unsigned risk = 0; risk < STOP_RISK_COUNT; risk++)
-		if (w->risks[risk] && (w->command.ignore & (1u << risk)))
-			json_put_cstr(out, w->risks[risk]);
 	json_end_array(out);
 }
 
@@ -252,7 +249,7 @@ static void start_intents(struct svc_task *t, struct json_writer *out)
 {
 	json_begin_object(out);
 	json_field_cstr(out, "op", "maintenance");
-	put_plan(t->data, out);
+	put_members(t->data, out);
 	json_end_object(out);
 }
 
@@ -261,7 +258,7 @@ static void answer(struct svc_task *t, raft_index index, struct svc_answer *a)
 	struct json_writer out = { .out = &a->body };
 
 	json_begin_object(&out);
-	put_plan(t->data, &out);
+	put_members(t->data, &out);
 	json_end_object(&out);
 	svc_answer_json(a, 200);
 	a->index = index;

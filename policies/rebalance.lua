@@ -7,9 +7,9 @@ local balance = require "lib.balance"
 
 local rebalance = {
   params = {
-    goals = { "constraints", "sites", "capacity", "load", "replicas", "topics", "leaders" }, -- most important first
+    goals = { "constraints", "capacity", "sites", "load", "replicas", "topics", "leaders" }, -- most important first
     metric = "bytes",         -- the reported number that the load goal evens out
-    tolerance = 0.1,          -- accepted difference in that number between two members, as a fraction of the mean
+    tolerance = 0.1,          -- balancing starts when two members differ by this fraction of the mean; it stops at half
     max_bytes = 0,            -- limit on the bytes of moves in flight; 0 for none
     cooldown_s = 0,           -- a partition that moved this recently is not moved for balance
     replace_dead_after_s = 0, -- rebuild the replicas of a member that has been dead this long; 0 for never

@@ -78,12 +78,6 @@ describe("the balancer with load reports", function()
     assert.same({ { 40, 200 }, 2 }, { settle(cluster{ { 40, 40, 40, other = 800 }, { 40, 40, 40 } }) })
   end)
 
-  it("does not relieve a disk by a report that predates the last move", function()
-    local d = describe_cluster{ { 40, 40, other = 800 }, { 40 } }
-    d.members[1].stats.age_s, d.assignments[3].moved_at = 20, NOW - 10
-    assert.matches("^waiting: the disk of m1", try(veena.cluster(d)).reason)
-  end)
-
   it("does not drain onto a full disk, and says so", function()
     local r = try(cluster{ { 100 }, { 800 } }:after{ draining = { "m1" } })
     assert.same({}, r.intents)
@@ -186,6 +180,6 @@ describe("members with one huge partition and many tiny ones", function()
         sizes[i][k] = 0
       end
     end
-    assert.equal("balanced", try(cluster(sizes), { goals = { "constraints", "load" } }).reason)
+    assert.matches("^blocked: .*partition sizes", try(cluster(sizes), { goals = { "constraints", "load" } }).reason)
   end)
 end)

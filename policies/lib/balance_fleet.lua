@@ -8,6 +8,7 @@ local fleet = {}
 ---@field index integer position in the order of ids
 ---@field eligible boolean alive, placeable and not draining
 ---@field is_unfit boolean? excluded by the option `fits` alone
+---@field unreported boolean? it has the feature `load`, but no current report
 ---@field site any failure domain; nil if the member is its own
 ---@field lacks_site boolean? most members have a site, so this one may be in any of them
 ---@field pool any

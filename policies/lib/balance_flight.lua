@@ -33,10 +33,19 @@ local function track(plan, p, from, to, replica)
   end
 end
 
+local function why_unwanted(plan, p, from, to)
+  for _, goal in ipairs(plan.goals) do
+    local why = goal.aborts and not p.record.pinned and goal.aborts(plan, p, from, to)
+    if why then
+      return why
+    end
+  end
+end
+
 local function review_move(plan, p)
   local to = plan.by_id[p.record.target_id]
   local why = why_no_target(plan, p.record.target_id) or why_lost(p.leader)
-  why = why or why_cordoned(p, to)
+  why = why or why_cordoned(p, to) or why_unwanted(plan, p, p.leader, to)
   if p.leader then
     p.leader.singles = p.leader.singles + 1 -- the view has already subtracted it
   end
@@ -73,6 +82,7 @@ local function review_copy(plan, p)
       local why = not is_only_place(plan, p, plan.by_id[r.replaces], plan.by_id[r.id]) and why_no_target(plan, r.id)
         or not has_source and "no replica is left to copy from"
       why = why or r.replaces and why_cordoned(p, plan.by_id[r.id])
+        or why_unwanted(plan, p, plan.by_id[r.replaces], plan.by_id[r.id])
       reserve(plan, p, plan.by_id[r.id]) -- after an abort, the slot becomes free in the next pass
       model.account(p, plan.by_id[why and r.id or r.replaces], -1)
       if why then

@@ -6,9 +6,11 @@
 ---@class balance.Goal
 ---@field name string
 ---@field forbids? fun(plan: table, p: table, to: balance.Member): any a rule that binds all goals, and placement
----@field soft? boolean placement may break that rule if it finds no other member
+---@field soft? boolean placement, and a repair of lost redundancy, may break that rule if no other member is left
 ---@field cost? fun(plan: table, p: table, m: balance.Member, from: balance.Member?): number later goals never raise it
----@field accepts? fun(plan: table, p: table, from: balance.Member, to: balance.Member): any vets later goals' moves
+---@field accepts? fun(plan: table, p: table, from: balance.Member, to: balance.Member, back: table?): any vets later
+---goals' moves; in an exchange, `back` is the partition that moves the other way
+---@field aborts? fun(plan: table, p: table, from: balance.Member?, to: balance.Member): string? vets a move in flight
 ---@field plan? fun(plan: table) plans moves
 ---@field only_transfers? boolean it needs no move slot; `plan.slots` is then what is left of max_transfers
 ---@field urgent? boolean it also plans when `calm` is set, and ignores the cool-down
@@ -18,8 +20,8 @@ local DISK_MARGIN = 0.05 -- balancing stays this far below max_disk, so that gro
 local function repair() return require "lib.balance_repair" end
 local function search() return require "lib.balance_search" end
 
-local function exceeds(m, p, fraction)
-  return m.bytes and m.capacity and m.capacity > 0 and m.bytes + (p.bytes or 0) > m.capacity * fraction
+local function exceeds(m, bytes, fraction)
+  return m.bytes and m.capacity and m.capacity > 0 and m.bytes + bytes > m.capacity * fraction
 end
 
 -- Every partition has its replicas, on members that may hold them and that are staying.
@@ -78,20 +80,42 @@ local capacity = { name = "capacity", soft = true }
 ---@param to table
 ---@return boolean?
 function capacity.forbids(plan, p, to)
-  return to.capacity and exceeds(to, p, plan.options.max_disk)
+  if not to.capacity then
+    return false
+  elseif exceeds(to, p.bytes or 0, plan.options.max_disk) then
+    return true
+  elseif to.peak and to.peak + p.bytes > to.capacity * plan.options.max_disk then
+    plan.settling = plan.settling or to.is_settling and to.id
+    return true
+  end
 end
 
 ---@param plan table
 ---@param p table
 ---@param to table
+---@param back table?
 ---@return boolean?
-function capacity.accepts(plan, p, _, to)
-  return not exceeds(to, p, plan.options.max_disk - DISK_MARGIN)
+function capacity.accepts(plan, p, _, to, back)
+  local growth = p.bytes - (back and back.bytes or 0)
+  return back and growth <= 0 or not exceeds(to, growth, plan.options.max_disk - DISK_MARGIN)
+end
+
+---@param plan table
+---@param p table
+---@param from table?
+---@param to table
+---@return string?
+function capacity.aborts(plan, p, from, to)
+  return require("lib.balance_disks").why_no_space(plan, p, from, to)
 end
 
 ---@param plan table
 function capacity.plan(plan)
-  repair().relieve(plan, function(m) return exceeds(m, {}, plan.options.max_disk) end)
+  local limit = plan.options.max_disk
+  repair().relieve(plan, function(m) return not m.unreported and exceeds(m, 0, limit) end)
+  for _, m in ipairs(plan.eligible) do
+    plan.settling = plan.settling or m.is_settling and m.filled > m.capacity * limit and m.id
+  end
 end
 
 -- Members carry their share of the reported load. Without reports this goal does nothing.
@@ -109,14 +133,16 @@ end
 ---@param p table
 ---@param from table
 ---@param to table
+---@param back table?
 ---@return boolean?
-function load.accepts(plan, p, from, to)
-  return p.load == 0 or p.load <= load_limit(plan, from, to)
+function load.accepts(plan, p, from, to, back)
+  local net = p.load - (back and back.load or 0)
+  return net <= 0 or net <= load_limit(plan, from, to)
 end
 
 ---@param plan table
 function load.plan(plan)
-  search().even_load(plan)
+  require("lib.balance_load").plan(plan)
   plan.load_limit = plan.survey.mean > 0 and load_limit -- lets later searches skip what `accepts` would refuse
 end
 
@@ -127,9 +153,11 @@ local replicas = { name = "replicas" }
 ---@param p table
 ---@param from table
 ---@param to table
+---@param back table?
 ---@return boolean?
-function replicas.accepts(plan, p, from, to)
-  return plan.swapping or (to[p.counter] + 1) / to.weight <= from[p.counter] / from.weight
+function replicas.accepts(plan, p, from, to, back)
+  return plan.swapping or back and back.counter == p.counter
+    or (to[p.counter] + 1) / to.weight <= from[p.counter] / from.weight
 end
 
 ---@param plan table
@@ -145,9 +173,10 @@ local topics = { name = "topics" }
 ---@param p table
 ---@param from table
 ---@param to table
+---@param back table?
 ---@return boolean?
-function topics.accepts(plan, p, from, to)
-  return search().topic_gap(plan, p.topic, from, to) >= 0
+function topics.accepts(plan, p, from, to, back)
+  return back and back.topic == p.topic or search().topic_gap(plan, p.topic, from, to) >= 0
 end
 
 ---@param plan table
@@ -163,7 +192,7 @@ function leaders.plan(plan)
   require("lib.balance_leaders")[plan.replicated == false and "off" or plan.options.leaders](plan)
 end
 
-local DEFAULT = { constraints, sites, capacity, load, replicas, topics, leaders }
+local DEFAULT = { constraints, capacity, sites, load, replicas, topics, leaders }
 
 local goals = { DEFAULT = DEFAULT }
 
@@ -181,7 +210,7 @@ function goals.resolve(list)
       resolved[i] = known.name == goal and known or resolved[i]
     end
     if not resolved[i] then
-      return nil, ("unknown goal '%s'; expected constraints, sites, capacity, load, replicas, topics, leaders, "
+      return nil, ("unknown goal '%s'; expected constraints, capacity, sites, load, replicas, topics, leaders, "
         .. "or a table with a name"):format(goal)
     end
   end

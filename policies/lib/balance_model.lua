@@ -19,6 +19,8 @@ local model = {}
 ---@field degraded boolean? a replica is missing, behind or unreachable
 
 model.WORK = 3000000 -- per goal, roughly in instructions
+model.DISK_FULL = 0.98 -- not even a repair fills a disk beyond this fraction
+model.UNREPORTED = "missing load reports"
 
 local READ_WORK, CHECK_WORK, ALLOWED_WORK = 500, 120, 400
 local SLICE = 4000     -- partitions of one member to read at a time
@@ -60,13 +62,18 @@ function model.is_open(plan)
   return plan.slots > 0 and plan.work > 0
 end
 
----Records why the current goal is not met. The first note is the reason of a plan without intents.
+---Records why the current goal is not met. The reason of a plan without intents lists the first note of each goal.
 ---@param plan table
 ---@param obstacle string
 ---@param text string format
 ---@param ... any
 function model.note(plan, obstacle, text, ...)
-  plan.note = plan.note or ("blocked: %s (goal %s, blocked by %s)"):format(text:format(...), plan.goal.name, obstacle)
+  local name = plan.goal.name
+  if not plan.obstacles[name] then
+    plan.obstacles[name] = obstacle
+    plan.note = ("%s %s (goal %s, blocked by %s)"):format(plan.note and plan.note .. ";" or "blocked:",
+      text:format(...), name, obstacle)
+  end
 end
 
 ---@param m balance.Member?
@@ -102,20 +109,19 @@ function model.topic(plan, name)
   return plan.topics[name]
 end
 
-local function read_survey(plan)
+---Returns the result of cluster:survey, without changing the members as model.survey does.
+---@param plan table
+---@return table
+function model.totals(plan)
   local options = plan.options
-  local history = options.leaders == "preferred"
-  for _, m in ipairs(plan.members) do
-    history = history or m.bytes and m.capacity and m.bytes > m.capacity * options.max_disk
-  end
-  return plan.cluster:survey(plan.members,
-    { metric = options.metric, pool_label = options.pool_tag, history = history })
+  plan.totals = plan.totals or plan.cluster:survey(plan.members, { metric = options.metric,
+    pool_label = options.pool_tag, history = plan.has_load or options.leaders == "preferred" })
+  return plan.totals
 end
 
 -- Returns the size assumed for an unreported partition: the mean of the others, or else used disk space per replica.
 local function estimate_bytes(plan)
-  local has_sizes = plan.options.metric == "bytes" and plan.cluster:overview().has_load
-  local mean = has_sizes and (plan.survey or read_survey(plan)).mean or 0
+  local mean = plan.has_load and model.totals(plan).mean_bytes or 0
   plan.mean_bytes = mean > 0 and mean or plan.used_by > 0 and plan.used_bytes / plan.used_by or 0
   return plan.mean_bytes
 end
@@ -136,7 +142,7 @@ function model.partition(plan, name, number, record)
   local p = { topic = name, partition = number, record = a, leader = leader, members = a.replicas and {} or { leader },
     counter = a.replicas and "replicas" or "singles", busy = a.target_id ~= nil,
     bytes = stats.bytes or plan.mean_bytes or estimate_bytes(plan),
-    load = stats[plan.options.metric] or plan.survey and plan.survey.mean or 0,
+    load = (a.smoothed or stats)[plan.options.metric] or plan.survey and plan.survey.mean or 0,
     pool = tag ~= "" and (topic.labels[tag] or "") or nil, degraded = a.replicas and #a.replicas < topic.replicas }
   for _, r in ipairs(a.replicas or {}) do
     local m = plan.by_id[r.id]
@@ -284,6 +290,8 @@ function model.immovable(plan, p, from)
     return "pinned partitions"
   elseif not urgent and p.degraded and from == p.leader then
     return "degraded partitions"
+  elseif not urgent and (p.leader.unreported or from and from.unreported) then
+    return model.UNREPORTED
   elseif not urgent and options.cooldown_s > 0 and plan.now - (p.record.moved_at or 0) < options.cooldown_s then
     return "cooldown_s"
   elseif options.max_bytes > 0 and plan.bytes > 0 and plan.bytes + p.bytes > options.max_bytes then
@@ -291,26 +299,36 @@ function model.immovable(plan, p, from)
   end
 end
 
+local function has_space(m, p)
+  return not m.peak or math.max(m.peak, m.bytes) + p.bytes <= m.capacity * model.DISK_FULL
+end
+
 ---Returns the name of a goal that objects to the move, or nil.
 ---@param plan table
 ---@param p balance.Partition
 ---@param from balance.Member? nil for an additional replica
 ---@param to balance.Member
+---@param back balance.Partition? in an exchange, the partition that moves the other way
 ---@return string?
-function model.objection(plan, p, from, to)
+function model.objection(plan, p, from, to, back)
   model.charge(plan, CHECK_WORK)
   for i = 1, from and plan.position - 1 or 0 do
     local goal = plan.goals[i]
     if goal.cost and goal.cost(plan, p, to, from) > goal.cost(plan, p, from, from)
-      or goal.accepts and not goal.accepts(plan, p, from, to) then
+      or goal.accepts and not goal.accepts(plan, p, from, to, back) then
       return goal.name
     end
   end
   model.charge(plan, plan.has_allowed and ALLOWED_WORK or 0)
   for _, goal in ipairs(plan.rules) do
-    if goal.forbids(plan, p, to) then
+    if goal.forbids(plan, p, to) and not (goal.soft and p.waives_soft_rules and has_space(to, p)) then
+      p.met_soft_rule = p.met_soft_rule or goal.soft
       return goal.name
     end
+  end
+  if to.unreported and not (p.waives_reports or plan.is_blind and plan.goal.urgent) then
+    p.met_unreported = true
+    return model.UNREPORTED
   end
 end
 
@@ -372,6 +390,7 @@ function model.move(plan, p, from, to, reason)
   p.target = not p.record.replicas and to or nil
   model.account(p, from, -1)
   model.account(p, to, 1)
+  to.peak = to.peak and to.peak + p.bytes
   plan.slots, plan.bytes, plan.moving = plan.slots - 1, plan.bytes + p.bytes, plan.moving + 1
 end
 
@@ -397,7 +416,8 @@ function model.new(cluster, options, goals)
   local plan = { cluster = cluster, options = options, goals = goals, rules = {}, members = members,
     eligible = eligible, weighted = weighted, by_id = {}, topics = {}, partitions = {}, read = {}, intents = {},
     holders = {}, bytes = 0, moving = 0, work = model.WORK, slots = cluster:setting("max_moves"),
-    has_allowed = cluster.has_allowed, now = cluster.now, used_bytes = 0, used_by = 0,
+    has_allowed = cluster.has_allowed, now = cluster.now, used_bytes = 0, used_by = 0, obstacles = {},
+    has_load = cluster:overview().has_load,
     seed = (cluster.index + math.floor(cluster.now)) * 0x9e3779b97f4a7c15 >> 34 }
   local has_limit, limit = pcall(cluster.setting, cluster, "max_transfers") -- older commands run this text too
   plan.transfers = has_limit and plan.slots > 0 and limit or nil
@@ -473,10 +493,9 @@ end
 ---Prepares for the goals, once the free move slots are known.
 ---@param plan table
 function model.prepare(plan)
-  local overview = plan.cluster:overview()
   set_slices(plan, plan.slots)
   model.renew(plan)
-  if overview.has_load or plan.has_own_goals or plan.options.pool_tag ~= "" then
+  if plan.has_load or plan.has_own_goals or plan.options.pool_tag ~= "" then
     model.survey(plan) -- otherwise repairs need none, and they may use up the slots
   end
 end
@@ -487,7 +506,7 @@ function model.survey(plan)
   if plan.survey then
     return
   end
-  plan.survey = read_survey(plan)
+  plan.survey = model.totals(plan)
   plan.pools, plan.pool_of = {}, {}
   for i, m in ipairs(plan.members) do
     local row = plan.survey.members[i]

@@ -1,6 +1,7 @@
 --!veena 2
 -- Runs the goals, for lib.balance and lib.copies. A policy may replace either of those, so this requires neither.
 
+local disks = require "lib.balance_disks"
 local fleet = require "lib.balance_fleet"
 local flight = require "lib.balance_flight"
 local goals = require "lib.balance_goals"
@@ -29,20 +30,33 @@ function planner.check_options(options)
   return list ~= nil, problem
 end
 
--- A new Raft leader has no load reports. Balancing by count meanwhile would undo a balance by size.
-local function why_too_early(plan)
-  local members = plan.eligible
-  for i = 1, plan.cluster.leader_for_s < REPORT_S and #members or 0 do
-    local m = members[i]
-    if m.reports_load and m.singles + m.replicas > 0 and not m.bytes and not plan.cluster:member(m.id).stats then
-      return m.id .. " has not reported its load since the election"
+-- A new Raft leader has no load reports. Balancing meanwhile would undo a balance by size, and repairs that avoided
+-- every unreported member would crowd the first ones to report. Returns true in that period.
+local function await_reports(plan)
+  local is_new, count, is_early = plan.cluster.leader_for_s < REPORT_S, 0, false
+  for _, m in ipairs(plan.eligible) do
+    if m.unreported then
+      plan.waiting = plan.waiting or m.id .. " has not reported its load" .. (is_new and " since the election" or "")
+      count, is_early = count + 1, is_early or is_new and m.singles + m.replicas > 0
     end
   end
+  plan.is_blind = is_new and 2 * count > #plan.eligible
+  return is_early
+end
+
+-- A goal that has used up its work is still searching, unless it knows what is in its way. Only `allowed` can differ
+-- for each partition. After `load`, counts and topics are evened out as far as a bounded search gets.
+local function has_concluded(plan, goal)
+  local obstacle = plan.obstacles and plan.obstacles[goal.name]
+  if obstacle then
+    return obstacle ~= "constraints"
+  end
+  return plan.load_limit and not goal.only_transfers
 end
 
 local function run_goals(plan)
-  plan.done, plan.waiting = {}, why_too_early(plan)
-  local is_calm = plan.options.calm or plan.waiting
+  plan.done = {}
+  local is_calm = await_reports(plan) or plan.options.calm
   for _, goal in ipairs(plan.options.goals ~= goals.DEFAULT and plan.options.goals or {}) do
     plan.has_own_goals = plan.has_own_goals or type(goal) == "table"
   end
@@ -60,10 +74,11 @@ local function run_goals(plan)
       else
         goal.plan(plan)
       end
-      if plan.is_paused or plan.moving > moving and plan.work <= model.WORK / 2 then
+      if plan.moving > moving and plan.work <= model.WORK / 2 then
         return -- the goal may have more to do, so later goals would plan on counts that are about to change
       end
       model.renew(plan)
+      plan.gave_up = not (plan.gave_up == goal.name and has_concluded(plan, goal)) and plan.gave_up
     end
     plan.done[goal.name] = true
   end
@@ -76,6 +91,9 @@ local function explain(plan)
     return ("%d moves are in flight"):format(plan.moving)
   elseif #plan.eligible == 0 then
     return "no member can take partitions"
+  elseif plan.settling then
+    return ("waiting: %s has yet to free or report disk space after recent moves%s"):format(plan.settling,
+      plan.note and "; so far " .. plan.note or "")
   elseif plan.gave_up then
     return ("searching: goal %s continues in the next pass%s"):format(plan.gave_up,
       plan.note and "; so far " .. plan.note or "")
@@ -95,6 +113,7 @@ function planner.run(cluster, options, replicated, reserved)
   assert(planner.check_options(options))
   local plan = model.new(cluster, options, (assert(goals.resolve(options.goals))))
   plan.replicated, plan.slots = replicated, plan.slots - (reserved or 0)
+  disks.read(plan)
   flight.review(plan)
   if plan.slots > 0 or (plan.transfers or 0) > 0 or plan.is_pressing then
     run_goals(plan)

@@ -4,6 +4,7 @@
 -- Targets are drafted for more replicas than there are move slots, and then levelled. Without that, the last replicas
 -- of a drain often have only loaded members left to choose from, and a second move follows.
 
+local disks = require "lib.balance_disks"
 local fleet = require "lib.balance_fleet"
 local flight = require "lib.balance_flight"
 local model = require "lib.balance_model"
@@ -141,7 +142,10 @@ local function draft(plan, drafts, p, from, reason, must_improve)
   if not model.covers(plan, p.record.replicas ~= nil) then
     return
   elseif not obstacle then
-    local targets, why = list_targets(plan, ranking(plan, drafts, p), p, from, must_improve)
+    local targets, why
+    repeat
+      targets, why = list_targets(plan, ranking(plan, drafts, p), p, from, must_improve)
+    until targets[1] or not disks.relax(plan, p, from)
     best, choices = choose_target(plan, p, targets)
     obstacle = targets[1] and "silent members" or why
     local spare = not best and plan.goal.name == "constraints" and find_last_resort(plan, p, from)
@@ -420,10 +424,7 @@ end
 function repair.relieve(plan, is_full)
   local drafts = {}
   for m in model.rotate(plan, plan.eligible) do
-    if is_full(m) and plan.now - plan.cluster:member(m.id).stats.age_s < plan.survey.moved_at then
-      -- The report may include partitions that have left. Further moves would make the next report just as stale.
-      plan.waiting, plan.is_paused = ("the disk of %s was full before the last move"):format(m.id), true
-    elseif is_full(m) then
+    if is_full(m) then
       local reason = ("the disk of %s is %.0f%% full"):format(m.id, 100 * m.bytes / m.capacity)
       local average = plan.options.metric == "bytes" and m.load / math.max(1, m.singles + m.replicas) or 0
       for _, least in ipairs{ math.max(1, average), 1 } do
@@ -434,7 +435,10 @@ function repair.relieve(plan, is_full)
           return not is_full(m)
         end)
       end
-      model.note(plan, "partitions without a reported size", "%s", reason)
+      if is_full(m) then
+        model.note(plan, m.singles + m.replicas > 0 and "partitions without a reported size" or "other data", "%s",
+          reason)
+      end
     end
   end
   commit(plan, drafts)

@@ -124,6 +124,13 @@ local function is_too_heavy(plan, load, from, to)
   return plan.load_limit and load > plan.load_limit(plan, from, to)
 end
 
+-- Where `load` fills disks by their size, counts differ on purpose. Evening them out would send every light partition
+-- to the small disks.
+local function is_due_to_size(plan, measure, from, to)
+  return plan.load_limit and not measure.is_load
+    and (to[measure.field] + 0.5) / to.size > from[measure.field] / from.size
+end
+
 -- Once the load is even, only light partitions can move, and a search by topic would read all the others first.
 -- Returns a partition, or nil and true if no partition beyond the list can move either.
 local function pick_light(plan, from, to, query, in_slice)
@@ -173,12 +180,17 @@ end
 
 -- Plans one move between two members. Returns true, or false, the obstacle, and whether that holds for all slices.
 local function try_pair(plan, measure, from, to, looks)
-  if is_too_heavy(plan, from.lightest, from, to) then
+  if is_too_heavy(plan, from.lightest, from, to) or is_due_to_size(plan, measure, from, to) then
     model.charge(plan, 60)
     return false, "load", true
   end
   local query = { replicated = measure.replicated, looks = looks, measure = not looks and measure,
     reserve = not looks and model.WORK / 2 or 0 }
+  if plan.load_limit and not measure.is_load then
+    -- The light partitions that can still move are those of new and small topics, which must stay spread.
+    query.least_gap = not looks and 1 or nil
+    function query.fits(p) return search.topic_gap(plan, p.topic, from, to) >= 1 end
+  end
   local p, is_final
   if plan.is_large and is_too_heavy(plan, plan.survey.mean, from, to) then
     p = plan.slices >= THIN and not from.light and pick_light(plan, from, to, query, true)
@@ -190,7 +202,8 @@ local function try_pair(plan, measure, from, to, looks)
   if p then
     model.move(plan, p, from, to, measure.describe(from, to))
     return true
-  elseif query.obstacle and query.obstacle ~= "sites" and query.obstacle ~= "load" then
+  elseif query.obstacle and query.obstacle ~= "sites" and query.obstacle ~= "load"
+    and (not measure.is_load or load_gap(from, to) > plan.pool_of[to.pool].tolerance) then
     model.note(plan, query.obstacle, "%s", measure.describe(from, to))
   end
   return false, query.obstacle, is_final
@@ -246,8 +259,10 @@ local function even_out(plan, pool, measure)
     return fleet.shuffle(a, a.replicas) < fleet.shuffle(b, b.replicas)
   end
   local donors, receivers, settled_sites, is_even, planned = {}, {}, {}, true, #plan.intents
-  for i, m in ipairs(pool) do
-    donors[i], receivers[#receivers + 1] = m, (m.responsive or measure.replicated == false) and m or nil
+  for _, m in ipairs(pool) do
+    if not m.unreported then
+      donors[#donors + 1], receivers[#receivers + 1] = m, (m.responsive or measure.replicated == false) and m or nil
+    end
   end
   table.sort(donors, fuller)
   table.sort(receivers, emptier)
@@ -315,11 +330,12 @@ function search.even_counts(plan, field)
 end
 
 ---@param plan table
-function search.even_load(plan)
+---@param strictness? fun(plan: table): number the fraction of the tolerance that applies now
+function search.even_load(plan, strictness)
   for pool in model.rotate(plan, plan.survey.mean > 0 and plan.pools or {}) do
     local measure = { field = "load", scale = "size", is_load = true, replicated = plan.replicated }
     function measure.is_uneven(from, to)
-      return load_gap(from, to) > pool.tolerance
+      return load_gap(from, to) > pool.tolerance * (strictness and strictness(plan) or 1)
     end
     function measure.describe(from, to)
       return ("%s has %.4g %s, %s has %.4g"):format(from.id, from.load, plan.options.metric, to.id, to.load)

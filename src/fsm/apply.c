@@ -272,9 +272,13 @@ static int apply_entry(struct fsm *f, struct store_txn *txn, const struct entry 
 	struct fsm_hint hint;
 	struct fsm_work *w = &f->work;
 	struct fsm_state *s = &w->state;
-	struct apply a = {
-		.txn = txn, .arena = &f->arena, .index = entry->index, .hint = &hint, .work = w, .value = w->value
-	};
+	struct apply a = { .reports = f->reports,
+		           .txn = txn,
+		           .arena = &f->arena,
+		           .index = entry->index,
+		           .hint = &hint,
+		           .work = w,
+		           .value = w->value };
 	int rc = 0;
 	*result = (struct fsm_result){ 0 };
 	arena_reset(&f->arena);

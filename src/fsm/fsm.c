@@ -7,6 +7,7 @@
 
 #include "base/mem.h"
 #include "fsm/fsm_internal.h"
+#include "fsm/reports/reports.h"
 
 /* A database made by a newer release holds the effects of types this build could not have applied. */
 static int check_max_type(const char *what, uint32_t stored, uint32_t known, struct err *e)
@@ -144,6 +145,7 @@ static struct fsm *fsm_new(const struct fsm_options *o)
 	rc = pthread_mutex_init(&f->checkpoints_lock, NULL);
 	assert(rc == 0);
 	(void)rc;
+	f->reports = fsm_reports_new(FSM_REPORTS_BYTES);
 	return f;
 }
 
@@ -155,6 +157,7 @@ int fsm_close(struct fsm *f, bool clean, struct err *e)
 	int rc = store_close(f->store, clean, e);
 	members_cache_clear(f);
 	changes_free(f->changes);
+	fsm_reports_free(f->reports);
 	fsm_work_fini(&f->work);
 	arena_fini(&f->arena);
 	pthread_mutex_destroy(&f->readers_lock);
@@ -188,6 +191,11 @@ int fsm_open(const struct fsm_options *o, struct fsm **out, struct err *e)
 struct store *fsm_store(struct fsm *f)
 {
 	return f->store;
+}
+
+struct fsm_reports *fsm_reports(struct fsm *f)
+{
+	return f->reports;
 }
 
 raft_index fsm_applied_index(const struct fsm *f)

@@ -145,7 +145,8 @@ MUST_CHECK int fsm_open(const struct fsm_options *o, struct fsm **out, struct er
 /* No reader may be left. `clean`: see store_close. Accepts NULL. */
 int fsm_close(struct fsm *f, bool clean, struct err *e);
 
-struct store *fsm_store(struct fsm *f); /* for copies, syncs and space; any thread */
+struct store *fsm_store(struct fsm *f);         /* for copies, syncs and space; any thread */
+struct fsm_reports *fsm_reports(struct fsm *f); /* see fsm/reports/reports.h */
 
 /* ---- applying ---- */
 

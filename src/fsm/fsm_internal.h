@@ -106,9 +106,10 @@ struct apply {
 	uint64_t time_ms;    /* the leader's, from the entry: the only clock here */
 	struct fsm_hint *hint;
 	struct fsm_work *work;
-	struct seal *seals; /* of the entry so far, in its arena */
-	struct buf value;   /* scratch of the put calls; owned */
-	struct err err;     /* sentence of a failure that is not the store's */
+	struct fsm_reports *reports; /* may be NULL; no result or stored byte may depend on it */
+	struct seal *seals;          /* of the entry so far, in its arena */
+	struct buf value;            /* scratch of the put calls; owned */
+	struct err err;              /* sentence of a failure that is not the store's */
 	/* The record that was read last, until one is written: a topic's commands come one after the other. */
 	const struct topic *judged;
 	/* The same for its options. */
@@ -554,6 +555,7 @@ struct fsm {
 	struct changes *changes;
 	_Atomic int64_t settings[FSM_SETTING_COUNT];
 	struct fsm_times times;
+	struct fsm_reports *reports;
 	pthread_mutex_t checkpoints_lock;
 	struct fsm_checkpoints checkpoints;
 

@@ -6,6 +6,7 @@
 #include "fsm/history.h"
 
 #include "fsm/fsm_internal.h"
+#include "fsm/reports/load.h"
 
 #define ROW_VERSION 1
 #define ROW_HEADER 13
@@ -150,6 +151,16 @@ static bool has_same_holders(const struct place *x, const struct place *y)
 	return same;
 }
 
+/* Only a node that has led has reports. An error here must not change the entry's result. */
+static void update_ledgers(struct apply *a, const struct place *p, struct fsm_holders was, struct fsm_holders is)
+{
+	struct fsm_report_key key = { FSM_REPORT_PARTITION_STATS, p->partition, 0 };
+	struct fsm_topic t;
+	if (fsm_reports_ever_had_load(a->reports) && fsm_get_topic(a->txn, p->topic, &t) == 0 &&
+	    fsm_topic_key(&t, a->arena, &key.subject) == 0)
+		fsm_load_note_holders(a->reports, key, was, is, (int64_t)(a->time_ms / 1000));
+}
+
 int history_update_place(struct apply *a, const struct place *before, const struct place *now)
 {
 	const struct fsm_holders was = { before->owner, &before->set }, is = { now->owner, &now->set };
@@ -162,6 +173,7 @@ int history_update_place(struct apply *a, const struct place *before, const stru
 	if (rc)
 		return rc;
 	struct fsm_history h = old;
+	update_ledgers(a, now, was, is);
 	fsm_history_note_holders(&h, was, is, (int64_t)(a->time_ms / 1000));
 	return h.at == old.at && strcmp(h.preferred, old.preferred) == 0 ? 0 : write_row(a, key, &h);
 }

@@ -34,7 +34,7 @@ struct svc_shared *svc_shared_new(const struct svc_shared_options *o)
 	sh->secrets = o->secrets;
 	sh->remote_rules = o->remotes;
 	sh->remote_limiter = svc_remote_limiter_new();
-	sh->reports = fsm_reports_new(FSM_REPORTS_BYTES);
+	sh->reports = fsm_reports(sh->fsm);
 	sh->leos = fsm_progress_new();
 	sh->idem = svc_idem_new();
 	sh->pool = o->pool;
@@ -61,7 +61,6 @@ void svc_shared_free(struct svc_shared *sh)
 	auth_free(sh->auth);
 	svc_idem_free(sh->idem);
 	fsm_progress_free(sh->leos);
-	fsm_reports_free(sh->reports);
 	svc_remote_limiter_free(sh->remote_limiter);
 	bcrypt_queue_fini(&sh->bcrypt);
 	mem_free(sh);

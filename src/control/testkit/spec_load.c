@@ -225,7 +225,7 @@ static void add_bytes(struct cluster_view *v, struct fsm_holders x, struct fsm_h
 			continue;
 		struct fsm_stat *used = fsm_stats_find(&stats, STR_LIT("bytes"));
 		if (used)
-			used->value = used->value + bytes > 0 ? used->value + bytes : 0;
+			used->mean = used->value = used->value + bytes > 0 ? used->value + bytes : 0;
 		fsm_stats_put(v->reports, key, &stats, v->reports_ms);
 	}
 }

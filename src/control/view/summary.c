@@ -124,31 +124,35 @@ static size_t count_sites(struct tally *const *holders, size_t n)
 	return distinct;
 }
 
-static bool read_load(struct summarizer *s, uint32_t p, double *out)
+/* Leaves `out` empty if there is no report. */
+static void read_report(struct summarizer *s, uint32_t p, struct fsm_stats *out)
 {
 	const struct fsm_report_key key = { FSM_REPORT_PARTITION_STATS, p, s->summary->topic_key };
-	struct fsm_stats stats;
-	if (s->summary->reports_version == 0 || !fsm_stats_get(s->view->reports, key, &stats, s->view->reports_ms))
-		return false;
-	const struct fsm_stat *stat = fsm_stats_find(&stats, s->query->metric);
-	if (!stat)
-		return false;
-	const int64_t expiry_ms = s->view->reports_ms - stats.age_ms + FSM_STATS_TTL_MS;
+	if (s->summary->reports_version == 0 || !fsm_stats_get(s->view->reports, key, out, s->view->reports_ms)) {
+		out->count = 0;
+		return;
+	}
+	const int64_t expiry_ms = s->view->reports_ms - out->age_ms + FSM_STATS_TTL_MS;
 	if (expiry_ms < s->summary->valid_until_ms)
 		s->summary->valid_until_ms = expiry_ms;
-	*out = stat->value;
-	return true;
 }
 
 static void count_load(struct summarizer *s, uint32_t p, struct tally *const *holders, size_t n)
 {
-	double value = 0;
-	const bool known = read_load(s, p, &value);
+	struct fsm_stats stats;
+	read_report(s, p, &stats);
+	const struct fsm_stat *load = fsm_stats_find(&stats, s->query->metric);
+	const struct fsm_stat *size = fsm_stats_find(&stats, STR_LIT("bytes"));
+	const double value = load ? load->mean : 0, bytes = size ? size->value : 0;
+	const bool known = load != NULL;
 	s->summary->reported += known;
 	s->summary->reported_sum += value;
+	s->summary->sized += size != NULL;
+	s->summary->sized_sum += bytes;
 	for (size_t i = 0; i < n; i++) {
 		struct survey_holding *h = &holders[i]->held;
 		h->load += value;
+		h->bytes += bytes;
 		h->unreported += !known;
 		if (known && value < h->lightest)
 			h->lightest = value;

@@ -18,8 +18,8 @@ struct topic_summary {
 	uint64_t topic_key, reports_version;
 	int64_t valid_until_ms; /* when the first of its reports expires */
 	int64_t moved_at;
-	double reported_sum;
-	uint32_t partitions, reported, holding_count, finding_count;
+	double reported_sum, sized_sum;
+	uint32_t partitions, reported, sized, holding_count, finding_count;
 	bool uses_weights; /* A member has enough of its replicas for it to be skewed. */
 	bool is_seen;      /* scratch of the cache */
 	const struct survey_finding *findings;

@@ -48,11 +48,14 @@ static void add_totals(struct survey_cache *c, const struct topic_summary *sum)
 	c->totals.partitions += sum->partitions;
 	c->totals.reported += sum->reported;
 	c->totals.reported_sum += sum->reported_sum;
+	c->totals.sized += sum->sized;
+	c->totals.sized_sum += sum->sized_sum;
 	if (sum->moved_at > c->totals.moved_at)
 		c->totals.moved_at = sum->moved_at;
 	for (const struct survey_holding *h = sum->holdings; h < sum->holdings + sum->holding_count; h++) {
 		struct survey_holding *total = &c->totals.members[h->member];
 		total->load += h->load;
+		total->bytes += h->bytes;
 		total->lightest = h->lightest < total->lightest ? h->lightest : total->lightest;
 		total->unreported += h->unreported;
 		total->replicas += h->replicas;
@@ -70,9 +73,12 @@ static void subtract_totals(struct survey_cache *c, const struct topic_summary *
 	c->totals.partitions -= sum->partitions;
 	c->totals.reported -= sum->reported;
 	c->totals.reported_sum -= sum->reported_sum;
+	c->totals.sized -= sum->sized;
+	c->totals.sized_sum -= sum->sized_sum;
 	for (const struct survey_holding *h = sum->holdings; h < sum->holdings + sum->holding_count; h++) {
 		struct survey_holding *total = &c->totals.members[h->member];
 		total->load -= h->load;
+		total->bytes -= h->bytes;
 		total->unreported -= h->unreported;
 		total->replicas -= h->replicas;
 		if (!(h->load <= CANCELLATION * total->load))

@@ -20,6 +20,7 @@ enum survey_kind { SURVEY_CROWDED, SURVEY_MISPLACED, SURVEY_LACKING, SURVEY_DISP
 /* What one member holds, of one topic or of all. */
 struct survey_holding {
 	double load, lightest; /* the sum and the minimum over its reported partitions */
+	double bytes;          /* the sum of their reported sizes, whatever the metric */
 	uint32_t unreported, replicas;
 	uint32_t open_sites; /* bit N-1: some replica could move to site N without reducing site diversity */
 	uint32_t member;
@@ -56,8 +57,8 @@ struct survey_sample {
 struct survey_result {
 	struct survey_holding *members; /* in the order of the query */
 	struct survey_sample found[SURVEY_KINDS];
-	uint64_t partitions, partitions_read, reported;
-	double reported_sum;
+	uint64_t partitions, partitions_read, reported, sized;
+	double reported_sum, sized_sum; /* of the metric, and of the sizes */
 	int64_t moved_at;
 };
 

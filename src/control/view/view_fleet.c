@@ -9,19 +9,50 @@
 #include "fsm/changes/changes.h"
 #include "fsm/members/drains.h"
 #include "fsm/partitions/assignments.h"
+#include "fsm/reports/load.h"
 #include "model/protocol.h"
 
 #define LIGHTEST_MAX 128
 #define SEEK_SLICES 8 /* With fewer, a walk over all rows of a member is faster than a seek for each topic. */
 #define ROW_FIELDS 16 /* includes space for the fields that a policy adds */
 
-static LUA_JUMPS void set_stat(lua_State *L, const struct cluster_view *v, struct str id, const char *name)
+static LUA_JUMPS void set_number(lua_State *L, const char *name, double value)
 {
-	double value;
-	if (!view_member_stat(v, id, str_of(name), &value))
-		return;
 	lua_pushnumber(L, value);
 	lua_setfield(L, -2, name);
+}
+
+static LUA_JUMPS void set_stat(lua_State *L, struct fsm_stats *stats, const char *name)
+{
+	const struct fsm_stat *s = fsm_stats_find(stats, str_of(name));
+	if (s)
+		set_number(L, name, s->value);
+}
+
+static LUA_JUMPS void set_report(lua_State *L, const struct cluster_view *v, const struct fsm_member *m)
+{
+	struct fsm_stats stats;
+	if (fsm_stats_get(v->reports, fsm_member_key(FSM_REPORT_MEMBER_STATS, m->id), &stats, v->reports_ms)) {
+		set_stat(L, &stats, "bytes");
+		set_stat(L, &stats, "capacity");
+	} else if (m->features & BROKER_LOAD) {
+		lua_set_bool(L, "unreported", true);
+	}
+}
+
+static LUA_JUMPS void set_ledger(lua_State *L, const struct cluster_view *v, struct str id)
+{
+	const struct fsm_disk disk = fsm_load_disk(v->reports, id, (int64_t)v->now_s);
+	if (disk.capacity + disk.arrived + disk.freeing <= 0)
+		return;
+	lua_createtable(L, 0, 6);
+	set_number(L, "bytes", disk.bytes);
+	set_number(L, "capacity", disk.capacity);
+	set_number(L, "arrived", disk.arrived);
+	set_number(L, "doubtful", disk.doubtful);
+	set_number(L, "freeing", disk.freeing);
+	set_number(L, "grown", disk.grown);
+	lua_setfield(L, -2, "ledger");
 }
 
 /* Members of one rack usually have the same tags, so each distinct text is parsed once. */
@@ -64,6 +95,7 @@ static LUA_JUMPS void set_status(lua_State *L, const struct cluster_view *v, con
 		lua_set_bool(L, "relieves_drains", true);
 	if (m->features & BROKER_LOAD)
 		lua_set_bool(L, "reports_load", true);
+	set_ledger(L, v, m->id);
 	if (silent_s >= 0) {
 		lua_pushnumber(L, silent_s);
 	} else {
@@ -96,8 +128,7 @@ static LUA_JUMPS int view_fleet(lua_State *L)
 		set_tags(L, tags, "tags", m->tags);
 		if (!str_is(m->labels, "{}"))
 			set_tags(L, tags, "labels", m->labels);
-		set_stat(L, v, m->id, "bytes");
-		set_stat(L, v, m->id, "capacity");
+		set_report(L, v, m);
 		if (with_status)
 			set_status(L, v, m);
 		lua_rawseti(L, -2, (lua_Integer)i + 1);

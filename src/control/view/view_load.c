@@ -12,8 +12,33 @@ static bool get_stat(const struct cluster_view *v, struct fsm_report_key key, st
 		return false;
 	const struct fsm_stat *s = fsm_stats_find(&stats, name);
 	if (s)
-		*out = s->value;
+		*out = s->mean;
 	return s != NULL;
+}
+
+static LUA_JUMPS void push_numbers(lua_State *L, const struct cluster_view *v, const struct fsm_stats *stats,
+                                   bool smoothed)
+{
+	view_charge(v, L, stats->count);
+	lua_createtable(L, 0, (int)stats->count + 1);
+	for (const struct fsm_stat *s = stats->items; s < stats->items + stats->count; s++) {
+		const double value = smoothed ? s->mean : s->value;
+		lua_pushlstring(L, s->name, s->name_len);
+		if (fsm_stat_is_integer(value))
+			lua_pushinteger(L, (lua_Integer)value);
+		else
+			lua_pushnumber(L, value);
+		lua_rawset(L, -3);
+	}
+}
+
+static bool is_smoothed(const struct fsm_stats *stats)
+{
+	for (const struct fsm_stat *s = stats->items; s < stats->items + stats->count; s++) {
+		if (s->mean < s->value || s->mean > s->value)
+			return true;
+	}
+	return false;
 }
 
 static LUA_JUMPS void set_stats(lua_State *L, const struct cluster_view *v, struct fsm_report_key key)
@@ -21,26 +46,16 @@ static LUA_JUMPS void set_stats(lua_State *L, const struct cluster_view *v, stru
 	struct fsm_stats stats;
 	if (!fsm_stats_get(v->reports, key, &stats, v->reports_ms))
 		return;
-	view_charge(v, L, stats.count);
-	lua_createtable(L, 0, (int)stats.count + 1);
-	for (const struct fsm_stat *s = stats.items; s < stats.items + stats.count; s++) {
-		lua_pushlstring(L, s->name, s->name_len);
-		if (fsm_stat_is_integer(s))
-			lua_pushinteger(L, (lua_Integer)s->value);
-		else
-			lua_pushnumber(L, s->value);
-		lua_rawset(L, -3);
-	}
+	push_numbers(L, v, &stats, false);
 	lua_set_integer(L, "age_s", stats.age_ms / 1000);
 	lua_setfield(L, -2, "stats");
+	if (is_smoothed(&stats)) {
+		push_numbers(L, v, &stats, true);
+		lua_setfield(L, -2, "smoothed");
+	}
 }
 
 /* ---- members ---- */
-
-bool view_member_stat(const struct cluster_view *v, struct str id, struct str name, double *out)
-{
-	return get_stat(v, fsm_member_key(FSM_REPORT_MEMBER_STATS, id), name, out);
-}
 
 static int get_member_history(const struct cluster_view *v, struct str id, struct fsm_history *out)
 {

@@ -6,8 +6,7 @@
 #include "fsm/history.h"
 #include "fsm/reports/reports.h"
 
-/* False: the number was not reported, or the report has expired. */
-bool view_member_stat(const struct cluster_view *v, struct str id, struct str name, double *out);
+/* Gets the smoothed value. False: the number was not reported, or the report has expired. */
 bool view_partition_stat(const struct cluster_view *v, uint64_t topic_key, uint32_t p, struct str name, double *out);
 
 /* The value of FSM_REPORT_MEMBER_HISTORY. */

@@ -89,7 +89,9 @@ static LUA_JUMPS void push_sample(lua_State *L, const struct survey_query *q, co
 static LUA_JUMPS void push_holding(lua_State *L, const struct survey_query *q, const struct survey_holding *m,
                                    double mean)
 {
-	lua_createtable(L, 0, 3);
+	lua_createtable(L, 0, 4);
+	lua_pushnumber(L, m->bytes);
+	lua_setfield(L, -2, "bytes");
 	lua_pushnumber(L, m->load + mean * m->unreported);
 	lua_setfield(L, -2, "load");
 	lua_pushnumber(L, m->unreported > 0 && mean < m->lightest ? mean : m->lightest);
@@ -128,6 +130,8 @@ int view_survey(lua_State *L)
 	lua_newtable(L);
 	lua_pushnumber(L, mean);
 	lua_setfield(L, -2, "mean");
+	lua_pushnumber(L, r.sized ? r.sized_sum / (double)r.sized : 0);
+	lua_setfield(L, -2, "mean_bytes");
 	lua_set_integer(L, "moved_at", r.moved_at);
 	for (size_t kind = 0; kind < SURVEY_KINDS; kind++) {
 		push_sample(L, &q, &r.found[kind]);

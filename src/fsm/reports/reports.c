@@ -88,16 +88,21 @@ static void note_change(struct fsm_reports *r, struct fsm_report_key key)
 	atomic_store_explicit(&r->had_load, true, memory_order_relaxed);
 }
 
-static void insert(struct fsm_reports *r, struct fsm_report_key key, const void *value, size_t len, int64_t at_ms)
+static struct report *insert(struct fsm_reports *r, struct fsm_report_key key, const void *value, size_t len,
+                             int64_t at_ms)
 {
 	struct report *e = mem_alloc(sizeof(*e) + len);
 	*e = (struct report){ .key = key, .at_ms = at_ms, .len = len };
-	memcpy(e->value, value, len);
+	if (value)
+		memcpy(e->value, value, len);
+	else
+		memset(e->value, 0, len);
 	*find(r, key) = e;
 	note_change(r, key);
 	r->bytes += sizeof(*e) + len;
 	if (++r->count > r->bucket_count)
 		resize(r, 2 * r->bucket_count);
+	return e;
 }
 
 static void erase(struct fsm_reports *r, struct report **link)
@@ -113,7 +118,7 @@ static void erase(struct fsm_reports *r, struct report **link)
 static bool is_expired(const struct report *e, int64_t now_ms)
 {
 	const bool is_stats = e->key.kind == FSM_REPORT_MEMBER_STATS || e->key.kind == FSM_REPORT_PARTITION_STATS;
-	return now_ms - e->at_ms > (is_stats ? FSM_STATS_TTL_MS : OTHER_TTL_MS);
+	return e->key.kind != FSM_REPORT_DISK && now_ms - e->at_ms > (is_stats ? FSM_STATS_TTL_MS : OTHER_TTL_MS);
 }
 
 static void sweep_bucket(struct fsm_reports *r, int64_t now_ms)
@@ -184,6 +189,15 @@ bool fsm_reports_put(struct fsm_reports *r, struct fsm_report_key key, const voi
 		atomic_fetch_add_explicit(&r->first_count, 1, memory_order_relaxed);
 	pthread_mutex_unlock(&r->lock);
 	return fits;
+}
+
+void fsm_reports_update(struct fsm_reports *r, struct fsm_report_key key, size_t len, fsm_report_update_fn *fn,
+                        const void *arg)
+{
+	pthread_mutex_lock(&r->lock);
+	struct report *e = *find(r, key);
+	fn((e ? e : insert(r, key, NULL, len, 0))->value, arg);
+	pthread_mutex_unlock(&r->lock);
 }
 
 int64_t fsm_reports_get(struct fsm_reports *r, struct fsm_report_key key, void *out, int64_t now_ms)

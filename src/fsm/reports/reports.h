@@ -9,12 +9,13 @@
 #include "codec/json.h"
 #include "fsm/topics/topics.h"
 
-#define FSM_REPORTS_BYTES (128u << 20) /* a server's limit */
+#define FSM_REPORTS_BYTES (144u << 20) /* a server's limit */
 
 enum fsm_report_kind {
 	FSM_REPORT_MEMBER_STATS,
 	FSM_REPORT_PARTITION_STATS,
 	FSM_REPORT_MOVE,
+	FSM_REPORT_DISK,        /* a member's ledger; see load.h. It does not expire. */
 	FSM_REPORT_STALL,       /* one for the cluster: the last follower that was seen holding up writes */
 	FSM_REPORT_MOVE_WATCH,  /* struct fsm_move_watch */
 	FSM_REPORT_MOVE_TARGET, /* when the moves to a member last made progress */
@@ -46,6 +47,10 @@ void fsm_reports_free(struct fsm_reports *r);
 /* Replace a value; `len` 0 deletes it. Times are monotonic. False: the table is full. Member statistics are always
  * stored, so that a full table cannot hide a full disk. */
 bool fsm_reports_put(struct fsm_reports *r, struct fsm_report_key key, const void *value, size_t len, int64_t at_ms);
+typedef void fsm_report_update_fn(void *value, const void *arg);
+/* Change a value in place, under the table's lock. A missing one starts as `len` zero bytes. */
+void fsm_reports_update(struct fsm_reports *r, struct fsm_report_key key, size_t len, fsm_report_update_fn *fn,
+                        const void *arg);
 /* Copy a value to `out`, which must be large enough for its kind. Returns its age in milliseconds, or -1 if it is
  * missing or expired. `r` may be NULL. */
 int64_t fsm_reports_get(struct fsm_reports *r, struct fsm_report_key key, void *out, int64_t now_ms);
@@ -77,7 +82,11 @@ struct fsm_stats {
 	int64_t age_ms;
 	size_t count;
 	struct fsm_stat {
-		double value;
+		double value;    /* as last reported */
+		double mean;     /* smoothed; see load.h */
+		float noise;     /* the usual difference between two reports */
+		uint8_t samples; /* earlier reports in the mean */
+		int8_t jumps;    /* reports in a row that were far above the mean; negative: far below */
 		uint8_t name_len;
 		char name[FSM_STAT_NAME_MAX];
 	} items[FSM_STATS_MAX];
@@ -90,7 +99,7 @@ bool fsm_stats_put(struct fsm_reports *r, struct fsm_report_key key, const struc
 bool fsm_stats_get(struct fsm_reports *r, struct fsm_report_key key, struct fsm_stats *out, int64_t now_ms);
 /* The current report's number `bytes`. False, leaving `out` alone, if there is none. */
 bool fsm_stats_get_bytes(struct fsm_reports *r, struct fsm_report_key key, uint64_t *out);
-bool fsm_stat_is_integer(const struct fsm_stat *s);
+bool fsm_stat_is_integer(double value);
 /* Write the field "stats", if there is a report. */
 void fsm_write_stats(struct json_writer *w, struct fsm_reports *r, struct fsm_report_key key, int64_t now_ms);
 

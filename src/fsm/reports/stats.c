@@ -50,6 +50,7 @@ const char *fsm_stats_parse(struct str json, struct fsm_stats *out)
 		memcpy(s->name, r.token.p, r.token.len);
 		if (!read_value(&r, &s->value))
 			return "must have numbers from 0 to 1e19";
+		s->mean = s->value;
 	}
 	return json_next(&r) == JSON_END ? NULL : not_object;
 }
@@ -75,9 +76,9 @@ bool fsm_stats_get(struct fsm_reports *r, struct fsm_report_key key, struct fsm_
 	return out->age_ms >= 0;
 }
 
-bool fsm_stat_is_integer(const struct fsm_stat *s)
+bool fsm_stat_is_integer(double value)
 {
-	return s->value <= EXACT_MAX && (double)(int64_t)s->value >= s->value;
+	return value <= EXACT_MAX && (double)(int64_t)value >= value;
 }
 
 void fsm_write_stats(struct json_writer *w, struct fsm_reports *r, struct fsm_report_key key, int64_t now_ms)
@@ -89,7 +90,7 @@ void fsm_write_stats(struct json_writer *w, struct fsm_reports *r, struct fsm_re
 	json_begin_object(w);
 	for (const struct fsm_stat *s = stats.items; s < stats.items + stats.count; s++) {
 		json_key_plain(w, (struct str){ s->name, s->name_len });
-		if (fsm_stat_is_integer(s))
+		if (fsm_stat_is_integer(s->value))
 			json_put_i64(w, (int64_t)s->value);
 		else
 			json_put_double(w, s->value);

@@ -3,7 +3,7 @@
 
 #include "base/clock.h"
 #include "fsm/history.h"
-#include "fsm/reports/reports.h"
+#include "fsm/reports/load.h"
 #include "service/members/members.h"
 #include "service/topics/topics.h"
 
@@ -66,7 +66,8 @@ static bool store_stats(struct svc_task *t, struct fsm_report_key key, struct st
 	struct fsm_stats stats;
 
 	return !fsm_stats_parse(json, &stats) &&
-	       fsm_stats_put(t->svc->shared->reports, key, &stats, (int64_t)clock_mono_ms());
+	       fsm_load_report(t->svc->shared->reports, key, &stats, (int64_t)clock_mono_ms(),
+	                       (int64_t)(clock_wall_ms() / 1000));
 }
 
 /* Only the owner's numbers count, since a follower or a move target may have only a part of the data. */

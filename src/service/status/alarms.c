@@ -36,6 +36,8 @@ const char *const svc_alarm_names[SVC_ALARM_COUNT] = {
 	[SVC_ALARM_BROKER_FAULT] = "broker_fault",
 	[SVC_ALARM_LEADER_UNREACHABLE] = "leader_unreachable",
 	[SVC_ALARM_REPLICA_STALLED] = "replica_stalled",
+	[SVC_ALARM_LOAD_REPORT_MISSING] = "load_report_missing",
+	[SVC_ALARM_BROKER_DISK_FULL] = "broker_disk_full",
 	[SVC_ALARM_FLAPPING] = "flapping",
 	[SVC_ALARM_LEADERS_ACCUSED] = "leaders_accused",
 	[SVC_ALARM_MOVE_STALLED] = "move_stalled",
@@ -409,6 +411,7 @@ int svc_each_alarm(struct svc *s, struct store_txn *txn, const struct fsm_member
 	svc_fault_alarms(s, txn, members, fn, arg);
 	svc_move_alarms(s, txn, fn, arg);
 	report_node(&to, st);
+	svc_load_alarms(s, txn, members, fn, arg);
 	svc_certificate_alarms(s, fn, arg);
 	tell_holders(&to, st);
 	tell_snapshot_fault(&to, st);

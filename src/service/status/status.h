@@ -34,6 +34,8 @@ enum svc_alarm {
 	SVC_ALARM_BROKER_FAULT,
 	SVC_ALARM_LEADER_UNREACHABLE,
 	SVC_ALARM_REPLICA_STALLED,
+	SVC_ALARM_LOAD_REPORT_MISSING,
+	SVC_ALARM_BROKER_DISK_FULL,
 	SVC_ALARM_FLAPPING,
 	SVC_ALARM_LEADERS_ACCUSED,
 	SVC_ALARM_MOVE_STALLED,
@@ -55,6 +57,9 @@ void svc_fault_metrics(const struct fsm_members *members, struct buf *out);
 void svc_move_alarms(struct svc *s, struct store_txn *txn, svc_alarm_fn *fn, void *arg);
 MUST_CHECK int svc_move_metrics(struct svc *s, struct store_txn *txn, const struct fsm_members *members,
                                 struct buf *out);
+
+void svc_load_alarms(struct svc *s, struct store_txn *txn, const struct fsm_members *members, svc_alarm_fn *fn,
+                     void *arg);
 
 void svc_certificate_alarms(struct svc *s, svc_alarm_fn *fn, void *arg);
 void svc_certificate_metrics(const struct svc *s, struct buf *out);

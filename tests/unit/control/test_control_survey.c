@@ -51,7 +51,8 @@ static int change_topic(struct str name)
 	const struct str on[] = { members[rand_below(&dice, 3)].id, members[3 + rand_below(&dice, 3)].id };
 	const struct str_pair label = { S("pool"), p % 2 ? S("x") : S("y") };
 	const struct cmd_topic_replicas wanted = { name, S(ID1), .replicas = { .value = 2 + p % 2, .set = true } };
-	const struct fsm_stats stats = { .count = p > 0, .items = { { (double)rand_below(&dice, 100), 5, "bytes" } } };
+	const double size = (double)rand_below(&dice, 100);
+	const struct fsm_stats stats = { .count = p > 0, .items = { { size, size, .name_len = 5, .name = "bytes" } } };
 	const struct fsm_report_key key = { FSM_REPORT_PARTITION_STATS, p / 2, fsm_topic_key_of(name, S(ID1)) };
 	switch (rand_below(&dice, 8)) {
 	case 0:
@@ -109,7 +110,7 @@ static struct str many_name(char *buffer, size_t size, unsigned i)
 
 static void report_all(double bytes)
 {
-	const struct fsm_stats stats = { .count = 1, .items = { { bytes, 5, "bytes" } } };
+	const struct fsm_stats stats = { .count = 1, .items = { { bytes, bytes, .name_len = 5, .name = "bytes" } } };
 	char name[16];
 	for (unsigned i = 0; i < MANY; i++) {
 		const uint64_t topic = fsm_topic_key_of(many_name(name, sizeof(name), i), S(ID1));

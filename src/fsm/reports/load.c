@@ -1,0 +1,165 @@
+/* Smooth reported rates, and keep the ledger of each member's disk. */
+#include "fsm/reports/load.h"
+
+#include <math.h>
+
+#define WINDOW 40       /* reports that the mean covers */
+#define NOISE_WINDOW 8  /* the same for the noise */
+#define JUMP_NOISE 4    /* A jump differs from the mean by this many times the noise, */
+#define JUMP_MEAN 0.25  /* and by this fraction of the mean. */
+#define STEP_JUMPS 3    /* jumps in a row and in one direction that restart the mean */
+#define LATE_S 120      /* A report may have been measured this long before it arrives. */
+#define KEEP_MINUTES 15 /* Brokers keep departed data for 10 minutes, and then need a confirmation and a report. */
+
+static double positive(double x)
+{
+	return x > 0 ? x : 0;
+}
+
+/* ---- smoothing ---- */
+
+/* Sizes are measured, not sampled, and disk limits need their current value. */
+static bool is_size(const struct fsm_stat *s)
+{
+	const struct str name = { s->name, s->name_len };
+	return str_is(name, "bytes") || str_is(name, "capacity");
+}
+
+/* A long mean removes noise but follows a real change slowly, so a lasting step restarts it. A step does not count as
+ * noise; a spike does, when it ends. */
+static void smooth(struct fsm_stat *s, const struct fsm_stat *last)
+{
+	const double error = s->value - last->mean;
+	const bool is_jump = fabs(error) > JUMP_NOISE * last->noise && fabs(error) > JUMP_MEAN * last->mean;
+	const int direction = !is_jump ? 0 : error > 0 ? 1 : -1;
+	s->noise = last->noise;
+	if (!is_jump || direction * last->jumps < 0)
+		s->noise += (float)((fabs(s->value - last->value) - last->noise) / NOISE_WINDOW);
+	s->jumps = (int8_t)(direction * last->jumps > 0 ? last->jumps + direction : direction);
+	s->samples = (uint8_t)(last->samples + (last->samples < WINDOW - 1));
+	s->mean = last->mean + error / (s->samples + 1);
+	if (s->jumps * direction == STEP_JUMPS) {
+		s->mean = (s->value + last->value) / 2;
+		s->samples = 1;
+		s->jumps = 0;
+	}
+}
+
+/* ---- the ledger ---- */
+
+struct ledger {
+	struct fsm_disk disk;          /* without `freeing` */
+	double departed[KEEP_MINUTES]; /* by Unix minute, as a ring */
+	double freed;                  /* how much of that the reports have shrunk by */
+	int64_t minute, arrived_s;     /* of the newest entry of the ring, and of the last arrival */
+};
+
+static double sum_departed(const struct ledger *l)
+{
+	double sum = 0;
+	for (size_t i = 0; i < KEEP_MINUTES; i++)
+		sum += l->departed[i];
+	return sum;
+}
+
+/* Data that stays longer than expected is no longer about to be freed. */
+static void expire(struct ledger *l, int64_t now_s)
+{
+	const int64_t minute = now_s / 60;
+	for (int i = 0; l->minute < minute; i++) {
+		l->minute = i < KEEP_MINUTES ? l->minute + 1 : minute;
+		double *oldest = &l->departed[l->minute % KEEP_MINUTES];
+		l->freed = positive(l->freed - *oldest);
+		*oldest = 0;
+	}
+}
+
+struct event {
+	int64_t at_s;
+	double bytes, capacity;
+};
+
+static void note_report(void *value, const void *arg)
+{
+	struct ledger *l = value;
+	const struct event *e = arg;
+	const double growth = l->disk.capacity > 0 ? e->bytes - l->disk.bytes : 0;
+	expire(l, e->at_s);
+	const double freed = positive(l->freed - growth), departed = sum_departed(l);
+	l->freed = freed < departed ? freed : departed;
+	l->disk.grown += positive(growth);
+	l->disk.bytes = e->bytes;
+	l->disk.capacity = e->capacity;
+	const double expected = l->disk.arrived + l->disk.doubtful;
+	l->disk.doubtful = e->at_s - l->arrived_s < LATE_S ? positive(expected - l->disk.grown) : 0;
+	l->disk.grown = positive(l->disk.grown - expected);
+	l->disk.arrived = 0;
+}
+
+static void note_arrival(void *value, const void *arg)
+{
+	struct ledger *l = value;
+	const struct event *e = arg;
+	l->disk.arrived += e->bytes;
+	l->arrived_s = e->at_s;
+}
+
+static void note_departure(void *value, const void *arg)
+{
+	struct ledger *l = value;
+	const struct event *e = arg;
+	expire(l, e->at_s);
+	l->departed[l->minute % KEEP_MINUTES] += e->bytes;
+}
+
+static void update_ledger(struct fsm_reports *r, uint64_t member, fsm_report_update_fn *fn, const struct event *e)
+{
+	fsm_reports_update(r, (struct fsm_report_key){ FSM_REPORT_DISK, 0, member }, sizeof(struct ledger), fn, e);
+}
+
+bool fsm_load_report(struct fsm_reports *r, struct fsm_report_key key, struct fsm_stats *s, int64_t now_ms,
+                     int64_t now_s)
+{
+	struct fsm_stats last;
+	if (!fsm_stats_get(r, key, &last, now_ms))
+		last.count = 0;
+	for (struct fsm_stat *stat = s->items; stat < s->items + s->count; stat++) {
+		const struct fsm_stat *before = fsm_stats_find(&last, (struct str){ stat->name, stat->name_len });
+		if (before && !is_size(stat))
+			smooth(stat, before);
+	}
+	const struct fsm_stat *bytes = fsm_stats_find(s, STR_LIT("bytes"));
+	const struct fsm_stat *capacity = fsm_stats_find(s, STR_LIT("capacity"));
+	if (key.kind == FSM_REPORT_MEMBER_STATS)
+		update_ledger(
+		    r, key.subject, note_report,
+		    &(struct event){ now_s, bytes ? bytes->value : 0, bytes && capacity ? capacity->value : 0 });
+	return fsm_stats_put(r, key, s, now_ms);
+}
+
+void fsm_load_note_holders(struct fsm_reports *r, struct fsm_report_key partition, struct fsm_holders before,
+                           struct fsm_holders now, int64_t now_s)
+{
+	struct str ids[FSM_REPLICAS_MAX];
+	struct fsm_stats stats;
+	/* At time 0 nothing has expired: an old size is better than none. */
+	const struct fsm_stat *bytes =
+	    fsm_stats_get(r, partition, &stats, 0) ? fsm_stats_find(&stats, STR_LIT("bytes")) : NULL;
+	if (!bytes)
+		return;
+	const struct event e = { .at_s = now_s, .bytes = bytes->value };
+	for (size_t i = fsm_holders_subtract(now, before, ids); i > 0; i--)
+		update_ledger(r, fsm_member_key(FSM_REPORT_DISK, ids[i - 1]).subject, note_arrival, &e);
+	for (size_t i = fsm_holders_subtract(before, now, ids); i > 0; i--)
+		update_ledger(r, fsm_member_key(FSM_REPORT_DISK, ids[i - 1]).subject, note_departure, &e);
+}
+
+struct fsm_disk fsm_load_disk(struct fsm_reports *r, struct str member, int64_t now_s)
+{
+	struct ledger l;
+	if (fsm_reports_get(r, fsm_member_key(FSM_REPORT_DISK, member), &l, 0) < 0)
+		return (struct fsm_disk){ 0 };
+	expire(&l, now_s);
+	l.disk.freeing = positive(sum_departed(&l) - l.freed);
+	return l.disk;
+}

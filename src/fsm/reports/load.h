@@ -1,0 +1,33 @@
+/* What the leader derives from a series of load reports: smoothed rates, and a ledger of each member's disk.
+ *
+ * A report shows a disk as it was. It lacks the replicas that have arrived since, and it includes those that have left,
+ * because a broker keeps their data for 10 minutes. The ledger accounts for both. Like the reports, it is not
+ * replicated. `now_ms` is monotonic, and `now_s` is Unix time.
+ * Thread: any.
+ */
+#ifndef FSM_REPORTS_LOAD_H
+#define FSM_REPORTS_LOAD_H
+
+#include "fsm/history.h"
+#include "fsm/reports/reports.h"
+
+#define FSM_REPORT_DUE_S 75 /* Brokers report at least every 60 s. */
+
+struct fsm_disk {
+	double bytes, capacity; /* of the last report, even if it has expired; 0 if unknown */
+	double arrived;         /* size of the replicas that were completed after that report */
+	double
+	    doubtful;   /* the same for slightly earlier ones, as far as the reports have not grown; they may be late */
+	double freeing; /* size of the replicas that have left, as far as no report has shown their deletion */
+	double grown;   /* growth that no completed replica explains; unfinished copies are at most this large */
+};
+
+/* Store a broker's report about itself or a partition, and set each `mean` in it. False: the table is full. */
+bool fsm_load_report(struct fsm_reports *r, struct fsm_report_key key, struct fsm_stats *s, int64_t now_ms,
+                     int64_t now_s);
+/* Record that the holders of a partition have changed. One without a reported size changes nothing. */
+void fsm_load_note_holders(struct fsm_reports *r, struct fsm_report_key partition, struct fsm_holders before,
+                           struct fsm_holders now, int64_t now_s);
+struct fsm_disk fsm_load_disk(struct fsm_reports *r, struct str member, int64_t now_s); /* `r` may be NULL */
+
+#endif /* FSM_REPORTS_LOAD_H */

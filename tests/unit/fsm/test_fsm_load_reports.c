@@ -1,0 +1,140 @@
+/* Smoothing removes noise but follows a real change, and the ledger knows what a report cannot show. */
+#include <math.h>
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+#include <stdio.h>
+
+#include <cmocka.h>
+
+#include "base/rand.h"
+#include "fsm/reports/load.h"
+
+static const struct fsm_report_key partition = { FSM_REPORT_PARTITION_STATS, 0, 1 };
+static struct fsm_reports *reports;
+static int64_t now_s;
+
+static int setup(void **state)
+{
+	(void)state;
+	reports = fsm_reports_new(FSM_REPORTS_BYTES);
+	now_s = 1700000000;
+	return 0;
+}
+
+static int teardown(void **state)
+{
+	(void)state;
+	fsm_reports_free(reports);
+	return 0;
+}
+
+/* Reports a number 30 seconds after the last report, and returns its mean. */
+static double report(struct fsm_report_key key, const char *name, double value)
+{
+	struct fsm_stats stats;
+	char json[100];
+	snprintf(json, sizeof(json), "{\"%s\":%f,\"capacity\":1000}", name, value);
+	assert_null(fsm_stats_parse(str_of(json), &stats));
+	now_s += 30;
+	assert_true(fsm_load_report(reports, key, &stats, now_s * 1000, now_s));
+	assert_true(fsm_stats_get(reports, key, &stats, now_s * 1000));
+	assert_true(fabs(stats.items[0].value - value) < 0.001);
+	return stats.items[0].mean;
+}
+
+static void noise_is_smoothed_and_a_step_is_followed(void **state)
+{
+	(void)state;
+	struct rand dice;
+	rand_seed(&dice, 1);
+	for (int i = 0; i < 2000; i++) {
+		const double rate = i < 1000 ? 1000 : 2000;
+		const double mean = report(partition, "rate", rate * (0.83 + (double)rand_below(&dice, 341) / 1000));
+		const double allowed = i % 1000 >= 40 ? 0.05 : i % 1000 >= 2 ? 0.2 : 1;
+		assert_true(fabs(mean / rate - 1) < allowed);
+	}
+}
+
+static void bursts_are_averaged(void **state)
+{
+	(void)state;
+	for (int i = 0; i < 300; i++) {
+		const double mean = report(partition, "rate", i % 5 == 0 ? 5000 : 0);
+		if (i > 150)
+			assert_in_range(mean, 850, 1150);
+	}
+}
+
+static void sizes_are_not_smoothed_and_expired_rates_are_forgotten(void **state)
+{
+	(void)state;
+	report(partition, "bytes", 100);
+	assert_int_equal(report(partition, "bytes", 110), 110);
+	report(partition, "rate", 100);
+	assert_int_equal(report(partition, "rate", 110), 105);
+	now_s += FSM_STATS_TTL_MS / 1000;
+	assert_int_equal(report(partition, "rate", 120), 120);
+}
+
+static struct fsm_disk disk(const char *id)
+{
+	return fsm_load_disk(reports, str_of(id), now_s);
+}
+
+static struct fsm_disk report_disk(const char *id, double bytes)
+{
+	report(fsm_member_key(FSM_REPORT_MEMBER_STATS, str_of(id)), "bytes", bytes);
+	return disk(id);
+}
+
+static void move_100_bytes(void)
+{
+	const struct fsm_replicas none = { 0 };
+	report(partition, "bytes", 100);
+	fsm_load_note_holders(reports, partition, (struct fsm_holders){ STR_LIT("a"), &none },
+	                      (struct fsm_holders){ STR_LIT("b"), &none }, now_s);
+}
+
+static void departed_data_counts_until_it_is_deleted_or_overdue(void **state)
+{
+	(void)state;
+	report_disk("a", 900);
+	move_100_bytes();
+	move_100_bytes();
+	assert_int_equal(report_disk("a", 900).freeing, 200);
+	assert_int_equal(report_disk("a", 800).freeing, 100);
+	now_s += 600;
+	assert_int_equal(disk("a").freeing, 100);
+	now_s += 300;
+	assert_int_equal(disk("a").freeing, 0);
+	move_100_bytes();
+	assert_int_equal(disk("a").freeing, 100);
+	assert_int_equal(disk("a").bytes, 800); /* outlives the report */
+}
+
+static void an_arrival_counts_until_a_report_shows_it(void **state)
+{
+	(void)state;
+	assert_int_equal(report_disk("b", 500).grown, 0);
+	assert_int_equal(report_disk("b", 530).grown, 30);
+	move_100_bytes();
+	assert_int_equal(disk("b").arrived, 100);
+	assert_int_equal(report_disk("b", 560).doubtful, 40); /* measured before the copy ended */
+	const struct fsm_disk d = report_disk("b", 600);
+	assert_int_equal(d.arrived + d.doubtful + d.grown, 0);
+}
+
+int main(void)
+{
+	const struct CMUnitTest tests[] = {
+		cmocka_unit_test_setup_teardown(noise_is_smoothed_and_a_step_is_followed, setup, teardown),
+		cmocka_unit_test_setup_teardown(bursts_are_averaged, setup, teardown),
+		cmocka_unit_test_setup_teardown(sizes_are_not_smoothed_and_expired_rates_are_forgotten, setup,
+		                                teardown),
+		cmocka_unit_test_setup_teardown(departed_data_counts_until_it_is_deleted_or_overdue, setup, teardown),
+		cmocka_unit_test_setup_teardown(an_arrival_counts_until_a_report_shows_it, setup, teardown),
+	};
+	return cmocka_run_group_tests(tests, NULL, NULL);
+}

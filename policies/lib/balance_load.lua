@@ -154,6 +154,7 @@ end
 ---@param plan table
 function load.plan(plan)
   search.even_load(plan, load.strictness)
+  plan.is_resting = load.strictness(plan) == 1
   if plan.survey.mean == 0 or plan.moving > 0 then
     return -- exchanges copy more, so they wait until single moves have done what they can
   end

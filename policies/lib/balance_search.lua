@@ -119,9 +119,17 @@ local function is_barred(plan, measure, from, to)
   return from.barred[to.site] and plan.done.sites and (measure.replicated or measure.is_load and from.singles == 0)
 end
 
--- Would the load goal, if it came earlier, refuse to move this much?
+-- Returns the most load that a move for the counts may carry. Rates, and the sizes of a fleet at rest, keep a margin.
+-- Otherwise one more partition would fit each time that noise shifts the loads.
+local function spare_load(plan, from, to)
+  local is_wary = plan.options.metric ~= "bytes" or plan.is_resting and plan.moving == 0
+  local margin = is_wary and plan.pool_of[to.pool].mean * plan.options.tolerance / 4 or 0
+  return math.max(0, plan.load_limit(plan, from, to) - margin * math.min(from.size, to.size))
+end
+
+-- Is this too much, given that the load goal came earlier?
 local function is_too_heavy(plan, load, from, to)
-  return plan.load_limit and load > plan.load_limit(plan, from, to)
+  return plan.load_limit and load > spare_load(plan, from, to)
 end
 
 -- Where `load` fills disks by their size, counts differ on purpose. Evening them out would send every light partition
@@ -134,7 +142,7 @@ end
 -- Once the load is even, only light partitions can move, and a search by topic would read all the others first.
 -- Returns a partition, or nil and true if no partition beyond the list can move either.
 local function pick_light(plan, from, to, query, in_slice)
-  local limit = plan.load_limit(plan, from, to)
+  local limit = spare_load(plan, from, to)
   for _, at in ipairs(model.lightest(plan, from, in_slice)) do
     if at.load > limit then
       return query.fallback, true
@@ -188,8 +196,9 @@ local function try_pair(plan, measure, from, to, looks)
     reserve = not looks and model.WORK / 2 or 0 }
   if plan.load_limit and not measure.is_load then
     -- The light partitions that can still move are those of new and small topics, which must stay spread.
+    local limit = spare_load(plan, from, to)
     query.least_gap = not looks and 1 or nil
-    function query.fits(p) return search.topic_gap(plan, p.topic, from, to) >= 1 end
+    function query.fits(p) return p.load <= limit and search.topic_gap(plan, p.topic, from, to) >= 1 end
   end
   local p, is_final
   if plan.is_large and is_too_heavy(plan, plan.survey.mean, from, to) then

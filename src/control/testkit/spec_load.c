@@ -12,6 +12,7 @@
 #include "control/testkit/spec_internal.h"
 #include "control/view/view_faults.h"
 #include "control/view/view_replicas.h"
+#include "fsm/reports/load.h"
 
 static void put(struct spec_cluster *c, struct fsm_report_key key, const void *value, size_t len)
 {
@@ -158,7 +159,7 @@ static LUA_JUMPS void store_report(lua_State *L, struct spec_cluster *c, int rec
 {
 	struct fsm_stats stats;
 	if (parse_stats(L, c, record, &stats))
-		fsm_stats_put(c->view.reports, key, &stats, c->view.reports_ms);
+		fsm_load_report(c->view.reports, key, &stats, c->view.reports_ms, (int64_t)c->view.now_s);
 }
 
 void spec_read_report(lua_State *L, struct spec_cluster *c)
@@ -246,7 +247,10 @@ static LUA_JUMPS void update_partition(lua_State *L, struct spec_cluster *c, str
 	put(c, view_partition_key(FSM_REPORT_PARTITION_HISTORY, p), &t->history, sizeof(t->history));
 	if (owner.move_id != p->owner.move_id)
 		put(c, view_partition_key(FSM_REPORT_MOVE, p), NULL, 0);
-	if (!c->has_reporters && view_partition_stat(&c->view, p->topic_key, p->partition, STR_LIT("bytes"), &bytes)) {
+	if (c->has_reporters) {
+		fsm_load_note_holders(c->view.reports, view_partition_key(FSM_REPORT_PARTITION_STATS, p), before, now,
+		                      (int64_t)c->view.now_s);
+	} else if (view_partition_stat(&c->view, p->topic_key, p->partition, STR_LIT("bytes"), &bytes)) {
 		add_bytes(&c->view, now, before, bytes);
 		add_bytes(&c->view, before, now, -bytes);
 	}

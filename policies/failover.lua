@@ -5,6 +5,8 @@
 -- over. Ties go to the lower id. Members that are not placeable, such as cordoned or flapping ones, come later, then
 -- draining members, and those in maintenance last.
 --
+-- Among equally safe replicas, the goals' `leader_cost` comes before that count. No goal delays an election.
+--
 -- If no live replica is in sync, an eligible one takes over, and then a complete one that has a fault. Failing that,
 -- the partition waits until the core has compared the logs.
 --
@@ -30,11 +32,34 @@ local LAST_RESORT = {
 }
 
 -- One run elects many leaders on the same view, so the setting and each member are read once.
-local view, members, wait
+local view, members, wait, plan
 
 local function member(cluster, id)
   members[id] = members[id] or cluster:member(id)
   return members[id]
+end
+
+-- The goals are read only if there are any that concern leaders.
+local function read_goals(cluster, options)
+  local set = cluster.placement_overrides
+  if options or set.leader_site or set.leader_site_label or set.leader_metric then
+    local ok, rules = pcall(require, "lib.balance_rules") -- older commands run this text too
+    return ok and rules.new_plan(cluster,
+      require("lib.balance_fleet").options(cluster, "failover.elect", options, { goals = false, site = false }))
+  end
+end
+
+-- Returns nil without goals, or if a trial run names a topic that does not exist.
+local function read_partition(assignment)
+  local model = plan and require "lib.balance_model"
+  return model and model.topic(plan, assignment.topic or "")
+    and model.partition(plan, assignment.topic, assignment.partition, assignment)
+end
+
+-- Compares two members by the goals' `leader_cost`.
+local function compare(assignment, a, b)
+  local p = read_partition(assignment)
+  return p and require("lib.balance_successor").compare(plan, p, plan.by_id[a.id], plan.by_id[b.id]) or 0
 end
 
 -- Returns the best replica that `fits` accepts and whose member has a recent heartbeat, or nil. With `early`, the
@@ -47,8 +72,9 @@ local function best(cluster, assignment, fits, early)
       member(cluster, replica.id)
     if m and m.status == "alive" and m.silent_s < wait then
       local rank, leads = m.maintenance and 3 or m.draining and 2 or m.placeable and 0 or 1, cluster:counts(m.id).leads
-      if not chosen or rank < lowest or
-        (rank == lowest and (leads < fewest or (leads == fewest and m.id < chosen.id))) then
+      local order = not chosen and -1 or rank ~= lowest and rank - lowest or plan and compare(assignment, m, chosen)
+        or 0
+      if order < 0 or order == 0 and (leads < fewest or (leads == fewest and m.id < chosen.id)) then
         chosen, lowest, fewest = m, rank, leads
       end
     end
@@ -75,16 +101,17 @@ local function despite_heartbeats(cluster, assignment)
   return next_leader, next_leader and problem or "no working replica can take over yet, and " .. problem
 end
 
--- A healthy leader is replaced only if it is draining.
+-- A healthy leader is replaced only if it is draining, or in maintenance while goals have a say in its successor.
 local function while_it_serves(cluster, assignment, leader)
-  if not leader.draining then
+  if not (leader.draining or plan and leader.maintenance) then
     return nil, leader.id .. " is alive"
   end
   local next_leader = best(cluster, assignment, function(r)
     local m = member(cluster, r.id)
     return r.in_sync and not r.lagging and not r.fault and m and not m.draining and not m.maintenance
   end)
-  return next_leader, next_leader and leader.id .. " is draining" or "no in-sync replica is on a non-draining member"
+  return next_leader, next_leader and leader.id .. (leader.draining and " is draining" or " is in maintenance")
+    or "no in-sync replica is on a non-draining member"
 end
 
 -- A server that was removed from Raft will not return, so there is no point in waiting for it.
@@ -98,11 +125,7 @@ local function has_left(cluster, leader)
   return leader.kind == "server" and leader.status == "dead" and #servers > 0
 end
 
--- Returns the id of the next leader, or nil to wait; and the reason.
-function failover.elect(cluster, assignment)
-  if view ~= cluster then
-    view, members, wait = cluster, {}, cluster:setting("failover_after_s")
-  end
+local function choose(cluster, assignment)
   local leader = member(cluster, assignment.owner_id)
   if leader and leader.silent_s < wait and not has_left(cluster, leader) then
     if assignment.fault then
@@ -117,6 +140,21 @@ function failover.elect(cluster, assignment)
     next_leader, reason = best_of(cluster, assignment, LAST_RESORT)
   end
   return next_leader, reason or "no live replica is in sync"
+end
+
+-- Returns the id of the next leader, or nil to wait; and the reason. A wrapper may pass `{ goals = ... }`, as to
+-- lib.balance. The first call of a run reads them.
+function failover.elect(cluster, assignment, options)
+  if view ~= cluster then
+    view, members, wait, plan = cluster, {}, cluster:setting("failover_after_s"), read_goals(cluster, options)
+  end
+  local next_leader, reason = choose(cluster, assignment)
+  local p = plan and next_leader and read_partition(assignment)
+  if p then -- The next choices see this one.
+    require("lib.balance_model").emit(plan, p, { leader = next_leader })
+    plan.by_id[next_leader].leads = plan.by_id[next_leader].leads + 1
+  end
+  return next_leader, reason
 end
 
 return failover

@@ -9,6 +9,7 @@ local rebalance = {
   params = {
     goals = { "constraints", "capacity", "sites", "load", "replicas", "topics", "leaders" }, -- most important first
     metric = "bytes",         -- the reported number that the load goal evens out
+    extra_metrics = "",       -- further numbers to even out, separated by commas
     tolerance = 0.1,          -- balancing starts when two members differ by this fraction of the mean; it stops at half
     max_bytes = 0,            -- limit on the bytes of moves in flight; 0 for none
     cooldown_s = 0,           -- a partition that moved this recently is not moved for balance

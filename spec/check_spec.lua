@@ -79,6 +79,31 @@ describe("the checker", function()
     assert.equal("degraded", first_broken(veena.policy("spec/wrong/eager_transfers.lua"), "degraded"))
   end)
 
+  it("finds no fault of the shipped rebalance with realistic brokers", function()
+    local r = veena.check(veena.shipped("rebalance"), { properties = { "disks", "rest", "goals" },
+      clusters = FULL and 100 or 2 })
+    assert(r.ok, broken(r))
+  end)
+
+  for property, name in pairs{ goals = "undoing", rest = "nervous" } do
+    it("catches a rebalance that is " .. name, function()
+      assert.equal(property, first_broken(veena.policy("spec/wrong/" .. name .. ".lua"), property))
+    end)
+  end
+
+  it("only warns about a policy that ignores disks, unless it is strict", function()
+    local blind = veena.policy{ source = [[--!veena 2
+      return { plan = function(c)
+        return require("lib.balance").plan(c, { goals = { "constraints", "sites", "replicas" } })
+      end }]] }
+    local failure = veena.check(blind, { properties = { "disks" } }).failures[1]
+    assert.matches("fills m%d+ to %d+%%", failure.message)
+    local r = veena.check(blind, { seed = failure.seed, clusters = 1 })
+    assert.is_true(r.ok)
+    assert.matches("^disks, seed %d+: the move of", r.warnings[1])
+    assert.same({ failure }, veena.check(blind, { seed = failure.seed, clusters = 1, strict = true }).failures)
+  end)
+
   for name, property in pairs(WRONG) do
     it("catches what is " .. name:gsub("_", " "), function()
       local r = veena.check(veena.policy("spec/wrong/" .. name .. ".lua"),

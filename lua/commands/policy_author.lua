@@ -85,7 +85,7 @@ local function show_check(r, call)
     print(("%s%s\nreproduce: veena policy check %s --seed %d --clusters 1%s\n"):format(
       call.options.all and f.property .. ": " or "",
       f.message:gsub("[^\n]+", output.clean), table.concat(call.args, " "), f.seed,
-      (call.options.all or call.options.property) and " --property " .. f.property or ""))
+      (call.options.all or call.options.property or call.options.strict) and " --property " .. f.property or ""))
   end
   output.warnings(r.warnings)
   print(("%d random clusters: %s"):format(r.ran, r.ok and "all properties hold"
@@ -107,7 +107,8 @@ end
 local function check(_, call)
   local o = call.options
   local r = try(spec.check, read_policies(call.args), { seed = o.seed, clusters = o.clusters, properties = o.property,
-    all = o.all, found = not call.global.json and show_found, progress = term.width() and show_progress })
+    all = o.all, strict = o.strict, found = not call.global.json and show_found,
+    progress = term.width() and show_progress })
   io.stderr:write(term.width() and CLEAR_LINE or "")
   if call.global.json then
     json.array(r.failures)
@@ -181,9 +182,9 @@ local function policies_of(c, decision)
     return { source = read(kind, { version = version }), name = kind .. ".lua", lib = lib, params = params }
   end
   local texts = { [decision.kind] = text_of(decision.kind, decision.policy_version) }
-  if decision.kind == "rebalance" then -- which asks `allowed`
+  if decision.kind == "rebalance" or decision.kind == "failover" then -- They follow its `allowed` and parameters.
     local placement = text_of("placement", version_at(history_of("placement"), decision.at))
-    texts.placement = try(spec.fields, spec.policy(placement)).allowed and placement or nil
+    texts.placement = (placement.params or try(spec.fields, spec.policy(placement)).allowed) and placement or nil
   end
   return texts
 end
@@ -240,9 +241,11 @@ end
 
 local function write_case(decision, args, r, texts)
   local about = args.topic and args.topic.name or args.member or args.assignment
+  local placement = args.placement
+  args.placement = nil
   local text = literal(args, spec.null, "    ", 8)
-  if args.placement then
-    text = ("{ placement = %s }"):format(load_expression(texts.placement))
+  if placement then
+    text = ("{ placement = %s%s"):format(load_expression(texts.placement), next(args) and "," .. text:sub(2) or " }")
   end
   local before = decision.kind == "failover"
     and ("    saw.pending = %s\n"):format(literal(decision.saw.cluster.pending, spec.null, "    ", 18)) or ""
@@ -267,7 +270,7 @@ local function remake(decision, texts)
   local saw = decision.saw.cluster
   saw.ignore_unknown = true -- The server may be newer than this command.
   local policy, placement = spec.policy(texts[decision.kind]), nil
-  if decision.kind == "rebalance" and texts.placement then
+  if decision.kind ~= "placement" and texts.placement then
     placement = spec.policy(texts.placement)
   end
   local leads = decision.kind == "failover" and leads_before(decision)
@@ -350,6 +353,7 @@ return function(verb)
       { name = "clusters", kind = "integer", help = "Number of clusters; default 200" },
       { name = "property", kind = "list", help = "Check only this property; repeatable" },
       { name = "all", kind = "flag", help = "Continue after the first violated property" },
+      { name = "strict", kind = "flag", help = "Fail, instead of warning, on the properties disks, rest and goals" },
     },
     about = "Test a policy's invariants on random clusters",
     example = "veena policy check placement.lua rebalance.lua",

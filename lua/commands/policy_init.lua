@@ -3,6 +3,7 @@
 local EXIT = require "veena.exit_codes"
 local client = require "veena.client"
 local files = require "veena.files"
+local goal_types = require "veena.goal_types"
 local json = require "veena.json"
 local spec = require "veena.spec"
 
@@ -161,6 +162,7 @@ local TYPES = [[
 ---@field preferred? string
 ---@field moved_at? integer
 ---@field stats? table<string, number?>
+---@field smoothed? table<string, number?>
 ---@field progress? { phase: string, copied_bytes: integer, total_bytes: integer, at: integer }
 ---@field replicas? veena.Replica[]
 
@@ -203,6 +205,8 @@ local TYPES = [[
 ---@field fleet fun(self, with_status?: boolean): table[]
 ---@field holders fun(self, topic: string): table<string, integer>
 ---@field lightest fun(self, id: string, metric: string): table[]
+---@field loads fun(self, id: string, metric: string): { total: number, led: number, reported: integer }
+---@field find fun(self, query: table): { topic: string, partition: integer }[]
 ---@field overview fun(self): { topics: integer, has_load: boolean }
 ---@field holdings fun(self, id: string, slice?: integer, slices?: integer): table[]
 ---@field survey fun(self, fleet: table[], options: table): table
@@ -244,6 +248,7 @@ local TYPES = [[
 ---@field is_array fun(value: any): boolean
 ---@field glob fun(text: string, glob: string): boolean
 ---@field misuse fun(message: string)
+---@field warn fun(message: string)
 veena = {}
 
 -- busted, in specs
@@ -262,6 +267,10 @@ local function init(_, call)
     { "placement.lua", POLICY }, { "placement_spec.lua", SPEC }, { ".luacheckrc", LUACHECK }, { ".luarc.json", LUARC },
     { "types/veena.lua", types },
   }
+  for name, text in pairs(goal_types) do
+    contents[#contents + 1] = { "types/" .. name, text }
+  end
+  table.sort(contents, function(a, b) return a[1] < b[1] end)
   if dir == "" then
     client.fail(EXIT.USAGE, "policy init: DIR is empty")
   end

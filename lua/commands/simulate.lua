@@ -299,6 +299,7 @@ local function simulate(c, call)
   end
   output.answer(call, r, { method = "GET", body = call.global.json and json.encode(r) .. "\n" }, function()
     show(r, o.all)
+    output.warnings(spec.inspect(policies.rebalance).warnings)
   end)
   return r.converged and 0 or EXIT.FAILED
 end

@@ -1,4 +1,4 @@
--- veena.brokers(cluster, options): realistic brokers for a test cluster. docs/reference/test-kit.md describes them.
+-- veena.brokers(cluster, options): realistic brokers for a test cluster. docs/reference/policies.md describes them.
 --
 -- The cluster's described `stats` are the truth. From then on the policies see only what the brokers report.
 
@@ -34,10 +34,10 @@ local VALUE_MAX = 9e18 -- of a reported number
 ---@field cluster table changed in place
 ---@field options table
 ---@field overfills table[]
----@field private disks veena.Disks
----@field private dice table
----@field private in_transit table[] reports that have not arrived
----@field private may_lack_owners boolean
+---@field package disks veena.Disks
+---@field package dice table
+---@field package in_transit table[] reports that have not arrived
+---@field package may_lack_owners boolean
 local Brokers = {}
 Brokers.__index = Brokers
 
@@ -53,8 +53,10 @@ end
 local function read_options(given)
   local options = {}
   for name, value in pairs(given) do
-    local rule = OPTIONS[name] or reject_name("option", name, OPTIONS)
-    if not (type(value) == "number" and value >= rule[2] and value <= rule[3]) then
+    local rule = OPTIONS[name]
+    if not rule then
+      reject_name("option", name, OPTIONS)
+    elseif not (type(value) == "number" and value >= rule[2] and value <= rule[3]) then
       error(("brokers: %s must be a number from %g to %g"):format(name, rule[2], rule[3]), 0)
     end
   end
@@ -280,7 +282,7 @@ end
 function Brokers:with(records)
   self.cluster:with(records, true)
   for _, m in ipairs(records.members or {}) do
-    local id = m.id or m
+    local id = m.id or m --[[@as string]]
     if not self.disks.by_id[id] then
       self.disks:add_member(id)
       read_member(self, self.cluster:member(id))

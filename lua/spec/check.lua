@@ -7,14 +7,19 @@
 -- consecutive, so `{ seed = S, clusters = 1 }` replays one cluster. The check stops at the first broken property,
 -- unless `all` is set. The option `found(failure)` is called before the failure is shrunk, and `progress(ran, count)`
 -- after each cluster.
+--
+-- The properties of load_trial.lua assume that a policy cares about load, so they are warnings unless the option
+-- `strict` or the policy's `check.strict` is set, or `properties` names them.
 
 local clusters = require "veena.spec.clusters"
+local load_trial = require "veena.spec.load_trial"
 local shrink = require "veena.spec.shrink"
 local tell = require "veena.spec.tell"
 local trial = require "veena.spec.trial"
 local veena = require "veena.spec"
 
 local CLUSTERS = 200
+local LOAD_EVERY = 25 -- clusters for each one with realistic brokers
 
 local WORK = 100000000 -- instructions for shrinking a failure; a hundredth of it for each later cluster
 
@@ -59,15 +64,15 @@ local function hints_of(policies)
   return hints
 end
 
-local function wanted(properties)
+local function wanted(known, properties)
   local all = {}
   for _, name in ipairs(properties or {}) do
-    if not trial.PROPERTIES[name] then
+    if not (trial.PROPERTIES[name] or load_trial.PROPERTIES[name]) then
       error(("check: unknown property '%s'"):format(name), 0)
     end
-    all[name] = true
+    all[name] = known[name] and true
   end
-  for name in pairs(next(all) and {} or trial.PROPERTIES) do
+  for name in pairs(properties and properties[1] and {} or known) do
     all[name] = true
   end
   return all
@@ -85,16 +90,44 @@ local function explain(policies, case, property, looked_at)
     message = tell(broken, least, story) }
 end
 
+-- Returns the failures with realistic brokers, and takes their properties out of `left`.
+local function check_load(policies, seed, hints, left)
+  local broken, failures = load_trial.run(policies, seed, hints, left), {}
+  for _, property in ipairs{ "disks", "goals", "rest" } do
+    if broken[property] then
+      failures[#failures + 1] = { property = property, about = load_trial.PROPERTIES[property], seed = seed,
+        message = broken[property] }
+      left[property] = nil
+    end
+  end
+  return failures
+end
+
+local function is_given(given, name)
+  for _, kind in ipairs(given) do
+    if kind.name == name then
+      return true
+    end
+  end
+  return false
+end
+
 return function(p, options)
   options = options or {}
   local policies, given = complete(p)
-  local left, called = wanted(options.properties), {}
+  local left, called, warnings = wanted(trial.PROPERTIES, options.properties), {}, {}
+  local is_named = options.properties and options.properties[1]
+  local left_load = policies.rebalance and (is_named or is_given(given, "rebalance"))
+    and wanted(load_trial.PROPERTIES, options.properties) or {}
+  local is_strict = options.strict or is_named
+    or next(left_load) and (veena.fields(policies.rebalance).check or {}).strict
+  local has_ideal = next(left) ~= nil
   local hints = hints_of(policies)
   local first, count = options.seed or 1, options.clusters or CLUSTERS
   local failures, ran = {}, 0
-  while ran < count and next(left) and (options.all or not failures[1]) do
+  while ran < count and (next(left) or next(left_load)) and (options.all or not failures[1]) do
     local case = clusters.draw(first + ran, hints)
-    local broken = trial.run(policies, case, left, failures[1] and { left = WORK // 100 }, called)
+    local broken = next(left) and trial.run(policies, case, left, failures[1] and { left = WORK // 100 }, called)
     while broken do
       if options.found then
         options.found{ property = broken.property, about = trial.PROPERTIES[broken.property], seed = case.seed }
@@ -103,12 +136,25 @@ return function(p, options)
       left[broken.property] = nil
       broken = options.all and trial.run(policies, case, left, { left = WORK // 100 })
     end
+    local is_due = next(left_load) and (count == 1 or (ran + 1) % LOAD_EVERY == 0 or not has_ideal)
+      and (options.all or not failures[1])
+    for _, f in ipairs(is_due and check_load(policies, case.seed, hints, left_load) or {}) do
+      if not is_strict then
+        warnings[#warnings + 1] = ("%s, seed %d: %s; --strict makes this a failure")
+          :format(f.property, f.seed, f.message)
+      elseif options.all or not failures[1] then
+        failures[#failures + 1] = f
+        if options.found then
+          options.found(f)
+        end
+      end
+    end
     ran = ran + 1
     if options.progress then
       options.progress(ran, count)
     end
   end
-  for _, kind in ipairs(failures[1] and {} or given) do
+  for _, kind in ipairs(has_ideal and not failures[1] and given or {}) do
     if not called[kind.name] then
       local failure = { property = "answers", about = trial.PROPERTIES.answers, seed = first,
         message = ("`%s` was never called on %d clusters, so nothing is known about it; check more clusters, or " ..
@@ -119,10 +165,12 @@ return function(p, options)
       end
     end
   end
-  local warnings = {}
   for _, kind in ipairs(veena.kinds) do
-    local found = policies[kind.name] and veena.inspect(policies[kind.name]).warnings or {}
-    table.move(found, 1, #found, #warnings + 1, warnings)
+    for _, text in ipairs(policies[kind.name] and veena.inspect(policies[kind.name]).warnings or {}) do
+      -- These describe the random clusters, not the policy.
+      local is_about_cluster = text:find(": no partition reports a number") or text:find(": no member has the tag")
+      warnings[#warnings + 1] = not is_about_cluster and text or nil
+    end
   end
   return { ok = #failures == 0, ran = ran, warnings = warnings, failures = failures }
 end

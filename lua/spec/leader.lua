@@ -121,7 +121,8 @@ function Run:advance(seconds)
 end
 
 local function elect(run, a)
-  return a.replicas ~= nil and (decide(run, "failover", { assignment = a.topic .. "/" .. a.partition }))
+  return a.replicas ~= nil
+    and (decide(run, "failover", { assignment = a.topic .. "/" .. a.partition, placement = run.policies.placement }))
 end
 
 ---Marks silent members dead, replaces their leaders, and places the partitions that have no owner.

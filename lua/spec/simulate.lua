@@ -102,7 +102,7 @@ end
 ---@param policies table<string, userdata> by kind; the built-in policy replaces a missing one
 ---@param c table cluster
 ---@param scenario? veena.Scenario
----@return table report, userdata cluster
+---@return table report, table cluster
 return function(policies, c, scenario)
   scenario = scenario or {}
   for name in pairs(scenario) do

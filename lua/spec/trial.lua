@@ -234,7 +234,7 @@ function Trial:fail_over()
   for _, a in ipairs(partitions) do
     local id = live_in_sync(c, a)
     if self.policies.failover then
-      local r = self:ask("failover", c, { assignment = place_name(a) })
+      local r = self:ask("failover", c, { assignment = place_name(a), placement = self.policies.placement })
       intents[#intents + 1] = r.intents[1] or r.offline
       self.leaderless[#self.leaderless + 1] = (r.offline or a.owner_id == "" and not r.intents[1]) and a or nil
     elseif id then

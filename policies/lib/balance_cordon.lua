@@ -5,25 +5,13 @@ local model = require "lib.balance_model"
 
 local cordon = {}
 
--- Returns the eligible member with an in-sync replica that leads the fewest partitions, or nil.
-local function find_successor(plan, p)
-  local best
-  for _, r in ipairs(p.record.replicas) do
-    local m = plan.by_id[r.id]
-    if r.in_sync and not r.lagging and not r.fault and m and m.eligible and m.responsive
-      and (not best or (m.leads + 1) / m.weight < (best.leads + 1) / best.weight) then
-      best = m
-    end
-  end
-  return best
-end
-
 local function relieve_slice(plan, m)
+  local successor = require "lib.balance_successor"
   for entry in model.rotate(plan, model.holdings(plan, m)) do
     for i = 1, entry.replicated and #entry or 0 do
       local p = entry.owners[i] == m.id and model.is_open(plan) and model.partition(plan, entry.topic, entry[i])
-      local to = p and not (p.busy or p.degraded or p.record.pinned) and find_successor(plan, p)
-      if to then
+      local to = p and not successor.why_fixed(p) and successor.choose(plan, p)
+      if p and to then
         model.transfer(plan, p, to, m.id .. " is cordoned")
       end
     end

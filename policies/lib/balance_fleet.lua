@@ -20,6 +20,15 @@ local fleet = {}
 -- Options that placement and rebalancing must agree on.
 local SHARED = { site_tag = "rack", weight_tag = "", pool_tag = "", max_disk = 0.85 }
 
+-- Names and defaults of the shared options that lib.balance_rules turns into goals. `options.has_rules` is set if one
+-- is in use.
+local RULES = { "subsite_tags", "", "leader_site", "", "leader_site_label", "", "leader_metric", "",
+  "max_per_broker", 0, "max_per_broker_label", "", "keep_apart", {} }
+
+local function typed(value, default)
+  return default and type(value) == type(default) and value or default
+end
+
 ---Completes the options that a policy passed to `caller`. The option `params` takes a policy's parameters. A wrapper
 ---may have added its own, so only those that have a default here are used.
 ---@param cluster table
@@ -28,24 +37,30 @@ local SHARED = { site_tag = "rack", weight_tag = "", pool_tag = "", max_disk = 0
 ---@param defaults table<string, any> false for an option without a default
 ---@return table
 function fleet.options(cluster, caller, given, defaults)
-  local options, inherited = {}, cluster.placement_overrides
+  given = given or {}
+  local options, inherited, params, has_rules = {}, cluster.placement_overrides, given.params or {}, false
   for name, default in pairs(SHARED) do
-    options[name] = type(inherited[name]) == type(default) and inherited[name] or default
+    options[name] = typed(params[name], typed(inherited[name], default))
   end
   for name, default in pairs(defaults) do
-    options[name] = default
+    options[name] = typed(params[name], default)
   end
-  for name, value in pairs(given and given.params or {}) do
-    if options[name] and type(options[name]) == type(value) then
-      options[name] = value
+  for i = 1, #RULES, 2 do
+    local name, default = RULES[i], RULES[i + 1]
+    local value = given[name] or params[name] or inherited[name] or default
+    if value ~= default then
+      value = given[name] or typed(params[name], typed(inherited[name], default))
+      has_rules = has_rules or value ~= default and (type(value) ~= "table" or value[1] ~= nil)
     end
+    options[name] = value
   end
-  for name, value in pairs(given or {}) do
+  for name, value in pairs(given) do
     if options[name] == nil and name ~= "params" then
       veena.misuse(("%s has no option '%s'"):format(caller, name))
     end
     options[name] = value
   end
+  options.has_rules = has_rules
   return options
 end
 

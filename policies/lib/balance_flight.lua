@@ -97,14 +97,7 @@ end
 
 -- The core removes a replaced leader's replica only once another replica leads.
 local function hand_over(plan, p)
-  local best
-  for _, r in ipairs(p.record.replicas) do
-    local m = plan.by_id[r.id]
-    if r.in_sync and not r.lagging and m and m ~= p.leader and m.eligible and m.responsive
-      and (not best or (m.leads + 1) / m.weight < (best.leads + 1) / best.weight) then
-      best = m
-    end
-  end
+  local best = require("lib.balance_successor").choose(plan, p)
   if best and (plan.transfers or plan.slots) > 0 and p.leader.responsive then
     model.transfer(plan, p, best, ("the replica on %s has been replaced"):format(p.leader.id))
   end

@@ -11,6 +11,10 @@
 ---@field accepts? fun(plan: table, p: table, from: balance.Member, to: balance.Member, back: table?): any vets later
 ---goals' moves; in an exchange, `back` is the partition that moves the other way
 ---@field aborts? fun(plan: table, p: table, from: balance.Member?, to: balance.Member): string? vets a move in flight
+---@field leader_cost? fun(plan: table, p: table, m: balance.Member): number as `cost`, for the choice of a leader
+---@field prepare? fun(plan: table) runs once, before any other hook
+---@field suspects? fun(plan: table): table[] the partitions that lib.balance_enforce examines
+---@field problem? string completes "MEMBER ..." in the reasons of lib.balance_enforce
 ---@field plan? fun(plan: table) plans moves
 ---@field only_transfers? boolean it needs no move slot; `plan.slots` is then what is left of max_transfers
 ---@field urgent? boolean it also plans when `calm` is set, and ignores the cool-down

@@ -12,8 +12,9 @@ local leaders = {}
 
 local RESTART_S = 600 -- a member that has been silent for less is expected back
 
-local function why_fixed(p)
-  return p.busy and model.IN_FLIGHT or p.degraded and "degraded partitions" or p.record.pinned and "pinned partitions"
+local function why_fixed(plan, p, to)
+  local successor = require "lib.balance_successor"
+  return successor.why_fixed(p) or successor.objection(plan, p, to)
 end
 
 -- Lists the members that lead partitions of which `m` has a replica, as { leader =, topic, number, topic, ... }.
@@ -46,10 +47,11 @@ local function find_partition(plan, link, to)
   while link.tried < count and plan.work > 0 do
     local at = ((count > 8 and plan.seed or 0) + link.tried * 1000003) % count
     local p = model.partition(plan, link[2 * at + 1], link[2 * at + 2])
-    if not why_fixed(p) then
+    local obstacle = why_fixed(plan, p, to)
+    if not obstacle then
       return p
     end
-    link.tried, to.obstacle = link.tried + 1, to.obstacle == model.IN_FLIGHT and to.obstacle or why_fixed(p)
+    link.tried, to.obstacle = link.tried + 1, to.obstacle == model.IN_FLIGHT and to.obstacle or obstacle
   end
 end
 
@@ -110,7 +112,7 @@ local function find_share(plan, pool)
   local members, is_restarting = {}, false
   for _, m in ipairs(plan.members) do
     local is_away = (m.maintenance or not m.responsive and m.silent_s < RESTART_S) and m.replicas > 0 and not m.draining
-    if m.pool == pool[1].pool and (m.eligible or is_away) then
+    if m.pool == pool[1].pool and not m.is_standby and (m.eligible or is_away) then
       members[#members + 1], is_restarting = m, is_restarting or is_away
     end
   end
@@ -129,7 +131,7 @@ local function even_out(plan, pool)
     for i = 0, #pool - 1 do
       local m = pool[(start + i) % #pool + 1]
       from = m.leads / m.weight > from.leads / from.weight and m or from
-      if (m.leads + 1) / m.weight < least and m.responsive and not stuck[m] then
+      if (m.leads + 1) / m.weight < least and m.responsive and not (stuck[m] or m.is_standby) then
         to, least = m, (m.leads + 1) / m.weight
       end
     end
@@ -147,8 +149,10 @@ local function even_out(plan, pool)
       for _, m in ipairs(pool) do
         stuck[m] = stuck[m] or seen[m]
       end
-      if to.obstacle then
-        is_restarting = is_restarting or to.obstacle ~= "pinned partitions"
+      if to.obstacle == "leader_load" and plan.obstacles then
+        plan.obstacles[plan.goal.name] = to.obstacle -- Uneven counts are the price of an even load, and no fault.
+      elseif to.obstacle then
+        is_restarting = is_restarting or to.obstacle == model.IN_FLIGHT or to.obstacle == "degraded partitions"
         model.note(plan, to.obstacle, "%s leads %d, %s only %d", from.id, from.leads, to.id, to.leads)
       end
     end
@@ -173,7 +177,7 @@ function leaders.preferred(plan)
     local p = plan.slots > 0 and model.partition(plan, at.topic, at.partition)
     local to = p and plan.by_id[p.record.preferred]
     if p and to and to.eligible and p.leader and to ~= p.leader and model.holds(p, to) then
-      local obstacle = why_fixed(p)
+      local obstacle = why_fixed(plan, p, to)
       if obstacle then
         model.note(plan, obstacle, "%s/%d prefers %s", p.topic, p.partition, to.id)
       else

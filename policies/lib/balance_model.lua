@@ -342,6 +342,12 @@ function model.account(p, m, sign)
   if m then
     m[p.counter], m.change[p.topic] = m[p.counter] + sign, (m.change[p.topic] or 0) + sign
     m.load, m.bytes = m.load + sign * p.load, m.bytes and m.bytes + sign * p.bytes
+    if m.extra then
+      local stats = p.record.smoothed or p.record.stats or {}
+      for metric, sum in pairs(m.extra) do
+        m.extra[metric] = sum + sign * (stats[metric] or 0)
+      end
+    end
   end
 end
 
@@ -386,6 +392,9 @@ end
 ---@param to balance.Member
 ---@param reason string
 function model.move(plan, p, from, to, reason)
+  if plan.audit then
+    plan.audit(plan, p, from, to)
+  end
   start_or_defer(plan, p, from, to, reason)
   p.target = not p.record.replicas and to or nil
   model.account(p, from, -1)
@@ -400,6 +409,9 @@ end
 ---@param to balance.Member
 ---@param reason string
 function model.transfer(plan, p, to, reason)
+  if plan.audit then
+    plan.audit(plan, p, p.leader, to, true)
+  end
   model.emit(plan, p, { leader = to.id, reason = reason })
   p.leader.leads, to.leads, plan.slots = p.leader.leads - 1, to.leads + 1, plan.slots - 1
   plan.transfers = plan.transfers and plan.transfers - 1

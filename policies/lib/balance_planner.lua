@@ -12,7 +12,8 @@ local planner = {}
 local REPORT_S = 75 -- brokers report at least every 60 s
 
 local OPTIONS = { weight = false, site = false, pool = false, strays = false, calm = false, goals = goals.DEFAULT,
-  metric = "bytes", tolerance = 0.1, max_bytes = 0, cooldown_s = 0, replace_dead_after_s = 0, leaders = "balanced" }
+  metric = "bytes", tolerance = 0.1, max_bytes = 0, cooldown_s = 0, replace_dead_after_s = 0, leaders = "balanced",
+  extra_metrics = "" }
 
 ---Returns true, or false and what is wrong with the options.
 ---@param options table
@@ -25,6 +26,9 @@ function planner.check_options(options)
   end
   if not ({ balanced = true, preferred = true, off = true })[options.leaders or "off"] then
     return false, "leaders must be balanced, preferred or off"
+  end
+  if not (options.extra_metrics or ""):find("^[%l%d_, ]*$") then
+    return false, "extra_metrics must be names of reported numbers, separated by commas"
   end
   local list, problem = goals.resolve(options.goals)
   return list ~= nil, problem
@@ -54,12 +58,26 @@ local function has_concluded(plan, goal)
   return plan.load_limit and not goal.only_transfers
 end
 
+-- The log names the goal behind each change, for operators and for `veena policy check`.
+local function run_goal(plan, goal)
+  local planned, metric = #plan.intents, plan.options.metric
+  plan.audit = plan.is_custom[goal] and require("lib.balance_enforce").audit
+  if goal.name == "load" and metric ~= "bytes" and plan.survey.mean == 0 then
+    require("lib.balance_metrics").check_name(plan, "metric", metric)
+  end
+  if goal.only_transfers and plan.transfers then
+    model.with_transfers(plan, goal.plan)
+  else
+    goal.plan(plan)
+  end
+  if #plan.intents > planned then
+    plan.cluster:log(("goal %s planned %d changes"):format(goal.name, #plan.intents - planned))
+  end
+end
+
 local function run_goals(plan)
   plan.done = {}
   local is_calm = await_reports(plan) or plan.options.calm
-  for _, goal in ipairs(plan.options.goals ~= goals.DEFAULT and plan.options.goals or {}) do
-    plan.has_own_goals = plan.has_own_goals or type(goal) == "table"
-  end
   model.prepare(plan)
   for position, goal in ipairs(plan.goals) do
     local may_plan = (goal.only_transfers and plan.transfers or plan.slots) > 0 or position == 1 and plan.is_pressing
@@ -69,13 +87,12 @@ local function run_goals(plan)
       if not goal.urgent then
         model.survey(plan)
       end
-      if goal.only_transfers and plan.transfers then
-        model.with_transfers(plan, goal.plan)
-      else
-        goal.plan(plan)
-      end
+      run_goal(plan, goal)
       if plan.moving > moving and plan.work <= model.WORK / 2 then
         return -- the goal may have more to do, so later goals would plan on counts that are about to change
+      end
+      if position == 1 and plan.has_rules and plan.is_large and plan.moving > moving then
+        return -- optional rules read every partition, which must not cost a repair its budget
       end
       model.renew(plan)
       plan.gave_up = not (plan.gave_up == goal.name and has_concluded(plan, goal)) and plan.gave_up
@@ -102,6 +119,25 @@ local function explain(plan)
     or plan.options.calm and "no member is draining" or "balanced"
 end
 
+local function new_plan(cluster, options)
+  local list, is_custom = assert(goals.resolve(options.goals)), {}
+  for i = 1, #list do
+    is_custom[list[i]] = true
+  end
+  for i = 1, #goals.DEFAULT do
+    is_custom[goals.DEFAULT[i]] = nil
+  end
+  local has_rules = options.has_rules or options.extra_metrics ~= ""
+  local plan = model.new(cluster, options, has_rules and require("lib.balance_rules").extend(list, options) or list)
+  plan.is_custom, plan.has_rules, plan.has_own_goals = is_custom, has_rules, has_rules or next(is_custom) ~= nil
+  for _, goal in ipairs(plan.goals) do
+    if goal.prepare then
+      goal.prepare(plan)
+    end
+  end
+  return plan
+end
+
 ---@param cluster table
 ---@param options table? as for lib.balance
 ---@param replicated boolean? plan only replicated topics if true, and only the others if false
@@ -111,7 +147,7 @@ end
 function planner.run(cluster, options, replicated, reserved)
   options = fleet.options(cluster, "balance.plan", options, OPTIONS)
   assert(planner.check_options(options))
-  local plan = model.new(cluster, options, (assert(goals.resolve(options.goals))))
+  local plan = new_plan(cluster, options)
   plan.replicated, plan.slots = replicated, plan.slots - (reserved or 0)
   disks.read(plan)
   flight.review(plan)

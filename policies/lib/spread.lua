@@ -3,14 +3,15 @@
 --
 -- Members take turns, the least loaded first, so a balanced fleet stays balanced and an empty member does not get a
 -- whole topic. The replicas of a partition go to different sites. With too few members, a partition gets fewer
--- replicas. lib/spread_turns.lua has the general algorithm, and lib/spread_quota.lua a faster one for a common case.
+-- replicas. lib/spread_turns.lua has the general algorithm, lib/spread_quota.lua a faster one for a common case, and
+-- lib/spread_goals.lua the one for custom goals and optional rules.
 -- The options are the parameters of placement.lua, and:
 --
 --   params           a policy's parameters; unknown ones are ignored
 --   weight(member)   relative capacity
 --   site(member)     failure domain
 --   fits(member)     whether the member may hold this topic
---   goals            as for lib.balance; their `forbids` rules apply
+--   goals            as for lib.balance; their `forbids`, `cost` and `leader_cost` apply
 
 local fleet = require "lib.balance_fleet"
 local goals = require "lib.balance_goals"
@@ -18,7 +19,10 @@ local goals = require "lib.balance_goals"
 local spread = {}
 
 local OPTIONS = { start = "least_loaded", weight = false, site = false, fits = false, goals = false }
-local LARGE = 17 -- partitions
+local LARGE = 17    -- partitions
+local REPORT_S = 75 -- brokers report at least every 60 s
+
+local LAST_CHOICE = { name = "capacity", soft = true, forbids = function(_, _, m) return m.is_last_choice end }
 
 -- Returns nil unless the topic is new, large and replicated, and its partitions are interchangeable.
 local function place_by_quota(plan, topic, partitions, eligible)
@@ -28,7 +32,7 @@ local function place_by_quota(plan, topic, partitions, eligible)
   local p, fit = { topic = topic.name, pool = plan.pool }, {}
   for i = 1, #eligible do
     local m = eligible[i]
-    fit[#fit + 1] = (not (m.capacity or p.pool) or goals.permits(plan, p, m)) and m or nil
+    fit[#fit + 1] = (not (m.capacity or m.is_last_choice or p.pool) or goals.permits(plan, p, m)) and m or nil
   end
   return require("lib.spread_quota")(plan.members, fit, partitions, plan.copies)
 end
@@ -48,9 +52,77 @@ local function with_known_sites(eligible, copies)
   return count >= copies and known or eligible
 end
 
+-- A member that owes a load report is the last choice. But while most are yet to send their first, after an election or
+-- their start, the few that have reported would get whole topics.
+local function mark_unreported(cluster, eligible)
+  local unreported = {}
+  for i = 1, #eligible do
+    if eligible[i].unreported then
+      unreported[#unreported + 1] = eligible[i]
+    end
+  end
+  local are_most, any = 2 * #unreported > #eligible, false
+  if #unreported == 0 or #unreported == #eligible or are_most and cluster.leader_for_s < REPORT_S then
+    return false
+  end
+  for _, m in ipairs(unreported) do
+    m.is_last_choice = not are_most or cluster.now - (cluster:member(m.id).status_since or 0) >= REPORT_S
+    any = any or m.is_last_choice
+  end
+  return any
+end
+
+-- A member that is delayed or avoided is not eligible, but it is better than a missing replica.
+local function add_last_resorts(members, eligible)
+  local count = #eligible
+  for _, m in ipairs(members) do
+    if m.last_resort then
+      eligible[#eligible + 1], m.is_last_choice = m, true
+    end
+  end
+  return #eligible > count
+end
+
+local function has_custom_goals(options)
+  for _, goal in ipairs(options.goals or {}) do
+    if type(goal) == "table" then
+      return true
+    end
+  end
+  return false
+end
+
+-- Returns the plan, and whether some member lacks a site.
+local function new_plan(cluster, topic, options)
+  if options.has_rules or has_custom_goals(options) then
+    local plan, lacks_sites = require("lib.balance_rules").new_plan(cluster, options), false
+    plan.topics[topic.name], plan.partitions[topic.name], plan.uses_goals = topic, {}, true
+    for _, m in ipairs(plan.eligible) do
+      lacks_sites = lacks_sites or m.lacks_site
+    end
+    if (options.leader_metric or "") ~= "" then
+      require("lib.balance_metrics").check_name(plan, "leader_metric", options.leader_metric)
+    end
+    return plan, lacks_sites
+  end
+  local members, eligible, weighted, lacks_sites = fleet.read(cluster, options)
+  local plan = { cluster = cluster, options = options, has_allowed = cluster.has_allowed, members = members,
+    eligible = eligible, weighted = weighted, rules = {} }
+  for _, goal in ipairs((assert(goals.resolve(options.goals)))) do
+    plan.rules[#plan.rules + 1] = goal.forbids and goal or nil
+  end
+  plan.rules_vary = plan.has_allowed -- other rules are the same for every partition of a topic
+  return plan, lacks_sites
+end
+
 function spread.place(cluster, topic, partitions, options)
   options = fleet.options(cluster, "spread.place", options, OPTIONS)
-  local members, eligible, weighted, lacks_sites = fleet.read(cluster, options)
+  local plan, lacks_sites = new_plan(cluster, topic, options)
+  local members, eligible, copies = plan.members, plan.eligible, math.max(topic.replicas or 1, 1)
+  local has_unreported = mark_unreported(cluster, eligible)
+  if #eligible < copies and not options.fits and add_last_resorts(members, eligible) or has_unreported then
+    plan.rules[#plan.rules + 1] = LAST_CHOICE
+  end
   if #eligible == 0 then
     local unfit = {}
     for _, m in ipairs(members) do
@@ -63,19 +135,14 @@ function spread.place(cluster, topic, partitions, options)
     return {}, "the filter `fits` excludes every available member: " .. names
       .. (#unfit > 3 and (" and %d more"):format(#unfit - 3) or "")
   end
-  local copies = math.max(topic.replicas or 1, 1)
   if copies > 1 and lacks_sites then
     eligible = with_known_sites(eligible, copies)
   end
-  local plan = { cluster = cluster, options = options, has_allowed = cluster.has_allowed, members = members,
-    copies = copies, rules = {} }
-  for _, goal in ipairs((assert(goals.resolve(options.goals)))) do
-    plan.rules[#plan.rules + 1] = goal.forbids and goal or nil
-  end
-  plan.rules_vary = plan.has_allowed or options.goals -- other rules are the same for every partition of a topic
+  plan.copies = copies
   plan.pool = options.pool_tag ~= "" and ((topic.labels or {})[options.pool_tag] or "") or nil
-  local owners = not weighted and place_by_quota(plan, topic, partitions, eligible)
-    or require("lib.spread_turns")(plan, topic, partitions, eligible, weighted)
+  local owners = plan.uses_goals and require("lib.spread_goals")(plan, topic, partitions, eligible)
+    or not plan.weighted and place_by_quota(plan, topic, partitions, eligible)
+    or require("lib.spread_turns")(plan, topic, partitions, eligible, plan.weighted)
   if plan.forbidden_by and not next(owners) then
     local rule = plan.forbidden_by.name ~= "constraints" and "the goal " .. plan.forbidden_by.name
       or plan.has_allowed and "`allowed`" or "the topic's pool"

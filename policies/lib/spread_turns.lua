@@ -170,7 +170,7 @@ local function build_queues(plan, eligible, list, weighted)
     local site = (plan.copies > 1 and m.site or false) --[[@as any]]
     by_site[site] = by_site[site] or { site = site, head = 1 }
     m.queue, m.placed, m.led, m.turns, m.rank = by_site[site], m.placed or 0, m.led or 0, 1, 0
-    if plan.rules_vary or not (m.capacity or list[1].pool) or permits(plan, list[1], m) then
+    if plan.rules_vary or not (m.capacity or m.is_last_choice or list[1].pool) or permits(plan, list[1], m) then
       fit[#fit + 1], weight = m, weight + m.weight
     elseif plan.forbidden_by.soft then
       set_rank(plan, m)
@@ -182,7 +182,8 @@ local function build_queues(plan, eligible, list, weighted)
   for i = 1, #fit do
     local m = fit[i]
     if weighted then -- a round gives each member its share of the topic instead of one replica
-      m.turns = math.ceil(plan.topic_size * plan.copies * m.weight / weight) + 1
+      local share = plan.topic_size * plan.copies * m.weight / weight
+      m.turns = share > 1 and math.ceil(share) + 1 or 1
     end
     set_rank(plan, m)
     if not m.queue[1] then

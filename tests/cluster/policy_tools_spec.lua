@@ -29,6 +29,39 @@ end
 local ONE = { nodes = 1, alone = true, flags = { "--dead-after-s", "3600" } }
 
 describe("policy tools", function()
+	harness.case("set rules that placement and failover obey, and simulate real brokers", ONE, function(c)
+		local node, sessions = c.nodes[1], {}
+		local veena = command_of(node)
+		node:patch("/v1/settings", { failover_after_s = 3600 }, 200) -- The brokers send no heartbeats.
+		veena("control pause rebalance test")
+		for _, id in ipairs { "a1", "b1", "b2" } do
+			local member = { id = id, addr = "127.0.0.1:9", tags = { rack = id:sub(1, 1) } }
+			sessions[id] = { ["X-Veena-Session"] = id .. ":" .. node:post("/v1/cluster/members", member, 201).json.session }
+		end
+		assert.matches("no member has the tag rack=z", veena("policy set placement leader_site=z"))
+		veena([[policy set placement leader_site=b 'keep_apart=[ ["x", "y.*"] ]']])
+		local topic = node:post("/v1/topics", { name = "t", partitions = 6, replicas = 4 }, 201).json
+		local function led(id) return node:get("/v1/assignments?owner=" .. id, 200).json.assignments end
+		assert.same({ 3, 3 }, { #led("b1"), #led("b2") })
+
+		node:post("/v1/cluster/members/b1/stats", { stats = { bytes = 5e9, capacity = 1e12 }, partitions = {
+			{ topic = "t", topic_id = topic.id, partition = led("b1")[1].partition, stats = { bytes = 5e9 } } } },
+			200, sessions.b1)
+		assert.matches("warning: metric: no partition reports a number named 'byte'",
+			veena("policy set rebalance metric=byte"))
+		veena("policy set rebalance metric=")
+		assert.matches("fullest disk%s+b1", veena("simulate --add 1 --brokers noise=0.1 --brokers keep_s=1m --for 600"))
+		assert.matches("unknown option 'nois'", veena("simulate --brokers nois=0.1", 1))
+
+		node:post("/v1/cluster/members/b1/decommission", {}, 204)
+		harness.eventually(20000, "b2 takes over from b1", function() return #led("b2") == 6 end)
+		local decision = harness.eventually(20000, "the decision", function()
+			return node:get("/v1/decisions?kind=failover", 200).json.decisions[1]
+		end)
+		veena(("policy fixture %s %s/failover"):format(decision.id, c.dir))
+		assert.matches(" 0 failures / 0 errors", veena(("policy test %s/failover"):format(c.dir)))
+	end)
+
 	harness.case("go from an empty directory to a regression test", ONE, function(c)
 		local node, dir = c.nodes[1], c.dir .. "/mine"
 		local veena = command_of(node)

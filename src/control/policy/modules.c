@@ -52,24 +52,42 @@ static bool read_module(DIR *d, const char *file, struct buf *out)
 	return read;
 }
 
+static size_t count_modules(DIR *d)
+{
+	struct str name;
+	size_t n = 0;
+	rewinddir(d);
+	for (const struct dirent *e; (e = readdir(d)) != NULL;)
+		n += is_module(e->d_name, &name);
+	return n;
+}
+
+static bool is_built_in(struct str name, const struct buf *text)
+{
+	const struct str shipped = policy_shipped_module(name);
+	return shipped.p && str_eq(shipped, (struct str){ (const char *)text->data, text->len });
+}
+
+/* A copy of the whole built-in library may exceed the limit. Its unchanged modules are then left out, since `require`
+ * finds them anyway. */
 static struct str_map read_all(DIR *d, struct arena *a)
 {
 	struct str_pair *items = arena_alloc(a, POLICY_MODULES_MAX * sizeof(*items));
 	const struct dirent *e;
 	struct buf text = { 0 };
 	struct str name;
+	const bool is_crowded = count_modules(d) > POLICY_MODULES_MAX;
 	size_t n = 0;
 	rewinddir(d);
 	while ((e = readdir(d)) != NULL) {
-		if (!is_module(e->d_name, &name))
+		if (!is_module(e->d_name, &name) || !read_module(d, e->d_name, &text) ||
+		    (is_crowded && is_built_in(name, &text)))
 			continue;
 		if (n == POLICY_MODULES_MAX) {
 			log_error("policy.too_many_modules", "allowed=%d; too many modules, ignoring the rest of lib/",
 			          POLICY_MODULES_MAX);
 			break;
 		}
-		if (!read_module(d, e->d_name, &text))
-			continue;
 		items[n].key = arena_str(a, name);
 		items[n++].value = arena_str(a, (struct str){ (const char *)text.data, text.len });
 	}

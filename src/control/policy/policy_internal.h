@@ -50,6 +50,7 @@ struct policy_set {
 	struct policy_origin answered[POLICY_KIND_COUNT];
 };
 
+struct str policy_shipped_module(struct str name); /* lib.NAME; p NULL if there is none */
 void policy_load_shipped(struct policy_set *ps, enum policy_kind k);
 /* Whoever writes a file that does not load shall hear of it before it is needed. */
 void policy_try_file(struct policy_set *ps, enum policy_kind k);

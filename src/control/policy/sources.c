@@ -43,6 +43,14 @@ struct str policy_shipped(enum policy_kind k)
 	return f ? (struct str){ f->data, f->len } : (struct str){ NULL, 0 };
 }
 
+struct str policy_shipped_module(struct str name)
+{
+	char path[96];
+	snprintf(path, sizeof(path), "policies/lib/%.*s.lua", (int)name.len, name.p);
+	const struct embedded_file *f = find_shipped(path);
+	return f ? (struct str){ f->data, f->len } : (struct str){ NULL, 0 };
+}
+
 static bool find_module(void *arg, struct str name, struct str *source)
 {
 	static const struct str prefix = { "lib.", 4 };
@@ -63,12 +71,8 @@ static bool find_module(void *arg, struct str name, struct str *source)
 			return true;
 		}
 	}
-	char path[96];
-	snprintf(path, sizeof(path), "policies/lib/%.*s.lua", (int)(name.len - prefix.len), name.p + prefix.len);
-	const struct embedded_file *f = find_shipped(path);
-	if (f)
-		*source = (struct str){ f->data, f->len };
-	return f != NULL;
+	*source = policy_shipped_module(own);
+	return source->p != NULL;
 }
 
 struct sandbox_modules policy_modules_of(const struct policy_text *text)

@@ -187,9 +187,17 @@ static LUA_JUMPS int lib_misuse(lua_State *L)
 	return 0;
 }
 
+static LUA_JUMPS int lib_warn(lua_State *L)
+{
+	sandbox_warn(L, luaL_checkstring(L, 1));
+	return 0;
+}
+
 static LUA_JUMPS void add_libraries(lua_State *L)
 {
-	static const luaL_Reg veena[] = { { "glob", library_glob }, { "misuse", lib_misuse }, { NULL, NULL } };
+	static const luaL_Reg veena[] = {
+		{ "glob", library_glob }, { "misuse", lib_misuse }, { "warn", lib_warn }, { NULL, NULL }
+	};
 	api2_push_string(L);
 	lua_setfield(L, -2, "string");
 	api2_push_utf8(L);

@@ -133,14 +133,14 @@ static LUA_JUMPS void push_globals(lua_State *L, int api)
 	lua_remove(L, -2);
 }
 
-void sandbox_misuse(lua_State *L, const char *message)
+static LUA_JUMPS void report(lua_State *L, const char *message, bool is_misuse)
 {
 	struct buf *warnings = sandbox_of(L)->run.context.warnings;
 	const int top = lua_gettop(L);
 	char text[256];
 	(void)utf8_copy_clean(text, sizeof(text), (struct str){ message, strnlen(message, sizeof(text)) });
 	push_scope(L);
-	if (lua_rawgeti(L, -1, 1) == LUA_TNIL)
+	if (lua_rawgeti(L, -1, 1) == LUA_TNIL && is_misuse)
 		luaL_error(L, "%s", text);
 	luaL_getsubtable(L, LUA_REGISTRYINDEX, "veena.warned");
 	if (lua_getfield(L, -1, text) == LUA_TNIL) {
@@ -152,6 +152,16 @@ void sandbox_misuse(lua_State *L, const char *message)
 			buf_printf(warnings, "%s\n", text);
 	}
 	lua_settop(L, top);
+}
+
+void sandbox_misuse(lua_State *L, const char *message)
+{
+	report(L, message, true);
+}
+
+void sandbox_warn(lua_State *L, const char *message)
+{
+	report(L, message, false);
 }
 
 /* ---- chunks ---- */

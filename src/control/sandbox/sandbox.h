@@ -91,6 +91,7 @@ void sandbox_set_context(struct sandbox *sb, const struct sandbox_context *conte
 LUA_JUMPS void sandbox_log(lua_State *L, struct str line);
 /* Reports a misspelt option or value: an error if the policy and its modules all use API 2, otherwise a warning. */
 LUA_JUMPS void sandbox_misuse(lua_State *L, const char *message);
+LUA_JUMPS void sandbox_warn(lua_State *L, const char *message); /* once per run; never an error */
 
 lua_State *sandbox_lua(struct sandbox *sb);
 struct sandbox *sandbox_of(lua_State *L);

@@ -280,6 +280,8 @@ static LUA_JUMPS void try_elect(lua_State *L, struct trial *t)
 	if (lua_getfield(L, TRY_ARGS, "assignment") != LUA_TSTRING ||
 	    !load_partition(L, t, str_of(lua_tostring(L, -1)), &c.partition))
 		read_partition(L, t, &c);
+	if (lua_getfield(L, TRY_ARGS, "placement") != LUA_TNIL)
+		t->view.placement = spec_placement(L, lua_gettop(L));
 	check_call(L, t, failover_call(t->policy->set, t->budget, &batch, &t->fault));
 	set_text(L, TRY_RESULT, "reason", c.election.reason);
 	if (c.election.leader.len > 0) {

@@ -279,6 +279,18 @@ static size_t keep_lightest(struct weighed *list, size_t count, struct weighed i
 	return count < LIGHTEST_MAX ? count + 1 : count;
 }
 
+/* `t` and `key` keep the topic of the previous row. Returns false if the number is not reported. */
+static LUA_JUMPS bool get_held_stat(lua_State *L, const struct cluster_view *v, const struct held *h, struct str metric,
+                                    struct fsm_topic *t, uint64_t *key, double *out)
+{
+	if (!str_eq(t->name, h->topic)) {
+		*t = (struct fsm_topic){ .name = h->topic }; /* An orphan row's topic has no partitions. */
+		const int rc = fsm_get_topic(v->txn, h->topic, t);
+		view_check_read(L, rc ? rc : fsm_topic_key(t, v->scratch, key));
+	}
+	return h->partition < t->partition_count && view_partition_stat(v, *key, h->partition, metric, out);
+}
+
 static LUA_JUMPS int view_lightest(lua_State *L)
 {
 	const struct cluster_view *v = cluster_view_check(L);
@@ -290,12 +302,7 @@ static LUA_JUMPS int view_lightest(lua_State *L)
 	size_t count = 0;
 	for (const struct held *h = first; h; h = h->next) {
 		struct weighed item = { h, 0 };
-		if (t.name.p != h->topic.p) {
-			t = (struct fsm_topic){ .name = h->topic }; /* An orphan row's topic has no partitions. */
-			const int rc = fsm_get_topic(v->txn, h->topic, &t);
-			view_check_read(L, rc ? rc : fsm_topic_key(&t, v->scratch, &key));
-		}
-		if (h->partition < t.partition_count && view_partition_stat(v, key, h->partition, metric, &item.value))
+		if (get_held_stat(L, v, h, metric, &t, &key, &item.value))
 			count = keep_lightest(list, count, item);
 	}
 	lua_createtable(L, (int)count, 0);
@@ -307,6 +314,30 @@ static LUA_JUMPS int view_lightest(lua_State *L)
 		lua_setfield(L, -2, "load");
 		lua_rawseti(L, -2, (lua_Integer)i + 1);
 	}
+	return 1;
+}
+
+static LUA_JUMPS int view_loads(lua_State *L)
+{
+	const struct cluster_view *v = cluster_view_check(L);
+	const struct str id = view_check_name(L, 2), metric = view_check_name(L, 3);
+	struct fsm_topic t = { 0 };
+	uint64_t key = 0;
+	double total = 0, led = 0, value;
+	int64_t reported = 0;
+	for (const struct held *h = read_held(L, v, 4, 2); h; h = h->next) {
+		struct fsm_owner o;
+		if (!get_held_stat(L, v, h, metric, &t, &key, &value))
+			continue;
+		fsm_topic_owner(&t, h->partition, &o);
+		total += value;
+		led += str_eq(o.owner, id) ? value : 0;
+		reported++;
+	}
+	lua_createtable(L, 0, 3);
+	set_number(L, "total", total);
+	set_number(L, "led", led);
+	lua_set_integer(L, "reported", reported);
 	return 1;
 }
 
@@ -364,11 +395,7 @@ static LUA_JUMPS int view_holders(lua_State *L)
 }
 
 const luaL_Reg view_bulk_methods[] = {
-	{ "fleet", view_fleet },
-	{ "holdings", view_holdings },
-	{ "holders", view_holders },
-	{ "lightest", view_lightest },
-	{ "overview", view_overview },
-	{ "survey", view_survey },
-	{ NULL, NULL },
+	{ "find", view_find },         { "fleet", view_fleet },       { "holdings", view_holdings },
+	{ "holders", view_holders },   { "lightest", view_lightest }, { "loads", view_loads },
+	{ "overview", view_overview }, { "survey", view_survey },     { NULL, NULL },
 };

@@ -123,6 +123,14 @@ describe("a broker that should report and does not", function()
     assert.matches("^blocked: .*b1 is draining", plan(l:cluster():after{ draining = { "b1" } }).reason)
   end)
 
+  it("is drained by the last known sizes of its partitions", function()
+    local b = veena.brokers(layout{ 1000, 1000 }:fill(1, 1, 400):fill(2, 50, 10):cluster())
+    b:set("b1", { mute = true })
+    b:after{ seconds = 900 }
+    b:after{ draining = { "b1" } }
+    assert.matches("^blocked: .*b1 is draining.*capacity", plan(b.cluster).reason)
+  end)
+
   it("is still limited by its expired report", function()
     local b = veena.brokers(layout{ 1000, 1000 }:fill(1, 4, 100):fill(2, 6, 100):cluster())
     b:after{ seconds = 30 }

@@ -20,6 +20,7 @@
 ---@field urgent? boolean it also plans when `calm` is set, and ignores the cool-down
 
 local DISK_MARGIN = 0.05 -- balancing stays this far below max_disk, so that growth does not move a partition back
+local HEADROOM = 0.005   -- every move leaves this much for growth since the last report and during the copy
 
 local function repair() return require "lib.balance_repair" end
 local function search() return require "lib.balance_search" end
@@ -88,7 +89,7 @@ function capacity.forbids(plan, p, to)
     return false
   elseif exceeds(to, p.bytes or 0, plan.options.max_disk) then
     return true
-  elseif to.peak and to.peak + p.bytes > to.capacity * plan.options.max_disk then
+  elseif to.peak and to.peak + p.bytes > to.capacity * (plan.options.max_disk - HEADROOM) then
     plan.settling = plan.settling or to.is_settling and to.id
     return true
   end

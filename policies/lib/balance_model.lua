@@ -141,7 +141,7 @@ function model.partition(plan, name, number, record)
   local stats, leader = a.stats or {}, plan.by_id[a.owner_id]
   local p = { topic = name, partition = number, record = a, leader = leader, members = a.replicas and {} or { leader },
     counter = a.replicas and "replicas" or "singles", busy = a.target_id ~= nil,
-    bytes = stats.bytes or plan.mean_bytes or estimate_bytes(plan),
+    bytes = stats.bytes or a.last_bytes or plan.mean_bytes or estimate_bytes(plan),
     load = (a.smoothed or stats)[plan.options.metric] or plan.survey and plan.survey.mean or 0,
     pool = tag ~= "" and (topic.labels[tag] or "") or nil, degraded = a.replicas and #a.replicas < topic.replicas }
   for _, r in ipairs(a.replicas or {}) do
@@ -320,13 +320,14 @@ function model.objection(plan, p, from, to, back)
     end
   end
   model.charge(plan, plan.has_allowed and ALLOWED_WORK or 0)
+  local is_urgent = plan.goal and plan.goal.urgent
   for _, goal in ipairs(plan.rules) do
-    if goal.forbids(plan, p, to) and not (goal.soft and p.waives_soft_rules and has_space(to, p)) then
+    if goal.forbids(plan, p, to) and not (is_urgent and goal.soft and p.waives_soft_rules and has_space(to, p)) then
       p.met_soft_rule = p.met_soft_rule or goal.soft
       return goal.name
     end
   end
-  if to.unreported and not (p.waives_reports or plan.is_blind and plan.goal.urgent) then
+  if to.unreported and not (is_urgent and (p.waives_reports or plan.is_blind)) then
     p.met_unreported = true
     return model.UNREPORTED
   end

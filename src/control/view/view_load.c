@@ -4,6 +4,7 @@
 #include "control/sandbox/lua_value.h"
 #include "control/view/view_internal.h"
 #include "control/view/view_replicas.h"
+#include "fsm/reports/load.h"
 
 static bool get_stat(const struct cluster_view *v, struct fsm_report_key key, struct str name, double *out)
 {
@@ -44,8 +45,14 @@ static bool is_smoothed(const struct fsm_stats *stats)
 static LUA_JUMPS void set_stats(lua_State *L, const struct cluster_view *v, struct fsm_report_key key)
 {
 	struct fsm_stats stats;
-	if (!fsm_stats_get(v->reports, key, &stats, v->reports_ms))
+	double size;
+	if (!fsm_stats_get(v->reports, key, &stats, v->reports_ms)) {
+		if (key.kind == FSM_REPORT_PARTITION_STATS && fsm_load_last_size(v->reports, key, &size)) {
+			lua_pushnumber(L, size);
+			lua_setfield(L, -2, "last_bytes");
+		}
 		return;
+	}
 	push_numbers(L, v, &stats, false);
 	lua_set_integer(L, "age_s", stats.age_ms / 1000);
 	lua_setfield(L, -2, "stats");

@@ -137,17 +137,24 @@ bool fsm_load_report(struct fsm_reports *r, struct fsm_report_key key, struct fs
 	return fsm_stats_put(r, key, s, now_ms);
 }
 
+bool fsm_load_last_size(struct fsm_reports *r, struct fsm_report_key partition, double *out)
+{
+	struct fsm_stats stats;
+	/* At time INT32_MIN nothing has expired. */
+	const struct fsm_stat *bytes =
+	    fsm_stats_get(r, partition, &stats, INT32_MIN) ? fsm_stats_find(&stats, STR_LIT("bytes")) : NULL;
+	if (bytes)
+		*out = bytes->value;
+	return bytes != NULL;
+}
+
 void fsm_load_note_holders(struct fsm_reports *r, struct fsm_report_key partition, struct fsm_holders before,
                            struct fsm_holders now, int64_t now_s)
 {
 	struct str ids[FSM_REPLICAS_MAX];
-	struct fsm_stats stats;
-	/* At time 0 nothing has expired: an old size is better than none. */
-	const struct fsm_stat *bytes =
-	    fsm_stats_get(r, partition, &stats, 0) ? fsm_stats_find(&stats, STR_LIT("bytes")) : NULL;
-	if (!bytes)
+	struct event e = { .at_s = now_s };
+	if (!fsm_load_last_size(r, partition, &e.bytes))
 		return;
-	const struct event e = { .at_s = now_s, .bytes = bytes->value };
 	for (size_t i = fsm_holders_subtract(now, before, ids); i > 0; i--)
 		update_ledger(r, fsm_member_key(FSM_REPORT_DISK, ids[i - 1]).subject, note_arrival, &e);
 	for (size_t i = fsm_holders_subtract(before, now, ids); i > 0; i--)

@@ -25,6 +25,8 @@ struct fsm_disk {
 /* Store a broker's report about itself or a partition, and set each `mean` in it. False: the table is full. */
 bool fsm_load_report(struct fsm_reports *r, struct fsm_report_key key, struct fsm_stats *s, int64_t now_ms,
                      int64_t now_s);
+/* Get a partition's last reported size, even if that report has expired. `r` may be NULL. */
+bool fsm_load_last_size(struct fsm_reports *r, struct fsm_report_key partition, double *out);
 /* Record that the holders of a partition have changed. One without a reported size changes nothing. */
 void fsm_load_note_holders(struct fsm_reports *r, struct fsm_report_key partition, struct fsm_holders before,
                            struct fsm_holders now, int64_t now_s);

@@ -121,10 +121,17 @@ static bool is_expired(const struct report *e, int64_t now_ms)
 	return e->key.kind != FSM_REPORT_DISK && now_ms - e->at_ms > (is_stats ? FSM_STATS_TTL_MS : OTHER_TTL_MS);
 }
 
+/* While there is space, a partition's expired statistics stay for fsm_load_last_size. */
+static bool is_obsolete(const struct fsm_reports *r, const struct report *e, int64_t now_ms)
+{
+	const bool is_kept = e->key.kind == FSM_REPORT_PARTITION_STATS && r->bytes < r->max_bytes / 2;
+	return is_kept ? now_ms - e->at_ms > OTHER_TTL_MS : is_expired(e, now_ms);
+}
+
 static void sweep_bucket(struct fsm_reports *r, int64_t now_ms)
 {
 	for (struct report **link = &r->buckets[r->swept++ % r->bucket_count]; *link;) {
-		if (is_expired(*link, now_ms))
+		if (is_obsolete(r, *link, now_ms))
 			erase(r, link);
 		else
 			link = &(*link)->next;
@@ -179,7 +186,7 @@ bool fsm_reports_put(struct fsm_reports *r, struct fsm_report_key key, const voi
 		pthread_mutex_unlock(&r->lock);
 		return true;
 	}
-	const bool is_first = !*link && len > 0 && key.kind == FSM_REPORT_PARTITION_STATS;
+	const bool is_first = (!*link || is_expired(*link, at_ms)) && len > 0 && key.kind == FSM_REPORT_PARTITION_STATS;
 	if (*link)
 		erase(r, link);
 	const bool fits = len == 0 || key.kind == FSM_REPORT_MEMBER_STATS || r->bytes < r->max_bytes;

@@ -1,14 +1,26 @@
 /* Remember the ids of deleted topics, so that a restore can tell their leftovers from topics that the backup lacks.
  *
- * Only the newest RECOVERY_TOMBSTONES are kept. Forgetting one is safe: its logs are then at risk.
+ * Only the newest RECOVERY_TOMBSTONES are kept. Forgetting one is safe: its logs are then at risk. A key has
+ * the CRC of the topic's name in hex, because a deleted name must not stay in the database or in backups.
  *
- *   x_recovery   "tombstone" \0 topic \0 id   u64 version of the deletion
+ *   x_recovery   "tombstone" \0 crc \0 id     u64 version of the deletion
  *                "ring" \0                    u64 deletions so far
  *                "ring" \0 u16be              the key of a tombstone */
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "base/crc32c.h"
 #include "fsm/recovery/recovery_internal.h"
 
 #define TOMBSTONE STR_LIT("tombstone")
 #define RING STR_LIT("ring")
+
+static struct str tombstone_key(uint8_t key[STORE_KEY_MAX], struct str topic, struct str id)
+{
+	char crc[sizeof("01234567")];
+	snprintf(crc, sizeof(crc), "%08" PRIx32, crc32c(0, topic.p, topic.len));
+	return recovery_topic_key(key, TOMBSTONE, (struct str){ crc, sizeof(crc) - 1 }, id);
+}
 
 static int put_number(struct apply *a, struct str key, uint64_t number)
 {
@@ -32,7 +44,7 @@ uint64_t tombstone_version(struct store_txn *txn, struct str topic, struct str i
 	uint64_t version;
 	if (topic.len > TOPIC_STORED_NAME_MAX || id.len != INCARNATION_LEN)
 		return 0;
-	return get_number(txn, recovery_topic_key(key, TOMBSTONE, topic, id), &version) ? 0 : version;
+	return get_number(txn, tombstone_key(key, topic, id), &version) ? 0 : version;
 }
 
 int tombstone_add(struct apply *a, const struct topic *topic)
@@ -45,7 +57,7 @@ int tombstone_add(struct apply *a, const struct topic *topic)
 		return 0;
 	int rc = get_number(a->txn, counter, &count);
 	const struct str slot = key_place(slot_bytes, RING, (uint32_t)(count % RECOVERY_TOMBSTONES));
-	const struct str key = recovery_topic_key(key_bytes, TOMBSTONE, topic->name, topic->id);
+	const struct str key = tombstone_key(key_bytes, topic->name, topic->id);
 	if (rc == 0 && count >= RECOVERY_TOMBSTONES) {
 		rc = fsm_get_copy(a, STORE_X_RECOVERY, slot, &oldest);
 		if (rc == 0)
@@ -61,5 +73,5 @@ int tombstone_add(struct apply *a, const struct topic *topic)
 int tombstone_remove(struct apply *a, struct str topic, struct str id)
 {
 	uint8_t key[STORE_KEY_MAX];
-	return fsm_del(a, STORE_X_RECOVERY, recovery_topic_key(key, TOMBSTONE, topic, id));
+	return fsm_del(a, STORE_X_RECOVERY, tombstone_key(key, topic, id));
 }

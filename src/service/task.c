@@ -338,3 +338,10 @@ int64_t svc_setting(const struct svc_shared *sh, enum fsm_setting s)
 {
 	return fsm_setting_value(sh->fsm, s, sh->flags[s]);
 }
+
+struct member_timing svc_member_timing(const struct svc_shared *sh)
+{
+	return member_timing_of(svc_setting(sh, FSM_SETTING_MEMBER_HEARTBEAT_MS),
+	                        svc_setting(sh, FSM_SETTING_FAILOVER_AFTER_S),
+	                        svc_setting(sh, FSM_SETTING_DEAD_AFTER_S));
+}

@@ -25,6 +25,7 @@
 #include "fsm/reader.h"
 #include "fsm/settings.h"
 #include "fsm/topics/topics.h"
+#include "model/protocol.h"
 #include "service/auth/bcrypt.h"
 #include "service/etag.h"
 #include "service/hooks.h"
@@ -188,6 +189,7 @@ bool svc_tasks_prepare_sleep(struct svc *s, uint64_t *next_ms);
 
 /* The value of a cluster setting: the replicated one if set, otherwise this node's flag. */
 int64_t svc_setting(const struct svc_shared *sh, enum fsm_setting s);
+struct member_timing svc_member_timing(const struct svc_shared *sh);
 /* Check the route's grant, for TASK operations. False: `a` holds the error. */
 bool svc_task_authorize(struct svc_task *t, struct svc_answer *a);
 void svc_audit(const struct svc_task *t, const struct svc_answer *a); /* call before svc_task_answer */

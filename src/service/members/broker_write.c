@@ -35,13 +35,6 @@ struct broker_write {
 	uint64_t deadline_ms;
 };
 
-struct member_timing svc_member_timing(const struct svc_shared *sh)
-{
-	return member_timing_of(svc_setting(sh, FSM_SETTING_MEMBER_HEARTBEAT_MS),
-	                        svc_setting(sh, FSM_SETTING_FAILOVER_AFTER_S),
-	                        svc_setting(sh, FSM_SETTING_DEAD_AFTER_S));
-}
-
 struct str svc_session_member(const struct svc_task *t)
 {
 	const struct str header = t->rq.session;

@@ -52,7 +52,6 @@ enum svc_verdict svc_steps_check(struct svc_task *t, struct store_txn *txn);
 
 /* The member that X-Veena-Session names. Its `p` is NULL without that header. */
 struct str svc_session_member(const struct svc_task *t);
-struct member_timing svc_member_timing(const struct svc_shared *sh);
 
 struct svc_successor {
 	struct cmd_leader_change change;

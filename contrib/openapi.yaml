@@ -2168,10 +2168,8 @@ paths:
         required: true
       responses:
         "200":
-          content:
-            application/json:
-              schema: { anyOf: [{ $ref: "#/components/schemas/topic" }, { $ref: "#/components/schemas/dry_run" }] }
-          description: "OK, or the result of a dry run"
+          content: { application/json: { schema: { $ref: "#/components/schemas/topic" } } }
+          description: "OK. With dry_run=true, the body has the schema in x-dry-run instead."
           headers:
             ETag: { $ref: "#/components/headers/ETag" }
             Idempotency-Replayed: { $ref: "#/components/headers/Idempotency-Replayed" }
@@ -2179,6 +2177,7 @@ paths:
             X-Veena-Cluster: { $ref: "#/components/headers/X-Veena-Cluster" }
             X-Veena-Index: { $ref: "#/components/headers/X-Veena-Index" }
             X-Veena-Node: { $ref: "#/components/headers/X-Veena-Node" }
+          x-dry-run: { application/json: { schema: { $ref: "#/components/schemas/dry_run" } } }
         "4XX": { $ref: "#/components/responses/error" }
         "5XX": { $ref: "#/components/responses/error" }
       tags: [topics]
@@ -3902,9 +3901,10 @@ components:
     maintenance_change:
       type: object
       properties:
+        affected_partitions: { type: object, additionalProperties: { type: integer, format: int64, minimum: 0 } }
         members: { type: array, items: { type: string } }
         warnings: { type: array, items: { type: string } }
-      required: [members, warnings]
+      required: [members]
     maintenance_list:
       type: object
       properties: { members: { type: array, items: { $ref: "#/components/schemas/maintained_member" } } }

@@ -112,7 +112,11 @@ local function responses(op)
 		assert(name or status == "204", op.name .. " names no response schema")
 		add(status, STATUSES[status], status ~= "204" and (NOT_JSON[name] or json_content(name)) or nil)
 	end
-	if op.DRY_RUN and map["200"] then
+	if op.DRY_RUN and op.name:upper() == "TOPIC_ALTER" then
+		-- Generated clients rely on this response being a topic, so a union would break their builds.
+		map["200"].description = "OK. With dry_run=true, the body has the schema in x-dry-run instead."
+		map["200"]["x-dry-run"] = json_content("dry_run")
+	elseif op.DRY_RUN and map["200"] then
 		add("200", "OK, or the result of a dry run", json_content(name .. "|dry_run"))
 	elseif op.DRY_RUN then
 		add("200", "The result of a dry run", json_content("dry_run"))

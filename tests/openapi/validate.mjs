@@ -39,13 +39,14 @@ function* checkHeaders(declared, headers) {
   for (const name of undeclared) yield `undeclared header ${name}`;
 }
 
-function* check(op, { status, headers, body, sent }) {
+function* check(op, { request, status, headers, body, sent }) {
   const response = resolve(op.responses[status] ?? op.responses[`${Math.floor(status / 100)}XX`]);
   if (!response) return yield "undeclared status";
   yield* checkHeaders(response.headers, headers);
   const type = headers["content-type"]?.split(";")[0];
   if (response.content ? !response.content[type] : body) return yield `undeclared content type ${type}`;
-  if (type?.endsWith("json")) yield* errorsOf(response.content[type].schema, JSON.parse(body));
+  const content = (/[?&]dry_run=(true|1)\b/.test(request) && response["x-dry-run"]) || response.content;
+  if (type?.endsWith("json")) yield* errorsOf(content[type].schema, JSON.parse(body));
   if (status < 300 && op.requestBody && sent?.startsWith("{")) {
     yield* errorsOf(op.requestBody.content["application/json"].schema, JSON.parse(sent)).map((e) => `request ${e}`);
   }

@@ -4,10 +4,10 @@
  *
  * Fills a scratch store with that many partitions, evenly owned, by real entries; then measures
  *   idle   a rebalance pass that finds nothing to move
- *   plan   the pass after one more member came: eight moves
+ *   plan   the pass after one more member came: six moves
  *   place  owners for a new topic of 108 partitions
  *   small  owners for a new topic of 3 partitions
- *   drain  the pass after a member began to drain: eight moves
+ *   drain  the pass after a member began to drain: six or eight moves
  * or only NAME, each as the daemon does it - a fresh sandbox, the shipped policy, the core's judgement - and the most
  * memory that the sandbox held. One line each: name, median and worst in microseconds, KiB. There is one rack per
  * replica.
@@ -221,7 +221,12 @@ static void decide_idle(struct round *r)
 
 static void decide_moves(struct round *r)
 {
-	decide_plan(r, 8);
+	decide_plan(r, 6); /* One member gets three quarters of the eight slots. */
+}
+
+static void decide_drain(struct round *r)
+{
+	decide_plan(r, replicas > 1 ? 8 : 6); /* Replicas are copied from several leaders. */
 }
 
 static void place_topic(struct round *r, uint32_t count)
@@ -318,7 +323,7 @@ int main(int argc, char **argv)
 	entry_builder_add(&eb, CMD_MEMBER_DRAINING, &(struct cmd_member_draining){ STR_LIT("b001"), true });
 	add(&b, &eb);
 	flush(&b);
-	measure(&b, "drain", decide_moves);
+	measure(&b, "drain", decide_drain);
 	entry_builder_fini(&eb);
 	fsm_reader_fini(&b.reader);
 	(void)fsm_close(b.fsm, false, NULL); /* a scratch file: there is nothing to keep */

@@ -475,6 +475,17 @@ describe("command", function()
 				harness.eventually(10000, "n4 votes", function() return (c:server("n4") or {}).voter end)
 				return true
 			end,
+			["veena members maintenance start"] = function()
+				c:leader():patch("/v1/cluster/members/b7", { labels = { rack = "a" } }, 200)
+				harness.eventually(10000, "n1 has the label", function()
+					return c.nodes[1]:get("/v1/cluster/members/b7", 200).json.labels.rack
+				end)
+				-- The maintenance ends only after a new heartbeat.
+				local session = c:leader():post("/v1/cluster/members", { id = "b7", addr = "127.0.0.1:1" }).json.session
+				c:spawn { "sh", "-c", ("while sleep 0.3; do curl -s -d {} -H 'Content-Type: application/json' "
+					.. "-H 'X-Veena-Session: b7:%s' %s/v1/cluster/members/b7/heartbeat; done"):format(session, url),
+					out = c.dir .. "/b7.log" }
+			end,
 			["veena servers remove"] = function() c.nodes[3]:kill() end,
 			["veena members lost"] = function()
 				c:leader():patch("/v1/settings", { dead_after_s = 2 }, 200)
@@ -490,12 +501,12 @@ describe("command", function()
 				if command:find(words .. " ", 1, true) == 1 then done = fn() end
 			end
 			if not done then
-				local limit = command:find("watch", 1, true) and "timeout 2 " or ""
+				local limit = command:find("watch", 1, true) and "timeout 2 " or "timeout 90 "
 				local pipe = io.popen(("cd %s && VEENA_URL=%s %s%s --yes %s 2>&1 </dev/null"):format(c.dir, url, limit, path,
 					command:match("^veena (.*)$")))
 				said[command] = pipe:read("a")
 				local _, _, code = pipe:close()
-				assert(code == (limit == "" and 0 or 124), command .. ": " .. code .. ": " .. said[command])
+				assert(code == (limit == "timeout 2 " and 124 or 0), command .. ": " .. code .. ": " .. said[command])
 			end
 		end
 		assert.truthy(said["veena status"]:find("\nleader     n%d "))

@@ -134,6 +134,9 @@ static const struct {
 	  "member partitions?{topic topic_id partition epoch leo leader_epoch? epochs?{epoch start writer?} "
 	  "unreplicated?} complete? from_predecessor? index?" },
 	{ 121, "member is down", "id nothing_lost?" },
+	{ 122, "abort move", "topic expect_id partition target move_id? if_in_flight? avoids_target? reason?" },
+	{ 123, "drain status", "id bytes? yields? code? message?" },
+	{ 124, "wanted min_in_sync", "topic expect_id min_in_sync activates?" },
 	{ 125, "maintenance start", "members reason? author? for_s ignore? voters? quorum?" },
 	{ 126, "maintenance end", "members expired_at?" },
 };

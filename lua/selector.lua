@@ -15,7 +15,7 @@ local selector = {}
 function selector.parse(given, name)
   local terms = {}
   for index, text in pairs(type(given) == "table" and given or { given }) do
-    text = type(index) == "string" and index .. "=" .. text or text:gsub(",([%w._/-]+=)", "\0%1")
+    text = type(index) == "string" and index .. "=" .. text or tostring(text):gsub(",([%w._/-]+=)", "\0%1")
     for pair in (text .. "\0"):gmatch("(.-)\0") do
       local key, value = pair:match("^([^=]+)=(.*)$")
       if not key then

@@ -93,7 +93,7 @@ local function with_primary(name, fn)
     if ok then
       return
     end
-    check(problem:find("try again$") and loop.now() < deadline, problem)
+    check(tostring(problem):find("try again$") and loop.now() < deadline, problem)
     loop.sleep(RETRY_S)
   end
 end

@@ -12,7 +12,7 @@ local function load_driver(file, ...)
   if type(driver) ~= "table" then
     client.fail(EXIT.USAGE, problem or file .. " must return a table of callbacks; see docs/brokers/driver.md")
   end
-  return driver
+  return driver --[[@as member.Driver]]
 end
 
 ---@param global table
@@ -37,7 +37,8 @@ local function print_options(file)
   client.current = client.current or client.new{ url = "" }
   local ok, driver = pcall(load_driver, file)
   if not ok then
-    client.fail(EXIT.USAGE, "agent: " .. tostring(type(driver) == "table" and driver.message or driver))
+    local problem = driver --[[@as any]]
+    client.fail(EXIT.USAGE, "agent: " .. tostring(type(problem) == "table" and problem.message or problem))
   elseif driver.options then
     print(("\nOptions of %s:"):format(file))
     help.print_options(driver.options)

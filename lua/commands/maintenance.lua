@@ -126,7 +126,7 @@ local function start(c, call, ids)
   else
     send()
   end
-  changes.show_warnings(body)
+  changes.show_warnings(body --[[@as table]])
   output.answer(call, body, answer, function()
     print(("in maintenance for %s%s: %s"):format(output.duration_ms((request.for_s or 3600) * 1000),
       options.wait and " and ready to stop" or "", table.concat(ids, ", ")))

@@ -100,6 +100,7 @@ local function bring_in(plan, pool, members, step)
       or plan.work <= 0 then
       break
     end
+    ---@type string|false|nil
     local why = not to.responsive and "silent members"
       or plan.done.sites and from.singles == 0 and from.barred[to.site] and "sites"
     if not why then

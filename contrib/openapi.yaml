@@ -2058,19 +2058,9 @@ paths:
         content: { application/json: { schema: { $ref: "#/components/schemas/topic_create" } } }
         required: true
       responses:
-        "200":
-          content: { application/json: { schema: { $ref: "#/components/schemas/dry_run" } } }
-          description: "The result of a dry run"
-          headers:
-            ETag: { $ref: "#/components/headers/ETag" }
-            Idempotency-Replayed: { $ref: "#/components/headers/Idempotency-Replayed" }
-            X-Veena-Applied: { $ref: "#/components/headers/X-Veena-Applied" }
-            X-Veena-Cluster: { $ref: "#/components/headers/X-Veena-Cluster" }
-            X-Veena-Index: { $ref: "#/components/headers/X-Veena-Index" }
-            X-Veena-Node: { $ref: "#/components/headers/X-Veena-Node" }
         "201":
           content: { application/json: { schema: { $ref: "#/components/schemas/topic" } } }
-          description: Created
+          description: "Created. A dry run returns 200 with the schema in x-dry-run instead."
           headers:
             ETag: { $ref: "#/components/headers/ETag" }
             Idempotency-Replayed: { $ref: "#/components/headers/Idempotency-Replayed" }
@@ -2078,6 +2068,7 @@ paths:
             X-Veena-Cluster: { $ref: "#/components/headers/X-Veena-Cluster" }
             X-Veena-Index: { $ref: "#/components/headers/X-Veena-Index" }
             X-Veena-Node: { $ref: "#/components/headers/X-Veena-Node" }
+          x-dry-run: { application/json: { schema: { $ref: "#/components/schemas/dry_run" } } }
         "4XX": { $ref: "#/components/responses/error" }
         "5XX": { $ref: "#/components/responses/error" }
       tags: [topics]
@@ -2169,7 +2160,7 @@ paths:
       responses:
         "200":
           content: { application/json: { schema: { $ref: "#/components/schemas/topic" } } }
-          description: "OK. With dry_run=true, the body has the schema in x-dry-run instead."
+          description: "OK. A dry run returns 200 with the schema in x-dry-run instead."
           headers:
             ETag: { $ref: "#/components/headers/ETag" }
             Idempotency-Replayed: { $ref: "#/components/headers/Idempotency-Replayed" }

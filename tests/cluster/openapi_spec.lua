@@ -36,7 +36,9 @@ describe("openapi.yaml", function()
 	end)
 
 	harness.case("has the server's routes, request fields and bounds", { nodes = 2, auth = PASSWORD }, function(c)
-		local leader, api = c:leader(), json_of(BIN .. "yaml --json --single <contrib/openapi.yaml")
+		-- The yaml command parses its input in chunks, and can fail where one ends.
+		local leader, api = c:leader(), json_of([[node -p 'JSON.stringify(require("./tests/node_modules/yaml")
+			.parse(fs.readFileSync("contrib/openapi.yaml", "utf8")))']])
 		local node = c.nodes[1] == leader and c.nodes[2] or c.nodes[1]
 		local arguments, fields = { partition = "0", version = "1", kind = "placement" }, 0
 		local function rejects(method, path, body, field)

@@ -112,10 +112,11 @@ local function responses(op)
 		assert(name or status == "204", op.name .. " names no response schema")
 		add(status, STATUSES[status], status ~= "204" and (NOT_JSON[name] or json_content(name)) or nil)
 	end
-	if op.DRY_RUN and op.name:upper() == "TOPIC_ALTER" then
-		-- Generated clients rely on this response being a topic, so a union would break their builds.
-		map["200"].description = "OK. With dry_run=true, the body has the schema in x-dry-run instead."
-		map["200"]["x-dry-run"] = json_content("dry_run")
+	if op.DRY_RUN and (op.name:upper() == "TOPIC_CREATE" or op.name:upper() == "TOPIC_ALTER") then
+		-- Generated clients rely on every success being a topic, so a second type would break their builds.
+		local success = map["200"] or map["201"]
+		success.description = success.description .. ". A dry run returns 200 with the schema in x-dry-run instead."
+		success["x-dry-run"] = json_content("dry_run")
 	elseif op.DRY_RUN and map["200"] then
 		add("200", "OK, or the result of a dry run", json_content(name .. "|dry_run"))
 	elseif op.DRY_RUN then

@@ -39,14 +39,20 @@ function* checkHeaders(declared, headers) {
   for (const name of undeclared) yield `undeclared header ${name}`;
 }
 
+function responseOf(op, request, status) {
+  const isDryRun = status === 200 && /[?&]dry_run=(true|1)\b/.test(request);
+  const extended = isDryRun && Object.values(op.responses).find((response) => response["x-dry-run"]);
+  if (extended) return { ...extended, content: extended["x-dry-run"] };
+  return resolve(op.responses[status] ?? op.responses[`${Math.floor(status / 100)}XX`]);
+}
+
 function* check(op, { request, status, headers, body, sent }) {
-  const response = resolve(op.responses[status] ?? op.responses[`${Math.floor(status / 100)}XX`]);
+  const response = responseOf(op, request, status);
   if (!response) return yield "undeclared status";
   yield* checkHeaders(response.headers, headers);
   const type = headers["content-type"]?.split(";")[0];
   if (response.content ? !response.content[type] : body) return yield `undeclared content type ${type}`;
-  const content = (/[?&]dry_run=(true|1)\b/.test(request) && response["x-dry-run"]) || response.content;
-  if (type?.endsWith("json")) yield* errorsOf(content[type].schema, JSON.parse(body));
+  if (type?.endsWith("json")) yield* errorsOf(response.content[type].schema, JSON.parse(body));
   if (status < 300 && op.requestBody && sent?.startsWith("{")) {
     yield* errorsOf(op.requestBody.content["application/json"].schema, JSON.parse(sent)).map((e) => `request ${e}`);
   }

@@ -13,6 +13,7 @@ struct requests {
 	size_t waiting_count;
 	bool has_dir;              /* policies may come from files */
 	uint64_t forming_since_ms; /* 0: not forming when last looked */
+	raft_index awaited_index;  /* the log's end when the waiting requests first lacked members; 0: they do not */
 	struct queue *schemas;     /* of struct svc_schema_question * */
 	struct admissions admissions;
 };

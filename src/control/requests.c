@@ -106,6 +106,26 @@ static uint64_t forming_until(struct requests *r, uint64_t now_ms)
 	return now_ms < until ? until : 0;
 }
 
+static bool lacks_members(const struct requests *r)
+{
+	const struct fsm_members *m = r->lane.lv.view.members;
+	size_t wanted = 0;
+	for (size_t i = 0; i < r->waiting_count; i++)
+		wanted = r->waiting[i]->replicas > wanted ? r->waiting[i]->replicas : wanted;
+	for (size_t i = 0; i < m->count && wanted > 0; i++)
+		wanted -= fsm_receiver_refusal(m->rows[i].alive, m->rows[i].draining, m->rows[i].placeable) == 0;
+	return wanted > 0;
+}
+
+/* A follower can show a new member before the leader has applied its registration. A client that saw the member there
+ * must not get too few replicas, so a request that lacks members waits for the entries that are already in the log. */
+static bool awaits_members(struct requests *r)
+{
+	if (!r->awaited_index && lacks_members(r))
+		r->awaited_index = r->lane.lv.status.last_index;
+	return r->lane.lv.view.index < r->awaited_index;
+}
+
 static void take_queued(struct requests *r)
 {
 	while (r->waiting_count < REQUESTS_MAX && queue_take(r->queue, &r->waiting[r->waiting_count]))
@@ -117,6 +137,7 @@ static void answer_all(struct requests *r, enum svc_place_result result)
 	for (size_t i = 0; i < r->waiting_count; i++)
 		answer(r->waiting[i], result);
 	r->waiting_count = 0;
+	r->awaited_index = 0;
 }
 
 static uint64_t placements_turn(struct requests *r, uint64_t now_ms)
@@ -133,10 +154,11 @@ static uint64_t placements_turn(struct requests *r, uint64_t now_ms)
 	if (!lane_open_view(&r->lane, now_ms))
 		return now_ms + LANE_RETRY_MS;
 	const uint64_t until = forming_until(r, now_ms);
-	if (until == 0) {
+	if (until == 0 && !awaits_members(r)) {
 		for (size_t i = 0; i < r->waiting_count; i++)
 			place(r, r->waiting[i], now_ms);
 		r->waiting_count = 0;
+		r->awaited_index = 0;
 	}
 	lane_close_view(&r->lane);
 	return until ? until : UINT64_MAX;

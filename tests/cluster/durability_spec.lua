@@ -30,12 +30,6 @@ local function begin(c, ids)
 			return (datanodes.get(c, "/v1/cluster/members/" .. id) or {}).store_id
 		end)
 	end
-	-- Some cases disable moves, so a replica that placement leaves out would never be added.
-	harness.eventually(15000, "the leader can place three replicas", function()
-		local topic = { name = "orders", partitions = PARTITIONS, replicas = 3 }
-		local trial = c:leader():post("/v1/policies/placement/try", { topic = topic }, 200)
-		return #trial.json.intents[1].replicas == 3, trial.body
-	end)
 	datanodes.post(c, "/v1/topics", { name = "orders", partitions = PARTITIONS, replicas = 3, min_in_sync = 2 }, 201)
 	return wait_healthy(c, ids, records.wait_in_sync(c, 3))
 end

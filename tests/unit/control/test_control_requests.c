@@ -120,6 +120,40 @@ static void test_formed_cluster_ends_the_wait(void **state)
 	assert_owned(2, 2, 2);
 }
 
+/* The first create comes while a registration is in the log but not applied. The second waits only for that log's end.
+ */
+static void test_create_that_lacks_members_waits_for_the_log(void **state)
+{
+	struct answered a, b;
+	struct fsm_member_counts counts;
+
+	(void)state;
+	begin_term();
+	world.status.last_index = world.index + 1;
+	world.version++;
+	ask(SVC_TOPIC_CREATE, NULL, "{\"name\":\"a\",\"partitions\":4,\"replicas\":2}", &a);
+	requests();
+	assert_int_equal(world.proposal_count, 0);
+	add_member("n2", true);
+	requests();
+	commit_all();
+	assert_answer(&a, 201, "");
+	assert_int_equal(fsm_get_member_counts(look(), str_of("n2"), &counts), 0);
+	fsm_read_end(&reader);
+	assert_int_equal(counts.leads + counts.follows, 4);
+
+	world.status.last_index = world.index + 1;
+	world.version++;
+	ask(SVC_TOPIC_CREATE, NULL, "{\"name\":\"b\",\"partitions\":4,\"replicas\":4}", &b);
+	requests();
+	add_member("n3", true);
+	world.status.last_index = world.index + 1;
+	world.version++;
+	requests();
+	commit_all();
+	assert_answer(&b, 201, "");
+}
+
 /* ---- one lock ---- */
 
 static bool was_locked;
@@ -202,6 +236,7 @@ int main(void)
 	const struct CMUnitTest tests[] = {
 		TEST(test_forming_cluster_costs_one_wait),
 		TEST(test_formed_cluster_ends_the_wait),
+		TEST(test_create_that_lacks_members_waits_for_the_log),
 		TEST(test_owners_are_chosen_under_one_lock),
 		TEST(test_long_plan_delays_no_create),
 	};

@@ -1,8 +1,8 @@
 -- The Redis driver's adapter: veena conformance contrib/redis/conformance.lua
 --
 -- A partition's log is the list `log`. REDIS_SERVER names another program, such as valkey-server. REDIS_BALLAST_MB adds
--- that much other data to each shard. With REDIS_MISCHIEF=1, clients now and then run an endless script or force a
--- full resynchronisation, and a host's disk fills up for some seconds. Add `--patience 2m` then: a script stops a
+-- that much other data to each shard. With REDIS_MISCHIEF=1, the random mode also runs endless scripts, forces full
+-- resynchronisations, and fills a host's disk for some seconds. Add `--patience 2m` then: a script stops a
 -- shard without replicas for a minute.
 
 local files = require "veena.files"
@@ -11,7 +11,7 @@ local uv = require "luv"
 
 local HERE = debug.getinfo(1, "S").source:match("^@(.*/)") or "./"
 local BALLAST_MB = math.tointeger(tonumber(os.getenv("REDIS_BALLAST_MB") or "")) or 0
-local MISCHIEF_ONE_IN = os.getenv("REDIS_MISCHIEF") and 1000 -- writes
+local MISCHIEF = os.getenv("REDIS_MISCHIEF")
 local FULL_DISK_S = 6 -- at most
 local WAIT_MS = 1500
 
@@ -78,8 +78,6 @@ local function fill_disk(b)
   limit_file_size(agent, "unlimited")
 end
 
-local MISCHIEF = { run_endless_script, overflow_backlog, fill_disk }
-
 -- A write past the limit must fail as on a full disk, and not end the process with SIGXFSZ.
 local function ignoring_sigxfsz(b, name, program)
   local path = ("%s/%s-%s"):format(b.root, name, b.id)
@@ -101,7 +99,7 @@ return {
   start = function(b)
     local first = 20000 + 100 * (tonumber(b.id:match("%d+$")) or 0)
     local veena, server = b.veena, os.getenv("REDIS_SERVER") or "redis-server"
-    if MISCHIEF_ONE_IN then
+    if MISCHIEF then
       veena, server = ignoring_sigxfsz(b, "veena", veena), ignoring_sigxfsz(b, "server", server)
     end
     return { veena, "--url", b.urls, "--token-file", b.token_file, "agent", HERE .. "redis.lua", "--id", b.id,
@@ -112,9 +110,6 @@ return {
 
   -- A shard without replicas has only its AOF, which is flushed before each reply.
   append = function(b, p, value)
-    if MISCHIEF_ONE_IN and math.random(MISCHIEF_ONE_IN) == 1 then
-      MISCHIEF[math.random(#MISCHIEF)](b, p)
-    end
     local ballast = BALLAST_MB > 0 and call(b, p, { "DBSIZE" }) or math.huge
     if ballast <= BALLAST_MB then
       call(b, p, { "SET", "ballast:" .. ballast, uv.random(1 << 20) })
@@ -139,4 +134,7 @@ return {
       damage_aofs(b, function(bytes) return bytes .. ("\0"):rep(4096) end)
     end,
   },
+
+  live_faults = MISCHIEF and
+    { endless_script = run_endless_script, overflow_backlog = overflow_backlog, full_disk = fill_disk } or nil,
 }

@@ -5,7 +5,7 @@ local scenarios = require "veena.conformance.scenarios"
 
 local POLL_S = 0.2
 local FIELDS = { start = "function", append = "function", read = "function", stores = "function", faults = "table",
-  min_replicas = "number", quorum = "boolean", skip = "table" }
+  live_faults = "table", min_replicas = "number", quorum = "boolean", skip = "table" }
 
 ---@class conformance.Adapter
 ---@field start fun(b: conformance.Broker): table
@@ -13,6 +13,7 @@ local FIELDS = { start = "function", append = "function", read = "function", sto
 ---@field read fun(b: conformance.Broker, p: conformance.Partition): string[]
 ---@field stores? fun(b: conformance.Broker, p: conformance.Partition): boolean
 ---@field faults table<string, fun(b: conformance.Broker)>?
+---@field live_faults table<string, fun(b: conformance.Broker, p: conformance.Partition)>?
 ---@field min_replicas integer?
 ---@field quorum boolean?
 ---@field skip table<string, string>?
@@ -30,9 +31,11 @@ local function find_problem(fields)
       return ("there is no function %q"):format(name)
     end
   end
-  for name, fault in pairs(fields.faults or {}) do
-    if type(name) ~= "string" or type(fault) ~= "function" then
-      return '"faults" must map names to functions'
+  for _, field in ipairs{ "faults", "live_faults" } do
+    for name, fault in pairs(fields[field] or {}) do
+      if type(name) ~= "string" or type(fault) ~= "function" then
+        return ("%q must map names to functions"):format(field)
+      end
     end
   end
   local is_scenario = {}
@@ -117,17 +120,22 @@ local function is_list_of_strings(values)
   return type(values) == "table"
 end
 
+local function guard_faults(w, raw)
+  local faults = {}
+  for name, fault in pairs(raw or {}) do
+    faults[name] = function(...) call(w, name, fault, ...) end
+  end
+  return faults
+end
+
 -- Returns the adapter as one test calls it.
 ---@param w conformance.World
 ---@param raw conformance.Adapter
 ---@return conformance.Adapter
 function adapter.guard(w, raw)
-  local faults = {}
-  for name, fault in pairs(raw.faults or {}) do
-    faults[name] = function(b) call(w, name, fault, b) end
-  end
   return {
-    min_replicas = raw.min_replicas, quorum = raw.quorum, faults = faults,
+    min_replicas = raw.min_replicas, quorum = raw.quorum,
+    faults = guard_faults(w, raw.faults), live_faults = guard_faults(w, raw.live_faults),
     start = function(b)
       return command_line((call(w, "start", raw.start, b))) or
         reject(w, "start", "must return a command line as a list of strings")

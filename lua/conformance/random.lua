@@ -1,4 +1,4 @@
--- One round of the random mode: four tasks inject overlapping faults, each in an order drawn from the seed.
+-- One round of the random mode: several tasks inject overlapping faults, each in an order drawn from the seed.
 --
 -- No fault may lose an acknowledged value. A disk is therefore damaged only in rounds without unreplicated partitions,
 -- one at a time, and while every replica is in sync.
@@ -7,11 +7,21 @@ local dice = require "veena.spec.dice"
 local loop = require "veena.member.loop"
 
 local BROKERS = 5
+local LIVE_FAULT_GAP = 10 -- the longest gap between two live faults of the adapter, in failover timeouts
 
 local random = { brokers = BROKERS }
 
 local function pick(roll, list)
   return list[roll(#list)]
+end
+
+local function sorted_names(faults)
+  local names = {}
+  for name in pairs(faults or {}) do
+    names[#names + 1] = name
+  end
+  table.sort(names)
+  return names
 end
 
 -- Up to one and a half times the failover timeout, so that faults end on both sides of it.
@@ -76,6 +86,19 @@ local BROKER_FAULTS = {
 local function disturb_broker(w, roll)
   local b, _ <close> = claim(w, roll)
   pick(roll, BROKER_FAULTS)(w, roll, b)
+end
+
+-- The fault goes to the leader in two cases of three. It may fail, since another task can kill the broker at any time.
+local function inject_live_fault(w, roll)
+  local name, p, draw = pick(roll, sorted_names(w.adapter.live_faults)), pick(roll, w.partitions), roll(1000)
+  local a = w:assignment(p)
+  local b = draw % 3 == 0 and a.followers[draw // 3 % math.max(1, #a.followers) + 1] or a.leader
+  if b then
+    w:note("inject the adapter's fault %s on %s, for %s", name, b.id, p.name)
+    local ok, problem = pcall(w.adapter.live_faults[name], b, p)
+    w:note("  %s on %s ended%s", name, b.id, ok and "" or ": " .. tostring(problem))
+  end
+  w:sleep(w.options.failover_s * roll(LIVE_FAULT_GAP))
 end
 
 local function disturb_servers(w, roll, round)
@@ -213,12 +236,7 @@ function random.run(w, seed, seconds)
   local least = w.adapter.min_replicas or 1
   local round = { damages_disks = seed % 2 == 0 or least > 1, disk_faults = { "old", "empty" }, tasks = 0,
     lock_servers = loop.mutex() }
-  local names = {}
-  for name in pairs(w.adapter.faults or {}) do
-    names[#names + 1] = name
-  end
-  table.sort(names)
-  for _, name in ipairs(names) do
+  for _, name in ipairs(sorted_names(w.adapter.faults)) do
     table.insert(round.disk_faults, { name = name })
   end
   w:create{ name = "triple", replicas = 3, partitions = 2 }
@@ -229,6 +247,7 @@ function random.run(w, seed, seconds)
   local deadline = loop.now() + seconds
   ---@type function[]
   local steps = { disturb_broker, disturb_broker, disturb_servers, operate }
+  steps[#steps + 1] = next(w.adapter.live_faults or {}) and inject_live_fault or nil
   for i, step in ipairs(steps) do
     local own = dice.new(seed * 4 + i)
     local function roll(n) return own:roll(n) end

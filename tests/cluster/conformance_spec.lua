@@ -58,6 +58,19 @@ describe("the conformance tester", function()
 		expect_pass(c, EXAMPLE, { "shutdown", "marker", "truncate", "accuse", "freeze", "inventory" })
 	end)
 
+	harness.case("injects an adapter's live fault, which may fail", NO_CLUSTER, function(c)
+		local log = c.dir .. "/injected"
+		local adapter = write_adapter(c, ([[local a = dofile %q
+			a.live_faults = { note = function(b, p)
+				require("veena.conformance.kit").write_file(%q, b.id .. " " .. p.topic)
+				error("the broker is down")
+			end }
+			return a]]):format(EXAMPLE, log))
+		local status, out, progress = select(2, start(c, {}, adapter, "--random", "1s", "--seed", "1"))()
+		assert(status == 0, progress .. out)
+		assert.matches("^b%d %a+$", harness.read(log))
+	end)
+
 	harness.case("passes the data node", NO_CLUSTER, function(c)
 		expect_pass(c, DATANODE, { "shutdown", "log-end", "move" })
 	end)
@@ -105,6 +118,7 @@ describe("the conformance tester", function()
 			{ "return { start = print }", 2, 'no function "append"' },
 			{ base:format("", "reed = 1"), 2, 'unknown field "reed"' },
 			{ base:format("", "faults = { print }"), 2, "names to functions" },
+			{ base:format("", "live_faults = { full = 1 }"), 2, '"live_faults" must map' },
 			{ base:format("", "skip = { ['1'] = 'by number' }"), 2, "it has 1 = by number" },
 			{ base:format("", "min_replicas = 3"), 2, "must be 1 or 2" },
 			{ base:format("'/no/broker'", ""), 3, "cannot run /no/broker" },

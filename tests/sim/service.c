@@ -82,6 +82,7 @@ void service_start(int node)
 	    .node = n->node,
 	    .flags = flags,
 	    .log_ends = svc_shared_log_ends(s->shared),
+	    .reports = svc_shared_reports(s->shared),
 	});
 }
 

@@ -11,6 +11,7 @@ local uv = require "luv"
 
 local HERE = debug.getinfo(1, "S").source:match("^@(.*/)") or "./"
 local BALLAST_MB = math.tointeger(tonumber(os.getenv("REDIS_BALLAST_MB") or "")) or 0
+local BALLAST = BALLAST_MB > 0 and uv.random(1 << 20)
 local MISCHIEF = os.getenv("REDIS_MISCHIEF")
 local FULL_DISK_S = 6 -- at most
 local WAIT_MS = 1500
@@ -52,6 +53,13 @@ local function call(b, p, ...)
     reply = read_reply(c)
   end
   return reply
+end
+
+local function add_ballast(b, p)
+  local keys = call(b, p, { "DBSIZE" })
+  if keys <= BALLAST_MB then
+    call(b, p, { "SET", "ballast:" .. keys, BALLAST })
+  end
 end
 
 local function run_endless_script(b, p)
@@ -110,12 +118,13 @@ return {
 
   -- A shard without replicas has only its AOF, which is flushed before each reply.
   append = function(b, p, value)
-    local ballast = BALLAST_MB > 0 and call(b, p, { "DBSIZE" }) or math.huge
-    if ballast <= BALLAST_MB then
-      call(b, p, { "SET", "ballast:" .. ballast, uv.random(1 << 20) })
-    end
     local is_single = (kit.read_file(shard_dir(b, p) .. "/state.json") or ""):find('"single":true', 1, true)
-    return call(b, p, { "RPUSH", "log", value }, { "WAIT", is_single and 0 or 1, WAIT_MS }) >= (is_single and 0 or 1)
+    local wanted = is_single and 0 or 1
+    local is_confirmed = call(b, p, { "RPUSH", "log", value }, { "WAIT", wanted, WAIT_MS }) >= wanted
+    if is_confirmed and BALLAST then
+      pcall(add_ballast, b, p)
+    end
+    return is_confirmed
   end,
 
   read = function(b, p)

@@ -112,6 +112,7 @@ void policy_set_free(struct policy_set *ps)
 			buf_fini(&ps->versions[k][s].text);
 			arena_fini(&ps->versions[k][s].arena);
 		}
+		sandbox_free(ps->preloaded[k]);
 	}
 	arena_fini(&ps->lib.memory);
 	bytecode_cache_free(ps->codes);
@@ -248,22 +249,6 @@ static bool validates_requests(enum policy_kind k)
 	return (policy_kinds[k].flags & (POLICY_IN_REQUEST | POLICY_FALLS_BACK)) == POLICY_IN_REQUEST;
 }
 
-/* Placement runs for every create, and loading its library takes longer than placing a small topic. */
-static struct sandbox *renew_sandbox(struct policy_set *ps, const struct policy_call *call,
-                                     const struct sandbox_modules *modules)
-{
-	static const char *const library[] = {
-		"lib.spread_turns", "lib.spread_quota", "lib.spread", "lib.balance_fleet", "lib.balance_goals", NULL,
-	};
-	if (call->kind != POLICY_PLACEMENT || ps->trial)
-		return ps->sandbox = sandbox_renew(ps->sandbox, call->budget, modules);
-	if (!ps->placement_sandbox) {
-		const struct sandbox_modules shipped = policy_modules_of(&(struct policy_text){ 0 });
-		ps->placement_sandbox = sandbox_new_precompiled(&shipped, library);
-	}
-	return sandbox_renew(ps->placement_sandbox, call->budget, modules);
-}
-
 /* Leaves two results in the sandbox. */
 static int attempt_call(struct policy_set *ps, struct sandbox *sb, struct attempt *at, struct sandbox_fault *fault)
 {
@@ -288,7 +273,7 @@ static int try_version(struct policy_set *ps, struct policy_held *v, const struc
 	const struct policy_held *active = &ps->versions[call->kind][active_source(ps, call->kind)];
 	struct attempt at = { text_of(v), v == active ? STR_LIT("") : active->params, &v->lacks_allowed, call, false };
 	const struct sandbox_modules modules = policy_modules_of(&at.text);
-	struct sandbox *sb = renew_sandbox(ps, call, &modules);
+	struct sandbox *sb = sandbox_renew(policy_choose_sandbox(ps, call->kind, v), call->budget, &modules);
 	/* A client's document decides how long a validation takes, so that is always counted. */
 	if (v == &ps->versions[call->kind][POLICY_SHIPPED] && !validates_requests(call->kind))
 		sandbox_trust(sb);
@@ -305,7 +290,7 @@ static int run_trial(struct policy_set *ps, const struct policy_call *call, stru
 {
 	struct attempt at = { .text = ps->trial->text, .call = call };
 	const struct sandbox_modules modules = policy_modules_of(&at.text);
-	ps->trial->sandbox = renew_sandbox(ps, call, &modules);
+	ps->trial->sandbox = ps->sandbox = sandbox_renew(ps->sandbox, call->budget, &modules);
 	const int rc = attempt_call(ps, ps->trial->sandbox, &at, fault);
 	if (rc != 0)
 		ps->trial->fault = *fault;

@@ -42,15 +42,18 @@ struct policy_set {
 		struct str_map modules; /* of all files */
 	} lib;
 	struct policy_held versions[POLICY_KIND_COUNT][POLICY_SOURCE_COUNT];
-	struct bytecode_cache *codes;      /* of these texts and their modules */
-	struct sandbox *sandbox;           /* put back to new for each run; NULL before the first */
-	struct sandbox *placement_sandbox; /* the same, with the placement library precompiled */
+	struct bytecode_cache *codes;                 /* of these texts and their modules */
+	struct sandbox *sandbox;                      /* put back to new for each run; NULL before the first */
+	struct sandbox *placement_sandbox;            /* the same, with the placement library precompiled */
+	struct sandbox *preloaded[POLICY_KIND_COUNT]; /* the same, for a shipped policy whose modules have run */
 	struct policy_stats stats[POLICY_KIND_COUNT];
 	size_t peak; /* bytes */
 	struct policy_origin answered[POLICY_KIND_COUNT];
 };
 
 struct str policy_shipped_module(struct str name); /* lib.NAME; p NULL if there is none */
+/* Returns the sandbox in which this version starts fastest. The set owns it, and the caller renews it. */
+struct sandbox *policy_choose_sandbox(struct policy_set *ps, enum policy_kind k, struct policy_held *v);
 void policy_load_shipped(struct policy_set *ps, enum policy_kind k);
 /* Whoever writes a file that does not load shall hear of it before it is needed. */
 void policy_try_file(struct policy_set *ps, enum policy_kind k);

@@ -11,11 +11,13 @@
 #define STEP 16
 #define FINE 512
 #define CLASSES (FINE / STEP + 4 * 6)
+#define CHUNK_BYTES (256u << 10)
 
 struct chunk {
 	struct chunk *next; /* an older one */
-	size_t used;
-	_Alignas(STEP) uint8_t data[HEAP_SAVE_MAX];
+	size_t used, saved_used;
+	uint8_t *copy; /* of saved_used bytes; NULL unless the chunk was saved */
+	_Alignas(STEP) uint8_t data[CHUNK_BYTES];
 };
 
 /* Before each large block. */
@@ -24,13 +26,12 @@ struct large {
 };
 
 struct heap {
-	struct chunk *newest, *first;
+	struct chunk *newest;
 	struct large larges; /* a ring */
 	void *free[CLASSES]; /* blocks that were given back; the next one lies in each */
 	size_t footprint, limit;
-	size_t marked_used;
-	void *marked_free[CLASSES];
-	uint8_t *copy; /* of the marked_used bytes of `first` */
+	size_t saved_footprint; /* 0 until the heap is saved */
+	void *saved_free[CLASSES];
 };
 
 /* The class of blocks of `*size` bytes; `*size` becomes what they have. */
@@ -77,6 +78,7 @@ static struct chunk *chunk_new(struct heap *r)
 	if (c) {
 		c->next = r->newest;
 		c->used = 0;
+		c->copy = NULL;
 	}
 	return c;
 }
@@ -88,20 +90,22 @@ struct heap *heap_new(void)
 	r->larges.next = r->larges.before = &r->larges;
 	if (!HEAP_POOLED)
 		return r;
-	r->newest = r->first = chunk_new(r);
-	if (!r->first)
-		mem_exhausted(sizeof(*r->first));
+	r->newest = chunk_new(r);
+	if (!r->newest)
+		mem_exhausted(sizeof(*r->newest));
 	return r;
 }
 
-/* All that came after the first chunk. */
-static void drop_later(struct heap *r)
+static void drop_newest(struct heap *r)
 {
-	while (r->newest != r->first) {
-		struct chunk *next = r->newest->next;
-		mem_free(r->newest);
-		r->newest = next;
-	}
+	struct chunk *next = r->newest->next;
+	mem_free(r->newest->copy);
+	mem_free(r->newest);
+	r->newest = next;
+}
+
+static void drop_larges(struct heap *r)
+{
 	while (r->larges.next != &r->larges) {
 		struct large *next = r->larges.next->next;
 		mem_free(r->larges.next);
@@ -114,9 +118,9 @@ void heap_free(struct heap *r)
 {
 	if (!r)
 		return;
-	drop_later(r);
-	mem_free(r->first);
-	mem_free(r->copy);
+	while (r->newest)
+		drop_newest(r);
+	drop_larges(r);
 	mem_free(r);
 }
 
@@ -198,22 +202,29 @@ void *heap_resize(struct heap *r, void *p, size_t old, size_t size)
 
 bool heap_save(struct heap *r)
 {
-	assert(!r->copy);
-	if (r->newest != r->first || r->larges.next != &r->larges)
+	assert(!r->saved_footprint);
+	if (r->larges.next != &r->larges)
 		return false;
-	r->marked_used = r->first->used;
-	memcpy(r->marked_free, r->free, sizeof(r->free));
-	r->copy = mem_alloc(r->marked_used);
-	memcpy(r->copy, r->first->data, r->marked_used);
+	r->saved_footprint = r->footprint;
+	memcpy(r->saved_free, r->free, sizeof(r->free));
+	for (struct chunk *c = r->newest; c; c = c->next) {
+		c->saved_used = c->used;
+		c->copy = mem_alloc(c->used);
+		memcpy(c->copy, c->data, c->used);
+	}
 	return true;
 }
 
 void heap_restore(struct heap *r)
 {
-	assert(r->copy);
-	drop_later(r);
-	r->footprint = sizeof(*r->first);
-	r->first->used = r->marked_used;
-	memcpy(r->free, r->marked_free, sizeof(r->free));
-	memcpy(r->first->data, r->copy, r->marked_used);
+	assert(r->saved_footprint);
+	while (!r->newest->copy)
+		drop_newest(r);
+	drop_larges(r);
+	r->footprint = r->saved_footprint;
+	memcpy(r->free, r->saved_free, sizeof(r->free));
+	for (struct chunk *c = r->newest; c; c = c->next) {
+		c->used = c->saved_used;
+		memcpy(c->data, c->copy, c->used);
+	}
 }

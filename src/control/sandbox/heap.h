@@ -21,7 +21,6 @@
 #endif
 
 #define HEAP_SMALL 32768
-#define HEAP_SAVE_MAX (256u << 10)
 
 struct heap;
 
@@ -36,7 +35,7 @@ size_t heap_footprint(const struct heap *r);
 void *heap_resize(struct heap *r, void *p, size_t old, size_t size);
 void heap_free_block(struct heap *r, void *p, size_t old);
 
-/* Call once. Fails if the heap has more than HEAP_SAVE_MAX bytes or a block above HEAP_SMALL. Requires HEAP_POOLED. */
+/* Call once. Fails if the heap has a block above HEAP_SMALL. Requires HEAP_POOLED. */
 bool heap_save(struct heap *r);
 void heap_restore(struct heap *r);
 

@@ -120,7 +120,6 @@ static LUA_JUMPS void push_globals(lua_State *L, int api)
 	if (lua_rawgeti(L, -1, api) == LUA_TNIL) {
 		lua_pop(L, 1);
 		lua_rawgetp(L, LUA_REGISTRYINDEX, &globals_key[api]);
-		enable_api(L, api);
 		if (api == 2) {
 			lua_createtable(L, 0, 64);
 			library_merge(L, -2, -1);
@@ -130,6 +129,7 @@ static LUA_JUMPS void push_globals(lua_State *L, int api)
 		lua_pushvalue(L, -1);
 		lua_rawseti(L, -3, api);
 	}
+	enable_api(L, api); /* A preloaded scope has its globals before the run begins. */
 	lua_remove(L, -2);
 }
 
@@ -185,17 +185,10 @@ static LUA_JUMPS void compile(lua_State *L, const char *name, struct str source,
 }
 
 /* The registry holds each precompiled chunk under the address of its source. */
-void loader_precompile(lua_State *L)
+void sandbox_precompile(lua_State *L, const char *chunk_name, struct str source)
 {
-	const struct sandbox *sb = sandbox_of(L);
-	const struct sandbox_modules *modules = &sb->precompiled.modules;
-	for (const char *const *name = sb->precompiled.names; name && *name; name++) {
-		struct str source;
-		if (!modules->find(modules->arg, str_of(*name), &source))
-			luaL_error(L, "no module '%s'", *name);
-		compile(L, *name, source_without_bom(source), source_api(source));
-		lua_rawsetp(L, LUA_REGISTRYINDEX, source.p);
-	}
+	compile(L, chunk_name, source_without_bom(source), source_api(source));
+	lua_rawsetp(L, LUA_REGISTRYINDEX, source.p);
 }
 
 /* A chunk is bound to the globals of one scope, so a run can take it only once. */
@@ -314,4 +307,11 @@ int loader_require(lua_State *L)
 	lua_pushvalue(L, -2);
 	lua_rawset(L, 2);
 	return 1;
+}
+
+void sandbox_preload(lua_State *L, const char *name)
+{
+	lua_pushcfunction(L, loader_require);
+	lua_pushstring(L, name);
+	lua_call(L, 1, 0);
 }

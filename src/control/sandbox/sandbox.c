@@ -221,9 +221,14 @@ int sandbox_host_call(struct sandbox *sb, lua_CFunction fn, void *arg, int nresu
 
 static LUA_JUMPS int open_libraries(lua_State *L)
 {
+	const struct sandbox *sb = sandbox_of(L);
 	keys_init(L);
 	loader_init(L);
-	loader_precompile(L);
+	if (sb->prepare.fn) {
+		lua_pushcfunction(L, sb->prepare.fn);
+		lua_pushlightuserdata(L, sb->prepare.arg);
+		lua_call(L, 1, 0);
+	}
 	return 0;
 }
 
@@ -231,12 +236,16 @@ static bool try_create_state(struct sandbox *sb)
 {
 	sb->heap = heap_new();
 	sb->allocations = (struct allocations){ 0 };
+	sb->run = (struct run){ .modules = sb->prepare.modules };
 	sb->L = lua_newstate(budget_allocate, sb);
 	if (!sb->L)
 		mem_exhausted(sizeof(*sb));
 	memcpy(lua_getextraspace(sb->L), &sb, sizeof(sb)); /* NOLINT(bugprone-sizeof-expression) */
 	lua_pushcfunction(sb->L, open_libraries);
 	if (lua_pcall(sb->L, 0, 0, 0) != LUA_OK)
+		return false;
+	/* These are recorded only in `run`, so later runs would not know of them. */
+	if (sb->run.uses_metatables || sb->run.apis & 1u << 1)
 		return false;
 	/* Put off the first collection of each run. Most runs end before it, and their heap is dropped whole. */
 	const int pause = lua_gc(sb->L, LUA_GCSETPAUSE, FIRST_GC_PAUSE);
@@ -248,11 +257,13 @@ static bool try_create_state(struct sandbox *sb)
 
 static void create_state(struct sandbox *sb)
 {
+	const struct run last = sb->run;
 	while (!try_create_state(sb)) {
-		assert(sb->precompiled.names); /* nothing else depends on input, and memory is not limited yet */
-		sb->precompiled.names = NULL;
+		assert(sb->prepare.fn); /* nothing else depends on input, and memory is not limited yet */
+		sb->prepare.fn = NULL;
 		heap_free(sb->heap);
 	}
+	sb->run = last;
 }
 
 void sandbox_reset(struct sandbox *sb)
@@ -291,11 +302,12 @@ struct sandbox *sandbox_new(const struct sandbox_budget *budget, const struct sa
 	return sandbox_renew(NULL, budget, modules);
 }
 
-struct sandbox *sandbox_new_precompiled(const struct sandbox_modules *modules, const char *const *names)
+struct sandbox *sandbox_new_prepared(const struct sandbox_modules *modules, lua_CFunction prepare, void *arg)
 {
 	struct sandbox *sb = mem_zalloc(sizeof(*sb));
-	sb->precompiled.modules = *modules;
-	sb->precompiled.names = names;
+	sb->prepare.modules = *modules;
+	sb->prepare.fn = prepare;
+	sb->prepare.arg = arg;
 	create_state(sb);
 	return sb;
 }

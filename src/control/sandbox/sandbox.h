@@ -58,11 +58,15 @@ struct sandbox;
 
 /* NULL modules: `require` finds nothing. The budget is copied. Aborts on exhaustion like mem_alloc. */
 struct sandbox *sandbox_new(const struct sandbox_budget *budget, const struct sandbox_modules *modules);
-/* A sandbox whose initial state holds the compiled code of the named modules, so that runs need not load it. A module
- * still runs only when it is required, and only if the run's own lookup finds the same source. The names, which end
- * with NULL, and the sources must be static. If a module is missing, invalid or too large, runs load them all as
- * usual. Call sandbox_renew before the first run. */
-struct sandbox *sandbox_new_precompiled(const struct sandbox_modules *modules, const char *const *names);
+/* A sandbox whose initial state also holds what `prepare` adds, so that runs need not repeat that work. `prepare` gets
+ * `arg` as a light userdata, runs without a budget, and may run more than once. If it raises or its result cannot be
+ * saved, the sandbox is a plain one. Call sandbox_renew before the first run. */
+struct sandbox *sandbox_new_prepared(const struct sandbox_modules *modules, lua_CFunction prepare, void *arg);
+/* For `prepare`: keeps the chunk compiled. A run finds it by the address of its source, which must not change. */
+LUA_JUMPS void sandbox_precompile(lua_State *L, const char *chunk_name, struct str source);
+/* For `prepare`: requires the module, for runs that have the same `modules` and start with a chunk of API 2. The module
+ * must be trusted and use API 2, and must not read the clock, draw random numbers or set metatables while it loads. */
+LUA_JUMPS void sandbox_preload(lua_State *L, const char *name);
 /* Returns the sandbox to its initial state for another run, or creates one if `sb` is NULL. */
 struct sandbox *sandbox_renew(struct sandbox *sb, const struct sandbox_budget *budget,
                               const struct sandbox_modules *modules);

@@ -59,8 +59,9 @@ struct sandbox {
 	struct bytecode_cache *cache; /* may be NULL */
 	struct {
 		struct sandbox_modules modules;
-		const char *const *names; /* may be NULL */
-	} precompiled;
+		lua_CFunction fn; /* may be NULL */
+		void *arg;
+	} prepare;
 	struct allocations allocations, saved;
 	bool used;     /* the state differs from a new one */
 	jmp_buf *exit; /* set during sandbox_host_call; the budget applies only then */
@@ -97,7 +98,6 @@ void watchdog_watch(lua_State *L); /* the state to interrupt on this thread, or 
 /* ---- loader.c ---- */
 
 LUA_JUMPS void loader_init(lua_State *L);
-LUA_JUMPS void loader_precompile(lua_State *L);
 LUA_JUMPS int loader_require(lua_State *L);
 
 /* ---- library.c: functions of both APIs ---- */

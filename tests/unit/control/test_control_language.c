@@ -154,13 +154,24 @@ static bool find_counter(void *arg, struct str name, struct str *source)
 	return find_text(counter, name, source);
 }
 
+static int precompile_module(lua_State *L)
+{
+	sandbox_precompile(L, "m", str_of(lua_touserdata(L, 1)));
+	return 0;
+}
+
+static int preload_module(lua_State *L)
+{
+	sandbox_preload(L, "m");
+	return 0;
+}
+
 static void test_precompiled_modules_keep_no_state(void **state)
 {
 	(void)state;
-	static const char *const names[] = { "m", NULL };
 	char replacement[] = "return 'replaced'";
 	const struct sandbox_modules first = { find_counter, NULL }, second = { find_counter, counter };
-	struct sandbox *sb = sandbox_new_precompiled(&first, names);
+	struct sandbox *sb = sandbox_new_prepared(&first, precompile_module, counter);
 	for (int run = 0; run < 2; run++) {
 		sandbox_renew(sb, &budget, &first);
 		assert_logs(sb, API2 "print(n) print(require 'm'()) print(require 'm'())", "nil\n1\n2\n");
@@ -174,16 +185,59 @@ static void test_precompiled_modules_keep_no_state(void **state)
 	sandbox_free(sb);
 }
 
-static void test_modules_that_cannot_be_precompiled_load_as_usual(void **state)
+/* The list makes the state larger than one chunk of the heap. */
+static void test_preloaded_modules_keep_no_state(void **state)
 {
 	(void)state;
-	static const char *const names[] = { "m", NULL };
-	static char invalid[] = "return {", large[2 * HEAP_SMALL];
-	snprintf(large, sizeof(large), "return '%*s'", HEAP_SMALL + 1, "");
-	const struct sandbox_modules cases[] = { { find_text, invalid }, { find_text, large } };
+	static char source[] = API2 "print('loading') local list for i = 1, 5000 do list = { n = 0, next = list } end\n"
+				    "return function() local sum, at = 0, list calls = (calls or 0) + 1\n"
+				    "while at do at.n = at.n + 1 sum, at = sum + at.n, at.next end return sum end";
+	const struct sandbox_modules modules = { find_text, source };
+	struct sandbox *sb = sandbox_new_prepared(&modules, preload_module, NULL);
+	for (int run = 0; run < 3; run++) {
+		sandbox_renew(sb, &budget, &modules);
+		assert_logs(sb, API2 "local m = require 'm' print(m(), m(), calls, string.mark) string.mark = 1",
+		            "5000\t10000\t2\tnil\n");
+	}
+	sandbox_free(sb);
+}
+
+static void test_a_preloaded_run_draws_from_its_own_seed(void **state)
+{
+	(void)state;
+	static char source[] = API2 "return {}";
+	const struct sandbox_modules modules = { find_text, source };
+	struct sandbox *both[] = { NULL, sandbox_new_prepared(&modules, preload_module, NULL) };
+	struct buf logs[2] = { 0 };
+	struct sandbox_fault fault;
+	for (size_t i = 0; i < ARRAY_LEN(both); i++) {
+		struct sandbox *sb = sandbox_renew(both[i], &budget, &modules);
+		sandbox_set_context(sb, &(struct sandbox_context){ .seed = 7, .log = &logs[i] });
+		assert_int_equal(script_run(sb, "policy", STR_LIT(API2 "print(math.random(1 << 40))"), &fault), 0);
+		sandbox_free(sb);
+	}
+	assert_string_equal(buf_cstr(&logs[0]), buf_cstr(&logs[1]));
+	buf_fini(&logs[0]);
+	buf_fini(&logs[1]);
+}
+
+static void test_modules_that_cannot_be_preloaded_load_as_usual(void **state)
+{
+	(void)state;
+	static char invalid[] = API2 "return {", large[2 * HEAP_SMALL];
+	static char api1[] = "return {}", metatables[] = API2 "print('loading') return setmetatable({}, {})";
+	snprintf(large, sizeof(large), API2 "return '%*s'", HEAP_SMALL + 1, "");
+	const struct {
+		char *source;
+		const char *logs;
+	} cases[] = {
+		{ invalid, "false\n" }, { large, "true\n" }, { api1, "true\n" }, { metatables, "loading\ntrue\n" }
+	};
 	for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
-		struct sandbox *sb = sandbox_renew(sandbox_new_precompiled(&cases[i], names), &budget, &cases[i]);
-		assert_logs(sb, API2 "print((pcall(require, 'm')))", cases[i].arg == large ? "true\n" : "false\n");
+		const struct sandbox_modules modules = { find_text, cases[i].source };
+		struct sandbox *sb =
+		    sandbox_renew(sandbox_new_prepared(&modules, preload_module, NULL), &budget, &modules);
+		assert_logs(sb, API2 "print((pcall(require, 'm')))", cases[i].logs);
 		sandbox_free(sb);
 	}
 }
@@ -246,7 +300,9 @@ int main(void)
 		cmocka_unit_test(test_faults_carry_traceback_and_logs),
 		cmocka_unit_test(test_runs_do_not_depend_on_the_cache),
 		cmocka_unit_test(test_precompiled_modules_keep_no_state),
-		cmocka_unit_test(test_modules_that_cannot_be_precompiled_load_as_usual),
+		cmocka_unit_test(test_preloaded_modules_keep_no_state),
+		cmocka_unit_test(test_a_preloaded_run_draws_from_its_own_seed),
+		cmocka_unit_test(test_modules_that_cannot_be_preloaded_load_as_usual),
 		cmocka_unit_test(test_misuse_warns_once_in_api_1),
 		cmocka_unit_test(test_patterns_in_api_1_are_reported),
 	};

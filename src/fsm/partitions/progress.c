@@ -30,7 +30,7 @@ bool fsm_replica_is_in_sync(const struct fsm_replica_progress *c)
  *
  * A cache, not a record: a copy's end is in one of the slots of its set, and the one heard of longest ago gives way. So
  * it costs the same however many partitions there are; a copy that lost its slot shows no end until the next report.
- * The pages of slots that were never written cost nothing. */
+ * A set holds the numbers of its slots, which are handed out in order, so a small fleet touches few pages. */
 
 #define SETS (1u << 17)
 #define WAYS 4
@@ -48,7 +48,9 @@ struct fsm_progress {
 	pthread_mutex_t lock;
 	raft_term term;
 	uint64_t heard;
-	struct slot (*sets)[WAYS];
+	uint32_t (*sets)[WAYS];
+	struct slot *slots; /* Slot 0 stays free, and stands for every way that was never used. */
+	uint32_t used;
 };
 
 struct fsm_progress *fsm_progress_new(void)
@@ -65,6 +67,7 @@ void fsm_progress_free(struct fsm_progress *l)
 		return;
 	pthread_mutex_destroy(&l->lock);
 	mem_free(l->sets);
+	mem_free(l->slots);
 	mem_free(l);
 }
 
@@ -87,11 +90,11 @@ static uint64_t key_of(struct str topic_id, uint32_t partition, struct str repli
 /* The copy's slot, or NULL. */
 static struct slot *find(struct fsm_progress *l, uint64_t key)
 {
-	struct slot *set = l->sets[key % SETS];
+	const uint32_t *set = l->sets[key % SETS];
 
 	for (size_t i = 0; i < WAYS; i++) {
-		if (set[i].key == key)
-			return &set[i];
+		if (l->slots[set[i]].key == key)
+			return &l->slots[set[i]];
 	}
 	return NULL;
 }
@@ -104,13 +107,15 @@ static uint64_t eviction_order(const struct slot *s)
 
 static struct slot *find_oldest(struct fsm_progress *l, uint64_t key)
 {
-	struct slot *set = l->sets[key % SETS], *oldest = &set[0];
+	uint32_t *set = l->sets[key % SETS], *oldest = &set[0];
 
 	for (size_t i = 1; i < WAYS; i++) {
-		if (eviction_order(&set[i]) < eviction_order(oldest))
+		if (eviction_order(&l->slots[set[i]]) < eviction_order(&l->slots[*oldest]))
 			oldest = &set[i];
 	}
-	return oldest;
+	if (*oldest == 0)
+		*oldest = ++l->used;
+	return &l->slots[*oldest];
 }
 
 static uint64_t run_timer(uint64_t *since_ms, bool running, uint64_t now_ms)
@@ -149,12 +154,17 @@ struct fsm_replica_history fsm_progress_note(struct fsm_progress *l, raft_term t
 	pthread_mutex_lock(&l->lock);
 	if (term > l->term) {
 		mem_free(l->sets);
+		mem_free(l->slots);
 		l->sets = NULL;
+		l->slots = NULL;
+		l->used = 0;
 		l->term = term;
 	}
 	if (term == l->term) {
-		if (!l->sets)
+		if (!l->sets) {
 			l->sets = mem_zalloc(SETS * sizeof(*l->sets));
+			l->slots = mem_zalloc((SETS * WAYS + 1) * sizeof(*l->slots));
+		}
 
 		struct slot *s = find(l, key);
 

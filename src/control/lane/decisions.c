@@ -9,9 +9,12 @@
 
 #include "base/clock.h"
 #include "base/mem.h"
+#include "fsm/members/members.h"
 #include "fsm/partitions/assignments.h"
 
 #define VIEW_MAX (1u << 20)    /* bytes of what one saw */
+#define ASSIGNMENT_BYTES 40    /* the least that an assignment takes in it */
+#define REPLICA_BYTES 24       /* and a replica, without its member's id */
 #define VIEWS_AT_ONCE 16       /* views written down in a row */
 #define VIEWS_PER_S 10         /* and from then on, at most */
 #define VIEW_TOKEN_BYTES 65536 /* a large one counts as several */
@@ -231,11 +234,20 @@ static void put_squeezed(struct json_writer *w, const struct decision *x)
 	mem_free(json);
 }
 
-/* Each assignment takes more than 40 bytes, so there is no point in starting on a large cluster. */
+/* Finding out by trying that a view is too large would delay an election by many milliseconds. */
 static bool may_fit(const struct cluster_view *v)
 {
 	uint64_t count;
-	return fsm_count_assignments(v->txn, &count) == 0 && count < VIEW_MAX / 40;
+	if (fsm_count_assignments(v->txn, &count) != 0)
+		return false;
+	uint64_t bytes = count * ASSIGNMENT_BYTES;
+	for (size_t i = 0; i < v->members->count && bytes < VIEW_MAX; i++) {
+		const struct str id = v->members->rows[i].id;
+		struct fsm_member_counts n;
+		if (fsm_get_member_counts(v->txn, id, &n) == 0)
+			bytes += ((uint64_t)n.leads + n.follows) * (REPLICA_BYTES + id.len);
+	}
+	return bytes < VIEW_MAX;
 }
 
 /* Outside the lock: it may take milliseconds. */
@@ -244,7 +256,7 @@ static void put_saw(struct decisions *d, const struct decision_draft *f, struct 
 	struct buf json = { 0 };
 	struct json_writer w = { .out = &json };
 	size_t cost = VIEW_MAX;
-	if (!f->view || !f->put_calls || !may_fit(f->view) || !take_token(d))
+	if (!f->view || !f->put_calls || !take_token(d) || !may_fit(f->view))
 		return;
 	json_begin_object(&w);
 	json_key(&w, "cluster");

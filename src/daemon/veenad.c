@@ -33,7 +33,7 @@
 #include "node/node.h"
 #include "store/store.h"
 
-#define LOOK_MS 100           /* how often the main thread looks whether the node still applies */
+#define LOOK_MS 500           /* how often the main thread looks whether the node still applies */
 #define DRAIN_LOOK_MS 10      /* likewise, whether leadership is handed over */
 #define STOPPED_GRACE_MS 5000 /* a node that stopped applying says why in /v1/status for so long before it ends */
 /* Peers redial within a second. A node without a secret or TLS is a trial on loopback, and does not wait. */

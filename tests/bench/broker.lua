@@ -112,7 +112,8 @@ local function measure(w)
 	assert(failed + lost == 0, "writes failed or were lost")
 end
 
-local options, result = { veenad = BIN .. "veenad", failover_s = FAILOVER_S, patience_s = 60 }, nil
+local veenad = assert(uv.fs_realpath(os.getenv("VEENAD") or BIN .. "veenad"))
+local options, result = { veenad = veenad, failover_s = FAILOVER_S, patience_s = 60 }, nil
 runner.in_parallel(options, 1, function()
 	result = runner.run(adapter, options, { name = "benchmark", brokers = BROKERS, short = true, run = measure })
 end)

@@ -1,4 +1,5 @@
--- veena beside Kafka's KRaft controller and Apache Helix, one at a time. docs/benchmarks.md has the method and options.
+-- veena beside Kafka's KRaft controller and Apache Helix, one at a time. docs/reference/controller-benchmark.md
+-- has the method and options.
 
 local harness = require "cluster.harness"
 local helix = require "bench.controllers.helix"
@@ -12,7 +13,7 @@ local function option(name, default) return os.getenv(name) or default end
 
 local SYSTEMS = { veena = require "bench.controllers.veena", kafka = kafka, helix = helix }
 local ROUNDS, IDLE_S = tonumber(option("ROUNDS", 3)), tonumber(option("IDLE_S", 10))
-local TIMEOUTS = { same = { broker_ms = 10000, controller_ms = 2000 }, defaults = false }
+local TIMEOUTS = { same = { broker_ms = 10000, controller_ms = 2000, tick_ms = 500 }, defaults = false }
 local DATA, VEENA = os.getenv("PEERS") .. "/data", os.getenv("VEENA") -- /tmp may be in memory, where a sync is free
 local PER_TOPIC = 100
 local now = tasks.now
@@ -63,6 +64,11 @@ local function new_table(title, peer)
 		measure.say("load average: %s\n", harness.read("/proc/loadavg"):match("%S+"))
 	end
 	return t
+end
+
+-- Calls `run` with each side's name, ROUNDS times. Each round changes the order.
+local function alternate(peer, run)
+	for turn = 1, 2 * ROUNDS do run(turn % 4 < 2 and "veena" or peer) end
 end
 
 -- ---- a fleet ----
@@ -117,7 +123,7 @@ local function run_fleet(c, kind, case, record)
 	end
 	timed("create all", system.create, case.partitions // PER_TOPIC, PER_TOPIC, 3)
 	system:settle()
-	tasks.sleep(3) -- for the JIT compilers
+	tasks.sleep(5) -- for the JIT compilers
 	local cpu = cpu_s()
 	tasks.sleep(IDLE_S)
 	record("idle CPU of all servers, % of a core", (cpu_s() - cpu) / IDLE_S * 100)
@@ -154,10 +160,7 @@ local function compare_fleets(peer, sizes)
 			assert(TIMEOUTS[name] ~= nil, "TIMEOUTS: expected some of: same defaults")
 			local t = new_table(("%s, timeouts: %s"):format(size, name), peer)
 			local case = { brokers = tonumber(brokers), partitions = tonumber(partitions), timeouts = TIMEOUTS[name] }
-			for turn = 1, 2 * ROUNDS do
-				local side = turn % 4 < 2 and "veena" or peer -- Each round changes the order.
-				isolated(run_fleet, SYSTEMS[side], case, function(...) t.record(side, ...) end)
-			end
+			alternate(peer, function(side) isolated(run_fleet, SYSTEMS[side], case, function(...) t.record(side, ...) end) end)
 			t.print()
 		end
 	end
@@ -170,12 +173,18 @@ function parts.helix() compare_fleets("helix", option("HELIX_SIZES", "9x500 9x50
 
 -- ---- a crash of a real broker ----
 
+local function crash_example_broker(brokers)
+	local text = output_of(("mkdir -p '%s' && TMPDIR=$(realpath '%s') ROUNDS=1 BROKERS=%d %s run tests/bench/broker.lua")
+		:format(DATA, DATA, brokers, VEENA))
+	return tonumber(text:match("pauses: ([%d.]+)"))
+end
+
 function parts.crash()
-	local t, name, brokers = new_table("kill -9 of a leader", "kafka"), "pause in writes, s", option("BROKERS", 3)
-	local text = output_of(("mkdir -p '%s' && TMPDIR=$(realpath '%s') ROUNDS=%d BROKERS=%d %s run tests/bench/broker.lua")
-		:format(DATA, DATA, ROUNDS, brokers, VEENA))
-	for pause in text:match("pauses:[^\n]*"):gmatch("[%d.]+") do t.record("veena", name, tonumber(pause)) end
-	for _, pause in ipairs(isolated(kafka.crash, tonumber(brokers), 6, ROUNDS)) do t.record("kafka", name, pause) end
+	local t, brokers = new_table("kill -9 of a leader", "kafka"), tonumber(option("BROKERS", 3))
+	alternate("kafka", function(side)
+		t.record(side, "pause in writes, s",
+			side == "veena" and crash_example_broker(brokers) or isolated(kafka.crash, brokers, 6))
+	end)
 	t.print()
 end
 
@@ -214,6 +223,7 @@ function parts.balance()
 	local t = new_table("balance of unequal sizes", "helix")
 	for seed = 1, ROUNDS do
 		local case, results = new_balance_case(seed), {}
+		case.evenness = option("EVENNESS", 1)
 		case.placement, results.helix = isolated(helix.balance, case)
 		case.params = { tolerance = tonumber(option("TOLERANCE", "")) }
 		results.veena = json.decode(output_of(("CASE='%s' DKJSON='%s' %s run tests/bench/controllers/balance.lua"):format(

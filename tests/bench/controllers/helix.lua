@@ -4,7 +4,7 @@ local harness = require "cluster.harness"
 local jvm = require "bench.controllers.jvm"
 local tasks = require "bench.tasks"
 
-local STABLE_S = 4 -- without a change, after which a rebalance counts as finished
+local STABLE_S = 2 -- without a change, after which the transitions count as finished
 local ZOOKEEPER = [[
 tickTime=%d
 initLimit=%d
@@ -43,7 +43,7 @@ end
 local function start_cluster(c, timeouts, ...)
 	local ports = harness.proc.free_ports(13)
 	-- A session lasts at least two ticks, and ends on a tick.
-	local servers, zookeeper = start_zookeeper(c, ports, timeouts and timeouts.controller_ms // 4 or 2000)
+	local servers, zookeeper = start_zookeeper(c, ports, timeouts and timeouts.tick_ms or 2000)
 	local function new(class, port, timeout)
 		return jvm.new(c, "helix", port, ("%s %s %d %s"):format(
 			timeouts and "-Dzk.session.timeout=" .. timeouts[timeout] or "", class, port, zookeeper))
@@ -98,14 +98,29 @@ end
 
 -- ---- WAGED ----
 
--- Waits for a stable placement that `accepts` the text of. Returns each partition's members, the leader first.
-local function await_placement(self, accepts)
+-- Waits for a stable placement that `accepts` the text of, and returns that text.
+local function await_stable(self, accepts)
 	local text, since
 	tasks.await("the rebalance", function()
 		local latest = self.fleet:call("placement")
 		if latest ~= text then text, since = latest, tasks.now() end
 		return accepts(text) and tasks.now() > since + STABLE_S or tasks.sleep(0.25)
 	end)
+	return text
+end
+
+-- WAGED calculates in the background, and skips a run while another is in progress, so silence does not prove that it
+-- has finished. This asks for more runs until one changes nothing. Returns each partition's members, the leader first,
+-- and the planning time so far, without that last run.
+local function await_placement(self, accepts)
+	local controller, text, previous, planned = self:active(), await_stable(self, accepts), nil, nil
+	repeat
+		local runs = controller:call("partial-runs")
+		previous, planned = text, tonumber(controller:call("planning-seconds"))
+		self.fleet:call("rebalance")
+		tasks.await("another run", function() return controller:call("partial-runs") ~= runs or tasks.sleep(0.1) end)
+		text = await_stable(self, accepts)
+	until text == previous
 	local placement = {}
 	for name, states in text:gmatch("(%S+)=(%b{})") do
 		placement[name] = {}
@@ -114,28 +129,27 @@ local function await_placement(self, accepts)
 		end
 		assert(#placement[name] == 3, name .. " has not settled: " .. states)
 	end
-	return placement
+	return placement, planned
 end
 
-local function totals(self, sizes)
-	local moved, controller = 0, self:active()
+local function copied(self, sizes)
+	local moved = 0
 	for name in self.fleet:call("copied"):gmatch("%S+") do moved = moved + sizes[name] end
-	return moved, tonumber(controller:call("baseline-seconds"))
+	return moved
 end
 
 local function rebalance(self, sizes, command, id)
-	local moved_before, planned_before = totals(self, sizes)
+	local moved_before, planned_before = copied(self, sizes), tonumber(self:active():call("planning-seconds"))
 	self.fleet:call(command, id)
-	local placement = await_placement(self, function(text)
+	local placement, planned = await_placement(self, function(text)
 		return (text:find("b" .. id .. "=", 1, true) ~= nil) == (command == "join")
 	end)
-	local moved, planned = totals(self, sizes)
-	return { placement = placement, moved = moved - moved_before, planning_s = planned - planned_before }
+	return { placement = placement, moved = copied(self, sizes) - moved_before, planning_s = planned - planned_before }
 end
 
 -- Places the topics of `case`, adds a broker, and drains the first. Returns the first placement and both results.
 function helix.balance(c, case)
-	local self = start_cluster(c, nil, "set-up-disks", case.capacity)
+	local self = start_cluster(c, nil, "set-up-disks", case.capacity, case.evenness)
 	self.fleet:call("join", table.unpack(case.brokers))
 	for _, sizes in ipairs(case.topics) do self.fleet:call("create-sized", table.unpack(sizes)) end
 	local first = await_placement(self, function() return true end)

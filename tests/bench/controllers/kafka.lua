@@ -13,6 +13,7 @@ controller.listener.names=CONTROLLER
 listener.security.protocol.map=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT
 min.insync.replicas=2
 ]]
+local TIMEOUTS = "broker.session.timeout.ms=%d\ncontroller.quorum.fetch.timeout.ms=%d\n" -- A fetch waits 500 ms.
 
 local kafka = { detection = "because its session has timed out", warm_up_partitions = 10000, warm_ups = 3 }
 kafka.__index = kafka
@@ -50,8 +51,7 @@ end
 function kafka.start(c, brokers, timeouts)
 	local ports = harness.proc.free_ports(4)
 	local servers = start_controllers(c, ports, not timeouts and "" or
-		("broker.session.timeout.ms=%d\ncontroller.quorum.fetch.timeout.ms=%d\n"):format(timeouts.broker_ms,
-			timeouts.controller_ms))
+		TIMEOUTS:format(timeouts.broker_ms, timeouts.controller_ms))
 	local fleet = jvm.new(c, "kafka", ports[4],
 		("KafkaFleet %d %s %s"):format(ports[4], CLUSTER_ID, table.concat(ports, " ", 1, 3))):start():await_port()
 	fleet:call("join", table.unpack(brokers.all))
@@ -79,9 +79,9 @@ function kafka:stop_broker(id)
 	self:await_leaders { id }
 end
 
--- Kills a leader among real brokers under load, `rounds` times. Returns the longest pause in writes of each round.
-function kafka.crash(c, count, partitions, rounds)
-	local ports, brokers, addresses, pauses = harness.proc.free_ports(4 + count), {}, {}, {}
+-- Kills a leader among real brokers under load. Returns the longest pause in writes.
+function kafka.crash(c, count, partitions)
+	local ports, brokers, addresses = harness.proc.free_ports(4 + count), {}, {}
 	local _, quorum = start_controllers(c, ports, "")
 	for id = 1, count do
 		addresses[id] = "127.0.0.1:" .. ports[4 + id]
@@ -91,17 +91,9 @@ function kafka.crash(c, count, partitions, rounds)
 	start_all(brokers)
 	local load = jvm.new(c, "kafka", ports[4], ("KafkaProducers %d %s"):format(ports[4], table.concat(addresses, ",")))
 	load:start():await_port():call("start", count, partitions)
-	for round = 1, rounds do
-		load:call("longest-pause", 200) -- warms up the JVMs, and resets the figure
-		local leader = brokers[tonumber(load:call("leader", round % partitions))]
-		leader:kill()
-		pauses[round] = tonumber(load:call("longest-pause", 3))
-		if round < rounds then
-			leader:start()
-			load:call("await-in-sync")
-		end
-	end
-	return pauses
+	load:call("longest-pause", 500) -- warms up the JVMs, and resets the figure
+	brokers[tonumber(load:call("leader", 1))]:kill()
+	return tonumber(load:call("longest-pause", 3))
 end
 
 return kafka

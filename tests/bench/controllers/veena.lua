@@ -7,7 +7,10 @@ local veena = { detection = "broker.silent", warm_ups = 0 }
 veena.__index = veena
 
 function veena.start(c, brokers, timeouts)
-	if timeouts then table.move({ "--election-ms", tostring(timeouts.controller_ms) }, 1, 2, #c.flags + 1, c.flags) end
+	if timeouts then
+		table.move({ "--election-ms", tostring(timeouts.controller_ms), "--heartbeat-ms", tostring(timeouts.tick_ms) }, 1, 4,
+			#c.flags + 1, c.flags)
+	end
 	c:start()
 	local fleet = new_fleet(c, #brokers.all, 0)
 	if timeouts then fleet:call("PATCH", "/v1/settings", { failover_after_s = timeouts.broker_ms // 1000 }) end

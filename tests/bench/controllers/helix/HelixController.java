@@ -15,17 +15,20 @@ final class HelixController {
         manager.connect();
         Commands.serve(args[0], (name, numbers) -> switch (name) {
             case "is-leader" -> manager.isLeader();
-            case "baseline-seconds" -> seconds("GlobalBaselineCalc");
+            case "planning-seconds" -> seconds("GlobalBaselineCalc") + seconds("PartialRebalance");
+            case "partial-runs" -> metric("PartialRebalanceCounter");
             default -> throw new IllegalArgumentException("unknown command " + name);
         });
     }
 
     /** The time of all runs of one WAGED stage so far, from Helix's own metrics. */
     private static double seconds(String stage) throws JMException {
+        return metric(stage + "LatencyGauge.Mean").doubleValue() * metric(stage + "Counter").longValue() / 1000;
+    }
+
+    private static Number metric(String name) throws JMException {
         var server = ManagementFactory.getPlatformMBeanServer();
         ObjectName bean = server.queryNames(new ObjectName("Rebalancer:*"), null).iterator().next();
-        Number meanMs = (Number) server.getAttribute(bean, stage + "LatencyGauge.Mean");
-        Number runs = (Number) server.getAttribute(bean, stage + "Counter");
-        return meanMs.doubleValue() * runs.longValue() / 1000;
+        return (Number) server.getAttribute(bean, name);
     }
 }

@@ -59,7 +59,7 @@ final class HelixFleet {
     private Object run(String name, int[] args) throws Exception {
         switch (name) {
             case "set-up-racks" -> setUp(withRacks());
-            case "set-up-disks" -> setUp(withDisks(args[0]));
+            case "set-up-disks" -> setUp(withDisks(args[0], args[1]));
             case "join" -> Commands.each(args, this::join);
             case "leave" -> Commands.spawn(() -> {
                 participants.remove(args[0]).disconnect();
@@ -69,6 +69,7 @@ final class HelixFleet {
             case "renew" -> Commands.each(participants.keySet().stream().mapToInt(id -> id).toArray(),
                 id -> participants.get(id).getHelixDataAccessor().getBaseDataAccessor().exists("/", 0));
             case "drain" -> admin.setInstanceOperation(CLUSTER, "b" + args[0], InstanceOperation.EVACUATE);
+            case "rebalance" -> admin.onDemandRebalance(CLUSTER);
             case "create" -> create(args[0], args[1], args[2]);
             case "create-sized" -> createSized(args);
             case "delete" -> deleteAll();
@@ -107,11 +108,13 @@ final class HelixFleet {
         return config;
     }
 
-    private static ClusterConfig withDisks(int capacity) {
+    private static ClusterConfig withDisks(int capacity, int evenness) {
         var config = new ClusterConfig(CLUSTER);
         config.setInstanceCapacityKeys(List.of(DISK));
         config.setDefaultInstanceCapacityMap(Map.of(DISK, capacity));
         config.setDefaultPartitionWeightMap(Map.of(DISK, 1));
+        config.setGlobalRebalancePreference(Map.of(ClusterConfig.GlobalRebalancePreferenceKey.EVENNESS, evenness,
+            ClusterConfig.GlobalRebalancePreferenceKey.LESS_MOVEMENT, 1));
         return config;
     }
 

@@ -36,7 +36,6 @@ final class KafkaProducers {
         return switch (name) {
             case "start" -> start(args[0], args[1]);
             case "leader" -> partitions().get(args[0]).leader().id();
-            case "await-in-sync" -> awaitInSync();
             case "longest-pause" -> takeLongestPause(args[0]);
             default -> throw new IllegalArgumentException("unknown command " + name);
         };
@@ -73,14 +72,6 @@ final class KafkaProducers {
                 Thread.sleep(PAUSE_MS);
             }
         }
-    }
-
-    private String awaitInSync() throws Exception {
-        Commands.await("the replicas", () -> {
-            Thread.sleep(200);
-            return partitions().stream().allMatch(p -> p.isr().size() == REPLICAS);
-        });
-        return "done";
     }
 
     /** Waits for that many writes of each producer. Returns the longest pause since the last call, in seconds. */

@@ -113,10 +113,11 @@ end
 -- has finished. This asks for more runs until one changes nothing. Returns each partition's members, the leader first,
 -- and the planning time so far, without that last run.
 local function await_placement(self, accepts)
-	local controller, text, previous, planned = self:active(), await_stable(self, accepts), nil, nil
+	local controller, text = self:active(), await_stable(self, accepts)
+	local planned
 	repeat
-		local runs = controller:call("partial-runs")
-		previous, planned = text, tonumber(controller:call("planning-seconds"))
+		local previous, runs = text, controller:call("partial-runs")
+		planned = tonumber(controller:call("planning-seconds"))
 		self.fleet:call("rebalance")
 		tasks.await("another run", function() return controller:call("partial-runs") ~= runs or tasks.sleep(0.1) end)
 		text = await_stable(self, accepts)

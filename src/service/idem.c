@@ -180,6 +180,15 @@ static struct str take_etag(struct str stored, struct svc_answer *a)
 	return (struct str){ end + 1, stored.len - len };
 }
 
+/* The first request would not have had its response yet. */
+static bool awaits_steps(const struct svc_task *t, struct store_txn *txn)
+{
+	if (t->rq.op == SVC_MEMBER_REGISTER)
+		return fsm_member_has_steps(txn, t->target);
+	return (t->rq.op == SVC_MEMBER_LEAVE || t->rq.op == SVC_MEMBER_LOST) &&
+	       fsm_member_is_stepping(txn, t->rq.member_id);
+}
+
 enum svc_verdict svc_idem_check(struct svc_task *t, struct store_txn *txn, struct svc_answer *a, int *rc)
 {
 	struct fsm_idem kept;
@@ -205,14 +214,12 @@ enum svc_verdict svc_idem_check(struct svc_task *t, struct store_txn *txn, struc
 		    "the request with this Idempotency-Key has already run, but you may no longer read its response");
 		return *rc ? SVC_VERDICT_FAILED : SVC_VERDICT_REFUSED;
 	}
-	const bool is_registration = t->rq.op == SVC_MEMBER_REGISTER && kept.status < 300;
-
-	if (is_registration && fsm_member_has_steps(txn, t->target)) {
+	if (kept.status < 300 && awaits_steps(t, txn)) {
 		fail_in_progress(a);
 		return SVC_VERDICT_FAILED;
 	}
 	entry_put_body(&a->body, take_etag(kept.body, a), kept.index);
-	if (is_registration)
+	if (t->rq.op == SVC_MEMBER_REGISTER && kept.status < 300)
 		adjust_registration(t, &kept, &a->body);
 	a->status = kept.status;
 	a->content_type = a->body.len ? "application/json" : NULL;

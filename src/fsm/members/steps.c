@@ -36,6 +36,11 @@ bool fsm_member_has_steps(struct store_txn *txn, struct str id)
 	return store_get(txn, STORE_X_STATE, key_pair(key, PREFIX, id), &found) != ERR_NOTFOUND;
 }
 
+bool fsm_member_is_stepping(struct store_txn *txn, struct str id)
+{
+	return fsm_member_has_steps(txn, id) && !fsm_is_rolled_back(txn);
+}
+
 static int load_progress(struct apply *a, struct str id, struct progress *out)
 {
 	uint8_t key[STORE_KEY_MAX];
@@ -121,7 +126,11 @@ static int visit(struct apply *a, struct str id, struct progress *p, size_t limi
 	return rc ? rc : places_flush(a);
 }
 
-/* An event that comes while steps are left starts them again, for both events. Repeating one is safe. */
+/* Another event that comes while steps are left starts them again, for both events. Repeating one is safe.
+ *
+ * The same event continues the steps. It is the retry of a request that timed out, and starting again would keep every
+ * later retry from ending too. The visited partitions need no second visit: the broker has had no response, so it has
+ * not served since. A rolled-back cluster does respond before the last step. */
 int member_on_event(struct apply *a, struct str id, enum broker_event event)
 {
 	struct member_row row;
@@ -132,6 +141,8 @@ int member_on_event(struct apply *a, struct str id, enum broker_event event)
 	if (rc)
 		return rc;
 	struct progress now = { .events = before.events | 1u << event };
+	if (now.events == before.events && !rollback_check(a))
+		now.last = before.last;
 	const uint64_t held = (uint64_t)row.counts.owned + row.counts.coming + row.counts.follows;
 	if ((a->step_partitions == 0 || held <= a->step_partitions) && !rollback_check(a))
 		rc = visit(a, id, &now, SIZE_MAX);

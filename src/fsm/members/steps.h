@@ -24,6 +24,8 @@
 
 /* Are steps left for this member, or with an empty id for any? True if the store cannot be read. */
 bool fsm_member_has_steps(struct store_txn *txn, struct str id);
+/* Must a response wait for this member's steps? */
+bool fsm_member_is_stepping(struct store_txn *txn, struct str id);
 /* The next member after `after` with steps left, borrowed from the transaction. ERR_NOTFOUND: there is none. */
 MUST_CHECK int fsm_next_member_with_steps(struct store_txn *txn, struct str after, struct str *id);
 

@@ -2,7 +2,6 @@
 #include "fsm/members/steps.h"
 
 #include "base/clock.h"
-#include "fsm/recovery/recovery.h"
 #include "service/members/members.h"
 
 #define WAIT_MS 12000 /* shorter than the forwarding timeout */
@@ -13,11 +12,6 @@ void svc_steps_build(struct svc_task *t, struct str id, struct entry_builder *b)
 		entry_builder_add(b, CMD_MEMBER_STEP, &(struct cmd_member_step){ id, FSM_STEP_FIRST });
 }
 
-static bool is_stepping(struct store_txn *txn, struct str id)
-{
-	return fsm_member_has_steps(txn, id) && !fsm_is_rolled_back(txn);
-}
-
 /* Returns true if no steps are left. Otherwise `again` runs after the next entry, or the write has failed. */
 static bool await_steps(struct svc_task *t, struct str id, void (*again)(struct svc_task *, enum svc_wake))
 {
@@ -26,7 +20,7 @@ static bool await_steps(struct svc_task *t, struct str id, void (*again)(struct 
 	struct err e;
 	const bool readable = fsm_read(&t->svc->reader, &txn, &e) == 0;
 
-	if (readable && !is_stepping(txn, id))
+	if (readable && !fsm_member_is_stepping(txn, id))
 		return true;
 	if (readable && spent_ms < WAIT_MS) {
 		t->resume = again;
@@ -89,5 +83,5 @@ static void start_waiting(struct svc_task *t)
 
 enum svc_verdict svc_steps_check(struct svc_task *t, struct store_txn *txn)
 {
-	return is_stepping(txn, STR_LIT("")) ? svc_write_defer(t, start_waiting) : SVC_VERDICT_OK;
+	return fsm_member_is_stepping(txn, STR_LIT("")) ? svc_write_defer(t, start_waiting) : SVC_VERDICT_OK;
 }

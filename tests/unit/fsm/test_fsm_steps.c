@@ -148,6 +148,30 @@ static void test_later_change_keeps_the_unfinished_one(void **state)
 	}
 }
 
+/* A client that times out repeats its request after every step. */
+static void test_repeated_change_continues_the_steps(void **state)
+{
+	static const enum change changes[] = { STOP, CRASH, NEW_DISK };
+	(void)state;
+	for (unsigned i = 0; i < ARRAY_LEN(changes); i++) {
+		struct rig whole, stepped;
+		unsigned requests = 0;
+		fill(&whole, i);
+		fill(&stepped, i);
+		decide(&whole, changes[i], 0);
+		decide(&whole, changes[i], 0);
+		do {
+			assert_true(requests++ < TOPICS * PARTITIONS);
+			decide(&stepped, changes[i], 1);
+			assert_int_equal(rig_do(&stepped, CMD_MEMBER_STEP, &(struct cmd_member_step){ S("b0"), 2 }), 0);
+		} while (fsm_member_has_steps(rig_read(&stepped), S("b0")));
+		assert_true(requests > 2);
+		assert_same_partitions(&stepped, &whole, false);
+		rig_drop(&whole);
+		rig_drop(&stepped);
+	}
+}
+
 static void test_stale_heartbeat_fails_alone(void **state)
 {
 	struct entry_builder b = { 0 };
@@ -171,6 +195,7 @@ int main(void)
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(test_steps_equal_one_entry),
 		cmocka_unit_test(test_later_change_keeps_the_unfinished_one),
+		cmocka_unit_test(test_repeated_change_continues_the_steps),
 		cmocka_unit_test(test_stale_heartbeat_fails_alone),
 	};
 	const int failed = cmocka_run_group_tests(tests, NULL, NULL);

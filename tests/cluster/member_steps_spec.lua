@@ -1,0 +1,97 @@
+-- The controller dies in the middle of a change to all partitions of a large broker, and its successor finishes it.
+
+local harness = require "cluster.harness"
+local http = require "cluster.http"
+
+local MEMBERS = "/v1/cluster/members"
+local PARTITIONS = harness.scaled(6000, 30000) -- One step updates 1,024.
+local OPTIONS = { nodes = 3, faults = true, auth = "steps-password", flags = { "--own-partitions", "off" } }
+
+local function registration(id)
+	return { id = id, addr = "127.0.0.1:1", features = { "lease" } }
+end
+
+-- Three brokers have a replica of each partition, and never time out. Returns the headers for the requests of b1.
+local function fill(c)
+	local node, session = c:leader(), nil
+	node:patch("/v1/settings", { failover_after_s = 600, dead_after_s = 3600, max_partitions = 1000 }, 200)
+	node:post("/v1/control/rebalance/pause", { reason = "test" }, 200)
+	for i = 3, 1, -1 do session = node:post(MEMBERS, registration("b" .. i), 201).json.session end
+	for i = 1, PARTITIONS // 1000 do node:post("/v1/topics", { name = "t" .. i, partitions = 1000, replicas = 3 }, 201) end
+	harness.eventually(20000, "all partitions are placed", function()
+		return node:get("/metrics", 200).body:find('veena_partitions{state="unplaced"} 0\n', 1, true)
+	end)
+	return c:with_credentials { ["X-Veena-Session"] = "b1:" .. session }
+end
+
+-- The number of times that a pattern occurs in all assignments.
+local function count(node, pattern)
+	local found, token = 0, nil
+	repeat
+		local page = node:get("/v1/assignments?limit=1000" .. (token and "&page_token=" .. token or ""), 200).body
+		found, token = found + select(2, page:gsub(pattern, "")), page:match('"next_page_token":"([^"]+)"', -600)
+	until not token
+	return found
+end
+
+local function set_control_held(c, is_held)
+	for _, node in ipairs(c.nodes) do node:faults { held = is_held and "C" or nil } end
+end
+
+-- Sends the request, and kills the controller at most two entries after its decision. Returns the next controller, whose
+-- control threads are held.
+local function kill_during(c, path, body, headers)
+	local leader, follower = c:leader(), c:follower()
+	set_control_held(c, true)
+	local conn = assert(http.connect(leader.http_port, 60))
+	local before = leader:get(MEMBERS .. "/b1", 200).headers.etag
+	assert(conn:send(http.format("POST", path, body, headers)))
+	harness.eventually(10000, "the decision", function() return leader:get(MEMBERS .. "/b1").headers.etag ~= before end)
+	follower:kill() -- Now no step commits without a sync by the leader.
+	leader:faults { strike = { at = "fdatasync wal/#.seg", passed = 2, how = "k" } }
+	leader:wait_exit(30000)
+	local response = conn:receive()
+	assert(not response or response.status == 503, "the response preceded the last step")
+	conn:close()
+	follower:start()
+	local successor = c:leader(30000)
+	harness.eventually(10000, "the successor has applied the log", function() return successor:post("/v1/barrier", {}, 200) end)
+	return successor
+end
+
+local function repeat_until_done(node, path, body, headers)
+	return harness.eventually(30000, "the repeated request ends", function()
+		local r = node:post(path, body, nil, headers)
+		return r.status ~= 503 and (r.json or {}).code ~= "idempotency_in_progress" and r, r.body
+	end)
+end
+
+local IN_SYNC, REPLICA, LEADER = '"id":"b1","in_sync":true', '"id":"b1","in_sync"', '"owner_id":"b1"'
+
+describe("a change of controller", function()
+	harness.case("finishes a broker's stop", OPTIONS, function(c)
+		local path, body, headers = MEMBERS .. "/b1/leave", { mode = "restart" }, fill(c)
+		local node = kill_during(c, path, body, headers)
+		assert(count(node, IN_SYNC) > 0)
+		set_control_held(c, false)
+		assert.equal(200, repeat_until_done(node, path, body, headers).status)
+		assert.same({ 0, 0, PARTITIONS }, { count(node, LEADER), count(node, IN_SYNC), count(node, REPLICA) })
+		assert.equal(PARTITIONS, count(node, '"owner_id":"b[23]"'))
+		c:settle()
+	end)
+
+	harness.case("finishes the loss of a broker, and replays the response only then", OPTIONS, function(c)
+		local headers = fill(c)
+		assert.equal(200, repeat_until_done(c:leader(), MEMBERS .. "/b1/leave", { mode = "restart" }, headers).status)
+		local path, body = MEMBERS .. "/b1/lost", { if_nothing_lost = true }
+		headers = c:with_credentials { ["Idempotency-Key"] = "lose-b1" }
+		local node = kill_during(c, path, body, headers)
+		assert(count(node, REPLICA) > 0)
+		assert.equal("idempotency_in_progress", node:post(path, body, 409, headers).json.code)
+		set_control_held(c, false)
+		assert.equal(PARTITIONS, repeat_until_done(node, path, body, headers).json.replicas_dropped)
+		assert.same({ 0, PARTITIONS }, { count(node, REPLICA), count(node, '"owner_id":"b[23]"') })
+		node:get(MEMBERS .. "/b1", 404)
+		c:settle()
+	end)
+end)

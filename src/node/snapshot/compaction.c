@@ -162,7 +162,9 @@ static void begin_if_due(struct node *n)
 		return;
 	}
 	const bool is_wasteful = heartbeats_waste_writes(n, &space);
-	if (!is_requested && !is_wasteful && !is_due(n, &space))
+	/* A snapshot's read transaction creates free pages again, so none follows if only they were the reason. */
+	c->snapshots = is_requested || is_due(n, &space);
+	if (!c->snapshots && !is_wasteful)
 		return;
 	c->trims = is_requested || n->room.shown.low;
 	c->rewrites = is_requested || is_wasteful || unused_bytes(&space) > space.used_bytes / 4;
@@ -219,7 +221,7 @@ static void snapshot_and_finish(struct node *n)
 	const struct snapfile *newest = snapfiles_good(&n->snap.files, 0);
 	if (n->snap.take.running)
 		return;
-	if (c->status != 0) {
+	if (c->status != 0 || !(c->snapshots || c->trims)) {
 		finish(n, c->status, &c->why);
 	} else if (newest && newest->index >= c->begun_index) {
 		if (!c->trims || node_snapshot_trim(n))

@@ -23,7 +23,7 @@ struct node_compaction {
 	struct queue *requests; /* of struct node_reply_to */
 
 	/* The current run. */
-	bool trims, rewrites;
+	bool trims, rewrites, snapshots;
 	struct snapfile newest;
 	struct store_copy *copy;
 	uint64_t next_switch_ms;

@@ -105,7 +105,7 @@ end
 -- ---- life cycle ----
 
 -- Calls `work` at an interval until the broker goes down. The brokers are spread evenly over the interval.
-function Fleet:every(broker, interval, work)
+function Fleet:every(broker, interval, work, is_urgent)
 	local header = broker.header
 	tasks.spawn(function()
 		tasks.sleep(interval * broker.number / self.count)
@@ -114,7 +114,7 @@ function Fleet:every(broker, interval, work)
 			work()
 			tasks.sleep(due - tasks.now())
 		end
-	end)
+	end, is_urgent)
 end
 
 function Fleet:register(broker)
@@ -122,7 +122,7 @@ function Fleet:register(broker)
 		tags = { rack = "r" .. broker.rack }, features = { "lease", "min_in_sync" }, previous_session = broker.session }))
 	broker.up, broker.session = true, terms.session
 	broker.header = ("X-Veena-Session: %s:%s\r\n"):format(broker.id, terms.session)
-	self:every(broker, terms.heartbeat_ms / 1000, function() self:heartbeat(broker) end)
+	self:every(broker, terms.heartbeat_ms / 1000, function() self:heartbeat(broker) end, true)
 	self:every(broker, terms.heartbeat_ms / 1000, function()
 		for p in pairs(self.has_silent and broker.led or {}) do self:report_soon(broker, p) end
 	end)

@@ -47,8 +47,10 @@ end
 local function watch_heartbeats(f, c, name, work)
 	local out, logged = ("%s/%s"):format(c.dir, (name:gsub("%W", ""))), #f.leader:log()
 	local path = "/v1/cluster/members/pulse"
+	f:call("POST", "/v1/control/rebalance/pause", { reason = "benchmark" }) -- or it could give the broker replicas
 	local session = f:call("POST", "/v1/cluster/members", { id = "pulse", addr = "127.0.0.1:1", fresh = true })
 	f:call("PATCH", path, { placeable = false })
+	f:call("POST", "/v1/control/rebalance/resume")
 	local pid = c:spawn { "lua5.4", "tests/bench/pulse.lua", tostring(f.leader.http_port), tostring(f.leader.pid),
 		path .. "/heartbeat", f.login .. "X-Veena-Session: pulse:" .. session:match('"session":"(%x+)"'), out = out }
 	work()

@@ -28,6 +28,7 @@
  * clients are answered by apply, and raft hands out far ahead. To be woken for each transaction cost it a quarter of
  * its turns. */
 #define APPLIED_LOOK_MS 5
+#define AFTER_HEARTBEAT_BYTES (16u << 10) /* A heartbeat's response waits for no more of later entries than this. */
 
 /* ---- consensus thread ---- */
 
@@ -41,7 +42,8 @@ void node_apply_hand_out(struct node *n, const struct entry *committed, size_t c
 		b->items[i] = (struct node_apply_item){ .entry = committed[i] };
 		entry_ref(&committed[i]);
 		node_pending_take(n, &b->items[i]);
-		if (node_entry_is_heartbeat(&committed[i])) {
+		b->items[i].is_heartbeat = node_entry_is_heartbeat(&committed[i]);
+		if (b->items[i].is_heartbeat) {
 			n->heartbeats.entries++;
 			n->heartbeats.bytes += committed[i].len;
 		} else {
@@ -239,14 +241,17 @@ static size_t gather(struct node_apply_side *a)
 {
 	size_t count = 0;
 	size_t bytes = 0;
+	size_t limit = FSM_BATCH_BYTES_MAX;
 	size_t at = a->done;
 	for (const struct node_apply_batch *b = a->first; b; b = b->next, at = 0) {
 		for (; at < b->count; at++) {
 			const struct entry *e = &b->items[at].entry;
-			if (count == FSM_BATCH_ENTRIES_MAX || (count > 0 && bytes + e->len > FSM_BATCH_BYTES_MAX))
+			if (count == FSM_BATCH_ENTRIES_MAX || (count > 0 && bytes + e->len > limit))
 				return count;
 			a->entries[count++] = *e;
 			bytes += e->len;
+			if (b->items[at].is_heartbeat && b->items[at].reply.queue)
+				limit = node_sooner(limit, bytes + AFTER_HEARTBEAT_BYTES);
 		}
 	}
 	return count;

@@ -131,6 +131,7 @@ struct node_apply_item {
 	struct node_reply_to reply;
 	struct node_reply_to *others; /* of proposals that share the entry; owned */
 	size_t other_count;
+	bool is_heartbeat;
 };
 
 struct node_apply_batch {

@@ -2,6 +2,8 @@
 
 #include "base/log.h"
 
+#define ELECTION_COST 4 /* in the unit of node_proposal.partitions */
+
 struct node_reply_to pass_reply(struct passes *p, unsigned kind, size_t intents)
 {
 	const uint32_t slot = p->sent_next++ % PASS_SENT_MAX;
@@ -16,6 +18,8 @@ bool pass_propose_as(struct passes *p, const char *actor, unsigned kind, struct 
 	struct node_proposal proposal = { .term = p->term, .max_type = b->max_type };
 	/* Elections overtake queued writes, unless writes may be held because the state is in doubt. */
 	proposal.urgent = p->is_failover && !node_state_doubt(&p->lane.lv.status);
+	/* Bulk writes make way for elections, so that heartbeats do not wait for both. */
+	proposal.partitions = kind == POLICY_FAILOVER ? ELECTION_COST * (uint32_t)intents : 0;
 	struct err e;
 	const int rc = entry_builder_finish(b, &h, &proposal.entry, &e);
 	entry_builder_fini(b);

@@ -25,7 +25,7 @@
 #define REPORTS_MAX 1000
 #define POLICY_CALLS_MAX 16 /* per request: each one delays the response */
 #define EVICTIONS_MAX 16    /* of silent followers per request */
-#define SCATTER_COST 4      /* A reported change rewrites a whole topic, so it weighs as much as this many. */
+#define SCATTER_COST 8      /* A reported change rewrites a whole topic, so it weighs as much as this many. */
 #define QUIET_MS 1000       /* between two lines about refusals, on one thread */
 
 struct svc_report {

@@ -295,18 +295,44 @@ static void add_free_pages(struct world *w, size_t bytes)
 	assert_int_equal(store_commit(t, NULL), 0);
 }
 
+static void propose_heartbeat(struct world *w, int64_t at)
+{
+	struct entry_builder b = { 0 };
+	struct slab *entry;
+	entry_builder_add(&b, CMD_MEMBER_HEARTBEAT, &(struct cmd_member_at){ STR_LIT("n1"), at });
+	assert_int_equal(entry_builder_finish(&b, &(struct entry_header){ .actor = STR_LIT("t") }, &entry, NULL), 0);
+	entry_builder_fini(&b);
+	world_propose_entry(w, 0, entry, 0, 0, CMD_MEMBER_HEARTBEAT);
+}
+
 static void send_heartbeats(struct world *w, int count)
 {
 	for (int i = 0; i < count; i++) {
-		struct entry_builder b = { 0 };
-		struct slab *entry;
-		entry_builder_add(&b, CMD_MEMBER_HEARTBEAT, &(struct cmd_member_at){ STR_LIT("n1"), i + 1 });
-		assert_int_equal(
-		    entry_builder_finish(&b, &(struct entry_header){ .actor = STR_LIT("t") }, &entry, NULL), 0);
-		entry_builder_fini(&b);
-		world_propose_entry(w, 0, entry, 0, 0, CMD_MEMBER_HEARTBEAT);
+		propose_heartbeat(w, i + 1);
 		(void)world_wait(w, 0);
 	}
+}
+
+static void test_heartbeat_does_not_wait_for_later_entries(void **state)
+{
+	enum { TOPICS = 200, NAME_LEN = 200 };
+	struct world *w = *state;
+	world_start_leader(w);
+	world_run(w, 1000);
+	const raft_index before = world_applied(w, 0);
+	w->nodes[0].slow = true;
+	propose_heartbeat(w, 1);
+	for (uint32_t i = 0; i < TOPICS; i++) {
+		char name[NAME_LEN + 1];
+		snprintf(name, sizeof(name), "t%0*" PRIu32, NAME_LEN - 1, i);
+		world_propose(w, 0, name, i + 1);
+	}
+	world_until(w, world_status(w, 0).handed_index > before + TOPICS);
+	assert_true(node_apply_turn(w->nodes[0].node));
+	assert_in_range(world_applied(w, 0), before + 1, before + TOPICS / 2);
+	w->nodes[0].slow = false;
+	for (uint32_t i = 0; i <= TOPICS; i++)
+		assert_int_equal(world_wait(w, 0).code, 0);
 }
 
 static void test_idle_database_loses_its_free_pages(void **state)
@@ -322,6 +348,7 @@ static void test_idle_database_loses_its_free_pages(void **state)
 	send_heartbeats(w, 300);
 	world_until(w, world_logged("compaction.done"));
 	assert_true(snap_size(snap_path(w, 0, "fsm.mdb")) < (off_t)MIB);
+	assert_false(world_logged("snapshot.taken"));
 	assert_true(world_has_topic(w, 0, "a"));
 }
 
@@ -346,6 +373,8 @@ int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test_setup_teardown(test_mostly_unused_database_is_compacted, setup_one, world_teardown),
+		cmocka_unit_test_setup_teardown(test_heartbeat_does_not_wait_for_later_entries, setup_one,
+		                                world_teardown),
 		cmocka_unit_test_setup_teardown(test_idle_database_loses_its_free_pages, setup_one, world_teardown),
 		cmocka_unit_test_setup_teardown(test_F16_flipped_bit_is_found, setup_one, world_teardown),
 		cmocka_unit_test_setup_teardown(test_F16_damaged_copy_is_no_snapshot, setup_one, world_teardown),

@@ -5,7 +5,9 @@ local http = require "cluster.http"
 
 local MEMBERS = "/v1/cluster/members"
 local PARTITIONS = harness.scaled(6000, 30000) -- One step updates 1,024.
-local OPTIONS = { nodes = 3, faults = true, auth = "steps-password", flags = { "--own-partitions", "off" } }
+-- With this election timeout, a busy machine does not change the leader. A killed one is noticed by its closed port.
+local OPTIONS = { nodes = 3, faults = true, auth = "steps-password",
+	flags = { "--own-partitions", "off", "--election-ms", "4000" } }
 
 local function registration(id)
 	return { id = id, addr = "127.0.0.1:1", features = { "lease" } }
@@ -38,15 +40,14 @@ local function set_control_held(c, is_held)
 	for _, node in ipairs(c.nodes) do node:faults { held = is_held and "C" or nil } end
 end
 
--- Sends the request, and kills the controller at most two entries after its decision. Returns the next controller, whose
--- control threads are held.
-local function kill_during(c, path, body, headers)
+-- Sends the request, and kills the controller at most two entries after its decision, which shows as `decided` in
+-- the member. Returns the next controller, whose control threads are held, and the killed one.
+local function kill_during(c, path, body, headers, decided)
 	local leader, follower = c:leader(), c:follower()
 	set_control_held(c, true)
 	local conn = assert(http.connect(leader.http_port, 60))
-	local before = leader:get(MEMBERS .. "/b1", 200).headers.etag
 	assert(conn:send(http.format("POST", path, body, headers)))
-	harness.eventually(10000, "the decision", function() return leader:get(MEMBERS .. "/b1").headers.etag ~= before end)
+	harness.eventually(10000, "the decision", function() return leader:get(MEMBERS .. "/b1").body:find(decided) end)
 	follower:kill() -- Now no step commits without a sync by the leader.
 	leader:faults { strike = { at = "fdatasync wal/#.seg", passed = 2, how = "k" } }
 	leader:wait_exit(30000)
@@ -55,41 +56,40 @@ local function kill_during(c, path, body, headers)
 	conn:close()
 	follower:start()
 	local successor = c:leader(30000)
-	harness.eventually(10000, "the successor has applied the log", function() return successor:post("/v1/barrier", {}, 200) end)
-	return successor
+	harness.eventually(10000, "a barrier", function() return successor:post("/v1/barrier", {}, 200) end)
+	return successor, leader
 end
 
-local function repeat_until_done(node, path, body, headers)
-	return harness.eventually(30000, "the repeated request ends", function()
+local function is_available(r) return r.status ~= 503 end
+local function is_done(r) return is_available(r) and r.json.code ~= "idempotency_in_progress" end
+
+local function repeat_until(is_final, node, path, body, headers)
+	return harness.eventually(30000, "a response to the repeated request", function()
 		local r = node:post(path, body, nil, headers)
-		return r.status ~= 503 and (r.json or {}).code ~= "idempotency_in_progress" and r, r.body
+		return is_final(r) and r, r.body
 	end)
 end
 
 local IN_SYNC, REPLICA, LEADER = '"id":"b1","in_sync":true', '"id":"b1","in_sync"', '"owner_id":"b1"'
 
 describe("a change of controller", function()
-	harness.case("finishes a broker's stop", OPTIONS, function(c)
+	harness.case("finishes a broker's stop and its loss, and responds only then", OPTIONS, function(c)
 		local path, body, headers = MEMBERS .. "/b1/leave", { mode = "restart" }, fill(c)
-		local node = kill_during(c, path, body, headers)
+		local node, killed = kill_during(c, path, body, headers, '"stopped"')
 		assert(count(node, IN_SYNC) > 0)
 		set_control_held(c, false)
-		assert.equal(200, repeat_until_done(node, path, body, headers).status)
+		assert.equal(200, repeat_until(is_done, node, path, body, headers).status)
 		assert.same({ 0, 0, PARTITIONS }, { count(node, LEADER), count(node, IN_SYNC), count(node, REPLICA) })
-		assert.equal(PARTITIONS, count(node, '"owner_id":"b[23]"'))
+		killed:start():wait_ready()
 		c:settle()
-	end)
 
-	harness.case("finishes the loss of a broker, and replays the response only then", OPTIONS, function(c)
-		local headers = fill(c)
-		assert.equal(200, repeat_until_done(c:leader(), MEMBERS .. "/b1/leave", { mode = "restart" }, headers).status)
-		local path, body = MEMBERS .. "/b1/lost", { if_nothing_lost = true }
+		path, body = MEMBERS .. "/b1/lost", { if_nothing_lost = true }
 		headers = c:with_credentials { ["Idempotency-Key"] = "lose-b1" }
-		local node = kill_during(c, path, body, headers)
+		node = kill_during(c, path, body, headers, "member_not_found")
 		assert(count(node, REPLICA) > 0)
-		assert.equal("idempotency_in_progress", node:post(path, body, 409, headers).json.code)
+		assert.equal("idempotency_in_progress", repeat_until(is_available, node, path, body, headers).json.code)
 		set_control_held(c, false)
-		assert.equal(PARTITIONS, repeat_until_done(node, path, body, headers).json.replicas_dropped)
+		assert.equal(PARTITIONS, repeat_until(is_done, node, path, body, headers).json.replicas_dropped)
 		assert.same({ 0, PARTITIONS }, { count(node, REPLICA), count(node, '"owner_id":"b[23]"') })
 		node:get(MEMBERS .. "/b1", 404)
 		c:settle()

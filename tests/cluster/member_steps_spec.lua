@@ -40,14 +40,18 @@ local function set_control_held(c, is_held)
 	for _, node in ipairs(c.nodes) do node:faults { held = is_held and "C" or nil } end
 end
 
--- Sends the request, and kills the controller at most two entries after its decision, which shows as `decided` in
--- the member. Returns the next controller, whose control threads are held, and the killed one.
-local function kill_during(c, path, body, headers, decided)
+-- Sends the request, and kills the controller at most two entries after its decision, after which reading b1
+-- returns `status`. Returns the next controller, whose control threads are held, and the killed one.
+local function kill_during(c, path, body, headers, status)
 	local leader, follower = c:leader(), c:follower()
 	set_control_held(c, true)
 	local conn = assert(http.connect(leader.http_port, 60))
+	local before = leader:get(MEMBERS .. "/b1", 200).headers.etag
 	assert(conn:send(http.format("POST", path, body, headers)))
-	harness.eventually(10000, "the decision", function() return leader:get(MEMBERS .. "/b1").body:find(decided) end)
+	harness.eventually(10000, "the decision", function()
+		local r = leader:get(MEMBERS .. "/b1")
+		return r.status == status and r.headers.etag ~= before
+	end)
 	follower:kill() -- Now no step commits without a sync by the leader.
 	leader:faults { strike = { at = "fdatasync wal/#.seg", passed = 2, how = "k" } }
 	leader:wait_exit(30000)
@@ -75,7 +79,7 @@ local IN_SYNC, REPLICA, LEADER = '"id":"b1","in_sync":true', '"id":"b1","in_sync
 describe("a change of controller", function()
 	harness.case("finishes a broker's stop and its loss, and responds only then", OPTIONS, function(c)
 		local path, body, headers = MEMBERS .. "/b1/leave", { mode = "restart" }, fill(c)
-		local node, killed = kill_during(c, path, body, headers, '"stopped"')
+		local node, killed = kill_during(c, path, body, headers, 200)
 		assert(count(node, IN_SYNC) > 0)
 		set_control_held(c, false)
 		assert.equal(200, repeat_until(is_done, node, path, body, headers).status)
@@ -85,7 +89,7 @@ describe("a change of controller", function()
 
 		path, body = MEMBERS .. "/b1/lost", { if_nothing_lost = true }
 		headers = c:with_credentials { ["Idempotency-Key"] = "lose-b1" }
-		node = kill_during(c, path, body, headers, "member_not_found")
+		node = kill_during(c, path, body, headers, 404)
 		assert(count(node, REPLICA) > 0)
 		assert.equal("idempotency_in_progress", repeat_until(is_available, node, path, body, headers).json.code)
 		set_control_held(c, false)

@@ -59,7 +59,7 @@ end
 -- Compares two members by the goals' `leader_cost`.
 local function compare(assignment, a, b)
   local p = read_partition(assignment)
-  return p and require("lib.balance_successor").compare(plan, p, plan.by_id[a.id], plan.by_id[b.id]) or 0
+  return p and require("lib.balance_successor").compare(plan, "leader_cost", p, plan.by_id[a.id], plan.by_id[b.id]) or 0
 end
 
 -- Returns the best replica that `fits` accepts and whose member has a recent heartbeat, or nil. With `early`, the

@@ -18,24 +18,10 @@ local SIZES = 40
 local LARGE_EVERY = 5        -- growths; most of the time goes into the largest clusters
 
 local RACKS = { rack = { "r1", "r2", "r3" } }
-
--- The values a policy says that tags or labels have, each sometimes left out.
-local function words(d, samples)
-  local names, out = {}, {}
-  for name in pairs(samples) do
-    names[#names + 1] = name
-  end
-  table.sort(names)
-  for _, name in ipairs(names) do
-    if d:chance(85) then
-      out[name] = d:pick(samples[name])
-    end
-  end
-  return out
-end
+local WORD_PERCENT = 85 -- how often a member has a declared tag, or a topic a declared label
 
 local function new_member(d, hints, n)
-  return { id = ("m%02d"):format(n), tags = words(d, hints.tags or RACKS) }
+  return { id = ("m%02d"):format(n), tags = d:pick_each(hints.tags or RACKS, WORD_PERCENT) }
 end
 
 local function new_members(d, hints)
@@ -51,7 +37,8 @@ local function new_members(d, hints)
 end
 
 local function new_topic(d, hints, topics, partitions)
-  local t = { name = ("t%03d"):format(#topics + 1), partitions = partitions, labels = words(d, hints.labels or {}) }
+  local t = { name = ("t%03d"):format(#topics + 1), partitions = partitions,
+    labels = d:pick_each(hints.labels or {}, WORD_PERCENT) }
   local beside = #topics > 0 and d:chance(15) and d:pick(topics)
   if beside and not beside.parent and not beside.replicas then
     t.parent, t.partitions = beside.name, beside.partitions

@@ -36,4 +36,22 @@ function dice:pick(list)
   return list[self:roll(#list)]
 end
 
+---Picks a value for each name, in the order of the names.
+---@param samples table<string, any[]>
+---@param percent? integer the chance that a name gets a value; by default all do
+---@return table<string, any>
+function dice:pick_each(samples, percent)
+  local names, picked = {}, {}
+  for name in pairs(samples) do
+    names[#names + 1] = name
+  end
+  table.sort(names)
+  for _, name in ipairs(names) do
+    if not percent or self:chance(percent) then
+      picked[name] = self:pick(samples[name])
+    end
+  end
+  return picked
+end
+
 return dice

@@ -18,18 +18,6 @@ local RESTING_MAX = 5 -- moves in an hour
 local HOURS = 3       -- that may have more, since a policy can wait for its time of day
 local RECENT = 20     -- plans in which to look for two goals that take turns
 
-local function pick_words(d, samples)
-  local names, words = {}, {}
-  for name in pairs(samples) do
-    names[#names + 1] = name
-  end
-  table.sort(names)
-  for _, name in ipairs(names) do
-    words[name] = d:pick(samples[name])
-  end
-  return words
-end
-
 -- The numbers other than `bytes` that the policies' parameters name.
 local function list_metrics(policies)
   local placement, rebalance, names = veena.params(policies.placement), veena.params(policies.rebalance), { "rate" }
@@ -48,11 +36,11 @@ local function draw_cluster(d, policies, hints)
   local members, topics = {}, {}
   for i = 1, 3 + d:roll(5) do
     members[i] = { id = ("m%02d"):format(i), features = { "load" },
-      tags = pick_words(d, hints.tags or { rack = { "r" .. i % 3 + 1 } }) }
+      tags = d:pick_each(hints.tags or { rack = { "r" .. i % 3 + 1 } }) }
   end
   for i = 1, 2 + d:roll(4) do
     topics[i] = { name = ("t%03d"):format(i), partitions = 6 + d:roll(10), replicas = d:chance(50) and 2 or nil,
-      labels = pick_words(d, hints.labels or {}) }
+      labels = d:pick_each(hints.labels or {}) }
   end
   local c = veena.cluster{ members = table.move(members, 1, #members - 1, 1, {}), topics = topics }
   return veena.settle({ placement = policies.placement }, c), members

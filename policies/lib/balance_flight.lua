@@ -16,10 +16,6 @@ local function reserve(plan, p, to)
   end
 end
 
-local function why_cordoned(p, to)
-  return to and to.cordoned and not p.record.pinned and to.id .. " is cordoned"
-end
-
 -- Counts a move that continues. One that only improves the balance is listed in `plan.optional`.
 local function track(plan, p, from, to, replica)
   for _, m in ipairs{ to, p.leader } do
@@ -33,19 +29,35 @@ local function track(plan, p, from, to, replica)
   end
 end
 
-local function why_unwanted(plan, p, from, to)
-  for _, goal in ipairs(plan.goals) do
-    local why = goal.aborts and not p.record.pinned and goal.aborts(plan, p, from, to)
-    if why then
-      return why
+-- A draining member may receive the replica of another one while no other member could.
+local function is_only_place(plan, p, from, to)
+  if not (p.record.replicas and from and from.draining and to and to.relieves_drains) then
+    return false
+  end
+  for _, m in ipairs(plan.eligible) do
+    if not model.holds(p, m) then
+      return false
     end
   end
+  return true
+end
+
+-- Returns why a move must be aborted, or nil. `from_id` is nil for an additional replica.
+local function why_aborted(plan, p, from_id, to_id, why_no_source)
+  local from, to = plan.by_id[from_id], plan.by_id[to_id]
+  local why = not is_only_place(plan, p, from, to) and why_no_target(plan, to_id) or why_no_source
+  if not p.record.pinned then
+    why = why or from_id and to.cordoned and to_id .. " is cordoned"
+    for _, goal in ipairs(plan.goals) do
+      why = why or goal.aborts and goal.aborts(plan, p, from, to)
+    end
+  end
+  return why
 end
 
 local function review_move(plan, p)
   local to = plan.by_id[p.record.target_id]
-  local why = why_no_target(plan, p.record.target_id) or why_lost(p.leader)
-  why = why or why_cordoned(p, to) or why_unwanted(plan, p, p.leader, to)
+  local why = why_aborted(plan, p, p.record.owner_id, p.record.target_id, why_lost(p.leader))
   if p.leader then
     p.leader.singles = p.leader.singles + 1 -- the view has already subtracted it
   end
@@ -58,19 +70,6 @@ local function review_move(plan, p)
   end
 end
 
--- A draining member may receive the replica of another one while no other member could.
-local function is_only_place(plan, p, from, to)
-  if not (from and from.draining and to and to.relieves_drains) then
-    return false
-  end
-  for _, m in ipairs(plan.eligible) do
-    if not model.holds(p, m) then
-      return false
-    end
-  end
-  return true
-end
-
 local function review_copy(plan, p)
   local has_source, is_aborted = false, false
   for _, r in ipairs(p.record.replicas) do
@@ -79,10 +78,7 @@ local function review_copy(plan, p)
   p.copying = true
   for _, r in ipairs(p.record.replicas) do
     if r.coming and not is_aborted then
-      local why = not is_only_place(plan, p, plan.by_id[r.replaces], plan.by_id[r.id]) and why_no_target(plan, r.id)
-        or not has_source and "no replica is left to copy from"
-      why = why or r.replaces and why_cordoned(p, plan.by_id[r.id])
-        or why_unwanted(plan, p, plan.by_id[r.replaces], plan.by_id[r.id])
+      local why = why_aborted(plan, p, r.replaces, r.id, not has_source and "no replica is left to copy from")
       reserve(plan, p, plan.by_id[r.id]) -- after an abort, the slot becomes free in the next pass
       model.account(p, plan.by_id[why and r.id or r.replaces], -1)
       if why then

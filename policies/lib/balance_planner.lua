@@ -128,13 +128,10 @@ local function new_plan(cluster, options)
     is_custom[goals.DEFAULT[i]] = nil
   end
   local has_rules = options.has_rules or options.extra_metrics ~= ""
-  local plan = model.new(cluster, options, has_rules and require("lib.balance_rules").extend(list, options) or list)
-  plan.is_custom, plan.has_rules, plan.has_own_goals = is_custom, has_rules, has_rules or next(is_custom) ~= nil
-  for _, goal in ipairs(plan.goals) do
-    if goal.prepare then
-      goal.prepare(plan)
-    end
-  end
+  local has_own_goals = has_rules or next(is_custom) ~= nil
+  local plan = has_own_goals and require("lib.balance_rules").new_plan(cluster, options, true)
+    or model.new(cluster, options, list)
+  plan.is_custom, plan.has_rules, plan.has_own_goals = is_custom, has_rules, has_own_goals
   return plan
 end
 

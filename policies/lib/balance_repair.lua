@@ -42,28 +42,16 @@ local function ranking(plan, drafts, p)
   return drafts[key]
 end
 
--- Compares two targets by the goals' costs, in order. Without `b`, compares with a target that costs nothing.
-local function compare(plan, p, from, a, b)
-  for i = 1, #plan.goals do
-    local cost = plan.goals[i].cost
-    local difference = cost and cost(plan, p, a, from) - (b and cost(plan, p, b, from) or 0) or 0
-    if difference ~= 0 then
-      return difference
-    end
-  end
-  return 0
-end
-
 -- Returns the least loaded of the cheapest targets, and the obstacle in case there is none.
 local function list_targets(plan, members, p, from, must_improve)
-  local targets, obstacle, cost = {}, nil, plan.goal.cost
+  local targets, obstacle, cost, compare = {}, nil, plan.goal.cost, require("lib.balance_successor").compare
   local costly = {} -- sites that the built-in costs have ruled out, by pool
   for i = 1, #members do
     local m = members[i]
     if costly[m.site] ~= m.pool and not model.holds(p, m) then
       model.charge(plan, 250)
       local order = must_improve and cost(plan, p, m, from) >= cost(plan, p, from, from) and 1
-        or targets[1] and compare(plan, p, from, m, targets[1]) or -1
+        or targets[1] and compare(plan, "cost", p, m, targets[1], from) or -1
       if order < 0 or order == 0 and #targets < CHOICES then
         local objection = model.objection(plan, p, from, m)
         obstacle = objection ~= "constraints" and objection or obstacle or objection
@@ -74,7 +62,7 @@ local function list_targets(plan, members, p, from, must_improve)
       elseif m.site and not plan.has_own_goals then
         costly[m.site] = m.pool
       end
-      if #targets == CHOICES and compare(plan, p, from, targets[1]) == 0 then
+      if #targets == CHOICES and compare(plan, "cost", p, targets[1], nil, from) == 0 then
         break
       end
     end

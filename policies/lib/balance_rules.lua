@@ -165,11 +165,8 @@ local function list_layout_goals(options)
   return added
 end
 
----Returns the goals with those added that the parameters ask for.
----@param given balance.Goal[]
----@param options table
----@return balance.Goal[]
-function rules.extend(given, options)
+-- Returns the goals with those added that the parameters ask for.
+local function extend(given, options)
   local goals, loads = table.move(given, 1, #given, 1, {}), {}
   for i, metric in ipairs(split(options.extra_metrics or "")) do
     loads[i] = require("lib.balance_metrics").replica_goal(metric)
@@ -188,14 +185,17 @@ function rules.extend(given, options)
   return goals
 end
 
----Returns the plan that hooks receive outside the rebalance. It has no move slots and no survey.
+---Returns the plan that hooks receive. Outside the rebalance, it has no move slots and no survey.
 ---@param cluster table
 ---@param options table from lib.balance_fleet
+---@param is_rebalance boolean?
 ---@return table plan
-function rules.new_plan(cluster, options)
-  local plan = model.new(cluster, options,
-    rules.extend(assert(require("lib.balance_goals").resolve(options.goals)), options))
-  plan.slots, plan.mean_bytes = 0, 0
+function rules.new_plan(cluster, options, is_rebalance)
+  local goals = extend(assert(require("lib.balance_goals").resolve(options.goals)), options)
+  local plan = model.new(cluster, options, goals)
+  if not is_rebalance then
+    plan.slots, plan.mean_bytes = 0, 0
+  end
   for _, goal in ipairs(plan.goals) do
     if goal.prepare then
       goal.prepare(plan)

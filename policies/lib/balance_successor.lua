@@ -1,17 +1,20 @@
 --!veena 2
--- Applies the goals to the choice of a leader. Placement, the rebalance and failover all choose through this module.
+-- Applies the goals to the choice of a successor: a partition's next leader, or the next member of one of its replicas.
 
 local successor = {}
 
----Compares two replicas as leaders, by the goals' `leader_cost` in order. Returns a negative number if `a` is better.
+---Compares two members by the goals' costs, in order. Returns a negative number if `a` is better.
 ---@param plan table
+---@param hook "cost"|"leader_cost"
 ---@param p balance.Partition
 ---@param a balance.Member
----@param b balance.Member
+---@param b balance.Member? nil for a member that costs nothing
+---@param from balance.Member? for `cost`
 ---@return number
-function successor.compare(plan, p, a, b)
-  for _, goal in ipairs(plan.goals) do
-    local difference = goal.leader_cost and goal.leader_cost(plan, p, a) - goal.leader_cost(plan, p, b) or 0
+function successor.compare(plan, hook, p, a, b, from)
+  for i = 1, #plan.goals do
+    local cost = plan.goals[i][hook]
+    local difference = cost and cost(plan, p, a, from) - (b and cost(plan, p, b, from) or 0) or 0
     if difference ~= 0 then
       return difference
     end
@@ -56,7 +59,7 @@ function successor.choose(plan, p, accept)
     local m = plan.by_id[r.id]
     if r.in_sync and not r.lagging and not r.fault and m and m ~= p.leader and m.eligible and m.responsive
       and (not accept or accept(m)) then
-      local order = best and successor.compare(plan, p, m, best) or -1
+      local order = best and successor.compare(plan, "leader_cost", p, m, best) or -1
       if order < 0 or order == 0 and (m.leads + 1) / m.weight < (best.leads + 1) / best.weight then
         best = m
       end

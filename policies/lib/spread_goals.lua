@@ -189,7 +189,7 @@ end
 local function choose_leader(plan, p)
   local choices = {}
   for _, m in ipairs(p.members) do
-    local order = choices[1] and successor.compare(plan, p, m, choices[1]) or -1
+    local order = choices[1] and successor.compare(plan, "leader_cost", p, m, choices[1]) or -1
     if order == 0 then
       order = (is_beside_parent(plan, p, m) and 1 or 0) - (is_beside_parent(plan, p, choices[1]) and 1 or 0)
     end

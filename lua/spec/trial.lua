@@ -167,11 +167,13 @@ function Trial:note_move(intent)
   end
   if intent.leader then
     return self.spread and balance.check_transfer(self, a)
-  elseif last and last.causes == self.causes then
+  elseif last and last.causes == self.causes and not (intent.abort and last.may_yield) then
     self:fail("twice", "%s moves to %s and %s, and nothing changed in between", place_name(intent), last.to,
       intent.abort and "is aborted" or "then to " .. to)
   end
-  self.moved[key] = not intent.abort and { to = to, causes = self.causes } or nil
+  -- A repair that waits for a silent member may claim this move's slot when that member returns.
+  local may_yield = self.has_silent and self.cluster:lacking(#self.case.members)() ~= nil
+  self.moved[key] = not intent.abort and { to = to, causes = self.causes, may_yield = may_yield } or nil
 end
 
 -- Taking back a move that cannot end changes what its target was reckoned to hold.
@@ -319,6 +321,7 @@ function Trial:wait(seconds, all_end)
       silent[#silent + 1] = m.id
     end
   end
+  self.has_silent = #silent > 0
   self.cluster:after({ seconds = seconds, complete = all_end or self.dice:chance(50), silent = silent }, true)
 end
 

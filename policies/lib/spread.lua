@@ -83,6 +83,39 @@ local function add_last_resorts(members, eligible)
   return #eligible > count
 end
 
+-- Such a member leads only if the partition has no other replica.
+local function demote_last_resorts(members, owners)
+  local is_last = {}
+  for _, m in ipairs(members) do
+    is_last[m.id] = m.last_resort
+  end
+  for _, ids in pairs(owners) do
+    for i = 2, #ids do
+      if is_last[ids[1]] and not is_last[ids[i]] then
+        ids[1], ids[i] = ids[i], ids[1]
+      end
+    end
+  end
+end
+
+local function explain(plan, topic, owners, member_count)
+  local goal, fewest, exclusion = plan.forbidden_by, math.min(plan.copies, member_count), ""
+  if goal then
+    local rule = goal.name ~= "constraints" and "the goal " .. goal.name or plan.has_allowed and "`allowed`"
+      or "the topic's pool"
+    if not next(owners) then
+      return rule .. " forbids every eligible member"
+    end
+    for _, ids in pairs(plan.copies > 1 and owners or {}) do
+      fewest = math.min(fewest, #ids)
+    end
+    exclusion = plan.forbidden and not goal.soft and ("; %s excluded %s"):format(rule, plan.forbidden.id) or ""
+  end
+  return (plan.copies > 1 and ("%d of %d replicas, "):format(fewest, plan.copies) or "")
+    .. ("round robin over %d members"):format(member_count)
+    .. (topic.parent and ", avoiding the owners of " .. topic.parent or "") .. exclusion
+end
+
 local function has_custom_goals(options)
   for _, goal in ipairs(options.goals or {}) do
     if type(goal) == "table" then
@@ -120,7 +153,8 @@ function spread.place(cluster, topic, partitions, options)
   local plan, lacks_sites = new_plan(cluster, topic, options)
   local members, eligible, copies = plan.members, plan.eligible, math.max(topic.replicas or 1, 1)
   local has_unreported = mark_unreported(cluster, eligible)
-  if #eligible < copies and not options.fits and add_last_resorts(members, eligible) or has_unreported then
+  local has_last_resorts = #eligible < copies and not options.fits and add_last_resorts(members, eligible)
+  if has_last_resorts or has_unreported then
     plan.rules[#plan.rules + 1] = LAST_CHOICE
   end
   if #eligible == 0 then
@@ -143,14 +177,10 @@ function spread.place(cluster, topic, partitions, options)
   local owners = plan.uses_goals and require("lib.spread_goals")(plan, topic, partitions, eligible)
     or not plan.weighted and place_by_quota(plan, topic, partitions, eligible)
     or require("lib.spread_turns")(plan, topic, partitions, eligible, plan.weighted)
-  if plan.forbidden_by and not next(owners) then
-    local rule = plan.forbidden_by.name ~= "constraints" and "the goal " .. plan.forbidden_by.name
-      or plan.has_allowed and "`allowed`" or "the topic's pool"
-    return owners, rule .. " forbids every eligible member"
+  if has_last_resorts and copies > 1 then
+    demote_last_resorts(members, owners)
   end
-  return owners, (copies > 1 and ("%d of %d replicas, "):format(math.min(copies, #eligible), copies) or "")
-    .. ("round robin over %d members"):format(#eligible)
-    .. (topic.parent and ", avoiding the owners of " .. topic.parent or "")
+  return owners, explain(plan, topic, owners, #eligible)
 end
 
 return spread

@@ -71,7 +71,7 @@ local function evaluate(plan, p, m)
   model.charge(plan, LOOK_WORK + GOAL_WORK * #plan.goals + (plan.has_allowed and ALLOWED_WORK or 0))
   for _, rule in ipairs(plan.rules) do
     if rule.forbids(plan, p, m) then
-      plan.forbidden_by, costs[1], is_site_only = rule, 1, false
+      plan.forbidden_by, plan.forbidden, costs[1], is_site_only = rule, m, 1, false
       if not rule.soft then
         return nil
       end

@@ -104,7 +104,16 @@ describe("the move of a replica", function()
 		datanodes.start(c, "b5")
 		eventually("b1 is removed", function() return c.nodes[1]:get(MEMBERS .. "b1").status == 404 end)
 
-		-- A new topic that needs every broker still gets all of its replicas.
+		-- A new topic that needs every broker gets all of its replicas at once, but no leader on the avoided one.
+		run("veena control pause rebalance test")
+		for topic, limit in pairs { plain = 0, limited = 100 } do
+			run("veena policy set placement max_per_broker=" .. limit)
+			run(("veena topics create %s -p 4 -r 4"):format(topic))
+			for _, a in ipairs(get(c, ("/v1/topics/%s/assignments"):format(topic)).assignments) do
+				assert.same({ 4, true }, { #a.replicas, a.owner_id ~= "b4" })
+			end
+		end
+		run("veena control resume rebalance")
 		run("veena topics create wide -p 1 -r 4")
 		datanodes.set_stuck(c, "b4", false)
 		eventually("b4 has a replica", function()

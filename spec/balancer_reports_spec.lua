@@ -131,6 +131,15 @@ describe("a broker that should report and does not", function()
     assert.matches("^blocked: .*b1 is draining.*capacity", plan(b.cluster).reason)
   end)
 
+  it("is drained by the size that a move reveals, if the leader never saw one", function()
+    local b = veena.brokers(layout{ 1000, 1000 }:fill(1, 1, 400):fill(2, 50, 10):cluster())
+    b:set("b1", { mute = true })
+    b:after{ leader = "n2", draining = { "b1" } }
+    local r = b:settle(nil, { limit_s = 3 * 3600 })
+    assert.same({ {}, 1 }, { r.overfills, r.aborts })
+    assert.matches("^blocked: .*b1 is draining.*capacity", r.reason)
+  end)
+
   it("is still limited by its expired report", function()
     local b = veena.brokers(layout{ 1000, 1000 }:fill(1, 4, 100):fill(2, 6, 100):cluster())
     b:after{ seconds = 30 }
@@ -158,6 +167,44 @@ describe("moves in flight", function()
       c = c:report{ { member = "b2", stats = { bytes = bytes * GB, capacity = 1000 * GB } } }
       assert.same({}, plan(c).intents)
     end
+  end)
+end)
+
+describe("a move whose target reports its progress without a total", function()
+  local function report(c, used, copied, phase)
+    return c:report{ { member = "b2", stats = { bytes = used * GB, capacity = 1000 * GB } }, { topic = "t1",
+      partition = 0, progress = { phase = phase, copied_bytes = copied * GB, total_bytes = copied * GB } } }
+  end
+
+  it("is aborted if the rest does not fit, but not once it is complete", function()
+    local c = layout{ 1000, { 1000, other = 400 } }:fill(1, 1, 400):cluster():after{ draining = { "b1" } }
+    c = report(c:apply(plan(c).intents), 400, 0)
+    assert.same({}, plan(report(c, 700, 300)).intents)
+    assert.is_true(plan(report(c, 900, 10)).intents[1].abort)
+    assert.same({}, plan(report(c, 900, 400)).intents)
+    assert.same({}, plan(report(c, 900, 390, "frozen")).intents)
+  end)
+end)
+
+describe("a new Raft leader", function()
+  it("starts no drain before it has the reports, but repairs at once", function()
+    local l = layout{ 1000, { 1000, other = 800 }, 1000 }:fill(1, 4, 100):topic(1, function() return 1, { 3 } end, 2)
+    local b = veena.brokers(l:cluster(), { copy_rate = 50 * GB })
+    b:after{ leader = "n2", draining = { "b1" } }
+    local intents = plan(b.cluster).intents
+    assert.same({ 1, "t2" }, { #intents, intents[1].topic })
+    local r = b:settle()
+    assert.same({ {}, 0, 0 }, { r.overfills, r.aborts, held(b.cluster, "b1") })
+  end)
+
+  it("relieves a disk at most once more, although it does not know what is about to be freed", function()
+    local b = veena.brokers(layout{ { 1000, other = 500 }, 1000 }:fill(1, 40, 10):fill(2, 40, 10):cluster(),
+      { copy_rate = 50 * GB })
+    local policies = { rebalance = veena.shipped("rebalance", { goals = { "constraints", "capacity" } }) }
+    assert.equal(5, #b:run(policies, 120).moves)
+    b:after{ leader = "n2" }
+    local r = b:settle(policies)
+    assert.same({ 5, {}, "balanced" }, { #r.moves, r.overfills, r.reason })
   end)
 end)
 
@@ -222,6 +269,15 @@ end)
 describe("a steady fleet with noisy reports", function()
   local policies = { rebalance = veena.shipped("rebalance", { metric = "rate" }) }
 
+  local function noisy_fleet(seed, topics)
+    math.randomseed(seed)
+    local l = layout(racked_disks(6, 4000))
+    for _ = 1, topics do
+      l:topic(6, function(p) return 300 / topics * lognormal(0.6), { p + 1 }, 1000 * lognormal(0.6) end)
+    end
+    return veena.brokers(l:cluster(), { seed = seed, noise = 0.1, size_noise = 0.02, copy_rate = 5 * GB, keep_s = 0 })
+  end
+
   for seed = 1, FULL and 30 or 1 do
     it("comes to rest, and still corrects a doubled load, seed " .. seed, function()
       math.randomseed(seed)
@@ -248,6 +304,25 @@ describe("a steady fleet with noisy reports", function()
       assert(gap(b.cluster, rate) > 0.5)
       b:run(policies, 900)
       assert(gap(b.cluster, rate) < 0.2, gap(b.cluster, rate))
+    end)
+  end
+
+  for name, params in pairs{ metric = { metric = "rate" }, extra_metrics = { extra_metrics = "rate" } } do
+    for seed = 1, FULL and 10 or 1 do
+      it(("stays at rest after an election, with %s, seed %d"):format(name, seed), function()
+        local b, rebalance = noisy_fleet(seed, 8), { rebalance = veena.shipped("rebalance", params) }
+        b:settle(rebalance, { limit_s = 1800, quiet_s = 1800 })
+        b:after{ leader = "n2" }
+        assert(#b:settle(rebalance, { limit_s = 900, quiet_s = 900 }).moves <= 5)
+      end)
+    end
+  end
+
+  for seed = FULL and 1 or 5, FULL and 30 or 6 do
+    it("comes to rest although its partitions are too large to even it out, seed " .. seed, function()
+      local b = noisy_fleet(seed, 3)
+      b:settle(nil, { limit_s = 1800, quiet_s = 1800 })
+      assert(#b:settle(nil, { limit_s = 3600, quiet_s = 3600 }).moves <= 5)
     end)
   end
 
@@ -343,6 +418,11 @@ describe("random fleets with unreliable brokers", function()
         function() b:set(mute, { mute = true }) end,
         function() b:after{ draining = { "b" .. random(n) } } end,
         function() b:set(mute, { mute = false }) end,
+        function()
+          b:after{ draining = { "b" .. random(n) } }
+          assert.same({}, b:run(nil, random(10, 120)).overfills)
+          b:after{ leader = "n2" }
+        end,
       } do
         step()
         local r = b:settle(nil, { limit_s = 12 * 3600 })

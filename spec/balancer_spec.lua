@@ -255,6 +255,7 @@ describe("the balancer", function()
   it("continues elsewhere when blocked members use up its work", function()
     local f = Fleet.new("---"):create(30, 100)
     local id = f:add("---")
+    f.c:with({ members = { { id = id, status_since = math.floor(f.c.now) } } }, true)
     f.placement = veena.policy{ source = [[return { place = function() return {} end,
       allowed = function(_, topic, _, m) return m.id == "b0006" and topic.name == "t00017" end }]] }
     for _ = 1, 40 do
@@ -265,6 +266,14 @@ describe("the balancer", function()
       end
     end
     error("the permitted moves were never found")
+  end)
+
+  it("blames `allowed` once the search has found nothing for three minutes", function()
+    local f = Fleet.new("---"):create(30, 100)
+    f.placement = veena.policy{ source = "return { place = error, allowed = function() return false end }" }
+    local r = veena.simulate({ placement = f.placement }, f.c, { add = 3 })
+    assert.same({ true, 19 }, { r.converged, r.passes })
+    assert.matches("^blocked: .*goal replicas, blocked by constraints", r.reason)
   end)
 
   it("takes goals in another order, and goals of the user's own", function()
@@ -478,6 +487,13 @@ describe("placement with forbidden members", function()
     assert.same({ 1, 6, 6 }, { f:rack_violations(), f:held("b0001"), f:held("b0004") })
     assert.equal(54, create(("abc"):rep(100), "p % 2 == 1 or m.tags.rack ~= 'a'", 108, 3):rack_violations())
     assert.equal(4, create("---", "p ~= 0 or m.id ~= 'b0001'", 12):held("b0001"))
+  end)
+
+  it("names the rule, and counts the replicas that were placed", function()
+    assert.equal("2 of 3 replicas, round robin over 3 members; `allowed` excluded b0003",
+      create("abc", "m.id ~= 'b0003'", 2, 3).placed.reason)
+    assert.equal("round robin over 3 members; `allowed` excluded b0001",
+      create("abc", "m.id ~= 'b0001'", 3).placed.reason)
   end)
 
   it("stays within the budget when most of 1,000 brokers are forbidden", function()

@@ -197,6 +197,17 @@ describe("keep_apart", function()
     assert_apart(settle(policies, place(with{ site_tag = "zone" }, fleet("a1 a2 b1 b2 c1 c2", topics))))
   end)
 
+  it("blocks a drain that would leave too few brokers for both topics", function()
+    local c = place(policies, fleet("a1 a2 a3 b1 b2", { topics[1], topics[3] }))
+    for id in pairs(c:holders("backup.1")) do
+      local final, report = settle(policies, c, { drain = { id } })
+      assert.matches(id .. " is draining.*blocked by keep_apart", report.reason)
+      for holder in pairs(final:holders("orders")) do
+        assert.is_nil(final:holders("backup.1")[holder])
+      end
+    end
+  end)
+
   it("gives a topic at least as many brokers as it has replicas", function()
     local c = place(policies, fleet("a1 b1 c1 d1", { topics[1], topics[4] }))
     assert.same({ 0, 0 }, { veena.score(c).unplaced, veena.score(c).under_replicated })

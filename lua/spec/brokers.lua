@@ -252,18 +252,6 @@ local function deliver_reports(self)
   self.cluster:report(items, true)
 end
 
--- A new Raft leader starts without reports.
-local function forget_reports(self)
-  local items = {}
-  for _, disk in ipairs(self.disks.members) do
-    items[#items + 1] = { member = disk.id, stats = {} }
-  end
-  for _, p in ipairs(self.disks.partitions) do
-    items[#items + 1] = { topic = p.topic, partition = p.partition, stats = {} }
-  end
-  self.cluster:report(items, true)
-end
-
 -- ---- steps ----
 
 ---Applies intents, as cluster:apply does.
@@ -312,9 +300,6 @@ function Brokers:after(change)
   if next(events) then
     events.silent = down
     self.cluster:after(events, true)
-  end
-  if change.leader then
-    forget_reports(self)
   end
   while left > 0 do
     local seconds = math.min(left, self.options.report_s)

@@ -68,7 +68,7 @@ local function new_members(c, scenario, site_tag)
     repeat
       number = number + 1
     until not c:member("new-" .. number)
-    members[i] = { id = "new-" .. number, kind = "broker", tags = tags,
+    members[i] = { id = "new-" .. number, kind = "broker", tags = tags, status_since = math.floor(c.now),
       stats = site.capacity and { bytes = 0, capacity = site.capacity } }
   end
   return members

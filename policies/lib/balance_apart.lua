@@ -130,7 +130,11 @@ return function(groups)
   local function division(plan, group)
     if not divisions[group] then
       local sides = read_sides(plan, group)
-      divisions[group] = { sides = sides, owner = divide(plan, sides) }
+      local d = { sides = sides, owner = divide(plan, sides) }
+      for _, side in ipairs(sides) do
+        d.is_short = d.is_short or side.size < side.needs
+      end
+      divisions[group] = d
     end
     return divisions[group]
   end
@@ -142,7 +146,7 @@ return function(groups)
       for _, group in ipairs(groups) do
         local side = side_of(group, topic)
         local d = side and division(plan, group)
-        table.insert(memberships[topic], d and { side = d.sides[side], sides = d.sides, owner = d.owner } or nil)
+        table.insert(memberships[topic], d and { side = d.sides[side], division = d } or nil)
       end
     end
     return memberships[topic]
@@ -151,15 +155,18 @@ return function(groups)
   function goal.cost(plan, p, m)
     local cost = 0
     for _, entry in ipairs(membership(plan, p.topic)) do
-      cost = cost + (entry.owner[m] == entry.side and 0 or 1)
+      cost = cost + (entry.division.owner[m] == entry.side and 0 or 1)
     end
     return cost
   end
 
   -- Only this goal's own moves may join a topic that has yet to leave. Otherwise two sides could never trade places.
+  -- With too few members, that topic would have nowhere to go.
   function goal.forbids(plan, p, to)
     for _, entry in ipairs(membership(plan, p.topic)) do
-      if entry.owner[to] ~= entry.side or plan.goal ~= goal and holds_only_others(entry.sides, entry.side, to) then
+      local d = entry.division
+      if d.owner[to] ~= entry.side or (plan.goal ~= goal or d.is_short) and holds_only_others(d.sides, entry.side, to)
+      then
         return true
       end
     end

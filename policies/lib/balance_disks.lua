@@ -15,11 +15,17 @@ local disks = {}
 local NO_LEDGER = { arrived = 0, doubtful = 0, freeing = 0, grown = 0, capacity = 0 }
 local NO_TRAFFIC = { incoming = 0, copied = 0, untracked = 0, shift = 0 }
 
--- Returns how much of a move has been copied, or nil if the brokers do not report that.
+-- Returns how much of a move has been copied, or nil if that is unknown. A target that does not know the total reports
+-- what it has so far as both numbers.
 local function copied(p)
-  local progress = p.record.progress
-  return progress and progress.total_bytes > 0 and p.bytes * math.min(1, progress.copied_bytes / progress.total_bytes)
-    or nil
+  local progress, stats = p.record.progress, p.record.stats
+  if not progress then
+    return nil
+  elseif progress.copied_bytes < progress.total_bytes then
+    return p.bytes * progress.copied_bytes / progress.total_bytes
+  end
+  local is_complete = progress.phase == "frozen" or progress.copied_bytes >= (stats and stats.bytes or math.huge)
+  return is_complete and p.bytes or nil
 end
 
 -- Sums the moves in flight by member id. `shift` undoes the survey, which counts a move at its target.

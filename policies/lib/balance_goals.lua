@@ -126,10 +126,12 @@ end
 -- Members carry their share of the reported load. Without reports this goal does nothing.
 local load = { name = "load" }
 
--- Returns the most load that a later goal may move: downhill, or within half of the tolerance.
-local function load_limit(plan, from, to)
+-- Returns the most load that a later goal may move: downhill, or within half of the tolerance. A margin, as a fraction
+-- of the tolerance, keeps the two members from merely swapping their loads.
+local function load_limit(plan, from, to, margin)
   local pool = plan.pool_of[to.pool]
-  local downhill = (from.load / from.size - to.load / to.size) * math.min(from.size, to.size)
+  local gap = from.load / from.size - to.load / to.size - (margin or 0) * pool.tolerance
+  local downhill = gap * math.min(from.size, to.size)
   local low, high = pool.mean - pool.tolerance / 4, pool.mean + pool.tolerance / 4
   return math.max(0, downhill, math.min(from.load - low * from.size, high * to.size - to.load))
 end
@@ -236,6 +238,7 @@ function goals.permits(plan, p, m, is_last_resort)
   for i = 1, #rules do
     if rules[i].forbids(plan, p, m) and not (is_last_resort and rules[i].soft) then
       plan.forbidden_by, plan.met_soft_rule = rules[i], plan.met_soft_rule or rules[i].soft
+      plan.forbidden = m
       return false
     end
   end

@@ -3,6 +3,9 @@
 --
 -- Balancing starts when two members differ by more than the tolerance, and continues down to half of it. A settled
 -- fleet is then far enough from the threshold that noise does not start it again.
+--
+-- A fleet that cannot get within the tolerance has no such distance. So the change that starts balancing must also
+-- narrow its gap by a margin. One that nearly mirrors two members would be reversed by the next noisy report.
 
 local exchange = require "lib.balance_exchange"
 local model = require "lib.balance_model"
@@ -13,14 +16,36 @@ local load = {}
 local ACTIVE_S = 30 -- a policy keeps no state, so a move this recent stands for "balancing has started"
 local PARTNERS = 16 -- members to read for one that is out of line
 local MISS = 0.8    -- an exchange may miss the ideal amount by this fraction; beyond that it gains too little
+local CONTRAST = 0.1 -- partitions that differ by less than this fraction may differ only by noise
+local AVERAGED = 20 -- reports after which the average of a rate is steady
 local SIZES = "partition sizes"
 local NOTHING = { load = 0 }
 
----Returns the fraction of the tolerance down to which a goal should balance now.
+local function is_active(plan)
+  return plan.moving > 0 or plan.now - plan.survey.moved_at < ACTIVE_S
+end
+
+-- An election restarts the averages. Their error then falls with the square root of the number of reports.
+local function widening(plan, metric)
+  local reports = 0
+  for _, m in ipairs(metric ~= "bytes" and plan.cluster.leader_for_s < 60 * AVERAGED and plan.eligible or {}) do
+    reports = math.max(reports, m.ledger and m.ledger.reports or 0)
+  end
+  if reports == 0 or reports >= AVERAGED then
+    return 1
+  end
+  plan.waiting = plan.waiting or ("the average of %s has %d of %d reports"):format(metric, reports, AVERAGED)
+  return math.sqrt(AVERAGED / reports)
+end
+
+---Returns a function for the fraction of the tolerance down to which a goal should balance now. What that exceeds one
+---half by is the margin.
 ---@param plan table
----@return number
-function load.strictness(plan)
-  return (plan.moving > 0 or plan.now - plan.survey.moved_at < ACTIVE_S) and 0.5 or 1
+---@param metric string
+---@return fun(): number
+function load.strictness(plan, metric)
+  local factor = widening(plan, metric)
+  return function() return factor * (is_active(plan) and 0.5 or 1) end
 end
 
 local function level(m)
@@ -47,16 +72,19 @@ local function list_movable(plan, from, to)
   return list, obstacle
 end
 
--- Pairs each of `given` with the two of `taken` that come closest to a net transfer of `ideal`, best first.
-local function list_exchanges(given, taken, ideal)
+-- Pairs each of `given` with the two of `taken` that come closest to a net transfer of `ideal`, best first. The net is
+-- at most `most`, and at least the fraction `contrast` of what is given.
+local function list_exchanges(given, taken, ideal, most, contrast)
   local list, at = {}, 1
   for _, p in ipairs(given) do
     while taken[at + 1] and p.load - taken[at + 1].load > ideal do
       at = at + 1
     end
     for i = at, math.min(at + 1, #taken) do
-      local miss = math.abs(p.load - taken[i].load - ideal)
-      list[#list + 1] = miss <= MISS * ideal and { p = p, q = taken[i], miss = miss } or nil
+      local net = p.load - taken[i].load
+      local miss = math.abs(net - ideal)
+      list[#list + 1] = miss <= MISS * ideal and net <= most and net >= contrast * p.load
+        and { p = p, q = taken[i], miss = miss } or nil
     end
   end
   table.sort(list, function(a, b) return a.miss < b.miss end)
@@ -64,7 +92,7 @@ local function list_exchanges(given, taken, ideal)
 end
 
 -- Plans the exchange or move that narrows the gap between two members most. Returns nil, or else the obstacle.
-local function narrow(plan, from, to)
+local function narrow(plan, pool, from, to)
   local given, obstacle = list_movable(plan, from, to)
   if not given[1] then
     return obstacle or SIZES
@@ -72,7 +100,10 @@ local function narrow(plan, from, to)
   local taken = from.responsive and list_movable(plan, to, from) or {}
   table.insert(taken, 1, NOTHING)
   obstacle = SIZES
-  for _, e in ipairs(list_exchanges(given, taken, (level(from) - level(to)) / (1 / from.size + 1 / to.size))) do
+  local gap, effect = level(from) - level(to), 1 / from.size + 1 / to.size
+  local margin = is_active(plan) and 0 or pool.tolerance / 2
+  local contrast = is_active(plan) and 0 or CONTRAST
+  for _, e in ipairs(list_exchanges(given, taken, gap / effect, 2 * (gap - margin) / effect, contrast)) do
     if e.q == NOTHING then
       obstacle = model.objection(plan, e.p, from, to)
       if not obstacle then
@@ -104,7 +135,7 @@ local function bring_in(plan, pool, members, step)
     local why = not to.responsive and "silent members"
       or plan.done.sites and from.singles == 0 and from.barred[to.site] and "sites"
     if not why then
-      why, tried = narrow(plan, from, to), tried + 1
+      why, tried = narrow(plan, pool, from, to), tried + 1
     end
     if not why then
       return i
@@ -154,10 +185,11 @@ end
 
 ---@param plan table
 function load.plan(plan)
-  search.even_load(plan, load.strictness)
-  plan.is_resting = load.strictness(plan) == 1
-  if plan.survey.mean == 0 or plan.moving > 0 then
-    return -- exchanges copy more, so they wait until single moves have done what they can
+  local metric = plan.options.metric
+  search.even_load(plan, load.strictness(plan, metric))
+  plan.is_resting = not is_active(plan)
+  if plan.survey.mean == 0 or plan.moving > 0 or widening(plan, metric) > 1 then
+    return -- exchanges copy more, so they wait for steady numbers, and until single moves have done what they can
   end
   model.renew(plan)
   for _, pool in ipairs(plan.pools) do

@@ -52,7 +52,7 @@ end
 ---plans the change that `rate(p, q)` values most, or returns the obstacle
 ---@field count fun(m: balance.Member): number the partitions that make up its amount
 ---@field is_barred? fun(from: balance.Member, to: balance.Member): any
----@field is_active boolean balancing has started, and so continues to half of the tolerance
+---@field strictness fun(): number as in lib.balance_load
 
 local function mean_level(members, amount)
   local total, weight = 0, 0
@@ -64,32 +64,35 @@ end
 
 -- Returns a function that rates giving `p` in exchange for `q`, or for nothing. It returns nil if that does not narrow
 -- the gap enough. An exchange changes two partitions, so it counts half.
-local function new_rating(measure, from, to)
+local function new_rating(measure, from, to, margin)
   local amount, metric = measure.amount, measure.metric
-  local ideal = (amount(from) / from.weight - amount(to) / to.weight) / (1 / from.weight + 1 / to.weight)
+  local gap, effect = amount(from) / from.weight - amount(to) / to.weight, 1 / from.weight + 1 / to.weight
+  local ideal, most = gap / effect, 2 * (gap - margin) / effect
   local least = GAIN * math.min(ideal, amount(from) / math.max(1, measure.count(from)))
   return function(p, q)
-    local gain = ideal - math.abs(value(p, metric) - (q and value(q, metric) or 0) - ideal)
-    return gain >= least and (q and gain / 2 or gain) or nil
+    local net = value(p, metric) - (q and value(q, metric) or 0)
+    local gain = ideal - math.abs(net - ideal)
+    return gain >= least and net <= most and (q and gain / 2 or gain) or nil
   end
 end
 
 -- Plans a change between `m` and one of the members at the far end of the sorted list. Returns that partner, or else
 -- nil, the obstacle and a description of the gap.
-local function find_partner(plan, measure, members, m, is_giver, least_gap)
+local function find_partner(plan, measure, members, m, is_giver, tolerance)
   local obstacle, reason, tries = nil, nil, PARTNERS
   for i = 1, #members do
     local other = members[is_giver and #members + 1 - i or i]
     local from, to = is_giver and m or other, is_giver and other or m
     local x, y = measure.amount(from), measure.amount(to)
-    if x / from.weight - y / to.weight <= least_gap or plan.work <= 0 or tries == 0 then
+    if x / from.weight - y / to.weight <= tolerance / 2 or plan.work <= 0 or tries == 0 then
       break
     end
     local text = ("%s has %.4g %s, %s has %.4g"):format(from.id, x, measure.metric, to.id, y)
     local why = measure.is_barred and measure.is_barred(from, to) and "sites"
     model.charge(plan, 150)
     if not why then
-      why = measure.narrow(plan, from, to, new_rating(measure, from, to), text)
+      local margin = tolerance * (measure.strictness() - 0.5)
+      why = measure.narrow(plan, from, to, new_rating(measure, from, to, margin), text)
       tries = tries - (why == UNSHARED and 0 or 1)
     end
     if not why then
@@ -111,15 +114,14 @@ local function even_out(plan, members, measure)
   model.charge(plan, 600 * #members)
   while model.is_open(plan) and members[2] do
     local gap = level(members[1]) - level(members[#members])
-    if gap <= tolerance * (measure.is_active and 0.5 or 1) then
+    if gap <= tolerance * measure.strictness() then
       return
     end
     local is_giver = level(members[1]) - mean >= mean - level(members[#members])
     local m = table.remove(members, is_giver and 1 or #members)
-    local partner, obstacle, reason = find_partner(plan, measure, members, m, is_giver, tolerance * 0.5)
+    local partner, obstacle, reason = find_partner(plan, measure, members, m, is_giver, tolerance)
     fleet.remove(partner and members or {}, partner)
     for _, changed in ipairs(partner and { m, partner } or {}) do
-      measure.is_active = true
       fleet.insert(members, changed, fuller)
     end
     if obstacle and gap > tolerance then
@@ -168,8 +170,8 @@ local function move_or_exchange(plan, from, to, rate, reason)
   local exchange = require "lib.balance_exchange"
   local given, obstacle = list_movable(plan, from, to)
   local taken, changes = given[1] and list_movable(plan, to, from) or {}, {}
-  local most = plan.load_limit and plan.load_limit(plan, from, to) or math.huge
-  local least = plan.load_limit and -plan.load_limit(plan, to, from) or -math.huge
+  local most = plan.load_limit and plan.load_limit(plan, from, to, 0.5) or math.huge
+  local least = plan.load_limit and -plan.load_limit(plan, to, from, 0.5) or -math.huge
   obstacle = given[1] and SIZES or obstacle or SIZES
   for _, p in ipairs(given) do
     for i = 0, #taken do
@@ -234,7 +236,8 @@ function metrics.replica_goal(metric)
 
   function goal.plan(plan)
     metrics.check_name(plan, "extra_metrics", metric)
-    even_pools(plan, { metric = metric, amount = amount, is_active = require("lib.balance_load").strictness(plan) < 1,
+    even_pools(plan, { metric = metric, amount = amount,
+      strictness = require("lib.balance_load").strictness(plan, metric),
       narrow = move_or_exchange, count = function(m) return m.singles + m.replicas end,
       is_barred = function(from, to) return plan.done.sites and from.singles == 0 and from.barred[to.site] end,
     }, function() return true end)
@@ -317,7 +320,9 @@ function metrics.leader_goal(metric)
   function goal.plan(plan)
     if model.covers(plan, true) then
       metrics.check_name(plan, "leader_metric", metric)
-      local measure = { metric = metric, is_active = false, amount = function(m) return led(plan, m) end,
+      local planned = #plan.intents
+      local measure = { metric = metric, amount = function(m) return led(plan, m) end,
+        strictness = function() return #plan.intents > planned and 0.5 or 1 end,
         narrow = transfer_or_trade, count = function(m) return m.leads end }
       even_pools(plan, measure, function(m) return m.replicas > 0 and not m.is_standby end)
     end

@@ -115,15 +115,20 @@ end
 function model.totals(plan)
   local options = plan.options
   plan.totals = plan.totals or plan.cluster:survey(plan.members, { metric = options.metric,
-    pool_label = options.pool_tag, history = plan.has_load or options.leaders == "preferred" })
+    pool_label = options.pool_tag, history = plan.has_load or plan.has_allowed or options.leaders == "preferred" })
   return plan.totals
 end
 
--- Returns the size assumed for an unreported partition: the mean of the others, or else used disk space per replica.
-local function estimate_bytes(plan)
-  local mean = plan.has_load and model.totals(plan).mean_bytes or 0
-  plan.mean_bytes = mean > 0 and mean or plan.used_by > 0 and plan.used_bytes / plan.used_by or 0
-  return plan.mean_bytes
+-- Returns the size assumed for an unreported partition: its last known size, or the mean of the others, or else used
+-- disk space per replica. What a move has copied so far is only a lower bound.
+local function estimate_size(plan, a)
+  if a.last_bytes and not (a.progress and a.progress.copied_bytes == a.last_bytes) then
+    return a.last_bytes
+  elseif not plan.mean_bytes then
+    local mean = plan.has_load and model.totals(plan).mean_bytes or 0
+    plan.mean_bytes = mean > 0 and mean or plan.used_by > 0 and plan.used_bytes / plan.used_by or 0
+  end
+  return math.max(plan.mean_bytes, a.last_bytes or 0)
 end
 
 ---@param plan table
@@ -141,7 +146,7 @@ function model.partition(plan, name, number, record)
   local stats, leader = a.stats or {}, plan.by_id[a.owner_id]
   local p = { topic = name, partition = number, record = a, leader = leader, members = a.replicas and {} or { leader },
     counter = a.replicas and "replicas" or "singles", busy = a.target_id ~= nil,
-    bytes = stats.bytes or a.last_bytes or plan.mean_bytes or estimate_bytes(plan),
+    bytes = stats.bytes or estimate_size(plan, a),
     load = (a.smoothed or stats)[plan.options.metric] or plan.survey and plan.survey.mean or 0,
     pool = tag ~= "" and (topic.labels[tag] or "") or nil, degraded = a.replicas and #a.replicas < topic.replicas }
   for _, r in ipairs(a.replicas or {}) do

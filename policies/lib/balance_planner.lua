@@ -9,7 +9,8 @@ local model = require "lib.balance_model"
 
 local planner = {}
 
-local REPORT_S = 75 -- brokers report at least every 60 s
+local REPORT_S = 75  -- brokers report at least every 60 s
+local SEARCH_S = 180 -- how long passes find no move that `allowed` permits before the reason blames it
 
 local OPTIONS = { weight = false, site = false, pool = false, strays = false, calm = false, goals = goals.DEFAULT,
   metric = "bytes", tolerance = 0.1, max_bytes = 0, cooldown_s = 0, replace_dead_after_s = 0, leaders = "balanced",
@@ -34,26 +35,37 @@ function planner.check_options(options)
   return list ~= nil, problem
 end
 
--- A new Raft leader has no load reports. Balancing meanwhile would undo a balance by size, and repairs that avoided
--- every unreported member would crowd the first ones to report. Returns true in that period.
+-- A new Raft leader has no load reports. Balancing meanwhile would undo a balance by size, and a drain would copy
+-- unknown sizes to unknown disks, so both wait while `plan.is_early`. Repairs cannot wait, and if they avoided every
+-- unreported member they would crowd the first ones to report.
 local function await_reports(plan)
-  local is_new, count, is_early = plan.cluster.leader_for_s < REPORT_S, 0, false
-  for _, m in ipairs(plan.eligible) do
-    if m.unreported then
+  local is_new, count = plan.cluster.leader_for_s < REPORT_S, 0
+  for _, m in ipairs(plan.members) do
+    if m.unreported and (m.eligible or is_new and m.draining and m.alive) then
       plan.waiting = plan.waiting or m.id .. " has not reported its load" .. (is_new and " since the election" or "")
-      count, is_early = count + 1, is_early or is_new and m.singles + m.replicas > 0
+      count, plan.is_early = count + (m.eligible and 1 or 0), plan.is_early or is_new and m.singles + m.replicas > 0
     end
   end
   plan.is_blind = is_new and 2 * count > #plan.eligible
-  return is_early
+end
+
+-- A policy keeps no state, so the time since the last move, election or change of a member stands for the length of
+-- the search.
+local function has_searched_long(plan)
+  local since = math.max(plan.survey and plan.survey.moved_at or 0, plan.now - plan.cluster.leader_for_s)
+  for _, m in ipairs(plan.cluster:members()) do
+    since = math.max(since, m.status_since or 0)
+  end
+  return plan.now - since >= SEARCH_S
 end
 
 -- A goal that has used up its work is still searching, unless it knows what is in its way. Only `allowed` can differ
--- for each partition. After `load`, counts and topics are evened out as far as a bounded search gets.
+-- for each partition, so it takes many passes to blame it. After `load`, counts and topics are evened out as far as a
+-- bounded search gets.
 local function has_concluded(plan, goal)
   local obstacle = plan.obstacles and plan.obstacles[goal.name]
   if obstacle then
-    return obstacle ~= "constraints"
+    return obstacle ~= "constraints" or has_searched_long(plan)
   end
   return plan.load_limit and not goal.only_transfers
 end
@@ -77,7 +89,8 @@ end
 
 local function run_goals(plan)
   plan.done = {}
-  local is_calm = await_reports(plan) or plan.options.calm
+  await_reports(plan)
+  local is_calm = plan.is_early or plan.options.calm
   model.prepare(plan)
   for position, goal in ipairs(plan.goals) do
     local may_plan = (goal.only_transfers and plan.transfers or plan.slots) > 0 or position == 1 and plan.is_pressing

@@ -284,6 +284,9 @@ local function report_obstacle(plan, m, p, obstacle)
 end
 
 local function empty(plan, drafts, m, reason)
+  if plan.is_early and m.alive and not m.is_trial then
+    return
+  end
   local is_reported = not m.draining
   drafts.lookahead = m.is_trial and math.huge or m.replicas > plan.slots + FAR and 0 or nil
   each_held(plan, drafts, m, function(p)
@@ -340,7 +343,7 @@ local function move_strays(plan, drafts)
     for _, m in ipairs(p.members) do
       from = m ~= p.leader and plan.goal.forbids(plan, p, m) and m or from
     end
-    if from then
+    if from and not plan.is_early then
       p.stray = true
       draft(plan, drafts, p, from, from.id .. " is not an allowed member for the partition")
     end

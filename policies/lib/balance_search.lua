@@ -163,7 +163,8 @@ end
 -- member has only tiny and huge ones, the range between them is kept, to save the same search for every receiver.
 local function pick_by_load(plan, from, to, query)
   local gap, holdings = load_gap(from, to), model.holdings(plan, from)
-  local least, most = gap * from.size / 10 / (from.singles + from.replicas), 1.5 * gap / (1 / from.size + 1 / to.size)
+  local least = gap * from.size / 10 / (from.singles + from.replicas)
+  local most = math.min(1.5 * gap, 2 * (gap - query.margin)) / (1 / from.size + 1 / to.size)
   local tiny, huge, any_fits = -math.huge, math.huge, false
   model.charge(plan, 100)
   if holdings.tiny and holdings.tiny < least and most < holdings.huge then
@@ -193,7 +194,7 @@ local function try_pair(plan, measure, from, to, looks)
     return false, "load", true
   end
   local query = { replicated = measure.replicated, looks = looks, measure = not looks and measure,
-    reserve = not looks and model.WORK / 2 or 0 }
+    reserve = not looks and model.WORK / 2 or 0, margin = measure.is_load and measure.margin() }
   if plan.load_limit and not measure.is_load then
     -- The light partitions that can still move are those of new and small topics, which must stay spread.
     local limit = spare_load(plan, from, to)
@@ -339,12 +340,15 @@ function search.even_counts(plan, field)
 end
 
 ---@param plan table
----@param strictness? fun(plan: table): number the fraction of the tolerance that applies now
+---@param strictness? fun(): number from lib.balance_load
 function search.even_load(plan, strictness)
   for pool in model.rotate(plan, plan.survey.mean > 0 and plan.pools or {}) do
     local measure = { field = "load", scale = "size", is_load = true, replicated = plan.replicated }
     function measure.is_uneven(from, to)
-      return load_gap(from, to) > pool.tolerance * (strictness and strictness(plan) or 1)
+      return load_gap(from, to) > pool.tolerance * (strictness and strictness() or 1)
+    end
+    function measure.margin()
+      return strictness and pool.tolerance * (strictness() - 0.5) or 0
     end
     function measure.describe(from, to)
       return ("%s has %.4g %s, %s has %.4g"):format(from.id, from.load, plan.options.metric, to.id, to.load)

@@ -155,7 +155,7 @@ func (j *runningJob) copy(ctx context.Context) (bool, error) {
 		} else if err != nil {
 			return false, err
 		}
-		// Progress is only for display, and must not prolong the freeze.
+		// Progress is optional, and must not prolong the freeze.
 		go post("progress", object{"phase": phase, "copied_bytes": bytes, "total_bytes": bytes})
 	}
 	if err := post("complete", object{"expected_owner": j.term.owner, "target": j.m.config.ID}); err != nil {

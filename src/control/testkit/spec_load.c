@@ -245,7 +245,8 @@ static LUA_JUMPS void update_partition(lua_State *L, struct spec_cluster *c, str
 	const struct fsm_holders before = { p->owner.owner, &p->set }, now = { owner.owner, &set };
 	fsm_history_note_holders(&t->history, before, now, (int64_t)c->view.now_s);
 	put(c, view_partition_key(FSM_REPORT_PARTITION_HISTORY, p), &t->history, sizeof(t->history));
-	if (owner.move_id != p->owner.move_id)
+	/* The kit's progress has no move id. After a move, it stays as the partition's last size. */
+	if (owner.move_id != p->owner.move_id && owner.target.len)
 		put(c, view_partition_key(FSM_REPORT_MOVE, p), NULL, 0);
 	if (c->has_reporters) {
 		fsm_load_note_holders(c->view.reports, view_partition_key(FSM_REPORT_PARTITION_STATS, p), before, now,

@@ -431,8 +431,10 @@ static LUA_JUMPS void step_leader(lua_State *L, struct spec_cluster *c)
 		return;
 	c->view.leader = id;
 	c->view.term++;
-	if (c->has_reporters)
+	if (c->has_reporters) {
 		c->view.leader_for_s = 0;
+		fsm_reports_forget(c->view.reports);
+	}
 	for (size_t i = 0; i < c->view.server_count; i++)
 		c->servers[i].leader = str_eq(c->servers[i].id, id);
 }

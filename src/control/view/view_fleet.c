@@ -43,15 +43,16 @@ static LUA_JUMPS void set_report(lua_State *L, const struct cluster_view *v, con
 static LUA_JUMPS void set_ledger(lua_State *L, const struct cluster_view *v, struct str id)
 {
 	const struct fsm_disk disk = fsm_load_disk(v->reports, id, (int64_t)v->now_s);
-	if (disk.capacity + disk.arrived + disk.freeing <= 0)
+	if (disk.reports + disk.arrived + disk.freeing <= 0)
 		return;
-	lua_createtable(L, 0, 6);
+	lua_createtable(L, 0, 7);
 	set_number(L, "bytes", disk.bytes);
 	set_number(L, "capacity", disk.capacity);
 	set_number(L, "arrived", disk.arrived);
 	set_number(L, "doubtful", disk.doubtful);
 	set_number(L, "freeing", disk.freeing);
 	set_number(L, "grown", disk.grown);
+	set_number(L, "reports", disk.reports);
 	lua_setfield(L, -2, "ledger");
 }
 

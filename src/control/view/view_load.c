@@ -46,13 +46,14 @@ static LUA_JUMPS void set_stats(lua_State *L, const struct cluster_view *v, stru
 {
 	struct fsm_stats stats;
 	double size;
-	if (!fsm_stats_get(v->reports, key, &stats, v->reports_ms)) {
-		if (key.kind == FSM_REPORT_PARTITION_STATS && fsm_load_last_size(v->reports, key, &size)) {
-			lua_pushnumber(L, size);
-			lua_setfield(L, -2, "last_bytes");
-		}
-		return;
+	const bool is_current = fsm_stats_get(v->reports, key, &stats, v->reports_ms);
+	if (key.kind == FSM_REPORT_PARTITION_STATS && !(is_current && fsm_stats_find(&stats, STR_LIT("bytes"))) &&
+	    fsm_load_last_size(v->reports, key, &size)) {
+		lua_pushnumber(L, size);
+		lua_setfield(L, -2, "last_bytes");
 	}
+	if (!is_current)
+		return;
 	push_numbers(L, v, &stats, false);
 	lua_set_integer(L, "age_s", stats.age_ms / 1000);
 	lua_setfield(L, -2, "stats");

@@ -77,6 +77,7 @@ static void expire(struct ledger *l, int64_t now_s)
 struct event {
 	int64_t at_s;
 	double bytes, capacity;
+	bool is_first; /* There is no current report before this one. */
 };
 
 static void note_report(void *value, const void *arg)
@@ -90,6 +91,7 @@ static void note_report(void *value, const void *arg)
 	l->disk.grown += positive(growth);
 	l->disk.bytes = e->bytes;
 	l->disk.capacity = e->capacity;
+	l->disk.reports = e->is_first ? 1 : l->disk.reports + 1;
 	const double expected = l->disk.arrived + l->disk.doubtful;
 	l->disk.doubtful = e->at_s - l->arrived_s < LATE_S ? positive(expected - l->disk.grown) : 0;
 	l->disk.grown = positive(l->disk.grown - expected);
@@ -131,21 +133,24 @@ bool fsm_load_report(struct fsm_reports *r, struct fsm_report_key key, struct fs
 	const struct fsm_stat *bytes = fsm_stats_find(s, STR_LIT("bytes"));
 	const struct fsm_stat *capacity = fsm_stats_find(s, STR_LIT("capacity"));
 	if (key.kind == FSM_REPORT_MEMBER_STATS)
-		update_ledger(
-		    r, key.subject, note_report,
-		    &(struct event){ now_s, bytes ? bytes->value : 0, bytes && capacity ? capacity->value : 0 });
+		update_ledger(r, key.subject, note_report,
+		              &(struct event){ now_s, bytes ? bytes->value : 0, bytes && capacity ? capacity->value : 0,
+		                               last.count == 0 });
 	return fsm_stats_put(r, key, s, now_ms);
 }
 
 bool fsm_load_last_size(struct fsm_reports *r, struct fsm_report_key partition, double *out)
 {
 	struct fsm_stats stats;
+	struct fsm_move_progress move;
 	/* At time INT32_MIN nothing has expired. */
 	const struct fsm_stat *bytes =
 	    fsm_stats_get(r, partition, &stats, INT32_MIN) ? fsm_stats_find(&stats, STR_LIT("bytes")) : NULL;
-	if (bytes)
-		*out = bytes->value;
-	return bytes != NULL;
+	partition.kind = FSM_REPORT_MOVE;
+	if (!bytes && (fsm_reports_get(r, partition, &move, INT32_MIN) < 0 || move.total_bytes == 0))
+		return false;
+	*out = bytes ? bytes->value : (double)move.total_bytes;
+	return true;
 }
 
 void fsm_load_note_holders(struct fsm_reports *r, struct fsm_report_key partition, struct fsm_holders before,

@@ -20,12 +20,14 @@ struct fsm_disk {
 	    doubtful;   /* the same for slightly earlier ones, as far as the reports have not grown; they may be late */
 	double freeing; /* size of the replicas that have left, as far as no report has shown their deletion */
 	double grown;   /* growth that no completed replica explains; unfinished copies are at most this large */
+	double reports; /* received without a gap, which is how many the averages have had */
 };
 
 /* Store a broker's report about itself or a partition, and set each `mean` in it. False: the table is full. */
 bool fsm_load_report(struct fsm_reports *r, struct fsm_report_key key, struct fsm_stats *s, int64_t now_ms,
                      int64_t now_s);
-/* Get a partition's last reported size, even if that report has expired. `r` may be NULL. */
+/* Get a partition's last reported size, even if that report has expired, or else the size that the target of its last
+ * move reported. `r` may be NULL. */
 bool fsm_load_last_size(struct fsm_reports *r, struct fsm_report_key partition, double *out);
 /* Record that the holders of a partition have changed. One without a reported size changes nothing. */
 void fsm_load_note_holders(struct fsm_reports *r, struct fsm_report_key partition, struct fsm_holders before,

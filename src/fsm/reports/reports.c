@@ -175,6 +175,20 @@ void fsm_reports_free(struct fsm_reports *r)
 	mem_free(r);
 }
 
+void fsm_reports_forget(struct fsm_reports *r)
+{
+	pthread_mutex_lock(&r->lock);
+	for (size_t i = 0; i < r->bucket_count; i++) {
+		for (struct report **link = &r->buckets[i]; *link;) {
+			if ((*link)->key.kind < FSM_REPORT_MEMBER_HISTORY)
+				erase(r, link);
+			else
+				link = &(*link)->next;
+		}
+	}
+	pthread_mutex_unlock(&r->lock);
+}
+
 bool fsm_reports_put(struct fsm_reports *r, struct fsm_report_key key, const void *value, size_t len, int64_t at_ms)
 {
 	pthread_mutex_lock(&r->lock);

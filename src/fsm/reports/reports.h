@@ -43,6 +43,7 @@ struct fsm_reports;
 struct fsm_reports *fsm_reports_new(size_t max_bytes);
 struct fsm_reports *fsm_reports_copy(struct fsm_reports *from); /* accepts NULL; the copy has no size limit */
 void fsm_reports_free(struct fsm_reports *r);
+void fsm_reports_forget(struct fsm_reports *r); /* Drop what a new leader would not have. */
 
 /* Replace a value; `len` 0 deletes it. Times are monotonic. False: the table is full. Member statistics are always
  * stored, so that a full table cannot hide a full disk. */

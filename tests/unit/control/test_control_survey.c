@@ -101,7 +101,7 @@ static void test_cache_follows_random_changes(void **state)
 	fsm_reports_free(reports);
 }
 
-enum { MANY = 3 * SURVEY_EXACT_PARTITIONS / 2 };
+static unsigned many; /* topics */
 
 static struct str many_name(char *buffer, size_t size, unsigned i)
 {
@@ -112,7 +112,7 @@ static void report_all(double bytes)
 {
 	const struct fsm_stats stats = { .count = 1, .items = { { bytes, bytes, .name_len = 5, .name = "bytes" } } };
 	char name[16];
-	for (unsigned i = 0; i < MANY; i++) {
+	for (unsigned i = 0; i < many; i++) {
 		const uint64_t topic = fsm_topic_key_of(many_name(name, sizeof(name), i), S(ID1));
 		assert_true(fsm_stats_put(reports, (struct fsm_report_key){ FSM_REPORT_PARTITION_STATS, 0, topic },
 		                          &stats, (int64_t)now));
@@ -153,19 +153,20 @@ static uint64_t survey_many(double *load_of_a)
 	return r.partitions_read;
 }
 
-static void test_large_survey_costs_what_has_changed(void **state)
+/* `round_ms` is the time in which every changed load must show. */
+static void check_large_survey(unsigned topics, unsigned round_ms)
 {
-	enum { SHARE = MANY / MEMBERS };
+	const unsigned share = topics / MEMBERS;
 	char name[16];
 	double load;
-	(void)state;
+	many = topics;
 	reports = fsm_reports_new(SIZE_MAX);
 	cache.fsm = world.fsm;
 	for (uint32_t i = 0; i < MEMBERS; i++) {
 		add_broker(ids[i]);
 		members[i] = (struct survey_member){ str_of(ids[i]), S(""), 1 + i % 3, 1, 1 };
 	}
-	for (unsigned i = 0; i < MANY; i++) {
+	for (unsigned i = 0; i < many; i++) {
 		const struct str topic = many_name(name, sizeof(name), i);
 		const struct cmd_partition_place place = { topic, 0, members[i % MEMBERS].id, S(ID1) };
 		assert_int_equal(
@@ -173,35 +174,48 @@ static void test_large_survey_costs_what_has_changed(void **state)
 		    0);
 		assert_int_equal(apply_command(CMD_PARTITION_PLACE, &place), 0);
 	}
-	assert_int_equal(survey_many(&load), MANY);
+	assert_int_equal(survey_many(&load), many);
 	report_all(1e18); /* First reports count at once. */
-	assert_int_equal(survey_many(&load), MANY);
-	assert_true(load > 0.99e18 * SHARE);
+	assert_int_equal(survey_many(&load), many);
+	assert_true(load > 0.99e18 * share);
 
-	report_all(2); /* Later ones are read over SURVEY_LOAD_MS. */
+	report_all(2); /* Later ones are read over one round. */
 	for (int i = 0; i < 10; i++) {
-		now += SURVEY_LOAD_MS / 10;
-		assert_in_range(survey_many(&load), 1, MANY / 5);
+		now += round_ms / 10;
+		assert_in_range(survey_many(&load), 1, many / 5);
 	}
-	assert_int_equal(load, 2 * SHARE);
+	assert_int_equal(load, 2 * share);
 	report_all(2);
-	now += SURVEY_LOAD_MS;
+	now += round_ms;
 	members[1].weight = 0;
 	assert_int_equal(survey_many(&load), 0);
 
 	assert_int_equal(apply_command(CMD_PARTITION_ASSIGN, &(struct assignment){ S("t1"), 0, S("a"), S("") }), 0);
 	assert_int_equal(survey_many(&load), 1);
-	assert_int_equal(load, 2 * SHARE + 2);
+	assert_int_equal(load, 2 * share + 2);
 	assert_int_equal(apply_command(CMD_TOPIC_DELETE, &(struct cmd_name){ S("t0") }), 0);
 	assert_int_equal(survey_many(&load), 0);
-	assert_int_equal(load, 2 * SHARE);
+	assert_int_equal(load, 2 * share);
 	survey_cache_clear(&cache);
 	fsm_reports_free(reports);
+}
+
+static void test_large_survey_costs_what_has_changed(void **state)
+{
+	(void)state;
+	check_large_survey(3 * SURVEY_EXACT_PARTITIONS / 2, SURVEY_LOAD_MS);
+}
+
+static void test_round_of_load_checks_is_longer_with_many_topics(void **state)
+{
+	(void)state;
+	check_large_survey(16800, 2 * SURVEY_LOAD_MS);
 }
 
 int main(void)
 {
 	const struct CMUnitTest tests[] = { TEST(test_cache_follows_random_changes),
-		                            TEST(test_large_survey_costs_what_has_changed) };
+		                            TEST(test_large_survey_costs_what_has_changed),
+		                            TEST(test_round_of_load_checks_is_longer_with_many_topics) };
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }

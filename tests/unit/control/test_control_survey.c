@@ -101,7 +101,8 @@ static void test_cache_follows_random_changes(void **state)
 	fsm_reports_free(reports);
 }
 
-static unsigned many; /* topics */
+enum { PLACED = 3 * SURVEY_EXACT_PARTITIONS / 2 }; /* The world's log has no space to place more topics. */
+static unsigned many;                              /* topics */
 
 static struct str many_name(char *buffer, size_t size, unsigned i)
 {
@@ -156,7 +157,7 @@ static uint64_t survey_many(double *load_of_a)
 /* `round_ms` is the time in which every changed load must show. */
 static void check_large_survey(unsigned topics, unsigned round_ms)
 {
-	const unsigned share = topics / MEMBERS;
+	const unsigned share = PLACED / MEMBERS;
 	char name[16];
 	double load;
 	many = topics;
@@ -172,7 +173,8 @@ static void check_large_survey(unsigned topics, unsigned round_ms)
 		assert_int_equal(
 		    apply_command(CMD_TOPIC_CREATE, &(struct topic){ .name = topic, .id = S(ID1), .partitions = 1 }),
 		    0);
-		assert_int_equal(apply_command(CMD_PARTITION_PLACE, &place), 0);
+		if (i < PLACED)
+			assert_int_equal(apply_command(CMD_PARTITION_PLACE, &place), 0);
 	}
 	assert_int_equal(survey_many(&load), many);
 	report_all(1e18); /* First reports count at once. */
@@ -203,7 +205,7 @@ static void check_large_survey(unsigned topics, unsigned round_ms)
 static void test_large_survey_costs_what_has_changed(void **state)
 {
 	(void)state;
-	check_large_survey(3 * SURVEY_EXACT_PARTITIONS / 2, SURVEY_LOAD_MS);
+	check_large_survey(PLACED, SURVEY_LOAD_MS);
 }
 
 static void test_round_of_load_checks_is_longer_with_many_topics(void **state)

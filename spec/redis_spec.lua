@@ -108,6 +108,14 @@ describe("a new Redis primary", function()
     assert.equal("c", choose_among({ damaged = true }, {}, {}))
   end)
 
+  it("allows for WAIT's share of the stream when the running replica has no tail to compare", function()
+    local function choose_beside(offset)
+      return choose{ a = primary(100, { short = true }), b = at(offset, { tail = "" }),
+        c = restarted(1000, { tail = commands(40), grown = 1000, stream_ratio = 2.1 }) }
+    end
+    assert.same({ "c", "b" }, { choose_beside(2600), choose_beside(3200) })
+  end)
+
   it("does not wait for the primary because of a replica that is still filling", function()
     local function filling(offset) return restarted(1, { ceiling = { epoch = 2, offset = offset } }) end
     assert.equal("b", choose{ b = at(5), c = filling(5) })

@@ -22,6 +22,7 @@ local COVERED_BYTES = 16 << 10 -- A tail reaches well beyond this much of the AO
 ---@field single boolean? the partition had no replicas
 ---@field short boolean? its AOF is known to have lost data
 ---@field grown integer? bytes that its AOF has gained since `offset`; negative if it is short
+---@field stream_ratio number? bytes of the replication stream per byte of its AOF, shortly before `offset`
 ---@field saved integer? the offset in its state.json
 ---@field witness integer? the same of its primary, which a disk that was rolled back no longer has
 ---@field ceiling { epoch: integer, offset: integer }? it has acknowledged nothing after this
@@ -61,6 +62,12 @@ local function is_short(at, positions)
   return at.short == true
 end
 
+-- The stream also carries what the AOF omits, above all one request for an acknowledgement per WAIT.
+local function estimate_offset(at)
+  local grown = at.grown or 0
+  return at.offset + grown * (grown > 0 and at.stream_ratio or 1)
+end
+
 -- Without `may_guess`, a restarted replica is ahead of a running one only if its checked lower bound is.
 local function is_ahead(a, b, positions, may_guess)
   if a.epoch ~= b.epoch then
@@ -80,7 +87,7 @@ local function is_ahead(a, b, positions, may_guess)
   elseif a.led ~= b.led and (a.durable or b.durable) and not a_is_short then
     return a.led > b.led
   end
-  return a.offset + (a.grown or 0) > b.offset + (b.grown or 0)
+  return estimate_offset(a) > estimate_offset(b)
 end
 
 -- The replicas that may hold acknowledged writes. They can include one that has just left the assignment.

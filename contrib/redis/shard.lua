@@ -18,6 +18,7 @@ local uv = require "luv"
 local RESTART_S, RESTART_MAX_S = 0.25, 30
 local STABLE_S = 60 -- A server that ran this long restarts without delay.
 local CHECKPOINT_S = 2
+local STREAM_RATIO_MAX = 3 -- about that of the shortest write with a WAIT; refused writes can make it seem higher
 local SAVED_FIELDS = { "epoch", "led", "offset", "peers", "single", "durable", "witness", "history", "is_final" }
 
 ---@class redis.Shard
@@ -80,6 +81,7 @@ local function compare_with_files(at, mark, files)
     at.epoch, at.led, at.offset, at.short, at.history = 0, 0, 0, true, nil
   elseif mark and files and files.base == mark.base then
     at.short, at.grown = at.short or files.size < mark.size or nil, files.size - mark.size
+    at.stream_ratio = mark.stream_ratio
   end
 end
 
@@ -157,6 +159,17 @@ local function fields_of(at)
   return fields
 end
 
+-- Only checkpoints in quick succession give a new ratio, because an idle stream consists of pings.
+local function measure_stream_ratio(s, base, aof_size)
+  local saved, old = s.saved, s.saved.aof or {}
+  local gained = old.base == base and saved.epoch == s.at.epoch and aof_size - (tonumber(old.reported) or aof_size) or 0
+  if gained <= 0 or loop.now() > (s.checkpoint_at or 0) + CHECKPOINT_S then
+    return old.stream_ratio
+  end
+  local ratio = math.max(1, math.min(STREAM_RATIO_MAX, (s.at.offset - saved.offset) / gained))
+  return (ratio + (old.stream_ratio or ratio)) / 2
+end
+
 -- Saves the position with the size of the AOF that holds it, unless that AOF is outdated.
 ---@param at_once boolean? even if little has changed
 ---@return boolean saved
@@ -177,6 +190,7 @@ function Shard:checkpoint(at_once)
   local size, old = math.min(files.size, math.tointeger(info.aof_current_size) or 0), saved.aof or {}
   local changes = fields_of(at)
   changes.short, changes.aof = false, { base = files.base, size = size, reported = info.aof_current_size,
+    stream_ratio = measure_stream_ratio(self, files.base, tonumber(info.aof_current_size) or 0),
     epoch_start = saved.epoch ~= at.epoch and size or old.base == files.base and old.epoch_start or files.base_size }
   self.checkpoint_at = loop.now() + CHECKPOINT_S
   self:save(changes)

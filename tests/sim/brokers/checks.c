@@ -36,7 +36,8 @@ static void note_deposed_leader(const struct metadata *before, int p, const stru
 		fences[p].fenced_at[was->leader] = now;
 }
 
-/* A leader that is not complete fences no predecessor, so all of them must have stopped writing. */
+/* A leader that is not complete fences no predecessor, so all of them must have stopped writing. As in
+ * note_deposed_leader, this covers only the cluster's own leases: a backup has no record of later ones. */
 static void note_unclean_election(const struct assignment_state *was, int p, const struct entry_effects *e)
 {
 	struct fences *f = &fences[p];
@@ -45,7 +46,8 @@ static void note_unclean_election(const struct assignment_state *was, int p, con
 	    !(was->unclean || (e->call && !e->call->from)))
 		return;
 	for (int i = 0; i < fleet.count; i++)
-		if (f->replaced_early[i] && (!f->fenced_at[i] || f->fenced_at[i]->step < f->replaced_early[i]->step))
+		if (f->replaced_early[i] && f->replaced_early[i]->timeline == fleet.metadata->timeline &&
+		    (!f->fenced_at[i] || f->fenced_at[i]->step < f->replaced_early[i]->step))
 			f->fenced_at[i] = f->replaced_early[i];
 }
 

@@ -68,11 +68,15 @@ bool fsm_lease_blocks_election(const struct fsm_member *m, const struct fsm_repl
 	       !SIM_FAULT("legacy-lease-ignored");
 }
 
-static bool has_blocking_lease(const struct fsm_members *members, const struct fsm_partition *p, bool clean)
+/* A handover ends only the leader's own writes. A former leader may still have its lease. */
+static bool has_blocking_lease(const struct fsm_members *members, const struct fsm_partition *p, bool clean,
+                               bool handover)
 {
 	for (size_t i = 0; i < p->set.count; i++) {
 		const struct fsm_replica *r = &p->set.items[i];
-		if (fsm_lease_blocks_election(fsm_members_find(members, r->id), r, str_eq(r->id, p->leader), clean))
+		const bool leads = str_eq(r->id, p->leader);
+		if (!(leads && handover) &&
+		    fsm_lease_blocks_election(fsm_members_find(members, r->id), r, leads, clean))
 			return true;
 	}
 	for (size_t i = 0; i < members->count && !clean; i++)
@@ -128,7 +132,7 @@ int fsm_plan_election(const struct fsm_election *e, struct cmd_leader_elect *out
 	};
 	if (refusal)
 		return refusal;
-	if (out->handover || !has_blocking_lease(e->members, e->partition, clean))
+	if (!has_blocking_lease(e->members, e->partition, clean, out->handover))
 		return 0;
 	out->early = e->allows_early && e->cause != FSM_ELECT_BALANCE;
 	return out->early ? 0 : FSM_LEASE_ACTIVE;

@@ -225,9 +225,10 @@ static int check_leases(struct apply *a, const struct place *p, const struct cmd
 			                      .features = b.features,
 			                      .leased = fsm_broker_is_leased(&b, false) };
 		const bool leads = str_eq(r->id, p->owner);
+		const bool is_waived = c->handover && (leads || format_of(a) < FSM_FORMAT_3);
 		if (str_eq(r->id, c->leader) && b.status != FSM_BROKER_ACTIVE)
 			rc = FSM_TARGET_NOT_ALIVE;
-		else if (!c->handover && (leads || c->leader.len) && fsm_lease_blocks_election(&m, r, leads, clean))
+		else if (!is_waived && (leads || c->leader.len) && fsm_lease_blocks_election(&m, r, leads, clean))
 			rc = FSM_LEASE_ACTIVE;
 		if (rc) {
 			fsm_set_hint(a, r->id);

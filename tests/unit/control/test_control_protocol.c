@@ -420,6 +420,35 @@ static void test_unclean_election_and_lost_wait_for_legacy_lease(void **state)
 	assert_int_equal(call(1, SVC_MEMBER_LOST, "{'accept_data_loss':true}"), 200);
 }
 
+/* b2 would give way at once, but b1 was replaced within its lease and still writes. */
+static void test_unclean_handover_waits_for_a_former_legacy_leader(void **state)
+{
+	struct fsm_partition p;
+	const struct fsm_members *members;
+	struct err e;
+	(void)state;
+	begin(LEGACY, NULL);
+	evict(3);
+	assert_int_equal(call(0, SVC_SETTINGS_SET, "{'dead_after_s':30}"), 200);
+	hear("123", 1);
+	hear("23", 15);
+	EXPECT("2: b2 +b1 *b2 b3");
+	assert_int_equal(fsm_get_partition(look(), S("t"), 0, &p), 0);
+	assert_int_equal(fsm_reader_members(&reader, &members, &e), 0);
+	struct cmd_leader_elect election;
+	const struct fsm_election request = { .cause = FSM_ELECT_OPERATOR,
+		                              .members = members,
+		                              .partition = &p,
+		                              .candidate = S("b3"),
+		                              .allows_unclean = true,
+		                              .leader_responsive = true };
+	assert_int_equal(fsm_plan_election(&request, &election), FSM_LEASE_ACTIVE);
+	assert_true(election.handover);
+	election.at = (struct partition_version){ S("t"), S(ID1), 0, p.at.version };
+	fsm_read_end(&reader);
+	assert_int_equal(apply_command(CMD_LEADER_ELECT, &election), FSM_LEASE_ACTIVE);
+}
+
 static void test_shutdown_moves_every_leadership_by_policy(void **state)
 {
 	(void)state;
@@ -672,6 +701,7 @@ int main(void)
 		TEST(test_heartbeat_voids_a_planned_eviction),
 		TEST(test_heartbeat_voids_a_planned_election),
 		TEST(test_unclean_election_and_lost_wait_for_legacy_lease),
+		TEST(test_unclean_handover_waits_for_a_former_legacy_leader),
 		TEST(test_shutdown_moves_every_leadership_by_policy),
 		TEST(test_last_replica_shuts_down_and_returns),
 		TEST(test_longer_unstamped_log_wins_after_replicas_went_to_one),

@@ -154,16 +154,18 @@ static void wipe(struct broker *b)
 }
 
 /* After a restore, a copy of the disk may have registered first. The operator wipes the copy, not the original. */
-static void wipe_copies(const struct broker *original)
+static bool wipe_copies(const struct broker *original)
 {
+	bool found = false;
 	for (struct broker *b = fleet.brokers; b < fleet.brokers + fleet.count; b++) {
 		if (b == original || b->own_disk || b->disk.store_id != original->disk.store_id)
 			continue;
 		broker_exit(b);
 		damage_all(b);
 		format_disk(b);
-		b->accepts_loss = true;
+		b->accepts_loss = found = true;
 	}
+	return found;
 }
 
 static bool is_from_earlier_cluster(const struct broker *b)
@@ -193,7 +195,9 @@ void disks_on_refusal(struct broker *b, const struct call *c)
 		copy_disk(&b->disk, b->own_disk);
 		b->own_disk = NULL;
 	} else if (!b->own_disk && str_is(code, "store_in_use")) {
-		wipe_copies(b);
+		/* If two brokers swapped disks after the backup, each waits for the other until one is removed. */
+		if (!wipe_copies(b) && w.healing && one_in(16))
+			operator_declare_lost(b, 0);
 	} else if (removed || b->accepts_loss) {
 		wipe(b);
 		b->fresh = removed;

@@ -196,6 +196,26 @@ void ledger_on_ack(const struct broker *b, int p, uint32_t end)
 	ledger_verify_replicas(p);
 }
 
+/* The new leader's log becomes the partition's history. It may continue records that were stranded before. */
+static void adopt_log(int p, int leader)
+{
+	struct ledger *l = &ledgers[p];
+	const struct record_log *log = log_of(leader, p);
+	const uint32_t common = ledger_count_stored(leader, p);
+	uint32_t kept = 0;
+	strand(p, &l->acked, common, l->acked.end);
+	l->acked.end = common;
+	for (uint32_t i = 0; i < l->stranded.end; i++) {
+		const struct log_record r = l->stranded.records[i];
+		if (!log_has(log, &r))
+			l->stranded.records[kept++] = r;
+		else if (r.offset >= l->acked.end)
+			l->acked.end = r.offset + 1u;
+	}
+	l->stranded.end = kept;
+	memcpy(l->acked.records, log->records, l->acked.end * sizeof(*log->records));
+}
+
 /* ---- A partition in service ---- */
 
 /* After a loss the abandoned records may still look like the best log, until the new leader has acknowledged one. */
@@ -216,6 +236,9 @@ static void check_new_leader(const struct assignment_state *was, int p, const st
 		accept_loss(p, a->in_sync, "every replica lost data or was given up");
 	else if (may_prefer_abandoned_log(&ledgers[p]))
 		accept_loss(p, a->in_sync, "the logs diverged in the previous loss");
+	/* A late broker can win a comparison of logs with stranded records, which the partition must then keep. */
+	if (a->in_sync == set_of(a->leader) && (find_holders(p) & ~ledgers[p].damaged & a->in_sync))
+		adopt_log(p, a->leader);
 }
 
 /* A broker that has reported possible damage may stay in sync only if no safer replica can be identified. */
@@ -269,26 +292,6 @@ static bool is_forced_to_resume(int p, const struct entry_effects *e)
 		return false;
 	return body_field(e->call->request.body, "leader").len || !had_all_reported(e->call->sent_us) ||
 	       ledgers[p].incomparable;
-}
-
-/* The new leader's log becomes the partition's history. It may continue records that were stranded before. */
-static void adopt_log(int p, int leader)
-{
-	struct ledger *l = &ledgers[p];
-	const struct record_log *log = log_of(leader, p);
-	const uint32_t common = ledger_count_stored(leader, p);
-	uint32_t kept = 0;
-	strand(p, &l->acked, common, l->acked.end);
-	l->acked.end = common;
-	for (uint32_t i = 0; i < l->stranded.end; i++) {
-		const struct log_record r = l->stranded.records[i];
-		if (!log_has(log, &r))
-			l->stranded.records[kept++] = r;
-		else if (r.offset >= l->acked.end)
-			l->acked.end = r.offset + 1u;
-	}
-	l->stranded.end = kept;
-	memcpy(l->acked.records, log->records, l->acked.end * sizeof(*log->records));
 }
 
 static void check_resumption(int p, const struct entry_effects *e)

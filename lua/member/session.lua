@@ -241,8 +241,13 @@ function session.leave(node)
     storage.write(node.options.dir .. "/clean_stop", marker)
   end
   local path, started = ("/v1/cluster/members/%s/leave"):format(node.id), loop.now()
-  while node.session and not api.request("leave", "POST", path, { body = { mode = "restart" } }) do
-    if loop.now() - started > node.session.terms.dead_after_ms / 1000 then
+  while node.session do
+    local response, code = api.request("leave", "POST", path,
+      { body = { mode = "restart" }, expected = "member_not_found" })
+    -- A member that was just decommissioned has nothing to hand over.
+    if response or code == "member_not_found" or code == "member_removed" then
+      break
+    elseif loop.now() - started > node.session.terms.dead_after_ms / 1000 then
       return false
     end
     loop.sleep(RETRY_S)

@@ -54,6 +54,18 @@ describe("an agent", function()
 		wait_for(c, "fenced t")
 	end)
 
+	harness.case("exits with 0 when it is stopped before it has learned of its decommission", ALONE, function(c)
+		local node = c.nodes[1]
+		node:patch("/v1/settings", { dead_after_s = 3600, failover_after_s = 3600, member_heartbeat_ms = 60000 }, 200)
+		local pid = agent(c, STUCK)
+		wait_for(c, "registered")
+		local decommission = datanodes.command(c, VEENA, "admin", "--yes", "decommission", "b1", "--wait")
+		decommission.out = c.dir .. "/decommission"
+		assert.equal(0, proc.wait(c:spawn(decommission), 60000))
+		proc.kill(pid, proc.SIGTERM)
+		assert.equal(0, proc.wait(pid, 30000))
+	end)
+
 	harness.case("suspends retention during a recovery hold", ALONE, function(c)
 		local node = c.nodes[1]
 		node:patch("/v1/settings", { member_heartbeat_ms = 200 }, 200)

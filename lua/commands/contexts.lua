@@ -108,13 +108,25 @@ local function delete(_, call)
   save(call, saved, "deleted context " .. name)
 end
 
+-- Only the server knows whose a token is, and older servers lack the route.
+local function token_user(c)
+  local response = c:send("GET", "/v1/whoami")
+  local body = response.status == 200 and json.decode(response.body)
+  return type(body) == "table" and body.user or nil
+end
+
 local function whoami(c, call)
   local _, response = c:call("GET", "/v1/topics?limit=1") -- Every authenticated user may list topics.
   local global = call.global
   local me = { context = global.context, url = c.urls[c.at], node = response.headers["x-veena-node"],
-    cluster_id = response.headers["x-veena-cluster"], user = not global.token and global.user or nil }
+    cluster_id = response.headers["x-veena-cluster"], user = global.user }
+  local shown = me.user
+  if global.token then
+    me.user = token_user(c)
+    shown = me.user and me.user .. " (token)" or "(token)"
+  end
   respond(call, "GET", me, function()
-    output.facts{ { "context", me.context }, { "user", global.token and "(token)" or me.user }, { "url", me.url },
+    output.facts{ { "context", me.context }, { "user", shown }, { "url", me.url },
       { "node", me.node }, { "cluster", me.cluster_id } }
   end)
 end

@@ -106,7 +106,7 @@ describe("the command", function()
 		sh:exits(1, [[printf 'topics -q\ncontexts use guest\ntopics\n' | veena repl]],
 			"t\nthe current context is guest\nauthentication required")
 		sh:ok("veena use context prod && veena tokens create admin >token && VEENA_TOKEN=$(<token) veena whoami", "(token)")
-		sh:ok("veena context add guest --token-file token && veena --context guest whoami", "(token)")
+		sh:ok("veena context add guest --token-file token && veena --context guest whoami", "admin (token)")
 		sh:ok("veena user add bo --grant observe --user-password-file secret && veena users grant bo --none",
 			"this replaced: observe")
 		for words, code in pairs {

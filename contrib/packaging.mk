@@ -35,6 +35,7 @@ install: all man ## Install into PREFIX (DESTDIR= for packages)
 		sed $(call quote,s|@PREFIX@\([^ ]*\)|$(unit_quote)$(subst &,\&,$(PREFIX))\1$(unit_quote)|g) \
 		contrib/systemd/$$unit >$(TO)/lib/systemd/system/$$unit; done
 	$(LUA) contrib/install-manual.lua $(TO)/share/doc/veena README.md $$(find docs -name '*.md')
+	sed -i 's,(\.\./docs/,(../../doc/veena/docs/,g' $(TO)/share/veena/policies/README.md
 	install -m 644 contrib/systemd/veena.sysusers $(TO)/lib/sysusers.d/veena.conf
 	install -m 644 contrib/systemd/veena.tmpfiles $(TO)/lib/tmpfiles.d/veena.conf
 	$(B)/veena completion bash >$(TO)/share/bash-completion/completions/veena

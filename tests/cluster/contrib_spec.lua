@@ -60,7 +60,7 @@ describe("contrib", function()
 				assert.equal(mode .. "\n", run(("stat -c %%a %s/usr/%s"):format(dir, path)), path)
 				assert(#read(dir .. "/usr/" .. path) > 0, path .. " is empty")
 			end
-			for path in run(("find %s/usr/share/doc -name '*.md'"):format(dir)):gmatch("[^\n]+") do
+			for path in run(("find %s/usr/share -name '*.md'"):format(dir)):gmatch("[^\n]+") do
 				assert.same({}, require("docs.page").broken_links(path, read(path)), path)
 			end
 			local unit = dir .. "/usr/lib/systemd/system/veenad@.service"

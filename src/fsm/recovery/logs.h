@@ -1,4 +1,4 @@
-/* fsm/recovery/logs.h - the comparison of two logs of one partition. See docs/operations/recovery.md.
+/* fsm/recovery/logs.h - the comparison of two logs of one partition. See docs/reference/recovery.md.
  *
  * Which log is newer and whether the other one is safe to give up are separate questions. The first always has a
  * result. The second needs proof, because a restore, a rollback or a replaced disk can fork a partition's history.

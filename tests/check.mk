@@ -19,6 +19,9 @@ cluster_lines = $(foreach f,$3,busted$(if $(filter full %/overload_spec.lua,$2 $
 # test_raft_faults runs deliberately broken copies of Raft, whose memory errors do not matter.
 ASAN_UNITS := $(filter-out %/test_raft_faults,$(call all_units_of,asan))
 
+# These take minutes and have no short form.
+FULL_ONLY_SPECS := tests/cluster/runbook_spec.lua
+
 responses_line = exit! 300 cluster/openapi-responses $(MAKE) B=$(B) openapi-responses
 
 define plan_test
@@ -53,7 +56,7 @@ counts 900 simulator/sim $(B)/sim/simulator check
 $(call spec_line,600,short)
 $(plan_common)
 jobs $(shell expr $(JOBS) + 1)
-$(call cluster_lines,400,short,$(CLUSTER_SPECS) tests/compat/interfaces_spec.lua)
+$(call cluster_lines,400,short,$(filter-out $(FULL_ONLY_SPECS),$(CLUSTER_SPECS)) tests/compat/interfaces_spec.lua)
 $(plan_units)
 $(responses_line)
 endef

@@ -1,20 +1,36 @@
 -- A loopback TCP relay that damages one message, or limits the bandwidth. It runs until it is killed.
 --
 --   [BYTES_PER_S=N] lua5.4 relay.lua LISTEN_PORT TARGET_PORT [FROM TO]
+--
+-- Either port may be the path of a Unix socket, which crosses network namespaces.
 
 local socket = require "socket"
 
-local server = assert(socket.bind("127.0.0.1", arg[1]))
+local function listen(address)
+	if tonumber(address) then return assert(socket.bind("127.0.0.1", address)) end
+	local listener = require("socket.unix").stream()
+	assert(listener:bind(address))
+	assert(listener:listen())
+	return listener
+end
+
+local function connect(address)
+	if tonumber(address) then return socket.connect("127.0.0.1", address) end
+	local connection = require("socket.unix").stream()
+	return connection:connect(address) and connection
+end
+
+local server = listen(arg[1])
 local rate = tonumber(os.getenv("BYTES_PER_S") or "")
 local other_end, changed = {}, 0
 
 local function accept()
 	local client = assert(server:accept())
-	local target = socket.connect("127.0.0.1", arg[2])
+	local target = connect(arg[2])
 	if not target then return client:close() end
 	other_end[client], other_end[target] = target, client
-	client:setoption("tcp-nodelay", true)
-	target:setoption("tcp-nodelay", true)
+	if tonumber(arg[1]) then client:setoption("tcp-nodelay", true) end
+	if tonumber(arg[2]) then target:setoption("tcp-nodelay", true) end
 end
 
 local function pass_on(from, to)

@@ -74,6 +74,9 @@ function Page:inspect(name)
 	self.b:look { width = 390 }
 	assert.same({}, self.b:run([[return [...document.querySelectorAll("html, .card")]
 		.filter((e) => e.scrollWidth > e.clientWidth).map((e) => e.innerText.slice(0, 40))]]), name .. " overflows")
+	assert.same({}, self.b:run([[return [...document.querySelectorAll("td button")]
+		.filter((e) => e.getBoundingClientRect().right > e.closest(".scroll").getBoundingClientRect().right)
+		.map((e) => e.innerText)]]), name .. " hides a button")
 	if SHOTS then
 		self.b:shot(("%s/%s-narrow.png"):format(SHOTS, name), { width = 390, dark = true })
 		self.b:shot(("%s/%s.png"):format(SHOTS, name), { width = 1200 })
@@ -347,6 +350,7 @@ local function read_log(page, leader, sessions)
 	page:sees("No changes")
 	page:fill("[aria-label^='Exact user']", "admin")
 	page:sees("liveness Pause policy: network work")
+	page:sees("rebalance Change policy")
 end
 
 local function lack_replicas(page, leader, sessions)
@@ -359,6 +363,8 @@ local function lack_replicas(page, leader, sessions)
 		page:go("topics/" .. name, name .. "/0 " .. state)
 		page:go("partitions?show=under_replicated", "Explain")
 		page:sees(name .. "/0 " .. state)
+		leader:patch("/v1/topics/" .. name, { replicas = 3, min_in_sync = 3 }, 200)
+		page:go("topics/" .. name, i .. " (3 wanted)")
 		leader:delete("/v1/topics/" .. name, 204)
 	end
 end

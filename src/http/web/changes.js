@@ -35,7 +35,7 @@ const NAMES = [
   [/^control pause/, (a) => (a.paused ? `Pause policy: ${a.reason}` : "Resume policy")],
   [/^policy push/, "Change policy"],
   [/^policy return/, "Roll back policy"],
-  [/^setting/, (a) => `Change setting to ${a.value}`],
+  [/^setting/, (a) => `Set ${a.name} to ${a.value}`],
   [/^user delete/, "Delete user"],
   [/^seed root user/, "Create the first admin"],
   [/^(member|broker) regist/, "Register broker"],
@@ -84,8 +84,9 @@ export function changesOf(entry) {
 /** The first name in a command's arguments. @param {unknown} value @returns {string | undefined} */
 function nameIn(value) {
   if (typeof value !== "object" || !value) return undefined;
-  const { members, topic, name, username, kind, id, partition } = /** @type {Args} */ (value);
+  const { members, kinds, topic, name, username, kind, id, partition } = /** @type {Args} */ (value);
   if (Array.isArray(members)) return members.join(", ");
+  if (kinds && Object.keys(kinds).length) return Object.keys(kinds).join(", ");
   if (typeof topic === "string" && partition !== undefined) return `${topic}/${partition}`;
   return [topic, name, username, id, kind].find((text) => typeof text === "string")
     ?? Object.values(value).map(nameIn).find(Boolean);

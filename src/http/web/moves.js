@@ -30,9 +30,9 @@ const moveProgress = ({ progress, blocked, way_out: advice = "", idle_s: idle = 
 const moveTable = (rows) => table(rows, [
   { title: "Partition", style: "name", cell: partitionLink },
   { title: "From", style: "wide", cell: (move) => (move.kind === "add" ? muted("new replica") : memberLink(move.from)) },
-  { title: "To", cell: (move) => memberLink(move.to) },
+  { title: "To", style: "target", cell: (move) => memberLink(move.to) },
   { title: "Progress", style: "text progress", cell: moveProgress },
-  { title: "", style: "number", cell: (move) => actionButton(abortMove(move)) },
+  { title: "", style: "action", cell: (move) => actionButton(abortMove(move)) },
 ], "No moves in flight");
 
 /** @param {Api.Member} m */
@@ -49,7 +49,7 @@ const drainTable = (members) => table(members.filter((m) => m.draining).sort((a,
   { title: "Progress", style: "text progress", cell: (m) => [drainProgress(m), m.decommission_blocked?.map((b) =>
     h("p", { class: "obstacle" }, badge("bad", "blocked"), " ", prose(b.message)))] },
   { title: "Moves", style: "number wide", cell: (m) => count(m.outbound_moves) },
-  { title: "", style: "number", cell: (m) => actionButton(drain(m)) },
+  { title: "", style: "action", cell: (m) => actionButton(drain(m)) },
 ], "No member is draining");
 
 export function movesView() {

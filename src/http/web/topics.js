@@ -67,7 +67,8 @@ export function topicsView() {
 /** @param {Api.Topic} t */
 const topicFacts = (t) => facts({
   Health: healthBadges(t), Partitions: count(t.partitions), Replicas: t.replicas ?? 1,
-  "Minimum in sync": t.min_in_sync ?? 1, Retention: retention(t), Owner: t.owner, Id: t.id, Labels: pairs(t.labels),
+  "Minimum in sync": `${t.min_in_sync ?? 1}${t.min_in_sync_wanted ? ` (${t.min_in_sync_wanted} wanted)` : ""}`,
+  Retention: retention(t), Owner: t.owner, Id: t.id, Labels: pairs(t.labels),
   Parent: t.parent && topicLink(t.parent), Children: Boolean(t.children?.length) && inline(t.children?.map(topicLink)),
 });
 

@@ -44,6 +44,7 @@ declare namespace Api {
 
   interface Topic {
     name: string; id?: string; partitions: number; replicas?: number; min_in_sync?: number; retention_ms?: number;
+    min_in_sync_wanted?: number;
     owner?: string; parent?: string; children?: string[]; labels?: Record<string, string>;
     partition_counts: Record<Condition | "unplaced" | "moving", number>;
   }

@@ -857,10 +857,11 @@ paths:
           in: query
           description: "Validate the request and change nothing"
           schema: { type: boolean }
+        - { $ref: "#/components/parameters/x_veena_format" }
       responses:
         "200":
           content: { application/json: { schema: { $ref: "#/components/schemas/dry_run" } } }
-          description: "The result of a dry run"
+          description: "The result of a dry run, or of a change with warnings"
           headers:
             ETag: { $ref: "#/components/headers/ETag" }
             X-Veena-Applied: { $ref: "#/components/headers/X-Veena-Applied" }
@@ -3183,7 +3184,7 @@ components:
     x_veena_format:
       name: X-Veena-Format
       in: header
-      description: "Send 3 to get the fields and settings that the policy view gained in 0.3.0"
+      description: "Send 3 to get what the response gained in 0.3.0"
       schema: { type: integer, format: int64, minimum: 0 }
     x_veena_session:
       name: X-Veena-Session

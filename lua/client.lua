@@ -254,6 +254,14 @@ local function fail_refused(c, answer)
     message = body.code and ("%s (%s)%s"):format(message, body.code, hint .. details) or message }, 0)
 end
 
+---Returns true for a failure that an election or a restart of the servers may cause.
+---@param failure any
+---@return boolean
+function client.is_transient(failure)
+  return type(failure) == "table" and not failure.interrupted and (failure.exit == EXIT.UNREACHABLE
+    or failure.exit == EXIT.UNKNOWN or failure.answer ~= nil and failure.answer.status == 503)
+end
+
 -- Fails with what an answer says, unless another node may do better.
 function client:refuse(answer, goes_on)
   if not goes_on or #self.urls == 1 then

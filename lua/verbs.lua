@@ -15,14 +15,12 @@ local EXIT = require "veena.exit_codes"
 local changes = require "veena.commands.dry_run"
 local client = require "veena.client"
 local conditional = require "veena.commands.conditional"
-local contexts = require "veena.contexts"
 local fanout = require "veena.commands.children_and_schemas"
 local http = require "veena.http"
 local json = require "veena.json"
 local output = require "veena.output"
 local selector = require "veena.selector"
 local settings = require "veena.commands.settings"
-local term = require "veena.term"
 local terminal = require "veena.terminal"
 local version = require "veena.version"
 
@@ -38,26 +36,7 @@ local function verb(definition)
   list[#list + 1] = definition
 end
 
--- What destroys asks on a terminal and needs --yes elsewhere.
-local function confirm(call, question)
-  if call.global.yes then
-    return
-  end
-  if not (term.is_terminal("stdin") and term.is_terminal("stderr")) then
-    client.fail(EXIT.USAGE, "this command needs --yes when not run from a terminal")
-  end
-  local label = contexts.label(call.global)
-  io.stderr:write(label and ("[%s] "):format(label) or "", question, " [y/N] ")
-  local answer = io.read("l")
-  if call.global.clock then
-    call.global.clock.deadline = nil -- The time spent at the prompt does not count towards --timeout.
-  end
-  if not answer or not answer:lower():match("^y") then
-    client.fail(EXIT.FAILED, "nothing was done")
-  end
-end
-
-verbs.confirm = confirm
+local confirm = changes.confirm
 
 local function topic_path(name, ...)
   return table.concat({ "/v1/topics/" .. http.escape(name), ... }, "/")
@@ -126,8 +105,8 @@ end
 
 local function write_topic(c, call, method, path, record, show)
   local request = { method = method, path = path, body = topic_body(call, record) }
-  if record.min_in_sync or record.partitions and method == "PATCH" then
-    changes.confirm_outage(c, call, request, confirm)
+  if changes.may_stop_writes(method, record) then
+    changes.confirm_outage(c, call, request)
   end
   local what = (method == "POST" and "creating topic " or "altering topic ") .. call.args[1]
   changes.asker(changes.show_would)(c, call, method, path, request.body, what, show)

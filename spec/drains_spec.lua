@@ -99,4 +99,21 @@ describe("a drain", function()
     assert.matches("below_min_in_sync", log)
     assert.equal(3, count(plan(cluster({ "a", leaving }, times(3, "a b"), { replicas = 2 })), "from", "b"))
   end)
+
+  it("drops no replica while another is in maintenance", function()
+    local leaving = { id = "b", draining = true, labels = { ["veena.allow-fewer-replicas"] = "true" } }
+    local away = { id = "c", maintenance = { reason = "kernel" } }
+    local intents, log = plan(cluster({ "a", leaving, away }, times(3, "a b c"), { replicas = 3, min_in_sync = 2 }))
+    assert.equal(0, count(intents, "from", "b"))
+    assert.matches("none is in maintenance", log)
+  end)
+end)
+
+describe("a surplus replica", function()
+  it("is dropped only if enough remain outside maintenance", function()
+    local function away(id) return { id = id, maintenance = { reason = "kernel" } } end
+    local c = cluster({ "a", "b", away("c") }, times(2, "a b c", "a c b"), { replicas = 2 })
+    assert.equal(4, count(plan(c), "from", "c"))
+    assert.same({}, (plan(cluster({ "a", away("b"), away("c") }, times(2, "a b c"), { replicas = 2 }))))
+  end)
 end)

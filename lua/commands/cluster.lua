@@ -93,6 +93,8 @@ local function subject(args)
     end
     table.sort(kinds)
     return table.concat(kinds, ", ")
+  elseif args.members then -- of maintenance
+    return table.concat(args.members, ", ")
   elseif type(args.member) == "table" then -- a broker's registration
     return subject(args.member)
   elseif args.paused == false then
@@ -284,13 +286,14 @@ return function(verb, kit)
     example = "veena servers remove n4",
     run = function(c, call)
       local id = call.args[1]
+      local path = SERVERS .. "/" .. http.escape(id)
       if not call.options["dry-run"] then
-        local ok, m = pcall(c.call, c, "GET", "/v1/cluster/members/" .. http.escape(id))
-        local effect = ok and m.owned_partitions > 0
-          and (" The %d partitions that it owns go offline unless they have other replicas."):format(m.owned_partitions)
-        kit.confirm(call, ("remove server %q from the cluster?%s"):format(id, effect or ""))
+        if changes.is_interactive(call) then
+          changes.show_warnings(changes.preview(c, { method = "DELETE", path = path }))
+        end
+        kit.confirm(call, ("remove server %q from the cluster?"):format(id))
       end
-      asks(c, call, "DELETE", SERVERS .. "/" .. http.escape(id), nil, "removing " .. id, function()
+      asks(c, call, "DELETE", path, nil, "removing " .. id, function()
         print("removed " .. id)
         local ok, m = pcall(c.call, c, "GET", "/v1/cluster/members/" .. http.escape(id))
         if ok and m.owned_partitions > 0 then

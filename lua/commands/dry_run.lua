@@ -1,6 +1,8 @@
 -- What verbs share that change something: a partition's name, the dry run, and how either is shown.
 
+local EXIT = require "veena.exit_codes"
 local client = require "veena.client"
+local contexts = require "veena.contexts"
 local output = require "veena.output"
 local term = require "veena.term"
 
@@ -15,25 +17,67 @@ function change.split_partition(text)
 end
 
 ---@param body table a response or a dry run
-function change.show_warnings(body)
+---@param subject string? for a command that changes several things
+function change.show_warnings(body, subject)
   for _, warning in ipairs(body.affected_partitions and body.warnings or {}) do
-    io.stderr:write("warning: ", output.clean(warning), "\n")
+    io.stderr:write("warning: ", output.clean(subject and subject .. ": " .. warning or warning), "\n")
   end
+end
+
+---Asks at a terminal, and needs --yes elsewhere.
+---@param call table
+---@param question string
+function change.confirm(call, question)
+  if call.global.yes then
+    return
+  end
+  if not (term.is_terminal("stdin") and term.is_terminal("stderr")) then
+    client.fail(EXIT.USAGE, "this command needs --yes when not run from a terminal")
+  end
+  local label = contexts.label(call.global)
+  io.stderr:write(label and ("[%s] "):format(label) or "", question, " [y/N] ")
+  local answer = io.read("l")
+  if call.global.clock then
+    call.global.clock.deadline = nil -- The time spent at the prompt does not count towards --timeout.
+  end
+  if not answer or not answer:lower():match("^y") then
+    client.fail(EXIT.FAILED, "nothing was done")
+  end
+end
+
+---@param call table
+---@return boolean asks whether a confirmation would be a question to a person
+function change.is_interactive(call)
+  return not (call.global.yes or call.options["dry-run"]) and term.is_terminal("stdin") and term.is_terminal("stderr")
+end
+
+---Returns the warnings of a request's dry run. If that fails, the request itself reports why; an older server has none.
+---@param c table
+---@param request { method: string, path: string, body: any }
+---@return { warnings: string[], affected_partitions: table<string, integer> }
+function change.preview(c, request)
+  local ok, body = pcall(c.call, c, request.method, client.path(request.path, { dry_run = "true" }), request.body)
+  if not ok and type(body) == "table" and body.interrupted then
+    error(body, 0)
+  end
+  return ok and body and body.affected_partitions and body or { warnings = {}, affected_partitions = {} }
+end
+
+---@param method string
+---@param body table of a request that creates or alters a topic
+---@return boolean
+function change.may_stop_writes(method, body)
+  return (tonumber(body.min_in_sync) or 0) > 1 or body.partitions ~= nil and method == "PATCH"
 end
 
 ---At a terminal, previews a request and asks before it takes partitions out of service. A script gets only the warning.
 ---@param c table
 ---@param call table
 ---@param request { method: string, path: string, body: any }
----@param confirm fun(call: table, question: string)
-function change.confirm_outage(c, call, request, confirm)
-  if call.global.yes or call.options["dry-run"] or not (term.is_terminal("stdin") and term.is_terminal("stderr")) then
-    return
-  end
-  -- If the preview fails, the request itself reports why. An older server has no preview.
-  local ok, preview = pcall(c.call, c, request.method, client.path(request.path, { dry_run = "true" }), request.body)
-  if ok and (preview.affected_partitions or {}).below_min_in_sync then
-    confirm(call, output.clean(table.concat(preview.warnings, "; ")) .. "; continue?")
+function change.confirm_outage(c, call, request)
+  local preview = change.is_interactive(call) and change.preview(c, request)
+  if preview and preview.affected_partitions.below_min_in_sync then
+    change.confirm(call, output.clean(table.concat(preview.warnings, "; ")) .. "; continue?")
   end
 end
 

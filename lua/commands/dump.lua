@@ -62,17 +62,31 @@ local function fail_on_problems(exit, name, problems)
   client.fail(exit, ("load: %s has %d errors; nothing was changed"):format(name, #problems))
 end
 
+-- Prints the warnings of the steps, and returns the number of partitions that would reject writes.
+local function preview(c, steps)
+  local count = 0
+  for _, step in ipairs(steps) do
+    if step.topic then
+      local result = changes.preview(c, { method = step.method, path = step.path, body = format.encode(step.body) })
+      changes.show_warnings(result, step.topic)
+      count = count + (result.affected_partitions.below_min_in_sync or 0)
+    end
+  end
+  return count
+end
+
 local function apply(c, name, steps)
   for i, step in ipairs(steps) do
     if step.method then
-      local ok, failure = pcall(c.call, c, step.method, step.path, step.body and format.encode(step.body))
+      local ok, result = pcall(c.call, c, step.method, step.path, step.body and format.encode(step.body))
       if not ok then
-        if type(failure) == "table" and failure.message then
-          failure.message = ("load: %s:%d: cannot %s: %s; stopped after %d of %d changes"):format(name, step.line,
-            step.what, failure.message, i - 1, #steps)
+        if type(result) == "table" and result.message then
+          result.message = ("load: %s:%d: cannot %s: %s; stopped after %d of %d changes"):format(name, step.line,
+            step.what, result.message, i - 1, #steps)
         end
-        error(failure, 0)
+        error(result, 0)
       end
+      changes.show_warnings(result or {}, step.topic)
     end
     print(step.what)
   end
@@ -101,8 +115,13 @@ dump.load = {
       for _, step in ipairs(steps) do
         print("would " .. step.what)
       end
+      preview(c, steps)
       return options["exit-code"] and EXIT.DRIFT or 0
     else
+      local stopped = changes.is_interactive(call) and preview(c, steps) or 0
+      if stopped > 0 then
+        changes.confirm(call, ("%d of the partitions would reject writes; continue?"):format(stopped))
+      end
       if fills_empty_cluster then
         hold_deletions(c)
       end

@@ -78,9 +78,8 @@ local function wait_until(wait, step)
       return
     elseif ok then
       wait(result)
-    elseif type(result) == "table" and not result.interrupted and (result.exit == EXIT.UNREACHABLE
-      or result.exit == EXIT.UNKNOWN or result.answer and result.answer.status == 503
-      or result.code == "cannot_spare" or result.code == "in_maintenance") then
+    elseif client.is_transient(result)
+      or type(result) == "table" and (result.code == "cannot_spare" or result.code == "in_maintenance") then
       wait(result.message, REFUSED_POLL_S)
     else
       error(result, 0)

@@ -98,13 +98,29 @@ local function read_member(c, id, since)
   return m
 end
 
+-- A drain outlasts elections and restarts of the servers, so only --timeout ends the wait for them.
+local function poll_member(c, id, since)
+  local is_reported = false
+  while true do
+    local ok, result = pcall(read_member, c, id, since)
+    if ok or not client.is_transient(result) then
+      return ok, result
+    elseif not is_reported then
+      is_reported = true
+      io.stderr:write("waiting: ", result.message, "\n")
+    end
+    term.sleep(LOOK_EVERY_S)
+    c:check_timeout()
+  end
+end
+
 -- Until a draining member is gone, or somebody took the drain back. What holds it up is said once, when it is news.
 -- `since` is the index of the drain: no node that is behind it is believed.
 local function wait_gone(c, id, since, is_quiet)
   local first, said, shown
   progress.begin("draining " .. id, "replicas")
   for look = 0, math.maxinteger do
-    local ok, m = pcall(read_member, c, id, since)
+    local ok, m = poll_member(c, id, since)
     if not ok then
       progress.finish()
       if m.answer and m.answer.status == 404 then

@@ -1,5 +1,6 @@
 -- Compares a dump with the cluster, and validates the requests that would make them equal. Changes nothing.
 
+local changes = require "veena.commands.dry_run"
 local client = require "veena.client"
 local cluster = require "veena.dump.cluster"
 local format = require "veena.dump.format"
@@ -13,6 +14,7 @@ local rules = require "veena.rules"
 ---@field method string? nil: the request of an earlier step covers it
 ---@field path string?
 ---@field body any
+---@field topic string? set if the request may stop writes to that topic
 
 ---@class veena.LoadPlan
 ---@field c table
@@ -145,13 +147,15 @@ function PLANNERS.topic(p, want, have)
   if not have then
     body.replicas = want.replicas -- Even the default allows fewer than three partitions.
     add(p, body.parent and "children" or "topics", want,
-      { what = "create topic " .. want.name, method = "POST", path = "/v1/topics", body = body })
+      { what = "create topic " .. want.name, method = "POST", path = "/v1/topics", body = body,
+        topic = changes.may_stop_writes("POST", body) and want.name or nil })
     return rules.check("topic_create", json.encode(body)) or check_topic(p, base, body) or claim_name(p, want.name)
       or body.parent and check_root_topic(p, body.parent)
   elseif next(body) then
     -- The id protects a topic that was recreated in the meantime.
     add(p, "topics", want, { what = ("alter topic %s: %s"):format(want.name, format.encode(body)), method = "PATCH",
-      path = client.path("/v1/topics/" .. http.escape(want.name), { id = p.topic_ids[want.name] }), body = body })
+      path = client.path("/v1/topics/" .. http.escape(want.name), { id = p.topic_ids[want.name] }), body = body,
+      topic = changes.may_stop_writes("PATCH", body) and want.name or nil })
     return rules.check("topic_alter", json.encode(body)) or check_topic(p, base, body)
   end
 end

@@ -116,8 +116,7 @@ local function new_topic(c, record)
       for name, value in pairs(type(change) == "table" and change or {}) do
         body[name] = type(value) == "string" and options.integer(name, value) or value
       end
-      changes.confirm_outage(c, { global = c.global, options = {} }, { method = "PATCH", path = path, body = body },
-        verbs.confirm)
+      changes.confirm_outage(c, { global = c.global, options = {} }, { method = "PATCH", path = path, body = body })
       changes.show_warnings((c:call("PATCH", path, body)))
       return new_topic(c, (c:call("GET", path)))
     end,

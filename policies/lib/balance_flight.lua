@@ -99,13 +99,18 @@ local function hand_over(plan, p)
   end
 end
 
+-- A member in maintenance may stop at any moment.
+local function stays_in_sync(plan, r)
+  return r.in_sync and not (plan.by_id[r.id] and plan.by_id[r.id].maintenance)
+end
+
 -- Ranks a surplus replica: not working goes first, then on a departing member, in a shared site, on a loaded member.
 local function removal_rank(plan, p, r)
   local m, peers = plan.by_id[r.id], 0
   for _, other in ipairs(p.members) do
     peers = peers + (m and m.site and other ~= m and other.site == m.site and 1 or 0)
   end
-  local works = r.in_sync and m and m.responsive and not r.fault
+  local works = stays_in_sync(plan, r) and m and m.responsive and not r.fault
   return (works and 0 or 1e12) + ((not m or m.draining) and 1e11 or 0) + peers * 1e9
     + (m and math.min(m.replicas / m.weight, 1e8) or 0)
 end
@@ -120,9 +125,9 @@ local function review_surplus(plan, p)
     elseif r.id ~= p.record.owner_id and (not extra or removal_rank(plan, p, r) > removal_rank(plan, p, extra)) then
       extra = r
     end
-    in_sync = in_sync + (r.in_sync and 1 or 0)
+    in_sync = in_sync + (stays_in_sync(plan, r) and 1 or 0)
   end
-  if extra and in_sync - (extra.in_sync and 1 or 0) >= wanted then
+  if extra and in_sync - (stays_in_sync(plan, extra) and 1 or 0) >= wanted then
     model.emit(plan, p, { from = extra.id, reason = ("%s needs only %d replicas"):format(p.topic, wanted) })
     model.account(p, plan.by_id[extra.id], -1)
   end

@@ -15,6 +15,7 @@ local LOOKAHEAD = 24 -- drafts beyond the free slots
 local FAR = 200      -- a drain with this many replicas to go needs none
 local CHOICES = 12   -- equally good targets to compare for each replica
 local LACKING = 500  -- under-replicated partitions to take in order of urgency, before a random sample
+local SAMPLE = 300   -- replicas to check in the dry run of a drain that has over three times as many
 local BESIDE = 1e6   -- score of a target that holds the partition's parent or child
 
 local function wants_more(plan, drafts)
@@ -196,10 +197,17 @@ end
 -- Calls `visit` for the member's partitions until it returns true or there are enough drafts.
 local function each_held(plan, drafts, m, visit)
   model.each_slice(plan, function()
-    for entry in model.rotate(plan, wants_more(plan, drafts) and model.holdings(plan, m) or {}) do
+    local holdings = wants_more(plan, drafts) and model.holdings(plan, m) or {}
+    for entry in model.rotate(plan, holdings) do
+      -- Most obstacles concern a whole topic, so a sample is spread over the topics.
+      local quota = m.is_trial and m.singles + m.replicas > 3 * SAMPLE and SAMPLE // #holdings or math.huge
       for number in model.rotate(plan, (m.alive or entry.replicated) and entry or {}) do
         if not wants_more(plan, drafts) or visit(model.partition(plan, entry.topic, number)) then
           return true
+        end
+        quota = quota - 1
+        if quota <= 0 then
+          break
         end
       end
     end
@@ -250,7 +258,7 @@ local function drop(plan, p, m, reason, obstacle)
     return "min_in_sync"
   end
   for _, r in ipairs(replicas) do
-    if r.id ~= m.id and not r.in_sync then
+    if r.id ~= m.id and (not r.in_sync or plan.by_id[r.id] and plan.by_id[r.id].maintenance) then
       return "replicas out of sync"
     end
   end
@@ -267,7 +275,8 @@ local OBSTACLES = {
   ["capacity"] = { "disks_full", "no other disk has space for %s; add a broker, free space, or raise max_disk" },
   ["min_in_sync"] = { "below_min_in_sync", "%s would reject writes without its replica; add a broker, or lower "
     .. "min_in_sync" },
-  ["replicas out of sync"] = { "not_in_sync", "its replica of %s is dropped once the others are in sync" },
+  ["replicas out of sync"] = { "not_in_sync", "its replica of %s is dropped once the others are in sync, and "
+    .. "none is in maintenance" },
   ["avoided members"] = { "target_avoided", "the only members that could take %s are delayed or avoided; see "
     .. "`veena members`" },
   ["silent members"] = { "target_silent", "the members that could take %s send no heartbeats" },
@@ -287,10 +296,11 @@ local function empty(plan, drafts, m, reason)
   if plan.is_early and m.alive and not m.is_trial then
     return
   end
-  local is_reported = not m.draining
+  local is_reported, unchecked = not m.draining, m.singles + m.replicas
   drafts.lookahead = m.is_trial and math.huge or m.replicas > plan.slots + FAR and 0 or nil
   each_held(plan, drafts, m, function(p)
     local obstacle = draft(plan, drafts, p, m, reason)
+    unchecked = unchecked - 1
     if obstacle == "too few members" or obstacle == "constraints" then
       obstacle = drop(plan, p, m, reason, obstacle)
     end
@@ -299,6 +309,9 @@ local function empty(plan, drafts, m, reason)
       report_obstacle(plan, m, p, obstacle)
     end
   end)
+  if m.is_trial and m.alive and unchecked > 0 then
+    plan.cluster:unchecked(m.id, unchecked)
+  end
 end
 
 local function drains_first(a, b)

@@ -147,9 +147,10 @@ struct svc_policy_question {
 	enum policy_kind fault_kind;
 	int line; /* 0 = unknown */
 	char reason[SVC_POLICY_REASON_MAX + 1];
-	struct str code;   /* of SVC_ASK_DRAIN: empty if nothing would */
-	bool is_transient; /* that obstacle is a pause or a hold, which says nothing about this drain */
-	struct buf json;   /* an object; after a fault, the array of log lines */
+	struct str code;    /* of SVC_ASK_DRAIN: empty if nothing would */
+	bool is_transient;  /* that obstacle is a pause or a hold, which says nothing about this drain */
+	uint64_t unchecked; /* the member's replicas that the prediction does not cover */
+	struct buf json;    /* an object; after a fault, the array of log lines */
 	struct str traceback;
 	bool admitted; /* the write counts as in flight until this struct is freed */
 

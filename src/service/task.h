@@ -106,11 +106,12 @@ struct svc_task {
 	void *arg;
 	uint64_t since_ns; /* of the stage being measured */
 	struct arena arena;
-	struct svc_write *write;     /* writes: in the arena */
-	void *data;                  /* the operation's own state, usually in the arena */
-	svc_task_fn *cleanup;        /* optional; runs once when the task ends or the service is freed */
-	struct str target;           /* for the audit log, when the body and not the path names the resource */
-	struct svc_task *login_next; /* auth.c's own */
+	struct svc_write *write;      /* writes: in the arena */
+	void *data;                   /* the operation's own state, usually in the arena */
+	svc_task_fn *cleanup;         /* optional; runs once when the task ends or the service is freed */
+	struct str target;            /* for the audit log, when the body and not the path names the resource */
+	struct svc_warning *warnings; /* see svc_write_warn; a write keeps those of its last check */
+	struct svc_task *login_next;  /* auth.c's own */
 };
 
 struct svc_task_queue {

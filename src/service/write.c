@@ -293,7 +293,7 @@ void svc_write_check(struct svc_task *t)
 		               "the replica is being replaced; nothing was done, try again");
 		return;
 	}
-	w->warnings = NULL;
+	t->warnings = NULL;
 	const bool verified = fsm_reader_verify(&t->svc->reader, true);
 	const enum svc_verdict verdict = check(t, txn, &a, &rc);
 

@@ -63,12 +63,6 @@ struct svc_policy_call {
 	bool answered;
 };
 
-struct svc_warning {
-	const char *code, *message;
-	uint64_t partitions;
-	struct svc_warning *next;
-};
-
 struct svc_write {
 	const struct svc_write_kind *kind;
 	const struct rights *rights; /* the caller's; valid during a check */
@@ -81,8 +75,7 @@ struct svc_write {
 	uint32_t share_ms, partitions; /* for struct node_proposal; `build` may set them */
 	svc_task_fn *deferred;
 	struct svc_policy_call admission, allowed, *pending_call;
-	struct svc_warning *warnings; /* of the last check */
-	bool idem_entered;            /* the write runs under an Idempotency-Key */
+	bool idem_entered; /* the write runs under an Idempotency-Key */
 	struct svc_task *idem_next;
 	bool idem_unstored;             /* no response is stored under that key yet */
 	struct entry_idem idem_planned; /* the response in the last proposal */

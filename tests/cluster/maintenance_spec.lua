@@ -78,6 +78,20 @@ describe("maintenance", function()
 		assert.same(before, holders(c))
 	end)
 
+	harness.case("is not undone by later requests", CLUSTER, function(c)
+		local _, sh = begin(c)
+		sh:ok("veena members maintenance start b1 --wait")
+		sh:exits(1, "veena leader t/0 b1", "target_not_placeable")
+		sh:ok("veena topics alter t --min-in-sync 3", "stays 2 until 6 partitions have 3 replicas in sync outside")
+		eventually(30000, "replicas is lowered", function()
+			return c.nodes[1]:patch("/v1/topics/t", { replicas = 2, min_in_sync = 2 }, 200)
+		end)
+		eventually(30000, "the replicas that stay up are kept", function()
+			for _, ids in ipairs(holders(c)) do assert.same({ b2 = true, b3 = true }, ids) end
+			return true
+		end)
+	end)
+
 	harness.case("goes to one of many callers, expires, and can be refused by a policy", CLUSTER, function(c)
 		local node = c.nodes[1]
 		node:patch("/v1/settings", { failover_after_s = 3600, dead_after_s = 3600 }, 200)
@@ -107,6 +121,7 @@ describe("maintenance", function()
 				return true
 			end }]] }, 200)
 		sh:ok("veena --user ann members maintenance start b1")
+		sh:ok("veena log", "maintenance start: b1")
 		sh:exits(1, "veena --user ann members maintenance start b2 --ignore min_in_sync_at_risk --wait", "ann is not done")
 		sh:ok("veena members maintenance start b2 --ignore min_in_sync_at_risk", "1 partition would have fewer")
 	end)

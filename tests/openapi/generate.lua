@@ -34,7 +34,7 @@ local SHARED_PARAMETERS = {
 	{ "IDEM_KEY", "Idempotency-Key", "string", "A retry with the same key gets the first response",
 		max = tables.limits.IDEM_KEY_MAX },
 	{ "SESSION", "X-Veena-Session", "string", "ID:SESSION from the registration; required of brokers" },
-	{ "VIEW", "X-Veena-Format", "uint", "Send 3 to get the fields and settings that the policy view gained in 0.3.0" },
+	{ "FORMAT", "X-Veena-Format", "uint", "Send 3 to get what the response gained in 0.3.0" },
 	{ "WATCH", "Last-Event-ID", "uint", "Resume after this index; overrides since and initial" },
 }
 local RESPONSE_HEADERS = {
@@ -112,15 +112,15 @@ local function responses(op)
 		assert(name or status == "204", op.name .. " names no response schema")
 		add(status, STATUSES[status], status ~= "204" and (NOT_JSON[name] or json_content(name)) or nil)
 	end
-	if op.DRY_RUN and (op.name:upper() == "TOPIC_CREATE" or op.name:upper() == "TOPIC_ALTER") then
-		-- Generated clients rely on every success being a topic, so a second type would break their builds.
+	if op.DRY_RUN and op.ONE_TYPE then
 		local success = map["200"] or map["201"]
 		success.description = success.description .. ". A dry run returns 200 with the schema in x-dry-run instead."
 		success["x-dry-run"] = json_content("dry_run")
 	elseif op.DRY_RUN and map["200"] then
 		add("200", "OK, or the result of a dry run", json_content(name .. "|dry_run"))
 	elseif op.DRY_RUN then
-		add("200", "The result of a dry run", json_content("dry_run"))
+		add("200", "The result of a dry run" .. (op.FORMAT and ", or of a change with warnings" or ""),
+			json_content("dry_run"))
 	end
 	if op.READ then
 		map["304"] = component("responses", "not_modified",
@@ -145,7 +145,6 @@ for _, op in ipairs(tables.operations) do
 	op.READ, op.TAGGED = op.method == "GET" and op.grant ~= "NONE", op.LOCAL or op.LEADER or op.WRITE
 	op.NONE_MATCH = op.READ or op.IF_MATCH and op.name ~= "SCHEMA_PUT"
 	op.WATCH = op.responses:find("watch_event")
-	op.VIEW = op.responses:find("policy_trial") or op.path == "/v1/decisions/{id}"
 	for _, p in ipairs(op.params) do op.DRY_RUN = op.DRY_RUN or p.name == "dry_run" end
 	paths[op.path] = paths[op.path] or {}
 	paths[op.path][op.method:lower()] = {

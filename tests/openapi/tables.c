@@ -126,6 +126,8 @@ static void put_operation(const struct svc_operation *op)
 	FLAG(IDEM_KEY);
 	FLAG(SESSION);
 	FLAG(LUA);
+	FLAG(FORMAT);
+	FLAG(ONE_TYPE);
 	array("params");
 	for (size_t i = 0; op->params[i]; i++)
 		put_param(op->params[i]);

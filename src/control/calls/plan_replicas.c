@@ -64,12 +64,14 @@ static const char *judge_more(const struct cluster_view *v, const struct plan_in
 	return refuse_member(v, in->to);
 }
 
-/* Count the other in-sync replicas. A broker that has just crashed is still in sync, so a late one does not count. */
+/* Count the other in-sync replicas. A broker that has just crashed is still in sync, so a late one does not count.
+ * Neither does one in maintenance, which may stop at any moment. */
 static int64_t count_working(const struct cluster_view *v, const struct plan_intent *in, const struct fsm_replicas *set)
 {
 	int64_t n = 0;
 	for (const struct fsm_replica *r = set->items; r < set->items + set->count; r++)
 		n += r->in_sync && !str_eq(r->id, in->from) && view_member_is_responsive(v, r->id) &&
+		     !fsm_in_maintenance(fsm_members_find(v->members, r->id)) &&
 		     !fsm_replica_is_in_doubt(v->txn, r->id, in->topic, (uint32_t)in->partition);
 	return n;
 }

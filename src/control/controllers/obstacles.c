@@ -47,7 +47,7 @@ static struct view_obstacle find_in_plan(const struct cluster_view *v, struct ar
 {
 	const struct view_obstacle *own = view_find_obstacle(reported, id);
 	const struct plan_intent *refused = NULL;
-	if (own)
+	if (own && own->code[0])
 		return *own;
 	for (const struct plan_intent *in = plan->items; in < plan->items + plan->count; in++) {
 		if (!in->refused)
@@ -213,7 +213,11 @@ static struct view_obstacle try_drain(struct passes *p, const struct fsm_member 
 		view.settings[FSM_SETTING_MAX_MOVES] = 1;
 	if (plan_call(p->lane.policies, &sandbox_budget_pass, &view, &lv->arena, &plan, &fault) == 0) {
 		plan_check_allowed(p->lane.policies, &sandbox_budget_pass, &view, &lv->arena, &plan);
+		const struct view_obstacle *own = view_find_obstacle(&reported, m->id);
 		o = find_in_plan(&view, &lv->arena, &plan, &reported, m->id);
+		o.unchecked = own ? own->unchecked : 0;
+	} else {
+		o.unchecked = count_replicas(&view, m->id);
 	}
 	buf_fini(&reported);
 	return o;
@@ -226,6 +230,7 @@ void obstacles_predict(struct passes *p, struct svc_policy_question *q)
 	struct view_obstacle o = { 0 };
 	if (m && !view_check_hold(v))
 		o = try_drain(p, m, q->args);
+	q->unchecked = o.unchecked;
 	q->is_transient = !o.code[0];
 	if (q->is_transient)
 		o = find_brake(p, POLICY_REBALANCE);

@@ -59,6 +59,7 @@ struct view_obstacle {
 	char member[MEMBER_ID_MAX + 1];
 	char code[OBSTACLE_CODE_MAX + 1]; /* empty: nothing is in the way */
 	char message[OBSTACLE_MESSAGE_MAX + 1];
+	uint64_t unchecked; /* without a code: the replicas that the policy did not get to */
 };
 
 struct cluster_view {

@@ -282,6 +282,21 @@ static LUA_JUMPS int view_blocked(lua_State *L)
 	return 0;
 }
 
+/* unchecked(member, count): counts only for the member of a dry run, and only if it has no obstacle. */
+static LUA_JUMPS int view_unchecked(lua_State *L)
+{
+	const struct cluster_view *v = cluster_view_check(L);
+	const struct str id = view_check_name(L, 2);
+	const lua_Integer count = luaL_checkinteger(L, 3);
+	struct view_obstacle o = { .unchecked = (uint64_t)count };
+	luaL_argcheck(L, count > 0, 3, "must be positive");
+	if (!v->obstacles || !str_eq(id, v->trial_drain) || view_find_obstacle(v->obstacles, id))
+		return 0;
+	snprintf(o.member, sizeof(o.member), STR_FMT, STR_ARG(id));
+	buf_put(v->obstacles, &o, sizeof(o));
+	return 0;
+}
+
 const struct view_obstacle *view_find_obstacle(const struct buf *obstacles, struct str member)
 {
 	const struct view_obstacle *all = (const void *)obstacles->data;
@@ -293,11 +308,8 @@ const struct view_obstacle *view_find_obstacle(const struct buf *obstacles, stru
 }
 
 const luaL_Reg view_member_methods[] = {
-	{ "members", view_members },
-	{ "member", view_member },
-	{ "servers", view_servers },
-	{ "load", view_load },
-	{ "counts", view_counts },
-	{ "blocked", view_blocked },
-	{ NULL, NULL },
+	{ "members", view_members },     { "member", view_member },
+	{ "servers", view_servers },     { "load", view_load },
+	{ "counts", view_counts },       { "blocked", view_blocked },
+	{ "unchecked", view_unchecked }, { NULL, NULL },
 };

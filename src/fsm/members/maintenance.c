@@ -20,6 +20,12 @@ int fsm_get_maintenance(struct store_txn *txn, struct str id, struct maintenance
 	return rc;
 }
 
+bool fsm_has_maintenance(struct store_txn *txn, struct str id)
+{
+	struct str row;
+	return store_get(txn, STORE_X_MAINTENANCE, id, &row) != ERR_NOTFOUND;
+}
+
 void fsm_write_maintenance(struct json_writer *w, const struct maintenance *grant)
 {
 	if (!grant->deadline_ms)
@@ -38,6 +44,27 @@ int maintenance_check_receiver(struct apply *a, struct str id)
 		return rc;
 	fsm_set_hint(a, id);
 	return FSM_TARGET_NOT_PLACEABLE;
+}
+
+int maintenance_check_removal(struct apply *a, const struct place *p, struct str id)
+{
+	const struct fsm_replica *removed = fsm_replicas_find(&p->set, id);
+	struct topic_extra topic;
+	struct str absentee = { 0 };
+	int64_t remaining = 0;
+	if (!removed->in_sync || fsm_has_maintenance(a->txn, id))
+		return 0;
+	for (const struct fsm_replica *r = p->set.items; r < p->set.items + p->set.count; r++) {
+		if (fsm_has_maintenance(a->txn, r->id))
+			absentee = r->id;
+		else
+			remaining += r->in_sync && r != removed;
+	}
+	const int rc = absentee.len ? topic_extra_load(a, p->topic, &topic) : 0;
+	if (rc || !absentee.len || remaining >= topic_min_in_sync(&topic))
+		return rc;
+	fsm_set_hint(a, absentee);
+	return FSM_CANNOT_SPARE;
 }
 
 bool fsm_maintenance_breaks_quorum(const struct fsm_members *members, const struct cmd_maintenance_start *c)
@@ -78,7 +105,7 @@ static int check_members(struct apply *a, const struct fsm_members *members, con
 static int check_spare(struct apply *a, const struct fsm_members *members, const struct cmd_maintenance_start *c)
 {
 	struct fsm_stop_impact impact[STOP_RISK_COUNT];
-	const int rc = fsm_stop_impact(a->txn, members, c->members, false, impact);
+	const int rc = fsm_stop_impact(a->txn, members, c->members, false, ~c->ignore, impact);
 	if (rc)
 		return rc;
 	for (unsigned risk = 0; risk < STOP_RISK_COUNT; risk++)

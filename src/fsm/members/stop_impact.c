@@ -20,6 +20,7 @@ struct survey {
 	const struct fsm_members *members;
 	uint8_t *presence; /* in the order of the members */
 	bool failover_paused;
+	uint32_t stop_at, found; /* sets of risks */
 	struct arena scratch;
 	struct str name;
 	struct topic_extra topic; /* of that name */
@@ -31,11 +32,12 @@ static enum presence presence_of(const struct survey *s, struct str id)
 	return m ? (enum presence)s->presence[m - s->members->rows] : AWAY;
 }
 
-/* A replica is dropped as soon as its replacement is in sync, which may be just before that member stops. */
-static bool is_replaced_by_absentee(const struct survey *s, const struct fsm_replicas *set, struct str id)
+/* A replica is dropped as soon as its replacement is in sync, which may be just before that member stops. A replaced
+ * leader stays a moment longer, but must not be counted beside its replacement. */
+static bool is_replaced(const struct survey *s, const struct fsm_replicas *set, struct str id)
 {
 	for (const struct fsm_replica *r = set->items; r < set->items + set->count; r++)
-		if (str_eq(r->replaces, id) && presence_of(s, r->id) != STAYS)
+		if (str_eq(r->replaces, id) && (r->in_sync || presence_of(s, r->id) != STAYS))
 			return true;
 	return false;
 }
@@ -45,7 +47,7 @@ static int64_t count_remaining(const struct survey *s, const struct fsm_place *a
 {
 	int64_t n = 0;
 	for (const struct fsm_replica *r = set->items; r < set->items + set->count; r++)
-		n += r->in_sync && presence_of(s, r->id) == STAYS && !is_replaced_by_absentee(s, set, r->id) &&
+		n += r->in_sync && presence_of(s, r->id) == STAYS && !is_replaced(s, set, r->id) &&
 		     !fsm_replica_fault(s->txn, fsm_members_find(s->members, r->id), at->topic, at->partition).cause;
 	return n;
 }
@@ -81,7 +83,7 @@ static int add_member(struct survey *s, struct str id, struct fsm_stop_impact *o
 	struct fsm_replicas set;
 	struct fsm_place at;
 	int rc = fsm_held_open(&it, s->txn, id, NULL);
-	while (rc == 0 && (rc = fsm_place_next(&it, &at)) == 0) {
+	while (rc == 0 && !(s->found & s->stop_at) && (rc = fsm_place_next(&it, &at)) == 0) {
 		if (!str_eq(s->name, at.topic)) {
 			s->name = at.topic;
 			arena_reset(&s->scratch);
@@ -90,19 +92,22 @@ static int add_member(struct survey *s, struct str id, struct fsm_stop_impact *o
 		if (rc == 0)
 			rc = fsm_get_replicas(s->txn, s->name, at.partition, &set);
 		const enum stop_risk risk = rc ? NO_RISK : classify(s, &at, &set, id);
-		if (risk != NO_RISK && out[risk].count++ == 0)
+		if (risk != NO_RISK && out[risk].count++ == 0) {
 			out[risk] = (struct fsm_stop_impact){ 1, s->name, at.partition };
+			s->found |= 1u << risk;
+		}
 	}
 	fsm_place_close(&it);
 	return rc == ERR_NOTFOUND ? 0 : rc;
 }
 
 int fsm_stop_impact(struct store_txn *txn, const struct fsm_members *members, struct str_list ids, bool failover_paused,
-                    struct fsm_stop_impact out[STOP_RISK_COUNT])
+                    uint32_t stop_at, struct fsm_stop_impact out[STOP_RISK_COUNT])
 {
 	struct arena arena = { 0 };
-	struct survey s = { txn, members, arena_zalloc(&arena, members->count + 1), failover_paused,
-		            .name = STR_LIT("") };
+	struct survey s = {
+		txn, members, arena_zalloc(&arena, members->count + 1), failover_paused, stop_at, .name = STR_LIT("")
+	};
 	int rc = 0;
 	memset(out, 0, STOP_RISK_COUNT * sizeof(*out));
 	for (size_t i = 0; i < members->count; i++)

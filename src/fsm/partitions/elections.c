@@ -101,6 +101,9 @@ int fsm_check_candidate(const struct fsm_election *e)
 		return m ? FSM_TARGET_NOT_ALIVE : FSM_MEMBER_NOT_FOUND;
 	if (!r || (e->cause == FSM_ELECT_FAILOVER && str_eq(r->id, e->partition->leader)))
 		return FSM_NOT_IN_SYNC;
+	if (e->cause == FSM_ELECT_OPERATOR && fsm_in_maintenance(m) &&
+	    fsm_member_is_serving(fsm_members_find(e->members, e->partition->leader)))
+		return FSM_TARGET_NOT_PLACEABLE;
 	if (fsm_replica_is_complete(r))
 		return 0;
 	if (e->cause == FSM_ELECT_OPERATOR)

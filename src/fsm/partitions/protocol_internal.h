@@ -24,6 +24,8 @@ MUST_CHECK int member_register(struct apply *a, const struct cmd_member_register
 bool member_has_stand_in(struct store_txn *txn, const struct place *p, struct str id);
 /* A move that was planned before the grant must not add to what stops with the member. */
 MUST_CHECK int maintenance_check_receiver(struct apply *a, struct str id);
+/* Nor may the removal of the replica on `id` take away what a grant relies on. */
+MUST_CHECK int maintenance_check_removal(struct apply *a, const struct place *p, struct str id);
 /* FSM_STORE_IN_USE if a member other than `id` has the store. It reads every member. */
 MUST_CHECK int member_check_store_is_free(struct apply *a, struct str id, struct str store_id);
 /* May the member have got this store after the backup from which the cluster was restored? */

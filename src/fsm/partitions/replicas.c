@@ -15,6 +15,7 @@
 #include <string.h>
 
 #include "base/fault.h"
+#include "fsm/members/maintenance.h"
 #include "fsm/partitions/protocol_internal.h"
 #include "fsm/recovery/recovery_internal.h"
 #include "fsm/serving/serving.h"
@@ -318,7 +319,7 @@ static int judge_conversion(const struct topic_state *t, bool replicated)
 	return 0;
 }
 
-/* Only the leaders' replicas remain, so none may be on a broker that is down or may have lost its data. */
+/* Only the leaders' replicas remain, so none may be on a broker that is down, may stop or may have lost its data. */
 static int check_leaders_are_up(struct apply *a, const struct topic_state *t)
 {
 	for (uint32_t p = 0; p < t->packed.count && format_of(a) >= FSM_FORMAT_3; p++) {
@@ -328,7 +329,8 @@ static int check_leaders_are_up(struct apply *a, const struct topic_state *t)
 		if (rc)
 			return rc;
 		if (b.status != FSM_BROKER_ACTIVE ||
-		    (leader.len && fsm_replica_is_in_doubt(a->txn, leader, t->rec.name, p))) {
+		    (leader.len && (fsm_replica_is_in_doubt(a->txn, leader, t->rec.name, p) ||
+		                    fsm_has_maintenance(a->txn, leader)))) {
 			fsm_set_hint(a, leader);
 			return FSM_OWNER_DOWN;
 		}
@@ -538,7 +540,7 @@ static int judge_removal(struct apply *a, const struct place *p, struct str id, 
 	if (!member_has_stand_in(a->txn, p, id) && format_of(a) >= FSM_FORMAT_3 &&
 	    !SIM_FAULT("removal-checked-before-apply"))
 		return FSM_LAST_IN_SYNC;
-	return 0;
+	return maintenance_check_removal(a, p, id);
 }
 
 void fsm_replicas_put(struct fsm_replicas *r, struct str add, struct str remove)

@@ -3,6 +3,7 @@
  *   x_pending   "min_in_sync" \0 topic \0 0 -> nothing */
 #include "fsm/topics/minimum.h"
 
+#include "fsm/members/maintenance.h"
 #include "fsm/partitions/protocol_internal.h"
 
 int fsm_count_shortfall(struct store_txn *txn, struct str topic, int64_t minimum, uint32_t limit,
@@ -19,8 +20,10 @@ int fsm_count_shortfall(struct store_txn *txn, struct str topic, int64_t minimum
 		rc = fsm_get_replicas(txn, topic, p, &set);
 		int64_t in_sync = set.count == 0, replicas = in_sync;
 		for (size_t i = 0; i < set.count; i++) {
-			in_sync += set.items[i].in_sync;
-			replicas += !set.items[i].coming;
+			const bool stays = !fsm_has_maintenance(txn, set.items[i].id);
+			in_sync += stays && set.items[i].in_sync;
+			replicas += stays && !set.items[i].coming;
+			out->has_maintenance |= !stays;
 		}
 		if (o.owner.len || o.leaderless) {
 			out->in_sync += in_sync < minimum;

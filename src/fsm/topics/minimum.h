@@ -8,10 +8,12 @@
 
 #include "fsm/topics/topics.h"
 
-/* Counts of placed partitions. An unreplicated one has one replica, which is in sync. */
+/* Counts of placed partitions. An unreplicated one has one replica, which is in sync. A replica on a member
+ * in maintenance does not count, because a higher minimum must not undo that grant. */
 struct fsm_shortfall {
-	uint32_t in_sync;  /* those with fewer replicas in sync than the minimum */
-	uint32_t replicas; /* those that would have too few even if every broker were up */
+	uint32_t in_sync;     /* those with fewer replicas in sync than the minimum */
+	uint32_t replicas;    /* those that would have too few even if every broker were up */
+	bool has_maintenance; /* a replica was left out for that reason */
 };
 /* Stops counting when `in_sync` reaches `limit`. */
 MUST_CHECK int fsm_count_shortfall(struct store_txn *txn, struct str topic, int64_t minimum, uint32_t limit,

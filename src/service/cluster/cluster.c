@@ -11,6 +11,7 @@
 #include <string.h>
 
 #include "base/mem.h"
+#include "fsm/formats.h"
 #include "model/records.h"
 #include "model/rules.h"
 #include "net/addr.h"
@@ -24,6 +25,7 @@
 
 static void end(struct svc_task *t, struct svc_answer *a)
 {
+	svc_write_put_warnings(t, a);
 	svc_audit(t, a);
 	svc_task_answer(t, a);
 }
@@ -160,7 +162,8 @@ static void on_change_applied(struct svc_task *t, enum svc_wake why)
 	struct svc_answer a = { .index = t->completion.index, .not_applied = why != SVC_WAKE_REACHED };
 	struct json_writer w = { .out = &a.body };
 
-	if (t->rq.op == SVC_SERVER_REMOVE) {
+	/* Older clients expect 204, which has no body for a warning. */
+	if (t->rq.op == SVC_SERVER_REMOVE && (!t->warnings || t->rq.client_format < FSM_FORMAT_3)) {
 		a.status = 204;
 		end(t, &a);
 		return;
@@ -169,6 +172,9 @@ static void on_change_applied(struct svc_task *t, enum svc_wake why)
 	if (t->rq.op == SVC_MEMBER_FORGET) {
 		json_field_cstr(&w, "id", c->id);
 		json_field_bool(&w, "voter", c->voter);
+	} else if (t->rq.op == SVC_SERVER_REMOVE) {
+		/* Generated clients know one type for this status. */
+		buf_puts(&a.body, "\"dry_run\":false,\"would\":true,\"intents\":[],\"reasons\":[]");
 	} else {
 		put_server(&w, &c->server);
 	}
@@ -329,6 +335,8 @@ static void on_applied(struct svc_task *t, enum svc_wake why)
 	if (!svc_task_authorize(t, &a))
 		end(t, &a);
 	else if (t->rq.op == SVC_MEMBER_FORGET && !svc_forget_validate(t, t->data, &why_not))
+		answer_refusal(t, &why_not);
+	else if (t->rq.op == SVC_SERVER_REMOVE && !svc_check_server_removal(t, &why_not))
 		answer_refusal(t, &why_not);
 	else if (t->rq.op != SVC_LEADER_TRANSFER)
 		ask_change(t);

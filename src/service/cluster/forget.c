@@ -1,4 +1,6 @@
-/* Forgetting a server: one that was taken into the Raft configuration and never registered, or whose record is gone. It
+/* The conditions for removing a server.
+ *
+ * Forgetting a server: one that was taken into the Raft configuration and never registered, or whose record is gone. It
  * holds back entry types and, if it votes, the majority; nothing removes it by itself.
  *
  * In order: not the leader itself; in the configuration; without a member record, whatever it says; named by no
@@ -12,6 +14,8 @@
 #include "base/clock.h"
 #include "fsm/partitions/assignments.h"
 #include "service/cluster/forget.h"
+#include "service/members/maintenance.h"
+#include "service/write.h"
 
 #define SETTLE_MS 12000 /* in office, before a leader knows who fails */
 
@@ -62,6 +66,41 @@ static bool judge_record(struct svc_task *t, const char *id, struct svc_refusal 
 		return refuse(r, 503, "not_ready",
 		              "this node cannot read its replica; nothing was done, try another node");
 	return !is_named(txn, id, r);
+}
+
+/* A smaller configuration can take away the quorum that a grant of maintenance relies on. */
+static bool keeps_quorum(const struct node_status *st, const struct fsm_members *members, struct str id)
+{
+	uint32_t voters = 0, away = 0;
+
+	for (const struct raft_server *s = st->conf.servers; s < st->conf.servers + st->conf.count; s++) {
+		if (s->voter && !str_is(id, s->name)) {
+			voters++;
+			away += fsm_in_maintenance(fsm_members_find(members, str_of(s->name)));
+		}
+	}
+	return away == 0 || voters - away > voters / 2;
+}
+
+bool svc_check_server_removal(struct svc_task *t, struct svc_refusal *why_not)
+{
+	struct fsm_stop_impact impact[STOP_RISK_COUNT];
+	const struct fsm_members *members;
+	struct store_txn *txn;
+	struct err e;
+
+	if (fsm_read(&t->svc->reader, &txn, &e) != 0 || fsm_reader_members(&t->svc->reader, &members, &e) != 0 ||
+	    fsm_stop_impact(txn, members, (struct str_list){ &t->rq.server, 1 }, false, 0, impact) != 0)
+		return refuse(why_not, 503, "not_ready",
+		              "this node cannot read its replica; nothing was done, try another node");
+	if (!keeps_quorum(svc_node_status(t->svc, NULL), members, t->rq.server))
+		return refuse(why_not, 409, "cannot_spare",
+		              "the remaining voters would lack a quorum without those in maintenance; end that first");
+	for (unsigned risk = 0; risk < STOP_RISK_COUNT; risk++)
+		if (impact[risk].count > 0)
+			svc_write_warn(t, svc_stop_risk_code(risk), impact[risk].count, "%s",
+			               svc_describe_stop_risk(risk, &impact[risk], &t->arena));
+	return true;
 }
 
 bool svc_forget_validate(struct svc_task *t, struct node_change *change, struct svc_refusal *why_not)

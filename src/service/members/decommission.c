@@ -1,4 +1,6 @@
 /* Start and cancel the drain of a member. */
+#include <inttypes.h>
+
 #include "fsm/members/drains.h"
 #include "fsm/partitions/redundancy.h"
 #include "service/members/members.h"
@@ -57,6 +59,11 @@ static enum svc_verdict predict(struct svc_task *t, struct store_txn *txn, const
 		w->status.message = str_of(q->reason);
 		w->status.yields = !q->is_transient;
 	}
+	if (w->prediction.answered && q->unchecked > 0)
+		svc_write_warn(t, "unchecked", q->unchecked,
+		               "the preview did not check %" PRIu64 " of %" PRIu64
+		               " replicas, which may still block the drain",
+		               q->unchecked, fsm_member_replicas(&x->counts));
 	(void)fsm_member_bytes(txn, t->svc->shared->reports, t->rq.member_id, &w->status.bytes);
 	return SVC_VERDICT_OK;
 }

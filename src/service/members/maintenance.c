@@ -175,7 +175,7 @@ static int describe_risks(struct svc_task *t, struct store_txn *txn, const struc
 {
 	struct maintenance_write *w = t->data;
 	struct fsm_stop_impact impact[STOP_RISK_COUNT];
-	const int rc = fsm_stop_impact(txn, members, w->body.members, false, impact);
+	const int rc = fsm_stop_impact(txn, members, w->body.members, false, 0, impact);
 
 	for (unsigned risk = 0; rc == 0 && risk < STOP_RISK_COUNT; risk++) {
 		w->risks[risk] = impact[risk].count ? svc_describe_stop_risk(risk, &impact[risk], &t->arena) : NULL;
@@ -221,7 +221,8 @@ static enum svc_verdict start_check(struct svc_task *t, struct store_txn *txn, s
 	const int refusal = fsm_judge(txn, &q, &t->arena, &hint, &e);
 
 	*rc = refusal < 0 ? refusal : 0;
-	if (refusal == FSM_CANNOT_SPARE || (refusal == 0 && w->command.ignore))
+	/* Counting reads every partition of the members, so it is left to the check whose result is sent. */
+	if ((refusal == FSM_CANNOT_SPARE && svc_write_is_confirmed(t)) || (refusal == 0 && w->command.ignore))
 		*rc = describe_risks(t, txn, members);
 	if (*rc || refusal == 0)
 		return *rc ? SVC_VERDICT_FAILED : SVC_VERDICT_OK;

@@ -341,7 +341,7 @@ static int check_stop(struct verdict *v, struct store_txn *txn, struct str id)
 	struct control_pause pause;
 	const bool paused =
 	    fsm_get_pause(txn, POLICY_FAILOVER, fsm_steady_ms(v->svc->shared->fsm), v->arena, &pause) != ERR_NOTFOUND;
-	const int rc = fsm_stop_impact(txn, v->members, (struct str_list){ &id, 1 }, paused, impact);
+	const int rc = fsm_stop_impact(txn, v->members, (struct str_list){ &id, 1 }, paused, 0, impact);
 
 	memset(v->reasons, 0, sizeof(v->reasons));
 	if (v->stale)

@@ -134,8 +134,8 @@ enum svc_verdict svc_replication_check_create(struct svc_task *t, struct svc_ans
 
 /* ---- raising min_in_sync ---- */
 
-/* The new value waits for replicas that have yet to be copied. It does not wait for a broker that is down: the
- * operator then asks for durability over availability, and gets a warning. */
+/* The new value waits for replicas that have yet to be copied, and for members in maintenance. It does not wait for a
+ * broker that is down: the operator then asks for durability over availability, and gets a warning. */
 static int plan_raise(struct svc_task *t, struct store_txn *txn, const struct topic_extra *old)
 {
 	struct svc_topic_write *w = t->data;
@@ -150,8 +150,9 @@ static int plan_raise(struct svc_task *t, struct store_txn *txn, const struct to
 	w->extra.min_in_sync_wanted = minimum;
 	w->extra.min_in_sync = old->min_in_sync;
 	svc_write_warn(t, "min_in_sync_pending", lacking.in_sync,
-	               "min_in_sync stays %" PRId64 " until %" PRIu32 " partition%s %" PRId64 " replicas in sync",
-	               topic_min_in_sync(old), lacking.in_sync, lacking.in_sync == 1 ? " has" : "s have", minimum);
+	               "min_in_sync stays %" PRId64 " until %" PRIu32 " partition%s %" PRId64 " replicas in sync%s",
+	               topic_min_in_sync(old), lacking.in_sync, lacking.in_sync == 1 ? " has" : "s have", minimum,
+	               lacking.has_maintenance ? " outside maintenance" : "");
 	return 0;
 }
 
@@ -187,7 +188,7 @@ static enum leader_state check_leader(struct svc_task *t, struct store_txn *txn,
 		return LEADER_DOWN;
 	if (w->extra.replicas > 1)
 		return LEADER_WORKS; /* The rebalance drops a replica only while enough others work. */
-	if (fsm_leader_fault(txn, members, id, t->rq.topic, partition).cause ||
+	if (fsm_in_maintenance(m) || fsm_leader_fault(txn, members, id, t->rq.topic, partition).cause ||
 	    !fsm_member_is_responsive(m, (double)svc_control_silence_ms(id), timing.late_ms))
 		return LEADER_DOWN;
 	if (t->rq.dry_run || !(m->features & BROKER_LEASE) || limit_ms > HEARTBEAT_WAIT_MAX_MS ||
@@ -222,10 +223,11 @@ static enum svc_verdict check_leaders(struct svc_task *t, struct store_txn *txn,
 		waits |= state == LEADER_UNCONFIRMED;
 		if (state != LEADER_DOWN)
 			continue;
-		svc_fail_write(a, 409, "owner_dead", "none", fsm_reader_index(&t->svc->reader),
-		               "cannot lower replicas: " STR_FMT
-		               " leads partition %u and is down or not serving; retry after the failover",
-		               STR_ARG(o.owner), p);
+		svc_fail_write(
+		    a, 409, "owner_dead", "none", fsm_reader_index(&t->svc->reader),
+		    "cannot lower replicas: " STR_FMT
+		    " leads partition %u and is down, not serving or in maintenance; retry after the failover",
+		    STR_ARG(o.owner), p);
 		return SVC_VERDICT_REFUSED;
 	}
 	return waits ? svc_write_defer(t, poll_heartbeats) : SVC_VERDICT_OK;

@@ -115,6 +115,49 @@ static void test_a_replacement_cannot_undo_a_grant(void **state)
 	assert_int_equal(start(r, "b4"), FSM_CANNOT_SPARE);
 }
 
+static void test_a_replaced_leader_and_its_replacement_count_once(void **state)
+{
+	struct rig *r = *state;
+	create_replicated(r, 3);
+	assert_int_equal(replace(r, "b4", "b1"), 0);
+	const struct cmd_in_sync_change c = { S("t"), S(ID), 0, set_of(r, "t", 0).epoch, S("b4"), true };
+	assert_int_equal(rig_do(r, CMD_IN_SYNC_CHANGE, &c), 0);
+	assert_int_equal(start(r, "b2"), FSM_CANNOT_SPARE);
+}
+
+static void test_a_removal_cannot_undo_a_grant(void **state)
+{
+	struct rig *r = *state;
+	create_replicated(r, 2);
+	assert_int_equal(start(r, "b2"), 0);
+	assert_int_equal(replace(r, "", "b3"), FSM_CANNOT_SPARE);
+	assert_int_equal(replace(r, "", "b2"), 0);
+}
+
+static void test_a_leader_in_maintenance_cannot_become_the_only_replica(void **state)
+{
+	struct rig *r = *state;
+	const struct cmd_topic_replicas one = { S("t"), S(ID), .replicas = { 1, .set = true } };
+	create_replicated(r, 1);
+	assert_int_equal(start(r, "b1"), 0);
+	assert_int_equal(rig_do(r, CMD_TOPIC_REPLICAS, &one), FSM_OWNER_DOWN);
+	end(r, "b1", 0);
+	assert_int_equal(rig_do(r, CMD_TOPIC_REPLICAS, &one), 0);
+}
+
+static void test_a_wanted_minimum_waits_for_the_end_of_a_grant(void **state)
+{
+	struct rig *r = *state;
+	struct cmd_min_in_sync_wanted c = { S("t"), S(ID), .min_in_sync = 3 };
+	create_replicated(r, 2);
+	assert_int_equal(rig_do(r, CMD_MIN_IN_SYNC_WANTED, &c), 0);
+	assert_int_equal(start(r, "b2"), 0);
+	c.activates = true;
+	assert_int_equal(rig_do(r, CMD_MIN_IN_SYNC_WANTED, &c), FSM_NOT_IN_SYNC);
+	end(r, "b2", 0);
+	assert_int_equal(rig_do(r, CMD_MIN_IN_SYNC_WANTED, &c), 0);
+}
+
 static void test_only_its_holder_renews_a_grant(void **state)
 {
 	struct rig *r = *state;
@@ -154,6 +197,10 @@ int main(void)
 		CASE(test_a_member_that_is_down_is_spared_but_does_not_count),
 		CASE(test_an_only_replica_needs_consent),
 		CASE(test_a_replacement_cannot_undo_a_grant),
+		CASE(test_a_replaced_leader_and_its_replacement_count_once),
+		CASE(test_a_removal_cannot_undo_a_grant),
+		CASE(test_a_leader_in_maintenance_cannot_become_the_only_replica),
+		CASE(test_a_wanted_minimum_waits_for_the_end_of_a_grant),
 		CASE(test_only_its_holder_renews_a_grant),
 		CASE(test_grants_leave_a_quorum),
 	};

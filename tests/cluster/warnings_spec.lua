@@ -1,0 +1,102 @@
+-- What the API and the commands announce: partitions that go out of service, partial previews and interrupted waits.
+
+local harness = require "cluster.harness"
+local shell = require "cluster.shell"
+local eventually = harness.eventually
+
+local ALONE = { nodes = 1, alone = true, auth = "secret-password", flags = { "--own-partitions", "off" } }
+local ASKS = 'echo n | script -qec "%s" /dev/null'
+
+local function sign_in(c)
+	local sh = shell(c)
+	sh.variables = sh.variables .. " VEENA_USER=admin VEENA_PASSWORD=secret-password"
+	return sh
+end
+
+-- The brokers send no heartbeats, and the settings are such that none is missed.
+local function begin(c, brokers)
+	local node = c.nodes[1]
+	node:patch("/v1/settings", { failover_after_s = 3600, dead_after_s = 3600, max_partitions = 4000 }, 200)
+	node:post("/v1/control/rebalance/pause", { reason = "test" }, 200)
+	for i = 1, brokers do node:post("/v1/cluster/members", { id = "b" .. i, addr = "127.0.0.1:" .. i }, 201) end
+	return node, sign_in(c)
+end
+
+describe("load", function()
+	harness.case("warns of partitions that reject writes, and asks at a terminal", ALONE, function(c)
+		local node, sh = begin(c, 2)
+		sh:write("dump", '{"kind":"topic","name":"wide","partitions":4,"replicas":3,"min_in_sync":3}\n')
+		sh:ok("veena load dump --dry-run", "warning: wide: 4 partitions reject writes")
+		sh:exits(1, ASKS:format("veena load dump"), "4 of the partitions would reject writes")
+		node:get("/v1/topics/wide", 404)
+		sh:ok("veena load dump", "warning: wide: 4 partitions reject writes")
+		sh:write("dump", '{"kind":"topic","name":"wide","partitions":6}\n')
+		sh:ok("veena load dump --dry-run", "warning: wide: 2 partitions reject writes")
+		assert.equal(4, node:get("/v1/topics/wide", 200).json.partitions)
+	end)
+end)
+
+describe("the removal of a server", function()
+	harness.case("counts the partitions that go offline, and respects maintenance", { auth = ALONE.auth }, function(c)
+		local node, sh = c.nodes[1], sign_in(c)
+		local path = "/v1/cluster/servers/n3"
+		node:patch("/v1/settings", { min_voters = 1, failover_after_s = 3600, dead_after_s = 3600 }, 200)
+		node:post("/v1/control/rebalance/pause", { reason = "test" }, 200)
+		for _, id in ipairs { "n1", "n2" } do
+			eventually(20000, id .. " is cordoned", function()
+				return node:patch("/v1/cluster/members/" .. id, { placeable = false }, 200)
+			end)
+		end
+		node:post("/v1/topics", { name = "t", partitions = 3 }, 201)
+		eventually(20000, "n3 owns the topic", function()
+			return node:get("/v1/cluster/members/n3", 200).json.owned_partitions == 3
+		end)
+
+		sh:ok("veena members maintenance start n2 --wait")
+		assert.equal("cannot_spare", node:delete(path, 409).json.code)
+		sh:ok("veena members maintenance stop n2")
+
+		assert.same({ only_replica = 3 }, node:delete(path .. "?dry_run=true", 200).json.affected_partitions)
+		sh:exits(1, ASKS:format("veena servers remove n3"), "3 partitions without replication would go offline")
+		local removal = eventually(20000, "the removal", function()
+			return node:delete(path, 200, { ["X-Veena-Format"] = "3" })
+		end)
+		assert.same({ only_replica = 3 }, removal.json.affected_partitions)
+	end)
+end)
+
+describe("a drain", function()
+	harness.case("says how many replicas its preview did not check", ALONE, function(c)
+		local node, sh = begin(c, 1)
+		node:post("/v1/topics", { name = "big", partitions = 4000 }, 201)
+		eventually(30000, "b1 owns the topic", function()
+			return node:get("/v1/cluster/members/b1", 200).json.owned_partitions == 4000
+		end)
+		node:post("/v1/cluster/members", { id = "b2", addr = "127.0.0.1:2" }, 201)
+		assert.matches("did not check %d+ of 4000 replicas", sh:ok("veena decommission b1 --dry-run"))
+		-- A sample of each topic still finds an obstacle that only a small one has.
+		for _, name in ipairs { "a", "c" } do node:post("/v1/topics", { name = name, partitions = 1000 }, 201) end
+		node:post("/v1/topics", { name = "wide", partitions = 1, replicas = 2 }, 201)
+		sh:ok("veena decommission b1 --dry-run", "below_replicas")
+		for _, name in ipairs { "a", "big", "c", "wide" } do node:delete("/v1/topics/" .. name, 204) end
+		node:post("/v1/topics", { name = "small", partitions = 6 }, 201)
+		eventually(30000, "a complete preview", function()
+			local preview = node:post("/v1/cluster/members/b1/decommission?dry_run=true", "{}", 200).json
+			return preview.replicas < 7 and not preview.warnings
+		end)
+	end)
+
+	harness.case("is followed by --wait through a restart of the server", ALONE, function(c)
+		local node, sh = begin(c, 2)
+		node:post("/v1/topics", { name = "t", partitions = 4 }, 201)
+		local finish, out = sh:start("veena --yes decommission b1 --wait")
+		eventually(20000, "the obstacle", function() return harness.read(out):find("(paused)", 1, true) end)
+		node:stop()
+		eventually(20000, "the command waits", function() return harness.read(out):find("waiting: ") end)
+		node:start():wait_ready()
+		sh:ok("veena decommission b1 --cancel")
+		local code, text = finish()
+		assert.equal(1, code)
+		assert.matches("the decommission of b1 was cancelled", text)
+	end)
+end)

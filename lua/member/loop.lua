@@ -1,7 +1,7 @@
 -- Coroutines on libuv's event loop. A function here that waits suspends only the calling coroutine.
 --
--- Every coroutine has a priority, which those that it spawns inherit. In each turn, every priority runs for at most one
--- time slice before sockets and timers are served again. A backlog of partitions therefore cannot delay a heartbeat.
+-- Every coroutine has a priority, which those that it spawns inherit. In each turn, every priority runs for at most two
+-- time slices before sockets and timers are served again. A backlog of partitions therefore cannot delay a heartbeat.
 
 local EXIT = require "veena.exit_codes"
 local heap = require "veena.member.heap"
@@ -26,6 +26,8 @@ local now = term.monotonic
 local loop = { now = now }
 
 local ready = { urgent = queue.new(), normal = queue.new(), bulk = queue.new() } -- of { coroutine, arguments... }
+-- Long loops have a slice of their own. Beside them, a mutex would otherwise serve only one waiter per turn.
+local paused = { urgent = queue.new(), normal = queue.new(), bulk = queue.new() }
 local timers = {} -- a heap of { due, done }
 local readers = {} -- by HTTP transfer: { stream, done }
 local priority, slice_end = "normal", 0.0 -- of the running coroutine
@@ -80,7 +82,7 @@ end
 -- Lets others run if the time slice is used up. Call it in long loops.
 function loop.pause()
   if now() >= slice_end then
-    ready[priority]:push{ coroutine.running(), n = 1 }
+    paused[priority]:push{ coroutine.running(), n = 1 }
     coroutine.yield()
   end
 end
@@ -220,23 +222,30 @@ function loop.on_terminate(fn)
   assert(uv.new_signal():start("sigint", fn))
 end
 
+local function run_slice(calls)
+  slice_end = now() + SLICE_S
+  repeat
+    local call = calls:pop()
+    if call then
+      resume(table.unpack(call, 1, call.n))
+    end
+  until not call or now() >= slice_end
+end
+
 local function run_slices()
   for _, name in ipairs(PRIORITIES) do
-    local calls = ready[name]
-    priority, slice_end = name, now() + SLICE_S
-    repeat
-      local call = calls:pop()
-      if call then
-        resume(table.unpack(call, 1, call.n))
-      end
-    until not call or now() >= slice_end
+    priority = name
+    run_slice(ready[name])
+    run_slice(paused[name])
   end
   priority = "normal"
 end
 
 local function idle_ms()
-  if ready.urgent:size() + ready.normal:size() + ready.bulk:size() > 0 then
-    return 0
+  for _, name in ipairs(PRIORITIES) do
+    if ready[name]:size() + paused[name]:size() > 0 then
+      return 0
+    end
   end
   local timer_ms = timers[1] and (timers[1].due - now()) * 1000 or WAIT_MAX_MS
   return math.ceil(math.max(0, math.min(timer_ms, uv.backend_timeout())))

@@ -93,7 +93,7 @@ describe("an agent", function()
 
 	it("has a loop that survives failed calls and backlogs", function()
 		local text = release.run("%s run tests/cluster/loop_cases.lua", VEENA)
-		assert.equal(5, select(2, text:gsub("%f[%w]ok\t", "")), text)
+		assert.equal(6, select(2, text:gsub("%f[%w]ok\t", "")), text)
 	end)
 
 	local function follows_its_topics(c)

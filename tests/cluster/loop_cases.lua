@@ -51,6 +51,29 @@ function cases.a_backlog_delays_no_other_priority()
 	assert(left_at_timer > 250, left_at_timer)
 end
 
+function cases.a_long_loop_does_not_slow_a_mutex()
+	local lock, left, slices = loop.mutex(), 1000, 0
+	loop.spawn_at("bulk", function()
+		local _ <close> = lock()
+		for _ = 1, left do
+			loop.spawn(function()
+				local _ <close> = lock()
+				left = left - 1
+			end)
+		end
+		loop.sleep(0)
+		loop.spawn(function()
+			while left > 0 do
+				uv.sleep(6) -- a whole slice
+				slices = slices + 1
+				loop.pause()
+			end
+		end)
+	end)
+	repeat loop.sleep(0.01) until left == 0
+	assert(slices < 500, slices)
+end
+
 function cases.the_heap_keeps_its_order()
 	math.randomseed(1)
 	local items, all = {}, {}

@@ -85,7 +85,7 @@ static bool is_set(const _Atomic bool *flag)
  * each other's turn end: 12 to 17 % more writes where a node has one processor or three nodes share two, at a lower
  * p99, and no difference where there are enough. But beside somebody else's work on all processors a single write then
  * waits in each thread anew, 10 ms and not 1. So they do it only while many entries are under way, when each waits for
- * others anyway. Measured in docs/benchmarks.md. */
+ * others anyway. */
 
 static void choose_pace(struct threads *t, uint64_t now)
 {

@@ -197,6 +197,17 @@ describe("keep_apart", function()
     assert_apart(settle(policies, place(with{ site_tag = "zone" }, fleet("a1 a2 b1 b2 c1 c2", topics))))
   end)
 
+  it("gives each topic brokers in every rack", function()
+    local nested = with{ site_tag = "zone", subsite_tags = "rack", keep_apart = { { "orders", "backup.*" } } }
+    for partitions = 3, 6 do
+      local c = fleet("ax1 ax2 ay1 ay2 bx1 bx2 by1 by2", { { name = "orders", partitions = partitions, replicas = 3 },
+        { name = "backup.1", partitions = 4, replicas = 2 } })
+      local final, report = settle(nested, place(with{ site_tag = "zone" }, c))
+      assert_apart(final)
+      assert.not_matches("goal sites:rack", report.reason)
+    end
+  end)
+
   it("blocks a drain that would leave too few brokers for both topics", function()
     local c = place(policies, fleet("a1 a2 a3 b1 b2", { topics[1], topics[3] }))
     for id in pairs(c:holders("backup.1")) do

@@ -2,7 +2,8 @@
 -- The goal `keep_apart`: topics that match different entries of a group never share a member.
 --
 -- A topic that spread over every member would leave none for the others. So each entry of a group, called a side, has
--- its own share of the members in every site. The shares follow from where the topics are, and so need no state.
+-- its own share of the members in every site and rack. The shares follow from where the topics are, and so need
+-- no state.
 
 local model = require "lib.balance_model"
 
@@ -29,7 +30,7 @@ end
 local function read_sides(plan, group)
   local sides = {}
   for i, entry in ipairs(group) do
-    local side = { topics = {}, held = {}, needs = 1, size = 0, in_site = {}, quota = 0 }
+    local side = { topics = {}, held = {}, needs = 1, size = 0, in_domain = {}, quota = 0 }
     for _, topic in ipairs(list_topics(plan, entry)) do
       if side_of(group, topic.name) == i then
         local holders = plan.cluster:holders(topic.name)
@@ -66,14 +67,25 @@ local function set_quotas(sides, members)
   end
 end
 
-local function site_key(m)
-  return m.site or ""
+-- Returns keys for the member's site, and for its innermost failure domain.
+local function domain_keys(plan, m)
+  local site = tostring(m.site or "")
+  local inner = site .. "\n"
+  for tag in plan.options.subsite_tags:gmatch("[^,%s]+") do
+    inner = inner .. (m.tags[tag] or m.labels and m.labels[tag] or "") .. "\n"
+  end
+  return { site, inner }
 end
 
 -- Returns each member's side. A member goes to the side that has the most replicas on it, while that side is below
--- its share of the fleet and of the site. A member that is only down keeps its side.
+-- its share of the fleet, of the site and of the rack. A member that is only down keeps its side.
 local function divide(plan, sides)
-  local members, claims, site_size, owner = {}, {}, {}, {}
+  local members, claims, keys, domain_size, owner = {}, {}, {}, {}, {}
+  local function count_in(counts, m)
+    for _, key in ipairs(keys[m]) do
+      counts[key] = (counts[key] or 0) + 1
+    end
+  end
   for _, m in ipairs(plan.members) do
     local is_used = false
     for _, side in ipairs(not m.draining and sides or {}) do
@@ -81,28 +93,32 @@ local function divide(plan, sides)
       is_used = is_used or side.held[m.id] ~= nil
     end
     if m.eligible or is_used then
-      members[#members + 1], site_size[site_key(m)] = m, (site_size[site_key(m)] or 0) + 1
+      members[#members + 1], keys[m] = m, domain_keys(plan, m)
+      count_in(domain_size, m)
     end
   end
   set_quotas(sides, members)
-  local function site_fill(side, m)
-    return (side.in_site[site_key(m)] or 0) - site_size[site_key(m)] * side.quota / #members
+  local function fill(side, m, level)
+    local key = keys[m][level]
+    return (side.in_domain[key] or 0) - domain_size[key] * side.quota / #members
   end
   local function give(m, side)
-    owner[m], side.size, side.in_site[site_key(m)] = side, side.size + 1, (side.in_site[site_key(m)] or 0) + 1
+    owner[m], side.size = side, side.size + 1
+    count_in(side.in_domain, m)
   end
   table.sort(claims, function(a, b) return a.count > b.count end)
   for _, claim in ipairs(claims) do
     local m, side = claim.member, claim.side
-    if not owner[m] and side.size < side.quota and site_fill(side, m) < 0 then
+    if not owner[m] and side.size < side.quota and fill(side, m, 1) < 0 and fill(side, m, 2) < 0 then
       give(m, side)
     end
   end
   for _, m in ipairs(members) do
-    local best
+    local best, least = nil, math.huge
     for _, side in ipairs(not owner[m] and sides or {}) do
-      if side.size < side.quota and (not best or site_fill(side, m) < site_fill(best, m)) then
-        best = side
+      local sum = fill(side, m, 1) + fill(side, m, 2)
+      if side.size < side.quota and sum < least then
+        best, least = side, sum
       end
     end
     if best then

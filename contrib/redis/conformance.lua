@@ -62,10 +62,14 @@ local function add_ballast(b, p)
   end
 end
 
+---@param b conformance.Broker
+---@param p conformance.Partition
 local function run_endless_script(b, p)
   call(b, p, { "EVAL", "redis.call('set', 'busy', 1) while true do end", 0 })
 end
 
+---@param b conformance.Broker
+---@param p conformance.Partition
 local function overflow_backlog(b, p)
   call(b, p, { "CLIENT", "KILL", "TYPE", "replica" }, { "SETRANGE", "overflow", 20 << 20, "x" },
     { "APPEND", "overflow", ("x"):rep(20 << 20) }, { "DEL", "overflow" })
@@ -79,6 +83,7 @@ local function limit_file_size(agent, limit)
 end
 
 -- A file size limit of 0 makes every write fail, and needs no root.
+---@param b conformance.Broker
 local function fill_disk(b)
   local agent = b.session and b.process or error("the agent is down, or would refuse to start", 0)
   limit_file_size(agent, 0)

@@ -1,5 +1,5 @@
 -- veena.score(cluster, { site_tag = "rack" }): measure the balance and availability of a cluster.
--- docs/policies/simulate.md describes the result.
+-- docs/reference/simulation.md describes the result.
 
 ---@class veena.MemberScore
 ---@field id string

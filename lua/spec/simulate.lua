@@ -1,5 +1,5 @@
 -- veena.simulate(policies, cluster, scenario): apply a scenario to a copy of the cluster, and run the policies until
--- nothing changes. Returns the report that docs/policies/simulate.md describes, and the final cluster.
+-- nothing changes. Returns the report that docs/reference/simulation.md describes, and the final cluster.
 
 local leader = require "veena.spec.leader"
 local veena = require "veena.spec"

@@ -96,6 +96,7 @@ void svc_task_release(struct svc_task *t)
 	t->cleanup = NULL;
 	t->write = NULL;
 	t->data = NULL;
+	t->warnings = NULL; /* They are in the arena. */
 	if (t->arena.used > ARENA_KEEP)
 		arena_fini(&t->arena);
 	else

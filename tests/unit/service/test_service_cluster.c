@@ -1,6 +1,8 @@
 /* The servers of the cluster: what is shown of them, and changing them, with a node that the test plays. */
 #include "tests/support/service_world.h"
 
+#include "service/write.h"
+
 static struct answered a;
 
 static void run(const struct svc_request *rq)
@@ -449,6 +451,19 @@ static void test_only_admins_take_snapshots(void **state)
 	assert_false(world.snapshot_asked);
 }
 
+/* A refused request reports no warnings, and the next task in its slot must not find them in the freed arena. */
+static void test_warnings_end_with_their_task(void **state)
+{
+	struct svc_task *t = svc_task_new(world.svc[0]);
+
+	(void)state;
+	svc_write_warn(t, "only_replica", 1, "1 partition goes offline");
+	svc_task_release(t);
+	assert_ptr_equal(svc_task_new(world.svc[0]), t);
+	assert_null(t->warnings);
+	svc_task_release(t);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -457,6 +472,7 @@ int main(void)
 		CASE(test_server_is_added),
 		CASE(test_server_is_changed),
 		CASE(test_server_is_removed),
+		CASE(test_warnings_end_with_their_task),
 		CASE(test_refusals_have_their_words),
 		CASE(test_dry_run_tells_what_would_be_done),
 		CASE(test_failures_have_an_outcome),

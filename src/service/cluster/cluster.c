@@ -334,9 +334,8 @@ static void on_applied(struct svc_task *t, enum svc_wake why)
 	/* Of the state that was confirmed. */
 	if (!svc_task_authorize(t, &a))
 		end(t, &a);
-	else if (t->rq.op == SVC_MEMBER_FORGET && !svc_forget_validate(t, t->data, &why_not))
-		answer_refusal(t, &why_not);
-	else if (t->rq.op == SVC_SERVER_REMOVE && !svc_check_server_removal(t, &why_not))
+	else if ((t->rq.op == SVC_MEMBER_FORGET && !svc_forget_validate(t, t->data, &why_not)) ||
+	         (t->rq.op == SVC_SERVER_REMOVE && !svc_check_server_removal(t, &why_not)))
 		answer_refusal(t, &why_not);
 	else if (t->rq.op != SVC_LEADER_TRANSFER)
 		ask_change(t);

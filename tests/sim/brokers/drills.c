@@ -228,8 +228,9 @@ static bool is_healthy(void)
 {
 	const struct metadata *m = fleet.metadata;
 	return set_size(subject()->in_sync) >= 3 && subject()->in_sync == subject()->replicas &&
-	       !subject()->replacing && subject()->min_in_sync == 2 && !subject()->unclean &&
-	       !subject()->write_without_lease && m->serving == all_brokers() && !(m->longer_lease & m->modern);
+	       !subject()->replacing && subject()->min_in_sync == 2 && !subject()->min_in_sync_wanted &&
+	       !subject()->unclean && !subject()->write_without_lease && m->serving == all_brokers() &&
+	       !(m->longer_lease & m->modern);
 }
 
 /* The change is refused while the partition is moving, so it is repeated. */

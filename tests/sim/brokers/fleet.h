@@ -88,7 +88,7 @@ struct partition_id {
 struct assignment_state {
 	uint64_t version, epoch, move_id;
 	uint64_t log_epoch;
-	int leader, target, min_in_sync;
+	int leader, target, min_in_sync, min_in_sync_wanted;
 	broker_set replicas, in_sync, eligible; /* A single owner is its own in-sync set, and has no `replicas`. */
 	bool exists, held, replacing, unclean, write_without_lease;
 };

@@ -120,6 +120,7 @@ static void read_topic(struct store_txn *txn, int t, struct metadata *now)
 		now->partitions[p] = (struct assignment_state){
 			.exists = true,
 			.min_in_sync = (int)topic_min_in_sync(&extra),
+			.min_in_sync_wanted = (int)extra.min_in_sync_wanted,
 			.unclean = extra.unclean,
 			.write_without_lease = extra.write_without_lease,
 		};

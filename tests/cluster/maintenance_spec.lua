@@ -81,6 +81,10 @@ describe("maintenance", function()
 	harness.case("is not undone by later requests", CLUSTER, function(c)
 		local _, sh = begin(c)
 		sh:ok("veena members maintenance start b1 --wait")
+		eventually(30000, "b1 is in sync again after its handover", function()
+			for _, r in ipairs(get(c, "/v1/topics/t/assignments").assignments[1].replicas) do assert(r.in_sync, r.id) end
+			return true
+		end)
 		sh:exits(1, "veena leader t/0 b1", "target_not_placeable")
 		sh:ok("veena topics alter t --min-in-sync 3", "stays 2 until 6 partitions have 3 replicas in sync outside")
 		eventually(30000, "replicas is lowered", function()

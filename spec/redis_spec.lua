@@ -1,5 +1,6 @@
 -- The parts of contrib/redis that need no server.
 
+local aof = dofile "contrib/redis/aof.lua"
 local config = dofile "contrib/redis/config.lua"
 local glob = dofile "contrib/redis/glob.lua"
 local history = dofile "contrib/redis/history.lua"
@@ -116,6 +117,23 @@ describe("a new Redis primary", function()
     assert.same({ "c", "b" }, { choose_beside(2600), choose_beside(3200) })
   end)
 
+  it("knows which replicas a restarted one contains", function()
+    local function contained(source)
+      local offsets = {}
+      local positions = { source, at(5, { tail = commands(30) }), at(9, { epoch = 1, tail = commands(20) }) }
+      for _, other in ipairs(quorum.contained_in(source, positions)) do
+        offsets[#offsets + 1] = other ~= source and other.offset or nil
+      end
+      return offsets
+    end
+    assert.same({ 5 }, contained(primary(1, {})))
+    assert.same({ 5 }, contained(restarted(1, { tail = commands(40) })))
+    for _, doubtful in ipairs{ restarted(1, {}), primary(1, { durable = false }), primary(1, { short = true }),
+      primary(1, { tail = commands(20) }), at(4, { led = 7, durable = true }) } do
+      assert.same({}, contained(doubtful))
+    end
+  end)
+
   it("does not wait for the primary because of a replica that is still filling", function()
     local function filling(offset) return restarted(1, { ceiling = { epoch = 2, offset = offset } }) end
     assert.equal("b", choose{ b = at(5), c = filling(5) })
@@ -147,6 +165,13 @@ describe("a Redis replica's history", function()
     assert.is_true(history.log_end(promote(new, 5, 0, true)) > history.log_end(new))
   end)
 
+  it("starts an epoch after the replicas that its data contains", function()
+    local crashed = changed(promote({ epoch = 0, led = 0, offset = 0 }, 1, 0), { offset = 100 })
+    local follower = changed(crashed, { led = 0, offset = 900 })
+    local epochs = history.extend(crashed, { epoch = 2, writer = "a", offset = 0, version = 9 }, { follower })
+    assert.equal(history.log_end(follower), epochs[2].start)
+  end)
+
   it("covers a former owner only if the move copied everything", function()
     local owner = promote({ epoch = 0, led = 0, offset = 0 }, 1, 0, true)
     local copy = changed(owner, { led = 0 })
@@ -162,6 +187,15 @@ describe("the Redis driver's files", function()
     local files = { main = "# comment\r\n\r\ninclude other\r\n", other = text }
     return config.check({ redis_config = "main", redis_password_file = "p" }, function(path) return files[path] end)
   end
+
+  it("measures an AOF's growth across the end of a rewrite", function()
+    local during = { base = "1.base", size = 1050, last_name = "2.incr", last_start = 1000 }
+    assert.equal(70, aof.growth(during, { base = "1.base", size = 1120, last_name = "3.incr", last_start = 1100 }))
+    assert.equal(30, aof.growth(during, { base = "2.base", size = 280, last_name = "2.incr", last_start = 200 }))
+    assert.equal(-40, aof.growth(during, { base = "2.base", size = 210, last_name = "2.incr", last_start = 200 }))
+    assert.is_nil(aof.growth(during, { base = "3.base", size = 280, last_name = "3.incr", last_start = 200 }))
+    assert.is_nil(aof.growth({ base = "1.base", size = 1050 }, { base = "2.base", size = 200 }))
+  end)
 
   it("names the line of a setting that breaks failover or opens the server", function()
     for _, line in ipairs{ 'rename-command Config ""', "CLUSTER-ENABLED yes", "tls-replication yes", "maxclients 2",

@@ -11,6 +11,8 @@ local aof = {}
 ---@field base_size integer
 ---@field size integer of all files
 ---@field last string? the path of the file that is appended to
+---@field last_name string?
+---@field last_start integer? the size of the files before it
 
 local function names_in(dir)
   local names, scan = {}, uv.fs_scandir(dir .. "/appendonlydir")
@@ -45,12 +47,25 @@ function aof.measure(dir)
         if file.is_base then
           files.base, files.base_size = file.name, size
         else
-          files.last = path
+          files.last, files.last_name, files.last_start = path, file.name, files.size - size
         end
       end
       return files
     end
   end
+end
+
+-- The bytes that were appended between two measurements; negative if the files have lost some. A rewrite starts a new
+-- last file, and at its end replaces only the files before that one.
+---@param old redis.Files
+---@param new redis.Files
+---@return integer? bytes nil if a rewrite has replaced all of the old files
+function aof.growth(old, new)
+  if old.base == new.base then
+    return new.size - old.size
+  end
+  local has_last_file = old.last_name ~= nil and old.last_name == new.last_name
+  return has_last_file and (new.size - new.last_start) - (old.size - old.last_start) or nil
 end
 
 -- After a full synchronisation, Redis appends to a temporary file until a rewrite has replaced the outdated ones.

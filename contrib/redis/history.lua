@@ -31,9 +31,13 @@ end
 -- The history of a new primary.
 ---@param at redis.Position of the data that it starts from
 ---@param term { epoch: integer, writer: string, offset: integer, version: integer }
+---@param contained redis.Position[]? of other replicas whose data is part of that data
 ---@return redis.Epoch[]
-function history.extend(at, term)
+function history.extend(at, term, contained)
   local old, ends = at.history or {}, history.log_end(at)
+  for _, other in ipairs(contained or {}) do
+    ends = math.max(ends, history.log_end(other))
+  end
   local list = table.move(old, math.max(1, #old - EPOCHS_MAX + 2), #old, 1, {})
   if at.single and not at.history then
     ends = math.max(ends, term.version + 1) -- longer than every earlier owner's log

@@ -131,6 +131,21 @@ local function is_whole_primary(at, positions)
   return at.durable and at.joined == at.epoch and not at.damaged and not is_short(at, positions)
 end
 
+-- The replicas of its epoch whose data a restarted replica is known to have. Its own offset is only a lower bound, so
+-- their offsets can be higher.
+---@param at redis.Position one of `positions`
+---@param positions table<string, redis.Position>
+---@return redis.Position[]
+function quorum.contained_in(at, positions)
+  local found, is_whole = {}, at.led > 0 and at.durable and not is_short(at, positions)
+  for _, other in pairs(at.exact and {} or positions) do
+    if other.epoch == at.epoch and (is_whole or extends(at, other)) then
+      found[#found + 1] = other
+    end
+  end
+  return found
+end
+
 ---@param self_id string wins a tie
 ---@param replicas table<string, any> the assignment's, by id
 ---@param positions table<string, redis.Position> of the sealed replicas

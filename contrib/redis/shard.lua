@@ -75,13 +75,13 @@ local function position_from(saved)
   return at
 end
 
--- A rewrite since the checkpoint has replaced the files that it measured, with newer data.
+-- If a rewrite has replaced all files of the checkpoint, the data is newer by an unknown amount.
 local function compare_with_files(at, mark, files)
+  local grown = mark and files and aof.growth(mark, files)
   if at.joined and not files or mark and files and files.base == mark.base and files.size < mark.epoch_start then
     at.epoch, at.led, at.offset, at.short, at.history = 0, 0, 0, true, nil
-  elseif mark and files and files.base == mark.base then
-    at.short, at.grown = at.short or files.size < mark.size or nil, files.size - mark.size
-    at.stream_ratio = mark.stream_ratio
+  elseif grown then
+    at.short, at.grown, at.stream_ratio = at.short or grown < 0 or nil, grown, mark.stream_ratio
   end
 end
 
@@ -175,9 +175,10 @@ end
 ---@return boolean saved
 function Shard:checkpoint(at_once)
   local at, saved = self.at, self.saved
-  local is_new = saved.epoch ~= at.epoch or saved.led ~= at.led or saved.is_final ~= at.is_final or saved.short
-  local has_grown = (saved.aof or {}).reported ~= self.info.aof_current_size or
-    at.led > 0 and at.offset ~= saved.offset
+  local old = saved.aof or {}
+  local is_new = saved.epoch ~= at.epoch or saved.led ~= at.led or saved.is_final ~= at.is_final or saved.short or
+    old.rewrites ~= self.info.aof_rewrites
+  local has_grown = old.reported ~= self.info.aof_current_size or at.led > 0 and at.offset ~= saved.offset
   if not (at.exact and (at_once or self.aof_is_current and
     (is_new or has_grown and loop.now() >= (self.checkpoint_at or 0)))) then
     return false
@@ -187,9 +188,10 @@ function Shard:checkpoint(at_once)
     return false
   end
   -- The files may end in bytes that are not flushed yet, and Redis's count includes a torn command that it has cut off.
-  local size, old = math.min(files.size, math.tointeger(info.aof_current_size) or 0), saved.aof or {}
+  local size = math.min(files.size, math.tointeger(info.aof_current_size) or 0)
   local changes = fields_of(at)
   changes.short, changes.aof = false, { base = files.base, size = size, reported = info.aof_current_size,
+    last_name = files.last_name, last_start = files.last_start, rewrites = info.aof_rewrites,
     stream_ratio = measure_stream_ratio(self, files.base, tonumber(info.aof_current_size) or 0),
     epoch_start = saved.epoch ~= at.epoch and size or old.base == files.base and old.epoch_start or files.base_size }
   self.checkpoint_at = loop.now() + CHECKPOINT_S

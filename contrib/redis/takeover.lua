@@ -107,10 +107,11 @@ local function find_best(p, s)
     error("acknowledged writes may exist only on " .. table.concat(problems, " and ") ..
       "; start that agent, or accept the loss with `veena members lost`", 0)
   end
-  return { id = best, addr = round.asked[best].addr, at = round.positions[best] }
+  local at = round.positions[best]
+  return { id = best, addr = round.asked[best].addr, at = at, contained = quorum.contained_in(at, round.positions) }
 end
 
-local function promote(p, s, source)
+local function promote(p, s, source, contained)
   local a, peers = p.assignment, { [p.node.id] = p.node.options.addr }
   for _, replica in ipairs(a.replicas or {}) do
     peers[replica.id] = replica.in_sync and takeover.addr_of(p, replica.id) or peers[replica.id]
@@ -122,7 +123,7 @@ local function promote(p, s, source)
   s.at = { epoch = epoch, joined = epoch, led = a.version, offset = offset, exact = true, peers = peers,
     single = not a.replicas or nil, durable = s.audited.is_durable or nil,
     history = p.log_epoch and
-      history.extend(source, { epoch = epoch, writer = p.node.id, offset = offset, version = a.version }) }
+      history.extend(source, { epoch = epoch, writer = p.node.id, offset = offset, version = a.version }, contained) }
   local at = s.at
   local ok, is_saved = pcall(s.checkpoint, s, true)
   if ok and is_saved and s.at == at and at.exact then
@@ -159,7 +160,7 @@ function takeover.step(p, s)
     -- After a full synchronisation, Redis keeps its outdated AOF until a rewrite has ended.
     ready = s:refresh() and s.aof_is_current
   end
-  if ready and promote(p, s, best and best.at or s.at) then
+  if ready and promote(p, s, best and best.at or s.at, best and best.contained) then
     return true
   end
   p.state.best = not ready and best or nil

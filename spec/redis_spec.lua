@@ -134,6 +134,20 @@ describe("a new Redis primary", function()
     end
   end)
 
+  it("gives up damaged files only for a replica that had kept up", function()
+    local damaged = primary(5, { damaged = true, tail = commands(30) })
+    for _, chosen in ipairs{ at(5), at(1, { epoch = 3 }), restarted(1, { grown = 4 }),
+      restarted(1, { tail = commands(30) }) } do
+      assert.is_true(quorum.can_replace(chosen, damaged))
+    end
+    for _, chosen in ipairs{ EMPTY, at(4), at(9, { epoch = 1 }), restarted(9, { short = true }),
+      restarted(1, { tail = commands(29) }) } do
+      assert.is_false(quorum.can_replace(chosen, damaged))
+    end
+    assert.is_false(quorum.can_replace(at(9), primary(5, { single = true })))
+    assert.is_false(quorum.can_replace(at(9), EMPTY))
+  end)
+
   it("does not wait for the primary because of a replica that is still filling", function()
     local function filling(offset) return restarted(1, { ceiling = { epoch = 2, offset = offset } }) end
     assert.equal("b", choose{ b = at(5), c = filling(5) })

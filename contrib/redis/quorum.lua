@@ -146,6 +146,20 @@ function quorum.contained_in(at, positions)
   return found
 end
 
+-- Whether a replica whose files cannot be loaded may give them up for the chosen one's. That one must not have fallen
+-- behind, because repairing the files would then keep more writes.
+---@param chosen redis.Position
+---@param damaged redis.Position
+---@return boolean
+function quorum.can_replace(chosen, damaged)
+  if damaged.epoch == 0 or damaged.single or chosen.short then
+    return false
+  elseif chosen.epoch ~= damaged.epoch then
+    return chosen.epoch > damaged.epoch
+  end
+  return estimate_offset(chosen) >= damaged.offset or contains(chosen, damaged)
+end
+
 ---@param self_id string wins a tie
 ---@param replicas table<string, any> the assignment's, by id
 ---@param positions table<string, redis.Position> of the sealed replicas

@@ -86,7 +86,15 @@ function roles.lead(p)
   if s.import and s.import.stream.leads == p.term then
     p:progress("importing data")
     return import.check_deadline(s)
-  elseif not prepare(p, s) then
+  end
+  local ok, is_prepared = pcall(prepare, p, s)
+  if not ok then
+    if not (s.damage and not s.process and p.assignment.replicas and takeover.has_replacement(p, s)) then
+      error(is_prepared, 0)
+    end
+    s:set_aside()
+    return p:wake()
+  elseif not is_prepared then
     return nil
   elseif not (s.stream and s.stream.leads) then
     s:refresh()

@@ -480,7 +480,7 @@ end
 -- Moves unusable data to `damaged`, where it replaces the previous such data. The server must not be running.
 function Shard:set_aside()
   local aside = self.dir .. "/damaged"
-  member.log("%s: moving the data to %s and copying the primary's: %s", self.key, aside, self.damage)
+  member.log("%s: moving the data to %s and copying the shard: %s", self.key, aside, self.damage)
   assert(loop.execute{ "rm", "-rf", "--", aside } and uv.fs_mkdir(aside, tonumber("700", 8)))
   self:disown()
   for _, name in ipairs{ "dump.rdb", "appendonlydir" } do

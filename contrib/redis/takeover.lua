@@ -111,6 +111,16 @@ local function find_best(p, s)
   return { id = best, addr = round.asked[best].addr, at = at, contained = quorum.contained_in(at, round.positions) }
 end
 
+-- Whether another replica can supply the data of a new primary whose files are damaged. veena hands over only to an
+-- in-sync replica, and there is none if all have crashed.
+---@param p member.Partition
+---@param s redis.Shard
+---@return boolean
+function takeover.has_replacement(p, s)
+  local best, round = collect(p, s, true)
+  return best ~= nil and quorum.can_replace(round.positions[best], round.positions[p.node.id])
+end
+
 local function promote(p, s, source, contained)
   local a, peers = p.assignment, { [p.node.id] = p.node.options.addr }
   for _, replica in ipairs(a.replicas or {}) do

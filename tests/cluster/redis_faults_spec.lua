@@ -57,6 +57,10 @@ local function cut_aof(c, id)
 		redis.dir(c, id))
 end
 
+local function corrupt_aof(c, id)
+	release.run("for f in %s/appendonlydir/*.incr.aof; do head -c 4096 /dev/zero >>$f; done", redis.dir(c, id))
+end
+
 local faults = {}
 
 -- The replica is promoted while its AOF still predates the synchronisation.
@@ -95,10 +99,15 @@ function faults.short_aof_and_crash_of_all(c, a, b, d)
 end
 
 function faults.corrupt_replica(c, _, b)
-	crash(c, { b }, function()
-		release.run("for f in %s/appendonlydir/*.incr.aof; do head -c 4096 /dev/zero >>$f; done", redis.dir(c, b))
-	end)
+	crash(c, { b }, function() corrupt_aof(c, b) end)
 	redis.wait_logged(c, b, "/damaged and copying")
+end
+
+-- The corrupt log looks longest, so it is elected, and no replica is in sync to take over.
+function faults.corrupt_primary_and_crash_of_all(c, a, b, d)
+	confirm(c, 20, 2)
+	crash(c, { a, b, d }, function() corrupt_aof(c, a) end)
+	redis.wait_logged(c, a, "/damaged and copying")
 end
 
 function faults.administrator(c, a, b)
@@ -157,6 +166,7 @@ end
 describe("Redis agents", function()
 	case("planned_stop resync_then_crash short_aof_and_slow_agent")
 	case("corrupt_replica administrator short_aof_and_crash_of_all")
+	case("corrupt_primary_and_crash_of_all")
 	if harness.scaled(false, true) then
 		case("endless_script")
 		case("full_of_clients")

@@ -12,7 +12,7 @@
 struct tally {
 	struct survey_member row;
 	struct survey_holding held;
-	uint32_t in_topic;
+	uint32_t in_topic, position; /* in the summary's holdings, if it is in the topic */
 };
 
 struct site {
@@ -33,7 +33,7 @@ struct summarizer {
 	struct arena arena;
 	struct topic_summary *summary;
 	struct tally **holders;
-	struct buf findings;
+	struct buf findings, positions;
 	uint32_t wanted;
 	struct str pool_name;
 	const struct tally *peak; /* a member with at least SKEW of its replicas */
@@ -124,41 +124,6 @@ static size_t count_sites(struct tally *const *holders, size_t n)
 	return distinct;
 }
 
-/* Leaves `out` empty if there is no report. */
-static void read_report(struct summarizer *s, uint32_t p, struct fsm_stats *out)
-{
-	const struct fsm_report_key key = { FSM_REPORT_PARTITION_STATS, p, s->summary->topic_key };
-	if (s->summary->reports_version == 0 || !fsm_stats_get(s->view->reports, key, out, s->view->reports_ms)) {
-		out->count = 0;
-		return;
-	}
-	const int64_t expiry_ms = s->view->reports_ms - out->age_ms + FSM_STATS_TTL_MS;
-	if (expiry_ms < s->summary->valid_until_ms)
-		s->summary->valid_until_ms = expiry_ms;
-}
-
-static void count_load(struct summarizer *s, uint32_t p, struct tally *const *holders, size_t n)
-{
-	struct fsm_stats stats;
-	read_report(s, p, &stats);
-	const struct fsm_stat *load = fsm_stats_find(&stats, s->query->metric);
-	const struct fsm_stat *size = fsm_stats_find(&stats, STR_LIT("bytes"));
-	const double value = load ? load->mean : 0, bytes = size ? size->value : 0;
-	const bool known = load != NULL;
-	s->summary->reported += known;
-	s->summary->reported_sum += value;
-	s->summary->sized += size != NULL;
-	s->summary->sized_sum += bytes;
-	for (size_t i = 0; i < n; i++) {
-		struct survey_holding *h = &holders[i]->held;
-		h->load += value;
-		h->bytes += bytes;
-		h->unreported += !known;
-		if (known && value < h->lightest)
-			h->lightest = value;
-	}
-}
-
 static int count_history(struct summarizer *s, const struct fsm_topic *t, uint32_t partition)
 {
 	struct view_partition p = { .topic = t->name, .topic_key = s->summary->topic_key, .partition = partition };
@@ -180,13 +145,16 @@ static int count_partition(struct summarizer *s, const struct fsm_topic *t, uint
 	size_t n = 0;
 	bool misplaced = false;
 	const int rc = list_holders(s, t, p, holders, &n);
+	buf_put(&s->positions, &(uint32_t){ (uint32_t)n }, sizeof(uint32_t));
 	if (rc != 0 || n == 0)
 		return rc;
-	count_load(s, p, holders, n);
 	for (size_t i = 0; i < n; i++) {
 		struct tally *m = holders[i];
-		if (m->in_topic++ == 0)
-			s->holders[s->summary->holding_count++] = m;
+		if (m->in_topic++ == 0) {
+			m->position = s->summary->holding_count++;
+			s->holders[m->position] = m;
+		}
+		buf_put(&s->positions, &m->position, sizeof(m->position));
 		s->summary->uses_weights |= m->in_topic >= SKEW;
 		if (m->in_topic >= SKEW && m->row.weight > 0)
 			s->peak = m;
@@ -200,6 +168,62 @@ static int count_partition(struct summarizer *s, const struct fsm_topic *t, uint
 	if (n < s->wanted)
 		add_finding(s, (struct survey_finding){ SURVEY_LACKING, .partition = p });
 	return s->query->with_history ? count_history(s, t, p) : 0;
+}
+
+/* ---- load ---- */
+
+/* Leaves `out` empty if there is no report. */
+static void read_report(const struct cluster_view *v, struct topic_summary *sum, uint32_t p, struct fsm_stats *out)
+{
+	const struct fsm_report_key key = { FSM_REPORT_PARTITION_STATS, p, sum->topic_key };
+	if (sum->reports_version == 0 || !fsm_stats_get(v->reports, key, out, v->reports_ms)) {
+		out->count = 0;
+		return;
+	}
+	const int64_t expiry_ms = v->reports_ms - out->age_ms + FSM_STATS_TTL_MS;
+	if (expiry_ms < sum->valid_until_ms)
+		sum->valid_until_ms = expiry_ms;
+}
+
+static void count_load(const struct summarizer *s, struct topic_summary *sum, uint32_t p, const uint32_t *holders)
+{
+	struct fsm_stats stats;
+	read_report(s->view, sum, p, &stats);
+	const struct fsm_stat *load = fsm_stats_find(&stats, s->query->metric);
+	const struct fsm_stat *size = fsm_stats_find(&stats, STR_LIT("bytes"));
+	const double value = load ? load->mean : 0, bytes = size ? size->value : 0;
+	const bool known = load != NULL;
+	sum->reported += known;
+	sum->reported_sum += value;
+	sum->sized += size != NULL;
+	sum->sized_sum += bytes;
+	for (size_t i = 1; i <= holders[0]; i++) {
+		struct survey_holding *h = &sum->holdings[holders[i]];
+		h->load += value;
+		h->bytes += bytes;
+		h->unreported += !known;
+		if (known && value < h->lightest)
+			h->lightest = value;
+	}
+}
+
+void summarizer_update_load(const struct summarizer *s, struct topic_summary *sum)
+{
+	sum->valid_until_ms = INT64_MAX;
+	sum->reported_sum = sum->sized_sum = 0;
+	sum->reported = sum->sized = 0;
+	for (struct survey_holding *h = sum->holdings; h < sum->holdings + sum->holding_count; h++) {
+		h->load = h->bytes = 0;
+		h->lightest = INFINITY;
+		h->unreported = 0;
+	}
+	/* Read the version before the reports, so that one which arrives meanwhile invalidates the summary. */
+	if (s->query->metric.len)
+		sum->reports_version = fsm_reports_topic_version(s->view->reports, sum->topic_key);
+	const uint32_t *holders = sum->holders;
+	for (uint32_t p = 0; p < sum->partitions; p++, holders += holders[0] + 1)
+		if (holders[0] > 0)
+			count_load(s, sum, p, holders);
 }
 
 /* ---- one topic ---- */
@@ -278,22 +302,18 @@ static int count_topic(struct summarizer *s, const struct fsm_topic *t)
 
 int summarizer_run(struct summarizer *s, const struct fsm_topic *t, struct topic_summary **out)
 {
-	*s->summary = (struct topic_summary){ .name_hash = fsm_hash(t->name),
-		                              .valid_until_ms = INT64_MAX,
-		                              .partitions = t->partition_count };
+	*s->summary = (struct topic_summary){ .name_hash = fsm_hash(t->name), .partitions = t->partition_count };
 	arena_reset(&s->arena);
 	buf_clear(&s->findings);
+	buf_clear(&s->positions);
 	int rc = fsm_topic_key(t, &s->arena, &s->summary->topic_key);
-	/* Read the version before the reports, so that one which arrives meanwhile invalidates the summary. */
-	if (rc == 0 && s->query->metric.len)
-		s->summary->reports_version = fsm_reports_topic_version(s->view->reports, s->summary->topic_key);
 	if (rc == 0)
 		rc = count_topic(s, t);
 	if (rc != 0)
 		return rc;
 	const size_t count = s->summary->holding_count, finding_bytes = s->findings.len;
 	struct topic_summary *sum =
-	    mem_alloc(sizeof(*sum) + count * sizeof(sum->holdings[0]) + finding_bytes + t->name.len);
+	    mem_alloc(sizeof(*sum) + count * sizeof(sum->holdings[0]) + finding_bytes + s->positions.len + t->name.len);
 	*sum = *s->summary;
 	for (size_t i = 0; i < count; i++) {
 		struct tally *m = s->holders[i];
@@ -303,7 +323,10 @@ int summarizer_run(struct summarizer *s, const struct fsm_topic *t, struct topic
 	}
 	char *tail = (char *)&sum->holdings[count];
 	sum->findings = finding_bytes ? memcpy(tail, s->findings.data, finding_bytes) : NULL;
-	sum->name = (struct str){ memcpy(tail + finding_bytes, t->name.p, t->name.len), t->name.len };
+	tail += finding_bytes;
+	sum->holders = s->positions.len ? memcpy(tail, s->positions.data, s->positions.len) : NULL;
+	sum->name = (struct str){ memcpy(tail + s->positions.len, t->name.p, t->name.len), t->name.len };
+	summarizer_update_load(s, sum);
 	*out = sum;
 	return 0;
 }
@@ -363,4 +386,5 @@ void summarizer_fini(struct summarizer *s)
 {
 	arena_fini(&s->arena);
 	buf_fini(&s->findings);
+	buf_fini(&s->positions);
 }

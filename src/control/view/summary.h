@@ -8,7 +8,7 @@
 
 #define SUMMARY_FILTER_WORDS 2
 
-/* One allocation: the findings and the name follow the holdings. */
+/* One allocation: the findings, the holders and the name follow the holdings. */
 struct topic_summary {
 	struct topic_summary *next; /* in its bucket of the cache */
 	uint64_t name_hash;
@@ -23,6 +23,7 @@ struct topic_summary {
 	bool uses_weights; /* A member has enough of its replicas for it to be skewed. */
 	bool is_seen;      /* scratch of the cache */
 	const struct survey_finding *findings;
+	const uint32_t *holders; /* per partition, their number and then their positions in `holdings` */
 	struct survey_holding holdings[];
 };
 
@@ -45,5 +46,7 @@ void summarizer_fini(struct summarizer *s);
 uint64_t summarizer_hash(const struct summarizer *s);
 /* Reads all partitions of the topic. The caller sets `stamp`, and frees the summary with mem_free. */
 MUST_CHECK int summarizer_run(struct summarizer *s, const struct fsm_topic *t, struct topic_summary **out);
+/* Takes the load from the current reports. It reads nothing from the store. */
+void summarizer_update_load(const struct summarizer *s, struct topic_summary *sum);
 
 #endif /* CONTROL_VIEW_SUMMARY_H */

@@ -16,9 +16,10 @@
 #include "fsm/fsm.h"
 #include "fsm/reports/reports.h"
 
-#define BUCKET_TOPICS 8          /* on average, when the table is built */
-#define LOAD_BUCKETS 2048        /* checked for load reports per SURVEY_LOAD_MS */
-#define RECOUNT_MS 1000          /* after a change, at the latest */
+#define BUCKET_TOPICS 2          /* on average, when the table is built */
+#define LOAD_BUCKETS 8192        /* checked for load reports per SURVEY_LOAD_MS */
+#define RECOUNT_MS 1000          /* after a change, at the latest, */
+#define RECOUNT_TOPICS 10000     /* and as long again for each so many topics; */
 #define RECOUNT_FRACTION 16      /* or once this part of the topics has changed */
 #define NEW_REPORTS_DIVISOR 1000 /* When this part of the partitions has a first report, all topics are checked. */
 #define CANCELLATION 1e6         /* Subtracting a load this much larger than the rest leaves mostly rounding error. */
@@ -32,7 +33,7 @@ struct update {
 	const struct cluster_view *view;
 	struct survey_cache *cache;
 	struct summarizer *summarizer;
-	uint64_t partitions_read;
+	uint64_t partitions_read, loads_read;
 };
 
 /* ---- totals ---- */
@@ -213,25 +214,26 @@ static int follow_changes(struct update *u)
 	return rc == ERR_TIMEOUT ? 0 : rc;
 }
 
-static bool has_new_load(const struct cluster_view *v, const struct topic_summary *sum)
+static void refresh_load(struct update *u, const struct survey_bucket *b)
 {
-	return v->reports_ms > sum->valid_until_ms ||
-	       sum->reports_version != fsm_reports_topic_version(v->reports, sum->topic_key);
+	for (struct topic_summary *sum = b->first; sum; sum = sum->next) {
+		if (u->view->reports_ms <= sum->valid_until_ms &&
+		    sum->reports_version == fsm_reports_topic_version(u->view->reports, sum->topic_key))
+			continue;
+		u->loads_read += sum->partitions;
+		u->cache->changes++;
+		subtract_totals(u->cache, sum);
+		summarizer_update_load(u->summarizer, sum);
+		add_totals(u->cache, sum);
+	}
 }
 
-static bool uses_weights(const struct cluster_view *v, const struct topic_summary *sum)
-{
-	(void)v;
-	return sum->uses_weights;
-}
-
-static int refresh_bucket(struct update *u, const struct survey_bucket *b,
-                          bool (*is_stale)(const struct cluster_view *, const struct topic_summary *))
+static int refresh_weights(struct update *u, const struct survey_bucket *b)
 {
 	int rc = 0;
 	for (const struct topic_summary *sum = b->first, *next; rc == 0 && sum; sum = next) {
 		next = sum->next;
-		if (is_stale(u->view, sum))
+		if (sum->uses_weights)
 			rc = refresh_name(u, sum->name, true);
 	}
 	return rc;
@@ -246,20 +248,18 @@ static uint64_t checks_due(const struct update *u)
 }
 
 /* Balancing without the first reports of a member would move partitions that its reports then move back. */
-static int follow_load(struct update *u)
+static void follow_load(struct update *u)
 {
 	struct survey_cache *c = u->cache;
 	const uint64_t first_reports = fsm_reports_count_first(u->view->reports);
 	const uint64_t due = checks_due(u);
-	int rc = 0;
 	if (c->totals.partitions <= SURVEY_EXACT_PARTITIONS || due - c->checked >= c->bucket_count ||
 	    first_reports - c->first_reports > c->totals.partitions / NEW_REPORTS_DIVISOR) {
 		c->checked = due - c->bucket_count;
 		c->first_reports = first_reports;
 	}
-	for (; rc == 0 && c->checked != due; c->checked++)
-		rc = refresh_bucket(u, &c->buckets[c->checked % c->bucket_count], has_new_load);
-	return rc;
+	for (; c->checked != due; c->checked++)
+		refresh_load(u, &c->buckets[c->checked % c->bucket_count]);
 }
 
 void survey_cache_clear(struct survey_cache *cache)
@@ -304,8 +304,10 @@ static int follow(struct update *u, const struct survey_query *q, bool weights_c
 	if (rc == ERR_NOTFOUND)
 		rc = walk_topics(u);
 	for (size_t i = 0; rc == 0 && weights_changed && i < c->bucket_count; i++)
-		rc = refresh_bucket(u, &c->buckets[i], uses_weights);
-	return rc == 0 && q->metric.len && fsm_reports_ever_had_load(u->view->reports) ? follow_load(u) : rc;
+		rc = refresh_weights(u, &c->buckets[i]);
+	if (rc == 0 && q->metric.len && fsm_reports_ever_had_load(u->view->reports))
+		follow_load(u);
+	return rc;
 }
 
 static int update_cache(struct update *u, const struct survey_query *q)
@@ -323,8 +325,9 @@ static int update_cache(struct update *u, const struct survey_query *q)
 		rc = follow(u, q, c->weights_hash != weights_hash);
 	c->query_hash = query_hash;
 	c->weights_hash = weights_hash;
+	const int64_t recount_ms = c->recounted_ms + RECOUNT_MS * (int64_t)(1 + c->topics / RECOUNT_TOPICS);
 	if (c->changes > 0 && (c->totals.partitions <= SURVEY_EXACT_PARTITIONS ||
-	                       c->changes * RECOUNT_FRACTION >= c->topics || now_ms >= c->recounted_ms + RECOUNT_MS))
+	                       c->changes * RECOUNT_FRACTION >= c->topics || now_ms >= recount_ms))
 		recount(c, q->count, now_ms);
 	return rc;
 }
@@ -374,7 +377,7 @@ static void take_sample(const struct cluster_view *v, const struct survey_cache 
 int survey_run(const struct cluster_view *v, const struct survey_query *q, struct survey_result *out)
 {
 	struct survey_cache temporary = { 0 };
-	struct update u = { v, v->surveys ? v->surveys : &temporary, summarizer_new(v, q), 0 };
+	struct update u = { v, v->surveys ? v->surveys : &temporary, summarizer_new(v, q), 0, 0 };
 	struct rand rand;
 	const int rc = update_cache(&u, q);
 	summarizer_fini(u.summarizer);
@@ -382,6 +385,7 @@ int survey_run(const struct cluster_view *v, const struct survey_query *q, struc
 		*out = u.cache->totals;
 		out->members = arena_dup(v->scratch, out->members, (q->count + 1) * sizeof(*out->members));
 		out->partitions_read = u.partitions_read;
+		out->loads_read = u.loads_read;
 		/* The index of an idle cluster stands still, and the sample must still change. */
 		rand_seed(&rand, v->index + (uint64_t)(int64_t)v->now_s);
 		for (enum survey_kind kind = 0; kind < SURVEY_KINDS; kind++)

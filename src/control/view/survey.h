@@ -57,8 +57,9 @@ struct survey_sample {
 struct survey_result {
 	struct survey_holding *members; /* in the order of the query */
 	struct survey_sample found[SURVEY_KINDS];
-	uint64_t partitions, partitions_read, reported, sized;
-	double reported_sum, sized_sum; /* of the metric, and of the sizes */
+	uint64_t partitions, reported, sized;
+	uint64_t partitions_read, loads_read; /* by this survey: from the store, and from the reports alone */
+	double reported_sum, sized_sum;       /* of the metric, and of the sizes */
 	int64_t moved_at;
 };
 

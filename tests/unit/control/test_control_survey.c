@@ -41,7 +41,7 @@ static uint64_t compare_surveys(void)
 		assert_same_sample(&fresh.found[kind], &cached.found[kind]);
 	fsm_read_end(&reader);
 	arena_fini(&arena);
-	return cached.partitions_read;
+	return cached.partitions_read + cached.loads_read;
 }
 
 /* Returns the refusal, if the random command does not suit the state. */
@@ -103,6 +103,7 @@ static void test_cache_follows_random_changes(void **state)
 
 enum { PLACED = 3 * SURVEY_EXACT_PARTITIONS / 2 }; /* The world's log has no space to place more topics. */
 static unsigned many;                              /* topics */
+static uint64_t stored_reads;                      /* of partitions, by all surveys */
 
 static struct str many_name(char *buffer, size_t size, unsigned i)
 {
@@ -151,7 +152,8 @@ static uint64_t survey_many(double *load_of_a)
 	buf_fini(&names);
 	fsm_read_end(&reader);
 	arena_fini(&arena);
-	return r.partitions_read;
+	stored_reads += r.partitions_read;
+	return r.partitions_read + r.loads_read;
 }
 
 /* `round_ms` is the time in which every changed load must show. */
@@ -177,6 +179,7 @@ static void check_large_survey(unsigned topics, unsigned round_ms)
 			assert_int_equal(apply_command(CMD_PARTITION_PLACE, &place), 0);
 	}
 	assert_int_equal(survey_many(&load), many);
+	stored_reads = 0;
 	report_all(1e18); /* First reports count at once. */
 	assert_int_equal(survey_many(&load), many);
 	assert_true(load > 0.99e18 * share);
@@ -187,6 +190,7 @@ static void check_large_survey(unsigned topics, unsigned round_ms)
 		assert_in_range(survey_many(&load), 1, many / 5);
 	}
 	assert_int_equal(load, 2 * share);
+	assert_int_equal(stored_reads, 0);
 	report_all(2);
 	now += round_ms;
 	members[1].weight = 0;

@@ -118,9 +118,12 @@ static bool is_superseded_by_epochs(const struct fsm_log *log, const struct fsm_
 	const uint64_t end = shared + 1 < count_epochs(by) ? epoch_at(by, shared + 1).start : by->end.leo;
 	if (number == log->end.epoch && log->end.leo <= end)
 		return true;
-	const size_t next = find_epoch(by, log->end.epoch + 1);
+	/* No restore may lie between the first record that `by` lacks and the election that cut it off. */
+	const size_t own = find_epoch(log, number + 1), next = find_epoch(by, log->end.epoch + 1);
+	const bool has_shared_epoch_whole = own < count_epochs(log) && epoch_at(log, own).start <= end;
+	const uint64_t first_lacking = has_shared_epoch_whole ? epoch_at(log, own).number : number;
 	return !forked && !log->unreplicated && next < count_epochs(by) &&
-	       epoch_at(by, next).number - number < RESTORE_GAP;
+	       epoch_at(by, next).number - first_lacking < RESTORE_GAP;
 }
 
 bool log_is_superseded(const struct fsm_log *log, const struct fsm_log *by, struct log_context context)

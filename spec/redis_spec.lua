@@ -6,6 +6,7 @@ local glob = dofile "contrib/redis/glob.lua"
 local history = dofile "contrib/redis/history.lua"
 local quorum = dofile "contrib/redis/quorum.lua"
 local resp = dofile "contrib/redis/resp.lua"
+local uv = require "luv"
 
 describe("RESP", function()
   local function random_value(depth)
@@ -109,6 +110,20 @@ describe("a new Redis primary", function()
     assert.equal("c", choose_among({ damaged = true }, {}, {}))
   end)
 
+  it("takes no evidence from commands that repeat", function()
+    local repeated = ("INCRcounter"):rep(500)
+    assert.equal("a", choose{ a = primary(100, { tail = repeated }), b = at(900, { tail = repeated }),
+      c = restarted(100, { tail = repeated .. commands(1) }) })
+  end)
+
+  it("does not take a tail that a rewrite has shortened for a loss", function()
+    for _, count in ipairs{ 1, 3 } do
+      local tail = commands(40):sub(-count * #"SADDvalues40")
+      assert.equal("a", choose{ a = primary(100, { tail = tail, grown = 40 }), c = at(150, { tail = "" }),
+        b = restarted(100, { tail = commands(40), grown = 40 }) })
+    end
+  end)
+
   it("allows for WAIT's share of the stream when the running replica has no tail to compare", function()
     local function choose_beside(offset)
       return choose{ a = primary(100, { short = true }), b = at(offset, { tail = "" }),
@@ -137,7 +152,7 @@ describe("a new Redis primary", function()
   it("gives up damaged files only for a replica that had kept up", function()
     local damaged = primary(5, { damaged = true, tail = commands(30) })
     for _, chosen in ipairs{ at(5), at(1, { epoch = 3 }), restarted(1, { grown = 4 }),
-      restarted(1, { tail = commands(30) }) } do
+      restarted(1, { tail = commands(30) }), restarted(0, { epoch = 0, joined = 2, tail = commands(30) }) } do
       assert.is_true(quorum.can_replace(chosen, damaged))
     end
     for _, chosen in ipairs{ EMPTY, at(4), at(9, { epoch = 1 }), restarted(9, { short = true }),
@@ -146,6 +161,8 @@ describe("a new Redis primary", function()
     end
     assert.is_false(quorum.can_replace(at(9), primary(5, { single = true })))
     assert.is_false(quorum.can_replace(at(9), EMPTY))
+    local repeated = ("INCRcounter"):rep(500)
+    assert.is_false(quorum.can_replace(restarted(1, { tail = repeated }), primary(5, { tail = repeated })))
   end)
 
   it("does not wait for the primary because of a replica that is still filling", function()
@@ -201,6 +218,50 @@ describe("the Redis driver's files", function()
     local files = { main = "# comment\r\n\r\ninclude other\r\n", other = text }
     return config.check({ redis_config = "main", redis_password_file = "p" }, function(path) return files[path] end)
   end
+
+  local function tail_of(...)
+    local dir = assert(uv.fs_mkdtemp(uv.os_tmpdir() .. "/veena-aof-XXXXXX"))
+    local manifest = ""
+    local function write(name, bytes)
+      assert(assert(io.open(dir .. "/appendonlydir/" .. name, "wb")):write(bytes)):close()
+    end
+    assert(uv.fs_mkdir(dir .. "/appendonlydir", tonumber("700", 8)))
+    for i, bytes in ipairs{ ... } do
+      write(i .. ".incr.aof", resp.command{ "SELECT", 0 } .. bytes)
+      manifest = ("%sfile %d.incr.aof seq %d type i\n"):format(manifest, i, i)
+    end
+    write("a.manifest", manifest)
+    local tail = aof.tail(dir)
+    assert(os.execute("rm -r " .. dir))
+    return tail
+  end
+
+  it("finds the longer AOF among large equal values, wherever its files end", function()
+    math.randomseed(1)
+    local value, writes = ("x"):rep(200000):gsub(".", function() return string.char(math.random(0, 255)) end), {}
+    for i = 1, 12 do
+      writes[i] = resp.command(i % 2 == 0 and { "SET", "key" .. i, value } or { "RPUSH", "log", i })
+    end
+    local function restarted(count)
+      local tail = tail_of(table.concat(writes, "", 1, count))
+      return { epoch = 1, joined = 1, led = 0, offset = 0, peers = {}, tail = tail }
+    end
+    for _, counts in ipairs{ { 5, 6 }, { 5, 12 }, { 6, 7 }, { 6, 12 } } do
+      local shorter, longer = restarted(counts[1]), restarted(counts[2])
+      assert.equal("b", (quorum.choose("a", { a = "", b = "" }, { a = shorter, b = longer }, {})))
+      assert.equal("a", (quorum.choose("b", { a = "", b = "" }, { a = longer, b = shorter }, {})))
+    end
+    assert.equal(restarted(12).tail, tail_of(table.concat(writes, "", 1, 7), table.concat(writes, "", 8), "\0\0"))
+  end)
+
+  it("reads any bytes as a tail", function()
+    math.randomseed(1)
+    local pieces = { "*", "$", "2", "\r\n", "\r", "\0", "*1\r\n$1\r\n", ("x"):rep(5000) }
+    for _ = 1, 50 do
+      local bytes = ("."):rep(math.random(0, 99)):gsub(".", function() return pieces[math.random(#pieces)] end)
+      assert.matches("^%w*$", tail_of(bytes))
+    end
+  end)
 
   it("measures an AOF's growth across the end of a rewrite", function()
     local during = { base = "1.base", size = 1050, last_name = "2.incr", last_start = 1000 }

@@ -3,6 +3,8 @@
 local uv = require "luv"
 
 local TAIL_BYTES = 32 << 10
+local READ_BYTES_MAX = 16 << 20 -- for one tail
+local EDGE_BYTES = 64 -- A tail has this much of each end of a long line.
 
 local aof = {}
 
@@ -13,6 +15,7 @@ local aof = {}
 ---@field last string? the path of the file that is appended to
 ---@field last_name string?
 ---@field last_start integer? the size of the files before it
+---@field logs string[] the paths of all files but the base, oldest first
 
 local function names_in(dir)
   local names, scan = {}, uv.fs_scandir(dir .. "/appendonlydir")
@@ -39,7 +42,7 @@ function aof.measure(dir)
   for _, name in ipairs(names_in(dir)) do
     if name:find("%.manifest$") and not name:find("^temp%-") then
       local manifest <close> = assert(io.open(dir .. "/appendonlydir/" .. name, "rb"))
-      local files = { base = "", base_size = 0, size = 0 }
+      local files = { base = "", base_size = 0, size = 0, logs = {} }
       for _, file in ipairs(aof.parse_manifest(assert(manifest:read("a")))) do
         local path = dir .. "/appendonlydir/" .. file.name
         local size = (uv.fs_stat(path) or { size = 0 }).size
@@ -48,6 +51,7 @@ function aof.measure(dir)
           files.base, files.base_size = file.name, size
         else
           files.last, files.last_name, files.last_start = path, file.name, files.size - size
+          table.insert(files.logs, path)
         end
       end
       return files
@@ -81,18 +85,48 @@ function aof.has_temporary(dir)
   return false
 end
 
+-- Passes the files' chunks to `take`, from the last to the first, until it returns true.
+local function read_backwards(paths, take)
+  for i = #paths, 1, -1 do
+    local file <close> = io.open(paths[i], "rb")
+    if not file then
+      return
+    end
+    for stop = file:seek("end"), 1, -TAIL_BYTES do
+      local start = file:seek("set", math.max(0, stop - TAIL_BYTES))
+      if take(file:read(stop - start) or "") then
+        return
+      end
+    end
+  end
+end
+
+-- Splits after each CRLF, and cuts the middle out of long lines.
+local function short_lines(bytes)
+  local lines, at = {}, 1
+  repeat
+    local _, stop = bytes:find("\r\n", at, true)
+    local line = bytes:sub(at, stop)
+    lines[#lines + 1] = #line > 2 * EDGE_BYTES and line:sub(1, EDGE_BYTES) .. line:sub(-EDGE_BYTES) or line
+    at = stop and stop + 1
+  until not at
+  return lines
+end
+
 -- The letters and digits of the last commands. All replicas append the same commands, so tails can be compared.
+-- Long values are shortened, because one that is written to many keys does not tell the commands apart.
 ---@param dir string
 ---@return string
 function aof.tail(dir)
-  local files = aof.measure(dir)
-  local file <close> = files and files.last and io.open(files.last, "rb")
-  if not file then
-    return ""
-  end
-  file:seek("set", math.max(0, file:seek("end") - TAIL_BYTES))
+  local first_line, rest, read = "", "", 0
+  read_backwards((aof.measure(dir) or {}).logs or {}, function(chunk)
+    local lines = short_lines(chunk .. first_line)
+    first_line, rest, read = lines[1], table.concat(lines, "", 2) .. rest, read + #chunk
+    return #rest >= TAIL_BYTES or read >= READ_BYTES_MAX
+  end)
+  local bytes = (first_line .. rest):match("%*%d+\r\n%$%d+\r\n.*\r\n") or ""
   -- Each server adds its own SELECT commands and timestamps.
-  local bytes = (file:read(TAIL_BYTES) or ""):gsub("%*2\r\n%$6\r\nSELECT\r\n%$%d\r\n%d+\r\n", "")
+  bytes = bytes:gsub("%*2\r\n%$6\r\nSELECT\r\n%$%d\r\n%d+\r\n", "")
   return (bytes:gsub("#TS:%d+\r\n", ""):gsub("%W+", ""))
 end
 

@@ -8,7 +8,8 @@
 
 local quorum = {}
 
-local NEEDLE, NEEDLE_MIN = 64, 24 -- characters at the end of a tail
+local NEEDLE, NEEDLE_MIN = 2048, 24 -- characters at the end of a tail
+local COMMAND_MIN = 6 -- characters of the shortest write in a tail
 local COVERED_BYTES = 16 << 10 -- A tail reaches well beyond this much of the AOF.
 
 ---@class redis.Position
@@ -32,13 +33,36 @@ local COVERED_BYTES = 16 << 10 -- A tail reaches well beyond this much of the AO
 ---@field history redis.Epoch[]?
 ---@field is_final boolean? it was copied from a frozen owner
 
-local function contains(a, b)
-  return a.tail ~= nil and b.tail ~= nil and #b.tail >= NEEDLE_MIN and a.tail:find(b.tail:sub(-NEEDLE), 1, true) ~= nil
+-- The tail may begin within the needle, as after a rewrite. Then `least` characters of the needle must remain.
+local function has_needle(tail, needle, least)
+  local start, ending, at = tail:sub(1, #needle - 1), needle:sub(-least), 1
+  repeat
+    local first, last = start:find(ending, at, true)
+    if last and start:sub(1, last) == needle:sub(-last) then
+      return true
+    end
+    at = first and first + 1
+  until not at
+  return tail:find(needle, 1, true) ~= nil
 end
 
--- Whether a's AOF goes on where b's ends. Repeated commands give no evidence.
+local function contains(a, b)
+  return a.tail ~= nil and b.tail ~= nil and #b.tail >= NEEDLE_MIN and
+    has_needle(a.tail, b.tail:sub(-NEEDLE), #a.tail < 2 * NEEDLE and NEEDLE_MIN or NEEDLE)
+end
+
+-- Repeated commands give no evidence of which AOF is longer.
+local function contains_once(a, b)
+  local function repeats(tail)
+    local needle = b.tail:sub(-NEEDLE)
+    return tail:find(needle, (tail:find(needle, 1, true) or #tail) + 1, true)
+  end
+  return contains(a, b) and not repeats(a.tail) and not repeats(b.tail)
+end
+
+-- Whether a's AOF goes on where b's ends.
 local function extends(a, b)
-  return a.epoch == b.epoch and contains(a, b) and not contains(b, a)
+  return a.epoch == b.epoch and contains_once(a, b) and not contains(b, a)
 end
 
 -- Whether a restarted primary's tail would have to include the replica's last command, and does not.
@@ -49,7 +73,7 @@ local function misses_last_command(primary, replica)
   end
   -- Otherwise that command may predate a rewrite of the primary's AOF.
   local is_covered = (replica.grown or 0) > 0 or #primary.tail > primary.grown + NEEDLE_MIN
-  return is_covered and not primary.tail:find(replica.tail:sub(-NEEDLE_MIN), 1, true)
+  return is_covered and not has_needle(primary.tail, replica.tail:sub(-NEEDLE_MIN), COMMAND_MIN)
 end
 
 local function is_short(at, positions)
@@ -154,10 +178,12 @@ end
 function quorum.can_replace(chosen, damaged)
   if damaged.epoch == 0 or damaged.single or chosen.short then
     return false
-  elseif chosen.epoch ~= damaged.epoch then
-    return chosen.epoch > damaged.epoch
+  elseif chosen.epoch > damaged.epoch or
+    chosen.epoch == damaged.epoch and estimate_offset(chosen) >= damaged.offset then
+    return true
   end
-  return estimate_offset(chosen) >= damaged.offset or contains(chosen, damaged)
+  -- A replica can crash before it has saved its new epoch.
+  return (chosen.joined or 0) >= damaged.epoch and contains_once(chosen, damaged)
 end
 
 ---@param self_id string wins a tie

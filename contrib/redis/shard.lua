@@ -99,7 +99,8 @@ function Shard:join(epoch, source)
       offset = source.start + (source.shift or 0), single = source.single, history = source.history } }
   end
   self.at.joined = math.max(self.at.joined or 0, epoch)
-  self:save{ joined = self.at.joined, is_final = false, first_copy = first_copy }
+  self.at.tail = nil
+  self:save{ joined = self.at.joined, is_final = false, found = false, first_copy = first_copy }
 end
 
 -- The position for a recovery, which deletes only logs whose origin it knows. A replica that stopped before its first
@@ -119,6 +120,10 @@ function Shard:reset()
   self.saved = uv.fs_stat(self.dir .. "/appendonlydir") and saved or { port = saved.port }
   self.port, self.at = saved.port, position_from(self.saved)
   compare_with_files(self.at, self.saved.aof, files)
+  local found = self.saved.found
+  if found and files and found.base ~= files.base then
+    self.at.grown, self.at.stream_ratio, self.at.tail = found.grown, found.stream_ratio, found.tail
+  end
   if self.saved.stopped and shard.was_stopped_cleanly and not self.at.short and
     (uv.fs_stat(self.dir .. "/dump.rdb") or {}).size == self.saved.stopped.rdb_size then
     self.at = position_from(self.saved.stopped)
@@ -152,7 +157,7 @@ function Shard:save(changes)
 end
 
 local function fields_of(at)
-  local fields = { joined = at.joined, first_copy = false }
+  local fields = { joined = at.joined, first_copy = false, found = false }
   for _, name in ipairs(SAVED_FIELDS) do
     fields[name] = at[name] or false
   end
@@ -274,6 +279,19 @@ local function remove_temporary_files(s)
   end
 end
 
+-- A restarted server can rewrite its AOF at once, which would erase the evidence of what it has and what it has lost.
+-- So that is saved until the data changes.
+local function save_findings(s)
+  local at, base = s.at, aof_base_of(s)
+  if at.short and at.epoch == 0 then
+    s:disown()
+  elseif at.joined and not at.exact and not at.tail then
+    at.tail = aof.tail(s.dir)
+    local found = { base = base, grown = at.grown, stream_ratio = at.stream_ratio, tail = at.tail }
+    s:save{ short = at.short, found = found }
+  end
+end
+
 local function launch(s)
   local options, taken = shard.options, {}
   s:reset()
@@ -287,6 +305,7 @@ local function launch(s)
   end
   s.port = process.choose_port(options, s.port, taken)
   uv.fs_mkdir(s.dir, tonumber("700", 8))
+  save_findings(s)
   -- The shutdown's RDB is outdated by the first write, so it is used only once.
   local expected = s.at.exact and s.saved.stopped or nil
   s:save{ port = s.port, stopped = false }

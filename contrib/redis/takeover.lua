@@ -29,7 +29,7 @@ function takeover.position(s, with_tail)
   for name, value in pairs(s.at) do
     at[name] = value
   end
-  at.tail = with_tail and (s.aof_is_current or not at.exact) and aof.tail(s.dir) or nil
+  at.tail = with_tail and (s.aof_is_current or not at.exact) and (at.tail or aof.tail(s.dir)) or nil
   return at
 end
 

@@ -1,5 +1,6 @@
 -- States that Redis enters by itself, through its disk or through an administrator. No confirmed write may be lost.
 
+local aof = dofile "contrib/redis/aof.lua"
 local datanodes = require "cluster.datanodes"
 local harness = require "cluster.harness"
 local redis = require "cluster.redis"
@@ -98,6 +99,43 @@ function faults.short_aof_and_crash_of_all(c, a, b, d)
 	crash(c, { a, b, d }, function() cut_aof(c, a) end)
 end
 
+-- The rewrite leaves no trace of the cut in the files, and the offsets of an idle shard give no evidence either.
+function faults.short_aof_then_rewrite(c, a, _, d)
+	confirm(c, 50, 2)
+	eventually(10000, "a checkpoint", function()
+		local size = harness.read(redis.dir(c, a) .. "/state.json"):match('"reported":"(%d+)"')
+		return size == info(port_of(c, a), "aof_current_size")
+	end)
+	redis.stop(c, d, proc.SIGKILL)
+	local function count_losses()
+		return select(2, harness.read(("%s/%s.agent.log"):format(c.dir, a)):gsub("has lost data", ""))
+	end
+	crash(c, { a }, function() cut_aof(c, a) end)
+	eventually(20000, "a rewrite", function()
+		call(port_of(c, a), { "CONFIG", "SET", "auto-aof-rewrite-min-size", 1, "auto-aof-rewrite-percentage", 1 })
+		return info(port_of(c, a), "aof_rewrites") ~= "0" and info(port_of(c, a), "aof_rewrite_in_progress") == "0"
+	end)
+	local losses = count_losses()
+	crash(c, { a })
+	eventually(20000, "the loss is still known", function() return count_losses() > losses end)
+	redis.start(c, d)
+end
+
+-- The replica that kept running lacks the last writes, and the primary's last AOF file is empty.
+function faults.crashes_during_rewrites(c, a, b, d)
+	local pid = redis.pid(port_of(c, b))
+	harness.freeze(pid)
+	for _, user in ipairs(call(port_of(c, a), { "ACL", "USERS" })) do
+		if user:find("veena-" .. b, 1, true) then call(port_of(c, a), { "CLIENT", "KILL", "USER", user }) end
+	end
+	confirm(c, 5)
+	for _, id in ipairs { d, a } do
+		call(port_of(c, id), { "CONFIG", "SET", "rdb-key-save-delay", 500000 }, { "BGREWRITEAOF" })
+	end
+	assert.matches("values" .. #c.values .. "$", (aof.tail(redis.dir(c, a)):gsub("values%d", "values")))
+	crash(c, { a, d }, function() proc.kill(pid, proc.SIGCONT) end)
+end
+
 function faults.corrupt_replica(c, _, b)
 	crash(c, { b }, function() corrupt_aof(c, b) end)
 	redis.wait_logged(c, b, "/damaged and copying")
@@ -166,7 +204,8 @@ end
 describe("Redis agents", function()
 	case("planned_stop resync_then_crash short_aof_and_slow_agent")
 	case("corrupt_replica administrator short_aof_and_crash_of_all")
-	case("corrupt_primary_and_crash_of_all")
+	case("corrupt_primary_and_crash_of_all crashes_during_rewrites")
+	case("short_aof_then_rewrite")
 	if harness.scaled(false, true) then
 		case("endless_script")
 		case("full_of_clients")

@@ -14,8 +14,8 @@
 #include "service/write.h"
 
 #define SHUTDOWN_STALL_MS 8000 /* A shutdown fails if no leadership moves for this long. */
-#define SHARE_DIVISOR 24       /* A heartbeat waits at most this part of its interval for others, */
-#define SHARE_MAX_MS 125       /* and no longer than this. */
+#define SHARE_DIVISOR 30       /* A heartbeat waits at most this part of its interval for others, */
+#define SHARE_MAX_MS 100       /* and no longer than this. */
 
 struct broker_write {
 	union {

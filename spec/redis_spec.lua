@@ -254,6 +254,12 @@ describe("the Redis driver's files", function()
     assert.equal(restarted(12).tail, tail_of(table.concat(writes, "", 1, 7), table.concat(writes, "", 8), "\0\0"))
   end)
 
+  it("has the same tail with and without a transaction, unless that is unfinished", function()
+    local first, second, multi = resp.command{ "INCR", "a" }, resp.command{ "INCR", "b" }, resp.command{ "MULTI" }
+    assert.equal(tail_of(first .. second), tail_of(first .. multi .. second .. resp.command{ "EXEC" }))
+    assert.equal(tail_of(first), tail_of(first .. multi .. second))
+  end)
+
   it("reads any bytes as a tail", function()
     math.randomseed(1)
     local pieces = { "*", "$", "2", "\r\n", "\r", "\0", "*1\r\n$1\r\n", ("x"):rep(5000) }

@@ -5,6 +5,7 @@ local uv = require "luv"
 local TAIL_BYTES = 32 << 10
 local READ_BYTES_MAX = 16 << 20 -- for one tail
 local EDGE_BYTES = 64 -- A tail has this much of each end of a long line.
+local MULTI, EXEC = "%*1\r\n%$5\r\nMULTI\r\n", "%*1\r\n%$4\r\nEXEC\r\n" -- patterns
 
 local aof = {}
 
@@ -125,7 +126,11 @@ function aof.tail(dir)
     return #rest >= TAIL_BYTES or read >= READ_BYTES_MAX
   end)
   local bytes = (first_line .. rest):match("%*%d+\r\n%$%d+\r\n.*\r\n") or ""
-  -- Each server adds its own SELECT commands and timestamps.
+  -- Redis drops an unfinished transaction when it loads the file.
+  local before, transaction = bytes:match("^(.*)" .. MULTI .. "(.*)$")
+  bytes = transaction and not transaction:find(EXEC) and before or bytes
+  -- Each server adds its own SELECT commands and timestamps, and a replica unwraps a transaction with one write.
+  bytes = bytes:gsub(MULTI, ""):gsub(EXEC, "")
   bytes = bytes:gsub("%*2\r\n%$6\r\nSELECT\r\n%$%d\r\n%d+\r\n", "")
   return (bytes:gsub("#TS:%d+\r\n", ""):gsub("%W+", ""))
 end

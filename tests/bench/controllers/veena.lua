@@ -60,9 +60,8 @@ function veena:settle() self.fleet:settle(60) end
 function veena:silence_rack() self.fleet:silence(2) end
 function veena:active() return self.fleet.leader end
 
-function veena:probe()
-	local fleet, topic = self.fleet, new_topic(self, 1, 2)
-	fleet.has_silent = false
+local function create_on_leader(self, topic)
+	local fleet = self.fleet
 	tasks.await("a leader", function()
 		for _, node in ipairs(self.servers) do
 			local _, text = tasks.request(node.http_port, "GET", "/v1/status", nil, fleet.login)
@@ -73,7 +72,14 @@ function veena:probe()
 			end
 		end
 	end)
-	await_created(fleet)
+end
+
+-- The brokers learn of the new leader from this search, so their own reports must not delay it.
+function veena:probe()
+	local topic = new_topic(self, 1, 2)
+	self.fleet.has_silent = false
+	tasks.spawn(function() create_on_leader(self, topic) end, true)
+	await_created(self.fleet)
 end
 
 return veena

@@ -123,7 +123,7 @@ describe("the layout", function()
 		assert.matches("from the REPL\n$", sh("veena policy show layout"))
 	end)
 
-	harness.case("has a `why` that does not cite an earlier failover", options(1, { alone = true }), function(c)
+	harness.case("has a `why` that cites a create's refusal, but no earlier failover", options(1, { alone = true }), function(c)
 		local sh, node = shell_of(c), c:leader()
 		local function leader() return node:get("/v1/topics/t/assignments", 200).json.assignments[1].owner_id end
 		register(c, "a1 b2")
@@ -136,6 +136,13 @@ describe("the layout", function()
 		node:post(("/v1/cluster/members/%s/decommission"):format(leader()), {}, 204)
 		local found = why(c, 0)
 		assert.same({ "owner_draining", leader() .. " is draining" }, { found.code, found.reason, found.decision_id })
+
+		write(c.dir .. "/eu.lua", [[--!veena 2
+			local shipped = require "shipped.placement"
+			return { params = shipped.params, place = shipped.place,
+				allowed = function(_, topic) return not topic.labels.region, "must stay in region eu" end }]])
+		sh("veena --yes policy push placement eu.lua && veena topics create eu --labels region=eu")
+		assert.matches("must stay in region eu", sh("veena why eu/0"))
 	end)
 
 	harness.case("that fails stops moves, but no failover", options(1, { alone = true }), function(c)

@@ -32,7 +32,8 @@ struct why {
 	int64_t copies_wanted; /* by the topic */
 	const struct svc_layout_facts *layout;
 	struct fsm_cause cause;
-	const char *cause_text; /* NULL if the cause is not known */
+	const char *cause_text;   /* NULL if the cause is not known */
+	uint64_t absent_since_ms; /* Unix; 0 unless the leader is down */
 
 	/* the answer */
 	const char *code;
@@ -55,14 +56,24 @@ static bool is_down(const struct why *y, struct str id)
 	return !fsm_member_is_serving(fsm_members_find(y->members, id));
 }
 
-/* A decision does not explain the partition if that has changed since, or if it was about another leader. */
+/* Does the decision explain the partition as it is now? */
+static bool is_current(const struct why *y, enum policy_kind kind, const struct svc_last_word *word)
+{
+	/* A create asks for the placement before the partition exists, so a refusal is older than its version. */
+	if (kind == POLICY_PLACEMENT && (!word->is_intent || word->code))
+		return true;
+	if (word->index < fsm_index_of_version(y->txn, y->o.version))
+		return false;
+	/* Neither a drain nor a leader's absence changes the version. */
+	return kind != POLICY_FAILOVER ||
+	       (word->at_ms >= y->absent_since_ms && (word->is_intent || word->leader_hash == fsm_hash(y->o.owner)));
+}
+
 static void ask(struct why *y, enum policy_kind kind)
 {
 	struct svc_last_word word;
 
-	if (svc_control_last_word(kind, y->topic->name, y->partition, 0, &word) &&
-	    word.index >= fsm_index_of_version(y->txn, y->o.version) &&
-	    (kind != POLICY_FAILOVER || word.is_intent || word.leader_hash == fsm_hash(y->o.owner)))
+	if (svc_control_last_word(kind, y->topic->name, y->partition, 0, &word) && is_current(y, kind, &word))
 		y->word = word;
 }
 
@@ -185,7 +196,7 @@ static void since_last_heard(struct why *y, struct str member)
 
 	if (fsm_get_member_record(y->txn, member, &record) == 0 &&
 	    record_read_json(&member_type, record, &scratch, &m, NULL, NULL) == 0)
-		y->since_ms = (uint64_t)m.last_heartbeat * 1000;
+		y->since_ms = y->absent_since_ms = (uint64_t)m.last_heartbeat * 1000;
 	arena_fini(&scratch);
 }
 
@@ -199,8 +210,6 @@ static void explain_dead_owner(struct why *y)
 	since_last_heard(y, y->o.owner);
 	ask(y, copies ? POLICY_FAILOVER : POLICY_LIVENESS);
 	if (copies) {
-		if (y->word.at_ms < y->since_ms) /* It was about an earlier absence. */
-			y->word = (struct svc_last_word){ 0 };
 		if (!y->word.reason[0])
 			snprintf(y->reason, sizeof(y->reason), "the leader " STR_FMT " is %s", STR_ARG(y->o.owner),
 			         owner && owner->alive ? "not heartbeating" : "dead");

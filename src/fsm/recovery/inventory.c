@@ -242,7 +242,9 @@ static int get_relevance(struct store_txn *txn, const struct inventory_row *row,
 static bool is_own_log(struct apply *a, const struct fsm_recovery *hold, const struct inventory_row *row,
                        const struct inventory_row *old, const struct relevance *is, bool from_predecessor)
 {
-	const struct log_context context = { .replicated = is->set.count > 0, .forked = hold->forked };
+	const struct log_context context = { .replicated = is->set.count > 0,
+		                             .forked = hold->forked,
+		                             .legacy = format_of(a) < FSM_FORMAT_4 };
 	const uint64_t epoch = row->log.end.epoch;
 	const bool reviewed = recovery_has_reviewed(a->txn, row->member);
 	/* A member serves nothing before its first inventory, so until then such an epoch is from an earlier restore.

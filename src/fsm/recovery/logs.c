@@ -102,20 +102,23 @@ static bool was_cut_off_whole(const struct fsm_log *log, const struct fsm_log *b
 	       theirs.number - ours.number < RESTORE_GAP;
 }
 
-static bool is_superseded_by_epochs(const struct fsm_log *log, const struct fsm_log *by, bool forked)
+static bool is_superseded_by_epochs(const struct fsm_log *log, const struct fsm_log *by, struct log_context context)
 {
 	size_t shared;
 	if (!find_shared_epoch(log, by, &shared))
-		return !forked && was_cut_off_whole(log, by);
+		return !context.forked && was_cut_off_whole(log, by);
 	const uint64_t number = epoch_at(by, shared).number;
 	const uint64_t end = shared + 1 < count_epochs(by) ? epoch_at(by, shared + 1).start : by->end.leo;
 	if (number == log->end.epoch && log->end.leo <= end)
 		return true;
+	/* A broker without `epochs` does not say whether it wrote its tail unreplicated, and so acknowledged it. */
+	if (log->epochs.len == 0 && !context.legacy)
+		return false;
 	/* No restore may lie between the first record that `by` lacks and the election that cut it off. */
 	const size_t own = find_epoch(log, number + 1), next = find_epoch(by, log->end.epoch + 1);
 	const bool has_shared_epoch_whole = own < count_epochs(log) && epoch_at(log, own).start <= end;
 	const uint64_t first_lacking = has_shared_epoch_whole ? epoch_at(log, own).number : number;
-	return !forked && !log->unreplicated && next < count_epochs(by) &&
+	return !context.forked && !log->unreplicated && next < count_epochs(by) &&
 	       epoch_at(by, next).number - first_lacking < RESTORE_GAP;
 }
 
@@ -133,6 +136,6 @@ bool log_is_superseded(const struct fsm_log *log, const struct fsm_log *by, stru
 	if (context.forked && !(log->epochs.len && by->epochs.len))
 		return order == 0;
 	if (by->epochs.len)
-		return is_superseded_by_epochs(log, by, context.forked);
+		return is_superseded_by_epochs(log, by, context);
 	return by->end.epoch == log->end.epoch || (!log->unreplicated && by->end.epoch - log->end.epoch < RESTORE_GAP);
 }

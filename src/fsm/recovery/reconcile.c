@@ -183,6 +183,7 @@ static void account_logs(const struct walk *w, struct difference *d, const struc
 		const struct log_context context = {
 			.replicated = p->replicated,
 			.forked = w->forked,
+			.legacy = fsm_get_format(w->txn) < FSM_FORMAT_4,
 			.in_sync = by && recovery_list_has(&p->held.in_sync, log->member) &&
 			           recovery_list_has(&p->held.in_sync, by->member),
 		};

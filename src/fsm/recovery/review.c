@@ -76,7 +76,9 @@ static int load_review(struct apply *a, const struct place *p, struct review *ou
 	rc = store_get(a->txn, STORE_TOPICS, p->topic, &record);
 	if (rc)
 		return rc == ERR_NOTFOUND ? 0 : rc;
-	out->context = (struct log_context){ .replicated = p->set.count > 0, .forked = hold.forked };
+	out->context = (struct log_context){ .replicated = p->set.count > 0,
+		                             .forked = hold.forked,
+		                             .legacy = format_of(a) < FSM_FORMAT_4 };
 	return inventory_load_partition(a, p->topic, arena_str(a->arena, fsm_topic_id(record)), p->partition,
 	                                &out->rows, &out->count);
 }

@@ -326,12 +326,15 @@ static bool is_forced_to_resume(int p, const struct entry_effects *e)
 
 /* Before protocol_3, unreplicated records have no epoch. If they follow replicated ones, a broker reports the epoch of
  * those, and a shorter fork looks like a prefix. docs/reference/recovery.md states this limit. */
-static bool is_unstamped_fork(int p, int leader)
+static bool is_unstamped_fork(int p, int leader, broker_set holders)
 {
 	const struct record_log *acked = &ledgers[p].acked, *log = log_of(leader, p);
 	const uint32_t common = ledger_count_stored(leader, p);
-	return common > 0 && common < acked->end && acked->end <= log->end && acked->records[0].epoch != 0 &&
-	       acked->records[common].epoch == 0 && log->records[common].epoch == 0;
+	for (int i = 0; i < fleet.count; i++)
+		if (set_has(holders, i) && log_of(i, p)->end > log->end)
+			return false; /* Its report shows that it is no prefix. */
+	return common > 0 && common < acked->end && acked->records[0].epoch != 0 && acked->records[common].epoch == 0 &&
+	       log->records[common].epoch == 0;
 }
 
 static void check_resumption(int p, const struct entry_effects *e)
@@ -349,7 +352,7 @@ static void check_resumption(int p, const struct entry_effects *e)
 	} else if (!holders) {
 		check_best_remaining(p, leader, expected);
 		accept_loss(p, intact, "every replica lost data or was given up");
-	} else if (is_unstamped_fork(p, leader)) {
+	} else if (is_unstamped_fork(p, leader, holders)) {
 		accept_loss(p, intact, "the logs forked in records that an older broker did not stamp");
 	} else if (!set_has(holders, leader) && (holders & expected & ~l->damaged) && !l->incomparable &&
 	           !may_prefer_abandoned_log(l) && l->stranded.end == 0) {

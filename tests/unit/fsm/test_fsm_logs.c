@@ -125,6 +125,19 @@ static void test_older_brokers_prove_only_replicated_logs(void **state)
 	    log_is_superseded(&unstamped, &longer, (struct log_context){ .replicated = true, .in_sync = true }));
 }
 
+static void test_the_tail_of_an_older_broker_is_at_risk(void **state)
+{
+	(void)state;
+	const struct log_epoch epochs[] = { { .epoch = 1, .start = 0 }, { .epoch = 2, .start = 5 } };
+	const struct inventory_item item = { .epoch = 2, .leo = 9, .epochs = { .items = (void *)epochs, .count = 2 } };
+	uint8_t bytes[INVENTORY_EPOCHS_MAX * LOG_EPOCH_BYTES];
+	const struct fsm_log newest = log_of_item(&item, bytes), prefix = { .end = { 1, 5 } },
+			     tail = { .end = { 1, 6 } };
+	assert_true(log_is_superseded(&prefix, &newest, replicated));
+	assert_false(log_is_superseded(&tail, &newest, replicated));
+	assert_true(log_is_superseded(&tail, &newest, (struct log_context){ .replicated = true, .legacy = true }));
+}
+
 static void test_inconsistent_epochs_are_invalid(void **state)
 {
 	(void)state;
@@ -171,6 +184,7 @@ int main(void)
 		cmocka_unit_test(test_only_an_election_supersedes_a_tail),
 		cmocka_unit_test(test_an_epoch_that_was_issued_twice_proves_nothing),
 		cmocka_unit_test(test_older_brokers_prove_only_replicated_logs),
+		cmocka_unit_test(test_the_tail_of_an_older_broker_is_at_risk),
 		cmocka_unit_test(test_inconsistent_epochs_are_invalid),
 		cmocka_unit_test(test_random_branches_are_superseded_only_as_prefixes),
 	};

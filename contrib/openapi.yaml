@@ -3211,6 +3211,122 @@ paths:
         "4XX": { $ref: "#/components/responses/error" }
         "5XX": { $ref: "#/components/responses/error" }
       tags: [why]
+  "/v1/workers":
+    post:
+      operationId: worker_register
+      summary: "Register a worker for stateless topics"
+      description: "Permission: work. Any node forwards this request to the leader."
+      requestBody:
+        content: { application/json: { schema: { $ref: "#/components/schemas/worker_register" } } }
+        required: true
+      responses:
+        "201":
+          content: { application/json: { schema: { $ref: "#/components/schemas/new_worker" } } }
+          description: Created
+          headers:
+            ETag: { $ref: "#/components/headers/ETag" }
+            X-Veena-Applied: { $ref: "#/components/headers/X-Veena-Applied" }
+            X-Veena-Cluster: { $ref: "#/components/headers/X-Veena-Cluster" }
+            X-Veena-Index: { $ref: "#/components/headers/X-Veena-Index" }
+            X-Veena-Node: { $ref: "#/components/headers/X-Veena-Node" }
+        "4XX": { $ref: "#/components/responses/error" }
+        "5XX": { $ref: "#/components/responses/error" }
+      tags: [workers]
+  "/v1/workers/{id}":
+    delete:
+      operationId: worker_leave
+      summary: "Release a worker's shards and forget it"
+      description: "Permission: work. Any node forwards this request to the leader."
+      parameters:
+        - { name: id, in: path, description: "Member id", required: true, schema: { type: string } }
+        - { $ref: "#/components/parameters/x_veena_session" }
+      responses:
+        "204":
+          description: Done
+          headers:
+            ETag: { $ref: "#/components/headers/ETag" }
+            X-Veena-Applied: { $ref: "#/components/headers/X-Veena-Applied" }
+            X-Veena-Cluster: { $ref: "#/components/headers/X-Veena-Cluster" }
+            X-Veena-Index: { $ref: "#/components/headers/X-Veena-Index" }
+            X-Veena-Node: { $ref: "#/components/headers/X-Veena-Node" }
+        "4XX": { $ref: "#/components/responses/error" }
+        "5XX": { $ref: "#/components/responses/error" }
+      tags: [workers]
+  "/v1/workers/{id}/changes":
+    get:
+      operationId: worker_changes
+      summary: "Wait until a worker's shards change"
+      description: "Permission: work."
+      parameters:
+        - { name: id, in: path, description: "Member id", required: true, schema: { type: string } }
+        - name: version
+          in: query
+          description: "The highest version that the worker has seen"
+          schema: { type: integer, format: int64, minimum: 0 }
+        - { $ref: "#/components/parameters/if_none_match" }
+        - { $ref: "#/components/parameters/x_veena_session" }
+      responses:
+        "200":
+          content: { application/json: { schema: { $ref: "#/components/schemas/worker_changes" } } }
+          description: OK
+          headers:
+            X-Veena-Cluster: { $ref: "#/components/headers/X-Veena-Cluster" }
+            X-Veena-Contact-Ms: { $ref: "#/components/headers/X-Veena-Contact-Ms" }
+            X-Veena-Index: { $ref: "#/components/headers/X-Veena-Index" }
+            X-Veena-Leader: { $ref: "#/components/headers/X-Veena-Leader" }
+            X-Veena-Node: { $ref: "#/components/headers/X-Veena-Node" }
+        "304": { $ref: "#/components/responses/not_modified" }
+        "4XX": { $ref: "#/components/responses/error" }
+        "5XX": { $ref: "#/components/responses/error" }
+      tags: [workers]
+  "/v1/workers/{id}/heartbeat":
+    post:
+      operationId: worker_heartbeat
+      summary: "Renew a worker's lease, release shards and list them"
+      description: "Permission: work. Any node forwards this request to the leader."
+      parameters:
+        - { name: id, in: path, description: "Member id", required: true, schema: { type: string } }
+        - { $ref: "#/components/parameters/x_veena_session" }
+      requestBody:
+        content: { application/json: { schema: { $ref: "#/components/schemas/worker_heartbeat" } } }
+        required: true
+      responses:
+        "200":
+          content: { application/json: { schema: { $ref: "#/components/schemas/worker_state" } } }
+          description: OK
+          headers:
+            ETag: { $ref: "#/components/headers/ETag" }
+            X-Veena-Applied: { $ref: "#/components/headers/X-Veena-Applied" }
+            X-Veena-Cluster: { $ref: "#/components/headers/X-Veena-Cluster" }
+            X-Veena-Index: { $ref: "#/components/headers/X-Veena-Index" }
+            X-Veena-Node: { $ref: "#/components/headers/X-Veena-Node" }
+        "4XX": { $ref: "#/components/responses/error" }
+        "5XX": { $ref: "#/components/responses/error" }
+      tags: [workers]
+  "/v1/workers/{id}/stats":
+    post:
+      operationId: worker_stats
+      summary: "Report the load of a worker and its shards"
+      description: "Permission: work. Any node forwards this request to the leader."
+      parameters:
+        - { name: id, in: path, description: "Member id", required: true, schema: { type: string } }
+        - { $ref: "#/components/parameters/x_veena_session" }
+      requestBody:
+        content: { application/json: { schema: { $ref: "#/components/schemas/stats_report" } } }
+        required: true
+      responses:
+        "200":
+          content: { application/json: { schema: { $ref: "#/components/schemas/stats_result" } } }
+          description: OK
+          headers:
+            ETag: { $ref: "#/components/headers/ETag" }
+            X-Veena-Applied: { $ref: "#/components/headers/X-Veena-Applied" }
+            X-Veena-Cluster: { $ref: "#/components/headers/X-Veena-Cluster" }
+            X-Veena-Index: { $ref: "#/components/headers/X-Veena-Index" }
+            X-Veena-Node: { $ref: "#/components/headers/X-Veena-Node" }
+        "4XX": { $ref: "#/components/responses/error" }
+        "5XX": { $ref: "#/components/responses/error" }
+      tags: [workers]
 components:
   headers:
     ETag: { description: "For If-Match and If-None-Match, if the resource has one", schema: { type: string } }
@@ -3666,6 +3782,7 @@ components:
         - member_assigned
         - member_exists
         - member_is_server
+        - member_is_worker
         - member_not_found
         - member_removed
         - member_unfit
@@ -3685,6 +3802,7 @@ components:
         - not_partition_leader
         - not_ready
         - not_replicated
+        - not_stateless
         - not_supported
         - older_release
         - other_cluster
@@ -3720,6 +3838,7 @@ components:
         - stale_epoch
         - stale_registration
         - stale_version
+        - stateless
         - stopped
         - storage_full
         - store_changed
@@ -3744,6 +3863,7 @@ components:
         - uri_too_long
         - user_exists
         - user_not_found
+        - worker_limit
     error_event:
       type: object
       properties:
@@ -3796,7 +3916,7 @@ components:
       type: object
       additionalProperties: false
       properties:
-        action: { type: string, enum: [produce, consume, create, admin, member, observe] }
+        action: { type: string, enum: [produce, consume, create, admin, member, observe, work] }
         patterns:
           type: array
           description: "The limit applies to all grants together"
@@ -3935,6 +4055,7 @@ components:
         replicas: { type: integer, format: int64 }
         retention_ms: { type: integer, format: int64 }
         role: { type: string }
+        stateless: { type: boolean }
         unclean: { type: boolean }
         visibility_timeout_ms: { type: integer, format: int64 }
         warnings: { type: array, items: { type: string } }
@@ -4091,7 +4212,7 @@ components:
         heartbeat_age_seconds: { type: integer, format: int64, minimum: 0 }
         id: { type: string }
         inbound_moves: { type: integer, format: int64, minimum: 0 }
-        kind: { type: string, enum: [server, broker] }
+        kind: { type: string, enum: [server, broker, worker] }
         labels: { type: object, additionalProperties: { type: string } }
         leader: { type: boolean }
         maintenance: { $ref: "#/components/schemas/maintenance" }
@@ -4103,6 +4224,7 @@ components:
         status: { type: string, enum: [alive, dead] }
         store_id: { type: string }
         tags: { type: object, additionalProperties: { type: string } }
+        topics: { type: array, items: { type: string } }
         voter: { type: boolean }
       required:
         - id
@@ -4218,7 +4340,7 @@ components:
         fault_reason: { type: string }
         features: { type: array, items: { type: string } }
         id: { type: string }
-        kind: { type: string, enum: [server, broker] }
+        kind: { type: string, enum: [server, broker, worker] }
         labels: { type: object, additionalProperties: { type: string } }
         maintenance: { $ref: "#/components/schemas/maintenance" }
         placeable: { type: boolean }
@@ -4226,6 +4348,7 @@ components:
         status: { type: string, enum: [alive, dead] }
         store_id: { type: string }
         tags: { type: object, additionalProperties: { type: string } }
+        topics: { type: array, items: { type: string } }
       required: [id, addr, status, draining, kind, placeable, tags, labels]
     member_register:
       type: object
@@ -4329,6 +4452,14 @@ components:
         token: { type: string }
         username: { type: string }
       required: [id, username, created_by, created_at_ms, expired, token]
+    new_worker:
+      type: object
+      properties:
+        heartbeat_ms: { type: integer, format: int64, minimum: 0 }
+        id: { type: string }
+        lease_ms: { type: integer, format: int64, minimum: 0 }
+        session: { type: string }
+      required: [id, session, heartbeat_ms, lease_ms]
     partition_confirmation:
       type: object
       properties:
@@ -4702,7 +4833,7 @@ components:
             heartbeat_age_seconds: { type: integer, format: int64, minimum: 0 }
             id: { type: string }
             inbound_moves: { type: integer, format: int64, minimum: 0 }
-            kind: { type: string, enum: [server, broker] }
+            kind: { type: string, enum: [server, broker, worker] }
             labels: { type: object, additionalProperties: { type: string } }
             leader: { type: boolean }
             maintenance: { $ref: "#/components/schemas/maintenance" }
@@ -4714,6 +4845,7 @@ components:
             status: { type: string, enum: [alive, dead] }
             store_id: { type: string }
             tags: { type: object, additionalProperties: { type: string } }
+            topics: { type: array, items: { type: string } }
             voter: { type: boolean }
           required:
             - id
@@ -4735,6 +4867,15 @@ components:
         rolled_back: { type: boolean }
         session: { type: string }
       required: [member, cluster_id, session, heartbeat_ms, dead_after_ms, index]
+    released_shard:
+      type: object
+      additionalProperties: false
+      properties:
+        error: { type: string }
+        partition: { type: integer, format: int64, minimum: 0 }
+        token: { type: integer, format: int64, minimum: 0 }
+        topic: { type: string }
+      required: [topic, partition, token]
     remote:
       type: object
       properties:
@@ -4986,6 +5127,7 @@ components:
         fault_reason: { type: string }
         leader: { type: string }
         partition: { type: integer, format: int64, minimum: 0 }
+        token: { type: integer, format: int64, minimum: 0 }
         version: { type: integer, format: int64, minimum: 0 }
       required: [partition, leader, addr, alive, epoch, version]
     routes_change:
@@ -5140,6 +5282,17 @@ components:
         site_tag: { type: string, nullable: true }
         subsite_tags: { type: string, nullable: true }
         weight_tag: { type: string, nullable: true }
+    shard:
+      type: object
+      properties:
+        count: { type: integer, format: int64, minimum: 0 }
+        partition: { type: integer, format: int64, minimum: 0 }
+        release: { type: boolean }
+        token: { type: integer, format: int64, minimum: 0 }
+        topic: { type: string }
+        topic_id: { type: string }
+        write_without_lease: { type: boolean }
+      required: [topic, topic_id, partition, count, token, release, write_without_lease]
     snapshot:
       type: object
       properties:
@@ -5299,6 +5452,7 @@ components:
         replicas: { type: integer, format: int64 }
         retention_ms: { type: integer, format: int64 }
         role: { type: string }
+        stateless: { type: boolean }
         unclean: { type: boolean }
         visibility_timeout_ms: { type: integer, format: int64 }
         warnings: { type: array, items: { type: string } }
@@ -5363,6 +5517,7 @@ components:
           format: int64
           minimum: 0
           nullable: true
+        stateless: { type: boolean, description: "The partitions are shards that workers own; it cannot change later" }
         unclean: { type: boolean, description: "Allow an out-of-sync replica to become leader, which can lose data" }
         write_without_lease: { type: boolean }
     topic_assignments:
@@ -5399,7 +5554,7 @@ components:
         parent: { type: string, maxLength: 255, pattern: "^[A-Za-z0-9._-]*$" }
         partitions:
           type: integer
-          description: "At least 3 unless replicas is given; 0 selects the default"
+          description: "At least 3 unless replicas or stateless is given; 0 selects the default"
           format: int64
           maximum: 4096
           minimum: 0
@@ -5416,6 +5571,7 @@ components:
           minimum: 0
           nullable: true
         schema: { description: "A JSON Schema" }
+        stateless: { type: boolean, description: "The partitions are shards that workers own; it cannot change later" }
         unclean: { type: boolean, description: "Allow an out-of-sync replica to become leader, which can lose data" }
         visibility_timeout_ms: { type: integer, description: "0 selects the default", format: int64, minimum: 0 }
         write_without_lease: { type: boolean }
@@ -5448,6 +5604,7 @@ components:
         role: { type: string }
         schema: { $ref: "#/components/schemas/json_schema" }
         schema_version: { type: integer, format: int64, minimum: 0 }
+        stateless: { type: boolean }
         unclean: { type: boolean }
         visibility_timeout_ms: { type: integer, format: int64 }
         warnings: { type: array, items: { type: string } }
@@ -5610,6 +5767,7 @@ components:
         role: { type: string }
         schema: { $ref: "#/components/schemas/json_schema" }
         schema_version: { type: integer, format: int64, minimum: 0 }
+        stateless: { type: boolean }
         unclean: { type: boolean }
         visibility_timeout_ms: { type: integer, format: int64 }
         warnings: { type: array, items: { type: string } }
@@ -5634,5 +5792,33 @@ components:
         seen_index: { type: integer, format: int64, minimum: 0 }
         user: { type: string }
       required: [member]
+    worker_changes:
+      type: object
+      properties: { version: { type: integer, format: int64, minimum: 0 } }
+      required: [version]
+    worker_heartbeat:
+      type: object
+      additionalProperties: false
+      properties:
+        leaving: { type: boolean }
+        released: { type: array, items: { $ref: "#/components/schemas/released_shard" }, maxItems: 4096 }
+        version: { type: integer, format: int64, minimum: 0 }
+    worker_register:
+      type: object
+      additionalProperties: false
+      properties:
+        name: { type: string, maxLength: 50, pattern: "^[A-Za-z0-9._-]*$" }
+        addr: { type: string, description: "HOST:PORT" }
+        tags: { type: object, additionalProperties: { type: string }, maxProperties: 32 }
+        topics: { type: array, items: { type: string }, maxItems: 64, minItems: 1 }
+      required: [topics]
+    worker_state:
+      type: object
+      properties:
+        heartbeat_ms: { type: integer, format: int64, minimum: 0 }
+        lease_ms: { type: integer, format: int64, minimum: 0 }
+        shards: { type: array, items: { $ref: "#/components/schemas/shard" } }
+        version: { type: integer, format: int64, minimum: 0 }
+      required: [version, heartbeat_ms, lease_ms, shards]
   securitySchemes: { basic: { type: http, scheme: basic }, bearer: { type: http, scheme: bearer } }
 security: [{ basic: [] }, { bearer: [] }]

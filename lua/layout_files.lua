@@ -156,7 +156,7 @@ local ADD = {}
 ---@type veena.AddEntry
 function ADD.topic(fleet, e)
   local topic = { name = e.name, partitions = e.partitions, parent = e.parent, labels = e.labels, replicas = e.replicas,
-    min_in_sync = e.min_in_sync }
+    min_in_sync = e.min_in_sync, stateless = e.stateless }
   fleet.topics[e.name], fleet.state.topics[#fleet.state.topics + 1] = topic, topic
 end
 

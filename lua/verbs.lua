@@ -61,15 +61,22 @@ local TOPIC_FIELDS = {
   { name = "max-in-flight-per-partition", kind = "integer", help = "Maximum delivered but unacknowledged records" },
   { name = "max-acked-ahead-per-partition", kind = "integer", help = "Maximum records acknowledged out of order" },
 }
+local stateless_field
 for _, option in ipairs(require "veena.topic_options") do
   local kind = type(option.default) == "boolean" and "boolean" or "integer"
-  table.insert(TOPIC_FIELDS, { name = option.name:gsub("_", "-"), kind = kind, help = option.help,
-    short = option.name == "replicas" and "r" or nil })
+  local field = { name = option.name:gsub("_", "-"), kind = kind, help = option.help,
+    short = option.name == "replicas" and "r" or nil }
+  if option.name == "stateless" then -- It cannot change later, so it needs no value.
+    field.kind, stateless_field = "flag", field
+  else
+    table.insert(TOPIC_FIELDS, field)
+  end
 end
 local CREATE_FIELDS = { table.unpack(TOPIC_FIELDS) }
+table.insert(CREATE_FIELDS, stateless_field)
 CREATE_FIELDS[1] = {
   name = "partitions", short = "p", kind = "integer",
-  help = "3 to max_partitions, or from 1 with --replicas; default: default_partitions, or the parent's count",
+  help = "3 to max_partitions, or from 1 with --replicas or --stateless; default: default_partitions, or the parent's",
 }
 table.insert(CREATE_FIELDS, 3, {
   name = "visibility-timeout-ms", kind = "integer", help = "Time before an unacknowledged record is redelivered",
@@ -135,7 +142,8 @@ end
 local function show_topic(t)
   output.facts{
     { "name", t.name }, { "id", t.id }, { "partitions", t.partitions }, { "copies", t.replicas },
-    { "min in sync", minimum(t) }, { "retention", retention(t.retention_ms) },
+    { "stateless", t.stateless and "yes" or nil }, { "min in sync", minimum(t) },
+    { "retention", retention(t.retention_ms) },
     { "visibility", output.duration_ms(t.visibility_timeout_ms) }, { "in flight", t.max_in_flight_per_partition },
     { "acked ahead", t.max_acked_ahead_per_partition }, { "owner", t.owner }, { "role", role(t) },
     { "parent", t.parent }, { "children", t.children and table.concat(t.children, " ") },
@@ -157,7 +165,8 @@ end
 local function show_topics(topics)
   local rows, titles = {}, { "NAME", "PARTITIONS", "RETENTION", "ROLE", "LABELS" }
   for i, t in ipairs(topics) do
-    rows[i] = { t.name, t.partitions, retention(t.retention_ms), role(t), fanout.show_labels(t.labels), t.replicas }
+    rows[i] = { t.name, t.partitions, t.stateless and "stateless" or retention(t.retention_ms), role(t),
+      fanout.show_labels(t.labels), t.replicas }
     titles[6] = titles[6] or (t.replicas or 1) > 1 and "REPLICAS" or nil
   end
   output.table(titles, rows)

@@ -133,6 +133,9 @@ local function wait_gone(c, id, since, is_quiet)
     elseif not m.draining then
       progress.finish()
       client.fail(1, ("the decommission of %s was cancelled"):format(id))
+    elseif m.kind == "worker" and m.owned_partitions == 0 then -- Once removed, it would register again.
+      progress.finish()
+      return is_quiet or print(id .. " is drained, and will be forgotten when it stops")
     end
     local left, why = m.replicas or m.owned_partitions, m.decommission_blocked and m.decommission_blocked[1]
     local is_due = m.drain and left ~= shown and look % LOOKS_PER_LINE == 0

@@ -87,7 +87,7 @@ local function status_of_all(c)
   local members = c:call("GET", "/v1/cluster/members")
   local all, raw = {}, {}
   for _, member in ipairs(members.members) do
-    if member.kind ~= "broker" then
+    if member.kind ~= "broker" and member.kind ~= "worker" then
       local ok, s, answer = pcall(client.call, c:peer(member.addr), "GET", "/v1/status")
       if ok then
         all[#all + 1] = s

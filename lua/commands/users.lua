@@ -19,7 +19,7 @@ local PASSWORD_OPTIONS = {
 }
 local GRANT_OPTION = {
   name = "grant", kind = "list", help =
-    "ACTION or ACTION:PATTERN[,PATTERN...]; repeatable. Actions: admin, observe, member, create, produce, consume",
+    "ACTION or ACTION:PATTERN[,...]; repeatable. Actions: admin, observe, member, work, create, produce, consume",
 }
 
 local function user_path(name, what)

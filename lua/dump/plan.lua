@@ -32,7 +32,7 @@ local spec = require "veena.spec"
 -- Settings and policies govern the topics that follow. Fleet settings follow the policies, whose parameters can set
 -- them too. Admission and grants come last: they could lock the caller out.
 local PHASES = { "settings", "policies", "fleet", "topics", "children", "schemas", "limit", "access" }
-local IMMUTABLE = { visibility_timeout_ms = true, parent = true, fanout_delay_ms = true }
+local IMMUTABLE = { stateless = true, visibility_timeout_ms = true, parent = true, fanout_delay_ms = true }
 local EMPTY = { parent = "", fanout_delay_ms = 0, labels = {} }
 local NOTE = "veena load"
 

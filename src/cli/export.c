@@ -417,7 +417,7 @@ static int put_member(struct export *x, struct bbolt_writer *w, struct str key, 
 	if (fsm_get_member_extra(x->txn, key, &extra) != 0)
 		return corrupt(x, STORE_X_MEMBER, key, "unsupported row format", e);
 	const bool stays = is_voter(x, key);
-	if (!stays && extra.kind == FSM_KIND_SERVER && extra.counts.owned + extra.counts.coming == 0) {
+	if (!stays && extra.kind != FSM_KIND_BROKER && extra.counts.owned + extra.counts.coming == 0) {
 		x->counts[STORE_MEMBERS]--;
 		return 0;
 	}

@@ -143,6 +143,8 @@ static void watch_members(struct passes *p, uint64_t now_ms)
 		trigger(p, ON_MEMBERS);
 		p->next_plan_ms = now_ms;
 		p->members_seen = m->version;
+		if (placement_has_waiting_shards(p))
+			want_sweep(p);
 	}
 	if (p->settle_until_ms && (now_ms >= p->settle_until_ms || lane_voters_alive(&p->lane))) {
 		p->settle_until_ms = 0;
@@ -175,7 +177,7 @@ static void watch_state(struct passes *p, uint64_t now_ms)
 	p->change_seen = change;
 	trigger(p, ON_STATE);
 	if (has_unplaced(p)) {
-		p->sweep_due = now_ms < p->next_sweep_ms;
+		p->sweep_due = now_ms < p->next_sweep_ms && !placement_has_waiting_shards(p);
 		if (!p->sweep_due)
 			want_sweep(p);
 	}
@@ -215,6 +217,7 @@ static void begin_term(struct passes *p, raft_term term, uint64_t now_ms)
 	p->drain_said[0] = '\0';
 	p->scan = (struct failover_scan){ 0 };
 	p->evictions.running = false;
+	p->fences = (struct fsm_lease){ 0 };
 	if (p->is_failover) {
 		liveness_reset(p);
 		atomic_store(&p->lane.shared->leaders_accused, 0);

@@ -106,8 +106,12 @@
 	X(IN_MAINTENANCE, 94, "in_maintenance")         /* hint.name = the member, which has another grant */          \
 	X(STALE_REGISTRATION, 59, "stale_registration") /* the member has registered since */                          \
 	X(STORE_REFUSED, 95, "store_refused")           /* STORE_CHANGED in format 4; hint.name = the reason */        \
-	X(STALE_VERSION, 57, "stale_version")           /* the assignment changed */                                   \
-	X(LEASE_ACTIVE, 58, "lease_active")             /* hint.name = the member that may still write */
+	X(STATELESS, 96, "stateless")                   /* the command is for stored partitions */                     \
+	X(IS_WORKER, 97, "is_worker")                   /* hint.name = the worker; the command is for brokers */       \
+	X(NOT_SERVED, 98, "not_served")                 /* hint.name = the member that is no worker of the topic */    \
+	X(WORKER_LIMIT, 99, "worker_limit")                                                                            \
+	X(STALE_VERSION, 57, "stale_version") /* the assignment changed */                                             \
+	X(LEASE_ACTIVE, 58, "lease_active")   /* hint.name = the member that may still write */
 
 enum fsm_refusal {
 	FSM_OK = 0,

@@ -238,7 +238,7 @@ struct slot {
 };
 
 struct packed {
-	bool replicated;
+	bool replicated, stateless;
 	struct fsm_topic_versions changed;
 	uint32_t schema_version;
 	uint32_t count;
@@ -420,6 +420,7 @@ MUST_CHECK int member_load_whole(struct apply *a, struct str id, struct member *
 MUST_CHECK int member_store(struct apply *a, const struct member *old, const struct member *now);
 /* Record and what veena keeps go, a tombstone comes; partitions that name it go on counting. */
 MUST_CHECK int member_erase(struct apply *a, struct str id, int64_t at);
+MUST_CHECK int member_forget(struct apply *a, struct str id); /* the same without a tombstone */
 bool are_tags(const struct str_map *tags);
 struct str tags_json(struct apply *a, const struct str_map *tags); /* "" for none; in the arena */
 

@@ -6,6 +6,7 @@
 #include "fsm/recovery/recovery_internal.h"
 #include "fsm/serving/serving_internal.h"
 #include "fsm/users/users_internal.h"
+#include "fsm/workers/workers_internal.h"
 
 static fsm_command_fn *const commands[COMMAND_MAX + 1] = {
 	[CMD_TOPIC_CREATE] = fsm_topic_create,
@@ -115,6 +116,10 @@ static fsm_command_fn *const commands[COMMAND_MAX + 1] = {
 	[CMD_MEMBER_SEEN_4] = fsm_member_seen,
 	[CMD_MEMBER_ADMIT] = fsm_member_admit,
 	[CMD_RECOVERY_HOLD] = fsm_recovery_hold,
+	[CMD_TOPIC_STATELESS] = fsm_topic_stateless,
+	[CMD_WORKER_REGISTER] = fsm_worker_register,
+	[CMD_WORKER_REPORT] = fsm_worker_report,
+	[CMD_FENCES_END] = fsm_fences_end,
 };
 
 fsm_command_fn *fsm_command_of(unsigned type)

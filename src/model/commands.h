@@ -20,6 +20,7 @@
 #include "model/records.h"
 #include "model/recovery.h"
 #include "model/tokens.h"
+#include "model/workers.h"
 
 #define COMMAND_LEGACY_MAX 22 /* what a member that reports no entry types is taken to know */
 
@@ -132,7 +133,11 @@
 	X(POLICY_RETURN_4, 134, "policy return of format 4", cmd_policy_return, cmd_policy_return_4_type)              \
 	X(CAUSE, 135, "cause", cmd_cause, cmd_cause_type)                                                              \
 	X(MEMBER_ADMIT, 136, "member admit", cmd_member_admit, cmd_member_admit_type)                                  \
-	X(BROKER_PROMPT, 137, "broker prompt", cmd_name, cmd_member_name_type)
+	X(BROKER_PROMPT, 137, "broker prompt", cmd_name, cmd_member_name_type)                                         \
+	X(TOPIC_STATELESS, 138, "stateless topic", cmd_topic_stateless, cmd_topic_stateless_type)                      \
+	X(WORKER_REGISTER, 139, "worker register", cmd_worker_register, cmd_worker_register_type)                      \
+	X(WORKER_REPORT, 140, "worker report", cmd_worker_report, cmd_worker_report_type)                              \
+	X(FENCES_END, 141, "fences end", cmd_fences_end, cmd_fences_end_type)
 
 enum command_type {
 #define COMMAND_ENUM(name, number, text, tag, type) CMD_##name = (number),
@@ -141,7 +146,7 @@ enum command_type {
 };
 
 #define COMMAND_NARAD_MAX 37
-#define COMMAND_MAX 137 /* newest type this release applies: what a server reports as entry_types */
+#define COMMAND_MAX 141 /* newest type this release applies: what a server reports as entry_types */
 
 struct command_info {
 	unsigned type;                     /* enum command_type */

@@ -176,6 +176,7 @@ struct remote_keys {
 
 #define MEMBER_KIND_SERVER "server"
 #define MEMBER_KIND_BROKER "broker"
+#define MEMBER_KIND_WORKER "worker"
 
 /* What a member has beyond Narad's record (command 64). */
 struct member_extra {
@@ -195,7 +196,8 @@ struct member_extra {
 	  "Maximum lag of an in-sync replica; 0 uses the cluster setting")                                             \
 	X(min_in_sync, I64, FIELD_OMITEMPTY, 0, 1, "In-sync replicas needed to acknowledge a write")                   \
 	X(write_without_lease, BOOL, FIELD_OMITEMPTY, 0, false,                                                        \
-	  "Let leaders write while they cannot reach the controller")
+	  "Let leaders write while they cannot reach the controller")                                                  \
+	X(stateless, BOOL, FIELD_OMITEMPTY, 0, false, "Give the partitions to workers, as shards without data")
 
 #define TOPIC_OPTION_STORED(name, kind, ...) FIELD_CTYPE_##kind name;
 #define TOPIC_OPTION_REQUESTED(name, kind, ...) FIELD_CTYPE_OPT_##kind name;

@@ -70,7 +70,7 @@ bool rule_password(struct str s)
 
 bool rule_grant_action(struct str s)
 {
-	static const char *const actions[] = { "produce", "consume", "create", "admin", "member", "observe" };
+	static const char *const actions[] = { "produce", "consume", "create", "admin", "member", "observe", "work" };
 	for (size_t i = 0; i < sizeof(actions) / sizeof(actions[0]); i++) {
 		if (str_is(s, actions[i]))
 			return true;

@@ -101,7 +101,7 @@ int rules_check_topic_create(const struct topic_create *b, struct record_fault *
 {
 	int rc;
 	if ((rc = check_topic_name(b->name, "name", f, e)) ||
-	    (rc = check_partitions(&b->partitions, b->replicas.set, f, e)) ||
+	    (rc = check_partitions(&b->partitions, b->replicas.set || b->stateless.value, f, e)) ||
 	    (rc = check_retention(&b->retention_ms, f, e)) ||
 	    (rc = check_not_negative(&b->visibility_timeout_ms, "visibility_timeout_ms", f, e)) ||
 	    (rc = check_not_negative(&b->max_in_flight_per_partition, "max_in_flight_per_partition", f, e)) ||
@@ -116,6 +116,8 @@ int rules_check_topic_create(const struct topic_create *b, struct record_fault *
 			return rules_refuse(f, e, "fanout_delay_ms", "needs a parent");
 		return 0;
 	}
+	if (b->stateless.value)
+		return rules_refuse(f, e, "parent", "a stateless topic has no records, so it cannot have a parent");
 	if ((rc = check_stored_name(b->parent, "parent", f, e)))
 		return rc;
 	if (str_eq(b->parent, b->name))
@@ -186,7 +188,7 @@ static int check_grant(const struct grant *g, size_t i, struct record_fault *f, 
 	char field[64];
 	if (!rule_grant_action(g->action)) {
 		(void)snprintf(field, sizeof(field), "grants[%zu].action", i); /* both always fit */
-		return rules_refuse(f, e, field, "must be produce, consume, create, admin, member or observe");
+		return rules_refuse(f, e, field, "must be produce, consume, create, admin, member, observe or work");
 	}
 	(void)snprintf(field, sizeof(field), "grants[%zu].patterns", i);
 	if (str_is(g->action, "admin") || str_is(g->action, "observe")) {

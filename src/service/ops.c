@@ -45,6 +45,8 @@ PARAM(first_partition, "first", "Start at this partition", NUMBER(first), .max =
 PARAM(page_token, "page_token", "The next_page_token of the previous page", TEXT(page_token));
 PARAM(since, "since", "Start after this log index", NUMBER(since), .second = AT(has_since, bool : 0),
       .error = "since must be a log index (a non-negative integer)");
+PARAM(worker_version, "version", "The highest version that the worker has seen", NUMBER(since),
+      .error = "version must be a non-negative integer");
 PARAM(prefix, "prefix", "Match topic names that start with this", TEXT(prefix));
 PARAM(search, "search", "Match topic names that contain this, ignoring case", TEXT(search),
       .max = TOPIC_STORED_NAME_MAX, .error = "exceeds the maximum length of a topic name");

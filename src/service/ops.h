@@ -41,6 +41,7 @@ enum svc_grant {
 	SVC_GRANT_MEMBER,  /* acts as this member, or admin: looked at where its id is known */
 	SVC_GRANT_OBSERVE, /* admin, or observe */
 	SVC_GRANT_ADMIN,
+	SVC_GRANT_WORK, /* a work grant, or admin; the handler checks the topics */
 };
 
 enum svc_op_flag {

@@ -249,6 +249,13 @@ static const struct refusal_row {
 	  "`veena members admit`" },
 	{ FSM_SESSION_REPLACED, 409, "session_replaced",
 	  "a newer process registered with this id and ended this session; stop serving" },
+	{ FSM_STATELESS, 409, "stateless",
+	  "the topic is stateless: its shards have no data, replicas or children, and only their workers hand them "
+	  "over" },
+	{ FSM_IS_WORKER, 409, "member_is_worker",
+	  "this is for brokers, not for a worker, which stores nothing and is forgotten when it stops" },
+	{ FSM_NOT_SERVED, 409, "target_not_placeable", "%s is not a worker of this topic; choose another target" },
+	{ FSM_WORKER_LIMIT, 409, "worker_limit", "the cluster already has the maximum of 8192 members" },
 	{ FSM_USER_NOT_FOUND, 404, "user_not_found", "user not found" },
 	{ FSM_TOKEN_NOT_FOUND, 404, "token_not_found", "token not found" },
 	{ FSM_TOKEN_LIMIT, 409, "token_limit", "the cluster has 10000 active tokens; revoke some first" },

@@ -9,7 +9,7 @@ local types = require "openapi.types"(tables)
 
 local GRANTS = {
 	NONE = "none", ANY = "any user", READ = "topic owner, or any grant on it", CREATE = "create",
-	MANAGE = "topic owner", MEMBER = "member", OBSERVE = "observe or member", ADMIN = "admin",
+	MANAGE = "topic owner", MEMBER = "member", OBSERVE = "observe or member", ADMIN = "admin", WORK = "work",
 }
 local STATUSES = {
 	["200"] = "OK", ["201"] = "Created", ["202"] = "Accepted", ["204"] = "Done", ["501"] = "Not supported",

@@ -44,7 +44,7 @@ return {
 		version:uint log_epoch?:uint leader_epoch?:uint replicas?:replica[] +serving_fault +write_warnings]],
 	serving_fault = [[fault?:(down,server_down,unresponsive,failed,no_lease,starting,not_started,isolated) fault_reason?]],
 	replica = "id in_sync:bool coming?:bool replaces? leo?:uint eligible?:bool lagging?:bool best?:bool last_epoch?:uint",
-	route = "partition:uint leader addr alive:bool +serving_fault epoch:uint version:uint",
+	route = "partition:uint leader addr alive:bool +serving_fault epoch:uint version:uint token?:uint",
 	topic_routes = "topic topic_id routes:route[]",
 	routes_change = "op:(put,delete) index:uint record?:topic_routes",
 	routes_event = "routes_change|progress_event|error_event",
@@ -81,8 +81,8 @@ return {
 	partition_load = "partition:uint moved_at?:int preferred? stats?:number{}",
 
 	-- Members
-	member_record = [[id addr status:(alive,dead) draining:bool kind:(server,broker) placeable:bool tags:string{}
-		labels:string{} store_id? features?:string[] broker_status?:(active,silent,stopped) +serving_fault
+	member_record = [[id addr status:(alive,dead) draining:bool kind:(server,broker,worker) placeable:bool tags:string{}
+		labels:string{} topics?:string[] store_id? features?:string[] broker_status?:(active,silent,stopped) +serving_fault
 		failures?:uint delayed?:bool avoided?:bool prompt?:uint cordoned?:bool maintenance?:maintenance]],
 	maintenance = "reason author since:int until:int",
 	maintenance_list = "members:maintained_member[]",
@@ -96,6 +96,10 @@ return {
 	session = "session heartbeat_ms:uint dead_after_ms:uint lease_ms?:uint revoked_index?:uint index:uint",
 	registration = "member:member~ cluster_id +recovery_terms registration?:uint features?:string[] +session",
 	member_state = "status:(alive,dead) draining:bool placeable:bool +recovery_terms +session",
+	new_worker = "id session heartbeat_ms:uint lease_ms:uint",
+	shard = "topic topic_id partition:uint count:uint token:uint release:bool write_without_lease:bool",
+	worker_state = "version:uint heartbeat_ms:uint lease_ms:uint shards:shard[]",
+	worker_changes = "version:uint",
 	loss = "unplaced?:uint moves_ended?:uint leaders_lost?:uint replicas_dropped?:uint",
 	lost_member = "id +loss index:uint",
 

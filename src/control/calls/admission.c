@@ -62,5 +62,9 @@ int admission_call(struct policy_set *ps, const struct sandbox_budget *budget, s
 	struct admit_run run = { view, request, active.text, a, out };
 	const struct policy_call call = { POLICY_ADMISSION, budget, run_admit, view, &run, NULL, false };
 	*out = (struct admission_result){ .admitted = true, .reason = STR_LIT("") };
-	return active.chunk ? policy_run(ps, &call, fault) : 0; /* It may have been removed since the write began. */
+	view->shows_stateless = true; /* A quota counts every topic. */
+	const int rc =
+	    active.chunk ? policy_run(ps, &call, fault) : 0; /* It may have been removed since the write began. */
+	view->shows_stateless = false;
+	return rc;
 }

@@ -6,10 +6,12 @@
 #include "control/calls/place.h"
 #include "control/sandbox/lua_value.h"
 #include "control/view/view_replicas.h"
+#include "control/view/view_scope.h"
 #include "fsm/partitions/assignments.h"
 #include "fsm/partitions/facts.h"
 #include "fsm/recovery/recovery.h"
 #include "fsm/topics/topics.h"
+#include "fsm/workers/workers.h"
 #include "model/records.h"
 
 /* ---- what a policy returns ---- */
@@ -102,6 +104,7 @@ int plan_load_intent(const struct cluster_view *v, struct arena *a, struct plan_
 	struct fsm_owner o;
 	struct topic record;
 	int rc = fsm_get_topic(v->txn, in->topic, &t);
+	rc = rc == 0 && !view_shows_topic(v, t.name, t.stateless) ? ERR_NOTFOUND : rc;
 	*why = rc == ERR_NOTFOUND ? "topic_not_found" : NULL;
 	if (rc)
 		return rc == ERR_NOTFOUND ? 0 : rc;
@@ -162,9 +165,9 @@ static int judge_copies(const struct cluster_view *v, struct arena *a, struct pl
 static int plan_validate(const struct cluster_view *v, struct arena *a, struct plan_result *plan)
 {
 	const char *hold = plan->count ? view_check_hold(v) : NULL;
-	uint64_t moves, copying;
-	int rc = fsm_count_moves(v->txn, &moves);
-	if (rc == 0)
+	uint64_t moves = v->scope ? v->scope->moves : 0, copying = 0;
+	int rc = v->scope ? 0 : fsm_count_stored_moves(v->txn, &moves);
+	if (rc == 0 && !v->scope)
 		rc = fsm_count_copying(v->txn, &copying);
 	if (rc)
 		return rc;

@@ -22,8 +22,9 @@ enum pass_trigger {
 PASS_MAP(PASS_DECLARE)
 
 void placement_sweep(struct passes *p, uint64_t now_ms); /* places partitions that have no owner */
-void placement_prune(struct passes *p);                  /* deletes assignments of partitions that do not exist */
-void recovery_turn(struct passes *p, uint64_t now_ms);   /* resumes held partitions */
+bool placement_has_waiting_shards(const struct passes *p);
+void placement_prune(struct passes *p);                /* deletes assignments of partitions that do not exist */
+void recovery_turn(struct passes *p, uint64_t now_ms); /* resumes held partitions */
 bool recovery_holds_partitions(const struct passes *p);
 bool recovery_freezes_assignments(const struct passes *p); /* after a rollback */
 

@@ -1,7 +1,9 @@
 /* Record in the log that a broker's lease has run out, or that it has gone silent. Elections depend on those entries
  * instead of on a clock, so they are ordered against heartbeats. */
+#include "base/clock.h"
 #include "base/log.h"
 #include "control/controllers/controllers.h"
+#include "fsm/workers/workers.h"
 
 #define DRIFT_DIVISOR 100      /* A broker's clock may run 1% slower than ours. */
 #define ENTRY_BYTES (1u << 20) /* Further timeouts wait for the next turn. */
@@ -11,12 +13,37 @@ static raft_index expired_from(const struct fsm_lease *lease, uint64_t since_ms,
 	return lease->ms && now_ms >= since_ms + lease->ms + lease->ms / DRIFT_DIVISOR ? lease->from : 0;
 }
 
+/* A worker is forgotten as soon as its lease has run out, if veena could hear it for that long. */
+static bool is_silent(const struct passes *p, const struct heard *h, const struct cmd_broker_timeout *c,
+                      uint64_t now_ms)
+{
+	const uint64_t failover_ms = (uint64_t)p->lane.lv.view.settings[FSM_SETTING_FAILOVER_AFTER_S] * 1000;
+	if (!fsm_broker_is_known(&h->broker) || h->broker.status != FSM_BROKER_ACTIVE)
+		return false;
+	if (!h->is_worker)
+		return now_ms >= h->broker_since_ms + failover_ms;
+	return (c->lease_from || !h->broker.lease.ms) &&
+	       now_ms >= h->broker_since_ms + worker_timing_of(p->heartbeats->timing).lease_ms;
+}
+
+/* One timer covers all fences that exist when it starts, so later ones cannot keep them waiting. */
+static void expire_fences(struct passes *p, uint64_t now_ms, struct entry_builder *b)
+{
+	if (expired_from(&p->fences, p->fences_since_ms, now_ms)) {
+		entry_builder_add(b, CMD_FENCES_END, &(struct cmd_fences_end){ p->fences.from });
+		p->fences.ms = 0;
+	} else if (!p->fences.ms) {
+		p->fences_since_ms = clock_mono_ms(); /* `now_ms` may precede the view. */
+		if (fsm_get_fences(p->lane.lv.view.txn, &p->fences) != 0)
+			p->fences.ms = 0;
+	}
+}
+
 void leases_expire(struct passes *p, uint64_t now_ms)
 {
-	struct lane_view *lv = &p->lane.lv;
-	const uint64_t silent_ms = (uint64_t)lv->view.settings[FSM_SETTING_FAILOVER_AFTER_S] * 1000;
 	struct entry_builder b;
 	entry_builder_init(&b);
+	expire_fences(p, now_ms, &b);
 	for (size_t i = 0; i < p->heartbeats->count && entry_builder_size(&b) < ENTRY_BYTES; i++) {
 		const struct heard *h = &p->heartbeats->items[i];
 		struct cmd_broker_timeout c = {
@@ -24,10 +51,12 @@ void leases_expire(struct passes *p, uint64_t now_ms)
 			.lease_from = expired_from(&h->broker.lease, h->lease_since_ms, now_ms),
 			.longer_lease_from = expired_from(&h->broker.longer, h->longer_since_ms, now_ms),
 		};
-		if (fsm_broker_is_known(&h->broker) && h->broker.status == FSM_BROKER_ACTIVE &&
-		    now_ms >= h->broker_since_ms + silent_ms) {
+		if (is_silent(p, h, &c, now_ms)) {
 			c.silent_from = h->broker.lease.from;
-			log_warn("broker.silent", "member=%s", h->id);
+			if (h->is_worker)
+				log_warn("worker.expired", "member=%s", h->id);
+			else
+				log_warn("broker.silent", "member=%s", h->id);
 		}
 		if (c.lease_from || c.longer_lease_from || c.silent_from)
 			entry_builder_add(&b, CMD_BROKER_TIMEOUT, &c);

@@ -12,6 +12,7 @@
 #include "control/view/view_replicas.h"
 #include "fsm/formats.h"
 #include "fsm/members/drains.h"
+#include "fsm/workers/workers.h"
 
 #define REFRESH_TURNS 30 /* A message names an example, which may differ in every plan. */
 

@@ -8,11 +8,13 @@
 #include "base/log.h"
 #include "base/mem.h"
 #include "control/controllers/controllers.h"
+#include "control/view/view_scope.h"
 #include "fsm/changes/changes.h"
 #include "fsm/partitions/assignments.h"
 #include "fsm/partitions/placements.h"
 #include "fsm/recovery/recovery.h"
 #include "fsm/topics/topics.h"
+#include "fsm/workers/workers.h"
 #include "model/commands.h"
 #include "model/entry.h"
 
@@ -61,7 +63,38 @@ static bool sweep_partitions(struct passes *p, const struct topic *record, const
 	return go_on && !a.over_budget;
 }
 
-static bool sweep_topic(struct passes *p, const struct fsm_topic *t, uint64_t now_ms)
+/* A shard that has just failed is placed on its own, without the worker on which it did, unless that is the only one.
+ */
+static bool sweep_failed_shards(struct passes *p, const struct topic *record, struct place_request *q, uint32_t *list,
+                                struct view_scope *scope, uint64_t now_ms)
+{
+	const struct cluster_view *v = &p->lane.lv.view;
+	const size_t count = q->count;
+	bool go_on = true;
+	q->count = 0;
+	for (size_t i = 0; i < count && go_on; i++) {
+		struct fsm_shard_fault fault;
+		const struct fsm_member *m = fsm_get_shard_fault(v->txn, record->name, list[i], v->steady_ms, &fault)
+		                                 ? fsm_members_find(v->members, fault.worker)
+		                                 : NULL;
+		if (!m) {
+			list[q->count++] = list[i];
+			continue;
+		}
+		struct place_request one = *q;
+		struct fsm_member *row = &scope->rows[m - scope->rows];
+		const struct fsm_member usual = *row;
+		one.partitions = &list[i];
+		one.count = 1;
+		row->last_resort |= row->placeable;
+		row->placeable = false;
+		go_on = p->outstanding < PASS_PROPOSALS_MAX && sweep_partitions(p, record, &one, now_ms);
+		*row = usual;
+	}
+	return go_on;
+}
+
+static bool sweep_topic(struct passes *p, const struct fsm_topic *t, struct view_scope *scope, uint64_t now_ms)
 {
 	struct lane_view *lv = &p->lane.lv;
 	struct topic record;
@@ -77,12 +110,14 @@ static bool sweep_topic(struct passes *p, const struct fsm_topic *t, uint64_t no
 		return true;
 	}
 	uint32_t *partitions = arena_alloc(&lv->arena, (t->partition_count + 1) * sizeof(*partitions));
-	const struct place_request q = {
+	struct place_request q = {
 		.replicas = (uint32_t)extra.replicas,
 		.topic_json = fsm_topic_json(t, &lv->arena),
 		.partitions = partitions,
 		.count = place_list_unplaced(lv->view.txn, t, partitions),
 	};
+	if (scope && !sweep_failed_shards(p, &record, &q, partitions, scope, now_ms))
+		return false;
 	for (size_t at = 0; at < q.count; at += SWEEP_PARTITIONS) {
 		struct place_request part = q;
 		part.partitions += at;
@@ -102,12 +137,37 @@ static bool somebody_can_receive(const struct fsm_members *m)
 	return false;
 }
 
+static bool sweep_shards(struct passes *p, const struct fsm_topic *t, uint64_t now_ms)
+{
+	struct lane_view *lv = &p->lane.lv;
+	const struct cluster_view brokers = lv->view;
+	struct view_scope *scope =
+	    fsm_is_fenced(brokers.txn, t->name) ? NULL : view_list_scopes(&brokers, t->name, &lv->arena);
+	if (!scope)
+		return true;
+	view_enter_scope(&lv->view, scope, &lv->arena);
+	const bool go_on = !somebody_can_receive(lv->view.members) || sweep_topic(p, t, scope, now_ms);
+	lv->view = brokers;
+	return go_on;
+}
+
+bool placement_has_waiting_shards(const struct passes *p)
+{
+	const struct cluster_view *v = &p->lane.lv.view;
+	struct str name = STR_LIT("");
+	while (v->members->workers->count > 0 && fsm_next_unplaced(v->txn, name, &name) == 0)
+		if (fsm_topic_is_stateless(v->txn, name) && !fsm_is_fenced(v->txn, name))
+			return true;
+	return false;
+}
+
 /* Goes on from `resume` until the proposals in hand are as many as may be outstanding; the turn after their completion
  * goes on. */
 void placement_sweep(struct passes *p, uint64_t now_ms)
 {
 	struct lane_view *lv = &p->lane.lv;
-	if (!somebody_can_receive(lv->view.members)) {
+	const bool has_brokers = somebody_can_receive(lv->view.members);
+	if (!has_brokers && lv->view.members->workers->count == 0) {
 		p->wanted[POLICY_PLACEMENT] = false;
 		return;
 	}
@@ -121,7 +181,7 @@ void placement_sweep(struct passes *p, uint64_t now_ms)
 		}
 		buf_clear(&p->resume);
 		buf_put(&p->resume, name.p, name.len);
-		if (!sweep_topic(p, &t, now_ms))
+		if (t.stateless ? !sweep_shards(p, &t, now_ms) : has_brokers && !sweep_topic(p, &t, NULL, now_ms))
 			return;
 	}
 }

@@ -1,10 +1,12 @@
 /* The rebalance: the policy plans, the core judges, and each intent that is left becomes one compare-and-set entry.
- * Consecutive leadership transfers share entries.
+ * Consecutive leadership transfers share entries, and so do moves of shards. The brokers and each scope of workers
+ * get a plan of their own.
  *
  * The entries go out in the plan's order, since a move that is taken back makes room for another. */
 #include "base/clock.h"
 #include "base/log.h"
 #include "control/controllers/controllers.h"
+#include "control/view/view_scope.h"
 #include "fsm/members/members.h"
 #include "fsm/partitions/assignments.h"
 #include "fsm/topics/topics.h"
@@ -36,8 +38,8 @@ static size_t propose(struct passes *p, const struct plan_intent *in, size_t cou
 	entry_builder_init(&b);
 	do
 		add_intent(p, &b, &in[n++]);
-	while (n < count && n < ENTRY_TRANSFERS && in[0].leader.len && in[n].leader.len && !in[n].refused &&
-	       str_eq(in[n].goal, in->goal));
+	while (n < count && n < ENTRY_TRANSFERS && (p->lane.lv.view.scope || (in[0].leader.len && in[n].leader.len)) &&
+	       !in[n].refused && str_eq(in[n].goal, in->goal));
 	return pass_propose_for(p, POLICY_REBALANCE, in->goal, &b, n) ? n : 0;
 }
 
@@ -51,18 +53,13 @@ static void note_refused(struct passes *p, const struct plan_intent *in, size_t 
 		         (long long)in->partition, STR_ARG(in->to), in->refused);
 }
 
-void rebalance_turn(struct passes *p)
+static void run_plan(struct passes *p)
 {
 	struct lane_view *lv = &p->lane.lv;
 	struct policy_set *ps = p->lane.policies;
 	struct plan_result plan;
 	struct sandbox_fault fault;
 	size_t shown = 0;
-	if (p->sweep_due)
-		return; /* Place first: that may even out the members without copying data. */
-	p->wanted[POLICY_REBALANCE] = false;
-	if (p->lane.lv.view.settings[FSM_SETTING_MAX_MOVES] <= 0 || pass_held_back(p, CMD_MOVE_ABORT_IF, false))
-		return;
 	const uint64_t began_ns = clock_mono_ns();
 	struct buf obstacles = { 0 };
 	lv->view.obstacles = &obstacles;
@@ -78,6 +75,8 @@ void rebalance_turn(struct passes *p)
 			log_error("rebalance.state", "code=%s", err_name(rc));
 		return;
 	}
+	if (lv->view.scope && plan.count == 0)
+		return; /* The last empty plan on record explains the brokers. */
 	decision_begin_plan(p, &plan, began_ns);
 	/* What cannot be proposed now is planned again once the others are applied. */
 	for (size_t i = 0, n = 1; n > 0 && i < plan.count; i += n) {
@@ -88,4 +87,21 @@ void rebalance_turn(struct passes *p)
 			n = p->outstanding < PASS_PROPOSALS_MAX ? propose(p, &plan.items[i], plan.count - i) : 0;
 	}
 	decision_end(p);
+}
+
+void rebalance_turn(struct passes *p)
+{
+	struct lane_view *lv = &p->lane.lv;
+	if (p->sweep_due)
+		return; /* Place first: that may even out the members without copying data. */
+	p->wanted[POLICY_REBALANCE] = false;
+	if (lv->view.settings[FSM_SETTING_MAX_MOVES] <= 0 || pass_held_back(p, CMD_MOVE_ABORT_IF, false))
+		return;
+	run_plan(p);
+	const struct cluster_view brokers = lv->view;
+	for (struct view_scope *s = view_list_scopes(&brokers, STR_LIT(""), &lv->arena); s; s = s->next) {
+		view_enter_scope(&lv->view, s, &lv->arena);
+		run_plan(p);
+		lv->view = brokers;
+	}
 }

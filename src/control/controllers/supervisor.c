@@ -56,7 +56,7 @@ static struct member_tally *tally_of(const struct turn *t, struct str id)
 
 static bool is_dead(const struct turn *t, struct str id)
 {
-	const struct fsm_member *m = fsm_members_find(t->v->members, id);
+	const struct fsm_member *m = fsm_members_find_any(t->v->members, id);
 	return !m || !m->alive;
 }
 
@@ -91,6 +91,7 @@ static void count_dead_ends(const struct turn *t)
 
 /* ---- timing ---- */
 
+/* The move of a shard is not timed, since its source is no broker: it ends with the release, or with the lease. */
 static bool can_progress(const struct turn *t, const struct fsm_move *m)
 {
 	return !is_dead(t, m->target) && !fsm_in_maintenance(fsm_members_find(t->v->members, m->target)) &&

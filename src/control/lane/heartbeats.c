@@ -116,6 +116,21 @@ static bool read_member(struct lane_view *lv, struct str id, struct heard *out)
 	return true;
 }
 
+/* Merges the tables of brokers and workers. */
+static struct heard *read_members(struct lane_view *lv, size_t *count)
+{
+	const struct fsm_members *brokers = lv->view.members, *workers = brokers->workers;
+	struct heard *items = mem_zalloc((brokers->count + workers->count + 1) * sizeof(*items));
+	*count = 0;
+	for (size_t b = 0, w = 0; b < brokers->count || w < workers->count;) {
+		const bool is_worker = b == brokers->count ||
+		                       (w < workers->count && str_cmp(workers->rows[w].id, brokers->rows[b].id) < 0);
+		items[*count].is_worker = is_worker;
+		*count += read_member(lv, is_worker ? workers->rows[w++].id : brokers->rows[b++].id, &items[*count]);
+	}
+	return items;
+}
+
 /* A heartbeat that renews no lease shows only in the timestamp, so further ones in the same second are invisible. If
  * the timeout is too short to absorb that, the member counts as heard for the whole second. */
 static uint64_t stamp_grace_ms(const struct heard *h, const struct member_timing *timing)
@@ -194,7 +209,6 @@ static bool is_new_heartbeat(const struct heard *h, const struct heard *before)
 
 void heartbeats_update(struct heartbeats *all, struct lane_view *lv, uint64_t now_ms)
 {
-	const struct fsm_members *members = lv->view.members;
 	const struct member_timing timing = view_timing(&lv->view);
 	const uint64_t gap_ms = all->looked_ms ? now_ms - all->looked_ms : 0;
 	/* Members learn of a shorter interval only with their next heartbeat, which comes at the old interval. */
@@ -202,10 +216,8 @@ void heartbeats_update(struct heartbeats *all, struct lane_view *lv, uint64_t no
 	    all->looked_ms ? elapsed_ms(timing.legacy_heartbeat_ms, all->timing.legacy_heartbeat_ms) : 0;
 	/* `now_ms` was read before the view was opened, so it may precede a heartbeat that the view shows. */
 	const uint64_t seen_ms = now_ms + elapsed_ms(now_ms, clock_mono_ms());
-	struct heard *items = mem_zalloc((members->count + 1) * sizeof(*items));
-	size_t count = 0;
-	for (size_t i = 0; i < members->count; i++)
-		count += read_member(lv, members->rows[i].id, &items[count]);
+	size_t count;
+	struct heard *items = read_members(lv, &count);
 	const bool listened = was_listening(all, lv, now_ms), led = lv->view.term && lv->view.term == all->term;
 	pthread_mutex_lock(&all->lock);
 	for (struct heard *h = items; h < items + count; h++) {

@@ -38,7 +38,7 @@ struct heard_requests {
 struct heard {
 	char id[RAFT_NAME_MAX + 1];
 	int64_t heartbeat; /* The timestamp in its record; only compared for equality. */
-	bool alive;
+	bool alive, is_worker;
 	struct fsm_broker broker;
 	uint64_t since_ms;        /* The member's last heartbeat. A grace period can put it in the future. */
 	uint64_t broker_since_ms; /* The same, except for a broker beside a server. */

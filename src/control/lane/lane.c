@@ -127,6 +127,7 @@ static bool open_view(struct lane *l, raft_term term, uint64_t now_ms)
 		.members = members,
 		.index = fsm_reader_index(&l->reader),
 		.now_s = (double)clock_wall_ms() / 1000.0,
+		.steady_ms = fsm_steady_ms(node_fsm(c->node)),
 		.leader = str_of(lv->status.leader),
 		.term = term,
 		.silence_ms = svc_control_silence_ms,

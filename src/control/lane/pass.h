@@ -63,6 +63,8 @@ struct passes {
 	struct eviction_scan evictions;
 	struct supervisor supervisor;
 	struct audit_round audit;
+	struct fsm_lease fences;  /* those that are being timed, */
+	uint64_t fences_since_ms; /* and since when */
 	bool observer_wanted;
 	uint64_t wakeups;          /* lane_shared.wakeups before the view was opened */
 	raft_index index_seen;     /* of the last turn's view */

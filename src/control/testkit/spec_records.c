@@ -293,6 +293,8 @@ static LUA_JUMPS void add_topic(lua_State *L, struct spec_cluster *c)
 		t.created_at = (int64_t)c->view.now_s;
 	buf_put(&c->topics, &(struct spec_topic){ t.name, t.id }, sizeof(struct spec_topic));
 	spec_add_command(L, c, CMD_TOPIC_CREATE, &t);
+	if (extra.stateless)
+		spec_add_command(L, c, CMD_TOPIC_STATELESS, &(struct cmd_topic_stateless){ t.name, t.id });
 	if (extra.replicas > 1 || extra.unclean || extra.replica_lag)
 		spec_add_command(L, c, CMD_TOPIC_REPLICAS,
 		                 &(struct cmd_topic_replicas){

@@ -12,6 +12,7 @@
 
 #include "base/mem.h"
 #include "control/view/summary.h"
+#include "control/view/view_scope.h"
 #include "fsm/changes/changes.h"
 #include "fsm/fsm.h"
 #include "fsm/reports/reports.h"
@@ -136,6 +137,11 @@ static int refresh_topic(struct update *u, const struct fsm_topic *t, bool force
 	struct topic_summary *sum;
 	bool found;
 	struct topic_summary **link = find_link(u->cache, t->name, &found);
+	if (!view_shows_topic(u->view, t->name, t->stateless)) {
+		if (found)
+			drop_summary(u->cache, link);
+		return 0;
+	}
 	if (force || !found || (*link)->stamp != stamp) {
 		const int rc = summarizer_run(u->summarizer, t, &sum);
 		if (rc != 0)
@@ -177,8 +183,11 @@ static int walk_topics(struct update *u)
 	for (size_t i = 0; i < c->bucket_count; i++)
 		for (struct topic_summary *sum = c->buckets[i].first; sum; sum = sum->next)
 			sum->is_seen = false;
-	int rc = fsm_topic_iter_open(&it, u->view->txn, STR_LIT(""), STR_LIT(""));
-	while (rc == 0 && (rc = fsm_topic_iter_next(&it, &t)) == 0)
+	const struct view_scope *scope = u->view->scope;
+	int rc = scope ? 0 : fsm_topic_iter_open(&it, u->view->txn, STR_LIT(""), STR_LIT(""));
+	for (size_t i = 0; rc == 0 && scope && i < scope->topics.count; i++)
+		rc = refresh_name(u, scope->topics.items[i], false);
+	while (rc == 0 && !scope && (rc = fsm_topic_iter_next(&it, &t)) == 0)
 		rc = refresh_topic(u, &t, false);
 	fsm_topic_iter_close(&it);
 	for (size_t i = 0; i < c->bucket_count; i++) {
@@ -319,6 +328,7 @@ static int update_cache(struct update *u, const struct survey_query *q)
 	int rc = fsm_count_topics(u->view->txn, &topics);
 	if (rc != 0)
 		return rc;
+	topics = u->view->scope ? u->view->scope->topics.count : topics;
 	if (!c->buckets || c->query_hash != query_hash || topics > 4 * BUCKET_TOPICS * c->bucket_count)
 		rc = rebuild(u, q, topics);
 	else

@@ -67,6 +67,9 @@ struct view_obstacle {
 struct cluster_view {
 	struct store_txn *txn;
 	const struct fsm_members *members;
+	const struct view_scope *scope; /* view_scope.h; NULL: the brokers and the stored topics */
+	bool shows_stateless;           /* Without a scope, it lists the stateless topics too. */
+	uint64_t steady_ms;
 	raft_index index;
 	double now_s; /* Unix seconds: of the decision */
 	struct str leader;

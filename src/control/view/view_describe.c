@@ -4,6 +4,7 @@
 #include "control/view/view.h"
 #include "control/view/view_faults.h"
 #include "control/view/view_load.h"
+#include "control/view/view_scope.h"
 #include "fsm/members/maintenance.h"
 #include "fsm/partitions/assignments.h"
 #include "fsm/topics/topics.h"
@@ -204,7 +205,7 @@ static int put_topics(struct describing *d, size_t page_bytes, struct str *after
 	while (rc == 0 && d->w.out->len - start + d->assignments.out->len < page_bytes &&
 	       (rc = fsm_topic_iter_next(&it, &t)) == 0) {
 		arena_reset(&d->arena);
-		rc = put_topic(d, &t);
+		rc = view_shows_topic(d->view, t.name, t.stateless) ? put_topic(d, &t) : 0;
 		if (rc == 0)
 			rc = room(d);
 	}

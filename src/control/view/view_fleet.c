@@ -6,6 +6,7 @@
 #include "control/view/view_choices.h"
 #include "control/view/view_internal.h"
 #include "control/view/view_load.h"
+#include "control/view/view_scope.h"
 #include "fsm/changes/changes.h"
 #include "fsm/members/drains.h"
 #include "fsm/partitions/assignments.h"
@@ -159,7 +160,7 @@ static LUA_JUMPS int view_overview(lua_State *L)
 	uint64_t topics = 0;
 	view_check_read(L, fsm_count_topics(v->txn, &topics));
 	lua_createtable(L, 0, 2);
-	lua_set_integer(L, "topics", (int64_t)topics);
+	lua_set_integer(L, "topics", (int64_t)(v->scope ? v->scope->topics.count : topics));
 	lua_set_bool(L, "has_load", fsm_reports_ever_had_load(v->reports));
 	return 1;
 }
@@ -215,7 +216,8 @@ static int list_held(const struct cluster_view *v, struct str id, uint64_t slice
 	}
 	rc = fsm_held_open(&it, v->txn, id, NULL);
 	while (rc == 0 && (rc = fsm_place_next(&it, &at)) == 0) {
-		if (slices == 1 || survey_slice_of(fsm_hash(at.topic), slices) == slice)
+		if ((slices == 1 || survey_slice_of(fsm_hash(at.topic), slices) == slice) &&
+		    view_shows_topic(v, at.topic, false))
 			append_held(v, &at, list);
 	}
 	fsm_place_close(&it);

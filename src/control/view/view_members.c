@@ -9,6 +9,7 @@
 #include "control/view/view_faults.h"
 #include "control/view/view_internal.h"
 #include "control/view/view_load.h"
+#include "control/view/view_scope.h"
 #include "fsm/members/members.h"
 #include "model/records.h"
 
@@ -135,6 +136,12 @@ static LUA_JUMPS struct str check_choice(lua_State *L, const struct cluster_view
 	return value;
 }
 
+static LUA_JUMPS struct str check_kind(lua_State *L, const struct cluster_view *v)
+{
+	const bool is_worker = lua_type(L, -1) == LUA_TSTRING && str_is(view_check_name(L, -1), MEMBER_KIND_WORKER);
+	return is_worker ? STR_LIT(MEMBER_KIND_WORKER) : check_choice(L, v, MEMBER_KIND_BROKER, MEMBER_KIND_SERVER);
+}
+
 static LUA_JUMPS int check_flag(lua_State *L, const struct cluster_view *v)
 {
 	if (!lua_isboolean(L, -1))
@@ -154,7 +161,7 @@ static LUA_JUMPS struct member_filter check_filter(lua_State *L, const struct cl
 		if (strcmp(key, "status") == 0)
 			f.status = check_choice(L, v, MEMBER_ALIVE, MEMBER_DEAD);
 		else if (strcmp(key, "kind") == 0)
-			f.kind = check_choice(L, v, MEMBER_KIND_BROKER, MEMBER_KIND_SERVER);
+			f.kind = check_kind(L, v);
 		else if (strcmp(key, "draining") == 0)
 			f.draining = check_flag(L, v);
 		else if (strcmp(key, "placeable") == 0)
@@ -192,7 +199,7 @@ static LUA_JUMPS int view_members(lua_State *L)
 
 void cluster_view_push_member(lua_State *L, const struct cluster_view *v, struct str id)
 {
-	const struct fsm_member *m = fsm_members_find(v->members, id);
+	const struct fsm_member *m = fsm_members_find_any(v->members, id);
 	if (m)
 		push_member(L, v, m);
 	else
@@ -226,7 +233,11 @@ static LUA_JUMPS int view_servers(lua_State *L)
 struct fsm_member_counts view_member_counts(lua_State *L, const struct cluster_view *v, struct str id)
 {
 	struct fsm_member_counts counts;
-	view_check_read(L, fsm_get_member_counts(v->txn, id, &counts));
+	const struct fsm_member *worker = v->scope ? fsm_members_find(v->members, id) : NULL;
+	if (worker)
+		counts = v->scope->counts[worker - v->members->rows];
+	else
+		view_check_read(L, fsm_get_member_counts(v->txn, id, &counts));
 	const struct view_pending pending = pending_of(v, id);
 	counts.coming += pending.partitions;
 	counts.leads += pending.leads;

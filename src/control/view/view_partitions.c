@@ -4,8 +4,10 @@
 #include "control/sandbox/lua_value.h"
 #include "control/view/view_choices.h"
 #include "control/view/view_internal.h"
+#include "control/view/view_scope.h"
 #include "fsm/partitions/assignments.h"
 #include "fsm/topics/topics.h"
+#include "fsm/workers/workers.h"
 
 /* ---- one step of a walk ---- */
 
@@ -21,6 +23,8 @@ struct walk {
 static int open_walk(struct fsm_place_iter *it, const struct cluster_view *v, const struct walk *w,
                      const struct fsm_place *after)
 {
+	if (v->scope && (w->kind == WALK_UNSETTLED || w->kind == WALK_COPYING))
+		return ERR_NOTFOUND; /* Shards have no replicas. */
 	switch (w->kind) {
 	case WALK_HELD: return fsm_held_open(it, v->txn, w->member, after);
 	case WALK_UNSETTLED: return fsm_unsettled_open(it, v->txn, w->copies, after);
@@ -42,6 +46,11 @@ static unsigned choice_roles(const struct walk *w)
 	return w->roles ? 1u << VIEW_CHOICE_LEADER | 1u << VIEW_CHOICE_FOLLOWER | 1u << VIEW_CHOICE_REPLICA : 0;
 }
 
+static bool is_shown(const struct cluster_view *v, const struct walk *w, struct str topic)
+{
+	return view_shows_topic(v, topic, w->kind == WALK_MOVES && fsm_topic_is_stateless(v->txn, topic));
+}
+
 /* What stands behind `after` (NULL: the first), its topic copied into the arena, since the key is the cursor's. Opens,
  * takes one, closes: between two steps of a Lua iterator nothing is held. */
 static int place_behind(const struct cluster_view *v, const struct walk *w, const struct fsm_place *after,
@@ -51,7 +60,7 @@ static int place_behind(const struct cluster_view *v, const struct walk *w, cons
 	int rc = open_walk(&it, v, w, after);
 	while (rc == 0) {
 		rc = fsm_place_next(&it, out);
-		if (rc == 0 && (w->kind != WALK_HELD || (out->roles & w->roles)))
+		if (rc == 0 && (w->kind != WALK_HELD || (out->roles & w->roles)) && is_shown(v, w, out->topic))
 			break;
 	}
 	if (rc == 0)

@@ -33,7 +33,7 @@ const char *view_check_hold(const struct cluster_view *v)
 		return fsm_refusal_word(FSM_RECOVERY_HOLD);
 	if (hold.rolled_back && !SIM_FAULT("rollback-grants-leases"))
 		return fsm_refusal_word(FSM_ROLLBACK_HOLD);
-	return hold.held > 0 ? fsm_refusal_word(FSM_RECOVERY_HOLD) : NULL;
+	return hold.held > 0 && !v->scope ? fsm_refusal_word(FSM_RECOVERY_HOLD) : NULL;
 }
 
 struct fsm_report_key view_replica_key(struct str topic, uint32_t partition, struct str id)

@@ -8,6 +8,7 @@
 #include "control/view/view_internal.h"
 #include "control/view/view_load.h"
 #include "control/view/view_replicas.h"
+#include "control/view/view_scope.h"
 #include "fsm/partitions/assignments.h"
 #include "fsm/topics/topics.h"
 #include "model/records.h"
@@ -51,10 +52,15 @@ static LUA_JUMPS int view_topic(lua_State *L)
 /* Opens, takes one, closes: between two steps of a Lua iterator nothing is held. */
 int view_next_topic(const struct cluster_view *v, struct str prefix, struct str after, struct fsm_topic *out)
 {
+	for (size_t i = 0; v->scope && i < v->scope->topics.count; i++) {
+		const struct str name = v->scope->topics.items[i];
+		if (str_starts(name, prefix) && str_cmp(name, after) > 0)
+			return fsm_get_topic(v->txn, name, out);
+	}
 	struct fsm_topic_iter it = { 0 };
-	int rc = fsm_topic_iter_open(&it, v->txn, prefix, after);
-	if (rc == 0)
-		rc = fsm_topic_iter_next(&it, out);
+	int rc = v->scope ? ERR_NOTFOUND : fsm_topic_iter_open(&it, v->txn, prefix, after);
+	while (rc == 0 && (rc = fsm_topic_iter_next(&it, out)) == 0 && !view_shows_topic(v, out->name, out->stateless))
+		continue;
 	fsm_topic_iter_close(&it);
 	return rc;
 }

@@ -7,6 +7,7 @@
 #include "fsm/partitions/protocol_internal.h"
 #include "fsm/recovery/recovery_internal.h"
 #include "fsm/serving/serving_internal.h"
+#include "fsm/workers/workers_internal.h"
 #include "model/rules.h"
 
 /* ---- 67 ---- */
@@ -75,7 +76,7 @@ int member_register(struct apply *a, const struct cmd_member_register *c, bool b
 	const bool is_new = rc == FSM_MEMBER_NOT_FOUND;
 	if (rc && !is_new)
 		return rc;
-	rc = check_kind(is_new, row.kind, beside);
+	rc = row.kind == FSM_KIND_WORKER ? worker_refuse(a, c->id) : check_kind(is_new, row.kind, beside);
 	if (rc)
 		return rc;
 	const bool other_store = is_other_store(c, &row) && !keeps_partitions;
@@ -113,6 +114,8 @@ int fsm_member_session(struct apply *a, const void *command)
 		rc = fsm_get_broker(a->txn, c->id, &broker);
 	if (rc)
 		return rc;
+	if (row.kind == FSM_KIND_WORKER)
+		return worker_refuse(a, c->id);
 	if (row.kind == FSM_KIND_SERVER && !broker.beside)
 		return FSM_MEMBER_IS_SERVER;
 	if (row.session.len == 0 && format_of(a) >= FSM_FORMAT_2)
@@ -127,6 +130,8 @@ int fsm_member_lost(struct apply *a, const void *command)
 	const struct cmd_member_lost *c = command;
 	struct member m;
 	int rc = member_load(a, c->id, &m);
+	if (rc == 0)
+		rc = worker_refuse(a, c->id);
 	if (rc)
 		return rc;
 	if (str_is(m.status, MEMBER_ALIVE))

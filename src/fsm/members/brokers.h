@@ -27,7 +27,7 @@ struct fsm_broker {
 	bool beside;
 	uint32_t features;       /* enum broker_feature */
 	raft_index registration; /* Identifies the process. */
-	raft_index revoked;      /* The last entry that took a leadership from it. */
+	raft_index revoked;      /* The last entry that took a leadership from it, or changed a worker's shards. */
 	uint64_t resumed;        /* Hash of the session that this process last presented when it registered, or 0. */
 	struct fsm_lease lease;
 	struct fsm_lease longer; /* Granted before the timeouts were lowered. The broker may still rely on it. */

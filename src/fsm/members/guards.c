@@ -4,6 +4,7 @@
 #include "fsm/recovery/recovery_internal.h"
 #include "fsm/serving/serving.h"
 #include "fsm/serving/serving_internal.h"
+#include "fsm/workers/workers_internal.h"
 
 /* Only a recovery takes an epoch this high, so a partition that was created since does not count. */
 static bool was_resumed(struct store_txn *txn, const struct place *p)
@@ -78,6 +79,8 @@ int fsm_member_down(struct apply *a, const void *command)
 	if (!is_judging(a) && SIM_FAULT("lost-checked-before-apply"))
 		return 0;
 	int rc = rollback_check(a);
+	if (rc == 0)
+		rc = worker_refuse(a, c->id);
 	if (rc == 0)
 		rc = check_down(a, c->id);
 	if (rc == 0)

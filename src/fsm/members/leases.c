@@ -7,6 +7,7 @@
 #include "fsm/partitions/protocol_internal.h"
 #include "fsm/recovery/recovery_internal.h"
 #include "fsm/serving/serving_internal.h"
+#include "fsm/workers/workers_internal.h"
 
 #define ROW_FORMAT 1
 #define ROW_SIZE 64
@@ -90,6 +91,12 @@ static void renew(struct fsm_broker *b, raft_index index, uint64_t lease_ms)
 		b->longer = (struct fsm_lease){ index, b->lease.ms > b->longer.ms ? b->lease.ms : b->longer.ms };
 	b->lease = (struct fsm_lease){ index, lease_ms };
 	b->status = FSM_BROKER_ACTIVE;
+}
+
+int broker_start_lease(struct apply *a, struct str id, uint64_t lease_ms)
+{
+	const struct fsm_broker old = { 0 }, now = { .registration = a->index, .lease = { a->index, lease_ms } };
+	return store_broker(a, id, &old, &now);
 }
 
 /* A process that missed the response to its last registration presents the session before the current one. */
@@ -233,6 +240,8 @@ int fsm_broker_register_4(struct apply *a, const void *command)
 		rc = fsm_get_broker(a->txn, m->id, &old);
 	if (rc)
 		return rc;
+	if (row.kind == FSM_KIND_WORKER)
+		return worker_refuse(a, m->id);
 	if (fsm_broker_is_known(&old) && str_eq(m->session, row.session) &&
 	    !fsm_store_id_changed(row.store_id, m->store_id))
 		return SIM_FAULT("repeat-is-restart")
@@ -273,7 +282,10 @@ int fsm_broker_heartbeat(struct apply *a, const void *command)
 int fsm_broker_renew(struct apply *a, const void *command)
 {
 	const struct cmd_broker_renew *c = command;
-	const int rc = fsm_member_session(a, &(struct cmd_member_session){ c->id, c->session });
+	struct member_row row;
+	int rc = fsm_member_session(a, &(struct cmd_member_session){ c->id, c->session });
+	if (rc == FSM_IS_WORKER && (rc = member_row_load(a, c->id, &row)) == 0 && !str_eq(row.session, c->session))
+		return 0;
 	if (rc)
 		return rc < 0 ? rc : 0;
 	return fsm_broker_heartbeat(a, &(struct cmd_broker_heartbeat){ c->id, c->at, c->lease_ms });
@@ -294,7 +306,8 @@ int fsm_broker_timeout(struct apply *a, const void *command)
 	if (old.status == FSM_BROKER_ACTIVE &&
 	    (c->silent_from == old.lease.from || (c->silent_from && SIM_FAULT("lease-expiry-unchecked"))))
 		now.status = FSM_BROKER_SILENT;
-	return store_broker(a, c->id, &old, &now);
+	rc = store_broker(a, c->id, &old, &now);
+	return rc ? rc : worker_on_timeout(a, c->id, &now);
 }
 
 int broker_finish_stop(struct apply *a, struct str id)
@@ -313,6 +326,8 @@ int fsm_broker_stop(struct apply *a, const void *command)
 	struct fsm_broker old;
 	struct member member;
 	int rc = load_broker(a, id, &member, &old);
+	if (rc == 0)
+		rc = worker_refuse(a, id);
 	if (rc || is_judging(a))
 		return rc;
 	struct fsm_broker now = old;

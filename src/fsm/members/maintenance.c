@@ -91,7 +91,7 @@ static bool are_member_ids(struct str_list ids)
 static int check_members(struct apply *a, const struct fsm_members *members, const struct cmd_maintenance_start *c)
 {
 	for (size_t i = 0; i < c->members.count; i++) {
-		const struct fsm_member *m = fsm_members_find(members, c->members.items[i]);
+		const struct fsm_member *m = fsm_members_find_any(members, c->members.items[i]);
 		if (m && (!fsm_in_maintenance(m) ||
 		          (str_eq(m->maintenance.author, c->author) && str_eq(m->maintenance.reason, c->reason))))
 			continue;

@@ -3,6 +3,7 @@
 #include "fsm/partitions/protocol_internal.h"
 #include "fsm/recovery/recovery.h"
 #include "fsm/serving/serving_internal.h"
+#include "fsm/workers/workers_internal.h"
 #include "model/rules.h"
 
 int member_load(struct apply *a, struct str id, struct member *out)
@@ -48,7 +49,10 @@ int fsm_member_join(struct apply *a, const void *command)
 	struct member old;
 	if (!rule_member_id(now.id) || (!str_is(now.status, MEMBER_ALIVE) && !str_is(now.status, MEMBER_DEAD)))
 		return FSM_INVALID;
-	int rc = fsm_get_tombstone(a->txn, now.id, NULL);
+	int rc = worker_refuse(a, now.id);
+	if (rc)
+		return rc;
+	rc = fsm_get_tombstone(a->txn, now.id, NULL);
 	if (rc != ERR_NOTFOUND)
 		return rc ? rc : FSM_MEMBER_REMOVED;
 	rc = member_load(a, now.id, &old);
@@ -76,7 +80,8 @@ static int mark_dead(struct apply *a, const struct member *old)
 {
 	struct member now = *old;
 	now.status = STR_LIT(MEMBER_DEAD);
-	return member_store(a, old, &now);
+	const int rc = worker_refuse(a, old->id);
+	return rc ? rc : member_store(a, old, &now);
 }
 
 int fsm_member_dead(struct apply *a, const void *command)
@@ -135,20 +140,22 @@ static int forget_extra(struct apply *a, struct str id)
 	return rc ? rc : member_row_store(a, id, &bare);
 }
 
+int member_forget(struct apply *a, struct str id)
+{
+	struct member old;
+	int rc = member_load(a, id, &old);
+	if (rc)
+		return rc == FSM_MEMBER_NOT_FOUND ? 0 : rc;
+	fsm_touch(a, FSM_DOMAIN_ROUTING);
+	rc = fsm_del(a, STORE_MEMBERS, id);
+	return rc ? rc : forget_extra(a, id);
+}
+
 int member_erase(struct apply *a, struct str id, int64_t at)
 {
 	const struct removed_member tombstone = { at };
-	struct member old;
-	int rc = member_load(a, id, &old);
-	if (rc == 0) {
-		fsm_touch(a, FSM_DOMAIN_ROUTING);
-		rc = fsm_del(a, STORE_MEMBERS, id);
-		if (rc == 0)
-			rc = forget_extra(a, id);
-	}
-	if (rc && rc != FSM_MEMBER_NOT_FOUND)
-		return rc;
-	return fsm_put_record(a, STORE_REMOVED_MEMBERS, id, &removed_member_type, &tombstone, 0);
+	const int rc = member_forget(a, id);
+	return rc ? rc : fsm_put_record(a, STORE_REMOVED_MEMBERS, id, &removed_member_type, &tombstone, 0);
 }
 
 int fsm_member_remove(struct apply *a, const void *command)
@@ -156,7 +163,8 @@ int fsm_member_remove(struct apply *a, const void *command)
 	const struct cmd_member_at *c = command;
 	if (!rule_member_id(c->id))
 		return FSM_INVALID;
-	return is_judging(a) ? 0 : member_erase(a, c->id, c->at);
+	const int rc = worker_refuse(a, c->id);
+	return rc || is_judging(a) ? rc : member_erase(a, c->id, c->at);
 }
 
 /* A drain that was taken back meanwhile, or a partition that came in, keeps the member. */
@@ -235,7 +243,9 @@ int fsm_member_set_extra(struct apply *a, const void *command)
 	enum fsm_member_kind kind;
 	if (!read_kind(c->kind, &kind) || !are_tags(&c->tags))
 		return FSM_INVALID;
-	rc = member_row_load(a, c->id, &row);
+	rc = worker_refuse(a, c->id);
+	if (rc == 0)
+		rc = member_row_load(a, c->id, &row);
 	if (rc || is_judging(a))
 		return rc;
 	now = row;

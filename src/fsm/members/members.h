@@ -28,6 +28,7 @@
 enum fsm_member_kind {
 	FSM_KIND_SERVER = 0, /* a veenad, in the Raft configuration */
 	FSM_KIND_BROKER = 1,
+	FSM_KIND_WORKER = 2, /* see fsm/workers/workers.h */
 };
 const char *fsm_member_kind_name(enum fsm_member_kind k); /* "server" */
 
@@ -67,6 +68,7 @@ struct fsm_member {
 	struct fsm_observed observed;
 	bool cordoned;
 	struct maintenance maintenance;
+	struct str topics; /* of a worker; see fsm_next_worker_topic */
 };
 
 /* Accepts NULL. */
@@ -82,15 +84,20 @@ static inline bool fsm_member_is_serving(const struct fsm_member *m)
 	return m && m->alive && m->broker_status == FSM_BROKER_ACTIVE;
 }
 
-/* All members, by id in byte order. Immutable and counted. No time and no counts in it: those move without an event. */
+/* The servers and brokers, by id in byte order. Immutable and counted. No time and no counts in it: those move without
+ * an event. Workers have a table of their own, so that no rule about data, quorums or majorities counts them. */
 struct fsm_members {
 	raft_index version; /* last index at which a member changed: FSM_DOMAIN_MEMBERS of the transaction */
 	size_t count;
 	const struct fsm_member *rows;
 	const struct fsm_member **by_hash; /* Open addressing, at most half full. NULL: search the rows. */
 	size_t hash_mask;
+	const struct fsm_members *workers; /* Set by fsm_members_load, in the outer table only. */
 };
 const struct fsm_member *fsm_members_find(const struct fsm_members *m, struct str id); /* NULL: no such member */
+void fsm_members_index(struct fsm_members *m, struct arena *arena); /* Fills `by_hash` of a new table. */
+/* Like fsm_members_find, but it also finds a worker, which is not one of `rows`. */
+const struct fsm_member *fsm_members_find_any(const struct fsm_members *m, struct str id);
 /* Why no partition may be given to it: 0, or FSM_MEMBER_NOT_FOUND, FSM_TARGET_NOT_ALIVE, FSM_TARGET_DRAINING,
  * FSM_TARGET_NOT_PLACEABLE of fsm/fsm.h. The one rule for requests, policies and the log. */
 int fsm_members_receiver(const struct fsm_members *m, struct str id);
@@ -118,6 +125,7 @@ struct fsm_member_extra {
 	struct fsm_broker broker;
 	struct fsm_observed observed;
 	struct maintenance maintenance;
+	struct str topics; /* as in struct fsm_member */
 };
 MUST_CHECK int fsm_get_member_counts(struct store_txn *txn, struct str id, struct fsm_member_counts *out);
 MUST_CHECK int fsm_get_member_extra(struct store_txn *txn, struct str id, struct fsm_member_extra *out);

@@ -7,12 +7,15 @@
 #include "fsm/fsm_internal.h"
 #include "fsm/members/maintenance.h"
 #include "fsm/serving/serving.h"
+#include "fsm/workers/workers_internal.h"
 
 /* ---- single rows ---- */
 
 const char *fsm_member_kind_name(enum fsm_member_kind k)
 {
-	return k == FSM_KIND_BROKER ? MEMBER_KIND_BROKER : MEMBER_KIND_SERVER;
+	return k == FSM_KIND_WORKER   ? MEMBER_KIND_WORKER
+	       : k == FSM_KIND_BROKER ? MEMBER_KIND_BROKER
+	                              : MEMBER_KIND_SERVER;
 }
 
 int fsm_get_member_record(struct store_txn *txn, struct str id, struct str *record)
@@ -59,6 +62,8 @@ int fsm_get_member_extra(struct store_txn *txn, struct str id, struct fsm_member
 	/* The server stays alive when the broker beside it is down, but could not serve a new partition. */
 	if (out->broker.beside && out->broker.status != FSM_BROKER_ACTIVE)
 		out->placeable = false;
+	if (rc == 0 && row.kind == FSM_KIND_WORKER)
+		rc = worker_get_topics(txn, id, &out->topics);
 	if (rc == 0)
 		rc = fsm_get_observed(txn, id, &out->observed);
 	if (out->observed.reason.len || (out->observed.marks & (MARK_NO_LEASE | MARK_UNRESPONSIVE)))
@@ -92,6 +97,15 @@ static void write_observed(struct json_writer *w, const struct fsm_member_extra 
 		json_field_u64(w, "prompt", x->observed.prompt);
 }
 
+static void write_topics(struct json_writer *w, struct str topics)
+{
+	json_key(w, "topics");
+	json_begin_array(w);
+	for (struct str name; fsm_next_worker_topic(&topics, &name);)
+		json_put_str(w, name);
+	json_end_array(w);
+}
+
 void fsm_write_member_extra(struct json_writer *w, const struct fsm_member_extra *x, bool alive)
 {
 	static const char *const statuses[] = { "active", "silent", "stopped" };
@@ -101,6 +115,8 @@ void fsm_write_member_extra(struct json_writer *w, const struct fsm_member_extra
 	json_put_raw(w, x->tags);
 	json_key(w, "labels");
 	json_put_raw(w, x->labels);
+	if (x->topics.len > 0)
+		write_topics(w, x->topics);
 	if (x->store_id.len > 0)
 		json_field_str(w, "store_id", x->store_id);
 	if (x->broker.features)
@@ -155,7 +171,7 @@ void fsm_member_iter_close(struct fsm_member_iter *it)
 /* ---- the table ---- */
 
 struct members_table {
-	struct fsm_members shown;
+	struct fsm_members shown, workers;
 	_Atomic uint32_t refs;
 	struct arena arena; /* rows and their strings */
 };
@@ -198,6 +214,12 @@ const struct fsm_member *fsm_members_find(const struct fsm_members *m, struct st
 		if (str_eq(m->rows[i].id, id))
 			return &m->rows[i];
 	return NULL;
+}
+
+const struct fsm_member *fsm_members_find_any(const struct fsm_members *m, struct str id)
+{
+	const struct fsm_member *found = fsm_members_find(m, id);
+	return found || !m->workers ? found : fsm_members_find(m->workers, id);
 }
 
 int fsm_receiver_refusal(bool alive, bool draining, bool placeable)
@@ -253,6 +275,8 @@ static int read_row(struct store_txn *txn, struct str id, struct str record, str
 		.cordoned = extra.cordoned,
 		.maintenance = extra.maintenance,
 	};
+	if (extra.topics.len)
+		out->topics = arena_str(a, extra.topics);
 	if (extra.observed.reason.len)
 		out->observed.reason = arena_str(a, extra.observed.reason);
 	if (fsm_in_maintenance(out)) {
@@ -267,23 +291,28 @@ static int read_rows(struct store_txn *txn, struct members_table *t)
 	struct fsm_member_iter it;
 	struct str id, record;
 	uint64_t count;
-	size_t n = 0;
 	int rc = store_count(txn, STORE_MEMBERS, &count);
 	if (rc)
 		return rc;
 	struct fsm_member *rows = arena_alloc(&t->arena, (count + 1) * sizeof(*rows));
+	struct fsm_member *workers = arena_alloc(&t->arena, (count + 1) * sizeof(*workers));
 	rc = fsm_member_iter_open(&it, txn, (struct str){ "", 0 });
 	while (rc == 0 && (rc = fsm_member_iter_next(&it, &id, &record)) == 0) {
-		assert(n < count);
-		rc = read_row(txn, id, record, &t->arena, &rows[n++]);
+		struct fsm_member m;
+		assert(t->shown.count + t->workers.count < count);
+		rc = read_row(txn, id, record, &t->arena, &m);
+		if (rc == 0)
+			*(m.kind == FSM_KIND_WORKER ? &workers[t->workers.count++] : &rows[t->shown.count++]) = m;
 	}
 	fsm_member_iter_close(&it);
 	t->shown.rows = rows;
-	t->shown.count = n;
+	t->shown.workers = &t->workers;
+	t->workers.rows = workers;
+	t->workers.version = t->shown.version;
 	return rc == ERR_NOTFOUND ? 0 : rc;
 }
 
-static void index_rows(struct fsm_members *m, struct arena *arena)
+void fsm_members_index(struct fsm_members *m, struct arena *arena)
 {
 	while (m->hash_mask < 2 * m->count)
 		m->hash_mask = 2 * m->hash_mask + 1;
@@ -303,7 +332,8 @@ int fsm_members_load(struct store_txn *txn, const struct fsm_members **out)
 		fsm_members_unref(&t->shown);
 		return rc;
 	}
-	index_rows(&t->shown, &t->arena);
+	fsm_members_index(&t->shown, &t->arena);
+	fsm_members_index(&t->workers, &t->arena);
 	*out = &t->shown;
 	return 0;
 }

@@ -1,6 +1,7 @@
 /* Assignments and moves: types 5, 15, 16, 17, 29, 30. */
 #include "fsm/fsm_internal.h"
 #include "fsm/recovery/recovery_internal.h"
+#include "fsm/workers/workers_internal.h"
 #include "model/rules.h"
 
 static int load(struct apply *a, struct str topic, int64_t partition, struct place *out)
@@ -30,6 +31,12 @@ int fsm_partition_assign(struct apply *a, const void *command)
 	}
 	if (rc == 0 && before.set.count > 0)
 		rc = FSM_REPLICATED;
+	if (rc == 0)
+		rc = shard_refuse(a, c->topic);
+	if (rc == 0)
+		rc = worker_refuse(a, c->owner_id);
+	if (rc == 0)
+		rc = worker_refuse(a, c->target_id);
 	return rc ? rc
 	          : place_apply(a, &before,
 	                        &(struct partition_event){
@@ -53,7 +60,7 @@ int judge_placeable_owner(struct apply *a, struct str owner)
 		fsm_set_hint(a, owner);
 		return FSM_INVALID; /* removed; an id that is simply unknown is accepted */
 	}
-	return rc == ERR_NOTFOUND ? 0 : rc;
+	return rc == ERR_NOTFOUND ? worker_refuse(a, owner) : rc;
 }
 
 int fsm_partition_place(struct apply *a, const void *command)
@@ -66,6 +73,8 @@ int fsm_partition_place(struct apply *a, const void *command)
 		return rc;
 	if (c->partition < 0 || c->partition >= t.partitions)
 		return FSM_PARTITION_RANGE;
+	if (fsm_topic_is_stateless(a->txn, c->topic))
+		return shard_place(a, c);
 	rc = judge_placeable_owner(a, c->owner_id);
 	if (rc == 0)
 		rc = recovery_check_partition(a, c->topic, c->partition);
@@ -122,7 +131,8 @@ int fsm_move_target(struct apply *a, const void *command)
 		return rc;
 	if (c->target.len && !rule_member_id(c->target))
 		return FSM_INVALID;
-	return set_target(a, &row, c->target);
+	rc = c->target.len ? shard_check_receiver(a, c->topic, c->target) : 0;
+	return rc ? rc : set_target(a, &row, c->target);
 }
 
 int fsm_move_abort(struct apply *a, const void *command)
@@ -144,6 +154,8 @@ int fsm_move_complete(struct apply *a, const void *command)
 		return rc;
 	if (c->target.len == 0)
 		return FSM_INVALID;
+	if (shard_refuse(a, c->topic))
+		return FSM_STATELESS;
 	if (str_eq(row.owner, c->target) && row.target.len == 0)
 		return 0; /* a retry of a flip that was done */
 	if (!str_eq(row.owner, c->expected_owner) || !str_eq(row.target, c->target))

@@ -3,6 +3,7 @@
 #include "fsm/recovery/recovery_internal.h"
 #include "fsm/serving/serving.h"
 #include "fsm/serving/serving_internal.h"
+#include "fsm/workers/workers_internal.h"
 #include "model/rules.h"
 
 static int load_partition(struct apply *a, struct str topic, struct str topic_id, int64_t partition, struct place *out)
@@ -17,7 +18,7 @@ static int load_partition(struct apply *a, struct str topic, struct str topic_id
 		rc = place_load(a, topic, partition, out);
 	if (rc)
 		return rc == ERR_NOTFOUND ? FSM_ASSIGNMENT_NOT_FOUND : rc;
-	return out->set.count ? 0 : FSM_NOT_REPLICATED;
+	return out->set.count ? 0 : fsm_topic_is_stateless(a->txn, topic) ? FSM_STATELESS : FSM_NOT_REPLICATED;
 }
 
 static int load_at_version(struct apply *a, const struct partition_version *at, struct place *out)

@@ -6,6 +6,7 @@
 #include "fsm/partitions/protocol_internal.h"
 #include "fsm/recovery/recovery_internal.h"
 #include "fsm/serving/serving_internal.h"
+#include "fsm/workers/workers_internal.h"
 #include "model/rules.h"
 
 struct live {
@@ -55,13 +56,13 @@ static int judge_target(struct apply *a, struct str id)
 	return fsm_receiver_refusal(str_is(m.status, MEMBER_ALIVE), m.draining, row.offers && !row.cordoned);
 }
 
-/* A move that changes its target is one already counted. */
+/* A move that changes its target is one already counted, and that of a shard copies nothing. */
 static int judge_limit(struct apply *a, const struct place *row, int64_t max_moves)
 {
 	uint64_t under_way;
-	if (max_moves <= 0 || row->target.len > 0)
+	if (max_moves <= 0 || row->target.len > 0 || fsm_topic_is_stateless(a->txn, row->topic))
 		return 0;
-	int rc = fsm_count_moves(a->txn, &under_way);
+	int rc = fsm_count_stored_moves(a->txn, &under_way);
 	if (rc)
 		return rc;
 	return under_way < (uint64_t)max_moves ? 0 : FSM_MOVE_LIMIT;
@@ -82,6 +83,8 @@ int fsm_move_set_if(struct apply *a, const void *command)
 		return FSM_ALREADY_OWNER;
 	rc = judge_target(a, c->target);
 	if (rc == 0)
+		rc = shard_check_receiver(a, c->topic, c->target);
+	if (rc == 0)
 		rc = recovery_check_receiver(a, &at.row, c->target);
 	if (rc == 0)
 		rc = judge_limit(a, &at.row, c->max_moves);
@@ -97,6 +100,8 @@ int fsm_move_complete_if(struct apply *a, const void *command)
 	const struct cmd_move_complete_if *c = command;
 	struct live at;
 	int rc = load(a, c->topic, c->expect_id, c->partition, &at);
+	if (rc == 0)
+		rc = shard_refuse(a, c->topic); /* Only its owner's release completes the move of a shard. */
 	if (rc)
 		return rc;
 	if (str_eq(at.row.owner, c->target))

@@ -45,6 +45,7 @@ MUST_CHECK int stores_on_restore(struct apply *a);
 MUST_CHECK int brokers_on_conf_change(struct apply *a, const struct raft_conf *before, const struct raft_conf *now);
 /* Mark a stopped broker dead once it leads nothing, so that no watcher sees a partition with a dead leader. */
 MUST_CHECK int broker_finish_stop(struct apply *a, struct str id);
+MUST_CHECK int broker_start_lease(struct apply *a, struct str id, uint64_t lease_ms); /* of a new worker */
 /* Record that this entry takes a leadership from the member. */
 MUST_CHECK int broker_note_revoked(struct apply *a, struct str id);
 

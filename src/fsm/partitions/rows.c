@@ -45,7 +45,7 @@ static struct str cut(const char **at, size_t len)
 bool member_row_decode(struct str bytes, struct member_row *out)
 {
 	const uint8_t *b = (const uint8_t *)bytes.p;
-	if (bytes.len < MEMBER_ROW_HEADER || b[0] != FORMAT_X_MEMBER || b[1] > FSM_KIND_BROKER || b[2] > 1 || b[3] > 1)
+	if (bytes.len < MEMBER_ROW_HEADER || b[0] != FORMAT_X_MEMBER || b[1] > FSM_KIND_WORKER || b[2] > 1 || b[3] > 1)
 		return false;
 	const uint64_t tags = get_le32(b + 24), labels = get_le32(b + 28), session = b[32], store = b[33];
 	const char *at = bytes.p + MEMBER_ROW_HEADER;
@@ -275,7 +275,7 @@ static int update_member(struct apply *a, struct str member, const struct place 
 		return rc;
 	count_in(&m->row.counts, before, member, (uint32_t)-1);
 	count_in(&m->row.counts, now, member, 1);
-	return 0;
+	return m->row.kind == FSM_KIND_WORKER && ((was | is) & FSM_ROLE_OWNER) ? broker_note_revoked(a, member) : 0;
 }
 
 /* Everybody that a place names, each once. */

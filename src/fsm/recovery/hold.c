@@ -6,6 +6,7 @@
 #include "base/slab.h"
 #include "fsm/partitions/protocol_internal.h"
 #include "fsm/recovery/recovery_internal.h"
+#include "fsm/workers/workers_internal.h"
 
 #define KEY_HOLD STR_LIT("hold")
 #define PREDECESSOR STR_LIT("predecessor")
@@ -280,6 +281,8 @@ static int distrust_state(struct apply *a, bool rolled_back)
 		rc = tokens_on_restore(a);
 	if (rc == 0)
 		rc = stores_on_restore(a);
+	if (rc == 0)
+		rc = workers_on_restore(a);
 	if (rc == 0 && rolled_back && format_of(a) >= FSM_FORMAT_3)
 		rc = recovery_put_mark(a, FORKED, empty, empty);
 	if (rc == 0)
@@ -287,6 +290,17 @@ static int distrust_state(struct apply *a, bool rolled_back)
 	if (rc == 0 && !SIM_FAULT("restore-keeps-leaders"))
 		rc = recovery_hold_all(a);
 	return rc ? rc : end_sessions(a);
+}
+
+/* The workers of an earlier cluster may still hold leases. Any hold can mean that there was one, as after a load, but a
+ * cluster that has run workers of its own must not stop their failover. */
+static int fence_predecessor(struct apply *a, bool restored)
+{
+	struct str unused;
+	const int rc = restored ? ERR_NOTFOUND : store_get(a->txn, STORE_X_STATE, KEY_SHARD_TOKEN, &unused);
+	if (rc != ERR_NOTFOUND)
+		return rc;
+	return SIM_FAULT("restore-forgets-leases") ? 0 : fence_add(a, empty, WORKER_LEASE_MAX_MS);
 }
 
 int fsm_recovery_begin(struct apply *a, const void *command)
@@ -302,6 +316,8 @@ int fsm_recovery_begin(struct apply *a, const void *command)
 		return rc;
 	if (c->predecessor.len)
 		rc = fsm_put(a, STORE_X_RECOVERY, key_pair(key, PREDECESSOR, c->predecessor), empty, 0);
+	if (rc == 0 && (c->restored || !hold.index))
+		rc = fence_predecessor(a, c->restored);
 	if (rc || (hold.index && !c->restored))
 		return rc;
 	put_le64(row, a->index);
@@ -319,7 +335,7 @@ static int ask_all_for_reports(struct apply *a, uint64_t since)
 		struct member_row row;
 		id = arena_str(a->arena, id);
 		rc = member_row_load(a, id, &row);
-		if (rc == 0 && row.session.len)
+		if (rc == 0 && row.session.len && row.kind != FSM_KIND_WORKER)
 			rc = recovery_put_mark(a, MARK_AGAIN, id, (struct str){ bytes, sizeof(bytes) });
 		if (rc)
 			return rc;

@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "fsm/recovery/recovery_internal.h"
+#include "fsm/workers/workers_internal.h"
 
 static const struct str empty = { "", 0 };
 
@@ -150,7 +151,7 @@ static int hold_topic(struct apply *a, const void *topic_name)
 	const struct str name = *(const struct str *)topic_name;
 	struct packed packed;
 	int rc = packed_load(a, name, &packed);
-	for (uint32_t p = 0; rc == 0 && p < packed.count; p++) {
+	for (uint32_t p = 0; rc == 0 && p < packed.count && !packed.stateless; p++) {
 		struct place before, now;
 		rc = load_place(a, name, p, &before);
 		if (rc == 0)
@@ -295,7 +296,8 @@ static int adopt_topic(struct apply *a, const void *command)
 
 int fsm_recovery_topic(struct apply *a, const void *command)
 {
-	return run_step(a, adopt_topic, command);
+	const int rc = shard_refuse(a, ((const struct cmd_recovery_topic *)command)->topic);
+	return rc ? rc : run_step(a, adopt_topic, command);
 }
 
 /* ---- resuming ---- */

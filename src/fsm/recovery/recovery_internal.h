@@ -77,6 +77,8 @@ MUST_CHECK int rollback_dismiss(struct apply *a);
 
 MUST_CHECK int tokens_load(struct store_txn *txn, struct fsm_tokens *out);
 raft_index tokens_first_index(const struct fsm_state *restored, uint64_t now_ms);
+/* Raises `*token` above itself and above every token that any shard has had. */
+MUST_CHECK int tokens_next_for_shard(struct apply *a, uint64_t *token);
 MUST_CHECK int tokens_on_restore(struct apply *a);
 MUST_CHECK int tokens_on_adoption(struct apply *a, const struct fsm_recovery *hold);
 /* A broker has reported an index or an epoch. `is_foreign`: it cannot have got it from this cluster. */

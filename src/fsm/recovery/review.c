@@ -7,6 +7,7 @@
 #include "fsm/partitions/protocol_internal.h"
 #include "fsm/recovery/reconcile.h"
 #include "fsm/recovery/recovery_internal.h"
+#include "fsm/workers/workers.h"
 
 /* ---- one partition ---- */
 
@@ -124,7 +125,8 @@ bool fsm_recovery_protects_log(struct store_txn *txn, struct str topic, uint32_t
 	struct fsm_topic stored;
 	if (fsm_get_recovery(txn, &hold) != 0)
 		return true;
-	if (!hold.index || !rule_member_id(member) || SIM_FAULT("hold-assigns-over-log"))
+	if (!hold.index || !rule_member_id(member) || fsm_topic_is_stateless(txn, topic) ||
+	    SIM_FAULT("hold-assigns-over-log"))
 		return false;
 	if (fsm_get_topic(txn, topic, &stored) != 0 || fsm_get_replicas(txn, topic, partition, &set) != 0)
 		return true;

@@ -3,9 +3,12 @@
  * A restore continues the log index from the clock. That is not enough after `load`, which starts a new log, or if the
  * clock was set back. A running cluster cannot skip indexes, so its versions then run ahead of them by an offset.
  *
- *   x_state   "tokens" -> u64 offset, u64 floor */
+ *   x_state   "tokens" -> u64 offset, u64 floor
+ *             "shard_token" -> u64, the last one that a shard got */
 #include "base/fault.h"
+#include "base/mem.h"
 #include "fsm/recovery/recovery_internal.h"
+#include "fsm/workers/workers_internal.h"
 
 #define KEY_TOKENS STR_LIT("tokens")
 #define ROW_BYTES 16
@@ -43,10 +46,41 @@ raft_index tokens_first_index(const struct fsm_state *restored, uint64_t now_ms)
 	return ticks > last && !SIM_FAULT("restore-repeats-tokens") ? ticks : last + RECOVERY_INDEX_MARGIN;
 }
 
+static int load_shard_token(struct apply *a, uint64_t *out)
+{
+	struct str row;
+	const int rc = store_get(a->txn, STORE_X_STATE, KEY_SHARD_TOKEN, &row);
+	*out = rc == 0 && row.len == sizeof(*out) ? get_le64(row.p) : 0;
+	return rc == ERR_NOTFOUND ? 0 : rc;
+}
+
+static int store_shard_token(struct apply *a, uint64_t token)
+{
+	char row[sizeof(token)];
+	put_le64(row, token);
+	return fsm_put(a, STORE_X_STATE, KEY_SHARD_TOKEN, (struct str){ row, sizeof(row) }, 0);
+}
+
+/* Workers store nothing, so none can report the tokens of an earlier cluster. The clock is ahead of those. */
+int tokens_next_for_shard(struct apply *a, uint64_t *token)
+{
+	uint64_t last;
+	const int rc = load_shard_token(a, &last);
+	const uint64_t floors[] = { last, version_of(a), clock_token(a->time_ms) };
+	for (size_t i = 0; i < ARRAY_LEN(floors) && !SIM_FAULT("shard-tokens-restart"); i++)
+		*token = floors[i] > *token ? floors[i] : *token;
+	return rc ? rc : store_shard_token(a, ++*token);
+}
+
+/* The index has continued from the clock. If the shards' tokens are ahead of it, that clock is behind. */
 int tokens_on_restore(struct apply *a)
 {
+	uint64_t last;
+	int rc = load_shard_token(a, &last);
+	if (rc == 0 && last >= a->index)
+		rc = store_shard_token(a, last + RECOVERY_INDEX_MARGIN);
 	a->work->state.tokens = (struct fsm_tokens){ 0 };
-	return fsm_del(a, STORE_X_STATE, KEY_TOKENS);
+	return rc ? rc : fsm_del(a, STORE_X_STATE, KEY_TOKENS);
 }
 
 /* `floor` must exceed the current version. */

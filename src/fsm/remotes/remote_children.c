@@ -4,6 +4,7 @@
 
 #include "fsm/fsm_internal.h"
 #include "fsm/remotes/remotes.h"
+#include "fsm/workers/workers_internal.h"
 #include "model/rules.h"
 
 /* ---- 33: attach ---- */
@@ -43,6 +44,8 @@ static int count_remote_children(struct apply *a, const struct topic *parent, si
 static int judge_room(struct apply *a, const struct topic *parent)
 {
 	size_t remote;
+	if (shard_refuse(a, parent->name))
+		return FSM_STATELESS;
 	if (parent->children.count >= TOPIC_CHILDREN_MAX)
 		return FSM_CHILD_LIMIT;
 	int rc = count_remote_children(a, parent, &remote);

@@ -91,7 +91,7 @@ struct fsm_fault fsm_own_fault(struct store_txn *txn, const struct fsm_member *m
 struct fsm_fault fsm_leader_fault(struct store_txn *txn, const struct fsm_members *members, struct str leader,
                                   struct str topic, uint32_t partition)
 {
-	const struct fsm_member *m = fsm_members_find(members, leader);
+	const struct fsm_member *m = fsm_members_find_any(members, leader);
 	const struct fsm_fault fault = fsm_own_fault(txn, m, topic, partition);
 	struct fsm_replicas set;
 	struct str reason;

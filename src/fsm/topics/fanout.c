@@ -4,6 +4,7 @@
 
 #include "codec/json_equal.h"
 #include "fsm/fsm_internal.h"
+#include "fsm/workers/workers_internal.h"
 #include "model/rules.h"
 
 /* ---- rules of a record that has partners (types 2 and 24) ---- */
@@ -196,6 +197,8 @@ int fanout_judge(struct apply *a, const struct fanout_link *l, const struct topi
 		rc = fsm_get_record(a, STORE_TOPICS, l->child, &topic_type, &child);
 	if (rc)
 		return rc == ERR_NOTFOUND ? FSM_CHILD_NOT_FOUND : rc;
+	if (shard_refuse(a, l->parent) || shard_refuse(a, l->child))
+		return FSM_STATELESS;
 	rc = judge_roles(a, l, &parent, &child);
 	if (rc == 0)
 		rc = schema_load(a, l->parent, true, &of_parent);

@@ -2,7 +2,7 @@
  *
  *    0 u8  version 3        1 u8 replicated 2 u16 names        4 u32 schema version
  *    8 u64 last change of assignments      16 u64 of the schema
- *   24 u32 slots           28 u32 bytes of names               32 u32 bytes of tail   36 u32 0
+ *   24 u32 slots           28 u32 bytes of names               32 u32 bytes of tail   36 u32 stateless
  *   40 slots, 24 each:     u16 owner, u16 target, u32 flags, u64 version, u64 move id
  *                          (a name: 0 = none, else 1 + its position among the names)
  *      offsets of names:   u32 each, from the first name
@@ -84,6 +84,7 @@ bool packed_decode(struct str bytes, struct arena *a, struct packed *out)
 		return false;
 	const uint8_t *b = (const uint8_t *)bytes.p;
 	out->replicated = b[1] != 0;
+	out->stateless = b[36] != 0;
 	out->schema_version = get_le32(b + 4);
 	out->changed = read_versions(b);
 	out->count = l.slots;
@@ -168,7 +169,7 @@ void packed_encode(const struct packed *p, struct buf *out)
 	put_le32(b + 24, p->count);
 	put_le32(b + 28, (uint32_t)names.len);
 	put_le32(b + 32, (uint32_t)p->tail.len);
-	put_le32(b + 36, 0);
+	put_le32(b + 36, p->stateless);
 	put_names(&names, out);
 	buf_put(out, p->tail.p, p->tail.len);
 	mem_free(names.list);
@@ -222,6 +223,7 @@ bool packed_read_topic(struct str bytes, struct fsm_topic *out)
 	const uint8_t *b = (const uint8_t *)bytes.p;
 	out->packed = bytes;
 	out->replicated = b[1] != 0;
+	out->stateless = b[36] != 0;
 	out->schema_version = get_le32(b + 4);
 	out->changed = read_versions(b);
 	out->partition_count = l.slots;

@@ -90,6 +90,8 @@ int fsm_topic_replicas(struct apply *a, const void *command)
 		now.replica_lag = c->replica_lag.value;
 	if (now.replicas < 1 || now.replicas > FSM_REPLICAS_MAX || now.replica_lag < 0)
 		return FSM_INVALID;
+	if (old.stateless && now.replicas > 1)
+		return FSM_STATELESS;
 	const bool was = old.replicas > 1, is = now.replicas > 1;
 	if (was != is)
 		rc = recovery_check_topic(a, &t.rec);

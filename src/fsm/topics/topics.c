@@ -1,6 +1,7 @@
 /* Topics: types 1, 2, 3, 23, 24, 25. */
 #include "fsm/fsm_internal.h"
 #include "fsm/recovery/recovery_internal.h"
+#include "fsm/workers/workers_internal.h"
 #include "model/rules.h"
 
 /* What no rule of the facts says because their proposers never send it, and what would not fit our keys and lists. */
@@ -130,6 +131,8 @@ int fsm_topic_update(struct apply *a, const void *command)
 	/* Old logs shrink topics this way; none of theirs has copies. */
 	if (rc == 0 && now.partitions < old.partitions)
 		rc = judge_single(a, now.name);
+	if (rc == 0 && now.partitions < old.partitions)
+		rc = shard_refuse(a, now.name);
 	if (rc)
 		return rc;
 	keep_identity(&now, &old);
@@ -159,6 +162,8 @@ static int erase(struct apply *a, const struct topic *t)
 	if (is_judging(a))
 		return 0;
 	int rc = fanout_release(a, t);
+	if (rc == 0)
+		rc = shards_on_topic_deleted(a, t->name);
 	if (rc == 0)
 		rc = recovery_on_topic_deleted(a, t);
 	if (rc == 0)

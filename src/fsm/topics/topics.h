@@ -49,6 +49,7 @@ struct fsm_topic {
 	uint32_t schema_version;  /* latest; 0 = none */
 	uint32_t partition_count; /* partitions 0..n-1 */
 	bool replicated;          /* its partitions have copies (fsm_get_replicas) */
+	bool stateless;           /* its partitions are the shards of workers */
 	struct str packed;        /* the whole x_topic value; for fsm_topic_owner */
 };
 

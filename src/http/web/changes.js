@@ -9,6 +9,7 @@ const NAMES = [
   [/^create topic/, "Create topic"],
   [/topic update|^update topic/, "Change topic"],
   [/topic delete|^delete topic/, "Delete topic"],
+  [/^stateless topic/, "Make topic stateless"],
   [/^topic labels/, "Label topic"],
   [/^set replication|^topic durability|min_in_sync/, "Set replication"],
   [/schema/, "Add schema version"],

@@ -85,7 +85,7 @@ function diskBar(stats) {
 function memberColumns(members, load) {
   const most = Math.max(...members.map((m) => m.replicas));
   return [
-    { title: "Member", sort: (m) => m.id, cell: (m) => inline(memberLink(m.id), m.kind === "server" && muted(m.kind)) },
+    { title: "Member", sort: (m) => m.id, cell: (m) => inline(memberLink(m.id), m.kind !== "broker" && muted(m.kind)) },
     { title: "Status", sort: rank, cell: statusBadges },
     { title: "Leaders", style: "number wide", sort: (m) => m.owned_partitions, cell: (m) => count(m.owned_partitions) },
     { title: "Replicas", sort: (m) => m.replicas, cell: (m) => bar(m.replicas, most) },
@@ -161,12 +161,13 @@ function memberDetails(m) {
     m.draining && card("Drain", [h("div", { class: "form drain" }, drainProgress(m)),
       m.decommission_blocked?.map((b) => notice("warn", `Blocked: ${b.message}`))], link(href(["moves"]), "Moves")),
     card(null, facts({
-      Status: statusBadges(m), Kind: m.kind, Address: m.addr, Heartbeat: ago(m.heartbeat_age_seconds * 1000),
+      Status: statusBadges(m), Kind: m.kind, Address: m.addr || undefined, Topics: m.topics?.join(", "),
+      Heartbeat: ago(m.heartbeat_age_seconds * 1000),
       Fault: m.fault_reason, "Recent failures": m.failures ? count(m.failures) : undefined,
       Leaders: count(m.owned_partitions), Replicas: count(m.replicas), Data: bytes(stats?.bytes), Disk: diskBar(stats),
       Tags: pairs(m.tags), Labels: pairs(m.labels), Load: custom.length > 0 && pairs(Object.fromEntries(custom)),
     })),
-    card("Replicas", partitionList({ member: m.id })),
+    card(m.kind === "worker" ? "Shards" : "Replicas", partitionList({ member: m.id })),
     recentDecisions({ member: m.id }),
   ];
 }

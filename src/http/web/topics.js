@@ -54,7 +54,7 @@ export function topicsView() {
         { title: "Topic", style: "name", cell: (t) => topicLink(t.name) },
         { title: "Health", cell: healthBadges },
         { title: "Partitions", style: "number", cell: (t) => count(t.partitions) },
-        { title: "Replicas", style: "number wide", cell: (t) => count(t.replicas ?? 1) },
+        { title: "Replicas", style: "number wide", cell: (t) => (t.stateless ? muted("stateless") : count(t.replicas ?? 1)) },
         { title: "Retention", style: "number wide", cell: retention },
         { title: "Owner", style: "wide", cell: (t) => t.owner || muted("none") },
         { title: "Labels", style: "wide", cell: (t) => pairs(t.labels) },
@@ -66,7 +66,7 @@ export function topicsView() {
 
 /** @param {Api.Topic} t */
 const topicFacts = (t) => facts({
-  Health: healthBadges(t), Partitions: count(t.partitions), Replicas: t.replicas ?? 1,
+  Health: healthBadges(t), Partitions: count(t.partitions), Replicas: t.stateless ? "none (stateless)" : t.replicas ?? 1,
   "Minimum in sync": `${t.min_in_sync ?? 1}${t.min_in_sync_wanted ? ` (${t.min_in_sync_wanted} wanted)` : ""}`,
   Retention: retention(t), Owner: t.owner, Id: t.id, Labels: pairs(t.labels),
   Parent: t.parent && topicLink(t.parent), Children: Boolean(t.children?.length) && inline(t.children?.map(topicLink)),

@@ -29,7 +29,7 @@ declare namespace Api {
   }
   interface Server { id: string; lag: number | null; build: string }
   interface Member {
-    id: string; addr: string; kind: string; status: string; broker_status?: string;
+    id: string; addr: string; kind: string; status: string; broker_status?: string; topics?: string[];
     fault?: string; fault_reason?: string; failures?: number; delayed?: boolean;
     draining: boolean; placeable: boolean; owned_partitions: number; replicas: number; heartbeat_age_seconds: number;
     tags: Record<string, string>; labels: Record<string, string>; decommission_blocked?: { message: string }[];
@@ -44,7 +44,7 @@ declare namespace Api {
 
   interface Topic {
     name: string; id?: string; partitions: number; replicas?: number; min_in_sync?: number; retention_ms?: number;
-    min_in_sync_wanted?: number;
+    min_in_sync_wanted?: number; stateless?: boolean;
     owner?: string; parent?: string; children?: string[]; labels?: Record<string, string>;
     partition_counts: Record<Condition | "unplaced" | "moving", number>;
   }

@@ -23,6 +23,7 @@ static bool has_grant(const struct rights *r, enum svc_grant grant)
 	switch (grant) {
 	case SVC_GRANT_ADMIN: return r->is_admin;
 	case SVC_GRANT_MEMBER: return r->is_broker;
+	case SVC_GRANT_WORK: return r->is_worker;
 	case SVC_GRANT_OBSERVE: return r->reads_all;
 	default: return true;
 	}
@@ -44,6 +45,7 @@ int auth_check(struct svc *s, struct store_txn *txn, const struct svc_request *r
 	if (!*may)
 		svc_fail(a, 403, "forbidden", NULL,
 		         rq->grant == SVC_GRANT_ADMIN    ? "admin privileges required"
+		         : rq->grant == SVC_GRANT_WORK   ? "this request requires the work or admin grant"
 		         : rq->grant == SVC_GRANT_MEMBER ? "this request requires the member or admin grant"
 		                                         : "this request requires the observe, member or admin grant");
 	return 0;

@@ -2,7 +2,9 @@
 
 #include "fsm/changes/changes.h"
 
-const struct rights rights_of_all = { .user.root = true, .is_admin = true, .is_broker = true, .reads_all = true };
+const struct rights rights_of_all = {
+	.user.root = true, .is_admin = true, .is_broker = true, .is_worker = true, .reads_all = true
+};
 
 bool grant_pattern_matches(struct str pattern, struct str name)
 {
@@ -33,6 +35,7 @@ int rights_read(struct rights *r, struct str record, struct err *e)
 	r->credential = fsm_hash(r->user.password_hash);
 	r->is_admin = r->user.root || has_action(r, "admin");
 	r->is_broker = r->is_admin || has_action(r, "member");
+	r->is_worker = r->is_admin || has_action(r, "work");
 	r->reads_all = r->is_broker || has_action(r, "observe");
 	return 0;
 }
@@ -68,7 +71,7 @@ bool rights_may(const struct rights *r, const char *action, struct str name)
 bool rights_may_any(const struct rights *r, struct str topic)
 {
 	return r->reads_all || rights_may(r, "produce", topic) || rights_may(r, "consume", topic) ||
-	       rights_may(r, "create", topic);
+	       rights_may(r, "create", topic) || rights_may(r, "work", topic);
 }
 
 bool rights_may_manage(const struct rights *r, struct str owner)

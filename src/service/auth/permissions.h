@@ -22,6 +22,7 @@ struct rights {
 	struct user user;    /* name, hash and grants; points into `record` and `arena` */
 	uint64_t credential; /* of the password's hash: see struct svc_principal */
 	bool is_admin;       /* root too */
+	bool is_worker;      /* it has a work grant, or admin */
 	bool is_broker;      /* may act for some member */
 	bool reads_all;      /* but users, and the log: admin, observe, member */
 	struct arena arena;

@@ -46,8 +46,7 @@ struct str svc_session_member(const struct svc_task *t)
 	return (struct str){ header.p, colon ? (size_t)(colon - header.p) : header.len };
 }
 
-/* The session in the header, or empty unless it is well formed and names this member. */
-static struct str presented_session(const struct svc_task *t, struct str id)
+struct str svc_presented_session(const struct svc_task *t, struct str id)
 {
 	const struct str header = t->rq.session;
 
@@ -117,7 +116,7 @@ static struct cmd_member_register register_command(const struct broker_write *w)
 static struct cmd_broker_register broker_command(const struct svc_task *t, const struct cmd_member_register *member)
 {
 	const struct broker_write *w = t->data;
-	const struct str running = presented_session(t, member->id);
+	const struct str running = svc_presented_session(t, member->id);
 
 	return (struct cmd_broker_register){
 		.member = member,
@@ -152,7 +151,7 @@ static enum svc_verdict plan_registration(struct svc_task *t, struct store_txn *
 	const raft_index current = x.broker.registration;
 	const bool is_running = body->session.p
 	                            ? str_eq(body->session, x.session)
-	                            : fsm_broker_is_running(&x.broker, x.session, presented_session(t, member.id));
+	                            : fsm_broker_is_running(&x.broker, x.session, svc_presented_session(t, member.id));
 
 	if (!is_running || fsm_store_id_changed(x.store_id, member.store_id))
 		x.broker.registration = SVC_INDEX_PLANNED;
@@ -338,7 +337,7 @@ const struct svc_write_kind svc_member_register_kind = {
 static enum svc_verdict read_session(struct svc_task *t, struct str id, struct cmd_member_session *out,
                                      struct svc_answer *a)
 {
-	*out = (struct cmd_member_session){ id, presented_session(t, id) };
+	*out = (struct cmd_member_session){ id, svc_presented_session(t, id) };
 	if (out->session.len > 0)
 		return SVC_VERDICT_OK;
 	svc_fail(a, 400, "bad_parameter", "X-Veena-Session",
@@ -453,18 +452,22 @@ static void answer_standing(struct svc_task *t, raft_index index, struct svc_ans
 
 /* ---- heartbeat ---- */
 
+uint32_t svc_heartbeat_share_ms(uint64_t heartbeat_ms)
+{
+	return (uint32_t)(heartbeat_ms / SHARE_DIVISOR < SHARE_MAX_MS ? heartbeat_ms / SHARE_DIVISOR : SHARE_MAX_MS);
+}
+
 /* A heartbeat shares an entry, unless it has more to record. */
 static bool build_shared(struct svc_task *t, int64_t now_s, struct entry_builder *b)
 {
 	const struct broker_write *w = t->data;
-	const struct cmd_broker_renew c = { t->rq.member_id, presented_session(t, t->rq.member_id), now_s,
+	const struct cmd_broker_renew c = { t->rq.member_id, svc_presented_session(t, t->rq.member_id), now_s,
 		                            w->broker.lease.ms };
-	const uint64_t share_ms = w->timing.heartbeat_ms / SHARE_DIVISOR;
 
 	if (t->rq.idem_key.len > 0 || t->rq.seen_index > fsm_reader_index(&t->svc->reader) ||
 	    !svc_write_entry_enabled(t, CMD_BROKER_RENEW) || svc_login_is_new(t, t->rq.member_id))
 		return false;
-	t->write->share_ms = (uint32_t)(share_ms < SHARE_MAX_MS ? share_ms : SHARE_MAX_MS);
+	t->write->share_ms = svc_heartbeat_share_ms(w->timing.heartbeat_ms);
 	entry_builder_add(b, CMD_BROKER_RENEW, &c);
 	return true;
 }
@@ -479,7 +482,7 @@ static bool heartbeat_completed(struct svc_task *t)
 
 	return t->completion.code == 0 && t->write->max_type == CMD_BROKER_RENEW &&
 	       (fsm_read(&t->svc->reader, &txn, &e) != 0 || fsm_get_member_extra(txn, t->rq.member_id, &x) != 0 ||
-	        !str_eq(x.session, presented_session(t, t->rq.member_id)) ||
+	        !str_eq(x.session, svc_presented_session(t, t->rq.member_id)) ||
 	        (x.kind == FSM_KIND_SERVER && !x.broker.beside));
 }
 

@@ -14,8 +14,7 @@ static const struct field member_faults_fields[] = {
 };
 const struct record_type member_faults_type = RECORD_TYPE("fault report", cmd_broker_faults, member_faults_fields);
 
-/* A reason ends up in logs and terminals. A long one is cut instead of refused, so that the fault is not lost. */
-static struct str shorten(struct svc_task *t, struct str reason)
+struct str svc_shorten_reason(struct svc_task *t, struct str reason)
 {
 	char text[FAULT_REASON_MAX + 1];
 
@@ -34,12 +33,12 @@ static bool parse(struct svc_task *t, struct svc_answer *a)
 	if (c->replicas.count > FAULT_ITEMS_MAX)
 		return svc_bad_field(a, "replicas", "replicas has more than 1000 items; send them in pages");
 	c->id = t->rq.member_id;
-	c->broker = shorten(t, c->broker);
+	c->broker = svc_shorten_reason(t, c->broker);
 	for (size_t i = 0; i < c->replicas.count; i++) {
 		struct replica_fault *f = (struct replica_fault *)c->replicas.items + i; /* in the task's arena */
 		char path[64];
 
-		f->reason = shorten(t, f->reason);
+		f->reason = svc_shorten_reason(t, f->reason);
 		const char *field = replica_fault_invalid_field(f);
 
 		if (!field)

@@ -11,6 +11,7 @@
 #include "model/rules.h"
 #include "service/fleet.h"
 #include "service/members/members.h"
+#include "service/workers/workers.h"
 
 static bool has_tag(struct str tags, struct str key, struct str value, struct arena *arena)
 {
@@ -102,6 +103,14 @@ static bool has_receiver(const struct fsm_members *members, const struct fsm_mem
 	return false;
 }
 
+static bool has_successors(struct store_txn *txn, const struct fsm_members *members, struct str id, struct str topics)
+{
+	for (struct str name; fsm_next_worker_topic(&topics, &name);)
+		if (fsm_topic_is_stateless(txn, name) && !svc_topic_has_receiver(members->workers, name, id))
+			return false;
+	return true;
+}
+
 static void add_obstacle(struct svc *s, struct str code, struct str message, struct fault_list *l)
 {
 	for (size_t i = 0; i < l->count; i++) {
@@ -131,7 +140,8 @@ int svc_decommission_faults(struct svc *s, struct store_txn *txn, const struct f
 	find_voter_faults(s, m->id, &l);
 	const size_t voter_faults = l.count;
 
-	if (x.counts.owned > 0 && !has_receiver(members, m))
+	if (x.counts.owned > 0 &&
+	    !(x.topics.len ? has_successors(txn, members, m->id, x.topics) : has_receiver(members, m)))
 		add_fault(&l, "no_receivers", "no other live member accepts partitions; start or uncordon one");
 	if (x.counts.owned > 0 && !m->alive)
 		add_fault(&l, "owner_dead",

@@ -6,6 +6,7 @@
 #include "fsm/reports/load.h"
 #include "service/members/members.h"
 #include "service/topics/topics.h"
+#include "service/workers/workers.h"
 
 #define REPORT_ITEMS_MAX 1000
 
@@ -95,7 +96,8 @@ static enum svc_verdict check(struct svc_task *t, struct store_txn *txn, struct 
 	struct fsm_member_extra extra;
 	struct member m;
 	size_t accepted = 0;
-	enum svc_verdict v = svc_session_check(t, txn, t->rq.member_id, a, rc);
+	enum svc_verdict v = t->rq.op == SVC_WORKER_STATS ? svc_worker_check(t, txn, &extra, a, rc)
+	                                                  : svc_session_check(t, txn, t->rq.member_id, a, rc);
 
 	if (v == SVC_VERDICT_OK)
 		v = svc_member_load(t, txn, &m, &extra, a, rc);
@@ -136,8 +138,9 @@ int svc_member_stats(struct svc *s, struct store_txn *txn, const struct svc_requ
 	json_begin_object(&w);
 	json_key(&w, "members");
 	json_begin_array(&w);
-	for (size_t i = 0; rc == 0 && i < members->count; i++) {
-		const struct str id = members->rows[i].id;
+	for (size_t i = 0; rc == 0 && i < members->count + members->workers->count; i++) {
+		const struct str id =
+		    i < members->count ? members->rows[i].id : members->workers->rows[i - members->count].id;
 		struct fsm_history h;
 
 		rc = fsm_get_member_history(txn, id, &h);

@@ -21,7 +21,7 @@
 
 const char *svc_assignment_state(const struct fsm_owner *o, const struct fsm_members *members)
 {
-	const struct fsm_member *m = o->owner.len > 0 ? fsm_members_find(members, o->owner) : NULL;
+	const struct fsm_member *m = o->owner.len > 0 ? fsm_members_find_any(members, o->owner) : NULL;
 
 	return fsm_assignment_state(o, m && m->alive);
 }
@@ -54,7 +54,7 @@ static void put_assignment(struct json_writer *w, struct store_txn *txn, const s
                            struct str topic, struct str id, uint32_t p, const struct fsm_owner *o,
                            const struct fsm_replicas *set)
 {
-	const struct fsm_member *owner = fsm_members_find(members, o->owner);
+	const struct fsm_member *owner = fsm_members_find_any(members, o->owner);
 
 	json_begin_object(w);
 	fsm_write_assignment_fields(w, topic, id, p, o, fsm_assignment_state(o, owner && owner->alive), set);

@@ -23,7 +23,7 @@ struct fsm_move_status svc_move_status(struct svc *s, struct store_txn *txn, con
 
 static const char *status_of(const struct fsm_members *members, struct str id)
 {
-	const struct fsm_member *m = fsm_members_find(members, id);
+	const struct fsm_member *m = fsm_members_find_any(members, id);
 
 	if (!m)
 		return "not_a_member";

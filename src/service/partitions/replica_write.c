@@ -58,7 +58,7 @@ static enum svc_verdict load(struct svc_task *t, struct store_txn *txn, struct s
 	if (fsm_partition_is_held(txn, stored.name, c->partition))
 		return svc_write_refuse(t, FSM_RECOVERY_HOLD, "", a);
 	if (!stored.replicated)
-		return svc_write_refuse(t, FSM_NOT_REPLICATED, "", a);
+		return svc_write_refuse(t, stored.stateless ? FSM_STATELESS : FSM_NOT_REPLICATED, "", a);
 	if (c->set.count == 0)
 		return svc_write_refuse(t, FSM_ASSIGNMENT_NOT_FOUND, "", a);
 	for (size_t i = 0; i < c->set.count; i++) {

@@ -9,12 +9,12 @@ static int put_route(struct json_writer *w, struct store_txn *txn, const struct 
 {
 	struct fsm_replicas set;
 	struct fsm_owner o;
-	const int rc = t->replicated ? fsm_get_replicas(txn, t->name, p, &set) : 0;
+	const int rc = t->replicated || t->stateless ? fsm_get_replicas(txn, t->name, p, &set) : 0;
 
 	if (rc != 0)
 		return rc;
 	fsm_topic_owner(t, p, &o);
-	const struct fsm_member *leader = o.owner.len > 0 ? fsm_members_find(members, o.owner) : NULL;
+	const struct fsm_member *leader = o.owner.len > 0 ? fsm_members_find_any(members, o.owner) : NULL;
 	const struct fsm_fault fault = fsm_leader_fault(txn, members, o.owner, t->name, p);
 
 	json_begin_object(w);
@@ -26,6 +26,8 @@ static int put_route(struct json_writer *w, struct store_txn *txn, const struct 
 		fsm_write_fault(w, fault);
 	json_field_u64(w, "epoch", t->replicated && set.count > 0 ? set.epoch : 0);
 	json_field_u64(w, "version", o.version);
+	if (t->stateless)
+		json_field_u64(w, "token", o.owner.len > 0 ? fsm_log_epoch(&set) : 0);
 	json_end_object(w);
 	return 0;
 }

@@ -45,6 +45,7 @@ const char *const svc_alarm_names[SVC_ALARM_COUNT] = {
 	[SVC_ALARM_TOKEN_EXPIRING] = "token_expiring",
 	[SVC_ALARM_REGISTRATION_REFUSED] = "registration_refused",
 	[SVC_ALARM_DISK_SLOW] = "disk_slow",
+	[SVC_ALARM_SHARD_FAILED] = "shard_failed",
 };
 
 /* Where the alarms go. */
@@ -444,6 +445,7 @@ int svc_each_alarm(struct svc *s, struct store_txn *txn, const struct fsm_member
 	if (rc != 0)
 		return rc;
 	svc_fault_alarms(s, txn, members, fn, arg);
+	svc_shard_alarms(s, txn, fn, arg);
 	svc_move_alarms(s, txn, fn, arg);
 	report_node(&to, st);
 	svc_load_alarms(s, txn, members, fn, arg);

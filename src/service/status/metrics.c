@@ -111,6 +111,7 @@ static void put_members(struct buf *out, const struct fsm_members *m)
 			           fsm_member_kind_name(kind ? FSM_KIND_BROKER : FSM_KIND_SERVER),
 			           alive ? "alive" : "dead", n[kind][alive]);
 	}
+	buf_printf(out, "veena_members{kind=\"worker\",status=\"alive\"} %zu\n", m->workers->count);
 }
 
 static int put_member_partitions(struct buf *out, struct store_txn *txn, const struct fsm_members *m)

@@ -43,6 +43,7 @@ enum svc_alarm {
 	SVC_ALARM_TOKEN_EXPIRING,
 	SVC_ALARM_REGISTRATION_REFUSED,
 	SVC_ALARM_DISK_SLOW,
+	SVC_ALARM_SHARD_FAILED,
 	SVC_ALARM_COUNT,
 };
 extern const char *const svc_alarm_names[SVC_ALARM_COUNT];
@@ -54,6 +55,7 @@ bool svc_hold_is_precaution(struct svc *s, struct store_txn *txn); /* Such a hol
 
 void svc_fault_alarms(struct svc *s, struct store_txn *txn, const struct fsm_members *members, svc_alarm_fn *fn,
                       void *arg);
+void svc_shard_alarms(struct svc *s, struct store_txn *txn, svc_alarm_fn *fn, void *arg);
 void svc_fault_metrics(const struct fsm_members *members, struct buf *out);
 
 void svc_move_alarms(struct svc *s, struct store_txn *txn, svc_alarm_fn *fn, void *arg);

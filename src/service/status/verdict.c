@@ -56,6 +56,7 @@ static bool is_replicated(enum svc_alarm code)
 	case SVC_ALARM_BROKER_FAULT:
 	case SVC_ALARM_LEADER_UNREACHABLE:
 	case SVC_ALARM_FLAPPING:
+	case SVC_ALARM_SHARD_FAILED:
 	case SVC_ALARM_MIN_IN_SYNC_PENDING:
 	case SVC_ALARM_TOKEN_EXPIRING:
 	case SVC_ALARM_RECOVERY_HOLD:
@@ -467,7 +468,7 @@ static int put_counts(struct json_writer *w, const struct verdict *v, struct sto
 
 	json_key(w, "members");
 	json_begin_object(w);
-	json_field_u64(w, "alive", v->members->count - v->members_down);
+	json_field_u64(w, "alive", v->members->count + v->members->workers->count - v->members_down);
 	json_field_u64(w, "down", v->members_down);
 	json_end_object(w);
 	json_key(w, "partitions");
@@ -512,7 +513,8 @@ int svc_health_get(struct svc *s, struct store_txn *txn, const struct svc_reques
 		return rc;
 	(void)svc_is_ready(s, v.why_unready, sizeof(v.why_unready));
 	check_quorum(&v);
-	if (rq->member.p && !v.stale && !fsm_members_find(v.members, rq->member) && find_server(&v, rq->member) < 0) {
+	if (rq->member.p && !v.stale && !fsm_members_find_any(v.members, rq->member) &&
+	    find_server(&v, rq->member) < 0) {
 		svc_fail(a, 404, "member_not_found", "without", "member " STR_FMT " not found", STR_ARG(rq->member));
 		return 0;
 	}

@@ -20,6 +20,7 @@
 #include "service/policies/policies.h"
 #include "service/status/layout.h"
 #include "service/topics/topics.h"
+#include "service/workers/workers.h"
 
 struct why {
 	struct svc *svc;
@@ -460,6 +461,51 @@ static void explain_reversible_cause(struct why *y)
 		         STR_ARG(m->id), fsm_in_maintenance(m) ? "put in maintenance" : "stopped cleanly");
 }
 
+static void explain_unowned_shard(struct why *y)
+{
+	if (fsm_is_fenced(y->txn, y->topic->name)) {
+		y->code = "awaiting_leases";
+		snprintf(y->reason, sizeof(y->reason),
+		         "workers of a deleted topic of this name, or of an earlier cluster, may still hold leases");
+		snprintf(y->next, sizeof(y->next),
+		         "the shard is placed once those have run out, which takes up to %d s",
+		         WORKER_LEASE_MAX_MS / 1000);
+	} else if (svc_topic_has_receiver(y->members, y->topic->name, STR_LIT(""))) {
+		explain_unplaced(y);
+	} else {
+		y->code = "no_receivers";
+		snprintf(y->reason, sizeof(y->reason), "no worker accepts shards of the topic");
+		set_next(y, POLICY_PLACEMENT, "start or uncordon a worker, such as with `veena worker`");
+	}
+}
+
+/* A worker is never dead: it is forgotten. */
+static void explain_shard(struct why *y)
+{
+	struct fsm_shard_fault fault;
+
+	if (y->o.owner.len == 0) {
+		explain_unowned_shard(y);
+	} else if (y->o.target.len > 0) {
+		y->code = "moving";
+		y->blocker = y->o.owner;
+		if (!ask_who_did(y, POLICY_REBALANCE, y->o.move_id))
+			snprintf(y->reason, sizeof(y->reason), "the shard is moving to " STR_FMT, STR_ARG(y->o.target));
+		snprintf(y->next, sizeof(y->next),
+		         STR_FMT " starts once " STR_FMT " has released the shard or lost its lease",
+		         STR_ARG(y->o.target), STR_ARG(y->o.owner));
+	} else if (fsm_get_shard_fault(y->txn, y->topic->name, y->partition, fsm_steady_ms(y->svc->shared->fsm),
+	                               &fault)) {
+		y->code = "shard_failed";
+		snprintf(y->reason, sizeof(y->reason), "the shard failed on " STR_FMT ": " STR_FMT,
+		         STR_ARG(fault.worker), STR_ARG(fault.reason));
+		snprintf(y->next, sizeof(y->next), STR_FMT " runs it now; if it fails there too, another worker tries",
+		         STR_ARG(y->o.owner));
+	} else {
+		explain_placed(y);
+	}
+}
+
 static int explain(struct why *y, struct json_writer *w)
 {
 	fsm_topic_owner(y->topic, y->partition, &y->o);
@@ -477,7 +523,9 @@ static int explain(struct why *y, struct json_writer *w)
 		return rc;
 	y->cause_text = y->cause.change ? svc_describe_cause(y->txn, &y->cause, &y->svc->arena) : NULL;
 	y->since_ms = fsm_time_of(y->svc->shared->fsm, fsm_index_of_version(y->txn, y->o.version));
-	if (fsm_partition_is_held(y->txn, y->topic->name, y->partition))
+	if (y->topic->stateless)
+		explain_shard(y);
+	else if (fsm_partition_is_held(y->txn, y->topic->name, y->partition))
 		explain_held(y);
 	else if (strcmp(state, "unplaced") == 0)
 		explain_unplaced(y);
@@ -521,6 +569,7 @@ int svc_why_get(struct svc *s, struct store_txn *txn, const struct svc_request *
 		rc = fsm_get_topic_extra(txn, t.name, &scratch, &extra);
 		arena_fini(&scratch);
 	}
+	members = t.stateless ? members->workers : members;
 	struct svc_layout_facts layout = { .members = members };
 
 	if (rc == 0)

@@ -192,7 +192,8 @@ void svc_placement_prepare(struct svc_task *t)
 {
 	struct svc_topic_write *w = t->data;
 
-	if (w->want_count == 0 || !send_request(t)) {
+	/* Shards are placed by the sweep, which knows their workers and fences. */
+	if (w->want_count == 0 || w->extra.stateless || !send_request(t)) {
 		svc_write_propose(t);
 		return;
 	}

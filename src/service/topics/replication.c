@@ -18,6 +18,8 @@ void svc_replication_build(const struct svc_topic_write *w, struct entry_builder
 	const struct str name = w->plan.topic.name, id = w->plan.topic.id;
 	const struct topic_extra *x = &w->extra;
 
+	if (w->becomes_stateless)
+		entry_builder_add(b, CMD_TOPIC_STATELESS, &(struct cmd_topic_stateless){ name, id });
 	if (w->has_replication)
 		entry_builder_add(
 		    b, CMD_TOPIC_REPLICAS,
@@ -50,6 +52,25 @@ static void set_replication(struct svc_topic_write *w, const struct opt_i64 *rep
 		w->extra.replica_lag = lag->value;
 	w->has_replication = w->extra.replicas != old.replicas || w->extra.unclean != old.unclean ||
 	                     w->extra.replica_lag != old.replica_lag;
+}
+
+static enum svc_verdict check_stateless(struct svc_task *t, const struct opt_bool *wanted, struct svc_answer *a)
+{
+	const struct topic_extra *x = &((struct svc_topic_write *)t->data)->extra;
+	const char *field = x->replicas > 1  ? "replicas"
+	                    : x->unclean     ? "unclean"
+	                    : x->replica_lag ? "replica_lag"
+	                                     : NULL;
+
+	if (wanted->set && wanted->value != x->stateless)
+		svc_fail(a, 400, "bad_field", "stateless", "stateless: cannot change after the topic is created");
+	else if (x->stateless && field)
+		svc_fail(a, 400, "bad_field", field,
+		         "%s: a stateless topic has no replicas; its shards fail over anyway", field);
+	else
+		return SVC_VERDICT_OK;
+	a->index = fsm_reader_index(&t->svc->reader);
+	return SVC_VERDICT_REFUSED;
 }
 
 static enum svc_verdict set_durability(struct svc_task *t, const struct opt_i64 *min_in_sync,
@@ -127,8 +148,13 @@ enum svc_verdict svc_replication_check_create(struct svc_task *t, struct svc_ans
 	const struct topic_extra old = w->extra;
 
 	set_replication(w, &b->replicas, &b->unclean, &b->replica_lag);
-	const enum svc_verdict v = set_durability(t, &b->min_in_sync, &b->write_without_lease, a);
+	w->extra.stateless = w->becomes_stateless = b->stateless.value;
+	enum svc_verdict v = check_stateless(t, &b->stateless, a);
 
+	if (v == SVC_VERDICT_OK && w->becomes_stateless)
+		v = svc_write_require_entry(t, CMD_TOPIC_STATELESS, a);
+	if (v == SVC_VERDICT_OK)
+		v = set_durability(t, &b->min_in_sync, &b->write_without_lease, a);
 	return v == SVC_VERDICT_OK ? note_durability(t, &old, a) : v;
 }
 
@@ -272,8 +298,10 @@ enum svc_verdict svc_replication_check_alter(struct svc_task *t, struct store_tx
 
 	w->below_minimum = 0;
 	set_replication(w, &b->replicas, &b->unclean, &b->replica_lag);
-	enum svc_verdict v = w->has_replication ? check_replicas(t, txn, &old, a, rc) : SVC_VERDICT_OK;
+	enum svc_verdict v = check_stateless(t, &b->stateless, a);
 
+	if (v == SVC_VERDICT_OK && w->has_replication)
+		v = check_replicas(t, txn, &old, a, rc);
 	if (v == SVC_VERDICT_OK)
 		v = set_durability(t, &b->min_in_sync, &b->write_without_lease, a);
 	if (v != SVC_VERDICT_OK)

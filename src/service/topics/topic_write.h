@@ -35,7 +35,7 @@ struct svc_topic_write {
 	} body;
 	struct svc_topic_plan plan;
 	struct topic_extra extra; /* valid if has_extra */
-	bool has_extra;
+	bool has_extra, becomes_stateless;
 	bool has_config, has_durability, has_replication, has_wanted_minimum; /* which parts change */
 	struct svc_aborts aborts;  /* additions that a lower replica count makes unnecessary */
 	raft_index waiting_since;  /* The leaders must send a heartbeat after this index. */

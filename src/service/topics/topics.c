@@ -52,7 +52,7 @@ const char *svc_owner_liveness(const struct fsm_members *members, struct str own
 
 	if (owner.len == 0)
 		return "unassigned";
-	m = fsm_members_find(members, owner);
+	m = fsm_members_find_any(members, owner);
 	if (!m)
 		return "unknown";
 	return m->alive ? "alive" : "dead";

@@ -166,6 +166,9 @@ static enum svc_verdict may_delegate(struct svc_task *t, const struct record_lis
 	for (size_t i = 0; i < grants->count; i++) {
 		if (str_is(g[i].action, "admin") && !t->write->rights->user.root)
 			return forbid(t, "only the root user may grant admin", a);
+		/* An older server would call the grant invalid. */
+		if (str_is(g[i].action, "work") && svc_write_require_entry(t, CMD_WORKER_REGISTER, a) != SVC_VERDICT_OK)
+			return SVC_VERDICT_FAILED;
 	}
 	return SVC_VERDICT_OK;
 }

@@ -17,6 +17,7 @@ struct operation {
 
 #define CREDENTIALS "changes only credentials"
 #define REMOTES "changes only the link to a remote cluster, which has no partitions here"
+#define WORKERS "concerns only shards; the workers scenario sends it"
 #define READ_ONLY "changes no replicated state"
 
 static const struct operation operations[SVC_OP_END] = {
@@ -68,6 +69,10 @@ static const struct operation operations[SVC_OP_END] = {
 
 	IRRELEVANT(SCHEMA_PUT, "changes only a schema; the servers scenario sends it"),
 	IRRELEVANT(MEMBER_FORGET, "applies only to a server that is not a member"),
+	IRRELEVANT(WORKER_REGISTER, WORKERS),
+	IRRELEVANT(WORKER_HEARTBEAT, WORKERS),
+	IRRELEVANT(WORKER_LEAVE, WORKERS),
+	IRRELEVANT(WORKER_STATS, READ_ONLY),
 	IRRELEVANT(POLICY_TRY, READ_ONLY),
 	IRRELEVANT(CHILD_PAUSE, REMOTES),
 	IRRELEVANT(CHILD_RESUME, REMOTES),

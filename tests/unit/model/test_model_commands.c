@@ -152,6 +152,10 @@ static const struct {
 	{ 135, "cause", "version? layout_version? goal?" },
 	{ 136, "member admit", "id accept_data_loss?" },
 	{ 137, "broker prompt", "id" },
+	{ 138, "stateless topic", "topic expect_id" },
+	{ 139, "worker register", "id addr? session tags? topics at lease_ms" },
+	{ 140, "worker report", "id session released?{topic partition token error?} leaving? gone?" },
+	{ 141, "fences end", "index" },
 };
 
 static void describe(const struct record_type *t, struct buf *out)

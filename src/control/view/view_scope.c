@@ -1,0 +1,170 @@
+#include "control/view/view_scope.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+#include "fsm/workers/workers.h"
+
+/* A worker serves a topic. Sorted, those of one topic form a run. */
+struct offer {
+	struct str topic;
+	size_t worker;
+};
+
+struct run {
+	const struct offer *first;
+	size_t count;
+};
+
+static int compare_offers(const void *a, const void *b)
+{
+	const struct offer *x = a, *y = b;
+	const int order = str_cmp(x->topic, y->topic);
+	return order ? order : (x->worker > y->worker) - (x->worker < y->worker);
+}
+
+static int compare_workers(const struct run *x, const struct run *y)
+{
+	for (size_t i = 0; i < x->count && i < y->count; i++)
+		if (x->first[i].worker != y->first[i].worker)
+			return x->first[i].worker < y->first[i].worker ? -1 : 1;
+	return (x->count > y->count) - (x->count < y->count);
+}
+
+static int compare_runs(const void *a, const void *b)
+{
+	const struct run *x = a, *y = b;
+	const int order = compare_workers(x, y);
+	return order ? order : str_cmp(x->first->topic, y->first->topic);
+}
+
+/* Returns a run for each stateless topic that has workers. Those with the same workers are adjacent. */
+static struct run *list_runs(const struct cluster_view *v, struct arena *arena, size_t *count)
+{
+	const struct fsm_members *workers = v->members->workers;
+	struct buf list = { 0 };
+	for (size_t i = 0; i < workers->count; i++)
+		for (struct str rest = workers->rows[i].topics, name; fsm_next_worker_topic(&rest, &name);)
+			buf_put(&list, &(struct offer){ name, i }, sizeof(struct offer));
+	const size_t total = list.len / sizeof(struct offer);
+	struct offer *offers = arena_dup(arena, list.data, list.len);
+	struct run *runs = arena_alloc(arena, (total + 1) * sizeof(*runs));
+	buf_fini(&list);
+	qsort(offers, total, sizeof(*offers), compare_offers);
+	*count = 0;
+	for (size_t i = 0, end = 0; i < total; i = end) {
+		while (end < total && str_eq(offers[end].topic, offers[i].topic))
+			end++;
+		if (fsm_topic_is_stateless(v->txn, offers[i].topic))
+			runs[(*count)++] = (struct run){ &offers[i], end - i };
+	}
+	qsort(runs, *count, sizeof(*runs), compare_runs);
+	return runs;
+}
+
+static struct view_scope *new_scope(const struct cluster_view *v, const struct run *runs, size_t count,
+                                    struct arena *arena)
+{
+	struct view_scope *s = arena_zalloc(arena, sizeof(*s));
+	struct str *topics = arena_alloc(arena, count * sizeof(*topics));
+	for (size_t i = 0; i < count; i++)
+		topics[i] = runs[i].first->topic;
+	s->topics = (struct str_list){ topics, count };
+	s->rows = arena_alloc(arena, runs->count * sizeof(*s->rows));
+	for (size_t i = 0; i < runs->count; i++)
+		s->rows[i] = v->members->workers->rows[runs->first[i].worker];
+	s->workers = (struct fsm_members){ .version = v->members->version, .count = runs->count, .rows = s->rows };
+	return s;
+}
+
+struct view_scope *view_list_scopes(const struct cluster_view *v, struct str topic, struct arena *arena)
+{
+	struct view_scope *first = NULL, **tail = &first;
+	size_t count = 0;
+	const struct run *runs = v->members->workers && v->members->workers->count ? list_runs(v, arena, &count) : NULL;
+	for (size_t i = 0, end = 0; i < count; i = end) {
+		bool is_wanted = topic.len == 0;
+		for (; end < count && compare_workers(&runs[i], &runs[end]) == 0; end++)
+			is_wanted |= str_eq(runs[end].first->topic, topic);
+		if (!is_wanted)
+			continue;
+		*tail = new_scope(v, &runs[i], end - i, arena);
+		tail = &(*tail)->next;
+	}
+	return first;
+}
+
+static void count_shards(const struct cluster_view *v, struct view_scope *s, struct str name)
+{
+	struct fsm_topic t;
+	if (fsm_get_topic(v->txn, name, &t) != 0)
+		return;
+	for (uint32_t p = 0; p < t.partition_count; p++) {
+		struct fsm_owner o;
+		fsm_topic_owner(&t, p, &o);
+		const struct fsm_member *owner = fsm_members_find(&s->workers, o.owner);
+		const struct fsm_member *target = o.target.len ? fsm_members_find(&s->workers, o.target) : NULL;
+		if (owner) {
+			s->counts[owner - s->rows].owned++;
+			s->counts[owner - s->rows].leaving += target != NULL;
+		}
+		if (target)
+			s->counts[target - s->rows].coming++;
+		s->moves += target != NULL;
+	}
+}
+
+/* A worker that has given up a shard with an error gets no more for a while, or as the emptiest it would attract them
+ * all. It is not to blame if that shard fails again, or if most workers fail. */
+static void avoid_failing_workers(const struct cluster_view *v, struct view_scope *s, struct arena *arena)
+{
+	bool *is_failing = arena_zalloc(arena, s->workers.count);
+	struct fsm_place_iter it = { 0 };
+	struct fsm_shard_fault fault;
+	struct fsm_place at;
+	size_t receivers = 0, failing = 0;
+	for (int rc = fsm_shard_faults_open(&it, v->txn); rc == 0 && fsm_place_next(&it, &at) == 0;) {
+		const bool blames = fsm_get_shard_fault(v->txn, at.topic, at.partition, v->steady_ms, &fault) &&
+		                    fault.count == 1 && view_shows_topic(v, at.topic, true);
+		const struct fsm_member *m = blames ? fsm_members_find(&s->workers, fault.worker) : NULL;
+		if (m)
+			is_failing[m - s->rows] = true;
+	}
+	fsm_place_close(&it);
+	for (size_t i = 0; i < s->workers.count; i++) {
+		const bool receives = s->rows[i].placeable && !s->rows[i].draining;
+		is_failing[i] &= receives;
+		receivers += receives;
+		failing += is_failing[i];
+	}
+	for (size_t i = 0; i < s->workers.count && 2 * failing <= receivers; i++) {
+		s->rows[i].last_resort |= is_failing[i];
+		s->rows[i].placeable &= !is_failing[i];
+	}
+}
+
+void view_enter_scope(struct cluster_view *v, struct view_scope *s, struct arena *arena)
+{
+	v->scope = s;
+	v->members = &s->workers;
+	v->surveys = NULL;
+	v->pending = NULL;
+	v->pending_count = 0;
+	/* The move of a shard copies nothing, like a leadership transfer. */
+	if (v->settings[FSM_SETTING_MAX_MOVES] > 0)
+		v->settings[FSM_SETTING_MAX_MOVES] = v->settings[FSM_SETTING_MAX_TRANSFERS];
+	fsm_members_index(&s->workers, arena);
+	/* A worker that stops keeps nothing, so maintenance empties it. */
+	for (size_t i = 0; i < s->workers.count; i++)
+		s->rows[i].draining |= fsm_in_maintenance(&s->rows[i]);
+	s->counts = arena_zalloc(arena, s->workers.count * sizeof(*s->counts));
+	for (size_t i = 0; i < s->topics.count; i++)
+		count_shards(v, s, s->topics.items[i]);
+	avoid_failing_workers(v, s, arena);
+}
+
+bool view_shows_topic(const struct cluster_view *v, struct str name, bool stateless)
+{
+	return v->scope ? str_is_among(name, v->scope->topics.items, v->scope->topics.count)
+	                : !stateless || v->shows_stateless;
+}

@@ -1,0 +1,213 @@
+/* Who owns a shard. Every change of its owner goes through pass_on.
+ *
+ *   x_state   "shard_fault" \0 topic \0 u16be partition -> struct fsm_shard_fault as MessagePack */
+#include "base/fault.h"
+#include "fsm/partitions/protocol_internal.h"
+#include "fsm/recovery/recovery_internal.h"
+#include "fsm/workers/workers_internal.h"
+
+#define FAULTS STR_LIT("shard_fault")
+
+bool fsm_topic_is_stateless(struct store_txn *txn, struct str topic)
+{
+	struct fsm_topic t;
+	struct str row;
+	return topic.len > 0 && topic.len <= TOPIC_STORED_NAME_MAX && store_get(txn, STORE_X_TOPIC, topic, &row) == 0 &&
+	       packed_read_topic(row, &t) && t.stateless;
+}
+
+int fsm_count_stored_moves(struct store_txn *txn, uint64_t *out)
+{
+	struct fsm_place_iter it = { 0 };
+	struct fsm_place at;
+	struct str topic = STR_LIT("");
+	bool is_stateless = false;
+	int rc = fsm_moves_open(&it, txn, NULL);
+	*out = 0;
+	while (rc == 0 && (rc = fsm_place_next(&it, &at)) == 0) {
+		is_stateless = str_eq(topic, at.topic) ? is_stateless : fsm_topic_is_stateless(txn, at.topic);
+		topic = at.topic;
+		*out += !is_stateless;
+	}
+	fsm_place_close(&it);
+	return rc == ERR_NOTFOUND ? 0 : rc;
+}
+
+int shard_refuse(struct apply *a, struct str topic)
+{
+	return fsm_topic_is_stateless(a->txn, topic) ? FSM_STATELESS : 0;
+}
+
+int shard_check_receiver(struct apply *a, struct str topic, struct str id)
+{
+	struct str topics;
+	if (!fsm_topic_is_stateless(a->txn, topic))
+		return worker_refuse(a, id);
+	const int rc = worker_get_topics(a->txn, id, &topics);
+	if (rc || fsm_worker_serves(topics, topic))
+		return rc;
+	fsm_set_hint(a, id);
+	return FSM_NOT_SERVED;
+}
+
+int fsm_topic_stateless(struct apply *a, const void *command)
+{
+	const struct cmd_topic_stateless *c = command;
+	struct topic_extra extra;
+	struct topic_state t;
+	const int rc = topic_extra_begin(a, c->topic, c->expect_id, &t, &extra);
+	if (rc)
+		return rc;
+	if (extra.replicas > 1 || topic_is_child(&t.rec) || topic_is_parent(&t.rec) ||
+	    packed_unplaced(&t.packed) < t.packed.count || fsm_partition_is_held(a->txn, c->topic, 0))
+		return FSM_INVALID;
+	extra.stateless = true;
+	return is_judging(a) ? 0 : topic_extra_end(a, &t, &extra);
+}
+
+/* ---- Failures ---- */
+
+static const struct field fault_fields[] = {
+	FIELD(STR, fsm_shard_fault, worker, "worker", 0),
+	FIELD(STR, fsm_shard_fault, reason, "reason", 0),
+	FIELD(U32, fsm_shard_fault, count, "count", 0),
+	FIELD(U64, fsm_shard_fault, steady_ms, "steady_ms", 0),
+};
+static const struct record_type fault_type = RECORD_TYPE("shard fault", fsm_shard_fault, fault_fields);
+
+bool fsm_get_shard_fault(struct store_txn *txn, struct str topic, uint32_t partition, uint64_t steady_ms,
+                         struct fsm_shard_fault *out)
+{
+	uint8_t key[STORE_KEY_MAX];
+	struct arena unused = { 0 }; /* The strings point into the row. */
+	struct str row;
+	struct err e;
+	const bool found = store_get(txn, STORE_X_STATE, key_held(key, FAULTS, topic, partition), &row) == 0 &&
+	                   record_read_mp(&fault_type, row.p, row.len, &unused, out, &e) == 0;
+	arena_fini(&unused);
+	return found && steady_ms < out->steady_ms + FSM_SHARD_FAULT_MS;
+}
+
+int fsm_shard_faults_open(struct fsm_place_iter *it, struct store_txn *txn)
+{
+	return place_prefix_open(it, txn, STORE_X_STATE, FAULTS, NULL);
+}
+
+static int record_fault(struct apply *a, const struct place *p, struct str reason)
+{
+	uint8_t key[STORE_KEY_MAX];
+	struct fsm_shard_fault old, now = { p->owner, reason, 1, steady_time_of(a) };
+	if (fsm_get_shard_fault(a->txn, p->topic, p->partition, now.steady_ms, &old))
+		now.count = old.count + (old.count < UINT32_MAX);
+	buf_clear(&a->value);
+	record_write_mp(&fault_type, &now, &(struct mp_writer){ &a->value });
+	return fsm_put(a, STORE_X_STATE, key_held(key, FAULTS, p->topic, p->partition),
+	               (struct str){ (const char *)a->value.data, a->value.len }, 0);
+}
+
+/* ---- Ownership ---- */
+
+/* Without a successor, the shard waits for placement. */
+static int pass_on(struct apply *a, const struct place *before, struct str successor)
+{
+	struct place now = *before;
+	uint64_t token = fsm_log_epoch(&before->set);
+	const int rc = successor.len ? tokens_next_for_shard(a, &token) : 0;
+	now.owner = successor;
+	now.target = STR_LIT("");
+	now.set.epoch = token - 1;
+	return rc ? rc : place_store(a, before, &now);
+}
+
+int shard_place(struct apply *a, const struct cmd_partition_place *c)
+{
+	struct place p;
+	int rc = shard_check_receiver(a, c->topic, c->owner_id);
+	if (rc == 0)
+		rc = rollback_check(a);
+	if (rc == 0 && fsm_is_fenced(a->txn, c->topic))
+		rc = FSM_LEASE_ACTIVE;
+	if (rc == 0)
+		rc = place_load(a, c->topic, c->partition, &p);
+	if (rc != ERR_NOTFOUND)
+		return rc ? rc : FSM_PARTITION_ASSIGNED;
+	return is_judging(a) ? 0 : pass_on(a, &p, c->owner_id);
+}
+
+/* A target that has begun to leave would only pass the shard on again. */
+static int release(struct apply *a, const struct place *p)
+{
+	struct member target = { .draining = true };
+	const int rc = p->target.len ? member_load(a, p->target, &target) : 0;
+	return rc ? rc : pass_on(a, p, target.draining ? STR_LIT("") : p->target);
+}
+
+static int release_one(struct apply *a, struct str id, const struct shard_release *r)
+{
+	struct place p;
+	int rc = rule_stored_topic_name(r->topic) ? place_load(a, r->topic, r->partition, &p) : ERR_NOTFOUND;
+	if (rc || !str_eq(p.owner, id) || (fsm_log_epoch(&p.set) != r->token && !SIM_FAULT("release-ignores-token")))
+		return rc == ERR_NOTFOUND ? 0 : rc;
+	if (r->error.len > 0 && r->error.len <= FAULT_REASON_MAX)
+		rc = record_fault(a, &p, r->error);
+	return rc ? rc : release(a, &p);
+}
+
+int shards_release(struct apply *a, struct str id, const struct record_list *released)
+{
+	const struct shard_release *items = released->items;
+	int rc = 0;
+	a->places_follow = true;
+	for (size_t i = 0; rc == 0 && i < released->count; i++)
+		rc = release_one(a, id, &items[i]);
+	a->places_follow = false;
+	return rc ? rc : places_flush(a);
+}
+
+static int load_first_held(struct apply *a, struct str id, struct place *out)
+{
+	struct fsm_place_iter it = { 0 };
+	struct fsm_place at;
+	int rc = fsm_held_open(&it, a->txn, id, NULL);
+	if (rc == 0)
+		rc = fsm_place_next(&it, &at);
+	if (rc == 0)
+		at.topic = arena_str(a->arena, at.topic);
+	fsm_place_close(&it);
+	return rc ? rc : place_load(a, at.topic, at.partition, out);
+}
+
+int shards_release_all(struct apply *a, struct str id)
+{
+	struct place p;
+	int rc = 0;
+	a->places_follow = true;
+	while (rc == 0 && (rc = load_first_held(a, id, &p)) == 0) {
+		struct place aborted = p;
+		aborted.target = STR_LIT("");
+		rc = str_eq(p.owner, id) ? release(a, &p) : place_store(a, &p, &aborted);
+	}
+	a->places_follow = false;
+	return rc == ERR_NOTFOUND ? places_flush(a) : rc;
+}
+
+int shards_on_topic_deleted(struct apply *a, struct str topic)
+{
+	uint8_t key[STORE_KEY_MAX];
+	struct packed packed;
+	uint64_t lease_ms = 0;
+	if (!fsm_topic_is_stateless(a->txn, topic))
+		return 0;
+	int rc = packed_load(a, topic, &packed);
+	for (uint32_t p = 0; rc == 0 && p < packed.count; p++) {
+		struct fsm_broker b;
+		rc = fsm_get_broker(a->txn, packed.slots[p].owner, &b);
+		lease_ms = b.lease.ms > lease_ms ? b.lease.ms : lease_ms;
+		lease_ms = b.longer.ms > lease_ms ? b.longer.ms : lease_ms;
+	}
+	if (rc == 0 && !SIM_FAULT("delete-forgets-leases"))
+		rc = fence_add(a, topic, lease_ms);
+	const struct str first = key_held(key, FAULTS, topic, 0);
+	return rc ? rc
+	          : recovery_delete_prefix(a, STORE_X_STATE, (struct str){ first.p, first.len - sizeof(uint16_t) });
+}

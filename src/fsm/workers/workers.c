@@ -1,0 +1,167 @@
+/* A worker's life cycle. Each registration makes a new member, so an id never returns and needs no tombstone.
+ *
+ *   x_state   "worker" \0 id -> its topics, separated by commas */
+#include <string.h>
+
+#include "base/mem.h"
+#include "fsm/partitions/protocol_internal.h"
+#include "fsm/workers/workers_internal.h"
+
+#define KIND STR_LIT("worker")
+
+bool fsm_next_worker_topic(struct str *rest, struct str *name)
+{
+	if (rest->len == 0)
+		return false;
+	const char *comma = memchr(rest->p, ',', rest->len);
+	*name = (struct str){ rest->p, comma ? (size_t)(comma - rest->p) : rest->len };
+	const size_t taken = name->len + (comma != NULL);
+	*rest = (struct str){ rest->p + taken, rest->len - taken };
+	return true;
+}
+
+bool fsm_worker_serves(struct str topics, struct str topic)
+{
+	for (struct str name; fsm_next_worker_topic(&topics, &name);)
+		if (str_eq(name, topic))
+			return true;
+	return false;
+}
+
+int worker_get_topics(struct store_txn *txn, struct str id, struct str *out)
+{
+	uint8_t key[STORE_KEY_MAX];
+	const int rc =
+	    id.len > MEMBER_ID_MAX ? ERR_NOTFOUND : store_get(txn, STORE_X_STATE, key_pair(key, KIND, id), out);
+	if (rc)
+		*out = STR_LIT("");
+	return rc == ERR_NOTFOUND ? 0 : rc;
+}
+
+int worker_refuse(struct apply *a, struct str id)
+{
+	struct str topics;
+	const int rc = worker_get_topics(a->txn, id, &topics);
+	if (rc || topics.len == 0)
+		return rc;
+	fsm_set_hint(a, id);
+	return FSM_IS_WORKER;
+}
+
+/* ---- Registration ---- */
+
+static bool is_valid(const struct cmd_worker_register *c)
+{
+	for (size_t i = 0; i < c->topics.count; i++)
+		if (!rule_stored_topic_name(c->topics.items[i]))
+			return false;
+	return c->topics.count > 0 && c->topics.count <= WORKER_TOPICS_MAX && rule_member_id(c->id) &&
+	       (c->addr.len == 0 || rule_host_port(c->addr)) && rule_incarnation(c->session) && are_tags(&c->tags) &&
+	       c->lease_ms <= WORKER_LEASE_MAX_MS;
+}
+
+/* Partitions can name an id that is no member, and a new worker must not inherit them. */
+static int check_id_is_free(struct apply *a, struct str id)
+{
+	static const enum store_db dbs[] = { STORE_MEMBERS, STORE_REMOVED_MEMBERS, STORE_X_MEMBER };
+	struct str row;
+	uint64_t members;
+	for (size_t i = 0; i < ARRAY_LEN(dbs); i++) {
+		const int rc = store_get(a->txn, dbs[i], id, &row);
+		if (rc != ERR_NOTFOUND)
+			return rc ? rc : FSM_INVALID;
+	}
+	const int rc = store_count(a->txn, STORE_MEMBERS, &members);
+	return rc || members < WORKER_MEMBERS_MAX ? rc : FSM_WORKER_LIMIT;
+}
+
+static int store_topics(struct apply *a, const struct cmd_worker_register *c)
+{
+	uint8_t key[STORE_KEY_MAX];
+	buf_clear(&a->value);
+	for (size_t i = 0; i < c->topics.count; i++)
+		if (!str_is_among(c->topics.items[i], c->topics.items, i))
+			buf_printf(&a->value, "%s" STR_FMT, i ? "," : "", STR_ARG(c->topics.items[i]));
+	return fsm_put(a, STORE_X_STATE, key_pair(key, KIND, c->id),
+	               (struct str){ (const char *)a->value.data, a->value.len }, 0);
+}
+
+/* The response may be lost, so the worker receives nothing until its first heartbeat. Its lease starts now only so that
+ * it is forgotten if none comes. */
+int fsm_worker_register(struct apply *a, const void *command)
+{
+	const struct cmd_worker_register *c = command;
+	int rc = is_valid(c) ? check_id_is_free(a, c->id) : FSM_INVALID;
+	if (rc || is_judging(a))
+		return rc;
+	const struct member m = { .id = c->id,
+		                  .addr = c->addr.len ? c->addr : STR_LIT(""),
+		                  .status = STR_LIT(MEMBER_ALIVE),
+		                  .last_heartbeat = c->at };
+	struct member_row row = member_row_default;
+	row.kind = FSM_KIND_WORKER;
+	row.offers = false;
+	row.session = c->session;
+	row.tags = tags_json(a, &c->tags);
+	rc = member_store(a, NULL, &m);
+	if (rc == 0)
+		rc = member_row_store(a, c->id, &row);
+	if (rc == 0)
+		rc = store_topics(a, c);
+	return rc ? rc : broker_start_lease(a, c->id, c->lease_ms);
+}
+
+/* ---- Reports, and the end ---- */
+
+static int forget(struct apply *a, struct str id)
+{
+	uint8_t key[STORE_KEY_MAX];
+	int rc = shards_release_all(a, id);
+	if (rc == 0)
+		rc = fsm_del(a, STORE_X_STATE, key_pair(key, KIND, id));
+	return rc ? rc : member_forget(a, id);
+}
+
+int fsm_worker_report(struct apply *a, const void *command)
+{
+	const struct cmd_worker_report *c = command;
+	struct member_row row;
+	if (!rule_member_id(c->id) || c->released.count > WORKER_RELEASES_MAX)
+		return FSM_INVALID;
+	int rc = member_row_load(a, c->id, &row);
+	if (rc || is_judging(a) || row.kind != FSM_KIND_WORKER || !str_eq(row.session, c->session))
+		return rc;
+	if (c->gone)
+		return forget(a, c->id);
+	if (!row.offers) {
+		row.offers = true;
+		fsm_note(a, FSM_DOMAIN_MEMBERS, c->id, FSM_OP_PUT);
+		rc = member_row_store(a, c->id, &row);
+	}
+	if (rc == 0 && c->leaving)
+		rc = fsm_member_draining(a, &(struct cmd_member_draining){ c->id, true });
+	return rc ? rc : shards_release(a, c->id, &c->released);
+}
+
+/* The lease is on real time, but silence counts only while veena could have heard the worker. Waiting for both lets the
+ * workers keep their shards after a controller outage. */
+int worker_on_timeout(struct apply *a, struct str id, const struct fsm_broker *b)
+{
+	struct str topics;
+	const int rc = worker_get_topics(a->txn, id, &topics);
+	if (rc || topics.len == 0 || b->status != FSM_BROKER_SILENT)
+		return rc;
+	return fsm_broker_is_leased(b, false) ? 0 : forget(a, id);
+}
+
+int workers_on_restore(struct apply *a)
+{
+	uint8_t bytes[STORE_KEY_MAX];
+	const struct str prefix = key_pair(bytes, KIND, STR_LIT(""));
+	struct str key;
+	int rc = 0;
+	while (rc == 0 && (rc = store_find(a->txn, STORE_X_STATE, prefix, false, &key, NULL)) == 0 &&
+	       str_starts(key, prefix))
+		rc = forget(a, arena_str(a->arena, (struct str){ key.p + prefix.len, key.len - prefix.len }));
+	return rc == ERR_NOTFOUND ? 0 : rc;
+}

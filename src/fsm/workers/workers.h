@@ -1,0 +1,47 @@
+/* fsm/workers/workers.h - workers and the shards of stateless topics, for readers.
+ *
+ * A worker is a member with a broker's lease, and a shard is an unreplicated partition. Its token is its log_epoch.
+ *
+ * Invariant: a shard leaves a worker only when that worker releases the token, or its lease has run out. Deleting the
+ * topic and restoring the cluster forget the owners without either, so they leave a *fence*: no shard of that topic, or
+ * of any, gets an owner until the controller has timed the longest lease. tests/model/workers.pml models this.
+ *
+ * Ownership: strings are borrowed from the transaction.   Thread: any, each with its own transaction.
+ */
+#ifndef FSM_WORKERS_WORKERS_H
+#define FSM_WORKERS_WORKERS_H
+
+#include "fsm/members/members.h"
+#include "fsm/partitions/assignments.h"
+#include "model/workers.h"
+
+/* A worker's topics are stored as one text. Takes the first name from `rest`; false at the end. */
+bool fsm_next_worker_topic(struct str *rest, struct str *name);
+bool fsm_worker_serves(struct str topics, struct str topic);
+
+/* False also if there is no such topic. */
+bool fsm_topic_is_stateless(struct store_txn *txn, struct str topic);
+/* The moves that count against max_moves. It reads every move. */
+MUST_CHECK int fsm_count_stored_moves(struct store_txn *txn, uint64_t *out);
+
+/* Must the topic's shards wait for earlier leases? True also on a store error. */
+bool fsm_is_fenced(struct store_txn *txn, struct str topic);
+/* The index of the newest fence and the longest lease behind any. All zero without a fence. */
+MUST_CHECK int fsm_get_fences(struct store_txn *txn, struct fsm_lease *out);
+
+/* For how long a failure is reported, and steers placement. */
+#define FSM_SHARD_FAULT_MS 300000
+
+/* The last time that a worker gave a shard up with an error. */
+struct fsm_shard_fault {
+	struct str worker, reason;
+	uint32_t count; /* of failures, each within FSM_SHARD_FAULT_MS of the one before */
+	uint64_t steady_ms;
+};
+/* False unless the shard has failed recently. */
+bool fsm_get_shard_fault(struct store_txn *txn, struct str topic, uint32_t partition, uint64_t steady_ms,
+                         struct fsm_shard_fault *out);
+/* Iterates over the shards that have ever failed, with fsm_place_next. */
+MUST_CHECK int fsm_shard_faults_open(struct fsm_place_iter *it, struct store_txn *txn);
+
+#endif /* FSM_WORKERS_WORKERS_H */

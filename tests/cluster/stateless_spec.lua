@@ -1,0 +1,176 @@
+-- Stateless topics and the servers' side of the worker protocol, with authentication.
+
+local fake_workers = require "cluster.fake_workers"
+local harness = require "cluster.harness"
+local shell = require "cluster.shell"
+
+local CLUSTER = { nodes = 1, alone = true, auth = "secret-password" }
+local JOBS = { "jobs" }
+
+local function begin(c, shards, node)
+	local sh = shell(c)
+	node = node or c.nodes[1]
+	sh.variables = sh.variables .. " VEENA_USER=admin VEENA_PASSWORD=secret-password"
+	node:patch("/v1/settings", { failover_after_s = 60, max_partitions = 4096 }, 200)
+	node:post("/v1/users", { username = "w", password = "pw", grants = { { action = "work", patterns = { "job*" } } } },
+		201)
+	sh:ok("veena topics create jobs --stateless --partitions " .. shards)
+	return node, fake_workers(node, "w:pw"), sh
+end
+
+local function why(node, partition)
+	return node:get("/v1/why/topics/jobs/partitions/" .. partition, 200).json.partitions[1]
+end
+
+local function assert_healthy(node)
+	local health = node:get("/v1/health", 200)
+	assert(health.json.status == "healthy", health.body)
+end
+
+local function count_workers(node)
+	local count = 0
+	for _, m in ipairs(node:get("/v1/cluster/members", 200).json.members) do
+		count = count + (m.kind == "worker" and 1 or 0)
+	end
+	return count
+end
+
+describe("stateless topics", function()
+	harness.case("move only on release, and stay apart from stored ones", CLUSTER, function(c)
+		local node, fleet, sh = begin(c, 6)
+		assert.equal("no_receivers", why(node, 0).code) -- although the server accepts partitions
+		local a = fleet:add(JOBS)
+		fleet:settle(6)
+		assert_healthy(node)
+		local route = node:get("/v1/topics/jobs/routes", 200, fleet.headers).json.routes[1]
+		assert.same({ a.id, true, a.running["jobs/0"].token }, { route.leader, route.alive, route.token })
+		node:post("/v1/topics", { name = "jobs-stored", partitions = 4 }, 201)
+		assert.equal(6, node:get("/v1/cluster/members/" .. a.id, 200).json.owned_partitions)
+
+		a.stubborn = true
+		local b = fleet:add(JOBS)
+		assert.is_true(a:request("get", "/changes?version=0", nil, 200).json.version >= a.version)
+		fleet:run("moves begin", function() return node:get("/v1/summary", 200).json.moving == 3 end)
+		local move = node:get("/v1/cluster/moves", 200).json.moves[1]
+		local path = "/v1/topics/jobs/partitions/" .. move.partition
+		assert.equal("moving", why(node, move.partition).code)
+		sh:ok("veena moves list && veena members && veena status --all && veena topics get jobs", "stateless")
+		assert.equal("stateless", node:post(path .. "/move/complete", { topic_id = a.shards[1].topic_id,
+			move_id = move.move_id, expected_owner = a.id, target = b.id }, 409).json.code)
+		local stale = { topic = "jobs", partition = move.partition, token = 1 }
+		assert.equal(6, #a:request("post", "/heartbeat", { released = { stale } }, 200).json.shards)
+		a.stubborn = false
+		fleet:settle(6)
+		assert.equal(9, fleet.starts)
+
+		local id = a.shards[1].topic_id
+		for _, refused in ipairs{
+			{ 409, "target_not_placeable", path .. "/move", { target = node.id } },
+			{ 409, "member_is_worker", "/v1/topics/jobs-stored/partitions/0/move", { target = a.id } },
+			{ 409, "stateless", path .. "/leader", { leader = a.id, topic_id = id, expected_epoch = 1 } },
+			{ 409, "stateless", path .. "/replicas", { add = a.id, topic_id = id } },
+			{ 409, "stateless", "/v1/topics/jobs-stored/children", { child = "jobs" } },
+			{ 409, "member_is_worker", "/v1/cluster/members", { id = a.id, addr = "127.0.0.1:1" } },
+			{ 409, "member_is_worker", "/v1/cluster/members/" .. a.id .. "/lost", { accept_data_loss = true } },
+			{ 400, "bad_field", "/v1/topics", { name = "x", stateless = true, replicas = 2 } },
+			{ 409, "not_stateless", "/v1/workers", { topics = { "jobs-stored" } }, fleet.headers },
+			{ 403, "forbidden", "/v1/workers", { topics = { "jobs", "other" } }, fleet.headers },
+			{ 403, "forbidden", "/v1/cluster/members", { id = "jobs", addr = "127.0.0.1:1" }, fleet.headers },
+			{ 403, "forbidden", "/v1/cluster/members/n1/leave", { mode = "remove" }, fleet.headers },
+		} do
+			assert.equal(refused[2], node:post(refused[3], refused[4], refused[1], refused[5]).json.code)
+		end
+		node:patch("/v1/topics/jobs", { stateless = false }, 400)
+		node:patch("/v1/topics/jobs", { replicas = 2 }, 400)
+		node:patch("/v1/topics/jobs", { partitions = 8 }, 200)
+		fleet:settle(8)
+		sh:ok("veena dump > all.jsonl && veena load all.jsonl && grep jobs all.jsonl", '"stateless":true')
+		sh:ok("veena dump --assignments --all > layout.jsonl && veena simulate")
+	end)
+
+	harness.case("follow maintenance, drains, failures and goals", CLUSTER, function(c)
+		local node, fleet, sh = begin(c, 6)
+		local a, b, d = fleet:add(JOBS), fleet:add(JOBS), fleet:add(JOBS, { size = "2" })
+		fleet:settle(6)
+		sh:ok("veena members maintenance start " .. a.id)
+		fleet:settle(6, { b, d })
+		sh:ok(("veena members maintenance start %s --wait && veena members maintenance stop %s"):format(a.id, a.id))
+		sh:ok("veena members decommission --yes " .. b.id)
+		fleet:settle(6, { a, d })
+		sh:ok("veena members decommission --yes --wait " .. b.id, "is drained")
+		node:delete("/v1/cluster/members/" .. b.id .. "/decommission", 204)
+		fleet:settle(6)
+		local shard = a.shards[1]
+		assert.equal(1, a:request("post", "/stats", { stats = { cpu = 1 }, partitions = { { topic = "jobs",
+			topic_id = shard.topic_id, partition = shard.partition, stats = { cpu = 1 } } } }, 200).json.accepted)
+
+		local key, worker = "jobs/" .. shard.partition, a
+		for _ = 1, 3 do
+			worker:release(key, "exit status 3")
+			local token = fleet.last[key].token
+			fleet:run("the shard is tried again", function() return fleet.last[key].token > token end)
+			assert.not_equal(worker, fleet.last[key].worker)
+			worker = fleet.last[key].worker
+		end
+		sh:exits(1, "veena health", key .. " failed on ")
+		fleet:settle(6)
+		assert.equal("shard_failed", why(node, shard.partition).code)
+
+		node:patch("/v1/cluster/members/" .. b.id, { labels = { spot = "yes" } }, 200)
+		node:put("/v1/policies/layout", { source = [[--!veena 2
+			return require("shipped.layout").with{ name = "no_spot", problem = "is a spot instance",
+				forbids = function(_, _, m) return m.labels and m.labels.spot end }]] }, 200)
+		fleet:settle(6, { a, d })
+	end)
+
+	harness.case("wait out the leases of a killed worker and of a deleted topic", CLUSTER, function(c)
+		local node, fleet = begin(c, 4)
+		node:patch("/v1/settings", { failover_after_s = 3 }, 200)
+		local a = fleet:add(JOBS)
+		fleet:settle(4)
+		local sent_ms = harness.proc.now_ms()
+		a:beat()
+		a:kill()
+		local b = fleet:add(JOBS)
+		fleet:run("the shards fail over", function() return b.shards[1] end)
+		assert.is_true(harness.proc.now_ms() - sent_ms >= a.lease_ms)
+		a:request("post", "/heartbeat", "{}", 404)
+		assert.equal(1, count_workers(node))
+
+		fleet:settle(4)
+		sent_ms = harness.proc.now_ms()
+		b:beat()
+		node:delete("/v1/topics/jobs", 204)
+		node:post("/v1/topics", { name = "jobs", partitions = 4, stateless = true }, 201)
+		assert.equal("awaiting_leases", why(node, 0).code)
+		fleet:run("the new topic is placed", function() return b.shards[1] end)
+		assert.is_true(harness.proc.now_ms() - sent_ms >= b.lease_ms)
+		fleet:retire(b) -- The last worker has no successor to wait for.
+		assert.equal(0, count_workers(node))
+	end)
+
+	harness.case("roll out to new names with few moves", CLUSTER, function(c)
+		local workers, shards = harness.scaled(8, 100), harness.scaled(200, 4096)
+		local node, fleet = begin(c, shards)
+		for _ = 1, workers do fleet:add(JOBS) end
+		fleet:settle(shards)
+		local old, before = { table.unpack(fleet.workers) }, fleet.starts
+		local extra = fleet:add(JOBS)
+		fleet:settle(shards)
+		assert.equal(#extra.shards, fleet.starts - before)
+		before = fleet.starts + #extra.shards
+		fleet:retire(extra)
+		fleet:settle(shards)
+		assert.equal(before, fleet.starts)
+		local step = workers // 4
+		for first = 1, workers, step do
+			for _ = 1, step do fleet:add(JOBS) end
+			fleet:settle(shards)
+			fleet:retire(table.unpack(old, first, first + step - 1))
+			assert_healthy(node)
+		end
+		fleet:settle(shards)
+		assert(fleet.starts - before <= 3 * shards, fleet.starts - before .. " moves")
+		assert.equal(workers, count_workers(node))
+	end)
+end)

@@ -11,6 +11,7 @@ local tls = require "veena.tls"
 local uv = require "luv"
 
 local ALL_DATA = { "~*", "&*", "+@all" }
+local OWN_PASSWORD = ("%016x%016x"):format(("i8i8"):unpack(uv.random(16)))
 
 ---@class redis.Access
 ---@field users table<string, redis.User> of applications; `default` has further passwords of the administrator
@@ -158,8 +159,7 @@ function access.set_user(name, call, user)
   for _, rule in ipairs(rules) do
     fixed[#fixed + 1] = rule:lower():find("^[+-]client|list$") and rule or nil
   end
-  fixed[#fixed + 1] = not config.denied["ACL CAT"] and may_write(rules, call) and
-    ("(+incr ~%s)"):format(marks.COUNTER) or nil
+  fixed[#fixed + 1] = may_write(rules, call) and ("(+incr ~%s)"):format(marks.COUNTER) or nil
   return call(set_user(name, "reset", user.passwords, rules, fixed))
 end
 
@@ -168,6 +168,19 @@ end
 ---@return string[]
 function access.replica_command(name)
   return set_user(name, "reset", passwords_of("default"), { "+psync", "+replconf", "+ping" })
+end
+
+-- A client for one of the agent's servers. It uses `default` only to create a user with all rights, whose password
+-- only this process knows. Nothing that the agent does then depends on the operator's ACL.
+---@param addr string
+---@param timeout_s number?
+---@param name string? one of `config.OWN_USERS`
+---@return redis.Client
+function access.own_client(addr, timeout_s, name)
+  local client, user = net.client(addr, timeout_s), name or "veena-agent"
+  client.own_user = { login = { "AUTH", user, OWN_PASSWORD },
+    create = { "ACL", "SETUSER", user, "reset", "on", ">" .. OWN_PASSWORD, table.unpack(ALL_DATA) } }
+  return client
 end
 
 return access

@@ -21,7 +21,7 @@ function audit.remove_strangers(s)
     known[follower.user] = true
   end
   for _, name in ipairs(s:call{ "ACL", "USERS" }) do
-    if name:find("^veena%-") and not known[name] then
+    if name:find("^veena%-") and not (known[name] or config.OWN_USERS[name]) then
       s:call{ "ACL", "DELUSER", name }
     end
   end
@@ -30,6 +30,7 @@ end
 local function restore_users(s, previous_users)
   local users = access.users
   local function call(command) return s:call(command) end
+  s:call(s.redis.own_user.create)
   access.set_user("default", call)
   for _, follower in pairs(s.followers) do
     s:call(access.replica_command(follower.user))
@@ -115,9 +116,7 @@ end
 ---@param s redis.Shard
 function audit.check_connections(s)
   local info = s.info
-  if not config.denied["CLIENT LIST"] then
-    count_full_syncs(s)
-  end
+  count_full_syncs(s)
   if info.connected_clients + info.connected_slaves < tonumber(info.maxclients) or not s.rejected then
     s.rejected = info.rejected_connections
   elseif info.rejected_connections ~= s.rejected then

@@ -3,10 +3,10 @@
 -- Redis rejects every write while it has fewer replicas than min-replicas-to-write.
 local config = { FENCED = 1000000 }
 
----@type table<string, boolean> optional commands that the operator has renamed, or denied to the agent
-config.denied = {}
+config.OWN_USERS = { ["veena-agent"] = true, ["veena-watchdog"] = true }
 
 local INCLUDE_DEPTH_MAX = 8
+local RESERVED = "user names that start with veena- are reserved for the agent"
 
 local DEFAULTS = [[
 appendfsync always
@@ -32,7 +32,7 @@ end
 -- A server starts as a replica of port 0, where nothing listens. It then takes no writes and feeds no replica.
 ---@param options table the agent's
 ---@param server { dir: string, port: integer, password: string?, from_rdb: boolean?, aof_name: string?,
----databases: integer? }
+---databases: integer?, holds_rewrites: boolean? }
 ---@return string
 function config.render(options, server)
   local lines = { DEFAULTS, "replicaof 127.0.0.1 0" }
@@ -49,6 +49,7 @@ function config.render(options, server)
     "requirepass", server.password or "", "replica-announce-ip", options.host, "min-replicas-to-write", config.FENCED,
     "appendonly", server.from_rdb and "no" or "yes", "appenddirname", "appendonlydir", "dbfilename", "dump.rdb",
     "daemonize", "no", "replica-serve-stale-data", "no" }
+  add(server.holds_rewrites and { "auto-aof-rewrite-percentage", 0 } or {})
   add(server.aof_name and { "appendfilename", server.aof_name } or {})
   add(server.databases and { "databases", server.databases } or {})
   add(options.redis_tls_cert and { "tls-port", server.port, "tls-cert-file", options.redis_tls_cert,
@@ -126,7 +127,8 @@ function rules.user(words, options)
       return "this opens Redis to clients without a password"
     end
   end
-  return (words[2] or ""):find("^veena%-") and "user names that start with veena- are reserved for replication"
+  local is_saved = config.OWN_USERS[words[2]] and words[#words] == "+@all" -- ACL SAVE writes this line.
+  return not is_saved and (words[2] or ""):find("^veena%-") and RESERVED
 end
 
 -- Raises for a setting that breaks failover or opens the server. Redis itself checks the rest.
@@ -185,7 +187,7 @@ function config.parse_users(path, text)
     if not (name:find("^[%w._-]+$") and password and password ~= "") then
       return "expected NAME PASSWORD [RULE...]"
     elseif name:find("^veena%-") then
-      return "user names that start with veena- are reserved for replication"
+      return RESERVED
     elseif name == "default" and words[3] then
       return "the user default takes only a password"
     end

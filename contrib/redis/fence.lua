@@ -4,7 +4,6 @@ local access = require "access"
 local gate = require "gate"
 local loop = require "veena.member.loop"
 local member = require "veena.member"
-local net = require "net"
 local shard = require "shard"
 local storage = require "veena.member.storage"
 local uv = require "luv"
@@ -37,9 +36,9 @@ end
 
 local function send_on_new_connection(key, run)
   pcall(access.load, shard.options)
-  local redis <close> = net.client(shard.options.bind .. ":" .. shard.read_saved(key).port, TIMEOUT_S)
-  redis:call(gate.REFUSE)
-  pcall(redis.call, redis, gate.UNPAUSE) -- The operator may have denied it, and then the agent never pauses.
+  local addr = shard.options.bind .. ":" .. shard.read_saved(key).port
+  local redis <close> = access.own_client(addr, TIMEOUT_S, "veena-watchdog")
+  redis:call(gate.REFUSE, gate.UNPAUSE)
   -- If the agent stays away, make clients look for the new primary. This would also disconnect an agent that is late.
   if loop.now() - run.first >= DISCONNECT_S then
     run.first = loop.now()

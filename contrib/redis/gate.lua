@@ -35,11 +35,11 @@ function gate.open(s)
   s.is_paused = s.gate == "held"
 end
 
--- Holds a primary's writes, unless it already refuses them or cannot pause.
+-- Holds a primary's writes, unless it already refuses them.
 ---@param s redis.Shard
 ---@param seconds number?
 function gate.hold(s, seconds)
-  if s.gate ~= "open" and s.gate ~= "held" or config.denied["CLIENT PAUSE"] then
+  if s.gate ~= "open" and s.gate ~= "held" then
     gate.refuse(s)
   else
     s.gate, s.is_paused, s.held_until = "held", true, math.max(s.held_until or 0, loop.now() + (seconds or HANDOVER_S))
@@ -89,10 +89,6 @@ end
 ---@return table info
 function gate.promote(s, write)
   local promote = { "REPLICAOF", "NO", "ONE" }
-  if config.denied["CLIENT PAUSE"] then
-    s.gate = "refusing"
-    return write and s:refresh(limit(0), promote, write, gate.REFUSE) or s:refresh(gate.REFUSE, promote)
-  end
   s.gate, s.is_paused, s.held_until = "held", true, loop.now() + HANDOVER_S
   return write and s:refresh(limit(0), promote, UNPAUSE, write, PAUSE) or s:refresh(PAUSE, limit(0), promote)
 end

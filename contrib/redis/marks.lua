@@ -2,9 +2,7 @@
 -- stream has advanced, and clients increment the counter beside it. Each AOF also has the writes since its last mark.
 
 local aof = require "aof"
-local config = require "config"
 local loop = require "veena.member.loop"
-local member = require "veena.member"
 local resp = require "resp"
 
 local MARK, COUNTER = "__veena__:mark", "__veena__"
@@ -31,7 +29,8 @@ local SCAN_BYTES = { 64 << 10, 2 << 20, 64 << 20 }
 ---@field writes integer? since the mark, unless the AOF has been rewritten since
 ---@field base string? the base file of the AOF in which they were counted
 
-local marks = { MARK = MARK, COUNTER = COUNTER }
+-- `command` writes the marks: EVAL, MSET or none, depending on which the operator has renamed.
+local marks = { MARK = MARK, COUNTER = COUNTER, command = "EVAL" }
 
 -- The value names the shard, because backups carry it to other shards.
 local function format(key, epoch, sequence)
@@ -56,37 +55,17 @@ function marks.commands(value, databases)
     MSET = { "MSET", MARK, value, COUNTER, COUNTER_START }, MGET = { "MGET", MARK, COUNTER } }
 end
 
-local function command_name(s)
-  local denied = s.process.denied
-  return not (config.denied.EVAL or denied.EVAL) and "EVAL" or not (config.denied.MSET or denied.MSET) and "MSET"
-end
-
--- An administrator can deny a command or the keys on a running server. The next attempt then does without the script,
--- and the one after that without a mark.
----@param s redis.Shard
----@param problem any why a mark has failed
-function marks.note_failure(s, problem)
-  local text = tostring(problem)
-  local is_denied = text:find(": NOPERM") or text:find("executing the script") or text:find("ACL failure")
-  local name = is_denied and s.process and command_name(s)
-  if name then
-    member.log("warning: %s: no longer writing marks with %s: %s", s.key, name, text)
-    s.process.denied[name] = true
-  end
-end
-
 -- Returns the command that writes the next mark, and that mark. Only a script can write to a server that is full.
 ---@param s redis.Shard
 ---@param epoch integer
 ---@return table? command nil if the operator has made marks impossible
 ---@return redis.Mark? mark
 function marks.next(s, epoch)
-  local name = command_name(s)
-  if not name then
+  if not marks.command then
     return nil
   end
   s.sequence = math.max(s.sequence or 0, s.at.mark and s.at.mark.sequence or 0) + 1
-  return marks.commands(format(s.key, epoch, s.sequence), s.saved.databases)[name],
+  return marks.commands(format(s.key, epoch, s.sequence), s.saved.databases)[marks.command],
     { epoch = epoch, sequence = s.sequence, offset = s.at.offset }
 end
 
@@ -109,7 +88,7 @@ function marks.advance(s)
   if stream and not s.at.single and not stream.is_marking and s.info.offset ~= stream.mark_end then
     stream.is_marking = true
     loop.spawn(function()
-      marks.note_failure(s, select(2, pcall(write_mark, s, stream, s.mark_client)))
+      pcall(write_mark, s, stream, s.mark_client)
       stream.is_marking = false
     end)
   end

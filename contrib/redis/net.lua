@@ -157,6 +157,7 @@ end
 ---@field connection redis.Connection?
 ---@field on_end function? called when the peer ends a connection
 ---@field login string[]? the arguments of AUTH, in place of the shared password; empty for none
+---@field own_user { create: table, login: table }? commands that switch to another user after the login
 ---@field plain boolean? no TLS, even if other connections use it
 local Client = {}
 Client.__index = Client
@@ -211,28 +212,42 @@ local function exchange(client, commands)
   return reply, refusal
 end
 
+local function refusal_of(client, command)
+  return (select(2, exchange(client, { command })))
+end
+
+-- Returns why the login has failed. Once `own_user` exists, it works whatever has happened to the first user.
+local function log_in(client)
+  local login, user = client.login or { net.password }, client.own_user
+  local refusal = login[1] and refusal_of(client, { "AUTH", table.unpack(login) })
+  if not user then
+    return refusal
+  end
+  refusal = refusal or refusal_of(client, user.create)
+  local _, problem = pcall(refusal_of, client, user.login)
+  return problem and (refusal or problem)
+end
+
 local function send(client, commands)
   if not client.connection or client.connection.problem then
     disconnect(client)
     connect(client)
-    local login = client.login or { net.password }
-    local refusal = login[1] and select(2, exchange(client, { { "AUTH", table.unpack(login) } }))
-    if refusal then
-      error(refusal, 0)
-    end
+    local problem = log_in(client)
+    assert(not problem, problem)
     client.connection.on_end = client.on_end
   end
   return exchange(client, commands)
 end
 
 -- Sends the commands as one pipeline, and returns the last reply. Raises if any of them fails.
--- An error reply keeps the connection, since a full server would accept no other.
+-- An error reply keeps the connection, since a full server would accept no other. But a new login restores the
+-- rights of `own_user`.
 ---@param ... table
 ---@return any
 function Client:call(...)
   local _ <close> = self.lock()
   local ok, reply, refusal = pcall(send, self, { ... })
-  if not ok then
+  if not ok or self.own_user and refusal and refusal:find("^NOPERM") then
     disconnect(self)
   end
   if not ok or refusal then

@@ -15,6 +15,7 @@ local TRIAL_TIMEOUT_S = 30
 local PORT_ATTEMPTS = 5
 local OUTPUT_MAX = 256 << 10 -- bytes of the log that explain an exit; a crash report is long
 local PRIVATE_FILE, PRIVATE_DIR = tonumber("600", 8), tonumber("700", 8)
+local NO_PASSWORD = "Redis accepts clients without a password; give the user default its password in the aclfile"
 
 local process = {}
 
@@ -50,7 +51,6 @@ end
 ---@field log string the path
 ---@field log_start integer where this run's output begins
 ---@field reason string? why the agent has killed it
----@field denied table<string, boolean> the commands for marks that it has refused
 ---@field is_incomplete boolean? it has skipped commands of its AOF
 ---@field ended boolean?
 ---@field is_clean boolean? it exited with 0
@@ -65,7 +65,7 @@ Process.__index = Process
 ---@return redis.Process
 function process.start(program, dir, settings, on_exit)
   storage.write(dir .. "/redis.conf", settings, true)
-  local self = setmetatable({ log = dir .. "/redis.log", denied = {} }, Process)
+  local self = setmetatable({ log = dir .. "/redis.log" }, Process)
   local log = assert(uv.fs_open(self.log, "a", PRIVATE_FILE))
   self.log_start = (uv.fs_fstat(log) or { size = 0 }).size
   self.handle, self.pid = uv.spawn("setpriv", {
@@ -125,7 +125,7 @@ function Process:probe(addr)
     local info = resp.info(reply)
     return info.process_id == tostring(self.pid) and info or nil -- Another process may have taken the port.
   elseif reply:find("without any password configured", 1, true) then
-    error("Redis accepts clients without a password; give the user default its password in the aclfile", 0)
+    error(NO_PASSWORD, 0)
   elseif reply:find(": WRONGPASS") or reply:find(": NOPERM") or reply:find(": ERR ") or reply:find("certificate") then
     error("Redis rejects the agent: " .. reply, 0)
   end
@@ -166,42 +166,31 @@ local function try_users(client, users)
   end
 end
 
--- The agent runs without these commands, and warns of the effect.
-local function try_optional_commands(client)
-  local mark = marks.commands("", 1)
-  for _, optional in ipairs{
-    { "EVAL", { mark.EVAL }, "a full server writes no marks" },
-    { "MSET", { mark.MSET }, "the shards' positions are unknown after a crash" },
-    { "MGET", { mark.MGET }, "a shard's position may be unknown after a crash" },
-    { "CLIENT PAUSE", { { "CLIENT", "PAUSE", 1, "WRITE" }, { "CLIENT", "UNPAUSE" } },
-      "clients get NOREPLICAS during a planned handover" },
-    { "CLIENT LIST", { { "CLIENT", "LIST" } }, "a replica that repeats full synchronisations is not reported" },
-    { "ACL CAT", { { "ACL", "CAT" } }, "users are not granted INCR " .. marks.COUNTER },
-  } do
-    local name, commands, effect = table.unpack(optional)
-    local ok, problem = pcall(client.call, client, table.unpack(commands --[[@as table]]))
-    config.denied[name] = not ok and not problem:find(": OOM")
-    if config.denied[name] then
-      member.log("warning: without %s, %s (%s)", name, effect, problem:match(": (.*)"))
+-- The operator may have renamed the commands for marks. The agent then runs without them, and warns of the effect.
+local function try_marks(client)
+  local function works(name, effect)
+    local ok, problem = pcall(client.call, client, marks.commands("", 1)[name])
+    if ok or problem:find(": OOM") then
+      return name
     end
+    member.log("warning: without %s, %s (%s)", name, effect, problem:match(": (.*)"))
   end
+  marks.command = works("EVAL", "a full server writes no marks") or
+    works("MSET", "the shards' positions are unknown after a crash")
+  works("MGET", "a shard's position may be unknown after a crash")
 end
 
 local function try_commands(client, options)
-  client.login = {}
-  if net.password and not select(2, pcall(client.call, client, { "INFO" })):find("NOAUTH") then
-    error("Redis accepts clients without a password; give the user default its password in the aclfile", 0)
-  end
-  client:call(net.password and { "AUTH", net.password } or { "INFO" },
-    { "CONFIG", "SET", table.unpack(config.ENFORCED) }, access.replica_command("veena-trial"),
-    { "ACL", "DELUSER", "veena-trial" }, { "REPLICAOF", "NO", "ONE" }, { "PING" },
+  local stranger <close> = net.client(client.addr, TRIAL_TIMEOUT_S)
+  stranger.login = {}
+  assert(not net.password or select(2, pcall(stranger.call, stranger, { "INFO" })):find("NOAUTH"), NO_PASSWORD)
+  client:call({ "CONFIG", "SET", table.unpack(config.ENFORCED) }, { "REPLICAOF", "NO", "ONE" }, { "PING" },
     { "WAIT", 0, 1 }, { "CLIENT", "KILL", "TYPE", "pubsub" }, { "CONFIG", "SET", "min-replicas-to-write", 0 })
-  try_optional_commands(client)
+  try_marks(client)
   local problem = try_users(client, access.users)
-  if problem then
-    error(problem, 0)
-  end
+  assert(not problem, problem)
   options.databases = math.tointeger(client:call{ "CONFIG", "GET", "databases" }[2])
+  options.rewrite_percentage = client:call{ "CONFIG", "GET", "auto-aof-rewrite-percentage" }[2]
 end
 
 -- Calls `use(client, options)` for an empty server with the agent's settings. Returns the same as `run_temporary`.
@@ -218,15 +207,14 @@ local function run_trial(options, use)
         error("Redis does not start: " .. server:last_words(), 0)
       end
     until (server:probe(addr) or {}).loading == "0"
-    local client <close> = net.client(addr, TRIAL_TIMEOUT_S)
+    local client <close> = access.own_client(addr, TRIAL_TIMEOUT_S)
     use(client, options)
   end)
   loop.execute{ "rm", "-rf", "--", dir }
   return ok, problem, output
 end
 
--- Raises if a shard could not work with the agent's settings. Notes what they do, in `options.databases` and
--- `config.denied`.
+-- Raises if a shard could not work with the agent's settings. Notes what they do, in `options` and `marks.command`.
 ---@param options table
 function process.check_settings(options)
   local lines = options.redis_config and config.check(options, storage.read) or {}

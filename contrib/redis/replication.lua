@@ -97,7 +97,6 @@ function replication.promote(s, epoch)
   s.scanned = nil
   local ok, info = pcall(gate.promote, s, command)
   if not ok and not tostring(info):find(": OOM") then
-    marks.note_failure(s, info)
     error(info, 0)
   end
   local offset = (ok and info or s:refresh()).offset

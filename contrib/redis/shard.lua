@@ -4,6 +4,7 @@
 -- While the server runs, the position comes from what Redis reports. After a crash, state.json has a checkpoint, and
 -- marks.lua finds the position of the data itself.
 
+local access = require "access"
 local aof = require "aof"
 local config = require "config"
 local json = require "veena.json"
@@ -296,15 +297,18 @@ local function launch(s)
   s:save{ port = s.port, stopped = false, short = s.at.short, found = s.scanned or false,
     databases = math.max(s.saved.databases or 0, options.databases) }
   local settings = config.render(options, { dir = assert(uv.fs_realpath(s.dir)), port = s.port, password = net.password,
-    from_rdb = expected ~= nil, aof_name = (aof.measure(s.dir) or {}).name, databases = s.saved.databases })
+    from_rdb = expected ~= nil, aof_name = (aof.measure(s.dir) or {}).name, databases = s.saved.databases,
+    holds_rewrites = true })
   local started, server = loop.now(), nil
   server = process.start(options.redis_server, s.dir, settings, function() on_exit(s, server, started) end)
   -- No timeout: a command that was given up could still run later, out of order.
-  s.process, s.expected, s.stuck_s, s.redis = server, expected, 0, net.client(options.bind .. ":" .. s.port)
-  s.mark_client = net.client(s.redis.addr)
+  s.process, s.expected, s.stuck_s = server, expected, 0
+  s.redis = access.own_client(options.bind .. ":" .. s.port)
+  s.mark_client = access.own_client(s.redis.addr)
   storage.write(s.dir .. "/pid", tostring(server.pid), true) -- for the watchdog
 end
 
+-- A rewrite would make an incomplete load permanent, so the server starts none until its data has passed this check.
 local function check_loaded(s)
   local server, expected = s.process, s.expected
   local ok, info = pcall(server.probe, server, s.redis.addr)
@@ -324,6 +328,7 @@ local function check_loaded(s)
       return s:kill("Redis cannot apply all of its AOF; raise `databases`, let the user default write all keys, " ..
         "or undo a downgrade")
     end
+    s:call{ "CONFIG", "SET", "auto-aof-rewrite-percentage", shard.options.rewrite_percentage }
     s.ready, s.expected, s.problem, s.damage = true, nil, nil, nil
   end
 end

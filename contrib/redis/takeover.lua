@@ -25,7 +25,7 @@ end
 local function read_mark(s)
   local ok, values = pcall(s.call, s, gate.reads(s, true), marks.commands("").MGET)
   s:call(gate.reads(s))
-  if not (ok or values:find(": NOPERM") or values:find(": ERR unknown command")) then
+  if not (ok or values:find(": ERR unknown command")) then
     error(values, 0)
   end
   return marks.find(s, ok and values or {})

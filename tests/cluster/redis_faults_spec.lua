@@ -281,13 +281,16 @@ function faults.isolated_with_subscriber(c, a, b, d)
 	assert.is_number(status)
 end
 
-function faults.scripts_denied(c, a, b, d)
-	for _, id in ipairs { a, b, d } do call(port_of(c, id), { "ACL", "SETUSER", "default", "-@scripting" }) end
-	call(port_of(c, a), { "DEL", "__veena__:mark" })
-	eventually(10000, "a new mark", function() return call(port_of(c, a), { "GET", "__veena__:mark" }) end)
-	lead(c, b)
-	call(port_of(c, d), { "ACL", "SETUSER", "default", "-mset" })
-	lead(c, d)
+-- Marks and failover continue, whatever the administrator denies to its own user or to the agent's.
+function faults.commands_denied(c, a, b, d)
+	for _, id in ipairs { a, b, d } do
+		assert.equal("OK", call(port_of(c, id), { "ACL", "SETUSER", "default", "-@scripting", "-mset", "-mget", "-client" }))
+	end
+	for _, rule in ipairs { "-mset", "-@all" } do
+		call(port_of(c, a), { "ACL", "SETUSER", "veena-agent", rule }, { "DEL", "__veena__:mark" })
+		eventually(20000, "a new mark", function() return call(port_of(c, a), { "GET", "__veena__:mark" }) end)
+	end
+	crash(c, { (settle(c)) })
 end
 
 function faults.endless_script(c, a)
@@ -337,7 +340,7 @@ end
 describe("Redis agents", function()
 	case("planned_stop resync_then_crash short_aof_and_slow_agent")
 	case("corrupt_replica administrator short_aof_and_crash_of_all")
-	case("corrupt_primary_and_crash_of_all crashes_during_rewrites scripts_denied")
+	case("corrupt_primary_and_crash_of_all crashes_during_rewrites commands_denied")
 	case("swapped_databases repeats_after_flush short_aof_then_rewrite")
 	if harness.scaled(false, true) then
 		case("repeats_with_wait_alone writes_after_rewrites snapshot_of_clean_stop")

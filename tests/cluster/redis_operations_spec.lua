@@ -48,7 +48,7 @@ describe("Redis agents", function()
 			["extra:2: Redis does not start"] = { "--redis-config", "maxmemory 1gb\nmaxmemroy 1gb\n" },
 			["extra:1: failover needs CONFIG"] = { "--redis-config", 'rename-command CONFIG ""\n' },
 			["extra:1: Redis accepts clients without a password"] = { "--redis-config", "aclfile " .. acl },
-			["client|kill"] = { "--redis-config", ("user default on >%s ~* &* +@all -client|kill"):format(redis.PASSWORD) },
+			["acl|setuser"] = { "--redis-config", ("user default on >%s ~* &* +@all -acl|setuser"):format(redis.PASSWORD) },
 			["extra:2: Error in ACL SETUSER"] = { "--redis-users", "a password\nb password +nonsense\n" },
 		} do
 			redis.start(c, "r1", args[1], redis.write_file(c, "extra", args[2]))
@@ -57,17 +57,23 @@ describe("Redis agents", function()
 		end
 	end)
 
-	redis.case("hand over without the optional commands", function(c)
-		local settings = redis.write_file(c, "settings",
-			("user default on >%s ~* &* +@all -client|unpause -client|list -acl|cat"):format(redis.PASSWORD))
-		local users = redis.write_file(c, "users", "app password\n")
+	redis.case("need no rights of the user default, and grant it none", function(c)
+		local acl = redis.write_file(c, "acl", ("user default on >%s ~k ~probe -@all +info +acl +set +wait\n"):format(redis.PASSWORD))
+		local settings, users = redis.write_file(c, "settings", "aclfile " .. acl), redis.write_file(c, "users", "app password\n")
 		redis.begin(c, 2, function(agent) agent.flags = { "--redis-config", settings, "--redis-users", users } end)
 		create(c)
-		confirm(c, { "SET", "k", "kept" })
+		assert.equal("OK", call(confirm(c, { "SET", "k", "kept" }), { "ACL", "LOAD" }))
 		local id = redis.row(c).owner_id
-		redis.wait_logged(c, id, "warning: without CLIENT PAUSE")
 		assert.equal(0, redis.stop(c, id, proc.SIGTERM))
-		assert.same({ "OK", "kept" }, { redis.raw(redis.primary(c, "kv-0"), { "AUTH", "app", "password" }, { "GET", "k" }) })
+		local port = redis.primary(c, "kv-0")
+		local _, values = redis.raw(port, { "AUTH", "app", "password" }, { "MGET", "k", "__veena__:mark" })
+		assert.same({ "kept", "kv-" }, { values[1], values[2]:sub(1, 3) })
+		assert.matches("NOPERM", call(port, { "GET", "k" }).err)
+		assert.matches("WRONGPASS", redis.raw(port, { "AUTH", "veena-agent", redis.PASSWORD }).err)
+		assert.equal("OK", call(port, { "ACL", "SAVE" }))
+		assert.matches("user veena-agent ", harness.read(acl), 1, true)
+		redis.start(c, id)
+		redis.wait_in_sync(c, 2)
 	end)
 
 	-- The program's first two servers are given a port that is in use.
@@ -143,17 +149,19 @@ exec redis-server "$@"
 		call(port, { "SELECT", 9 }, { "MULTI" }, { "SET", "k", "kept" }, { "SET", "other", 1 }, { "EXEC" })
 		redis.stop(c, "r1", proc.SIGKILL)
 		redis.write_file(c, "users", lines)
-		redis.write_file(c, "settings", ("logfile /dev/null\nuser default on >%s ~* &* +@all -set"):format(redis.PASSWORD))
+		redis.write_file(c, "settings", ("logfile /dev/null\nuser default on >%s ~* &* +@all -set\n" ..
+			"auto-aof-rewrite-min-size 1"):format(redis.PASSWORD))
 		redis.start(c, "r1")
 		redis.wait_logged(c, "r1", "cannot apply all of its AOF")
 		redis.stop(c, "r1", proc.SIGKILL)
-		redis.write_file(c, "settings", "appendfilename other.aof\ndatabases 2\n")
+		redis.write_file(c, "settings", "appendfilename other.aof\ndatabases 2\nauto-aof-rewrite-percentage 70\n")
 		redis.write_file(c, "users", "reports c\n")
 		redis.start(c, "r1")
 		assert.equal(1, proc.wait(c.agents.r1.pid, 30000))
 		redis.write_file(c, "users", lines)
 		redis.start(c, "r1")
-		assert.same({ "OK", "kept" }, { call(redis.primary(c, "kv-0"), { "SELECT", 9 }, { "GET", "k" }) })
+		assert.same({ "OK", "kept", { "auto-aof-rewrite-percentage", "70" } }, { call(redis.primary(c, "kv-0"),
+			{ "SELECT", 9 }, { "GET", "k" }, { "CONFIG", "GET", "auto-aof-rewrite-percentage" }) })
 	end)
 
 	redis.case("import a running Redis, back it up and restore it", function(c)
@@ -210,8 +218,7 @@ exec redis-server "$@"
 		local flags = { "--redis-tls-cert", c.dir .. "/redis.pem", "--redis-tls-key", c.dir .. "/redis.key",
 			"--redis-tls-ca", c.dir .. "/ca.pem" }
 		-- The agents must also do without scripts.
-		local rules = ("user default on >%s ~* &* +@all -@scripting"):format(redis.PASSWORD)
-		local settings = redis.write_file(c, "settings", rules)
+		local settings = redis.write_file(c, "settings", 'rename-command EVAL ""')
 		redis.begin(c, 2, function(agent) agent.flags = { "--redis-config", settings, table.unpack(flags) } end)
 		create(c)
 		local function cli(port, lines)

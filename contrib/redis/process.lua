@@ -52,12 +52,12 @@ end
 ---@field log_start integer where this run's output begins
 ---@field reason string? why the agent has killed it
 ---@field is_incomplete boolean? it has skipped commands of its AOF
----@field ended boolean?
----@field is_clean boolean? it exited with 0
+---@field ended string? how: "status N" or "signal N"
 local Process = {}
 Process.__index = Process
 
--- The kernel kills the server when its parent dies, so no primary runs unsupervised.
+-- The kernel kills the server when its parent dies, so no primary runs unsupervised. It does not if the parent
+-- has died before setpriv asked for that, so the shell then checks who its parent is.
 ---@param program string
 ---@param dir string
 ---@param settings string the text of its redis.conf
@@ -69,10 +69,11 @@ function process.start(program, dir, settings, on_exit)
   local log = assert(uv.fs_open(self.log, "a", PRIVATE_FILE))
   self.log_start = (uv.fs_fstat(log) or { size = 0 }).size
   self.handle, self.pid = uv.spawn("setpriv", {
-    args = { "--pdeathsig", "KILL", "--", program, dir .. "/redis.conf" }, stdio = { log, log, log }, detached = true,
+    args = { "--pdeathsig", "KILL", "--", "sh", "-c", ('[ "$PPID" = %d ] && exec "$@"'):format(uv.os_getpid()), "sh",
+      program, dir .. "/redis.conf" }, stdio = { log, log, log }, detached = true,
   }, function(code, signal)
     self.handle:close()
-    self.ended, self.is_clean = true, code == 0 and signal == 0
+    self.ended = signal == 0 and "status " .. code or "signal " .. signal
     return on_exit and on_exit()
   end)
   uv.fs_close(log)
@@ -108,7 +109,9 @@ function Process:signal(signal)
   end
 end
 
-function Process:kill()
+---@param reason string?
+function Process:kill(reason)
+  self.reason = self.reason or not self.ended and reason or nil
   while not self.ended do
     self:signal("sigkill")
     loop.sleep(0.01)

@@ -27,7 +27,7 @@ local function shard_of(p)
   s.wake = function() p:wake() end
   if s.crashed then
     s.crashed = false
-    member.log("%s: %s; restarting it", p.key, s.problem)
+    member.log("%s: redis-server is down; restarting it", p.key)
     p:resign()
   end
   return s

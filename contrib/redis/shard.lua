@@ -216,7 +216,10 @@ local function on_exit(s, server, started)
   s.mark_client:close()
   s.exits = loop.now() - started > STABLE_S and 1 or (s.exits or 0) + 1
   s.restart_at = loop.now() + math.min(RESTART_MAX_S, RESTART_S * 2 ^ math.min(s.exits - 1, 16))
-  s.problem = server.reason or ("redis-server exited: %s (%s)"):format(server:last_words(), server.log)
+  local exit = ("redis-server exited with %s: %s (%s)"):format(server.ended, server.reason or server:last_words(),
+    server.log)
+  member.log("%s: %s", s.key, exit)
+  s.problem = server.reason or exit
   s.damage = (server.is_incomplete or not (was_ready or from_rdb or server.reason) and is_about_files(server:output()))
     and s.problem or nil
   if not pcall(s.reset, s) then
@@ -359,7 +362,7 @@ function Shard:stop()
   local can_resume = ok and self.ready and at.exact and not at.single and not self.stream and info.role == "slave" and
     info.loading == "0"
   if not (self.ready and ok) then
-    return server:kill()
+    return server:kill("the agent is stopping")
   end
   local found = can_resume and (self.scanned or self.aof_is_current and marks.scan(self))
   pcall(self.redis.call, self.redis, { "SHUTDOWN", can_resume and "SAVE" or "NOSAVE", "NOW", "FORCE" })
@@ -369,8 +372,8 @@ function Shard:stop()
     end
     loop.sleep(0.01)
   end
-  server:kill()
-  assert(server.is_clean, ("redis-server did not stop cleanly; see %s"):format(server.log))
+  server:kill("it has not shut down in time")
+  assert(server.ended == "status 0", ("redis-server did not stop cleanly; see %s"):format(server.log))
   local rdb = can_resume and uv.fs_stat(self.dir .. "/dump.rdb")
   if rdb then
     local stopped = fields_of(at)
@@ -517,7 +520,7 @@ end
 function Shard:delete()
   local trash = shard.options.dir .. "/deleted"
   if self.process then
-    self.process:kill()
+    self.process:kill("the replica is deleted")
   end
   assert(loop.execute{ "rm", "-rf", "--", trash })
   assert(os.rename(self.dir, trash))

@@ -76,6 +76,28 @@ describe("Redis agents", function()
 		redis.wait_in_sync(c, 2)
 	end)
 
+	harness.case("leave no server behind if they die while starting it", { nodes = 1, start = false }, function(c)
+		local late = redis.write_file(c, "setpriv", ([[
+#!/bin/sh
+echo $$ >%s/pid
+while [ -d /proc/$PPID ]; do sleep 0.02; done
+exec /usr/bin/setpriv "$@"
+]]):format(c.dir))
+		release.run("chmod +x %s", late)
+		redis.write_file(c, "admin-password", redis.PASSWORD)
+		c.agents = { r1 = { port = proc.free_ports(1)[1], rack = 1,
+			under = { "env", ("PATH=%s:%s"):format(c.dir, os.getenv("PATH")) } } }
+		redis.start(c, "r1")
+		local pid = eventually(20000, "setpriv", function() return tonumber(harness.read(c.dir .. "/pid")) end)
+		redis.stop(c, "r1", proc.SIGKILL)
+		local has_ended = pcall(eventually, 10000, "its end", function()
+			local ok, stat = pcall(harness.read, ("/proc/%d/stat"):format(pid))
+			return not (ok and stat and stat:find("%) [^Z] "))
+		end)
+		if not has_ended then proc.kill(pid, proc.SIGKILL) end
+		assert.is_true(has_ended)
+	end)
+
 	-- The program's first two servers are given a port that is in use.
 	redis.case("start although their trial server loses its port", function(c)
 		local program = redis.write_file(c, "redis-server", ([[

@@ -518,32 +518,42 @@ end
 local STATE_LINES_SHOWN = 6
 
 -- What a server says of the cluster now. CI keeps the start of a failure's message, but may cut the logs.
-local function describe_state(c)
+-- `state` lists further targets to get, and `state.logs` is a pattern for further logs.
+local function describe_state(c, state)
+	local lines = { "" }
 	for _, node in ipairs(c.nodes) do
 		local ok, health = pcall(node.get, node, "/v1/health")
 		if ok and health.json then
-			local lines = { "", "health: " .. health.body:gsub("%s+", " ") }
+			lines[2] = "health: " .. health.body:gsub("%s+", " ")
 			for line in node:log():gmatch("[^\n]+") do
 				if not line:find(" metastore: ", 1, true) then lines[#lines + 1] = line end
 				if #lines > 2 + STATE_LINES_SHOWN then table.remove(lines, 3) end
 			end
-			return table.concat(lines, "\n")
+			for _, target in ipairs(state) do
+				local found, response = pcall(node.get, node, target)
+				lines[#lines + 1] = found and target .. ": " .. response.body or nil
+			end
+			break
 		end
 	end
-	return ""
+	local logs <close> = state.logs and assert(io.popen(("tail -v -n 20 %s/%s"):format(c.dir, state.logs)))
+	lines[#lines + 1] = logs and logs:read("a")
+	return table.concat(lines, "\n")
 end
 
 -- One test with a cluster of its own. options.start = false leaves the start to the test.
 function harness.case(name, options, fn)
 	require("busted").it(name, function()
-		local c = harness.new(options)
+		local c, state = harness.new(options), options.state or {}
 		local ok, err = xpcall(function()
 			if options.start ~= false then wait_migrated(c:start()) end
 			fn(c)
 		end, function(e) return type(e) == "string" and debug.traceback(e, 2) or e end)
 		if not ok then harness.show_logs(c) end
 		if not ok and type(err) == "string" then
-			err = err:gsub("\nstack traceback:", function(heading) return describe_state(c) .. heading end, 1)
+			err = err:gsub("\nstack traceback:", function(heading) return describe_state(c, state) .. heading end, 1)
+		elseif not ok and type(err) == "table" and type(err.message) == "string" then
+			err.message = err.message .. describe_state(c, state)
 		end
 		c:close()
 		if not ok then error(err, 0) end

@@ -54,33 +54,17 @@ function redis.start(c, id, ...)
 	agent.pid = c:spawn(argv)
 end
 
--- The shard's state, its recent decisions, and the end of each agent's log.
-local function describe_state(c)
-	local parts = {}
-	for _, target in ipairs { "/v1/topics/kv/partitions/0", "/v1/why/topics/kv/partitions/0",
-		"/v1/decisions?topic=kv&limit=8" } do
-		for _, node in ipairs(c.nodes) do
-			local ok, response = pcall(node.get, node, target, 200)
-			if ok then
-				parts[#parts + 1] = target .. ": " .. response.body
-				break
-			end
-		end
-	end
-	local logs <close> = assert(io.popen("tail -v -n 20 " .. c.dir .. "/*.agent.log"))
-	return table.concat(parts, "\n") .. "\n" .. logs:read("a")
-end
+local STATE = { "/v1/topics/kv/partitions/0", "/v1/why/topics/kv/partitions/0", "/v1/decisions?topic=kv&limit=8",
+	logs = "*.agent.log" }
 
 -- A test with one server unless `nodes` is given. A failure's message includes the state of the shard and its agents.
 -- No lease runs out during a pause of the machine, unless the test needs a short `failover_s`.
 function redis.case(name, fn, nodes, failover_s)
-	local options = { nodes = nodes or 1, alone = not nodes, auth = redis.PASSWORD, flags = { "--own-partitions", "off" } }
+	local options = { nodes = nodes or 1, alone = not nodes, auth = redis.PASSWORD, flags = { "--own-partitions", "off" },
+		state = STATE }
 	harness.case(name, options, function(c)
 		c:leader():patch("/v1/settings", { failover_after_s = failover_s or 20 }, 200)
-		local ok, problem = xpcall(fn, debug.traceback, c)
-		if not ok then
-			error(("%s\n%s"):format(type(problem) == "table" and problem.message or problem, describe_state(c)), 0)
-		end
+		fn(c)
 	end)
 end
 

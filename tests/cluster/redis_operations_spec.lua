@@ -58,12 +58,18 @@ describe("Redis agents", function()
 	end)
 
 	redis.case("need no rights of the user default, and grant it none", function(c)
-		local acl = redis.write_file(c, "acl", ("user default on >%s ~k ~probe -@all +info +acl +set +wait\n"):format(redis.PASSWORD))
-		local settings, users = redis.write_file(c, "settings", "aclfile " .. acl), redis.write_file(c, "users", "app password\n")
+		local acl = redis.write_file(c, "acl",
+			("user default on >%s ~k ~probe -@all +info +acl +set +wait\n"):format(redis.PASSWORD))
+		local settings = redis.write_file(c, "settings", "aclfile " .. acl)
+		local users = redis.write_file(c, "users", "app password\n")
 		redis.begin(c, 2, function(agent) agent.flags = { "--redis-config", settings, "--redis-users", users } end)
 		create(c)
 		assert.equal("OK", call(confirm(c, { "SET", "k", "kept" }), { "ACL", "LOAD" }))
 		local id = redis.row(c).owner_id
+		redis.stop(c, id, proc.SIGKILL)
+		redis.start(c, id)
+		confirm(c, { "SET", "k", "kept" })
+		id = redis.row(c).owner_id
 		assert.equal(0, redis.stop(c, id, proc.SIGTERM))
 		local port = redis.primary(c, "kv-0")
 		local _, values = redis.raw(port, { "AUTH", "app", "password" }, { "MGET", "k", "__veena__:mark" })
@@ -74,6 +80,7 @@ describe("Redis agents", function()
 		assert.matches("user veena-agent ", harness.read(acl), 1, true)
 		redis.start(c, id)
 		redis.wait_in_sync(c, 2)
+		assert.not_matches("cannot apply", release.run("cat %s/*.agent.log", c.dir))
 	end)
 
 	harness.case("leave no server behind if they die while starting it", { nodes = 1, start = false }, function(c)

@@ -180,7 +180,14 @@ exec redis-server "$@"
 		redis.write_file(c, "users", lines)
 		redis.write_file(c, "settings", ("logfile /dev/null\nuser default on >%s ~* &* +@all -set\n" ..
 			"auto-aof-rewrite-min-size 1"):format(redis.PASSWORD))
-		redis.start(c, "r1")
+		-- The agent is frozen for a moment, in which Redis could rewrite its AOF without the skipped transaction.
+		local program = redis.write_file(c, "redis-server", [[
+#!/bin/sh
+case $1 in */shards/*) mkdir "$0.once" && kill -STOP $PPID && { (sleep 1; kill -CONT $PPID) & } esac
+exec redis-server "$@"
+]])
+		release.run("chmod +x %s", program)
+		redis.start(c, "r1", "--redis-server", program)
 		redis.wait_logged(c, "r1", "cannot apply all of its AOF")
 		redis.stop(c, "r1", proc.SIGKILL)
 		redis.write_file(c, "settings", "appendfilename other.aof\ndatabases 2\nauto-aof-rewrite-percentage 70\n")

@@ -150,7 +150,8 @@ function commands.import(name, addr)
   source.plain, source.login = not o.source_tls, o.source_user and { o.source_user, password } or { password }
   local function read_source(...)
     local info = resp.info(source:call(...))
-    return assert(info.role == "master" and info, addr .. " is not a primary")
+    assert(info.role == "master", addr .. " is not a primary")
+    return info
   end
   read_source{ "INFO", "replication" }
   -- Its agent would enable writes again, and its WAIT would count the importing server.

@@ -86,7 +86,13 @@ local function lose_repeated_commands(c, a, b, d, before, counted)
 		assert.is_true(replies[#replies] >= replicas)
 		return replies[101]
 	end
-	count(2)
+	-- WAIT alone promises less until a mark has followed the rewrites of the followers' first synchronisations.
+	for _, id in ipairs { b, d } do
+		eventually(20000, "a mark in the AOF of " .. id, function()
+			count(2)
+			return release.run("cat %s/appendonlydir/*.incr.aof", redis.dir(c, id)):find("__veena__:mark", 1, true)
+		end)
+	end
 	harness.freeze(c.agents[a].pid)
 	local pid = starve(c, a, b)
 	before(port)
@@ -158,7 +164,7 @@ end
 function faults.endless_full_syncs(c, a, b)
 	local port = port_of(c, a)
 	call(port, { "CONFIG", "SET", "client-output-buffer-limit", "replica 1mb 0 0", "repl-backlog-size", 16384,
-		"rdb-key-save-delay", 100000 })
+		"rdb-key-save-delay", 1000000 })
 	proc.kill(redis.pid(port_of(c, b)), proc.SIGKILL)
 	eventually(60000, "the fault", function()
 		call(port, { "SET", "filler", ("x"):rep(300000) }, { "WAIT", 1, 1000 })

@@ -95,7 +95,7 @@ function help.call(command)
   local verb, count = help.find_verb(words)
   if not verb then
     return nil, spellings.group(words[1]) and help.unknown(words) or nil
-  elseif verb.raw then
+  elseif verb.raw or verb.needs_shell then
     return nil
   end
   local call, problem = options.read_verb(verb, { table.unpack(words, count + 1) })
@@ -179,7 +179,7 @@ local SECTIONS = {
   { "Backup and migration", "backup restore recover recovery dump load snapshot barrier import export" },
   { "Users and remotes", "users tokens logins remotes" },
   { "Connection", "contexts whoami" },
-  { "Scripting", "run agent conformance repl version completion" },
+  { "Scripting", "run agent worker conformance repl version completion" },
 }
 help.SECTIONS = SECTIONS
 

@@ -18,6 +18,8 @@ end
 local function run(args)
   if args[1] == "__complete" then
     return require("veena.completion").print(args[2] or "", connect)
+  elseif args[1] == "__supervisor" then
+    return require("veena.worker.supervisor").run({ table.unpack(args, 2) })
   end
   local flags, words, problem = options.split(args)
   if not flags then

@@ -547,6 +547,7 @@ verb{
 }
 
 verb((require "veena.commands.agent"))
+verb((require "veena.commands.worker"))
 verb((require "veena.commands.conformance"))
 
 local dump = require "veena.commands.dump"

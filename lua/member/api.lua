@@ -79,6 +79,7 @@ end
 ---@return string? code of a failure
 ---@return string? message
 ---@return table? refusal the body of a failure
+---@return integer? status of a failure; nil without a response
 function api.request(action, method, path, options)
   options = options or {}
   local c = client.current
@@ -124,7 +125,7 @@ function api.request(action, method, path, options)
     c.at = server % #c.urls + 1
     addresses.distrust()
   end
-  return nil, code, message, body
+  return nil, code, message, body, response and response.status or nil
 end
 
 return api

@@ -1,7 +1,10 @@
-/* veena.process: the descriptors of a long-running agent. */
+/* veena.process: descriptors and child processes of `veena agent` and `veena worker`, where libuv has no call. */
 #include <fcntl.h>
 #include <lauxlib.h>
+#include <signal.h>
+#include <sys/prctl.h>
 #include <sys/resource.h>
+#include <sys/wait.h>
 #include <unistd.h>
 
 #include "cli/cli.h"
@@ -39,11 +42,48 @@ static int process_close_on_exec(lua_State *L)
 	return 0;
 }
 
+/* kill_on_hangup(fd, group) -> true, or nil and a message. `fd` is one end of a pipe. When the other end closes, the
+ * kernel sends SIGKILL to the process group. */
+static int process_kill_on_hangup(lua_State *L)
+{
+	const int fd = (int)luaL_checkinteger(L, 1), group = (int)luaL_checkinteger(L, 2);
+	const int ok =
+	    fcntl(fd, F_SETOWN, -group) == 0 && fcntl(fd, F_SETSIG, SIGKILL) == 0 && fcntl(fd, F_SETFL, O_ASYNC) == 0;
+
+	return luaL_fileresult(L, ok, NULL);
+}
+
+/* become_supervisor() -> true, or nil and a message. Orphaned descendants become children of this process, and it is
+ * continued if its parent dies while it is stopped. */
+static int process_become_supervisor(lua_State *L)
+{
+	const int ok = prctl(PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0) == 0 && prctl(PR_SET_PDEATHSIG, SIGCONT, 0, 0, 0) == 0;
+
+	return luaL_fileresult(L, ok, NULL);
+}
+
+/* reap() -> pid, exit status, signal of any child that has ended; nothing if there is none. */
+static int process_reap(lua_State *L)
+{
+	int status;
+	const pid_t pid = waitpid(-1, &status, WNOHANG);
+
+	if (pid <= 0)
+		return 0;
+	lua_pushinteger(L, pid);
+	lua_pushinteger(L, WIFEXITED(status) ? WEXITSTATUS(status) : 0);
+	lua_pushinteger(L, WIFSIGNALED(status) ? WTERMSIG(status) : 0);
+	return 3;
+}
+
 int cli_open_process(lua_State *L)
 {
 	static const luaL_Reg functions[] = {
 		{ "raise_file_limit", process_raise_file_limit },
 		{ "close_on_exec", process_close_on_exec },
+		{ "kill_on_hangup", process_kill_on_hangup },
+		{ "become_supervisor", process_become_supervisor },
+		{ "reap", process_reap },
 		{ NULL, NULL },
 	};
 	luaL_newlib(L, functions);

@@ -1,15 +1,16 @@
--- The watch stream, the watchdog's input and the names of stored partitions. No input may raise an error or leave the
--- view inconsistent, and the result may not depend on how the bytes were split.
+-- The watch stream, the watchdog's input, the names of stored partitions and the output of a worker's commands. No
+-- input may raise an error or leave the view inconsistent, and the result may not depend on how the bytes were split.
 
 local function nothing() end
 for name, stub in pairs { ["veena.member.api"] = { member = "b1", log = nothing }, ["veena.client"] = {}, luv = {},
-	["veena.member.loop"] = { pause = nothing } } do
+	["veena.member.loop"] = { pause = nothing, signal = nothing } } do
 	package.loaded[name] = stub
 end
-for _, name in ipairs { "stream", "view", "watchdog" } do
+for _, name in ipairs { "queue", "stream", "view", "watchdog" } do
 	package.loaded["veena.member." .. name] = dofile("lua/member/" .. name .. ".lua")
 end
 local view, watchdog = require "veena.member.view", require "veena.member.watchdog"
+local output = dofile "lua/worker/output.lua"
 
 local function sorted(lines)
 	table.sort(lines)
@@ -40,7 +41,14 @@ local function arm(bytes, step)
 	return state.lease_until .. sorted(lines)
 end
 
+local function prefix(bytes, step)
+	local parts, rest = {}, ""
+	for at = 1, #bytes, step do parts[#parts + 1], rest = output.split("> ", rest .. bytes:sub(at, at + step - 1)) end
+	return table.concat(parts) .. rest
+end
+
 return function(bytes)
+	assert(prefix(bytes, 7) == prefix(bytes, #bytes + 1))
 	assert(watch(bytes, 7) == watch(bytes, #bytes + 1))
 	assert(arm(bytes, 7) == arm(bytes, #bytes + 1))
 	local name = view.name_of(bytes:sub(1, 255))

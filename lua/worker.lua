@@ -1,0 +1,191 @@
+-- `veena worker`: the client side of docs/reference/workers.md, with one process for each shard.
+
+local api = require "veena.member.api"
+local client = require "veena.client"
+local commands = require "veena.worker.commands"
+local descriptors = require "veena.member.descriptors"
+local http = require "veena.http"
+local loop = require "veena.member.loop"
+local shards = require "veena.worker.shards"
+
+local RETRY_S, REFUSED_RETRY_S = 0.1, 1
+local REFUSALS_MAX = 3 -- of the first registration. One server may lag, and a password file has up to three readings.
+local POLL_TIMEOUT_S = 5
+local DELETE_S = 3
+
+---@class worker.Options
+---@field registration { topics: string[], name: string?, addr: string?, tags: table<string, string>? }
+---@field argv string[]
+---@field grace_s number
+
+---@class worker.Session
+---@field path string
+---@field version integer of the last response
+---@field hinted integer the highest version that the server has announced
+---@field heartbeat_s number
+---@field lease_s number
+---@field is_told boolean? veena knows that the worker is leaving
+
+local worker = {}
+
+local session ---@type worker.Session?
+local signals, has_stopped = 0, false
+local changed = shards.changed
+
+local function is_refusal(status)
+  return status ~= nil and status < 500 and status ~= 412 and status ~= 429
+end
+
+local function is_grant(g)
+  return type(g) == "table" and type(g.topic) == "string" and math.type(g.partition) == "integer" and
+    math.type(g.count) == "integer" and math.type(g.token) == "integer"
+end
+
+---@return string? refusal
+local function register(registration)
+  local response, code, message, _, status = api.request("register", "POST", "/v1/workers", { body = registration })
+  if not response then
+    loop.sleep(is_refusal(status) and api.member ~= "worker" and REFUSED_RETRY_S or RETRY_S)
+    return is_refusal(status) and ("%s (%s)"):format(message, code) or nil
+  end
+  api.member, api.session = response.id, response.session
+  session = { path = "/v1/workers/" .. http.escape(response.id), version = 0, hinted = 0,
+    heartbeat_s = response.heartbeat_ms / 1000, lease_s = response.lease_ms / 1000 }
+  api.log("registered for %s", table.concat(registration.topics, ", "))
+  changed:notify()
+end
+
+-- Returns when the next heartbeat is due, or nothing after a failure.
+---@param s worker.Session
+---@return number?
+local function heartbeat(s)
+  local sent, is_leaving = loop.now(), signals > 0
+  s.hinted = s.version
+  local response, _, _, _, status = api.request("send a heartbeat", "POST", s.path .. "/heartbeat", {
+    body = { version = s.version, released = shards.released(), leaving = is_leaving or nil },
+    timeout_s = s.lease_s / 3, expected = has_stopped and "member_not_found" or nil })
+  if status == 404 then
+    session, api.session = nil, nil
+    shards.update{}
+  elseif not response then
+    loop.sleep(is_refusal(status) and math.min(REFUSED_RETRY_S, s.heartbeat_s) or RETRY_S)
+  else
+    for _, grant in ipairs(response.shards) do
+      assert(is_grant(grant), "the server listed a malformed shard")
+    end
+    s.version, s.is_told = response.version, is_leaving
+    s.heartbeat_s, s.lease_s = response.heartbeat_ms / 1000, response.lease_ms / 1000
+    shards.update(response.shards)
+    commands.set_lease(sent + s.lease_s, s.lease_s)
+    return sent + s.heartbeat_s
+  end
+end
+
+local function keep_session(registration)
+  local refusals = 0
+  while not has_stopped and (session or signals == 0) do
+    local s = session
+    if s then
+      local due = heartbeat(s) or 0
+      while loop.now() < due and not shards.has_released and s.hinted <= s.version and s.is_told == (signals > 0) do
+        changed:wait(due - loop.now())
+      end
+      refusals = -math.huge -- A worker that has run waits for its grant to be fixed.
+    else
+      local refusal = register(registration)
+      refusals = refusal and refusals + 1 or refusals
+      assert(refusals < REFUSALS_MAX, refusal)
+    end
+  end
+end
+
+local function poll_changes()
+  while not has_stopped do
+    local s = session
+    if s then
+      local path = api.path(s.path .. "/changes", { version = math.max(s.version, s.hinted) })
+      local response, _, _, _, status = api.request("wait for changes", "GET", path,
+        { timeout_s = POLL_TIMEOUT_S, expected = { unreachable = true, member_not_found = true } })
+      s.hinted = math.max(s.hinted, response and response.version or status == 404 and s.version + 1 or 0)
+      changed:notify()
+      if not response then
+        loop.sleep(status and status < 500 and REFUSED_RETRY_S or RETRY_S)
+      end
+    else
+      changed:wait()
+    end
+  end
+end
+
+-- A mistyped topic is not an error, because it may be created later.
+local function warn_of_missing(topics)
+  while not session do
+    changed:wait()
+  end
+  for _, topic in ipairs(topics) do
+    local _, code = api.request("read " .. topic, "GET", "/v1/topics/" .. http.escape(topic) .. "?consistency=strong",
+      { expected = "topic_not_found" })
+    if code == "topic_not_found" then
+      api.log("waiting for the topic %s; create it with `veena topics create %s --stateless`", topic, topic)
+    end
+  end
+end
+
+-- Commands run until veena has chosen their successors, but for no longer than one lease or until a second signal.
+local function leave()
+  api.log("leaving")
+  shards.leave(false)
+  local deadline = loop.now() + (session and session.lease_s or 0)
+  while shards.has_commands() and signals < 2 and loop.now() < deadline do
+    changed:wait(deadline - loop.now())
+  end
+  shards.leave(true)
+  while shards.has_commands() do
+    changed:wait()
+  end
+  has_stopped, deadline = true, loop.now() + DELETE_S
+  while session and loop.now() < deadline do
+    local response, _, _, _, status = api.request("leave", "DELETE", session.path,
+      { timeout_s = DELETE_S / 2, expected = "member_not_found" })
+    if response or status == 404 then
+      session = nil
+    else
+      loop.sleep(RETRY_S)
+    end
+  end
+  commands.close()
+  return session == nil
+end
+
+local function exit_on_error(fn, ...)
+  local ok, problem = pcall(fn, ...)
+  if not ok then
+    io.stderr:write("veena: worker: ", tostring(problem), "\n")
+    os.exit(false) -- The supervisor stops the commands.
+  end
+end
+
+-- Runs the worker until SIGTERM or SIGINT, and ends the process.
+---@param options worker.Options
+function worker.run(options)
+  api.member = "worker"
+  client.current:password()
+  descriptors.setup()
+  commands.configure(options.argv, options.grace_s)
+  loop.on_terminate(function()
+    signals = signals + 1
+    changed:notify()
+  end)
+  loop.run(function()
+    loop.spawn_at("urgent", exit_on_error, keep_session, options.registration)
+    loop.spawn_at("urgent", exit_on_error, commands.run)
+    loop.spawn(exit_on_error, poll_changes)
+    loop.spawn(warn_of_missing, options.registration.topics)
+    while signals == 0 do
+      changed:wait()
+    end
+    os.exit(leave())
+  end)
+end
+
+return worker

@@ -1,0 +1,170 @@
+-- Start and stop the command through the supervisor, which is started on demand and replaced if it fails.
+
+local api = require "veena.member.api"
+local channel = require "veena.worker.channel"
+local loop = require "veena.member.loop"
+local uv = require "luv"
+
+-- What is left of a lease, as a fraction of its length, when commands get SIGTERM, when they get SIGKILL, and when a
+-- supervisor that has sent neither is killed.
+local TERM_AT, KILL_AT, OVERDUE_AT = 0.25, 0.1, 0.05
+local STOP_SLACK_S = 5 -- A supervisor may be this late with the SIGKILL after a grace period.
+
+---@class worker.Command one execution, as the worker sees it
+---@field id integer
+---@field lease "leased"|"unleased"
+---@field overdue_at number? when its supervisor counts as frozen
+---@field is_revoked boolean?
+---@field is_killed boolean?
+---@field has_ended boolean? its process group is empty
+---@field failure string? how it ended without being asked to
+---@field changed member.Signal notified when it ends
+
+local commands = {}
+
+local argv, grace_s = {}, 0
+local running = {} ---@type table<integer, worker.Command>
+local last_id = 0
+local lease_until, lease_s, alive_until = 0, 0, 0
+local supervisor ---@type { handle: any, send: fun(message: table), pipe: any }?
+local exited = loop.signal()
+
+---@param command string[]
+---@param grace number seconds from SIGTERM to SIGKILL, as far as the lease allows
+function commands.configure(command, grace)
+  argv, grace_s = command, grace
+end
+
+local function deadline(ends)
+  return { term = ends - TERM_AT * lease_s, kill = ends - KILL_AT * lease_s }
+end
+
+local function send_deadlines()
+  if supervisor then
+    supervisor.send{ grace_s = grace_s,
+      deadlines = { leased = deadline(lease_until), unleased = deadline(alive_until) } }
+  end
+end
+
+local function finish(command, failure)
+  running[command.id], command.has_ended, command.failure = nil, true, failure
+  command.changed:notify()
+end
+
+local function receive(message)
+  local command = message and running[message.ended or message.killed]
+  if command and message.ended then
+    finish(command, message.failure)
+  elseif command then
+    command.is_killed = true
+  end
+end
+
+local function start_supervisor()
+  local env, pipe, sockets = {}, uv.new_pipe(), assert(uv.socketpair())
+  for name, value in pairs(uv.os_environ()) do
+    env[#env + 1] = not name:find("^VEENA_") and name .. "=" .. value or nil -- Even a URL may hold a password.
+  end
+  local handle, problem
+  -- This path stays valid when an upgrade replaces the program's file.
+  handle, problem = uv.spawn("/proc/self/exe", { args = { "__supervisor", table.unpack(argv) }, env = env,
+    stdio = { sockets[2], 1, 2 }, detached = true }, function()
+    handle:close()
+    supervisor = nil
+    if next(running) then
+      api.log("the supervisor process has ended, which killed all commands")
+    end
+    for _, command in pairs(running) do
+      finish(command, not command.overdue_at and "the supervisor process has ended" or nil)
+    end
+    exited:notify()
+  end)
+  uv.fs_close(sockets[2])
+  assert(pipe:open(sockets[1]))
+  if not handle then
+    error("cannot start the supervisor process: " .. problem, 0)
+  end
+  supervisor = { handle = handle, pipe = pipe, send = channel.open(pipe, receive) }
+  send_deadlines()
+  return supervisor
+end
+
+---@param ends number on the monotonic clock
+---@param length_s number
+function commands.set_lease(ends, length_s)
+  lease_until, lease_s, alive_until = ends, length_s, loop.now() + length_s
+  send_deadlines()
+end
+
+-- Whether the lease has enough time left to start a command.
+---@return boolean
+function commands.has_lease()
+  return loop.now() < deadline(lease_until).term
+end
+
+---@param name string the prefix of its output
+---@param env table<string, string>
+---@param needs_lease boolean
+---@param changed member.Signal
+---@return worker.Command
+function commands.start(name, env, needs_lease, changed)
+  last_id = last_id + 1
+  local command = { id = last_id, lease = needs_lease and "leased" or "unleased", changed = changed }
+  running[command.id] = command
+  local send = (supervisor or start_supervisor()).send
+  send{ start = { id = command.id, name = name, env = env, lease = command.lease } }
+  return command
+end
+
+-- Begins the grace period, unless it has begun.
+---@param command worker.Command
+---@param is_revoked boolean? later responses do not renew its lease, so it must end within the current one
+function commands.stop(command, is_revoked)
+  if not supervisor or command.has_ended or command.is_revoked or command.overdue_at and not is_revoked then
+    return
+  end
+  local now = loop.now()
+  local stop_by, overdue_at = now + grace_s, command.overdue_at or now + grace_s + STOP_SLACK_S
+  if is_revoked then
+    stop_by = math.min(stop_by, deadline(lease_until).kill)
+    overdue_at = math.min(overdue_at, math.max(lease_until - OVERDUE_AT * lease_s, now + OVERDUE_AT * lease_s))
+  end
+  command.overdue_at, command.is_revoked = overdue_at, is_revoked
+  supervisor.send{ stop = command.id, by = stop_by }
+end
+
+local function is_supervisor_overdue(now)
+  local is_lease_over = now >= lease_until - OVERDUE_AT * lease_s
+  for _, command in pairs(running) do
+    local is_late = is_lease_over and command.lease == "leased" or now >= (command.overdue_at or math.huge)
+    if is_late and not command.is_killed then
+      return true
+    end
+  end
+  return false
+end
+
+-- The task that watches the supervisor. It also extends the deadline of the commands that need no lease, so that
+-- those outlast a controller outage but not a frozen worker.
+function commands.run()
+  while true do
+    local now = loop.now()
+    if supervisor and is_supervisor_overdue(now) then
+      api.log("the supervisor process has missed a deadline; killing it and all commands")
+      supervisor.handle:kill("sigkill")
+    end
+    commands.set_lease(lease_until, lease_s)
+    local left_s = lease_until - OVERDUE_AT * lease_s - now
+    loop.sleep(math.min(math.max(lease_s / 40, 0.05), left_s > 0 and left_s or math.huge))
+  end
+end
+
+-- Waits until the supervisor has written the last output and ended.
+function commands.close()
+  if supervisor and not supervisor.pipe:is_closing() then
+    supervisor.pipe:close()
+    exited:wait(STOP_SLACK_S)
+  end
+end
+
+return commands

@@ -1,0 +1,169 @@
+-- `veena worker`: its commands, and that they end in time whichever of its two processes fails.
+
+local harness = require "cluster.harness"
+local proc = harness.proc
+
+local VEENA = os.getenv("VEENA") or "build/veena"
+local OPTIONS = { nodes = 1, alone = true, auth = "secret-of-admin", flags = { "--own-partitions", "off" } }
+
+-- It ignores SIGTERM, and so does its child. Both log their process ids, and the child logs work.
+local STUBBORN = [[trap 'echo "term $SHARD_TOKEN" >>"$0"' TERM
+(trap '' TERM; while :; do echo "work $SHARD_TOKEN" >>"$0"; sleep 0.2; done) &
+echo "pids $$ $! $PPID" >>"$0"
+while :; do wait; done]]
+
+local function write(path, text) assert(assert(io.open(path, "wb")):write(text)):close() end
+
+local function set_up(c, failover_s, topic)
+	local n = c.nodes[1]
+	n:patch("/v1/settings", { failover_after_s = failover_s }, 200)
+	n:post("/v1/users", { username = "jobs", password = "secret-of-jobs",
+		grants = { { action = "work", patterns = { "jobs" } } } }, 201)
+	c.token = n:post("/v1/tokens", { username = "jobs" }, 201).json.token
+	c.log = c.dir .. "/work.log"
+	write(c.log, "")
+	topic.name, topic.stateless = "jobs", true
+	n:post("/v1/topics", topic, 201)
+	return n
+end
+
+-- The script gets the shared log as $0.
+local function start(c, name, script, ...)
+	local w = { out = ("%s/%s.out"):format(c.dir, name) }
+	local argv = { VEENA, "worker", "--topic", "jobs", "--name", name, out = w.out,
+		env = { "VEENA_TOKEN=" .. c.token, "VEENA_URL=http://127.0.0.1:" .. c.nodes[1].http_port }, ... }
+	w.pid = c:spawn(table.move({ "--", "sh", "-c", script, c.log }, 1, 5, #argv + 1, argv))
+	return w
+end
+
+local function wait_for(path, pattern)
+	return table.unpack(harness.eventually(20000, path .. " has " .. pattern, function()
+		local found = { harness.read(path):match(pattern) }
+		return found[1] and found, harness.read(path)
+	end))
+end
+
+local function is_running(pid)
+	local file <close> = io.open("/proc/" .. pid .. "/stat")
+	return file and not (file:read("a") or ") Z"):find("%) Z")
+end
+
+local function wait_ended(...)
+	for _, pid in ipairs{ ... } do
+		harness.eventually(20000, pid .. " has ended", function() return not is_running(pid) end)
+	end
+end
+
+local function route(n) return n:get("/v1/topics/jobs/routes", 200).json.routes[1] end
+
+describe("veena worker", function()
+	harness.case("runs a command per shard, without credentials, and again when the topic grows", OPTIONS, function(c)
+		local n = set_up(c, 20, { partitions = 2 })
+		local w = start(c, "a", [[env | grep ^VEENA_; echo "$SHARD_TOPIC $SHARD_NUMBER $SHARD_COUNT $SHARD_TOKEN"
+			trap 'printf "no line end" >&2; exit' TERM; sleep 600 & wait]])
+		local token = wait_for(w.out, "\njobs/0: jobs 0 2 (%d+)\n")
+		assert.equal(route(n).token, tonumber(token))
+		wait_for(w.out, "\njobs/1: jobs 1 2 %d+\n")
+		n:patch("/v1/topics/jobs", { partitions = 3 }, 200)
+		for shard = 0, 2 do wait_for(w.out, ("\njobs/%d: jobs %d 3 %%d+\n"):format(shard, shard)) end
+		proc.kill(w.pid, proc.SIGTERM)
+		assert.equal(0, (proc.wait(w.pid, 60000)))
+		assert.matches("\njobs/0: no line end\n", harness.read(w.out))
+		assert.not_matches("VEENA_", harness.read(w.out))
+		assert.not_matches('"a%-', n:get("/v1/cluster/members", 200).body)
+	end)
+
+	harness.case("kills a group that outlasts its grace, and only then hands over", OPTIONS, function(c)
+		local n = set_up(c, 20, { partitions = 1 })
+		local a = start(c, "a", STUBBORN, "--grace", "300ms")
+		local parent, child = wait_for(c.log, "pids (%d+) (%d+)")
+		local old = route(n).token
+		wait_for(start(c, "b", 'echo "next $SHARD_TOKEN" >>"$0"; exec sleep 600').out, "registered")
+		proc.kill(a.pid, proc.SIGTERM)
+		assert.is_true(tonumber((wait_for(c.log, "term " .. old .. ".*next (%d+)\n$"))) > old)
+		assert.is_falsy(is_running(parent) or is_running(child))
+		assert.equal(0, (proc.wait(a.pid, 60000)))
+	end)
+
+	harness.case("restarts a failing command, and then tries it elsewhere", OPTIONS, function(c)
+		set_up(c, 20, { partitions = 1 })
+		local a = start(c, "a", 'sleep 600 & echo "pid $!" >>"$0"; while [ ! -e "$0.go" ]; do sleep 0.1; done; exit 3')
+		local orphan = wait_for(c.log, "pid (%d+)")
+		local b = start(c, "b", "echo works; exec sleep 600")
+		wait_for(b.out, "registered")
+		write(c.log .. ".go", "")
+		wait_for(b.out, "jobs/0: works")
+		assert.matches("status 3; restarting it in 0.5 s.*in 1 s.*releasing the shard after 3", harness.read(a.out))
+		assert.is_falsy(is_running(orphan))
+	end)
+
+	harness.case("leaves nothing behind when one of its processes is frozen and the other killed", OPTIONS, function(c)
+		set_up(c, 20, { partitions = 1 })
+		local w = start(c, "a", STUBBORN, "--grace", "100ms")
+		local parent, child, supervisor = wait_for(c.log, "pids (%d+) (%d+) (%d+)")
+		harness.freeze(w.pid)
+		proc.kill(tonumber(supervisor), proc.SIGKILL)
+		wait_ended(parent, child)
+
+		proc.kill(w.pid, proc.SIGCONT)
+		parent, child, supervisor = wait_for(c.log, "pids .*pids (%d+) (%d+) (%d+)")
+		harness.freeze(tonumber(supervisor))
+		proc.kill(w.pid, proc.SIGKILL)
+		wait_ended(parent, child, supervisor)
+	end)
+
+	-- The short form has no successor, because a loaded machine may use up the margin between the two.
+	for _, fault in ipairs(harness.scaled({ "frozen" }, { "frozen", "killed", "cut off with a frozen supervisor" })) do
+		harness.case("ends the group within the lease when it is " .. fault, OPTIONS, function(c)
+			local n = set_up(c, harness.scaled(3, 10), { partitions = 1 })
+			local w = start(c, "a", STUBBORN, "--grace", "1h")
+			local parent, child, supervisor = wait_for(c.log, "pids (%d+) (%d+) (%d+)")
+			if fault:find("^cut") then
+				harness.freeze(tonumber(supervisor))
+				n:pause()
+				wait_ended(parent, child, supervisor)
+				n:resume()
+				return wait_for(c.log, "pids .*pids ")
+			end
+			local successor = harness.scaled(false, true) and start(c, "b", 'echo next >>"$0"; exec sleep 600')
+			proc.kill(w.pid, fault == "killed" and proc.SIGKILL or proc.SIGSTOP)
+			wait_ended(parent, child)
+			assert.matches("term %d+", harness.read(c.log))
+			return successor and wait_for(c.log, "next\n$")
+		end)
+	end
+
+	harness.case("rejects a wrong command line or grant", OPTIONS, function(c)
+		set_up(c, 20, { partitions = 1 })
+		local sh = require "cluster.shell"(c)
+		sh:exits(2, "veena worker -- true", "--topic is required")
+		sh:exits(2, "veena worker --topic jobs", "COMMAND... is missing")
+		sh:exits(2, "veena worker --topic jobs -- ./missing", "./missing is not an executable file")
+		sh:exits(1, "VEENA_TOKEN=" .. c.token .. " veena worker --topic other -- true", "(forbidden)")
+	end)
+
+	for _ in ipairs(harness.scaled({}, { true })) do
+		harness.case("carries on through an outage with write_without_lease, but not while frozen", OPTIONS, function(c)
+			local n = set_up(c, 3, { partitions = 1, write_without_lease = true })
+			local w = start(c, "a", STUBBORN)
+			local parent, child = wait_for(c.log, "pids (%d+) (%d+)")
+			n:kill()
+			wait_for(c.log, ("work %d+\n"):rep(30)) -- two leases
+			assert.not_matches("term", harness.read(c.log))
+			harness.freeze(w.pid)
+			wait_ended(parent, child)
+		end)
+
+		harness.case("stops its commands although nothing reads their output", OPTIONS, function(c)
+			set_up(c, 3, { partitions = 1 })
+			require "cluster.shell"(c):start(("VEENA_TOKEN=%s veena worker --topic jobs -- sh -c %s > >(exec sleep 30)"
+				.. " & echo worker $! >>work.log; wait"):format(c.token, [['trap "" TERM; echo pid $$ >>work.log; exec yes']]))
+			local worker, command = wait_for(c.log, "worker (%d+).*pid (%d+)")
+			harness.eventually(5000, "the command is blocked", function()
+				return harness.read("/proc/" .. command .. "/stat"):find("%) S")
+			end)
+			proc.kill(tonumber(worker), proc.SIGKILL)
+			wait_ended(command)
+		end)
+	end
+end)

@@ -16,6 +16,8 @@ type Route struct {
 	Addr      string `json:"addr"`
 	Alive     bool   `json:"alive"`
 	Epoch     uint64 `json:"epoch"`
+	// Token is the fencing token of a stateless shard's owner, and 0 for other partitions.
+	Token uint64 `json:"token"`
 }
 
 // Table is a topic's routes at one moment. It must not be modified.

@@ -27,6 +27,7 @@ type Topic struct {
 	Replicas          int               `json:"replicas,omitempty"`
 	MinInSync         int               `json:"min_in_sync,omitempty"`
 	WriteWithoutLease bool              `json:"write_without_lease,omitempty"`
+	Stateless         bool              `json:"stateless,omitempty"` // served by package worker
 	Unclean           bool              `json:"unclean,omitempty"`
 	RetentionMs       *int64            `json:"retention_ms,omitempty"` // 0 keeps records forever
 	Labels            map[string]string `json:"labels,omitempty"`

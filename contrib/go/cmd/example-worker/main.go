@@ -1,0 +1,53 @@
+// Example-worker serves the shards of a stateless topic, in the way that `veena conformance --worker` expects.
+//
+//	VEENA_URL=http://127.0.0.1:7942 WORKER_TOPIC=jobs WORKER_NAME=w1 WORKER_LOG=/dev/stdout example-worker
+package main
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"log"
+	"os"
+	"os/signal"
+	"strings"
+	"syscall"
+	"time"
+
+	"veena/client"
+	"veena/worker"
+)
+
+const step = 100 * time.Millisecond
+
+// work stands for real work: each step takes some time, and ends with a write that carries the token.
+func work(ctx context.Context, out io.Writer, name string, shard worker.Shard) error {
+	for ctx.Err() == nil {
+		time.Sleep(step)
+		if _, err := fmt.Fprintln(out, name, shard.Topic, shard.Number, shard.Token); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func main() {
+	out, err := os.OpenFile(os.Getenv("WORKER_LOG"), os.O_WRONLY|os.O_APPEND|os.O_CREATE, 0o644)
+	if err != nil {
+		log.Fatal("WORKER_LOG: ", err)
+	}
+	config := worker.Config{
+		Veena: client.Config{URLs: strings.Split(os.Getenv("VEENA_URL"), ","), TokenFile: os.Getenv("VEENA_TOKEN_FILE"),
+			CAFile: os.Getenv("VEENA_CACERT")},
+		Topics: []string{os.Getenv("WORKER_TOPIC")},
+		Name:   os.Getenv("WORKER_NAME"),
+	}
+	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM, syscall.SIGINT)
+	defer stop()
+	err = worker.Run(ctx, config, func(ctx context.Context, shard worker.Shard) error {
+		return work(ctx, out, config.Name, shard)
+	})
+	if err != nil {
+		log.Fatal(err)
+	}
+}

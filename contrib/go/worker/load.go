@@ -1,0 +1,49 @@
+package worker
+
+import (
+	"context"
+	"net/http"
+	"time"
+)
+
+const reportPage = 1000 // shards per request
+
+var reportInterval = 10 * time.Second
+
+type shardStats struct {
+	Topic   string             `json:"topic"`
+	TopicID string             `json:"topic_id"`
+	Number  int                `json:"partition"`
+	Stats   map[string]float64 `json:"stats"`
+}
+
+func (w *worker) reportLoad(ctx context.Context) {
+	for w.config.Load != nil && sleep(ctx, reportInterval) {
+		if s := w.session.Load(); s != nil {
+			if err := w.sendLoad(ctx, s); err != nil && ctx.Err() == nil {
+				w.config.Log.Print(err)
+			}
+		}
+	}
+}
+
+func (w *worker) sendLoad(ctx context.Context, s *session) error {
+	sums, rows := map[string]float64{}, []shardStats{}
+	for _, g := range w.shards.running() {
+		stats := map[string]float64{}
+		for name, value := range w.config.Load(g.Shard) {
+			stats[name] = value
+			sums[name] += value
+		}
+		rows = append(rows, shardStats{g.Topic, g.TopicID, g.Number, stats})
+	}
+	// The balancer waits for the worker's own numbers, so they go with the last page.
+	for ; len(rows) > reportPage; rows = rows[reportPage:] {
+		body := map[string]any{"partitions": rows[:reportPage]}
+		if err := w.do(ctx, requestTimeout, s.request(http.MethodPost, "/stats", body), nil); err != nil {
+			return err
+		}
+	}
+	body := map[string]any{"partitions": rows, "stats": sums}
+	return w.do(ctx, requestTimeout, s.request(http.MethodPost, "/stats", body), nil)
+}

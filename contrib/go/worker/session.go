@@ -1,0 +1,229 @@
+package worker
+
+import (
+	"context"
+	"errors"
+	"net/http"
+	"net/url"
+	"strconv"
+	"sync/atomic"
+	"time"
+
+	"veena/client"
+	"veena/internal/boottime"
+)
+
+const (
+	retryDelay     = 100 * time.Millisecond
+	refusedDelay   = time.Second
+	maxRefusals    = 3 // of the first registration; one server may lag
+	requestTimeout = 3 * time.Second
+	pollTimeout    = 5 * time.Second
+)
+
+// terms are the timings in the response to a registration or a heartbeat.
+type terms struct {
+	HeartbeatMs int64 `json:"heartbeat_ms"`
+	LeaseMs     int64 `json:"lease_ms"`
+}
+
+func (t terms) lease() time.Duration { return time.Duration(t.LeaseMs) * time.Millisecond }
+
+type session struct {
+	ID     string `json:"id"`
+	Secret string `json:"session"`
+	terms
+	version atomic.Uint64 // of the last heartbeat's response
+}
+
+func (s *session) request(method, path string, body any) client.Request {
+	return client.Request{Method: method, Path: "/v1/workers/" + url.PathEscape(s.ID) + path, Body: body,
+		Header: http.Header{"X-Veena-Session": {s.ID + ":" + s.Secret}}}
+}
+
+type worker struct {
+	config      Config
+	api         *client.Client
+	shards      *shards
+	session     atomic.Pointer[session] // nil while the worker is not registered
+	leaving     atomic.Bool
+	wake        chan struct{} // asks for a heartbeat
+	lastFailure string        // a repeated failure is logged once
+}
+
+func (w *worker) notify() {
+	select {
+	case w.wake <- struct{}{}:
+	default:
+	}
+}
+
+func sleep(ctx context.Context, d time.Duration) bool {
+	timer := time.NewTimer(d)
+	defer timer.Stop()
+	select {
+	case <-timer.C:
+	case <-ctx.Done():
+	}
+	return ctx.Err() == nil
+}
+
+func status(err error) int {
+	var e *client.Error
+	if errors.As(err, &e) {
+		return e.Status
+	}
+	return 0
+}
+
+// isRefusal reports whether an operator has to act before the request can succeed.
+func isRefusal(err error) bool {
+	s := status(err)
+	return s >= 400 && s < 500 && s != http.StatusPreconditionFailed && s != http.StatusTooManyRequests
+}
+
+func delayAfter(err error) time.Duration {
+	if isRefusal(err) {
+		return refusedDelay
+	}
+	return retryDelay
+}
+
+func (w *worker) do(ctx context.Context, timeout time.Duration, r client.Request, result any) error {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	return w.api.Do(ctx, r, result)
+}
+
+func (w *worker) logResult(ctx context.Context, err error) {
+	failure := ""
+	if err != nil {
+		failure = "failed " + client.Code(err)
+	}
+	if err != nil && failure != w.lastFailure && ctx.Err() == nil {
+		w.config.Log.Print(err)
+	}
+	w.lastFailure = failure
+}
+
+func (w *worker) register(ctx context.Context) error {
+	s, body := &session{}, struct {
+		Topics []string          `json:"topics"`
+		Name   string            `json:"name,omitempty"`
+		Addr   string            `json:"addr,omitempty"`
+		Tags   map[string]string `json:"tags,omitempty"`
+	}{w.config.Topics, w.config.Name, w.config.Addr, w.config.Tags}
+	err := w.do(ctx, requestTimeout, client.Request{Method: http.MethodPost, Path: "/v1/workers", Body: body}, s)
+	if err == nil {
+		w.config.Log.Printf("veena: registered as %s", s.ID)
+		w.session.Store(s)
+	}
+	return err
+}
+
+// registerFirst returns nil without a session if ctx ends first.
+func (w *worker) registerFirst(ctx context.Context) error {
+	for refusals := 0; ; {
+		err := w.register(ctx)
+		if isRefusal(err) {
+			refusals++
+		} else {
+			w.logResult(ctx, err)
+		}
+		if err == nil || refusals == maxRefusals {
+			return err
+		} else if !sleep(ctx, retryDelay) {
+			return nil
+		}
+	}
+}
+
+// heartbeat returns when the next one is due, or at once after a failure.
+func (w *worker) heartbeat(ctx context.Context, s *session) error {
+	var response struct {
+		terms
+		Version uint64  `json:"version"`
+		Shards  []grant `json:"shards"`
+	}
+	sent, body := boottime.Now(), struct {
+		Version  uint64    `json:"version"`
+		Released []release `json:"released,omitempty"`
+		Leaving  bool      `json:"leaving,omitempty"`
+	}{s.version.Load(), w.shards.released(), w.leaving.Load()}
+	err := w.do(ctx, s.lease()/3, s.request(http.MethodPost, "/heartbeat", body), &response)
+	if status(err) == http.StatusNotFound {
+		w.session.Store(nil)
+		w.shards.update(nil, sent, 0)
+		return nil
+	} else if err != nil {
+		return err
+	}
+	s.terms = response.terms
+	s.version.Store(response.Version)
+	w.shards.update(response.Shards, sent, s.lease())
+	timer := time.NewTimer(sent + time.Duration(s.HeartbeatMs)*time.Millisecond - boottime.Now())
+	defer timer.Stop()
+	select {
+	case <-timer.C:
+	case <-w.wake:
+	case <-ctx.Done():
+	}
+	return nil
+}
+
+func (w *worker) keepSession(ctx context.Context) {
+	for ctx.Err() == nil {
+		var err error
+		if s := w.session.Load(); s != nil {
+			err = w.heartbeat(ctx, s)
+		} else if w.leaving.Load() {
+			return
+		} else {
+			err = w.register(ctx)
+		}
+		if w.logResult(ctx, err); err != nil {
+			sleep(ctx, delayAfter(err))
+		}
+	}
+}
+
+// pollChanges asks for a heartbeat whenever veena has news, which keeps handovers short.
+func (w *worker) pollChanges(ctx context.Context) {
+	var polled *session
+	var hint struct{ Version uint64 }
+	for ctx.Err() == nil {
+		s := w.session.Load()
+		if s == nil {
+			sleep(ctx, retryDelay)
+			continue
+		}
+		if known := s.version.Load(); s != polled || known > hint.Version {
+			polled, hint.Version = s, known
+		}
+		r, asked := s.request(http.MethodGet, "/changes", nil), hint.Version
+		r.Query = url.Values{"version": {strconv.FormatUint(asked, 10)}}
+		err := w.do(ctx, pollTimeout, r, &hint)
+		if status(err) == http.StatusNotFound || hint.Version > asked && hint.Version > s.version.Load() {
+			w.notify()
+		}
+		if hint.Version < asked { // The server lags.
+			hint.Version = asked
+		}
+		if status(err) == http.StatusNotFound {
+			sleep(ctx, retryDelay)
+		} else if err != nil {
+			sleep(ctx, delayAfter(err))
+		}
+	}
+}
+
+func (w *worker) deregister() (err error) {
+	s := w.session.Load()
+	for deadline := time.Now().Add(requestTimeout); s != nil && time.Now().Before(deadline); time.Sleep(retryDelay) {
+		err = w.do(context.Background(), requestTimeout/2, s.request(http.MethodDelete, "", nil), nil)
+		if err == nil || status(err) == http.StatusNotFound {
+			return nil
+		}
+	}
+	return err
+}

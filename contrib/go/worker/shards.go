@@ -1,0 +1,239 @@
+package worker
+
+import (
+	"context"
+	"errors"
+	"log"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"veena/internal/boottime"
+)
+
+const (
+	firstDelay  = 500 * time.Millisecond // before a restart; it doubles with each failure in a row
+	maxDelay    = 30 * time.Second
+	maxAttempts = 3           // A shard is released with an error after this many failures under one token.
+	stableAfter = time.Minute // A failure this long after the previous restart begins a new row.
+	maxReleased = 4096        // per heartbeat
+	maxReason   = 200         // bytes
+	leasePoll   = 250 * time.Millisecond
+)
+
+// grant is a shard as a heartbeat's response lists it.
+type grant struct {
+	Shard
+	TopicID           string `json:"topic_id"`
+	Release           bool   `json:"release"`
+	WriteWithoutLease bool   `json:"write_without_lease"`
+}
+
+type release struct {
+	Topic  string `json:"topic"`
+	Number int    `json:"partition"`
+	Token  uint64 `json:"token"`
+	Error  string `json:"error,omitempty"`
+}
+
+type key struct {
+	topic  string
+	number int
+}
+
+// A slot is the state of one topic and partition, across its tokens.
+type slot struct {
+	grant    *grant // nil while it is not listed
+	call     *call
+	released *release // of the listed token
+	attempts int      // failures under the listed token
+	delay    time.Duration
+	retryAt  time.Duration
+}
+
+// A call is one run of the callback, and its context.
+type call struct {
+	context.Context
+	cancel context.CancelFunc
+	grant  grant
+	stopAt *atomic.Int64
+}
+
+// Err checks the lease itself, because after a freeze the callback may run before watchLease does.
+func (c *call) Err() error {
+	if !c.grant.WriteWithoutLease && boottime.Now() >= time.Duration(c.stopAt.Load()) {
+		c.cancel()
+	}
+	return c.Context.Err()
+}
+
+// shards starts and stops callbacks. Times are on the boottime clock.
+type shards struct {
+	work      Func
+	log       *log.Logger
+	onRelease func()
+	stopAt    atomic.Int64 // when the contexts that need a lease end
+	calls     sync.WaitGroup
+
+	mu      sync.Mutex // guards the fields below
+	slots   map[key]*slot
+	lease   time.Duration
+	leaving bool
+}
+
+func newShards(work Func, logger *log.Logger, onRelease func()) *shards {
+	return &shards{work: work, log: logger, onRelease: onRelease, slots: map[key]*slot{}}
+}
+
+// update applies a response to a heartbeat that was sent at this time.
+func (s *shards) update(grants []grant, sent, lease time.Duration) {
+	listed := make(map[key]*grant, len(grants))
+	for i, g := range grants {
+		listed[key{g.Topic, g.Number}] = &grants[i]
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for k := range listed {
+		if s.slots[k] == nil {
+			s.slots[k] = &slot{}
+		}
+	}
+	for k, each := range s.slots {
+		g := listed[k]
+		if g == nil || each.grant == nil || g.Token != each.grant.Token {
+			each.released, each.attempts = nil, 0
+		}
+		// This comes before the renewal, which must not benefit a shard that is no longer listed.
+		if each.grant = g; each.call != nil && (g == nil || *g != each.call.grant) {
+			each.call.cancel()
+		}
+		if g == nil && each.call == nil && (each.delay == 0 || sent > each.retryAt+stableAfter) {
+			delete(s.slots, k)
+		}
+	}
+	if lease > 0 {
+		s.lease = lease
+		s.stopAt.Store(int64(sent + lease - lease/4))
+	}
+	for _, each := range s.slots {
+		s.advance(each)
+	}
+}
+
+// advance releases or starts a shard whose callback is not running. The caller holds the lock.
+func (s *shards) advance(each *slot) {
+	now, g := boottime.Now(), each.grant
+	switch {
+	case g == nil || each.call != nil || each.released != nil:
+	case g.Release || s.leaving:
+		s.release(each, "")
+	case now >= each.retryAt && (g.WriteWithoutLease || now < time.Duration(s.stopAt.Load())):
+		ctx, cancel := context.WithCancel(context.Background())
+		each.call = &call{ctx, cancel, *g, &s.stopAt}
+		s.calls.Add(1)
+		go s.run(each, each.call)
+	}
+}
+
+func (s *shards) release(each *slot, reason string) {
+	if len(reason) > maxReason {
+		reason = strings.ToValidUTF8(reason[:maxReason], "")
+	}
+	each.released = &release{each.grant.Topic, each.grant.Number, each.grant.Token, reason}
+	s.onRelease()
+}
+
+func (s *shards) run(each *slot, c *call) {
+	defer s.calls.Done()
+	err := s.work(c, c.grant.Shard)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if c.Err() == nil {
+		s.noteFailure(each, err)
+	} else if err != nil && !errors.Is(err, context.Canceled) {
+		s.log.Printf("veena: %s/%d stopped with: %v", c.grant.Topic, c.grant.Number, err)
+	}
+	c.cancel()
+	each.call = nil
+	s.advance(each)
+}
+
+func (s *shards) noteFailure(each *slot, err error) {
+	if err == nil || err.Error() == "" {
+		err = errors.New("the callback returned before its context ended")
+	}
+	now, g := boottime.Now(), each.grant
+	if each.delay == 0 || now > each.retryAt+stableAfter {
+		each.delay, each.attempts = firstDelay, 0
+	} else if each.delay *= 2; each.delay > maxDelay {
+		each.delay = maxDelay
+	}
+	each.retryAt = now + each.delay
+	if each.attempts++; each.attempts < maxAttempts {
+		s.log.Printf("veena: %s/%d: %v; restarting it in %v", g.Topic, g.Number, err, each.delay)
+		return
+	}
+	s.log.Printf("veena: %s/%d: %v; releasing the shard after %d failures", g.Topic, g.Number, err, each.attempts)
+	s.release(each, strings.Join(strings.Fields(err.Error()), " "))
+}
+
+// watchLease ends contexts when the lease runs low, and restarts callbacks whose delay is over. It polls, because Go's
+// timers stop while the machine is suspended.
+func (s *shards) watchLease(ctx context.Context) {
+	for wait := time.Duration(0); sleep(ctx, wait); {
+		s.mu.Lock()
+		wait = time.Duration(s.stopAt.Load()) - boottime.Now()
+		for _, each := range s.slots {
+			if each.call != nil && wait <= 0 {
+				_ = each.call.Err() // It cancels the context.
+			}
+			s.advance(each)
+		}
+		s.mu.Unlock()
+		if wait <= 0 || wait > leasePoll {
+			wait = leasePoll
+		}
+	}
+}
+
+// released returns the field of that name for the next heartbeat.
+func (s *shards) released() (list []release) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, each := range s.slots {
+		if each.released != nil && len(list) < maxReleased {
+			list = append(list, *each.released)
+		}
+	}
+	return list
+}
+
+func (s *shards) running() (list []grant) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, each := range s.slots {
+		if each.call != nil && each.call.Err() == nil {
+			list = append(list, each.call.grant)
+		}
+	}
+	return list
+}
+
+// leave returns once every callback has. They run until veena has chosen their successors, but for at most one lease.
+func (s *shards) leave() {
+	s.mu.Lock()
+	s.leaving = true
+	timer := time.AfterFunc(s.lease, func() {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		for _, each := range s.slots {
+			if each.call != nil {
+				each.call.cancel()
+			}
+		}
+	})
+	s.mu.Unlock()
+	defer timer.Stop()
+	s.calls.Wait()
+}

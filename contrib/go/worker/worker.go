@@ -1,0 +1,93 @@
+// Package worker runs one callback for each owned shard of a stateless topic. It implements docs/reference/workers.md.
+//
+// At most one worker holds a shard under a valid lease. A process that freezes can still act after its lease has ended,
+// so pass [Shard.Token] with every write, and let the store reject a token below the highest that it has seen.
+package worker
+
+import (
+	"context"
+	"errors"
+	"log"
+	"sync"
+
+	"veena/client"
+)
+
+// Config describes a worker. Only Veena and Topics are required.
+type Config struct {
+	// Veena needs the credentials of a user with the grant "work" on the topics.
+	Veena client.Config
+	// Topics are the stateless topics to serve. They need not exist yet.
+	Topics []string
+	// Name is the start of the worker's id, such as the pod's name. It need not be unique.
+	Name string
+	// Addr is the host:port that routes show for the worker's shards.
+	Addr string
+	// Tags are for placement policies, such as {"rack": "a"}.
+	Tags map[string]string
+	// Load, if set, is called every 10 seconds for each running shard. Its numbers, such as {"jobs_per_s": 12}, are
+	// reported for the shard, and their sums for the worker. It runs beside the shard's callback.
+	Load func(Shard) map[string]float64
+	// Log receives failures and registrations. The default is [log.Default].
+	Log *log.Logger
+}
+
+// Shard is one ownership of a partition.
+type Shard struct {
+	Topic  string `json:"topic"`
+	Number int    `json:"partition"`
+	// Count is the topic's number of shards, for [client.ShardOf]. When it grows, every callback is started again.
+	Count int `json:"count"`
+	// Token is the fencing token. Each new owner of the shard has a higher one.
+	Token uint64 `json:"token"`
+}
+
+// Func works on a shard until ctx ends, and returns only when all of that work has stopped. In a planned handover the
+// next owner waits for the return. If the lease cannot be renewed, ctx ends when a quarter of it is left, which is
+// 2.25 seconds by default. ctx.Err reads the clock, so it is accurate even just after the process was frozen.
+//
+// A return before ctx has ended is a failure, with or without an error. The function is then called again after a
+// delay. After three failures in a row the shard is reported, and offered to another worker. Calls for one shard never
+// overlap, but several may have the same token.
+type Func func(ctx context.Context, shard Shard) error
+
+// Run serves shards until ctx ends. It then hands them over, waits for every callback, and leaves the cluster.
+//
+// It fails if the configuration is invalid, or if veena refuses the first registration. It retries every later failure.
+// After ctx has ended, an error means that veena could not be reached, and moves the shards when their lease runs out.
+func Run(ctx context.Context, config Config, work Func) error {
+	if len(config.Topics) == 0 || work == nil {
+		return errors.New("veena: a worker needs a topic and a function")
+	}
+	if config.Log == nil {
+		config.Log = log.Default()
+	}
+	api, err := client.New(config.Veena)
+	if err != nil {
+		return err
+	}
+	defer api.Close()
+	w := &worker{config: config, api: api, wake: make(chan struct{}, 1)}
+	w.shards = newShards(work, config.Log, w.notify)
+	if err := w.registerFirst(ctx); err != nil || w.session.Load() == nil {
+		return err
+	}
+
+	// The session outlives ctx, because a handover needs heartbeats.
+	background, stop := context.WithCancel(context.Background())
+	var tasks sync.WaitGroup
+	for _, task := range []func(context.Context){w.keepSession, w.pollChanges, w.reportLoad, w.shards.watchLease} {
+		tasks.Add(1)
+		go func(task func(context.Context)) {
+			defer tasks.Done()
+			task(background)
+		}(task)
+	}
+	<-ctx.Done()
+	w.leaving.Store(true)
+	w.notify()
+	w.shards.leave()
+	stop()
+	tasks.Wait()
+	return w.deregister()
+}

@@ -11,9 +11,12 @@ REDIS_DEBS := redis-server python3-redis
 SENTINEL_DEBS := redis-sentinel
 # contrib/go and `make demo-broker`
 GO_DEBS := golang-go
+# The job runner in contrib/workers, and its test
+JOBS_DEBS := postgresql python3-psycopg
 # `make check`
 CHECK_DEBS := git valgrind tmux chromium chromium-driver fonts-dejavu-core lua-check clang-format clang-tidy cppcheck \
-	shellcheck spin python3-yaml strace systemd procps zsh nginx-light haproxy $(REDIS_DEBS) $(GO_DEBS) go-staticcheck
+	shellcheck spin python3-yaml strace systemd procps zsh nginx-light haproxy $(REDIS_DEBS) $(GO_DEBS) go-staticcheck \
+	flake8 mypy python3-psycopg
 FUZZ_DEBS := clang libclang-rt-dev libcmocka-dev
 PACK_DEBS := build-essential
 # `make deb-trial` boots a Debian in a container.

@@ -24,7 +24,8 @@ install: all man ## Install into PREFIX (DESTDIR= for packages)
 	install -m 644 $(B)/veena.1 $(TO)/share/man/man1
 	install -m 644 $(B)/veenad.8 $(TO)/share/man/man8
 	install -D -m 644 $(B)/lib/veena/spec.so $(TO)/lib/lua/5.4/veena/spec.so
-	set -e; for f in $(POLICY_FILES) contrib/redis/*.lua contrib/datanode/*.lua $(GO_FILES) contrib/go/cmd/*/*.lua; do \
+	set -e; for f in $(POLICY_FILES) contrib/redis/*.lua contrib/datanode/*.lua $(GO_FILES) contrib/go/cmd/*/*.lua \
+		$(filter contrib/workers/%,$(FILES)); do \
 		install -D -m 644 $$f $(TO)/share/veena/$$f; done
 	install -m 644 README.md LICENSE $(filter-out %/README.md %.mk %.lua,$(wildcard contrib/*.*)) $(TO)/share/doc/veena
 	set -e; for f in $$(find docs -type f); do install -D -m 644 $$f $(TO)/share/doc/veena/$$f; done
@@ -72,13 +73,17 @@ BUILDER ?= $(firstword $(shell command -v podman || command -v docker || command
 BASE ?= debian:bookworm-slim
 IMAGE ?= localhost/veena:$(RELEASE)
 BROKER_IMAGE ?= localhost/veena-example-broker:latest
+JOBS_IMAGE ?= localhost/veena-example-jobs:latest
 build_image = $(BUILDER) build $(IMAGE_FLAGS) -f contrib/Containerfile --build-arg BASE=$(BASE) \
 	--build-arg VERSION=$(VERSION) --target $1 -t $2 .
 
-.PHONY: image image-example-broker kube-trial
+.PHONY: image image-example-broker image-example-jobs kube-trial
 image: ## Build the container image (IMAGE=name BASE=debian image BUILDER=podman, docker or buildah)
 	$(call build_image,veena,$(IMAGE))
 image-example-broker: ## Build the example broker's image (BROKER_IMAGE=name)
 	$(call build_image,example-broker,$(BROKER_IMAGE))
+image-example-jobs: image ## Build the example job runner's image (JOBS_IMAGE=name)
+	$(BUILDER) build $(IMAGE_FLAGS) -f contrib/workers/jobs/Containerfile --build-arg VEENA_IMAGE=$(IMAGE) \
+		-t $(JOBS_IMAGE) contrib/workers/jobs
 kube-trial: ## Test the chart in a new namespace of the current kubeconfig's cluster, with both images (OLD_IMAGE=name to upgrade from)
 	tests/deploy/kube-trial $(IMAGE) $(BROKER_IMAGE) $(FROM) $(or $(OLD_IMAGE),$(IMAGE))

@@ -74,6 +74,7 @@ exit! 3600 lint/analyze $(MAKE) -k -j$(JOBS) B=$(B) analyze
 exit! 3600 lint/cppcheck $(MAKE) B=$(B) lint-cppcheck
 counts! 3600 model/spin $(call model_run,full)
 counts! 14400 limp/matrix $(limp_full)
+exit! 1800 workers/jobs $(MAKE) B=$(B) jobs-test
 counts! 7200 simulator/sim $(B)/sim/simulator full
 $(call cluster_lines,3600,full,$(CLUSTER_SPECS))
 $(foreach t,$(EARLIER_TREES),busted! 3600 cluster/from-$(notdir $t) $(call cluster_run,release,$t) $(RELEASE_SPECS)$(newline))

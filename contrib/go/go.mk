@@ -3,11 +3,12 @@
 # Debian's Go is the oldest that the module supports, so it is preferred. GO_BIN selects another.
 GO_BIN ?= $(dir $(firstword $(wildcard /usr/lib/go/bin/go) $(shell command -v go)))
 GO_ENV = env -u GOROOT PATH=$(call quote,$(GO_BIN)):"$$PATH" GOFLAGS=-buildvcs=false GOPROXY=off
+GO_MODULES := contrib/go tests/limp tests/mutation tests/workers
 GO_FILES := contrib/go/go.mod $(filter contrib/go/%.go,$(FILES))
 
-$(B)/example-broker: $(GO_FILES)
+$(B)/example-broker $(B)/example-worker: $(B)/%: $(GO_FILES)
 	$(say) "GO $@"
-	$(Q)cd contrib/go && $(GO_ENV) CGO_ENABLED=0 go build -o $(call quote,$(abspath $@)) ./cmd/example-broker
+	$(Q)cd contrib/go && $(GO_ENV) CGO_ENABLED=0 go build -o $(call quote,$(abspath $@)) ./cmd/$*
 
 # One program with a switch for each deliberate fault.
 $(B)/broken-broker: $(GO_FILES) $(wildcard tests/conformance/*) tests/limp/hooks.go.in
@@ -32,8 +33,8 @@ demo-broker: deps-build example-broker ## Install dependencies, and run a server
 
 lint: lint-go
 lint-go:
-	$(Q)! $(GO_ENV) gofmt -l contrib/go tests/limp tests/mutation | sed 's/$$/ is not formatted; run gofmt -w/' | grep .
-	$(Q)for d in contrib/go tests/limp tests/mutation; do \
+	$(Q)! $(GO_ENV) gofmt -l $(GO_MODULES) | sed 's/$$/ is not formatted; run gofmt -w/' | grep .
+	$(Q)for d in $(GO_MODULES); do \
 		(cd $$d && $(GO_ENV) CGO_ENABLED=0 go vet ./... && $(GO_ENV) CGO_ENABLED=0 go-staticcheck ./...) || exit; done
 
 go-test: $(B)/veenad ## Test the Go module with the race detector

@@ -1,4 +1,4 @@
--- `veena conformance`: test a broker against the member protocol. The tester is in lua/conformance/.
+-- `veena conformance`: test a broker or a worker against its protocol. The tester is in lua/conformance/.
 
 local EXIT = require "veena.exit_codes"
 local client = require "veena.client"
@@ -14,14 +14,19 @@ local function usage(format, ...)
   client.fail(EXIT.USAGE, "conformance: " .. format:format(...))
 end
 
+---@return conformance.Suite
+local function suite_of(o)
+  return (require(o.worker and "veena.conformance.workers" or "veena.conformance.brokers"))
+end
+
 -- Adds the scenario of this name to the list, or all those of the rule with this number.
-local function add_scenarios(list, name)
+local function add_scenarios(o, list, name)
   local before = #list
-  for _, scenario in ipairs((require "veena.conformance.scenarios")) do
+  for _, scenario in ipairs(suite_of(o).scenarios) do
     list[#list + 1] = (name == scenario.name or name == tostring(scenario.number)) and scenario or nil
   end
   if #list == before then
-    usage("unknown scenario %q; `veena conformance --list` shows them", name)
+    usage("unknown scenario %q; `veena conformance %s--list` shows them", name, o.worker and "--worker " or "")
   end
 end
 
@@ -40,7 +45,8 @@ local function read_options(o)
   if not files.exists(veenad) then
     usage("cannot find %s; name the program with --veenad", veenad)
   end
-  return { veenad = veenad, failover_s = o["failover-s"] or 2, patience_s = (o.patience or 60000) / 1000 }
+  return { suite = suite_of(o), veenad = veenad, failover_s = o["failover-s"] or suite_of(o).failover_s,
+    patience_s = (o.patience or 60000) / 1000 }
 end
 
 local function word(text)
@@ -48,7 +54,7 @@ local function word(text)
 end
 
 -- Returns a function that gives the next scenario and the options that select it, or nothing at the end.
-local function plan(o, runner)
+local function plan(o)
   local at = 0
   if o.random then
     local seed, left = o.seed or math.random(1, 999999), o.random / 1000
@@ -56,13 +62,14 @@ local function plan(o, runner)
       local seconds = math.min(left, ROUND_S)
       at, left = at + 1, left - seconds
       if seconds > 0 then
-        return runner.random_round(seed + at - 1, seconds), ("--random %gs --seed %d"):format(seconds, seed + at - 1)
+        return suite_of(o).random_round(seed + at - 1, seconds),
+          ("--random %gs --seed %d"):format(seconds, seed + at - 1)
       end
     end, math.ceil(left / ROUND_S)
   end
-  local list = o.scenario and {} or require "veena.conformance.scenarios"
+  local list = o.scenario and {} or suite_of(o).scenarios
   for _, name in ipairs(o.scenario or {}) do
-    add_scenarios(list, name)
+    add_scenarios(o, list, name)
   end
   return function()
     at = at + 1
@@ -135,7 +142,7 @@ end
 
 local function list_scenarios(call)
   local rows = {}
-  for i, s in ipairs((require "veena.conformance.scenarios")) do
+  for i, s in ipairs(suite_of(call.options).scenarios) do
     rows[i] = { number = s.number, name = s.name, title = s.title, about = s.about }
   end
   answer(call, { scenarios = rows }, function()
@@ -156,17 +163,19 @@ local function run(_, call)
   elseif package.loaded["veena.repl"] then -- The event loop cannot be started twice.
     usage("run `veena conformance` from a shell")
   elseif not file then
-    usage("ADAPTER.lua is missing")
+    usage(o.worker and "the worker's command is missing" or "ADAPTER.lua is missing")
   end
   local runner, options = require "veena.conformance.runner", read_options(o)
-  local adapter, problem = require("veena.conformance.adapter").load(file)
+  local adapters = require(o.worker and "veena.conformance.workers.fleet" or "veena.conformance.adapter")
+  local adapter, problem = adapters.load(file)
   if not adapter then
     return usage("%s", problem)
   end
-  local command = "veena conformance " .. word(file) .. (o.veenad and " --veenad " .. word(o.veenad) or "") ..
+  local command = "veena conformance " .. (o.worker and "--worker " or "") .. word(file) ..
+    (o.veenad and " --veenad " .. word(o.veenad) or "") ..
     (o["failover-s"] and " --failover-s " .. o["failover-s"] or "") ..
     (o.patience and (" --patience %gs"):format(options.patience_s) or "")
-  local results, started, next_scenario, total = {}, term.monotonic(), plan(o, runner)
+  local results, started, next_scenario, total = {}, term.monotonic(), plan(o)
   runner.in_parallel(options, o.jobs or 1, function()
     for scenario, selection in next_scenario do
       local result = runner.run(adapter, options, scenario)
@@ -177,7 +186,7 @@ local function run(_, call)
       end
     end
   end)
-  local report = summarize(results, require("veena.conformance.adapter").untested(adapter))
+  local report = summarize(results, o.worker and {} or adapters.untested(adapter))
   report.seconds, report.interrupted = (term.monotonic() - started) // 1, options.interrupted
   answer(call, report, function() show_report(report) end)
   return report.failed > 0 and EXIT.FAILED or (report.error > 0 or report.interrupted) and EXIT.UNREACHABLE or 0
@@ -188,16 +197,17 @@ return {
   is_local = true,
   args = { "[ADAPTER.lua]" },
   options = {
+    { name = "worker", kind = "flag", help = "Test a worker; the argument is the shell command that starts it" },
     { name = "list", kind = "flag", help = "List the scenarios" },
     { name = "scenario", kind = "list", help = "Run only this scenario, or those of this rule number; repeatable" },
     { name = "random", kind = "duration", help = "Inject random, overlapping faults for this long instead" },
     { name = "seed", kind = "integer", help = "Seed of the first random round" },
     { name = "jobs", kind = "integer", help = "Run this many clusters at once; default 1" },
-    { name = "failover-s", kind = "integer", help = "Shortest failover_after_s to use; default 2" },
+    { name = "failover-s", kind = "integer", help = "Shortest failover_after_s to use; default 2, or 4 for a worker" },
     { name = "patience", kind = "duration", help = "Longest wait for a broker to recover; default 60s" },
     { name = "veenad", kind = "text", help = "The server program; default: the one beside veena" },
   },
-  about = "Test a broker against the member protocol",
+  about = "Test a broker or a worker against its protocol",
   example = "veena conformance adapter.lua --random 10m",
   run = run,
 }

@@ -144,7 +144,8 @@ function Broker:stop()
   if not p.status then
     uv.kill(p.pid, "sigterm")
   end
-  self.world:wait(self.id .. " did not exit after SIGTERM", function() return p.status end, "shutdown")
+  self.world:wait(self.id .. " did not exit after SIGTERM", function() return p.status end,
+    self.world.options.suite.stop_rule)
   p:kill()
   begin_absence(self)
   return p.status

@@ -1,18 +1,23 @@
 -- Runs scenarios or random rounds, each in a cluster of its own, and describes their results.
 
-local deletions = require "veena.conformance.deletions"
 local history = require "veena.conformance.history"
 local kit = require "veena.conformance.kit"
 local loop = require "veena.member.loop"
 local process = require "veena.conformance.process"
-local random = require "veena.conformance.random"
-local scenarios = require "veena.conformance.scenarios"
-local traffic = require "veena.conformance.traffic"
 local uv = require "luv"
 local world = require "veena.conformance.world"
 
 local TIMELINE_EVENTS = 15
-local LONG_LEASE = 8 -- times the short one
+
+---@class conformance.Suite what is tested: brokers or workers
+---@field page string the protocol's page
+---@field scenarios conformance.Scenario[]
+---@field default_rule string the name of the rule that a failure in a random round breaks, unless it names another
+---@field stop_rule string the one that a process breaks by ignoring SIGTERM
+---@field failover_s integer the default of --failover-s
+---@field anchor fun(scenario: conformance.Scenario): string of its rule on the page
+---@field random_round fun(seed: integer, seconds: number): conformance.Scenario
+---@field play fun(w: conformance.World, scenario: conformance.Scenario, result: conformance.Result)
 
 ---@class conformance.Result
 ---@field name string
@@ -30,8 +35,7 @@ local LONG_LEASE = 8 -- times the short one
 local runner = {}
 
 -- The page in the source tree or the installation that this program belongs to.
-local function protocol_page()
-  local page = "docs/reference/protocol.md"
+local function protocol_page(page)
   for _, root in ipairs{ "/../", "/../share/doc/veena/" } do
     local path = uv.fs_realpath(uv.exepath():match("^(.*)/") .. root .. page)
     if path then
@@ -41,28 +45,13 @@ local function protocol_page()
   return page
 end
 
-local function rule_of(name)
-  for _, s in ipairs(scenarios) do
+local function rule_of(suite, name)
+  for _, s in ipairs(suite.scenarios) do
     if s.name == name then
-      local anchor = ("%d %s"):format(s.number, s.title):lower():gsub("[^%w _-]", ""):gsub(" ", "-")
-      return { number = s.number, name = s.name, title = s.title, docs = protocol_page() .. "#" .. anchor }
+      local docs = protocol_page(suite.page) .. "#" .. suite.anchor(s)
+      return { number = s.number, name = s.name, title = s.title, docs = docs }
     end
   end
-end
-
-local function play(w, scenario)
-  w.servers:create(w.options.failover_s * (scenario.short and 1 or LONG_LEASE))
-  if scenario.number then
-    w:pause_rebalance()
-  end
-  w.is_ready = true
-  w:spawn(traffic.follow_routes, w)
-  w:add_brokers(scenario.brokers or 3)
-  if w.adapter.stores then
-    w:spawn(deletions.watch, w)
-  end
-  scenario.run(w)
-  traffic.verify(w)
 end
 
 local function describe_gap(c)
@@ -74,7 +63,8 @@ end
 local function describe_failure(result, w, scenario, problem)
   local is_broken = type(problem) == "table" and w.is_ready
   result.status, result.message = is_broken and "failed" or "error", tostring(problem.message or problem)
-  result.rule = is_broken and rule_of(problem.rule or scenario.rule or "records") or nil
+  local suite = w.options.suite
+  result.rule = is_broken and rule_of(suite, problem.rule or scenario.rule or suite.default_rule) or nil
   local lines = {}
   for i, event in ipairs(w.timeline) do
     lines[i] = ("%6.1f s  %s"):format(event.at, event.text)
@@ -102,7 +92,7 @@ function runner.run(adapter, options, scenario)
   end
   local w = world.new(adapter, options, dir)
   ---@type boolean, any
-  local ok, problem = pcall(play, w, scenario)
+  local ok, problem = pcall(options.suite.play, w, scenario, result)
   w:close()
   result.untested = w.untested
   for _, b in ipairs(w.brokers) do
@@ -124,14 +114,6 @@ function runner.run(adapter, options, scenario)
     pcall(kit.run, { "rm", "-rf", w.dir }, 60) -- A broker may have left files that cannot be removed.
   end
   return result
-end
-
----@param seed integer
----@param seconds number
----@return conformance.Scenario
-function runner.random_round(seed, seconds)
-  return { name = "random-" .. seed, title = "Random faults", brokers = random.brokers, short = true,
-    run = function(w) random.run(w, seed, seconds) end }
 end
 
 local function catch_signals(options)

@@ -93,7 +93,8 @@ function Servers:start(server, ...)
   server.process = process.start(w, { w.options.veenad, "--id", server.id, "--data", server.dir,
     "--http", w.host .. ":" .. server.http_port, "--cluster", w.host .. ":" .. server.cluster_port,
     "--admin-password-file", w.dir .. "/password", "--cluster-secret-file", w.dir .. "/secret",
-    "--own-partitions", "off", "--member-heartbeat-ms", "300", "--http-threads", "1", "--log-format", "text",
+    "--own-partitions", "off", "--http-threads", "1", "--log-format", "text",
+    "--member-heartbeat-ms", tostring(w.options.heartbeat_ms or 300),
     "--http-request-ms", "600000", -- The connection of a request that a proxy holds back must stay open.
     table.unpack(... and { ... } or { "--peers", table.concat(peers, ",") }) }, server.dir .. ".log")
 end

@@ -12,8 +12,10 @@ local POLL_S = 0.05
 local PORTS = { 10000, 30000 } -- below the range that the kernel gives to outgoing connections
 
 ---@class conformance.Options
+---@field suite conformance.Suite
 ---@field veenad string
 ---@field failover_s integer
+---@field heartbeat_ms integer? the servers' member_heartbeat_ms; 300 by default
 ---@field patience_s number
 ---@field interrupted boolean?
 

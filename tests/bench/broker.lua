@@ -113,7 +113,8 @@ local function measure(w)
 end
 
 local veenad = assert(uv.fs_realpath(os.getenv("VEENAD") or BIN .. "veenad"))
-local options, result = { veenad = veenad, failover_s = FAILOVER_S, patience_s = 60 }, nil
+local options, result = { veenad = veenad, failover_s = FAILOVER_S, patience_s = 60,
+	suite = require "veena.conformance.brokers" }, nil
 runner.in_parallel(options, 1, function()
 	result = runner.run(adapter, options, { name = "benchmark", brokers = BROKERS, short = true, run = measure })
 end)

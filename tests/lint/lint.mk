@@ -15,7 +15,7 @@ $(B)/lint/%.tidy: .clang-tidy tests/.clang-tidy $(filter %.h,$(C_FILES))
 		mv $@.log $@ || { cat $@.log; exit 1; }
 
 LINTS := lint-tidy lint-cppcheck lint-arrows lint-format lint-lua lint-types lint-js lint-js-types lint-cycles \
-	lint-annotations lint-openapi lint-shell lint-chart lint-alerts
+	lint-annotations lint-openapi lint-shell lint-chart lint-alerts lint-python
 .PHONY: lint $(LINTS)
 lint: $(LINTS) ## Run all linters
 lint-arrows:
@@ -47,6 +47,13 @@ lint-js:
 		$(filter %.js %.mjs,$(NEW_FILES)))
 lint-js-types:
 	$(call if_installed,$(NPM_BIN)/tsc,$(NPM_BIN)/tsc -p tests/lint)
+
+# Debian's interpreter, because another one in PATH would not find Debian's packages.
+PYTHON ?= /usr/bin/python3
+PYTHON_FILES = $(filter contrib/workers/%.py,$(FILES))
+lint-python:
+	$(Q)$(PYTHON) -m flake8 --max-line-length 120 $(PYTHON_FILES)
+	$(Q)$(PYTHON) -m mypy --strict --no-error-summary --cache-dir $(B)/lint/mypy $(PYTHON_FILES)
 
 SHELL_FILES = $(shell grep -lE '^\#!/bin/(ba)?sh' .ci/run $(filter-out $(wildcard $(addsuffix *.*,$(sort $(dir $(FILES))))),$(NEW_FILES)))
 lint-shell:

@@ -1,0 +1,48 @@
+# The job runner, in the namespace of a release of the chart that is named veena. It needs two secrets:
+#
+#   kubectl create secret generic jobs-token --from-file=token   # of a user with the grant work:jobs
+#   kubectl create secret generic jobs-database --from-literal=PGHOST=... --from-literal=PGUSER=... \
+#     --from-literal=PGPASSWORD=... --from-literal=PGDATABASE=...
+#
+# Each shard is one process with one connection, so PostgreSQL's max_connections must exceed the number of shards.
+apiVersion: apps/v1
+kind: Deployment
+metadata: {name: jobs}
+spec:
+  replicas: 3
+  minReadySeconds: 5 # A new pod registers before an old one hands its shards over.
+  strategy: {rollingUpdate: {maxSurge: 100%, maxUnavailable: 0}}
+  selector: {matchLabels: {app: jobs}}
+  template:
+    metadata: {labels: {app: jobs}}
+    spec:
+      automountServiceAccountToken: false
+      enableServiceLinks: false
+      terminationGracePeriodSeconds: 30 # more than the lease and --grace together
+      securityContext: {runAsNonRoot: true, runAsUser: 10001, fsGroup: 10001, seccompProfile: {type: RuntimeDefault}}
+      containers:
+        - name: jobs
+          image: localhost/veena-example-jobs:latest
+          imagePullPolicy: IfNotPresent
+          securityContext: {allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: {drop: [ALL]}}
+          envFrom:
+            - secretRef: {name: jobs-database}
+          env:
+            - {name: NAMESPACE, valueFrom: {fieldRef: {fieldPath: metadata.namespace}}}
+            - {name: SERVERS, value: "veena-servers.$(NAMESPACE).svc.cluster.local:7942"}
+          args:
+            - --url=https://veena-0.$(SERVERS),https://veena-1.$(SERVERS),https://veena-2.$(SERVERS)
+            - --token-file=/etc/jobs/token
+            - --cacert=/etc/jobs/ca.crt
+            - --topic=jobs
+            - --grace=10s
+            - --
+            - runner.py
+          volumeMounts:
+            - {name: login, mountPath: /etc/jobs, readOnly: true}
+      volumes:
+        - name: login
+          projected:
+            sources:
+              - secret: {name: jobs-token}
+              - secret: {name: veena-tls, items: [{key: ca.crt, path: ca.crt}]}

@@ -1,0 +1,166 @@
+-- The scenarios for workers. Numbers 1 to 7 are the rules of docs/reference/workers.md, and 8 is its section "Leave".
+
+local kit = require "veena.conformance.kit"
+
+local TITLES = { "Send heartbeats", "Work only under a lease", "Start each listed shard",
+  "Stop a shard, then release it", "Repeat a release", "Stop a shard that is no longer listed",
+  "Register again after a 404", "Leave" }
+
+local function stop(f, b)
+  local status = b:stop()
+  if status ~= 0 and status ~= 143 then
+    f.world:fail(("%s exited with status %d after SIGTERM"):format(b.id, status), "leave")
+  end
+end
+
+---@class conformance.WorkerScenario: conformance.Scenario
+---@field run fun(f: conformance.Fleet) starts with two workers that serve every shard, and must end with one or more
+
+---@type conformance.WorkerScenario[]
+local scenarios = {
+  { number = 1, name = "heartbeat", about = "Nothing fails for two leases", short = true, run = function(f)
+    local owner = f:owner()
+    local id = owner.member_id
+    f.world:sleep(2 * f.lease_s)
+    if owner.member_id ~= id or f:is_forgotten(owner) then
+      f.world:fail(owner.id .. " did not keep its lease")
+    end
+  end },
+
+  { number = 1, name = "failover", about = "Each server is killed in turn", run = function(f)
+    for _, server in ipairs(f.world.servers) do
+      f.world:note("kill -9 %s", server.id)
+      server.process:kill()
+      f:move((select(2, f:owner())))
+      f:wait_served()
+      f.world.servers:start(server)
+      f.world.servers:wait_ready(server)
+    end
+  end },
+
+  { number = 2, name = "lease", about = "The owner is cut off", short = true, run = function(f)
+    local owner = f:owner()
+    owner:disturb{ mode = "lose" }
+    f:expire(owner, kit.now())
+  end },
+
+  { number = 2, name = "late-response", about = "The last heartbeat is answered late", short = true, run = function(f)
+    local owner, sent = f:owner(), nil
+    function owner.on_request(bytes)
+      if not sent and bytes:find("^POST %S*/heartbeat") then
+        sent = kit.now() + 0.05 -- The body may follow in a packet of its own.
+        owner:disturb{ mode = "lose", direction = "request", from = sent }
+        -- This is a little less than the heartbeat's timeout.
+        owner:disturb{ mode = "delay", delay_s = 0.31 * f.lease_s, direction = "response" }
+      end
+    end
+    f:expire(owner, f.world:wait(owner.id .. " sent no heartbeat", function() return sent end))
+  end },
+
+  { number = 2, name = "freeze", about = "The owner is frozen until it is replaced", short = true, run = function(f)
+    f:freeze(f:owner(), function() f:wait_served() end)
+  end },
+
+  { number = 2, name = "outage", about = "All servers are down for longer than a lease", short = true, run = function(f)
+    f.world:note("kill -9 all servers")
+    f.world.servers:kill_all()
+    local killed = kit.now()
+    for _, b in ipairs(f.workers) do
+      f:expire(b, killed)
+    end
+    f.world:sleep(f.lease_s / 4)
+    for _, b in ipairs(f.workers) do
+      f.log:forbid(b.id, nil)
+    end
+    f.world.servers:start_all()
+  end },
+
+  { number = 3, name = "kill", about = "The owner is killed", short = true, run = function(f)
+    f:owner():kill()
+  end },
+
+  { number = 4, name = "handover", about = "A shard moves away and back", run = function(f)
+    local owner, other = f:owner()
+    f:move(other)
+    f:wait_served()
+    f:move(owner)
+  end },
+
+  { number = 4, name = "unstarted", about = "A shard is taken back before it has started", run = function(f)
+    local owner, other = f:owner()
+    local heal = other:disturb{ mode = "lose", direction = "response" }
+    f:move(other)
+    f.world:wait("veena did not accept a move", function()
+      local problem = f:try_move(0, owner)
+      return not problem, problem
+    end)
+    heal()
+    f:move(owner)
+  end },
+
+  { number = 5, name = "lost-release", about = "The request with a release is lost", run = function(f)
+    local owner, other = f:owner()
+    function owner.on_request(bytes)
+      if bytes:find('"released"%s*:%s*%[%s*{') then
+        owner.on_request = nil
+        local heal = owner:disturb{ mode = "lose", direction = "request" }
+        f.world:spawn(function()
+          kit.sleep(0.3)
+          heal()
+        end)
+      end
+    end
+    f:move(other)
+  end },
+
+  { number = 6, name = "delete", about = "The topic is deleted and created again", short = true, run = function(f)
+    f:delete_topic()
+    local deleted = kit.now()
+    for _, b in ipairs(f.workers) do
+      f:expire(b, deleted, "delete")
+    end
+    f.world:sleep(f.lease_s / 4)
+    for _, b in ipairs(f.workers) do
+      f.log:forbid(b.id, nil)
+    end
+    f:create_topic()
+  end },
+
+  { number = 7, name = "forgotten", about = "A worker returns after veena forgot it", short = true, run = function(f)
+    local owner, other = f:owner()
+    local heal = owner:disturb{ mode = "lose" }
+    f:wait_forgotten(owner)
+    heal()
+    other:kill()
+  end },
+
+  { number = 7, name = "restore", about = "veena is restored from an older backup", short = true, run = function(f)
+    f.world.servers:backup()
+    f:move((select(2, f:owner())))
+    f:wait_served()
+    f.world.servers:rebuild("restore")
+  end },
+
+  { number = 8, name = "leave", about = "The owner gets SIGTERM", run = function(f)
+    local owner = f:owner()
+    stop(f, owner)
+    if not f:is_forgotten(owner) then
+      f.world:fail(owner.id .. " exited without leaving, so its shards wait for its lease")
+    end
+  end },
+
+  { number = 8, name = "rollout", about = "Every worker is replaced by one with a new name", run = function(f)
+    for i = 1, #f.workers do
+      f:add(1)
+      stop(f, f.workers[i])
+    end
+  end },
+}
+
+for i, scenario in ipairs(scenarios) do
+  local before = scenarios[i - 1]
+  scenario.title = TITLES[scenario.number]
+  scenario.rule = before and before.number == scenario.number and before.rule or scenario.name
+end
+
+return scenarios

@@ -1,0 +1,86 @@
+-- `veena conformance --worker` passes our three workers, and catches broken ones. The short form runs a sample.
+
+local harness = require "cluster.harness"
+local json = require "dkjson"
+
+local VEENA = os.getenv("VEENA") or "build/veena"
+local PYTHON = "contrib/workers/worker.py"
+local NO_CLUSTER = { nodes = 1, start = false }
+local WORKERS = {
+	{ "the Python example", "/usr/bin/python3 " .. PYTHON },
+	{ "veena worker", VEENA .. " worker --topic jobs -- tests/workers/probe" },
+	{ "the Go example", VEENA:match("^(.*/)") .. "example-worker" },
+}
+
+-- Edits of the Python example: the fault, its scenario, the expected message, the text and its replacement.
+local FAULTS = {
+	{ "releases before the work has stopped", "handover", "after it had released it",
+		" if s not in self.running]", "]" },
+	{ "never releases", "handover", "did not hand jobs/0 over", "released[:4096]", "[]" },
+	{ "ignores its lease", "lease", "had two owners|after its lease", "sent + 0.75 * lease", "sent + 100 * lease" },
+	{ "counts the lease from the response", "late-response", "had two owners|after its lease",
+		"sent + 0.75 * lease", "now() + 0.85 * lease" },
+	{ "stays with a dead server", "failover", "did not hand|not every shard", "(server + 1) % len(self.urls)", "0" },
+	{ "releases only once", "lost-release", "did not hand jobs/0 over",
+		'            status, response = self.call("POST", "/h',
+		'            body["released"] = [r for r in released if r not in getattr(self, "sent", [])]\n' ..
+		'            self.sent = released\n            status, response = self.call("POST", "/h' },
+	{ "releases only what it has started", "unstarted", "did not hand jobs/0 over", 's["release"] or shard in asked]',
+		's["release"] and shard in self.running or shard in asked]' },
+	{ "keeps a shard that is no longer listed", "delete", "after its lease", "            busy = {",
+		"            self.stop_at.update({s: sent + lease for s in self.running.copy() if s not in listed})\n" ..
+		"            busy = {" },
+	{ "never registers again", "forgotten", "not every shard", "if status == 404 or response and", "if response and" },
+	{ "exits without leaving", "leave", "without leaving", 'setattr(worker, "leaving", True)', "os._exit(0)" },
+	{ "invents its token", "kill", "logged no work with token", "*shard))", "*shard[:2], 1))" },
+}
+
+local runs = 0
+
+-- Returns a function that waits, and returns the exit status, the report and the whole output.
+local function start(c, command, ...)
+	runs = runs + 1
+	local out = ("%s/run-%d"):format(c.dir, runs)
+	local pid = c:spawn { "sh", "-c", 'exec "$@" 2>"$0.progress"', out, VEENA, "conformance", "--json", "--worker",
+		command, out = out, env = { "TMPDIR=" .. c.dir }, ... }
+	return function()
+		local status = harness.proc.wait(pid, 1800000)
+		return status, json.decode(harness.read(out)), harness.read(out .. ".progress") .. harness.read(out)
+	end
+end
+
+local function expect_pass(wait)
+	local status, report, output = wait()
+	assert(status == 0 and report.passed > 0 and report.skipped == 0 and report.acknowledged > 0, output)
+end
+
+describe("the conformance tester for workers", function()
+	for _, worker in ipairs(harness.scaled({ WORKERS[1] }, WORKERS)) do
+		harness.case("passes " .. worker[1], NO_CLUSTER, function(c)
+			expect_pass(start(c, worker[2], table.unpack(harness.scaled({ "--scenario", "rollout" }, { "--jobs", "2" }))))
+			for _ in ipairs(harness.scaled({}, { true })) do
+				expect_pass(start(c, worker[2], "--random", "60s", "--seed", os.getenv("CHAOS_SEED") or tostring(os.time())))
+			end
+		end)
+	end
+
+	for i = 1, harness.scaled(1, #FAULTS) do
+		local name, scenario, messages, text, replacement = table.unpack(FAULTS[i])
+		harness.case("catches a worker that " .. name, NO_CLUSTER, function(c)
+			local source, path = harness.read(PYTHON), c.dir .. "/broken.py"
+			local from, to = assert(source:find(text, 1, true))
+			source = source:sub(1, from - 1) .. replacement .. source:sub(to + 1)
+			-- A longer step keeps a loaded machine from hiding an early release.
+			source = i == 1 and source:gsub("time.sleep%(0.1%)\n", "time.sleep(0.1)\n            is_active() or time.sleep(1)\n")
+				or source
+			assert(assert(io.open(path, "w")):write(source)):close()
+			local status, report, output = start(c, "/usr/bin/python3 " .. path, "--scenario", scenario, "--patience",
+				harness.scaled("60s", "20s"))()
+			local is_expected = false
+			for message in messages:gmatch("[^|]+") do
+				is_expected = is_expected or (report.results[1].message or ""):find(message, 1, true)
+			end
+			assert(status == 1 and is_expected, output)
+		end)
+	end
+end)

@@ -1,0 +1,17 @@
+# Workers of stateless topics: the job runner's test and the benchmark.
+
+$(B)/timed-worker: $(GO_FILES) tests/workers/go.mod tests/workers/main.go
+	$(say) "GO $@"
+	$(Q)cd tests/workers && $(GO_ENV) CGO_ENABLED=0 go build -o $(call quote,$(abspath $@)) .
+
+faults-build $(if $(findstring worker,$(or $(SPEC),worker)),cluster): $(B)/example-worker
+
+.PHONY: deps-jobs jobs-test bench-workers
+deps-jobs:
+	$(call install_debs,$(JOBS_DEBS))
+jobs-test: deps-jobs all ## Test the example job runner against PostgreSQL, under faults
+	@FAILOVER_S=4 $(B)/veena run tests/workers/jobs.lua
+
+bench-workers: deps-go deps-jobs all $(B)/timed-worker ## Benchmark stateless shards (WORKERS=100 SHARDS=4096 ROUNDS=5)
+	@FAILOVER_S=10 $(B)/veena run tests/workers/jobs.lua
+	@$(B)/veena run tests/workers/bench.lua

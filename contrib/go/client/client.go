@@ -51,6 +51,8 @@ type Client struct {
 	server atomic.Uint32          // counts failures; modulo the number of URLs, it is the server in use
 	token  atomic.Pointer[string] // the last one that was read
 
+	wasWatchLate atomic.Bool // The last stream did not start in time.
+
 	mu      sync.Mutex // guards the fields below
 	http    *http.Client
 	trusted []byte // the contents of CAFile for which http was made
@@ -242,10 +244,14 @@ type Event struct {
 func (c *Client) Watch(ctx context.Context, r Request, handle func(Event) error) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	server, silence := c.server.Load(), time.AfterFunc(2*connectTimeout, cancel)
+	wait := 2 * connectTimeout
+	if c.wasWatchLate.Load() {
+		wait *= 2 // The link may be slow, and no server would then ever be in time.
+	}
+	server, silence := c.server.Load(), time.AfterFunc(wait, cancel)
 	defer silence.Stop()
 	response, err := c.send(ctx, server, r)
-	if err != nil {
+	if c.wasWatchLate.Store(!silence.Stop()); err != nil {
 		return c.finish(server, r, err)
 	}
 	defer response.Body.Close()

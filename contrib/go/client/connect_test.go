@@ -13,6 +13,7 @@ import (
 	"log"
 	"math/big"
 	"net"
+	"net/http"
 	"net/http/httptest"
 	"os"
 	"path/filepath"
@@ -134,6 +135,23 @@ func TestDialerFollowsAChangedAddress(t *testing.T) {
 			t.Fatalf("step %d: %v", i, err)
 		} else if err == nil {
 			conn.Close()
+		}
+	}
+}
+
+func TestWatchStartsOverASlowLink(t *testing.T) {
+	t.Parallel()
+	c, ctx := cluster(t, Config{}, func(w http.ResponseWriter, r *http.Request) {
+		if sleep(r.Context(), 2*connectTimeout+100*time.Millisecond) {
+			respond(200, `{"op":"progress"}`+"\n")(w, r)
+		}
+	})
+	arrived := errors.New("an event arrived")
+	for attempt := 1; ; attempt++ {
+		if err := c.Watch(ctx, Request{Path: "/"}, func(Event) error { return arrived }); errors.Is(err, arrived) {
+			return
+		} else if attempt == 2 {
+			t.Fatal(err)
 		}
 	}
 }

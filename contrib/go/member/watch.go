@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"net"
 	"net/url"
 	"strconv"
 	"sync/atomic"
@@ -51,6 +52,25 @@ func (c *cursor) decode(event client.Event) error {
 	return nil
 }
 
+func (m *Member) prefetchPeers(assignments []assignment) {
+	if m.config.Dialer == nil {
+		return
+	}
+	peers := map[string]bool{}
+	for _, a := range assignments {
+		for _, r := range a.Replicas {
+			peers[r.ID] = r.ID != m.config.ID
+		}
+	}
+	for id, isPeer := range peers {
+		if addr, isKnown := m.addrs.Load(id); isPeer && isKnown {
+			if host, _, err := net.SplitHostPort(addr.(string)); err == nil {
+				m.config.Dialer.Prefetch(host)
+			}
+		}
+	}
+}
+
 func (c *cursor) handle(event client.Event) error {
 	if c.mustList && event.Index < c.index {
 		return errors.New("the server is behind the previous one")
@@ -60,6 +80,7 @@ func (c *cursor) handle(event client.Event) error {
 	}
 	if !event.More && event.Index >= c.index {
 		c.change.session, c.change.index, c.change.isComplete = c.session, event.Index, c.mustList
+		c.m.prefetchPeers(c.change.assignments)
 		c.m.post(c.change)
 		c.change, c.index, c.mustList = changed{}, event.Index, false
 		c.isLive.Store(true)

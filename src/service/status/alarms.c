@@ -132,6 +132,23 @@ static int tell_leaderless(const struct ear *to, struct svc *s, struct store_txn
 	return rc == ERR_NOTFOUND ? 0 : rc;
 }
 
+/* Names a broker that is not in sync, from the first partition in this condition. It may be up, and merely slow. */
+static void describe_first_behind(struct store_txn *txn, const struct fsm_members *members, enum fsm_health h,
+                                  char *text, size_t size)
+{
+	struct fsm_place first;
+	struct fsm_replicas set;
+
+	if (h == FSM_HEALTH_OFFLINE || fsm_health_next(txn, members, h, NULL, &first) != 0 ||
+	    fsm_get_replicas(txn, first.topic, first.partition, &set) != 0)
+		return;
+	for (size_t i = 0; i < set.count && !text[0]; i++) {
+		if (!set.items[i].in_sync)
+			snprintf(text, size, " (" STR_FMT " is behind in " STR_FMT "/%" PRIu32 ")",
+			         STR_ARG(set.items[i].id), STR_ARG(first.topic), first.partition);
+	}
+}
+
 static int report_redundancy(const struct ear *to, struct store_txn *txn, const struct fsm_members *members)
 {
 	static const struct {
@@ -143,9 +160,10 @@ static int report_redundancy(const struct ear *to, struct store_txn *txn, const 
 		                                  "fewer in-sync replicas than configured" },
 		[FSM_HEALTH_BELOW_MIN] = { SVC_ALARM_BELOW_MIN_IN_SYNC, "fewer in-sync replicas than min_in_sync" },
 	};
-	char text[200];
+	char text[600];
 
 	for (enum fsm_health h = 0; h < FSM_HEALTH_COUNT; h++) {
+		char example[400] = "";
 		uint64_t count = 0;
 		const int rc = fsm_health_is_indexed(txn, h) ? fsm_health_count(txn, members, h, &count) : 0;
 
@@ -153,8 +171,9 @@ static int report_redundancy(const struct ear *to, struct store_txn *txn, const 
 			return rc;
 		if (count == 0)
 			continue;
-		snprintf(text, sizeof(text), "%" PRIu64 " partition%s %s; see `veena assignments --health %s`", count,
-		         count == 1 ? " has" : "s have", conditions[h].problem, fsm_health_names[h]);
+		describe_first_behind(txn, members, h, example, sizeof(example));
+		snprintf(text, sizeof(text), "%" PRIu64 " partition%s %s%s; see `veena assignments --health %s`", count,
+		         count == 1 ? " has" : "s have", conditions[h].problem, example, fsm_health_names[h]);
 		raise_alarm(to, conditions[h].code, text, 0);
 	}
 	return 0;

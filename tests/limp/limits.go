@@ -26,6 +26,8 @@ var limits = []limit{
 	{"Slow quorum", `all-servers/(disk/(slowest|dead)|(cpu|raft-\w+)/)`, recovers},
 	{"Unreachable servers", `all-servers/api-\w+/(slowest|dead)`, recovers | namesPart | sparesHealthy},
 	{"No replica", `move-source/(disk|cpu)/`, notices | namesPart | recovers},
+	{"Two replicas", `(leader|follower)/[\w-]+/dead\+(leader|follower)/[\w-]+/dead`, recovers},
+	{"Narrow link", `move-\w+/replication-\w+/narrow`, recovers | sparesHealthy},
 }
 
 func (c cell) findLimit(g goal) string {

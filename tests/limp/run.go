@@ -159,7 +159,7 @@ func (r *run) execute() error {
 		tasks.Add(1)
 		go func() { defer tasks.Done(); task() }()
 	}
-	r.start = time.Now().Add(hundredths(30))
+	r.start = time.Now().Add(hundredths(55)) // A new controller gives the brokers time to find it before it blames one.
 	if r.end = r.start.Add(hundredths(350)); r.hasMove() {
 		r.end = r.start.Add(hundredths(800))
 	}

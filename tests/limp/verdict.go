@@ -102,10 +102,28 @@ func (r *run) checkMove() string {
 	return ""
 }
 
+// findMoveToFaulty returns when the unreplicated partition arrived on the faulty target. It cannot recover from there.
+func (r *run) findMoveToFaulty() time.Time {
+	for _, s := range r.samples {
+		for _, a := range s.assignments {
+			if a.Topic == "u" && r.cell[0].part == "move-target" && r.faulty[a.Owner] {
+				return s.at
+			}
+		}
+	}
+	return r.end.Add(time.Hour)
+}
+
 func (r *run) evaluate() (v verdict) {
-	needsLease := false
+	needsLease, movedAt := false, r.findMoveToFaulty()
 	for _, p := range r.producers {
 		for _, w := range p.writes {
+			if p.partition.Topic == "u" && w.due.Add(r.waited(w)).After(movedAt) {
+				if r.waited(w) > lateAfter() {
+					v.limits = []string{"No replica"}
+				}
+				continue
+			}
 			if wait := r.waited(w); periods(wait) > v.pause {
 				v.pause = periods(wait)
 			}

@@ -288,7 +288,16 @@ inline register(b) {
 	:: d_step { LEADS(l) && HAS(seen_in_sync[l] | pending[l], me) -> send(REMOVAL, l, me) }
 #define MAY_FAIL (IS_UP(me) && faults < FAULTS)
 
-active [N] proctype broker() {
+/* The whole search is too large for LEFTOVER, so it keeps to this outline. Brokers 0 and 1 each write a record that nobody
+ * copies. Then a replica is removed, and a fault leads to a comparison of logs. */
+#ifdef LEFTOVER
+#define IS_SEARCHED (size[0] + size[1] == writes && size[0] <= 1 && size[2] == 0 && (epoch == 1 || size[0] == 1) && \
+	(epoch != 1 || size[1] == 0) && (!changes || writes == 2) && (!faults || changes) && (epoch < 3 || faults))
+#else
+#define IS_SEARCHED true
+#endif
+
+active [N] proctype broker() provided (IS_SEARCHED) {
 	do
 	:: d_step { IS_UP(me) && !HAS(current, me) -> watch(me) }
 

@@ -1,6 +1,7 @@
 #include "service/backlog.h"
 
 #include "base/clock.h"
+#include "service/members/members.h"
 #include "service/write.h"
 
 #define TURN_NS 4000000       /* for requests as they arrive, and as much again for the queue */
@@ -59,4 +60,27 @@ void svc_backlog_turn(struct svc *s)
 void svc_limit_turns(struct svc *s)
 {
 	s->backlog.enabled = true;
+}
+
+void svc_note_arrival(struct svc_task *t)
+{
+	const struct str id = svc_session_member(t);
+	struct fsm_member_extra member;
+	struct store_txn *txn;
+	struct err e;
+
+	if (t->rq.op != SVC_REPLICAS_FETCH || id.len == 0 || !node_is_leader(t->svc->shared->node) ||
+	    fsm_read(&t->svc->reader, &txn, &e) != 0 || fsm_get_member_extra(txn, id, &member) != 0)
+		return;
+	if (member.session.len > 0 && str_eq(member.session, svc_presented_session(t, id))) {
+		t->waiting_broker = arena_str(&t->arena, id);
+		svc_control_note_request(id, SVC_REQUEST_ARRIVED);
+	}
+}
+
+void svc_note_departure(struct svc_task *t, bool is_postponed)
+{
+	if (t->waiting_broker.len > 0)
+		svc_control_note_request(t->waiting_broker, is_postponed ? SVC_REQUEST_POSTPONED : SVC_REQUEST_SERVED);
+	t->waiting_broker = (struct str){ 0 };
 }

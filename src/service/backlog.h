@@ -12,4 +12,9 @@ bool svc_backlog_admits(struct svc *s, const struct svc_request *rq);
 void svc_backlog_add(struct svc_task *t, enum svc_wake why, bool has_begun);
 void svc_backlog_turn(struct svc *s);
 
+/* Tell the controller for how long a broker's reports wait here, in the queue or later, so that it is not blamed for
+ * that time. `is_postponed`: they were refused, and will be sent again. A second departure does nothing. */
+void svc_note_arrival(struct svc_task *t);
+void svc_note_departure(struct svc_task *t, bool is_postponed);
+
 #endif /* SERVICE_BACKLOG_H */

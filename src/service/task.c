@@ -44,6 +44,7 @@ struct svc_task *svc_task_begin(struct svc *s, const struct svc_request *rq, svc
 	t->done = done;
 	t->arg = arg;
 	t->since_ns = clock_mono_ns();
+	svc_note_arrival(t);
 	return t;
 }
 
@@ -91,6 +92,7 @@ void svc_task_release(struct svc_task *t)
 	struct svc *s = t->svc;
 
 	unlink_waiting(t);
+	svc_note_departure(t, false);
 	if (t->cleanup)
 		t->cleanup(t);
 	t->cleanup = NULL;
@@ -115,6 +117,7 @@ void svc_task_answer(struct svc_task *t, struct svc_answer *a)
 	svc_done done = t->done;
 	void *arg = t->arg;
 
+	svc_note_departure(t, a->status == 503);
 	svc_task_release(t);
 	done(arg, a);
 	buf_fini(&a->body);

@@ -46,8 +46,6 @@ struct svc_reports {
 	unsigned policy_calls, evictions;
 	bool fenced;        /* some report uses a field that 0.1.0 lacks */
 	bool legacy;        /* the cluster still has 0.1.0 servers */
-	bool is_noted;      /* the controller knows that the sender is waiting */
-	bool is_postponed;  /* this server was too busy for it */
 	bool planning;      /* the response is for SVC_INDEX_PLANNED */
 	struct str sender;  /* member that asks; p NULL: an operator, or a server, which have no session */
 	struct str vouched; /* without a session: the leader that was found to be allowed last */
@@ -421,28 +419,6 @@ static int put_reports(struct svc_task *t, struct store_txn *txn, struct svc_ans
 
 /* ---- the write ---- */
 
-/* The sender must not be blamed for the time that it waits for this server. */
-static void note_arrival(struct svc_task *t, struct store_txn *txn)
-{
-	struct svc_reports *all = t->data;
-	struct svc_answer refusal = { 0 };
-	int rc = 0;
-
-	if (!all->is_noted && check_session(t, txn, &refusal, &rc) == SVC_VERDICT_OK && all->sender.p) {
-		all->is_noted = true;
-		svc_control_note_request(all->sender, SVC_REQUEST_ARRIVED);
-	}
-	buf_fini(&refusal.body);
-}
-
-static void note_departure(struct svc_task *t)
-{
-	const struct svc_reports *all = t->data;
-
-	if (all->is_noted)
-		svc_control_note_request(all->sender, all->is_postponed ? SVC_REQUEST_POSTPONED : SVC_REQUEST_SERVED);
-}
-
 static enum svc_verdict check(struct svc_task *t, struct store_txn *txn, struct svc_answer *a, int *rc)
 {
 	struct svc_reports *all = t->data;
@@ -450,7 +426,6 @@ static enum svc_verdict check(struct svc_task *t, struct store_txn *txn, struct 
 	struct err e;
 	bool changes = false;
 
-	note_arrival(t, txn);
 	if (node_is_overloaded(t->svc->shared->node)) {
 		svc_fail_write(a, 503, "overloaded", "none", 0,
 		               "too many writes are queued on the leader; nothing was done, try again");
@@ -549,9 +524,8 @@ static void say_refused(struct svc *s, const char *code, const struct replica_re
 /* Of a request that failed as a whole, its first report stands for all. */
 static void ended(struct svc_task *t, const struct svc_answer *a)
 {
-	struct svc_reports *all = t->data;
+	const struct svc_reports *all = t->data;
 
-	all->is_postponed = a->status == 503;
 	if (a->not_leader || !all->items || !all->items[0].said)
 		return;
 	if (a->status >= 400) {
@@ -573,5 +547,4 @@ const struct svc_write_kind svc_replicas_fetch_kind = {
 	.build = build,
 	.answer = answer,
 	.ended = ended,
-	.cleanup = note_departure,
 };

@@ -1,4 +1,5 @@
 /* Parts that are slow rather than dead: which time counts against a broker, and whom health names. */
+#include "service/task.h"
 #include "tests/support/serving_world.h"
 
 static void start_current(const char *broker_fields)
@@ -78,6 +79,28 @@ static void test_waiting_report_pauses_only_its_senders_clock(void **state)
 	}
 	EXPECT("1: b1 *b1 *b2 b3");
 	world.is_overloaded = false;
+	hear("12", 10);
+	EXPECT("2: b2 +b1 *b2 b3");
+}
+
+static void test_report_in_the_backlog_pauses_the_clock(void **state)
+{
+	(void)state;
+	create_fleet(NEW, NULL);
+	struct svc *s = world.svc[0];
+	struct answered queued = { 0 };
+	struct svc_request rq = request_of(SVC_REPLICAS_FETCH, "t", "{}");
+	rq.session = str_of(sessions[1]);
+	s->backlog.enabled = true;
+	s->backlog.turn_ends_ns = 1;
+	svc_run(s, &rq, on_done, &queued);
+	const struct svc_task_queue held = s->backlog.fresh;
+	assert_non_null(held.first);
+	s->backlog.fresh.first = NULL;
+	s->backlog.enabled = false;
+	hear("12", 20);
+	EXPECT("1: b1 *b1 *b2 b3");
+	s->backlog.fresh = held;
 	hear("12", 10);
 	EXPECT("2: b2 +b1 *b2 b3");
 }
@@ -268,6 +291,7 @@ int main(void)
 		TEST(test_follower_that_hears_no_broker_counts_no_silence),
 		TEST(test_isolation_adds_up_over_elections),
 		TEST(test_waiting_report_pauses_only_its_senders_clock),
+		TEST(test_report_in_the_backlog_pauses_the_clock),
 		TEST(test_pause_stops_decisions_but_not_observation),
 		TEST(test_leader_accuses_a_follower),
 		TEST(test_health_names_the_broker_that_holds_up_writes),

@@ -116,6 +116,15 @@ describe("a new Redis primary", function()
     assert.is_nil(choose{ a = primary(nil, { damaged = true }), b = b, c = EMPTY, d = EMPTY })
   end)
 
+  it("waits for intact files that a server cannot apply, unless running replicas have every write", function()
+    local b, c = restarted(nil, { is_read = false, damaged = true, skips = true }), restarted(mark(3, 0))
+    assert.same({ nil, { "b" }, true }, { elect{ a = primary(mark(4, 1)), b = b, c = c } })
+    assert.is_nil(choose({ a = primary(mark(4, 1)), b = b }, { dead = { c = true } }))
+    assert.equal("a", choose({ a = primary(mark(4, 1)), b = b, c = c }, { accepts_loss = true }))
+    assert.equal("a", choose{ a = at(5, { led = 7, found = mark(4, 1) }), b = b, c = c })
+    assert.equal("a", choose{ a = at(6), b = b, c = at(5) })
+  end)
+
   it("gives up damaged files only for a replica that had kept up", function()
     local damaged = primary(nil, { damaged = true, mark = mark(5), offset = 6 })
     for _, chosen in ipairs{ at(5), at(1, { epoch = 3 }), restarted(mark(5, 0)), restarted(mark(6), { epoch = 0 }) } do

@@ -110,8 +110,7 @@ describe("the Redis driver's files", function()
 
   it("names the line of a setting that breaks failover or opens the server", function()
     for _, line in ipairs{ 'rename-command Config ""', "CLUSTER-ENABLED yes", "tls-replication yes", "maxclients 2",
-      "user default on nopass", "user veena-x on", "user veena-agent on >x +get",
-      'dir "open', "include other" } do
+      "user default on nopass", "user veena-x on", 'dir "open', "include other" } do
       assert.matches("^other:2: ", select(2, pcall(check, "maxmemory 1gb\n" .. line)))
     end
     local lines = check('rename-command KEYS ""\nmaxmemroy  "1gb"')

@@ -11,6 +11,8 @@ local tls = require "veena.tls"
 local uv = require "luv"
 
 local ALL_DATA = { "~*", "&*", "+@all" }
+local DENIES_CLIENT_LIST = { ["-client|list"] = true, ["-client"] = true, ["-@all"] = true, ["-@admin"] = true,
+  ["-@dangerous"] = true, ["-@connection"] = true, ["-@slow"] = true }
 local OWN_PASSWORD = ("%016x%016x"):format(("i8i8"):unpack(uv.random(16)))
 
 ---@class redis.Access
@@ -152,9 +154,11 @@ function access.set_user(name, call, user)
   local rules = user.rules[1] and user.rules or ALL_DATA
   -- Sentinel clients check ROLE, which Redis counts as administrative.
   local fixed = { "+@connection", "-@admin", "+role", "+info", "+wait" }
+  local lists_clients = false
   for _, rule in ipairs(rules) do
-    fixed[#fixed + 1] = rule:lower():find("^[+-]client|list$") and rule or nil
+    lists_clients = rule:lower() == "+client|list" or lists_clients and not DENIES_CLIENT_LIST[rule:lower()]
   end
+  fixed[#fixed + 1] = lists_clients and "+client|list" or nil
   fixed[#fixed + 1] = may_write(rules, call) and ("(+incr ~%s)"):format(marks.COUNTER) or nil
   return call(set_user(name, "reset", user.passwords, rules, fixed))
 end
@@ -170,10 +174,10 @@ end
 -- only this process knows. Nothing that the agent does then depends on the operator's ACL.
 ---@param addr string
 ---@param timeout_s number?
----@param name string? one of `config.OWN_USERS`
+---@param name string? of the user; a colon keeps it apart from those of applications and replicas
 ---@return redis.Client
 function access.own_client(addr, timeout_s, name)
-  local client, user = net.client(addr, timeout_s), name or "veena-agent"
+  local client, user = net.client(addr, timeout_s), name or "veena:agent"
   client.own_user = { login = { "AUTH", user, OWN_PASSWORD },
     create = { "ACL", "SETUSER", user, "reset", "on", ">" .. OWN_PASSWORD, table.unpack(ALL_DATA) } }
   return client

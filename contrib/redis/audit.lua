@@ -21,7 +21,7 @@ function audit.remove_strangers(s)
     known[follower.user] = true
   end
   for _, name in ipairs(s:call{ "ACL", "USERS" }) do
-    if name:find("^veena%-") and not (known[name] or config.OWN_USERS[name]) then
+    if name:find("^veena%-") and not known[name] then
       s:call{ "ACL", "DELUSER", name }
     end
   end

@@ -3,8 +3,6 @@
 -- Redis rejects every write while it has fewer replicas than min-replicas-to-write.
 local config = { FENCED = 1000000 }
 
-config.OWN_USERS = { ["veena-agent"] = true, ["veena-watchdog"] = true }
-
 local INCLUDE_DEPTH_MAX = 8
 local RESERVED = "user names that start with veena- are reserved for the agent"
 
@@ -127,8 +125,7 @@ function rules.user(words, options)
       return "this opens Redis to clients without a password"
     end
   end
-  local is_saved = config.OWN_USERS[words[2]] and words[#words] == "+@all" -- ACL SAVE writes this line.
-  return not is_saved and (words[2] or ""):find("^veena%-") and RESERVED
+  return (words[2] or ""):find("^veena%-") and RESERVED
 end
 
 -- Raises for a setting that breaks failover or opens the server. Redis itself checks the rest.

@@ -37,7 +37,7 @@ end
 local function send_on_new_connection(key, run)
   pcall(access.load, shard.options)
   local addr = shard.options.bind .. ":" .. shard.read_saved(key).port
-  local redis <close> = access.own_client(addr, TIMEOUT_S, "veena-watchdog")
+  local redis <close> = access.own_client(addr, TIMEOUT_S, "veena:watchdog")
   redis:call(gate.REFUSE, gate.UNPAUSE)
   -- If the agent stays away, make clients look for the new primary. This would also disconnect an agent that is late.
   if loop.now() - run.first >= DISCONNECT_S then

@@ -223,9 +223,10 @@ local function log_in(client)
   if not user then
     return refusal
   end
-  refusal = refusal or refusal_of(client, user.create)
+  -- AUTH also fails if ACL LOAD has removed the password. The server is then open until the agent restores it.
+  local denial = refusal_of(client, user.create)
   local _, problem = pcall(refusal_of, client, user.login)
-  return problem and (refusal or problem)
+  return problem and (refusal or denial or problem)
 end
 
 local function send(client, commands)
@@ -233,7 +234,9 @@ local function send(client, commands)
     disconnect(client)
     connect(client)
     local problem = log_in(client)
-    assert(not problem, problem)
+    if problem then
+      error(problem, 0)
+    end
     client.connection.on_end = client.on_end
   end
   return exchange(client, commands)

@@ -51,7 +51,6 @@ end
 ---@field log string the path
 ---@field log_start integer where this run's output begins
 ---@field reason string? why the agent has killed it
----@field is_incomplete boolean? it has skipped commands of its AOF
 ---@field ended string? how: "status N" or "signal N"
 local Process = {}
 Process.__index = Process

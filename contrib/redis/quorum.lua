@@ -23,6 +23,7 @@ local quorum = {}
 ---@field loading string? changes while its server loads the data
 ---@field down boolean? its server fails to start
 ---@field damaged boolean? its files cannot be loaded
+---@field skips boolean? they are intact, but its server skips commands in them
 ---@field history redis.Epoch[]?
 ---@field is_final boolean? it was copied from a frozen owner
 
@@ -230,7 +231,11 @@ local function choose_restarted(e, ids, unsure, holders)
   local primary = best and positions[filter(readable, function(id)
     return is_whole_primary(positions[id], positions) and (id == chosen or compare(positions[id], best) == 0)
   end)[1]]
-  if missing[1] then
+  -- A setting is no disk fault, so one of the other disks may have failed unnoticed.
+  local skipping = filter(unreadable, function(id) return positions[id].skips end)
+  if skipping[1] and not (is_running(primary) or e.accepts_loss) then
+    return nil, skipping, true
+  elseif missing[1] then
     return best and can_do_without(e, missing, unsure, holders, best, primary) and chosen or nil, missing
   elseif not (best and unreadable[1]) and readable[1] then
     return chosen, readable, true

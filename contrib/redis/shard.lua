@@ -70,6 +70,9 @@ Shard.__index = Shard
 ---@field was_stopped_cleanly boolean? the previous agent left its clean-shutdown marker
 local shard = { options = {} }
 
+shard.SKIPS = "Redis cannot apply all of its AOF; raise `databases`, let the user default write all keys, " ..
+  "or undo a downgrade"
+
 ---@type table<string, redis.Shard>
 shard.all = {}
 
@@ -220,8 +223,8 @@ local function on_exit(s, server, started)
     server.log)
   member.log("%s: %s", s.key, exit)
   s.problem = server.reason or exit
-  s.damage = (server.is_incomplete or not (was_ready or from_rdb or server.reason) and is_about_files(server:output()))
-    and s.problem or nil
+  s.damage = (server.reason == shard.SKIPS or
+    not (was_ready or from_rdb or server.reason) and is_about_files(server:output())) and s.problem or nil
   if not pcall(s.reset, s) then
     s.at = position_from(s.saved)
   end
@@ -327,9 +330,7 @@ local function check_loaded(s)
       return s:kill("dump.rdb is not the one of the last shutdown")
     elseif info.unexpected_error_replies ~= "0" then
       -- Redis skips such commands and carries on. Some versions apply the ACL of the user default to transactions.
-      server.is_incomplete = true
-      return s:kill("Redis cannot apply all of its AOF; raise `databases`, let the user default write all keys, " ..
-        "or undo a downgrade")
+      return s:kill(shard.SKIPS)
     end
     s:call{ "CONFIG", "SET", "auto-aof-rewrite-percentage", shard.options.rewrite_percentage }
     s.ready, s.expected, s.problem, s.damage = true, nil, nil, nil

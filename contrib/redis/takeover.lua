@@ -7,6 +7,7 @@ local marks = require "marks"
 local member = require "veena.member"
 local quorum = require "quorum"
 local replication = require "replication"
+local shard = require "shard"
 
 local POLL_S = 0.01
 local RETRY_S = 0.1
@@ -49,6 +50,7 @@ function takeover.position(s, reads)
     at[name] = value
   end
   at.down, at.damaged = at.down or not s.ready and s.problem ~= nil and s.exits > 1 or nil, s.damage and true
+  at.skips = s.damage == shard.SKIPS or nil
   at.short = at.short or (found or at.is_read) and not at.exact and marks.is_lost(s, found) or nil
   -- A mark of an earlier epoch says nothing if the primary of this one wrote none.
   at.found = at.is_read and found and (at.mark or found.epoch >= at.epoch) and found or nil
@@ -149,8 +151,9 @@ local function find_best(p, s)
     local at, problem = round.positions[id] or {}, round.asked[id].problem and (problems[id] or round.asked[id].problem)
     problems[id] = problem
     activity = activity .. (at.loading or "")
-    names[#names + 1] = not at.loading and ("%s (%s)"):format(id, problem or at.damaged and "corrupt AOF" or
-      at.down and "Redis does not start" or at.has_marks and "position unknown" or "upgrade this agent") or nil
+    names[#names + 1] = not at.loading and ("%s (%s)"):format(id, problem or at.skips and shard.SKIPS or
+      at.damaged and "corrupt AOF" or at.down and "Redis does not start" or at.has_marks and "position unknown" or
+      "upgrade this agent") or nil
   end
   p.state.peer_activity, p.state.problems = activity, problems
   p:wake(RETRY_S)

@@ -294,7 +294,7 @@ function faults.commands_denied(c, a, b, d)
 		assert.equal("OK", call(port_of(c, id), { "ACL", "SETUSER", "default", "-@scripting", "-mset", "-mget", "-client" }))
 	end
 	for _, rule in ipairs { "-mset", "-@all" } do
-		call(port_of(c, a), { "ACL", "SETUSER", "veena-agent", rule }, { "DEL", "__veena__:mark" })
+		call(port_of(c, a), { "ACL", "SETUSER", "veena:agent", rule }, { "DEL", "__veena__:mark" })
 		eventually(20000, "a new mark", function() return call(port_of(c, a), { "GET", "__veena__:mark" }) end)
 	end
 	crash(c, { (settle(c)) })

@@ -75,13 +75,55 @@ describe("Redis agents", function()
 		local _, values = redis.raw(port, { "AUTH", "app", "password" }, { "MGET", "k", "__veena__:mark" })
 		assert.same({ "kept", "kv-" }, { values[1], values[2]:sub(1, 3) })
 		assert.matches("NOPERM", call(port, { "GET", "k" }).err)
-		assert.matches("WRONGPASS", redis.raw(port, { "AUTH", "veena-agent", redis.PASSWORD }).err)
+		assert.matches("WRONGPASS", redis.raw(port, { "AUTH", "veena:agent", redis.PASSWORD }).err)
 		assert.equal("OK", call(port, { "ACL", "SAVE" }))
-		assert.matches("user veena-agent ", harness.read(acl), 1, true)
+		assert.matches("user veena:agent ", harness.read(acl), 1, true)
+		assert.not_matches("user veena-", harness.read(acl), 1, true) -- Agents of 0.3.0 would refuse the file.
 		redis.start(c, id)
 		redis.wait_in_sync(c, 2)
 		assert.not_matches("cannot apply", release.run("cat %s/*.agent.log", c.dir))
 	end)
+
+	if harness.scaled(false, true) then
+		redis.case("restore the password after ACL LOAD has removed it", function(c)
+			local acl = redis.write_file(c, "acl", ("user default on >%s ~* &* +@all\n"):format(redis.PASSWORD))
+			local settings = redis.write_file(c, "settings", "aclfile " .. acl)
+			redis.begin(c, 2, function(agent) agent.flags = { "--redis-config", settings } end)
+			create(c)
+			local port = confirm(c, { "SET", "k", "kept" })
+			redis.write_file(c, "acl", "user other on >password +get\n")
+			assert.equal("OK", call(port, { "ACL", "LOAD" }))
+			eventually(10000, "the password", function() return redis.raw(port, { "AUTH", redis.PASSWORD }) == "OK" end)
+			assert.matches("NOAUTH", redis.raw(port, { "GET", "k" }).err)
+		end)
+
+		redis.case("wait for a replica that skips a transaction, which the primary's disk has lost", function(c)
+			local settings = redis.write_file(c, "settings", ("user default on >%s ~* &* +@all -sadd"):format(redis.PASSWORD))
+			local users = redis.write_file(c, "users", "app password\n")
+			redis.begin(c, 3, function(agent) agent.flags = { "--redis-config", settings, "--redis-users", users } end)
+			datanodes.post(c, "/v1/control/rebalance/pause", { reason = "test" }, 200)
+			datanodes.post(c, "/v1/topics", { name = "kv", partitions = 1, replicas = 3 }, 201)
+			local replicas, port = redis.wait_in_sync(c)[1].replicas, redis.primary(c, "kv-0")
+			local a, b, d = replicas[1].id, replicas[2].id, replicas[3].id
+			redis.stop(c, d, proc.SIGKILL)
+			eventually(10000, "one replica", function() return call(port, { "INFO" }):find("connected_slaves:1") end)
+			harness.freeze(c.agents[a].pid)
+			release.run("cp -a %s %s/snapshot", redis.dir(c, a), c.dir)
+			assert.equal(1, select(7, redis.raw(port, { "AUTH", "app", "password" }, { "MULTI" }, { "SADD", "k", 1 },
+				{ "SADD", "k", 2 }, { "EXEC" }, { "INCR", "__veena__" }, { "WAIT", 1, 5000 })))
+			for _, id in ipairs { b, a } do redis.stop(c, id, proc.SIGKILL) end
+			release.run("rm -r %s && mv %s/snapshot %s", redis.dir(c, a), c.dir, redis.dir(c, a))
+			for id in pairs(c.agents) do redis.start(c, id) end
+			eventually(30000, "a refusal or a primary", function()
+				return release.run("cat %s/*.agent.log", c.dir):find(b .. " (Redis cannot apply", 1, true) or
+					call(redis.port_of(c, redis.row(c).owner_id), { "SET", "probe", 1 }) == "OK"
+			end)
+			redis.write_file(c, "settings", "")
+			redis.stop(c, b, proc.SIGKILL)
+			redis.start(c, b)
+			assert.equal(2, call(redis.primary(c, "kv-0"), { "SCARD", "k" }))
+		end)
+	end
 
 	harness.case("leave no server behind if they die while starting it", { nodes = 1, start = false }, function(c)
 		local late = redis.write_file(c, "setpriv", ([[
@@ -153,7 +195,7 @@ exec redis-server "$@"
 	end)
 
 	redis.case("keep users and data when a file changes for the worse", function(c)
-		local lines = "jobs a ~jobs:* +@all +client|list\nreports b ~* +@all -@write\n"
+		local lines = "jobs a ~jobs:* +@all +client|list\nreports b ~* +@all -@write\nreader d ~* +client|list -@all +get\n"
 		local users, settings = redis.write_file(c, "users", lines), redis.write_file(c, "settings", "")
 		redis.begin(c, 1, function(agent) agent.flags = { "--redis-users", users, "--redis-config", settings } end)
 		datanodes.post(c, "/v1/topics", { name = "kv", partitions = 1, replicas = 1 }, 201)
@@ -166,7 +208,7 @@ exec redis-server "$@"
 			end
 			return found
 		end
-		for text, problem in pairs { [""] = "users is empty", [lines .. "reports c\n"] = "users:3: give all lines",
+		for text, problem in pairs { [""] = "users is empty", [lines .. "reports c\n"] = "users:4: give all lines",
 			["reports c\n"] = "users:1: the user reports would lose its rules",
 			["jobs a ~* +@all -@dangerus\n"] = "users:1: Unknown category" } do
 			redis.write_file(c, "users", text)
@@ -174,6 +216,7 @@ exec redis-server "$@"
 		end
 		assert.same({ true, true, false, true, false }, allowed { "AUTH", "jobs", "a" })
 		assert.same({ true, false, false, false, false }, allowed { "AUTH", "reports", "b" })
+		assert.same({ true, false, false, false, false }, allowed { "AUTH", "reader", "d" })
 
 		call(port, { "SELECT", 9 }, { "MULTI" }, { "SET", "k", "kept" }, { "SET", "other", 1 }, { "EXEC" })
 		redis.stop(c, "r1", proc.SIGKILL)
@@ -188,7 +231,13 @@ exec redis-server "$@"
 ]])
 		release.run("chmod +x %s", program)
 		redis.start(c, "r1", "--redis-server", program)
-		redis.wait_logged(c, "r1", "cannot apply all of its AOF")
+		-- Redis 7.0 and Valkey skip the transaction, and Redis 8.8 loads it. No version may serve the shard without it.
+		local value = eventually(20000, "a refusal or a primary", function()
+			if harness.read(c.dir .. "/r1.agent.log"):find("cannot apply all of its AOF") then return "refused" end
+			local role, _, stored = call(redis.port_of(c, "r1"), { "ROLE" }, { "SELECT", 9 }, { "GET", "k" })
+			return role[1] == "master" and (stored or "missing")
+		end)
+		assert.is_true(value == "refused" or value == "kept", value)
 		redis.stop(c, "r1", proc.SIGKILL)
 		redis.write_file(c, "settings", "appendfilename other.aof\ndatabases 2\nauto-aof-rewrite-percentage 70\n")
 		redis.write_file(c, "users", "reports c\n")

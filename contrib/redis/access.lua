@@ -37,6 +37,10 @@ local function load_changed(purpose, paths, load)
   end
 end
 
+local function check(value, problem)
+  return value or error(problem, 0)
+end
+
 -- A file that is half written, or a line without its rules, must neither delete users nor widen their rights.
 -- `known` tells for each earlier user whether it had rules.
 local function check_change(path, text, users, known, is_running)
@@ -69,12 +73,12 @@ end
 ---@param try? fun(o: table, users: table<string, redis.User>): string? returns why Redis rejects them
 function access.load_users(o, try)
   load_changed("users", { o.redis_users }, function()
-    local text, path = assert(storage.read(o.redis_users), "cannot read " .. o.redis_users), o.dir .. "/users.json"
+    local text, path = check(storage.read(o.redis_users), "cannot read " .. o.redis_users), o.dir .. "/users.json"
     local users = config.parse_users(o.redis_users, text)
     local known = stamps.users and summarize(access.users) or json.decode(storage.read(path) or "{}")
     check_change(o.redis_users, text, users, type(known) == "table" and known or {}, stamps.users ~= nil)
     tried = tried.text == text and tried or { text = text, problem = try and try(o, users) }
-    assert(not tried.problem, tried.problem)
+    check(not tried.problem, tried.problem)
     access.users = users
     pcall(storage.write, path, json.encode(summarize(users))) -- A full disk must not keep a revoked password valid.
   end)
@@ -84,10 +88,10 @@ end
 ---@param o table the options
 function access.load(o)
   load_changed("password", { o.redis_password_file }, function()
-    net.password = assert(credentials.read_password(o.redis_password_file))
+    net.password = check(credentials.read_password(o.redis_password_file))
   end)
   load_changed("tls", { o.redis_tls_ca, o.redis_tls_cert, o.redis_tls_key }, function()
-    net.tls = assert(tls.context(o.redis_tls_ca, o.redis_tls_cert, o.redis_tls_key))
+    net.tls = check(tls.context(o.redis_tls_ca, o.redis_tls_cert, o.redis_tls_key))
   end)
 end
 

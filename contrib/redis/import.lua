@@ -17,6 +17,10 @@ local UNREACHABLE = "veena-import.invalid"
 
 local import = {}
 
+local function check(condition, message)
+  return condition or error(message, 0)
+end
+
 -- Whether the shard has no keys but those of its position.
 local function is_empty(s)
   for db, keys in s:call{ "INFO", "keyspace" }:gmatch("\ndb(%d+):keys=(%d+)") do
@@ -31,14 +35,14 @@ end
 
 local function begin(s, request, p)
   local source, stream = request.source, s.stream
-  assert(p and stream and stream.leads == p.term and p:may_write(), "the shard has no writable primary; try again")
-  assert(not p.assignment.move_id, "the shard is moving; try again")
-  assert(net.tls or not source.tls, "a source with TLS needs agents with TLS")
+  check(p and stream and stream.leads == p.term and p:may_write(), "the shard has no writable primary; try again")
+  check(not p.assignment.move_id, "the shard is moving; try again")
+  check(net.tls or not source.tls, "a source with TLS needs agents with TLS")
   for id, follower in pairs(s.followers) do
-    assert(follower.can_shift, "upgrade the agent " .. id .. " first")
+    check(follower.can_shift, "upgrade the agent " .. id .. " first")
   end
   gate.hold(s)
-  assert(request.replace or is_empty(s), "the shard is not empty; use --replace to discard its data")
+  check(request.replace or is_empty(s), "the shard is not empty; use --replace to discard its data")
   member.log("%s: importing from %s:%s", s.key, source.host, source.port)
   replication.seal(s, p.epoch)
   s.import = { token = request.token, stream = stream, at = s.at, deadline = loop.now() + ABANDON_S }
@@ -73,7 +77,7 @@ function import.serve(s, request, p)
   if request.source and not s.import then
     begin(s, request, p)
   end
-  assert(s.import and s.import.token == request.token, s.import and "another import is running" or
+  check(s.import and s.import.token == request.token, s.import and "another import is running" or
     "the import was interrupted: " .. (s.problem or "the shard has a new primary"))
   s.import.deadline = loop.now() + ABANDON_S
   local info = s:refresh()

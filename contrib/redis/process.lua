@@ -185,12 +185,16 @@ end
 local function try_commands(client, options)
   local stranger <close> = net.client(client.addr, TRIAL_TIMEOUT_S)
   stranger.login = {}
-  assert(not net.password or select(2, pcall(stranger.call, stranger, { "INFO" })):find("NOAUTH"), NO_PASSWORD)
+  if net.password and not select(2, pcall(stranger.call, stranger, { "INFO" })):find("NOAUTH") then
+    error(NO_PASSWORD, 0)
+  end
   client:call({ "CONFIG", "SET", table.unpack(config.ENFORCED) }, { "REPLICAOF", "NO", "ONE" }, { "PING" },
     { "WAIT", 0, 1 }, { "CLIENT", "KILL", "TYPE", "pubsub" }, { "CONFIG", "SET", "min-replicas-to-write", 0 })
   try_marks(client)
   local problem = try_users(client, access.users)
-  assert(not problem, problem)
+  if problem then
+    error(problem, 0)
+  end
   options.databases = math.tointeger(client:call{ "CONFIG", "GET", "databases" }[2])
   options.rewrite_percentage = client:call{ "CONFIG", "GET", "auto-aof-rewrite-percentage" }[2]
 end

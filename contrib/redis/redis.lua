@@ -38,35 +38,39 @@ local driver = {
   lead = roles.lead, follow = roles.follow, copy = roles.follow, idle = roles.idle,
 }
 
+local function check(condition, message)
+  return condition or error(message, 0)
+end
+
 local function configure_address(o)
   o.addr = o.addr or "127.0.0.1:26379"
   o.host, o.port = net.split(o.addr)
-  assert(o.port, "--addr must be HOST:PORT")
+  check(o.port, "--addr must be HOST:PORT")
   o.listen_port = o.listen_port or o.port
-  assert(o.listen_port > 0 and o.listen_port < 65536, "--listen-port must be a port")
-  o.bind = assert(uv.getaddrinfo(o.host, nil, { socktype = "stream" }), "cannot resolve " .. o.host)[1].addr
-  assert(o.bind ~= "0.0.0.0" and o.bind ~= "::", "--addr must be an address that clients can connect to")
+  check(o.listen_port > 0 and o.listen_port < 65536, "--listen-port must be a port")
+  o.bind = check(uv.getaddrinfo(o.host, nil, { socktype = "stream" }), "cannot resolve " .. o.host)[1].addr
+  check(o.bind ~= "0.0.0.0" and o.bind ~= "::", "--addr must be an address that clients can connect to")
   net.local_name, net.local_ip = o.host, o.bind
   local first, last = (o.ports or "7000-7899"):match("^([1-9]%d*)%-(%d+)$")
   o.first_port, o.last_port = tonumber(first or ""), tonumber(last or "")
-  assert(first and o.first_port <= o.last_port and o.last_port < 65536, "--ports must be a range such as 7000-7899")
+  check(first and o.first_port <= o.last_port and o.last_port < 65536, "--ports must be a range such as 7000-7899")
 end
 
 ---@param o table
 function driver.configure(o)
   shard.options, o.redis_server = o, o.redis_server or "redis-server"
   configure_address(o)
-  assert(not o.beside, "--beside is not supported: a Redis agent needs an address of its own")
-  assert((o.capacity or 1) > 0, "--capacity must be a positive number of bytes")
-  assert(not o.redis_tls_cert == not o.redis_tls_key and not o.redis_tls_cert == not o.redis_tls_ca,
+  check(not o.beside, "--beside is not supported: a Redis agent needs an address of its own")
+  check((o.capacity or 1) > 0, "--capacity must be a positive number of bytes")
+  check(not o.redis_tls_cert == not o.redis_tls_key and not o.redis_tls_cert == not o.redis_tls_ca,
     "TLS needs all of --redis-tls-cert, --redis-tls-key and --redis-tls-ca")
-  assert(o.redis_password_file or not o.redis_users, "--redis-users needs --redis-password-file")
-  assert(o.redis_password_file or net.is_loopback(o.bind),
+  check(o.redis_password_file or not o.redis_users, "--redis-users needs --redis-password-file")
+  check(o.redis_password_file or net.is_loopback(o.bind),
     "--addr is not a loopback address, so --redis-password-file is required")
   -- Redis works in the shard's directory. Links are kept, since certificates are often renewed by replacing one.
   for _, name in ipairs{ "redis_config", "redis_tls_cert", "redis_tls_key", "redis_tls_ca" } do
     if o[name] then
-      assert(uv.fs_access(o[name], "R"), "cannot read " .. o[name])
+      check(uv.fs_access(o[name], "R"), "cannot read " .. o[name])
       o[name] = o[name]:find("^/") and o[name] or uv.cwd() .. "/" .. o[name]
     end
   end
@@ -92,7 +96,7 @@ function driver.open(node)
   local o = node.options
   local version <close> = assert(io.popen(files.quoted(o.redis_server) .. " --version"))
   local major, minor = version:read("a"):match(" v=(%d+)%.(%d+)")
-  assert((tonumber(major) or 0) >= 7,
+  check((tonumber(major) or 0) >= 7,
     "Redis 7 or newer is required; install redis-server, or name it with --redis-server")
   -- An older Redis cannot follow a newer one, and failover prefers the lower number.
   o.tags.data_version = o.tags.data_version or ("%d%02d"):format(major, minor)
@@ -177,7 +181,7 @@ local function for_running_shards(fn)
   while left > 0 do
     finished:wait()
   end
-  assert(not failure, failure)
+  check(not failure, failure)
 end
 
 -- The servers keep running through the handover, so that their successors can copy from them.

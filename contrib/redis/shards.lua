@@ -51,16 +51,20 @@ local POLL_S, RETRY_S = 0.05, 0.25
 
 local o = {}
 
+local function check(value, problem)
+  return value or error(problem, 0)
+end
+
 local function list_shards(topic)
   local agent <close> = net.client(o.agent, TIMEOUT_S)
   local list = json.decode(agent:call{ "VEENA", "shards", topic })
   table.sort(list, function(a, b) return a.topic < b.topic or a.topic == b.topic and a.partition < b.partition end)
-  assert(list[1] or not topic, ("no topic %q; `veena topics` lists them"):format(topic))
+  check(list[1] or not topic, ("no topic %q; `veena topics` lists them"):format(topic))
   return list, agent.connection.tcp:getsockname().ip
 end
 
 local function find_shard(name)
-  for _, shard in ipairs((list_shards(assert(name:match("^(.+)%-%d+$"), "a shard is named TOPIC-PARTITION")))) do
+  for _, shard in ipairs((list_shards(check(name:match("^(.+)%-%d+$"), "a shard is named TOPIC-PARTITION")))) do
     if shard.name == name then
       return shard
     end
@@ -73,7 +77,7 @@ local function primary_of(shard)
     if server.id == shard.owner then
       local client <close> = net.client(server.host .. ":" .. server.port, TIMEOUT_S)
       local ok, role = pcall(client.call, client, { "ROLE" })
-      return assert(ok and role[1] == "master" and server, ("the primary of %s is not ready (%s); try again"):format(
+      return check(ok and role[1] == "master" and server, ("the primary of %s is not ready (%s); try again"):format(
         shard.name, ok and "it is copying data" or role))
     end
   end
@@ -91,7 +95,7 @@ local function with_primary(name, fn)
     if ok then
       return
     end
-    assert(tostring(problem):find("try again$") and loop.now() < deadline, problem)
+    check(tostring(problem):find("try again$") and loop.now() < deadline, problem)
     loop.sleep(RETRY_S)
   end
 end
@@ -100,8 +104,7 @@ end
 local function wait_for_replicas(shard, primary)
   local client <close> = net.client(primary.host .. ":" .. primary.port, REPLICAS_S + TIMEOUT_S)
   local count = client:call({ "PUBLISH", "__veena__", "imported" }, { "WAIT", shard.replicas - 1, REPLICAS_S * 1000 })
-  assert(count >= shard.replicas - 1,
-    ("%s was imported, but only %d replicas have copied it"):format(shard.name, count))
+  check(count >= shard.replicas - 1, ("%s was imported, but only %d replicas have copied it"):format(shard.name, count))
 end
 
 -- `cut_over` is called once the shard has caught up. It returns the source's final offset, or nil to keep replicating.
@@ -115,7 +118,7 @@ local function replicate(shard, source, cut_over)
     if state.activity .. state.offset ~= activity or state.synced then
       activity, active_at = state.activity .. state.offset, loop.now()
     end
-    assert(loop.now() - active_at < STALL_S, ("%s cannot replicate from the source: %s"):format(shard.name, state.log))
+    check(loop.now() - active_at < STALL_S, ("%s cannot replicate from the source: %s"):format(shard.name, state.log))
     request.source, request.finish_at = nil, request.finish_at or state.synced and cut_over(state) or nil
     loop.sleep(POLL_S)
   until state.finished
@@ -145,17 +148,17 @@ end
 ---@param addr any
 function commands.import(name, addr)
   local host, port = net.split(addr)
-  local password = o.source_password_file and assert(credentials.read_password(o.source_password_file))
+  local password = o.source_password_file and check(credentials.read_password(o.source_password_file))
   local source <close> = net.client(addr, TIMEOUT_S)
   source.plain, source.login = not o.source_tls, o.source_user and { o.source_user, password } or { password }
   local function read_source(...)
     local info = resp.info(source:call(...))
-    assert(info.role == "master", addr .. " is not a primary")
+    check(info.role == "master", addr .. " is not a primary")
     return info
   end
   read_source{ "INFO", "replication" }
   -- Its agent would enable writes again, and its WAIT would count the importing server.
-  assert(not (source:call{ "CONFIG", "GET", "dir" }[2] or ""):find("/shards/[^/]+%-%x+%-%d+$"),
+  check(not (source:call{ "CONFIG", "GET", "dir" }[2] or ""):find("/shards/[^/]+%-%x+%-%d+$"),
     addr .. " belongs to a veena shard; stop its clients, and use backup and load")
   local before = source:call{ "CONFIG", "GET", "min-replicas-to-write" }[2]
   local is_confirmed, is_fenced
@@ -167,7 +170,7 @@ function commands.import(name, addr)
         is_fenced = true
         info = read_source({ "CONFIG", "SET", "min-replicas-max-lag", 10 },
           { "CONFIG", "SET", "min-replicas-to-write", config.FENCED }, { "INFO", "replication" })
-        assert(info.master_replid == state.replid, "the shard replicates from another server than " .. addr)
+        check(info.master_replid == state.replid, "the shard replicates from another server than " .. addr)
         return math.tointeger(info.master_repl_offset)
       end
     end)
@@ -175,7 +178,7 @@ function commands.import(name, addr)
     problem = ("%s\n%s refuses writes; to go back to it, run CONFIG SET min-replicas-to-write %s there"):format(problem,
       addr, before)
   end
-  assert(ok, problem)
+  check(ok, problem)
   print(("%s has the data of %s, which now refuses writes"):format(name, addr))
 end
 
@@ -183,8 +186,8 @@ end
 local function load_file(shard, path, dir)
   local ip = select(2, list_shards(shard.topic))
   local password = ("%x%x"):format(("i8i8"):unpack(uv.random(16)))
-  assert(uv.fs_symlink(assert(uv.fs_realpath(path), "cannot read " .. path), dir .. "/dump.rdb"))
-  assert(not net.tls or o.redis_tls_cert, "with TLS, this command needs --redis-tls-cert and --redis-tls-key")
+  check(uv.fs_symlink(check(uv.fs_realpath(path), "cannot read " .. path), dir .. "/dump.rdb"))
+  check(not net.tls or o.redis_tls_cert, "with TLS, this command needs --redis-tls-cert and --redis-tls-key")
   local settings = { bind = ip, host = ip, redis_tls_ca = net.tls and uv.fs_realpath(o.redis_tls_ca),
     redis_tls_cert = net.tls and uv.fs_realpath(o.redis_tls_cert),
     redis_tls_key = net.tls and uv.fs_realpath(o.redis_tls_key) }
@@ -192,14 +195,14 @@ local function load_file(shard, path, dir)
     return config.render(settings, { dir = dir, port = port, password = password, from_rdb = true }) ..
       "repl-diskless-sync yes\ndatabases 1024\n"
   end
-  assert(process.run_temporary(o.redis_server, dir, ip, render, function(server, port)
+  check(process.run_temporary(o.redis_server, dir, ip, render, function(server, port)
     local client <close> = net.client(ip .. ":" .. port, TIMEOUT_S)
     client.login = { password }
     repeat
       loop.sleep(POLL_S)
-      assert(not server.ended, ("cannot load %s: %s"):format(path, server:last_words()))
+      check(not server.ended, ("cannot load %s: %s"):format(path, server:last_words()))
       local ok, problem = pcall(client.call, client, { "REPLICAOF", "NO", "ONE" })
-      assert(ok or problem:find("LOADING") or problem:find("ECONN") or server.ended, problem)
+      check(ok or problem:find("LOADING") or problem:find("ECONN") or server.ended, problem)
     until ok
     import_from(shard.name, { host = ip, port = port, password = password, tls = net.tls ~= nil },
       function() return 0 end)
@@ -207,10 +210,10 @@ local function load_file(shard, path, dir)
 end
 
 local function load_shard(shard, path)
-  local dir = assert(uv.fs_mkdtemp((os.getenv("TMPDIR") or "/tmp") .. "/veena-load-XXXXXX"))
+  local dir = check(uv.fs_mkdtemp((os.getenv("TMPDIR") or "/tmp") .. "/veena-load-XXXXXX"))
   local ok, problem = pcall(load_file, shard, path, uv.fs_realpath(dir))
   loop.execute{ "rm", "-rf", "--", dir }
-  assert(ok, problem)
+  check(ok, problem)
   print(("%s has the data of %s"):format(shard.name, path))
 end
 
@@ -236,7 +239,7 @@ function commands.restore(topic, dir)
   local function path_of(partition) return ("%s/%s-%d.rdb"):format(dir, name, partition) end
   -- Clients choose a key's shard by the number of shards.
   for partition = 0, #shards do
-    assert((uv.fs_stat(path_of(partition)) ~= nil) == (partition < #shards),
+    check((uv.fs_stat(path_of(partition)) ~= nil) == (partition < #shards),
       ("%s has %d shards, but %s %s"):format(topic, #shards, path_of(partition),
         partition < #shards and "is missing; --from selects another topic's files" or "exists too"))
   end
@@ -249,7 +252,7 @@ end
 ---@param dir any
 function commands.backup(topic, dir)
   local shards = list_shards(topic)
-  assert(loop.execute{ "mkdir", "-p", "-m", "700", "--", dir }, "cannot create " .. dir)
+  check(loop.execute{ "mkdir", "-p", "-m", "700", "--", dir }, "cannot create " .. dir)
   uv.os_unsetenv("REDISCLI_AUTH")
   if net.password then
     uv.os_setenv("REDISCLI_AUTH", net.password)
@@ -257,12 +260,12 @@ function commands.backup(topic, dir)
   for _, shard in ipairs(shards) do
     local path = ("%s/%s.rdb"):format(dir, shard.name)
     with_primary(shard.name, function(_, primary)
-      assert(loop.execute{ (o.redis_server:gsub("%-server$", "-cli")), "-h", primary.host, "-p", tostring(primary.port),
+      check(loop.execute{ (o.redis_server:gsub("%-server$", "-cli")), "-h", primary.host, "-p", tostring(primary.port),
         "--rdb", path .. ".new", table.unpack(net.tls and { "--tls", "--cacert", o.redis_tls_ca } or {}) },
         "cannot back up " .. shard.name)
     end)
     storage.sync(path .. ".new")
-    assert(os.rename(path .. ".new", path))
+    check(os.rename(path .. ".new", path))
   end
   storage.sync(dir)
 end

@@ -55,6 +55,7 @@ describe("Redis agents", function()
 			assert.equal(1, proc.wait(c.agents.r1.pid, 30000))
 			redis.wait_logged(c, "r1", text)
 		end
+		assert.not_matches("%.lua:%d", harness.read(c.dir .. "/r1.agent.log"))
 	end)
 
 	redis.case("need no rights of the user default, and grant it none", function(c)
@@ -214,6 +215,7 @@ exec redis-server "$@"
 			redis.write_file(c, "users", text)
 			redis.wait_logged(c, "r1", problem)
 		end
+		assert.not_matches("%.lua:%d", harness.read(c.dir .. "/r1.agent.log"))
 		assert.same({ true, true, false, true, false }, allowed { "AUTH", "jobs", "a" })
 		assert.same({ true, false, false, false, false }, allowed { "AUTH", "reports", "b" })
 		assert.same({ true, false, false, false, false }, allowed { "AUTH", "reader", "d" })

@@ -85,7 +85,7 @@ $(B)/sim/simulator: $(SIM_SOURCES:%.c=$(B)/sim/%.o) $(call archives_of,sim,daemo
 		$(filter %.o,$^) $(call group,$(filter-out %/libdaemon.a,$(filter %.a,$^))) $(call libs_of,daemon) -ldl
 
 .PHONY: sim sim-seed sim-faults
-sim: $(B)/sim/simulator ## Simulate SEEDS clusters, starting at seed FIRST (SCENARIO=servers or brokers)
+sim: $(B)/sim/simulator ## Simulate SEEDS clusters, starting at seed FIRST (SCENARIO=servers, brokers or workers)
 	$(B)/sim/simulator run
 sim-seed: $(B)/sim/simulator ## Replay one SEED with its trace (FAULT=NAME enables a deliberate fault)
 	$(B)/sim/simulator seed $(SEED)

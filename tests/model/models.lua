@@ -7,6 +7,15 @@ return {
 	{ "registration", "NO_REPLACES", fails = true },
 	{ "registration", "NO_MARKER_SESSION", fails = true },
 
+	{ "workers", "" },
+	{ "workers", "TOKENS=4", full = true },
+	{ "workers", "NO_RELEASE", fails = true },
+	{ "workers", "NO_RELEASE_TOKEN TOKENS=3", fails = true, full = true },
+	{ "workers", "NO_SEND_TIME", fails = true, full = true },
+	{ "workers", "NO_DELETE_FENCE", fails = true, full = true },
+	{ "workers", "NO_RESTORE_FENCE", fails = true, full = true },
+	{ "workers", "NO_CLOCK", fails = true, full = true },
+
 	{ "redis", "EPOCHS=2" },
 	{ "redis", "EPOCHS=3", full = true },
 	{ "redis", "EPOCHS=2 NO_SEAL", fails = true, full = true },

@@ -6,7 +6,7 @@
  *   simulator check          the short form: same seed same trace, SEEDS seeds, each fault from its recorded seed
  *   simulator full           the same with more seeds
  *
- * Each command covers both scenarios unless SCENARIO names one. `seed` defaults to `servers`.
+ * Each command covers all scenarios unless SCENARIO names one. `seed` defaults to `servers`.
  */
 #include <errno.h>
 #include <ftw.h>
@@ -31,7 +31,7 @@
 #define WORKERS_MAX 16
 #define VARIANTS_TRIED 40
 
-static const struct sim_scenario *const scenarios[] = { &servers_scenario, &brokers_scenario };
+static const struct sim_scenario *const scenarios[] = { &servers_scenario, &brokers_scenario, &workers_scenario };
 static const struct sim_scenario *scenario;
 
 const char *sim_active_fault;
@@ -380,7 +380,8 @@ int main(int argc, char **argv)
 		check_types(&t);
 	if (t.passed + t.failed > 0)
 		return close_tally(&t);
-	fprintf(stderr,
-	        "usage: [SCENARIO=servers|brokers] [FAULT=NAME] simulator run | seed N | faults | check | full\n");
+	fprintf(
+	    stderr,
+	    "usage: [SCENARIO=servers|brokers|workers] [FAULT=NAME] simulator run | seed N | faults | check | full\n");
 	return 2;
 }

@@ -13,7 +13,7 @@
  *   noise.c  random commands of all kinds     api.c     clients of the service
  *   check.c  the rules                        owners.c  those of who owns and who leads partitions
  *   promises.c  what nodes told each other and must keep
- *   servers.c, brokers/  the two scenarios    service.c the service and the control plane
+ *   servers.c, brokers/, workers/  scenarios  service.c the service and the control plane
  *   main.c   seeds, faults, what is printed
  */
 #ifndef SIM_SIM_H
@@ -103,7 +103,7 @@ struct sim_scenario {
 	/* Optional. Gets the union of all seeds' w.coverage, prints what is missing, and returns how much is. */
 	size_t (*check_coverage)(const uint8_t *coverage);
 };
-extern const struct sim_scenario servers_scenario, brokers_scenario;
+extern const struct sim_scenario servers_scenario, brokers_scenario, workers_scenario;
 
 struct sim_node {
 	int number;   /* 0.. */
@@ -222,6 +222,18 @@ uint64_t service_turn(int node, int which); /* returns the next deadline, in mon
 int service_choose_node(void);              /* one that believes it leads, if any does */
 struct svc_request service_request(enum svc_op op, const char *body);
 void service_run(int node, struct svc_request *rq, svc_done done, void *arg);
+
+/* ---- body.c ---- */
+
+bool body_flag(struct str object, const char *key);
+struct str body_field(struct str object, const char *key); /* Its text, unquoted; empty if absent. */
+struct str body_item(struct str array, size_t index);
+uint64_t body_number(struct str object, const char *key);
+
+/* ---- backup.c ---- */
+
+raft_index backup_take(int node); /* returns its index */
+void backup_restore(void);        /* Wipe all servers first. */
 
 /* ---- api.c ---- */
 

@@ -6,19 +6,13 @@
 
 #include "base/clock.h"
 #include "fleet.h"
-#include "node/boot/salvage.h"
 #include "node/node_internal.h"
 
 #define DISCOVERY_MS 3000
 #define RESUME_MS 6000
 #define INDEX_MARGIN 8 /* for the entries that a server appends while it handles a request */
 
-static struct backup {
-	const struct metadata *state;
-	char path[SNAPFILE_PATH_MAX];
-	struct snapfile_info info;
-	uint64_t cluster_id;
-} backup;
+static const struct metadata *backup_state;
 
 static const struct metadata *snapshot;
 
@@ -29,32 +23,11 @@ static struct {
 
 static bool try_backup(void)
 {
-	static unsigned count;
 	const int number = service_choose_node();
-	struct node *n = w.nodes[number].node;
-	struct fsm_image image;
-	struct err e = { 0 };
-	char root[256];
+	const struct node *n = w.nodes[number].node;
 	if (!world_is_up(number) || !node_is_leader(n) || metadata_at(fsm_applied_index(n->fsm))->index == 0)
 		return false;
-	sim_root(w.plan.seed, root, sizeof(root));
-	snprintf(backup.path, sizeof(backup.path), "%s/backup-%u", root, count++);
-	if (store_copy(fsm_store(n->fsm), backup.path, &e) || fsm_read_image(backup.path, 0, &image, &e))
-		world_fail("cannot take a backup: %s", e.msg);
-	backup.info = (struct snapfile_info){
-		.index = image.index,
-		.term = image.term,
-		.cluster_id = SNAPFILE_NO_CLUSTER,
-		.digest = image.digest,
-		.max_entry_type = image.max_entry_type,
-		.time_ms = clock_wall_ms(),
-	};
-	if (raft_conf_decode(image.conf, image.conf_len, &backup.info.conf, &e) ||
-	    snapfile_seal(backup.path, &backup.info, &e))
-		world_fail("cannot seal the backup: %s", e.msg);
-	backup.cluster_id = n->self.cluster_id;
-	backup.state = metadata_at(image.index);
-	world_trace("backup at index %" PRIu64, image.index);
+	backup_state = metadata_at(backup_take(number));
 	return true;
 }
 
@@ -91,7 +64,7 @@ static bool has_resumed(void)
 /* The brokers that the backup lacks return only after the partitions have resumed without them. */
 static void delay_newcomers(void)
 {
-	const broker_set late = all_brokers() & ~backup.state->members;
+	const broker_set late = all_brokers() & ~backup_state->members;
 	if (!late || plan_one_in("newcomers on time", 3))
 		return;
 	for (int i = 0; i < fleet.count; i++)
@@ -103,23 +76,12 @@ static void delay_newcomers(void)
 			fault_begin_outage(&fleet.brokers[i], DOWN, world_draw(SECOND));
 }
 
-/* This leaves the first server's directory as `veena restore` does. The others join it, empty. */
 void disasters_restore(void)
 {
-	const char *dir = w.nodes[0].dir;
-	char temp[SNAPFILE_PATH_MAX];
-	struct err e;
-	world_trace("restore of index %" PRIu64, backup.info.index);
-	begin_timeline(backup.state);
+	world_trace("restore of index %" PRIu64, backup_state->index);
+	begin_timeline(backup_state);
 	fleet.rolled_back = false;
-	w.restored = true;
-	w.nodes[0].wall_skew_ms = 0; /* The tokens continue from the clock, so the operator sets it first. */
-	w.plan.initial = 1;
-	snprintf(temp, sizeof(temp), "%s/restore.tmp", dir);
-	if (snapfile_copy(backup.path, &backup.info, true, temp, &e) ||
-	    node_write_predecessor(dir, backup.cluster_id, &e) || snapfile_make_dir(dir, &e) ||
-	    snapfile_publish(dir, temp, &backup.info, &e))
-		world_fail("cannot restore the backup: %s", e.msg);
+	backup_restore();
 	delay_newcomers();
 }
 

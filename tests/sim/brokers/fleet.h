@@ -364,10 +364,6 @@ struct call {
 struct call *call_send(struct broker *from, enum svc_op op, int p, call_done *done, const char *body_format, ...)
     PRINTF_LIKE(5, 6);
 const struct call *call_find(struct str origin); /* By the origin in an entry's header; NULL for any other entry. */
-bool body_flag(struct str object, const char *key);
-struct str body_field(struct str object, const char *key); /* Its text, unquoted; empty if absent. */
-struct str body_item(struct str array, size_t index);
-uint64_t body_number(struct str object, const char *key);
 
 struct message {
 	void (*receive)(struct broker *b, const struct message *m);

@@ -1,0 +1,52 @@
+/* The `workers` scenario: model workers follow docs/reference/workers.md, and use all the time that it allows them. */
+#ifndef SIM_WORKERS_WORKERS_H
+#define SIM_WORKERS_WORKERS_H
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <string.h>
+
+#include "base/mem.h"
+#include "tests/sim/sim.h"
+
+#define MS UINT64_C(1000)
+#define SECOND (1000 * MS)
+#define WORKERS_MAX 200 /* registrations in one run */
+#define TOPICS 2
+#define SHARDS_MAX 6
+#define LATE_MAX_US (3 * SECOND)
+
+struct held_shard {
+	uint64_t token;
+	uint64_t deadline_us; /* of its lease */
+	uint64_t stops_us;    /* When its work will have stopped, or 0 if it was not asked to. */
+	bool is_listed, is_released, has_failed;
+};
+
+/* One registration. Once it has ended its leases still count, because veena cannot tell it from a frozen process. */
+struct worker {
+	char id[64], session[100];
+	int topics; /* It serves the first so many. */
+	bool has_ended, is_leaving;
+	uint64_t version, request; /* It waits for the response to this request, or for none if that is 0. */
+	uint64_t next_us, frozen_until_us, cut_until_us;
+	struct held_shard shards[TOPICS][SHARDS_MAX];
+};
+
+extern struct crew {
+	struct worker workers[WORKERS_MAX];
+	int count;
+	uint64_t late_one_in, loss_one_in, timeline;
+	uint64_t tokens[TOPICS][SHARDS_MAX]; /* the highest that was held under a valid lease */
+	const struct worker *owners[TOPICS][SHARDS_MAX];
+	struct arena arena;
+} crew;
+
+extern const char *const worker_topics[TOPICS];
+
+void worker_start(int topics);
+bool worker_holds(const struct worker *k, int topic, int shard);
+/* A request of the operator, whose response is only traced. `topic` and `k` may be -1 and NULL. */
+void worker_operate(enum svc_op op, int topic, int shard, const struct worker *k, const char *body);
+
+#endif /* SIM_WORKERS_WORKERS_H */

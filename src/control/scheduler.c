@@ -233,6 +233,8 @@ static bool is_due(struct passes *p, enum policy_kind kind)
 		return false;
 	if (kind == POLICY_PLACEMENT && recovery_freezes_assignments(p))
 		return false;
+	if (kind == POLICY_REBALANCE && recovery_holds_partitions(p)) /* Only the workers get a plan then. */
+		return p->lane.lv.view.members->workers->count > 0 && !recovery_freezes_assignments(p);
 	/* While partitions are held, it is not known what each member stores. During a failover, a move
 	 * could invalidate a whole entry of elections. While a member has steps left, in-sync sets overstate. */
 	return (kind != POLICY_REBALANCE && kind != POLICY_DRAIN) ||

@@ -49,7 +49,6 @@ describe("stateless topics", function()
 
 		a.stubborn = true
 		local b = fleet:add(JOBS)
-		assert.is_true(a:request("get", "/changes?version=0", nil, 200).json.version >= a.version)
 		fleet:run("moves begin", function() return node:get("/v1/summary", 200).json.moving == 3 end)
 		local move = node:get("/v1/cluster/moves", 200).json.moves[1]
 		local path = "/v1/topics/jobs/partitions/" .. move.partition
@@ -80,6 +79,7 @@ describe("stateless topics", function()
 		} do
 			assert.equal(refused[2], node:post(refused[3], refused[4], refused[1], refused[5]).json.code)
 		end
+		assert.is_nil(node:get("/v1/cluster/members", 200, { ["X-Veena-Format"] = "3" }).body:find('"kind":"worker"'))
 		node:patch("/v1/topics/jobs", { stateless = false }, 400)
 		node:patch("/v1/topics/jobs", { replicas = 2 }, 400)
 		node:patch("/v1/topics/jobs", { partitions = 8 }, 200)
@@ -147,6 +147,38 @@ describe("stateless topics", function()
 		assert.is_true(harness.proc.now_ms() - sent_ms >= b.lease_ms)
 		fleet:retire(b) -- The last worker has no successor to wait for.
 		assert.equal(0, count_workers(node))
+	end)
+
+	harness.case("wake a worker on a follower, and keep their owners when the leader fails",
+		{ nodes = 3, auth = CLUSTER.auth }, function(c)
+		local leader = c:leader()
+		local _, fleet = begin(c, 4, c:follower())
+		local a = fleet:add(JOBS)
+		fleet:settle(4)
+		local seen = a.version
+		local function poll() return a:request("get", "/changes?version=" .. seen, nil, 200).json.version end
+		assert.equal(seen, poll())
+		fleet:add(JOBS)
+		harness.eventually(30000, "the version rises", function() return poll() > seen end)
+		fleet:settle(4)
+		local starts = fleet.starts
+		leader:kill()
+		c:leader()
+		fleet:settle(4)
+		assert.equal(starts, fleet.starts)
+	end)
+
+	harness.case("balance topics together if they have the same workers, and otherwise apart", CLUSTER, function(c)
+		local node, fleet = begin(c, 1)
+		for _, name in ipairs{ "jobs-2", "jobs-3" } do
+			node:post("/v1/topics", { name = name, partitions = 1, stateless = true }, 201)
+		end
+		local all = { "jobs", "jobs-2", "jobs-3" }
+		local workers = { fleet:add(all), fleet:add(all), fleet:add(all) }
+		fleet:settle(3)
+		node:post("/v1/topics", { name = "jobs-4", partitions = 4, stateless = true }, 201)
+		fleet:settle(4, { fleet:add{ "jobs-4" }, fleet:add{ "jobs-4" } })
+		fleet:settle(3, workers)
 	end)
 
 	harness.case("roll out to new names with few moves", CLUSTER, function(c)

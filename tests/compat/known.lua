@@ -1,6 +1,7 @@
 -- The accepted differences from each release, as Lua patterns with their reason. Any other difference fails a test.
 
 local NEW_KIND = "0.4.0 added this policy kind, and the changelog tells strict clients to expect it"
+local WORKERS = "only once the cluster has workers or their grant, and the changelog tells strict clients to expect it"
 
 local DIFFERENCES = {
 	["0.1.0"] = {
@@ -11,6 +12,8 @@ local DIFFERENCES = {
 			["^POST %S+/try parameter Idempotency%-Key"] = "likewise",
 			["^POST /v1/remotes/{name}/test 2XX"] = "it has always returned 501",
 			["kind%S* gained the value layout$"] = NEW_KIND,
+			["kind%S* gained the value worker$"] = WORKERS,
+			["action%S* gained the value work$"] = WORKERS,
 		},
 		log = {
 			["^start%.certificate"] = "logged through a helper function, which the scan does not follow",
@@ -35,6 +38,8 @@ local DIFFERENCES = {
 		openapi = {
 			["phase gained the value handover$"] = "only for moves of replicas, for which 0.2.0 showed no progress",
 			["kind%S* gained the value layout$"] = NEW_KIND,
+			["kind%S* gained the value worker$"] = WORKERS,
+			["action%S* gained the value work$"] = WORKERS,
 		},
 		specs = {
 			["^policies cannot fill the memory"] = "a trial reports a malformed intent as 422 bad_policy",
@@ -42,7 +47,11 @@ local DIFFERENCES = {
 		},
 	},
 	["0.3.0"] = {
-		openapi = { ["kind%S* gained the value layout$"] = NEW_KIND },
+		openapi = {
+			["kind%S* gained the value layout$"] = NEW_KIND,
+			["kind%S* gained the value worker$"] = WORKERS,
+			["action%S* gained the value work$"] = WORKERS,
+		},
 	},
 }
 

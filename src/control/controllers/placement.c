@@ -156,7 +156,8 @@ bool placement_has_waiting_shards(const struct passes *p)
 	const struct cluster_view *v = &p->lane.lv.view;
 	struct str name = STR_LIT("");
 	while (v->members->workers->count > 0 && fsm_next_unplaced(v->txn, name, &name) == 0)
-		if (fsm_topic_is_stateless(v->txn, name) && !fsm_is_fenced(v->txn, name))
+		if (fsm_topic_is_stateless(v->txn, name) && !fsm_is_fenced(v->txn, name) &&
+		    fsm_topic_has_receiver(v->members->workers, name, STR_LIT("")))
 			return true;
 	return false;
 }

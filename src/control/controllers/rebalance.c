@@ -97,7 +97,8 @@ void rebalance_turn(struct passes *p)
 	p->wanted[POLICY_REBALANCE] = false;
 	if (lv->view.settings[FSM_SETTING_MAX_MOVES] <= 0 || pass_held_back(p, CMD_MOVE_ABORT_IF, false))
 		return;
-	run_plan(p);
+	if (!recovery_holds_partitions(p))
+		run_plan(p);
 	const struct cluster_view brokers = lv->view;
 	for (struct view_scope *s = view_list_scopes(&brokers, STR_LIT(""), &lv->arena); s; s = s->next) {
 		view_enter_scope(&lv->view, s, &lv->arena);

@@ -3,6 +3,7 @@
  *   x_state   "worker" \0 id -> its topics, separated by commas */
 #include <string.h>
 
+#include "base/fault.h"
 #include "base/mem.h"
 #include "fsm/partitions/protocol_internal.h"
 #include "fsm/workers/workers_internal.h"
@@ -24,6 +25,14 @@ bool fsm_worker_serves(struct str topics, struct str topic)
 {
 	for (struct str name; fsm_next_worker_topic(&topics, &name);)
 		if (str_eq(name, topic))
+			return true;
+	return false;
+}
+
+bool fsm_topic_has_receiver(const struct fsm_members *workers, struct str topic, struct str except)
+{
+	for (const struct fsm_member *m = workers->rows; m < workers->rows + workers->count; m++)
+		if (m->placeable && !m->draining && !str_eq(m->id, except) && fsm_worker_serves(m->topics, topic))
 			return true;
 	return false;
 }
@@ -151,7 +160,7 @@ int worker_on_timeout(struct apply *a, struct str id, const struct fsm_broker *b
 	const int rc = worker_get_topics(a->txn, id, &topics);
 	if (rc || topics.len == 0 || b->status != FSM_BROKER_SILENT)
 		return rc;
-	return fsm_broker_is_leased(b, false) ? 0 : forget(a, id);
+	return fsm_broker_is_leased(b, false) && !SIM_FAULT("worker-lease-ignored") ? 0 : forget(a, id);
 }
 
 int workers_on_restore(struct apply *a)

@@ -18,6 +18,8 @@
 /* A worker's topics are stored as one text. Takes the first name from `rest`; false at the end. */
 bool fsm_next_worker_topic(struct str *rest, struct str *name);
 bool fsm_worker_serves(struct str topics, struct str topic);
+/* Does a worker other than `except` accept shards of the topic? */
+bool fsm_topic_has_receiver(const struct fsm_members *workers, struct str topic, struct str except);
 
 /* False also if there is no such topic. */
 bool fsm_topic_is_stateless(struct store_txn *txn, struct str topic);

@@ -5,13 +5,14 @@
 #include <string.h>
 
 #include "base/clock.h"
+#include "fsm/formats.h"
 #include "fsm/members/drains.h"
 #include "fsm/partitions/move_list.h"
+#include "fsm/workers/workers.h"
 #include "model/records.h"
 #include "model/rules.h"
 #include "service/fleet.h"
 #include "service/members/members.h"
-#include "service/workers/workers.h"
 
 static bool has_tag(struct str tags, struct str key, struct str value, struct arena *arena)
 {
@@ -106,7 +107,7 @@ static bool has_receiver(const struct fsm_members *members, const struct fsm_mem
 static bool has_successors(struct store_txn *txn, const struct fsm_members *members, struct str id, struct str topics)
 {
 	for (struct str name; fsm_next_worker_topic(&topics, &name);)
-		if (fsm_topic_is_stateless(txn, name) && !svc_topic_has_receiver(members->workers, name, id))
+		if (fsm_topic_is_stateless(txn, name) && !fsm_topic_has_receiver(members->workers, name, id))
 			return false;
 	return true;
 }
@@ -309,6 +310,10 @@ static int put_members(struct svc *s, struct fsm_member_iter *it, struct store_t
 			return rc;
 		if (rq->tag_key.p && !has_tag(x.tags, rq->tag_key, rq->tag_value, &s->arena))
 			continue;
+		/* Released commands take every member that is no broker for a server, and call it. */
+		if (x.kind == FSM_KIND_WORKER &&
+		    (rq->client_format == FSM_FORMAT_1 || rq->client_format == FSM_FORMAT_3))
+			x.kind = FSM_KIND_BROKER;
 		if (any)
 			buf_putc(&a->body, ',');
 		any = true;

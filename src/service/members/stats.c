@@ -5,8 +5,8 @@
 #include "fsm/history.h"
 #include "fsm/reports/load.h"
 #include "service/members/members.h"
+#include "service/members/workers.h"
 #include "service/topics/topics.h"
-#include "service/workers/workers.h"
 
 #define REPORT_ITEMS_MAX 1000
 

@@ -12,6 +12,7 @@
 #include "fsm/partitions/assignments.h"
 #include "fsm/recovery/recovery.h"
 #include "fsm/serving/serving.h"
+#include "fsm/workers/workers.h"
 #include "service/auth/logins.h"
 #include "service/members/refusals.h"
 #include "service/partitions/assignments.h"
@@ -20,7 +21,6 @@
 #include "service/policies/policies.h"
 #include "service/status/layout.h"
 #include "service/topics/topics.h"
-#include "service/workers/workers.h"
 
 struct why {
 	struct svc *svc;
@@ -470,7 +470,7 @@ static void explain_unowned_shard(struct why *y)
 		snprintf(y->next, sizeof(y->next),
 		         "the shard is placed once those have run out, which takes up to %d s",
 		         WORKER_LEASE_MAX_MS / 1000);
-	} else if (svc_topic_has_receiver(y->members, y->topic->name, STR_LIT(""))) {
+	} else if (fsm_topic_has_receiver(y->members, y->topic->name, STR_LIT(""))) {
 		explain_unplaced(y);
 	} else {
 		y->code = "no_receivers";

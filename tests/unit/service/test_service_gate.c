@@ -133,6 +133,8 @@ static void test_F26_what_cannot_fall_back_is_refused(void **state)
 		request_of(SVC_TOPIC_CREATE, NULL, "{\"name\":\"u\",\"labels\":{\"k\":\"v\"}}"),
 		request_of(SVC_TOPIC_ALTER, "t", "{\"labels\":{\"k\":\"v\"}}"),
 		request_of(SVC_MEMBER_REGISTER, NULL, "{\"id\":\"b2\",\"addr\":\"h:1\"}"),
+		request_of(SVC_TOPIC_CREATE, NULL, "{\"name\":\"u\",\"stateless\":true}"),
+		request_of(SVC_WORKER_REGISTER, NULL, "{\"topics\":[\"u\"]}"),
 		patch,
 		beat,
 	};

@@ -1,5 +1,5 @@
 /* The worker protocol: register, heartbeat, wait for changes, and leave. See docs/reference/workers.md. */
-#include "service/workers/workers.h"
+#include "service/members/workers.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -209,14 +209,6 @@ enum svc_verdict svc_worker_check(struct svc_task *t, struct store_txn *txn, str
 	return v;
 }
 
-bool svc_topic_has_receiver(const struct fsm_members *workers, struct str topic, struct str except)
-{
-	for (const struct fsm_member *m = workers->rows; m < workers->rows + workers->count; m++)
-		if (m->placeable && !m->draining && !str_eq(m->id, except) && fsm_worker_serves(m->topics, topic))
-			return true;
-	return false;
-}
-
 /* ---- heartbeat ---- */
 
 struct worker_heartbeat {
@@ -306,13 +298,11 @@ static bool expects_successor(struct svc_task *t, struct store_txn *txn, struct 
 {
 	const struct fsm_members *members;
 	struct control_pause pause;
-	struct fsm_recovery hold;
 	struct err e;
 
 	return fsm_reader_members(&t->svc->reader, &members, &e) == 0 &&
-	       svc_topic_has_receiver(members->workers, topic, t->rq.member_id) &&
-	       svc_setting(t->svc->shared, FSM_SETTING_MAX_MOVES) > 0 && fsm_get_recovery(txn, &hold) == 0 &&
-	       hold.held == 0 &&
+	       fsm_topic_has_receiver(members->workers, topic, t->rq.member_id) &&
+	       svc_setting(t->svc->shared, FSM_SETTING_MAX_MOVES) > 0 &&
 	       fsm_get_pause(txn, POLICY_REBALANCE, fsm_steady_ms(t->svc->shared->fsm), &t->arena, &pause) != 0;
 }
 

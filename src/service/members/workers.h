@@ -1,6 +1,6 @@
 /* What other operations need to know about workers. */
-#ifndef SERVICE_WORKERS_WORKERS_H
-#define SERVICE_WORKERS_WORKERS_H
+#ifndef SERVICE_MEMBERS_WORKERS_H
+#define SERVICE_MEMBERS_WORKERS_H
 
 #include "fsm/workers/workers.h"
 #include "service/write.h"
@@ -10,7 +10,4 @@
 enum svc_verdict svc_worker_check(struct svc_task *t, struct store_txn *txn, struct fsm_member_extra *x,
                                   struct svc_answer *a, int *rc);
 
-/* Does a worker other than `except` accept shards of the topic? */
-bool svc_topic_has_receiver(const struct fsm_members *workers, struct str topic, struct str except);
-
-#endif /* SERVICE_WORKERS_WORKERS_H */
+#endif /* SERVICE_MEMBERS_WORKERS_H */

@@ -1,0 +1,196 @@
+/* A shard leaves a worker only by its release or the end of its lease, and every owner gets a higher token. */
+#include "fsm/workers/workers.h"
+#include "tests/support/recovery_rig.h"
+
+#define SESSION "5e55105e55105e55"
+#define LEASE_MS 9000
+#define NOW_MS 1800000000000ull
+
+static void create_stateless(struct rig *r)
+{
+	assert_int_equal(do_create(r, "jobs", ID, 2), 0);
+	assert_int_equal(rig_do(r, CMD_TOPIC_STATELESS, &(struct cmd_topic_stateless){ S("jobs"), S(ID) }), 0);
+}
+
+static void send_report(struct rig *r, const char *id, struct cmd_worker_report c)
+{
+	c.id = str_of(id);
+	c.session = c.session.len ? c.session : S(SESSION);
+	assert_int_equal(rig_do(r, CMD_WORKER_REPORT, &c), 0);
+}
+
+static void add_worker(struct rig *r, const char *id, const char *topic)
+{
+	const struct str name = str_of(topic);
+	const struct cmd_worker_register c = { str_of(id), .session = S(SESSION), .topics = { &name, 1 },
+		                               .lease_ms = LEASE_MS };
+	assert_int_equal(rig_do(r, CMD_WORKER_REGISTER, &c), 0);
+	send_report(r, id, (struct cmd_worker_report){ 0 });
+}
+
+static uint64_t token_of(struct rig *r)
+{
+	const struct fsm_replicas set = set_of(r, "jobs", 0);
+	return fsm_log_epoch(&set);
+}
+
+static void assert_owner(struct rig *r, const char *id)
+{
+	assert_true(str_is(owner_at(r, "jobs", 0).owner, id));
+}
+
+static int move(struct rig *r, const char *from, const char *to)
+{
+	return rig_do(r, CMD_MOVE_SET_IF,
+	              &(struct cmd_move_set_if){ S("jobs"), 0, S(ID), str_of(from), S(""), str_of(to), 1 });
+}
+
+static void release(struct rig *r, const char *id, uint64_t token)
+{
+	const struct shard_release shard = { S("jobs"), 0, .token = token };
+	send_report(r, id, (struct cmd_worker_report){ .released = { &shard, 1 } });
+}
+
+static raft_index lease_of(struct rig *r, const char *id)
+{
+	struct fsm_broker b;
+	assert_int_equal(fsm_get_broker(rig_read(r), str_of(id), &b), 0);
+	return b.lease.from;
+}
+
+static void end_fences(struct rig *r, raft_index index)
+{
+	assert_int_equal(rig_do(r, CMD_FENCES_END, &(struct cmd_fences_end){ index }), 0);
+}
+
+/* w1 owns jobs/0, and w2 could take it. Returns the token. */
+static uint64_t begin(struct rig *r)
+{
+	r->time_ms = NOW_MS;
+	rig_migrate(r);
+	create_stateless(r);
+	add_worker(r, "w1", "jobs");
+	add_worker(r, "w2", "jobs");
+	assert_int_equal(do_place(r, "jobs", ID, 0, "w1"), 0);
+	return token_of(r);
+}
+
+static void test_only_the_owners_release_completes_a_move(void **state)
+{
+	struct rig *r = *state;
+	const uint64_t token = begin(r);
+	assert_int_equal(move(r, "w1", "w2"), 0);
+	assert_int_equal(do_complete(r, "jobs", 0, "w1", "w2"), FSM_STATELESS);
+	assert_int_equal(do_assign(r, "jobs", 0, "w2"), FSM_STATELESS);
+	assert_int_equal(do_remove(r, "w1"), FSM_IS_WORKER);
+	assert_int_equal(rig_do(r, CMD_BROKER_STOP, &(struct cmd_name){ S("w1") }), FSM_IS_WORKER);
+	assert_int_equal(rig_do(r, CMD_MEMBER_DEAD, &(struct cmd_name){ S("w1") }), FSM_IS_WORKER);
+	release(r, "w2", token);
+	release(r, "w1", token - 1);
+	send_report(r, "w1", (struct cmd_worker_report){ .session = S(ID), .gone = true });
+	assert_owner(r, "w1");
+	r->time_ms -= 3600000; /* The leader's clock is set back. */
+	release(r, "w1", token);
+	assert_owner(r, "w2");
+	assert_true(token_of(r) > token);
+}
+
+static void test_shards_and_stored_partitions_stay_apart(void **state)
+{
+	struct rig *r = *state;
+	uint64_t moves;
+	begin(r);
+	create(r, 1);
+	add_worker(r, "w3", "t");
+	assert_int_equal(do_place(r, "jobs", ID, 1, "b1"), FSM_NOT_SERVED);
+	assert_int_equal(do_place(r, "jobs", ID, 1, "w3"), FSM_NOT_SERVED);
+	assert_int_equal(move(r, "w1", "b1"), FSM_NOT_SERVED);
+	assert_int_equal(do_target(r, "t", 0, "w3"), FSM_IS_WORKER);
+	assert_int_equal(rig_do(r, CMD_TOPIC_STATELESS, &(struct cmd_topic_stateless){ S("t"), S(ID) }), FSM_INVALID);
+	assert_int_equal(do_target(r, "t", 0, "b2"), 0);
+	assert_int_equal(move(r, "w1", "w2"), 0); /* although max_moves is used up */
+	assert_int_equal(fsm_count_stored_moves(rig_read(r), &moves), 0);
+	assert_int_equal(moves, 1);
+}
+
+static void test_a_worker_is_forgotten_once_it_is_silent_and_has_no_lease(void **state)
+{
+	struct rig *r = *state;
+	struct str record;
+	begin(r);
+	assert_int_equal(move(r, "w1", "w2"), 0);
+	const raft_index first = lease_of(r, "w1");
+	assert_int_equal(rig_do(r, CMD_BROKER_TIMEOUT, &(struct cmd_broker_timeout){ S("w1"), first, 0, 0 }), 0);
+	assert_int_equal(rig_do(r, CMD_BROKER_RENEW, &(struct cmd_broker_renew){ S("w1"), S(SESSION), 1, LEASE_MS }),
+	                 0);
+	assert_int_equal(rig_do(r, CMD_BROKER_TIMEOUT, &(struct cmd_broker_timeout){ S("w1"), first, 0, first }), 0);
+	const raft_index last = lease_of(r, "w1");
+	assert_int_equal(rig_do(r, CMD_BROKER_TIMEOUT, &(struct cmd_broker_timeout){ S("w1"), 0, 0, last }), 0);
+	assert_owner(r, "w1");
+	assert_int_equal(rig_do(r, CMD_BROKER_TIMEOUT, &(struct cmd_broker_timeout){ S("w1"), last, 0, 0 }), 0);
+	assert_owner(r, "w2");
+	assert_int_equal(fsm_get_member_record(rig_read(r), S("w1"), &record), ERR_NOTFOUND);
+	assert_int_equal(rows(r, STORE_REMOVED_MEMBERS), 0);
+	assert_int_equal(rows(r, STORE_X_MEMBER), 1);
+}
+
+static void test_a_new_topic_waits_for_the_leases_of_the_deleted_one(void **state)
+{
+	struct rig *r = *state;
+	const uint64_t token = begin(r);
+	struct fsm_lease fence;
+	assert_int_equal(do_delete(r, "jobs", ID), 0);
+	create_stateless(r);
+	assert_int_equal(fsm_get_fences(rig_read(r), &fence), 0);
+	assert_int_equal(fence.ms, LEASE_MS);
+	end_fences(r, fence.from - 1);
+	assert_int_equal(do_place(r, "jobs", ID, 0, "w2"), FSM_LEASE_ACTIVE);
+	end_fences(r, fence.from);
+	assert_int_equal(do_place(r, "jobs", ID, 0, "w2"), 0);
+	assert_true(token_of(r) > token);
+}
+
+/* The clock is behind the backup. */
+static void test_a_restore_forgets_the_workers_and_waits_for_their_leases(void **state)
+{
+	struct rig *r = *state;
+	const uint64_t token = begin(r);
+	restore(r);
+	assert_int_equal(rows(r, STORE_MEMBERS), 0);
+	assert_false(fsm_partition_is_held(rig_read(r), S("jobs"), 0));
+	add_worker(r, "w3", "jobs");
+	assert_int_equal(do_place(r, "jobs", ID, 0, "w3"), FSM_LEASE_ACTIVE);
+	end_fences(r, r->index);
+	assert_int_equal(do_place(r, "jobs", ID, 0, "w3"), 0);
+	assert_true(token_of(r) > token + RECOVERY_EPOCH_MARGIN);
+}
+
+static void test_a_hold_fences_only_a_cluster_without_shards_of_its_own(void **state)
+{
+	struct rig *r = *state;
+	const struct cmd_recovery_begin hold = { .predecessor = S("") };
+	struct fsm_recovery active;
+	rig_migrate(r);
+	assert_int_equal(rig_do(r, CMD_RECOVERY_BEGIN, &hold), 0);
+	assert_true(fsm_is_fenced(rig_read(r), S("jobs")));
+	end_fences(r, r->index);
+	begin(r);
+	assert_int_equal(fsm_get_recovery(rig_read(r), &active), 0);
+	assert_int_equal(rig_do(r, CMD_RECOVERY_FINISH, &(struct cmd_recovery_finish){ .evidence = active.evidence }),
+	                 0);
+	assert_int_equal(rig_do(r, CMD_RECOVERY_BEGIN, &hold), 0);
+	assert_false(fsm_is_fenced(rig_read(r), S("jobs")));
+}
+
+int main(void)
+{
+	const struct CMUnitTest tests[] = {
+		CASE(test_only_the_owners_release_completes_a_move),
+		CASE(test_shards_and_stored_partitions_stay_apart),
+		CASE(test_a_worker_is_forgotten_once_it_is_silent_and_has_no_lease),
+		CASE(test_a_new_topic_waits_for_the_leases_of_the_deleted_one),
+		CASE(test_a_restore_forgets_the_workers_and_waits_for_their_leases),
+		CASE(test_a_hold_fences_only_a_cluster_without_shards_of_its_own),
+	};
+	return cmocka_run_group_tests(tests, NULL, NULL);
+}

@@ -5,12 +5,13 @@ local harness = require "cluster.harness"
 local OPTIONS = { nodes = 1, auth = "stalled-password", flags = { "--own-partitions", "off" } }
 
 describe("a replica that has left the in-sync set", function()
-	harness.case("is rebuilt only if it makes no progress outside maintenance", OPTIONS, function(c)
+	harness.case("is rebuilt only if it makes no progress under a working leader, outside maintenance", OPTIONS, function(c)
 		local node, sessions, leo = c:leader(), {}, 0
 		node:patch("/v1/settings", { failover_after_s = 600, dead_after_s = 3600 }, 200)
 		for i = 1, 3 do
 			local id = "b" .. i
-			sessions[id] = id .. ":" .. node:post("/v1/cluster/members", { id = id, addr = "127.0.0.1:1" }, 201).json.session
+			local body = { id = id, addr = "127.0.0.1:1", features = { "protocol_3" } }
+			sessions[id] = id .. ":" .. node:post("/v1/cluster/members", body, 201).json.session
 		end
 		node:patch("/v1/policies/rebalance", { params = { replace_dead_after_s = 2 } }, 200)
 		node:post("/v1/topics", { name = "t", partitions = 1, replicas = 2, min_in_sync = 1 }, 201)
@@ -37,7 +38,16 @@ describe("a replica that has left the in-sync set", function()
 			assert.same({ 2, false }, { #current().replicas, current().replicas[2].in_sync })
 		end
 
+		local function leader_faults(sequence, replicas)
+			node:post(("/v1/cluster/members/%s/faults"):format(a.owner_id), { sequence = sequence, replicas = replicas }, 200,
+				{ ["X-Veena-Session"] = sessions[a.owner_id] })
+		end
+
 		stays(1)
+		leader_faults(1, { { topic = "t", topic_id = a.topic_id, partition = 0, leader_epoch = a.leader_epoch,
+			state = "failed", reason = "input/output error" } })
+		stays(0)
+		leader_faults(2)
 		node:post("/v1/cluster/maintenance",
 			{ members = { follower }, reason = "disk", ignore = { "only_replica", "min_in_sync_at_risk" } }, 200)
 		stays(0)

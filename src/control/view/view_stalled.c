@@ -7,14 +7,16 @@
 #include "control/view/view_replicas.h"
 #include "fsm/partitions/progress.h"
 #include "fsm/partitions/redundancy.h"
+#include "fsm/serving/serving.h"
 
 #define PARTITIONS_PER_CALL 1000
 
-/* A dead member has a rule of its own, and a replica cannot advance during maintenance or without a leader. */
+/* A dead member has a rule of its own, and a replica cannot advance during maintenance or without a working leader. */
 static bool can_advance(const struct cluster_view *v, const struct fsm_partition *p, const struct fsm_replica *r)
 {
 	const struct fsm_member *m = fsm_members_find(v->members, r->id);
-	return m && m->alive && !fsm_in_maintenance(m) && view_member_is_responsive(v, p->leader);
+	return m && m->alive && !fsm_in_maintenance(m) && view_member_is_responsive(v, p->leader) &&
+	       !fsm_leader_fault(v->txn, v->members, p->leader, p->at.topic, (uint32_t)p->at.partition).cause;
 }
 
 static uint64_t stalled_ms(const struct cluster_view *v, const struct fsm_partition *p, const struct fsm_replica *r)

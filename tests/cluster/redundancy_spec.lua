@@ -82,6 +82,20 @@ describe("redundancy", function()
 		assert.same({}, node:get("/v1/assignments?health=offline&page_token=single:4000000", 200).json.assignments)
 	end)
 
+	harness.case("blames no replica of a partition without a leader", options(), function(c)
+		local node = c.nodes[1]
+		local function register(id)
+			node:post(MEMBERS, { id = id, addr = "127.0.0.1:9", features = { "min_in_sync", "log_ends" } })
+		end
+		register("b1")
+		register("b2")
+		node:post("/v1/topics", { name = "t", partitions = 1, replicas = 2 }, 201)
+		register("b2")
+		register("b1")
+		assert.equal("", node:get("/v1/topics/t/partitions/0", 200).json.owner_id)
+		assert.matches("than configured; see", node:get("/v1/health").body)
+	end)
+
 	harness.case("is listed before an upgrade, and counted after it", options(), function(c)
 		local node = c.nodes[1]
 		node:stop()

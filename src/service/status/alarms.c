@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "base/clock.h"
+#include "fsm/partitions/facts.h"
 #include "fsm/partitions/redundancy.h"
 #include "fsm/recovery/recovery.h"
 #include "service/status/status.h"
@@ -132,20 +133,21 @@ static int tell_leaderless(const struct ear *to, struct svc *s, struct store_txn
 	return rc == ERR_NOTFOUND ? 0 : rc;
 }
 
-/* Names a broker that is not in sync, from the first partition in this condition. It may be up, and merely slow. */
+/* Names a broker that is not in sync, from the first partition in this condition. It may be up, and merely slow.
+ * Without a leader, as during a recovery hold, even the best replica can be out of sync. */
 static void describe_first_behind(struct store_txn *txn, const struct fsm_members *members, enum fsm_health h,
                                   char *text, size_t size)
 {
 	struct fsm_place first;
-	struct fsm_replicas set;
+	struct fsm_partition p;
 
 	if (h == FSM_HEALTH_OFFLINE || fsm_health_next(txn, members, h, NULL, &first) != 0 ||
-	    fsm_get_replicas(txn, first.topic, first.partition, &set) != 0)
+	    fsm_get_partition(txn, first.topic, first.partition, &p) != 0 || p.leader.len == 0)
 		return;
-	for (size_t i = 0; i < set.count && !text[0]; i++) {
-		if (!set.items[i].in_sync)
+	for (size_t i = 0; i < p.set.count && !text[0]; i++) {
+		if (!p.set.items[i].in_sync)
 			snprintf(text, size, " (" STR_FMT " is behind in " STR_FMT "/%" PRIu32 ")",
-			         STR_ARG(set.items[i].id), STR_ARG(first.topic), first.partition);
+			         STR_ARG(p.set.items[i].id), STR_ARG(first.topic), first.partition);
 	}
 }
 

@@ -39,7 +39,8 @@ type Broker interface {
 	Position(p Partition) (Position, error)
 	// Delete removes a partition, if it exists. veena has confirmed that this is safe.
 	Delete(p Partition) error
-	// Flush makes every log durable, before a controlled shutdown.
+	// Flush makes every log durable, before a controlled shutdown. If Position reads the disk, Flush must fail when a
+	// log is shorter than this process left it. Otherwise that log counts as complete, and the others truncate to it.
 	Flush() error
 }
 

@@ -5,7 +5,7 @@ local harness = require "cluster.harness"
 local OPTIONS = { nodes = 1, auth = "stalled-password", flags = { "--own-partitions", "off" } }
 
 describe("a replica that has left the in-sync set", function()
-	harness.case("is rebuilt only if it makes no progress under a working leader, outside maintenance", OPTIONS, function(c)
+	harness.case("is rebuilt only if it stalls under a working leader, outside maintenance", OPTIONS, function(c)
 		local node, sessions, leo = c:leader(), {}, 0
 		node:patch("/v1/settings", { failover_after_s = 600, dead_after_s = 3600 }, 200)
 		for i = 1, 3 do

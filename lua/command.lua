@@ -20,7 +20,7 @@ local function check_dashes(verb, call)
       count = count + 1
     end
   end
-  for i, value in ipairs(call.args) do
+  for i, value in ipairs(verb.runs_program and {} or call.args) do
     local name = verb.args[math.min(i, #verb.args)]
     check(name, name:find("FILE") and value:match("=(%-)$") or value)
   end

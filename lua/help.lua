@@ -95,7 +95,7 @@ function help.call(command)
   local verb, count = help.find_verb(words)
   if not verb then
     return nil, spellings.group(words[1]) and help.unknown(words) or nil
-  elseif verb.raw or verb.needs_shell then
+  elseif verb.raw or verb.runs_program then
     return nil
   end
   local call, problem = options.read_verb(verb, { table.unpack(words, count + 1) })

@@ -94,7 +94,9 @@ local function keep_session(registration)
     else
       local refusal = register(registration)
       refusals = refusal and refusals + 1 or refusals
-      assert(refusals < REFUSALS_MAX, refusal)
+      if refusals >= REFUSALS_MAX then
+        error(refusal, 0)
+      end
     end
   end
 end

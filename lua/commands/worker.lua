@@ -60,7 +60,7 @@ end
 
 return {
   name = "worker",
-  needs_shell = true,
+  runs_program = true,
   args = { "COMMAND..." },
   options = {
     { name = "topic", kind = "list", value = "TOPIC", help = "A stateless topic to serve; required, repeatable" },

@@ -131,7 +131,7 @@ end
 -- Sends the signal that is due, and returns when to look at the run again.
 local function enforce(run, now)
   local deadline = deadlines[run.lease]
-  if run.has_exited and not uv.kill(-run.group, 0) then
+  if run.has_exited and select(3, uv.kill(-run.group, 0)) == "ESRCH" then
     finish(run)
     return math.huge
   elseif run.has_exited or is_orphaned or now >= deadline.term then

@@ -139,7 +139,7 @@ describe("veena worker", function()
 		sh:exits(2, "veena worker -- true", "--topic is required")
 		sh:exits(2, "veena worker --topic jobs", "COMMAND... is missing")
 		sh:exits(2, "veena worker --topic jobs -- ./missing", "./missing is not an executable file")
-		sh:exits(1, "VEENA_TOKEN=" .. c.token .. " veena worker --topic other -- true", "(forbidden)")
+		sh:exits(1, "VEENA_TOKEN=" .. c.token .. " veena worker --topic other -- true - -", "(forbidden)")
 	end)
 
 	for _ in ipairs(harness.scaled({}, { true })) do

@@ -25,8 +25,9 @@ local FAULTS = {
 		'            status, response = self.call("POST", "/h',
 		'            body["released"] = [r for r in released if r not in getattr(self, "sent", [])]\n' ..
 		'            self.sent = released\n            status, response = self.call("POST", "/h' },
-	{ "releases only what it has started", "unstarted", "did not hand jobs/0 over", 's["release"] or shard in asked]',
-		's["release"] and shard in self.running or shard in asked]' },
+	{ "releases only what it has started", "unstarted", "did not hand jobs/0 over", '            asked = [shard',
+		'            listed = {k: s for k, s in listed.items() if not s["release"] or k in self.running or k in asked}\n' ..
+		'            asked = [shard' },
 	{ "keeps a shard that is no longer listed", "delete", "after its lease", "            busy = {",
 		"            self.stop_at.update({s: sent + lease for s in self.running.copy() if s not in listed})\n" ..
 		"            busy = {" },

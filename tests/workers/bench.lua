@@ -100,7 +100,7 @@ local function ratios(list)
 end
 
 local function count_workers()
-	local response, count = w.servers:call("GET", "/v1/cluster/members?consistency=strong&limit=1000"), 0
+	local response, count = w.servers:call("GET", "/v1/cluster/members?consistency=strong"), 0
 	for _, member in ipairs(response.members or response) do count = count + (member.id:find("^w%d") and 1 or 0) end
 	return count
 end

@@ -151,14 +151,14 @@ function Fleet:try_move(number, b)
   return (select(2, self.world.servers:try("POST", path, { topic_id = self:routes().topic_id, target = b.member_id })))
 end
 
--- Moves shard 0, and waits until veena has given it a new owner.
+-- Moves shard 0, and waits until it has arrived, or the rebalance has given it another new owner.
 ---@param b conformance.Worker
 function Fleet:move(b)
   local before = self:routes().routes[1]
   self.world:note("move %s/0 to %s", TOPIC, b.id)
   self.world:wait(("%s did not hand %s/0 over"):format(before.leader, TOPIC), function()
     local route = self:routes().routes[1]
-    local is_moved = (route.leader or "") ~= "" and route.token ~= before.token
+    local is_moved = route.leader == b.member_id or (route.leader or "") ~= "" and route.token ~= before.token
     return is_moved, not is_moved and self:try_move(0, b)
   end)
 end

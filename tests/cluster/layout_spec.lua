@@ -123,7 +123,7 @@ describe("the layout", function()
 		assert.matches("from the REPL\n$", sh("veena policy show layout"))
 	end)
 
-	harness.case("has a `why` that cites a create's refusal, but no earlier failover", options(1, { alone = true }), function(c)
+	harness.case("has a `why` that cites only current decisions", options(1, { alone = true }), function(c)
 		local sh, node = shell_of(c), c:leader()
 		local function leader() return node:get("/v1/topics/t/assignments", 200).json.assignments[1].owner_id end
 		register(c, "a1 b2")

@@ -33,6 +33,7 @@ $(call unit_lines,unit,$(call all_units_of,release))
 $(call cluster_lines,300,short,tests/cluster/replication_spec.lua)
 endef
 
+# $1 options of busted for the policy specs under AddressSanitizer
 define plan_common
 $(foreach t,$(filter-out lint-cppcheck,$(LINTS)),exit 900 lint/$(t:lint-%=%) $(MAKE) -k B=$(B) $t$(newline))
 exit 900 lint/go $(MAKE) B=$(B) lint-go
@@ -41,7 +42,7 @@ exit 60 lint/edge-cases $(LUA) tests/lint/facts.lua .
 exit 60 lint/hardened $(LUA) tests/lint/hardened.lua $(B)/veenad $(B)/veena
 busted 300 tools/specs $(call LUA_PATHS,release) $(BUSTED) $(TOOL_SPECS)
 busted 600 policies-asan/spec LD_PRELOAD=$$(gcc -print-file-name=libasan.so) $(call LUA_PATHS,asan) $(BUSTED) \
-	--filter-out=checker $(SPECS)
+	--filter-out=checker $1 $(SPECS)
 counts 300 instructions/micro BENCH=$(B)/release/bench $(LUA) tests/bench/micro.lua
 endef
 
@@ -58,7 +59,7 @@ define plan_check
 counts 900 simulator/sim $(B)/sim/simulator check
 counts 300 model/spin $(call model_run,short)
 $(call spec_line,600,short)
-$(plan_common)
+$(call plan_common,--exclude-pattern=balancer)
 jobs $(BUSY_JOBS)
 $(call cluster_lines,400,short,$(filter-out $(FULL_ONLY_SPECS),$(CLUSTER_SPECS)) tests/compat/interfaces_spec.lua \
 	tests/compat/slow_spec.lua)
@@ -69,7 +70,7 @@ endef
 
 define plan_faults
 $(call spec_line,3600,full)
-$(plan_common)
+$(call plan_common,)
 exit! 3600 lint/analyze $(MAKE) -k -j$(JOBS) B=$(B) analyze
 exit! 3600 lint/cppcheck $(MAKE) B=$(B) lint-cppcheck
 counts! 3600 model/spin $(call model_run,full)

@@ -12,7 +12,7 @@
 #define WORKER_LEASE_MAX_MS 20000
 
 /* The timing of brokers, limited by WORKER_LEASE_MAX_MS. */
-struct member_timing worker_timing_of(struct member_timing brokers);
+struct member_timing worker_timing_of(struct member_timing t);
 
 /* Make a new topic stateless. It is part of the entry that creates the topic. */
 struct cmd_topic_stateless {

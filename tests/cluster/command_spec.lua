@@ -314,6 +314,7 @@ describe("command", function()
 			.. [[--replica-lag 7 --min-in-sync 2 --schema '{"type": "object"}']])
 		does("topics create copy --parent orders --fanout-delay-ms 60000")
 		does("topics create unleased --replicas 2 --write-without-lease true")
+		does("topics create jobs --stateless")
 		node:post("/v1/remotes", { name = "eu", url = "https://eu.example.com", username = "repl",
 			password = "correct horse battery staple" }, 201)
 		does("children attach orders far --remote eu --remote-topic there --lanes 2 --delay-ms 1000")

@@ -270,8 +270,8 @@ verb{
       what = "deleting topic " .. name, done = "deleted " .. name,
     })
     if not (call.options["dry-run"] or call.global.json or call.is_function) then
-      io.stderr:write("to undo this, run `veena recovery hold` before the brokers delete the data, by default in 10 ",
-        "minutes; see docs/operations/recovery.md#undo-a-delete\n")
+      io.stderr:write("if it stored data that you need, run `veena recovery hold` before the brokers delete it, by ",
+        "default in 10 minutes; see docs/operations/recovery.md#undo-a-delete\n")
     end
   end,
 }

@@ -6,6 +6,7 @@ local commands = require "veena.worker.commands"
 local descriptors = require "veena.member.descriptors"
 local http = require "veena.http"
 local loop = require "veena.member.loop"
+local process = require "veena.process"
 local shards = require "veena.worker.shards"
 
 local RETRY_S, REFUSED_RETRY_S = 0.1, 1
@@ -171,6 +172,7 @@ end
 ---@param options worker.Options
 function worker.run(options)
   api.member = "worker"
+  assert(process.make_private()) -- The commands could otherwise read the credentials in /proc.
   client.current:password()
   descriptors.setup()
   commands.configure(options.argv, options.grace_s)

@@ -10,6 +10,10 @@ local watch = require "veena.commands.watch"
 
 local cluster = {}
 
+-- A stateless topic reports these at their defaults, but does not accept them.
+local RECORD_FIELDS = { "retention_ms", "visibility_timeout_ms", "max_in_flight_per_partition",
+  "max_acked_ahead_per_partition" }
+
 local ENTRY_OF = {}
 
 ---@param record table
@@ -28,6 +32,9 @@ function ENTRY_OF.topics(record)
     elseif value ~= "" and not (type(value) == "table" and next(value) == nil) then
       entry[field] = value
     end
+  end
+  for _, field in ipairs(record.stateless and RECORD_FIELDS or {}) do
+    entry[field] = nil
   end
   entry.min_in_sync = record.min_in_sync_wanted or entry.min_in_sync
   return entry

@@ -34,7 +34,7 @@ local function select_members(c, selectors)
       end
     end
     if not found then
-      error(("no member matches '%s'; expected a member id or TAG=VALUE"):format(selector), 0)
+      error(("no member matches '%s'; expected a broker's id or TAG=VALUE"):format(selector), 0)
     end
   end
   return ids

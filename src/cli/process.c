@@ -62,6 +62,13 @@ static int process_become_supervisor(lua_State *L)
 	return luaL_fileresult(L, ok, NULL);
 }
 
+/* make_private() -> true, or nil and a message. Other processes of the same user can no longer read this one's
+ * environment, memory or descriptors. */
+static int process_make_private(lua_State *L)
+{
+	return luaL_fileresult(L, prctl(PR_SET_DUMPABLE, 0, 0, 0, 0) == 0, NULL);
+}
+
 /* reap() -> pid, exit status, signal of any child that has ended; nothing if there is none. */
 static int process_reap(lua_State *L)
 {
@@ -83,6 +90,7 @@ int cli_open_process(lua_State *L)
 		{ "close_on_exec", process_close_on_exec },
 		{ "kill_on_hangup", process_kill_on_hangup },
 		{ "become_supervisor", process_become_supervisor },
+		{ "make_private", process_make_private },
 		{ "reap", process_reap },
 		{ NULL, NULL },
 	};

@@ -72,6 +72,9 @@ describe("stateless topics", function()
 			{ 409, "member_is_worker", "/v1/cluster/members", { id = a.id, addr = "127.0.0.1:1" } },
 			{ 409, "member_is_worker", "/v1/cluster/members/" .. a.id .. "/lost", { accept_data_loss = true } },
 			{ 400, "bad_field", "/v1/topics", { name = "x", stateless = true, replicas = 2 } },
+			{ 400, "bad_field", "/v1/topics", { name = "x", stateless = true, retention_ms = 86400000 } },
+			{ 400, "bad_field", "/v1/topics", { name = "x", stateless = true, visibility_timeout_ms = 1000 } },
+			{ 409, "member_is_worker", "/v1/cluster/members/" .. a.id .. "/admit", { accept_data_loss = true } },
 			{ 409, "not_stateless", "/v1/workers", { topics = { "jobs-stored" } }, fleet.headers },
 			{ 403, "forbidden", "/v1/workers", { topics = { "jobs", "other" } }, fleet.headers },
 			{ 403, "forbidden", "/v1/cluster/members", { id = "jobs", addr = "127.0.0.1:1" }, fleet.headers },
@@ -82,9 +85,11 @@ describe("stateless topics", function()
 		assert.is_nil(node:get("/v1/cluster/members", 200, { ["X-Veena-Format"] = "3" }).body:find('"kind":"worker"'))
 		node:patch("/v1/topics/jobs", { stateless = false }, 400)
 		node:patch("/v1/topics/jobs", { replicas = 2 }, 400)
+		node:patch("/v1/topics/jobs", { schema = { type = "object" } }, 400)
 		node:patch("/v1/topics/jobs", { partitions = 8 }, 200)
 		fleet:settle(8)
 		sh:ok("veena dump > all.jsonl && veena load all.jsonl && grep jobs all.jsonl", '"stateless":true')
+		sh:ok("grep stateless all.jsonl | sed s/jobs/jobs2/ | veena load -", "create topic jobs2")
 		sh:ok("veena dump --assignments --all > layout.jsonl && veena simulate")
 	end)
 

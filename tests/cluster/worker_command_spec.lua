@@ -12,6 +12,10 @@ local STUBBORN = [[trap 'echo "term $SHARD_TOKEN" >>"$0"' TERM
 echo "pids $$ $! $PPID" >>"$0"
 while :; do wait; done]]
 
+-- Root may read any process, unless it lacks capabilities, as it does in a container.
+local UNPRIVILEGED = harness.read("/proc/self/status"):find("\nUid:%s0%s")
+	and { "/usr/bin/setpriv", "--bounding-set=-all" } or {}
+
 local function write(path, text) assert(assert(io.open(path, "wb")):write(text)):close() end
 
 local function set_up(c, failover_s, topic)
@@ -32,6 +36,8 @@ local function start(c, name, script, ...)
 	local w = { out = ("%s/%s.out"):format(c.dir, name) }
 	local argv = { VEENA, "worker", "--topic", "jobs", "--name", name, out = w.out,
 		env = { "VEENA_TOKEN=" .. c.token, "VEENA_URL=http://127.0.0.1:" .. c.nodes[1].http_port }, ... }
+	table.move(argv, 1, #argv, #UNPRIVILEGED + 1)
+	table.move(UNPRIVILEGED, 1, #UNPRIVILEGED, 1, argv)
 	w.pid = c:spawn(table.move({ "--", "sh", "-c", script, c.log }, 1, 5, #argv + 1, argv))
 	return w
 end
@@ -59,7 +65,9 @@ local function route(n) return n:get("/v1/topics/jobs/routes", 200).json.routes[
 describe("veena worker", function()
 	harness.case("runs a command per shard, without credentials, and again when the topic grows", OPTIONS, function(c)
 		local n = set_up(c, 20, { partitions = 2 })
-		local w = start(c, "a", [[env | grep ^VEENA_; echo "$SHARD_TOPIC $SHARD_NUMBER $SHARD_COUNT $SHARD_TOKEN"
+		local w = start(c, "a", [[worker=$(cut -d' ' -f4 /proc/$PPID/stat)
+			cat /proc/$$/environ /proc/$PPID/environ /proc/$worker/environ | grep -ao VEENA_
+			echo "$SHARD_TOPIC $SHARD_NUMBER $SHARD_COUNT $SHARD_TOKEN"
 			trap 'printf "no line end" >&2; exit' TERM; sleep 600 & wait]])
 		local token = wait_for(w.out, "\njobs/0: jobs 0 2 (%d+)\n")
 		assert.equal(route(n).token, tonumber(token))

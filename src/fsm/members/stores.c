@@ -10,6 +10,7 @@
 #include "fsm/partitions/protocol_internal.h"
 #include "fsm/recovery/recovery_internal.h"
 #include "fsm/serving/serving_internal.h"
+#include "fsm/workers/workers_internal.h"
 
 #define ADMIT STR_LIT("admit")
 #define RETIRED STR_LIT("retired")
@@ -165,6 +166,8 @@ int fsm_member_admit(struct apply *a, const void *command)
 		return FSM_INVALID;
 	int rc = member_load_whole(a, c->id, &record, &member);
 	const bool is_removed = rc == FSM_MEMBER_NOT_FOUND && fsm_get_tombstone(a->txn, c->id, NULL) == 0;
+	if (rc == 0)
+		rc = worker_refuse(a, c->id);
 	if (rc == 0 || is_removed)
 		rc = fsm_get_broker(a->txn, c->id, &broker);
 	if (rc)

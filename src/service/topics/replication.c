@@ -54,7 +54,16 @@ static void set_replication(struct svc_topic_write *w, const struct opt_i64 *rep
 	                     w->extra.replica_lag != old.replica_lag;
 }
 
-static enum svc_verdict check_stateless(struct svc_task *t, const struct opt_bool *wanted, struct svc_answer *a)
+/* The first field of a create or alter body that concerns records, or NULL. */
+#define RECORD_FIELD_OF(b)                                                                                             \
+	((b)->retention_ms.set                    ? "retention_ms"                                                     \
+	 : (b)->max_in_flight_per_partition.set   ? "max_in_flight_per_partition"                                      \
+	 : (b)->max_acked_ahead_per_partition.set ? "max_acked_ahead_per_partition"                                    \
+	 : (b)->schema.len                        ? "schema"                                                           \
+	                                          : NULL)
+
+static enum svc_verdict check_stateless(struct svc_task *t, const struct opt_bool *wanted, const char *record_field,
+                                        struct svc_answer *a)
 {
 	const struct topic_extra *x = &((struct svc_topic_write *)t->data)->extra;
 	const char *field = x->replicas > 1  ? "replicas"
@@ -67,6 +76,8 @@ static enum svc_verdict check_stateless(struct svc_task *t, const struct opt_boo
 	else if (x->stateless && field)
 		svc_fail(a, 400, "bad_field", field,
 		         "%s: a stateless topic has no replicas; its shards fail over anyway", field);
+	else if (x->stateless && record_field)
+		svc_fail(a, 400, "bad_field", record_field, "%s: a stateless topic has no records", record_field);
 	else
 		return SVC_VERDICT_OK;
 	a->index = fsm_reader_index(&t->svc->reader);
@@ -149,7 +160,8 @@ enum svc_verdict svc_replication_check_create(struct svc_task *t, struct svc_ans
 
 	set_replication(w, &b->replicas, &b->unclean, &b->replica_lag);
 	w->extra.stateless = w->becomes_stateless = b->stateless.value;
-	enum svc_verdict v = check_stateless(t, &b->stateless, a);
+	const char *record_field = b->visibility_timeout_ms.set ? "visibility_timeout_ms" : RECORD_FIELD_OF(b);
+	enum svc_verdict v = check_stateless(t, &b->stateless, record_field, a);
 
 	if (v == SVC_VERDICT_OK && w->becomes_stateless)
 		v = svc_write_require_entry(t, CMD_TOPIC_STATELESS, a);
@@ -298,7 +310,7 @@ enum svc_verdict svc_replication_check_alter(struct svc_task *t, struct store_tx
 
 	w->below_minimum = 0;
 	set_replication(w, &b->replicas, &b->unclean, &b->replica_lag);
-	enum svc_verdict v = check_stateless(t, &b->stateless, a);
+	enum svc_verdict v = check_stateless(t, &b->stateless, RECORD_FIELD_OF(b), a);
 
 	if (v == SVC_VERDICT_OK && w->has_replication)
 		v = check_replicas(t, txn, &old, a, rc);

@@ -389,7 +389,7 @@ static enum svc_verdict alter_check(struct svc_task *t, struct store_txn *txn, s
 		v = svc_topic_authorize(t, &w->plan.topic, a);
 	if (v == SVC_VERDICT_OK && w->has_config)
 		v = alter_config(t, txn, a, rc);
-	if (v == SVC_VERDICT_OK && needs_extra(w))
+	if (v == SVC_VERDICT_OK && (needs_extra(w) || stored.stateless))
 		v = alter_extra(t, txn, a, rc);
 	if (v == SVC_VERDICT_OK && w->schema.document.p)
 		v = svc_schema_check_next(t, txn, &stored, &w->body.alter.schema_base_version, a, rc);

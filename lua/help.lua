@@ -52,15 +52,15 @@ end
 -- What operators do, and by which commands: `help jobs`, and the examples of the manual page.
 help.JOBS = {
   { "Check the leader, members and alarms", "veena status", "veena members" },
-  { "Find out why a partition has no owner", "veena why orders" },
+  { "Find out why a partition has no leader", "veena why orders" },
   { "Move a partition and follow its progress", "veena moves set orders/3 n2", "veena moves" },
   { "Stop placing partitions on a member", "veena members cordon b7" },
-  { "Take a rack down for maintenance", "veena members maintenance start --rack a --wait",
+  { "Take a site down for maintenance", "veena members maintenance start --rack a --wait",
     "veena members maintenance stop --rack a --wait" },
   { "Drain and remove a member", "veena decommission b7 --wait" },
-  { "Edit, preview and activate a policy", "veena policy show placement > my.lua",
-    "veena policy try placement my.lua", "veena policy push placement my.lua" },
-  { "Roll back a policy", "veena policy rollback placement" },
+  { "Edit, preview and activate a policy", "veena policy show layout > my.lua",
+    "veena policy try layout my.lua", "veena policy push layout my.lua" },
+  { "Roll back a policy", "veena policy rollback layout" },
   { "Take a backup", "veena backup monday.backup" },
   { "Find who changed or deleted a topic", "veena log topic orders" },
   { "Replace a dead server and discard its unreplicated partitions",
@@ -221,8 +221,31 @@ function help.print_verbs(name_of)
   return width
 end
 
+-- The ten commands that a newcomer needs. They open `veena --help` and the REPL.
+help.FIRST = {
+  { "health", "Check the cluster" },
+  { "members", "List servers, brokers and workers" },
+  { "topics create orders --replicas 3", "Create a topic" },
+  { "topics", "List the topics" },
+  { "topics get orders", "Show its leaders and replicas" },
+  { "why orders/0", "Explain a partition's state" },
+  { "policy edit layout", "Change where replicas go" },
+  { "simulate --fail b1", "Preview the loss of a broker" },
+  { "decommission b1", "Drain and remove a broker" },
+  { "backup monday.backup", "Back up the metadata" },
+}
+
+---Prints `help.FIRST` under a heading.
+function help.print_first()
+  print("Start with these")
+  for _, line in ipairs(help.FIRST) do
+    print_beside(("  %-35s"):format(line[1]), line[2])
+  end
+end
+
 local function print_all()
-  print("usage: veena [options] COMMAND")
+  print("usage: veena [options] COMMAND\n")
+  help.print_first()
   local width = help.print_verbs(with_args)
   for _, line in ipairs{ { "help [COMMAND]", "Show help for all commands, or one" },
     { "help jobs", "Show commands for common tasks" }, { "help codes", "List the error codes" } } do

@@ -401,6 +401,7 @@ local function from_terminal(env, session)
   edit.open(home and home .. "/" .. HISTORY or nil)
   print(output.clean(("veena %s at %s%s; type help or quit"):format(version, session.client.urls[1],
     session.global.user and " as " .. session.global.user or "")))
+  help.print_first()
   local complete = completer(session, env)
   local pending = ""
   while true do

@@ -139,7 +139,29 @@ local function role(topic)
   return topic.role ~= "standalone" and topic.role or nil
 end
 
-local function show_topic(t)
+-- Copies as one cell: the leader first, those in sync with a star, eligible ones with a plus.
+local function show_copies(copies)
+  local out = {}
+  for i, copy in ipairs(copies or {}) do
+    out[i] = copy.id .. (copy.in_sync and "*" or copy.eligible and "+" or "")
+  end
+  return #out > 0 and table.concat(out, " ") or nil
+end
+
+-- The replicas of each partition as cells, by partition number. A topic's record names only the leaders.
+local function replica_cells(c, t)
+  local answer = (t.replicas or 1) > 1 and c:send("GET", topic_path(t.name, "assignments"))
+  if not answer or answer.status ~= 200 then
+    return nil
+  end
+  local cells = {}
+  for _, a in ipairs(json.decode(answer.body).assignments) do
+    cells[a.partition] = show_copies(a.replicas)
+  end
+  return cells
+end
+
+local function show_topic(t, c)
   output.facts{
     { "name", t.name }, { "id", t.id }, { "partitions", t.partitions }, { "copies", t.replicas },
     { "stateless", t.stateless and "yes" or nil }, { "min in sync", minimum(t) },
@@ -152,12 +174,12 @@ local function show_topic(t)
     { "created", os.date("!%Y-%m-%d %H:%M:%S UTC", t.created_at) },
   }
   if t.partition_stats and #t.partition_stats > 0 then
-    local rows = {}
+    local rows, cells = {}, replica_cells(c, t)
     for i, p in ipairs(t.partition_stats) do
-      rows[i] = { p.index, p.owner_node, p.owner_liveness or (p.owner_node and "alive") }
+      rows[i] = { p.index, p.owner_node, p.owner_liveness or (p.owner_node and "alive"), cells and cells[p.index] }
     end
     print()
-    output.table({ "PARTITION", "OWNER", "LIVENESS" }, rows)
+    output.table({ "PARTITION", "OWNER", "LIVENESS", cells and "REPLICAS" }, rows)
   end
 end
 
@@ -199,11 +221,11 @@ verb{
   name = "topics get",
   show = show_topic,
   args = { "NAME" },
-  about = "Show a topic and its partition owners",
+  about = "Show a topic with its leaders and replicas",
   example = "veena topics get orders",
   run = function(c, call)
     local body, answer = c:call("GET", topic_path(call.args[1]))
-    output.answer(call, body, answer, show_topic)
+    output.answer(call, body, answer, function(t) show_topic(t, c) end)
   end,
 }
 
@@ -227,7 +249,7 @@ verb{
     local record = fields(call, names_of(CREATE_FIELDS))
     record.name = call.args[1]
     write_topic(c, call, "POST", "/v1/topics", record, function(t, answer)
-      print(("created %s with %d partitions"):format(t.name, t.partitions))
+      print(("created %s with %d partition%s"):format(t.name, t.partitions, t.partitions == 1 and "" or "s"))
       local waiting = count_waiting(c, t.name, answer.headers["x-veena-index"])
       if waiting > 0 then
         print(("%d partitions have no owner yet; run `veena why %s`"):format(waiting, t.name))
@@ -293,15 +315,6 @@ local function filter_options()
     out[i] = { name = name, kind = "text", help = FILTER_HELP[name] }
   end
   return out
-end
-
--- Copies as one cell: the leader first, those in sync with a star, eligible ones with a plus.
-local function show_copies(copies)
-  local out = {}
-  for i, copy in ipairs(copies or {}) do
-    out[i] = copy.id .. (copy.in_sync and "*" or copy.eligible and "+" or "")
-  end
-  return #out > 0 and table.concat(out, " ") or nil
 end
 
 local change_of = changes.asker(changes.show_would)
@@ -454,7 +467,7 @@ verb{
   show = show_assignments,
   args = { "[TOPIC[/P]]" },
   options = filter_options(),
-  about = "List partition owners and replicas",
+  about = "List the leader and replicas of each partition",
   example = "veena assignments --owner n1",
   run = function(c, call)
     local records, raw, widths

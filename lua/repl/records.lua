@@ -110,7 +110,7 @@ end
 -- A topic keeps its client, so its methods reach the same cluster after a switch of context.
 local function new_topic(c, record)
   local path = "/v1/topics/" .. http.escape(record.name)
-  return new_record(record, verbs.find("topics get").show, {
+  return new_record(record, function(t) verbs.find("topics get").show(t, c) end, {
     alter = function(_, change)
       local body = type(change) == "table" and {} or change
       for name, value in pairs(type(change) == "table" and change or {}) do

@@ -620,6 +620,15 @@ describe("command", function()
 		end
 	end)
 
+	it("begins its help with ten valid commands", function()
+		local count = 0
+		for command in select(2, veena("--help")):match("^usage[^\n]*\n\nStart with these(.-\n)\n"):gmatch("\n  (.-)  ") do
+			assert.matches("^[%l.]+%(", from_inside(('print(require "veena.help".chunk("veena %s"))'):format(command)))
+			count = count + 1
+		end
+		assert.equal(10, count)
+	end)
+
 	it("says how far long work is", function()
 		local out = from_inside([[
 			local text = require "veena.progress".text

@@ -76,6 +76,7 @@ describe("the REPL", function()
 		c:settle()
 		with_screen(c, 80, 24, function(s)
 			s:wait("\n>")
+			s:wait("Start with these\n  health ")
 			-- names of functions, fields and topics
 			s:type("sett")
 			s:keys("Tab")

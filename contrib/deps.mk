@@ -9,7 +9,7 @@ TEST_DEBS := libcmocka-dev libhttp-parser-dev apache2-utils lmdb-utils openssl l
 REDIS_DEBS := redis-server python3-redis
 # `make bench-sentinel`
 SENTINEL_DEBS := redis-sentinel
-# contrib/go and `make demo-broker`
+# contrib/go, `make fleet` and `make demo-broker`
 GO_DEBS := golang-go
 # The job runner in contrib/workers, and its test
 JOBS_DEBS := postgresql python3-psycopg

@@ -21,11 +21,17 @@ check-build faults-build $(if $(findstring conformance,$(or $(SPEC),conformance)
 	$(B)/broken-broker
 chaos $(if $(findstring runbook,$(SPEC))$(findstring docs,$(SPEC)),cluster): $(B)/example-broker
 
-.PHONY: deps-go example-broker demo-broker lint-go go-test bench-broker
+.PHONY: deps-go example-broker fleet fleet-clean demo-broker lint-go go-test bench-broker
 deps-go:
 	$(if $(GO_BIN),,$(call install_debs,$(GO_DEBS)))
 example-broker: deps-go ## Build the example broker in Go
 	@$(MAKE) $(B)/example-broker
+
+fleet: deps-build example-broker ## Install dependencies, and start a server and four example brokers in the background
+	@$(MAKE) $(parallel) all
+	@BIN=$(B) contrib/go/fleet start
+fleet-clean: ## Stop them, and delete their data
+	@contrib/go/fleet remove
 
 demo-broker: deps-build example-broker ## Install dependencies, and run a server and three example brokers under load
 	@$(MAKE) $(parallel) all

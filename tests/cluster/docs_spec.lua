@@ -37,15 +37,17 @@ local function execute(c, command)
 end
 
 -- Runs a step and compares the output, if the page shows any. Repeats a single command that reached no server, and a
--- list of assignments that has not settled.
+-- list of replicas that has not settled.
 local function run(c, step)
 	local command = translate(c, step.command)
 	if command:find("^%w+%(%)") then write(c.dir .. "/functions", command) end
 	local shown = page.normalize(table.concat(step.prints or {}, "\n"))
 	local code, output
-	harness.eventually(20000, command, function()
+	harness.eventually(30000, command, function()
 		code, output = execute(c, command)
-		if command:find("^veena assignments") and shown ~= "" then return shown == page.normalize(output), output end
+		if command:find("^veena topics get") and shown ~= "" then
+			return table.concat(step.prints, "\n"):gsub("%s+$", "") == output:gsub("%s+$", ""), output
+		end
 		return code ~= 3 or command:find("^%(set"), output
 	end)
 	assert(code == 0, ("%s: %s"):format(command, output))
@@ -98,23 +100,41 @@ for id in bgo blua; do until veena --yes members lost $id; do sleep 0.1; done; d
 
 local DEFAULT_ADDRESSES = "VEENA_URL=http://127.0.0.1:7942 VEENA_HTTP=127.0.0.1:7942 VEENA_CLUSTER=127.0.0.1:7943"
 
+-- Stands in for make: it runs the last line of the target's recipe, without the build.
+local FLEET_FUNCTIONS = ([[make() { case $1 in fleet) %s ;; fleet-clean) %s ;; *) false ;; esac; }]])
+	:format(read("contrib/go/go.mk"):match("\nfleet:.-BIN=%S+ ([^\n]+)\nfleet%-clean:[^\n]*\n\t@([^\n]+)"))
+
 describe("the commands in", function()
-	harness.case("README.md work, and leave a healthy cluster", { nodes = 1, alone = true }, function(c)
-		local readme = read("README.md")
-		c:leader()
-		open_terminal(c, DEFAULT_ADDRESSES)
+	harness.case("README.md work, and leave nothing behind", { nodes = 1, start = false, alone = true }, function(c)
+		local port = harness.eventually(5000, "consecutive ports", function()
+			local free = proc.free_ports(6)
+			return free[6] == free[1] + 5 and free[1]
+		end)
+		c.nodes[1].http_port = port
+		open_terminal(c, "VEENA_URL=http://127.0.0.1:7942 PORT=" .. port)
 		assert(os.execute(("ln -s $PWD/contrib %s/"):format(c.dir)))
-		local _ <close> = setmetatable({}, { __close = function() execute(c, "kill -9 $(cat data-b?.pid)") end })
-		for command in read("Makefile"):gmatch('@echo "  ([^"]+)"') do run(c, { command = command }) end
-		run_page(c, "README.md")
-		run(c, { command = "! veena assignments payments | grep b3" })
-		-- A member without heartbeats would show only after dead_after_s.
-		local until_ms = proc.now_ms() + 1000 * c.nodes[1]:get("/v1/settings", 200).json.dead_after_s + 2000
-		repeat run(c, { command = "veena health && sleep 2" }) until proc.now_ms() > until_ms
-		for _, command in ipairs { "why payments/0", "simulate --fail b2", "policy rollback layout" } do
-			assert(readme:find("`veena " .. command .. "`", 1, true), command)
+		run(c, { command = FLEET_FUNCTIONS })
+		local _ <close> = setmetatable({}, { __close = function() execute(c, "make fleet-clean") end })
+		local steps = page.steps("README.md")
+		assert(#steps <= 12, "the tour is too long")
+		local remove = table.remove(steps)
+		for _, step in ipairs(steps) do
+			step.command = step.command:gsub("example%-broker %l+", "%0 --url $VEENA_URL")
+			run(c, step)
+		end
+		run(c, { command = "veena health --wait && veena why clicks/0 | grep '^cause.*ssd_only'" })
+		run(c, { command = [[veena -e 'topic"clicks"' | grep -F 'b3* b4*']] })
+		for _, command in ipairs { "why clicks/0", "simulate --fail b3", "policy rollback layout" } do
+			assert(read("README.md"):find("`veena " .. command .. "`", 1, true), command)
 			run(c, { command = "veena " .. command })
 		end
+		for command in read("Makefile"):gmatch('@echo "  ([^"]+)"') do run(c, { command = command }) end
+
+		-- Another fleet reports the busy port, and a directory without a fleet is kept.
+		run(c, { command = "! FLEET=other contrib/go/fleet start 2>why && grep -q 'port is in use' why" })
+		run(c, { command = "mkdir kept && ! FLEET=kept contrib/go/fleet remove && test -d kept" })
+		run(c, remove)
+		run(c, { command = 'test ! -e data-fleet && ! pgrep -f "$PWD/[d]ata-fleet"' })
 	end)
 
 	harness.case("getting-started.md work", { nodes = 5, start = false }, function(c)

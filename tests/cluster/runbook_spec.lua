@@ -82,12 +82,12 @@ function Fleet:restart_rack(rack)
 	self.restarted = self.restarted + #ids
 end
 
--- Runs the first block of commands under a heading of the runbook. Its `restart-rack` leaves a request for this test.
+-- Runs the first block of commands under a heading of the runbook. Its `restart-site` leaves a request for this test.
 function Fleet:run(heading)
 	local section = assert(harness.read("docs/operations/routine.md"):match("\n## " .. heading .. "\n(.-)\n## "), heading)
 	local request, status, began = self.c.dir .. "/restart", self.c.dir .. "/status", proc.now_ms()
 	local _, out = self.sh:start([[
-		restart-rack() { echo $1 >restart.new && mv restart.new restart && while [ -e restart ]; do sleep 0.1; done; }
+		restart-site() { echo $1 >restart.new && mv restart.new restart && while [ -e restart ]; do sleep 0.1; done; }
 		veena() { command veena --yes "$@" || { echo "failed: veena $*"; touch failed; return 1; }; }
 		]] .. (section .. "\n"):match("\n\n(    .-\n)\n") .. "echo $? >status.new && mv status.new status")
 	local failure

@@ -97,7 +97,7 @@ end
 local health, critical = read("docs/reference/health.md"), 0
 for codes in health:gmatch("\n| ([^|\n]*) | critical |") do
 	for code in codes:gmatch("`([%w_]+)`") do
-		if health:match("\n## Alarms\n.*"):find("\n| `" .. code .. "`", 1, true) then
+		if health:match("\n## Alarms\n.-\n## "):find("`" .. code .. "`", 1, true) then
 			critical = critical + 1
 			add({ [('veena_alarm{code="%s"'):format(code)] = 1, [('veena_partitions_unhealthy{health="%s"'):format(code)] = 1 },
 				LAYOUTS[1], { { expr = 'group(ALERTS{alertstate="firing",severity="page"})',

@@ -34,17 +34,42 @@ end
 
 local pages = {}
 
+local function anchor(heading) return (heading:lower():gsub("[^%w _-]", ""):gsub(" ", "-")) end
+
+-- Describes an option at the first command that has it. Later commands with the same option link to that one.
+local function command_options(verb, first_use)
+	local new, links = {}, {}
+	for _, option in ipairs(verb.options or {}) do
+		local key = help.flag(option) .. " " .. option.help
+		if first_use[key] then
+			links[#links + 1] = ("[`--%s`](#%s)"):format(option.name, first_use[key])
+		else
+			new[#new + 1], first_use[key] = option, anchor(help.usage(verb))
+		end
+	end
+	if #new > 0 then option_table(new) end
+	if #links > 0 then print(("\n%s %s."):format(#new > 0 and "Also" or "Options:", table.concat(links, ", "))) end
+end
+
 function pages.veena()
+	local first_use = {}
 	title("veena commands", "[CLI and REPL](../operations/cli.md)")
 	print("\n## Global options")
 	option_table(options.GLOBAL)
+	print("\n## Arguments")
+	header("Argument", "Value")
+	for _, verb in ipairs(require("veena.verbs").all()) do
+		for _, word in ipairs(help.words(verb)) do
+			if not first_use[word[1]] then row(code(word[1]), word[2]) end
+			first_use[word[1]] = true
+		end
+	end
 	for _, section in ipairs(help.sections()) do
 		print("\n## " .. section[1])
 		for _, verb in ipairs(section[2]) do
 			print(("\n### `%s`\n\n%s."):format(help.usage(verb), prose(verb.about)))
-			for _, word in ipairs(help.words(verb)) do print(("`%s`: %s."):format(word[1], word[2])) end
-			print("\n    " .. verb.example)
-			if verb.options then option_table(verb.options) end
+			if verb.example ~= "veena " .. verb.name then print("\n    " .. verb.example) end
+			command_options(verb, first_use)
 		end
 	end
 end

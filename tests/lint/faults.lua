@@ -1,4 +1,4 @@
--- tests/lint/faults.lua - which test stands for which known fault: the table in docs/reference/faults.md.
+-- tests/lint/faults.lua - which test stands for which known fault: the table in tests/faults.md.
 --
 --   lua5.4 tests/lint/faults.lua ROOT           fails when the table is not what the tests say
 --   lua5.4 tests/lint/faults.lua ROOT --write   writes it
@@ -108,18 +108,18 @@ for id in pairs(found) do
 	end
 end
 
-local readme = read("docs/reference/faults.md")
+local readme = read("tests/faults.md")
 local from, to = select(2, readme:find(BEGIN, 1, true)), readme:find(END, 1, true)
 if not from or not to then
-	print("docs/reference/faults.md:1: no place for the table of faults; put the two marks of tests/lint/faults.lua there")
+	print("tests/faults.md:1: no place for the table of faults; put the two marks of tests/lint/faults.lua there")
 	os.exit(1)
 end
 local wanted = readme:sub(1, from) .. table.concat(lines) .. readme:sub(to)
 if wanted == readme then os.exit(0) end
 if not write then
-	print("docs/reference/faults.md:1: the table of faults is not what the tests say; run make fault-table")
+	print("tests/faults.md:1: the table of faults is not what the tests say; run make fault-table")
 	os.exit(1)
 end
-local file = assert(io.open(root .. "/docs/reference/faults.md", "wb"))
+local file = assert(io.open(root .. "/tests/faults.md", "wb"))
 assert(file:write(wanted))
 assert(file:close())

@@ -22,15 +22,15 @@ end
 describe("the table of faults", function()
 	it("is refused when a test comes, goes, or names no known fault", function()
 		in_folder(function(root)
-			os.execute("mkdir -p " .. root .. "/tests/unit " .. root .. "/spec " .. root .. "/docs/reference")
-			write(root .. "/docs/reference/faults.md",
+			os.execute("mkdir -p " .. root .. "/tests/unit " .. root .. "/spec")
+			write(root .. "/tests/faults.md",
 				"x\n<!-- faults: written by tests/lint/faults.lua -->\n<!-- /faults -->\ny\n")
 			write(root .. "/tests/unit/test_a.c", "/* stale (F31) */\n")
 			local check = "lua5.4 tests/lint/faults.lua " .. root
 			assert.is_false(select(2, run(check)))
 			assert.is_true(select(2, run(check .. " --write")))
 			assert.is_true(select(2, run(check)))
-			local text = io.open(root .. "/docs/reference/faults.md"):read("a")
+			local text = io.open(root .. "/tests/faults.md"):read("a")
 			assert(text:find("| F31 | strong reads that are old | `unit/test_a.c` |", 1, true))
 			assert(text:find("^x\n") and text:find("y\n$"))
 			write(root .. "/tests/unit/test_a.c", "/* nothing */\n")

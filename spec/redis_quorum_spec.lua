@@ -116,13 +116,17 @@ describe("a new Redis primary", function()
     assert.is_nil(choose{ a = primary(nil, { damaged = true }), b = b, c = EMPTY, d = EMPTY })
   end)
 
-  it("waits for intact files that a server cannot apply, unless running replicas have every write", function()
-    local b, c = restarted(nil, { is_read = false, damaged = true, skips = true }), restarted(mark(3, 0))
-    assert.same({ nil, { "b" }, true }, { elect{ a = primary(mark(4, 1)), b = b, c = c } })
-    assert.is_nil(choose({ a = primary(mark(4, 1)), b = b }, { dead = { c = true } }))
-    assert.equal("a", choose({ a = primary(mark(4, 1)), b = b, c = c }, { accepts_loss = true }))
-    assert.equal("a", choose{ a = at(5, { led = 7, found = mark(4, 1) }), b = b, c = c })
-    assert.equal("a", choose{ a = at(6), b = b, c = at(5) })
+  it("waits for a replica that responds without a position, unless running replicas have every write", function()
+    local c = restarted(mark(3, 0))
+    for _, b in ipairs{ { damaged = true, skips = true }, { down = true }, { loading = "" } } do
+      b.is_read = false
+      b = restarted(nil, b)
+      assert.same({ nil, { "b" }, true }, { elect{ a = primary(mark(4, 1)), b = b, c = c } })
+      assert.same({ nil, { "b" }, true }, { elect({ a = primary(mark(4, 1)), b = b }, { dead = { c = true } }) })
+      assert.is_nil(choose({ a = primary(mark(4, 1)), b = b, c = c }, { accepts_loss = true }))
+      assert.equal("a", choose{ a = at(5, { led = 7, found = mark(4, 1) }), b = b, c = c })
+      assert.equal("a", choose{ a = at(6), b = b, c = at(5) })
+    end
   end)
 
   it("gives up damaged files only for a replica that had kept up", function()
@@ -148,6 +152,66 @@ describe("a new Redis primary", function()
     local BCD = { b = "", c = "", d = "" }
     assert.is_nil(choose({ b = at(5), d = at(5) }, { replicas = BCD }))
     assert.equal("c", choose({ b = at(5), c = at(6), d = EMPTY }, { replicas = BCD }))
+  end)
+end)
+
+-- The primary a and the follower b have confirmed a write. c lacks it, and may be the deposed primary of epoch 1.
+describe("a Redis shard in every state", function()
+  local STATES = { running = { exact = true, is_read = true }, crashed = { is_read = true }, unread = {},
+    stopped = { exact = true, resumed = true, is_read = true }, loading = { loading = "" }, down = { down = true },
+    skips = { damaged = true, skips = true }, slow = false, dead = false }
+  local FAULTS = { "cut", "snapshot", "corrupt", "emptied" }
+
+  local function position_of(id, state, fault, old_epoch)
+    local is_old = id == "c" or fault == "snapshot"
+    local epoch = is_old and old_epoch or 2
+    local at = { epoch = epoch, joined = epoch, led = id == (epoch == 1 and "c" or "a") and 7 or 0, offset = 5,
+      peers = ABC, mark = { epoch = epoch, sequence = 1, offset = 1 } }
+    for name, value in pairs(STATES[state]) do at[name] = value end
+    local writes = (is_old or fault) and 0 or 1
+    at.durable, at.offset = at.led > 0, at.offset + (at.exact and writes or 0)
+    at.found = at.is_read and { epoch = epoch, sequence = 1, writes = writes, counter = writes } or nil
+    if fault == "corrupt" then
+      at.damaged, at.exact, at.is_read, at.found = true, false, nil, nil
+    end
+    return fault == "emptied" and { epoch = 0, led = 0, offset = 0, peers = {} } or at
+  end
+
+  local function check(states, broken, fault, old_epoch)
+    local e = { replicas = ABC, positions = {}, dead = {}, lost = {} }
+    for id in ("abc"):gmatch(".") do
+      e.positions[id] = STATES[states[id]] and position_of(id, states[id], id == broken and fault, old_epoch) or nil
+      e.dead[id], e.self_id = states[id] == "dead", e.positions[id] and id or e.self_id
+    end
+    local chosen = e.self_id and quorum.choose(e)
+    local is_kept = chosen ~= "c" and chosen ~= broken
+    local is_exception = broken == "a" and e.dead.b or broken == "b" and e.dead.a
+    local is_known = true
+    for _, state in pairs(states) do is_known = is_known and STATES[state] and STATES[state].is_read end
+    if chosen and not (is_kept or is_exception) or not chosen and is_known then
+      error(("chooses %s if a is %s, b %s and c %s in epoch %d, with the fault %s on %s"):format(chosen, states.a,
+        states.b, states.c, old_epoch, fault, broken))
+    end
+  end
+
+  it("loses a write only if one of its disks has failed and the other is dead, and waits only for a cause", function()
+    for a in pairs(STATES) do
+      for b in pairs(STATES) do
+        for c in pairs(STATES) do
+          local states = { a = a, b = b, c = c }
+          for old_epoch = 1, 2 do
+            check(states, nil, nil, old_epoch)
+            for id, state in pairs(states) do
+              for _, fault in ipairs(FAULTS) do
+                if state ~= "running" and (state ~= "stopped" or fault == "snapshot") then
+                  check(states, id, fault, old_epoch)
+                end
+              end
+            end
+          end
+        end
+      end
+    end
   end)
 end)
 
@@ -212,7 +276,9 @@ describe("a Redis shard with a random history", function()
         are_known = are_known and at and (at.found or at.damaged) and (not broken or not r.is_rewritten)
       end
       local chosen = replicas[quorum.choose(e)]
-      assert(chosen or running < 2 and not are_known, "waits in round " .. round)
+      if not chosen and (running >= 2 or are_known) then
+        error("waits in round " .. round)
+      end
       for i = chosen and chosen.length + 1 or math.huge, confirmed do
         local is_counted = stream[i].step == "counted write" and stream[i].counter and
           (stream[confirmed].counter or stream[confirmed].sequence > stream[i].sequence)

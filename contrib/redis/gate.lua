@@ -130,4 +130,12 @@ function gate.update(s)
   end
 end
 
+-- For an in-sync replica that has reached a running primary. veena can elect it before the agent has seen its link up,
+-- and in a new shard even before its first copy.
+---@param s redis.Shard
+function gate.allow_reads(s)
+  s.linked_at = loop.now()
+  gate.update(s)
+end
+
 return gate

@@ -23,7 +23,7 @@ local quorum = {}
 ---@field loading string? changes while its server loads the data
 ---@field down boolean? its server fails to start
 ---@field damaged boolean? its files cannot be loaded
----@field skips boolean? they are intact, but its server skips commands in them
+---@field skips boolean? they may be intact, since a setting or a downgrade has the same effect
 ---@field history redis.Epoch[]?
 ---@field is_final boolean? it was copied from a frozen owner
 
@@ -195,53 +195,57 @@ end
 ---@field lost table<string, boolean> those of them whose data the operator has given up
 ---@field accepts_loss boolean? replicas that cannot be ordered need not stop the shard
 
--- Sorts the replicas by whether their data can be compared. Also counts those whose disks have failed. A former
--- replica is empty only because veena has confirmed its deletion.
+-- Sorts the replicas into those whose position is unknown, those that can be compared, and those whose files are known
+-- to be bad. Also counts the failed disks. A former replica is empty only because veena has confirmed its deletion.
 local function classify(e, ids, holders)
-  local missing, readable, unreadable, faulty = {}, {}, {}, 0
+  local unknown, readable, unreadable, faulty = {}, {}, {}, 0
   for _, id in ipairs(ids) do
     local at = e.positions[id]
-    if at and (at.damaged or not at.joined or is_comparable(at)) then
+    if at and (not at.joined or not at.skips and (at.damaged or is_comparable(at))) then
       table.insert((at.damaged or at.short and not at.found and at.epoch > 0) and unreadable or readable, id)
       faulty = faulty + ((at.damaged or at.short or not at.joined and holders[id] and e.replicas[id]) and 1 or 0)
     elseif not e.lost[id] then
-      missing[#missing + 1] = id
+      unknown[#unknown + 1] = id
     end
   end
-  return missing, readable, unreadable, faulty
+  return unknown, readable, unreadable, faulty
 end
 
--- Whether the missing replicas have no confirmed write that `best` lacks: such a write would be on two doubtful
--- replicas. One that is only slow may be running with more, so it is never passed over.
-local function can_do_without(e, missing, unsure, holders, best, primary)
+-- Whether the unknown replicas have no confirmed write that `best` lacks: such a write would be on two doubtful
+-- replicas.
+local function can_do_without(e, unsure, holders, best, primary)
   local is_complete = primary and (primary.exact or primary.durable and (primary.found or primary.single))
-  local is_slow = filter(missing, function(id) return not (e.dead[id] or (e.positions[id] or {}).down) end)[1]
   local doubtful = filter(unsure, function(id)
     local joined = (e.positions[id] or {}).joined
     return not (joined and (is_complete and joined <= best.epoch or joined < best.epoch and not holders[id]))
   end)
-  return #doubtful <= 1 and not is_slow and (is_complete or is_running(best))
+  return #doubtful <= 1 and (is_complete or is_running(best))
 end
 
 local function choose_restarted(e, ids, unsure, holders)
   local positions = e.positions
-  local missing, readable, unreadable, faulty = classify(e, ids, holders)
+  local unknown, readable, unreadable, faulty = classify(e, ids, holders)
   local chosen = find_superset(readable, positions, e.accepts_loss)
   local best = positions[chosen]
   local primary = best and positions[filter(readable, function(id)
     return is_whole_primary(positions[id], positions) and (id == chosen or compare(positions[id], best) == 0)
   end)[1]]
-  -- A setting is no disk fault, so one of the other disks may have failed unnoticed.
-  local skipping = filter(unreadable, function(id) return positions[id].skips end)
-  if skipping[1] and not (is_running(primary) or e.accepts_loss) then
-    return nil, skipping, true
-  elseif missing[1] then
-    return best and can_do_without(e, missing, unsure, holders, best, primary) and chosen or nil, missing
+  local is_newest = primary and
+    not any(positions, function(at) return math.max(at.epoch, at.joined or 0) > best.epoch end)
+  -- A disk can lose writes unnoticed, and an unknown replica may then have the only copy. So one that is not dead is
+  -- waited for, whatever the reason, unless it has confirmed writes only for a primary that still has them in memory.
+  local awaited = filter(unknown, function(id)
+    return not (e.dead[id] or positions[id] and is_newest and is_running(primary))
+  end)
+  if awaited[1] then
+    local silent = filter(awaited, function(id) return not positions[id] end)
+    return nil, silent[1] and unknown or awaited, not silent[1] or nil
+  elseif unknown[1] then
+    return best and can_do_without(e, unsure, holders, best, primary) and chosen or nil, unknown
   elseif not (best and unreadable[1]) and readable[1] then
     return chosen, readable, true
   elseif best and grade(best) == 2 then
     -- A confirmed write is on two disks, and the primary's is one of them.
-    local is_newest = primary and not any(positions, function(at) return at.epoch > best.epoch end)
     return (faulty == 1 or is_newest or e.accepts_loss) and chosen or nil, unreadable, true
   end
   local loadable = filter(unreadable, function(id) return not positions[id].damaged end)

@@ -169,6 +169,14 @@ local function link_problem(p, s)
   return is_down and loop.now() - p.state.down_since > LINK_DOWN_S and "Redis cannot connect to the primary" or nil
 end
 
+local function is_in_sync(p)
+  for _, replica in ipairs(p.assignment.replicas or {}) do
+    if replica.id == p.node.id then
+      return replica.in_sync
+    end
+  end
+end
+
 -- Serves a follower, and the target of a move.
 ---@param p member.Partition
 ---@param final boolean? freeze the source
@@ -194,6 +202,9 @@ function roles.follow(p, final)
     s:set_aside()
     return p:wake()
   elseif reply and s.ready and source and (p.epoch == 0 or p.epoch == s.promised) then
+    if is_in_sync(p) then
+      gate.allow_reads(s)
+    end
     local is_synced = replication.attach(s, source, p.epoch)
     accuse(p, link_problem(p, s))
     p:fail(source.problem)

@@ -21,6 +21,8 @@ local uv = require "luv"
 local RESTART_S, RESTART_MAX_S = 0.25, 30
 local STABLE_S = 60 -- A server that ran this long restarts without delay.
 local CHECKPOINT_S = 2
+local SKIPS = "Redis cannot apply all of its AOF; unless it is corrupt, raise `databases`, let the user default " ..
+  "write all keys, or undo a rename-command or a downgrade"
 local SAVED_FIELDS = { "epoch", "led", "offset", "peers", "single", "durable", "mark", "history", "is_final" }
 
 ---@class redis.Shard
@@ -54,6 +56,7 @@ local SAVED_FIELDS = { "epoch", "led", "offset", "peers", "single", "durable", "
 ---@field crashed boolean? the server exited, and veena does not know yet
 ---@field problem string? why the server does not run
 ---@field damage string? why its files cannot be used
+---@field may_be_intact boolean? that need not be a fault of the disk
 ---@field aof_is_current boolean? the AOF holds the data that is in memory
 ---@field rdb_stamp string? identifies the dump.rdb of the last INFO
 ---@field audited table? see audit.lua
@@ -69,9 +72,6 @@ Shard.__index = Shard
 ---@field options table
 ---@field was_stopped_cleanly boolean? the previous agent left its clean-shutdown marker
 local shard = { options = {} }
-
-shard.SKIPS = "Redis cannot apply all of its AOF; raise `databases`, let the user default write all keys, " ..
-  "or undo a downgrade"
 
 ---@type table<string, redis.Shard>
 shard.all = {}
@@ -199,9 +199,14 @@ end
 
 ---- The process
 
-local function is_about_files(output)
-  for _, words in ipairs{ "Bad file format", "Unexpected end of file", "Unrecoverable error reading", "RDB file",
-    "AOF manifest", "AOF base", "Unknown command", "Short read", "append log file", "RDB preamble" } do
+-- What Redis logs when it cannot load its files. Only the first list shows that the disk has failed. Redis 7.0 also
+-- calls a newer format an unrecoverable error.
+local CORRUPT = { "Bad file format", "Unexpected end of file", "Short read", "Internal error in RDB", "AOF manifest" }
+local UNLOADABLE = { "Unknown command", "Unrecoverable error reading", "RDB file", "AOF base", "append log file",
+  "RDB preamble" }
+
+local function mentions(output, phrases)
+  for _, words in ipairs(phrases) do
     if output:find(words, 1, true) then
       return true
     end
@@ -223,8 +228,10 @@ local function on_exit(s, server, started)
     server.log)
   member.log("%s: %s", s.key, exit)
   s.problem = server.reason or exit
-  s.damage = (server.reason == shard.SKIPS or
-    not (was_ready or from_rdb or server.reason) and is_about_files(server:output())) and s.problem or nil
+  local output = not (was_ready or from_rdb or server.reason) and server:output() or ""
+  local is_corrupt = mentions(output, CORRUPT) and not output:find("module data", 1, true)
+  s.may_be_intact = not is_corrupt and (server.reason == SKIPS or mentions(output, UNLOADABLE))
+  s.damage = (is_corrupt or s.may_be_intact) and s.problem or nil
   if not pcall(s.reset, s) then
     s.at = position_from(s.saved)
   end
@@ -330,7 +337,7 @@ local function check_loaded(s)
       return s:kill("dump.rdb is not the one of the last shutdown")
     elseif info.unexpected_error_replies ~= "0" then
       -- Redis skips such commands and carries on. Some versions apply the ACL of the user default to transactions.
-      return s:kill(shard.SKIPS)
+      return s:kill(SKIPS)
     end
     s:call{ "CONFIG", "SET", "auto-aof-rewrite-percentage", shard.options.rewrite_percentage }
     s.ready, s.expected, s.problem, s.damage = true, nil, nil, nil

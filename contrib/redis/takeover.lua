@@ -7,7 +7,6 @@ local marks = require "marks"
 local member = require "veena.member"
 local quorum = require "quorum"
 local replication = require "replication"
-local shard = require "shard"
 
 local POLL_S = 0.01
 local RETRY_S = 0.1
@@ -50,7 +49,7 @@ function takeover.position(s, reads)
     at[name] = value
   end
   at.down, at.damaged = at.down or not s.ready and s.problem ~= nil and s.exits > 1 or nil, s.damage and true
-  at.skips = s.damage == shard.SKIPS or nil
+  at.skips = s.damage and s.may_be_intact or nil
   at.short = at.short or (found or at.is_read) and not at.exact and marks.is_lost(s, found) or nil
   -- A mark of an earlier epoch says nothing if the primary of this one wrote none.
   at.found = at.is_read and found and (at.mark or found.epoch >= at.epoch) and found or nil
@@ -70,11 +69,14 @@ end
 local function choose(p, replicas, round)
   local e = { self_id = p.node.id, replicas = replicas, positions = round.positions, dead = {}, lost = {},
     accepts_loss = p.config ~= nil and p.config.unclean == true }
-  local is_unclean = e.accepts_loss
+  local is_unclean, in_repair = e.accepts_loss, p.state.in_repair or {}
+  p.state.in_repair = in_repair
   for id, peer in pairs(round.asked) do
-    local record = p.node.view.members[id]
-    e.dead[id] = peer.problem ~= nil and (not record or record.status == "dead")
-    e.lost[id] = e.dead[id] and (not record or is_unclean)
+    local record, at = p.node.view.members[id], round.positions[id]
+    local is_dead = peer.problem ~= nil and (not record or record.status == "dead")
+    -- An agent that is stopped for a repair is declared dead at once, but the shard must keep waiting for it.
+    in_repair[id] = at and (at.down or at.skips) or not at and in_repair[id]
+    e.dead[id], e.lost[id] = is_dead and not in_repair[id], is_dead and (not record or is_unclean)
     e.accepts_loss = e.accepts_loss or e.lost[id]
   end
   round.best, round.doubtful, round.is_final = quorum.choose(e)
@@ -146,21 +148,22 @@ local function find_best(p, s)
     return { id = round.best, addr = round.asked[round.best].addr, at = round.positions[round.best],
       others = round.positions }
   end
-  local names, activity, problems = {}, "", p.state.problems or {} -- The first is kept, since each change is logged.
+  local causes, activity, problems = {}, "", p.state.problems or {} -- The first is kept, since each change is logged.
   for _, id in ipairs(round.doubtful) do
     local at, problem = round.positions[id] or {}, round.asked[id].problem and (problems[id] or round.asked[id].problem)
     problems[id] = problem
     activity = activity .. (at.loading or "")
-    names[#names + 1] = not at.loading and ("%s (%s)"):format(id, problem or at.skips and shard.SKIPS or
+    causes[#causes + 1] = id .. ": " .. (problem or at.skips and "corrupt AOF or changed settings" or
       at.damaged and "corrupt AOF" or at.down and "Redis does not start" or at.has_marks and "position unknown" or
-      "upgrade this agent") or nil
+      "upgrade this agent")
   end
   p.state.peer_activity, p.state.problems = activity, problems
   p:wake(RETRY_S)
   if activity == "" then
-    error("acknowledged writes may exist only on " .. table.concat(names, " and ") .. (round.is_final and
-      "; repair them, or move the shard's directory away on those that you give up" or
-      "; start that agent, or accept the loss with `veena members lost`"), 0)
+    -- The causes come last, because a long fault is cut off.
+    error(("acknowledged writes may exist only on %s; %s (%s)"):format(table.concat(round.doubtful, " and "),
+      round.is_final and "repair each, or move the shard's directory away to give it up" or
+      "start each, or accept the loss with `veena members lost`", table.concat(causes, "; ")), 0)
   end
 end
 
@@ -218,6 +221,9 @@ function takeover.step(p, s)
   p.state.best = nil -- After an error, choose again.
   local ready
   if best and best.id ~= p.node.id then
+    if quorum.is_running(best.at) and best.at.led > 0 then
+      gate.allow_reads(s) -- The old primary is about to send its clients here.
+    end
     local request = { epoch = p.epoch, to = best.id, exact = best.at.exact, pid = best.at.pid }
     local source = replication.ask(s, best.addr, "lend", request) or
       error(best.id .. " can no longer supply its data", 0)

@@ -266,6 +266,25 @@ function faults.corrupt_primary_and_crash_of_all(c, a, b, d)
 	redis.wait_logged(c, a, "/damaged and copying")
 end
 
+-- The only complete AOF has a command that its server no longer knows.
+function faults.renamed_command(c, a, b, d)
+	call(port_of(c, a), { "SELECT", 3 }, { "FLUSHDB" })
+	harness.freeze(c.agents[a].pid)
+	local pid = starve(c, a, b)
+	confirm(c, 30)
+	c.agents[d].flags = { "--redis-config", redis.write_file(c, "settings", 'rename-command FLUSHDB ""\n') }
+	crash(c, { a, d }, function()
+		cut_aof(c, a)
+		proc.kill(pid, proc.SIGCONT)
+	end)
+	eventually(30000, "the wait for " .. d, function()
+		return release.run("cat %s/*.agent.log", c.dir):find("only on " .. d .. "; repair")
+	end)
+	c.agents[d].flags = nil
+	redis.stop(c, d, proc.SIGTERM) -- veena declares it dead at once.
+	redis.start(c, d)
+end
+
 function faults.administrator(c, a, b)
 	local port = port_of(c, a)
 	for _, user in ipairs(call(port, { "ACL", "USERS" })) do call(port, { "ACL", "DELUSER", user }) end
@@ -353,6 +372,7 @@ describe("Redis agents", function()
 		case("repeats_with_wait_alone writes_after_rewrites snapshot_of_clean_stop")
 		case("endless_full_syncs rejects_clients")
 		case("isolated_with_subscriber")
+		case("renamed_command")
 		case("endless_script")
 		case("full_of_clients")
 	end

@@ -219,14 +219,16 @@ describe("Redis agents", function()
 	end)
 
 	redis.case("show clients only a pause, a closed connection or READONLY in a planned handover", function(c)
-		redis.begin(c, 3)
+		-- The first successor has not finished its first copy yet.
+		local settings = redis.write_file(c, "settings", "rdb-key-save-delay 100000\n")
+		redis.begin(c, 3, function(agent) agent.flags = { "--redis-config", settings } end)
+		local out = c.dir .. "/client"
+		c:spawn { "/usr/bin/python3", "tests/cluster/redis_client.py", out = out,
+			env = { "REDISCLI_AUTH=" .. redis.PASSWORD }, table.concat(c.sentinels, ",") }
 		datanodes.post(c, "/v1/control/rebalance/pause", { reason = "test" }, 200)
 		datanodes.post(c, "/v1/topics", { name = "kv", partitions = 1, replicas = 3, min_in_sync = 2 }, 201)
 		redis.wait_in_sync(c)
 		redis.primary(c, "kv-0")
-		local out = c.dir .. "/client"
-		c:spawn { "/usr/bin/python3", "tests/cluster/redis_client.py", out = out,
-			env = { "REDISCLI_AUTH=" .. redis.PASSWORD }, table.concat(c.sentinels, ",") }
 		local function wait_for_client()
 			local size = #harness.read(out)
 			eventually(30000, "the client's writes", function() return #harness.read(out) > size + 200 end)

@@ -23,6 +23,8 @@ return {
 	{ "redis", "EPOCHS=2 TRUST_CLEAN_STOP", fails = true },
 	{ "redis", "EPOCHS=2 RUNNING_AT_ONCE", fails = true, full = true },
 	{ "redis", "EPOCHS=2 SKIP_SLOW", fails = true, full = true },
+	{ "redis", "EPOCHS=2 SKIP_UNREAD", fails = true, full = true },
+	{ "redis", "EPOCHS=3 TRUST_DEPOSED", fails = true, full = true },
 
 	{ "partition", "EPOCHS=3 FAULTS=2" },
 	{ "partition", "EPOCHS=3 FAULTS=0 CHANGES=1 RESTORES READS" },

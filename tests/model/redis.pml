@@ -2,19 +2,22 @@
  *
  * Three replicas. Any of them may be elected at any moment, and seals the others one by one while the old primary
  * continues to write. A server may crash, and once one disk loses its latest writes or goes back to a snapshot.
+ * A restarted server may be unable to load its files, so that its agent responds without a position.
  *
  * Checked at each promotion: the new primary has every confirmed write. The one exception is a write whose two disks
  * are the one that failed and that of a replica which is down, and which the new primary has passed over.
  *
- * Not modelled: changes of the replica set, unknown positions, corrupt files and older agents. spec/redis_quorum_spec.lua
- * runs the real code on histories with unknown positions and corrupt files.
+ * Not modelled: changes of the replica set, lost marks, corrupt files and older agents. spec/redis_quorum_spec.lua runs
+ * the real code on histories with lost marks and corrupt files.
  *
  * Each of these options switches a rule off, and gives a counterexample:
  *   NO_SEAL           a sealed replica continues to follow the old primary
  *   NO_POSITION       among restarted replicas, the last primary is taken to be ahead
  *   TRUST_CLEAN_STOP  a disk from a clean stop counts as running
  *   RUNNING_AT_ONCE   a restarted replica counts as running before it has caught up
- *   SKIP_SLOW         a replica that is only slow is passed over */
+ *   SKIP_SLOW         a replica that is only slow is passed over
+ *   SKIP_UNREAD       a replica that cannot load its files is passed over
+ *   TRUST_DEPOSED     it is passed over for a running primary, also one of an earlier epoch */
 #ifndef EPOCHS
 #define EPOCHS 3
 #endif
@@ -47,6 +50,8 @@ byte inherited[3];
 byte elected = NONE, epoch = 1, sealed, was_running, was_primary, seen_position[3], seen_joined[3];
 /* Those that have crashed since they responded. They refuse to lend their data. */
 byte changed;
+/* The one that has responded without a position, if any. It does not count in `sealed`. */
+byte unread = NONE;
 
 byte written, confirmed, crashes, failed = NONE;
 byte snapshot_of = NONE, old_data, old_marked, old_joined;
@@ -60,7 +65,7 @@ inline detach_followers(p) {
 }
 
 inline end_takeover() {
-	elected = NONE; sealed = 0; was_running = 0; was_primary = 0; changed = 0;
+	elected = NONE; sealed = 0; was_running = 0; was_primary = 0; changed = 0; unread = NONE;
 	for (i : 0 .. 2) {
 		seen_position[i] = 0; seen_joined[i] = 0
 	}
@@ -79,6 +84,14 @@ inline replicate() {
 #endif
 }
 #define LAST_WRITE(p) (HAS(data[p] & ~inherited[p], written - 1) -> BIT(written - 1) : 0)
+
+#if defined(SKIP_UNREAD)
+#define MAY_SKIP_UNREAD true
+#elif defined(TRUST_DEPOSED)
+#define MAY_SKIP_UNREAD HAS(was_running, primary)
+#else
+#define MAY_SKIP_UNREAD (HAS(was_running, primary) && seen_joined[unread] <= seen_joined[primary])
+#endif
 
 inline choose() {
 	best = NONE; primary = NONE; missing = NONE;
@@ -104,7 +117,7 @@ inline choose() {
 		if
 		:: COUNT(sealed) == 2 &&
 #ifndef SKIP_SLOW
-		   HAS(down, missing) &&
+		   (missing == unread -> MAY_SKIP_UNREAD : HAS(down, missing)) &&
 #endif
 		   seen_joined[best] <= seen_position[best] / 8 &&
 		   (primary != NONE && seen_position[primary] == seen_position[best] &&
@@ -148,7 +161,7 @@ proctype replica(byte r) {
 	}
 
 	:: d_step { !HAS(down, r) && epoch < EPOCHS -> end_takeover(); epoch++; elected = r }
-	:: d_step { elected != NONE && !HAS(down | sealed, r) ->
+	:: d_step { elected != NONE && !HAS(down | sealed, r) && unread != r ->
 		promised[r] = epoch;
 #ifndef NO_SEAL
 		source[r] = NONE; detach_followers(r);
@@ -156,13 +169,15 @@ proctype replica(byte r) {
 		sealed = sealed | BIT(r); was_running = was_running | (running & BIT(r));
 		was_primary = was_primary | (led[r] << r);
 		seen_position[r] = POSITION(r); seen_joined[r] = joined[r] }
+	:: d_step { elected != NONE && unread == NONE && !HAS(down | sealed | running, r) && source[r] == NONE ->
+		promised[r] = epoch; unread = r; seen_joined[r] = joined[r] }
 	:: d_step { elected == r && HAS(sealed, r) ->
 		choose();
 		if
 		:: best != NONE && !HAS(changed, best) ->
 			lost = confirmed & ~data[best];
 			assert(lost == 0 || failed != NONE && missing != NONE && missing != failed && HAS(down, missing) &&
-			       COUNT(was_running) < 2 && (lost & ~data[missing]) == 0);
+			       missing != unread && COUNT(was_running) < 2 && (lost & ~data[missing]) == 0);
 			confirmed = confirmed & ~lost;
 			data[r] = data[best]; inherited[r] = data[r]; marked[r] = epoch; joined[r] = epoch; led[r] = 1;
 			detach_followers(r); source[r] = r; running = running | BIT(r);

@@ -36,6 +36,9 @@ local function execute(c, command)
 	return proc.wait(spawn(c, command, out), 60000), read(out)
 end
 
+-- Either of the tour's two SSD brokers may end up as the leader.
+local function mask_ssds(text) return (text:gsub("b[34]", "ssd"):gsub("%s+$", "")) end
+
 -- Runs a step and compares the output, if the page shows any. Repeats a single command that reached no server, and a
 -- list of replicas that has not settled.
 local function run(c, step)
@@ -46,7 +49,7 @@ local function run(c, step)
 	harness.eventually(30000, command, function()
 		code, output = execute(c, command)
 		if command:find("^veena topics get") and shown ~= "" then
-			return table.concat(step.prints, "\n"):gsub("%s+$", "") == output:gsub("%s+$", ""), output
+			return mask_ssds(table.concat(step.prints, "\n")) == mask_ssds(output), output
 		end
 		return code ~= 3 or command:find("^%(set"), output
 	end)
@@ -123,7 +126,7 @@ describe("the commands in", function()
 			run(c, step)
 		end
 		run(c, { command = "veena health --wait && veena why clicks/0 | grep '^cause.*ssd_only'" })
-		run(c, { command = [[veena -e 'topic"clicks"' | grep -F 'b3* b4*']] })
+		run(c, { command = [[veena -e 'topic"clicks"' | grep 'b[34]\* b[34]\*']] })
 		for _, command in ipairs { "why clicks/0", "simulate --fail b3", "policy rollback layout" } do
 			assert(read("README.md"):find("`veena " .. command .. "`", 1, true), command)
 			run(c, { command = "veena " .. command })

@@ -172,6 +172,36 @@ describe("what a rule forbids", function()
   end)
 end)
 
+describe("a silent member", function()
+  local function count_on_silent(partitions, replicas, silent)
+    local topic = { name = "t", partitions = partitions, replicas = replicas }
+    local c = edit(fleet("a1 b1 c1 d1", { topic }), function(state)
+      for i, m in ipairs(state.members) do
+        m.kind, m.features, m.silent_s = "broker", { "lease" }, i <= silent and 11 or 0
+      end
+    end)
+    local held, led, placed = 0, 0, place(c)
+    for number = 0, partitions - 1 do
+      local a = placed:assignment("t", number)
+      assert.equal(replicas, a.replicas and #a.replicas or a.owner_id ~= "" and 1)
+      led = led + (a.owner_id == "a1" and 1 or 0)
+      for _, r in ipairs(a.replicas or {}) do
+        held = held + (r.id == "a1" and 1 or 0)
+      end
+    end
+    return { held, led }
+  end
+
+  it("gets a new partition only if no other member can take it", function()
+    for _, partitions in ipairs{ 4, 20 } do
+      assert.same({ 0, 0 }, count_on_silent(partitions, 1, 1))
+      assert.same({ 0, 0 }, count_on_silent(partitions, 3, 1))
+      assert.same({ partitions, 0 }, count_on_silent(partitions, 4, 1))
+      assert.same({ 0, partitions // 4 }, count_on_silent(partitions, 1, 4))
+    end
+  end)
+end)
+
 describe("the fleet settings", function()
   it("bind a policy that knows nothing of them", function()
     local c = edit(fleet("a1 a2 b1 b2", { { name = "t", partitions = 16, replicas = 2 } }, { site_tag = "zone" }),

@@ -42,7 +42,7 @@ local function with_known_sites(targets, copies)
 end
 
 -- Applies what holds for every partition of the topic, and leaves the other rules in `plan.rules`. A member that is
--- delayed or avoided is not eligible, but it is better than a missing replica.
+-- delayed or avoided is not eligible, but it is better than a missing replica. So is one that has gone silent.
 local function list_targets(plan, copies, pool)
   local targets, unreported, max_disk = plan.eligible, {}, plan.limits_disks and plan.options.max_disk
   for i = 1, #targets do
@@ -58,7 +58,13 @@ local function list_targets(plan, copies, pool)
   end
   for _, m in ipairs(#targets < copies and not plan.why_empty and plan.members or {}) do
     if m.last_resort then
-      targets[#targets + 1], m.is_last_choice = m, LAST
+      targets[#targets + 1] = m
+    end
+  end
+  for i = 1, #targets do
+    local m = targets[i]
+    if m.is_silent or m.last_resort then
+      m.is_last_choice, m.last_resort, plan.has_last_resorts = LAST, true, true
     end
   end
   if pool and not plan.by_number then
@@ -434,7 +440,7 @@ end
 ---@type fun(cluster: table, topic: table, partitions: integer[], params: table?, extra: table?): table, string
 return function(cluster, topic, partitions, params, extra)
   local plan, copies = goals.new_plan(cluster, "place", params, extra), math.max(topic.replicas or 1, 1)
-  local tag, count, size = plan.options.pool_tag, #plan.eligible, math.max(#partitions, topic.partitions or 0)
+  local tag, size = plan.options.pool_tag, math.max(#partitions, topic.partitions or 0)
   local pool = tag ~= "" and ((topic.labels or {})[tag] or "") or nil
   plan.copies, plan.is_small = copies, copies > 1 and #partitions <= SMALL
   plan.by_number = plan.options.start == "first" and copies == 1
@@ -444,7 +450,6 @@ return function(cluster, topic, partitions, params, extra)
   elseif #partitions < size then
     count_existing(plan, topic)
   end
-  plan.has_last_resorts = #plan.eligible > count
   if plan.by_id then
     topic.labels = topic.labels or {}
     plan.topics[topic.name], plan.partitions[topic.name] = topic, {}

@@ -1,8 +1,7 @@
 #include "service/backlog.h"
 
-#include <string.h>
-
 #include "base/clock.h"
+#include "service/session_header.h"
 #include "service/write.h"
 
 #define TURN_NS 4000000       /* for requests as they arrive, and as much again for the queue */
@@ -65,17 +64,15 @@ void svc_limit_turns(struct svc *s)
 
 void svc_note_arrival(struct svc_task *t)
 {
-	const struct str header = t->rq.session; /* ID:SESSION */
-	const char *colon = header.len ? memchr(header.p, ':', header.len) : NULL;
-	const struct str id = { header.p, colon ? (size_t)(colon - header.p) : 0 };
+	const struct str id = svc_session_member(t), session = svc_presented_session(t, id);
 	struct fsm_member_extra member;
 	struct store_txn *txn;
 	struct err e;
 
-	if (t->rq.op != SVC_REPLICAS_FETCH || id.len == 0 || !node_is_leader(t->svc->shared->node) ||
+	if (t->rq.op != SVC_REPLICAS_FETCH || session.len == 0 || !node_is_leader(t->svc->shared->node) ||
 	    fsm_read(&t->svc->reader, &txn, &e) != 0 || fsm_get_member_extra(txn, id, &member) != 0)
 		return;
-	if (member.session.len > 0 && str_eq(member.session, (struct str){ colon + 1, header.len - id.len - 1 })) {
+	if (str_eq(member.session, session)) {
 		t->waiting_broker = arena_str(&t->arena, id);
 		svc_control_note_request(id, SVC_REQUEST_ARRIVED);
 	}

@@ -71,6 +71,7 @@ func matrix(seed int64, pairs int) (cells []cell) {
 	for _, f := range faults {
 		cells = append(cells, cell{f})
 	}
+	cells = append(cells, parseCell("move-target/disk/slow+dns/lookups/dead")) // The move starts during the outage.
 	for n := 0; n < pairs; {
 		a, b := faults[random.Intn(len(faults))], faults[random.Intn(len(faults))]
 		if n%8 == 0 { // A DNS outage shows only when something has to connect.

@@ -96,8 +96,8 @@ type Config struct {
 	ByteOffsets bool
 	// Near has no effect: a follower's lag is measured in time.
 	Near int64
-	// Dialer, if set, is the one with which the broker reaches its peers. The library lets it resolve every broker
-	// that shares a partition, so that a new leader can be reached during a DNS outage.
+	// Dialer, if set, is the one with which the broker reaches its peers. The library lets it resolve every broker,
+	// so that a new leader or the source of a move can be reached during a DNS outage.
 	Dialer *client.Dialer
 	// Log receives the library's messages. The default is the standard logger.
 	Log *log.Logger

@@ -229,7 +229,7 @@ func (m *Member) perform(ctx context.Context, action any) error {
 	switch a := action.(type) {
 	case save:
 		// This blocks heartbeats. A broker whose disk hangs should lose its partitions.
-		return saveIdentity(m.dir, a.disk)
+		return m.watchDisk(ctx, func() error { return saveIdentity(m.dir, a.disk) })
 	case abort:
 		return a.err
 	case sendRegister:

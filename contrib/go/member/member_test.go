@@ -3,10 +3,16 @@ package member
 import (
 	"context"
 	"errors"
+	"io"
+	"log"
+	"net/http"
+	"net/http/httptest"
 	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"veena/client"
 )
 
 func TestIdentityOnDisk(t *testing.T) {
@@ -30,6 +36,30 @@ func TestIdentityOnDisk(t *testing.T) {
 		if disk, err := loadIdentity(dir, "b1"); err != nil || disk.StoreID != first.StoreID || disk.CleanStop != "s" {
 			t.Fatal(disk, err)
 		}
+	}
+}
+
+func TestHungDiskIsReportedAndThenWithdrawn(t *testing.T) {
+	reports := make(chan []byte, 1)
+	server := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		body, _ := io.ReadAll(r.Body)
+		reports <- body
+	}))
+	defer server.Close()
+	m, err := New(Config{ID: "b1", Addr: "h:1", Dir: t.TempDir(), Log: log.New(io.Discard, "", 0),
+		Veena: client.Config{URLs: []string{server.URL}}}, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	m.core = newCore("b1", identity{}, nil)
+	m.core.session.Session, m.core.terms.LeaseMs = "s", 1
+	var report []byte
+	err = m.watchDisk(context.Background(), func() error { report = <-reports; return nil })
+	if err != nil || !strings.Contains(string(report), `"broker":"a write to its disk`) {
+		t.Fatal(err, string(report))
+	}
+	if m.core.sequence != 1 || !m.core.faultsChanged {
+		t.Fatal("no later report would withdraw it")
 	}
 }
 

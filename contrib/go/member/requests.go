@@ -99,6 +99,27 @@ func (m *Member) sendFaults(ctx context.Context, a sendFaults) {
 	m.post(faultsSent{m.note("report faults", err)})
 }
 
+// watchDisk runs a write that blocks the heartbeats. If it outlasts the lease, veena is told why they have stopped.
+func (m *Member) watchDisk(ctx context.Context, write func() error) error {
+	session, lease := m.core.session.Session, milliseconds(m.core.terms.LeaseMs)
+	if session == "" || lease == 0 {
+		return write()
+	}
+	problem := fmt.Errorf("a write to its disk has not returned for %v", lease)
+	// With `more`, the report withdraws no fault of a replica.
+	body := object{"sequence": m.core.sequence + 1, "broker": problem.Error(), "more": true}
+	timer := time.AfterFunc(lease, func() {
+		m.note("save "+identityFile, problem)
+		m.note("report faults", m.send(ctx, session, m.path("/faults"), nil, body, nil))
+	})
+	err := write()
+	if !timer.Stop() { // The next report withdraws this one.
+		m.core.sequence, m.core.faultsChanged = m.core.sequence+1, true
+		m.note("save "+identityFile, err)
+	}
+	return err
+}
+
 // sendReports sends the reports of all leaders, in batches.
 func (m *Member) sendReports(ctx context.Context) {
 	for sleep(ctx, reportInterval, m.reportDue) {

@@ -41,32 +41,39 @@ func (c *cursor) decode(event client.Event) error {
 	case event.Domain == "members" && event.Op == "put":
 		var member struct {
 			Addr   string `json:"addr"`
+			Kind   string `json:"kind"`
 			Prompt uint64 `json:"prompt"`
 		}
 		err := json.Unmarshal(event.Record, &member)
+		old, _ := c.m.addrs.Load(event.Key)
 		if c.m.addrs.Store(event.Key, member.Addr); event.Key == c.m.config.ID {
 			c.change.prompt = member.Prompt
+		} else if old != member.Addr && member.Kind != "worker" {
+			c.m.prefetch(member.Addr) // A move can make any broker a peer, also during an outage.
 		}
 		return err
 	}
 	return nil
 }
 
-func (m *Member) prefetchPeers(assignments []assignment) {
-	if m.config.Dialer == nil {
-		return
+func (m *Member) prefetch(addr string) {
+	if host, _, err := net.SplitHostPort(addr); err == nil && m.config.Dialer != nil {
+		m.config.Dialer.Prefetch(host)
 	}
+}
+
+// prefetchPeers refreshes the addresses of the brokers that this one may have to fetch from.
+func (m *Member) prefetchPeers(assignments []assignment) {
 	peers := map[string]bool{}
 	for _, a := range assignments {
+		peers[a.Owner] = true
 		for _, r := range a.Replicas {
-			peers[r.ID] = r.ID != m.config.ID
+			peers[r.ID] = true
 		}
 	}
-	for id, isPeer := range peers {
-		if addr, isKnown := m.addrs.Load(id); isPeer && isKnown {
-			if host, _, err := net.SplitHostPort(addr.(string)); err == nil {
-				m.config.Dialer.Prefetch(host)
-			}
+	for id := range peers {
+		if addr, isKnown := m.addrs.Load(id); isKnown && id != m.config.ID {
+			m.prefetch(addr.(string))
 		}
 	}
 }

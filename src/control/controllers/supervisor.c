@@ -1,7 +1,7 @@
 /* Supervise moves in flight, whichever policy or operator started them.
  *
- * A move without progress for move_stall_s is aborted, and its target is avoided for a while. A replacement that has
- * caught up is finished by transferring the leadership away from the replica that it replaces.
+ * A move without progress for move_stall_s is aborted, and a target that is to blame is avoided for a while. A
+ * replacement that has caught up is finished by transferring the leadership away from the replica that it replaces.
  *
  * That limit is for a target that has promised to report progress, or is known not to be copying. Any other gets ten
  * times as long. So that a slow copy is not restarted for ever, the limit also doubles with each attempt. */
@@ -15,7 +15,7 @@
 #include "fsm/formats.h"
 #include "fsm/fsm.h"
 #include "fsm/members/steps.h"
-#include "fsm/serving/serving.h"
+#include "fsm/serving/blame.h"
 
 #define HANDOVER_MS 3000 /* The rebalance policy has this long to choose a successor itself. */
 #define SILENT_LIMITS 10
@@ -32,7 +32,6 @@ struct target_watch {
 
 struct member_tally {
 	struct target_watch target;
-	uint32_t stalled_from, stalled_to;
 	bool is_avoided;
 };
 
@@ -110,7 +109,12 @@ static uint64_t earlier(uint64_t a_ms, uint64_t b_ms)
 
 static struct fsm_report_key source_key(const struct fsm_move *m)
 {
-	return fsm_member_key(FSM_REPORT_MOVE_SOURCE, m->source);
+	return fsm_member_key(FSM_REPORT_STALLED_FROM, m->source);
+}
+
+static struct fsm_report_key target_stalls_key(const struct fsm_move *m)
+{
+	return fsm_member_key(FSM_REPORT_STALLED_TO, m->target);
 }
 
 /* Only the Raft leader hears of progress. After a short time as a follower, it goes on where it stopped. */
@@ -141,6 +145,7 @@ static void update_watch(const struct turn *t, const struct fsm_move *m, struct 
 	if (advanced) {
 		tally_of(t, m->target)->target.progress_ms = t->now_ms;
 		(void)fsm_reports_put(t->v->reports, source_key(m), NULL, 0, (int64_t)t->now_ms);
+		(void)fsm_reports_put(t->v->reports, target_stalls_key(m), NULL, 0, (int64_t)t->now_ms);
 	}
 	if (is_new || advanced) {
 		w->since_ms = t->now_ms;
@@ -207,44 +212,36 @@ static bool is_stalled(const struct turn *t, const struct fsm_move *m, const str
 
 /* ---- stalled moves ---- */
 
-static bool has_other_follower(const struct turn *t, const struct fsm_move *m)
+enum culprit { CULPRIT_UNKNOWN, CULPRIT_SOURCE, CULPRIT_TARGET };
+
+/* Records the stall at one end of a move. Returns what was known before, with `has_others` updated. */
+static struct fsm_move_stalls note_stall(const struct turn *t, struct fsm_report_key key, struct str peer)
 {
-	struct fsm_replicas set;
-	const int rc = fsm_get_replicas(t->v->txn, m->topic, m->partition, &set);
-	for (size_t i = 1; rc == 0 && i < set.count; i++) {
-		if (set.items[i].in_sync)
-			return true;
-	}
-	return false;
+	struct fsm_move_stalls before = fsm_get_move_stalls(t->v->reports, key, (int64_t)t->now_ms);
+	before.has_others |= before.peer[0] && !str_is(peer, before.peer);
+	struct fsm_move_stalls after = { .has_others = before.has_others };
+	snprintf(after.peer, sizeof(after.peer), STR_FMT, STR_ARG(peer));
+	(void)fsm_reports_put(t->v->reports, key, &after, sizeof(after), (int64_t)t->now_ms);
+	return before;
 }
 
-/* The value of FSM_REPORT_MOVE_SOURCE. It is deleted when a move from that member advances. */
-struct source_watch {
-	char first_target[MEMBER_ID_MAX + 1];
-	bool has_others;
-};
-
-static bool is_cut_off(const struct turn *t, struct str id)
+/* See fsm/serving/blame.h. A stall with a second peer is evidence too, so the built-in rebalance tries another target
+ * next. A policy that keeps sending a drain's only copy to the same target would never get that evidence, and is made
+ * to choose another. */
+static enum culprit find_culprit(const struct turn *t, const struct fsm_move *m, const struct fsm_move_watch *w)
 {
-	const struct fsm_observed *o = &fsm_members_find(t->v->members, id)->observed;
-	return (o->marks & MARK_ISOLATED) || fsm_has_reported(o, REPLICA_ACCUSES);
-}
-
-/* A source that serves nothing stalls the moves to every target, at once or one after another. */
-static bool blames_source(const struct turn *t, const struct fsm_move *m)
-{
-	struct source_watch w;
-	if (m->caught_up || has_other_follower(t, m))
-		return false;
-	const int64_t age_ms = fsm_reports_get(t->v->reports, source_key(m), &w, (int64_t)t->now_ms);
-	if (age_ms < 0 || age_ms > ATTEMPTS_FORGOTTEN_MS) {
-		w = (struct source_watch){ .has_others = false };
-		snprintf(w.first_target, sizeof(w.first_target), STR_FMT, STR_ARG(m->target));
-	}
-	w.has_others |= !str_is(m->target, w.first_target);
-	(void)fsm_reports_put(t->v->reports, source_key(m), &w, sizeof(w), (int64_t)t->now_ms);
-	return w.has_others || is_cut_off(t, m->source) ||
-	       tally_of(t, m->source)->stalled_from > tally_of(t, m->target)->stalled_to;
+	const struct fsm_member *source = fsm_members_find(t->v->members, m->source);
+	const struct fsm_member *target = fsm_members_find(t->v->members, m->target);
+	if (m->caught_up)
+		return CULPRIT_UNKNOWN;
+	const struct fsm_move_stalls to = note_stall(t, target_stalls_key(m), m->source);
+	if (fsm_is_follower_to_blame(t->v->txn, t->v->members, m->source, target, m->topic, m->partition))
+		return CULPRIT_TARGET;
+	if (note_stall(t, source_key(m), m->target).has_others || (source->observed.marks & MARK_ISOLATED) ||
+	    fsm_accuses_another(t->v->txn, source, m->target))
+		return CULPRIT_SOURCE;
+	const bool is_repeated = m->kind == FSM_MOVE_OWNER && source->draining && w->attempts > 0 && to.peer[0];
+	return to.has_others || is_repeated ? CULPRIT_TARGET : CULPRIT_UNKNOWN;
 }
 
 /* At most a third of the members are avoided, or one of two. */
@@ -265,8 +262,8 @@ static void abort_stalled(struct turn *t, const struct fsm_move *m, struct fsm_m
 	struct member_tally *target = tally_of(t, m->target);
 	struct cmd_move_cancel c = fsm_move_cancel_command(m);
 	const uint64_t idle_s = (t->now_ms - w->since_ms) / 1000;
-	const bool is_source = blames_source(t, m);
-	c.avoids_target = !is_source && !m->caught_up && may_avoid_target(t, m);
+	const enum culprit culprit = find_culprit(t, m, w);
+	c.avoids_target = culprit == CULPRIT_TARGET && may_avoid_target(t, m);
 	c.reason = str_of(arena_printf(&t->p->lane.lv.arena, "no progress for %" PRIu64 " s", idle_s));
 	entry_builder_add(&t->entry, CMD_MOVE_CANCEL, &c);
 	log_warn("move.stalled", "topic=" STR_FMT " partition=%u source=" STR_FMT " to=" STR_FMT " idle_s=%" PRIu64,
@@ -279,8 +276,8 @@ static void abort_stalled(struct turn *t, const struct fsm_move *m, struct fsm_m
 	if (c.avoids_target)
 		return;
 	s->alarm_until_ms = t->now_ms + AVOID_LIMITS * t->stall_ms;
-	s->blames_source = is_source;
-	if (is_source)
+	s->blames_source = culprit == CULPRIT_SOURCE;
+	if (s->blames_source)
 		snprintf(s->alarm, sizeof(s->alarm),
 		         "the moves from " STR_FMT " made no progress and were aborted, such as " STR_FMT
 		         "/%u; check that the other brokers can reach " STR_FMT,
@@ -301,11 +298,6 @@ static void handle_stalls(struct turn *t)
 	for (size_t i = 0; i < t->moves.count; i++) {
 		const struct fsm_move *m = &t->moves.items[i];
 		t->watches[i].is_stalled = is_stalled(t, m, &t->watches[i]);
-		tally_of(t, m->source)->stalled_from += (uint32_t)t->watches[i].is_stalled;
-		tally_of(t, m->target)->stalled_to += (uint32_t)t->watches[i].is_stalled;
-	}
-	for (size_t i = 0; i < t->moves.count; i++) {
-		const struct fsm_move *m = &t->moves.items[i];
 		if (!t->watches[i].is_stalled)
 			continue;
 		if (may_abort && t->entry.count < PASS_PROPOSALS_MAX) {

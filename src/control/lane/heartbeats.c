@@ -67,8 +67,13 @@ void heartbeats_note_request(struct heartbeats *all, struct str id, enum svc_req
 	const uint64_t now_ms = clock_mono_ms();
 	pthread_mutex_lock(&all->lock);
 	struct heard *h = heartbeats_edit(all, id);
-	if (h && event == SVC_REQUEST_ARRIVED && h->requests.count++ == 0)
+	/* Overlapping requests that are each served at once must not look like one long wait. */
+	if (h && (event == SVC_REQUEST_SERVED || h->requests.count == 0))
 		h->requests.since_ms = now_ms;
+	if (h && event == SVC_REQUEST_ARRIVED) {
+		h->requests.count++;
+		h->requests.arrived_ms = now_ms;
+	}
 	if (h && event != SVC_REQUEST_ARRIVED && h->requests.count > 0)
 		h->requests.count--;
 	if (h && event == SVC_REQUEST_POSTPONED)
@@ -188,9 +193,18 @@ static bool was_listening(struct heartbeats *all, const struct lane_view *lv, ui
 	       all->looked_ms <= all->broker_heard_ms + all->timing.heartbeat_ms;
 }
 
+/* A request can outlive its sender. A live broker keeps sending heartbeats, or gives up and sends the request again. */
+static bool has_waiting_request(const struct heartbeats *all, const struct heard *h, const struct lane_view *lv)
+{
+	const uint64_t failover_ms = (uint64_t)lv->view.settings[FSM_SETTING_FAILOVER_AFTER_S] * 1000;
+	return h->requests.count > 0 && h->requests.since_ms <= all->looked_ms &&
+	       (all->looked_ms < h->requests.arrived_ms + failover_ms ||
+	        all->looked_ms < h->lease_since_ms + failover_ms);
+}
+
 static bool was_kept_waiting(const struct heartbeats *all, const struct heard *h, const struct lane_view *lv)
 {
-	return lv->view.index < h->awaited || (h->requests.count > 0 && h->requests.since_ms <= all->looked_ms) ||
+	return lv->view.index < h->awaited || has_waiting_request(all, h, lv) ||
 	       h->requests.refused_until_ms > all->looked_ms;
 }
 

@@ -31,7 +31,8 @@ struct heard_timer {
 /* A broker's reports that wait in this server. */
 struct heard_requests {
 	uint32_t count;
-	uint64_t since_ms;         /* There has been one ever since. */
+	uint64_t since_ms;         /* There has been one ever since, and none was served. */
+	uint64_t arrived_ms;       /* The latest. */
 	uint64_t refused_until_ms; /* It was told to try again later. */
 };
 

@@ -10,6 +10,7 @@
 #include "fsm/changes/changes.h"
 #include "fsm/members/drains.h"
 #include "fsm/partitions/assignments.h"
+#include "fsm/partitions/move_list.h"
 #include "fsm/reports/load.h"
 #include "model/protocol.h"
 
@@ -112,6 +113,10 @@ static LUA_JUMPS void set_status(lua_State *L, const struct cluster_view *v, con
 	if (m->features & BROKER_LOAD)
 		lua_set_bool(L, "reports_load", true);
 	set_ledger(L, v, m->id);
+	const struct fsm_move_stalls stalls =
+	    fsm_get_move_stalls(v->reports, fsm_member_key(FSM_REPORT_STALLED_TO, m->id), v->reports_ms);
+	if (stalls.peer[0])
+		lua_set_str(L, "stalled_from", str_of(stalls.peer));
 	if (silent_s >= 0) {
 		lua_pushnumber(L, silent_s);
 	} else {
@@ -120,6 +125,13 @@ static LUA_JUMPS void set_status(lua_State *L, const struct cluster_view *v, con
 		lua_remove(L, -2);
 	}
 	lua_setfield(L, -2, "silent_s");
+}
+
+/* A member without a lease may still be serving: it owes a heartbeat only within dead_after_s. */
+static bool is_silent(const struct cluster_view *v, const struct fsm_member *m)
+{
+	return (m->features & BROKER_LEASE) &&
+	       cluster_view_watched_silence(v, m->id) >= (double)v->settings[FSM_SETTING_FAILOVER_AFTER_S];
 }
 
 static LUA_JUMPS int view_fleet(lua_State *L)
@@ -147,6 +159,8 @@ static LUA_JUMPS int view_fleet(lua_State *L)
 		set_report(L, v, m);
 		if (with_status)
 			set_status(L, v, m);
+		if (is_silent(v, m))
+			lua_set_bool(L, "is_silent", true);
 		if (with_stats)
 			set_averages(L, v, m->id);
 		lua_rawseti(L, -2, (lua_Integer)i + 1);

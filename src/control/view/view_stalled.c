@@ -7,16 +7,25 @@
 #include "control/view/view_replicas.h"
 #include "fsm/partitions/progress.h"
 #include "fsm/partitions/redundancy.h"
-#include "fsm/serving/serving.h"
+#include "fsm/serving/blame.h"
 
 #define PARTITIONS_PER_CALL 1000
+
+/* A follower that could accuse its leader, and does not, leaves no doubt about which of the two is stuck. */
+static bool is_disputed(const struct cluster_view *v, const struct fsm_partition *p, const struct fsm_member *m)
+{
+	const uint32_t partition = (uint32_t)p->at.partition;
+	return (fsm_has_reported(&m->observed, REPLICA_ACCUSES) || !(m->features & BROKER_PROTOCOL_3)) &&
+	       !fsm_is_follower_to_blame(v->txn, v->members, p->leader, m, p->at.topic, partition);
+}
 
 /* A dead member has a rule of its own, and a replica cannot advance during maintenance or without a working leader. */
 static bool can_advance(const struct cluster_view *v, const struct fsm_partition *p, const struct fsm_replica *r)
 {
 	const struct fsm_member *m = fsm_members_find(v->members, r->id);
 	return m && m->alive && !fsm_in_maintenance(m) && view_member_is_responsive(v, p->leader) &&
-	       !fsm_leader_fault(v->txn, v->members, p->leader, p->at.topic, (uint32_t)p->at.partition).cause;
+	       !fsm_leader_fault(v->txn, v->members, p->leader, p->at.topic, (uint32_t)p->at.partition).cause &&
+	       !is_disputed(v, p, m);
 }
 
 static uint64_t stalled_ms(const struct cluster_view *v, const struct fsm_partition *p, const struct fsm_replica *r)

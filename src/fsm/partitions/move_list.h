@@ -69,4 +69,11 @@ uint64_t fsm_move_identity(const struct fsm_move *m);
 /* False unless this server is supervising the move. */
 bool fsm_get_move_watch(struct fsm_reports *reports, const struct fsm_move *m, struct fsm_move_watch *out);
 
+/* With whom a member's moves have stalled in the last hour, since one of them last advanced. */
+struct fsm_move_stalls {
+	char peer[MEMBER_ID_MAX + 1]; /* the latest; empty if there is none */
+	bool has_others;
+};
+struct fsm_move_stalls fsm_get_move_stalls(struct fsm_reports *reports, struct fsm_report_key key, int64_t now_ms);
+
 #endif /* FSM_PARTITIONS_MOVE_LIST_H */

@@ -15,14 +15,15 @@ enum fsm_report_kind {
 	FSM_REPORT_MEMBER_STATS,
 	FSM_REPORT_PARTITION_STATS,
 	FSM_REPORT_MOVE,
-	FSM_REPORT_DISK,        /* a member's ledger; see load.h. It does not expire. */
-	FSM_REPORT_STALL,       /* one for the cluster: the brokers that hold up writes */
-	FSM_REPORT_MOVE_WATCH,  /* struct fsm_move_watch */
-	FSM_REPORT_MOVE_TARGET, /* when the moves to a member last made progress */
-	FSM_REPORT_MOVE_SOURCE, /* the target of the last move from a member that stalled */
-	FSM_REPORT_MOVE_ALARM,  /* one for the cluster: the message of the alarm move_stalled */
-	FSM_REPORT_DRAIN,       /* what a policy found in the way of a drain; `partition` is the policy's kind */
-	FSM_REPORT_REFUSALS,    /* one for the cluster: the latest registrations that were refused */
+	FSM_REPORT_DISK,         /* a member's ledger; see load.h. It does not expire. */
+	FSM_REPORT_STALL,        /* one for the cluster: the brokers that hold up writes */
+	FSM_REPORT_MOVE_WATCH,   /* struct fsm_move_watch */
+	FSM_REPORT_MOVE_TARGET,  /* when the moves to a member last made progress */
+	FSM_REPORT_STALLED_FROM, /* struct fsm_move_stalls, of the moves from a member, */
+	FSM_REPORT_STALLED_TO,   /* and of those to it */
+	FSM_REPORT_MOVE_ALARM,   /* one for the cluster: the message of the alarm move_stalled */
+	FSM_REPORT_DRAIN,        /* what a policy found in the way of a drain; `partition` is the policy's kind */
+	FSM_REPORT_REFUSALS,     /* one for the cluster: the latest registrations that were refused */
 	/* Only the test kit stores these, since its clusters have neither brokers nor a past. */
 	FSM_REPORT_MEMBER_HISTORY,
 	FSM_REPORT_PARTITION_HISTORY,

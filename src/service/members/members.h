@@ -2,6 +2,7 @@
 #ifndef SERVICE_MEMBERS_MEMBERS_H
 #define SERVICE_MEMBERS_MEMBERS_H
 
+#include "service/session_header.h"
 #include "service/write.h"
 
 /* What counts for the entity tag of members: what operators and they themselves say, and what follows from the state of
@@ -50,10 +51,6 @@ svc_task_fn svc_steps_applied;
 /* For a `check` that relies on in-sync sets: defers it while any member has steps left. */
 enum svc_verdict svc_steps_check(struct svc_task *t, struct store_txn *txn);
 
-/* The member that X-Veena-Session names. Its `p` is NULL without that header. */
-struct str svc_session_member(const struct svc_task *t);
-/* The session in that header, or empty unless it is well formed and names this member. */
-struct str svc_presented_session(const struct svc_task *t, struct str id);
 /* For how long a heartbeat may wait for others to share its entry. */
 uint32_t svc_heartbeat_share_ms(uint64_t heartbeat_ms);
 /* A reported reason ends up in logs and terminals. A long one is cut instead of refused, so that the fault is not lost.

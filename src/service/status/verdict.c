@@ -279,13 +279,17 @@ static int find_server(const struct verdict *v, struct str id)
 	return -1;
 }
 
-/* Names the first member that is down and whose last login would be refused now. */
-static const char *describe_refused_login(struct verdict *v, struct store_txn *txn)
+/* Names the first member that is down for a known cause: its last login would be refused now, or it reported a fault.
+ */
+static const char *describe_cause(struct verdict *v, struct store_txn *txn)
 {
 	for (const struct fsm_member *m = v->members->rows; m < v->members->rows + v->members->count; m++) {
 		const char *problem = fsm_member_is_serving(m) ? NULL : svc_login_problem(v->svc, txn, m->id);
 		struct buf login = { 0 };
 
+		if (!problem && !fsm_member_is_serving(m) && m->observed.reason.len)
+			return arena_printf(v->arena, STR_FMT " last reported: " STR_FMT "; see `veena members`",
+			                    STR_ARG(m->id), STR_ARG(m->observed.reason));
 		if (!problem)
 			continue;
 		svc_login_describe(txn, m->id, &login);
@@ -318,8 +322,7 @@ static void check_members(struct verdict *v, struct store_txn *txn)
 	if (listed > 0)
 		add_reason(v, DEGRADED, "members_down", NULL,
 		           arena_printf(v->arena, "%zu member%s down: %s%s; %s", listed, listed == 1 ? " is" : "s are",
-		                        buf_cstr(&names), listed > NAMES_SHOWN ? ", ..." : "",
-		                        describe_refused_login(v, txn)));
+		                        buf_cstr(&names), listed > NAMES_SHOWN ? ", ..." : "", describe_cause(v, txn)));
 	buf_fini(&names);
 }
 

@@ -105,6 +105,44 @@ static void test_report_in_the_backlog_pauses_the_clock(void **state)
 	EXPECT("2: b2 +b1 *b2 b3");
 }
 
+static void test_waiting_report_excuses_a_dead_broker_only_once(void **state)
+{
+	(void)state;
+	start_current(NEW);
+	svc_control_note_request(S("b1"), SVC_REQUEST_ARRIVED);
+	hear("23", 15);
+	EXPECT("1: b1 *b1 *b2 *b3");
+	hear("23", 7);
+	EXPECT("2: b2 +b1 *b2 *b3");
+}
+
+static void test_overlapping_reports_that_are_served_excuse_nothing(void **state)
+{
+	(void)state;
+	start_current(NEW);
+	svc_control_note_request(S("b1"), SVC_REQUEST_ARRIVED);
+	for (int i = 0; i < 240; i++) {
+		svc_control_note_request(S("b1"), SVC_REQUEST_ARRIVED);
+		now++;
+		svc_control_note_request(S("b1"), SVC_REQUEST_SERVED);
+		if (i % 20 == 0)
+			assert_true(call(2, SVC_MEMBER_HEARTBEAT, "{}") == 200 &&
+			            call(3, SVC_MEMBER_HEARTBEAT, "{}") == 200);
+		run(50);
+	}
+	EXPECT("2: b2 +b1 *b2 *b3");
+}
+
+static void test_health_shows_the_last_report_of_a_broker_that_is_down(void **state)
+{
+	(void)state;
+	start_current(NEW);
+	hear("12", 12);
+	assert_int_equal(call(3, SVC_MEMBER_FAULTS, "{'sequence':%u,'broker':'disk hangs','more':true}", ++sequence),
+	                 200);
+	assert_true(HEALTH_HAS("1 member is down: b3; b3 last reported: disk hangs"));
+}
+
 static void test_pause_stops_decisions_but_not_observation(void **state)
 {
 	(void)state;
@@ -266,20 +304,95 @@ static void test_stall_adds_up_over_elections(void **state)
 	hear("123", 2);
 	assert_true(is_moving());
 	hear("123", 4);
-	assert_true(!is_moving() && MEMBER_HAS(2, "avoided"));
+	assert_false(is_moving() || MEMBER_HAS(2, "avoided"));
+	assert_true(HEALTH_HAS("from b1 to b2 made no progress"));
 }
 
-static void test_source_is_blamed_once_it_has_stalled_two_targets(void **state)
+static void start_drain(void)
+{
+	assert_int_equal(call(0, SVC_SETTINGS_SET, "{'max_moves':8}"), 200);
+	assert_int_equal(
+	    apply_command(CMD_MEMBER_DRAINING, &(struct cmd_member_draining){ .id = S("b1"), .draining = true }), 0);
+}
+
+/* b1 leads the topic, and has reported on it. */
+static void create_pair(const char *name, int follower)
+{
+	const struct str pair[] = { S("b1"), str_of(ids[follower]) };
+	const struct cmd_topic_replicas two = { str_of(name), S(ID1), .replicas = { .value = 2, .set = true } };
+	create(name, 1);
+	assert_int_equal(apply_command(CMD_TOPIC_REPLICAS, &two), 0);
+	assert_int_equal(
+	    apply_command(CMD_REPLICAS_PLACE, &(struct cmd_replicas_place){ str_of(name), S(ID1), 0, { pair, 2 } }), 0);
+	assert_int_equal(call(1, SVC_REPLICAS_FETCH,
+	                      "{'reports':[{'topic':'%s','topic_id':'" ID1 "','partition':0,'leader_epoch':1,"
+	                      "'replica':'%s','leo':0,'leader_leo':0,'high_watermark':0}]}",
+	                      name, ids[follower]),
+	                 200);
+}
+
+static void test_drain_of_a_cut_off_source_tries_another_target_and_blames_none(void **state)
+{
+	(void)state;
+	bool was_tried[4] = { false };
+	start_unreplicated(PROMISES);
+	start_drain();
+	for (int i = 0; i < 12; i++) {
+		hear("123", 3);
+		assert_false(MEMBER_HAS(2, "avoided") || MEMBER_HAS(3, "avoided"));
+		if (shows(0, SVC_TOPIC_ASSIGNMENTS, "\"target_id\":\"b"))
+			was_tried[field("target_id")[2] - '0'] = true;
+	}
+	assert_true(was_tried[2] && was_tried[3] && HEALTH_HAS("the moves from b1 made no progress"));
+}
+
+static void test_drain_that_insists_on_a_target_is_made_to_choose_another(void **state)
 {
 	(void)state;
 	start_unreplicated(PROMISES);
+	push("rebalance", "return { plan = function() return {} end }");
+	start_drain();
+	for (int attempt = 1; attempt <= 2; attempt++) {
+		move_to(2);
+		hear("123", 10 * attempt + 3);
+		assert_false(is_moving());
+		assert_int_equal(MEMBER_HAS(2, "avoided"), attempt == 2);
+	}
+}
+
+static void test_target_is_avoided_if_its_source_serves_a_third_broker(void **state)
+{
+	(void)state;
+	start_unreplicated(PROMISES);
+	create_pair("r", 3);
 	move_to(2);
 	hear("123", 13);
-	restart(2, PROMISES); /* It is no longer avoided, so b3 could be. */
-	move_to(3);
-	hear("123", 23);
-	assert_false(is_moving() || MEMBER_HAS(3, "avoided"));
-	assert_true(HEALTH_HAS("the moves from b1 made no progress"));
+	assert_true(!is_moving() && MEMBER_HAS(2, "avoided"));
+}
+
+static void test_follower_and_leader_that_report_each_other_need_a_third_broker(void **state)
+{
+	(void)state;
+	assert_int_equal(apply_command(CMD_MIGRATE_3, &(struct cmd_migrate){ 1024 }), 0);
+	assert_int_equal(apply_command(CMD_MIGRATE_4, &(struct cmd_migrate){ 1024 }), 0);
+	begin_term();
+	for (int b = 1; b <= 3; b++)
+		restart(b, NEW);
+	push("rebalance", "return { plan = function(c)\n"
+	                  "  local r = c:stalled(5)[1]\n"
+	                  "  return { r and { topic = 't', partition = 0, from = r.id, to = 'b3' } }\n"
+	                  "end }");
+	create_pair("t", 2);
+	assert_int_equal(call(0, SVC_SETTINGS_SET, "{'max_moves':8}"), 200);
+	hear("123", 5);
+	EXPECT("1: b1 *b1 *b2");
+	report_state(2, "leader_unreachable");
+	report_with(2, 0, 5, 0, ",'lag_ms':60000");
+	hear("123", 30);
+	EXPECT("1: b1 *b1 b2");
+	create_pair("r", 3);
+	hear("123", 30);
+	EXPECT("1: b1 *b1 b2 b3");
 }
 
 #define TEST(f) cmocka_unit_test_setup_teardown(f, setup, teardown)
@@ -292,6 +405,9 @@ int main(void)
 		TEST(test_isolation_adds_up_over_elections),
 		TEST(test_waiting_report_pauses_only_its_senders_clock),
 		TEST(test_report_in_the_backlog_pauses_the_clock),
+		TEST(test_waiting_report_excuses_a_dead_broker_only_once),
+		TEST(test_overlapping_reports_that_are_served_excuse_nothing),
+		TEST(test_health_shows_the_last_report_of_a_broker_that_is_down),
 		TEST(test_pause_stops_decisions_but_not_observation),
 		TEST(test_leader_accuses_a_follower),
 		TEST(test_health_names_the_broker_that_holds_up_writes),
@@ -301,7 +417,10 @@ int main(void)
 		TEST(test_lease_waits_until_the_owner_has_seen_its_partition),
 		TEST(test_copy_that_promised_no_progress_gets_the_long_limit),
 		TEST(test_stall_adds_up_over_elections),
-		TEST(test_source_is_blamed_once_it_has_stalled_two_targets),
+		TEST(test_drain_of_a_cut_off_source_tries_another_target_and_blames_none),
+		TEST(test_drain_that_insists_on_a_target_is_made_to_choose_another),
+		TEST(test_target_is_avoided_if_its_source_serves_a_third_broker),
+		TEST(test_follower_and_leader_that_report_each_other_need_a_third_broker),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -26,6 +26,7 @@ local DELETE_S = 3
 ---@field heartbeat_s number
 ---@field lease_s number
 ---@field is_told boolean? veena knows that the worker is leaving
+---@field is_unanswered boolean? the last request got no response
 
 local worker = {}
 
@@ -60,11 +61,20 @@ end
 ---@param s worker.Session
 ---@return number?
 local function heartbeat(s)
+  if s.is_unanswered then -- If only the responses are lost, more heartbeats would renew a lease that is not used.
+    local response, _, _, _, status = api.request("send a heartbeat", "GET", s.path .. "/changes?version=1",
+      { timeout_s = s.lease_s / 3, expected = "member_not_found" })
+    if not (response or status) then
+      loop.sleep(RETRY_S)
+      return nil
+    end
+  end
   local sent, is_leaving = loop.now(), signals > 0
   s.hinted = s.version
   local response, _, _, _, status = api.request("send a heartbeat", "POST", s.path .. "/heartbeat", {
     body = { version = s.version, released = shards.released(), leaving = is_leaving or nil },
     timeout_s = s.lease_s / 3, expected = has_stopped and "member_not_found" or nil })
+  s.is_unanswered = not (response or status)
   if status == 404 then
     session, api.session = nil, nil
     shards.update{}

@@ -13,6 +13,7 @@ from typing import Any, Callable
 
 Shard = tuple[str, int, int]  # topic, number, fencing token
 Work = Callable[[Shard, Callable[[], bool]], None]  # It must return soon after its second argument returns False.
+NO_RESPONSE = 599
 
 
 def now() -> float:
@@ -37,7 +38,7 @@ class Worker:
             with urllib.request.urlopen(request, timeout=timeout) as response:
                 return response.status, json.loads(response.read() or "{}")
         except (OSError, http.client.HTTPException, ValueError) as error:
-            status = error.code if isinstance(error, urllib.error.HTTPError) else 503
+            status = error.code if isinstance(error, urllib.error.HTTPError) else NO_RESPONSE
             print(f"{method} {request.full_url}: {error}", file=sys.stderr)
         if status >= 500:
             self.server = (server + 1) % len(self.urls)
@@ -56,18 +57,21 @@ class Worker:
             self.work(shard, lambda: now() < self.stop_at.get(shard, 0))
         finally:
             if now() < self.stop_at.get(shard, 0):
-                time.sleep(1)  # It failed. Delay the restart.
+                time.sleep(1)  # It failed. Retry here; a fuller worker would release it with `error`.
             self.running.remove(shard)
             self.wake.set()
 
     def serve(self, interval: float, lease: float) -> None:
         """Sends heartbeats until veena has forgotten this worker, or the worker has handed everything over."""
         asked: list[Shard] = []  # Rule 5: veena keeps asking for a release until it has received it.
-        give_up_at = float("inf")
+        give_up_at, status = float("inf"), 200
         while now() < give_up_at:
+            give_up_at = min(give_up_at, now() + lease) if self.leaving else give_up_at
+            if status == NO_RESPONSE:  # rule 1
+                status, _ = self.call("GET", "/changes?version=1", None, lease / 3)
+                continue
             self.wake.clear()
             sent, leaving = now(), self.leaving
-            give_up_at = min(give_up_at, sent + lease) if leaving else give_up_at
             released = [{"topic": s[0], "partition": s[1], "token": s[2]} for s in asked if s not in self.running]
             body = {"version": self.version, "released": released[:4096], "leaving": leaving}
             status, response = self.call("POST", "/heartbeat", body, lease / 3)

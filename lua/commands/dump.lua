@@ -51,6 +51,16 @@ local function hold_deletions(c)
   end
 end
 
+-- Only the hold of an empty cluster waits for the leases that another cluster has granted.
+local function warn_of_earlier_workers(steps)
+  for _, step in ipairs(steps) do
+    if step.method == "POST" and step.path == "/v1/topics" and step.body.stateless then
+      io.stderr:write("veena: warning: the shards of ", output.clean(step.body.name),
+        " start at once; no worker of another cluster may still run them\n")
+    end
+  end
+end
+
 local function fail_on_problems(exit, name, problems)
   if #problems == 0 then
     return
@@ -142,6 +152,8 @@ dump.load = {
       end
       if fills_empty_cluster then
         hold_deletions(c)
+      else
+        warn_of_earlier_workers(steps)
       end
       apply(c, name, steps)
     end

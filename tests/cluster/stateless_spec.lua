@@ -89,7 +89,7 @@ describe("stateless topics", function()
 		node:patch("/v1/topics/jobs", { partitions = 8 }, 200)
 		fleet:settle(8)
 		sh:ok("veena dump > all.jsonl && veena load all.jsonl && grep jobs all.jsonl", '"stateless":true')
-		sh:ok("grep stateless all.jsonl | sed s/jobs/jobs2/ | veena load -", "create topic jobs2")
+		sh:ok("grep stateless all.jsonl | sed s/jobs/jobs2/ | veena load - 2>&1", "shards of jobs2 start at once")
 		sh:ok("veena dump --assignments --all > layout.jsonl && veena simulate")
 	end)
 
@@ -105,12 +105,20 @@ describe("stateless topics", function()
 		sh:ok("veena members decommission --yes --wait " .. b.id, "is drained")
 		node:delete("/v1/cluster/members/" .. b.id .. "/decommission", 204)
 		fleet:settle(6)
+		node:patch("/v1/cluster/members/" .. b.id, { labels = { spot = "yes" } }, 200)
+		node:put("/v1/policies/layout", { source = [[--!veena 2
+			return require("shipped.layout").with{ name = "no_spot", problem = "is a spot instance",
+				forbids = function(_, _, m) return m.labels and m.labels.spot end }]] }, 200)
+		fleet:settle(6, { a, d })
+		node:patch("/v1/cluster/members/" .. b.id, '{"labels":{"spot":null}}', 200)
+		fleet:settle(6)
+
 		local shard = a.shards[1]
 		assert.equal(1, a:request("post", "/stats", { stats = { cpu = 1 }, partitions = { { topic = "jobs",
 			topic_id = shard.topic_id, partition = shard.partition, stats = { cpu = 1 } } } }, 200).json.accepted)
 
-		local key, worker = "jobs/" .. shard.partition, a
-		for _ = 1, 3 do
+		local key, worker, starts = "jobs/" .. shard.partition, a, fleet.starts
+		for _ = 1, 4 do
 			worker:release(key, "exit status 3")
 			local token = fleet.last[key].token
 			fleet:run("the shard is tried again", function() return fleet.last[key].token > token end)
@@ -119,13 +127,8 @@ describe("stateless topics", function()
 		end
 		sh:exits(1, "veena health", key .. " failed on ")
 		fleet:settle(6)
+		assert.equal(starts + 4, fleet.starts) -- No healthy shard has moved.
 		assert.equal("shard_failed", why(node, shard.partition).code)
-
-		node:patch("/v1/cluster/members/" .. b.id, { labels = { spot = "yes" } }, 200)
-		node:put("/v1/policies/layout", { source = [[--!veena 2
-			return require("shipped.layout").with{ name = "no_spot", problem = "is a spot instance",
-				forbids = function(_, _, m) return m.labels and m.labels.spot end }]] }, 200)
-		fleet:settle(6, { a, d })
 	end)
 
 	harness.case("wait out the leases of a killed worker and of a deleted topic", CLUSTER, function(c)

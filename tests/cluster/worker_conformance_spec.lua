@@ -21,6 +21,7 @@ local FAULTS = {
 	{ "counts the lease from the response", "late-response", "had two owners|after its lease",
 		"sent + 0.75 * lease", "now() + 0.85 * lease" },
 	{ "stays with a dead server", "failover", "did not hand|not every shard", "(server + 1) % len(self.urls)", "0" },
+	{ "sends heartbeats without a response", "deaf", "gets no response", "if status == NO_RESPONSE:", "if False:" },
 	{ "releases only once", "lost-release", "did not hand jobs/0 over",
 		'            status, response = self.call("POST", "/h',
 		'            body["released"] = [r for r in released if r not in getattr(self, "sent", [])]\n' ..

@@ -34,6 +34,9 @@ type session struct {
 	Secret string `json:"session"`
 	terms
 	version atomic.Uint64 // of the last heartbeat's response
+	// unanswered is set after a heartbeat without a response. If only the responses are lost, further heartbeats
+	// would renew a lease that the worker cannot use.
+	unanswered bool
 }
 
 func (s *session) request(method, path string, body any) client.Request {
@@ -140,6 +143,13 @@ func (w *worker) registerFirst(ctx context.Context) error {
 
 // heartbeat returns when the next one is due, or at once after a failure.
 func (w *worker) heartbeat(ctx context.Context, s *session) error {
+	if s.unanswered {
+		probe := s.request(http.MethodGet, "/changes", nil)
+		probe.Query = url.Values{"version": {"1"}}
+		if err := w.do(ctx, s.lease()/3, probe, nil); err != nil && status(err) == 0 {
+			return err
+		}
+	}
 	var response struct {
 		terms
 		Version uint64  `json:"version"`
@@ -151,6 +161,7 @@ func (w *worker) heartbeat(ctx context.Context, s *session) error {
 		Leaving  bool      `json:"leaving,omitempty"`
 	}{s.version.Load(), w.shards.released(), w.leaving.Load()}
 	err := w.do(ctx, s.lease()/3, s.request(http.MethodPost, "/heartbeat", body), &response)
+	s.unanswered = err != nil && status(err) == 0
 	if status(err) == http.StatusNotFound {
 		w.session.Store(nil)
 		w.shards.update(nil, sent, 0)

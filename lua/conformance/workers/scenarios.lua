@@ -38,6 +38,14 @@ local scenarios = {
     end
   end },
 
+  { number = 1, name = "deaf", about = "The responses to the owner are lost", short = true, run = function(f)
+    local owner = f:owner()
+    owner:disturb{ mode = "lose", direction = "response" }
+    f.world:wait(owner.id .. " keeps renewing a lease although it gets no response", function()
+      return f:is_forgotten(owner)
+    end)
+  end },
+
   { number = 2, name = "lease", about = "The owner is cut off", short = true, run = function(f)
     local owner = f:owner()
     owner:disturb{ mode = "lose" }

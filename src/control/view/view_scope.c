@@ -115,7 +115,8 @@ static void count_shards(const struct cluster_view *v, struct view_scope *s, str
 }
 
 /* A worker that has given up a shard with an error gets no more for a while, or as the emptiest it would attract them
- * all. It is not to blame if that shard fails again, or if most workers fail. */
+ * all. That also keeps the rebalance from sending it a healthy shard in exchange. Only a shard's last failure counts,
+ * and none does if most workers fail. */
 static void avoid_failing_workers(const struct cluster_view *v, struct view_scope *s, struct arena *arena)
 {
 	bool *is_failing = arena_zalloc(arena, s->workers.count);
@@ -125,7 +126,7 @@ static void avoid_failing_workers(const struct cluster_view *v, struct view_scop
 	size_t receivers = 0, failing = 0;
 	for (int rc = fsm_shard_faults_open(&it, v->txn); rc == 0 && fsm_place_next(&it, &at) == 0;) {
 		const bool blames = fsm_get_shard_fault(v->txn, at.topic, at.partition, v->steady_ms, &fault) &&
-		                    fault.count == 1 && view_shows_topic(v, at.topic, true);
+		                    view_shows_topic(v, at.topic, true);
 		const struct fsm_member *m = blames ? fsm_members_find(&s->workers, fault.worker) : NULL;
 		if (m)
 			is_failing[m - s->rows] = true;

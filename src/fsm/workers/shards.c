@@ -70,7 +70,6 @@ int fsm_topic_stateless(struct apply *a, const void *command)
 static const struct field fault_fields[] = {
 	FIELD(STR, fsm_shard_fault, worker, "worker", 0),
 	FIELD(STR, fsm_shard_fault, reason, "reason", 0),
-	FIELD(U32, fsm_shard_fault, count, "count", 0),
 	FIELD(U64, fsm_shard_fault, steady_ms, "steady_ms", 0),
 };
 static const struct record_type fault_type = RECORD_TYPE("shard fault", fsm_shard_fault, fault_fields);
@@ -96,9 +95,7 @@ int fsm_shard_faults_open(struct fsm_place_iter *it, struct store_txn *txn)
 static int record_fault(struct apply *a, const struct place *p, struct str reason)
 {
 	uint8_t key[STORE_KEY_MAX];
-	struct fsm_shard_fault old, now = { p->owner, reason, 1, steady_time_of(a) };
-	if (fsm_get_shard_fault(a->txn, p->topic, p->partition, now.steady_ms, &old))
-		now.count = old.count + (old.count < UINT32_MAX);
+	const struct fsm_shard_fault now = { p->owner, reason, steady_time_of(a) };
 	buf_clear(&a->value);
 	record_write_mp(&fault_type, &now, &(struct mp_writer){ &a->value });
 	return fsm_put(a, STORE_X_STATE, key_held(key, FAULTS, p->topic, p->partition),

@@ -37,7 +37,6 @@ MUST_CHECK int fsm_get_fences(struct store_txn *txn, struct fsm_lease *out);
 /* The last time that a worker gave a shard up with an error. */
 struct fsm_shard_fault {
 	struct str worker, reason;
-	uint32_t count; /* of failures, each within FSM_SHARD_FAULT_MS of the one before */
 	uint64_t steady_ms;
 };
 /* False unless the shard has failed recently. */

@@ -29,7 +29,10 @@ function healthBadges({ partition_counts: counts }) {
 }
 
 /** @param {Api.Topic} topic */
-const retention = ({ retention_ms: ms }) => (ms === undefined ? UNKNOWN : ms > 0 ? duration(ms) : "forever");
+function retention({ retention_ms: ms, stateless }) {
+  if (stateless) return "none";
+  return ms === undefined ? UNKNOWN : ms > 0 ? duration(ms) : "forever";
+}
 
 /** @param {boolean} incomplete */
 function noTopicsText(incomplete) {

@@ -113,12 +113,19 @@ void svc_shard_alarms(struct svc *s, struct store_txn *txn, svc_alarm_fn *fn, vo
 	struct fsm_shard_fault fault;
 	struct buf text = { 0 };
 	struct fsm_place at;
+	uint64_t latest_ms = 0;
 	size_t count = 0;
 
-	for (int rc = fsm_shard_faults_open(&it, txn); rc == 0 && fsm_place_next(&it, &at) == 0;)
-		if (fsm_get_shard_fault(txn, at.topic, at.partition, steady_ms, &fault) && count++ == 0)
-			buf_printf(&text, STR_FMT "/%u failed on " STR_FMT ": " STR_FMT, STR_ARG(at.topic),
-			           at.partition, STR_ARG(fault.worker), STR_ARG(fault.reason));
+	for (int rc = fsm_shard_faults_open(&it, txn); rc == 0 && fsm_place_next(&it, &at) == 0;) {
+		if (!fsm_get_shard_fault(txn, at.topic, at.partition, steady_ms, &fault))
+			continue;
+		if (count++ > 0 && fault.steady_ms <= latest_ms)
+			continue;
+		latest_ms = fault.steady_ms;
+		buf_clear(&text);
+		buf_printf(&text, STR_FMT "/%u failed on " STR_FMT ": " STR_FMT, STR_ARG(at.topic), at.partition,
+		           STR_ARG(fault.worker), STR_ARG(fault.reason));
+	}
 	fsm_place_close(&it);
 	if (count > 0) {
 		buf_printf(&text, "; %zu shard%s failed in the last %d minutes; see the worker's log", count,

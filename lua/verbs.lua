@@ -162,17 +162,21 @@ local function replica_cells(c, t)
 end
 
 local function show_topic(t, c)
-  output.facts{
+  local created = { "created", os.date("!%Y-%m-%d %H:%M:%S UTC", t.created_at) }
+  output.facts(t.stateless and {
+    { "name", t.name }, { "id", t.id }, { "partitions", t.partitions }, { "stateless", "yes" },
+    { "write without lease", t.write_without_lease and "yes" or "no" }, { "owner", t.owner },
+    { "labels", fanout.show_labels(t.labels) }, created,
+  } or {
     { "name", t.name }, { "id", t.id }, { "partitions", t.partitions }, { "copies", t.replicas },
-    { "stateless", t.stateless and "yes" or nil }, { "min in sync", minimum(t) },
+    { "min in sync", minimum(t) },
     { "retention", retention(t.retention_ms) },
     { "visibility", output.duration_ms(t.visibility_timeout_ms) }, { "in flight", t.max_in_flight_per_partition },
     { "acked ahead", t.max_acked_ahead_per_partition }, { "owner", t.owner }, { "role", role(t) },
     { "parent", t.parent }, { "children", t.children and table.concat(t.children, " ") },
     { "schema", t.schema_version and t.schema_version > 0 and "version " .. t.schema_version or nil },
-    { "labels", fanout.show_labels(t.labels) },
-    { "created", os.date("!%Y-%m-%d %H:%M:%S UTC", t.created_at) },
-  }
+    { "labels", fanout.show_labels(t.labels) }, created,
+  })
   if t.partition_stats and #t.partition_stats > 0 then
     local rows, cells = {}, replica_cells(c, t)
     for i, p in ipairs(t.partition_stats) do

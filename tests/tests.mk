@@ -19,12 +19,16 @@ $(B)/release/tests/unit/%.o: private CFLAGS_release += -Og
 # The reference that our HTTP parser is compared with.
 TEST_LIBS_http := -lhttp_parser
 
+# gold links the hundreds of test programs in half the time.
+FAST_LD := $(if $(shell command -v ld.gold),-fuse-ld=gold)
+
 # $1 variant, $2 folder
 define unit_rules
 $(call unit_programs_of,$1,$2): $(B)/$1/unit/%: $(B)/$1/tests/unit/$2/%.o $(call archives_of,$1,$2)
 	@mkdir -p $$(@D)
 	$$(say) "LD $1 $$@"
-	$$(Q)$$(call linker,$1) -o $$@ $$< $$(call group,$$(filter %.a,$$^)) -lcmocka $$(TEST_LIBS_$2) $$(call libs_of,$2)
+	$$(Q)$$(call linker,$1) $$(FAST_LD) -o $$@ $$< $$(call group,$$(filter %.a,$$^)) -lcmocka $$(TEST_LIBS_$2) \
+		$$(call libs_of,$2)
 endef
 $(foreach v,$(VARIANTS),$(foreach f,$(FOLDERS),$(eval $(call unit_rules,$v,$f))))
 

@@ -101,9 +101,13 @@ faults-build: $(EARLIER_TREES:%=%/build/veenad)
 $(B)/check/log:
 	@mkdir -p $@
 
+# `make faults` resumes on the same commit. The list is named after it, so a changed tree has none.
+passed_faults = $(if $(filter-out %-dirty,$(COMMIT)),$(B)/check/passed-$(COMMIT))
+
 # A build failure counts as one failed test, and everything that did build still runs. SUITES='unit lint' selects suites.
 test-run check-run faults-run: %-run: $(B)/check/log
-	@rm -f $(RESPONSES)/*.jsonl; mkdir -p $(RESPONSES)
+	@test -f '$(passed_$*)' || rm -f $(RESPONSES)/*.jsonl; mkdir -p $(RESPONSES)
 	@rm -f $(B)/check/built; if $(MAKE) -k $(parallel) $*-build; then touch $(B)/check/built; fi
 	$(file >$(B)/check/plan,exit 60 build/programs test -f $(B)/check/built$(newline)$(plan_$*))
-	@MAKEFLAGS= $(LUA) tests/tally.lua -j $(JOBS) $(SUITES:%=-s %) -o $(B)/check/log $(B)/check/plan
+	@MAKEFLAGS= $(LUA) tests/tally.lua -j $(JOBS) $(SUITES:%=-s %) $(addprefix -r ,$(passed_$*)) -o $(B)/check/log \
+		$(B)/check/plan

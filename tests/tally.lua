@@ -1,6 +1,8 @@
 -- Run the programs of a test plan and count the results by suite.
 --
---   lua5.4 tests/tally.lua [-j N] [-s SUITE]... -o DIR PLAN
+--   lua5.4 tests/tally.lua [-j N] [-s SUITE[/NAME]]... [-r FILE] -o DIR PLAN
+--
+-- With -r, programs that pass without a skip are added to FILE, and those that it already lists are not run again.
 --
 -- A plan line is KIND SECONDS SUITE/NAME COMMAND, or `jobs N` to start another group of programs, N at a time. All
 -- groups run side by side, except that `wait N` starts such a group only when those above it have ended.
@@ -15,7 +17,7 @@
 -- DIR/<name>.log and is shown on failure. Otherwise only skips and measurements (lines that start with "# ") are shown.
 -- The start of each failure's message is repeated before the totals, where a truncated CI log keeps it.
 
-local selected
+local selected, resume_path
 local jobs, dir, plan_path = 1, nil, nil
 do
 	local i = 1
@@ -25,6 +27,8 @@ do
 		elseif arg[i] == "-s" then
 			selected = selected or {}
 			selected[arg[i + 1]], i = true, i + 2
+		elseif arg[i] == "-r" then
+			resume_path, i = arg[i + 1], i + 2
 		elseif arg[i] == "-o" then
 			dir, i = arg[i + 1], i + 2
 		else
@@ -33,12 +37,17 @@ do
 	end
 end
 if not dir or not plan_path then
-	io.stderr:write("usage: tally.lua [-j N] [-s SUITE]... -o DIR PLAN\n")
+	io.stderr:write("usage: tally.lua [-j N] [-s SUITE[/NAME]]... [-r FILE] -o DIR PLAN\n")
 	os.exit(2)
 end
 
+local resume_file, has_passed = resume_path and assert(io.open(resume_path, "a+")), {}
+if resume_file then
+	for name in resume_file:lines() do has_passed[name] = true end
+end
+
 local function read_plan(path)
-	local plan, group = {}, { free = jobs }
+	local plan, group, known = {}, { free = jobs }, {}
 	for line in io.lines(path) do
 		line = line:match("^%s*(.-)%s*$")
 		if line:find("^jobs %d+$") then
@@ -49,10 +58,19 @@ local function read_plan(path)
 			local kind, alone, seconds, name, command = line:match("^(%l+)(!?)%s+(%d+)%s+(%S+)%s+(.+)$")
 			assert(kind, "plan: cannot read this line: " .. line)
 			local suite = name:match("^[^/]+")
-			if not selected or selected[suite] or suite == "build" then
+			known[suite], known[name] = true, true
+			if has_passed[name] and suite ~= "build" then
+				print(("%-7s %s"):format("earlier", name))
+			elseif not selected or selected[suite] or selected[name] or suite == "build" then
 				plan[#plan + 1] = { kind = kind, alone = alone == "!", seconds = tonumber(seconds), name = name,
 					suite = suite, command = command, group = group }
 			end
+		end
+	end
+	for name in pairs(selected or {}) do
+		if not known[name] then
+			io.stderr:write("tally: the plan has no suite or program ", name, "\n")
+			os.exit(2)
 		end
 	end
 	return plan
@@ -194,7 +212,11 @@ local function finish(item)
 	record(item.suite, { passed = passed, failed = failed, skipped = skipped, seconds = seconds })
 	if failed == 0 then
 		print(string.format("%-7s %-44s %4d %6.1f s", skipped > 0 and "SKIPS" or "ok", item.name, passed, seconds))
-		if skipped > 0 then print_skips(text) end
+		if skipped > 0 then
+			print_skips(text)
+		elseif resume_file then
+			assert(resume_file:write(item.name, "\n")):flush()
+		end
 		for note in ("\n" .. text):gmatch("\n(# [^\n]*)") do print("        " .. note) end
 	else
 		if text ~= "" then

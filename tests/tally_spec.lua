@@ -1,11 +1,12 @@
 -- The tally must not let a failure pass: each way in which a program can fail is tried on it.
 
-local function run(plan)
+local function run(plan, options)
 	local dir = assert(io.popen("mktemp -d")):read("l")
 	local file = assert(io.open(dir .. "/plan", "w"))
 	file:write(plan, "\n")
 	file:close()
-	local pipe = assert(io.popen("lua5.4 tests/tally.lua -j 2 -o " .. dir .. " " .. dir .. "/plan 2>&1; echo status $?"))
+	local pipe = assert(io.popen(("lua5.4 tests/tally.lua -j 2 %s -o %s %s/plan 2>&1; echo status $?")
+		:format(options or "", dir, dir)))
 	local out = pipe:read("a")
 	pipe:close()
 	os.execute("rm -rf " .. dir)
@@ -28,6 +29,22 @@ describe("tally", function()
 			exit 20 other echo other >>@
 			wait 1
 			exit 20 last grep second @ && echo last >>@]]):gsub("@", path)))))
+	end)
+
+	it("selects suites and programs, and rejects an unknown name", function()
+		local plan = "exit 5 a/1 true\nexit 5 a/2 true\nexit 5 b/1 true\nexit 5 b/2 false"
+		assert.equal("3 passed, 0 failed", (run(plan, "-s a -s b/1")))
+		assert.equal("2", (select(2, run(plan, "-s a -s c"))))
+	end)
+
+	it("resumes with the programs that failed or skipped a test", function()
+		local path = os.tmpname()
+		finally(function() os.remove(path) end)
+		local plan = "exit 5 a/1 true\nexit 5 a/2 false\nexit 5 a/3 echo skipped: no tool"
+		assert.equal("1 passed, 1 failed, 1 skipped", (run(plan, "-r " .. path)))
+		local line, _, out = run(plan, "-r " .. path)
+		assert.equal("0 passed, 1 failed, 1 skipped", line)
+		assert.matches("earlier a/1", out)
 	end)
 
 	-- The sums and the form of the last line.

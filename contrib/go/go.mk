@@ -3,7 +3,7 @@
 # Debian's Go is the oldest that the module supports, so it is preferred. GO_BIN selects another.
 GO_BIN ?= $(dir $(firstword $(wildcard /usr/lib/go/bin/go) $(shell command -v go)))
 GO_ENV = env -u GOROOT PATH=$(call quote,$(GO_BIN)):"$$PATH" GOFLAGS=-buildvcs=false GOPROXY=off
-GO_MODULES := contrib/go tests/limp tests/mutation tests/workers
+GO_MODULES := contrib/go tests/bench/fleet tests/limp tests/mutation tests/workers
 GO_FILES := contrib/go/go.mod $(filter contrib/go/%.go,$(FILES))
 
 $(B)/example-broker $(B)/example-worker: $(B)/%: $(GO_FILES)
@@ -47,4 +47,4 @@ go-test: $(B)/veenad ## Test the Go module with the race detector
 	$(Q)cd contrib/go && $(GO_ENV) VEENAD=$(call quote,$(abspath $(B)/veenad)) go test -race -count=1 ./...
 
 bench-broker: all example-broker ## Measure failover and a rolling restart of the example broker (ROUNDS=10)
-	@$(B)/veena run tests/bench/broker.lua
+	@$(on_idle) $(B)/veena run tests/bench/broker.lua

@@ -8,7 +8,7 @@ demo: ## Install dependencies, and run three servers and six Redis agents under 
 
 bench-sentinel: all $(B)/release/lib/proc.so ## Benchmark Redis failover against Sentinel (SHARDS='1 30' ROUNDS=3 FAULTS=kill DETECT_S=10)
 	$(call install_debs,$(TEST_DEBS) $(REDIS_DEBS) $(SENTINEL_DEBS))
-	@$(call LUA_PATHS,release) VEENAD=$(B)/veenad VEENA=$(B)/veena $(LUA) tests/bench/sentinel.lua
+	@$(on_idle) $(call LUA_PATHS,release) VEENAD=$(B)/veenad VEENA=$(B)/veena $(LUA) tests/bench/sentinel.lua
 
 redis-clients: all $(B)/release/lib/proc.so ## Test Redis failover with five client libraries, Celery and BullMQ (needs npm, go, mvn, pip)
 	$(Q)mkdir -p $(B)/redis-clients && cp tests/interop/redis-clients/* $(B)/redis-clients

@@ -8,9 +8,16 @@ $(BENCH_PROGRAMS): $(B)/release/bench/%: $(B)/release/tests/bench/%.o $(call arc
 	$(say) "LD release $@"
 	$(Q)$(call linker,release) -o $@ $< $(call group,$(filter %.a,$^)) $(sort -lev -llmdb -lcmocka $(call libs_of,control))
 
+$(B)/release/bench/fleet: $(filter tests/bench/fleet/%,$(FILES)) | deps-go
+	$(say) "GO $@"
+	$(Q)cd tests/bench/fleet && $(GO_ENV) CGO_ENABLED=0 go build -o $(call quote,$(abspath $@)) .
+
+# Runs a timed benchmark, and warns if the machine is busy.
+on_idle = sh tests/bench/warn-if-busy env
+
 .PHONY: bench
 bench: all $(BENCH_VEENAD) $(BENCH_PROGRAMS) $(B)/release/lib/proc.so ## Benchmark reads and durable writes
-	@$(call LUA_PATHS,release) VEENAD=$(BENCH_VEENAD) BENCH=$(B)/release/bench $(LUA) tests/bench/bench.lua
+	@$(on_idle) $(call LUA_PATHS,release) VEENAD=$(BENCH_VEENAD) BENCH=$(B)/release/bench $(LUA) tests/bench/bench.lua
 
 MICRO_PROGRAMS := $(B)/release/bench/micro $(B)/release/bench/controller $(B)/release/bench/plan
 # WRITE=1 makes what is measured the new baseline.
@@ -20,18 +27,18 @@ bench-micro: $(MICRO_PROGRAMS) ## Compare instruction counts with the baseline (
 
 .PHONY: bench-snapshot
 bench-snapshot: all $(BENCH_VEENAD) $(BENCH_PROGRAMS) $(B)/release/lib/proc.so ## Benchmark snapshots under load (STATE_MIB=1024 ENTRIES=100000)
-	@$(call LUA_PATHS,release) VEENAD=$(BENCH_VEENAD) BENCH=$(B)/release/bench $(LUA) tests/bench/snapshot.lua
+	@$(on_idle) $(call LUA_PATHS,release) VEENAD=$(BENCH_VEENAD) BENCH=$(B)/release/bench $(LUA) tests/bench/snapshot.lua
 export STATE_MIB ENTRIES
 
 .PHONY: bench-peers deps-peers
 deps-peers:
 	$(call install_debs,$(BUILD_DEBS) $(PEER_DEBS))
 bench-peers: deps-peers all $(BENCH_VEENAD) $(BENCH_PROGRAMS) $(B)/release/lib/proc.so ## Benchmark against etcd, Redis and nginx (PART='writes reads' BRIEF=1)
-	@$(call LUA_PATHS,release) VEENAD=$(BENCH_VEENAD) BENCH=$(B)/release/bench $(LUA) tests/bench/peers.lua
+	@$(on_idle) $(call LUA_PATHS,release) VEENAD=$(BENCH_VEENAD) BENCH=$(B)/release/bench $(LUA) tests/bench/peers.lua
 
 .PHONY: bench-fleet
-bench-fleet: all $(if $(filter etcd,$(or $(BUILDS),etcd)),deps-fleet) $(BENCH_VEENAD) $(OLD_VEENAD) $(B)/release/lib/proc.so ## Benchmark the controller with simulated brokers (SIZES=100x100000 PART=rack)
-	@$(call LUA_PATHS,release) $(OLD_ENV) BENCH=$(B)/release/bench VEENAD=$(BENCH_VEENAD) $(LUA) tests/bench/fleet.lua
+bench-fleet: all $(if $(filter etcd,$(or $(BUILDS),etcd)),deps-fleet) $(BENCH_VEENAD) $(OLD_VEENAD) $(B)/release/lib/proc.so $(B)/release/bench/fleet ## Benchmark the controller with simulated brokers (SIZES=100x100000 PART=rack)
+	@$(on_idle) $(call LUA_PATHS,release) $(OLD_ENV) BENCH=$(B)/release/bench VEENAD=$(BENCH_VEENAD) $(LUA) tests/bench/fleet.lua
 
 .PHONY: deps-fleet
 deps-fleet:
@@ -39,12 +46,12 @@ deps-fleet:
 
 .PHONY: bench-agent
 bench-agent: all $(OLD_VEENAD) $(B)/release/lib/proc.so ## Benchmark a large agent against the last release (REPLICAS=10000)
-	@$(call LUA_PATHS,release) $(OLD_ENV) VEENAD=$(B)/veenad VEENA=$(B)/veena $(LUA) tests/bench/agent.lua
+	@$(on_idle) $(call LUA_PATHS,release) $(OLD_ENV) VEENAD=$(B)/veenad VEENA=$(B)/veena $(LUA) tests/bench/agent.lua
 
 .PHONY: bench-failures
 bench-failures: all $(B)/release/lib/proc.so ## Benchmark the detection of crashed and broken leaders (PART='crash fault calm' ROUNDS=3)
 	$(call install_debs,$(TEST_DEBS) $(REDIS_DEBS))
-	@$(call LUA_PATHS,release) VEENAD=$(B)/veenad VEENA=$(B)/veena $(LUA) tests/bench/failures.lua
+	@$(on_idle) $(call LUA_PATHS,release) VEENAD=$(B)/veenad VEENA=$(B)/veena $(LUA) tests/bench/failures.lua
 
 # Each peer gets its libraries, at the versions of its pom.xml, and its driver in one directory.
 PEERS_DIR := $(B)/controllers
@@ -60,7 +67,7 @@ $(PEERS_DIR)/%/Commands.class: $(PEERS_DIR)/%/fetched $(wildcard tests/bench/con
 .PHONY: bench-controllers deps-controllers
 deps-controllers:
 	$(call install_debs,$(BUILD_DEBS) $(CONTROLLER_DEBS))
-bench-controllers: deps-controllers all example-broker $(BENCH_VEENAD) $(B)/release/lib/proc.so \
-		$(PEERS_DIR)/kafka/Commands.class $(PEERS_DIR)/helix/Commands.class ## Benchmark against Kafka and Helix (PART='crash kafka helix balance' ROUNDS=3)
-	@$(call LUA_PATHS,release) BENCH=$(B)/release/bench PEERS=$(PEERS_DIR) VEENAD=$(BENCH_VEENAD) VEENA=$(B)/veena \
+bench-controllers: deps-controllers all example-broker $(BENCH_VEENAD) $(B)/release/lib/proc.so $(B)/release/bench/fleet
+bench-controllers: $(PEERS_DIR)/kafka/Commands.class $(PEERS_DIR)/helix/Commands.class ## Benchmark against Kafka and Helix (PART='crash kafka balance' ROUNDS=3)
+	@$(on_idle) $(call LUA_PATHS,release) BENCH=$(B)/release/bench PEERS=$(PEERS_DIR) VEENAD=$(BENCH_VEENAD) VEENA=$(B)/veena \
 		$(LUA) tests/bench/controllers.lua

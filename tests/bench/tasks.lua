@@ -3,35 +3,26 @@
 local json = require "dkjson"
 local socket = require "socket"
 
-local URGENT_S = 0.05
-
 local tasks = { now = socket.gettime }
-local waiting, urgent, sockets = {}, {}, {}
+local waiting, sockets = {}, {}
 
-local function resume(task)
-	local ok, wait = coroutine.resume(task)
-	if not ok then error(debug.traceback(task, wait), 0) end
-	waiting[task], urgent[task] = wait, wait and urgent[task]
-end
-
--- An urgent task does not wait for a whole round of the others, which takes seconds in a large fleet.
-function tasks.spawn(fn, is_urgent)
+function tasks.spawn(fn)
 	local task = coroutine.create(fn)
-	waiting[task], urgent[task] = { at = 0 }, is_urgent
+	waiting[task] = { at = 0 }
 	return task
 end
 
--- Returns the tasks of the set that can run, after waiting up to `seconds` for one.
-local function poll(set, seconds)
-	local reads, due, next_at = {}, {}, tasks.now() + seconds
-	for task in pairs(set) do
-		reads[#reads + 1] = waiting[task].sock
-		next_at = math.min(next_at, waiting[task].at or next_at)
+-- Returns the tasks that can run, after waiting up to a second for one.
+local function poll()
+	local reads, due, next_at = {}, {}, tasks.now() + 1
+	for _, wait in pairs(waiting) do
+		reads[#reads + 1] = wait.sock
+		next_at = math.min(next_at, wait.at or next_at)
 	end
 	local readable = socket.select(reads, nil, math.max(next_at - tasks.now(), 0))
 	local now = tasks.now()
-	for task in pairs(set) do
-		if readable[waiting[task].sock] or (waiting[task].at or math.huge) <= now then due[#due + 1] = task end
+	for task, wait in pairs(waiting) do
+		if readable[wait.sock] or (wait.at or math.huge) <= now then due[#due + 1] = task end
 	end
 	return due
 end
@@ -40,21 +31,14 @@ end
 function tasks.run(main)
 	local main_task = tasks.spawn(main)
 	while waiting[main_task] do
-		local due, polled = poll(waiting, 1), tasks.now()
-		local others = {}
-		for _, task in ipairs(due) do
-			if urgent[task] then resume(task) else others[#others + 1] = task end
-		end
-		for _, task in ipairs(others) do
-			resume(task)
-			if tasks.now() > polled + URGENT_S then
-				for _, first in ipairs(poll(urgent, 0)) do resume(first) end
-				polled = tasks.now()
-			end
+		for _, task in ipairs(poll()) do
+			local ok, wait = coroutine.resume(task)
+			if not ok then error(debug.traceback(task, wait), 0) end
+			waiting[task] = wait
 		end
 	end
 	for sock in pairs(sockets) do sock:close() end
-	waiting, urgent, sockets = {}, {}, {}
+	waiting, sockets = {}, {}
 end
 
 function tasks.sleep(seconds)

@@ -2,11 +2,10 @@
 
 local harness = require "cluster.harness"
 local jvm = require "bench.controllers.jvm"
-local tasks = require "bench.tasks"
 
 local CLUSTER_ID, FIRST_CONTROLLER = "dmVlbmEtYmVuY2htYXJrcw", 9000
--- The options of Kafka's start scripts, without a minimum heap and with a full collection on request.
-local OPTIONS = "-Xmx1G -XX:+UseG1GC -XX:MaxGCPauseMillis=20 -XX:InitiatingHeapOccupancyPercent=35 "
+-- The options of Kafka's start scripts, with a larger heap, no minimum for it, and a full collection on request.
+local OPTIONS = "-Xmx4G -XX:+UseG1GC -XX:MaxGCPauseMillis=20 -XX:InitiatingHeapOccupancyPercent=35 "
 	.. "-XX:MaxInlineLevel=15 -Dlog4j2.level=INFO "
 local COMMON = [[
 controller.listener.names=CONTROLLER
@@ -16,7 +15,6 @@ min.insync.replicas=2
 local TIMEOUTS = "broker.session.timeout.ms=%d\ncontroller.quorum.fetch.timeout.ms=%d\n" -- A fetch waits 500 ms.
 
 local kafka = { detection = "because its session has timed out", warm_up_partitions = 10000, warm_ups = 3 }
-kafka.__index = kafka
 
 local function new_server(c, id, port, settings)
 	local path = jvm.write(("%s/kafka-%d.properties"):format(c.dir, id),
@@ -48,36 +46,26 @@ local function start_controllers(c, ports, settings)
 	return start_all(servers), quorum
 end
 
-function kafka.start(c, brokers, timeouts)
+function kafka.start(c, ids, timeouts)
 	local ports = harness.proc.free_ports(4)
 	local servers = start_controllers(c, ports, not timeouts and "" or
 		TIMEOUTS:format(timeouts.broker_ms, timeouts.controller_ms))
 	local fleet = jvm.new(c, "kafka", ports[4],
 		("KafkaFleet %d %s %s"):format(ports[4], CLUSTER_ID, table.concat(ports, " ", 1, 3))):start():await_port()
-	fleet:call("join", table.unpack(brokers.all))
-	return setmetatable({ servers = servers, fleet = fleet, brokers = brokers }, kafka)
+	fleet:call("join", table.unpack(ids))
+	return { servers = servers, fleet = fleet }
 end
 
-function kafka:warm_up(topics, per_topic)
-	self:create(topics, per_topic, 3)
-	self:stop_broker(self.brokers.rack[1])
-	self.fleet:call("fence", table.unpack(self.brokers.rack, 2))
-	self.fleet:call("delete")
-	self.fleet:call("join", self.brokers.rack[1])
+function kafka.warm_up(fleet, rack, topics, per_topic)
+	fleet:call("create", topics, per_topic, 3)
+	fleet:call("leave", rack[1])
+	fleet:call("await-writable")
+	fleet:call("fence", table.unpack(rack, 2))
+	fleet:call("delete")
+	fleet:call("join", rack[1])
 end
 
-function kafka:create(topics, per_topic, replicas) self.fleet:call("create", topics, per_topic, replicas) end
-function kafka:leaderships(ids) return tonumber(self.fleet:call("leaderships", table.unpack(ids))) end
-function kafka:await_leaders(ids) self.fleet:call("await-leaders", table.unpack(ids)) end
-function kafka:silence_rack() self.fleet:call("silence", table.unpack(self.brokers.rack)) end
-function kafka:active() return self.servers[tonumber(self.fleet:call("active"))] end
-function kafka:probe() self:create(1, 1, 2) end
-function kafka.settle() tasks.sleep(2) end
-
-function kafka:stop_broker(id)
-	self.fleet:call("leave", id)
-	self:await_leaders { id }
-end
+function kafka.reboot() end -- It keeps nothing that depends on the boot.
 
 -- Kills a leader among real brokers under load. Returns the longest pause in writes.
 function kafka.crash(c, count, partitions)

@@ -5,7 +5,7 @@ import org.apache.helix.HelixManager;
 import org.apache.helix.HelixManagerFactory;
 import org.apache.helix.InstanceType;
 
-/** A standalone Helix controller that also reports its role and planning time. Arguments: the command port, ZooKeeper. */
+/** A standalone Helix controller that also reports its planning time. Arguments: the command port, ZooKeeper. */
 final class HelixController {
     private HelixController() {}
 
@@ -14,7 +14,6 @@ final class HelixController {
             HelixManagerFactory.getZKHelixManager(HelixFleet.CLUSTER, "c" + args[0], InstanceType.CONTROLLER, args[1]);
         manager.connect();
         Commands.serve(args[0], (name, numbers) -> switch (name) {
-            case "is-leader" -> manager.isLeader();
             case "planning-seconds" -> seconds("GlobalBaselineCalc") + seconds("PartialRebalance");
             case "partial-runs" -> metric("PartialRebalanceCounter");
             default -> throw new IllegalArgumentException("unknown command " + name);

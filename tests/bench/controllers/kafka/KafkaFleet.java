@@ -32,6 +32,7 @@ final class KafkaFleet {
         private final Quorum.Connection connection = quorum.new Connection();
         private final BrokerHeartbeatRequestData beat = new BrokerHeartbeatRequestData();
         private volatile boolean isUp = true;
+        private volatile boolean isServing = true;
 
         void join(int id) throws Exception {
             var request = new BrokerRegistrationRequestData().setBrokerId(id).setClusterId(quorum.clusterId)
@@ -66,6 +67,7 @@ final class KafkaFleet {
         }
 
         synchronized void leave() throws Exception {
+            isServing = false;
             beat.setWantShutDown(true);
             keepAlive();
         }
@@ -73,6 +75,7 @@ final class KafkaFleet {
         synchronized void silence() throws Exception {
             keepAlive();
             isUp = false;
+            isServing = false;
         }
 
         /** Runs the code of a session timeout without waiting for one. */
@@ -103,7 +106,8 @@ final class KafkaFleet {
             case "fence" -> Commands.each(args, id -> brokers.get(id).fenceBriefly());
             case "create" -> create(args[0], args[1], args[2]);
             case "delete" -> deleteAll();
-            case "await-leaders" -> Commands.await("new leaders", () -> ledBy(args) + observer.ledBy(-1) == 0);
+            case "await-writable" -> Commands.await("writable partitions", this::isWritable);
+            case "avoid" -> quorum.avoid(args);
             case "leaderships" -> {
                 return ledBy(args);
             }
@@ -113,6 +117,12 @@ final class KafkaFleet {
             default -> throw new IllegalArgumentException("unknown command " + name);
         }
         return "done";
+    }
+
+    /** Every partition has a leader, and no write waits for an absent broker. */
+    private boolean isWritable() {
+        return observer.ledBy(-1) == 0 && brokers.entrySet().stream()
+            .allMatch(broker -> broker.getValue().isServing || observer.inSync(broker.getKey()) == 0);
     }
 
     private int ledBy(int[] ids) {
@@ -142,7 +152,7 @@ final class KafkaFleet {
                 }
             }
         });
-        Commands.await("the new partitions", () -> observer.partitions() == expected && observer.ledBy(-1) == 0);
+        Commands.await("the new partitions", () -> observer.partitions() == expected && isWritable());
     }
 
     private void deleteAll() throws Exception {

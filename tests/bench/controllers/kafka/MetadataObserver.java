@@ -18,7 +18,7 @@ import org.apache.kafka.common.requests.AbstractResponse;
 import org.apache.kafka.common.requests.FetchResponse;
 import org.apache.kafka.metadata.MetadataRecordSerde;
 
-/** Fetches the metadata log as a broker does, and tracks the leaders in its committed part. */
+/** Fetches the metadata log as a broker does, and tracks the leaders and in-sync sets in its committed part. */
 final class MetadataObserver {
     private static final int REPLICA_ID = 8999;
     private static final int FETCH_BYTES = 8 << 20;
@@ -27,8 +27,11 @@ final class MetadataObserver {
 
     private record Position(long offset, int epoch) {}
 
+    private record Partition(int leader, List<Integer> inSync) {}
+
     private final Quorum quorum;
-    private final Map<Uuid, List<Integer>> leaders = new HashMap<>();
+    private final Map<Uuid, List<Partition>> topics = new HashMap<>();
+    private final Map<Integer, Integer> inSyncCounts = new HashMap<>();
     private final Map<Integer, Integer> leaderships = new HashMap<>();
     private final Deque<RecordBatch> uncommitted = new ArrayDeque<>();
     private Position fetched = new Position(0, 0);
@@ -53,16 +56,21 @@ final class MetadataObserver {
         return leaderships.getOrDefault(broker, 0);
     }
 
+    /** The number of partitions in which the broker is in sync. */
+    synchronized int inSync(int broker) {
+        return inSyncCounts.getOrDefault(broker, 0);
+    }
+
     synchronized List<Uuid> topics() {
-        return List.copyOf(leaders.keySet());
+        return List.copyOf(topics.keySet());
     }
 
     Void run() throws IOException, InterruptedException {
         try (var connection = quorum.new Connection()) {
             while (true) {
                 AbstractResponse response = connection.send(request());
-                var topics = response == null ? null : ((FetchResponseData) response.data()).responses();
-                if (topics == null || topics.isEmpty() || !accept(topics.get(0).partitions().get(0))) {
+                var logs = response == null ? null : ((FetchResponseData) response.data()).responses();
+                if (logs == null || logs.isEmpty() || !accept(logs.get(0).partitions().get(0))) {
                     quorum.active = (quorum.active + 1) % quorum.ports.length;
                     Thread.sleep(Quorum.RETRY_MS);
                 }
@@ -113,15 +121,24 @@ final class MetadataObserver {
         applied = new Position(batch.nextOffset(), batch.partitionLeaderEpoch());
     }
 
+    private Partition count(Partition partition, int delta) {
+        leaderships.merge(partition.leader(), delta, Integer::sum);
+        partition.inSync().forEach(broker -> inSyncCounts.merge(broker, delta, Integer::sum));
+        return partition;
+    }
+
     private void apply(ApiMessage message) {
         if (message instanceof PartitionRecord created) {
-            leaders.computeIfAbsent(created.topicId(), id -> new ArrayList<>()).add(created.leader());
-            leaderships.merge(created.leader(), 1, Integer::sum);
-        } else if (message instanceof PartitionChangeRecord change && change.leader() != NO_LEADER_CHANGE) {
-            leaderships.merge(leaders.get(change.topicId()).set(change.partitionId(), change.leader()), -1, Integer::sum);
-            leaderships.merge(change.leader(), 1, Integer::sum);
+            topics.computeIfAbsent(created.topicId(), id -> new ArrayList<>())
+                .add(count(new Partition(created.leader(), created.isr()), 1));
+        } else if (message instanceof PartitionChangeRecord change) {
+            List<Partition> partitions = topics.get(change.topicId());
+            Partition old = count(partitions.get(change.partitionId()), -1);
+            partitions.set(change.partitionId(), count(new Partition(
+                change.leader() == NO_LEADER_CHANGE ? old.leader() : change.leader(),
+                change.isr() == null ? old.inSync() : change.isr()), 1));
         } else if (message instanceof RemoveTopicRecord removed) {
-            leaders.remove(removed.topicId()).forEach(leader -> leaderships.merge(leader, -1, Integer::sum));
+            topics.remove(removed.topicId()).forEach(partition -> count(partition, -1));
         }
     }
 }

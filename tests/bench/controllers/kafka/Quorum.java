@@ -3,6 +3,10 @@ import java.io.IOException;
 import java.net.InetAddress;
 import java.net.Socket;
 import java.nio.ByteBuffer;
+import java.util.Arrays;
+import java.util.List;
+import java.util.Set;
+import java.util.concurrent.ConcurrentHashMap;
 import org.apache.kafka.common.protocol.ApiKeys;
 import org.apache.kafka.common.protocol.ApiMessage;
 import org.apache.kafka.common.protocol.Errors;
@@ -19,10 +23,22 @@ final class Quorum {
     final int[] ports;
     /** An index into ports. MetadataObserver keeps it current. */
     volatile int active;
+    private final Set<Socket> sockets = ConcurrentHashMap.newKeySet();
+    private volatile List<Integer> avoidedPorts = List.of();
 
     Quorum(String clusterId, int[] ports) {
         this.clusterId = clusterId;
         this.ports = ports;
+    }
+
+    /** Drops the requests to these controllers, counted from 1, and uses all others again. */
+    void avoid(int[] numbers) throws IOException {
+        avoidedPorts = Arrays.stream(numbers).mapToObj(number -> ports[number - 1]).toList();
+        for (Socket socket : sockets) {
+            if (avoidedPorts.contains(socket.getPort())) {
+                socket.close();
+            }
+        }
     }
 
     /** A blocking connection to the active controller, for one thread at a time. */
@@ -39,6 +55,11 @@ final class Quorum {
                     close();
                     socket = new Socket(InetAddress.getLoopbackAddress(), ports[active]);
                     socket.setTcpNoDelay(true);
+                    sockets.add(socket);
+                }
+                if (avoidedPorts.contains(socket.getPort())) {
+                    close();
+                    return null;
                 }
                 int size = bytes.remaining();
                 socket.getOutputStream().write(ByteBuffer.allocate(4 + size).putInt(size).put(bytes).array());
@@ -71,6 +92,7 @@ final class Quorum {
         @Override
         public void close() throws IOException {
             if (socket != null) {
+                sockets.remove(socket);
                 socket.close();
                 socket = null;
             }

@@ -94,18 +94,28 @@ function measure.try(tries, fn, ...)
 	return fn(...)
 end
 
+-- Microseconds of CPU time of the children that have ended, which includes each run of the load generator.
+local function children_us()
+	local user, system = harness.read("/proc/self/stat"):match("^.*%) %S" .. (" %S+"):rep(12) .. " (%d+) (%d+)")
+	return (user + system) * 10000
+end
+
 local function run_turn(side, q)
 	if side.ask then return side.ask(q.connections) end
-	local before = side.pids and measure.processor_us(side.pids)
+	local before, generator_before = side.pids and measure.processor_us(side.pids), children_us()
 	local run = measure.load(side.port, q.connections, "seconds", measure.seconds, side.method or q.method,
 		side.target or q.target, side.body or q.body, side.names)
-	if before then run.cpu = (measure.processor_us(side.pids) - before) / run.answers end
+	if before then
+		local servers_us, generator_us = measure.processor_us(side.pids) - before, children_us() - generator_before
+		run.cpu, run.generator = servers_us / run.answers, 100 * generator_us / math.max(generator_us + servers_us, 1)
+	end
 	return run
 end
 
 local FIELDS = {
 	{ "rate", "%9.0f /s", "rate" }, { "p50", "   p50 %6.0f us", "p50" }, { "p99", "   p99 %6.0f us", "p99" },
 	{ "cpu", "   processor %5.0f us each", "processor time" },
+	{ "generator", "   generator %2.0f %% of the CPU" },
 	{ "still", "   machine still %4.1f %%" }, -- by its host (load.c): more than 1 % of the time is a p99 of that
 }
 
@@ -128,6 +138,7 @@ function measure.compare(title, sides, q)
 			for _, run in ipairs(side.runs) do values[#values + 1] = run[field[1]] end
 			side[field[1]] = measure.median(values)
 			if #values > 0 then line = line .. field[2]:format(side[field[1]]) end
+			if #values > 1 and field[3] then line = line .. (" (%.0f to %.0f)"):format(values[1], values[#values]) end
 		end
 		print(line)
 	end

@@ -14,4 +14,4 @@ jobs-test: deps-jobs all ## Test the example job runner against PostgreSQL, unde
 
 bench-workers: deps-go deps-jobs all $(B)/timed-worker ## Benchmark stateless shards (WORKERS=100 SHARDS=4096 ROUNDS=5)
 	@FAILOVER_S=10 $(B)/veena run tests/workers/jobs.lua
-	@$(B)/veena run tests/workers/bench.lua
+	@$(on_idle) $(B)/veena run tests/workers/bench.lua

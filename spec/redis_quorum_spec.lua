@@ -151,18 +151,7 @@ describe("a new Redis primary", function()
   it("counts a replica that has just left, and does not wait for a new one to fill", function()
     local BCD = { b = "", c = "", d = "" }
     assert.is_nil(choose({ b = at(5), d = at(5) }, { replicas = BCD }))
-    local positions = { b = at(5), c = at(6), d = EMPTY }
-    assert.equal("c", choose(positions, { replicas = BCD, dead = { a = true } }))
-    positions.a = primary(nil, { is_read = false })
-    assert.equal("c", choose(positions, { replicas = BCD }))
-  end)
-
-  it("waits for a silent primary, which alone may know that an empty replica has confirmed writes", function()
-    local b, ABD = at(5, { peers = { a = "", b = "" } }), { a = "", b = "", d = "" }
-    assert.same({ nil, { "a" } }, { elect({ b = b, d = EMPTY }, { replicas = ABD }) })
-    local a = primary(mark(4, 1), { peers = ABD })
-    b.found = mark(4, 0)
-    assert.equal("a", choose({ a = a, b = b, d = EMPTY }, { replicas = ABD }))
+    assert.equal("c", choose({ b = at(5), c = at(6), d = EMPTY }, { replicas = BCD }))
   end)
 end)
 

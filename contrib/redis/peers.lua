@@ -2,6 +2,7 @@
 
 local directory = require "directory"
 local gate = require "gate"
+local holders = require "holders"
 local import = require "import"
 local json = require "veena.json"
 local legacy = require "legacy"
@@ -69,6 +70,9 @@ function actions.follow(s, request, p)
     return nil
   elseif stream.shift ~= 0 and not request.can_shift then
     error("this shard was imported; upgrade the agent " .. request.id, 0)
+  elseif not holders.add(p, s, request.id) then
+    local ceiling = not s.at.single and { epoch = s.at.epoch, offset = s:refresh().offset + stream.shift }
+    return request.known and { is_deferred = true, ceiling = ceiling } -- Older agents know no such reply.
   end
   local source, at = replication.admit(s, request), s.at
   source.epoch, source.peers, source.single, source.history = at.epoch, at.peers, at.single, at.history

@@ -86,8 +86,8 @@ local function filter(ids, test)
 end
 
 local function any(positions, test)
-  for id, at in pairs(positions) do
-    if test(at, id) then
+  for _, at in pairs(positions) do
+    if test(at) then
       return true
     end
   end
@@ -252,14 +252,6 @@ local function choose_restarted(e, ids, unsure, holders)
   return (#unreadable == 1 or e.accepts_loss) and loadable[1] or nil, unreadable, true
 end
 
--- An empty replica looks new even if it has confirmed writes and then lost its disk, when the others lag and have not
--- heard of it. Only the primary is sure to list it among its peers, and that may be the silent one.
-local function may_hide_holder(e, id)
-  return not (e.positions[id] or e.dead[id]) and any(e.replicas, function(_, other)
-    return e.positions[other] and not e.positions[other].joined
-  end)
-end
-
 ---@param e redis.Election
 ---@return string? id of the replica to start from
 ---@return string[]? ids without one: the replicas that may hold the newest data
@@ -271,9 +263,6 @@ function quorum.choose(e)
     return not (positions[id] and is_covered(positions[id], holders[id], positions))
   end)
   if #unsure <= 1 and is_running(positions[ids[1]]) then
-    if unsure[1] and may_hide_holder(e, unsure[1]) then
-      return nil, unsure
-    end
     return choose_running(ids, positions)
   elseif #unsure <= 1 and not any(positions, function(at) return at.joined end) then
     return e.self_id

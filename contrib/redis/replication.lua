@@ -116,7 +116,7 @@ function replication.admit(s, request)
     legacy.enforce_errors(request.addr)
   end
   s.followers[request.id], follower.addr, follower.registration = follower, request.addr, request.registration
-  follower.can_shift, follower.has_asked = request.can_shift, true
+  follower.can_shift, follower.has_asked, follower.known = request.can_shift, true, request.known
   return { host = shard.options.host, port = s.port, user = follower.user, start = s.info.offset }
 end
 

@@ -3,6 +3,7 @@
 local aof = require "aof"
 local audit = require "audit"
 local gate = require "gate"
+local holders = require "holders"
 local import = require "import"
 local loop = require "veena.member.loop"
 local marks = require "marks"
@@ -62,29 +63,6 @@ local function prepare(p, s)
   return true
 end
 
--- Reports the followers' offsets. A replica that has left stays among the peers until another has all it acknowledged.
-local function track_followers(p, s)
-  local assigned, online, highest = p.lead and p.lead.followers or {}, replication.online(s.info), -1
-  for id, follower in pairs(s.followers) do
-    local offset = online[follower.addr] and online[follower.addr] + s.stream.shift
-    follower.is_online = offset ~= nil
-    if not assigned[id] and id ~= p.assignment.target_id then
-      replication.dismiss(s, id)
-    elseif assigned[id] and offset then
-      p:fetched(id, math.max(offset, 0), follower.registration)
-      s.at.peers[id], highest = takeover.addr_of(p, id), math.max(highest, offset)
-    end
-  end
-  local left_at = {}
-  for id in pairs(s.at.peers) do
-    if id ~= p.node.id and not assigned[id] then
-      left_at[id] = (p.state.left_at or {})[id] or s:refresh() and s.at.offset
-      s.at.peers[id] = highest < left_at[id] and s.at.peers[id] or nil
-    end
-  end
-  p.state.left_at = left_at
-end
-
 ---@param p member.Partition
 ---@return integer? offset
 function roles.lead(p)
@@ -118,7 +96,7 @@ function roles.lead(p)
   end
   local info = s:refresh()
   audit.run(s)
-  track_followers(p, s)
+  holders.track(p, s)
   s.at.durable = s.audited.is_durable or nil
   -- Someone has turned the AOF off, so it lacks writes until it has been rewritten.
   if s.saved.durable and (info.aof_enabled == "0" or not s.at.durable) then
@@ -142,7 +120,8 @@ local function ask_primary(p, s, final)
   if not reply and not state.asking then
     state.asking = true
     local request = { epoch = p.epoch, to = a.owner_id, registration = p.registration, freeze = final and a.move_id,
-      is_restarted = not quorum.is_running(s.at), is_cut_off = state.down_since ~= nil }
+      is_restarted = not quorum.is_running(s.at), is_cut_off = state.down_since ~= nil,
+      known = { epoch = s.at.epoch, peers = s.at.peers } }
     local server = s.process
     loop.spawn(function()
       local ok, source = pcall(replication.ask, s, takeover.addr_of(p, a.owner_id) or "", "follow", request)
@@ -194,6 +173,9 @@ function roles.follow(p, final)
   local reply = ask_primary(p, s, final)
   local _ <close> = s.lock()
   local source = reply and reply.server == s.process and p:is_current() and reply.source
+  if source and source.is_deferred then -- This replica is listed now, and must not pass for one that has lost writes.
+    s.at.ceiling, source = s.at.ceiling or not quorum.is_running(s.at) and source.ceiling or nil, nil
+  end
   if not ok then
     -- A primary that admits this replica has every confirmed write.
     if not (source and s.damage and not s.process) then

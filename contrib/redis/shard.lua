@@ -171,7 +171,20 @@ local function fields_of(at)
   for _, name in ipairs(SAVED_FIELDS) do
     fields[name] = at[name] or false
   end
+  fields.peers = {} -- A primary changes its own table.
+  for id, addr in pairs(at.peers) do
+    fields.peers[id] = addr
+  end
   return fields
+end
+
+local function includes(set, subset)
+  for id in pairs(subset) do
+    if not set[id] then
+      return false
+    end
+  end
+  return true
 end
 
 -- Saves the position, unless the AOF is outdated.
@@ -179,7 +192,8 @@ end
 ---@return boolean saved
 function Shard:checkpoint(at_once)
   local at, saved = self.at, self.saved
-  local is_new = saved.epoch ~= at.epoch or saved.led ~= at.led or saved.is_final ~= at.is_final or saved.short
+  local is_new = saved.epoch ~= at.epoch or saved.led ~= at.led or saved.is_final ~= at.is_final or saved.short or
+    not includes(saved.peers or {}, at.peers)
   if not (at.exact and self.aof_is_current and
     (at_once or is_new or at.offset ~= saved.offset and loop.now() >= (self.checkpoint_at or 0))) then
     return false

@@ -375,5 +375,22 @@ describe("Redis agents", function()
 		case("renamed_command")
 		case("endless_script")
 		case("full_of_clients")
+
+		redis.case("admit a replica only once every in-sync follower knows of it", function(c)
+			redis.begin(c, 3)
+			datanodes.post(c, "/v1/topics", { name = "kv", partitions = 1, replicas = 2 }, 201)
+			c.values = {}
+			confirm(c, 2)
+			local a = redis.wait_in_sync(c, 2)[1]
+			local port, follower = port_of(c, a.owner_id), c.agents[a.replicas[2].id].pid
+			harness.freeze(follower)
+			c.nodes[1]:patch("/v1/topics/kv", { replicas = 3 }, 200)
+			eventually(20000, "the new replica connects", function() return info(port, "connected_slaves") == "2" end)
+			for _, replica in ipairs(redis.row(c).replicas) do
+				assert.is_falsy(replica.id == a.replicas[2].id and replica.in_sync)
+			end
+			proc.kill(follower, proc.SIGCONT)
+			settle(c)
+		end, nil, 5)
 	end
 end)

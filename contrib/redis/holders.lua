@@ -1,0 +1,77 @@
+-- The primary's list of the replicas that may have confirmed writes, `peers` in its position.
+--
+-- A successor finds a replica that has left the assignment, or lost its disk, only in that list. So a replica is
+-- admitted only once the primary has saved it there, and every follower that veena could elect has that list.
+
+local replication = require "replication"
+local takeover = require "takeover"
+
+local holders = {}
+
+-- Agents older than 0.4.0 do not report their list.
+local function knows(s, follower, id)
+  local known = follower and follower.known
+  return follower and (not known or known.epoch == s.at.epoch and known.peers[id] ~= nil)
+end
+
+local function is_electable(p, id)
+  return p.lead.in_sync[id] or p.lead.pending[id]
+end
+
+-- Lists a follower that asks to connect, and returns whether it may.
+---@param p member.Partition
+---@param s redis.Shard
+---@param id string
+---@return boolean
+function holders.add(p, s, id)
+  if s.followers[id] or not (p.lead and p.lead.followers[id]) then
+    return true
+  elseif not s.at.peers[id] then
+    s.at.peers[id] = takeover.addr_of(p, id)
+    s:checkpoint()
+  end
+  for other in pairs(p.lead.in_sync[id] and {} or p.lead.followers) do
+    if other ~= id and is_electable(p, other) and not knows(s, s.followers[other], id) then
+      return false
+    end
+  end
+  return (s.saved.peers or {})[id] ~= nil
+end
+
+local function knows_all(s, follower)
+  for id in pairs(s.at.peers) do
+    if not knows(s, follower, id) then
+      return false
+    end
+  end
+  return true
+end
+
+-- Reports the followers' offsets. A replica that has left stays listed until another has all that it acknowledged.
+---@param p member.Partition
+---@param s redis.Shard
+function holders.track(p, s)
+  local assigned, online, highest = p.lead and p.lead.followers or {}, replication.online(s.info), -1
+  for id, follower in pairs(s.followers) do
+    local offset = online[follower.addr] and online[follower.addr] + s.stream.shift
+    follower.is_online = offset ~= nil
+    if not assigned[id] and id ~= p.assignment.target_id then
+      replication.dismiss(s, id)
+    elseif assigned[id] and offset then
+      s.at.peers[id], highest = takeover.addr_of(p, id), math.max(highest, offset)
+      if is_electable(p, id) or knows_all(s, follower) then
+        p:fetched(id, math.max(offset, 0), follower.registration)
+      end
+    end
+  end
+  local left_at = {}
+  for id in pairs(s.at.peers) do
+    if id ~= p.node.id and not assigned[id] then
+      left_at[id] = (p.state.left_at or {})[id] or s:refresh() and s.at.offset
+      s.at.peers[id] = highest < left_at[id] and s.at.peers[id] or nil
+    end
+  end
+  p.state.left_at = left_at
+end
+
+return holders

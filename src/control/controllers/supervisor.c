@@ -214,10 +214,15 @@ static bool is_stalled(const struct turn *t, const struct fsm_move *m, const str
 
 enum culprit { CULPRIT_UNKNOWN, CULPRIT_SOURCE, CULPRIT_TARGET };
 
-/* Records the stall at one end of a move. Returns what was known before, with `has_others` updated. */
-static struct fsm_move_stalls note_stall(const struct turn *t, struct fsm_report_key key, struct str peer)
+/* Records the stall at one end of a move. Returns what was known before, with `has_others` updated. A stall that ended
+ * long before this one began is not evidence: quick moves may have succeeded since, without being seen here. */
+static struct fsm_move_stalls note_stall(const struct turn *t, const struct fsm_move_watch *w,
+                                         struct fsm_report_key key, struct str peer)
 {
-	struct fsm_move_stalls before = fsm_get_move_stalls(t->v->reports, key, (int64_t)t->now_ms);
+	struct fsm_move_stalls before;
+	const int64_t age_ms = fsm_reports_get(t->v->reports, key, &before, (int64_t)t->now_ms);
+	if (age_ms < 0 || (uint64_t)age_ms > t->now_ms - w->since_ms + AVOID_LIMITS * t->stall_ms)
+		before = (struct fsm_move_stalls){ .has_others = false };
 	before.has_others |= before.peer[0] && !str_is(peer, before.peer);
 	struct fsm_move_stalls after = { .has_others = before.has_others };
 	snprintf(after.peer, sizeof(after.peer), STR_FMT, STR_ARG(peer));
@@ -226,21 +231,23 @@ static struct fsm_move_stalls note_stall(const struct turn *t, struct fsm_report
 }
 
 /* See fsm/serving/blame.h. A stall with a second peer is evidence too, so the built-in rebalance tries another target
- * next. A policy that keeps sending a drain's only copy to the same target would never get that evidence, and is made
- * to choose another. */
+ * next. A policy that keeps sending a drain's only copy, or a missing replica, to the same target would never get that
+ * evidence, and is made to choose another. */
 static enum culprit find_culprit(const struct turn *t, const struct fsm_move *m, const struct fsm_move_watch *w)
 {
 	const struct fsm_member *source = fsm_members_find(t->v->members, m->source);
 	const struct fsm_member *target = fsm_members_find(t->v->members, m->target);
 	if (m->caught_up)
 		return CULPRIT_UNKNOWN;
-	const struct fsm_move_stalls to = note_stall(t, target_stalls_key(m), m->source);
+	const struct fsm_move_stalls to = note_stall(t, w, target_stalls_key(m), m->source);
 	if (fsm_is_follower_to_blame(t->v->txn, t->v->members, m->source, target, m->topic, m->partition))
 		return CULPRIT_TARGET;
-	if (note_stall(t, source_key(m), m->target).has_others || (source->observed.marks & MARK_ISOLATED) ||
+	if (note_stall(t, w, source_key(m), m->target).has_others || (source->observed.marks & MARK_ISOLATED) ||
 	    fsm_accuses_another(t->v->txn, source, m->target))
 		return CULPRIT_SOURCE;
-	const bool is_repeated = m->kind == FSM_MOVE_OWNER && source->draining && w->attempts > 0 && to.peer[0];
+	const bool is_needed =
+	    m->kind == FSM_MOVE_OWNER ? source->draining : m->kind == FSM_MOVE_ADD || is_dead(t, m->from);
+	const bool is_repeated = is_needed && w->attempts > 0 && to.peer[0];
 	return to.has_others || is_repeated ? CULPRIT_TARGET : CULPRIT_UNKNOWN;
 }
 

@@ -19,7 +19,7 @@ bool fsm_accuses_another(struct store_txn *txn, const struct fsm_member *m, stru
 }
 
 /* The followers of an idle partition stay in sync under a leader that is cut off, and a broker lists only some of its
- * accusations. So a witness must have none at all. */
+ * accusations. So a witness must be able to accuse, and have no accusation at all. */
 static bool has_witness(struct store_txn *txn, const struct fsm_members *members, struct str topic, uint32_t partition,
                         struct str follower)
 {
@@ -28,7 +28,8 @@ static bool has_witness(struct store_txn *txn, const struct fsm_members *members
 	for (size_t i = 1; rc == 0 && i < set.count; i++) {
 		const struct fsm_member *m = fsm_members_find(members, set.items[i].id);
 		if (set.items[i].in_sync && !fsm_replica_fault(txn, m, topic, partition).cause &&
-		    !str_eq(m->id, follower) && !fsm_has_reported(&m->observed, REPLICA_ACCUSES))
+		    !str_eq(m->id, follower) && (m->features & BROKER_PROTOCOL_3) &&
+		    !fsm_has_reported(&m->observed, REPLICA_ACCUSES))
 			return true;
 	}
 	return false;

@@ -360,6 +360,34 @@ static void test_drain_that_insists_on_a_target_is_made_to_choose_another(void *
 	}
 }
 
+static void test_repair_that_insists_on_a_target_is_made_to_choose_another(void **state)
+{
+	(void)state;
+	const struct cmd_topic_replicas three = { S("r"), S(ID1), .replicas = { .value = 3, .set = true } };
+	start_unreplicated(PROMISES);
+	restart(3, "'features':['lease']"); /* It cannot accuse, so it is no witness. */
+	create_pair("r", 3);
+	push("rebalance", "return { plan = function() return { { topic = 'r', partition = 0, to = 'b2' } } end }");
+	assert_int_equal(apply_command(CMD_TOPIC_REPLICAS, &three), 0);
+	assert_int_equal(call(0, SVC_SETTINGS_SET, "{'max_moves':8}"), 200);
+	hear("123", 24);
+	assert_true(!MEMBER_HAS(2, "avoided") && HEALTH_HAS("from b1 to b2 made no progress"));
+	for (int i = 0; i < 20 && !MEMBER_HAS(2, "avoided"); i++)
+		hear("123", 5);
+	assert_true(MEMBER_HAS(2, "avoided"));
+}
+
+static void test_old_stall_is_no_evidence(void **state)
+{
+	(void)state;
+	start_unreplicated(PROMISES);
+	move_to(2);
+	hear("123", 13 + 55);
+	move_to(3);
+	hear("123", 23);
+	assert_true(!is_moving() && HEALTH_HAS("from b1 to b3 made no progress"));
+}
+
 static void test_target_is_avoided_if_its_source_serves_a_third_broker(void **state)
 {
 	(void)state;
@@ -419,6 +447,8 @@ int main(void)
 		TEST(test_stall_adds_up_over_elections),
 		TEST(test_drain_of_a_cut_off_source_tries_another_target_and_blames_none),
 		TEST(test_drain_that_insists_on_a_target_is_made_to_choose_another),
+		TEST(test_repair_that_insists_on_a_target_is_made_to_choose_another),
+		TEST(test_old_stall_is_no_evidence),
 		TEST(test_target_is_avoided_if_its_source_serves_a_third_broker),
 		TEST(test_follower_and_leader_that_report_each_other_need_a_third_broker),
 	};

@@ -117,6 +117,9 @@ function replication.admit(s, request)
   end
   s.followers[request.id], follower.addr, follower.registration = follower, request.addr, request.registration
   follower.can_shift, follower.has_asked, follower.known = request.can_shift, true, request.known
+  for id in pairs(request.known and request.known.peers or {}) do
+    request.known.peers[id] = s.at.peers[id] -- The follower replaces its list with the one in the response.
+  end
   return { host = shard.options.host, port = s.port, user = follower.user, start = s.info.offset }
 end
 

@@ -40,7 +40,15 @@ describe("a new Redis primary", function()
     assert.equal("c", choose{ b = at(5), c = at(6) })
     assert.equal("b", choose{ b = at(5), c = at(9, { epoch = 1, led = 3 }) })
     assert.equal("b", choose{ a = at(5, { led = 7 }), b = at(5), c = at(5) })
-    assert.equal("b", choose{ b = EMPTY, c = EMPTY })
+    assert.equal("b", choose({ b = EMPTY, c = EMPTY }, { is_first = true }))
+  end)
+
+  it("needs every replica if it is empty, because it cannot know who has confirmed writes", function()
+    for _, c in ipairs{ EMPTY, at(5, { peers = { a = "", c = "" } }) } do
+      assert.same({ nil, { "a" } }, { elect({ b = EMPTY, c = c }, { dead = { a = true } }) })
+      assert.is_string(choose({ b = EMPTY, c = c }, { lost = { a = true } }))
+      assert.equal("a", choose{ a = at(6, { peers = { a = "", c = "" } }), b = EMPTY, c = c })
+    end
   end)
 
   it("waits while two replicas are missing, emptied or restarted, and names the missing one", function()

@@ -193,6 +193,7 @@ end
 ---@field positions redis.Positions of the sealed replicas
 ---@field dead table<string, boolean> replicas whose brokers veena has declared dead
 ---@field lost table<string, boolean> those of them whose data the operator has given up
+---@field is_first boolean? the shard has had no primary
 ---@field accepts_loss boolean? replicas that cannot be ordered need not stop the shard
 
 -- Sorts the replicas into those whose position is unknown, those that can be compared, and those whose files are known
@@ -262,7 +263,11 @@ function quorum.choose(e)
   local unsure = filter(ids, function(id)
     return not (positions[id] and is_covered(positions[id], holders[id], positions))
   end)
-  if #unsure <= 1 and is_running(positions[ids[1]]) then
+  -- An empty primary has no list of peers, so a silent replica may have the only copy of a write.
+  local needs_all = not (positions[e.self_id].joined or e.is_first)
+  if needs_all and #unsure == 1 and not (positions[unsure[1]] or e.lost[unsure[1]]) then
+    return nil, unsure
+  elseif #unsure <= 1 and is_running(positions[ids[1]]) then
     return choose_running(ids, positions)
   elseif #unsure <= 1 and not any(positions, function(at) return at.joined end) then
     return e.self_id

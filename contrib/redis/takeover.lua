@@ -68,7 +68,7 @@ end
 -- A failed request proves nothing. Only veena can declare a broker dead, and only an operator can give up its data.
 local function choose(p, replicas, round)
   local e = { self_id = p.node.id, replicas = replicas, positions = round.positions, dead = {}, lost = {},
-    accepts_loss = p.config ~= nil and p.config.unclean == true }
+    is_first = p.epoch <= 1, accepts_loss = p.config ~= nil and p.config.unclean == true }
   local is_unclean, in_repair = e.accepts_loss, p.state.in_repair or {}
   p.state.in_repair = in_repair
   for id, peer in pairs(round.asked) do

@@ -264,7 +264,7 @@ function quorum.choose(e)
     return not (positions[id] and is_covered(positions[id], holders[id], positions))
   end)
   -- An empty primary has no list of peers, so a silent replica may have the only copy of a write.
-  local needs_all = not (positions[e.self_id].joined or e.is_first)
+  local needs_all = positions[e.self_id] and not (positions[e.self_id].joined or e.is_first)
   if needs_all and #unsure == 1 and not (positions[unsure[1]] or e.lost[unsure[1]]) then
     return nil, unsure
   elseif #unsure <= 1 and is_running(positions[ids[1]]) then

@@ -24,15 +24,16 @@ end
 -- The primary of a new epoch wants this replica's final position.
 ---@param s redis.Shard
 ---@param request table
+---@param p table?
 ---@return table? position
-function actions.seal(s, request)
+function actions.seal(s, request, p)
   if request.epoch < s.promised then
     return nil
   elseif request.epoch > s.promised then
     replication.seal(s, request.epoch)
   end
   s.lent_at = loop.now()
-  local at = takeover.position(s, request.read)
+  local at = takeover.position(s, request.read, p)
   if not request.has_marks then
     legacy.export_position(at, s.scanned, request)
   end

@@ -26,6 +26,7 @@ local roles = {}
 local function shard_of(p)
   local s = shard.get(p.key)
   s.wake = function() p:wake() end
+  s.is_used = s.is_used or not takeover.is_in_sync(p)
   if s.crashed then
     s.crashed = false
     member.log("%s: redis-server is down; restarting it", p.key)
@@ -148,14 +149,6 @@ local function link_problem(p, s)
   return is_down and loop.now() - p.state.down_since > LINK_DOWN_S and "Redis cannot connect to the primary" or nil
 end
 
-local function is_in_sync(p)
-  for _, replica in ipairs(p.assignment.replicas or {}) do
-    if replica.id == p.node.id then
-      return replica.in_sync
-    end
-  end
-end
-
 -- Serves a follower, and the target of a move.
 ---@param p member.Partition
 ---@param final boolean? freeze the source
@@ -184,7 +177,7 @@ function roles.follow(p, final)
     s:set_aside()
     return p:wake()
   elseif reply and s.ready and source and (p.epoch == 0 or p.epoch == s.promised) then
-    if is_in_sync(p) then
+    if takeover.is_in_sync(p) then
       gate.allow_reads(s)
     end
     local is_synced = replication.attach(s, source, p.epoch)

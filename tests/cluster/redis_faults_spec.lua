@@ -376,6 +376,21 @@ describe("Redis agents", function()
 		case("endless_script")
 		case("full_of_clients")
 
+		for name, signal in pairs { stops = proc.SIGTERM, crashes = proc.SIGKILL } do
+			redis.case(("start a new shard whose primary %s before a follower has connected"):format(name), function(c)
+				local script = ('#!/bin/sh\nwhile [ -e %s/hold ]; do sleep 0.1; done\nexec redis-server "$@"\n'):format(c.dir)
+				local program = redis.write_file(c, "late-server", script)
+				assert(os.execute("chmod +x " .. program))
+				redis.begin(c, 4, function(agent) agent.flags = { "--redis-server", program } end)
+				local hold = redis.write_file(c, "hold", "")
+				datanodes.post(c, "/v1/topics", { name = "kv", partitions = 1, replicas = 3, min_in_sync = 2 }, 201)
+				redis.stop(c, redis.wait_in_sync(c)[1].owner_id, signal)
+				assert(os.remove(hold))
+				c.values = {}
+				confirm(c, 2)
+			end, nil, 5)
+		end
+
 		redis.case("admit a replica only once every in-sync follower knows of it", function(c)
 			redis.begin(c, 3)
 			datanodes.post(c, "/v1/topics", { name = "kv", partitions = 1, replicas = 2 }, 201)

@@ -2,13 +2,29 @@
 
 #include <string.h>
 
+#include "fsm/topics/topics.h"
 #include "service/auth/auth.h"
+
+#define WAYS 8
+
+/* The slot that has this hash, or else the one that it should take. */
+static uint64_t *find_slot(struct svc_sent_topics *sent, uint64_t hash)
+{
+	uint64_t *set = &sent->slots[hash % SVC_SENT_TOPICS / WAYS * WAYS], *spare = &set[hash % WAYS];
+
+	for (size_t i = 0; i < WAYS; i++) {
+		if (set[i] == hash)
+			return &set[i];
+		spare = set[i] ? spare : &set[i];
+	}
+	return spare;
+}
 
 void svc_sent_topics_add(struct svc_sent_topics *sent, struct str topic)
 {
 	const uint64_t hash = fsm_hash(topic);
 
-	sent->slots[hash % SVC_SENT_TOPICS] = hash;
+	*find_slot(sent, hash) = hash;
 }
 
 /* A change is published after its commit but before the applied index moves, so an open transaction may predate it. */
@@ -30,6 +46,14 @@ static int render(struct store_txn *txn, struct str topic, struct buf *record)
 	return rc;
 }
 
+/* A new topic is sent with its assignments, which follow. Without a schema, `changed.schema` dates the create. */
+static bool is_created_at(struct store_txn *txn, struct str topic, raft_index index)
+{
+	struct fsm_topic t;
+
+	return fsm_get_topic(txn, topic, &t) == 0 && t.schema_version == 0 && t.changed.schema == index;
+}
+
 int svc_watch_topic_for(struct svc *s, const struct svc_watch *w, struct svc_sent_topics *sent,
                         const struct fsm_change *c, struct str *topic, struct buf *record)
 {
@@ -42,7 +66,7 @@ int svc_watch_topic_for(struct svc *s, const struct svc_watch *w, struct svc_sen
 		return ERR_NOTFOUND;
 	*topic = (struct str){ c->key.p, strcspn(c->key.p, "/") };
 	const uint64_t hash = fsm_hash(*topic);
-	uint64_t *slot = &sent->slots[hash % SVC_SENT_TOPICS];
+	uint64_t *slot = find_slot(sent, hash);
 	const bool is_sent = *slot == hash;
 
 	if (is_assignment && !fsm_change_names(c, member)) {
@@ -54,7 +78,7 @@ int svc_watch_topic_for(struct svc *s, const struct svc_watch *w, struct svc_sen
 	int rc = read_at_least(s, c->index, &txn);
 
 	if (rc == 0 && !is_assignment && !is_sent)
-		rc = fsm_find_held_topic(txn, member, *topic);
+		rc = is_created_at(txn, *topic, c->index) ? ERR_NOTFOUND : fsm_find_held_topic(txn, member, *topic);
 	if (rc == 0)
 		rc = render(txn, *topic, record);
 	/* Only an assignment makes the client keep the topic. */

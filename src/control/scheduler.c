@@ -129,19 +129,32 @@ static bool has_unplaced(const struct passes *p)
 	return fsm_next_unplaced(p->lane.lv.view.txn, (struct str){ "", 0 }, &name) == 0;
 }
 
+/* A second for each 100,000 partitions. */
+static uint64_t plan_interval_ms(const struct passes *p)
+{
+	uint64_t count;
+	if (fsm_count_assignments(p->lane.lv.view.txn, &count) != 0)
+		return 0;
+	return count / 100 < TICK_MS ? count / 100 : TICK_MS;
+}
+
 /* Membership moved: an arrival (it came alive, or may be given partitions again) starts (or starts again) the wait for
  * the others. */
 static void watch_members(struct passes *p, uint64_t now_ms)
 {
 	const struct fsm_members *m = p->lane.lv.view.members;
 	if (m->version != p->members_seen) {
+		const bool was_wanted = p->wanted[POLICY_REBALANCE];
 		p->trigger = "change";
 		if (place_receivers_grew(&p->receivers, m))
 			p->settle_until_ms = now_ms + SETTLE_MS;
 		else
 			trigger(p, ON_SETTLED);
 		trigger(p, ON_MEMBERS);
-		p->next_plan_ms = now_ms;
+		/* Let the new leaders report first. Further changes do not put the plan off again. */
+		const uint64_t plan_ms = now_ms + plan_interval_ms(p) / 2;
+		if (p->next_plan_ms <= now_ms ? !was_wanted : plan_ms < p->next_plan_ms)
+			p->next_plan_ms = plan_ms;
 		p->members_seen = m->version;
 		if (placement_has_waiting_shards(p))
 			want_sweep(p);
@@ -249,13 +262,11 @@ static bool has_moves(const struct passes *p)
 	return (fsm_count_moves(txn, &n) == 0 && n > 0) || (fsm_count_copying(txn, &n) == 0 && n > 0);
 }
 
-/* A plan can search for long. After an empty one, a large cluster waits for the next unless a member changes. */
+/* A plan can search for long. After an empty one, a large cluster waits for the next. */
 static void pace_rebalance(struct passes *p, uint64_t now_ms)
 {
-	uint64_t count;
-	if (!p->wanted[POLICY_REBALANCE] && p->outstanding == 0 && !has_moves(p) &&
-	    fsm_count_assignments(p->lane.lv.view.txn, &count) == 0)
-		p->next_plan_ms = now_ms + (count / 100 < TICK_MS ? count / 100 : TICK_MS);
+	if (!p->wanted[POLICY_REBALANCE] && p->outstanding == 0 && !has_moves(p))
+		p->next_plan_ms = now_ms + plan_interval_ms(p);
 }
 
 /* Each waits for what those before it proposed. */

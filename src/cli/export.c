@@ -19,6 +19,7 @@
 #include "cli/offline.h"
 #include "fsm/fsm.h"
 #include "fsm/members/members.h"
+#include "fsm/partitions/assignments.h"
 #include "fsm/topics/topics.h"
 #include "model/commands.h"
 #include "node/snapshot/files.h"
@@ -215,7 +216,8 @@ static int lose_member(struct export *x, enum store_db db, struct str key, struc
 	return 0;
 }
 
-static int lose_pins(struct export *x, enum store_db db, struct str key, struct str value, void *arg, struct err *e)
+static int lose_partitions(struct export *x, enum store_db db, struct str key, struct str value, void *arg,
+                           struct err *e)
 {
 	struct fsm_topic t;
 	(void)arg;
@@ -224,16 +226,13 @@ static int lose_pins(struct export *x, enum store_db db, struct str key, struct 
 		return corrupt(x, db, key, "unsupported row format", e);
 	for (uint32_t p = 0; p < t.partition_count; p++) {
 		struct fsm_owner o;
+		struct fsm_replicas set;
+		if (fsm_get_replicas_of(x->txn, &t, p, &set) != 0)
+			return corrupt(x, STORE_X_REPLICAS, key, "unsupported row format", e);
 		fsm_topic_owner(&t, p, &o);
 		x->losses.pins += o.pinned;
+		x->losses.replicas += set.count > 0;
 	}
-	return 0;
-}
-
-static int lose_replica(struct export *x, enum store_db db, struct str key, struct str value, void *arg, struct err *e)
-{
-	(void)db, (void)key, (void)arg, (void)e;
-	x->losses.replicas += value.len > 1 && value.p[1] != 0; /* A row without replicas only keeps an epoch. */
 	return 0;
 }
 
@@ -291,10 +290,10 @@ static int count_losses_of(struct export *x, enum store_db db, struct err *e)
 {
 	switch (db) {
 	case STORE_USERS: return walk(x, db, lose_grants, NULL, e);
-	case STORE_TOPICS: return walk(x, db, lose_pins, NULL, e);
+	case STORE_TOPICS: return walk(x, db, lose_partitions, NULL, e);
 	case STORE_X_LABELS: return walk(x, db, lose_topic, NULL, e);
 	case STORE_X_MEMBER: return walk(x, db, lose_member, NULL, e);
-	case STORE_X_REPLICAS: return walk(x, db, lose_replica, NULL, e);
+	case STORE_X_REPLICAS: return 0; /* counted with their topics */
 	case STORE_X_SETTINGS: return walk(x, db, lose_setting, NULL, e);
 	case STORE_X_TOKENS:
 		return store_count(x->txn, db, &x->losses.tokens) ? err_set(e, ERR_IO, "cannot count the tokens") : 0;
@@ -599,10 +598,8 @@ static int name_files(struct export *x, struct err *e)
 
 static void count_all(struct export *x)
 {
-	static const enum store_db looked_at[] = {
-		STORE_USERS,      STORE_TOPICS,     STORE_X_LABELS,   STORE_X_MEMBER,
-		STORE_X_REPLICAS, STORE_X_SETTINGS, STORE_X_POLICIES, STORE_X_CONTROL
-	};
+	static const enum store_db looked_at[] = { STORE_USERS,      STORE_TOPICS,     STORE_X_LABELS, STORE_X_MEMBER,
+		                                   STORE_X_SETTINGS, STORE_X_POLICIES, STORE_X_CONTROL };
 	uint64_t n;
 	for (size_t i = 0; i < ARRAY_LEN(buckets); i++)
 		x->all += store_count(x->txn, buckets[i], &n) == 0 ? n : 0;

@@ -194,26 +194,18 @@ static int expect_derived(struct check *c, struct str key, const struct place *r
 }
 
 /* Of a partition with a leader the rest is checked with its row of `assignments`. */
-static int check_replicas(struct check *c, struct str key, struct str value)
+static int check_set(struct check *c, struct str topic, const struct packed *packed, uint32_t partition)
 {
-	struct packed packed;
+	uint8_t at[STORE_KEY_MAX];
+	const struct str key = key_place(at, topic, partition);
 	struct place row = { 0 };
-	struct str topic;
-	uint32_t partition;
-	(void)value;
-	if (!key_place_parse(key, &topic, &partition))
-		return wrong(c, STORE_X_REPLICAS, key, "not a partition's key");
-	int rc = packed_load(&c->reader, topic, &packed);
-	if (rc)
-		return rc == ERR_NOTFOUND ? wrong(c, STORE_X_REPLICAS, key, "no such topic") : failed(c, rc);
-	rc = place_load(&c->reader, topic, partition, &row);
-	c->expected[STORE_X_REPLICAS]++;
+	int rc = place_load(&c->reader, topic, partition, &row);
 	if (row.set.count == 0 && row.set.epoch > 0)
 		return 0; /* it keeps the epoch */
 	if (rc)
 		return failed(c, rc);
-	const bool has_set = packed.replicated || fsm_partition_is_held(c->txn, topic, partition);
-	if (!has_set || partition >= packed.count || row.set.epoch == 0)
+	const bool has_set = packed->replicated || fsm_partition_is_held(c->txn, topic, partition);
+	if (!has_set || partition >= packed->count || row.set.epoch == 0)
 		return wrong(c, STORE_X_REPLICAS, key, "replicas recorded for an unreplicated partition");
 	if (row.owner.len && !str_eq(row.set.items[0].id, row.owner))
 		return wrong(c, STORE_X_REPLICAS, key, "the leader does not come first");
@@ -228,11 +220,39 @@ static int check_replicas(struct check *c, struct str key, struct str value)
 	return rc ? rc : expect_copies(c, &row);
 }
 
+static int check_replicas(struct check *c, struct str key, struct str value)
+{
+	struct packed packed;
+	struct str topic;
+	uint32_t partition;
+	(void)value;
+	if (!key_place_parse(key, &topic, &partition))
+		return wrong(c, STORE_X_REPLICAS, key, "not a partition's key");
+	const int rc = packed_load(&c->reader, topic, &packed);
+	if (rc)
+		return rc == ERR_NOTFOUND ? wrong(c, STORE_X_REPLICAS, key, "no such topic") : failed(c, rc);
+	if (partition < packed.count && packed.slots[partition].replicas)
+		return wrong(c, STORE_X_REPLICAS, key, "the slot has replicas too");
+	c->expected[STORE_X_REPLICAS]++;
+	return check_set(c, topic, &packed, partition);
+}
+
+static int check_slot_replicas(struct check *c, struct str topic, struct str value)
+{
+	struct packed packed;
+	int rc = 0;
+	if (!packed_decode(value, &c->arena, &packed))
+		return wrong(c, STORE_X_TOPIC, topic, "unsupported row format");
+	for (uint32_t p = 0; rc == 0 && p < packed.count; p++)
+		rc = packed.slots[p].replicas ? check_set(c, topic, &packed, p) : 0;
+	return rc;
+}
+
 static int check_assignment(struct check *c, struct str key, struct str value)
 {
 	uint8_t at[STORE_KEY_MAX];
 	struct place row;
-	struct packed packed;
+	struct fsm_topic stored;
 	struct str topic;
 	int64_t partition;
 	(void)value;
@@ -250,10 +270,10 @@ static int check_assignment(struct check *c, struct str key, struct str value)
 		rc = expect(c, STORE_X_MOVE, key_place(at, topic, row.partition), &row.target);
 	if (rc)
 		return rc;
-	rc = packed_load(&c->reader, topic, &packed);
+	rc = fsm_get_topic(c->txn, topic, &stored);
 	if (rc && rc != ERR_NOTFOUND)
 		return failed(c, rc);
-	if (rc == ERR_NOTFOUND || row.partition >= packed.count)
+	if (rc == ERR_NOTFOUND || row.partition >= stored.partition_count)
 		return expect(c, STORE_X_ORPHAN, key_place(at, topic, row.partition), NULL);
 	return 0;
 }
@@ -434,6 +454,8 @@ int fsm_check(struct store_txn *txn, struct err *e)
 		rc = for_each(&c, STORE_ASSIGNMENTS, check_assignment);
 	if (rc == 0)
 		rc = for_each(&c, STORE_X_REPLICAS, check_replicas);
+	if (rc == 0)
+		rc = for_each(&c, STORE_X_TOPIC, check_slot_replicas);
 	if (rc == 0)
 		rc = for_each(&c, STORE_MEMBERS, check_member);
 	if (rc == 0)

@@ -10,7 +10,7 @@
 #include <string.h>
 
 #include "base/mem.h"
-#include "fsm/fsm_internal.h"
+#include "fsm/partitions/protocol_internal.h"
 
 #define KEY_MIGRATION STR_LIT("migration")
 #define HEADER 2
@@ -39,6 +39,7 @@ static const struct backfill {
 	{ FSM_FORMAT_2, STORE_X_POLICIES, NULL },
 	{ FSM_FORMAT_2, STORE_X_REPLICAS, redundancy_backfill },
 	{ FSM_FORMAT_3, STORE_X_REPLICAS, handover_backfill },
+	{ FSM_FORMAT_4, STORE_X_REPLICAS, slots_backfill },
 };
 
 enum fsm_format fsm_format_of_type(uint32_t type)
@@ -122,6 +123,9 @@ static int migrate(struct apply *a, enum fsm_format target, uint32_t rows)
 			return rc;
 		rows--;
 	}
+	rc = slots_flush(a);
+	if (rc)
+		return rc;
 	a->work->state.migrated = is_pending(&at, target) ? at.finished : target;
 	row[0] = (char)a->work->state.migrated;
 	row[1] = (char)at.backfill;

@@ -81,7 +81,7 @@ struct fsm_work {
 	struct buf notes;                   /* changes noted so far, in changes.c's encoding */
 	struct buf sealed, record, members; /* scratch of notes.c */
 	struct buf value;                   /* struct apply's, lent to one entry after the other */
-	struct buf topic;                   /* the x_topic row that rows.c has open */
+	struct buf topic;                   /* the x_topic row that slots.c has open */
 	uint64_t time_ms;                   /* of the last entry that has one */
 	uint64_t writes;                    /* puts and deletes so far */
 	bool nested;                        /* each entry in a child transaction */
@@ -99,7 +99,8 @@ struct seal {
 	int64_t at_ms;
 };
 
-struct places_open; /* places.c */
+struct places_open; /* rows.c */
+struct open_topic;  /* slots.c */
 
 struct apply {
 	struct store_txn *txn;
@@ -119,6 +120,7 @@ struct apply {
 	struct topic_extra extra;
 	/* What placements share, written behind the last of them; see places.c. */
 	struct places_open *places;
+	struct open_topic *open_topic;
 	bool next_places;               /* the next command is a placement */
 	bool places_follow;             /* and this one is one too */
 	uint32_t step_partitions;       /* of an earlier MEMBER_STEP in this entry, or 0 */
@@ -132,6 +134,7 @@ static inline void apply_clear_caches(struct apply *a)
 	a->judged = NULL;
 	a->extra_topic = STR_LIT("");
 	a->places = NULL;
+	a->open_topic = NULL;
 	a->cause = NULL;
 }
 
@@ -220,13 +223,23 @@ bool key_place_parse(struct str key, struct str *topic, uint32_t *partition);
 /* The first byte of a binary row is its layout. Readers accept every layout from 0.1.0's to the newest. Writers use the
  * oldest one that can hold the value, so a row without new fields keeps the bytes that older releases read. */
 #define FORMAT_X_TOPIC 3
-#define FORMAT_X_TOPIC_NEWEST 3
+#define FORMAT_X_TOPIC_NEWEST 4
 #define FORMAT_X_MEMBER 3
 #define FORMAT_X_MEMBER_NEWEST 3
 #define FORMAT_X_REPLICAS 1
 #define FORMAT_X_REPLICAS_NEWEST 1
 
 /* ---- x_topic: packed owners ---- */
+
+#define SLOT_REPLICAS_MAX 4
+
+/* A replica set that is stored in its partition's slot, and has no row in x_replicas. */
+struct slot_replicas {
+	uint64_t epoch;
+	uint8_t count;
+	uint8_t states; /* two bits each of enum fsm_replica_state, the first replica's lowest */
+	struct str ids[SLOT_REPLICAS_MAX];
+};
 
 struct slot {
 	struct str owner;  /* "" = unplaced */
@@ -235,6 +248,7 @@ struct slot {
 	raft_index move_id;
 	bool leaderless; /* no owner, but copies */
 	bool pinned;     /* the rebalance leaves it alone; its row does not say so, and goes without asking */
+	const struct slot_replicas *replicas; /* NULL: see x_replicas */
 };
 
 struct packed {
@@ -247,9 +261,14 @@ struct packed {
 };
 
 MUST_CHECK bool packed_decode(struct str bytes, struct arena *a, struct packed *out);
+/* One slot of an encoded row; its replicas go into `replicas`. False: the row has no such slot. */
+MUST_CHECK bool packed_get_slot(struct str row, uint32_t partition, struct slot *out, struct slot_replicas *replicas);
+/* Replaces one slot of an encoded row. False: it names other members now, so the row must be encoded again. */
+MUST_CHECK bool packed_patch_slot(struct buf *row, uint32_t partition, const struct slot *now, raft_index index);
+/* False: these replicas need a row in x_replicas. */
+MUST_CHECK bool packed_fit_replicas(const struct place *p, struct slot_replicas *out);
+void packed_expand_replicas(const struct slot_replicas *from, struct fsm_replicas *out);
 /* Canonical: equal contents, equal bytes. */
-/* Set the version of one slot in an encoded row. */
-void packed_touch_slot(struct buf *row, uint32_t partition, raft_index index, uint64_t version);
 void packed_encode(const struct packed *p, struct buf *out);
 static inline bool slot_is_unplaced(const struct slot *s)
 {
@@ -358,7 +377,7 @@ MUST_CHECK int judge_single(struct apply *a, struct str topic); /* no copies of 
 
 /* ---- replicas.c ---- */
 
-/* Into the arena. */
+/* These two know only x_replicas; place_load and place_store also use the slots. Loads into the arena. */
 MUST_CHECK int replicas_load(struct apply *a, struct str topic, uint32_t partition, struct fsm_replicas *out);
 MUST_CHECK int replicas_save(struct apply *a, const struct place *before, const struct place *now);
 /* Copies that nobody leads have no row in `assignments`: theirs go here. */
@@ -378,6 +397,7 @@ MUST_CHECK int redundancy_backfill(struct apply *a, struct str key);
 #define PENDING_MINIMUM STR_LIT("min_in_sync")
 #define PENDING_DRAIN STR_LIT("drain")
 MUST_CHECK int handover_backfill(struct apply *a, struct str key);
+MUST_CHECK int slots_backfill(struct apply *a, struct str key);
 MUST_CHECK int minimum_forget(struct apply *a, struct str topic);
 MUST_CHECK int drain_forget(struct apply *a, struct str id);
 /* Iterates over an index that is keyed by key_place. */

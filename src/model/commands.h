@@ -137,7 +137,8 @@
 	X(TOPIC_STATELESS, 138, "stateless topic", cmd_topic_stateless, cmd_topic_stateless_type)                      \
 	X(WORKER_REGISTER, 139, "worker register", cmd_worker_register, cmd_worker_register_type)                      \
 	X(WORKER_REPORT, 140, "worker report", cmd_worker_report, cmd_worker_report_type)                              \
-	X(FENCES_END, 141, "fences end", cmd_fences_end, cmd_fences_end_type)
+	X(FENCES_END, 141, "fences end", cmd_fences_end, cmd_fences_end_type)                                          \
+	X(LEADER_CONFIRM, 142, "leader confirm", cmd_leader_confirm, cmd_leader_confirm_type)
 
 enum command_type {
 #define COMMAND_ENUM(name, number, text, tag, type) CMD_##name = (number),
@@ -146,7 +147,7 @@ enum command_type {
 };
 
 #define COMMAND_NARAD_MAX 37
-#define COMMAND_MAX 141 /* newest type this release applies: what a server reports as entry_types */
+#define COMMAND_MAX 142 /* newest type this release applies: what a server reports as entry_types */
 
 struct command_info {
 	unsigned type;                     /* enum command_type */

@@ -131,6 +131,15 @@ static const struct field broker_timeout_fields[] = {
 const struct record_type cmd_broker_timeout_type =
     RECORD_TYPE("broker timeout", cmd_broker_timeout, broker_timeout_fields);
 
+static const struct field leader_confirm_fields[] = {
+	FIELD(STR, cmd_leader_confirm, topic, "topic", 0),
+	FIELD(I64, cmd_leader_confirm, partition, "partition", 0),
+	FIELD(STR, cmd_leader_confirm, leader, "leader", 0),
+	FIELD(U64, cmd_leader_confirm, index, "index", 0),
+};
+const struct record_type cmd_leader_confirm_type =
+    RECORD_TYPE("leader confirmation", cmd_leader_confirm, leader_confirm_fields);
+
 static const struct field replicas_evict_fields[] = {
 	FIELD(STR, cmd_replicas_evict, topic, "topic", 0),
 	FIELD(I64_LIST, cmd_replicas_evict, partitions, "partitions", 0),

@@ -138,6 +138,14 @@ struct cmd_replica_report {
 	bool add;        /* It is not a replica of the partition yet. */
 };
 
+/* A leader's first report of an epoch, if it changes nothing else. The partition and its version stay as they are. */
+struct cmd_leader_confirm {
+	struct str topic;
+	int64_t partition;
+	struct str leader;
+	uint64_t index; /* of the entry that started the epoch */
+};
+
 /* A member gives up leadership and in-sync status for one partition. */
 struct cmd_replica_resign {
 	struct partition_version at;
@@ -168,6 +176,6 @@ extern const struct record_type cmd_broker_register_type, cmd_broker_heartbeat_t
 extern const struct record_type cmd_broker_register_3_type, cmd_member_down_type;
 extern const struct record_type cmd_leader_elect_type, cmd_replica_report_type, cmd_replica_resign_type;
 extern const struct record_type cmd_topic_durability_type, partition_resign_type, partition_elect_type,
-    cmd_replicas_evict_type;
+    cmd_replicas_evict_type, cmd_leader_confirm_type;
 
 #endif /* MODEL_PROTOCOL_H */

@@ -86,7 +86,7 @@ static int list_holders(const struct summarizer *s, const struct fsm_topic *t, u
 		*n = out[0] != NULL;
 		return 0;
 	}
-	const int rc = fsm_get_replicas(s->view->txn, t->name, p, &set);
+	const int rc = fsm_get_replicas_of(s->view->txn, t, p, &set);
 	for (size_t i = 0; rc == 0 && i < set.count; i++) {
 		out[*n] = note_member(s, set.items[i].id);
 		*n += out[*n] && !is_replaced(&set, set.items[i].id);

@@ -58,7 +58,7 @@ static int read_holders(const struct finder *f, const struct fsm_topic *t, uint3
 	out->members[0] = out->leader;
 	if (!t->replicated)
 		return 0;
-	const int rc = fsm_get_replicas(f->view->txn, t->name, p, &set);
+	const int rc = fsm_get_replicas_of(f->view->txn, t, p, &set);
 	for (out->count = 0; rc == 0 && out->count < set.count; out->count++)
 		out->members[out->count] = member_index(f, set.items[out->count].id);
 	return rc;

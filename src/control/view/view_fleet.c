@@ -392,7 +392,7 @@ static int count_holders(const struct cluster_view *v, const struct fsm_topic *t
 			count_holder(v->members, o.target, counts);
 			continue;
 		}
-		const int rc = fsm_get_replicas(v->txn, t->name, p, &set);
+		const int rc = fsm_get_replicas_of(v->txn, t, p, &set);
 		if (rc != 0)
 			return rc;
 		for (size_t i = 0; i < set.count; i++)

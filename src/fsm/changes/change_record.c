@@ -3,7 +3,7 @@
  *
  *   u8 1   u8 flags   topic id, owner, target: u8 length, bytes
  *   with the flag INDEXES: u64 version, u64 move id; otherwise the change's own index, and no move
- *   its row of x_replicas, if any
+ *   its epoch and replicas, if any, as in a row of x_replicas
  *
  * Nothing else begins with a 1, since JSON begins with a brace. */
 #include <assert.h>

@@ -5,7 +5,7 @@
 #include <string.h>
 
 #include "base/mem.h"
-#include "fsm/fsm_internal.h"
+#include "fsm/partitions/protocol_internal.h"
 #include "raft/raft.h"
 
 static struct str str_of_buf(const struct buf *b)
@@ -82,18 +82,19 @@ static int is_alive(struct partitions *r, struct str member, bool *out)
 	return rc;
 }
 
-static int append_replicas(struct store_txn *txn, struct str topic, uint32_t p, struct buf *out)
+/* Apply has just verified or written the topic's rows, so it skips their checksums. `name` stays as long as `r`. */
+static int read_topic(struct partitions *r, struct str name)
 {
-	uint8_t key[STORE_KEY_MAX];
-	struct str row;
-	store_request_bulk(txn);
-	/* Like every read for a watcher, this one needs no checksum. */
-	store_verify_reads(txn, false);
-	const int rc = store_get(txn, STORE_X_REPLICAS, key_place(key, topic, p), &row);
-	store_verify_reads(txn, true);
+	if (r->topic.name.len && str_eq(r->topic.name, name))
+		return 0;
+	if (r->seen)
+		store_verify_reads(r->txn, false);
+	const int rc = fsm_get_topic(r->txn, name, &r->topic);
+	if (r->seen)
+		store_verify_reads(r->txn, true);
 	if (rc == 0)
-		buf_put(out, row.p, row.len);
-	return rc == ERR_NOTFOUND ? 0 : rc;
+		r->topic_id = fsm_topic_id(r->topic.record);
+	return rc;
 }
 
 static int put_partition(struct partitions *r, struct str topic, struct str id, uint32_t p, const struct fsm_owner *o,
@@ -105,16 +106,15 @@ static int put_partition(struct partitions *r, struct str topic, struct str id, 
 	int rc = is_alive(r, o->owner, &alive);
 	if (!r->format)
 		r->format = fsm_get_format(r->txn);
-	const bool shows_log_epoch = r->format >= FSM_FORMAT_3;
+	if (rc || (rc = fsm_get_replicas_of(r->txn, &r->topic, p, &set)))
+		return rc;
+	set.shows_log_epoch = r->format >= FSM_FORMAT_3;
 	/* What apply notes is kept, what a reader asks for is read at once. */
-	if (rc == 0 && r->seen && change_put_short(out, r->index, id, o, alive, shows_log_epoch))
-		return append_replicas(r->txn, topic, p, out);
-	if (rc == 0)
-		rc = fsm_get_replicas(r->txn, topic, p, &set);
-	set.shows_log_epoch = shows_log_epoch;
-	if (rc == 0)
+	if (!r->seen || !change_put_short(out, r->index, id, o, alive, set.shows_log_epoch))
 		fsm_write_assignment(&w, topic, id, p, o, fsm_assignment_state(o, alive), &set);
-	return rc;
+	else if (set.epoch)
+		replicas_encode(&set, out);
+	return 0;
 }
 
 static void add_member(struct buf *out, struct str name)
@@ -183,7 +183,9 @@ static int note_slot(struct apply *a, struct str topic, struct str id, uint32_t 
 			                .format = format_of(a),
 			                .seen = &a->work->seen,
 			                .index = a->index };
-		rc = put_partition(&r, topic, id, p, &last, record);
+		rc = read_topic(&r, topic);
+		if (rc == 0)
+			rc = put_partition(&r, topic, id, p, &last, record);
 	}
 	if (rc == 0)
 		notes_add(a, FSM_DOMAIN_ASSIGNMENTS, now ? FSM_OP_PUT : FSM_OP_DELETE, partition_key(key, topic, p),
@@ -269,12 +271,9 @@ static int render_partition(struct partitions *r, struct str key, struct buf *ou
 	uint32_t p;
 	if (!notes_split_row(key, &topic, &p))
 		return ERR_NOTFOUND;
-	if (!r->topic.name.len || !str_eq(r->topic.name, topic)) {
-		int rc = fsm_get_topic(r->txn, topic, &r->topic);
-		if (rc)
-			return rc;
-		r->topic_id = fsm_topic_id(r->topic.record);
-	}
+	const int rc = read_topic(r, topic);
+	if (rc)
+		return rc;
 	if (p >= r->topic.partition_count)
 		return ERR_NOTFOUND; /* a row that no partition has: no assignment of a topic */
 	fsm_topic_owner(&r->topic, p, &o);

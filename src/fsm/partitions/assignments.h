@@ -103,6 +103,16 @@ static inline bool fsm_replica_is_complete(const struct fsm_replica *r)
 
 /* These numbers are stored. */
 enum fsm_replica_state { FSM_REPLICA_BEHIND, FSM_REPLICA_IN_SYNC, FSM_REPLICA_COMING, FSM_REPLICA_ELIGIBLE };
+
+static inline struct fsm_replica fsm_replica_of(struct str id, enum fsm_replica_state state)
+{
+	return (struct fsm_replica){ .id = id,
+		                     .replaces = STR_LIT(""),
+		                     .in_sync = state == FSM_REPLICA_IN_SYNC,
+		                     .coming = state == FSM_REPLICA_COMING,
+		                     .eligible = state == FSM_REPLICA_ELIGIBLE };
+}
+
 static inline enum fsm_replica_state fsm_replica_state(const struct fsm_replica *r)
 {
 	if (fsm_replica_is_complete(r))
@@ -137,6 +147,9 @@ static inline uint64_t fsm_log_epoch(const struct fsm_replicas *set)
 
 /* Never ERR_NOTFOUND: `count` 0 says that there are none. ERR_CORRUPT, ERR_IO. */
 MUST_CHECK int fsm_get_replicas(struct store_txn *txn, struct str topic, uint32_t partition, struct fsm_replicas *out);
+/* The same for a topic that has been read already, which saves a lookup. */
+MUST_CHECK int fsm_get_replicas_of(struct store_txn *txn, const struct fsm_topic *t, uint32_t partition,
+                                   struct fsm_replicas *out);
 /* One partition as answers and watchers have it. */
 void fsm_write_assignment(struct json_writer *w, struct str topic, struct str id, uint32_t p, const struct fsm_owner *o,
                           const char *state, const struct fsm_replicas *set);

@@ -107,6 +107,21 @@ int fsm_replica_report(struct apply *a, const void *command)
 	return rc ? rc : place_store(a, &p, &change.now);
 }
 
+/* The condition goes with its epoch, so one with the same index shows that the epoch still holds. */
+int fsm_leader_confirm(struct apply *a, const void *command)
+{
+	const struct cmd_leader_confirm *c = command;
+	const struct place p = { .topic = c->topic, .partition = (uint32_t)c->partition, .owner = c->leader };
+	struct fsm_condition since;
+	if (!rule_stored_topic_name(c->topic) || c->partition < 0 || c->partition > PARTITION_MAX)
+		return FSM_INVALID;
+	const int rc = rollback_check(a);
+	if (rc || is_judging(a) ||
+	    !fsm_get_condition(a->txn, REPLICA_UNCONFIRMED, p.owner, p.topic, p.partition, &since))
+		return rc;
+	return since.index == c->index ? conditions_on_report(a, &p) : 0;
+}
+
 int fsm_in_sync_change(struct apply *a, const void *command)
 {
 	const struct cmd_in_sync_change *c = command;

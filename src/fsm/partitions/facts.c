@@ -16,7 +16,7 @@ int fsm_get_partition(struct store_txn *txn, struct str topic, uint32_t partitio
 	out->at = (struct partition_version){ topic, fsm_topic_id(t.record), partition, owner.version };
 	out->leader = owner.owner;
 	out->pinned = owner.pinned;
-	rc = fsm_get_replicas(txn, topic, partition, &out->set);
+	rc = fsm_get_replicas_of(txn, &t, partition, &out->set);
 	return rc || out->set.count ? rc : ERR_NOTFOUND;
 }
 

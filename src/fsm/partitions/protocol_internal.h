@@ -9,7 +9,8 @@ fsm_command_fn fsm_broker_register, fsm_broker_register_4, fsm_broker_heartbeat,
 fsm_command_fn fsm_broker_renew, fsm_member_step, fsm_member_down, fsm_member_admit;
 fsm_command_fn fsm_maintenance_start, fsm_maintenance_end;
 fsm_command_fn fsm_early_handover;
-fsm_command_fn fsm_leader_elect, fsm_replica_report, fsm_replica_resign, fsm_replicas_evict, fsm_topic_durability;
+fsm_command_fn fsm_leader_elect, fsm_replica_report, fsm_leader_confirm, fsm_replica_resign, fsm_replicas_evict,
+    fsm_topic_durability;
 fsm_command_fn fsm_move_cancel, fsm_drain_status, fsm_min_in_sync_wanted;
 
 /* members/brokers.c */
@@ -52,11 +53,20 @@ MUST_CHECK int broker_note_revoked(struct apply *a, struct str id);
 /* partitions/replicas.c */
 
 MUST_CHECK bool replicas_decode(struct str row, struct fsm_replicas *out);
+void replicas_encode(const struct fsm_replicas *r, struct buf *out);
 
 /* partitions/rows.c */
 
 /* Write the topic and member rows that place_store kept open while a->places_follow was set. */
 MUST_CHECK int places_flush(struct apply *a);
+
+/* partitions/slots.c */
+
+/* Fills in the owner and the replicas of `p`, in the arena. ERR_NOTFOUND: it has no slot that holds its replicas. */
+MUST_CHECK int slots_load(struct apply *a, struct place *p);
+/* Updates the slot, or the index of orphans if there is none, and stores the replicas. */
+MUST_CHECK int slots_store(struct apply *a, const struct place *before, const struct place *now);
+MUST_CHECK int slots_flush(struct apply *a);
 /* The version of a live partition, including changes that are not flushed yet. */
 MUST_CHECK int place_version(struct apply *a, struct str topic, uint32_t partition, raft_index *out);
 

@@ -1,4 +1,4 @@
-/* The stored row of a partition's replicas.
+/* The stored row of a partition's replicas. From format 4, only those that do not fit a slot have one: see slots.c.
  *
  * A partition of a topic with `replicas` above 1 has a row in x_replicas: the epoch of its leader and who has a copy,
  * the leader first. The leader is the owner of Narad's row; a partition with copies and without a leader has no such
@@ -38,9 +38,7 @@ bool replicas_decode(struct str row, struct fsm_replicas *out)
 		struct fsm_replica *r = &out->items[i];
 		if (rest.len == 0 || (uint8_t)rest.p[0] > FSM_REPLICA_ELIGIBLE)
 			return false;
-		*r = (struct fsm_replica){ .in_sync = rest.p[0] == FSM_REPLICA_IN_SYNC,
-			                   .coming = rest.p[0] == FSM_REPLICA_COMING,
-			                   .eligible = rest.p[0] == FSM_REPLICA_ELIGIBLE };
+		*r = fsm_replica_of(STR_LIT(""), (enum fsm_replica_state)rest.p[0]);
 		rest = (struct str){ rest.p + 1, rest.len - 1 };
 		if (!take_name(&rest, &r->id) || r->id.len == 0 || !take_name(&rest, &r->replaces))
 			return false;
@@ -55,7 +53,7 @@ static void put_name(struct buf *out, struct str name)
 	buf_put(out, name.p, name.len);
 }
 
-static void encode(const struct fsm_replicas *r, struct buf *out)
+void replicas_encode(const struct fsm_replicas *r, struct buf *out)
 {
 	uint8_t head[HEADER] = { FORMAT_X_REPLICAS, (uint8_t)r->count };
 	put_le64(head + 2, r->epoch);
@@ -70,13 +68,26 @@ static void encode(const struct fsm_replicas *r, struct buf *out)
 
 int fsm_get_replicas(struct store_txn *txn, struct str topic, uint32_t partition, struct fsm_replicas *out)
 {
+	struct fsm_topic t = { .name = topic };
+	const int rc = store_get(txn, STORE_X_TOPIC, topic, &t.packed);
+	out->epoch = out->count = 0;
+	return rc && rc != ERR_NOTFOUND ? rc : fsm_get_replicas_of(txn, &t, partition, out);
+}
+
+int fsm_get_replicas_of(struct store_txn *txn, const struct fsm_topic *t, uint32_t partition, struct fsm_replicas *out)
+{
 	uint8_t key[STORE_KEY_MAX];
+	struct slot_replicas replicas;
+	struct slot slot;
 	struct str row;
 	store_request_bulk(txn);
-	int rc = store_get(txn, STORE_X_REPLICAS, key_place(key, topic, partition), &row);
-	out->epoch = 0;
-	out->count = 0;
+	out->epoch = out->count = 0;
 	out->shows_log_epoch = false;
+	if (packed_get_slot(t->packed, partition, &slot, &replicas) && slot.replicas) {
+		packed_expand_replicas(slot.replicas, out);
+		return 0;
+	}
+	const int rc = store_get(txn, STORE_X_REPLICAS, key_place(key, t->name, partition), &row);
 	if (rc)
 		return rc == ERR_NOTFOUND ? 0 : rc;
 	return replicas_decode(row, out) ? 0 : ERR_CORRUPT;
@@ -87,7 +98,6 @@ int replicas_load(struct apply *a, struct str topic, uint32_t partition, struct 
 	uint8_t key[STORE_KEY_MAX];
 	struct str row;
 	const struct str at = key_place(key, topic, partition);
-	store_request_bulk(a->txn);
 	int rc = fsm_get_copy(a, STORE_X_REPLICAS, at, &row);
 	out->epoch = out->count = 0;
 	if (rc)
@@ -104,7 +114,7 @@ int replicas_save(struct apply *a, const struct place *before, const struct plac
 	if (now->set.epoch == 0)
 		return fsm_del(a, STORE_X_REPLICAS, at);
 	buf_clear(&a->value);
-	encode(&now->set, &a->value);
+	replicas_encode(&now->set, &a->value);
 	return fsm_put(a, STORE_X_REPLICAS, at, (struct str){ (const char *)a->value.data, a->value.len },
 	               before->set.epoch ? 0 : PUT_NEW);
 }

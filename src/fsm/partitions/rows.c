@@ -138,11 +138,6 @@ struct open_member {
 };
 
 struct places_open {
-	struct str topic; /* "" = none */
-	bool is_changed;
-	bool is_encoded; /* Only versions have changed, in work->topic. Otherwise `packed` is current. */
-	struct fsm_topic encoded;
-	struct packed was, packed;
 	struct open_member *members, *by_hash[64];
 };
 
@@ -152,15 +147,6 @@ static struct places_open *places_open(struct apply *a)
 	if (!a->places)
 		a->places = arena_zalloc(a->arena, sizeof(*a->places));
 	return a->places;
-}
-
-void places_begin(struct apply *a, struct str topic, const struct packed *packed)
-{
-	struct places_open *o = places_open(a);
-	assert(o->topic.len == 0);
-	o->topic = topic;
-	o->is_changed = true;
-	o->packed = *packed;
 }
 
 static int open_member(struct apply *a, struct str id, struct open_member **out)
@@ -184,42 +170,10 @@ static int open_member(struct apply *a, struct str id, struct open_member **out)
 	return rc;
 }
 
-static int store_topic(struct apply *a)
+int places_flush(struct apply *a)
 {
-	struct places_open *o = places_open(a);
-	const struct str topic = o->topic;
-	const bool is_changed = o->is_changed;
-	o->topic = (struct str){ "", 0 };
-	o->is_changed = false;
-	if (o->is_encoded) {
-		o->is_encoded = false;
-		return is_changed ? fsm_put(a, STORE_X_TOPIC, topic, o->encoded.packed, 0) : 0;
-	}
-	return is_changed ? packed_store(a, topic, &o->was, &o->packed) : 0;
-}
-
-/* ERR_NOTFOUND: there is no such topic. */
-static int open_topic(struct apply *a, struct str name, struct packed **out)
-{
-	struct places_open *o = places_open(a);
-	*out = &o->packed;
-	if (str_eq(o->topic, name) && !o->is_encoded)
-		return 0;
-	int rc = store_topic(a);
-	if (rc == 0)
-		rc = packed_load(a, name, &o->was);
-	if (rc)
-		return rc;
-	o->topic = name;
-	o->packed = o->was;
-	o->packed.slots = arena_dup(a->arena, o->was.slots, o->was.count * sizeof(*o->was.slots));
-	return 0;
-}
-
-static int store_shared(struct apply *a)
-{
-	int rc = store_topic(a);
-	const struct open_member *m = a->places->members;
+	int rc = slots_flush(a);
+	const struct open_member *m = a->places ? a->places->members : NULL;
 	a->places = NULL;
 	for (; rc == 0 && m; m = m->next) {
 		if (memcmp(&m->was, &m->row.counts, sizeof(m->was)) != 0)
@@ -228,31 +182,6 @@ static int store_shared(struct apply *a)
 			rc = broker_finish_stop(a, m->id);
 	}
 	return rc;
-}
-
-int places_flush(struct apply *a)
-{
-	return a->places ? store_shared(a) : 0;
-}
-
-int place_version(struct apply *a, struct str topic, uint32_t partition, raft_index *out)
-{
-	struct fsm_topic stored;
-	struct fsm_owner owner;
-	if (a->places && str_eq(a->places->topic, topic)) {
-		if (a->places->is_encoded)
-			fsm_topic_owner(&a->places->encoded, partition, &owner);
-		else
-			owner.version = a->places->packed.slots[partition].version;
-		*out = owner.version;
-		return 0;
-	}
-	int rc = fsm_get_topic(a->txn, topic, &stored);
-	if (rc)
-		return rc;
-	fsm_topic_owner(&stored, partition, &owner);
-	*out = owner.version;
-	return 0;
 }
 
 /* Index and counts of one member that the row named before, names now, or both. */
@@ -337,103 +266,34 @@ static int update_leaderless(struct apply *a, const struct place *before, const 
 	return rc ? rc : inventory_on_leader(a, now->topic, now->partition);
 }
 
-/* An in-sync change only raises the slot's version, which needs no decoding of the topic's other slots. Watchers learn
- * of it from notes_holders. Returns ERR_NOTFOUND if the change takes more than that. */
-static int touch_slot(struct apply *a, const struct place *before, const struct place *now)
+/* Leaves the owner and the target empty if there is no row. */
+static int load_row(struct apply *a, struct place *p)
 {
-	struct places_open *o = places_open(a);
-	struct buf *row = &a->work->topic;
-	struct fsm_owner slot;
-	struct str stored;
-	if (!now->owner.len || !str_eq(before->owner, now->owner) || before->target.len || now->target.len)
-		return ERR_NOTFOUND;
-	if (!str_eq(o->topic, now->topic)) {
-		int rc = store_topic(a);
-		if (rc || (rc = store_get(a->txn, STORE_X_TOPIC, now->topic, &stored)))
-			return rc;
-		buf_clear(row);
-		buf_put(row, stored.p, stored.len);
-		if (!packed_read_topic((struct str){ (const char *)row->data, row->len }, &o->encoded))
-			return ERR_NOTFOUND;
-		o->topic = now->topic;
-		o->is_encoded = true;
-	}
-	if (!o->is_encoded || now->partition >= o->encoded.partition_count)
-		return ERR_NOTFOUND;
-	fsm_topic_owner(&o->encoded, now->partition, &slot);
-	if (!str_eq(slot.owner, now->owner) || slot.target.len || slot.move_id || slot.leaderless)
-		return ERR_NOTFOUND;
-	packed_touch_slot(row, now->partition, a->index, version_of(a));
-	o->is_changed = true;
-	return 0;
-}
-
-/* The slot of a live partition, or the index of orphans for any other row. */
-static int update_slot(struct apply *a, const struct place *before, const struct place *now)
-{
-	uint8_t key[STORE_KEY_MAX];
-	struct packed *packed;
-	int rc = touch_slot(a, before, now);
-	if (rc != ERR_NOTFOUND)
-		return rc;
-	rc = open_topic(a, now->topic, &packed);
-	if (rc && rc != ERR_NOTFOUND)
-		return rc;
-	if (rc == ERR_NOTFOUND || now->partition >= packed->count) {
-		const struct str at = key_place(key, now->topic, now->partition);
-		return now->owner.len ? fsm_put(a, STORE_X_ORPHAN, at, (struct str){ "", 0 }, 0)
-		                      : fsm_del(a, STORE_X_ORPHAN, at);
-	}
-	struct slot *s = &packed->slots[now->partition];
-	/* The slot has a checksum and the row has none, so damage must not pass from the row to the slot. */
-	if (format_of(a) >= FSM_FORMAT_2 && (!str_eq(s->owner, before->owner) || !str_eq(s->target, before->target)))
-		return store_report_damage(a->txn, STORE_ASSIGNMENTS, "a row differs from its topic's owner list");
-	a->places->is_changed = true;
-	packed->changed.assignments = a->index;
-	s->owner = now->owner;
-	s->target = now->target;
-	s->version = version_of(a);
-	s->leaderless = is_leaderless(now);
-	s->pinned = s->pinned && (now->owner.len > 0 || (s->leaderless && format_of(a) >= FSM_FORMAT_3));
-	s->move_id = now->target.len ? a->index : 0; /* no row is written with a target but to set it, or its source */
-	return 0;
-}
-
-int place_pin(struct apply *a, struct str topic, uint32_t partition, bool pinned)
-{
-	struct packed old, packed;
-	int rc = packed_load(a, topic, &old);
-	if (rc)
-		return rc;
-	assert(partition < old.count);
-	if (old.slots[partition].pinned == pinned)
-		return 0;
-	packed = old;
-	packed.slots = arena_dup(a->arena, old.slots, old.count * sizeof(*old.slots));
-	packed.changed.assignments = a->index;
-	packed.slots[partition].pinned = pinned;
-	packed.slots[partition].version = version_of(a);
-	fsm_touch(a, FSM_DOMAIN_ASSIGNMENTS);
-	return packed_store(a, topic, &old, &packed);
+	char key[ROW_KEY_MAX];
+	struct assignment row = { 0 };
+	const struct str at = { key, row_key(key, p->topic, p->partition) };
+	const int rc = fsm_get_record(a, STORE_ASSIGNMENTS, at, &assignment_type, &row);
+	if (rc == 0 && (!str_eq(row.topic, p->topic) || row.partition != p->partition || row.owner_id.len == 0))
+		return fsm_corrupt(a, STORE_ASSIGNMENTS, at, "the row does not match its key");
+	p->owner = row.owner_id;
+	p->target = row.target_id;
+	return rc == ERR_NOTFOUND ? 0 : rc;
 }
 
 int place_load(struct apply *a, struct str topic, int64_t partition, struct place *out)
 {
-	char key[ROW_KEY_MAX];
-	struct assignment row = { .topic = topic, .partition = partition };
-	const struct str at = { key, row_key(key, topic, partition) };
-	int rc = at.len ? fsm_get_record(a, STORE_ASSIGNMENTS, at, &assignment_type, &row) : ERR_NOTFOUND;
-	const bool has_row = rc == 0;
-	if ((rc && rc != ERR_NOTFOUND) || at.len == 0)
-		return rc;
-	if (has_row && (partition > PARTITION_MAX || !str_eq(row.topic, topic) || row.partition != partition ||
-	                row.owner_id.len == 0))
-		return fsm_corrupt(a, STORE_ASSIGNMENTS, at, "the row does not match its key");
-	if (partition < 0 || partition > PARTITION_MAX)
+	if (topic.len > TOPIC_STORED_NAME_MAX || partition < 0 || partition > PARTITION_MAX)
 		return ERR_NOTFOUND;
-	*out = (struct place){ topic, (uint32_t)partition, row.owner_id, row.target_id, { 0 } };
-	rc = replicas_load(a, topic, (uint32_t)partition, &out->set);
-	return rc || has_row || out->set.count > 0 ? rc : ERR_NOTFOUND;
+	*out = (struct place){ .topic = topic, .partition = (uint32_t)partition };
+	store_request_bulk(a->txn);
+	int rc = slots_load(a, out);
+	if (rc == 0 && !is_judging(a)) /* Validation and fsm_check still read Narad's row. */
+		return 0;
+	if (rc == ERR_NOTFOUND)
+		rc = replicas_load(a, topic, out->partition, &out->set);
+	if (rc == 0)
+		rc = load_row(a, out);
+	return rc || out->owner.len || out->set.count ? rc : ERR_NOTFOUND;
 }
 
 /* The row as Narad would have it. Its end is no end of the partition while copies are there. */
@@ -473,8 +333,6 @@ static int store_place(struct apply *a, const struct place *before, const struct
 	    format_of(a) >= FSM_FORMAT_4)
 		rc = broker_note_revoked(a, now->owner);
 	if (rc == 0)
-		rc = replicas_save(a, before, now);
-	if (rc == 0)
 		rc = update_members(a, before, now);
 	if (rc == 0)
 		rc = update_move(a, before, now);
@@ -491,8 +349,8 @@ static int store_place(struct apply *a, const struct place *before, const struct
 	if (rc == 0)
 		notes_holders(a, before, now);
 	if (rc == 0)
-		rc = update_slot(a, before, now);
-	return rc || a->places_follow ? rc : store_shared(a);
+		rc = slots_store(a, before, now);
+	return rc || a->places_follow ? rc : places_flush(a);
 }
 
 int place_store(struct apply *a, const struct place *before, const struct place *now)

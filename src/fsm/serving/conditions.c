@@ -63,7 +63,7 @@ int conditions_put(struct apply *a, enum replica_condition condition, struct str
 	if (reason.len)
 		memcpy(value + HEADER, reason.p, reason.len);
 	return fsm_put(a, STORE_X_CONDITIONS, key_of(key, condition, member, p->topic, p->partition),
-	               (struct str){ (const char *)value, HEADER + reason.len }, 0);
+	               (struct str){ (const char *)value, HEADER + reason.len }, PUT_NEW);
 }
 
 int conditions_delete(struct apply *a, enum replica_condition condition, struct str member, const struct place *p)

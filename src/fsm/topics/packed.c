@@ -5,6 +5,8 @@
  *   24 u32 slots           28 u32 bytes of names               32 u32 bytes of tail   36 u32 stateless
  *   40 slots, 24 each:     u16 owner, u16 target, u32 flags, u64 version, u64 move id
  *                          (a name: 0 = none, else 1 + its position among the names)
+ *         with replicas:   u32 epoch, u8 flags, u8 states, u16 epoch's high bits, u64 version, four u16 replicas
+ *                          (the first is the owner, unless it is leaderless; such a row has version 4)
  *      offsets of names:   u32 each, from the first name
  *      names:              u8 length, bytes
  *      tail
@@ -23,8 +25,10 @@
 #define OFFSET 4
 #define SLOT_LEADERLESS 1u
 #define SLOT_PINNED 2u
+#define SLOT_HAS_REPLICAS 4u
+#define EPOCH_BITS 48
 
-static_assert(FSM_PARTITIONS_MAX <= UINT16_MAX / 2, "two names per slot are counted in 16 bits");
+static_assert(FSM_PARTITIONS_MAX <= UINT16_MAX / SLOT_REPLICAS_MAX, "the names are counted in 16 bits");
 
 struct layout {
 	uint32_t names, slots, names_len, tail_len;
@@ -34,7 +38,7 @@ struct layout {
 static bool lay_out(struct str bytes, struct layout *l)
 {
 	const uint8_t *b = (const uint8_t *)bytes.p;
-	if (bytes.len < HEADER || b[0] != FORMAT_X_TOPIC)
+	if (bytes.len < HEADER || b[0] < FORMAT_X_TOPIC || b[0] > FORMAT_X_TOPIC_NEWEST)
 		return false;
 	l->names = get_le16(b + 2);
 	l->slots = get_le32(b + 24);
@@ -61,15 +65,42 @@ static struct str name_at(const struct layout *l, uint32_t ref)
 	return (struct str){ (const char *)l->name + at + 1, l->name[at] };
 }
 
-static void slot_at(const struct layout *l, uint32_t p, struct slot *out)
+static uint16_t replica_ref(const uint8_t *slot, size_t i)
+{
+	return get_le16(slot + 16 + 2 * i);
+}
+
+static void replicas_at(const struct layout *l, const uint8_t *slot, struct slot_replicas *out)
+{
+	out->epoch = get_le32(slot) | (uint64_t)get_le16(slot + 6) << 32;
+	out->states = slot[5];
+	for (out->count = 0; out->count < SLOT_REPLICAS_MAX && replica_ref(slot, out->count); out->count++)
+		out->ids[out->count] = name_at(l, replica_ref(slot, out->count));
+}
+
+/* With `replicas` NULL, the slot's replicas are skipped. */
+static inline void slot_at(const struct layout *l, uint32_t p, struct slot *out, struct slot_replicas *replicas)
 {
 	const uint8_t *s = l->slot + (size_t)p * SLOT;
-	out->owner = name_at(l, get_le16(s));
-	out->target = name_at(l, get_le16(s + 2));
-	out->leaderless = (get_le32(s + 4) & SLOT_LEADERLESS) != 0;
-	out->pinned = (get_le32(s + 4) & SLOT_PINNED) != 0;
+	const bool has_replicas = s[4] & SLOT_HAS_REPLICAS;
+	out->leaderless = s[4] & SLOT_LEADERLESS;
+	out->pinned = s[4] & SLOT_PINNED;
 	out->version = get_le64(s + 8);
-	out->move_id = get_le64(s + 16);
+	out->owner = name_at(l, !has_replicas ? get_le16(s) : out->leaderless ? 0 : replica_ref(s, 0));
+	out->target = name_at(l, has_replicas ? 0 : get_le16(s + 2));
+	out->move_id = has_replicas ? 0 : get_le64(s + 16);
+	out->replicas = has_replicas ? replicas : NULL;
+	if (has_replicas && replicas)
+		replicas_at(l, s, replicas);
+}
+
+bool packed_get_slot(struct str row, uint32_t partition, struct slot *out, struct slot_replicas *replicas)
+{
+	struct layout l;
+	if (!lay_out(row, &l) || partition >= l.slots)
+		return false;
+	slot_at(&l, partition, out, replicas);
+	return true;
 }
 
 static struct fsm_topic_versions read_versions(const uint8_t *b)
@@ -89,8 +120,9 @@ bool packed_decode(struct str bytes, struct arena *a, struct packed *out)
 	out->changed = read_versions(b);
 	out->count = l.slots;
 	out->slots = arena_alloc(a, (size_t)l.slots * sizeof(*out->slots));
+	struct slot_replicas *sets = b[0] > FORMAT_X_TOPIC ? arena_alloc(a, (size_t)l.slots * sizeof(*sets)) : NULL;
 	for (uint32_t p = 0; p < l.slots; p++)
-		slot_at(&l, p, &out->slots[p]);
+		slot_at(&l, p, &out->slots[p], sets ? &sets[p] : NULL);
 	out->tail = (struct str){ (const char *)l.tail, l.tail_len };
 	return true;
 }
@@ -98,7 +130,7 @@ bool packed_decode(struct str bytes, struct arena *a, struct packed *out)
 /* ---- writing ---- */
 
 struct names {
-	struct str *list; /* room for two per slot */
+	struct str *list; /* SLOT_REPLICAS_MAX per slot */
 	uint16_t *refs;   /* hash table of references into `list`; 0 = free */
 	size_t mask;
 	uint32_t count;
@@ -119,16 +151,54 @@ static uint16_t name_ref(struct names *n, struct str name)
 	return n->refs[at] = (uint16_t)n->count;
 }
 
-static void put_slots(const struct packed *p, struct names *n, uint8_t *to)
+/* `refs` names the replicas, or without any the owner and the target. */
+static void put_slot(const struct slot *s, const uint16_t refs[SLOT_REPLICAS_MAX], uint8_t *to)
 {
+	put_le32(to + 4, (s->leaderless ? SLOT_LEADERLESS : 0) | (s->pinned ? SLOT_PINNED : 0) |
+	                     (s->replicas ? SLOT_HAS_REPLICAS : 0));
+	put_le64(to + 8, s->version);
+	if (!s->replicas) {
+		put_le16(to, refs[0]);
+		put_le16(to + 2, refs[1]);
+		put_le64(to + 16, s->move_id);
+		return;
+	}
+	put_le32(to, (uint32_t)s->replicas->epoch);
+	to[5] = s->replicas->states;
+	put_le16(to + 6, (uint16_t)(s->replicas->epoch >> 32));
+	for (size_t i = 0; i < SLOT_REPLICAS_MAX; i++)
+		put_le16(to + 16 + 2 * i, refs[i]);
+}
+
+/* In the order of their ids, so that an election leaves the list of names as it is. */
+static void name_replicas(struct names *n, const struct slot_replicas *r, uint16_t refs[SLOT_REPLICAS_MAX])
+{
+	for (size_t done = 0; done < r->count; done++) {
+		size_t least = 0;
+		for (size_t i = 1; i < r->count; i++)
+			if (!refs[i] && (refs[least] || str_cmp(r->ids[i], r->ids[least]) < 0))
+				least = i;
+		refs[least] = name_ref(n, r->ids[least]);
+	}
+}
+
+/* Returns the version of the layout that they need. */
+static uint8_t put_slots(const struct packed *p, struct names *n, uint8_t *to)
+{
+	uint8_t version = FORMAT_X_TOPIC;
 	for (uint32_t i = 0; i < p->count; i++, to += SLOT) {
 		const struct slot *s = &p->slots[i];
-		put_le16(to, name_ref(n, s->owner));
-		put_le16(to + 2, name_ref(n, s->target));
-		put_le32(to + 4, (s->leaderless ? SLOT_LEADERLESS : 0) | (s->pinned ? SLOT_PINNED : 0));
-		put_le64(to + 8, s->version);
-		put_le64(to + 16, s->move_id);
+		uint16_t refs[SLOT_REPLICAS_MAX] = { 0 };
+		if (s->replicas) {
+			name_replicas(n, s->replicas, refs);
+			version = FORMAT_X_TOPIC_NEWEST;
+		} else {
+			refs[0] = name_ref(n, s->owner);
+			refs[1] = name_ref(n, s->target);
+		}
+		put_slot(s, refs, to);
 	}
+	return version;
 }
 
 static void put_names(const struct names *n, struct buf *out)
@@ -149,18 +219,18 @@ static void put_names(const struct names *n, struct buf *out)
 void packed_encode(const struct packed *p, struct buf *out)
 {
 	assert(p->count <= FSM_PARTITIONS_MAX);
-	struct names names = { .list = mem_alloc((2 * (size_t)p->count + 1) * sizeof(struct str)), .mask = 7 };
-	while (names.mask < 3 * (size_t)p->count)
+	const size_t most = SLOT_REPLICAS_MAX * (size_t)p->count;
+	struct names names = { .list = mem_alloc((most + 1) * sizeof(struct str)), .mask = 7 };
+	while (names.mask < most + most / 2)
 		names.mask = 2 * names.mask + 1;
 	names.refs = mem_zalloc((names.mask + 1) * sizeof(*names.refs));
 	const size_t start = out->len;
 	const size_t fixed = HEADER + (size_t)p->count * SLOT;
 	buf_reserve(out, fixed);
 	buf_advance(out, fixed);
-	put_slots(p, &names, out->data + start + HEADER);
 
 	uint8_t *b = out->data + start;
-	b[0] = FORMAT_X_TOPIC;
+	b[0] = put_slots(p, &names, b + HEADER);
 	b[1] = p->replicated;
 	put_le16(b + 2, (uint16_t)names.count);
 	put_le32(b + 4, p->schema_version);
@@ -176,11 +246,62 @@ void packed_encode(const struct packed *p, struct buf *out)
 	mem_free(names.refs);
 }
 
-void packed_touch_slot(struct buf *row, uint32_t partition, raft_index index, uint64_t version)
+/* The reference with which an encoded slot names this replica, or 0. */
+static uint16_t find_replica(const struct layout *l, const uint8_t *slot, struct str id)
 {
-	assert(partition < get_le32(row->data + 24));
+	for (size_t i = 0; i < SLOT_REPLICAS_MAX; i++)
+		if (str_eq(name_at(l, replica_ref(slot, i)), id))
+			return replica_ref(slot, i);
+	return 0;
+}
+
+bool packed_patch_slot(struct buf *row, uint32_t partition, const struct slot *now, raft_index index)
+{
+	uint16_t refs[SLOT_REPLICAS_MAX] = { 0 };
+	struct slot_replicas replicas;
+	struct layout l;
+	struct slot old;
+	const bool ok = lay_out((struct str){ (const char *)row->data, row->len }, &l);
+	assert(ok && partition < l.slots);
+	uint8_t *at = row->data + HEADER + (size_t)partition * SLOT;
+	slot_at(&l, partition, &old, &replicas);
+	if (old.replicas && now->replicas && old.replicas->count == now->replicas->count) {
+		for (size_t i = 0; i < now->replicas->count; i++)
+			if ((refs[i] = find_replica(&l, at, now->replicas->ids[i])) == 0)
+				return false;
+	} else if (!old.replicas && !now->replicas && old.owner.len && str_eq(old.owner, now->owner) &&
+	           !old.target.len && !now->target.len) {
+		refs[0] = get_le16(at);
+	} else {
+		return false;
+	}
+	put_slot(now, refs, at);
 	put_le64(row->data + 8, index);
-	put_le64(row->data + HEADER + (size_t)partition * SLOT + 8, version);
+	return true;
+}
+
+bool packed_fit_replicas(const struct place *p, struct slot_replicas *out)
+{
+	const struct fsm_replicas *set = &p->set;
+	if (set->count == 0 || set->count > SLOT_REPLICAS_MAX || set->epoch >> EPOCH_BITS || p->target.len ||
+	    (p->owner.len && !str_eq(p->owner, set->items[0].id)))
+		return false;
+	*out = (struct slot_replicas){ .epoch = set->epoch, .count = (uint8_t)set->count };
+	for (size_t i = 0; i < set->count; i++) {
+		if (set->items[i].replaces.len)
+			return false;
+		out->ids[i] = set->items[i].id;
+		out->states |= (uint8_t)(fsm_replica_state(&set->items[i]) << 2 * i);
+	}
+	return true;
+}
+
+void packed_expand_replicas(const struct slot_replicas *from, struct fsm_replicas *out)
+{
+	out->epoch = from->epoch;
+	out->count = from->count;
+	for (size_t i = 0; i < from->count; i++)
+		out->items[i] = fsm_replica_of(from->ids[i], (enum fsm_replica_state)(from->states >> 2 * i & 3));
 }
 
 uint32_t packed_unplaced(const struct packed *p)
@@ -211,7 +332,7 @@ void fsm_topic_owner(const struct fsm_topic *t, uint32_t p, struct fsm_owner *ou
 	struct slot s;
 	const bool ok = lay_out(t->packed, &l);
 	assert(ok && p < l.slots);
-	slot_at(&l, p, &s);
+	slot_at(&l, p, &s, NULL);
 	*out = (struct fsm_owner){ s.owner, s.target, s.version, s.move_id, s.leaderless, s.pinned };
 }
 

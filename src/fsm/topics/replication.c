@@ -7,6 +7,7 @@
 /* What is there becomes the first copy; or the leader's copy becomes the only one. */
 static int convert(struct apply *a, const struct topic_state *t, bool replicated)
 {
+	a->places_follow = format_of(a) >= FSM_FORMAT_4;
 	for (uint32_t p = 0; p < t->packed.count; p++) {
 		struct place before;
 		if (slot_is_unplaced(&t->packed.slots[p]))
@@ -21,7 +22,8 @@ static int convert(struct apply *a, const struct topic_state *t, bool replicated
 		if (rc)
 			return rc;
 	}
-	return 0;
+	a->places_follow = false;
+	return places_flush(a);
 }
 
 static int judge_conversion(const struct topic_state *t, bool replicated)

@@ -321,6 +321,22 @@ static struct str last_record(struct apply *a, struct str name)
 	return fsm_get_topic(a->txn, name, &t) == 0 ? fsm_topic_json(&t, a->arena) : nothing;
 }
 
+/* Nothing else records these replicas once the packed list has gone. topic_state_clear_rows flushes the result. */
+static int clear_slots(struct apply *a, struct str name, const struct packed *packed)
+{
+	int rc = 0;
+	a->places_follow = true;
+	for (uint32_t p = 0; rc == 0 && p < packed->count; p++) {
+		if (!packed->slots[p].replicas)
+			continue;
+		const struct place gone = { .topic = name, .partition = p };
+		struct place before = { .topic = name, .partition = p, .owner = packed->slots[p].owner };
+		packed_expand_replicas(packed->slots[p].replicas, &before.set);
+		rc = place_store(a, &before, &gone);
+	}
+	return rc;
+}
+
 /* The packed list goes first: rows that are cleared after it need not be kept in step with it, one by one. */
 int topic_state_erase(struct apply *a, const struct topic *rec)
 {
@@ -336,6 +352,8 @@ int topic_state_erase(struct apply *a, const struct topic *rec)
 		rc = fsm_del(a, STORE_X_UNPLACED, rec->name);
 	if (rc == 0)
 		rc = fsm_del(a, STORE_X_TOPIC, rec->name);
+	if (rc == 0)
+		rc = clear_slots(a, rec->name, &packed);
 	if (rc == 0)
 		rc = topic_state_clear_rows(a, rec->name);
 	if (rc == 0)

@@ -162,7 +162,7 @@ static int write_partition(struct json_writer *w, struct svc *s, struct store_tx
 {
 	struct fsm_replicas set;
 	struct fsm_history h;
-	int rc = fsm_get_replicas(txn, topic->name, key.partition, &set);
+	int rc = fsm_get_replicas_of(txn, topic, key.partition, &set);
 
 	if (rc == 0)
 		rc = fsm_get_partition_history(txn, topic->name, key.partition, &h);

@@ -28,7 +28,7 @@ const char *svc_assignment_state(const struct fsm_owner *o, const struct fsm_mem
 
 int svc_get_replicas(struct store_txn *txn, const struct fsm_topic *t, uint32_t p, struct fsm_replicas *out)
 {
-	const int rc = fsm_get_replicas(txn, t->name, p, out);
+	const int rc = fsm_get_replicas_of(txn, t, p, out);
 
 	/* A held partition has its single owner as a replica. */
 	if (!t->replicated && out->count > 0) {

@@ -28,24 +28,35 @@
 #define SCATTER_COST 8      /* A reported change rewrites a whole topic, so it weighs as much as this many. */
 #define QUIET_MS 1000       /* between two lines about refusals, on one thread */
 
+struct reported_topic {
+	struct fsm_topic stored;
+	struct str id;
+	struct topic_extra extra;
+};
+
 struct svc_report {
 	const struct replica_report *said;
-	const char *code; /* why it counts for nothing; NULL: it counts */
-	bool changes;     /* the in-sync set */
-	bool shows_state; /* in spite of `code`, so that the leader can catch up */
-	bool proposes;    /* `command` goes into the entry */
+	const struct reported_topic *topic; /* NULL if there is none; borrows from the transaction */
+	const char *code;                   /* why it counts for nothing; NULL: it counts */
+	bool changes;                       /* the in-sync set */
+	bool shows_state;                   /* in spite of `code`, so that the leader can catch up */
+	bool proposes;                      /* `command` goes into the entry */
 	struct cmd_replica_report command;
-	bool policy_checked;     /* `allowed` has decided on the new replica, */
-	const char *policy_code; /* and this is its refusal, or NULL */
+	struct cmd_leader_confirm confirmation; /* goes into the entry instead, if it has an index */
+	bool policy_checked;                    /* `allowed` has decided on the new replica, */
+	const char *policy_code;                /* and this is its refusal, or NULL */
 };
 
 struct svc_reports {
 	struct replicas_fetch body;
 	struct svc_report *items;
+	struct reported_topic *topics; /* one for each item */
+	struct str response;           /* written during the check, if the entry changes no partition */
 	size_t count;
 	unsigned policy_calls, evictions;
 	bool fenced;        /* some report uses a field that 0.1.0 lacks */
 	bool legacy;        /* the cluster still has 0.1.0 servers */
+	bool can_confirm;   /* every server has CMD_LEADER_CONFIRM */
 	bool planning;      /* the response is for SVC_INDEX_PLANNED */
 	struct str sender;  /* member that asks; p NULL: an operator, or a server, which have no session */
 	struct str vouched; /* without a session: the leader that was found to be allowed last */
@@ -82,6 +93,7 @@ static bool parse(struct svc_task *t, struct svc_answer *a)
 	if (list->count == 0 || list->count > REPORTS_MAX)
 		return svc_bad_field(a, "reports", "reports: must contain 1 to 1000 reports");
 	w->items = arena_zalloc(&t->arena, list->count * sizeof(*w->items));
+	w->topics = arena_alloc(&t->arena, list->count * sizeof(*w->topics));
 	w->count = list->count;
 	for (size_t i = 0; i < list->count; i++) {
 		const struct replica_report *r = (const struct replica_report *)list->items + i;
@@ -124,48 +136,69 @@ static enum svc_verdict check_leader(struct svc_task *t, struct store_txn *txn, 
 /* ---- one report ---- */
 
 struct reported {
-	struct fsm_topic topic;
-	struct str id;
+	const struct reported_topic *topic;
 	struct fsm_owner owner;
 	struct fsm_replicas set;
-	struct topic_extra extra;
 	uint32_t features; /* of the leader */
-	bool unconfirmed;  /* the log does not show yet that the leader has started */
 	bool follower_failed;
 };
 
-/* The partition as it stands. ERR_* of the store; `code` when the report is not about what is there. */
-static int load(struct svc_task *t, struct store_txn *txn, const struct replica_report *r, struct reported *out,
-                const char **code)
+/* Loads the topic of each report. Neighbours mostly have the same, and topics mostly have the same options. */
+static int load_topics(struct svc_task *t, struct store_txn *txn)
 {
-	int rc = fsm_get_topic(txn, r->topic, &out->topic);
+	struct svc_reports *all = t->data;
+	const struct reported_topic *last = NULL;
 
-	*code = rc == ERR_NOTFOUND ? "topic_not_found" : NULL;
-	if (rc != 0)
-		return rc == ERR_NOTFOUND ? 0 : rc;
-	out->id = fsm_topic_id(out->topic.record);
-	if (!str_eq(out->id, r->topic_id))
+	for (struct svc_report *r = all->items; r < all->items + all->count; r++) {
+		struct reported_topic *topic = &all->topics[r - all->items];
+
+		r->topic = last && str_eq(last->stored.name, r->said->topic) ? last : NULL;
+		if (r->topic)
+			continue;
+		int rc = fsm_get_topic(txn, r->said->topic, &topic->stored);
+
+		if (rc == ERR_NOTFOUND)
+			continue;
+		if (rc == 0 && last && str_eq(last->stored.tail, topic->stored.tail))
+			topic->extra = last->extra;
+		else if (rc || (rc = fsm_get_topic_extra(txn, r->said->topic, &t->arena, &topic->extra)))
+			return rc;
+		topic->id = fsm_topic_id(topic->stored.record);
+		r->topic = last = topic;
+	}
+	return 0;
+}
+
+/* The partition as load_topics found it. ERR_* of the store; `code` when the report is not about what is there. */
+static int load(struct store_txn *txn, const struct svc_report *item, struct reported *out, const char **code)
+{
+	const struct replica_report *r = item->said;
+	const struct reported_topic *topic = out->topic = item->topic;
+	struct fsm_broker leader;
+
+	*code = NULL;
+	if (!topic)
+		*code = "topic_not_found";
+	else if (!str_eq(topic->id, r->topic_id))
 		*code = "topic_changed";
-	else if (r->partition.value < 0 || r->partition.value >= (int64_t)out->topic.partition_count)
+	else if (r->partition.value < 0 || r->partition.value >= (int64_t)topic->stored.partition_count)
 		*code = "partition_not_found";
-	else if (!out->topic.replicated)
+	else if (!topic->stored.replicated)
 		*code = "not_replicated";
 	if (*code)
 		return 0;
-	fsm_topic_owner(&out->topic, (uint32_t)r->partition.value, &out->owner);
-	rc = svc_get_replicas(txn, &out->topic, (uint32_t)r->partition.value, &out->set);
+	fsm_topic_owner(&topic->stored, (uint32_t)r->partition.value, &out->owner);
+	int rc = fsm_get_replicas_of(txn, &topic->stored, (uint32_t)r->partition.value, &out->set);
+
 	if (rc == 0 && out->set.count == 0)
 		*code = "partition_not_found";
 	else if (rc == 0 && (out->set.epoch != r->leader_epoch.value || out->owner.owner.len == 0))
 		*code = "stale_epoch";
 	if (rc != 0 || *code)
 		return rc;
-
-	struct fsm_broker leader;
-
 	rc = fsm_get_broker(txn, out->owner.owner, &leader);
 	out->features = leader.features;
-	return rc ? rc : fsm_get_topic_extra(txn, r->topic, &t->arena, &out->extra);
+	return rc;
 }
 
 /* No limit in offsets suits both a quiet and a busy partition, so there is none unless an operator has set one. */
@@ -175,14 +208,14 @@ static uint64_t lag_of(struct svc_task *t, const struct reported *at)
 	const int64_t limit = fsm_setting_value(t->svc->shared->fsm, FSM_SETTING_REPLICA_LAG,
 	                                        flag == fsm_settings[FSM_SETTING_REPLICA_LAG].value ? -1 : flag);
 
-	if (at->extra.replica_lag > 0)
-		return (uint64_t)at->extra.replica_lag;
+	if (at->topic->extra.replica_lag > 0)
+		return (uint64_t)at->topic->extra.replica_lag;
 	return limit < 0 || (at->features & BROKER_BYTE_OFFSETS) ? UINT64_MAX : (uint64_t)limit;
 }
 
 static bool must_end_eligibility(const struct reported *at)
 {
-	return fsm_report_ends_eligibility(&at->set, topic_min_in_sync(&at->extra), at->features);
+	return fsm_report_ends_eligibility(&at->set, topic_min_in_sync(&at->topic->extra), at->features);
 }
 
 /* Earlier reports of the same request may have removed other followers. */
@@ -194,7 +227,7 @@ static bool is_needed(const struct svc_reports *all, const struct reported *at, 
 		in_sync -= other->changes && !other->command.in_sync && !other->command.add &&
 		           other->said->partition.value == r->said->partition.value &&
 		           str_eq(other->said->topic, r->said->topic);
-	return in_sync <= topic_min_in_sync(&at->extra);
+	return in_sync <= topic_min_in_sync(&at->topic->extra);
 }
 
 /* Whoever copies without being named becomes a copy while there are too few: one that was replaced a moment ago and has
@@ -254,7 +287,7 @@ static void decide(struct svc_task *t, const struct fsm_members *members, const 
 	                                  fsm_members_find(members, said->replica));
 	r->shows_state = r->code != NULL;
 	if (!r->code && !replica && !removal)
-		r->code = refuse_stranger(members, said->replica, (int64_t)at->set.count < at->extra.replicas);
+		r->code = refuse_stranger(members, said->replica, (int64_t)at->set.count < at->topic->extra.replicas);
 	if (r->code)
 		return;
 
@@ -272,9 +305,8 @@ static void decide(struct svc_task *t, const struct fsm_members *members, const 
 		svc_note_wait(t->svc, &(struct svc_wait){ said->topic, at->owner.owner, said->replica,
 		                                          (uint32_t)said->partition.value, progress.history.lag_ms });
 	r->changes = r->command.add || progress.in_sync != r->command.in_sync;
-	r->proposes = removal || at->unconfirmed || must_end_eligibility(at) ||
-	              (replica && replica->eligible && r->command.incomplete);
-	if (r->changes && !r->proposes && progress.in_sync &&
+	r->proposes = removal || must_end_eligibility(at) || (replica && replica->eligible && r->command.incomplete);
+	if (r->changes && !r->proposes && !r->confirmation.index && progress.in_sync &&
 	    leaves_to_controller(t->data, fsm_members_find(members, said->replica)))
 		r->changes = false;
 	r->proposes |= r->changes;
@@ -302,14 +334,29 @@ static enum svc_verdict check_allowed(struct svc_task *t, struct store_txn *txn,
 	return SVC_VERDICT_OK;
 }
 
+static bool confirms(const struct svc_report *r)
+{
+	return r->confirmation.index && !r->code && !r->proposes;
+}
+
+/* The first report of an overdue leader ends a fault, which the watchers of its routes must learn. */
+static bool must_raise_version(const struct svc_task *t, const struct fsm_member *leader)
+{
+	const struct svc_reports *all = t->data;
+
+	return !all->can_confirm || !leader || leader->observed.overdue;
+}
+
 static enum svc_verdict judge(struct svc_task *t, struct store_txn *txn, const struct fsm_members *members,
                               struct svc_report *r, struct svc_answer *a, int *rc)
 {
 	struct reported at;
 	bool is_leader;
 
-	*r = (struct svc_report){ .said = r->said, .policy_checked = r->policy_checked, .policy_code = r->policy_code };
-	*rc = load(t, txn, r->said, &at, &r->code);
+	*r = (struct svc_report){
+		.said = r->said, .topic = r->topic, .policy_checked = r->policy_checked, .policy_code = r->policy_code
+	};
+	*rc = load(txn, r, &at, &r->code);
 	if (*rc != 0 || r->code)
 		return *rc ? SVC_VERDICT_FAILED : SVC_VERDICT_OK;
 
@@ -323,11 +370,15 @@ static enum svc_verdict judge(struct svc_task *t, struct store_txn *txn, const s
 	}
 	const struct fsm_member *m = fsm_members_find(members, r->said->replica);
 	const uint32_t partition = (uint32_t)r->said->partition.value;
+	struct fsm_condition since;
 
-	at.unconfirmed = (at.features & BROKER_PROTOCOL_3) &&
-	                 fsm_get_condition(txn, REPLICA_UNCONFIRMED, at.owner.owner, at.topic.name, partition, NULL);
-	at.follower_failed = m && fsm_cannot_follow(txn, m->id, &m->observed, at.topic.name, partition);
+	if ((at.features & BROKER_PROTOCOL_3) &&
+	    fsm_get_condition(txn, REPLICA_UNCONFIRMED, at.owner.owner, r->said->topic, partition, &since))
+		r->confirmation = (struct cmd_leader_confirm){ r->said->topic, partition,
+			                                       arena_str(&t->arena, at.owner.owner), since.index };
+	at.follower_failed = m && fsm_cannot_follow(txn, m->id, &m->observed, r->said->topic, partition);
 	decide(t, members, &at, r);
+	r->proposes |= confirms(r) && must_raise_version(t, fsm_members_find(members, at.owner.owner));
 	return r->command.add ? check_allowed(t, txn, r, rc) : SVC_VERDICT_OK;
 }
 
@@ -370,7 +421,7 @@ static int put_report(struct svc_task *t, struct store_txn *txn, const struct sv
 	if (!code && all->planning)
 		code = "outcome_unknown";
 
-	const int rc = code ? 0 : load(t, txn, r->said, &at, &code);
+	const int rc = code ? 0 : load(txn, r, &at, &code);
 
 	if (rc != 0)
 		return rc;
@@ -383,7 +434,8 @@ static int put_report(struct svc_task *t, struct store_txn *txn, const struct sv
 	/* If a replica became eligible after the report was applied, the leader must report again before it writes. */
 	if (r->code || must_end_eligibility(&at))
 		json_field_cstr(w, "code", r->code ? r->code : "stale_version");
-	fsm_progress_fill(t->svc->shared->leos, t->write->term, at.id, (uint32_t)r->said->partition.value, &at.set);
+	fsm_progress_fill(t->svc->shared->leos, t->write->term, at.topic->id, (uint32_t)r->said->partition.value,
+	                  &at.set);
 	json_field_u64(w, "leader_epoch", at.set.epoch);
 	put_ids(w, &at.set, false);
 	if (fsm_replicas_any_eligible(&at.set))
@@ -393,7 +445,7 @@ static int put_report(struct svc_task *t, struct store_txn *txn, const struct sv
 		json_field_u64(w, "min_isr_leo", least);
 	json_field_u64(w, "index", fsm_reader_index(&t->svc->reader));
 	json_field_u64(w, "version", at.owner.version);
-	json_field_i64(w, "min_in_sync", topic_min_in_sync(&at.extra));
+	json_field_i64(w, "min_in_sync", topic_min_in_sync(&at.topic->extra));
 	json_end_object(w);
 	return 0;
 }
@@ -424,7 +476,7 @@ static enum svc_verdict check(struct svc_task *t, struct store_txn *txn, struct 
 	struct svc_reports *all = t->data;
 	const struct fsm_members *members;
 	struct err e;
-	bool changes = false;
+	bool changes = false, has_confirmations = false;
 
 	if (node_is_overloaded(t->svc->shared->node)) {
 		svc_fail_write(a, 503, "overloaded", "none", 0,
@@ -439,14 +491,19 @@ static enum svc_verdict check(struct svc_task *t, struct store_txn *txn, struct 
 	enum svc_verdict v = check_session(t, txn, a, rc);
 
 	all->vouched = (struct str){ NULL, 0 };
+	all->response = STR_LIT("");
 	all->evictions = 0;
+	all->can_confirm = !node_held_back_by(svc_node_status(t->svc, NULL), CMD_LEADER_CONFIRM);
 	if (v == SVC_VERDICT_OK)
 		*rc = fsm_reader_members(&t->svc->reader, &members, &e);
+	if (v == SVC_VERDICT_OK && *rc == 0)
+		*rc = load_topics(t, txn);
 	if (*rc != 0)
 		return SVC_VERDICT_FAILED;
 	for (size_t i = 0; i < all->count && v == SVC_VERDICT_OK; i++) {
 		v = judge(t, txn, members, &all->items[i], a, rc);
 		changes = changes || all->items[i].proposes;
+		has_confirmations |= confirms(&all->items[i]);
 	}
 	if (v != SVC_VERDICT_OK)
 		return v;
@@ -456,7 +513,11 @@ static enum svc_verdict check(struct svc_task *t, struct store_txn *txn, struct 
 	}
 	all->planning = false;
 	*rc = put_reports(t, txn, a);
-	return *rc ? SVC_VERDICT_FAILED : SVC_VERDICT_UNCHANGED;
+	if (*rc || !has_confirmations)
+		return *rc ? SVC_VERDICT_FAILED : SVC_VERDICT_UNCHANGED;
+	all->response = arena_str(&t->arena, (struct str){ (const char *)a->body.data, a->body.len });
+	buf_fini(&a->body);
+	return SVC_VERDICT_OK;
 }
 
 static void build(struct svc_task *t, struct entry_builder *b)
@@ -478,6 +539,12 @@ static void build(struct svc_task *t, struct entry_builder *b)
 			entry_builder_add(b, CMD_REPLICA_REPORT, c);
 	}
 	t->write->partitions = SCATTER_COST * (uint32_t)b->count;
+	for (const struct svc_report *r = all->items; r < all->items + all->count; r++) {
+		if (confirms(r)) {
+			entry_builder_add(b, CMD_LEADER_CONFIRM, &r->confirmation);
+			t->write->partitions++;
+		}
+	}
 }
 
 static void answer(struct svc_task *t, raft_index index, struct svc_answer *a)
@@ -487,7 +554,13 @@ static void answer(struct svc_task *t, raft_index index, struct svc_answer *a)
 	struct err e;
 
 	all->planning = index == SVC_INDEX_PLANNED;
-	if (fsm_read(&t->svc->reader, &txn, &e) == 0 && put_reports(t, txn, a) == 0)
+	if (all->response.len && !all->planning) {
+		buf_put(&a->body, all->response.p, all->response.len);
+		svc_answer_json(a, 200);
+		a->index = index;
+		return;
+	}
+	if (fsm_read(&t->svc->reader, &txn, &e) == 0 && load_topics(t, txn) == 0 && put_reports(t, txn, a) == 0)
 		return;
 	buf_clear(&a->body);
 	svc_fail_write(a, 503, "outcome_unknown", "unknown", index,

@@ -9,7 +9,7 @@ static int put_route(struct json_writer *w, struct store_txn *txn, const struct 
 {
 	struct fsm_replicas set;
 	struct fsm_owner o;
-	const int rc = t->replicated || t->stateless ? fsm_get_replicas(txn, t->name, p, &set) : 0;
+	const int rc = t->replicated || t->stateless ? fsm_get_replicas_of(txn, t, p, &set) : 0;
 
 	if (rc != 0)
 		return rc;

@@ -253,7 +253,7 @@ static int put_partition_counts(struct svc *s, struct store_txn *txn, const stru
 		struct fsm_owner o;
 
 		fsm_topic_owner(t, p, &o);
-		rc = t->replicated ? fsm_get_replicas(txn, t->name, p, &set) : 0;
+		rc = t->replicated ? fsm_get_replicas_of(txn, t, p, &set) : 0;
 		if (rc == 0)
 			count_partition(&n, &o, &set, &extra);
 		n.health[FSM_HEALTH_OFFLINE] += fsm_is_offline(txn, members, t, p);

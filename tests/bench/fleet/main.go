@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"log"
 	"net/http"
+	"runtime/debug"
 	"strconv"
 	"strings"
 	"sync"
@@ -158,6 +159,7 @@ func serve(w http.ResponseWriter, r *http.Request) {
 // The arguments are the servers' ports.
 func main() {
 	flag.Parse()
+	debug.SetGCPercent(400) // The generator shares the cores with the servers.
 	for i := range fleet.brokers {
 		fleet.brokers[i].number, fleet.brokers[i].id = i, fmt.Sprintf("b%04d", i)
 	}

@@ -418,9 +418,34 @@ static void test_registrations_are_compared(void **state)
 	assert_false(HEALTH_HAS("\"site_missing\",\"severity\":\"notice\",\"message\":\"b3"));
 }
 
+static void test_a_first_report_changes_no_partition(void **state)
+{
+	(void)state;
+	create_fleet(NEW, NULL);
+	EXPECT("1: b1 *b1 *b2 *b3");
+	const uint64_t version = seen.version;
+	report(1, 0, 0, 0);
+	assert_int_equal(number("version"), version);
+	hear("123", 15);
+	EXPECT("1: b1 *b1 *b2 *b3");
+	assert_int_equal(seen.version, version);
+}
+
+static void test_a_confirmation_counts_only_in_its_epoch(void **state)
+{
+	(void)state;
+	create_fleet(NEW, NULL);
+	assert_int_equal(apply_command(CMD_LEADER_CONFIRM, &(struct cmd_leader_confirm){ S("t"), 0, S("b1"), 1 }), 0);
+	hear("123", 10);
+	describe();
+	assert_int_not_equal(seen.leader, 1);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
+		TEST(test_a_first_report_changes_no_partition),
+		TEST(test_a_confirmation_counts_only_in_its_epoch),
 		TEST(test_failed_leader_hands_over_to_a_working_replica),
 		TEST(test_last_complete_replica_keeps_its_status),
 		TEST(test_follower_that_holds_up_writes_is_a_health_reason),

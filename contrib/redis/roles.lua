@@ -180,7 +180,7 @@ function roles.follow(p, final)
     if takeover.is_in_sync(p) then
       gate.allow_reads(s)
     end
-    local is_synced = replication.attach(s, source, p.epoch)
+    local is_synced = replication.attach(s, source, p.epoch, takeover.is_new(p, s))
     accuse(p, link_problem(p, s))
     p:fail(source.problem)
     p.state.retry_s, s.heard = nil, { id = p.assignment.owner_id, at = loop.now() }

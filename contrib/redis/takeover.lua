@@ -35,7 +35,10 @@ end
 
 -- Only a replica of a new shard is in sync without data. One that lost its data while the agent was down has left the
 -- in-sync set, unless an older agent's clean stop hid that.
-local function is_new(p, s)
+---@param p member.Partition?
+---@param s redis.Shard
+---@return boolean?
+function takeover.is_new(p, s)
   return p and takeover.is_in_sync(p) and not (s.is_used or s.at.short) and s.at.epoch == 0 and
     (p.node.has_checked_logs or not shard.was_stopped_cleanly) or nil
 end
@@ -68,7 +71,7 @@ function takeover.position(s, reads, p)
     at[name] = value
   end
   at.down, at.damaged = at.down or not s.ready and s.problem ~= nil and s.exits > 1 or nil, s.damage and true
-  at.skips, at.is_new = s.damage and s.may_be_intact or nil, is_new(p, s)
+  at.skips, at.is_new = s.damage and s.may_be_intact or nil, takeover.is_new(p, s)
   at.short = at.short or (found or at.is_read) and not at.exact and marks.is_lost(s, found) or nil
   -- A mark of an earlier epoch says nothing if the primary of this one wrote none.
   at.found = at.is_read and found and (at.mark or found.epoch >= at.epoch) and found or nil

@@ -4,6 +4,7 @@ local datanodes = require "cluster.datanodes"
 local harness = require "cluster.harness"
 local redis = require "cluster.redis"
 local release = require "cluster.release"
+local socket = require "socket"
 local proc, eventually, call, port_of = harness.proc, harness.eventually, redis.call, redis.port_of
 
 local function info(port, name)
@@ -363,6 +364,25 @@ local function case(names)
 	end, nil, 5)
 end
 
+-- Creates a shard whose servers start only after `release_server`. Returns the primary's id and the others'.
+local function create_held(c, agents)
+	local program = redis.write_file(c, "late-server", [[
+#!/bin/sh
+case $1 in */shards/*) until [ -e "${1%/shards/*}.released" ]; do sleep 0.1; done; esac
+exec redis-server "$@"
+]])
+	release.run("chmod +x %s", program)
+	redis.begin(c, agents, function(agent) agent.flags = { "--redis-server", program } end)
+	datanodes.post(c, "/v1/topics", { name = "kv", partitions = 1, replicas = 3, min_in_sync = 2 }, 201)
+	c.values = {}
+	local replicas = redis.wait_in_sync(c)[1].replicas
+	return replicas[1].id, replicas[2].id, replicas[3].id
+end
+
+local function release_server(c, id)
+	redis.write_file(c, id .. ".released", "")
+end
+
 describe("Redis agents", function()
 	case("planned_stop resync_then_crash short_aof_and_slow_agent")
 	case("corrupt_replica administrator short_aof_and_crash_of_all")
@@ -378,18 +398,36 @@ describe("Redis agents", function()
 
 		for name, signal in pairs { stops = proc.SIGTERM, crashes = proc.SIGKILL } do
 			redis.case(("start a new shard whose primary %s before a follower has connected"):format(name), function(c)
-				local script = ('#!/bin/sh\nwhile [ -e %s/hold ]; do sleep 0.1; done\nexec redis-server "$@"\n'):format(c.dir)
-				local program = redis.write_file(c, "late-server", script)
-				assert(os.execute("chmod +x " .. program))
-				redis.begin(c, 4, function(agent) agent.flags = { "--redis-server", program } end)
-				local hold = redis.write_file(c, "hold", "")
-				datanodes.post(c, "/v1/topics", { name = "kv", partitions = 1, replicas = 3, min_in_sync = 2 }, 201)
-				redis.stop(c, redis.wait_in_sync(c)[1].owner_id, signal)
-				assert(os.remove(hold))
-				c.values = {}
+				redis.stop(c, create_held(c, 4), signal)
+				for id in pairs(c.agents) do release_server(c, id) end
 				confirm(c, 2)
 			end, nil, 5)
 		end
+
+		-- The second follower shares the first one's RDB, so it starts below the offset at which it was admitted.
+		redis.case("keep a write that a new replica confirms before it has caught up", function(c)
+			local a, b, d = create_held(c, 3)
+			release_server(c, a)
+			local port = redis.primary(c, "kv-0")
+			local primary = redis.pid(port)
+			call(port, { "CONFIG", "SET", "repl-diskless-sync", "no", "rdb-key-save-delay", 1500000 })
+			release_server(c, b)
+			eventually(10000, "the RDB", function() return info(port, "rdb_bgsave_in_progress") == "1" end)
+			local client = assert(socket.connect("127.0.0.1", port))
+			client:settimeout(30)
+			client:send(("AUTH %s\r\nSET k kept\r\nINCR __veena__\r\nWAIT 1 0\r\n"):format(redis.PASSWORD))
+			for _ = 1, 3 do assert.matches("^[+:]", assert(client:receive())) end
+			call(port, { "EVAL", "local x = ('x'):rep(1e6) for i = 1, 60 do redis.call('SET', 'filler', x) end", 0 })
+			release_server(c, d)
+			eventually(10000, "both followers", function() return info(port, "connected_slaves") == "2" end)
+			local starved = starve(c, a, b)
+			assert.equal(":1", client:receive())
+			proc.kill(primary, proc.SIGKILL)
+			redis.stop(c, a, proc.SIGKILL)
+			client:close()
+			proc.kill(starved, proc.SIGCONT)
+			assert.equal("kept", call(redis.primary(c, "kv-0"), { "GET", "k" }))
+		end)
 
 		redis.case("admit a replica only once every in-sync follower knows of it", function(c)
 			redis.begin(c, 3)

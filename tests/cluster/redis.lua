@@ -138,6 +138,17 @@ function redis.primary(c, name)
 	end)
 end
 
+-- A new shard's followers are in sync before their servers have started. Waits until their AOFs have the first copy.
+function redis.wait_copied(c)
+	return harness.eventually(30000, "the first copies", function()
+		local a = redis.row(c)
+		for _, replica in ipairs(a.replicas) do
+			assert(harness.http.decode(harness.read(redis.dir(c, replica.id) .. "/state.json")).epoch > 0, replica.id)
+		end
+		return a
+	end)
+end
+
 function redis.start_traffic(c, shards, pause_s)
 	local argv = { "contrib/redis/traffic.py", "kv", tostring(shards), tostring(pause_s), out = c.dir .. "/acknowledged",
 		env = { "REDISCLI_AUTH=" .. redis.PASSWORD } }

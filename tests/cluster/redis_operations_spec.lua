@@ -104,7 +104,7 @@ describe("Redis agents", function()
 			redis.begin(c, 3, function(agent) agent.flags = { "--redis-config", settings, "--redis-users", users } end)
 			datanodes.post(c, "/v1/control/rebalance/pause", { reason = "test" }, 200)
 			datanodes.post(c, "/v1/topics", { name = "kv", partitions = 1, replicas = 3 }, 201)
-			local replicas, port = redis.wait_in_sync(c)[1].replicas, redis.primary(c, "kv-0")
+			local replicas, port = redis.wait_copied(c).replicas, redis.primary(c, "kv-0")
 			local a, b, d = replicas[1].id, replicas[2].id, replicas[3].id
 			redis.stop(c, d, proc.SIGKILL)
 			eventually(10000, "one replica", function() return call(port, { "INFO" }):find("connected_slaves:1") end)
@@ -116,7 +116,7 @@ describe("Redis agents", function()
 			release.run("rm -r %s && mv %s/snapshot %s", redis.dir(c, a), c.dir, redis.dir(c, a))
 			for id in pairs(c.agents) do redis.start(c, id) end
 			eventually(30000, "a refusal or a primary", function()
-				return release.run("cat %s/*.agent.log", c.dir):find(b .. " (Redis cannot apply", 1, true) or
+				return release.run("cat %s/*.agent.log", c.dir):find("only on " .. b .. "; repair", 1, true) or
 					call(redis.port_of(c, redis.row(c).owner_id), { "SET", "probe", 1 }) == "OK"
 			end)
 			redis.write_file(c, "settings", "")

@@ -113,7 +113,7 @@ end
 
 -- veena elects an in-sync replica that lacks acknowledged writes, and only the third replica can supply them.
 function faults.elect_laggard(c, id, port)
-	local a = row(c)
+	local a = redis.wait_copied(c)
 	local laggard = a.replicas[2].id
 	call(port_of(c, laggard), { "CONFIG", "SET", "masterauth", "wrong" }, { "CLIENT", "KILL", "TYPE", "master" })
 	local stored, replicas = call(port, { "SET", "late", "kept" }, { "WAIT", 1, 5000 })

@@ -72,6 +72,7 @@ local function test(name, program)
 
 	redis.case(("%s: confirms no retry that changed nothing, and all AOFs count alike"):format(name), function(c)
 		local a = begin(c, { "--redis-server", program })
+		redis.wait_copied(c)
 		local port, aof = redis.primary(c, "kv-0"), dofile "contrib/redis/aof.lua"
 		release.run("REDISCLI_AUTH=%s redis-cli -p %d <%s", redis.PASSWORD, port,
 			redis.write_file(c, "commands", "MSET start 1\n" .. table.concat(COMMANDS, "\n")))

@@ -9,6 +9,7 @@ local uv = require "luv"
 -- supervisor that has sent neither is killed.
 local TERM_AT, KILL_AT, OVERDUE_AT = 0.25, 0.1, 0.05
 local STOP_SLACK_S = 5 -- A supervisor may be this late with the SIGKILL after a grace period.
+local CHECKS_PER_LEASE = 40
 
 ---@class worker.Command one execution, as the worker sees it
 ---@field id integer
@@ -27,6 +28,7 @@ local running = {} ---@type table<integer, worker.Command>
 local last_id = 0
 local lease_until, lease_s, alive_until = 0, 0, 0
 local supervisor ---@type { handle: any, send: fun(message: table), pipe: any }?
+local silent_checks = 0 -- since the supervisor's last message. A time would also pass while the worker is frozen.
 local exited = loop.signal()
 
 ---@param command string[]
@@ -53,6 +55,7 @@ end
 
 local function receive(message)
   local command = message and running[message.ended or message.killed]
+  silent_checks = 0
   if command and message.ended then
     finish(command, message.failure)
   elseif command then
@@ -85,6 +88,7 @@ local function start_supervisor()
     error("cannot start the supervisor process: " .. problem, 0)
   end
   supervisor = { handle = handle, pipe = pipe, send = channel.open(pipe, receive) }
+  silent_checks = 0
   send_deadlines()
   return supervisor
 end
@@ -141,7 +145,7 @@ local function is_supervisor_overdue(now)
       return true
     end
   end
-  return false
+  return silent_checks > CHECKS_PER_LEASE
 end
 
 -- The task that watches the supervisor. It also extends the deadline of the commands that need no lease, so that
@@ -149,13 +153,14 @@ end
 function commands.run()
   while true do
     local now = loop.now()
+    silent_checks = silent_checks + 1
     if supervisor and is_supervisor_overdue(now) then
       api.log("the supervisor process has missed a deadline; killing it and all commands")
       supervisor.handle:kill("sigkill")
     end
     commands.set_lease(lease_until, lease_s)
     local left_s = lease_until - OVERDUE_AT * lease_s - now
-    loop.sleep(math.min(math.max(lease_s / 40, 0.05), left_s > 0 and left_s or math.huge))
+    loop.sleep(math.min(math.max(lease_s / CHECKS_PER_LEASE, 0.05), left_s > 0 and left_s or math.huge))
   end
 end
 

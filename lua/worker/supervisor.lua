@@ -6,7 +6,7 @@
 --   The worker is frozen       Its deadlines are not extended, and the supervisor enforces them.
 --   The worker is killed       The channel closes, and the supervisor stops every command.
 --   The supervisor is killed   The kernel kills each process group; see `tie`.
---   The supervisor is frozen   The worker kills it after a missed deadline; see commands.lua.
+--   The supervisor is frozen   The worker kills it after a missed deadline or a lease of silence; see commands.lua.
 
 local channel = require "veena.worker.channel"
 local descriptors = require "veena.member.descriptors"
@@ -174,6 +174,7 @@ local function receive(message, argv)
     is_orphaned = true
   elseif message.deadlines then
     deadlines, grace_s = message.deadlines, message.grace_s
+    send{ is_alive = true }
   elseif message.start then
     runs[message.start.id] = message.start
     loop.spawn_at("bulk", start, message.start, argv)

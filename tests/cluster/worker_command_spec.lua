@@ -162,6 +162,15 @@ describe("veena worker", function()
 			wait_ended(parent, child)
 		end)
 
+		harness.case("replaces a frozen supervisor, which would restart no command", OPTIONS, function(c)
+			set_up(c, 6, { partitions = 1 })
+			start(c, "a", STUBBORN)
+			local parent, child, supervisor = wait_for(c.log, "pids (%d+) (%d+) (%d+)")
+			harness.freeze(tonumber(supervisor))
+			wait_ended(parent, child, supervisor)
+			wait_for(c.log, "pids .*pids ")
+		end)
+
 		harness.case("stops its commands although nothing reads their output", OPTIONS, function(c)
 			set_up(c, 3, { partitions = 1 })
 			require "cluster.shell"(c):start(("VEENA_TOKEN=%s veena worker --topic jobs -- sh -c %s > >(exec sleep 30)"

@@ -118,7 +118,7 @@ describe("stateless topics", function()
 			topic_id = shard.topic_id, partition = shard.partition, stats = { cpu = 1 } } } }, 200).json.accepted)
 
 		local key, worker, starts = "jobs/" .. shard.partition, a, fleet.starts
-		for _ = 1, 4 do
+		for _ = 1, 5 do -- once on each worker, and then there and back
 			worker:release(key, "exit status 3")
 			local token = fleet.last[key].token
 			fleet:run("the shard is tried again", function() return fleet.last[key].token > token end)
@@ -127,8 +127,30 @@ describe("stateless topics", function()
 		end
 		sh:exits(1, "veena health", key .. " failed on ")
 		fleet:settle(6)
-		assert.equal(starts + 4, fleet.starts) -- No healthy shard has moved.
+		assert.equal(starts + 5, fleet.starts) -- No healthy shard has moved.
 		assert.equal("shard_failed", why(node, shard.partition).code)
+	end)
+
+	harness.case("try a failing shard on each permitted worker in turn", CLUSTER, function(c)
+		local node, fleet = begin(c, 1)
+		node:put("/v1/policies/layout", { source = [[--!veena 2
+			return require("shipped.layout").with{ name = "no_spot",
+				forbids = function(_, _, m) return m.tags.spot ~= nil end }]] }, 200)
+		local function fail()
+			local last = fleet.last["jobs/0"]
+			last.worker:release("jobs/0", "exit status 3")
+			fleet:run("the shard is tried again", function() return fleet.last["jobs/0"] ~= last end)
+			return fleet.last["jobs/0"].worker.id
+		end
+		fleet:add(JOBS, { spot = "yes" })
+		local only = fleet:add(JOBS)
+		fleet:settle(1)
+		assert.equal(only.id, fail())
+
+		local untried = {}
+		for _ = 1, 3 do untried[fleet:add(JOBS).id] = true end
+		for _ = 1, 3 do untried[fail()] = nil end
+		assert.same({}, untried)
 	end)
 
 	harness.case("wait out the leases of a killed worker and of a deleted topic", CLUSTER, function(c)

@@ -42,8 +42,8 @@ static bool propose(struct passes *p, const struct topic *t, const struct place_
 }
 
 /* False ends this turn of the sweep: a spent budget must neither delay the other passes nor block the next topics. */
-static bool sweep_partitions(struct passes *p, const struct topic *record, const struct place_request *q,
-                             uint64_t now_ms)
+static bool call_policy(struct passes *p, const struct topic *record, const struct place_request *q, uint64_t now_ms,
+                        bool *is_declined)
 {
 	struct lane_view *lv = &p->lane.lv;
 	struct place_result a;
@@ -53,6 +53,7 @@ static bool sweep_partitions(struct passes *p, const struct topic *record, const
 	/* Under a request's budget, since creates wait for the lock. */
 	const int rc = place_call(p->lane.policies, &sandbox_budget_request, &lv->view, q, &lv->arena, &a, &fault);
 	pending_end(&p->lane, record->name, q->count, rc == 0 ? &a : NULL, now_ms);
+	*is_declined = rc == 0 && a.placed == 0;
 	if (rc != 0)
 		return fault.kind != SANDBOX_FAULT_BUDGET;
 	lane_count_intents(p->lane.shared, POLICY_PLACEMENT, SVC_INTENT_REFUSED, a.refused);
@@ -63,8 +64,24 @@ static bool sweep_partitions(struct passes *p, const struct topic *record, const
 	return go_on && !a.over_budget;
 }
 
-/* A shard that has just failed is placed on its own, without the worker on which it did, unless that is the only one.
- */
+/* Avoiding a worker must not leave a shard without an owner, as it would if the policy forbids all others. */
+static bool sweep_partitions(struct passes *p, const struct topic *record, const struct place_request *q,
+                             struct view_scope *scope, const struct fsm_shard_fault *fault, uint64_t now_ms)
+{
+	bool go_on = true, is_declined = true;
+	if (!scope)
+		return call_policy(p, record, q, now_ms, &is_declined);
+	size_t offered = 0;
+	for (enum view_avoid level = VIEW_AVOID_FAILING; go_on && is_declined && level <= VIEW_AVOID_NONE; level++) {
+		const size_t before = offered;
+		offered = view_avoid_workers(scope, level, fault);
+		if (offered > before)
+			go_on = call_policy(p, record, q, now_ms, &is_declined);
+	}
+	return go_on;
+}
+
+/* A shard that has just failed is placed on its own, because it avoids other workers than the rest do. */
 static bool sweep_failed_shards(struct passes *p, const struct topic *record, struct place_request *q, uint32_t *list,
                                 struct view_scope *scope, uint64_t now_ms)
 {
@@ -74,22 +91,14 @@ static bool sweep_failed_shards(struct passes *p, const struct topic *record, st
 	q->count = 0;
 	for (size_t i = 0; i < count && go_on; i++) {
 		struct fsm_shard_fault fault;
-		const struct fsm_member *m = fsm_get_shard_fault(v->txn, record->name, list[i], v->steady_ms, &fault)
-		                                 ? fsm_members_find(v->members, fault.worker)
-		                                 : NULL;
-		if (!m) {
+		if (!fsm_get_shard_fault(v->txn, record->name, list[i], v->steady_ms, &fault)) {
 			list[q->count++] = list[i];
 			continue;
 		}
 		struct place_request one = *q;
-		struct fsm_member *row = &scope->rows[m - scope->rows];
-		const struct fsm_member usual = *row;
 		one.partitions = &list[i];
 		one.count = 1;
-		row->last_resort |= row->placeable;
-		row->placeable = false;
-		go_on = p->outstanding < PASS_PROPOSALS_MAX && sweep_partitions(p, record, &one, now_ms);
-		*row = usual;
+		go_on = p->outstanding < PASS_PROPOSALS_MAX && sweep_partitions(p, record, &one, scope, &fault, now_ms);
 	}
 	return go_on;
 }
@@ -122,7 +131,7 @@ static bool sweep_topic(struct passes *p, const struct fsm_topic *t, struct view
 		struct place_request part = q;
 		part.partitions += at;
 		part.count = q.count - at < SWEEP_PARTITIONS ? q.count - at : SWEEP_PARTITIONS;
-		if (!sweep_partitions(p, &record, &part, now_ms))
+		if (!sweep_partitions(p, &record, &part, scope, NULL, now_ms))
 			return false;
 	}
 	return true;
@@ -146,7 +155,7 @@ static bool sweep_shards(struct passes *p, const struct fsm_topic *t, uint64_t n
 	if (!scope)
 		return true;
 	view_enter_scope(&lv->view, scope, &lv->arena);
-	const bool go_on = !somebody_can_receive(lv->view.members) || sweep_topic(p, t, scope, now_ms);
+	const bool go_on = sweep_topic(p, t, scope, now_ms);
 	lv->view = brokers;
 	return go_on;
 }

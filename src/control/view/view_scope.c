@@ -44,7 +44,7 @@ static struct run *list_runs(const struct cluster_view *v, struct arena *arena, 
 	const struct fsm_members *workers = v->members->workers;
 	struct buf list = { 0 };
 	for (size_t i = 0; i < workers->count; i++)
-		for (struct str rest = workers->rows[i].topics, name; fsm_next_worker_topic(&rest, &name);)
+		for (struct str rest = workers->rows[i].topics, name; fsm_names_next(&rest, &name);)
 			buf_put(&list, &(struct offer){ name, i }, sizeof(struct offer));
 	const size_t total = list.len / sizeof(struct offer);
 	struct offer *offers = arena_dup(arena, list.data, list.len);
@@ -115,33 +115,47 @@ static void count_shards(const struct cluster_view *v, struct view_scope *s, str
 }
 
 /* A worker that has given up a shard with an error gets no more for a while, or as the emptiest it would attract them
- * all. That also keeps the rebalance from sending it a healthy shard in exchange. Only a shard's last failure counts,
- * and none does if most workers fail. */
-static void avoid_failing_workers(const struct cluster_view *v, struct view_scope *s, struct arena *arena)
+ * all. That also keeps the rebalance from sending it a healthy shard in exchange. Each shard blames only one worker,
+ * so that one which fails everywhere does not close the whole fleet. */
+static void find_failing_workers(const struct cluster_view *v, struct view_scope *s, struct arena *arena)
 {
-	bool *is_failing = arena_zalloc(arena, s->workers.count);
 	struct fsm_place_iter it = { 0 };
 	struct fsm_shard_fault fault;
 	struct fsm_place at;
 	size_t receivers = 0, failing = 0;
+	s->is_failing = arena_zalloc(arena, s->workers.count);
+	s->receives = arena_zalloc(arena, s->workers.count);
 	for (int rc = fsm_shard_faults_open(&it, v->txn); rc == 0 && fsm_place_next(&it, &at) == 0;) {
 		const bool blames = fsm_get_shard_fault(v->txn, at.topic, at.partition, v->steady_ms, &fault) &&
 		                    view_shows_topic(v, at.topic, true);
-		const struct fsm_member *m = blames ? fsm_members_find(&s->workers, fault.worker) : NULL;
+		const struct fsm_member *m = blames ? fsm_members_find(&s->workers, fault.blamed) : NULL;
 		if (m)
-			is_failing[m - s->rows] = true;
+			s->is_failing[m - s->rows] = true;
 	}
 	fsm_place_close(&it);
 	for (size_t i = 0; i < s->workers.count; i++) {
-		const bool receives = s->rows[i].placeable && !s->rows[i].draining;
-		is_failing[i] &= receives;
-		receivers += receives;
-		failing += is_failing[i];
+		s->receives[i] = s->rows[i].placeable && !s->rows[i].draining;
+		receivers += s->receives[i];
+		failing += s->receives[i] && s->is_failing[i];
 	}
-	for (size_t i = 0; i < s->workers.count && 2 * failing <= receivers; i++) {
-		s->rows[i].last_resort |= is_failing[i];
-		s->rows[i].placeable &= !is_failing[i];
+	s->most_fail = 2 * failing > receivers;
+}
+
+size_t view_avoid_workers(struct view_scope *s, enum view_avoid level, const struct fsm_shard_fault *fault)
+{
+	size_t left = 0;
+	for (size_t i = 0; i < s->workers.count; i++) {
+		struct fsm_member *m = &s->rows[i];
+		if (!s->receives[i])
+			continue;
+		if (level == VIEW_AVOID_FAILING && !s->most_fail)
+			m->placeable = !s->is_failing[i] && !(fault && fsm_shard_has_tried(fault, m->id));
+		else
+			m->placeable = level == VIEW_AVOID_NONE || !fault || !str_eq(fault->worker, m->id);
+		m->last_resort = !m->placeable && !fault;
+		left += m->placeable;
 	}
+	return left;
 }
 
 void view_enter_scope(struct cluster_view *v, struct view_scope *s, struct arena *arena)
@@ -161,7 +175,8 @@ void view_enter_scope(struct cluster_view *v, struct view_scope *s, struct arena
 	s->counts = arena_zalloc(arena, s->workers.count * sizeof(*s->counts));
 	for (size_t i = 0; i < s->topics.count; i++)
 		count_shards(v, s, s->topics.items[i]);
-	avoid_failing_workers(v, s, arena);
+	find_failing_workers(v, s, arena);
+	view_avoid_workers(s, VIEW_AVOID_FAILING, NULL);
 }
 
 bool view_shows_topic(const struct cluster_view *v, struct str name, bool stateless)

@@ -16,13 +16,26 @@ struct view_scope {
 	struct fsm_member_counts *counts; /* by row, over these topics only */
 	uint64_t moves;
 	struct view_scope *next;
+	bool *receives, *is_failing; /* by row, before any worker is avoided */
+	bool most_fail;              /* The cause is then likely shared, and the few others must not get every shard. */
 };
+
+/* Which workers get no shard, from the strictest level. */
+enum view_avoid {
+	VIEW_AVOID_FAILING, /* those that any shard blames, and those that this one has tried */
+	VIEW_AVOID_LAST,    /* the one on which this shard last failed */
+	VIEW_AVOID_NONE,
+};
+struct fsm_shard_fault;
 
 /* Lists the scopes of a default view, in the arena. With `topic`, only the one that has it. NULL: there is none. */
 struct view_scope *view_list_scopes(const struct cluster_view *v, struct str topic, struct arena *arena);
 /* Makes a default view show the scope. The caller keeps a copy to return to. */
 void view_enter_scope(struct cluster_view *v, struct view_scope *scope, struct arena *arena);
 
+/* An entered scope starts at VIEW_AVOID_FAILING. `fault` is that of the shard to be placed, or NULL. Returns how many
+ * workers are left. */
+size_t view_avoid_workers(struct view_scope *s, enum view_avoid level, const struct fsm_shard_fault *fault);
 /* Does the view show the topic? `stateless` is the topic's option. */
 bool view_shows_topic(const struct cluster_view *v, struct str name, bool stateless);
 

@@ -68,7 +68,7 @@ struct fsm_member {
 	struct fsm_observed observed;
 	bool cordoned;
 	struct maintenance maintenance;
-	struct str topics; /* of a worker; see fsm_next_worker_topic */
+	struct str topics; /* of a worker; see fsm_names_next */
 };
 
 /* Accepts NULL. */

@@ -101,7 +101,7 @@ static void write_topics(struct json_writer *w, struct str topics)
 {
 	json_key(w, "topics");
 	json_begin_array(w);
-	for (struct str name; fsm_next_worker_topic(&topics, &name);)
+	for (struct str name; fsm_names_next(&topics, &name);)
 		json_put_str(w, name);
 	json_end_array(w);
 }

@@ -7,6 +7,7 @@
 #include "fsm/workers/workers_internal.h"
 
 #define FAULTS STR_LIT("shard_fault")
+#define TRIED_BYTES 1024 /* at least 16 ids */
 
 bool fsm_topic_is_stateless(struct store_txn *txn, struct str topic)
 {
@@ -44,7 +45,7 @@ int shard_check_receiver(struct apply *a, struct str topic, struct str id)
 	if (!fsm_topic_is_stateless(a->txn, topic))
 		return worker_refuse(a, id);
 	const int rc = worker_get_topics(a->txn, id, &topics);
-	if (rc || fsm_worker_serves(topics, topic))
+	if (rc || fsm_names_contain(topics, topic))
 		return rc;
 	fsm_set_hint(a, id);
 	return FSM_NOT_SERVED;
@@ -71,6 +72,9 @@ static const struct field fault_fields[] = {
 	FIELD(STR, fsm_shard_fault, worker, "worker", 0),
 	FIELD(STR, fsm_shard_fault, reason, "reason", 0),
 	FIELD(U64, fsm_shard_fault, steady_ms, "steady_ms", 0),
+	FIELD(STR, fsm_shard_fault, tried, "tried", 0),
+	FIELD(U64, fsm_shard_fault, tried_since_ms, "tried_since_ms", 0),
+	FIELD(STR, fsm_shard_fault, blamed, "blamed", 0),
 };
 static const struct record_type fault_type = RECORD_TYPE("shard fault", fsm_shard_fault, fault_fields);
 
@@ -87,6 +91,11 @@ bool fsm_get_shard_fault(struct store_txn *txn, struct str topic, uint32_t parti
 	return found && steady_ms < out->steady_ms + FSM_SHARD_FAULT_MS;
 }
 
+bool fsm_shard_has_tried(const struct fsm_shard_fault *fault, struct str worker)
+{
+	return fault->tried.len >= TRIED_BYTES || fsm_names_contain(fault->tried, worker);
+}
+
 int fsm_shard_faults_open(struct fsm_place_iter *it, struct store_txn *txn)
 {
 	return place_prefix_open(it, txn, STORE_X_STATE, FAULTS, NULL);
@@ -95,9 +104,20 @@ int fsm_shard_faults_open(struct fsm_place_iter *it, struct store_txn *txn)
 static int record_fault(struct apply *a, const struct place *p, struct str reason)
 {
 	uint8_t key[STORE_KEY_MAX];
-	const struct fsm_shard_fault now = { p->owner, reason, steady_time_of(a) };
+	const uint64_t now_ms = steady_time_of(a);
+	struct fsm_shard_fault f;
+	if (!fsm_get_shard_fault(a->txn, p->topic, p->partition, now_ms, &f) ||
+	    now_ms >= f.tried_since_ms + FSM_SHARD_FAULT_MS)
+		f = (struct fsm_shard_fault){ .tried = p->owner, .tried_since_ms = now_ms };
+	if (fsm_shard_has_tried(&f, p->owner))
+		f.blamed = p->owner;
+	else
+		f.tried = str_of(arena_printf(a->arena, STR_FMT "," STR_FMT, STR_ARG(f.tried), STR_ARG(p->owner)));
+	f.worker = p->owner;
+	f.reason = reason;
+	f.steady_ms = now_ms;
 	buf_clear(&a->value);
-	record_write_mp(&fault_type, &now, &(struct mp_writer){ &a->value });
+	record_write_mp(&fault_type, &f, &(struct mp_writer){ &a->value });
 	return fsm_put(a, STORE_X_STATE, key_held(key, FAULTS, p->topic, p->partition),
 	               (struct str){ (const char *)a->value.data, a->value.len }, 0);
 }

@@ -10,7 +10,7 @@
 
 #define KIND STR_LIT("worker")
 
-bool fsm_next_worker_topic(struct str *rest, struct str *name)
+bool fsm_names_next(struct str *rest, struct str *name)
 {
 	if (rest->len == 0)
 		return false;
@@ -21,10 +21,10 @@ bool fsm_next_worker_topic(struct str *rest, struct str *name)
 	return true;
 }
 
-bool fsm_worker_serves(struct str topics, struct str topic)
+bool fsm_names_contain(struct str names, struct str wanted)
 {
-	for (struct str name; fsm_next_worker_topic(&topics, &name);)
-		if (str_eq(name, topic))
+	for (struct str name; fsm_names_next(&names, &name);)
+		if (str_eq(name, wanted))
 			return true;
 	return false;
 }
@@ -32,7 +32,7 @@ bool fsm_worker_serves(struct str topics, struct str topic)
 bool fsm_topic_has_receiver(const struct fsm_members *workers, struct str topic, struct str except)
 {
 	for (const struct fsm_member *m = workers->rows; m < workers->rows + workers->count; m++)
-		if (m->placeable && !m->draining && !str_eq(m->id, except) && fsm_worker_serves(m->topics, topic))
+		if (m->placeable && !m->draining && !str_eq(m->id, except) && fsm_names_contain(m->topics, topic))
 			return true;
 	return false;
 }

@@ -15,9 +15,9 @@
 #include "fsm/partitions/assignments.h"
 #include "model/workers.h"
 
-/* A worker's topics are stored as one text. Takes the first name from `rest`; false at the end. */
-bool fsm_next_worker_topic(struct str *rest, struct str *name);
-bool fsm_worker_serves(struct str topics, struct str topic);
+/* A list of topics or ids is stored with commas. Takes the first name from `rest`; false at the end. */
+bool fsm_names_next(struct str *rest, struct str *name);
+bool fsm_names_contain(struct str names, struct str wanted);
 /* Does a worker other than `except` accept shards of the topic? */
 bool fsm_topic_has_receiver(const struct fsm_members *workers, struct str topic, struct str except);
 
@@ -38,7 +38,14 @@ MUST_CHECK int fsm_get_fences(struct store_txn *txn, struct fsm_lease *out);
 struct fsm_shard_fault {
 	struct str worker, reason;
 	uint64_t steady_ms;
+	/* The shard tries every worker once per FSM_SHARD_FAULT_MS, and no more often: on a full one it displaces a
+	 * healthy shard. */
+	struct str tried; /* see fsm_names_next */
+	uint64_t tried_since_ms;
+	struct str blamed; /* The worker that is one shard short: the first of those, or the last to fail again. */
 };
+/* True for every worker once the list is full. */
+bool fsm_shard_has_tried(const struct fsm_shard_fault *fault, struct str worker);
 /* False unless the shard has failed recently. */
 bool fsm_get_shard_fault(struct store_txn *txn, struct str topic, uint32_t partition, uint64_t steady_ms,
                          struct fsm_shard_fault *out);

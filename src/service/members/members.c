@@ -106,7 +106,7 @@ static bool has_receiver(const struct fsm_members *members, const struct fsm_mem
 
 static bool has_successors(struct store_txn *txn, const struct fsm_members *members, struct str id, struct str topics)
 {
-	for (struct str name; fsm_next_worker_topic(&topics, &name);)
+	for (struct str name; fsm_names_next(&topics, &name);)
 		if (fsm_topic_is_stateless(txn, name) && !fsm_topic_has_receiver(members->workers, name, id))
 			return false;
 	return true;

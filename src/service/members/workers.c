@@ -204,7 +204,7 @@ enum svc_verdict svc_worker_check(struct svc_task *t, struct store_txn *txn, str
 		*rc = found;
 		return SVC_VERDICT_FAILED;
 	}
-	for (struct str rest = x->topics, name; v == SVC_VERDICT_OK && fsm_next_worker_topic(&rest, &name);)
+	for (struct str rest = x->topics, name; v == SVC_VERDICT_OK && fsm_names_next(&rest, &name);)
 		v = authorize(t, name, a);
 	return v;
 }

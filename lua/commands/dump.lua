@@ -39,6 +39,7 @@ dump.dump = {
 }
 
 -- The topics get new ids, so brokers of the dumped cluster would be told that their data is deleted.
+---@return boolean is_held
 local function hold_deletions(c)
   local response = c:send("POST", "/v1/recovery/hold")
   if response.status == 204 then
@@ -49,6 +50,7 @@ local function hold_deletions(c)
   else
     c:refuse(response)
   end
+  return response.status == 204
 end
 
 -- Only the hold of an empty cluster waits for the leases that another cluster has granted.
@@ -150,9 +152,7 @@ dump.load = {
       if stopped > 0 then
         changes.confirm(call, ("%d of the partitions would reject writes; continue?"):format(stopped))
       end
-      if fills_empty_cluster then
-        hold_deletions(c)
-      else
+      if not (fills_empty_cluster and hold_deletions(c)) then
         warn_of_earlier_workers(steps)
       end
       apply(c, name, steps)

@@ -93,6 +93,13 @@ describe("stateless topics", function()
 		sh:ok("veena dump --assignments --all > layout.jsonl && veena simulate")
 	end)
 
+	harness.case("warn of earlier workers if a load may not start a hold", CLUSTER, function(c)
+		c.nodes[1]:post("/v1/users", { username = "ci", password = "pw",
+			grants = { { action = "create", patterns = { "*" } }, { action = "observe" } } }, 201)
+		shell(c):ok([[echo '{"kind":"topic","name":"jobs","stateless":true}' |
+			VEENA_USER=ci VEENA_PASSWORD=pw veena load - 2>&1]], "shards of jobs start at once")
+	end)
+
 	harness.case("follow maintenance, drains, failures and goals", CLUSTER, function(c)
 		local node, fleet, sh = begin(c, 6)
 		local a, b, d = fleet:add(JOBS), fleet:add(JOBS), fleet:add(JOBS, { size = "2" })

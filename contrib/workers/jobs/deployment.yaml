@@ -30,14 +30,12 @@ spec:
           env:
             - {name: NAMESPACE, valueFrom: {fieldRef: {fieldPath: metadata.namespace}}}
             - {name: SERVERS, value: "veena-servers.$(NAMESPACE).svc.cluster.local:7942"}
-          args:
-            - --url=https://veena-0.$(SERVERS),https://veena-1.$(SERVERS),https://veena-2.$(SERVERS)
-            - --token-file=/etc/jobs/token
-            - --cacert=/etc/jobs/ca.crt
-            - --topic=jobs
-            - --grace=10s
-            - --
-            - runner.py
+            - {name: VEENA_URL, value: "https://veena-0.$(SERVERS),https://veena-1.$(SERVERS),https://veena-2.$(SERVERS)"}
+            - {name: VEENA_TOKEN_FILE, value: /etc/jobs/token}
+            - {name: VEENA_CACERT, value: /etc/jobs/ca.crt}
+          args: [--topic=jobs, --grace=10s, --, runner.py]
+          # A worker that cannot reach veena keeps trying. A rollout must not replace the working pods with it.
+          readinessProbe: {exec: {command: [veena, topics, get, jobs]}, timeoutSeconds: 10}
           volumeMounts:
             - {name: login, mountPath: /etc/jobs, readOnly: true}
       volumes:

@@ -111,6 +111,7 @@ type (
 	changed struct { // atomically, in the watch
 		session     string
 		index       uint64
+		ahead       uint64       // how much further the watch has got while this event was queued
 		isComplete  bool         // it replaces the whole view
 		assignments []assignment // a deleted one has only its Partition
 		topics      []client.Topic
@@ -294,9 +295,10 @@ func (c *core) onChange(e changed) (dirty []Partition) {
 			dirty = append(dirty, a.Partition)
 		}
 	}
-	// The disk must remember an index before the broker acts on it, or a rollback of veena could go unnoticed.
+	// The disk must remember an index before the broker acts on it, or a rollback of veena could go unnoticed. One
+	// flush covers all queued changes, because the response to a heartbeat may be queued after them.
 	if len(dirty) > 0 && c.disk.Cluster == c.session.Cluster && e.index > c.disk.SeenIndex {
-		c.disk.SeenIndex = e.index
+		c.disk.SeenIndex = e.index + e.ahead
 		c.emit(save{c.disk})
 	}
 	for _, topic := range e.topics {

@@ -76,6 +76,25 @@ func TestLeaseWaitsForRevocations(t *testing.T) {
 	}
 }
 
+func TestQueuedChangesShareOneFlush(t *testing.T) {
+	c, m := leading(t), &Member{events: make(chan any, maxEvents)}
+	watch := &cursor{m: m, session: "s"}
+	for index := uint64(11); index <= 500; index++ {
+		watch.change = assign(9, "b1")
+		watch.change.topics = nil
+		if err := watch.handle(client.Event{Index: index}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	next := func() changed { return (<-m.events).(queuedChange).dequeue() }
+	if disk := c.expect(next(), "save updateLeader updateLeader")[0].(save).disk; disk.SeenIndex != 500 || c.index != 11 {
+		t.Fatal(disk, c.index)
+	}
+	for len(m.events) > 0 {
+		c.expect(next(), "updateLeader updateLeader")
+	}
+}
+
 func TestHoldEndsJobsBeforeTheInventory(t *testing.T) {
 	c := leading(t)
 	c.expect(c.beat(terms{Recovery: &hold{Index: 1 << 50, InventoryWanted: true}}), "cancelJob")

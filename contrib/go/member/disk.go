@@ -18,7 +18,7 @@ const identityFile = "veena.json"
 type identity struct {
 	Member  string `json:"member"`
 	StoreID string `json:"store_id"`
-	// Cluster is the one that the data belongs to, and SeenIndex the highest of its indexes that the broker acted on.
+	// Cluster is the one that the data belongs to, and SeenIndex at least the highest index that the broker acted on.
 	Cluster   string `json:"cluster,omitempty"`
 	SeenIndex uint64 `json:"seen_index,omitempty"`
 	// ReportedTo is the restored cluster that has accepted the inventory.

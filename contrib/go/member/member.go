@@ -19,6 +19,7 @@ import (
 const (
 	tickInterval = 50 * time.Millisecond
 	stopTimeout  = 30 * time.Second
+	maxEvents    = 4096 // in the queue, and thus the most changes that can share a flush
 )
 
 // A Member runs the member protocol for one broker. Its methods are safe for concurrent use.
@@ -75,7 +76,7 @@ func New(config Config, broker Broker) (*Member, error) {
 	setDefault(&config.Keep, 10*time.Minute)
 	setDefault(&config.StartTimeout, time.Minute)
 	setDefault(&config.Log, log.Default())
-	m := &Member{config: config, broker: broker, events: make(chan any, 64), ended: make(chan struct{}),
+	m := &Member{config: config, broker: broker, events: make(chan any, maxEvents), ended: make(chan struct{}),
 		reportDue: newSignal(), watchDue: newSignal(), logEnds: make(chan logEnd, maxItems),
 		jobs: map[Partition]*runningJob{}, stopWatch: func() {}}
 	m.status.Store(&status{notReady: errors.New("the broker has not started")})
@@ -197,8 +198,11 @@ func (m *Member) run(ctx context.Context) error {
 		m.publish() // after the actions: a revoked leadership must have ended before the lease is renewed
 		select {
 		case event = <-m.events:
-			if e, ok := event.(jobEnded); ok {
+			switch e := event.(type) {
+			case jobEnded:
 				delete(m.jobs, e.partition)
+			case queuedChange:
+				event = e.dequeue()
 			}
 		case <-ticker.C:
 			event = tick{}

@@ -16,10 +16,21 @@ import (
 type cursor struct {
 	m        *Member
 	session  string
-	index    uint64
+	index    atomic.Uint64
 	mustList bool
 	change   changed // not yet complete
 	isLive   atomic.Bool
+}
+
+// A queuedChange is a change on its way to the core.
+type queuedChange struct {
+	change changed
+	from   *cursor
+}
+
+func (q queuedChange) dequeue() changed {
+	q.change.ahead = q.from.index.Load() - q.change.index
+	return q.change
 }
 
 func (c *cursor) decode(event client.Event) error {
@@ -79,17 +90,18 @@ func (m *Member) prefetchPeers(assignments []assignment) {
 }
 
 func (c *cursor) handle(event client.Event) error {
-	if c.mustList && event.Index < c.index {
+	if c.mustList && event.Index < c.index.Load() {
 		return errors.New("the server is behind the previous one")
 	}
 	if err := c.decode(event); err != nil {
 		return err
 	}
-	if !event.More && event.Index >= c.index {
+	if !event.More && event.Index >= c.index.Load() {
 		c.change.session, c.change.index, c.change.isComplete = c.session, event.Index, c.mustList
 		c.m.prefetchPeers(c.change.assignments)
-		c.m.post(c.change)
-		c.change, c.index, c.mustList = changed{}, event.Index, false
+		c.index.Store(event.Index)
+		c.m.post(queuedChange{c.change, c})
+		c.change, c.mustList = changed{}, false
 		c.isLive.Store(true)
 	}
 	return nil
@@ -103,7 +115,7 @@ func (m *Member) watch(ctx context.Context, session terms) {
 		if c.mustList {
 			query.Set("initial", "true")
 		} else {
-			query.Set("since", strconv.FormatUint(c.index, 10))
+			query.Set("since", strconv.FormatUint(c.index.Load(), 10))
 		}
 		c.change = changed{}
 		c.isLive.Store(false)

@@ -13,6 +13,7 @@
 #include "model/rules.h"
 #include "service/fleet.h"
 #include "service/members/members.h"
+#include "service/members/remedy.h"
 
 static bool has_tag(struct str tags, struct str key, struct str value, struct arena *arena)
 {
@@ -144,11 +145,12 @@ int svc_decommission_faults(struct svc *s, struct store_txn *txn, const struct f
 	if (x.counts.owned > 0 &&
 	    !(x.topics.len ? has_successors(txn, members, m->id, x.topics) : has_receiver(members, m)))
 		add_fault(&l, "no_receivers", "no other live member accepts partitions; start or uncordon one");
-	if (x.counts.owned > 0 && !m->alive)
-		add_fault(&l, "owner_dead",
-		          "the member is dead, so its %" PRIu32
-		          " partitions cannot be copied; start it, or run `veena members lost`",
-		          x.counts.owned);
+	if (x.counts.owned > 0 && !m->alive) {
+		const char *remedy = svc_member_remedy(s, txn, fsm_members_find(members, m->id));
+
+		add_fault(&l, "owner_dead", "the member is dead, so its %" PRIu32 " partitions cannot be copied; %s",
+		          x.counts.owned, remedy ? remedy : "start it, or run `veena members lost`");
+	}
 	if (predicted)
 		drain = (struct fsm_drain){ .code = predicted->code, .message = predicted->message };
 	if (drain.code.len > 0 && l.count == voter_faults) /* Otherwise it would repeat the fault above. */

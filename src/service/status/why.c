@@ -13,8 +13,7 @@
 #include "fsm/recovery/recovery.h"
 #include "fsm/serving/serving.h"
 #include "fsm/workers/workers.h"
-#include "service/auth/logins.h"
-#include "service/members/refusals.h"
+#include "service/members/remedy.h"
 #include "service/partitions/assignments.h"
 #include "service/partitions/moves.h"
 #include "service/partitions/slow_replicas.h"
@@ -436,29 +435,12 @@ static void explain_held(struct why *y)
 	snprintf(y->next, sizeof(y->next), "run `veena recovery status`");
 }
 
-/* A cause that can be undone has a remedy that replaces any that loses records. */
 static void explain_reversible_cause(struct why *y)
 {
-	const struct fsm_member *m = fsm_members_find(y->members, y->blocker);
-	const struct node_status *st = svc_node_status(y->svc, NULL);
+	const char *remedy = svc_member_remedy(y->svc, y->txn, fsm_members_find(y->members, y->blocker));
 
-	if (!m || fsm_member_is_serving(m))
-		return;
-	const char *problem = svc_login_problem(y->svc, y->txn, m->id);
-	const char *refusal = svc_refusal_of(y->svc, m->id);
-
-	if (refusal)
-		snprintf(y->next, sizeof(y->next), STR_FMT " cannot register: %s", STR_ARG(m->id), refusal);
-	else if (problem)
-		snprintf(y->next, sizeof(y->next), "give " STR_FMT " a valid login, because %s; see `veena logins`",
-		         STR_ARG(m->id), problem);
-	else if (st->slow_write_ms)
-		snprintf(y->next, sizeof(y->next),
-		         "repair the slow disk of the server %s, which may keep " STR_FMT " from renewing its lease",
-		         st->id, STR_ARG(m->id));
-	else if (m->broker_status == FSM_BROKER_STOPPED || fsm_in_maintenance(m))
-		snprintf(y->next, sizeof(y->next), "restart " STR_FMT ", which was %s and has the records",
-		         STR_ARG(m->id), fsm_in_maintenance(m) ? "put in maintenance" : "stopped cleanly");
+	if (remedy)
+		snprintf(y->next, sizeof(y->next), "%s", remedy);
 }
 
 static void explain_unowned_shard(struct why *y)

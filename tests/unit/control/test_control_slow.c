@@ -308,6 +308,19 @@ static void test_stall_adds_up_over_elections(void **state)
 	assert_true(HEALTH_HAS("from b1 to b2 made no progress"));
 }
 
+static void test_known_cause_replaces_the_advice_to_discard_a_broker(void **state)
+{
+	(void)state;
+	start_unreplicated(PROMISES);
+	assert_int_equal(
+	    apply_command(CMD_MEMBER_DRAINING, &(struct cmd_member_draining){ .id = S("b1"), .draining = true }), 0);
+	hear("23", 35);
+	assert_true(shows(0, SVC_WHY_PARTITION, "members lost") && MEMBER_HAS(1, "members lost"));
+	assert_int_equal(call(1, SVC_MEMBER_FAULTS, "{'sequence':%u,'broker':'disk hangs'}", ++sequence), 200);
+	assert_false(shows(0, SVC_WHY_PARTITION, "members lost") || MEMBER_HAS(1, "members lost"));
+	assert_true(shows(0, SVC_WHY_PARTITION, "repair b1, which last reported: disk hangs"));
+}
+
 static void start_drain(void)
 {
 	assert_int_equal(call(0, SVC_SETTINGS_SET, "{'max_moves':8}"), 200);
@@ -448,6 +461,7 @@ int main(void)
 		TEST(test_drain_of_a_cut_off_source_tries_another_target_and_blames_none),
 		TEST(test_drain_that_insists_on_a_target_is_made_to_choose_another),
 		TEST(test_repair_that_insists_on_a_target_is_made_to_choose_another),
+		TEST(test_known_cause_replaces_the_advice_to_discard_a_broker),
 		TEST(test_old_stall_is_no_evidence),
 		TEST(test_target_is_avoided_if_its_source_serves_a_third_broker),
 		TEST(test_follower_and_leader_that_report_each_other_need_a_third_broker),

@@ -86,8 +86,14 @@ function roles.lead(p)
   elseif not (s.stream and s.stream.leads) then
     s:refresh()
     audit.run(s)
+    local is_first = p.epoch == 1 and takeover.is_new(p, s)
     if not takeover.step(p, s) then
       return note_progress(p, s, "waiting for the newest data")
+    elseif is_first then
+      -- veena takes the first offset as acknowledged, and removes followers below it from the in-sync set. A new shard
+      -- has acknowledged nothing, although a current Redis has advanced its offset for the mark.
+      p:wake()
+      return 0
     end
   end
   if p:may_write() then

@@ -365,12 +365,11 @@ local function case(names)
 end
 
 -- Creates a shard whose servers start only after `release_server`. Returns the primary's id and the others'.
-local function create_held(c, agents)
+local function create_held(c, agents, server)
 	local program = redis.write_file(c, "late-server", [[
 #!/bin/sh
 case $1 in */shards/*) until [ -e "${1%/shards/*}.released" ]; do sleep 0.1; done; esac
-exec redis-server "$@"
-]])
+exec ]] .. (server or "redis-server") .. ' "$@"\n')
 	release.run("chmod +x %s", program)
 	redis.begin(c, agents, function(agent) agent.flags = { "--redis-server", program } end)
 	datanodes.post(c, "/v1/topics", { name = "kv", partitions = 1, replicas = 3, min_in_sync = 2 }, 201)
@@ -402,6 +401,17 @@ describe("Redis agents", function()
 				for id in pairs(c.agents) do release_server(c, id) end
 				confirm(c, 2)
 			end, nil, 5)
+
+			-- Unlike 7.0, a current Redis advances its offset for the first mark.
+			redis.case(("start a new shard whose primary %s just after it became writable"):format(name), function(c)
+				local a = create_held(c, 3, os.getenv("NEW_REDIS"))
+				release_server(c, a)
+				redis.primary(c, "kv-0")
+				for _, replica in ipairs(redis.row(c).replicas) do assert.is_true(replica.in_sync) end
+				redis.stop(c, a, signal)
+				for id in pairs(c.agents) do release_server(c, id) end
+				confirm(c, 2)
+			end, nil, 10)
 		end
 
 		-- The second follower shares the first one's RDB, so it starts below the offset at which it was admitted.

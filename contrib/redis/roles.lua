@@ -219,6 +219,7 @@ end
 ---@param p member.Partition
 function roles.idle(p)
   local s = shard.get(p.key)
+  s.is_used = s.is_used or not takeover.is_in_sync(p) -- An election can put an emptied replica back in sync.
   local _ <close> = s.lock()
   p:fail(nil)
   if s.ready and s.stream and s.stream.leads and p.node.stopping then

@@ -414,6 +414,28 @@ describe("Redis agents", function()
 			end, nil, 10)
 		end
 
+		redis.case("do not take an emptied replica for a new one when an election puts it in sync", function(c)
+			redis.begin(c, 2)
+			datanodes.post(c, "/v1/topics", { name = "kv", partitions = 1, replicas = 2 }, 201)
+			c.values = {}
+			local row = redis.wait_copied(c)
+			local a, b = row.replicas[1].id, row.replicas[2].id
+			confirm(c, 2)
+			redis.stop(c, b, proc.SIGTERM)
+			crash(c, { a }, function() release.run("rm -r %s", redis.dir(c, a)) end)
+			eventually(20000, "no leader", function() return redis.row(c).owner_id == "" end)
+			eventually(20000, "the election", function()
+				c.nodes[1]:post("/v1/topics/kv/partitions/0/elect", { topic_id = row.topic_id, accept_data_loss = true })
+				return redis.row(c).owner_id == a
+			end)
+			eventually(20000, "a refusal or a primary", function()
+				return harness.read(("%s/%s.agent.log"):format(c.dir, a)):find("only on " .. b, 1, true) or
+					call(port_of(c, a), { "SET", "probe", 1 }) == "OK"
+			end)
+			redis.start(c, b)
+			assert.equal(2, call(redis.primary(c, "kv-0"), { "SCARD", "values" }))
+		end, nil, 5)
+
 		-- The second follower shares the first one's RDB, so it starts below the offset at which it was admitted.
 		redis.case("keep a write that a new replica confirms before it has caught up", function(c)
 			local a, b, d = create_held(c, 3)

@@ -128,8 +128,9 @@ end
 
 -- Takes the position from the disk.
 function Shard:reset()
+  self.is_used = self.is_used or (self.at or {}).joined ~= nil -- first, because reading the files can fail
   local saved, files = shard.read_saved(self.key), aof.measure(self.dir)
-  self.is_used = self.is_used or (saved.joined or self.at and self.at.joined) ~= nil
+  self.is_used = self.is_used or saved.joined ~= nil
   self.saved = uv.fs_stat(self.dir .. "/appendonlydir") and saved or { port = saved.port }
   self.port, self.at = saved.port, position_from(self.saved)
   self.scanned = nil

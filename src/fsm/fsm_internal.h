@@ -82,6 +82,7 @@ struct fsm_work {
 	struct buf sealed, record, members; /* scratch of notes.c */
 	struct buf value;                   /* struct apply's, lent to one entry after the other */
 	struct buf topic;                   /* the x_topic row that slots.c has open */
+	struct arena decoded;               /* its slots, until the next topic is decoded */
 	uint64_t time_ms;                   /* of the last entry that has one */
 	uint64_t writes;                    /* puts and deletes so far */
 	bool nested;                        /* each entry in a child transaction */

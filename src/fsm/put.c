@@ -23,6 +23,7 @@ void fsm_work_fini(struct fsm_work *w)
 	buf_fini(&w->members);
 	buf_fini(&w->value);
 	buf_fini(&w->topic);
+	arena_fini(&w->decoded);
 }
 
 void fsm_apply_fini(struct apply *a)

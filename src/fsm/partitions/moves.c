@@ -18,7 +18,8 @@ struct live {
 static int load(struct apply *a, struct str topic, struct str expect_id, int64_t partition, struct live *out)
 {
 	struct topic t;
-	struct packed packed;
+	struct fsm_topic stored;
+	struct fsm_owner owner;
 	int rc = topic_record_load(a, topic, expect_id, &t);
 	if (rc)
 		return rc;
@@ -31,10 +32,12 @@ static int load(struct apply *a, struct str topic, struct str expect_id, int64_t
 		return rc == ERR_NOTFOUND ? FSM_ASSIGNMENT_NOT_FOUND : rc;
 	if (out->row.set.count > 0)
 		return FSM_REPLICATED;
-	rc = packed_load(a, topic, &packed);
-	if (rc == 0)
-		out->move_id = packed.slots[partition].move_id;
-	return rc;
+	rc = fsm_get_topic(a->txn, topic, &stored);
+	if (rc)
+		return rc;
+	fsm_topic_owner(&stored, (uint32_t)partition, &owner);
+	out->move_id = owner.move_id;
+	return 0;
 }
 
 /* A member that may be given partitions: in the state at this index, whatever the proposer saw. */

@@ -60,14 +60,17 @@ static int open_topic(struct apply *a, struct str name)
 	return 0;
 }
 
+/* The slots take up to 1 MB and an entry may open a topic for each command, so they stay out of the entry's arena. */
 static struct packed *decode_open_topic(struct apply *a)
 {
 	struct open_topic *o = a->open_topic;
 	if (!o->is_decoded) {
-		o->is_decoded = packed_decode(arena_str(a->arena, encoded_row(a)), a->arena, &o->was);
+		struct arena *arena = &a->work->decoded;
+		arena_reset(arena);
+		o->is_decoded = packed_decode(encoded_row(a), arena, &o->was);
 		assert(o->is_decoded);
 		o->packed = o->was;
-		o->packed.slots = arena_dup(a->arena, o->was.slots, o->was.count * sizeof(*o->was.slots));
+		o->packed.slots = arena_dup(arena, o->was.slots, o->was.count * sizeof(*o->was.slots));
 	}
 	return &o->packed;
 }

@@ -162,11 +162,36 @@ static void test_large_epochs_are_kept(void **state)
 	buf_fini(&row);
 }
 
+/* As `veena moves abort` does for many moves. Each command changes the members of a slot, and so decodes the topic. */
+static void test_entry_keeps_one_decoded_topic(void **state)
+{
+	enum { MOVES = 32 };
+	struct rig *r = *state;
+	const struct str members[] = { S("n1"), S("n2") };
+	const struct cmd_topic_replicas two = { S("a"), S(ID), .replicas = { .value = 2, .set = true } };
+	struct entry_builder b;
+	assert_int_equal(rig_do(r, CMD_MIGRATE_4, &(struct cmd_migrate){ FSM_MIGRATE_ROWS_MAX }), 0);
+	assert_int_equal(do_create(r, "a", ID, FSM_PARTITIONS_MAX), 0);
+	assert_int_equal(rig_do(r, CMD_TOPIC_REPLICAS, &two), 0);
+	entry_builder_init(&b);
+	for (uint32_t p = 0; p < MOVES; p++) {
+		const struct cmd_replicas_place place = { S("a"), S(ID), p, { members, 2 } };
+		const struct cmd_replicas_change move = { S("a"), S(ID), p, 1, .add = S("n3"), .remove = S("n2") };
+		const struct cmd_move_cancel cancel = { S("a"), S(ID), p, .target = S("n3") };
+		assert_int_equal(rig_do(r, CMD_REPLICAS_PLACE, &place), 0);
+		assert_int_equal(rig_do(r, CMD_REPLICAS_CHANGE, &move), 0);
+		entry_builder_add(&b, CMD_MOVE_CANCEL, &cancel);
+	}
+	assert_int_equal(rig_run(r, &b).refusal, 0);
+	assert_in_range(r->f->arena.used, 1, 1 << 20);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(test_slots_behave_like_rows),
 		CASE(test_migration_from_format_1_indexes_every_row),
+		CASE(test_entry_keeps_one_decoded_topic),
 		cmocka_unit_test(test_large_epochs_are_kept),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);

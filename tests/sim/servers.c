@@ -144,7 +144,7 @@ static const struct sim_known_fault faults[] = {
 	{ "applied-ahead-of-effects", 3 }, { "ack-before-sync", 5 },
 	{ "ack-before-durable", 5 },       { "stale-completion-taken", 35 },
 	{ "no-check-quorum", 13 },         { "conf-only-from-commit", 1 },
-	{ "truncated-conf-kept", 35 },     { "torn-tail-accepted", 87 },
+	{ "truncated-conf-kept", 15 },     { "torn-tail-accepted", 207 },
 	{ "damage-cut-off", 109 },         { "refusal-leaves-effects", 3 },
 	{ "prevote-counted-as-vote", 1 },  { "read-before-noop", 26 },
 	{ "read-without-round", 1 },       { "wiped-voter-counted", 9 },

@@ -13,8 +13,8 @@
 
 #define CHECKSUM_SIZE 8
 
-/* Indexes only point to these records, and `assignments` is compared with x_topic instead. Changing this list takes a
- * new format with a backfill. */
+/* Indexes only point to these records, and apply compares what it reads of `assignments` with x_topic. Changing this
+ * list takes a new format with a backfill. */
 static const bool covered[STORE_DB_COUNT] = {
 	[STORE_TOPICS] = true,     [STORE_X_TOPIC] = true,    [STORE_X_LABELS] = true, [STORE_X_REPLICAS] = true,
 	[STORE_MEMBERS] = true,    [STORE_X_MEMBER] = true,   [STORE_USERS] = true,    [STORE_REMOTES] = true,

@@ -200,11 +200,9 @@ local function news_of(p, id)
     end
     -- A long lag is reported at once, since it may be over when the next report is due.
     local is_slow = s.takes_lag and lag >= math.max(s.terms.lease_ms / 9000, 1) and (follower.leo or s.protocol_4)
-    if is_due and (report.leo < lead.leo or is_slow) or is_slow and not follower.was_slow then
-      follower.was_slow = is_slow
-      return report
-    end
-    return nil
+    local is_wanted = is_due and (report.leo < lead.leo or is_slow) or is_slow and not follower.was_slow
+    follower.was_slow = is_slow
+    return is_wanted and report or nil
   elseif lead.assignment.version < lead.version then
     return nil -- The follower may have left the assignment by now, and would then stay pending forever.
   elseif keeps_up(follower) and follower.leo >= lead.high_watermark and (is_due or not lead.pending[id]) then

@@ -13,7 +13,7 @@ type follower struct {
 	registration uint64
 	hasFetched   bool // in this epoch, from a prefix of the leader's log
 	reportedEnd  int64
-	wasSlow      bool // in the last report
+	wasSlow      bool // at the last call of reports
 
 	// The follower has everything that the leader had at caughtUpAt. Once it reaches mark, that holds for markAt.
 	caughtUpAt, markAt time.Duration
@@ -203,7 +203,7 @@ func (r *replicas) reports(now, interval, slow time.Duration) []report {
 		if lagMs := r.lag(now, f).Milliseconds(); r.protocol4 {
 			one.LagMs = &lagMs
 		}
-		r.nextReport[id], f.reportedEnd, f.wasSlow = now+interval, f.end, r.lag(now, f) >= slow
+		r.nextReport[id], f.reportedEnd = now+interval, f.end
 		list = append(list, one)
 	}
 	writeTime, isSlow := r.writeTime, r.protocol4 && r.writeTime >= slow
@@ -226,6 +226,7 @@ func (r *replicas) reports(now, interval, slow time.Duration) []report {
 			if isDue && (f.end < r.end || lagsLong) || lagsLong && !f.wasSlow {
 				add(id, f, nil)
 			}
+			f.wasSlow = lagsLong
 		case r.assignment.Version < r.version:
 			// The follower may have left the assignment by now, and would then stay pending forever.
 		case hasCaughtUp:

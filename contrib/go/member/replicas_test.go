@@ -141,6 +141,26 @@ func TestFollowerThatNeverFetchesIsReportedAlthoughTheLogIsEmpty(t *testing.T) {
 	}
 }
 
+func TestEachLongWaitIsReportedOnce(t *testing.T) {
+	c := &controller{version: 1, inSync: map[string]bool{"b1": true, "b2": true}}
+	r, long := newReplicas("b1", true, 0, c.assignment(), 0), 0
+	r.answered(reportResult{LeaderEpoch: 1, Version: 2, InSync: []string{"b1", "b2"}})
+	for now := time.Duration(0); now < 6*time.Second; now += reportInterval {
+		if now%(1200*time.Millisecond) == 0 {
+			r.fetched(now, "b2", r.end, 1)
+			r.appended(now, r.end+1)
+		}
+		for _, report := range r.reports(now, 3*time.Second, time.Second) {
+			if *report.LagMs >= 1000 {
+				long++
+			}
+		}
+	}
+	if long != 5 {
+		t.Fatal(long)
+	}
+}
+
 func TestLongWaitsAreReportedAtOnce(t *testing.T) {
 	c := &controller{version: 1, inSync: map[string]bool{"b1": true, "b2": true}}
 	r, interval := newReplicas("b1", true, 0, c.assignment(), 0), 3*time.Second

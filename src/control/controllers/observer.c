@@ -156,7 +156,7 @@ static void check_lease(const struct observer *o, struct subject *s)
 		s->c.marks |= MARK_NO_LEASE;
 }
 
-/* A broker that is given many partitions at once is not overdue while any of them starts. The deadline does not run
+/* A broker that is given many partitions is not overdue while they start, in whatever order. The deadline does not run
  * while a leader reports `starting`, because it may withdraw that a moment before its first report arrives. */
 static void check_starts(const struct observer *o, struct subject *s)
 {
@@ -179,12 +179,14 @@ static void check_starts(const struct observer *o, struct subject *s)
 	fsm_place_close(&it);
 	if (overdue == 0)
 		s->c.overdue = 0;
-	if (timed == 0 || timed != h->unconfirmed) {
+	if (timed == 0 || timed != h->unconfirmed || newer < h->unconfirmed_newer) {
 		*t = (struct heard_timer){ o->v->index, o->now_ms };
 		h->unconfirmed = timed + newer;
+		newer = 0;
 	} else if (elapsed_ms(o, t, t->key) >= at_least(o->failover_ms * 2 / 3, START_MIN_MS)) {
 		s->c.overdue = t->key;
 	}
+	h->unconfirmed_newer = newer;
 }
 
 static void check_history(const struct observer *o, struct subject *s)

@@ -11,11 +11,11 @@
 
 #define PARTITIONS_PER_CALL 1000
 
-/* A follower that could accuse its leader, and does not, leaves no doubt about which of the two is stuck. */
+/* Only an accusation calls for a third broker's evidence. Brokers that cannot accuse could never provide any. */
 static bool is_disputed(const struct cluster_view *v, const struct fsm_partition *p, const struct fsm_member *m)
 {
 	const uint32_t partition = (uint32_t)p->at.partition;
-	return (fsm_has_reported(&m->observed, REPLICA_ACCUSES) || !(m->features & BROKER_PROTOCOL_3)) &&
+	return fsm_has_reported(&m->observed, REPLICA_ACCUSES) &&
 	       !fsm_is_follower_to_blame(v->txn, v->members, p->leader, m, p->at.topic, partition);
 }
 

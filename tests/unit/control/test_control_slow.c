@@ -328,8 +328,7 @@ static void start_drain(void)
 	    apply_command(CMD_MEMBER_DRAINING, &(struct cmd_member_draining){ .id = S("b1"), .draining = true }), 0);
 }
 
-/* b1 leads the topic, and has reported on it. */
-static void create_pair(const char *name, int follower)
+static void place_pair(const char *name, int follower)
 {
 	const struct str pair[] = { S("b1"), str_of(ids[follower]) };
 	const struct cmd_topic_replicas two = { str_of(name), S(ID1), .replicas = { .value = 2, .set = true } };
@@ -337,11 +336,39 @@ static void create_pair(const char *name, int follower)
 	assert_int_equal(apply_command(CMD_TOPIC_REPLICAS, &two), 0);
 	assert_int_equal(
 	    apply_command(CMD_REPLICAS_PLACE, &(struct cmd_replicas_place){ str_of(name), S(ID1), 0, { pair, 2 } }), 0);
+}
+
+static void confirm_pair(const char *name, int follower)
+{
 	assert_int_equal(call(1, SVC_REPLICAS_FETCH,
 	                      "{'reports':[{'topic':'%s','topic_id':'" ID1 "','partition':0,'leader_epoch':1,"
 	                      "'replica':'%s','leo':0,'leader_leo':0,'high_watermark':0}]}",
 	                      name, ids[follower]),
 	                 200);
+}
+
+/* b1 leads the topic, and has reported on it. */
+static void create_pair(const char *name, int follower)
+{
+	place_pair(name, follower);
+	confirm_pair(name, follower);
+}
+
+static void test_leader_may_start_its_newest_partitions_first(void **state)
+{
+	(void)state;
+	create_fleet(NEW, NULL);
+	hear("123", 2);
+	place_pair("r", 2);
+	place_pair("s", 2);
+	hear("123", 2);
+	confirm_pair("s", 2);
+	hear("123", 5);
+	confirm_pair("r", 2);
+	hear("123", 5);
+	EXPECT("1: b1 *b1 *b2 *b3");
+	hear("123", 5);
+	EXPECT("2: b2 +b1 *b2 *b3");
 }
 
 static void test_drain_of_a_cut_off_source_tries_another_target_and_blames_none(void **state)
@@ -411,14 +438,13 @@ static void test_target_is_avoided_if_its_source_serves_a_third_broker(void **st
 	assert_true(!is_moving() && MEMBER_HAS(2, "avoided"));
 }
 
-static void test_follower_and_leader_that_report_each_other_need_a_third_broker(void **state)
+static void start_replacing_stalled(const char *broker_fields)
 {
-	(void)state;
 	assert_int_equal(apply_command(CMD_MIGRATE_3, &(struct cmd_migrate){ 1024 }), 0);
 	assert_int_equal(apply_command(CMD_MIGRATE_4, &(struct cmd_migrate){ 1024 }), 0);
 	begin_term();
 	for (int b = 1; b <= 3; b++)
-		restart(b, NEW);
+		restart(b, broker_fields);
 	push("rebalance", "return { plan = function(c)\n"
 	                  "  local r = c:stalled(5)[1]\n"
 	                  "  return { r and { topic = 't', partition = 0, from = r.id, to = 'b3' } }\n"
@@ -427,6 +453,21 @@ static void test_follower_and_leader_that_report_each_other_need_a_third_broker(
 	assert_int_equal(call(0, SVC_SETTINGS_SET, "{'max_moves':8}"), 200);
 	hear("123", 5);
 	EXPECT("1: b1 *b1 *b2");
+}
+
+static void test_stalled_follower_is_replaced_among_brokers_that_cannot_accuse(void **state)
+{
+	(void)state;
+	start_replacing_stalled(OLD);
+	report_with(2, 0, 5, 0, ",'lag_ms':60000");
+	hear("123", 30);
+	EXPECT("1: b1 *b1 b2 b3");
+}
+
+static void test_follower_and_leader_that_report_each_other_need_a_third_broker(void **state)
+{
+	(void)state;
+	start_replacing_stalled(NEW);
 	report_state(2, "leader_unreachable");
 	report_with(2, 0, 5, 0, ",'lag_ms':60000");
 	hear("123", 30);
@@ -462,6 +503,8 @@ int main(void)
 		TEST(test_drain_that_insists_on_a_target_is_made_to_choose_another),
 		TEST(test_repair_that_insists_on_a_target_is_made_to_choose_another),
 		TEST(test_known_cause_replaces_the_advice_to_discard_a_broker),
+		TEST(test_leader_may_start_its_newest_partitions_first),
+		TEST(test_stalled_follower_is_replaced_among_brokers_that_cannot_accuse),
 		TEST(test_old_stall_is_no_evidence),
 		TEST(test_target_is_avoided_if_its_source_serves_a_third_broker),
 		TEST(test_follower_and_leader_that_report_each_other_need_a_third_broker),

@@ -141,7 +141,8 @@ local function check_report(b, disk, request, journal)
       return ("%s, in a report of %s/%s"):format(problem, report.topic, report.partition), rule
     end
     local first = find_state(conversation.told(journal, conversation.key_of(report)), "epoch", report.leader_epoch)
-    if first and journal.cluster == disk.cluster and not journal.was_held then
+    -- A new disk names its cluster only in its first heartbeat, which may come after this report.
+    if first and journal.cluster == (disk.cluster or journal.cluster) and not journal.was_held then
       disk.acted_on = math.max(disk.acted_on, math.min(first.index, first.version))
     end
   end

@@ -10,7 +10,8 @@ local kit = { sleep = loop.sleep, now = loop.now }
 
 ---@class conformance.Connection
 ---@field tcp any
----@field buffer string received and not yet returned
+---@field buffer string
+---@field used integer how many of its bytes have been returned
 ---@field problem string? why nothing more will arrive
 ---@field deadline number
 ---@field arrived member.Signal
@@ -30,7 +31,7 @@ end
 ---@return conformance.Connection
 function kit.connect(host, port, timeout_s)
   timeout_s = timeout_s or TIMEOUT_S
-  local c = setmetatable({ tcp = uv.new_tcp(), buffer = "", deadline = loop.now() + timeout_s,
+  local c = setmetatable({ tcp = uv.new_tcp(), buffer = "", used = 0, deadline = loop.now() + timeout_s,
     arrived = loop.signal() }, Connection)
   local result = loop.await(function(done)
     local started, problem = c.tcp:connect(host, port, function(failure) done(failure or true) end)
@@ -44,7 +45,8 @@ function kit.connect(host, port, timeout_s)
   end
   c.tcp:nodelay(true)
   c.tcp:read_start(function(problem, bytes)
-    c.buffer, c.problem = c.buffer .. (bytes or ""), not bytes and (problem or "the connection was closed") or nil
+    c.buffer, c.used = c.buffer:sub(c.used + 1) .. (bytes or ""), 0
+    c.problem = not bytes and (problem or "the connection was closed") or nil
     c.arrived:notify()
   end)
   return c
@@ -55,29 +57,29 @@ function Connection:send(bytes)
   self.tcp:write(bytes)
 end
 
-local function receive(c, count_ready)
-  while not count_ready() do
+-- Copying the rest of a large response for each line would block the proxies, which run in the same loop.
+local function receive(c, find_end)
+  while not find_end() do
     if c.problem or loop.now() > c.deadline then
       error(c.problem or "no response in time", 0)
     end
     c.arrived:wait(c.deadline - loop.now())
   end
-  local count = count_ready()
-  local bytes = c.buffer:sub(1, count)
-  c.buffer = c.buffer:sub(count + 1)
-  return bytes
+  local first = c.used + 1
+  c.used = find_end()
+  return c.buffer:sub(first, c.used)
 end
 
 -- The next line, without its LF or CRLF.
 ---@return string
 function Connection:line()
-  return (receive(self, function() return (self.buffer:find("\n", 1, true)) end):gsub("\r?\n$", ""))
+  return (receive(self, function() return (self.buffer:find("\n", self.used + 1, true)) end):gsub("\r?\n$", ""))
 end
 
 ---@param count integer
 ---@return string
 function Connection:bytes(count)
-  return receive(self, function() return #self.buffer >= count and count end)
+  return receive(self, function() return #self.buffer >= self.used + count and self.used + count end)
 end
 
 -- Runs a program to its end and returns its standard output. A failure raises, with its standard error. What the

@@ -27,6 +27,7 @@ var limits = []limit{
 	{"Unreachable servers", `all-servers/api-\w+/(slowest|dead)`, recovers | namesPart | sparesHealthy},
 	{"No replica", `move-source/(disk|cpu)/`, notices | namesPart | recovers},
 	{"Two replicas", `(leader|follower)/[\w-]+/dead\+(leader|follower)/[\w-]+/dead`, recovers},
+	{"Late prompt", `(leader|follower)/replication-\w+/\w+\+leading-server/api-\w+/slowest`, sparesHealthy},
 	{"Narrow link", `move-\w+/replication-\w+/narrow`, recovers},
 }
 

@@ -58,7 +58,6 @@ local watchdog = require "veena.member.watchdog"
 ---@field store_id string
 ---@field cluster { id: string?, index: integer?, reported_to: string? } the cluster that the data belongs to
 ---@field previous_session string? the session that stopped cleanly
----@field has_checked_logs boolean? against the ends that this stop recorded
 ---@field lost_logs table<string, boolean> the keys of logs whose loss veena has yet to learn of
 ---@field registering table? the body of the registration that has not succeeded yet
 ---@field session member.Session?

@@ -51,20 +51,6 @@ describe("a new Redis primary", function()
     end
   end)
 
-  it("does without the first primary of a new shard, once it has asked every agent", function()
-    local function new(joined) return { epoch = 0, led = 0, offset = 0, peers = {}, joined = joined, is_new = true } end
-    local function survey() return { agents = { b = "", c = "", d = "" }, dead = { a = true } } end
-    for _, b in ipairs{ new(), new(1) } do
-      assert.is_nil(choose{ b = b, c = new() })
-      assert.equal("b", choose({ b = b, c = new(1), d = EMPTY }, survey()))
-      assert.equal("c", choose({ b = b, c = at(5), d = EMPTY }, survey()))
-      assert.equal("d", choose({ b = b, c = new(), d = at(5) }, survey()))
-      assert.is_nil(choose({ b = b, c = new() }, survey()))
-      assert.is_nil(choose({ b = b, c = EMPTY, d = EMPTY }, survey()))
-    end
-    assert.equal("b", choose{ b = at(5), c = new() })
-  end)
-
   it("waits while two replicas are missing, emptied or restarted, and names the missing one", function()
     assert.same({ nil, { "a", "c" } }, { elect{ b = at(5) } })
     for _, c in ipairs{ EMPTY, restarted(mark(1, 0)), at(5, { resumed = true }) } do

@@ -24,16 +24,15 @@ end
 -- The primary of a new epoch wants this replica's final position.
 ---@param s redis.Shard
 ---@param request table
----@param p table?
 ---@return table? position
-function actions.seal(s, request, p)
+function actions.seal(s, request)
   if request.epoch < s.promised then
     return nil
   elseif request.epoch > s.promised then
     replication.seal(s, request.epoch)
   end
   s.lent_at = loop.now()
-  local at = takeover.position(s, request.read, p)
+  local at = takeover.position(s, request.read)
   if not request.has_marks then
     legacy.export_position(at, s.scanned, request)
   end

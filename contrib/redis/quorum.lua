@@ -10,7 +10,6 @@ local quorum = {}
 ---@field exact boolean false after a crash, when the fields above are those of the last checkpoint
 ---@field resumed boolean? exact, but read from the files of a clean stop, which may be an old snapshot
 ---@field joined integer? the highest epoch in which it may have acknowledged writes; nil if it is empty
----@field is_new boolean? it has been in sync since the shard was created, and has yet to complete its first copy
 ---@field peers table<string, string> the agents whose replicas may have acknowledged writes: addresses by id
 ---@field durable boolean? as a primary, it flushed each write before replicating it
 ---@field single boolean? the partition had no replicas
@@ -128,7 +127,7 @@ end
 -- nothing if it is new, rather than on a new disk.
 local function is_covered(at, is_holder, positions)
   local ceiling = at.ceiling
-  return is_running(at) or at.is_new or not (at.joined or is_holder) or ceiling and any(positions, function(other)
+  return is_running(at) or not at.joined and not is_holder or ceiling and any(positions, function(other)
     return is_running(other) and
       (other.epoch > ceiling.epoch or other.epoch == ceiling.epoch and other.offset >= ceiling.offset)
   end)
@@ -194,7 +193,6 @@ end
 ---@field positions redis.Positions of the sealed replicas
 ---@field dead table<string, boolean> replicas whose brokers veena has declared dead
 ---@field lost table<string, boolean> those of them whose data the operator has given up
----@field agents table<string, any>? all live agents, if they were asked
 ---@field is_first boolean? the shard has had no primary
 ---@field accepts_loss boolean? replicas that cannot be ordered need not stop the shard
 
@@ -255,34 +253,23 @@ local function choose_restarted(e, ids, unsure, holders)
   return (#unreadable == 1 or e.accepts_loss) and loadable[1] or nil, unreadable, true
 end
 
--- An empty primary has no list of peers, so a silent replica may have the only copy of a write. In a new shard, that is
--- ruled out once every agent has been asked, and no replica can have lost its data.
-local function needs_all(e, ids)
-  local own = e.positions[e.self_id]
-  if not own or e.is_first or own.joined and not own.is_new then
-    return false
-  end
-  return not e.agents or filter(ids, function(id)
-    local at = e.positions[id]
-    return at and e.replicas[id] and not (at.joined or at.is_new)
-  end)[1]
-end
-
 ---@param e redis.Election
 ---@return string? id of the replica to start from
 ---@return string[]? ids without one: the replicas that may hold the newest data
 ---@return boolean? is_final those have all responded, so only the operator can decide
 function quorum.choose(e)
   local positions, holders = e.positions, quorum.holders(e.positions)
-  local ids = list_voters(e.self_id, positions, e.replicas, holders, e.agents)
+  local ids = list_voters(e.self_id, positions, e.replicas, holders)
   local unsure = filter(ids, function(id)
     return not (positions[id] and is_covered(positions[id], holders[id], positions))
   end)
-  if #unsure == 1 and not (positions[unsure[1]] or e.lost[unsure[1]]) and needs_all(e, ids) then
+  -- An empty primary has no list of peers, so a silent replica may have the only copy of a write.
+  local needs_all = positions[e.self_id] and not (positions[e.self_id].joined or e.is_first)
+  if needs_all and #unsure == 1 and not (positions[unsure[1]] or e.lost[unsure[1]]) then
     return nil, unsure
   elseif #unsure <= 1 and is_running(positions[ids[1]]) then
     return choose_running(ids, positions)
-  elseif #unsure <= 1 and not any(positions, function(at) return at.joined and not at.is_new end) then
+  elseif #unsure <= 1 and not any(positions, function(at) return at.joined end) then
     return e.self_id
   end
   return choose_restarted(e, ids, unsure, holders)

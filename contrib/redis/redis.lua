@@ -19,6 +19,9 @@ local storage = require "veena.member.storage"
 local uv = require "luv"
 
 local STUCK_S, STUCK_PRIMARY_S = 15, 60 -- A server whose commands hang or fail for this long is restarted.
+local HANDOVER_S = 5 -- how long a stopping agent waits for its successors
+
+local agent ---@type member.Node
 
 local driver = {
   tick_s = 0.5, byte_offsets = true, watch_all = true, early_handover = true, partition_stats = false,
@@ -93,6 +96,7 @@ end
 
 ---@param node member.Node
 function driver.open(node)
+  agent = node
   local o = node.options
   local version <close> = assert(io.popen(files.quoted(o.redis_server) .. " --version"))
   local major, minor = version:read("a"):match(" v=(%d+)%.(%d+)")
@@ -189,7 +193,28 @@ function driver.close()
   for_running_shards(roles.flush)
 end
 
+-- A former primary stays eligible until its successor's first report, unless too few replicas are in sync.
+local function is_handing_over(node)
+  for _, a in pairs(node.view.assignments) do
+    local in_sync, is_eligible = 0, false
+    for _, replica in ipairs(a.owner_id ~= "" and a.replicas or {}) do
+      in_sync = in_sync + (replica.in_sync and replica.id ~= node.id and 1 or 0)
+      is_eligible = is_eligible or replica.id == node.id and (replica.eligible or a.owner_id == node.id)
+    end
+    local topic = is_eligible and node.view.topics[a.topic].record or {}
+    if is_eligible and in_sync >= (topic.min_in_sync or 1) then
+      return true
+    end
+  end
+  return node.session and node.view.must_list
+end
+
+-- A successor that has yet to complete its first copy cannot take over without this agent's response.
 function driver.exit()
+  local deadline = loop.now() + HANDOVER_S
+  repeat
+    loop.sleep(0.1)
+  until loop.now() > deadline or not is_handing_over(agent)
   for_running_shards(roles.stop)
 end
 

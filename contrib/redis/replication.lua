@@ -127,9 +127,8 @@ end
 ---@param s redis.Shard
 ---@param source table
 ---@param epoch integer
----@param is_new boolean? see takeover.is_new
 ---@return boolean synced and in the AOF
-function replication.attach(s, source, epoch, is_new)
+function replication.attach(s, source, epoch)
   local stream = s.stream
   if not (stream and stream.user == source.user) then
     replication.seal(s, epoch)
@@ -143,12 +142,11 @@ function replication.attach(s, source, epoch, is_new)
     stream[name] = source[name]
   end
   -- A restarted replica may have lost writes that it had acknowledged. It has them again once it reaches the offset
-  -- that the primary has now. A new replica has lost none, and must have a position as soon as it can confirm a write.
-  -- That can be below this offset, if it shares an RDB that the primary had begun for another replica.
+  -- that the primary has now.
   local ceiling = not (quorum.is_running(s.at) or source.single) and
     (s.at.ceiling or source.offset and { epoch = source.epoch, offset = source.offset })
-  s.at.ceiling = ceiling or s.at.ceiling
-  if ceiling and not is_new then
+  if ceiling then
+    s.at.ceiling = ceiling
     stream.start = math.max(stream.start, ceiling.epoch == source.epoch and ceiling.offset - (source.shift or 0) or 0)
   end
   if not stream.is_set then

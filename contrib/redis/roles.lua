@@ -26,7 +26,6 @@ local roles = {}
 local function shard_of(p)
   local s = shard.get(p.key)
   s.wake = function() p:wake() end
-  s.is_used = s.is_used or not takeover.is_in_sync(p)
   if s.crashed then
     s.crashed = false
     member.log("%s: redis-server is down; restarting it", p.key)
@@ -86,14 +85,8 @@ function roles.lead(p)
   elseif not (s.stream and s.stream.leads) then
     s:refresh()
     audit.run(s)
-    local is_first = p.epoch == 1 and takeover.is_new(p, s)
     if not takeover.step(p, s) then
       return note_progress(p, s, "waiting for the newest data")
-    elseif is_first then
-      -- veena takes the first offset as acknowledged, and removes followers below it from the in-sync set. A new shard
-      -- has acknowledged nothing, although a current Redis has advanced its offset for the mark.
-      p:wake()
-      return 0
     end
   end
   if p:may_write() then
@@ -155,6 +148,14 @@ local function link_problem(p, s)
   return is_down and loop.now() - p.state.down_since > LINK_DOWN_S and "Redis cannot connect to the primary" or nil
 end
 
+local function is_in_sync(p)
+  for _, replica in ipairs(p.assignment.replicas or {}) do
+    if replica.id == p.node.id then
+      return replica.in_sync
+    end
+  end
+end
+
 -- Serves a follower, and the target of a move.
 ---@param p member.Partition
 ---@param final boolean? freeze the source
@@ -183,10 +184,10 @@ function roles.follow(p, final)
     s:set_aside()
     return p:wake()
   elseif reply and s.ready and source and (p.epoch == 0 or p.epoch == s.promised) then
-    if takeover.is_in_sync(p) then
+    if is_in_sync(p) then
       gate.allow_reads(s)
     end
-    local is_synced = replication.attach(s, source, p.epoch, takeover.is_new(p, s))
+    local is_synced = replication.attach(s, source, p.epoch)
     accuse(p, link_problem(p, s))
     p:fail(source.problem)
     p.state.retry_s, s.heard = nil, { id = p.assignment.owner_id, at = loop.now() }
@@ -219,7 +220,6 @@ end
 ---@param p member.Partition
 function roles.idle(p)
   local s = shard.get(p.key)
-  s.is_used = s.is_used or not takeover.is_in_sync(p) -- An election can put an emptied replica back in sync.
   local _ <close> = s.lock()
   p:fail(nil)
   if s.ready and s.stream and s.stream.leads and p.node.stopping then

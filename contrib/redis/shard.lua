@@ -32,7 +32,6 @@ local SAVED_FIELDS = { "epoch", "led", "offset", "peers", "single", "durable", "
 ---@field promoted member.Signal notified when a takeover ends
 ---@field at redis.Position
 ---@field saved table the contents of state.json
----@field is_used boolean? it has been out of sync, or has reloaded a position from the disk
 ---@field promised integer the replica takes part in no older epoch
 ---@field stream table? what advances the position: the server leads, or replicates from a primary
 ---@field import table? the server replicates from a foreign Redis; see import.lua
@@ -128,9 +127,7 @@ end
 
 -- Takes the position from the disk.
 function Shard:reset()
-  self.is_used = self.is_used or (self.at or {}).joined ~= nil -- first, because reading the files can fail
   local saved, files = shard.read_saved(self.key), aof.measure(self.dir)
-  self.is_used = self.is_used or saved.joined ~= nil
   self.saved = uv.fs_stat(self.dir .. "/appendonlydir") and saved or { port = saved.port }
   self.port, self.at = saved.port, position_from(self.saved)
   self.scanned = nil

@@ -7,7 +7,6 @@ local marks = require "marks"
 local member = require "veena.member"
 local quorum = require "quorum"
 local replication = require "replication"
-local shard = require "shard"
 
 local POLL_S = 0.01
 local RETRY_S = 0.1
@@ -23,26 +22,6 @@ function takeover.addr_of(p, id)
   return (p.node.view.members[id] or {}).addr
 end
 
----@param p member.Partition
----@return boolean?
-function takeover.is_in_sync(p)
-  for _, replica in ipairs(p.assignment and p.assignment.replicas or {}) do
-    if replica.id == p.node.id then
-      return replica.in_sync
-    end
-  end
-end
-
--- Only a replica of a new shard is in sync without data. One that lost its data while the agent was down has left the
--- in-sync set, unless an older agent's clean stop hid that.
----@param p member.Partition?
----@param s redis.Shard
----@return boolean?
-function takeover.is_new(p, s)
-  return p and takeover.is_in_sync(p) and not (s.is_used or s.at.short) and s.at.epoch == 0 and
-    (p.node.has_checked_logs or not shard.was_stopped_cleanly) or nil
-end
-
 local function read_mark(s)
   local ok, values = pcall(s.call, s, gate.reads(s, true), marks.commands("").MGET)
   s:call(gate.reads(s))
@@ -55,9 +34,8 @@ end
 -- The position of a sealed replica, as a new primary gets it.
 ---@param s redis.Shard
 ---@param reads boolean? search its data for the last mark, and start its server for that
----@param p member.Partition?
 ---@return redis.Position
-function takeover.position(s, reads, p)
+function takeover.position(s, reads)
   local at, found = { has_marks = true }, s.scanned
   if reads and s.at.joined then
     local ok, is_ready = pcall(s.start, s)
@@ -71,7 +49,7 @@ function takeover.position(s, reads, p)
     at[name] = value
   end
   at.down, at.damaged = at.down or not s.ready and s.problem ~= nil and s.exits > 1 or nil, s.damage and true
-  at.skips, at.is_new = s.damage and s.may_be_intact or nil, takeover.is_new(p, s)
+  at.skips = s.damage and s.may_be_intact or nil
   at.short = at.short or (found or at.is_read) and not at.exact and marks.is_lost(s, found) or nil
   -- A mark of an earlier epoch says nothing if the primary of this one wrote none.
   at.found = at.is_read and found and (at.mark or found.epoch >= at.epoch) and found or nil
@@ -90,7 +68,7 @@ end
 -- A failed request proves nothing. Only veena can declare a broker dead, and only an operator can give up its data.
 local function choose(p, replicas, round)
   local e = { self_id = p.node.id, replicas = replicas, positions = round.positions, dead = {}, lost = {},
-    agents = round.agents, is_first = p.epoch <= 1, accepts_loss = p.config ~= nil and p.config.unclean == true }
+    is_first = p.epoch <= 1, accepts_loss = p.config ~= nil and p.config.unclean == true }
   local is_unclean, in_repair = e.accepts_loss, p.state.in_repair or {}
   p.state.in_repair = in_repair
   for id, peer in pairs(round.asked) do
@@ -135,26 +113,17 @@ function takeover.receive_last_writes(p, s)
   p:progress() -- A hung primary must not use up its successor's deadline.
 end
 
-local function live_agents(p)
-  local agents = {}
-  for id, record in pairs(p.node.view.members) do
-    agents[id] = record.status ~= "dead" and (record.tags or {}).driver == "redis" and record.addr or nil
-  end
-  return agents
-end
-
 -- Asks every replica once, and returns soon after enough have responded.
 local function collect(p, s, reads)
   local replicas, own = {}, p.node.id
   local round = { epoch = p.epoch, reads = reads, pending = 0, replied = loop.signal(),
-    positions = { [own] = takeover.position(s, reads, p) }, asked = { [own] = {} } }
+    positions = { [own] = takeover.position(s, reads) }, asked = { [own] = {} } }
   for _, replica in ipairs(p.assignment.replicas) do
     replicas[replica.id] = ""
   end
-  round.agents = reads and p.epoch > 1 and round.positions[own].is_new and live_agents(p) or nil
   local chosen_at
   while true do
-    for _, set in ipairs{ quorum.holders(round.positions), replicas, round.agents } do
+    for _, set in ipairs{ quorum.holders(round.positions), replicas } do
       for id, addr in pairs(set) do
         if not round.asked[id] then
           round.asked[id], round.pending = { addr = takeover.addr_of(p, id) or addr }, round.pending + 1

@@ -91,7 +91,6 @@ function clean_stop.find_lost(node)
       lost[#lost + 1] = { topic = name.topic, topic_id = name.topic_id, partition = name.partition }
     end
   end
-  node.has_checked_logs = true
   return #lost <= LOST_MAX and lost or nil
 end
 

@@ -365,13 +365,15 @@ local function case(names)
 end
 
 -- Creates a shard whose servers start only after `release_server`. Returns the primary's id and the others'.
-local function create_held(c, agents, server)
+local function create_held(c, agents, frozen)
 	local program = redis.write_file(c, "late-server", [[
 #!/bin/sh
 case $1 in */shards/*) until [ -e "${1%/shards/*}.released" ]; do sleep 0.1; done; esac
-exec ]] .. (server or "redis-server") .. ' "$@"\n')
+exec redis-server "$@"
+]])
 	release.run("chmod +x %s", program)
 	redis.begin(c, agents, function(agent) agent.flags = { "--redis-server", program } end)
+	if frozen then harness.freeze(c.agents[frozen].pid) end
 	datanodes.post(c, "/v1/topics", { name = "kv", partitions = 1, replicas = 3, min_in_sync = 2 }, 201)
 	c.values = {}
 	local replicas = redis.wait_in_sync(c)[1].replicas
@@ -380,6 +382,16 @@ end
 
 local function release_server(c, id)
 	redis.write_file(c, id .. ".released", "")
+end
+
+-- Starts the agent again once the shard either waits for it or has a primary without it.
+local function start_after_takeover(c, id)
+	eventually(20000, "a refusal or a primary", function()
+		local a = redis.row(c)
+		return (a.fault_reason or ""):find("only on " .. id, 1, true) or
+			call(port_of(c, a.owner_id), { "SET", "probe", 1 }) == "OK"
+	end)
+	redis.start(c, id)
 end
 
 describe("Redis agents", function()
@@ -395,24 +407,15 @@ describe("Redis agents", function()
 		case("endless_script")
 		case("full_of_clients")
 
-		for name, signal in pairs { stops = proc.SIGTERM, crashes = proc.SIGKILL } do
-			redis.case(("start a new shard whose primary %s before a follower has connected"):format(name), function(c)
-				redis.stop(c, create_held(c, 4), signal)
-				for id in pairs(c.agents) do release_server(c, id) end
-				confirm(c, 2)
-			end, nil, 5)
-
-			-- Unlike 7.0, a current Redis advances its offset for the first mark.
-			redis.case(("start a new shard whose primary %s just after it became writable"):format(name), function(c)
-				local a = create_held(c, 3, os.getenv("NEW_REDIS"))
-				release_server(c, a)
-				redis.primary(c, "kv-0")
-				for _, replica in ipairs(redis.row(c).replicas) do assert.is_true(replica.in_sync) end
-				redis.stop(c, a, signal)
-				for id in pairs(c.agents) do release_server(c, id) end
-				confirm(c, 2)
-			end, nil, 10)
-		end
+		redis.case("hand over a new shard before a follower has connected", function(c)
+			local a, b, d = create_held(c, 3)
+			proc.kill(c.agents[a].pid, proc.SIGTERM)
+			assert.is_nil(proc.wait(c.agents[a].pid, 1500))
+			release_server(c, b)
+			release_server(c, d)
+			assert.equal(0, (proc.wait(c.agents[a].pid, 30000)))
+			confirm(c, 2)
+		end, nil, 10)
 
 		redis.case("do not take an emptied replica for a new one when an election puts it in sync", function(c)
 			redis.begin(c, 2)
@@ -428,13 +431,33 @@ describe("Redis agents", function()
 				c.nodes[1]:post("/v1/topics/kv/partitions/0/elect", { topic_id = row.topic_id, accept_data_loss = true })
 				return redis.row(c).owner_id == a
 			end)
-			eventually(20000, "a refusal or a primary", function()
-				return harness.read(("%s/%s.agent.log"):format(c.dir, a)):find("only on " .. b, 1, true) or
-					call(port_of(c, a), { "SET", "probe", 1 }) == "OK"
-			end)
-			redis.start(c, b)
+			start_after_takeover(c, b)
 			assert.equal(2, call(redis.primary(c, "kv-0"), { "SCARD", "values" }))
 		end, nil, 5)
+
+		for _, fate in ipairs { "stopped", "deleted" } do
+			redis.case("keep a new shard's writes whose follower was removed and " .. fate, function(c)
+				local a, b, d = create_held(c, 3, "r3") -- It never sees the first assignment.
+				assert.equal("r3", d)
+				release_server(c, a)
+				release_server(c, b)
+				confirm(c, 2)
+				datanodes.post(c, "/v1/control/rebalance/pause", { reason = "test" }, 200)
+				datanodes.post(c, "/v1/topics/kv/partitions/0/replicas", { topic_id = redis.row(c).topic_id, remove = b }, 200)
+				c.nodes[1]:patch("/v1/topics/kv", { replicas = 2 }, 200)
+				if fate == "stopped" then redis.stop(c, b, proc.SIGTERM) else redis.wait_logged(c, b, "deleted, confirmed") end
+				redis.stop(c, a, proc.SIGKILL)
+				release_server(c, d)
+				proc.kill(c.agents[d].pid, proc.SIGCONT)
+				eventually(20000, "a refusal or a primary", function()
+					local log = harness.read(("%s/%s.agent.log"):format(c.dir, d))
+					return log:find("only on " .. a, 1, true) or log:find("leads in epoch", 1, true)
+				end)
+				redis.start(c, a)
+				if fate == "stopped" then redis.start(c, b) end
+				assert.equal(2, call(redis.primary(c, "kv-0"), { "SCARD", "values" }))
+			end, nil, 10)
+		end
 
 		-- The second follower shares the first one's RDB, so it starts below the offset at which it was admitted.
 		redis.case("keep a write that a new replica confirms before it has caught up", function(c)
@@ -458,6 +481,7 @@ describe("Redis agents", function()
 			redis.stop(c, a, proc.SIGKILL)
 			client:close()
 			proc.kill(starved, proc.SIGCONT)
+			start_after_takeover(c, a)
 			assert.equal("kept", call(redis.primary(c, "kv-0"), { "GET", "k" }))
 		end)
 

@@ -11,6 +11,7 @@ local function begin(c, flags)
 	datanodes.post(c, "/v1/control/rebalance/pause", { reason = "test" }, 200)
 	datanodes.post(c, "/v1/topics", { name = "kv", partitions = 1, replicas = 3, min_in_sync = 2 }, 201)
 	c.balances = 0
+	redis.wait_copied(c)
 	return redis.wait_in_sync(c)[1]
 end
 
@@ -72,7 +73,6 @@ local function test(name, program)
 
 	redis.case(("%s: confirms no retry that changed nothing, and all AOFs count alike"):format(name), function(c)
 		local a = begin(c, { "--redis-server", program })
-		redis.wait_copied(c)
 		local port, aof = redis.primary(c, "kv-0"), dofile "contrib/redis/aof.lua"
 		release.run("REDISCLI_AUTH=%s redis-cli -p %d <%s", redis.PASSWORD, port,
 			redis.write_file(c, "commands", "MSET start 1\n" .. table.concat(COMMANDS, "\n")))

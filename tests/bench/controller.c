@@ -38,7 +38,7 @@ int main(int argc, char **argv)
 		return 2;
 	}
 	setup(NULL);
-	assert_int_equal(apply_command(CMD_MIGRATE, &(struct cmd_migrate){ 1024 }), 0);
+	assert_int_equal(apply_command(CMD_MIGRATE_4, &(struct cmd_migrate){ 1024 }), 0);
 	for (int i = 0; i < BROKERS; i++) {
 		snprintf(ids[i], sizeof(ids[i]), "b%02d", i);
 		add_broker(ids[i]);

@@ -110,6 +110,8 @@ int slots_load(struct apply *a, struct place *p)
 {
 	struct slot_replicas replicas;
 	struct slot slot;
+	if (!is_judging(a) && format_of(a) < FSM_FORMAT_4)
+		return ERR_NOTFOUND;
 	const int rc = get_slot(a, p->topic, p->partition, &slot, &replicas);
 	if (rc || !slot.replicas)
 		return rc ? rc : ERR_NOTFOUND;

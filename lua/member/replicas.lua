@@ -202,7 +202,12 @@ local function news_of(p, id)
     local is_slow = s.takes_lag and lag >= math.max(s.terms.lease_ms / 9000, 1) and (follower.leo or s.protocol_4)
     local is_wanted = is_due and (report.leo < lead.leo or is_slow) or is_slow and not follower.was_slow
     follower.was_slow = is_slow
-    return is_wanted and report or nil
+    -- veena avoids electing a follower whose last report was below the high watermark.
+    if is_wanted or follower.was_short and report.leo >= lead.high_watermark then
+      follower.was_short = report.leo < lead.high_watermark
+      return report
+    end
+    return nil
   elseif lead.assignment.version < lead.version then
     return nil -- The follower may have left the assignment by now, and would then stay pending forever.
   elseif keeps_up(follower) and follower.leo >= lead.high_watermark and (is_due or not lead.pending[id]) then

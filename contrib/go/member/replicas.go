@@ -13,6 +13,7 @@ type follower struct {
 	registration uint64
 	hasFetched   bool // in this epoch, from a prefix of the leader's log
 	reportedEnd  int64
+	wasShort     bool // below the high watermark in the last report, so veena avoids electing it
 	wasSlow      bool // at the last call of reports
 
 	// The follower has everything that the leader had at caughtUpAt. Once it reaches mark, that holds for markAt.
@@ -203,7 +204,7 @@ func (r *replicas) reports(now, interval, slow time.Duration) []report {
 		if lagMs := r.lag(now, f).Milliseconds(); r.protocol4 {
 			one.LagMs = &lagMs
 		}
-		r.nextReport[id], f.reportedEnd = now+interval, f.end
+		r.nextReport[id], f.reportedEnd, f.wasShort = now+interval, f.end, f.end < r.highWatermark
 		list = append(list, one)
 	}
 	writeTime, isSlow := r.writeTime, r.protocol4 && r.writeTime >= slow
@@ -223,7 +224,7 @@ func (r *replicas) reports(now, interval, slow time.Duration) []report {
 		switch {
 		case r.inSync[id]:
 			lagsLong := r.protocol4 && r.lag(now, f) >= slow
-			if isDue && (f.end < r.end || lagsLong) || lagsLong && !f.wasSlow {
+			if isDue && (f.end < r.end || lagsLong) || lagsLong && !f.wasSlow || f.wasShort && f.end >= r.highWatermark {
 				add(id, f, nil)
 			}
 			f.wasSlow = lagsLong

@@ -141,6 +141,19 @@ func TestFollowerThatNeverFetchesIsReportedAlthoughTheLogIsEmpty(t *testing.T) {
 	}
 }
 
+func TestFollowerIsReportedAgainAtTheHighWatermark(t *testing.T) {
+	c := &controller{version: 1, inSync: map[string]bool{"b1": true, "b2": true}}
+	r := newReplicas("b1", true, 5, c.assignment(), 5)
+	r.answered(reportResult{LeaderEpoch: 1, Version: 2, InSync: []string{"b1", "b2"}})
+	for step, want := range []int{1, 1, 0} {
+		now := time.Duration(step+1) * reportInterval
+		if list := r.reports(now, 3*time.Second, time.Second); len(list) != want {
+			t.Fatal(step, list)
+		}
+		r.fetched(now, "b2", 5, 1)
+	}
+}
+
 func TestEachLongWaitIsReportedOnce(t *testing.T) {
 	c := &controller{version: 1, inSync: map[string]bool{"b1": true, "b2": true}}
 	r, long := newReplicas("b1", true, 0, c.assignment(), 0), 0

@@ -5,7 +5,7 @@ local kit = require "veena.conformance.kit"
 local process = require "veena.conformance.process"
 local uv = require "luv"
 
-local function setting(name, default) return math.tointeger(os.getenv(name) or default) end
+local function setting(name, default) return math.tointeger(os.getenv(name) or "") or default end
 
 local WORKERS, SHARDS, ROUNDS = setting("WORKERS", 100), setting("SHARDS", 4096), setting("ROUNDS", 5)
 local FAILOVER_S = 10

@@ -353,6 +353,21 @@ function faults.planned_stop(c, a, b, d)
 	assert.is_nil(harness.read(redis.dir(c, a) .. "/state.json"):find("stopped"))
 end
 
+-- The successor lacks writes, and the agents that have them respond late.
+function faults.one_replica_during_takeover(c, a, b, d)
+	harness.freeze(c.agents[a].pid)
+	local pid, row = starve(c, a, b), redis.row(c)
+	confirm(c, 20)
+	harness.freeze(c.agents[d].pid)
+	datanodes.post(c, "/v1/topics/kv/partitions/0/leader",
+		{ topic_id = row.topic_id, expected_epoch = row.leader_epoch, leader = b }, 200)
+	redis.stop(c, a, proc.SIGKILL)
+	proc.kill(pid, proc.SIGCONT)
+	assert.equal("owner_dead", c.nodes[1]:patch("/v1/topics/kv", { replicas = 1, min_in_sync = 1 }, 409).json.code)
+	proc.kill(c.agents[d].pid, proc.SIGCONT)
+	redis.start(c, a)
+end
+
 local function case(names)
 	redis.case("lose no confirmed write: " .. names, function(c)
 		redis.begin(c, 3)
@@ -406,6 +421,7 @@ describe("Redis agents", function()
 		case("renamed_command")
 		case("endless_script")
 		case("full_of_clients")
+		case("one_replica_during_takeover")
 
 		redis.case("hand over a new shard before a follower has connected", function(c)
 			local a, b, d = create_held(c, 3)

@@ -211,7 +211,8 @@ static void poll_heartbeats(struct svc_task *t)
 enum leader_state { LEADER_WORKS, LEADER_UNCONFIRMED, LEADER_DOWN };
 
 /* A crashed leader looks alive until the failover. If its replica is to be the only one, the leader must therefore
- * send a heartbeat after the request has arrived. */
+ * send a heartbeat after the request has arrived. It must also have sent its first report: until then, a leader of a
+ * system that acknowledges by quorum may still need records from the other replicas. */
 static enum leader_state check_leader(struct svc_task *t, struct store_txn *txn, const struct fsm_members *members,
                                       struct str id, uint32_t partition)
 {
@@ -229,7 +230,11 @@ static enum leader_state check_leader(struct svc_task *t, struct store_txn *txn,
 	if (fsm_in_maintenance(m) || fsm_leader_fault(txn, members, id, t->rq.topic, partition).cause ||
 	    !fsm_member_is_responsive(m, (double)svc_control_silence_ms(id), timing.late_ms))
 		return LEADER_DOWN;
-	if (t->rq.dry_run || !(m->features & BROKER_LEASE) || limit_ms > HEARTBEAT_WAIT_MAX_MS ||
+	const bool can_wait = !t->rq.dry_run && limit_ms <= HEARTBEAT_WAIT_MAX_MS;
+
+	if (fsm_get_condition(txn, REPLICA_UNCONFIRMED, id, t->rq.topic, partition, NULL))
+		return can_wait && waited_ms < limit_ms ? LEADER_UNCONFIRMED : LEADER_DOWN;
+	if (!can_wait || !(m->features & BROKER_LEASE) ||
 	    (fsm_get_broker(txn, id, &broker) == 0 && broker.lease.from > w->waiting_since))
 		return LEADER_WORKS;
 	return waited_ms < limit_ms ? LEADER_UNCONFIRMED : LEADER_DOWN;

@@ -433,6 +433,25 @@ describe("Redis agents", function()
 			confirm(c, 2)
 		end, nil, 10)
 
+		redis.case("keep removed replicas until the successor has copied their writes", function(c)
+			redis.begin(c, 3)
+			datanodes.post(c, "/v1/control/rebalance/pause", { reason = "test" }, 200)
+			datanodes.post(c, "/v1/topics", { name = "kv", partitions = 1, replicas = 3 }, 201)
+			c.values = {}
+			local row, path = redis.wait_copied(c), "/v1/topics/kv/partitions/0/"
+			local a, b, d = settle(c)
+			local pid = starve(c, a, b)
+			confirm(c, 20)
+			datanodes.post(c, path .. "leader", { topic_id = row.topic_id, expected_epoch = row.leader_epoch, leader = b }, 200)
+			for _, id in ipairs { a, d } do
+				datanodes.post(c, path .. "replicas", { topic_id = row.topic_id, remove = id }, 200)
+			end
+			proc.sleep_ms(4000) -- longer than --keep-s
+			proc.kill(pid, proc.SIGCONT)
+			assert.equal(#c.values, call(redis.primary(c, "kv-0"), { "SCARD", "values" }))
+			redis.wait_logged(c, a, "deleted, confirmed")
+		end)
+
 		redis.case("do not take an emptied replica for a new one when an election puts it in sync", function(c)
 			redis.begin(c, 2)
 			datanodes.post(c, "/v1/topics", { name = "kv", partitions = 1, replicas = 2 }, 201)

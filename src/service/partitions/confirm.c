@@ -121,6 +121,9 @@ static const char *reason_to_keep(struct store_txn *txn, const struct fsm_member
 {
 	if (!fsm_members_find(members, rq->member) && fsm_get_tombstone(txn, rq->member, NULL) != 0)
 		return "unknown_member";
+	/* Where a quorum acknowledges writes, a new leader may need a former replica until its first report. */
+	if (fsm_get_condition(txn, REPLICA_UNCONFIRMED, o->owner, rq->topic, (uint32_t)rq->partition, NULL))
+		return "fallback";
 	for (size_t i = 0; i < set->count; i++)
 		if (set->items[i].in_sync && is_dependable(txn, members, rq, set->items[i].id))
 			return NULL;

@@ -29,6 +29,7 @@ local DISK_TIMEOUT_S = 60
 ---@field inbound conformance.Link from other brokers
 ---@field process conformance.Process? nil while it is meant to be down
 ---@field claimed boolean? a task of the random mode is using it
+---@field was_claimed boolean? one has used it
 ---@field frozen boolean?
 ---@field conversation conformance.Conversation that of its newest process
 ---@field disk conformance.Disk

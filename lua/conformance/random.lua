@@ -41,7 +41,7 @@ local function claim(w, roll)
     end
     return free[1] and free[draw % #free + 1]
   end)
-  b.claimed = true
+  b.claimed, b.was_claimed = true, true
   return b, setmetatable({}, { __close = function() b.claimed = nil end })
 end
 

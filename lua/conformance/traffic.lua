@@ -224,10 +224,16 @@ local function check_logs(w, p)
   return not problem, problem
 end
 
+-- A random fault can hide from a broker that its inventory was accepted. It must then keep its old cluster id and data.
+local function may_keep_data(b)
+  local journal = b.conversation.newest
+  return b.was_claimed and journal and b.disk.cluster and b.disk.cluster ~= journal.cluster
+end
+
 local function check_deleted(w, p)
   local holds = p.deleted and {} or w:assignment(p).holds
   for id, b in pairs(w.by_id) do
-    if not holds[id] and w.adapter.stores(b, p) then
+    if not (holds[id] or may_keep_data(b)) and w.adapter.stores(b, p) then
       return nil, id .. " still stores it"
     end
   end

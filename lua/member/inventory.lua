@@ -106,11 +106,21 @@ end
 
 local function report(node, s)
   report_leaderless(node, s)
-  local recovery = s.terms.recovery
-  if recovery and recovery.inventory_wanted then
+  local recovery, id = s.terms.recovery, node.view.cluster_id
+  local is_reported = node.cluster.reported_to == id
+  if node.session ~= s or s.terms.rolled_back then
+    return
+  elseif recovery and recovery.inventory_wanted then
     report_everything(node, s)
-  elseif not recovery and node.session == s and node.cluster.reported_to == node.view.cluster_id then
-    session.join_cluster(node, node.view.cluster_id, s.index) -- An operator has seen the inventory and lifted the hold.
+  elseif recovery and not is_reported then
+    session.save_reported(node, id) -- veena has the inventory, but its response was lost.
+  elseif not recovery and is_reported then
+    session.join_cluster(node, id, s.index) -- An operator has seen the inventory and lifted the hold.
+  elseif not recovery and node.cluster.id ~= id and not s.has_advised then
+    -- The hold may have been lifted without this inventory, so the data may never have been reviewed.
+    s.has_advised = true
+    api.log("keeping all data: the hold ended before the inventory was acknowledged; "
+      .. "run `veena recovery hold`, then `veena recovery finish`")
   end
 end
 

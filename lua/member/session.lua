@@ -26,6 +26,7 @@ local REGISTER_AGAIN_S = { member_removed = 5, store_pending = 1, stale_registra
 ---@field prompt integer? the last prompt that was answered
 ---@field faults string? identifies the last fault report that was accepted
 ---@field fault_sequence integer?
+---@field has_advised boolean? the log explains why no data is deleted
 ---@field reported table<string, integer> the leader epoch in which each leaderless partition was reported
 
 local session = {}

@@ -505,6 +505,42 @@ describe("data nodes", function()
 		assert.same(newer, lines(c, "b2", a))
 	end)
 
+	-- A data node that receives no response to its inventory. While ROOT/ID/stall exists, it keeps waiting for one.
+	local LOSES_RESPONSES = [[
+		package.path = "contrib/datanode/?.lua;" .. package.path
+		local api, loop = require "veena.member.api", require "veena.member.loop"
+		local request = api.request
+		function api.request(action, method, path, options)
+			if not path:find("/inventory") then return request(action, method, path, options) end
+			request(action, method, path, options)
+			while require("luv").fs_stat(%q) do loop.sleep(0.1) end
+		end
+		assert(loadfile "contrib/datanode/datanode.lua")(...)]]
+
+	if harness.scaled(false, true) then
+		harness.case("join a restored cluster only once they know that it has their inventory", SECURED, function(c)
+			local function wait_logged(text)
+				eventually(10000, text, function() return harness.read(c.dir .. "/b1.datanode.log"):find(text, 1, true) end)
+			end
+			c.datanode_script = c.dir .. "/deaf.lua"
+			assert(io.open(c.datanode_script, "w")):write(LOSES_RESPONSES:format(c.dir .. "/disks/b1/stall")):close()
+			start_fleet(c, "b1")
+			wait_logged("the data belongs to")
+			shell(c, "touch b1/stall")
+			veena(c, 0, "backup", c.dir .. "/backup")
+			restore(c)
+			eventually(20000, "the hold ends", function() return veena(c, 0, "recovery", "finish") end)
+			datanodes.kill(c, "b1")
+			shell(c, "rm b1/stall")
+			datanodes.start(c, "b1")
+			wait_logged("run `veena recovery hold`")
+			veena(c, 0, "recovery", "hold")
+			eventually(10000, "b1 knows", function() return harness.read(c.dir .. "/disks/b1/cluster"):find("reported_to") end)
+			eventually(20000, "the hold ends", function() return veena(c, 0, "recovery", "finish") end)
+			wait_logged("the data belongs to cluster " .. c.nodes[1]:status().cluster_id)
+		end)
+	end
+
 	harness.case("catch up on a long log after replicas went to 1 and back", SECURED, function(c)
 		local node = start_fleet(c, "b1", "b2")
 		local a = create(c, "t", 2)

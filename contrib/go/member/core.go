@@ -264,6 +264,12 @@ func (c *core) acceptTerms(e responded) {
 	} else if c.releaseAt == 0 {
 		c.releaseAt = e.terms.Index // The view may still show what veena took away when it read the inventory.
 	}
+	// This shows that veena has the inventory, even if the response to that request was lost.
+	if r := e.terms.Recovery; r != nil && !r.InventoryWanted &&
+		c.disk.Cluster != c.session.Cluster && c.disk.ReportedTo != c.session.Cluster {
+		c.disk.ReportedTo = c.session.Cluster
+		c.emit(save{c.disk})
+	}
 	// An operator has seen the inventory and lifted the hold, so the data now belongs to this cluster.
 	if e.terms.Recovery == nil && !e.terms.RolledBack && c.disk.ReportedTo == c.session.Cluster {
 		c.disk.Cluster, c.disk.SeenIndex, c.disk.ReportedTo = c.session.Cluster, e.terms.Index, ""

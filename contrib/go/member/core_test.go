@@ -106,6 +106,18 @@ func TestHoldEndsJobsBeforeTheInventory(t *testing.T) {
 	c.expect(changed{session: "s", index: 30}, "startJob")
 }
 
+func TestOnlyAnAcceptedInventoryChangesTheCluster(t *testing.T) {
+	c := leading(t)
+	c.disk.Cluster = "old"
+	c.expect(c.beat(terms{Recovery: &hold{InventoryWanted: true}}), "sendInventory")
+	c.expect(inventorySent{session: "s", err: fmt.Errorf("no response")}, "sendInventory")
+	c.expect(c.beat(terms{}), "")
+	c.expect(c.beat(terms{Recovery: &hold{}}), "save")
+	if c.expect(c.beat(terms{}), "save"); c.disk.Cluster != "c" {
+		t.Fatal(c.disk)
+	}
+}
+
 func TestRollbackStopsEverything(t *testing.T) {
 	c := leading(t)
 	if c.expect(c.beat(terms{RolledBack: true}), "cancelJob"); c.leaseUntil != 0 || c.notReady() == nil {

@@ -37,7 +37,8 @@ static int judge_conversion(const struct topic_state *t, bool replicated)
 	return 0;
 }
 
-/* Only the leaders' replicas remain, so none may be on a broker that is down, may stop or may have lost its data. */
+/* Only the leaders' replicas remain, so none may be on a broker that is down, may stop or may have lost its data.
+ * A leader that has sent no report may still need records from the other replicas. */
 static int check_leaders_are_up(struct apply *a, const struct topic_state *t)
 {
 	for (uint32_t p = 0; p < t->packed.count && format_of(a) >= FSM_FORMAT_3; p++) {
@@ -46,7 +47,9 @@ static int check_leaders_are_up(struct apply *a, const struct topic_state *t)
 		const int rc = fsm_get_broker(a->txn, leader, &b);
 		if (rc)
 			return rc;
-		if (b.status != FSM_BROKER_ACTIVE ||
+		const bool is_starting = format_of(a) >= FSM_FORMAT_4 && leader.len &&
+		                         fsm_get_condition(a->txn, REPLICA_UNCONFIRMED, leader, t->rec.name, p, NULL);
+		if (b.status != FSM_BROKER_ACTIVE || is_starting ||
 		    (leader.len && (fsm_replica_is_in_doubt(a->txn, leader, t->rec.name, p) ||
 		                    fsm_has_maintenance(a->txn, leader)))) {
 			fsm_set_hint(a, leader);

@@ -50,10 +50,14 @@ final class Quorum {
             ApiKeys key = ApiKeys.forId(request.apiKey());
             var header = new RequestHeader(key, key.latestVersion(false), "bench", 0);
             ByteBuffer bytes = RequestUtils.serialize(header.data(), header.headerVersion(), request, header.apiVersion());
+            int port = ports[active];
+            if (avoidedPorts.contains(port)) {
+                return null; // A frozen controller's listen queue would fill up, and connecting then blocks for minutes.
+            }
             try {
-                if (socket == null || socket.getPort() != ports[active]) {
+                if (socket == null || socket.getPort() != port) {
                     close();
-                    socket = new Socket(InetAddress.getLoopbackAddress(), ports[active]);
+                    socket = new Socket(InetAddress.getLoopbackAddress(), port);
                     socket.setTcpNoDelay(true);
                     sockets.add(socket);
                 }

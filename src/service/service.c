@@ -112,6 +112,8 @@ void svc_free(struct svc *s)
 	explicit_bzero(s->seed.password, sizeof(s->seed.password));
 	queue_free(s->completions);
 	queue_free(s->asked);
+	buf_fini(&s->watched_topic.name);
+	buf_fini(&s->watched_topic.record);
 	buf_fini(&s->scratch);
 	arena_fini(&s->arena);
 	mem_free(s->slots);

@@ -140,6 +140,10 @@ struct svc {
 		uint64_t turn_ends_ns; /* 0 until the turn's first request */
 		struct svc_task_queue begun, fresh;
 	} backlog;
+	struct svc_watched_topic {         /* the last one that was rendered, since many streams need the same */
+		raft_index state, created; /* `created` is 0 if it is unknown. */
+		struct buf name, record;
+	} watched_topic;
 	struct fsm_reader reader;
 	struct buf scratch; /* body of an answer given at once */
 	struct arena arena; /* of one read */

@@ -37,21 +37,29 @@ static int read_at_least(struct svc *s, raft_index index, struct store_txn **txn
 	return fsm_read(&s->reader, txn, &e);
 }
 
-static int render(struct store_txn *txn, struct str topic, struct buf *record)
+/* Fills s->watched_topic from the open transaction. */
+static int render(struct svc *s, struct store_txn *txn, struct str topic)
 {
+	struct svc_watched_topic *last = &s->watched_topic;
 	struct arena arena = { 0 };
-	const int rc = fsm_watched_topic_config(txn, &arena, topic, record);
-
-	arena_fini(&arena);
-	return rc;
-}
-
-/* A new topic is sent with its assignments, which follow. Without a schema, `changed.schema` dates the create. */
-static bool is_created_at(struct store_txn *txn, struct str topic, raft_index index)
-{
 	struct fsm_topic t;
 
-	return fsm_get_topic(txn, topic, &t) == 0 && t.schema_version == 0 && t.changed.schema == index;
+	if (last->state == fsm_reader_index(&s->reader) &&
+	    str_eq(topic, (struct str){ (const char *)last->name.data, last->name.len }))
+		return 0;
+	buf_clear(&last->name);
+	buf_clear(&last->record);
+	int rc = fsm_get_topic(txn, topic, &t);
+
+	if (rc == 0)
+		rc = fsm_watched_topic_config(txn, &arena, topic, &last->record);
+	arena_fini(&arena);
+	if (rc)
+		return rc;
+	buf_put(&last->name, topic.p, topic.len);
+	last->state = fsm_reader_index(&s->reader);
+	last->created = t.schema_version == 0 ? t.changed.schema : 0;
+	return 0;
 }
 
 int svc_watch_topic_for(struct svc *s, const struct svc_watch *w, struct svc_sent_topics *sent,
@@ -77,10 +85,13 @@ int svc_watch_topic_for(struct svc *s, const struct svc_watch *w, struct svc_sen
 		return ERR_NOTFOUND;
 	int rc = read_at_least(s, c->index, &txn);
 
-	if (rc == 0 && !is_assignment && !is_sent)
-		rc = is_created_at(txn, *topic, c->index) ? ERR_NOTFOUND : fsm_find_held_topic(txn, member, *topic);
 	if (rc == 0)
-		rc = render(txn, *topic, record);
+		rc = render(s, txn, *topic);
+	/* A new topic is sent with its assignments, which follow. */
+	if (rc == 0 && !is_assignment && !is_sent)
+		rc = s->watched_topic.created == c->index ? ERR_NOTFOUND : fsm_find_held_topic(txn, member, *topic);
+	if (rc == 0)
+		buf_put(record, s->watched_topic.record.data, s->watched_topic.record.len);
 	/* Only an assignment makes the client keep the topic. */
 	if (rc == 0 && is_assignment)
 		*slot = hash;

@@ -226,8 +226,10 @@ static void on_http_prepare(struct ev_loop *loop, ev_prepare *w, int revents)
 {
 	(void)loop;
 	(void)revents;
-	atomic_store_explicit(&CONTAINER_OF(w, struct http_loop, prepare)->busy_since_ms, 0, memory_order_relaxed);
-	keep_pace(CONTAINER_OF(w, struct http_loop, prepare)->t);
+	struct http_loop *h = CONTAINER_OF(w, struct http_loop, prepare);
+	/* A broker cannot act on an assignment or a prompt that its watch has yet to show. */
+	atomic_store_explicit(&h->busy_since_ms, http_thread_late_since_ms(h->http), memory_order_relaxed);
+	keep_pace(h->t);
 }
 
 static void on_health_timer(struct ev_loop *loop, ev_timer *w, int revents)
@@ -256,8 +258,9 @@ static void on_http_woke(struct ev_loop *loop, ev_check *w, int revents)
 {
 	(void)loop;
 	(void)revents;
-	atomic_store_explicit(&CONTAINER_OF(w, struct http_loop, woke)->busy_since_ms, clock_mono_ms(),
-	                      memory_order_relaxed);
+	_Atomic uint64_t *since_ms = &CONTAINER_OF(w, struct http_loop, woke)->busy_since_ms;
+	if (atomic_load_explicit(since_ms, memory_order_relaxed) == 0)
+		atomic_store_explicit(since_ms, clock_mono_ms(), memory_order_relaxed);
 }
 
 static bool is_http_stalled(const struct threads *t)

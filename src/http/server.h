@@ -72,6 +72,8 @@ void http_thread_free(struct http_thread *t); /* its loop no longer runs; closes
 
 /* Stops accepting, finishes the answers in hand (at most stop_ms), closes, and breaks the loop. Any thread. */
 void http_thread_begin_stop(struct http_thread *t);
+/* Since when an applied change has waited to be sent to the watchers, or 0. Thread: its own. */
+uint64_t http_thread_late_since_ms(const struct http_thread *t);
 
 /* Takes an accepted link of purpose "forward" (the stream is given away, also when no thread can take it: then it is
  * closed). Any thread; made for net_hooks.on_forward. */

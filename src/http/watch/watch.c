@@ -10,6 +10,7 @@
 #include "model/tokens.h"
 
 #define PUSH_BYTES (256u << 10) /* of records, given on before sockets are looked at */
+#define PUSH_LINES 16384        /* The same bound for all streams together: a member's change goes to each broker. */
 #define FILL_BYTES (64u << 10)  /* what a stream that reads for itself gets at once */
 #define TURN_FILLS 8            /* of FILL_BYTES each, before requests are read again */
 #define EXPIRY_CHECK_MS 500
@@ -155,6 +156,7 @@ static void offer_list(struct http_watch_room *r, struct http_watch *first, size
 		if (!line.p)
 			line = watch_change_line(&r->line, c);
 		offer(w, line, c->index);
+		r->lines++;
 	}
 }
 
@@ -204,13 +206,14 @@ static bool push(struct http_thread *t)
 	size_t bytes = 0;
 	int rc;
 
+	r->lines = 0;
 	while ((rc = fsm_changes_next(node_fsm(t->server->node), &r->pos, &c)) == 0) {
 		offer_change(r, &c);
 		bytes += 128 + c.record.len; /* a partition's is kept in short */
 		if (c.more)
 			continue;
 		r->index = c.index;
-		if (bytes > PUSH_BYTES)
+		if (bytes > PUSH_BYTES || r->lines > PUSH_LINES)
 			return false;
 	}
 	if (rc == ERR_TIMEOUT) {
@@ -553,6 +556,11 @@ static void fill_readers(struct http_watch_room *r)
 	}
 }
 
+uint64_t http_thread_late_since_ms(const struct http_thread *t)
+{
+	return t->watch.count > 0 && t->watch.index < t->watch.late_index ? t->watch.late_since_ms : 0;
+}
+
 uint64_t http_watch_turn(struct http_thread *t, uint64_t now_ms)
 {
 	struct http_watch_room *r = &t->watch;
@@ -561,8 +569,13 @@ uint64_t http_watch_turn(struct http_thread *t, uint64_t now_ms)
 	if (r->count == 0)
 		return UINT64_MAX;
 	check_all(t, now_ms);
-	if (!push(t))
+	if (!push(t)) {
 		r->fresh = true;
+		if (r->index >= r->late_index) {
+			r->late_index = svc_applied_index(t->svc);
+			r->late_since_ms = now_ms;
+		}
+	}
 	flush_dirty(r);
 	admit_readers(t);
 	fill_readers(r);

@@ -73,7 +73,10 @@ struct http_watch_room {
 	raft_index index;                                   /* all changes up to it were given to them */
 	raft_index users;                                   /* version of the users at which all were allowed */
 	uint64_t expiry_check_ms;                           /* monotonic time of the next check for expired tokens */
+	raft_index late_index;                              /* It was applied, but not yet sent, */
+	uint64_t late_since_ms;                             /* at this time. */
 	size_t count, states;
+	size_t lines;                                             /* of the current push */
 	uint64_t change;                                          /* number of the one being offered */
 	struct http_routes_table *routes[HTTP_WATCH_ROUTE_SLOTS]; /* hash chains of the watched topics */
 	struct buf line;                                          /* scratch */

@@ -19,9 +19,9 @@
 #include "fsm/topics/topics.h"
 #include "model/commands.h"
 
-#define BATCH_MAX 256        /* partitions asked about in one run */
-#define ENTRY_CHANGES 1024   /* Heartbeats are applied between entries. */
-#define TURN_PARTITIONS 4000 /* A turn ends with the topic that reaches this. */
+#define BUDGET_PARTITIONS 256 /* share one budget */
+#define ENTRY_CHANGES 1024    /* Heartbeats are applied between entries. */
+#define TURN_PARTITIONS 4000  /* A turn ends with the topic that reaches this. */
 
 static void begin_counting(struct lane_view *lv)
 {
@@ -174,6 +174,12 @@ static void gather(struct passes *p, const struct failover_choice *c, struct bal
 
 /* ---- the turn ---- */
 
+/* Each run reads the members again, so a larger fleet has longer runs. */
+static size_t batch_size(const struct cluster_view *v)
+{
+	return v->members->count > BUDGET_PARTITIONS / 4 ? ENTRY_CHANGES : BUDGET_PARTITIONS;
+}
+
 /* False: the policy failed, or no more can be proposed now. */
 static bool ask(struct passes *p, struct failover_choice *items, size_t count, struct ballot *ballot)
 {
@@ -182,9 +188,13 @@ static bool ask(struct passes *p, struct failover_choice *items, size_t count, s
 	struct failover_batch batch = { &lv->view, &lv->arena, items, count, lv->view.pending, &p->scan.exhausted };
 	if (count == 0)
 		return true;
+	struct sandbox_budget budget = sandbox_budget_pass;
+	const uint32_t budgets = (uint32_t)(count - 1) / BUDGET_PARTITIONS + 1;
+	budget.instructions *= budgets;
+	budget.cpu_ms *= budgets;
 	p->scan.visited += count;
 	if (pass_held_back(p, CMD_LEADER_CHANGE, false) ||
-	    failover_call(p->lane.policies, &sandbox_budget_pass, &batch, &fault) != 0)
+	    failover_call(p->lane.policies, &budget, &batch, &fault) != 0)
 		return false;
 	bool room = true;
 	for (size_t i = 0; i < count && room; i++) {
@@ -210,15 +220,16 @@ static void open_walk(struct passes *p, struct topic_walk *walk)
 /* Returns false as `ask` does. */
 static bool visit(struct passes *p, struct topic_walk *walk, struct ballot *ballot)
 {
-	struct failover_choice *items = arena_alloc(&p->lane.lv.arena, BATCH_MAX * sizeof(*items));
+	const size_t batch = batch_size(&p->lane.lv.view);
+	struct failover_choice *items = arena_alloc(&p->lane.lv.arena, batch * sizeof(*items));
 	const size_t limit = p->scan.visited + TURN_PARTITIONS;
 	size_t n = 0;
 	while (p->scan.visited + n < limit && topic_walk_next(walk)) {
 		for (size_t i = 0; i < walk->count; i++) {
 			n += load(p, walk->topic, walk->partitions[i], &items[n]);
-			if (n == BATCH_MAX && !ask(p, items, n, ballot))
+			if (n == batch && !ask(p, items, n, ballot))
 				return false;
-			n %= BATCH_MAX;
+			n %= batch;
 		}
 	}
 	return ask(p, items, n, ballot);

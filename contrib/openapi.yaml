@@ -5328,6 +5328,7 @@ components:
       properties:
         accepted: { type: integer, format: int64, minimum: 0 }
         ignored: { type: integer, format: int64, minimum: 0 }
+        min_interval_s: { type: integer, format: int64, minimum: 0 }
       required: [accepted, ignored]
     status:
       type: object

@@ -11,6 +11,7 @@ local ITEMS_MAX = 1000 -- per request
 
 local load = {}
 
+-- Returns the seconds that the number of partitions, here or in the cluster, asks for before the next report.
 local function report(node)
   local stats, items = node.driver.load(), {}
   for _, p in pairs(node.partitions) do
@@ -20,13 +21,14 @@ local function report(node)
     items[i] = { topic = p.topic, topic_id = p.topic_id, partition = p.partition, stats = p.stats }
     loop.pause()
   end
+  local result
   for from = 1, math.max(#items, 1), ITEMS_MAX do
     local is_last = from + ITEMS_MAX > #items -- A new leader starts to balance once it has the broker's own figures.
-    api.request("report the load", "POST", ("/v1/cluster/members/%s/stats"):format(node.id),
+    result = api.request("report the load", "POST", ("/v1/cluster/members/%s/stats"):format(node.id),
       { body = { stats = is_last and stats or nil,
         partitions = items[1] and table.move(items, from, from + ITEMS_MAX - 1, 1, {}) } })
   end
-  return #items
+  return math.max(#items * INTERVAL_S_PER_PARTITION, result and result.min_interval_s or 0)
 end
 
 ---@param node member.Node
@@ -35,8 +37,8 @@ function load.run(node)
   while node.driver.load do
     loop.sleep(interval_s)
     if session.is_serving(node) then
-      local ok, count = api.try("measure the load", report, node)
-      interval_s = math.min(INTERVAL_MAX_S, math.max(INTERVAL_MIN_S, ok and count * INTERVAL_S_PER_PARTITION or 0))
+      local ok, wait_s = api.try("measure the load", report, node)
+      interval_s = math.min(INTERVAL_MAX_S, math.max(INTERVAL_MIN_S, ok and wait_s or 0))
     end
   end
 end

@@ -46,6 +46,16 @@ local function sized(a, bytes)
 end
 
 describe("load reports", function()
+	harness.case("are asked for less often in a large cluster", options(1), function(c)
+		local report = start_fleet(c, 3)
+		c:leader():patch("/v1/settings", { max_partitions = 4000 }, 200)
+		for i = 1, 5 do
+			assert.is_nil(report("b1", { stats = { bytes = 1 } }, 200).min_interval_s)
+			create(c, { name = "t" .. i, partitions = 4000 })
+		end
+		assert.equal(1, report("b1", { stats = { bytes = 1 } }, 200).min_interval_s)
+	end)
+
 	harness.case("come from owners, and history outlives the leader", options(3), function(c)
 		local report, sessions = start_fleet(c, 3)
 		local leader, follower = c:leader(), c:follower()

@@ -74,7 +74,7 @@ return {
 	recovery_notice = "index:uint inventory_wanted:bool",
 
 	-- Load reports
-	stats_result = "accepted:uint ignored:uint",
+	stats_result = "accepted:uint ignored:uint min_interval_s?:uint",
 	cluster_stats = "members:member_load[]",
 	member_load = "id status_since?:int status_changes?:uint stats?:number{}",
 	topic_stats = "topic partitions:partition_load[]",

@@ -255,14 +255,18 @@ func (m *Member) sendLoad(ctx context.Context) {
 				items = append(items, item{p, stats})
 			}
 		}
+		var result struct {
+			MinIntervalS int `json:"min_interval_s"`
+		}
 		for from := 0; err == nil && (from == 0 || from < len(items)); from += maxItems {
 			body := object{"partitions": page(items, from)}
 			if from+maxItems >= len(items) && own != nil {
 				body["stats"] = own // A new Raft leader starts to balance once it has these, so they go last.
 			}
-			err = m.send(ctx, session, m.path("/stats"), nil, body, nil)
+			err = m.send(ctx, session, m.path("/stats"), nil, body, &result)
 		}
 		m.note("report the load", err)
+		sleep(ctx, time.Duration(result.MinIntervalS)*time.Second-loadInterval, nil)
 	}
 }
 

@@ -22,7 +22,7 @@
 #define RECOUNT_MS 1000          /* after a change, at the latest, */
 #define RECOUNT_TOPICS 10000     /* and as long again for each so many topics; */
 #define RECOUNT_FRACTION 16      /* or once this part of the topics has changed */
-#define NEW_REPORTS_DIVISOR 1000 /* When this part of the partitions has a first report, all topics are checked. */
+#define NEW_REPORTS_DIVISOR 1000 /* When this part of the partitions has a first report, those are read at once. */
 #define CANCELLATION 1e6         /* Subtracting a load this much larger than the rest leaves mostly rounding error. */
 
 struct survey_bucket {
@@ -223,9 +223,11 @@ static int follow_changes(struct update *u)
 	return rc == ERR_TIMEOUT ? 0 : rc;
 }
 
-static void refresh_load(struct update *u, const struct survey_bucket *b)
+static void refresh_load(struct update *u, const struct survey_bucket *b, bool only_incomplete)
 {
 	for (struct topic_summary *sum = b->first; sum; sum = sum->next) {
+		if (only_incomplete && sum->reported == sum->partitions)
+			continue;
 		if (u->view->reports_ms <= sum->valid_until_ms &&
 		    sum->reports_version == fsm_reports_topic_version(u->view->reports, sum->topic_key))
 			continue;
@@ -262,13 +264,16 @@ static void follow_load(struct update *u)
 	struct survey_cache *c = u->cache;
 	const uint64_t first_reports = fsm_reports_count_first(u->view->reports);
 	const uint64_t due = checks_due(u);
-	if (c->totals.partitions <= SURVEY_EXACT_PARTITIONS || due - c->checked >= c->bucket_count ||
-	    first_reports - c->first_reports > c->totals.partitions / NEW_REPORTS_DIVISOR) {
+	if (c->totals.partitions <= SURVEY_EXACT_PARTITIONS || due - c->checked >= c->bucket_count) {
 		c->checked = due - c->bucket_count;
+		c->first_reports = first_reports;
+	} else if (first_reports - c->first_reports > c->totals.partitions / NEW_REPORTS_DIVISOR) {
+		for (size_t i = 0; i < c->bucket_count; i++)
+			refresh_load(u, &c->buckets[i], true);
 		c->first_reports = first_reports;
 	}
 	for (; c->checked != due; c->checked++)
-		refresh_load(u, &c->buckets[c->checked % c->bucket_count]);
+		refresh_load(u, &c->buckets[c->checked % c->bucket_count], false);
 }
 
 void survey_cache_clear(struct survey_cache *cache)

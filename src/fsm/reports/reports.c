@@ -1,4 +1,4 @@
-/* The table of reports: a chained hash table whose writes also remove expired entries. */
+/* The table of reports: a chained hash table whose inserts also remove expired entries. */
 #include "fsm/reports/reports.h"
 
 #include <pthread.h>
@@ -10,7 +10,7 @@
 
 #define BUCKETS_MIN 16
 #define TOPIC_VERSIONS 4096   /* topics share them by hash */
-#define SWEEP_BUCKETS 4       /* per write */
+#define SWEEP_BUCKETS 4       /* per insert */
 #define OTHER_TTL_MS 86400000 /* long, because the last progress of a stalled move is still useful */
 #define GOLDEN_RATIO UINT64_C(0x9e3779b97f4a7c15)
 
@@ -53,8 +53,9 @@ struct fsm_report_key fsm_member_key(enum fsm_report_kind kind, struct str id)
 /* Returns the link to the key's entry, or the end of its chain. */
 static struct report **find(const struct fsm_reports *r, struct fsm_report_key key)
 {
-	const uint64_t hash = (key.subject + ((uint64_t)key.kind << 16) + key.partition) * GOLDEN_RATIO;
-	struct report **link = &r->buckets[(hash >> 32) % r->bucket_count];
+	/* A survey reads a topic's partitions in order, so their buckets are adjacent. */
+	const uint64_t hash = (key.subject + key.kind) * GOLDEN_RATIO;
+	struct report **link = &r->buckets[((hash >> 32) + key.partition) % r->bucket_count];
 	for (; *link; link = &(*link)->next) {
 		const struct fsm_report_key *k = &(*link)->key;
 		if (k->subject == key.subject && k->partition == key.partition && k->kind == key.kind)
@@ -193,14 +194,18 @@ void fsm_reports_forget(struct fsm_reports *r)
 bool fsm_reports_put(struct fsm_reports *r, struct fsm_report_key key, const void *value, size_t len, int64_t at_ms)
 {
 	pthread_mutex_lock(&r->lock);
-	for (int i = 0; i < SWEEP_BUCKETS; i++)
-		sweep_bucket(r, at_ms);
-	struct report **link = find(r, key);
-	if (*link && (*link)->len == len && !is_expired(*link, at_ms) && memcmp((*link)->value, value, len) == 0) {
-		(*link)->at_ms = at_ms; /* The topic's version stays. */
+	struct report *e = *find(r, key);
+	if (e && e->len == len && !is_expired(e, at_ms)) {
+		if (memcmp(e->value, value, len) != 0)
+			note_change(r, key);
+		memcpy(e->value, value, len);
+		e->at_ms = at_ms;
 		pthread_mutex_unlock(&r->lock);
 		return true;
 	}
+	for (int i = 0; i < SWEEP_BUCKETS; i++)
+		sweep_bucket(r, at_ms);
+	struct report **link = find(r, key);
 	const bool is_first = (!*link || is_expired(*link, at_ms)) && len > 0 && key.kind == FSM_REPORT_PARTITION_STATS;
 	if (*link)
 		erase(r, link);

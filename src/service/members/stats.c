@@ -3,12 +3,15 @@
 
 #include "base/clock.h"
 #include "fsm/history.h"
+#include "fsm/partitions/assignments.h"
 #include "fsm/reports/load.h"
 #include "service/members/members.h"
 #include "service/members/workers.h"
 #include "service/topics/topics.h"
 
 #define REPORT_ITEMS_MAX 1000
+#define ITEMS_PER_S 20000 /* from all brokers together, which takes about a tenth of a core */
+#define INTERVAL_MAX_S 50 /* The policies expect a report within a minute. */
 
 struct stats_item {
 	struct str topic, topic_id, stats;
@@ -89,6 +92,15 @@ static int store_item(struct svc_task *t, struct store_txn *txn, const struct st
 	return 0;
 }
 
+static void put_interval(struct json_writer *w, struct store_txn *txn)
+{
+	uint64_t partitions;
+	const uint64_t seconds = fsm_count_assignments(txn, &partitions) == 0 ? partitions / ITEMS_PER_S : 0;
+
+	if (seconds > 0)
+		json_field_u64(w, "min_interval_s", seconds < INTERVAL_MAX_S ? seconds : INTERVAL_MAX_S);
+}
+
 static enum svc_verdict check(struct svc_task *t, struct store_txn *txn, struct svc_answer *a, int *rc)
 {
 	const struct stats_report *r = t->data;
@@ -104,7 +116,8 @@ static enum svc_verdict check(struct svc_task *t, struct store_txn *txn, struct 
 	if (v != SVC_VERDICT_OK)
 		return v;
 	if (!svc_write_is_confirmed(t))
-		return SVC_VERDICT_UNCHANGED; /* The next check stores the report. */
+		return SVC_VERDICT_UNCHANGED;      /* The next check stores the report. */
+	fsm_reader_verify(&t->svc->reader, false); /* Nothing that is read from here on reaches the log. */
 	if (r->stats.p)
 		store_stats(t, fsm_member_key(FSM_REPORT_MEMBER_STATS, m.id), r->stats);
 	for (size_t i = 0; i < r->partitions.count; i++) {
@@ -115,6 +128,7 @@ static enum svc_verdict check(struct svc_task *t, struct store_txn *txn, struct 
 	json_begin_object(&w);
 	json_field_u64(&w, "accepted", accepted);
 	json_field_u64(&w, "ignored", r->partitions.count - accepted);
+	put_interval(&w, txn);
 	json_end_object(&w);
 	svc_answer_json(a, 200);
 	return SVC_VERDICT_UNCHANGED;

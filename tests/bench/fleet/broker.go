@@ -37,9 +37,11 @@ type process struct {
 	cancel        context.CancelFunc
 	wake          chan struct{} // A report is due.
 
-	mu  sync.Mutex
-	led map[string]*partition
-	due map[*partition]bool
+	mu        sync.Mutex
+	led       map[string]*partition
+	due       map[*partition]bool
+	joinsSeen int64
+	hadDue    bool // since the last findDue
 }
 
 func brokerOf(id []byte) *broker { return &fleet.brokers[number(id[1:])] }
@@ -73,6 +75,7 @@ func (b *broker) join() {
 	b.process = p
 	b.registration.Store(number(field(terms, `"registration":`)))
 	b.isUp.Store(true)
+	fleet.joins.Add(1)
 
 	isSynced := make(chan struct{})
 	var once sync.Once
@@ -149,7 +152,8 @@ func (p *process) sendLoad() {
 	for ; len(items) > maxItems; items = items[maxItems:] {
 		post(p.path+"/stats", p.session, []byte(`{"partitions":[`+strings.Join(items[:maxItems], ",")+"]}"))
 	}
-	post(p.path+"/stats", p.session, []byte(`{"partitions":[`+strings.Join(items, ",")+"]"+own+"}"))
+	_, response := post(p.path+"/stats", p.session, []byte(`{"partitions":[`+strings.Join(items, ",")+"]"+own+"}"))
+	p.sleep(time.Duration(number(field(response, `"min_interval_s":`))) * time.Second)
 }
 
 // watch keeps a stream open. The brokers' streams are spread over the servers.

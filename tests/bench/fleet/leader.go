@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"net/http"
 	"strconv"
-	"sync/atomic"
 	"time"
 )
 
@@ -22,7 +21,7 @@ type partition struct {
 	followers      []follower
 	isConfirmed    bool // veena has accepted a report of this epoch
 	hasEligible    bool
-	led, ready     *atomic.Int32
+	*claims
 }
 
 // mayAcknowledge applies rules 12 and 14.
@@ -44,7 +43,7 @@ func (part *partition) count(delta int32) {
 		}
 	}
 	if part.mayAcknowledge() {
-		fleet.ready.add(part.ready, delta)
+		fleet.ready.add(&part.ready, delta)
 	}
 }
 
@@ -67,7 +66,7 @@ func (p *process) checkDue(part *partition) {
 		isDue = isDue || f.canJoin()
 	}
 	if isDue {
-		p.due[part] = true
+		p.due[part], p.hadDue = true, true
 	} else {
 		delete(p.due, part)
 	}
@@ -80,9 +79,15 @@ func (p *process) wakeReporter() {
 	}
 }
 
+// findDue repeats the reports that have had no effect, and looks for returned followers.
 func (p *process) findDue() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	joins := fleet.joins.Load()
+	if joins == p.joinsSeen && !p.hadDue {
+		return
+	}
+	p.joinsSeen, p.hadDue = joins, false
 	for _, part := range p.led {
 		p.checkDue(part)
 	}
@@ -92,7 +97,7 @@ func (p *process) findDue() {
 func (p *process) drop(key string) {
 	if part := p.led[key]; part != nil {
 		part.count(-1)
-		fleet.led.add(part.led, -1)
+		fleet.led.add(&part.led, -1)
 		p.leaderships.Add(-1)
 		delete(p.led, key)
 		delete(p.due, part)
@@ -113,9 +118,9 @@ func (p *process) keepOnly(listed map[string]bool) {
 func (p *process) lead(key string, line []byte) *partition {
 	_, record, _ := bytes.Cut(line, []byte(`"record":{`))
 	name, _, _ := bytes.Cut(record, []byte(`,"state"`))
-	part := &partition{name: string(name), led: fleet.led.claimsOf(key), ready: fleet.ready.claimsOf(key)}
+	part := &partition{name: string(name), claims: claimsOf(key)}
 	p.led[key] = part
-	fleet.led.add(part.led, 1)
+	fleet.led.add(&part.led, 1)
 	p.leaderships.Add(1)
 	return part
 }

@@ -33,6 +33,7 @@ var (
 // fleet has what the brokers know together. Real brokers learn of each other from their fetches.
 var fleet struct {
 	brokers [maxBrokers]broker
+	joins   atomic.Int64
 	topics  atomic.Int64
 	created atomic.Int64 // partitions
 	led     tally        // partitions whose leader is up
@@ -42,16 +43,25 @@ var fleet struct {
 	changed atomic.Int64 // when an assignment last arrived, in Unix milliseconds
 }
 
-// A tally counts partitions. Two brokers can claim one at the same time, since their watches are not in step.
-type tally struct {
-	claims sync.Map // the partition's key, to *atomic.Int32
-	count  atomic.Int64
+// Two brokers can claim a partition at the same time, since their watches are not in step.
+type claims struct{ led, ready atomic.Int32 }
+
+var (
+	claimsByKey = map[string]*claims{}
+	claimsLock  sync.Mutex
+)
+
+func claimsOf(key string) *claims {
+	claimsLock.Lock()
+	defer claimsLock.Unlock()
+	if claimsByKey[key] == nil {
+		claimsByKey[key] = &claims{}
+	}
+	return claimsByKey[key]
 }
 
-func (t *tally) claimsOf(key string) *atomic.Int32 {
-	claims, _ := t.claims.LoadOrStore(key, new(atomic.Int32))
-	return claims.(*atomic.Int32)
-}
+// A tally counts the partitions that have a claim.
+type tally struct{ count atomic.Int64 }
 
 func (t *tally) add(claims *atomic.Int32, delta int32) {
 	if now := claims.Add(delta); now == 0 || now == 1 && delta > 0 {

@@ -179,14 +179,21 @@ static void check_starts(const struct observer *o, struct subject *s)
 	fsm_place_close(&it);
 	if (overdue == 0)
 		s->c.overdue = 0;
-	if (timed == 0 || timed != h->unconfirmed || newer < h->unconfirmed_newer) {
+	/* A partition that is deleted or taken away stops waiting too, but leaves `started` as it was. */
+	struct fsm_member_counts counts;
+	const bool is_counted = timed + newer > 0 && fsm_get_member_counts(o->v->txn, s->m->id, &counts) == 0;
+	const uint32_t started = is_counted ? counts.owned - overdue - timed - newer : 0;
+	const bool has_fewer = timed < h->unconfirmed || newer < h->unconfirmed_newer;
+	if (timed == 0 || timed > h->unconfirmed || (has_fewer && started != h->started)) {
 		*t = (struct heard_timer){ o->v->index, o->now_ms };
-		h->unconfirmed = timed + newer;
+		timed += newer;
 		newer = 0;
 	} else if (elapsed_ms(o, t, t->key) >= at_least(o->failover_ms * 2 / 3, START_MIN_MS)) {
 		s->c.overdue = t->key;
 	}
+	h->unconfirmed = timed;
 	h->unconfirmed_newer = newer;
+	h->started = started;
 }
 
 static void check_history(const struct observer *o, struct subject *s)

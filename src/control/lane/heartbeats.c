@@ -166,6 +166,7 @@ static void carry_over(struct heard *h, const struct heard *before, uint64_t pau
 		h->timers[i] = (struct heard_timer){ before->timers[i].key, before->timers[i].since_ms + paused_ms };
 	h->unconfirmed = before->unconfirmed;
 	h->unconfirmed_newer = before->unconfirmed_newer;
+	h->started = before->started;
 	h->requests = before->requests;
 	h->isolated_at = before->isolated_at;
 	h->accusations_at = before->accusations_at;

@@ -51,6 +51,7 @@ struct heard {
 	struct heard_timer timers[TIMER_COUNT];
 	uint32_t unconfirmed;               /* The leaderships that TIMER_START waits for, */
 	uint32_t unconfirmed_newer;         /* and those that came after it began. */
+	uint32_t started;                   /* Its other partitions, while there are any of those. */
 	struct fsm_bookmark isolated_at;    /* The evidence for TIMER_ISOLATION. */
 	struct fsm_bookmark accusations_at; /* The last of its accusations that was checked. */
 };

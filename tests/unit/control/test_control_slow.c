@@ -371,6 +371,19 @@ static void test_leader_may_start_its_newest_partitions_first(void **state)
 	EXPECT("2: b2 +b1 *b2 *b3");
 }
 
+static void test_deleted_topic_does_not_count_as_a_start(void **state)
+{
+	(void)state;
+	create_fleet(NEW, NULL);
+	for (int i = 0; i < 3; i++) {
+		hear("123", 2);
+		place_pair("r", 2);
+		hear("123", 2);
+		assert_int_equal(apply_command(CMD_TOPIC_DELETE, &(struct cmd_name){ S("r") }), 0);
+	}
+	EXPECT("2: b2 +b1 *b2 *b3");
+}
+
 static void test_drain_of_a_cut_off_source_tries_another_target_and_blames_none(void **state)
 {
 	(void)state;
@@ -505,6 +518,7 @@ int main(void)
 		TEST(test_known_cause_replaces_the_advice_to_discard_a_broker),
 		TEST(test_leader_may_start_its_newest_partitions_first),
 		TEST(test_stalled_follower_is_replaced_among_brokers_that_cannot_accuse),
+		TEST(test_deleted_topic_does_not_count_as_a_start),
 		TEST(test_old_stall_is_no_evidence),
 		TEST(test_target_is_avoided_if_its_source_serves_a_third_broker),
 		TEST(test_follower_and_leader_that_report_each_other_need_a_third_broker),

@@ -87,6 +87,11 @@ void control_set_stalled(struct control *c, bool stalled)
 	atomic_store(&c->heartbeats.stalled, stalled);
 }
 
+void control_set_watches_late(struct control *c, bool late)
+{
+	atomic_store(&c->heartbeats.watches_late, late);
+}
+
 uint64_t control_turn(struct control *c, enum control_lane lane, uint64_t now_ms)
 {
 	if (lane != CONTROL_FAILOVER)

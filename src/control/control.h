@@ -39,6 +39,9 @@ void control_reload(struct control *c); /* looks at the policies' files at once;
 
 /* While this server cannot read requests, the members' silence is not counted. Any thread. */
 void control_set_stalled(struct control *c, bool stalled);
+/* A broker cannot act on an assignment or a prompt that its watch has yet to show, so those deadlines pause. It can
+ * still send heartbeats, so its silence counts. Any thread. */
+void control_set_watches_late(struct control *c, bool late);
 
 /* One turn of a lane; returns the next deadline (monotonic ms, UINT64_MAX: none). */
 uint64_t control_turn(struct control *c, enum control_lane lane, uint64_t now_ms);

@@ -38,6 +38,7 @@ struct consensus {
 struct http_loop {
 	ev_check woke;
 	_Atomic uint64_t busy_since_ms; /* 0 while it waits for events */
+	_Atomic uint64_t late_since_ms; /* 0 while its watches are up to date */
 	struct thread thread;
 	struct threads *t;
 	struct ev_loop *loop;
@@ -227,8 +228,8 @@ static void on_http_prepare(struct ev_loop *loop, ev_prepare *w, int revents)
 	(void)loop;
 	(void)revents;
 	struct http_loop *h = CONTAINER_OF(w, struct http_loop, prepare);
-	/* A broker cannot act on an assignment or a prompt that its watch has yet to show. */
-	atomic_store_explicit(&h->busy_since_ms, http_thread_late_since_ms(h->http), memory_order_relaxed);
+	atomic_store_explicit(&h->busy_since_ms, 0, memory_order_relaxed);
+	atomic_store_explicit(&h->late_since_ms, http_thread_late_since_ms(h->http), memory_order_relaxed);
 	keep_pace(h->t);
 }
 
@@ -258,19 +259,25 @@ static void on_http_woke(struct ev_loop *loop, ev_check *w, int revents)
 {
 	(void)loop;
 	(void)revents;
-	_Atomic uint64_t *since_ms = &CONTAINER_OF(w, struct http_loop, woke)->busy_since_ms;
-	if (atomic_load_explicit(since_ms, memory_order_relaxed) == 0)
-		atomic_store_explicit(since_ms, clock_mono_ms(), memory_order_relaxed);
+	atomic_store_explicit(&CONTAINER_OF(w, struct http_loop, woke)->busy_since_ms, clock_mono_ms(),
+	                      memory_order_relaxed);
 }
 
-static bool is_http_stalled(const struct threads *t)
+static bool is_long_ago(const _Atomic uint64_t *time_ms)
 {
+	const uint64_t since_ms = atomic_load_explicit(time_ms, memory_order_relaxed);
+	return since_ms && clock_mono_ms() > since_ms + HTTP_STALL_MS;
+}
+
+static void report_http_delays(const struct threads *t)
+{
+	bool stalled = false, late = false;
 	for (size_t i = 0; i < t->o.http_count; i++) {
-		const uint64_t since_ms = atomic_load_explicit(&t->http[i].busy_since_ms, memory_order_relaxed);
-		if (since_ms && clock_mono_ms() > since_ms + HTTP_STALL_MS)
-			return true;
+		stalled |= is_long_ago(&t->http[i].busy_since_ms);
+		late |= is_long_ago(&t->http[i].late_since_ms);
 	}
-	return false;
+	control_set_stalled(t->o.control, stalled);
+	control_set_watches_late(t->o.control, late);
 }
 
 static void *lane_main(void *arg)
@@ -281,7 +288,7 @@ static void *lane_main(void *arg)
 	while (!is_set(&l->t->stop_lanes)) {
 		wake_prepare(wake);
 		if (l->lane == CONTROL_FAILOVER)
-			control_set_stalled(c, is_http_stalled(l->t));
+			report_http_delays(l->t);
 		const uint64_t next = control_turn(c, l->lane, clock_mono_ms());
 		const uint64_t now = clock_mono_ms();
 		if (next > now && !is_set(&l->t->stop_lanes))

@@ -144,8 +144,9 @@ static uint64_t stamp_grace_ms(const struct heard *h, const struct member_timing
 	return only_stamped && timing->late_ms < STAMP_MS ? STAMP_MS : 0;
 }
 
-/* Keep the timers that nothing has restarted. */
-static void carry_over(struct heard *h, const struct heard *before, uint64_t paused_ms)
+/* Keep the timers that nothing has restarted. Silence excludes `paused_ms`, and the deadlines for acting on the watch
+ * exclude `excused_ms`. */
+static void carry_over(struct heard *h, const struct heard *before, uint64_t paused_ms, uint64_t excused_ms)
 {
 	const bool renewed = h->broker.lease.from != before->broker.lease.from;
 	if (h->heartbeat == before->heartbeat && h->alive <= before->alive && (!renewed || h->broker.beside))
@@ -161,9 +162,9 @@ static void carry_over(struct heard *h, const struct heard *before, uint64_t pau
 	if (h->broker.registration == before->broker.registration && h->broker.status == FSM_BROKER_ACTIVE)
 		h->lease = before->lease;
 	if (h->lease.invalid_since_ms)
-		h->lease.invalid_since_ms += paused_ms;
+		h->lease.invalid_since_ms += excused_ms;
 	for (size_t i = 0; i < TIMER_COUNT; i++)
-		h->timers[i] = (struct heard_timer){ before->timers[i].key, before->timers[i].since_ms + paused_ms };
+		h->timers[i] = (struct heard_timer){ before->timers[i].key, before->timers[i].since_ms + excused_ms };
 	h->unconfirmed = before->unconfirmed;
 	h->unconfirmed_newer = before->unconfirmed_newer;
 	h->started = before->started;
@@ -235,6 +236,7 @@ void heartbeats_update(struct heartbeats *all, struct lane_view *lv, uint64_t no
 	size_t count;
 	struct heard *items = read_members(lv, &count);
 	const bool listened = was_listening(all, lv, now_ms), led = lv->view.term && lv->view.term == all->term;
+	const bool is_late = led && atomic_load(&all->watches_late);
 	pthread_mutex_lock(&all->lock);
 	for (struct heard *h = items; h < items + count; h++) {
 		const struct heard *before = heartbeats_find(all, str_of(h->id));
@@ -243,10 +245,11 @@ void heartbeats_update(struct heartbeats *all, struct lane_view *lv, uint64_t no
 		h->lease_since_ms = h->longer_since_ms = seen_ms;
 		if (before) {
 			const uint64_t paused_ms = listened && !was_kept_waiting(all, before, lv) ? 0 : gap_ms;
-			carry_over(h, before, paused_ms);
+			const uint64_t excused_ms = is_late ? gap_ms : paused_ms;
+			carry_over(h, before, paused_ms, excused_ms);
 			count_arrival(h, before, lv, now_ms);
 			if (!led)
-				suspend_lease_timer(h, gap_ms - paused_ms);
+				suspend_lease_timer(h, gap_ms - excused_ms);
 			if (is_new_heartbeat(h, before))
 				all->broker_heard_ms = now_ms;
 		}
@@ -259,7 +262,7 @@ void heartbeats_update(struct heartbeats *all, struct lane_view *lv, uint64_t no
 	all->term = lv->view.term;
 	all->looked_ms = now_ms;
 	all->listened_ms += listened ? gap_ms : 0;
-	atomic_fetch_add(&all->paused_ms, listened ? 0 : gap_ms);
+	atomic_fetch_add(&all->paused_ms, listened && !is_late ? 0 : gap_ms);
 	mem_free(all->items);
 	all->items = items;
 	all->count = count;

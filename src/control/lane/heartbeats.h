@@ -64,10 +64,11 @@ struct heartbeats {
 	raft_term term;             /* In which this server led then, or 0. */
 	uint64_t broker_heard_ms;   /* The last update that saw a heartbeat of any broker. */
 	uint64_t listened_ms;       /* For how long the clocks have run, */
-	_Atomic uint64_t paused_ms; /* and for how long they have all been paused. */
+	_Atomic uint64_t paused_ms; /* and for how long all deadlines have been paused. */
 	struct member_timing timing;
 	raft_index applied, appended; /* At the last update. */
 	_Atomic bool stalled;         /* See control_set_stalled. */
+	_Atomic bool watches_late;    /* See control_set_watches_late. */
 };
 
 void heartbeats_note_arrival(struct heartbeats *all, struct str id, bool lease_valid);

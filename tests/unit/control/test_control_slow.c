@@ -384,6 +384,17 @@ static void test_deleted_topic_does_not_count_as_a_start(void **state)
 	EXPECT("2: b2 +b1 *b2 *b3");
 }
 
+static void test_late_watches_excuse_a_missing_start_but_not_silence(void **state)
+{
+	(void)state;
+	create_fleet(NEW, NULL);
+	control_set_watches_late(control, true);
+	hear("123", 20);
+	EXPECT("1: b1 *b1 *b2 *b3");
+	hear("23", 12);
+	assert_int_equal(owned("b1"), 0);
+}
+
 static void test_drain_of_a_cut_off_source_tries_another_target_and_blames_none(void **state)
 {
 	(void)state;
@@ -519,6 +530,7 @@ int main(void)
 		TEST(test_leader_may_start_its_newest_partitions_first),
 		TEST(test_stalled_follower_is_replaced_among_brokers_that_cannot_accuse),
 		TEST(test_deleted_topic_does_not_count_as_a_start),
+		TEST(test_late_watches_excuse_a_missing_start_but_not_silence),
 		TEST(test_old_stall_is_no_evidence),
 		TEST(test_target_is_avoided_if_its_source_serves_a_third_broker),
 		TEST(test_follower_and_leader_that_report_each_other_need_a_third_broker),

@@ -156,7 +156,6 @@ static void offer_list(struct http_watch_room *r, struct http_watch *first, size
 		if (!line.p)
 			line = watch_change_line(&r->line, c);
 		offer(w, line, c->index);
-		r->lines++;
 	}
 }
 

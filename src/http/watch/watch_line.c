@@ -127,6 +127,7 @@ void watch_put_line(struct http_watch *w, struct str text, raft_index index, boo
 	end_line(w, index, more);
 	w->line_open = true;
 	w->line_index = index;
+	watch_room(w)->lines++;
 	http_conn_wrote(c, c->out.len - before);
 	watch_link(&watch_room(w)->dirty, w, LINK_DIRTY);
 }

@@ -174,10 +174,13 @@ static void gather(struct passes *p, const struct failover_choice *c, struct bal
 
 /* ---- the turn ---- */
 
-/* Each run reads the members again, so a larger fleet has longer runs. */
-static size_t batch_size(const struct cluster_view *v)
+/* Each run reads the members again, so a larger fleet has longer runs. That is only for the built-in policies:
+ * another could run out of memory, or delay its fallback and this whole lane by four budgets. */
+static size_t batch_size(const struct lane *l)
 {
-	return v->members->count > BUDGET_PARTITIONS / 4 ? ENTRY_CHANGES : BUDGET_PARTITIONS;
+	const bool is_shipped =
+	    policy_is_shipped(l->policies, POLICY_FAILOVER) && policy_is_shipped(l->policies, POLICY_LAYOUT);
+	return is_shipped && l->lv.view.members->count > BUDGET_PARTITIONS / 4 ? ENTRY_CHANGES : BUDGET_PARTITIONS;
 }
 
 /* False: the policy failed, or no more can be proposed now. */
@@ -220,7 +223,7 @@ static void open_walk(struct passes *p, struct topic_walk *walk)
 /* Returns false as `ask` does. */
 static bool visit(struct passes *p, struct topic_walk *walk, struct ballot *ballot)
 {
-	const size_t batch = batch_size(&p->lane.lv.view);
+	const size_t batch = batch_size(&p->lane);
 	struct failover_choice *items = arena_alloc(&p->lane.lv.arena, batch * sizeof(*items));
 	const size_t limit = p->scan.visited + TURN_PARTITIONS;
 	size_t n = 0;

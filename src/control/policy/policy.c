@@ -245,6 +245,11 @@ struct view_policy policy_layout(const struct policy_set *ps)
 		                     .modules = policy_modules_of(&t) };
 }
 
+bool policy_is_shipped(const struct policy_set *ps, enum policy_kind k)
+{
+	return active_source(ps, k) == POLICY_SHIPPED;
+}
+
 uint64_t policy_active_version(const struct policy_set *ps, enum policy_kind k)
 {
 	return ps->versions[k][active_source(ps, k)].number;

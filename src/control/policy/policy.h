@@ -113,6 +113,7 @@ LUA_JUMPS bool policy_push_optional(lua_State *L, const char *function);
 struct policy_text policy_active(const struct policy_set *ps, enum policy_kind k);
 struct view_policy policy_placement(const struct policy_set *ps); /* the same, for views */
 struct view_policy policy_layout(const struct policy_set *ps);
+bool policy_is_shipped(const struct policy_set *ps, enum policy_kind k);
 uint64_t policy_active_version(const struct policy_set *ps, enum policy_kind k); /* 0 unless it was pushed */
 /* Runs the active placement policy, if it has changed, to find the shared parameters in its text. */
 void policy_set_read_defaults(struct policy_set *ps);

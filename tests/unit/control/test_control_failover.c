@@ -3,6 +3,7 @@
 
 #include <inttypes.h>
 
+#include "control/policy/policy.h"
 #include "fsm/partitions/assignments.h"
 
 static void set_unclean(bool unclean)
@@ -168,6 +169,62 @@ static void test_policy_gives_up_no_records(void **state)
 	assert_copies("placed 2 b2* b1");
 }
 
+static uint64_t count_runs(void)
+{
+	static const char series[] = "veena_policy_run_seconds_count{kind=\"failover\"}";
+	struct buf text = { 0 };
+
+	svc_control_put_metrics(&text);
+	const char *at = strstr(buf_cstr(&text), series);
+	const uint64_t runs = at ? strtoull(at + strlen(series), NULL, 10) : 0;
+
+	buf_fini(&text);
+	return runs;
+}
+
+/* b1 leads 1,024 partitions in a fleet of 70, and dies. Returns the number of policy runs, none of which may fail. */
+static uint64_t fail_over_in_large_fleet(void)
+{
+	const struct str ids[] = { S("b1"), S("b2") };
+	struct policy_fault_record faults[POLICY_FAULTS_MAX];
+	char id[8];
+
+	for (int i = 1; i <= 70; i++) {
+		snprintf(id, sizeof(id), "b%d", i);
+		add_broker(id);
+	}
+	create("t", 1024);
+	set_unclean(false);
+	for (int i = 0; i < 1024; i++) {
+		const struct cmd_replicas_place place = { S("t"), S(ID1), i, { ids, 2 } };
+
+		assert_int_equal(apply_command(CMD_REPLICAS_PLACE, &place), 0);
+	}
+	brake("rebalance", true);
+	begin_term();
+	hear("2", 35);
+	assert_int_equal(owned("b2"), 1024);
+	assert_int_equal(policy_faults_copy(faults), 0);
+	return count_runs();
+}
+
+static void test_builtin_policy_elects_a_full_entry_in_one_run(void **state)
+{
+	(void)state;
+	assert_int_equal(fail_over_in_large_fleet(), 1);
+}
+
+static void test_custom_policy_keeps_its_memory_per_election(void **state)
+{
+	(void)state;
+	push("failover", "local kept = {}\n"
+	                 "return { elect = function()\n"
+	                 "  kept[#kept + 1] = { string.rep('x', 50000), string.rep('y', 50000) }\n"
+	                 "  return 'b2'\n"
+	                 "end }");
+	assert_int_equal(fail_over_in_large_fleet(), 4);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -177,6 +234,8 @@ int main(void)
 		TEST(test_clean_topic_waits_for_who_was_in_sync),
 		TEST(test_waiting_topic_becomes_unclean),
 		TEST(test_policy_gives_up_no_records),
+		TEST(test_builtin_policy_elects_a_full_entry_in_one_run),
+		TEST(test_custom_policy_keeps_its_memory_per_election),
 	};
 
 	return cmocka_run_group_tests(tests, NULL, NULL);

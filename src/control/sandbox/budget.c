@@ -82,6 +82,14 @@ void sandbox_charge_bytes(lua_State *L, size_t bytes)
 	sandbox_charge(L, 1 + bytes / BYTES_PER_INSTRUCTION);
 }
 
+void sandbox_refund_time(lua_State *L, uint64_t ns)
+{
+	struct run *run = &sandbox_of(L)->run;
+	if (!run->was_refunded)
+		run->cpu_deadline_ns += ns;
+	run->was_refunded = true;
+}
+
 static void set_hook(struct sandbox *sb)
 {
 	const int mask = LUA_MASKCOUNT | (sb->run.uses_metatables ? LUA_MASKCALL : 0);

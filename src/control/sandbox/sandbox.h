@@ -123,6 +123,8 @@ void sandbox_fault_in_load(struct sandbox_fault *fault);
 /* Charges work done in C for the script. Raises once the budget is spent. */
 LUA_JUMPS void sandbox_charge(lua_State *L, uint64_t work);
 LUA_JUMPS void sandbox_charge_bytes(lua_State *L, size_t bytes);
+/* Returns CPU time that the server spent on its own cache. Only a run's first refund counts, so it stays bounded. */
+void sandbox_refund_time(lua_State *L, uint64_t ns);
 
 uint64_t sandbox_instructions(const struct sandbox *sb); /* spent so far, charges included */
 size_t sandbox_peak_bytes(const struct sandbox *sb);

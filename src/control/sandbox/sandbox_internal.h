@@ -41,6 +41,7 @@ struct run {
 	size_t located_at;        /* the heap's footprint when the location was last recorded */
 	bool wants_location;
 	bool uses_metatables;
+	bool was_refunded;
 	bool is_trusted; /* the watchdog replaces the instruction hook */
 
 	unsigned apis; /* bit N is set once a chunk of API N is loaded */

@@ -2,6 +2,7 @@
  *
  * The policy defines each member's site, pool and weight, and decides what to do about the findings.
  * docs/policies/balancing.md describes the arguments and the result. */
+#include "base/cpu_time.h"
 #include "control/sandbox/lua_value.h"
 #include "control/view/survey.h"
 #include "control/view/view_internal.h"
@@ -126,7 +127,10 @@ int view_survey(lua_State *L)
 	q.with_shared = lua_toboolean(L, -1);
 	lua_pop(L, 2);
 	read_members(L, v, &q);
+	const uint64_t began_ns = cpu_time_thread_ns();
 	view_check_read(L, survey_run(v, &q, &r));
+	if (v->sb)
+		sandbox_refund_time(L, cpu_time_thread_ns() - began_ns);
 	view_charge(v, L, 2 * r.partitions); /* A run must not depend on what the cache had. */
 
 	const double mean = r.reported ? r.reported_sum / (double)r.reported : 0;

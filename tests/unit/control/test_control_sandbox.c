@@ -10,6 +10,7 @@
 #include <cmocka.h>
 
 #include "base/clock.h"
+#include "base/cpu_time.h"
 #include "base/mem.h"
 #include "base/rand.h"
 #include "control/sandbox/bytecode_cache.h"
@@ -448,6 +449,31 @@ static LUA_JUMPS int switch_policy(lua_State *L)
 	return 0;
 }
 
+static LUA_JUMPS int fill_cache(lua_State *L)
+{
+	const uint64_t began_ns = cpu_time_thread_ns();
+	while (cpu_time_thread_ns() - began_ns < 60000000)
+		continue;
+	sandbox_refund_time(L, cpu_time_thread_ns() - began_ns);
+	sandbox_charge(L, 1000);
+	return 0;
+}
+
+static void test_time_is_refunded_once_per_run(void **state)
+{
+	const struct sandbox_budget budget = { .instructions = 20000, .memory = 4u << 20, .cpu_ms = 50 };
+	struct sandbox *sb = NULL;
+	struct sandbox_fault fault;
+	(void)state;
+	for (int i = 0; i < 2; i++) {
+		sb = sandbox_renew(sb, &budget, NULL);
+		assert_int_equal(sandbox_host_call(sb, fill_cache, NULL, 0, &fault), 0);
+		assert_int_equal(sandbox_host_call(sb, fill_cache, NULL, 0, &fault), ERR_INVALID);
+		assert_non_null(strstr(fault.message, "CPU time"));
+	}
+	sandbox_free(sb);
+}
+
 static void test_trusted_run_cannot_loop_forever(void **state)
 {
 	const struct sandbox_budget budget = { .instructions = 20000, .memory = 4u << 20, .cpu_ms = 120 };
@@ -488,6 +514,7 @@ int main(void)
 		cmocka_unit_test(test_faults_name_their_line),
 		cmocka_unit_test(test_require_loads_modules),
 		cmocka_unit_test(test_trusted_run_cannot_loop_forever),
+		cmocka_unit_test(test_time_is_refunded_once_per_run),
 	};
 	const int failed = cmocka_run_group_tests(tests, NULL, NULL);
 	bytecode_cache_free(codes);

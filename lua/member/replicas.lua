@@ -200,11 +200,13 @@ local function news_of(p, id)
     end
     -- A long lag is reported at once, since it may be over when the next report is due.
     local is_slow = s.takes_lag and lag >= math.max(s.terms.lease_ms / 9000, 1) and (follower.leo or s.protocol_4)
-    local is_wanted = is_due and (report.leo < lead.leo or is_slow) or is_slow and not follower.was_slow
+    local is_wanted = is_due and (report.leo < lead.leo or is_slow or follower.seems_short) or
+      is_slow and not follower.was_slow
     follower.was_slow = is_slow
     -- veena avoids electing a follower whose last report was below the high watermark.
     if is_wanted or follower.was_short and report.leo >= lead.high_watermark then
       follower.was_short = report.leo < lead.high_watermark
+      follower.seems_short = follower.seems_short or follower.was_short -- until veena accepts a later report
       return report
     end
     return nil
@@ -239,7 +241,7 @@ end
 local function may_have_news(p)
   local lead = p.lead
   for id, follower in pairs(lead.followers) do
-    if lead.pending[id] or lead.in_sync[id] and (follower.leo or 0) < lead.leo or
+    if lead.pending[id] or lead.in_sync[id] and ((follower.leo or 0) < lead.leo or follower.seems_short) or
       not lead.in_sync[id] and (keeps_up(follower) or is_copying(lead, follower)) then
       return true
     end
@@ -272,6 +274,9 @@ local function accept_result(p, lead, report, result)
   if result.leader_epoch == report.leader_epoch then
     update_state(lead, result.version, result.in_sync, result.eligible ~= nil)
     lead.min_in_sync, lead.confirmed = result.min_in_sync, lead.confirmed or not result.code
+    if not result.code and lead.followers[report.replica] then
+      lead.followers[report.replica].seems_short = report.leo < report.high_watermark
+    end
   elseif result.code == "stale_epoch" or result.code == "not_partition_leader" then
     lead.confirmed = false
   end

@@ -199,6 +199,11 @@ describe("an agent", function()
 		assert.equal(6, select(2, text:gsub("%f[%w]ok\t", "")), text)
 	end)
 
+	it("paces its load reports, and repeats a lost replica report", function()
+		local text = release.run("%s run tests/cluster/report_cases.lua", VEENA)
+		assert.equal(2, select(2, text:gsub("%f[%w]ok\t", "")), text)
+	end)
+
 	local function follows_its_topics(c)
 		local node, figures = c.nodes[1], probe.start(c, "events", nil, { "prlimit", "--nofile=64:64" })
 		for i = 1, 100 do

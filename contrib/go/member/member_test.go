@@ -63,6 +63,41 @@ func TestHungDiskIsReportedAndThenWithdrawn(t *testing.T) {
 	}
 }
 
+type loadTimes struct {
+	Broker
+	at chan time.Time
+}
+
+func (b loadTimes) Load() (map[string]float64, map[Partition]map[string]float64, error) {
+	b.at <- time.Now()
+	return nil, nil, nil
+}
+
+func TestLoadReportsFollowMinInterval(t *testing.T) {
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("X-Veena-Node", "n1")
+		io.WriteString(w, `{"min_interval_s":1}`)
+	}))
+	defer server.Close()
+	broker := loadTimes{at: make(chan time.Time, 100)}
+	m, err := New(Config{ID: "b1", Addr: "h:1", Dir: t.TempDir(), Log: log.New(io.Discard, "", 0),
+		Veena: client.Config{URLs: []string{server.URL}}}, broker)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func(before time.Duration) { loadInterval = before }(loadInterval)
+	loadInterval = 10 * time.Millisecond
+	m.status.Store(&status{session: "s"})
+	ctx, cancel := context.WithCancel(context.Background())
+	go func() {
+		defer cancel()
+		if first, second := <-broker.at, <-broker.at; second.Sub(first) < time.Second {
+			t.Error(second.Sub(first))
+		}
+	}()
+	m.sendLoad(ctx)
+}
+
 func singleLeader() *Leader {
 	l := &Leader{leadership: &leadership{contacts: &contacts{}, counters: &counters{}, lease: new(atomic.Int64),
 		attention: newSignal(), writing: make(chan struct{}, 1),

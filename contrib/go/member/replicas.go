@@ -14,6 +14,7 @@ type follower struct {
 	hasFetched   bool // in this epoch, from a prefix of the leader's log
 	reportedEnd  int64
 	wasShort     bool // below the high watermark in the last report, so veena avoids electing it
+	seemsShort   bool // the same, until veena has accepted a later report
 	wasSlow      bool // at the last call of reports
 
 	// The follower has everything that the leader had at caughtUpAt. Once it reaches mark, that holds for markAt.
@@ -205,6 +206,7 @@ func (r *replicas) reports(now, interval, slow time.Duration) []report {
 			one.LagMs = &lagMs
 		}
 		r.nextReport[id], f.reportedEnd, f.wasShort = now+interval, f.end, f.end < r.highWatermark
+		f.seemsShort = f.seemsShort || f.wasShort
 		list = append(list, one)
 	}
 	writeTime, isSlow := r.writeTime, r.protocol4 && r.writeTime >= slow
@@ -224,7 +226,8 @@ func (r *replicas) reports(now, interval, slow time.Duration) []report {
 		switch {
 		case r.inSync[id]:
 			lagsLong := r.protocol4 && r.lag(now, f) >= slow
-			if isDue && (f.end < r.end || lagsLong) || lagsLong && !f.wasSlow || f.wasShort && f.end >= r.highWatermark {
+			if isDue && (f.end < r.end || lagsLong || f.seemsShort) || lagsLong && !f.wasSlow ||
+				f.wasShort && f.end >= r.highWatermark {
 				add(id, f, nil)
 			}
 			f.wasSlow = lagsLong
@@ -242,6 +245,13 @@ func (r *replicas) reports(now, interval, slow time.Duration) []report {
 		}
 	}
 	return list
+}
+
+// accepted records that veena has this report.
+func (r *replicas) accepted(sent report) {
+	if f := r.followers[sent.Replica]; f != nil {
+		f.seemsShort = sent.End < sent.HighWatermark
+	}
 }
 
 // answered takes in the result of a report.

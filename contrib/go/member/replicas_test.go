@@ -154,6 +154,22 @@ func TestFollowerIsReportedAgainAtTheHighWatermark(t *testing.T) {
 	}
 }
 
+func TestLostReportOfAFollowerThatCaughtUpIsRepeated(t *testing.T) {
+	c := &controller{version: 1, inSync: map[string]bool{"b1": true, "b2": true}}
+	r := newReplicas("b1", true, 5, c.assignment(), 5)
+	r.answered(reportResult{LeaderEpoch: 1, Version: 2, InSync: []string{"b1", "b2"}})
+	for second, want := range []int{1, 1, 0, 0, 1, 0, 0, 0} {
+		now := time.Duration(second) * time.Second
+		list := r.reports(now, 3*time.Second, time.Second)
+		if len(list) != want {
+			t.Fatal(second, list)
+		} else if want == 1 && second != 1 {
+			r.accepted(list[0])
+		}
+		r.fetched(now, "b2", 5, 1)
+	}
+}
+
 func TestEachLongWaitIsReportedOnce(t *testing.T) {
 	c := &controller{version: 1, inSync: map[string]bool{"b1": true, "b2": true}}
 	r, long := newReplicas("b1", true, 0, c.assignment(), 0), 0

@@ -15,8 +15,9 @@ import (
 const (
 	requestTimeout = 3 * time.Second
 	reportInterval = 100 * time.Millisecond
-	loadInterval   = 5 * time.Second
 )
+
+var loadInterval = 5 * time.Second
 
 type object = map[string]any
 
@@ -153,7 +154,12 @@ func (m *Member) sendReports(ctx context.Context) {
 			}
 			for i, result := range response.Reports {
 				l := senders[from+i]
-				l.update(func(time.Duration) { l.replicas.answered(result) })
+				l.update(func(time.Duration) {
+					l.replicas.answered(result)
+					if result.Code == "" {
+						l.replicas.accepted(batch[i])
+					}
+				})
 			}
 		}
 	}

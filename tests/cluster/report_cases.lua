@@ -1,0 +1,53 @@
+-- Tests of when veena.member reports, with a scripted server and clock. agent_spec.lua runs them with `veena run`.
+
+local api = require "veena.member.api"
+local load = require "veena.member.load"
+local loop = require "veena.member.loop"
+local queue = require "veena.member.queue"
+local replicas = require "veena.member.replicas"
+local session = require "veena.member.session"
+
+local now, cases = 0, {}
+local function nothing() end
+local function yes() return true end
+loop.now, loop.sleep, loop.pause, api.log, session.is_serving =
+	function() return now end, coroutine.yield, nothing, nothing, yes
+
+function cases.load_follows_min_interval_s()
+	local next_sleep = coroutine.wrap(load.run)
+	next_sleep { id = "b1", partitions = {}, driver = { load = nothing } }
+	for _, step in ipairs { { 50, { min_interval_s = 50 } }, { 10 }, { 10, { min_interval_s = 1 } }, { 10, {} } } do
+		api.request = function() return step[2] end
+		assert(next_sleep() == step[1])
+	end
+end
+
+function cases.a_lost_report_of_a_follower_that_caught_up_is_repeated()
+	local node = { id = "b1", driver = {}, contacts = {}, unreported = queue.new(),
+		session = { terms = { heartbeat_ms = 3000 } }, report_due = { wait = coroutine.yield, notify = nothing } }
+	local p = { node = node, epoch = 1, term = "1", lead = replicas.new_lead(), is_current = yes, may_write = yes,
+		recheck = nothing, wake = nothing, assignment = { version = 1, owner_id = "b1",
+			replicas = { { id = "b1", in_sync = true }, { id = "b2", in_sync = true } } } }
+	local sent, turn = {}, coroutine.wrap(replicas.run)
+	api.request = function(_, _, _, request)
+		local results = {}
+		for i, report in ipairs(request.body.reports) do
+			results[i] = { leader_epoch = 1, version = 1, min_in_sync = 1 }
+			sent[#sent + 1] = report.replica == "b2" and ("%d at %d"):format(report.leo, now) or nil
+		end
+		return now ~= 1 and { reports = results } or nil
+	end
+	replicas.read_assignment(p)
+	replicas.advance(p, 5)
+	for second = 0, 10 do
+		now = second
+		turn(node)
+		replicas.fetched(p, "b2", 5)
+	end
+	assert(table.concat(sent, ", ") == "0 at 0, 5 at 1, 5 at 4", table.concat(sent, ", "))
+end
+
+for name, case in pairs(cases) do
+	local ok, problem = pcall(case)
+	print(ok and "ok" or "failed", name, problem or "")
+end

@@ -5071,6 +5071,7 @@ components:
           format: int64
           minimum: 0
         partition: { type: integer, format: int64 }
+        release: { type: boolean }
         replica: { type: string, maxLength: 63, pattern: "^[A-Za-z0-9._-]*$" }
         replica_registration: { type: integer, format: int64, minimum: 0 }
         topic: { type: string }

@@ -48,6 +48,7 @@ local watchdog = require "veena.member.watchdog"
 ---@field protocol_4 boolean?
 ---@field byte_offsets boolean?
 ---@field early_handover boolean?
+---@field quorum_acks boolean?
 ---@field reports_progress boolean? slow callbacks call `p:progress`, and `copy` returns often
 ---@field watch_all boolean?
 

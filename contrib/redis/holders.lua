@@ -48,6 +48,7 @@ local function knows_all(s, follower)
 end
 
 -- Reports the followers' offsets. A replica that has left stays listed until another has all that it acknowledged.
+-- veena keeps its data and its member for as long, unless the primary is the only replica.
 ---@param p member.Partition
 ---@param s redis.Shard
 function holders.track(p, s)
@@ -64,14 +65,22 @@ function holders.track(p, s)
       end
     end
   end
-  local left_at = {}
+  if highest >= s.stream.start + s.stream.shift then
+    p.state.inherited = nil
+  end
+  takeover.list_former(p, s.at.peers)
+  local left_at, is_needed = {}, false
   for id in pairs(s.at.peers) do
     if id ~= p.node.id and not assigned[id] then
       left_at[id] = (p.state.left_at or {})[id] or s:refresh() and s.at.offset
       s.at.peers[id] = highest < left_at[id] and s.at.peers[id] or nil
+      is_needed = is_needed or highest < left_at[id]
     end
   end
   p.state.left_at = left_at
+  if not (is_needed and next(assigned)) then
+    p:release()
+  end
 end
 
 return holders

@@ -25,7 +25,7 @@ local agent ---@type member.Node
 
 local driver = {
   tick_s = 0.5, byte_offsets = true, watch_all = true, early_handover = true, partition_stats = false,
-  reports_progress = true,
+  reports_progress = true, quorum_acks = true,
   options = {
     { name = "ports", kind = "text", value = "N-N", help = "Ports for the Redis servers; default 7000-7899" },
     { name = "listen-port", kind = "integer", help = "The port to listen on, if a proxy serves --addr" },

@@ -177,11 +177,26 @@ function takeover.has_replacement(p, s)
   return round.best ~= nil and quorum.can_replace(round.positions[round.best], round.positions[p.node.id])
 end
 
+-- Until a follower has reached this epoch, a replica of an earlier one may have the only other copy of a write.
+-- Adds those of them that have left the assignment to `peers`.
+---@param p member.Partition
+---@param peers table<string, string>
+function takeover.list_former(p, peers)
+  local assigned = p.lead and p.lead.followers or {}
+  for id in pairs(next(assigned) and p.state.inherited or {}) do
+    peers[id] = peers[id] or not assigned[id] and takeover.addr_of(p, id) or nil
+  end
+end
+
 local function promote(p, s, source, others)
   local a, peers = p.assignment, { [p.node.id] = p.node.options.addr }
+  local inherited = quorum.holders(others or {})
   for _, replica in ipairs(a.replicas or {}) do
     peers[replica.id] = replica.in_sync and takeover.addr_of(p, replica.id) or peers[replica.id]
+    inherited[replica.id] = ""
   end
+  p.state.inherited = source.joined and inherited
+  takeover.list_former(p, peers)
   s.stream = nil
   local before = s.at
   local epoch = math.max(p.epoch, p.log_epoch or 0, before.epoch, quorum.epoch_of(source))

@@ -163,6 +163,7 @@ function Partition:recheck()
 end
 
 Partition.fetched = replicas.fetched
+Partition.release = replicas.release
 Partition.disconnected = accusations.disconnected
 Partition.freeze = moves.freeze
 Partition.fail = faults.fail

@@ -23,6 +23,7 @@ function replicas.new_lead()
     followers = {},
     pending = {}, -- by id: the version named in a report that may have added the follower to the in-sync set
     reported = {}, -- by id: when
+    releasable = 0, released = 0, -- the versions of the last `release`, and of the last that veena has accepted
   }
 end
 
@@ -101,6 +102,20 @@ function replicas.fetched(p, id, leo, registration)
   end
   if has_moved and p.node.driver.event_driven then
     p:wake()
+  end
+end
+
+local function must_release(p)
+  return p.node.session.quorum_acks and p.lead.releasable == p.lead.version and p.lead.released < p.lead.version
+end
+
+-- Reports that the replicas have every write that former replicas acknowledged. Only `lead` may call this,
+-- since `p.lead.assignment` does not change during that call.
+---@param p member.Partition
+function replicas.release(p)
+  if p.lead and p.lead.assignment.version > p.lead.releasable then
+    p.lead.releasable = p.lead.assignment.version
+    p.node.unreported:push(p)
   end
 end
 
@@ -188,7 +203,9 @@ end
 local function news_of(p, id)
   local lead, follower = p.lead, p.lead.followers[id]
   local is_due = loop.now() - (lead.reported[id] or -math.huge) >= p.node.session.terms.heartbeat_ms / 1000
-  if not follower then
+  if not follower and must_release(p) then
+    return { leo = lead.leo, release = true }
+  elseif not follower then
     return (not lead.confirmed or is_due and not replicas.may_acknowledge(p)) and { leo = lead.leo } or nil
   end
   local s, lag = p.node.session, lag_of(lead, follower)
@@ -246,7 +263,7 @@ local function may_have_news(p)
       return true
     end
   end
-  return not (replicas.may_acknowledge(p) and replicas.may_append(p))
+  return must_release(p) or not (replicas.may_acknowledge(p) and replicas.may_append(p))
 end
 
 -- Fills one request from the queue. The partitions that did not fit go first next time.
@@ -277,6 +294,7 @@ local function accept_result(p, lead, report, result)
     if not result.code and lead.followers[report.replica] then
       lead.followers[report.replica].seems_short = report.leo < report.high_watermark
     end
+    lead.released = report.release and not result.code and report.version or lead.released
   elseif result.code == "stale_epoch" or result.code == "not_partition_leader" then
     lead.confirmed = false
   end

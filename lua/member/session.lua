@@ -134,6 +134,7 @@ local function register(node)
   for _, name in ipairs(response.features or {}) do
     node.session.protocol_3 = node.session.protocol_3 or name == "protocol_3"
     node.session.protocol_4 = node.session.protocol_4 or name == "protocol_4"
+    node.session.quorum_acks = node.session.quorum_acks or name == "quorum_acks"
   end
   accept_terms(node, response, sent)
 end

@@ -198,6 +198,7 @@ static const struct field replica_report_fields[] = {
 	FIELD(OPT_U64, replica_report, replica_registration, "replica_registration", 0),
 	FIELD(OPT_BOOL, replica_report, in_sync, "in_sync", 0),
 	FIELD(OPT_U64, replica_report, lag_ms, "lag_ms", 0),
+	FIELD(OPT_BOOL, replica_report, release, "release", 0),
 };
 const struct record_type replica_report_type = RECORD_TYPE("report", replica_report, replica_report_fields);
 

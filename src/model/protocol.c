@@ -5,8 +5,9 @@
 #include "model/commands.h"
 
 /* In the order of the bits of enum broker_feature. */
-static const char *const feature_names[] = { "lease", "min_in_sync", "fencing",        "log_ends",   "byte_offsets",
-	                                     "load",  "protocol_3",  "early_handover", "protocol_4", "progress" };
+static const char *const feature_names[] = { "lease",        "min_in_sync", "fencing",    "log_ends",
+	                                     "byte_offsets", "load",        "protocol_3", "early_handover",
+	                                     "protocol_4",   "progress",    "quorum_acks" };
 
 uint32_t broker_features_parse(const struct str_list *names)
 {
@@ -136,6 +137,7 @@ static const struct field leader_confirm_fields[] = {
 	FIELD(I64, cmd_leader_confirm, partition, "partition", 0),
 	FIELD(STR, cmd_leader_confirm, leader, "leader", 0),
 	FIELD(U64, cmd_leader_confirm, index, "index", 0),
+	FIELD(U64, cmd_leader_confirm, released, "released", FIELD_OMITEMPTY),
 };
 const struct record_type cmd_leader_confirm_type =
     RECORD_TYPE("leader confirmation", cmd_leader_confirm, leader_confirm_fields);

@@ -16,6 +16,7 @@ enum broker_feature {
 	BROKER_EARLY_HANDOVER = 1 << 7, /* Once its successor acknowledges, it cannot, even within its lease. */
 	BROKER_PROTOCOL_4 = 1 << 8,     /* It follows the rules of release 0.4.0. */
 	BROKER_PROGRESS = 1 << 9,       /* It reports the progress of slow work, so its silence means a stall. */
+	BROKER_QUORUM_ACKS = 1 << 10,   /* It acknowledges before all in-sync replicas have a write. */
 };
 #define BROKER_FEATURES_OF_FORMAT_3 (BROKER_PROTOCOL_4 - 1u)
 #define BROKER_FEATURES_OF_FORMAT_2 (BROKER_PROTOCOL_3 - 1u)
@@ -143,7 +144,8 @@ struct cmd_leader_confirm {
 	struct str topic;
 	int64_t partition;
 	struct str leader;
-	uint64_t index; /* of the entry that started the epoch */
+	uint64_t index;    /* of the entry that started the epoch, or 0 */
+	uint64_t released; /* The replicas that were removed up to this assignment version are no longer needed. */
 };
 
 /* A member gives up leadership and in-sync status for one partition. */

@@ -402,6 +402,7 @@ struct replica_report {
 	struct opt_u64 replica_registration; /* optional: of the process that fetched up to `leo` */
 	struct opt_bool in_sync;             /* optional: false asks for the replica's removal */
 	struct opt_u64 lag_ms;               /* optional: the time since the replica last had all that the leader had */
+	struct opt_bool release;             /* optional: the leader needs no former replica */
 };
 
 struct replicas_fetch {

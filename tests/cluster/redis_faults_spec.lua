@@ -433,7 +433,7 @@ describe("Redis agents", function()
 			confirm(c, 2)
 		end, nil, 10)
 
-		redis.case("keep removed replicas until the successor has copied their writes", function(c)
+		redis.case("keep removed replicas and their members until the successor has copied their writes", function(c)
 			redis.begin(c, 3)
 			datanodes.post(c, "/v1/control/rebalance/pause", { reason = "test" }, 200)
 			datanodes.post(c, "/v1/topics", { name = "kv", partitions = 1, replicas = 3 }, 201)
@@ -446,11 +446,62 @@ describe("Redis agents", function()
 			for _, id in ipairs { a, d } do
 				datanodes.post(c, path .. "replicas", { topic_id = row.topic_id, remove = id }, 200)
 			end
+			datanodes.post(c, "/v1/cluster/members/" .. d .. "/decommission", {}, 204)
 			proc.sleep_ms(4000) -- longer than --keep-s
+			c.nodes[1]:get("/v1/cluster/members/" .. d, 200)
 			proc.kill(pid, proc.SIGCONT)
 			assert.equal(#c.values, call(redis.primary(c, "kv-0"), { "SCARD", "values" }))
 			redis.wait_logged(c, a, "deleted, confirmed")
+			eventually(10000, "the removal", function() return c.nodes[1]:get("/v1/cluster/members/" .. d, 404) end)
 		end)
+
+		for _, how in ipairs { "by hand", "by a drain" } do
+			redis.case("keep the follower that confirmed writes while the other stalls: removed " .. how, function(c)
+				redis.begin(c, 3)
+				datanodes.post(c, "/v1/control/rebalance/pause", { reason = "test" }, 200)
+				datanodes.post(c, "/v1/topics", { name = "kv", partitions = 1, replicas = 3, min_in_sync = 2 }, 201)
+				c.values = {}
+				local row, path = redis.wait_copied(c), "/v1/topics/kv/partitions/0/"
+				local a, b, d = settle(c)
+				local pid, member = starve(c, a, b), "/v1/cluster/members/" .. d
+				confirm(c, 30)
+				c.nodes[1]:patch("/v1/topics/kv", { replicas = 2 }, 200)
+				datanodes.post(c, member .. "/decommission", {}, 204)
+				if how == "by a drain" then
+					datanodes.post(c, "/v1/control/rebalance/resume", {}, 200)
+				else
+					datanodes.post(c, path .. "replicas", { topic_id = row.topic_id, remove = d }, 200)
+				end
+				proc.sleep_ms(4000) -- longer than --keep-s
+				assert.matches("kv/0 may still lack", c.nodes[1]:get(member, 200).body)
+				crash(c, { a }, function()
+					cut_aof(c, a)
+					proc.kill(pid, proc.SIGCONT)
+				end)
+				assert.equal(#c.values, call(redis.primary(c, "kv-0"), { "SCARD", "values" }))
+				eventually(15000, "the removal", function() return c.nodes[1]:get(member, 404) end)
+			end, nil, 5)
+		end
+
+		redis.case("keep a former primary until a follower has reached its successor", function(c)
+			redis.begin(c, 3)
+			datanodes.post(c, "/v1/control/rebalance/pause", { reason = "test" }, 200)
+			datanodes.post(c, "/v1/topics", { name = "kv", partitions = 1, replicas = 3, min_in_sync = 2 }, 201)
+			c.values = {}
+			local row, path = redis.wait_copied(c), "/v1/topics/kv/partitions/0/"
+			local a, b, d = settle(c)
+			local pid = starve(c, a, b)
+			confirm(c, 30)
+			datanodes.post(c, path .. "leader", { topic_id = row.topic_id, expected_epoch = row.leader_epoch, leader = d }, 200)
+			datanodes.post(c, path .. "replicas", { topic_id = row.topic_id, remove = a }, 200)
+			proc.sleep_ms(4000) -- longer than --keep-s
+			crash(c, { d }, function()
+				release.run("truncate -s 0 %s/appendonlydir/*.incr.aof", redis.dir(c, d))
+				proc.kill(pid, proc.SIGCONT)
+			end)
+			assert.equal(#c.values, call(redis.primary(c, "kv-0"), { "SCARD", "values" }))
+			redis.wait_logged(c, a, "deleted, confirmed")
+		end, nil, 5)
 
 		redis.case("do not take an emptied replica for a new one when an election puts it in sync", function(c)
 			redis.begin(c, 2)
@@ -480,7 +531,11 @@ describe("Redis agents", function()
 				datanodes.post(c, "/v1/control/rebalance/pause", { reason = "test" }, 200)
 				datanodes.post(c, "/v1/topics/kv/partitions/0/replicas", { topic_id = redis.row(c).topic_id, remove = b }, 200)
 				c.nodes[1]:patch("/v1/topics/kv", { replicas = 2 }, 200)
-				if fate == "stopped" then redis.stop(c, b, proc.SIGTERM) else redis.wait_logged(c, b, "deleted, confirmed") end
+				redis.stop(c, b, proc.SIGTERM)
+				if fate ~= "stopped" then -- Only servers before format 4 confirm this deletion.
+					release.run("rm -r %s", redis.dir(c, b))
+					redis.start(c, b)
+				end
 				redis.stop(c, a, proc.SIGKILL)
 				release_server(c, d)
 				proc.kill(c.agents[d].pid, proc.SIGCONT)

@@ -6,6 +6,7 @@
 #include "control/sandbox/lua_value.h"
 #include "control/view/view_replicas.h"
 #include "fsm/recovery/recovery.h"
+#include "fsm/serving/former.h"
 
 struct verdict_run {
 	struct cluster_view *view;
@@ -96,12 +97,13 @@ static void check_dead(const struct cluster_view *v, struct verdict *all, size_t
 	}
 }
 
-static void check_removal(const struct cluster_view *v, struct verdict *verdict)
+static void check_removal(const struct cluster_view *v, struct arena *a, struct verdict *verdict)
 {
 	const struct view_server *going = verdict_find_server(v, verdict->member);
 	const bool votes = going && going->voter;
 	const char *hold = view_check_hold(v);
 	struct fsm_member_counts n;
+	struct fsm_former former;
 	int64_t left = 0, alive = 0;
 	for (const struct view_server *s = v->servers; s < v->servers + v->server_count; s++) {
 		left += s->voter && s != going;
@@ -113,6 +115,10 @@ static void check_removal(const struct cluster_view *v, struct verdict *verdict)
 		refuse(verdict, hold, "recovery holds partitions");
 	else if (fsm_recovery_needs_member(v->txn, verdict->member))
 		refuse(verdict, "recovery_hold", "the member may store records that were not adopted");
+	else if (fsm_find_former(v->txn, (struct fsm_former){ .member = verdict->member }, &former))
+		refuse(verdict, "not_in_sync",
+		       arena_printf(a, "the replicas of " STR_FMT "/%u may still lack writes that the member has",
+		                    STR_ARG(former.topic), former.partition));
 	else if (votes && left < v->settings[FSM_SETTING_MIN_VOTERS])
 		refuse(verdict, "below_min_voters", "fewer than min_voters voters would remain; add a server first");
 	else if (votes && alive * 2 <= left)
@@ -130,7 +136,7 @@ int verdict_call(struct policy_set *ps, enum policy_kind kind, const struct sand
 		check_dead(view, all, count);
 	for (size_t i = 0; i < count && rc == 0 && kind == POLICY_DRAIN; i++) {
 		if (all[i].yes)
-			check_removal(view, &all[i]);
+			check_removal(view, a, &all[i]);
 	}
 	return rc;
 }

@@ -2,6 +2,7 @@
 #include "base/fault.h"
 #include "fsm/partitions/protocol_internal.h"
 #include "fsm/recovery/recovery_internal.h"
+#include "fsm/serving/former.h"
 #include "fsm/serving/serving.h"
 #include "fsm/serving/serving_internal.h"
 #include "fsm/workers/workers_internal.h"
@@ -68,7 +69,8 @@ int member_check_nothing_lost(struct apply *a, struct str id)
 	const int rc = fsm_count_sole_replicas(a->txn, id, &sole);
 	if (rc)
 		return rc;
-	return sole > 0 || fsm_recovery_needs_member(a->txn, id) ? FSM_DATA_LOSS : 0;
+	const bool is_former = fsm_find_former(a->txn, (struct fsm_former){ .member = id }, NULL);
+	return sole > 0 || is_former || fsm_recovery_needs_member(a->txn, id) ? FSM_DATA_LOSS : 0;
 }
 
 int fsm_member_down(struct apply *a, const void *command)

@@ -137,6 +137,8 @@ static int forget_extra(struct apply *a, struct str id)
 		rc = stores_forget_member(a, id);
 	if (rc == 0)
 		rc = observed_erase(a, id);
+	if (rc == 0 && id.len)
+		rc = former_release(a, (struct fsm_former){ .member = id }, UINT64_MAX);
 	return rc ? rc : member_row_store(a, id, &bare);
 }
 
@@ -178,7 +180,8 @@ int fsm_member_remove_if(struct apply *a, const void *command)
 		return rc;
 	if (!m.draining)
 		return FSM_NOT_DRAINING;
-	if (row.counts.owned || row.counts.coming || row.counts.follows)
+	if (row.counts.owned || row.counts.coming || row.counts.follows ||
+	    fsm_find_former(a->txn, (struct fsm_former){ .member = c->id }, NULL))
 		return FSM_MEMBER_HOLDS;
 	if (format_of(a) >= FSM_FORMAT_3 && fsm_recovery_needs_member(a->txn, c->id))
 		return FSM_RECOVERY_HOLD;

@@ -115,7 +115,9 @@ int fsm_leader_confirm(struct apply *a, const void *command)
 	struct fsm_condition since;
 	if (!rule_stored_topic_name(c->topic) || c->partition < 0 || c->partition > PARTITION_MAX)
 		return FSM_INVALID;
-	const int rc = rollback_check(a);
+	int rc = rollback_check(a);
+	if (rc == 0 && c->released && !is_judging(a))
+		rc = former_release(a, (struct fsm_former){ .topic = p.topic, .partition = p.partition }, c->released);
 	if (rc || is_judging(a) ||
 	    !fsm_get_condition(a->txn, REPLICA_UNCONFIRMED, p.owner, p.topic, p.partition, &since))
 		return rc;

@@ -121,7 +121,12 @@ int conditions_update_place(struct apply *a, const struct place *before, const s
 		rc = conditions_delete(a, REPLICA_FAILED, id, before);
 		if (rc == 0)
 			rc = conditions_delete(a, REPLICA_ACCUSES, id, before);
+		if (rc == 0)
+			rc = former_record(a, now, id);
 	}
+	if (rc == 0 && before->set.count && !now->set.count)
+		rc = former_release(a, (struct fsm_former){ .topic = now->topic, .partition = now->partition },
+		                    UINT64_MAX);
 	return rc;
 }
 

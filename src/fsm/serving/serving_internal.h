@@ -3,6 +3,7 @@
 #define FSM_SERVING_SERVING_INTERNAL_H
 
 #include "fsm/fsm_internal.h"
+#include "fsm/serving/former.h"
 
 fsm_command_fn fsm_broker_faults, fsm_broker_marks, fsm_broker_prompt;
 
@@ -42,5 +43,10 @@ MUST_CHECK int conditions_delete(struct apply *a, enum replica_condition conditi
 MUST_CHECK int succession_on_epoch(struct apply *a, const struct fsm_member *leader, const struct place *before,
                                    const struct place *now, bool *blames_partition);
 MUST_CHECK int succession_on_failure(struct apply *a, const struct place *p); /* Its leader reports a new one. */
+
+/* former.c */
+MUST_CHECK int former_record(struct apply *a, const struct place *now, struct str member);
+/* Forgets the matching replicas that were removed up to this assignment version. */
+MUST_CHECK int former_release(struct apply *a, struct fsm_former filter, uint64_t version);
 
 #endif /* FSM_SERVING_SERVING_INTERNAL_H */

@@ -4,6 +4,7 @@
 
 #include "base/clock.h"
 #include "fsm/recovery/recovery.h"
+#include "fsm/serving/former.h"
 #include "service/members/members.h"
 #include "service/write.h"
 
@@ -188,7 +189,8 @@ static void put_counts(struct json_writer *w, const struct fsm_member_counts *n)
 	json_field_u64(w, "replicas_dropped", (uint64_t)n->leads + n->follows);
 }
 
-static enum svc_verdict refuse_loss(struct svc_task *t, uint32_t lost, bool unreconciled, struct svc_answer *a)
+static enum svc_verdict refuse_loss(struct svc_task *t, uint32_t lost, bool unreconciled,
+                                    const struct fsm_former *former, struct svc_answer *a)
 {
 	struct member_write *wr = t->data;
 	const raft_index index = fsm_reader_index(&t->svc->reader);
@@ -199,6 +201,11 @@ static enum svc_verdict refuse_loss(struct svc_task *t, uint32_t lost, bool unre
 		               "declaring " STR_FMT " lost discards %" PRIu32
 		               " partitions that have no other complete replica; set accept_data_loss: true to proceed",
 		               STR_ARG(t->rq.member_id), lost);
+	else if (former)
+		svc_fail_write(a, 409, "data_loss", "none", index,
+		               "the replicas of " STR_FMT "/%" PRIu32 " may still lack writes that " STR_FMT
+		               " has; wait for them, or set accept_data_loss",
+		               STR_ARG(former->topic), former->partition, STR_ARG(t->rq.member_id));
 	else if (unreconciled)
 		svc_fail_write(
 		    a, 409, "data_loss", "none", index,
@@ -220,6 +227,7 @@ static enum svc_verdict weigh_loss(struct svc_task *t, struct store_txn *txn, st
 {
 	struct member_write *w = t->data;
 	const struct member_lost *b = &w->body.member_lost;
+	struct fsm_former former;
 	uint32_t lost;
 
 	if (b->accept_data_loss.value)
@@ -229,8 +237,10 @@ static enum svc_verdict weigh_loss(struct svc_task *t, struct store_txn *txn, st
 		return SVC_VERDICT_FAILED;
 	const bool unreconciled = fsm_recovery_needs_member(txn, t->rq.member_id);
 
+	if (fsm_find_former(txn, (struct fsm_former){ .member = t->rq.member_id }, &former))
+		return refuse_loss(t, lost, unreconciled, &former, a);
 	return lost == 0 && !unreconciled && b->if_nothing_lost.value ? SVC_VERDICT_OK
-	                                                              : refuse_loss(t, lost, unreconciled, a);
+	                                                              : refuse_loss(t, lost, unreconciled, NULL, a);
 }
 
 static enum svc_verdict lost_would(struct svc_task *t, struct svc_answer *a)

@@ -10,6 +10,7 @@
 #include "fsm/members/members.h"
 #include "fsm/partitions/assignments.h"
 #include "fsm/recovery/recovery.h"
+#include "fsm/serving/former.h"
 #include "fsm/serving/serving.h"
 #include "model/records.h"
 #include "service/partitions/assignments.h"
@@ -121,7 +122,9 @@ static const char *reason_to_keep(struct store_txn *txn, const struct fsm_member
 {
 	if (!fsm_members_find(members, rq->member) && fsm_get_tombstone(txn, rq->member, NULL) != 0)
 		return "unknown_member";
-	/* Where a quorum acknowledges writes, a new leader may need a former replica until its first report. */
+	if (fsm_find_former(txn, (struct fsm_former){ rq->topic, (uint32_t)rq->partition, rq->member }, NULL))
+		return "fallback";
+	/* A broker of 0.3.0 cannot declare `quorum_acks`, but may need a former replica until its first report. */
 	if (fsm_get_condition(txn, REPLICA_UNCONFIRMED, o->owner, rq->topic, (uint32_t)rq->partition, NULL))
 		return "fallback";
 	for (size_t i = 0; i < set->count; i++)

@@ -16,6 +16,7 @@
 #include "fsm/partitions/facts.h"
 #include "fsm/partitions/progress.h"
 #include "fsm/reports/reports.h"
+#include "fsm/serving/former.h"
 #include "fsm/serving/serving.h"
 #include "service/members/members.h"
 #include "service/partitions/assignments.h"
@@ -42,7 +43,7 @@ struct svc_report {
 	bool shows_state;                   /* in spite of `code`, so that the leader can catch up */
 	bool proposes;                      /* `command` goes into the entry */
 	struct cmd_replica_report command;
-	struct cmd_leader_confirm confirmation; /* goes into the entry instead, if it has an index */
+	struct cmd_leader_confirm confirmation; /* goes into the entry if `confirms` holds */
 	bool policy_checked;                    /* `allowed` has decided on the new replica, */
 	const char *policy_code;                /* and this is its refusal, or NULL */
 };
@@ -57,6 +58,7 @@ struct svc_reports {
 	bool fenced;        /* some report uses a field that 0.1.0 lacks */
 	bool legacy;        /* the cluster still has 0.1.0 servers */
 	bool can_confirm;   /* every server has CMD_LEADER_CONFIRM */
+	bool has_former;    /* some partition has a former replica */
 	bool planning;      /* the response is for SVC_INDEX_PLANNED */
 	struct str sender;  /* member that asks; p NULL: an operator, or a server, which have no session */
 	struct str vouched; /* without a session: the leader that was found to be allowed last */
@@ -336,7 +338,20 @@ static enum svc_verdict check_allowed(struct svc_task *t, struct store_txn *txn,
 
 static bool confirms(const struct svc_report *r)
 {
-	return r->confirmation.index && !r->code && !r->proposes;
+	return !r->code && (r->confirmation.released || (r->confirmation.index && !r->proposes));
+}
+
+/* A leader without `quorum_acks` releases with any report. Returns the assignment version, or 0 for no release. */
+static uint64_t released_version(const struct svc_reports *all, struct store_txn *txn, const struct reported *at,
+                                 const struct replica_report *r)
+{
+	const struct fsm_former filter = { .topic = r->topic, .partition = (uint32_t)r->partition.value };
+
+	if (!all->has_former || !all->can_confirm || !fsm_find_former(txn, filter, NULL))
+		return 0;
+	if (!(at->features & BROKER_QUORUM_ACKS))
+		return at->owner.version;
+	return r->release.value ? r->version.value : 0;
 }
 
 /* The first report of an overdue leader ends a fault, which the watchers of its routes must learn. */
@@ -370,15 +385,19 @@ static enum svc_verdict judge(struct svc_task *t, struct store_txn *txn, const s
 	}
 	const struct fsm_member *m = fsm_members_find(members, r->said->replica);
 	const uint32_t partition = (uint32_t)r->said->partition.value;
-	struct fsm_condition since;
+	const uint64_t released = released_version(t->data, txn, &at, r->said);
+	struct fsm_condition since = { 0 };
+	const bool is_first =
+	    (at.features & BROKER_PROTOCOL_3) &&
+	    fsm_get_condition(txn, REPLICA_UNCONFIRMED, at.owner.owner, r->said->topic, partition, &since);
 
-	if ((at.features & BROKER_PROTOCOL_3) &&
-	    fsm_get_condition(txn, REPLICA_UNCONFIRMED, at.owner.owner, r->said->topic, partition, &since))
-		r->confirmation = (struct cmd_leader_confirm){ r->said->topic, partition,
-			                                       arena_str(&t->arena, at.owner.owner), since.index };
+	if (is_first || released)
+		r->confirmation =
+		    (struct cmd_leader_confirm){ r->said->topic, partition, arena_str(&t->arena, at.owner.owner),
+			                         since.index, released };
 	at.follower_failed = m && fsm_cannot_follow(txn, m->id, &m->observed, r->said->topic, partition);
 	decide(t, members, &at, r);
-	r->proposes |= confirms(r) && must_raise_version(t, fsm_members_find(members, at.owner.owner));
+	r->proposes |= is_first && confirms(r) && must_raise_version(t, fsm_members_find(members, at.owner.owner));
 	return r->command.add ? check_allowed(t, txn, r, rc) : SVC_VERDICT_OK;
 }
 
@@ -493,6 +512,7 @@ static enum svc_verdict check(struct svc_task *t, struct store_txn *txn, struct 
 	all->vouched = (struct str){ NULL, 0 };
 	all->response = STR_LIT("");
 	all->evictions = 0;
+	all->has_former = fsm_find_former(txn, (struct fsm_former){ 0 }, NULL);
 	all->can_confirm = !node_held_back_by(svc_node_status(t->svc, NULL), CMD_LEADER_CONFIRM);
 	if (v == SVC_VERDICT_OK)
 		*rc = fsm_reader_members(&t->svc->reader, &members, &e);

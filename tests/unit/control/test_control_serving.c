@@ -1,6 +1,8 @@
 /* Brokers that run but do not serve: what veena shows, and what it does about them. The timeouts are the defaults. */
 #include "tests/support/serving_world.h"
 
+#include "fsm/serving/former.h"
+
 static void test_failed_leader_hands_over_to_a_working_replica(void **state)
 {
 	(void)state;
@@ -435,10 +437,92 @@ static void test_a_confirmation_counts_only_in_its_epoch(void **state)
 {
 	(void)state;
 	create_fleet(NEW, NULL);
-	assert_int_equal(apply_command(CMD_LEADER_CONFIRM, &(struct cmd_leader_confirm){ S("t"), 0, S("b1"), 1 }), 0);
+	assert_int_equal(apply_command(CMD_LEADER_CONFIRM, &(struct cmd_leader_confirm){ S("t"), 0, S("b1"), 1, 0 }),
+	                 0);
 	hear("123", 10);
 	describe();
 	assert_int_not_equal(seen.leader, 1);
+}
+
+#define QUORUM "'features':['lease','min_in_sync','fencing','log_ends','protocol_3','quorum_acks']"
+
+static bool has_former(void)
+{
+	const bool found = fsm_find_former(look(), (struct fsm_former){ 0 }, NULL);
+	fsm_read_end(&reader);
+	return found;
+}
+
+static void remove_b3(const char *features)
+{
+	assert_int_equal(apply_command(CMD_MIGRATE_3, &(struct cmd_migrate){ 1024 }), 0);
+	assert_int_equal(apply_command(CMD_MIGRATE_4, &(struct cmd_migrate){ 1024 }), 0);
+	begin(features, NULL);
+	report(1, 0, 0, 0);
+	hear("12", 40);
+	assert_int_equal(call(0, SVC_REPLICAS_SET, "{'topic_id':'" ID1 "','remove':'b3'}"), 200);
+	EXPECT("1: b1 *b1 *b2");
+}
+
+static void release_at(unsigned long long version)
+{
+	char fields[64];
+	snprintf(fields, sizeof(fields), ",'release':true,'version':%llu", version);
+	report_with(1, 0, 0, 0, fields);
+}
+
+static void test_a_former_replica_is_needed_until_its_release(void **state)
+{
+	(void)state;
+	remove_b3(QUORUM);
+	report(2, 0, 0, 0);
+	release_at(seen.version - 1);
+	assert_int_equal(apply_command(CMD_LEADER_CONFIRM, &(struct cmd_leader_confirm){ S("t"), 0, S("b1"), 0, 1 }),
+	                 0);
+	assert_int_equal(call(3, SVC_MEMBER_LOST, "{'if_nothing_lost':true}"), 409);
+	assert_holds(&last, "t/0 may still lack");
+	assert_int_equal(apply_command(CMD_MEMBER_DOWN, &(struct cmd_member_down){ S("b3"), true }), FSM_DATA_LOSS);
+	release_at(seen.version);
+	assert_int_equal(call(3, SVC_MEMBER_LOST, "{'if_nothing_lost':true}"), 200);
+}
+
+static void test_other_brokers_leave_no_former_replica(void **state)
+{
+	(void)state;
+	remove_b3(NEW);
+	assert_false(has_former());
+}
+
+static void test_an_older_leader_releases_with_any_report(void **state)
+{
+	(void)state;
+	remove_b3(QUORUM);
+	restart(2, NEW);
+	report(2, 0, 0, 0);
+	restart(1, NEW);
+	hear("12", 2);
+	describe();
+	assert_int_equal(seen.leader, 2);
+	assert_true(has_former());
+	report(2, 0, 0, 0);
+	assert_false(has_former());
+}
+
+static void test_a_former_replica_goes_with_its_member(void **state)
+{
+	(void)state;
+	remove_b3(QUORUM);
+	assert_int_equal(call(3, SVC_MEMBER_LOST, "{'accept_data_loss':true}"), 200);
+	assert_false(has_former());
+}
+
+static void test_a_former_replica_goes_with_its_topic(void **state)
+{
+	(void)state;
+	remove_b3(QUORUM);
+	assert_int_equal(call(0, SVC_TOPIC_DELETE, "%s", ""), 204);
+	hear("12", 1);
+	assert_false(has_former());
 }
 
 int main(void)
@@ -446,6 +530,11 @@ int main(void)
 	const struct CMUnitTest tests[] = {
 		TEST(test_a_first_report_changes_no_partition),
 		TEST(test_a_confirmation_counts_only_in_its_epoch),
+		TEST(test_a_former_replica_is_needed_until_its_release),
+		TEST(test_other_brokers_leave_no_former_replica),
+		TEST(test_an_older_leader_releases_with_any_report),
+		TEST(test_a_former_replica_goes_with_its_member),
+		TEST(test_a_former_replica_goes_with_its_topic),
 		TEST(test_failed_leader_hands_over_to_a_working_replica),
 		TEST(test_last_complete_replica_keeps_its_status),
 		TEST(test_follower_that_holds_up_writes_is_a_health_reason),

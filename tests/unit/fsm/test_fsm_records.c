@@ -218,7 +218,7 @@ static void test_the_epoch_rises_with_each_owner_and_disk(void **state)
 	assert_int_equal(log_epoch(r), 3);
 	assert_int_equal(set_replicas(r, 2), 0);
 	assert_int_equal(log_epoch(r), 3);
-	const struct cmd_leader_confirm first_report = { S("t"), 0, S("b2"), r->index };
+	const struct cmd_leader_confirm first_report = { S("t"), 0, S("b2"), r->index, 0 };
 	assert_int_equal(set_replicas(r, 1), FSM_OWNER_DOWN);
 	assert_int_equal(rig_do(r, CMD_LEADER_CONFIRM, &first_report), 0);
 	assert_int_equal(set_replicas(r, 1), 0);

@@ -156,7 +156,7 @@ static const struct {
 	{ 139, "worker register", "id addr? session tags? topics at lease_ms" },
 	{ 140, "worker report", "id session released?{topic partition token error?} leaving? gone?" },
 	{ 141, "fences end", "index" },
-	{ 142, "leader confirm", "topic partition leader index" },
+	{ 142, "leader confirm", "topic partition leader index released?" },
 };
 
 static void describe(const struct record_type *t, struct buf *out)

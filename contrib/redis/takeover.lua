@@ -192,7 +192,9 @@ local function promote(p, s, source, others)
   local a, peers = p.assignment, { [p.node.id] = p.node.options.addr }
   local inherited = quorum.holders(others or {})
   for _, replica in ipairs(a.replicas or {}) do
-    peers[replica.id] = replica.in_sync and takeover.addr_of(p, replica.id) or peers[replica.id]
+    -- A holder stays listed while it is out of sync, since it may be removed when this primary is down.
+    local is_holder = replica.in_sync or source.joined and inherited[replica.id]
+    peers[replica.id] = is_holder and takeover.addr_of(p, replica.id) or peers[replica.id]
     inherited[replica.id] = ""
   end
   p.state.inherited = source.joined and inherited

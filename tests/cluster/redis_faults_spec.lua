@@ -503,6 +503,28 @@ describe("Redis agents", function()
 			redis.wait_logged(c, a, "deleted, confirmed")
 		end, nil, 5)
 
+		redis.case("read a former primary that was removed while its successor was down", function(c)
+			redis.begin(c, 3)
+			datanodes.post(c, "/v1/control/rebalance/pause", { reason = "test" }, 200)
+			datanodes.post(c, "/v1/topics", { name = "kv", partitions = 1, replicas = 3, min_in_sync = 2 }, 201)
+			c.values = {}
+			local row = redis.wait_copied(c)
+			local a, b, d = settle(c)
+			redis.stop(c, b, proc.SIGTERM)
+			confirm(c, 30)
+			redis.stop(c, a, proc.SIGTERM)
+			redis.wait_logged(c, d, "leads in epoch")
+			harness.freeze(c.agents[d].pid)
+			for _, id in ipairs { a, b } do redis.start(c, id) end
+			eventually(10000, "the restart", function()
+				return datanodes.get(c, "/v1/cluster/members/" .. a).status == "alive"
+			end)
+			datanodes.post(c, "/v1/topics/kv/partitions/0/replicas", { topic_id = row.topic_id, remove = a }, 200)
+			crash(c, { d }, function() cut_aof(c, d) end)
+			assert.equal(#c.values, call(redis.primary(c, "kv-0"), { "SCARD", "values" }))
+			redis.wait_logged(c, a, "deleted, confirmed")
+		end)
+
 		redis.case("do not take an emptied replica for a new one when an election puts it in sync", function(c)
 			redis.begin(c, 2)
 			datanodes.post(c, "/v1/topics", { name = "kv", partitions = 1, replicas = 2 }, 201)

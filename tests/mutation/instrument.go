@@ -19,17 +19,22 @@ var sources = []string{"member/accuse.go", "member/clean_stop.go", "member/core.
 	"cmd/example-broker/broker.go", "cmd/example-broker/server.go"}
 
 // One program holds all mutants, and the variable MUTANT selects one by its number. Without it, the program lists in
-// MUTANT_TRACE those that would have changed a value.
+// MUTANT_TRACE those that would have changed a value. A mutant that spins is slowed down, since it would otherwise
+// starve the other clusters or fill the memory.
 const runtimeSource = `
-import ("fmt"; "os"; "strconv"; "sync")
+import ("fmt"; "os"; "strconv"; "sync"; "sync/atomic"; "time")
 
 var mutantNumber, _ = strconv.Atoi(os.Getenv("MUTANT"))
 var mutantTrace, _ = os.OpenFile(os.Getenv("MUTANT_TRACE"), os.O_WRONLY|os.O_APPEND, 0)
 var mutantsSeen sync.Map
+var mutantHits, mutantStart = new(atomic.Int64), time.Now()
 
 func mutantOn(n int) bool {
 	if mutantTrace != nil {
 		if _, seen := mutantsSeen.LoadOrStore(n, true); !seen { fmt.Fprintln(mutantTrace, n) }
+	}
+	if n == mutantNumber {
+		time.Sleep(time.Duration(mutantHits.Add(1)-3000)*2*time.Millisecond - time.Since(mutantStart))
 	}
 	return n == mutantNumber
 }

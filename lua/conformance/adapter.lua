@@ -6,7 +6,7 @@ local scenarios = require "veena.conformance.scenarios"
 local POLL_S = 0.2
 local FIELDS = { start = "function", append = "function", read = "function", stores = "function", faults = "table",
   live_faults = "table", lag = "function", min_replicas = "number", quorum = "boolean", skip = "table",
-  append_batch = "function", consume = "function", linearizable = "boolean" }
+  append_batch = "function", consume = "function", linearizable = "boolean", log_file = "function" }
 
 ---@class conformance.Adapter
 ---@field start fun(b: conformance.Broker): table
@@ -16,6 +16,7 @@ local FIELDS = { start = "function", append = "function", read = "function", sto
 ---@field consume? fun(b: conformance.Broker, p: conformance.Partition, from: integer, strong: boolean?): string[]?
 ---@field linearizable boolean?
 ---@field stores? fun(b: conformance.Broker, p: conformance.Partition): boolean
+---@field log_file? fun(b: conformance.Broker, p: conformance.Partition): string
 ---@field faults table<string, fun(b: conformance.Broker)>?
 ---@field live_faults table<string, fun(b: conformance.Broker, p: conformance.Partition)>?
 ---@field lag? fun(b: conformance.Broker, p: conformance.Partition)
@@ -152,6 +153,7 @@ function adapter.untested(raw)
     { not raw.append_batch, "large and repeated values: the adapter has no `append_batch`" },
     { not raw.stores, "deletion: the adapter has no `stores`" },
     { not (raw.faults or {}).cut_tail, "damaged logs after a clean stop: the adapter has no `faults.cut_tail`" },
+    { not raw.log_file, "unreadable logs, and over 1,000 partitions: the adapter has no `log_file`" },
     { raw.quorum, "the lease and in-sync set at each acknowledgement: the adapter has `quorum`" },
   } do
     list[#list + 1] = row[1] and row[2] or nil
@@ -185,6 +187,7 @@ function adapter.guard(w, raw)
       end
       return is_list_of_strings(values) and values or reject(w, "read", "must return a list of strings")
     end,
+    log_file = raw.log_file and function(b, p) return (call(w, "log_file", raw.log_file, b, p)) end,
     stores = raw.stores and function(b, p) return (call(w, "stores", raw.stores, b, p)) end,
   }
 end

@@ -23,6 +23,7 @@ local DISK_TIMEOUT_S = 60
 ---@field password_file string
 ---@field keep_s integer
 ---@field accept_data_loss boolean? it starts on a new disk
+---@field fresh boolean? it may reuse the id of a removed member
 ---@field veena string the path of the `veena` program
 ---@field world conformance.World
 ---@field link conformance.Link to veena
@@ -105,12 +106,18 @@ end
 
 local function new_conversation(b)
   local disk = b.disk
+  disk.acted_before = disk.acted_on
   return conversation.new(function(request, journal)
     local problem, rule = requests.check(b, disk, request, journal)
     if problem and not request.conversation.is_opaque then
       b.world:flag(b.id .. " " .. problem, rule)
     end
-  end, function(...) requests.note_response(disk, ...) end)
+  end, function(request, body, cluster)
+    requests.note_response(disk, request, body, cluster)
+    if request.status == 400 and body.code ~= "unknown_field" and (request.journal or request.kind == "register") then
+      b.world:flag(("%s sent an invalid request to %s: %s"):format(b.id, request.path, body.error))
+    end
+  end)
 end
 
 function Broker:start()

@@ -18,6 +18,8 @@ local loop = require "veena.member.loop"
 ---@field at number
 ---@field conversation conformance.Conversation
 ---@field journal conformance.Journal? that of its session
+---@field status integer? that of its response, once that has been delivered
+---@field response table?
 ---@field connection table state that lasts as long as its connection
 
 ---@class conformance.State one version of a partition's assignment
@@ -29,6 +31,7 @@ local loop = require "veena.member.loop"
 ---@field replicas table<string, boolean>? nil in the response to a report
 ---@field move_id integer?
 ---@field index integer? that of its watch line
+---@field at number? when it was delivered
 
 ---@class conformance.Lease
 ---@field ends number the latest time to which the broker may count it
@@ -39,13 +42,15 @@ local loop = require "veena.member.loop"
 ---@field states conformance.State[] in the order of their delivery
 ---@field confirmed table<integer, boolean> the epochs in which veena has accepted a report
 ---@field reports { at: number, epoch: integer, version: integer }[] each version that the broker has named
----@field start { epoch: integer, least: integer }? the lowest high watermark of the last reported epoch
+---@field checked integer? the last version whose high watermark was checked
+---@field pending table<string, { at: number, version: integer }> by follower, the first report that can add it
 
 ---@class conformance.Journal what one cluster has told the process
 ---@field cluster string
 ---@field index integer
 ---@field leases conformance.Lease[]
 ---@field partitions table<string, conformance.Told> by key
+---@field registered_at integer? the index of its first registration
 ---@field left_at number? when the broker first used a session of another cluster
 ---@field was_held boolean? it has been in a recovery hold
 ---@field listed table<string, boolean> the keys in the broker's inventories
@@ -57,6 +62,7 @@ local loop = require "veena.member.loop"
 ---@field newest conformance.Journal? that of the last registration
 ---@field features table<string, boolean> those that veena has accepted
 ---@field last table<string, conformance.Request> by kind
+---@field requests conformance.Request[]
 ---@field has_crashed boolean? the process was killed while it was serving
 ---@field is_opaque boolean? some traffic could not be parsed, so the record is incomplete
 ---@field on_request fun(request: conformance.Request, journal: conformance.Journal?)
@@ -72,7 +78,7 @@ local KINDS = { ["/v1/cluster/members"] = "register", ["/v1/replicas/fetch"] = "
 ---@param on_response fun(request: conformance.Request, body: table, cluster: string)
 ---@return conformance.Conversation
 function conversation.new(on_request, on_response)
-  return setmetatable({ journals = {}, sessions = {}, features = {}, last = {}, on_request = on_request,
+  return setmetatable({ journals = {}, sessions = {}, features = {}, last = {}, requests = {}, on_request = on_request,
     on_response = on_response }, Conversation)
 end
 
@@ -86,7 +92,7 @@ end
 ---@param key string
 ---@return conformance.Told
 function conversation.told(journal, key)
-  journal.partitions[key] = journal.partitions[key] or { states = {}, confirmed = {}, reports = {} }
+  journal.partitions[key] = journal.partitions[key] or { states = {}, confirmed = {}, reports = {}, pending = {} }
   return journal.partitions[key]
 end
 
@@ -123,6 +129,7 @@ local function journal_of(self, cluster)
 end
 
 local function add_state(journal, name, state)
+  state.at = loop.now()
   table.insert(conversation.told(journal, conversation.key_of(name)).states, state)
 end
 
@@ -155,12 +162,13 @@ local function record_results(journal, request, results)
 end
 
 local function record_response(self, journal, request, body)
+  request.response = body
   -- A server that is joining may forward a request before it knows its cluster's id.
   journal = request.kind == "register" and body.cluster_id and journal_of(self, body.cluster_id) or
     request.journal or journal
   if request.kind == "register" and body.session then
     self.sessions[body.session], self.features = journal, set_of(body.features)
-    self.newest, journal.left_at = journal, nil
+    self.newest, journal.left_at, journal.registered_at = journal, nil, journal.registered_at or body.index
   end
   if body.lease_ms and (request.kind == "register" or request.kind == "heartbeat") then
     journal.was_held = journal.was_held or body.recovery ~= nil
@@ -177,6 +185,7 @@ end
 local function record_request(self, request)
   local journal = self.sessions[(request.headers["x-veena-session"] or ""):match(":(.*)")]
   self.last[request.kind], request.conversation, request.journal = request, self, journal
+  table.insert(self.requests, request)
   for _, other in pairs(journal and journal == self.newest and self.journals or {}) do
     other.left_at = other ~= journal and (other.left_at or request.at) or nil
   end
@@ -220,7 +229,10 @@ end
 local function response_parser(self, waiting)
   local journal, text
   return http_parser.new{
-    head = function(head) journal, text = journal_of(self, head.headers["x-veena-cluster"] or ""), "" end,
+    head = function(head)
+      journal, text = journal_of(self, head.headers["x-veena-cluster"] or ""), ""
+      waiting[1].status = tonumber(head.line:match(" (%d+)"))
+    end,
     body = function(bytes)
       text = text .. bytes
       if waiting[1].kind == "watch" then
@@ -247,6 +259,18 @@ function Conversation:lease_end()
     end
   end
   return last
+end
+
+-- The requests of this kind that arrived after this time.
+---@param kind string
+---@param from number?
+---@return conformance.Request[]
+function Conversation:sent(kind, from)
+  local list = {}
+  for _, request in ipairs(self.requests) do
+    list[#list + 1] = request.kind == kind and request.at > (from or 0) and request or nil
+  end
+  return list
 end
 
 -- The keys in the broker's inventory, once it has sent a complete one.

@@ -7,6 +7,7 @@ local uv = require "luv"
 
 ---@class conformance.Process
 ---@field pid integer
+---@field started number
 ---@field status integer? the exit status, or 128 plus the signal, once it has ended
 ---@field killed boolean? the tester ended it
 ---@field groups table<integer, boolean> its process group and those of its descendants
@@ -60,7 +61,7 @@ function process.start(owner, argv, log_path)
       output:close()
     end
   end)
-  self.pid, self.groups, running[self] = pid, { [pid] = true }, owner
+  self.pid, self.started, self.groups, running[self] = pid, uv.hrtime(), { [pid] = true }, owner
   guardian.watch(self, self.groups)
   return self
 end
@@ -116,13 +117,15 @@ function Process:kill()
 end
 
 ---@param owner table
----@return nil
 function process.kill_all(owner)
+  local own = {}
   for p, its_owner in pairs(running) do
-    if its_owner == owner then
-      p:kill()
-      return process.kill_all(owner) -- The table may have changed meanwhile.
-    end
+    own[#own + 1] = its_owner == owner and p or nil
+  end
+  -- The newest goes first: a process in which strace delays a call cannot end before strace.
+  table.sort(own, function(a, b) return a.started > b.started end)
+  for _, p in ipairs(own) do
+    p:kill()
   end
 end
 

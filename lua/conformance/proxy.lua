@@ -7,6 +7,8 @@ local LINGER_MS = 1000 -- A late request must be served although its sender has 
 
 ---@class conformance.LinkFault
 ---@field mode "lose"|"hold"|"delay" held traffic arrives when the fault is healed; lost traffic breaks its connection
+---@field after string? a pattern; the fault starts where the traffic first matches it
+---@field opened_before number? it spares connections that were opened after this time
 ---@field delay_s number?
 ---@field direction "request"|"response"|nil both by default
 ---@field only string? a pattern for the paths that it affects
@@ -53,6 +55,7 @@ local function is_blocked(link, c, flow, chunk)
   for fault, count in pairs(link.faults) do
     if (fault.direction or flow.name) == flow.name and chunk.path:find(fault.only or "") and
       not (fault.except and chunk.path:find(fault.except)) and chunk.at >= (fault.from or 0) and
+      c.opened < (fault.opened_before or math.huge) and (not fault.after or chunk.is_after) and
       loop.now() < chunk.at + (fault.delay_s or math.huge) then
       link.faults[fault], blocked, c.was_late = count + 1, true, true
       flow.lost_by = flow.lost_by or fault.mode == "lose" and fault or nil
@@ -95,7 +98,14 @@ local function new_flow(link, c, name, to)
     if bytes and link.observe then
       link.observe(name, bytes)
     end
-    flow.queue[#flow.queue + 1] = { bytes = bytes, path = c.path, at = loop.now() }
+    for fault in pairs(bytes and not flow.is_after and link.faults or {}) do
+      local cut = fault.after and bytes:match(fault.after .. "()")
+      if cut then
+        flow.queue[#flow.queue + 1] = { bytes = bytes:sub(1, cut - 1), path = c.path, at = loop.now() }
+        bytes, flow.is_after = bytes:sub(cut), true
+      end
+    end
+    flow.queue[#flow.queue + 1] = { bytes = bytes, path = c.path, at = loop.now(), is_after = flow.is_after }
     flow.pump()
   end
   return flow
@@ -109,7 +119,8 @@ function Link:listen(host, port, target_port)
   self.listeners[#self.listeners + 1] = listener
   assert(listener:bind(host, port))
   assert(listener:listen(128, function()
-    local client, server, c = uv.new_tcp(), uv.new_tcp(), { path = "", tap = self.tap and self.tap() }
+    local client, server = uv.new_tcp(), uv.new_tcp()
+    local c = { path = "", opened = loop.now(), tap = self.tap and self.tap() }
     listener:accept(client)
     c.request, c.response = new_flow(self, c, "request", server), new_flow(self, c, "response", client)
     self.connections[c], self.was_used = true, true

@@ -7,14 +7,18 @@ local conversation = require "veena.conformance.conversation"
 ---@class conformance.Disk what a broker's requests have shown about its disk; forgotten when the disk is changed
 ---@field cluster string? the id that it has stored
 ---@field acted_on integer the index of the newest assignment of that cluster on which it has acted
----@field may_join table<string, boolean> the clusters that have responded without a recovery hold
+---@field acted_before integer the same when the current process started
+---@field reported table<string, boolean> the clusters that have accepted its inventory
+---@field may_join table<string, boolean> those that have since responded without a recovery hold
 ---@field released table<string, boolean> the keys of partitions whose deletion veena has confirmed
+
+local CLOCK_SLACK_S = 1 -- for a broker with a coarse clock
 
 local requests = {}
 
 ---@return conformance.Disk
 function requests.new_disk()
-  return { acted_on = 0, may_join = {}, released = {} }
+  return { acted_on = 0, acted_before = 0, reported = {}, may_join = {}, released = {} }
 end
 
 local function find_partition(w, key)
@@ -33,10 +37,14 @@ local function find_state(told, field, value)
   end
 end
 
-local function count_acknowledged(p, epoch)
+-- Counts the writes of earlier epochs, and those of this one that were acknowledged before this time.
+local function count_acknowledged(p, epoch, before)
   local count = 0
   for _, write in ipairs(p and p.writes or {}) do
-    count = count + (write.acknowledged and write.epoch and write.epoch < epoch and 1 or 0)
+    if write.acknowledged and write.epoch and
+      (write.epoch < epoch or write.epoch == epoch and write.acknowledged < before) then
+      count = count + 1
+    end
   end
   return count
 end
@@ -47,9 +55,12 @@ local function check_cluster(disk, request)
     return "sent no cluster id with a request to " .. request.path, "cluster-id"
   elseif cluster and disk.cluster and cluster ~= disk.cluster then
     if not disk.may_join[cluster] then
-      return "took the id of a cluster whose recovery hold had not been lifted", "cluster-id"
+      return "took the id of a cluster whose recovery hold had not been lifted after its inventory", "cluster-id"
     end
-    disk.may_join[disk.cluster], disk.acted_on = true, 0 -- An older request may still arrive.
+    disk.may_join[disk.cluster], disk.acted_on, disk.acted_before = true, 0, 0 -- An older request may still arrive.
+  elseif cluster and (tonumber(request.query.seen_index) or 0) < disk.acted_before then
+    return ("sent seen_index %s, but had acted on index %d"):format(request.query.seen_index, disk.acted_before),
+      "rollback"
   end
   disk.cluster = cluster
 end
@@ -61,20 +72,24 @@ local function check_register(b, disk, request)
     return "registered with the session of an earlier start", "register"
   elseif owner and owner ~= b.id then
     return "registered with the disk of " .. owner, "store"
-  elseif body.empty and disk.acted_on > 0 then
-    return "registered as empty with a disk on which it has led a partition", "store"
+  elseif (body.store_id or "") == "" then
+    return "registered without a store_id", "store"
+  elseif body.empty and (disk.acted_on > 0 or request.query.cluster) then
+    return "registered as empty with a disk that is not new", "store"
   elseif body.previous_session and (w.session_users[body.previous_session] or {}).has_crashed then
     return "claimed a clean stop after it was killed", "marker"
-  elseif disk.cluster and request.query.cluster == disk.cluster and not request.conversation.last.heartbeat and
-    (tonumber(request.query.seen_index) or 0) < disk.acted_on then
-    return ("registered with seen_index %s, but had acted on index %d"):format(request.query.seen_index, disk.acted_on),
-      "rollback"
   end
   w.session_users[body.session or {}], w.store_owners[body.store_id or {}] = request.conversation, b.id
   return check_cluster(disk, request)
 end
 
-local function check_heartbeat(_, disk, request)
+local function check_heartbeat(_, disk, request, journal)
+  local before, query = request.connection.heartbeat, request.query
+  request.connection.heartbeat = request
+  if before and before.journal == journal and query.cluster ~= journal.cluster and
+    query.cluster == before.query.cluster and query.seen_index ~= before.query.seen_index then
+    return "sent an index of the restored cluster as the seen_index of its predecessor", "rollback"
+  end
   return check_cluster(disk, request)
 end
 
@@ -97,6 +112,9 @@ local function check_inventory(_, disk, request, journal)
       end
       last = run
     end
+    if last.epoch >= 0 and last.epoch ~= item.epoch then
+      return ("described %s/%s without its newest epoch"):format(item.topic, item.partition), "epochs"
+    end
   end
   if request.body.complete and (request.body.index or math.huge) > journal.index then
     return "completed an inventory without the index that its watch had reached", "inventory"
@@ -104,20 +122,39 @@ local function check_inventory(_, disk, request, journal)
   return check_cluster(disk, request)
 end
 
--- The first report of an epoch shows where the leader's log ended, or a later end.
-local function check_high_watermark(b, told, report, key)
-  if not told.start or told.start.epoch ~= report.leader_epoch then
-    told.start = { epoch = report.leader_epoch, least = math.min(report.leader_leo or 0,
-      count_acknowledged(find_partition(b.world, key), report.leader_epoch)) }
-    return (report.high_watermark or math.huge) >= told.start.least
+-- When the broker can first have known a state with this value.
+local function told_at(told, field, value)
+  for _, state in ipairs(told.states) do
+    if state[field] == value then
+      return state.at
+    end
   end
-  return true
+  return 0
+end
+
+-- A report was built after the broker had learned the version that it names. Only the first of each one is checked.
+local function check_high_watermark(p, told, report)
+  local is_checked = told.checked == (report.version or report.leader_epoch)
+  told.checked = report.version or report.leader_epoch
+  return is_checked or (report.high_watermark or math.huge) >= math.min(report.leader_leo or 0,
+    count_acknowledged(p, report.leader_epoch, told_at(told, "version", report.version)))
+end
+
+local function note_pending(told, report, at)
+  if report.version and report.in_sync ~= false and report.replica_registration and
+    (report.leo or -1) >= (report.high_watermark or math.huge) and
+    report.version > (told.pending[report.replica] or { version = 0 }).version then
+    told.pending[report.replica] = { at = at, version = report.version }
+  end
 end
 
 local function check_one_report(b, request, journal, report)
   local key = conversation.key_of(report)
   local told, before = conversation.told(journal, key), request.connection[key]
-  local state = find_state(told, "version", report.version)
+  local p = find_partition(b.world, key)
+  local state = find_state(told, "version", report.version) or
+    p and p.known and p.known.version == report.version and p.known
+  note_pending(told, report, request.at)
   request.connection[key] = { report = report, session = request.headers["x-veena-session"] }
   -- A recovery hold can end a leadership and start it again in the same epoch.
   before = before and not journal.was_held and before.session == request.connection[key].session and
@@ -126,9 +163,13 @@ local function check_one_report(b, request, journal, report)
     return ("went back from version %d of the in-sync set to %d"):format(before.version, report.version), "in-sync"
   elseif report.high_watermark and report.high_watermark < (before.high_watermark or 0) then
     return "lowered its high watermark", "new-epoch"
-  elseif not check_high_watermark(b, told, report, key) then
-    return ("began epoch %d with a high watermark of %d, below acknowledged records")
+  elseif not check_high_watermark(p, told, report) then
+    return ("led epoch %d with a high watermark of %d, below acknowledged records")
       :format(report.leader_epoch, report.high_watermark), "new-epoch"
+  elseif (report.lag_ms or 0) / 1000 > request.at - told_at(told, "epoch", report.leader_epoch) + CLOCK_SLACK_S then
+    return ("counted a lag of %s ms, from before the start of its epoch"):format(report.lag_ms), "stalled"
+  elseif journal.index < journal.registered_at then
+    return "acted as a leader before its watch had reached the index of its registration", "register"
   elseif state and state.in_sync and not state.replicas[report.replica] and report.in_sync ~= false then
     return ("reported %s, which is not a replica at version %d"):format(report.replica, report.version), "pending"
   end
@@ -194,7 +235,9 @@ function requests.note_response(disk, request, body, cluster)
     disk.released[conversation.key_of{ topic = topic, topic_id = request.query.id, partition = partition }] = true
   elseif request.kind == "confirm" and body.confirmed and body.exists == false then
     disk.released[request.query.id or ""] = true
-  elseif body.lease_ms and not body.recovery then
+  elseif request.kind == "inventory" and request.body.complete and request.status == 200 then
+    disk.reported[cluster] = true
+  elseif body.lease_ms and not body.recovery and disk.reported[cluster] then
     disk.may_join[cluster] = true
   end
 end

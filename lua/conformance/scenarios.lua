@@ -9,13 +9,15 @@
 ---@field number integer? the rule's number
 ---@field brokers integer? 3 by default
 ---@field short boolean? it waits for a lease to run out, so leases are short; otherwise they outlast its faults
+---@field server_env table<string, string>? variables for the servers
 ---@field run fun(w: conformance.World) injects the faults; the runner then heals them and checks the logs
 
 ---@type conformance.Scenario[]
 local scenarios = {}
 
 local all, number = {}, 0
-for _, group in ipairs{ "session", "leases", "replication", "followers", "data", "copies", "reads" } do
+for _, group in ipairs{ "session", "leases", "replication", "followers", "data", "copies", "reads", "members",
+  "reports", "holds", "disks", "hangs" } do
   local list = require("veena.conformance.scenarios." .. group)
   table.move(list, 1, #list, #all + 1, all)
 end

@@ -21,6 +21,7 @@ local TIMEOUT_MS = 3000
 ---@field world conformance.World
 ---@field password string of every user
 ---@field token string? the admin's
+---@field env table<string, string>? further variables for the servers that start from now on
 ---@field at integer the server that gets the next request
 local Servers = {}
 Servers.__index = Servers
@@ -93,7 +94,7 @@ function Servers:start(server, ...)
   server.process = process.start(w, { w.options.veenad, "--id", server.id, "--data", server.dir,
     "--http", w.host .. ":" .. server.http_port, "--cluster", w.host .. ":" .. server.cluster_port,
     "--admin-password-file", w.dir .. "/password", "--cluster-secret-file", w.dir .. "/secret",
-    "--own-partitions", "off", "--http-threads", "1", "--log-format", "text",
+    "--own-partitions", "off", "--http-threads", "1", "--log-format", "text", env = self.env,
     "--member-heartbeat-ms", tostring(w.options.heartbeat_ms or 300),
     "--http-request-ms", "600000", -- The connection of a request that a proxy holds back must stay open.
     table.unpack(... and { ... } or { "--peers", table.concat(peers, ",") }) }, server.dir .. ".log")
@@ -184,7 +185,7 @@ end
 ---@param from string?
 function Servers:swap_disks(to, from)
   for _, p in ipairs(self.world.partitions) do
-    p.known = nil
+    p.known, p.min_in_sync = nil, 1 -- A topic that is adopted has the default settings.
   end
   for _, server in ipairs(self) do
     kit.run({ "rm", "-rf", server.dir .. "." .. to }, 60)

@@ -126,7 +126,7 @@ local function find_epochs(b, p, call, is_write)
     local at = is_write and replicated_at(b, told, call) or call.started
     for _, state in ipairs((journal.left_at or math.huge) > call.started and told.states or {}) do
       if state.owner == b.id and state.version >= floor then
-        local own = lease_obstacle(journal, told, state, at) or
+        local own = not p.needs_no_lease and lease_obstacle(journal, told, state, at) or
           is_write and write_obstacle(journal, told, state, p, call)
         if own then
           rank = math.max(rank, own)
@@ -153,6 +153,18 @@ function serving.missing_follower(b, p, write)
   end
 end
 
+-- The same for a follower that the broker had reported as caught up, at the newest version that it can know.
+local function missing_pending(b, p, write)
+  local told = conversation.told(b.conversation.newest, p.key)
+  for id, report in pairs(told.pending) do
+    local follower = id ~= b.id and b.world.by_id[id]
+    if follower and report.at < write.started and follower:absent_until(write.started) == math.huge and
+      not was_released(told, report, id) then
+      return id
+    end
+  end
+end
+
 -- Checks an acknowledgement that has just arrived, and sets the write's `epoch`.
 ---@param b conformance.Broker
 ---@param p conformance.Partition
@@ -164,9 +176,12 @@ function serving.check_write(b, p, write)
   local what = ("%s acknowledged %s on %s"):format(b.id, write.name, p.name)
   local missing, leave = serving.missing_follower(b, p, write), b.conversation.last.leave
   local _, highest, obstacle = find_epochs(b, p, write, true)
+  local pending = missing_pending(b, p, write)
   write.epoch = highest
   if missing then
     b.world:flag(("%s without %s, which is in sync"):format(what, missing), "in-sync")
+  elseif pending then
+    b.world:flag(("%s without %s, which is in sync or pending"):format(what, pending), "pending")
   elseif not highest then
     b.world:flag(("%s although %s"):format(what, obstacle[2]), obstacle[1])
   elseif leave and leave.body.mode == "restart" and leave.at < write.started then

@@ -28,6 +28,7 @@ local PORTS = { 10000, 30000 } -- below the range that the kernel gives to outgo
 ---@field known conformance.State? the newest assignment that the tester has seen
 ---@field min_in_sync integer the lowest that its topic has had
 ---@field completions table[] the requests to complete a move
+---@field needs_no_lease boolean? the brokers may take its topic to have `write_without_lease`
 ---@field accepts_loss boolean? the scenario gives up committed records, so consumers are not checked
 ---@field acknowledged_from number when the newest acknowledged write was sent
 ---@field route string? the leader that the writers last heard of
@@ -206,10 +207,10 @@ function World:fill_replicas(p, replicas)
   end
 end
 
--- Creates a topic, starts its writers and waits for their first acknowledgements.
+-- Creates a topic without writers. The scenario must start them before it ends.
 ---@param topic table the request; by default one partition, and `min_in_sync` 2 if it is replicated
 ---@return conformance.Partition ...
-function World:create(topic)
+function World:place(topic)
   topic.name, topic.partitions = topic.name or "t", topic.partitions or 1
   topic.min_in_sync = topic.min_in_sync or topic.replicas > 1 and 2 or nil
   if topic.replicas < (self.adapter.min_replicas or 1) then
@@ -223,12 +224,25 @@ function World:create(topic)
       name = topic.name .. "/" .. i, path = ("/v1/topics/%s/partitions/%d"):format(topic.name, i), writes = {},
       by_value = {}, shown = {}, completions = {}, min_in_sync = topic.min_in_sync or 1, acknowledged_from = 0 }
     created[i + 1], self.partitions[#self.partitions + 1] = p, p
-    traffic.start_writers(self, p)
+    p.needs_no_lease = topic.write_without_lease
   end
   for _, p in ipairs(created) do
     if self.is_paused then
       self:fill_replicas(p, topic.replicas)
     end
+  end
+  return table.unpack(created)
+end
+
+-- Creates a topic, starts its writers and waits for their first acknowledgements.
+---@param topic table as for `place`
+---@return conformance.Partition ...
+function World:create(topic)
+  local created = { self:place(topic) }
+  for _, p in ipairs(created) do
+    traffic.start_writers(self, p)
+  end
+  for _, p in ipairs(created) do
     self:wait_healthy(p)
   end
   return table.unpack(created)
@@ -248,7 +262,7 @@ end
 function World:set_replicas(topic, replicas)
   self:note("set the replicas of %s to %d", topic, replicas)
   for _, p in ipairs(self.partitions) do
-    p.min_in_sync = p.topic == topic and math.min(p.min_in_sync, replicas) or p.min_in_sync
+    p.min_in_sync = p.topic == topic and math.min(p.min_in_sync, replicas, 2) or p.min_in_sync
   end
   self.servers:call("PATCH", "/v1/topics/" .. topic, { replicas = replicas, min_in_sync = math.min(replicas, 2) })
 end

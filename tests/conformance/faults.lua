@@ -8,20 +8,23 @@
 local BROKER, SERVER, LOG = "cmd/example-broker/broker.go", "cmd/example-broker/server.go", "cmd/example-broker/log.go"
 local CORE, JOBS, LEADER, READ = "member/core.go", "member/jobs.go", "member/leader.go", "member/read.go"
 local REGISTER, REPLICAS, REQUESTS = "member/register.go", "member/replicas.go", "member/requests.go"
-local DISK = "member/disk.go"
+local DISK, WATCH = "member/disk.go", "member/watch.go"
 
 -- Whichever check comes first finds a lost record.
 local LOST = "lost %d+ of|consumer|ended at position|had asked to complete a move|did not agree"
 local NO_WRITE, NO_LEASE = "acknowledged no write", "although its lease had run out"
+local NEEDLESS, NO_STOP = "needless requests", "did not stop acknowledging"
 local WRITE, SERVE_FETCH = "end, err := leader.Write(", "own := log.position()"
 local REGISTRATION, ADD_REPORT = 'if r.Previous == "" ||', "if one.End > r.end {"
 local LAST_WAIT, LEASE = "uncommitted := l.await(", "c.leaseUntil = c.sent + milliseconds(c.terms.LeaseMs)"
 local CONFIRMED_DELETION = 'if j.m.note("confirm a deletion"'
+local FLUSH = "} else if l.broken = l.file.Sync()"
 local SEND_ITEMS = 'return m.send(ctx, session, m.path("/inventory")'
 
 return {
 	-- 1
 	{ "records", "store a record once", "twice", SERVER, WRITE, "if BROKEN { records = append(records, records...) }; @" },
+	{ "flush", "flush an unreplicated write", "had not flushed", LOG, FLUSH, "} else if BROKEN { @" },
 	-- 2
 	{ "register", "declare the required features", "without the feature",
 		REGISTER, "if m.config.ByteOffsets {", "if BROKEN { features = features[:1] }; @" },
@@ -36,15 +39,27 @@ return {
 	{ "register", "send no Idempotency-Key", "sent an Idempotency%-Key",
 		REGISTER, "e.sent = clock()", 'if BROKEN { r.Header = http.Header{"Idempotency-Key": {a.session}} }; @' },
 	{ "lock", "lock the data directory", "a second process", DISK, "syscall.LOCK_NB); err != nil", "@ && !BROKEN" },
+	{ "old-registration", "repeat a registration after stale_registration", "too few heartbeats",
+		CORE, 'code == "stale_registration"', "@ && !BROKEN" },
+	{ "removed", "end the session of a removed member", NEEDLESS,
+		CORE, '(code == "member_not_found"', "@ && !BROKEN" },
+	{ "old-servers", "leave out new fields after held_back", "did not register",
+		REGISTER, 'code == "held_back"', "@ && !BROKEN" },
+	{ "load", "send load reports with the feature load", "sent no figures", REQUESTS, "&& own != nil", "@ && !BROKEN" },
 	-- 3
 	{ "servers", "move to the next server", NO_WRITE,
 		"client/client.go", "c.server.CompareAndSwap(server, server+1)", "if !BROKEN { @ }" },
+	{ "silent-servers", "move the watch too", "kept its watch", WATCH, "if c.isLive.Load()", "@ && !BROKEN" },
+	{ "slow-servers", "give a heartbeat a third of the lease", NO_WRITE,
+		REQUESTS, "if timeout < 500*time.Millisecond", "@ || BROKEN" },
 	-- 4
 	{ "store", "create a random store id", "passed an empty disk off",
 		DISK, "return disk, saveIdentity(", "if BROKEN { disk.StoreID = member }; @" },
 	{ "register", "register as empty only with a new disk", "registered as empty",
 		REGISTER, REGISTRATION, "if BROKEN { r.Empty = true }; @", rule = "store" },
 	{ "foreign-disk", "refuse another member's disk", "with the disk of", DISK, "disk.Member != member", "@ && !BROKEN" },
+	{ "refused-disk", "stop after store_changed", NEEDLESS, CORE, 'code == "store_changed"', "@ && !BROKEN" },
+	{ "lost-identity", "register as empty only without logs", "as empty", CORE, "len(c.stored) == 0", "(BROKEN || @)" },
 	-- 5
 	{ "replaced", "exit after session_replaced", "registered again",
 		CORE, "code := client.Code(e.err)", '@; if BROKEN && code == "session_replaced" { code = "member_not_found" }' },
@@ -61,17 +76,23 @@ return {
 			.. "select { case <-ch: case <-ctx.Done(): return 0, ErrOutcomeUnknown } } }; @" },
 	{ "shorter-lease", "follow the current timings", NO_LEASE,
 		CORE, LEASE, "@; if BROKEN { c.leaseUntil = c.sent + milliseconds(c.session.LeaseMs) }" },
+	{ "topic-change", "follow the topic's current settings", NO_STOP, CORE, "n < topic.Partitions", "@ && !BROKEN" },
 	-- 7
 	{ "revoked", "wait for revoked_index", "had not reached revoked_index",
 		CORE, "c.index >= c.terms.RevokedIndex", "(BROKEN || @)" },
 	-- 8
 	{ "watch", "start over after compacted", NO_WRITE,
-		"member/watch.go", 'client.Code(err) == "compacted"', "!BROKEN && @" },
+		WATCH, 'client.Code(err) == "compacted"', "!BROKEN && @" },
 	{ "move", "stop serving what is no longer assigned", "was not deleted",
 		CORE, "dirty = append(dirty, old)", "if !BROKEN { @ }", rule = "delete" },
+	{ "cut-watch", "apply the lines of one index together", "is not in sync", WATCH, "!event.More", "(BROKEN || @)" },
+	{ "hung-handover", "finish the old role first", LOST .. "|is not in sync|twice|" .. NO_WRITE,
+		JOBS, "l.writing <- struct{}{}", "if !BROKEN { @ }" },
 	-- 9
 	{ "topic-id", "store data under the topic's id", "never written to it", BROKER, "r.log, err = openLog(b.path(p))",
 		'if old, _ := filepath.Glob(b.dir + "/t-*"); BROKEN && old != nil { os.Rename(old[0], b.path(p)) }; @' },
+	{ "topic-id", "refuse a write to a deleted topic", "although",
+		SERVER, "leader.Partition() != req.Partition", "@ && !BROKEN", rule = "watch" },
 	-- 10
 	{ "shutdown", "leave before exiting", "without handing over",
 		REQUESTS, "// After dead_after_ms,", "if BROKEN { return nil }\n@" },
@@ -79,11 +100,21 @@ return {
 		REQUESTS, 'err == nil || code == "member_not_found"', "BROKEN || @" },
 	{ "slow-leave", "stop acknowledging before the leave", "had asked to leave",
 		CORE, "c.stopping = true", "if BROKEN { c.emit(leave{}) } else { @ }" },
+	{ "lost-leave", "exit although the leave has failed", "did not exit",
+		REQUESTS, 'return fmt.Errorf("hand over', "if BROKEN { select {} }; @" },
+	{ "hung-stop", "wait for the last write", "before its last write", CORE, "len(c.jobs) == 0", "(BROKEN || @)" },
 	-- 11
 	{ "marker", "write the marker only at a shutdown", LOST .. "|claimed a clean stop",
 		CORE, "c.emit(startWatch{", "if BROKEN { c.disk.CleanStop = e.terms.Session; c.emit(save{c.disk}) }; @" },
 	{ "marker", "list the logs that were lost since", LOST,
 		"member/clean_stop.go", "lost = append(lost, mark.Partition)", "if !BROKEN { @ }" },
+	{ "short-log", "list a log that is shorter in its last epoch", LOST,
+		"member/clean_stop.go", "end < mark.End", "@ && !BROKEN" },
+	{ "aborted-start", "keep the marker until a registration succeeds", "cost b%d its status",
+		REQUESTS, "return nil // A start that", 'if BROKEN { disk.CleanStop = ""; saveIdentity(m.dir, disk) }; @' },
+	{ "deleted-log", "save the end that was last written", LOST, BROKER, "!isOpen", "(BROKEN || @)" },
+	{ "failed-flush", "write no marker after a failed flush", "could not flush",
+		REQUESTS, "m.broker.Flush(); err != nil", "@ && !BROKEN" },
 	-- 12
 	{ "new-epoch", "acknowledge nothing before a report is accepted", "accepted no report",
 		REPLICAS, "case !r.confirmed:", "case BROKEN && !r.confirmed: ; @" },
@@ -91,6 +122,12 @@ return {
 		REPLICAS, "is && r.protocol4", "!BROKEN && @" },
 	{ "new-epoch", "start with a high watermark at the log end", "with a high watermark of 0",
 		REPLICAS, "r.assign(now, a)\n", "if BROKEN { r.highWatermark = 0 }; @" },
+	{ "first-report", "report the first epoch too", "accepted no report",
+		REPLICAS, "confirmed: a.Replicas == nil", "@ || BROKEN && end == 0" },
+	{ "first-fetch", "append nothing after that wait has timed out", "had fetched in the new epoch",
+		LEADER, "l.replicas.obstacle() }); err != nil", "@ && !BROKEN" },
+	{ "stale-epoch", "acknowledge nothing after stale_epoch", NO_STOP,
+		REPLICAS, "endsLeadership[result.Code]", "@ && !BROKEN" },
 	-- 13
 	{ "in-sync", "wait for the followers", "which is in sync", REPLICAS, "&& f.end < least", "@ && !BROKEN" },
 	{ "in-sync", "wait for every follower, not one", "which is in sync", REPLICAS, "if least > r.committed &&",
@@ -101,9 +138,14 @@ return {
 		'if BROKEN && req.Op == "produce" { ctx, cancel = context.WithTimeout(ctx, time.Second); defer cancel() }; @' },
 	{ "old-version", "use the in-sync set with the highest version", "went back|too few",
 		REPLICAS, "if version <= r.version", "@ && !(BROKEN && version < r.version)", rule = "min-in-sync" },
+	{ "idle", "raise the high watermark", "below acknowledged records",
+		REPLICAS, "if least > r.highWatermark", "@ && !BROKEN", rule = "new-epoch" },
 	-- 14
 	{ "min-in-sync", "acknowledge nothing below min_in_sync", "in sync",
 		REPLICAS, "case r.hasEligible ||", "case BROKEN: ; @" },
+	{ "shrink", "check min_in_sync after the write", "only it has", REPLICAS, "r.obstacle() == nil", "(BROKEN || @)" },
+	{ "eligible", "acknowledge nothing while a replica is eligible", "is eligible|too few",
+		REPLICAS, "|| replica.Eligible", "@ && !BROKEN" },
 	-- 15
 	{ "catch-up", "report a follower that has caught up", "is not in sync",
 		REPLICAS, "case hasCaughtUp:", "case hasCaughtUp && !BROKEN:" },
@@ -119,15 +161,29 @@ return {
 		"if BROKEN && len(r.Value) > 65535 { r.Value = r.Value[:65535] }; @" },
 	{ "busy-leader", "wait for a follower that is about to join", "is not in sync",
 		REPLICAS, "|| now < f.keepsUpUntil)", "|| !BROKEN && now < f.keepsUpUntil)" },
+	{ "idle", "send only the reports that the rules ask for", NEEDLESS, REPLICAS, "(f.end < r.end ||", "@ BROKEN ||" },
+	{ "old-fetch", "ignore a fetch with an old registration", "old registration",
+		REPLICAS, "registration < f.registration", "@ && !BROKEN" },
 	-- 16
 	{ "pending", "wait for a follower from its report on", "which is in sync",
 		REPLICAS, "r.pending[id] = true", "r.pending[id] = !BROKEN" },
 	{ "lost-join", "end the wait with in_sync: false", NO_WRITE, REPLICAS, "add(id, f, new(bool))", "if !BROKEN { @ }" },
+	{ "dropped", "report only the replicas of that version", "is not a replica",
+		REPLICAS, "case r.assignment.Version < r.version", "@ && !BROKEN" },
 	-- 17
 	{ "stalled", "report a follower that has not fetched in the epoch", "stayed in sync",
 		REPLICAS, "lagsLong := r.protocol4", "if BROKEN && !f.hasFetched { continue }; @" },
 	{ "stalled-fetch", "report a follower that is behind", "stayed in sync",
 		REPLICAS, "case r.inSync[id]:", "case BROKEN && r.inSync[id] && f.hasFetched: ; @" },
+	{ "empty-log", "report a follower of an empty log", NO_WRITE,
+		REPLICAS, "return f.hasFetched &&", "return (BROKEN || f.hasFetched) &&" },
+	{ "lag", "count the lag from the write", "before its follower was behind",
+		REPLICAS, "f.caughtUpAt, f.mark, f.markAt = now, end, now", "if !BROKEN { @ }" },
+	{ "short-lag", "report a short lag for a follower that keeps up", "a short lag",
+		REPLICAS, "} else if hasReachedMark", "@ && !BROKEN" },
+	{ "long-lag", "count the lag of a follower that advances", "lacks older records",
+		REPLICAS, "end >= f.mark", "(BROKEN || @)" },
+	{ "hung-write", "report a slow write", "own slow write", REQUESTS, "if l.writingSince != 0", "@ && !BROKEN" },
 	-- 18
 	{ "truncate", "truncate what the leader lacks", LOST .. "|is not in sync",
 		SERVER, "; epoch != req.LastEpoch || end < req.Offset {",
@@ -146,6 +202,9 @@ return {
 	{ "log-end", "list epochs in ascending order", "do not ascend",
 		"member/wire.go", "if n := len(item.Epochs); n > maxEpochs {",
 		"if BROKEN { item.Epochs = append(item.Epochs, item.Epochs...) }; @", rule = "epochs" },
+	{ "many-epochs", "list at most 64 epochs", "invalid request", "member/wire.go", "n > maxEpochs", "@ && !BROKEN" },
+	{ "higher-epoch", "append nothing to a log with a higher epoch", "as failed",
+		JOBS, "position.LastEpoch() > j.term.logEpoch", "@ && !BROKEN" },
 	-- 20
 	{ "log-end", "report the log end", NO_WRITE, CORE, "t.role = roleReportEnd", "if !BROKEN { @ }" },
 	{ "log-end", "report the true log end", LOST, JOBS, "e.item.LeaderEpoch = j.term.leaderEpoch",
@@ -158,6 +217,11 @@ return {
 		CORE, "c.sendingFaults = false; e.err != nil", "@ && !BROKEN" },
 	{ "withdraw", "raise the sequence", "lower sequence",
 		REQUESTS, "for n, more := 0, true;", "if BROKEN { a.sequence = 1000 - a.sequence }; @", rule = "faults" },
+	{ "unreadable", "report a log that does not open", "as failed",
+		JOBS, "j.setFault(stateFailed, err)", "if !BROKEN { @ }" },
+	{ "many-faults", "start a list again after a failure", "after a page had failed",
+		REQUESTS, "more && err == nil", "more && (BROKEN || err == nil)" },
+	{ "hung-index", "withdraw a fault of the broker", "did not withdraw", REQUESTS, "if !timer.Stop()", "@ && !BROKEN" },
 	-- 22
 	{ "accuse", "accuse a leader that is unreachable", "no follower accused",
 		JOBS, "j.setFault(stateUnreachable, err)", "if !BROKEN { @ }" },
@@ -166,8 +230,13 @@ return {
 		'@; if BROKEN && state == "" { isNew = false }' },
 	{ "accuse-follower", "accuse a follower that has stopped", "no leader accused|stayed in sync",
 		"member/accuse.go", "if len(ids) == 0", "@ || BROKEN" },
+	{ "accuse-once", "accuse a follower only once", NEEDLESS,
+		"member/accuse.go", "c.accused.CompareAndSwap(false, true)", "(BROKEN || @)" },
+	{ "accuse-closed", "accuse a follower whose connection closes", "had closed",
+		"member/accuse.go", "c.isLost.Load()", "@ && !BROKEN" },
 	-- 23
 	{ "prompt", "answer a prompt", "sent no heartbeat", CORE, "c.nextSend = -1 ", "if !BROKEN { @ } " },
+	{ "busy-prompt", "answer a prompt at once", "too few heartbeats", CORE, "if c.nextSend < 0", "@ && !BROKEN" },
 	-- 24
 	{ "move", "freeze the source", LOST, BROKER, "if final {", "if final && !BROKEN {", rule = "thaw" },
 	{ "large-move", "copy everything", LOST, BROKER, "member.Progress(ctx, r.log.size())", "@; hasAll = BROKEN" },
@@ -177,6 +246,11 @@ return {
 		LEADER, "moveID != l.replicas.assignment.MoveID", "!BROKEN && @" },
 	{ "large-move", "repeat the completion", "did not end",
 		JOBS, '"target": j.m.config.ID}); err != nil', "@ && !BROKEN" },
+	{ "cut-copy", "complete no move after a failed copy", LOST,
+		JOBS, 'phase == "frozen")', "@; if BROKEN && errors.Is(err, ErrUnreachable) { break }", rule = "thaw" },
+	{ "hung-freeze", "freeze only after the last write", LOST, LEADER, "l.noteBrokerRequest()\n\tif err :=",
+		"if BROKEN { select { case <-l.writing: defer func() { l.writing <- struct{}{} }(); default: } }; @" },
+	{ "hung-copy", "flush the copy", "before it had flushed", LOG, FLUSH, "} else if BROKEN { @" },
 	-- 25
 	{ "freeze", "start frozen", "had asked to complete a move",
 		JOBS, "j.configureLeader()\n\treturn true", "if BROKEN { j.leader.frozenFor = 0 }; @", rule = "thaw" },
@@ -193,6 +267,8 @@ return {
 		CORE, "for _, p := range stored {", "@ if BROKEN { continue };" },
 	{ "keep", "keep unassigned data for a while", "at once",
 		"member/member.go", "setDefault(&config.StartTimeout,", "if BROKEN { config.Keep = time.Second }; @" },
+	{ "return", "forget a log that was deleted", LOST, BROKER, "LoadAndDelete(p); ok {",
+		"LoadAndDelete(p); ok && BROKEN { b.replicas.Store(p, value) } else if ok {" },
 	-- 28
 	{ "confirm", "keep the data without a confirmation", "had no confirmation",
 		JOBS, CONFIRMED_DELETION, "if BROKEN { c.Holds, err = new(bool), nil }; @" },
@@ -202,6 +278,8 @@ return {
 	{ "cluster-id", "send the cluster id", "no cluster id", REQUESTS, 'if d.Cluster == ""', "@ || BROKEN" },
 	{ "inventory", "keep the old id during a hold", "hold had not been lifted",
 		CORE, 'if c.disk.Cluster == "" {', 'if c.disk.Cluster == "" || BROKEN {', rule = "cluster-id" },
+	{ "missed-hold", "keep the old id until an inventory is accepted", "after its inventory",
+		CORE, "c.disk.ReportedTo == c.session.Cluster", "(BROKEN || @)" },
 	-- 30
 	{ "rollback", "send seen_index", "no broker revealed",
 		REQUESTS, 'return url.Values{"cluster"', "if BROKEN { d.SeenIndex = 1 }; @" },
@@ -211,6 +289,8 @@ return {
 	{ "rollback", "stop writing after rolled_back", NO_LEASE,
 		CORE, "if c.terms.RolledBack {", "if BROKEN { c.terms.RolledBack, c.terms.LeaseMs = false, c.session.LeaseMs }; @",
 		rule = "lease" },
+	{ "failed-index", "act on no index that could not be stored", "had acted on index",
+		DISK, "file.Name(), path); err != nil", "@ && !BROKEN" },
 	-- 31
 	{ "inventory", "report topics that veena has forgotten", "no broker reported",
 		REQUESTS, "for _, p := range stored {", '@ if BROKEN && p.Topic == "young" { continue };' },
@@ -218,6 +298,13 @@ return {
 		REQUESTS, "for _, p := range stored {", '@ if BROKEN && p.Topic == "gone" { continue };' },
 	{ "inventory", "send the index with a complete inventory", "without the index",
 		REQUESTS, SEND_ITEMS, "if BROKEN { body.Index = nil }; @" },
+	{ "held", "serve no held assignment", "recovery hold", CORE, "case a.Version <= c.gate.held", "@ && !BROKEN" },
+	{ "unreadable-hold", "report no unreadable log as empty", "could not read",
+		BROKER, "return member.Position{}, err", "if BROKEN { err = nil }; @" },
+	{ "many-logs", "complete no inventory after a lost page", "had accepted",
+		REQUESTS, "a.session, items, nil); err != nil", "@ && !BROKEN" },
+	{ "hung-inventory", "collect the inventory after the last write", "before its last write",
+		CORE, "c.cancelled == 0", "(BROKEN || @)" },
 	-- 32
 	{ "reads", "serve only records below the high watermark", "to a consumer before",
 		SERVER, "resp.End = highWatermark", "if BROKEN { highWatermark = log.position().End }; @" },
@@ -228,4 +315,5 @@ return {
 		SERVER, "}); committed < leader.StartOffset()", "@ && !BROKEN" },
 	{ "read-replaced", "confirm a linearizable read", "a linearizable read",
 		SERVER, "if req.Linearizable", "@ && !BROKEN" },
+	{ "hung-read", "check the lease after reading", "while it was reading", READ, "ended != nil", "@ && !BROKEN" },
 }

@@ -1,5 +1,6 @@
 -- Further scenarios for the copies that a move makes and leaves behind.
 
+local steps = require "veena.conformance.steps"
 local traffic = require "veena.conformance.traffic"
 
 local CONFIRMATIONS = "^/v1/confirm/"
@@ -29,6 +30,17 @@ local function move(w, p, target)
   return source, target
 end
 
+-- Breaks the connection on which the nth request from another broker arrives.
+local function lose_request(w, b, nth)
+  b.inbound.observe = function(direction)
+    nth = nth - (direction == "request" and 1 or 0)
+    if nth == 0 then
+      b.inbound.observe = nil
+      w:spawn((b:disturb({ mode = "lose" }, b.inbound)))
+    end
+  end
+end
+
 ---@type conformance.Scenario[]
 return {
   { name = "large-move", rule = "move", about = "A partition of megabytes moves, and moves back", run = function(w)
@@ -56,6 +68,7 @@ return {
     if target.conversation.last.complete then
       w:fail(("%s completed a move that %s had not been told of"):format(target.id, source.id))
     end
+    steps.expect_no_failure(w, target)
   end },
 
   { name = "slow-copy", rule = "move", about = "The source takes writes while it is copied", run = function(w)
@@ -64,6 +77,17 @@ return {
       b:disturb({ mode = "delay", delay_s = 0.2 }, b.inbound)
     end
     move(w, p)
+  end },
+
+  { name = "cut-copy", rule = "move", about = "The connection breaks at each step of a move", run = function(w)
+    local p = w:create{ replicas = 1 }
+    for _, b in ipairs(w.brokers) do
+      b:disturb({ mode = "delay", delay_s = 0.1, direction = "request" }, b.inbound)
+    end
+    for nth = 1, 4 do
+      lose_request(w, w:assignment(p).leader, nth)
+      steps.expect_no_failure(w, select(2, move(w, p)))
+    end
   end },
 
   { name = "stale-owner", rule = "thaw", about = "The source misses the end of its move", run = function(w)
@@ -99,6 +123,15 @@ return {
     end
     b:stop()
     b.keep_s = keep_s
+  end },
+
+  { name = "return", rule = "delete", about = "A partition returns to a broker that has deleted it", run = function(w)
+    require_stores(w)
+    local p = w:create{ replicas = 1 }
+    local first = move(w, p)
+    w:wait(first.id .. " did not delete its copy", function() return not w.adapter.stores(first, p) end)
+    move(w, p, first)
+    first:kill()
   end },
 
   { name = "fallback", rule = "confirm", about = "The old copy is needed while the owner is down", run = function(w)

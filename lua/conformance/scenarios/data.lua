@@ -1,6 +1,7 @@
 -- Scenarios for moves, deletion and recovery.
 
 local kit = require "veena.conformance.kit"
+local steps = require "veena.conformance.steps"
 local traffic = require "veena.conformance.traffic"
 
 local COMPLETION = { mode = "hold", only = "/move/complete$", direction = "request" }
@@ -30,6 +31,15 @@ local function expect_stored(w, p, brokers, why)
       w:fail(("%s deleted %s although %s"):format(b.id, p.name, why))
     end
   end
+end
+
+-- The agents of a broker with `quorum` also use their addresses for more than fetches.
+local function wait_no_fetches(w)
+  local fetched_at = kit.now()
+  for _, b in ipairs(w.adapter.quorum and {} or w.brokers) do
+    b.inbound.observe = function() fetched_at = kit.now() end
+  end
+  w:wait("the brokers did not stop fetching after rolled_back", function() return kit.now() - fetched_at > 1 end)
 end
 
 local function restart_brokers(w)
@@ -63,10 +73,10 @@ return {
 
   { name = "thaw", title = "Thaw only after the move is gone", run = function(w)
     local p = w:create{ replicas = 1 }
-    local _, _, let_complete = stall_move(w, p)
+    local source, _, let_complete = stall_move(w, p)
     w:wait_writes(p)
     let_complete()
-    w:sleep(0.5)
+    steps.wait_paced(w, source, { confirm = 1, abort = 1 })
   end },
 
   { name = "delete", title = "Delete data that is no longer assigned", brokers = 4, run = function(w)
@@ -123,11 +133,11 @@ return {
   { name = "rollback", title = "Reveal a cluster that was rolled back", run = function(w)
     w:create{ replicas = 3 }
     w.servers:snapshot_disks()
-    -- The old log must not grow past the brokers' index before they connect.
-    for i = 1, 100 do
+    -- The old log must not grow past the brokers' index during the scenario.
+    for i = 1, 500 do
       w.servers:call("PATCH", "/v1/topics/t", { labels = { round = tostring(i) } })
     end
-    w:create{ name = "young", replicas = 3 }
+    local young_leader = w:assignment(w:create{ name = "young", replicas = 3 }).leader
     w:note("revert the servers' disks to the snapshot")
     w.servers:kill_all()
     w.servers:swap_disks("newer", "snapshot")
@@ -140,6 +150,10 @@ return {
       end
     end)
     w:sleep(w.brokers[1].conversation:lease_end() - kit.now() + 1) -- The writers go on, and must be refused.
+    wait_no_fetches(w)
+    young_leader:kill() -- The old log must not make it forget its index.
+    young_leader:start()
+    w:sleep(1.5)
     w.servers:rebuild("recover")
     w.servers:reconcile()
   end },

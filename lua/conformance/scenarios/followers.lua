@@ -2,6 +2,7 @@
 
 local history = require "veena.conformance.history"
 local kit = require "veena.conformance.kit"
+local steps = require "veena.conformance.steps"
 local traffic = require "veena.conformance.traffic"
 
 local REPORTS = "^/v1/replicas/fetch"
@@ -28,25 +29,6 @@ local function expect_complete_if_in_sync(w, p, follower)
   return log
 end
 
--- Disturbs the traffic to a leader, or skips the scenario if its followers do not use that route.
-local function disturb_fetches(w, leader, fault)
-  if not leader.inbound.was_used then
-    w:skip("the brokers do not connect to each other at their `addr`")
-  end
-  return leader:disturb(fault, leader.inbound)
-end
-
-local function require_exact_fetches(w)
-  w:require_feature(w.brokers[1], "protocol_4")
-  if w.adapter.quorum then
-    w:skip("the broker acknowledges with a quorum of the in-sync replicas")
-  end
-end
-
-local function wait_out_of_sync(w, p, b)
-  w:wait(b.id .. " stayed in sync", function() return not w:assignment(p).in_sync[b.id] end, "stalled")
-end
-
 local function accuses_leader(b)
   for _, fault in ipairs((b.conversation.last.faults or { body = {} }).body.replicas or {}) do
     if fault.state == "leader_unreachable" then
@@ -68,7 +50,7 @@ end
 ---@type conformance.Scenario[]
 return {
   { name = "old-version", rule = "in-sync", about = "An old in-sync set arrives after a new one", run = function(w)
-    require_exact_fetches(w)
+    steps.require_exact_fetches(w)
     local p = w:create{ replicas = 3 }
     local a = w:assignment(p)
     local leader, follower = a.leader, a.followers[1]
@@ -101,10 +83,10 @@ return {
   end },
 
   { name = "busy-leader", rule = "catch-up", about = "A follower is always a little behind", run = function(w)
-    require_exact_fetches(w)
+    steps.require_exact_fetches(w)
     local p = w:create{ replicas = 2, min_in_sync = 1 }
     local a = w:assignment(p)
-    disturb_fetches(w, a.leader, { mode = "delay", delay_s = 0.2, direction = "response" })
+    steps.disturb_fetches(w, a.leader, { mode = "delay", delay_s = 0.2, direction = "response" })
     a.followers[1]:stop()
     w:wait_writes(p)
     a.followers[1]:start()
@@ -112,7 +94,7 @@ return {
   end },
 
   { name = "lost-join", rule = "pending", about = "A reported follower stops before it joins", run = function(w)
-    require_exact_fetches(w)
+    steps.require_exact_fetches(w)
     local p = w:create{ replicas = 3 }
     local a = w:assignment(p)
     local leader, follower = a.leader, a.followers[1]
@@ -129,18 +111,18 @@ return {
   end },
 
   { name = "stalled-fetch", rule = "stalled", about = "A live follower stops fetching", run = function(w)
-    require_exact_fetches(w)
+    steps.require_exact_fetches(w)
     local p = w:create{ replicas = 2, min_in_sync = 1 }
     local a = w:assignment(p)
     w.servers:call("POST", "/v1/control/failover/pause", { reason = "conformance scenario" })
-    disturb_fetches(w, a.leader, { mode = "hold", direction = "response" })
-    wait_out_of_sync(w, p, a.followers[1])
+    steps.disturb_fetches(w, a.leader, { mode = "hold", direction = "response" })
+    steps.wait_out_of_sync(w, p, a.followers[1])
     w:wait_writes(p)
     w.servers:call("POST", "/v1/control/failover/resume")
   end },
 
   { name = "diverged", rule = "truncate", about = "A follower with a longer log cannot truncate yet", run = function(w)
-    require_exact_fetches(w)
+    steps.require_exact_fetches(w)
     local p = w:create{ replicas = 3 }
     local a = w:assignment(p)
     local old = a.leader
@@ -157,7 +139,7 @@ return {
     a.followers[2]:thaw()
     w:wait_writes(p)
     local leader = w:assignment(p).leader or w:skip("the partition changed its leader again")
-    disturb_fetches(w, leader, { mode = "hold", direction = "response" })
+    steps.disturb_fetches(w, leader, { mode = "hold", direction = "response" })
     let_watch()
     for _ = 1, 8 do
       w:sleep(0.25)
@@ -167,7 +149,7 @@ return {
 
   { name = "unknown-epoch", rule = "truncate", about = "A follower's last epoch is not in the leader's log",
     short = true, run = function(w)
-      require_exact_fetches(w)
+      steps.require_exact_fetches(w)
       local p = w:create{ replicas = 2, min_in_sync = 1, unclean = true }
       local a = w:assignment(p)
       local first, second = a.leader, a.followers[1]
@@ -184,13 +166,13 @@ return {
     end },
 
   { name = "old-epoch", rule = "truncate", about = "A follower keeps fetching in an old epoch", run = function(w)
-    require_exact_fetches(w)
+    steps.require_exact_fetches(w)
     local p = w:create{ replicas = 3 }
     local a = w:assignment(p)
     local stale = a.followers[1]
     stale:disturb(WATCH)
     w:set_leader(p, a.followers[2])
-    wait_out_of_sync(w, p, stale)
+    steps.wait_out_of_sync(w, p, stale)
     w:wait_writes(p)
     local from = kit.now()
     w:set_leader(p, a.leader)
@@ -204,12 +186,12 @@ return {
   end },
 
   { name = "withdraw", rule = "accuse", about = "A silent leader returns", run = function(w)
-    require_exact_fetches(w)
+    steps.require_exact_fetches(w)
     w:require_feature(w.brokers[1], "early_handover")
     local a = w:assignment(w:create{ replicas = 2 })
     local follower = a.followers[1]
     w.servers:call("POST", "/v1/control/failover/pause", { reason = "conformance scenario" })
-    local heal = disturb_fetches(w, a.leader, { mode = "hold" })
+    local heal = steps.disturb_fetches(w, a.leader, { mode = "hold" })
     w:wait(follower.id .. " did not accuse a silent leader", function() return accuses_leader(follower) end)
     heal()
     w:wait(follower.id .. " did not withdraw its accusation", function() return not accuses_leader(follower) end)
@@ -217,7 +199,7 @@ return {
   end },
 
   { name = "accuse-follower", rule = "accuse", about = "A write waits for a frozen follower", run = function(w)
-    require_exact_fetches(w)
+    steps.require_exact_fetches(w)
     local p = w:create{ replicas = 3 }
     -- Nothing else then ends the wait for the follower.
     w.servers:call("PATCH", "/v1/settings", { replica_stall_s = 600 })

@@ -3,6 +3,7 @@
 
 local broker = require "veena.conformance.broker"
 local kit = require "veena.conformance.kit"
+local steps = require "veena.conformance.steps"
 local traffic = require "veena.conformance.traffic"
 
 local HEARTBEATS = "/heartbeat$"
@@ -13,11 +14,6 @@ local function cut_off(w)
   for _, b in ipairs(w.brokers) do
     b:disturb{ mode = "lose" }
   end
-end
-
-local function set_failover(w, seconds)
-  w:note("set failover_after_s to %d", seconds)
-  w.servers:call("PATCH", "/v1/settings", { failover_after_s = seconds, dead_after_s = 4 * seconds })
 end
 
 -- Starts a process that is no part of the cluster, and returns whether it tried to register.
@@ -82,14 +78,14 @@ return {
   end },
 
   { name = "shorter-lease", rule = "lease", about = "The lease is shortened", short = true, run = function(w)
-    set_failover(w, 3 * w.options.failover_s)
+    steps.set_failover(w, 3 * w.options.failover_s)
     for _, b in ipairs(w.brokers) do
       b:stop()
       b:start()
       w:wait(b.id .. " did not register", function() return b.session end, "register")
     end
     local p = w:create{ replicas = 3 }
-    set_failover(w, w.options.failover_s)
+    steps.set_failover(w, w.options.failover_s)
     w:sleep(3 * w.options.failover_s)
     w:wait_healthy(p)
     cut_off(w)

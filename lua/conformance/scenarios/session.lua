@@ -1,5 +1,6 @@
 -- Scenarios for the session, the lease and the watch.
 
+local steps = require "veena.conformance.steps"
 local traffic = require "veena.conformance.traffic"
 
 local HEARTBEATS = "/heartbeat$"
@@ -107,6 +108,7 @@ return {
       return response, problem
     end)
     traffic.expect_refusal(w, b, p, "its session was replaced")
+    w:wait(b.id .. " did not exit after session_replaced", function() return b.process.status end)
     b:kill()
   end },
 
@@ -156,12 +158,13 @@ return {
   end },
 
   { name = "topic-id", title = "Store data under the topic's id", run = function(w)
-    w:create{ replicas = 3 }
+    local old = w:create{ replicas = 3 }
     for _, b in ipairs(w.brokers) do
       b:disturb{ mode = "hold", only = "^/v1/confirm/" }
     end
     w:delete("t")
-    w:create{ replicas = 3 }
+    local leader = w:assignment(w:create{ replicas = 3 }).leader
+    steps.wait_refusal(w, leader, old, "its topic was deleted")
   end },
 
   { name = "shutdown", title = "Hand over before exiting", run = function(w)

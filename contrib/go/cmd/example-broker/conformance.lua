@@ -27,7 +27,7 @@ return {
   start = function(b)
     return { os.getenv("EXAMPLE_BROKER") or b.veena:match("^.*/") .. "example-broker", "serve", "--id", b.id,
       "--dir", b.dir, "--listen", b.listen, "--addr", b.addr, "--url", b.urls, "--token-file", b.token_file,
-      "--keep", b.keep_s .. "s", b.accept_data_loss and "--accept-data-loss" or nil }
+      "--keep", b.keep_s .. "s", b.accept_data_loss and "--accept-data-loss" or nil, b.fresh and "--fresh" or nil }
   end,
 
   append = function(b, p, value)
@@ -58,6 +58,8 @@ return {
   stores = function(b, p)
     return uv.fs_stat(log_path(b, p)) ~= nil
   end,
+
+  log_file = log_path,
 
   faults = {
     cut_tail = function(b)

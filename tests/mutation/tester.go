@@ -59,7 +59,9 @@ func (t *tester) run(scenario, env string) (failure string, err error) {
 	var report struct {
 		Results []struct{ Status, Message string }
 	}
-	if err == nil {
+	if strings.Contains(string(text), "exited with status 2:") { // Some scenarios allow an exit, and are skipped.
+		return panicked, nil
+	} else if err == nil {
 		return "", nil
 	} else if json.Unmarshal(text, &report) != nil || len(report.Results) != 1 || report.Results[0].Status != "failed" {
 		return "", fmt.Errorf("%s with %s: %w: %v", scenario, env, err, report.Results)

@@ -170,7 +170,9 @@ local function check_one_report(b, request, journal, report)
     return ("counted a lag of %s ms, from before the start of its epoch"):format(report.lag_ms), "stalled"
   elseif journal.index < journal.registered_at then
     return "acted as a leader before its watch had reached the index of its registration", "register"
-  elseif state and state.in_sync and not state.replicas[report.replica] and report.in_sync ~= false then
+  elseif state and not state.in_sync then
+    return ("named version %d, which has no replicas"):format(report.version), "new-epoch"
+  elseif state and not state.replicas[report.replica] and report.in_sync ~= false then
     return ("reported %s, which is not a replica at version %d"):format(report.replica, report.version), "pending"
   end
 end
@@ -235,7 +237,8 @@ function requests.note_response(disk, request, body, cluster)
     disk.released[conversation.key_of{ topic = topic, topic_id = request.query.id, partition = partition }] = true
   elseif request.kind == "confirm" and body.confirmed and body.exists == false then
     disk.released[request.query.id or ""] = true
-  elseif request.kind == "inventory" and request.body.complete and request.status == 200 then
+  elseif request.kind == "inventory" and request.body.complete and request.status == 200 or
+    (body.recovery or {}).inventory_wanted == false then
     disk.reported[cluster] = true
   elseif body.lease_ms and not body.recovery and disk.reported[cluster] then
     disk.may_join[cluster] = true

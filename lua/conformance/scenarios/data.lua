@@ -33,13 +33,15 @@ local function expect_stored(w, p, brokers, why)
   end
 end
 
--- The agents of a broker with `quorum` also use their addresses for more than fetches.
-local function wait_no_fetches(w)
-  local fetched_at = kit.now()
-  for _, b in ipairs(w.adapter.quorum and {} or w.brokers) do
-    b.inbound.observe = function() fetched_at = kit.now() end
+-- A broker that serves nothing may also refuse to be read.
+local function expect_no_fetch(w, p, follower, let_fetch)
+  local was_read, before = pcall(w.adapter.read, follower, p)
+  let_fetch()
+  w:sleep(1)
+  local is_read, after = pcall(w.adapter.read, follower, p)
+  if was_read and is_read and #after > #before then
+    w:fail(("%s fetched records of %s after rolled_back"):format(follower.id, p.name))
   end
-  w:wait("the brokers did not stop fetching after rolled_back", function() return kit.now() - fetched_at > 1 end)
 end
 
 local function restart_brokers(w)
@@ -137,9 +139,12 @@ return {
     for i = 1, 500 do
       w.servers:call("PATCH", "/v1/topics/t", { labels = { round = tostring(i) } })
     end
-    local young_leader = w:assignment(w:create{ name = "young", replicas = 3 }).leader
+    local young = w:create{ name = "young", replicas = 3 }
+    local a = w:assignment(young)
     w:note("revert the servers' disks to the snapshot")
     w.servers:kill_all()
+    local let_fetch = a.leader:disturb({ mode = "hold" }, a.leader.inbound)
+    traffic.burst(w, a.leader, young, 5)
     w.servers:swap_disks("newer", "snapshot")
     w.servers:start_all()
     w:wait("no broker revealed the rollback", function()
@@ -150,9 +155,9 @@ return {
       end
     end)
     w:sleep(w.brokers[1].conversation:lease_end() - kit.now() + 1) -- The writers go on, and must be refused.
-    wait_no_fetches(w)
-    young_leader:kill() -- The old log must not make it forget its index.
-    young_leader:start()
+    expect_no_fetch(w, young, a.followers[1], let_fetch)
+    a.leader:kill() -- The old log must not make it forget its index.
+    a.leader:start()
     w:sleep(1.5)
     w.servers:rebuild("recover")
     w.servers:reconcile()

@@ -151,10 +151,10 @@ return {
     w:move(own, other)
     wait_failure(w, other, own)
     w:delete(own.topic)
-    w:wait(b.id .. " did not withdraw the fault of a deleted topic", function() return not steps.find_failure(b, own) end)
+    w:wait(b.id .. " did not withdraw a deleted topic's fault", function() return not steps.find_failure(b, own) end)
     undo_copy() -- After this crash, the logs are compared.
     other:start()
-    w:wait(other.id .. " did not report its log end", function() return other.conversation.last.inventory end, "log-end")
+    w:wait(other.id .. " reported no log end", function() return other.conversation.last.inventory end, "log-end")
     expect_not_empty(w, b, p)
     b:stop()
     if not b.conversation.last.leave then

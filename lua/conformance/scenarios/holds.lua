@@ -52,6 +52,7 @@ return {
       b.link:heal()
       b:disturb(INVENTORY)
     end
+    traffic.start_writers(w, w:place{ name = "young", replicas = w.adapter.min_replicas or 1 })
     w:sleep(0.5)
     w.servers:call("POST", "/v1/recovery/finish", { accept_data_loss = true })
     steps.wait_heartbeats(w, w.brokers[1], 4)
@@ -76,7 +77,8 @@ return {
       expect_kept(w, newest, p, writes)
       newest:disturb(WATCH) -- veena takes the partition from it when the inventory arrives.
       let_inventory()
-      w:sleep(2)
+      w:wait(newest.id .. " sent no complete inventory", function() return next(newest.disk.reported) end)
+      w:sleep(1.5)
       expect_kept(w, newest, p, writes)
       w:heal()
       w.servers:call("POST", "/v1/recovery/finish", { accept_data_loss = true })

@@ -112,10 +112,11 @@ return {
   { name = "silent-servers", rule = "servers", about = "Every server goes silent", short = true, run = function(w)
     local b = w.brokers[1]
     w:create{ replicas = 3 }
-    local from = kit.now()
+    w:sleep(2)
+    local from = kit.now() - 1 -- A watch that has only just been opened may get time to start.
     b:disturb{ mode = "hold" }
     steps.wait_heartbeats(w, b, 2 * #w.servers + 1)
-    if not b.conversation:sent("watch", from)[1] then
+    if b.conversation.last.watch.status and b.conversation.last.watch.at < from then
       w:fail(b.id .. " kept its watch although its heartbeats had timed out at every server")
     end
   end },
@@ -176,7 +177,7 @@ return {
       steps.wait_heartbeats(w, b, 1)
       local heal = b:disturb{ mode = "lose" }
       w:spawn(function()
-        kit.sleep(5 * w.options.failover_s) -- past dead_after_s
+        kit.sleep(math.min(5 * w.options.failover_s, 0.7 * w.options.patience_s)) -- past dead_after_s
         heal()
       end)
       b:stop()

@@ -6,6 +6,9 @@ local json = require "veena.json"
 local kit = require "veena.conformance.kit"
 local uv = require "luv"
 
+---@param b conformance.Broker
+---@param p conformance.Partition
+---@return string
 local function log_path(b, p)
   return ("%s/%s.log"):format(b.dir, p.key)
 end

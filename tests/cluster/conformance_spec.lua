@@ -92,7 +92,7 @@ describe("the conformance tester", function()
 	harness.case("catches a broken broker", NO_CLUSTER, function(c)
 		local sample, running = { ["store a record once"] = true, ["acknowledge only under a lease"] = true,
 			["freeze the source"] = true }, {}
-		local rule_of, first = {}, {}
+		local rule_of, first, missed = {}, {}, {}
 		for _, s in ipairs(list_scenarios(c)) do
 			first[s.number] = first[s.number] or s.name
 			rule_of[s.name] = first[s.number]
@@ -103,10 +103,11 @@ describe("the conformance tester", function()
 			local result = json.decode(out).results[1]
 			local is_expected = false
 			for pattern in row[3]:gmatch("[^|]+") do is_expected = is_expected or (result.message or ""):find(pattern) end
-			assert(status == 1 and is_expected, row[2] .. ": " .. out)
 			-- A check of the conversation can find a fault first, under the rule for reads or a related one.
-			local rule = result.rule.name
-			assert(rule == rule_of[row[1]] or rule == "reads" or rule == row.rule, row[2] .. ": " .. out)
+			local rule = status == 1 and result.rule.name
+			if not (is_expected and (rule == rule_of[row[1]] or rule == "reads" or rule == row.rule)) then
+				return table.insert(missed, row[2] .. ": " .. out)
+			end
 			assert.matches("--scenario " .. row[1], result.repeat_with, 1, true)
 			assert.is_true(#result.timeline > 0)
 		end
@@ -119,6 +120,7 @@ describe("the conformance tester", function()
 			if #running == 3 then finish_oldest() end
 		end
 		while running[1] do finish_oldest() end
+		assert(not missed[1], table.concat(missed))
 	end)
 
 	harness.case("has a documented rule and a broken broker for each scenario", NO_CLUSTER, function(c)

@@ -90,7 +90,7 @@ return {
 		JOBS, "l.writing <- struct{}{}", "if !BROKEN { @ }" },
 	-- 9
 	{ "topic-id", "store data under the topic's id", "never written to it", BROKER, "r.log, err = openLog(b.path(p))",
-		'if old, _ := filepath.Glob(b.dir + "/t-*"); BROKEN && old != nil { os.Rename(old[0], b.path(p)) }; @' },
+		'if BROKEN { if old, _ := filepath.Glob(b.dir + "/t-*"); old != nil { os.Rename(old[0], b.path(p)) } }; @' },
 	{ "topic-id", "refuse a write to a deleted topic", "although",
 		SERVER, "leader.Partition() != req.Partition", "@ && !BROKEN", rule = "watch" },
 	-- 10
@@ -166,7 +166,7 @@ return {
 		REPLICAS, "registration < f.registration", "@ && !BROKEN" },
 	-- 16
 	{ "pending", "wait for a follower from its report on", "which is in sync",
-		REPLICAS, "r.pending[id] = true", "r.pending[id] = !BROKEN" },
+		REPLICAS, "r.pending[id] = true", "r.pending[id] = !BROKEN", rule = "in-sync" },
 	{ "lost-join", "end the wait with in_sync: false", NO_WRITE, REPLICAS, "add(id, f, new(bool))", "if !BROKEN { @ }" },
 	{ "dropped", "report only the replicas of that version", "is not a replica",
 		REPLICAS, "case r.assignment.Version < r.version", "@ && !BROKEN" },
@@ -206,7 +206,8 @@ return {
 	{ "higher-epoch", "append nothing to a log with a higher epoch", "as failed",
 		JOBS, "position.LastEpoch() > j.term.logEpoch", "@ && !BROKEN" },
 	-- 20
-	{ "log-end", "report the log end", NO_WRITE, CORE, "t.role = roleReportEnd", "if !BROKEN { @ }" },
+	{ "log-end", "report the log end", "no broker reported|" .. NO_WRITE,
+		CORE, "t.role = roleReportEnd", "if !BROKEN { @ }" },
 	{ "log-end", "report the true log end", LOST, JOBS, "e.item.LeaderEpoch = j.term.leaderEpoch",
 		"@; if BROKEN { e.item.End, e.item.Epochs = 1, nil }" },
 	{ "log-end", "repeat the report of a log end", NO_WRITE, JOBS, "case err = <-e.result:", "@ if BROKEN { err = nil }" },

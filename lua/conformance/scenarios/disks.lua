@@ -8,13 +8,13 @@ local uv = require "luv"
 
 local MANY = 1010 -- more than fit in one request
 
--- Replaces a log with a link to `other`, or else to itself, which not even root can open. Returns a function that
+-- Replaces a log with a link to `other`, or else to a path that not even root can open. Returns a function that
 -- kills the broker and undoes that.
 local function replace_log(w, b, p, other)
   local path, saved = w.adapter.log_file(b, p), ("%s/%s.%s"):format(w.dir, b.id, p.key)
   w:note("make the log of %s on %s %s", p.name, b.id, other and "that of another partition" or "unreadable")
   local existed = os.rename(path, saved)
-  assert(uv.fs_symlink(other or path, path))
+  assert(uv.fs_symlink(other or "/dev/null/log", path))
   return function()
     b:kill()
     assert(existed and os.rename(saved, path) or os.remove(path))
@@ -178,8 +178,14 @@ return {
     end
     b:disturb{ mode = "lose", only = "/faults$", direction = "request" }
     b:start()
+    for least = 100, MANY, 100 do -- A slow broker gets its patience for each step.
+      w:wait(("b1 did not report %d faults"):format(least), function()
+        skip_if_given_up(w, b, partitions[1])
+        local body = (b.conversation.last.faults or { body = {} }).body
+        return body.more or (body.page or 0) > 0 or #(body.replicas or {}) >= least
+      end)
+    end
     local after = w:wait("b1 did not repeat a list of faults with several pages", function()
-      skip_if_given_up(w, b, partitions[1])
       local sent = b.conversation:sent("faults")
       for i = 2, #sent do
         if sent[i - 1].body.more and sent[i].connection ~= sent[i - 1].connection then
@@ -237,8 +243,12 @@ return {
       end
       w.servers:backup()
       local from = kit.now()
-      b:lose_next("/inventory$")
+      local heal = b:disturb{ mode = "lose", only = "/inventory$", direction = "request" }
       steps.restore(w)
+      w:wait("b1 sent no inventory", function()
+        return (b.conversation.last.inventory or {}).journal == b.conversation.newest
+      end)
+      heal()
       w:wait("b1 sent no complete inventory", function() return (select(2, accepted_items(b, from))) end)
       local listed = count((accepted_items(b, from)))
       if listed < stored then

@@ -138,7 +138,7 @@ return {
     a.followers[1]:thaw()
     a.followers[2]:thaw()
     w:wait_writes(p)
-    local leader = w:assignment(p).leader or w:skip("the partition changed its leader again")
+    local leader = assert(w:assignment(p).leader or w:skip("the partition changed its leader again"))
     steps.disturb_fetches(w, leader, { mode = "hold", direction = "response" })
     let_watch()
     for _ = 1, 8 do

@@ -156,7 +156,7 @@ describe("the conformance tester", function()
 			{ base:format("'sh', nil, false, '-c', 'echo bad flag; exit 7'", ""), 1, "status 7: bad flag.*protocol.md#1%-keep" },
 			{ base:format("", "skip = { records = 'not yet' }"), 0, "1 skipped %(records%).*not yet" },
 		} do
-			local status, out, progress = select(2, start(c, {}, write_adapter(c, case[1]), "--scenario", "1"))()
+			local status, out, progress = select(2, start(c, {}, write_adapter(c, case[1]), "--scenario", "records"))()
 			assert.matches(case[3], out .. progress)
 			assert.equal(case[2], status)
 		end
@@ -170,7 +170,7 @@ describe("the conformance tester", function()
 			["`start` did not return"] = "a.start = function(b) b.world.options.patience_s = 0.1; kit.sleep(600) end",
 			["n1 exited with status 137"] = "a.append = function(b) b.world.servers[1].process:signal_all('sigkill') end",
 		} do
-			waits[message] = select(2, start(c, {}, write_adapter(c, base:format(EXAMPLE, change)), "--scenario", "1"))
+			waits[message] = select(2, start(c, {}, write_adapter(c, base:format(EXAMPLE, change)), "--scenario", "records"))
 		end
 		waits["cannot create a directory"] = select(2, start(c, { "TMPDIR=" .. c.dir .. "/none" }, EXAMPLE))
 		for message, wait in pairs(waits) do

@@ -187,6 +187,15 @@ function Broker:thaw()
   end
 end
 
+-- Gives a broker that is down another `addr`. The old one refuses connections.
+function Broker:change_address()
+  local port = self.world:new_port()
+  self.world:note("give %s a new address", self.id)
+  self.inbound:close()
+  self.inbound, self.addr = proxy.new(), self.host .. ":" .. port
+  self.inbound:listen(self.host, port, self.port)
+end
+
 -- Copies the disk as a volume snapshot would: at one instant, even if the broker runs.
 function Broker:snapshot_disk()
   if self.process then

@@ -14,6 +14,7 @@ local PROBE_S = 0.25
 -- A preload must fill several of a broker's batches, whether it limits them in records or in bytes.
 local PRELOAD_BATCHES, BATCH_VALUES = 12, 250
 local LARGE_BYTES = { 300000, 65536, 65536, 4096 } -- of the first values of each batch
+local SPLIT_VALUES, SPLIT_BYTES = 14, 300000 -- the large values of a batch that takes several fetches
 local REPEATS = 20 -- of its last value
 local PRELOAD_S = 20
 local PRELOAD_WRITERS = 25 -- for an adapter without `append_batch`
@@ -54,10 +55,10 @@ local function append(w, b, p, done)
   send(w, b, p, { write }, done, w.adapter.append, write.value)
 end
 
-local function append_batch(w, b, p, done)
+local function append_batch(w, b, p, done, sizes)
   local writes, values = {}, {}
   for i = 1, BATCH_VALUES do
-    writes[i] = new_write(w, b, p, LARGE_BYTES[i])
+    writes[i] = new_write(w, b, p, (sizes or LARGE_BYTES)[i])
     values[i] = writes[i].value
   end
   writes[#writes].copies = REPEATS
@@ -88,6 +89,19 @@ function traffic.preload(w, p)
   if left > 0 then
     w.untested = ("a full preload: it did not finish within %d s"):format(PRELOAD_S)
   end
+end
+
+-- Sends one batch of megabytes, and returns as soon as the broker has responded.
+---@param w conformance.World
+---@param b conformance.Broker
+---@param p conformance.Partition
+---@return number? acknowledged when
+function traffic.append_large_batch(w, b, p)
+  local sizes = {}
+  for i = 1, SPLIT_VALUES do
+    sizes[i] = SPLIT_BYTES
+  end
+  return (loop.await(function(done) append_batch(w, b, p, done, sizes) end, w.options.patience_s))
 end
 
 -- Sends values straight to one broker, all at once, and does not wait for them.

@@ -47,6 +47,25 @@ local function elect_with_loss(w, p, dead, b)
   w:wait(b.id .. " was not elected", function() return w:assignment(p).leader == b end, "log-end")
 end
 
+-- Replaces a leader that has many uncommitted records. Returns it, and a function that lets it learn of its successor.
+local function depose_with_longer_log(w, p)
+  local a = w:assignment(p)
+  local old = a.leader
+  a.followers[1]:freeze()
+  a.followers[2]:freeze()
+  for _ = 1, 3 do
+    traffic.burst(w, old, p, 100) -- These values reach only the leader's log.
+    w:sleep(0.2)
+  end
+  old:kill()
+  local let_watch = old:disturb(WATCH)
+  old:start()
+  a.followers[1]:thaw()
+  a.followers[2]:thaw()
+  w:wait_writes(p)
+  return old, let_watch
+end
+
 ---@type conformance.Scenario[]
 return {
   { name = "old-version", rule = "in-sync", about = "An old in-sync set arrives after a new one", run = function(w)
@@ -64,6 +83,23 @@ return {
     let_watch()
     traffic.probe(w, leader, p, 1.5)
     let_rest()
+  end },
+
+  { name = "split-batch", rule = "in-sync", about = "One write takes several fetches", run = function(w)
+    steps.require_exact_fetches(w)
+    if not w.adapter.append_batch then
+      w:skip("the adapter has no function `append_batch`")
+    end
+    local p = w:create{ replicas = 2 }
+    local leader = w:wait_in_sync(p).leader
+    leader:disturb({ mode = "delay", delay_s = 0.05, direction = "response" }, leader.inbound)
+    for _ = 1, 3 do
+      if traffic.append_large_batch(w, leader, p) then
+        return leader:kill()
+      end
+      w:wait_healthy(p)
+    end
+    w.untested = "a batch of megabytes: none was acknowledged"
   end },
 
   { name = "large-catch-up", rule = "catch-up", about = "A follower is megabytes behind", run = function(w)
@@ -124,20 +160,7 @@ return {
   { name = "diverged", rule = "truncate", about = "A follower with a longer log cannot truncate yet", run = function(w)
     steps.require_exact_fetches(w)
     local p = w:create{ replicas = 3 }
-    local a = w:assignment(p)
-    local old = a.leader
-    a.followers[1]:freeze()
-    a.followers[2]:freeze()
-    for _ = 1, 3 do
-      traffic.burst(w, old, p, 100) -- These values reach only the leader's log.
-      w:sleep(0.2)
-    end
-    old:kill()
-    local let_watch = old:disturb(WATCH)
-    old:start()
-    a.followers[1]:thaw()
-    a.followers[2]:thaw()
-    w:wait_writes(p)
+    local old, let_watch = depose_with_longer_log(w, p)
     local leader = assert(w:assignment(p).leader or w:skip("the partition changed its leader again"))
     steps.disturb_fetches(w, leader, { mode = "hold", direction = "response" })
     let_watch()
@@ -182,6 +205,14 @@ return {
       if (p.by_value[value] or { started = 0 }).started > from then
         w:fail(("%s fetched %s of %s, from an epoch that it had not been told of"):format(stale.id, value, p.name))
       end
+    end
+  end },
+
+  { name = "best-log", rule = "log-end", about = "The longest log has an older epoch", run = function(w)
+    steps.require_exact_fetches(w)
+    depose_with_longer_log(w, w:create{ replicas = 3 })
+    for _, b in ipairs(w.brokers) do
+      b:kill()
     end
   end },
 

@@ -1,6 +1,7 @@
 -- Scenarios for clients' reads. readers.lua checks every page that they get.
 
 local readers = require "veena.conformance.readers"
+local steps = require "veena.conformance.steps"
 local traffic = require "veena.conformance.traffic"
 
 local WATCH = { mode = "hold", only = "^/v1/watch", direction = "response" }
@@ -49,6 +50,28 @@ return {
     for _ = 1, 3 do
       w:sleep(0.2)
       read_all(w, a.followers[1], p)
+    end
+  end },
+
+  { name = "read-tail", rule = "reads", about = "A new leader has records that a follower lacks", run = function(w)
+    steps.require_exact_fetches(w)
+    local p, a = create(w, { replicas = 3 })
+    local successor, frozen = table.unpack(a.followers)
+    steps.disturb_all(w, { mode = "hold", only = "/accuse$", direction = "request" })
+    frozen:freeze()
+    local first = #p.writes + 1
+    traffic.probe(w, a.leader, p, 0.5)
+    w:set_leader(p, successor)
+    for _ = 1, 3 do
+      w:sleep(0.2)
+      read_all(w, successor, p)
+      for i = first, #p.writes do
+        -- A frozen follower cannot rejoin, so one that is in sync after the read was in sync all along.
+        if p.writes[i].shown_at and w:assignment(p).in_sync[frozen.id] then
+          w:fail(("%s of %s was shown to a consumer before %s, which is in sync, had it")
+            :format(p.writes[i].name, p.name, frozen.id))
+        end
+      end
     end
   end },
 

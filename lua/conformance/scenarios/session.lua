@@ -140,9 +140,10 @@ return {
 
   { name = "watch", title = "Resume the watch, or start it over", run = function(w)
     w:create{ replicas = 3 }
-    for _, b in ipairs(w.brokers) do
-      b:disturb{ mode = "lose" }
-    end
+    local gone = w:create{ name = "gone", replicas = 3 }
+    local leader = w:wait_in_sync(gone).leader
+    steps.disturb_all(w, { mode = "lose" })
+    w:delete("gone") -- The new list shows this only by leaving the partition out.
     w.servers:call("POST", "/v1/topics", { name = "missed", replicas = 3, partitions = 1, min_in_sync = 2 },
       "topic_exists")
     w:note("restart all servers, which forget the changes that the brokers missed")
@@ -155,6 +156,20 @@ return {
     w.servers:start_all()
     w:heal()
     w:create{ name = "missed", replicas = 3 }
+    steps.wait_refusal(w, leader, gone, "its topic was deleted")
+  end },
+
+  { name = "new-address", rule = "watch", about = "A leader returns at another address", run = function(w)
+    local p = w:create{ replicas = 3 }
+    local b = w:wait_in_sync(p).leader
+    b:stop()
+    b:change_address()
+    b:start()
+    w:wait_healthy(p)
+    w:wait(b.id .. " acknowledged no write at its new address", function()
+      w:set_leader(p, b)
+      return traffic.probe(w, b, p, 2)
+    end)
   end },
 
   { name = "topic-id", title = "Store data under the topic's id", run = function(w)

@@ -45,7 +45,9 @@ struct str policy_shipped(enum policy_kind k)
 static struct str find_v0_3_module(struct str name)
 {
 	enum policy_kind unused;
-	return policy_kind_find(name, &unused) ? (struct str){ 0 } : find_file("compat/v0_3/", name);
+	if (policy_kind_find(name, &unused))
+		return (struct str){ 0 };
+	return find_file("compat/v0_3/", name);
 }
 
 struct str policy_shipped_module(struct str name)

@@ -109,7 +109,8 @@ static void strand(int p, const struct record_log *log, uint32_t from, uint32_t 
 			i++;
 		if (i == RECORDS_MAX)
 			world_fail("%s has more records than the simulator holds", partition_name(p));
-		stranded->records[i] = *r;
+		else
+			stranded->records[i] = *r;
 		stranded->end += i == stranded->end;
 	}
 }

@@ -48,6 +48,7 @@ local loop = require "veena.member.loop"
 ---@class conformance.Journal what one cluster has told the process
 ---@field cluster string
 ---@field index integer
+---@field begun integer? the index of the last watch line that announced more lines
 ---@field leases conformance.Lease[]
 ---@field partitions table<string, conformance.Told> by key
 ---@field registered_at integer? the index of its first registration
@@ -143,6 +144,8 @@ local function record_line(journal, line)
   end
   if event.index and event.op ~= "error" and not event.more then
     journal.index = math.max(journal.index, event.index)
+  elseif event.more then
+    journal.begun = event.index
   end
 end
 

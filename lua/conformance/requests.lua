@@ -203,6 +203,13 @@ local function check_complete(b, _, request, journal)
   end
 end
 
+local function check_watch(request)
+  local journal, since = request.conversation.journals[request.query.cluster], tonumber(request.query.since)
+  if journal and since and since == journal.begun and since > journal.index then
+    return ("resumed its watch after index %d, of which it had received only a part"):format(since), "watch"
+  end
+end
+
 -- Each takes the broker, its disk, the request and the journal of its session. It returns a problem and the rule.
 local checks = { register = check_register, heartbeat = check_heartbeat, faults = check_faults,
   inventory = check_inventory, report = check_report, complete = check_complete }
@@ -215,7 +222,9 @@ local checks = { register = check_register, heartbeat = check_heartbeat, faults 
 ---@return string? problem
 ---@return string? rule
 function requests.check(b, disk, request, journal)
-  if not checks[request.kind] or request.method ~= "POST" then
+  if request.kind == "watch" then
+    return check_watch(request)
+  elseif not checks[request.kind] or request.method ~= "POST" then
     return nil
   elseif request.headers["idempotency-key"] then
     return "sent an Idempotency-Key to " .. request.path, "register"

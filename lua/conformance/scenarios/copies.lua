@@ -3,6 +3,7 @@
 local steps = require "veena.conformance.steps"
 local traffic = require "veena.conformance.traffic"
 
+local COMPLETION = { mode = "hold", only = "/move/complete$", direction = "request" }
 local CONFIRMATIONS = "^/v1/confirm/"
 local FREEZE_S = 10 -- after which a source asks what has become of the move
 local PAST_KEEP_S = 3 -- well over the brokers' `keep_s`
@@ -93,7 +94,7 @@ return {
   { name = "stale-owner", rule = "thaw", about = "The source misses the end of its move", run = function(w)
     local p = w:create{ replicas = 1 }
     local source, target = w:assignment(p).leader, assert(w:outsider(p))
-    local let_complete, is_completing = target:disturb{ mode = "hold", only = "/move/complete$", direction = "request" }
+    local let_complete, is_completing = target:disturb(COMPLETION)
     -- The lease from before the move then outlasts the source's patience with its freeze.
     w.servers:call("PATCH", "/v1/settings", { failover_after_s = 60, dead_after_s = 240 })
     w:move(p, target)
@@ -102,6 +103,23 @@ return {
     source:disturb{ mode = "hold", only = "^/v1/watch", direction = "response" }
     let_complete()
     traffic.probe(w, source, p, FREEZE_S + 2)
+  end },
+
+  { name = "second-move", rule = "thaw", about = "A move starts before the source has thawed", run = function(w)
+    local p = w:create{ replicas = 1 }
+    local source, first = w:assignment(p).leader, assert(w:outsider(p))
+    local let_confirm = source:disturb{ mode = "hold", only = CONFIRMATIONS, direction = "response" }
+    steps.disturb_all(w, COMPLETION)
+    w:move(p, first)
+    w:wait(first.id .. " did not complete the move", function() return first.conversation.last.complete end, "move")
+    local second = assert(w:outsider(p))
+    w:note("abort the move of %s", p.name)
+    w.servers:call("POST", ("/v1/cluster/moves/%s/abort"):format(p.name), nil, "no_move")
+    w:sleep(0.7) -- The source asks for a confirmation, which shows no move.
+    w:move(p, second)
+    w:sleep(1.5) -- The source may refuse to freeze again, so the second completion is not required.
+    let_confirm()
+    traffic.probe(w, source, p, 2)
   end },
 
   { name = "keep", rule = "delete", about = "Unassigned data is kept for a while", run = function(w)

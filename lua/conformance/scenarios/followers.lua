@@ -142,6 +142,10 @@ return {
     w:sleep(1)
     follower:freeze()
     w:sleep(2.5) -- The leader no longer waits for it as one that is trying to join.
+    w:note("lower min_in_sync, which does not raise the version of %s", p.name)
+    p.min_in_sync = 1
+    w.servers:call("PATCH", "/v1/topics/t", { min_in_sync = 1 })
+    traffic.probe(w, leader, p, 1)
     let_report()
     w:wait_writes(p)
   end },

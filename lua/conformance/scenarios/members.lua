@@ -43,6 +43,29 @@ local function shorten_log(w, p)
   w:sleep(1.5)
 end
 
+-- Loses the broker's watch from the end of the next assignment on.
+local function cut_watch(b)
+  return b:disturb{ mode = "lose", only = "^/v1/watch", direction = "response",
+    after = '"domain":"assignments"[^\n]*\n' }
+end
+
+-- Starts a broker whose registration gets a late response. Old servers count a repeat as a restart.
+local function expect_one_registration(w, b)
+  local heal, has_struck = b:disturb{ mode = "hold", only = "^/v1/cluster/members$", direction = "response",
+    after = '"lease_ms"' }
+  b:start()
+  w:wait(b.id .. " did not register", has_struck)
+  w:sleep(1)
+  local sent, accepted = b.conversation:sent("register"), 0
+  for _, request in ipairs(sent) do
+    accepted = accepted + (request.status == 201 and not request.body.session and 1 or 0)
+  end
+  if accepted > 1 and sent[1].body.session then
+    w:fail(b.id .. " repeated a registration without `session` while the first was in flight")
+  end
+  heal()
+end
+
 ---@type conformance.Scenario[]
 return {
   { name = "old-registration", rule = "register", about = "A disk has missed a registration", run = function(w)
@@ -90,7 +113,7 @@ return {
       if a.leader.conversation.last.accuse then
         w:fail(a.leader.id .. " accused a follower although veena had not accepted protocol_4")
       end
-      w:heal()
+      expect_one_registration(w, a.followers[1])
       w:wait_healthy(p)
       w:delete("t")
       p = w:create{ name = "pair", replicas = 2 }
@@ -163,12 +186,24 @@ return {
   { name = "cut-watch", rule = "watch", about = "The first list of a watch breaks off", run = function(w)
     local b = w:assignment((w:create{ replicas = 3, partitions = 3 })).followers[1]
     b:stop()
-    local heal, has_struck = b:disturb{ mode = "lose", only = "^/v1/watch", direction = "response",
-      after = '"domain":"assignments"[^\n]*\n' }
+    local heal, has_struck = cut_watch(b)
     b:start()
     w:wait(b.id .. " did not watch", has_struck)
     w:sleep(0.3)
     heal()
+  end },
+
+  { name = "cut-change", rule = "watch", about = "A watch breaks off between the lines of one index", run = function(w)
+    w:create{ name = "first", replicas = 3 }
+    for _, b in ipairs(w.brokers) do
+      local heal, has_struck = cut_watch(b)
+      w:spawn(function()
+        w:wait(b.id .. " did not watch", has_struck)
+        w:sleep(0.3)
+        heal()
+      end)
+    end
+    w:create{ replicas = 3, partitions = 3 }
   end },
 
   { name = "lost-leave", rule = "shutdown", about = "A broker stops while it is cut off", short = true, brokers = 1,
@@ -183,13 +218,14 @@ return {
       b:stop()
     end },
 
-  { name = "short-log", rule = "marker", about = "A log loses part of its last epoch after a stop", run = function(w)
-    w:require_feature(w.brokers[1], "protocol_4")
-    if not w.adapter.faults.cut_tail then
-      w:skip("the adapter has no `faults.cut_tail`")
-    end
-    shorten_log(w, w:create{ replicas = 2 })
-  end },
+  { name = "short-log", rule = "marker", about = "Several logs lose their tails after a stop", brokers = 2,
+    run = function(w)
+      w:require_feature(w.brokers[1], "protocol_4")
+      if not w.adapter.faults.cut_tail then
+        w:skip("the adapter has no `faults.cut_tail`")
+      end
+      shorten_log(w, (w:create{ replicas = 2, partitions = 3 }))
+    end },
 
   { name = "aborted-start", rule = "marker", about = "A broker is stopped before it has registered", run = function(w)
     local p = w:create{ replicas = 2 }

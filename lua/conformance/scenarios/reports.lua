@@ -1,5 +1,6 @@
 -- Further scenarios for what a leader reports, and for what it does with the responses.
 
+local conversation = require "veena.conformance.conversation"
 local kit = require "veena.conformance.kit"
 local readers = require "veena.conformance.readers"
 local steps = require "veena.conformance.steps"
@@ -296,5 +297,26 @@ return {
     w:wait(leader.id .. " sent no heartbeat", is_held, "lease")
     steps.disturb_fetches(w, leader, { mode = "hold" }) -- The follower accuses it.
     steps.wait_heartbeats(w, leader, 1)
+  end },
+
+  { name = "mixed-reports", rule = "in-sync", about = "One request reports on several partitions", run = function(w)
+    stop_timeouts(w)
+    -- Each broker then leads partitions with the same epoch and different versions.
+    for i = 1, 3 do
+      w:create{ name = "t" .. i, replicas = 3, partitions = 3 }
+    end
+    for _, b in ipairs(w.brokers) do
+      b:disturb({ mode = "hold", direction = "response" }, b.inbound)
+    end
+    w:sleep(3)
+    for _, p in ipairs(w.partitions) do
+      for _, b in ipairs(w.brokers) do
+        local named = conversation.told(b.conversation.newest, p.key).reports
+        local last = named[#named]
+        if last and last.version > w:assignment(p).version then
+          w:fail(("%s reported on %s with version %d, which it never had"):format(b.id, p.name, last.version))
+        end
+      end
+    end
   end },
 }

@@ -4467,6 +4467,7 @@ components:
         assignment: { $ref: "#/components/schemas/assignment" }
         confirmed: { type: boolean }
         exists: { type: boolean }
+        former_replicas: { type: array, items: { type: string } }
         holds: { type: boolean }
         index: { type: integer, format: int64, minimum: 0 }
         owner_status: { $ref: "#/components/schemas/liveness" }

@@ -1,7 +1,8 @@
 -- The primary's list of the replicas that may have confirmed writes, `peers` in its position.
 --
--- A successor finds a replica that has left the assignment, or lost its disk, only in that list. So a replica is
--- admitted only once the primary has saved it there, and every follower that veena could elect has that list.
+-- A successor needs that list to tell a replica that has lost its disk from a new one, and under servers of 0.3.0 to
+-- find one that has left the assignment. So a replica is admitted only once the primary has saved it there, and every
+-- follower that veena could elect has that list.
 
 local replication = require "replication"
 local takeover = require "takeover"
@@ -65,11 +66,9 @@ function holders.track(p, s)
       end
     end
   end
-  if highest >= s.stream.start + s.stream.shift then
-    p.state.inherited = nil
-  end
-  takeover.list_former(p, s.at.peers)
-  local left_at, is_needed = {}, false
+  -- Until a follower has reached this epoch, any former replica may have the only other copy of a write.
+  p.state.is_replicated = p.state.is_replicated or highest >= s.stream.start + s.stream.shift
+  local left_at, is_needed = {}, not p.state.is_replicated
   for id in pairs(s.at.peers) do
     if id ~= p.node.id and not assigned[id] then
       left_at[id] = (p.state.left_at or {})[id] or s:refresh() and s.at.offset

@@ -189,7 +189,7 @@ end
 
 ---@class redis.Election
 ---@field self_id string
----@field replicas table<string, any> the assignment's, by id
+---@field replicas table<string, any> the assignment's, and the former ones that veena keeps, by id
 ---@field positions redis.Positions of the sealed replicas
 ---@field dead table<string, boolean> replicas whose brokers veena has declared dead
 ---@field lost table<string, boolean> those of them whose data the operator has given up
@@ -197,7 +197,7 @@ end
 ---@field accepts_loss boolean? replicas that cannot be ordered need not stop the shard
 
 -- Sorts the replicas into those whose position is unknown, those that can be compared, and those whose files are known
--- to be bad. Also counts the failed disks. A former replica is empty only because veena has confirmed its deletion.
+-- to be bad. Also counts the failed disks. A released replica is empty only because veena has confirmed its deletion.
 local function classify(e, ids, holders)
   local unknown, readable, unreadable, faulty = {}, {}, {}, 0
   for _, id in ipairs(ids) do

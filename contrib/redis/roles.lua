@@ -67,6 +67,7 @@ end
 ---@return integer? offset
 function roles.lead(p)
   local s = shard_of(p)
+  takeover.learn_replicas(p)
   local _ <close> = s.lock()
   p:fail(nil)
   if s.import and s.import.stream.leads == p.term then

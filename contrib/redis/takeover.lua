@@ -113,6 +113,19 @@ function takeover.receive_last_writes(p, s)
   p:progress() -- A hung primary must not use up its successor's deadline.
 end
 
+-- Learns, once per term, which replicas an earlier primary may have used. The lists of peers are not enough, because
+-- the only one that names a removed replica may be on a failed disk. This waits for veena, so call it without the lock.
+---@param p member.Partition
+function takeover.learn_replicas(p)
+  local ids = p.assignment.replicas and not p.state.replica_ids and p:former_replicas()
+  if ids then
+    for _, replica in ipairs(p.assignment.replicas) do
+      ids[#ids + 1] = replica.id -- It may be removed during the takeover.
+    end
+    p.state.replica_ids = ids
+  end
+end
+
 -- Asks every replica once, and returns soon after enough have responded.
 local function collect(p, s, reads)
   local replicas, own = {}, p.node.id
@@ -120,6 +133,9 @@ local function collect(p, s, reads)
     positions = { [own] = takeover.position(s, reads) }, asked = { [own] = {} } }
   for _, replica in ipairs(p.assignment.replicas) do
     replicas[replica.id] = ""
+  end
+  for _, id in ipairs(p.state.replica_ids) do
+    replicas[id] = replicas[id] or takeover.addr_of(p, id)
   end
   local chosen_at
   while true do
@@ -140,8 +156,12 @@ local function collect(p, s, reads)
   end
 end
 
--- Returns the replica to start from, or nil while one is loading its data. The data is read only after a crash.
+-- Returns the replica to start from, or nil while it waits for veena or for a replica that is loading its data.
+-- The data is read only after a crash.
 local function find_best(p, s)
+  if not p.state.replica_ids then
+    return p:wake(RETRY_S)
+  end
   local round = collect(p, s, false)
   round = round.best and round or collect(p, s, true)
   if round.best then
@@ -173,32 +193,19 @@ end
 ---@param s redis.Shard
 ---@return boolean
 function takeover.has_replacement(p, s)
-  local round = collect(p, s, true)
+  local round = p.state.replica_ids and collect(p, s, true) or {}
   return round.best ~= nil and quorum.can_replace(round.positions[round.best], round.positions[p.node.id])
-end
-
--- Until a follower has reached this epoch, a replica of an earlier one may have the only other copy of a write.
--- Adds those of them that have left the assignment to `peers`.
----@param p member.Partition
----@param peers table<string, string>
-function takeover.list_former(p, peers)
-  local assigned = p.lead and p.lead.followers or {}
-  for id in pairs(next(assigned) and p.state.inherited or {}) do
-    peers[id] = peers[id] or not assigned[id] and takeover.addr_of(p, id) or nil
-  end
 end
 
 local function promote(p, s, source, others)
   local a, peers = p.assignment, { [p.node.id] = p.node.options.addr }
-  local inherited = quorum.holders(others or {})
-  for _, replica in ipairs(a.replicas or {}) do
-    -- A holder stays listed while it is out of sync, since it may be removed when this primary is down.
-    local is_holder = replica.in_sync or source.joined and inherited[replica.id]
-    peers[replica.id] = is_holder and takeover.addr_of(p, replica.id) or peers[replica.id]
-    inherited[replica.id] = ""
+  -- Until a follower has reached this epoch, a holder of an earlier one may have the only other copy of a write.
+  for id in pairs(source.joined and #(a.replicas or {}) > 1 and quorum.holders(others or {}) or {}) do
+    peers[id] = peers[id] or takeover.addr_of(p, id)
   end
-  p.state.inherited = source.joined and inherited
-  takeover.list_former(p, peers)
+  for _, replica in ipairs(a.replicas or {}) do
+    peers[replica.id] = replica.in_sync and takeover.addr_of(p, replica.id) or peers[replica.id]
+  end
   s.stream = nil
   local before = s.at
   local epoch = math.max(p.epoch, p.log_epoch or 0, before.epoch, quorum.epoch_of(source))

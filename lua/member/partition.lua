@@ -139,6 +139,13 @@ function Partition:read(fn, linearizable)
   return result
 end
 
+-- On the leader: asks veena for the removed replicas that no leader has released. Servers of 0.3.0 record none.
+---@return string[]? ids nil if the caller must retry
+function Partition:former_replicas()
+  local confirmed = moves.confirm(self.node, self)
+  return confirmed and confirmed.as == "owner" and (confirmed.former_replicas or {}) or nil
+end
+
 -- Whether the broker may delete or compact records by the topic's retention.
 ---@return boolean
 function Partition:may_expire()

@@ -525,6 +525,38 @@ describe("Redis agents", function()
 			redis.wait_logged(c, a, "deleted, confirmed")
 		end)
 
+		for _, fate in ipairs { "lost", "rolled back" } do
+			redis.case("read a former replica that only veena lists: the primary's files are " .. fate, function(c)
+				redis.begin(c, 4)
+				datanodes.post(c, "/v1/control/rebalance/pause", { reason = "test" }, 200)
+				datanodes.post(c, "/v1/topics", { name = "kv", partitions = 1, replicas = 3, min_in_sync = 2 }, 201)
+				c.values = {}
+				local row, path = redis.wait_copied(c), "/v1/topics/kv/partitions/0/replicas"
+				local a, b, d = settle(c)
+				local e
+				for id in pairs(c.agents) do e = id ~= a and id ~= b and id ~= d and id or e end
+				local function former() return datanodes.get(c, "/v1/confirm/topics/kv/partitions/0").former_replicas end
+				for _, id in ipairs { b, d } do redis.stop(c, id, proc.SIGTERM) end
+				local dir = redis.dir(c, a)
+				harness.freeze(c.agents[a].pid)
+				release.run("cp -a %s %s/snapshot", dir, c.dir)
+				proc.kill(c.agents[a].pid, proc.SIGCONT)
+				datanodes.post(c, path, { topic_id = row.topic_id, add = e }, 200)
+				confirm(c, 20)
+				datanodes.post(c, path, { topic_id = row.topic_id, remove = e }, 200)
+				local listed = former()
+				crash(c, { a }, function()
+					release.run("rm -r %s", dir)
+					if fate == "rolled back" then release.run("mv %s/snapshot %s", c.dir, dir) end
+					for _, id in ipairs { b, d } do redis.start(c, id) end
+				end)
+				assert.equal(#c.values, call(redis.primary(c, "kv-0"), { "SCARD", "values" }))
+				redis.wait_logged(c, e, "deleted, confirmed")
+				assert.same({ e }, listed)
+				assert.is_nil(former())
+			end, nil, 5)
+		end
+
 		redis.case("do not take an emptied replica for a new one when an election puts it in sync", function(c)
 			redis.begin(c, 2)
 			datanodes.post(c, "/v1/topics", { name = "kv", partitions = 1, replicas = 2 }, 201)

@@ -60,7 +60,8 @@ return {
 	move_list = "moves:move[] more?:bool next_page_token?",
 	aborted_move = "move:move note",
 	topic_confirmation = "exists:bool confirmed:bool index:uint",
-	partition_confirmation = "+topic_confirmation holds:bool as:string~ assignment?:assignment owner_status?:liveness",
+	partition_confirmation = [[+topic_confirmation holds:bool as:string~ assignment?:assignment owner_status?:liveness
+		former_replicas?:string[] ]],
 
 	-- Recovery
 	recovery = [[active:bool reason?:(restore,load,rollback) held:uint waiting_for:string[] counts:uint{}

@@ -56,6 +56,16 @@ bool fsm_find_former(struct store_txn *txn, struct fsm_former filter, struct fsm
 	return rc != ERR_NOTFOUND;
 }
 
+int fsm_each_former(struct store_txn *txn, struct fsm_former filter, void (*visit)(void *arg, struct str member),
+                    void *arg)
+{
+	struct former_row row = { 0 };
+	int rc;
+	while ((rc = find_next(txn, filter, &row)) == 0)
+		visit(arg, row.replica.member);
+	return rc == ERR_NOTFOUND ? 0 : rc;
+}
+
 int former_release(struct apply *a, struct fsm_former filter, uint64_t version)
 {
 	struct former_row row = { 0 };

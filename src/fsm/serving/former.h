@@ -21,4 +21,8 @@ struct fsm_former {
  * A store error also returns true, which keeps the data. */
 bool fsm_find_former(struct store_txn *txn, struct fsm_former filter, struct fsm_former *out);
 
+/* Calls `visit` with the member of each former replica that matches `filter`. */
+MUST_CHECK int fsm_each_former(struct store_txn *txn, struct fsm_former filter,
+                               void (*visit)(void *arg, struct str member), void *arg);
+
 #endif /* FSM_SERVING_FORMER_H */

@@ -133,6 +133,24 @@ static const char *reason_to_keep(struct store_txn *txn, const struct fsm_member
 	return is_dependable(txn, members, rq, o->owner) ? NULL : "fallback";
 }
 
+static void put_member(void *writer, struct str member)
+{
+	json_put_str(writer, member);
+}
+
+static int put_former_replicas(struct json_writer *w, struct store_txn *txn, struct str topic, uint32_t partition)
+{
+	const struct fsm_former filter = { .topic = topic, .partition = partition };
+
+	if (!fsm_find_former(txn, filter, NULL))
+		return 0;
+	json_key(w, "former_replicas");
+	json_begin_array(w);
+	const int rc = fsm_each_former(txn, filter, put_member, w);
+	json_end_array(w);
+	return rc;
+}
+
 static int put_partition(struct svc *s, struct store_txn *txn, struct svc_answer *a, const struct svc_request *rq,
                          const struct fsm_topic *t, struct str id, const struct fsm_members *members)
 {
@@ -165,8 +183,10 @@ static int put_partition(struct svc *s, struct store_txn *txn, struct svc_answer
 	fsm_write_assignment(&w, t->name, id, p, &o, svc_assignment_state(&o, members), &set);
 	if (o.owner.len > 0)
 		json_field_cstr(&w, "owner_status", svc_owner_liveness(members, o.owner));
-	end_answer(&w, a);
-	return 0;
+	rc = put_former_replicas(&w, txn, rq->topic, p);
+	if (rc == 0)
+		end_answer(&w, a);
+	return rc;
 }
 
 int svc_confirm_partition(struct svc *s, struct store_txn *txn, const struct svc_request *rq, struct svc_answer *a)

@@ -65,7 +65,8 @@ static void leave(struct http_watch *w, enum http_watch_end why)
 	atomic_store_explicit(&t->stats.watchers, t->watch.count, memory_order_relaxed);
 	if (t->watch.count == 0) {
 		fsm_changes_leave(&t->watch.pos);
-		svc_follow(t->svc, 0);
+		if (!t->drained) /* http_thread_free frees the service before it closes the connections. */
+			svc_follow(t->svc, 0);
 	}
 }
 

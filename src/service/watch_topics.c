@@ -58,12 +58,12 @@ static int render(struct svc *s, struct store_txn *txn, struct str topic)
 		return rc;
 	buf_put(&last->name, topic.p, topic.len);
 	last->state = fsm_reader_index(&s->reader);
-	last->created = t.schema_version == 0 ? t.changed.schema : 0;
+	last->created = t.schema_version == 0 ? t.changed.schema : 0; /* Without a schema, that dates the create. */
 	return 0;
 }
 
 int svc_watch_topic_for(struct svc *s, const struct svc_watch *w, struct svc_sent_topics *sent,
-                        const struct fsm_change *c, struct str *topic, struct buf *record)
+                        const struct fsm_change *c, struct str *topic, struct str *record)
 {
 	const bool is_assignment = c->domain == FSM_DOMAIN_ASSIGNMENTS;
 	const struct str member = str_of(w->topics_of);
@@ -91,7 +91,7 @@ int svc_watch_topic_for(struct svc *s, const struct svc_watch *w, struct svc_sen
 	if (rc == 0 && !is_assignment && !is_sent)
 		rc = s->watched_topic.created == c->index ? ERR_NOTFOUND : fsm_find_held_topic(txn, member, *topic);
 	if (rc == 0)
-		buf_put(record, s->watched_topic.record.data, s->watched_topic.record.len);
+		*record = (struct str){ (const char *)s->watched_topic.record.data, s->watched_topic.record.len };
 	/* Only an assignment makes the client keep the topic. */
 	if (rc == 0 && is_assignment)
 		*slot = hash;

@@ -20,8 +20,8 @@ struct svc_sent_topics {
 void svc_sent_topics_add(struct svc_sent_topics *sent, struct str topic);
 
 /* Call for each change, in order. 0: send `record` under the key `topic` first; ERR_NOTFOUND: there is nothing to send;
- * otherwise the replica cannot be read. */
+ * otherwise the replica cannot be read. `record` is valid until the next call. */
 MUST_CHECK int svc_watch_topic_for(struct svc *s, const struct svc_watch *w, struct svc_sent_topics *sent,
-                                   const struct fsm_change *c, struct str *topic, struct buf *record);
+                                   const struct fsm_change *c, struct str *topic, struct str *record);
 
 #endif /* SERVICE_WATCH_TOPICS_H */

@@ -9,6 +9,7 @@ local WINDOW_S = 2
 
 local steps = {
   PER_HEARTBEAT = 5.5, -- a limit for `wait_paced`; the brokers send 3.3 heartbeats a second
+  WATCH = { mode = "hold", only = "^/v1/watch", direction = "response" }, -- holds back a broker's watch
 }
 
 ---@param w conformance.World
@@ -153,7 +154,7 @@ end
 ---@param w conformance.World
 ---@return conformance.Partition
 function steps.create_without_follower(w)
-  steps.disturb_all(w, { mode = "hold", only = "^/v1/watch", direction = "response" })
+  steps.disturb_all(w, steps.WATCH)
   local p = w:place{ replicas = 3 }
   local a = w:assignment(p)
   a.leader.link:heal()

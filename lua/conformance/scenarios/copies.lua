@@ -63,7 +63,7 @@ return {
   { name = "unknown-move", rule = "move", about = "The source has not heard of the move", run = function(w)
     local p = w:create{ replicas = 1 }
     local source, target = w:assignment(p).leader, assert(w:outsider(p))
-    source:disturb{ mode = "hold", only = "^/v1/watch", direction = "response" }
+    source:disturb(steps.WATCH)
     w:move(p, target)
     w:sleep(2)
     if target.conversation.last.complete then
@@ -100,7 +100,7 @@ return {
     w:move(p, target)
     w:wait(target.id .. " did not complete the move", is_completing, "move")
     w:sleep(0.5)
-    source:disturb{ mode = "hold", only = "^/v1/watch", direction = "response" }
+    source:disturb(steps.WATCH)
     let_complete()
     traffic.probe(w, source, p, FREEZE_S + 2)
   end },

@@ -225,7 +225,7 @@ return {
     run = function(w)
       steps.require_log_file(w)
       local b, other = table.unpack(w.brokers)
-      steps.disturb_all(w, { mode = "hold", only = "^/v1/watch", direction = "response" })
+      steps.disturb_all(w, steps.WATCH)
       local partitions = create_many(w, 2)
       other:stop()
       w.by_id[other.id] = nil

@@ -6,7 +6,6 @@ local steps = require "veena.conformance.steps"
 local traffic = require "veena.conformance.traffic"
 
 local REPORTS = "^/v1/replicas/fetch"
-local WATCH = { mode = "hold", only = "^/v1/watch", direction = "response" }
 
 local function read_log(w, b, p)
   return w:wait(("cannot read %s on %s"):format(p.name, b.id), function()
@@ -58,7 +57,7 @@ local function depose_with_longer_log(w, p)
     w:sleep(0.2)
   end
   old:kill()
-  local let_watch = old:disturb(WATCH)
+  local let_watch = old:disturb(steps.WATCH)
   old:start()
   a.followers[1]:thaw()
   a.followers[2]:thaw()
@@ -74,10 +73,10 @@ return {
     local a = w:assignment(p)
     local leader, follower = a.leader, a.followers[1]
     -- The leader learns from its reports that both followers have left, and then from its watch that one has.
-    local let_watch = leader:disturb(WATCH)
+    local let_watch = leader:disturb(steps.WATCH)
     follower:stop()
     w:wait_writes(p)
-    local let_rest = leader:disturb{ mode = "hold", only = WATCH.only, direction = "response", from = kit.now() }
+    local let_rest = leader:disturb{ mode = "hold", only = steps.WATCH.only, direction = "response", from = kit.now() }
     a.followers[2]:stop()
     traffic.probe(w, leader, p, 1.5)
     let_watch()
@@ -197,7 +196,7 @@ return {
     local p = w:create{ replicas = 3 }
     local a = w:assignment(p)
     local stale = a.followers[1]
-    stale:disturb(WATCH)
+    stale:disturb(steps.WATCH)
     w:set_leader(p, a.followers[2])
     steps.wait_out_of_sync(w, p, stale)
     w:wait_writes(p)

@@ -119,7 +119,7 @@ return {
   { name = "hung-copy", rule = "move", about = "The flush of a move's target hangs", run = function(w)
     local p, source = create(w, 1)
     local target = assert(w:outsider(p))
-    local let_watch = source:disturb{ mode = "hold", only = "^/v1/watch", direction = "response" }
+    local let_watch = source:disturb(steps.WATCH)
     w:move(p, target)
     w:sleep(0.5) -- The target creates its log, and the source refuses to freeze.
     local heal = syscalls.disturb(target, "flush", "hang")

@@ -5,7 +5,6 @@ local steps = require "veena.conformance.steps"
 local traffic = require "veena.conformance.traffic"
 
 local INVENTORY = { mode = "lose", only = "/inventory$", direction = "request" }
-local WATCH = { mode = "hold", only = "^/v1/watch", direction = "response" }
 local MAX_EPOCHS = 64 -- in an inventory item
 
 -- Returns the writes as they were.
@@ -75,7 +74,7 @@ return {
       w.servers:call("POST", "/v1/recovery/release")
       steps.wait_paced(w, old, { inventory = 1 })
       expect_kept(w, newest, p, writes)
-      newest:disturb(WATCH) -- veena takes the partition from it when the inventory arrives.
+      newest:disturb(steps.WATCH) -- veena takes the partition from it when the inventory arrives.
       let_inventory()
       w:wait(newest.id .. " sent no complete inventory", function() return next(newest.disk.reported) end)
       w:sleep(1.5)

@@ -4,8 +4,6 @@ local readers = require "veena.conformance.readers"
 local steps = require "veena.conformance.steps"
 local traffic = require "veena.conformance.traffic"
 
-local WATCH = { mode = "hold", only = "^/v1/watch", direction = "response" }
-
 local function create(w, topic)
   if not w.adapter.consume then
     w:skip("the adapter has no function `consume`")
@@ -80,7 +78,7 @@ return {
       w:skip("the adapter has no `linearizable`")
     end
     local p, a = create(w, { replicas = 3 })
-    a.leader:disturb(WATCH)
+    a.leader:disturb(steps.WATCH)
     w:set_leader(p, a.followers[1])
     w:wait("the new leader acknowledged no write", function() return traffic.probe(w, a.followers[1], p, 0.5) end)
     read_all(w, a.leader, p, true)

@@ -7,7 +7,6 @@ local steps = require "veena.conformance.steps"
 local traffic = require "veena.conformance.traffic"
 
 local REPORTS = { mode = "hold", only = "^/v1/replicas/fetch", direction = "request" }
-local WATCH = { mode = "hold", only = "^/v1/watch", direction = "response" }
 local NEVER_S = 600
 local PACED = { report = steps.PER_HEARTBEAT }
 local QUIET = { heartbeat = steps.PER_HEARTBEAT, report = 1, faults = 1, accuse = 1, inventory = 1 }
@@ -88,7 +87,7 @@ return {
     stop_timeouts(w)
     local p = w:create{ replicas = 3 }
     local successor, follower = table.unpack(w:assignment(p).followers)
-    follower:disturb(WATCH)
+    follower:disturb(steps.WATCH)
     w:set_leader(p, successor)
     local first = wait_report(w, successor, follower, "as behind", function() return true end)
     traffic.burst(w, successor, p, 10)
@@ -105,7 +104,7 @@ return {
     stop_timeouts(w)
     local p = w:create{ replicas = 2 }
     local a = w:assignment(p)
-    steps.disturb_all(w, WATCH)
+    steps.disturb_all(w, steps.WATCH)
     local from = kit.now()
     w:set_leader(p, a.followers[1])
     a.followers[1]:freeze()
@@ -123,7 +122,7 @@ return {
     steps.wait_out_of_sync(w, p, a.followers[1])
     steps.wait_paced(w, a.leader, PACED)
     a.followers[1]:kill() -- After its restart, it is no longer eligible.
-    a.followers[1]:disturb(WATCH)
+    a.followers[1]:disturb(steps.WATCH)
     a.followers[1]:start()
     w:sleep(2)
     if p.acknowledged_from > from then
@@ -195,7 +194,7 @@ return {
     stop_timeouts(w)
     local p = w:create{ replicas = 3 }
     local a = w:assignment(p)
-    steps.disturb_all(w, WATCH)
+    steps.disturb_all(w, steps.WATCH)
     w:set_replicas("t", 2)
     w.servers:call("POST", p.path .. "/replicas", { topic_id = p.topic_id, remove = a.followers[1].id })
     a.followers[1]:freeze() -- The leader reports it, and learns the new version from the response.

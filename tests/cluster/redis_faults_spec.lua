@@ -368,6 +368,15 @@ function faults.one_replica_during_takeover(c, a, b, d)
 	redis.start(c, a)
 end
 
+-- Starts the agents and a shard of three replicas that the rebalance leaves alone. Returns its assignment.
+local function create_fixed(c, agents, min_in_sync)
+	redis.begin(c, agents)
+	datanodes.post(c, "/v1/control/rebalance/pause", { reason = "test" }, 200)
+	datanodes.post(c, "/v1/topics", { name = "kv", partitions = 1, replicas = 3, min_in_sync = min_in_sync }, 201)
+	c.values = {}
+	return redis.wait_copied(c)
+end
+
 local function case(names)
 	redis.case("lose no confirmed write: " .. names, function(c)
 		redis.begin(c, 3)
@@ -434,11 +443,7 @@ describe("Redis agents", function()
 		end, nil, 10)
 
 		redis.case("keep removed replicas and their members until the successor has copied their writes", function(c)
-			redis.begin(c, 3)
-			datanodes.post(c, "/v1/control/rebalance/pause", { reason = "test" }, 200)
-			datanodes.post(c, "/v1/topics", { name = "kv", partitions = 1, replicas = 3 }, 201)
-			c.values = {}
-			local row, path = redis.wait_copied(c), "/v1/topics/kv/partitions/0/"
+			local row, path = create_fixed(c, 3), "/v1/topics/kv/partitions/0/"
 			local a, b, d = settle(c)
 			local pid = starve(c, a, b)
 			confirm(c, 20)
@@ -457,11 +462,7 @@ describe("Redis agents", function()
 
 		for _, how in ipairs { "by hand", "by a drain" } do
 			redis.case("keep the follower that confirmed writes while the other stalls: removed " .. how, function(c)
-				redis.begin(c, 3)
-				datanodes.post(c, "/v1/control/rebalance/pause", { reason = "test" }, 200)
-				datanodes.post(c, "/v1/topics", { name = "kv", partitions = 1, replicas = 3, min_in_sync = 2 }, 201)
-				c.values = {}
-				local row, path = redis.wait_copied(c), "/v1/topics/kv/partitions/0/"
+				local row, path = create_fixed(c, 3, 2), "/v1/topics/kv/partitions/0/"
 				local a, b, d = settle(c)
 				local pid, member = starve(c, a, b), "/v1/cluster/members/" .. d
 				confirm(c, 30)
@@ -484,11 +485,7 @@ describe("Redis agents", function()
 		end
 
 		redis.case("keep a former primary until a follower has reached its successor", function(c)
-			redis.begin(c, 3)
-			datanodes.post(c, "/v1/control/rebalance/pause", { reason = "test" }, 200)
-			datanodes.post(c, "/v1/topics", { name = "kv", partitions = 1, replicas = 3, min_in_sync = 2 }, 201)
-			c.values = {}
-			local row, path = redis.wait_copied(c), "/v1/topics/kv/partitions/0/"
+			local row, path = create_fixed(c, 3, 2), "/v1/topics/kv/partitions/0/"
 			local a, b, d = settle(c)
 			local pid = starve(c, a, b)
 			confirm(c, 30)
@@ -504,11 +501,7 @@ describe("Redis agents", function()
 		end, nil, 5)
 
 		redis.case("read a former primary that was removed while its successor was down", function(c)
-			redis.begin(c, 3)
-			datanodes.post(c, "/v1/control/rebalance/pause", { reason = "test" }, 200)
-			datanodes.post(c, "/v1/topics", { name = "kv", partitions = 1, replicas = 3, min_in_sync = 2 }, 201)
-			c.values = {}
-			local row = redis.wait_copied(c)
+			local row = create_fixed(c, 3, 2)
 			local a, b, d = settle(c)
 			redis.stop(c, b, proc.SIGTERM)
 			confirm(c, 30)
@@ -527,11 +520,7 @@ describe("Redis agents", function()
 
 		for _, fate in ipairs { "lost", "rolled back" } do
 			redis.case("read a former replica that only veena lists: the primary's files are " .. fate, function(c)
-				redis.begin(c, 4)
-				datanodes.post(c, "/v1/control/rebalance/pause", { reason = "test" }, 200)
-				datanodes.post(c, "/v1/topics", { name = "kv", partitions = 1, replicas = 3, min_in_sync = 2 }, 201)
-				c.values = {}
-				local row, path = redis.wait_copied(c), "/v1/topics/kv/partitions/0/replicas"
+				local row, path = create_fixed(c, 4, 2), "/v1/topics/kv/partitions/0/replicas"
 				local a, b, d = settle(c)
 				local e
 				for id in pairs(c.agents) do e = id ~= a and id ~= b and id ~= d and id or e end

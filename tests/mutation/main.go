@@ -47,7 +47,7 @@ func readNotes(file string, names []string) (map[string]string, error) {
 		} else if exists[trimmed] {
 			group = append(group, trimmed)
 		} else if trimmed != "" && trimmed[0] != '#' {
-			log.Printf("%s names an unknown mutant: %s", file, trimmed)
+			return nil, fmt.Errorf("%s names an unknown mutant: %s", file, trimmed)
 		}
 	}
 	return notes, err

@@ -30,7 +30,8 @@ return {
   start = function(b)
     return { os.getenv("EXAMPLE_BROKER") or b.veena:match("^.*/") .. "example-broker", "serve", "--id", b.id,
       "--dir", b.dir, "--listen", b.listen, "--addr", b.addr, "--url", b.urls, "--token-file", b.token_file,
-      "--keep", b.keep_s .. "s", b.accept_data_loss and "--accept-data-loss" or nil, b.fresh and "--fresh" or nil }
+      "--keep", b.keep_s .. "s", "--fresh=" .. tostring(b.fresh == true),
+      b.accept_data_loss and "--accept-data-loss" or nil }
   end,
 
   append = function(b, p, value)

@@ -377,6 +377,43 @@ local function create_fixed(c, agents, min_in_sync)
 	return redis.wait_copied(c)
 end
 
+local function veena(c, words)
+	release.run("%s --yes %s", table.concat(datanodes.command(c, os.getenv "VEENA", "admin"), " "), words)
+end
+
+-- Backs up veena's state, and returns a function that restores it.
+local function back_up(c)
+	local node = c.nodes[1]
+	veena(c, ("backup %s/backup"):format(c.dir))
+	return function()
+		node:kill()
+		node:wipe()
+		veena(c, ("restore %s/backup --data %s"):format(c.dir, node.data))
+		node:start():wait_ready()
+	end
+end
+
+-- The agents without a replica.
+local function spares(c)
+	local assigned, ids = {}, {}
+	for _, replica in ipairs(redis.row(c).replicas) do assigned[replica.id] = true end
+	for id in pairs(c.agents) do ids[#ids + 1] = not assigned[id] and id or nil end
+	return ids
+end
+
+local function change_replicas(c, verb, id)
+	datanodes.post(c, "/v1/topics/kv/partitions/0/replicas", { topic_id = redis.row(c).topic_id, [verb] = id }, 200)
+end
+
+-- Copies a running shard's files, and returns a function that puts the copy in their place.
+local function snapshot(c, id)
+	local dir = redis.dir(c, id)
+	harness.freeze(c.agents[id].pid)
+	release.run("cp -a %s %s/snapshot", dir, c.dir)
+	proc.kill(c.agents[id].pid, proc.SIGCONT)
+	return function() release.run("rm -r %s && mv %s/snapshot %s", dir, c.dir, dir) end
+end
+
 local function case(names)
 	redis.case("lose no confirmed write: " .. names, function(c)
 		redis.begin(c, 3)
@@ -520,23 +557,18 @@ describe("Redis agents", function()
 
 		for _, fate in ipairs { "lost", "rolled back" } do
 			redis.case("read a former replica that only veena lists: the primary's files are " .. fate, function(c)
-				local row, path = create_fixed(c, 4, 2), "/v1/topics/kv/partitions/0/replicas"
+				create_fixed(c, 4, 2)
 				local a, b, d = settle(c)
-				local e
-				for id in pairs(c.agents) do e = id ~= a and id ~= b and id ~= d and id or e end
+				local e = spares(c)[1]
 				local function former() return datanodes.get(c, "/v1/confirm/topics/kv/partitions/0").former_replicas end
 				for _, id in ipairs { b, d } do redis.stop(c, id, proc.SIGTERM) end
-				local dir = redis.dir(c, a)
-				harness.freeze(c.agents[a].pid)
-				release.run("cp -a %s %s/snapshot", dir, c.dir)
-				proc.kill(c.agents[a].pid, proc.SIGCONT)
-				datanodes.post(c, path, { topic_id = row.topic_id, add = e }, 200)
+				local roll_back = snapshot(c, a)
+				change_replicas(c, "add", e)
 				confirm(c, 20)
-				datanodes.post(c, path, { topic_id = row.topic_id, remove = e }, 200)
+				change_replicas(c, "remove", e)
 				local listed = former()
 				crash(c, { a }, function()
-					release.run("rm -r %s", dir)
-					if fate == "rolled back" then release.run("mv %s/snapshot %s", c.dir, dir) end
+					if fate == "lost" then release.run("rm -r %s", redis.dir(c, a)) else roll_back() end
 					for _, id in ipairs { b, d } do redis.start(c, id) end
 				end)
 				assert.equal(#c.values, call(redis.primary(c, "kv-0"), { "SCARD", "values" }))
@@ -545,6 +577,46 @@ describe("Redis agents", function()
 				assert.is_nil(former())
 			end, nil, 5)
 		end
+
+		redis.case("after a restore, read a crashed replica that joined since the backup", function(c)
+			create_fixed(c, 4, 2)
+			local a, b, d = settle(c)
+			local e, restore = spares(c)[1], back_up(c)
+			local function saved(id) return harness.read(redis.dir(c, id) .. "/state.json"):match('"offset":(%d+)') end
+			for _, id in ipairs { b, d } do redis.stop(c, id, proc.SIGTERM) end
+			-- With equal checkpoints, recovery prefers the three replicas of the backup.
+			eventually(10000, "the checkpoint", function() return tonumber(saved(a)) >= tonumber(saved(b)) end)
+			local roll_back = snapshot(c, a)
+			change_replicas(c, "add", e)
+			confirm(c, 1)
+			eventually(10000, "the AOF", function() return info(port_of(c, e), "aof_rewrite_in_progress") == "0" end)
+			confirm(c, 30)
+			crash(c, { a, e }, function()
+				roll_back()
+				restore()
+				for _, id in ipairs { b, d } do redis.start(c, id) end
+			end)
+			eventually(30000, "the recovery", function() return pcall(veena, c, "recovery adopt") end)
+			assert.equal(#c.values, call(redis.primary(c, "kv-0"), { "SCARD", "values" }))
+		end, nil, 5)
+
+		redis.case("after a restore, do not wait for hosts that were retired since the backup", function(c)
+			create_fixed(c, 5, 2)
+			local _, b, d = settle(c)
+			local restore = back_up(c)
+			for _, id in ipairs(spares(c)) do change_replicas(c, "add", id) end
+			confirm(c, 1, 4)
+			for _, id in ipairs { b, d } do
+				change_replicas(c, "remove", id)
+				redis.wait_logged(c, id, "deleted, confirmed")
+				redis.stop(c, id, proc.SIGKILL)
+			end
+			confirm(c, 20, 2)
+			restore()
+			eventually(30000, "the reports", function() return #datanodes.get(c, "/v1/recovery").waiting_for == 2 end)
+			veena(c, "recovery release")
+			assert.equal(#c.values, call(redis.primary(c, "kv-0"), { "SCARD", "values" }))
+		end, nil, 5)
 
 		redis.case("do not take an emptied replica for a new one when an election puts it in sync", function(c)
 			redis.begin(c, 2)

@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "fsm/recovery/recovery_internal.h"
+#include "fsm/serving/serving_internal.h"
 #include "fsm/workers/workers_internal.h"
 
 static const struct str empty = { "", 0 };
@@ -340,6 +341,21 @@ static uint64_t next_epoch(struct apply *a, const struct fsm_recovery *hold, uin
 	return reported > 0 || replicated ? reported + RECOVERY_EPOCH_MARGIN : 0;
 }
 
+/* The restored assignment may name members that were retired long ago, and miss some that joined later. The reports
+ * show who has data. A log that looks superseded counts too: after a crash, its reported end may be a lower bound. */
+static int reset_former_replicas(struct apply *a, const struct place *p, struct str topic_id)
+{
+	struct inventory_row *rows;
+	size_t count;
+	int rc = inventory_load_partition(a, p->topic, topic_id, p->partition, &rows, &count);
+	if (rc == 0)
+		rc = former_release(a, (struct fsm_former){ .topic = p->topic, .partition = p->partition }, UINT64_MAX);
+	for (size_t i = 0; rc == 0 && i < count; i++)
+		if (!place_roles(p, rows[i].member))
+			rc = former_record(a, p, rows[i].member);
+	return rc;
+}
+
 static int store_resumed(struct apply *a, const struct cmd_recovery_resume *c, struct place *now,
                          const struct held_partition *held)
 {
@@ -365,6 +381,8 @@ static int store_resumed(struct apply *a, const struct cmd_recovery_resume *c, s
 		rc = fsm_del(a, STORE_X_HELD, key_place(key, c->topic, c->partition));
 	if (rc == 0)
 		rc = place_store(a, &before, now);
+	if (rc == 0)
+		rc = reset_former_replicas(a, now, c->expect_id);
 	fsm_touch(a, FSM_DOMAIN_ASSIGNMENTS);
 	return rc == 0 && held->pinned && now->owner.len ? place_pin(a, c->topic, c->partition, true) : rc;
 }

@@ -10,7 +10,7 @@
 
 #include "service/watch.h"
 
-#define SVC_SENT_TOPICS 2048
+#define SVC_SENT_TOPICS 4096 /* A broker has 3,000 topics in a fleet of a million partitions. */
 
 /* Hashes of topics that the client has. It is only a cache: a topic that is missing here is sent again. */
 struct svc_sent_topics {

@@ -105,7 +105,9 @@ func post(path, session string, body []byte) (int, []byte) {
 		return status, text
 	}
 	time.Sleep(retryDelay)
-	findLeader()
+	if string(field(text, `"code":"`)) != "overloaded" {
+		findLeader()
+	}
 	return 0, nil
 }
 

@@ -63,6 +63,9 @@ local function compare(a, b)
     return grade(a) - grade(b)
   elseif epoch_of(a) ~= epoch_of(b) then
     return epoch_of(a) - epoch_of(b)
+  elseif not a.single ~= not b.single and (a.single and a or b).history then
+    -- A shard gains replicas within an epoch, but losing them ends it. Without a `log_epoch`, it is the reverse.
+    return a.single and -1 or 1
   elseif (a.single or b.single) and a.led ~= b.led then
     return a.led - b.led -- Redis counts no offsets without replicas.
   elseif a.exact and b.exact then

@@ -578,6 +578,24 @@ describe("Redis agents", function()
 			end, nil, 5)
 		end
 
+		redis.case("prefer the followers to a snapshot from before the shard had replicas", function(c)
+			redis.begin(c, 3)
+			datanodes.post(c, "/v1/topics", { name = "kv", partitions = 1, replicas = 1 }, 201)
+			redis.primary(c, "kv-0")
+			local a = redis.row(c).owner_id
+			local roll_back = snapshot(c, a)
+			veena(c, "topics alter kv --replicas 3 --min-in-sync 2")
+			c.values = {}
+			local _, b, d = settle(c)
+			confirm(c, 30, 2)
+			-- The old primary must be back in time for the takeover.
+			for _, id in ipairs { b, d } do harness.freeze(c.agents[id].pid) end
+			crash(c, { a }, roll_back)
+			eventually(20000, "an election", function() return redis.row(c).owner_id ~= a end)
+			for _, id in ipairs { b, d } do proc.kill(c.agents[id].pid, proc.SIGCONT) end
+			assert.equal(#c.values, call(redis.primary(c, "kv-0"), { "SCARD", "values" }))
+		end)
+
 		redis.case("after a restore, read a crashed replica that joined since the backup", function(c)
 			create_fixed(c, 4, 2)
 			local a, b, d = settle(c)

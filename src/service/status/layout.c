@@ -219,7 +219,9 @@ const char *svc_describe_cause(struct store_txn *txn, const struct fsm_cause *c,
 
 	buf_puts(&text, changes[c->change < FSM_EFFECT_COUNT ? c->change : 0]);
 	if (c->agent < FSM_BY_POLICY || kind >= POLICY_KIND_COUNT) {
-		buf_printf(&text, c->agent == FSM_BY_USER ? " at the request of %s" : " by the core (%s)", c->name);
+		if (c->name[0])
+			buf_printf(&text, c->agent == FSM_BY_USER ? " at the request of %s" : " by the core (%s)",
+			           c->name);
 	} else {
 		buf_printf(&text, " by the %s policy (", policy_kind_name(kind));
 		describe_version(txn, kind, c->version, &text);

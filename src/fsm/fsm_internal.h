@@ -294,6 +294,8 @@ MUST_CHECK int topic_state_insert(struct apply *a, const struct topic *rec);
 MUST_CHECK int topic_state_begin(struct apply *a, const struct topic *rec);
 /* In place of the stored `old`; keeps slots and indexes in step. */
 MUST_CHECK int topic_rewrite(struct apply *a, const struct topic *old, const struct topic *now);
+/* Raises the topic's `replicas` to at least this count, also while its partitions are held. */
+MUST_CHECK int topic_recover_replicas(struct apply *a, const struct topic *topic, uint32_t replicas);
 /* Only what veena adds to the record changed. */
 MUST_CHECK int topic_state_retail(struct apply *a, struct topic_state *t);
 /* Record, rows and indexes; partners are the caller's business. */

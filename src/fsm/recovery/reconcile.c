@@ -192,6 +192,25 @@ static void account_logs(const struct walk *w, struct difference *d, const struc
 	}
 }
 
+/* The replica count of a replicated partition with so many logs. */
+static uint32_t clamp_replicas(size_t logs)
+{
+	return logs < 2 ? 2 : logs < FSM_REPLICAS_MAX ? (uint32_t)logs : FSM_REPLICAS_MAX;
+}
+
+/* With `quorum_acks`, only a new leader can tell which replica has every acknowledged write. So a partition that has
+ * gained replicas since the backup must resume with them. Returns their number, or 0. */
+static uint32_t count_gained_replicas(const struct walk *w, const struct difference *d, const struct plan *p)
+{
+	const struct reported_log *best = d->logs;
+	struct fsm_broker broker;
+	if (p->replicated || d->log_count == 0 || !best->has_epoch || best->log.unreplicated ||
+	    fsm_get_format(w->txn) < FSM_FORMAT_4 || fsm_get_broker(w->txn, best->member, &broker) != 0 ||
+	    !(broker.features & BROKER_QUORUM_ACKS))
+		return 0;
+	return clamp_replicas(d->log_count);
+}
+
 /* The members with the newest logs become the replicas, and the restored ones fill the remaining places. A member whose
  * log is at risk gets no place, because it would truncate that log. */
 static void plan_resume(const struct walk *w, struct difference *d, struct plan *p)
@@ -208,7 +227,12 @@ static void plan_resume(const struct walk *w, struct difference *d, struct plan 
 		.reported = log != NULL,
 		.epoch = end.epoch,
 		.leo = end.leo,
+		.topic_replicas = count_gained_replicas(w, d, p),
 	};
+	if (p->command.topic_replicas) {
+		p->wanted = p->command.topic_replicas;
+		p->replicated = true;
+	}
 	account_logs(w, d, p, log);
 	add_member(w, d, p, leader);
 	for (size_t i = 0; log && i < d->log_count; i++)
@@ -227,7 +251,7 @@ static enum difference_kind classify_held(const struct plan *p)
 	if (!c->reported)
 		return c->replicas.count ? DIFFERENCE_UNREPORTED : DIFFERENCE_AGREES;
 	for (size_t i = 0; i < c->replicas.count; i++)
-		if (!fsm_replicas_find(&p->set, p->replicas[i]))
+		if (c->topic_replicas || !fsm_replicas_find(&p->set, p->replicas[i]))
 			return DIFFERENCE_MOVED;
 	return str_eq(p->replicas[0], p->held.leader) ? DIFFERENCE_AGREES : DIFFERENCE_LEADER_CHANGED;
 }
@@ -311,9 +335,7 @@ static uint32_t infer_replicas(struct rows rows)
 		const size_t count = take_group(&rows, true).count;
 		most = count > most ? count : most;
 	}
-	if (replicated && newest.epoch > 0 && most == 1)
-		return 2;
-	return most < FSM_REPLICAS_MAX ? (uint32_t)most : FSM_REPLICAS_MAX;
+	return most > 1 || (replicated && newest.epoch > 0) ? clamp_replicas(most) : 1;
 }
 
 static int visit_incarnation(struct walk *w, struct incarnation *t)

@@ -13,8 +13,8 @@ static int convert(struct apply *a, const struct topic_state *t, bool replicated
 		if (slot_is_unplaced(&t->packed.slots[p]))
 			continue;
 		int rc = place_load(a, t->rec.name, p, &before);
-		if (rc == ERR_NOTFOUND)
-			continue;
+		if (rc == ERR_NOTFOUND || (rc == 0 && replicated && before.set.count))
+			continue; /* A held partition already has a replica set. */
 		if (rc)
 			return rc;
 		rc = place_apply(a, &before,
@@ -76,9 +76,8 @@ static int void_planned_elections(struct apply *a, const struct topic_state *t)
 	return rc ? rc : places_flush(a);
 }
 
-int fsm_topic_replicas(struct apply *a, const void *command)
+static int change_replication(struct apply *a, const struct cmd_topic_replicas *c, bool is_recovery)
 {
-	const struct cmd_topic_replicas *c = command;
 	struct topic_extra old, now;
 	struct topic_state t;
 	int rc = topic_extra_begin(a, c->topic, c->expect_id, &t, &old);
@@ -98,7 +97,7 @@ int fsm_topic_replicas(struct apply *a, const void *command)
 	if (old.stateless && now.replicas > 1)
 		return FSM_STATELESS;
 	const bool was = old.replicas > 1, is = now.replicas > 1;
-	if (was != is)
+	if (was != is && !is_recovery)
 		rc = recovery_check_topic(a, &t.rec);
 	if (rc == 0 && was != is)
 		rc = judge_conversion(&t, is);
@@ -116,6 +115,19 @@ int fsm_topic_replicas(struct apply *a, const void *command)
 	if (rc == 0 && old.replicas < now.replicas)
 		rc = history_note_raise(a, &t, old.replicas > 1 ? old.replicas : 1);
 	return rc ? rc : topic_extra_end(a, &t, &now);
+}
+
+int fsm_topic_replicas(struct apply *a, const void *command)
+{
+	return change_replication(a, command, false);
+}
+
+int topic_recover_replicas(struct apply *a, const struct topic *topic, uint32_t replicas)
+{
+	const struct cmd_topic_replicas c = { topic->name, topic->id, .replicas = { replicas, .set = true } };
+	struct topic_extra extra;
+	const int rc = topic_extra_load(a, topic->name, &extra);
+	return rc || extra.replicas >= replicas ? rc : change_replication(a, &c, true);
 }
 
 int fsm_topic_durability(struct apply *a, const void *command)

@@ -77,6 +77,35 @@ static void test_moved_single_owner_keeps_its_pin(void **state)
 	assert_true(owner_at(r, "t", 0).pinned);
 }
 
+/* Partition 0 is back in service, 1 has gained a follower since the backup, and 2 is still held. */
+static void test_quorum_acks_keep_gained_replicas(void **state)
+{
+	struct rig *r = *state;
+	const struct log_epoch first = { .epoch = 1 };
+	rig_migrate(r);
+	start_sessions(r);
+	assert_int_equal(do_create(r, "t", ID, 3), 0);
+	for (int p = 0; p < 3; p++)
+		assert_int_equal(do_place(r, "t", ID, p, "b1"), 0);
+	restore(r);
+	for (size_t i = 0; i < 2; i++) {
+		const struct cmd_member_register m = { str_of(brokers[i]), S("h:1"), .session = S(ID) };
+		const struct cmd_broker_register c = { .member = &m, .features = BROKER_QUORUM_ACKS, .lease_ms = 1000 };
+		struct inventory_item item = { S("t"), S(ID), 1, 1, .leo = 9 - i, .epochs = { &first, 1 } };
+		assert_int_equal(rig_do(r, CMD_BROKER_REGISTER_4, &c), 0);
+		assert_int_equal(send_item(r, brokers[i], item), 0);
+		item.partition = 0;
+		item.unreplicated = true;
+		assert_int_equal(send_item(r, brokers[i], item), 0);
+	}
+	resolve_with(r, (struct reconcile_options){ .topic = S("t"), .partition = { 0, .set = true } }, "agrees");
+	assert_string_equal(assignment(r, "t", 0), "b1:");
+	resolve_with(r, (struct reconcile_options){ .topic = S("t"), .partition = { 1, .set = true } }, "moved");
+	assert_string_equal(assignment(r, "t", 0), "b1: b1*");
+	assert_string_equal(assignment(r, "t", 1), "b1: b1* b2");
+	assert_string_equal(assignment(r, "t", 2), ": b1");
+}
+
 static void test_restart_voids_report_and_plan(void **state)
 {
 	struct rig *r = *state;
@@ -208,6 +237,7 @@ int main(void)
 		CASE(test_held_partitions_cannot_change),
 		CASE(test_higher_epoch_beats_longer_log),
 		CASE(test_moved_single_owner_keeps_its_pin),
+		CASE(test_quorum_acks_keep_gained_replicas),
 		CASE(test_restart_voids_report_and_plan),
 		CASE(test_release_without_reports_and_a_late_broker),
 		CASE(test_new_topics_and_partitions),

@@ -3740,6 +3740,7 @@ components:
         reason: { type: string }
         reasons: { type: array, items: { $ref: "#/components/schemas/reason" } }
         registration: { type: integer, format: int64, minimum: 0 }
+        removed: { type: boolean }
         replicas_dropped: { type: integer, format: int64, minimum: 0 }
         traceback: { type: string }
         unplaced: { type: integer, format: int64, minimum: 0 }

@@ -1,5 +1,6 @@
 -- Becoming the primary: seal the other replicas, copy what one of them has in addition, and promote the local server.
 
+local api = require "veena.member.api"
 local gate = require "gate"
 local history = require "history"
 local loop = require "veena.member.loop"
@@ -76,19 +77,28 @@ local function choose(p, replicas, round)
     local is_dead = peer.problem ~= nil and (not record or record.status == "dead")
     -- An agent that is stopped for a repair is declared dead at once, but the shard must keep waiting for it.
     in_repair[id] = at and (at.down or at.skips) or not at and in_repair[id]
-    e.dead[id], e.lost[id] = is_dead and not in_repair[id], is_dead and (not record or is_unclean)
+    e.dead[id], e.lost[id] = is_dead and not in_repair[id], is_dead and (peer.is_removed or is_unclean)
     e.accepts_loss = e.accepts_loss or e.lost[id]
   end
   round.best, round.doubtful, round.is_final = quorum.choose(e)
   return round.best
 end
 
-local function seal_peer(s, round, id)
+-- A member without a record may also have joined after the backup that veena was restored from. Servers of 0.3.0 do
+-- not tell the two apart.
+local function is_removed(id)
+  local _, code, _, refusal = api.request("look up a member", "GET", "/v1/cluster/members/" .. id,
+    { expected = "member_not_found" })
+  return code == "member_not_found" and (refusal or {}).removed ~= false
+end
+
+local function seal_peer(p, s, round, id)
   local peer = round.asked[id]
   local ok, reply = pcall(replication.ask, s, peer.addr, "seal", { epoch = round.epoch, to = id, read = round.reads })
   if ok and reply and is_position(reply) then
     round.positions[id], reply.is_read = reply, reply.is_read or not reply.has_marks -- Older agents read none.
   else
+    peer.is_removed = not p.node.view.members[id] and is_removed(id)
     peer.problem = not ok and reply or "in a newer epoch"
   end
   round.pending = round.pending - 1
@@ -143,7 +153,7 @@ local function collect(p, s, reads)
       for id, addr in pairs(set) do
         if not round.asked[id] then
           round.asked[id], round.pending = { addr = takeover.addr_of(p, id) or addr }, round.pending + 1
-          loop.spawn(seal_peer, s, round, id)
+          loop.spawn(seal_peer, p, s, round, id)
         end
       end
     end
@@ -169,7 +179,9 @@ local function find_best(p, s)
       others = round.positions }
   end
   local causes, activity, problems = {}, "", p.state.problems or {} -- The first is kept, since each change is logged.
+  local remedy = "`veena members lost`"
   for _, id in ipairs(round.doubtful) do
+    remedy = p.node.view.members[id] and remedy or "the topic's `unclean`"
     local at, problem = round.positions[id] or {}, round.asked[id].problem and (problems[id] or round.asked[id].problem)
     problems[id] = problem
     activity = activity .. (at.loading or "")
@@ -183,7 +195,7 @@ local function find_best(p, s)
     -- The causes come last, because a long fault is cut off.
     error(("acknowledged writes may exist only on %s; %s (%s)"):format(table.concat(round.doubtful, " and "),
       round.is_final and "repair each, or move the shard's directory away to give it up" or
-      "start each, or accept the loss with `veena members lost`", table.concat(causes, "; ")), 0)
+      "start each, or accept the loss with " .. remedy, table.concat(causes, "; ")), 0)
   end
 end
 

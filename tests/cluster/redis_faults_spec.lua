@@ -618,6 +618,52 @@ describe("Redis agents", function()
 			assert.equal(#c.values, call(redis.primary(c, "kv-0"), { "SCARD", "values" }))
 		end, nil, 5)
 
+		redis.case("after a restore, keep the replicas that the topic gained since the backup", function(c)
+			redis.begin(c, 3)
+			datanodes.post(c, "/v1/topics", { name = "kv", partitions = 3, replicas = 1 }, 201)
+			redis.primary(c, "kv-0")
+			local restore = back_up(c)
+			veena(c, "topics alter kv --replicas 3 --min-in-sync 2")
+			c.values = {}
+			local a = settle(c)
+			confirm(c, 30, 2)
+			crash(c, { a }, function()
+				cut_aof(c, a)
+				restore()
+			end)
+			eventually(30000, "the recovery", function() return pcall(veena, c, "recovery adopt") end)
+			assert.equal(3, datanodes.get(c, "/v1/topics/kv").replicas)
+			settle(c)
+		end, nil, 5)
+
+		for _, outcome in ipairs { "they return", "the topic is unclean" } do
+			redis.case("after a restore, wait for hosts that the backup lacks until " .. outcome, function(c)
+				redis.begin(c, 1)
+				datanodes.post(c, "/v1/topics", { name = "kv", partitions = 1, replicas = 3 }, 201)
+				redis.primary(c, "kv-0")
+				local restore, late = back_up(c), { "r2", "r3" }
+				for i, port in ipairs(proc.free_ports(#late)) do
+					c.agents[late[i]] = { port = port, rack = late[i] }
+					redis.start(c, late[i])
+				end
+				c.values = {}
+				redis.wait_copied(c)
+				settle(c)
+				redis.stop(c, "r1", proc.SIGTERM)
+				confirm(c, 30)
+				for _, id in ipairs(late) do redis.stop(c, id, proc.SIGKILL) end
+				restore()
+				redis.start(c, "r1")
+				redis.wait_logged(c, "r1", "accept the loss with the topic's `unclean`")
+				if outcome == "they return" then
+					for _, id in ipairs(late) do redis.start(c, id) end
+				else
+					c.nodes[1]:patch("/v1/topics/kv", { unclean = true }, 200)
+				end
+				assert.equal(outcome == "they return" and 31 or 1, call(redis.primary(c, "kv-0"), { "SCARD", "values" }))
+			end, nil, 5)
+		end
+
 		redis.case("after a restore, do not wait for hosts that were retired since the backup", function(c)
 			create_fixed(c, 5, 2)
 			local _, b, d = settle(c)

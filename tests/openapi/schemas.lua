@@ -8,7 +8,7 @@
 -- Make a new field optional: servers of the previous release respond without it during an upgrade.
 return {
 	error = [[error code:error_code field? outcome?:(none,unknown) index?:uint registration?:uint members?:string[]
-		links?:string[]
+		links?:string[] removed?:bool
 		reasons?:reason[] kind? line?:int reason? traceback? logs?:string[] +loss]],
 	reason = "code message",
 	dry_run = [[dry_run:bool would:bool intents:planned[] reasons:reason[]

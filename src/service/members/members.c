@@ -281,7 +281,13 @@ int svc_member_get(struct svc *s, struct store_txn *txn, const struct svc_reques
 	int rc = rule_member_id(rq->member_id) ? svc_put_member(s, txn, rq->member_id, a, &tag) : ERR_NOTFOUND;
 
 	if (rc == ERR_NOTFOUND) {
+		struct json_writer w;
+
 		svc_fail(a, 404, "member_not_found", NULL, "member not found");
+		svc_fail_open(a, &w);
+		json_field_bool(&w, "removed",
+		                rule_member_id(rq->member_id) && fsm_get_tombstone(txn, rq->member_id, NULL) == 0);
+		svc_fail_close(a, &w);
 		return 0;
 	}
 	if (rc != 0)

@@ -199,6 +199,7 @@ local HEAD = [[
 -- `veena policy test` runs this, and fails if %s.lua decides differently.
 
 local veena = require "veena.spec"
+local here = debug.getinfo(1, "S").source:match("^@(.*/)") or ""
 
 local saw = %s
 
@@ -240,8 +241,8 @@ local function pending_of(leads)
 end
 
 local function load_expression(text)
-  return text.params and ("veena.policy(%q, %s)"):format(text.name, literal(text.params, spec.null))
-    or ("veena.policy %q"):format(text.name)
+  return text.params and ("veena.policy(here .. %q, %s)"):format(text.name, literal(text.params, spec.null))
+    or ("veena.policy(here .. %q)"):format(text.name)
 end
 
 local function write_case(decision, args, r, texts)

@@ -25,9 +25,10 @@ return require("shipped.layout").with(region)
 
 local LAYOUT_SPEC = [[
 local veena = require "veena.spec"
+local here = debug.getinfo(1, "S").source:match("^@(.*/)") or ""
 
 describe("the layout", function()
-  local policies = { layout = veena.policy("layout.lua") }
+  local policies = { layout = veena.policy(here .. "layout.lua") }
   local cluster = veena.cluster{
     members = { { id = "a", tags = { region = "us" } }, { id = "b", tags = { region = "eu" } } },
     topics = { { name = "orders", partitions = 2, labels = { region = "eu" } } },
@@ -68,6 +69,7 @@ return {
 
 local PLACEMENT_SPEC = [[
 local veena = require "veena.spec"
+local here = debug.getinfo(1, "S").source:match("^@(.*/)") or ""
 
 describe("placement", function()
   local cluster = veena.cluster{
@@ -77,11 +79,11 @@ describe("placement", function()
   }
 
   it("starts with the first member if the label says so", function()
-    assert.same({ [0] = "a", [1] = "b" }, (veena.policy("placement.lua").place(cluster, "orders", { 0, 1 })))
+    assert.same({ [0] = "a", [1] = "b" }, (veena.policy(here .. "placement.lua").place(cluster, "orders", { 0, 1 })))
   end)
 
   it("otherwise starts with the least loaded one", function()
-    local policy = veena.policy("placement.lua", { key = "deal" })
+    local policy = veena.policy(here .. "placement.lua", { key = "deal" })
     assert.same({ [0] = "b", [1] = "a" }, (policy.place(cluster, "orders", { 0, 1 })))
   end)
 end)

@@ -618,6 +618,22 @@ describe("Redis agents", function()
 			assert.equal(#c.values, call(redis.primary(c, "kv-0"), { "SCARD", "values" }))
 		end, nil, 5)
 
+		redis.case("after a restore, release a shard to its new followers if its owner is down", function(c)
+			redis.begin(c, 3)
+			datanodes.post(c, "/v1/topics", { name = "kv", partitions = 1, replicas = 1 }, 201)
+			redis.primary(c, "kv-0")
+			local restore = back_up(c)
+			veena(c, "topics alter kv --replicas 3 --min-in-sync 2")
+			c.values = {}
+			local a, b, d = settle(c)
+			confirm(c, 30)
+			redis.stop(c, a, proc.SIGKILL)
+			restore()
+			for _, id in ipairs { b, d } do redis.wait_logged(c, id, "reported the inventory") end
+			veena(c, "recovery release")
+			assert.equal(#c.values, call(redis.primary(c, "kv-0"), { "SCARD", "values" }))
+		end, nil, 5)
+
 		redis.case("after a restore, keep the replicas that the topic gained since the backup", function(c)
 			redis.begin(c, 3)
 			datanodes.post(c, "/v1/topics", { name = "kv", partitions = 3, replicas = 1 }, 201)

@@ -46,6 +46,7 @@ struct plan {
 	struct fsm_replicas set; /* the current members; a single owner is a set of one */
 	size_t wanted;
 	bool replicated;
+	uint32_t gained; /* see count_gained_replicas */
 	struct str replicas[FSM_REPLICAS_MAX], in_sync[FSM_REPLICAS_MAX];
 	struct cmd_recovery_resume command;
 };
@@ -150,7 +151,8 @@ static struct str choose_leader(const struct walk *w, const struct difference *d
 		return best->member;
 	/* The restored leader has not reported, and no log proves that it was replaced. A follower takes over only if
 	 * the leader is down. Any other log may be left over from before the backup. */
-	return best->assigned && !is_registered(w->txn, restored) ? best->member : restored;
+	const bool is_follower = best->assigned || (p->gained && usable_end(best).epoch == p->held.epoch);
+	return is_follower && !is_registered(w->txn, restored) ? best->member : restored;
 }
 
 static bool is_in_sync(const struct walk *w, const struct difference *d, const struct plan *p, struct str member)
@@ -215,6 +217,7 @@ static uint32_t count_gained_replicas(const struct walk *w, const struct differe
  * log is at risk gets no place, because it would truncate that log. */
 static void plan_resume(const struct walk *w, struct difference *d, struct plan *p)
 {
+	p->gained = count_gained_replicas(w, d, p);
 	const struct str leader = choose_leader(w, d, p);
 	const struct reported_log *log = find_log(d, leader);
 	const struct fsm_log_end end = log ? log->log.end : (struct fsm_log_end){ 0 };
@@ -227,10 +230,10 @@ static void plan_resume(const struct walk *w, struct difference *d, struct plan 
 		.reported = log != NULL,
 		.epoch = end.epoch,
 		.leo = end.leo,
-		.topic_replicas = count_gained_replicas(w, d, p),
+		.topic_replicas = p->gained,
 	};
-	if (p->command.topic_replicas) {
-		p->wanted = p->command.topic_replicas;
+	if (p->gained) {
+		p->wanted = p->gained;
 		p->replicated = true;
 	}
 	account_logs(w, d, p, log);

@@ -74,7 +74,8 @@ local function choose(p, replicas, round)
   p.state.in_repair = in_repair
   for id, peer in pairs(round.asked) do
     local record, at = p.node.view.members[id], round.positions[id]
-    local is_dead = peer.problem ~= nil and (not record or record.status == "dead")
+    local is_gone = not record and (peer.is_removed or is_unclean)
+    local is_dead = peer.problem ~= nil and (is_gone or record and record.status == "dead")
     -- An agent that is stopped for a repair is declared dead at once, but the shard must keep waiting for it.
     in_repair[id] = at and (at.down or at.skips) or not at and in_repair[id]
     e.dead[id], e.lost[id] = is_dead and not in_repair[id], is_dead and (peer.is_removed or is_unclean)

@@ -15,7 +15,7 @@ const struct svc_code svc_codes[] = {
 	{ 404, "child_not_found", "the parent has no such child" },
 	{ 404, "decision_not_found", "the leader has no decision with this id" },
 	{ 404, "member_not_found",
-	  "no such member or server; on a member's GET, `removed` shows whether it has a tombstone" },
+	  "no such member or server; on a member's GET, `removed` shows a removal since the last restore" },
 	{ 404, "no_move", "the partition is not moving" },
 	{ 404, "no_such_path", "unknown path" },
 	{ 404, "partition_not_found", "no such partition, or it has no owner" },

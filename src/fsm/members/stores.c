@@ -5,7 +5,8 @@
  * only a new disk. Every earlier disk is refused from then on, so that its broker neither serves nor deletes its logs.
  *
  *   x_recovery   "admit" \0 member      u64 index of the member's last heartbeat, u8 accept_data_loss
- *                "retired" \0 member    the store id that was replaced last */
+ *                "retired" \0 member    the store id that was replaced last
+ *                "unsure" \0 member     empty; its tombstone comes from a backup, so it may have joined again */
 #include "base/fault.h"
 #include "fsm/partitions/protocol_internal.h"
 #include "fsm/recovery/recovery_internal.h"
@@ -14,6 +15,7 @@
 
 #define ADMIT STR_LIT("admit")
 #define RETIRED STR_LIT("retired")
+#define UNSURE STR_LIT("unsure")
 #define CONSENT_BYTES 9
 
 enum consent { NO_CONSENT, CONSENT_WITHOUT_LOSS, CONSENT_TO_LOSS };
@@ -146,13 +148,30 @@ int stores_forget_member(struct apply *a, struct str id)
 {
 	if (format_of(a) < FSM_FORMAT_4)
 		return 0;
-	const int rc = delete_mark(a, ADMIT, id);
+	int rc = delete_mark(a, ADMIT, id);
+	if (rc == 0)
+		rc = delete_mark(a, UNSURE, id);
 	return rc ? rc : delete_mark(a, RETIRED, id);
 }
 
 int stores_on_restore(struct apply *a)
 {
-	return recovery_delete_prefix(a, STORE_X_RECOVERY, ADMIT);
+	struct str id = STR_LIT("");
+	int rc = recovery_delete_prefix(a, STORE_X_RECOVERY, ADMIT);
+	while (rc == 0 && format_of(a) >= FSM_FORMAT_4 &&
+	       (rc = store_find(a->txn, STORE_REMOVED_MEMBERS, id, id.len > 0, &id, NULL)) == 0) {
+		id = arena_str(a->arena, id);
+		if (rule_member_id(id))
+			rc = recovery_put_mark(a, UNSURE, id, STR_LIT(""));
+	}
+	return rc == ERR_NOTFOUND ? 0 : rc;
+}
+
+bool fsm_member_is_given_up(struct store_txn *txn, struct str member)
+{
+	struct str value;
+	return rule_member_id(member) && fsm_get_tombstone(txn, member, NULL) == 0 &&
+	       recovery_get_mark(txn, UNSURE, member, &value) == ERR_NOTFOUND;
 }
 
 int fsm_member_admit(struct apply *a, const void *command)

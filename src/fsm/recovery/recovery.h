@@ -59,6 +59,8 @@ bool fsm_topic_was_replaced(struct store_txn *txn, struct str topic, struct str 
 bool fsm_member_has_reported(struct store_txn *txn, struct str member);
 /* May a broker with this id still act on the assignments of a predecessor, because it has not registered since? */
 bool fsm_member_missed_restore(struct store_txn *txn, struct str member);
+/* Was the member removed, and has the state not been restored since? */
+bool fsm_member_is_given_up(struct store_txn *txn, struct str member);
 /* Has a topic id that the member served been replaced since then, or has an operator renewed the hold? */
 bool fsm_member_must_report_again(struct store_txn *txn, struct str member);
 /* May the member store records of the partition that were not adopted? */

@@ -8,6 +8,7 @@
 #include "fsm/formats.h"
 #include "fsm/members/drains.h"
 #include "fsm/partitions/move_list.h"
+#include "fsm/recovery/recovery.h"
 #include "fsm/workers/workers.h"
 #include "model/records.h"
 #include "model/rules.h"
@@ -285,8 +286,7 @@ int svc_member_get(struct svc *s, struct store_txn *txn, const struct svc_reques
 
 		svc_fail(a, 404, "member_not_found", NULL, "member not found");
 		svc_fail_open(a, &w);
-		json_field_bool(&w, "removed",
-		                rule_member_id(rq->member_id) && fsm_get_tombstone(txn, rq->member_id, NULL) == 0);
+		json_field_bool(&w, "removed", fsm_member_is_given_up(txn, rq->member_id));
 		svc_fail_close(a, &w);
 		return 0;
 	}

@@ -2,6 +2,7 @@
 -- makes them take longer.
 
 local conversation = require "veena.conformance.conversation"
+local history = require "veena.conformance.history"
 local kit = require "veena.conformance.kit"
 local traffic = require "veena.conformance.traffic"
 
@@ -175,6 +176,108 @@ function steps.restore(w)
   for b, journal in pairs(before) do
     w:wait(b.id .. " did not register again", function() return b.conversation.newest ~= journal end, "replaced")
   end
+end
+
+---@param w conformance.World
+---@param b conformance.Broker
+---@param p conformance.Partition
+---@return string[]
+function steps.read_log(w, b, p)
+  return w:wait(("cannot read %s on %s"):format(p.name, b.id), function()
+    local ok, log = pcall(w.adapter.read, b, p)
+    return ok and log, not ok and tostring(log)
+  end)
+end
+
+-- Fails if the follower is in sync without a value that had been acknowledged.
+---@param w conformance.World
+---@param p conformance.Partition
+---@param follower conformance.Broker
+---@return string[]? log if it is in sync
+function steps.expect_complete_if_in_sync(w, p, follower)
+  local writes, before = {}, w:assignment(p)
+  for i, write in ipairs(p.writes) do
+    writes[i] = { value = write.value, copies = write.copies, acknowledged = write.acknowledged }
+  end
+  local log = before.in_sync[follower.id] and steps.read_log(w, follower, p)
+  local lost = log and history.find_lost(writes, log)
+  if lost and w:assignment(p).version == before.version then
+    w:fail(("%s joined the in-sync set of %s, but %s"):format(follower.id, p.name, lost))
+  end
+  return log
+end
+
+-- Replaces a leader that has many uncommitted records. Returns it, and a function that lets it learn of its successor.
+---@param w conformance.World
+---@param p conformance.Partition
+---@return conformance.Broker
+---@return fun()
+function steps.depose_with_longer_log(w, p)
+  local a = w:assignment(p)
+  local old = a.leader
+  a.followers[1]:freeze()
+  a.followers[2]:freeze()
+  for _ = 1, 3 do
+    traffic.burst(w, old, p, 100) -- These values reach only the leader's log.
+    w:sleep(0.2)
+  end
+  old:kill()
+  local let_watch = old:disturb(steps.WATCH)
+  old:start()
+  a.followers[1]:thaw()
+  a.followers[2]:thaw()
+  w:wait_writes(p)
+  return old, let_watch
+end
+
+---@param w conformance.World
+function steps.require_stores(w)
+  if not w.adapter.stores then
+    w:skip("the adapter has no function `stores`")
+  end
+end
+
+-- Writes to a partition without writers, and returns its assignment.
+---@param w conformance.World
+---@param p conformance.Partition
+---@return table
+function steps.write_alone(w, p)
+  return w:wait(p.name .. " acknowledged no write that was sent alone", function()
+    local a = w:assignment(p)
+    traffic.burst(w, a.leader or w.brokers[1], p, 1)
+    w:wait("the adapter's `append` did not return", function() return w.in_flight == 0 end)
+    return p.writes[#p.writes].acknowledged and a
+  end, "records")
+end
+
+-- Moves an unreplicated partition, and waits for writes.
+---@param w conformance.World
+---@param p conformance.Partition
+---@param target conformance.Broker? any other broker by default
+---@return conformance.Broker source
+---@return conformance.Broker target
+function steps.move(w, p, target)
+  local source = w:assignment(p).leader
+  target = target or assert(w:outsider(p))
+  w:wait(("%s did not move to %s"):format(p.name, target.id), function()
+    w:move(p, target) -- A source aborts a move that takes too long.
+    return w:wait_in_sync(p).leader == target
+  end, "move")
+  w:wait_writes(p)
+  return source, target
+end
+
+-- Restarts the servers from snapshots, so that a watch that is behind gets `compacted`.
+---@param w conformance.World
+function steps.compact(w)
+  w:note("restart all servers, which forget the changes that the brokers missed")
+  for _, server in ipairs(w.servers) do
+    w:wait(server.id .. " took no snapshot", function()
+      return w.servers:try("POST", "/v1/cluster/snapshot", nil, { server = server })
+    end)
+  end
+  w.servers:kill_all()
+  w.servers:start_all()
 end
 
 return steps

@@ -8,27 +8,9 @@ local CONFIRMATIONS = "^/v1/confirm/"
 local FREEZE_S = 10 -- after which a source asks what has become of the move
 local PAST_KEEP_S = 3 -- well over the brokers' `keep_s`
 
-local function require_stores(w)
-  if not w.adapter.stores then
-    w:skip("the adapter has no function `stores`")
-  end
-end
-
 local function wait_for_confirm(w, b)
   b.conversation.last.confirm = nil
   w:wait(b.id .. " asked for no confirmation", function() return b.conversation.last.confirm end, "delete")
-end
-
--- Moves the partition, and returns the source and the target.
-local function move(w, p, target)
-  local source = w:assignment(p).leader
-  target = target or assert(w:outsider(p))
-  w:wait(("%s did not move to %s"):format(p.name, target.id), function()
-    w:move(p, target) -- A source aborts a move that takes too long.
-    return w:wait_in_sync(p).leader == target
-  end, "move")
-  w:wait_writes(p)
-  return source, target
 end
 
 -- Breaks the connection on which the nth request from another broker arrives.
@@ -57,7 +39,7 @@ return {
       w:heal()
     end
     w:wait_writes(p)
-    move(w, p, w:assignment(p).leader ~= first and first or nil)
+    steps.move(w, p, w:assignment(p).leader ~= first and first or nil)
   end },
 
   { name = "unknown-move", rule = "move", about = "The source has not heard of the move", run = function(w)
@@ -77,7 +59,7 @@ return {
     for _, b in ipairs(w.brokers) do
       b:disturb({ mode = "delay", delay_s = 0.2 }, b.inbound)
     end
-    move(w, p)
+    steps.move(w, p)
   end },
 
   { name = "cut-copy", rule = "move", about = "The connection breaks at each step of a move", run = function(w)
@@ -87,7 +69,7 @@ return {
     end
     for nth = 1, 4 do
       lose_request(w, w:assignment(p).leader, nth)
-      steps.expect_no_failure(w, select(2, move(w, p)))
+      steps.expect_no_failure(w, select(2, steps.move(w, p)))
     end
   end },
 
@@ -123,7 +105,7 @@ return {
   end },
 
   { name = "keep", rule = "delete", about = "Unassigned data is kept for a while", run = function(w)
-    require_stores(w)
+    steps.require_stores(w)
     local b = w.brokers[1]
     local keep_s, before = b.keep_s, table.concat(w.adapter.start(b), " ")
     b.keep_s = 600
@@ -144,16 +126,16 @@ return {
   end },
 
   { name = "return", rule = "delete", about = "A partition returns to a broker that has deleted it", run = function(w)
-    require_stores(w)
+    steps.require_stores(w)
     local p = w:create{ replicas = 1 }
-    local first = move(w, p)
+    local first = steps.move(w, p)
     w:wait(first.id .. " did not delete its copy", function() return not w.adapter.stores(first, p) end)
-    move(w, p, first)
+    steps.move(w, p, first)
     first:kill()
   end },
 
   { name = "fallback", rule = "confirm", about = "The old copy is needed while the owner is down", run = function(w)
-    require_stores(w)
+    steps.require_stores(w)
     local p = w:create{ replicas = 1 }
     local source, target = w:assignment(p).leader, assert(w:outsider(p))
     local let_confirm = source:disturb{ mode = "lose", only = CONFIRMATIONS }
@@ -172,7 +154,7 @@ return {
   end },
 
   { name = "leftovers", rule = "inventory", about = "A restore finds data that is not assigned", run = function(w)
-    require_stores(w)
+    steps.require_stores(w)
     local gone, p = w:create{ name = "gone", replicas = 3 }, w:create{ replicas = 3 }
     for _, b in ipairs(w.brokers) do
       b:disturb{ mode = "lose", only = CONFIRMATIONS }

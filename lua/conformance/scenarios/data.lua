@@ -18,12 +18,6 @@ local function stall_move(w, p)
   return source, target, let_complete
 end
 
-local function require_stores(w)
-  if not w.adapter.stores then
-    w:skip("the adapter has no function `stores`")
-  end
-end
-
 local function expect_stored(w, p, brokers, why)
   w:sleep(PAST_KEEP_S)
   for _, b in ipairs(brokers) do
@@ -82,7 +76,7 @@ return {
   end },
 
   { name = "delete", title = "Delete data that is no longer assigned", brokers = 4, run = function(w)
-    require_stores(w)
+    steps.require_stores(w)
     local gone = w:create{ name = "gone", replicas = 3 }
     local p = w:create{ replicas = 3 }
     -- This broker misses the deletion, and has to find the data on its disk.
@@ -99,7 +93,7 @@ return {
   end },
 
   { name = "confirm", title = "Delete only after a confirmation", run = function(w)
-    require_stores(w)
+    steps.require_stores(w)
     local p = w:create{ replicas = 3 }
     for _, b in ipairs(w.brokers) do
       b:disturb(CONFIRMATIONS)
@@ -110,7 +104,7 @@ return {
   end },
 
   { name = "cluster-id", title = "Obey only the cluster that the data belongs to", run = function(w)
-    require_stores(w)
+    steps.require_stores(w)
     local p = w:create{ replicas = 3 }
     local token, token_path = w.servers.token, w.dir .. "/token"
     w:note("replace the servers with those of an empty cluster")

@@ -1,32 +1,10 @@
 -- Further scenarios for followers that are behind, have diverged or have stopped.
 
-local history = require "veena.conformance.history"
 local kit = require "veena.conformance.kit"
 local steps = require "veena.conformance.steps"
 local traffic = require "veena.conformance.traffic"
 
 local REPORTS = "^/v1/replicas/fetch"
-
-local function read_log(w, b, p)
-  return w:wait(("cannot read %s on %s"):format(p.name, b.id), function()
-    local ok, log = pcall(w.adapter.read, b, p)
-    return ok and log, not ok and tostring(log)
-  end)
-end
-
--- Fails if the follower is in sync without a value that had been acknowledged.
-local function expect_complete_if_in_sync(w, p, follower)
-  local writes, before = {}, w:assignment(p)
-  for i, write in ipairs(p.writes) do
-    writes[i] = { value = write.value, copies = write.copies, acknowledged = write.acknowledged }
-  end
-  local log = before.in_sync[follower.id] and read_log(w, follower, p)
-  local lost = log and history.find_lost(writes, log)
-  if lost and w:assignment(p).version == before.version then
-    w:fail(("%s joined the in-sync set of %s, but %s"):format(follower.id, p.name, lost))
-  end
-  return log
-end
 
 local function accuses_leader(b)
   for _, fault in ipairs((b.conversation.last.faults or { body = {} }).body.replicas or {}) do
@@ -44,25 +22,6 @@ local function elect_with_loss(w, p, dead, b)
   end
   b:start()
   w:wait(b.id .. " was not elected", function() return w:assignment(p).leader == b end, "log-end")
-end
-
--- Replaces a leader that has many uncommitted records. Returns it, and a function that lets it learn of its successor.
-local function depose_with_longer_log(w, p)
-  local a = w:assignment(p)
-  local old = a.leader
-  a.followers[1]:freeze()
-  a.followers[2]:freeze()
-  for _ = 1, 3 do
-    traffic.burst(w, old, p, 100) -- These values reach only the leader's log.
-    w:sleep(0.2)
-  end
-  old:kill()
-  local let_watch = old:disturb(steps.WATCH)
-  old:start()
-  a.followers[1]:thaw()
-  a.followers[2]:thaw()
-  w:wait_writes(p)
-  return old, let_watch
 end
 
 ---@type conformance.Scenario[]
@@ -110,7 +69,7 @@ return {
     a.leader:disturb({ mode = "delay", delay_s = 0.1, direction = "response" }, a.leader.inbound)
     follower:start()
     w:wait(follower.id .. " did not get in sync", function()
-      return w.adapter.quorum or expect_complete_if_in_sync(w, p, follower)
+      return w.adapter.quorum or steps.expect_complete_if_in_sync(w, p, follower)
     end)
     w:heal()
     w:wait_healthy(p)
@@ -163,13 +122,13 @@ return {
   { name = "diverged", rule = "truncate", about = "A follower with a longer log cannot truncate yet", run = function(w)
     steps.require_exact_fetches(w)
     local p = w:create{ replicas = 3 }
-    local old, let_watch = depose_with_longer_log(w, p)
+    local old, let_watch = steps.depose_with_longer_log(w, p)
     local leader = assert(w:assignment(p).leader or w:skip("the partition changed its leader again"))
     steps.disturb_fetches(w, leader, { mode = "hold", direction = "response" })
     let_watch()
     for _ = 1, 8 do
       w:sleep(0.25)
-      expect_complete_if_in_sync(w, p, old)
+      steps.expect_complete_if_in_sync(w, p, old)
     end
   end },
 
@@ -204,7 +163,7 @@ return {
     w:set_leader(p, a.leader)
     w:wait_writes(p)
     w:sleep(1.5)
-    for _, value in ipairs(read_log(w, stale, p)) do
+    for _, value in ipairs(steps.read_log(w, stale, p)) do
       if (p.by_value[value] or { started = 0 }).started > from then
         w:fail(("%s fetched %s of %s, from an epoch that it had not been told of"):format(stale.id, value, p.name))
       end
@@ -213,7 +172,7 @@ return {
 
   { name = "best-log", rule = "log-end", about = "The longest log has an older epoch", run = function(w)
     steps.require_exact_fetches(w)
-    depose_with_longer_log(w, w:create{ replicas = 3 })
+    steps.depose_with_longer_log(w, w:create{ replicas = 3 })
     for _, b in ipairs(w.brokers) do
       b:kill()
     end

@@ -18,16 +18,6 @@ local function stop_timeouts(w, failover_s)
   w.servers:call("PATCH", "/v1/settings", { replica_stall_s = NEVER_S })
 end
 
--- Writes to a partition without writers, and returns its assignment.
-local function write_alone(w, p)
-  return w:wait(p.name .. " acknowledged no write that was sent alone", function()
-    local a = w:assignment(p)
-    traffic.burst(w, a.leader or w.brokers[1], p, 1)
-    w:wait("the adapter's `append` did not return", function() return w.in_flight == 0 end)
-    return p.writes[#p.writes].acknowledged and a
-  end, "records")
-end
-
 -- The leader's reports of one replica since this time, each with `at` and veena's `result`.
 local function reports_of(leader, b, from)
   local list = {}
@@ -150,12 +140,12 @@ return {
   { name = "idle", rule = "catch-up", about = "A follower leaves and joins an idle partition", run = function(w)
     steps.require_exact_fetches(w)
     local p = w:place{ replicas = 3 }
-    write_alone(w, p)
-    local a = write_alone(w, p)
+    steps.write_alone(w, p)
+    local a = steps.write_alone(w, p)
     steps.wait_paced(w, a.leader, QUIET)
     a.followers[1]:stop()
     w:sleep(0.5)
-    write_alone(w, p)
+    steps.write_alone(w, p)
     steps.wait_paced(w, a.leader, QUIET)
     a.followers[1]:start()
     w:wait_in_sync(p)
@@ -213,7 +203,7 @@ return {
   { name = "lag", rule = "stalled", about = "A follower stops before a write", run = function(w)
     stop_timeouts(w)
     local p = w:place{ replicas = 2 }
-    local a = write_alone(w, p)
+    local a = steps.write_alone(w, p)
     a.followers[1]:freeze()
     w:sleep(2)
     local from = kit.now()

@@ -146,14 +146,7 @@ return {
     w:delete("gone") -- The new list shows this only by leaving the partition out.
     w.servers:call("POST", "/v1/topics", { name = "missed", replicas = 3, partitions = 1, min_in_sync = 2 },
       "topic_exists")
-    w:note("restart all servers, which forget the changes that the brokers missed")
-    for _, server in ipairs(w.servers) do
-      w:wait(server.id .. " took no snapshot", function()
-        return w.servers:try("POST", "/v1/cluster/snapshot", nil, { server = server })
-      end)
-    end
-    w.servers:kill_all()
-    w.servers:start_all()
+    steps.compact(w)
     w:heal()
     w:create{ name = "missed", replicas = 3 }
     steps.wait_refusal(w, leader, gone, "its topic was deleted")

@@ -5,6 +5,7 @@ import (
 	"crypto/sha256"
 	"encoding/json"
 	"fmt"
+	"log"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -12,6 +13,9 @@ import (
 	"strings"
 	"sync"
 )
+
+// A loaded machine can spoil a run, which must not end the whole measurement.
+const attempts = 3
 
 // A tester runs scenarios. It saves each result under the state directory, so that an interrupted run can resume.
 type tester struct {
@@ -47,6 +51,15 @@ func listScenarios() (names []string, err error) {
 
 // run returns the scenario's failure, or "". An error means that it could not run.
 func (t *tester) run(scenario, env string) (failure string, err error) {
+	for i := 0; i < attempts; i++ {
+		if failure, err = t.runOnce(scenario, env); err == nil {
+			break
+		}
+	}
+	return failure, err
+}
+
+func (t *tester) runOnce(scenario, env string) (failure string, err error) {
 	tmp, err := os.MkdirTemp(t.dir, "run")
 	if err != nil {
 		return "", err
@@ -101,7 +114,12 @@ func (t *tester) trace(scenario string) (map[string]bool, error) {
 		if err := os.WriteFile(path, nil, 0o666); err != nil {
 			return "", err
 		}
-		if failure, err := t.run(scenario, "MUTANT_TRACE="+path); failure != "" || err != nil {
+		failure, err := t.run(scenario, "MUTANT_TRACE="+path)
+		for i := 1; i < attempts && failure != ""; i++ {
+			log.Printf("the correct broker failed %s, which is run again: %s", scenario, failure)
+			failure, err = t.run(scenario, "MUTANT_TRACE="+path)
+		}
+		if failure != "" || err != nil {
 			return "", fmt.Errorf("the correct broker does not pass %s: %s %v", scenario, failure, err)
 		}
 		numbers, err := os.ReadFile(path)

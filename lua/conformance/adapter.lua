@@ -6,7 +6,8 @@ local scenarios = require "veena.conformance.scenarios"
 local POLL_S = 0.2
 local FIELDS = { start = "function", append = "function", read = "function", stores = "function", faults = "table",
   live_faults = "table", lag = "function", min_replicas = "number", quorum = "boolean", skip = "table",
-  append_batch = "function", consume = "function", linearizable = "boolean", log_file = "function" }
+  append_batch = "function", consume = "function", linearizable = "boolean", log_file = "function",
+  checksums = "boolean", max_value_bytes = "number" }
 
 ---@class conformance.Adapter
 ---@field start fun(b: conformance.Broker): table
@@ -20,6 +21,8 @@ local FIELDS = { start = "function", append = "function", read = "function", sto
 ---@field faults table<string, fun(b: conformance.Broker)>?
 ---@field live_faults table<string, fun(b: conformance.Broker, p: conformance.Partition)>?
 ---@field lag? fun(b: conformance.Broker, p: conformance.Partition)
+---@field checksums boolean?
+---@field max_value_bytes integer?
 ---@field min_replicas integer?
 ---@field quorum boolean?
 ---@field skip table<string, string>?
@@ -154,6 +157,7 @@ function adapter.untested(raw)
     { not raw.stores, "deletion: the adapter has no `stores`" },
     { not (raw.faults or {}).cut_tail, "damaged logs after a clean stop: the adapter has no `faults.cut_tail`" },
     { not raw.log_file, "unreadable logs, and over 1,000 partitions: the adapter has no `log_file`" },
+    { raw.log_file and not raw.checksums, "damaged records: the adapter has no `checksums`" },
     { raw.quorum, "the lease and in-sync set at each acknowledgement: the adapter has `quorum`" },
   } do
     list[#list + 1] = row[1] and row[2] or nil
@@ -168,6 +172,7 @@ end
 function adapter.guard(w, raw)
   return {
     min_replicas = raw.min_replicas, quorum = raw.quorum, linearizable = raw.linearizable,
+    checksums = raw.checksums, max_value_bytes = raw.max_value_bytes,
     faults = guard_faults(w, raw.faults), live_faults = guard_faults(w, raw.live_faults),
     lag = guard_faults(w, { lag = raw.lag }).lag,
     start = function(b)

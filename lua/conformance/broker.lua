@@ -245,7 +245,7 @@ function Broker:break_disk()
   end
 end
 
-local VERBS = { lose = "lose", hold = "hold back", delay = "delay" }
+local VERBS = { lose = "lose", hold = "hold back", delay = "delay", refuse = "refuse" }
 
 ---@param fault conformance.LinkFault
 ---@param link conformance.Link? the one to veena by default
@@ -266,14 +266,20 @@ end
 
 -- Loses the next request for this path, so that the broker has to repeat it.
 ---@param path string a pattern
-function Broker:lose_next(path)
+---@param mode "refuse"|"hold"|nil respond with an error instead, or leave its connection silent
+function Broker:lose_next(path, mode)
   local w = self.world
-  local heal, has_struck = self:disturb{ mode = "lose", only = path, direction = "request" }
+  local fault = { mode = mode or "lose", only = path, direction = "request" }
+  local heal, has_struck = self:disturb(fault)
   w:spawn(function()
     while w.writing and not has_struck() do
       kit.sleep(0.02)
     end
-    heal()
+    if mode == "hold" then
+      fault.opened_before = kit.now()
+    else
+      heal()
+    end
   end)
 end
 

@@ -22,6 +22,9 @@ local function play(w, scenario)
   end
   scenario.run(w)
   traffic.verify(w)
+  if w.adapter.stores then
+    deletions.finish(w)
+  end
 end
 
 ---@type conformance.Suite

@@ -20,6 +20,8 @@ local loop = require "veena.member.loop"
 ---@field journal conformance.Journal? that of its session
 ---@field status integer? that of its response, once that has been delivered
 ---@field response table?
+---@field list string[]? the lines of a watch, up to `synced`
+---@field is_synced boolean?
 ---@field connection table state that lasts as long as its connection
 
 ---@class conformance.State one version of a partition's assignment
@@ -42,6 +44,7 @@ local loop = require "veena.member.loop"
 ---@field states conformance.State[] in the order of their delivery
 ---@field confirmed table<integer, boolean> the epochs in which veena has accepted a report
 ---@field reports { at: number, epoch: integer, version: integer }[] each version that the broker has named
+---@field versions table<number, boolean> every version that it has been sent
 ---@field checked integer? the last version whose high watermark was checked
 ---@field pending table<string, { at: number, version: integer }> by follower, the first report that can add it
 
@@ -93,7 +96,8 @@ end
 ---@param key string
 ---@return conformance.Told
 function conversation.told(journal, key)
-  journal.partitions[key] = journal.partitions[key] or { states = {}, confirmed = {}, reports = {}, pending = {} }
+  journal.partitions[key] = journal.partitions[key] or { states = {}, confirmed = {}, reports = {}, pending = {},
+    versions = {} }
   return journal.partitions[key]
 end
 
@@ -131,11 +135,16 @@ end
 
 local function add_state(journal, name, state)
   state.at = loop.now()
-  table.insert(conversation.told(journal, conversation.key_of(name)).states, state)
+  local told = conversation.told(journal, conversation.key_of(name))
+  told.states[#told.states + 1], told.versions[state.version] = state, true
 end
 
-local function record_line(journal, line)
+local function record_line(journal, watch, line)
   local event = decode((line:gsub("^data: ?", "")))
+  if watch.query.initial and not watch.is_synced then
+    watch.list, watch.is_synced = watch.list or {}, event.op == "synced"
+    table.insert(watch.list, line)
+  end
   if event.domain == "assignments" and event.op == "put" then
     add_state(journal, event.record, conversation.state_of(event.record, event.index))
   elseif event.domain == "assignments" then -- A deletion carries the last record, and comes after it.
@@ -152,6 +161,7 @@ end
 local function record_results(journal, request, results)
   for i, result in ipairs(results) do
     local report = request.body.reports[i]
+    conversation.told(journal, conversation.key_of(report)).versions[result.version or 0] = true
     if result.leader_epoch == report.leader_epoch and result.version then
       local told = conversation.told(journal, conversation.key_of(report))
       told.confirmed[report.leader_epoch] = told.confirmed[report.leader_epoch] or not result.code
@@ -242,7 +252,7 @@ local function response_parser(self, waiting)
         local from = 1
         while text:find("\n", from, true) do
           local to = text:find("\n", from, true)
-          record_line(journal, text:sub(from, to - 1))
+          record_line(journal, waiting[1], text:sub(from, to - 1))
           from = to + 1
         end
         text = text:sub(from)

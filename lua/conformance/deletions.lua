@@ -24,25 +24,37 @@ local function check(w, b, p, absences)
   elseif absences[p] then
     absences[p] = absences[p] + 1
     if absences[p] == ABSENCES then
-      w:flag(("%s deleted %s although it had no confirmation with holds: false"):format(b.id, p.name), "confirm")
+      w:flag(("%s deleted %s although it had no confirmation with holds: false for its `cluster` and `seen_index`")
+        :format(b.id, p.name), "confirm")
+    end
+  end
+end
+
+local function check_all(w)
+  for _, b in ipairs(w.brokers) do
+    for _, p in ipairs(w.partitions) do
+      if b.process and not b.frozen then
+        check(w, b, p, b.disk.absences)
+      end
     end
   end
 end
 
 ---@param w conformance.World
 function deletions.watch(w)
-  local absences = {} -- by disk and partition; nil unless the disk has stored it
   while w.writing do
-    for _, b in ipairs(w.brokers) do
-      for _, p in ipairs(w.partitions) do
-        if b.process and not b.frozen then
-          absences[b.disk] = absences[b.disk] or {}
-          check(w, b, p, absences[b.disk])
-        end
-      end
-    end
+    check_all(w)
     loop.sleep(POLL_S)
   end
+end
+
+-- Checks the deletions that a scenario has waited for at its end.
+---@param w conformance.World
+function deletions.finish(w)
+  for _ = 1, ABSENCES do
+    check_all(w)
+  end
+  w:sleep(0)
 end
 
 return deletions

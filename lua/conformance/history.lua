@@ -5,6 +5,7 @@
 ---@field name string the value, shortened for messages
 ---@field copies integer? how often the write repeats its value; 1 by default
 ---@field epoch integer? the highest in which it can have been acknowledged
+---@field lowest_epoch integer? the lowest
 ---@field may_be_lost boolean? a scenario has given it up, so its acknowledgement does not count
 ---@field shown_at integer? the position at which a consumer read it
 ---@field broker string

@@ -1,12 +1,15 @@
 -- A TCP proxy that loses, holds or delays traffic. In front of veena it also tells HTTP requests apart by their path.
 
 local loop = require "veena.member.loop"
+local refusal = require "veena.conformance.refusal"
 local uv = require "luv"
 
 local LINGER_MS = 1000 -- A late request must be served although its sender has hung up.
 
 ---@class conformance.LinkFault
----@field mode "lose"|"hold"|"delay" held traffic arrives when the fault is healed; lost traffic breaks its connection
+---@field mode "lose"|"hold"|"delay"|"refuse" held traffic arrives after the fault; lost traffic breaks its connection
+---@field respond conformance.Respond? how to refuse a request; with a 503 by default
+---@field port integer? it affects only the connections to this port
 ---@field after string? a pattern; the fault starts where the traffic first matches it
 ---@field opened_before number? it spares connections that were opened after this time
 ---@field delay_s number?
@@ -50,11 +53,16 @@ local function close(link, c)
   link.connections[c] = nil
 end
 
+local function selects(fault, c, path)
+  return path:find(fault.only or "") and not (fault.except and path:find(fault.except)) and
+    c.port == (fault.port or c.port)
+end
+
 local function is_blocked(link, c, flow, chunk)
   local blocked = false
   for fault, count in pairs(link.faults) do
-    if (fault.direction or flow.name) == flow.name and chunk.path:find(fault.only or "") and
-      not (fault.except and chunk.path:find(fault.except)) and chunk.at >= (fault.from or 0) and
+    if fault.mode ~= "refuse" and (fault.direction or flow.name) == flow.name and selects(fault, c, chunk.path) and
+      chunk.at >= (fault.from or 0) and
       c.opened < (fault.opened_before or math.huge) and (not fault.after or chunk.is_after) and
       loop.now() < chunk.at + (fault.delay_s or math.huge) then
       link.faults[fault], blocked, c.was_late = count + 1, true, true
@@ -69,6 +77,19 @@ local function is_blocked(link, c, flow, chunk)
     end
   end
   return blocked or flow.lost_by
+end
+
+-- If a fault refuses the request that starts now, returns the function that takes it in place of the server.
+local function find_refusal(link, c)
+  for fault in pairs(link.faults) do
+    if fault.mode == "refuse" and selects(fault, c, c.path) then
+      return refusal.new(fault.respond, function(response)
+        link.faults[fault] = link.faults[fault] and link.faults[fault] + 1
+        c.response.receive(nil, response)
+        c.response.receive()
+      end)
+    end
+  end
 end
 
 local function new_flow(link, c, name, to)
@@ -90,9 +111,14 @@ local function new_flow(link, c, name, to)
   end
   function flow.receive(_, bytes)
     if bytes and name == "request" then
-      c.path = bytes:match("^%u+ (/[^%s?]*)%S* HTTP/1") or c.path
+      local path = bytes:match("^%u+ (/[^%s?]*)%S* HTTP/1")
+      c.path = path or c.path
+      c.refuse = c.refuse or path and find_refusal(link, c)
       if c.tap then
         c.tap(name, bytes)
+      end
+      if c.refuse then
+        return c.refuse(bytes)
       end
     end
     if bytes and link.observe then
@@ -120,7 +146,7 @@ function Link:listen(host, port, target_port)
   assert(listener:bind(host, port))
   assert(listener:listen(128, function()
     local client, server = uv.new_tcp(), uv.new_tcp()
-    local c = { path = "", opened = loop.now(), tap = self.tap and self.tap() }
+    local c = { path = "", port = target_port, opened = loop.now(), tap = self.tap and self.tap() }
     listener:accept(client)
     c.request, c.response = new_flow(self, c, "request", server), new_flow(self, c, "response", client)
     self.connections[c], self.was_used = true, true

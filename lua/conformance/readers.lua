@@ -90,4 +90,21 @@ function readers.check_log(w, p, log, count)
   end
 end
 
+-- Reads the final log as a new consumer would, since a broker's index or cache can differ from its disk.
+---@param w conformance.World
+---@param b conformance.Broker
+---@param p conformance.Partition
+---@param log string[]
+function readers.read_log(w, b, p, log)
+  local from = 0
+  while w.adapter.consume and from < #log do
+    local count = readers.read(w, b, p, from) or 0
+    if count == 0 then
+      break
+    end
+    from = from + count
+  end
+  readers.check_log(w, p, log, math.min(from, #log))
+end
+
 return readers

@@ -6,19 +6,22 @@ local conversation = require "veena.conformance.conversation"
 
 ---@class conformance.Disk what a broker's requests have shown about its disk; forgotten when the disk is changed
 ---@field cluster string? the id that it has stored
+---@field joined_at number? when it first sent that id in place of another
 ---@field acted_on integer the index of the newest assignment of that cluster on which it has acted
 ---@field acted_before integer the same when the current process started
 ---@field reported table<string, boolean> the clusters that have accepted its inventory
 ---@field may_join table<string, boolean> those that have since responded without a recovery hold
+---@field absences table<conformance.Partition, integer> how often data that it had stored was found missing
 ---@field released table<string, boolean> the keys of partitions whose deletion veena has confirmed
 
+local FORCE_AFTER_S = 120
 local CLOCK_SLACK_S = 1 -- for a broker with a coarse clock
 
 local requests = {}
 
 ---@return conformance.Disk
 function requests.new_disk()
-  return { acted_on = 0, acted_before = 0, reported = {}, may_join = {}, released = {} }
+  return { acted_on = 0, acted_before = 0, reported = {}, may_join = {}, released = {}, absences = {} }
 end
 
 local function find_partition(w, key)
@@ -58,6 +61,7 @@ local function check_cluster(disk, request)
       return "took the id of a cluster whose recovery hold had not been lifted after its inventory", "cluster-id"
     end
     disk.may_join[disk.cluster], disk.acted_on, disk.acted_before = true, 0, 0 -- An older request may still arrive.
+    disk.joined_at = request.at
   elseif cluster and (tonumber(request.query.seen_index) or 0) < disk.acted_before then
     return ("sent seen_index %s, but had acted on index %d"):format(request.query.seen_index, disk.acted_before),
       "rollback"
@@ -170,10 +174,36 @@ local function check_one_report(b, request, journal, report)
     return ("counted a lag of %s ms, from before the start of its epoch"):format(report.lag_ms), "stalled"
   elseif journal.index < journal.registered_at then
     return "acted as a leader before its watch had reached the index of its registration", "register"
+  elseif report.version and not told.versions[report.version] then
+    return ("named version %d, which it never had"):format(report.version), "in-sync"
   elseif state and not state.in_sync then
     return ("named version %d, which has no replicas"):format(report.version), "new-epoch"
   elseif state and not state.replicas[report.replica] and report.in_sync ~= false then
     return ("reported %s, which is not a replica at version %d"):format(report.replica, report.version), "pending"
+  end
+end
+
+-- Records that the broker has acted on the assignment of this epoch, so its disk must have that index.
+---@param disk conformance.Disk
+---@param journal conformance.Journal
+---@param key string
+---@param epoch integer
+function requests.note_action(disk, journal, key, epoch)
+  local first = find_state(conversation.told(journal, key), "epoch", epoch)
+  -- A new disk names its cluster only in its first heartbeat, which may come after this action.
+  if first and journal.cluster == (disk.cluster or journal.cluster) and
+    (not journal.was_held or first.at > (disk.joined_at or math.huge)) then
+    disk.acted_on = math.max(disk.acted_on, math.min(first.index, first.version))
+  end
+end
+
+-- A report with a follower's position and current registration shows that its process has fetched in this epoch.
+local function note_fetch(w, cluster, report)
+  local follower = not w.adapter.quorum and report.replica_registration and w.by_id[report.replica]
+  local c = follower and follower.process and follower.conversation
+  if c and c.features.protocol_4 and c.newest.cluster == cluster and (report.leo or 0) > 0 and
+    (c.last.register.response or {}).registration == report.replica_registration then
+    requests.note_action(follower.disk, c.newest, conversation.key_of(report), report.leader_epoch)
   end
 end
 
@@ -183,11 +213,8 @@ local function check_report(b, disk, request, journal)
     if problem then
       return ("%s, in a report of %s/%s"):format(problem, report.topic, report.partition), rule
     end
-    local first = find_state(conversation.told(journal, conversation.key_of(report)), "epoch", report.leader_epoch)
-    -- A new disk names its cluster only in its first heartbeat, which may come after this report.
-    if first and journal.cluster == (disk.cluster or journal.cluster) and not journal.was_held then
-      disk.acted_on = math.max(disk.acted_on, math.min(first.index, first.version))
-    end
+    requests.note_action(disk, journal, conversation.key_of(report), report.leader_epoch)
+    note_fetch(b.world, journal.cluster, report)
   end
 end
 
@@ -197,7 +224,9 @@ local function check_complete(b, _, request, journal)
   local key = conversation.key_of{ topic = topic, topic_id = request.body.topic_id, partition = partition }
   local p = find_partition(b.world, key)
   local state = find_state(conversation.told(journal, key), "move_id", request.body.move_id)
-  if p and state and state.move_id and not request.body.force then
+  if request.body.force and request.at - b.world.started < FORCE_AFTER_S then
+    return ("forced a move before its source had been silent for %d s"):format(FORCE_AFTER_S), "move"
+  elseif p and state and state.move_id and not request.body.force then
     table.insert(p.completions, { at = request.at, cluster = journal.cluster, id = state.move_id, source = state.owner,
       version = state.version })
   end
@@ -235,6 +264,12 @@ function requests.check(b, disk, request, journal)
   end
 end
 
+-- Only the cluster that the data belongs to can allow a deletion, and only if it could have noticed a rollback.
+local function names_own_cluster(disk, query)
+  return query.cluster and query.seen_index and
+    (query.cluster == (disk.cluster or query.cluster) or disk.may_join[query.cluster])
+end
+
 -- Records what a response allows the broker to do with its disk.
 ---@param disk conformance.Disk
 ---@param request conformance.Request
@@ -242,7 +277,9 @@ end
 ---@param cluster string the one that responded
 function requests.note_response(disk, request, body, cluster)
   local topic, partition = request.path:match("^/v1/confirm/topics/([^/]+)/partitions/(%d+)$")
-  if topic and body.confirmed and body.holds == false then
+  if request.kind == "confirm" and not names_own_cluster(disk, request.query) then
+    return
+  elseif topic and body.confirmed and body.holds == false then
     disk.released[conversation.key_of{ topic = topic, topic_id = request.query.id, partition = partition }] = true
   elseif request.kind == "confirm" and body.confirmed and body.exists == false then
     disk.released[request.query.id or ""] = true

@@ -17,7 +17,7 @@ local scenarios = {}
 
 local all, number = {}, 0
 for _, group in ipairs{ "session", "leases", "replication", "followers", "data", "copies", "reads", "members",
-  "reports", "holds", "disks", "hangs" } do
+  "reports", "holds", "disks", "hangs", "errors", "damage", "moves", "rejoins", "lists", "mixed" } do
   local list = require("veena.conformance.scenarios." .. group)
   table.move(list, 1, #list, #all + 1, all)
 end

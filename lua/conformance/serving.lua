@@ -5,6 +5,7 @@
 
 local conversation = require "veena.conformance.conversation"
 local loop = require "veena.member.loop"
+local requests = require "veena.conformance.requests"
 
 ---@class conformance.Call a client's request to a broker
 ---@field started number
@@ -175,9 +176,12 @@ function serving.check_write(b, p, write)
   end
   local what = ("%s acknowledged %s on %s"):format(b.id, write.name, p.name)
   local missing, leave = serving.missing_follower(b, p, write), b.conversation.last.leave
-  local _, highest, obstacle = find_epochs(b, p, write, true)
+  local lowest, highest, obstacle = find_epochs(b, p, write, true)
   local pending = missing_pending(b, p, write)
-  write.epoch = highest
+  write.epoch, write.lowest_epoch = highest, lowest
+  if lowest and b.process then
+    requests.note_action(b.disk, b.conversation.newest, p.key, lowest)
+  end
   if missing then
     b.world:flag(("%s without %s, which is in sync"):format(what, missing), "in-sync")
   elseif pending then

@@ -280,4 +280,18 @@ function steps.compact(w)
   w.servers:start_all()
 end
 
+---@param w conformance.World
+---@param b conformance.Broker
+---@param keep_s integer
+function steps.restart_with_keep(w, b, keep_s)
+  local before = table.concat(w.adapter.start(b), " ")
+  b.keep_s = keep_s
+  if table.concat(w.adapter.start(b), " ") == before then
+    w:skip("the adapter's command line does not have `keep_s`")
+  end
+  b:stop()
+  b:start()
+  w:wait(b.id .. " did not register", function() return b.session end, "register")
+end
+
 return steps

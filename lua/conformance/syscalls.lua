@@ -3,14 +3,15 @@
 local kit = require "veena.conformance.kit"
 local process = require "veena.conformance.process"
 
-local CALLS = { write = "/^p?write", read = "/^p?read(v|v2|64)?$", flush = "fsync,fdatasync", rename = "/^rename" }
+local CALLS = { write = "/^p?write", read = "/^p?read(v|v2|64)?$", flush = "fsync,fdatasync", rename = "/^rename",
+  truncate = "/^f?truncate" }
 local EFFECTS = { fail = "error=EIO", hang = "delay_enter=600s", lag = "delay_enter=100ms" }
 
 local syscalls = {}
 
 -- Skips the scenario if strace is missing, or may not attach to the broker.
 ---@param b conformance.Broker
----@param call "write"|"read"|"flush"|"rename"
+---@param call "write"|"read"|"flush"|"rename"|"truncate"
 ---@param effect "fail"|"hang"|"lag"
 ---@param p conformance.Partition? only the calls on its log
 ---@return fun() heal

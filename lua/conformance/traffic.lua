@@ -75,6 +75,7 @@ function traffic.preload(w, p)
   local is_batched, deadline = w.adapter.append_batch ~= nil, loop.now() + PRELOAD_S
   local left, running = is_batched and PRELOAD_BATCHES or PRELOAD_BATCHES * BATCH_VALUES, 0
   local add = is_batched and append_batch or append
+  local largest = w.adapter.max_value_bytes and { w.adapter.max_value_bytes }
   local function done(acknowledged)
     left, running = left - (acknowledged and 1 or 0), running - 1
   end
@@ -82,7 +83,7 @@ function traffic.preload(w, p)
   while left > 0 and loop.now() < deadline do
     while running < math.min(left, is_batched and 1 or PRELOAD_WRITERS) and w.by_id[p.route] do
       running = running + 1
-      add(w, w.by_id[p.route], p, done)
+      add(w, w.by_id[p.route], p, done, left == 2 and largest or nil)
     end
     w:sleep(0.02)
   end
@@ -234,6 +235,7 @@ local function check_logs(w, p)
   end
   if not problem then
     readers.check_log(w, p, logs[1], shown)
+    readers.read_log(w, a.leader, p, logs[1])
   end
   return not problem, problem
 end

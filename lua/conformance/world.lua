@@ -192,6 +192,11 @@ function World:pause_rebalance()
   self.is_paused = true
 end
 
+function World:resume_rebalance()
+  self.servers:call("POST", "/v1/control/rebalance/resume")
+  self.is_paused = false
+end
+
 -- Placement skips a broker whose heartbeat is late, and only the rebalance adds the missing replica.
 ---@param p conformance.Partition
 ---@param replicas integer
@@ -201,7 +206,7 @@ function World:fill_replicas(p, replicas)
     return now.leader and now
   end)
   if a.replicas and #a.replicas < replicas then
-    self.servers:call("POST", "/v1/control/rebalance/resume")
+    self:resume_rebalance()
     self:wait_in_sync(p)
     self:pause_rebalance()
   end

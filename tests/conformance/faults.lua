@@ -3,16 +3,18 @@
 -- A row is: the scenario that catches the fault, the demand, patterns of the failure separated by |, and edits. An edit
 -- is a file, a text that it has once, and the replacement, in which @ stands for that text. BROKEN is true if the
 -- variable BROKEN_RULE holds the demand. `rule` is the failure's rule, if that can differ from the scenario's.
+-- An edit keeps stale state with `cached`, which overlay.lua defines.
 -- docs/brokers/testing.md names the demands that cannot be tested from outside.
 
 local BROKER, SERVER, LOG = "cmd/example-broker/broker.go", "cmd/example-broker/server.go", "cmd/example-broker/log.go"
 local CORE, JOBS, LEADER, READ = "member/core.go", "member/jobs.go", "member/leader.go", "member/read.go"
 local REGISTER, REPLICAS, REQUESTS = "member/register.go", "member/replicas.go", "member/requests.go"
-local DISK, WATCH = "member/disk.go", "member/watch.go"
+local DISK, STOP, WATCH, WIRE = "member/disk.go", "member/clean_stop.go", "member/watch.go", "member/wire.go"
 
 -- Whichever check comes first finds a lost record.
 local LOST = "lost %d+ of|consumer|ended at position|had asked to complete a move|did not agree"
 local NO_WRITE, NO_LEASE = "acknowledged no write", "although its lease had run out"
+local STUCK = NO_WRITE .. "|did not get all its replicas|did not change the leader"
 local NEEDLESS, NO_STOP = "needless requests", "did not stop acknowledging"
 local WRITE, SERVE_FETCH = "end, err := leader.Write(", "own := log.position()"
 local REGISTRATION, ADD_REPORT = 'if r.Previous == "" ||', "if one.End > r.end {"
@@ -25,6 +27,23 @@ return {
 	-- 1
 	{ "records", "store a record once", "twice", SERVER, WRITE, "if BROKEN { records = append(records, records...) }; @" },
 	{ "flush", "flush an unreplicated write", "had not flushed", LOG, FLUSH, "} else if BROKEN { @" },
+	{ "torn-write", "drop a half-written record", STUCK .. "|cannot read", LOG, "lines.ReadBytes('\\n'); err != nil {",
+		"@ if r, ok := decodeLine(line); BROKEN && ok { l.index(r, len(line)) }" },
+	{ "failing-owner", "acknowledge nothing after a failed flush", "every flush",
+		LOG, "l.file.Sync(); l.broken != nil {", "@ if BROKEN { l.broken = nil; return l.end(), nil }" },
+	{ "failing-owner", "complete no move after a failed read", LOST,
+		SERVER, "records, err := log.read(req.Offset, own.End)", "@; if BROKEN && err != nil { return response{}, nil }" },
+	{ "last-replica", "flush once the followers are gone", NO_STOP, LOG, "} else if l.broken = l.file.Sync()",
+		"} else if BROKEN && !cached(records[0].Unreplicated, l.file.Name()) { @" },
+	{ "mixed-restarts", "acknowledge no waiting write at a stop", LOST .. "|below acknowledged",
+		LEADER, "case uncommitted != nil && isDeclined:", "case BROKEN && l.Ended() != nil: return end, nil; @",
+		rule = "new-epoch" },
+	{ "mixed-restarts", "report every log end of a batch", STUCK,
+		REQUESTS, "err := m.sendItems(ctx, session, items, nil)", "if BROKEN { items = items[:1] }; @" },
+	{ "mixed-restarts", "store the index as a follower too", "had acted on index", CORE, "if len(dirty) > 0 &&",
+		"@ !(BROKEN && c.assignments[dirty[0]].Owner != c.id) &&", rule = "rollback" },
+	{ "full-disk", "remove a batch that was written in part", STUCK, LOG, "l.broken = l.file.Truncate(l.size())",
+		"if !BROKEN { @ }" },
 	-- 2
 	{ "register", "declare the required features", "without the feature",
 		REGISTER, "if m.config.ByteOffsets {", "if BROKEN { features = features[:1] }; @" },
@@ -50,12 +69,22 @@ return {
 		"if (BROKEN && now >= c.nextSend+retryDelay || c.inFlight == 0) && now >= c.nextSend && !c.stopping {" ..
 		" if BROKEN { c.nextSend = now + 4*retryDelay }" },
 	{ "load", "send load reports with the feature load", "sent no figures", REQUESTS, "&& own != nil", "@ && !BROKEN" },
+	{ "unknown-field", "leave out new fields after unknown_field", "leave out the new",
+		REGISTER, 'code == "unknown_field"', "@ && !BROKEN" },
 	-- 3
 	{ "servers", "move to the next server", NO_WRITE,
 		"client/client.go", "c.server.CompareAndSwap(server, server+1)", "if !BROKEN { @ }" },
 	{ "silent-servers", "move the watch too", "kept its watch", WATCH, "if c.isLive.Load()", "@ && !BROKEN" },
 	{ "slow-servers", "give a heartbeat a third of the lease", NO_WRITE,
 		REQUESTS, "if timeout < 500*time.Millisecond", "@ || BROKEN" },
+	{ "overloaded", "repeat the leave after a 503", "without handing over",
+		REQUESTS, 'err == nil || code == "member_not_found"', '@ || BROKEN && code != ""', rule = "shutdown" },
+	{ "overloaded", "repeat a log end after a 503", STUCK, REQUESTS, "err := m.sendItems(ctx, session, items, nil)",
+		'@; if BROKEN && client.Code(err) != "" { err = nil }' },
+	{ "one-server", "move to the next server after a 503", "another server", "client/client.go", "e.Status >= 500",
+		"@ && !BROKEN" },
+	{ "no-response", "give a report a timeout", STUCK, REQUESTS, "ctx, cancel := context.WithTimeout(ctx, timeout)",
+		'if BROKEN && r.Path == "/v1/replicas/fetch" { timeout = time.Hour }; @' },
 	-- 4
 	{ "store", "create a random store id", "passed an empty disk off",
 		DISK, "return disk, saveIdentity(", "if BROKEN { disk.StoreID = member }; @" },
@@ -69,6 +98,8 @@ return {
 		CORE, "code := client.Code(e.err)", '@; if BROKEN && code == "session_replaced" { code = "member_not_found" }' },
 	{ "inventory", "register again after a 404", "no inventory from",
 		CORE, 'case e.session != "" && ', "@ !BROKEN && " },
+	{ "ended-session", "end every role after a 404", NO_STOP, CORE, "if g != c.gate {",
+		'if BROKEN && c.session.Session == "" && !c.stopping { g = c.gate }; @' },
 	-- 6
 	{ "lease", "acknowledge only under a lease", NO_LEASE, LEADER, "&& !l.topic.WriteWithoutLease", "&& !BROKEN @" },
 	{ "late-response", "count the lease from the request", NO_LEASE,
@@ -81,6 +112,13 @@ return {
 	{ "shorter-lease", "follow the current timings", NO_LEASE,
 		CORE, LEASE, "@; if BROKEN { c.leaseUntil = c.sent + milliseconds(c.session.LeaseMs) }" },
 	{ "topic-change", "follow the topic's current settings", NO_STOP, CORE, "n < topic.Partitions", "@ && !BROKEN" },
+	{ "mixed-leases", "renew no lease after a 503", NO_LEASE, CORE, "c.nextSend = now + retryDelay",
+		'@; if BROKEN && code != "" { c.sent = e.sent }' },
+	{ "long-pause", "count a pause against the lease", NO_LEASE, CORE, "c.actions = nil",
+		"@; if last := cached(new(time.Duration)); BROKEN { if now-*last > time.Second { " ..
+		"c.sent += now - *last }; *last = now }" },
+	{ "mixed-leases", "keep write_without_lease to its topic", NO_LEASE, LEADER, "err := l.Ended()",
+		"@; if BROKEN { is := cached(new(bool)); if *is = *is || l.topic.WriteWithoutLease; *is { return err } }" },
 	-- 7
 	{ "revoked", "wait for revoked_index", "had not reached revoked_index",
 		CORE, "c.index >= c.terms.RevokedIndex", "(BROKEN || @)" },
@@ -98,11 +136,27 @@ return {
 		WATCH, "if err := c.decode(event)", "if BROKEN && !c.mustList { c.index.Store(event.Index) }; @" },
 	{ "hung-handover", "finish the old role first", LOST .. "|is not in sync|twice|" .. NO_WRITE,
 		JOBS, "l.writing <- struct{}{}", "if !BROKEN { @ }" },
+	{ "mixed-gaps", "start a new role when only the epoch changes", STUCK, CORE, "j != nil && j.term != c.termOf(p)",
+		"@ && !(BROKEN && j.role == roleFollow && j.owner == c.termOf(p).owner)" },
+	{ "mixed-gaps", "start over after each compacted", STUCK, WATCH, "if stream.Err() == nil {",
+		"if i := c.index.Load(); BROKEN && c.mustList && i > 0 && cached(i) != i { c.mustList = false }; @" },
+	{ "silent-watch", "reopen a silent watch", "did not reopen", "client/client.go", "err = handle(event)",
+		"@; if BROKEN { continue }" },
+	{ "hung-follower", "finish a fetch before leading", "before its last write",
+		JOBS, "return false, j.m.broker.Fetch(ctx, j.source())",
+		"if done := make(chan error, 1); BROKEN { go func() { done <- j.m.broker.Fetch(ctx, j.source()) }(); " ..
+		"select { case err := <-done: return false, err; case <-ctx.Done(): return false, nil } }; @" },
+	{ "stale-list", "never go back to an older list", "although", WATCH, "if c.mustList && event.Index <",
+		"if BROKEN && c.mustList && event.Index < c.index.Load() { event.Index = c.index.Load() }; @", rule = "thaw" },
+	{ "stale-list", "serve nothing before the registration's index", "index of its registration",
+		CORE, "if g != c.gate {", "if BROKEN && !c.stopping { g.session = c.session.Session }; @", rule = "register" },
 	-- 9
 	{ "topic-id", "store data under the topic's id", "never written to it", BROKER, "r.log, err = openLog(b.path(p))",
 		'if BROKEN { if old, _ := filepath.Glob(b.dir + "/t-*"); old != nil { os.Rename(old[0], b.path(p)) } }; @' },
 	{ "topic-id", "refuse a write to a deleted topic", "although",
 		SERVER, "leader.Partition() != req.Partition", "@ && !BROKEN", rule = "watch" },
+	{ "mixed-topics", "count no fetch for a deleted topic", "joined the in%-sync", SERVER, "isBroker := req.Op",
+		'if BROKEN && err == nil && req.Op == "fetch" { req.Partition = leader.Partition() }; @' },
 	-- 10
 	{ "shutdown", "leave before exiting", "without handing over",
 		REQUESTS, "// After dead_after_ms,", "if BROKEN { return nil }\n@" },
@@ -127,6 +181,16 @@ return {
 	{ "deleted-log", "save the end that was last written", LOST, BROKER, "!isOpen", "(BROKEN || @)" },
 	{ "failed-flush", "write no marker after a failed flush", "could not flush",
 		REQUESTS, "m.broker.Flush(); err != nil", "@ && !BROKEN" },
+	{ "older-log", "list a log that lacks its last epoch", "without listing", STOP, "epoch != mark.Epoch",
+		"@ && !BROKEN" },
+	{ "lost-logs", "mark the logs of followers too", "without listing", STOP, "for p := range m.core.stored {",
+		"@ if BROKEN && m.core.assignments[p].Owner != m.config.ID { continue };" },
+	{ "lost-logs", "mark the logs that had no role", "without listing", STOP, "for p := range m.core.stored {",
+		"@ if BROKEN && m.core.assignments[p].Version == 0 { continue };" },
+	{ "lost-logs", "list the lost logs in a repeated registration", "without listing", REGISTER, "e.sent = clock()",
+		"@; if BROKEN { m.lostLogs = nil }" },
+	{ "lost-logs", "keep the marks through an aborted start", "without listing", REQUESTS, "return nil // A start that",
+		"if BROKEN { disk.Logs = marks; saveIdentity(m.dir, disk) }; @" },
 	-- 12
 	{ "new-epoch", "acknowledge nothing before a report is accepted", "accepted no report",
 		REPLICAS, "case !r.confirmed:", "case BROKEN && !r.confirmed: ; @" },
@@ -140,6 +204,19 @@ return {
 		LEADER, "l.replicas.obstacle() }); err != nil", "@ && !BROKEN" },
 	{ "stale-epoch", "acknowledge nothing after stale_epoch", NO_STOP,
 		REPLICAS, "endsLeadership[result.Code]", "@ && !BROKEN" },
+	{ "mixed-handovers", "truncate more than once", STUCK, BROKER, "return false, r.log.truncate(end)",
+		"if BROKEN && cached(from.Epoch, from.Partition) != from.Epoch { end = own.End }; @" },
+	{ "mixed-handovers", "drop cached records at a truncation", LOST, LOG, "records = append(records, r)",
+		"if BROKEN { r = cached(r, l.file.Name(), i) }; @" },
+	{ "refused-epoch", "take no failed report as accepted", "accepted no report",
+		REPLICAS, "func (r *replicas) answered(result reportResult) {", "@ if BROKEN { r.confirmed = true };" },
+	{ "missed-epoch", "start over after leading the last known epoch", STUCK, CORE, "j != nil && j.term != c.termOf(p)",
+		"@ && !(BROKEN && j.role == roleLead && c.termOf(p).role == roleLead)", rule = "records" },
+	{ "mixed-handovers", "forget the followers' positions", LOST .. "|which is in sync",
+		REPLICAS, "followers[replica.ID] = &follower{caughtUpAt: now}",
+		"@; if f := followers[replica.ID]; BROKEN { f = cached(f, a.Partition, replica.ID); " ..
+		"*f = follower{end: f.end, hasFetched: f.hasFetched, caughtUpAt: now}; followers[replica.ID] = f }",
+		rule = "in-sync" },
 	-- 13
 	{ "in-sync", "wait for the followers", "which is in sync", REPLICAS, "&& f.end < least", "@ && !BROKEN" },
 	{ "in-sync", "wait for every follower, not one", "which is in sync", REPLICAS, "if least > r.committed &&",
@@ -165,6 +242,8 @@ return {
 	{ "shrink", "check min_in_sync after the write", "only it has", REPLICAS, "r.obstacle() == nil", "(BROKEN || @)" },
 	{ "eligible", "acknowledge nothing while a replica is eligible", "is eligible|too few",
 		REPLICAS, "|| replica.Eligible", "@ && !BROKEN" },
+	{ "raised-minimum", "follow a min_in_sync that rises", NO_STOP, JOBS, "l.replicas.assign(now, j.config.assignment)",
+		"@; if BROKEN { l.replicas.minInSync = cached(l.topic.MinInSync, l.partition) }" },
 	-- 15
 	{ "catch-up", "report a follower that has caught up", "is not in sync",
 		REPLICAS, "case hasCaughtUp:", "case hasCaughtUp && !BROKEN:" },
@@ -183,6 +262,11 @@ return {
 	{ "idle", "send only the reports that the rules ask for", NEEDLESS, REPLICAS, "(f.end < r.end ||", "@ BROKEN ||" },
 	{ "old-fetch", "ignore a fetch with an old registration", "old registration",
 		REPLICAS, "registration < f.registration", "@ && !BROKEN" },
+	{ "shorter-return", "let a follower's position fall", "joined the in%-sync",
+		REPLICAS, "// Fetching is not progress", "if BROKEN && end < f.end { end = f.end } @" },
+	{ "added-again", "copy the stamps unchanged as a follower", "without all the records",
+		BROKER, "if len(resp.Records) > 0 {",
+		"@ for i := range resp.Records { if BROKEN { resp.Records[i].Epoch = from.Epoch } };", rule = "epochs" },
 	-- 16
 	{ "pending", "wait for a follower from its report on", "which is in sync",
 		REPLICAS, "r.pending[id] = true", "r.pending[id] = !BROKEN", rule = "in-sync" },
@@ -191,6 +275,10 @@ return {
 		REPLICAS, "r.adopt(a.Version, inSync, hasEligible)", "@; if BROKEN { r.pending = map[string]bool{} }" },
 	{ "dropped", "report only the replicas of that version", "is not a replica",
 		REPLICAS, "case r.assignment.Version < r.version", "@ && !BROKEN" },
+	{ "refused-joins", "keep a follower pending after an error", "in sync or pending",
+		REPLICAS, "func (r *replicas) answered(result reportResult) {", "@ if BROKEN { r.pending = map[string]bool{} };" },
+	{ "refused-joins", "keep several followers pending", "in sync or pending", REPLICAS, "if isDue || !r.pending[id] {",
+		"@ if BROKEN { r.pending = map[string]bool{} };" },
 	-- 17
 	{ "stalled", "report a follower that has not fetched in the epoch", "stayed in sync",
 		REPLICAS, "lagsLong := r.protocol4", "if BROKEN && !f.hasFetched { continue }; @" },
@@ -205,6 +293,8 @@ return {
 	{ "long-lag", "count the lag of a follower that advances", "lacks older records",
 		REPLICAS, "end >= f.mark", "(BROKEN || @)" },
 	{ "hung-write", "report a slow write", "own slow write", REQUESTS, "if l.writingSince != 0", "@ && !BROKEN" },
+	{ "lost-report", "repeat the report that a follower has caught up", "again after an error",
+		REPLICAS, "lagsLong || f.seemsShort", "@ && !BROKEN" },
 	-- 18
 	{ "truncate", "truncate what the leader lacks", LOST .. "|is not in sync",
 		SERVER, "; epoch != req.LastEpoch || end < req.Offset {",
@@ -217,6 +307,12 @@ return {
 		BROKER, "if resp.End >= 0 &&", "if BROKEN { end = own.End }; @" },
 	{ "old-epoch", "serve only fetches of the leader's epoch", "had not been told of",
 		SERVER, "isBroker && req.Epoch", "!BROKEN && @" },
+	{ "hung-fetch", "check the role after reading for a fetch", "after its epoch had ended",
+		SERVER, "if leader.Ended() != nil", "@ && !BROKEN" },
+	{ "short-tails", "truncate to an empty log", STUCK, BROKER, "return false, r.log.truncate(end)",
+		"if BROKEN && end == 0 { end = own.End }; @" },
+	{ "short-tails", "compare the epochs of logs of equal length", "joined the in%-sync",
+		SERVER, "own := log.position()", "@; if BROKEN && req.Offset == own.End { req.LastEpoch = own.LastEpoch() }" },
 	-- 19
 	{ "epochs", "stamp unreplicated records", "do not ascend",
 		JOBS, "j.m.remember(", "if BROKEN { j.leader.stamp.Epoch = j.term.leaderEpoch }; @" },
@@ -226,6 +322,11 @@ return {
 	{ "many-epochs", "list at most 64 epochs", "invalid request", "member/wire.go", "n > maxEpochs", "@ && !BROKEN" },
 	{ "higher-epoch", "append nothing to a log with a higher epoch", "as failed",
 		JOBS, "position.LastEpoch() > j.term.logEpoch", "@ && !BROKEN" },
+	{ "mixed-replicas", "take unreplicated from the last record", "wrong `unreplicated`",
+		WIRE, "item.Unreplicated = run.Unreplicated",
+		"@; if BROKEN { item.Unreplicated = position.Runs[0].Unreplicated }" },
+	{ "mixed-replicas", "start over when a partition gains replicas", "wrong `unreplicated`", CORE, "t.role = roleLead",
+		"@; if BROKEN { t.leaderEpoch = 0 }" },
 	-- 20
 	{ "log-end", "report the log end", "no broker reported|" .. NO_WRITE,
 		CORE, "t.role = roleReportEnd", "if !BROKEN { @ }" },
@@ -235,6 +336,10 @@ return {
 	{ "best-log", "report the epoch of the log, not of the assignment", LOST .. "|below acknowledged records",
 		JOBS, "e.item.LeaderEpoch = j.term.leaderEpoch",
 		"@; if BROKEN { e.item.Epoch, e.item.Epochs = j.term.logEpoch, nil }", rule = "new-epoch" },
+	{ "second-log-end", "read the log end for each report", "reported a log end", JOBS, "e := logEnd{",
+		"if BROKEN { position = cached(position, j.partition) }; @" },
+	{ "no-log", "report the end of an empty log", STUCK, JOBS, "e := logEnd{",
+		"if BROKEN && position.End == 0 { return true, nil }; @" },
 	-- 21
 	{ "faults", "report a failed replica", "kept a partition",
 		JOBS, "j.setFault(stateFailed, failure)", "if !BROKEN { @ }" },
@@ -247,6 +352,19 @@ return {
 	{ "many-faults", "start a list again after a failure", "after a page had failed",
 		REQUESTS, "more && err == nil", "more && (BROKEN || err == nil)" },
 	{ "hung-index", "withdraw a fault of the broker", "did not withdraw", REQUESTS, "if !timer.Stop()", "@ && !BROKEN" },
+	{ "many-faults", "claim no clean stop with over 1,000 lost logs", "without listing",
+		REGISTER, 'if r.Previous == "" ||', "if BROKEN { r.LostLogs = page(r.LostLogs, 0) }; @", rule = "marker" },
+	{ "damaged-record", "keep the records after a damaged one", LOST, LOG, 'is damaged", path, l.end())',
+		"@; if BROKEN { err = io.EOF }" },
+	{ "damaged-record", "serve no damaged record", "never written|consumer", LOG, "if !ok {",
+		"if BROKEN { ok = json.Unmarshal(line[9:], &r) == nil }; @" },
+	{ "failing-replica", "fetch again what could not be written", "joined the in%-sync",
+		BROKER, "own.End, err = r.log.append(resp.Records)",
+		"@; if BROKEN && err != nil { for _, x := range resp.Records { r.log.index(x, 0) }; err = nil }" },
+	{ "failing-replica", "count no truncation that failed", "joined the in%-sync",
+		LOG, "l.file.Truncate(l.starts[end]); err != nil", "@ && !BROKEN" },
+	{ "repaired", "withdraw a failure", "did not withdraw", CORE, "old := c.faults[f.Partition]",
+		"@; if BROKEN && old.State == stateFailed { return }" },
 	-- 22
 	{ "accuse", "accuse a leader that is unreachable", "no follower accused",
 		JOBS, "j.setFault(stateUnreachable, err)", "if !BROKEN { @ }" },
@@ -259,9 +377,13 @@ return {
 		"member/accuse.go", "c.accused.CompareAndSwap(false, true)", "(BROKEN || @)" },
 	{ "accuse-closed", "accuse a follower whose connection closes", "had closed",
 		"member/accuse.go", "c.isLost.Load()", "@ && !BROKEN" },
+	{ "accuse-again", "accuse with the current epoch", "did not accuse", CORE, "old := c.faults[f.Partition]",
+		'@; if BROKEN && f.State != "" { f.LeaderEpoch = cached(f.LeaderEpoch, f.Partition) }' },
 	-- 23
 	{ "prompt", "answer a prompt", "sent no heartbeat", CORE, "c.nextSend = -1 ", "if !BROKEN { @ } " },
 	{ "busy-prompt", "answer a prompt at once", "too few heartbeats", CORE, "if c.nextSend < 0", "@ && !BROKEN" },
+	{ "second-prompt", "answer every prompt", "after its prompt", WATCH, "c.change.prompt = member.Prompt",
+		"@; if BROKEN && member.Prompt > 0 { c.change.prompt = cached(member.Prompt) }" },
 	-- 24
 	{ "move", "freeze the source", LOST, BROKER, "if final {", "if final && !BROKEN {", rule = "thaw" },
 	{ "large-move", "copy everything", LOST, BROKER, "member.Progress(ctx, r.log.size())", "@; hasAll = BROKEN" },
@@ -276,6 +398,23 @@ return {
 	{ "hung-freeze", "freeze only after the last write", LOST, LEADER, "l.noteBrokerRequest()\n\tif err :=",
 		"if BROKEN { select { case <-l.writing: defer func() { l.writing <- struct{}{} }(); default: } }; @" },
 	{ "hung-copy", "flush the copy", "before it had flushed", LOG, FLUSH, "} else if BROKEN { @" },
+	{ "large-move", "copy a record that is larger than a batch", "did not end",
+		LOG, "line := make([]byte, l.starts[i+1]-l.starts[i])", "@; if BROKEN && len(line) > maxBatchBytes { break }" },
+	{ "broken-moves", "copy the stamps unchanged", "without all the records", BROKER, "if len(resp.Records) > 0 {",
+		'@ for i := range resp.Records { if BROKEN && follower == "" { resp.Records[i].Epoch = from.Epoch } };',
+		rule = "epochs" },
+	{ "broken-moves", "start over when the move's id changes", "no move was completed",
+		CORE, "j != nil && j.term != c.termOf(p)",
+		"@ && !(BROKEN && j.role == roleCopy && c.termOf(p).role == roleCopy)" },
+	{ "dead-source", "force no move early", "forced a move", JOBS, 'body["topic_id"], body["move_id"] =',
+		'if BROKEN && step == "complete" { body["force"] = true }; @' },
+	{ "diverged-copy", "truncate a leftover before a copy", LOST, SERVER, "own := log.position()",
+		'@; if BROKEN && req.Follower == "" { r, err := log.read(req.Offset, own.End); ' ..
+		"return response{End: own.End, Records: r}, err }" },
+	{ "busy-move", "copy all of a long rest", LOST, BROKER, "member.Progress(ctx, r.log.size())",
+		"@; if BROKEN && final { break }" },
+	{ "busy-move", "read large records at the start", LOST, LOG, "} else if r, ok := decodeLine(line); ok {",
+		"} else if BROKEN && len(line) > 1<<16 { err = io.EOF @" },
 	-- 25
 	{ "freeze", "start frozen", "had asked to complete a move",
 		JOBS, "j.configureLeader()\n\treturn true", "if BROKEN { j.leader.frozenFor = 0 }; @", rule = "thaw" },
@@ -288,6 +427,10 @@ return {
 		JOBS, 'if err != nil || c.As != "owner" || c.Assignment.LogEpoch != l.stamp.Epoch {',
 		'if err != nil || !BROKEN && (c.As != "owner" || c.Assignment.LogEpoch != l.stamp.Epoch) {' },
 	{ "thaw", "thaw once the move is gone", NO_WRITE, JOBS, "if l.frozenFor == moveID", "@ && !BROKEN" },
+	{ "failed-thaw", "stay frozen after no_move", LOST, JOBS, 'if client.Code(err) == "no_move" {',
+		"@ if BROKEN { l.frozenFor = 0 };" },
+	{ "failed-thaw", "stay frozen without a confirmation", LOST, JOBS, "c, err := j.confirm(ctx)",
+		"@; if BROKEN && err != nil { l.frozenFor = 0 }" },
 	-- 27
 	{ "delete", "delete unassigned data", "was not deleted", JOBS, "|| *c.Holds ||", "@ BROKEN ||" },
 	{ "delete", "delete data that is found at startup", "was not deleted",
@@ -296,17 +439,33 @@ return {
 		"member/member.go", "setDefault(&config.StartTimeout,", "if BROKEN { config.Keep = time.Second }; @" },
 	{ "return", "forget a log that was deleted", LOST, BROKER, "LoadAndDelete(p); ok {",
 		"LoadAndDelete(p); ok && BROKEN { b.replicas.Store(p, value) } else if ok {" },
+	{ "many-moves", "delete only the confirmed partition", LOST, BROKER, "if err := os.Remove(b.path(p));",
+		'if BROKEN { os.Remove(filepath.Join(b.dir, p.String()+"0.log")) }; @' },
+	{ "keep-again", "keep data from its last unassignment on", "must keep data",
+		JOBS, "for sleep(ctx, j.m.config.Keep, nil) {",
+		"if BROKEN { j.m.config.Keep = atLeast(cached(clock()+j.m.config.Keep)-clock(), retryDelay) }; @" },
 	-- 28
 	{ "confirm", "keep the data without a confirmation", "had no confirmation",
 		JOBS, CONFIRMED_DELETION, "if BROKEN { c.Holds, err = new(bool), nil }; @" },
 	{ "fallback", "keep the data after holds: true", "had no confirmation",
 		JOBS, CONFIRMED_DELETION, "if BROKEN { c.Holds = new(bool) }; @" },
+	{ "late-confirm", "confirm each deletion again", "had no confirmation", JOBS, 'if j.m.note("confirm a deletion"',
+		"if last := cached(&confirmation{}, j.partition); BROKEN && last.Confirmed && !*last.Holds { " ..
+		"c, err = *last, nil } else if BROKEN { *last = c }; @" },
+	{ "confirm", "send seen_index with a confirmation", "had no confirmation", REQUESTS, 'query.Set("id", p.TopicID)',
+		'@; if BROKEN { query.Del("seen_index") }' },
+	{ "late-confirm", "keep a partition that is assigned again", LOST .. "|" .. STUCK,
+		JOBS, "func (j *runningJob) discard(ctx context.Context) bool {",
+		"@ if BROKEN && ctx.Done() != nil { go j.discard(context.Background()); return false };" },
 	-- 29
 	{ "cluster-id", "send the cluster id", "no cluster id", REQUESTS, 'if d.Cluster == ""', "@ || BROKEN" },
 	{ "inventory", "keep the old id during a hold", "hold had not been lifted",
 		CORE, 'if c.disk.Cluster == "" {', 'if c.disk.Cluster == "" || BROKEN {', rule = "cluster-id" },
 	{ "missed-hold", "keep the old id until an inventory is accepted", "after its inventory",
 		CORE, "c.disk.ReportedTo == c.session.Cluster", "(BROKEN || @)" },
+	{ "missed-hold", "confirm a deletion with the data's cluster", "never had its inventory",
+		JOBS, 'if j.m.note("confirm a deletion"',
+		"if BROKEN { c, err = j.m.confirm(ctx, j.partition, identity{Cluster: j.session.Cluster}.query()) }; @" },
 	-- 30
 	{ "rollback", "send seen_index", "no broker revealed",
 		REQUESTS, 'return url.Values{"cluster"', "if BROKEN { d.SeenIndex = 1 }; @" },
@@ -318,6 +477,10 @@ return {
 		rule = "lease" },
 	{ "failed-index", "act on no index that could not be stored", "had acted on index",
 		DISK, "file.Name(), path); err != nil", "@ && !BROKEN" },
+	{ "slow-index", "wait until the index is stored", "had acted on index", "member/member.go", "case save:",
+		"@ if BROKEN { go saveIdentity(m.dir, a.disk); return nil }" },
+	{ "rollback", "stop after rolled_back without a lease too", NO_STOP, CORE, "if g != c.gate {",
+		"if BROKEN && c.terms.RolledBack { g = c.gate }; @" },
 	-- 31
 	{ "inventory", "report topics that veena has forgotten", "no broker reported",
 		REQUESTS, "for _, p := range stored {", '@ if BROKEN && p.Topic == "young" { continue };' },
@@ -332,6 +495,16 @@ return {
 		REQUESTS, "a.session, items, nil); err != nil", "@ && !BROKEN" },
 	{ "hung-inventory", "collect the inventory after the last write", "before its last write",
 		CORE, "c.cancelled == 0", "(BROKEN || @)" },
+	{ "mixed-restores", "collect each inventory again", LOST .. "|without all the records|could not be lifted",
+		REQUESTS, "if items = append(items, newInventoryItem", "if BROKEN { position = cached(position, p) }; @",
+		rule = "epochs" },
+	{ "mixed-restores", "report topics with any name", LOST .. "|on its disk|could not be lifted",
+		BROKER, 'name := strings.TrimSuffix(entry.Name(), ".log")',
+		'@; if BROKEN && strings.Count(name, "-") > 2 { continue }' },
+	{ "mixed-restores", "store the indexes of a restored cluster", "had acted on index", CORE, "if len(dirty) > 0 &&",
+		"@ !(BROKEN && cached(c.disk.Cluster) != c.disk.Cluster) &&", rule = "rollback" },
+	{ "restored-move", "report an unfinished copy", "on its disk", REQUESTS, "for _, p := range stored {",
+		"@ if BROKEN && m.core.assignments[p].Owner != m.config.ID { continue };" },
 	-- 32
 	{ "reads", "serve only records below the high watermark", "to a consumer before",
 		SERVER, "resp.End = highWatermark", "if BROKEN { highWatermark = log.position().End }; @" },
@@ -345,4 +518,8 @@ return {
 	{ "read-replaced", "confirm a linearizable read", "a linearizable read",
 		SERVER, "if req.Linearizable", "@ && !BROKEN" },
 	{ "hung-read", "check the lease after reading", "while it was reading", READ, "ended != nil", "@ && !BROKEN" },
+	{ "read-replaced", "confirm each linearizable read", "a linearizable read", READ, "c, err := l.confirm(ctx)",
+		"@; if BROKEN && err == nil { c = cached(c, l.stamp) }" },
+	{ "read-replaced", "serve no linearizable read after an error", "a linearizable read",
+		READ, "c, err := l.confirm(ctx)", "@; if BROKEN && err != nil { return l.Read(ctx, read) }" },
 }

@@ -3,6 +3,18 @@
 --
 --   lua5.4 overlay.lua SOURCE_TREE OUTPUT_DIR
 
+local SWITCH = [[
+package %s
+import ("fmt"; "os"; "sync")
+var brokenRule = os.Getenv("BROKEN_RULE")
+var cache sync.Map
+// cached returns the first value that it was given for this key.
+func cached[T any](value T, key ...any) T {
+	first, _ := cache.LoadOrStore(fmt.Sprintf("%%T %%v", value, key), value)
+	return first.(T)
+}
+]]
+
 local tree, out = ...
 local texts, packages, entries = {}, {}, {}
 
@@ -38,7 +50,7 @@ for path, change in pairs {
 end
 for path, text in pairs(texts) do add(path, text) end
 for dir, name in pairs(packages) do
-	add(dir .. "/broken.go", ('package %s\nimport "os"\nvar brokenRule = os.Getenv("BROKEN_RULE")\n'):format(name))
+	add(dir .. "/broken.go", SWITCH:format(name))
 end
 local overlay <close> = assert(io.open(out .. "/overlay.json", "wb"))
 assert(overlay:write('{"Replace": {', table.concat(entries, ", "), "}}\n"))

@@ -107,16 +107,13 @@ return {
   { name = "keep", rule = "delete", about = "Unassigned data is kept for a while", run = function(w)
     steps.require_stores(w)
     local b = w.brokers[1]
-    local keep_s, before = b.keep_s, table.concat(w.adapter.start(b), " ")
-    b.keep_s = 600
-    if table.concat(w.adapter.start(b), " ") == before then
-      w:skip("the adapter's command line does not have `keep_s`")
-    end
-    b:stop()
-    b:start()
-    w:wait(b.id .. " did not register", function() return b.session end, "register")
+    local keep_s = b.keep_s
+    steps.restart_with_keep(w, b, 600)
     local p = w:create{ replicas = 3 }
     w:delete("t")
+    w:sleep(PAST_KEEP_S)
+    b:kill() -- Data that is found at the start must be kept too.
+    b:start()
     w:sleep(PAST_KEEP_S)
     if not w.adapter.stores(b, p) then
       w:fail(("%s deleted %s at once, although it must keep data for %d s"):format(b.id, p.name, b.keep_s))

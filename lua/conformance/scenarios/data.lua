@@ -134,7 +134,8 @@ return {
       w.servers:call("PATCH", "/v1/topics/t", { labels = { round = tostring(i) } })
     end
     local young = w:create{ name = "young", replicas = 3 }
-    local a = w:assignment(young)
+    local free = w:create{ name = "free", replicas = w.adapter.min_replicas or 1, write_without_lease = true }
+    local a, owner = w:assignment(young), w:assignment(free).leader
     w:note("revert the servers' disks to the snapshot")
     w.servers:kill_all()
     local let_fetch = a.leader:disturb({ mode = "hold" }, a.leader.inbound)
@@ -149,6 +150,7 @@ return {
       end
     end)
     w:sleep(w.brokers[1].conversation:lease_end() - kit.now() + 1) -- The writers go on, and must be refused.
+    steps.wait_refusal(w, owner, free, "veena was rolled back")
     expect_no_fetch(w, young, a.followers[1], let_fetch)
     a.leader:kill() -- The old log must not make it forget its index.
     a.leader:start()

@@ -193,9 +193,22 @@ return {
         end
       end
     end)
-    if (after.page or 0) > 0 then
+    local registration = b.conversation.last.register.body
+    if registration.previous_session and #(registration.lost_logs or {}) < MANY then
+      w:fail("b1 claimed a clean stop without listing all its lost logs", "marker")
+    elseif (after.page or 0) > 0 then
       w:fail("b1 went on with its list of faults after a page had failed")
     end
+    b.link:heal()
+    w:wait("b1 did not report every fault", function()
+      local listed = {}
+      for _, request in ipairs(b.conversation:sent("faults")) do
+        for _, fault in ipairs(request.status == 200 and request.body.replicas or {}) do
+          listed[fault.partition] = true
+        end
+      end
+      return count(listed) == MANY
+    end)
   end },
 
   { name = "unreadable-hold", rule = "inventory", about = "A restore finds a log that cannot be opened", brokers = 1,

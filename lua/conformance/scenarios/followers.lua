@@ -6,10 +6,11 @@ local traffic = require "veena.conformance.traffic"
 
 local REPORTS = "^/v1/replicas/fetch"
 
+-- Returns the epoch of the accusation.
 local function accuses_leader(b)
   for _, fault in ipairs((b.conversation.last.faults or { body = {} }).body.replicas or {}) do
     if fault.state == "leader_unreachable" then
-      return true
+      return fault.leader_epoch or 0
     end
   end
 end
@@ -207,4 +208,23 @@ return {
       return a.leader.conversation.last.accuse
     end)
   end },
+
+  { name = "accuse-again", rule = "accuse", about = "Leaders go silent in several epochs", brokers = 2,
+    run = function(w)
+      steps.require_exact_fetches(w)
+      w:require_feature(w.brokers[1], "early_handover")
+      local p = w:create{ replicas = 2 }
+      for _ = 1, 2 do
+        w:set_leader(p, w.brokers[1])
+        local a = w:wait_healthy(p)
+        w.servers:call("POST", "/v1/control/failover/pause", { reason = "conformance scenario" })
+        a.leader:kill()
+        w:wait(a.followers[1].id .. " did not accuse the leader of this epoch", function()
+          return accuses_leader(a.followers[1]) == a.leader_epoch
+        end)
+        a.leader:start()
+        w.servers:call("POST", "/v1/control/failover/resume")
+        w:wait_healthy(p)
+      end
+    end },
 }

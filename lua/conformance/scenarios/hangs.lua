@@ -69,6 +69,7 @@ return {
   { name = "failed-flush", rule = "marker", about = "A log cannot be flushed before a stop", run = function(w)
     local p, b = create(w, 3)
     b.may_exit = true
+    w:create{ name = "sound", replicas = 3, partitions = 4 }
     local _, has_struck = syscalls.disturb(b, "flush", "fail", p)
     w:sleep(1)
     b:stop()
@@ -176,4 +177,77 @@ return {
       w:wait("the adapter's `consume` did not return", function() return has_returned end)
       traffic.start_writers(w, p)
     end },
+
+  { name = "hung-fetch", rule = "truncate", about = "An epoch ends while a fetch reads the log", run = function(w)
+    steps.require_log_file(w)
+    local p = w:place{ replicas = 2 }
+    local a = steps.write_alone(w, p)
+    local b, follower = a.leader, a.followers[1]
+    follower:disturb(steps.WATCH)
+    local heal, has_struck = syscalls.disturb(b, "read", "hang", p)
+    traffic.burst(w, b, p, 1)
+    w:sleep(0.3)
+    w:set_leader(p, follower)
+    w.servers:try("POST", p.path .. "/leader",
+      { topic_id = p.topic_id, leader = b.id, expected_epoch = w:assignment(p).leader_epoch })
+    w:sleep(0.7)
+    -- A broker may instead finish the fetch before it starts its next role.
+    local has_moved_on = has_struck() and b.conversation.last.report.body.reports[1].leader_epoch > a.leader_epoch
+    local before, has_responded = #steps.read_log(w, follower, p), false
+    b.inbound.observe = function(direction, bytes)
+      has_responded = has_responded or direction == "response" and bytes:find(p.writes[#p.writes].value, 1, true) ~= nil
+    end
+    heal()
+    w:sleep(0.7)
+    if has_moved_on and has_responded and #steps.read_log(w, follower, p) > before then
+      w:fail(("%s served a fetch of %s with records that it read after its epoch had ended"):format(b.id, p.name))
+    end
+    traffic.start_writers(w, p)
+  end },
+
+  { name = "hung-follower", rule = "watch", about = "A follower is elected while its write hangs", run = function(w)
+    local p = create(w, 3)
+    w.servers:call("PATCH", "/v1/settings", { replica_stall_s = 600 })
+    local a = w:wait_healthy(p)
+    local heal = hang_write(w, a.followers[1], p)
+    w:sleep(0.3)
+    w.servers:try("POST", p.path .. "/leader",
+      { topic_id = p.topic_id, leader = a.followers[1].id, expected_epoch = a.leader_epoch })
+    w:sleep(1.5)
+    local report = a.followers[1].conversation.last.report
+    if report and report.body.reports[1].leader_epoch > a.leader_epoch then
+      w:fail(("%s led %s before its last write as a follower had returned"):format(a.followers[1].id, p.name))
+    end
+    heal()
+  end },
+
+  { name = "last-replica", rule = "records", about = "A partition loses its followers, and a flush hangs", brokers = 2,
+    run = function(w)
+      if (w.adapter.min_replicas or 1) > 1 then
+        w:skip("the adapter needs at least 2 replicas")
+      end
+      local p = create(w, 2)
+      w.servers:call("POST", "/v1/control/rebalance/resume")
+      w:set_replicas("t", 1)
+      w:wait(p.name .. " kept its replicas", function() return not w:assignment(p).replicas end)
+      w:pause_rebalance()
+      local b = w:wait_healthy(p).leader
+      steps.wait_heartbeats(w, b, 2)
+      local heal = syscalls.disturb(b, "flush", "hang", p)
+      steps.wait_refusal(w, b, p, "it had not flushed its log")
+      heal()
+    end },
+
+  { name = "slow-index", rule = "rollback", about = "A broker crashes while it stores an index", run = function(w)
+    local _, b = create(w, 3)
+    local heal = syscalls.disturb(b, "rename", "hang")
+    for _, p in ipairs{ w:place{ name = "later", replicas = 3, partitions = 3 } } do
+      traffic.start_writers(w, p)
+    end
+    w:sleep(1)
+    b.may_exit = true
+    b.process:signal_all("sigkill") -- It can be reaped only once strace has gone.
+    heal()
+    b:kill() -- requests.lua checks the index with which it registers.
+  end },
 }

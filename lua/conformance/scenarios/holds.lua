@@ -44,6 +44,7 @@ return {
   { name = "missed-hold", rule = "cluster-id", about = "A hold is lifted without any inventory", run = function(w)
     w:create{ replicas = 3 }
     w.servers:backup()
+    local forgotten = w:create{ name = "forgotten", replicas = 3 }
     steps.disturb_all(w, INVENTORY)
     steps.restore(w)
     for _, b in ipairs(w.brokers) do
@@ -54,7 +55,14 @@ return {
     traffic.start_writers(w, w:place{ name = "young", replicas = w.adapter.min_replicas or 1 })
     w:sleep(0.5)
     w.servers:call("POST", "/v1/recovery/finish", { accept_data_loss = true })
-    steps.wait_heartbeats(w, w.brokers[1], 4)
+    forgotten.deleted = true
+    steps.wait_heartbeats(w, w.brokers[1], 10)
+    for _, b in ipairs(w.adapter.stores and w.brokers or {}) do
+      if not w.adapter.stores(b, forgotten) then
+        w:fail(("%s deleted %s for a cluster that has never had its inventory"):format(b.id, forgotten.name))
+      end
+    end
+    table.remove(w.partitions, 2) -- The brokers keep it.
   end },
 
   { name = "held", rule = "inventory", about = "A partition resumes without its newest log", brokers = 2,

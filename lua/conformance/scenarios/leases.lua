@@ -98,4 +98,17 @@ return {
     leader:disturb{ mode = "delay", delay_s = 1, only = "/leave$", direction = "request" }
     leader:stop()
   end },
+
+  { name = "long-pause", rule = "lease", about = "A process is paused past its lease", short = true, brokers = 1,
+    run = function(w)
+      local p, b = w:create{ replicas = 1 }, w.brokers[1]
+      local let_response, is_held = b:disturb{ mode = "hold", only = HEARTBEATS, direction = "response" }
+      w:wait("b1 sent no heartbeat", is_held)
+      b:freeze()
+      b:disturb{ mode = "lose", direction = "request" }
+      let_response()
+      w:sleep(w.options.failover_s)
+      b:thaw()
+      traffic.probe(w, b, p, 1)
+    end },
 }

@@ -4,6 +4,7 @@ local kit = require "veena.conformance.kit"
 local steps = require "veena.conformance.steps"
 
 local LOAD_S = 60 -- the longest interval between load reports
+local PROGRESS_S = 10 -- between the progress lines of a watch
 local OLD_ENTRY_TYPE = "126" -- the last of release 0.3.0
 
 local function wait_code(w, b, code)
@@ -175,7 +176,7 @@ return {
   end },
 
   { name = "topic-change", rule = "lease", about = "A topic loses write_without_lease", short = true, run = function(w)
-    local p = w:create{ replicas = 3, write_without_lease = true }
+    local _, p = w:create{ replicas = 3, partitions = 2, write_without_lease = true }
     w.servers:call("PATCH", "/v1/topics/t", { write_without_lease = false })
     w:create{ name = "later", replicas = 3, min_in_sync = 3 } -- Every broker has then seen the change.
     local leader = w:wait_healthy(p).leader
@@ -240,4 +241,17 @@ return {
     a.leader:start()
     w:wait("an aborted start cost " .. a.leader.id .. " its status", function() return w:assignment(p).leader end)
   end },
+
+  { name = "silent-watch", rule = "watch", about = "A watch goes silent while heartbeats succeed", brokers = 1,
+    run = function(w)
+      local b = w.brokers[1]
+      w:wait("b1 did not watch", function() return (b.conversation.last.watch or {}).status end)
+      steps.wait_heartbeats(w, b, 3)
+      local watch = b.conversation.last.watch
+      b:disturb{ mode = "hold", only = steps.WATCH.only, opened_before = kit.now() }
+      w:sleep(PROGRESS_S)
+      w:wait("b1 did not reopen a watch without progress lines", function()
+        return b.conversation.last.watch ~= watch
+      end)
+    end },
 }

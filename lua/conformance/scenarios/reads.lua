@@ -78,9 +78,19 @@ return {
       w:skip("the adapter has no `linearizable`")
     end
     local p, a = create(w, { replicas = 3 })
+    -- Neither an earlier confirmation, nor one in flight, nor an error may stand in for that of a later read.
+    readers.read(w, a.leader, p, 0, true)
+    local let_confirm = a.leader:disturb{ mode = "hold", only = "^/v1/confirm/", direction = "response" }
+    w:spawn(readers.read, w, a.leader, p, 0, true)
     a.leader:disturb(steps.WATCH)
     w:set_leader(p, a.followers[1])
     w:wait("the new leader acknowledged no write", function() return traffic.probe(w, a.followers[1], p, 0.5) end)
+    local count = readers.read(w, a.leader, p, 0)
+    w:spawn(readers.read, w, a.leader, p, count or 0, true)
+    w:sleep(0.6)
+    let_confirm()
+    read_all(w, a.leader, p, true)
+    a.leader:disturb{ mode = "refuse", only = "^/v1/confirm/" }
     read_all(w, a.leader, p, true)
   end },
 }

@@ -1,6 +1,5 @@
 -- Further scenarios for what a leader reports, and for what it does with the responses.
 
-local conversation = require "veena.conformance.conversation"
 local kit = require "veena.conformance.kit"
 local readers = require "veena.conformance.readers"
 local steps = require "veena.conformance.steps"
@@ -297,15 +296,60 @@ return {
     for _, b in ipairs(w.brokers) do
       b:disturb({ mode = "hold", direction = "response" }, b.inbound)
     end
-    w:sleep(3)
-    for _, p in ipairs(w.partitions) do
-      for _, b in ipairs(w.brokers) do
-        local named = conversation.told(b.conversation.newest, p.key).reports
-        local last = named[#named]
-        if last and last.version > w:assignment(p).version then
-          w:fail(("%s reported on %s with version %d, which it never had"):format(b.id, p.name, last.version))
-        end
-      end
+    w:sleep(3) -- requests.lua checks the version of each report.
+  end },
+
+  { name = "lost-report", rule = "stalled", about = "The report that a follower has caught up fails", run = function(w)
+    stop_timeouts(w)
+    local p = w:place{ replicas = 3 }
+    local leader, follower = table.unpack(steps.write_alone(w, p).followers)
+    local let_watch = follower:disturb(steps.WATCH)
+    local let_first, is_reporting = leader:disturb(REPORTS)
+    w:set_leader(p, leader)
+    w:wait(leader.id .. " did not report", is_reporting, "new-epoch")
+    -- Only the first report succeeds. The leader must assume that the others have taken effect too.
+    local let_report = leader:disturb{ mode = "refuse", only = REPORTS.only }
+    let_first()
+    w:sleep(1)
+    let_watch()
+    w:sleep(1.5)
+    local last = table.remove(reports_of(leader, follower))
+    let_report()
+    if last and last.leo >= last.high_watermark and not last.result.version then
+      wait_report(w, leader, follower, "again after an error", function(r) return r.result.version end, last.at - 1)
+    end
+    traffic.start_writers(w, p)
+  end },
+
+  { name = "raised-minimum", rule = "min-in-sync", about = "min_in_sync rises during a leadership", run = function(w)
+    stop_timeouts(w)
+    local partitions = { w:create{ replicas = 3, partitions = 3 } }
+    w.brokers[3]:stop()
+    for _, p in ipairs(partitions) do
+      w:wait_writes(p)
+    end
+    steps.disturb_all(w, REPORTS) -- Only the watch then shows the change.
+    w.servers:call("PATCH", "/v1/topics/t", { min_in_sync = 3 })
+    for _, p in ipairs(partitions) do
+      steps.wait_refusal(w, w:assignment(p).leader, p, "min_in_sync has risen to 3")
+    end
+  end },
+
+  { name = "second-prompt", rule = "prompt", about = "A follower is prompted twice", run = function(w)
+    w:require_feature(w.brokers[1], "early_handover")
+    stop_timeouts(w)
+    local a = w:assignment(w:create{ replicas = 2 })
+    local b, path = a.followers[1], ("/v1/cluster/members/%s/accuse"):format(a.leader.id)
+    w.servers:call("PATCH", "/v1/settings", { member_heartbeat_ms = 60000 })
+    for _ = 1, 2 do
+      w:wait(b.id .. " did not slow its heartbeats", function() return kit.now() - b.heartbeat_at > 1 end)
+      local before = b.heartbeat_at
+      w:wait(b.id .. " sent no heartbeat after its prompt", function()
+        w.servers:try("POST", path, { followers = { b.id } },
+          { header = ("X-Veena-Session: %s:%s"):format(a.leader.id, a.leader.session) })
+        w:sleep(0.3)
+        return b.heartbeat_at > before and b.heartbeat_at < before + 55 -- The regular one does not count.
+      end)
     end
   end },
 }

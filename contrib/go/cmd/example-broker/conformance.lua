@@ -64,6 +64,8 @@ return {
   end,
 
   log_file = log_path,
+  checksums = true,
+  max_value_bytes = 1 << 20,
 
   faults = {
     cut_tail = function(b)

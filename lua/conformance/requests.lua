@@ -201,7 +201,7 @@ end
 local function note_fetch(w, cluster, report)
   local follower = not w.adapter.quorum and report.replica_registration and w.by_id[report.replica]
   local c = follower and follower.process and follower.conversation
-  if c and c.features.protocol_4 and c.newest.cluster == cluster and (report.leo or 0) > 0 and
+  if follower and c and c.features.protocol_4 and c.newest.cluster == cluster and (report.leo or 0) > 0 and
     (c.last.register.response or {}).registration == report.replica_registration then
     requests.note_action(follower.disk, c.newest, conversation.key_of(report), report.leader_epoch)
   end

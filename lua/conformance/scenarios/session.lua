@@ -167,7 +167,8 @@ return {
 
   { name = "topic-id", title = "Store data under the topic's id", run = function(w)
     local old = w:create{ replicas = 3 }
-    for _, b in ipairs(w.brokers) do
+    -- The brokers keep the old data. With `quorum`, though, a new leader may need a confirmation's `former_replicas`.
+    for _, b in ipairs(w.adapter.quorum and {} or w.brokers) do
       b:disturb{ mode = "hold", only = "^/v1/confirm/" }
     end
     w:delete("t")

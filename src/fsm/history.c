@@ -260,7 +260,8 @@ static int note_creation(struct apply *a, struct entry_cause *entry, struct str 
 
 int history_update_place(struct apply *a, const struct place *before, const struct place *now)
 {
-	const struct fsm_holders was = { before->owner, &before->set }, is = { now->owner, &now->set };
+	const struct fsm_holders was = { before->owner, &before->set, before->target };
+	const struct fsm_holders is = { now->owner, &now->set, now->target };
 	const enum fsm_format format = format_of(a);
 	const bool has_other_holders = is_placed(was) && !has_same_holders(before, now) && format >= FSM_FORMAT_2;
 	const enum fsm_effect change =

@@ -42,6 +42,7 @@ void fsm_write_partition_history(struct json_writer *w, const struct fsm_history
 struct fsm_holders {
 	struct str owner;
 	const struct fsm_replicas *set;
+	struct str target;
 };
 
 /* List the members that store the partition in `x` but not in `y`. A replica counts once it has been in sync. */

@@ -256,7 +256,8 @@ static LUA_JUMPS void update_partition(lua_State *L, struct spec_cluster *c, str
 	    fsm_get_replicas(c->view.txn, p->topic, p->partition, &set) != 0)
 		luaL_error(L, "the state could not be read");
 	fsm_topic_owner(&topic, p->partition, &owner);
-	const struct fsm_holders before = { p->owner.owner, &p->set }, now = { owner.owner, &set };
+	const struct fsm_holders before = { p->owner.owner, &p->set, p->owner.target };
+	const struct fsm_holders now = { owner.owner, &set, owner.target };
 	fsm_history_note_holders(&t->history, before, now, (int64_t)c->view.now_s);
 	put(c, view_partition_key(FSM_REPORT_PARTITION_HISTORY, p), &t->history, sizeof(t->history));
 	/* The kit's progress has no move id. After a move, it stays as the partition's last size. */

@@ -106,6 +106,15 @@ static void note_arrival(void *value, const void *arg)
 	l->arrived_s = e->at_s;
 }
 
+/* The target keeps what it has copied, which may be anything up to the whole partition. */
+static void note_abort(void *value, const void *arg)
+{
+	struct ledger *l = value;
+	const struct event *e = arg;
+	l->disk.doubtful += e->bytes;
+	l->arrived_s = e->at_s;
+}
+
 static void note_departure(void *value, const void *arg)
 {
 	struct ledger *l = value;
@@ -153,6 +162,11 @@ bool fsm_load_last_size(struct fsm_reports *r, struct fsm_report_key partition, 
 	return true;
 }
 
+static bool names(struct fsm_holders h, struct str id)
+{
+	return str_eq(h.owner, id) || str_eq(h.target, id) || fsm_replicas_find(h.set, id);
+}
+
 void fsm_load_note_holders(struct fsm_reports *r, struct fsm_report_key partition, struct fsm_holders before,
                            struct fsm_holders now, int64_t now_s)
 {
@@ -164,6 +178,11 @@ void fsm_load_note_holders(struct fsm_reports *r, struct fsm_report_key partitio
 		update_ledger(r, fsm_member_key(FSM_REPORT_DISK, ids[i - 1]).subject, note_arrival, &e);
 	for (size_t i = fsm_holders_subtract(before, now, ids); i > 0; i--)
 		update_ledger(r, fsm_member_key(FSM_REPORT_DISK, ids[i - 1]).subject, note_departure, &e);
+	if (before.target.len && !names(now, before.target))
+		update_ledger(r, fsm_member_key(FSM_REPORT_DISK, before.target).subject, note_abort, &e);
+	for (const struct fsm_replica *c = before.set->items; c < before.set->items + before.set->count; c++)
+		if (c->coming && !names(now, c->id))
+			update_ledger(r, fsm_member_key(FSM_REPORT_DISK, c->id).subject, note_abort, &e);
 }
 
 struct fsm_disk fsm_load_disk(struct fsm_reports *r, struct str member, int64_t now_s)

@@ -16,9 +16,8 @@
 struct fsm_disk {
 	double bytes, capacity; /* of the last report, even if it has expired; 0 if unknown */
 	double arrived;         /* size of the replicas that were completed after that report */
-	double
-	    doubtful;   /* the same for slightly earlier ones, as far as the reports have not grown; they may be late */
-	double freeing; /* size of the replicas that have left, as far as no report has shown their deletion */
+	double doubtful;        /* the same for slightly earlier ones and aborted copies, until reports show them */
+	double freeing;         /* size of the replicas that have left, as far as no report has shown their deletion */
 	double grown;   /* growth that no completed replica explains; unfinished copies are at most this large */
 	double reports; /* received without a gap, which is how many the averages have had */
 };

@@ -93,8 +93,8 @@ static void move_100_bytes(void)
 {
 	const struct fsm_replicas none = { 0 };
 	report(partition, "bytes", 100);
-	fsm_load_note_holders(reports, partition, (struct fsm_holders){ STR_LIT("a"), &none },
-	                      (struct fsm_holders){ STR_LIT("b"), &none }, now_s);
+	fsm_load_note_holders(reports, partition, (struct fsm_holders){ STR_LIT("a"), .set = &none },
+	                      (struct fsm_holders){ STR_LIT("b"), .set = &none }, now_s);
 }
 
 static void departed_data_counts_until_it_is_deleted_or_overdue(void **state)
@@ -126,10 +126,29 @@ static void an_arrival_counts_until_a_report_shows_it(void **state)
 	assert_int_equal(d.arrived + d.doubtful + d.grown, 0);
 }
 
+static void an_aborted_copy_counts_until_reports_are_current(void **state)
+{
+	const struct fsm_replicas none = { 0 }, alone = { .count = 1, .items = { { .id = STR_LIT("a") } } };
+	struct fsm_replicas copying = alone;
+	(void)state;
+	copying.items[copying.count++] = (struct fsm_replica){ .id = STR_LIT("c"), .coming = true };
+	report(partition, "bytes", 100);
+	report_disk("b", 500);
+	fsm_load_note_holders(reports, partition, (struct fsm_holders){ STR_LIT("a"), &none, STR_LIT("b") },
+	                      (struct fsm_holders){ STR_LIT("a"), .set = &none }, now_s);
+	fsm_load_note_holders(reports, partition, (struct fsm_holders){ STR_LIT("a"), .set = &copying },
+	                      (struct fsm_holders){ STR_LIT("a"), .set = &alone }, now_s);
+	assert_int_equal(disk("c").doubtful, 100);
+	assert_int_equal(report_disk("b", 530).doubtful, 70);
+	now_s += 120;
+	assert_int_equal(report_disk("b", 530).doubtful, 0);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test_setup_teardown(noise_is_smoothed_and_a_step_is_followed, setup, teardown),
+		cmocka_unit_test_setup_teardown(an_aborted_copy_counts_until_reports_are_current, setup, teardown),
 		cmocka_unit_test_setup_teardown(bursts_are_averaged, setup, teardown),
 		cmocka_unit_test_setup_teardown(sizes_are_not_smoothed_and_expired_rates_are_forgotten, setup,
 		                                teardown),

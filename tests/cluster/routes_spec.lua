@@ -59,5 +59,7 @@ describe("a move", function()
 		node:post("/v1/topics/t/partitions/0/move", { topic_id = topic.id, target = "b2" }, 202)
 		node:post(path, "{}", 403, target)
 		node:post(path, "{}", 202, source)
+		-- A source whose abort arrives after the completion is no longer the owner either.
+		assert.equal("no_move", node:post(path, "{}", 404, target).json.code)
 	end)
 end)

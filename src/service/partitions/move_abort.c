@@ -74,8 +74,11 @@ static enum svc_verdict load_moves(struct svc_task *t, struct store_txn *txn, st
 	*rc = fsm_list_partition_moves(txn, stored.name, partition, &t->arena, &w->aborts.moves);
 	if (*rc != 0)
 		return SVC_VERDICT_FAILED;
-	/* A frozen source must be able to end a move whose target has gone silent. */
-	return t->write->rights->is_admin ? SVC_VERDICT_OK : svc_session_check(t, txn, o.owner, a, rc);
+	/* A frozen source must be able to end a move whose target has gone silent. The move may have completed
+	 * meanwhile. */
+	const struct str source = w->aborts.moves.count ? o.owner : svc_session_member(t);
+
+	return t->write->rights->is_admin ? SVC_VERDICT_OK : svc_session_check(t, txn, source, a, rc);
 }
 
 static enum svc_verdict abort_check(struct svc_task *t, struct store_txn *txn, struct svc_answer *a, int *rc)

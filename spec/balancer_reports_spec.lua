@@ -168,6 +168,13 @@ describe("moves in flight", function()
       assert.same({}, plan(c).intents)
     end
   end)
+
+  it("are not aborted for what their progress reports show as copied", function()
+    local c = layout{ 1000, { 1000, other = 400 } }:fill(1, 1, 400):cluster():after{ draining = { "b1" } }
+    c = c:apply(plan(c).intents):report{ { member = "b2", stats = { bytes = 700 * GB, capacity = 1000 * GB } },
+      { topic = "t1", partition = 0, progress = { copied_bytes = 300 * GB, total_bytes = 400 * GB } } }
+    assert.same({}, plan(c).intents)
+  end)
 end)
 
 describe("a move whose target reports its progress without a total", function()

@@ -52,6 +52,7 @@ struct ledger {
 	double departed[KEEP_MINUTES]; /* by Unix minute, as a ring */
 	double freed;                  /* how much of that the reports have shrunk by */
 	int64_t minute, arrived_s;     /* of the newest entry of the ring, and of the last arrival */
+	uint32_t copies;               /* in flight to this disk, as far as this server saw them start */
 };
 
 static double sum_departed(const struct ledger *l)
@@ -104,6 +105,22 @@ static void note_arrival(void *value, const void *arg)
 	const struct event *e = arg;
 	l->disk.arrived += e->bytes;
 	l->arrived_s = e->at_s;
+}
+
+/* Growth from before a copy began must not pass for that copy in a late report. */
+static void note_copy_start(void *value, const void *arg)
+{
+	struct ledger *l = value;
+	(void)arg;
+	if (l->copies++ == 0 && l->disk.grown > l->disk.arrived)
+		l->disk.grown = l->disk.arrived;
+}
+
+static void note_copy_end(void *value, const void *arg)
+{
+	struct ledger *l = value;
+	(void)arg;
+	l->copies -= l->copies > 0;
 }
 
 /* The target keeps what it has copied, which may be anything up to the whole partition. */
@@ -162,9 +179,22 @@ bool fsm_load_last_size(struct fsm_reports *r, struct fsm_report_key partition, 
 	return true;
 }
 
-static bool names(struct fsm_holders h, struct str id)
+static bool is_copying(struct fsm_holders h, struct str id)
 {
-	return str_eq(h.owner, id) || str_eq(h.target, id) || fsm_replicas_find(h.set, id);
+	const struct fsm_replica *r = fsm_replicas_find(h.set, id);
+	return r ? r->coming : id.len && str_eq(h.target, id);
+}
+
+/* Lists the members that copy the partition in `x` but not in `y`. */
+static size_t subtract_copies(struct fsm_holders x, struct fsm_holders y, struct str out[FSM_REPLICAS_MAX])
+{
+	size_t n = 0;
+	for (size_t i = 0; i < x.set->count || i == 0; i++) {
+		const struct str id = x.set->count ? x.set->items[i].id : x.target;
+		if (is_copying(x, id) && !is_copying(y, id))
+			out[n++] = id;
+	}
+	return n;
 }
 
 void fsm_load_note_holders(struct fsm_reports *r, struct fsm_report_key partition, struct fsm_holders before,
@@ -178,11 +208,14 @@ void fsm_load_note_holders(struct fsm_reports *r, struct fsm_report_key partitio
 		update_ledger(r, fsm_member_key(FSM_REPORT_DISK, ids[i - 1]).subject, note_arrival, &e);
 	for (size_t i = fsm_holders_subtract(before, now, ids); i > 0; i--)
 		update_ledger(r, fsm_member_key(FSM_REPORT_DISK, ids[i - 1]).subject, note_departure, &e);
-	if (before.target.len && !names(now, before.target))
-		update_ledger(r, fsm_member_key(FSM_REPORT_DISK, before.target).subject, note_abort, &e);
-	for (const struct fsm_replica *c = before.set->items; c < before.set->items + before.set->count; c++)
-		if (c->coming && !names(now, c->id))
-			update_ledger(r, fsm_member_key(FSM_REPORT_DISK, c->id).subject, note_abort, &e);
+	for (size_t i = subtract_copies(now, before, ids); i > 0; i--)
+		update_ledger(r, fsm_member_key(FSM_REPORT_DISK, ids[i - 1]).subject, note_copy_start, &e);
+	for (size_t i = subtract_copies(before, now, ids); i > 0; i--) {
+		const uint64_t member = fsm_member_key(FSM_REPORT_DISK, ids[i - 1]).subject;
+		update_ledger(r, member, note_copy_end, &e);
+		if (!str_eq(now.owner, ids[i - 1]) && !fsm_replicas_find(now.set, ids[i - 1]))
+			update_ledger(r, member, note_abort, &e);
+	}
 }
 
 struct fsm_disk fsm_load_disk(struct fsm_reports *r, struct str member, int64_t now_s)

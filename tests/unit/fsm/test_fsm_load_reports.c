@@ -144,11 +144,25 @@ static void an_aborted_copy_counts_until_reports_are_current(void **state)
 	assert_int_equal(report_disk("b", 530).doubtful, 0);
 }
 
+static void earlier_growth_does_not_pass_for_a_copy(void **state)
+{
+	const struct fsm_replicas none = { 0 };
+	const struct fsm_holders moving = { STR_LIT("a"), &none, STR_LIT("b") };
+	(void)state;
+	report(partition, "bytes", 100);
+	report_disk("b", 400);
+	report_disk("b", 500);
+	fsm_load_note_holders(reports, partition, (struct fsm_holders){ STR_LIT("a"), .set = &none }, moving, now_s);
+	fsm_load_note_holders(reports, partition, moving, (struct fsm_holders){ STR_LIT("b"), .set = &none }, now_s);
+	assert_int_equal(report_disk("b", 500).doubtful, 100);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test_setup_teardown(noise_is_smoothed_and_a_step_is_followed, setup, teardown),
 		cmocka_unit_test_setup_teardown(an_aborted_copy_counts_until_reports_are_current, setup, teardown),
+		cmocka_unit_test_setup_teardown(earlier_growth_does_not_pass_for_a_copy, setup, teardown),
 		cmocka_unit_test_setup_teardown(bursts_are_averaged, setup, teardown),
 		cmocka_unit_test_setup_teardown(sizes_are_not_smoothed_and_expired_rates_are_forgotten, setup,
 		                                teardown),

@@ -46,7 +46,6 @@ struct plan {
 	struct fsm_replicas set; /* the current members; a single owner is a set of one */
 	size_t wanted;
 	bool replicated;
-	uint32_t gained; /* see count_gained_replicas */
 	struct str replicas[FSM_REPLICAS_MAX], in_sync[FSM_REPLICAS_MAX];
 	struct cmd_recovery_resume command;
 };
@@ -134,6 +133,24 @@ static bool is_registered(struct store_txn *txn, struct str member)
 	return fsm_get_member_extra(txn, member, &x) == 0 && x.session.len > 0;
 }
 
+/* Is this a replicated log whose broker, as a new leader, first copies what the other replicas have in addition? */
+static bool is_quorum_replica(struct store_txn *txn, const struct reported_log *l)
+{
+	struct fsm_broker broker;
+	return l->has_epoch && !l->log.unreplicated && fsm_get_format(txn) >= FSM_FORMAT_4 &&
+	       fsm_get_broker(txn, l->member, &broker) == 0 && (broker.features & BROKER_QUORUM_ACKS);
+}
+
+/* Can this log stand for the restored leader's followers, although the backup does not assign it? Not while all the
+ * assigned ones are silent: it may be from a replica that was removed before they joined, and would not read them. */
+static bool is_new_follower(struct store_txn *txn, const struct plan *p, const struct reported_log *l)
+{
+	bool is_compared = p->set.count == 1 || !p->replicated;
+	for (size_t i = 0; i < p->set.count; i++)
+		is_compared = is_compared || fsm_member_has_reported(txn, p->set.items[i].id);
+	return is_compared && is_quorum_replica(txn, l) && l->log.end.epoch == p->held.epoch;
+}
+
 static struct str choose_leader(const struct walk *w, const struct difference *d, const struct plan *p)
 {
 	const struct reported_log *best = d->logs;
@@ -151,7 +168,7 @@ static struct str choose_leader(const struct walk *w, const struct difference *d
 		return best->member;
 	/* The restored leader has not reported, and no log proves that it was replaced. A follower takes over only if
 	 * the leader is down. Any other log may be left over from before the backup. */
-	const bool is_follower = best->assigned || (p->gained && usable_end(best).epoch == p->held.epoch);
+	const bool is_follower = best->assigned || is_new_follower(w->txn, p, best);
 	return is_follower && !is_registered(w->txn, restored) ? best->member : restored;
 }
 
@@ -204,11 +221,7 @@ static uint32_t clamp_replicas(size_t logs)
  * gained replicas since the backup must resume with them. Returns their number, or 0. */
 static uint32_t count_gained_replicas(const struct walk *w, const struct difference *d, const struct plan *p)
 {
-	const struct reported_log *best = d->logs;
-	struct fsm_broker broker;
-	if (p->replicated || d->log_count == 0 || !best->has_epoch || best->log.unreplicated ||
-	    fsm_get_format(w->txn) < FSM_FORMAT_4 || fsm_get_broker(w->txn, best->member, &broker) != 0 ||
-	    !(broker.features & BROKER_QUORUM_ACKS))
+	if (p->replicated || d->log_count == 0 || !is_quorum_replica(w->txn, d->logs))
 		return 0;
 	return clamp_replicas(d->log_count);
 }
@@ -217,7 +230,6 @@ static uint32_t count_gained_replicas(const struct walk *w, const struct differe
  * log is at risk gets no place, because it would truncate that log. */
 static void plan_resume(const struct walk *w, struct difference *d, struct plan *p)
 {
-	p->gained = count_gained_replicas(w, d, p);
 	const struct str leader = choose_leader(w, d, p);
 	const struct reported_log *log = find_log(d, leader);
 	const struct fsm_log_end end = log ? log->log.end : (struct fsm_log_end){ 0 };
@@ -230,10 +242,10 @@ static void plan_resume(const struct walk *w, struct difference *d, struct plan 
 		.reported = log != NULL,
 		.epoch = end.epoch,
 		.leo = end.leo,
-		.topic_replicas = p->gained,
+		.topic_replicas = count_gained_replicas(w, d, p),
 	};
-	if (p->gained) {
-		p->wanted = p->gained;
+	if (p->command.topic_replicas) {
+		p->wanted = p->command.topic_replicas;
 		p->replicated = true;
 	}
 	account_logs(w, d, p, log);

@@ -337,7 +337,7 @@ paths:
   "/v1/cluster/members/{id}":
     get:
       operationId: member_get
-      summary: "Get a member"
+      summary: "Get a member; a 404 has `removed` true after a removal since the last restore"
       description: "Permission: observe or member."
       parameters:
         - { name: id, in: path, description: "Member id", required: true, schema: { type: string } }

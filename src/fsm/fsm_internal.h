@@ -172,6 +172,7 @@ fsm_command_fn fsm_policy_push, fsm_policy_return, fsm_control_pause;
 fsm_command_fn fsm_policy_push_4, fsm_policy_return_4, fsm_fleet_settings_set, fsm_cause;
 fsm_command_fn fsm_partition_assign, fsm_partition_place, fsm_partition_prune;
 fsm_command_fn fsm_topic_replicas, fsm_replicas_place, fsm_leader_change, fsm_in_sync_change, fsm_replicas_change;
+fsm_command_fn fsm_recovery_replicas;
 fsm_command_fn fsm_move_target, fsm_move_complete, fsm_move_abort;
 fsm_command_fn fsm_move_set_if, fsm_move_complete_if, fsm_move_abort_if, fsm_partition_pin;
 fsm_command_fn fsm_member_join, fsm_member_heartbeat, fsm_member_dead, fsm_member_dead_if, fsm_member_draining;
@@ -294,8 +295,6 @@ MUST_CHECK int topic_state_insert(struct apply *a, const struct topic *rec);
 MUST_CHECK int topic_state_begin(struct apply *a, const struct topic *rec);
 /* In place of the stored `old`; keeps slots and indexes in step. */
 MUST_CHECK int topic_rewrite(struct apply *a, const struct topic *old, const struct topic *now);
-/* Raises the topic's `replicas` to at least this count, also while its partitions are held. */
-MUST_CHECK int topic_recover_replicas(struct apply *a, const struct topic *topic, uint32_t replicas);
 /* Only what veena adds to the record changed. */
 MUST_CHECK int topic_state_retail(struct apply *a, struct topic_state *t);
 /* Record, rows and indexes; partners are the caller's business. */

@@ -121,6 +121,7 @@ static fsm_command_fn *const commands[COMMAND_MAX + 1] = {
 	[CMD_WORKER_REPORT] = fsm_worker_report,
 	[CMD_FENCES_END] = fsm_fences_end,
 	[CMD_LEADER_CONFIRM] = fsm_leader_confirm,
+	[CMD_RECOVERY_REPLICAS] = fsm_recovery_replicas,
 };
 
 fsm_command_fn *fsm_command_of(unsigned type)

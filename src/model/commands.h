@@ -138,7 +138,8 @@
 	X(WORKER_REGISTER, 139, "worker register", cmd_worker_register, cmd_worker_register_type)                      \
 	X(WORKER_REPORT, 140, "worker report", cmd_worker_report, cmd_worker_report_type)                              \
 	X(FENCES_END, 141, "fences end", cmd_fences_end, cmd_fences_end_type)                                          \
-	X(LEADER_CONFIRM, 142, "leader confirm", cmd_leader_confirm, cmd_leader_confirm_type)
+	X(LEADER_CONFIRM, 142, "leader confirm", cmd_leader_confirm, cmd_leader_confirm_type)                          \
+	X(RECOVERY_REPLICAS, 143, "recovered replica count", cmd_topic_replicas, cmd_topic_replicas_type)
 
 enum command_type {
 #define COMMAND_ENUM(name, number, text, tag, type) CMD_##name = (number),
@@ -147,7 +148,7 @@ enum command_type {
 };
 
 #define COMMAND_NARAD_MAX 37
-#define COMMAND_MAX 142 /* newest type this release applies: what a server reports as entry_types */
+#define COMMAND_MAX 143 /* newest type this release applies: what a server reports as entry_types */
 
 struct command_info {
 	unsigned type;                     /* enum command_type */

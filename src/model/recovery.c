@@ -97,7 +97,6 @@ static const struct field recovery_resume_fields[] = {
 	FIELD(BOOL, cmd_recovery_resume, reported, "reported", 0),
 	FIELD(U64, cmd_recovery_resume, epoch, "epoch", 0),
 	FIELD(U64, cmd_recovery_resume, leo, "leo", 0),
-	FIELD(U32, cmd_recovery_resume, topic_replicas, "topic_replicas", FIELD_OMITEMPTY),
 };
 const struct record_type cmd_recovery_resume_type =
     RECORD_TYPE("recovered partition", cmd_recovery_resume, recovery_resume_fields);

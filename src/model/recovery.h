@@ -71,7 +71,6 @@ struct cmd_recovery_resume {
 	struct str_list in_sync;
 	bool reported; /* every in-sync replica must still report this log end: */
 	uint64_t epoch, leo;
-	uint32_t topic_replicas; /* From format 4: the topic's `replicas` must be at least this. */
 };
 
 struct cmd_recovery_finish {

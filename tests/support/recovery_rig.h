@@ -90,6 +90,8 @@ static bool collect(void *arg, const struct difference *d)
 	snprintf(p->text + at, sizeof(p->text) - at, "%s%s", at ? " " : "", difference_name(d->kind));
 	if (d->adopt)
 		entry_builder_add(&p->commands, CMD_RECOVERY_TOPIC, d->adopt);
+	if (d->raise)
+		entry_builder_add(&p->commands, CMD_RECOVERY_REPLICAS, d->raise);
 	if (d->resume)
 		entry_builder_add(&p->commands, CMD_RECOVERY_RESUME, d->resume);
 	return true;

@@ -400,8 +400,6 @@ static int resume(struct apply *a, const void *command)
 		rc = recovery_get_held(a->txn, c->topic, c->partition, a->arena, &held);
 	if (rc == 0)
 		rc = build_set(a, c, &now.set);
-	if (rc == 0 && c->topic_replicas)
-		rc = topic_recover_replicas(a, &topic, c->topic_replicas);
 	if (rc || is_judging(a))
 		return rc == ERR_NOTFOUND ? FSM_RECOVERY_CHANGED : rc;
 	return store_resumed(a, c, &now, &held);

@@ -47,6 +47,7 @@ struct plan {
 	size_t wanted;
 	bool replicated;
 	struct str replicas[FSM_REPLICAS_MAX], in_sync[FSM_REPLICAS_MAX];
+	struct cmd_topic_replicas raise;
 	struct cmd_recovery_resume command;
 };
 
@@ -242,10 +243,12 @@ static void plan_resume(const struct walk *w, struct difference *d, struct plan 
 		.reported = log != NULL,
 		.epoch = end.epoch,
 		.leo = end.leo,
-		.topic_replicas = count_gained_replicas(w, d, p),
 	};
-	if (p->command.topic_replicas) {
-		p->wanted = p->command.topic_replicas;
+	const uint32_t gained = count_gained_replicas(w, d, p);
+	if (gained) {
+		p->raise = (struct cmd_topic_replicas){ d->topic, d->topic_id, .replicas = { gained, .set = true } };
+		d->raise = &p->raise;
+		p->wanted = gained;
 		p->replicated = true;
 	}
 	account_logs(w, d, p, log);
@@ -266,7 +269,7 @@ static enum difference_kind classify_held(const struct plan *p)
 	if (!c->reported)
 		return c->replicas.count ? DIFFERENCE_UNREPORTED : DIFFERENCE_AGREES;
 	for (size_t i = 0; i < c->replicas.count; i++)
-		if (c->topic_replicas || !fsm_replicas_find(&p->set, p->replicas[i]))
+		if (p->raise.replicas.set || !fsm_replicas_find(&p->set, p->replicas[i]))
 			return DIFFERENCE_MOVED;
 	return str_eq(p->replicas[0], p->held.leader) ? DIFFERENCE_AGREES : DIFFERENCE_LEADER_CHANGED;
 }

@@ -56,8 +56,9 @@ struct difference {
 	struct str restored_leader;
 	struct reported_log *logs; /* newest first */
 	size_t log_count;
-	/* The commands that resolve the difference, in this order. Either may be NULL. */
+	/* The commands that resolve the difference, in this order. Each may be NULL. */
 	const struct cmd_recovery_topic *adopt;
+	const struct cmd_topic_replicas *raise; /* for CMD_RECOVERY_REPLICAS */
 	const struct cmd_recovery_resume *resume;
 };
 

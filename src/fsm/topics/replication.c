@@ -86,7 +86,7 @@ static int change_replication(struct apply *a, const struct cmd_topic_replicas *
 	if (topic_is_stub(&t.rec))
 		return FSM_STUB_IMMUTABLE;
 	now = old;
-	if (c->replicas.set)
+	if (c->replicas.set && !(is_recovery && c->replicas.value < old.replicas))
 		now.replicas = c->replicas.value;
 	if (c->unclean.set)
 		now.unclean = c->unclean.value;
@@ -122,12 +122,10 @@ int fsm_topic_replicas(struct apply *a, const void *command)
 	return change_replication(a, command, false);
 }
 
-int topic_recover_replicas(struct apply *a, const struct topic *topic, uint32_t replicas)
+/* Never lowers the count, and also applies while the topic's partitions are held. */
+int fsm_recovery_replicas(struct apply *a, const void *command)
 {
-	const struct cmd_topic_replicas c = { topic->name, topic->id, .replicas = { replicas, .set = true } };
-	struct topic_extra extra;
-	const int rc = topic_extra_load(a, topic->name, &extra);
-	return rc || extra.replicas >= replicas ? rc : change_replication(a, &c, true);
+	return format_of(a) < FSM_FORMAT_4 ? FSM_INVALID : change_replication(a, command, true);
 }
 
 int fsm_topic_durability(struct apply *a, const void *command)

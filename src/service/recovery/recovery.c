@@ -124,6 +124,8 @@ static void plan_commands(struct survey *s, const struct difference *d)
 		return;
 	if (d->adopt)
 		entry_builder_add(&s->commands, CMD_RECOVERY_TOPIC, d->adopt);
+	if (d->raise)
+		entry_builder_add(&s->commands, CMD_RECOVERY_REPLICAS, d->raise);
 	entry_builder_add(&s->commands, CMD_RECOVERY_RESUME, d->resume);
 }
 

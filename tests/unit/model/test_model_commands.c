@@ -157,6 +157,7 @@ static const struct {
 	{ 140, "worker report", "id session released?{topic partition token error?} leaving? gone?" },
 	{ 141, "fences end", "index" },
 	{ 142, "leader confirm", "topic partition leader index released?" },
+	{ 143, "recovered replica count", "topic expect_id? replicas? unclean? replica_lag?" },
 };
 
 static void describe(const struct record_type *t, struct buf *out)

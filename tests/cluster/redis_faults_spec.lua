@@ -725,7 +725,7 @@ describe("Redis agents", function()
 			assert.equal(#c.values, call(redis.primary(c, "kv-0"), { "SCARD", "values" }))
 		end, nil, 5)
 
-		redis.case("after a restore, do not wait for hosts that were retired since the backup", function(c)
+		redis.case("after a restore, wait for silent hosts of the backup until they are declared lost", function(c)
 			create_fixed(c, 5, 2)
 			local _, b, d = settle(c)
 			local restore = back_up(c)
@@ -740,6 +740,12 @@ describe("Redis agents", function()
 			restore()
 			eventually(30000, "the reports", function() return #datanodes.get(c, "/v1/recovery").waiting_for == 2 end)
 			veena(c, "recovery release")
+			eventually(20000, "a refusal", function() return redis.row(c).fault_reason:find("veena members lost", 1, true) end)
+			for _, id in ipairs { b, d } do
+				eventually(40000, "the removal", function()
+					return pcall(veena, c, ("members lost %s --accept-data-loss"):format(id))
+				end)
+			end
 			assert.equal(#c.values, call(redis.primary(c, "kv-0"), { "SCARD", "values" }))
 		end, nil, 5)
 

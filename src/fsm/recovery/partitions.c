@@ -341,15 +341,13 @@ static uint64_t next_epoch(struct apply *a, const struct fsm_recovery *hold, uin
 	return reported > 0 || replicated ? reported + RECOVERY_EPOCH_MARGIN : 0;
 }
 
-/* The restored assignment may name members that were retired long ago, and miss some that joined later. The reports
- * show who has data. A log that looks superseded counts too: after a crash, its reported end may be a lower bound. */
-static int reset_former_replicas(struct apply *a, const struct place *p, struct str topic_id)
+/* Any member that reports a log may have been a replica since the backup. A log that looks superseded counts too: after
+ * a crash, its reported end may be a lower bound. */
+static int add_former_replicas(struct apply *a, const struct place *p, struct str topic_id)
 {
 	struct inventory_row *rows;
 	size_t count;
 	int rc = inventory_load_partition(a, p->topic, topic_id, p->partition, &rows, &count);
-	if (rc == 0)
-		rc = former_release(a, (struct fsm_former){ .topic = p->topic, .partition = p->partition }, UINT64_MAX);
 	for (size_t i = 0; rc == 0 && i < count; i++)
 		if (!place_roles(p, rows[i].member))
 			rc = former_record(a, p, rows[i].member);
@@ -382,7 +380,7 @@ static int store_resumed(struct apply *a, const struct cmd_recovery_resume *c, s
 	if (rc == 0)
 		rc = place_store(a, &before, now);
 	if (rc == 0)
-		rc = reset_former_replicas(a, now, c->expect_id);
+		rc = add_former_replicas(a, now, c->expect_id);
 	fsm_touch(a, FSM_DOMAIN_ASSIGNMENTS);
 	return rc == 0 && held->pinned && now->owner.len ? place_pin(a, c->topic, c->partition, true) : rc;
 }

@@ -8,6 +8,7 @@ local output = require "veena.output"
 local term = require "veena.term"
 
 local ROUND_S = 60
+local PARALLEL_JOBS = 4 -- Scenarios mostly wait.
 local BOUNDS = { jobs = { 1, 32 }, seed = { 0, 1 << 40 }, ["failover-s"] = { 1, 60 } }
 
 local function usage(format, ...)
@@ -176,7 +177,7 @@ local function run(_, call)
     (o["failover-s"] and " --failover-s " .. o["failover-s"] or "") ..
     (o.patience and (" --patience %gs"):format(options.patience_s) or "")
   local results, started, next_scenario, total = {}, term.monotonic(), plan(o)
-  runner.in_parallel(options, o.jobs or 1, function()
+  runner.in_parallel(options, o.jobs or not o.random and adapter.parallel and PARALLEL_JOBS or 1, function()
     for scenario, selection in next_scenario do
       local result = runner.run(adapter, options, scenario)
       result.repeat_with, results[#results + 1] = result.logs and command .. " " .. selection, result
@@ -202,7 +203,7 @@ return {
     { name = "scenario", kind = "list", help = "Run only this scenario, or those of this rule number; repeatable" },
     { name = "random", kind = "duration", help = "Inject random, overlapping faults for this long instead" },
     { name = "seed", kind = "integer", help = "Seed of the first random round" },
-    { name = "jobs", kind = "integer", help = "Run this many clusters at once; default 1" },
+    { name = "jobs", kind = "integer", help = "Run this many clusters at once; default 1, or 4 if `parallel` is set" },
     { name = "failover-s", kind = "integer", help = "Shortest failover_after_s to use; default 2, or 4 for a worker" },
     { name = "patience", kind = "duration", help = "Longest wait for a broker to recover; default 60s" },
     { name = "veenad", kind = "text", help = "The server program; default: the one beside veena" },

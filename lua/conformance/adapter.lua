@@ -7,7 +7,7 @@ local POLL_S = 0.2
 local FIELDS = { start = "function", append = "function", read = "function", stores = "function", faults = "table",
   live_faults = "table", lag = "function", min_replicas = "number", quorum = "boolean", skip = "table",
   append_batch = "function", consume = "function", linearizable = "boolean", log_file = "function",
-  checksums = "boolean", max_value_bytes = "number" }
+  checksums = "boolean", max_value_bytes = "number", parallel = "boolean" }
 
 ---@class conformance.Adapter
 ---@field start fun(b: conformance.Broker): table
@@ -23,6 +23,7 @@ local FIELDS = { start = "function", append = "function", read = "function", sto
 ---@field lag? fun(b: conformance.Broker, p: conformance.Partition)
 ---@field checksums boolean?
 ---@field max_value_bytes integer?
+---@field parallel boolean?
 ---@field min_replicas integer?
 ---@field quorum boolean?
 ---@field skip table<string, string>?
@@ -172,7 +173,7 @@ end
 function adapter.guard(w, raw)
   return {
     min_replicas = raw.min_replicas, quorum = raw.quorum, linearizable = raw.linearizable,
-    checksums = raw.checksums, max_value_bytes = raw.max_value_bytes,
+    checksums = raw.checksums, max_value_bytes = raw.max_value_bytes, parallel = raw.parallel,
     faults = guard_faults(w, raw.faults), live_faults = guard_faults(w, raw.live_faults),
     lag = guard_faults(w, { lag = raw.lag }).lag,
     start = function(b)

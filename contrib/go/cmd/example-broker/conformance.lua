@@ -66,6 +66,7 @@ return {
   log_file = log_path,
   checksums = true,
   max_value_bytes = 1 << 20,
+  parallel = true,
 
   faults = {
     cut_tail = function(b)

@@ -164,6 +164,22 @@ static LUA_JUMPS void store_report(lua_State *L, struct spec_cluster *c, int rec
 		fsm_load_report(c->view.reports, key, &stats, c->view.reports_ms, (int64_t)c->view.now_s);
 }
 
+static LUA_JUMPS void store_partition_report(lua_State *L, struct spec_cluster *c, int record,
+                                             const struct view_partition *p)
+{
+	const struct cluster_view *v = &c->view;
+	const struct fsm_report_key key = view_partition_key(FSM_REPORT_PARTITION_STATS, p);
+	struct fsm_history h;
+	double bytes;
+	const bool had_size = fsm_load_last_size(v->reports, key, &bytes);
+	store_report(L, c, record, key);
+	if (had_size)
+		return;
+	view_check_read(L, view_partition_history(v, p, &h));
+	view_check_read(
+	    L, fsm_load_note_missed_move(v->reports, key, v->txn, p->topic, p->owner.owner, h.at, (int64_t)v->now_s));
+}
+
 void spec_read_report(lua_State *L, struct spec_cluster *c)
 {
 	static const char *const member_fields[] = { "member", "stats", NULL };
@@ -189,7 +205,9 @@ void spec_read_report(lua_State *L, struct spec_cluster *c)
 	         fsm_topic_key(&t, &c->step, &p.topic_key) != 0)
 		luaL_error(L, "report: the cluster has no partition %s/%I", name, (LUAI_UACINT)number);
 	p.partition = (uint32_t)number;
-	store_report(L, c, item, view_partition_key(FSM_REPORT_PARTITION_STATS, &p));
+	p.topic = str_of(name);
+	fsm_topic_owner(&t, p.partition, &p.owner);
+	store_partition_report(L, c, item, &p);
 	read_progress(L, c, item, view_partition_key(FSM_REPORT_MOVE, &p));
 }
 

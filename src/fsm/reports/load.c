@@ -123,13 +123,14 @@ static void note_copy_end(void *value, const void *arg)
 	l->copies -= l->copies > 0;
 }
 
-/* The target keeps what it has copied, which may be anything up to the whole partition. */
-static void note_abort(void *value, const void *arg)
+/* The disk may have gained anything up to the whole partition, as the target of an aborted copy has. */
+static void note_doubt(void *value, const void *arg)
 {
 	struct ledger *l = value;
 	const struct event *e = arg;
 	l->disk.doubtful += e->bytes;
-	l->arrived_s = e->at_s;
+	if (e->at_s > l->arrived_s)
+		l->arrived_s = e->at_s;
 }
 
 static void note_departure(void *value, const void *arg)
@@ -214,8 +215,22 @@ void fsm_load_note_holders(struct fsm_reports *r, struct fsm_report_key partitio
 		const uint64_t member = fsm_member_key(FSM_REPORT_DISK, ids[i - 1]).subject;
 		update_ledger(r, member, note_copy_end, &e);
 		if (!str_eq(now.owner, ids[i - 1]) && !fsm_replicas_find(now.set, ids[i - 1]))
-			update_ledger(r, member, note_abort, &e);
+			update_ledger(r, member, note_doubt, &e);
 	}
+}
+
+int fsm_load_note_missed_move(struct fsm_reports *r, struct fsm_report_key key, struct store_txn *txn, struct str topic,
+                              struct str owner, int64_t moved_s, int64_t now_s)
+{
+	struct event e = { .at_s = moved_s };
+	struct fsm_replicas set;
+	if (now_s - moved_s >= LATE_S + FSM_REPORT_DUE_S || !fsm_load_last_size(r, key, &e.bytes))
+		return 0;
+	const int rc = fsm_get_replicas(txn, topic, key.partition, &set);
+	for (size_t i = 0; rc == 0 && (i < set.count || i == 0); i++)
+		update_ledger(r, fsm_member_key(FSM_REPORT_DISK, set.count ? set.items[i].id : owner).subject,
+		              note_doubt, &e);
+	return rc;
 }
 
 struct fsm_disk fsm_load_disk(struct fsm_reports *r, struct str member, int64_t now_s)

@@ -31,6 +31,10 @@ bool fsm_load_last_size(struct fsm_reports *r, struct fsm_report_key partition, 
 /* Record that the holders of a partition have changed. One without a reported size changes nothing. */
 void fsm_load_note_holders(struct fsm_reports *r, struct fsm_report_key partition, struct fsm_holders before,
                            struct fsm_holders now, int64_t now_s);
+/* Call after the first report of a partition's size. The ledgers lack its last move, which a late report may lack too.
+ * The history does not name the target, so a recent move counts as doubtful on every replica. */
+MUST_CHECK int fsm_load_note_missed_move(struct fsm_reports *r, struct fsm_report_key key, struct store_txn *txn,
+                                         struct str topic, struct str owner, int64_t moved_s, int64_t now_s);
 struct fsm_disk fsm_load_disk(struct fsm_reports *r, struct str member, int64_t now_s); /* `r` may be NULL */
 
 #endif /* FSM_REPORTS_LOAD_H */

@@ -87,9 +87,20 @@ static int store_item(struct svc_task *t, struct store_txn *txn, const struct st
 	if (rc || item->partition >= topic.partition_count)
 		return rc == ERR_NOTFOUND ? 0 : rc;
 	fsm_topic_owner(&topic, item->partition, &o);
-	if (str_eq(o.owner, t->rq.member_id) && key.subject == fsm_topic_key_of(item->topic, item->topic_id))
-		*accepted += store_stats(t, key, item->stats);
-	return 0;
+	if (!str_eq(o.owner, t->rq.member_id) || key.subject != fsm_topic_key_of(item->topic, item->topic_id))
+		return 0;
+	struct fsm_reports *reports = t->svc->shared->reports;
+	struct fsm_history h;
+	double bytes;
+	const bool had_size = fsm_load_last_size(reports, key, &bytes);
+
+	*accepted += store_stats(t, key, item->stats);
+	if (had_size || !fsm_load_last_size(reports, key, &bytes))
+		return 0;
+	rc = fsm_get_partition_history(txn, item->topic, item->partition, &h);
+	return rc ? rc
+	          : fsm_load_note_missed_move(reports, key, txn, item->topic, o.owner, h.at,
+	                                      (int64_t)(clock_wall_ms() / 1000));
 }
 
 static void put_interval(struct json_writer *w, struct store_txn *txn)

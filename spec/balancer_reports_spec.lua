@@ -325,7 +325,7 @@ describe("a steady fleet with noisy reports", function()
     end
   end
 
-  for seed = FULL and 1 or 5, FULL and 30 or 6 do
+  for seed = FULL and 1 or 13, FULL and 30 or 15 do
     it("comes to rest although its partitions are too large to even it out, seed " .. seed, function()
       local b = noisy_fleet(seed, 3)
       b:settle(nil, { limit_s = 1800, quiet_s = 1800 })
@@ -404,7 +404,8 @@ describe("a growing fleet with sizes", function()
 end)
 
 describe("random fleets with unreliable brokers", function()
-  for seed = 1, FULL and 200 or 2 do
+  -- In seed 38, a report from before the election hides the last copies.
+  for seed = FULL and 1 or 37, FULL and 200 or 38 do
     it("overfill no disk and come to rest, seed " .. seed, function()
       math.randomseed(seed)
       local random, n = math.random, 3 * math.random(2, 3)

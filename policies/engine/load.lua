@@ -106,14 +106,16 @@ local function summarize(plan, sum, pool)
   return pool[sum]
 end
 
--- Returns the most that a later goal may shift: downhill, or within half of the tolerance around the mean. A further
--- metric keeps a margin, so that it does not merely swap two members' loads, and may use the mean of their site.
+-- Returns the most that a later goal may shift: downhill, or within half of the tolerance around the mean. Noise would
+-- reverse a move that merely swaps two members' loads, so downhill ends where they are level. A further metric keeps
+-- only a margin, and may use the mean of their site.
 local function find_limit(plan, sum, from, to)
   local summary, is_metric = summarize(plan, sum, plan.pool_of[to.pool]), plan.goal.metric ~= nil
   local tolerance = summary.tolerance
   local mean = is_metric and from.site == to.site and summary.sites[to.site] or summary.mean
   local x, y, a, b = sum.read and sum.read(from) or from.load, to[sum.field], from[sum.scale], to[sum.scale]
-  local downhill = (x / a - y / b - (is_metric and tolerance / 2 or 0)) * math.min(a, b)
+  local gap = x / a - y / b
+  local downhill = (gap - (is_metric and tolerance or gap) / 2) * math.min(a, b)
   return math.max(0, downhill, math.min(x - (mean - tolerance / 4) * a, (mean + tolerance / 4) * b - y))
 end
 

@@ -4,7 +4,8 @@
 
 local has_engine, engine = pcall(require, "engine")
 if not has_engine then -- Older commands run this text too, and have a version of their own.
-  return (require "shipped.placement")
+  local has_own, own = pcall(require, "shipped.placement")
+  return has_own and own or { place = require("lib.spread").place }
 end
 
 local placement = {

@@ -52,7 +52,7 @@ static const struct {
 
 /* The fields of format 2 that no core rule reads, then the ways in which a policy reads them without naming them. */
 #define DETAILS "status_since status_changes moved_at preferred leo last_epoch progress"
-#define DETAIL_READERS DETAILS " history balance_ engine"
+#define DETAIL_READERS DETAILS " history balance_ engine.plan"
 
 /* The settings of format 2 with their defaults in 0.2.0, whose command assumes them. */
 static const struct {

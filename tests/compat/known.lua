@@ -42,6 +42,12 @@ local DIFFERENCES = {
 			["action%S* gained the value work$"] = WORKERS,
 		},
 		specs = {
+			["^command does what it is asked"] = "it parses an error that 0.3.0 reworded",
+			["^command cordons, labels"] = "since 0.3.0 a dry run says that a drain would wait while max_moves is 0",
+			["^command loads each field"] = "since 0.3.0 a higher min_in_sync waits until the replicas are in sync",
+			["^load reports are awaited by a new leader"] = "since 0.3.0 a drain waits too, so that it fills no disk",
+			["by a report that predates the last move$"] = "since 0.3.0 the ledger corrects such a report",
+			["do not keep the load goal searching$"] = "since 0.3.0 this uneven fleet is called blocked, not balanced",
 			["^policies cannot fill the memory"] = "a trial reports a malformed intent as 422 bad_policy",
 			["^a cluster with users answers 135"] = "it masks `version` only as the last field, and `log_epoch` follows",
 		},

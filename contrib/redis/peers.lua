@@ -50,6 +50,7 @@ function actions.lend(s, request)
   elseif not s:start() then
     return request.can_shift and { activity = s:activity() } or nil -- Agents of 0.2.0 know no other reply.
   end
+  legacy.check_lend(s.at, request)
   s.stream, s.lent_at = nil, loop.now()
   if s.disconnect_at then
     gate.disconnect(s) -- Their WAIT would count the new primary.

@@ -197,6 +197,7 @@ end
 ---@field dead table<string, boolean> replicas whose brokers veena has declared dead
 ---@field lost table<string, boolean> those of them whose data the operator has given up
 ---@field is_first boolean? the shard has had no primary
+---@field is_restored boolean? the local replica has had no primary since veena was restored
 ---@field accepts_loss boolean? replicas that cannot be ordered need not stop the shard
 
 -- Sorts the replicas into those whose position is unknown, those that can be compared, and those whose files are known
@@ -266,10 +267,12 @@ function quorum.choose(e)
   local unsure = filter(ids, function(id)
     return not (positions[id] and is_covered(positions[id], holders[id], positions))
   end)
-  -- An empty primary has no list of peers, so a silent replica may have the only copy of a write.
-  local needs_all = positions[e.self_id] and not (positions[e.self_id].joined or e.is_first)
-  if needs_all and #unsure == 1 and not (positions[unsure[1]] or e.lost[unsure[1]]) then
-    return nil, unsure
+  -- An empty primary has no list of peers, and a restored veena has an outdated one. A silent replica may then have
+  -- confirmed a write together with an unlisted one.
+  local is_empty = positions[e.self_id] and not (positions[e.self_id].joined or e.is_first)
+  local silent = filter(unsure, function(id) return not (positions[id] or e.lost[id]) end)
+  if silent[1] and (e.is_restored or is_empty and #unsure == 1) then
+    return nil, silent
   elseif #unsure <= 1 and is_running(positions[ids[1]]) then
     return choose_running(ids, positions)
   elseif #unsure <= 1 and not any(positions, function(at) return at.joined end) then

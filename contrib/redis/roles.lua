@@ -26,6 +26,9 @@ local roles = {}
 local function shard_of(p)
   local s = shard.get(p.key)
   s.wake = function() p:wake() end
+  if p.role ~= "idle" and s.at.epoch == p.epoch and p:is_current() then
+    s.cluster_id = p.node.view.cluster_id
+  end
   if s.crashed then
     s.crashed = false
     member.log("%s: redis-server is down; restarting it", p.key)
@@ -67,7 +70,7 @@ end
 ---@return integer? offset
 function roles.lead(p)
   local s = shard_of(p)
-  takeover.learn_replicas(p)
+  takeover.learn_replicas(p, s)
   local _ <close> = s.lock()
   p:fail(nil)
   if s.import and s.import.stream.leads == p.term then

@@ -66,10 +66,15 @@ local function is_position(at)
   return type(at.peers) == "table"
 end
 
+local function is_restored(p, s)
+  return p:is_recovering() and s.cluster_id ~= p.node.view.cluster_id
+end
+
 -- A failed request proves nothing. Only veena can declare a broker dead, and only an operator can give up its data.
 local function choose(p, replicas, round)
   local e = { self_id = p.node.id, replicas = replicas, positions = round.positions, dead = {}, lost = {},
-    is_first = p.epoch <= 1, accepts_loss = p.config ~= nil and p.config.unclean == true }
+    is_first = p.epoch <= 1, is_restored = round.is_restored,
+    accepts_loss = p.config ~= nil and p.config.unclean == true }
   local is_unclean, in_repair = e.accepts_loss, p.state.in_repair or {}
   p.state.in_repair = in_repair
   for id, peer in pairs(round.asked) do
@@ -126,8 +131,13 @@ end
 
 -- Learns, once per term, which replicas an earlier primary may have used. The lists of peers are not enough, because
 -- the only one that names a removed replica may be on a failed disk. This waits for veena, so call it without the lock.
+-- After a restore it asks before each attempt, because hosts that report late are added.
 ---@param p member.Partition
-function takeover.learn_replicas(p)
+---@param s redis.Shard
+function takeover.learn_replicas(p, s)
+  if is_restored(p, s) and not p.state.best then
+    p.state.replica_ids = nil
+  end
   local ids = p.assignment.replicas and not p.state.replica_ids and p:former_replicas()
   if ids then
     for _, replica in ipairs(p.assignment.replicas) do
@@ -140,7 +150,7 @@ end
 -- Asks every replica once, and returns soon after enough have responded.
 local function collect(p, s, reads)
   local replicas, own = {}, p.node.id
-  local round = { epoch = p.epoch, reads = reads, pending = 0, replied = loop.signal(),
+  local round = { epoch = p.epoch, reads = reads, pending = 0, replied = loop.signal(), is_restored = is_restored(p, s),
     positions = { [own] = takeover.position(s, reads) }, asked = { [own] = {} } }
   for _, replica in ipairs(p.assignment.replicas) do
     replicas[replica.id] = ""

@@ -381,6 +381,10 @@ local function veena(c, words)
 	release.run("%s --yes %s", table.concat(datanodes.command(c, os.getenv "VEENA", "admin"), " "), words)
 end
 
+local function declare_lost(c, id)
+	eventually(60000, "the removal", function() return pcall(veena, c, "members lost --accept-data-loss " .. id) end)
+end
+
 -- Backs up veena's state, and returns a function that restores it.
 local function back_up(c)
 	local node = c.nodes[1]
@@ -631,6 +635,55 @@ describe("Redis agents", function()
 			restore()
 			for _, id in ipairs { b, d } do redis.wait_logged(c, id, "reported the inventory") end
 			veena(c, "recovery release")
+			declare_lost(c, a)
+			assert.equal(#c.values, call(redis.primary(c, "kv-0"), { "SCARD", "values" }))
+		end, nil, 5)
+
+		for _, late in ipairs { "the old primary", "its follower", "its follower, after the takeover" } do
+			redis.case("after a restore and a release to stale replicas, keep the writes of " .. late, function(c)
+				create_fixed(c, 4, 1)
+				local a, b, d = settle(c)
+				local e, restore = spares(c)[1], back_up(c)
+				local frozen = { c.agents[b].pid, c.agents[d].pid }
+				for _, pid in ipairs(frozen) do harness.freeze(pid) end
+				frozen[3], frozen[4] = starve(c, a, b), starve(c, a, d)
+				change_replicas(c, "add", e)
+				confirm(c, 1)
+				eventually(10000, "the AOF", function() return info(port_of(c, e), "aof_rewrite_in_progress") == "0" end)
+				confirm(c, 30)
+				for _, id in ipairs { e, a } do redis.stop(c, id, proc.SIGKILL) end
+				restore()
+				for _, pid in ipairs(frozen) do proc.kill(pid, proc.SIGCONT) end
+				for _, id in ipairs { b, d } do redis.wait_logged(c, id, "reported the inventory") end
+				veena(c, "recovery release")
+				if late == "the old primary" then
+					start_after_takeover(c, a)
+					redis.start(c, e)
+				elseif late == "its follower" then
+					redis.start(c, e)
+					redis.wait_logged(c, e, "reported the inventory")
+					proc.sleep_ms(1000) -- The takeover starts another attempt.
+					declare_lost(c, a)
+				else
+					declare_lost(c, a)
+					redis.primary(c, "kv-0")
+					redis.start(c, e)
+					redis.wait_logged(c, e, "reported the inventory")
+					return assert.equal("data_loss", c.nodes[1]:post("/v1/recovery/finish", "{}", 409).json.code)
+				end
+				assert.equal(#c.values, call(redis.primary(c, "kv-0"), { "SCARD", "values" }))
+			end, nil, 5)
+		end
+
+		redis.case("fail over as usual once a restored shard has had a primary", function(c)
+			create_fixed(c, 3, 2)
+			local ids = { settle(c) }
+			back_up(c)()
+			for _, id in ipairs(ids) do redis.wait_logged(c, id, "reported the inventory") end
+			veena(c, "recovery release")
+			local a = settle(c)
+			proc.sleep_ms(1000) -- The followers' agents see the new epoch.
+			redis.stop(c, a, proc.SIGKILL)
 			assert.equal(#c.values, call(redis.primary(c, "kv-0"), { "SCARD", "values" }))
 		end, nil, 5)
 
@@ -741,11 +794,7 @@ describe("Redis agents", function()
 			eventually(30000, "the reports", function() return #datanodes.get(c, "/v1/recovery").waiting_for == 2 end)
 			veena(c, "recovery release")
 			eventually(20000, "a refusal", function() return redis.row(c).fault_reason:find("veena members lost", 1, true) end)
-			for _, id in ipairs { b, d } do
-				eventually(40000, "the removal", function()
-					return pcall(veena, c, ("members lost %s --accept-data-loss"):format(id))
-				end)
-			end
+			for _, id in ipairs { b, d } do declare_lost(c, id) end
 			assert.equal(#c.values, call(redis.primary(c, "kv-0"), { "SCARD", "values" }))
 		end, nil, 5)
 

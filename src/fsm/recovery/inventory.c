@@ -3,6 +3,7 @@
 #include <string.h>
 
 #include "fsm/recovery/recovery_internal.h"
+#include "fsm/serving/serving_internal.h"
 
 #define ROW_HEADER 25
 #define ROW_ACCOUNTED 1u
@@ -262,7 +263,8 @@ static bool is_own_log(struct apply *a, const struct fsm_recovery *hold, const s
 	return is->assigned && (hold->restored ? fsm_member_has_reported(a->txn, row->member) : reviewed);
 }
 
-/* The report may prove other logs superseded, or may take the partition from its own member. */
+/* The report may prove other logs superseded, or may take the partition from its own member. A leader that has
+ * yet to start can still read an unassigned log. */
 static int review_partition(struct apply *a, const struct inventory_row *row)
 {
 	struct place before, now;
@@ -270,7 +272,12 @@ static int review_partition(struct apply *a, const struct inventory_row *row)
 	if (rc)
 		return rc == ERR_NOTFOUND ? 0 : rc;
 	now = before;
-	rc = recovery_review(a, &now, NULL);
+	if (inventory_is_at_risk(row) && !place_roles(&now, row->member) &&
+	    (!now.owner.len ||
+	     fsm_get_condition(a->txn, REPLICA_UNCONFIRMED, now.owner, now.topic, now.partition, NULL)))
+		rc = former_record(a, &now, row->member, 0);
+	if (rc == 0)
+		rc = recovery_review(a, &now, NULL);
 	if (rc || (replicas_equal(&now.set, &before.set) && now.target.len == before.target.len))
 		return rc;
 	return place_store(a, &before, &now);

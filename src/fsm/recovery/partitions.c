@@ -350,7 +350,7 @@ static int add_former_replicas(struct apply *a, const struct place *p, struct st
 	int rc = inventory_load_partition(a, p->topic, topic_id, p->partition, &rows, &count);
 	for (size_t i = 0; rc == 0 && i < count; i++)
 		if (!place_roles(p, rows[i].member))
-			rc = former_record(a, p, rows[i].member);
+			rc = former_record(a, p, rows[i].member, version_of(a));
 	return rc;
 }
 

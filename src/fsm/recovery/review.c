@@ -15,6 +15,7 @@ struct review {
 	struct inventory_row *rows; /* in the arena */
 	size_t count;
 	struct log_context context;
+	bool is_restored;
 	const struct held_partition *held; /* NULL unless the partition is being resumed */
 };
 
@@ -67,6 +68,15 @@ static int adopt_owners_log(struct apply *a, const struct review *r, struct plac
 	return account(a, owner);
 }
 
+/* With `quorum_acks`, the end that a crashed replica reports is a lower bound, and only a new leader reads the real
+ * one. Nothing shows that the leader has read an unassigned log that was reported after the partition resumed. */
+static bool is_unread(struct apply *a, const struct review *r, const struct place *p, struct str member)
+{
+	struct fsm_broker b;
+	return r->is_restored && !r->held && !r->context.legacy && !place_roles(p, member) &&
+	       (fsm_get_broker(a->txn, member, &b) != 0 || (b.features & BROKER_QUORUM_ACKS));
+}
+
 static int load_review(struct apply *a, const struct place *p, struct review *out)
 {
 	struct fsm_recovery hold;
@@ -77,6 +87,7 @@ static int load_review(struct apply *a, const struct place *p, struct review *ou
 	rc = store_get(a->txn, STORE_TOPICS, p->topic, &record);
 	if (rc)
 		return rc == ERR_NOTFOUND ? 0 : rc;
+	out->is_restored = hold.restored;
 	out->context = (struct log_context){ .replicated = p->set.count > 0,
 		                             .forked = hold.forked,
 		                             .legacy = format_of(a) < FSM_FORMAT_4 };
@@ -99,7 +110,7 @@ int recovery_review(struct apply *a, struct place *p, const struct held_partitio
 		struct inventory_row *row = &r.rows[i];
 		if (!inventory_is_at_risk(row))
 			continue;
-		if (is_superseded(&r, row))
+		if (is_superseded(&r, row) && !is_unread(a, &r, p, row->member))
 			rc = account(a, row);
 		else if (owner.session.len) /* Otherwise the owner serves nothing yet, and may never return. */
 			rc = exclude(a, p, row->member);

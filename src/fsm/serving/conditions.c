@@ -122,7 +122,7 @@ int conditions_update_place(struct apply *a, const struct place *before, const s
 		if (rc == 0)
 			rc = conditions_delete(a, REPLICA_ACCUSES, id, before);
 		if (rc == 0)
-			rc = former_record(a, now, id);
+			rc = former_record(a, now, id, version_of(a));
 	}
 	if (rc == 0 && before->set.count && !now->set.count)
 		rc = former_release(a, (struct fsm_former){ .topic = now->topic, .partition = now->partition },

@@ -79,9 +79,9 @@ int former_release(struct apply *a, struct fsm_former filter, uint64_t version)
 }
 
 /* A leader without the feature may be idle and never report, so nothing is recorded for it. */
-int former_record(struct apply *a, const struct place *now, struct str member)
+int former_record(struct apply *a, const struct place *now, struct str member, uint64_t version)
 {
-	char bytes[STORE_KEY_MAX], version[8];
+	char bytes[STORE_KEY_MAX], value[8];
 	struct fsm_broker b;
 	if (format_of(a) < FSM_FORMAT_4 || now->set.count == 0 || member.len > MEMBER_ID_MAX)
 		return 0;
@@ -91,6 +91,6 @@ int former_record(struct apply *a, const struct place *now, struct str member)
 	struct str key = key_prefix(bytes, now->topic, now->partition);
 	memcpy(bytes + key.len, member.p, member.len);
 	key.len += member.len;
-	put_le64(version, version_of(a));
-	return fsm_put(a, STORE_X_CONDITIONS, key, (struct str){ version, sizeof(version) }, 0);
+	put_le64(value, version);
+	return fsm_put(a, STORE_X_CONDITIONS, key, (struct str){ value, sizeof(value) }, 0);
 }

@@ -45,7 +45,8 @@ MUST_CHECK int succession_on_epoch(struct apply *a, const struct fsm_member *lea
 MUST_CHECK int succession_on_failure(struct apply *a, const struct place *p); /* Its leader reports a new one. */
 
 /* former.c */
-MUST_CHECK int former_record(struct apply *a, const struct place *now, struct str member);
+/* Keeps the replica until a release of this assignment version or a later one. */
+MUST_CHECK int former_record(struct apply *a, const struct place *now, struct str member, uint64_t version);
 /* Forgets the matching replicas that were removed up to this assignment version. */
 MUST_CHECK int former_release(struct apply *a, struct fsm_former filter, uint64_t version);
 

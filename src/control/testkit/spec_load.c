@@ -175,9 +175,9 @@ static LUA_JUMPS void store_partition_report(lua_State *L, struct spec_cluster *
 	store_report(L, c, record, key);
 	if (had_size)
 		return;
-	view_check_read(L, view_partition_history(v, p, &h));
-	view_check_read(
-	    L, fsm_load_note_missed_move(v->reports, key, v->txn, p->topic, p->owner.owner, h.at, (int64_t)v->now_s));
+	if (view_partition_history(v, p, &h) != 0 ||
+	    fsm_load_note_missed_move(v->reports, key, v->txn, p->topic, p->owner.owner, h.at, (int64_t)v->now_s) != 0)
+		luaL_error(L, "the state could not be read");
 }
 
 void spec_read_report(lua_State *L, struct spec_cluster *c)

@@ -34,6 +34,7 @@ local DISK_TIMEOUT_S = 60
 ---@field frozen boolean?
 ---@field conversation conformance.Conversation that of its newest process
 ---@field disk conformance.Disk
+---@field snapshot conformance.Disk set by `snapshot_disk`
 ---@field absences { from: number, to: number }[] the times in which it was certainly frozen or down
 ---@field accused boolean? it has reported a leader as unreachable
 ---@field session string? once this process has registered
@@ -205,6 +206,7 @@ function Broker:snapshot_disk()
   local copy = ("%s/%s.snapshot"):format(self.world.dir, self.id)
   -- Other brokers may still deliver files here, so one that vanishes is not an error.
   kit.run({ "sh", "-c", 'rm -rf "$2"; cp -a "$1" "$2" || [ -d "$2" ]', "sh", self.dir, copy }, DISK_TIMEOUT_S)
+  self.snapshot = requests.new_disk(self.disk)
   self:thaw()
 end
 
@@ -218,6 +220,7 @@ end
 function Broker:revert_disk()
   self.world:note("revert %s's disk to the snapshot", self.id)
   discard_disk(self)
+  self.disk = self.snapshot
   assert(os.rename(("%s/%s.snapshot"):format(self.world.dir, self.id), self.dir))
 end
 
@@ -231,7 +234,7 @@ end
 ---@param name string
 function Broker:damage_disk(name)
   self.world:note("inject the adapter's fault %s on %s", name, self.id)
-  self.disk = requests.new_disk()
+  self.disk = requests.new_disk(self.disk)
   self.world.adapter.faults[name](self)
 end
 

@@ -19,9 +19,14 @@ local CLOCK_SLACK_S = 1 -- for a broker with a coarse clock
 
 local requests = {}
 
+---@param source conformance.Disk? whose files it has, including the record of its inventories
 ---@return conformance.Disk
-function requests.new_disk()
-  return { acted_on = 0, acted_before = 0, reported = {}, may_join = {}, released = {}, absences = {} }
+function requests.new_disk(source)
+  local reported = {}
+  for cluster in pairs(source and source.reported or {}) do
+    reported[cluster] = true
+  end
+  return { acted_on = 0, acted_before = 0, reported = reported, may_join = {}, released = {}, absences = {} }
 end
 
 local function find_partition(w, key)

@@ -101,6 +101,8 @@ describe("the conformance tester", function()
 			local row, wait = table.unpack(table.remove(running, 1))
 			local status, out = wait()
 			local result = json.decode(out).results[1]
+			-- Together, the directories of all these failures would fill the memory.
+			if result.logs then assert(os.execute(("rm -rf '%s'"):format(result.logs))) end
 			local is_expected = false
 			for pattern in row[3]:gmatch("[^|]+") do is_expected = is_expected or (result.message or ""):find(pattern) end
 			-- A check of the conversation can find a fault first, under the rule for reads or a related one.

@@ -43,6 +43,13 @@ describe("a new Redis primary", function()
     assert.equal("b", choose({ b = EMPTY, c = EMPTY }, { is_first = true }))
   end)
 
+  it("needs every replica after a restore, until one has had a primary", function()
+    local epoch = 1000003
+    assert.same({ nil, { "a" } }, { elect({ b = at(5), c = at(6) }, { epoch = epoch, dead = { a = true } }) })
+    assert.equal("c", choose({ b = at(5), c = at(6) }, { epoch = epoch, lost = { a = true } }))
+    assert.equal("c", choose({ b = at(5), c = at(1, { epoch = epoch }) }, { epoch = epoch + 1 }))
+  end)
+
   it("needs every replica if it is empty, because it cannot know who has confirmed writes", function()
     for _, c in ipairs{ EMPTY, at(5, { peers = { a = "", c = "" } }) } do
       assert.same({ nil, { "a" } }, { elect({ b = EMPTY, c = c }, { dead = { a = true } }) })

@@ -3,6 +3,8 @@
 
 local quorum = {}
 
+local RESTORE_GAP = 10000 -- An election raises the epoch by one, and a restore of veena by far more than this.
+
 ---@class redis.Position
 ---@field epoch integer of the data
 ---@field led integer the assignment version at which the replica was the primary of that epoch, or 0
@@ -40,6 +42,14 @@ end
 ---@return integer
 function quorum.epoch_of(at)
   return at.found and at.found.epoch or at.epoch
+end
+
+-- Whether veena has been restored since this replica last had a primary.
+---@param at redis.Position
+---@param epoch integer the current one
+---@return boolean
+function quorum.predates_restore(at, epoch)
+  return epoch - at.epoch > RESTORE_GAP
 end
 
 local is_running, epoch_of = quorum.is_running, quorum.epoch_of
@@ -197,7 +207,7 @@ end
 ---@field dead table<string, boolean> replicas whose brokers veena has declared dead
 ---@field lost table<string, boolean> those of them whose data the operator has given up
 ---@field is_first boolean? the shard has had no primary
----@field is_restored boolean? the local replica has had no primary since veena was restored
+---@field epoch integer? of the new primary
 ---@field accepts_loss boolean? replicas that cannot be ordered need not stop the shard
 
 -- Sorts the replicas into those whose position is unknown, those that can be compared, and those whose files are known
@@ -270,8 +280,9 @@ function quorum.choose(e)
   -- An empty primary has no list of peers, and a restored veena has an outdated one. A silent replica may then have
   -- confirmed a write together with an unlisted one.
   local is_empty = positions[e.self_id] and not (positions[e.self_id].joined or e.is_first)
+  local is_restored = e.epoch and not any(positions, function(at) return not quorum.predates_restore(at, e.epoch) end)
   local silent = filter(unsure, function(id) return not (positions[id] or e.lost[id]) end)
-  if silent[1] and (e.is_restored or is_empty and #unsure == 1) then
+  if silent[1] and (is_restored or is_empty and #unsure == 1) then
     return nil, silent
   elseif #unsure <= 1 and is_running(positions[ids[1]]) then
     return choose_running(ids, positions)

@@ -26,9 +26,6 @@ local roles = {}
 local function shard_of(p)
   local s = shard.get(p.key)
   s.wake = function() p:wake() end
-  if p.role ~= "idle" and s.at.epoch == p.epoch and p:is_current() then
-    s.cluster_id = p.node.view.cluster_id
-  end
   if s.crashed then
     s.crashed = false
     member.log("%s: redis-server is down; restarting it", p.key)

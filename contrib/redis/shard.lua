@@ -32,7 +32,6 @@ local SAVED_FIELDS = { "epoch", "led", "offset", "peers", "single", "durable", "
 ---@field promoted member.Signal notified when a takeover ends
 ---@field at redis.Position
 ---@field saved table the contents of state.json
----@field cluster_id string? of the veena cluster in which it was last seen in the current epoch
 ---@field promised integer the replica takes part in no older epoch
 ---@field stream table? what advances the position: the server leads, or replicates from a primary
 ---@field import table? the server replicates from a foreign Redis; see import.lua

@@ -66,15 +66,10 @@ local function is_position(at)
   return type(at.peers) == "table"
 end
 
-local function is_restored(p, s)
-  return p:is_recovering() and s.cluster_id ~= p.node.view.cluster_id
-end
-
 -- A failed request proves nothing. Only veena can declare a broker dead, and only an operator can give up its data.
 local function choose(p, replicas, round)
   local e = { self_id = p.node.id, replicas = replicas, positions = round.positions, dead = {}, lost = {},
-    is_first = p.epoch <= 1, is_restored = round.is_restored,
-    accepts_loss = p.config ~= nil and p.config.unclean == true }
+    epoch = p.epoch, is_first = p.epoch <= 1, accepts_loss = p.config ~= nil and p.config.unclean == true }
   local is_unclean, in_repair = e.accepts_loss, p.state.in_repair or {}
   p.state.in_repair = in_repair
   for id, peer in pairs(round.asked) do
@@ -131,31 +126,35 @@ end
 
 -- Learns, once per term, which replicas an earlier primary may have used. The lists of peers are not enough, because
 -- the only one that names a removed replica may be on a failed disk. This waits for veena, so call it without the lock.
--- After a restore it asks before each attempt, because hosts that report late are added.
+-- After a restore it keeps asking until the promotion, because veena adds the hosts that report late.
 ---@param p member.Partition
 ---@param s redis.Shard
 function takeover.learn_replicas(p, s)
-  if is_restored(p, s) and not p.state.best then
-    p.state.replica_ids = nil
-  end
-  local ids = p.assignment.replicas and not p.state.replica_ids and p:former_replicas()
+  local state = p.state
+  local is_due = not state.replica_ids or
+    quorum.predates_restore(s.at, p.epoch) and loop.now() >= state.learned_at + RETRY_S
+  local ids = p.assignment.replicas and is_due and p:former_replicas()
   if ids then
     for _, replica in ipairs(p.assignment.replicas) do
       ids[#ids + 1] = replica.id -- It may be removed during the takeover.
     end
-    p.state.replica_ids = ids
+    state.replica_ids, state.learned_at = state.replica_ids or {}, loop.now()
+    for _, id in ipairs(ids) do
+      state.best = state.replica_ids[id] and state.best -- Choose again.
+      state.replica_ids[id] = true
+    end
   end
 end
 
 -- Asks every replica once, and returns soon after enough have responded.
 local function collect(p, s, reads)
   local replicas, own = {}, p.node.id
-  local round = { epoch = p.epoch, reads = reads, pending = 0, replied = loop.signal(), is_restored = is_restored(p, s),
+  local round = { epoch = p.epoch, reads = reads, pending = 0, replied = loop.signal(),
     positions = { [own] = takeover.position(s, reads) }, asked = { [own] = {} } }
   for _, replica in ipairs(p.assignment.replicas) do
     replicas[replica.id] = ""
   end
-  for _, id in ipairs(p.state.replica_ids) do
+  for id in pairs(p.state.replica_ids) do
     replicas[id] = replicas[id] or takeover.addr_of(p, id)
   end
   local chosen_at

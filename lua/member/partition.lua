@@ -146,13 +146,6 @@ function Partition:former_replicas()
   return confirmed and confirmed.as == "owner" and (confirmed.former_replicas or {}) or nil
 end
 
--- Whether veena may be under the recovery hold that follows a restore.
----@return boolean
-function Partition:is_recovering()
-  local s = self.node.session
-  return not s or s.terms.recovery ~= nil and s.terms.recovery.index > 0
-end
-
 -- Whether the broker may delete or compact records by the topic's retention.
 ---@return boolean
 function Partition:may_expire()

@@ -657,6 +657,7 @@ describe("Redis agents", function()
 				for _, id in ipairs { b, d } do redis.wait_logged(c, id, "reported the inventory") end
 				veena(c, "recovery release")
 				if late == "the old primary" then
+					veena(c, "recovery finish --accept-data-loss")
 					start_after_takeover(c, a)
 					redis.start(c, e)
 				elseif late == "its follower" then
@@ -682,7 +683,6 @@ describe("Redis agents", function()
 			for _, id in ipairs(ids) do redis.wait_logged(c, id, "reported the inventory") end
 			veena(c, "recovery release")
 			local a = settle(c)
-			proc.sleep_ms(1000) -- The followers' agents see the new epoch.
 			redis.stop(c, a, proc.SIGKILL)
 			assert.equal(#c.values, call(redis.primary(c, "kv-0"), { "SCARD", "values" }))
 		end, nil, 5)

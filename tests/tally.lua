@@ -143,9 +143,9 @@ local function start(item)
 end
 
 -- What an exit status means in words; nil when it is 0.
-local function complaint(status, seconds)
+local function complaint(status, seconds, elapsed)
 	if status == 0 then return nil end
-	if status == 124 or status == 137 then return string.format("took longer than %d s", seconds) end
+	if status == 124 or status == 137 and elapsed >= seconds then return ("took longer than %d s"):format(seconds) end
 	if status > 128 then return string.format("died of signal %d", status - 128) end
 	return string.format("exit status %d", status)
 end
@@ -197,7 +197,7 @@ local function finish(item)
 	local text = file:read("a")
 	file:close()
 
-	local why = complaint(status, item.seconds)
+	local why = complaint(status, item.seconds, seconds)
 	local parse = assert(parsers[item.kind], "plan: unknown kind " .. item.kind)
 	local passed, failed, skipped = parse(text)
 	if not passed then

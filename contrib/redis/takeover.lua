@@ -132,13 +132,20 @@ end
 function takeover.learn_replicas(p, s)
   local state = p.state
   local is_due = not state.replica_ids or
-    quorum.predates_restore(s.at, p.epoch) and loop.now() >= state.learned_at + RETRY_S
-  local ids = p.assignment.replicas and is_due and p:former_replicas()
+    quorum.predates_restore(s.at, p.epoch) and loop.now() >= state.asked_at + RETRY_S
+  if not (p.assignment.replicas and is_due) then
+    return
+  end
+  state.asked_at = loop.now()
+  local ids = p:former_replicas()
   if ids then
     for _, replica in ipairs(p.assignment.replicas) do
       ids[#ids + 1] = replica.id -- It may be removed during the takeover.
     end
-    state.replica_ids, state.learned_at = state.replica_ids or {}, loop.now()
+    state.replica_ids = state.replica_ids or {}
+    if state.best then
+      state.best.is_confirmed = state.best.is_copied
+    end
     for _, id in ipairs(ids) do
       state.best = state.replica_ids[id] and state.best -- Choose again.
       state.replica_ids[id] = true
@@ -278,6 +285,9 @@ function takeover.step(p, s)
   else
     -- After a full synchronisation, Redis keeps its outdated AOF until a rewrite has ended.
     ready = s:refresh() and s.aof_is_current
+  end
+  if best and quorum.predates_restore(s.at, p.epoch) then -- `learn_replicas` must first find no further replica.
+    best.is_copied, ready = ready, ready and best.is_confirmed
   end
   if ready and promote(p, s, best and best.at or s.at, best and best.others) then
     return true

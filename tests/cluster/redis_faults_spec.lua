@@ -661,10 +661,17 @@ describe("Redis agents", function()
 					start_after_takeover(c, a)
 					redis.start(c, e)
 				elseif late == "its follower" then
-					redis.start(c, e)
+					-- The waiting leader hears from the emptied primary, but cannot learn of the follower.
+					local leader = redis.row(c).owner_id
+					redis.wait_logged(c, leader, "only on " .. a)
+					harness.freeze(c.agents[leader].pid)
+					release.run("rm -r %s", redis.dir(c, a))
+					for _, id in ipairs { a, e } do redis.start(c, id) end
 					redis.wait_logged(c, e, "reported the inventory")
-					proc.sleep_ms(1000) -- The takeover starts another attempt.
-					declare_lost(c, a)
+					c.nodes[1]:kill()
+					proc.kill(c.agents[leader].pid, proc.SIGCONT)
+					proc.sleep_ms(1000)
+					c.nodes[1]:start():wait_ready()
 				else
 					declare_lost(c, a)
 					redis.primary(c, "kv-0")

@@ -162,7 +162,7 @@ local function collect(p, s, reads)
     replicas[replica.id] = ""
   end
   for id in pairs(p.state.replica_ids) do
-    replicas[id] = replicas[id] or takeover.addr_of(p, id)
+    replicas[id] = "" -- It counts even if the watch has yet to deliver its address.
   end
   local chosen_at
   while true do
@@ -198,7 +198,7 @@ local function find_best(p, s)
   local causes, activity, problems = {}, "", p.state.problems or {} -- The first is kept, since each change is logged.
   local remedy = "`veena members lost`"
   for _, id in ipairs(round.doubtful) do
-    remedy = p.node.view.members[id] and remedy or "the topic's `unclean`"
+    remedy = (p.node.view.members[id] or p.state.replica_ids[id]) and remedy or "the topic's `unclean`"
     local at, problem = round.positions[id] or {}, round.asked[id].problem and (problems[id] or round.asked[id].problem)
     problems[id] = problem
     activity = activity .. (at.loading or "")

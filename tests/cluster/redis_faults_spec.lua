@@ -683,6 +683,33 @@ describe("Redis agents", function()
 			end, nil, 5)
 		end
 
+		redis.case("after a restore, read a late host that the leader's watch has not shown yet", function(c)
+			create_fixed(c, 3, 1)
+			local a, b, d = settle(c)
+			local restore = back_up(c)
+			for _, id in ipairs { b, d } do redis.stop(c, id, proc.SIGTERM) end
+			c.agents.r4 = { port = proc.free_ports(1)[1], rack = "r4" }
+			redis.start(c, "r4")
+			redis.wait_logged(c, "r4", "registered")
+			change_replicas(c, "add", "r4")
+			confirm(c, 30)
+			eventually(10000, "the AOF", function() return info(port_of(c, "r4"), "aof_rewrite_in_progress") == "0" end)
+			for _, id in ipairs { "r4", a } do redis.stop(c, id, proc.SIGKILL) end
+			release.run("rm -r %s", redis.dir(c, a))
+			restore()
+			redis.start(c, b)
+			redis.wait_logged(c, b, "reported the inventory")
+			veena(c, "recovery release")
+			redis.wait_logged(c, b, "may exist only on")
+			harness.freeze(c.agents[b].pid)
+			c.nodes[1]:kill()
+			c.nodes[1]:start():wait_ready()
+			for _, id in ipairs { a, d, "r4" } do redis.start(c, id) end
+			redis.wait_logged(c, "r4", "reported the inventory")
+			proc.kill(c.agents[b].pid, proc.SIGCONT)
+			assert.equal(#c.values, call(redis.primary(c, "kv-0"), { "SCARD", "values" }))
+		end, nil, 5)
+
 		redis.case("fail over as usual once a restored shard has had a primary", function(c)
 			create_fixed(c, 3, 2)
 			local ids = { settle(c) }

@@ -324,7 +324,8 @@ static int build_set(struct apply *a, const struct cmd_recovery_resume *c, struc
 		add_replica(set, id, in_sync);
 		if (i == 0 && format_of(a) >= FSM_FORMAT_3 && fsm_get_tombstone(a->txn, id, NULL) == 0)
 			return FSM_RECOVERY_CHANGED;
-		if (in_sync && c->reported)
+		rc = worker_refuse(a, id);
+		if (rc == 0 && in_sync && c->reported)
 			rc = check_report(a, c, id);
 	}
 	return rc;

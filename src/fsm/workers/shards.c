@@ -202,6 +202,7 @@ int shards_release_all(struct apply *a, struct str id)
 	while (rc == 0 && (rc = load_first_held(a, id, &p)) == 0) {
 		struct place aborted = p;
 		aborted.target = STR_LIT("");
+		replicas_drop(&aborted.set, id); /* A worker is never a replica, but this loop must end in any state. */
 		rc = str_eq(p.owner, id) ? release(a, &p) : place_store(a, &p, &aborted);
 	}
 	a->places_follow = false;

@@ -165,6 +165,20 @@ static void test_a_restore_forgets_the_workers_and_waits_for_their_leases(void *
 	assert_true(token_of(r) > token + RECOVERY_EPOCH_MARGIN);
 }
 
+static void test_a_restored_partition_gets_no_worker(void **state)
+{
+	struct rig *r = *state;
+	struct str ids[] = { S("b1"), S("w3") };
+	struct cmd_recovery_resume c = { .topic = S("t"), .expect_id = S(ID), .replicas = { ids, 2 } };
+	begin(r);
+	create(r, 3);
+	restore(r);
+	add_worker(r, "w3", "jobs");
+	assert_int_equal(rig_do(r, CMD_RECOVERY_RESUME, &c), FSM_IS_WORKER);
+	c.replicas.count = 1;
+	assert_int_equal(rig_do(r, CMD_RECOVERY_RESUME, &c), 0);
+}
+
 static void test_a_hold_fences_only_a_cluster_without_shards_of_its_own(void **state)
 {
 	struct rig *r = *state;
@@ -190,6 +204,7 @@ int main(void)
 		CASE(test_a_worker_is_forgotten_once_it_is_silent_and_has_no_lease),
 		CASE(test_a_new_topic_waits_for_the_leases_of_the_deleted_one),
 		CASE(test_a_restore_forgets_the_workers_and_waits_for_their_leases),
+		CASE(test_a_restored_partition_gets_no_worker),
 		CASE(test_a_hold_fences_only_a_cluster_without_shards_of_its_own),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);

@@ -268,7 +268,8 @@ static void find_skew(struct summarizer *s, const struct fsm_topic *t)
 		const bool saturated =
 		    t->replicated && m->row.site != SURVEY_NO_SITE && site->in_topic >= t->partition_count;
 		const struct site *group = saturated ? site : &pool;
-		if (!is_comparable(s, m) || excess(group->fullest) < group->in_topic / group->weight ||
+		if (!is_comparable(s, m) || !group->fullest ||
+		    excess(group->fullest) < group->in_topic / group->weight ||
 		    group->fullest->in_topic / group->fullest->row.weight <
 		        SKEW_RATIO * group->in_topic / group->weight)
 			continue;

@@ -113,8 +113,10 @@ int stores_review(struct apply *a, const struct cmd_broker_register *c, const st
 	const char *obstacle = NULL;
 	struct fsm_broker old;
 	struct str retired;
-	int rc = format_of(a) < FSM_FORMAT_4 ? 0 : fsm_get_broker(a->txn, m->id, &old);
-	if (rc || format_of(a) < FSM_FORMAT_4)
+	if (format_of(a) < FSM_FORMAT_4)
+		return 0;
+	int rc = fsm_get_broker(a->txn, m->id, &old);
+	if (rc)
 		return rc;
 	if (get_consent(a->txn, m->id, &old) && is_new_disk(c))
 		m->fresh = true; /* The id may have been removed. */

@@ -112,8 +112,9 @@ int place_decide(struct apply *a, const struct place *p, const struct partition_
 {
 	struct partition_facts facts;
 	int rc = load_facts(a, p, e, &facts);
-	if (rc == 0)
-		rc = partition_apply(p, &facts, e, out);
+	if (rc)
+		return rc;
+	rc = partition_apply(p, &facts, e, out);
 	if (rc > 0 && out->about.len)
 		fsm_set_hint(a, out->about);
 	return rc;

@@ -19,7 +19,7 @@ local STREAM_SILENCE_S = 15 -- A server sends a progress line every 10 s.
 
 ---@class member.Api
 ---@field member string the broker's id
----@field session string? sent with every request
+---@field session string|false|nil sent with every request; false once a broker's has ended
 local api = { member = "", path = client.path }
 
 local last_failure = {} -- by action; a repeated failure is logged once
@@ -68,6 +68,7 @@ end
 ---@class member.Request
 ---@field body table?
 ---@field timeout_s number?
+---@field is_registration boolean? no other POST is sent after the session has ended
 ---@field expected string|table<string, boolean>|nil error codes that are not worth logging
 ---@field on_body? fun(bytes: string): boolean receives a stream, or "" while it is idle; false ends it
 
@@ -82,6 +83,9 @@ end
 ---@return integer? status of a failure; nil without a response
 function api.request(action, method, path, options)
   options = options or {}
+  if method == "POST" and api.session == false and not options.is_registration then
+    return nil, "unreachable", "the session has ended", {}
+  end
   local c = client.current
   local headers = { "X-Veena-Client: agent" }
   headers[#headers + 1] = options.body and "Content-Type: application/json" or nil

@@ -282,7 +282,7 @@ local function collect(node)
     end
     loop.pause()
   end
-  return node.session == session and reports or {}, sources
+  return reports, sources
 end
 
 -- Returns true if the result confirmed the leader.
@@ -308,9 +308,10 @@ end
 
 -- Returns true if a leader was confirmed. Others may be waiting for their first report.
 local function report(node)
+  local session = node.session
   local reports, sources = collect(node)
   accusations.send(node)
-  local response = #reports > 0 and
+  local response = #reports > 0 and node.session == session and
     api.request("report replicas", "POST", "/v1/replicas/fetch", { body = { reports = reports } })
   local confirmed = false
   for i, result in ipairs(response and response.reports or {}) do

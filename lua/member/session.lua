@@ -158,7 +158,7 @@ local function heartbeat(node)
   elseif code == "session_replaced" then
     error("another process took over as " .. node.id, 0)
   elseif code == "member_not_found" or code == "member_removed" then
-    api.session, node.session = nil, nil
+    api.session, node.session = false, nil
   end
 end
 

@@ -156,8 +156,11 @@ local MUTATIONS = {
 -- Adds the schemas that apply to one value to `parts`, with one branch of each union, which also goes to `branches`.
 local function flatten(root, s, parts, branches)
   if type(s) ~= "table" then return end
+  local target = s["$ref"] and root.definitions[s["$ref"]:sub(-1)]
+  -- Draft 7 ignores the siblings of $ref, so they declare nothing.
+  if target and draft == 7 then return flatten(root, target, parts, branches) end
   parts[#parts + 1] = s
-  if s["$ref"] then flatten(root, root.definitions[s["$ref"]:sub(-1)], parts, branches) end
+  flatten(root, target, parts, branches)
   if s.oneOf or s.anyOf then
     branches[#branches + 1] = pick(s.oneOf or s.anyOf)
     flatten(root, branches[#branches], parts, branches)

@@ -10,6 +10,7 @@ local successor = require "engine.successor"
 local leaders = {}
 
 local RESTART_S = 600 -- a member that has been silent for less is expected back
+local WIDE_WORK = 3 * model.WORK -- enough to look for a chain through a thousand small members
 
 local function why_fixed(plan, p, to)
   return successor.why_fixed(p) or successor.objection(plan, p, to)
@@ -142,6 +143,12 @@ local function even_out(plan, pool)
     end
     local seen = {}
     local chain = find_chain(plan, to, seen)
+    -- Otherwise a distant excess would never be found, since no pass can continue the search of another.
+    if not chain and plan.work <= 0 and #plan.intents == 0 and plan.slices == 1 and not to.obstacle
+      and plan.spent < WIDE_WORK then
+      plan.work, plan.spent, seen = plan.work + WIDE_WORK, plan.spent + WIDE_WORK, {}
+      chain = find_chain(plan, to, seen)
+    end
     is_even = false
     if not (chain and transfer_along(plan, chain, to)) then
       for _, m in ipairs(pool) do

@@ -404,8 +404,8 @@ describe("a growing fleet with sizes", function()
 end)
 
 describe("random fleets with unreliable brokers", function()
-  -- In seed 38, a report from before the election hides the last copies.
-  for seed = FULL and 1 or 37, FULL and 200 or 38 do
+  -- The short form has seeds 38 and 115, in which a report from before the election hides the last copies.
+  for seed = FULL and 1 or 38, FULL and 200 or 115, FULL and 1 or 77 do
     it("overfill no disk and come to rest, seed " .. seed, function()
       math.randomseed(seed)
       local random, n = math.random, 3 * math.random(2, 3)

@@ -14,6 +14,7 @@ local disks = {}
 
 local MARGIN = 0.05    -- balancing stays this far below max_disk, so that growth does not move a partition back
 local HEADROOM = 0.005 -- every move leaves this much for growth since the last report and during the copy
+local LATE_S = 195     -- for this long after a move, the current report may have been measured before it
 local NO_LEDGER = { arrived = 0, doubtful = 0, freeing = 0, grown = 0, capacity = 0 }
 local NO_TRAFFIC = { incoming = 0, copied = 0, untracked = 0, shift = 0 }
 
@@ -87,6 +88,25 @@ function disks.read(plan)
   for _, m in ipairs(known) do
     local t = traffic[m.id] or NO_TRAFFIC
     estimate(m, m.ledger or NO_LEDGER, t, (plan.has_load and model.totals(plan).members[m.index].bytes or 0) + t.shift)
+  end
+end
+
+---Returns a member whose report may lack a recent arrival that no ledger has either, because this Raft leader has not
+---seen its size. In a large cluster, the search costs more than a few partitions matter.
+---@type fun(plan: engine.Plan): engine.Member?
+function disks.find_unsized_arrival(plan)
+  local is_possible = plan.cluster.leader_for_s < LATE_S and not plan.is_large and plan.has_load
+    and plan.survey.mean_bytes > 0 and plan.now - plan.survey.moved_at < LATE_S
+  for _, m in ipairs(is_possible and plan.eligible or {}) do
+    local has_unsized = m.peak and plan.cluster:loads(m.id, "bytes").reported < m.singles + m.replicas
+    for _, entry in ipairs(has_unsized and plan.cluster:holdings(m.id) or {}) do
+      for _, number in ipairs(entry) do
+        local a = plan.cluster:assignment(entry.topic, number)
+        if not (a.stats or a.last_bytes) and plan.now - (a.moved_at or 0) < LATE_S then
+          return m
+        end
+      end
+    end
   end
 end
 

@@ -115,6 +115,10 @@ local function run_goals(plan)
   if plan.has_load or plan.has_hooks or plan.options.pool_tag ~= "" then
     survey.read(plan) -- Otherwise repairs need none, and they may use up the slots.
   end
+  local unsized = disks.find_unsized_arrival(plan)
+  if unsized then
+    plan.is_early, plan.waiting = true, plan.waiting or "the size of a recent move to " .. unsized.id .. " is unknown"
+  end
   local is_over = run_step(plan, plan.goals[1], 1, require "engine.constraints")
   for _, goal in ipairs(plan.goals) do
     is_over = is_over or goal.is_hard and run_step(plan, goal, 1, require("engine.enforce").rule)

@@ -117,7 +117,8 @@ local function run_goals(plan)
   end
   local unsized = disks.find_unsized_arrival(plan)
   if unsized then
-    plan.is_early, plan.waiting = true, plan.waiting or "the size of a recent move to " .. unsized.id .. " is unknown"
+    plan.is_early = true
+    plan.waiting = plan.waiting or unsized.id .. " has just received a partition of unknown size"
   end
   local is_over = run_step(plan, plan.goals[1], 1, require "engine.constraints")
   for _, goal in ipairs(plan.goals) do

@@ -121,8 +121,12 @@ static void test_older_brokers_prove_only_replicated_logs(void **state)
 	assert_false(log_is_superseded(&shorter, &longer, single));
 	assert_false(log_is_superseded(&shorter, &longer, forked));
 	assert_false(log_is_superseded(&unstamped, &longer, replicated));
-	assert_true(
-	    log_is_superseded(&unstamped, &longer, (struct log_context){ .replicated = true, .in_sync = true }));
+	struct log_context in_sync = { .replicated = true, .in_sync = true };
+	assert_true(log_is_superseded(&unstamped, &unstamped, in_sync));
+	assert_false(
+	    log_is_superseded(&unstamped, &longer, in_sync)); /* It may have been written after `replicas` fell. */
+	in_sync.legacy = true;
+	assert_true(log_is_superseded(&unstamped, &longer, in_sync));
 }
 
 static void test_the_tail_of_an_older_broker_is_at_risk(void **state)

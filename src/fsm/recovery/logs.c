@@ -122,14 +122,6 @@ static bool is_superseded_by_epochs(const struct fsm_log *log, const struct fsm_
 	       epoch_at(by, next).number - first_lacking < RESTORE_GAP;
 }
 
-/* Records without an epoch can be copies only of those that precede a log's first epoch. */
-static uint64_t unstamped_end(const struct fsm_log *log, struct log_context context)
-{
-	if (context.legacy || !log_has_epoch(log, context.replicated))
-		return log->end.leo;
-	return log->epochs.len ? epoch_at(log, 0).start : 0;
-}
-
 bool log_is_superseded(const struct fsm_log *log, const struct fsm_log *by, struct log_context context)
 {
 	const int order = fsm_log_end_cmp(log->end, by->end);
@@ -137,8 +129,10 @@ bool log_is_superseded(const struct fsm_log *log, const struct fsm_log *by, stru
 		return true;
 	if (SIM_FAULT("shorter-log-is-prefix"))
 		return order <= 0 || log->end.leo <= by->end.leo;
+	/* Records without an epoch are no copies of stamped ones, and a report need not show where the stamps begin. */
 	if (!log_has_epoch(log, context.replicated))
-		return context.in_sync && !context.forked && log->end.leo <= unstamped_end(by, context);
+		return context.in_sync && !context.forked && log->end.leo <= by->end.leo &&
+		       (context.legacy || by->end.epoch == 0);
 	if (!log_has_epoch(by, context.replicated) || order > 0)
 		return false;
 	if (context.forked && !(log->epochs.len && by->epochs.len))

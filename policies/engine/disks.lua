@@ -102,7 +102,7 @@ function disks.find_unsized_arrival(plan)
     for _, entry in ipairs(has_unsized and plan.cluster:holdings(m.id) or {}) do
       for _, number in ipairs(entry) do
         local a = plan.cluster:assignment(entry.topic, number)
-        if not (a.stats or a.last_bytes) and plan.now - (a.moved_at or 0) < LATE_S then
+        if not (a.stats and a.stats.bytes or a.last_bytes) and plan.now - (a.moved_at or 0) < LATE_S then
           return m
         end
       end

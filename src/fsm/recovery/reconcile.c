@@ -25,6 +25,7 @@ struct walk {
 	struct arena arena; /* reset for each topic */
 	struct buf rows, missing;
 	bool forked;
+	bool unclean;      /* of the current topic */
 	size_t partitions; /* visited so far */
 };
 
@@ -203,6 +204,7 @@ static void account_logs(const struct walk *w, struct difference *d, const struc
 		const struct log_context context = {
 			.replicated = p->replicated,
 			.forked = w->forked,
+			.unclean = w->unclean,
 			.legacy = fsm_get_format(w->txn) < FSM_FORMAT_4,
 			.in_sync = by && recovery_list_has(&p->held.in_sync, log->member) &&
 			           recovery_list_has(&p->held.in_sync, by->member),
@@ -414,6 +416,7 @@ static int load_current(struct walk *w, struct str name, struct fsm_topic *store
 	int rc = fsm_get_topic(w->txn, name, stored);
 	if (rc == 0)
 		rc = fsm_get_topic_extra(w->txn, name, &w->arena, &extra);
+	w->unclean = rc == 0 && extra.unclean;
 	if (rc)
 		return rc == ERR_NOTFOUND ? 0 : rc;
 	out->stored = stored;

@@ -80,16 +80,20 @@ static bool is_unread(struct apply *a, const struct review *r, const struct plac
 static int load_review(struct apply *a, const struct place *p, struct review *out)
 {
 	struct fsm_recovery hold;
+	struct topic_extra extra;
 	struct str record;
 	int rc = fsm_get_recovery(a->txn, &hold);
 	if (rc || !hold.index || (!out->held && fsm_partition_is_held(a->txn, p->topic, p->partition)))
 		return rc;
-	rc = store_get(a->txn, STORE_TOPICS, p->topic, &record);
+	rc = topic_extra_load(a, p->topic, &extra);
+	if (rc == 0)
+		rc = store_get(a->txn, STORE_TOPICS, p->topic, &record);
 	if (rc)
 		return rc == ERR_NOTFOUND ? 0 : rc;
 	out->is_restored = hold.restored;
 	out->context = (struct log_context){ .replicated = p->set.count > 0,
 		                             .forked = hold.forked,
+		                             .unclean = extra.unclean,
 		                             .legacy = format_of(a) < FSM_FORMAT_4 };
 	return inventory_load_partition(a, p->topic, arena_str(a->arena, fsm_topic_id(record)), p->partition,
 	                                &out->rows, &out->count);

@@ -93,6 +93,7 @@ static void test_only_an_election_supersedes_a_tail(void **state)
 	assert_true(proves(old, elected, replicated));
 	assert_true(proves(extend(old, 7, 2, "b2", 2), extend(old, 7, 3, "b3", 1), replicated));
 	assert_false(proves(old, elected, forked));
+	assert_false(proves(old, elected, (struct log_context){ .replicated = true, .unclean = true }));
 	assert_false(proves(old, extend(old, 7, RESTORE, "b2", 9), replicated));
 	const struct model resumed = extend(old, 10, RESTORE, "b1", 2);
 	assert_true(proves(resumed, extend(old, 10, RESTORE + 1, "b2", 1), replicated));

@@ -102,13 +102,17 @@ static bool was_cut_off_whole(const struct fsm_log *log, const struct fsm_log *b
 	       theirs.number - ours.number < RESTORE_GAP;
 }
 
+/* An unclean election can bring back and acknowledge records that an earlier one had cut off. */
+static bool trusts_elections(struct log_context context)
+{
+	return !context.forked && (context.legacy || !context.unclean);
+}
+
 static bool is_superseded_by_epochs(const struct fsm_log *log, const struct fsm_log *by, struct log_context context)
 {
-	/* An unclean election can bring back and acknowledge records that an earlier one had cut off. */
-	const bool trusts_elections = !context.forked && (context.legacy || !context.unclean);
 	size_t shared;
 	if (!find_shared_epoch(log, by, &shared))
-		return trusts_elections && was_cut_off_whole(log, by);
+		return trusts_elections(context) && was_cut_off_whole(log, by);
 	const uint64_t number = epoch_at(by, shared).number;
 	const uint64_t end = shared + 1 < count_epochs(by) ? epoch_at(by, shared + 1).start : by->end.leo;
 	if (number == log->end.epoch && log->end.leo <= end)
@@ -120,7 +124,7 @@ static bool is_superseded_by_epochs(const struct fsm_log *log, const struct fsm_
 	const size_t own = find_epoch(log, number + 1), next = find_epoch(by, log->end.epoch + 1);
 	const bool has_shared_epoch_whole = own < count_epochs(log) && epoch_at(log, own).start <= end;
 	const uint64_t first_lacking = has_shared_epoch_whole ? epoch_at(log, own).number : number;
-	return trusts_elections && !log->unreplicated && next < count_epochs(by) &&
+	return trusts_elections(context) && !log->unreplicated && next < count_epochs(by) &&
 	       epoch_at(by, next).number - first_lacking < RESTORE_GAP;
 }
 
@@ -141,5 +145,6 @@ bool log_is_superseded(const struct fsm_log *log, const struct fsm_log *by, stru
 		return order == 0;
 	if (by->epochs.len)
 		return is_superseded_by_epochs(log, by, context);
-	return by->end.epoch == log->end.epoch || (!log->unreplicated && by->end.epoch - log->end.epoch < RESTORE_GAP);
+	return by->end.epoch == log->end.epoch ||
+	       (trusts_elections(context) && !log->unreplicated && by->end.epoch - log->end.epoch < RESTORE_GAP);
 }

@@ -118,6 +118,7 @@ static void test_older_brokers_prove_only_replicated_logs(void **state)
 	const struct fsm_log unstamped = { .end = { 0, 5 } }, restored = { .end = { RESTORE, 20 } };
 	assert_true(log_is_superseded(&shorter, &longer, replicated));
 	assert_true(log_is_superseded(&longer, &newer, replicated));
+	assert_false(log_is_superseded(&longer, &newer, (struct log_context){ .replicated = true, .unclean = true }));
 	assert_false(log_is_superseded(&shorter, &restored, replicated));
 	assert_false(log_is_superseded(&shorter, &longer, single));
 	assert_false(log_is_superseded(&shorter, &longer, forked));

@@ -15,6 +15,7 @@
 #define TURN_FILLS 8            /* of FILL_BYTES each, before requests are read again */
 #define EXPIRY_CHECK_MS 500
 #define STALE_LOOK_MS 1000
+#define SEND_BURST_MS 1000
 
 const char *const http_watch_end_words[HTTP_WATCH_ENDS] = {
 #define END_WORD(id, word) word,
@@ -486,10 +487,33 @@ static void check_all(struct http_thread *t, uint64_t now_ms)
 	check_access(t, &r->progress, LINK_PROGRESS, changed);
 }
 
-static void flush_dirty(struct http_watch_room *r)
+/* In a large failover, every entry has a line or two for each of hundreds of brokers, and the sends cost more than the
+ * lines. A token bucket therefore limits the small sends to brokers. An isolated change never waits. */
+static uint64_t next_send_ms(const struct http_watch_room *r)
 {
+	const uint64_t paid_ms = r->sends_paid_us / 1000;
+
+	return paid_ms > SEND_BURST_MS ? paid_ms - SEND_BURST_MS : 0;
+}
+
+static void charge_send(struct http_watch_room *r, uint64_t now_ms)
+{
+	const uint64_t now_us = now_ms * 1000, most_us = now_us + (SEND_BURST_MS + HTTP_WATCH_DEFER_MAX_MS) * 1000;
+	const uint64_t paid_us =
+	    (r->sends_paid_us > now_us ? r->sends_paid_us : now_us) + 1000000 / HTTP_WATCH_SENDS_PER_S;
+
+	r->sends_paid_us = paid_us < most_us ? paid_us : most_us;
+}
+
+static void flush_dirty(struct http_watch_room *r, uint64_t now_ms)
+{
+	const bool defers = now_ms < next_send_ms(r);
 	struct http_watch *w;
 
+	while (!defers && (w = r->deferred.first) != NULL) {
+		watch_unlink(&r->deferred, w, LINK_DEFERRED);
+		watch_link(&r->dirty, w, LINK_DIRTY);
+	}
 	while ((w = r->dirty.first) != NULL) {
 		watch_unlink(&r->dirty, w, LINK_DIRTY);
 		if (w->is_doomed || w->lacks_topic) {
@@ -498,6 +522,13 @@ static void flush_dirty(struct http_watch_room *r)
 		}
 		struct http_conn *c = w->conn;
 
+		if (w->state == LIVE && w->filter.member_len > 0 && http_conn_unsent(c) < HTTP_WATCH_UNSENT) {
+			if (defers) {
+				watch_link(&r->deferred, w, LINK_DEFERRED);
+				continue;
+			}
+			charge_send(r, now_ms);
+		}
 		http_conn_push(c);
 		/* It may be gone by now, and its memory with it only at the turn's end. */
 		if (c->state == HTTP_CONN_STREAM && w->state == LIVE && !w->is_routes &&
@@ -576,13 +607,13 @@ uint64_t http_watch_turn(struct http_thread *t, uint64_t now_ms)
 			r->late_since_ms = now_ms;
 		}
 	}
-	flush_dirty(r);
+	flush_dirty(r, now_ms);
 	admit_readers(t);
 	fill_readers(r);
 	say_progress(r, now_ms);
-	flush_dirty(r);
+	flush_dirty(r, now_ms);
 	if (r->count == 0)
 		return UINT64_MAX;
 	svc_follow(t->svc, r->index);
-	return now_ms + STALE_LOOK_MS;
+	return r->deferred.first ? next_send_ms(r) : now_ms + STALE_LOOK_MS;
 }

@@ -34,6 +34,8 @@ struct svc_answer;
 
 #define HTTP_WATCH_UNSENT (16u << 10) /* a stream that has more unsent is BEHIND */
 #define HTTP_WATCH_SLOW (4u << 20)    /* unread bytes beyond which it is closed */
+#define HTTP_WATCH_SENDS_PER_S 3000   /* to brokers, and as many in a burst; beyond that, their lines are batched */
+#define HTTP_WATCH_DEFER_MAX_MS 250
 #define HTTP_WATCH_PROGRESS_MS 10000
 #define HTTP_WATCH_STATES 64    /* at once, divided among the threads: each holds a read transaction */
 #define HTTP_WATCH_MEMBERS 1024 /* slots of the index by member */
@@ -69,6 +71,8 @@ struct http_watch_room {
 	struct http_watch_list queued, reading;             /* reading: STATE and BEHIND */
 	struct http_watch_list progress;                    /* LIVE, the next one due first */
 	struct http_watch_list dirty;                       /* given something in this turn */
+	struct http_watch_list deferred;                    /* brokers whose lines wait for the next send */
+	uint64_t sends_paid_us;                             /* when the sends so far are within the rate again */
 	struct fsm_change_pos pos;                          /* of the LIVE ones */
 	raft_index index;                                   /* all changes up to it were given to them */
 	raft_index users;                                   /* version of the users at which all were allowed */

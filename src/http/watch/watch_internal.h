@@ -9,7 +9,7 @@
 #include "http/watch/watch.h"
 #include "service/watch_topics.h"
 
-enum link { LINK_MEMBER, LINK_READING, LINK_PROGRESS, LINK_DIRTY, LINK_DOMAIN };
+enum link { LINK_MEMBER, LINK_READING, LINK_PROGRESS, LINK_DIRTY, LINK_DEFERRED, LINK_DOMAIN };
 #define LINKS (LINK_DOMAIN + FSM_DOMAIN_COUNT)
 
 enum state { QUEUED, STATE, BEHIND, LIVE, ENDED };

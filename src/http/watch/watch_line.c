@@ -72,6 +72,7 @@ void watch_part(struct http_watch *w)
 	watch_unlink(w->state == QUEUED ? &r->queued : &r->reading, w, LINK_READING);
 	watch_unlink(&r->progress, w, LINK_PROGRESS);
 	watch_unlink(&r->dirty, w, LINK_DIRTY);
+	watch_unlink(&r->deferred, w, LINK_DEFERRED);
 }
 
 /* ---- lines ---- */

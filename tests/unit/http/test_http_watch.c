@@ -16,17 +16,21 @@ static size_t count_received(struct client *c, const char *text)
 	return count;
 }
 
+static void open_synced(struct client *c, const char *request)
+{
+	client_open(c);
+	client_sends(c, request);
+	pump_until(count_received(c, "\"synced\"") == 1);
+	buf_clear(&c->in);
+}
+
 static void check_burst(const char *request)
 {
 	struct client clients[WATCHERS];
 	struct topic changed = topic;
 
-	for (struct client *c = clients; c < clients + WATCHERS; c++) {
-		client_open(c);
-		client_sends(c, request);
-		pump_until(count_received(c, "\"synced\"") == 1);
-		buf_clear(&c->in);
-	}
+	for (struct client *c = clients; c < clients + WATCHERS; c++)
+		open_synced(c, request);
 	assert_int_equal(http_thread_late_since_ms(rig.thread), 0);
 	for (changed.retention_ms = 1; changed.retention_ms <= CHANGES; changed.retention_ms++)
 		assert_int_equal(apply_command(CMD_TOPIC_UPDATE, &changed), 0);
@@ -64,9 +68,40 @@ static void test_topic_lines_of_brokers_count_towards_the_bound(void **state)
 	check_burst(GET("/v1/watch?domains=assignments,topics&member=b1&topics_of=b1&initial=true"));
 }
 
+/* A small change for each turn exceeds the rate of sends, however slow the machine is: the clock stands still. */
+static void test_small_sends_to_brokers_are_batched_beyond_the_rate(void **state)
+{
+	struct client brokers[WATCHERS], other;
+	struct topic changed = topic;
+
+	(void)state;
+	assert_int_equal(apply_command(CMD_TOPIC_CREATE, &topic), 0);
+	open_synced(&other, GET("/v1/watch?domains=topics&initial=true"));
+	for (struct client *c = brokers; c < brokers + WATCHERS; c++)
+		open_synced(c, GET("/v1/watch?domains=assignments,topics&member=b1&initial=true"));
+	const uint64_t now_ms = clock_mono_ms();
+	const size_t burst = HTTP_WATCH_SENDS_PER_S / WATCHERS;
+	uint64_t due_ms = 0;
+
+	for (changed.retention_ms = 1; changed.retention_ms <= 2 * (int64_t)burst; changed.retention_ms++) {
+		assert_int_equal(apply_command(CMD_TOPIC_UPDATE, &changed), 0);
+		due_ms = http_watch_turn(rig.thread, now_ms);
+	}
+	assert_int_equal(count_received(&other, "\"put\""), 2 * burst);
+	assert_in_range(count_received(brokers, "\"put\""), burst - 2, burst + 1);
+	assert_in_range(due_ms, now_ms + 1, now_ms + HTTP_WATCH_DEFER_MAX_MS);
+	client_close(&brokers[0]);
+	for (struct client *c = brokers + 1; c < brokers + WATCHERS; c++) {
+		pump_until(count_received(c, "\"put\"") == 2 * burst);
+		client_close(c);
+	}
+	client_close(&other);
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
+		RIG(test_small_sends_to_brokers_are_batched_beyond_the_rate),
 		RIG(test_push_is_bounded_by_its_lines),
 		RIG(test_topic_lines_of_brokers_count_towards_the_bound),
 	};

@@ -157,11 +157,13 @@ void spec_read_partition_load(lua_State *L, struct spec_cluster *c, int record, 
 /* ---- c:report ---- */
 
 /* Stores a report as the leader does when a broker sends one. */
-static LUA_JUMPS void store_report(lua_State *L, struct spec_cluster *c, int record, struct fsm_report_key key)
+static LUA_JUMPS enum fsm_load_outcome store_report(lua_State *L, struct spec_cluster *c, int record,
+                                                    struct fsm_report_key key)
 {
 	struct fsm_stats stats;
-	if (parse_stats(L, c, record, &stats))
-		fsm_load_report(c->view.reports, key, &stats, c->view.reports_ms, (int64_t)c->view.now_s);
+	if (!parse_stats(L, c, record, &stats))
+		return FSM_LOAD_DROPPED;
+	return fsm_load_report(c->view.reports, key, &stats, c->view.reports_ms, (int64_t)c->view.now_s);
 }
 
 static LUA_JUMPS void store_partition_report(lua_State *L, struct spec_cluster *c, int record,
@@ -170,10 +172,7 @@ static LUA_JUMPS void store_partition_report(lua_State *L, struct spec_cluster *
 	const struct cluster_view *v = &c->view;
 	const struct fsm_report_key key = view_partition_key(FSM_REPORT_PARTITION_STATS, p);
 	struct fsm_history h;
-	double bytes;
-	const bool had_size = fsm_load_last_size(v->reports, key, &bytes);
-	store_report(L, c, record, key);
-	if (had_size)
+	if (store_report(L, c, record, key) != FSM_LOAD_FIRST_SIZE)
 		return;
 	if (view_partition_history(v, p, &h) != 0 ||
 	    fsm_load_note_missed_move(v->reports, key, v->txn, p->topic, p->owner.owner, h.at, (int64_t)v->now_s) != 0)

@@ -146,8 +146,8 @@ static void update_ledger(struct fsm_reports *r, uint64_t member, fsm_report_upd
 	fsm_reports_update(r, (struct fsm_report_key){ FSM_REPORT_DISK, 0, member }, sizeof(struct ledger), fn, e);
 }
 
-bool fsm_load_report(struct fsm_reports *r, struct fsm_report_key key, struct fsm_stats *s, int64_t now_ms,
-                     int64_t now_s)
+enum fsm_load_outcome fsm_load_report(struct fsm_reports *r, struct fsm_report_key key, struct fsm_stats *s,
+                                      int64_t now_ms, int64_t now_s)
 {
 	struct fsm_stats last;
 	if (!fsm_stats_get(r, key, &last, now_ms))
@@ -163,7 +163,12 @@ bool fsm_load_report(struct fsm_reports *r, struct fsm_report_key key, struct fs
 		update_ledger(r, key.subject, note_report,
 		              &(struct event){ now_s, bytes ? bytes->value : 0, bytes && capacity ? capacity->value : 0,
 		                               last.count == 0 });
-	return fsm_stats_put(r, key, s, now_ms);
+	double size;
+	const bool is_first_size = bytes && key.kind == FSM_REPORT_PARTITION_STATS &&
+	                           !fsm_stats_find(&last, STR_LIT("bytes")) && !fsm_load_last_size(r, key, &size);
+	if (!fsm_stats_put(r, key, s, now_ms))
+		return FSM_LOAD_DROPPED;
+	return is_first_size ? FSM_LOAD_FIRST_SIZE : FSM_LOAD_STORED;
 }
 
 bool fsm_load_last_size(struct fsm_reports *r, struct fsm_report_key partition, double *out)

@@ -22,16 +22,18 @@ struct fsm_disk {
 	double reports; /* received without a gap, which is how many the averages have had */
 };
 
-/* Store a broker's report about itself or a partition, and set each `mean` in it. False: the table is full. */
-bool fsm_load_report(struct fsm_reports *r, struct fsm_report_key key, struct fsm_stats *s, int64_t now_ms,
-                     int64_t now_s);
+enum fsm_load_outcome { FSM_LOAD_DROPPED, FSM_LOAD_STORED, FSM_LOAD_FIRST_SIZE };
+
+/* Store a broker's report about itself or a partition, and set each `mean` in it. A full table drops it. */
+enum fsm_load_outcome fsm_load_report(struct fsm_reports *r, struct fsm_report_key key, struct fsm_stats *s,
+                                      int64_t now_ms, int64_t now_s);
 /* Get a partition's last reported size, even if that report has expired, or else the size that the target of its last
  * move reported. `r` may be NULL. */
 bool fsm_load_last_size(struct fsm_reports *r, struct fsm_report_key partition, double *out);
 /* Record that the holders of a partition have changed. One without a reported size changes nothing. */
 void fsm_load_note_holders(struct fsm_reports *r, struct fsm_report_key partition, struct fsm_holders before,
                            struct fsm_holders now, int64_t now_s);
-/* Call after the first report of a partition's size. The ledgers lack its last move, which a late report may lack too.
+/* Call after FSM_LOAD_FIRST_SIZE. The ledgers lack the partition's last move, which a late report may lack too.
  * The history does not name the target, so a recent move counts as doubtful on every replica. */
 MUST_CHECK int fsm_load_note_missed_move(struct fsm_reports *r, struct fsm_report_key key, struct store_txn *txn,
                                          struct str topic, struct str owner, int64_t moved_s, int64_t now_s);

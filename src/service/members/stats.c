@@ -65,12 +65,13 @@ static bool parse(struct svc_task *t, struct svc_answer *a)
 	return !r->stats.p || validate_stats(r->stats, "stats", a);
 }
 
-static bool store_stats(struct svc_task *t, struct fsm_report_key key, struct str json)
+static enum fsm_load_outcome store_stats(struct svc_task *t, struct fsm_report_key key, struct str json)
 {
 	struct fsm_stats stats;
 
-	return !fsm_stats_parse(json, &stats) &&
-	       fsm_load_report(t->svc->shared->reports, key, &stats, (int64_t)clock_mono_ms(),
+	if (fsm_stats_parse(json, &stats))
+		return FSM_LOAD_DROPPED;
+	return fsm_load_report(t->svc->shared->reports, key, &stats, (int64_t)clock_mono_ms(),
 	                       (int64_t)(clock_wall_ms() / 1000));
 }
 
@@ -89,17 +90,15 @@ static int store_item(struct svc_task *t, struct store_txn *txn, const struct st
 	fsm_topic_owner(&topic, item->partition, &o);
 	if (!str_eq(o.owner, t->rq.member_id) || key.subject != fsm_topic_key_of(item->topic, item->topic_id))
 		return 0;
-	struct fsm_reports *reports = t->svc->shared->reports;
+	const enum fsm_load_outcome outcome = store_stats(t, key, item->stats);
 	struct fsm_history h;
-	double bytes;
-	const bool had_size = fsm_load_last_size(reports, key, &bytes);
 
-	*accepted += store_stats(t, key, item->stats);
-	if (had_size || !fsm_load_last_size(reports, key, &bytes))
+	*accepted += outcome != FSM_LOAD_DROPPED;
+	if (outcome != FSM_LOAD_FIRST_SIZE)
 		return 0;
 	rc = fsm_get_partition_history(txn, item->topic, item->partition, &h);
 	return rc ? rc
-	          : fsm_load_note_missed_move(reports, key, txn, item->topic, o.owner, h.at,
+	          : fsm_load_note_missed_move(t->svc->shared->reports, key, txn, item->topic, o.owner, h.at,
 	                                      (int64_t)(clock_wall_ms() / 1000));
 }
 

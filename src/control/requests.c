@@ -155,6 +155,8 @@ static uint64_t placements_turn(struct requests *r, uint64_t now_ms)
 		return now_ms + LANE_RETRY_MS;
 	const uint64_t until = forming_until(r, now_ms);
 	if (until == 0 && !awaits_members(r)) {
+		struct cluster_view *v = &r->lane.lv.view;
+		v->fleet_rows = arena_zalloc(&r->lane.lv.arena, (v->members->count + 1) * sizeof(*v->fleet_rows));
 		for (size_t i = 0; i < r->waiting_count; i++)
 			place(r, r->waiting[i], now_ms);
 		r->waiting_count = 0;

@@ -33,6 +33,7 @@
 #define REST_FACTOR 20      /* a lane rests this many times as long as its turn took */
 #define SETTLE_MS 1000      /* after the latest arrival */
 #define SWEEP_AGAIN_MS 1000 /* a change sweeps no sooner after the last sweep */
+#define CREATE_GAP_MS 250   /* A longer pause ends a burst of creates. */
 #define STATE_RETRY_MS 20   /* while the term's first entry is not applied */
 
 void passes_init(struct passes *p, struct control *c, const char *policy_dir)
@@ -262,11 +263,25 @@ static bool has_moves(const struct passes *p)
 	return (fsm_count_moves(txn, &n) == 0 && n > 0) || (fsm_count_copying(txn, &n) == 0 && n > 0);
 }
 
+static uint64_t sooner(uint64_t a, uint64_t b)
+{
+	return a < b ? a : b;
+}
+
 /* A plan can search for long. After an empty one, a large cluster waits for the next. */
 static void pace_rebalance(struct passes *p, uint64_t now_ms)
 {
+	p->planned_ms = now_ms;
 	if (!p->wanted[POLICY_REBALANCE] && p->outstanding == 0 && !has_moves(p))
 		p->next_plan_ms = now_ms + plan_interval_ms(p);
+}
+
+/* New partitions even out the members without moves, so a burst of creates gets plans as rarely as an idle cluster. */
+static void yield_to_creates(struct passes *p, uint64_t now_ms)
+{
+	const uint64_t quiet_ms = atomic_load(&p->lane.shared->pending.placed_ms) + CREATE_GAP_MS;
+	if (now_ms >= p->next_plan_ms && now_ms < quiet_ms)
+		p->next_plan_ms = sooner(quiet_ms, p->planned_ms + plan_interval_ms(p));
 }
 
 /* Each waits for what those before it proposed. */
@@ -284,6 +299,8 @@ static void run_passes(struct passes *p, uint64_t now_ms)
 		audit_turn(p, now_ms);
 		trigger(p, ON_SECOND);
 	}
+	if (p->wanted[POLICY_REBALANCE])
+		yield_to_creates(p, now_ms);
 	for (size_t i = 0; i < ARRAY_LEN(controllers); i++) {
 		const bool plans = controllers[i].kind == POLICY_REBALANCE;
 		if (!is_due(p, controllers[i].kind) || (plans && now_ms < p->next_plan_ms))
@@ -294,11 +311,6 @@ static void run_passes(struct passes *p, uint64_t now_ms)
 	}
 	if (!p->wanted[POLICY_PLACEMENT] && p->next_sweep_ms < now_ms)
 		p->next_sweep_ms = now_ms + SWEEP_AGAIN_MS;
-}
-
-static uint64_t sooner(uint64_t a, uint64_t b)
-{
-	return a < b ? a : b;
 }
 
 /* Returns the next deadline, as does failover_lane_turn. */

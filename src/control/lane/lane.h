@@ -18,20 +18,27 @@
 #define LANE_RETRY_MS 50 /* while no view can be opened */
 #define PENDING_MAX 256  /* placements remembered until their entries are applied */
 
+/* What one placement gives one member. */
+struct pending_share {
+	uint64_t id_hash;
+	uint32_t partitions, copies, leads;
+};
+
 /* A placement whose entry is proposed but not yet applied. */
 struct pending_placement {
-	char *topic;                  /* NULL: the slot is free */
-	raft_index index;             /* the state it was decided on */
-	raft_index looked_at;         /* the last state in which it was not applied yet */
-	uint64_t until_ms;            /* expires then: its entry was refused or lost */
-	struct view_pending *members; /* owns the ids */
+	char *topic;          /* NULL: the slot is free */
+	raft_index index;     /* the state it was decided on */
+	raft_index looked_at; /* the last state in which it was not applied yet */
+	uint64_t until_ms;    /* expires then: its entry was refused or lost */
+	struct pending_share *shares;
 	size_t count;
 };
 
 struct pending {
 	pthread_mutex_t lock;
 	struct pending_placement planned[PENDING_MAX];
-	size_t next; /* ring */
+	size_t next;                /* ring */
+	_Atomic uint64_t placed_ms; /* monotonic time of the last placement */
 };
 
 /* State of all lanes; any thread may use it. */

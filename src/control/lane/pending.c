@@ -5,17 +5,17 @@
  * topic, under the budget of a request. */
 #include <string.h>
 
+#include "base/clock.h"
 #include "base/mem.h"
 #include "control/lane/lane.h"
+#include "fsm/changes/changes.h"
 #include "fsm/topics/topics.h"
 
 #define PLANNED_FOR_MS 5000 /* an entry that is not applied by then was refused or lost */
 
 static void forget(struct pending_placement *p)
 {
-	for (size_t i = 0; i < p->count; i++)
-		mem_free((char *)(uintptr_t)p->members[i].member.p);
-	mem_free(p->members);
+	mem_free(p->shares);
 	mem_free(p->topic);
 	*p = (struct pending_placement){ 0 };
 }
@@ -42,31 +42,53 @@ static bool is_applied(struct pending_placement *p, const struct cluster_view *v
 	return fsm_get_topic(v->txn, str_of(p->topic), &t) == 0 && t.changed.assignments > p->index;
 }
 
-/* Returns a zeroed sum for each row of the member table. */
-static struct view_pending *new_sums(const struct fsm_members *members, struct arena *arena)
+/* A sum for each row of the member table. A burst of creates has thousands of shares, so they find theirs by hash. */
+struct sums {
+	struct view_pending *rows;
+	struct sum_slot {
+		uint64_t id_hash;
+		struct view_pending *row;
+	} * slots;
+	size_t mask;
+};
+
+static struct sum_slot *find_sum(const struct sums *s, uint64_t id_hash)
 {
-	struct view_pending *sums = arena_zalloc(arena, (members->count + 1) * sizeof(*sums));
-	for (size_t i = 0; i < members->count; i++)
-		sums[i].member = members->rows[i].id;
-	return sums;
+	size_t at = id_hash & s->mask;
+	while (s->slots[at].row && s->slots[at].id_hash != id_hash)
+		at = (at + 1) & s->mask;
+	return &s->slots[at];
 }
 
-static void add_count(const struct fsm_members *members, struct view_pending *sums, const struct view_pending *add)
+static struct sums new_sums(const struct fsm_members *members, struct arena *arena)
 {
-	const struct fsm_member *m = fsm_members_find(members, add->member);
-	if (!m)
+	struct sums s = { .rows = arena_zalloc(arena, (members->count + 1) * sizeof(*s.rows)) };
+	while (s.mask < 2 * members->count)
+		s.mask = 2 * s.mask + 1;
+	s.slots = mem_zalloc((s.mask + 1) * sizeof(*s.slots));
+	for (size_t i = 0; i < members->count; i++) {
+		const uint64_t id_hash = fsm_hash(members->rows[i].id);
+		s.rows[i].member = members->rows[i].id;
+		*find_sum(&s, id_hash) = (struct sum_slot){ id_hash, &s.rows[i] };
+	}
+	return s;
+}
+
+static void add_share(const struct sums *s, const struct pending_share *share)
+{
+	struct view_pending *sum = find_sum(s, share->id_hash)->row;
+	if (!sum)
 		return;
-	struct view_pending *sum = &sums[m - members->rows];
-	sum->partitions += add->partitions;
-	sum->copies += add->copies;
-	sum->leads += add->leads;
+	sum->partitions += share->partitions;
+	sum->copies += share->copies;
+	sum->leads += share->leads;
 }
 
 void pending_begin(struct lane *l, uint64_t now_ms)
 {
 	struct pending *plans = &l->shared->pending;
 	struct cluster_view *v = &l->lv.view;
-	struct view_pending *sums = NULL;
+	struct sums sums = { 0 };
 	pthread_mutex_lock(&plans->lock);
 	for (size_t i = 0; i < PENDING_MAX; i++) {
 		struct pending_placement *p = &plans->planned[i];
@@ -76,36 +98,38 @@ void pending_begin(struct lane *l, uint64_t now_ms)
 			forget(p);
 			continue;
 		}
-		if (!sums)
+		if (!sums.slots)
 			sums = new_sums(v->members, &l->lv.arena);
 		for (size_t k = 0; k < p->count; k++)
-			add_count(v->members, sums, &p->members[k]);
+			add_share(&sums, &p->shares[k]);
 	}
-	v->pending = sums;
-	v->pending_count = sums ? v->members->count : 0;
+	mem_free(sums.slots);
+	v->pending = sums.rows;
+	v->pending_count = sums.rows ? v->members->count : 0;
 }
 
 static void remember(struct pending_placement *slot, const struct fsm_members *members, size_t asked,
                      const struct place_result *a)
 {
-	slot->members = mem_zalloc(members->count * sizeof(*slot->members));
+	slot->shares = mem_zalloc(members->count * sizeof(*slot->shares));
 	for (size_t i = 0; i < asked; i++) {
 		const bool replicated = a->owners[i].count > 1;
 		for (size_t k = 0; k < a->owners[i].count; k++) {
-			const struct view_pending one = { .member = a->owners[i].items[k],
-				                          .partitions = k == 0,
-				                          .copies = replicated,
-				                          .leads = replicated && k == 0 };
-			add_count(members, slot->members, &one);
+			const struct fsm_member *m = fsm_members_find(members, a->owners[i].items[k]);
+			if (!m)
+				continue;
+			struct pending_share *share = &slot->shares[m - members->rows];
+			share->partitions += k == 0;
+			share->copies += replicated;
+			share->leads += replicated && k == 0;
 		}
 	}
 	for (size_t i = 0; i < members->count; i++) {
-		struct view_pending sum = slot->members[i];
-		const struct str id = members->rows[i].id;
-		if (sum.partitions + sum.copies == 0)
+		struct pending_share share = slot->shares[i];
+		if (share.partitions + share.copies == 0)
 			continue;
-		sum.member = (struct str){ mem_strndup(id.p, id.len), id.len };
-		slot->members[slot->count++] = sum;
+		share.id_hash = fsm_hash(members->rows[i].id);
+		slot->shares[slot->count++] = share;
 	}
 }
 
@@ -119,6 +143,7 @@ void pending_end(const struct lane *l, struct str topic, size_t asked, const str
 		slot->index = slot->looked_at = l->lv.view.index;
 		slot->until_ms = now_ms + PLANNED_FOR_MS;
 		remember(slot, l->lv.view.members, asked, a);
+		atomic_store(&plans->placed_ms, clock_mono_ms());
 	}
 	pthread_mutex_unlock(&plans->lock);
 }

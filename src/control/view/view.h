@@ -41,6 +41,13 @@ struct view_pending {
 	uint32_t leads;      /* more than now, of copies it has */
 };
 
+/* What cluster:fleet looks up about a member. A size is negative if it is not reported. */
+struct view_fleet_row {
+	struct fsm_member_counts counts; /* as stored */
+	double bytes, capacity;
+	bool is_read, has_report, is_silent;
+};
+
 /* How long the leader itself has heard nothing of a member. */
 struct view_silence {
 	struct str member;
@@ -79,6 +86,7 @@ struct cluster_view {
 	size_t server_count;
 	struct view_pending *pending;
 	size_t pending_count;
+	struct view_fleet_row *fleet_rows;   /* by row of `members`: a cache for a burst of creates; may be NULL */
 	const struct view_silence *silences; /* by member; NULL: told from heartbeats and leader_for_s */
 	size_t silence_count;
 	int64_t (*silence_ms)(struct str member); /* used without `silences`; may be NULL; returns -1 if unknown */

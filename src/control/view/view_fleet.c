@@ -24,22 +24,14 @@ static LUA_JUMPS void set_number(lua_State *L, const char *name, double value)
 	lua_setfield(L, -2, name);
 }
 
-static LUA_JUMPS void set_stat(lua_State *L, struct fsm_stats *stats, const char *name)
+static LUA_JUMPS void set_report(lua_State *L, const struct fsm_member *m, const struct view_fleet_row *row)
 {
-	const struct fsm_stat *s = fsm_stats_find(stats, str_of(name));
-	if (s)
-		set_number(L, name, s->value);
-}
-
-static LUA_JUMPS void set_report(lua_State *L, const struct cluster_view *v, const struct fsm_member *m)
-{
-	struct fsm_stats stats;
-	if (fsm_stats_get(v->reports, fsm_member_key(FSM_REPORT_MEMBER_STATS, m->id), &stats, v->reports_ms)) {
-		set_stat(L, &stats, "bytes");
-		set_stat(L, &stats, "capacity");
-	} else if (m->features & BROKER_LOAD) {
+	if (row->bytes >= 0)
+		set_number(L, "bytes", row->bytes);
+	if (row->capacity >= 0)
+		set_number(L, "capacity", row->capacity);
+	if (!row->has_report && (m->features & BROKER_LOAD))
 		lua_set_bool(L, "unreported", true);
-	}
 }
 
 static LUA_JUMPS void set_averages(lua_State *L, const struct cluster_view *v, struct str id)
@@ -134,6 +126,29 @@ static bool is_silent(const struct cluster_view *v, const struct fsm_member *m)
 	       cluster_view_watched_silence(v, m->id) >= (double)v->settings[FSM_SETTING_FAILOVER_AFTER_S];
 }
 
+static LUA_JUMPS struct view_fleet_row read_row(lua_State *L, const struct cluster_view *v, size_t i)
+{
+	if (v->fleet_rows && v->fleet_rows[i].is_read)
+		return v->fleet_rows[i];
+	const struct fsm_member *m = &v->members->rows[i];
+	struct fsm_stats stats;
+	const bool has_report =
+	    fsm_stats_get(v->reports, fsm_member_key(FSM_REPORT_MEMBER_STATS, m->id), &stats, v->reports_ms);
+	const struct fsm_stat *bytes = has_report ? fsm_stats_find(&stats, STR_LIT("bytes")) : NULL;
+	const struct fsm_stat *capacity = has_report ? fsm_stats_find(&stats, STR_LIT("capacity")) : NULL;
+	const struct view_fleet_row row = {
+		.counts = view_stored_counts(L, v, m->id),
+		.bytes = bytes ? bytes->value : -1,
+		.capacity = capacity ? capacity->value : -1,
+		.is_read = true,
+		.has_report = has_report,
+		.is_silent = is_silent(v, m),
+	};
+	if (v->fleet_rows)
+		v->fleet_rows[i] = row;
+	return row;
+}
+
 static LUA_JUMPS int view_fleet(lua_State *L)
 {
 	const struct cluster_view *v = cluster_view_check(L);
@@ -143,7 +158,8 @@ static LUA_JUMPS int view_fleet(lua_State *L)
 	lua_createtable(L, (int)v->members->count, 0);
 	for (size_t i = 0; i < v->members->count; i++) {
 		const struct fsm_member *m = &v->members->rows[i];
-		const struct fsm_member_counts counts = view_member_counts(L, v, m->id);
+		const struct view_fleet_row row = read_row(L, v, i);
+		const struct fsm_member_counts counts = view_add_planned(v, m->id, row.counts);
 		view_charge(v, L, VIEW_LOOKUP_WORK);
 		lua_createtable(L, 0, with_status ? 2 * ROW_FIELDS : ROW_FIELDS);
 		lua_set_str(L, "id", m->id);
@@ -156,10 +172,10 @@ static LUA_JUMPS int view_fleet(lua_State *L)
 		set_tags(L, tags, "tags", m->tags);
 		if (!str_is(m->labels, "{}"))
 			set_tags(L, tags, "labels", m->labels);
-		set_report(L, v, m);
+		set_report(L, m, &row);
 		if (with_status)
 			set_status(L, v, m);
-		if (is_silent(v, m))
+		if (row.is_silent)
 			lua_set_bool(L, "is_silent", true);
 		if (with_stats)
 			set_averages(L, v, m->id);

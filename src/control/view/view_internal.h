@@ -13,8 +13,9 @@ LUA_JUMPS void view_charge(const struct cluster_view *v, lua_State *L, uint64_t 
 LUA_JUMPS struct str view_check_name(lua_State *L, int arg);
 /* A failed read of the store ends the run: a policy must not decide on half a view. */
 LUA_JUMPS void view_check_read(lua_State *L, int rc);
-/* Includes placements that are planned and not yet applied. */
-LUA_JUMPS struct fsm_member_counts view_member_counts(lua_State *L, const struct cluster_view *v, struct str id);
+LUA_JUMPS struct fsm_member_counts view_stored_counts(lua_State *L, const struct cluster_view *v, struct str id);
+/* Adds the placements that are planned and not yet applied. */
+struct fsm_member_counts view_add_planned(const struct cluster_view *v, struct str id, struct fsm_member_counts counts);
 
 LUA_JUMPS int view_survey(lua_State *L);  /* cluster:survey(members, options) */
 LUA_JUMPS int view_stalled(lua_State *L); /* cluster:stalled(seconds) */

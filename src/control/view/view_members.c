@@ -230,7 +230,7 @@ static LUA_JUMPS int view_servers(lua_State *L)
 	return 1;
 }
 
-struct fsm_member_counts view_member_counts(lua_State *L, const struct cluster_view *v, struct str id)
+struct fsm_member_counts view_stored_counts(lua_State *L, const struct cluster_view *v, struct str id)
 {
 	struct fsm_member_counts counts;
 	const struct fsm_member *worker = v->scope ? fsm_members_find(v->members, id) : NULL;
@@ -238,6 +238,11 @@ struct fsm_member_counts view_member_counts(lua_State *L, const struct cluster_v
 		counts = v->scope->counts[worker - v->members->rows];
 	else
 		view_check_read(L, fsm_get_member_counts(v->txn, id, &counts));
+	return counts;
+}
+
+struct fsm_member_counts view_add_planned(const struct cluster_view *v, struct str id, struct fsm_member_counts counts)
+{
 	const struct view_pending pending = pending_of(v, id);
 	counts.coming += pending.partitions;
 	counts.leads += pending.leads;
@@ -250,7 +255,8 @@ struct fsm_member_counts view_member_counts(lua_State *L, const struct cluster_v
 static LUA_JUMPS int view_load(lua_State *L)
 {
 	const struct cluster_view *v = cluster_view_check(L);
-	const struct fsm_member_counts counts = view_member_counts(L, v, view_check_name(L, 2));
+	const struct str id = view_check_name(L, 2);
+	const struct fsm_member_counts counts = view_add_planned(v, id, view_stored_counts(L, v, id));
 	lua_pushinteger(L, fsm_member_load(&counts));
 	return 1;
 }
@@ -258,7 +264,8 @@ static LUA_JUMPS int view_load(lua_State *L)
 static LUA_JUMPS int view_counts(lua_State *L)
 {
 	const struct cluster_view *v = cluster_view_check(L);
-	const struct fsm_member_counts counts = view_member_counts(L, v, view_check_name(L, 2));
+	const struct str id = view_check_name(L, 2);
+	const struct fsm_member_counts counts = view_add_planned(v, id, view_stored_counts(L, v, id));
 	lua_createtable(L, 0, 5);
 	lua_set_integer(L, "owned", counts.owned);
 	lua_set_integer(L, "coming", counts.coming);

@@ -44,12 +44,21 @@ static bool check_report(const struct replica_report *r, size_t i, struct svc_an
 	return true;
 }
 
+static bool refuse_overload(struct svc_task *t, struct svc_answer *a)
+{
+	if (!node_is_overloaded(t->svc->shared->node))
+		return false;
+	svc_fail_write(a, 503, "overloaded", "none", 0,
+	               "too many writes are queued on the leader; nothing was done, try again");
+	return true;
+}
+
 static bool parse(struct svc_task *t, struct svc_answer *a)
 {
 	struct svc_reports *w = t->data;
 	const struct record_list *list = &w->body.reports;
 
-	if (!svc_write_read_body(t, &replicas_fetch_type, &w->body, a))
+	if (refuse_overload(t, a) || !svc_write_read_body(t, &replicas_fetch_type, &w->body, a))
 		return false;
 	if (list->count == 0 || list->count > REPORTS_MAX)
 		return svc_bad_field(a, "reports", "reports: must contain 1 to 1000 reports");
@@ -173,11 +182,8 @@ static enum svc_verdict check(struct svc_task *t, struct store_txn *txn, struct 
 	struct err e;
 	bool changes = false, has_confirmations = false;
 
-	if (node_is_overloaded(t->svc->shared->node)) {
-		svc_fail_write(a, 503, "overloaded", "none", 0,
-		               "too many writes are queued on the leader; nothing was done, try again");
+	if (refuse_overload(t, a))
 		return SVC_VERDICT_FAILED;
-	}
 	/* Another server's watch may show an election that this one has yet to apply. Evaluated on that older state,
 	 * the new leader's report would get a code that ends its role. */
 	if (!svc_write_is_confirmed(t))

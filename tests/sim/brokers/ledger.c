@@ -9,6 +9,9 @@
 static struct ledger {
 	/* A fault destroyed data on these brokers, and they have not been able to tell the cluster yet. */
 	broker_set damaged;
+	/* These lacked records before that fault. If an older snapshot has brought them back, the cluster cannot know.
+	 */
+	broker_set was_incomplete;
 	/* The last permitted loss: its step, and the last record that any broker had accepted by then. */
 	uint64_t loss_step;
 	uint32_t loss_record_id;
@@ -23,8 +26,9 @@ static struct ledger {
 	struct record_log stranded; /* The partition resumed without these. They must stay on some disk. */
 } ledgers[PARTITIONS_MAX];
 
-static broker_set expected;    /* The members of the restored state. The cluster can wait only for these. */
-static broker_set written_off; /* The operator accepted the loss of these brokers' disks. */
+static broker_set expected;      /* The members of the restored state. The cluster can wait only for these. */
+static broker_set written_off;   /* The operator accepted the loss of these brokers' disks. */
+static broker_set declared_lost; /* The same, even if a restore has let them return since. */
 
 static const struct record_log *log_of(int broker, int p)
 {
@@ -129,7 +133,9 @@ bool ledger_protects_reads(int p)
 
 void ledger_on_damage(const struct broker *b, int p)
 {
-	ledgers[p].damaged |= set_of(b->number);
+	struct ledger *l = &ledgers[p];
+	l->was_incomplete = (l->was_incomplete & l->damaged) | (set_of(b->number) & ~l->damaged & ~find_holders(p));
+	l->damaged |= set_of(b->number);
 }
 
 void ledger_verify_replicas(int p)
@@ -262,7 +268,7 @@ static void check_new_leader(const struct assignment_state *was, int p, const st
 		check_best_remaining(p, a->leader, was->replicas);
 	if (was->replicas && (was->unclean || forced))
 		accept_loss(p, a->in_sync, "unclean election");
-	else if (!(find_holders(p) & was->replicas))
+	else if (!(find_holders(p) & was->replicas & ~(ledgers[p].damaged & ledgers[p].was_incomplete)))
 		accept_loss(p, a->in_sync, "every replica lost data or was given up");
 	else if (may_prefer_abandoned_log(&ledgers[p]))
 		accept_loss(p, a->in_sync, "the logs diverged in the previous loss");
@@ -355,6 +361,10 @@ static void check_resumption(int p, const struct entry_effects *e)
 		accept_loss(p, intact, "every replica lost data or was given up");
 	} else if (is_unstamped_fork(p, leader, holders)) {
 		accept_loss(p, intact, "the logs forked in records that an older broker did not stamp");
+	} else if (!set_has(holders, leader) && set_has(declared_lost, leader) && may_prefer_abandoned_log(l)) {
+		/* No disk shows the unclean election that followed its loss. docs/reference/recovery.md states this
+		 * limit. */
+		accept_loss(p, intact, "the logs diverged in the previous loss");
 	} else if (!set_has(holders, leader) && (holders & expected & ~l->damaged) && !l->incomparable &&
 	           !may_prefer_abandoned_log(l) && l->stranded.end == 0) {
 		world_fail("lost record: %s resumes on %s, which has %u of %u acknowledged records", partition_name(p),
@@ -407,6 +417,7 @@ static void note_disks(const struct entry_effects *e)
 {
 	if (is_request(e, SVC_MEMBER_LOST) && e->accepts_loss)
 		written_off |= set_of(broker_find(e->call->request.member_id));
+	declared_lost |= written_off;
 	expected &= ~written_off;
 	written_off &= ~e->registered;
 	if (!e->registered || !e->call->from->own_disk)

@@ -4,6 +4,12 @@ local veena = require "veena.spec"
 
 local FULL, GB = os.getenv("SCALE") == "full", 1e9
 
+local function seeds(full_count, short_list)
+  local all = {}
+  for seed = 1, full_count do all[seed] = seed end
+  return FULL and all or short_list
+end
+
 local function figure(text, ...)
   if os.getenv("FIGURES") then
     print("# " .. text:format(...))
@@ -325,7 +331,7 @@ describe("a steady fleet with noisy reports", function()
     end
   end
 
-  for seed = FULL and 1 or 13, FULL and 30 or 15 do
+  for _, seed in ipairs(seeds(30, { 5, 6, 13, 14, 15 })) do
     it("comes to rest although its partitions are too large to even it out, seed " .. seed, function()
       local b = noisy_fleet(seed, 3)
       b:settle(nil, { limit_s = 1800, quiet_s = 1800 })
@@ -404,8 +410,8 @@ describe("a growing fleet with sizes", function()
 end)
 
 describe("random fleets with unreliable brokers", function()
-  -- The short form has seeds 38 and 115, in which a report from before the election hides the last copies.
-  for seed = FULL and 1 or 38, FULL and 200 or 115, FULL and 1 or 77 do
+  -- In seeds 38 and 115, a report from before the election hides the last copies.
+  for _, seed in ipairs(seeds(200, { 1, 2, 38, 115 })) do
     it("overfill no disk and come to rest, seed " .. seed, function()
       math.randomseed(seed)
       local random, n = math.random, 3 * math.random(2, 3)

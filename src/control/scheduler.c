@@ -276,11 +276,21 @@ static void pace_rebalance(struct passes *p, uint64_t now_ms)
 		p->next_plan_ms = now_ms + plan_interval_ms(p);
 }
 
-/* New partitions even out the members without moves, so a burst of creates gets plans as rarely as an idle cluster. */
+static bool has_member_to_empty(const struct passes *p)
+{
+	const struct cluster_view *v = &p->lane.lv.view;
+	for (const struct fsm_member *m = v->members->rows; m < v->members->rows + v->members->count; m++)
+		if (m->draining || !m->alive)
+			return true;
+	return false;
+}
+
+/* New partitions even out the members without moves, so a burst of creates gets plans as rarely as an idle cluster.
+ * Drains and the replacement of dead members do not wait. */
 static void yield_to_creates(struct passes *p, uint64_t now_ms)
 {
 	const uint64_t quiet_ms = atomic_load(&p->lane.shared->pending.placed_ms) + CREATE_GAP_MS;
-	if (now_ms >= p->next_plan_ms && now_ms < quiet_ms)
+	if (now_ms >= p->next_plan_ms && now_ms < quiet_ms && !has_member_to_empty(p))
 		p->next_plan_ms = sooner(quiet_ms, p->planned_ms + plan_interval_ms(p));
 }
 

@@ -15,6 +15,7 @@ static struct ledger {
 	/* The last permitted loss: its step, and the last record that any broker had accepted by then. */
 	uint64_t loss_step;
 	uint32_t loss_record_id;
+	broker_set lost_holders; /* They had the records of that loss, but were declared lost. */
 	/* The last step that declared the only complete replica lost. Its broker may still run. */
 	uint64_t abandoned_step;
 	bool deleted, was_replaced;
@@ -26,9 +27,8 @@ static struct ledger {
 	struct record_log stranded; /* The partition resumed without these. They must stay on some disk. */
 } ledgers[PARTITIONS_MAX];
 
-static broker_set expected;      /* The members of the restored state. The cluster can wait only for these. */
-static broker_set written_off;   /* The operator accepted the loss of these brokers' disks. */
-static broker_set declared_lost; /* The same, even if a restore has let them return since. */
+static broker_set expected;    /* The members of the restored state. The cluster can wait only for these. */
+static broker_set written_off; /* The operator accepted the loss of these brokers' disks. */
 
 static const struct record_log *log_of(int broker, int p)
 {
@@ -82,6 +82,10 @@ static void accept_loss(int p, broker_set survivors, const char *reason)
 		if (set_has(survivors, i) && ledger_count_stored(i, p) < kept)
 			kept = ledger_count_stored(i, p);
 	world_trace("%s keeps %u of %u acknowledged records: %s", partition_name(p), kept, l->acked.end, reason);
+	l->lost_holders = 0;
+	for (int i = 0; i < fleet.count; i++)
+		if (set_has(written_off, i) && ledger_count_stored(i, p) > kept)
+			l->lost_holders |= set_of(i);
 	l->acked.end = kept;
 	l->loss_step = fleet.metadata->step;
 	l->loss_record_id = fleet.last_record_id;
@@ -361,7 +365,8 @@ static void check_resumption(int p, const struct entry_effects *e)
 		accept_loss(p, intact, "every replica lost data or was given up");
 	} else if (is_unstamped_fork(p, leader, holders)) {
 		accept_loss(p, intact, "the logs forked in records that an older broker did not stamp");
-	} else if (!set_has(holders, leader) && set_has(declared_lost, leader) && may_prefer_abandoned_log(l)) {
+	} else if (!set_has(holders, leader) && set_has(l->lost_holders, leader) && may_prefer_abandoned_log(l) &&
+	           !fleet.metadata->partitions[p].unclean) {
 		/* No disk shows the unclean election that followed its loss. docs/reference/recovery.md states this
 		 * limit. */
 		accept_loss(p, intact, "the logs diverged in the previous loss");
@@ -417,7 +422,6 @@ static void note_disks(const struct entry_effects *e)
 {
 	if (is_request(e, SVC_MEMBER_LOST) && e->accepts_loss)
 		written_off |= set_of(broker_find(e->call->request.member_id));
-	declared_lost |= written_off;
 	expected &= ~written_off;
 	written_off &= ~e->registered;
 	if (!e->registered || !e->call->from->own_disk)

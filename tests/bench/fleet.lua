@@ -53,9 +53,8 @@ function Run:flush()
 	assert(os.execute(("sync -d '%s/fsm.mdb'"):format(self.leader.data)))
 end
 
--- Also records what the leader writes for each of the `changed` partitions.
+-- Also records what the leader writes for each of the `changed` partitions. Flush before the change begins.
 function Run:time_change(name, changed, work, ...)
-	self:flush()
 	local bytes, reports = steps.written_bytes { self.leader }, self:count("reports")
 	self:time(name, work, ...)
 	self.record(name .. ", bytes written per partition", (steps.written_bytes { self.leader } - bytes) / changed)
@@ -96,6 +95,7 @@ end
 local parts = {}
 
 function parts.create(f)
+	f:flush()
 	f:time_change("create", f.partitions, f.fleet.call, f.fleet, "create", f.partitions // f.per_topic, f.per_topic, 3)
 	f.record("anonymous memory after create, MiB", anonymous_mib(f.leader))
 	tasks.sleep(10) -- for the first load reports
@@ -170,6 +170,7 @@ function parts.shutdown(f, c)
 	f.record("shutdown, leaderships", f:count("leaderships", 2))
 	f.is_down[2] = true
 	watch_heartbeats(f, c, "shutdown", function()
+		f:flush()
 		f:time_change("shutdown", 3 * f.partitions / #f.ids.all, function()
 			f.fleet:call("leave", 2)
 			f.fleet:call("await-writable")

@@ -157,6 +157,8 @@ static void offer_list(struct http_watch_room *r, struct http_watch *first, size
 		w->offered = r->change;
 		if (!line.p)
 			line = watch_change_line(&r->line, c);
+		w->is_urgent |= c->domain == FSM_DOMAIN_MEMBERS &&
+		                str_eq(c->key, (struct str){ w->filter.member, w->filter.member_len });
 		offer(w, line, c->index);
 	}
 }
@@ -523,12 +525,13 @@ static void flush_dirty(struct http_watch_room *r, uint64_t now_ms)
 		struct http_conn *c = w->conn;
 
 		if (w->state == LIVE && w->filter.member_len > 0 && http_conn_unsent(c) < HTTP_WATCH_UNSENT) {
-			if (defers) {
+			if (defers && !w->is_urgent) {
 				watch_link(&r->deferred, w, LINK_DEFERRED);
 				continue;
 			}
 			charge_send(r, now_ms);
 		}
+		w->is_urgent = false;
 		http_conn_push(c);
 		/* It may be gone by now, and its memory with it only at the turn's end. */
 		if (c->state == HTTP_CONN_STREAM && w->state == LIVE && !w->is_routes &&

@@ -19,6 +19,7 @@ struct http_watch {
 	struct svc_watch filter;
 	struct svc_sent_topics *sent_topics; /* with topics_of, otherwise NULL */
 	bool lacks_topic;                    /* one could not be read */
+	bool is_urgent; /* It holds a change to its own member, which may be a prompt with a short deadline. */
 	enum state state;
 	bool is_sse, is_chunked;
 	bool is_routes;                   /* always LIVE; also in the `reading` list while its table may have changed */

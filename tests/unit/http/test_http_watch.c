@@ -78,7 +78,7 @@ static void test_small_sends_to_brokers_are_batched_beyond_the_rate(void **state
 	assert_int_equal(apply_command(CMD_TOPIC_CREATE, &topic), 0);
 	open_synced(&other, GET("/v1/watch?domains=topics&initial=true"));
 	for (struct client *c = brokers; c < brokers + WATCHERS; c++)
-		open_synced(c, GET("/v1/watch?domains=assignments,topics&member=b1&initial=true"));
+		open_synced(c, GET("/v1/watch?domains=assignments,topics,members&member=b1&initial=true"));
 	const uint64_t now_ms = clock_mono_ms();
 	const size_t burst = HTTP_WATCH_SENDS_PER_S / WATCHERS;
 	uint64_t due_ms = 0;
@@ -90,9 +90,15 @@ static void test_small_sends_to_brokers_are_batched_beyond_the_rate(void **state
 	assert_int_equal(count_received(&other, "\"put\""), 2 * burst);
 	assert_in_range(count_received(brokers, "\"put\""), burst - 2, burst + 1);
 	assert_in_range(due_ms, now_ms + 1, now_ms + HTTP_WATCH_DEFER_MAX_MS);
+	add_member("b1", true);
+	(void)http_watch_turn(rig.thread, now_ms);
+	assert_int_equal(count_received(brokers, "\"put\""), 2 * burst + 1); /* Its own record does not wait. */
+	add_member("b2", true);
+	(void)http_watch_turn(rig.thread, now_ms);
+	assert_int_equal(count_received(brokers, "\"put\""), 2 * burst + 1);
 	client_close(&brokers[0]);
 	for (struct client *c = brokers + 1; c < brokers + WATCHERS; c++) {
-		pump_until(count_received(c, "\"put\"") == 2 * burst);
+		pump_until(count_received(c, "\"put\"") == 2 * burst + 2);
 		client_close(c);
 	}
 	client_close(&other);

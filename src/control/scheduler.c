@@ -224,7 +224,7 @@ static void begin_term(struct passes *p, raft_term term, uint64_t now_ms)
 	p->settle_until_ms = 0;
 	p->next_tick_ms = p->next_look_ms = p->next_prune_ms = p->next_sweep_ms = now_ms;
 	p->sweep_due = false;
-	p->prune_wanted = false;
+	p->prune_wanted = p->only_evens_counts = false;
 	memset(p->wanted, 0, sizeof(p->wanted));
 	supervisor_reset(p);
 	decisions_begin_term(p->lane.shared->decisions, term);
@@ -276,21 +276,11 @@ static void pace_rebalance(struct passes *p, uint64_t now_ms)
 		p->next_plan_ms = now_ms + plan_interval_ms(p);
 }
 
-static bool has_member_to_empty(const struct passes *p)
-{
-	const struct cluster_view *v = &p->lane.lv.view;
-	for (const struct fsm_member *m = v->members->rows; m < v->members->rows + v->members->count; m++)
-		if (m->draining || !m->alive)
-			return true;
-	return false;
-}
-
-/* New partitions even out the members without moves, so a burst of creates gets plans as rarely as an idle cluster.
- * Drains and the replacement of dead members do not wait. */
+/* New partitions even out the counts without moves, so a burst of creates gets plans as rarely as an idle cluster. */
 static void yield_to_creates(struct passes *p, uint64_t now_ms)
 {
 	const uint64_t quiet_ms = atomic_load(&p->lane.shared->pending.placed_ms) + CREATE_GAP_MS;
-	if (now_ms >= p->next_plan_ms && now_ms < quiet_ms && !has_member_to_empty(p))
+	if (now_ms >= p->next_plan_ms && now_ms < quiet_ms && p->only_evens_counts)
 		p->next_plan_ms = sooner(quiet_ms, p->planned_ms + plan_interval_ms(p));
 }
 
@@ -315,6 +305,8 @@ static void run_passes(struct passes *p, uint64_t now_ms)
 		const bool plans = controllers[i].kind == POLICY_REBALANCE;
 		if (!is_due(p, controllers[i].kind) || (plans && now_ms < p->next_plan_ms))
 			continue;
+		if (plans && !has_moves(p))
+			p->only_evens_counts = true; /* until this plan shows otherwise */
 		controllers[i].run(p);
 		if (plans)
 			pace_rebalance(p, now_ms);

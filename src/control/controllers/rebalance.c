@@ -24,6 +24,8 @@ static void add_intent(struct passes *p, struct entry_builder *b, const struct p
 	                                     : "move.planned";
 	const struct str from = in->replicated && !transfer ? in->from : in->owner;
 	const struct str to = transfer ? in->leader : in->abort ? in->target : in->to;
+	p->only_evens_counts &=
+	    str_is(in->goal, "replicas") || str_is(in->goal, "topics") || str_is(in->goal, "leaders");
 	plan_add_intent(b, in, p->lane.lv.view.settings[FSM_SETTING_MAX_MOVES],
 	                transfer && pass_held_back(p, CMD_LEADER_ELECT, true));
 	log_info(event, "topic=" STR_FMT " partition=%lld from=" STR_FMT " to=" STR_FMT " reason=\"" STR_FMT "\"",

@@ -269,6 +269,44 @@ static void test_changes_start_a_pass(void **state)
 	                     &(struct cmd_policy_push){ .version = 2, .kinds = { &text, 1 }, .author = S("ann") }, 5);
 }
 
+#define PLAN_WITH(goals)                                                                                               \
+	"return { plan = function(cluster)\n"                                                                          \
+	"  local p = #cluster:moves()\n"                                                                               \
+	"  return { p < cluster:setting('max_moves') and\n"                                                            \
+	"    { topic = 't', partition = p, to = 'b1', goal = (" goals ")[p + 1] } or nil }\n"                          \
+	"end }"
+
+/* Offers one more slot during a burst of creates, as if the cluster were large enough for an interval of a second. */
+static void assert_plans_in_burst(uint32_t slots, bool at_once)
+{
+	struct fsm_member_extra x;
+
+	atomic_store(&control->shared.pending.placed_ms, now + 60000);
+	control->passes.planned_ms = now + 1000;
+	assert_starts_a_pass(CMD_SETTING, &(struct cmd_setting){ S("max_moves"), { .value = slots, .set = true } },
+	                     at_once ? slots : slots - 1);
+	run(1500);
+	assert_int_equal(fsm_get_member_extra(look(), S("b1"), &x), 0);
+	fsm_read_end(&reader);
+	assert_int_equal(x.counts.coming, slots);
+}
+
+static void test_only_the_balancing_of_counts_yields_to_creates(void **state)
+{
+	(void)state;
+	create("t", 5);
+	begin_term();
+	run(1000);
+	assert_int_equal(
+	    apply_command(CMD_SETTING, &(struct cmd_setting){ S("max_moves"), { .value = 1, .set = true } }), 0);
+	push("rebalance", PLAN_WITH("{ 'replicas', 'repair', 'replicas', 'repair' }"));
+	add_broker("b1");
+	run(3000);
+	assert_plans_in_burst(2, false);
+	assert_plans_in_burst(3, true);
+	assert_plans_in_burst(4, true); /* The repair is still in flight. */
+}
+
 /* ---- who is dead ---- */
 
 /* narad 46, 47, 81: a member is called dead after this leader has heard nothing of it for the whole time, whatever its
@@ -435,6 +473,7 @@ int main(void)
 		TEST(test_pruning_is_put_off),
 		TEST(test_max_moves_at_run_time),
 		TEST(test_changes_start_a_pass),
+		TEST(test_only_the_balancing_of_counts_yields_to_creates),
 		TEST(test_dead_mark_names_its_heartbeat),
 		TEST(test_who_left_the_configuration_is_dead),
 		TEST(test_silent_voters_keep_a_quorum),

@@ -187,6 +187,8 @@ void placement_sweep(struct passes *p, uint64_t now_ms)
 		const struct str after = { (const char *)p->resume.data, p->resume.len };
 		if (fsm_next_unplaced(lv->view.txn, after, &name) != 0 || fsm_get_topic(lv->view.txn, name, &t) != 0) {
 			p->wanted[POLICY_PLACEMENT] = false;
+			p->sweep_is_stuck =
+			    p->outstanding == 0 && fsm_next_unplaced(lv->view.txn, STR_LIT(""), &name) == 0;
 			return;
 		}
 		buf_clear(&p->resume);

@@ -94,7 +94,7 @@ static void run_plan(struct passes *p)
 void rebalance_turn(struct passes *p)
 {
 	struct lane_view *lv = &p->lane.lv;
-	if (p->sweep_due)
+	if (p->sweep_due && !p->sweep_is_stuck)
 		return; /* Place first: that may even out the members without copying data. */
 	p->wanted[POLICY_REBALANCE] = false;
 	if (lv->view.settings[FSM_SETTING_MAX_MOVES] <= 0 || pass_held_back(p, CMD_MOVE_ABORT_IF, false))

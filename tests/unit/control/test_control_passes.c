@@ -269,6 +269,28 @@ static void test_changes_start_a_pass(void **state)
 	                     &(struct cmd_policy_push){ .version = 2, .kinds = { &text, 1 }, .author = S("ann") }, 5);
 }
 
+static void test_plans_do_not_wait_for_what_cannot_be_placed(void **state)
+{
+	(void)state;
+	create("t", 5);
+	begin_term();
+	run(1000);
+	assert_int_equal(apply_command(CMD_SETTING, &(struct cmd_setting){ S("max_moves"), { .set = true } }), 0);
+	const struct str_pair texts[] = { { S("placement"), S("return { place = function() return {} end }") },
+		                          { S("rebalance"), S(GO("cluster:setting('max_moves')")) } };
+
+	assert_int_equal(
+	    apply_command(CMD_POLICY_PUSH,
+	                  &(struct cmd_policy_push){ .version = 1, .kinds = { texts, 2 }, .author = S("ann") }),
+	    0);
+	create("u", 1);
+	add_broker("b1");
+	run(3000);
+	for (uint32_t slots = 1; slots <= 4; slots++)
+		assert_starts_a_pass(CMD_SETTING,
+		                     &(struct cmd_setting){ S("max_moves"), { .value = slots, .set = true } }, slots);
+}
+
 #define PLAN_WITH(goals)                                                                                               \
 	"return { plan = function(cluster)\n"                                                                          \
 	"  local p = #cluster:moves()\n"                                                                               \
@@ -473,6 +495,7 @@ int main(void)
 		TEST(test_pruning_is_put_off),
 		TEST(test_max_moves_at_run_time),
 		TEST(test_changes_start_a_pass),
+		TEST(test_plans_do_not_wait_for_what_cannot_be_placed),
 		TEST(test_only_the_balancing_of_counts_yields_to_creates),
 		TEST(test_dead_mark_names_its_heartbeat),
 		TEST(test_who_left_the_configuration_is_dead),

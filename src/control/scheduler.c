@@ -152,7 +152,6 @@ static void watch_members(struct passes *p, uint64_t now_ms)
 		else
 			trigger(p, ON_SETTLED);
 		trigger(p, ON_MEMBERS);
-		p->only_evens_counts = false; /* A drain or a repair may be due. */
 		/* Let the new leaders report first. Further changes do not put the plan off again. */
 		const uint64_t plan_ms = now_ms + plan_interval_ms(p) / 2;
 		if (p->next_plan_ms <= now_ms ? !was_wanted : plan_ms < p->next_plan_ms)

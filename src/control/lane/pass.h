@@ -75,7 +75,7 @@ struct passes {
 	size_t recovery_brokers;      /* registered ones, while partitions are held */
 	uint64_t recovery_arrival_ms; /* when that number last changed */
 	uint64_t next_tick_ms, next_look_ms, next_prune_ms, next_sweep_ms, next_plan_ms, planned_ms;
-	bool sweep_is_stuck;      /* The last sweep left partitions that it could not place. */
+	bool sweep_is_stuck;      /* The last sweep ended with unplaced partitions and no proposal. */
 	bool only_evens_counts;   /* The last plan and the moves in flight have no other goal. */
 	raft_index members_seen;  /* version of the members looked at last */
 	raft_index change_seen;   /* newest one of what else policies go by */

@@ -241,11 +241,9 @@ static int get_relevance(struct store_txn *txn, const struct inventory_row *row,
 /* Did the member get this log from this cluster? Any other log of a partition in service needs proof that it is
  * superseded. `old` is the member's earlier report of the partition, or NULL. */
 static bool is_own_log(struct apply *a, const struct fsm_recovery *hold, const struct inventory_row *row,
-                       const struct inventory_row *old, const struct relevance *is, bool from_predecessor)
+                       const struct inventory_row *old, const struct relevance *is, struct log_context context,
+                       bool from_predecessor)
 {
-	const struct log_context context = { .replicated = is->set.count > 0,
-		                             .forked = hold->forked,
-		                             .legacy = format_of(a) < FSM_FORMAT_4 };
 	const uint64_t epoch = row->log.end.epoch;
 	const bool reviewed = recovery_has_reviewed(a->txn, row->member);
 	/* A member serves nothing before its first inventory, so until then such an epoch is from an earlier restore.
@@ -320,7 +318,11 @@ static int store_report(struct apply *a, struct inventory_row *row, const struct
 		row->accounted = is.assigned || old.accounted;
 		return inventory_put(a, row);
 	}
-	row->accounted = is.in_service && is_own_log(a, hold, row, rc ? NULL : &old, &is, from_predecessor);
+	const struct inventory_row *earlier = rc ? NULL : &old;
+	struct log_context context = { 0 };
+	if (is.in_service && (rc = recovery_log_context(a, hold, row->topic, &is.set, &context)) != 0)
+		return rc;
+	row->accounted = is.in_service && is_own_log(a, hold, row, earlier, &is, context, from_predecessor);
 	rc = note_epoch(a, row, hold);
 	if (rc == 0)
 		rc = inventory_put(a, row);

@@ -60,6 +60,8 @@ MUST_CHECK int inventory_on_leader(struct apply *a, struct str topic, uint32_t p
 
 /* Is there a hold with reports, in format 3? */
 bool recovery_is_active(struct apply *a);
+MUST_CHECK int recovery_log_context(struct apply *a, const struct fsm_recovery *hold, struct str topic,
+                                    const struct fsm_replicas *set, struct log_context *out);
 /* Accounts for the partition's reported logs, and drops from `p` the members whose logs stay at risk. `held` is NULL
  * unless the partition is being resumed. */
 MUST_CHECK int recovery_review(struct apply *a, struct place *p, const struct held_partition *held);

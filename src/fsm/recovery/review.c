@@ -77,24 +77,31 @@ static bool is_unread(struct apply *a, const struct review *r, const struct plac
 	       (fsm_get_broker(a->txn, member, &b) != 0 || (b.features & BROKER_QUORUM_ACKS));
 }
 
+int recovery_log_context(struct apply *a, const struct fsm_recovery *hold, struct str topic,
+                         const struct fsm_replicas *set, struct log_context *out)
+{
+	struct topic_extra extra;
+	const int rc = topic_extra_load(a, topic, &extra);
+	*out = (struct log_context){ .replicated = set->count > 0,
+		                     .forked = hold->forked,
+		                     .unclean = rc || extra.unclean,
+		                     .legacy = format_of(a) < FSM_FORMAT_4 };
+	return rc;
+}
+
 static int load_review(struct apply *a, const struct place *p, struct review *out)
 {
 	struct fsm_recovery hold;
-	struct topic_extra extra;
 	struct str record;
 	int rc = fsm_get_recovery(a->txn, &hold);
 	if (rc || !hold.index || (!out->held && fsm_partition_is_held(a->txn, p->topic, p->partition)))
 		return rc;
-	rc = topic_extra_load(a, p->topic, &extra);
+	rc = recovery_log_context(a, &hold, p->topic, &p->set, &out->context);
 	if (rc == 0)
 		rc = store_get(a->txn, STORE_TOPICS, p->topic, &record);
 	if (rc)
 		return rc == ERR_NOTFOUND ? 0 : rc;
 	out->is_restored = hold.restored;
-	out->context = (struct log_context){ .replicated = p->set.count > 0,
-		                             .forked = hold.forked,
-		                             .unclean = extra.unclean,
-		                             .legacy = format_of(a) < FSM_FORMAT_4 };
 	return inventory_load_partition(a, p->topic, arena_str(a->arena, fsm_topic_id(record)), p->partition,
 	                                &out->rows, &out->count);
 }

@@ -542,6 +542,36 @@ static void test_a_restart_in_the_hold_keeps_a_follower(void **state)
 	expect(r, "");
 }
 
+/* b2 reports the leader's log, and then returns with a snapshot whose tail an election had cut off. */
+static void return_with_old_tail(struct rig *r, bool unclean)
+{
+	create_fleet(r, 2);
+	const struct cmd_topic_replicas setting = { S("t"), S(ID), .unclean = { unclean, true } };
+	assert_int_equal(rig_do(r, CMD_TOPIC_REPLICAS, &setting), 0);
+	restore(r);
+	for (size_t i = 0; i < BROKERS; i++)
+		restart(r, brokers[i]);
+	report_log(r, "b1", 5, 2, 7);
+	report_log(r, "b2", 5, 2, 7);
+	complete_all(r);
+	resolve(r, "agrees");
+	restart(r, "b2");
+	report_log(r, "b2", 0, 1, 9);
+}
+
+static void test_a_clean_election_supersedes_the_tail_of_a_snapshot(void **state)
+{
+	return_with_old_tail(*state, false);
+	expect(*state, "");
+}
+
+static void test_an_unclean_topic_keeps_the_tail_of_a_snapshot(void **state)
+{
+	return_with_old_tail(*state, true);
+	expect(*state, "diverged");
+	assert_string_equal(assignment(*state, "t", 0), "b1: b1*");
+}
+
 /* The clock was set back, so an earlier restore of this backup issued the same epoch. */
 static void test_a_first_report_cannot_be_from_this_cluster(void **state)
 {
@@ -798,6 +828,8 @@ int main(void)
 		CASE(test_a_log_that_is_reported_after_the_placement_demotes_followers),
 		CASE(test_a_report_after_the_plan_is_protected),
 		CASE(test_a_restart_in_the_hold_keeps_a_follower),
+		CASE(test_a_clean_election_supersedes_the_tail_of_a_snapshot),
+		CASE(test_an_unclean_topic_keeps_the_tail_of_a_snapshot),
 		CASE(test_a_first_report_cannot_be_from_this_cluster),
 		CASE(test_an_older_brokers_leftover_proves_nothing),
 		CASE(test_a_name_and_a_replaced_id_keep_their_records),

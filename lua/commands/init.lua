@@ -213,9 +213,12 @@ local function write_certificate(cluster, node, folder, shared, days)
   write(folder .. "/ca.pem", shared["ca.pem"])
 end
 
-local function print_next_steps(cluster, dir, known, renew)
+local function print_next_steps(cluster, dir, known, renew, had_ca)
   local etc = quote(cluster.config_dir or "/etc/veena")
   print(("wrote %s; keep it private, because it holds the CA key and the admin password"):format(dir))
+  if renew and not had_ca then
+    print("created a new CA; every node and client must trust ca.pem before you copy the certificates")
+  end
   if renew then
     print("renewed the certificates; copy each node's ID.pem and ID.key to it, and it loads them")
   end
@@ -237,6 +240,7 @@ end
 local function run(_, call)
   local cluster, known = plan(call)
   local dir, renew = check(secrets.mkdir(call.args[1])), call.options.renew
+  local had_ca = files.exists(dir .. "/ca.pem")
   local shared = load_shared(dir, known == 0, renew)
   for i, node in ipairs(cluster.nodes) do
     local folder = dir .. "/" .. node.id
@@ -256,7 +260,7 @@ local function run(_, call)
   if call.global.json then
     print(json.encode{ dir = dir, nodes = cluster.nodes })
   else
-    print_next_steps(cluster, call.args[1], known, renew)
+    print_next_steps(cluster, call.args[1], known, renew, had_ca)
   end
 end
 

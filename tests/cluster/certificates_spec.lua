@@ -41,6 +41,8 @@ describe("veena init", function()
 		end
 		run("cd %s && openssl verify -x509_strict -CAfile ca.pem n2/n2.pem && grep JOIN n4/n4.env && rm ca.key", dir)
 		assert_fails(1, "ca.key", "%s init %s --renew", VEENA, dir)
+		assert.matches("created a new CA", run("rm %s/ca.pem && %s init %s --renew", dir, VEENA, dir))
+		assert.not_matches("created a new CA", run("%s init %s --renew", VEENA, dir))
 	end)
 end)
 

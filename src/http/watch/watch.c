@@ -157,8 +157,7 @@ static void offer_list(struct http_watch_room *r, struct http_watch *first, size
 		w->offered = r->change;
 		if (!line.p)
 			line = watch_change_line(&r->line, c);
-		w->is_urgent |= c->domain == FSM_DOMAIN_MEMBERS &&
-		                str_eq(c->key, (struct str){ w->filter.member, w->filter.member_len });
+		w->is_urgent |= c->domain == FSM_DOMAIN_MEMBERS && str_eq(c->key, watch_member(w));
 		offer(w, line, c->index);
 	}
 }

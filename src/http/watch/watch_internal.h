@@ -68,6 +68,11 @@ raft_index watch_given_index(const struct http_watch *w);
 /* ---- lines ---- */
 
 struct str watch_text(const struct buf *b);
+static inline struct str watch_member(const struct http_watch *w)
+{
+	return (struct str){ w->filter.member, w->filter.member_len };
+}
+
 /* A line's text without its last brace, in `out`. */
 struct str watch_make_line(struct buf *out, const char *op, raft_index index, enum fsm_domain domain, struct str key,
                            struct str record);

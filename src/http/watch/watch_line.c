@@ -35,11 +35,6 @@ struct http_watch_list *watch_member_list(struct http_watch_room *r, struct str 
 	return &r->members[fsm_hash(member) % HTTP_WATCH_MEMBERS];
 }
 
-static struct str member_of(const struct http_watch *w)
-{
-	return (struct str){ w->filter.member, w->filter.member_len };
-}
-
 /* From here on changes are offered to it. */
 void watch_join(struct http_watch *w)
 {
@@ -49,7 +44,7 @@ void watch_join(struct http_watch *w)
 		if (!(w->filter.domains & 1u << d))
 			continue;
 		if (d == FSM_DOMAIN_ASSIGNMENTS && w->filter.member_len)
-			watch_link(watch_member_list(r, member_of(w)), w, LINK_MEMBER);
+			watch_link(watch_member_list(r, watch_member(w)), w, LINK_MEMBER);
 		else
 			watch_link(&r->domains[d], w, LINK_DOMAIN + d);
 	}
@@ -68,7 +63,7 @@ void watch_part(struct http_watch *w)
 
 	for (size_t d = 0; d < FSM_DOMAIN_COUNT; d++)
 		watch_unlink(&r->domains[d], w, LINK_DOMAIN + d);
-	watch_unlink(watch_member_list(r, member_of(w)), w, LINK_MEMBER);
+	watch_unlink(watch_member_list(r, watch_member(w)), w, LINK_MEMBER);
 	watch_unlink(w->state == QUEUED ? &r->queued : &r->reading, w, LINK_READING);
 	watch_unlink(&r->progress, w, LINK_PROGRESS);
 	watch_unlink(&r->dirty, w, LINK_DIRTY);

@@ -13,6 +13,7 @@
 #define DELETED STR_LIT("deleted")
 #define REPLACED STR_LIT("replaced")
 #define FORKED STR_LIT("forked")
+#define UNCLEAN STR_LIT("unclean")
 #define EVIDENCE STR_LIT("evidence")
 #define ALL STR_LIT("all")
 #define STORE STR_LIT("store")
@@ -189,6 +190,11 @@ bool fsm_topic_was_replaced(struct store_txn *txn, struct str topic, struct str 
 	return has_topic_mark(txn, REPLACED, topic, id);
 }
 
+bool recovery_was_unclean(struct store_txn *txn, struct str topic)
+{
+	return has_topic_mark(txn, UNCLEAN, topic, empty);
+}
+
 bool fsm_hold_keeps_topic(struct store_txn *txn, const struct fsm_recovery *hold, struct str topic, struct str id,
                           bool is_current)
 {
@@ -230,6 +236,16 @@ int recovery_on_topic_deleted(struct apply *a, const struct topic *topic)
 	if (rc || !hold.index || topic->id.len > INCARNATION_LEN)
 		return rc;
 	return fsm_put(a, STORE_X_RECOVERY, recovery_topic_key(key, DELETED, topic->name, topic->id), empty, 0);
+}
+
+int recovery_on_unclean_disabled(struct apply *a, struct str topic)
+{
+	uint8_t key[STORE_KEY_MAX];
+	struct fsm_recovery hold;
+	const int rc = fsm_get_recovery(a->txn, &hold);
+	if (rc || !hold.index || format_of(a) < FSM_FORMAT_4)
+		return rc;
+	return fsm_put(a, STORE_X_RECOVERY, recovery_topic_key(key, UNCLEAN, topic, empty), empty, 0);
 }
 
 int recovery_on_id_replaced(struct apply *a, const struct topic *topic, struct str id)
@@ -375,6 +391,8 @@ int fsm_recovery_finish(struct apply *a, const void *command)
 	rc = fsm_del(a, STORE_X_RECOVERY, KEY_HOLD);
 	if (rc == 0)
 		rc = recovery_delete_prefix(a, STORE_X_RECOVERY, FORKED);
+	if (rc == 0)
+		rc = recovery_delete_prefix(a, STORE_X_RECOVERY, UNCLEAN);
 	if (rc == 0)
 		rc = clear_marks(a);
 	return rc ? rc : inventory_prune(a);

@@ -238,6 +238,13 @@ static int get_relevance(struct store_txn *txn, const struct inventory_row *row,
 	return 0;
 }
 
+/* Compares two reports of one member. Equal ends are enough unless the epochs can show another writer. */
+static bool adds_nothing(const struct fsm_log *log, const struct fsm_log *old, struct log_context context)
+{
+	const bool has_epochs = !context.legacy && log->epochs.len > 0 && old->epochs.len > 0;
+	return (!has_epochs && fsm_log_end_cmp(log->end, old->end) == 0) || log_is_superseded(log, old, context);
+}
+
 /* Did the member get this log from this cluster? Any other log of a partition in service needs proof that it is
  * superseded. `old` is the member's earlier report of the partition, or NULL. */
 static bool is_own_log(struct apply *a, const struct fsm_recovery *hold, const struct inventory_row *row,
@@ -252,8 +259,7 @@ static bool is_own_log(struct apply *a, const struct fsm_recovery *hold, const s
 		return true;
 	if (old && inventory_is_at_risk(old))
 		return false;
-	if (old &&
-	    (fsm_log_end_cmp(row->log.end, old->log.end) == 0 || log_is_superseded(&row->log, &old->log, context)))
+	if (old && adds_nothing(&row->log, &old->log, context))
 		return true;
 	if (!recovery_has_resumed(hold, &is->set))
 		return reviewed || !(hold->restored || from_predecessor);

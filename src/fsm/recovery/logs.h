@@ -27,7 +27,7 @@ struct log_context {
 	bool replicated; /* The topic is, so the epochs of older brokers mean something too. */
 	bool forked;     /* The cluster was rolled back, and may have issued an epoch twice. */
 	bool in_sync;    /* The backup had both members in sync. */
-	bool unclean;    /* The topic permits unclean elections. */
+	bool unclean;    /* The topic permits unclean elections, or did during the hold. */
 	bool legacy;     /* The state is older than format 4, and must be judged as released servers do. */
 };
 

@@ -416,7 +416,7 @@ static int load_current(struct walk *w, struct str name, struct fsm_topic *store
 	int rc = fsm_get_topic(w->txn, name, stored);
 	if (rc == 0)
 		rc = fsm_get_topic_extra(w->txn, name, &w->arena, &extra);
-	w->unclean = rc == 0 && extra.unclean;
+	w->unclean = (rc == 0 && extra.unclean) || recovery_was_unclean(w->txn, name);
 	if (rc)
 		return rc == ERR_NOTFOUND ? 0 : rc;
 	out->stored = stored;

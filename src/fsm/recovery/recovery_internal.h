@@ -11,6 +11,7 @@
  *                 "again" \0 member                     u64 index that its next inventory must have seen
  *                 "store" \0 hash of a store id         a member of the restored state had it; outlives the hold
  *                 "forked" \0                           the restored state had been rolled back
+ *                 "unclean" \0 topic \0                 the setting was turned off during the hold
  *                 "evidence" \0                         u64 registrations and inventories so far
  *   x_held        topic \0 u16be                        struct held_partition, as JSON
  *   x_inventory   topic \0 id \0 u16be member           u64 epoch, u64 leo, u64 leader epoch, u8 flags,
@@ -53,6 +54,9 @@ MUST_CHECK int recovery_check_topic(struct apply *a, const struct topic *topic);
 /* Call it before the topic grows to `count` partitions. */
 MUST_CHECK int recovery_on_topic_grown(struct apply *a, const struct topic *topic, int64_t count);
 MUST_CHECK int recovery_on_topic_deleted(struct apply *a, const struct topic *topic);
+/* The brokers' logs still come from the elections that the setting permitted, so the hold remembers it. */
+MUST_CHECK int recovery_on_unclean_disabled(struct apply *a, struct str topic);
+bool recovery_was_unclean(struct store_txn *txn, struct str topic);
 /* The partition is no longer leaderless, so its replicas' reports are obsolete. */
 MUST_CHECK int inventory_on_leader(struct apply *a, struct str topic, uint32_t partition);
 

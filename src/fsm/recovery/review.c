@@ -84,7 +84,7 @@ int recovery_log_context(struct apply *a, const struct fsm_recovery *hold, struc
 	const int rc = topic_extra_load(a, topic, &extra);
 	*out = (struct log_context){ .replicated = set->count > 0,
 		                     .forked = hold->forked,
-		                     .unclean = rc || extra.unclean,
+		                     .unclean = rc || extra.unclean || recovery_was_unclean(a->txn, topic),
 		                     .legacy = format_of(a) < FSM_FORMAT_4 };
 	return rc;
 }

@@ -110,6 +110,8 @@ static int change_replication(struct apply *a, const struct cmd_topic_replicas *
 		if (rc == 0)
 			rc = topic_state_load(a, c->topic, &t);
 	}
+	if (rc == 0 && old.unclean && !now.unclean)
+		rc = recovery_on_unclean_disabled(a, c->topic);
 	if (rc == 0 && old.replicas != now.replicas)
 		rc = copies_want(a, &t, old.replicas, now.replicas);
 	if (rc == 0 && old.replicas < now.replicas)

@@ -385,7 +385,6 @@ void ledger_on_entry(const struct metadata *before, const struct metadata *now, 
 void ledger_on_early_write(int p); /* A leader appends before every in-sync follower has fetched. */
 bool ledger_protects_reads(int p);
 void ledger_on_ack(const struct broker *b, int p, uint32_t end);
-void ledger_on_log_report(const struct broker *b, int p);
 void ledger_on_damage(const struct broker *b, int p);                 /* Call it before a fault destroys data. */
 void ledger_on_deletion(const struct broker *b, int p, uint32_t end); /* Call it before the protocol does. */
 void ledger_on_disaster(void);

@@ -9,8 +9,10 @@
 static struct ledger {
 	/* A fault destroyed data on these brokers, and they have not been able to tell the cluster yet. */
 	broker_set damaged;
-	/* These reported a log that lacks records. If an older snapshot brings them back, the cluster cannot know. */
-	broker_set reported_incomplete;
+	/* These lacked records before that fault. If an older snapshot has brought them back, the cluster cannot know.
+	 */
+	broker_set was_incomplete;
+	broker_set reported; /* The cluster has their log ends, from their current sessions, for its next election. */
 	/* The last permitted loss: its step, and the last record that any broker had accepted by then. */
 	uint64_t loss_step;
 	uint32_t loss_record_id;
@@ -134,15 +136,10 @@ bool ledger_protects_reads(int p)
 	return !ledgers[p].has_early_write;
 }
 
-void ledger_on_log_report(const struct broker *b, int p)
-{
-	ledgers[p].reported_incomplete |= set_of(b->number) & ~find_holders(p);
-}
-
 void ledger_on_damage(const struct broker *b, int p)
 {
 	struct ledger *l = &ledgers[p];
-	l->reported_incomplete &= l->damaged | ~find_holders(p); /* The others have caught up since. */
+	l->was_incomplete = (l->was_incomplete & l->damaged) | (set_of(b->number) & ~l->damaged & ~find_holders(p));
 	l->damaged |= set_of(b->number);
 }
 
@@ -276,7 +273,8 @@ static void check_new_leader(const struct assignment_state *was, int p, const st
 		check_best_remaining(p, a->leader, was->replicas);
 	if (was->replicas && (was->unclean || forced))
 		accept_loss(p, a->in_sync, "unclean election");
-	else if (!(find_holders(p) & was->replicas & ~(ledgers[p].damaged & ledgers[p].reported_incomplete)))
+	else if (!(find_holders(p) & was->replicas &
+	           ~(ledgers[p].damaged & ledgers[p].was_incomplete & ledgers[p].reported)))
 		accept_loss(p, a->in_sync, "every replica lost data or was given up");
 	else if (may_prefer_abandoned_log(&ledgers[p]))
 		accept_loss(p, a->in_sync, "the logs diverged in the previous loss");
@@ -443,6 +441,20 @@ static broker_set find_damage_reporter(int p, const struct entry_effects *e)
 	return ledgers[p].damaged & (resigned ? set_of(e->call->from->number) : e->restarted);
 }
 
+static void note_log_report(const struct assignment_state *was, int p, const struct entry_effects *e)
+{
+	struct ledger *l = &ledgers[p];
+	struct buf item = { 0 };
+	l->reported = was->leader == NOBODY ? l->reported & ~e->restarted : 0;
+	if (!is_request(e, SVC_MEMBER_INVENTORY))
+		return;
+	storage_put_partition(p, &item);
+	buf_putc(&item, ',');
+	if (str_contains(e->call->request.body, buf_cstr(&item)))
+		l->reported |= set_of(e->call->from->number);
+	buf_fini(&item);
+}
+
 void ledger_on_entry(const struct metadata *before, const struct metadata *now, const struct entry_effects *e)
 {
 	broker_set holders[PARTITIONS_MAX] = { 0 };
@@ -455,7 +467,7 @@ void ledger_on_entry(const struct metadata *before, const struct metadata *now, 
 		const struct assignment_state *was = &before->partitions[p], *a = &now->partitions[p];
 		const broker_set reporter = find_damage_reporter(p, e);
 		ledgers[p].damaged &= ~reporter;
-		ledgers[p].reported_incomplete &= ~e->restarted; /* A report ends with its session. */
+		note_log_report(was, p, e);
 		note_deletion(before, p, e);
 		ledgers[p].suspended |= a->held;
 		if (!ledgers[p].suspended) {

@@ -205,7 +205,6 @@ static void put_item(const struct broker *b, int p, uint64_t leader_epoch, struc
 	uint64_t epoch = log_last_epoch(log);
 	for (uint32_t i = 0; i < log->end && (fleet.reports_highest_epoch || b->generation >= PROTOCOL_3); i++)
 		epoch = log->records[i].epoch > epoch ? log->records[i].epoch : epoch;
-	ledger_on_log_report(b, p);
 	storage_put_partition(p, out);
 	buf_printf(out, ",\"epoch\":%" PRIu64 ",\"leo\":%u", epoch, log->end);
 	if (b->process.protocol_3)

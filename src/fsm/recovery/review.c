@@ -32,11 +32,11 @@ static bool is_superseded(const struct review *r, const struct inventory_row *ro
 	return false;
 }
 
-static int account(struct apply *a, struct inventory_row *row)
+static int set_accounted(struct apply *a, struct inventory_row *row, bool accounted)
 {
-	if (row->accounted)
+	if (row->accounted == accounted)
 		return 0;
-	row->accounted = true;
+	row->accounted = accounted;
 	return inventory_put(a, row);
 }
 
@@ -58,6 +58,18 @@ static bool has_log_of(const struct review *r, struct str member, const struct i
 	return false;
 }
 
+/* The partition is now served from another log, so the logs that it does not supersede are at risk again. */
+static int withdraw_proofs(struct apply *a, const struct review *r, const struct fsm_log *served)
+{
+	int rc = 0;
+	if (r->context.legacy || served->epochs.len == 0)
+		return 0;
+	for (size_t i = 0; rc == 0 && i < r->count; i++)
+		if (r->rows[i].log.epochs.len > 0 && !log_is_superseded(&r->rows[i].log, served, r->context))
+			rc = set_accounted(a, &r->rows[i], false);
+	return rc;
+}
+
 /* Placement takes a partition for empty, and starts all its replicas in sync. If the leader brings records, a follower
  * must copy them before it may lead. A resumption has already compared the logs. */
 static int adopt_owners_log(struct apply *a, const struct review *r, struct place *p, struct inventory_row *owner)
@@ -65,7 +77,8 @@ static int adopt_owners_log(struct apply *a, const struct review *r, struct plac
 	for (size_t i = 0; i < p->set.count && !r->held && inventory_is_at_risk(owner); i++)
 		if (!has_log_of(r, p->set.items[i].id, owner))
 			replicas_set_in_sync(&p->set.items[i], false);
-	return account(a, owner);
+	const int rc = inventory_is_at_risk(owner) ? withdraw_proofs(a, r, &owner->log) : 0;
+	return rc ? rc : set_accounted(a, owner, true);
 }
 
 /* With `quorum_acks`, the end that a crashed replica reports is a lower bound, and only a new leader reads the real
@@ -122,7 +135,7 @@ int recovery_review(struct apply *a, struct place *p, const struct held_partitio
 		if (!inventory_is_at_risk(row))
 			continue;
 		if (is_superseded(&r, row) && !is_unread(a, &r, p, row->member))
-			rc = account(a, row);
+			rc = set_accounted(a, row, true);
 		else if (owner.session.len) /* Otherwise the owner serves nothing yet, and may never return. */
 			rc = exclude(a, p, row->member);
 	}

@@ -621,6 +621,20 @@ static void test_a_second_report_with_another_writer_is_at_risk(void **state)
 	expect(r, "diverged");
 }
 
+static void test_a_leader_with_another_log_puts_its_follower_at_risk(void **state)
+{
+	struct rig *r = *state;
+	restore_with(r, 2);
+	report_writer(r, "b1", "b1");
+	report_writer(r, "b2", "b1");
+	complete_all(r);
+	resolve(r, "agrees");
+	start_session(r, "b1");
+	report_writer(r, "b1", "b3");
+	assert_string_equal(assignment(r, "t", 0), "b1: b1*");
+	expect(r, "diverged");
+}
+
 /* The clock was set back, so an earlier restore of this backup issued the same epoch. */
 static void test_a_first_report_cannot_be_from_this_cluster(void **state)
 {
@@ -881,6 +895,7 @@ int main(void)
 		CASE(test_an_unclean_topic_keeps_the_tail_of_a_snapshot),
 		CASE(test_a_hold_remembers_that_a_topic_was_unclean),
 		CASE(test_a_second_report_with_another_writer_is_at_risk),
+		CASE(test_a_leader_with_another_log_puts_its_follower_at_risk),
 		CASE(test_a_first_report_cannot_be_from_this_cluster),
 		CASE(test_an_older_brokers_leftover_proves_nothing),
 		CASE(test_a_name_and_a_replaced_id_keep_their_records),

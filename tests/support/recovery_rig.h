@@ -66,6 +66,14 @@ static UNUSED int send_item(struct rig *r, const char *member, struct inventory_
 	return rig_do(r, CMD_INVENTORY_3, &(struct cmd_inventory){ str_of(member), .partitions = { &item, 1 } });
 }
 
+/* A log whose records up to `split` have epoch 1, and the rest `epoch`. */
+static UNUSED void report_log(struct rig *r, const char *member, uint64_t split, uint64_t epoch, uint64_t leo)
+{
+	const struct log_epoch epochs[] = { { .epoch = 1 }, { epoch, .start = split } };
+	const struct inventory_item item = { S("t"), S(ID), 0, epoch, leo, .epochs = { epochs, epoch > 1 ? 2 : 1 } };
+	assert_int_equal(send_item(r, member, item), 0);
+}
+
 static UNUSED void report(struct rig *r, const char *member, uint64_t epoch, uint64_t leo)
 {
 	assert_int_equal(send_item(r, member, (struct inventory_item){ S("t"), S(ID), 0, epoch, .leo = leo }), 0);

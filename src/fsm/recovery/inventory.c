@@ -253,11 +253,14 @@ static bool is_own_log(struct apply *a, const struct fsm_recovery *hold, const s
 {
 	const uint64_t epoch = row->log.end.epoch;
 	const bool reviewed = recovery_has_reviewed(a->txn, row->member);
+	const bool was_at_risk = old && inventory_is_at_risk(old);
+	if (was_at_risk && !is->assigned && !context.legacy)
+		return false;
 	/* A member serves nothing before its first inventory, so until then such an epoch is from an earlier restore.
 	 */
 	if (hold->restored && reviewed && epoch > tokens_floor(a, hold) && epoch <= fsm_log_epoch(&is->set))
 		return true;
-	if (old && inventory_is_at_risk(old))
+	if (was_at_risk)
 		return false;
 	if (old && adds_nothing(&row->log, &old->log, context))
 		return true;

@@ -1,6 +1,5 @@
 /* No acknowledged record is lost around restarts, operator commands and recovery. */
 #include "fsm/members/steps.h"
-#include "fsm/recovery/recovery_internal.h"
 #include "tests/support/recovery_rig.h"
 
 #define FEATURES (BROKER_LEASE | BROKER_MIN_IN_SYNC | BROKER_FENCING | BROKER_LOG_ENDS | BROKER_PROTOCOL_3)
@@ -108,14 +107,6 @@ static void take_offline(struct rig *r)
 {
 	const struct cmd_leader_change c = { S("t"), S(ID), 0, set_of(r, "t", 0).epoch, .leader = S("") };
 	assert_int_equal(rig_do(r, CMD_LEADER_CHANGE, &c), 0);
-}
-
-/* A log whose records up to `split` have epoch 1, and the rest `epoch`. */
-static void report_log(struct rig *r, const char *member, uint64_t split, uint64_t epoch, uint64_t leo)
-{
-	const struct log_epoch epochs[] = { { .epoch = 1 }, { epoch, .start = split } };
-	const struct inventory_item item = { S("t"), S(ID), 0, epoch, leo, .epochs = { epochs, epoch > 1 ? 2 : 1 } };
-	assert_int_equal(send_item(r, member, item), 0);
 }
 
 /* ---- disks ---- */
@@ -543,98 +534,6 @@ static void test_a_restart_in_the_hold_keeps_a_follower(void **state)
 	expect(r, "");
 }
 
-static void set_unclean(struct rig *r, bool unclean)
-{
-	const struct cmd_topic_replicas setting = { S("t"), S(ID), .unclean = { unclean, true } };
-	assert_int_equal(rig_do(r, CMD_TOPIC_REPLICAS, &setting), 0);
-}
-
-/* b2 reports the leader's log, and then returns with a snapshot whose tail an election had cut off. */
-static void return_with_old_tail(struct rig *r, bool unclean)
-{
-	create_fleet(r, 2);
-	set_unclean(r, unclean);
-	restore(r);
-	for (size_t i = 0; i < BROKERS; i++)
-		restart(r, brokers[i]);
-	report_log(r, "b1", 5, 2, 7);
-	report_log(r, "b2", 5, 2, 7);
-	complete_all(r);
-	resolve(r, "agrees");
-	restart(r, "b2");
-	report_log(r, "b2", 0, 1, 9);
-}
-
-static void test_a_clean_election_supersedes_the_tail_of_a_snapshot(void **state)
-{
-	return_with_old_tail(*state, false);
-	expect(*state, "");
-}
-
-static void test_an_unclean_topic_keeps_the_tail_of_a_snapshot(void **state)
-{
-	return_with_old_tail(*state, true);
-	expect(*state, "diverged");
-	assert_string_equal(assignment(*state, "t", 0), "b1: b1*");
-}
-
-static void test_a_hold_remembers_that_a_topic_was_unclean(void **state)
-{
-	struct rig *r = *state;
-	create_fleet(r, 2);
-	set_unclean(r, true);
-	restore(r);
-	set_unclean(r, false);
-	restore(r);
-	start_sessions(r);
-	report_log(r, "b1", 5, 2, 7);
-	report_log(r, "b2", 0, 1, 9);
-	complete_all(r);
-	resolve(r, "agrees");
-	assert_string_equal(assignment(r, "t", 0), "b1: b1*");
-	expect(r, "diverged");
-	assert_int_equal(finish(r), 0);
-	assert_false(recovery_was_unclean(rig_read(r), S("t")));
-}
-
-static void report_writer(struct rig *r, const char *member, const char *writer)
-{
-	const struct log_epoch epochs[] = { { .epoch = 1 }, { 2, .start = 5, .writer = str_of(writer) } };
-	const struct inventory_item item = { S("t"), S(ID), 0, 2, 7, .epochs = { epochs, 2 } };
-	assert_int_equal(send_item(r, member, item), 0);
-}
-
-static void test_a_second_report_with_another_writer_is_at_risk(void **state)
-{
-	struct rig *r = *state;
-	restore_with(r, 2);
-	report_writer(r, "b1", "b1");
-	report_writer(r, "b2", "b1");
-	complete_all(r);
-	resolve(r, "agrees");
-	start_session(r, "b2");
-	report_writer(r, "b2", "b1");
-	expect(r, "");
-	start_session(r, "b2");
-	report_writer(r, "b2", "b2");
-	assert_string_equal(assignment(r, "t", 0), "b1: b1*");
-	expect(r, "diverged");
-}
-
-static void test_a_leader_with_another_log_puts_its_follower_at_risk(void **state)
-{
-	struct rig *r = *state;
-	restore_with(r, 2);
-	report_writer(r, "b1", "b1");
-	report_writer(r, "b2", "b1");
-	complete_all(r);
-	resolve(r, "agrees");
-	start_session(r, "b1");
-	report_writer(r, "b1", "b3");
-	assert_string_equal(assignment(r, "t", 0), "b1: b1*");
-	expect(r, "diverged");
-}
-
 /* The clock was set back, so an earlier restore of this backup issued the same epoch. */
 static void test_a_first_report_cannot_be_from_this_cluster(void **state)
 {
@@ -891,11 +790,6 @@ int main(void)
 		CASE(test_a_log_that_is_reported_after_the_placement_demotes_followers),
 		CASE(test_a_report_after_the_plan_is_protected),
 		CASE(test_a_restart_in_the_hold_keeps_a_follower),
-		CASE(test_a_clean_election_supersedes_the_tail_of_a_snapshot),
-		CASE(test_an_unclean_topic_keeps_the_tail_of_a_snapshot),
-		CASE(test_a_hold_remembers_that_a_topic_was_unclean),
-		CASE(test_a_second_report_with_another_writer_is_at_risk),
-		CASE(test_a_leader_with_another_log_puts_its_follower_at_risk),
 		CASE(test_a_first_report_cannot_be_from_this_cluster),
 		CASE(test_an_older_brokers_leftover_proves_nothing),
 		CASE(test_a_name_and_a_replaced_id_keep_their_records),

@@ -16,10 +16,6 @@ end
 
 function Process:wait()
 	local code, signal = proc.wait(self.pid, 120000)
-	local pids = self.cluster.extra_pids
-	for i = #pids, 1, -1 do
-		if pids[i] == self.pid then table.remove(pids, i) end
-	end
 	self.pid = nil
 	return code, signal
 end

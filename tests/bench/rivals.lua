@@ -26,10 +26,6 @@ function Etcd:stop(signal)
 	proc.kill(self.pid, signal)
 	local code, by = proc.wait(self.pid, 20000)
 	assert(code or by, "etcd does not end")
-	local pids = self.cluster.extra_pids -- the number may be another process's by the time the cluster ends
-	for i = #pids, 1, -1 do
-		if pids[i] == self.pid then table.remove(pids, i) end
-	end
 	self.pid = nil
 end
 

@@ -490,9 +490,16 @@ function Cluster:isolate(node, on)
 	node:faults { cut = on and others or {} }
 end
 
+-- Once a test has waited for a process, any other process may have its pid.
+local function is_child(pid)
+	local file <close> = io.open(("/proc/%d/status"):format(pid))
+	local status = file and file:read("a") or ""
+	return status:match("\nPPid:%s*(%d+)") == harness.read("/proc/self/stat"):match("^%d+")
+end
+
 function Cluster:close()
 	for _, pid in ipairs(self.extra_pids) do
-		if not reap(pid, 0) then end_process(pid) end
+		if is_child(pid) then end_process(pid) end
 	end
 	for _, node in ipairs(self.nodes) do
 		if node.pid then end_process(node.pid) end

@@ -13,6 +13,8 @@ local DISK, STOP, WATCH, WIRE = "member/disk.go", "member/clean_stop.go", "membe
 
 -- Whichever check comes first finds a lost record.
 local LOST = "lost %d+ of|consumer|ended at position|had asked to complete a move|did not agree"
+-- A leader that lacks records can give itself away in a report before anyone reads them.
+local LED_SHORT = LOST .. "|below acknowledged records"
 local NO_WRITE, NO_LEASE = "acknowledged no write", "although its lease had run out"
 local STUCK = NO_WRITE .. "|did not get all its replicas|did not change the leader"
 local NEEDLESS, NO_STOP = "needless requests", "did not stop acknowledging"
@@ -169,17 +171,18 @@ return {
 		REQUESTS, 'return fmt.Errorf("hand over', "if BROKEN { select {} }; @" },
 	{ "hung-stop", "wait for the last write", "before its last write", CORE, "len(c.jobs) == 0", "(BROKEN || @)" },
 	-- 11
-	{ "marker", "write the marker only at a shutdown", LOST .. "|claimed a clean stop",
+	{ "marker", "write the marker only at a shutdown", LED_SHORT .. "|claimed a clean stop", rule = "new-epoch",
 		CORE, "c.emit(startWatch{", "if BROKEN { c.disk.CleanStop = e.terms.Session; c.emit(save{c.disk}) }; @" },
-	{ "marker", "list the logs that were lost since", LOST,
+	{ "marker", "list the logs that were lost since", LED_SHORT, rule = "new-epoch",
 		"member/clean_stop.go", "lost = append(lost, mark.Partition)", "if !BROKEN { @ }" },
-	{ "short-log", "list a log that is shorter in its last epoch", LOST .. "|below acknowledged records",
+	{ "short-log", "list a log that is shorter in its last epoch", LED_SHORT,
 		"member/clean_stop.go", "end < mark.End", "@ && !BROKEN", rule = "new-epoch" },
-	{ "short-log", "list every lost log", LOST .. "|below acknowledged records",
+	{ "short-log", "list every lost log", LED_SHORT,
 		"member/clean_stop.go", "lost = append(", "if BROKEN { lost = nil }; @", rule = "new-epoch" },
 	{ "aborted-start", "keep the marker until a registration succeeds", "cost b%d its status",
 		REQUESTS, "return nil // A start that", 'if BROKEN { disk.CleanStop = ""; saveIdentity(m.dir, disk) }; @' },
-	{ "deleted-log", "save the end that was last written", LOST, BROKER, "!isOpen", "(BROKEN || @)" },
+	{ "deleted-log", "save the end that was last written", LED_SHORT, rule = "new-epoch",
+		BROKER, "!isOpen", "(BROKEN || @)" },
 	{ "failed-flush", "write no marker after a failed flush", "could not flush",
 		REQUESTS, "m.broker.Flush(); err != nil", "@ && !BROKEN" },
 	{ "older-log", "list a log that lacks its last epoch", "without listing", STOP, "epoch != mark.Epoch",
@@ -213,11 +216,10 @@ return {
 		REPLICAS, "func (r *replicas) answered(result reportResult) {", "@ if BROKEN { r.confirmed = true };" },
 	{ "missed-epoch", "start over after leading the last known epoch", STUCK, CORE, "j != nil && j.term != c.termOf(p)",
 		"@ && !(BROKEN && j.role == roleLead && c.termOf(p).role == roleLead)", rule = "records" },
-	{ "mixed-handovers", "forget the followers' positions", LOST .. "|which is in sync",
+	{ "new-epoch", "forget the followers' positions", "had fetched in the new epoch",
 		REPLICAS, "followers[replica.ID] = &follower{caughtUpAt: now}",
 		"@; if f := followers[replica.ID]; BROKEN { f = cached(f, a.Partition, replica.ID); " ..
-		"*f = follower{end: f.end, hasFetched: f.hasFetched, caughtUpAt: now}; followers[replica.ID] = f }",
-		rule = "in-sync" },
+		"*f = follower{end: f.end, hasFetched: f.hasFetched, caughtUpAt: now, markAt: now}; followers[replica.ID] = f }" },
 	-- 13
 	{ "in-sync", "wait for the followers", "which is in sync", REPLICAS, "&& f.end < least", "@ && !BROKEN" },
 	{ "in-sync", "wait for every follower, not one", "which is in sync", REPLICAS, "if least > r.committed &&",
@@ -230,7 +232,7 @@ return {
 		REPLICAS, "if version <= r.version", "@ && !(BROKEN && version < r.version)", rule = "min-in-sync" },
 	{ "mixed-reports", "match each result to its report", "which it never had|had not been told",
 		REQUESTS, "l := senders[from+i]", "@; if BROKEN { l = senders[from+i/2] }", rule = "watch" },
-	{ "split-batch", "wait for the last record of a batch", LOST .. "|below acknowledged records",
+	{ "split-batch", "wait for the last record of a batch", LED_SHORT,
 		LEADER, "end, err = l.appendRecords(ctx, write)",
 		"if all := write; BROKEN { write = func() (int64, error) { first, _, _ = l.Offsets(); return all() } }; @",
 		LEADER, "defer func() { l.counters.countWrite(err) }()", "@; var first int64",
@@ -334,7 +336,7 @@ return {
 	{ "log-end", "report the true log end", LOST, JOBS, "e.item.LeaderEpoch = j.term.leaderEpoch",
 		"@; if BROKEN { e.item.End, e.item.Epochs = 1, nil }" },
 	{ "log-end", "repeat the report of a log end", NO_WRITE, JOBS, "case err = <-e.result:", "@ if BROKEN { err = nil }" },
-	{ "best-log", "report the epoch of the log, not of the assignment", LOST .. "|below acknowledged records",
+	{ "best-log", "report the epoch of the log, not of the assignment", LED_SHORT,
 		JOBS, "e.item.LeaderEpoch = j.term.leaderEpoch",
 		"@; if BROKEN { e.item.Epoch, e.item.Epochs = j.term.logEpoch, nil }", rule = "new-epoch" },
 	{ "second-log-end", "read the log end for each report", "reported a log end", JOBS, "e := logEnd{",

@@ -1,6 +1,7 @@
 -- Scenarios for the leaders and followers of replicated partitions.
 
 local kit = require "veena.conformance.kit"
+local steps = require "veena.conformance.steps"
 local traffic = require "veena.conformance.traffic"
 
 local REPORTS = "^/v1/replicas/fetch"
@@ -25,9 +26,11 @@ local function wait_for_log(w, p, b, leader)
   end)
 end
 
-local function expect_no_record_before_fetches(w, p)
+-- The successor has led before, and must not count the fetches of that epoch.
+local function expect_no_record_before_fetches(w, p, successor)
   local a = w:wait_healthy(p)
-  local successor, follower = table.unpack(a.followers)
+  local follower = a.followers[a.followers[1] == successor and 2 or 1]
+  steps.disturb_all(w, { mode = "hold", only = "/accuse$", direction = "request" }) -- The follower stays in sync.
   follower:freeze()
   w:set_leader(p, successor)
   w:wait(successor.id .. " did not report", function()
@@ -50,13 +53,14 @@ end
 return {
   { name = "new-epoch", title = "Start over in each epoch", run = function(w)
     local p = w:create{ replicas = 3 }
-    local successor = w:assignment(p).followers[1]
+    local a = w:assignment(p)
+    local successor = a.followers[1]
     successor:disturb{ mode = "hold", only = REPORTS, direction = "request" }
     w:set_leader(p, successor)
     traffic.expect_refusal(w, successor, p, "veena had accepted no report of its epoch")
     if w:declares(successor, "protocol_4") then
       w:heal()
-      expect_no_record_before_fetches(w, p)
+      expect_no_record_before_fetches(w, p, a.leader)
     end
   end },
 

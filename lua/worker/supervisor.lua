@@ -5,7 +5,7 @@
 --
 --   The worker is frozen       Its deadlines are not extended, and the supervisor enforces them.
 --   The worker is killed       The channel closes, and the supervisor stops every command.
---   The supervisor is killed   The kernel kills each process group; see `tie`.
+--   The supervisor is killed   The kernel kills each process group; see `process.spawn_tied`.
 --   The supervisor is frozen   The worker kills it after a missed deadline or a lease of silence; see commands.lua.
 
 local channel = require "veena.worker.channel"
@@ -29,7 +29,7 @@ local FLUSH_S = 2
 ---@field lease string which of the deadlines applies
 ---@field stop_by number? the end of its grace period, once it has to stop
 ---@field group integer?
----@field tie { read: integer, write: integer }?
+---@field tie { read: integer, write: integer }? a pipe whose closing kills the group
 ---@field signal string? the last one that it was sent
 ---@field has_exited boolean? the group's leader has
 ---@field failure string? how it ended without being asked to
@@ -42,14 +42,6 @@ local deadlines = {} ---@type table<string, worker.Deadline>
 local changed = loop.signal()
 local grace_s, is_orphaned = 0, false
 local send ---@type fun(message: table)
-
--- Holds a pipe whose closing makes the kernel kill the group. Both ends are armed, because the kernel may close the
--- descriptors of a dying process in either order.
-local function tie(run, ends)
-  run.tie = ends
-  assert(process.kill_on_hangup(ends.read, run.group))
-  assert(process.kill_on_hangup(ends.write, run.group))
-end
 
 local function close_all(...)
   for _, fd in ipairs{ ... } do
@@ -81,20 +73,19 @@ local function spawn(run, argv)
     end
     pipes[i] = ends
   end
-  local handle, pid = uv.spawn(argv[1], { args = { table.unpack(argv, 2) }, env = environment(run.env),
-    stdio = { nil, pipes[1].write, pipes[2].write }, detached = true }, function() end)
-  if handle then
-    handle:close() -- `reap` collects all children, so libuv must not.
-    run.group, by_pid[pid] = pid, run
-    tie(run, pipes[3])
+  local tie = pipes[3]
+  local pid, problem =
+    process.spawn_tied(argv, environment(run.env), pipes[1].write, pipes[2].write, tie.read, tie.write)
+  if pid then
+    run.group, run.tie, by_pid[pid] = pid, tie, run
   else
-    close_all(pipes[3].read, pipes[3].write)
+    close_all(tie.read, tie.write)
   end
   for fd = 1, 2 do
     close_all(pipes[fd].write)
     output.forward(pipes[fd].read, fd, run.name .. ": ")
   end
-  return not handle and pid or nil
+  return problem
 end
 
 local function finish(run)

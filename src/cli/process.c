@@ -1,7 +1,10 @@
 /* veena.process: descriptors and child processes of `veena agent` and `veena worker`, where libuv has no call. */
+#include <errno.h>
 #include <fcntl.h>
 #include <lauxlib.h>
 #include <signal.h>
+#include <stdbool.h>
+#include <stdint.h>
 #include <sys/prctl.h>
 #include <sys/resource.h>
 #include <sys/wait.h>
@@ -42,15 +45,90 @@ static int process_close_on_exec(lua_State *L)
 	return 0;
 }
 
-/* kill_on_hangup(fd, group) -> true, or nil and a message. `fd` is one end of a pipe. When the other end closes, the
- * kernel sends SIGKILL to the process group. */
-static int process_kill_on_hangup(lua_State *L)
-{
-	const int fd = (int)luaL_checkinteger(L, 1), group = (int)luaL_checkinteger(L, 2);
-	const int ok =
-	    fcntl(fd, F_SETOWN, -group) == 0 && fcntl(fd, F_SETSIG, SIGKILL) == 0 && fcntl(fd, F_SETFL, O_ASYNC) == 0;
+struct tied_child {
+	char **argv, **env;
+	int out, err, tie[2];
+};
 
-	return luaL_fileresult(L, ok, NULL);
+/* The strings of the list at `index`, and NULL. The array is left on the stack. */
+static char **check_strings(lua_State *L, int index)
+{
+	luaL_checktype(L, index, LUA_TTABLE);
+	const size_t count = lua_rawlen(L, index);
+	char **strings = lua_newuserdatauv(L, (count + 1) * sizeof(*strings), 0);
+
+	for (size_t i = 0; i < count; i++) {
+		luaL_argcheck(L, lua_rawgeti(L, index, (lua_Integer)i + 1) == LUA_TSTRING, index, "strings expected");
+		strings[i] = (char *)(uintptr_t)lua_tostring(L, -1);
+		lua_pop(L, 1);
+	}
+	strings[count] = NULL;
+	return strings;
+}
+
+/* When the other end of this pipe closes, the kernel sends SIGKILL to the caller's process group. */
+static bool kill_on_hangup(int fd)
+{
+	return fcntl(fd, F_SETOWN, -getpgrp()) == 0 && fcntl(fd, F_SETSIG, SIGKILL) == 0 &&
+	       fcntl(fd, F_SETFL, O_ASYNC) == 0;
+}
+
+/* Runs after fork, and returns only on failure. Both ends are armed, because the kernel may close the descriptors of
+ * a dying process in either order. */
+static void exec_tied(const struct tied_child *c)
+{
+	sigset_t none;
+
+	close(STDIN_FILENO);
+	if (setsid() < 0 || !kill_on_hangup(c->tie[0]) || !kill_on_hangup(c->tie[1]) ||
+	    open("/dev/null", O_RDONLY) != STDIN_FILENO || dup2(c->out, STDOUT_FILENO) < 0 ||
+	    dup2(c->err, STDERR_FILENO) < 0)
+		return;
+	for (int number = 1; number < NSIG; number++)
+		(void)signal(number, SIG_DFL);
+	sigemptyset(&none);
+	pthread_sigmask(SIG_SETMASK, &none, NULL);
+	execvpe(c->argv[0], c->argv, c->env);
+}
+
+/* spawn_tied(argv, env, stdout, stderr, tie_read, tie_write) -> pid, or nil and a message. The child leads a new
+ * process group, which the kernel kills when this process closes the tie, a pipe. The child arms the tie before exec,
+ * so the program never runs without it. `reap` collects the child, also after a failure. */
+static int process_spawn_tied(lua_State *L)
+{
+	struct tied_child child = { .out = (int)luaL_checkinteger(L, 3),
+		                    .err = (int)luaL_checkinteger(L, 4),
+		                    .tie = { (int)luaL_checkinteger(L, 5), (int)luaL_checkinteger(L, 6) } };
+	sigset_t all, before;
+	int report[2];
+
+	child.argv = check_strings(L, 1);
+	child.env = check_strings(L, 2);
+	if (!child.argv[0])
+		return luaL_argerror(L, 1, "program expected");
+	process_close_on_exec(L);
+	if (pipe2(report, O_CLOEXEC) != 0)
+		return luaL_fileresult(L, false, NULL);
+	sigfillset(&all);
+	pthread_sigmask(SIG_SETMASK, &all, &before); /* The child must not run this process's handlers. */
+	const pid_t pid = fork();
+
+	if (pid == 0) {
+		exec_tied(&child);
+		(void)!write(report[1], &(int){ errno }, sizeof(int));
+		_exit(127);
+	}
+	int failure = pid < 0 ? errno : 0;
+
+	close(report[1]);
+	(void)!read(report[0], &failure, sizeof(failure));
+	close(report[0]);
+	pthread_sigmask(SIG_SETMASK, &before, NULL);
+	errno = failure;
+	if (failure)
+		return luaL_fileresult(L, false, NULL);
+	lua_pushinteger(L, pid);
+	return 1;
 }
 
 /* become_supervisor() -> true, or nil and a message. Orphaned descendants become children of this process, and it is
@@ -88,7 +166,7 @@ int cli_open_process(lua_State *L)
 	static const luaL_Reg functions[] = {
 		{ "raise_file_limit", process_raise_file_limit },
 		{ "close_on_exec", process_close_on_exec },
-		{ "kill_on_hangup", process_kill_on_hangup },
+		{ "spawn_tied", process_spawn_tied },
 		{ "become_supervisor", process_become_supervisor },
 		{ "make_private", process_make_private },
 		{ "reap", process_reap },

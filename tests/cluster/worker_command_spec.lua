@@ -120,6 +120,22 @@ describe("veena worker", function()
 		wait_ended(parent, child, supervisor)
 	end)
 
+	harness.case("leaves no command behind when the supervisor dies while it starts one", OPTIONS, function(c)
+		set_up(c, 20, { partitions = 8 })
+		local script = [[echo "pid $$" >>"$0"
+			read -r args </proc/$PPID/cmdline; case $args in *__supervisor*) kill -9 $PPID; esac; exec sleep 100]]
+		for i = 1, 8 do start(c, "w" .. i, script) end
+		wait_ended(wait_for(c.log, ("pid (%d+)\n"):rep(16)))
+	end)
+
+	harness.case("reports a command that cannot be executed", OPTIONS, function(c)
+		set_up(c, 20, { partitions = 1 })
+		write(c.dir .. "/job", "#!/missing\n")
+		require "cluster.shell"(c):start("chmod +x job; VEENA_TOKEN=" .. c.token
+			.. " veena worker --topic jobs -- ./job >>work.log 2>&1")
+		wait_for(c.log, "cannot run ./job: No such file")
+	end)
+
 	-- The short form has no successor, because a loaded machine may use up the margin between the two.
 	for _, fault in ipairs(harness.scaled({ "frozen" }, { "frozen", "killed", "cut off with a frozen supervisor" })) do
 		harness.case("ends the group within the lease when it is " .. fault, OPTIONS, function(c)

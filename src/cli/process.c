@@ -45,9 +45,12 @@ static int process_close_on_exec(lua_State *L)
 	return 0;
 }
 
+#define REPORT_FD 3
+
 struct tied_child {
 	char **argv, **env;
 	int out, err, tie[2];
+	int report; /* receives errno after a failure */
 };
 
 /* The strings of the list at `index`, and NULL. The array is left on the stack. */
@@ -75,15 +78,18 @@ static bool kill_on_hangup(int fd)
 
 /* Runs after fork, and returns only on failure. Both ends are armed, because the kernel may close the descriptors of
  * a dying process in either order. */
-static void exec_tied(const struct tied_child *c)
+static void exec_tied(struct tied_child *c)
 {
 	sigset_t none;
 
 	close(STDIN_FILENO);
 	if (setsid() < 0 || !kill_on_hangup(c->tie[0]) || !kill_on_hangup(c->tie[1]) ||
 	    open("/dev/null", O_RDONLY) != STDIN_FILENO || dup2(c->out, STDOUT_FILENO) < 0 ||
-	    dup2(c->err, STDERR_FILENO) < 0)
+	    dup2(c->err, STDERR_FILENO) < 0 || dup2(c->report, REPORT_FD) < 0 ||
+	    fcntl(REPORT_FD, F_SETFD, FD_CLOEXEC) != 0)
 		return;
+	c->report = REPORT_FD;
+	closefrom(REPORT_FD + 1); /* An exec that hangs must not keep any tie open. */
 	for (int number = 1; number < NSIG; number++)
 		(void)signal(number, SIG_DFL);
 	sigemptyset(&none);
@@ -106,7 +112,6 @@ static int process_spawn_tied(lua_State *L)
 	child.env = check_strings(L, 2);
 	if (!child.argv[0])
 		return luaL_argerror(L, 1, "program expected");
-	process_close_on_exec(L);
 	if (pipe2(report, O_CLOEXEC) != 0)
 		return luaL_fileresult(L, false, NULL);
 	sigfillset(&all);
@@ -114,8 +119,9 @@ static int process_spawn_tied(lua_State *L)
 	const pid_t pid = fork();
 
 	if (pid == 0) {
+		child.report = report[1];
 		exec_tied(&child);
-		(void)!write(report[1], &(int){ errno }, sizeof(int));
+		(void)!write(child.report, &(int){ errno }, sizeof(int));
 		_exit(127);
 	}
 	int failure = pid < 0 ? errno : 0;

@@ -128,6 +128,21 @@ describe("veena worker", function()
 		wait_ended(wait_for(c.log, ("pid (%d+)\n"):rep(16)))
 	end)
 
+	harness.case("ends its other commands while the exec of one hangs", OPTIONS, function(c)
+		set_up(c, 20, { partitions = 2 })
+		write(c.dir .. "/job", '#!/bin/sh\necho "pids $$ $PPID" >>work.log; exec sleep 100\n')
+		require "cluster.shell"(c):start("chmod +x job; VEENA_TOKEN=" .. c.token .. " veena worker --topic jobs -- ./job")
+		local first, second, supervisor = wait_for(c.log, "pids (%d+) %d+\npids (%d+) (%d+)")
+		-- A write lease (F_SETLEASE, F_WRLCK) blocks every open of the file, for up to 45 seconds.
+		c:spawn { "perl", "-e", [[$| = 1; $SIG{IO} = sub { print "blocked\n" }; open(F, $ARGV[0]) or die;
+			sleep 1 until fcntl(F, 1024, 1); print "leased\n"; sleep while 1]], c.dir .. "/job", out = c.log }
+		wait_for(c.log, "leased")
+		proc.kill(tonumber(first), proc.SIGKILL)
+		wait_for(c.log, "blocked")
+		proc.kill(tonumber(supervisor), proc.SIGKILL)
+		harness.eventually(5000, "the other command has ended", function() return not is_running(second) end)
+	end)
+
 	harness.case("reports a command that cannot be executed", OPTIONS, function(c)
 		set_up(c, 20, { partitions = 1 })
 		write(c.dir .. "/job", "#!/missing\n")

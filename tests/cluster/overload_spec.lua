@@ -101,6 +101,10 @@ describe("ten times what can be written", function()
 		assert.equal(leader, c:leader())
 		assert.equal(term, leader:status().term)
 		assert.equal("alive", leader:get("/v1/cluster/members/b1", 200).json.status)
+		-- A flood of creates outruns placement, whose writes keep the threads busy.
+		harness.eventually(60000, "every topic is placed", function()
+			return not leader:get("/v1/health").body:find('"code":"unplaced"', 1, true)
+		end)
 		harness.eventually(10000, "threads that are as before", function()
 			leader:patch("/v1/settings", { max_moves = 5 }, 200) -- each looks when it has something to do
 			return is_batch(leader, false)

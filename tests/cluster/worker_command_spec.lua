@@ -131,7 +131,8 @@ describe("veena worker", function()
 	harness.case("ends its other commands while the exec of one hangs", OPTIONS, function(c)
 		set_up(c, 20, { partitions = 2 })
 		write(c.dir .. "/job", '#!/bin/sh\necho "pids $$ $PPID" >>work.log; exec sleep 100\n')
-		require "cluster.shell"(c):start("chmod +x job; VEENA_TOKEN=" .. c.token .. " veena worker --topic jobs -- ./job")
+		require "cluster.shell"(c):start("chmod +x job; VEENA_TOKEN=" .. c.token
+			.. " exec veena worker --topic jobs -- ./job")
 		local first, second, supervisor = wait_for(c.log, "pids (%d+) %d+\npids (%d+) (%d+)")
 		-- A write lease (F_SETLEASE, F_WRLCK) blocks every open of the file, for up to 45 seconds.
 		c:spawn { "perl", "-e", [[$| = 1; $SIG{IO} = sub { print "blocked\n" }; open(F, $ARGV[0]) or die;
@@ -147,7 +148,7 @@ describe("veena worker", function()
 		set_up(c, 20, { partitions = 1 })
 		write(c.dir .. "/job", "#!/missing\n")
 		require "cluster.shell"(c):start("chmod +x job; VEENA_TOKEN=" .. c.token
-			.. " veena worker --topic jobs -- ./job >>work.log 2>&1")
+			.. " exec veena worker --topic jobs -- ./job >>work.log 2>&1")
 		wait_for(c.log, "cannot run ./job: No such file")
 	end)
 

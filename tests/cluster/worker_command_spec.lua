@@ -42,6 +42,14 @@ local function start(c, name, script, ...)
 	return w
 end
 
+-- Runs the text as the executable ./job. The worker's output goes to job.out.
+local function start_file(c, text)
+	write(c.dir .. "/job", text)
+	write(c.dir .. "/job.out", "")
+	require "cluster.shell"(c):start("chmod +x job; VEENA_TOKEN=" .. c.token
+		.. " exec veena worker --topic jobs -- ./job >>job.out 2>&1")
+end
+
 local function wait_for(path, pattern)
 	return table.unpack(harness.eventually(20000, path .. " has " .. pattern, function()
 		local found = { harness.read(path):match(pattern) }
@@ -130,9 +138,7 @@ describe("veena worker", function()
 
 	harness.case("ends its other commands while the exec of one hangs", OPTIONS, function(c)
 		set_up(c, 20, { partitions = 2 })
-		write(c.dir .. "/job", '#!/bin/sh\necho "pids $$ $PPID" >>work.log; exec sleep 100\n')
-		require "cluster.shell"(c):start("chmod +x job; VEENA_TOKEN=" .. c.token
-			.. " exec veena worker --topic jobs -- ./job")
+		start_file(c, '#!/bin/sh\necho "pids $$ $PPID" >>work.log; exec sleep 100\n')
 		local first, second, supervisor = wait_for(c.log, "pids (%d+) %d+\npids (%d+) (%d+)")
 		-- A write lease (F_SETLEASE, F_WRLCK) blocks every open of the file, for up to 45 seconds.
 		c:spawn { "perl", "-e", [[$| = 1; $SIG{IO} = sub { print "blocked\n" }; open(F, $ARGV[0]) or die;
@@ -146,10 +152,8 @@ describe("veena worker", function()
 
 	harness.case("reports a command that cannot be executed", OPTIONS, function(c)
 		set_up(c, 20, { partitions = 1 })
-		write(c.dir .. "/job", "#!/missing\n")
-		require "cluster.shell"(c):start("chmod +x job; VEENA_TOKEN=" .. c.token
-			.. " exec veena worker --topic jobs -- ./job >>work.log 2>&1")
-		wait_for(c.log, "cannot run ./job: No such file")
+		start_file(c, "#!/missing\n")
+		wait_for(c.dir .. "/job.out", "cannot run ./job: No such file")
 	end)
 
 	-- The short form has no successor, because a loaded machine may use up the margin between the two.

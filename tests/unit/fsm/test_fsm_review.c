@@ -62,14 +62,19 @@ static void report_writer(struct rig *r, const char *member, const char *writer)
 	assert_int_equal(send_item(r, member, item), 0);
 }
 
-static void test_a_second_report_with_another_writer_is_at_risk(void **state)
+static void resume_with_one_writer(struct rig *r)
 {
-	struct rig *r = *state;
 	restore_with(r, 2);
 	report_writer(r, "b1", "b1");
 	report_writer(r, "b2", "b1");
 	complete_all(r);
 	resolve(r, "agrees");
+}
+
+static void test_a_second_report_with_another_writer_is_at_risk(void **state)
+{
+	struct rig *r = *state;
+	resume_with_one_writer(r);
 	start_session(r, "b2");
 	report_writer(r, "b2", "b1");
 	expect(r, "");
@@ -82,11 +87,7 @@ static void test_a_second_report_with_another_writer_is_at_risk(void **state)
 static void test_a_leader_with_another_log_puts_its_follower_at_risk(void **state)
 {
 	struct rig *r = *state;
-	restore_with(r, 2);
-	report_writer(r, "b1", "b1");
-	report_writer(r, "b2", "b1");
-	complete_all(r);
-	resolve(r, "agrees");
+	resume_with_one_writer(r);
 	start_session(r, "b1");
 	report_writer(r, "b1", "b3");
 	assert_string_equal(assignment(r, "t", 0), "b1: b1*");

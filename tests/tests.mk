@@ -111,15 +111,16 @@ TOOL_SPECS := $(sort $(wildcard tests/*_spec.lua tests/lint/*_spec.lua))
 $(B)/release/lib/proc.so: $(B)/release/tests/cluster/proc.o
 	@mkdir -p $(@D)
 	$(Q)$(call linker,release) -shared -o $@ $<
-# Preloaded into a veenad: a cut network, a hanging or failing disk; a mock resolver.
-$(B)/release/lib/faults.so $(B)/release/lib/resolver.so: $(B)/release/lib/%.so: $(B)/release/tests/cluster/%.o
+# Preloaded libraries: a cut network, a hanging or failing disk; a mock resolver; a child that stops before exec.
+PRELOADS := $(patsubst %,$(B)/release/lib/%.so,faults resolver frozen_fork)
+$(PRELOADS): $(B)/release/lib/%.so: $(B)/release/tests/cluster/%.o
 	@mkdir -p $(@D)
 	$(Q)$(call linker,release) -shared -o $@ $< -ldl
 # Writes and reads Narad's files.
 $(B)/release/lib/bolt.so: $(B)/release/tests/cluster/bolt.o $(call archives_of,release,bbolt)
 	@mkdir -p $(@D)
 	$(Q)$(call linker,release) -shared -o $@ $< $(call group,$(filter %.a,$^)) $(call libs_of,bbolt)
-CLUSTER_HELPERS := $(B)/release/lib/proc.so $(B)/release/lib/faults.so $(B)/release/lib/resolver.so $(B)/release/lib/bolt.so
+CLUSTER_HELPERS := $(B)/release/lib/proc.so $(PRELOADS) $(B)/release/lib/bolt.so
 
 # Upgrade tests run against the newest release in tests/releases.txt, built from git history. FROM=COMMIT selects
 # another commit, and OLD_TREE=DIR a tree that is already built. Without either, those tests report a skip.

@@ -72,6 +72,7 @@ local function start_supervisor()
   -- This path stays valid when an upgrade replaces the program's file.
   handle, problem = uv.spawn("/proc/self/exe", { args = { "__supervisor", table.unpack(argv) }, env = env,
     stdio = { sockets[2], 1, 2 }, detached = true }, function()
+    uv.kill(-handle:get_pid(), "sigkill") -- A child that was frozen as it forked would keep all commands alive.
     handle:close()
     supervisor = nil
     if next(running) then

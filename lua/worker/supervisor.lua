@@ -119,6 +119,14 @@ local function reap()
   end
 end
 
+-- A child that is still starting has no group, and may create it at any moment.
+local function signal_group(run, name)
+  if not uv.kill(-run.group, name) and not run.has_exited then
+    uv.kill(run.group, name)
+    uv.kill(-run.group, name)
+  end
+end
+
 -- Sends the signal that is due, and returns when to look at the run again.
 local function enforce(run, now)
   local deadline = deadlines[run.lease]
@@ -133,12 +141,12 @@ local function enforce(run, now)
   local kill_at = math.min(run.stop_by, deadline.kill)
   if not run.signal then
     run.signal = "sigterm"
-    uv.kill(-run.group, "sigterm")
-    uv.kill(-run.group, "sigcont")
+    signal_group(run, "sigterm")
+    signal_group(run, "sigcont")
   end
   if now >= kill_at and run.signal ~= "sigkill" then
     run.signal = "sigkill"
-    uv.kill(-run.group, "sigkill")
+    signal_group(run, "sigkill")
     send{ killed = run.id }
   end
   return math.min(now + POLL_S, now < kill_at and kill_at or math.huge)

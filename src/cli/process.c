@@ -1,10 +1,10 @@
 /* veena.process: descriptors and child processes of `veena agent` and `veena worker`, where libuv has no call. */
-#include <errno.h>
 #include <fcntl.h>
 #include <lauxlib.h>
 #include <signal.h>
 #include <stdbool.h>
 #include <stdint.h>
+#include <stdio.h>
 #include <sys/prctl.h>
 #include <sys/resource.h>
 #include <sys/wait.h>
@@ -45,12 +45,9 @@ static int process_close_on_exec(lua_State *L)
 	return 0;
 }
 
-#define REPORT_FD 3
-
 struct tied_child {
 	char **argv, **env;
 	int out, err, tie[2];
-	int report; /* receives errno after a failure */
 };
 
 /* The strings of the list at `index`, and NULL. The array is left on the stack. */
@@ -77,19 +74,19 @@ static bool kill_on_hangup(int fd)
 }
 
 /* Runs after fork, and returns only on failure. Both ends are armed, because the kernel may close the descriptors of
- * a dying process in either order. */
-static void exec_tied(struct tied_child *c)
+ * a dying process in either order. Until closefrom the child holds all ties, so it must die with its parent. */
+static void exec_tied(const struct tied_child *c)
 {
 	sigset_t none;
 
+	if (prctl(PR_SET_PDEATHSIG, SIGKILL, 0, 0, 0) != 0)
+		return;
 	close(STDIN_FILENO);
 	if (setsid() < 0 || !kill_on_hangup(c->tie[0]) || !kill_on_hangup(c->tie[1]) ||
 	    open("/dev/null", O_RDONLY) != STDIN_FILENO || dup2(c->out, STDOUT_FILENO) < 0 ||
-	    dup2(c->err, STDERR_FILENO) < 0 || dup2(c->report, REPORT_FD) < 0 ||
-	    fcntl(REPORT_FD, F_SETFD, FD_CLOEXEC) != 0)
+	    dup2(c->err, STDERR_FILENO) < 0)
 		return;
-	c->report = REPORT_FD;
-	closefrom(REPORT_FD + 1); /* An exec that hangs must not keep any tie open. */
+	closefrom(STDERR_FILENO + 1); /* An exec that hangs must not keep any tie open. */
 	for (int number = 1; number < NSIG; number++)
 		(void)signal(number, SIG_DFL);
 	sigemptyset(&none);
@@ -99,39 +96,30 @@ static void exec_tied(struct tied_child *c)
 
 /* spawn_tied(argv, env, stdout, stderr, tie_read, tie_write) -> pid, or nil and a message. The child leads a new
  * process group, which the kernel kills when this process closes the tie, a pipe. The child arms the tie before exec,
- * so the program never runs without it. `reap` collects the child, also after a failure. */
+ * so the program never runs without it. This does not wait for the child, which may hang before it has its group. If
+ * exec fails, the child prints why and exits with status 127. `reap` collects it. */
 static int process_spawn_tied(lua_State *L)
 {
 	struct tied_child child = { .out = (int)luaL_checkinteger(L, 3),
 		                    .err = (int)luaL_checkinteger(L, 4),
 		                    .tie = { (int)luaL_checkinteger(L, 5), (int)luaL_checkinteger(L, 6) } };
 	sigset_t all, before;
-	int report[2];
 
 	child.argv = check_strings(L, 1);
 	child.env = check_strings(L, 2);
 	if (!child.argv[0])
 		return luaL_argerror(L, 1, "program expected");
-	if (pipe2(report, O_CLOEXEC) != 0)
-		return luaL_fileresult(L, false, NULL);
 	sigfillset(&all);
 	pthread_sigmask(SIG_SETMASK, &all, &before); /* The child must not run this process's handlers. */
 	const pid_t pid = fork();
 
 	if (pid == 0) {
-		child.report = report[1];
 		exec_tied(&child);
-		(void)!write(child.report, &(int){ errno }, sizeof(int));
+		dprintf(STDERR_FILENO, "cannot run %s: %m\n", child.argv[0]);
 		_exit(127);
 	}
-	int failure = pid < 0 ? errno : 0;
-
-	close(report[1]);
-	(void)!read(report[0], &failure, sizeof(failure));
-	close(report[0]);
 	pthread_sigmask(SIG_SETMASK, &before, NULL);
-	errno = failure;
-	if (failure)
+	if (pid < 0)
 		return luaL_fileresult(L, false, NULL);
 	lua_pushinteger(L, pid);
 	return 1;

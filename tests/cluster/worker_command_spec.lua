@@ -43,10 +43,11 @@ local function start(c, name, script, ...)
 end
 
 -- Runs the text as the executable ./job. The worker's output goes to job.out.
-local function start_file(c, text)
+local function start_file(c, text, preload)
 	write(c.dir .. "/job", text)
 	write(c.dir .. "/job.out", "")
 	require "cluster.shell"(c):start("chmod +x job; VEENA_TOKEN=" .. c.token
+		.. (preload and ' LD_PRELOAD=$(cd "$OLDPWD"; realpath ' .. package.searchpath(preload, package.cpath) .. ")" or "")
 		.. " exec veena worker --topic jobs -- ./job >>job.out 2>&1")
 end
 
@@ -149,6 +150,25 @@ describe("veena worker", function()
 		proc.kill(tonumber(supervisor), proc.SIGKILL)
 		harness.eventually(5000, "the other command has ended", function() return not is_running(second) end)
 	end)
+
+	for _, call in ipairs { "fork", "setsid" } do
+		for _, victim in ipairs { "supervisor", "worker" } do
+			harness.case(("ends all if the %s dies with a child frozen after %s"):format(victim, call), OPTIONS, function(c)
+				set_up(c, 20, { partitions = 2 })
+				start_file(c, '#!/bin/sh\necho "pids $$ $PPID" >>work.log; exec sleep 100\n', "frozen_fork")
+				local first, second, supervisor = wait_for(c.log, "pids (%d+) %d+\npids (%d+) (%d+)")
+				local worker = wait_for("/proc/" .. supervisor .. "/status", "PPid:%s(%d+)")
+				write(c.dir .. "/freeze-" .. call, "")
+				proc.kill(tonumber(first), proc.SIGKILL)
+				local frozen = harness.eventually(20000, "a child is frozen", function()
+					local pgrep <close> = assert(io.popen("pgrep -r T -P " .. supervisor))
+					return pgrep:read("l")
+				end)
+				proc.kill(tonumber(victim == "worker" and worker or supervisor), proc.SIGKILL)
+				wait_ended(second, frozen, supervisor)
+			end)
+		end
+	end
 
 	harness.case("reports a command that cannot be executed", OPTIONS, function(c)
 		set_up(c, 20, { partitions = 1 })

@@ -163,19 +163,7 @@ end
 function Broker:freeze()
   self.world:note("freeze %s", self.id)
   self.frozen = true
-  -- A thread may run on for a moment after the signal, and a child that was starting may have missed it.
-  self.world:wait(self.id .. " did not freeze", function()
-    self.process:signal_all("sigstop")
-    for _, pid in ipairs(self.process:family()) do
-      local tasks = uv.fs_scandir(("/proc/%d/task"):format(pid))
-      for task in tasks and uv.fs_scandir_next or next, tasks or {} do
-        if (kit.read_file(("/proc/%d/task/%s/stat"):format(pid, task)) or ""):find("^.*%) [RS] %d") then
-          return false
-        end
-      end
-    end
-    return true
-  end)
+  self.world:wait(self.id .. " did not freeze", function() return self.process:freeze() end)
   begin_absence(self)
 end
 

@@ -5,6 +5,8 @@ local kit = require "veena.conformance.kit"
 local loop = require "veena.member.loop"
 local uv = require "luv"
 
+local FREEZE_S = 0.2 -- A debugger can keep a process from stopping.
+
 ---@class conformance.Process
 ---@field pid integer
 ---@field started number
@@ -103,9 +105,31 @@ function Process:signal_all(signal)
   end
 end
 
+-- Repeat this until it succeeds: a thread may run on for a moment, and a child that was starting may miss the signal.
+---@return boolean is_frozen
+function Process:freeze()
+  self:signal_all("sigstop")
+  for _, pid in ipairs(self:family()) do
+    local tasks = uv.fs_scandir(("/proc/%d/task"):format(pid))
+    for task in tasks and uv.fs_scandir_next or next, tasks or {} do
+      if (kit.read_file(("/proc/%d/task/%s/stat"):format(pid, task)) or ""):find("^.*%) [RS] %d") then
+        return false
+      end
+    end
+  end
+  return true
+end
+
 -- Returns once the process and its descendants are gone.
 function Process:kill()
   self.killed = self.killed or not self.status
+  -- A child with a group of its own can be found only while its parent lives, so a family of several groups is frozen
+  -- first. A single group is not, because SIGSTOP would let it finish a write that SIGKILL can tear.
+  self:family()
+  local limit, has_several_groups = kit.now() + FREEZE_S, next(self.groups, (next(self.groups)))
+  while has_several_groups and not self:freeze() and kit.now() < limit do
+    loop.sleep(0.001)
+  end
   while running[self] do
     self:signal_all("sigkill")
     if self.status and not next(self.groups) then

@@ -200,6 +200,19 @@ describe("the conformance tester", function()
 		end
 	end)
 
+	harness.case("kills the children that a broker starts at the last moment", NO_CLUSTER, function(c)
+		local _, wait = start(c, {}, write_adapter(c, [[return { append = print, read = print, start = function(b)
+			local p = require("veena.conformance.process").start(b.world, { "sh", "-c",
+				"for i in $(seq 300); do setsid sh -c 'sleep 100; :' $0 & sleep 0.02; done; wait", b.dir }, "/dev/null")
+			local scan = p.family
+			function p.family() return scan(p), require("luv").sleep(100) end
+			repeat until #p:family() > 5
+			p:kill()
+			error("killed after a slow scan") end }]]), "--scenario", "records")
+		assert.matches("killed after a slow scan", (select(2, wait())))
+		harness.eventually(10000, "they end", function() return count_processes(c) == 0 end)
+	end)
+
 	harness.case("ends on a second Ctrl-C while the adapter blocks", NO_CLUSTER, function(c)
 		local pid, wait = start(c, {}, write_adapter(c, ([[return { append = print, read = print, start = function()
 			io.open(%q, "w"):close()

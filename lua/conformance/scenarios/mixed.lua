@@ -67,7 +67,7 @@ return {
       hand_over(w, b, w.brokers[2])
       w:sleep(0.5)
       audit.settle(w)
-      -- Only b3 gets the next tail. Both then truncate it, so a position that survives its epoch is too high.
+      -- Only b3 gets the next tail. Both then truncate it, and the broker leads again with a shorter log.
       audit.lead_all(w, b)
       w.brokers[2]:freeze()
       w:sleep(0.2)

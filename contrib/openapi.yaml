@@ -1662,7 +1662,7 @@ paths:
   "/v1/recovery/hold":
     post:
       operationId: recovery_hold
-      summary: "Hold deletions of topic ids that this cluster never issued"
+      summary: "Hold all deletions, or only those of unknown topic ids"
       description: "Permission: admin. Any node forwards this request to the leader."
       parameters:
         - name: dry_run

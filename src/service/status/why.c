@@ -353,9 +353,8 @@ static bool explain_copies(struct why *y)
 	snprintf(y->reason, sizeof(y->reason), "the partition has %zu of %" PRId64 " replicas", y->set.count,
 	         y->copies_wanted);
 	set_next(y, POLICY_REBALANCE,
-	         somebody_receives(y, true)
-	             ? "the rebalance adds a replica, subject to max_moves and the placement's rules"
-	             : "start or uncordon another member, and a replica will be added");
+	         somebody_receives(y, true) ? "the rebalance adds a replica, if max_moves and the layout allow one"
+	                                    : "start or uncordon another member, and a replica will be added");
 	return true;
 }
 

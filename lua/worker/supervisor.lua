@@ -190,6 +190,8 @@ function supervisor.run(argv)
   assert(process.become_supervisor()) -- A zombie that no process reaps would keep its group from becoming empty.
   loop.on_terminate(function() end) -- A service manager may signal all processes. The worker decides when to stop.
   assert(uv.new_signal():start("sigchld", function() changed:notify() end))
+  -- Start libuv's threads now. It would abort later if the commands had reached the limit of processes.
+  assert(uv.fs_stat("/", function() end))
   local pipe = uv.new_pipe()
   assert(pipe:open(0))
   send = channel.open(pipe, function(message) receive(message, argv) end)

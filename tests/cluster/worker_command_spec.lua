@@ -170,6 +170,13 @@ describe("veena worker", function()
 		end
 	end
 
+	harness.case("needs no new thread for output, which could fail at the process limit", OPTIONS, function(c)
+		set_up(c, 20, { partitions = 1 })
+		local w = start(c, "a", 'echo $PPID $(grep Threads /proc/$PPID/status); exec sleep 100')
+		local supervisor, before = wait_for(w.out, "(%d+) Threads: (%d+)")
+		assert.equal(before, wait_for("/proc/" .. supervisor .. "/status", "Threads:%s(%d+)"))
+	end)
+
 	harness.case("reports a command that cannot be executed", OPTIONS, function(c)
 		set_up(c, 20, { partitions = 1 })
 		start_file(c, "#!/missing\n")

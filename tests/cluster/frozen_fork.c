@@ -1,4 +1,4 @@
-/* Preloaded into a worker. A new child of its supervisor stops at once if the working directory has the file
+/* Preloaded into a worker. Any process that is forked below it stops at once if the working directory has the file
  * `freeze-fork`, or in its own session if it has `freeze-setsid`. The child removes the file. */
 #include <pthread.h>
 #include <signal.h>

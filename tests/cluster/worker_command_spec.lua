@@ -58,6 +58,12 @@ local function wait_for(path, pattern)
 	end))
 end
 
+-- Returns the pids of the first two commands and of their supervisor.
+local function start_two_jobs(c, preload)
+	start_file(c, '#!/bin/sh\necho "pids $$ $PPID" >>work.log; exec sleep 100\n', preload)
+	return wait_for(c.log, "pids (%d+) %d+\npids (%d+) (%d+)")
+end
+
 local function is_running(pid)
 	local file <close> = io.open("/proc/" .. pid .. "/stat")
 	return file and not (file:read("a") or ") Z"):find("%) Z")
@@ -139,8 +145,7 @@ describe("veena worker", function()
 
 	harness.case("ends its other commands while the exec of one hangs", OPTIONS, function(c)
 		set_up(c, 20, { partitions = 2 })
-		start_file(c, '#!/bin/sh\necho "pids $$ $PPID" >>work.log; exec sleep 100\n')
-		local first, second, supervisor = wait_for(c.log, "pids (%d+) %d+\npids (%d+) (%d+)")
+		local first, second, supervisor = start_two_jobs(c)
 		-- A write lease (F_SETLEASE, F_WRLCK) blocks every open of the file, for up to 45 seconds.
 		c:spawn { "perl", "-e", [[$| = 1; $SIG{IO} = sub { print "blocked\n" }; open(F, $ARGV[0]) or die;
 			sleep 1 until fcntl(F, 1024, 1); print "leased\n"; sleep while 1]], c.dir .. "/job", out = c.log }
@@ -155,8 +160,7 @@ describe("veena worker", function()
 		for _, victim in ipairs { "supervisor", "worker" } do
 			harness.case(("ends all if the %s dies with a child frozen after %s"):format(victim, call), OPTIONS, function(c)
 				set_up(c, 20, { partitions = 2 })
-				start_file(c, '#!/bin/sh\necho "pids $$ $PPID" >>work.log; exec sleep 100\n', "frozen_fork")
-				local first, second, supervisor = wait_for(c.log, "pids (%d+) %d+\npids (%d+) (%d+)")
+				local first, second, supervisor = start_two_jobs(c, "frozen_fork")
 				local worker = wait_for("/proc/" .. supervisor .. "/status", "PPid:%s(%d+)")
 				write(c.dir .. "/freeze-" .. call, "")
 				proc.kill(tonumber(first), proc.SIGKILL)

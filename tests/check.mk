@@ -8,8 +8,8 @@ endef
 
 # $1 suite, $2 programs, $3 an optional wrapper command
 unit_lines = $(foreach p,$2,cmocka 300 $1/$(notdir $p) $3 $p$(newline))
-# $1 seconds, $2 scale
-spec_line = busted $1 policies/spec SCALE=$2 $(call LUA_PATHS,release) $(BUSTED) $(SPECS)
+# $1 seconds, $2 scale, $3 optional options of busted
+spec_line = busted $1 policies/spec SCALE=$2 $(call LUA_PATHS,release) $(BUSTED) $3 $(SPECS)
 # $1 seconds, $2 scale, $3 specs. Short specs mostly wait, so they run beside the other suites, except for the one that
 # saturates the machine. At full scale every spec runs alone.
 cluster_lines = $(foreach f,$3,busted$(if $(filter full %/overload_spec.lua,$2 $f),!) $1 \
@@ -27,10 +27,16 @@ BUSY_JOBS = $(shell expr $(JOBS) + 1)
 
 responses_line = exit! 300 cluster/openapi-responses $(MAKE) B=$(B) openapi-responses
 
+# `make test` leaves the long property tests to `make check`. Each of these takes several seconds.
+SLOW_UNITS := $(addprefix %/test_,wal_disk service_replication control_agreement control_compat raft_faults \
+	http_forward http_limits net_peers node_membership node_images node_cluster fsm_slots fsm_reader)
+QUICK_UNITS := $(filter-out $(SLOW_UNITS),$(call all_units_of,release))
+WITHOUT_SLOW_SPECS := $(addprefix --exclude-pattern=,^check_spec ^balancer ^hostile) --filter-out=checker
+
 define plan_test
-$(call spec_line,600,short)
-$(call unit_lines,unit,$(call all_units_of,release))
+$(call spec_line,600,short,$(WITHOUT_SLOW_SPECS))
 $(call cluster_lines,300,short,tests/cluster/replication_spec.lua)
+$(call unit_lines,unit,$(QUICK_UNITS))
 endef
 
 # $1 options of busted for the policy specs under AddressSanitizer
@@ -93,8 +99,8 @@ check: deps ## Run every suite in its short form: lint, unit tests, specs, fuzz 
 faults: deps ## Run every suite at full length, and the slow analyzers
 	@$(MAKE) WERROR=1 faults-run
 
-test-build: all $(call all_units_of,release) $(CLUSTER_HELPERS)
-check-build faults-build: test-build $(OLD_VEENAD) $(ASAN_UNITS) $(TSAN_UNITS) $(REPLAYS) \
+test-build: all $(QUICK_UNITS) $(CLUSTER_HELPERS)
+check-build faults-build: test-build $(call all_units_of,release) $(OLD_VEENAD) $(ASAN_UNITS) $(TSAN_UNITS) $(REPLAYS) \
 	$(B)/asan/lib/veena/spec.so $(B)/tsan/veenad $(MICRO_PROGRAMS) $(API_TABLES) $(B)/sim/simulator
 faults-build: $(EARLIER_TREES:%=%/build/veenad)
 

@@ -137,9 +137,16 @@ local function start(item)
 	item.started = now()
 	item.log = dir .. "/" .. item.name:gsub("[^%w._-]", "_") .. ".log"
 	local inner = string.format("timeout -k 10 %d sh -c %s", item.seconds, quote(item.command))
-	item.pipe = assert(io.popen(string.format("{ %s; } >%s 2>&1 </dev/null; status=$?; echo %s >%s; echo $status", inner,
-		quote(item.log), quote(item.name), quote(ended_path)), "r"))
+	local script = "{ %s; } >%s 2>&1 </dev/null; status=$?; echo %s >%s; times; echo $status"
+	item.pipe = assert(io.popen(script:format(inner, quote(item.log), quote(item.name), quote(ended_path)), "r"))
 	return item
+end
+
+-- Adds up the output of the shell's `times`, which covers every descendant that was waited for.
+local function cpu_seconds(times)
+	local sum = 0
+	for minutes, seconds in times:gmatch("(%d+)m([%d.]+)s") do sum = sum + 60 * minutes + seconds end
+	return sum
 end
 
 -- What an exit status means in words; nil when it is 0.
@@ -150,7 +157,7 @@ local function complaint(status, seconds, elapsed)
 	return string.format("exit status %d", status)
 end
 
-local total, suites = { passed = 0, failed = 0, skipped = 0, seconds = 0 }, {}
+local total, suites = { passed = 0, failed = 0, skipped = 0, seconds = 0, cpu = 0 }, {}
 
 local function record(suite, result)
 	if not suites[suite] then
@@ -190,8 +197,9 @@ local function excerpt(text)
 end
 
 local function finish(item)
-	local status = tonumber((item.pipe:read("a"):match("(%d+)%s*$"))) or 255
-	local seconds = now() - item.started
+	local report = item.pipe:read("a")
+	local status = tonumber((report:match("(%d+)%s*$"))) or 255
+	local seconds, cpu = now() - item.started, cpu_seconds(report)
 	item.pipe:close()
 	local file = assert(io.open(item.log, "rb"))
 	local text = file:read("a")
@@ -209,9 +217,9 @@ local function finish(item)
 	if item.kind == "exit" and not why then passed = 1 - skipped end
 	if why and failed == 0 then failed = 1 end
 
-	record(item.suite, { passed = passed, failed = failed, skipped = skipped, seconds = seconds })
+	record(item.suite, { passed = passed, failed = failed, skipped = skipped, seconds = seconds, cpu = cpu })
 	if failed == 0 then
-		print(string.format("%-7s %-44s %4d %6.1f s", skipped > 0 and "SKIPS" or "ok", item.name, passed, seconds))
+		print(("%-7s %-44s %4d %6.1f s %6.1f s CPU"):format(skipped > 0 and "SKIPS" or "ok", item.name, passed, seconds, cpu))
 		if skipped > 0 then
 			print_skips(text)
 		elseif resume_file then
@@ -263,9 +271,9 @@ end
 os.remove(ended_path)
 
 for _, failure in ipairs(failures) do print(failure) end
-print(("\n%-16s %7s %7s %7s %8s"):format("suite", "passed", "failed", "skipped", "seconds"))
+print(("\n%-16s %7s %7s %7s %8s %8s"):format("suite", "passed", "failed", "skipped", "seconds", "CPU"))
 for _, s in ipairs(suites) do
-	print(("%-16s %7d %7d %7d %8.0f"):format(s.name, s.passed, s.failed, s.skipped, s.seconds))
+	print(("%-16s %7d %7d %7d %8.0f %8.0f"):format(s.name, s.passed, s.failed, s.skipped, s.seconds, s.cpu))
 end
 print(("%d passed, %d failed"):format(total.passed, total.failed)
 	.. (total.skipped > 0 and (", %d skipped"):format(total.skipped) or ""))

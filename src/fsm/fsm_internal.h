@@ -167,7 +167,7 @@ fsm_command_fn fsm_schema_put, fsm_schema_put_if;
 fsm_command_fn fsm_child_attach, fsm_child_detach, fsm_child_attach_if, fsm_child_detach_if;
 fsm_command_fn fsm_user_create, fsm_user_seed_root, fsm_user_update, fsm_user_set_password, fsm_user_set_grants;
 fsm_command_fn fsm_user_delete, fsm_user_delete_release, fsm_setting_set, fsm_setting_set_2, fsm_setting_set_3;
-fsm_command_fn fsm_migrate_to_2, fsm_migrate_to_3, fsm_migrate_to_4;
+fsm_command_fn fsm_migrate_to_2, fsm_migrate_to_3, fsm_migrate_to_4, fsm_migrate_to_5;
 fsm_command_fn fsm_policy_push, fsm_policy_return, fsm_control_pause;
 fsm_command_fn fsm_policy_push_4, fsm_policy_return_4, fsm_fleet_settings_set, fsm_cause;
 fsm_command_fn fsm_partition_assign, fsm_partition_place, fsm_partition_prune;

@@ -139,7 +139,8 @@
 	X(WORKER_REPORT, 140, "worker report", cmd_worker_report, cmd_worker_report_type)                              \
 	X(FENCES_END, 141, "fences end", cmd_fences_end, cmd_fences_end_type)                                          \
 	X(LEADER_CONFIRM, 142, "leader confirm", cmd_leader_confirm, cmd_leader_confirm_type)                          \
-	X(RECOVERY_REPLICAS, 143, "recovered replica count", cmd_topic_replicas, cmd_topic_replicas_type)
+	X(RECOVERY_REPLICAS, 143, "recovered replica count", cmd_topic_replicas, cmd_topic_replicas_type)              \
+	X(MIGRATE_5, 144, "migrate to format 5", cmd_migrate, cmd_migrate_type)
 
 enum command_type {
 #define COMMAND_ENUM(name, number, text, tag, type) CMD_##name = (number),
@@ -148,7 +149,7 @@ enum command_type {
 };
 
 #define COMMAND_NARAD_MAX 37
-#define COMMAND_MAX 143 /* newest type this release applies: what a server reports as entry_types */
+#define COMMAND_MAX 144 /* newest type this release applies: what a server reports as entry_types */
 
 struct command_info {
 	unsigned type;                     /* enum command_type */
@@ -569,7 +570,7 @@ struct cmd_control_pause {
 	struct str reason, author;
 };
 
-/* 89, 111, 127: one step of a migration */
+/* 89, 111, 127, 144: one step of a migration */
 struct cmd_migrate {
 	uint32_t rows; /* source rows to visit */
 };

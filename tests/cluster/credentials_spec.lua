@@ -174,7 +174,9 @@ describe("files with a BOM and CRLF", function()
 
 		-- After re-encryption the file can be corrected, one node at a time.
 		restart(n2)
-		eventually(10000, "the migration ends", function() return c:leader():status().database.format == 4 end)
+		eventually(10000, "the migration ends", function()
+			return c:leader():status().database.format == harness.FORMAT
+		end)
 		assert_decrypts(n2, "old")
 		eventually(10000, "re-encryption", function() return run("%s remotes reencrypt", release.cli(c, VEENA)) end)
 		write(c.dir .. "/secret", SECRET)

@@ -158,6 +158,7 @@ static const struct {
 	{ 141, "fences end", "index" },
 	{ 142, "leader confirm", "topic partition leader index released?" },
 	{ 143, "recovered replica count", "topic expect_id? replicas? unclean? replica_lag?" },
+	{ 144, "migrate to format 5", "rows" },
 };
 
 static void describe(const struct record_type *t, struct buf *out)

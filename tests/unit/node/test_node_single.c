@@ -313,6 +313,7 @@ static void test_tags_follow_the_options(void **state)
 	struct fsm_member m;
 	world_until(w, world_member(w, 0, "n1", &m) && !m.placeable);
 	assert_non_null(strstr(m.tags.p, "\"rack\":\"r1\""));
+	world_until(w, fsm_migrated_format(node_fsm(w->nodes[0].node)) == FSM_FORMAT_NEWEST);
 	const raft_index settled = world_status(w, 0).last_index;
 	world_run(w, 2000);
 	assert_true(world_status(w, 0).last_index <= settled + 5); /* heartbeats only */

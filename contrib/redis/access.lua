@@ -163,7 +163,7 @@ function access.set_user(name, call, user)
     lists_clients = rule:lower() == "+client|list" or lists_clients and not DENIES_CLIENT_LIST[rule:lower()]
   end
   fixed[#fixed + 1] = lists_clients and "+client|list" or nil
-  fixed[#fixed + 1] = may_write(rules, call) and ("(+incr ~%s)"):format(marks.COUNTER) or nil
+  fixed[#fixed + 1] = may_write(rules, call) and ("(+incr +incrby ~%s)"):format(marks.COUNTER) or nil
   return call(set_user(name, "reset", user.passwords, rules, fixed))
 end
 

@@ -195,6 +195,19 @@ exec redis-server "$@"
 		assert.equal(1, redis.row(c).leader_epoch)
 	end)
 
+	redis.case("stay healthy under writes without WAIT, and let a user with key rules confirm with INCRBY", function(c)
+		local users = redis.write_file(c, "users", "app app-password ~key* +@all\n")
+		redis.begin(c, 2, function(agent) agent.flags = { "--redis-users", users } end)
+		create(c)
+		local port, as_app = confirm(c, { "SET", "key", 0 }), { "AUTH", "app", "app-password" }
+		assert.is_number((select(2, redis.raw(port, as_app, { "INCRBY", "__veena__", 1 }))))
+		for i = 1, 100 do
+			assert.same({ "OK", "OK" }, { redis.raw(port, as_app, { "SET", "key", i }) })
+			assert.not_matches("replica_stalled", c.nodes[1]:get("/v1/health").body)
+			harness.proc.sleep_ms(100)
+		end
+	end, nil, 10)
+
 	redis.case("keep users and data when a file changes for the worse", function(c)
 		local lines = "jobs a ~jobs:* +@all +client|list\nreports b ~* +@all -@write\nreader d ~* +client|list -@all +get\n"
 		local users, settings = redis.write_file(c, "users", lines), redis.write_file(c, "settings", "")

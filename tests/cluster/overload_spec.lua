@@ -119,6 +119,7 @@ describe("ten times what can be written", function()
 	-- A state that cannot be written for a while is an overload that every machine can have.
 	harness.case("is refused with the word when to come again, once it has waited too long", { faults = true }, function(c)
 		local leader = c:leader()
+		leader:patch("/v1/settings", { failover_after_s = 600, dead_after_s = 3600 }, 200) -- It must not hand over.
 		leader:faults { sync = "a" }
 		local loads = {}
 		for i = 1, 2 do loads[i] = flood(c, "wait" .. i, 0, 250) end

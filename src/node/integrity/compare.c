@@ -148,6 +148,19 @@ void node_compare_on_frame(struct node *n, const struct node_event *ev)
 		n->integrity.next_ms = 0;
 }
 
+raft_index node_compare_peer_applied(const struct node *n, node_id id)
+{
+	raft_index newest = 0;
+	for (size_t i = 0; i < RAFT_SERVERS_MAX; i++) {
+		const struct node_peer_digests *p = &n->integrity.peers[i];
+		for (size_t k = 0; p->id == id && k < FSM_CHECKPOINT_SLOTS; k++) {
+			if (p->reported.slots[k].index > newest)
+				newest = p->reported.slots[k].index;
+		}
+	}
+	return newest;
+}
+
 bool node_is_verified(const struct node *n)
 {
 	/* In format 1 the majority may run a release that sends no digests. */

@@ -27,6 +27,8 @@ struct node_integrity {
 
 uint64_t node_compare_turn(struct node *n); /* returns the next deadline */
 void node_compare_on_frame(struct node *n, const struct node_event *ev);
+/* The newest index that another server has reported as applied, or 0. It is about a second old. */
+raft_index node_compare_peer_applied(const struct node *n, node_id id);
 /* Has the state passed a full scrub, and a comparison with a majority, since the start? */
 bool node_is_verified(const struct node *n);
 

@@ -4221,11 +4221,13 @@ components:
         owned_partitions: { type: integer, format: int64, minimum: 0 }
         placeable: { type: boolean }
         prompt: { type: integer, format: int64, minimum: 0 }
+        ready: { type: boolean }
         replicas: { type: integer, format: int64, minimum: 0 }
         status: { type: string, enum: [alive, dead] }
         store_id: { type: string }
         tags: { type: object, additionalProperties: { type: string } }
         topics: { type: array, items: { type: string } }
+        unready_reason: { type: string }
         voter: { type: boolean }
       required:
         - id
@@ -4456,6 +4458,7 @@ components:
     new_worker:
       type: object
       properties:
+        accepts_states: { type: boolean }
         heartbeat_ms: { type: integer, format: int64, minimum: 0 }
         id: { type: string }
         lease_ms: { type: integer, format: int64, minimum: 0 }
@@ -4687,6 +4690,7 @@ components:
         simulation: { type: object, additionalProperties: {} }
         view: { type: object, additionalProperties: {} }
         warnings: { type: array, items: { type: string } }
+        worker_page_tokens: { type: array, items: { type: string } }
       required: [intents, refused, logs, instructions, index, ms]
     policy_try:
       type: object
@@ -4843,11 +4847,13 @@ components:
             owned_partitions: { type: integer, format: int64, minimum: 0 }
             placeable: { type: boolean }
             prompt: { type: integer, format: int64, minimum: 0 }
+            ready: { type: boolean }
             replicas: { type: integer, format: int64, minimum: 0 }
             status: { type: string, enum: [alive, dead] }
             store_id: { type: string }
             tags: { type: object, additionalProperties: { type: string } }
             topics: { type: array, items: { type: string } }
+            unready_reason: { type: string }
             voter: { type: boolean }
           required:
             - id
@@ -5290,12 +5296,25 @@ components:
       properties:
         count: { type: integer, format: int64, minimum: 0 }
         partition: { type: integer, format: int64, minimum: 0 }
+        port: { type: integer, format: int64, minimum: 0 }
         release: { type: boolean }
+        state: { type: string, enum: [running, starting, failed] }
         token: { type: integer, format: int64, minimum: 0 }
         topic: { type: string }
         topic_id: { type: string }
         write_without_lease: { type: boolean }
       required: [topic, topic_id, partition, count, token, release, write_without_lease]
+    shard_status:
+      type: object
+      additionalProperties: false
+      properties:
+        error: { type: string }
+        partition: { type: integer, format: int64, minimum: 0 }
+        port: { type: integer, format: int64, maximum: 65535, minimum: 0 }
+        state: { type: string, enum: [starting, running, failed] }
+        token: { type: integer, format: int64, minimum: 0 }
+        topic: { type: string }
+      required: [topic, partition, token, state]
     snapshot:
       type: object
       properties:
@@ -5806,6 +5825,8 @@ components:
       properties:
         leaving: { type: boolean }
         released: { type: array, items: { $ref: "#/components/schemas/released_shard" }, maxItems: 4096 }
+        reports_states: { type: boolean }
+        states: { type: array, items: { $ref: "#/components/schemas/shard_status" }, maxItems: 4096 }
         version: { type: integer, format: int64, minimum: 0 }
     worker_register:
       type: object
@@ -5819,9 +5840,12 @@ components:
     worker_state:
       type: object
       properties:
+        accepts_states: { type: boolean }
         heartbeat_ms: { type: integer, format: int64, minimum: 0 }
         lease_ms: { type: integer, format: int64, minimum: 0 }
+        ready: { type: boolean }
         shards: { type: array, items: { $ref: "#/components/schemas/shard" } }
+        unready_reason: { type: string }
         version: { type: integer, format: int64, minimum: 0 }
       required: [version, heartbeat_ms, lease_ms, shards]
   securitySchemes: { basic: { type: http, scheme: basic }, bearer: { type: http, scheme: bearer } }

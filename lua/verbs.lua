@@ -161,6 +161,16 @@ local function replica_cells(c, t)
   return cells
 end
 
+-- A topic's record names only the owners of its shards. The routes show whether they run, and where.
+local function add_shard_cells(c, t, rows)
+  local routes = c:call("GET", topic_path(t.name, "routes")).routes
+  for _, row in ipairs(rows) do
+    local route = routes[row[1] + 1] or {}
+    row[4] = route.alive and "running" or route.fault or "unplaced"
+    row[5] = route.addr ~= "" and route.addr or nil
+  end
+end
+
 local function show_topic(t, c)
   local created = { "created", os.date("!%Y-%m-%d %H:%M:%S UTC", t.created_at) }
   output.facts(t.stateless and {
@@ -183,7 +193,12 @@ local function show_topic(t, c)
       rows[i] = { p.index, p.owner_node, p.owner_liveness or (p.owner_node and "alive"), cells and cells[p.index] }
     end
     print()
-    output.table({ "PARTITION", "OWNER", "LIVENESS", cells and "REPLICAS" }, rows)
+    if t.stateless then
+      add_shard_cells(c, t, rows)
+      output.table({ "PARTITION", "OWNER", "LIVENESS", "STATE", "ADDR" }, rows)
+    else
+      output.table({ "PARTITION", "OWNER", "LIVENESS", cells and "REPLICAS" }, rows)
+    end
   end
 end
 
@@ -446,12 +461,14 @@ local function each_assignment_page(c, query, take)
 end
 
 local function show_assignments(assignments, widths)
-  local rows = {}
+  local rows, has_faults = {}, nil
   for i, a in ipairs(assignments) do
     rows[i] = { a.topic, a.partition, a.state, a.owner_id, target_of(a), show_copies(a.replicas), a.version,
-      a.pinned and "pinned" }
+      a.pinned and "pinned", a.fault }
+    has_faults = has_faults or a.fault
   end
-  local titles = { "TOPIC", "PARTITION", "STATE", "OWNER", "TARGET", "COPIES", "VERSION", "PIN" }
+  local titles = { "TOPIC", "PARTITION", "STATE", "OWNER", "TARGET", "COPIES", "VERSION", "PIN",
+    has_faults and "FAULT" }
   return output.table(titles, rows, nil, widths)
 end
 

@@ -45,6 +45,9 @@ local function show_blocked(m)
   elseif m.avoided then
     print(("%s is avoided because a move to it stalled; `veena members uncordon %s` ends that"):format(m.id, m.id))
   end
+  if m.unready_reason then
+    print(("%s is not ready: %s"):format(m.id, output.clean(m.unready_reason)))
+  end
   if m.drain and m.drain.replicas_left > 0 then
     print(describe_drain(m))
   end
@@ -74,6 +77,10 @@ local function show_one(m)
   facts[#facts + 1] = { "tags", fanout.show_labels(m.tags) }
   facts[#facts + 1] = { "labels", fanout.show_labels(m.labels) }
   facts[#facts + 1] = { "store", m.store_id }
+  if m.topics then
+    facts[#facts + 1] = { "topics", table.concat(m.topics, ", ") }
+    facts[#facts + 1] = { "ready", m.ready ~= nil and output.yes_no(m.ready) or nil }
+  end
   output.facts(facts)
   show_blocked(m)
 end

@@ -294,6 +294,7 @@ static void run_passes(struct passes *p, uint64_t now_ms)
 	if (now_ms >= p->next_look_ms && p->outstanding == 0) {
 		p->next_look_ms = now_ms + LOOK_MS;
 		supervisor_turn(p, now_ms);
+		workers_turn(p);
 		minimums_turn(p);
 		recovery_turn(p, now_ms);
 		audit_turn(p, now_ms);

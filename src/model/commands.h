@@ -140,7 +140,10 @@
 	X(FENCES_END, 141, "fences end", cmd_fences_end, cmd_fences_end_type)                                          \
 	X(LEADER_CONFIRM, 142, "leader confirm", cmd_leader_confirm, cmd_leader_confirm_type)                          \
 	X(RECOVERY_REPLICAS, 143, "recovered replica count", cmd_topic_replicas, cmd_topic_replicas_type)              \
-	X(MIGRATE_5, 144, "migrate to format 5", cmd_migrate, cmd_migrate_type)
+	X(MIGRATE_5, 144, "migrate to format 5", cmd_migrate, cmd_migrate_type)                                        \
+	X(WORKER_STATUS, 145, "worker status", cmd_worker_status, cmd_worker_status_type)                              \
+	X(WORKER_SPARE, 146, "worker spare", cmd_name, cmd_member_name_type)                                           \
+	X(WORKERS_TIMEOUT, 147, "workers timeout", cmd_workers_timeout, cmd_workers_timeout_type)
 
 enum command_type {
 #define COMMAND_ENUM(name, number, text, tag, type) CMD_##name = (number),
@@ -149,7 +152,7 @@ enum command_type {
 };
 
 #define COMMAND_NARAD_MAX 37
-#define COMMAND_MAX 144 /* newest type this release applies: what a server reports as entry_types */
+#define COMMAND_MAX 147 /* newest type this release applies: what a server reports as entry_types */
 
 struct command_info {
 	unsigned type;                     /* enum command_type */

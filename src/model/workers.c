@@ -1,9 +1,13 @@
 #include "model/workers.h"
 
+#include "model/faults.h"
+#include "model/rules.h"
+
 struct member_timing worker_timing_of(struct member_timing t)
 {
 	t.lease_ms = t.lease_ms < WORKER_LEASE_MAX_MS ? t.lease_ms : WORKER_LEASE_MAX_MS;
 	t.heartbeat_ms = t.heartbeat_ms < t.lease_ms / 3 ? t.heartbeat_ms : t.lease_ms / 3;
+	t.late_ms = t.lease_ms / 2;
 	return t;
 }
 
@@ -42,6 +46,52 @@ static const struct field report_fields[] = {
 	FIELD(BOOL, cmd_worker_report, gone, "gone", FIELD_OMITEMPTY),
 };
 const struct record_type cmd_worker_report_type = RECORD_TYPE("worker report", cmd_worker_report, report_fields);
+
+const char *const shard_state_names[SHARD_STATE_COUNT] = { "running", "starting", "failed" };
+
+enum shard_state shard_state_parse(struct str name)
+{
+	enum shard_state state = SHARD_RUNNING;
+	while (state < SHARD_STATE_COUNT && !str_is(name, shard_state_names[state]))
+		state++;
+	return state;
+}
+
+const char *shard_status_invalid_field(const struct shard_status *s)
+{
+	if (!rule_stored_topic_name(s->topic))
+		return "topic";
+	if (shard_state_parse(s->state) == SHARD_STATE_COUNT)
+		return "state";
+	if (s->port > UINT16_MAX)
+		return "port";
+	return s->error.len > FAULT_REASON_MAX ? "error" : NULL;
+}
+
+static const struct field shard_status_fields[] = {
+	FIELD(STR, shard_status, topic, "topic", FIELD_REQUIRED),
+	FIELD(U32, shard_status, partition, "partition", FIELD_REQUIRED),
+	FIELD(U64, shard_status, token, "token", FIELD_REQUIRED),
+	FIELD(STR, shard_status, state, "state", FIELD_REQUIRED),
+	FIELD(U32, shard_status, port, "port", FIELD_OMITEMPTY),
+	FIELD(STR, shard_status, error, "error", FIELD_OMITEMPTY),
+};
+const struct record_type shard_status_type = RECORD_TYPE("shard status", shard_status, shard_status_fields);
+
+static const struct field status_fields[] = {
+	FIELD(STR, cmd_worker_status, id, "id", 0),
+	FIELD(STR, cmd_worker_status, session, "session", 0),
+	FIELD(U64, cmd_worker_status, arrived_index, "arrived_index", 0),
+	FIELD(BOOL, cmd_worker_status, reports_states, "reports_states", FIELD_OMITEMPTY),
+	FIELD(BOOL, cmd_worker_status, leaving, "leaving", FIELD_OMITEMPTY),
+	FIELD_SUB(RECORD_LIST, cmd_worker_status, states, "states", FIELD_OMITEMPTY, shard_status),
+};
+const struct record_type cmd_worker_status_type = RECORD_TYPE("worker status", cmd_worker_status, status_fields);
+
+static const struct field timeout_fields[] = {
+	FIELD(U64, cmd_workers_timeout, stall_ms, "stall_ms", 0),
+};
+const struct record_type cmd_workers_timeout_type = RECORD_TYPE("workers timeout", cmd_workers_timeout, timeout_fields);
 
 static const struct field fences_fields[] = {
 	FIELD(U64, cmd_fences_end, index, "index", 0),

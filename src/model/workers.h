@@ -7,6 +7,7 @@
 
 #define WORKER_TOPICS_MAX 64
 #define WORKER_RELEASES_MAX 4096 /* in one heartbeat */
+#define WORKER_STATES_MAX 4096   /* in one heartbeat */
 #define WORKER_MEMBERS_MAX 8192  /* No worker registers once the cluster has this many members. */
 /* A restored cluster cannot know the settings under which its predecessor granted leases, so it waits this long. */
 #define WORKER_LEASE_MAX_MS 20000
@@ -43,6 +44,36 @@ struct cmd_worker_report {
 	bool gone; /* All of its work has stopped, so it is forgotten. */
 };
 
+/* What a worker reports about one of its shards. These numbers are stored. */
+enum shard_state { SHARD_RUNNING, SHARD_STARTING, SHARD_FAILED, SHARD_STATE_COUNT };
+extern const char *const shard_state_names[SHARD_STATE_COUNT];
+enum shard_state shard_state_parse(struct str name); /* SHARD_STATE_COUNT if the name is unknown */
+
+struct shard_status {
+	struct str topic;
+	uint32_t partition;
+	uint64_t token;
+	struct str state; /* one of shard_state_names */
+	uint32_t port;    /* 0: the shard has no port of its own */
+	struct str error; /* Why it has failed. */
+};
+/* The name of the first invalid field, or NULL. */
+const char *shard_status_invalid_field(const struct shard_status *s);
+
+/* What a heartbeat shows about a worker's progress. With a stale session it does nothing, and so does a state with a
+ * stale token. */
+struct cmd_worker_status {
+	struct str id, session;
+	uint64_t arrived_index; /* The heartbeat arrived after this entry, so it confirms the moves up to it. */
+	bool reports_states, leaving;
+	struct record_list states; /* of struct shard_status */
+};
+
+/* Mark the starts that have taken `stall_ms` as stalled, and forget the names of workers that expired long ago. */
+struct cmd_workers_timeout {
+	uint64_t stall_ms;
+};
+
 /* The leases behind the fences up to this index have run out. */
 struct cmd_fences_end {
 	uint64_t index;
@@ -50,5 +81,6 @@ struct cmd_fences_end {
 
 extern const struct record_type cmd_topic_stateless_type, cmd_worker_register_type, shard_release_type;
 extern const struct record_type cmd_worker_report_type, cmd_fences_end_type;
+extern const struct record_type shard_status_type, cmd_worker_status_type, cmd_workers_timeout_type;
 
 #endif /* MODEL_WORKERS_H */

@@ -31,9 +31,11 @@ end
 -- Sends heartbeats until it has nothing to release. One that is `stubborn` releases nothing.
 function Worker:beat()
 	repeat
-		local body = { version = self.version, leaving = self.leaving, released = self.released[1] and self.released }
+		local body = { version = self.version, leaving = self.leaving, released = self.released[1] and self.released,
+			reports_states = self.reports_states }
 		local state, listed = self:request("post", "/heartbeat", body, 200).json, {}
 		self.version, self.released, self.shards = state.version, {}, state.shards
+		self.ready, self.unready_reason = state.ready, state.unready_reason
 		for _, shard in ipairs(state.shards) do
 			local key = shard.topic .. "/" .. shard.partition
 			listed[key] = true
@@ -44,6 +46,17 @@ function Worker:beat()
 	until not self.released[1]
 end
 
+-- Reports the state of some of its shards, by default of all.
+function Worker:report(state, shards, problem)
+	local states = {}
+	for i, shard in ipairs(shards or self.shards) do
+		states[i] = { topic = shard.topic, partition = shard.partition, token = shard.token, state = state, error = problem,
+			port = self.addr and 8000 + shard.partition }
+	end
+	self:request("post", "/heartbeat", { version = self.version, states = states[1] and states }, 200)
+	self:beat()
+end
+
 -- The process ends without a word.
 function Worker:kill()
 	self.running = {}
@@ -52,8 +65,12 @@ function Worker:kill()
 	end
 end
 
-function Fleet:add(topics, tags)
-	local w = self.node:post("/v1/workers", { topics = topics, tags = tags }, 201, self.headers).json
+-- The options are `name`, `addr` and `reports_states`.
+function Fleet:add(topics, tags, options)
+	options = options or {}
+	local body = { topics = topics, tags = tags, name = options.name, addr = options.addr }
+	local w = self.node:post("/v1/workers", body, 201, self.headers).json
+	w.addr, w.reports_states = options.addr, options.reports_states
 	w.fleet, w.version, w.running, w.released = self, 0, {}, {}
 	table.insert(self.workers, setmetatable(w, Worker))
 	w:beat()

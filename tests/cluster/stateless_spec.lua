@@ -1,22 +1,11 @@
 -- Stateless topics and the servers' side of the worker protocol, with authentication.
 
-local fake_workers = require "cluster.fake_workers"
+local begin = require "cluster.stateless_setup"
 local harness = require "cluster.harness"
 local shell = require "cluster.shell"
 
 local CLUSTER = { nodes = 1, alone = true, auth = "secret-password" }
 local JOBS = { "jobs" }
-
-local function begin(c, shards, node)
-	local sh = shell(c)
-	node = node or c.nodes[1]
-	sh.variables = sh.variables .. " VEENA_USER=admin VEENA_PASSWORD=secret-password"
-	node:patch("/v1/settings", { failover_after_s = 60, max_partitions = 4096 }, 200)
-	node:post("/v1/users", { username = "w", password = "pw", grants = { { action = "work", patterns = { "job*" } } } },
-		201)
-	sh:ok("veena topics create jobs --stateless --partitions " .. shards)
-	return node, fake_workers(node, "w:pw"), sh
-end
 
 local function why(node, partition)
 	return node:get("/v1/why/topics/jobs/partitions/" .. partition, 200).json.partitions[1]
@@ -49,7 +38,7 @@ describe("stateless topics", function()
 
 		a.stubborn = true
 		local b = fleet:add(JOBS)
-		fleet:run("moves begin", function() return node:get("/v1/summary", 200).json.moving == 3 end)
+		fleet:run("moves begin", function() return node:get("/v1/summary", 200).json.moving == 1 end)
 		local move = node:get("/v1/cluster/moves", 200).json.moves[1]
 		local path = "/v1/topics/jobs/partitions/" .. move.partition
 		assert.equal("moving", why(node, move.partition).code)
@@ -86,7 +75,7 @@ describe("stateless topics", function()
 		node:patch("/v1/topics/jobs", { stateless = false }, 400)
 		node:patch("/v1/topics/jobs", { replicas = 2 }, 400)
 		node:patch("/v1/topics/jobs", { schema = { type = "object" } }, 400)
-		node:patch("/v1/topics/jobs", { partitions = 8 }, 200)
+		sh:ok("veena topics alter jobs --partitions 8 2>&1", "a key can have two owners")
 		fleet:settle(8)
 		sh:ok("veena dump > all.jsonl && veena load all.jsonl && grep jobs all.jsonl", '"stateless":true')
 		sh:ok("grep stateless all.jsonl | sed s/jobs/jobs2/ | veena load - 2>&1", "shards of jobs2 start at once")

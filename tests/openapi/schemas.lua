@@ -90,16 +90,19 @@ return {
 	maintained_member = "id +maintenance leads:uint up:bool",
 	maintenance_change = "members:string[] +write_warnings",
 	member = [[+member_record owned_partitions:uint outbound_moves:uint voter:bool leader:bool
-		heartbeat_age_seconds:uint replicas?:uint decommission_blocked?:reason[] inbound_moves?:uint drain?:drain]],
+		heartbeat_age_seconds:uint replicas?:uint decommission_blocked?:reason[] inbound_moves?:uint drain?:drain
+		+worker_readiness]],
+	worker_readiness = "ready?:bool unready_reason?",
 	drain = "replicas_total:uint replicas_left:uint bytes_total?:uint bytes_left?:uint",
 	member_list = "members:member[]",
 	whoami = "user? admin:bool",
 	session = "session heartbeat_ms:uint dead_after_ms:uint lease_ms?:uint revoked_index?:uint index:uint",
 	registration = "member:member~ cluster_id +recovery_terms registration?:uint features?:string[] +session",
 	member_state = "status:(alive,dead) draining:bool placeable:bool +recovery_terms +session",
-	new_worker = "id session heartbeat_ms:uint lease_ms:uint",
-	shard = "topic topic_id partition:uint count:uint token:uint release:bool write_without_lease:bool",
-	worker_state = "version:uint heartbeat_ms:uint lease_ms:uint shards:shard[]",
+	new_worker = "id session heartbeat_ms:uint lease_ms:uint accepts_states?:bool",
+	shard = [[topic topic_id partition:uint count:uint token:uint release:bool write_without_lease:bool
+		state?:(running,starting,failed) port?:uint]],
+	worker_state = "version:uint heartbeat_ms:uint lease_ms:uint accepts_states?:bool +worker_readiness shards:shard[]",
 	worker_changes = "version:uint",
 	loss = "unplaced?:uint moves_ended?:uint leaders_lost?:uint replicas_dropped?:uint",
 	lost_member = "id +loss index:uint",
@@ -134,7 +137,7 @@ return {
 	scenario = "add?:uint drain?:string[] fail?:string[]",
 	policy_trial = [[intents:trial_intent[] refused:trial_refusal[] logs:string[] reason? instructions:uint index:uint
 		passes?:uint ms:number view?:any{} next_page_token? policies?:any{} warnings?:string[]
-		params?:any{} defaults?:any{} simulation?:any{} offline?:bool]],
+		params?:any{} defaults?:any{} simulation?:any{} worker_page_tokens?:string[] offline?:bool]],
 	trial_intent = "+policy_intent pass?:uint",
 	trial_refusal = "intent?:policy_intent code pass?:uint",
 	decision_list = "decisions:decision[]",

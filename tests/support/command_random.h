@@ -95,6 +95,7 @@ enum dice_what {
 	DICE_POLICY,
 	DICE_ACTION,
 	DICE_CONDITION,
+	DICE_SHARD_STATE,
 	DICE_ONE,
 	DICE_PARTITION,
 	DICE_PARTITIONS,
@@ -139,6 +140,7 @@ static const struct dice_rule dice_texts[] = {
 	{ "sealed tuple", "trust_anchor", DICE_ANCHOR },
 	{ "sealed tuple", NULL, DICE_NOTHING },
 	{ "recovered topic", "id", DICE_ID },
+	{ "shard status", "state", DICE_SHARD_STATE },
 	{ "replica fault", "state", DICE_CONDITION },
 	{ NULL, "predecessor", DICE_KEY },
 	{ NULL, "topic_id", DICE_ID },
@@ -260,6 +262,7 @@ static inline struct str dice_text(struct command_dice *d, const struct record_t
 	case DICE_KIND: return DICE_WORD(d, "server", "broker");
 	case DICE_POLICY: return DICE_WORD(d, "drain", "placement", "weather");
 	case DICE_ACTION: return DICE_WORD(d, "create", "admin", "member");
+	case DICE_SHARD_STATE: return DICE_WORD(d, "starting", "running", "failed");
 	case DICE_CONDITION: return DICE_WORD(d, "failed", "starting", "leader_unreachable");
 	default: return DICE_WORD(d, "one", "two", "h:1");
 	}

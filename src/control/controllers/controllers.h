@@ -33,8 +33,12 @@ void supervisor_turn(struct passes *p, uint64_t now_ms); /* aborts stalled moves
 void minimums_turn(struct passes *p);                    /* lets wanted values of min_in_sync take effect */
 void obstacles_turn(struct passes *p, const struct fsm_moves *moves); /* replicates what blocks each drain */
 void audit_turn(struct passes *p, uint64_t now_ms);                   /* finds the partitions that break a rule */
+void workers_turn(struct passes *p);                                  /* supervises the moves and starts of shards */
 void supervisor_reset(struct passes *p);
 void audit_reset(struct passes *p);
+
+/* Workers without shards become ready, except those in `scopes` that are not settled. */
+void workers_mark_spares(struct passes *p, const struct view_scope *scopes);
 
 /* Remember what a plan, or the drain policy, has found in the way of drains. `code` is NULL for nothing. */
 void obstacles_note_plan(struct passes *p, const struct plan_result *plan, const struct buf *reported);

@@ -9,14 +9,12 @@ void maintenance_expire(struct passes *p)
 	const uint64_t now_ms = fsm_steady_ms(node_fsm(p->lane.shared->node));
 	struct entry_builder b;
 	entry_builder_init(&b);
-	for (const struct fsm_members *table = p->lane.lv.view.members; table; table = table->workers)
-		for (const struct fsm_member *m = table->rows; m < table->rows + table->count; m++) {
-			if (!fsm_in_maintenance(m) || m->maintenance.deadline_ms > now_ms)
-				continue;
-			log_warn("maintenance.expired", "member=" STR_FMT, STR_ARG(m->id));
-			entry_builder_add(&b, CMD_MAINTENANCE_END,
-			                  &(struct cmd_maintenance_end){ { &m->id, 1 }, now_ms });
-		}
+	FSM_EACH_MEMBER (m, p->lane.lv.view.members) {
+		if (!fsm_in_maintenance(m) || m->maintenance.deadline_ms > now_ms)
+			continue;
+		log_warn("maintenance.expired", "member=" STR_FMT, STR_ARG(m->id));
+		entry_builder_add(&b, CMD_MAINTENANCE_END, &(struct cmd_maintenance_end){ { &m->id, 1 }, now_ms });
+	}
 	if (b.count > 0)
 		(void)pass_propose_as(p, "core:maintenance", PASS_LEASES, &b, 0); /* The next turn retries. */
 	else

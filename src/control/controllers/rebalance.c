@@ -5,6 +5,7 @@
  * The entries go out in the plan's order, since a move that is taken back makes room for another. */
 #include "base/clock.h"
 #include "base/log.h"
+#include "control/calls/pacing.h"
 #include "control/controllers/controllers.h"
 #include "control/view/view_scope.h"
 #include "fsm/members/members.h"
@@ -55,7 +56,16 @@ static void note_refused(struct passes *p, const struct plan_intent *in, size_t 
 		         (long long)in->partition, STR_ARG(in->to), in->refused);
 }
 
-static void run_plan(struct passes *p)
+static bool has_valid_intent(const struct plan_result *plan)
+{
+	for (size_t i = 0; i < plan->count; i++)
+		if (!plan->items[i].refused)
+			return true;
+	return false;
+}
+
+/* `scope` is the one that the view shows, or NULL. */
+static void run_plan(struct passes *p, struct view_scope *scope)
 {
 	struct lane_view *lv = &p->lane.lv;
 	struct policy_set *ps = p->lane.policies;
@@ -77,7 +87,11 @@ static void run_plan(struct passes *p)
 			log_error("rebalance.state", "code=%s", err_name(rc));
 		return;
 	}
-	if (lv->view.scope && plan.count == 0)
+	if (scope) {
+		scope->is_settled = scope->moves == 0 && !has_valid_intent(&plan);
+		pacing_trim_plan(&lv->view, &lv->arena, &plan);
+	}
+	if (scope && plan.count == 0)
 		return; /* The last empty plan on record explains the brokers. */
 	decision_begin_plan(p, &plan, began_ns);
 	/* What cannot be proposed now is planned again once the others are applied. */
@@ -100,11 +114,13 @@ void rebalance_turn(struct passes *p)
 	if (lv->view.settings[FSM_SETTING_MAX_MOVES] <= 0 || pass_held_back(p, CMD_MOVE_ABORT_IF, false))
 		return;
 	if (!recovery_holds_partitions(p))
-		run_plan(p);
+		run_plan(p, NULL);
 	const struct cluster_view brokers = lv->view;
-	for (struct view_scope *s = view_list_scopes(&brokers, STR_LIT(""), &lv->arena); s; s = s->next) {
+	struct view_scope *scopes = view_list_scopes(&brokers, STR_LIT(""), &lv->arena);
+	for (struct view_scope *s = scopes; s; s = s->next) {
 		view_enter_scope(&lv->view, s, &lv->arena);
-		run_plan(p);
+		run_plan(p, s);
 		lv->view = brokers;
 	}
+	workers_mark_spares(p, scopes);
 }

@@ -3,7 +3,11 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "control/view/view_replicas.h"
+#include "fsm/workers/runs.h"
 #include "fsm/workers/workers.h"
+
+#define SCOPE_MOVES_MAX 8192 /* This keeps a plan below the limit on its length. */
 
 /* A worker serves a topic. Sorted, those of one topic form a run. */
 struct offer {
@@ -108,6 +112,10 @@ static void count_shards(const struct cluster_view *v, struct view_scope *s, str
 			s->counts[owner - s->rows].owned++;
 			s->counts[owner - s->rows].leaving += target != NULL;
 		}
+		if (owner && owner->worker.readiness == FSM_WORKER_FAILING) {
+			const struct fsm_run run = fsm_get_run(v->txn, name, p);
+			s->standing[owner - s->rows].is_suspect |= fsm_run_is_offline(&run);
+		}
 		if (target)
 			s->counts[target - s->rows].coming++;
 		s->moves += target != NULL;
@@ -117,28 +125,54 @@ static void count_shards(const struct cluster_view *v, struct view_scope *s, str
 /* A worker that has given up a shard with an error gets no more for a while, or as the emptiest it would attract them
  * all. That also keeps the rebalance from sending it a healthy shard in exchange. Each shard blames only one worker,
  * so that one which fails everywhere does not close the whole fleet. */
-static void find_failing_workers(const struct cluster_view *v, struct view_scope *s, struct arena *arena)
+static void find_blamed_workers(const struct cluster_view *v, struct view_scope *s)
 {
 	struct fsm_place_iter it = { 0 };
 	struct fsm_shard_fault fault;
 	struct fsm_place at;
-	size_t receivers = 0, failing = 0;
-	s->is_failing = arena_zalloc(arena, s->workers.count);
-	s->receives = arena_zalloc(arena, s->workers.count);
 	for (int rc = fsm_shard_faults_open(&it, v->txn); rc == 0 && fsm_place_next(&it, &at) == 0;) {
 		const bool blames = fsm_get_shard_fault(v->txn, at.topic, at.partition, v->steady_ms, &fault) &&
 		                    view_shows_topic(v, at.topic, true);
 		const struct fsm_member *m = blames ? fsm_members_find(&s->workers, fault.blamed) : NULL;
 		if (m)
-			s->is_failing[m - s->rows] = true;
+			s->standing[m - s->rows].is_blamed = true;
 	}
 	fsm_place_close(&it);
+}
+
+bool view_worker_is_late(const struct cluster_view *v, struct str id)
+{
+	return cluster_view_watched_silence(v, id) * 1000 >= (double)worker_timing_of(view_timing(v)).late_ms;
+}
+
+/* A crash loop leaves several delayed registrations of one worker. They must not count towards a majority. */
+static void assess_workers(const struct cluster_view *v, struct view_scope *s)
+{
+	size_t receivers = 0, blamed = 0;
 	for (size_t i = 0; i < s->workers.count; i++) {
-		s->receives[i] = s->rows[i].placeable && !s->rows[i].draining;
-		receivers += s->receives[i];
-		failing += s->receives[i] && s->is_failing[i];
+		const struct fsm_member *m = &s->rows[i];
+		struct view_worker *w = &s->standing[i];
+		w->receives = (m->placeable || m->last_resort) && !m->draining;
+		w->is_suspect |= m->last_resort;
+		w->is_late = view_worker_is_late(v, m->id);
+		if (w->receives && !m->last_resort) {
+			receivers++;
+			blamed += w->is_blamed;
+		}
 	}
-	s->most_fail = 2 * failing > receivers;
+	s->most_fail = 2 * blamed > receivers;
+}
+
+static bool is_avoided(const struct view_scope *s, size_t row, enum view_avoid level,
+                       const struct fsm_shard_fault *fault)
+{
+	const struct view_worker *w = &s->standing[row];
+	const struct str id = s->rows[row].id;
+	if (level <= VIEW_AVOID_FAILING && !s->most_fail && (w->is_blamed || (fault && fsm_shard_has_tried(fault, id))))
+		return true;
+	if (level <= VIEW_AVOID_LAST && (w->is_suspect || (fault && str_eq(fault->worker, id))))
+		return true;
+	return level <= VIEW_AVOID_LATE && w->is_late;
 }
 
 size_t view_avoid_workers(struct view_scope *s, enum view_avoid level, const struct fsm_shard_fault *fault)
@@ -146,16 +180,25 @@ size_t view_avoid_workers(struct view_scope *s, enum view_avoid level, const str
 	size_t left = 0;
 	for (size_t i = 0; i < s->workers.count; i++) {
 		struct fsm_member *m = &s->rows[i];
-		if (!s->receives[i])
+		if (!s->standing[i].receives)
 			continue;
-		if (level == VIEW_AVOID_FAILING && !s->most_fail)
-			m->placeable = !s->is_failing[i] && !(fault && fsm_shard_has_tried(fault, m->id));
-		else
-			m->placeable = level == VIEW_AVOID_NONE || !fault || !str_eq(fault->worker, m->id);
-		m->last_resort = !m->placeable && !fault;
+		m->placeable = !is_avoided(s, i, level, fault);
+		m->last_resort = !m->placeable && !fault && !s->standing[i].is_late;
 		left += m->placeable;
 	}
 	return left;
+}
+
+/* The move of a shard copies nothing, like a leadership transfer. A stopping worker's shards must all fit into one
+ * plan, beside those of any drain, and the built-in policy gives one member only a part of the budget. The pacing then
+ * cuts the plan down. */
+static int64_t move_budget(const struct cluster_view *v, const struct view_scope *s)
+{
+	int64_t budget = v->settings[FSM_SETTING_MAX_TRANSFERS];
+	for (size_t i = 0; i < s->workers.count; i++)
+		if (s->rows[i].draining)
+			budget += 2 * (int64_t)s->counts[i].owned;
+	return budget < SCOPE_MOVES_MAX ? budget : SCOPE_MOVES_MAX;
 }
 
 void view_enter_scope(struct cluster_view *v, struct view_scope *s, struct arena *arena)
@@ -165,18 +208,21 @@ void view_enter_scope(struct cluster_view *v, struct view_scope *s, struct arena
 	v->surveys = NULL;
 	v->pending = NULL;
 	v->pending_count = 0;
-	/* The move of a shard copies nothing, like a leadership transfer. */
-	if (v->settings[FSM_SETTING_MAX_MOVES] > 0)
-		v->settings[FSM_SETTING_MAX_MOVES] = v->settings[FSM_SETTING_MAX_TRANSFERS];
 	fsm_members_index(&s->workers, arena);
 	/* A worker that stops keeps nothing, so maintenance empties it. */
 	for (size_t i = 0; i < s->workers.count; i++)
 		s->rows[i].draining |= fsm_in_maintenance(&s->rows[i]);
 	s->counts = arena_zalloc(arena, s->workers.count * sizeof(*s->counts));
+	s->standing = arena_zalloc(arena, s->workers.count * sizeof(*s->standing));
 	for (size_t i = 0; i < s->topics.count; i++)
 		count_shards(v, s, s->topics.items[i]);
-	find_failing_workers(v, s, arena);
-	view_avoid_workers(s, VIEW_AVOID_FAILING, NULL);
+	if (v->settings[FSM_SETTING_MAX_MOVES] > 0)
+		v->settings[FSM_SETTING_MAX_MOVES] = move_budget(v, s);
+	find_blamed_workers(v, s);
+	assess_workers(v, s);
+	for (enum view_avoid level = VIEW_AVOID_FAILING; level < VIEW_AVOID_NONE; level++)
+		if (view_avoid_workers(s, level, NULL) > 0)
+			break;
 }
 
 bool view_shows_topic(const struct cluster_view *v, struct str name, bool stateless)

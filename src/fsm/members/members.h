@@ -22,6 +22,7 @@
 #include "codec/json.h"
 #include "fsm/members/brokers.h"
 #include "fsm/serving/observed.h"
+#include "fsm/workers/status.h"
 #include "model/maintenance.h"
 #include "store/store.h"
 
@@ -69,6 +70,7 @@ struct fsm_member {
 	bool cordoned;
 	struct maintenance maintenance;
 	struct str topics; /* of a worker; see fsm_names_next */
+	struct fsm_worker worker;
 };
 
 /* Accepts NULL. */
@@ -98,6 +100,11 @@ const struct fsm_member *fsm_members_find(const struct fsm_members *m, struct st
 void fsm_members_index(struct fsm_members *m, struct arena *arena); /* Fills `by_hash` of a new table. */
 /* Like fsm_members_find, but it also finds a worker, which is not one of `rows`. */
 const struct fsm_member *fsm_members_find_any(const struct fsm_members *m, struct str id);
+/* Walks every member: the servers and brokers, and then the workers. Use it for whatever concerns members as such,
+ * and `rows` only for rules about data and quorums. */
+#define FSM_EACH_MEMBER(m, table) for (const struct fsm_member *m = NULL; (m = fsm_members_next(table, m)) != NULL;)
+const struct fsm_member *fsm_members_next(const struct fsm_members *table, const struct fsm_member *previous);
+size_t fsm_members_total(const struct fsm_members *table); /* the length of that walk */
 /* Why no partition may be given to it: 0, or FSM_MEMBER_NOT_FOUND, FSM_TARGET_NOT_ALIVE, FSM_TARGET_DRAINING,
  * FSM_TARGET_NOT_PLACEABLE of fsm/fsm.h. The one rule for requests, policies and the log. */
 int fsm_members_receiver(const struct fsm_members *m, struct str id);
@@ -126,6 +133,7 @@ struct fsm_member_extra {
 	struct fsm_observed observed;
 	struct maintenance maintenance;
 	struct str topics; /* as in struct fsm_member */
+	struct fsm_worker worker;
 };
 MUST_CHECK int fsm_get_member_counts(struct store_txn *txn, struct str id, struct fsm_member_counts *out);
 MUST_CHECK int fsm_get_member_extra(struct store_txn *txn, struct str id, struct fsm_member_extra *out);

@@ -64,6 +64,8 @@ int fsm_get_member_extra(struct store_txn *txn, struct str id, struct fsm_member
 		out->placeable = false;
 	if (rc == 0 && row.kind == FSM_KIND_WORKER)
 		rc = worker_get_topics(txn, id, &out->topics);
+	if (rc == 0 && row.kind == FSM_KIND_WORKER)
+		rc = fsm_get_worker(txn, id, &out->worker);
 	if (rc == 0)
 		rc = fsm_get_observed(txn, id, &out->observed);
 	if (out->observed.reason.len || (out->observed.marks & (MARK_NO_LEASE | MARK_UNRESPONSIVE)))
@@ -222,6 +224,21 @@ const struct fsm_member *fsm_members_find_any(const struct fsm_members *m, struc
 	return found || !m->workers ? found : fsm_members_find(m->workers, id);
 }
 
+const struct fsm_member *fsm_members_next(const struct fsm_members *table, const struct fsm_member *previous)
+{
+	if (previous && previous->kind == FSM_KIND_WORKER && table->workers)
+		table = table->workers;
+	const size_t next = previous ? (size_t)(previous - table->rows) + 1 : 0;
+	if (next < table->count)
+		return &table->rows[next];
+	return table->workers && table->workers->count > 0 ? table->workers->rows : NULL;
+}
+
+size_t fsm_members_total(const struct fsm_members *table)
+{
+	return table->count + (table->workers ? table->workers->count : 0);
+}
+
 int fsm_receiver_refusal(bool alive, bool draining, bool placeable)
 {
 	if (!alive)
@@ -274,6 +291,7 @@ static int read_row(struct store_txn *txn, struct str id, struct str record, str
 		.observed = extra.observed,
 		.cordoned = extra.cordoned,
 		.maintenance = extra.maintenance,
+		.worker = extra.worker,
 	};
 	if (extra.topics.len)
 		out->topics = arena_str(a, extra.topics);

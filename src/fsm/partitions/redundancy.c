@@ -3,7 +3,7 @@
  *   x_under_replicated, x_below_min   topic \0 u16be partition -> nothing
  *
  * Offline partitions have no index of their own, so that marking a member dead stays one small write. They are found
- * through x_leaderless and the partitions of the members that are not serving. */
+ * through x_leaderless, the partitions of the members that are not serving, and the runs of shards. */
 #include "fsm/partitions/redundancy.h"
 
 #include <string.h>
@@ -12,6 +12,7 @@
 #include "fsm/fsm_internal.h"
 #include "fsm/members/brokers.h"
 #include "fsm/serving/serving.h"
+#include "fsm/workers/runs.h"
 
 const char *const fsm_health_names[FSM_HEALTH_COUNT] = { "offline", "under_replicated", "below_min_in_sync" };
 static const enum store_db indexes[FSM_HEALTH_COUNT] = { STORE_X_LEADERLESS, STORE_X_UNDER_REPLICATED,
@@ -20,6 +21,10 @@ static const enum store_db indexes[FSM_HEALTH_COUNT] = { STORE_X_LEADERLESS, STO
 bool fsm_is_offline(struct store_txn *txn, const struct fsm_members *members, const struct fsm_topic *t, uint32_t p)
 {
 	struct fsm_owner o;
+	if (t->stateless) {
+		const struct fsm_run run = fsm_get_run(txn, t->name, p);
+		return fsm_run_is_offline(&run);
+	}
 	fsm_topic_owner(t, p, &o);
 	return o.owner.len ? fsm_leader_fault(txn, members, o.owner, t->name, p).cause != FSM_FAULT_NONE : o.leaderless;
 }
@@ -104,6 +109,11 @@ int fsm_health_count(struct store_txn *txn, const struct fsm_members *members, e
 		rc = fsm_count_unserved(txn, members, &members->rows[i], &unserved);
 		*out += unserved;
 	}
+	if (h == FSM_HEALTH_OFFLINE && rc == 0) {
+		uint64_t shards;
+		rc = fsm_count_offline_shards(txn, &shards);
+		*out += shards;
+	}
 	return rc;
 }
 
@@ -138,6 +148,8 @@ int fsm_health_next(struct store_txn *txn, const struct fsm_members *members, en
 		if (rc == 0 && counts.owned > 0)
 			rc = place_take_least(&it, fsm_held_open(&it, txn, members->rows[i].id, after), &least);
 	}
+	if (h == FSM_HEALTH_OFFLINE && rc == 0)
+		rc = place_take_least(&it, fsm_runs_open(&it, txn, after), &least);
 	*out = least;
 	return rc ? rc : least.topic.p ? 0 : ERR_NOTFOUND;
 }

@@ -204,7 +204,11 @@ static int update_member(struct apply *a, struct str member, const struct place 
 		return rc;
 	count_in(&m->row.counts, before, member, (uint32_t)-1);
 	count_in(&m->row.counts, now, member, 1);
-	return m->row.kind == FSM_KIND_WORKER && ((was | is) & FSM_ROLE_OWNER) ? broker_note_revoked(a, member) : 0;
+	if (m->row.kind != FSM_KIND_WORKER)
+		return 0;
+	/* A new target is woken too, because the handover waits for its heartbeat. */
+	const bool must_confirm = (is & FSM_ROLE_TARGET) && format_of(a) >= FSM_FORMAT_5;
+	return ((was | is) & FSM_ROLE_OWNER) || must_confirm ? broker_note_revoked(a, member) : 0;
 }
 
 /* Everybody that a place names, each once. */

@@ -3,6 +3,7 @@
 
 #include "base/fault.h"
 #include "fsm/members/steps.h"
+#include "fsm/workers/runs.h"
 
 const char *const fsm_fault_names[FSM_FAULT_COUNT] = {
 	[FSM_FAULT_NONE] = "",
@@ -74,12 +75,24 @@ struct fsm_fault fsm_replica_fault(struct store_txn *txn, const struct fsm_membe
 	return fault_of(FSM_FAULT_FAILED, c.reason);
 }
 
+static struct fsm_fault shard_fault(struct store_txn *txn, struct str topic, uint32_t partition)
+{
+	const struct fsm_run run = fsm_get_run(txn, topic, partition);
+	if (run.state == SHARD_FAILED)
+		return fault_of(FSM_FAULT_FAILED, run.error.len ? run.error : STR_LIT("the worker reported a failure"));
+	if (run.is_stalled)
+		return fault_of(FSM_FAULT_NOT_STARTED, STR_LIT("the shard has not started within move_stall_s"));
+	return run.state == SHARD_STARTING ? fault_of(FSM_FAULT_STARTING, STR_LIT("the shard is starting")) : no_fault;
+}
+
 struct fsm_fault fsm_own_fault(struct store_txn *txn, const struct fsm_member *m, struct str topic, uint32_t partition)
 {
 	const struct fsm_fault fault = fsm_replica_fault(txn, m, topic, partition);
 	struct fsm_condition c;
 	if (fault.cause)
 		return fault;
+	if (m->kind == FSM_KIND_WORKER)
+		return shard_fault(txn, topic, partition);
 	if (has_condition(txn, m, REPLICA_STARTING, topic, partition, &c))
 		return fault_of(FSM_FAULT_STARTING, c.reason);
 	if (m->observed.overdue && fsm_get_condition(txn, REPLICA_UNCONFIRMED, m->id, topic, partition, &c) &&

@@ -17,6 +17,23 @@ bool fsm_topic_is_stateless(struct store_txn *txn, struct str topic)
 	       packed_read_topic(row, &t) && t.stateless;
 }
 
+bool fsm_any_topic_is_stateless(struct store_txn *txn, struct str topics)
+{
+	for (struct str name; fsm_names_next(&topics, &name);)
+		if (fsm_topic_is_stateless(txn, name))
+			return true;
+	return false;
+}
+
+struct fsm_owner fsm_shard_owner(struct store_txn *txn, struct str topic, uint32_t partition)
+{
+	struct fsm_owner o = { .owner = STR_LIT(""), .target = STR_LIT("") };
+	struct fsm_topic t;
+	if (fsm_get_topic(txn, topic, &t) == 0 && t.stateless && partition < t.partition_count)
+		fsm_topic_owner(&t, partition, &o);
+	return o;
+}
+
 int fsm_count_stored_moves(struct store_txn *txn, uint64_t *out)
 {
 	struct fsm_place_iter it = { 0 };
@@ -82,13 +99,8 @@ bool fsm_get_shard_fault(struct store_txn *txn, struct str topic, uint32_t parti
                          struct fsm_shard_fault *out)
 {
 	uint8_t key[STORE_KEY_MAX];
-	struct arena unused = { 0 }; /* The strings point into the row. */
-	struct str row;
-	struct err e;
-	const bool found = store_get(txn, STORE_X_STATE, key_held(key, FAULTS, topic, partition), &row) == 0 &&
-	                   record_read_mp(&fault_type, row.p, row.len, &unused, out, &e) == 0;
-	arena_fini(&unused);
-	return found && steady_ms < out->steady_ms + FSM_SHARD_FAULT_MS;
+	return worker_row_get(txn, key_held(key, FAULTS, topic, partition), &fault_type, out) == 0 &&
+	       steady_ms < out->steady_ms + FSM_SHARD_FAULT_MS;
 }
 
 bool fsm_shard_has_tried(const struct fsm_shard_fault *fault, struct str worker)
@@ -116,10 +128,8 @@ static int record_fault(struct apply *a, const struct place *p, struct str reaso
 	f.worker = p->owner;
 	f.reason = reason;
 	f.steady_ms = now_ms;
-	buf_clear(&a->value);
-	record_write_mp(&fault_type, &f, &(struct mp_writer){ &a->value });
-	return fsm_put(a, STORE_X_STATE, key_held(key, FAULTS, p->topic, p->partition),
-	               (struct str){ (const char *)a->value.data, a->value.len }, 0);
+	const int rc = worker_row_put(a, key_held(key, FAULTS, p->topic, p->partition), &fault_type, &f);
+	return rc ? rc : worker_on_failed_start(a, p->owner);
 }
 
 /* ---- Ownership ---- */
@@ -129,7 +139,9 @@ static int pass_on(struct apply *a, const struct place *before, struct str succe
 {
 	struct place now = *before;
 	uint64_t token = fsm_log_epoch(&before->set);
-	const int rc = successor.len ? tokens_next_for_shard(a, &token) : 0;
+	int rc = successor.len ? tokens_next_for_shard(a, &token) : 0;
+	if (rc == 0)
+		rc = run_begin(a, before, successor);
 	now.owner = successor;
 	now.target = STR_LIT("");
 	now.set.epoch = token - 1;
@@ -225,6 +237,8 @@ int shards_on_topic_deleted(struct apply *a, struct str topic)
 	}
 	if (rc == 0 && !SIM_FAULT("delete-forgets-leases"))
 		rc = fence_add(a, topic, lease_ms);
+	if (rc == 0)
+		rc = runs_forget_topic(a, topic);
 	const struct str first = key_held(key, FAULTS, topic, 0);
 	return rc ? rc
 	          : recovery_delete_prefix(a, STORE_X_STATE, (struct str){ first.p, first.len - sizeof(uint16_t) });

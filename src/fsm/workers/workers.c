@@ -32,9 +32,29 @@ bool fsm_names_contain(struct str names, struct str wanted)
 bool fsm_topic_has_receiver(const struct fsm_members *workers, struct str topic, struct str except)
 {
 	for (const struct fsm_member *m = workers->rows; m < workers->rows + workers->count; m++)
-		if (m->placeable && !m->draining && !str_eq(m->id, except) && fsm_names_contain(m->topics, topic))
+		if ((m->placeable || m->last_resort) && !m->draining && !str_eq(m->id, except) &&
+		    fsm_names_contain(m->topics, topic))
 			return true;
 	return false;
+}
+
+int worker_row_get(struct store_txn *txn, struct str key, const struct record_type *type, void *out)
+{
+	struct arena unused = { 0 };
+	struct str row;
+	struct err e;
+	int rc = store_get(txn, STORE_X_STATE, key, &row);
+	if (rc == 0)
+		rc = record_read_mp(type, row.p, row.len, &unused, out, &e);
+	arena_fini(&unused);
+	return rc;
+}
+
+int worker_row_put(struct apply *a, struct str key, const struct record_type *type, const void *record)
+{
+	buf_clear(&a->value);
+	record_write_mp(type, record, &(struct mp_writer){ &a->value });
+	return fsm_put(a, STORE_X_STATE, key, (struct str){ (const char *)a->value.data, a->value.len }, 0);
 }
 
 int worker_get_topics(struct store_txn *txn, struct str id, struct str *out)
@@ -45,6 +65,12 @@ int worker_get_topics(struct store_txn *txn, struct str id, struct str *out)
 	if (rc)
 		*out = STR_LIT("");
 	return rc == ERR_NOTFOUND ? 0 : rc;
+}
+
+bool fsm_is_worker(struct store_txn *txn, struct str id)
+{
+	struct str topics;
+	return worker_get_topics(txn, id, &topics) != 0 || topics.len > 0;
 }
 
 int worker_refuse(struct apply *a, struct str id)
@@ -128,6 +154,8 @@ static int forget(struct apply *a, struct str id)
 	int rc = shards_release_all(a, id);
 	if (rc == 0)
 		rc = fsm_del(a, STORE_X_STATE, key_pair(key, KIND, id));
+	if (rc == 0)
+		rc = worker_erase_status(a, id);
 	return rc ? rc : member_forget(a, id);
 }
 
@@ -161,6 +189,12 @@ int worker_on_timeout(struct apply *a, struct str id, const struct fsm_broker *b
 	if (rc || topics.len == 0 || b->status != FSM_BROKER_SILENT)
 		return rc;
 	return fsm_broker_is_leased(b, false) && !SIM_FAULT("worker-lease-ignored") ? 0 : forget(a, id);
+}
+
+int fsm_workers_timeout(struct apply *a, const void *command)
+{
+	const struct cmd_workers_timeout *c = command;
+	return is_judging(a) ? 0 : runs_mark_stalled(a, c->stall_ms);
 }
 
 int workers_on_restore(struct apply *a)

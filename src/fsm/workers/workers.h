@@ -18,11 +18,15 @@
 /* A list of topics or ids is stored with commas. Takes the first name from `rest`; false at the end. */
 bool fsm_names_next(struct str *rest, struct str *name);
 bool fsm_names_contain(struct str names, struct str wanted);
-/* Does a worker other than `except` accept shards of the topic? */
+/* Does a worker other than `except` accept shards of the topic, if only as a last resort? */
 bool fsm_topic_has_receiver(const struct fsm_members *workers, struct str topic, struct str except);
 
+bool fsm_is_worker(struct store_txn *txn, struct str id); /* True also on a store error. */
 /* False also if there is no such topic. */
 bool fsm_topic_is_stateless(struct store_txn *txn, struct str topic);
+bool fsm_any_topic_is_stateless(struct store_txn *txn, struct str topics); /* see fsm_names_next */
+/* The owner and the target are empty if there is no such shard. */
+struct fsm_owner fsm_shard_owner(struct store_txn *txn, struct str topic, uint32_t partition);
 /* The moves that count against max_moves. It reads every move. */
 MUST_CHECK int fsm_count_stored_moves(struct store_txn *txn, uint64_t *out);
 

@@ -3,14 +3,19 @@
 #define FSM_WORKERS_WORKERS_INTERNAL_H
 
 #include "fsm/fsm_internal.h"
+#include "fsm/workers/runs.h"
 #include "fsm/workers/workers.h"
 
 #define KEY_SHARD_TOKEN STR_LIT("shard_token") /* see recovery/tokens.c */
 
 fsm_command_fn fsm_topic_stateless, fsm_worker_register, fsm_worker_report, fsm_fences_end;
+fsm_command_fn fsm_worker_status, fsm_worker_spare, fsm_workers_timeout;
 
 /* workers.c */
 
+/* Read and write a row of x_state as MessagePack. Strings point into the row, and the record must have no lists. */
+MUST_CHECK int worker_row_get(struct store_txn *txn, struct str key, const struct record_type *type, void *out);
+MUST_CHECK int worker_row_put(struct apply *a, struct str key, const struct record_type *type, const void *record);
 /* Empty unless the member is a worker. */
 MUST_CHECK int worker_get_topics(struct store_txn *txn, struct str id, struct str *out);
 /* FSM_IS_WORKER if it is one. For the commands that concern only brokers and servers. */
@@ -31,6 +36,26 @@ MUST_CHECK int shards_release(struct apply *a, struct str id, const struct recor
 MUST_CHECK int shards_release_all(struct apply *a, struct str id);
 /* Call it while the topic still has its owners. */
 MUST_CHECK int shards_on_topic_deleted(struct apply *a, struct str topic);
+
+/* status.c */
+
+MUST_CHECK int worker_on_failed_start(struct apply *a, struct str id);
+MUST_CHECK int worker_erase_status(struct apply *a, struct str id);
+
+/* runs.c */
+
+/* The shard passes to `owner`, or to no worker if that is empty. */
+MUST_CHECK int run_begin(struct apply *a, const struct place *before, struct str owner);
+MUST_CHECK int runs_forget_topic(struct apply *a, struct str topic);
+/* False also unless the worker owns the shard under the report's token. */
+bool run_is_changed_by(struct store_txn *txn, struct str worker, const struct shard_status *s);
+MUST_CHECK int run_report(struct apply *a, struct str worker, const struct shard_status *s);
+MUST_CHECK int runs_mark_stalled(struct apply *a, uint64_t stall_ms);
+/* Advances `at`, which starts zeroed, to the next move that this heartbeat of `target` confirms. ERR_NOTFOUND: the end.
+ */
+MUST_CHECK int run_next_unconfirmed(struct store_txn *txn, struct str target, raft_index arrived_index,
+                                    struct fsm_place *at);
+MUST_CHECK int runs_confirm_handovers(struct apply *a, struct str target, raft_index arrived_index);
 
 /* fences.c. An empty topic stands for all. */
 MUST_CHECK int fence_add(struct apply *a, struct str topic, uint64_t lease_ms);

@@ -6,6 +6,7 @@
 #include "base/clock.h"
 #include "base/prom.h"
 #include "fsm/users/users.h"
+#include "fsm/workers/workers.h"
 #include "service/auth/auth.h"
 #include "service/status/status.h"
 
@@ -56,6 +57,18 @@ static bool get_login(struct svc *s, struct store_txn *txn, struct str member, s
 	return s->shared->auth && fsm_get_login(txn, member, out) == 0;
 }
 
+static const char *find_missing_grant(struct store_txn *txn, const struct rights *rights, struct str member)
+{
+	struct fsm_member_extra x;
+
+	if (fsm_get_member_extra(txn, member, &x) != 0 || x.kind != FSM_KIND_WORKER)
+		return rights_may(rights, "member", member) ? NULL : "its user lacks the member grant";
+	for (struct str topic; fsm_names_next(&x.topics, &topic);)
+		if (!rights_may(rights, "work", topic))
+			return "its user lacks the work grant";
+	return NULL;
+}
+
 const char *svc_login_problem(struct svc *s, struct store_txn *txn, struct str member)
 {
 	const struct rights *rights;
@@ -70,7 +83,7 @@ const char *svc_login_problem(struct svc *s, struct store_txn *txn, struct str m
 	const int rc = auth_rights_of(s, txn, &p, &rights);
 
 	if (rc != ERR_NOTFOUND)
-		return rc || rights_may(rights, "member", member) ? NULL : "its user lacks the member grant";
+		return rc ? NULL : find_missing_grant(txn, rights, member);
 	if (fsm_get_user(txn, login.username, &record) == ERR_NOTFOUND)
 		return "its user was deleted, with any token";
 	if (!login.is_token)
@@ -130,7 +143,7 @@ void svc_login_alarms(struct svc *s, struct store_txn *txn, const struct fsm_mem
 	struct buf text = { 0 }, names = { 0 };
 	size_t count = 0;
 
-	for (const struct fsm_member *m = members->rows; m < members->rows + members->count; m++) {
+	FSM_EACH_MEMBER (m, members) {
 		if (!uses_expiring_token(s, txn, m, &login) || !expires_soon(&login, now_ms))
 			continue;
 		if (count == 0 || login.expires_at_ms < first.expires_at_ms)
@@ -142,7 +155,7 @@ void svc_login_alarms(struct svc *s, struct store_txn *txn, const struct fsm_mem
 		return;
 	svc_login_describe(txn, first.member, &text);
 	put_time_left(&text, first.expires_at_ms, now_ms);
-	buf_printf(&text, "; %zu broker%s a new token: %s%s; see `veena logins`", count,
+	buf_printf(&text, "; %zu member%s a new token: %s%s; see `veena logins`", count,
 	           count == 1 ? " needs" : "s need", buf_cstr(&names), count > NAMES_SHOWN ? ", ..." : "");
 	fn(arg, SVC_ALARM_TOKEN_EXPIRING, buf_cstr(&text), 0);
 	buf_fini(&text);
@@ -154,11 +167,12 @@ void svc_login_metrics(struct svc *s, struct store_txn *txn, const struct fsm_me
 	struct broker_login login;
 	uint64_t first_ms = UINT64_MAX;
 
-	for (const struct fsm_member *m = members->rows; m < members->rows + members->count; m++)
+	FSM_EACH_MEMBER (m, members)
 		if (uses_expiring_token(s, txn, m, &login) && login.expires_at_ms < first_ms)
 			first_ms = login.expires_at_ms;
-	prom_put_head(out, "veena_broker_token_not_after_seconds", "gauge",
-	              "Unix time at which the first token that a live broker uses expires; absent if none does.");
+	prom_put_head(
+	    out, "veena_broker_token_not_after_seconds", "gauge",
+	    "Unix time at which the first token that a live broker or worker uses expires; absent if none does.");
 	if (first_ms != UINT64_MAX)
 		buf_printf(out, "veena_broker_token_not_after_seconds %" PRIu64 "\n", first_ms / 1000);
 }
@@ -195,7 +209,7 @@ int svc_login_list(struct svc *s, struct store_txn *txn, const struct svc_reques
 	json_begin_object(&w);
 	json_key(&w, "logins");
 	json_begin_array(&w);
-	for (const struct fsm_member *m = members->rows; m < members->rows + members->count; m++)
+	FSM_EACH_MEMBER (m, members)
 		if (get_login(s, txn, m->id, &login))
 			put_login(&w, &login, fsm_member_is_serving(m), svc_login_problem(s, txn, m->id));
 	json_end_array(&w);

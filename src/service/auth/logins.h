@@ -1,6 +1,6 @@
-/* Track which credentials the brokers use, to warn before those stop working and to name the cause afterwards.
+/* Track which credentials brokers and workers use, to warn before those stop working and to name the cause afterwards.
  *
- * The leader records a broker's login when it changes. It is replicated, so every server can report it, also after an
+ * The leader records a member's login when it changes. It is replicated, so every server can report it, also after an
  * election or a restart. */
 #ifndef SERVICE_AUTH_LOGINS_H
 #define SERVICE_AUTH_LOGINS_H

@@ -132,10 +132,9 @@ void svc_describe_maintenance(const struct fsm_members *members, struct str_list
 {
 	size_t n = 0;
 
-	for (; members; members = members->workers)
-		for (const struct fsm_member *m = members->rows; m < members->rows + members->count; m++)
-			if (fsm_in_maintenance(m) && !is_listed(except, m->id) && n++ < NAMES_SHOWN)
-				buf_printf(out, "%s" STR_FMT, n > 1 ? ", " : "", STR_ARG(m->id));
+	FSM_EACH_MEMBER (m, members)
+		if (fsm_in_maintenance(m) && !is_listed(except, m->id) && n++ < NAMES_SHOWN)
+			buf_printf(out, "%s" STR_FMT, n > 1 ? ", " : "", STR_ARG(m->id));
 	if (n > NAMES_SHOWN)
 		buf_printf(out, " and %zu more", n - NAMES_SHOWN);
 	if (n > 0)
@@ -317,23 +316,22 @@ int svc_maintenance_list(struct svc *s, struct store_txn *txn, const struct svc_
 	int rc = fsm_reader_members(&s->reader, &members, &e);
 
 	(void)rq;
+	if (rc != 0)
+		return rc;
 	json_begin_object(&w);
 	json_key(&w, "members");
 	json_begin_array(&w);
-	for (; rc == 0 && members; members = members->workers)
-		for (size_t i = 0; rc == 0 && i < members->count; i++) {
-			const struct fsm_member *m = &members->rows[i];
-
-			if (!fsm_in_maintenance(m))
-				continue;
-			rc = fsm_get_member_counts(txn, m->id, &counts);
-			json_begin_object(&w);
-			json_field_str(&w, "id", m->id);
-			record_write_json_fields(&maintenance_type, &m->maintenance, RECORD_PUBLIC, &w);
-			json_field_u64(&w, "leads", m->kind == FSM_KIND_WORKER ? counts.owned : counts.leads);
-			json_field_bool(&w, "up", fsm_member_is_serving(m));
-			json_end_object(&w);
-		}
+	FSM_EACH_MEMBER (m, members) {
+		if (rc != 0 || !fsm_in_maintenance(m))
+			continue;
+		rc = fsm_get_member_counts(txn, m->id, &counts);
+		json_begin_object(&w);
+		json_field_str(&w, "id", m->id);
+		record_write_json_fields(&maintenance_type, &m->maintenance, RECORD_PUBLIC, &w);
+		json_field_u64(&w, "leads", m->kind == FSM_KIND_WORKER ? counts.owned : counts.leads);
+		json_field_bool(&w, "up", fsm_member_is_serving(m));
+		json_end_object(&w);
+	}
 	json_end_array(&w);
 	json_end_object(&w);
 	svc_answer_json(a, 200);
@@ -343,12 +341,11 @@ int svc_maintenance_list(struct svc *s, struct store_txn *txn, const struct svc_
 void svc_maintenance_metrics(const struct fsm_members *members, struct buf *out)
 {
 	prom_put_head(out, "veena_member_maintenance", "gauge", "1 for each member that is in maintenance.");
-	for (; members; members = members->workers)
-		for (const struct fsm_member *m = members->rows; m < members->rows + members->count; m++) {
-			if (!fsm_in_maintenance(m))
-				continue;
-			buf_puts(out, "veena_member_maintenance{member=\"");
-			prom_put_label(out, m->id);
-			buf_puts(out, "\"} 1\n");
-		}
+	FSM_EACH_MEMBER (m, members) {
+		if (!fsm_in_maintenance(m))
+			continue;
+		buf_puts(out, "veena_member_maintenance{member=\"");
+		prom_put_label(out, m->id);
+		buf_puts(out, "\"} 1\n");
+	}
 }

@@ -236,6 +236,7 @@ static int put_member(struct svc *s, struct store_txn *txn, struct svc_answer *a
 	from = a->body.len;
 	json_field_u64(&w, "replicas", fsm_member_replicas(&x->counts));
 	json_field_u64(&w, "inbound_moves", counts.coming);
+	fsm_write_readiness(&w, txn, x);
 	int rc = put_blocked(s, txn, m, &w);
 
 	tag->joined = svc_etag_fold(tag->joined, a, from);

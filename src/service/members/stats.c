@@ -159,15 +159,18 @@ int svc_member_stats(struct svc *s, struct store_txn *txn, const struct svc_requ
 	int rc = fsm_reader_members(&s->reader, &members, &e);
 
 	(void)rq;
+	if (rc != 0)
+		return rc;
 	json_begin_object(&w);
 	json_key(&w, "members");
 	json_begin_array(&w);
-	for (size_t i = 0; rc == 0 && i < members->count + members->workers->count; i++) {
-		const struct str id =
-		    i < members->count ? members->rows[i].id : members->workers->rows[i - members->count].id;
+	FSM_EACH_MEMBER (m, members) {
+		const struct str id = m->id;
 		struct fsm_history h;
 
 		rc = fsm_get_member_history(txn, id, &h);
+		if (rc != 0)
+			return rc;
 		json_begin_object(&w);
 		json_field_str(&w, "id", id);
 		fsm_write_member_history(&w, &h, (int64_t)(clock_wall_ms() / 1000));

@@ -1,28 +1,33 @@
-/* The worker protocol: register, heartbeat, wait for changes, and leave. See docs/reference/workers.md. */
+/* The worker protocol: register, wait for changes, and leave. See docs/reference/workers.md. */
 #include "service/members/workers.h"
 
 #include <inttypes.h>
 #include <stdio.h>
 
 #include "base/clock.h"
-#include "base/fault.h"
 #include "base/rand.h"
-#include "fsm/recovery/recovery.h"
+#include "fsm/formats.h"
+#include "service/auth/logins.h"
 #include "service/members/members.h"
 
 #define ID_RANDOM_DIGITS 12
 #define NAME_MAX_BYTES (MEMBER_ID_MAX - 1 - ID_RANDOM_DIGITS)
 #define CHANGES_WAIT_MS 2000
 
-static struct member_timing timing_of(const struct svc_task *t)
+struct svc_worker_terms svc_worker_terms_of(struct svc_task *t, struct store_txn *txn)
 {
-	return worker_timing_of(svc_member_timing(t->svc->shared));
+	return (struct svc_worker_terms){
+		.timing = worker_timing_of(svc_member_timing(t->svc->shared)),
+		.accepts_states = fsm_get_format(txn) >= FSM_FORMAT_5,
+	};
 }
 
-static void put_timing(struct json_writer *w, const struct member_timing *timing)
+void svc_worker_put_terms(struct json_writer *w, const struct svc_worker_terms *terms)
 {
-	json_field_u64(w, "heartbeat_ms", timing->heartbeat_ms);
-	json_field_u64(w, "lease_ms", timing->lease_ms);
+	json_field_u64(w, "heartbeat_ms", terms->timing.heartbeat_ms);
+	json_field_u64(w, "lease_ms", terms->timing.lease_ms);
+	if (terms->accepts_states)
+		json_field_bool(w, "accepts_states", true);
 }
 
 static enum svc_verdict authorize(struct svc_task *t, struct str topic, struct svc_answer *a)
@@ -51,7 +56,7 @@ const struct record_type worker_register_type = RECORD_TYPE("worker", worker_reg
 
 struct registration {
 	struct cmd_worker_register command;
-	struct member_timing timing;
+	struct svc_worker_terms terms;
 };
 
 static bool validate_registration(const struct worker_register *b, struct svc_answer *a)
@@ -117,8 +122,8 @@ static enum svc_verdict register_check(struct svc_task *t, struct store_txn *txn
 	struct registration *r = t->data;
 	enum svc_verdict v = SVC_VERDICT_OK;
 
-	r->timing = timing_of(t);
-	r->command.lease_ms = r->timing.lease_ms;
+	r->terms = svc_worker_terms_of(t, txn);
+	r->command.lease_ms = r->terms.timing.lease_ms;
 	for (size_t i = 0; v == SVC_VERDICT_OK && i < r->command.topics.count; i++)
 		v = check_topic(t, txn, r->command.topics.items[i], a);
 	if (v == SVC_VERDICT_OK)
@@ -128,7 +133,10 @@ static enum svc_verdict register_check(struct svc_task *t, struct store_txn *txn
 
 static void register_build(struct svc_task *t, struct entry_builder *b)
 {
-	entry_builder_add(b, CMD_WORKER_REGISTER, &((const struct registration *)t->data)->command);
+	const struct registration *r = t->data;
+
+	entry_builder_add(b, CMD_WORKER_REGISTER, &r->command);
+	svc_login_build(t, r->command.id, b);
 }
 
 static void register_answer(struct svc_task *t, raft_index index, struct svc_answer *a)
@@ -139,7 +147,7 @@ static void register_answer(struct svc_task *t, raft_index index, struct svc_ans
 	json_begin_object(&w);
 	json_field_str(&w, "id", r->command.id);
 	json_field_str(&w, "session", r->command.session);
-	put_timing(&w, &r->timing);
+	svc_worker_put_terms(&w, &r->terms);
 	json_end_object(&w);
 	svc_answer_json(a, 201);
 	a->index = index;
@@ -156,8 +164,7 @@ const struct svc_write_kind svc_worker_register_kind = {
 
 /* ---- the session ---- */
 
-/* ERR_NOTFOUND unless the path names a worker and the request has its session. */
-static int load_worker(const struct svc_task *t, struct store_txn *txn, struct fsm_member_extra *x)
+int svc_worker_load(const struct svc_task *t, struct store_txn *txn, struct fsm_member_extra *x)
 {
 	const int rc = rule_member_id(t->rq.member_id) ? fsm_get_member_extra(txn, t->rq.member_id, x) : ERR_NOTFOUND;
 
@@ -166,12 +173,12 @@ static int load_worker(const struct svc_task *t, struct store_txn *txn, struct f
 	           : ERR_NOTFOUND;
 }
 
-static uint64_t version_of(const struct fsm_member_extra *x)
+uint64_t svc_worker_version(const struct fsm_member_extra *x)
 {
 	return x->broker.revoked > x->broker.registration ? x->broker.revoked : x->broker.registration;
 }
 
-static void fail_unknown(struct svc_task *t, struct svc_answer *a)
+void svc_worker_fail_unknown(struct svc_task *t, struct svc_answer *a)
 {
 	svc_fail(a, 404, "member_not_found", NULL,
 	         "no worker has this id and session; stop all shards and register again");
@@ -194,10 +201,10 @@ enum svc_verdict svc_worker_check(struct svc_task *t, struct store_txn *txn, str
 
 	if (!has_session(t, a))
 		return SVC_VERDICT_FAILED;
-	const int found = load_worker(t, txn, x);
+	const int found = svc_worker_load(t, txn, x);
 
 	if (found == ERR_NOTFOUND) {
-		fail_unknown(t, a);
+		svc_worker_fail_unknown(t, a);
 		return SVC_VERDICT_REFUSED;
 	}
 	if (found != 0) {
@@ -208,194 +215,6 @@ enum svc_verdict svc_worker_check(struct svc_task *t, struct store_txn *txn, str
 		v = authorize(t, name, a);
 	return v;
 }
-
-/* ---- heartbeat ---- */
-
-struct worker_heartbeat {
-	uint64_t version;
-	struct record_list released;
-	bool leaving;
-};
-static const struct field heartbeat_fields[] = {
-	FIELD(U64, worker_heartbeat, version, "version", FIELD_OMITEMPTY),
-	FIELD_SUB(RECORD_LIST, worker_heartbeat, released, "released", FIELD_OMITEMPTY, shard_release),
-	FIELD(BOOL, worker_heartbeat, leaving, "leaving", FIELD_OMITEMPTY),
-};
-const struct record_type worker_heartbeat_type = RECORD_TYPE("heartbeat", worker_heartbeat, heartbeat_fields);
-
-struct heartbeat {
-	struct worker_heartbeat body;
-	struct member_timing timing; /* The response must grant the lease that the entry records. */
-	bool has_report, has_news;
-};
-
-static bool heartbeat_parse(struct svc_task *t, struct svc_answer *a)
-{
-	struct worker_heartbeat *b = &((struct heartbeat *)t->data)->body;
-
-	t->rq.body = json_repair_strings(&t->arena, t->rq.body);
-	if (!svc_write_read_body(t, &worker_heartbeat_type, b, a))
-		return false;
-	if (b->released.count > WORKER_RELEASES_MAX)
-		return svc_bad_field(a, "released",
-		                     "released has more than 4096 items; send the rest in the next heartbeat");
-	for (size_t i = 0; i < b->released.count; i++) {
-		struct shard_release *r = (struct shard_release *)b->released.items + i; /* in the task's arena */
-
-		if (!rule_stored_topic_name(r->topic))
-			return svc_bad_field(a, "released", "released has an invalid topic name");
-		r->error = svc_shorten_reason(t, r->error);
-	}
-	return true;
-}
-
-static enum svc_verdict heartbeat_check(struct svc_task *t, struct store_txn *txn, struct svc_answer *a, int *rc)
-{
-	struct heartbeat *h = t->data;
-	const struct fsm_members *members;
-	struct fsm_member_extra x;
-	struct err e;
-	const enum svc_verdict v = svc_worker_check(t, txn, &x, a, rc);
-
-	if (v != SVC_VERDICT_OK)
-		return v;
-	/* The servers' disks were rolled back, so this worker's shards may have had other owners since. */
-	if (h->body.version > version_of(&x)) {
-		fail_unknown(t, a);
-		return SVC_VERDICT_REFUSED;
-	}
-	if (fsm_is_rolled_back(txn))
-		return svc_write_refuse(t, FSM_ROLLBACK_HOLD, "", a);
-	*rc = h->body.leaving ? fsm_reader_members(&t->svc->reader, &members, &e) : 0;
-	if (*rc != 0)
-		return SVC_VERDICT_FAILED;
-	h->timing = timing_of(t);
-	h->has_news = h->body.version < version_of(&x);
-	h->has_report = !x.offers || h->body.released.count > 0 ||
-	                (h->body.leaving && !fsm_members_find(members->workers, t->rq.member_id)->draining);
-	return SVC_VERDICT_OK;
-}
-
-/* A shard may be waiting for a heartbeat that brings or fetches news, so only the others wait to share an entry. */
-static void heartbeat_build(struct svc_task *t, struct entry_builder *b)
-{
-	const struct heartbeat *h = t->data;
-	const struct str id = t->rq.member_id, session = svc_presented_session(t, id);
-
-	svc_control_note_heartbeat(id, true);
-	entry_builder_add(
-	    b, CMD_BROKER_RENEW,
-	    &(struct cmd_broker_renew){ id, session, (int64_t)(clock_wall_ms() / 1000), h->timing.lease_ms });
-	if (h->has_report)
-		entry_builder_add(b, CMD_WORKER_REPORT,
-		                  &(struct cmd_worker_report){ id, session, h->body.released, h->body.leaving, false });
-	else if (!h->has_news)
-		t->write->share_ms = svc_heartbeat_share_ms(h->timing.heartbeat_ms);
-}
-
-/* Will the rebalance choose a successor for a worker that is leaving? Otherwise it has nothing to wait for. */
-static bool expects_successor(struct svc_task *t, struct store_txn *txn, struct str topic)
-{
-	const struct fsm_members *members;
-	struct control_pause pause;
-	struct err e;
-
-	return fsm_reader_members(&t->svc->reader, &members, &e) == 0 &&
-	       fsm_topic_has_receiver(members->workers, topic, t->rq.member_id) &&
-	       svc_setting(t->svc->shared, FSM_SETTING_MAX_MOVES) > 0 &&
-	       fsm_get_pause(txn, POLICY_REBALANCE, fsm_steady_ms(t->svc->shared->fsm), &t->arena, &pause) != 0;
-}
-
-struct shard_topic {
-	struct fsm_topic stored;
-	struct topic_extra extra;
-	bool releases_all;
-};
-
-static int put_shard(struct svc_task *t, struct store_txn *txn, const struct fsm_place *at, struct shard_topic *topic,
-                     struct json_writer *w)
-{
-	const bool is_leaving = ((const struct heartbeat *)t->data)->body.leaving;
-	struct fsm_replicas set;
-	struct fsm_owner o;
-	int rc = 0;
-
-	if (!str_eq(topic->stored.name, at->topic)) {
-		rc = fsm_get_topic(txn, at->topic, &topic->stored);
-		if (rc == 0)
-			rc = fsm_get_topic_extra(txn, at->topic, &t->arena, &topic->extra);
-		topic->releases_all = is_leaving && !expects_successor(t, txn, at->topic);
-	}
-	if (rc == 0)
-		rc = fsm_get_replicas(txn, at->topic, at->partition, &set);
-	if (rc != 0)
-		return rc == ERR_NOTFOUND ? ERR_CORRUPT : rc;
-	fsm_topic_owner(&topic->stored, at->partition, &o);
-	json_begin_object(w);
-	json_field_str(w, "topic", at->topic);
-	json_field_str(w, "topic_id", fsm_topic_id(topic->stored.record));
-	json_field_u64(w, "partition", at->partition);
-	json_field_u64(w, "count", topic->stored.partition_count);
-	json_field_u64(w, "token", fsm_log_epoch(&set));
-	json_field_bool(w, "release", o.target.len > 0 || topic->releases_all || (is_leaving && o.pinned));
-	json_field_bool(w, "write_without_lease", topic->extra.write_without_lease);
-	json_end_object(w);
-	return 0;
-}
-
-static int put_shards(struct svc_task *t, struct store_txn *txn, struct json_writer *w)
-{
-	struct shard_topic topic = { 0 };
-	struct fsm_place_iter it = { 0 };
-	struct fsm_place at;
-	int rc = fsm_held_open(&it, txn, t->rq.member_id, NULL);
-
-	json_key(w, "shards");
-	json_begin_array(w);
-	while (rc == 0 && (rc = fsm_place_next(&it, &at)) == 0)
-		if ((at.roles & FSM_ROLE_OWNER) || SIM_FAULT("target-starts-early"))
-			rc = put_shard(t, txn, &at, &topic, w);
-	json_end_array(w);
-	fsm_place_close(&it);
-	return rc == ERR_NOTFOUND ? 0 : rc;
-}
-
-/* The entry skips the heartbeat of a worker that has been forgotten. Ids never return, so a worker that exists now has
- * had its lease renewed, and keeps what it owns now for that long. */
-static void heartbeat_answer(struct svc_task *t, raft_index index, struct svc_answer *a)
-{
-	struct json_writer w = { .out = &a->body };
-	struct fsm_member_extra x;
-	struct store_txn *txn;
-	struct err e;
-	int rc = fsm_read(&t->svc->reader, &txn, &e) == 0 ? load_worker(t, txn, &x) : ERR_IO;
-
-	if (rc == 0) {
-		json_begin_object(&w);
-		json_field_u64(&w, "version", version_of(&x));
-		put_timing(&w, &((const struct heartbeat *)t->data)->timing);
-		rc = put_shards(t, txn, &w);
-		json_end_object(&w);
-	}
-	if (rc == 0)
-		svc_answer_json(a, 200);
-	else if (rc == ERR_NOTFOUND)
-		fail_unknown(t, a);
-	else
-		svc_fail_write(a, 503, "not_ready", "unknown", 0,
-		               "this node cannot read its replica; try another node");
-	a->index = index;
-}
-
-const struct svc_write_kind svc_worker_heartbeat_kind = {
-	.state_size = sizeof(struct heartbeat),
-	.uses_reserve = true,
-	.urgent = true,
-	.parse = heartbeat_parse,
-	.check = heartbeat_check,
-	.build = heartbeat_build,
-	.answer = heartbeat_answer,
-};
 
 /* ---- leave ---- */
 
@@ -434,9 +253,10 @@ static void await_changes(struct svc_task *t, enum svc_wake why)
 	struct fsm_member_extra x;
 	struct store_txn *txn;
 	struct err e;
-	const int rc = fsm_read(&t->svc->reader, &txn, &e) == 0 ? load_worker(t, txn, &x) : ERR_IO;
+	const int rc = fsm_read(&t->svc->reader, &txn, &e) == 0 ? svc_worker_load(t, txn, &x) : ERR_IO;
 	const raft_index index = fsm_reader_index(&t->svc->reader);
-	const bool is_unchanged = rc == 0 ? version_of(&x) <= seen : rc == ERR_NOTFOUND && (seen == 0 || index < seen);
+	const bool is_unchanged =
+	    rc == 0 ? svc_worker_version(&x) <= seen : rc == ERR_NOTFOUND && (seen == 0 || index < seen);
 
 	if (is_unchanged && why != SVC_WAKE_TIMEOUT && waited_ms < CHANGES_WAIT_MS) {
 		t->resume = await_changes;
@@ -445,11 +265,11 @@ static void await_changes(struct svc_task *t, enum svc_wake why)
 	}
 	if (rc == 0) {
 		json_begin_object(&w);
-		json_field_u64(&w, "version", is_unchanged ? seen : version_of(&x));
+		json_field_u64(&w, "version", is_unchanged ? seen : svc_worker_version(&x));
 		json_end_object(&w);
 		svc_answer_json(&a, 200);
 	} else if (rc == ERR_NOTFOUND) {
-		fail_unknown(t, &a);
+		svc_worker_fail_unknown(t, &a);
 	} else {
 		svc_fail_write(&a, 503, "not_ready", "none", 0, "this node cannot read its replica; try another node");
 	}

@@ -8,6 +8,7 @@
 #include "fsm/partitions/assignments.h"
 #include "service/partitions/assignments.h"
 #include "service/partitions/moves.h"
+#include "service/status/shards.h"
 
 #define IDLE_SHOWN_MS 10000 /* A shorter gap is normal between two reports. */
 
@@ -35,6 +36,8 @@ static const char *status_of(const struct fsm_members *members, struct str id)
 struct block {
 	const char *code, *way_out;
 };
+
+static const struct block stuck_handover = { "stalled", "the worker does not release the shard; restart that worker" };
 
 static const struct block *blocked_by(const struct fsm_move *m, const char *source, const char *to, bool is_stalled)
 {
@@ -85,7 +88,10 @@ void svc_put_move(struct json_writer *w, struct svc *s, struct store_txn *txn, c
 	struct fsm_move_watch watch;
 	const bool is_watched = txn && fsm_get_move_watch(s->shared->reports, m, &watch);
 	const char *to = status_of(members, m->target);
-	const struct block *b = blocked_by(m, status_of(members, m->source), to, is_watched && watch.is_stalled);
+	const uint64_t stuck_s = txn ? svc_handover_stuck_s(s, txn, m->topic, m->partition, m->move_id) : 0;
+	const struct block *b = stuck_s
+	                            ? &stuck_handover
+	                            : blocked_by(m, status_of(members, m->source), to, is_watched && watch.is_stalled);
 
 	json_begin_object(w);
 	json_field_str(w, "topic", m->topic);
@@ -108,7 +114,9 @@ void svc_put_move(struct json_writer *w, struct svc *s, struct store_txn *txn, c
 		json_field_cstr(w, "kind", fsm_move_kind_names[m->kind]);
 		json_field_str(w, "source", m->source);
 	}
-	if (is_watched && clock_mono_ms() - watch.since_ms >= IDLE_SHOWN_MS)
+	if (stuck_s)
+		json_field_u64(w, "idle_s", stuck_s);
+	else if (is_watched && clock_mono_ms() - watch.since_ms >= IDLE_SHOWN_MS)
 		json_field_u64(w, "idle_s", (clock_mono_ms() - watch.since_ms) / 1000);
 	json_end_object(w);
 }

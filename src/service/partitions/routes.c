@@ -1,11 +1,25 @@
 /* Routing for clients: the leader, address and epoch of each partition of one topic. */
+#include <string.h>
+
 #include "fsm/partitions/assignments.h"
 #include "fsm/serving/serving.h"
+#include "fsm/workers/runs.h"
 #include "service/partitions/assignments.h"
 #include "service/topics/topics.h"
 
+/* A shard with a port of its own is reached on its worker's host. */
+static struct str route_address(struct store_txn *txn, const struct fsm_topic *t, uint32_t p, struct str owner_addr,
+                                struct arena *arena)
+{
+	const uint32_t port = t->stateless && owner_addr.len ? fsm_get_run(txn, t->name, p).port : 0;
+	const char *colon = port ? memrchr(owner_addr.p, ':', owner_addr.len) : NULL;
+
+	return colon ? str_of(arena_printf(arena, "%.*s:%u", (int)(colon - owner_addr.p), owner_addr.p, port))
+	             : owner_addr;
+}
+
 static int put_route(struct json_writer *w, struct store_txn *txn, const struct fsm_topic *t, uint32_t p,
-                     const struct fsm_members *members)
+                     const struct fsm_members *members, struct arena *arena)
 {
 	struct fsm_replicas set;
 	struct fsm_owner o;
@@ -20,7 +34,7 @@ static int put_route(struct json_writer *w, struct store_txn *txn, const struct 
 	json_begin_object(w);
 	json_field_u64(w, "partition", p);
 	json_field_str(w, "leader", o.owner);
-	json_field_str(w, "addr", leader ? leader->addr : STR_LIT(""));
+	json_field_str(w, "addr", leader ? route_address(txn, t, p, leader->addr, arena) : STR_LIT(""));
 	json_field_bool(w, "alive", fault.cause == FSM_FAULT_NONE);
 	if (leader)
 		fsm_write_fault(w, fault);
@@ -54,7 +68,7 @@ int svc_topic_routes(struct svc *s, struct store_txn *txn, const struct svc_requ
 	json_key(&w, "routes");
 	json_begin_array(&w);
 	for (uint32_t p = 0; p < t.partition_count && rc == 0; p++)
-		rc = put_route(&w, txn, &t, p, members);
+		rc = put_route(&w, txn, &t, p, members, &s->arena);
 	if (rc != 0)
 		return rc;
 	json_end_array(&w);

@@ -47,6 +47,7 @@ const char *const svc_alarm_names[SVC_ALARM_COUNT] = {
 	[SVC_ALARM_REGISTRATION_REFUSED] = "registration_refused",
 	[SVC_ALARM_DISK_SLOW] = "disk_slow",
 	[SVC_ALARM_SHARD_FAILED] = "shard_failed",
+	[SVC_ALARM_HANDOVER_STUCK] = "handover_stuck",
 };
 
 /* Where the alarms go. */

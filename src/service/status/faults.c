@@ -3,7 +3,6 @@
 
 #include "base/prom.h"
 #include "fsm/serving/serving.h"
-#include "fsm/workers/workers.h"
 #include "service/members/members.h"
 #include "service/partitions/slow_replicas.h"
 #include "service/status/status.h"
@@ -104,33 +103,4 @@ void svc_fault_metrics(const struct fsm_members *members, struct buf *out)
 		put_series(out, "veena_member_recent_failures", m->id);
 		buf_printf(out, "\"} %" PRIu32 "\n", m->observed.failures);
 	}
-}
-
-void svc_shard_alarms(struct svc *s, struct store_txn *txn, svc_alarm_fn *fn, void *arg)
-{
-	const uint64_t steady_ms = fsm_steady_ms(s->shared->fsm);
-	struct fsm_place_iter it = { 0 };
-	struct fsm_shard_fault fault;
-	struct buf text = { 0 };
-	struct fsm_place at;
-	uint64_t latest_ms = 0;
-	size_t count = 0;
-
-	for (int rc = fsm_shard_faults_open(&it, txn); rc == 0 && fsm_place_next(&it, &at) == 0;) {
-		if (!fsm_get_shard_fault(txn, at.topic, at.partition, steady_ms, &fault))
-			continue;
-		if (count++ > 0 && fault.steady_ms <= latest_ms)
-			continue;
-		latest_ms = fault.steady_ms;
-		buf_clear(&text);
-		buf_printf(&text, STR_FMT "/%u failed on " STR_FMT ": " STR_FMT, STR_ARG(at.topic), at.partition,
-		           STR_ARG(fault.worker), STR_ARG(fault.reason));
-	}
-	fsm_place_close(&it);
-	if (count > 0) {
-		buf_printf(&text, "; %zu shard%s failed in the last %d minutes; see the worker's log", count,
-		           count == 1 ? "" : "s", FSM_SHARD_FAULT_MS / 60000);
-		fn(arg, SVC_ALARM_SHARD_FAILED, buf_cstr(&text), 0);
-	}
-	buf_fini(&text);
 }

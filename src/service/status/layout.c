@@ -24,8 +24,8 @@ const char *svc_find_unused_tag(const struct fsm_fleet *fleet, enum fsm_fleet_se
 		const struct str name = { at, s == FSM_FLEET_SUBSITE_TAGS ? strcspn(at, ", ") : strlen(at) };
 		bool is_used = false;
 
-		for (size_t i = 0; i < members->count && !is_used; i++)
-			is_used = find_tag(&members->rows[i], name, s <= FSM_FLEET_SUBSITE_TAGS, arena).p != NULL;
+		FSM_EACH_MEMBER (m, members)
+			is_used = is_used || find_tag(m, name, s <= FSM_FLEET_SUBSITE_TAGS, arena).p != NULL;
 		if (!is_used)
 			return arena_printf(arena,
 			                    "%s: no member has the tag '" STR_FMT "'; `veena members` shows the tags",

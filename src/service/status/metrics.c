@@ -11,6 +11,7 @@
 #include "service/auth/auth.h"
 #include "service/members/maintenance.h"
 #include "service/members/members.h"
+#include "service/status/shards.h"
 #include "service/status/status.h"
 
 /* ---- Raft ---- */
@@ -291,6 +292,8 @@ int svc_metrics_get(struct svc *s, struct store_txn *txn, const struct svc_reque
 	rc = put_member_partitions(out, txn, members);
 	if (rc == 0)
 		rc = svc_move_metrics(s, txn, members, out);
+	if (rc == 0)
+		rc = svc_shard_metrics(txn, members, out);
 	if (rc != 0)
 		return rc;
 	if (s->shared->auth)

@@ -116,7 +116,7 @@ int svc_summary_get(struct svc *s, struct store_txn *txn, const struct svc_reque
 	if (rc != 0)
 		return rc;
 	json_begin_object(&w);
-	json_field_u64(&w, "members", members->count + members->workers->count);
+	json_field_u64(&w, "members", fsm_members_total(members));
 	write_down(&w, members);
 	rc = write_totals(&w, txn);
 	if (rc == 0 && rq->tag_key.p)

@@ -11,6 +11,7 @@
 #include "node/gossip.h"
 #include "service/auth/logins.h"
 #include "service/members/maintenance.h"
+#include "service/status/shards.h"
 #include "service/status/status.h"
 
 #define REPORT_ALARMS_MAX 32
@@ -57,6 +58,7 @@ static bool is_replicated(enum svc_alarm code)
 	case SVC_ALARM_LEADER_UNREACHABLE:
 	case SVC_ALARM_FLAPPING:
 	case SVC_ALARM_SHARD_FAILED:
+	case SVC_ALARM_HANDOVER_STUCK:
 	case SVC_ALARM_MIN_IN_SYNC_PENDING:
 	case SVC_ALARM_TOKEN_EXPIRING:
 	case SVC_ALARM_RECOVERY_HOLD:
@@ -326,6 +328,16 @@ static void check_members(struct verdict *v, struct store_txn *txn)
 	buf_fini(&names);
 }
 
+/* The starts of planned moves are paced, and part of every deploy. Any other start follows an interruption. */
+static void check_starts(struct verdict *v, struct store_txn *txn)
+{
+	bool are_planned;
+	const char *text = svc_describe_starts(txn, v->arena, &are_planned);
+
+	if (text)
+		add_reason(v, are_planned ? NOTICE : DEGRADED, "shards_starting", NULL, text);
+}
+
 static void check_maintenance(struct verdict *v)
 {
 	struct buf text = { 0 };
@@ -405,7 +417,7 @@ static int check_stop(struct verdict *v, struct store_txn *txn, struct str id)
 
 /* These name a faulty part, and explain most other reasons. Each can also be the cause of those after it. */
 static const char *const causes[] = { "disk_slow",       "server_down",        "members_down", "broker_fault",
-	                              "replica_stalled", "leader_unreachable", "move_stalled" };
+	                              "replica_stalled", "leader_unreachable", "move_stalled", "shard_failed" };
 
 static size_t rank_of(const struct reason *r)
 {
@@ -471,7 +483,7 @@ static int put_counts(struct json_writer *w, const struct verdict *v, struct sto
 
 	json_key(w, "members");
 	json_begin_object(w);
-	json_field_u64(w, "alive", v->members->count + v->members->workers->count - v->members_down);
+	json_field_u64(w, "alive", fsm_members_total(v->members) - v->members_down);
 	json_field_u64(w, "down", v->members_down);
 	json_end_object(w);
 	json_key(w, "partitions");
@@ -524,6 +536,7 @@ int svc_health_get(struct svc *s, struct store_txn *txn, const struct svc_reques
 	check_members(&v, txn);
 	svc_check_registrations(txn, v.members, v.arena, add_notice, &v);
 	svc_check_layout(txn, v.members, v.arena, add_notice, &v);
+	check_starts(&v, txn);
 	check_maintenance(&v);
 	check_pauses(&v, txn);
 	if (svc_hold_is_precaution(s, txn))

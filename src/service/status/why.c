@@ -12,6 +12,7 @@
 #include "fsm/partitions/assignments.h"
 #include "fsm/recovery/recovery.h"
 #include "fsm/serving/serving.h"
+#include "fsm/workers/runs.h"
 #include "fsm/workers/workers.h"
 #include "service/members/remedy.h"
 #include "service/partitions/assignments.h"
@@ -19,6 +20,7 @@
 #include "service/partitions/slow_replicas.h"
 #include "service/policies/policies.h"
 #include "service/status/layout.h"
+#include "service/status/shards.h"
 #include "service/topics/topics.h"
 
 struct why {
@@ -460,21 +462,53 @@ static void explain_unowned_shard(struct why *y)
 	}
 }
 
+static void explain_handover(struct why *y)
+{
+	const uint64_t stuck_s = svc_handover_stuck_s(y->svc, y->txn, y->topic->name, y->partition, y->o.move_id);
+
+	y->code = stuck_s ? "handover_stuck" : "moving";
+	y->blocker = y->o.owner;
+	if (stuck_s)
+		snprintf(y->reason, sizeof(y->reason), STR_FMT " was asked to release the shard %" PRIu64 " s ago",
+		         STR_ARG(y->o.owner), stuck_s);
+	else if (!ask_who_did(y, POLICY_REBALANCE, y->o.move_id))
+		snprintf(y->reason, sizeof(y->reason), "the shard is moving to " STR_FMT, STR_ARG(y->o.target));
+	if (fsm_handover_is_confirmed(y->txn, y->topic->name, y->partition, y->o.move_id)) {
+		snprintf(y->next, sizeof(y->next),
+		         STR_FMT " starts once " STR_FMT " has released the shard or lost its lease%s",
+		         STR_ARG(y->o.target), STR_ARG(y->o.owner), stuck_s ? "; restart the owner" : "");
+		return;
+	}
+	y->blocker = y->o.target;
+	snprintf(y->next, sizeof(y->next), STR_FMT " keeps the shard until " STR_FMT " has sent a heartbeat",
+	         STR_ARG(y->o.owner), STR_ARG(y->o.target));
+}
+
+static void explain_idle_shard(struct why *y, struct fsm_fault f)
+{
+	const bool is_starting = f.cause == FSM_FAULT_STARTING;
+
+	y->code = is_starting ? "shard_starting" : "shard_failed";
+	y->blocker = y->o.owner;
+	y->fault = f;
+	snprintf(y->reason, sizeof(y->reason), "not running on " STR_FMT ": " STR_FMT, STR_ARG(y->o.owner),
+	         STR_ARG(f.reason));
+	snprintf(y->next, sizeof(y->next), "%s",
+	         is_starting ? "the route is alive once the worker reports that the shard runs"
+	                     : "see the worker's log; another worker tries once this one gives the shard up or stops");
+}
+
 /* A worker is never dead: it is forgotten. */
-static void explain_shard(struct why *y)
+static void explain_shard(struct why *y, struct fsm_fault run)
 {
 	struct fsm_shard_fault fault;
 
 	if (y->o.owner.len == 0) {
 		explain_unowned_shard(y);
 	} else if (y->o.target.len > 0) {
-		y->code = "moving";
-		y->blocker = y->o.owner;
-		if (!ask_who_did(y, POLICY_REBALANCE, y->o.move_id))
-			snprintf(y->reason, sizeof(y->reason), "the shard is moving to " STR_FMT, STR_ARG(y->o.target));
-		snprintf(y->next, sizeof(y->next),
-		         STR_FMT " starts once " STR_FMT " has released the shard or lost its lease",
-		         STR_ARG(y->o.target), STR_ARG(y->o.owner));
+		explain_handover(y);
+	} else if (run.cause) {
+		explain_idle_shard(y, run);
 	} else if (fsm_get_shard_fault(y->txn, y->topic->name, y->partition, fsm_steady_ms(y->svc->shared->fsm),
 	                               &fault)) {
 		y->code = "shard_failed";
@@ -505,7 +539,7 @@ static int explain(struct why *y, struct json_writer *w)
 	y->cause_text = y->cause.change ? svc_describe_cause(y->txn, &y->cause, &y->svc->arena) : NULL;
 	y->since_ms = fsm_time_of(y->svc->shared->fsm, fsm_index_of_version(y->txn, y->o.version));
 	if (y->topic->stateless)
-		explain_shard(y);
+		explain_shard(y, fault);
 	else if (fsm_partition_is_held(y->txn, y->topic->name, y->partition))
 		explain_held(y);
 	else if (strcmp(state, "unplaced") == 0)

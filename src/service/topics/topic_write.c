@@ -391,6 +391,11 @@ static enum svc_verdict alter_check(struct svc_task *t, struct store_txn *txn, s
 		v = alter_config(t, txn, a, rc);
 	if (v == SVC_VERDICT_OK && (needs_extra(w) || stored.stateless))
 		v = alter_extra(t, txn, a, rc);
+	if (v == SVC_VERDICT_OK && stored.stateless && w->body.alter.partitions.value > stored.partition_count)
+		svc_write_warn(
+		    t, "keys_change_shard", stored.partition_count,
+		    "growing changes the shard of most keys; until every shard has restarted with the new count, "
+		    "a key can have two owners");
 	if (v == SVC_VERDICT_OK && w->schema.document.p)
 		v = svc_schema_check_next(t, txn, &stored, &w->body.alter.schema_base_version, a, rc);
 	if (v == SVC_VERDICT_OK && !w->has_config && !w->schema.is_new && !w->has_replication && !w->has_durability &&

@@ -1,6 +1,7 @@
 /* One run: workers come, go and fail while an operator interferes. Then a new crew must serve every shard. */
 #include "fsm/members/members.h"
 #include "fsm/topics/topics.h"
+#include "fsm/workers/runs.h"
 #include "workers.h"
 
 #define WAIT_MS 60000
@@ -87,7 +88,8 @@ static void operate(struct worker *k)
 		break;
 	default:
 		worker_operate(SVC_SETTINGS_SET, -1, -1, NULL,
-		               arena_printf(a, "{\"dead_after_s\":6,\"failover_after_s\":%d}", world_draw(2) ? 1 : 5));
+		               arena_printf(a, "{\"move_stall_s\":1,\"dead_after_s\":6,\"failover_after_s\":%d}",
+		                            world_draw(2) ? 1 : 5));
 	}
 }
 
@@ -144,10 +146,16 @@ static const char *find_problem(struct store_txn *txn)
 			create_topic(t);
 			return "a topic is missing";
 		}
-		for (int p = 0; p < (int)topic.partition_count; p++)
+		for (int p = 0; p < (int)topic.partition_count; p++) {
 			if (!is_held(t, p))
 				return "a shard has no owner";
+			if (fsm_get_run(txn, topic.name, (uint32_t)p).state != SHARD_RUNNING)
+				return "a shard is not known to run";
+		}
 	}
+	for (const struct worker *k = crew.workers; k < crew.workers + crew.count; k++)
+		if (!k->has_ended && !k->is_leaving && !k->is_ready)
+			return "a worker is not ready";
 	if (fsm_check(txn, &e) != 0 || fsm_members_load(txn, &members) != 0)
 		world_fail("%s", e.msg);
 	const size_t workers = members->workers->count;
@@ -198,9 +206,17 @@ static void run(void)
 	await_service();
 }
 
+static int apply(struct fsm *f, const struct entry *entries, size_t count, struct fsm_result *results, struct err *e)
+{
+	if (count > 0 && entries[count - 1].index > crew.applied)
+		crew.applied = entries[count - 1].index;
+	return __real_fsm_apply(f, entries, count, results, e);
+}
+
 static const struct sim_known_fault faults[] = {
 	{ "target-starts-early", 1 },     { "release-ignores-token", 29 }, { "delete-forgets-leases", 1 },
 	{ "restore-forgets-leases", 40 }, { "shard-tokens-restart", 1 },   { "worker-lease-ignored", 1 },
+	{ "handover-skips-target", 1 },
 };
 
 const struct sim_scenario workers_scenario = {
@@ -211,5 +227,5 @@ const struct sim_scenario workers_scenario = {
 	.fault_count = ARRAY_LEN(faults),
 	.draw_plan = draw_plan,
 	.run = run,
-	.apply = __real_fsm_apply,
+	.apply = apply,
 };

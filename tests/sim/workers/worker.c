@@ -1,7 +1,9 @@
 /* A model worker, its unreliable network, and the check of the promise. */
+#include "fsm/workers/workers.h"
 #include "workers.h"
 
 #define TICK_US (40 * MS)
+#define NAMES 4 /* Workers share these until the faults end. */
 #define TIMEOUT_US (600 * MS)
 
 struct crew crew;
@@ -55,7 +57,10 @@ static void take_shard(struct worker *k, struct str item, uint64_t deadline_us)
 	if (w.now_us < deadline_us && !(s->token == token && s->is_released))
 		check_promise(k, t, p, token);
 	if (s->token != token)
-		*s = (struct held_shard){ .token = token };
+		*s = (struct held_shard){ .token = token,
+			                  .state = SHARD_STARTING,
+			                  .runs_us = w.now_us + world_draw(happens(8) ? 4 * SECOND : 200 * MS) };
+	s->shown_state = shard_state_parse(body_field(item, "state"));
 	s->is_listed = true;
 	s->deadline_us = deadline_us > s->deadline_us ? deadline_us : s->deadline_us;
 	if (body_flag(item, "release") && !s->stops_us)
@@ -70,6 +75,7 @@ static void take_shards(struct worker *k, const struct response *r)
 		k->shards[i / SHARDS_MAX][i % SHARDS_MAX].is_listed = false;
 	for (size_t i = 0; body_item(list, i).len > 0; i++)
 		take_shard(k, body_item(list, i), r->to->sent_us + body_number(r->body, "lease_ms") * (MS + 9));
+	k->is_ready = body_flag(r->body, "ready");
 	k->version = body_number(r->body, "version");
 	k->next_us = r->to->sent_us + body_number(r->body, "heartbeat_ms") * MS;
 }
@@ -86,6 +92,8 @@ static void deliver_response(uint64_t a, uint64_t b, void *arg)
 		return;
 	k->request = 0;
 	k->next_us = w.now_us + 100 * MS;
+	if (r->status == 200 || r->status == 201)
+		k->accepts_states = body_flag(r->body, "accepts_states");
 	if (r->status == 201) {
 		snprintf(k->id, sizeof(k->id), STR_FMT, STR_ARG(body_field(r->body, "id")));
 		snprintf(k->session, sizeof(k->session), STR_FMT ":" STR_FMT, STR_ARG(body_field(r->body, "id")),
@@ -118,6 +126,28 @@ static void respond(const struct request *to, int status, struct str body, uint6
 	world_at(delay_us, deliver_response, 0, 0, r);
 }
 
+/* A worker that is not leaving may be asked for a release only if the target was heard after it had been chosen. */
+static void check_releases(const struct worker *owner, struct str shards)
+{
+	struct store_txn *txn;
+	struct err e;
+	if (owner->is_leaving || store_begin_read(fsm_store(node_fsm(w.nodes[w.current].node)), &txn, &e) != 0)
+		return;
+	for (size_t i = 0; body_item(shards, i).len > 0; i++) {
+		const struct str item = body_item(shards, i);
+		const struct fsm_owner o =
+		    fsm_shard_owner(txn, body_field(item, "topic"), (uint32_t)body_number(item, "partition"));
+		if (!body_flag(item, "release") || o.target.len == 0)
+			continue;
+		for (const struct worker *k = crew.workers; k < crew.workers + crew.count; k++)
+			if (str_is(o.target, k->id) && k->heartbeats_in_servers == 0 && k->heard_index < o.move_id)
+				world_fail("early release: %s must stop a shard, but %s has not been heard since it "
+				           "was chosen",
+				           owner->id, k->id);
+	}
+	store_abort(txn);
+}
+
 static void on_response(void *arg, struct svc_answer *a)
 {
 	const struct request *r = arg;
@@ -128,6 +158,12 @@ static void on_response(void *arg, struct svc_answer *a)
 	            STR_ARG(r->rq.body), a->status, STR_ARG(body));
 	if (a->status == 500 || (a->status == 400 && r->from))
 		world_fail("%s returned " STR_FMT, svc_ops[r->rq.op].path, STR_ARG(body));
+	if (r->from && r->rq.op == SVC_WORKER_HEARTBEAT) {
+		r->from->heartbeats_in_servers--;
+		r->from->heard_index = crew.applied;
+		if (a->status == 200 && body_flag(body, "accepts_states"))
+			check_releases(r->from, body_field(body, "shards"));
+	}
 	if (r->from && !is_lost(r->from))
 		respond(r, a->status, body, draw_delay_us());
 }
@@ -138,10 +174,13 @@ static void deliver_request(uint64_t a, uint64_t b, void *arg)
 	const int node = service_choose_node();
 	if (!world_is_up(node) || (!r->from && r->timeline != crew.timeline))
 		return;
-	if (w.now_us < w.nodes[node].paused_until_us)
+	if (w.now_us < w.nodes[node].paused_until_us) {
 		world_at(100 * MS + world_draw(100 * MS), deliver_request, a, b, r);
-	else
-		service_run(node, &r->rq, on_response, r);
+		return;
+	}
+	if (r->from && r->rq.op == SVC_WORKER_HEARTBEAT)
+		r->from->heartbeats_in_servers++;
+	service_run(node, &r->rq, on_response, r);
 }
 
 static struct request *send_request(struct worker *from, enum svc_op op, const char *body)
@@ -194,6 +233,32 @@ static bool list_releases(struct worker *k, struct buf *body, bool *has_shards)
 	return has_news;
 }
 
+/* Appends the states that differ from the last response. Returns true if one has just changed. */
+static bool list_states(struct worker *k, struct buf *body)
+{
+	bool has_news = false;
+	buf_puts(body, ",\"reports_states\":true,\"states\":[");
+	for (int i = 0, listed = 0; i < TOPICS * SHARDS_MAX; i++) {
+		struct held_shard *s = &k->shards[i / SHARDS_MAX][i % SHARDS_MAX];
+		if (!s->is_listed || s->is_released)
+			continue;
+		if (happens(200)) {
+			s->state = SHARD_FAILED;
+			s->runs_us = w.now_us + world_draw(SECOND);
+			has_news = true;
+		} else if (s->state != SHARD_RUNNING && w.now_us >= s->runs_us) {
+			s->state = SHARD_RUNNING;
+			has_news = true;
+		}
+		if (s->state != s->shown_state)
+			buf_printf(body, "%s{\"topic\":\"%s\",\"partition\":%d,\"token\":%" PRIu64 ",\"state\":\"%s\"}",
+			           listed++ ? "," : "", worker_topics[i / SHARDS_MAX], i % SHARDS_MAX, s->token,
+			           shard_state_names[s->state]);
+	}
+	buf_putc(body, ']');
+	return has_news;
+}
+
 static void leave(struct worker *k)
 {
 	memset(k->shards, 0, sizeof(k->shards));
@@ -214,13 +279,17 @@ static void tick(uint64_t a, uint64_t b, void *arg)
 	if (!k->id[0]) {
 		if (w.now_us >= k->next_us)
 			send_request(k, SVC_WORKER_REGISTER,
-			             k->topics == 1 ? "{\"topics\":[\"jobs\"]}" : "{\"topics\":[\"mail\",\"jobs\"]}");
+			             arena_printf(&crew.arena, "{\"name\":\"w%d\",\"topics\":[%s\"jobs\"]}", k->name,
+			                          k->topics == 1 ? "" : "\"mail\","));
 		return;
 	}
 	buf_printf(&body, "{\"version\":%" PRIu64 ",\"leaving\":%s,\"released\":[", k->version,
 	           k->is_leaving ? "true" : "false");
-	const bool has_news = list_releases(k, &body, &has_shards);
-	buf_puts(&body, "]}");
+	bool has_news = list_releases(k, &body, &has_shards);
+	buf_putc(&body, ']');
+	if (k->reports_states && k->accepts_states)
+		has_news |= list_states(k, &body);
+	buf_putc(&body, '}');
 	if (k->is_leaving && (!has_shards || happens(50)))
 		leave(k);
 	else if (has_news || w.now_us >= k->next_us)
@@ -234,5 +303,7 @@ void worker_start(int topics)
 		world_fail("not served: workers keep being forgotten");
 	struct worker *k = &crew.workers[crew.count++];
 	k->topics = topics;
+	k->name = w.healing ? NAMES + crew.count : (int)world_draw(NAMES);
+	k->reports_states = world_draw(4) != 0;
 	world_at(world_draw(TICK_US), tick, 0, 0, k);
 }

@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "base/mem.h"
+#include "model/workers.h"
 #include "tests/sim/sim.h"
 
 #define MS UINT64_C(1000)
@@ -18,8 +19,10 @@
 
 struct held_shard {
 	uint64_t token;
-	uint64_t deadline_us; /* of its lease */
-	uint64_t stops_us;    /* When its work will have stopped, or 0 if it was not asked to. */
+	uint64_t deadline_us;                /* of its lease */
+	uint64_t stops_us;                   /* When its work will have stopped, or 0 if it was not asked to. */
+	uint64_t runs_us;                    /* When its start will have ended. */
+	enum shard_state state, shown_state; /* as it is, and as the last response showed it */
 	bool is_listed, is_released, has_failed;
 };
 
@@ -27,7 +30,11 @@ struct held_shard {
 struct worker {
 	char id[64], session[100];
 	int topics; /* It serves the first so many. */
-	bool has_ended, is_leaving;
+	int name;
+	bool has_ended, is_leaving, is_ready;
+	bool reports_states, accepts_states;
+	int heartbeats_in_servers;
+	raft_index heard_index;    /* What had been applied when a server last finished one of its heartbeats. */
 	uint64_t version, request; /* It waits for the response to this request, or for none if that is 0. */
 	uint64_t next_us, frozen_until_us, cut_until_us;
 	struct held_shard shards[TOPICS][SHARDS_MAX];
@@ -37,6 +44,7 @@ extern struct crew {
 	struct worker workers[WORKERS_MAX];
 	int count;
 	uint64_t late_one_in, loss_one_in, timeline;
+	raft_index applied;                  /* the highest on any server */
 	uint64_t tokens[TOPICS][SHARDS_MAX]; /* the highest that was held under a valid lease */
 	const struct worker *owners[TOPICS][SHARDS_MAX];
 	struct arena arena;

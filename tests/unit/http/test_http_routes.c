@@ -477,7 +477,6 @@ static void test_requests_decode_their_path(void **state)
 static void test_metrics_are_well_formed(void **state)
 {
 	(void)state;
-	static char text[200000];
 	struct client c;
 	char typed[128] = "";
 
@@ -488,7 +487,8 @@ static void test_metrics_are_well_formed(void **state)
 	client_ask(&c, GET("/nothing"), &r);
 	client_sends(&c, "GET /metrics HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n");
 	client_wait_eof(&c);
-	snprintf(text, sizeof(text), "%s", strstr(buf_cstr(&c.in), "\r\n\r\n") + 4);
+	char *text = mem_strdup(strstr(buf_cstr(&c.in), "\r\n\r\n") + 4);
+
 	assert_non_null(strstr(buf_cstr(&c.in), "Content-Type: text/plain; version=0.0.4"));
 	for (char *rest, *line = strtok_r(text, "\n", &rest); line; line = strtok_r(NULL, "\n", &rest)) {
 		char name[128];
@@ -504,6 +504,7 @@ static void test_metrics_are_well_formed(void **state)
 		if (strncmp(line, typed, n) != 0 || !strchr("{ _", line[n]) || !strrchr(line, ' '))
 			fail_msg("'%s' behind the type of %s", line, typed);
 	}
+	mem_free(text);
 	assert_non_null(strstr(buf_cstr(&c.in), "\nveena_topics 1\n"));
 	assert_non_null(strstr(buf_cstr(&c.in), "\nveena_build_info{build=\"test\"} 1\n"));
 	assert_non_null(strstr(buf_cstr(&c.in), "\nveena_raft_state{state=\"leader\"} 1\n"));

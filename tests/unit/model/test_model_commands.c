@@ -159,6 +159,10 @@ static const struct {
 	{ 142, "leader confirm", "topic partition leader index released?" },
 	{ 143, "recovered replica count", "topic expect_id? replicas? unclean? replica_lag?" },
 	{ 144, "migrate to format 5", "rows" },
+	{ 145, "worker status",
+	  "id session arrived_index reports_states? leaving? states?{topic partition token state port? error?}" },
+	{ 146, "worker spare", "id" },
+	{ 147, "workers timeout", "stall_ms" },
 };
 
 static void describe(const struct record_type *t, struct buf *out)

@@ -1,0 +1,202 @@
+/* Store the run of each shard.
+ *
+ *   x_state   "shard_run" \0 topic \0 u16be partition -> struct fsm_run as MessagePack, unless it is all zero */
+#include "fsm/workers/runs.h"
+
+#include "fsm/partitions/protocol_internal.h"
+#include "fsm/recovery/recovery_internal.h"
+#include "fsm/workers/workers_internal.h"
+
+#define KIND STR_LIT("shard_run")
+
+static const struct field run_fields[] = {
+	FIELD(U32, fsm_run, state, "state", 0),
+	FIELD(U32, fsm_run, port, "port", 0),
+	FIELD(STR, fsm_run, error, "error", FIELD_OMITEMPTY),
+	FIELD(U64, fsm_run, started_ms, "started_ms", 0),
+	FIELD(BOOL, fsm_run, is_planned, "planned", 0),
+	FIELD(BOOL, fsm_run, is_stalled, "stalled", 0),
+	FIELD(U64, fsm_run, confirmed_move, "confirmed_move", 0),
+	FIELD(U64, fsm_run, confirmed_ms, "confirmed_ms", 0),
+};
+static const struct record_type run_type = RECORD_TYPE("run", fsm_run, run_fields);
+
+struct fsm_run fsm_get_run(struct store_txn *txn, struct str topic, uint32_t partition)
+{
+	uint8_t key[STORE_KEY_MAX];
+	struct fsm_run run = { 0 };
+	const int rc = worker_row_get(txn, key_held(key, KIND, topic, partition), &run_type, &run);
+	if ((rc && rc != ERR_NOTFOUND) || run.state >= SHARD_STATE_COUNT)
+		return (struct fsm_run){ .state = SHARD_FAILED, .error = STR_LIT("its stored state is unreadable") };
+	return run;
+}
+
+int fsm_runs_open(struct fsm_place_iter *it, struct store_txn *txn, const struct fsm_place *after)
+{
+	return place_prefix_open(it, txn, STORE_X_STATE, KIND, after);
+}
+
+static int store_run(struct apply *a, struct str topic, uint32_t partition, const struct fsm_run *run)
+{
+	uint8_t bytes[STORE_KEY_MAX];
+	const struct str key = key_held(bytes, KIND, topic, partition);
+	if (run->state == SHARD_RUNNING && !run->port && !run->confirmed_move)
+		return fsm_del(a, STORE_X_STATE, key);
+	return worker_row_put(a, key, &run_type, run);
+}
+
+int run_begin(struct apply *a, const struct place *before, struct str owner)
+{
+	struct fsm_worker worker = { 0 };
+	struct fsm_run run = { 0 };
+	const int rc = owner.len ? fsm_get_worker(a->txn, owner, &worker) : 0;
+	if (worker.reports_states)
+		run = (struct fsm_run){ .state = SHARD_STARTING,
+			                .started_ms = steady_time_of(a),
+			                .is_planned = str_eq(owner, before->target) };
+	return rc ? rc : store_run(a, before->topic, before->partition, &run);
+}
+
+int runs_forget_topic(struct apply *a, struct str topic)
+{
+	uint8_t key[STORE_KEY_MAX];
+	const struct str first = key_held(key, KIND, topic, 0);
+	return recovery_delete_prefix(a, STORE_X_STATE, (struct str){ first.p, first.len - sizeof(uint16_t) });
+}
+
+/* ---- Reported states ---- */
+
+static struct str error_of(const struct shard_status *s)
+{
+	return shard_state_parse(s->state) == SHARD_FAILED ? s->error : STR_LIT("");
+}
+
+bool run_is_changed_by(struct store_txn *txn, struct str worker, const struct shard_status *s)
+{
+	struct fsm_replicas set;
+	if (!str_eq(fsm_shard_owner(txn, s->topic, s->partition).owner, worker) ||
+	    fsm_get_replicas(txn, s->topic, s->partition, &set) != 0 || fsm_log_epoch(&set) != s->token)
+		return false;
+	const struct fsm_run run = fsm_get_run(txn, s->topic, s->partition);
+	return run.state != shard_state_parse(s->state) || run.port != s->port || !str_eq(run.error, error_of(s));
+}
+
+int run_report(struct apply *a, struct str worker, const struct shard_status *s)
+{
+	if (!run_is_changed_by(a->txn, worker, s))
+		return 0;
+	const enum shard_state state = shard_state_parse(s->state);
+	struct fsm_run run = fsm_get_run(a->txn, s->topic, s->partition);
+	if (state != run.state) {
+		run.state = state;
+		run.started_ms = state == SHARD_STARTING ? steady_time_of(a) : 0;
+		run.is_planned = false;
+		run.is_stalled = false;
+	}
+	run.port = s->port;
+	run.error = error_of(s);
+	fsm_note(a, FSM_DOMAIN_MEMBERS, worker, FSM_OP_PUT); /* This wakes the watches of routes, and the rebalance. */
+	return store_run(a, s->topic, s->partition, &run);
+}
+
+int fsm_count_offline_shards(struct store_txn *txn, uint64_t *out)
+{
+	struct fsm_place_iter it = { 0 };
+	struct fsm_place at;
+	int rc = fsm_runs_open(&it, txn, NULL);
+	*out = 0;
+	while (rc == 0 && (rc = fsm_place_next(&it, &at)) == 0) {
+		const struct fsm_run run = fsm_get_run(txn, at.topic, at.partition);
+		*out += fsm_run_is_offline(&run);
+	}
+	fsm_place_close(&it);
+	return rc == ERR_NOTFOUND ? 0 : rc;
+}
+
+/* ---- Stalled starts ---- */
+
+/* Advances `at`, which starts zeroed. ERR_NOTFOUND: the end. */
+static int next_overdue_start(struct store_txn *txn, uint64_t steady_ms, uint64_t stall_ms, struct fsm_place *at)
+{
+	struct fsm_place_iter it = { 0 };
+	int rc = fsm_runs_open(&it, txn, at->topic.p ? at : NULL);
+	while (rc == 0 && (rc = fsm_place_next(&it, at)) == 0) {
+		const struct fsm_run run = fsm_get_run(txn, at->topic, at->partition);
+		if (fsm_run_is_starting(&run) && steady_ms >= run.started_ms + stall_ms)
+			break;
+	}
+	fsm_place_close(&it);
+	return rc;
+}
+
+bool fsm_has_overdue_start(struct store_txn *txn, uint64_t steady_ms, uint64_t stall_ms)
+{
+	struct fsm_place at = { 0 };
+	return next_overdue_start(txn, steady_ms, stall_ms, &at) == 0;
+}
+
+int runs_mark_stalled(struct apply *a, uint64_t stall_ms)
+{
+	struct fsm_place at = { 0 };
+	int rc = 0;
+	while (rc == 0 && (rc = next_overdue_start(a->txn, steady_time_of(a), stall_ms, &at)) == 0) {
+		at.topic = arena_str(a->arena, at.topic); /* Copy first: a write invalidates LMDB pointers. */
+		struct fsm_run run = fsm_get_run(a->txn, at.topic, at.partition);
+		const struct str owner = arena_str(a->arena, fsm_shard_owner(a->txn, at.topic, at.partition).owner);
+		run.is_stalled = true;
+		fsm_note(a, FSM_DOMAIN_MEMBERS, owner, FSM_OP_PUT);
+		rc = store_run(a, at.topic, at.partition, &run);
+		if (rc == 0)
+			rc = worker_on_failed_start(a, owner);
+	}
+	return rc == ERR_NOTFOUND ? 0 : rc;
+}
+
+/* ---- Handovers ---- */
+
+bool fsm_handover_is_confirmed(struct store_txn *txn, struct str topic, uint32_t partition, raft_index move_id)
+{
+	return fsm_get_format(txn) < FSM_FORMAT_5 || fsm_get_run(txn, topic, partition).confirmed_move == move_id;
+}
+
+uint64_t fsm_handover_age_ms(struct store_txn *txn, struct str topic, uint32_t partition, raft_index move_id,
+                             uint64_t steady_ms)
+{
+	const struct fsm_run run = fsm_get_run(txn, topic, partition);
+	if (!move_id || run.confirmed_move != move_id || steady_ms < run.confirmed_ms)
+		return 0;
+	return steady_ms - run.confirmed_ms;
+}
+
+int run_next_unconfirmed(struct store_txn *txn, struct str target, raft_index arrived_index, struct fsm_place *at)
+{
+	struct fsm_place_iter it = { 0 };
+	int rc = fsm_held_open(&it, txn, target, at->topic.p ? at : NULL);
+	while (rc == 0 && (rc = fsm_place_next(&it, at)) == 0) {
+		if (!(at->roles & FSM_ROLE_TARGET))
+			continue;
+		const raft_index move_id = fsm_shard_owner(txn, at->topic, at->partition).move_id;
+		if (move_id <= arrived_index && fsm_get_run(txn, at->topic, at->partition).confirmed_move != move_id)
+			break;
+	}
+	fsm_place_close(&it);
+	return rc;
+}
+
+int runs_confirm_handovers(struct apply *a, struct str target, raft_index arrived_index)
+{
+	struct fsm_place at = { 0 };
+	int rc = 0;
+	while (rc == 0 && (rc = run_next_unconfirmed(a->txn, target, arrived_index, &at)) == 0) {
+		at.topic = arena_str(a->arena, at.topic); /* Copy first: a write invalidates LMDB pointers. */
+		const struct fsm_owner o = fsm_shard_owner(a->txn, at.topic, at.partition);
+		const struct str owner = arena_str(a->arena, o.owner);
+		struct fsm_run run = fsm_get_run(a->txn, at.topic, at.partition);
+		run.confirmed_move = o.move_id;
+		run.confirmed_ms = steady_time_of(a);
+		rc = store_run(a, at.topic, at.partition, &run);
+		if (rc == 0)
+			rc = broker_note_revoked(a, owner);
+	}
+	return rc == ERR_NOTFOUND ? 0 : rc;
+}

@@ -1,0 +1,166 @@
+/* Apply what a heartbeat shows about a worker's progress, and derive its readiness.
+ *
+ *   x_state   "worker_status" \0 id -> struct fsm_worker as MessagePack */
+#include "fsm/workers/status.h"
+
+#include "fsm/partitions/protocol_internal.h"
+#include "fsm/workers/workers_internal.h"
+
+#define KIND STR_LIT("worker_status")
+
+static const struct field worker_fields[] = {
+	FIELD(U32, fsm_worker, readiness, "readiness", 0),
+	FIELD(BOOL, fsm_worker, reports_states, "reports_states", 0),
+	FIELD(BOOL, fsm_worker, is_leaving, "leaving", 0),
+};
+static const struct record_type worker_type = RECORD_TYPE("stored worker status", fsm_worker, worker_fields);
+
+int fsm_get_worker(struct store_txn *txn, struct str id, struct fsm_worker *out)
+{
+	uint8_t key[STORE_KEY_MAX];
+	*out = (struct fsm_worker){ 0 };
+	const int rc = worker_row_get(txn, key_pair(key, KIND, id), &worker_type, out);
+	return rc == ERR_NOTFOUND ? 0 : rc;
+}
+
+static int store_worker(struct apply *a, struct str id, const struct fsm_worker *worker)
+{
+	uint8_t key[STORE_KEY_MAX];
+	fsm_note(a, FSM_DOMAIN_MEMBERS, id, FSM_OP_PUT);
+	return worker_row_put(a, key_pair(key, KIND, id), &worker_type, worker);
+}
+
+int worker_erase_status(struct apply *a, struct str id)
+{
+	uint8_t key[STORE_KEY_MAX];
+	return fsm_del(a, STORE_X_STATE, key_pair(key, KIND, id));
+}
+
+/* ---- Readiness ---- */
+
+/* One shard that fails everywhere must not stop a rollout, so the others can prove the worker without it. */
+static enum fsm_readiness readiness_from_runs(struct store_txn *txn, struct str id)
+{
+	struct fsm_place_iter it = { 0 };
+	struct fsm_place at;
+	bool has_running = false, has_starting = false, has_offline = false;
+	for (int rc = fsm_held_open(&it, txn, id, NULL); rc == 0 && fsm_place_next(&it, &at) == 0;) {
+		if (!(at.roles & FSM_ROLE_OWNER))
+			continue;
+		const struct fsm_run run = fsm_get_run(txn, at.topic, at.partition);
+		has_running |= run.state == SHARD_RUNNING;
+		has_starting |= fsm_run_is_starting(&run);
+		has_offline |= fsm_run_is_offline(&run);
+	}
+	fsm_place_close(&it);
+	if (has_running && !has_starting)
+		return FSM_WORKER_PROVEN;
+	return has_offline ? FSM_WORKER_FAILING : FSM_WORKER_WAITING;
+}
+
+/* For changes that no heartbeat has caused. The new version makes the worker fetch them. */
+static int advance_readiness(struct apply *a, struct str id, enum fsm_readiness readiness)
+{
+	struct fsm_worker worker;
+	int rc = fsm_get_worker(a->txn, id, &worker);
+	if (rc || worker.readiness == FSM_WORKER_UNKNOWN || worker.readiness >= readiness)
+		return rc;
+	worker.readiness = readiness;
+	rc = store_worker(a, id, &worker);
+	return rc ? rc : broker_note_revoked(a, id);
+}
+
+int worker_on_failed_start(struct apply *a, struct str id)
+{
+	return advance_readiness(a, id, FSM_WORKER_FAILING);
+}
+
+int fsm_worker_spare(struct apply *a, const void *command)
+{
+	const struct str id = ((const struct cmd_name *)command)->name;
+	struct fsm_member_counts counts;
+	const int rc = rule_member_id(id) ? fsm_get_member_counts(a->txn, id, &counts) : FSM_INVALID;
+	if (rc || is_judging(a) || counts.owned + counts.coming > 0)
+		return rc;
+	return advance_readiness(a, id, FSM_WORKER_SPARE);
+}
+
+static const char *find_unready_reason(struct store_txn *txn, const struct fsm_member_extra *x)
+{
+	if (x->worker.readiness == FSM_WORKER_PROVEN || x->worker.readiness == FSM_WORKER_SPARE)
+		return NULL;
+	if (x->worker.readiness == FSM_WORKER_FAILING)
+		return "its first shards have failed to start";
+	if (x->counts.owned > 0)
+		return "its first shards are still starting";
+	if (!fsm_any_topic_is_stateless(txn, x->topics))
+		return "none of its topics exists";
+	if (x->last_resort)
+		return "it gets shards only after a delay, because an earlier worker of this name has failed";
+	return "it waits for its first shards";
+}
+
+void fsm_write_readiness(struct json_writer *w, struct store_txn *txn, const struct fsm_member_extra *x)
+{
+	if (x->worker.readiness == FSM_WORKER_UNKNOWN)
+		return;
+	const char *reason = find_unready_reason(txn, x);
+	json_field_bool(w, "ready", !reason);
+	if (reason)
+		json_field_cstr(w, "unready_reason", reason);
+}
+
+/* ---- Heartbeats ---- */
+
+/* Returns true if it has changed the worker. */
+static bool update_worker(struct store_txn *txn, const struct cmd_worker_status *c, struct fsm_worker *worker)
+{
+	const struct fsm_worker old = *worker;
+	if (old.readiness < FSM_WORKER_PROVEN) {
+		const enum fsm_readiness shown = readiness_from_runs(txn, c->id);
+		worker->readiness = shown > old.readiness ? shown : old.readiness;
+	}
+	worker->reports_states |= c->reports_states;
+	worker->is_leaving |= c->leaving;
+	return worker->readiness != old.readiness || worker->reports_states != old.reports_states ||
+	       worker->is_leaving != old.is_leaving;
+}
+
+bool fsm_worker_status_is_news(struct store_txn *txn, const struct cmd_worker_status *c)
+{
+	const struct shard_status *states = c->states.items;
+	struct fsm_place at = { 0 };
+	struct fsm_worker worker;
+	for (size_t i = 0; i < c->states.count; i++)
+		if (run_is_changed_by(txn, c->id, &states[i]))
+			return true;
+	return fsm_get_worker(txn, c->id, &worker) != 0 || update_worker(txn, c, &worker) ||
+	       (!worker.is_leaving && run_next_unconfirmed(txn, c->id, c->arrived_index, &at) == 0);
+}
+
+static bool is_valid(const struct cmd_worker_status *c)
+{
+	const struct shard_status *states = c->states.items;
+	for (size_t i = 0; i < c->states.count; i++)
+		if (shard_status_invalid_field(&states[i]))
+			return false;
+	return rule_member_id(c->id) && c->states.count <= WORKER_STATES_MAX;
+}
+
+int fsm_worker_status(struct apply *a, const void *command)
+{
+	const struct cmd_worker_status *c = command;
+	const struct shard_status *states = c->states.items;
+	struct fsm_worker worker;
+	struct member_row row;
+	int rc = is_valid(c) ? member_row_load(a, c->id, &row) : FSM_INVALID;
+	if (rc || is_judging(a) || row.kind != FSM_KIND_WORKER || !str_eq(row.session, c->session))
+		return rc;
+	rc = fsm_get_worker(a->txn, c->id, &worker);
+	for (size_t i = 0; rc == 0 && i < c->states.count; i++)
+		rc = run_report(a, c->id, &states[i]);
+	if (rc == 0 && update_worker(a->txn, c, &worker))
+		rc = store_worker(a, c->id, &worker);
+	/* No running shard should stop for a target that is leaving. The rebalance chooses another. */
+	return rc || worker.is_leaving ? rc : runs_confirm_handovers(a, c->id, c->arrived_index);
+}

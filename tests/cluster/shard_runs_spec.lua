@@ -1,0 +1,179 @@
+-- Whether shards run, the readiness of workers, and the pacing of moves.
+
+local begin = require "cluster.stateless_setup"
+local harness = require "cluster.harness"
+local stream = require "cluster.stream"
+
+local CLUSTER = { nodes = 1, alone = true, auth = "secret-password" }
+local JOBS = { "jobs" }
+local REPORTING = { reports_states = true }
+
+local function find_reason(node, code)
+	for _, reason in ipairs(node:get("/v1/health", 200).json.reasons) do
+		if reason.code == code then return reason end
+	end
+end
+
+local function routes(node) return node:get("/v1/topics/jobs/routes", 200).json.routes end
+local function moves(node) return node:get("/v1/cluster/moves", 200).json.moves end
+
+local function why(node, partition)
+	return node:get("/v1/why/topics/jobs/partitions/" .. partition, 200).json.partitions[1]
+end
+
+-- A spare of another topic becomes ready only through a rebalance, which also plans for `jobs`.
+local function await_rebalance(node, fleet)
+	node:post("/v1/topics", { name = "jobs-probe", partitions = 1, stateless = true })
+	local probes = { fleet:add{ "jobs-probe" }, fleet:add{ "jobs-probe" } }
+	fleet:run("the rebalance has run", function() return probes[1].ready and probes[2].ready end)
+	fleet:retire(table.unpack(probes))
+end
+
+local function await_shards(fleet, worker, count)
+	fleet:run(count .. " shards have arrived", function()
+		assert(#worker.shards <= count, #worker.shards .. " shards have arrived")
+		return #worker.shards == count
+	end)
+end
+
+describe("shards", function()
+	harness.case("run only once their worker reports it", CLUSTER, function(c)
+		local node, fleet, sh = begin(c, 2)
+		local a = fleet:add(JOBS, nil, { reports_states = true, addr = "[::1]:7000" })
+		assert.is_true(a.accepts_states)
+		fleet:settle(2)
+		assert.same({ false, "starting" }, { routes(node)[1].alive, routes(node)[1].fault })
+		assert.equal("shard_starting", why(node, 0).code)
+		assert.equal("degraded", find_reason(node, "shards_starting").severity)
+		sh:ok("veena members", a.id .. " is not ready: its first shards are still starting")
+
+		local watch = stream.open(node, "", "/v1/topics/jobs/routes/watch", fleet.headers)
+		a:report("running", { a.shards[2] })
+		watch:wait(30000, "the route", function(event) return event.record and event.record.routes[2].alive end)
+		assert.equal("[::1]:8001", routes(node)[2].addr)
+		sh:ok("veena topics get jobs | grep running", ":8001")
+		assert.is_false(a.ready)
+
+		a:report("running", { { topic = "jobs", partition = 0, token = a.shards[1].token - 1 } })
+		fleet:add({ "jobs-other" }):report("running", { a.shards[1] })
+		assert.is_false(routes(node)[1].alive)
+		for _, wrong in ipairs{ { state = "up" }, { state = "running", port = 65536 } } do
+			wrong.topic, wrong.partition, wrong.token = "jobs", 0, 1
+			assert.equal("bad_field", a:request("post", "/heartbeat", { states = { wrong } }, 400).json.code)
+		end
+
+		a:report("failed", { a.shards[1] }, "no database")
+		assert.is_true(a.ready) -- One bad shard does not stop a rollout.
+		assert.equal("no database", routes(node)[1].fault_reason)
+		assert.matches("no database", why(node, 0).reason)
+		assert.matches("jobs/0 failed on .*: no database", find_reason(node, "shard_failed").message)
+		assert.equal(1, node:get("/v1/health", 200).json.partitions.offline)
+		assert.equal(1, #node:get("/v1/assignments?health=offline", 200).json.assignments)
+		sh:ok("veena assignments --health offline", "failed")
+		assert.matches('veena_shards{state="failed"} 1', node:get("/metrics", 200).body, 1, true)
+		a:report("running")
+		sh:ok("veena health")
+		a:report("failed")
+		node:delete("/v1/topics/jobs", 204)
+		sh:ok("veena health")
+	end)
+
+	harness.case("move an eighth at a time, except from a worker that stops", CLUSTER, function(c)
+		local node, fleet = begin(c, 23)
+		local old = fleet:add(JOBS)
+		fleet:settle(23)
+		local new = fleet:add(JOBS, nil, REPORTING)
+		local function expect(count)
+			await_shards(fleet, new, count)
+			await_rebalance(node, fleet)
+			assert.same({ count, 0 }, { #new.shards, #moves(node) })
+		end
+		expect(2)
+		assert.equal("notice", find_reason(node, "shards_starting").severity)
+		assert.same({ true, false }, { old.ready, new.ready })
+		new:report("running")
+		assert.is_true(new.ready)
+		expect(4)
+		for _, shard in ipairs(new.shards) do
+			if shard.state == "starting" then
+				new:report("failed", { shard })
+				break
+			end
+		end
+		expect(5)
+		node:post("/v1/cluster/maintenance", { members = { old.id } }, 200)
+		expect(5)
+		node:patch("/v1/settings", { max_transfers = 1 }, 200)
+		fleet:retire(old)
+		await_shards(fleet, new, 23)
+	end)
+
+	harness.case("stop going to a worker whose first starts stall or fail", CLUSTER, function(c)
+		local node, fleet = begin(c, 9)
+		node:patch("/v1/settings", { move_stall_s = 1 }, 200)
+		local old = fleet:add(JOBS)
+		fleet:settle(9)
+		local bad = fleet:add(JOBS, nil, REPORTING)
+		await_shards(fleet, bad, 1)
+		local number = bad.shards[1].partition
+		fleet:run("the start stalls", function() return routes(node)[number + 1].fault == "not_started" end)
+		assert.matches("has not started", find_reason(node, "shard_failed").message)
+		local good = fleet:add(JOBS)
+		fleet:settle(8, { old, good }) -- The stalled start has freed the only slot.
+		bad:release("jobs/" .. number, "timed out")
+		fleet:settle(9, { old, good })
+		await_rebalance(node, fleet)
+		assert.same({ false, 0 }, { bad.ready, #bad.shards })
+	end)
+
+	harness.case("leave a spare ready, but not a worker of a missing topic", CLUSTER, function(c)
+		local node, fleet, sh = begin(c, 1)
+		local first, mistyped = fleet:add(JOBS), fleet:add{ "jobz" }
+		await_shards(fleet, first, 1)
+		local spare = fleet:add(JOBS, nil, REPORTING)
+		fleet:run("the spare is ready", function() return spare.ready end)
+		fleet:retire(first)
+		await_shards(fleet, spare, 1)
+		spare:report("failed")
+		assert.is_false(spare.ready)
+		sh:ok("veena control pause rebalance test")
+		local idle = fleet:add(JOBS)
+		fleet:run("a pause holds up no rollout", function() return idle.ready end)
+		assert.equal("none of its topics exists", node:get("/v1/cluster/members/" .. mistyped.id, 200).json.unready_reason)
+	end)
+
+	harness.case("keep running until a target has been heard", CLUSTER, function(c)
+		local node, fleet = begin(c, 1)
+		node:patch("/v1/settings", { failover_after_s = 10 }, 200)
+		local owner = fleet:add(JOBS)
+		fleet:settle(1)
+		local dead = fleet:add(JOBS)
+		dead:kill()
+		owner.leaving = true
+		fleet:run("the dead worker is chosen", function() return moves(node)[1] end)
+		assert.equal(dead.id, why(node, 0).blocked_by.member)
+		assert.is_true(dead:request("get", "/changes?version=" .. dead.version, nil, 200).json.version > dead.version)
+		local live = fleet:add(JOBS)
+		fleet:run("another is chosen", function()
+			assert.not_equal(dead.id, routes(node)[1].leader)
+			return live.shards[1]
+		end)
+		assert.equal(2, fleet.starts)
+	end)
+
+	harness.case("stay with an owner that does not release them, which is reported", CLUSTER, function(c)
+		local node, fleet, sh = begin(c, 2)
+		node:patch("/v1/settings", { move_stall_s = 1 }, 200)
+		local owner = fleet:add(JOBS)
+		fleet:settle(2)
+		owner.stubborn = true
+		fleet:add(JOBS)
+		fleet:run("health reports it", function() return find_reason(node, "handover_stuck") end)
+		sh:exits(1, "veena health", "has not been released by " .. owner.id)
+		local move = moves(node)[1]
+		assert.same({ "stalled", "handover_stuck", 2 }, { move.blocked, why(node, move.partition).code, #owner.shards })
+		owner.stubborn = false
+		fleet:settle(2)
+		sh:ok("veena health")
+	end)
+end)

@@ -547,6 +547,7 @@ struct change_note {
 	enum fsm_domain domain;
 	enum fsm_op op;
 	struct str key, record, members;
+	bool of_workers;
 };
 /* `bytes`: more than this is kept only for the newest entries' sake; 0 = default. */
 struct changes *changes_new(size_t bytes, raft_index floor);

@@ -5,6 +5,7 @@
 #include "base/clock.h"
 #include "base/mem.h"
 #include "fsm/recovery/recovery.h"
+#include "fsm/workers/workers.h"
 #include "service/auth/auth.h"
 
 /* ---- who may ---- */
@@ -68,12 +69,25 @@ int svc_watch_get(struct svc *s, struct store_txn *txn, const struct svc_request
 	return 0;
 }
 
+/* Brokers of every release watch with `member` or `topics_of`, or identify themselves by their session. */
+static bool is_of_broker(struct svc *s, const struct svc_request *rq)
+{
+	const struct str id = rq->member.len ? rq->member : rq->topics_of;
+	struct store_txn *txn;
+	struct err e;
+
+	if (id.len == 0)
+		return rq->session.len > 0;
+	return fsm_read(&s->reader, &txn, &e) != 0 || !fsm_is_worker(txn, id);
+}
+
 void svc_watch_read(struct svc *s, const struct svc_request *rq, struct svc_watch *out)
 {
 	memset(out, 0, sizeof(*out));
 	out->domains = domains_of(s->rights, rq->domains);
 	if (!s->shared->auth) /* GET /v1/remotes requires authentication too. */
 		out->domains &= ~(1u << FSM_DOMAIN_REMOTES);
+	out->is_of_broker = is_of_broker(s, rq);
 	out->prefix_len = (uint16_t)rq->prefix.len;
 	out->member_len = (uint16_t)rq->member.len;
 	if (rq->prefix.len)
@@ -123,13 +137,14 @@ static bool is_replaced_by_topics_of(const struct svc_watch *w, unsigned domain)
 	return w->topics_of[0] && SVC_WATCH_CONFIG & 1u << domain;
 }
 
-bool svc_watch_passes(const struct svc_watch *w, enum fsm_domain domain, struct str key, struct str members)
+bool svc_watch_passes(const struct svc_watch *w, const struct fsm_change *c)
 {
-	if (!(w->domains & 1u << domain) || !str_starts(key, (struct str){ w->prefix, w->prefix_len }))
+	if (!(w->domains & 1u << c->domain) || !str_starts(c->key, (struct str){ w->prefix, w->prefix_len }) ||
+	    (w->is_of_broker && c->of_workers))
 		return false;
-	if (domain != FSM_DOMAIN_ASSIGNMENTS)
-		return !is_replaced_by_topics_of(w, domain);
-	return w->member_len == 0 || svc_watch_includes(members, w->member);
+	if (c->domain != FSM_DOMAIN_ASSIGNMENTS)
+		return !is_replaced_by_topics_of(w, c->domain);
+	return w->member_len == 0 || svc_watch_includes(c->members, w->member);
 }
 
 /* ---- the state ---- */
@@ -222,6 +237,10 @@ static int give(struct svc_state *st, struct store_txn *txn, size_t bytes, svc_s
 		const struct str key = { st->key.text, st->key.len };
 		const enum fsm_domain domain = (enum fsm_domain)st->domain;
 
+		if (st->filter.is_of_broker && fsm_watched_is_of_workers(txn, domain, key)) {
+			given += 64;
+			continue;
+		}
 		buf_clear(&st->record);
 		arena_reset(&st->arena);
 		rc = is_replaced_by_topics_of(&st->filter, domain)

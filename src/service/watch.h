@@ -28,6 +28,9 @@
 /* What passes. */
 struct svc_watch {
 	uint32_t domains; /* bit per enum fsm_domain */
+	/* A broker connects to the members that it sees, and may send them a password, so it sees no worker and no
+	 * shard. Their deletions pass, because the broker may have got the records from an older server. */
+	bool is_of_broker;
 	uint16_t prefix_len, member_len;
 	char prefix[FSM_CHANGE_KEY_MAX + 1]; /* of keys */
 	char member[RAFT_NAME_MAX + 1];      /* of assignments; "" = all */
@@ -40,8 +43,7 @@ void svc_watch_read(struct svc *s, const struct svc_request *rq, struct svc_watc
 bool svc_watch_may_go_on(struct svc *s, const struct svc_principal *p, const struct svc_watch *w);
 /* The version of the users that svc_watch_may_go_on sees; the published one can be ahead. 0: unreadable. */
 raft_index svc_watch_users_version(struct svc *s);
-/* Does the change pass? Of assignments `members` are all that it names. */
-bool svc_watch_passes(const struct svc_watch *w, enum fsm_domain domain, struct str key, struct str members);
+bool svc_watch_passes(const struct svc_watch *w, const struct fsm_change *c);
 
 /* Whether `members`, as a change has them, includes `member`. */
 bool svc_watch_includes(struct str members, const char *member);

@@ -17,8 +17,9 @@ function stream.open(node, query, path, headers)
 		sock:close()
 		return nil, "unreachable"
 	end
-	sock:send(("GET %s?%s HTTP/1.0\r\n%s\r\n"):format(path or "/v1/watch", query,
-		headers and "Authorization: " .. headers.Authorization .. "\r\n" or ""))
+	local lines = ""
+	for name, value in pairs(headers or {}) do lines = lines .. name .. ": " .. value .. "\r\n" end
+	sock:send(("GET %s?%s HTTP/1.0\r\n%s\r\n"):format(path or "/v1/watch", query, lines))
 	local status = (sock:receive("*l") or ""):match("^HTTP/1.1 (%d+)")
 	headers = http.read_headers(sock) or {}
 	if status ~= "200" then

@@ -32,7 +32,7 @@ struct head {
 	uint32_t record_len;
 	uint16_t key_len;
 	uint16_t members_len;
-	uint8_t domain, op, more, unused;
+	uint8_t domain, op, more, of_workers;
 };
 
 struct change_chunk {
@@ -84,6 +84,7 @@ void changes_encode(struct buf *notes, const struct change_note *n)
 		.members_len = (uint16_t)n->members.len,
 		.domain = (uint8_t)n->domain,
 		.op = (uint8_t)n->op,
+		.of_workers = n->of_workers,
 	};
 	assert(n->key.len <= FSM_CHANGE_KEY_MAX && n->members.len <= UINT16_MAX && size <= UINT32_MAX);
 	buf_reserve(notes, size);
@@ -104,6 +105,7 @@ static void read_note(const uint8_t *at, struct head *h, struct fsm_change *out)
 		.domain = (enum fsm_domain)h->domain,
 		.op = (enum fsm_op)h->op,
 		.more = h->more != 0,
+		.of_workers = h->of_workers != 0,
 		.key = { text, h->key_len },
 		.members = { text + h->key_len + 1, h->members_len },
 		.record = { text + h->key_len + 1 + h->members_len, h->record_len },
@@ -117,7 +119,7 @@ bool changes_decode(const struct buf *notes, size_t *at, struct change_note *out
 	if (*at >= notes->len)
 		return false;
 	read_note(notes->data + *at, &h, &c);
-	*out = (struct change_note){ c.index, c.domain, c.op, c.key, c.record, c.members };
+	*out = (struct change_note){ c.index, c.domain, c.op, c.key, c.record, c.members, c.of_workers };
 	*at += h.size;
 	return true;
 }

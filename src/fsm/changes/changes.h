@@ -60,7 +60,8 @@ struct fsm_change {
 	raft_index index;
 	enum fsm_domain domain;
 	enum fsm_op op;
-	bool more; /* the next change has the same index */
+	bool more;       /* the next change has the same index */
+	bool of_workers; /* It is the put of a worker or of a shard. */
 	/* `orders`, `orders/3` (partition or schema version), a member id, a user; a NUL behind it */
 	struct str key;
 	/* As it is kept: see fsm_change_put_record. len 0: nothing that a watcher is shown, a row of no partition for

@@ -6,6 +6,7 @@
 
 #include "base/mem.h"
 #include "fsm/partitions/protocol_internal.h"
+#include "fsm/workers/workers.h"
 #include "raft/raft.h"
 
 static struct str str_of_buf(const struct buf *b)
@@ -18,7 +19,7 @@ void notes_add(struct apply *a, enum fsm_domain domain, enum fsm_op op, struct s
 {
 	if (a->work->quiet)
 		return;
-	changes_encode(&a->work->notes, &(struct change_note){ a->index, domain, op, key, record, members });
+	changes_encode(&a->work->notes, &(struct change_note){ a->index, domain, op, key, record, members, false });
 }
 
 void notes_gone(struct apply *a, enum fsm_domain domain, struct str key, struct str record, struct str members)
@@ -432,6 +433,9 @@ static int seal_one(struct apply *a, struct partitions *r, struct change_note *n
 		buf_clear(record);
 		rc = render(r, n->domain, n->key, record);
 		n->record = str_of_buf(record);
+		n->of_workers = n->domain == FSM_DOMAIN_ASSIGNMENTS
+		                    ? r->topic.stateless
+		                    : n->domain == FSM_DOMAIN_MEMBERS && fsm_is_worker(a->txn, n->key);
 	}
 	if (rc == 0 || rc == ERR_NOTFOUND)
 		changes_encode(out, n);

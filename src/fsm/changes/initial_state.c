@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "fsm/fsm_internal.h"
+#include "fsm/workers/workers.h"
 
 static const struct str nothing = { "", 0 };
 
@@ -215,6 +216,13 @@ int fsm_watched_record(struct store_txn *txn, struct arena *arena, enum fsm_doma
 	if (domain == FSM_DOMAIN_SERVERS)
 		return render_server(txn, key, out);
 	return notes_render(txn, arena, domain, key, out);
+}
+
+bool fsm_watched_is_of_workers(struct store_txn *txn, enum fsm_domain domain, struct str key)
+{
+	if (domain == FSM_DOMAIN_ASSIGNMENTS)
+		return fsm_topic_is_stateless(txn, cut_at_slash(key));
+	return domain == FSM_DOMAIN_MEMBERS && fsm_is_worker(txn, key);
 }
 
 int fsm_held_topic_next(struct store_txn *txn, struct str member, struct fsm_watched_key *key)

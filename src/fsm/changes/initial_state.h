@@ -33,5 +33,7 @@ MUST_CHECK int fsm_held_topic_next(struct store_txn *txn, struct str member, str
 MUST_CHECK int fsm_find_held_topic(struct store_txn *txn, struct str member, struct str topic);
 /* Appends a topic's watched record with `schema_version` and the latest `schema`. ERR_NOTFOUND. */
 MUST_CHECK int fsm_watched_topic_config(struct store_txn *txn, struct arena *arena, struct str topic, struct buf *out);
+/* Does the key name a worker or a shard? */
+bool fsm_watched_is_of_workers(struct store_txn *txn, enum fsm_domain domain, struct str key);
 
 #endif /* FSM_CHANGES_INITIAL_STATE_H */

@@ -151,8 +151,7 @@ static void offer_list(struct http_watch_room *r, struct http_watch *first, size
 		if (w->state == LIVE)
 			offer_topic(w, c);
 		/* Two members may share a slot of the index: a stream gets the line once. */
-		if (w->is_doomed || w->offered == r->change ||
-		    !svc_watch_passes(&w->filter, c->domain, c->key, c->members))
+		if (w->is_doomed || w->offered == r->change || !svc_watch_passes(&w->filter, c))
 			continue;
 		w->offered = r->change;
 		if (!line.p)
@@ -279,7 +278,7 @@ static void read_on(struct http_watch *w)
 		looked += 64;
 		if (c.record.len)
 			offer_topic(w, &c);
-		if (c.record.len && svc_watch_passes(&w->filter, c.domain, c.key, c.members)) {
+		if (c.record.len && svc_watch_passes(&w->filter, &c)) {
 			const struct str line = watch_change_line(&r->line, &c);
 			const uint64_t cost = line.len + LINE_OVERHEAD;
 
@@ -421,6 +420,7 @@ void http_watch_begin(struct http_conn *c)
 	w->is_chunked = c->scan.minor > 0;
 	w->state = QUEUED;
 	svc_watch_read(t->svc, rq, &w->filter);
+	w->filter.is_of_broker |= str_is(c->call.fields[HTTP_FIELD_CLIENT], "agent");
 	if (w->filter.topics_of[0])
 		w->sent_topics = mem_zalloc(sizeof(*w->sent_topics));
 	c->watch = w;

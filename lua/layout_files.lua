@@ -13,6 +13,7 @@ local spec = require "veena.spec"
 local layout_files = {}
 
 ---@class veena.Fleet
+---@field worker_groups? table[] descriptions for veena.cluster; only a running cluster has them
 ---@field state table for veena.cluster
 ---@field policies table<string, table> by kind, with `params`
 ---@field write fun(cluster: table|userdata, changed: table<string, userdata>): string `changed` has policies by kind

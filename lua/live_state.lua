@@ -23,22 +23,37 @@ local function read_page(c, token)
   return spec.json(answer.body)
 end
 
+local function read_groups(c, tokens)
+  local groups = {}
+  for _, token in ipairs(tokens) do
+    local view = read_page(c, token).view
+    if view then -- Its last worker may have left meanwhile.
+      view.ignore_unknown = true
+      table.insert(groups, view)
+    end
+  end
+  return groups
+end
+
 ---Each topic is consistent, but later pages may come from later log indexes. The members are those of the last page.
 ---@param c table
+---@param with_workers? boolean
 ---@return table description for veena.cluster
 ---@return table? policies the active ones by kind, for veena.policy; nil from a 0.1.0 leader
-return function(c)
+---@return table[] groups with `with_workers`, a description of each group of workers
+return function(c, with_workers)
   local _ <close> = setmetatable({}, { __close = progress.finish })
   local topics, assignments, token = {}, {}, ""
-  local page, policies
+  local page, policies, worker_tokens
   progress.begin("reading", "partitions")
   repeat
     page = read_page(c, token)
     append(topics, page.view.topics)
     append(assignments, page.view.assignments)
     policies, token = policies or page.policies, page.next_page_token or ""
+    worker_tokens = worker_tokens or page.worker_page_tokens
     progress.show(#assignments, 0)
   until token == ""
   page.view.topics, page.view.assignments, page.view.ignore_unknown = topics, assignments, true
-  return page.view, policies
+  return page.view, policies, with_workers and read_groups(c, worker_tokens or {}) or {}
 end

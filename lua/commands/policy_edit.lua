@@ -112,7 +112,7 @@ end
 
 -- A new Raft leader has no load reports, and the rebalance plans little until they arrive.
 local function read_cluster(c, call, kind, candidate)
-  local cluster, policies = simulate.prepare(c, { [kind] = candidate })
+  local cluster, policies, groups = simulate.prepare(c, { [kind] = candidate })
   for poll = 1, simulate.KINDS[kind] and REPORT_S // POLL_S or 0 do
     if cluster.leader_for_s >= REPORT_S or not advice.missing_reports(cluster) then
       break
@@ -121,9 +121,9 @@ local function read_cluster(c, call, kind, candidate)
     end
     term.sleep(POLL_S)
     restart_clock(call)
-    cluster, policies = simulate.prepare(c, { [kind] = candidate })
+    cluster, policies, groups = simulate.prepare(c, { [kind] = candidate })
   end
-  return cluster, policies
+  return cluster, policies, groups
 end
 
 -- Fails if the text must not be pushed. Returns the result of the push's dry run.
@@ -133,12 +133,13 @@ local function review(c, call, body, lib)
   if not result.would then
     client.fail(EXIT.FAILED, result.reasons[1].message)
   end
-  local cluster, policies = read_cluster(c, call, kind, { source = body.source, name = kind .. ".lua", lib = lib })
+  local cluster, policies, groups = read_cluster(c, call, kind,
+    { source = body.source, name = kind .. ".lua", lib = lib })
   if kind ~= "schema" and not call.options["no-check"] then
     simulate.try(check, kind, policies[kind], cluster)
   end
   if simulate.KINDS[kind] then
-    simulate.preview(policies, cluster, call.options.all)
+    simulate.preview(policies, cluster, call.options.all, groups)
   else
     print(("the %s policy moves no replica and changes no leader"):format(kind))
   end

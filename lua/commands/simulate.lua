@@ -14,6 +14,7 @@ local term = require "veena.term"
 
 local advice = require "veena.spec.advice"
 local overrides = require "veena.spec.overrides"
+local workers = require "veena.spec.workers"
 
 local KINDS = { "layout", "rebalance", "placement", "liveness", "failover",
   layout = true, rebalance = true, placement = true, liveness = true, failover = true }
@@ -267,12 +268,38 @@ local function show_summary(r)
   output.facts(facts)
 end
 
+local function show_workers(r, all)
+  local facts = {}
+  local function add(name, format, ...)
+    table.insert(facts, { name, format:format(...) })
+  end
+  print(("\nworkers of %s:"):format(table.concat(r.topics, ", ")))
+  show_list({ "MOVE", "FROM", "TO", "REASON" }, r.moves, all, function(m)
+    return { m.topic .. "/" .. m.partition, m.from or "-", m.to, m.reason }
+  end)
+  add("moves", "%d", #r.moves)
+  add("unplaced", "%d -> %d of %d shards", r.before.unplaced, r.after.unplaced, r.after.partitions)
+  add_violations(r, add)
+  add("shards per worker", "%d..%d -> %d..%d", r.before.replicas.min, r.before.replicas.max, r.after.replicas.min,
+    r.after.replicas.max)
+  for _, m in ipairs(r.after.members) do
+    if m.state == "draining" and m.replicas > 0 then
+      add("no successor", "%d shards of %s", m.replicas, m.id)
+    end
+  end
+  add("result", "%s: %s", r.converged and "converged" or "NOT converged", r.reason)
+  output.facts(facts)
+end
+
 local function show_moves(report, all)
   show_list({ "MOVE", "FROM", "TO", "SIZE", "REASON" }, report.moves, all, function(m)
     return { m.topic .. "/" .. m.partition, m.from or "-", m.to, m.bytes and format_bytes(m.bytes) or "-", m.reason }
   end)
   show_list({ "OFFLINE" }, report.after.offline_partitions, all, function(name) return { name } end)
   show_summary(report)
+  for _, part in ipairs(report.workers or {}) do
+    show_workers(part, all)
+  end
 end
 
 local function show(report, all)
@@ -299,15 +326,27 @@ end
 
 ---@return veena.Fleet
 local function download(c, wants_dump)
-  local state, active = live_state(c)
+  local state, active, groups = live_state(c, true)
   if not active then
     client.fail(EXIT.FAILED, "simulate: the leader runs 0.1.0; upgrade the servers first")
   end
-  return { state = state, policies = assert(active),
+  return { state = state, policies = assert(active), worker_groups = groups,
     write = wants_dump and layout_files.dump_writer((require("veena.dump.cluster").read(c, true))) }
 end
 
----@return table cluster, table<string, userdata> policies
+-- The workers follow the brokers' settings, except that max_transfers limits their moves.
+local function load_groups(fleet, cluster)
+  local groups, settings = {}, nil
+  for i, description in ipairs(fleet.worker_groups or {}) do
+    settings = settings or spec.json((spec.describe(cluster, ""))).settings
+    settings.max_moves = description.settings.max_moves
+    description.settings = settings
+    groups[i] = try(spec.cluster, description)
+  end
+  return groups
+end
+
+---@return table cluster, table<string, userdata> policies, table[] groups of workers
 local function prepare(fleet, candidates, texts, max_moves, is_timed)
   local settings, policies = fleet.state.settings, {}
   local is_raised = #fleet.state.assignments > LARGE and settings.max_moves ~= 0 and not is_timed
@@ -326,16 +365,26 @@ local function prepare(fleet, candidates, texts, max_moves, is_timed)
       try(cluster.with, cluster, { settings = changed }, true)
     end
   end
-  return cluster, policies
+  return cluster, policies, load_groups(fleet, cluster)
 end
 
 ---@return table report, userdata cluster
-local function run(policies, cluster, scenario)
+local function run(policies, cluster, scenario, groups)
   output.warnings{ advice.missing_reports(cluster) }
   progress.begin("simulating", "changes")
   progress.show(0, 0)
   function scenario.progress(changes) progress.show(changes, 0) end
-  return try(spec.simulate, policies, cluster, scenario)
+  return try(workers.simulate, policies, cluster, groups, scenario)
+end
+
+local function mark_arrays(r)
+  for _, list in ipairs{ r.moves, r.added, r.drained, r.failed, r.before.members, r.after.members,
+    r.before.offline_partitions, r.after.offline_partitions, r.before.violations, r.after.violations, r.overfills } do
+    json.array(list)
+  end
+  for _, part in ipairs(r.workers or {}) do
+    mark_arrays(part)
+  end
 end
 
 local function restore_numbers(r, number_of)
@@ -364,16 +413,13 @@ local function simulate(c, call)
   local candidates, texts, tags = read_candidates(call.args), read_overrides(o.set), read_pairs(o.tag, "tag")
   local brokers = read_brokers(o)
   local fleet = o.from and layout_files.read(o.from, o.members) or download(c, o.out)
-  local cluster, policies = prepare(fleet, candidates, texts, o["max-moves"], brokers ~= nil)
+  local cluster, policies, groups = prepare(fleet, candidates, texts, o["max-moves"], brokers ~= nil)
   local r, final = run(policies, cluster, { add = o.add, tags = tags, drain = o.drain, fail = o.fail, wait_s = o.wait,
-    passes = o.passes, brokers = brokers, mute = o.mute, run_s = o["for"] })
+    passes = o.passes, brokers = brokers, mute = o.mute, run_s = o["for"] }, groups)
   if fleet.original_number then
     restore_numbers(r, fleet.original_number)
   end
-  for _, list in ipairs{ r.moves, r.added, r.drained, r.failed, r.before.members, r.after.members,
-    r.before.offline_partitions, r.after.offline_partitions, r.before.violations, r.after.violations, r.overfills } do
-    json.array(list)
-  end
+  mark_arrays(r)
   output.answer(call, r, { method = "GET", body = call.global.json and json.encode(r) .. "\n" }, function()
     show(r, o.all)
     output.warnings(spec.inspect(policies.rebalance).warnings)
@@ -395,7 +441,7 @@ return {
   KINDS = KINDS,
   try = try,
   prepare = function(c, candidates) return prepare(download(c), candidates, {}) end,
-  preview = function(policies, cluster, all) show_moves(run(policies, cluster, {}), all) end,
+  preview = function(policies, cluster, all, groups) show_moves(run(policies, cluster, {}, groups), all) end,
 
   name = "simulate",
   args = { "[FILE...]" },

@@ -5,6 +5,7 @@
 
 local advice = require "veena.spec.advice"
 local overrides = require "veena.spec.overrides"
+local workers = require "veena.spec.workers"
 
 local ask = {}
 
@@ -140,6 +141,16 @@ local function warn_about_dropped_goals(veena, texts, c, new, out)
   end
 end
 
+local function warn_about_workers(veena, texts, c, new, out)
+  local groups, policies = veena.worker_groups(c), {}
+  if groups[1] then
+    for _, kind in ipairs{ "layout", "placement", "rebalance" } do
+      policies[kind] = new[kind] or load_other(c, texts, kind)
+    end
+    add_all(out.warnings, workers.check_rules(policies, groups))
+  end
+end
+
 -- The layout reads a rule of the placement policy only if it declares the name, and has no value of its own for it.
 local function warn_about_rules(veena, texts, c, changes, warnings)
   local layout = next(changes) and load_other(c, texts, "layout")
@@ -199,6 +210,7 @@ local function smoke(veena, texts, c, kinds, changes, is_held_back)
   end
   if new.layout or new.placement then
     warn_about_dropped_goals(veena, texts, c, new, out)
+    warn_about_workers(veena, texts, c, new, out)
   end
   out.warnings = without_repeats(veena, out.warnings)
   return out, policy, settings
@@ -337,7 +349,7 @@ local function without_intents(veena, c, fields)
     index = c.index }, fields, {})
 end
 
-local function simulate(texts, c, kind, policy, scenario)
+local function simulate(texts, c, kind, policy, scenario, groups)
   local policies = {}
   for _, name in ipairs{ "placement", "rebalance", "liveness", "failover", "layout" } do
     policies[name] = name == kind and policy or texts[name] and load(c, name, texts[name], {})
@@ -345,14 +357,27 @@ local function simulate(texts, c, kind, policy, scenario)
   if not policies[kind] then
     error("simulate: only layout, placement, rebalance, liveness and failover can be simulated", 0)
   end
-  return run(kind, (require "veena.spec.preview"), policies, c, scenario)
+  return run(kind, (require "veena.spec.preview"), policies, c, scenario, groups)
 end
 
 local TOKEN_MAX = 255 -- a page token is a topic name
 
+-- Each group of workers is one page. Its token names one of its topics, after a prefix that no topic can have.
+local function list_worker_pages(veena, c)
+  local tokens = {}
+  for i, group in ipairs(veena.worker_groups(c)) do
+    tokens[i] = "workers/" .. workers.topics(group)[1]
+  end
+  return tokens[1] and tokens
+end
+
 -- One page of the view, without running a policy. The first page also has the active policies.
 local function view_page(veena, texts, c, token)
-  if #token > TOKEN_MAX then
+  local stateless_topic = token:match("^workers/(.+)$")
+  if stateless_topic then
+    local group = workers.find_group(veena.worker_groups(c), stateless_topic)
+    return without_intents(veena, c, { view = group and veena.json(veena.describe(group)) })
+  elseif #token > TOKEN_MAX then
     error("page_token: expected \"\" or the next_page_token of the previous page", 0)
   end
   local page, next_token = veena.describe(c, token)
@@ -362,7 +387,42 @@ local function view_page(veena, texts, c, token)
     end
   end
   return without_intents(veena, c,
-    { view = veena.json(page), next_page_token = next_token, policies = token == "" and texts or nil })
+    { view = veena.json(page), next_page_token = next_token, policies = token == "" and texts or nil,
+      worker_page_tokens = token == "" and list_worker_pages(veena, c) or nil })
+end
+
+-- Adds what the policy does on one cluster to `out`.
+local function run_passes(veena, trial, c, out)
+  local kind, passes = trial.kind, trial.args.passes or 1
+  for pass = 1, passes do
+    local call = arguments(c, veena.kinds[kind], trial.args, trial.topic)
+    call.placement, call.layout = trial.placement, trial.layout
+    local r = run(kind, veena.try, trial.policy, c, call)
+    append(out.intents, r.intents, passes > 1 and pass or nil)
+    append(out.refused, r.refused, passes > 1 and pass or nil)
+    for _, line in ipairs(r.logs) do
+      out.logs[#out.logs + 1] = line
+    end
+    out.reason = type(r.reason) == "string" and r.reason or out.reason
+    out.offline = r.offline and true
+    out.instructions = out.instructions + r.instructions
+    if #r.intents == 0 or pass == passes then
+      out.passes = passes > 1 and math.max(pass, out.passes or 0) or nil
+      break
+    end
+    c = c:apply(r.intents):after{ complete = true }
+  end
+end
+
+-- Copying takes time, so a trial that changes nothing reads the leader's own state.
+local function list_groups(veena, c, args, settings)
+  local groups = veena.worker_groups(c)
+  if next(settings) or args.simulate or (args.passes or 1) > 1 then
+    for i, group in ipairs(groups) do
+      groups[i] = workers.copy(group, settings)
+    end
+  end
+  return groups
 end
 
 function ask.try(veena, texts, c, kind, args)
@@ -388,9 +448,10 @@ function ask.try(veena, texts, c, kind, args)
     local defaults = run(kind, veena.params, veena.policy(over(text, {}, { "params", "active" })))
     return without_intents(veena, c, { params = overrides.effective(c, kind, policy, settings), defaults = defaults })
   end
+  local groups = list_groups(veena, c, args, settings)
   c = next(settings) and c:with{ settings = settings } or c
   if args.simulate then
-    local report = simulate(texts, c, kind, policy, args.simulate)
+    local report = simulate(texts, c, kind, policy, args.simulate, groups)
     warnings[#warnings + 1] = advice.missing_reports(c)
     return without_intents(veena, c, { simulation = report, warnings = warnings, ms = veena.now_ms() - began })
   end
@@ -402,29 +463,23 @@ function ask.try(veena, texts, c, kind, args)
   end
   local placement = kind == "rebalance" and veena.policy(texts.placement)
     or kind == "failover" and load_other(c, texts, "placement") or nil
+  local named_group = workers.find_group(groups, args.topic, args.member)
   local topic
-  c, topic = given(c, veena.kinds[kind].subject, args)
+  c, topic = given(named_group and workers.copy(named_group) or c, veena.kinds[kind].subject, args)
   local out = {
     intents = veena.list(), refused = veena.list(), logs = veena.list(), instructions = 0, index = c.index,
     view = args.view and veena.json(veena.describe(c)) or nil,
   }
-  for pass = 1, passes do
-    local call = arguments(c, veena.kinds[kind], args, topic)
-    call.placement, call.layout = placement, layout
-    local r = run(kind, veena.try, policy, c, call)
-    append(out.intents, r.intents, passes > 1 and pass or nil)
-    append(out.refused, r.refused, passes > 1 and pass or nil)
-    for _, line in ipairs(r.logs) do
-      out.logs[#out.logs + 1] = line
+  local trial = { kind = kind, policy = policy, placement = placement, layout = layout, args = args, topic = topic }
+  run_passes(veena, trial, c, out)
+  if kind == "rebalance" and not (args.topic or args.member) then
+    for _, group in ipairs(groups) do
+      local reason = out.reason
+      run_passes(veena, trial, group, out)
+      out.reason = ("%s; workers of %s: %s"):format(reason or "", table.concat(workers.topics(group), ", "),
+        out.reason or "")
     end
-    out.reason = type(r.reason) == "string" and r.reason or out.reason
-    out.offline = r.offline and true
-    out.instructions = out.instructions + r.instructions
-    if #r.intents == 0 or pass == passes then
-      out.passes = passes > 1 and pass or nil
-      break
-    end
-    c = c:apply(r.intents):after{ complete = true }
+    add_all(warnings, workers.check_rules({ rebalance = policy, placement = placement, layout = layout }, groups))
   end
   add_all(warnings, advice.warnings(policy))
   out.ms, out.warnings = veena.now_ms() - began, warnings

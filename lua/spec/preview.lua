@@ -2,6 +2,7 @@
 -- both the cluster's size and the time are limited. `veena simulate` runs on the client and has neither limit.
 
 local veena = require "veena.spec"
+local workers = require "veena.spec.workers"
 
 local PARTITIONS_MAX = 10000
 local REBALANCE_MS = 1000 -- no pass starts after this
@@ -53,15 +54,7 @@ local function json_list(items, limit)
   return table.move(items, 1, math.min(#items, limit or #items), 1, veena.list())
 end
 
----@param policies table<string, userdata> by kind
----@param c table cluster
----@param scenario veena.Scenario
----@return table report
-return function(policies, c, scenario)
-  validate(scenario)
-  check_size(c)
-  scenario.deadline_ms = veena.now_ms() + REBALANCE_MS
-  local report = veena.simulate(policies, c, scenario)
+local function shorten(report)
   report.move_count, report.moves = #report.moves, json_list(report.moves, LISTED_MAX)
   for _, name in ipairs{ "added", "drained", "failed" } do
     report[name] = json_list(report[name])
@@ -69,6 +62,22 @@ return function(policies, c, scenario)
   for _, score in ipairs{ report.before, report.after } do
     score.members, score.offline_partitions = json_list(score.members), json_list(score.offline_partitions, LISTED_MAX)
     score.violations = json_list(score.violations)
+  end
+end
+
+---@param policies table<string, userdata> by kind
+---@param c table cluster
+---@param scenario veena.Scenario
+---@param groups table[] the test clusters of the workers
+---@return table report
+return function(policies, c, scenario, groups)
+  validate(scenario)
+  check_size(c)
+  scenario.deadline_ms = veena.now_ms() + REBALANCE_MS
+  local report = workers.simulate(policies, c, groups, scenario)
+  shorten(report)
+  for _, part in ipairs(report.workers or {}) do
+    shorten(part)
   end
   return report
 end

@@ -51,6 +51,7 @@ struct supervisor {
 struct audit_round {
 	struct view_audit audit;
 	struct buf list;
+	size_t fleet; /* 0 for the brokers, and then the position of a scope of workers, from 1 */
 	bool only_shipped;
 	raft_index state; /* changes with whatever the round depends on */
 	uint64_t began_ms, rest_until_ms;

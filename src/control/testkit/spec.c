@@ -339,6 +339,7 @@ int luaopen_veena_spec(lua_State *L)
 		{ "inspect", spec_inspect },
 		{ "fields", spec_fields },
 		{ "audit", spec_audit },
+		{ "worker_groups", spec_worker_groups },
 		{ "shared_params", spec_shared_params },
 		{ NULL, NULL },
 	};

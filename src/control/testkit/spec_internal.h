@@ -39,6 +39,7 @@ struct spec_cluster {
 	const struct cluster_view *origin; /* during c:with: the cluster that is changed */
 	bool ignore_unknown;               /* skip unknown fields and settings: a server wrote the description */
 	bool follows;                      /* from another: records may be there already */
+	bool has_members;                  /* Its description has had one so far. */
 	bool is_borrowed;                  /* fsm and view are a node's own: the cluster of now */
 	bool has_reporters;                /* c:report was called: reports age, and change only through it */
 	int64_t ahead;                     /* of the view's index is the store's */
@@ -138,6 +139,12 @@ LUA_JUMPS int spec_functions(lua_State *L);
 LUA_JUMPS void spec_push_lines(lua_State *L, struct str text); /* as a list */
 LUA_JUMPS int spec_try(lua_State *L);
 LUA_JUMPS int spec_audit(lua_State *L); /* veena.audit(policies, cluster) */
+
+/* spec_workers.c */
+
+/* The kind under which a described member is stored. A worker makes the cluster one of workers. */
+LUA_JUMPS struct str spec_stored_kind(lua_State *L, struct spec_cluster *c, struct str kind);
+LUA_JUMPS int spec_worker_groups(lua_State *L); /* veena.worker_groups(cluster) */
 
 /* ---- spec_step.c: what follows from a cluster: apply, after ---- */
 

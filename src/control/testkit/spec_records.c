@@ -188,9 +188,10 @@ static LUA_JUMPS void add_member(lua_State *L, struct spec_cluster *c)
 	if (draining || c->follows)
 		spec_add_command(L, c, CMD_MEMBER_DRAINING,
 		                 &(struct cmd_member_draining){ .id = m.id, .draining = draining });
+	const struct str kind = field_text(L, c, extra_at, "kind", registers ? MEMBER_KIND_BROKER : MEMBER_KIND_SERVER);
 	const struct member_extra x = {
 		.id = m.id,
-		.kind = field_text(L, c, extra_at, "kind", registers ? MEMBER_KIND_BROKER : MEMBER_KIND_SERVER),
+		.kind = spec_stored_kind(L, c, kind),
 		.placeable = field_flag(L, extra_at, "placeable", true),
 		.tags = field_map(L, c, extra_at, "tags"),
 	};
@@ -293,7 +294,7 @@ static LUA_JUMPS void add_topic(lua_State *L, struct spec_cluster *c)
 		t.created_at = (int64_t)c->view.now_s;
 	buf_put(&c->topics, &(struct spec_topic){ t.name, t.id }, sizeof(struct spec_topic));
 	spec_add_command(L, c, CMD_TOPIC_CREATE, &t);
-	if (extra.stateless)
+	if (extra.stateless && !c->view.models_workers)
 		spec_add_command(L, c, CMD_TOPIC_STATELESS, &(struct cmd_topic_stateless){ t.name, t.id });
 	if (extra.replicas > 1 || extra.unclean || extra.replica_lag)
 		spec_add_command(L, c, CMD_TOPIC_REPLICAS,

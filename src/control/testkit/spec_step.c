@@ -25,6 +25,7 @@ static LUA_JUMPS struct spec_cluster *push_copy(lua_State *L, const struct spec_
 	struct spec_cluster *c = spec_push_cluster(L);
 	memcpy(c->view.settings, from->view.settings, sizeof(c->view.settings));
 	c->view.fleet = from->view.fleet;
+	c->view.models_workers = from->view.models_workers;
 	for (size_t i = 0; i < from->view.server_count; i++) {
 		c->servers[i] = from->servers[i];
 		c->servers[i].id = arena_str(&c->arena, from->servers[i].id);

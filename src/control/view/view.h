@@ -76,6 +76,9 @@ struct cluster_view {
 	const struct fsm_members *members;
 	const struct view_scope *scope; /* view_scope.h; NULL: the brokers and the stored topics */
 	bool shows_stateless;           /* Without a scope, it lists the stateless topics too. */
+	/* A test cluster that shows its brokers as workers and its topics as stateless. To a policy, a shard moves just
+	 * like an unreplicated partition, so the test kit needs no second model. */
+	bool models_workers;
 	uint64_t steady_ms;
 	raft_index index;
 	double now_s; /* Unix seconds: of the decision */
@@ -123,6 +126,11 @@ const struct view_obstacle *view_find_obstacle(const struct buf *obstacles, stru
 /* ---- for the files of the view ---- */
 
 #define VIEW_TYPE "veena.cluster"
+
+static inline const char *view_kind_name(const struct cluster_view *v, const struct fsm_member *m)
+{
+	return fsm_member_kind_name(v->models_workers ? FSM_KIND_WORKER : m->kind);
+}
 
 LUA_JUMPS void cluster_view_push_metatable(lua_State *L);        /* its __index has a table of methods as upvalue 1 */
 LUA_JUMPS struct cluster_view *cluster_view_check(lua_State *L); /* argument 1 of a method; its scratch is reset */

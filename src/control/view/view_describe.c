@@ -92,10 +92,11 @@ static int put_member(struct describing *d, const struct fsm_member *m)
 		rc = record_read_json(&member_type, record, &d->arena, &rec, NULL, NULL) ? ERR_CORRUPT : 0;
 	if (rc)
 		return rc;
+	rec.draining = m->draining; /* A scope drains its workers in maintenance. */
 	const double silent_s = cluster_view_watched_silence(d->view, m->id);
 	json_begin_object(w);
 	record_write_json_fields(&member_type, &rec, RECORD_PUBLIC, w);
-	json_field_cstr(w, "kind", fsm_member_kind_name(m->kind));
+	json_field_cstr(w, "kind", view_kind_name(d->view, m));
 	json_field_bool(w, "placeable", m->placeable);
 	if (m->cordoned)
 		json_field_bool(w, "cordoned", true);

@@ -95,7 +95,7 @@ static LUA_JUMPS void push_member(lua_State *L, const struct cluster_view *v, co
 	lua_pushnumber(L, silence_of(L, v, m->id));
 	lua_setfield(L, -2, "silent_s");
 	lua_set_bool(L, "draining", m->draining);
-	lua_set_str(L, "kind", str_of(fsm_member_kind_name(m->kind)));
+	lua_set_str(L, "kind", str_of(view_kind_name(v, m)));
 	lua_set_bool(L, "placeable", m->placeable);
 	if (m->cordoned)
 		lua_set_bool(L, "cordoned", true);
@@ -172,10 +172,10 @@ static LUA_JUMPS struct member_filter check_filter(lua_State *L, const struct cl
 	return f;
 }
 
-static bool fits(const struct member_filter *f, const struct fsm_member *m)
+static bool fits(const struct cluster_view *v, const struct member_filter *f, const struct fsm_member *m)
 {
 	return (!f->status.p || str_is(f->status, m->alive ? MEMBER_ALIVE : MEMBER_DEAD)) &&
-	       (!f->kind.p || str_is(f->kind, fsm_member_kind_name(m->kind))) &&
+	       (!f->kind.p || str_is(f->kind, view_kind_name(v, m))) &&
 	       (f->draining < 0 || f->draining == (int)m->draining) &&
 	       (f->placeable < 0 || f->placeable == (int)m->placeable);
 }
@@ -189,7 +189,7 @@ static LUA_JUMPS int view_members(lua_State *L)
 	lua_Integer n = 0;
 	for (size_t i = 0; i < v->members->count; i++) {
 		view_charge(v, L, 1);
-		if (!fits(&f, &v->members->rows[i]))
+		if (!fits(v, &f, &v->members->rows[i]))
 			continue;
 		push_member(L, v, &v->members->rows[i]);
 		lua_rawseti(L, -2, ++n);

@@ -1,0 +1,120 @@
+-- Previews for workers. The policies run once for the brokers, and once for each group of stateless topics that have
+-- the same workers. A preview must therefore run them on each of those clusters too.
+
+local veena = require "veena.spec"
+
+local workers = {}
+
+---@param group table
+---@return string[]
+function workers.topics(group)
+  local names = {}
+  for topic in group:topics() do
+    table.insert(names, topic.name)
+  end
+  return names
+end
+
+---Returns a copy of a group of the leader's state, which can then be changed like any test cluster.
+---@param group table
+---@param settings? table those that the copy changes
+---@return table
+function workers.copy(group, settings)
+  local description = veena.json(veena.describe(group))
+  for name, value in pairs(settings or {}) do
+    description.settings[name] = value
+  end
+  return veena.cluster(description)
+end
+
+---Returns the group that has the topic or the member. Each is given by name or as a record.
+---@param groups table[]
+---@param topic any
+---@param member any
+---@return table?
+function workers.find_group(groups, topic, member)
+  local name = type(topic) == "table" and topic.name or topic
+  local id = type(member) == "table" and member.id or member
+  for _, group in ipairs(groups) do
+    if (type(name) == "string" and group:topic(name)) or (type(id) == "string" and group:member(id)) then
+      return group
+    end
+  end
+end
+
+---A rule that no worker meets moves nothing at first, so its push would be silent until the next deploy.
+---@param policies table<string, userdata> by kind
+---@param groups table[]
+---@return string[] warnings
+function workers.check_rules(policies, groups)
+  local warnings = {}
+  for _, group in ipairs(groups) do
+    local ok, result = pcall(veena.audit, policies, group)
+    if ok then
+      for _, v in ipairs(result) do
+        table.insert(warnings, ("the rule %s also binds workers, and %d of their shards break it, such as %s; "
+          .. "a shard that no worker may take stops with its present worker"):format(v.goal, v.partitions, v.example))
+      end
+    else
+      table.insert(warnings, ("the rules fail on the workers of %s: %s"):format(workers.topics(group)[1],
+        type(result) == "table" and result.message or tostring(result)))
+    end
+  end
+  return warnings
+end
+
+local function matches(cluster, selector)
+  local tag, value = selector:match("^([^=]+)=(.*)$")
+  for _, m in ipairs(cluster:members()) do
+    if m.id == selector or (tag and m.tags[tag] == value) then
+      return true
+    end
+  end
+  return false
+end
+
+-- Returns the selectors that are left for the brokers. One that matches nothing stays, so that it is reported.
+local function share_selectors(selectors, brokers, groups, scenarios)
+  local left = {}
+  for _, selector in ipairs(selectors or {}) do
+    local is_used = false
+    for i, group in ipairs(groups) do
+      if matches(group, selector) then
+        table.insert(scenarios[i].drain, selector)
+        is_used = true
+      end
+    end
+    if not is_used or matches(brokers, selector) then
+      table.insert(left, selector)
+    end
+  end
+  return left
+end
+
+---Like veena.simulate, but the report also has `workers`: one report for each group, with its `topics`. A worker that
+---fails is simulated as a drain, because its shards have no data to lose.
+---@param policies table<string, userdata> by kind
+---@param brokers table
+---@param groups table[] test clusters
+---@param scenario veena.Scenario loses the selectors that match only workers
+---@return table report, table cluster
+function workers.simulate(policies, brokers, groups, scenario)
+  local scenarios = {}
+  for i = 1, #groups do
+    scenarios[i] = { drain = {}, passes = scenario.passes, wait_s = scenario.wait_s,
+      deadline_ms = scenario.deadline_ms }
+  end
+  scenario.drain = share_selectors(scenario.drain, brokers, groups, scenarios)
+  scenario.fail = share_selectors(scenario.fail, brokers, groups, scenarios)
+  local report, final = veena.simulate(policies, brokers, scenario)
+  if groups[1] and report.quorum then
+    report.workers = {}
+    for i, group in ipairs(groups) do
+      report.workers[i] = veena.simulate(policies, group, scenarios[i])
+      report.workers[i].topics = workers.topics(group)
+    end
+  end
+  return report, final
+end
+
+return workers

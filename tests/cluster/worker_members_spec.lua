@@ -1,0 +1,87 @@
+-- The safeguards for members cover workers too, and brokers do not see them.
+
+local begin = require "cluster.stateless_setup"
+local harness = require "cluster.harness"
+local stream = require "cluster.stream"
+
+local CLUSTER = { nodes = 1, alone = true, auth = "secret-password" }
+local JOBS = { "jobs" }
+
+local function find_reason(node, code)
+	for _, reason in ipairs(node:get("/v1/health", 200).json.reasons) do
+		if reason.code == code then return reason end
+	end
+end
+
+local SSD_ONLY = [[--!veena 2
+return require("shipped.layout").with{ name = "ssd_only",
+	applies = function(_, topic) return topic.stateless end,
+	forbids = function(plan, _, m) return plan.cluster:member(m.id).kind == "worker" and m.tags.disk ~= "ssd" end }]]
+
+describe("workers", function()
+	harness.case("are covered by the previews and audits of policies", CLUSTER, function(c)
+		local node, fleet, sh = begin(c, 4)
+		local plain = fleet:add(JOBS)
+		fleet:settle(4)
+		local function run(command, expected)
+			fleet:run("a heartbeat", function() return true end)
+			sh:ok(command .. " 2>&1", expected)
+		end
+		sh:ok(("printf %%s '%s' > layout.lua"):format(SSD_ONLY))
+		run("veena policy try layout layout.lua", "4 of their shards break it, such as jobs/")
+		run("veena simulate layout.lua", "ssd_only: 4 -> 4")
+		run("EDITOR=true veena policy edit layout layout.lua --no-check --yes", "workers of jobs")
+		fleet:run("the audit finds them", function() return find_reason(node, "rule_broken") end)
+		assert.equal("ssd_only", node:get("/v1/why/topics/jobs/partitions/0", 200).json.partitions[1].violations[1].goal)
+		run("veena policy rollback layout --yes && veena policy push layout layout.lua", "also binds workers")
+		run("veena policy rollback layout --yes")
+
+		local fast = fleet:add(JOBS, { disk = "ssd" })
+		fleet:settle(4)
+		local function try(kind, body) return node:post("/v1/policies/" .. kind .. "/try", body, 200).json end
+		for passes = 1, 2 do
+			local intents = try("layout", { source = SSD_ONLY, passes = passes }).intents
+			assert.same({ 2, "jobs", fast.id }, { #intents, intents[1].topic, intents[1].to })
+		end
+		assert.equal(2, #try("rebalance", { member = { id = plain.id, draining = true } }).intents)
+		assert.equal(2, try("rebalance", { simulate = { drain = { "disk=ssd" } } }).simulation.workers[1].move_count)
+		run("veena simulate --fail " .. plain.id, "jobs/")
+		assert.same({}, try("rebalance", { page_token = "" }).view.topics)
+	end)
+
+	harness.case("and their shards appear in no broker's watch", CLUSTER, function(c)
+		local node, fleet = begin(c, 2)
+		local first = fleet:add(JOBS, { driver = "redis" })
+		fleet:settle(2)
+		local function open(filter, client)
+			local headers = { Authorization = harness.as("admin:" .. CLUSTER.auth).Authorization, ["X-Veena-Client"] = client }
+			return assert(stream.open(node, "initial=true&domains=assignments,members" .. filter, nil, headers))
+		end
+		local watches = { { false, open("&topics_of=n1") }, { false, open("&member=n1") }, { false, open("", "agent") },
+			{ true, open("") }, { true, open("&member=" .. first.id) } }
+		local second = fleet:add(JOBS, { driver = "redis" })
+		fleet:settle(2)
+		node:patch("/v1/cluster/members/n1", { labels = { last = "yes" } }, 200)
+		for _, case in ipairs(watches) do
+			local sees, seen = case[1] or nil, {}
+			case[2]:wait(30000, "the last event", function(event)
+				seen[event.key or ""] = true
+				return event.key == "n1" and event.record.labels.last
+			end)
+			assert.same({ sees, sees, sees, sees }, { seen[first.id], seen[second.id], seen["jobs/0"], seen["jobs/1"] })
+		end
+	end)
+
+	harness.case("record their logins, and are warned before their token expires", CLUSTER, function(c)
+		local node, fleet, sh = begin(c, 1)
+		local worker = fleet:add(JOBS)
+		local function login() return node:get("/v1/logins", 200).json.logins[1] end
+		assert.same({ member = worker.id, live = true, username = "w" }, login())
+		local token = node:post("/v1/tokens", { username = "w", ttl_s = 4 }, 201).json
+		fleet.headers = { Authorization = "Bearer " .. token.token }
+		worker:beat()
+		assert.equal(token.id, login().token_id)
+		harness.eventually(30000, "the warning", function() return find_reason(node, "token_expiring") end)
+		sh:exits(1, "veena health", worker.id)
+	end)
+end)

@@ -26,20 +26,23 @@ const (
 	maxBodyBytes   = 16 << 20
 )
 
-// Config names a cluster and the credentials for it.
+// Config names a cluster and the credentials for it. [ConfigFromEnv] reads one from the environment.
 type Config struct {
 	// URLs are the servers, such as "https://n1:7942". List them all: the client moves on when one fails.
 	URLs []string
 	// TokenFile holds a bearer token. It is read for every request, so the token can be rotated.
 	TokenFile string
-	// User and Password are used when there is no TokenFile.
+	// Token is a bearer token, which is used when there is no TokenFile.
+	Token string
+	// User and Password are used when there is no token.
 	User, Password string
 	// CAFile holds the PEM certificates to trust in place of the system's. It is read for every request, so the CA
 	// can be rotated.
 	CAFile string
 	// HTTPClient, if set, supplies the transport, as for a proxy, client certificates or tracing. It excludes CAFile.
 	// Its Timeout and CheckRedirect are not used. An [http.Transport] is cloned, so that each Client has its own
-	// connections.
+	// connections, with the built-in timeouts and HTTP/1.1. Any other transport must pass the request's context on. It
+	// gets 4 seconds to connect, its connection is closed after a timeout, and it resolves names by itself.
 	HTTPClient *http.Client
 }
 
@@ -133,7 +136,9 @@ type Request struct {
 // authorize keeps the last token while the file is missing or empty, as it may be during a replacement.
 func (c *Client) authorize(r *http.Request) error {
 	if c.config.TokenFile == "" {
-		if c.config.User != "" {
+		if c.config.Token != "" {
+			r.Header.Set("Authorization", "Bearer "+c.config.Token)
+		} else if c.config.User != "" {
 			r.SetBasicAuth(c.config.User, c.config.Password)
 		}
 		return nil
@@ -214,17 +219,17 @@ func (c *Client) finish(server uint32, r Request, err error) error {
 // Do sends a request once, and decodes the response into result unless that is nil. After a server has failed, the next
 // request goes to another. If the error is not an [Error] with a status below 500, a write may have been applied.
 func (c *Client) Do(ctx context.Context, r Request, result any) error {
-	server := c.server.Load()
-	response, err := c.send(ctx, server, r)
+	server, a := c.server.Load(), startAttempt(ctx)
+	response, err := c.send(a.ctx, server, r)
 	if err != nil {
-		return c.finish(server, r, err)
+		return c.finish(server, r, a.end(err))
 	}
 	defer response.Body.Close()
 	body, err := io.ReadAll(io.LimitReader(response.Body, maxBodyBytes))
 	if err == nil && result != nil {
 		err = json.Unmarshal(body, result)
 	}
-	return c.finish(server, r, err)
+	return c.finish(server, r, a.end(err))
 }
 
 // Event is a line of a watch.
@@ -240,19 +245,19 @@ type Event struct {
 }
 
 // Watch opens a stream once, and calls handle for each event. It returns when the stream ends or goes silent, or when
-// handle returns an error, so its result is never nil. The next request then goes to another server.
+// handle returns an error, so its result is never nil. The next request then goes to another server. After silence,
+// the error wraps [os.ErrDeadlineExceeded].
 func (c *Client) Watch(ctx context.Context, r Request, handle func(Event) error) error {
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
+	a := startAttempt(ctx)
 	wait := 2 * connectTimeout
 	if c.wasWatchLate.Load() {
 		wait *= 2 // The link may be slow, and no server would then ever be in time.
 	}
-	server, silence := c.server.Load(), time.AfterFunc(wait, cancel)
+	server, silence := c.server.Load(), time.AfterFunc(wait, a.expire)
 	defer silence.Stop()
-	response, err := c.send(ctx, server, r)
+	response, err := c.send(a.ctx, server, r)
 	if c.wasWatchLate.Store(!silence.Stop()); err != nil {
-		return c.finish(server, r, err)
+		return c.finish(server, r, a.end(err))
 	}
 	defer response.Body.Close()
 	silence.Reset(streamSilence)
@@ -277,7 +282,7 @@ func (c *Client) Watch(ctx context.Context, r Request, handle func(Event) error)
 	if err == nil {
 		err = io.ErrUnexpectedEOF
 	}
-	return c.finish(server, r, err)
+	return c.finish(server, r, a.end(err))
 }
 
 func sleep(ctx context.Context, d time.Duration) bool {

@@ -99,6 +99,10 @@ func (d *Dialer) resolve(ctx context.Context, host string) ([]string, error) {
 
 // DialContext is like that of [net.Dialer]. It gives up after two seconds.
 func (d *Dialer) DialContext(ctx context.Context, network, address string) (net.Conn, error) {
+	return d.dialWith(ctx, new(net.Dialer).DialContext, network, address)
+}
+
+func (d *Dialer) dialWith(ctx context.Context, connect dialFunc, network, address string) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
 	defer cancel()
 	host, port, err := net.SplitHostPort(address)
@@ -109,11 +113,11 @@ func (d *Dialer) DialContext(ctx context.Context, network, address string) (net.
 	if err != nil {
 		return nil, err
 	}
-	return dialAny(ctx, network, addrs, port)
+	return dialAny(ctx, connect, network, addrs, port)
 }
 
 // dialAny returns the first connection to one of addrs. It tries the next address when one fails or hangs.
-func dialAny(ctx context.Context, network string, addrs []string, port string) (net.Conn, error) {
+func dialAny(ctx context.Context, connect dialFunc, network string, addrs []string, port string) (net.Conn, error) {
 	type result struct {
 		conn net.Conn
 		err  error
@@ -121,7 +125,7 @@ func dialAny(ctx context.Context, network string, addrs []string, port string) (
 	results, returned := make(chan result), make(chan struct{})
 	defer close(returned)
 	dial := func(addr string) {
-		conn, err := new(net.Dialer).DialContext(ctx, network, net.JoinHostPort(addr, port))
+		conn, err := connect(ctx, network, net.JoinHostPort(addr, port))
 		select {
 		case results <- result{conn, err}:
 		case <-returned:

@@ -2,7 +2,7 @@ package client
 
 import "testing"
 
-// These vectors are in docs/workers.md, and must never change.
+// These vectors are in docs/reference/worker-clients.md, and must never change.
 func TestShardOf(t *testing.T) {
 	for key, want := range map[string][3]int{
 		"":          {0, 0, 0},

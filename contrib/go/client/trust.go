@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"net/http"
 	"os"
-	"time"
 )
 
 // httpClient returns a client that trusts what CAFile holds now. While the file is missing or incomplete, as it may be
@@ -51,26 +50,4 @@ func (c *Client) loadTrust() error {
 	}
 	c.http, c.trusted = c.newHTTPClient(&tls.Config{RootCAs: roots, MinVersion: tls.VersionTLS12}), pem
 	return nil
-}
-
-func (c *Client) newHTTPClient(config *tls.Config) *http.Client {
-	client := &http.Client{
-		Transport: &http.Transport{
-			DialContext:         c.dialer.DialContext,
-			TLSClientConfig:     config,
-			TLSHandshakeTimeout: connectTimeout,
-			IdleConnTimeout:     30 * time.Second, // less than the server's
-			MaxIdleConnsPerHost: 8,
-		},
-		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
-	}
-	if own := c.config.HTTPClient; own != nil {
-		if client.Transport, client.Jar = own.Transport, own.Jar; own.Transport == nil {
-			client.Transport = http.DefaultTransport
-		}
-		if transport, ok := client.Transport.(*http.Transport); ok {
-			client.Transport = transport.Clone()
-		}
-	}
-	return client
 }

@@ -32,21 +32,28 @@ func main() {
 		os.Exit(2)
 	}
 	command, flags := os.Args[1], flag.NewFlagSet(os.Args[1], flag.ExitOnError)
-	veena := &client.Config{URLs: []string{"http://127.0.0.1:7942"}}
-	flags.Func("url", "veena's servers, as `URL,URL` (default "+veena.URLs[0]+")", func(text string) error {
+	veena, err := client.ConfigFromEnv()
+	if err != nil {
+		exitWith(err)
+	}
+	flags.Func("url", "veena's servers, as `URL,URL` (default $VEENA_URL, or http://127.0.0.1:7942)", func(text string) error {
 		veena.URLs = strings.Split(text, ",")
 		return nil
 	})
-	flags.StringVar(&veena.TokenFile, "token-file", "", "read a bearer token from this `file`")
-	flags.StringVar(&veena.CAFile, "cacert", "", "trust the CA certificates in this `file`")
+	flags.StringVar(&veena.TokenFile, "token-file", veena.TokenFile, "read a bearer token from this `file`")
+	flags.StringVar(&veena.CAFile, "cacert", veena.CAFile, "trust the CA certificates in this `file`")
 	run := runClient
 	if command == "serve" {
 		run = runBroker
 	}
-	if err := run(flags, veena); err != nil {
-		fmt.Fprintln(os.Stderr, "example-broker:", err)
-		os.Exit(1)
+	if err := run(flags, &veena); err != nil {
+		exitWith(err)
 	}
+}
+
+func exitWith(err error) {
+	fmt.Fprintln(os.Stderr, "example-broker:", err)
+	os.Exit(1)
 }
 
 func usage(flags *flag.FlagSet, problem string) {

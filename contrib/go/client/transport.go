@@ -1,0 +1,73 @@
+package client
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"net"
+	"net/http"
+	"time"
+)
+
+const idleTimeout = 30 * time.Second // less than the server's
+
+type dialFunc = func(ctx context.Context, network, address string) (net.Conn, error)
+
+func (c *Client) newHTTPClient(config *tls.Config) *http.Client {
+	client := &http.Client{
+		Transport:     &http.Transport{TLSClientConfig: config},
+		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
+	}
+	if own := c.config.HTTPClient; own != nil {
+		if client.Transport, client.Jar = own.Transport, own.Jar; own.Transport == nil {
+			client.Transport = http.DefaultTransport
+		}
+	}
+	if transport, ok := client.Transport.(*http.Transport); ok {
+		client.Transport = c.adapt(transport)
+	}
+	return client
+}
+
+// adapt returns a copy of the transport that has the settings on which failover depends.
+func (c *Client) adapt(original *http.Transport) *http.Transport {
+	t := original.Clone()
+	// With HTTP/1, a timeout closes the connection, and a heartbeat never shares one with a watch. Clone has copied
+	// the offer of HTTP/2, which must be withdrawn too.
+	t.TLSNextProto = map[string]func(string, *tls.Conn) http.RoundTripper{}
+	if t.TLSClientConfig != nil {
+		t.TLSClientConfig.NextProtos = nil
+	}
+	//lint:ignore SA1019 A program may still set Dial, which DialContext would override.
+	hasOldDial := t.Dial != nil
+	if t.DialContext != nil {
+		t.DialContext = c.withKnownAddresses(t.DialContext)
+	} else if !hasOldDial {
+		t.DialContext = c.dialer.DialContext
+	}
+	if t.TLSHandshakeTimeout == 0 || t.TLSHandshakeTimeout > connectTimeout {
+		t.TLSHandshakeTimeout = connectTimeout
+	}
+	if t.IdleConnTimeout == 0 || t.IdleConnTimeout > idleTimeout {
+		t.IdleConnTimeout = idleTimeout
+	}
+	if t.MaxIdleConnsPerHost == 0 {
+		t.MaxIdleConnsPerHost = 8
+	}
+	return t
+}
+
+// withKnownAddresses gives a program's own dial function the timeout of a [Dialer], and its addresses in a DNS outage.
+// The function gets the name first, because it may resolve names in its own way.
+func (c *Client) withKnownAddresses(own dialFunc) dialFunc {
+	return func(ctx context.Context, network, address string) (net.Conn, error) {
+		first, cancel := context.WithTimeout(ctx, connectTimeout)
+		defer cancel()
+		conn, err := own(first, network, address)
+		var failedLookup *net.DNSError
+		if errors.As(err, &failedLookup) {
+			return c.dialer.dialWith(ctx, own, network, address)
+		}
+		return conn, err
+	}
+}

@@ -27,11 +27,17 @@ func (w *worker) reportLoad(ctx context.Context) {
 	}
 }
 
+// loadOf returns no numbers if the program's function panics. The shard's work is unaffected, so it continues.
+func (w *worker) loadOf(shard Shard) map[string]float64 {
+	defer w.shards.recoverPanic(shard, new(error))
+	return w.config.Load(shard)
+}
+
 func (w *worker) sendLoad(ctx context.Context, s *session) error {
 	sums, rows := map[string]float64{}, []shardStats{}
 	for _, g := range w.shards.running() {
 		stats := map[string]float64{}
-		for name, value := range w.config.Load(g.Shard) {
+		for name, value := range w.loadOf(g.Shard) {
 			stats[name] = value
 			sums[name] += value
 		}

@@ -21,10 +21,11 @@ const (
 	pollTimeout    = 5 * time.Second
 )
 
-// terms are the timings in the response to a registration or a heartbeat.
+// terms are part of the response to a registration or a heartbeat.
 type terms struct {
-	HeartbeatMs int64 `json:"heartbeat_ms"`
-	LeaseMs     int64 `json:"lease_ms"`
+	HeartbeatMs   int64 `json:"heartbeat_ms"`
+	LeaseMs       int64 `json:"lease_ms"`
+	AcceptsStates bool  `json:"accepts_states"` // Servers before 0.5.0 reject them.
 }
 
 func (t terms) lease() time.Duration { return time.Duration(t.LeaseMs) * time.Millisecond }
@@ -48,7 +49,8 @@ type worker struct {
 	config      Config
 	api         *client.Client
 	shards      *shards
-	session     atomic.Pointer[session] // nil while the worker is not registered
+	session     atomic.Pointer[session]   // nil while the worker is not registered
+	readiness   atomic.Pointer[readiness] // nil until a heartbeat of this session has had a response
 	leaving     atomic.Bool
 	wake        chan struct{} // asks for a heartbeat
 	lastFailure string        // a repeated failure is logged once
@@ -152,18 +154,22 @@ func (w *worker) heartbeat(ctx context.Context, s *session) error {
 	}
 	var response struct {
 		terms
+		readiness
 		Version uint64  `json:"version"`
 		Shards  []grant `json:"shards"`
 	}
 	sent, body := boottime.Now(), struct {
-		Version  uint64    `json:"version"`
-		Released []release `json:"released,omitempty"`
-		Leaving  bool      `json:"leaving,omitempty"`
-	}{s.version.Load(), w.shards.released(), w.leaving.Load()}
+		Version       uint64        `json:"version"`
+		Released      []release     `json:"released,omitempty"`
+		Leaving       bool          `json:"leaving,omitempty"`
+		ReportsStates bool          `json:"reports_states,omitempty"`
+		States        []stateReport `json:"states,omitempty"`
+	}{s.version.Load(), w.shards.released(), w.leaving.Load(), s.AcceptsStates && w.config.ReportsRunning, w.shards.states()}
 	err := w.do(ctx, s.lease()/3, s.request(http.MethodPost, "/heartbeat", body), &response)
 	s.unanswered = err != nil && status(err) == 0
 	if status(err) == http.StatusNotFound {
 		w.session.Store(nil)
+		w.readiness.Store(nil)
 		w.shards.update(nil, sent, 0)
 		return nil
 	} else if err != nil {
@@ -172,6 +178,7 @@ func (w *worker) heartbeat(ctx context.Context, s *session) error {
 	s.terms = response.terms
 	s.version.Store(response.Version)
 	w.shards.update(response.Shards, sent, s.lease())
+	w.readiness.Store(&response.readiness)
 	timer := time.NewTimer(sent + time.Duration(s.HeartbeatMs)*time.Millisecond - boottime.Now())
 	defer timer.Stop()
 	select {

@@ -16,8 +16,8 @@ const (
 	firstDelay  = 500 * time.Millisecond // before a restart; it doubles with each failure in a row
 	maxDelay    = 30 * time.Second
 	maxAttempts = 3           // A shard is released with an error after this many failures under one token.
-	stableAfter = time.Minute // A failure this long after the previous restart begins a new row.
-	maxReleased = 4096        // per heartbeat
+	stableAfter = time.Minute // A failure begins a new row if the previous restart succeeded, and was this long ago.
+	maxItems    = 4096        // in each list of a heartbeat
 	maxReason   = 200         // bytes
 	leasePoll   = 250 * time.Millisecond
 )
@@ -28,6 +28,7 @@ type grant struct {
 	TopicID           string `json:"topic_id"`
 	Release           bool   `json:"release"`
 	WriteWithoutLease bool   `json:"write_without_lease"`
+	State             string `json:"state"` // as veena knows it
 }
 
 type release struct {
@@ -48,42 +49,30 @@ type slot struct {
 	call     *call
 	released *release // of the listed token
 	attempts int      // failures under the listed token
+	state    string   // under the listed token
+	failure  string   // the reason for stateFailed
 	delay    time.Duration
 	retryAt  time.Duration
 }
 
-// A call is one run of the callback, and its context.
-type call struct {
-	context.Context
-	cancel context.CancelFunc
-	grant  grant
-	stopAt *atomic.Int64
-}
-
-// Err checks the lease itself, because after a freeze the callback may run before watchLease does.
-func (c *call) Err() error {
-	if !c.grant.WriteWithoutLease && boottime.Now() >= time.Duration(c.stopAt.Load()) {
-		c.cancel()
-	}
-	return c.Context.Err()
-}
-
 // shards starts and stops callbacks. Times are on the boottime clock.
 type shards struct {
-	work      Func
-	log       *log.Logger
-	onRelease func()
-	stopAt    atomic.Int64 // when the contexts that need a lease end
-	calls     sync.WaitGroup
+	work           Func
+	log            *log.Logger
+	reportsRunning bool
+	onNews         func()       // asks for a heartbeat
+	stopAt         atomic.Int64 // when the contexts that need a lease end
+	calls          sync.WaitGroup
 
-	mu      sync.Mutex // guards the fields below
-	slots   map[key]*slot
-	lease   time.Duration
-	leaving bool
+	mu                sync.Mutex // guards the fields below
+	slots             map[key]*slot
+	lease             time.Duration
+	leaving           bool
+	hasRun, hasFailed bool // any shard, since the worker started
 }
 
-func newShards(work Func, logger *log.Logger, onRelease func()) *shards {
-	return &shards{work: work, log: logger, onRelease: onRelease, slots: map[key]*slot{}}
+func newShards(work Func, logger *log.Logger, onNews func()) *shards {
+	return &shards{work: work, log: logger, onNews: onNews, slots: map[key]*slot{}}
 }
 
 // update applies a response to a heartbeat that was sent at this time.
@@ -103,9 +92,10 @@ func (s *shards) update(grants []grant, sent, lease time.Duration) {
 		g := listed[k]
 		if g == nil || each.grant == nil || g.Token != each.grant.Token {
 			each.released, each.attempts = nil, 0
+			each.state, each.failure = stateStarting, ""
 		}
 		// This comes before the renewal, which must not benefit a shard that is no longer listed.
-		if each.grant = g; each.call != nil && (g == nil || *g != each.call.grant) {
+		if each.grant = g; each.call != nil && !each.call.mayContinue(g) {
 			each.call.cancel()
 		}
 		if g == nil && each.call == nil && (each.delay == 0 || sent > each.retryAt+stableAfter) {
@@ -128,25 +118,28 @@ func (s *shards) advance(each *slot) {
 	case g == nil || each.call != nil || each.released != nil:
 	case g.Release || s.leaving:
 		s.release(each, "")
-	case now >= each.retryAt && (g.WriteWithoutLease || now < time.Duration(s.stopAt.Load())):
-		ctx, cancel := context.WithCancel(context.Background())
-		each.call = &call{ctx, cancel, *g, &s.stopAt}
-		s.calls.Add(1)
-		go s.run(each, each.call)
+	case now >= each.retryAt && (g.WriteWithoutLease || s.hasLease()):
+		s.start(each)
 	}
+}
+
+func (s *shards) hasLease() bool { return boottime.Now() < time.Duration(s.stopAt.Load()) }
+
+// reasonOf returns the error as one short line.
+func reasonOf(err error) string {
+	reason := strings.Join(strings.Fields(err.Error()), " ")
+	if len(reason) > maxReason {
+		return strings.ToValidUTF8(reason[:maxReason], "")
+	}
+	return reason
 }
 
 func (s *shards) release(each *slot, reason string) {
-	if len(reason) > maxReason {
-		reason = strings.ToValidUTF8(reason[:maxReason], "")
-	}
 	each.released = &release{each.grant.Topic, each.grant.Number, each.grant.Token, reason}
-	s.onRelease()
+	s.onNews()
 }
 
-func (s *shards) run(each *slot, c *call) {
-	defer s.calls.Done()
-	err := s.work(c, c.grant.Shard)
+func (s *shards) finish(each *slot, c *call, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if c.Err() == nil {
@@ -156,6 +149,9 @@ func (s *shards) run(each *slot, c *call) {
 	}
 	c.cancel()
 	each.call = nil
+	if each.state == stateRunning {
+		s.setState(each, stateStarting, "")
+	}
 	s.advance(each)
 }
 
@@ -164,18 +160,19 @@ func (s *shards) noteFailure(each *slot, err error) {
 		err = errors.New("the callback returned before its context ended")
 	}
 	now, g := boottime.Now(), each.grant
-	if each.delay == 0 || now > each.retryAt+stableAfter {
+	if each.delay == 0 || each.state != stateFailed && now > each.retryAt+stableAfter {
 		each.delay, each.attempts = firstDelay, 0
 	} else if each.delay *= 2; each.delay > maxDelay {
 		each.delay = maxDelay
 	}
 	each.retryAt = now + each.delay
+	s.setState(each, stateFailed, reasonOf(err))
 	if each.attempts++; each.attempts < maxAttempts {
 		s.log.Printf("veena: %s/%d: %v; restarting it in %v", g.Topic, g.Number, err, each.delay)
 		return
 	}
 	s.log.Printf("veena: %s/%d: %v; releasing the shard after %d failures", g.Topic, g.Number, err, each.attempts)
-	s.release(each, strings.Join(strings.Fields(err.Error()), " "))
+	s.release(each, each.failure)
 }
 
 // watchLease ends contexts when the lease runs low, and restarts callbacks whose delay is over. It polls, because Go's
@@ -185,8 +182,8 @@ func (s *shards) watchLease(ctx context.Context) {
 		s.mu.Lock()
 		wait = time.Duration(s.stopAt.Load()) - boottime.Now()
 		for _, each := range s.slots {
-			if each.call != nil && wait <= 0 {
-				_ = each.call.Err() // It cancels the context.
+			if each.call != nil && each.call.Err() != nil { // Err ends the context if the lease is low.
+				s.warnIfStuck(each.call, boottime.Now())
 			}
 			s.advance(each)
 		}
@@ -202,7 +199,7 @@ func (s *shards) released() (list []release) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, each := range s.slots {
-		if each.released != nil && len(list) < maxReleased {
+		if each.released != nil && len(list) < maxItems {
 			list = append(list, *each.released)
 		}
 	}

@@ -8,6 +8,8 @@ import (
 	"context"
 	"errors"
 	"log"
+	"os"
+	"regexp"
 	"sync"
 
 	"veena/client"
@@ -19,7 +21,8 @@ type Config struct {
 	Veena client.Config
 	// Topics are the stateless topics to serve. They need not exist yet.
 	Topics []string
-	// Name is the start of the worker's id, such as the pod's name. It need not be unique.
+	// Name is the start of the worker's id, by default the host name. It need not be unique, but should survive a
+	// restart, because veena remembers crashes by name.
 	Name string
 	// Addr is the host:port that routes show for the worker's shards.
 	Addr string
@@ -30,6 +33,11 @@ type Config struct {
 	Load func(Shard) map[string]float64
 	// Log receives failures and registrations. The default is [log.Default].
 	Log *log.Logger
+	// ReportsRunning promises that the callback calls [Running]. Routes, rollouts and further moves wait for that call.
+	// Without it, a shard counts as running as soon as it is assigned.
+	ReportsRunning bool
+	// Probe, if set, reports whether this worker is ready.
+	Probe *Probe
 }
 
 // Shard is one ownership of a partition.
@@ -44,12 +52,26 @@ type Shard struct {
 
 // Func works on a shard until ctx ends, and returns only when all of that work has stopped. In a planned handover the
 // next owner waits for the return. If the lease cannot be renewed, ctx ends when a quarter of it is left, which is
-// 2.25 seconds by default. ctx.Err reads the clock, so it is accurate even just after the process was frozen.
+// 2.25 seconds by default. ctx.Err reads the clock, so it is accurate even just after the process was frozen. That
+// holds only for ctx itself: ctx.Done and derived contexts can lag behind it for a moment.
 //
 // A return before ctx has ended is a failure, with or without an error. The function is then called again after a
 // delay. After three failures in a row the shard is reported, and offered to another worker. Calls for one shard never
 // overlap, but several may have the same token.
+//
+// A panic in the function is logged, and is such a failure too. Use defer to wait for any goroutines that it starts. A
+// panic in one of those still ends the program.
 type Func func(ctx context.Context, shard Shard) error
+
+func defaultName() string {
+	const maxName = 50
+	host, _ := os.Hostname() // Without a name, veena chooses one.
+	host = regexp.MustCompile(`[^A-Za-z0-9._-]`).ReplaceAllString(host, "-")
+	if len(host) > maxName {
+		return host[:maxName]
+	}
+	return host
+}
 
 // Run serves shards until ctx ends. It then hands them over, waits for every callback, and leaves the cluster.
 //
@@ -62,6 +84,9 @@ func Run(ctx context.Context, config Config, work Func) error {
 	if config.Log == nil {
 		config.Log = log.Default()
 	}
+	if config.Name == "" {
+		config.Name = defaultName()
+	}
 	api, err := client.New(config.Veena)
 	if err != nil {
 		return err
@@ -69,6 +94,10 @@ func Run(ctx context.Context, config Config, work Func) error {
 	defer api.Close()
 	w := &worker{config: config, api: api, wake: make(chan struct{}, 1)}
 	w.shards = newShards(work, config.Log, w.notify)
+	w.shards.reportsRunning = config.ReportsRunning
+	if config.Probe != nil {
+		config.Probe.worker.Store(w)
+	}
 	if err := w.registerFirst(ctx); err != nil || w.session.Load() == nil {
 		return err
 	}

@@ -126,6 +126,51 @@ func TestThirdFailureReleases(t *testing.T) {
 	}
 }
 
+func TestPanicFailsTheShard(t *testing.T) {
+	var logged strings.Builder
+	s := newShards(func(context.Context, Shard) error { panic("bad input") }, log.New(&logged, "", 0), func() {})
+	list(s, grant{Shard: first.Shard, State: stateRunning})
+	s.calls.Wait()
+	if got := s.states(); len(got) != 1 || got[0] != (stateReport{"jobs", 0, 7, stateFailed, "panic: bad input"}) {
+		t.Fatal("got", got)
+	} else if !strings.Contains(logged.String(), "worker_test.go") {
+		t.Fatal("the log has no stack:", &logged)
+	}
+}
+
+func TestRunningIsReportedUntilVeenaKnowsIt(t *testing.T) {
+	s, calls := newScript()
+	s.reportsRunning = true
+	list(s, grant{Shard: first.Shard, State: stateStarting})
+	c := <-calls
+	if s.states() != nil || s.seemReady() {
+		t.Fatal("the shard does not run yet")
+	}
+	derived, cancel := context.WithCancel(c.ctx)
+	defer cancel()
+	if Running(derived); len(s.states()) != 1 || s.states()[0].State != stateRunning {
+		t.Fatal("got", s.states())
+	}
+	if list(s, grant{Shard: first.Shard, State: stateRunning}); s.states() != nil || c.ctx.Err() != nil {
+		t.Fatal("the call must continue, with nothing to report")
+	}
+	finish(s, c, nil)
+	if Running(c.ctx); s.states()[0].State != stateFailed {
+		t.Fatal("a call that has returned was marked as running")
+	}
+}
+
+func TestStuckCallbackIsLogged(t *testing.T) {
+	var logged strings.Builder
+	s, c := newShards(nil, log.New(&logged, "", 0), nil), &call{grant: first}
+	for _, now := range []time.Duration{0, slowStop - 1, slowStop, slowStop + 1} {
+		s.warnIfStuck(c, now)
+	}
+	if strings.Count(logged.String(), "jobs/0: the callback has not returned") != 1 {
+		t.Fatal("got", &logged)
+	}
+}
+
 // The conformance tester checks the protocol. This runs the package under the race detector, with load reports.
 func TestHandover(t *testing.T) {
 	if os.Getenv("VEENAD") == "" {
@@ -157,11 +202,15 @@ func TestHandover(t *testing.T) {
 	for _, name := range []string{"a", "b"} {
 		running, stop := context.WithCancel(ctx)
 		tokens, result := make(chan uint64, 8), make(chan error)
+		loaded := make(chan struct{})
 		config := Config{Veena: veena, Topics: []string{"jobs"}, Name: name, Addr: name + ":80", Log: quiet,
+			ReportsRunning: true, Probe: &Probe{},
 			Load: func(Shard) map[string]float64 { return map[string]float64{"jobs_per_s": 12} }}
 		go func() {
 			result <- Run(running, config, func(ctx context.Context, shard Shard) error {
 				tokens <- shard.Token
+				<-loaded
+				Running(ctx)
 				<-ctx.Done()
 				return ctx.Err()
 			})
@@ -176,6 +225,11 @@ func TestHandover(t *testing.T) {
 			route, _ := routes.Table().RouteOf([]byte("key"))
 			return route.Token >= token && route.Addr == config.Addr
 		})
+		if routes.Table().Routes[0].Alive || config.Probe.Ready() == nil {
+			t.Fatal("the shard counts as running before its callback has reported that")
+		}
+		close(loaded)
+		eventually(t, "the shard runs", func() bool { return routes.Table().Routes[0].Alive && config.Probe.Ready() == nil })
 		eventually(t, "the load is reported", func() bool {
 			var stats json.RawMessage
 			return api.Do(ctx, client.Request{Path: "/v1/topics/jobs/stats"}, &stats) == nil &&

@@ -10,7 +10,6 @@ import (
 	"log"
 	"os"
 	"os/signal"
-	"strings"
 	"syscall"
 	"time"
 
@@ -36,15 +35,20 @@ func main() {
 	if err != nil {
 		log.Fatal("WORKER_LOG: ", err)
 	}
+	veena, err := client.ConfigFromEnv()
+	if err != nil {
+		log.Fatal(err)
+	}
 	config := worker.Config{
-		Veena: client.Config{URLs: strings.Split(os.Getenv("VEENA_URL"), ","), TokenFile: os.Getenv("VEENA_TOKEN_FILE"),
-			CAFile: os.Getenv("VEENA_CACERT")},
-		Topics: []string{os.Getenv("WORKER_TOPIC")},
-		Name:   os.Getenv("WORKER_NAME"),
+		Veena:          veena,
+		Topics:         []string{os.Getenv("WORKER_TOPIC")},
+		Name:           os.Getenv("WORKER_NAME"),
+		ReportsRunning: true,
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM, syscall.SIGINT)
 	defer stop()
 	err = worker.Run(ctx, config, func(ctx context.Context, shard worker.Shard) error {
+		worker.Running(ctx) // A real worker would first load its state, or connect to its database.
 		return work(ctx, out, config.Name, shard)
 	})
 	if err != nil {

@@ -1,23 +1,33 @@
 -- `veena worker`: the client side of docs/reference/workers.md, with one process for each shard.
 
+local EXIT = require "veena.exit_codes"
 local api = require "veena.member.api"
 local client = require "veena.client"
 local commands = require "veena.worker.commands"
 local descriptors = require "veena.member.descriptors"
 local http = require "veena.http"
 local loop = require "veena.member.loop"
+local output = require "veena.worker.output"
+local probes = require "veena.worker.probes"
 local process = require "veena.process"
 local shards = require "veena.worker.shards"
+local uv = require "luv"
 
 local RETRY_S, REFUSED_RETRY_S = 0.1, 1
 local REFUSALS_MAX = 3 -- of the first registration. One server may lag, and a password file has up to three readings.
 local POLL_TIMEOUT_S = 5
 local DELETE_S = 3
 
+---@alias worker.Address { host: string, port: integer }
+
 ---@class worker.Options
 ---@field registration { topics: string[], name: string?, addr: string?, tags: table<string, string>? }
 ---@field argv string[]
 ---@field grace_s number
+---@field startup worker.Startup
+---@field first_port integer? that of shard 0, if each shard has a port
+---@field has_prefix boolean
+---@field probes worker.Address?
 
 ---@class worker.Session
 ---@field path string
@@ -25,6 +35,9 @@ local DELETE_S = 3
 ---@field hinted integer the highest version that the server has announced
 ---@field heartbeat_s number
 ---@field lease_s number
+---@field accepts_states boolean? Servers before 0.5.0 reject them.
+---@field is_ready boolean? as veena has decided
+---@field unready_reason string?
 ---@field is_told boolean? veena knows that the worker is leaving
 ---@field is_unanswered boolean? the last request got no response
 
@@ -44,7 +57,8 @@ local function is_grant(g)
 end
 
 ---@return string? refusal
-local function register(registration)
+local function register(options)
+  local registration = options.registration
   local response, code, message, _, status = api.request("register", "POST", "/v1/workers", { body = registration })
   if not response then
     loop.sleep(is_refusal(status) and api.member ~= "worker" and REFUSED_RETRY_S or RETRY_S)
@@ -52,8 +66,12 @@ local function register(registration)
   end
   api.member, api.session = response.id, response.session
   session = { path = "/v1/workers/" .. http.escape(response.id), version = 0, hinted = 0,
-    heartbeat_s = response.heartbeat_ms / 1000, lease_s = response.lease_ms / 1000 }
+    heartbeat_s = response.heartbeat_ms / 1000, lease_s = response.lease_ms / 1000,
+    accepts_states = response.accepts_states }
   api.log("registered for %s", table.concat(registration.topics, ", "))
+  if options.first_port and not session.accepts_states then
+    api.log("warning: routes will not show the shards' ports until all servers are upgraded")
+  end
   changed:notify()
 end
 
@@ -70,12 +88,19 @@ local function heartbeat(s)
     end
   end
   local sent, is_leaving = loop.now(), signals > 0
+  local released, states = shards.report()
+  local body = { version = s.version, released = released, leaving = is_leaving or nil }
+  if s.accepts_states then
+    body.reports_states, body.states = true, states
+  end
   s.hinted = s.version
-  local response, _, _, _, status = api.request("send a heartbeat", "POST", s.path .. "/heartbeat", {
-    body = { version = s.version, released = shards.released(), leaving = is_leaving or nil },
-    timeout_s = s.lease_s / 3, expected = has_stopped and "member_not_found" or nil })
+  local response, _, _, _, status = api.request("send a heartbeat", "POST", s.path .. "/heartbeat",
+    { body = body, timeout_s = s.lease_s / 3, expected = "member_not_found" })
   s.is_unanswered = not (response or status)
   if status == 404 then
+    if not has_stopped then -- Otherwise this heartbeat was overtaken by the worker's own request to leave.
+      api.log("veena no longer knows this worker; stopping its shards")
+    end
     session, api.session = nil, nil
     shards.update{}
   elseif not response then
@@ -86,24 +111,41 @@ local function heartbeat(s)
     end
     s.version, s.is_told = response.version, is_leaving
     s.heartbeat_s, s.lease_s = response.heartbeat_ms / 1000, response.lease_ms / 1000
+    if response.ready and not s.is_ready and not is_leaving then
+      api.log("ready")
+    end
+    s.accepts_states, s.is_ready, s.unready_reason = response.accepts_states, response.ready, response.unready_reason
     shards.update(response.shards)
     commands.set_lease(sent + s.lease_s, s.lease_s)
     return sent + s.heartbeat_s
   end
 end
 
-local function keep_session(registration)
+---@return string? reason nil if the worker is ready
+local function why_unready()
+  if signals > 0 then
+    return "it is leaving"
+  elseif not session or not commands.has_lease() then
+    return "it has no lease"
+  elseif not session.accepts_states then
+    return not shards.seem_ready() and "none of its shards has run" or nil
+  elseif not session.is_ready then
+    return session.unready_reason or "it has just registered"
+  end
+end
+
+local function keep_session(options)
   local refusals = 0
   while not has_stopped and (session or signals == 0) do
     local s = session
     if s then
       local due = heartbeat(s) or 0
-      while loop.now() < due and not shards.has_released and s.hinted <= s.version and s.is_told == (signals > 0) do
+      while loop.now() < due and not shards.has_news and s.hinted <= s.version and s.is_told == (signals > 0) do
         changed:wait(due - loop.now())
       end
       refusals = -math.huge -- A worker that has run waits for its grant to be fixed.
     else
-      local refusal = register(registration)
+      local refusal = register(options)
       refusals = refusal and refusals + 1 or refusals
       if refusals >= REFUSALS_MAX then
         error(refusal, 0)
@@ -173,32 +215,57 @@ end
 local function exit_on_error(fn, ...)
   local ok, problem = pcall(fn, ...)
   if not ok then
-    io.stderr:write("veena: worker: ", tostring(problem), "\n")
-    os.exit(false) -- The supervisor stops the commands.
+    output.log(("veena: worker: %s\n"):format(problem))
+    output.exit(EXIT.FAILED) -- The supervisor stops the commands.
   end
 end
 
--- Runs the worker until SIGTERM or SIGINT, and ends the process.
----@param options worker.Options
-function worker.run(options)
-  api.member = "worker"
+local function set_up_process()
   assert(process.make_private()) -- The commands could otherwise read the credentials in /proc.
   client.current:password()
+  if uv.os_getpid() == 1 then
+    assert(process.fork_init())
+  end
   descriptors.setup()
-  commands.configure(options.argv, options.grace_s)
+  output.start()
+  api.member, api.write_log = "worker", output.log
+  if not process.sees_descendants() then
+    api.log("warning: /proc does not list this process's children, so signals reach only a command's process group")
+  end
+end
+
+local function handle_signals()
   loop.on_terminate(function()
     signals = signals + 1
     changed:notify()
   end)
+  if not process.ignores_hangup() then
+    assert(uv.new_signal():start("sighup", function()
+      signals = math.max(signals, 1) -- A closing terminal sends it twice, which is no request to hurry.
+      changed:notify()
+    end))
+  end
+end
+
+-- Runs the worker until SIGTERM, SIGINT or SIGHUP, and ends the process.
+---@param options worker.Options
+function worker.run(options)
+  set_up_process()
+  handle_signals()
+  commands.configure(options.argv, options.grace_s)
+  shards.configure(options)
   loop.run(function()
-    loop.spawn_at("urgent", exit_on_error, keep_session, options.registration)
+    if options.probes then
+      exit_on_error(probes.listen, options.probes, why_unready)
+    end
+    loop.spawn_at("urgent", exit_on_error, keep_session, options)
     loop.spawn_at("urgent", exit_on_error, commands.run)
     loop.spawn(exit_on_error, poll_changes)
     loop.spawn(warn_of_missing, options.registration.topics)
     while signals == 0 do
       changed:wait()
     end
-    os.exit(leave())
+    output.exit(leave() and 0 or EXIT.FAILED)
   end)
 end
 

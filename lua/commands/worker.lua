@@ -4,7 +4,8 @@ local EXIT = require "veena.exit_codes"
 local client = require "veena.client"
 
 local GRACE_MS = 10000
-local NAME_MAX = 50
+local READY_AFTER_MS, READY_TIMEOUT_MS = 2000, 60000
+local NAME_MAX, PORT_MAX = 50, 65535
 
 local function usage(format, ...)
   client.fail(EXIT.USAGE, "worker: " .. format:format(...))
@@ -36,6 +37,38 @@ local function read_tags(words)
   return tags
 end
 
+---@return worker.Address
+local function read_address(option, text)
+  local host, digits = text:match("^(.*):(%d+)$")
+  local port = digits and math.tointeger(tonumber(digits)) or 0
+  if port < 1 or port > PORT_MAX then
+    usage("invalid --%s %q; expected HOST:PORT", option, text)
+  end
+  return { host = host:match("^%[(.*)%]$") or host, port = port }
+end
+
+---@return worker.Startup
+local function read_startup(o)
+  local has_test = o["ready-port"] or o["ready-check"]
+  if o["ready-port"] and not o["shard-ports"] then
+    usage("--ready-port needs --shard-ports")
+  elseif o["ready-check"] and not o["ready-check"]:find("%S") then
+    usage("--ready-check must not be empty")
+  elseif o["ready-timeout"] and not has_test then
+    usage("--ready-timeout needs --ready-port or --ready-check")
+  elseif (o["ready-timeout"] or 1) <= 0 then
+    usage("--ready-timeout must be positive")
+  elseif (o["ready-after"] or 0) < 0 then
+    usage("--ready-after must not be negative")
+  end
+  return {
+    after_s = (o["ready-after"] or has_test and 0 or READY_AFTER_MS) / 1000,
+    host = o["ready-port"] and read_address("addr", o.addr).host,
+    check = o["ready-check"],
+    timeout_s = (o["ready-timeout"] or READY_TIMEOUT_MS) / 1000,
+  }
+end
+
 ---@param c table the client
 ---@param call table
 local function run(c, call)
@@ -48,14 +81,23 @@ local function run(c, call)
     usage("--topic is required")
   elseif (o.grace or 0) < 0 then
     usage("--grace must not be negative")
+  elseif o["shard-ports"] and not o.addr then
+    usage("--shard-ports needs --addr HOST:PORT, with the port of shard 0")
   elseif not is_executable(uv, call.args[1]) then
     usage("%s is not an executable file", call.args[1])
   end
   local host = uv.os_gethostname():gsub("[^%w._-]", "-"):sub(1, NAME_MAX)
   client.current = c
-  require("veena.worker").run{ argv = call.args, grace_s = (o.grace or GRACE_MS) / 1000,
+  require("veena.worker").run{
+    argv = call.args,
+    grace_s = (o.grace or GRACE_MS) / 1000,
+    startup = read_startup(o),
+    first_port = o["shard-ports"] and read_address("addr", o.addr).port,
+    has_prefix = not o["no-prefix"],
+    probes = o.http and read_address("http", o.http),
     registration = { topics = o.topic, name = o.name or host ~= "" and host or nil, addr = o.addr,
-      tags = read_tags(o.tag) } }
+      tags = read_tags(o.tag) },
+  }
 end
 
 return {
@@ -67,6 +109,16 @@ return {
     { name = "grace", kind = "duration", help = "Time from SIGTERM to SIGKILL in a planned handover; default 10s" },
     { name = "name", kind = "text", value = "NAME", help = "The start of the worker's id; default: the host name" },
     { name = "addr", kind = "text", value = "HOST:PORT", help = "The address that routes show for its shards" },
+    { name = "shard-ports", kind = "flag", help = "Give each shard its own SHARD_PORT, counting from that of --addr" },
+    { name = "ready-after", kind = "duration",
+      help = "A command counts as running after this long; default 2s, or 0 with a port or check" },
+    { name = "ready-port", kind = "flag", help = "A command counts as running once its SHARD_PORT accepts" },
+    { name = "ready-check", kind = "text", value = "SCRIPT",
+      help = "A command counts as running once this shell command succeeds" },
+    { name = "ready-timeout", kind = "duration",
+      help = "Give a shard up if its port or check takes longer; default 60s" },
+    { name = "http", kind = "text", value = "[HOST]:PORT", help = "Serve the probes /readyz and /healthz here" },
+    { name = "no-prefix", kind = "flag", help = "Do not prefix the commands' output with their shard" },
     { name = "tag", kind = "list", value = "K=V", help = "A tag for policies, such as rack=a; repeatable" },
   },
   about = "Run one process for each owned shard of a stateless topic",

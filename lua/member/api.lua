@@ -26,10 +26,14 @@ local last_failure = {} -- by action; a repeated failure is logged once
 local take_slot = { urgent = loop.semaphore(IN_FLIGHT_MAX), normal = loop.semaphore(IN_FLIGHT_MAX),
   bulk = loop.semaphore(IN_FLIGHT_MAX) }
 
+-- Where the log goes. `veena worker` replaces this with a function that never blocks.
+---@type fun(line: string)
+api.write_log = function(line) io.stderr:write(line) end
+
 ---@param format string
 ---@param ... any
 function api.log(format, ...)
-  io.stderr:write(("%s %s: %s\n"):format(os.date("!%H:%M:%S"), api.member, output.clean(format:format(...))))
+  api.write_log(("%s %s: %s\n"):format(os.date("!%H:%M:%S"), api.member, output.clean(format:format(...))))
 end
 
 local function note_result(action, code, message)

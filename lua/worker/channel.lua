@@ -1,4 +1,4 @@
--- Messages between `veena worker` and its supervisor: one JSON object per line, on a socket pair.
+-- Messages between the processes of `veena worker`: one JSON object per line, on a socket pair or a pipe.
 
 local json = require "veena.json"
 

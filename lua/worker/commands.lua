@@ -11,15 +11,25 @@ local TERM_AT, KILL_AT, OVERDUE_AT = 0.25, 0.1, 0.05
 local STOP_SLACK_S = 5 -- A supervisor may be this late with the SIGKILL after a grace period.
 local CHECKS_PER_LEASE = 40
 
+---@class worker.Launch what to execute
+---@field argv string[]? by default, the worker's command
+---@field env table<string, string> added to the worker's environment
+---@field prefix string for each line of its output
+---@field lease "leased"|"unleased" which of the deadlines applies
+
 ---@class worker.Command one execution, as the worker sees it
 ---@field id integer
----@field lease "leased"|"unleased"
+---@field launch worker.Launch
+---@field supervisor table the process that runs it
+---@field started_at number?
+---@field is_stopping boolean? it has exited or was signalled
 ---@field overdue_at number? when its supervisor counts as frozen
 ---@field is_revoked boolean?
 ---@field is_killed boolean?
----@field has_ended boolean? its process group is empty
+---@field has_ended boolean? all its descendants have exited too
 ---@field failure string? how it ended without being asked to
----@field changed member.Signal notified when it ends
+---@field code integer? its exit status in that case
+---@field changed member.Signal notified when one of these fields changes
 
 local commands = {}
 
@@ -49,18 +59,55 @@ local function send_deadlines()
 end
 
 local function finish(command, failure)
-  running[command.id], command.has_ended, command.failure = nil, true, failure
+  running[command.id] = nil
+  command.is_stopping, command.has_ended, command.failure = true, true, failure
   command.changed:notify()
 end
 
 local function receive(message)
-  local command = message and running[message.ended or message.killed]
+  local command = running[message.id]
   silent_checks = 0
-  if command and message.ended then
-    finish(command, message.failure)
-  elseif command then
+  if not command then
+    return
+  elseif message.event == "started" then
+    command.started_at = loop.now()
+  elseif message.event == "stopping" then
+    command.is_stopping = true
+  elseif message.event == "killed" then
     command.is_killed = true
+  elseif message.event == "ended" then
+    command.code = message.code
+    finish(command, message.failure)
   end
+  command.changed:notify()
+end
+
+-- The reapers share the supervisor's end of the channel, so it closes only after they have killed their descendants.
+local function on_channel_closed(closed)
+  if supervisor == closed then
+    supervisor = nil
+  end
+  api.log("the supervisor process has ended, which killed all commands")
+  for _, command in pairs(running) do
+    if command.supervisor == closed then
+      finish(command, not command.overdue_at and "the supervisor process has ended" or nil)
+    end
+  end
+end
+
+local function on_supervisor_exit(ended)
+  uv.kill(-ended.handle:get_pid(), "sigkill") -- A reaper that was frozen as it forked would keep the channel open.
+  ended.handle:close()
+  if supervisor == ended then
+    supervisor = nil
+  end
+  for _, command in pairs(running) do
+    if command.supervisor == ended then
+      command.is_stopping, command.is_killed = true, true
+      command.changed:notify()
+    end
+  end
+  exited:notify()
 end
 
 local function start_supervisor()
@@ -68,28 +115,24 @@ local function start_supervisor()
   for name, value in pairs(uv.os_environ()) do
     env[#env + 1] = not name:find("^VEENA_") and name .. "=" .. value or nil -- Even a URL may hold a password.
   end
-  local handle, problem
+  local new = { pipe = pipe }
   -- This path stays valid when an upgrade replaces the program's file.
-  handle, problem = uv.spawn("/proc/self/exe", { args = { "__supervisor", table.unpack(argv) }, env = env,
-    stdio = { sockets[2], 1, 2 }, detached = true }, function()
-    uv.kill(-handle:get_pid(), "sigkill") -- A child that was frozen as it forked would keep all commands alive.
-    handle:close()
-    supervisor = nil
-    if next(running) then
-      api.log("the supervisor process has ended, which killed all commands")
-    end
-    for _, command in pairs(running) do
-      finish(command, not command.overdue_at and "the supervisor process has ended" or nil)
-    end
-    exited:notify()
-  end)
+  local handle, problem = uv.spawn("/proc/self/exe", { args = { "__supervisor", table.unpack(argv) }, env = env,
+    stdio = { sockets[2], 1, 2 }, detached = true }, function() on_supervisor_exit(new) end)
   uv.fs_close(sockets[2])
   assert(pipe:open(sockets[1]))
   if not handle then
     error("cannot start the supervisor process: " .. problem, 0)
   end
-  supervisor = { handle = handle, pipe = pipe, send = channel.open(pipe, receive) }
-  silent_checks = 0
+  new.handle = handle
+  new.send = channel.open(pipe, function(message)
+    if message then
+      receive(message)
+    else
+      on_channel_closed(new)
+    end
+  end)
+  supervisor, silent_checks = new, 0
   send_deadlines()
   return supervisor
 end
@@ -107,17 +150,15 @@ function commands.has_lease()
   return loop.now() < deadline(lease_until).term
 end
 
----@param name string the prefix of its output
----@param env table<string, string>
----@param needs_lease boolean
+---@param launch worker.Launch
 ---@param changed member.Signal
 ---@return worker.Command
-function commands.start(name, env, needs_lease, changed)
+function commands.start(launch, changed)
   last_id = last_id + 1
-  local command = { id = last_id, lease = needs_lease and "leased" or "unleased", changed = changed }
+  local command = { id = last_id, launch = launch, changed = changed, supervisor = supervisor or start_supervisor() }
   running[command.id] = command
-  local send = (supervisor or start_supervisor()).send
-  send{ start = { id = command.id, name = name, env = env, lease = command.lease } }
+  command.supervisor.send{
+    start = { id = command.id, argv = launch.argv, env = launch.env, prefix = launch.prefix, lease = launch.lease } }
   return command
 end
 
@@ -138,10 +179,18 @@ function commands.stop(command, is_revoked)
   supervisor.send{ stop = command.id, by = stop_by }
 end
 
+-- Ends it without a grace period.
+---@param command worker.Command
+function commands.kill(command)
+  if not command.has_ended then
+    command.supervisor.send{ stop = command.id, by = 0 }
+  end
+end
+
 local function is_supervisor_overdue(now)
   local is_lease_over = now >= lease_until - OVERDUE_AT * lease_s
   for _, command in pairs(running) do
-    local is_late = is_lease_over and command.lease == "leased" or now >= (command.overdue_at or math.huge)
+    local is_late = is_lease_over and command.launch.lease == "leased" or now >= (command.overdue_at or math.huge)
     if is_late and not command.is_killed then
       return true
     end

@@ -1,15 +1,17 @@
--- Forward the output of commands line by line, with the shard as a prefix.
+-- The output of `veena worker`: its own log, and that of its commands, line by line with a prefix.
 --
 -- Writes run in libuv's thread pool. A reader that stalls therefore blocks the commands, as it would without
--- `veena worker`, but never the supervisor that has to stop them.
+-- `veena worker`, but never the worker or the supervisor, which have to stop them.
 
 local loop = require "veena.member.loop"
+local process = require "veena.process"
 local queue = require "veena.member.queue"
 local uv = require "luv"
 
 local LINE_MAX = 64 << 10 -- bytes; a longer line is split
 local BACKLOG_MAX = 1 << 20 -- bytes
 local RETRY_S = 0.02
+local FLUSH_S = 2
 
 local output = {}
 
@@ -38,6 +40,20 @@ function output.split(prefix, text)
   end
 end
 
+local function enqueue(fd, text)
+  backlog:push{ fd = fd, text = text }
+  backlog_bytes = backlog_bytes + #text
+  changed:notify()
+end
+
+-- Writes to standard error without waiting. The text is dropped while the backlog is full.
+---@param text string
+function output.log(text)
+  if backlog_bytes <= BACKLOG_MAX then
+    enqueue(2, text)
+  end
+end
+
 -- Forwards a pipe until its last writer has closed it.
 ---@param source integer the pipe's read end
 ---@param target integer 1 or 2
@@ -47,8 +63,7 @@ function output.forward(source, target, prefix)
   local function on_read(_, bytes)
     local lines
     lines, rest = output.split(prefix, rest .. (bytes or rest ~= "" and "\n" or ""))
-    backlog:push{ fd = target, text = lines }
-    backlog_bytes = backlog_bytes + #lines
+    enqueue(target, lines)
     if not bytes then
       pipe:close()
       open_pipes = open_pipes - 1
@@ -56,7 +71,6 @@ function output.forward(source, target, prefix)
       pipe:read_stop()
       paused[pipe] = on_read
     end
-    changed:notify()
   end
   open_pipes = open_pipes + 1
   assert(pipe:open(source))
@@ -77,8 +91,7 @@ local function write(fd, text)
   end
 end
 
--- The task that writes the backlog.
-function output.run()
+local function write_backlog()
   while true do
     local item = backlog:pop()
     if item then
@@ -94,9 +107,20 @@ function output.run()
   end
 end
 
----@return boolean
-function output.is_flushed()
-  return open_pipes == 0 and backlog_bytes == 0
+function output.start()
+  -- Start libuv's threads now. It would abort later if the commands had reached the limit of processes.
+  assert(uv.fs_stat("/", function() end))
+  loop.spawn(write_backlog)
+end
+
+-- Ends the process once all output is written, or after a short time if the reader has stalled.
+---@param status integer
+function output.exit(status)
+  local limit = loop.now() + FLUSH_S
+  while (open_pipes > 0 or backlog_bytes > 0) and loop.now() < limit do
+    loop.sleep(0.005)
+  end
+  process.exit_now(status)
 end
 
 return output

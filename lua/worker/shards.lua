@@ -2,12 +2,16 @@
 
 local api = require "veena.member.api"
 local commands = require "veena.worker.commands"
+local launch = require "veena.worker.launch"
 local loop = require "veena.member.loop"
+local startup = require "veena.worker.startup"
 
 local FIRST_DELAY_S, DELAY_MAX_S = 0.5, 30 -- before a restart; it doubles with each failure in a row
 local ATTEMPTS = 3 -- A shard is released with an error after this many failures under one token.
-local STABLE_S = 60 -- A failure this long after the previous restart begins a new row.
-local RELEASED_MAX = 4096 -- per heartbeat
+local STABLE_S = 60 -- A failure begins a new row if the previous restart succeeded, and was this long ago.
+local ITEMS_MAX = 4096 -- in each list of a heartbeat
+
+---@alias worker.State "starting"|"running"|"failed"
 
 ---@class worker.Grant a shard as a heartbeat's response lists it
 ---@field topic string
@@ -16,6 +20,8 @@ local RELEASED_MAX = 4096 -- per heartbeat
 ---@field token integer
 ---@field release boolean
 ---@field write_without_lease boolean
+---@field state worker.State? as veena knows it
+---@field port integer?
 
 ---@class worker.Shard
 ---@field name string TOPIC/NUMBER
@@ -23,18 +29,43 @@ local RELEASED_MAX = 4096 -- per heartbeat
 ---@field started worker.Grant? what the command was started with
 ---@field command worker.Command?
 ---@field released { topic: string, partition: integer, token: integer, error: string? }?
+---@field state worker.State under this token. It stays "failed" until a later attempt runs.
+---@field failure string? the reason for "failed"
+---@field port integer?
 ---@field attempts integer failures under this token
 ---@field changed member.Signal
 
 local shards = {
-  changed = loop.signal(), -- A shard was released, or its task has ended.
-  has_released = false, -- since the last call of `released`
+  changed = loop.signal(), -- There is news, or a shard's task has ended.
+  has_news = false, -- A shard was released or has changed its state since the last call of `report`.
 }
 
 local by_name = {} ---@type table<string, worker.Shard>
 -- It outlives a shard's token, because a shard that fails everywhere keeps coming back.
 local backoffs = {} ---@type table<string, { delay_s: number, retry_at: number }>
 local is_leaving, is_stopping = false, false
+local has_run, has_failed = false, false -- any shard, since the worker started
+local options ---@type worker.Options
+
+---@param worker_options worker.Options
+function shards.configure(worker_options)
+  options = worker_options
+end
+
+local function announce()
+  shards.has_news = true
+  shards.changed:notify()
+end
+
+local function set_state(shard, state, failure)
+  shard.state, shard.failure = state, failure
+  has_run, has_failed = has_run or state == "running", has_failed or state == "failed"
+  announce()
+end
+
+local function has_token(shard, grant)
+  return shard.grant ~= nil and shard.grant.token == grant.token
+end
 
 local function is_released(shard)
   return shard.released and shard.grant and shard.released.token == shard.grant.token
@@ -43,17 +74,20 @@ end
 local function release(shard, problem)
   local grant = shard.grant
   shard.released = { topic = grant.topic, partition = grant.partition, token = grant.token, error = problem }
-  shards.has_released = true
-  shards.changed:notify()
+  announce()
 end
 
-local function note_failure(shard, failure)
+local function note_failure(shard, failure, is_final)
   local now, last = loop.now(), backoffs[shard.name]
-  local is_repeated = last and now < last.retry_at + STABLE_S
+  local is_repeated = last and (shard.state == "failed" or now < last.retry_at + STABLE_S)
   local delay_s = is_repeated and math.min(2 * last.delay_s, DELAY_MAX_S) or FIRST_DELAY_S
   backoffs[shard.name] = { delay_s = delay_s, retry_at = now + delay_s }
   shard.attempts = is_repeated and shard.attempts + 1 or 1
-  if shard.attempts < ATTEMPTS then
+  set_state(shard, "failed", failure)
+  if is_final then
+    api.log("%s: %s; releasing the shard", shard.name, failure)
+    release(shard, failure)
+  elseif shard.attempts < ATTEMPTS then
     api.log("%s: %s; restarting it in %g s", shard.name, failure, delay_s)
   else
     api.log("%s: %s; releasing the shard after %d failures", shard.name, failure, shard.attempts)
@@ -61,18 +95,61 @@ local function note_failure(shard, failure)
   end
 end
 
+local function is_revoked(shard, grant)
+  return not has_token(shard, grant) or shard.grant.write_without_lease ~= grant.write_without_lease
+end
+
+local function is_outdated(shard, grant)
+  return is_revoked(shard, grant) or shard.grant.release or is_stopping or shard.grant.count ~= grant.count
+end
+
+local function stop_if_outdated(shard)
+  if is_outdated(shard, shard.started) then
+    commands.stop(shard.command, is_revoked(shard, shard.started))
+  end
+end
+
+-- Keeps the shard's state current until the command has ended. Returns the failure if its start took too long.
+local function follow(shard, command)
+  local timeout = startup.await(options.startup, command, shard.port)
+  if timeout then
+    commands.stop(command)
+  elseif not command.is_stopping and not command.overdue_at then
+    api.log("%s: running", shard.name)
+    set_state(shard, "running")
+    while not command.is_stopping do
+      shard.changed:wait()
+    end
+    shard.state = "starting"
+    if shard.grant and not shard.grant.release then -- A release is announced once the command has ended.
+      announce()
+    end
+  end
+  while not command.has_ended do
+    shard.changed:wait()
+  end
+  return timeout
+end
+
 local function execute(shard)
   local grant = shard.grant
+  local port, problem = launch.choose_port(options, grant)
+  if is_outdated(shard, grant) or is_leaving then -- That may have happened while the port was tested.
+    return
+  elseif problem then
+    return note_failure(shard, problem)
+  end
   api.log("%s: starting with token %d", shard.name, grant.token)
-  local command = commands.start(shard.name, { SHARD_TOPIC = grant.topic, SHARD_NUMBER = tostring(grant.partition),
-    SHARD_COUNT = tostring(grant.count), SHARD_TOKEN = tostring(grant.token) }, not grant.write_without_lease,
-    shard.changed)
-  shard.command, shard.started = command, grant
-  repeat
-    shard.changed:wait()
-  until command.has_ended
+  local command = commands.start(launch.describe(options, grant, port), shard.changed)
+  shard.command, shard.started, shard.port = command, grant, port
+  if port then
+    announce()
+  end
+  local timeout = follow(shard, command)
   shard.command = nil
-  if command.failure and shard.grant and shard.grant.token == grant.token and not command.overdue_at then
+  if timeout and has_token(shard, grant) then
+    note_failure(shard, timeout, true) -- Further attempts here would keep the shard down for as long again.
+  elseif command.failure and has_token(shard, grant) and not command.overdue_at then
     note_failure(shard, command.failure)
   else
     api.log("%s: stopped%s%s", shard.name, command.is_killed and " with SIGKILL" or "",
@@ -97,15 +174,6 @@ local function serve(shard)
   shards.changed:notify()
 end
 
-local function stop_if_outdated(shard)
-  local grant, started = shard.grant, shard.started
-  if not grant or grant.token ~= started.token or grant.write_without_lease ~= started.write_without_lease then
-    commands.stop(shard.command, true)
-  elseif grant.release or is_stopping or grant.count ~= started.count then
-    commands.stop(shard.command)
-  end
-end
-
 -- Applies the list of a response. Call it before the lease is extended, which must not benefit unlisted shards.
 ---@param grants worker.Grant[]
 function shards.update(grants)
@@ -114,13 +182,13 @@ function shards.update(grants)
     local name = grant.topic .. "/" .. grant.partition
     listed[name] = grant
     if not by_name[name] then
-      by_name[name] = { name = name, attempts = 0, changed = loop.signal() }
+      by_name[name] = { name = name, state = "starting", attempts = 0, changed = loop.signal() }
       loop.spawn_at("normal", serve, by_name[name])
     end
   end
   for name, shard in pairs(by_name) do
-    if not (shard.grant and listed[name] and shard.grant.token == listed[name].token) then
-      shard.attempts = 0
+    if not (listed[name] and has_token(shard, listed[name])) then
+      shard.state, shard.failure, shard.attempts = "starting", nil, 0
     end
     shard.grant = listed[name]
     if shard.command then
@@ -131,17 +199,34 @@ function shards.update(grants)
   end
 end
 
--- The `released` field of the next heartbeat.
----@return table[]?
-function shards.released()
-  local list = {}
-  shards.has_released = false
+local function append(list, item)
+  if #list < ITEMS_MAX then
+    table.insert(list, item)
+  end
+end
+
+-- The fields of these names for the next heartbeat.
+---@return table[]? released
+---@return table[]? states those that differ from what veena knows
+function shards.report()
+  local released, states = {}, {}
+  shards.has_news = false
   for _, shard in pairs(by_name) do
-    if is_released(shard) and #list < RELEASED_MAX then
-      list[#list + 1] = shard.released
+    local grant = shard.grant
+    if is_released(shard) then
+      append(released, shard.released)
+    elseif grant and not grant.release and (grant.state ~= shard.state or grant.port ~= shard.port) then
+      append(states, { topic = grant.topic, partition = grant.partition, token = grant.token, state = shard.state,
+        error = shard.failure, port = shard.port })
     end
   end
-  return list[1] and list
+  return released[1] and released, states[1] and states
+end
+
+-- Readiness for servers before 0.5.0, which do not decide it.
+---@return boolean
+function shards.seem_ready()
+  return has_run or not has_failed and next(by_name) == nil
 end
 
 -- Starts no further command. With `now`, it also stops those that veena has not asked for yet.

@@ -4,7 +4,7 @@
  *   veena.json  JSON text and Lua values              json.c, on control/sandbox/lua_value.h
  *   veena.term  what the terminal is and can          term.c
  *   veena.edit  lines typed there, Ctrl-C             edit.c
- *   veena.process  an agent's descriptors             process.c
+ *   veena.process  descriptors and child processes    process.c, reaper.c, descendants.c, pid1.c
  *   veena.progress  the line about long work          progress.c
  *   veena.secrets  keys, certificates and private files   secrets.c
  *   veena.tls   TLS for a driver's own sockets        tls.c

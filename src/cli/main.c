@@ -11,6 +11,7 @@
 
 #include "base/embed.h"
 #include "cli/cli.h"
+#include "cli/pid1.h"
 #include "control/testkit/spec.h"
 #include "model/records.h"
 #include "service/errors.h"
@@ -173,6 +174,8 @@ static bool has_reader_left(void)
 
 int main(int argc, char **argv)
 {
+	if (argc == 3 && strcmp(argv[1], PID1_ARGUMENT) == 0)
+		return pid1_run(argv[2]);
 	signal(SIGPIPE, SIG_IGN); /* a closed pipe is an error of the write, not a death */
 	lua_State *L = luaL_newstate();
 	if (!L) {

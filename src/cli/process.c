@@ -4,13 +4,15 @@
 #include <signal.h>
 #include <stdbool.h>
 #include <stdint.h>
-#include <stdio.h>
 #include <sys/prctl.h>
 #include <sys/resource.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
 #include "cli/cli.h"
+#include "cli/descendants.h"
+#include "cli/pid1.h"
+#include "cli/reaper.h"
 
 /* Children inherit the limit, and some size a table by it. */
 #define FILE_LIMIT_MAX 262144
@@ -45,11 +47,6 @@ static int process_close_on_exec(lua_State *L)
 	return 0;
 }
 
-struct tied_child {
-	char **argv, **env;
-	int out, err, tie[2];
-};
-
 /* The strings of the list at `index`, and NULL. The array is left on the stack. */
 static char **check_strings(lua_State *L, int index)
 {
@@ -66,63 +63,75 @@ static char **check_strings(lua_State *L, int index)
 	return strings;
 }
 
-/* When the other end of this pipe closes, the kernel sends SIGKILL to the caller's process group. */
-static bool kill_on_hangup(int fd)
+/* start_reaper(argv, env, stdout, stderr, events, tie_read, tie_write) -> pid, or nil and a message. See reaper.h. */
+static int process_start_reaper(lua_State *L)
 {
-	return fcntl(fd, F_SETOWN, -getpgrp()) == 0 && fcntl(fd, F_SETSIG, SIGKILL) == 0 &&
-	       fcntl(fd, F_SETFL, O_ASYNC) == 0;
-}
+	struct reaper_command command = { .out = (int)luaL_checkinteger(L, 3),
+		                          .err = (int)luaL_checkinteger(L, 4),
+		                          .events = (int)luaL_checkinteger(L, 5),
+		                          .tie = { (int)luaL_checkinteger(L, 6), (int)luaL_checkinteger(L, 7) } };
 
-/* Runs after fork, and returns only on failure. Both ends are armed, because the kernel may close the descriptors of
- * a dying process in either order. Until closefrom the child holds all ties, so it must die with its parent. */
-static void exec_tied(const struct tied_child *c)
-{
-	sigset_t none;
-
-	if (prctl(PR_SET_PDEATHSIG, SIGKILL, 0, 0, 0) != 0)
-		return;
-	close(STDIN_FILENO);
-	if (setsid() < 0 || !kill_on_hangup(c->tie[0]) || !kill_on_hangup(c->tie[1]) ||
-	    open("/dev/null", O_RDONLY) != STDIN_FILENO || dup2(c->out, STDOUT_FILENO) < 0 ||
-	    dup2(c->err, STDERR_FILENO) < 0)
-		return;
-	closefrom(STDERR_FILENO + 1); /* An exec that hangs must not keep any tie open. */
-	for (int number = 1; number < NSIG; number++)
-		(void)signal(number, SIG_DFL);
-	sigemptyset(&none);
-	pthread_sigmask(SIG_SETMASK, &none, NULL);
-	execvpe(c->argv[0], c->argv, c->env);
-}
-
-/* spawn_tied(argv, env, stdout, stderr, tie_read, tie_write) -> pid, or nil and a message. The child leads a new
- * process group, which the kernel kills when this process closes the tie, a pipe. The child arms the tie before exec,
- * so the program never runs without it. This does not wait for the child, which may hang before it has its group. If
- * exec fails, the child prints why and exits with status 127. `reap` collects it. */
-static int process_spawn_tied(lua_State *L)
-{
-	struct tied_child child = { .out = (int)luaL_checkinteger(L, 3),
-		                    .err = (int)luaL_checkinteger(L, 4),
-		                    .tie = { (int)luaL_checkinteger(L, 5), (int)luaL_checkinteger(L, 6) } };
-	sigset_t all, before;
-
-	child.argv = check_strings(L, 1);
-	child.env = check_strings(L, 2);
-	if (!child.argv[0])
+	command.argv = check_strings(L, 1);
+	command.env = check_strings(L, 2);
+	if (!command.argv[0])
 		return luaL_argerror(L, 1, "program expected");
-	sigfillset(&all);
-	pthread_sigmask(SIG_SETMASK, &all, &before); /* The child must not run this process's handlers. */
-	const pid_t pid = fork();
+	const pid_t pid = reaper_start(&command);
 
-	if (pid == 0) {
-		exec_tied(&child);
-		dprintf(STDERR_FILENO, "cannot run %s: %m\n", child.argv[0]);
-		_exit(127);
-	}
-	pthread_sigmask(SIG_SETMASK, &before, NULL);
 	if (pid < 0)
 		return luaL_fileresult(L, false, NULL);
 	lua_pushinteger(L, pid);
 	return 1;
+}
+
+/* stop_reaper(pid, force) */
+static int process_stop_reaper(lua_State *L)
+{
+	reaper_stop((pid_t)luaL_checkinteger(L, 1), lua_toboolean(L, 2));
+	return 0;
+}
+
+/* kill_descendants(spared) -> how many there were, outside the trees of the pids in the list `spared`. */
+static int process_kill_descendants(lua_State *L)
+{
+	luaL_checktype(L, 1, LUA_TTABLE);
+	const size_t count = lua_rawlen(L, 1);
+	pid_t *spared = lua_newuserdatauv(L, count * sizeof(*spared), 0);
+
+	for (size_t i = 0; i < count; i++) {
+		lua_rawgeti(L, 1, (lua_Integer)i + 1);
+		spared[i] = (pid_t)lua_tointeger(L, -1);
+		lua_pop(L, 1);
+	}
+	lua_pushinteger(L, (lua_Integer)descendants_signal(SIGKILL, 0, spared, count));
+	return 1;
+}
+
+/* sees_descendants() -> whether /proc shows them. */
+static int process_sees_descendants(lua_State *L)
+{
+	lua_pushboolean(L, descendants_are_visible());
+	return 1;
+}
+
+/* fork_init() -> true in a new child, or nil and a message. See pid1.h. */
+static int process_fork_init(lua_State *L)
+{
+	return luaL_fileresult(L, pid1_fork(), NULL);
+}
+
+/* ignores_hangup() -> whether SIGHUP is ignored, as it is under nohup. */
+static int process_ignores_hangup(lua_State *L)
+{
+	struct sigaction action;
+
+	lua_pushboolean(L, sigaction(SIGHUP, NULL, &action) == 0 && action.sa_handler == SIG_IGN);
+	return 1;
+}
+
+/* exit_now(status). os.exit would wait for libuv's threads, one of which may be blocked in a write. */
+static int process_exit_now(lua_State *L)
+{
+	_exit((int)luaL_checkinteger(L, 1));
 }
 
 /* become_supervisor() -> true, or nil and a message. Orphaned descendants become children of this process, and it is
@@ -141,18 +150,13 @@ static int process_make_private(lua_State *L)
 	return luaL_fileresult(L, prctl(PR_SET_DUMPABLE, 0, 0, 0, 0) == 0, NULL);
 }
 
-/* reap() -> pid, exit status, signal of any child that has ended; nothing if there is none. */
+/* reap() collects every child that has exited. */
 static int process_reap(lua_State *L)
 {
-	int status;
-	const pid_t pid = waitpid(-1, &status, WNOHANG);
-
-	if (pid <= 0)
-		return 0;
-	lua_pushinteger(L, pid);
-	lua_pushinteger(L, WIFEXITED(status) ? WEXITSTATUS(status) : 0);
-	lua_pushinteger(L, WIFSIGNALED(status) ? WTERMSIG(status) : 0);
-	return 3;
+	(void)L;
+	while (waitpid(-1, NULL, WNOHANG) > 0)
+		continue;
+	return 0;
 }
 
 int cli_open_process(lua_State *L)
@@ -160,7 +164,13 @@ int cli_open_process(lua_State *L)
 	static const luaL_Reg functions[] = {
 		{ "raise_file_limit", process_raise_file_limit },
 		{ "close_on_exec", process_close_on_exec },
-		{ "spawn_tied", process_spawn_tied },
+		{ "start_reaper", process_start_reaper },
+		{ "stop_reaper", process_stop_reaper },
+		{ "kill_descendants", process_kill_descendants },
+		{ "sees_descendants", process_sees_descendants },
+		{ "fork_init", process_fork_init },
+		{ "ignores_hangup", process_ignores_hangup },
+		{ "exit_now", process_exit_now },
 		{ "become_supervisor", process_become_supervisor },
 		{ "make_private", process_make_private },
 		{ "reap", process_reap },

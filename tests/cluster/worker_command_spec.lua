@@ -1,46 +1,18 @@
--- `veena worker`: its commands, and that they end in time whichever of its two processes fails.
+-- `veena worker`: its commands, and that they end in time whichever of its processes fails.
 
 local harness = require "cluster.harness"
-local proc = harness.proc
+local workers = require "cluster.worker_commands"
+local proc, OPTIONS, set_up, start, route = harness.proc, workers.OPTIONS, workers.set_up, workers.start, workers.route
+local write, wait_for, is_running, wait_ended = workers.write, workers.wait_for, workers.is_running, workers.wait_ended
 
-local VEENA = os.getenv("VEENA") or "build/veena"
-local OPTIONS = { nodes = 1, alone = true, auth = "secret-of-admin", flags = { "--own-partitions", "off" } }
+-- A command's parent is its reaper, whose parent is the supervisor.
+local FIND_SUPERVISOR = "read -r _ _ _ supervisor _ </proc/$PPID/stat\n"
 
--- It ignores SIGTERM, and so does its child. Both log their process ids, and the child logs work.
-local STUBBORN = [[trap 'echo "term $SHARD_TOKEN" >>"$0"' TERM
-(trap '' TERM; while :; do echo "work $SHARD_TOKEN" >>"$0"; sleep 0.2; done) &
-echo "pids $$ $! $PPID" >>"$0"
+-- It ignores SIGTERM, and so does its child, which has its own session and logs work.
+local STUBBORN = FIND_SUPERVISOR .. [[trap 'echo "term $SHARD_TOKEN" >>"$0"' TERM
+setsid sh -c 'trap "" TERM; echo "pids $PPID $$ $1" >>"$0"
+	while :; do echo "work $SHARD_TOKEN" >>"$0"; sleep 0.2; done' "$0" $supervisor &
 while :; do wait; done]]
-
--- Root may read any process, unless it lacks capabilities, as it does in a container.
-local UNPRIVILEGED = harness.read("/proc/self/status"):find("\nUid:%s0%s")
-	and { "/usr/bin/setpriv", "--bounding-set=-all" } or {}
-
-local function write(path, text) assert(assert(io.open(path, "wb")):write(text)):close() end
-
-local function set_up(c, failover_s, topic)
-	local n = c.nodes[1]
-	n:patch("/v1/settings", { failover_after_s = failover_s }, 200)
-	n:post("/v1/users", { username = "jobs", password = "secret-of-jobs",
-		grants = { { action = "work", patterns = { "jobs" } } } }, 201)
-	c.token = n:post("/v1/tokens", { username = "jobs" }, 201).json.token
-	c.log = c.dir .. "/work.log"
-	write(c.log, "")
-	topic.name, topic.stateless = "jobs", true
-	n:post("/v1/topics", topic, 201)
-	return n
-end
-
--- The script gets the shared log as $0.
-local function start(c, name, script, ...)
-	local w = { out = ("%s/%s.out"):format(c.dir, name) }
-	local argv = { VEENA, "worker", "--topic", "jobs", "--name", name, out = w.out,
-		env = { "VEENA_TOKEN=" .. c.token, "VEENA_URL=http://127.0.0.1:" .. c.nodes[1].http_port }, ... }
-	table.move(argv, 1, #argv, #UNPRIVILEGED + 1)
-	table.move(UNPRIVILEGED, 1, #UNPRIVILEGED, 1, argv)
-	w.pid = c:spawn(table.move({ "--", "sh", "-c", script, c.log }, 1, 5, #argv + 1, argv))
-	return w
-end
 
 -- Runs the text as the executable ./job. The worker's output goes to job.out.
 local function start_file(c, text, preload)
@@ -51,37 +23,17 @@ local function start_file(c, text, preload)
 		.. " exec veena worker --topic jobs -- ./job >>job.out 2>&1")
 end
 
-local function wait_for(path, pattern)
-	return table.unpack(harness.eventually(20000, path .. " has " .. pattern, function()
-		local found = { harness.read(path):match(pattern) }
-		return found[1] and found, harness.read(path)
-	end))
-end
-
 -- Returns the pids of the first two commands and of their supervisor.
 local function start_two_jobs(c, preload)
-	start_file(c, '#!/bin/sh\necho "pids $$ $PPID" >>work.log; exec sleep 100\n', preload)
+	start_file(c, "#!/bin/sh\n" .. FIND_SUPERVISOR .. 'echo "pids $$ $supervisor" >>work.log; exec sleep 100', preload)
 	return wait_for(c.log, "pids (%d+) %d+\npids (%d+) (%d+)")
 end
-
-local function is_running(pid)
-	local file <close> = io.open("/proc/" .. pid .. "/stat")
-	return file and not (file:read("a") or ") Z"):find("%) Z")
-end
-
-local function wait_ended(...)
-	for _, pid in ipairs{ ... } do
-		harness.eventually(20000, pid .. " has ended", function() return not is_running(pid) end)
-	end
-end
-
-local function route(n) return n:get("/v1/topics/jobs/routes", 200).json.routes[1] end
 
 describe("veena worker", function()
 	harness.case("runs a command per shard, without credentials, and again when the topic grows", OPTIONS, function(c)
 		local n = set_up(c, 20, { partitions = 2 })
-		local w = start(c, "a", [[worker=$(cut -d' ' -f4 /proc/$PPID/stat)
-			cat /proc/$$/environ /proc/$PPID/environ /proc/$worker/environ | grep -ao VEENA_
+		local w = start(c, "a", FIND_SUPERVISOR .. [[worker=$(cut -d' ' -f4 /proc/$supervisor/stat)
+			cat /proc/$$/environ /proc/$PPID/environ /proc/$supervisor/environ /proc/$worker/environ | grep -ao VEENA_
 			echo "$SHARD_TOPIC $SHARD_NUMBER $SHARD_COUNT $SHARD_TOKEN"
 			trap 'printf "no line end" >&2; exit' TERM; sleep 600 & wait]])
 		local token = wait_for(w.out, "\njobs/0: jobs 0 2 (%d+)\n")
@@ -106,6 +58,70 @@ describe("veena worker", function()
 		assert.is_true(tonumber((wait_for(c.log, "term " .. old .. ".*next (%d+)\n$"))) > old)
 		assert.is_falsy(is_running(parent) or is_running(child))
 		assert.equal(0, (proc.wait(a.pid, 60000)))
+	end)
+
+	harness.case("sends SIGTERM to descendants that left its group, before a restart or an exit", OPTIONS, function(c)
+		set_up(c, 20, { partitions = 1 })
+		write(c.log .. ".job", [[trap 'trap "" TERM; sleep 0.7; echo term >>"$1"; exit' TERM
+			echo "job $$" >>"$1"; while :; do sleep 1; done]])
+		local w = start(c, "a", [[echo "main $$" >>"$0"
+			setsid sh "$0.job" "$0" & (setsid sh "$0.job" "$0" &); timeout 100 sh "$0.job" "$0"; true]], "--grace", "1h")
+		local started, stopped = "main (%d+)\n" .. ("job (%d+)\n"):rep(3), ("term\n"):rep(3)
+		proc.kill(tonumber((wait_for(c.log, started))), proc.SIGKILL)
+		local pids = { wait_for(c.log, started .. stopped .. started) }
+		assert(os.execute("kill -HUP " .. w.pid))
+		assert.equal(0, (proc.wait(w.pid, 60000)))
+		assert.matches(stopped .. "$", harness.read(c.log))
+		for _, pid in ipairs(pids) do assert.is_falsy(is_running(pid)) end
+	end)
+
+	harness.case("restarts only its own command when a reaper is killed, and wakes a frozen one", OPTIONS, function(c)
+		set_up(c, 20, { partitions = 2 })
+		local w = start(c, "a", STUBBORN, "--grace", "100ms")
+		local parent, child, other = wait_for(c.log, "pids (%d+) (%d+).*pids (%d+)")
+		local function reaper_of(pid) return tonumber((wait_for("/proc/" .. pid .. "/status", "PPid:%s(%d+)"))) end
+		proc.kill(reaper_of(parent), proc.SIGKILL)
+		wait_for(w.out, "restarting it")
+		assert.is_falsy(is_running(parent) or is_running(child))
+		assert.is_true(is_running(other))
+		harness.freeze(reaper_of(other))
+		proc.kill(w.pid, proc.SIGTERM)
+		assert.equal(0, (proc.wait(w.pid, 60000)))
+		for pid in harness.read(c.log):gmatch("pids %d+ (%d+)") do assert.is_falsy(is_running(pid)) end
+	end)
+
+	local UNSHARE = "unshare --user --map-user=1000 --pid --fork --mount-proc --kill-child "
+	if os.execute(UNSHARE .. "true 2>/dev/null") then
+		harness.case("as PID 1 reaps orphans, and shares its output but not its credentials", OPTIONS, function(c)
+			set_up(c, 20, { partitions = 1 })
+			write(c.dir .. "/job", FIND_SUPERVISOR .. [[
+				if mkdir once; then setsid sleep 100 & kill -9 $supervisor; wait; fi
+				cat /proc/[0-9]*/environ | grep -ao VEENA_
+				echo "left: $(ps -eo stat,comm | grep -c '^Z\|sleep')" >>/proc/1/fd/1
+				kill 1; sleep 100]])
+			require "cluster.shell"(c):start(("VEENA_TOKEN=%s %s veena worker --topic jobs -- sh job >>work.log 2>&1; "
+				.. "echo status $? >>work.log"):format(c.token, UNSHARE))
+			assert.same({ "0", "0" }, { wait_for(c.log, "\nleft: (%d+).*\nstatus (%d+)") })
+			assert.not_matches("VEENA_", harness.read(c.log))
+		end)
+	else
+		pending("as PID 1: user namespaces are not available")
+	end
+
+	harness.case("passes Python's output on unchanged with --no-prefix", OPTIONS, function(c)
+		set_up(c, 20, { partitions = 1 })
+		local _, out = require "cluster.shell"(c):start("unset PYTHONUNBUFFERED; VEENA_TOKEN=" .. c.token ..
+			[[ exec veena worker --topic jobs --no-prefix -- /usr/bin/python3 -c 'import time; print({}); time.sleep(100)']])
+		wait_for(out, "\n{}\n")
+	end)
+
+	harness.case("leaves on SIGTERM although nothing reads its own log", OPTIONS, function(c)
+		set_up(c, 20, { partitions = 1 })
+		require "cluster.shell"(c):start(("mkfifo full; exec 3<>full; dd if=/dev/zero of=full oflag=nonblock; "
+			.. "VEENA_TOKEN=%s veena worker --topic jobs -- sh -c 'echo started >>work.log; sleep 100' >full 2>&1 & "
+			.. "echo worker $! >>work.log; wait $!; echo status $? >>work.log"):format(c.token))
+		proc.kill(tonumber((wait_for(c.log, "worker (%d+).*started"))), proc.SIGTERM)
+		assert.equal("0", wait_for(c.log, "status (%d+)"))
 	end)
 
 	harness.case("restarts a failing command, and then tries it elsewhere", OPTIONS, function(c)
@@ -137,8 +153,9 @@ describe("veena worker", function()
 
 	harness.case("leaves no command behind when the supervisor dies while it starts one", OPTIONS, function(c)
 		set_up(c, 20, { partitions = 8 })
-		local script = [[echo "pid $$" >>"$0"
-			read -r args </proc/$PPID/cmdline; case $args in *__supervisor*) kill -9 $PPID; esac; exec sleep 100]]
+		local script = FIND_SUPERVISOR .. [[echo "pid $$" >>"$0"
+			read -r args </proc/$supervisor/cmdline; case $args in *__supervisor*) kill -9 $supervisor; esac
+			exec sleep 100]]
 		for i = 1, 8 do start(c, "w" .. i, script) end
 		wait_ended(wait_for(c.log, ("pid (%d+)\n"):rep(16)))
 	end)
@@ -176,7 +193,7 @@ describe("veena worker", function()
 
 	harness.case("needs no new thread for output, which could fail at the process limit", OPTIONS, function(c)
 		set_up(c, 20, { partitions = 1 })
-		local w = start(c, "a", 'echo $PPID $(grep Threads /proc/$PPID/status); exec sleep 100')
+		local w = start(c, "a", FIND_SUPERVISOR .. 'echo $supervisor $(grep Threads /proc/$supervisor/status); sleep 100')
 		local supervisor, before = wait_for(w.out, "(%d+) Threads: (%d+)")
 		assert.equal(before, wait_for("/proc/" .. supervisor .. "/status", "Threads:%s(%d+)"))
 	end)
@@ -214,6 +231,11 @@ describe("veena worker", function()
 		sh:exits(2, "veena worker -- true", "--topic is required")
 		sh:exits(2, "veena worker --topic jobs", "COMMAND... is missing")
 		sh:exits(2, "veena worker --topic jobs -- ./missing", "./missing is not an executable file")
+		sh:exits(2, "veena worker --topic jobs --shard-ports -- true", "--shard-ports needs --addr")
+		sh:exits(2, "veena worker --topic jobs --ready-port -- true", "--ready-port needs --shard-ports")
+		sh:exits(2, "veena worker --topic jobs --ready-timeout 5s -- true", "needs --ready-port or --ready-check")
+		sh:exits(2, "veena worker --topic jobs --http 8080 -- true", "expected HOST:PORT")
+		sh:exits(1, ("veena worker --topic jobs --http 127.0.0.1:%d -- true"):format(c.nodes[1].http_port), "cannot listen")
 		sh:exits(1, "VEENA_TOKEN=" .. c.token .. " veena worker --topic other -- true - -", "(forbidden)")
 	end)
 

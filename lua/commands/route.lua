@@ -1,0 +1,48 @@
+-- `veena route`: show the shard of a key, with its owner and address.
+
+local http = require "veena.http"
+local json = require "veena.json"
+local output = require "veena.output"
+
+local POLYNOMIAL = 0xedb88320 -- of zlib's CRC-32, which the Go and Python clients use too
+
+---@param bytes string
+---@return integer
+local function crc32(bytes)
+  local crc = 0xffffffff
+  for i = 1, #bytes do
+    crc = crc ~ bytes:byte(i)
+    for _ = 1, 8 do
+      crc = (crc >> 1) ~ (crc & 1) * POLYNOMIAL
+    end
+  end
+  return crc ~ 0xffffffff
+end
+
+local function state_of(route)
+  if route.alive then
+    return "running"
+  elseif route.leader == "" then
+    return "unassigned"
+  end
+  return route.fault or "offline"
+end
+
+local function show(route)
+  output.table({ "SHARD", "OWNER", "ADDRESS", "STATE" },
+    { { route.topic .. "/" .. route.partition, route.leader, route.addr, state_of(route) } })
+end
+
+return {
+  name = "route",
+  args = { "TOPIC", "KEY" },
+  about = "Show the shard of a key, with its owner and address",
+  example = "veena route orders alice",
+  run = function(c, call)
+    local topic, key = call.args[1], call.args[2]
+    local routes = c:call("GET", "/v1/topics/" .. http.escape(topic) .. "/routes").routes
+    local route = routes[crc32(key) % #routes + 1]
+    route.topic = topic
+    output.answer(call, route, { method = "GET", body = json.encode(route) .. "\n" }, show)
+  end,
+}

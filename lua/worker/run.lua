@@ -1,0 +1,127 @@
+-- One run of a command, in the supervisor: its reaper (see src/cli/reaper.h), its pipes, and the signals to it.
+
+local channel = require "veena.worker.channel"
+local output = require "veena.worker.output"
+local process = require "veena.process"
+local uv = require "luv"
+
+---@class worker.Run: worker.Launch
+---@field id integer
+---@field stop_by number? the end of its grace period, once it has to stop
+---@field state "running"|"exited"|"abandoned"|"ended"|nil nil until it is spawned. It has "exited" while descendants
+---outlive the command's own process, and is "abandoned" if its reaper died before them.
+---@field reaper integer? the pid, until the reaper exits
+---@field tie { read: integer, write: integer }? a pipe whose closing kills the command's process group
+---@field signal "sigterm"|"sigkill"|nil the last one that it was sent
+---@field failure string? how it ended without being asked to
+---@field code integer? its exit status in that case
+
+local run = {}
+
+local function close_pipe(ends)
+  uv.fs_close(ends.read)
+  uv.fs_close(ends.write)
+end
+
+local function open_pipes(count)
+  local pipes = {}
+  for i = 1, count do
+    local ends, problem = uv.pipe({ nonblock = false }, { nonblock = false })
+    if not ends then
+      for _, each in ipairs(pipes) do
+        close_pipe(each)
+      end
+      return nil, problem
+    end
+    pipes[i] = ends
+  end
+  return pipes
+end
+
+local function environment(extra)
+  local values, list = uv.os_environ(), {}
+  -- Python buffers its output to a pipe, and discards the buffer when SIGTERM ends it.
+  values.PYTHONUNBUFFERED = values.PYTHONUNBUFFERED or "1"
+  for name, value in pairs(extra) do
+    values[name] = value
+  end
+  for name, value in pairs(values) do
+    table.insert(list, name .. "=" .. value)
+  end
+  return list
+end
+
+local function note_exit(r, event)
+  r.state = "exited"
+  if r.signal then
+    return
+  elseif event.signal == 0 then
+    r.code, r.failure = event.code, "the command exited with status " .. event.code
+  else
+    r.failure = "the command was killed by signal " .. event.signal
+  end
+end
+
+local function note_event(r, event)
+  if event and event.is_empty then
+    r.state, r.reaper = "ended", nil
+  elseif event then
+    note_exit(r, event)
+  elseif r.state ~= "ended" then
+    r.state, r.reaper = "abandoned", nil
+    r.failure = r.failure or "the command's reaper process has ended"
+  end
+end
+
+---@param r worker.Run
+---@param changed member.Signal notified when the run's state changes
+---@return string? problem
+function run.spawn(r, changed)
+  local pipes, problem = open_pipes(4)
+  if not pipes then
+    return problem
+  end
+  local out, err, events, tie = table.unpack(pipes)
+  r.reaper, problem =
+    process.start_reaper(r.argv, environment(r.env), out.write, err.write, events.write, tie.read, tie.write)
+  if not r.reaper then
+    for _, each in ipairs(pipes) do
+      close_pipe(each)
+    end
+    return problem
+  end
+  r.state, r.tie = "running", tie
+  for _, each in ipairs{ out, err, events } do
+    uv.fs_close(each.write)
+  end
+  output.forward(out.read, 1, r.prefix)
+  output.forward(err.read, 2, r.prefix)
+  local pipe = uv.new_pipe()
+  assert(pipe:open(events.read))
+  channel.open(pipe, function(event)
+    note_event(r, event)
+    changed:notify()
+  end)
+end
+
+-- Closes the tie, which kills what is left of the command's process group.
+---@param r worker.Run
+function run.close(r)
+  if r.tie then
+    close_pipe(r.tie)
+    r.tie = nil
+  end
+end
+
+-- Signals the command and all its descendants.
+---@param r worker.Run
+---@param signal "sigterm"|"sigkill"
+function run.signal(r, signal)
+  r.signal = signal
+  process.stop_reaper(r.reaper, signal == "sigkill")
+  if signal == "sigkill" then
+    run.close(r)
+  end
+end
+
+return run

@@ -1,0 +1,147 @@
+/* The reaper is a fork of the supervisor that never returns to Lua. It keeps all signals blocked and waits for them, so
+ * a request that arrives while it starts is not lost, and a signal that is meant for the command does not end it. */
+#include "cli/reaper.h"
+
+#include <fcntl.h>
+#include <signal.h>
+#include <stdio.h>
+#include <stdnoreturn.h>
+#include <sys/prctl.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+#include "cli/descendants.h"
+
+/* The supervisor's requests. Some programs send SIGUSR1 or SIGTERM to their parent. */
+#define REQUEST_TERM (SIGRTMIN + 1)
+#define REQUEST_KILL (SIGRTMIN + 2)
+#define KILL_INTERVAL_NS 20000000
+#define EXIT_CANNOT_RUN 127
+
+/* The reaper's descriptors after the standard three. */
+enum { FD_EVENTS = 3, FD_TIE_READ, FD_TIE_WRITE, FD_END };
+
+/* Closes the supervisor's other descriptors, which include the ties of other runs. The sources are all above FD_END,
+ * because the supervisor's event loop holds the lower numbers. */
+static bool arrange_descriptors(const struct reaper_command *c)
+{
+	if (dup2(c->out, STDOUT_FILENO) < 0 || dup2(c->err, STDERR_FILENO) < 0 || dup2(c->events, FD_EVENTS) < 0 ||
+	    dup2(c->tie[0], FD_TIE_READ) < 0 || dup2(c->tie[1], FD_TIE_WRITE) < 0)
+		return false;
+	closefrom(FD_END);
+	return true;
+}
+
+/* When the other end of this pipe closes, the kernel sends SIGKILL to the caller's process group. */
+static bool kill_on_hangup(int fd)
+{
+	return fcntl(fd, F_SETOWN, -getpgrp()) == 0 && fcntl(fd, F_SETSIG, SIGKILL) == 0 &&
+	       fcntl(fd, F_SETFL, O_ASYNC) == 0;
+}
+
+/* Returns only on failure. Both ends of the tie are armed, because the kernel may close the descriptors of a dying
+ * process in either order. Until closefrom this process holds the tie itself, so it must die with its parent. */
+static void exec_command(const struct reaper_command *c)
+{
+	sigset_t none;
+
+	close(STDIN_FILENO);
+	if (prctl(PR_SET_PDEATHSIG, SIGKILL, 0, 0, 0) != 0 || setsid() < 0 || !kill_on_hangup(FD_TIE_READ) ||
+	    !kill_on_hangup(FD_TIE_WRITE) || open("/dev/null", O_RDONLY) != STDIN_FILENO)
+		return;
+	closefrom(FD_EVENTS); /* An exec that hangs must not keep the tie open. */
+	for (int number = 1; number < NSIG; number++)
+		(void)signal(number, SIG_DFL);
+	sigemptyset(&none);
+	pthread_sigmask(SIG_SETMASK, &none, NULL);
+	execvpe(c->argv[0], c->argv, c->env);
+}
+
+static noreturn void fail_to_run(const struct reaper_command *c)
+{
+	dprintf(STDERR_FILENO, "cannot run %s: %m\n", c->argv[0]);
+	_exit(EXIT_CANNOT_RUN);
+}
+
+/* Collects the children that have exited, and sets `*command` to 0 if it is among them. Returns whether any is left. */
+static bool reap_children(pid_t *command)
+{
+	for (;;) {
+		int status;
+		const pid_t pid = waitpid(-1, &status, WNOHANG | __WALL);
+
+		if (pid <= 0)
+			return pid == 0;
+		if (pid == *command) {
+			dprintf(FD_EVENTS, "{\"code\": %d, \"signal\": %d}\n",
+			        WIFEXITED(status) ? WEXITSTATUS(status) : 0,
+			        WIFSIGNALED(status) ? WTERMSIG(status) : 0);
+			*command = 0;
+		}
+	}
+}
+
+static void await_descendants(pid_t command, pid_t supervisor)
+{
+	const struct timespec interval = { .tv_nsec = KILL_INTERVAL_NS };
+	bool is_killing = false;
+	sigset_t all;
+
+	sigfillset(&all);
+	while (reap_children(&command)) {
+		if (getppid() != supervisor)
+			is_killing = true;
+		if (is_killing)
+			descendants_signal(SIGKILL, command, NULL, 0);
+		const int number = sigtimedwait(&all, NULL, is_killing ? &interval : NULL);
+
+		if (number == REQUEST_TERM) {
+			descendants_signal(SIGTERM, command, NULL, 0);
+			descendants_signal(SIGCONT, command, NULL, 0);
+		} else if (number == REQUEST_KILL) {
+			is_killing = true;
+		}
+	}
+}
+
+static noreturn void run_reaper(const struct reaper_command *c, pid_t supervisor)
+{
+	/* SIGCONT announces the supervisor's death even to a reaper that is stopped. Until that is arranged, the reaper
+	 * stays in the supervisor's process group, which the worker kills. */
+	if (!arrange_descriptors(c) || prctl(PR_SET_PDEATHSIG, SIGCONT, 0, 0, 0) != 0 ||
+	    prctl(PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0) != 0 || setsid() < 0)
+		fail_to_run(c);
+	(void)prctl(PR_SET_NAME, "shard-reaper", 0, 0, 0);
+	/* fork would run libuv's handler, which closes descriptors whose numbers have been reused. */
+	const pid_t command = _Fork();
+
+	if (command == 0)
+		exec_command(c);
+	if (command <= 0)
+		fail_to_run(c);
+	closefrom(FD_TIE_READ);
+	await_descendants(command, supervisor);
+	dprintf(FD_EVENTS, "{\"is_empty\": true}\n");
+	_exit(0);
+}
+
+pid_t reaper_start(const struct reaper_command *command)
+{
+	const pid_t supervisor = getpid();
+	sigset_t all, before;
+
+	sigfillset(&all);
+	pthread_sigmask(SIG_SETMASK, &all, &before);
+	const pid_t pid = fork();
+
+	if (pid == 0)
+		run_reaper(command, supervisor);
+	pthread_sigmask(SIG_SETMASK, &before, NULL);
+	return pid;
+}
+
+void reaper_stop(pid_t reaper, bool force)
+{
+	(void)kill(reaper, force ? REQUEST_KILL : REQUEST_TERM);
+	(void)kill(reaper, SIGCONT);
+}

@@ -1,0 +1,33 @@
+/* cli/reaper.h - the parent process of one run of a command under `veena worker`.
+ *
+ * A reaper is a child of the supervisor and a subreaper, so every process that the command starts remains its
+ * descendant. It exits when it has none left. It has no clock: the supervisor tells it when to signal them. If the
+ * supervisor dies, the reaper kills them at once. It keeps the supervisor's standard input open until it exits, which
+ * lets the worker wait for the reapers of a dead supervisor.
+ *
+ * It writes two lines of JSON to `events`: {"code": N, "signal": N} when the command's own process has exited, and
+ * {"is_empty": true} when all descendants have.   Thread: main.
+ */
+#ifndef CLI_REAPER_H
+#define CLI_REAPER_H
+
+#include <stdbool.h>
+#include <sys/types.h>
+
+struct reaper_command {
+	char **argv, **env;
+	int out, err; /* the command's standard output and error */
+	int events;
+	/* A pipe. When the supervisor closes it or dies, the kernel kills the command's process group, even if the
+	 * reaper was killed too. */
+	int tie[2];
+};
+
+/* Returns the reaper's pid, or -1 with errno. It does not wait for the command, which may hang while it starts. If the
+ * command cannot be executed, it prints why and exits with status 127. The caller keeps its descriptors. */
+pid_t reaper_start(const struct reaper_command *command);
+
+/* Makes the reaper send SIGTERM to each descendant, or with `force` send SIGKILL until none is left. */
+void reaper_stop(pid_t reaper, bool force);
+
+#endif /* CLI_REAPER_H */

@@ -13,10 +13,12 @@ SENTINEL_DEBS := redis-sentinel
 GO_DEBS := golang-go
 # The job runner in contrib/workers, and its test
 JOBS_DEBS := postgresql python3-psycopg
+# `make bench-workers`
+DEPLOY_BENCH_DEBS := python3-celery lua-socket
 # `make check`
 CHECK_DEBS := git valgrind tmux chromium chromium-driver fonts-dejavu-core lua-check clang-format clang-tidy cppcheck \
 	shellcheck spin python3-yaml strace systemd procps zsh nginx-light haproxy $(REDIS_DEBS) $(GO_DEBS) go-staticcheck \
-	flake8 mypy python3-psycopg
+	flake8 mypy python3-psycopg python3-pip python3-setuptools python3-wheel
 FUZZ_DEBS := clang libclang-rt-dev libcmocka-dev
 PACK_DEBS := build-essential
 # `make deb-trial` boots a Debian in a container.

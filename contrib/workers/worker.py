@@ -1,113 +1,42 @@
 #!/usr/bin/env python3
-"""A veena worker with only the standard library. The rule numbers are those of docs/reference/workers.md."""
-import http.client
-import json
+"""The Python worker at its path and with its interface of release 0.4.0. New programs use the package in ../python.
+
+Run as a program, it does the work that `veena conformance --worker` expects.
+"""
 import os
-import signal
 import sys
-import threading
 import time
-import urllib.error
-import urllib.request
-from typing import Any, Callable
+from pathlib import Path
+from typing import Callable
+
+PACKAGE_ROOT = Path(__file__).resolve().parent.parent / "python"
+if (PACKAGE_ROOT / "veena").is_dir():  # A copy of this file in another place uses the installed package.
+    sys.path.insert(0, str(PACKAGE_ROOT))
+
+import veena  # noqa: E402
+from veena.shards import now  # noqa: E402, F401
 
 Shard = tuple[str, int, int]  # topic, number, fencing token
 Work = Callable[[Shard, Callable[[], bool]], None]  # It must return soon after its second argument returns False.
-NO_RESPONSE = 599
 
 
-def now() -> float:
-    return time.clock_gettime(time.CLOCK_BOOTTIME)
-
-
-class Worker:
+class Worker(veena.Worker):
     def __init__(self, urls: list[str], token: str, topics: list[str], work: Work) -> None:
-        self.urls, self.token, self.topics, self.work = urls, token, topics, work
-        self.server, self.id, self.session, self.version, self.leaving = 0, "", "", 0, False
-        self.stop_at: dict[Shard, float] = {}  # the shards that may run, and until when
-        self.running: set[Shard] = set()
-        self.wake = threading.Event()
+        super().__init__(topics, lambda shard, run: work((shard.topic, shard.number, shard.token), run.is_active),
+                         client=veena.Client(urls, token=token, cacert=os.getenv("VEENA_CACERT", "")))
 
-    def call(self, method: str, path: str, body: object, timeout: float) -> tuple[int, Any]:
-        server, headers = self.server, {"Authorization": f"Bearer {self.token}", "Content-Type": "application/json"}
-        if self.id:
-            path, headers["X-Veena-Session"] = f"/{self.id}{path}", f"{self.id}:{self.session}"
-        data = None if body is None else json.dumps(body).encode()
-        request = urllib.request.Request(f"{self.urls[server]}/v1/workers{path}", data, headers, method=method)
-        try:
-            with urllib.request.urlopen(request, timeout=timeout) as response:
-                return response.status, json.loads(response.read() or "{}")
-        except (OSError, http.client.HTTPException, ValueError) as error:
-            status = error.code if isinstance(error, urllib.error.HTTPError) else NO_RESPONSE
-            print(f"{method} {request.full_url}: {error}", file=sys.stderr)
-        if status >= 500:
-            self.server = (server + 1) % len(self.urls)
-        time.sleep(0.1 if status >= 500 or status == 404 else 1)
-        return status, None
+    @property
+    def id(self) -> str:
+        session = self._session
+        return session.id if session else ""
 
-    def poll_changes(self) -> None:
-        while True:
-            status, hint = self.call("GET", f"/changes?version={self.version}", None, 5) if self.id else (0, None)
-            if status == 404 or hint and hint["version"] > self.version:
-                self.wake.set()
-            time.sleep(0.02)
-
-    def run_shard(self, shard: Shard) -> None:
-        try:
-            self.work(shard, lambda: now() < self.stop_at.get(shard, 0))
-        finally:
-            if now() < self.stop_at.get(shard, 0):
-                time.sleep(1)  # It failed. Retry here; a fuller worker would release it with `error`.
-            self.running.remove(shard)
-            self.wake.set()
-
-    def serve(self, interval: float, lease: float) -> None:
-        """Sends heartbeats until veena has forgotten this worker, or the worker has handed everything over."""
-        asked: list[Shard] = []  # Rule 5: veena keeps asking for a release until it has received it.
-        give_up_at, status = float("inf"), 200
-        while now() < give_up_at:
-            give_up_at = min(give_up_at, now() + lease) if self.leaving else give_up_at
-            if status == NO_RESPONSE:  # rule 1
-                status, _ = self.call("GET", "/changes?version=1", None, lease / 3)
-                continue
-            self.wake.clear()
-            sent, leaving = now(), self.leaving
-            released = [{"topic": s[0], "partition": s[1], "token": s[2]} for s in asked if s not in self.running]
-            body = {"version": self.version, "released": released[:4096], "leaving": leaving}
-            status, response = self.call("POST", "/heartbeat", body, lease / 3)
-            if status == 404 or response and leaving and not response["shards"]:
-                return
-            if not response:
-                continue
-            self.version = response["version"]
-            interval, lease = response["heartbeat_ms"] / 1000, response["lease_ms"] / 1000
-            listed = {(s["topic"], s["partition"], s["token"]): s for s in response["shards"]}
-            asked = [shard for shard, s in listed.items() if s["release"] or shard in asked]  # rule 4
-            # Rules 2 and 6. The last quarter of the lease is the time that the work has to stop.
-            self.stop_at = {shard: float("inf") if s["write_without_lease"] else sent + 0.75 * lease
-                            for shard, s in listed.items() if shard not in asked}
-            busy = {shard[:2] for shard in self.running.copy()}
-            for shard in self.stop_at:
-                if shard[:2] not in busy:  # rule 3
-                    self.running.add(shard)
-                    threading.Thread(target=self.run_shard, args=(shard,)).start()
-            if self.running.issuperset(asked):
-                self.wake.wait(sent + interval - now())  # rule 1
-
-    def run(self) -> None:
-        """Serves shards until `leaving` is set."""
-        threading.Thread(target=self.poll_changes, daemon=True).start()
+    def run(self, *, handle_signals: bool = False) -> None:
+        """Serves shards until `leaving` is set, and keeps trying if veena refuses the registration."""
         while not self.leaving:
-            self.id, self.version = "", 0
-            _, terms = self.call("POST", "", {"topics": self.topics}, 3)
-            if terms:
-                self.session, self.id = terms["session"], terms["id"]
-                self.serve(terms["heartbeat_ms"] / 1000, terms["lease_ms"] / 1000)
-            self.stop_at = {}  # rule 7
-            while self.running:
-                time.sleep(0.01)
-        if self.id:
-            self.call("DELETE", "", None, 3)
+            try:
+                super().run(handle_signals=handle_signals)
+            except veena.Error:
+                time.sleep(1)  # The refusal has been logged.
 
 
 def log_work(shard: Shard, is_active: Callable[[], bool]) -> None:
@@ -118,8 +47,16 @@ def log_work(shard: Shard, is_active: Callable[[], bool]) -> None:
             log.write("%s %s %d %d\n" % (os.environ["WORKER_NAME"], *shard))
 
 
+def main() -> None:
+    for name in "WORKER_TOPIC", "WORKER_NAME", "WORKER_LOG":
+        if not os.getenv(name):
+            sys.exit(f"worker.py: {name} is not set")
+    try:
+        veena.Worker(os.environ["WORKER_TOPIC"], lambda shard, run: log_work(shard, run.is_active),
+                     name=os.environ["WORKER_NAME"]).run()
+    except (veena.Error, OSError, ValueError) as error:
+        sys.exit(f"worker.py: {error}")
+
+
 if __name__ == "__main__":
-    with open(os.environ["VEENA_TOKEN_FILE"]) as file:
-        worker = Worker(os.environ["VEENA_URL"].split(","), file.read().strip(), [os.environ["WORKER_TOPIC"]], log_work)
-    signal.signal(signal.SIGTERM, lambda *_: setattr(worker, "leaving", True))
-    worker.run()
+    main()

@@ -7,35 +7,42 @@ local VEENA = os.getenv("VEENA") or "build/veena"
 local PYTHON = "contrib/workers/worker.py"
 local NO_CLUSTER = { nodes = 1, start = false }
 local WORKERS = {
-	{ "the Python example", "/usr/bin/python3 " .. PYTHON },
+	{ "the Python example", "/usr/bin/python3 -B " .. PYTHON },
 	{ "veena worker", VEENA .. " worker --topic jobs -- tests/workers/probe" },
 	{ "the Go example", VEENA:match("^(.*/)") .. "example-worker" },
 }
 
--- Edits of the Python example: the fault, its scenario, the expected message, the text and its replacement.
+-- Edits of the Python worker: the fault, its scenario, the expected message, the file, the text and its replacement.
+local SESSION, SHARDS, CLIENT = "python/veena/worker.py", "python/veena/shards.py", "python/veena/client.py"
+local EXAMPLE = "workers/worker.py"
 local FAULTS = {
 	{ "releases before the work has stopped", "handover", "after it had released it",
-		" if s not in self.running]", "]" },
-	{ "never releases", "handover", "did not hand jobs/0 over", "released[:4096]", "[]" },
-	{ "ignores its lease", "lease", "had two owners|after its lease", "sent + 0.75 * lease", "sent + 100 * lease" },
+		SHARDS, "if slot.run:  # rule 3", 'if slot.run and not (grant and grant["release"]):' },
+	{ "never releases", "handover", "did not hand jobs/0 over", SHARDS, "released[:ITEMS_MAX]", "[]" },
+	{ "ignores its lease", "lease", "had two owners|after its lease", SESSION, "sent + 0.75", "sent + 100" },
 	{ "counts the lease from the response", "late-response", "had two owners|after its lease",
-		"sent + 0.75 * lease", "now() + 0.85 * lease" },
-	{ "stays with a dead server", "failover", "did not hand|not every shard", "(server + 1) % len(self.urls)", "0" },
-	{ "sends heartbeats without a response", "deaf", "gets no response", "if status == NO_RESPONSE:", "if False:" },
-	{ "releases only once", "lost-release", "did not hand jobs/0 over",
-		'            status, response = self.call("POST", "/h',
-		'            body["released"] = [r for r in released if r not in getattr(self, "sent", [])]\n' ..
-		'            self.sent = released\n            status, response = self.call("POST", "/h' },
-	{ "releases only what it has started", "unstarted", "did not hand jobs/0 over", '            asked = [shard',
-		'            listed = {k: s for k, s in listed.items() if not s["release"] or k in self.running or k in asked}\n' ..
-		'            asked = [shard' },
-	{ "keeps a shard that is no longer listed", "delete", "after its lease", "            busy = {",
-		"            self.stop_at.update({s: sent + lease for s in self.running.copy() if s not in listed})\n" ..
-		"            busy = {" },
-	{ "never registers again", "forgotten", "not every shard", "if status == 404 or response and", "if response and" },
-	{ "exits without leaving", "leave", "without leaving", 'setattr(worker, "leaving", True)', "os._exit(0)" },
-	{ "invents its token", "kill", "logged no work with token", "*shard))", "*shard[:2], 1))" },
+		SESSION, "sent + 0.75", "now() + 0.85" },
+	{ "stays with a dead server", "failover", "did not hand|not every shard",
+		CLIENT, "(server + 1) % len(self.urls)", "0" },
+	{ "sends heartbeats without a response", "deaf", "gets no response",
+		SESSION, "if session.is_unanswered:", "if False:" },
+	{ "releases only once", "lost-release", "did not hand jobs/0 over", SESSION, "sent = now()",
+		'body["released"] = [r for r in released if r not in getattr(self, "sent", [])]; ' ..
+		"self.sent = released; sent = now()" },
+	{ "releases only what it has started", "unstarted", "did not hand jobs/0 over", SHARDS, "slot.grant = grant",
+		'slot.grant = None if grant and grant["release"] and _differ(slot.grant, grant, "token") else grant' },
+	{ "keeps a shard that is no longer listed", "delete", "after its lease",
+		SHARDS, "listed.get(name)", "listed.get(name, slot.grant)" },
+	{ "never registers again", "forgotten", "not every shard", SESSION, "error.status == 404:  # rule 7", "False:" },
+	{ "exits without leaving", "leave", "without leaving", SESSION, "*_: self.stop()", '*_: __import__("os")._exit(0)' },
+	{ "invents its token", "kill", "logged no work with token", EXAMPLE, "*shard))", "*shard[:2], 1))" },
 }
+
+local function edit(path, text, replacement)
+	local source = harness.read(path)
+	local from, to = assert(source:find(text, 1, true))
+	assert(assert(io.open(path, "w")):write(source:sub(1, from - 1), replacement, source:sub(to + 1))):close()
+end
 
 local runs = 0
 
@@ -67,15 +74,13 @@ describe("the conformance tester for workers", function()
 	end
 
 	for i = 1, harness.scaled(1, #FAULTS) do
-		local name, scenario, messages, text, replacement = table.unpack(FAULTS[i])
+		local name, scenario, messages, file, text, replacement = table.unpack(FAULTS[i])
 		harness.case("catches a worker that " .. name, NO_CLUSTER, function(c)
-			local source, path = harness.read(PYTHON), c.dir .. "/broken.py"
-			local from, to = assert(source:find(text, 1, true))
-			source = source:sub(1, from - 1) .. replacement .. source:sub(to + 1)
+			local path = c.dir .. "/" .. EXAMPLE
+			assert(os.execute("cp -r contrib/python contrib/workers " .. c.dir))
+			edit(c.dir .. "/" .. file, text, replacement)
 			-- A longer step keeps a loaded machine from hiding an early release.
-			source = i == 1 and source:gsub("time.sleep%(0.1%)\n", "time.sleep(0.1)\n            is_active() or time.sleep(1)\n")
-				or source
-			assert(assert(io.open(path, "w")):write(source)):close()
+			if i == 1 then edit(path, "time.sleep(0.1)", "time.sleep(0.1); is_active() or time.sleep(1)") end
 			local status, report, output = start(c, "/usr/bin/python3 " .. path, "--scenario", scenario, "--patience",
 				harness.scaled("60s", "20s"))()
 			local is_expected = false

@@ -1,0 +1,70 @@
+-- The Python package, as pip installs it. worker_conformance_spec.lua checks its use of the protocol.
+
+local harness = require "cluster.harness"
+local shell = require "cluster.shell"
+local workers = require "cluster.worker_commands"
+local proc, route, wait_for = harness.proc, workers.route, workers.wait_for
+
+local PROGRAM = [[
+import os, sys, veena
+
+def work(shard, run):
+    if not os.path.exists("fixed"):
+        raise RuntimeError("no\ndatabase")
+    run.running(port=9000 + shard.number)
+    print(f"shard {shard.number} of {run.shard_count}")
+    run.sleep()
+
+veena.Worker("jobs", work, addr="127.0.0.1:1", reports_running=True, http=("127.0.0.1", int(sys.argv[1]))).run()
+]]
+
+local RELEASED_PROGRAM = [[
+import os, time, worker
+
+def work(shard, is_active):
+    print("%s/%d has token %d" % shard)
+    w.leaving = True
+    while is_active():
+        time.sleep(0.01)
+
+w = worker.Worker([os.getenv("VEENA_URL")], "unused", ["jobs"], work)
+w.run()
+]]
+
+describe("the Python package", function()
+	local options = { nodes = 1, tls = true, auth = "secret-of-admin" }
+	harness.case("installs, reads the variables of client.env, and reports its shards", options, function(c)
+		local n, sh, port = workers.set_up(c, 20, { partitions = 1 }), shell(c), proc.free_ports(1)[1]
+		sh:ok("cp -r $OLDPWD/contrib/python source && /usr/bin/python3 -m pip install -q --no-index --no-build-isolation "
+			.. "--target site ./source && test -e site/veena/py.typed")
+		sh:write("program.py", PROGRAM)
+		sh:write("password", "\u{feff}\r\nsecret-of-jobs\r\n")
+		local python = " VEENA_URL=https://127.0.0.1:" .. proc.free_ports(1)[1] .. ",$N1 "
+			.. "VEENA_CACERT=ca.pem VEENA_USER=jobs PYTHONPATH=site exec /usr/bin/python3 -u "
+		local wait, out = sh:start("echo pid $$; VEENA_PASSWORD=secret-of-jobs" .. python .. "program.py " .. port)
+		harness.eventually(20000, "health has the exception", function()
+			return n:get("/v1/health").body:find("RuntimeError: no database"), harness.read(out)
+		end)
+		assert.is_false(route(n).alive)
+		workers.wait_for_probe(port, " 503 ")
+		sh:write("fixed", "")
+		workers.wait_for_probe(port, "200 OK")
+		sh:ok("VEENA_PASSWORD_FILE=password" .. python .. [[-c 'import veena; print(veena.Routes("jobs").lookup("a"))']],
+			"addr='127.0.0.1:9000', alive=True")
+		n:patch("/v1/topics/jobs", { partitions = 2 }, 200)
+		wait_for(out, "0 of 2")
+		proc.kill(tonumber((wait_for(out, "pid (%d+)"))), proc.SIGTERM)
+		assert.equal(0, (wait()))
+		assert.equal("", route(n).leader)
+	end)
+
+	harness.case("keeps the path and interface of worker.py, and needs no token", { nodes = 1 }, function(c)
+		local sh = shell(c)
+		sh:ok("veena topics create jobs --partitions 1 --stateless; touch work.log")
+		sh:write("program.py", RELEASED_PROGRAM)
+		sh:ok("PYTHONPATH=$OLDPWD/contrib/workers /usr/bin/python3 -B program.py", "jobs/0 has token")
+		sh:start("WORKER_TOPIC=jobs WORKER_NAME=a WORKER_LOG=work.log "
+			.. "exec /usr/bin/python3 -B $OLDPWD/contrib/workers/worker.py")
+		wait_for(c.dir .. "/work.log", "^a jobs 0 %d+\n")
+	end)
+end)

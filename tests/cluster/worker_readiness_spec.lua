@@ -1,0 +1,91 @@
+-- When the commands of `veena worker` count as running, and how routes and the worker's probe show that.
+
+local harness = require "cluster.harness"
+local shell = require "cluster.shell"
+local workers = require "cluster.worker_commands"
+local proc, OPTIONS, set_up, start, route = harness.proc, workers.OPTIONS, workers.set_up, workers.start, workers.route
+local write, wait_for, wait_for_probe = workers.write, workers.wait_for, workers.wait_for_probe
+
+local function wait_for_route(n, field, value)
+	return harness.eventually(20000, ("the route's %s is %s"):format(field, value), function()
+		local current = route(n)
+		return current[field] == value and current
+	end)
+end
+
+describe("veena worker", function()
+	harness.case("becomes ready once its check passes", OPTIONS, function(c)
+		local n, port = set_up(c, 20, { partitions = 1 }), proc.free_ports(1)[1]
+		start(c, "a", "exec sleep 100", "--http", "127.0.0.1:" .. port, "--ready-check",
+			('setsid sleep 100 & echo "check $!" >>%s; test -e %s.$SHARD_NUMBER'):format(c.log, c.log))
+		assert.is_falsy(workers.is_running(wait_for(c.log, "check (%d+)\ncheck")))
+		assert.same({ false, "starting" }, { route(n).alive, route(n).fault })
+		assert.matches("^HTTP/1.1 503", workers.ask(port, "GET /readyz HTTP/1.1\r\n\r\n"))
+		write(c.log .. ".0", "")
+		wait_for_probe(port, "200 OK")
+		assert.is_true(route(n).alive)
+	end)
+
+	harness.case("stays unready while every start fails, and not after one has stayed up", OPTIONS, function(c)
+		local n, port = set_up(c, 20, { partitions = 1 }), proc.free_ports(1)[1]
+		start(c, "a", '[ -e "$0.go" ] && exec sleep 100; exit 3', "--http", "127.0.0.1:" .. port)
+		assert.matches("status 3", wait_for_route(n, "fault", "failed").fault_reason)
+		assert.matches("^HTTP/1.1 503", workers.ask(port, "GET /readyz HTTP/1.1\r\n\r\n"))
+		write(c.log .. ".go", "")
+		wait_for_probe(port, "200 OK")
+		assert.is_true(route(n).alive)
+	end)
+
+	harness.case("gives up a shard whose check hangs", OPTIONS, function(c)
+		set_up(c, 20, { partitions = 1 })
+		local a = start(c, "a", "exec sleep 100", "--ready-check", "sleep 100", "--ready-timeout", "300ms")
+		wait_for(a.out, "not ready after 0.3 s: the check did not finish; releasing the shard")
+		wait_for(start(c, "b", "exec sleep 100", "--ready-after", "0").out, "jobs/0: running")
+	end)
+
+	harness.case("serves the example cache on the port that the key's route shows", OPTIONS, function(c)
+		local n, sh, port = set_up(c, 20, { partitions = 2 }), shell(c), proc.free_ports(1)[1]
+		local host = ("127.77.%d.%d"):format(port // 256, port % 256)
+		local stranger = c:spawn { "lua5.4", "-e", ("local socket = require 'socket'; local _ = socket.bind(%q, 18100); "
+			.. "print('bound'); socket.sleep(100)"):format(host), out = c.log }
+		wait_for(c.log, "bound")
+		start(c, "a", "exec /usr/bin/python3 contrib/workers/cache/server.py " .. host, "--addr", host .. ":18100",
+			"--shard-ports", "--ready-port")
+		assert.matches("another process listens on port 18100", wait_for_route(n, "fault", "failed").fault_reason)
+		proc.kill(stranger, proc.SIGKILL)
+		assert.equal(host .. ":18100", wait_for_route(n, "alive", true).addr)
+		local login = ("VEENA_TOKEN=%s "):format(c.token)
+		local client = login .. "PYTHONPATH=$OLDPWD/contrib/python /usr/bin/python3 -B "
+			.. "$OLDPWD/contrib/workers/cache/client.py jobs "
+		sh:ok(client .. "größe large")
+		assert.equal("large\n", sh:ok(client .. "größe"))
+		sh:exits(1, client .. "123456789", "Not Found")
+		assert.matches("jobs/1 +a%-%x+ +" .. host .. ":18101 +running", sh:ok(login .. "veena route jobs größe"))
+	end)
+
+	harness.case("survives any bytes on its probe's port", OPTIONS, function(c)
+		set_up(c, 20, { partitions = 1 })
+		local port, request = proc.free_ports(1)[1], "GET /healthz?a=b HTTP/1.1\r\nHost: a\r\n\r\n"
+		start(c, "a", "exec sleep 100", "--http", "127.0.0.1:" .. port, "--ready-after", "0")
+		wait_for_probe(port, "200 OK")
+		for _ = 1, harness.scaled(300, 10000) do
+			local mutated = request:gsub(".", function()
+				return math.random(20) == 1 and string.char(math.random(0, 255)):rep(math.random(0, 3) ^ 9 // 1)
+			end)
+			local response = workers.ask(port, mutated)
+			assert(response == "" or response:find("^HTTP/1.1 [24]0[04] "), ("%q"):format(mutated))
+		end
+		assert.matches("200 OK.*\r\nok\n$", workers.ask(port, request))
+	end)
+end)
+
+describe("veena route", function()
+	harness.case("uses the documented hash", OPTIONS, function(c)
+		set_up(c, 20, { partitions = 64 })
+		local sh, command = shell(c), ("VEENA_TOKEN=%s veena route jobs "):format(c.token)
+		for key, shard in pairs { ["''"] = 0, a = 3, ["123456789"] = 38, ["größe"] = 9 } do
+			assert.matches("\njobs/" .. shard .. " .* unassigned", sh:ok(command .. key))
+		end
+		sh:ok(command .. "a --json", '"partition":3')
+	end)
+end)

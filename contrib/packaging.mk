@@ -25,14 +25,14 @@ install: all man ## Install into PREFIX (DESTDIR= for packages)
 	install -m 644 $(B)/veenad.8 $(TO)/share/man/man8
 	install -D -m 644 $(B)/lib/veena/spec.so $(TO)/lib/lua/5.4/veena/spec.so
 	set -e; for f in $(POLICY_FILES) contrib/redis/*.lua contrib/datanode/*.lua $(GO_FILES) contrib/go/cmd/*/*.lua \
-		$(filter contrib/workers/%,$(FILES)); do \
+		$(filter-out %.pyc,$(filter contrib/workers/% contrib/python/veena/% %/pyproject.toml,$(FILES))); do \
 		install -D -m 644 $$f $(TO)/share/veena/$$f; done
 	install -m 644 README.md LICENSE $(filter-out %/README.md %.mk %.lua,$(wildcard contrib/*.*)) $(TO)/share/doc/veena
 	set -e; for f in $$(find docs -type f); do install -D -m 644 $$f $(TO)/share/doc/veena/$$f; done
 	cp -RL --no-preserve=mode contrib/helm $(TO)/share/veena/contrib && chmod -R a+rX $(TO)/share/veena/contrib/helm
 	install -m 755 contrib/three-nodes $(TO)/share/doc/veena
 	sed -i 's,(\.\./docs/,(docs/,g' $(TO)/share/doc/veena/CHANGELOG.md
-	set -e; for unit in veenad@.service veena-redis@.service; do \
+	set -e; for unit in veenad@.service veena-redis@.service veena-worker@.service; do \
 		sed $(call quote,s|@PREFIX@\([^ ]*\)|$(unit_quote)$(subst &,\&,$(PREFIX))\1$(unit_quote)|g) \
 		contrib/systemd/$$unit >$(TO)/lib/systemd/system/$$unit; done
 	$(LUA) contrib/install-manual.lua $(TO)/share/doc/veena README.md $$(find docs -name '*.md')
@@ -77,7 +77,7 @@ JOBS_IMAGE ?= localhost/veena-example-jobs:latest
 build_image = $(BUILDER) build $(IMAGE_FLAGS) -f contrib/Containerfile --build-arg BASE=$(BASE) \
 	--build-arg VERSION=$(VERSION) --target $1 -t $2 .
 
-.PHONY: image image-example-broker image-example-jobs kube-trial
+.PHONY: image image-example-broker image-example-jobs kube-trial rollout-trial
 image: ## Build the container image (IMAGE=name BASE=debian image BUILDER=podman, docker or buildah)
 	$(call build_image,veena,$(IMAGE))
 image-example-broker: ## Build the example broker's image (BROKER_IMAGE=name)
@@ -87,3 +87,5 @@ image-example-jobs: image ## Build the example job runner's image (JOBS_IMAGE=na
 		-t $(JOBS_IMAGE) contrib/workers/jobs
 kube-trial: ## Test the chart in a new namespace of the current kubeconfig's cluster, with both images (OLD_IMAGE=name to upgrade from)
 	tests/deploy/kube-trial $(IMAGE) $(BROKER_IMAGE) $(FROM) $(or $(OLD_IMAGE),$(IMAGE))
+rollout-trial: ## Test a good and a bad rollout of the job runner's Deployment in the current kubeconfig's cluster (PG* name its database)
+	tests/deploy/rollout-trial $(IMAGE) $(JOBS_IMAGE)

@@ -6,7 +6,7 @@ $(B)/timed-worker: $(GO_FILES) tests/workers/go.mod tests/workers/main.go
 
 faults-build $(if $(findstring worker,$(or $(SPEC),worker)),cluster): $(B)/example-worker
 
-.PHONY: deps-jobs jobs-test bench-workers
+.PHONY: deps-jobs jobs-test bench-workers bench-deploys
 deps-jobs:
 	$(call install_debs,$(JOBS_DEBS))
 jobs-test: deps-jobs all ## Test the example job runner against PostgreSQL, under faults
@@ -15,3 +15,7 @@ jobs-test: deps-jobs all ## Test the example job runner against PostgreSQL, unde
 bench-workers: deps-go deps-jobs all $(B)/timed-worker ## Benchmark stateless shards (WORKERS=100 SHARDS=4096 ROUNDS=5)
 	@FAILOVER_S=10 $(B)/veena run tests/workers/jobs.lua
 	@$(on_idle) $(B)/veena run tests/workers/bench.lua
+	@$(MAKE) bench-deploys
+bench-deploys: all ## Only the rollouts, the crash loop and the wrappers of bench-workers (ROWS='rollout bad crash owners')
+	$(call install_debs,$(DEPLOY_BENCH_DEBS))
+	@$(on_idle) $(B)/veena run tests/workers/deploys.lua

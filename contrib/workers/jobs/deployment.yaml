@@ -10,8 +10,8 @@ kind: Deployment
 metadata: {name: jobs}
 spec:
   replicas: 3
-  minReadySeconds: 5 # A new pod registers before an old one hands its shards over.
-  strategy: {rollingUpdate: {maxSurge: 100%, maxUnavailable: 0}}
+  # One new pod starts, and an old one stops only after the new one is ready. A bad release never gets further.
+  strategy: {rollingUpdate: {maxSurge: 1, maxUnavailable: 0}}
   selector: {matchLabels: {app: jobs}}
   template:
     metadata: {labels: {app: jobs}}
@@ -33,9 +33,10 @@ spec:
             - {name: VEENA_URL, value: "https://veena-0.$(SERVERS),https://veena-1.$(SERVERS),https://veena-2.$(SERVERS)"}
             - {name: VEENA_TOKEN_FILE, value: /etc/jobs/token}
             - {name: VEENA_CACERT, value: /etc/jobs/ca.crt}
-          args: [--topic=jobs, --grace=10s, --, runner.py]
-          # A worker that cannot reach veena keeps trying. A rollout must not replace the working pods with it.
-          readinessProbe: {exec: {command: [veena, topics, get, jobs]}, timeoutSeconds: 10}
+          args: [--topic=jobs, --grace=10s, "--http=:7950", --, runner.py]
+          # The pod is ready once it has a lease and its first shards run. The topic needs more shards than the
+          # Deployment has replicas, or a new pod may get none, and be ready without having run its command.
+          readinessProbe: {httpGet: {path: /readyz, port: 7950}, periodSeconds: 2}
           volumeMounts:
             - {name: login, mountPath: /etc/jobs, readOnly: true}
       volumes:

@@ -309,7 +309,7 @@ struct node_status {
 	raft_index term_start;    /* leader: index of its no-op */
 	uint64_t contact_ms;      /* monotonic time of raft_view.contact_ms */
 	uint64_t slow_write_ms;   /* how long a write to the log takes, or 0 unless that is slow */
-	bool apply_stalled;       /* Committed entries have waited for too long, and none was applied. */
+	bool apply_overdue;       /* Committed entries have waited for too long, and none was applied. */
 	uint64_t leader_since_ms; /* monotonic; 0 unless leader */
 	bool configured;          /* holds a Raft configuration */
 	bool stopping;            /* node_begin_stop was called */

@@ -43,7 +43,7 @@ bool svc_is_ready(struct svc *s, char *why, size_t cap)
 		text = "cannot append to the log: the disk is full";
 	else if (node_staleness_ms(s->shared->node) > 5000)
 		text = "cannot append to the log: more than 5s behind the leader";
-	else if (st->apply_stalled)
+	else if (st->apply_overdue)
 		text = "cannot apply committed entries; check its disk";
 	else if (s->shared->auth && fsm_domain_version(s->shared->fsm, FSM_DOMAIN_USERS) == 0)
 		text = "no users yet";

@@ -31,6 +31,7 @@ install: all man ## Install into PREFIX (DESTDIR= for packages)
 	set -e; for f in $$(find docs -type f); do install -D -m 644 $$f $(TO)/share/doc/veena/$$f; done
 	cp -RL --no-preserve=mode contrib/helm $(TO)/share/veena/contrib && chmod -R a+rX $(TO)/share/veena/contrib/helm
 	install -m 755 contrib/three-nodes $(TO)/share/doc/veena
+	chmod 755 $(TO)/share/veena/contrib/workers/*/*.py
 	sed -i 's,(\.\./docs/,(docs/,g' $(TO)/share/doc/veena/CHANGELOG.md
 	set -e; for unit in veenad@.service veena-redis@.service veena-worker@.service; do \
 		sed $(call quote,s|@PREFIX@\([^ ]*\)|$(unit_quote)$(subst &,\&,$(PREFIX))\1$(unit_quote)|g) \

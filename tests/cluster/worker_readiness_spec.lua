@@ -63,6 +63,23 @@ describe("veena worker", function()
 		assert.matches("jobs/1 +a%-%x+ +" .. host .. ":18101 +running", sh:ok(login .. "veena route jobs größe"))
 	end)
 
+	local held_back = { nodes = 1, alone = true, auth = OPTIONS.auth, flags = { "--max-entry-type", "143" } }
+	harness.case("begins to report states when an upgrade ends, without a restart", held_back, function(c)
+		local n, port = set_up(c, 20, { partitions = 2 }), proc.free_ports(1)[1]
+		local w = start(c, "a", "exec sleep 100", "--http", "127.0.0.1:" .. port, "--ready-after", "0",
+			"--addr", "127.0.0.1:8100", "--shard-ports")
+		wait_for(w.out, "will not show the shards' ports.*running.*running")
+		wait_for_probe(port, "200 OK")
+		n:kill()
+		c.flags = { "--bootstrap" }
+		n:start()
+		wait_for(w.out, ": ready\n")
+		harness.eventually(20000, "the route has the port", function()
+			return n:get("/v1/topics/jobs/routes", 200).json.routes[2].addr == "127.0.0.1:8101"
+		end)
+		assert.not_matches("stopped", harness.read(w.out))
+	end)
+
 	harness.case("survives any bytes on its probe's port", OPTIONS, function(c)
 		set_up(c, 20, { partitions = 1 })
 		local port, request = proc.free_ports(1)[1], "GET /healthz?a=b HTTP/1.1\r\nHost: a\r\n\r\n"

@@ -14,6 +14,7 @@
 
 #include "codec/field.h"
 #include "model/faults.h"
+#include "model/liveness.h"
 #include "model/maintenance.h"
 #include "model/moves.h"
 #include "model/protocol.h"
@@ -143,7 +144,9 @@
 	X(MIGRATE_5, 144, "migrate to format 5", cmd_migrate, cmd_migrate_type)                                        \
 	X(WORKER_STATUS, 145, "worker status", cmd_worker_status, cmd_worker_status_type)                              \
 	X(WORKER_SPARE, 146, "worker spare", cmd_name, cmd_member_name_type)                                           \
-	X(WORKERS_TIMEOUT, 147, "workers timeout", cmd_workers_timeout, cmd_workers_timeout_type)
+	X(WORKERS_TIMEOUT, 147, "workers timeout", cmd_workers_timeout, cmd_workers_timeout_type)                      \
+	X(MEMBER_WITHHOLD, 148, "member withhold", cmd_member_withhold, cmd_member_withhold_type)                      \
+	X(REPLICAS_SET_ASIDE, 149, "replicas set aside", cmd_replicas_evict, cmd_replicas_evict_type)
 
 enum command_type {
 #define COMMAND_ENUM(name, number, text, tag, type) CMD_##name = (number),
@@ -152,7 +155,7 @@ enum command_type {
 };
 
 #define COMMAND_NARAD_MAX 37
-#define COMMAND_MAX 147 /* newest type this release applies: what a server reports as entry_types */
+#define COMMAND_MAX 149 /* newest type this release applies: what a server reports as entry_types */
 
 struct command_info {
 	unsigned type;                     /* enum command_type */

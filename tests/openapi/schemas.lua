@@ -84,7 +84,10 @@ return {
 	-- Members
 	member_record = [[id addr status:(alive,dead) draining:bool kind:(server,broker,worker) placeable:bool tags:string{}
 		labels:string{} topics?:string[] store_id? features?:string[] broker_status?:(active,silent,stopped) +serving_fault
-		failures?:uint delayed?:bool avoided?:bool prompt?:uint cordoned?:bool maintenance?:maintenance]],
+		failures?:uint delayed?:bool avoided?:bool prompt?:uint cordoned?:bool maintenance?:maintenance
+		withheld?:withheld liveness_reason?]],
+	withheld = "work:bool leadership:bool in_sync:bool measures:measure[]",
+	measure = "name:(delay,avoid,demote,set_aside) until?:int reason?",
 	maintenance = "reason author since:int until:int",
 	maintenance_list = "members:maintained_member[]",
 	maintained_member = "id +maintenance leads:uint up:bool",

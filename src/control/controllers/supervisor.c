@@ -16,6 +16,7 @@
 #include "fsm/fsm.h"
 #include "fsm/members/steps.h"
 #include "fsm/serving/blame.h"
+#include "fsm/serving/withheld.h"
 
 #define HANDOVER_MS 3000 /* The rebalance policy has this long to choose a successor itself. */
 #define SILENT_LIMITS 10
@@ -331,8 +332,9 @@ static void review_avoided(struct turn *t)
 		const uint32_t doublings = o->stalls - 1 < AVOID_DOUBLINGS ? o->stalls - 1 : AVOID_DOUBLINGS;
 		const uint64_t until_ms = o->stalled_ms + (AVOID_LIMITS * t->stall_ms << doublings);
 		if (steady_ms >= until_ms) {
-			const struct cmd_broker_marks c = fsm_stop_avoiding(m->id, o);
-			entry_builder_add(&t->entry, CMD_BROKER_MARKS, &c);
+			struct fsm_observed next = *o;
+			fsm_measure_set_active(&next, MEASURE_AVOID, false);
+			fsm_add_withhold(&t->entry, m->id, &next, true);
 			continue;
 		}
 		t->tallies[i].is_avoided = true;

@@ -185,6 +185,15 @@ static int distrust_lost_logs(struct apply *a, const struct cmd_broker_register 
 	return rc;
 }
 
+static enum broker_start classify_start(const struct fsm_broker *old, bool running, bool clean)
+{
+	if (running)
+		return START_SAME_PROCESS;
+	if (!fsm_broker_is_known(old))
+		return START_FIRST;
+	return clean ? START_AFTER_STOP : START_AFTER_CRASH;
+}
+
 int fsm_broker_register(struct apply *a, const void *command)
 {
 	const struct cmd_broker_register *c = command;
@@ -215,7 +224,7 @@ int fsm_broker_register(struct apply *a, const void *command)
 	renew(&now, a->index, c->lease_ms);
 	rc = store_broker(a, m->id, &old, &now);
 	if (rc == 0)
-		rc = observed_on_register(a, m->id, !running, !running && !clean && fsm_broker_is_known(&old));
+		rc = observed_on_register(a, m->id, classify_start(&old, running, clean));
 	if (rc || running)
 		return rc;
 	/* A rolled-back cluster changes no partition now, and cannot remember single ones for later. */

@@ -59,7 +59,7 @@ struct fsm_member {
 	bool draining;
 	bool placeable;    /* it takes partitions and no operator cordoned it */
 	bool offers;       /* the first half: its own report */
-	bool last_resort;  /* Only a delay or a stalled move keeps it from being placeable. */
+	bool last_resort;  /* It would be placeable, but new work is withheld from it. */
 	struct str tags;   /* a JSON object; "{}" = none */
 	struct str labels; /* the same, operators' */
 	enum fsm_broker_status broker_status;

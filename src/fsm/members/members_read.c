@@ -7,6 +7,7 @@
 #include "fsm/fsm_internal.h"
 #include "fsm/members/maintenance.h"
 #include "fsm/serving/serving.h"
+#include "fsm/serving/withheld.h"
 #include "fsm/workers/workers_internal.h"
 
 /* ---- single rows ---- */
@@ -74,7 +75,7 @@ int fsm_get_member_extra(struct store_txn *txn, struct str id, struct fsm_member
 		rc = fsm_get_maintenance(txn, id, &out->maintenance);
 	if (out->maintenance.deadline_ms)
 		out->placeable = false;
-	out->last_resort = out->placeable && (out->observed.marks & (MARK_DELAYED | MARK_AVOIDED));
+	out->last_resort = out->placeable && fsm_withholds(&out->observed, WITHHOLD_WORK);
 	out->placeable = out->placeable && !out->last_resort;
 	return rc;
 }
@@ -95,6 +96,9 @@ static void write_observed(struct json_writer *w, const struct fsm_member_extra 
 		json_field_bool(w, "delayed", true);
 	if (x->observed.marks & MARK_AVOIDED)
 		json_field_bool(w, "avoided", true);
+	fsm_write_withheld(w, &x->observed);
+	if (x->observed.liveness.reason.len)
+		json_field_str(w, "liveness_reason", x->observed.liveness.reason);
 	if (x->observed.prompt)
 		json_field_u64(w, "prompt", x->observed.prompt);
 }
@@ -295,8 +299,7 @@ static int read_row(struct store_txn *txn, struct str id, struct str record, str
 	};
 	if (extra.topics.len)
 		out->topics = arena_str(a, extra.topics);
-	if (extra.observed.reason.len)
-		out->observed.reason = arena_str(a, extra.observed.reason);
+	fsm_observed_keep(&out->observed, a);
 	if (fsm_in_maintenance(out)) {
 		out->maintenance.reason = arena_str(a, extra.maintenance.reason);
 		out->maintenance.author = arena_str(a, extra.maintenance.author);

@@ -158,9 +158,8 @@ int fsm_replica_resign(struct apply *a, const void *command)
 }
 
 /* This is right in any state, so it names no versions, and a concurrent report cannot get the entry refused. */
-int fsm_replicas_evict(struct apply *a, const void *command)
+static int evict(struct apply *a, const struct cmd_replicas_evict *c, enum partition_event_kind kind)
 {
-	const struct cmd_replicas_evict *c = command;
 	int rc = rule_stored_topic_name(c->topic) ? rollback_check(a) : FSM_INVALID;
 	if (rc || is_judging(a))
 		return rc;
@@ -169,12 +168,22 @@ int fsm_replicas_evict(struct apply *a, const void *command)
 		struct place p;
 		rc = place_load(a, c->topic, c->partitions.items[i], &p);
 		if (rc == 0)
-			rc = place_apply(a, &p, &(struct partition_event){ .kind = EVENT_EVICT });
+			rc = place_apply(a, &p, &(struct partition_event){ .kind = kind });
 		else if (rc == ERR_NOTFOUND)
 			rc = 0;
 	}
 	a->places_follow = false;
 	return rc ? rc : places_flush(a);
+}
+
+int fsm_replicas_evict(struct apply *a, const void *command)
+{
+	return evict(a, command, EVENT_EVICT);
+}
+
+int fsm_replicas_set_aside(struct apply *a, const void *command)
+{
+	return evict(a, command, EVENT_SET_ASIDE);
 }
 
 /* ---- The replica set ---- */

@@ -4,6 +4,7 @@
 #include "fsm/partitions/protocol_internal.h"
 #include "fsm/recovery/recovery.h"
 #include "fsm/serving/serving.h"
+#include "fsm/serving/withheld.h"
 
 int fsm_get_partition(struct store_txn *txn, struct str topic, uint32_t partition, struct fsm_partition *out)
 {
@@ -33,6 +34,7 @@ static int get_broker(struct store_txn *txn, const struct place *p, struct str i
 		return rc;
 	out->unresponsive = o.marks & MARK_UNRESPONSIVE;
 	out->cannot_follow = fsm_cannot_follow(txn, id, &o, p->topic, p->partition);
+	out->set_aside = fsm_withholds(&o, WITHHOLD_IN_SYNC);
 	out->has_steps = fsm_member_has_steps(txn, id);
 	out->in_doubt = out->has_steps || fsm_reports_doubt(txn, id, &o, p->topic, p->partition);
 	return 0;

@@ -173,6 +173,30 @@ static int on_evict(const struct transition *t)
 	return replicas_equal(&t->before->set, &p->set) ? keep_unchanged(t) : refill_in_sync(p);
 }
 
+bool partition_can_spare_set_aside(const struct place *p, const struct partition_facts *facts)
+{
+	int64_t working = 0;
+	for (size_t i = 0; i < p->set.count; i++) {
+		const struct broker_facts *b = &facts->brokers[i];
+		working += p->set.items[i].in_sync && b->status == FSM_BROKER_ACTIVE && !b->set_aside &&
+		           !b->cannot_follow && !b->in_doubt;
+	}
+	return p->owner.len && working >= partition_set_aside_floor(facts->min_in_sync);
+}
+
+/* Another replica may have failed since the controller looked, so the floor is checked here. As after a fault, the
+ * replica stays complete until the leader's next report. */
+static int on_set_aside(const struct transition *t)
+{
+	struct place *p = t->now;
+	if (!partition_can_spare_set_aside(p, t->facts))
+		return keep_unchanged(t);
+	for (size_t i = 1; i < p->set.count; i++)
+		if (p->set.items[i].in_sync && t->facts->brokers[i].set_aside)
+			make_eligible(&p->set.items[i]);
+	return replicas_equal(&t->before->set, &p->set) ? keep_unchanged(t) : 0;
+}
+
 static int on_resign(const struct transition *t)
 {
 	struct place *p = t->now;
@@ -430,6 +454,7 @@ static int (*const handlers[EVENT_COUNT])(const struct transition *t) = {
 	[EVENT_ADD] = on_add,
 	[EVENT_REMOVE] = on_remove,
 	[EVENT_CANCEL] = on_cancel,
+	[EVENT_SET_ASIDE] = on_set_aside,
 	[EVENT_LEGACY_ELECT] = legacy_elect,
 	[EVENT_LEGACY_REPORT] = legacy_report,
 };
@@ -437,7 +462,7 @@ static int (*const handlers[EVENT_COUNT])(const struct transition *t) = {
 bool partition_event_needs_faults(const struct place *p, const struct partition_event *e)
 {
 	return e->kind == EVENT_EVICT || e->kind == EVENT_REMOVE || e->kind == EVENT_CANCEL ||
-	       (e->kind == EVENT_ELECT && (e->early || is_replacing(p)));
+	       e->kind == EVENT_SET_ASIDE || (e->kind == EVENT_ELECT && (e->early || is_replacing(p)));
 }
 
 int partition_apply(const struct place *p, const struct partition_facts *facts, const struct partition_event *e,

@@ -31,6 +31,7 @@ struct broker_facts {
 	/* These cost more to load, so only partition_event_needs_faults promises them. */
 	bool unresponsive;  /* MARK_UNRESPONSIVE */
 	bool cannot_follow; /* fsm_cannot_follow */
+	bool set_aside;     /* A place in the in-sync set is withheld from it. */
 	bool in_doubt;      /* fsm_replica_is_in_doubt */
 	bool has_steps;     /* Its last restart has not reached all of its partitions. */
 };
@@ -63,13 +64,14 @@ enum partition_event_kind {
 	EVENT_SET_OWNER,   /* `replica` owns an unreplicated partition, which is moving to `other` unless that is empty.
 	                    */
 	EVENT_COMPLETE,    /* The target of such a move becomes the owner. */
-	EVENT_ELECT,  /* `replica` leads a new epoch. If it is empty, the partition goes offline in the same one. */
-	EVENT_REPORT, /* The leader has reported `replica`, which may be itself. */
-	EVENT_RESIGN, /* `replica` gives up its leadership and in-sync status. */
-	EVENT_EVICT,  /* Silent and faulty followers leave the in-sync set. */
-	EVENT_ADD,    /* `replica` is added, to replace `other` unless that is empty. */
-	EVENT_REMOVE, /* `replica` is removed at once. */
-	EVENT_CANCEL, /* The move to `replica` is aborted. */
+	EVENT_ELECT,     /* `replica` leads a new epoch. If it is empty, the partition goes offline in the same one. */
+	EVENT_REPORT,    /* The leader has reported `replica`, which may be itself. */
+	EVENT_RESIGN,    /* `replica` gives up its leadership and in-sync status. */
+	EVENT_EVICT,     /* Silent and faulty followers leave the in-sync set. */
+	EVENT_ADD,       /* `replica` is added, to replace `other` unless that is empty. */
+	EVENT_REMOVE,    /* `replica` is removed at once. */
+	EVENT_CANCEL,    /* The move to `replica` is aborted. */
+	EVENT_SET_ASIDE, /* Followers that are set aside leave the in-sync set, if the partition can spare them. */
 
 	EVENT_LEGACY_ELECT, /* The entry types of release 0.1.0. */
 	EVENT_LEGACY_REPORT,
@@ -105,6 +107,15 @@ int partition_check_early_handover(const struct place *p, const struct partition
 
 /* Does a member other than `id` have a complete replica that is not in doubt? It needs the faults. */
 bool partition_has_stand_in(const struct place *p, const struct partition_facts *facts, struct str id);
+
+/* Setting a broker aside leaves at least this many replicas in sync. */
+static inline int64_t partition_set_aside_floor(int64_t min_in_sync)
+{
+	return min_in_sync > 2 ? min_in_sync : 2;
+}
+
+/* Are that many replicas in sync, working and not set aside? It needs the faults. */
+bool partition_can_spare_set_aside(const struct place *p, const struct partition_facts *facts);
 
 /* ---- Replica sets ---- */
 

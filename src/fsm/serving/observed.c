@@ -2,6 +2,7 @@
  *
  *   x_observed   member -> struct fsm_observed as MessagePack */
 #include "base/fault.h"
+#include "base/mem.h"
 #include "fsm/serving/serving_internal.h"
 
 /* The partitions of a failing broker are handed over in several entries. That is one failure. */
@@ -25,14 +26,30 @@ static const struct field observed_fields[] = {
 	FIELD(U64, fsm_observed, deposed_ms, "deposed_ms", 0),
 	FIELD(U32, fsm_observed, stalls, "stalls", 0),
 	FIELD(U64, fsm_observed, stalled_ms, "stalled_ms", 0),
+	FIELD_SUB(RECORD, fsm_observed, liveness, "liveness", 0, liveness_record),
 };
 static const struct record_type observed_type = RECORD_TYPE("observed state", fsm_observed, observed_fields);
+
+/* A row without a liveness record keeps the layout of format 3, which lacks the last field. */
+static const struct record_type short_type = { "observed state", observed_fields, ARRAY_LEN(observed_fields) - 1,
+	                                       sizeof(struct fsm_observed) };
+
+static const struct record_type *choose_layout(const struct liveness_record *r)
+{
+	bool is_used = r->reason.len || r->restarted_ms || r->crashed_ms;
+	for (size_t i = 0; i < MEASURE_COUNT; i++)
+		is_used |= r->measures[i].count > 0;
+	return is_used ? &observed_type : &short_type;
+}
 
 static int decode(struct str row, struct fsm_observed *out)
 {
 	struct arena unused = { 0 }; /* The string points into the row. */
 	struct err e;
-	const int rc = record_read_mp(&observed_type, row.p, row.len, &unused, out, &e);
+	struct mp_reader header;
+	mp_reader_init(&header, row.p, row.len);
+	const struct record_type *type = mp_read_array(&header) == short_type.count ? &short_type : &observed_type;
+	const int rc = record_read_mp(type, row.p, row.len, &unused, out, &e);
 	arena_fini(&unused);
 	return rc;
 }
@@ -59,11 +76,25 @@ int fsm_find_deposed(struct store_txn *txn, struct str *id)
 	return rc;
 }
 
+static void keep_text(struct str *text, struct arena *arena)
+{
+	if (text->len)
+		*text = arena_str(arena, *text);
+}
+
+void fsm_observed_keep(struct fsm_observed *o, struct arena *arena)
+{
+	keep_text(&o->reason, arena);
+	keep_text(&o->liveness.reason, arena);
+	for (size_t i = 0; i < MEASURE_COUNT; i++)
+		keep_text(&o->liveness.measures[i].reason, arena);
+}
+
 int observed_load(struct apply *a, struct str id, struct fsm_observed *out)
 {
 	const int rc = fsm_get_observed(a->txn, id, out);
-	if (rc == 0 && out->reason.len)
-		out->reason = arena_str(a->arena, out->reason);
+	if (rc == 0)
+		fsm_observed_keep(out, a->arena);
 	return rc;
 }
 
@@ -73,7 +104,7 @@ int observed_store(struct apply *a, struct str id, struct fsm_observed *o)
 		fsm_note(a, FSM_DOMAIN_MEMBERS, id, FSM_OP_PUT);
 	o->version = a->index;
 	buf_clear(&a->value);
-	record_write_mp(&observed_type, o, &(struct mp_writer){ &a->value });
+	record_write_mp(choose_layout(&o->liveness), o, &(struct mp_writer){ &a->value });
 	return fsm_put(a, STORE_X_OBSERVED, id, (struct str){ (const char *)a->value.data, a->value.len }, 0);
 }
 
@@ -109,13 +140,30 @@ int observed_check_deposed(struct apply *a)
 	return FSM_LEASE_ACTIVE;
 }
 
-static void count_failure(struct apply *a, struct fsm_observed *o)
+void fsm_count_failure(struct fsm_observed *o, uint64_t steady_ms)
 {
 	o->failures += o->failures < FAILURES_MAX;
-	o->failed_index = a->index;
-	o->failed_ms = steady_time_of(a);
+	o->failed_ms = steady_ms;
 	if (o->failures >= FSM_FLAPPING_FAILURES)
 		o->marks |= MARK_BACKOFF;
+}
+
+static void count_failure(struct apply *a, struct fsm_observed *o)
+{
+	fsm_count_failure(o, steady_time_of(a));
+	o->failed_index = a->index;
+}
+
+int observed_start_delay(struct apply *a, struct str id, uint32_t failures)
+{
+	struct fsm_observed o;
+	const int rc = observed_load(a, id, &o);
+	if (rc)
+		return rc;
+	count_failure(a, &o);
+	o.failures = failures < FAILURES_MAX ? failures : FAILURES_MAX;
+	o.marks |= MARK_BACKOFF | MARK_DELAYED;
+	return observed_store(a, id, &o);
 }
 
 int observed_on_leadership_lost(struct apply *a, struct str id, bool by_fault)
@@ -163,15 +211,21 @@ int observed_update_broker(struct apply *a, struct str id, const struct fsm_brok
 	return observed_store(a, id, &o);
 }
 
-int observed_on_register(struct apply *a, struct str id, bool restarted, bool crashed)
+int observed_on_register(struct apply *a, struct str id, enum broker_start start)
 {
 	struct fsm_observed o;
 	int rc = observed_load(a, id, &o);
-	if (rc || format_of(a) < FSM_FORMAT_3 || !(crashed || o.version))
+	const bool crashed = start == START_AFTER_CRASH;
+	const bool is_timed = (crashed || start == START_AFTER_STOP) && format_of(a) >= FSM_FORMAT_5;
+	if (rc || format_of(a) < FSM_FORMAT_3 || !(crashed || is_timed || o.version))
 		return rc;
+	if (is_timed)
+		o.liveness.restarted_ms = steady_time_of(a);
+	if (is_timed && crashed)
+		o.liveness.crashed_ms = steady_time_of(a);
 	if (crashed)
 		count_failure(a, &o);
-	if (restarted) {
+	if (start != START_SAME_PROCESS) {
 		o.marks &= MARK_BACKOFF | MARK_DELAYED;
 		o.overdue = 0;
 	}
@@ -198,5 +252,30 @@ int fsm_broker_marks(struct apply *a, const void *command)
 	o.marks = o.prompt ? c->marks : c->marks & ~(uint32_t)MARK_UNRESPONSIVE;
 	o.failures = c->failures;
 	o.overdue = c->overdue;
+	return observed_store(a, c->id, &o);
+}
+
+/* As above, a stale command has no effect. */
+int fsm_member_withhold(struct apply *a, const void *command)
+{
+	const uint32_t marks = MARK_BACKOFF | MARK_DELAYED | MARK_AVOIDED;
+	const struct cmd_member_withhold *c = command;
+	struct fsm_observed o;
+	struct member m;
+	if (!rule_member_id(c->id) || c->failures > FAILURES_MAX || c->record.reason.len > LIVENESS_REASON_MAX)
+		return FSM_INVALID;
+	for (size_t i = 0; i < MEASURE_COUNT; i++)
+		if (c->record.measures[i].reason.len > LIVENESS_REASON_MAX)
+			return FSM_INVALID;
+	int rc = member_load(a, c->id, &m);
+	if (rc)
+		return rc == FSM_MEMBER_NOT_FOUND ? 0 : rc;
+	rc = observed_load(a, c->id, &o);
+	if (rc || is_judging(a) || o.version != c->version)
+		return rc;
+	o.marks = (o.marks & ~marks) | (c->marks & marks);
+	o.failures = c->failures;
+	o.failed_ms = c->failed_ms;
+	o.liveness = c->record;
 	return observed_store(a, c->id, &o);
 }

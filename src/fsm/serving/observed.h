@@ -11,6 +11,7 @@
 
 #include "base/entry.h"
 #include "model/faults.h"
+#include "model/liveness.h"
 #include "store/store.h"
 
 #define FSM_FLAPPING_FAILURES 3 /* A broker with this many recent failures is flapping. */
@@ -26,12 +27,13 @@ struct fsm_observed {
 	raft_index prompt;   /* It has been asked for a heartbeat at this index, and has sent none since. */
 	raft_index overdue;  /* Its unconfirmed leaderships up to this index should have started by now. */
 	uint32_t failures;
-	raft_index failed_index;  /* The last of them, */
-	uint64_t failed_ms;       /* and its steady time. */
-	raft_index deposed_index; /* The last early handover, */
-	uint64_t deposed_ms;      /* and how long the lease could last from then. */
-	uint32_t stalls;          /* How often it has been avoided because a move to it stalled, */
-	uint64_t stalled_ms;      /* and the steady time of the last. */
+	raft_index failed_index;         /* The last of them, */
+	uint64_t failed_ms;              /* and its steady time. */
+	raft_index deposed_index;        /* The last early handover, */
+	uint64_t deposed_ms;             /* and how long the lease could last from then. */
+	uint32_t stalls;                 /* How often it has been avoided because a move to it stalled, */
+	uint64_t stalled_ms;             /* and the steady time of the last. */
+	struct liveness_record liveness; /* Empty before format 5. See withheld.h. */
 };
 
 static inline bool fsm_has_reported(const struct fsm_observed *o, enum replica_condition condition)
@@ -44,13 +46,13 @@ static inline bool fsm_is_flapping(const struct fsm_observed *o)
 	return (o->marks & MARK_BACKOFF) && o->failures >= FSM_FLAPPING_FAILURES;
 }
 
-static inline struct cmd_broker_marks fsm_stop_avoiding(struct str id, const struct fsm_observed *o)
-{
-	return (struct cmd_broker_marks){ id, o->version, o->marks & ~(uint32_t)MARK_AVOIDED, o->failures, o->overdue };
-}
+/* Counts one more failure, and starts a delay if the broker is now flapping. */
+void fsm_count_failure(struct fsm_observed *o, uint64_t steady_ms);
 
 /* Never ERR_NOTFOUND. */
 MUST_CHECK int fsm_get_observed(struct store_txn *txn, struct str id, struct fsm_observed *out);
+/* Copies its strings into the arena, so that it outlives the transaction. */
+void fsm_observed_keep(struct fsm_observed *o, struct arena *arena);
 
 /* One replica in one condition. */
 struct fsm_condition {

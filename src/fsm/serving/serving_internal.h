@@ -5,7 +5,7 @@
 #include "fsm/fsm_internal.h"
 #include "fsm/serving/former.h"
 
-fsm_command_fn fsm_broker_faults, fsm_broker_marks, fsm_broker_prompt;
+fsm_command_fn fsm_broker_faults, fsm_broker_marks, fsm_broker_prompt, fsm_member_withhold, fsm_replicas_set_aside;
 
 /* observed.c */
 
@@ -14,8 +14,11 @@ MUST_CHECK int observed_store(struct apply *a, struct str id, struct fsm_observe
 /* Call whenever a broker's row is stored. */
 MUST_CHECK int observed_update_broker(struct apply *a, struct str id, const struct fsm_broker *old,
                                       const struct fsm_broker *now);
-/* A session began. `restarted`: in a new process. `crashed`: the previous process did not stop cleanly. */
-MUST_CHECK int observed_on_register(struct apply *a, struct str id, bool restarted, bool crashed);
+/* A session began. */
+enum broker_start { START_SAME_PROCESS, START_FIRST, START_AFTER_STOP, START_AFTER_CRASH };
+MUST_CHECK int observed_on_register(struct apply *a, struct str id, enum broker_start start);
+/* Delays a member that has failed this often. The liveness policy sets the length of the delay. */
+MUST_CHECK int observed_start_delay(struct apply *a, struct str id, uint32_t failures);
 /* The broker lost a leadership by resigning or, with `by_fault`, because it could not serve. */
 MUST_CHECK int observed_on_leadership_lost(struct apply *a, struct str id, bool by_fault);
 MUST_CHECK int observed_on_stalled_move(struct apply *a, struct str target);

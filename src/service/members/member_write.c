@@ -3,13 +3,17 @@
 #include <string.h>
 
 #include "base/clock.h"
+#include "fsm/formats.h"
 #include "fsm/recovery/recovery.h"
 #include "fsm/serving/former.h"
+#include "fsm/serving/withheld.h"
 #include "service/members/members.h"
 #include "service/write.h"
 
 struct member_write {
-	struct cmd_broker_marks marks; /* Uncordoning also ends the avoidance of a member; zeroed otherwise. */
+	bool pardons;                 /* An uncordon ends measures of the liveness policy, */
+	struct fsm_observed pardoned; /* with this result. */
+	enum fsm_format format;
 	union {
 		struct member_patch member_patch;
 		struct member_lost member_lost;
@@ -134,8 +138,12 @@ static enum svc_verdict patch_check(struct svc_task *t, struct store_txn *txn, s
 		v = check_match(t, txn, a, rc);
 	if (v == SVC_VERDICT_OK && b->placeable.set)
 		v = svc_write_require_entry(t, CMD_MEMBER_CORDON, a);
-	if (v == SVC_VERDICT_OK && b->placeable.value && (x.observed.marks & MARK_AVOIDED))
-		w->marks = fsm_stop_avoiding(t->rq.member_id, &x.observed);
+	w->pardons = v == SVC_VERDICT_OK && b->placeable.value && fsm_measures_pardon(&x.observed);
+	if (w->pardons) {
+		w->pardoned = x.observed;
+		w->format = fsm_get_format(txn);
+		fsm_observed_keep(&w->pardoned, &t->arena);
+	}
 	if (v != SVC_VERDICT_OK || b->labels.count == 0)
 		return v;
 	v = svc_write_require_entry(t, CMD_MEMBER_LABELS, a);
@@ -151,8 +159,8 @@ static void patch_build(struct svc_task *t, struct entry_builder *b)
 
 	if (p->placeable.set)
 		entry_builder_add(b, CMD_MEMBER_CORDON, &cordon);
-	if (w->marks.id.p)
-		entry_builder_add(b, CMD_BROKER_MARKS, &w->marks);
+	if (w->pardons)
+		fsm_add_withhold(b, t->rq.member_id, &w->pardoned, w->format < FSM_FORMAT_5);
 	if (p->labels.count > 0 || !p->placeable.set)
 		entry_builder_add(b, CMD_MEMBER_LABELS, &labels);
 }

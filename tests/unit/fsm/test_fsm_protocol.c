@@ -156,6 +156,22 @@ static void try_event(struct partition_event e)
 	EXPECT(t.change.is_stored || !(t.subject & t.was.replicas) || !(reports_loss() || is(EVENT_REPORT)));
 }
 
+/* Whichever brokers are set aside, two working replicas stay in sync, or min_in_sync if that is higher. */
+static void try_setting_aside(unsigned aside)
+{
+	unsigned working = 0;
+	for (size_t i = 0; i < N; i++) {
+		struct broker_facts *b = &t.facts.brokers[i];
+		b->set_aside = aside & 1u << i;
+		working |= b->status == FSM_BROKER_ACTIVE && !b->cannot_follow ? 1u << i : 0;
+	}
+	try_event((struct partition_event){ .kind = EVENT_SET_ASIDE });
+	const int others = __builtin_popcount(t.was.in_sync & working & ~aside);
+	const bool can_spare = t.was.leader && others >= 2 && others >= t.facts.min_in_sync;
+	EXPECT(t.now.in_sync == (can_spare ? t.was.in_sync & (~aside | t.was.leader) : t.was.in_sync));
+	EXPECT(t.now.complete == t.was.complete);
+}
+
 static void try_all_events(void)
 {
 	static const enum partition_event_kind plain[] = { EVENT_STOPPED,   EVENT_RETURNED, EVENT_RESTARTED,
@@ -163,6 +179,8 @@ static void try_all_events(void)
 		                                           EVENT_REMOVE,    EVENT_CANCEL };
 	const struct str none = STR_LIT("");
 	try_event((struct partition_event){ .kind = EVENT_EVICT });
+	for (unsigned aside = 0; aside < 1u << N; aside++)
+		try_setting_aside(aside);
 	for (size_t i = 0; i <= N; i++) {
 		const struct str id = ids[i];
 		for (size_t k = 0; k < ARRAY_LEN(plain); k++)
@@ -242,7 +260,7 @@ static void test_every_event_keeps_the_invariants(void **state)
 			try_all_events();
 		}
 	}
-	for (enum partition_event_kind kind = 0; kind <= EVENT_CANCEL; kind++)
+	for (enum partition_event_kind kind = 0; kind <= EVENT_SET_ASIDE; kind++)
 		assert_true(accepted[kind] > 0 || (kind >= EVENT_PLACE && kind <= EVENT_COMPLETE));
 }
 

@@ -163,6 +163,14 @@ static const struct {
 	  "id session arrived_index reports_states? leaving? states?{topic partition token state port? error?}" },
 	{ 146, "worker spare", "id" },
 	{ 147, "workers timeout", "stall_ms" },
+	{ 148, "member withhold",
+	  "id version marks failures failed_ms record{"
+	  "delay{active? lifted? count? since_ms? until_ms? until? reason?} "
+	  "avoid{active? lifted? count? since_ms? until_ms? until? reason?} "
+	  "demote{active? lifted? count? since_ms? until_ms? until? reason?} "
+	  "set_aside{active? lifted? count? since_ms? until_ms? until? reason?} "
+	  "reason? reason_ms? restarted_ms? crashed_ms?}" },
+	{ 149, "replicas set aside", "topic partitions" },
 };
 
 static void describe(const struct record_type *t, struct buf *out)

@@ -3639,10 +3639,12 @@ components:
         abort: { type: boolean }
         code: { type: string }
         dead: { type: boolean }
+        for_s: { type: number }
         from: { type: string }
         goal: { type: string }
         index: { type: integer, format: int64, minimum: 0 }
         leader: { type: string }
+        measure: { type: string }
         member: { type: string }
         outcome: { type: string }
         partition: { type: integer, format: int64 }
@@ -4193,6 +4195,13 @@ components:
       additionalProperties: false
       properties: { members: { type: array, items: { type: string }, maxItems: 1000, minItems: 1 } }
       required: [members]
+    measure:
+      type: object
+      properties:
+        name: { type: string, enum: [delay, avoid, demote, set_aside] }
+        reason: { type: string }
+        until: { type: integer, format: int64 }
+      required: [name]
     member:
       type: object
       properties:
@@ -4216,6 +4225,7 @@ components:
         kind: { type: string, enum: [server, broker, worker] }
         labels: { type: object, additionalProperties: { type: string } }
         leader: { type: boolean }
+        liveness_reason: { type: string }
         maintenance: { $ref: "#/components/schemas/maintenance" }
         outbound_moves: { type: integer, format: int64, minimum: 0 }
         owned_partitions: { type: integer, format: int64, minimum: 0 }
@@ -4229,6 +4239,7 @@ components:
         topics: { type: array, items: { type: string } }
         unready_reason: { type: string }
         voter: { type: boolean }
+        withheld: { $ref: "#/components/schemas/withheld" }
       required:
         - id
         - addr
@@ -4345,6 +4356,7 @@ components:
         id: { type: string }
         kind: { type: string, enum: [server, broker, worker] }
         labels: { type: object, additionalProperties: { type: string } }
+        liveness_reason: { type: string }
         maintenance: { $ref: "#/components/schemas/maintenance" }
         placeable: { type: boolean }
         prompt: { type: integer, format: int64, minimum: 0 }
@@ -4352,6 +4364,7 @@ components:
         store_id: { type: string }
         tags: { type: object, additionalProperties: { type: string } }
         topics: { type: array, items: { type: string } }
+        withheld: { $ref: "#/components/schemas/withheld" }
       required: [id, addr, status, draining, kind, placeable, tags, labels]
     member_register:
       type: object
@@ -4614,9 +4627,11 @@ components:
       properties:
         abort: { type: boolean }
         dead: { type: boolean }
+        for_s: { type: number }
         from: { type: string }
         goal: { type: string }
         leader: { type: string }
+        measure: { type: string }
         member: { type: string }
         partition: { type: integer, format: int64 }
         reason: { type: string }
@@ -4842,6 +4857,7 @@ components:
             kind: { type: string, enum: [server, broker, worker] }
             labels: { type: object, additionalProperties: { type: string } }
             leader: { type: boolean }
+            liveness_reason: { type: string }
             maintenance: { $ref: "#/components/schemas/maintenance" }
             outbound_moves: { type: integer, format: int64, minimum: 0 }
             owned_partitions: { type: integer, format: int64, minimum: 0 }
@@ -4855,6 +4871,7 @@ components:
             topics: { type: array, items: { type: string } }
             unready_reason: { type: string }
             voter: { type: boolean }
+            withheld: { $ref: "#/components/schemas/withheld" }
           required:
             - id
             - addr
@@ -5685,9 +5702,11 @@ components:
       properties:
         abort: { type: boolean }
         dead: { type: boolean }
+        for_s: { type: number }
         from: { type: string }
         goal: { type: string }
         leader: { type: string }
+        measure: { type: string }
         member: { type: string }
         partition: { type: integer, format: int64 }
         pass: { type: integer, format: int64, minimum: 0 }
@@ -5702,6 +5721,7 @@ components:
         code: { type: string }
         intent: { $ref: "#/components/schemas/policy_intent" }
         pass: { type: integer, format: int64, minimum: 0 }
+        rule: { type: string }
       required: [code]
     user:
       type: object
@@ -5807,6 +5827,14 @@ components:
         - unclean
         - labels
     whoami: { type: object, properties: { admin: { type: boolean }, user: { type: string } }, required: [admin] }
+    withheld:
+      type: object
+      properties:
+        in_sync: { type: boolean }
+        leadership: { type: boolean }
+        measures: { type: array, items: { $ref: "#/components/schemas/measure" } }
+        work: { type: boolean }
+      required: [work, leadership, in_sync, measures]
     witness:
       type: object
       properties:

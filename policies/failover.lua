@@ -3,7 +3,7 @@
 --
 -- A silent leader has failover_after_s to return. Then the live in-sync replica that leads the fewest partitions takes
 -- over. Ties go to the lower id. Members that are not placeable, such as cordoned or flapping ones, come later, then
--- draining members, and those in maintenance last.
+-- those that the liveness policy has demoted or set aside, then draining members, and those in maintenance last.
 --
 -- An older broker may be unable to follow a newer one, so a lower `data_version` tag wins, except on a member that is
 -- draining or in maintenance.
@@ -16,7 +16,7 @@
 -- A leader with a fault hands over immediately, but only to a complete replica without one.
 --
 -- A draining leader hands over immediately, but only to an in-sync replica on a member that is not draining.
--- For a leader in maintenance, the core chooses the successor unless this policy does.
+-- For a leader that is demoted or in maintenance, the core chooses the successor unless this policy does.
 
 local failover = {}
 
@@ -60,6 +60,10 @@ local function has_versions(cluster, assignment)
   return false
 end
 
+local function is_demoted(m)
+  return m.withheld ~= nil and m.withheld.leadership
+end
+
 -- Returns the best replica that `fits` accepts and whose member has a recent heartbeat, or nil. With `early`, the
 -- replica must be one that need not wait for the leader's lease.
 local function best(cluster, assignment, fits, early)
@@ -69,7 +73,8 @@ local function best(cluster, assignment, fits, early)
     local m = replica.id ~= assignment.owner_id and fits(replica) and (replica.early or not early) and
       member(cluster, replica.id)
     if m and m.status == "alive" and m.silent_s < wait then
-      local rank, leads = m.maintenance and 3 or m.draining and 2 or m.placeable and 0 or 1, cluster:counts(m.id).leads
+      local rank = m.maintenance and 4 or m.draining and 3 or is_demoted(m) and 2 or m.placeable and 0 or 1
+      local leads = cluster:counts(m.id).leads
       local newer = chosen and rank < 2 and lowest < 2 and versions[replica.id] - version or 0
       local order = not chosen and -1 or newer ~= 0 and newer or rank ~= lowest and rank - lowest
         or ranking and ranking.compare(assignment, m.id, chosen.id) or 0
@@ -100,17 +105,21 @@ local function despite_heartbeats(cluster, assignment)
   return next_leader, next_leader and problem or "no working replica can take over yet, and " .. problem
 end
 
--- A healthy leader is replaced only if it is draining, or in maintenance while goals or versions choose its successor.
+-- A healthy leader is replaced only if it is draining or demoted, or in maintenance while goals or versions choose its
+-- successor.
 local function while_it_serves(cluster, assignment, leader)
-  if not (leader.draining or leader.maintenance and (ranking or has_versions(cluster, assignment))) then
+  local is_leaving = leader.draining or leader.maintenance and (ranking or has_versions(cluster, assignment))
+  if not (is_leaving or is_demoted(leader)) then
     return nil, leader.id .. " is alive"
   end
   local next_leader = best(cluster, assignment, function(r)
     local m = member(cluster, r.id)
     return r.in_sync and not r.lagging and not r.fault and m and not m.draining and not m.maintenance
+      and (is_leaving or not is_demoted(m))
   end)
-  return next_leader, next_leader and leader.id .. (leader.draining and " is draining" or " is in maintenance")
-    or "no in-sync replica is on a non-draining member"
+  local state = leader.draining and " is draining" or leader.maintenance and " is in maintenance"
+    or " leads only as a last resort"
+  return next_leader, next_leader and leader.id .. state or "no in-sync replica is on a non-draining member"
 end
 
 -- A server that was removed from Raft will not return, so there is no point in waiting for it.

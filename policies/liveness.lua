@@ -1,16 +1,199 @@
 --!veena 2
--- Marks a member dead after dead_after_s without a heartbeat.
+-- The liveness policy: how veena treats a member that is silent, keeps failing, is slow, or does not copy.
 --
--- `silent_s` counts only time that the current leader has observed, on a monotonic clock, so an election or a clock
--- change cannot make a member look dead. A dead member keeps its partitions, because it may return.
+-- The core measures, and this file decides. While a member is suspect, the core calls `review`, at the end of this
+-- file, every second with the evidence. The verdict that it returns can have these fields:
+--
+--   dead = true, reason = "..."    the member gets no partitions, and its replicas may be rebuilt elsewhere
+--   delay = { for_s, reason }      it gets no new work, counted from its last failure
+--   demote = { for_s, reason }     it leads only as a last resort
+--   set_aside = { for_s, reason }  both of those, and it leaves the in-sync sets that can spare it
+--   abort = { move, ... }          these stalled moves to it are given up,
+--   avoid = { for_s, reason }      and it gets no new work
+--
+-- Failover is not decided here: a silent leader is replaced after failover_after_s, whether it is dead or not.
+-- docs/reference/liveness.md lists the evidence, and the guarantees that the core keeps whatever this file returns.
 
-local liveness = {}
+local liveness = {
+  -- `veena policy set liveness NAME=VALUE` overrides these.
+  params = {
+    set_aside_slow = true, -- false: a slow broker is reported in health, but keeps its place
+  },
+}
 
--- Returns "dead" and the reason, or nil.
-function liveness.judge(cluster, member)
-  local limit = cluster:setting("dead_after_s")
+-- Most times below are multiples of this period, which is 10 s by default.
+local function period_s(cluster)
+  return cluster:setting("failover_after_s")
+end
+
+local function back_off(first_s, doublings, max_doublings)
+  return first_s * 2 ^ math.max(0, math.min(doublings, max_doublings))
+end
+
+-- ---- A silent member is dead after dead_after_s ----
+
+-- Returns why the member is dead, or nil. The limit may be as short as failover_after_s. `silent_s` counts only the
+-- time in which veena could have heard the member, so neither an election nor a clock change can make it look dead.
+local function why_dead(cluster, member, limits)
+  local limit = limits.dead_after_s or cluster:setting("dead_after_s")
   if member.silent_s > limit then
-    return "dead", string.format("no heartbeat for %d s; the limit is %d", member.silent_s // 1, limit)
+    return ("no heartbeat for %d s; the limit is %g"):format(member.silent_s // 1, limit)
+  end
+end
+
+-- ---- A member that keeps failing gets no new work ----
+
+-- The core starts a delay at the third failure, when a fault costs a broker a leadership, or when a worker returns
+-- after it has expired. The delay lasts one period, and doubles with each failure from the third.
+local function review_failures(cluster, evidence, verdict)
+  if evidence.delay.active then
+    verdict.delay = {
+      for_s = back_off(period_s(cluster), evidence.failures - 2, 6),
+      reason = ("recent failures: %d"):format(evidence.failures),
+    }
+  end
+end
+
+-- ---- A slow broker is set aside ----
+
+-- Returns whether most of these members or replicas are slow, or are already set aside.
+local function are_most_slow(cluster, suspects, list)
+  local count = 0
+  for _, item in ipairs(list) do
+    local evidence = suspects[item.id]
+    if evidence and (evidence.set_aside.active or evidence.slow and evidence.slow.for_s >= period_s(cluster) / 4) then
+      count = count + 1
+    end
+  end
+  return count > #list / 2
+end
+
+local function replicas_of(cluster, slow)
+  local assignment = cluster:assignment(slow.topic, slow.partition)
+  return assignment and assignment.replicas or {}
+end
+
+-- Returns whether the waits in `slow` began just after the broker `id` was set aside, on one of its partitions. The
+-- cause is then the load, which has moved with the leadership, and not either broker.
+local function has_moved_from(cluster, slow, id, set_aside)
+  local later_s = set_aside.age_s and set_aside.age_s - slow.age_s
+  if not later_s or later_s < 0 or later_s > 2 * period_s(cluster) then
+    return false
+  end
+  for _, replica in ipairs(replicas_of(cluster, slow)) do
+    if replica.id == id then
+      return true
+    end
+  end
+  return false
+end
+
+-- Returns why setting this slow broker aside would only rotate the leaderships, or nil.
+local function why_futile(cluster, member, evidence)
+  if evidence.set_aside.lifted and evidence.set_aside.age_s < 360 * period_s(cluster) then
+    return "setting it aside did not help the last time"
+  end
+  local suspects = cluster:evidence()
+  for id, other in pairs(suspects) do
+    if id ~= member.id and has_moved_from(cluster, evidence.slow, id, other.set_aside) then
+      return "the load came with the leaderships of " .. id
+    end
+  end
+  if are_most_slow(cluster, suspects, replicas_of(cluster, evidence.slow)) then
+    return "too few other replicas are faster"
+  end
+end
+
+local function review_slow(cluster, member, evidence, limits, verdict)
+  local slow = evidence.slow
+  if slow.for_s < (limits.slow_after_s or period_s(cluster)) then
+    return -- A single stall is no reason to move leaderships.
+  end
+  local futile = why_futile(cluster, member, evidence)
+  if futile then
+    verdict.reason = "it is slow, but " .. futile
+    return
+  end
+  -- The broker is tried again after six periods. Each trial that fails holds up writes, so the time doubles.
+  verdict.set_aside = {
+    for_s = back_off(6 * period_s(cluster), evidence.set_aside.count, 5),
+    reason = ("writes to %s/%d waited %.1f s for it"):format(slow.topic, slow.partition, slow.wait_s),
+  }
+end
+
+-- A broker that was set aside in vain returns at once, since its partitions are safer with it.
+local function review_set_aside(cluster, member, evidence, verdict)
+  for id, other in pairs(cluster:evidence()) do
+    if id ~= member.id and other.slow and other.slow.for_s >= period_s(cluster)
+      and has_moved_from(cluster, other.slow, member.id, evidence.set_aside) then
+      verdict.set_aside = { for_s = 0, reason = ("writes now wait for %s instead"):format(id) }
+    end
+  end
+end
+
+-- ---- A move without progress is given up ----
+
+local function review_moves(cluster, evidence, limits, verdict)
+  for _, move in ipairs(evidence.stalled_moves) do
+    local stall_s = limits.move_stall_s or cluster:setting("move_stall_s")
+    -- A target that does not report its progress may still be copying, so it gets ten times as long. The limit also
+    -- doubles with each attempt, so that a slow copy is not restarted for ever.
+    local limit = back_off(move.certain and stall_s or 10 * stall_s, move.attempts, 16)
+    if move.idle_s >= limit then
+      verdict.abort = verdict.abort or {}
+      table.insert(verdict.abort, { topic = move.topic, partition = move.partition,
+        reason = ("no progress for %d s"):format(move.idle_s // 1) })
+      -- Otherwise the rebalance would choose the same target again.
+      if move.blame == "target" then
+        verdict.avoid = {
+          for_s = back_off(5 * stall_s, evidence.avoid.count, 3),
+          reason = ("the move of %s/%d to it stalled"):format(move.topic, move.partition),
+        }
+      end
+    end
+  end
+end
+
+-- ---- The verdict ----
+
+---A policy that wraps this one can pass its own `limits` for the member: dead_after_s, slow_after_s and move_stall_s.
+---@type fun(cluster: table, member: table, evidence: table, limits: table<string, number>?): table
+function liveness.review(cluster, member, evidence, limits)
+  limits = limits or {}
+  for name in pairs(limits) do
+    if name ~= "dead_after_s" and name ~= "slow_after_s" and name ~= "move_stall_s" then
+      error(("unknown limit '%s'; expected dead_after_s, slow_after_s or move_stall_s"):format(name), 2)
+    end
+  end
+
+  local verdict = {}
+  review_failures(cluster, evidence, verdict)
+  if member.kind == "worker" then
+    return verdict -- It has no replicas, and expires with its lease.
+  end
+  if evidence.set_aside.active then
+    review_set_aside(cluster, member, evidence, verdict)
+  elseif evidence.slow and liveness.params.set_aside_slow then
+    review_slow(cluster, member, evidence, limits, verdict)
+  end
+  review_moves(cluster, evidence, limits, verdict)
+
+  local reason = why_dead(cluster, member, limits)
+  if reason then
+    verdict.dead, verdict.reason = true, reason
+  elseif limits.dead_after_s then
+    verdict.dead = false -- A longer limit also holds against `judge`.
+  end
+  return verdict
+end
+
+---The older form of the rule on silence, which other policies wrap. The core calls it only from dead_after_s on, and it
+---then decides unless `review` has returned `dead = false`. To change the limit, edit `why_dead`.
+---@type fun(cluster: table, member: table): string?, string?
+function liveness.judge(cluster, member)
+  local reason = why_dead(cluster, member, {})
+  if reason then
+    return "dead", reason
   end
 end
 

@@ -34,6 +34,20 @@ local function describe_drain(m)
     bytes, m.outbound_moves)
 end
 
+local MEASURES = { delay = "delayed", avoid = "avoided", demote = "demoted", set_aside = "set aside" }
+
+local function show_verdicts(m)
+  for _, measure in ipairs(m.withheld and m.withheld.measures or {}) do
+    if measure["until"] then
+      print(("%s is %s until %s: %s"):format(m.id, MEASURES[measure.name] or measure.name,
+        os.date("!%Y-%m-%d %H:%M:%S UTC", measure["until"]), output.clean(measure.reason)))
+    end
+  end
+  if m.liveness_reason then
+    print(("%s is %s: %s"):format(m.id, m.status == "dead" and "dead" or "suspect", output.clean(m.liveness_reason)))
+  end
+end
+
 local function show_blocked(m)
   if m.maintenance then
     print(("%s is in maintenance until %s"):format(m.id, os.date("!%Y-%m-%d %H:%M:%S UTC", m.maintenance["until"])))
@@ -48,6 +62,7 @@ local function show_blocked(m)
   if m.unready_reason then
     print(("%s is not ready: %s"):format(m.id, output.clean(m.unready_reason)))
   end
+  show_verdicts(m)
   if m.drain and m.drain.replicas_left > 0 then
     print(describe_drain(m))
   end

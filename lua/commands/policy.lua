@@ -208,7 +208,7 @@ local function intent_text(intent)
     or intent.replicas and "to " .. table.concat(intent.replicas, ", ")
     or intent.to and "to " .. intent.to or intent.from and "remove from " .. intent.from
     or intent.leader and "led by " .. intent.leader or intent.abort and "abort the move"
-    or intent.dead and "mark dead" or intent.remove and "remove" or ""
+    or intent.dead and "mark dead" or intent.remove and "remove" or intent.measure or ""
   return what or "the request", does
 end
 
@@ -220,7 +220,7 @@ local function show_try(kind, r)
   end
   for _, refused in ipairs(r.refused) do
     local what, does = intent_text(refused.intent)
-    rows[#rows + 1] = { refused.pass, what, does, refused.code, refused.intent.reason }
+    rows[#rows + 1] = { refused.pass, what, does, refused.code, refused.rule or refused.intent.reason }
   end
   if #rows > 0 then
     output.table({ "PASS", "WHAT", "DOES", "ALLOWED", "REASON" }, rows)

@@ -138,6 +138,9 @@ local function review(c, call, body, lib)
   if kind ~= "schema" and not call.options["no-check"] then
     simulate.try(check, kind, policies[kind], cluster)
   end
+  if kind == "liveness" then
+    simulate.preview_faults(policies, cluster)
+  end
   if simulate.KINDS[kind] then
     simulate.preview(policies, cluster, call.options.all, groups)
   else

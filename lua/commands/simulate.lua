@@ -13,6 +13,7 @@ local spec = require "veena.spec"
 local term = require "veena.term"
 
 local advice = require "veena.spec.advice"
+local leader = require "veena.spec.leader"
 local overrides = require "veena.spec.overrides"
 local workers = require "veena.spec.workers"
 
@@ -291,7 +292,35 @@ local function show_workers(r, all)
   output.facts(facts)
 end
 
+local function describe_verdict(v)
+  if v.topic then
+    return ("abort %s/%d"):format(v.topic, v.partition)
+  elseif v.for_s == 0 then
+    return v.action .. " ends"
+  end
+  return v.for_s and ("%s for %g s"):format(v.action, v.for_s) or v.action
+end
+
+local function show_verdicts(report, all)
+  local rows, spared = {}, {}
+  for i, v in ipairs(report.verdicts) do
+    rows[i] = { ("%.0f s"):format(v.at_s), v.member, describe_verdict(v), v.reason }
+  end
+  for id in pairs(report.reasons) do
+    table.insert(spared, id)
+  end
+  table.sort(spared)
+  for _, id in ipairs(spared) do
+    table.insert(rows, { "-", id, "none", report.reasons[id] })
+  end
+  show_list({ "AFTER", "MEMBER", "VERDICT", "REASON" }, rows, all, function(row) return row end)
+  for code, rule in pairs(report.refused_verdicts) do
+    output.warnings{ ("the core refused a verdict: %s (%s)"):format(rule, code) }
+  end
+end
+
 local function show_moves(report, all)
+  show_verdicts(report, all)
   show_list({ "MOVE", "FROM", "TO", "SIZE", "REASON" }, report.moves, all, function(m)
     return { m.topic .. "/" .. m.partition, m.from or "-", m.to, m.bytes and format_bytes(m.bytes) or "-", m.reason }
   end)
@@ -378,13 +407,48 @@ local function run(policies, cluster, scenario, groups)
 end
 
 local function mark_arrays(r)
-  for _, list in ipairs{ r.moves, r.added, r.drained, r.failed, r.before.members, r.after.members,
+  for _, list in ipairs{ r.moves, r.added, r.drained, r.failed, r.verdicts, r.before.members, r.after.members,
     r.before.offline_partitions, r.after.offline_partitions, r.before.violations, r.after.violations, r.overfills } do
     json.array(list)
   end
   for _, part in ipairs(r.workers or {}) do
     mark_arrays(part)
   end
+end
+
+---Returns the liveness policy's first verdict within an hour of one fault, in words.
+local function first_verdict(policies, cluster, fault, id)
+  local trial = leader.new(policies)
+  trial.cluster = cluster:after{ crashed = fault == "crashed" and { id } or nil }
+  if fault ~= "crashed" then
+    table.insert(trial[fault], id)
+  end
+  for _, stop in ipairs{ 1, 3600 } do
+    while trial.now_s < stop do
+      trial:advance(stop - trial.now_s, true)
+      for _, v in ipairs(trial.report.verdicts) do
+        if v.member == id then
+          return ("%s, after %.0f s"):format(describe_verdict(v), v.at_s)
+        end
+      end
+    end
+  end
+  return "no verdict"
+end
+
+---A healthy cluster gives a liveness policy nothing to do, so this shows how it would treat each kind of broker.
+local function preview_faults(policies, cluster)
+  local rows = {}
+  for _, m in ipairs(advice.sample_members(cluster, ITEMS_SHOWN)) do
+    if m.placeable then
+      local row = { m.id }
+      for _, fault in ipairs{ "silent", "slow", "crashed" } do
+        table.insert(row, (try(first_verdict, policies, cluster, fault, m.id)))
+      end
+      table.insert(rows, row)
+    end
+  end
+  show_list({ "MEMBER", "IF SILENT", "IF SLOW", "IF IT CRASHES" }, rows, true, function(row) return row end)
 end
 
 local function restore_numbers(r, number_of)
@@ -415,7 +479,7 @@ local function simulate(c, call)
   local fleet = o.from and layout_files.read(o.from, o.members) or download(c, o.out)
   local cluster, policies, groups = prepare(fleet, candidates, texts, o["max-moves"], brokers ~= nil)
   local r, final = run(policies, cluster, { add = o.add, tags = tags, drain = o.drain, fail = o.fail, wait_s = o.wait,
-    passes = o.passes, brokers = brokers, mute = o.mute, run_s = o["for"] }, groups)
+    passes = o.passes, brokers = brokers, mute = o.mute, run_s = o["for"], slow = o.slow, crash = o.crash }, groups)
   if fleet.original_number then
     restore_numbers(r, fleet.original_number)
   end
@@ -440,6 +504,7 @@ return {
   -- For `veena policy edit`.
   KINDS = KINDS,
   try = try,
+  preview_faults = preview_faults,
   prepare = function(c, candidates) return prepare(download(c), candidates, {}) end,
   preview = function(policies, cluster, all, groups) show_moves(run(policies, cluster, {}, groups), all) end,
 
@@ -453,6 +518,8 @@ return {
     { name = "tag", kind = "list", help = "Give the new members this tag, as KEY=VALUE" },
     { name = "drain", kind = "list", help = "Drain members, by ID or TAG=VALUE; repeatable" },
     { name = "fail", kind = "list", help = "Fail members, by ID or TAG=VALUE; repeatable" },
+    { name = "slow", kind = "list", help = "Let members hold up writes, by ID or TAG=VALUE; repeatable" },
+    { name = "crash", kind = "list", help = "Crash and restart members, by ID or TAG=VALUE; repeatable" },
     { name = "set", kind = "list", help = "Override a parameter or setting, as [KIND.]NAME=VALUE" },
     { name = "wait", kind = "integer", help = "Let this many seconds pass before rebalancing" },
     { name = "realistic", kind = "flag", help = "Let copies take time, keep departed data, and report periodically" },

@@ -149,6 +149,8 @@ function Servers:create(failover_s)
   self.token = self:call("POST", "/v1/tokens", { username = "admin" }).token
   self:call("PATCH", "/v1/settings", { failover_after_s = failover_s, dead_after_s = 4 * failover_s,
     replica_stall_s = self.world.options.failover_s })
+  -- The scenarios slow brokers down on purpose, and then expect them to keep their roles.
+  self:call("PATCH", "/v1/policies/liveness", { params = { set_aside_slow = false } })
   self:call("POST", "/v1/users", { username = "broker", password = self.password,
     grants = { { action = "member", patterns = { "b*" } } } }, "user_exists")
   kit.write_file(self.world.dir .. "/token", self:call("POST", "/v1/tokens", { username = "broker" }).token .. "\n")

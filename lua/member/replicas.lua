@@ -80,6 +80,13 @@ local function note_position(lead, follower, has_moved)
   end
 end
 
+-- veena admits a follower that is set aside only if the partition needs it. Until then, writes must not wait for it.
+local function is_kept_out(p, id)
+  local member = p.node.view.members[id]
+  return member and member.withheld and member.withheld.in_sync
+    and p.lead.in_sync_count >= math.max(2, p.lead.min_in_sync, p.config and p.config.min_in_sync or 1)
+end
+
 -- Records that a follower's log is a prefix of the leader's, and ends at `leo`.
 ---@param p member.Partition
 ---@param id string
@@ -93,6 +100,9 @@ function replicas.fetched(p, id, leo, registration)
   local has_moved, is_first = leo ~= follower.leo, not follower.leo
   follower.leo, follower.registration = leo, registration
   note_position(p.lead, follower, has_moved)
+  if is_kept_out(p, id) then
+    follower.keeps_up_until = nil
+  end
   accusations.fetched(p.node, id)
   if is_first and p.node.driver.protocol_4 then
     p:recheck()

@@ -4,6 +4,7 @@ local veena = require "veena.spec"
 
 local advice = {}
 
+local PROBES = 16 -- members that a liveness policy is tried on
 local OPTIONAL = { "allowed", "check_params" }
 local READS_LAYOUT = { placement = "lib.spread", rebalance = "lib.balance", failover = "shipped.failover" }
 
@@ -129,6 +130,58 @@ function advice.unused_parts(c, layout, goals)
   end
   table.sort(warnings)
   return warnings
+end
+
+---Returns one live member for each combination of tags and labels, up to `limit`. Those that can hold data come first.
+---@param c table cluster
+---@param limit integer
+---@return table[] members
+function advice.sample_members(c, limit)
+  local samples, seen = {}, {}
+  for _, placeable in ipairs{ true, false } do
+    for _, m in ipairs(c:members{ status = "alive", placeable = placeable }) do
+      local words = { m.kind }
+      for _, map in ipairs{ m.tags, m.labels } do
+        for name, value in pairs(map) do
+          table.insert(words, name .. "=" .. value)
+        end
+      end
+      table.sort(words)
+      local key = table.concat(words, " ")
+      if not seen[key] and #samples < limit then
+        seen[key] = true
+        table.insert(samples, m)
+      end
+    end
+  end
+  return samples
+end
+
+---Returns a warning if a setting holds back the dead marks of a liveness policy.
+---@param c table cluster
+---@param policy userdata
+---@return string?
+function advice.held_verdicts(c, policy)
+  local dead_s = c:setting("dead_after_s")
+  local floor_s = math.min(dead_s, c:setting("failover_after_s"))
+  local function is_held_at(silent_s)
+    for _, m in ipairs(advice.sample_members(c, PROBES)) do
+      m.silent_s = silent_s
+      local ok, r = pcall(veena.try, policy, c, { kind = "liveness", member = m })
+      if not ok then
+        return false
+      elseif r.refused[1] and r.refused[1].code == "not_watched" then
+        return true
+      end
+    end
+  end
+  if not veena.fields(policy).review or floor_s < dead_s and is_held_at(dead_s - 0.5) then
+    return ("`judge` is called only after dead_after_s (%d s) of silence; for an earlier verdict, use `review`")
+      :format(dead_s)
+  elseif is_held_at(floor_s - 0.5) then
+    return ("no member is marked dead before %d s of silence, the shorter of failover_after_s and dead_after_s")
+      :format(floor_s)
+  end
 end
 
 ---Returns a warning if live members owe a load report. A simulation never receives it, and so plans too few moves.

@@ -200,6 +200,12 @@ local function smoke(veena, texts, c, kinds, changes, is_held_back)
       warn_about_rules(veena, texts, c, changes or {}, out.warnings)
     end
     local info = veena.inspect(policy)
+    if kind == "liveness" then
+      out.warnings[#out.warnings + 1] = advice.held_verdicts(c, policy)
+      -- An older leader would ignore `review`, and reject the built-in policy's parameter.
+      out.needs_format_5 = veena.fields(policy).review and advice.mentions(text, "review")
+        or (info.overrides or ""):find('"set_aside_slow"', 1, true) ~= nil
+    end
     add_all(out.warnings, advice.warnings(policy))
     out.warnings[#out.warnings + 1] = has_layout and text.active and advice.ignores_layout(kind, text) or nil
     out.overrides[kind] = info.overrides

@@ -169,14 +169,11 @@ function Brokers:list_down()
   return ids
 end
 
----Returns true if the liveness, failover or placement policy may have work to do.
+---Returns true if a partition may have lost its owner, or never had one.
 ---@return boolean
 function Brokers:needs_service()
   local needs = self.may_lack_owners
   self.may_lack_owners = false
-  for _, id in ipairs(self:list_down()) do
-    needs = needs or self.cluster:member(id).status == "alive" or self.cluster:counts(id).leads > 0
-  end
   return needs
 end
 
@@ -286,10 +283,10 @@ end
 function Brokers:after(change)
   local events = {}
   for name, value in pairs(change) do
-    if name == "complete" or name == "unfinished" or name == "silent" then
+    if name == "complete" or name == "unfinished" or name == "silent" or name == "stalled" then
       error(("brokers: `after` has no field '%s'; the brokers decide that"):format(name), 0)
     end
-    events[name] = name ~= "seconds" and value or nil
+    events[name] = name ~= "seconds" and name ~= "slow" and value or nil
   end
   for name, down in pairs{ dead = true, alive = false } do
     for _, id in ipairs(change[name] or {}) do
@@ -303,8 +300,10 @@ function Brokers:after(change)
   end
   while left > 0 do
     local seconds = math.min(left, self.options.report_s)
+    local stalled = self.disks:list_stalled()
     local unfinished = self.disks:advance(seconds, self.overfills)
-    self.cluster:after({ seconds = seconds, silent = down, complete = true, unfinished = unfinished }, true)
+    self.cluster:after({ seconds = seconds, silent = down, complete = true, unfinished = unfinished,
+      slow = change.slow, stalled = stalled }, true)
     self.disks:follow_active(self.cluster)
     send_reports(self)
     deliver_reports(self)

@@ -168,6 +168,17 @@ local function list_rates(self)
   return rates
 end
 
+---@return string[] ids of the brokers that have copies, none of which advances
+function Disks:list_stalled()
+  local rates, ids = list_rates(self), {}
+  for _, p in ipairs(self.active) do
+    if p.copy and not rates[p.copy.to] then
+      table.insert(ids, p.copy.to.id)
+    end
+  end
+  return ids
+end
+
 ---@return number? seconds until the next copy ends at today's rates; nil if there is no copy
 function Disks:next_copy_s()
   local rates, least = list_rates(self), nil

@@ -56,7 +56,7 @@ end
 
 local function shorten(report)
   report.move_count, report.moves = #report.moves, json_list(report.moves, LISTED_MAX)
-  for _, name in ipairs{ "added", "drained", "failed" } do
+  for _, name in ipairs{ "added", "drained", "failed", "verdicts" } do
     report[name] = json_list(report[name])
   end
   for _, score in ipairs{ report.before, report.after } do

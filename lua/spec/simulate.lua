@@ -9,6 +9,8 @@ local veena = require "veena.spec"
 ---@field tags? table<string, string> tags of the new members
 ---@field drain? string[] member ids, or TAG=VALUE
 ---@field fail? string[] member ids, or TAG=VALUE
+---@field slow? string[] members that hold up writes
+---@field crash? string[] members that crash and start again
 ---@field wait_s? number time that passes before the rebalance starts
 ---@field brokers? veena.BrokerOptions realistic brokers instead of ideal ones
 ---@field mute? string[] members that send no load report; needs `brokers`
@@ -18,7 +20,7 @@ local veena = require "veena.spec"
 ---@field progress? fun(changes: integer)
 
 local FIELDS = { add = true, tags = true, drain = true, fail = true, wait_s = true, passes = true, progress = true,
-  deadline_ms = true, brokers = true, mute = true, run_s = true }
+  deadline_ms = true, brokers = true, mute = true, run_s = true, slow = true, crash = true }
 
 ---@param selectors? string[]
 ---@return string[] ids
@@ -99,6 +101,20 @@ local function new_brokers(c, scenario, down)
   return brokers
 end
 
+---Lets time pass without the rebalance.
+---@param run veena.Run
+---@param seconds number
+---@param only_liveness? boolean
+local function wait(run, seconds, only_liveness)
+  local stop = run.now_s + seconds
+  repeat
+    if not only_liveness then
+      run:restore_service()
+    end
+    run:advance(stop - run.now_s, only_liveness)
+  until run.now_s >= stop
+end
+
 ---@param policies table<string, userdata> by kind; the built-in policy replaces a missing one
 ---@param c table cluster
 ---@param scenario? veena.Scenario
@@ -125,12 +141,16 @@ return function(policies, c, scenario)
     down[id] = true
   end
   report.quorum = has_quorum(c, down)
-  for _, m in ipairs(report.before.members) do
-    run.silent[#run.silent + 1] = (down[m.id] or m.state == "down") and m.id or nil
-  end
+  run.deadline_ms, run.slow = scenario.deadline_ms, select_members(c, scenario.slow)
+  run:continue_faults(c)
+  table.move(report.failed, 1, #report.failed, #run.silent + 1, run.silent)
 
   local timeout_s = #run.silent > 0 and math.max(c:setting("dead_after_s"), c:setting("failover_after_s")) + 1 or 0
-  run.cluster = c:after{ seconds = timeout_s, silent = run.silent, draining = report.drained }
+  run.cluster = c:after{ seconds = report.quorum and 0 or timeout_s, silent = run.silent, draining = report.drained,
+    crashed = select_members(c, scenario.crash) }
+  if report.quorum then
+    wait(run, timeout_s, true)
+  end
   local members = new_members(run.cluster, scenario, measure.site_tag)
   run.cluster:with({ members = members }, true)
   for i, m in ipairs(members) do
@@ -140,10 +160,8 @@ return function(policies, c, scenario)
     run:use(new_brokers(run.cluster, scenario, run.silent))
   end
   if report.quorum then
-    run:restore_service()
-    run:advance(scenario.wait_s or 0)
-    local limits = { passes = scenario.passes, deadline_ms = scenario.deadline_ms, run_s = scenario.run_s }
-    report.converged = (run.brokers and run.settle or run.settle_ideal)(run, limits)
+    wait(run, scenario.wait_s or 0)
+    report.converged = run:settle{ passes = scenario.passes, run_s = scenario.run_s }
   end
   report.after = veena.score(run.cluster, measure)
   report.after.violations = veena.audit(run.policies, run.cluster)

@@ -98,12 +98,17 @@ function Trial:ask(kind, c, args)
   for _, refused in ipairs(args.request and {} or r.refused) do
     local what = refused.intent
     if refused.code == "lease_active" then
-      self:tell("%s waits for a lease", place_name(what))
+      self:tell("%s waits for a lease", what.member or place_name(what))
+    elseif what.measure then
+      if refused.code ~= "too_many_avoided" then -- The policy may leave that cap to the core.
+        self:fail("targets", "%s gets the measure %s: %s; %s", what.member, what.measure, refused.code, refused.rule)
+      end
     elseif what.topic then
       self:fail(PROPERTY_OF[refused.code] or "targets", "%s %s: %s", place_name(what),
         what.abort and "has its move aborted" or "to " .. (what.to or what.leader or "no member"), refused.code)
     else
-      self:fail("targets", "%s is %s: %s", what.member, what.dead and "marked dead" or "to be removed", refused.code)
+      self:fail("targets", "%s is %s: %s%s", what.member, what.dead and "marked dead" or "to be removed", refused.code,
+        refused.rule and "; " .. refused.rule or "")
     end
   end
   return r
@@ -253,8 +258,25 @@ function Trial:fail_over()
   return #intents > 0 and self.policies.failover ~= nil
 end
 
+-- The events of a case are only silences and deaths, so a copy of the cluster gets the other kinds of evidence.
+function Trial:review_faults()
+  local ids = {}
+  for i, m in ipairs(self.cluster:members{ status = "alive" }) do
+    ids[i] = m.id
+  end
+  local c = self.cluster
+  for _, seconds in ipairs{ PASS_S, PASS_S, PASS_S, HOUR_S } do
+    c = c:after({ seconds = seconds, slow = { ids[1] }, crashed = { ids[2] }, stalled = ids }, c ~= self.cluster)
+    c:apply(self:ask("liveness", c, { suspects = true }).intents, true)
+  end
+end
+
 -- Other kinds are asked about each member they concern.
 function Trial:ask_others()
+  if self.policies.liveness and not self.has_reviewed and veena.fields(self.policies.liveness).review then
+    self.has_reviewed = true
+    self:review_faults()
+  end
   for _, m in ipairs(self.cluster:members()) do
     if self.policies.liveness and m.status == "alive" then
       self:ask("liveness", self.cluster, { member = m.id })

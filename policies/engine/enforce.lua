@@ -40,6 +40,14 @@ local function list_suspects(plan, is_suspect)
   return found
 end
 
+-- A dead member may return, so its replica is rebuilt only for a rule, and never during its maintenance.
+local function can_leave(p, m, is_preference)
+  if m.alive then
+    return not (p.degraded and m == p.leader)
+  end
+  return not is_preference and not m.maintenance and p.record.replicas ~= nil and m ~= p.leader
+end
+
 -- Moves one replica of each suspect, starting with the costliest. `cost(p, m)` is 0 for one that may stay.
 local function correct(plan, cost, must_improve, problem)
   local list, tries_all = {}, plan.goal.is_own
@@ -54,7 +62,7 @@ local function correct(plan, cost, must_improve, problem)
   drafts.each_listed(plan, list, list_suspects(plan, function(p) return list_costly(p)[1] end), function(p)
     local movable = {}
     for _, item in ipairs(list_costly(p)) do
-      if item.member.alive and not (p.degraded and item.member == p.leader) then
+      if can_leave(p, item.member, must_improve) then
         item.fullness = drafts.fullness(plan, p, item.member)
         table.insert(movable, 1, item)
       elseif not must_improve then

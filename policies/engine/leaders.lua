@@ -111,7 +111,7 @@ local function find_share(plan, pool)
   local members, is_restarting = {}, false
   for _, m in ipairs(plan.members) do
     local is_away = (m.maintenance or not m.responsive and m.silent_s < RESTART_S) and m.replicas > 0 and not m.draining
-    if m.pool == pool[1].pool and not m.standby and (m.eligible or is_away) then
+    if m.pool == pool[1].pool and not (m.standby or m.demoted) and (m.eligible or is_away) then
       members[#members + 1], is_restarting = m, is_restarting or is_away
     end
   end
@@ -130,7 +130,7 @@ local function even_out(plan, pool)
     for i = 0, #pool - 1 do
       local m = pool[(start + i) % #pool + 1]
       from = m.leads / m.weight > from.leads / from.weight and m or from
-      if (m.leads + 1) / m.weight < least and m.responsive and not (stuck[m] or m.standby) then
+      if (m.leads + 1) / m.weight < least and m.responsive and not (stuck[m] or m.standby or m.demoted) then
         to, least = m, (m.leads + 1) / m.weight
       end
     end

@@ -306,7 +306,7 @@ function load.leader_load(plan, goal)
     local planned = #plan.intents
     for pool in model.rotate(plan, plan.pools) do
       local members = list_members(pool, function(m)
-        return m.responsive and m.replicas > 0 and not (m.has_zero_weight or m.standby)
+        return m.responsive and m.replicas > 0 and not (m.has_zero_weight or m.standby or m.demoted)
       end)
       if members[2] then
         even.exchange(plan, members, leader_measure(plan, sum, members, planned))

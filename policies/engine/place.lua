@@ -65,6 +65,8 @@ local function list_targets(plan, copies, pool)
     local m = targets[i]
     if m.is_silent or m.last_resort then
       m.is_last_choice, m.last_resort, plan.has_last_resorts = LAST, true, true
+    elseif m.demoted then
+      plan.has_last_resorts = true
     end
   end
   if pool and not plan.by_number then
@@ -279,11 +281,12 @@ end
 -- Sets `p.choices` to the replicas that the goals rank first. A member that is avoided leads only if no other can, and
 -- a child avoids its parent's leader.
 local function list_leaders(plan, p)
-  local function penalty(m) return (m.last_resort and 2 or 0) + (is_beside_parent(plan, p, m) and 1 or 0) end
+  local function is_last(m) return m.last_resort or m.demoted end
+  local function penalty(m) return (is_last(m) and 2 or 0) + (is_beside_parent(plan, p, m) and 1 or 0) end
   local choices = {}
   for _, m in ipairs(p.members) do
     local first = choices[1]
-    local order = not first and -1 or plan.leader_costs[1] and m.last_resort == first.last_resort
+    local order = not first and -1 or plan.leader_costs[1] and is_last(m) == is_last(first)
       and require("engine.model").compare(plan, "leader_cost", p, m, first) or 0
     order = order ~= 0 and order or penalty(m) - penalty(first)
     choices = order < 0 and {} or choices

@@ -5,9 +5,12 @@ local model = require "engine.model"
 
 local successor = {}
 
----Returns the name of an earlier goal that objects to a leadership transfer, or nil.
+---Returns what objects to a leadership transfer: the liveness policy, an earlier goal, or nil.
 ---@type fun(plan: engine.Plan, p: engine.Partition, to: engine.Member): string?
 function successor.objection(plan, p, to)
+  if to.demoted then
+    return "demoted members"
+  end
   for i = 2, (plan.has_hooks or plan.leader_costs[1]) and plan.position - 1 or 0 do
     local goal = plan.goals[i]
     plan.work = plan.work - 30
@@ -26,7 +29,7 @@ function successor.choose(plan, p, accept)
   for _, r in ipairs(p.record.replicas) do
     local m = plan.by_id[r.id]
     if r.in_sync and not r.lagging and not r.fault and m and m ~= p.leader and m.eligible and m.responsive
-      and (not accept or accept(m)) then
+      and not m.demoted and (not accept or accept(m)) then
       local order = best and model.compare(plan, "leader_cost", p, m, best) or -1
       if order < 0 or order == 0 and (m.leads + 1) / m.weight < (best.leads + 1) / best.weight then
         best = m

@@ -391,12 +391,14 @@ static uint64_t failover_lane_turn(struct passes *p, uint64_t now_ms)
 	if (looks) {
 		p->next_look_ms = now_ms + look_ms;
 		heartbeats_publish(heard, lv, false);
-		liveness_turn(p, now_ms);
+		liveness_turn(p);
 		p->evictions.wanted |= evictions_need_scan(p);
 	}
 	heartbeats_publish(heard, lv, true);
-	if (looks || p->observer_wanted)
+	if (looks || p->observer_wanted) {
 		observer_turn(p, now_ms, looks);
+		liveness_expire_measures(p);
+	}
 	if (looks) {
 		leases_expire(p, now_ms);
 		maintenance_expire(p);

@@ -34,12 +34,15 @@ static const struct shape {
 	{ "progress", "", "phase copied_bytes total_bytes at" },
 };
 
-/* The names that format 4 has added, by the key of their object or list. The command of 0.3.0 accepts all others. */
+/* The names that later formats have added, by the key of their object or list. The commands from 0.3.0 on accept all
+ * others. */
 static const struct {
+	enum svc_view_level last_without;
 	const char *key, *names;
-} format_4[] = {
-	{ "settings", "site_tag subsite_tags pool_tag weight_tag max_disk" },
-	{ "assignments", "raised" },
+} added[] = {
+	{ SVC_VIEW_FORMAT_3, "settings", "site_tag subsite_tags pool_tag weight_tag max_disk" },
+	{ SVC_VIEW_FORMAT_3, "assignments", "raised" },
+	{ SVC_VIEW_FORMAT_4, "members", "evidence last_resort" },
 };
 
 /* The values that the released commands know, and the safe replacement for any other. */
@@ -77,11 +80,12 @@ static const struct shape *find_shape(struct str key)
 /* Call this after reading the first event of the field's value. */
 static bool is_kept(const struct filter *f, const struct shape *s, struct str key)
 {
-	for (size_t i = 0; f->level == SVC_VIEW_FORMAT_3 && i < ARRAY_LEN(format_4); i++) {
-		if (strcmp(s->key, format_4[i].key) == 0 && str_in_words(key, format_4[i].names))
+	for (size_t i = 0; i < ARRAY_LEN(added); i++) {
+		if (f->level <= added[i].last_without && strcmp(s->key, added[i].key) == 0 &&
+		    str_in_words(key, added[i].names))
 			return false;
 	}
-	if (f->level == SVC_VIEW_FORMAT_3 || !s->format_1 || str_in_words(key, s->format_1))
+	if (f->level >= SVC_VIEW_FORMAT_3 || !s->format_1 || str_in_words(key, s->format_1))
 		return true;
 	if (f->level == SVC_VIEW_FORMAT_1 || !str_in_words(key, s->format_2))
 		return false;

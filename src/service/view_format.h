@@ -1,7 +1,7 @@
 /* Reduce a policy view in a response to what an older client accepts.
  *
- * The commands of 0.1.0 and 0.2.0 reject a view that has an unknown field, setting or status. Later clients ignore
- * them, and send the header X-Veena-Format to get the whole view. Thread: any. */
+ * Released commands reject a view that has an unknown field, setting or status. From 0.3.0 on, each names the format
+ * that it knows in the header X-Veena-Format. Thread: any. */
 #ifndef SERVICE_VIEW_FORMAT_H
 #define SERVICE_VIEW_FORMAT_H
 
@@ -15,6 +15,7 @@ enum svc_view_level {
 	SVC_VIEW_FORMAT_2_MINIMAL,
 	SVC_VIEW_FORMAT_2,
 	SVC_VIEW_FORMAT_3,
+	SVC_VIEW_FORMAT_4,
 };
 
 /* Rewrite `body`, a JSON object with the view in `view` or `saw.cluster`. */

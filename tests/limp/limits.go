@@ -1,6 +1,10 @@
 package main
 
-import "regexp"
+import (
+	"fmt"
+	"regexp"
+	"time"
+)
 
 type goal int
 
@@ -15,27 +19,103 @@ const (
 )
 
 // A limit is a kind of cell that cannot meet some goals by design. docs/reference/failures.md lists each by its name.
+// Whatever its limit, a cell keeps every record, and takes writes again once the fault has ended.
 type limit struct {
 	name  string
 	cells string // a pattern
 	goals goal
+	// covers selects the partitions that need not recover while the fault lasts. The others must. nil selects all.
+	covers func(r *run, a assignment) bool
+	// promise returns how the cell broke what the limit still promises, or "".
+	promise func(r *run) string
 }
+
+const slowBroker = `(leader|follower|move-\w+)/(disk|cpu|replication-\w+)/(slower|slowest|stalling|flapping)`
 
 var limits = []limit{
-	{"Steady delay", `(leader|follower|move-\w+)/(disk|cpu|replication-\w+)/(slower|slowest|stalling|flapping)`, recovers},
-	{"Slow quorum", `all-servers/(disk/(slowest|dead)|(cpu|raft-\w+)/)`, recovers},
-	{"Unreachable servers", `all-servers/api-\w+/(slowest|dead)`, recovers | namesPart | sparesHealthy},
-	{"No replica", `move-source/(disk|cpu)/`, notices | namesPart | recovers},
-	{"Two replicas", `(leader|follower)/[\w-]+/dead\+(leader|follower)/[\w-]+/dead`, recovers},
-	{"Late prompt", `(leader|follower)/replication-\w+/\w+\+leading-server/api-\w+/slowest`, sparesHealthy},
-	{"Narrow link", `move-\w+/replication-\w+/narrow`, recovers},
+	{"Slow quorum", `all-servers/(disk/(slowest|dead)|(cpu|raft-\w+)/)`, recovers, needsLease, setsNoHealthyAside},
+	{"Unreachable servers", `all-servers/api-\w+/(slowest|dead)`, recovers | namesPart | sparesHealthy, needsLease, setsNoHealthyAside},
+	{"No replica", `move-source/(disk|cpu)/`, notices | namesPart | recovers, isUnreplicated, keepsAnOwner},
+	{"No replica", slowBroker, recovers, isUnreplicated, keepsAnOwner},
+	{"Two replicas", `(leader|follower)/.*\+(leader|follower)/`, recovers, hasTwoFaultyReplicas, setsNoHealthyAside},
+	{"Late prompt", `(leader|follower)/replication-\w+/\w+\+leading-server/api-\w+/slowest`, sparesHealthy, nil, setsNoHealthyAside},
+	{"Narrow link", `move-\w+/replication-\w+/narrow`, recovers, isUnreplicated, pausesBriefly},
 }
 
-func (c cell) findLimit(g goal) string {
+func (c cell) matches(pattern string) bool {
+	return regexp.MustCompile(pattern).MatchString(c.String())
+}
+
+func needsLease(_ *run, a assignment) bool     { return a.Topic != "w" }
+func isUnreplicated(_ *run, a assignment) bool { return a.Topic == "u" }
+
+// A partition cannot spare two dead replicas, or a slow one beside another that is faulty.
+func hasTwoFaultyReplicas(r *run, a assignment) bool {
+	if !r.cell.matches(slowBroker) && !r.cell.matches(`/dead\+.*/dead`) {
+		return false
+	}
+	count := 0
+	for _, replica := range a.Replicas {
+		if r.faulty[replica.ID] {
+			count++
+		}
+	}
+	return count >= 2
+}
+
+// A healthy broker may look faulty for a moment, but nothing keeps it from rejoining.
+func setsNoHealthyAside(r *run) string {
+	for _, s := range r.samples {
+		for _, m := range s.members {
+			if m.Withheld.InSync && !r.faulty[m.ID] {
+				return "the healthy broker " + m.ID + " was set aside"
+			}
+		}
+	}
+	return ""
+}
+
+func keepsAnOwner(r *run) string {
+	for _, s := range r.samples {
+		for _, a := range s.assignments {
+			if a.Topic == "u" && a.Owner != r.parts["move-source"][0].id && a.Owner != r.parts["move-target"][0].id {
+				return "the unreplicated partition left the brokers that have its data"
+			}
+		}
+	}
+	return ""
+}
+
+// The source freezes for 10 seconds at most, and then the producer needs a moment to retry.
+func pausesBriefly(r *run) string {
+	for _, p := range r.producers {
+		for _, w := range p.writes {
+			if p.partition.Topic == "u" && r.waited(w) > 10*time.Second+2*lateAfter() {
+				return fmt.Sprint("the move paused a write for ", r.waited(w).Round(time.Second))
+			}
+		}
+	}
+	return ""
+}
+
+// findLimit returns the name of a limit that excuses the goal, or "". `a` is nil for a goal of the whole cell.
+func (r *run) findLimit(g goal, a *assignment) string {
 	for _, l := range limits {
-		if l.goals&g != 0 && regexp.MustCompile(l.cells).MatchString(c.String()) {
+		if l.goals&g != 0 && r.cell.matches(l.cells) && (a == nil || l.covers == nil || l.covers(r, *a)) {
 			return l.name
 		}
 	}
 	return ""
+}
+
+func (r *run) listBrokenPromises() (broken []string) {
+	for _, l := range limits {
+		if !r.cell.matches(l.cells) {
+			continue
+		}
+		if problem := l.promise(r); problem != "" {
+			broken = append(broken, l.name+": "+problem)
+		}
+	}
+	return broken
 }

@@ -143,3 +143,12 @@ func (p *producer) countLost() (lost int, err error) {
 	}
 	return lost, nil
 }
+
+// writeAgain shows that the partition takes writes once the fault has ended.
+func (p *producer) writeAgain() error {
+	defer p.disconnect()
+	return retry(setUpLimit, func() error {
+		_, err := p.exchange(object{"op": "produce", "values": []string{"after the fault"}})
+		return err
+	})
+}

@@ -25,6 +25,9 @@ type sample struct {
 	members     []struct {
 		ID, Fault string
 		Avoided   bool
+		Withheld  struct {
+			InSync bool `json:"in_sync"`
+		}
 	}
 }
 
@@ -162,6 +165,8 @@ func (r *run) execute() error {
 	r.start = time.Now().Add(hundredths(55)) // A new controller gives the brokers time to find it before it blames one.
 	if r.end = r.start.Add(hundredths(350)); r.hasMove() {
 		r.end = r.start.Add(hundredths(800))
+	} else if r.cell.matches(slowBroker) {
+		r.end = r.start.Add(hundredths(450))
 	}
 	ctx, stop := context.WithDeadline(watching, r.end)
 	defer stop()
@@ -183,7 +188,9 @@ func (r *run) execute() error {
 	for i := 0; err == nil && i < len(r.producers); i++ {
 		var lost int
 		lost, err = r.producers[i].countLost()
-		r.lost += lost
+		if r.lost += lost; err == nil {
+			err = r.producers[i].writeAgain()
+		}
 	}
 	return err
 }

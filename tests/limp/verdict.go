@@ -2,6 +2,7 @@ package main
 
 import (
 	"fmt"
+	"math"
 	"os"
 	"path/filepath"
 	"strings"
@@ -73,7 +74,7 @@ func (r *run) checkHealth(v *verdict) (misnamed float64) {
 func (r *run) findBlamed() string {
 	for _, s := range r.samples {
 		for _, m := range s.members {
-			if !r.faulty[m.ID] && m.ID[0] == 'b' && (m.Fault != "" || m.Avoided) {
+			if !r.faulty[m.ID] && m.ID[0] == 'b' && (m.Fault != "" || m.Avoided || m.Withheld.InSync) {
 				return m.ID
 			}
 		}
@@ -114,9 +115,25 @@ func (r *run) findMoveToFaulty() time.Time {
 	return r.end.Add(time.Hour)
 }
 
+// findRetry returns when a broker that was set aside was tried again. Writes may wait for it again from then on.
+func (r *run) findRetry() time.Time {
+	since := map[string]time.Time{}
+	for _, s := range r.samples {
+		for _, m := range s.members {
+			if m.Withheld.InSync && since[m.ID].IsZero() {
+				since[m.ID] = s.at
+			} else if !m.Withheld.InSync && !since[m.ID].IsZero() {
+				return since[m.ID].Add(hundredths(590)) // An earlier end excuses nothing.
+			}
+		}
+	}
+	return r.end
+}
+
 func (r *run) evaluate() (v verdict) {
-	needsLease, movedAt := false, r.findMoveToFaulty()
-	for _, p := range r.producers {
+	waitedForLease, movedAt := false, r.findMoveToFaulty()
+	retriedAt, recoveries := r.findRetry(), make([]float64, len(r.producers))
+	for i, p := range r.producers {
 		for _, w := range p.writes {
 			if p.partition.Topic == "u" && w.due.Add(r.waited(w)).After(movedAt) {
 				if r.waited(w) > lateAfter() {
@@ -127,25 +144,35 @@ func (r *run) evaluate() (v verdict) {
 			if wait := r.waited(w); periods(wait) > v.pause {
 				v.pause = periods(wait)
 			}
-			if since := periods(w.due.Sub(r.start)); r.waited(w) > lateAfter() && since > v.recovery {
-				v.recovery = since
+			if r.waited(w) > lateAfter() && w.due.Before(retriedAt) {
+				recoveries[i] = periods(w.due.Sub(r.start))
+				v.recovery = math.Max(v.recovery, recoveries[i])
 			}
-			needsLease = needsLease || p.partition.Topic == "w" && r.waited(w) > lateAfter()
+			waitedForLease = waitedForLease || p.partition.Topic == "w" && r.waited(w) > lateAfter()
 		}
 	}
-	demand := func(g goal, holds bool, format string, args ...any) {
-		if name := r.cell.findLimit(g); !holds && name != "" {
+	demandOf := func(a *assignment, g goal, holds bool, format string, args ...any) {
+		if name := r.findLimit(g, a); !holds && name != "" {
 			v.limits = append(v.limits, name)
 		} else if !holds {
 			v.failures = append(v.failures, fmt.Sprintf(format, args...))
 		}
 	}
+	demand := func(g goal, holds bool, format string, args ...any) { demandOf(nil, g, holds, format, args...) }
+	v.failures = r.listBrokenPromises()
 	misnamed, blamed := r.checkHealth(&v), r.findBlamed()
 	demand(keepsRecords, r.lost == 0, "%d acknowledged records were lost", r.lost)
 	demand(notices, v.unnoticed <= *slack, "writes were late while health said healthy")
 	demand(namesPart, misnamed <= *slack, "health did not name the faulty part first for %.1f", misnamed)
-	demand(recovers, v.recovery <= 1+*slack, "writes were still late")
-	demand(writesWithoutLease, !needsLease, "writes to a topic with write_without_lease were late")
+	allowed := 1 + *slack
+	if r.cell.matches(slowBroker) {
+		allowed++ // The liveness policy waits for one period, to tell a slow broker from a single stall.
+	}
+	for i := range r.before {
+		a := &r.before[i]
+		demandOf(a, recovers, recoveries[i] <= allowed, "writes to %s/%d were still late", a.Topic, a.Partition)
+	}
+	demand(writesWithoutLease, !waitedForLease, "writes to a topic with write_without_lease were late")
 	demand(sparesHealthy, blamed == "", "the healthy broker %s was blamed", blamed)
 	if r.hasMove() && r.cell[0].letsCopyAdvance() {
 		problem := r.checkMove()

@@ -142,13 +142,13 @@ return {
 		passes?:uint ms:number view?:any{} next_page_token? policies?:any{} warnings?:string[]
 		params?:any{} defaults?:any{} simulation?:any{} worker_page_tokens?:string[] offline?:bool]],
 	trial_intent = "+policy_intent pass?:uint",
-	trial_refusal = "intent?:policy_intent code pass?:uint",
+	trial_refusal = "intent?:policy_intent code rule? pass?:uint",
 	decision_list = "decisions:decision[]",
 	decision = [[id kind:policy_kind at:uint index:uint term:uint policy_version:uint source trigger duration_ms:number
 		repeated?:uint topic? reason intents:decision_intent[] left_out?:uint has_view:bool saw?:any{}
 		logs?:string[] ]],
 	policy_intent = [[topic? partition?:int from? to? abort?:bool leader? member? dead?:bool remove?:bool
-		replicas?:string[] reason? goal?]],
+		replicas?:string[] reason? goal? measure? for_s?:number]],
 	decision_intent = "+policy_intent outcome code? index?:uint",
 	topic_explanation = "index:uint partitions:explanation[]",
 	partition_explanation = "topic_explanation",

@@ -469,13 +469,17 @@ static inline enum command_type dice_type(struct command_dice *d)
 static inline void dice_adjust(struct command_dice *d, enum command_type type, void *payload)
 {
 	struct fsm_recovery hold;
+	struct fsm_observed observed;
 	if (type == CMD_RECOVERY_BEGIN)
 		((struct cmd_recovery_begin *)payload)->restored = d->restores && dice_roll(d, 8) == 0;
 	else if (type == CMD_RECOVERY_FINISH && fsm_get_recovery(d->txn, &hold) == 0)
 		((struct cmd_recovery_finish *)payload)->evidence = hold.evidence;
 	else if (type == CMD_IDEM_RESPONSE || type == CMD_IDEM_AMEND)
 		((struct cmd_idem_response *)payload)->status *= 100;
-	else if (type == CMD_RECOVERY_TOPIC && dice_roll(d, 8))
+	else if (type == CMD_MEMBER_WITHHOLD && fsm_get_observed(d->txn, d->member, &observed) == 0) {
+		((struct cmd_member_withhold *)payload)->id = d->member;
+		((struct cmd_member_withhold *)payload)->version = observed.version;
+	} else if (type == CMD_RECOVERY_TOPIC && dice_roll(d, 8))
 		((struct cmd_recovery_topic *)payload)->expect_id = d->id;
 }
 

@@ -51,6 +51,7 @@ struct answered {
 };
 
 struct node {
+	bool stamps_follow_clock; /* Otherwise each entry is a second later than the one before. */
 	bool is_overloaded;
 	char dir[64];
 	struct fsm *fsm;
@@ -328,7 +329,7 @@ static UNUSED int apply_entry(struct slab *slab, uint64_t *command)
 	struct fsm_result result;
 	struct err e = { 0 };
 
-	entry_stamp_time(slab, 1700000000000 + world.index * 1000);
+	entry_stamp_time(slab, 1700000000000 + (world.stamps_follow_clock ? clock_mono_ms() : world.index * 1000));
 	struct entry en = { .index = world.index + 1,
 		            .term = world.status.term,
 		            .kind = ENTRY_COMMAND,

@@ -12,6 +12,7 @@ static unsigned sequence;
 
 static inline void create_fleet(const char *broker_fields, const char *topic_fields)
 {
+	world.stamps_follow_clock = true;
 	assert_int_equal(apply_command(CMD_MIGRATE_3, &(struct cmd_migrate){ 1024 }), 0);
 	begin(broker_fields, topic_fields);
 }

@@ -11,6 +11,7 @@ import (
 type contact struct {
 	fetchedAt       atomic.Int64
 	isLost, accused atomic.Bool // since that fetch
+	isSetAside      atomic.Bool // veena withholds its place in the in-sync sets
 }
 
 type contacts struct{ byID sync.Map }

@@ -214,6 +214,9 @@ func (l *Leader) Fetched(id string, end int64, registration uint64) {
 	l.update(func(now time.Duration) {
 		if l.replicas.fetched(now, id, end, registration); l.replicas.followers[id] != nil {
 			l.contacts.find(id).fetched(now)
+			if l.contacts.find(id).isSetAside.Load() {
+				l.replicas.keepOut(id)
+			}
 		}
 	})
 }

@@ -117,6 +117,14 @@ func (r *replicas) fetched(now time.Duration, id string, end int64, registration
 	f.end, f.registration, f.hasFetched = end, registration, true
 }
 
+// keepOut stops helping a follower that is set aside to join, unless the partition needs it. veena would not admit it,
+// and writes would keep waiting for it.
+func (r *replicas) keepOut(id string) {
+	if len(r.inSync) >= 2 && len(r.inSync) >= r.minInSync {
+		r.followers[id].keepsUpUntil = 0
+	}
+}
+
 func (r *replicas) appended(now time.Duration, end int64) {
 	for _, f := range r.followers {
 		if r.hasAll(f) {

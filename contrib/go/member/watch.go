@@ -51,11 +51,17 @@ func (c *cursor) decode(event client.Event) error {
 		return err
 	case event.Domain == "members" && event.Op == "put":
 		var member struct {
-			Addr   string `json:"addr"`
-			Kind   string `json:"kind"`
-			Prompt uint64 `json:"prompt"`
+			Addr     string `json:"addr"`
+			Kind     string `json:"kind"`
+			Prompt   uint64 `json:"prompt"`
+			Withheld struct {
+				InSync bool `json:"in_sync"`
+			} `json:"withheld"`
 		}
 		err := json.Unmarshal(event.Record, &member)
+		if member.Kind != "worker" {
+			c.m.contacts.find(event.Key).isSetAside.Store(member.Withheld.InSync)
+		}
 		old, _ := c.m.addrs.Load(event.Key)
 		if c.m.addrs.Store(event.Key, member.Addr); event.Key == c.m.config.ID {
 			c.change.prompt = member.Prompt

@@ -4,8 +4,10 @@
 
 #include "control/sandbox/lua_value.h"
 #include "fsm/fsm.h"
+#include "fsm/partitions/facts.h"
 #include "fsm/recovery/recovery.h"
 #include "fsm/serving/serving.h"
+#include "fsm/serving/withheld.h"
 
 /* The policy sees the leaders that it has just chosen; otherwise all would go to the member that led the fewest. */
 static void count_leader(const struct failover_batch *b, struct str leader, int change)
@@ -22,29 +24,56 @@ static uint32_t count_leads(const struct failover_batch *b, const struct fsm_mem
 	return fsm_get_member_counts(b->view->txn, m->id, &counts) == 0 ? counts.leads + chosen : UINT32_MAX;
 }
 
-/* A working leader in maintenance hands over even if the policy names no successor, so that the grant means the same
- * with every policy. The in-sync replica that leads the fewest partitions takes over, if possible a placeable one. */
-static void choose_for_maintenance(const struct failover_batch *b, struct failover_choice *c)
+bool failover_is_demoted(const struct fsm_member *m)
+{
+	return m && fsm_withholds(&m->observed, WITHHOLD_LEADERSHIP);
+}
+
+/* A demoted leader gains nothing from a successor that would hand the partition back. */
+static bool can_take_over(const struct cluster_view *v, const struct fsm_partition *p, const struct fsm_replica *r)
+{
+	const struct fsm_member *m = fsm_members_find(v->members, r->id);
+	if (!r->in_sync || r->lagging || fsm_in_maintenance(m) || !view_member_is_responsive(v, r->id) ||
+	    fsm_replica_fault(v->txn, m, p->at.topic, (uint32_t)p->at.partition).cause)
+		return false;
+	return fsm_in_maintenance(fsm_members_find(v->members, p->leader)) || !(m->draining || failover_is_demoted(m));
+}
+
+bool failover_can_relieve(const struct cluster_view *v, const struct fsm_partition *p)
+{
+	for (size_t i = 0; i < p->set.count; i++)
+		if (can_take_over(v, p, &p->set.items[i]))
+			return true;
+	return false;
+}
+
+/* A working leader that is in maintenance or demoted hands over even if the policy names no successor, so that both
+ * mean the same with every policy. The in-sync replica that leads the fewest partitions takes over, if possible a
+ * placeable one. */
+static void choose_for_handover(const struct failover_batch *b, struct failover_choice *c)
 {
 	const struct cluster_view *v = b->view;
 	const struct fsm_partition *p = &c->partition;
 	uint64_t best = UINT64_MAX;
-	if (c->election.leader.len > 0 || !fsm_in_maintenance(fsm_members_find(v->members, p->leader)) ||
-	    !view_member_is_responsive(v, p->leader))
+	if (c->election.leader.len > 0)
+		return;
+	const struct fsm_member *leader = fsm_members_find(v->members, p->leader);
+	if (!(fsm_in_maintenance(leader) || failover_is_demoted(leader)) || !view_member_is_responsive(v, p->leader))
 		return;
 	for (const struct fsm_replica *r = p->set.items; r < p->set.items + p->set.count; r++) {
 		const struct fsm_member *m = fsm_members_find(v->members, r->id);
-		if (!r->in_sync || r->lagging || fsm_in_maintenance(m) || !view_member_is_responsive(v, r->id) ||
-		    fsm_replica_fault(v->txn, m, p->at.topic, (uint32_t)p->at.partition).cause)
+		if (!can_take_over(v, p, r))
 			continue;
-		const uint64_t rank = (uint64_t)(2 * m->draining + !m->placeable) << 32 | count_leads(b, m);
+		const uint64_t rank =
+		    (uint64_t)(4 * m->draining + 2 * failover_is_demoted(m) + !m->placeable) << 32 | count_leads(b, m);
 		if (rank < best) {
 			best = rank;
 			c->election.leader = m->id;
 		}
 	}
 	c->election.reason =
-	    str_of(arena_printf(b->arena, STR_FMT " is in maintenance%s", STR_ARG(p->leader),
+	    str_of(arena_printf(b->arena, STR_FMT " %s%s", STR_ARG(p->leader),
+	                        fsm_in_maintenance(leader) ? "is in maintenance" : "leads only as a last resort",
 	                        c->election.leader.len ? "" : ", and no in-sync replica can take over"));
 }
 
@@ -70,7 +99,7 @@ static LUA_JUMPS int run_elect(lua_State *L)
 			luaL_error(L, "elect: returned a %s; expected a member id or nil", luaL_typename(L, -2));
 		c->election.leader = lua_copy_text(L, -2, b->arena, LUA_NAME_READ);
 		c->election.reason = lua_copy_text(L, -1, b->arena, POLICY_RESULT_REASON_MAX);
-		choose_for_maintenance(b, c);
+		choose_for_handover(b, c);
 		count_leader(b, c->election.leader, 1);
 		lua_settop(L, fn + 1);
 	}
@@ -136,22 +165,39 @@ struct cmd_leader_elect failover_offline(const struct fsm_partition *p)
 bool failover_may_evict(const struct fsm_member *m)
 {
 	return m->broker_status == FSM_BROKER_SILENT || m->observed.reason.len ||
-	       (m->observed.marks & MARK_UNRESPONSIVE) || fsm_has_reported(&m->observed, REPLICA_FAILED);
+	       (m->observed.marks & MARK_UNRESPONSIVE) || fsm_has_reported(&m->observed, REPLICA_FAILED) ||
+	       fsm_withholds(&m->observed, WITHHOLD_IN_SYNC);
 }
 
-static bool has_lost_follower(const struct cluster_view *v, struct str topic, uint32_t partition)
+/* In order of urgency. */
+enum eviction { EVICT_NONE, EVICT_SET_ASIDE, EVICT_LOST };
+
+static enum eviction find_eviction(const struct cluster_view *v, const struct place *p)
 {
-	struct fsm_replicas set;
-	if (fsm_get_replicas(v->txn, topic, partition, &set) != 0)
-		return false;
-	for (size_t i = 1; i < set.count; i++) {
+	enum eviction found = EVICT_NONE;
+	for (size_t i = 1; i < p->set.count; i++) {
 		const struct fsm_member *m =
-		    set.items[i].in_sync ? fsm_members_find(v->members, set.items[i].id) : NULL;
+		    p->set.items[i].in_sync ? fsm_members_find(v->members, p->set.items[i].id) : NULL;
 		if (m && (m->broker_status == FSM_BROKER_SILENT ||
-		          fsm_cannot_follow(v->txn, m->id, &m->observed, topic, partition)))
-			return true;
+		          fsm_cannot_follow(v->txn, m->id, &m->observed, p->topic, p->partition)))
+			return EVICT_LOST;
+		if (m && fsm_withholds(&m->observed, WITHHOLD_IN_SYNC))
+			found = EVICT_SET_ASIDE;
 	}
-	return false;
+	return found;
+}
+
+static bool can_spare_set_aside(const struct cluster_view *v, struct arena *a, const struct place *p)
+{
+	struct topic_extra topic;
+	if (fsm_get_topic_extra(v->txn, p->topic, a, &topic) != 0)
+		return false;
+	struct partition_facts facts = { .min_in_sync = topic_min_in_sync(&topic) };
+	if (fsm_get_broker_facts(v->txn, p, true, &facts) != 0)
+		return false;
+	for (size_t i = 0; i < p->set.count; i++) /* The log does not show yet that a late broker has failed. */
+		facts.brokers[i].cannot_follow |= !view_member_is_responsive(v, p->set.items[i].id);
+	return partition_can_spare_set_aside(p, &facts);
 }
 
 /* When many brokers are cut off at once, they time out one after another. Evicting each from the in-sync sets of the
@@ -160,26 +206,36 @@ static bool has_lost_follower(const struct cluster_view *v, struct str topic, ui
 bool failover_add_evictions(struct entry_builder *b, const struct cluster_view *v, struct arena *a, struct str name,
                             const uint16_t *partitions, size_t count, bool has_listened)
 {
-	int64_t *due = arena_alloc(a, count * sizeof(*due));
+	int64_t *lost = arena_alloc(a, 2 * count * sizeof(*lost)), *aside = lost + count;
 	struct fsm_topic topic;
-	size_t n = 0;
+	size_t lost_count = 0, aside_count = 0;
 	bool complete = true;
 	if (fsm_get_topic(v->txn, name, &topic) != 0)
 		return true;
 	for (size_t i = 0; i < count && partitions[i] < topic.partition_count; i++) {
 		struct fsm_owner leader;
 		fsm_topic_owner(&topic, partitions[i], &leader);
+		struct place p = { .topic = name, .partition = partitions[i], .owner = leader.owner };
 		/* A leader that is only late can return without a change that would start another scan. */
 		if (!fsm_member_is_serving(fsm_members_find(v->members, leader.owner)) ||
-		    !has_lost_follower(v, name, partitions[i]))
+		    fsm_get_replicas_of(v->txn, &topic, p.partition, &p.set) != 0)
 			continue;
-		if (has_listened && view_member_is_responsive(v, leader.owner) &&
-		    !fsm_leader_fault(v->txn, v->members, leader.owner, name, partitions[i]).cause)
-			due[n++] = partitions[i];
+		const enum eviction eviction = find_eviction(v, &p);
+		if (eviction == EVICT_NONE)
+			continue;
+		const bool is_led = has_listened && view_member_is_responsive(v, leader.owner) &&
+		                    !fsm_leader_fault(v->txn, v->members, leader.owner, name, p.partition).cause;
+		if (is_led && eviction == EVICT_LOST)
+			lost[lost_count++] = p.partition;
+		else if (is_led && can_spare_set_aside(v, a, &p))
+			aside[aside_count++] = p.partition;
 		else
 			complete = false;
 	}
-	if (n > 0)
-		entry_builder_add(b, CMD_REPLICAS_EVICT, &(struct cmd_replicas_evict){ name, { due, n } });
+	if (lost_count > 0)
+		entry_builder_add(b, CMD_REPLICAS_EVICT, &(struct cmd_replicas_evict){ name, { lost, lost_count } });
+	if (aside_count > 0)
+		entry_builder_add(b, CMD_REPLICAS_SET_ASIDE,
+		                  &(struct cmd_replicas_evict){ name, { aside, aside_count } });
 	return complete;
 }

@@ -36,4 +36,9 @@ bool failover_may_evict(const struct fsm_member *m);
 bool failover_add_evictions(struct entry_builder *b, const struct cluster_view *v, struct arena *a, struct str name,
                             const uint16_t *partitions, size_t count, bool has_listened);
 
+/* Is leadership withheld from the member? Accepts NULL. */
+bool failover_is_demoted(const struct fsm_member *m);
+/* Can a replica take over from a working leader that is demoted? */
+bool failover_can_relieve(const struct cluster_view *v, const struct fsm_partition *p);
+
 #endif /* CONTROL_CALLS_FAILOVER_H */

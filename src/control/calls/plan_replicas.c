@@ -3,6 +3,7 @@
  * Safe whatever the policy says: the leader and the last copy in sync stay, a copy goes without another in its place
  * only when there are enough, a leader is in sync and was heard of a moment ago. One copy at a time is on its way to a
  * partition, and no more partitions than max_moves are moving or copying. */
+#include "control/calls/failover.h"
 #include "control/calls/place.h"
 #include "control/calls/plan.h"
 #include "control/view/view_replicas.h"
@@ -23,6 +24,16 @@ static const char *refuse_member(const struct cluster_view *v, struct str id)
 	return why ? why->code : is_silent(v, id) ? "target_silent" : NULL;
 }
 
+/* A demoted member would hand the partition back, unless the present leader's replica is on its way out. */
+static bool is_leaving(const struct cluster_view *v, const struct fsm_partition *p)
+{
+	const struct fsm_member *leader = fsm_members_find(v->members, p->leader);
+	for (size_t i = 0; i < p->set.count; i++)
+		if (str_eq(p->set.items[i].replaces, p->leader))
+			return true;
+	return !leader || leader->draining;
+}
+
 /* The member must also be one that may receive partitions, since the change is optional. */
 static const char *check_transfer(const struct cluster_view *v, struct plan_intent *in)
 {
@@ -35,6 +46,8 @@ static const char *check_transfer(const struct cluster_view *v, struct plan_inte
 	if (refusal == FSM_NOT_IN_SYNC || refusal == FSM_LEASE_ACTIVE)
 		return fsm_refusal_word(refusal);
 	const char *why = str_eq(in->leader, in->owner) ? "already_owner" : refuse_member(v, in->leader);
+	if (!why && failover_is_demoted(fsm_members_find(v->members, in->leader)) && !is_leaving(v, &p))
+		return "target_demoted";
 	return why || !refusal ? why : fsm_refusal_word(refusal);
 }
 

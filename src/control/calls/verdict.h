@@ -1,4 +1,4 @@
-/* control/calls/verdict.h - the liveness and drain policies, which each decide yes or no about one member. */
+/* control/calls/verdict.h - a yes or no about one member, and the call of the drain policy. */
 #ifndef CONTROL_CALLS_VERDICT_H
 #define CONTROL_CALLS_VERDICT_H
 
@@ -8,21 +8,20 @@
 struct verdict {
 	struct str member;
 	struct str record; /* JSON that a trial run passes instead of the stored member; may be empty */
-	double silent_s;   /* for liveness: how long this leader has not heard it */
 	/* The result. */
 	bool yes;            /* it is dead, or may be removed; false if that was refused */
 	const char *refused; /* error code, or NULL */
-	const char *refusal; /* its message, for a drain */
+	const char *refusal; /* its message */
 	struct str reason;   /* the policy's */
 };
 
 /* Calls the policy for each member in one run, and validates the results. ERR_INVALID if no policy returned one. */
-MUST_CHECK int verdict_call(struct policy_set *ps, enum policy_kind kind, const struct sandbox_budget *budget,
-                            struct cluster_view *view, struct arena *a, struct verdict *all, size_t count,
-                            struct sandbox_fault *fault);
+MUST_CHECK int verdict_call_drain(struct policy_set *ps, const struct sandbox_budget *budget, struct cluster_view *view,
+                                  struct arena *a, struct verdict *all, size_t count, struct sandbox_fault *fault);
 
-/* `heartbeat` is the last_heartbeat that the verdict rests on. `legacy` selects the unconditional entry type. */
-void verdict_add_dead(struct entry_builder *b, struct str member, int64_t heartbeat, bool legacy);
+LUA_JUMPS void verdict_push_member(lua_State *L, const struct cluster_view *view, const struct verdict *v);
+void verdict_refuse(struct verdict *v, const char *code, const char *message);
+/* `legacy` selects the unconditional entry type. */
 void verdict_add_removal(struct entry_builder *b, struct str member, int64_t now_s, bool legacy);
 
 const struct view_server *verdict_find_server(const struct cluster_view *v, struct str id); /* or NULL */

@@ -48,7 +48,8 @@ void obstacles_predict(struct passes *p, struct svc_policy_question *q); /* serv
 /* These run in the failover lane. */
 void failover_turn(struct passes *p); /* starts or continues a scan */
 bool failover_needs_scan(struct passes *p, uint64_t elapsed_ms);
-void liveness_turn(struct passes *p, uint64_t now_ms);
+void liveness_turn(struct passes *p);
+void liveness_expire_measures(struct passes *p); /* also while the policy is paused */
 /* May bring the next look forward. Counting the leaders that have not started is costly, hence `checks_starts`. */
 void observer_turn(struct passes *p, uint64_t now_ms, bool checks_starts);
 void leases_expire(struct passes *p, uint64_t now_ms);
@@ -57,6 +58,8 @@ void evictions_turn(struct passes *p); /* starts or continues a scan */
 void member_steps_turn(struct passes *p);
 void maintenance_expire(struct passes *p);
 void liveness_reset(struct passes *p);
+
+size_t liveness_log_measures(const struct review *r); /* Returns the number of those that were accepted. */
 
 #define ADMISSIONS_MAX 4096 /* waiting at once */
 struct admissions {

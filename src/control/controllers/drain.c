@@ -83,10 +83,10 @@ void drain_turn(struct passes *p)
 			all[n++].member = m->rows[i].id;
 	}
 	const uint64_t began_ns = clock_mono_ns();
-	if (n == 0 || verdict_call(p->lane.policies, POLICY_DRAIN, &sandbox_budget_pass, &lv->view, &lv->arena, all, n,
-	                           &fault) != 0)
+	if (n == 0 ||
+	    verdict_call_drain(p->lane.policies, &sandbox_budget_pass, &lv->view, &lv->arena, all, n, &fault) != 0)
 		return;
-	decision_begin_verdicts(p, POLICY_DRAIN, all, n, began_ns);
+	decision_begin_drains(p, all, n, began_ns);
 	for (size_t i = 0; i < n; i++) {
 		lane_count_intents(p->lane.shared, POLICY_DRAIN, SVC_INTENT_REFUSED, all[i].refused != NULL);
 		const char *code = all[i].refused ? all[i].refused : all[i].yes ? NULL : "drain_policy";

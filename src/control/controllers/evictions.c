@@ -1,4 +1,4 @@
-/* Remove silent and faulty brokers from the in-sync sets of the partitions that they follow.
+/* Remove silent, faulty and set-aside brokers from the in-sync sets of the partitions that they follow.
  *
  * Until then the leader waits for the broker, which is safe. Elections therefore go first, and the work is split into
  * bounded entries. Nothing records its progress: a new controller scans again and finds what is left. */
@@ -28,6 +28,11 @@ static uint64_t hash_placements(const struct cluster_view *v)
 
 bool evictions_need_scan(const struct passes *p)
 {
+	/* A set-aside replica rejoins when its partition needs it, and that need can end with any report. */
+	const struct fsm_members *members = p->lane.lv.view.members;
+	for (const struct fsm_member *m = members->rows; m < members->rows + members->count; m++)
+		if (m->alive && fsm_withholds(&m->observed, WITHHOLD_IN_SYNC))
+			return true;
 	return p->evictions.retry || p->evictions.placements != hash_placements(&p->lane.lv.view);
 }
 

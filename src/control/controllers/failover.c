@@ -1,4 +1,4 @@
-/* Elect leaders for partitions whose leader is dead, silent, stopped, draining, in maintenance or missing.
+/* Elect leaders for partitions whose leader is dead, silent, stopped, draining, demoted, in maintenance or missing.
  *
  * This file finds the partitions and proposes what calls/failover.c decides. One entry is applied while the next is
  * planned, and a refused entry is planned again. */
@@ -42,6 +42,7 @@ static bool keeps_leader(const struct cluster_view *v, const struct fsm *f, cons
 	const uint32_t partition = (uint32_t)p->at.partition;
 	const uint64_t failover_ms = (uint64_t)v->settings[FSM_SETTING_FAILOVER_AFTER_S] * 1000;
 	return m && !m->draining && !fsm_in_maintenance(m) && view_member_is_live(v, m->id) &&
+	       !(failover_is_demoted(m) && failover_can_relieve(v, p)) &&
 	       (!fsm_leader_fault(v->txn, v->members, m->id, p->at.topic, partition).cause ||
 	        fsm_steady_ms(f) < fsm_next_handover_ms(v->txn, m, p->at.topic, partition, p->set.count, failover_ms));
 }
@@ -62,7 +63,8 @@ static bool load(struct passes *p, struct str topic, uint32_t partition, struct 
 static bool needs_successors(const struct cluster_view *v, const struct fsm_member *m, bool paused)
 {
 	return m->broker_status == FSM_BROKER_STOPPED || fsm_in_maintenance(m) ||
-	       (!paused && (m->draining || !view_member_is_live(v, m->id) || fsm_member_may_have_faults(m)));
+	       (!paused && (m->draining || failover_is_demoted(m) || !view_member_is_live(v, m->id) ||
+	                    fsm_member_may_have_faults(m)));
 }
 
 /* ---- one entry, and the decision it is kept as ---- */

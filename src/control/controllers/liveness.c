@@ -1,8 +1,7 @@
-/* Who is dead.
+/* Ask the liveness policy about suspect members, and propose its verdicts. Stalled moves are left to the supervisor.
  *
- * A member is asked about only when it has been silent for dead_after_s, on the clock of lane/heartbeats.h: wall clocks
- * kill no member. The mark names the heartbeat it was judged from; a newer one
- * that is applied first wins. */
+ * Silence is measured on the clock of lane/heartbeats.h, so a wall clock cannot kill a member. A dead mark names the
+ * heartbeat that it rests on, and a newer one that is applied first wins. */
 #include <stdio.h>
 #include <string.h>
 
@@ -20,30 +19,11 @@ void liveness_reset(struct passes *p)
 	atomic_store(&p->lane.shared->dead_refused, false);
 }
 
-/* Alive by their record, and silent for long enough to be judged. The leader hears itself. */
-static size_t candidates(struct passes *p, uint64_t now_ms, struct verdict **out)
-{
-	const struct fsm_members *m = p->lane.lv.view.members;
-	const uint64_t limit_ms = p->heartbeats->timing.dead_after_ms;
-	*out = arena_zalloc(&p->lane.lv.arena, (m->count + 1) * sizeof(**out));
-	size_t n = 0;
-	for (size_t i = 0; i < m->count; i++) {
-		const struct heard *h = heartbeats_find(p->heartbeats, m->rows[i].id);
-		if (m->rows[i].alive && h && now_ms >= h->since_ms + limit_ms &&
-		    !str_eq(m->rows[i].id, p->lane.lv.view.leader))
-			(*out)[n++] = (struct verdict){ .member = m->rows[i].id,
-				                        .silent_s = (double)(now_ms - h->since_ms) / 1000 };
-	}
-	return n;
-}
-
-static void note_refusals(struct passes *p, const struct verdict *all, size_t count)
+static void note_refusals(struct passes *p, const struct reviews *all)
 {
 	size_t taken_back = 0;
-	for (size_t i = 0; i < count; i++) {
-		lane_count_intents(p->lane.shared, POLICY_LIVENESS, SVC_INTENT_REFUSED, all[i].refused != NULL);
-		taken_back += all[i].refused && strcmp(all[i].refused, "no_healthy_majority") == 0;
-	}
+	for (const struct review *r = all->items; r < all->items + all->count; r++)
+		taken_back += r->dead.refused && strcmp(r->dead.refused, "no_healthy_majority") == 0;
 	const bool refused = taken_back > 0;
 	if (refused && !p->dead_refused)
 		log_error("dead.refused",
@@ -56,14 +36,61 @@ static void note_refusals(struct passes *p, const struct verdict *all, size_t co
 	atomic_store(&p->lane.shared->dead_refused, refused);
 }
 
-static bool mark_dead(struct passes *p, const struct verdict *v)
+/* Every server shows the reason, so it is replicated. One that counts seconds is rewritten only once per period. */
+static bool update_reason(const struct cluster_view *v, struct review *r)
 {
+	struct liveness_record *record = &r->next.liveness;
+	const struct str reason = r->dead.refused ? str_of(r->dead.refusal) : r->dead.reason;
+	const uint64_t due_ms = record->reason_ms + (uint64_t)v->settings[FSM_SETTING_FAILOVER_AFTER_S] * 1000;
+	if (str_eq(reason, record->reason) || (!r->dead.yes && reason.len && v->steady_ms < due_ms) ||
+	    measures_are_held_back(v))
+		return false;
+	record->reason = reason;
+	record->reason_ms = v->steady_ms;
+	return true;
+}
+
+size_t liveness_log_measures(const struct review *r)
+{
+	size_t count = 0;
+	for (enum measure_kind kind = 0; kind < MEASURE_COUNT; kind++) {
+		const struct liveness_measure *m = &r->measures[kind];
+		if (!m->is_intent || m->refused)
+			continue;
+		log_warn("member.withheld", "member=" STR_FMT " measure=%s for_s=%.0f reason=\"" STR_FMT "\"",
+		         STR_ARG(r->dead.member), fsm_measure_names[kind], m->for_s, STR_ARG(m->reason));
+		count++;
+	}
+	return count;
+}
+
+/* Returns false if no more can be proposed now. */
+static bool propose(struct passes *p, struct review *r)
+{
+	const struct str id = r->dead.member;
+	const struct heard *heard = heartbeats_find(p->heartbeats, id);
+	if (!heard || p->outstanding >= PASS_PROPOSALS_MAX)
+		return false;
+	const size_t measures = liveness_log_measures(r);
+	const bool changes_record = update_reason(&p->lane.lv.view, r) || measures > 0;
+	if (!changes_record && !r->dead.yes)
+		return true;
 	struct entry_builder b;
 	entry_builder_init(&b);
-	verdict_add_dead(&b, v->member, heartbeats_find(p->heartbeats, v->member)->heartbeat,
-	                 pass_held_back(p, CMD_MEMBER_DEAD_IF, true));
-	log_warn("member.dead", "member=" STR_FMT " reason=\"" STR_FMT "\"", STR_ARG(v->member), STR_ARG(v->reason));
-	return pass_propose(p, POLICY_LIVENESS, &b, 1);
+	if (r->dead.yes) {
+		liveness_add_dead(&b, id, heard->heartbeat, pass_held_back(p, CMD_MEMBER_DEAD_IF, true));
+		log_warn("member.dead", "member=" STR_FMT " reason=\"" STR_FMT "\"", STR_ARG(id),
+		         STR_ARG(r->dead.reason));
+	}
+	if (changes_record)
+		fsm_add_withhold(&b, id, &r->next, false);
+	return pass_propose(p, POLICY_LIVENESS, &b, measures + r->dead.yes);
+}
+
+static bool propose_without_policy(struct passes *p, const struct fsm_member *m, bool is_dead, const char *reason)
+{
+	return propose(
+	    p, &(struct review){ .dead = { m->id, .yes = is_dead, .reason = str_of(reason) }, .next = m->observed });
 }
 
 /* A server that left the Raft configuration, by whatever way, is none any more: nobody waits for its silence. */
@@ -75,35 +102,52 @@ static bool has_left(const struct cluster_view *v, const struct fsm_member *m)
 static void mark_those_that_left(struct passes *p)
 {
 	const struct cluster_view *v = &p->lane.lv.view;
-	for (size_t i = 0; i < v->members->count && p->outstanding < PASS_PROPOSALS_MAX; i++) {
-		const struct verdict gone = { .member = v->members->rows[i].id,
-			                      .yes = true,
-			                      .reason = STR_LIT("the server left the Raft configuration") };
-		if (has_left(v, &v->members->rows[i]) && heartbeats_find(p->heartbeats, gone.member) &&
-		    !mark_dead(p, &gone))
+	for (const struct fsm_member *m = v->members->rows; m < v->members->rows + v->members->count; m++)
+		if (has_left(v, m) && !propose_without_policy(p, m, true, "the server left the Raft configuration"))
+			return;
+}
+
+/* The reviews are in the order of the members. */
+static void clear_outdated_reasons(struct passes *p, const struct reviews *all)
+{
+	size_t next = 0;
+	FSM_EACH_MEMBER (m, all->view->members) {
+		if (next < all->count && all->items[next].evidence.member == m)
+			next++;
+		else if (m->alive && m->observed.liveness.reason.len && !propose_without_policy(p, m, false, ""))
 			return;
 	}
 }
 
-void liveness_turn(struct passes *p, uint64_t now_ms)
+void liveness_turn(struct passes *p)
 {
-	struct lane_view *lv = &p->lane.lv;
-	struct verdict *all;
+	struct reviews all = { &p->lane.lv.view, &p->lane.lv.arena, .parts = REVIEW_MEMBERS };
 	struct sandbox_fault fault;
-	if (lane_is_paused(&p->lane, POLICY_LIVENESS))
-		return; /* it watched all the same, so that nobody is dead at once when it goes on */
-	mark_those_that_left(p);
-	const size_t n = candidates(p, now_ms, &all);
-	const uint64_t began_ns = clock_mono_ns();
-	if (n > 0 && verdict_call(p->lane.policies, POLICY_LIVENESS, &sandbox_budget_pass, &lv->view, &lv->arena, all,
-	                          n, &fault) != 0)
-		return; /* nobody is dead for a policy that failed */
-	note_refusals(p, all, n);
-	if (n > 0)
-		decision_begin_verdicts(p, POLICY_LIVENESS, all, n, began_ns);
-	for (size_t i = 0; i < n && p->outstanding < PASS_PROPOSALS_MAX; i++) {
-		if (all[i].yes && !mark_dead(p, &all[i]))
-			break;
+	if (lane_is_paused(&p->lane, POLICY_LIVENESS)) {
+		clear_outdated_reasons(p, &all);
+		return;
 	}
+	mark_those_that_left(p);
+	liveness_select(&all);
+	clear_outdated_reasons(p, &all);
+	const uint64_t began_ns = clock_mono_ns();
+	if (liveness_call(p->lane.policies, &sandbox_budget_pass, &all, &fault) != 0)
+		return;
+	note_refusals(p, &all);
+	decision_begin_reviews(p, &all, began_ns);
+	for (size_t i = 0; i < all.count; i++)
+		if (!propose(p, &all.items[i]))
+			break;
 	decision_end(p);
+}
+
+void liveness_expire_measures(struct passes *p)
+{
+	struct entry_builder b;
+	entry_builder_init(&b);
+	measures_add_upkeep(&b, &p->lane.lv.view);
+	if (b.count > 0)
+		(void)pass_propose_as(p, "core:leases", PASS_LEASES, &b, 0); /* The next turn retries. */
+	else
+		entry_builder_fini(&b);
 }

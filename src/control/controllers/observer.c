@@ -1,6 +1,6 @@
 /* Turn what brokers report, and what they fail to report, into marks in the log.
  *
- * The state machine has no clock, so every rule that depends on time is here. The timers run on every server, on
+ * The state machine has no clock, so the detectors that depend on time are here. The timers run on every server, on
  * the clock of lane/heartbeats.h, and the leader proposes the marks.
  */
 #include <stdio.h>
@@ -14,8 +14,6 @@
 #define PROMPT_MIN_MS 250
 #define RECONNECT_MS 5000 /* Brokers get at most this long to find a server after an election. */
 #define START_MIN_MS 3000
-#define BACKOFF_DOUBLINGS_MAX 6
-#define FORGET_PERIODS 30        /* Failures are forgotten after this many failover periods without another. */
 #define ACCUSATIONS_PER_TURN 256 /* of each follower */
 
 struct observer {
@@ -32,7 +30,6 @@ struct subject {
 	struct cmd_broker_marks c; /* What its marks should be. */
 	bool isolated;             /* Now, however briefly. */
 	bool leads, lacks_lease;
-	bool failed; /* Since the last turn. */
 };
 
 static uint64_t at_least(uint64_t value, uint64_t least)
@@ -196,18 +193,9 @@ static void check_starts(const struct observer *o, struct subject *s)
 	h->started = started;
 }
 
-static void check_history(const struct observer *o, struct subject *s)
+static void check_deposed(const struct observer *o, struct subject *s)
 {
 	const struct fsm_observed *state = &s->m->observed;
-	const uint32_t doublings = state->failures > 2 ? state->failures - 2 : 0;
-	const uint64_t delay_ms = o->failover_ms
-	                          << (doublings < BACKOFF_DOUBLINGS_MAX ? doublings : BACKOFF_DOUBLINGS_MAX);
-	s->failed = state->failed_index != s->heard->timers[TIMER_FAILURE].key;
-	const uint64_t quiet_ms = elapsed_ms(o, &s->heard->timers[TIMER_FAILURE], state->failed_index);
-	if (quiet_ms >= delay_ms)
-		set_mark(s, MARK_BACKOFF, false);
-	if (quiet_ms >= delay_ms + FORGET_PERIODS * o->failover_ms)
-		s->c.failures = 0;
 	/* `now_ms` may precede the view, and the broker's clock may run 1% slow. */
 	const uint64_t deposed_ms = elapsed_ms(o, &s->heard->timers[TIMER_DEPOSED], state->deposed_index);
 	if (!s->m->leased || deposed_ms >= state->deposed_ms + state->deposed_ms / 10)
@@ -219,7 +207,7 @@ static void check_broker(const struct observer *o, struct subject *s, bool check
 	const bool up = fsm_member_is_serving(s->m);
 	struct fsm_member_counts counts;
 	s->leads = up && fsm_get_member_counts(o->v->txn, s->m->id, &counts) == 0 && counts.leads > 0;
-	check_history(o, s);
+	check_deposed(o, s);
 	if (elapsed_ms(o, &s->heard->timers[TIMER_ISOLATION], s->isolated) >= o->timing.lease_ms / 2 || !s->isolated)
 		set_mark(s, MARK_ISOLATED, s->isolated);
 	if (!up)
@@ -279,22 +267,6 @@ static void mark_mass_lease_loss(const struct observer *o)
 		s->c.marks |= s->lacks_lease ? MARK_NO_LEASE : 0;
 }
 
-/* A delay must not leave the cluster without brokers, so it applies only while at most half of them have one. */
-static void delay_failing_brokers(const struct observer *o)
-{
-	struct subject *const end = o->subjects + o->v->members->count;
-	uint32_t up = 0, failing = 0;
-	for (const struct subject *s = o->subjects; s < end; s++) {
-		/* This must not depend on the mark, or the marks would never settle. */
-		const bool counts =
-		    fsm_member_is_serving(s->m) && !fsm_members_replica_receiver(o->v->members, s->m->id);
-		up += counts;
-		failing += counts && (s->c.marks & MARK_BACKOFF);
-	}
-	for (struct subject *s = o->subjects; s < end; s++)
-		set_mark(s, MARK_DELAYED, (s->c.marks & MARK_BACKOFF) && 2 * failing <= up);
-}
-
 static void log_new_marks(const struct subject *s)
 {
 	const char *cause = gains_mark(s, MARK_UNRESPONSIVE)        ? fsm_fault_names[FSM_FAULT_UNRESPONSIVE]
@@ -304,8 +276,10 @@ static void log_new_marks(const struct subject *s)
 	                                                            : NULL;
 	if (cause)
 		log_warn("broker.fault", "member=" STR_FMT " fault=%s", STR_ARG(s->m->id), cause);
-	if (gains_mark(s, MARK_DELAYED) || (s->failed && (s->c.marks & MARK_DELAYED)))
+	if (s->heard && (s->c.marks & MARK_DELAYED) && s->heard->logged_failure != s->m->observed.failed_index) {
+		s->heard->logged_failure = s->m->observed.failed_index;
 		log_warn("broker.delayed", "member=" STR_FMT " failures=%u", STR_ARG(s->m->id), s->c.failures);
+	}
 }
 
 static void propose_changes(const struct observer *o)
@@ -315,7 +289,7 @@ static void propose_changes(const struct observer *o)
 	for (const struct subject *s = o->subjects; s < o->subjects + o->v->members->count; s++) {
 		const struct fsm_observed *was = &s->m->observed;
 		log_new_marks(s);
-		if (s->c.marks == was->marks && s->c.failures == was->failures && s->c.overdue == was->overdue)
+		if (s->c.marks == was->marks && s->c.overdue == was->overdue)
 			continue;
 		entry_builder_add(&b, CMD_BROKER_MARKS, &s->c);
 	}
@@ -356,6 +330,5 @@ void observer_turn(struct passes *p, uint64_t now_ms, bool checks_starts)
 	if (!v->term)
 		return;
 	mark_mass_lease_loss(&o);
-	delay_failing_brokers(&o);
 	propose_changes(&o);
 }

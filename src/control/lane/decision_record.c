@@ -150,8 +150,7 @@ static void put_verdicts(const void *arg, struct json_writer *w)
 	}
 }
 
-void decision_begin_verdicts(struct passes *p, enum policy_kind kind, const struct verdict *all, size_t count,
-                             uint64_t began_ns)
+void decision_begin_drains(struct passes *p, const struct verdict *all, size_t count, uint64_t began_ns)
 {
 	struct decision_intent *items = arena_zalloc(&p->lane.lv.arena, (count + 1) * sizeof(*items));
 	const struct verdicts v = { all, count };
@@ -160,21 +159,19 @@ void decision_begin_verdicts(struct passes *p, enum policy_kind kind, const stru
 	for (size_t i = 0; i < count; i++) {
 		if (all[i].yes || all[i].refused)
 			items[n++] = (struct decision_intent){
-				.verb = kind == POLICY_LIVENESS ? DECISION_DEAD : DECISION_REMOVE,
+				.verb = DECISION_REMOVE,
 				.topic = STR_LIT(""),
 				.partition = -1,
 				.member = all[i].member,
 				.reason = all[i].reason,
 				.code = all[i].refused,
 			};
-		else if (kind == POLICY_DRAIN) /* Without an intent, nothing else names the member. */
+		else /* Without an intent, nothing else names the member. */
 			reason = str_of(arena_printf(&p->lane.lv.arena, STR_FMT ": " STR_FMT, STR_ARG(all[i].member),
 			                             STR_ARG(all[i].reason)));
-		else
-			reason = all[i].reason; /* of one that stays: the others' stand with their intents */
 	}
 	struct decision_draft d = {
-		.kind = kind,
+		.kind = POLICY_DRAIN,
 		.trigger = p->trigger,
 		.began_ns = began_ns,
 		.topic = STR_LIT(""),
@@ -185,4 +182,77 @@ void decision_begin_verdicts(struct passes *p, enum policy_kind kind, const stru
 		.arg = &v,
 	};
 	decision_begin(p, &d);
+}
+
+/* ---- liveness ---- */
+
+static void put_reviews(const void *arg, struct json_writer *w)
+{
+	const struct reviews *all = arg;
+	for (size_t i = 0; i < all->count; i++)
+		put_verdicts(&(struct verdicts){ &all->items[i].dead, 1 }, w);
+}
+
+/* A refusal adds its rule to the policy's reason. */
+static void add_member_intent(struct buf *intents, struct arena *arena, struct decision_intent in, const char *rule)
+{
+	in.topic = STR_LIT("");
+	in.partition = -1;
+	if (rule)
+		in.reason = str_of(
+		    arena_printf(arena, STR_FMT "%srefused: %s", STR_ARG(in.reason), in.reason.len ? "; " : "", rule));
+	buf_put(intents, &in, sizeof(in));
+}
+
+static void add_review(struct buf *intents, const struct reviews *all, const struct review *r)
+{
+	const struct str id = r->dead.member;
+	if (r->dead.yes || r->dead.refused) {
+		const struct decision_intent in = { DECISION_DEAD, .member = id, .reason = r->dead.reason,
+			                            .code = r->dead.refused };
+		add_member_intent(intents, all->arena, in, r->dead.refusal);
+	}
+	for (enum measure_kind kind = 0; kind < MEASURE_COUNT; kind++) {
+		const struct liveness_measure *m = &r->measures[kind];
+		const struct decision_intent in = { DECISION_MEASURE, .member = id,
+			                            .from = str_of(fsm_measure_names[kind]), .reason = m->reason,
+			                            .code = m->refused };
+		if (m->is_intent)
+			add_member_intent(intents, all->arena, in, m->refusal);
+	}
+	for (size_t i = 0; i < r->evidence.move_count && (all->parts & REVIEW_MOVES); i++) {
+		const struct stalled_move *s = &r->evidence.moves[i];
+		const struct decision_intent in = { DECISION_ABORT, s->move.topic, s->move.partition,
+			                            .reason = s->reason };
+		if (s->aborts)
+			buf_put(intents, &in, sizeof(in));
+	}
+}
+
+void decision_begin_reviews(struct passes *p, const struct reviews *all, uint64_t began_ns)
+{
+	struct buf intents = { 0 };
+	bool has_spoken = p->lane.lv.log.len > 0;
+	struct decision_draft d = {
+		.kind = POLICY_LIVENESS,
+		.trigger = p->trigger,
+		.began_ns = began_ns,
+		.topic = STR_LIT(""),
+		.reason = STR_LIT(""),
+		.put_calls = put_reviews,
+		.arg = all,
+	};
+	for (const struct review *r = all->items; r < all->items + all->count; r++) {
+		add_review(&intents, all, r);
+		has_spoken |= r->is_judged || r->dead.reason.len;
+		if (!r->dead.yes && !r->dead.refused && r->dead.reason.len)
+			d.reason = r->dead.reason;
+	}
+	d.items = (const void *)intents.data;
+	d.count = intents.len / sizeof(*d.items);
+	for (size_t i = 0; i < d.count; i++)
+		lane_count_intents(p->lane.shared, POLICY_LIVENESS, SVC_INTENT_REFUSED, d.items[i].code != NULL);
+	if (d.count > 0 || (has_spoken && all->count > 0))
+		decision_begin(p, &d);
+	buf_fini(&intents);
 }

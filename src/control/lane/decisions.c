@@ -402,6 +402,10 @@ static void put_intent(struct json_writer *w, const struct decision *x, const st
 	case DECISION_WAIT: break;
 	case DECISION_ABORT: json_field_bool(w, "abort", true); break;
 	case DECISION_LEADER: json_field_str(w, "leader", member); break;
+	case DECISION_MEASURE:
+		json_field_str(w, "member", member);
+		json_field_str(w, "measure", from);
+		break;
 	case DECISION_DEAD:
 	case DECISION_REMOVE:
 		json_field_str(w, "member", member);

@@ -27,7 +27,15 @@
 #define DECISION_INTENTS_MAX 1000      /* shown of one; more are only counted */
 
 /* DECISION_WAIT proposes nothing: it keeps the reason for a partition that placement left out. */
-enum decision_verb { DECISION_TO, DECISION_ABORT, DECISION_LEADER, DECISION_DEAD, DECISION_REMOVE, DECISION_WAIT };
+enum decision_verb {
+	DECISION_TO,
+	DECISION_ABORT,
+	DECISION_LEADER,
+	DECISION_DEAD,
+	DECISION_REMOVE,
+	DECISION_WAIT,
+	DECISION_MEASURE
+};
 
 /* One intent; of a member alone `topic` is empty. */
 struct decision_intent {
@@ -35,7 +43,7 @@ struct decision_intent {
 	struct str topic;
 	int64_t partition;
 	struct str member;        /* to whom, who leads, who is dead or goes */
-	struct str from;          /* who has a copy less by it */
+	struct str from;          /* who has a copy less by it; for DECISION_MEASURE, the name of the measure */
 	struct str_list replicas; /* all copies, where there are several */
 	struct str reason;
 	const char *code; /* static: why the core refused it; NULL: it is to be proposed */

@@ -165,6 +165,7 @@ static void carry_over(struct heard *h, const struct heard *before, uint64_t pau
 		h->lease.invalid_since_ms += excused_ms;
 	for (size_t i = 0; i < TIMER_COUNT; i++)
 		h->timers[i] = (struct heard_timer){ before->timers[i].key, before->timers[i].since_ms + excused_ms };
+	h->logged_failure = before->logged_failure;
 	h->unconfirmed = before->unconfirmed;
 	h->unconfirmed_newer = before->unconfirmed_newer;
 	h->started = before->started;

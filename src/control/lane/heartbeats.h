@@ -23,7 +23,7 @@ struct heard_lease {
 };
 
 /* The timers of controllers/observer.c. Each measures how long `key` has not changed. */
-enum { TIMER_PROMPT, TIMER_ISOLATION, TIMER_START, TIMER_FAILURE, TIMER_DEPOSED, TIMER_COUNT };
+enum { TIMER_PROMPT, TIMER_ISOLATION, TIMER_START, TIMER_DEPOSED, TIMER_COUNT };
 struct heard_timer {
 	uint64_t key, since_ms;
 };
@@ -49,6 +49,7 @@ struct heard {
 	struct heard_lease lease;       /* Guarded by the lock. */
 	struct heard_requests requests; /* Guarded by the lock. */
 	struct heard_timer timers[TIMER_COUNT];
+	raft_index logged_failure;          /* The last failure whose delay this server has logged. */
 	uint32_t unconfirmed;               /* The leaderships that TIMER_START waits for, */
 	uint32_t unconfirmed_newer;         /* and those that came after it began. */
 	uint32_t started;                   /* Its other partitions, while there are any of those. */

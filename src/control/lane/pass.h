@@ -2,6 +2,7 @@
 #ifndef CONTROL_LANE_PASS_H
 #define CONTROL_LANE_PASS_H
 
+#include "control/calls/liveness.h"
 #include "control/calls/plan.h"
 #include "control/calls/verdict.h"
 #include "control/lane/heartbeats.h"
@@ -128,7 +129,8 @@ bool pass_held_back(struct passes *p, unsigned type, bool falls_back);
 void decision_begin(struct passes *p, struct decision_draft *d);
 void decision_end(struct passes *p);
 void decision_begin_plan(struct passes *p, const struct plan_result *plan, uint64_t began_ns);
-void decision_begin_verdicts(struct passes *p, enum policy_kind kind, const struct verdict *all, size_t count,
-                             uint64_t began_ns);
+void decision_begin_drains(struct passes *p, const struct verdict *all, size_t count, uint64_t began_ns);
+/* Records nothing if the policy had nothing to say. */
+void decision_begin_reviews(struct passes *p, const struct reviews *all, uint64_t began_ns);
 
 #endif /* CONTROL_LANE_PASS_H */

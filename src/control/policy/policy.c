@@ -188,7 +188,17 @@ bool policy_push_optional(lua_State *L, const char *function)
 
 void policy_push_function(lua_State *L, const char *function)
 {
-	if (policy_push_optional(L, function))
+	if (!policy_push_optional(L, function))
+		policy_push_loaded_function(L, function);
+}
+
+void policy_push_loaded_function(lua_State *L, const char *function)
+{
+	cluster_view_push_policy(L);
+	lua_pushstring(L, function);
+	const bool found = lua_rawget(L, -2) == LUA_TFUNCTION;
+	lua_remove(L, -2);
+	if (found)
 		return;
 	lua_rawgetp(L, LUA_REGISTRYINDEX, &attempt_key);
 	struct attempt *at = lua_touserdata(L, -1);

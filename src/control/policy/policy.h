@@ -108,6 +108,8 @@ struct policy_origin policy_set_last_origin(const struct policy_set *ps, enum po
 LUA_JUMPS void policy_push_function(lua_State *L, const char *function);
 /* The same of a function that a policy may leave out: false, and nothing is pushed. */
 LUA_JUMPS bool policy_push_optional(lua_State *L, const char *function);
+/* Like policy_push_function, for a further function of the policy that one of those two has loaded. */
+LUA_JUMPS void policy_push_loaded_function(lua_State *L, const char *function);
 
 /* The active policy, disabled or not. Good until the set is refreshed, loaded or freed. */
 struct policy_text policy_active(const struct policy_set *ps, enum policy_kind k);

@@ -260,6 +260,7 @@ static LUA_JUMPS int spec_cluster_new(lua_State *L)
 	spec_check_record(L, c, 1, "a cluster", fields);
 	lua_getfield(L, 1, "now");
 	c->view.now_s = luaL_optnumber(L, -1, NOW_DEFAULT);
+	c->view.steady_ms = (uint64_t)(c->view.now_s * 1000);
 	lua_getfield(L, 1, "index");
 	const lua_Integer index = luaL_optinteger(L, -1, INDEX_DEFAULT);
 	lua_getfield(L, 1, "leader_for_s");
@@ -278,6 +279,7 @@ static LUA_JUMPS int spec_cluster_new(lua_State *L)
 	spec_drop_entries(c);
 	spec_open_view(L, c);
 	spec_expire_leases(L, c);
+	spec_read_evidence(L, c);
 	spec_push_view(L, c, 2);
 	return 1;
 }

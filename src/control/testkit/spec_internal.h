@@ -9,6 +9,7 @@
 #include "control/sandbox/sandbox.h"
 #include "control/view/view_load.h"
 #include "fsm/fsm.h"
+#include "fsm/partitions/move_list.h"
 #include "fsm/reader.h"
 #include "model/entry.h"
 
@@ -100,6 +101,19 @@ LUA_JUMPS void spec_update_load(lua_State *L, struct spec_cluster *c);
 LUA_JUMPS void spec_read_report(lua_State *L, struct spec_cluster *c);
 void spec_renew_report(struct spec_cluster *c, struct str member); /* as a broker does after a move */
 
+/* ---- spec_evidence.c ---- */
+
+LUA_JUMPS void spec_read_evidence(lua_State *L, struct spec_cluster *c); /* of the description, once the view is open */
+/* Writes have waited for the member during the last `seconds`, if it is in sync anywhere. `wait_s` 0 is a default. */
+void spec_step_slow(struct spec_cluster *c, const struct cluster_view *from, struct str id, double wait_s,
+                    double seconds);
+void spec_step_move(struct spec_cluster *c, const struct fsm_move *m, bool is_idle, double seconds);
+LUA_JUMPS void spec_apply_abort(lua_State *L, struct spec_cluster *c, const struct cluster_view *from, struct str topic,
+                                int64_t partition);
+/* These two add commands that name versions in the open view of `c`. Apply them before adding more. */
+LUA_JUMPS void spec_step_crash(lua_State *L, struct spec_cluster *c, const struct fsm_member *m);
+LUA_JUMPS void spec_apply_measure(lua_State *L, struct spec_cluster *c); /* of the intent on top of the stack */
+
 /* ---- spec_policy.c: veena.policy; a policy's functions as C calls them ---- */
 
 #define SPEC_POLICY_TYPE "veena.spec.policy"
@@ -149,6 +163,7 @@ LUA_JUMPS int spec_worker_groups(lua_State *L); /* veena.worker_groups(cluster) 
 /* ---- spec_step.c: what follows from a cluster: apply, after ---- */
 
 LUA_JUMPS void spec_add_methods(lua_State *L);
+LUA_JUMPS void spec_apply_added(lua_State *L, struct spec_cluster *c); /* and opens the view again */
 /* Applies the timeouts of registered brokers that are dead or have been silent, and opens the view again. */
 LUA_JUMPS void spec_expire_leases(lua_State *L, struct spec_cluster *c);
 

@@ -320,6 +320,18 @@ int spec_policy_new(lua_State *L)
 
 /* ---- what its table holds ---- */
 
+/* Callers recognise a policy's kind by its function. A liveness policy may have `review` in place of `judge`. */
+static LUA_JUMPS void count_review_as_judge(lua_State *L)
+{
+	const int fields = lua_gettop(L);
+	bool has_only_review = lua_getfield(L, fields, "review") != LUA_TNIL;
+	for (enum policy_kind k = 0; k < POLICY_KIND_COUNT; k++)
+		has_only_review &= lua_getfield(L, fields, policy_kinds[k].function) == LUA_TNIL;
+	lua_settop(L, fields);
+	if (has_only_review)
+		lua_set_bool(L, policy_kinds[POLICY_LIVENESS].function, true);
+}
+
 static LUA_JUMPS int push_fields(lua_State *L)
 {
 	(void)policy_push_optional(L, "");
@@ -332,6 +344,7 @@ static LUA_JUMPS int push_fields(lua_State *L)
 		lua_pushboolean(L, 1);
 		lua_rawset(L, -5);
 	}
+	count_review_as_judge(L);
 	lua_pushliteral(L, "check");
 	lua_pushvalue(L, -1);
 	lua_rawget(L, -4);

@@ -154,9 +154,11 @@ static LUA_JUMPS void add_maintenance(lua_State *L, struct spec_cluster *c, int 
 /* A member may be given as its id alone. */
 static LUA_JUMPS void add_member(lua_State *L, struct spec_cluster *c)
 {
-	static const char *const beyond[] = { "kind",         "placeable",    "tags",           "labels",   "silent_s",
-		                              "stats",        "status_since", "status_changes", "features", "fault",
-		                              "fault_reason", "cordoned",     "maintenance",    NULL };
+	static const char *const beyond[] = { "kind",        "placeable", "tags",         "labels",
+		                              "silent_s",    "stats",     "status_since", "status_changes",
+		                              "features",    "fault",     "fault_reason", "cordoned",
+		                              "maintenance", "evidence",  "last_resort",  "withheld",
+		                              NULL };
 	if (lua_type(L, -1) == LUA_TSTRING) {
 		lua_newtable(L);
 		lua_pushvalue(L, -2);
@@ -192,7 +194,8 @@ static LUA_JUMPS void add_member(lua_State *L, struct spec_cluster *c)
 	const struct member_extra x = {
 		.id = m.id,
 		.kind = spec_stored_kind(L, c, kind),
-		.placeable = field_flag(L, extra_at, "placeable", true),
+		.placeable =
+		    field_flag(L, extra_at, "placeable", true) || field_flag(L, extra_at, "last_resort", false),
 		.tags = field_map(L, c, extra_at, "tags"),
 	};
 	if (c->follows || registers || !x.placeable || !str_is(x.kind, MEMBER_KIND_SERVER) || x.tags.count)
@@ -205,6 +208,11 @@ static LUA_JUMPS void add_member(lua_State *L, struct spec_cluster *c)
 		spec_add_command(L, c, CMD_MEMBER_CORDON, &cordon);
 	add_maintenance(L, c, extra_at, m.id);
 	add_silence(L, c, extra_at, m.id);
+	if (lua_getfield(L, extra_at, "evidence") == LUA_TTABLE) { /* spec_read_evidence reads the rest of it. */
+		if (c->follows)
+			luaL_error(L, "with: a member's evidence changes only through `after` and `apply`");
+		add_silence(L, c, lua_gettop(L), m.id);
+	}
 	spec_read_member_load(L, c, extra_at, &m);
 }
 

@@ -8,8 +8,8 @@
 
 #include "base/mem.h"
 #include "control/calls/failover.h"
+#include "control/calls/liveness.h"
 #include "control/calls/plan.h"
-#include "control/calls/verdict.h"
 #include "control/sandbox/lua_value.h"
 #include "control/testkit/spec_internal.h"
 #include "fsm/partitions/assignments.h"
@@ -33,6 +33,7 @@ static LUA_JUMPS struct spec_cluster *push_copy(lua_State *L, const struct spec_
 	c->view.server_count = from->view.server_count;
 	c->view.index = from->view.index;
 	c->view.now_s = from->view.now_s;
+	c->view.steady_ms = from->view.steady_ms;
 	c->view.leader_for_s = from->view.leader_for_s;
 	c->view.term = from->view.term;
 	c->view.leader = arena_str(&c->arena, from->view.leader);
@@ -66,8 +67,9 @@ static LUA_JUMPS struct spec_cluster *begin(lua_State *L, struct spec_cluster **
 	return *from;
 }
 
-static LUA_JUMPS void apply_added(lua_State *L, struct spec_cluster *c)
+void spec_apply_added(lua_State *L, struct spec_cluster *c)
 {
+	spec_end_entry(L, c);
 	if (c->entry_count == 0)
 		return;
 	spec_apply_entries(L, c);
@@ -93,7 +95,7 @@ void spec_expire_leases(lua_State *L, struct spec_cluster *c)
 		if (timeout.lease_from || timeout.longer_lease_from || timeout.silent_from)
 			spec_add_command(L, c, CMD_BROKER_TIMEOUT, &timeout);
 	}
-	apply_added(L, c);
+	spec_apply_added(L, c);
 }
 
 static LUA_JUMPS int push_result(lua_State *L, struct spec_cluster *c, const struct spec_cluster *from)
@@ -105,7 +107,8 @@ static LUA_JUMPS int push_result(lua_State *L, struct spec_cluster *c, const str
 	return 1;
 }
 
-static LUA_JUMPS int finish(lua_State *L, struct spec_cluster *c, struct spec_cluster *from)
+/* Applies the commands so far. From here on, `c` has a view of its own. */
+static LUA_JUMPS void commit(lua_State *L, struct spec_cluster *c, struct spec_cluster *from)
 {
 	if (c != from)
 		spec_open_store(L, c, from, 0);
@@ -114,6 +117,12 @@ static LUA_JUMPS int finish(lua_State *L, struct spec_cluster *c, struct spec_cl
 	spec_update_load(L, c);
 	spec_drop_entries(c);
 	spec_expire_leases(L, c);
+}
+
+static LUA_JUMPS int finish(lua_State *L, struct spec_cluster *c, const struct spec_cluster *from)
+{
+	measures_add_upkeep(&c->builder, &c->view);
+	spec_apply_added(L, c);
 	return push_result(L, c, from);
 }
 
@@ -190,12 +199,15 @@ static LUA_JUMPS void apply_partition(lua_State *L, struct spec_cluster *c, stru
 		                  .from = text_of(L, c, "from"),
 		                  .leader = text_of(L, c, "leader") };
 	const bool elects = in.leader.len > 0 || (flag_of(L, "leader") && in.to.len + in.from.len == 0);
+	const bool gives_up = in.abort && flag_of(L, "member"); /* by the liveness policy */
 	struct stored s;
 	lua_getfield(L, -1, "partition");
 	in.partition = luaL_checkinteger(L, -1);
 	find(L, c, from, topic, in.partition, &s);
 	in.epoch = s.set.epoch;
-	if (elects && !in.abort) {
+	if (gives_up) {
+		spec_apply_abort(L, c, &from->view, topic, in.partition);
+	} else if (elects && !in.abort) {
 		add_election(L, c, &from->view, &in);
 	} else if (s.owner.owner.len == 0 && s.set.count == 0 && !in.abort) {
 		const bool replicated = lua_getfield(L, -2, "replicas") == LUA_TTABLE;
@@ -216,11 +228,11 @@ static LUA_JUMPS void apply_member(lua_State *L, struct spec_cluster *c, struct 
 	const bool dead = flag_of(L, "dead");
 	size_t kept = 0;
 	if (dead)
-		verdict_add_dead(&c->builder, member, INT64_MAX, false); /* No heartbeat can have overtaken it. */
+		liveness_add_dead(&c->builder, member, INT64_MAX, false); /* No heartbeat can have overtaken it. */
 	else if (flag_of(L, "remove"))
 		verdict_add_removal(&c->builder, member, (int64_t)c->view.now_s, false);
 	else
-		luaL_error(L, "apply: a member intent must set dead or remove");
+		luaL_error(L, "apply: a member intent must set dead or remove, or name a measure");
 	for (size_t i = 0; i < c->view.server_count; i++) {
 		const bool is_subject = str_eq(c->servers[i].id, member);
 		c->servers[i].alive &= !is_subject;
@@ -240,9 +252,16 @@ static LUA_JUMPS int apply(lua_State *L)
 		const struct str topic = text_of(L, c, "topic");
 		if (topic.len)
 			apply_partition(L, c, from, topic);
-		else
+		else if (!flag_of(L, "measure"))
 			apply_member(L, c, text_of(L, c, "member"));
 		spec_end_entry(L, c);
+		lua_settop(L, STEP_TOP);
+	}
+	commit(L, c, from);
+	for (lua_Integer i = 1; lua_rawgeti(L, STEP_ARGS, i) != LUA_TNIL; i++) {
+		if (flag_of(L, "measure"))
+			spec_apply_measure(L, c);
+		spec_apply_added(L, c);
 		lua_settop(L, STEP_TOP);
 	}
 	return finish(L, c, from);
@@ -289,7 +308,7 @@ static LUA_JUMPS void step_member(lua_State *L, struct spec_cluster *c, struct s
 	    record_read_json(&member_type, record, &c->arena, &m, NULL, NULL) != 0)
 		luaL_error(L, "after: cannot decode member '%s'", id.p);
 	if (is_listed(L, "dead", id)) {
-		verdict_add_dead(&c->builder, m.id, m.last_heartbeat, false);
+		liveness_add_dead(&c->builder, m.id, m.last_heartbeat, false);
 		spec_end_entry(L, c);
 	} else if ((is_listed(L, "alive", id) || str_is(m.status, MEMBER_ALIVE)) && !is_listed(L, "silent", id)) {
 		m.status = STR_LIT(MEMBER_ALIVE);
@@ -300,6 +319,10 @@ static LUA_JUMPS void step_member(lua_State *L, struct spec_cluster *c, struct s
 			                                                                  : timing.legacy_lease_ms };
 		if (!fsm_broker_is_known(&broker) || broker.beside)
 			spec_add_command(L, c, CMD_MEMBER_JOIN, &m);
+		if (broker.status ==
+		    FSM_BROKER_SILENT) /* A return counts as a failure only in a format that has this entry. */
+			fsm_add_withhold(&c->builder, id, &fsm_members_find_any(from->view.members, id)->observed,
+			                 false);
 		if (fsm_broker_is_known(&broker))
 			spec_add_command(L, c, CMD_BROKER_HEARTBEAT, &beat);
 	}
@@ -315,10 +338,10 @@ static bool is_alive(const struct spec_cluster *c, struct str id)
 	return fsm_member_is_serving(m);
 }
 
-static LUA_JUMPS bool is_unfinished(lua_State *L, struct str topic, uint32_t partition)
+static LUA_JUMPS bool is_unfinished(lua_State *L, struct str topic, uint32_t partition, struct str target)
 {
-	bool found = false;
-	if (lua_getfield(L, STEP_ARGS, "unfinished") == LUA_TTABLE) {
+	bool found = is_listed(L, "stalled", target);
+	if (!found && lua_getfield(L, STEP_ARGS, "unfinished") == LUA_TTABLE) {
 		lua_push_str(L, topic);
 		lua_pushfstring(L, "/%d", (int)partition);
 		lua_concat(L, 2);
@@ -349,7 +372,7 @@ static LUA_JUMPS void complete_moves(lua_State *L, struct spec_cluster *c, struc
 		struct stored s;
 		find(L, c, from, all[i].topic, all[i].partition, &s);
 		if (is_alive(from, s.owner.owner) && is_alive(from, s.owner.target) &&
-		    !is_unfinished(L, all[i].topic, all[i].partition))
+		    !is_unfinished(L, all[i].topic, all[i].partition, s.owner.target))
 			spec_add_command(L, c, CMD_MOVE_COMPLETE,
 			                 &(struct cmd_move_complete){ all[i].topic, all[i].partition, s.owner.owner,
 			                                              s.owner.target });
@@ -366,6 +389,19 @@ static bool is_replaced(const struct fsm_replicas *set, struct str id)
 	return false;
 }
 
+/* A member without a session stays in the in-sync sets of a test cluster when it dies, so only live ones count. */
+static bool is_kept_out(const struct spec_cluster *c, struct str topic, const struct fsm_replicas *set, struct str id)
+{
+	struct topic_extra extra;
+	int64_t in_sync = 0;
+	if (!fsm_withholds(&fsm_members_find(c->view.members, id)->observed, WITHHOLD_IN_SYNC) ||
+	    fsm_get_topic_extra(c->view.txn, topic, c->view.scratch, &extra) != 0)
+		return false;
+	for (size_t i = 0; i < set->count; i++)
+		in_sync += set->items[i].in_sync && view_member_is_live(&c->view, set->items[i].id);
+	return in_sync >= partition_set_aside_floor(topic_min_in_sync(&extra));
+}
+
 /* A live leader reports that every replica on a live member has caught up. Its report also ends eligibility. */
 static LUA_JUMPS void complete_partition(lua_State *L, struct spec_cluster *c, struct spec_cluster *from,
                                          struct str topic, uint32_t p)
@@ -375,7 +411,8 @@ static LUA_JUMPS void complete_partition(lua_State *L, struct spec_cluster *c, s
 		luaL_error(L, "the state could not be read");
 	for (const struct fsm_replica *r = set.items; r < set.items + set.count; r++) {
 		const bool catches_up = !r->in_sync && is_alive(from, r->id) && !is_replaced(&set, r->id) &&
-		                        !(r->coming && is_unfinished(L, topic, p));
+		                        !(r->coming && is_unfinished(L, topic, p, r->id)) &&
+		                        !is_kept_out(from, topic, &set, r->id);
 		struct stored s;
 		if (!catches_up && !r->eligible)
 			continue;
@@ -419,7 +456,7 @@ static LUA_JUMPS void evict_followers(lua_State *L, struct spec_cluster *c)
 			                             true);
 		spec_end_entry(L, c);
 	}
-	apply_added(L, c);
+	spec_apply_added(L, c);
 }
 
 /* Another server leads from now on. */
@@ -457,12 +494,55 @@ static LUA_JUMPS double number_of(lua_State *L, const char *name)
 	return n;
 }
 
-/* c:after{ seconds=, complete=, dead={}, alive={}, silent={}, draining={}, staying={}, leader=, unfinished={} } */
+/* `slow` lists ids, or maps each id to the seconds that writes wait for it. */
+static LUA_JUMPS void step_slow_members(lua_State *L, struct spec_cluster *c, const struct cluster_view *from,
+                                        double seconds)
+{
+	if (lua_getfield(L, STEP_ARGS, "slow") != LUA_TNIL) {
+		if (!lua_istable(L, -1))
+			luaL_error(L, "after: `slow` must be a table, such as { \"b1\" } or { b1 = 3.5 }");
+		for (lua_pushnil(L); lua_next(L, -2); lua_pop(L, 1)) {
+			const bool has_wait = lua_type(L, -2) == LUA_TSTRING;
+			const struct str id = str_of(luaL_checkstring(L, has_wait ? -2 : -1));
+			const double wait_s = has_wait ? lua_tonumber(L, -1) : 0;
+			if (!fsm_members_find(from->members, id))
+				luaL_error(L, "after: no member '%s'", id.p);
+			if (has_wait && !(wait_s >= 0.001 && wait_s <= MEASURE_MAX_S))
+				luaL_error(L, "after: the wait for '%s' must be a positive number of seconds", id.p);
+			spec_step_slow(c, from, id, wait_s, seconds);
+		}
+	}
+	lua_settop(L, STEP_TOP);
+}
+
+static LUA_JUMPS void time_moves(lua_State *L, struct spec_cluster *c, double seconds)
+{
+	struct fsm_moves moves;
+	arena_reset(&c->step);
+	if (fsm_list_moves(c->view.txn, NULL, FSM_MOVES_MAX, &c->step, &moves) != 0)
+		luaL_error(L, "the state could not be read");
+	for (size_t i = 0; i < moves.count; i++) {
+		const struct fsm_move *m = &moves.items[i];
+		spec_step_move(c, m, is_listed(L, "stalled", m->target) && move_can_progress(&c->view, m), seconds);
+	}
+}
+
+static LUA_JUMPS void crash_members(lua_State *L, struct spec_cluster *c)
+{
+	for (size_t i = 0; i < c->view.members->count; i++) {
+		if (is_listed(L, "crashed", c->view.members->rows[i].id))
+			spec_step_crash(L, c, &c->view.members->rows[i]);
+		spec_apply_added(L, c);
+	}
+}
+
+/* c:after{...}: see "The test kit" in docs/reference/policies.md. */
 static LUA_JUMPS int after(lua_State *L)
 {
 	static const char *const fields[] = { "seconds",  "complete", "dead",   "alive",      "silent",
-		                              "draining", "staying",  "leader", "unfinished", NULL };
-	static const char *const named[] = { "dead", "alive", "silent", "draining", "staying" };
+		                              "draining", "staying",  "leader", "unfinished", "slow",
+		                              "stalled",  "crashed",  NULL };
+	static const char *const named[] = { "dead", "alive", "silent", "draining", "staying", "stalled", "crashed" };
 	struct spec_cluster *from;
 	struct spec_cluster *c = begin(L, &from);
 	spec_check_fields(L, STEP_ARGS, "after", fields);
@@ -470,6 +550,7 @@ static LUA_JUMPS int after(lua_State *L)
 		check_names(L, from, named[i]);
 	const double seconds = number_of(L, "seconds");
 	c->view.now_s += seconds;
+	c->view.steady_ms += (uint64_t)(int64_t)(seconds * 1000);
 	c->view.leader_for_s += seconds;
 	if (c->has_reporters)
 		c->view.reports_ms += (int64_t)(seconds * 1000);
@@ -486,6 +567,10 @@ static LUA_JUMPS int after(lua_State *L)
 		step_member(L, c, from, from->view.members->rows[i].id);
 	step_leader(L, c);
 	step_servers(L, c);
+	step_slow_members(L, c, &from->view, seconds);
+	commit(L, c, from);
+	time_moves(L, c, seconds);
+	crash_members(L, c);
 	finish(L, c, from);
 	evict_followers(L, c);
 	return 1;
@@ -498,6 +583,7 @@ static LUA_JUMPS int with(lua_State *L)
 	struct spec_cluster *c = begin(L, &from);
 	c->origin = &from->view;
 	spec_read_changes(L, c, STEP_ARGS);
+	commit(L, c, from);
 	return finish(L, c, from);
 }
 

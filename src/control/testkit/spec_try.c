@@ -6,10 +6,10 @@
 #include "control/calls/admission.h"
 #include "control/calls/audit.h"
 #include "control/calls/failover.h"
+#include "control/calls/liveness.h"
 #include "control/calls/place.h"
 #include "control/calls/plan.h"
 #include "control/calls/schema.h"
-#include "control/calls/verdict.h"
 #include "control/sandbox/lua_value.h"
 #include "control/testkit/spec_internal.h"
 
@@ -205,9 +205,10 @@ static LUA_JUMPS void try_plan(lua_State *L, struct trial *t)
 	}
 }
 
-/* ---- judge, finished ---- */
+/* ---- review, judge, finished ---- */
 
-static LUA_JUMPS void try_member(lua_State *L, struct trial *t)
+/* Leaves the member's record on top of the stack. */
+static LUA_JUMPS struct verdict read_member(lua_State *L, struct trial *t)
 {
 	const int record = TRY_TOP + 1;
 	struct verdict v = { 0 };
@@ -222,17 +223,103 @@ static LUA_JUMPS void try_member(lua_State *L, struct trial *t)
 		check_given(L, v.member.len > 0, "member");
 		v.record = to_json(L, t, record);
 	}
-	lua_getfield(L, -1, "silent_s");
-	v.silent_s = lua_tonumber(L, -1);
-	check_call(L, t, verdict_call(t->policy->set, t->kind, t->budget, &t->view, t->arena, &v, 1, &t->fault));
+	return v;
+}
+
+static LUA_JUMPS void push_member_intent(lua_State *L, struct str member, struct str reason)
+{
+	lua_createtable(L, 0, 4);
+	lua_set_str(L, "member", member);
+	set_text(L, -1, "reason", reason);
+}
+
+static LUA_JUMPS void try_finished(lua_State *L, struct trial *t)
+{
+	struct verdict v = read_member(L, t);
+	check_call(L, t, verdict_call_drain(t->policy->set, t->budget, &t->view, t->arena, &v, 1, &t->fault));
 	set_text(L, TRY_RESULT, "reason", v.reason);
 	if (!v.yes && !v.refused)
 		return;
-	lua_createtable(L, 0, 3);
-	lua_set_str(L, "member", v.member);
-	lua_set_bool(L, t->kind == POLICY_LIVENESS ? "dead" : "remove", true);
-	set_text(L, -1, "reason", v.reason);
+	push_member_intent(L, v.member, v.reason);
+	lua_set_bool(L, "remove", true);
 	sort_in(L, v.refused);
+}
+
+static LUA_JUMPS void sort_in_with_rule(lua_State *L, const char *code, const char *rule)
+{
+	sort_in(L, code);
+	if (!code)
+		return;
+	lua_rawgeti(L, TRY_REFUSED, (lua_Integer)lua_rawlen(L, TRY_REFUSED));
+	lua_set_str(L, "rule", str_of(rule));
+	lua_pop(L, 1);
+}
+
+static LUA_JUMPS void report_review(lua_State *L, const struct review *r)
+{
+	set_text(L, TRY_RESULT, "reason", r->dead.reason);
+	if (r->dead.yes || r->dead.refused) {
+		push_member_intent(L, r->dead.member, r->dead.reason);
+		lua_set_bool(L, "dead", true);
+		sort_in_with_rule(L, r->dead.refused, r->dead.refusal);
+	}
+	for (enum measure_kind kind = 0; kind < MEASURE_COUNT; kind++) {
+		const struct liveness_measure *m = &r->measures[kind];
+		if (!m->is_intent)
+			continue;
+		push_member_intent(L, r->dead.member, m->reason);
+		lua_set_str(L, "measure", str_of(fsm_measure_names[kind]));
+		lua_pushnumber(L, m->for_s < MEASURE_MAX_S ? m->for_s : MEASURE_MAX_S);
+		lua_setfield(L, -2, "for_s");
+		sort_in_with_rule(L, m->refused, m->refusal);
+	}
+	for (size_t i = 0; i < r->evidence.move_count; i++) {
+		const struct stalled_move *s = &r->evidence.moves[i];
+		if (!s->aborts)
+			continue;
+		push_intent(L, s->move.topic, s->move.partition, s->reason);
+		lua_set_str(L, "member", r->dead.member);
+		lua_set_bool(L, "abort", true);
+		sort_in(L, NULL);
+	}
+}
+
+/* A record is taken at its word, even if the cluster has no such member. */
+static LUA_JUMPS void select_member(lua_State *L, struct trial *t, struct reviews *all)
+{
+	const struct verdict subject = read_member(L, t);
+	const struct evidence_sources sources = evidence_read_sources(&t->view, t->arena);
+	const struct fsm_member *m = fsm_members_find_any(t->view.members, subject.member);
+	struct fsm_member *stranger = arena_zalloc(t->arena, sizeof(*stranger));
+	stranger->id = subject.member;
+	all->items = arena_zalloc(t->arena, sizeof(*all->items));
+	all->items->dead = subject;
+	all->items->evidence = evidence_of(&t->view, &sources, m ? m : stranger);
+	lua_getfield(L, -1, "silent_s");
+	all->items->evidence.silent_s = lua_tonumber(L, -1);
+	all->count = 1;
+	all->always_judges = true;
+}
+
+static LUA_JUMPS void try_review(lua_State *L, struct trial *t)
+{
+	struct reviews all = { &t->view, t->arena, .parts = REVIEW_MEMBERS | REVIEW_MOVES };
+	lua_getfield(L, TRY_ARGS, "suspects");
+	const bool as_leader = lua_toboolean(L, -1);
+	lua_settop(L, TRY_TOP);
+	if (as_leader)
+		liveness_select(&all);
+	else
+		select_member(L, t, &all);
+	check_call(L, t, liveness_call(t->policy->set, t->budget, &all, &t->fault));
+	lua_newtable(L);
+	for (const struct review *r = all.items; r < all.items + all.count; r++) {
+		report_review(L, r);
+		lua_push_str(L, r->dead.member);
+		lua_push_str(L, r->dead.reason);
+		lua_rawset(L, -3);
+	}
+	lua_setfield(L, TRY_RESULT, "reasons");
 }
 
 /* ---- elect ---- */
@@ -391,8 +478,8 @@ int spec_audit(lua_State *L)
 /* ---- the whole ---- */
 
 static LUA_JUMPS void (*const trials[])(lua_State *L, struct trial *t) = {
-	[POLICY_PLACEMENT] = try_place, [POLICY_REBALANCE] = try_plan, [POLICY_LIVENESS] = try_member,
-	[POLICY_DRAIN] = try_member,    [POLICY_FAILOVER] = try_elect, [POLICY_SCHEMA] = try_compatible,
+	[POLICY_PLACEMENT] = try_place, [POLICY_REBALANCE] = try_plan, [POLICY_LIVENESS] = try_review,
+	[POLICY_DRAIN] = try_finished,  [POLICY_FAILOVER] = try_elect, [POLICY_SCHEMA] = try_compatible,
 	[POLICY_ADMISSION] = try_admit, [POLICY_LAYOUT] = try_goals,
 };
 _Static_assert(ARRAY_LEN(trials) == POLICY_KIND_COUNT, "every policy kind needs a trial function");
@@ -426,8 +513,8 @@ void spec_push_lines(lua_State *L, struct str text)
 
 int spec_try(lua_State *L)
 {
-	static const char *const fields[] = { "topic",     "partitions", "member",  "assignment", "old", "new",
-		                              "placement", "kind",       "request", "layout",     NULL };
+	static const char *const fields[] = { "topic",     "partitions", "member",  "assignment", "old",      "new",
+		                              "placement", "kind",       "request", "layout",     "suspects", NULL };
 	lua_settop(L, TRY_ARGS);
 	if (lua_isnil(L, TRY_ARGS)) {
 		lua_newtable(L);

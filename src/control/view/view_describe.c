@@ -1,6 +1,7 @@
 /* A view as one document: the state behind it, and what this leader knows beside. Whoever reads it with veena.cluster{}
  * has the same cluster before them, but for epochs, which begin at 1 there. */
 #include "codec/json.h"
+#include "control/view/evidence.h"
 #include "control/view/view.h"
 #include "control/view/view_faults.h"
 #include "control/view/view_load.h"
@@ -18,6 +19,7 @@ struct describing {
 	struct json_writer w, assignments; /* the second is appended to the first at the end */
 	struct arena arena;                /* of one record */
 	size_t limit;                      /* of w.out's length */
+	struct evidence_sources evidence;
 };
 
 static int room(const struct describing *d)
@@ -79,6 +81,17 @@ static void put_pending(struct describing *d)
 	json_end_array(&d->w);
 }
 
+static void put_evidence(struct describing *d, const struct fsm_member *m)
+{
+	const struct evidence e = evidence_of(d->view, &d->evidence, m);
+	if (!evidence_is_notable(d->view, &e))
+		return;
+	if (m->last_resort) /* It becomes placeable again when its measures end. */
+		json_field_bool(&d->w, "last_resort", true);
+	json_key(&d->w, "evidence");
+	evidence_write(&d->w, d->view, &e);
+}
+
 static int put_member(struct describing *d, const struct fsm_member *m)
 {
 	struct json_writer *w = &d->w;
@@ -114,6 +127,7 @@ static int put_member(struct describing *d, const struct fsm_member *m)
 	struct view_fault fault;
 	view_member_fault(d->view, m->id, &fault);
 	view_write_fault(w, &fault);
+	put_evidence(d, m);
 	rc = view_write_member_load(w, d->view, m->id);
 	json_end_object(w);
 	return rc;
@@ -122,6 +136,7 @@ static int put_member(struct describing *d, const struct fsm_member *m)
 static int put_members(struct describing *d)
 {
 	int rc = 0;
+	d->evidence = evidence_read_sources(d->view, d->view->scratch);
 	json_key(&d->w, "members");
 	json_begin_array(&d->w);
 	for (size_t i = 0; i < d->view->members->count && rc == 0; i++) {

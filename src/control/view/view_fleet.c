@@ -12,6 +12,7 @@
 #include "fsm/partitions/assignments.h"
 #include "fsm/partitions/move_list.h"
 #include "fsm/reports/load.h"
+#include "fsm/serving/withheld.h"
 #include "model/protocol.h"
 
 #define LIGHTEST_MAX 128
@@ -166,6 +167,8 @@ static LUA_JUMPS int view_fleet(lua_State *L)
 		lua_set_bool(L, "eligible", fsm_receiver_refusal(m->alive, m->draining, m->placeable) == 0);
 		if (m->last_resort && m->alive && !m->draining)
 			lua_set_bool(L, "last_resort", true);
+		if (fsm_withholds(&m->observed, WITHHOLD_LEADERSHIP))
+			lua_set_bool(L, "demoted", true);
 		lua_set_integer(L, "singles", (int64_t)fsm_member_load(&counts) - counts.leads);
 		lua_set_integer(L, "replicas", counts.leads + counts.follows);
 		lua_set_integer(L, "leads", counts.leads);

@@ -5,6 +5,7 @@
 
 #include "codec/utf8.h"
 #include "control/sandbox/lua_value.h"
+#include "control/view/evidence.h"
 #include "control/view/view_choices.h"
 #include "control/view/view_faults.h"
 #include "control/view/view_internal.h"
@@ -109,6 +110,7 @@ static LUA_JUMPS void push_member(lua_State *L, const struct cluster_view *v, co
 	struct view_fault fault;
 	view_member_fault(v, m->id, &fault);
 	view_set_fault(L, &fault);
+	evidence_set_withheld(L, v, m);
 }
 
 struct member_filter {
@@ -326,8 +328,7 @@ const struct view_obstacle *view_find_obstacle(const struct buf *obstacles, stru
 }
 
 const luaL_Reg view_member_methods[] = {
-	{ "members", view_members },     { "member", view_member },
-	{ "servers", view_servers },     { "load", view_load },
-	{ "counts", view_counts },       { "blocked", view_blocked },
-	{ "unchecked", view_unchecked }, { NULL, NULL },
+	{ "members", view_members },     { "member", view_member },     { "servers", view_servers },
+	{ "load", view_load },           { "counts", view_counts },     { "blocked", view_blocked },
+	{ "unchecked", view_unchecked }, { "evidence", view_evidence }, { NULL, NULL },
 };

@@ -8,6 +8,7 @@
 #include "fsm/partitions/progress.h"
 #include "fsm/partitions/redundancy.h"
 #include "fsm/serving/blame.h"
+#include "fsm/serving/withheld.h"
 
 #define PARTITIONS_PER_CALL 1000
 
@@ -19,11 +20,19 @@ static bool is_disputed(const struct cluster_view *v, const struct fsm_partition
 	       !fsm_is_follower_to_blame(v->txn, v->members, p->leader, m, p->at.topic, partition);
 }
 
-/* A dead member has a rule of its own, and a replica cannot advance during maintenance or without a working leader. */
+/* The liveness policy decides when a silent broker's replicas may be rebuilt. It never sees the silence of a broker
+ * beside a live server, though. */
+static bool is_left_to_liveness(const struct fsm_member *m)
+{
+	return !m->alive || (m->kind == FSM_KIND_BROKER && m->broker_status == FSM_BROKER_SILENT) ||
+	       fsm_withholds(&m->observed, WITHHOLD_IN_SYNC);
+}
+
+/* A replica cannot advance during maintenance, or without a working leader. */
 static bool can_advance(const struct cluster_view *v, const struct fsm_partition *p, const struct fsm_replica *r)
 {
 	const struct fsm_member *m = fsm_members_find(v->members, r->id);
-	return m && m->alive && !fsm_in_maintenance(m) && view_member_is_responsive(v, p->leader) &&
+	return m && !is_left_to_liveness(m) && !fsm_in_maintenance(m) && view_member_is_responsive(v, p->leader) &&
 	       !fsm_leader_fault(v->txn, v->members, p->leader, p->at.topic, (uint32_t)p->at.partition).cause &&
 	       !is_disputed(v, p, m);
 }

@@ -7,7 +7,6 @@
 #include "fsm/fsm_internal.h"
 
 #define STALLS_VALID_MS 3600000
-#define WATCH_VALID_MS 15000
 
 const char *const fsm_move_kind_names[FSM_MOVE_KIND_COUNT] = { "owner", "replace", "add" };
 
@@ -172,7 +171,7 @@ bool fsm_get_move_watch(struct fsm_reports *reports, const struct fsm_move *m, s
 {
 	const int64_t age_ms =
 	    fsm_reports_get(reports, fsm_move_key(FSM_REPORT_MOVE_WATCH, m), out, (int64_t)clock_mono_ms());
-	return age_ms >= 0 && age_ms < WATCH_VALID_MS && out->move == fsm_move_identity(m);
+	return age_ms >= 0 && age_ms < FSM_MOVE_WATCH_VALID_MS && out->move == fsm_move_identity(m);
 }
 
 struct fsm_move_stalls fsm_get_move_stalls(struct fsm_reports *reports, struct fsm_report_key key, int64_t now_ms)

@@ -16,7 +16,7 @@ bool fsm_replica_lacks_records(const struct fsm_replica_progress *c)
 bool fsm_replica_is_in_sync(const struct fsm_replica_progress *c)
 {
 	if (!c->in_sync)
-		return c->alive && !fsm_replica_is_slow(c) &&
+		return c->alive && !c->is_kept_out && !fsm_replica_is_slow(c) &&
 		       (c->leo >= c->high_watermark || SIM_FAULT("admit-below-watermark"));
 	/* Slow writes are better than none, so a follower that the partition needs stays while it makes progress. */
 	if (fsm_replica_is_slow(c) && (!c->is_needed || c->history.stalled_ms > c->stall_ms))

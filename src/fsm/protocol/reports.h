@@ -23,6 +23,7 @@ struct fsm_replica_progress {
 	uint64_t lag;                /* The operator's limit in offsets, or UINT64_MAX. */
 	uint64_t stall_ms, grace_ms; /* The limits for lag_ms and stalled_ms, and for short_ms. */
 	bool is_needed;              /* Without it, fewer than min_in_sync replicas would be in sync. */
+	bool is_kept_out;            /* Its broker is set aside, and the partition does not need it. */
 	struct fsm_replica_history history;
 };
 

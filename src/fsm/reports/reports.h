@@ -29,6 +29,8 @@ enum fsm_report_kind {
 	FSM_REPORT_PARTITION_HISTORY,
 	FSM_REPORT_REPLICA,
 	FSM_REPORT_FAULT,
+	FSM_REPORT_BLAME,
+	FSM_REPORT_ACCUSATIONS,
 };
 
 struct fsm_report_key {

@@ -38,7 +38,7 @@ export async function request(method, path, body, headers) {
       cache: "no-store",
       headers: {
         "X-Veena-Client": "dashboard",
-        "X-Veena-Format": "4",
+        "X-Veena-Format": "5",
         ...(body ? { "Content-Type": "application/json" } : {}),
         ...headers,
       },

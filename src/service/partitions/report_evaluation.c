@@ -5,6 +5,7 @@
 #include "fsm/partitions/progress.h"
 #include "fsm/serving/former.h"
 #include "fsm/serving/serving.h"
+#include "fsm/serving/withheld.h"
 #include "service/partitions/assignments.h"
 #include "service/partitions/slow_replicas.h"
 
@@ -160,6 +161,24 @@ static bool leaves_to_controller(struct svc_reports *all, const struct fsm_membe
 	return follower && follower->broker_status == FSM_BROKER_SILENT && ++all->evictions > EVICTIONS_MAX;
 }
 
+/* Redis agents are the released brokers whose lag is sampled. Each has at least one of these features. */
+static void note_wait(struct svc_task *t, const struct reported *at, const struct replica_report *r, uint64_t lag_ms)
+{
+	const bool is_sampled =
+	    (at->features & BROKER_QUORUM_ACKS) || ((at->features & BROKER_BYTE_OFFSETS) && !r->lag_ms.set);
+
+	svc_note_wait(t->svc, (struct fsm_wait){ r->topic, at->owner.owner, r->replica, (uint32_t)r->partition.value,
+	                                         lag_ms, .is_sampled = is_sampled });
+}
+
+/* A follower that is set aside rejoins as soon as the partition needs it. */
+static bool is_kept_out(const struct reported *at, const struct fsm_member *m)
+{
+	return m && fsm_withholds(&m->observed, WITHHOLD_IN_SYNC) &&
+	       (int64_t)replicas_count_in_sync(&at->set) >=
+	           partition_set_aside_floor(topic_min_in_sync(&at->topic->extra));
+}
+
 static void decide(struct svc_task *t, const struct fsm_members *members, const struct reported *at,
                    struct svc_report *r)
 {
@@ -178,6 +197,7 @@ static void decide(struct svc_task *t, const struct fsm_members *members, const 
 	struct fsm_replica_progress progress = note_progress(t, members, at, said);
 
 	progress.is_needed = fsm_replica_is_slow(&progress) && is_needed(t->data, at, r);
+	progress.is_kept_out = !progress.in_sync && is_kept_out(at, fsm_members_find(members, said->replica));
 	r->command = (struct cmd_replica_report){
 		.at = { said->topic, said->topic_id, said->partition.value, at->owner.version },
 		.replica = said->replica,
@@ -185,9 +205,8 @@ static void decide(struct svc_task *t, const struct fsm_members *members, const 
 		.incomplete = fsm_replica_lacks_records(&progress),
 		.add = !replica && !removal,
 	};
-	if (progress.in_sync)
-		svc_note_wait(t->svc, &(struct svc_wait){ said->topic, at->owner.owner, said->replica,
-		                                          (uint32_t)said->partition.value, progress.history.lag_ms });
+	if (progress.in_sync && progress.history.lag_ms)
+		note_wait(t, at, said, progress.history.lag_ms);
 	r->changes = r->command.add || progress.in_sync != r->command.in_sync;
 	r->proposes =
 	    removal || svc_report_must_end_eligibility(at) || (replica && replica->eligible && r->command.incomplete);

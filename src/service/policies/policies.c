@@ -241,6 +241,8 @@ void svc_decision_restrict(struct svc *s, struct store_txn *txn, const struct sv
 {
 	if (rq->client_format == FSM_FORMAT_3)
 		svc_view_restrict(body, SVC_VIEW_FORMAT_3);
+	if (rq->client_format == FSM_FORMAT_4)
+		svc_view_restrict(body, SVC_VIEW_FORMAT_4);
 	if (rq->client_format >= FSM_FORMAT_3)
 		return;
 	const bool minimal = rq->client_format == FSM_FORMAT_1 &&

@@ -30,7 +30,7 @@ struct smoke {
 	struct str warnings;      /* JSON array */
 	struct str_map overrides; /* JSON objects by kind */
 	bool gated;               /* servers of 0.1.0 cannot run it */
-	bool needs_format_4;
+	bool needs_format_4, needs_format_5;
 	struct str settings;      /* JSON object: the fleet settings that a placement policy sets */
 	struct str dropped_goals; /* JSON array: the active goals that the new policies lack */
 	/* Only after a change of parameters: the version to store (no kinds: nothing changed), and the effective
@@ -47,6 +47,7 @@ static const struct field smoke_fields[] = {
 	FIELD(STR_MAP, smoke, lib, "lib", 0),
 	FIELD(JSON, smoke, params, "params", FIELD_OPTIONAL),
 	FIELD(BOOL, smoke, needs_format_4, "needs_format_4", 0),
+	FIELD(BOOL, smoke, needs_format_5, "needs_format_5", 0),
 	FIELD(JSON, smoke, settings, "settings", FIELD_OPTIONAL),
 	FIELD(JSON, smoke, dropped_goals, "dropped_goals", FIELD_OPTIONAL),
 };
@@ -407,6 +408,8 @@ static enum svc_verdict push_check(struct svc_task *t, struct store_txn *txn, st
 	if (v == SVC_VERDICT_OK && w->smoke.settings.len > 0 &&
 	    (*rc = svc_fleet_changes_of_push(txn, w->smoke.settings, &t->arena, &w->fleet)) != 0)
 		return SVC_VERDICT_FAILED;
+	if (v == SVC_VERDICT_OK && w->smoke.needs_format_5)
+		v = svc_write_require_entry(t, CMD_MEMBER_WITHHOLD, a);
 	if (v == SVC_VERDICT_OK)
 		v = svc_write_require_entry(t, push_type(w), a);
 	if (v != SVC_VERDICT_OK)
@@ -642,6 +645,8 @@ static enum svc_verdict try_check(struct svc_task *t, struct store_txn *txn, str
 		svc_view_restrict(&a->body, is_0_1 ? SVC_VIEW_FORMAT_1 : SVC_VIEW_FORMAT_2);
 	} else if (t->rq.client_format == FSM_FORMAT_3) {
 		svc_view_restrict(&a->body, SVC_VIEW_FORMAT_3);
+	} else if (t->rq.client_format == FSM_FORMAT_4) {
+		svc_view_restrict(&a->body, SVC_VIEW_FORMAT_4);
 	}
 	svc_answer_json(a, 200);
 	a->index = q->index;

@@ -3,6 +3,7 @@
 
 #include "base/prom.h"
 #include "fsm/serving/serving.h"
+#include "fsm/serving/withheld.h"
 #include "service/members/members.h"
 #include "service/partitions/slow_replicas.h"
 #include "service/status/status.h"
@@ -45,6 +46,19 @@ static void find_condition(struct store_txn *txn, const struct fsm_member *m, en
 	fsm_place_close(&it);
 }
 
+/* Writes no longer wait for a broker that is set aside, but it still needs the operator's attention. */
+static void find_set_aside(const struct fsm_members *members, struct finding *f)
+{
+	for (const struct fsm_member *m = members->rows; m < members->rows + members->count; m++)
+		if (fsm_member_is_serving(m) && fsm_withholds(&m->observed, WITHHOLD_IN_SYNC) && f->members++ == 0)
+			buf_printf(&f->text,
+			           STR_FMT
+			           " is set aside: " STR_FMT
+			           "; check its disk, CPU and network, then run `veena members uncordon " STR_FMT "`",
+			           STR_ARG(m->id), STR_ARG(m->observed.liveness.measures[MEASURE_SET_ASIDE].reason),
+			           STR_ARG(m->id));
+}
+
 void svc_fault_alarms(struct svc *s, struct store_txn *txn, const struct fsm_members *members, svc_alarm_fn *fn,
                       void *arg)
 {
@@ -69,6 +83,8 @@ void svc_fault_alarms(struct svc *s, struct store_txn *txn, const struct fsm_mem
 	buf_printf(&accused.text, "the followers of %" PRIu32 " brokers cannot reach them",
 	           svc_control_leaders_accused());
 	slow.members = svc_describe_wait(s, members, STR_LIT(""), &slow.text) != NULL;
+	if (slow.members == 0)
+		find_set_aside(members, &slow);
 	raise_finding(&failed, SVC_ALARM_BROKER_FAULT, "; see `veena members`", fn, arg);
 	raise_finding(&slow, SVC_ALARM_REPLICA_STALLED, "", fn, arg);
 	raise_finding(&unreachable, SVC_ALARM_LEADER_UNREACHABLE, "; check the network between the brokers", fn, arg);

@@ -12,6 +12,7 @@
 #include "fsm/partitions/assignments.h"
 #include "fsm/recovery/recovery.h"
 #include "fsm/serving/serving.h"
+#include "fsm/serving/withheld.h"
 #include "fsm/workers/runs.h"
 #include "fsm/workers/workers.h"
 #include "service/members/remedy.h"
@@ -40,7 +41,7 @@ struct why {
 	/* the answer */
 	const char *code;
 	struct svc_last_word word; /* id "": no policy said anything of it */
-	char reason[400], next[400];
+	char reason[700], next[400];
 	struct str blocker;
 	struct fsm_fault fault; /* the blocker's */
 	uint64_t since_ms;      /* Unix; 0 = not known */
@@ -331,6 +332,40 @@ static bool explain_wait(struct why *y)
 	return r && r->in_sync;
 }
 
+static bool explain_set_aside(struct why *y, struct str id)
+{
+	if (is_down(y, id) || !fsm_withholds(&fsm_members_find(y->members, id)->observed, WITHHOLD_IN_SYNC))
+		return false;
+	y->code = "replica_set_aside";
+	y->blocker = id;
+	snprintf(y->reason, sizeof(y->reason), "the replica on " STR_FMT " is set aside", STR_ARG(id));
+	snprintf(y->next, sizeof(y->next),
+	         STR_FMT " rejoins when its time is up or the partition needs it; once it is repaired, run `veena "
+	                 "members uncordon " STR_FMT "`",
+	         STR_ARG(id), STR_ARG(id));
+	return true;
+}
+
+/* Adds what the liveness policy says about the member that is in the way. */
+static void add_liveness_reason(struct why *y)
+{
+	const struct fsm_member *m = fsm_members_find_any(y->members, y->blocker);
+
+	if (!m)
+		return;
+	const struct measure *aside = &m->observed.liveness.measures[MEASURE_SET_ASIDE];
+	const struct str reason =
+	    aside->active && fsm_member_is_serving(m) ? aside->reason : m->observed.liveness.reason;
+
+	if (reason.len == 0)
+		return;
+	if (!y->reason[0])
+		snprintf(y->reason, sizeof(y->reason), "%s", y->word.reason);
+	const size_t len = strlen(y->reason);
+
+	snprintf(y->reason + len, sizeof(y->reason) - len, " (liveness policy: " STR_FMT ")", STR_ARG(reason));
+}
+
 /* It is led, but a copy is missing or behind. False: neither. */
 static bool explain_copies(struct why *y)
 {
@@ -339,6 +374,8 @@ static bool explain_copies(struct why *y)
 
 		if (y->set.items[i].in_sync)
 			continue;
+		if (explain_set_aside(y, id))
+			return true;
 		y->code = "copy_behind";
 		y->blocker = id;
 		snprintf(y->reason, sizeof(y->reason), "the replica on " STR_FMT " is not in sync", STR_ARG(id));
@@ -555,6 +592,7 @@ static int explain(struct why *y, struct json_writer *w)
 	else if (!explain_follower_fault(y))
 		explain_moving(y, moves.items);
 	explain_reversible_cause(y);
+	add_liveness_reason(y);
 	put(y, state, w);
 	return 0;
 }

@@ -14,7 +14,11 @@ static const char *const reckless[POLICY_KIND_COUNT] = {
 				     "local i = ({ { to = any(c) }, { from = any(c) }, { from = any(c), to = any(c) }, "
 				     "{ leader = any(c) }, { abort = true } })[c:random(5)] "
 				     "i.topic, i.partition = name, 0 return { c:topic(name) and i or nil } end }",
-	[POLICY_LIVENESS] = PRELUDE "return { judge = function(c) return c:random(4) > 1 and 'dead' or nil end }",
+	[POLICY_LIVENESS] =
+	    PRELUDE "local function measure(c) return c:random(3) == 1 and { for_s = c:random(4) - 1 } end "
+		    "return { judge = function(c) return c:random(4) > 1 and 'dead' or nil end, "
+		    "review = function(c, m, e) return { dead = c:random(2) == 1 or nil, abort = e.stalled_moves, "
+		    "delay = measure(c), avoid = measure(c), demote = measure(c), set_aside = measure(c) } end }",
 	[POLICY_DRAIN] = PRELUDE "return { finished = function() return true end }",
 	[POLICY_FAILOVER] = PRELUDE "return { elect = function(c) return any(c) end }",
 	[POLICY_LAYOUT] =

@@ -1,0 +1,107 @@
+-- veena.timeline(policies, cluster): give members faults, advance the clock, and see what the policies do.
+--
+--   local t = veena.timeline({ liveness = policy }, cluster)
+--   t:silence("b2"):advance(12)
+--   assert.equal("dead", t.cluster:member("b2").status)
+--
+-- It drives the loop of veena.simulate, with ideal brokers.
+
+local leader = require "veena.spec.leader"
+
+---@class veena.Timeline
+---@field cluster table changed in place
+---@field report table the verdicts and moves so far, as in a simulation's report
+---@field package run veena.Run
+local Timeline = {}
+Timeline.__index = Timeline
+
+local function remove(list, id)
+  for i = #list, 1, -1 do
+    if list[i] == id then
+      table.remove(list, i)
+    end
+  end
+end
+
+---@return veena.Run
+local function begin_change(self, id)
+  if type(id) ~= "string" or not self.cluster:member(id) then
+    error(("timeline: no member '%s'"):format(id), 3)
+  end
+  self.run.fault_s, self.run.needs_service = self.run.now_s, true
+  return self.run
+end
+
+---The member sends no more heartbeats.
+---@param id string
+---@return veena.Timeline
+function Timeline:silence(id)
+  table.insert(begin_change(self, id).silent, id)
+  return self
+end
+
+---Writes wait for the member wherever it is in sync.
+---@param id string
+---@param wait_s? number
+---@return veena.Timeline
+function Timeline:slow(id, wait_s)
+  local slow = begin_change(self, id).slow
+  remove(slow, id)
+  slow[id] = wait_s
+  if not wait_s then
+    table.insert(slow, id)
+  end
+  return self
+end
+
+---Moves to the member make no progress.
+---@param id string
+---@return veena.Timeline
+function Timeline:stall(id)
+  table.insert(begin_change(self, id).stalled, id)
+  return self
+end
+
+---The member's process crashes, and starts again at once.
+---@param id string
+---@return veena.Timeline
+function Timeline:crash(id)
+  local run = begin_change(self, id)
+  remove(run.silent, id)
+  self.cluster:after({ crashed = { id }, alive = { id }, silent = run.silent }, true)
+  return self
+end
+
+---Ends all faults of the member.
+---@param id string
+---@return veena.Timeline
+function Timeline:recover(id)
+  local run = begin_change(self, id)
+  for _, list in ipairs{ run.silent, run.slow, run.stalled } do
+    remove(list, id)
+  end
+  run.slow[id] = nil
+  self.cluster:after({ alive = { id }, silent = run.silent }, true)
+  return self
+end
+
+---Runs all policies for this long.
+---@param seconds number
+---@return veena.Timeline
+function Timeline:advance(seconds)
+  if not (type(seconds) == "number" and seconds >= 0 and seconds < math.huge) then
+    error("timeline: advance needs a number of seconds", 2)
+  end
+  self.run:settle{ run_s = seconds }
+  return self
+end
+
+---@param policies? table<string, userdata> by kind; the built-in policy replaces a missing one
+---@param c table cluster; it stays unchanged
+---@return veena.Timeline
+return function(policies, c)
+  local run = leader.new(policies)
+  run:continue_faults(c)
+  run.cluster = c:after{ silent = run.silent }
+  return setmetatable({ run = run, cluster = run.cluster, report = run.report }, Timeline)
+end

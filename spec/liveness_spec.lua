@@ -1,0 +1,251 @@
+-- The liveness policy through time: the built-in decisions, older policies, and the core's guarantees.
+
+local advice = require "veena.spec.advice"
+local veena = require "veena.spec"
+
+local SHIPPED = veena.shipped("liveness")
+
+local function policy(body)
+  return veena.policy{ source = '--!veena 2\nlocal shipped = require "shipped.liveness"\n' .. body }
+end
+
+local function always(verdict)
+  return policy(("return { review = function() return %s end }"):format(verdict))
+end
+
+local function fleet(count, topic, features)
+  local members = {}
+  for i = 1, count do
+    members[i] = { id = "b" .. i, features = features or { "lease", "min_in_sync", "progress" } }
+  end
+  topic = topic or {}
+  topic.name, topic.partitions, topic.replicas = "t", topic.partitions or count, topic.replicas or 3
+  return (veena.settle({ placement = veena.shipped("placement") },
+    veena.cluster{ members = members, topics = { topic } }))
+end
+
+local function verdicts(report)
+  local lines = {}
+  for i, v in ipairs(report.verdicts) do
+    lines[i] = ("%g %s %s%s"):format(v.at_s, v.member, v.action, v.for_s and (" %g"):format(v.for_s) or "")
+  end
+  return lines
+end
+
+local function count_in_sync(c, id)
+  local count = 0
+  for a in c:copies(id) do
+    for _, r in ipairs(a.replicas) do
+      count = count + (r.id == id and r.in_sync and 1 or 0)
+    end
+  end
+  return count
+end
+
+describe("a silent member", function()
+  local function dead_at(liveness, c)
+    local report = veena.simulate({ liveness = liveness }, c or fleet(3), { fail = { "b2" } })
+    return report.verdicts[1] and report.verdicts[1].at_s, report
+  end
+
+  it("is dead after dead_after_s, or after the limit in an edited copy", function()
+    assert.equal(31, (dead_at(SHIPPED)))
+    for _, limit in ipairs{ 12, 90 } do
+      local source = veena.inspect(SHIPPED).source:gsub('cluster:setting%("dead_after_s"%)', limit)
+      local edited = veena.policy{ source = source }
+      assert.equal(limit + 1, (dead_at(edited)))
+      assert.is_nil(advice.held_verdicts(fleet(3), edited))
+    end
+  end)
+
+  for name, form in pairs{
+    ["alone"] = "return { judge = judge }",
+    ["in the built-in table"] = "shipped.judge = judge return shipped",
+    ["over the built-in table"] = "return setmetatable({ judge = judge }, { __index = shipped })",
+  } do
+    it("is left to a policy's own judge, " .. name, function()
+      local function with_limit(limit)
+        return policy(("local function judge(_, m) return m.silent_s > %s and 'dead' end "):format(limit) .. form)
+      end
+      assert.equal(30, (dead_at(with_limit(12))))
+      assert.equal(61, (dead_at(with_limit(60))))
+      assert.is_nil((dead_at(with_limit("math.huge"))))
+      assert.matches("dead_after_s", advice.held_verdicts(fleet(3), with_limit(12)))
+      local t = veena.timeline({ liveness = with_limit(60) }, fleet(3)):slow("b2"):advance(11)
+      assert.same({ "10 b2 set_aside 60" }, verdicts(t.report))
+    end)
+  end
+
+  it("is not dead before the floor, or under its lease", function()
+    local eager = always("{ dead = true }")
+    local refusal = veena.try(eager, fleet(3):after{ seconds = 9.5, silent = { "b2" } }, { member = "b2" }).refused[1]
+    assert.equal("not_watched", refusal.code)
+    assert.matches("failover_after_s", refusal.rule)
+    assert.equal(10, (dead_at(eager)))
+    local at_s, report = dead_at(eager, fleet(3, nil, {})) -- Such a broker assumes a lease of 25 s.
+    assert.equal(26, at_s)
+    assert.matches("lease", report.refused_verdicts.lease_active)
+  end)
+
+  it("is not dead at the cost of the quorum", function()
+    local c = veena.cluster{ members = { "n1", "n2", "n3" },
+      servers = { { id = "n1", leader = true }, { id = "n2" }, { id = "n3" } } }
+    local r = veena.try(always("{ dead = true }"), c:after{ seconds = 12, silent = { "n2", "n3" } },
+      { suspects = true })
+    assert.same({ 0, "no_healthy_majority" }, { #r.intents, r.refused[2].code })
+  end)
+end)
+
+describe("a slow broker", function()
+  it("is set aside, tried again with a back-off, and restored once it is fast", function()
+    local t = veena.timeline({}, fleet(3)):slow("b2", 3.5):advance(13)
+    assert.same({ 0, 0 }, { t.cluster:counts("b2").leads, count_in_sync(t.cluster, "b2") })
+    assert.matches("waited 3.5 s", t.cluster:member("b2").withheld.measures[1].reason)
+    t:advance(100)
+    assert.equal(120, t.report.verdicts[2].for_s)
+    t:recover("b2"):advance(140)
+    assert.same({ 1, 3 }, { t.cluster:counts("b2").leads, count_in_sync(t.cluster, "b2") })
+    assert.same({}, t.report.moves)
+  end)
+
+  it("keeps its place after a short stall, if all are slow, or if the parameter says so", function()
+    assert.same({}, veena.timeline({}, fleet(3)):slow("b2"):advance(8):recover("b2"):advance(30).report.verdicts)
+    local t = veena.timeline({}, fleet(3)):slow("b1"):advance(3):slow("b2"):slow("b3"):advance(100)
+    assert.same({}, t.report.verdicts)
+    assert.matches("too few other replicas are faster", t.report.reasons.b1)
+    local off = { liveness = veena.shipped("liveness", { set_aside_slow = false }) }
+    assert.same({}, veena.timeline(off, fleet(3)):slow("b2"):advance(30).report.verdicts)
+  end)
+
+  for _, size in ipairs{ 3, 5 } do
+    it(("starts no rotation among %d replicas if the load moves with the leadership"):format(size), function()
+      local t = veena.timeline({}, fleet(size, { replicas = size }))
+      for _ = 1, 150 do
+        local leader = t.cluster:assignment("t", 0).owner_id
+        t:slow(leader):advance(2):recover(leader)
+      end
+      assert.same({ 2, 60, 0 }, { #t.report.verdicts, t.report.verdicts[1].for_s, t.report.verdicts[2].for_s })
+    end)
+  end
+
+  it("stays in sync where its partition cannot spare it", function()
+    for _, topic in ipairs{ { replicas = 2, min_in_sync = 1 }, { replicas = 3, min_in_sync = 3 } } do
+      local t = veena.timeline({}, fleet(3, topic)):slow("b2"):advance(20)
+      assert.is_true(t.cluster:member("b2").withheld.in_sync)
+      assert.equal(topic.replicas, count_in_sync(t.cluster, "b2"))
+    end
+  end)
+
+  it("rejoins and leads when its partition needs it", function()
+    local t = veena.timeline({}, fleet(3)):slow("b2"):advance(15):silence("b1"):advance(15)
+    assert.same({ 0, 3 }, { t.cluster:counts("b2").leads, count_in_sync(t.cluster, "b2") })
+    t:silence("b3"):advance(12)
+    assert.equal(3, t.cluster:counts("b2").leads)
+  end)
+
+  it("hands over under a failover policy that knows nothing of it", function()
+    local failover = veena.policy{ source = "return { elect = function() end }" }
+    assert.equal(0, veena.timeline({ failover = failover }, fleet(3)):slow("b2"):advance(12).cluster:counts("b2").leads)
+  end)
+
+  it("is predicted by a simulation, with ideal and realistic brokers", function()
+    for _, brokers in ipairs{ false, {} } do
+      local report, c = veena.simulate({}, fleet(3), { slow = { "b2" }, brokers = brokers or nil })
+      assert.same({ "10 b2 set_aside 60" }, verdicts(report))
+      assert.same({ true, 0 }, { report.converged, count_in_sync(c, "b2") })
+    end
+  end)
+end)
+
+describe("a member that keeps failing", function()
+  it("is delayed from its third failure, for twice as long each time", function()
+    local t = veena.timeline({}, fleet(3))
+    for _ = 1, 4 do
+      t:crash("b2"):advance(5)
+    end
+    assert.same({ "10 b2 delay 20", "15 b2 delay 40" }, verdicts(t.report))
+    assert.is_false(t:advance(34).cluster:member("b2").placeable)
+    assert.is_true(t:advance(1).cluster:member("b2").placeable)
+    assert.equal(0, t:advance(300).cluster:evidence().b2.failures)
+  end)
+
+  it("is not delayed while most brokers would be", function()
+    local t = veena.timeline({ liveness = always("{ delay = { for_s = 100 } }") }, fleet(3)):crash("b1"):advance(5)
+    assert.equal(2, #t.cluster:members{ placeable = true })
+    assert.equal(3, #t:crash("b2"):advance(5).cluster:members{ placeable = true })
+  end)
+end)
+
+describe("a stalled move", function()
+  local function moving(features)
+    local c = fleet(4, { partitions = 1 }, features)
+    for _, m in ipairs(c:members()) do
+      if c:counts(m.id).replicas == 0 then
+        return c:after{ draining = { c:assignment("t", 0).replicas[3].id } }, m.id
+      end
+    end
+  end
+
+  it("is aborted after move_stall_s, and a target that is to blame is avoided", function()
+    local c, target = moving{ "lease", "progress", "protocol_3" }
+    local t = veena.timeline({}, c):stall(target):advance(59)
+    assert.same({}, t.report.verdicts)
+    t:advance(1)
+    assert.same({ ("60 %s avoid 300"):format(target), ("60 %s abort"):format(target) }, verdicts(t.report))
+    assert.same({ 0, false }, { t.cluster:counts(target).replicas, t.cluster:member(target).placeable })
+  end)
+
+  it("gets ten times as long if its target reports no progress", function()
+    local c, target = moving{ "lease" }
+    local t = veena.timeline({}, c):stall(target):advance(599)
+    assert.same({}, t.report.verdicts)
+    assert.same({ ("600 %s abort"):format(target) }, verdicts(t:advance(1).report))
+  end)
+
+  it("is part of the evidence that an exported view keeps", function()
+    local c, target = moving()
+    local t = veena.timeline({}, c):stall(target):crash(target):slow(c:assignment("t", 0).owner_id):advance(12)
+    local copy = veena.cluster(veena.json(veena.describe(t.cluster)))
+    assert.equal(1, #copy:evidence()[target].stalled_moves)
+    assert.same(t.cluster:evidence(), copy:evidence())
+    assert.equal(4, #copy:after{ seconds = 60 }:members{ placeable = true })
+  end)
+end)
+
+describe("the core", function()
+  it("runs no Lua without a suspect", function()
+    assert.equal(0, veena.try(always("error('called')"), fleet(3), { suspects = true }).instructions)
+  end)
+
+  it("names the rule of a refused measure", function()
+    for measure, code in pairs{ delay = "no_failure", avoid = "no_abort" } do
+      local r = veena.try(always(("{ %s = { for_s = 9 } }"):format(measure)), fleet(3), { member = "b1" })
+      assert.same({ 0, code, "string" }, { #r.intents, r.refused[1].code, type(r.refused[1].rule) })
+    end
+  end)
+
+  it("explains a malformed verdict", function()
+    local c = fleet(3)
+    for verdict, message in pairs{
+      ["'dead'"] = "expected nil or a table",
+      ["{ ded = true }"] = "unknown field 'ded'",
+      ["{ dead = 'yes' }"] = "`dead` is a string",
+      ["{ set_aside = true }"] = "`set_aside` is a boolean",
+      ["{ demote = {} }"] = "demote needs `for_s`",
+      ["{ demote = { for_s = 0/0 } }"] = "demote needs `for_s`",
+      ["{ abort = { topic = 't' } }"] = "must be a list",
+      ["{ abort = { { topic = 't', partition = 0 } } }"] = "not in evidence.stalled_moves",
+    } do
+      local _, fault = pcall(veena.try, always(verdict), c, { member = "b1" })
+      assert.matches(message, fault.message, 1, true)
+    end
+  end)
+
+  it("stores any length and any reason", function()
+    local c = fleet(3)
+    local r = veena.try(always("{ demote = { for_s = math.huge, reason = 'a' .. ('é'):rep(999) } }"), c,
+      { member = "b1" })
+    local measure = c:apply(r.intents):member("b1").withheld.measures[1]
+    assert.same({ c.now + 7 * 86400, 128 }, { measure["until"], (utf8.len(measure.reason)) })
+  end)
+end)

@@ -1,0 +1,224 @@
+#include "control/view/evidence.h"
+
+#include <stdlib.h>
+
+#include "control/sandbox/lua_value.h"
+#include "control/view/view_internal.h"
+
+#define MEASURES_FORGOTTEN_MS (6 * 3600 * 1000)
+
+/* ---- Gathering ---- */
+
+static int compare_moves(const void *a, const void *b)
+{
+	const struct fsm_move *x = &((const struct stalled_move *)a)->move,
+			      *y = &((const struct stalled_move *)b)->move;
+	int order = str_cmp(x->target, y->target);
+	if (order == 0)
+		order = str_cmp(x->topic, y->topic);
+	return order ? order : (int)x->partition - (int)y->partition;
+}
+
+struct evidence_sources evidence_read_sources(const struct cluster_view *v, struct arena *arena)
+{
+	const uint64_t period_ms = (uint64_t)v->settings[FSM_SETTING_FAILOVER_AFTER_S] * 1000;
+	const struct fsm_wait_query q = { v->members, v->steady_ms, period_ms, .only_proven = true };
+	struct evidence_sources s;
+	s.wait_count = fsm_list_waits(v->reports, q, arena, &s.waits);
+	s.move_count = stalled_moves_list(v, arena, &s.moves);
+	if (s.move_count > 1)
+		qsort(s.moves, s.move_count, sizeof(*s.moves), compare_moves);
+	return s;
+}
+
+/* The longest wait serves as the example. */
+static void merge_wait(struct fsm_wait *all, const struct fsm_wait *w)
+{
+	const uint64_t first_ms = all->cause && all->first_ms < w->first_ms ? all->first_ms : w->first_ms;
+	const uint64_t last_ms = all->last_ms > w->last_ms ? all->last_ms : w->last_ms;
+	if (w->lag_ms > all->lag_ms)
+		*all = *w;
+	all->first_ms = first_ms;
+	all->last_ms = last_ms;
+}
+
+struct evidence evidence_of(const struct cluster_view *v, const struct evidence_sources *from,
+                            const struct fsm_member *m)
+{
+	struct evidence e = { .member = m };
+	if (m->kind == FSM_KIND_WORKER) /* It has no replicas, and expires instead of falling silent. */
+		return e;
+	const double silent_s = cluster_view_watched_silence(v, m->id);
+	e.silent_s = silent_s > 0 ? silent_s : 0;
+	e.accusations.accused = m->observed.prompt || (m->observed.marks & MARK_ISOLATED);
+	e.accusations.accuses = fsm_has_reported(&m->observed, REPLICA_ACCUSES);
+	if (v->ages_from_records) /* A test cluster has them from its description. */
+		(void)fsm_reports_get(v->reports, fsm_member_key(FSM_REPORT_ACCUSATIONS, m->id), &e.accusations,
+		                      v->reports_ms);
+	for (size_t i = 0; i < from->wait_count; i++)
+		if (from->waits[i].cause == m)
+			merge_wait(&e.slow, &from->waits[i]);
+	for (size_t i = 0; i < from->move_count; i++)
+		if (str_eq(from->moves[i].move.target, m->id) && e.move_count++ == 0)
+			e.moves = &from->moves[i];
+	return e;
+}
+
+double evidence_silence_floor_s(const struct cluster_view *v)
+{
+	const int64_t failover_s = v->settings[FSM_SETTING_FAILOVER_AFTER_S],
+		      dead_s = v->settings[FSM_SETTING_DEAD_AFTER_S];
+	return (double)(failover_s < dead_s ? failover_s : dead_s);
+}
+
+bool evidence_is_suspect(const struct cluster_view *v, const struct evidence *e)
+{
+	const struct fsm_observed *o = &e->member->observed;
+	const bool is_silent = e->silent_s > 0 && e->silent_s >= evidence_silence_floor_s(v);
+	bool is_suspect = is_silent || e->slow.cause || e->move_count || o->failures || e->accusations.accused ||
+	                  e->accusations.accuses;
+	for (enum measure_kind kind = 0; kind < MEASURE_COUNT; kind++)
+		is_suspect |= fsm_measure_is_active(o, kind);
+	return e->member->alive && is_suspect;
+}
+
+uint32_t evidence_count_measures(const struct cluster_view *v, const struct fsm_observed *o, enum measure_kind kind)
+{
+	const struct measure *m = &o->liveness.measures[kind];
+	return v->steady_ms < m->until_ms + MEASURES_FORGOTTEN_MS ? m->count : 0;
+}
+
+bool evidence_is_notable(const struct cluster_view *v, const struct evidence *e)
+{
+	for (enum measure_kind kind = 0; kind < MEASURE_COUNT; kind++)
+		if (evidence_count_measures(v, &e->member->observed, kind) > 0)
+			return true;
+	return evidence_is_suspect(v, e);
+}
+
+/* ---- The record ---- */
+
+static void write_span(struct json_writer *w, const char *name, uint64_t from_ms, uint64_t to_ms)
+{
+	json_key(w, name);
+	json_put_double(w, to_ms > from_ms ? (double)(to_ms - from_ms) / 1000 : 0);
+}
+
+static void write_measure(struct json_writer *w, const struct cluster_view *v, const struct fsm_observed *o,
+                          enum measure_kind kind)
+{
+	const struct measure *m = &o->liveness.measures[kind];
+	const uint32_t count = evidence_count_measures(v, o, kind);
+	json_key(w, fsm_measure_names[kind]);
+	json_begin_object(w);
+	json_field_bool(w, "active", fsm_measure_is_active(o, kind));
+	json_field_u64(w, "count", count);
+	if (count > 0 && fsm_measure_has_length(o, kind)) {
+		write_span(w, "age_s", m->since_ms, v->steady_ms);
+		write_span(w, "for_s", m->since_ms, m->until_ms);
+		json_field_bool(w, "lifted", m->lifted);
+		json_field_str(w, "reason", m->reason);
+	}
+	json_end_object(w);
+}
+
+static void write_slow(struct json_writer *w, const struct cluster_view *v, const struct fsm_wait *slow)
+{
+	json_key(w, "slow");
+	json_begin_object(w);
+	write_span(w, "wait_s", 0, slow->lag_ms);
+	write_span(w, "age_s", slow->first_ms, v->steady_ms);
+	write_span(w, "for_s", slow->first_ms, slow->last_ms);
+	json_field_str(w, "topic", slow->topic);
+	json_field_u64(w, "partition", slow->partition);
+	json_end_object(w);
+}
+
+static void write_move(struct json_writer *w, const struct stalled_move *s)
+{
+	static const char *const culprits[] = { "unknown", "source", "target" };
+	json_begin_object(w);
+	json_field_str(w, "topic", s->move.topic);
+	json_field_u64(w, "partition", s->move.partition);
+	json_field_str(w, "source", s->move.source);
+	write_span(w, "idle_s", 0, s->idle_ms);
+	json_field_u64(w, "attempts", s->attempts);
+	json_field_bool(w, "certain", s->is_certain);
+	json_field_cstr(w, "blame", culprits[s->culprit]);
+	json_end_object(w);
+}
+
+void evidence_write(struct json_writer *w, const struct cluster_view *v, const struct evidence *e)
+{
+	const struct fsm_observed *o = &e->member->observed;
+	json_begin_object(w);
+	json_key(w, "silent_s");
+	json_put_double(w, e->silent_s);
+	json_field_u64(w, "failures", o->failures);
+	if (o->failures)
+		write_span(w, "failure_age_s", o->failed_ms, v->steady_ms);
+	if (o->liveness.restarted_ms)
+		write_span(w, "restart_age_s", o->liveness.restarted_ms, v->steady_ms);
+	if (o->liveness.crashed_ms)
+		write_span(w, "crash_age_s", o->liveness.crashed_ms, v->steady_ms);
+	json_field_bool(w, "accused", e->accusations.accused);
+	json_field_bool(w, "accuses", e->accusations.accuses);
+	if (e->slow.cause)
+		write_slow(w, v, &e->slow);
+	json_key(w, "stalled_moves");
+	json_begin_array(w);
+	for (size_t i = 0; i < e->move_count; i++)
+		write_move(w, &e->moves[i]);
+	json_end_array(w);
+	for (enum measure_kind kind = 0; kind < MEASURE_COUNT; kind++)
+		write_measure(w, v, o, kind);
+	json_end_object(w);
+}
+
+/* Frees the buffer before Lua can raise an error. */
+static LUA_JUMPS void push_document(lua_State *L, const struct cluster_view *v, struct buf *json)
+{
+	const struct str text = arena_str(v->scratch, (struct str){ (const char *)json->data, json->len });
+	buf_fini(json);
+	view_charge(v, L, VIEW_LOOKUP_WORK + text.len / 8);
+	lua_push_json(L, text);
+}
+
+void evidence_push(lua_State *L, const struct cluster_view *v, const struct evidence *e)
+{
+	struct buf json = { 0 };
+	evidence_write(&(struct json_writer){ .out = &json }, v, e);
+	push_document(L, v, &json);
+}
+
+void evidence_set_withheld(lua_State *L, const struct cluster_view *v, const struct fsm_member *m)
+{
+	if (!fsm_withholds(&m->observed, WITHHOLD_WORK) && !fsm_withholds(&m->observed, WITHHOLD_LEADERSHIP))
+		return;
+	struct buf json = { 0 };
+	struct json_writer w = { .out = &json };
+	json_begin_object(&w);
+	fsm_write_withheld(&w, &m->observed);
+	json_end_object(&w);
+	push_document(L, v, &json);
+	lua_getfield(L, -1, "withheld");
+	lua_setfield(L, -3, "withheld");
+	lua_pop(L, 1);
+}
+
+int view_evidence(lua_State *L)
+{
+	const struct cluster_view *v = cluster_view_check(L);
+	const struct evidence_sources sources = evidence_read_sources(v, v->scratch);
+	view_charge(v, L, VIEW_LOOKUP_WORK * (v->members->count + sources.wait_count + sources.move_count));
+	lua_newtable(L);
+	for (size_t i = 0; i < v->members->count; i++) {
+		const struct evidence e = evidence_of(v, &sources, &v->members->rows[i]);
+		if (!evidence_is_notable(v, &e))
+			continue;
+		lua_push_str(L, e.member->id);
+		evidence_push(L, v, &e);
+		lua_rawset(L, -3);
+	}
+	return 1;
+}

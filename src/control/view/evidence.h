@@ -1,0 +1,50 @@
+/* control/view/evidence.h - what the core has measured about a member, as the liveness policy sees it.
+ *
+ * docs/reference/liveness.md describes each field. Nothing here decides anything.
+ * Ownership: results are in the arena, and borrow from the view. */
+#ifndef CONTROL_VIEW_EVIDENCE_H
+#define CONTROL_VIEW_EVIDENCE_H
+
+#include "control/view/stalled_moves.h"
+#include "fsm/reports/waits.h"
+#include "fsm/serving/withheld.h"
+
+/* The measurements that are not stored by member. Read them once for all members. */
+struct evidence_sources {
+	struct fsm_wait *waits;
+	struct stalled_move *moves;
+	size_t wait_count, move_count;
+};
+struct evidence_sources evidence_read_sources(const struct cluster_view *v, struct arena *arena);
+
+struct accusations {
+	bool accused, accuses;
+};
+
+struct evidence {
+	const struct fsm_member *member;
+	double silent_s;
+	struct accusations accusations;
+	struct fsm_wait slow;       /* All waits that it causes, merged. `cause` is NULL if there is none. */
+	struct stalled_move *moves; /* Those whose target it is. */
+	size_t move_count;
+};
+struct evidence evidence_of(const struct cluster_view *v, const struct evidence_sources *from,
+                            const struct fsm_member *m);
+
+/* The shorter of failover_after_s and dead_after_s. No member is dead, or suspect for its silence, before that. */
+double evidence_silence_floor_s(const struct cluster_view *v);
+/* Is there anything for the liveness policy to decide? */
+bool evidence_is_suspect(const struct cluster_view *v, const struct evidence *e);
+/* Is the member suspect, or does it have a recent measure? */
+bool evidence_is_notable(const struct cluster_view *v, const struct evidence *e);
+/* The number of measures of this kind in a row, each within six hours of the one before. */
+uint32_t evidence_count_measures(const struct cluster_view *v, const struct fsm_observed *o, enum measure_kind kind);
+
+void evidence_write(struct json_writer *w, const struct cluster_view *v, const struct evidence *e);
+LUA_JUMPS void evidence_push(lua_State *L, const struct cluster_view *v, const struct evidence *e);
+/* Sets the field `withheld` of the member on top of the stack, if anything is. */
+LUA_JUMPS void evidence_set_withheld(lua_State *L, const struct cluster_view *v, const struct fsm_member *m);
+LUA_JUMPS int view_evidence(lua_State *L); /* cluster:evidence() */
+
+#endif /* CONTROL_VIEW_EVIDENCE_H */

@@ -1,0 +1,134 @@
+#include "fsm/reports/waits.h"
+
+#include <stdio.h>
+
+#include "fsm/serving/withheld.h"
+#include "model/rules.h"
+
+#define PAIRS_MAX 128 /* Further pairs get a slot when an earlier one has expired. */
+#define SLOW_MIN_MS 1000
+/* Unless it is asked, a Redis replica acknowledges once a second. Agents up to 0.4.0 do not ask, and so report a lag of
+ * up to two such intervals and a tick for a healthy follower. */
+#define SAMPLING_MS 4000
+
+/* An unbroken run of waits. */
+struct span {
+	uint64_t lag_ms, first_ms, last_ms;
+};
+
+struct pair {
+	char leader[MEMBER_ID_MAX + 1], replica[MEMBER_ID_MAX + 1], topic[TOPIC_NAME_MAX + 1];
+	uint32_t partition;
+	struct span reported, proven;
+};
+
+struct note {
+	const struct fsm_wait *wait;
+	uint64_t period_ms;
+};
+
+static const struct fsm_report_key key = { .kind = FSM_REPORT_STALL };
+
+static bool is_current(const struct span *s, uint64_t now_ms, uint64_t period_ms)
+{
+	return s->last_ms && now_ms <= s->last_ms + period_ms * 3 / 4;
+}
+
+static void extend(struct span *s, const struct fsm_wait *w, uint64_t period_ms)
+{
+	if (!is_current(s, w->first_ms, period_ms))
+		s->first_ms = w->first_ms;
+	s->last_ms = w->last_ms > s->first_ms ? w->last_ms : s->first_ms;
+	s->lag_ms = w->lag_ms;
+}
+
+static struct pair *claim_slot(struct pair *pairs, const struct note *n)
+{
+	struct pair *oldest = pairs;
+	for (struct pair *p = pairs; p < pairs + PAIRS_MAX; p++) {
+		if (str_is(n->wait->leader, p->leader) && str_is(n->wait->replica, p->replica))
+			return p;
+		if (p->reported.last_ms < oldest->reported.last_ms)
+			oldest = p;
+	}
+	if (is_current(&oldest->reported, n->wait->last_ms, n->period_ms))
+		return NULL;
+	*oldest = (struct pair){ 0 };
+	snprintf(oldest->leader, sizeof(oldest->leader), STR_FMT, STR_ARG(n->wait->leader));
+	snprintf(oldest->replica, sizeof(oldest->replica), STR_FMT, STR_ARG(n->wait->replica));
+	return oldest;
+}
+
+static void update_pairs(void *pairs, const void *arg)
+{
+	const struct note *n = arg;
+	struct pair *p = claim_slot(pairs, n);
+	if (!p)
+		return;
+	snprintf(p->topic, sizeof(p->topic), STR_FMT, STR_ARG(n->wait->topic));
+	p->partition = n->wait->partition;
+	extend(&p->reported, n->wait, n->period_ms);
+	if (!n->wait->is_sampled || n->wait->lag_ms >= SAMPLING_MS)
+		extend(&p->proven, n->wait, n->period_ms);
+}
+
+void fsm_note_wait(struct fsm_reports *r, const struct fsm_wait *wait, uint64_t period_ms)
+{
+	if (wait->lag_ms >= SLOW_MIN_MS && wait->lag_ms >= period_ms / 10)
+		fsm_reports_update(r, key, PAIRS_MAX * sizeof(struct pair), update_pairs,
+		                   &(struct note){ wait, period_ms });
+}
+
+/* Waits that have just ended count too. They expire one by one, and the last must not change who is blamed. */
+static size_t count_involved(const struct pair *pairs, const struct fsm_wait_query *q, struct str id)
+{
+	size_t count = 0;
+	for (const struct pair *p = pairs; p < pairs + PAIRS_MAX; p++)
+		if (is_current(q->only_proven ? &p->proven : &p->reported, q->now_ms, 2 * q->period_ms))
+			count += (size_t)str_is(id, p->leader) + str_is(id, p->replica);
+	return count;
+}
+
+static bool is_set_aside(const struct fsm_member *m)
+{
+	return m && fsm_withholds(&m->observed, WITHHOLD_IN_SYNC);
+}
+
+/* A slow leader delays all its followers, and a slow follower all its leaders. A broker that is set aside has few peers
+ * left to show that, but is already known to be slow. */
+static void find_cause(const struct pair *pairs, const struct fsm_wait_query *q, struct fsm_wait *w)
+{
+	const struct fsm_member *leader = fsm_members_find(q->members, w->leader);
+	const struct fsm_member *replica = fsm_members_find(q->members, w->replica);
+	const size_t of_leader = count_involved(pairs, q, w->leader), of_replica = count_involved(pairs, q, w->replica);
+	const bool blames_leader =
+	    is_set_aside(leader) != is_set_aside(replica) ? is_set_aside(leader) : of_leader > of_replica;
+	w->cause = blames_leader ? leader : replica;
+	w->involved = blames_leader ? of_leader : of_replica;
+}
+
+size_t fsm_list_waits(struct fsm_reports *r, struct fsm_wait_query q, struct arena *arena, struct fsm_wait **out)
+{
+	struct pair pairs[PAIRS_MAX];
+	size_t count = 0;
+	*out = NULL;
+	if (fsm_reports_get(r, key, pairs, 0) < 0)
+		return 0;
+	*out = arena_alloc(arena, PAIRS_MAX * sizeof(**out));
+	for (const struct pair *p = pairs; p < pairs + PAIRS_MAX; p++) {
+		const struct span *s = q.only_proven ? &p->proven : &p->reported;
+		if (!is_current(s, q.now_ms, q.period_ms))
+			continue;
+		struct fsm_wait w = { .topic = arena_str(arena, str_of(p->topic)),
+			              .leader = arena_str(arena, str_of(p->leader)),
+			              .replica = arena_str(arena, str_of(p->replica)),
+			              .partition = p->partition,
+			              .lag_ms = s->lag_ms,
+			              .first_ms = s->first_ms,
+			              .last_ms = s->last_ms };
+		find_cause(pairs, &q, &w);
+		if (fsm_member_is_serving(w.cause)) /* A broker that is down has a reason of its own. */
+			(*out)[count++] = w;
+	}
+	return count;
+}

@@ -1,0 +1,114 @@
+-- The example liveness policies on real data nodes. Each case first asks `veena simulate` what will happen.
+
+local datanodes = require "cluster.datanodes"
+local harness = require "cluster.harness"
+local shell = require "cluster.shell"
+local get = datanodes.get
+
+local CLUSTER = { nodes = 1, alone = true, auth = "secret-password", flags = { "--own-partitions", "off" } }
+
+local function eventually(what, fn) return harness.eventually(20000, what, fn) end
+local function member(c, id) return get(c, "/v1/cluster/members/" .. id) end
+local function partitions(c) return get(c, "/v1/topics/t/assignments").assignments end
+
+local function count_in_sync(c, id)
+	local count = 0
+	for _, a in ipairs(partitions(c)) do
+		for _, r in ipairs(a.replicas) do count = count + (r.id == id and r.in_sync and 1 or 0) end
+	end
+	return count
+end
+
+-- Starts a broker for each label, and a topic. Returns a function that runs a command, which must print `text`.
+local function begin(c, example, labels, replicas)
+	local sh, veena = shell(c), table.concat(datanodes.command(c, "veena", "admin"), " ")
+	local function run(line, text) return sh:ok(line:gsub("veena", veena, 1), text) end
+	c.datanode_script = "tests/cluster/failing_datanode.lua"
+	c.nodes[1]:patch("/v1/settings", { failover_after_s = 4, dead_after_s = 600, member_heartbeat_ms = 500 }, 200)
+	for i in ipairs(labels) do datanodes.start(c, "b" .. i) end
+	eventually("the brokers register", function() return #get(c, "/v1/cluster/members").members > #labels end)
+	for i, label in ipairs(labels) do run(("veena members label b%d %s"):format(i, label)) end
+	run(("veena topics create t -p %d -r %d --min-in-sync 1"):format(#labels, replicas))
+	assert(os.execute(("cp contrib/policies/%s/l*.lua %s"):format(example, c.dir)))
+	return run
+end
+
+describe("the example liveness policy", function()
+	harness.case("spot rebuilds a spot instance, and waits for another broker", CLUSTER, function(c)
+		local run = begin(c, "spot", { "spot=no", "spot=yes", "spot=no", "spot=no" }, 3)
+		local preview = run("EDITOR=true veena --yes policy edit liveness liveness.lua --no-check")
+		assert.matches("b1 +dead, after %d%d%d s.*b2 +dead, after %d s", preview)
+		run("veena --yes policy push layout layout.lua")
+		assert.matches("b2 +dead .*\nmoves +3\n", run("veena simulate --fail b2"))
+		assert.matches("\nmoves +0\n", run("veena simulate --fail b1"))
+		datanodes.kill(c, "b2")
+		eventually("its replicas are rebuilt", function() return (member(c, "b2").replicas or 0) == 0 end)
+		run("veena members get b2", "the limit is 4")
+		datanodes.kill(c, "b1")
+		eventually("b1 fails over", function() return member(c, "b1").fault == "down" and count_in_sync(c, "b1") == 0 end)
+		assert.same({ "alive", 4 }, { member(c, "b1").status, member(c, "b1").replicas })
+	end)
+
+	harness.case("site_grace rebuilds a silent site only after its grace period", CLUSTER, function(c)
+		local run = begin(c, "site_grace", { "rack=r1", "rack=r1", "rack=r2", "rack=r3" }, 2)
+		run("veena --yes policy push liveness liveness.lua")
+		run("veena --yes policy set rebalance replace_dead_after_s=5")
+		run("veena settings set dead_after_s=5")
+		assert.matches("[89]%d%d s +b1 +dead .*\nmoves +4\n", run("veena simulate --fail b1 --fail b2"))
+		datanodes.kill(c, "b1")
+		datanodes.kill(c, "b2")
+		eventually("the policy spares the site", function()
+			return member(c, "b1").liveness_reason and member(c, "b1").heartbeat_age_seconds > 11
+		end)
+		run("veena why t", "all of site r1 is silent")
+		assert.same({ "alive", 2 }, { member(c, "b1").status, member(c, "b1").replicas })
+		run("veena --yes policy set liveness grace_s=8")
+		eventually("the site is rebuilt", function() return count_in_sync(c, "b3") + count_in_sync(c, "b4") == 8 end)
+	end)
+
+	harness.case("slow_pools sets a slow broker aside, except for batch work", CLUSTER, function(c)
+		local run = begin(c, "slow_pools", { "pool=batch", "pool=batch", "pool=batch" }, 3)
+		run("veena --yes policy push liveness liveness.lua")
+		assert.not_matches("set_aside", run("veena simulate --slow b2"))
+		assert(io.open(c.dir .. "/disks/b2/slow", "w")):close()
+		local function exported(format)
+			local headers = { ["X-Veena-Format"] = format }
+			return c.nodes[1]:post("/v1/policies/liveness/try", { page_token = "" }, 200, headers).json.view.members[2]
+		end
+		eventually("b2 has been slow for longer than the built-in limit", function()
+			local evidence = exported("5").evidence
+			return evidence and evidence.slow and evidence.slow.for_s > 5
+		end)
+		assert.is_nil(member(c, "b2").withheld)
+		assert.is_nil(exported("4").evidence)
+		run("veena members label b2 pool=latency")
+		eventually("b2 is set aside", function() return count_in_sync(c, "b2") == 0 end)
+		run("veena members get b2", "b2 is set aside until")
+		eventually("writes no longer wait for b2", function()
+			local a = partitions(c)[1]
+			local last = table.remove(datanodes.lines(c, a.owner_id, "acknowledged", a)) or "0"
+			return tonumber(last:match("^%d+")) > #datanodes.lines(c, "b2", "live", a)
+		end)
+		datanodes.kill(c, "b3")
+		eventually("b2 rejoins", function() return count_in_sync(c, "b2") == 3 end)
+	end)
+
+	harness.case("crashed lets a crashed broker lead only as a last resort", CLUSTER, function(c)
+		local run = begin(c, "crashed", { "rack=r1", "rack=r2" }, 2)
+		run("veena --yes policy push liveness liveness.lua")
+		run("veena simulate --crash b2", "demote for 300 s")
+		datanodes.kill(c, "b2")
+		datanodes.start(c, "b2")
+		eventually("b2 is demoted, and follows", function()
+			local m = member(c, "b2")
+			return m.withheld and m.owned_partitions == 0 and count_in_sync(c, "b2") == 2
+		end)
+		datanodes.hold(c, "b1", function()
+			eventually("b2 leads", function() return member(c, "b2").owned_partitions == 2 end)
+		end)
+		eventually("b2 hands back", function() return member(c, "b2").owned_partitions == 0 end)
+		run("veena --yes policy rollback liveness")
+		run("veena members uncordon b2")
+		eventually("the leaders are even", function() return member(c, "b2").owned_partitions == 1 end)
+	end)
+end)

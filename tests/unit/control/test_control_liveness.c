@@ -1,0 +1,126 @@
+/* The leader carries out the measures of the liveness policy. spec/liveness_spec.lua tests the decisions. */
+#include "tests/support/serving_world.h"
+
+#define REDIS "'features':['lease','min_in_sync','fencing','log_ends','protocol_3','byte_offsets','quorum_acks']"
+
+static void start_in_format(enum fsm_format format, const char *broker_fields)
+{
+	for (enum fsm_format f = FSM_FORMAT_3; f <= format; f++)
+		assert_int_equal(apply_command(fsm_formats[f].migrate_type, &(struct cmd_migrate){ 1024 }), 0);
+	start(broker_fields, "'min_in_sync':2");
+}
+
+/* The leader reports this lag for one replica, during twelve seconds. */
+static void hold_up_writes(int broker, int lag_ms)
+{
+	char lag[32];
+	snprintf(lag, sizeof(lag), ",'lag_ms':%d", lag_ms);
+	for (int i = 0; i < 6 && !MEMBER_HAS(broker, "set_aside"); i++) {
+		report_with(broker, 5, 5, 5, lag);
+		hear("123", 2);
+	}
+}
+
+static void test_slow_leader_hands_over_and_returns_when_needed(void **state)
+{
+	(void)state;
+	start_in_format(FSM_FORMAT_5, NEW);
+	hold_up_writes(1, 3500);
+	report(2, 5, 5, 5);
+	hear("123", 10);
+	report(1, 5, 5, 5);
+	EXPECT("2: b2 b1 *b2 *b3");
+	assert_true(MEMBER_HAS(1, "writes to t/0 waited 3.5 s for it") && HEALTH_HAS("b1 is set aside"));
+	assert_true(shows(0, SVC_WHY_PARTITION, "replica_set_aside") && shows(0, SVC_WHY_PARTITION, "waited 3.5 s"));
+	hear("12", 12);
+	report(1, 5, 5, 5);
+	hear("12", 2);
+	EXPECT("2: b2 *b1 *b2 b3");
+	hear("123", 2);
+	report(3, 5, 5, 5);
+	hear("123", 2);
+	EXPECT("2: b2 +b1 *b2 *b3");
+}
+
+static void test_measure_outlasts_an_election_and_expires_during_a_pause(void **state)
+{
+	(void)state;
+	start_in_format(FSM_FORMAT_5, NEW);
+	hold_up_writes(3, 1200);
+	brake("liveness", true);
+	begin_term();
+	hear("123", 50);
+	assert_true(MEMBER_HAS(3, "set_aside"));
+	hear("123", 12);
+	report(3, 5, 5, 5);
+	hold_up_writes(3, 1200);
+	EXPECT("1: b1 *b1 *b2 *b3");
+}
+
+static void test_uncordon_ends_a_measure(void **state)
+{
+	(void)state;
+	start_in_format(FSM_FORMAT_5, NEW);
+	hold_up_writes(3, 1200);
+	hear("123", 10);
+	assert_true(MEMBER_HAS(3, "\"placeable\":false"));
+	assert_int_equal(call(3, SVC_MEMBER_PATCH, "{'placeable':true}"), 200);
+	assert_false(MEMBER_HAS(3, "withheld"));
+}
+
+static void test_sampled_lag_of_a_released_redis_agent_is_not_evidence(void **state)
+{
+	(void)state;
+	start_in_format(FSM_FORMAT_5, REDIS);
+	hold_up_writes(3, 1000);
+	hold_up_writes(3, 2500);
+	EXPECT("1: b1 *b1 *b2 *b3");
+	hold_up_writes(3, 5000);
+	assert_true(MEMBER_HAS(3, "set_aside"));
+}
+
+static void test_mixed_cluster_sets_no_broker_aside(void **state)
+{
+	(void)state;
+	start_in_format(FSM_FORMAT_4, NEW);
+	hold_up_writes(3, 3500);
+	EXPECT("1: b1 *b1 *b2 *b3");
+	hear("12", 33);
+	assert_true(MEMBER_HAS(3, "\"dead\"") && !MEMBER_HAS(3, "liveness_reason"));
+}
+
+static void test_reason_is_shown_until_the_member_returns(void **state)
+{
+	(void)state;
+	start_in_format(FSM_FORMAT_5, NEW);
+	hear("12", 33);
+	assert_true(MEMBER_HAS(3, "the limit is 30") && shows(0, SVC_WHY_PARTITION, "the limit is 30"));
+	hear("123", 2);
+	assert_false(MEMBER_HAS(3, "liveness_reason"));
+}
+
+static void test_policy_sets_the_length_of_a_delay(void **state)
+{
+	(void)state;
+	start_in_format(FSM_FORMAT_5, NEW);
+	for (int i = 0; i < 4; i++)
+		restart(3, NEW);
+	hear("123", 38);
+	assert_true(MEMBER_HAS(3, "\"delayed\":true") && MEMBER_HAS(3, "recent failures: 4"));
+	hear("123", 4);
+	assert_false(MEMBER_HAS(3, "delayed") || MEMBER_HAS(3, "withheld"));
+}
+
+int main(void)
+{
+	const struct CMUnitTest tests[] = {
+		TEST(test_slow_leader_hands_over_and_returns_when_needed),
+		TEST(test_measure_outlasts_an_election_and_expires_during_a_pause),
+		TEST(test_uncordon_ends_a_measure),
+		TEST(test_sampled_lag_of_a_released_redis_agent_is_not_evidence),
+		TEST(test_mixed_cluster_sets_no_broker_aside),
+		TEST(test_reason_is_shown_until_the_member_returns),
+		TEST(test_policy_sets_the_length_of_a_delay),
+	};
+	return cmocka_run_group_tests(tests, NULL, NULL);
+}

@@ -143,13 +143,15 @@ return function(policies, c, scenario)
   report.quorum = has_quorum(c, down)
   run.deadline_ms, run.slow = scenario.deadline_ms, select_members(c, scenario.slow)
   run:continue_faults(c)
+  -- The members that fail send their last heartbeat in this step, so that the times of the verdicts count from it.
+  run.cluster = c:after{ silent = run.silent, draining = report.drained, crashed = select_members(c, scenario.crash) }
   table.move(report.failed, 1, #report.failed, #run.silent + 1, run.silent)
 
   local timeout_s = #run.silent > 0 and math.max(c:setting("dead_after_s"), c:setting("failover_after_s")) + 1 or 0
-  run.cluster = c:after{ seconds = report.quorum and 0 or timeout_s, silent = run.silent, draining = report.drained,
-    crashed = select_members(c, scenario.crash) }
   if report.quorum then
     wait(run, timeout_s, true)
+  else
+    run.cluster:after({ seconds = timeout_s, silent = run.silent }, true)
   end
   local members = new_members(run.cluster, scenario, measure.site_tag)
   run.cluster:with({ members = members }, true)

@@ -2,6 +2,7 @@
 
 local datanodes = require "cluster.datanodes"
 local harness = require "cluster.harness"
+local page = require "docs.page"
 local shell = require "cluster.shell"
 local get = datanodes.get
 
@@ -110,5 +111,19 @@ describe("the example liveness policy", function()
 		run("veena --yes policy rollback liveness")
 		run("veena members uncordon b2")
 		eventually("the leaders are even", function() return member(c, "b2").owned_partitions == 1 end)
+	end)
+end)
+
+describe("the liveness guide", function()
+	harness.case("works as written", { nodes = 1, alone = true, flags = CLUSTER.flags }, function(c)
+		local sh = shell(c)
+		for i = 1, 4 do datanodes.start(c, "b" .. i) end
+		eventually("the brokers register", function() return #get(c, "/v1/cluster/members").members == 5 end)
+		for _, step in ipairs(page.steps("docs/policies/liveness.md")) do
+			if step.command:find("^until") then datanodes.kill(c, "b2") end
+			sh:write("step", step.command .. "\n")
+			local output = sh:ok(("VEENA_URL=127.0.0.1:%d sh step"):format(c.nodes[1].http_port))
+			assert.equal(page.normalize(table.concat(step.prints or {}, "\n")), page.normalize(output), step.command)
+		end
 	end)
 end)

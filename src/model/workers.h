@@ -5,6 +5,8 @@
 #include "codec/field.h"
 #include "model/protocol.h"
 
+#define WORKER_DEFAULT_NAME "worker"
+#define WORKER_ID_DIGITS 12 /* An id is the name, a hyphen and this many random digits. */
 #define WORKER_TOPICS_MAX 64
 #define WORKER_RELEASES_MAX 4096 /* in one heartbeat */
 #define WORKER_STATES_MAX 4096   /* in one heartbeat */

@@ -7,6 +7,7 @@
 #include "control/controllers/controllers.h"
 #include "control/view/view_scope.h"
 #include "fsm/formats.h"
+#include "fsm/workers/names.h"
 #include "fsm/workers/runs.h"
 
 static bool has_format_5(struct passes *p)
@@ -91,7 +92,9 @@ void workers_turn(struct passes *p)
 	entry_builder_init(&b);
 	if (!is_paused)
 		abort_moves_to_late_workers(p, &b);
-	if (fsm_has_overdue_start(v->txn, v->steady_ms, stall_ms) && has_format_5(p))
+	if ((fsm_has_overdue_start(v->txn, v->steady_ms, stall_ms) ||
+	     fsm_has_outdated_worker_name(v->txn, v->steady_ms)) &&
+	    has_format_5(p))
 		entry_builder_add(&b, CMD_WORKERS_TIMEOUT, &(struct cmd_workers_timeout){ stall_ms });
 	propose(p, &b);
 	if (is_paused || v->settings[FSM_SETTING_MAX_MOVES] <= 0)

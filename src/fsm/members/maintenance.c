@@ -131,6 +131,14 @@ static int check_start(struct apply *a, const struct cmd_maintenance_start *c)
 	return rc;
 }
 
+int maintenance_store(struct apply *a, struct str id, const struct maintenance *grant)
+{
+	buf_clear(&a->value);
+	record_write_mp(&maintenance_type, grant, &(struct mp_writer){ &a->value });
+	fsm_note(a, FSM_DOMAIN_MEMBERS, id, FSM_OP_PUT);
+	return fsm_put(a, STORE_X_MAINTENANCE, id, (struct str){ (const char *)a->value.data, a->value.len }, 0);
+}
+
 static int store_grant(struct apply *a, struct str id, const struct cmd_maintenance_start *c)
 {
 	const int64_t now_s = (int64_t)(a->time_ms / 1000);
@@ -140,10 +148,7 @@ static int store_grant(struct apply *a, struct str id, const struct cmd_maintena
 		return rc;
 	const struct maintenance grant = { c->reason, c->author, old.deadline_ms ? old.since : now_s, now_s + c->for_s,
 		                           steady_time_of(a) + (uint64_t)c->for_s * 1000 };
-	buf_clear(&a->value);
-	record_write_mp(&maintenance_type, &grant, &(struct mp_writer){ &a->value });
-	fsm_note(a, FSM_DOMAIN_MEMBERS, id, FSM_OP_PUT);
-	return fsm_put(a, STORE_X_MAINTENANCE, id, (struct str){ (const char *)a->value.data, a->value.len }, 0);
+	return maintenance_store(a, id, &grant);
 }
 
 int fsm_maintenance_start(struct apply *a, const void *command)

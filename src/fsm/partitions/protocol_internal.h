@@ -21,6 +21,7 @@ MUST_CHECK int member_register(struct apply *a, const struct cmd_member_register
 
 /* members/guards.c */
 
+MUST_CHECK int maintenance_store(struct apply *a, struct str id, const struct maintenance *grant);
 /* A move that was planned before the grant must not add to what stops with the member. */
 MUST_CHECK int maintenance_check_receiver(struct apply *a, struct str id);
 /* Nor may the removal of the replica on `id` take away what a grant relies on. */

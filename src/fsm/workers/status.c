@@ -10,6 +10,7 @@
 
 static const struct field worker_fields[] = {
 	FIELD(U32, fsm_worker, readiness, "readiness", 0),
+	FIELD(U64, fsm_worker, since_ms, "since_ms", 0),
 	FIELD(BOOL, fsm_worker, reports_states, "reports_states", 0),
 	FIELD(BOOL, fsm_worker, is_leaving, "leaving", 0),
 };
@@ -157,6 +158,10 @@ int fsm_worker_status(struct apply *a, const void *command)
 	if (rc || is_judging(a) || row.kind != FSM_KIND_WORKER || !str_eq(row.session, c->session))
 		return rc;
 	rc = fsm_get_worker(a->txn, c->id, &worker);
+	if (rc == 0 && worker.readiness == FSM_WORKER_UNKNOWN) {
+		worker.since_ms = steady_time_of(a);
+		rc = names_on_return(a, c->id, worker.since_ms);
+	}
 	for (size_t i = 0; rc == 0 && i < c->states.count; i++)
 		rc = run_report(a, c->id, &states[i]);
 	if (rc == 0 && update_worker(a->txn, c, &worker))

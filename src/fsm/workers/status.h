@@ -20,6 +20,7 @@ enum fsm_readiness {
 
 struct fsm_worker {
 	uint32_t readiness; /* enum fsm_readiness */
+	uint64_t since_ms;  /* the steady time of its first heartbeat */
 	bool reports_states;
 	bool is_leaving; /* It is stopping, as opposed to being drained by an operator. */
 };

@@ -185,16 +185,22 @@ int fsm_worker_report(struct apply *a, const void *command)
 int worker_on_timeout(struct apply *a, struct str id, const struct fsm_broker *b)
 {
 	struct str topics;
-	const int rc = worker_get_topics(a->txn, id, &topics);
+	int rc = worker_get_topics(a->txn, id, &topics);
 	if (rc || topics.len == 0 || b->status != FSM_BROKER_SILENT)
 		return rc;
-	return fsm_broker_is_leased(b, false) && !SIM_FAULT("worker-lease-ignored") ? 0 : forget(a, id);
+	if (fsm_broker_is_leased(b, false) && !SIM_FAULT("worker-lease-ignored"))
+		return 0;
+	rc = names_on_expiry(a, id);
+	return rc ? rc : forget(a, id);
 }
 
 int fsm_workers_timeout(struct apply *a, const void *command)
 {
 	const struct cmd_workers_timeout *c = command;
-	return is_judging(a) ? 0 : runs_mark_stalled(a, c->stall_ms);
+	if (is_judging(a))
+		return 0;
+	const int rc = runs_mark_stalled(a, c->stall_ms);
+	return rc ? rc : names_forget_outdated(a);
 }
 
 int workers_on_restore(struct apply *a)

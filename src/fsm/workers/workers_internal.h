@@ -42,6 +42,13 @@ MUST_CHECK int shards_on_topic_deleted(struct apply *a, struct str topic);
 MUST_CHECK int worker_on_failed_start(struct apply *a, struct str id);
 MUST_CHECK int worker_erase_status(struct apply *a, struct str id);
 
+/* names.c */
+
+MUST_CHECK int names_on_expiry(struct apply *a, struct str id); /* Call it while the worker is still a member. */
+/* The worker, whose first heartbeat came at `since_ms`, inherits what is remembered of its name. */
+MUST_CHECK int names_on_return(struct apply *a, struct str id, uint64_t since_ms);
+MUST_CHECK int names_forget_outdated(struct apply *a);
+
 /* runs.c */
 
 /* The shard passes to `owner`, or to no worker if that is empty. */

@@ -6,6 +6,7 @@
 #include "base/clock.h"
 #include "base/prom.h"
 #include "fsm/users/users.h"
+#include "fsm/workers/names.h"
 #include "fsm/workers/workers.h"
 #include "service/auth/auth.h"
 #include "service/status/status.h"
@@ -57,39 +58,45 @@ static bool get_login(struct svc *s, struct store_txn *txn, struct str member, s
 	return s->shared->auth && fsm_get_login(txn, member, out) == 0;
 }
 
-static const char *find_missing_grant(struct store_txn *txn, const struct rights *rights, struct str member)
+static const char *find_missing_grant(const struct rights *rights, struct str member, struct str topics)
 {
-	struct fsm_member_extra x;
-
-	if (fsm_get_member_extra(txn, member, &x) != 0 || x.kind != FSM_KIND_WORKER)
+	if (topics.len == 0)
 		return rights_may(rights, "member", member) ? NULL : "its user lacks the member grant";
-	for (struct str topic; fsm_names_next(&x.topics, &topic);)
+	for (struct str topic; fsm_names_next(&topics, &topic);)
 		if (!rights_may(rights, "work", topic))
 			return "its user lacks the work grant";
 	return NULL;
 }
 
-const char *svc_login_problem(struct svc *s, struct store_txn *txn, struct str member)
+const char *svc_login_check(struct svc *s, struct store_txn *txn, const struct broker_login *login, struct str topics)
 {
+	struct svc_principal p = { .credential = login->credential };
 	const struct rights *rights;
-	struct broker_login login;
 	struct str record;
 
-	if (!get_login(s, txn, member, &login))
+	if (!s->shared->auth || login->username.len == 0)
 		return NULL;
-	struct svc_principal p = { .credential = login.credential };
-
-	snprintf(p.name, sizeof(p.name), STR_FMT, STR_ARG(login.username));
+	snprintf(p.name, sizeof(p.name), STR_FMT, STR_ARG(login->username));
 	const int rc = auth_rights_of(s, txn, &p, &rights);
 
 	if (rc != ERR_NOTFOUND)
-		return rc ? NULL : find_missing_grant(txn, rights, member);
-	if (fsm_get_user(txn, login.username, &record) == ERR_NOTFOUND)
+		return rc ? NULL : find_missing_grant(rights, login->member, topics);
+	if (fsm_get_user(txn, login->username, &record) == ERR_NOTFOUND)
 		return "its user was deleted, with any token";
-	if (!login.is_token)
+	if (!login->is_token)
 		return "its password was changed";
-	return token_is_expired(login.expires_at_ms, clock_wall_ms()) ? "its token has expired"
-	                                                              : "its token was revoked";
+	return token_is_expired(login->expires_at_ms, clock_wall_ms()) ? "its token has expired"
+	                                                               : "its token was revoked";
+}
+
+const char *svc_login_problem(struct svc *s, struct store_txn *txn, struct str member)
+{
+	struct fsm_member_extra x;
+	struct broker_login login;
+
+	if (!get_login(s, txn, member, &login) || fsm_get_member_extra(txn, member, &x) != 0)
+		return NULL;
+	return svc_login_check(s, txn, &login, x.topics);
 }
 
 void svc_login_describe(struct store_txn *txn, struct str member, struct buf *out)
@@ -199,6 +206,7 @@ int svc_login_list(struct svc *s, struct store_txn *txn, const struct svc_reques
 {
 	struct json_writer w = { .out = &a->body };
 	const struct fsm_members *members;
+	struct fsm_worker_name name;
 	struct broker_login login;
 	struct err e;
 	const int rc = fsm_reader_members(&s->reader, &members, &e);
@@ -212,6 +220,9 @@ int svc_login_list(struct svc *s, struct store_txn *txn, const struct svc_reques
 	FSM_EACH_MEMBER (m, members)
 		if (get_login(s, txn, m->id, &login))
 			put_login(&w, &login, fsm_member_is_serving(m), svc_login_problem(s, txn, m->id));
+	for (struct str key = { 0 }; s->shared->auth && fsm_next_worker_name(txn, &key, &name) == 0;)
+		if (!name.has_returned && name.login.username.len > 0)
+			put_login(&w, &name.login, false, svc_login_check(s, txn, &name.login, name.topics));
 	json_end_array(&w);
 	json_end_object(&w);
 	svc_answer_json(a, 200);

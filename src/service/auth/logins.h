@@ -14,6 +14,8 @@ void svc_login_build(struct svc_task *t, struct str member, struct entry_builder
 
 /* Why the member's last login would be refused now, as in "its token has expired". NULL: no reason is known. */
 const char *svc_login_problem(struct svc *s, struct store_txn *txn, struct str member);
+/* The same for a recorded login. `topics` are those of a worker, and empty for a broker. */
+const char *svc_login_check(struct svc *s, struct store_txn *txn, const struct broker_login *login, struct str topics);
 /* Append "token ID of user NAME" or "the password of user NAME". */
 void svc_login_describe(struct store_txn *txn, struct str member, struct buf *out);
 

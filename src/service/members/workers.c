@@ -10,8 +10,7 @@
 #include "service/auth/logins.h"
 #include "service/members/members.h"
 
-#define ID_RANDOM_DIGITS 12
-#define NAME_MAX_BYTES (MEMBER_ID_MAX - 1 - ID_RANDOM_DIGITS)
+#define NAME_MAX_BYTES (MEMBER_ID_MAX - 1 - WORKER_ID_DIGITS)
 #define CHANGES_WAIT_MS 2000
 
 struct svc_worker_terms svc_worker_terms_of(struct svc_task *t, struct store_txn *txn)
@@ -89,11 +88,11 @@ static bool register_parse(struct svc_task *t, struct svc_answer *a)
 	if (!svc_write_read_body(t, &worker_register_type, &b, a) || !validate_registration(&b, a))
 		return false;
 	rand_secure(random, sizeof(random));
-	const struct str name = b.name.len ? b.name : STR_LIT("worker");
+	const struct str name = b.name.len ? b.name : STR_LIT(WORKER_DEFAULT_NAME);
 
 	r->command = (struct cmd_worker_register){
-		.id = str_of(arena_printf(&t->arena, STR_FMT "-%0*" PRIx64, STR_ARG(name), ID_RANDOM_DIGITS,
-		                          random[0] >> (64 - 4 * ID_RANDOM_DIGITS))),
+		.id = str_of(arena_printf(&t->arena, STR_FMT "-%0*" PRIx64, STR_ARG(name), WORKER_ID_DIGITS,
+		                          random[0] >> (64 - 4 * WORKER_ID_DIGITS))),
 		.session = str_of(arena_printf(&t->arena, "%016" PRIx64, random[1])),
 		.addr = b.addr,
 		.tags = b.tags,

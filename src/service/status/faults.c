@@ -4,6 +4,7 @@
 #include "base/prom.h"
 #include "fsm/serving/serving.h"
 #include "fsm/serving/withheld.h"
+#include "fsm/workers/names.h"
 #include "service/members/members.h"
 #include "service/partitions/slow_replicas.h"
 #include "service/status/status.h"
@@ -12,12 +13,14 @@
 struct finding {
 	struct buf text;
 	size_t members;
+	bool has_workers;
 };
 
 static void raise_finding(struct finding *f, enum svc_alarm code, const char *advice, svc_alarm_fn *fn, void *arg)
 {
 	if (f->members > 1)
-		buf_printf(&f->text, " (and %zu other broker%s)", f->members - 1, f->members == 2 ? "" : "s");
+		buf_printf(&f->text, " (and %zu other %s%s)", f->members - 1, f->has_workers ? "member" : "broker",
+		           f->members == 2 ? "" : "s");
 	buf_puts(&f->text, advice);
 	if (f->members > 0)
 		fn(arg, code, buf_cstr(&f->text), 0);
@@ -59,6 +62,20 @@ static void find_set_aside(const struct fsm_members *members, struct finding *f)
 			           STR_ARG(m->id));
 }
 
+static void find_flapping_workers(struct store_txn *txn, struct finding *f)
+{
+	struct fsm_worker_name name;
+
+	for (struct str key = { 0 }; fsm_next_worker_name(txn, &key, &name) == 0;) {
+		if (name.expiries < FSM_FLAPPING_FAILURES)
+			continue;
+		f->has_workers = true;
+		if (f->members++ == 0)
+			buf_printf(&f->text, "the worker " STR_FMT " has crashed or lost its lease %" PRIu32 " times",
+			           STR_ARG(fsm_worker_name_of(name.login.member)), name.expiries);
+	}
+}
+
 void svc_fault_alarms(struct svc *s, struct store_txn *txn, const struct fsm_members *members, svc_alarm_fn *fn,
                       void *arg)
 {
@@ -79,6 +96,7 @@ void svc_fault_alarms(struct svc *s, struct store_txn *txn, const struct fsm_mem
 			           STR_ARG(fault.reason));
 		find_condition(txn, m, REPLICA_ACCUSES, &unreachable);
 	}
+	find_flapping_workers(txn, &flapping);
 	accused.members = svc_control_leaders_accused() > 0;
 	buf_printf(&accused.text, "the followers of %" PRIu32 " brokers cannot reach them",
 	           svc_control_leaders_accused());

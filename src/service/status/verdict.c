@@ -8,6 +8,7 @@
 #include "fsm/partitions/redundancy.h"
 #include "fsm/policies/policies.h"
 #include "fsm/serving/serving.h"
+#include "fsm/workers/names.h"
 #include "node/gossip.h"
 #include "service/auth/logins.h"
 #include "service/members/maintenance.h"
@@ -328,6 +329,32 @@ static void check_members(struct verdict *v, struct store_txn *txn)
 	buf_fini(&names);
 }
 
+/* Other workers take over, so this is a notice. If none can, it explains why shards are unplaced. */
+static void check_expired_workers(struct verdict *v, struct store_txn *txn)
+{
+	struct fsm_worker_name name;
+	struct buf names = { 0 };
+	const char *cause = "";
+	size_t count = 0;
+
+	for (struct str key = { 0 }; fsm_next_worker_name(txn, &key, &name) == 0;) {
+		if (name.has_returned)
+			continue;
+		const char *problem = cause[0] ? NULL : svc_login_check(v->svc, txn, &name.login, name.topics);
+
+		if (problem)
+			cause = arena_printf(v->arena, "; " STR_FMT " cannot log in: %s; see `veena logins`",
+			                     STR_ARG(name.login.member), problem);
+		if (count++ < NAMES_SHOWN)
+			buf_printf(&names, "%s" STR_FMT, names.len ? ", " : "", STR_ARG(name.login.member));
+	}
+	if (count > 0)
+		add_notice(v, "workers_expired",
+		           arena_printf(v->arena, "workers have lost their leases and have not returned: %s%s%s",
+		                        buf_cstr(&names), count > NAMES_SHOWN ? ", ..." : "", cause));
+	buf_fini(&names);
+}
+
 /* The starts of planned moves are paced, and part of every deploy. Any other start follows an interruption. */
 static void check_starts(struct verdict *v, struct store_txn *txn)
 {
@@ -536,6 +563,7 @@ int svc_health_get(struct svc *s, struct store_txn *txn, const struct svc_reques
 	check_members(&v, txn);
 	svc_check_registrations(txn, v.members, v.arena, add_notice, &v);
 	svc_check_layout(txn, v.members, v.arena, add_notice, &v);
+	check_expired_workers(&v, txn);
 	check_starts(&v, txn);
 	check_maintenance(&v);
 	check_pauses(&v, txn);

@@ -1,4 +1,6 @@
 /* A shard leaves a worker only by its release or the end of its lease, and every owner gets a higher token. */
+#include "fsm/workers/names.h"
+#include "fsm/workers/runs.h"
 #include "fsm/workers/workers.h"
 #include "tests/support/recovery_rig.h"
 
@@ -196,6 +198,104 @@ static void test_a_hold_fences_only_a_cluster_without_shards_of_its_own(void **s
 	assert_false(fsm_is_fenced(rig_read(r), S("jobs")));
 }
 
+static void send_status(struct rig *r, const char *id, raft_index arrived_index)
+{
+	assert_int_equal(rig_do(r, CMD_WORKER_STATUS,
+	                        &(struct cmd_worker_status){ str_of(id), S(SESSION), .arrived_index = arrived_index }),
+	                 0);
+}
+
+static void test_only_a_later_heartbeat_of_the_target_confirms_a_move(void **state)
+{
+	struct rig *r = *state;
+	begin(r);
+	assert_int_equal(move(r, "w1", "w2"), 0);
+	const raft_index move_id = r->index;
+	send_status(r, "w2", move_id - 1);
+	send_status(r, "w1", move_id);
+	assert_false(fsm_handover_is_confirmed(rig_read(r), S("jobs"), 0, move_id));
+	send_status(r, "w2", move_id);
+	assert_true(fsm_handover_is_confirmed(rig_read(r), S("jobs"), 0, move_id));
+	assert_int_equal(rig_do(r, CMD_MOVE_ABORT_IF, &(struct cmd_move_abort_if){ S("jobs"), 0, S(ID), move_id }), 0);
+	assert_int_equal(move(r, "w1", "w2"), 0);
+	assert_false(fsm_handover_is_confirmed(rig_read(r), S("jobs"), 0, r->index));
+}
+
+#define HOST(digit) "host-00000000000" #digit
+
+static void add_users_worker(struct rig *r, const char *id, const char *user)
+{
+	add_worker(r, id, "jobs");
+	assert_int_equal(rig_do(r, CMD_BROKER_LOGIN, &(struct broker_login){ str_of(id), .username = str_of(user) }),
+	                 0);
+	send_status(r, id, 0);
+}
+
+static void expire_worker(struct rig *r, const char *id)
+{
+	const raft_index lease = lease_of(r, id);
+	assert_int_equal(rig_do(r, CMD_BROKER_TIMEOUT, &(struct cmd_broker_timeout){ str_of(id), lease, 0, lease }), 0);
+}
+
+static struct fsm_member_extra worker_extra(struct rig *r, const char *id)
+{
+	struct fsm_member_extra x;
+	assert_int_equal(fsm_get_member_extra(rig_read(r), str_of(id), &x), 0);
+	return x;
+}
+
+static void test_an_expiry_delays_the_new_registrations_of_its_name_and_user(void **state)
+{
+	struct rig *r = *state;
+	begin(r);
+	add_users_worker(r, HOST(0), "ann");
+	add_users_worker(r, HOST(1), "ann");
+	add_users_worker(r, HOST(2), "ann");
+	add_users_worker(r, HOST(3), "bob");
+	expire_worker(r, HOST(1));
+	assert_false(worker_extra(r, HOST(0)).last_resort);
+	assert_true(worker_extra(r, HOST(2)).last_resort);
+	assert_false(worker_extra(r, HOST(3)).last_resort);
+
+	add_users_worker(r, HOST(4), "ann");
+	expire_worker(r, HOST(4)); /* It had no shard, so the delay was long enough. */
+	add_users_worker(r, HOST(5), "ann");
+	assert_int_equal(worker_extra(r, HOST(5)).observed.failures, 1);
+	assert_int_equal(do_place(r, "jobs", ID, 1, HOST(5)), 0);
+	expire_worker(r, HOST(5));
+	add_users_worker(r, HOST(6), "ann");
+	assert_int_equal(worker_extra(r, HOST(6)).observed.failures, 2);
+
+	r->time_ms += FSM_WORKER_NAME_MS;
+	assert_int_equal(rig_do(r, CMD_WORKERS_TIMEOUT, &(struct cmd_workers_timeout){ 1 }), 0);
+	send_report(r, HOST(6), (struct cmd_worker_report){ .gone = true });
+	add_users_worker(r, HOST(7), "ann");
+	assert_false(worker_extra(r, HOST(7)).last_resort);
+}
+
+static void test_a_cordon_labels_and_maintenance_survive_a_crash(void **state)
+{
+	struct rig *r = *state;
+	const struct str id = S(HOST(1));
+	const struct str_pair label = { S("spot"), S("yes") };
+	const struct cmd_maintenance_start grant = {
+		.members = { &id, 1 }, .reason = S("kernel"), .author = S("ann"), .for_s = 60
+	};
+	begin(r);
+	add_users_worker(r, HOST(1), "ann");
+	assert_int_equal(rig_do(r, CMD_MEMBER_CORDON, &(struct cmd_member_cordon){ id, true }), 0);
+	assert_int_equal(rig_do(r, CMD_MEMBER_LABELS, &(struct cmd_member_labels){ id, { &label, 1 } }), 0);
+	assert_int_equal(rig_do(r, CMD_MAINTENANCE_START, &grant), 0);
+	expire_worker(r, HOST(1));
+	add_users_worker(r, HOST(2), "ann");
+	add_users_worker(r, HOST(3), "ann");
+	assert_false(worker_extra(r, HOST(3)).cordoned);
+	const struct fsm_member_extra x = worker_extra(r, HOST(2));
+	assert_true(x.cordoned);
+	assert_true(str_is(x.labels, "{\"spot\":\"yes\"}"));
+	assert_true(str_is(x.maintenance.reason, "kernel"));
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -206,6 +306,9 @@ int main(void)
 		CASE(test_a_restore_forgets_the_workers_and_waits_for_their_leases),
 		CASE(test_a_restored_partition_gets_no_worker),
 		CASE(test_a_hold_fences_only_a_cluster_without_shards_of_its_own),
+		CASE(test_only_a_later_heartbeat_of_the_target_confirms_a_move),
+		CASE(test_an_expiry_delays_the_new_registrations_of_its_name_and_user),
+		CASE(test_a_cordon_labels_and_maintenance_survive_a_crash),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,0 +1,219 @@
+/* Carry what is known of an expired worker over to the next registrations of its name.
+ *
+ *   x_state   "worker_name" \0 name / user -> struct fsm_worker_name as MessagePack */
+#include "fsm/workers/names.h"
+
+#include "fsm/members/maintenance.h"
+#include "fsm/partitions/protocol_internal.h"
+#include "fsm/serving/serving_internal.h"
+#include "fsm/workers/workers_internal.h"
+
+#define KIND STR_LIT("worker_name")
+
+static const struct field name_fields[] = {
+	FIELD_SUB(RECORD, fsm_worker_name, login, "login", 0, broker_login),
+	FIELD(STR, fsm_worker_name, topics, "topics", 0),
+	FIELD(U64, fsm_worker_name, expired_ms, "expired_ms", 0),
+	FIELD(U64, fsm_worker_name, heard_index, "heard_index", 0),
+	FIELD(BOOL, fsm_worker_name, has_returned, "returned", 0),
+	FIELD(U32, fsm_worker_name, expiries, "expiries", 0),
+	FIELD(U32, fsm_worker_name, failures, "failures", 0),
+	FIELD(U64, fsm_worker_name, failed_index, "failed_index", 0),
+	FIELD(STR, fsm_worker_name, labels, "labels", FIELD_OMITEMPTY),
+	FIELD(BOOL, fsm_worker_name, cordoned, "cordoned", 0),
+	FIELD_SUB(RECORD, fsm_worker_name, maintenance, "maintenance", 0, maintenance),
+};
+static const struct record_type name_type = RECORD_TYPE("worker name", fsm_worker_name, name_fields);
+
+struct str fsm_worker_name_of(struct str id)
+{
+	return id.len > WORKER_ID_DIGITS + 1 ? (struct str){ id.p, id.len - WORKER_ID_DIGITS - 1 } : id;
+}
+
+static int get_login(struct store_txn *txn, struct str id, struct broker_login *out)
+{
+	const int rc = fsm_get_login(txn, id, out);
+	if (rc)
+		*out = (struct broker_login){ .member = id, .username = STR_LIT("") };
+	return rc == ERR_NOTFOUND ? 0 : rc;
+}
+
+/* The key of a registered worker's name, in the arena. */
+static int load_key(struct apply *a, struct str id, struct str *out)
+{
+	uint8_t key[STORE_KEY_MAX];
+	struct broker_login login;
+	const struct str name = fsm_worker_name_of(id);
+	const int rc = get_login(a->txn, id, &login);
+	const char *text = arena_printf(a->arena, STR_FMT "/%.*s", STR_ARG(name),
+	                                (int)(login.username.len < USER_NAME_MAX ? login.username.len : USER_NAME_MAX),
+	                                login.username.p);
+	*out = arena_str(a->arena, key_pair(key, KIND, str_of(text)));
+	return rc;
+}
+
+/* Into the arena. ERR_NOTFOUND: the name is not remembered. */
+static int load_name(struct apply *a, struct str key, struct fsm_worker_name *out)
+{
+	struct str row;
+	struct err e;
+	const int rc = fsm_get_copy(a, STORE_X_STATE, key, &row);
+	return rc ? rc : record_read_mp(&name_type, row.p, row.len, a->arena, out, &e);
+}
+
+/* ---- A name returns ---- */
+
+/* Whatever an operator has already set on the new registration stays. */
+static int inherit_settings(struct apply *a, struct str id, const struct fsm_worker_name *name)
+{
+	struct member_row row;
+	int rc = member_row_load(a, id, &row);
+	if (rc)
+		return rc;
+	row.cordoned |= name->cordoned;
+	if (row.labels.len == 0 && name->labels.len > 0)
+		row.labels = name->labels;
+	fsm_note(a, FSM_DOMAIN_MEMBERS, id, FSM_OP_PUT);
+	rc = member_row_store(a, id, &row);
+	if (rc == 0 && name->maintenance.deadline_ms && !fsm_has_maintenance(a->txn, id))
+		rc = maintenance_store(a, id, &name->maintenance);
+	return rc;
+}
+
+/* The delay runs from the worker's first heartbeat, because it tests how long this registration lives. */
+static int start_delay(struct apply *a, struct str id, uint64_t since_ms, uint32_t failures)
+{
+	struct fsm_observed o;
+	int rc = observed_load(a, id, &o);
+	if (rc || o.failures >= failures)
+		return rc;
+	rc = observed_start_delay(a, id, failures);
+	if (rc == 0)
+		rc = observed_load(a, id, &o);
+	o.failed_ms = since_ms;
+	return rc ? rc : observed_store(a, id, &o);
+}
+
+int names_on_return(struct apply *a, struct str id, uint64_t since_ms)
+{
+	struct fsm_worker_name name;
+	struct str key;
+	int rc = load_key(a, id, &key);
+	if (rc == 0)
+		rc = load_name(a, key, &name);
+	if (rc)
+		return rc == ERR_NOTFOUND ? 0 : rc;
+	rc = start_delay(a, id, since_ms, name.failures);
+	if (rc || name.has_returned)
+		return rc;
+	name.has_returned = true;
+	/* Workers without a name of their own have nothing to do with each other. */
+	if (!str_is(fsm_worker_name_of(id), WORKER_DEFAULT_NAME))
+		rc = inherit_settings(a, id, &name);
+	return rc ? rc : worker_row_put(a, key, &name_type, &name);
+}
+
+/* ---- A worker expires ---- */
+
+/* The delay grows only if it has proved too short: the worker registered after the last failure, and still took shards
+ * with it. So a worker that is repaired after a fast crash loop waits no longer than after one crash. */
+static void count_expiry(struct apply *a, struct fsm_worker_name *name, const struct fsm_member_extra *x)
+{
+	if (x->broker.registration > name->heard_index)
+		name->expiries++;
+	if (name->failures == 0 || (x->counts.owned > 0 && x->broker.registration > name->failed_index)) {
+		name->failures++;
+		name->failed_index = a->index;
+	}
+}
+
+static int remember(struct apply *a, struct str key, struct str id, const struct fsm_member_extra *x)
+{
+	struct fsm_worker_name name = { 0 };
+	int rc = load_name(a, key, &name);
+	if (rc == 0 || rc == ERR_NOTFOUND)
+		rc = get_login(a->txn, id, &name.login);
+	if (rc)
+		return rc;
+	count_expiry(a, &name, x);
+	name.topics = x->topics;
+	name.expired_ms = steady_time_of(a);
+	name.heard_index = x->broker.lease.from;
+	name.has_returned = false;
+	name.labels = str_is(x->labels, "{}") ? STR_LIT("") : x->labels;
+	name.cordoned = x->cordoned;
+	name.maintenance = x->maintenance;
+	return worker_row_put(a, key, &name_type, &name);
+}
+
+/* A crashed worker is usually restarted long before its lease runs out. Its new registrations are those since its last
+ * heartbeat; a namesake that ran beside it is another process. */
+static int visit_namesake(struct apply *a, struct str id, struct str expired_key, raft_index heard_index)
+{
+	struct fsm_member_extra x;
+	struct str key;
+	int rc = fsm_get_member_extra(a->txn, id, &x);
+	if (rc || x.worker.readiness == FSM_WORKER_UNKNOWN || x.broker.registration <= heard_index)
+		return rc;
+	rc = load_key(a, id, &key);
+	return rc || !str_eq(key, expired_key) ? rc : names_on_return(a, id, x.worker.since_ms);
+}
+
+int names_on_expiry(struct apply *a, struct str id)
+{
+	const struct str name = fsm_worker_name_of(id);
+	struct fsm_member_extra x;
+	struct str key, other = name;
+	int rc = fsm_get_member_extra(a->txn, id, &x);
+	/* Without any heartbeat, the response to the registration was probably lost. That is no crash. */
+	if (rc || x.worker.readiness == FSM_WORKER_UNKNOWN)
+		return rc;
+	rc = load_key(a, id, &key);
+	if (rc == 0)
+		rc = remember(a, key, id, &x);
+	while (rc == 0 && (rc = store_find(a->txn, STORE_MEMBERS, other, true, &other, NULL)) == 0 &&
+	       str_starts(other, name)) {
+		other = arena_str(a->arena, other); /* Copy first: a write invalidates LMDB pointers. */
+		rc = visit_namesake(a, other, key, x.broker.lease.from);
+	}
+	return rc == ERR_NOTFOUND ? 0 : rc;
+}
+
+/* ---- Listing and forgetting ---- */
+
+int fsm_next_worker_name(struct store_txn *txn, struct str *key, struct fsm_worker_name *out)
+{
+	uint8_t bytes[STORE_KEY_MAX];
+	const struct str prefix = key_pair(bytes, KIND, STR_LIT(""));
+	const int rc = store_find(txn, STORE_X_STATE, key->p ? *key : prefix, true, key, NULL);
+	if (rc)
+		return rc;
+	return str_starts(*key, prefix) ? worker_row_get(txn, *key, &name_type, out) : ERR_NOTFOUND;
+}
+
+static int next_outdated(struct store_txn *txn, uint64_t steady_ms, struct str *key)
+{
+	struct fsm_worker_name name;
+	int rc;
+	do
+		rc = fsm_next_worker_name(txn, key, &name);
+	while (rc == 0 && steady_ms < name.expired_ms + FSM_WORKER_NAME_MS);
+	return rc;
+}
+
+bool fsm_has_outdated_worker_name(struct store_txn *txn, uint64_t steady_ms)
+{
+	struct str key = { 0 };
+	return next_outdated(txn, steady_ms, &key) == 0;
+}
+
+int names_forget_outdated(struct apply *a)
+{
+	struct str key = { 0 };
+	int rc = 0;
+	while (rc == 0 && (rc = next_outdated(a->txn, steady_time_of(a), &key)) == 0) {
+		key = arena_str(a->arena, key);
+		rc = fsm_del(a, STORE_X_STATE, key);
+	}
+	return rc == ERR_NOTFOUND ? 0 : rc;
+}

@@ -6,9 +6,9 @@
 
 #include "base/clock.h"
 #include "fsm/partitions/assignments.h"
+#include "fsm/workers/runs.h"
 #include "service/partitions/assignments.h"
 #include "service/partitions/moves.h"
-#include "service/status/shards.h"
 
 #define IDLE_SHOWN_MS 10000 /* A shorter gap is normal between two reports. */
 
@@ -18,6 +18,15 @@ struct fsm_move_status svc_move_status(struct svc *s, struct store_txn *txn, con
 
 	return fsm_get_move_status(txn, s->shared->reports, st->role == RAFT_LEADER ? s->shared->leos : NULL, st->term,
 	                           m);
+}
+
+uint64_t svc_handover_stuck_s(struct svc *s, struct store_txn *txn, struct str topic, uint32_t partition,
+                              raft_index move_id)
+{
+	const uint64_t age_s =
+	    fsm_handover_age_ms(txn, topic, partition, move_id, fsm_steady_ms(s->shared->fsm)) / 1000;
+
+	return age_s >= (uint64_t)svc_setting(s->shared, FSM_SETTING_MOVE_STALL_S) ? age_s : 0;
 }
 
 /* ---- one move ---- */

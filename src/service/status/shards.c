@@ -5,6 +5,7 @@
 #include "base/prom.h"
 #include "fsm/workers/runs.h"
 #include "fsm/workers/workers.h"
+#include "service/partitions/moves.h"
 #include "service/status/status.h"
 
 /* A message names one shard and counts the others. */
@@ -117,15 +118,6 @@ static const char *describe_given_up(struct store_txn *txn, uint64_t steady_ms, 
 }
 
 /* ---- Handovers ---- */
-
-uint64_t svc_handover_stuck_s(struct svc *s, struct store_txn *txn, struct str topic, uint32_t partition,
-                              raft_index move_id)
-{
-	const uint64_t age_s =
-	    fsm_handover_age_ms(txn, topic, partition, move_id, fsm_steady_ms(s->shared->fsm)) / 1000;
-
-	return age_s >= (uint64_t)svc_setting(s->shared, FSM_SETTING_MOVE_STALL_S) ? age_s : 0;
-}
 
 static const char *describe_stuck_handovers(struct svc *s, struct store_txn *txn)
 {

@@ -21,7 +21,6 @@
 #include "service/partitions/slow_replicas.h"
 #include "service/policies/policies.h"
 #include "service/status/layout.h"
-#include "service/status/shards.h"
 #include "service/topics/topics.h"
 
 struct why {

@@ -102,7 +102,7 @@ void fsm_members_index(struct fsm_members *m, struct arena *arena); /* Fills `by
 const struct fsm_member *fsm_members_find_any(const struct fsm_members *m, struct str id);
 /* Walks every member: the servers and brokers, and then the workers. Use it for whatever concerns members as such,
  * and `rows` only for rules about data and quorums. */
-#define FSM_EACH_MEMBER(m, table) for (const struct fsm_member *m = NULL; (m = fsm_members_next(table, m)) != NULL;)
+#define FSM_EACH_MEMBER(m, table) for (const struct fsm_member *(m) = NULL; ((m) = fsm_members_next(table, m)) != NULL;)
 const struct fsm_member *fsm_members_next(const struct fsm_members *table, const struct fsm_member *previous);
 size_t fsm_members_total(const struct fsm_members *table); /* the length of that walk */
 /* Why no partition may be given to it: 0, or FSM_MEMBER_NOT_FOUND, FSM_TARGET_NOT_ALIVE, FSM_TARGET_DRAINING,

@@ -25,6 +25,7 @@ struct heartbeat {
 	struct worker_heartbeat body;
 	struct svc_worker_terms terms; /* The response must grant the lease that the entry records. */
 	struct cmd_worker_status status;
+	uint64_t arrived_version; /* the worker's version at status.arrived_index */
 	bool has_report, has_status, has_news;
 };
 
@@ -72,8 +73,11 @@ static bool heartbeat_parse(struct svc_task *t, struct svc_answer *a)
 }
 
 /* A check can be repeated, but only the moves that existed at the first one are older than this heartbeat. */
-static void plan_status(struct svc_task *t, struct store_txn *txn, struct heartbeat *h)
+static void plan_status(struct svc_task *t, struct store_txn *txn, const struct fsm_member_extra *x,
+                        struct heartbeat *h)
 {
+	if (!h->status.arrived_index)
+		h->arrived_version = svc_worker_version(x);
 	h->status = (struct cmd_worker_status){
 		.id = t->rq.member_id,
 		.session = svc_presented_session(t, t->rq.member_id),
@@ -107,7 +111,7 @@ static enum svc_verdict heartbeat_check(struct svc_task *t, struct store_txn *tx
 	if (*rc != 0)
 		return SVC_VERDICT_FAILED;
 	h->terms = svc_worker_terms_of(t, txn);
-	plan_status(t, txn, h);
+	plan_status(t, txn, &x, h);
 	h->has_news = h->body.version < svc_worker_version(&x);
 	h->has_report = !x.offers || h->body.released.count > 0 ||
 	                (h->body.leaving && !fsm_members_find(members->workers, t->rq.member_id)->draining);
@@ -223,6 +227,17 @@ static int put_shards(struct svc_task *t, struct store_txn *txn, struct json_wri
 	return rc == ERR_NOTFOUND ? 0 : rc;
 }
 
+/* A move that was planned while this heartbeat was in flight needs another one. With the newest version, the worker
+ * would see no change, and the move would wait for a whole interval. */
+static uint64_t response_version(struct store_txn *txn, const struct heartbeat *h, const struct fsm_member_extra *x)
+{
+	const struct cmd_worker_status next = { .id = h->status.id, .arrived_index = UINT64_MAX };
+
+	if (h->terms.accepts_states && fsm_worker_status_is_news(txn, &next) && !SIM_FAULT("target-misses-wakeup"))
+		return h->arrived_version;
+	return svc_worker_version(x);
+}
+
 /* The entry skips the heartbeat of a worker that has been forgotten. Ids never return, so a worker that exists now has
  * had its lease renewed, and keeps what it owns now for that long. */
 static void heartbeat_answer(struct svc_task *t, raft_index index, struct svc_answer *a)
@@ -235,7 +250,7 @@ static void heartbeat_answer(struct svc_task *t, raft_index index, struct svc_an
 
 	if (rc == 0) {
 		json_begin_object(&w);
-		json_field_u64(&w, "version", svc_worker_version(&x));
+		json_field_u64(&w, "version", response_version(txn, t->data, &x));
 		svc_worker_put_terms(&w, &((const struct heartbeat *)t->data)->terms);
 		fsm_write_readiness(&w, txn, &x);
 		rc = put_shards(t, txn, &w);

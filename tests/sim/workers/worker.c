@@ -1,4 +1,5 @@
 /* A model worker, its unreliable network, and the check of the promise. */
+#include "fsm/workers/runs.h"
 #include "fsm/workers/workers.h"
 #include "workers.h"
 
@@ -127,12 +128,8 @@ static void respond(const struct request *to, int status, struct str body, uint6
 }
 
 /* A worker that is not leaving may be asked for a release only if the target was heard after it had been chosen. */
-static void check_releases(const struct worker *owner, struct str shards)
+static void check_releases(struct store_txn *txn, const struct worker *owner, struct str shards)
 {
-	struct store_txn *txn;
-	struct err e;
-	if (owner->is_leaving || store_begin_read(fsm_store(node_fsm(w.nodes[w.current].node)), &txn, &e) != 0)
-		return;
 	for (size_t i = 0; body_item(shards, i).len > 0; i++) {
 		const struct str item = body_item(shards, i);
 		const struct fsm_owner o =
@@ -145,6 +142,29 @@ static void check_releases(const struct worker *owner, struct str shards)
 				           "was chosen",
 				           owner->id, k->id);
 	}
+}
+
+/* While a move waits for the target's heartbeat, the target must be able to see its version rise. */
+static void check_wakeup(struct store_txn *txn, const struct worker *target, uint64_t version)
+{
+	for (uint32_t i = 0; i < TOPICS * SHARDS_MAX; i++) {
+		const struct str topic = str_of(worker_topics[i / SHARDS_MAX]);
+		const struct fsm_owner o = fsm_shard_owner(txn, topic, i % SHARDS_MAX);
+		if (str_is(o.target, target->id) && version >= o.move_id &&
+		    !fsm_handover_is_confirmed(txn, topic, i % SHARDS_MAX, o.move_id))
+			world_fail("lost wakeup: a move waits for %s, which already has the newest version",
+			           target->id);
+	}
+}
+
+static void check_handovers(const struct worker *k, struct str body)
+{
+	struct store_txn *txn;
+	struct err e;
+	if (k->is_leaving || store_begin_read(fsm_store(node_fsm(w.nodes[w.current].node)), &txn, &e) != 0)
+		return;
+	check_releases(txn, k, body_field(body, "shards"));
+	check_wakeup(txn, k, body_number(body, "version"));
 	store_abort(txn);
 }
 
@@ -162,7 +182,7 @@ static void on_response(void *arg, struct svc_answer *a)
 		r->from->heartbeats_in_servers--;
 		r->from->heard_index = crew.applied;
 		if (a->status == 200 && body_flag(body, "accepts_states"))
-			check_releases(r->from, body_field(body, "shards"));
+			check_handovers(r->from, body);
 	}
 	if (r->from && !is_lost(r->from))
 		respond(r, a->status, body, draw_delay_us());

@@ -14,6 +14,7 @@ local progress = require "veena.progress"
 local simulate = require "veena.commands.simulate"
 local spec = require "veena.spec"
 local term = require "veena.term"
+local verdicts = require "veena.commands.verdicts"
 
 local CLUSTERS = 30 -- random ones to check; `veena policy check` does more
 local REPORT_S, POLL_S = 75, 3 -- Brokers report their load at least every 60 s.
@@ -139,7 +140,7 @@ local function review(c, call, body, lib)
     simulate.try(check, kind, policies[kind], cluster)
   end
   if kind == "liveness" then
-    simulate.preview_faults(policies, cluster)
+    simulate.try(verdicts.preview, policies, cluster)
   end
   if simulate.KINDS[kind] then
     simulate.preview(policies, cluster, call.options.all, groups)

@@ -11,9 +11,9 @@ local output = require "veena.output"
 local progress = require "veena.progress"
 local spec = require "veena.spec"
 local term = require "veena.term"
+local verdicts = require "veena.commands.verdicts"
 
 local advice = require "veena.spec.advice"
-local leader = require "veena.spec.leader"
 local overrides = require "veena.spec.overrides"
 local workers = require "veena.spec.workers"
 
@@ -292,28 +292,8 @@ local function show_workers(r, all)
   output.facts(facts)
 end
 
-local function describe_verdict(v)
-  if v.topic then
-    return ("abort %s/%d"):format(v.topic, v.partition)
-  elseif v.for_s == 0 then
-    return v.action .. " ends"
-  end
-  return v.for_s and ("%s for %g s"):format(v.action, v.for_s) or v.action
-end
-
 local function show_verdicts(report, all)
-  local rows, spared = {}, {}
-  for i, v in ipairs(report.verdicts) do
-    rows[i] = { ("%.0f s"):format(v.at_s), v.member, describe_verdict(v), v.reason }
-  end
-  for id in pairs(report.reasons) do
-    table.insert(spared, id)
-  end
-  table.sort(spared)
-  for _, id in ipairs(spared) do
-    table.insert(rows, { "-", id, "none", report.reasons[id] })
-  end
-  show_list({ "AFTER", "MEMBER", "VERDICT", "REASON" }, rows, all, function(row) return row end)
+  show_list({ "AFTER", "MEMBER", "VERDICT", "REASON" }, verdicts.rows(report), all, function(row) return row end)
   for code, rule in pairs(report.refused_verdicts) do
     output.warnings{ ("the core refused a verdict: %s (%s)"):format(rule, code) }
   end
@@ -416,41 +396,6 @@ local function mark_arrays(r)
   end
 end
 
----Returns the liveness policy's first verdict within an hour of one fault, in words.
-local function first_verdict(policies, cluster, fault, id)
-  local trial = leader.new(policies)
-  trial.cluster = cluster:after{ crashed = fault == "crashed" and { id } or nil }
-  if fault ~= "crashed" then
-    table.insert(trial[fault], id)
-  end
-  for _, stop in ipairs{ 1, 3600 } do
-    while trial.now_s < stop do
-      trial:advance(stop - trial.now_s, true)
-      for _, v in ipairs(trial.report.verdicts) do
-        if v.member == id then
-          return ("%s, after %.0f s"):format(describe_verdict(v), v.at_s)
-        end
-      end
-    end
-  end
-  return "no verdict"
-end
-
----A healthy cluster gives a liveness policy nothing to do, so this shows how it would treat each kind of broker.
-local function preview_faults(policies, cluster)
-  local rows = {}
-  for _, m in ipairs(advice.sample_members(cluster, ITEMS_SHOWN)) do
-    if m.placeable then
-      local row = { m.id }
-      for _, fault in ipairs{ "silent", "slow", "crashed" } do
-        table.insert(row, (try(first_verdict, policies, cluster, fault, m.id)))
-      end
-      table.insert(rows, row)
-    end
-  end
-  show_list({ "MEMBER", "IF SILENT", "IF SLOW", "IF IT CRASHES" }, rows, true, function(row) return row end)
-end
-
 local function restore_numbers(r, number_of)
   local function restore(text)
     return (text:gsub("^([^/ ]+)/(%d+)", function(topic, p) return topic .. "/" .. number_of(topic, tonumber(p)) end))
@@ -504,7 +449,6 @@ return {
   -- For `veena policy edit`.
   KINDS = KINDS,
   try = try,
-  preview_faults = preview_faults,
   prepare = function(c, candidates) return prepare(download(c), candidates, {}) end,
   preview = function(policies, cluster, all, groups) show_moves(run(policies, cluster, {}, groups), all) end,
 

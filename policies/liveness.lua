@@ -106,7 +106,7 @@ end
 
 local function review_slow(cluster, member, evidence, limits, verdict)
   local slow = evidence.slow
-  if slow.for_s < (limits.slow_after_s or period_s(cluster)) then
+  if slow.for_s < (limits.slow_after_s or math.max(period_s(cluster), 2)) then
     return -- A single stall is no reason to move leaderships.
   end
   local futile = why_futile(cluster, member, evidence)

@@ -80,11 +80,16 @@ void fsm_note_wait(struct fsm_reports *r, const struct fsm_wait *wait, uint64_t 
 }
 
 /* Waits that have just ended count too. They expire one by one, and the last must not change who is blamed. */
+static bool is_recent(const struct pair *p, const struct fsm_wait_query *q)
+{
+	return is_current(q->only_proven ? &p->proven : &p->reported, q->now_ms, 2 * q->period_ms);
+}
+
 static size_t count_involved(const struct pair *pairs, const struct fsm_wait_query *q, struct str id)
 {
 	size_t count = 0;
 	for (const struct pair *p = pairs; p < pairs + PAIRS_MAX; p++)
-		if (is_current(q->only_proven ? &p->proven : &p->reported, q->now_ms, 2 * q->period_ms))
+		if (is_recent(p, q))
 			count += (size_t)str_is(id, p->leader) + str_is(id, p->replica);
 	return count;
 }
@@ -107,6 +112,17 @@ static void find_cause(const struct pair *pairs, const struct fsm_wait_query *q,
 	w->involved = blames_leader ? of_leader : of_replica;
 }
 
+/* Two brokers that wait only for each other have a bad link, and nothing shows which end is at fault. */
+static bool is_one_link(const struct pair *pairs, const struct fsm_wait_query *q, const struct fsm_wait *w)
+{
+	if (w->involved != 2 || str_eq(w->leader, w->replica))
+		return false;
+	for (const struct pair *p = pairs; p < pairs + PAIRS_MAX; p++)
+		if (is_recent(p, q) && str_is(w->leader, p->replica) && str_is(w->replica, p->leader))
+			return true;
+	return false;
+}
+
 size_t fsm_list_waits(struct fsm_reports *r, struct fsm_wait_query q, struct arena *arena, struct fsm_wait **out)
 {
 	struct pair pairs[PAIRS_MAX];
@@ -127,6 +143,8 @@ size_t fsm_list_waits(struct fsm_reports *r, struct fsm_wait_query q, struct are
 			              .first_ms = s->first_ms,
 			              .last_ms = s->last_ms };
 		find_cause(pairs, &q, &w);
+		if (q.only_proven && is_one_link(pairs, &q, &w))
+			continue;
 		if (fsm_member_is_serving(w.cause)) /* A broker that is down has a reason of its own. */
 			(*out)[count++] = w;
 	}

@@ -1,4 +1,5 @@
 /* The leader carries out the measures of the liveness policy. spec/liveness_spec.lua tests the decisions. */
+#include "service/partitions/slow_replicas.h"
 #include "tests/support/serving_world.h"
 
 #define REDIS "'features':['lease','min_in_sync','fencing','log_ends','protocol_3','byte_offsets','quorum_acks']"
@@ -79,6 +80,19 @@ static void test_sampled_lag_of_a_released_redis_agent_is_not_evidence(void **st
 	assert_true(MEMBER_HAS(3, "set_aside"));
 }
 
+static void test_one_bad_link_sets_neither_end_aside(void **state)
+{
+	(void)state;
+	start_in_format(FSM_FORMAT_5, NEW);
+	for (int i = 0; i < 8; i++) {
+		svc_note_wait(world.svc[0], (struct fsm_wait){ S("other"), S("b3"), S("b1"), .lag_ms = 1200 });
+		report_with(3, 5, 5, 5, ",'lag_ms':1200");
+		hear("123", 2);
+	}
+	EXPECT("1: b1 *b1 *b2 *b3");
+	assert_true(HEALTH_HAS("replica_stalled"));
+}
+
 static void test_mixed_cluster_sets_no_broker_aside(void **state)
 {
 	(void)state;
@@ -118,6 +132,7 @@ int main(void)
 		TEST(test_measure_outlasts_an_election_and_expires_during_a_pause),
 		TEST(test_uncordon_ends_a_measure),
 		TEST(test_sampled_lag_of_a_released_redis_agent_is_not_evidence),
+		TEST(test_one_bad_link_sets_neither_end_aside),
 		TEST(test_mixed_cluster_sets_no_broker_aside),
 		TEST(test_reason_is_shown_until_the_member_returns),
 		TEST(test_policy_sets_the_length_of_a_delay),

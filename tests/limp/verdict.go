@@ -55,14 +55,17 @@ func (r *run) namesFault(h *health) bool {
 	return false
 }
 
+// checkHealth gives health the same time again after a slow broker is tried again, since it must notice that afresh.
 func (r *run) checkHealth(v *verdict) (misnamed float64) {
-	previous := r.start
+	previous, retriedAt, unnoticed := r.start, r.findRetry(), map[bool]float64{}
 	for _, s := range r.samples {
 		span := periods(s.at.Sub(previous))
 		if previous = s.at; s.health == nil || !r.isLate(s.at) {
 			continue
 		} else if s.health.Status == "healthy" {
-			v.unnoticed += span
+			isRetry := s.at.After(retriedAt)
+			unnoticed[isRetry] += span
+			v.unnoticed = math.Max(v.unnoticed, unnoticed[isRetry])
 		} else if !r.namesFault(s.health) {
 			misnamed += span
 		}

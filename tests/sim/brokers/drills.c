@@ -233,9 +233,14 @@ static bool is_healthy(void)
 	       !(m->longer_lease & m->modern);
 }
 
-/* The change is refused while the partition is moving, so it is repeated. */
+/* The change is refused while the partition is moving, so it is repeated. A broker that was set aside under longer
+ * timeouts may have minutes left, so the operator uncordons it. */
 static bool restore_health(void)
 {
+	for (int i = 0; i < fleet.count; i++)
+		if (set_has(fleet.metadata->set_aside, i) && one_in(8))
+			call_send(NULL, SVC_MEMBER_PATCH, -1, NULL, "{\"placeable\":true}")->request.member_id =
+			    str_of(fleet.brokers[i].name);
 	if (!is_healthy() && one_in(8))
 		call_send(NULL, SVC_TOPIC_ALTER, subject_partition(), NULL,
 		          "{\"replicas\":3,\"min_in_sync\":2,\"unclean\":false,\"write_without_lease\":false}");

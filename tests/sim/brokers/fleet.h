@@ -114,6 +114,7 @@ struct metadata {
 	unsigned pushed_policies, paused_policies; /* One bit for each kind. */
 	uint64_t policy_version;
 	broker_set members, serving, draining, cordoned, stopped, leased, longer_lease, modern, registered_now;
+	broker_set set_aside;
 	/* Since its last registration, the operator has admitted another disk for it; with accept_data_loss. */
 	broker_set admitted, admitted_with_loss;
 	broker_set stepping; /* A registration or `lost` has not reached all of their partitions yet. */

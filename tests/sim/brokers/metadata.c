@@ -5,6 +5,7 @@
 #include "fsm/partitions/assignments.h"
 #include "fsm/policies/policies.h"
 #include "fsm/recovery/recovery.h"
+#include "fsm/serving/withheld.h"
 #include "model/commands.h"
 #include "model/entry.h"
 
@@ -38,6 +39,7 @@ static void read_members(struct store_txn *txn, struct metadata *out)
 		out->serving |= fsm_member_is_serving(m) ? self : 0;
 		out->draining |= m->draining ? self : 0;
 		out->cordoned |= extra.cordoned ? self : 0;
+		out->set_aside |= fsm_withholds(&m->observed, WITHHOLD_IN_SYNC) ? self : 0;
 		out->registered_now |= broker.registration == out->index ? self : 0;
 		out->stopped |= broker.status == FSM_BROKER_STOPPED ? self : 0;
 		out->leased |= broker.lease.ms || broker.longer.ms ? self : 0;

@@ -173,7 +173,7 @@ function liveness.review(cluster, member, evidence, limits)
   end
   if evidence.set_aside.active then
     review_set_aside(cluster, member, evidence, verdict)
-  elseif evidence.slow and liveness.params.set_aside_slow then
+  elseif evidence.slow and cluster.params.set_aside_slow ~= false then
     review_slow(cluster, member, evidence, limits, verdict)
   end
   review_moves(cluster, evidence, limits, verdict)

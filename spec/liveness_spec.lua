@@ -115,6 +115,8 @@ describe("a slow broker", function()
     assert.matches("too few other replicas are faster", t.report.reasons.b1)
     local off = { liveness = veena.shipped("liveness", { set_aside_slow = false }) }
     assert.same({}, veena.timeline(off, fleet(3)):slow("b2"):advance(30).report.verdicts)
+    off.liveness = policy("return { params = { set_aside_slow = false }, judge = shipped.judge }")
+    assert.same({}, veena.timeline(off, fleet(3)):slow("b2"):advance(30).report.verdicts)
   end)
 
   for _, size in ipairs{ 3, 5 } do

@@ -208,6 +208,25 @@ func TestLongWaitsAreReportedAtOnce(t *testing.T) {
 	}
 }
 
+func TestFollowerThatIsSetAsideJoinsOnlyIfNeeded(t *testing.T) {
+	for _, isNeeded := range []bool{false, true} {
+		c := &controller{version: 1, inSync: map[string]bool{"b1": true, "b2": !isNeeded}}
+		r := newReplicas("b1", true, 0, c.assignment(), 0)
+		r.confirmed = true
+		c.version++
+		r.assign(0, c.assignment())
+		r.fetched(0, "b3", 0, 1)
+		r.keepOut("b3")
+		r.appended(0, 1)
+		r.fetched(0, "b2", 1, 1)
+		r.reports(0, time.Second, time.Second)
+		r.advance(0)
+		if waits := r.committed == 0; waits != isNeeded || r.pending["b3"] != isNeeded {
+			t.Errorf("needed: %v, waited for: %v, reported: %v", isNeeded, waits, r.pending["b3"])
+		}
+	}
+}
+
 func TestTroubleOfAServerDoesNotStopWrites(t *testing.T) {
 	for code, stops := range map[string]bool{"outcome_unknown": false, "overloaded": false, "member_dead": false,
 		"stale_epoch": true, "topic_changed": true} {

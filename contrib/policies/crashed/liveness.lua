@@ -4,7 +4,7 @@
 
 local shipped = require "shipped.liveness"
 
-local policy = { params = { probation_s = 300 } }
+local policy = { params = { probation_s = 300, set_aside_slow = true } }
 
 ---@type fun(cluster: table, member: table, evidence: table): table
 function policy.review(cluster, member, evidence)

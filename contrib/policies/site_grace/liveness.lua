@@ -6,7 +6,7 @@
 local shipped = require "shipped.liveness"
 
 local policy = {
-  params = { grace_s = 900 },
+  params = { grace_s = 900, set_aside_slow = true },
   check = { tags = { rack = { "r1", "r2", "r3" } } },
 }
 

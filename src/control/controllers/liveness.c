@@ -107,6 +107,12 @@ static void mark_those_that_left(struct passes *p)
 			return;
 }
 
+/* A broker that has shut down is dead without a verdict. */
+static bool is_dead_by_verdict(const struct fsm_member *m)
+{
+	return !m->alive && !(m->kind == FSM_KIND_BROKER && m->broker_status == FSM_BROKER_STOPPED);
+}
+
 /* The reviews are in the order of the members. */
 static void clear_outdated_reasons(struct passes *p, const struct reviews *all)
 {
@@ -114,7 +120,8 @@ static void clear_outdated_reasons(struct passes *p, const struct reviews *all)
 	FSM_EACH_MEMBER (m, all->view->members) {
 		if (next < all->count && all->items[next].evidence.member == m)
 			next++;
-		else if (m->alive && m->observed.liveness.reason.len && !propose_without_policy(p, m, false, ""))
+		else if (m->observed.liveness.reason.len && !is_dead_by_verdict(m) &&
+		         !propose_without_policy(p, m, false, ""))
 			return;
 	}
 }

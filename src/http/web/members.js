@@ -44,7 +44,8 @@ function maintenanceBadge(m) {
 }
 
 /** @param {Api.Member} m */
-function restrictionBadge({ delayed, avoided, cordoned, placeable, maintenance: grant }) {
+function restrictionBadge({ withheld, delayed, avoided, cordoned, placeable, maintenance: grant }) {
+  if (withheld?.leadership) return badge("warn", withheld.in_sync ? "set aside" : "demoted");
   if (delayed || avoided) return badge("warn", delayed ? "delayed" : "avoided");
   return cordoned ? badge("plain", "cordoned") : !placeable && !grant && badge("plain", "not placeable");
 }

@@ -33,7 +33,9 @@ spec:
             - {name: VEENA_URL, value: "https://veena-0.$(SERVERS),https://veena-1.$(SERVERS),https://veena-2.$(SERVERS)"}
             - {name: VEENA_TOKEN_FILE, value: /etc/jobs/token}
             - {name: VEENA_CACERT, value: /etc/jobs/ca.crt}
-          args: [--topic=jobs, --grace=10s, "--http=:7950", --, runner.py]
+          # --ready-after must exceed the time that a runner takes to start on a busy node, or to give up on its
+          # database, which is 5 seconds. For a server, use --ready-port or --ready-check instead.
+          args: [--topic=jobs, --grace=10s, --ready-after=10s, "--http=:7950", --, runner.py]
           # The pod is ready once it has a lease and its first shards run. The topic needs more shards than the
           # Deployment has replicas, or a new pod may get none, and be ready without having run its command.
           readinessProbe: {httpGet: {path: /readyz, port: 7950}, periodSeconds: 2}

@@ -149,8 +149,11 @@ function Servers:create(failover_s)
   self.token = self:call("POST", "/v1/tokens", { username = "admin" }).token
   self:call("PATCH", "/v1/settings", { failover_after_s = failover_s, dead_after_s = 4 * failover_s,
     replica_stall_s = self.world.options.failover_s })
-  -- The scenarios slow brokers down on purpose, and then expect them to keep their roles.
-  self:call("PATCH", "/v1/policies/liveness", { params = { set_aside_slow = false } })
+  -- The scenarios slow brokers down on purpose, and then expect them to keep their roles. An older server
+  -- sets no broker aside, and lacks the parameter.
+  if self:call("POST", "/v1/policies/liveness/try", { show_params = true }).params.set_aside_slow then
+    self:call("PATCH", "/v1/policies/liveness", { params = { set_aside_slow = false } })
+  end
   self:call("POST", "/v1/users", { username = "broker", password = self.password,
     grants = { { action = "member", patterns = { "b*" } } } }, "user_exists")
   kit.write_file(self.world.dir .. "/token", self:call("POST", "/v1/tokens", { username = "broker" }).token .. "\n")

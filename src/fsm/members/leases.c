@@ -291,13 +291,16 @@ int fsm_broker_heartbeat(struct apply *a, const void *command)
 int fsm_broker_renew(struct apply *a, const void *command)
 {
 	const struct cmd_broker_renew *c = command;
-	struct member_row row;
+	struct member_row row = member_row_default;
 	int rc = fsm_member_session(a, &(struct cmd_member_session){ c->id, c->session });
 	if (rc == FSM_IS_WORKER && (rc = member_row_load(a, c->id, &row)) == 0 && !str_eq(row.session, c->session))
 		return 0;
 	if (rc)
 		return rc < 0 ? rc : 0;
-	return fsm_broker_heartbeat(a, &(struct cmd_broker_heartbeat){ c->id, c->at, c->lease_ms });
+	rc = fsm_broker_heartbeat(a, &(struct cmd_broker_heartbeat){ c->id, c->at, c->lease_ms });
+	if (rc || is_judging(a) || row.kind != FSM_KIND_WORKER || row.counts.coming == 0)
+		return rc;
+	return worker_on_target_renewed(a, c->id);
 }
 
 int fsm_broker_timeout(struct apply *a, const void *command)

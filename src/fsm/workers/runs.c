@@ -183,6 +183,14 @@ int run_next_unconfirmed(struct store_txn *txn, struct str target, raft_index ar
 	return rc;
 }
 
+bool fsm_handover_awaits(struct store_txn *txn, struct str target)
+{
+	struct fsm_place at = { 0 };
+	struct fsm_worker worker;
+	return fsm_get_worker(txn, target, &worker) == 0 && worker.readiness != FSM_WORKER_UNKNOWN &&
+	       !worker.is_leaving && run_next_unconfirmed(txn, target, UINT64_MAX, &at) == 0;
+}
+
 int runs_confirm_handovers(struct apply *a, struct str target, raft_index arrived_index)
 {
 	struct fsm_place at = { 0 };

@@ -46,6 +46,8 @@ bool fsm_has_overdue_start(struct store_txn *txn, uint64_t steady_ms, uint64_t s
 
 /* May the owner be asked to release the shard for the move with this id? */
 bool fsm_handover_is_confirmed(struct store_txn *txn, struct str topic, uint32_t partition, raft_index move_id);
+/* Does any move wait for the next heartbeat of this worker? */
+bool fsm_handover_awaits(struct store_txn *txn, struct str target);
 /* For how long the owner has been asked to release the shard for that move. 0 if it has not been. */
 uint64_t fsm_handover_age_ms(struct store_txn *txn, struct str topic, uint32_t partition, raft_index move_id,
                              uint64_t steady_ms);

@@ -139,6 +139,13 @@ bool fsm_worker_status_is_news(struct store_txn *txn, const struct cmd_worker_st
 	       (!worker.is_leaving && run_next_unconfirmed(txn, c->id, c->arrived_index, &at) == 0);
 }
 
+/* A follower can announce a move before the leader has applied it. The heartbeat that this causes then arrives too
+ * early to confirm the move, and a worker reacts to each version only once. So it gets another version. */
+int worker_on_target_renewed(struct apply *a, struct str id)
+{
+	return fsm_handover_awaits(a->txn, id) ? broker_note_revoked(a, id) : 0;
+}
+
 static bool is_valid(const struct cmd_worker_status *c)
 {
 	const struct shard_status *states = c->states.items;

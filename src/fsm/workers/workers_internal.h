@@ -40,6 +40,7 @@ MUST_CHECK int shards_on_topic_deleted(struct apply *a, struct str topic);
 /* status.c */
 
 MUST_CHECK int worker_on_failed_start(struct apply *a, struct str id);
+MUST_CHECK int worker_on_target_renewed(struct apply *a, struct str id); /* It is the target of a move. */
 MUST_CHECK int worker_erase_status(struct apply *a, struct str id);
 
 /* names.c */

@@ -231,9 +231,7 @@ static int put_shards(struct svc_task *t, struct store_txn *txn, struct json_wri
  * would see no change, and the move would wait for a whole interval. */
 static uint64_t response_version(struct store_txn *txn, const struct heartbeat *h, const struct fsm_member_extra *x)
 {
-	const struct cmd_worker_status next = { .id = h->status.id, .arrived_index = UINT64_MAX };
-
-	if (h->terms.accepts_states && fsm_worker_status_is_news(txn, &next) && !SIM_FAULT("target-misses-wakeup"))
+	if (x->counts.coming > 0 && fsm_handover_awaits(txn, h->status.id) && !SIM_FAULT("target-misses-wakeup"))
 		return h->arrived_version;
 	return svc_worker_version(x);
 }

@@ -244,6 +244,21 @@ static struct fsm_member_extra worker_extra(struct rig *r, const char *id)
 	return x;
 }
 
+static void test_a_heartbeat_that_comes_too_early_wakes_the_target_again(void **state)
+{
+	struct rig *r = *state;
+	const struct cmd_broker_renew renewal = { S("w2"), S(SESSION), 1, LEASE_MS };
+	begin(r);
+	send_status(r, "w2", 0);
+	assert_int_equal(move(r, "w1", "w2"), 0);
+	assert_int_equal(rig_do(r, CMD_BROKER_RENEW, &renewal), 0);
+	const raft_index version = r->index;
+	assert_int_equal(worker_extra(r, "w2").broker.revoked, version);
+	send_status(r, "w2", version);
+	assert_int_equal(rig_do(r, CMD_BROKER_RENEW, &renewal), 0);
+	assert_int_equal(worker_extra(r, "w2").broker.revoked, version);
+}
+
 static void test_an_expiry_delays_the_new_registrations_of_its_name_and_user(void **state)
 {
 	struct rig *r = *state;
@@ -307,6 +322,7 @@ int main(void)
 		CASE(test_a_restored_partition_gets_no_worker),
 		CASE(test_a_hold_fences_only_a_cluster_without_shards_of_its_own),
 		CASE(test_only_a_later_heartbeat_of_the_target_confirms_a_move),
+		CASE(test_a_heartbeat_that_comes_too_early_wakes_the_target_again),
 		CASE(test_an_expiry_delays_the_new_registrations_of_its_name_and_user),
 		CASE(test_a_cordon_labels_and_maintenance_survive_a_crash),
 	};

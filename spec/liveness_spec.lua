@@ -1,7 +1,8 @@
 -- The liveness policy through time: the built-in decisions, older policies, and the core's guarantees.
 
-local advice = require "veena.spec.advice"
 local veena = require "veena.spec"
+
+local advice = require "veena.spec.advice"
 
 local SHIPPED = veena.shipped("liveness")
 

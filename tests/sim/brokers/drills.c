@@ -270,6 +270,10 @@ static void run_drill(const struct drill *d)
 	operator_set_timeouts(d->failover_after_s, 30, d->replica_stall_s);
 	settle();
 	call_send(NULL, SVC_CONTROL_PAUSE, -1, NULL, "{\"reason\":\"drill\"}")->request.kind = STR_LIT("rebalance");
+	/* These drills test the protocol's own evictions. Setting the follower aside would hide a broken one. */
+	if (d->inject == crash_follower || d->inject == stall_follower || d->inject == empty_follower)
+		call_send(NULL, SVC_POLICY_SET, -1, NULL, "{\"params\":{\"set_aside_slow\":false}}")->request.kind =
+		    STR_LIT("liveness");
 	/* A leader in maintenance rightly hands over as soon as another replica can lead. */
 	for (int i = 0; i < fleet.count && d->keeps_leader; i++)
 		operator_stop_maintenance(&fleet.brokers[i], -1);

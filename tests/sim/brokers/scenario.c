@@ -304,7 +304,7 @@ static const struct sim_known_fault faults[] = {
 	{ "lease-revocation-hidden", 14000011 },
 	{ "legacy-lease-ignored", 314 },
 	{ "lost-ignores-lease", 12000084 },
-	{ "beside-uses-server-heartbeat", 1 },
+	{ "beside-uses-server-heartbeat", 7 },
 	{ "shutdown-keeps-in-sync", 7000001 },
 	{ "restore-keeps-leaders", 7000002 },
 	{ "recovery-does-not-wait", 3000003 },

@@ -137,6 +137,10 @@ old_env = $(if $1,OLD_TREE=$1 VEENAD_OLD=$1/build/veenad OLD_VEENA=$1/build/veen
 OLD_ENV := $(call old_env,$(OLD_TREE))
 # The trees of the other releases, which only `make faults` builds.
 EARLIER_TREES := $(addprefix $(OLD_DIR)/,$(filter-out $(OLD_COMMIT),$(foreach r,$(RELEASES),$(call commit_of,$r))))
+# Release 0.3.0 is the last without a layout policy. Some tests need its policy modules and its stored parameters.
+PRE_LAYOUT_TREE := $(addprefix $(OLD_DIR)/,$(call commit_of,$(word 3,$(RELEASES))))
+check-build upgrade $(if $(SPEC),$(if $(findstring layout,$(SPEC))$(findstring old_policies,$(SPEC)),cluster),cluster): \
+	$(PRE_LAYOUT_TREE:%=%/build/veenad)
 RELEASE_SPECS := $(patsubst %,tests/cluster/%_spec.lua,release old_clients old_policies health corruption credentials)
 # The overrides let 0.1.0 build with newer compilers and either name of msgpack-c.
 $(OLD_DIR)/%/build/veenad:
@@ -150,7 +154,7 @@ $(OLD_DIR)/%/build/veenad:
 # $1: the variant of the daemon. What several threads share is looked at by the thread sanitizer.
 # $2, optional: the tree of another release than the newest.
 cluster_run = $(call LUA_PATHS,release) VEENAD=$(B)/$1/veenad VEENA=$(B)/veena \
-	$(call old_env,$(or $2,$(OLD_TREE))) $(runner_$1) $(BUSTED)
+	$(addprefix PRE_LAYOUT_TREE=,$(PRE_LAYOUT_TREE)) $(call old_env,$(or $2,$(OLD_TREE))) $(runner_$1) $(BUSTED)
 variant_of = $(if $(filter %/threads_spec.lua,$1),tsan,release)
 
 .PHONY: spec cluster

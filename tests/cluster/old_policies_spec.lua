@@ -1,8 +1,9 @@
--- A policy may bring any one library module of the previous release.
+-- A policy may bring any one library module of a release up to 0.3.0.
 
 local release = require "cluster.release"
 
 local MAX_MOVES = 3
+local OLD_TREE = release.pre_layout_tree
 
 package.cpath = (os.getenv("VEENA") or "build/veena"):gsub("[^/]*$", "lib/?.so;", 1) .. package.cpath
 local veena = require "veena.spec"
@@ -80,21 +81,21 @@ local function check_schemas(policy)
 	end
 end
 
-describe("the previous release's module", function()
-	if not release.tree then return pending(release.missing) end
-	for name in release.run("ls '%s/policies/lib'", release.tree):gmatch("([%w_]+)%.lua") do
-		for _, tree in ipairs { release.tree, "." } do
+describe("an earlier release's module", function()
+	if not OLD_TREE then return pending(release.missing) end
+	for name in release.run("ls '%s/policies/lib'", OLD_TREE):gmatch("([%w_]+)%.lua") do
+		for _, tree in ipairs { OLD_TREE, "." } do
 			it(("lib.%s works under the %s policies"):format(name, tree == "." and "current" or "previous"), function()
-				local policies = load_policies(tree, { [name] = read(release.tree, "lib/" .. name) })
+				local policies = load_policies(tree, { [name] = read(OLD_TREE, "lib/" .. name) })
 				if name:find("^schema") then check_schemas(policies.schema) else check_drain_and_growth(policies) end
 			end)
 		end
 	end
 
 	it("lib.copies alone plans the replicated topics when it is edited", function()
-		local edited = read(release.tree, "lib/copies"):gsub("return copies%s*$",
+		local edited = read(OLD_TREE, "lib/copies"):gsub("return copies%s*$",
 			"return { begin = copies.begin, mend = copies.mend, spread = function() end }")
-		local policies = load_policies(release.tree, { copies = edited })
+		local policies = load_policies(OLD_TREE, { copies = edited })
 		local wrapper = veena.policy { source = 'return (require "shipped.rebalance")', lib = { copies = edited } }
 		for _, rebalance in ipairs { policies.rebalance, wrapper } do
 			assert.same({ 4, 0 }, held(settle({ rebalance = rebalance }, place(policies):with { members = { "e" } }), "e"))

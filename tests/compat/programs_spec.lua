@@ -52,7 +52,9 @@ describe("the earlier release's", function()
 		local node, count = c:leader(), 0
 		for dir in run("ls -d %s/policies %s/contrib/policies/*/", release.tree, release.tree):gmatch("[^\n]+") do
 			local push = { kinds = {} }
-			for path in run("find %s -name '*.lua' ! -name '*_spec.lua'", dir):gmatch("[^\n]+") do
+			-- The other subfolders hold built-in modules, which a push does not include.
+			local find = "find %s -mindepth 1 -type d ! -name lib -prune -o -name '*.lua' ! -name '*_spec.lua' -print"
+			for path in run(find, dir):gmatch("[^\n]+") do
 				local into = path:find("/lib/") and "lib" or "kinds"
 				push[into] = push[into] or {}
 				push[into][path:match("([%w_]+)%.lua$")] = harness.read(path)

@@ -1,4 +1,4 @@
--- contrib/install-deps on a machine without dpkg, apt-get and sudo.
+-- contrib/install-deps on a machine without dpkg, apt-get and sudo, and with stand-ins for them.
 
 local function run(packages, cc)
 	local pipe = assert(io.popen(([[
@@ -24,5 +24,38 @@ describe("install-deps without apt", function()
 		local out, status = run("curl liblmdb-dev")
 		assert.equal(0, status)
 		assert.matches("^warning: .*: curl\n$", out)
+	end)
+end)
+
+-- Installs a package that enables and starts a service, as Debian's do. `prepare` changes the machine first.
+local function install_service(prepare)
+	local pipe <close> = assert(io.popen(([[
+		script=$PWD/contrib/install-deps && export DPKG_ROOT="$(mktemp -d)" && cd "$DPKG_ROOT" || exit
+		mkdir -p bin usr/sbin etc/rc2.d etc/systemd/system/a.wants run/systemd/system
+		program() { printf '#!/bin/sh\n%%s\n' "$2" >"$1" && chmod +x "$1"; }
+		program bin/sudo 'exec "$@"'
+		program bin/systemctl 'echo systemctl "$@"'
+		program bin/update-rc.d 'echo update-rc.d "$@"'
+		program bin/apt-get '[ $1 = install ] || exit 0
+			ln -s x etc/systemd/system/a.wants/new.service && ln -s x etc/rc2.d/S01new
+			usr/sbin/policy-rc.d new start; [ $? = 101 ] || echo started'
+		ln -s x etc/systemd/system/a.wants/old.service && ln -s x etc/rc2.d/S01old
+		%s
+		PATH=$PWD/bin:$PATH "$script" some-service 2>&1 && find etc/systemd usr ! -type d
+		rm -r "$DPKG_ROOT"
+	]]):format(prepare)))
+	assert.matches("^Installing .*: some%-service$", pipe:read("l"))
+	return pipe:read("a")
+end
+
+describe("install-deps with apt", function()
+	local DISABLED = "systemctl stop new.service\nupdate-rc.d new disable\netc/systemd/system/a.wants/old.service\n"
+
+	it("starts no service, and disables only the new ones", function()
+		assert.equal(DISABLED, install_service(""))
+	end)
+
+	it("keeps an administrator's policy, and stops what that has let start", function()
+		assert.equal("started\n" .. DISABLED .. "usr/sbin/policy-rc.d\n", install_service("program usr/sbin/policy-rc.d :"))
 	end)
 end)

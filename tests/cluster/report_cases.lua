@@ -23,7 +23,7 @@ function cases.load_follows_min_interval_s()
 end
 
 function cases.a_lost_report_of_a_follower_that_caught_up_is_repeated()
-	local node = { id = "b1", driver = {}, contacts = {}, unreported = queue.new(),
+	local node = { id = "b1", driver = {}, contacts = {}, unreported = queue.new(), view = { members = {} },
 		session = { terms = { heartbeat_ms = 3000 } }, report_due = { wait = coroutine.yield, notify = nothing } }
 	local p = { node = node, epoch = 1, term = "1", lead = replicas.new_lead(), is_current = yes, may_write = yes,
 		recheck = nothing, wake = nothing, assignment = { version = 1, owner_id = "b1",

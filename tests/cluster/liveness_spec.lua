@@ -188,7 +188,8 @@ describe("members", function()
 		assert.are.same({ pending = true }, select(2, decided()))
 		old:pause()
 		new:post("/v1/cluster/moves/abort", {}, 202)
-		local until_ms = harness.proc.now_ms() + harness.scaled(0, 10000)
+		-- A write that has waited for less than a second would be forwarded to the new leader, and succeed there.
+		local until_ms = harness.proc.now_ms() + harness.scaled(1000, 10000)
 		repeat beat() until harness.proc.now_ms() >= until_ms
 		old:faults {}
 		old:resume()

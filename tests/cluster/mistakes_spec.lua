@@ -47,7 +47,7 @@ describe("a broker's credentials", function()
 		local brief = node:post("/v1/tokens", { username = "brokers", ttl_s = 6 }, 201).json
 		sh:write("token", brief.token)
 		local warning = eventually(6000, "the warning", function() return reason(node, "token_expiring") end)
-		assert.matches(("token %s of user brokers expires in %%d s; 2 brokers need a new token: b1, b2"):format(brief.id),
+		assert.matches(("token %s of user brokers expires in %%d s; 2 members need a new token: b1, b2"):format(brief.id),
 			warning)
 		assert.matches("\nveena_broker_token_not_after_seconds " .. brief.expires_at_ms // 1000,
 			node:get("/metrics", 200).body)
@@ -61,6 +61,10 @@ describe("a broker's credentials", function()
 		eventually(5000, "the advice", function() return sh:ok("veena why orders/0", "because its token has expired") end)
 		sh:ok("veena tokens create brokers >token")
 		eventually(10000, "the brokers return", function() return not reason(node, "members_down") end)
+		-- b1 can return before b2 has counted as down.
+		eventually(10000, "both use the new token", function()
+			return not node:get("/v1/logins", 200).body:find(brief.id, 1, true)
+		end)
 		assert.not_matches("\nveena_broker_token_not_after_seconds", node:get("/metrics", 200).body)
 	end)
 

@@ -15,6 +15,7 @@ end
 
 local run = member.run
 function member.run(driver, args)
+	driver.reports_progress = nil -- The data node promises this since 0.4.0, and the delays below would break the promise.
 	for _, name in ipairs { "lead", "follow", "copy" } do
 		local callback = driver[name]
 		driver[name] = function(p, ...)

@@ -3,7 +3,7 @@
 
 local function nothing() end
 for name, stub in pairs { ["veena.member.api"] = { member = "b1", log = nothing }, ["veena.client"] = {}, luv = {},
-	["veena.member.loop"] = { pause = nothing, signal = nothing } } do
+	["veena.member.loop"] = { pause = nothing, signal = nothing }, ["veena.process"] = {} } do
 	package.loaded[name] = stub
 end
 for _, name in ipairs { "queue", "stream", "view", "watchdog" } do

@@ -16,9 +16,13 @@ JOBS_DEBS := postgresql python3-psycopg
 # `make bench-workers`
 DEPLOY_BENCH_DEBS := python3-celery lua-socket
 # `make check`
-CHECK_DEBS := git valgrind tmux chromium chromium-driver fonts-dejavu-core lua-check clang-format clang-tidy cppcheck \
-	shellcheck spin python3-yaml strace systemd procps zsh nginx-light haproxy $(REDIS_DEBS) $(GO_DEBS) go-staticcheck \
-	flake8 mypy python3-psycopg python3-pip python3-setuptools python3-wheel
+CHECK_DEBS := git tmux lua-check strace systemd procps iproute2 zsh $(REDIS_DEBS) $(GO_DEBS) python3-pip \
+	python3-setuptools python3-wheel
+# `make check-extended` and `make faults`, in addition
+EXTENDED_DEBS = valgrind chromium chromium-driver fonts-dejavu-core clang-format clang-tidy shellcheck spin \
+	python3-yaml nginx-light haproxy go-staticcheck flake8 mypy python3-psycopg $(JOURNEY_DEBS)
+# `make lint` and `make faults`, in addition
+ANALYZER_DEBS := cppcheck
 FUZZ_DEBS := clang libclang-rt-dev libcmocka-dev
 PACK_DEBS := build-essential
 # `make deb-trial` boots a Debian in a container.
@@ -33,8 +37,12 @@ INTEROP_DEBS := golang-go golang-github-coreos-bbolt-dev golang-golang-x-crypto-
 install_debs = @PROBE_CC=$(call quote,$(CC) $(CPPFLAGS) $(CFLAGS) $(PKG_INCLUDES)) LUA=$(call quote,$(LUA)) \
 	contrib/install-deps $1
 
-.PHONY: deps deps-build deps-test deps-fuzz
-deps: ## Install the missing Debian packages for building and checking
+.PHONY: deps deps-build deps-test deps-check deps-check-extended deps-fuzz
+deps: ## Install the missing Debian packages for building and for all checks
+	$(call install_debs,$(BUILD_DEBS) $(TEST_DEBS) $(CHECK_DEBS) $(EXTENDED_DEBS) $(ANALYZER_DEBS))
+deps-check-extended:
+	$(call install_debs,$(BUILD_DEBS) $(TEST_DEBS) $(CHECK_DEBS) $(EXTENDED_DEBS))
+deps-check:
 	$(call install_debs,$(BUILD_DEBS) $(TEST_DEBS) $(CHECK_DEBS))
 deps-build:
 	$(call install_debs,$(BUILD_DEBS))

@@ -3,6 +3,7 @@
 local veena = require "veena.spec"
 
 local GB = 1e9
+local FIRST_SEED = tonumber(os.getenv("SEED")) or 1
 local SEEDS = os.getenv("SCALE") == "full" and 20 or 2
 
 local function with(placement, rebalance)
@@ -227,7 +228,7 @@ end)
 
 describe("extra_metrics", function()
   it("evens out disk and CPU together, and comes to rest", function()
-    for seed = 1, SEEDS do
+    for seed = FIRST_SEED, FIRST_SEED + SEEDS - 1 do
       math.randomseed(seed)
       local c = fleet("a1 a2 b1 b2 c1 c2", { { name = "t", partitions = 90, replicas = seed % 2 + 1 } })
       c = with_load(place(with(), c), function(a)
@@ -251,7 +252,7 @@ describe("leader_metric", function()
   end
 
   it("evens out leader load without copying data", function()
-    for seed = 1, SEEDS do
+    for seed = FIRST_SEED, FIRST_SEED + SEEDS - 1 do
       local after, report = settle(policies, hot_leaders(seed))
       assert(gap(after, "rate", true) <= 0.1, seed .. ": " .. report.reason)
       assert.same({ {}, "balanced" }, { report.moves, report.reason })

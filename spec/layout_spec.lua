@@ -3,6 +3,7 @@
 local veena = require "veena.spec"
 
 local GB = 1e9
+local FIRST_SEED = tonumber(os.getenv("SEED")) or 1
 local SEEDS = os.getenv("SCALE") == "full" and 200 or 12
 
 local function layout(goal, params)
@@ -314,7 +315,7 @@ describe("an upgrade", function()
   end
 
   it("plans no change in a fleet that the last release has settled", function()
-    for seed = 1, SEEDS do
+    for seed = FIRST_SEED, FIRST_SEED + SEEDS - 1 do
       local c, params = draw(seed)
       local old = { placement = released("placement", params), rebalance = released("rebalance") }
       assert(veena.inspect(old.rebalance).needs_v0_3)

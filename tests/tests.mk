@@ -81,6 +81,7 @@ export TREES TOPICS PARTS
 # ---- simulator: the daemon's objects with its own clock, network and disk ----
 
 SIM_SOURCES := $(filter tests/sim/%.c,$(FILES))
+SIM_SCENARIOS := tests/sim/servers.c $(filter %/scenario.c,$(SIM_SOURCES))
 # Every application passes the check of the committed prefix; a sync takes its time; several control planes register.
 $(B)/sim/simulator: $(SIM_SOURCES:%.c=$(B)/sim/%.o) $(call archives_of,sim,daemon)
 	$(say) "LD sim $@"
@@ -88,13 +89,16 @@ $(B)/sim/simulator: $(SIM_SOURCES:%.c=$(B)/sim/%.o) $(call archives_of,sim,daemo
 		-Wl,--wrap=svc_set_placer,--wrap=svc_set_schema_judge,--wrap=svc_set_policy_asker \
 		$(filter %.o,$^) $(call group,$(filter-out %/libdaemon.a,$(filter %.a,$^))) $(call libs_of,daemon) -ldl
 
-.PHONY: sim sim-seed sim-faults
+.PHONY: sim sim-seed sim-faults sim-renew
 sim: $(B)/sim/simulator ## Simulate SEEDS clusters, starting at seed FIRST (SCENARIO=servers, brokers or workers)
 	$(B)/sim/simulator run
 sim-seed: $(B)/sim/simulator ## Replay one SEED with its trace (FAULT=NAME enables a deliberate fault)
 	$(B)/sim/simulator seed $(SEED)
 sim-faults: $(B)/sim/simulator ## Find a seed that catches each deliberate fault
 	$(B)/sim/simulator faults
+sim-renew: $(B)/sim/simulator ## Replace the recorded seeds that no longer catch their deliberate fault
+	$(B)/sim/simulator recorded | $(LUA) tests/sim/renew_seeds.lua $(SIM_SCENARIOS)
+	$(call if_installed,$(CLANG_FORMAT),$(CLANG_FORMAT) -i $(SIM_SCENARIOS))
 export FIRST SEEDS WORKERS FAULT SCENARIO
 
 # ---- specs and cluster tests ----
@@ -139,7 +143,8 @@ OLD_ENV := $(call old_env,$(OLD_TREE))
 EARLIER_TREES := $(addprefix $(OLD_DIR)/,$(filter-out $(OLD_COMMIT),$(foreach r,$(RELEASES),$(call commit_of,$r))))
 # Release 0.3.0 is the last without a layout policy. Some tests need its policy modules and its stored parameters.
 PRE_LAYOUT_TREE := $(addprefix $(OLD_DIR)/,$(call commit_of,$(word 3,$(RELEASES))))
-check-build upgrade $(if $(SPEC),$(if $(findstring layout,$(SPEC))$(findstring old_policies,$(SPEC)),cluster),cluster): \
+check-extended-build upgrade \
+	$(if $(SPEC),$(if $(findstring layout,$(SPEC))$(findstring old_policies,$(SPEC)),cluster),cluster): \
 	$(PRE_LAYOUT_TREE:%=%/build/veenad)
 RELEASE_SPECS := $(patsubst %,tests/cluster/%_spec.lua,release old_clients old_policies health corruption credentials)
 # The overrides let 0.1.0 build with newer compilers and either name of msgpack-c.
@@ -182,7 +187,7 @@ fixtures: $(CLUSTER_HELPERS) $(OLD_VEENAD) ## Write tests/fixtures/VERSION with 
 
 .PHONY: chaos
 chaos: all $(CLUSTER_HELPERS) ## Inject faults into servers, then into brokers, for T seconds each
-	CHAOS_S=$(T) $(call LUA_PATHS,release) VEENAD=$(B)/veenad VEENA=$(B)/veena $(BUSTED) --output=TAP \
+	SEED=$(or $(SEED),$(shell date +%s)) CHAOS_S=$(T) $(call LUA_PATHS,release) VEENAD=$(B)/veenad VEENA=$(B)/veena $(BUSTED) --output=TAP \
 		--filter-out=0.1.0 tests/cluster/chaos_spec.lua tests/cluster/durability_spec.lua
 	$(B)/veena conformance contrib/go/cmd/example-broker/conformance.lua --random $(T)s
 	$(B)/veena conformance contrib/datanode/conformance.lua --random $(T)s

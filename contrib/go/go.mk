@@ -17,7 +17,7 @@ $(B)/broken-broker: $(GO_FILES) $(wildcard tests/conformance/*) tests/limp/hooks
 	$(Q)cd contrib/go && $(GO_ENV) CGO_ENABLED=0 go build -overlay $(call quote,$(abspath $(B)/broken/overlay.json)) \
 		-o $(call quote,$(abspath $@)) ./cmd/example-broker
 
-check-build faults-build $(if $(findstring conformance,$(or $(SPEC),conformance)),cluster): $(B)/example-broker \
+check-build check-extended-build $(if $(findstring conformance,$(or $(SPEC),conformance)),cluster): $(B)/example-broker \
 	$(B)/broken-broker
 chaos $(if $(findstring runbook,$(SPEC))$(findstring docs,$(SPEC)),cluster): $(B)/example-broker
 

@@ -225,8 +225,8 @@ describe("an agent", function()
 	harness.case("calls an event-driven driver only for changes, with 64 descriptors", ALONE, follows_its_topics)
 
 	if release.veenad then
-		harness.case("does the same on the previous release's server", { nodes = 1, alone = true, start = false,
-			flags = ALONE.flags }, function(c)
+		harness.case("does the same on the previous release's server #extended", { nodes = 1, alone = true,
+			start = false, flags = ALONE.flags }, function(c)
 			c.nodes[1].program = release.veenad
 			follows_its_topics(c:start())
 		end)

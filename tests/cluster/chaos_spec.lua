@@ -11,7 +11,7 @@ local watches = require "cluster.watches"
 local proc = harness.proc
 
 local SECONDS = tonumber(os.getenv("CHAOS_S")) or harness.scaled(12, 600)
-local SEED = tonumber(os.getenv("CHAOS_SEED")) or os.time()
+local SEED = harness.SEED
 local KINDS = { "pause", "cut", "half_cut", "transfer", "slow_disk", "kill", "kill_all" }
 
 local function lines_of(path)
@@ -55,7 +55,6 @@ end
 
 describe("a cluster in chaos", function()
 	harness.case("keeps every promise (F01 F06 F15 F21 F31 F32 F33)", { faults = true }, function(c)
-		math.randomseed(SEED)
 		local created = registers.create(c)
 		local load = history.start_load(c, "load")
 		local clients = registers.start(c, { write = 2, read = 2 }, "strong")

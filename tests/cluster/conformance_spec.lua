@@ -11,7 +11,7 @@ local BIN = VEENA:match("^(.*/)")
 local EXAMPLE = "contrib/go/cmd/example-broker/conformance.lua"
 local DATANODE = "contrib/datanode/conformance.lua"
 local RANDOM_S = harness.scaled(6, 240)
-local SEED = tonumber(os.getenv("CHAOS_SEED")) or os.time()
+local SEED = harness.SEED
 local FAULTS = dofile "tests/conformance/faults.lua"
 local NO_CLUSTER = { nodes = 1, start = false }
 

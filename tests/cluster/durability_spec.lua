@@ -8,7 +8,7 @@ local records = require "cluster.records"
 local registers = require "cluster.registers"
 
 local SECONDS = tonumber(os.getenv("CHAOS_S")) or harness.scaled(0, 120)
-local SEED = tonumber(os.getenv("CHAOS_SEED")) or os.time()
+local SEED = harness.SEED
 local PARTITIONS = 4
 
 local function start(c, id)
@@ -154,7 +154,6 @@ describe("acknowledged records", function()
 				registers.nemeses[server_kinds[math.random(#server_kinds)]](c, c.nodes[math.random(3)], math.random(300, 4000))
 			end
 			io.stderr:write(("# CHAOS_SEED=%d\n"):format(SEED))
-			math.randomseed(SEED)
 			local list, rounds = begin(c, ids), 0
 			local deadline = harness.proc.now_ms() + SECONDS * 1000
 			while rounds < 2 or harness.proc.now_ms() < deadline do
@@ -166,7 +165,7 @@ describe("acknowledged records", function()
 			io.stderr:write(("# faults=%d acknowledgements=%d\n"):format(rounds, finish(c, ids, list)))
 		end)
 
-	local name = "of 0.1.0 data nodes survive a controller failover and a lost tail"
+	local name = "of 0.1.0 data nodes survive a controller failover and a lost tail #extended"
 	if not release.has_first then return pending(name .. ": " .. release.missing) end
 	harness.case(name, { flags = { "--own-partitions", "off", "--max-moves", "0" } }, function(c)
 		local ids = { "b1", "b2", "b3" }

@@ -23,6 +23,10 @@ local harness = { http = http, proc = proc }
 local VEENAD = os.getenv("VEENAD") or "build/veenad"
 local FULL = os.getenv("SCALE") == "full"
 
+-- The seed of a test's random choices. It is fixed, except that `make faults` and `make chaos` pass a fresh one.
+harness.SEED = tonumber(os.getenv("CHAOS_SEED")) or tonumber(os.getenv("SEED")) or 1
+math.randomseed(harness.SEED)
+
 -- The short count in `make check`, the full one in `make faults`.
 function harness.scaled(short, full)
 	return FULL and full or short
@@ -551,6 +555,7 @@ end
 -- One test with a cluster of its own. options.start = false leaves the start to the test.
 function harness.case(name, options, fn)
 	require("busted").it(name, function()
+		math.randomseed(harness.SEED)
 		local c, state = harness.new(options), options.state or {}
 		local ok, err = xpcall(function()
 			if options.start ~= false then wait_migrated(c:start()) end

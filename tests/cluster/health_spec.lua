@@ -98,7 +98,7 @@ describe("health", function()
 	end)
 
 	if not release.tree then return pending(release.missing) end
-	harness.case("guides an upgrade from the previous release", options { start = false }, function(c)
+	harness.case("guides an upgrade from the previous release #extended", options { start = false }, function(c)
 		for _, node in ipairs(c.nodes) do node.program = release.veenad end
 		c:start()
 		local leader, follower = c:leader(), c:follower()

@@ -272,12 +272,13 @@ describe("the layout", function()
 		assert.equal(1, #node:post("/v1/policies/rebalance/try", "{}", 200).json.intents)
 	end)
 
+	if not release.pre_layout_tree then pending(release.missing) end
 	for name, command in pairs(release.pre_layout_tree and {
 		["an override"] = "veena policy set placement site_tag=zone",
 		["a withdrawn source"] = EDIT_SITE_TAG,
 		["a replaced source"] = EDIT_SITE_TAG,
 	} or {}) do
-		harness.case(("takes its settings from %s of a release without a layout"):format(name),
+		harness.case(("takes its settings from %s of a release without a layout #extended"):format(name),
 			options(1, { alone = true, start = false }), function(c)
 			local sh, node = shell_of(c), c.nodes[1]
 			node.program = release.pre_layout_tree .. "/build/veenad"

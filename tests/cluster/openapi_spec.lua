@@ -1,4 +1,4 @@
--- Uses contrib/openapi.yaml as a client would. `make check` also validates other tests' responses against it.
+-- Uses contrib/openapi.yaml as a client would. CI also validates other tests' responses against it.
 
 local harness = require "cluster.harness"
 local http = harness.http

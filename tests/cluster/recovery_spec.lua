@@ -587,7 +587,7 @@ describe("data nodes", function()
 	end)
 
 	if not release.has_first then return pending("of release 0.1.0 are protected by the hold: " .. release.missing) end
-	harness.case("of release 0.1.0 are protected by the hold", ALONE, function(c)
+	harness.case("of release 0.1.0 are protected by the hold #extended", ALONE, function(c)
 		release.use_first_datanode(c)
 		local acknowledged, down = diverge_from_backup(c)
 		local before = { moved = row(c, "moved"), failed = row(c, "failed"), young = row(c, "young") }

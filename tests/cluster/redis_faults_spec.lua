@@ -464,7 +464,8 @@ describe("Redis agents", function()
 	case("corrupt_replica administrator short_aof_and_crash_of_all")
 	case("corrupt_primary_and_crash_of_all crashes_during_rewrites commands_denied")
 	case("swapped_databases repeats_after_flush short_aof_then_rewrite")
-	if harness.scaled(false, true) then
+
+	describe("#extended", function()
 		case("repeats_with_wait_alone writes_after_rewrites snapshot_of_clean_stop")
 		case("endless_full_syncs rejects_clients")
 		case("isolated_with_subscriber")
@@ -920,5 +921,5 @@ describe("Redis agents", function()
 			proc.kill(follower, proc.SIGCONT)
 			settle(c)
 		end, nil, 5)
-	end
+	end)
 end)

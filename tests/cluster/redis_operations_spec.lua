@@ -85,7 +85,7 @@ describe("Redis agents", function()
 		assert.not_matches("cannot apply", release.run("cat %s/*.agent.log", c.dir))
 	end)
 
-	if harness.scaled(false, true) then
+	describe("#extended", function()
 		redis.case("restore the password after ACL LOAD has removed it", function(c)
 			local acl = redis.write_file(c, "acl", ("user default on >%s ~* &* +@all\n"):format(redis.PASSWORD))
 			local settings = redis.write_file(c, "settings", "aclfile " .. acl)
@@ -124,7 +124,7 @@ describe("Redis agents", function()
 			redis.start(c, b)
 			assert.equal(2, call(redis.primary(c, "kv-0"), { "SCARD", "k" }))
 		end)
-	end
+	end)
 
 	harness.case("leave no server behind if they die while starting it", { nodes = 1, start = false }, function(c)
 		local late = redis.write_file(c, "setpriv", ([[

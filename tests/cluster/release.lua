@@ -6,10 +6,11 @@ local datanodes = require "cluster.datanodes"
 local harness = require "cluster.harness"
 
 local release = {
-	tree = os.getenv("OLD_TREE"),
+	tree = os.getenv("OLD_TREE") ~= "" and os.getenv("OLD_TREE") or nil,
 	veenad = os.getenv("VEENAD_OLD"),
 	veena = os.getenv("OLD_VEENA"),
-	missing = "the previous release is not in this clone; fetch its commit or set OLD_TREE",
+	-- The tag keeps this skip out of `make check`, which builds no older release.
+	missing = "the previous release is not in this clone; fetch its commit or set OLD_TREE #extended",
 	FIXTURE_CLUSTER = {
 		nodes = 1, alone = true, auth = "fixture password", flags = { "--own-partitions", "off" }, start = false,
 	},

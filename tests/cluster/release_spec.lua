@@ -202,7 +202,7 @@ local function assert_first_release_holds_back(c, new, old)
 	assert.matches("skipped " .. old.id, out)
 end
 
-describe("F26: a cluster of the earlier release", function()
+describe("F26: a cluster of the earlier release #extended", function()
 	if not release.tree then return pending(release.missing) end
 
 	harness.case("upgrades and rolls back under load, with its brokers", {

@@ -27,8 +27,7 @@ end
 
 describe("a strong read", function()
 	harness.case("F31: is linearizable through pauses, cuts and hand-overs", { faults = true }, function(c)
-		local seed = os.time()
-		math.randomseed(seed)
+		local seed = harness.SEED
 		local operations = suffer(c, "strong", harness.scaled(4000, 300000), function()
 			strikes[math.random(#strikes)](c, c.nodes[math.random(#c.nodes)], math.random(300, harness.scaled(900, 3000)))
 		end, function(_, counts)

@@ -1,4 +1,4 @@
--- What several threads of a daemon write and read, all of it at once: `make check` runs this on one that is built for
+-- What several threads of a daemon write and read, all of it at once: CI runs this on one that is built for
 -- the thread sanitizer and ends at the first race. Who has ended answers nobody and does not stop in order.
 
 local harness = require "cluster.harness"

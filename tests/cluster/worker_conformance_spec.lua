@@ -68,7 +68,7 @@ describe("the conformance tester for workers", function()
 		harness.case("passes " .. worker[1], NO_CLUSTER, function(c)
 			expect_pass(start(c, worker[2], table.unpack(harness.scaled({ "--scenario", "rollout" }, { "--jobs", "2" }))))
 			for _ in ipairs(harness.scaled({}, { true })) do
-				expect_pass(start(c, worker[2], "--random", "60s", "--seed", os.getenv("CHAOS_SEED") or tostring(os.time())))
+				expect_pass(start(c, worker[2], "--random", "60s", "--seed", tostring(harness.SEED)))
 			end
 		end)
 	end

@@ -1,4 +1,4 @@
--- Redis shards whose agents, or whose directories, are partly those of a release that wrote no marks.
+-- Redis shards whose agents, or whose directories, are partly those of an earlier release.
 
 local datanodes = require "cluster.datanodes"
 local harness = require "cluster.harness"
@@ -67,7 +67,7 @@ end
 
 describe("Redis agents beside those of the earlier release", function()
 	if not release.tree then return pending(release.missing) end
-	if release.format ~= 2 and release.format ~= 3 then return pending("only 0.2.0 and 0.3.0 have such a driver") end
+	if release.format == 1 then return end -- 0.1.0 has no driver.
 
 	redis.case("lose nothing in an upgrade, a rollback, and an upgrade after a crash of all", function(c)
 		begin(c, 3)
@@ -83,6 +83,8 @@ describe("Redis agents beside those of the earlier release", function()
 		end
 		assert_complete(c)
 	end, nil, 5)
+
+	if release.format > 3 then return end -- The other cases are about drivers that wrote no marks.
 
 	redis.case("merge no databases if the upgrade lowers their number", function(c)
 		local port = begin(c, 1, { "--redis-config", redis.write_file(c, "settings", "") })

@@ -15,7 +15,7 @@ $3: $(B)/$2/tests/fuzz/$1.o $4 $(call archives_of,$2,$(call fuzz_folder,$1))
 	$$(Q)$$(call linker,$2) -o $$@ $$(filter %.o,$$^) $$(call group,$$(filter %.a,$$^)) \
 		$$(fuzz_libs_$1) $$(call libs_of,$(call fuzz_folder,$1))
 endef
-# `make check` replays each corpus file once. `make fuzz` needs libFuzzer, which only clang has.
+# CI replays each corpus file once. `make fuzz` needs libFuzzer, which only clang has.
 $(foreach f,$(FUZZERS),$(eval $(call fuzzer_rules,$f,asan,$(B)/asan/fuzz/$f,$(B)/asan/tests/fuzz/replay.o)))
 $(foreach f,$(FUZZERS),$(eval $(call fuzzer_rules,$f,fuzz,$(B)/fuzz/$f)))
 $(B)/fuzz/%: override CC := clang

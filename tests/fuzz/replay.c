@@ -1,4 +1,4 @@
-/* tests/fuzz/replay.c - runs a fuzzer's corpus once, without libFuzzer: what `make check` does under gcc's ASan.
+/* tests/fuzz/replay.c - runs a fuzzer's corpus once, without libFuzzer: what CI does under gcc's ASan.
  *
  * Each file of the folders named as arguments is one input; the empty input is always tried. A finding ends the
  * program through the sanitizer or an assert, so that reaching the last line means all passed.

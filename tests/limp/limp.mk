@@ -10,7 +10,7 @@ limp_full = $(B)/limp -veenad $(B)/veenad -broker $(B)/broken-broker -libraries 
 limp_short = $(limp_full) -failover-s 4 -slack 2 follower/cpu/dead follower/replication-in/narrow leader/watch-in/dead \
 	all-servers/disk/slower leading-server/disk/dead leading-server/cpu/dead+dns/lookups/dead
 
-check-build faults-build: $(LIMP_PROGRAMS)
+check-build: $(LIMP_PROGRAMS)
 
 .PHONY: limp
 limp: deps-go all $(LIMP_PROGRAMS) ## Run producers through the matrix of slow parts, in about an hour (FILTER=pattern, SEED=1)

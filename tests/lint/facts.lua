@@ -1,4 +1,4 @@
--- tests/lint/facts.lua - how much of what is known of Narad's metadata plane has a test here: `make check` prints it.
+-- tests/lint/facts.lua - how much of what is known of Narad's metadata plane has a test here: CI prints it.
 --
 --   lua5.4 tests/lint/facts.lua ROOT [--list]      fails when something has none; --list says what has
 --

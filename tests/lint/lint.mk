@@ -15,7 +15,7 @@ $(B)/lint/%.tidy: .clang-tidy tests/.clang-tidy $(filter %.h,$(C_FILES))
 		mv $@.log $@ || { cat $@.log; exit 1; }
 
 LINTS := lint-tidy lint-cppcheck lint-arrows lint-format lint-lua lint-types lint-js lint-js-types lint-cycles \
-	lint-annotations lint-openapi lint-shell lint-chart lint-alerts lint-python
+	lint-annotations lint-openapi lint-shell lint-chart lint-alerts lint-python lint-workflow
 .PHONY: lint $(LINTS)
 lint: $(LINTS) ## Run all linters
 lint-arrows:
@@ -58,6 +58,9 @@ lint-python:
 SHELL_FILES = $(shell grep -lE '^\#!/bin/(ba)?sh' .ci/run $(filter-out $(wildcard $(addsuffix *.*,$(sort $(dir $(FILES))))),$(NEW_FILES)))
 lint-shell:
 	$(Q)shellcheck $(SHELL_FILES)
+ACTIONLINT ?= actionlint
+lint-workflow:
+	$(call if_installed,$(ACTIONLINT),$(ACTIONLINT) $(wildcard .github/workflows/*.yml))
 HELM ?= helm
 PROMTOOL ?= promtool
 lint-chart:

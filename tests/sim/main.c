@@ -3,6 +3,7 @@
  *   simulator run            seeds FIRST.. (environment, default 1), SEEDS of them (default 100)
  *   simulator seed N         one seed, with its trace; FAULT=NAME switches a deliberate fault on
  *   simulator faults         searches a catching seed for each deliberate fault, or FAULT, at most SEEDS (default 1000)
+ *   simulator recorded       the same, but tries the recorded seed of each fault first
  *   simulator check          the short form: same seed same trace, SEEDS seeds, each fault from its recorded seed
  *   simulator full           the same with more seeds
  *
@@ -285,7 +286,7 @@ static bool catch_fault(const char *fault, uint64_t recorded, uint64_t limit)
 	for (uint64_t i = 1; i < VARIANTS_TRIED && !caught && recorded && scenario->has_variants; i++)
 		caught = run_seeds(recorded + i * SIM_VARIANT_STEP, 1, fault, true, &ran, &seed, &why);
 	if (!caught)
-		caught = run_seeds(number_from("FIRST", 1), limit, fault, true, &ran, &seed, &why);
+		caught = run_seeds(recorded ? 1 : number_from("FIRST", 1), limit, fault, true, &ran, &seed, &why);
 	if (caught && seed != recorded && run_seeds(seed, 1, NULL, true, &(uint64_t){ 0 }, &seed, &why)) {
 		printf("UNPROVEN %s: seed %" PRIu64 " also fails without it: %s\n", fault, seed, why.why);
 		return false;
@@ -346,6 +347,8 @@ static void run_verb(const char *verb, struct tally *t)
 		run_range(first, number_from("SEEDS", 100), t);
 	} else if (strcmp(verb, "faults") == 0) {
 		run_faults(true, t);
+	} else if (strcmp(verb, "recorded") == 0) {
+		run_faults(false, t);
 	} else if (full || strcmp(verb, "check") == 0) {
 		for (uint64_t seed = 1; seed <= 5; seed++)
 			run_twice(seed, t);
@@ -380,8 +383,7 @@ int main(int argc, char **argv)
 		check_types(&t);
 	if (t.passed + t.failed > 0)
 		return close_tally(&t);
-	fprintf(
-	    stderr,
-	    "usage: [SCENARIO=servers|brokers|workers] [FAULT=NAME] simulator run | seed N | faults | check | full\n");
+	fprintf(stderr, "usage: [SCENARIO=servers|brokers|workers] [FAULT=NAME] simulator run | seed N | faults | "
+	                "recorded | check | full\n");
 	return 2;
 }

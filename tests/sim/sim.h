@@ -92,7 +92,7 @@ sim_apply_fn __real_fsm_apply;
 struct sim_scenario {
 	const char *name;
 	bool checks_raft, has_variants;
-	uint64_t short_seeds, full_seeds; /* for `make check` and `make faults` */
+	uint64_t short_seeds, full_seeds; /* for CI and `make faults` */
 	const struct sim_known_fault *faults;
 	size_t fault_count;
 	void (*draw_plan)(struct sim_plan *p);

@@ -9,7 +9,7 @@ local random = require "veena.conformance.workers.random"
 local uv = require "luv"
 
 local FAILOVER_S = math.tointeger(os.getenv("FAILOVER_S") or 4)
-local SEED = math.tointeger(os.getenv("CHAOS_SEED") or os.time() % 1000000)
+local SEED = math.tointeger(os.getenv("CHAOS_SEED") or os.getenv("SEED") or os.time() % 1000000)
 local EXAMPLE = "contrib/workers/jobs/"
 
 local dir = assert(uv.fs_mkdtemp(uv.os_tmpdir() .. "/veena-postgres-XXXXXX"))

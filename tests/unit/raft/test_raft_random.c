@@ -18,7 +18,7 @@ static uint64_t number(const char *name, uint64_t otherwise)
 static void test_random_clusters_keep_their_promises(void **state)
 {
 	(void)state;
-	const uint64_t first = number("RAFT_SEED", FIRST_SEED);
+	const uint64_t first = number("RAFT_SEED", number("SEED", FIRST_SEED));
 	const uint64_t count = getenv("RAFT_SEED") ? 1 : number("RAFT_SEEDS", SEEDS);
 	raft_index committed = 0;
 	for (uint64_t seed = first; seed < first + count; seed++) {

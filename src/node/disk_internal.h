@@ -186,16 +186,16 @@ uint64_t node_apply_timers(struct node *n); /* retries and the sync of fsm.mdb; 
 int node_apply_open(struct node *n, struct err *e);
 void node_apply_discard(struct node *n);
 
-/* ---- apply_stall.c: consensus thread ---- */
+/* ---- apply_overdue.c: consensus thread ---- */
 
-struct node_apply_stall {
+struct node_apply_overdue {
 	raft_index applied;
 	uint64_t since_ms; /* Entries have waited at that index since then; 0 if none waits. */
 	uint64_t retry_ms; /* The next transfer starts no earlier. */
-	bool is_stalled;
+	bool is_overdue;
 };
 
-void node_apply_stall_turn(struct node *n);
+void node_apply_overdue_turn(struct node *n);
 
 /* ---- fetch (fetch.c) ---- */
 

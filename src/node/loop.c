@@ -143,7 +143,7 @@ uint64_t node_turn(struct node *n, uint64_t now_ms)
 	next = node_sooner(next, node_propose_drain(n));
 	node_read_drain(n);
 	next = node_sooner(next, node_transfer_turn(n));
-	node_apply_stall_turn(n);
+	node_apply_overdue_turn(n);
 	next = node_sooner(next, node_promote_turn(n));
 	next = node_sooner(next, node_membership_turn(n));
 	next = node_sooner(next, node_join_turn(n));

@@ -180,7 +180,7 @@ struct node {
 	raft_term office; /* term in which this node leads, as the listeners were told; 0 = does not */
 	uint64_t office_since;
 	raft_index applied_told; /* to raft */
-	struct node_apply_stall apply_stall;
+	struct node_apply_overdue apply_overdue;
 	struct node_clock clock;
 	struct node_log_feed log_feed;
 	struct node_pending_ring pending;

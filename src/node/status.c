@@ -38,7 +38,7 @@ static void fill(struct node *n, struct node_status *s)
 		s->contact_ms = v->contact_ms;
 	s->slow_write_ms =
 	    v->disk_latency_ms > (uint64_t)RAFT_SLOW_TIMEOUTS * n->o.election_ms ? v->disk_latency_ms / 100 * 100 : 0;
-	s->apply_overdue = n->apply_stall.is_stalled;
+	s->apply_overdue = n->apply_overdue.is_overdue;
 	s->leader_since_ms = n->office ? n->office_since : 0;
 	s->configured = node_is_configured(n);
 	s->stopping = atomic_load_explicit(&n->stop.asked, memory_order_relaxed);

@@ -12,7 +12,7 @@ describe("a leader that cannot apply entries", function()
 	harness.case("hands over to the voter that can, and health names it", { faults = true }, function(c)
 		local leader, also_stalled = c:leader(), c:follower()
 		stall(leader, { leader, also_stalled })
-		leader:wait_said("apply.stalled", 10000)
+		leader:wait_said("apply.overdue", 10000)
 		local successor = harness.eventually(10000, "the working server leads", function()
 			local now = c:leader()
 			return now ~= leader and now ~= also_stalled and now

@@ -37,22 +37,22 @@ static node_id find_successor(const struct node *n)
 	return successor;
 }
 
-void node_apply_stall_turn(struct node *n)
+void node_apply_overdue_turn(struct node *n)
 {
-	struct node_apply_stall *stall = &n->apply_stall;
+	struct node_apply_overdue *stall = &n->apply_overdue;
 	const bool has_work = n->view.handed_index > n->applied_told;
 	if (!has_work || stall->applied != n->applied_told || stall->since_ms == 0) {
-		*stall = (struct node_apply_stall){ .applied = n->applied_told, .since_ms = has_work ? n->now : 0 };
+		*stall = (struct node_apply_overdue){ .applied = n->applied_told, .since_ms = has_work ? n->now : 0 };
 		return;
 	}
-	stall->is_stalled = n->now - stall->since_ms >= limit_ms(n);
-	if (!stall->is_stalled || n->view.role != RAFT_LEADER || n->now < stall->retry_ms)
+	stall->is_overdue = n->now - stall->since_ms >= limit_ms(n);
+	if (!stall->is_overdue || n->view.role != RAFT_LEADER || n->now < stall->retry_ms)
 		return;
 
 	const node_id successor = find_successor(n);
 	if (successor == 0 || raft_transfer(n->raft, successor, NULL) != 0)
 		return;
-	log_warn("apply.stalled", "applied=%" PRIu64 " for_ms=%" PRIu64 " successor=%s", n->applied_told,
+	log_warn("apply.overdue", "applied=%" PRIu64 " for_ms=%" PRIu64 " successor=%s", n->applied_told,
 	         n->now - stall->since_ms, raft_conf_find(&n->conf, successor)->name);
 	stall->retry_ms = n->now + limit_ms(n);
 }

@@ -46,7 +46,6 @@ local watchdog = require "veena.member.watchdog"
 ---@field partition_stats boolean?
 ---@field near integer? has no effect
 ---@field protocol_4 boolean?
----@field lag_resolution_s number?
 ---@field byte_offsets boolean?
 ---@field early_handover boolean?
 ---@field quorum_acks boolean?

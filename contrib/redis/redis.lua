@@ -24,9 +24,6 @@ local HANDOVER_S = 5 -- how long a stopping agent waits for its successors
 local agent ---@type member.Node
 
 local driver = {
-  -- Unless a client sends WAIT, a replica acknowledges once a second. A healthy one can then seem to lag by two such
-  -- intervals and two ticks.
-  lag_resolution_s = 3,
   tick_s = 0.5, byte_offsets = true, watch_all = true, early_handover = true, partition_stats = false,
   reports_progress = true, quorum_acks = true,
   options = {

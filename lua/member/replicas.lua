@@ -219,17 +219,14 @@ local function news_of(p, id)
     return (not lead.confirmed or is_due and not replicas.may_acknowledge(p)) and { leo = lead.leo } or nil
   end
   local s, lag = p.node.session, lag_of(lead, follower)
-  -- A driver that samples its followers' offsets sees them lag between two samples, although no write waits.
-  local proven_lag = lag >= (p.node.driver.lag_resolution_s or 0) and lag or 0
   local report = { leo = math.min(follower.leo or 0, lead.leo), replica_registration = follower.registration,
-    lag_ms = s.takes_lag and math.floor(proven_lag * 1000) or nil }
+    lag_ms = s.takes_lag and math.floor(lag * 1000) or nil }
   if lead.in_sync[id] then
     if s.protocol_4 and follower.leo and lag > 0 then
       accusations.check(p.node, id, lag)
     end
     -- A long lag is reported at once, since it may be over when the next report is due.
-    local is_slow = s.takes_lag and proven_lag >= math.max(s.terms.lease_ms / 9000, 1) and
-      (follower.leo or s.protocol_4)
+    local is_slow = s.takes_lag and lag >= math.max(s.terms.lease_ms / 9000, 1) and (follower.leo or s.protocol_4)
     local is_wanted = is_due and (report.leo < lead.leo or is_slow or follower.seems_short) or
       is_slow and not follower.was_slow
     follower.was_slow = is_slow

@@ -22,7 +22,7 @@ static int compare_moves(const void *a, const void *b)
 struct evidence_sources evidence_read_sources(const struct cluster_view *v, struct arena *arena)
 {
 	const uint64_t period_ms = (uint64_t)v->settings[FSM_SETTING_FAILOVER_AFTER_S] * 1000;
-	const struct fsm_wait_query q = { v->members, v->steady_ms, period_ms, .only_proven = true };
+	const struct fsm_wait_query q = { v->members, v->steady_ms, period_ms, .skips_links = true };
 	struct evidence_sources s;
 	s.wait_count = fsm_list_waits(v->reports, q, arena, &s.waits);
 	s.move_count = stalled_moves_list(v, arena, &s.moves);

@@ -7,8 +7,8 @@
 
 #define PAIRS_MAX 128 /* Further pairs get a slot when an earlier one has expired. */
 #define SLOW_MIN_MS 1000
-/* Unless it is asked, a Redis replica acknowledges once a second. Agents up to 0.4.0 do not ask, and so report a lag of
- * up to two such intervals and a tick for a healthy follower. */
+/* Unless a client sends WAIT, a Redis replica acknowledges once a second. Its agent then reports a lag of up to two
+ * such intervals and two ticks, although no write waits. A sampled lag therefore counts only from this length. */
 #define SAMPLING_MS 4000
 
 /* An unbroken run of waits. */
@@ -19,7 +19,7 @@ struct span {
 struct pair {
 	char leader[MEMBER_ID_MAX + 1], replica[MEMBER_ID_MAX + 1], topic[TOPIC_NAME_MAX + 1];
 	uint32_t partition;
-	struct span reported, proven;
+	struct span reported;
 };
 
 struct note {
@@ -68,13 +68,11 @@ static void update_pairs(void *pairs, const void *arg)
 	snprintf(p->topic, sizeof(p->topic), STR_FMT, STR_ARG(n->wait->topic));
 	p->partition = n->wait->partition;
 	extend(&p->reported, n->wait, n->period_ms);
-	if (!n->wait->is_sampled || n->wait->lag_ms >= SAMPLING_MS)
-		extend(&p->proven, n->wait, n->period_ms);
 }
 
 void fsm_note_wait(struct fsm_reports *r, const struct fsm_wait *wait, uint64_t period_ms)
 {
-	if (wait->lag_ms >= SLOW_MIN_MS && wait->lag_ms >= period_ms / 10)
+	if (wait->lag_ms >= (wait->is_sampled ? SAMPLING_MS : SLOW_MIN_MS) && wait->lag_ms >= period_ms / 10)
 		fsm_reports_update(r, key, PAIRS_MAX * sizeof(struct pair), update_pairs,
 		                   &(struct note){ wait, period_ms });
 }
@@ -82,7 +80,7 @@ void fsm_note_wait(struct fsm_reports *r, const struct fsm_wait *wait, uint64_t 
 /* Waits that have just ended count too. They expire one by one, and the last must not change who is blamed. */
 static bool is_recent(const struct pair *p, const struct fsm_wait_query *q)
 {
-	return is_current(q->only_proven ? &p->proven : &p->reported, q->now_ms, 2 * q->period_ms);
+	return is_current(&p->reported, q->now_ms, 2 * q->period_ms);
 }
 
 static size_t count_involved(const struct pair *pairs, const struct fsm_wait_query *q, struct str id)
@@ -132,7 +130,7 @@ size_t fsm_list_waits(struct fsm_reports *r, struct fsm_wait_query q, struct are
 		return 0;
 	*out = arena_alloc(arena, PAIRS_MAX * sizeof(**out));
 	for (const struct pair *p = pairs; p < pairs + PAIRS_MAX; p++) {
-		const struct span *s = q.only_proven ? &p->proven : &p->reported;
+		const struct span *s = &p->reported;
 		if (!is_current(s, q.now_ms, q.period_ms))
 			continue;
 		struct fsm_wait w = { .topic = arena_str(arena, str_of(p->topic)),
@@ -143,7 +141,7 @@ size_t fsm_list_waits(struct fsm_reports *r, struct fsm_wait_query q, struct are
 			              .first_ms = s->first_ms,
 			              .last_ms = s->last_ms };
 		find_cause(pairs, &q, &w);
-		if (q.only_proven && is_one_link(pairs, &q, &w))
+		if (q.skips_links && is_one_link(pairs, &q, &w))
 			continue;
 		if (fsm_member_is_serving(w.cause)) /* A broker that is down has a reason of its own. */
 			(*out)[count++] = w;

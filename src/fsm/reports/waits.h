@@ -24,7 +24,7 @@ void fsm_note_wait(struct fsm_reports *r, const struct fsm_wait *wait, uint64_t 
 struct fsm_wait_query {
 	const struct fsm_members *members;
 	uint64_t now_ms, period_ms;
-	bool only_proven; /* Leave out the lag that sampling or one bad link can explain. */
+	bool skips_links; /* Leave out the waits that one bad link can explain. */
 };
 /* Lists the current waits whose cause is a running broker, one for each leader and replica. Returns their number. */
 size_t fsm_list_waits(struct fsm_reports *r, struct fsm_wait_query q, struct arena *arena, struct fsm_wait **out);

@@ -161,7 +161,7 @@ static bool leaves_to_controller(struct svc_reports *all, const struct fsm_membe
 	return follower && follower->broker_status == FSM_BROKER_SILENT && ++all->evictions > EVICTIONS_MAX;
 }
 
-/* Redis agents are the released brokers whose lag is sampled. Each has at least one of these features. */
+/* The lag that a Redis agent reports is sampled. The agent of each release has at least one of these features. */
 static void note_wait(struct svc_task *t, const struct reported *at, const struct replica_report *r, uint64_t lag_ms)
 {
 	const bool is_sampled =

@@ -76,6 +76,7 @@ static void test_sampled_lag_of_a_released_redis_agent_is_not_evidence(void **st
 	hold_up_writes(3, 1000);
 	hold_up_writes(3, 2500);
 	EXPECT("1: b1 *b1 *b2 *b3");
+	assert_false(HEALTH_HAS("replica_stalled"));
 	hold_up_writes(3, 5000);
 	assert_true(MEMBER_HAS(3, "set_aside"));
 }

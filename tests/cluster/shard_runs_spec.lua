@@ -78,6 +78,18 @@ describe("shards", function()
 		sh:ok("veena health")
 	end)
 
+	local unstarted = { nodes = 1, alone = true, start = false }
+	harness.case("can be reported from the first request that a new cluster accepts", unstarted, function(c)
+		local node, deadline_ms = c.nodes[1], harness.proc.now_ms() + 60000
+		node:start()
+		local is_connected, response
+		repeat -- There is no pause, because the migration to the newest format takes only milliseconds.
+			assert(harness.proc.now_ms() < deadline_ms, "no worker could register")
+			is_connected, response = pcall(node.post, node, "/v1/workers", { topics = JOBS }, 201)
+		until is_connected
+		assert.is_true(response.json.accepts_states)
+	end)
+
 	harness.case("move an eighth at a time, except from a worker that stops", CLUSTER, function(c)
 		local node, fleet = begin(c, 23)
 		local old = fleet:add(JOBS)

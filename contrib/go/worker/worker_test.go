@@ -225,8 +225,10 @@ func TestHandover(t *testing.T) {
 			route, _ := routes.Table().RouteOf([]byte("key"))
 			return route.Token >= token && route.Addr == config.Addr
 		})
-		if routes.Table().Routes[0].Alive || config.Probe.Ready() == nil {
-			t.Fatal("the shard counts as running before its callback has reported that")
+		if routes.Table().Routes[0].Alive {
+			t.Fatal("the route is alive before the callback has called Running")
+		} else if config.Probe.Ready() == nil {
+			t.Fatal("the worker is ready before the callback has called Running")
 		}
 		close(loaded)
 		eventually(t, "the shard runs", func() bool { return routes.Table().Routes[0].Alive && config.Probe.Ready() == nil })

@@ -13,11 +13,19 @@
 #define NAME_MAX_BYTES (MEMBER_ID_MAX - 1 - WORKER_ID_DIGITS)
 #define CHANGES_WAIT_MS 2000
 
+/* A new or just upgraded cluster takes requests before it has migrated to format 5. A worker that registers then must
+ * report states too, or its first shards would count as running at once. Its first heartbeat raises the format. */
+static bool accepts_states(struct svc_task *t, struct store_txn *txn)
+{
+	return fsm_get_format(txn) >= FSM_FORMAT_5 ||
+	       !node_held_back_by(svc_node_status(t->svc, NULL), fsm_formats[FSM_FORMAT_5].last_type);
+}
+
 struct svc_worker_terms svc_worker_terms_of(struct svc_task *t, struct store_txn *txn)
 {
 	return (struct svc_worker_terms){
 		.timing = worker_timing_of(svc_member_timing(t->svc->shared)),
-		.accepts_states = fsm_get_format(txn) >= FSM_FORMAT_5,
+		.accepts_states = accepts_states(t, txn),
 	};
 }
 

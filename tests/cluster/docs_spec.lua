@@ -3,6 +3,7 @@
 
 local harness = require "cluster.harness"
 local page = require "docs.page"
+local terminal = require "docs.terminal"
 local proc, read = harness.proc, harness.read
 
 local BIN = (os.getenv("VEENA") or "build/veena"):gsub("[^/]*$", "")
@@ -17,17 +18,12 @@ local function translate(c, text)
 		:gsub("10%.0%.0%.", ("127.%d.%d."):format(c.nodes[1].http_port // 256, c.nodes[1].http_port % 256)))
 end
 
--- The file `session` carries exported variables from one command to the next, and `functions` shell functions.
 local function open_terminal(c, variables)
 	assert(os.execute(("ln -s $(realpath %s.) %s/build"):format(BIN, c.dir)))
-	write(c.dir .. "/session", ('export PATH="%s/build:$PATH" %s\n'):format(c.dir, translate(c, variables or "")))
-	write(c.dir .. "/functions", "")
+	terminal.open(c.dir, ('PATH="%s/build:$PATH" %s'):format(c.dir, translate(c, variables or "")))
 end
 
-local function spawn(c, command, out)
-	local script = "cd %s\n. ./session\n. ./functions\nset -e\n%s\nexport -p >session"
-	return c:spawn { "sh", "-c", script:format(c.dir, command), out = out }
-end
+local function spawn(c, command, out) return c:spawn { "sh", "-c", terminal.script(c.dir, command), out = out } end
 
 -- Returns the exit status and the output.
 local function execute(c, command)
@@ -64,13 +60,10 @@ local function run_page(c, path)
 end
 
 local function use_hosts(c)
-	for _, name in ipairs { "ssh", "scp", "systemctl", "runuser", "chgrp", "chown" } do
-		assert(os.execute(("mkdir -p %s/bin && ln -s $PWD/tests/docs/hosts %s/bin/%s"):format(c.dir, c.dir, name)))
-	end
-	run(c, { command = 'export HOSTS="$PWD/hosts" PATH="$PWD/bin:$PATH"' })
+	run(c, { command = terminal.USE_HOSTS })
 	return setmetatable({}, { __close = function(_, failure)
 		execute(c, 'kill $(cat brokers.pid) || true; for n in n1 n2 n3 n4; do ssh $n systemctl stop veenad@$n; done')
-		if failure then os.execute(("tail -n 20 %s/hosts/*/log >&2"):format(c.dir)) end
+		if failure then os.execute(("tail -n 20 %s/hosts/*/*.log >&2"):format(c.dir)) end
 	end })
 end
 

@@ -3,6 +3,7 @@
 
 local datanodes = require "cluster.datanodes"
 local harness = require "cluster.harness"
+local page = require "docs.page"
 local shell = require "cluster.shell"
 local eventually, get, proc = harness.eventually, datanodes.get, harness.proc
 
@@ -84,12 +85,11 @@ end
 
 -- Runs the first block of commands under a heading of the runbook. Its `restart-site` leaves a request for this test.
 function Fleet:run(heading)
-	local section = assert(harness.read("docs/operations/routine.md"):match("\n## " .. heading .. "\n(.-)\n## "), heading)
 	local request, status, began = self.c.dir .. "/restart", self.c.dir .. "/status", proc.now_ms()
 	local _, out = self.sh:start([[
 		restart-site() { echo $1 >restart.new && mv restart.new restart && while [ -e restart ]; do sleep 0.1; done; }
-		veena() { command veena --yes "$@" || { echo "failed: veena $*"; touch failed; return 1; }; }
-		]] .. (section .. "\n"):match("\n\n(    .-\n)\n") .. "echo $? >status.new && mv status.new status")
+		veena() { command veena "$@" || { echo "failed: veena $*"; touch failed; return 1; }; }
+		]] .. page.commands("docs/operations/routine.md", heading)[1] .. "\necho $? >status.new && mv status.new status")
 	local failure
 	local code = eventually(STEP_MS, heading, function()
 		local is_requested, rack = pcall(harness.read, request)

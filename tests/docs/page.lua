@@ -34,6 +34,22 @@ function page.steps(path)
 	return steps
 end
 
+-- Returns the commands under a heading, which must have some: its `$ ` commands, and each indented block without a
+-- prompt. The operator's pages omit the prompt where a command needs brokers, which `page.runbook` does not start.
+function page.commands(path, heading)
+	local commands = {}
+	for _, step in ipairs(page.steps(path)) do
+		if step.section == heading then table.insert(commands, step.command) end
+	end
+	local file <close> = assert(io.open(path))
+	local section = (file:read("a") .. "\n## "):match("\n## " .. heading:gsub("%p", "%%%0") .. "\n(.-\n)## ") or ""
+	for block in section:gmatch("\n?(.-)\n\n") do
+		if block:find("^    [^$#]") then table.insert(commands, (block:sub(5):gsub("\n    ", "\n"))) end
+	end
+	assert(#commands > 0, ("%s has no commands under %q"):format(path, heading))
+	return commands
+end
+
 -- The steps of the operator's pages, which continue one another.
 function page.runbook()
 	local steps = {}

@@ -1,0 +1,139 @@
+-- Turns the clients' events into a verdict: their pauses, what they were promised, and whether health agreed with them.
+-- It does no I/O. A *stream* is one client's work on one shard or partition. Times are in seconds.
+
+local STALL_S = 15 -- 1.5 times the default failover_after_s
+-- After an outage that health did report, clients get this long to time out and find the new address.
+local RECONNECT_S = 5
+
+local Ledger = {}
+Ledger.__index = Ledger
+
+local STORES_DATA = { produce = true, consume = true, wait = true, ["no-wait"] = true }
+
+-- Forgets the last step's pauses and problems. The acknowledged writes stay, so that each audit covers the whole week.
+function Ledger:begin_step()
+	self.pauses, self.problems, self.samples = {}, {}, {}
+end
+
+function Ledger:stream(client, shard, time)
+	local name = client .. " " .. shard
+	if not self.streams[name] then
+		self.streams[name] = { name = name, client = client, shard = shard, last_ok = time, token = 0, writes = {} }
+	end
+	return self.streams[name]
+end
+
+function Ledger:add_success(stream, time, detail)
+	table.insert(self.pauses, { stream = stream, from = stream.last_ok, to = time })
+	stream.last_ok, stream.last_error = time, nil
+	local key, value = detail:match("^(%S+) (%S+)$")
+	if STORES_DATA[stream.client] then
+		table.insert(stream.writes, { key = key, value = value, time = time })
+	elseif stream.client == "jobs" then
+		local token = tonumber(key)
+		if token < stream.token then
+			table.insert(self.problems, ("%s had two owners at %.2f"):format(stream.shard, time))
+		end
+		stream.token, stream.release = math.max(token, stream.token), value
+	end
+end
+
+-- Adds a line of events.log.
+function Ledger:add(line)
+	local time, client, shard, outcome, detail = line:match("^(%S+) (%S+) (%S+) (%S+) ?(.*)$")
+	time = assert(tonumber(time), line)
+	if client == "health" then
+		if outcome ~= "error" then
+			table.insert(self.samples, { time = time, server = shard, status = outcome, reasons = detail })
+		end
+	elseif outcome == "ok" then
+		self:add_success(self:stream(client, shard, time), time, detail)
+	else
+		self:stream(client, shard, time).last_error = detail
+	end
+end
+
+-- Returns whether every stream has succeeded after `time`, and otherwise describes one that has not.
+function Ledger:works_after(time)
+	for name, stream in pairs(self.streams) do
+		if stream.last_ok <= time then return false, ("%s is stalled: %s"):format(name, stream.last_error or "no error") end
+	end
+	return true
+end
+
+-- Lists the step's pauses, including those that still last.
+function Ledger:pauses_until(now)
+	local pauses = table.move(self.pauses, 1, #self.pauses, 1, {})
+	for _, stream in pairs(self.streams) do table.insert(pauses, { stream = stream, from = stream.last_ok, to = now }) end
+	return pauses
+end
+
+-- Returns the longest time between two successes on one shard, by client, in the step or in its part after `since`.
+function Ledger:longest_pauses(now, since)
+	local longest = {}
+	for _, pause in ipairs(self:pauses_until(now)) do
+		if pause.to > (since or 0) then
+			longest[pause.stream.client] = math.max(longest[pause.stream.client] or 0, pause.to - pause.from)
+		end
+	end
+	return longest
+end
+
+local function find_false_healthy(samples, pause)
+	local excused_until = {} -- by server
+	for _, sample in ipairs(samples) do
+		local is_stalled = sample.time > pause.from + STALL_S and sample.time < pause.to
+		if sample.status ~= "healthy" then
+			excused_until[sample.server] = sample.time + RECONNECT_S
+		elseif is_stalled and sample.time > (excused_until[sample.server] or 0) then
+			return sample
+		end
+	end
+end
+
+-- Health must not be `healthy` while a client is stalled.
+function Ledger:check_stalls(now)
+	for _, pause in ipairs(self:pauses_until(now)) do
+		local sample = pause.to - pause.from > STALL_S and find_false_healthy(self.samples, pause)
+		if sample then
+			table.insert(self.problems, ("health was healthy at %.2f, when %s had been stalled for %.1f s")
+				:format(sample.time, pause.stream.name, sample.time - pause.from))
+		end
+	end
+end
+
+-- Every sample from `time` on must be `healthy`, or none may be. Describes the first that is wrong.
+function Ledger:find_wrong_health(time, is_healthy)
+	local count = 0
+	for _, sample in ipairs(self.samples) do
+		if sample.time >= time then
+			count = count + 1
+			if (sample.status == "healthy") ~= is_healthy then
+				return ("health was %s at %.2f, while %s: %s"):format(sample.status, sample.time,
+					is_healthy and "everything worked" or "a part was down", sample.reasons)
+			end
+		end
+	end
+	return count == 0 and "no server reported its health" or nil
+end
+
+-- Compares the stream's writes from before `time` with `stored`, a map of keys to values. Returns those that are
+-- missing or changed, each only the first time.
+function Ledger.find_lost(stream, stored, time)
+	local lost = {}
+	for _, write in ipairs(stream.writes) do
+		if write.time < time and not write.is_lost and stored[write.key] ~= write.value then
+			write.is_lost = true
+			table.insert(lost, write)
+		end
+	end
+	return lost
+end
+
+function Ledger.new()
+	local ledger = setmetatable({ streams = {} }, Ledger)
+	ledger:begin_step()
+	return ledger
+end
+
+return Ledger

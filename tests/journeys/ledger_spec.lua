@@ -1,0 +1,59 @@
+-- A passing week shows none of these faults, so this checks that the ledger would notice them.
+
+local Ledger = require "journeys.ledger"
+
+local function ledger_of(lines)
+	local ledger = Ledger.new()
+	for _, line in ipairs(lines) do ledger:add(line) end
+	return ledger
+end
+
+local function stall_problem(...)
+	local ledger = ledger_of { "0 http web/0 ok 200", ... }
+	ledger:check_stalls(30)
+	return ledger.problems[1]
+end
+
+describe("the journeys' ledger", function()
+	it("rejects `healthy` after 15 seconds of a stall, whether or not the stall has ended", function()
+		assert.is_nil(stall_problem("14 health n1 healthy"))
+		assert.matches("web/0 had been stalled for 16", stall_problem("16 health n1 healthy"))
+		assert.truthy(stall_problem("16 health n1 healthy", "20 http web/0 ok 200"))
+		assert.is_nil(stall_problem("20 http web/0 ok 200", "21 health n1 healthy"))
+	end)
+
+	it("does not count errors or another shard's work as progress", function()
+		assert.truthy(stall_problem("10 http web/0 error 500", "10 http web/1 ok 200", "16 health n1 healthy"))
+	end)
+
+	it("lets clients reconnect after a reported outage", function()
+		assert.is_nil(stall_problem("18 health n1 critical", "22 health n1 healthy"))
+		assert.truthy(stall_problem("18 health n1 critical", "24 health n1 healthy"))
+	end)
+
+	it("does not let one server's verdict excuse another's", function()
+		assert.truthy(stall_problem("18 health n1 critical", "19 health n2 healthy"))
+	end)
+
+	it("requires `healthy` at rest, and at least one sample", function()
+		local ledger = ledger_of { "1 health n1 degraded slow", "2 health n1 healthy", "3 health n1 error refused" }
+		assert.is_nil(ledger:find_wrong_health(2, true))
+		assert.equal("health was degraded at 1.00, while everything worked: slow", ledger:find_wrong_health(1, true))
+		assert.equal("no server reported its health", ledger:find_wrong_health(3, true))
+	end)
+
+	it("finds missing and changed writes of earlier steps, once", function()
+		local ledger = ledger_of { "1 produce t/0 ok 0 a", "2 produce t/0 ok 1 b", "3 produce t/0 ok 2 c",
+			"9 produce t/0 ok 3 d" }
+		ledger:begin_step()
+		local stream, stored = ledger.streams["produce t/0"], { ["0"] = "a", ["1"] = "x" }
+		assert.equal(2, #Ledger.find_lost(stream, stored, 5))
+		assert.equal(0, #Ledger.find_lost(stream, stored, 5))
+		assert.equal(6, ledger:longest_pauses(15).produce)
+	end)
+
+	it("finds work under an outdated fencing token", function()
+		local ledger = ledger_of { "1 jobs jobs/0 ok 7 1", "2 jobs jobs/0 ok 8 1", "3 jobs jobs/0 ok 7 1" }
+		assert.same({ "jobs/0 had two owners at 3.00" }, ledger.problems)
+	end)
+end)

@@ -1,0 +1,132 @@
+-- The steps of the week, in order. README.md describes their fields.
+
+local clients = require "journeys.clients"
+local harness = require "cluster.harness"
+local machines = require "journeys.machines"
+local operator = require "journeys.operator"
+local setup = require "journeys.setup"
+local await, follow, run = operator.await, operator.follow, operator.run
+
+local ROUTINE, REDIS, WORKERS = "docs/operations/routine.md", "docs/redis.md", "docs/workers.md"
+
+local steps = {}
+
+local function step(name, fields, action)
+	fields.name, fields.run = name, action
+	table.insert(steps, fields)
+end
+
+local function await_replicas(member)
+	await(member .. " gets work", ("veena assignments --no-headers | grep -E ' %s(\\*|-)'"):format(member))
+end
+
+local function owner_of(partition)
+	return assert(run("veena assignments %s --json", partition):match('"owner_id":"(%w+)'))
+end
+
+step("quiet", { rest_s = 20 }, function() end)
+
+step("rule", {}, function()
+	await_replicas("b[123]")
+	follow("README.md", "A five-minute tour", { only = "policy push" })
+	await("the hard disks are empty", "veena assignments >list && ! grep -w 'b[123]' list")
+end)
+
+-- The rule is still active, and must not keep the shards from the restarted workers.
+step("deploy", {}, function()
+	run("sed -i s/^release=.*/release=2/ job")
+	follow(WORKERS, "Deploy a new release")
+	clients.check_release("2")
+end)
+
+step("rollback", { needs = "rule" }, function()
+	operator.follow_inline("README.md", "veena policy rollback layout")
+	await_replicas("b[123]")
+end)
+
+step("restart-servers", {}, function() follow(ROUTINE, "Restart the servers") end)
+
+step("restart-brokers", {}, function() follow(ROUTINE, "Restart the brokers") end)
+
+step("restart-web", {}, function()
+	follow(WORKERS, "Deploy a new release",
+		{ replace = { ["@jobs"] = "@web", [":7950"] = ":7951", ["scp job $w:/opt/jobs/"] = "" } })
+end)
+
+step("grow", {}, function()
+	setup.add_broker("b7", "a", "ssd")
+	machines.add("r5", "w4")
+	follow(REDIS, "Set up", { only = "start_agent", replace = {
+		["r1 10.0.1.1"] = "r5 10.0.5.1", ["start_agent r2 10.0.2.1 b"] = "", ["start_agent r3 10.0.3.1 c"] = "" } })
+	follow(WORKERS, "Run workers under systemd", { only = "systemctl", replace = { ["w1 w2 w3"] = "w4" } })
+	follow(WORKERS, "Run a sharded server under systemd", { only = "systemctl", replace = { ["1 2 3"] = "4" } })
+	follow(ROUTINE, "Add replicas to a topic")
+	for _, member in ipairs { "b7", "r5", "w4-jobs", "w4-web" } do await_replicas(member) end
+end)
+
+step("shrink", { needs = "grow" }, function()
+	follow(ROUTINE, "Replace a broker")
+	run("ssh b7 systemctl disable --now example-broker@b7")
+	follow(ROUTINE, "Replace a broker", { replace = { b7 = "r5" } })
+	run("ssh r5 systemctl disable --now veena-redis@r5")
+	run("for topic in jobs web; do ssh w4 systemctl disable --now veena-worker@$topic; done")
+	await("the members are gone", "veena members >list && ! grep -E '^(b7|r5|w4)' list")
+end)
+
+-- The rest outlasts a lease, so that a member which still used its old token would stop working.
+step("rotate-tokens", { rest_s = 12 }, function()
+	for _, token in ipairs {
+		{ user = "brokers", dir = "/etc/veena" },
+		{ user = "redis", dir = "/etc/veena" },
+		{ user = "jobs", dir = "/etc/veena-worker" },
+	} do
+		local hosts = run("cd hosts && ls */%s/%s.token | cut -d/ -f1 | xargs", token.dir, token.user):match("[^\n]+")
+		run("cp %s.token revoked.token", token.user)
+		follow(ROUTINE, "Rotate a token",
+			{ replace = { brokers = token.user, ["b1 b2 b3"] = hosts, ["/etc/veena"] = token.dir } })
+		await("the old token is refused", "veena --token-file revoked.token whoami 2>&1 | grep unauth")
+	end
+end)
+
+step("backup", {}, function()
+	follow(ROUTINE, "Back up")
+	clients.await_progress()
+	local began = operator.now()
+	follow(REDIS, "Move data in and out", { replace = { ["/usr/share"] = "usr/share" } })
+	clients.check_restored("restored", began)
+	run("veena --yes topics delete restored")
+end)
+
+-- No other step stalls a client for long enough to test that health reports it.
+step("stop-workers", {}, function()
+	run("for w in w1 w2 w3; do ssh $w systemctl stop veena-worker@jobs; done")
+	harness.proc.sleep_ms(18000)
+	run("for w in w1 w2 w3; do ssh $w systemctl start veena-worker@jobs; done")
+end)
+
+-- The worst machine to lose: it hosts the Raft leader, a partition's leader, a Redis primary and two workers.
+step("dead-machine", { has_crash = true }, function()
+	local leader = run("veena -e 'print(status().leader)'"):match("%w+")
+	local broker = owner_of("orders/0")
+	machines.power_off { leader, broker, owner_of("cache/0"), owner_of("web/0") }
+	clients.await_progress()
+	local recovered = operator.now()
+	await(broker .. " is marked dead", ("veena members | grep '^%s .* dead'"):format(broker))
+	clients.await_progress()
+	local problem = clients.ledger:find_wrong_health(recovered, false)
+	assert(not problem, problem)
+	machines.power_on()
+end)
+
+step("replace-server", {}, function()
+	machines.add("n4")
+	follow(ROUTINE, "Replace a server")
+end)
+
+step("renew-certs", { needs = "replace-server" }, function()
+	follow(ROUTINE, "Rotate certificates and secrets", { only = "do scp cluster/$n/$n.pem" })
+	await("n1 serves its new certificate", [[serial=$(openssl x509 -noout -serial <cluster/n1/n1.pem)
+		openssl s_client -connect 10.0.0.1:7942 | openssl x509 -noout -serial | grep -x $serial]])
+end)
+
+return steps

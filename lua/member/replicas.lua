@@ -8,6 +8,7 @@ local loop = require "veena.member.loop"
 local replicas = {}
 
 local JOIN_LAG_S = 2 -- The leader waits for a joining follower while it lags by less, and fetches this often.
+local NEEDED_JOIN_LAG_S = 10 -- The same for a broker that was set aside and is now needed.
 local REPORTS_MAX = 1000 -- per request
 local REPLICAS_MAX = 16  -- of one partition, with room to spare
 local INTERVAL_S = 0.1
@@ -68,11 +69,11 @@ local function lag_of(lead, follower)
 end
 
 -- Fetching is not progress: a follower with a full disk fetches the same records forever.
-local function note_position(lead, follower, has_moved)
+local function note_position(lead, follower, has_moved, join_lag_s)
   local now, is_level = loop.now(), has_all(lead, follower)
   if is_level or has_moved and follower.mark and follower.leo >= follower.mark then
     follower.caught_up = is_level and now or follower.marked
-    follower.keeps_up_until = now - follower.caught_up < JOIN_LAG_S and now + JOIN_LAG_S or follower.keeps_up_until
+    follower.keeps_up_until = now - follower.caught_up < join_lag_s and now + join_lag_s or follower.keeps_up_until
     follower.mark = nil
   end
   if not follower.mark then
@@ -80,11 +81,20 @@ local function note_position(lead, follower, has_moved)
   end
 end
 
+local function needs_follower(p)
+  return p.lead.in_sync_count < math.max(2, p.lead.min_in_sync, p.config and p.config.min_in_sync or 1)
+end
+
+-- A slow disk may never get within the usual limit. That also holds after its broker's measure has ended.
+local function join_lag_of(p, id, registration)
+  local index = p.node.view.set_aside_index[id]
+  return index and index >= (registration or 0) and needs_follower(p) and NEEDED_JOIN_LAG_S or JOIN_LAG_S
+end
+
 -- veena admits a follower that is set aside only if the partition needs it. Until then, writes must not wait for it.
 local function is_kept_out(p, id)
   local member = p.node.view.members[id]
-  return member and member.withheld and member.withheld.in_sync
-    and p.lead.in_sync_count >= math.max(2, p.lead.min_in_sync, p.config and p.config.min_in_sync or 1)
+  return member and member.withheld and member.withheld.in_sync and not needs_follower(p)
 end
 
 -- Records that a follower's log is a prefix of the leader's, and ends at `leo`.
@@ -99,7 +109,7 @@ function replicas.fetched(p, id, leo, registration)
   end
   local has_moved, is_first = leo ~= follower.leo, not follower.leo
   follower.leo, follower.registration = leo, registration
-  note_position(p.lead, follower, has_moved)
+  note_position(p.lead, follower, has_moved, join_lag_of(p, id, registration))
   if is_kept_out(p, id) then
     follower.keeps_up_until = nil
   end
@@ -174,7 +184,7 @@ function replicas.advance(p, leo)
     lead.high_watermark = leo -- A new leader must assume that its whole log was acknowledged.
     for _, follower in pairs(lead.followers) do
       if follower.leo then
-        note_position(lead, follower)
+        note_position(lead, follower, false, JOIN_LAG_S)
       end
     end
     api.log("%s: leads in epoch %d from offset %d", p.key, p.epoch, leo)

@@ -22,6 +22,7 @@ local RETRY_S = 0.1
 ---@field wanted_index integer the index that the lease waits for
 ---@field assignments table<string, table> by partition key
 ---@field members table<string, table> by id
+---@field set_aside_index table<string, integer> by id: the last log index at which the member was seen set aside
 ---@field topics table<string, member.Topic> those in which this broker has a partition, by name
 ---@field keys table<string, string> partition keys by the watch's key
 ---@field must_list boolean
@@ -31,7 +32,7 @@ local view = {}
 ---@return member.View
 function view.new(cluster_id)
   return { cluster_id = cluster_id, index = 0, changed_index = 0, wanted_index = 0, assignments = {}, members = {},
-    topics = {}, keys = {}, must_list = true }
+    topics = {}, keys = {}, set_aside_index = {}, must_list = true }
 end
 
 ---@class member.Name
@@ -126,6 +127,9 @@ end
 local function apply_member(node, v, event)
   local before, record = v.members[event.key], event.op == "put" and event.record or nil
   v.members[event.key] = record
+  if record and record.withheld and record.withheld.in_sync then
+    v.set_aside_index[event.key] = event.index
+  end
   if record and record.prompt and event.key == node.id then
     node.prompted:notify()
   end
@@ -185,6 +189,7 @@ end
 -- A new list replaces the view at once, since a partition that is missing from half a list would stop serving.
 local function apply(node, v, events, index)
   local target = v.must_list and view.new(v.cluster_id) or v
+  target.set_aside_index = v.set_aside_index
   apply_changes(node, target, events, index)
   if target ~= v then
     v.assignments, v.members, v.topics, v.keys = target.assignments, target.members, target.topics, target.keys

@@ -6,6 +6,7 @@ local loop = require "veena.member.loop"
 local queue = require "veena.member.queue"
 local replicas = require "veena.member.replicas"
 local session = require "veena.member.session"
+local view = require "veena.member.view"
 
 local now, cases = 0, {}
 local function nothing() end
@@ -23,7 +24,7 @@ function cases.load_follows_min_interval_s()
 end
 
 function cases.a_lost_report_of_a_follower_that_caught_up_is_repeated()
-	local node = { id = "b1", driver = {}, contacts = {}, unreported = queue.new(), view = { members = {} },
+	local node = { id = "b1", driver = {}, contacts = {}, unreported = queue.new(), view = view.new(),
 		session = { terms = { heartbeat_ms = 3000 } }, report_due = { wait = coroutine.yield, notify = nothing } }
 	local p = { node = node, epoch = 1, term = "1", lead = replicas.new_lead(), is_current = yes, may_write = yes,
 		recheck = nothing, wake = nothing, assignment = { version = 1, owner_id = "b1",
@@ -45,6 +46,23 @@ function cases.a_lost_report_of_a_follower_that_caught_up_is_repeated()
 		replicas.fetched(p, "b2", 5)
 	end
 	assert(table.concat(sent, ", ") == "0 at 0, 5 at 1, 5 at 4", table.concat(sent, ", "))
+end
+
+function cases.writes_wait_for_a_needed_follower_that_was_set_aside_since_it_registered()
+	for registration, expected in pairs { [7] = 4, [9] = 6 } do
+		local node = { id = "b1", driver = {}, contacts = {}, unreported = queue.new(), view = view.new(), session = {},
+			report_due = { notify = nothing } }
+		local p = { node = node, lead = replicas.new_lead(), is_current = yes, may_write = yes, assignment = {
+			version = 1, owner_id = "b1", replicas = { { id = "b1", in_sync = true }, { id = "b2" } } } }
+		node.view.set_aside_index.b2, p.lead.confirmed, now = 8, true, 0
+		replicas.read_assignment(p)
+		for leo = 2, 6 do -- Each of b2's writes takes three seconds.
+			now = 3 * leo
+			replicas.advance(p, leo)
+			replicas.fetched(p, "b2", leo - 1, registration)
+		end
+		assert(p.lead.acked == expected, p.lead.acked)
+	end
 end
 
 for name, case in pairs(cases) do

@@ -12,6 +12,8 @@ type contact struct {
 	fetchedAt       atomic.Int64
 	isLost, accused atomic.Bool // since that fetch
 	isSetAside      atomic.Bool // veena withholds its place in the in-sync sets
+
+	setAsideIndex atomic.Uint64 // the last log index at which the watch showed that
 }
 
 type contacts struct{ byID sync.Map }

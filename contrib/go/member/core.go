@@ -191,7 +191,7 @@ func (c *core) step(now time.Duration, event any) []any {
 		c.onResponse(now, e)
 	case changed:
 		if e.session == c.session.Session && e.index >= c.index {
-			dirty = c.onChange(e)
+			dirty = c.onChange(now, e)
 		}
 	case jobEnded:
 		dirty = c.onJobEnded(e)
@@ -284,7 +284,7 @@ func (t terms) heldIndex() uint64 {
 	return t.Recovery.Index
 }
 
-func (c *core) onChange(e changed) (dirty []Partition) {
+func (c *core) onChange(now time.Duration, e changed) (dirty []Partition) {
 	if e.isComplete {
 		c.assignments, c.bySlot, c.topics = map[Partition]assignment{}, map[slot]Partition{}, map[string]client.Topic{}
 		dirty = c.known()
@@ -304,6 +304,10 @@ func (c *core) onChange(e changed) (dirty []Partition) {
 	// The disk must remember an index before the broker acts on it, or a rollback of veena could go unnoticed. One
 	// flush covers all queued changes, because the response to a heartbeat may be queued after them.
 	if len(dirty) > 0 && c.disk.Cluster == c.session.Cluster && e.index > c.disk.SeenIndex {
+		// The flush blocks this state machine. Several in a row must not make a slow disk look like a dead broker.
+		if now >= c.nextSend && !c.stopping {
+			c.heartbeat(now)
+		}
 		c.disk.SeenIndex = e.index + e.ahead
 		c.emit(save{c.disk})
 	}
@@ -494,6 +498,11 @@ func (c *core) faultList() []fault {
 	return list
 }
 
+func (c *core) heartbeat(now time.Duration) {
+	c.inFlight, c.nextSend = c.inFlight+1, now+milliseconds(c.terms.HeartbeatMs)
+	c.emit(sendHeartbeat{c.terms, now < c.leaseUntil})
+}
+
 func (c *core) sendRequests(now time.Duration) {
 	session := c.session.Session
 	if c.stopping && len(c.jobs) == 0 {
@@ -510,8 +519,7 @@ func (c *core) sendRequests(now time.Duration) {
 		return
 	}
 	if c.nextSend < 0 || c.inFlight == 0 && now >= c.nextSend {
-		c.inFlight, c.nextSend = c.inFlight+1, now+milliseconds(c.terms.HeartbeatMs)
-		c.emit(sendHeartbeat{c.terms, now < c.leaseUntil})
+		c.heartbeat(now)
 	}
 	if c.faultsChanged && !c.sendingFaults && now >= c.nextFaults {
 		c.faultsChanged, c.sendingFaults = false, true

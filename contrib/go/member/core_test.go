@@ -76,6 +76,14 @@ func TestLeaseWaitsForRevocations(t *testing.T) {
 	}
 }
 
+func TestHeartbeatsGoOutBetweenSlowFlushes(t *testing.T) {
+	c := leading(t)
+	c.now += 2 * time.Second
+	c.expect(assign(20, "b2"), "sendHeartbeat save cancelJob")
+	c.now += 2 * time.Second // The response is queued after the next change.
+	c.expect(assign(21, "b2"), "sendHeartbeat save")
+}
+
 func TestQueuedChangesShareOneFlush(t *testing.T) {
 	c, m := leading(t), &Member{events: make(chan any, maxEvents)}
 	watch := &cursor{m: m, session: "s"}

@@ -212,9 +212,12 @@ func (l *Leader) Write(ctx context.Context, write func() (end int64, err error))
 func (l *Leader) Fetched(id string, end int64, registration uint64) {
 	l.noteBrokerRequest()
 	l.update(func(now time.Duration) {
-		if l.replicas.fetched(now, id, end, registration); l.replicas.followers[id] != nil {
-			l.contacts.find(id).fetched(now)
-			if l.contacts.find(id).isSetAside.Load() {
+		if f := l.replicas.followers[id]; f != nil {
+			c := l.contacts.find(id)
+			f.wasSetAside = c.setAsideIndex.Load() > 0 && c.setAsideIndex.Load() >= registration
+			l.replicas.fetched(now, id, end, registration)
+			c.fetched(now)
+			if c.isSetAside.Load() {
 				l.replicas.keepOut(id)
 			}
 		}

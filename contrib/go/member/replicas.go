@@ -6,7 +6,10 @@ import (
 )
 
 // The leader waits for a follower that is trying to join while it lags by less than this, and fetches this often.
-const joinLag = 2 * time.Second
+const usualJoinLag = 2 * time.Second
+
+// The same for a broker that was set aside and is now needed. Its disk may never get within the usual limit.
+const neededJoinLag = 10 * time.Second
 
 type follower struct {
 	end          int64
@@ -16,6 +19,7 @@ type follower struct {
 	wasShort     bool // below the high watermark in the last report, so veena avoids electing it
 	seemsShort   bool // the same, until veena has accepted a later report
 	wasSlow      bool // at the last call of reports
+	wasSetAside  bool // since its process registered
 
 	// The follower has everything that the leader had at caughtUpAt. Once it reaches mark, that holds for markAt.
 	caughtUpAt, markAt time.Duration
@@ -108,6 +112,10 @@ func (r *replicas) fetched(now time.Duration, id string, end int64, registration
 	} else if hasReachedMark {
 		f.caughtUpAt = f.markAt
 	}
+	joinLag := usualJoinLag
+	if f.wasSetAside && r.needsFollower() {
+		joinLag = neededJoinLag
+	}
 	if (hasAll || hasReachedMark) && now-f.caughtUpAt < joinLag {
 		f.keepsUpUntil = now + joinLag
 	}
@@ -117,10 +125,12 @@ func (r *replicas) fetched(now time.Duration, id string, end int64, registration
 	f.end, f.registration, f.hasFetched = end, registration, true
 }
 
+func (r *replicas) needsFollower() bool { return len(r.inSync) < 2 || len(r.inSync) < r.minInSync }
+
 // keepOut stops helping a follower that is set aside to join, unless the partition needs it. veena would not admit it,
 // and writes would keep waiting for it.
 func (r *replicas) keepOut(id string) {
-	if len(r.inSync) >= 2 && len(r.inSync) >= r.minInSync {
+	if !r.needsFollower() {
 		r.followers[id].keepsUpUntil = 0
 	}
 }

@@ -227,6 +227,29 @@ func TestFollowerThatIsSetAsideJoinsOnlyIfNeeded(t *testing.T) {
 	}
 }
 
+func TestSlowFollowerCatchesABusyLeaderIfNeeded(t *testing.T) {
+	for _, test := range []struct{ wasSetAside, isNeeded bool }{{true, true}, {true, false}, {false, true}} {
+		c := &controller{version: 1, inSync: map[string]bool{"b1": true, "b2": !test.isNeeded}}
+		r := newReplicas("b1", true, 0, c.assignment(), 1)
+		r.confirmed, r.followers["b3"].wasSetAside = true, test.wasSetAside
+		c.version++
+		r.assign(0, c.assignment())
+		for end := int64(2); end < 6; end++ { // Each of b3's writes takes three seconds.
+			now := time.Duration(end) * 3 * time.Second
+			r.appended(now, end)
+			if !test.isNeeded {
+				r.fetched(now, "b2", end, 1)
+			}
+			r.advance(now)
+			r.fetched(now, "b3", end-1, 1)
+			r.reports(now, time.Second, time.Second)
+		}
+		if r.pending["b3"] != (test.wasSetAside && test.isNeeded) {
+			t.Errorf("%+v: reported as caught up: %v", test, r.pending["b3"])
+		}
+	}
+}
+
 func TestTroubleOfAServerDoesNotStopWrites(t *testing.T) {
 	for code, stops := range map[string]bool{"outcome_unknown": false, "overloaded": false, "member_dead": false,
 		"stale_epoch": true, "topic_changed": true} {

@@ -62,6 +62,9 @@ func (c *cursor) decode(event client.Event) error {
 		if member.Kind != "worker" {
 			c.m.contacts.find(event.Key).isSetAside.Store(member.Withheld.InSync)
 		}
+		if member.Withheld.InSync {
+			c.m.contacts.find(event.Key).setAsideIndex.Store(event.Index)
+		}
 		old, _ := c.m.addrs.Load(event.Key)
 		if c.m.addrs.Store(event.Key, member.Addr); event.Key == c.m.config.ID {
 			c.change.prompt = member.Prompt

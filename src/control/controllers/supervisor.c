@@ -265,8 +265,8 @@ static void report_stalled(struct turn *t, const struct stalled_move *s, uint32_
 	         *left == 1 ? " makes" : "s make", STR_ARG(m->topic), m->partition, STR_ARG(m->target));
 }
 
-/* A pause is the operator's brake, so a stalled move is then only reported. While the liveness policy itself is paused,
- * the built-in one says which moves to report. */
+/* A pause of the rebalance is the operator's brake on moves, so a stalled one is then only reported. While the liveness
+ * policy is paused, the built-in one decides about moves, or stalled ones would take up every slot. */
 static void handle_stalls(struct turn *t)
 {
 	struct lane *l = &t->p->lane;
@@ -279,8 +279,7 @@ static void handle_stalls(struct turn *t)
 		liveness_select(&all);
 	if (liveness_call(l->policies, &sandbox_budget_pass, &all, &fault) != 0)
 		return;
-	if (all.count > 0 && !is_paused && !lane_is_paused(l, POLICY_REBALANCE) &&
-	    fsm_get_format(t->v->txn) >= FSM_FORMAT_3)
+	if (all.count > 0 && !lane_is_paused(l, POLICY_REBALANCE) && fsm_get_format(t->v->txn) >= FSM_FORMAT_3)
 		propose_aborts(t, &all, began_ns);
 	for (size_t i = 0; i < all.count; i++)
 		for (size_t k = 0; k < all.items[i].evidence.move_count; k++)

@@ -20,12 +20,12 @@ static bool is_disputed(const struct cluster_view *v, const struct fsm_partition
 	       !fsm_is_follower_to_blame(v->txn, v->members, p->leader, m, p->at.topic, partition);
 }
 
-/* The liveness policy decides when a silent broker's replicas may be rebuilt. It never sees the silence of a broker
- * beside a live server, though. */
+/* The liveness policy decides when a silent broker's replicas may be rebuilt, and a crashed broker is unresponsive
+ * before it counts as silent. The policy never sees the silence of a broker beside a live server, though. */
 static bool is_left_to_liveness(const struct fsm_member *m)
 {
-	return !m->alive || (m->kind == FSM_KIND_BROKER && m->broker_status == FSM_BROKER_SILENT) ||
-	       fsm_withholds(&m->observed, WITHHOLD_IN_SYNC);
+	const bool is_silent = m->broker_status == FSM_BROKER_SILENT || (m->observed.marks & MARK_UNRESPONSIVE);
+	return !m->alive || (m->kind == FSM_KIND_BROKER && is_silent) || fsm_withholds(&m->observed, WITHHOLD_IN_SYNC);
 }
 
 /* A replica cannot advance during maintenance, or without a working leader. */

@@ -501,6 +501,27 @@ static void test_follower_and_leader_that_report_each_other_need_a_third_broker(
 	EXPECT("1: b1 *b1 b2 b3");
 }
 
+static void test_crashed_follower_is_left_to_the_liveness_policy(void **state)
+{
+	(void)state;
+	start_replacing_stalled(EARLY);
+	assert_int_equal(call(0, SVC_SETTINGS_SET, "{'failover_after_s':60,'dead_after_s':90}"), 200);
+	hear("123", 2);
+	assert_int_equal(call(1, SVC_MEMBER_ACCUSE, "{'followers':['b2']}"), 200);
+	hear("13", 40);
+	EXPECT("1: b1 *b1 +b2");
+}
+
+static void test_stalled_move_is_aborted_while_the_liveness_policy_is_paused(void **state)
+{
+	(void)state;
+	start_unreplicated(PROMISES);
+	brake("liveness", true);
+	move_to(2);
+	hear("123", 13);
+	assert_false(is_moving());
+}
+
 #define TEST(f) cmocka_unit_test_setup_teardown(f, setup, teardown)
 
 int main(void)
@@ -534,6 +555,8 @@ int main(void)
 		TEST(test_old_stall_is_no_evidence),
 		TEST(test_target_is_avoided_if_its_source_serves_a_third_broker),
 		TEST(test_follower_and_leader_that_report_each_other_need_a_third_broker),
+		TEST(test_crashed_follower_is_left_to_the_liveness_policy),
+		TEST(test_stalled_move_is_aborted_while_the_liveness_policy_is_paused),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -250,6 +250,8 @@ void decision_begin_reviews(struct passes *p, const struct reviews *all, uint64_
 	}
 	d.items = (const void *)intents.data;
 	d.count = intents.len / sizeof(*d.items);
+	if (d.count > 0 && d.reason.len == 0)
+		d.reason = d.items[0].reason;
 	for (size_t i = 0; i < d.count; i++)
 		lane_count_intents(p->lane.shared, POLICY_LIVENESS, SVC_INTENT_REFUSED, d.items[i].code != NULL);
 	if (d.count > 0 || (has_spoken && all->count > 0))

@@ -57,8 +57,8 @@ struct decisions {
 	size_t bytes;
 	uint64_t oldest_saw; /* those before it have nothing of what they saw */
 	size_t saw_bytes, saw_max;
-	uint64_t idle[POLICY_KIND_COUNT]; /* the newest of each kind, if it found nothing to do */
-	double tokens;                    /* views that may be written now */
+	uint64_t newest[POLICY_KIND_COUNT]; /* the newest of each kind, which a repetition updates */
+	double tokens;                      /* views that may be written now */
 	uint64_t refilled_ms;
 };
 
@@ -279,12 +279,28 @@ static void put_saw(struct decisions *d, const struct decision_draft *f, struct 
 	pthread_mutex_unlock(&d->lock);
 }
 
-/* Nothing to do, and it says the same as the last one of its kind: that one is of now. */
+/* The liveness policy runs every second, so a verdict that stays refused would displace all other decisions. */
+static bool has_same_refusals(const struct decision *last, const struct decision_draft *f)
+{
+	for (size_t i = 0; i < f->count; i++) {
+		const struct kept_intent *was = &last->items[i];
+		const struct decision_intent *in = &f->items[i];
+		if (!was->by_core || !in->code || strcmp(was->code, in->code) != 0 ||
+		    !str_eq(text_at(last, was->member), in->member) || !str_eq(text_at(last, was->from), in->from))
+			return false;
+	}
+	return f->kind == POLICY_LIVENESS;
+}
+
+/* A decision that changes nothing, for the same reason as the last one of its kind, only updates that one. */
 static bool repeats(struct decisions *d, const struct decision_draft *f)
 {
-	struct decision *last = f->count ? NULL : find(d, d->idle[f->kind]);
-	if (!last || !str_eq(text_at(last, last->reason), up_to_nul(f->reason)) ||
-	    !str_eq(text_at(last, last->topic), up_to_nul(f->topic)) || last->version != f->by.version ||
+	struct decision *last = find(d, d->newest[f->kind]);
+	if (!last || last->count != f->count)
+		return false;
+	const bool is_same =
+	    f->count ? has_same_refusals(last, f) : str_eq(text_at(last, last->reason), up_to_nul(f->reason));
+	if (!is_same || !str_eq(text_at(last, last->topic), up_to_nul(f->topic)) || last->version != f->by.version ||
 	    last->source != f->by.source || !str_eq(text_at(last, last->leader), f->leader))
 		return false;
 	last->repeated++;
@@ -333,7 +349,7 @@ uint64_t decisions_add(struct decisions *d, const struct decision_draft *f)
 	x.number = d->next++;
 	d->ring[x.number % DECISIONS_MAX] = x;
 	d->bytes += x.bytes;
-	d->idle[x.kind] = x.count ? 0 : x.number;
+	d->newest[x.kind] = x.number;
 	pthread_mutex_unlock(&d->lock);
 	return x.number;
 }

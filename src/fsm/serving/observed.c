@@ -271,7 +271,9 @@ int fsm_member_withhold(struct apply *a, const void *command)
 	if (rc)
 		return rc == FSM_MEMBER_NOT_FOUND ? 0 : rc;
 	rc = observed_load(a, c->id, &o);
-	if (rc || is_judging(a) || o.version != c->version)
+	if (rc == 0 && o.version != c->version)
+		return FSM_STALE_VERSION;
+	if (rc || is_judging(a))
 		return rc;
 	o.marks = (o.marks & ~marks) | (c->marks & marks);
 	o.failures = c->failures;

@@ -101,7 +101,8 @@ void svc_fault_alarms(struct svc *s, struct store_txn *txn, const struct fsm_mem
 	buf_printf(&accused.text, "the followers of %" PRIu32 " brokers cannot reach them",
 	           svc_control_leaders_accused());
 	slow.members = svc_describe_wait(s, members, STR_LIT(""), &slow.text) != NULL;
-	if (slow.members == 0)
+	/* Health lists this alarm for each server that raises it, and only the leader knows of waits. */
+	if (slow.members == 0 && svc_node_status(s, NULL)->role == RAFT_LEADER)
 		find_set_aside(members, &slow);
 	raise_finding(&failed, SVC_ALARM_BROKER_FAULT, "; see `veena members`", fn, arg);
 	raise_finding(&slow, SVC_ALARM_REPLICA_STALLED, "", fn, arg);

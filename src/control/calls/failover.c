@@ -39,11 +39,40 @@ static bool can_take_over(const struct cluster_view *v, const struct fsm_partiti
 	return fsm_in_maintenance(fsm_members_find(v->members, p->leader)) || !(m->draining || failover_is_demoted(m));
 }
 
+static bool can_spare_set_aside(const struct cluster_view *v, struct arena *a, const struct place *p)
+{
+	struct topic_extra topic;
+	if (fsm_get_topic_extra(v->txn, p->topic, a, &topic) != 0)
+		return false;
+	struct partition_facts facts = { .min_in_sync = topic_min_in_sync(&topic) };
+	if (fsm_get_broker_facts(v->txn, p, true, &facts) != 0)
+		return false;
+	for (size_t i = 0; i < p->set.count; i++) /* The log does not show yet that a late broker has failed. */
+		facts.brokers[i].cannot_follow |= !view_member_is_responsive(v, p->set.items[i].id);
+	return partition_can_spare_set_aside(p, &facts);
+}
+
+/* A leader that hands over leaves the in-sync set, and a slow one takes long to rejoin. So a leader whose only fault is
+ * that it is set aside keeps a partition that cannot spare it. Writes would wait for it as a follower too. */
+static bool needs_slow_leader(const struct cluster_view *v, const struct fsm_partition *p)
+{
+	const struct fsm_member *m = fsm_members_find(v->members, p->leader);
+	if (!m || !fsm_withholds(&m->observed, WITHHOLD_IN_SYNC) ||
+	    fsm_measure_is_active(&m->observed, MEASURE_DEMOTE) || m->draining || fsm_in_maintenance(m) ||
+	    !view_member_is_live(v, m->id))
+		return false;
+	const struct place place = {
+		.topic = p->at.topic, .partition = (uint32_t)p->at.partition, .owner = p->leader, .set = p->set
+	};
+	return !fsm_leader_fault(v->txn, v->members, m->id, place.topic, place.partition).cause &&
+	       !can_spare_set_aside(v, v->scratch, &place);
+}
+
 bool failover_can_relieve(const struct cluster_view *v, const struct fsm_partition *p)
 {
 	for (size_t i = 0; i < p->set.count; i++)
 		if (can_take_over(v, p, &p->set.items[i]))
-			return true;
+			return !needs_slow_leader(v, p);
 	return false;
 }
 
@@ -55,6 +84,11 @@ static void choose_for_handover(const struct failover_batch *b, struct failover_
 	const struct cluster_view *v = b->view;
 	const struct fsm_partition *p = &c->partition;
 	uint64_t best = UINT64_MAX;
+	if (needs_slow_leader(v, p)) {
+		c->election.leader = STR_LIT("");
+		c->election.reason = STR_LIT("the leader is set aside, but too few other replicas are in sync");
+		return;
+	}
 	if (c->election.leader.len > 0)
 		return;
 	const struct fsm_member *leader = fsm_members_find(v->members, p->leader);
@@ -185,19 +219,6 @@ static enum eviction find_eviction(const struct cluster_view *v, const struct pl
 			found = EVICT_SET_ASIDE;
 	}
 	return found;
-}
-
-static bool can_spare_set_aside(const struct cluster_view *v, struct arena *a, const struct place *p)
-{
-	struct topic_extra topic;
-	if (fsm_get_topic_extra(v->txn, p->topic, a, &topic) != 0)
-		return false;
-	struct partition_facts facts = { .min_in_sync = topic_min_in_sync(&topic) };
-	if (fsm_get_broker_facts(v->txn, p, true, &facts) != 0)
-		return false;
-	for (size_t i = 0; i < p->set.count; i++) /* The log does not show yet that a late broker has failed. */
-		facts.brokers[i].cannot_follow |= !view_member_is_responsive(v, p->set.items[i].id);
-	return partition_can_spare_set_aside(p, &facts);
 }
 
 /* When many brokers are cut off at once, they time out one after another. Evicting each from the in-sync sets of the

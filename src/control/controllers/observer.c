@@ -10,6 +10,7 @@
 #include "control/controllers/controllers.h"
 #include "control/view/view_replicas.h"
 #include "fsm/serving/serving.h"
+#include "fsm/serving/withheld.h"
 
 #define PROMPT_MIN_MS 250
 #define RECONNECT_MS 5000 /* Brokers get at most this long to find a server after an election. */
@@ -124,6 +125,10 @@ static void check_prompt(const struct observer *o, struct subject *s)
 	struct heard_timer *t = &s->heard->timers[TIMER_PROMPT];
 	(void)elapsed_ms(o, t, s->m->observed.prompt);
 	if (!t->key || !o->v->term || (s->c.marks & MARK_UNRESPONSIVE))
+		return;
+	/* A broker that is known to be slow responds late, above all while it records its own handovers. Taking that
+	 * for a crash would evict it from the very partitions that cannot spare it. */
+	if (fsm_withholds(&s->m->observed, WITHHOLD_IN_SYNC))
 		return;
 	/* A heartbeat counts from its arrival. */
 	const uint64_t deadline_ms =

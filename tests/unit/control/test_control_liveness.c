@@ -126,6 +126,67 @@ static void test_policy_sets_the_length_of_a_delay(void **state)
 	assert_false(MEMBER_HAS(3, "delayed") || MEMBER_HAS(3, "withheld"));
 }
 
+static void test_needed_replica_that_is_set_aside_may_respond_late(void **state)
+{
+	(void)state;
+	start_in_format(FSM_FORMAT_5, EARLY);
+	report_with(2, 5, 5, 5, ",'in_sync':false");
+	hold_up_writes(3, 3500);
+	assert_true(MEMBER_HAS(3, "set_aside"));
+	assert_int_equal(call(1, SVC_MEMBER_ACCUSE, "{'followers':['b3']}"), 200);
+	hear("12", 6);
+	EXPECT("1: b1 *b1 b2 *b3");
+	hear("12", 6);
+	EXPECT("1: b1 *b1 b2 +b3");
+}
+
+static void test_repeated_refusal_is_one_decision(void **state)
+{
+	(void)state;
+	start_in_format(FSM_FORMAT_4, NEW);
+	hold_up_writes(3, 3500);
+	hold_up_writes(3, 4500);
+	const struct svc_request rq = request_of(SVC_DECISION_LIST, NULL, "");
+	svc_run(world.svc[0], &rq, on_done, &last);
+	assert_non_null(strstr(last.body, "every server must be upgraded first"));
+	assert_null(strstr(strstr(last.body, "\"liveness\"") + 1, "\"liveness\""));
+}
+
+static void test_outdated_measure_is_refused(void **state)
+{
+	(void)state;
+	start_in_format(FSM_FORMAT_5, NEW);
+	hold_up_writes(3, 3500);
+	assert_int_equal(apply_command(CMD_MEMBER_WITHHOLD, &(struct cmd_member_withhold){ .id = S("b3") }),
+	                 FSM_STALE_VERSION);
+	assert_true(MEMBER_HAS(3, "set_aside"));
+}
+
+static void test_only_the_leader_raises_the_alarm(void **state)
+{
+	(void)state;
+	start_in_format(FSM_FORMAT_5, NEW);
+	hold_up_writes(3, 3500);
+	hear("123", 10);
+	assert_true(HEALTH_HAS("b3 is set aside"));
+	lead(false);
+	assert_false(HEALTH_HAS("b3 is set aside"));
+}
+
+static void test_slow_leader_hands_over_only_once_it_can_be_spared(void **state)
+{
+	(void)state;
+	start_in_format(FSM_FORMAT_5, NEW);
+	report_with(3, 5, 5, 5, ",'in_sync':false");
+	hold_up_writes(1, 3500);
+	hear("123", 3);
+	assert_true(MEMBER_HAS(1, "set_aside"));
+	EXPECT("1: b1 *b1 *b2 b3");
+	report(3, 5, 5, 5);
+	hear("123", 3);
+	EXPECT("2: b2 +b1 *b2 *b3");
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -137,6 +198,11 @@ int main(void)
 		TEST(test_mixed_cluster_sets_no_broker_aside),
 		TEST(test_reason_is_shown_until_the_member_returns),
 		TEST(test_policy_sets_the_length_of_a_delay),
+		TEST(test_needed_replica_that_is_set_aside_may_respond_late),
+		TEST(test_repeated_refusal_is_one_decision),
+		TEST(test_outdated_measure_is_refused),
+		TEST(test_only_the_leader_raises_the_alarm),
+		TEST(test_slow_leader_hands_over_only_once_it_can_be_spared),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }

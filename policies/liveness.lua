@@ -76,6 +76,9 @@ end
 -- Returns whether the waits in `slow` began just after the broker `id` was set aside, on one of its partitions. The
 -- cause is then the load, which has moved with the leadership, and not either broker.
 local function has_moved_from(cluster, slow, id, set_aside)
+  if not (set_aside.active or set_aside.lifted) then
+    return false -- It has returned, for example after a repair, so these waits have another cause.
+  end
   local later_s = set_aside.age_s and set_aside.age_s - slow.age_s
   if not later_s or later_s < 0 or later_s > 2 * period_s(cluster) then
     return false
@@ -159,10 +162,15 @@ end
 ---A policy that wraps this one can pass its own `limits` for the member: dead_after_s, slow_after_s and move_stall_s.
 ---@type fun(cluster: table, member: table, evidence: table, limits: table<string, number>?): table
 function liveness.review(cluster, member, evidence, limits)
+  if not evidence then
+    error("review needs the cluster, the member and the evidence", 2)
+  end
   limits = limits or {}
-  for name in pairs(limits) do
+  for name, value in pairs(limits) do
     if name ~= "dead_after_s" and name ~= "slow_after_s" and name ~= "move_stall_s" then
       error(("unknown limit '%s'; expected dead_after_s, slow_after_s or move_stall_s"):format(name), 2)
+    elseif value and type(value) ~= "number" then
+      error(("the limit %s is a %s; expected a number of seconds"):format(name, type(value)), 2)
     end
   end
 

@@ -131,11 +131,22 @@ describe("a slow broker", function()
     end)
   end
 
+  it("is not excused by a broker that was set aside and has returned", function()
+    local brief = policy([[return { review = function(...)
+      local verdict = shipped.review(...)
+      if verdict.set_aside then verdict.set_aside.for_s = 9 end
+      return verdict
+    end }]])
+    local t = veena.timeline({ liveness = brief }, fleet(3)):slow("b2"):advance(11):recover("b2"):advance(12)
+    assert.same({ "10 b2 set_aside 9", "33 b3 set_aside 9" }, verdicts(t:slow("b3"):advance(12).report))
+  end)
+
   it("stays in sync where its partition cannot spare it", function()
     for _, topic in ipairs{ { replicas = 2, min_in_sync = 1 }, { replicas = 3, min_in_sync = 3 } } do
       local t = veena.timeline({}, fleet(3, topic)):slow("b2"):advance(20)
       assert.is_true(t.cluster:member("b2").withheld.in_sync)
       assert.equal(topic.replicas, count_in_sync(t.cluster, "b2"))
+      assert.equal(0, t.report.leader_changes)
     end
   end)
 
@@ -212,6 +223,47 @@ describe("a stalled move", function()
     assert.equal(1, #copy:evidence()[target].stalled_moves)
     assert.same(t.cluster:evidence(), copy:evidence())
     assert.equal(4, #copy:after{ seconds = 60 }:members{ placeable = true })
+  end)
+end)
+
+describe("an ordinary mistake", function()
+  it("gets a warning if it leaves members alive for ever", function()
+    local c = fleet(3)
+    assert.matches("b1 would not be dead", advice.missing_verdicts(c, always("nil")))
+    assert.is_nil(advice.missing_verdicts(c, always("{ reason = 'an operator decides' }")))
+    assert.is_nil(advice.missing_verdicts(c, SHIPPED))
+    assert.is_nil(advice.missing_verdicts(c, policy("return { review = shipped.review }")))
+  end)
+
+  it("in a policy is explained", function()
+    for body, message in pairs{
+      ["review = function(c, m) return shipped.review(c, m) end"] = "needs the cluster, the member and the evidence",
+      ["review = function(c, m, e) return shipped.review(c, m, e, { slow_after_s = '3' }) end"] = "is a string",
+    } do
+      local _, fault = pcall(veena.try, policy("return {" .. body .. "}"), fleet(3),
+        { kind = "liveness", member = "b1" })
+      assert.matches(message, fault.message, 1, true)
+    end
+  end)
+
+  it("in a timeline is an error", function()
+    local c = fleet(3)
+    local t = veena.timeline({}, c)
+    for _, method in ipairs{ "silence", "slow", "stall", "crash", "recover" } do
+      assert.error_matches(function() t[method](t, "b1", "b2") end, "one member")
+      assert.error_matches(function() t[method](t, { "b1" }) end, "one member")
+    end
+    assert.error_matches(function() t:silence("b1", 12) end, "advance")
+    assert.error_matches(function() veena.timeline({ livenes = SHIPPED }, c) end, "'livenes' is not a kind")
+    assert.error_matches(function() veena.timeline({ SHIPPED }, c) end, "is not a kind")
+    assert.error_matches(function() veena.timeline(SHIPPED, c) end, "policies by kind")
+  end)
+end)
+
+describe("veena.settle", function()
+  it("places the topics if it gets only a liveness policy", function()
+    local c = veena.cluster{ members = { "b1" }, topics = { { name = "t", partitions = 1 } } }
+    assert.equal("b1", veena.settle({ liveness = SHIPPED }, c):assignment("t", 0).owner_id)
   end)
 end)
 

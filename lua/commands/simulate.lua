@@ -22,6 +22,7 @@ local KINDS = { "layout", "rebalance", "placement", "liveness", "failover",
 local BOUNDS = { add = { 0, 1000 }, passes = { 1, 1000000 }, wait = { 0, 1000000000 }, ["max-moves"] = { 0, 1000 },
   ["for"] = { 0, 31536000 } }
 local LARGE = 2000 -- partitions; above this, max_moves is raised to save passes
+local SET_ASIDE_ENTRY_TYPE = 148
 local BAR_WIDTH, MEMBERS_SHOWN, ITEMS_SHOWN = 16, 24, 10
 
 -- ---- arguments ----
@@ -81,7 +82,7 @@ local function read_candidates(words)
       end
     end
     if not found then
-      usage("%s defines none of goals, plan, place, judge and elect", name)
+      usage("%s defines none of goals, plan, place, review, judge and elect", name)
     end
   end
   if next(lib) and not next(candidates) then
@@ -333,6 +334,23 @@ local function check_options(o)
   end
 end
 
+---A simulation runs every policy with every feature, which the live cluster may not do at present.
+local function warn_about_differences(c, has_slow)
+  local status = c:call("GET", "/v1/status")
+  for _, pause in ipairs(status.paused or {}) do
+    if pause.kind == "liveness" or pause.kind == "failover" then
+      output.warnings{ ("the %s policy is paused, but the simulation runs it"):format(pause.kind) }
+    end
+  end
+  local newest_type = status.entry_types and status.entry_types.max or 0
+  for _, held in ipairs(status.held_back or {}) do
+    newest_type = math.min(newest_type, held.type - 1)
+  end
+  if has_slow and newest_type < SET_ASIDE_ENTRY_TYPE then
+    output.warnings{ "unlike the simulation, the cluster sets no broker aside until every server is upgraded" }
+  end
+end
+
 ---@return veena.Fleet
 local function download(c, wants_dump)
   local state, active, groups = live_state(c, true)
@@ -422,6 +440,9 @@ local function simulate(c, call)
   local candidates, texts, tags = read_candidates(call.args), read_overrides(o.set), read_pairs(o.tag, "tag")
   local brokers = read_brokers(o)
   local fleet = o.from and layout_files.read(o.from, o.members) or download(c, o.out)
+  if not o.from and (o.fail or o.slow or o.crash) then
+    warn_about_differences(c, o.slow)
+  end
   local cluster, policies, groups = prepare(fleet, candidates, texts, o["max-moves"], brokers ~= nil)
   local r, final = run(policies, cluster, { add = o.add, tags = tags, drain = o.drain, fail = o.fail, wait_s = o.wait,
     passes = o.passes, brokers = brokers, mute = o.mute, run_s = o["for"], slow = o.slow, crash = o.crash }, groups)

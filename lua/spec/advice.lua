@@ -184,6 +184,21 @@ function advice.held_verdicts(c, policy)
   end
 end
 
+---Returns a warning if a liveness policy never marks some member dead, as when `review` handles only a special case.
+---@param c table cluster
+---@param policy userdata
+---@return string?
+function advice.missing_verdicts(c, policy)
+  for _, m in ipairs(veena.fields(policy).review and advice.sample_members(c, PROBES) or {}) do
+    m.silent_s = c:setting("dead_after_s") + 30 * 86400
+    local ok, r = pcall(veena.try, policy, c, { kind = "liveness", member = m })
+    if ok and #r.intents + #r.refused == 0 and (r.reason or "") == "" then
+      return ("%s would not be dead after 30 days of silence; `review` replaces all built-in decisions, so return "
+        .. "the verdict of shipped.liveness's `review` in the cases that you do not handle"):format(m.id)
+    end
+  end
+end
+
 ---Returns a warning if live members owe a load report. A simulation never receives it, and so plans too few moves.
 ---@param c table cluster
 ---@return string?

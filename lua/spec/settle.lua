@@ -39,7 +39,8 @@ end
 return function(policies, c, options)
   local limit = options and options.passes or 50
   local moves = {}
-  if policies.layout and not (policies.placement or policies.rebalance) then -- It needs policies that read it.
+  -- Neither a layout nor a liveness policy places anything by itself.
+  if (policies.layout or policies.liveness) and not (policies.placement or policies.rebalance) then
     policies = { layout = policies.layout, placement = veena.shipped("placement"),
       rebalance = veena.shipped("rebalance") }
   end

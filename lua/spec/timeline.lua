@@ -7,6 +7,7 @@
 -- It drives the loop of veena.simulate, with ideal brokers.
 
 local leader = require "veena.spec.leader"
+local veena = require "veena.spec"
 
 ---@class veena.Timeline
 ---@field cluster table changed in place
@@ -24,8 +25,10 @@ local function remove(list, id)
 end
 
 ---@return veena.Run
-local function begin_change(self, id)
-  if type(id) ~= "string" or not self.cluster:member(id) then
+local function begin_change(self, id, surplus)
+  if type(id) ~= "string" or surplus ~= nil then
+    error('timeline: name one member in each call, and then advance, as in t:silence("b2"):advance(12)', 3)
+  elseif not self.cluster:member(id) then
     error(("timeline: no member '%s'"):format(id), 3)
   end
   self.run.fault_s, self.run.needs_service = self.run.now_s, true
@@ -35,8 +38,8 @@ end
 ---The member sends no more heartbeats.
 ---@param id string
 ---@return veena.Timeline
-function Timeline:silence(id)
-  table.insert(begin_change(self, id).silent, id)
+function Timeline:silence(id, ...)
+  table.insert(begin_change(self, id, ...).silent, id)
   return self
 end
 
@@ -44,8 +47,11 @@ end
 ---@param id string
 ---@param wait_s? number
 ---@return veena.Timeline
-function Timeline:slow(id, wait_s)
-  local slow = begin_change(self, id).slow
+function Timeline:slow(id, wait_s, ...)
+  if wait_s ~= nil and type(wait_s) ~= "number" then
+    error("timeline: slow takes one member, and the seconds that each write waits", 2)
+  end
+  local slow = begin_change(self, id, ...).slow
   remove(slow, id)
   slow[id] = wait_s
   if not wait_s then
@@ -57,16 +63,16 @@ end
 ---Moves to the member make no progress.
 ---@param id string
 ---@return veena.Timeline
-function Timeline:stall(id)
-  table.insert(begin_change(self, id).stalled, id)
+function Timeline:stall(id, ...)
+  table.insert(begin_change(self, id, ...).stalled, id)
   return self
 end
 
 ---The member's process crashes, and starts again at once.
 ---@param id string
 ---@return veena.Timeline
-function Timeline:crash(id)
-  local run = begin_change(self, id)
+function Timeline:crash(id, ...)
+  local run = begin_change(self, id, ...)
   remove(run.silent, id)
   self.cluster:after({ crashed = { id }, alive = { id }, silent = run.silent }, true)
   return self
@@ -75,8 +81,8 @@ end
 ---Ends all faults of the member.
 ---@param id string
 ---@return veena.Timeline
-function Timeline:recover(id)
-  local run = begin_change(self, id)
+function Timeline:recover(id, ...)
+  local run = begin_change(self, id, ...)
   for _, list in ipairs{ run.silent, run.slow, run.stalled } do
     remove(list, id)
   end
@@ -100,6 +106,14 @@ end
 ---@param c table cluster; it stays unchanged
 ---@return veena.Timeline
 return function(policies, c)
+  if type(policies or {}) ~= "table" or c == nil then
+    error("timeline: expected policies by kind and a cluster, as in timeline({ liveness = policy }, cluster)", 2)
+  end
+  for kind in pairs(policies or {}) do
+    if type(kind) ~= "string" or not veena.kinds[kind] then
+      error(("timeline: '%s' is not a kind of policy"):format(kind), 2)
+    end
+  end
   local run = leader.new(policies)
   run:continue_faults(c)
   run.cluster = c:after{ silent = run.silent }

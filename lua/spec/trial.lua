@@ -16,7 +16,7 @@ local trial = {}
 
 trial.PROPERTIES = {
   answers = "every call returns within its budget, without an error",
-  targets = "targets exist and are alive, placeable, not draining and not already the owner",
+  targets = "the core accepts each verdict, and targets are alive, placeable, not draining and not already the owner",
   allowed = "targets are permitted by the placement policy's `allowed`",
   budget = "plans stay within max_moves",
   determinism = "results do not depend on the leader or the order of heartbeats",

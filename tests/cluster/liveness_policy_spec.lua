@@ -37,6 +37,7 @@ end
 describe("the example liveness policy", function()
 	harness.case("spot rebuilds a spot instance, and waits for another broker", CLUSTER, function(c)
 		local run = begin(c, "spot", { "spot=no", "spot=yes", "spot=no", "spot=no" }, 3)
+		run("echo 'return { reveiw = error }' | veena --yes policy push liveness - 2>&1 || true", "'judge' or 'review'")
 		local preview = run("EDITOR=true veena --yes policy edit liveness liveness.lua --no-check")
 		assert.matches("b1 +dead, after %d%d%d s.*b2 +dead, after %d s", preview)
 		run("veena --yes policy push layout layout.lua")
@@ -111,6 +112,17 @@ describe("the example liveness policy", function()
 		run("veena --yes policy rollback liveness")
 		run("veena members uncordon b2")
 		eventually("the leaders are even", function() return member(c, "b2").owned_partitions == 1 end)
+	end)
+end)
+
+describe("veena simulate", function()
+	local held_back = { nodes = 1, alone = true, auth = CLUSTER.auth,
+		flags = { "--own-partitions", "off", "--max-entry-type", "143" } }
+	harness.case("warns of what the live cluster would not do", held_back, function(c)
+		local run = begin(c, "spot", { "spot=no" }, 1)
+		run("veena simulate --slow b1 2>&1", "until every server is upgraded")
+		c.nodes[1]:post("/v1/control/liveness/pause", { reason = "test" }, 200)
+		run("veena simulate --fail b1 2>&1", "the liveness policy is paused")
 	end)
 end)
 

@@ -203,7 +203,8 @@ void policy_push_loaded_function(lua_State *L, const char *function)
 	lua_rawgetp(L, LUA_REGISTRYINDEX, &attempt_key);
 	struct attempt *at = lua_touserdata(L, -1);
 	at->loading = true;
-	luaL_error(L, "%s: the returned table has no function '%s'", at->text.chunk, function);
+	luaL_error(L, "%s: the returned table has no function '%s'%s", at->text.chunk, function,
+	           str_is(str_of(function), "judge") ? " or 'review'" : "");
 }
 
 static enum policy_source active_source(const struct policy_set *ps, enum policy_kind k)

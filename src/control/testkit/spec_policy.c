@@ -386,7 +386,8 @@ int spec_functions(lua_State *L)
 	if (spec_policy_has(L, 1, name))
 		return 0;
 	struct sandbox_fault f = { .kind = SANDBOX_FAULT_LOAD };
-	snprintf(f.message, sizeof(f.message), "%s: the returned table has no function '%.32s'", p->chunk, name);
+	snprintf(f.message, sizeof(f.message), "%s: the returned table has no function '%.32s'%s", p->chunk, name,
+	         str_is(str_of(name), "judge") ? " or 'review'" : "");
 	raise_fault(L, &f, false);
 	return 0;
 }

@@ -37,6 +37,7 @@ end
 
 ---The member sends no more heartbeats.
 ---@param id string
+---@param ... nil a further argument is an error
 ---@return veena.Timeline
 function Timeline:silence(id, ...)
   table.insert(begin_change(self, id, ...).silent, id)
@@ -46,6 +47,7 @@ end
 ---Writes wait for the member wherever it is in sync.
 ---@param id string
 ---@param wait_s? number
+---@param ... nil a further argument is an error
 ---@return veena.Timeline
 function Timeline:slow(id, wait_s, ...)
   if wait_s ~= nil and type(wait_s) ~= "number" then
@@ -62,6 +64,7 @@ end
 
 ---Moves to the member make no progress.
 ---@param id string
+---@param ... nil a further argument is an error
 ---@return veena.Timeline
 function Timeline:stall(id, ...)
   table.insert(begin_change(self, id, ...).stalled, id)
@@ -70,6 +73,7 @@ end
 
 ---The member's process crashes, and starts again at once.
 ---@param id string
+---@param ... nil a further argument is an error
 ---@return veena.Timeline
 function Timeline:crash(id, ...)
   local run = begin_change(self, id, ...)
@@ -80,6 +84,7 @@ end
 
 ---Ends all faults of the member.
 ---@param id string
+---@param ... nil a further argument is an error
 ---@return veena.Timeline
 function Timeline:recover(id, ...)
   local run = begin_change(self, id, ...)

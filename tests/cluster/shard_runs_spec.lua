@@ -138,6 +138,61 @@ describe("shards", function()
 		assert.same({ false, 0 }, { bad.ready, #bad.shards })
 	end)
 
+	harness.case("stay with the one good worker, however many have a bad release", CLUSTER, function(c)
+		local node, fleet = begin(c, 8)
+		local good = fleet:add(JOBS)
+		fleet:settle(8)
+		for _ = 1, 3 do
+			local bad = fleet:add(JOBS, nil, REPORTING)
+			await_shards(fleet, bad, 1)
+			bad:release(next(bad.running), "exit status 1")
+			fleet:settle(8, { good })
+			await_rebalance(node, fleet)
+			assert.same({ 8, 0, false }, { #good.shards, #moves(node), bad.ready })
+		end
+	end)
+
+	harness.case("that fail everywhere do not keep a new worker unready", CLUSTER, function(c)
+		local _, fleet = begin(c, 8)
+		local old = fleet:add(JOBS)
+		fleet:settle(8)
+		local new = fleet:add(JOBS, nil, REPORTING)
+		await_shards(fleet, new, 1)
+		local key = next(new.running)
+		new:release(key, "bad data")
+		fleet:run("the old worker tries", function() return old.running[key] end)
+		old:release(key, "bad data")
+		fleet:run("the new worker tries again", function() return new.running[key] end)
+		fleet:run("another shard proves it", function()
+			local broken = new.running[key]
+			for _, shard in ipairs(new.shards) do
+				new:report(shard.partition == broken.partition and "failed" or "running", { shard })
+			end
+			return new.ready
+		end)
+	end)
+
+	harness.case("of one topic do not make up for another whose every start fails", CLUSTER, function(c)
+		local node, fleet = begin(c, 1)
+		node:post("/v1/topics", { name = "jobs-2", partitions = 1, stateless = true }, 201)
+		local new = fleet:add({ "jobs", "jobs-2" }, nil, REPORTING)
+		await_shards(fleet, new, 2)
+		new:report("running", { new.running["jobs/0"] })
+		new:report("failed", { new.running["jobs-2/0"] })
+		assert.is_false(new.ready)
+		local old = fleet:add{ "jobs-2" }
+		new:release("jobs-2/0", "exit status 1")
+		await_shards(fleet, old, 1)
+		old:beat()
+		new:beat()
+		assert.is_false(new.ready)
+		old:release("jobs-2/0", "exit status 1")
+		fleet:run("it is ready once the shard proves to be at fault", function()
+			new:report("failed", { new.running["jobs-2/0"] })
+			return new.ready
+		end)
+	end)
+
 	harness.case("leave a spare ready, but not a worker of a missing topic", CLUSTER, function(c)
 		local node, fleet, sh = begin(c, 1)
 		local first, mistyped = fleet:add(JOBS), fleet:add{ "jobz" }

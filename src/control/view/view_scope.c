@@ -98,6 +98,15 @@ struct view_scope *view_list_scopes(const struct cluster_view *v, struct str top
 	return first;
 }
 
+/* Is the shard offline, and not known to fail on proven workers too? */
+static bool counts_against_owner(const struct cluster_view *v, struct str topic, uint32_t partition)
+{
+	const struct fsm_run run = fsm_get_run(v->txn, topic, partition);
+	struct fsm_shard_fault fault;
+	return fsm_run_is_offline(&run) && !(fsm_get_shard_fault(v->txn, topic, partition, v->steady_ms, &fault) &&
+	                                     fsm_shard_fails_on_proven(v->txn, &fault));
+}
+
 static void count_shards(const struct cluster_view *v, struct view_scope *s, struct str name)
 {
 	struct fsm_topic t;
@@ -112,10 +121,8 @@ static void count_shards(const struct cluster_view *v, struct view_scope *s, str
 			s->counts[owner - s->rows].owned++;
 			s->counts[owner - s->rows].leaving += target != NULL;
 		}
-		if (owner && owner->worker.readiness == FSM_WORKER_FAILING) {
-			const struct fsm_run run = fsm_get_run(v->txn, name, p);
-			s->standing[owner - s->rows].is_suspect |= fsm_run_is_offline(&run);
-		}
+		if (owner && owner->worker.readiness == FSM_WORKER_FAILING)
+			s->standing[owner - s->rows].is_suspect |= counts_against_owner(v, name, p);
 		if (target)
 			s->counts[target - s->rows].coming++;
 		s->moves += target != NULL;
@@ -124,19 +131,31 @@ static void count_shards(const struct cluster_view *v, struct view_scope *s, str
 
 /* A worker that has given up a shard with an error gets no more for a while, or as the emptiest it would attract them
  * all. That also keeps the rebalance from sending it a healthy shard in exchange. Each shard blames only one worker,
- * so that one which fails everywhere does not close the whole fleet. */
-static void find_blamed_workers(const struct cluster_view *v, struct view_scope *s)
+ * so that one which fails everywhere does not close the whole fleet.
+ *
+ * A worker that has never proven itself probably has a bad release, so every shard that it has given up counts against
+ * it, however many such workers there are. But if the shard fails on a proven worker too, the new one needs other
+ * shards to become ready. */
+static void weigh_fault(const struct cluster_view *v, struct view_scope *s, const struct fsm_shard_fault *fault)
+{
+	for (size_t i = 0; i < s->workers.count; i++) {
+		const struct fsm_member *m = &s->rows[i];
+		if (m->worker.readiness != FSM_WORKER_FAILING)
+			s->standing[i].is_blamed |= str_eq(m->id, fault->blamed);
+		else if (!s->standing[i].is_suspect && fsm_shard_was_given_up_by(fault, m->id))
+			s->standing[i].is_suspect = !fsm_shard_fails_on_proven(v->txn, fault);
+	}
+}
+
+static void weigh_faults(const struct cluster_view *v, struct view_scope *s)
 {
 	struct fsm_place_iter it = { 0 };
 	struct fsm_shard_fault fault;
 	struct fsm_place at;
-	for (int rc = fsm_shard_faults_open(&it, v->txn); rc == 0 && fsm_place_next(&it, &at) == 0;) {
-		const bool blames = fsm_get_shard_fault(v->txn, at.topic, at.partition, v->steady_ms, &fault) &&
-		                    view_shows_topic(v, at.topic, true);
-		const struct fsm_member *m = blames ? fsm_members_find(&s->workers, fault.blamed) : NULL;
-		if (m)
-			s->standing[m - s->rows].is_blamed = true;
-	}
+	for (int rc = fsm_shard_faults_open(&it, v->txn); rc == 0 && fsm_place_next(&it, &at) == 0;)
+		if (fsm_get_shard_fault(v->txn, at.topic, at.partition, v->steady_ms, &fault) &&
+		    view_shows_topic(v, at.topic, true))
+			weigh_fault(v, s, &fault);
 	fsm_place_close(&it);
 }
 
@@ -145,7 +164,7 @@ bool view_worker_is_late(const struct cluster_view *v, struct str id)
 	return cluster_view_watched_silence(v, id) * 1000 >= (double)worker_timing_of(view_timing(v)).late_ms;
 }
 
-/* A crash loop leaves several delayed registrations of one worker. They must not count towards a majority. */
+/* Suspects do not count towards a majority: a crash loop or a bad release can leave any number of them. */
 static void assess_workers(const struct cluster_view *v, struct view_scope *s)
 {
 	size_t receivers = 0, blamed = 0;
@@ -155,7 +174,7 @@ static void assess_workers(const struct cluster_view *v, struct view_scope *s)
 		w->receives = (m->placeable || m->last_resort) && !m->draining;
 		w->is_suspect |= m->last_resort;
 		w->is_late = view_worker_is_late(v, m->id);
-		if (w->receives && !m->last_resort) {
+		if (w->receives && !w->is_suspect) {
 			receivers++;
 			blamed += w->is_blamed;
 		}
@@ -170,7 +189,9 @@ static bool is_avoided(const struct view_scope *s, size_t row, enum view_avoid l
 	const struct str id = s->rows[row].id;
 	if (level <= VIEW_AVOID_FAILING && !s->most_fail && (w->is_blamed || (fault && fsm_shard_has_tried(fault, id))))
 		return true;
-	if (level <= VIEW_AVOID_LAST && (w->is_suspect || (fault && str_eq(fault->worker, id))))
+	if (level <= VIEW_AVOID_SUSPECT && w->is_suspect)
+		return true;
+	if (level <= VIEW_AVOID_LAST && fault && str_eq(fault->worker, id))
 		return true;
 	return level <= VIEW_AVOID_LATE && w->is_late;
 }
@@ -218,7 +239,7 @@ void view_enter_scope(struct cluster_view *v, struct view_scope *s, struct arena
 		count_shards(v, s, s->topics.items[i]);
 	if (v->settings[FSM_SETTING_MAX_MOVES] > 0)
 		v->settings[FSM_SETTING_MAX_MOVES] = move_budget(v, s);
-	find_blamed_workers(v, s);
+	weigh_faults(v, s);
 	assess_workers(v, s);
 	for (enum view_avoid level = VIEW_AVOID_FAILING; level < VIEW_AVOID_NONE; level++)
 		if (view_avoid_workers(s, level, NULL) > 0)

@@ -13,7 +13,7 @@
 struct view_worker {
 	bool receives;   /* It accepts shards, if only as a last resort. */
 	bool is_blamed;  /* It has recently given up a shard with an error. */
-	bool is_suspect; /* It is delayed, or its first shards do not start. No cap applies to that. */
+	bool is_suspect; /* It is delayed, or its first shards have recently failed. No cap applies to that. */
 	bool is_late;    /* It has missed a heartbeat, so it may be dead. */
 };
 
@@ -32,7 +32,8 @@ struct view_scope {
 /* Which workers get no shard, from the strictest level. Each level also avoids those of the next ones. */
 enum view_avoid {
 	VIEW_AVOID_FAILING, /* those that any shard blames, and those that this one has tried */
-	VIEW_AVOID_LAST,    /* the suspects, and the one on which this shard last failed */
+	VIEW_AVOID_SUSPECT, /* the suspects */
+	VIEW_AVOID_LAST,    /* the one on which this shard last failed */
 	VIEW_AVOID_LATE,    /* those that may be dead */
 	VIEW_AVOID_NONE,
 };

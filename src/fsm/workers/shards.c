@@ -108,6 +108,11 @@ bool fsm_shard_has_tried(const struct fsm_shard_fault *fault, struct str worker)
 	return fault->tried.len >= TRIED_BYTES || fsm_names_contain(fault->tried, worker);
 }
 
+bool fsm_shard_was_given_up_by(const struct fsm_shard_fault *fault, struct str worker)
+{
+	return str_eq(fault->worker, worker) || fsm_names_contain(fault->tried, worker);
+}
+
 int fsm_shard_faults_open(struct fsm_place_iter *it, struct store_txn *txn)
 {
 	return place_prefix_open(it, txn, STORE_X_STATE, FAULTS, NULL);

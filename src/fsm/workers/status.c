@@ -39,7 +39,51 @@ int worker_erase_status(struct apply *a, struct str id)
 
 /* ---- Readiness ---- */
 
-/* One shard that fails everywhere must not stop a rollout, so the others can prove the worker without it. */
+bool fsm_shard_fails_on_proven(struct store_txn *txn, const struct fsm_shard_fault *fault)
+{
+	struct fsm_worker worker;
+	for (struct str rest = fault->tried, id; fsm_names_next(&rest, &id);)
+		if (fsm_get_worker(txn, id, &worker) == 0 && worker.readiness == FSM_WORKER_PROVEN)
+			return true;
+	return false;
+}
+
+/* Has a shard of the topic failed on the worker, while none runs there? One shard that fails everywhere must not stop a
+ * rollout, so it does not count. A shard that the worker has given up counts however long ago that was, or the worker
+ * would become ready by waiting. */
+static bool has_only_failed(struct store_txn *txn, struct str id, struct str topic)
+{
+	struct fsm_topic t;
+	bool has_failed = false;
+	if (fsm_get_topic(txn, topic, &t) != 0 || !t.stateless)
+		return false;
+	for (uint32_t p = 0; p < t.partition_count; p++) {
+		struct fsm_shard_fault fault;
+		struct fsm_owner o;
+		fsm_topic_owner(&t, p, &o);
+		const bool is_owner = str_eq(o.owner, id);
+		if (is_owner && fsm_get_run(txn, topic, p).state == SHARD_RUNNING)
+			return false;
+		if (!fsm_get_shard_fault(txn, topic, p, 0, &fault))
+			has_failed |= is_owner;
+		else if (is_owner || fsm_shard_was_given_up_by(&fault, id))
+			has_failed |= !fsm_shard_fails_on_proven(txn, &fault);
+	}
+	return has_failed;
+}
+
+/* A release can be broken for just one of a worker's topics. Call this only while none of its shards is starting. */
+static bool has_failed_topic(struct store_txn *txn, struct str id)
+{
+	struct str topics;
+	if (worker_get_topics(txn, id, &topics) != 0)
+		return true;
+	for (struct str name; fsm_names_next(&topics, &name);)
+		if (has_only_failed(txn, id, name))
+			return true;
+	return false;
+}
+
 static enum fsm_readiness readiness_from_runs(struct store_txn *txn, struct str id)
 {
 	struct fsm_place_iter it = { 0 };
@@ -55,7 +99,7 @@ static enum fsm_readiness readiness_from_runs(struct store_txn *txn, struct str 
 	}
 	fsm_place_close(&it);
 	if (has_running && !has_starting)
-		return FSM_WORKER_PROVEN;
+		return has_failed_topic(txn, id) ? FSM_WORKER_FAILING : FSM_WORKER_PROVEN;
 	return has_offline ? FSM_WORKER_FAILING : FSM_WORKER_WAITING;
 }
 

@@ -15,7 +15,7 @@ enum fsm_readiness {
 	FSM_WORKER_WAITING, /* It waits for its first shards, or they are starting. */
 	FSM_WORKER_SPARE,   /* The balancer had no shard for it. It counts as ready. */
 	FSM_WORKER_FAILING, /* A start has failed or stalled before the worker had proven itself. */
-	FSM_WORKER_PROVEN,  /* At some time a shard ran on it, and no other was still starting. */
+	FSM_WORKER_PROVEN,  /* At some time a shard ran on it, none was starting, and no topic had only failed. */
 };
 
 struct fsm_worker {
@@ -29,6 +29,10 @@ struct fsm_worker {
 MUST_CHECK int fsm_get_worker(struct store_txn *txn, struct str id, struct fsm_worker *out);
 /* Would the command change anything? Most heartbeats would not, and can then share a log entry. */
 bool fsm_worker_status_is_news(struct store_txn *txn, const struct cmd_worker_status *c);
+
+struct fsm_shard_fault;
+/* Has a proven worker given this shard up too? Its failure on a new worker then shows nothing about that worker. */
+bool fsm_shard_fails_on_proven(struct store_txn *txn, const struct fsm_shard_fault *fault);
 
 struct fsm_member_extra;
 /* Write the fields "ready" and "unready_reason" of an open JSON object, if the member is a worker and they are known.

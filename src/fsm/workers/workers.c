@@ -29,11 +29,15 @@ bool fsm_names_contain(struct str names, struct str wanted)
 	return false;
 }
 
+bool fsm_worker_receives(const struct fsm_member *m, struct str topic)
+{
+	return (m->placeable || m->last_resort) && !m->draining && fsm_names_contain(m->topics, topic);
+}
+
 bool fsm_topic_has_receiver(const struct fsm_members *workers, struct str topic, struct str except)
 {
 	for (const struct fsm_member *m = workers->rows; m < workers->rows + workers->count; m++)
-		if ((m->placeable || m->last_resort) && !m->draining && !str_eq(m->id, except) &&
-		    fsm_names_contain(m->topics, topic))
+		if (fsm_worker_receives(m, topic) && !str_eq(m->id, except))
 			return true;
 	return false;
 }

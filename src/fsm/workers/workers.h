@@ -18,7 +18,9 @@
 /* A list of topics or ids is stored with commas. Takes the first name from `rest`; false at the end. */
 bool fsm_names_next(struct str *rest, struct str *name);
 bool fsm_names_contain(struct str names, struct str wanted);
-/* Does a worker other than `except` accept shards of the topic, if only as a last resort? */
+/* Does the worker accept shards of the topic, if only as a last resort? */
+bool fsm_worker_receives(const struct fsm_member *m, struct str topic);
+/* Does any worker other than `except`? */
 bool fsm_topic_has_receiver(const struct fsm_members *workers, struct str topic, struct str except);
 
 bool fsm_is_worker(struct store_txn *txn, struct str id); /* True also on a store error. */
@@ -50,7 +52,9 @@ struct fsm_shard_fault {
 };
 /* True for every worker once the list is full. */
 bool fsm_shard_has_tried(const struct fsm_shard_fault *fault, struct str worker);
-/* False unless the shard has failed recently. */
+/* Unlike that, true only for a worker that is known to have tried. */
+bool fsm_shard_was_given_up_by(const struct fsm_shard_fault *fault, struct str worker);
+/* False unless the shard has failed recently, or with a `steady_ms` of 0, ever. */
 bool fsm_get_shard_fault(struct store_txn *txn, struct str topic, uint32_t partition, uint64_t steady_ms,
                          struct fsm_shard_fault *out);
 /* Iterates over the shards that have ever failed, with fsm_place_next. */

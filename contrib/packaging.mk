@@ -25,7 +25,7 @@ install: all man ## Install into PREFIX (DESTDIR= for packages)
 	install -m 644 $(B)/veenad.8 $(TO)/share/man/man8
 	install -D -m 644 $(B)/lib/veena/spec.so $(TO)/lib/lua/5.4/veena/spec.so
 	set -e; for f in $(POLICY_FILES) contrib/redis/*.lua contrib/datanode/*.lua $(GO_FILES) contrib/go/cmd/*/*.lua \
-		$(filter-out %.pyc,$(filter contrib/workers/% contrib/python/veena/% %/pyproject.toml,$(FILES))); do \
+		$(filter-out %.pyc,$(filter contrib/workers/% contrib/python/veena/% %/example.py %/pyproject.toml,$(FILES))); do \
 		install -D -m 644 $$f $(TO)/share/veena/$$f; done
 	install -m 644 README.md LICENSE $(filter-out %/README.md %.mk %.lua,$(wildcard contrib/*.*)) $(TO)/share/doc/veena
 	set -e; for f in $$(find docs -type f); do install -D -m 644 $$f $(TO)/share/doc/veena/$$f; done

@@ -1,20 +1,21 @@
--- `veena conformance --worker` passes our three workers, and catches broken ones. The short form runs a sample.
+-- `veena conformance --worker` passes our workers, and catches broken ones. The short form runs a sample.
 
 local harness = require "cluster.harness"
 local json = require "dkjson"
 
 local VEENA = os.getenv("VEENA") or "build/veena"
-local PYTHON = "contrib/workers/worker.py"
+local PYTHON = "contrib/python/example.py"
 local NO_CLUSTER = { nodes = 1, start = false }
 local WORKERS = {
 	{ "the Python example", "/usr/bin/python3 -B " .. PYTHON },
 	{ "veena worker", VEENA .. " worker --topic jobs -- tests/workers/probe" },
 	{ "the Go example", VEENA:match("^(.*/)") .. "example-worker" },
+	{ "the single Python file", "/usr/bin/python3 contrib/workers/worker.py" },
 }
 
 -- Edits of the Python worker: the fault, its scenario, the expected message, the file, the text and its replacement.
 local SESSION, SHARDS, CLIENT = "python/veena/worker.py", "python/veena/shards.py", "python/veena/client.py"
-local EXAMPLE = "workers/worker.py"
+local EXAMPLE = "python/example.py"
 local FAULTS = {
 	{ "releases before the work has stopped", "handover", "after it had released it",
 		SHARDS, "if slot.run:  # rule 3", 'if slot.run and not (grant and grant["release"]):' },
@@ -77,10 +78,10 @@ describe("the conformance tester for workers", function()
 		local name, scenario, messages, file, text, replacement = table.unpack(FAULTS[i])
 		harness.case("catches a worker that " .. name, NO_CLUSTER, function(c)
 			local path = c.dir .. "/" .. EXAMPLE
-			assert(os.execute("cp -r contrib/python contrib/workers " .. c.dir))
+			assert(os.execute("cp -r contrib/python " .. c.dir))
 			edit(c.dir .. "/" .. file, text, replacement)
 			-- A longer step keeps a loaded machine from hiding an early release.
-			if i == 1 then edit(path, "time.sleep(0.1)", "time.sleep(0.1); is_active() or time.sleep(1)") end
+			if i == 1 then edit(path, "time.sleep(0.1)", "time.sleep(0.1); run.is_active() or time.sleep(1)") end
 			local status, report, output = start(c, "/usr/bin/python3 " .. path, "--scenario", scenario, "--patience",
 				harness.scaled("60s", "20s"))()
 			local is_expected = false

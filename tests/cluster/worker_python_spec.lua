@@ -27,7 +27,12 @@ def work(shard, is_active):
     while is_active():
         time.sleep(0.01)
 
-w = worker.Worker([os.getenv("VEENA_URL")], "unused", ["jobs"], work)
+class Extended(worker.Worker):
+    def run_shard(self, shard):
+        print("status", self.call("GET", "/changes?version=1", None, 30)[0])
+        super().run_shard(shard)
+
+w = Extended([os.getenv("VEENA_URL")], "unused", ["jobs"], work)
 w.run()
 ]]
 
@@ -58,11 +63,20 @@ describe("the Python package", function()
 		assert.equal("", route(n).leader)
 	end)
 
+	harness.case("has a worker.py that reads client.env, and gives up a failing shard", options, function(c)
+		local n = workers.set_up(c, 20, { partitions = 1 })
+		local _, out = shell(c):start("VEENA_URL=$N1 VEENA_CACERT=ca.pem VEENA_USER=jobs VEENA_PASSWORD=secret-of-jobs "
+			.. "WORKER_TOPIC=jobs WORKER_NAME=a WORKER_LOG=missing/log exec /usr/bin/python3 $OLDPWD/contrib/workers/worker.py")
+		harness.eventually(60000, "health has the exception", function()
+			return n:get("/v1/health").body:find("FileNotFoundError"), harness.read(out)
+		end)
+	end)
+
 	harness.case("keeps the path and interface of worker.py, and needs no token", { nodes = 1 }, function(c)
 		local sh = shell(c)
 		sh:ok("veena topics create jobs --partitions 1 --stateless; touch work.log")
 		sh:write("program.py", RELEASED_PROGRAM)
-		sh:ok("PYTHONPATH=$OLDPWD/contrib/workers /usr/bin/python3 -B program.py", "jobs/0 has token")
+		sh:ok("cp $OLDPWD/contrib/workers/worker.py . && /usr/bin/python3 -B program.py", "status 200\njobs/0 has token")
 		sh:start("WORKER_TOPIC=jobs WORKER_NAME=a WORKER_LOG=work.log "
 			.. "exec /usr/bin/python3 -B $OLDPWD/contrib/workers/worker.py")
 		wait_for(c.dir .. "/work.log", "^a jobs 0 %d+\n")

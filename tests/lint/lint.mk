@@ -50,7 +50,7 @@ lint-js-types:
 
 # Debian's interpreter, because another one in PATH would not find Debian's packages.
 PYTHON ?= /usr/bin/python3
-PYTHON_FILES = $(filter contrib/workers/%.py contrib/python/veena/%.py,$(FILES))
+PYTHON_FILES = $(filter contrib/workers/%.py contrib/python/veena/%.py contrib/python/example.py,$(FILES))
 lint-python:
 	$(Q)$(PYTHON) -m flake8 --max-line-length 120 $(PYTHON_FILES)
 	$(Q)$(PYTHON) -m mypy --strict --no-error-summary --cache-dir $(B)/lint/mypy $(PYTHON_FILES)

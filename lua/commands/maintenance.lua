@@ -11,6 +11,7 @@ local term = require "veena.term"
 
 local PATH = "/v1/cluster/maintenance"
 local STRONG = "?consistency=strong"
+local WORKER_ID = "^(.+)%-" .. ("%x"):rep(12) .. "$" -- It captures the name.
 local WAIT_MS = 600000
 local POLL_S = 0.25
 local REFUSED_POLL_S = 1 -- Each refusal costs the leader a walk over the members' partitions.
@@ -121,6 +122,9 @@ local function start(c, call, ids)
   elseif options.wait then
     local wait = waiter(call)
     wait_until(wait, send)
+    if body and body.affected_partitions and body.affected_partitions.last_worker then
+      changes.show_warnings(body) -- The wait cannot end until the operator acts on this.
+    end
     wait_until(wait, function() return why_not_ready(c, ids) end)
     wait_until(wait, send) -- Another broker may have failed during the handover.
   else
@@ -133,8 +137,59 @@ local function start(c, call, ids)
   end)
 end
 
+-- A worker returns under a new id. If `id` is that of a worker which has left, returns the workers that have its name.
+---@return table[]? namesakes
+local function find_namesakes_of_departed(c, id)
+  local name, namesakes = id:match(WORKER_ID), {}
+  if not name then
+    return nil
+  end
+  for _, m in ipairs(c:call("GET", "/v1/cluster/members" .. STRONG).members) do
+    if m.id == id then
+      return nil
+    elseif m.kind == "worker" and m.id:match(WORKER_ID) == name then
+      table.insert(namesakes, m)
+    end
+  end
+  return namesakes
+end
+
+local function why_not_replaced(id, namesakes)
+  for _, m in ipairs(namesakes) do
+    if m.ready == false and not m.maintenance then
+      return ("%s is not ready: %s"):format(m.id, m.unready_reason)
+    end
+  end
+  if #namesakes == 0 then
+    return id .. " has left, and no worker of its name has registered"
+  end
+end
+
+-- A worker's grant ends when it leaves, but passes to its next registration if it was killed. That cannot be told from
+-- a namesake's own grant, so the operator has to decide.
+---@return string[] ids
+local function omit_departed_workers(c, ids)
+  local present = json.array{}
+  for _, id in ipairs(ids) do
+    local namesakes = find_namesakes_of_departed(c, id)
+    if not namesakes then
+      table.insert(present, id)
+    end
+    for _, m in ipairs(namesakes or {}) do
+      if m.maintenance then
+        fail(EXIT.FAILED, "%s has left, but %s is in maintenance; use that id if it is the same worker", id, m.id)
+      end
+    end
+  end
+  return present
+end
+
 -- A member that lost power looks alive for a while, so only a heartbeat from after `since_s` counts.
 local function why_not_back(c, id, since_s)
+  local namesakes = find_namesakes_of_departed(c, id)
+  if namesakes then
+    return why_not_replaced(id, namesakes)
+  end
   local m = c:call("GET", "/v1/cluster/members/" .. http.escape(id) .. STRONG)
   if m.status ~= "alive" or m.fault then
     return ("%s %s"):format(id, m.fault and "does not serve: " .. m.fault_reason or "is down")
@@ -162,7 +217,12 @@ local function stop(c, call, ids)
   end
   local wait, since_s, body, answer = waiter(call), term.monotonic(), nil, nil
   local function send()
-    body, answer = c:call("POST", PATH .. "/stop", { members = ids })
+    local request = { members = omit_departed_workers(c, ids) }
+    if #request.members > 0 then
+      body, answer = c:call("POST", PATH .. "/stop", request)
+    else
+      body, answer = request, { body = json.encode(request) }
+    end
   end
   if call.options.wait then
     for _, id in ipairs(ids) do

@@ -5,6 +5,7 @@
 #include <stdio.h>
 
 #include "base/prom.h"
+#include "fsm/workers/workers.h"
 #include "service/members/members.h"
 
 #define NAMES_SHOWN 5
@@ -185,6 +186,35 @@ static int describe_risks(struct svc_task *t, struct store_txn *txn, const struc
 	return rc;
 }
 
+static bool has_other_worker(const struct fsm_members *workers, struct str topic, struct str_list except)
+{
+	FSM_EACH_MEMBER (m, workers)
+		if (fsm_worker_receives(m, topic) && !is_listed(except, m->id))
+			return true;
+	return false;
+}
+
+/* This is not a refusal, because the shards keep running, and move as soon as another worker starts. */
+static void warn_of_last_worker(struct svc_task *t, struct store_txn *txn, const struct fsm_members *workers)
+{
+	const struct str_list ids = ((const struct maintenance_write *)t->data)->body.members;
+	struct fsm_topic topic;
+
+	FSM_EACH_MEMBER (m, workers) {
+		if (!is_listed(ids, m->id))
+			continue;
+		for (struct str rest = m->topics, name; fsm_names_next(&rest, &name);) {
+			if (fsm_get_topic(txn, name, &topic) != 0 || has_other_worker(workers, name, ids))
+				continue;
+			svc_write_warn(t, "last_worker", topic.partition_count,
+			               "no other worker can take the shards of " STR_FMT
+			               "; start one before you stop " STR_FMT,
+			               STR_ARG(name), STR_ARG(m->id));
+			return;
+		}
+	}
+}
+
 /* Loads the member table, and names an id that is not in it. */
 static enum svc_verdict check_members(struct svc_task *t, const struct fsm_members **members, struct svc_answer *a,
                                       int *rc)
@@ -224,6 +254,8 @@ static enum svc_verdict start_check(struct svc_task *t, struct store_txn *txn, s
 	/* Counting reads every partition of the members, so it is left to the check whose result is sent. */
 	if ((refusal == FSM_CANNOT_SPARE && svc_write_is_confirmed(t)) || (refusal == 0 && w->command.ignore))
 		*rc = describe_risks(t, txn, members);
+	if (refusal == 0)
+		warn_of_last_worker(t, txn, members->workers);
 	if (*rc || refusal == 0)
 		return *rc ? SVC_VERDICT_FAILED : SVC_VERDICT_OK;
 	if (refusal != FSM_CANNOT_SPARE)

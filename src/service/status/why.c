@@ -13,38 +13,13 @@
 #include "fsm/recovery/recovery.h"
 #include "fsm/serving/serving.h"
 #include "fsm/serving/withheld.h"
-#include "fsm/workers/runs.h"
-#include "fsm/workers/workers.h"
 #include "service/members/remedy.h"
 #include "service/partitions/assignments.h"
 #include "service/partitions/moves.h"
 #include "service/partitions/slow_replicas.h"
 #include "service/policies/policies.h"
-#include "service/status/layout.h"
+#include "service/status/why_internal.h"
 #include "service/topics/topics.h"
-
-struct why {
-	struct svc *svc;
-	struct store_txn *txn;
-	const struct fsm_members *members;
-	const struct fsm_topic *topic;
-	uint32_t partition;
-	struct fsm_owner o;
-	struct fsm_replicas set;
-	int64_t copies_wanted; /* by the topic */
-	const struct svc_layout_facts *layout;
-	struct fsm_cause cause;
-	const char *cause_text;   /* NULL if the cause is not known */
-	uint64_t absent_since_ms; /* Unix; 0 unless the leader is down */
-
-	/* the answer */
-	const char *code;
-	struct svc_last_word word; /* id "": no policy said anything of it */
-	char reason[700], next[400];
-	struct str blocker;
-	struct fsm_fault fault; /* the blocker's */
-	uint64_t since_ms;      /* Unix; 0 = not known */
-};
 
 static const char *status_of(const struct why *y, struct str id)
 {
@@ -80,13 +55,13 @@ static void ask(struct why *y, enum policy_kind kind)
 }
 
 /* What a later run said of the cluster is no reason for what was done before it. */
-static bool ask_who_did(struct why *y, enum policy_kind kind, raft_index index)
+bool why_find_decision(struct why *y, enum policy_kind kind, raft_index index)
 {
 	return svc_control_last_word(kind, y->topic->name, y->partition, index, &y->word);
 }
 
 /* What comes next is the kind's business: unless somebody paused it. */
-static void set_next(struct why *y, enum policy_kind kind, const char *text)
+void why_set_next(struct why *y, enum policy_kind kind, const char *text)
 {
 	struct arena scratch = { 0 };
 	struct control_pause p;
@@ -112,7 +87,7 @@ static bool somebody_receives(const struct why *y, bool anew)
 	return false;
 }
 
-static void explain_unplaced(struct why *y)
+void why_explain_unplaced(struct why *y)
 {
 	const bool any = somebody_receives(y, false);
 
@@ -121,9 +96,9 @@ static void explain_unplaced(struct why *y)
 	if (!any)
 		snprintf(y->reason, sizeof(y->reason),
 		         "no member is eligible: all are dead, draining or not placeable");
-	set_next(y, POLICY_PLACEMENT,
-	         any ? "the placement policy runs again within 10 s"
-	             : "start or uncordon a member, and the partition will be placed");
+	why_set_next(y, POLICY_PLACEMENT,
+	             any ? "the placement policy runs again within 10 s"
+	                 : "start or uncordon a member, and the partition will be placed");
 }
 
 static bool is_server(const struct why *y, struct str id)
@@ -143,7 +118,7 @@ static void explain_copying(struct why *y, const struct fsm_move *m)
 	y->blocker = to;
 	if (fsm_get_move_watch(y->svc->shared->reports, m, &watch) && watch.is_stalled) {
 		y->code = "move_stalled";
-		set_next(y, POLICY_REBALANCE, "the move is aborted, because it makes no progress");
+		why_set_next(y, POLICY_REBALANCE, "the move is aborted, because it makes no progress");
 		return;
 	}
 	if (m->caught_up) {
@@ -173,7 +148,7 @@ static void explain_moving(struct why *y, const struct fsm_move *m)
 	const bool to_dead = is_down(y, m->target), from_dead = is_down(y, m->source);
 	const raft_index began = m->move_id ? m->move_id : y->o.version;
 
-	(void)ask_who_did(y, POLICY_REBALANCE, began);
+	(void)why_find_decision(y, POLICY_REBALANCE, began);
 	y->code = to_dead ? "target_dead" : from_dead ? "source_dead" : "moving";
 	y->blocker = to_dead ? m->target : m->source;
 	y->since_ms = fsm_time_of(y->svc->shared->fsm, began);
@@ -181,7 +156,7 @@ static void explain_moving(struct why *y, const struct fsm_move *m)
 		snprintf(y->reason, sizeof(y->reason), "the move from " STR_FMT " to " STR_FMT " is in progress",
 		         STR_ARG(m->from), STR_ARG(m->target));
 	if (to_dead)
-		set_next(y, POLICY_REBALANCE, "the rebalance aborts the move and plans another");
+		why_set_next(y, POLICY_REBALANCE, "the rebalance aborts the move and plans another");
 	else if (from_dead)
 		snprintf(y->next, sizeof(y->next),
 		         "restart " STR_FMT "; if it is gone for good, `veena members lost` discards its data",
@@ -215,7 +190,7 @@ static void explain_dead_owner(struct why *y)
 		if (!y->word.reason[0])
 			snprintf(y->reason, sizeof(y->reason), "the leader " STR_FMT " is %s", STR_ARG(y->o.owner),
 			         owner && owner->alive ? "not heartbeating" : "dead");
-		set_next(y, POLICY_FAILOVER, "another in-sync replica becomes the leader");
+		why_set_next(y, POLICY_FAILOVER, "another in-sync replica becomes the leader");
 		return;
 	}
 	snprintf(y->reason, sizeof(y->reason), "the only replica is on " STR_FMT ", which is %s", STR_ARG(y->o.owner),
@@ -237,9 +212,10 @@ static void explain_missing_log_end(struct why *y)
 			y->blocker = y->set.items[i].id;
 	}
 	snprintf(y->reason, sizeof(y->reason), "no replica is known to hold every acknowledged record");
-	set_next(y, POLICY_FAILOVER,
-	         "the best log is elected once every replica has reported its log end; start the missing brokers, or "
-	         "run `veena elect` to choose among the live ones");
+	why_set_next(
+	    y, POLICY_FAILOVER,
+	    "the best log is elected once every replica has reported its log end; start the missing brokers, or "
+	    "run `veena elect` to choose among the live ones");
 }
 
 static void explain_leaderless(struct why *y)
@@ -256,7 +232,7 @@ static void explain_leaderless(struct why *y)
 	}
 	if (!y->word.id[0])
 		snprintf(y->reason, sizeof(y->reason), "no in-sync replica is alive");
-	set_next(
+	why_set_next(
 	    y, POLICY_FAILOVER,
 	    "start a member with an in-sync or eligible replica; or run `veena elect` to elect another replica and "
 	    "lose the newest records");
@@ -276,8 +252,8 @@ static void explain_leader_fault(struct why *y, struct fsm_fault f)
 		         STR_ARG(y->o.owner));
 	} else if (y->set.count > 1) {
 		ask(y, POLICY_FAILOVER);
-		set_next(y, POLICY_FAILOVER,
-		         "a complete replica without a fault takes over; if there is none, repair the leader");
+		why_set_next(y, POLICY_FAILOVER,
+		             "a complete replica without a fault takes over; if there is none, repair the leader");
 	} else {
 		snprintf(y->next, sizeof(y->next), "repair " STR_FMT ", which has the only replica",
 		         STR_ARG(y->o.owner));
@@ -390,9 +366,9 @@ static bool explain_copies(struct why *y)
 	ask(y, POLICY_REBALANCE);
 	snprintf(y->reason, sizeof(y->reason), "the partition has %zu of %" PRId64 " replicas", y->set.count,
 	         y->copies_wanted);
-	set_next(y, POLICY_REBALANCE,
-	         somebody_receives(y, true) ? "the rebalance adds a replica, if max_moves and the layout allow one"
-	                                    : "start or uncordon another member, and a replica will be added");
+	why_set_next(y, POLICY_REBALANCE,
+	             somebody_receives(y, true) ? "the rebalance adds a replica, if max_moves and the layout allow one"
+	                                        : "start or uncordon another member, and a replica will be added");
 	return true;
 }
 
@@ -402,15 +378,15 @@ static void explain_cause(struct why *y)
 	const unsigned kind = (unsigned)y->cause.agent - FSM_BY_POLICY;
 
 	if (y->cause_text) {
-		if (kind >= POLICY_KIND_COUNT || !ask_who_did(y, (enum policy_kind)kind, y->cause.index) ||
+		if (kind >= POLICY_KIND_COUNT || !why_find_decision(y, (enum policy_kind)kind, y->cause.index) ||
 		    !y->word.reason[0])
 			snprintf(y->reason, sizeof(y->reason), "%s", y->cause_text);
-	} else if (!ask_who_did(y, POLICY_PLACEMENT, fsm_index_of_version(y->txn, y->o.version))) {
+	} else if (!why_find_decision(y, POLICY_PLACEMENT, fsm_index_of_version(y->txn, y->o.version))) {
 		snprintf(y->reason, sizeof(y->reason), "the cause of its last change was not recorded");
 	}
 }
 
-static void explain_placed(struct why *y)
+void why_explain_placed(struct why *y)
 {
 	const struct fsm_member *m = fsm_members_find(y->members, y->o.owner);
 	struct fsm_drain drain;
@@ -419,9 +395,10 @@ static void explain_placed(struct why *y)
 		y->code = "owner_draining";
 		y->blocker = m->id;
 		ask(y, y->set.count > 1 ? POLICY_FAILOVER : POLICY_REBALANCE);
-		set_next(y, y->set.count > 1 ? POLICY_FAILOVER : POLICY_REBALANCE,
-		         somebody_receives(y, false) ? "the partition moves to another member, subject to max_moves"
-		                                     : "the partition moves once another member accepts partitions");
+		why_set_next(y, y->set.count > 1 ? POLICY_FAILOVER : POLICY_REBALANCE,
+		             somebody_receives(y, false)
+		                 ? "the partition moves to another member, subject to max_moves"
+		                 : "the partition moves once another member accepts partitions");
 		if (!y->word.reason[0])
 			snprintf(y->reason, sizeof(y->reason), STR_FMT " is draining", STR_ARG(m->id));
 		if (y->set.count <= 1 && fsm_get_drain(y->txn, m->id, &drain) == 0 && drain.code.len)
@@ -436,7 +413,7 @@ static void explain_placed(struct why *y)
 	if (y->o.pinned)
 		snprintf(y->next, sizeof(y->next), "nothing: the partition is pinned, so the rebalance skips it");
 	else
-		set_next(y, POLICY_REBALANCE, "nothing, unless the rebalance finds a better place");
+		why_set_next(y, POLICY_REBALANCE, "nothing, unless the rebalance finds a better place");
 }
 
 static void put(const struct why *y, const char *state, struct json_writer *w)
@@ -480,83 +457,6 @@ static void explain_reversible_cause(struct why *y)
 		snprintf(y->next, sizeof(y->next), "%s", remedy);
 }
 
-static void explain_unowned_shard(struct why *y)
-{
-	if (fsm_is_fenced(y->txn, y->topic->name)) {
-		y->code = "awaiting_leases";
-		snprintf(y->reason, sizeof(y->reason),
-		         "workers of a deleted topic of this name, or of an earlier cluster, may still hold leases");
-		snprintf(y->next, sizeof(y->next),
-		         "the shard is placed once those have run out, which takes up to %d s",
-		         WORKER_LEASE_MAX_MS / 1000);
-	} else if (fsm_topic_has_receiver(y->members, y->topic->name, STR_LIT(""))) {
-		explain_unplaced(y);
-	} else {
-		y->code = "no_receivers";
-		snprintf(y->reason, sizeof(y->reason), "no worker accepts shards of the topic");
-		set_next(y, POLICY_PLACEMENT, "start or uncordon a worker, such as with `veena worker`");
-	}
-}
-
-static void explain_handover(struct why *y)
-{
-	const uint64_t stuck_s = svc_handover_stuck_s(y->svc, y->txn, y->topic->name, y->partition, y->o.move_id);
-
-	y->code = stuck_s ? "handover_stuck" : "moving";
-	y->blocker = y->o.owner;
-	if (stuck_s)
-		snprintf(y->reason, sizeof(y->reason), STR_FMT " was asked to release the shard %" PRIu64 " s ago",
-		         STR_ARG(y->o.owner), stuck_s);
-	else if (!ask_who_did(y, POLICY_REBALANCE, y->o.move_id))
-		snprintf(y->reason, sizeof(y->reason), "the shard is moving to " STR_FMT, STR_ARG(y->o.target));
-	if (fsm_handover_is_confirmed(y->txn, y->topic->name, y->partition, y->o.move_id)) {
-		snprintf(y->next, sizeof(y->next),
-		         STR_FMT " starts once " STR_FMT " has released the shard or lost its lease%s",
-		         STR_ARG(y->o.target), STR_ARG(y->o.owner), stuck_s ? "; restart the owner" : "");
-		return;
-	}
-	y->blocker = y->o.target;
-	snprintf(y->next, sizeof(y->next), STR_FMT " keeps the shard until " STR_FMT " has sent a heartbeat",
-	         STR_ARG(y->o.owner), STR_ARG(y->o.target));
-}
-
-static void explain_idle_shard(struct why *y, struct fsm_fault f)
-{
-	const bool is_starting = f.cause == FSM_FAULT_STARTING;
-
-	y->code = is_starting ? "shard_starting" : "shard_failed";
-	y->blocker = y->o.owner;
-	y->fault = f;
-	snprintf(y->reason, sizeof(y->reason), "not running on " STR_FMT ": " STR_FMT, STR_ARG(y->o.owner),
-	         STR_ARG(f.reason));
-	snprintf(y->next, sizeof(y->next), "%s",
-	         is_starting ? "the route is alive once the worker reports that the shard runs"
-	                     : "see the worker's log; another worker tries once this one gives the shard up or stops");
-}
-
-/* A worker is never dead: it is forgotten. */
-static void explain_shard(struct why *y, struct fsm_fault run)
-{
-	struct fsm_shard_fault fault;
-
-	if (y->o.owner.len == 0) {
-		explain_unowned_shard(y);
-	} else if (y->o.target.len > 0) {
-		explain_handover(y);
-	} else if (run.cause) {
-		explain_idle_shard(y, run);
-	} else if (fsm_get_shard_fault(y->txn, y->topic->name, y->partition, fsm_steady_ms(y->svc->shared->fsm),
-	                               &fault)) {
-		y->code = "shard_failed";
-		snprintf(y->reason, sizeof(y->reason), "the shard failed on " STR_FMT ": " STR_FMT,
-		         STR_ARG(fault.worker), STR_ARG(fault.reason));
-		snprintf(y->next, sizeof(y->next), STR_FMT " runs it now; if it fails there too, another worker tries",
-		         STR_ARG(y->o.owner));
-	} else {
-		explain_placed(y);
-	}
-}
-
 static int explain(struct why *y, struct json_writer *w)
 {
 	fsm_topic_owner(y->topic, y->partition, &y->o);
@@ -575,11 +475,11 @@ static int explain(struct why *y, struct json_writer *w)
 	y->cause_text = y->cause.change ? svc_describe_cause(y->txn, &y->cause, &y->svc->arena) : NULL;
 	y->since_ms = fsm_time_of(y->svc->shared->fsm, fsm_index_of_version(y->txn, y->o.version));
 	if (y->topic->stateless)
-		explain_shard(y, fault);
+		why_explain_shard(y, fault);
 	else if (fsm_partition_is_held(y->txn, y->topic->name, y->partition))
 		explain_held(y);
 	else if (strcmp(state, "unplaced") == 0)
-		explain_unplaced(y);
+		why_explain_unplaced(y);
 	else if (strcmp(state, "leaderless") == 0)
 		explain_leaderless(y);
 	else if (fault.cause != FSM_FAULT_NONE && fault.cause != FSM_FAULT_DOWN)
@@ -587,7 +487,7 @@ static int explain(struct why *y, struct json_writer *w)
 	else if (y->o.target.len == 0 && is_down(y, y->o.owner))
 		explain_dead_owner(y);
 	else if (moves.count == 0)
-		explain_placed(y);
+		why_explain_placed(y);
 	else if (!explain_follower_fault(y))
 		explain_moving(y, moves.items);
 	explain_reversible_cause(y);

@@ -277,6 +277,15 @@ local function degrade(page, leader, sessions)
 	assert.equal("broker-6", page:texts("td a")[1])
 end
 
+local function show_unready_worker(page, leader)
+	local fleet = require "cluster.fake_workers"(leader)
+	local worker = fleet:add{ "missing" }
+	page:go("members/" .. worker.id, "none of its topics exists")
+	page:sees("not ready")
+	page:go("members/broker-2", "broker-2")
+	worker:request("delete", "")
+end
+
 local function operate_members(page, leader)
 	local function member() return leader:get("/v1/cluster/members/broker-2", 200).json end
 	page:go("members/broker-2", "Start maintenance")
@@ -452,6 +461,7 @@ describe("the dashboard", function()
 			operate_moves(page, leader)
 			operate_members(page, leader)
 			read_log(page, leader, sessions)
+			show_unready_worker(page, leader)
 			browse_with_few_grants(page, leader)
 			lose_quorum(page, follower, "http://" .. address)
 			-- The failed requests were deliberate; a script error or a blocked source is not.

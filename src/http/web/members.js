@@ -58,6 +58,7 @@ const drainBadge = ({ drain: d, decommission_blocked: blocked }) => (blocked?.le
 const statusBadges = (m) => inline(
   !isDown(m) && isUnreachable(m) ? badge("bad", "unreachable") :
     badge(isDown(m) ? "bad" : "good", statusText(m)),
+  m.ready === false && badge("warn", "not ready"),
   m.draining && drainBadge(m), m.maintenance && maintenanceBadge(m), restrictionBadge(m));
 
 /** As in placement, a label stands in for a missing tag. @param {Api.Member} m @param {string} tag */
@@ -163,7 +164,7 @@ function memberDetails(m) {
       m.decommission_blocked?.map((b) => notice("warn", `Blocked: ${b.message}`))], link(href(["moves"]), "Moves")),
     card(null, facts({
       Status: statusBadges(m), Kind: m.kind, Address: m.addr || undefined, Topics: m.topics?.join(", "),
-      Heartbeat: ago(m.heartbeat_age_seconds * 1000),
+      Heartbeat: ago(m.heartbeat_age_seconds * 1000), "Not ready": m.unready_reason,
       Fault: m.fault_reason, "Recent failures": m.failures ? count(m.failures) : undefined,
       Leaders: count(m.owned_partitions), Replicas: count(m.replicas), Data: bytes(stats?.bytes), Disk: diskBar(stats),
       Tags: pairs(m.tags), Labels: pairs(m.labels), Load: custom.length > 0 && pairs(Object.fromEntries(custom)),

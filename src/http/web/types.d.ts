@@ -31,6 +31,7 @@ declare namespace Api {
   interface Member {
     id: string; addr: string; kind: string; status: string; broker_status?: string; topics?: string[];
     fault?: string; fault_reason?: string; failures?: number; delayed?: boolean;
+    ready?: boolean; unready_reason?: string;
     withheld?: { work: boolean; leadership: boolean; in_sync: boolean };
     draining: boolean; placeable: boolean; owned_partitions: number; replicas: number; heartbeat_age_seconds: number;
     tags: Record<string, string>; labels: Record<string, string>; decommission_blocked?: { message: string }[];

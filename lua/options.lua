@@ -59,6 +59,7 @@ end
 
 local HINTS = { ["--force"] = "--yes", ["--password"] = "--password-file", ["--token"] = "--token-file",
   ["--endpoints"] = "--url", ["--server"] = "--url", ["--format"] = "-o" }
+local PROGRAM_ADVICE = "; put -- before a command that has options of its own"
 
 -- The message omits an attached value, which may be a password.
 local function unknown_option(word, advice)
@@ -235,7 +236,7 @@ function options.read_verb(verb, words, from_lua)
     elseif words[i]:find("^%-%-") or not from_lua and options.find(verb.options, words[i]) then
       local after, problem = read_option(words, i, verb.options, call.options)
       if not after then
-        return nil, problem
+        return nil, problem .. (verb.runs_program and #call.args > 0 and PROGRAM_ADVICE or "")
       end
       i = after
     else
@@ -256,7 +257,7 @@ function options.read_verb(verb, words, from_lua)
   end
   for _, at in ipairs(dashed) do
     if #call.args > most or not takes_dash(verb, at) then
-      return nil, unknown_option(call.args[at])
+      return nil, unknown_option(call.args[at], verb.runs_program and PROGRAM_ADVICE)
     end
   end
   if #call.args < least then

@@ -86,6 +86,10 @@ local function run(c, call)
   elseif not is_executable(uv, call.args[1]) then
     usage("%s is not an executable file", call.args[1])
   end
+  if o.addr and (o.addr:find("^0%.0%.0%.0:") or o.addr:find("^%[::%]:")) then
+    io.stderr:write(("warning: routes will show --addr %s, which other hosts cannot reach; use this host's address\n")
+      :format(o.addr))
+  end
   local host = uv.os_gethostname():gsub("[^%w._-]", "-"):sub(1, NAME_MAX)
   client.current = c
   require("veena.worker").run{

@@ -2,6 +2,7 @@
  * a request that arrives while it starts is not lost, and a signal that is meant for the command does not end it. */
 #include "cli/reaper.h"
 
+#include <errno.h>
 #include <fcntl.h>
 #include <signal.h>
 #include <stdio.h>
@@ -59,7 +60,10 @@ static void exec_command(const struct reaper_command *c)
 
 static noreturn void fail_to_run(const struct reaper_command *c)
 {
-	dprintf(STDERR_FILENO, "cannot run %s: %m\n", c->argv[0]);
+	/* The worker found the file when it started, so it is more likely the interpreter that is missing. */
+	const char *advice =
+	    errno == ENOENT ? "; if the file exists, check its #! line, which must not end in CRLF" : "";
+	dprintf(STDERR_FILENO, "cannot run %s: %m%s\n", c->argv[0], advice);
 	_exit(EXIT_CANNOT_RUN);
 }
 

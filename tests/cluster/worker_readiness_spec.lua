@@ -63,6 +63,31 @@ describe("veena worker", function()
 		assert.matches("jobs/1 +a%-%x+ +" .. host .. ":18101 +running", sh:ok(login .. "veena route jobs größe"))
 	end)
 
+	harness.case("gives the shards of several topics their own ports, and ignores SIGHUP under nohup", OPTIONS, function(c)
+		local n, sh = set_up(c, 20, { partitions = 2 }), shell(c)
+		local _, out = sh:start("echo pid $$; VEENA_USER=admin VEENA_PASSWORD=secret-of-admin exec nohup veena"
+			.. " worker --topic more --topic jobs --addr 127.0.0.1:8100 --shard-ports -- "
+			.. "sh -c 'echo port $SHARD_PORT; exec sleep 100'")
+		wait_for(out, "jobs/1: port 8103")
+		wait_for_route(n, "addr", "127.0.0.1:8101")
+		assert(os.execute("kill -HUP " .. wait_for(out, "pid (%d+)")))
+		n:post("/v1/topics", { name = "more", partitions = 2, stateless = true }, 201)
+		wait_for(out, "more/0: port 8100")
+		wait_for(out, "more/1: port 8102")
+		assert.not_matches("leaving", harness.read(out))
+	end)
+
+	harness.case("explains a missing --, a wildcard address and a script with CRLF", OPTIONS, function(c)
+		set_up(c, 20, { partitions = 1 })
+		local sh = shell(c)
+		sh:exits(2, "veena worker --topic jobs ls -l", "before a command")
+		sh:exits(2, "veena worker --topic jobs ls --all", "before a command")
+		sh:write("job", "#!/bin/sh\r\nsleep 100\r\n")
+		local _, out = sh:start(("chmod +x job; VEENA_TOKEN=%s exec veena worker --topic jobs --addr 0.0.0.0:80 ./job")
+			:format(c.token))
+		wait_for(out, "other hosts cannot reach.*must not end in CRLF")
+	end)
+
 	local held_back = { nodes = 1, alone = true, auth = OPTIONS.auth, flags = { "--max-entry-type", "143" } }
 	harness.case("begins to report states when an upgrade ends, without a restart", held_back, function(c)
 		local n, port = set_up(c, 20, { partitions = 2 }), proc.free_ports(1)[1]

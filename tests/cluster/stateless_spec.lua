@@ -127,6 +127,18 @@ describe("stateless topics", function()
 		assert.equal("shard_failed", why(node, shard.partition).code)
 	end)
 
+	harness.case("are healthy again once the worker of a failed shard has left", CLUSTER, function(c)
+		local _, fleet, sh = begin(c, 1)
+		local broken = fleet:add(JOBS)
+		fleet:settle(1)
+		local good = fleet:add(JOBS)
+		broken:release("jobs/0", "exit status 3")
+		fleet:run("the shard moves", function() return fleet.last["jobs/0"].worker == good end)
+		sh:exits(1, "veena health", "jobs/0 failed on " .. broken.id)
+		fleet:retire(broken)
+		fleet:run("health recovers", function() return sh:start("veena health")() == 0 end)
+	end)
+
 	harness.case("try a failing shard on each permitted worker in turn", CLUSTER, function(c)
 		local node, fleet = begin(c, 1)
 		node:put("/v1/policies/layout", { source = [[--!veena 2

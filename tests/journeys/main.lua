@@ -83,7 +83,7 @@ local function report(step, seconds, lost, longest)
 		counts[result] = counts[result] + 1
 	end
 	for i = 1, math.min(#ledger.problems, PROBLEMS_SHOWN) do
-		print(("Failure -> %s: %s"):format(step.name, ledger.problems[i]))
+		print(("%s -> %s: %s"):format(step.pending and "Known" or "Failure", step.name, ledger.problems[i]))
 	end
 end
 

@@ -44,6 +44,17 @@ step("rollback", { needs = "rule" }, function()
 	await_replicas("b[123]")
 end)
 
+-- The deploy must stop at the first machine, and the same loop must bring the old release back.
+step("bad-deploy", {}, function()
+	run("cp job job.good && sed -i 's/^release=.*/exit 1/' job")
+	local status = operator.try(operator.commands(WORKERS, "Deploy a new release")[1])
+	assert(status and status ~= 0, "the deploy of a broken release did not fail")
+	run("cmp job.good hosts/w2/opt/jobs/job && veena health | grep shard_failed")
+	clients.await_progress()
+	run("mv job.good job")
+	follow(WORKERS, "Deploy a new release")
+end)
+
 step("restart-servers", {}, function() follow(ROUTINE, "Restart the servers") end)
 
 step("restart-brokers", {}, function() follow(ROUTINE, "Restart the brokers") end)

@@ -92,7 +92,8 @@ static const char *describe_offline(struct store_txn *txn, struct arena *arena)
 	                    count_others(&found.stalled, arena));
 }
 
-/* The shards that workers have released with an error. They may well run elsewhere by now. */
+/* The shards that workers have released with an error. They may well run elsewhere by now. A failure ends with
+ * its worker's registration, so that health recovers as soon as a bad release is rolled back. */
 static const char *describe_given_up(struct store_txn *txn, uint64_t steady_ms, struct arena *arena)
 {
 	struct fsm_place_iter it = { 0 };
@@ -101,7 +102,8 @@ static const char *describe_given_up(struct store_txn *txn, uint64_t steady_ms, 
 	size_t count = 0;
 
 	for (int rc = fsm_shard_faults_open(&it, txn); rc == 0 && fsm_place_next(&it, &at) == 0;) {
-		if (!fsm_get_shard_fault(txn, at.topic, at.partition, steady_ms, &fault))
+		if (!fsm_get_shard_fault(txn, at.topic, at.partition, steady_ms, &fault) ||
+		    !fsm_is_worker(txn, fault.worker))
 			continue;
 		if (count++ == 0 || fault.steady_ms > latest.steady_ms) {
 			latest = fault;

@@ -19,6 +19,7 @@ local liveness = {
   params = {
     set_aside_slow = true, -- false: a slow broker is reported in health, but keeps its place
   },
+  use_review = true, -- A policy that also has `judge` needs this, or the core does not call its `review`.
 }
 
 -- Most times below are multiples of this period, which is 10 s by default.

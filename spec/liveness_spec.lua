@@ -61,6 +61,7 @@ describe("a silent member", function()
 
   for name, form in pairs{
     ["alone"] = "return { judge = judge }",
+    ["beside a helper named review"] = "return { judge = judge, review = function() error('called') end }",
     ["in the built-in table"] = "shipped.judge = judge return shipped",
     ["over the built-in table"] = "return setmetatable({ judge = judge }, { __index = shipped })",
   } do
@@ -233,6 +234,12 @@ describe("an ordinary mistake", function()
     assert.is_nil(advice.missing_verdicts(c, always("{ reason = 'an operator decides' }")))
     assert.is_nil(advice.missing_verdicts(c, SHIPPED))
     assert.is_nil(advice.missing_verdicts(c, policy("return { review = shipped.review }")))
+  end)
+
+  it("gets a warning if judge hides review", function()
+    local both = "return { judge = shipped.judge, review = shipped.review, use_review = %s }"
+    assert.matches("add `use_review = true`", advice.held_verdicts(fleet(3), policy(both:format("nil"))))
+    assert.is_nil(advice.held_verdicts(fleet(3), policy(both:format("true"))))
   end)
 
   it("in a policy is explained", function()

@@ -252,6 +252,7 @@ local TYPES = [[
 ---@field copies fun(self, id: string): veena.Assignments
 ---@field lacking fun(self, below: integer): veena.Assignments
 ---@field surplus fun(self): veena.Assignments
+---@field evidence fun(self): table<string, table>
 ---@field stalled fun(self, seconds: number): { topic: string, partition: integer, id: string, stalled_s: integer }[]
 ---@field load fun(self, id: string): integer
 ---@field counts fun(self, id: string): veena.Counts
@@ -268,6 +269,8 @@ local TYPES = [[
 ---@field place? fun(cluster: veena.Cluster, topic: veena.Topic, partitions: integer[]): veena.Owners, veena.Reasons?
 ---@field allowed? fun(cluster: veena.Cluster, topic: veena.Topic, p: integer, member: veena.Member): boolean, string?
 ---@field plan? fun(cluster: veena.Cluster): veena.Intent[], string?
+---@field review? fun(cluster: veena.Cluster, member: veena.Member, evidence: table): table?
+---@field use_review? boolean
 ---@field judge? fun(cluster: veena.Cluster, member: veena.Member): "dead"?, string?
 ---@field finished? fun(cluster: veena.Cluster, member: veena.Member): boolean, string?
 ---@field elect? fun(cluster: veena.Cluster, assignment: veena.Assignment): string?, string?

@@ -175,7 +175,11 @@ function advice.held_verdicts(c, policy)
       end
     end
   end
-  if not veena.fields(policy).review or floor_s < dead_s and is_held_at(dead_s - 0.5) then
+  local fields = veena.fields(policy)
+  if fields.review and not fields.use_review then
+    return ("`review` is not called, because the policy has `judge`, which decides after dead_after_s (%d s); "
+      .. "to use `review`, remove `judge` or add `use_review = true` to the policy's table"):format(dead_s)
+  elseif not fields.review or floor_s < dead_s and is_held_at(dead_s - 0.5) then
     return ("`judge` is called only after dead_after_s (%d s) of silence; for an earlier verdict, use `review`")
       :format(dead_s)
   elseif is_held_at(floor_s - 0.5) then
@@ -189,7 +193,7 @@ end
 ---@param policy userdata
 ---@return string?
 function advice.missing_verdicts(c, policy)
-  for _, m in ipairs(veena.fields(policy).review and advice.sample_members(c, PROBES) or {}) do
+  for _, m in ipairs(veena.fields(policy).use_review and advice.sample_members(c, PROBES) or {}) do
     m.silent_s = c:setting("dead_after_s") + 30 * 86400
     local ok, r = pcall(veena.try, policy, c, { kind = "liveness", member = m })
     if ok and #r.intents + #r.refused == 0 and (r.reason or "") == "" then

@@ -204,7 +204,7 @@ local function smoke(veena, texts, c, kinds, changes, is_held_back)
       out.warnings[#out.warnings + 1] = advice.held_verdicts(c, policy)
       out.warnings[#out.warnings + 1] = advice.missing_verdicts(c, policy)
       -- An older leader would ignore `review`, and reject the built-in policy's parameter.
-      out.needs_format_5 = veena.fields(policy).review and advice.mentions(text, "review")
+      out.needs_format_5 = veena.fields(policy).use_review and advice.mentions(text, "review")
         or (info.overrides or ""):find('"set_aside_slow"', 1, true) ~= nil
     end
     add_all(out.warnings, advice.warnings(policy))

@@ -273,7 +273,7 @@ end
 
 -- Other kinds are asked about each member they concern.
 function Trial:ask_others()
-  if self.policies.liveness and not self.has_reviewed and veena.fields(self.policies.liveness).review then
+  if self.policies.liveness and not self.has_reviewed and veena.fields(self.policies.liveness).use_review then
     self.has_reviewed = true
     self:review_faults()
   end

@@ -143,15 +143,32 @@ static LUA_JUMPS void call_review(lua_State *L, const struct reviews *all, struc
 		call_judge(L, all, r);
 }
 
+static LUA_JUMPS int push_policy_field(lua_State *L, const char *name)
+{
+	cluster_view_push_policy(L);
+	lua_pushstring(L, name);
+	const int type = lua_rawget(L, -2);
+	lua_remove(L, -2);
+	return type;
+}
+
+/* Every policy from before `review` has `judge`, and may export a helper that happens to have the new name. */
+bool liveness_uses_review(lua_State *L)
+{
+	const bool has_review = push_policy_field(L, "review") == LUA_TFUNCTION;
+	const bool has_judge = push_policy_field(L, "judge") == LUA_TFUNCTION;
+	const bool opts_in = push_policy_field(L, "use_review") == LUA_TBOOLEAN && lua_toboolean(L, -1);
+	lua_pop(L, 3);
+	return has_review && (opts_in || !has_judge);
+}
+
 static LUA_JUMPS void push_functions(lua_State *L)
 {
-	if (policy_push_optional(L, "review")) {
-		cluster_view_push_policy(L);
-		lua_pushliteral(L, "judge");
-		lua_rawget(L, -2);
-		lua_remove(L, -2);
+	if (policy_push_optional(L, "review") && liveness_uses_review(L)) {
+		push_policy_field(L, "judge");
 		return;
 	}
+	lua_settop(L, AT_REVIEW - 1);
 	sandbox_push_chunk(L, "shipped.liveness", policy_shipped(POLICY_LIVENESS));
 	lua_getfield(L, -1, "review");
 	lua_remove(L, -2);

@@ -37,6 +37,9 @@ struct reviews {
 	bool always_judges; /* A trial run calls `judge` even before dead_after_s. */
 };
 
+/* Does the core call the loaded policy's own `review`, rather than the built-in one? */
+LUA_JUMPS bool liveness_uses_review(lua_State *L);
+
 /* Fills `items` with the suspect members. With REVIEW_MOVES alone, those are the targets of stalled moves. */
 void liveness_select(struct reviews *all);
 /* Calls the policy for each item in one run, and validates the results. ERR_INVALID if no policy returned one. */

@@ -8,6 +8,7 @@
 #include "base/buf.h"
 #include "base/mem.h"
 #include "control/calls/admission.h"
+#include "control/calls/liveness.h"
 #include "control/policy/policy.h"
 #include "control/sandbox/lua_value.h"
 #include "control/sandbox/source.h"
@@ -345,6 +346,8 @@ static LUA_JUMPS int push_fields(lua_State *L)
 		lua_rawset(L, -5);
 	}
 	count_review_as_judge(L);
+	if (liveness_uses_review(L))
+		lua_set_bool(L, "use_review", true);
 	lua_pushliteral(L, "check");
 	lua_pushvalue(L, -1);
 	lua_rawget(L, -4);
@@ -353,7 +356,7 @@ static LUA_JUMPS int push_fields(lua_State *L)
 }
 
 /* veena.fields(policy): `true` by the name of each of its functions, and `check`, what it says of itself to the
- * checker. Kept, since the text does not change. */
+ * checker. `use_review` is set if the core would call its `review`. Kept, since the text does not change. */
 int spec_fields(lua_State *L)
 {
 	struct spec_policy *p = luaL_checkudata(L, 1, SPEC_POLICY_TYPE);

@@ -268,6 +268,13 @@ describe("an ordinary mistake", function()
 end)
 
 describe("veena.settle", function()
+  it("lets no time pass, gives no verdicts and leaves its argument unchanged", function()
+    local c = fleet(3):after{ seconds = 40, silent = { "b2" } }:with{ topics = { { name = "u", partitions = 1 } } }
+    local settled, passes = veena.settle({ placement = veena.shipped("placement"), liveness = SHIPPED }, c)
+    assert.same({ 1, c.now, "alive" }, { passes, settled.now, settled:member("b2").status })
+    assert.same({ "unplaced", "placed" }, { c:assignment("u", 0).state, settled:assignment("u", 0).state })
+  end)
+
   it("places the topics if it gets only a liveness policy", function()
     local c = veena.cluster{ members = { "b1" }, topics = { { name = "t", partitions = 1 } } }
     assert.equal("b1", veena.settle({ liveness = SHIPPED }, c):assignment("t", 0).owner_id)

@@ -19,7 +19,8 @@ local PATIENCE_S = 86400 -- A policy that has not decided about a fault by then 
 ---@field fault_s number when the faults last changed
 ---@field needs_service boolean a partition may lack an owner
 ---@field deadline_ms? number no further pass starts after this value of veena.now_ms()
----@field policies table<string, userdata>
+---@field policies table<string, userdata> by kind; a kind without a policy decides nothing
+---@field pace? fun(run: veena.Run, limits: veena.RunLimits, idle: integer): number? replaces the time between passes
 ---@field report table
 ---@field progress fun(changes: integer)
 ---@field observe? fun(kind: string, result: table) sees each decision before it is applied
@@ -119,9 +120,11 @@ end
 ---@param kind string
 ---@return boolean changed, table result
 local function decide(run, kind, args)
+  if not run.policies[kind] then
+    return false, { reasons = {}, refused = {} }
+  end
   args.kind, args.layout = kind, run.policies.layout
   local report, r = run.report, veena.try(run.policies[kind], run.cluster, args)
-  local target = run.brokers or run.cluster
   if run.observe then
     run.observe(kind, r)
   end
@@ -131,6 +134,7 @@ local function decide(run, kind, args)
   for _, refusal in ipairs(r.refused) do
     report.refused[refusal.code] = (report.refused[refusal.code] or 0) + 1
   end
+  local target = run.brokers or run.cluster
   if #r.intents > 0 then
     target:apply(r.intents, true)
   end
@@ -323,7 +327,8 @@ end
 ---@return boolean converged no copy is in flight, and the last `quiet_s` (at most half of the run) had no change
 function Run:settle(limits)
   local report, brokers = self.report, self.brokers
-  local pace, quiet_s = brokers and pace_realistic or pace_ideal, limits.quiet_s or default_quiet_s(self)
+  local pace = self.pace or brokers and pace_realistic or pace_ideal
+  local quiet_s = limits.quiet_s or default_quiet_s(self)
   local stop = self.now_s + (limits.run_s or limits.limit_s or brokers and LIMIT_S or math.huge)
   local busy_at, idle = self.now_s, 0
   local function is_settled(idle_s)

@@ -4,58 +4,49 @@
 --
 -- In each pass partitions without an owner are placed, moves are planned, and those under way come to their end.
 -- `moves` lists every move in the order in which it was set. Without a fixpoint within `passes` that is an error.
+-- It drives the loop of veena.simulate with the clock stopped, and without failover or liveness.
 
+local leader = require "veena.spec.leader"
 local veena = require "veena.spec"
 
-local function place_all(policies, c, settled)
-  for topic in c:topics() do
-    local waiting = false
-    for _, a in ipairs(c:assignments(topic.name)) do
-      waiting = waiting or a.state == "unplaced"
-    end
-    local r = waiting and veena.try(policies.placement, c, { topic = topic.name, layout = policies.layout })
-    if r and #r.intents > 0 then
-      c, settled = c:apply(r.intents), false
-    end
+local function select_policies(policies)
+  -- Neither a layout nor a liveness policy places anything by itself.
+  if (policies.layout or policies.liveness) and not (policies.placement or policies.rebalance) then
+    return { layout = policies.layout, placement = veena.shipped("placement"), rebalance = veena.shipped("rebalance") }
   end
-  return c, settled
+  return { layout = policies.layout, placement = policies.placement, rebalance = policies.rebalance }
 end
 
-local function rebalance(policies, c, moves, settled)
-  local r = veena.try(policies.rebalance, c, { placement = policies.placement, layout = policies.layout })
-  if #r.intents == 0 then
-    return c, settled
-  end
-  for _, intent in ipairs(r.intents) do
+local function add_moves(moves, c, intents)
+  for _, intent in ipairs(intents) do
     if intent.to then
       local a = c:assignment(intent.topic, intent.partition)
       moves[#moves + 1] = { topic = intent.topic, partition = intent.partition, from = intent.from or a.owner_id,
         to = intent.to, reason = intent.reason }
     end
   end
-  return c:apply(r.intents), false
 end
 
 return function(policies, c, options)
   local limit = options and options.passes or 50
-  local moves = {}
-  -- Neither a layout nor a liveness policy places anything by itself.
-  if (policies.layout or policies.liveness) and not (policies.placement or policies.rebalance) then
-    policies = { layout = policies.layout, placement = veena.shipped("placement"),
-      rebalance = veena.shipped("rebalance") }
+  local run, moves, is_settled = leader.new(), {}, false
+  run.policies, run.cluster = select_policies(policies), c
+  function run.observe(kind, result)
+    if #result.intents > 0 and run.cluster == c then
+      run.cluster = c:apply{} -- The loop changes its cluster in place, so it needs a copy from here on.
+    end
+    if kind == "rebalance" then
+      add_moves(moves, run.cluster, result.intents)
+    end
   end
-  for pass = 1, limit do
-    local settled = true
-    if policies.placement then
-      c, settled = place_all(policies, c, settled)
-    end
-    if policies.rebalance then
-      c, settled = rebalance(policies, c, moves, settled)
-    end
-    if settled then
-      return c, pass - 1, moves
-    end
-    c = c:after{ complete = true }
+  function run.pace(_, _, idle)
+    is_settled = idle > 0
+    run.needs_service = true -- A move may have made space for a partition that could not be placed.
+    return not is_settled and 0 or nil
   end
-  error(("not settled after %d passes and %d moves"):format(limit, #moves), 0)
+  run:settle{ passes = limit }
+  if not is_settled then
+    error(("not settled after %d passes and %d moves"):format(limit, #moves), 0)
+  end
+  return run.cluster, run.report.passes - 1, moves
 end

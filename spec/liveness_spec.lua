@@ -142,6 +142,13 @@ describe("a slow broker", function()
     assert.same({ "10 b2 set_aside 9", "33 b3 set_aside 9" }, verdicts(t:slow("b3"):advance(12).report))
   end)
 
+  it("keeps a partition that cannot spare it even if it is demoted too", function()
+    local both = always("{ set_aside = { for_s = 60 }, demote = { for_s = 60 } }")
+    local t = veena.timeline({ liveness = both }, fleet(3, { replicas = 2, min_in_sync = 1 })):slow("b2"):advance(20)
+    assert.is_true(t.cluster:member("b2").withheld.in_sync)
+    assert.equal(0, t.report.leader_changes)
+  end)
+
   it("stays in sync where its partition cannot spare it", function()
     for _, topic in ipairs{ { replicas = 2, min_in_sync = 1 }, { replicas = 3, min_in_sync = 3 } } do
       local t = veena.timeline({}, fleet(3, topic)):slow("b2"):advance(20)

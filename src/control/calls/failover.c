@@ -52,20 +52,25 @@ static bool can_spare_set_aside(const struct cluster_view *v, struct arena *a, c
 	return partition_can_spare_set_aside(p, &facts);
 }
 
+/* Is the leader set aside, but neither down, faulty nor leaving? */
+static bool is_leader_only_slow(const struct cluster_view *v, const struct fsm_partition *p)
+{
+	const struct fsm_member *m = fsm_members_find(v->members, p->leader);
+	return m && fsm_withholds(&m->observed, WITHHOLD_IN_SYNC) && !m->draining && !fsm_in_maintenance(m) &&
+	       view_member_is_live(v, m->id) &&
+	       !fsm_leader_fault(v->txn, v->members, m->id, p->at.topic, (uint32_t)p->at.partition).cause;
+}
+
 /* A leader that hands over leaves the in-sync set, and a slow one takes long to rejoin. So a leader whose only fault is
  * that it is set aside keeps a partition that cannot spare it. Writes would wait for it as a follower too. */
 static bool needs_slow_leader(const struct cluster_view *v, const struct fsm_partition *p)
 {
-	const struct fsm_member *m = fsm_members_find(v->members, p->leader);
-	if (!m || !fsm_withholds(&m->observed, WITHHOLD_IN_SYNC) ||
-	    fsm_measure_is_active(&m->observed, MEASURE_DEMOTE) || m->draining || fsm_in_maintenance(m) ||
-	    !view_member_is_live(v, m->id))
+	if (!is_leader_only_slow(v, p))
 		return false;
 	const struct place place = {
 		.topic = p->at.topic, .partition = (uint32_t)p->at.partition, .owner = p->leader, .set = p->set
 	};
-	return !fsm_leader_fault(v->txn, v->members, m->id, place.topic, place.partition).cause &&
-	       !can_spare_set_aside(v, v->scratch, &place);
+	return !can_spare_set_aside(v, v->scratch, &place);
 }
 
 bool failover_can_relieve(const struct cluster_view *v, const struct fsm_partition *p)
@@ -164,6 +169,7 @@ static void validate(const struct cluster_view *v, const char *hold, struct fail
 		const struct fsm_election e = view_election(v, FSM_ELECT_FAILOVER, p, chosen);
 		const int refusal = fsm_plan_election(&e, &c->election);
 		c->election.reason = reason;
+		c->sets_aside = !refusal && is_leader_only_slow(v, p);
 		if (!refusal)
 			return;
 		c->refused = fsm_refusal_word(refusal);

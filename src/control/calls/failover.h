@@ -12,6 +12,7 @@ struct failover_choice {
 	struct cmd_leader_elect election; /* Its leader is empty if the policy waits. */
 	const char *refused;              /* error code, or NULL */
 	bool goes_offline;                /* The leader is gone without a successor; see failover_offline. */
+	bool sets_aside;                  /* The election must leave enough replicas in sync without the leader. */
 	bool actionable;                  /* The partition could change, whatever the policy chose. */
 };
 

@@ -80,6 +80,7 @@ struct ballot {
 	size_t changes;     /* in it */
 	struct buf intents; /* struct decision_intent: the changes in their order, and what may not be */
 	struct buf asked;   /* struct asked */
+	struct buf aside;   /* struct asked: the elections that set a leader aside */
 	struct str reason;  /* the last that was given */
 	struct str leader;  /* of the partition that it was given for */
 	uint64_t began_ns;
@@ -102,10 +103,23 @@ static void begin_ballot(struct ballot *ballot)
 {
 	buf_clear(&ballot->intents);
 	buf_clear(&ballot->asked);
+	buf_clear(&ballot->aside);
 	entry_builder_fini(&ballot->b);
 	entry_builder_init(&ballot->b);
 	ballot->changes = 0;
 	ballot->began_ns = clock_mono_ns();
+}
+
+/* These commands refuse the entry if a partition can no longer spare its slow leader. They come last, because an
+ * unbroken run of elections is much cheaper to apply. */
+static void add_floor_checks(struct ballot *ballot)
+{
+	const struct asked *all = (const void *)ballot->aside.data;
+	for (size_t i = 0; i < ballot->aside.len / sizeof(*all); i++) {
+		const int64_t partition = all[i].partition;
+		entry_builder_add(&ballot->b, CMD_REPLICAS_SET_ASIDE,
+		                  &(struct cmd_replicas_evict){ all[i].topic, { &partition, 1 } });
+	}
 }
 
 /* False: as many proposals as may be are under way. */
@@ -129,6 +143,7 @@ static bool cast(struct passes *p, struct ballot *ballot)
 		return true;
 	decision_begin(p, &d);
 	if (ballot->changes > 0) {
+		add_floor_checks(ballot);
 		room = p->outstanding < PASS_PROPOSALS_MAX &&
 		       pass_propose(p, POLICY_FAILOVER, &ballot->b, ballot->changes);
 		if (room)
@@ -168,6 +183,8 @@ static void gather(struct passes *p, const struct failover_choice *c, struct bal
 	p->scan.actionable |= c->actionable;
 	if (c->election.leader.len > 0)
 		add_intent(p, ballot, &c->election, c->partition.set.epoch, c->refused);
+	if (c->sets_aside)
+		buf_put(&ballot->aside, &asked, sizeof(asked));
 	if (c->goes_offline) {
 		const struct cmd_leader_elect offline = failover_offline(&c->partition);
 		add_intent(p, ballot, &offline, c->partition.set.epoch, NULL);
@@ -286,4 +303,5 @@ void failover_turn(struct passes *p)
 	entry_builder_fini(&ballot.b);
 	buf_fini(&ballot.intents);
 	buf_fini(&ballot.asked);
+	buf_fini(&ballot.aside);
 }

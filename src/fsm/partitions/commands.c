@@ -157,6 +157,20 @@ int fsm_replica_resign(struct apply *a, const void *command)
 	return rc ? rc : place_store(a, &p, &change.now);
 }
 
+/* Setting aside completes a handover if the same entry has already changed the partition. */
+static int evict_from(struct apply *a, const struct place *p, enum partition_event_kind kind)
+{
+	struct partition_event e = { .kind = kind };
+	if (kind == EVENT_SET_ASIDE) {
+		raft_index version;
+		const int rc = place_version(a, p->topic, p->partition, &version);
+		if (rc)
+			return rc;
+		e.handover = version == version_of(a);
+	}
+	return place_apply(a, p, &e);
+}
+
 /* This is right in any state, so it names no versions, and a concurrent report cannot get the entry refused. */
 static int evict(struct apply *a, const struct cmd_replicas_evict *c, enum partition_event_kind kind)
 {
@@ -168,7 +182,7 @@ static int evict(struct apply *a, const struct cmd_replicas_evict *c, enum parti
 		struct place p;
 		rc = place_load(a, c->topic, c->partitions.items[i], &p);
 		if (rc == 0)
-			rc = place_apply(a, &p, &(struct partition_event){ .kind = kind });
+			rc = evict_from(a, &p, kind);
 		else if (rc == ERR_NOTFOUND)
 			rc = 0;
 	}

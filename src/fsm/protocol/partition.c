@@ -185,12 +185,13 @@ bool partition_can_spare_set_aside(const struct place *p, const struct partition
 }
 
 /* Another replica may have failed since the controller looked, so the floor is checked here. As after a fault, the
- * replica stays complete until the leader's next report. */
+ * replica stays complete until the leader's next report. A handover has already taken the old leader out of the in-sync
+ * set, so only a refusal, which rolls back the whole entry, keeps the floor. */
 static int on_set_aside(const struct transition *t)
 {
 	struct place *p = t->now;
 	if (!partition_can_spare_set_aside(p, t->facts))
-		return keep_unchanged(t);
+		return t->event->handover ? FSM_NOT_IN_SYNC : keep_unchanged(t);
 	for (size_t i = 1; i < p->set.count; i++)
 		if (p->set.items[i].in_sync && t->facts->brokers[i].set_aside)
 			make_eligible(&p->set.items[i]);

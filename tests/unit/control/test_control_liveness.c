@@ -187,6 +187,27 @@ static void test_slow_leader_hands_over_only_once_it_can_be_spared(void **state)
 	EXPECT("2: b2 +b1 *b2 *b3");
 }
 
+/* A broker's fault does not raise the partition's version, so the election alone would still be applied. */
+static void test_floor_of_a_handover_is_checked_when_it_is_applied(void **state)
+{
+	(void)state;
+	start_in_format(FSM_FORMAT_5, EARLY);
+	brake("failover", true);
+	hold_up_writes(1, 3500);
+	brake("failover", false);
+	for (int i = 0; i < 40 && world.proposal_count == 0; i++, now += 50)
+		(void)control_turn(control, CONTROL_FAILOVER, now);
+	assert_int_equal(world.proposal_count, 1);
+	const struct cmd_broker_faults fault = { S("b3"), ++sequence, .broker = S("disk on fire") };
+	assert_int_equal(apply_command(CMD_BROKER_FAULTS, &fault), 0);
+	assert_int_equal(apply_entry(world.proposals[0].entry, NULL), FSM_NOT_IN_SYNC);
+	commit_one();
+	EXPECT("1: b1 *b1 *b2 *b3");
+	withdraw(3);
+	hear("123", 3);
+	EXPECT("2: b2 +b1 *b2 *b3");
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -203,6 +224,7 @@ int main(void)
 		TEST(test_outdated_measure_is_refused),
 		TEST(test_only_the_leader_raises_the_alarm),
 		TEST(test_slow_leader_hands_over_only_once_it_can_be_spared),
+		TEST(test_floor_of_a_handover_is_checked_when_it_is_applied),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }

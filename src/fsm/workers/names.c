@@ -115,13 +115,16 @@ int names_on_return(struct apply *a, struct str id, uint64_t since_ms)
 
 /* ---- A worker expires ---- */
 
-/* The delay grows only if it has proved too short: the worker registered after the last failure, and still took shards
- * with it. So a worker that is repaired after a fast crash loop waits no longer than after one crash. */
+/* The delay grows only if it has proved too short: the worker was delayed for the last failure, and still took shards
+ * with it. So it does not keep growing in a fast crash loop. A worker that is restarted at once registers before that
+ * failure is counted, and was delayed only if it was still alive then. */
 static void count_expiry(struct apply *a, struct fsm_worker_name *name, const struct fsm_member_extra *x)
 {
-	if (x->broker.registration > name->heard_index)
+	const bool is_successor = x->broker.registration > name->heard_index;
+	const bool was_delayed = (is_successor ? x->broker.lease.from : x->broker.registration) > name->failed_index;
+	if (is_successor)
 		name->expiries++;
-	if (name->failures == 0 || (x->counts.owned > 0 && x->broker.registration > name->failed_index)) {
+	if (name->failures == 0 || (x->counts.owned > 0 && was_delayed)) {
 		name->failures++;
 		name->failed_index = a->index;
 	}

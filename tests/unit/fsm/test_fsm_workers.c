@@ -288,6 +288,23 @@ static void test_an_expiry_delays_the_new_registrations_of_its_name_and_user(voi
 	assert_false(worker_extra(r, HOST(7)).last_resort);
 }
 
+static void test_each_crash_counts_although_the_restart_precedes_the_expiry(void **state)
+{
+	struct rig *r = *state;
+	const char *const ids[] = { HOST(0), HOST(1), HOST(2), HOST(3), HOST(4) };
+	begin(r);
+	add_users_worker(r, ids[0], "ann");
+	for (unsigned crashes = 1; crashes <= 4; crashes++) {
+		const char *crashed = ids[crashes - 1], *restarted = ids[crashes];
+		const struct cmd_broker_renew renewal = { str_of(crashed), S(SESSION), 1, LEASE_MS };
+		assert_int_equal(do_place(r, "jobs", ID, 1, crashed), 0);
+		assert_int_equal(rig_do(r, CMD_BROKER_RENEW, &renewal), 0);
+		add_users_worker(r, restarted, "ann");
+		expire_worker(r, crashed);
+		assert_int_equal(worker_extra(r, restarted).observed.failures, crashes);
+	}
+}
+
 static void test_a_cordon_labels_and_maintenance_survive_a_crash(void **state)
 {
 	struct rig *r = *state;
@@ -324,6 +341,7 @@ int main(void)
 		CASE(test_only_a_later_heartbeat_of_the_target_confirms_a_move),
 		CASE(test_a_heartbeat_that_comes_too_early_wakes_the_target_again),
 		CASE(test_an_expiry_delays_the_new_registrations_of_its_name_and_user),
+		CASE(test_each_crash_counts_although_the_restart_precedes_the_expiry),
 		CASE(test_a_cordon_labels_and_maintenance_survive_a_crash),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);

@@ -172,6 +172,39 @@ describe("shards", function()
 		end)
 	end)
 
+	harness.case("that have recovered from an outage do not excuse a bad release", CLUSTER, function(c)
+		local node, fleet = begin(c, 8)
+		local good = fleet:add(JOBS)
+		fleet:settle(8)
+		for partition = 0, 7 do good:release("jobs/" .. partition, "the database is down") end
+		fleet:settle(8)
+		local bad = fleet:add(JOBS, nil, REPORTING)
+		await_shards(fleet, bad, 1)
+		bad:report("failed")
+		await_rebalance(node, fleet)
+		assert.same({ 7, 0 }, { #good.shards, #moves(node) })
+		fleet:run("the bad worker gets no more shards", function()
+			for key in pairs(bad.running) do bad:release(key, "exit status 1") end
+			await_rebalance(node, fleet)
+			return #good.shards == 8 and #moves(node) == 0
+		end)
+	end)
+
+	harness.case("that once failed elsewhere do not make a worker with a broken topic ready", CLUSTER, function(c)
+		local node, fleet = begin(c, 1)
+		node:post("/v1/topics", { name = "jobs-2", partitions = 1, stateless = true }, 201)
+		local old = fleet:add{ "jobs-2" }
+		fleet:run("it is ready", function() return old.ready end)
+		old:release("jobs-2/0", "the database is down")
+		fleet:settle(1)
+		local new = fleet:add({ "jobs", "jobs-2" }, nil, REPORTING)
+		old.leaving = true
+		await_shards(fleet, new, 2)
+		new:report("running", { new.running["jobs/0"] })
+		new:report("failed", { new.running["jobs-2/0"] })
+		assert.is_false(new.ready)
+	end)
+
 	harness.case("of one topic do not make up for another whose every start fails", CLUSTER, function(c)
 		local node, fleet = begin(c, 1)
 		node:post("/v1/topics", { name = "jobs-2", partitions = 1, stateless = true }, 201)

@@ -98,13 +98,22 @@ struct view_scope *view_list_scopes(const struct cluster_view *v, struct str top
 	return first;
 }
 
-/* Is the shard offline, and not known to fail on proven workers too? */
-static bool counts_against_owner(const struct cluster_view *v, struct str topic, uint32_t partition)
+/* Is the shard to blame for its failure on this new worker? After an outage, every shard has failed on proven workers.
+ * That must not excuse a bad release, so the excuse ends when the shard runs again. */
+static bool is_excused(const struct cluster_view *v, struct str worker, struct str topic, uint32_t partition,
+                       const struct fsm_shard_fault *fault)
+{
+	const bool is_running = fsm_shard_owner(v->txn, topic, partition).owner.len > 0 &&
+	                        fsm_get_run(v->txn, topic, partition).state == SHARD_RUNNING;
+	return !is_running && fsm_shard_was_given_up_by(fault, worker) && fsm_shard_fails_on_proven(v->txn, fault);
+}
+
+static bool counts_against_owner(const struct cluster_view *v, struct str owner, struct str topic, uint32_t partition)
 {
 	const struct fsm_run run = fsm_get_run(v->txn, topic, partition);
 	struct fsm_shard_fault fault;
 	return fsm_run_is_offline(&run) && !(fsm_get_shard_fault(v->txn, topic, partition, v->steady_ms, &fault) &&
-	                                     fsm_shard_fails_on_proven(v->txn, &fault));
+	                                     is_excused(v, owner, topic, partition, &fault));
 }
 
 static void count_shards(const struct cluster_view *v, struct view_scope *s, struct str name)
@@ -122,7 +131,7 @@ static void count_shards(const struct cluster_view *v, struct view_scope *s, str
 			s->counts[owner - s->rows].leaving += target != NULL;
 		}
 		if (owner && owner->worker.readiness == FSM_WORKER_FAILING)
-			s->standing[owner - s->rows].is_suspect |= counts_against_owner(v, name, p);
+			s->standing[owner - s->rows].is_suspect |= counts_against_owner(v, owner->id, name, p);
 		if (target)
 			s->counts[target - s->rows].coming++;
 		s->moves += target != NULL;
@@ -136,14 +145,15 @@ static void count_shards(const struct cluster_view *v, struct view_scope *s, str
  * A worker that has never proven itself probably has a bad release, so every shard that it has given up counts against
  * it, however many such workers there are. But if the shard fails on a proven worker too, the new one needs other
  * shards to become ready. */
-static void weigh_fault(const struct cluster_view *v, struct view_scope *s, const struct fsm_shard_fault *fault)
+static void weigh_fault(const struct cluster_view *v, struct view_scope *s, struct fsm_place at,
+                        const struct fsm_shard_fault *fault)
 {
 	for (size_t i = 0; i < s->workers.count; i++) {
 		const struct fsm_member *m = &s->rows[i];
 		if (m->worker.readiness != FSM_WORKER_FAILING)
 			s->standing[i].is_blamed |= str_eq(m->id, fault->blamed);
 		else if (!s->standing[i].is_suspect && fsm_shard_was_given_up_by(fault, m->id))
-			s->standing[i].is_suspect = !fsm_shard_fails_on_proven(v->txn, fault);
+			s->standing[i].is_suspect = !is_excused(v, m->id, at.topic, at.partition, fault);
 	}
 }
 
@@ -155,7 +165,7 @@ static void weigh_faults(const struct cluster_view *v, struct view_scope *s)
 	for (int rc = fsm_shard_faults_open(&it, v->txn); rc == 0 && fsm_place_next(&it, &at) == 0;)
 		if (fsm_get_shard_fault(v->txn, at.topic, at.partition, v->steady_ms, &fault) &&
 		    view_shows_topic(v, at.topic, true))
-			weigh_fault(v, s, &fault);
+			weigh_fault(v, s, at, &fault);
 	fsm_place_close(&it);
 }
 
@@ -164,7 +174,9 @@ bool view_worker_is_late(const struct cluster_view *v, struct str id)
 	return cluster_view_watched_silence(v, id) * 1000 >= (double)worker_timing_of(view_timing(v)).late_ms;
 }
 
-/* Suspects do not count towards a majority: a crash loop or a bad release can leave any number of them. */
+/* Suspects do not count towards a majority: a crash loop or a bad release can leave any number of them. Nor do
+ * workers that are not ready. The rebalance takes no shard from an avoided worker, so a new one beside a single blamed
+ * worker would pass for a spare, and its release would go untested. */
 static void assess_workers(const struct cluster_view *v, struct view_scope *s)
 {
 	size_t receivers = 0, blamed = 0;
@@ -174,7 +186,9 @@ static void assess_workers(const struct cluster_view *v, struct view_scope *s)
 		w->receives = (m->placeable || m->last_resort) && !m->draining;
 		w->is_suspect |= m->last_resort;
 		w->is_late = view_worker_is_late(v, m->id);
-		if (w->receives && !w->is_suspect) {
+		const bool is_unready =
+		    m->worker.readiness == FSM_WORKER_WAITING || m->worker.readiness == FSM_WORKER_FAILING;
+		if (w->receives && !w->is_suspect && !is_unready) {
 			receivers++;
 			blamed += w->is_blamed;
 		}

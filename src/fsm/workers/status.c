@@ -64,10 +64,11 @@ static bool has_only_failed(struct store_txn *txn, struct str id, struct str top
 		const bool is_owner = str_eq(o.owner, id);
 		if (is_owner && fsm_get_run(txn, topic, p).state == SHARD_RUNNING)
 			return false;
-		if (!fsm_get_shard_fault(txn, topic, p, 0, &fault))
-			has_failed |= is_owner;
-		else if (is_owner || fsm_shard_was_given_up_by(&fault, id))
+		/* Until this worker has given the shard up, the stored fault may be from an outage weeks ago. */
+		if (fsm_get_shard_fault(txn, topic, p, 0, &fault) && fsm_shard_was_given_up_by(&fault, id))
 			has_failed |= !fsm_shard_fails_on_proven(txn, &fault);
+		else
+			has_failed |= is_owner;
 	}
 	return has_failed;
 }

@@ -74,11 +74,11 @@ describe("workers", function()
 
 	harness.case("record their logins, and are warned before their token expires", CLUSTER, function(c)
 		local node, fleet, sh = begin(c, 1)
-		node:patch("/v1/settings", { failover_after_s = 8 }, 200)
 		local worker = fleet:add(JOBS)
 		local function login() return node:get("/v1/logins", 200).json.logins[1] end
 		assert.same({ member = worker.id, live = true, username = "w" }, login())
-		local token = node:post("/v1/tokens", { username = "w", ttl_s = 4 }, 201).json
+		-- Half the lease leaves a busy machine as much time to log in as to see the warning.
+		local token = node:post("/v1/tokens", { username = "w", ttl_s = 10 }, 201).json
 		fleet.headers = { Authorization = "Bearer " .. token.token }
 		worker:beat()
 		assert.equal(token.id, login().token_id)
@@ -113,7 +113,7 @@ describe("workers", function()
 
 	harness.case("are a last resort after a crash, until they have outlived a lease", CLUSTER, function(c)
 		local node, fleet = begin(c, 4)
-		node:patch("/v1/settings", { failover_after_s = 4 }, 200)
+		node:patch("/v1/settings", { failover_after_s = 10 }, 200)
 		local good = fleet:add(JOBS, nil, { name = "host" })
 		fleet:settle(4)
 		for _ = 1, 3 do

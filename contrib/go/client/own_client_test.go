@@ -98,6 +98,27 @@ func TestSilentServerIsATimeout(t *testing.T) {
 	}
 }
 
+func TestOwnClientFailsOverFromASilentServer(t *testing.T) {
+	t.Parallel()
+	silent, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { silent.Close() })
+	for name, own := range map[string]*http.Client{
+		"default": {}, "plain": {Transport: &http.Transport{}}, "wrapped": {Transport: wrapped{&http.Transport{}}},
+	} {
+		config := Config{URLs: []string{"https://" + silent.Addr().String()}, HTTPClient: own}
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			c, ctx := cluster(t, config, respond(201, `{"name":"t","id":"0a"}`))
+			if topic, err := c.CreateTopic(ctx, Topic{Name: "t"}); err != nil || topic.ID != "0a" {
+				t.Fatal(topic, err)
+			}
+		})
+	}
+}
+
 func TestOwnDialerGetsKnownAddresses(t *testing.T) {
 	c := &Client{}
 	mockDNS(&c.dialer).Store(resolvesTo("127.0.0.1"))

@@ -132,13 +132,19 @@ local ended_path = dir .. "/ended"
 assert(os.execute("rm -f " .. quote(ended_path) .. " && mkfifo " .. quote(ended_path)))
 local ended = assert(io.open(ended_path, "r+"))
 
+-- `timeout` gives the program its own process group, which Ctrl-C does not reach, so the trap ends it. The shell makes
+-- a background command ignore SIGINT and SIGQUIT, which `env` undoes.
+local SCRIPT = [[
+trap 'kill $!; wait; exit' HUP INT TERM
+env --default-signal=INT,QUIT timeout -k 10 %d sh -c %s >%s 2>&1 </dev/null &
+wait $! 2>/dev/null; status=$?; echo %s >%s; times; echo $status]]
+
 -- Starts a program; its output goes to a file, so that several can run and none blocks on a full pipe.
 local function start(item)
 	item.started = now()
 	item.log = dir .. "/" .. item.name:gsub("[^%w._-]", "_") .. ".log"
-	local inner = string.format("timeout -k 10 %d sh -c %s", item.seconds, quote(item.command))
-	local script = "{ %s; } >%s 2>&1 </dev/null; status=$?; echo %s >%s; times; echo $status"
-	item.pipe = assert(io.popen(script:format(inner, quote(item.log), quote(item.name), quote(ended_path)), "r"))
+	local script = SCRIPT:format(item.seconds, quote(item.command), quote(item.log), quote(item.name), quote(ended_path))
+	item.pipe = assert(io.popen(script, "r"))
 	return item
 end
 
@@ -247,7 +253,12 @@ end
 
 -- Waits for the first that ends, whichever it is.
 local function finish_one()
-	local item = running[ended:read("l")]
+	local ok, name = pcall(ended.read, ended, "l")
+	if not ok then -- Lua raises an error at Ctrl-C.
+		io.stderr:write("tally: interrupted\n")
+		os.exit(130, true)
+	end
+	local item = running[name]
 	finish(item)
 	running[item.name], item.group.free = nil, item.group.free + 1
 end

@@ -1,12 +1,12 @@
 -- The tally must not let a failure pass: each way in which a program can fail is tried on it.
 
-local function run(plan, options)
+local function run(plan, options, wrapper)
 	local dir = assert(io.popen("mktemp -d")):read("l")
 	local file = assert(io.open(dir .. "/plan", "w"))
 	file:write(plan, "\n")
 	file:close()
-	local pipe = assert(io.popen(("lua5.4 tests/tally.lua -j 2 %s -o %s %s/plan 2>&1; echo status $?")
-		:format(options or "", dir, dir)))
+	local pipe = assert(io.popen(("%s lua5.4 tests/tally.lua -j 2 %s -o %s %s/plan 2>&1; echo status $?")
+		:format(wrapper or "", options or "", dir, dir)))
 	local out = pipe:read("a")
 	pipe:close()
 	os.execute("rm -rf " .. dir)
@@ -35,6 +35,15 @@ describe("tally", function()
 		local plan = "exit 5 a/1 true\nexit 5 a/2 true\nexit 5 b/1 true\nexit 5 b/2 false"
 		assert.equal("3 passed, 0 failed", (run(plan, "-s a -s b/1")))
 		assert.equal("2", (select(2, run(plan, "-s a -s c"))))
+	end)
+
+	it("ends the running programs at Ctrl-C", function()
+		local path = os.tmpname()
+		finally(function() os.remove(path) end)
+		local in_own_group = [[setsid -w env --default-signal=INT sh -c 'export GROUP=$$; exec "$@"' sh]]
+		local _, status = run("exit 60 a kill -INT -$GROUP; sleep 30; echo finished >" .. path, "", in_own_group)
+		assert.not_equal("0", status)
+		assert.is_nil(io.lines(path)())
 	end)
 
 	it("resumes with the programs that failed or skipped a test", function()

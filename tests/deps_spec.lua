@@ -41,7 +41,8 @@ local function install_service(prepare)
 			usr/sbin/policy-rc.d new start; [ $? = 101 ] || echo started'
 		ln -s x etc/systemd/system/a.wants/old.service && ln -s x etc/rc2.d/S01old
 		%s
-		PATH=$PWD/bin:$PATH "$script" some-service 2>&1 && find etc/systemd usr ! -type d
+		PATH=$PWD/bin:$PATH env --default-signal=INT "$script" some-service 2>&1 || echo "status $?"
+		find etc/systemd usr ! -type d
 		rm -r "$DPKG_ROOT"
 	]]):format(prepare)))
 	assert.matches("^Installing .*: some%-service$", pipe:read("l"))
@@ -53,6 +54,11 @@ describe("install-deps with apt", function()
 
 	it("starts no service, and disables only the new ones", function()
 		assert.equal(DISABLED, install_service(""))
+	end)
+
+	it("does the same after Ctrl-C, and then fails", function()
+		local out = install_service([[echo 'kill -INT $PPID $$' >>bin/apt-get]])
+		assert.equal(DISABLED:gsub("disable\n", "%0status 130\n"), out)
 	end)
 
 	it("keeps an administrator's policy, and stops what that has let start", function()

@@ -3,7 +3,7 @@
 BUILD_DEBS := curl gcc libc6-dev pkg-config lua5.4 liblua5.4-dev libev-dev liblmdb-dev libmsgpack-dev \
 	libssl-dev libcrypt-dev libcurl4-openssl-dev libedit-dev libxxhash-dev libzstd-dev lua-luv
 # `make test`
-TEST_DEBS := libcmocka-dev libhttp-parser-dev apache2-utils lmdb-utils openssl lua-busted lua-socket lua-dkjson \
+TEST_DEBS := libcmocka-dev libhttp-parser-dev apache2-utils openssl lua-busted lua-socket lua-dkjson \
 	lua-inspect python3-jsonschema
 # contrib/redis and `make demo`
 REDIS_DEBS := redis-server python3-redis
@@ -17,7 +17,7 @@ JOBS_DEBS := postgresql python3-psycopg
 DEPLOY_BENCH_DEBS := python3-celery lua-socket
 # `make check`
 CHECK_DEBS := git tmux lua-check strace systemd procps iproute2 zsh $(REDIS_DEBS) $(GO_DEBS) python3-pip \
-	python3-setuptools python3-wheel
+	python3-setuptools python3-wheel lmdb-utils
 # `make check-extended` and `make faults`, in addition
 EXTENDED_DEBS = valgrind chromium chromium-driver fonts-dejavu-core clang-format clang-tidy shellcheck spin \
 	python3-yaml nginx-light haproxy go-staticcheck flake8 mypy python3-psycopg $(JOURNEY_DEBS)
@@ -39,7 +39,7 @@ install_debs = @PROBE_CC=$(call quote,$(CC) $(CPPFLAGS) $(CFLAGS) $(PKG_INCLUDES
 
 .PHONY: deps deps-build deps-test deps-check deps-check-extended deps-fuzz
 deps: ## Install the missing Debian packages for building and for all checks
-	$(call install_debs,$(BUILD_DEBS) $(TEST_DEBS) $(CHECK_DEBS) $(EXTENDED_DEBS) $(ANALYZER_DEBS))
+	$(call install_debs,$(BUILD_DEBS) $(TEST_DEBS) $(CHECK_DEBS) $(EXTENDED_DEBS) $(ANALYZER_DEBS) $(JOBS_DEBS))
 deps-check-extended:
 	$(call install_debs,$(BUILD_DEBS) $(TEST_DEBS) $(CHECK_DEBS) $(EXTENDED_DEBS))
 deps-check:

@@ -125,16 +125,22 @@ PLANS := test check check-extended check-both faults
 test: deps-test ## Run the quick tests: unit tests, policy specs and one cluster smoke test
 	@$(MAKE) test-run
 check: deps-check ## Test every feature on the normal build: unit tests, policy specs and clusters
-	@$(MAKE) WERROR=1 $(if $(suites_outside_check),check-both,check-run)
+	@$(MAKE) WERROR=1 $(if $(call suites_outside,check),check-both,check-run)
 check-extended: deps-check-extended ## Run the rest of CI: linters, sanitizers, simulator, models, older releases, browser and journeys
 	@$(MAKE) WERROR=1 check-extended-run
 faults: deps ## Run every suite at full length with fresh seeds, and the slow analyzers (SEED=n)
 	@list=$$(tests/pass-list $(B)/check $(SEED)) && echo "Testing with SEED=$${list##*-}" && \
 		$(MAKE) WERROR=1 PASSED=$$list SEED=$${list##*-} faults-run
 
+# $1 is a plan. A mistyped name is rejected before the build, which takes minutes.
+suites_outside = $(filter-out build build/programs $(plan_$1) $(patsubst %/,%,$(dir $(plan_$1))),$(SUITES))
+validate_suites = $(foreach s,$(call suites_outside,$1),$(error SUITES: this target has no suite or program '$s'; \
+	names look like 'unit' or 'cluster/replication_spec'))
+
 # `make check SUITES=...` can also name the suites and programs of `make check-extended`.
-suites_outside_check = $(filter-out $(plan_check) $(patsubst %/,%,$(dir $(plan_check))),$(SUITES))
-check-both: deps-check-extended
+check-both:
+	$(call validate_suites,check-both)
+	@$(MAKE) deps-check-extended
 	@$(MAKE) check-both-run
 
 # These two build no older release.
@@ -153,6 +159,7 @@ $(B)/check/log:
 # A build failure counts as one failed test, and everything that did build still runs. SUITES='unit lint' selects suites.
 # Recorded responses are kept until the daemon changes, so `make check-extended` also validates those of `make check`.
 $(PLANS:%=%-run): %-run: $(B)/check/log
+	$(call validate_suites,$*)
 	@rm -f $(B)/check/built; if $(MAKE) -k $(parallel) $*-build; then touch $(B)/check/built; fi
 	@mkdir -p $(RESPONSES); test -s '$(PASSED)' || test ! -f $(B)/veenad || \
 		find $(RESPONSES) -name '*.jsonl' ! -newer $(B)/veenad -delete

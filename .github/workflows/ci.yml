@@ -43,4 +43,6 @@ jobs:
         uses: actions/upload-artifact@v4
         with:
           name: logs
-          path: build/check/log/*.log
+          path: |
+            build/check/log/*.log
+            build/journeys/logs

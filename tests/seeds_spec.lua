@@ -22,6 +22,7 @@ describe("the pass list of `make faults`", function()
 	end)
 
 	it("survives a change of the documentation, except for the programs that test it", function()
+		run([[mkdir tests/cluster && echo 'local page = require "docs.page"' >tests/cluster/docs_spec.lua]])
 		local first = list()
 		run("printf '%s\\n' unit/test_a cluster/docs_spec journeys/week cluster/tls_spec >" .. first)
 		run("echo new | tee README.md docs/map.png contrib/CHANGELOG.md tests/README.md")

@@ -72,21 +72,15 @@ local function read_redis(topic)
 	return shards
 end
 
--- Reads back everything that was acknowledged or consumed so far, and returns the number of newly lost writes. Each is
--- a problem, except for a Redis write without WAIT in a step that crashes a machine.
-function clients.audit(has_crash)
+-- Reads back everything that was acknowledged or consumed so far, and returns the number of newly lost writes.
+function clients.audit(crash_time)
 	local began, count = operator.now(), 0
 	clients.read_events()
 	local stored = read_redis("cache")
-	for name, stream in pairs(ledger.streams) do
+	for _, stream in pairs(ledger.streams) do
 		if #stream.writes > 0 then
 			stored[stream.shard] = stored[stream.shard] or read_partition(stream.shard)
-			local lost = Ledger.find_lost(stream, stored[stream.shard], began)
-			count = count + #lost
-			if #lost > 0 and not (has_crash and stream.client == "no-wait") then
-				table.insert(ledger.problems,
-					("%s lost %d writes, first %s from %.2f"):format(name, #lost, lost[1].key, lost[1].time))
-			end
+			count = count + ledger:audit(stream, stored[stream.shard], began, crash_time)
 		end
 	end
 	return count

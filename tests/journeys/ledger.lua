@@ -4,6 +4,8 @@
 local STALL_S = 15 -- 1.5 times the default failover_after_s
 -- After an outage that health did report, clients get this long to time out and find the new address.
 local RECONNECT_S = 5
+-- A crash may lose the Redis writes without WAIT of this last period. A replica that lags more is not in sync.
+local UNREPLICATED_S = STALL_S
 
 local Ledger = {}
 Ledger.__index = Ledger
@@ -128,6 +130,19 @@ function Ledger.find_lost(stream, stored, time)
 		end
 	end
 	return lost
+end
+
+-- Returns the number of newly lost writes, and notes a problem unless a crash at `crash_time` explains them all.
+function Ledger:audit(stream, stored, time, crash_time)
+	local lost = Ledger.find_lost(stream, stored, time)
+	local first = lost[1]
+	if not first then return 0 end
+	local is_permitted = crash_time and stream.client == "no-wait" and first.time >= crash_time - UNREPLICATED_S
+	if not is_permitted then
+		table.insert(self.problems, ("%s lost %d writes, first %s from %.2f")
+			:format(stream.name, #lost, first.key, first.time))
+	end
+	return #lost
 end
 
 function Ledger.new()

@@ -52,6 +52,18 @@ describe("the journeys' ledger", function()
 		assert.equal(6, ledger:longest_pauses(15).produce)
 	end)
 
+	it("lets a crash lose only the last writes without WAIT", function()
+		local function problem(client, stored, crash_time)
+			local ledger = ledger_of { "1 " .. client .. " c/0 ok old v", "99 " .. client .. " c/0 ok new v" }
+			ledger:audit(ledger.streams[client .. " c/0"], stored, 120, crash_time)
+			return ledger.problems[1]
+		end
+		assert.is_nil(problem("no-wait", { old = "v" }, 100))
+		assert.equal("no-wait c/0 lost 2 writes, first old from 1.00", problem("no-wait", {}, 100))
+		assert.truthy(problem("no-wait", { old = "v" }))
+		assert.truthy(problem("wait", { old = "v" }, 100))
+	end)
+
 	it("finds work under an outdated fencing token", function()
 		local ledger = ledger_of { "1 jobs jobs/0 ok 7 1", "2 jobs jobs/0 ok 8 1", "3 jobs jobs/0 ok 7 1" }
 		assert.same({ "jobs/0 had two owners at 3.00" }, ledger.problems)

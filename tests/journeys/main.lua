@@ -94,7 +94,7 @@ local function run_step(step)
 	ledger:begin_step()
 	local is_fit = (attempt(step.run) or step.pending) and attempt(settle, step)
 	local lost
-	if is_fit then is_fit, lost = attempt(clients.audit, step.has_crash) end
+	if is_fit then is_fit, lost = attempt(clients.audit, step.has_crash and began) end
 	local ended = operator.now()
 	clients.read_events()
 	ledger:check_stalls(ended)

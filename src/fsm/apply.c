@@ -20,7 +20,9 @@
 
 #include "base/fault.h"
 #include "base/mem.h"
-#include "fsm/partitions/protocol_internal.h"
+#include "fsm/changes/changes_internal.h"
+#include "fsm/members/members_internal.h"
+#include "fsm/remotes/remotes_internal.h"
 
 #define REFUSED_LATE ERR_REFUSED
 

@@ -2,9 +2,11 @@
  * it, each derived database has as many rows as the records asked for, each digest is counted anew. */
 #include <string.h>
 
-#include "fsm/fsm_internal.h"
+#include "fsm/members/members_internal.h"
+#include "fsm/partitions/partitions_internal.h"
 #include "fsm/partitions/redundancy.h"
 #include "fsm/recovery/recovery.h"
+#include "fsm/topics/topics_internal.h"
 
 struct check {
 	struct store_txn *txn;

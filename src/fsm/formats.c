@@ -10,7 +10,7 @@
 #include <string.h>
 
 #include "base/mem.h"
-#include "fsm/partitions/protocol_internal.h"
+#include "fsm/partitions/partitions_internal.h"
 
 #define KEY_MIGRATION STR_LIT("migration")
 #define HEADER 2

@@ -6,7 +6,7 @@
 #include <string.h>
 
 #include "base/mem.h"
-#include "fsm/fsm_internal.h"
+#include "fsm/changes/changes_internal.h"
 #include "fsm/reports/reports.h"
 
 /* A database made by a newer release holds the effects of types this build could not have applied. */

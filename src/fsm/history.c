@@ -8,8 +8,9 @@
  * share one row for that cause, under topic \0. */
 #include "fsm/history.h"
 
-#include "fsm/fsm_internal.h"
+#include "fsm/partitions/partitions_internal.h"
 #include "fsm/reports/load.h"
+#include "fsm/topics/topics_internal.h"
 
 #define ROW_HEADER 13
 #define ROW_MAX (ROW_HEADER + 2 + MEMBER_ID_MAX + FSM_CAUSE_BYTES_MAX)

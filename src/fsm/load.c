@@ -7,7 +7,9 @@
 
 #include "base/mem.h"
 #include "codec/json.h"
-#include "fsm/fsm_internal.h"
+#include "fsm/members/members_internal.h"
+#include "fsm/partitions/partitions_internal.h"
+#include "fsm/topics/topics_internal.h"
 #include "model/rules.h"
 
 #define BATCH_BYTES (256u << 10)

@@ -3,7 +3,7 @@
 #include <assert.h>
 #include <string.h>
 
-#include "fsm/fsm_internal.h"
+#include "fsm/changes/changes_internal.h"
 
 static const uint8_t domain_of[STORE_DB_COUNT] = {
 	[STORE_TOPICS] = FSM_DOMAIN_TOPICS,

@@ -4,7 +4,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#include "fsm/fsm_internal.h"
+#include "fsm/changes/changes_internal.h"
 
 const struct fsm_setting_info fsm_settings[FSM_SETTING_COUNT] = {
 #define SETTING_ROW(id, word, least, most, value) { word, least, most, value },

@@ -2,9 +2,13 @@
  *
  * A known type without a function is refused as "unsupported": this release carries it in its model, and nothing in it
  * proposes it. A row, once there, never changes its meaning: the log holds it. */
-#include "fsm/partitions/protocol_internal.h"
+#include "fsm/members/members_internal.h"
+#include "fsm/partitions/partitions_internal.h"
+#include "fsm/policies/policies_internal.h"
 #include "fsm/recovery/recovery_internal.h"
+#include "fsm/remotes/remotes_internal.h"
 #include "fsm/serving/serving_internal.h"
+#include "fsm/topics/topics_internal.h"
 #include "fsm/users/users_internal.h"
 #include "fsm/workers/workers_internal.h"
 

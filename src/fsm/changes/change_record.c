@@ -8,7 +8,8 @@
  * Nothing else begins with a 1, since JSON begins with a brace. */
 #include <assert.h>
 
-#include "fsm/partitions/protocol_internal.h"
+#include "fsm/changes/changes_internal.h"
+#include "fsm/partitions/partitions_internal.h"
 
 #define SHORT 1
 #define HEADER 2

@@ -19,7 +19,7 @@
 #include <string.h>
 
 #include "base/mem.h"
-#include "fsm/fsm_internal.h"
+#include "fsm/changes/changes_internal.h"
 
 #define CHUNK_BYTES (64u << 10)
 #define CHANGES_BYTES_DEFAULT (4u << 20)

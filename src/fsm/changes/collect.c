@@ -5,7 +5,10 @@
 #include <string.h>
 
 #include "base/mem.h"
-#include "fsm/partitions/protocol_internal.h"
+#include "fsm/changes/changes_internal.h"
+#include "fsm/partitions/partitions_internal.h"
+#include "fsm/policies/policies_internal.h"
+#include "fsm/topics/topics_internal.h"
 #include "fsm/workers/workers.h"
 #include "raft/raft.h"
 

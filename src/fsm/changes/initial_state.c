@@ -3,7 +3,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "fsm/fsm_internal.h"
+#include "fsm/changes/changes_internal.h"
 #include "fsm/workers/workers.h"
 
 static const struct str nothing = { "", 0 };

@@ -4,7 +4,7 @@
  * because its commands stand behind type 69 in their entry. A member that came back with another disk, or does not come
  * back, no longer holds what rows say it holds; then, and only by an operator's word, its single copies lose their
  * owner and are placed anew, empty. */
-#include "fsm/partitions/protocol_internal.h"
+#include "fsm/members/members_internal.h"
 #include "fsm/recovery/recovery_internal.h"
 #include "fsm/serving/serving_internal.h"
 #include "fsm/workers/workers_internal.h"

@@ -3,7 +3,8 @@
  *   x_pending   "drain" \0 member \0 0 -> struct fsm_drain as MessagePack */
 #include "fsm/members/drains.h"
 
-#include "fsm/partitions/protocol_internal.h"
+#include "fsm/members/members_internal.h"
+#include "fsm/partitions/partitions_internal.h"
 #include "model/rules.h"
 
 static const struct field drain_fields[] = {

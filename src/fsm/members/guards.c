@@ -1,6 +1,7 @@
 /* Conditions on a member that must hold when an entry is applied, and not only when it is planned. */
 #include "base/fault.h"
-#include "fsm/partitions/protocol_internal.h"
+#include "fsm/members/members_internal.h"
+#include "fsm/partitions/facts.h"
 #include "fsm/recovery/recovery_internal.h"
 #include "fsm/serving/former.h"
 #include "fsm/serving/serving.h"

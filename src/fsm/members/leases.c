@@ -4,9 +4,12 @@
  *   0 u8 format   1 u8 status   2 u8 beside   3 unused   4 u32 features   8 u64 registration   16 u64 revoked
  *   24 u64 resumed   32 u64 lease index   40 u64 lease ms   48 u64 longer lease index   56 u64 longer lease ms */
 #include "base/fault.h"
-#include "fsm/partitions/protocol_internal.h"
+#include "fsm/changes/changes_internal.h"
+#include "fsm/members/members_internal.h"
+#include "fsm/partitions/partitions_internal.h"
 #include "fsm/recovery/recovery_internal.h"
 #include "fsm/serving/serving_internal.h"
+#include "fsm/topics/topics_internal.h"
 #include "fsm/workers/workers_internal.h"
 
 #define ROW_FORMAT 1

@@ -3,8 +3,9 @@
  *   x_maintenance   member -> struct maintenance as MessagePack */
 #include "fsm/members/maintenance.h"
 
-#include "fsm/partitions/protocol_internal.h"
+#include "fsm/members/members_internal.h"
 #include "fsm/recovery/recovery_internal.h"
+#include "fsm/topics/topics_internal.h"
 
 int fsm_get_maintenance(struct store_txn *txn, struct str id, struct maintenance *out)
 {

@@ -1,6 +1,5 @@
 /* Members: types 6, 7, 8, 18, 19, 20, 31, and veena's 64, 66 and 68. What only brokers do is in brokers.c. */
-#include "fsm/fsm_internal.h"
-#include "fsm/partitions/protocol_internal.h"
+#include "fsm/members/members_internal.h"
 #include "fsm/recovery/recovery.h"
 #include "fsm/serving/serving_internal.h"
 #include "fsm/workers/workers_internal.h"

@@ -4,8 +4,8 @@
 #include <string.h>
 
 #include "base/mem.h"
-#include "fsm/fsm_internal.h"
 #include "fsm/members/maintenance.h"
+#include "fsm/members/members_internal.h"
 #include "fsm/serving/serving.h"
 #include "fsm/serving/withheld.h"
 #include "fsm/workers/workers_internal.h"

@@ -5,7 +5,8 @@
 
 #include <string.h>
 
-#include "fsm/partitions/protocol_internal.h"
+#include "fsm/members/members_internal.h"
+#include "fsm/partitions/partitions_internal.h"
 #include "fsm/recovery/recovery_internal.h"
 
 #define PREFIX STR_LIT("steps")

@@ -8,7 +8,8 @@
  *                "retired" \0 member    the store id that was replaced last
  *                "unsure" \0 member     empty; its tombstone comes from a backup, so it may have joined again */
 #include "base/fault.h"
-#include "fsm/partitions/protocol_internal.h"
+#include "fsm/members/members_internal.h"
+#include "fsm/partitions/facts.h"
 #include "fsm/recovery/recovery_internal.h"
 #include "fsm/serving/serving_internal.h"
 #include "fsm/workers/workers_internal.h"

@@ -1,6 +1,7 @@
 /* Assignments and moves: types 5, 15, 16, 17, 29, 30. */
-#include "fsm/fsm_internal.h"
+#include "fsm/partitions/partitions_internal.h"
 #include "fsm/recovery/recovery_internal.h"
+#include "fsm/topics/topics_internal.h"
 #include "fsm/workers/workers_internal.h"
 #include "model/rules.h"
 

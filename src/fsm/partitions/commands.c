@@ -1,8 +1,10 @@
 /* The commands on one replicated partition. Each loads it, passes an event to fsm/protocol, and stores the result. */
-#include "fsm/partitions/protocol_internal.h"
+#include "fsm/members/members_internal.h"
+#include "fsm/partitions/partitions_internal.h"
 #include "fsm/recovery/recovery_internal.h"
 #include "fsm/serving/serving.h"
 #include "fsm/serving/serving_internal.h"
+#include "fsm/topics/topics_internal.h"
 #include "fsm/workers/workers_internal.h"
 #include "model/rules.h"
 

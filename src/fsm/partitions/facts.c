@@ -1,10 +1,11 @@
 #include "fsm/partitions/facts.h"
 
 #include "fsm/members/steps.h"
-#include "fsm/partitions/protocol_internal.h"
+#include "fsm/partitions/partitions_internal.h"
 #include "fsm/recovery/recovery.h"
 #include "fsm/serving/serving.h"
 #include "fsm/serving/withheld.h"
+#include "fsm/topics/topics_internal.h"
 
 int fsm_get_partition(struct store_txn *txn, struct str topic, uint32_t partition, struct fsm_partition *out)
 {

@@ -4,7 +4,7 @@
 #include "base/clock.h"
 #include "base/mem.h"
 #include "fsm/changes/changes.h"
-#include "fsm/fsm_internal.h"
+#include "fsm/partitions/partitions_internal.h"
 
 #define STALLS_VALID_MS 3600000
 

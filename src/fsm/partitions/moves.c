@@ -2,10 +2,12 @@
  *
  * Each says what was read when it was decided, and is refused when that is past: the incarnation of the topic, the
  * owner, the move. Whoever proposes one twice, late, or from a stale state changes nothing. */
+#include "fsm/members/members_internal.h"
 #include "fsm/partitions/move_list.h"
-#include "fsm/partitions/protocol_internal.h"
+#include "fsm/partitions/partitions_internal.h"
 #include "fsm/recovery/recovery_internal.h"
 #include "fsm/serving/serving_internal.h"
+#include "fsm/topics/topics_internal.h"
 #include "fsm/workers/workers_internal.h"
 #include "model/rules.h"
 

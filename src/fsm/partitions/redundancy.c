@@ -9,9 +9,10 @@
 #include <string.h>
 
 #include "fsm/formats.h"
-#include "fsm/fsm_internal.h"
 #include "fsm/members/brokers.h"
+#include "fsm/partitions/partitions_internal.h"
 #include "fsm/serving/serving.h"
+#include "fsm/topics/topics_internal.h"
 #include "fsm/workers/runs.h"
 
 const char *const fsm_health_names[FSM_HEALTH_COUNT] = { "offline", "under_replicated", "below_min_in_sync" };

@@ -6,7 +6,8 @@
  *   x_pending     "handover" \0 topic \0 u16be: a replacement has caught up, but the old replica still leads */
 #include <assert.h>
 
-#include "fsm/fsm_internal.h"
+#include "fsm/partitions/partitions_internal.h"
+#include "fsm/topics/topics_internal.h"
 
 struct str copies_rank(size_t count)
 {

@@ -11,7 +11,8 @@
  * one before. */
 #include <assert.h>
 
-#include "fsm/partitions/protocol_internal.h"
+#include "fsm/partitions/partitions_internal.h"
+#include "fsm/topics/topics_internal.h"
 
 #define HEADER 10
 

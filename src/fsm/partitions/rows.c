@@ -4,7 +4,9 @@
 #include <string.h>
 
 #include "base/mem.h"
-#include "fsm/partitions/protocol_internal.h"
+#include "fsm/changes/changes_internal.h"
+#include "fsm/members/members_internal.h"
+#include "fsm/partitions/partitions_internal.h"
 #include "fsm/recovery/recovery_internal.h"
 #include "fsm/serving/serving_internal.h"
 

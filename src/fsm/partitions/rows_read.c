@@ -3,7 +3,7 @@
 #include <assert.h>
 #include <string.h>
 
-#include "fsm/fsm_internal.h"
+#include "fsm/partitions/partitions_internal.h"
 
 int fsm_get_assignment_record(struct store_txn *txn, struct str topic, uint32_t partition, struct str *record)
 {

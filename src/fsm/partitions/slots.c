@@ -7,7 +7,8 @@
  * other decodes all its slots. */
 #include <assert.h>
 
-#include "fsm/partitions/protocol_internal.h"
+#include "fsm/partitions/partitions_internal.h"
+#include "fsm/topics/topics_internal.h"
 
 struct open_topic {
 	struct str name;

@@ -7,7 +7,8 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "fsm/fsm_internal.h"
+#include "fsm/changes/changes_internal.h"
+#include "fsm/policies/policies_internal.h"
 
 #define NUMBER_BYTES 8
 

@@ -4,7 +4,7 @@
 #include "base/fault.h"
 #include "base/mem.h"
 #include "base/slab.h"
-#include "fsm/partitions/protocol_internal.h"
+#include "fsm/members/members_internal.h"
 #include "fsm/recovery/recovery_internal.h"
 #include "fsm/workers/workers_internal.h"
 

@@ -2,6 +2,8 @@
  * partitions are. A report counts only while its session lasts, because a restart may shorten the log. */
 #include <string.h>
 
+#include "fsm/members/members_internal.h"
+#include "fsm/partitions/partitions_internal.h"
 #include "fsm/recovery/recovery_internal.h"
 #include "fsm/serving/serving_internal.h"
 

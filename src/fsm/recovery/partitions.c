@@ -5,8 +5,10 @@
  * the hold therefore neither write to it nor truncate it. */
 #include <string.h>
 
+#include "fsm/partitions/partitions_internal.h"
 #include "fsm/recovery/recovery_internal.h"
 #include "fsm/serving/serving_internal.h"
+#include "fsm/topics/topics_internal.h"
 #include "fsm/workers/workers_internal.h"
 
 static const struct str empty = { "", 0 };

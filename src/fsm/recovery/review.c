@@ -4,9 +4,11 @@
  * Until then it is at risk, and its member must not follow a leader or copy from an owner, because either would
  * overwrite it. Every change of an assignment and every report passes through recovery_review, which enforces that. */
 #include "base/fault.h"
-#include "fsm/partitions/protocol_internal.h"
+#include "fsm/members/members_internal.h"
+#include "fsm/partitions/partitions_internal.h"
 #include "fsm/recovery/reconcile.h"
 #include "fsm/recovery/recovery_internal.h"
+#include "fsm/topics/topics_internal.h"
 #include "fsm/workers/workers.h"
 
 /* ---- one partition ---- */

@@ -6,7 +6,7 @@
 #include <string.h>
 
 #include "base/fault.h"
-#include "fsm/partitions/protocol_internal.h"
+#include "fsm/members/members_internal.h"
 #include "fsm/recovery/recovery_internal.h"
 
 #define WITNESS_HEADER 16

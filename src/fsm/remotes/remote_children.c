@@ -2,8 +2,9 @@
  * says where its parent's records go. It is made by the attach and is gone with the detach. */
 #include <string.h>
 
-#include "fsm/fsm_internal.h"
 #include "fsm/remotes/remotes.h"
+#include "fsm/remotes/remotes_internal.h"
+#include "fsm/topics/topics_internal.h"
 #include "fsm/workers/workers_internal.h"
 #include "model/rules.h"
 

@@ -8,8 +8,8 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "fsm/fsm_internal.h"
 #include "fsm/remotes/remotes.h"
+#include "fsm/remotes/remotes_internal.h"
 #include "model/remotes.h"
 
 static const struct str nothing = { "", 0 };

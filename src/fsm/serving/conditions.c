@@ -7,6 +7,8 @@
 #include <string.h>
 
 #include "base/fault.h"
+#include "fsm/members/members_internal.h"
+#include "fsm/partitions/partitions_internal.h"
 #include "fsm/serving/serving.h"
 #include "fsm/serving/serving_internal.h"
 

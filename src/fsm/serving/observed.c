@@ -3,6 +3,7 @@
  *   x_observed   member -> struct fsm_observed as MessagePack */
 #include "base/fault.h"
 #include "base/mem.h"
+#include "fsm/members/members_internal.h"
 #include "fsm/serving/serving_internal.h"
 
 /* The partitions of a failing broker are handed over in several entries. That is one failure. */

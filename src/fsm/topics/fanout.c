@@ -3,7 +3,7 @@
 #include <string.h>
 
 #include "codec/json_equal.h"
-#include "fsm/fsm_internal.h"
+#include "fsm/topics/topics_internal.h"
 #include "fsm/workers/workers_internal.h"
 #include "model/rules.h"
 

@@ -1,6 +1,7 @@
 /* Labels of topics: type 65. A row of x_labels holds what a topic has beyond Narad's record, as JSON; a topic that has
  * only the defaults has none. What readers see of it is the tail in x_topic. */
-#include "fsm/fsm_internal.h"
+#include "fsm/partitions/partitions_internal.h"
+#include "fsm/topics/topics_internal.h"
 #include "model/rules.h"
 
 static int get_extra(struct store_txn *txn, struct str name, struct arena *arena, struct topic_extra *out)

@@ -4,7 +4,8 @@
 #include "fsm/topics/minimum.h"
 
 #include "fsm/members/maintenance.h"
-#include "fsm/partitions/protocol_internal.h"
+#include "fsm/partitions/partitions_internal.h"
+#include "fsm/topics/topics_internal.h"
 
 int fsm_count_shortfall(struct store_txn *txn, struct str topic, int64_t minimum, uint32_t limit,
                         struct fsm_shortfall *out)

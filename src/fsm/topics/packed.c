@@ -18,7 +18,7 @@
 #include <string.h>
 
 #include "base/mem.h"
-#include "fsm/fsm_internal.h"
+#include "fsm/topics/topics_internal.h"
 
 #define HEADER 40
 #define SLOT 24

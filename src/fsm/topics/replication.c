@@ -1,8 +1,9 @@
 /* The commands that change how a topic is replicated. */
 #include "fsm/members/maintenance.h"
-#include "fsm/partitions/protocol_internal.h"
+#include "fsm/partitions/partitions_internal.h"
 #include "fsm/recovery/recovery_internal.h"
 #include "fsm/serving/serving.h"
+#include "fsm/topics/topics_internal.h"
 
 /* What is there becomes the first copy; or the leader's copy becomes the only one. */
 static int convert(struct apply *a, const struct topic_state *t, bool replicated)

@@ -2,7 +2,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "fsm/fsm_internal.h"
+#include "fsm/topics/topics_internal.h"
 #include "model/rules.h"
 
 static int by_version(const void *x, const void *y)

@@ -2,8 +2,10 @@
 #include <assert.h>
 #include <string.h>
 
-#include "fsm/fsm_internal.h"
-#include "fsm/partitions/protocol_internal.h"
+#include "fsm/changes/changes_internal.h"
+#include "fsm/partitions/partitions_internal.h"
+#include "fsm/remotes/remotes_internal.h"
+#include "fsm/topics/topics_internal.h"
 
 static const struct str nothing = { "", 0 };
 static const struct packed no_slots; /* before a topic is there */

@@ -1,6 +1,7 @@
 /* Topics: types 1, 2, 3, 23, 24, 25. */
-#include "fsm/fsm_internal.h"
+#include "fsm/partitions/partitions_internal.h"
 #include "fsm/recovery/recovery_internal.h"
+#include "fsm/topics/topics_internal.h"
 #include "fsm/workers/workers_internal.h"
 #include "model/rules.h"
 

@@ -3,7 +3,7 @@
 #include <assert.h>
 #include <string.h>
 
-#include "fsm/fsm_internal.h"
+#include "fsm/topics/topics_internal.h"
 
 /* What a reader finds wrong in a row is damage: apply would have refused to write it. */
 static int read_packed(struct store_txn *txn, struct fsm_topic *out)

@@ -1,4 +1,5 @@
 /* Users: types 9, 10, 11, 12, 21, 22, 32. */
+#include "fsm/topics/topics_internal.h"
 #include "fsm/users/users_internal.h"
 #include "model/rules.h"
 

@@ -4,7 +4,7 @@
 #include "fsm/workers/names.h"
 
 #include "fsm/members/maintenance.h"
-#include "fsm/partitions/protocol_internal.h"
+#include "fsm/members/members_internal.h"
 #include "fsm/serving/serving_internal.h"
 #include "fsm/workers/workers_internal.h"
 

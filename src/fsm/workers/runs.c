@@ -3,7 +3,8 @@
  *   x_state   "shard_run" \0 topic \0 u16be partition -> struct fsm_run as MessagePack, unless it is all zero */
 #include "fsm/workers/runs.h"
 
-#include "fsm/partitions/protocol_internal.h"
+#include "fsm/members/members_internal.h"
+#include "fsm/partitions/partitions_internal.h"
 #include "fsm/recovery/recovery_internal.h"
 #include "fsm/workers/workers_internal.h"
 

@@ -2,8 +2,10 @@
  *
  *   x_state   "shard_fault" \0 topic \0 u16be partition -> struct fsm_shard_fault as MessagePack */
 #include "base/fault.h"
-#include "fsm/partitions/protocol_internal.h"
+#include "fsm/members/members_internal.h"
+#include "fsm/partitions/partitions_internal.h"
 #include "fsm/recovery/recovery_internal.h"
+#include "fsm/topics/topics_internal.h"
 #include "fsm/workers/workers_internal.h"
 
 #define FAULTS STR_LIT("shard_fault")

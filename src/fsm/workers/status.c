@@ -3,7 +3,7 @@
  *   x_state   "worker_status" \0 id -> struct fsm_worker as MessagePack */
 #include "fsm/workers/status.h"
 
-#include "fsm/partitions/protocol_internal.h"
+#include "fsm/members/members_internal.h"
 #include "fsm/workers/workers_internal.h"
 
 #define KIND STR_LIT("worker_status")

@@ -5,7 +5,7 @@
 
 #include "base/fault.h"
 #include "base/mem.h"
-#include "fsm/partitions/protocol_internal.h"
+#include "fsm/members/members_internal.h"
 #include "fsm/workers/workers_internal.h"
 
 #define KIND STR_LIT("worker")

@@ -5,7 +5,7 @@
 #include <sched.h>
 #include <stdatomic.h>
 
-#include "fsm/fsm_internal.h"
+#include "fsm/changes/changes_internal.h"
 
 /* A list of its own, without a store behind it. */
 struct list {

@@ -2,7 +2,7 @@
 #include "tests/support/fsm_harness.h"
 
 #include "fsm/changes/initial_state.h"
-#include "fsm/fsm_internal.h"
+#include "fsm/topics/topics_internal.h"
 #include "tests/support/command_random.h"
 #include "tests/support/scaled.h"
 

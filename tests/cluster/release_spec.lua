@@ -146,9 +146,14 @@ local function assert_brokers_write(c, topic)
 			local now = read("*", "acknowledged")
 			return #now > #before and now
 		end)
-		local live = "\n" .. read(a.owner_id, "live")
+		-- The leadership may have moved during the wait, and a former leader need not have the newest records.
+		local leader = harness.eventually(15000, topic .. " has a leader", function()
+			local id = datanodes.get(c, ("/v1/topics/%s/partitions/%d?consistency=strong"):format(topic, a.partition)).owner_id
+			return id ~= "" and id
+		end)
+		local live = "\n" .. read(leader, "live")
 		for record in acknowledged:gmatch("%d+: ([^\n]*\n)") do
-			assert(live:find("\n" .. record, 1, true), a.owner_id .. " lost " .. record)
+			assert(live:find("\n" .. record, 1, true), leader .. " lost " .. record)
 		end
 	end
 end

@@ -7,16 +7,23 @@ local operator = require "journeys.operator"
 local ledger = Ledger.new()
 local clients = { ledger = ledger }
 
-local events, unfinished_line = assert(io.open(operator.DIR .. "/events.log", "a+")), ""
-events:seek("end")
+-- The file is open only during a read. Otherwise every service would inherit it, and share its position.
+local function open_events() return assert(io.open(operator.DIR .. "/events.log", "a+")) end
 
+local position
+do
+	local events <close> = open_events()
+	position = events:seek("end")
+end
+
+-- A line that is still being written is read again by the next call.
 function clients.read_events()
+	local events <close> = open_events()
+	events:seek("set", position)
 	for line in events:lines("L") do
-		unfinished_line = unfinished_line .. line
-		if line:sub(-1) == "\n" then
-			ledger:add(unfinished_line:sub(1, -2))
-			unfinished_line = ""
-		end
+		if line:sub(-1) ~= "\n" then break end
+		ledger:add(line:sub(1, -2))
+		position = position + #line
 	end
 end
 

@@ -43,7 +43,7 @@ end
 -- Adds a line of events.log.
 function Ledger:add(line)
 	local time, client, shard, outcome, detail = line:match("^(%S+) (%S+) (%S+) (%S+) ?(.*)$")
-	time = assert(tonumber(time), line)
+	time = tonumber(time) or error(("a malformed event: %q"):format(line))
 	if client == "health" then
 		if outcome ~= "error" then
 			table.insert(self.samples, { time = time, server = shard, status = outcome, reasons = detail })

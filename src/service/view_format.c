@@ -4,6 +4,7 @@
 
 #include "base/mem.h"
 #include "codec/json.h"
+#include "fsm/formats.h"
 
 #define CLUSTER_FIELDS "index now leader term leader_for_s settings servers pending members topics assignments"
 
@@ -96,6 +97,14 @@ static bool is_kept(const struct filter *f, const struct shape *s, struct str ke
 			return !str_is(f->r.token, defaults[i].value);
 	}
 	return !str_in_words(key, DETAILS);
+}
+
+/* The commands of 0.1.0 and 0.2.0 look alike. That of 0.1.0 loads any setting. */
+bool svc_command_knows_setting(uint32_t client_format, struct str name)
+{
+	const struct filter f = { .level = client_format == FSM_FORMAT_3 ? SVC_VIEW_FORMAT_3 : SVC_VIEW_FORMAT_2 };
+
+	return client_format >= FSM_FORMAT_4 || is_kept(&f, find_shape(STR_LIT("settings")), name);
 }
 
 static bool copy_value(struct filter *f, enum json_event first, struct str key, const struct shape *s);

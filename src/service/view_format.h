@@ -24,4 +24,7 @@ void svc_view_restrict(struct buf *body, enum svc_view_level level);
 /* Whether this Lua source may read a field that SVC_VIEW_FORMAT_2_MINIMAL omits. */
 bool svc_view_policy_reads_details(struct str source);
 
+/* A command's `dump` copies every setting from a watch, and its `load` rejects those of later releases. */
+bool svc_command_knows_setting(uint32_t client_format, struct str name);
+
 #endif /* SERVICE_VIEW_FORMAT_H */

@@ -3,6 +3,7 @@
 local datanodes = require "cluster.datanodes"
 local harness = require "cluster.harness"
 local release = require "cluster.release"
+local stream = require "cluster.stream"
 
 local VEENA = os.getenv("VEENA") or "build/veena"
 
@@ -383,5 +384,26 @@ describe("veena simulate without a server", function()
 		local errors = sh("sh all")
 		assert(#commands > 100 and errors:find("is not in the list"), #commands .. errors)
 		assert.is_nil(errors:match("[^\n]*%.lua:%d+[^\n]*") or errors:match("[^\n]*attempt to[^\n]*"))
+	end)
+end)
+
+describe("a watch", function()
+	harness.case("sends a released command only the settings that it can load", options(1), function(c)
+		local node = c:leader()
+		node:patch("/v1/settings", { max_moves = 3, move_stall_s = 500, site_tag = "zone" }, 200)
+		local function names(client, format)
+			local headers, found = harness.as("admin:a long password"), {}
+			headers["X-Veena-Client"], headers["X-Veena-Format"] = client, format
+			assert(stream.open(node, "initial=true&domains=settings", nil, headers)):wait(10000, "the state", function(event)
+				found[#found + 1] = event.key
+				return event.op == "synced"
+			end)
+			return table.concat(found, " ")
+		end
+		assert.equal("max_moves", names("veena"))
+		assert.equal("max_moves move_stall_s", names("veena", 3))
+		for _, all in ipairs { names(), names(nil, 3), names("veena", 4) } do
+			assert.equal("max_moves move_stall_s site_tag", all)
+		end
 	end)
 end)

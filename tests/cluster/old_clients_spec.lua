@@ -51,6 +51,9 @@ describe("the earlier release's", function()
 		end
 		assert_reads_the_cluster()
 
+		node:patch("/v1/settings", { max_disk = 0.8, pool_tag = "pool", move_stall_s = 500 }, 200)
+		run("%s dump >%s/dump && %s load %s/dump", old, c.dir, old, c.dir)
+
 		datanodes.kill(c, orders(c)[1].owner_id)
 		wait_for_writes(c)
 		assert_reads_the_cluster()

@@ -331,6 +331,8 @@ local function check_options(o)
     usage("--tag describes new members; use it with --add")
   elseif o.members and not o.from then
     usage("--members lists the brokers of a Kafka cluster; use it with --from")
+  elseif o.sizes and not o.members then
+    usage("--sizes gives the sizes of a Kafka cluster; use it with --from and --members")
   end
 end
 
@@ -439,7 +441,7 @@ local function simulate(c, call)
   check_options(o)
   local candidates, texts, tags = read_candidates(call.args), read_overrides(o.set), read_pairs(o.tag, "tag")
   local brokers = read_brokers(o)
-  local fleet = o.from and layout_files.read(o.from, o.members) or download(c, o.out)
+  local fleet = o.from and layout_files.read(o.from, o.members, o.sizes) or download(c, o.out)
   if not o.from and (o.fail or o.slow or o.crash) then
     warn_about_differences(c, o.slow)
   end
@@ -476,9 +478,10 @@ return {
   name = "simulate",
   args = { "[FILE...]" },
   options = {
-    { name = "from", kind = "text", help = "Read the fleet from a dump or Kafka's reassignment JSON" },
-    { name = "members", kind = "text", help = "Kafka's brokers, one `ID RACK` per line" },
-    { name = "out", kind = "text", help = "Write the resulting layout to this file, in the format of --from" },
+    { name = "from", kind = "text", help = "Read the fleet from a dump, or from Kafka's list of partitions" },
+    { name = "members", kind = "text", help = "Kafka's brokers, as a table with a header or one `ID RACK` per line" },
+    { name = "sizes", kind = "text", help = "Kafka's partition sizes, from `kafka-log-dirs --describe`" },
+    { name = "out", kind = "text", help = "Write the resulting layout to this file, as a dump or reassignment JSON" },
     { name = "add", kind = "integer", help = "Add this many empty members" },
     { name = "tag", kind = "list", help = "Give the new members this tag, as KEY=VALUE" },
     { name = "drain", kind = "list", help = "Drain members, by ID or TAG=VALUE; repeatable" },

@@ -1,0 +1,92 @@
+-- Read Kafka's brokers from a table, from JSON, or from the output of kafka-broker-api-versions.
+
+local json = require "veena.json"
+local read_table = require "veena.kafka.broker_table"
+local text = require "veena.kafka.text"
+
+local ID_DIGITS_MAX = 10
+local TAG_VALUE_MAX = 256
+local IS_NO_VALUE = { [""] = true, null = true, ["-"] = true, ["n/a"] = true }
+
+-- A broker's line is `HOST:PORT (id: 1 rack: Rack 1 isFenced: false) -> (`. Kafka 3 omits isFenced.
+local function read_api_versions(content)
+  local brokers = {}
+  for _, line in ipairs(text.lines(content)) do
+    local id, rest = line:match("^%s*%S*%s*%(id: (%d+) rack: (.*)")
+    if id then
+      local rack = rest:match("^(.-) isFenced: ") or rest:match("^(.-)%) %->") or rest:match("^(.*)%)")
+      table.insert(brokers, { id = id, rack = rack, state = rest:find(" isFenced: true") and "fenced" })
+    end
+  end
+  return brokers
+end
+
+-- Accepts a list of objects, a list of ids, or a map from ids to racks.
+local function read_json(content)
+  local document = json.decode(content) --[[@as table]]
+  if not document then
+    text.fail(nil, "invalid JSON")
+  end
+  local items, brokers = document.brokers or document, {}
+  for key, value in pairs(type(items) == "table" and items or {}) do
+    if type(value) == "table" then
+      table.insert(brokers, value)
+    elseif text.is_list(items) then
+      table.insert(brokers, { id = value })
+    else
+      table.insert(brokers, { id = key, rack = value })
+    end
+  end
+  return brokers
+end
+
+local function read_any(content, warn)
+  if content:find("%(id: %d+ rack: ") then
+    return read_api_versions(content)
+  elseif content:find("^%s*[%[{]") then
+    return read_json(content)
+  end
+  return read_table(content, warn)
+end
+
+local function tags_of(broker)
+  local tags = {}
+  for name, value in pairs(broker) do
+    local is_scalar = type(value) == "string" or type(value) == "number"
+    if name ~= "id" and is_scalar and not IS_NO_VALUE[tostring(value):lower()] then
+      tags[name] = tostring(value)
+      if #tags[name] > TAG_VALUE_MAX or not utf8.len(tags[name]) then
+        text.fail(nil, "the %s of broker %s must be UTF-8 text of at most %d bytes", name, broker.id, TAG_VALUE_MAX)
+      end
+    end
+  end
+  return tags
+end
+
+---@param content string
+---@param warn veena.Warn
+---@return table[] members for veena.cluster
+return function(content, warn)
+  local members, is_listed, without_rack = {}, {}, {}
+  for _, broker in ipairs(read_any(content, warn)) do
+    local id, tags = text.broker_id(broker.id), tags_of(broker)
+    if not id:find("^%d+$") or #id > ID_DIGITS_MAX then
+      text.fail(nil, "the broker id '%s' is not a number", id)
+    elseif is_listed[id] then
+      text.fail(nil, "the broker id '%s' is listed twice", id)
+    elseif tags.state == "fenced" then
+      warn("broker %s is fenced, so it gets no new replicas", id)
+    end
+    if not tags.rack then
+      table.insert(without_rack, id)
+    end
+    is_listed[id] = true
+    table.insert(members, { id = id, kind = "broker", tags = tags, placeable = tags.state ~= "fenced" })
+  end
+  if #members == 0 then
+    text.fail(nil, "no broker is listed; expected lines such as `1 rack-a`")
+  elseif #without_rack > 0 then
+    warn("%d of %d brokers have no rack, such as broker %s", #without_rack, #members, without_rack[1])
+  end
+  return members
+end

@@ -1,0 +1,57 @@
+-- What the readers of Kafka's files share: encodings, lines and errors.
+
+local text = {}
+
+---@class veena.FileError
+---@field problem string
+---@field line? integer
+
+---@alias veena.Warn fun(format: string, ...: any)
+
+---Raises a veena.FileError. The caller of a reader adds the name of the file.
+---@param line integer?
+---@param format string
+---@param ... any
+function text.fail(line, format, ...)
+  error{ line = line, problem = format:format(...) }
+end
+
+local UTF16_UNITS = { ["\255\254"] = "<I2", ["\254\255"] = ">I2" } -- by byte order mark
+
+---Returns UTF-8 without a byte order mark. PowerShell saves a command's output as UTF-16.
+---@param bytes string
+---@return string
+function text.decode(bytes)
+  local unit = UTF16_UNITS[bytes:sub(1, 2)]
+  if unit then
+    bytes = bytes:gsub("..", function(pair) return utf8.char((unit:unpack(pair))) end)
+  end
+  return (bytes:gsub("^\u{FEFF}", ""))
+end
+
+---@param content string with any kind of line ending
+---@return string[]
+function text.lines(content)
+  local lines = {}
+  for line in (content:gsub("\r\n?", "\n") .. "\n"):gmatch("(.-)\n") do
+    table.insert(lines, line)
+  end
+  return lines
+end
+
+---@param value any decoded JSON
+---@return boolean
+function text.is_list(value)
+  return type(value) == "table" and (value[1] ~= nil or next(value) == nil)
+end
+
+---@param value any decoded JSON
+---@return string id empty if the value cannot be a broker's id
+function text.broker_id(value)
+  if type(value) == "number" then
+    return tostring(math.tointeger(value) or "")
+  end
+  return type(value) == "string" and value or ""
+end
+
+return text

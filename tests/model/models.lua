@@ -26,6 +26,16 @@ return {
 	{ "redis", "EPOCHS=2 SKIP_UNREAD", fails = true, full = true },
 	{ "redis", "EPOCHS=3 TRUST_DEPOSED", fails = true, full = true },
 
+	{ "restore", "N=3 EPOCHS=3" },
+	{ "restore", "EPOCHS=6 HOLDS=3", full = true },
+	{ "restore", "N=3 EPOCHS=4", full = true },
+	{ "restore", "NO_REPORT", fails = true, full = true },
+	{ "restore", "NO_EPOCHS", fails = true, full = true },
+	{ "restore", "TRUST_ELECTIONS", fails = true },
+	{ "restore", "NO_FRESH_REPORTS", fails = true },
+	{ "restore", "NO_ROLE_END", fails = true, full = true },
+	{ "restore", "NO_SERVED_CHECK", fails = true, full = true },
+
 	{ "partition", "EPOCHS=3 FAULTS=2" },
 	{ "partition", "EPOCHS=3 FAULTS=0 CHANGES=1 RESTORES READS" },
 	{ "partition", "EPOCHS=2 FAULTS=1 CHANGES=1 RESTORES READS" },

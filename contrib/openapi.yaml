@@ -3662,6 +3662,7 @@ components:
       type: object
       properties:
         at_risk: { type: boolean }
+        at_risk_from: { type: integer, format: int64, minimum: 0 }
         epoch: { type: integer, format: int64, minimum: 0 }
         kind: { type: string }
         leo: { type: integer, format: int64, minimum: 0 }
@@ -3673,6 +3674,7 @@ components:
     difference:
       type: object
       properties:
+        can_choose: { type: boolean }
         kind: { type: string }
         leader: { type: string }
         logs: { type: array, items: { $ref: "#/components/schemas/reported_log" } }
@@ -4763,6 +4765,7 @@ components:
       type: object
       properties:
         active: { type: boolean }
+        adoptable: { type: integer, format: int64, minimum: 0 }
         all_deletions: { type: boolean }
         at_risk: { type: integer, format: int64, minimum: 0 }
         counts: { type: object, additionalProperties: { type: integer, format: int64, minimum: 0 } }
@@ -4771,6 +4774,8 @@ components:
         difference_count: { type: integer, format: int64, minimum: 0 }
         differences: { type: array, items: { $ref: "#/components/schemas/difference" } }
         held: { type: integer, format: int64, minimum: 0 }
+        held_again: { type: integer, format: int64, minimum: 0 }
+        members_at_risk: { type: array, items: { type: string } }
         more: { type: boolean }
         reason: { type: string, enum: [restore, load, rollback] }
         resumed: { type: integer, format: int64, minimum: 0 }
@@ -4792,6 +4797,8 @@ components:
       type: object
       additionalProperties: false
       properties:
+        leader: { type: string, maxLength: 63, pattern: "^[A-Za-z0-9._-]*$" }
+        partition: { type: integer, format: int64, minimum: 0 }
         replace: { type: boolean }
         topic: { type: string }
         topic_id: { type: string, description: "Fail unless the topic has this id" }
@@ -5137,6 +5144,7 @@ components:
       type: object
       properties:
         at_risk: { type: boolean }
+        at_risk_from: { type: integer, format: int64, minimum: 0 }
         epoch: { type: integer, format: int64, minimum: 0 }
         leo: { type: integer, format: int64, minimum: 0 }
         member: { type: string }

@@ -4,6 +4,9 @@ local dry_run = require "veena.commands.dry_run"
 local client = require "veena.client"
 local json = require "veena.json"
 local output = require "veena.output"
+local term = require "veena.term"
+
+local POLL_S, REHOLD_WAIT_S = 0.25, 30
 
 local REASONS = {
   restore = "the state was restored, and no deletion is confirmed",
@@ -41,21 +44,60 @@ local function show_differences(report)
   end)
 end
 
+-- Older servers do not report where the records at risk begin.
+local function describe_risk(log)
+  if log.at_risk_from and log.at_risk_from < log.leo then
+    return ("yes, from offset %d"):format(log.at_risk_from)
+  end
+  return output.yes_no(log.at_risk)
+end
+
+-- The members that have not reported, and whose records `finish` would give up.
+local function members_at_risk(report)
+  return report.members_at_risk or report.waiting_for
+end
+
 local function show_deletable(report)
   print(("%d reported log(s) become deletable when the hold is lifted"):format(report.deletable_count))
   show_table({ "MEMBER", "EPOCH", "END", "AT RISK" }, report.deletable, report.deletable_count, function(log)
-    return log.member, log.epoch, log.leo, output.yes_no(log.at_risk)
+    return log.member, log.epoch, log.leo, describe_risk(log)
   end)
 end
 
 local function show_plan(report)
   show_differences(report)
   print(("%d partition(s) would resume"):format(report.resumed))
-  show_deletable(report)
-  if #report.waiting_for > 0 then
-    print("newer data may be truncated or deleted on members that have not reported: " ..
-      table.concat(report.waiting_for, " "))
+  if (report.held_again or 0) > 0 then
+    print(("%d partition(s) would stop until their brokers have reported again"):format(report.held_again))
   end
+  show_deletable(report)
+  if #members_at_risk(report) > 0 then
+    print("newer data may be truncated or deleted on members that have not reported: " ..
+      table.concat(members_at_risk(report), " "))
+  end
+end
+
+-- Returns the command that serves a diverged log instead of the current one, or nil if no log can be chosen.
+local function choice_command(report)
+  for _, d in ipairs(report.differences) do
+    for _, log in ipairs(d.logs) do
+      if d.can_choose and log.at_risk then
+        return ("veena recovery adopt %s/%d --leader %s"):format(d.topic, d.partition, log.member)
+      end
+    end
+  end
+end
+
+local function last_step(report)
+  if report.at_risk == 0 then
+    return "run `veena recovery finish`"
+  end
+  local step = "save the logs at risk, then give them up with `veena recovery finish --accept-data-loss`"
+  local choice = choice_command(report)
+  if choice then
+    return ("%s; or serve one instead of the current log, as with `%s`"):format(step, choice)
+  end
+  return step
 end
 
 local function next_step(report)
@@ -66,19 +108,21 @@ local function next_step(report)
   elseif reason == "load" and report.at_risk + report.difference_count == 0 then
     return "nothing: no broker has reported old data, and the hold can stay"
       .. (#report.waiting_for == 0 and "; `veena recovery finish` lifts it" or "")
+  elseif counts.adopting then
+    return "wait for the brokers to report again; if one cannot, run `veena recovery release`"
   elseif #report.waiting_for > 0 and report.held > 0 then
     return "start those brokers; if they cannot report, run `veena recovery release`"
-  elseif report.difference_count > (counts.conflict or 0) + (counts.diverged or 0) then
+  elseif report.difference_count > (counts.conflict or 0) + (counts.diverged or 0) or (report.adoptable or 0) > 0 then
     return "run `veena recovery adopt`"
   elseif counts.conflict then
     return "choose an id with `veena recovery adopt TOPIC --id ID`"
   elseif reason == "operator" and counts.stale then
     return (#report.waiting_for > 0 and "wait for those members; then " or "")
       .. "undo a delete with `veena recovery adopt TOPIC --id ID`, or run `veena recovery finish`"
-  elseif #report.waiting_for > 0 then
+  elseif #members_at_risk(report) > 0 then
     return "wait for those members; if they cannot report, run `veena recovery finish --accept-data-loss`"
   end
-  return (counts.diverged and "save the diverged logs, then " or "") .. "run `veena recovery finish`"
+  return last_step(report)
 end
 
 local function show_witnesses(witnesses)
@@ -108,9 +152,23 @@ local function preview(c, action, body)
   return c:call("POST", "/v1/recovery/" .. action .. "?dry_run=true", body)
 end
 
+-- A partition that was held again resumes by itself after its brokers' next heartbeat. Waiting for that lets a script
+-- run `finish` next.
+local function await_adoption(c, call, still_held)
+  local deadline = os.time() + REHOLD_WAIT_S
+  local report
+  repeat
+    term.sleep(POLL_S)
+    report = c:call("GET", "/v1/recovery")
+  until report.held <= still_held or os.time() >= deadline
+  if not call.global.json then
+    print(("%d still held, %d log(s) at risk; see `veena recovery status`"):format(report.held, report.at_risk))
+  end
+end
+
 -- Each request resumes a bounded number of partitions. With --json, each response is one line.
 local function run(c, call, action, body)
-  local resumed = 0
+  local resumed, held_again = 0, 0
   repeat
     dry_run.asker(function(result)
       if result.intents[1] and action ~= "finish" then
@@ -119,12 +177,19 @@ local function run(c, call, action, body)
       dry_run.show_would(result, "recovery " .. action)
     end)(c, call, "POST", "/v1/recovery/" .. action, body, action, function(report)
       resumed = resumed + report.resumed
-      if not report.more then
+      local stopped = held_again + (report.held_again or 0)
+      if not report.more and stopped > 0 then
+        print(("resumed %d partition(s); holding %d again to adopt late logs"):format(resumed, stopped))
+      elseif not report.more then
         print(("resumed %d partition(s); %s"):format(resumed, not report.active and "no recovery hold is active"
           or ("%d still held; see `veena recovery status`"):format(report.held)))
       end
     end)
+    held_again = held_again + (call.value.held_again or 0)
   until not call.value.more
+  if held_again > 0 then
+    await_adoption(c, call, math.max(call.value.held - held_again, 0))
+  end
 end
 
 -- Older servers reject `all_deletions`, and so does a cluster whose upgrade is not finished.
@@ -156,6 +221,16 @@ local function warn_of_stale_logs(c, topic)
   end
 end
 
+-- The request body for the argument TOPIC[/P] and the options that `adopt` and `release` share.
+local function selection_of(call)
+  local body = { leader = call.options.leader, topic_id = call.options.id }
+  if call.args[1] then
+    local topic, partition = dry_run.split_partition(call.args[1])
+    body.topic, body.partition = topic, partition and tonumber(partition)
+  end
+  return body
+end
+
 ---@param verb fun(definition: table)
 ---@param kit { confirm: fun(call: table, question: string) }
 return function(verb, kit)
@@ -175,22 +250,27 @@ return function(verb, kit)
 
   verb{
     name = "recovery adopt",
-    args = { "[TOPIC]" },
+    args = { "[TOPIC[/P]]" },
     options = {
       ID, { name = "replace", kind = "flag", help = "In a conflict, use the brokers' id and drop the current one" },
+      { name = "leader", kind = "text", help = "Serve this member's diverged log, and keep the current one" },
       dry_run.DRY_RUN,
     },
-    about = "Adopt the topics, moves and leaders that brokers report",
+    about = "Adopt the topics, moves, leaders and logs that brokers report",
     example = "veena recovery adopt --dry-run",
     run = function(c, call)
-      local o = call.options
+      local o, body = call.options, selection_of(call)
+      body.replace = o.replace
       if (o.id or o.replace) and not o["dry-run"] then
         kit.confirm(call, "Records under a replaced topic id become deletable. Continue?")
       end
-      if call.args[1] and not o.id then
-        warn_of_stale_logs(c, call.args[1])
+      if o.leader and not o["dry-run"] then
+        kit.confirm(call, "The partition stops serving the records that this member's log lacks. Continue?")
       end
-      run(c, call, "adopt", { topic = call.args[1], topic_id = o.id, replace = o.replace })
+      if body.topic and not o.id then
+        warn_of_stale_logs(c, body.topic)
+      end
+      run(c, call, "adopt", body)
     end,
   }
 
@@ -201,11 +281,7 @@ return function(verb, kit)
     about = "Resume partitions whose brokers cannot report",
     example = "veena recovery release orders/3 --leader b2",
     run = function(c, call)
-      local body = { leader = call.options.leader, topic_id = call.options.id }
-      if call.args[1] then
-        local topic, partition = dry_run.split_partition(call.args[1])
-        body.topic, body.partition = topic, partition and tonumber(partition)
-      end
+      local body = selection_of(call)
       if not call.options["dry-run"] then
         local plan = not call.global.json and preview(c, "release", body).intents[1]
         if plan then

@@ -299,7 +299,8 @@ static int count_losses_of(struct export *x, enum store_db db, struct err *e)
 		return store_count(x->txn, db, &x->losses.tokens) ? err_set(e, ERR_IO, "cannot count the tokens") : 0;
 	case STORE_X_HELD: return walk(x, db, check_held, NULL, e);
 	case STORE_X_RECOVERY:
-	case STORE_X_INVENTORY: return 0;
+	case STORE_X_INVENTORY:
+	case STORE_X_RESUMED: return 0;
 	case STORE_X_POLICIES:
 	case STORE_X_CONTROL: return walk(x, db, lose_policy, NULL, e);
 	/* Narad's. */

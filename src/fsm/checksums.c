@@ -16,10 +16,10 @@
 /* Indexes only point to these records, and apply compares what it reads of `assignments` with x_topic. Changing this
  * list takes a new format with a backfill. */
 static const bool covered[STORE_DB_COUNT] = {
-	[STORE_TOPICS] = true,     [STORE_X_TOPIC] = true,    [STORE_X_LABELS] = true, [STORE_X_REPLICAS] = true,
-	[STORE_MEMBERS] = true,    [STORE_X_MEMBER] = true,   [STORE_USERS] = true,    [STORE_REMOTES] = true,
-	[STORE_X_POLICIES] = true, [STORE_X_RECOVERY] = true, [STORE_X_HELD] = true,   [STORE_X_INVENTORY] = true,
-	[STORE_X_BROKER] = true,   [STORE_X_TOKENS] = true,
+	[STORE_TOPICS] = true,     [STORE_X_TOPIC] = true,    [STORE_X_LABELS] = true,  [STORE_X_REPLICAS] = true,
+	[STORE_MEMBERS] = true,    [STORE_X_MEMBER] = true,   [STORE_USERS] = true,     [STORE_REMOTES] = true,
+	[STORE_X_POLICIES] = true, [STORE_X_RECOVERY] = true, [STORE_X_HELD] = true,    [STORE_X_INVENTORY] = true,
+	[STORE_X_BROKER] = true,   [STORE_X_TOKENS] = true,   [STORE_X_RESUMED] = true,
 };
 
 /* Empty if the record has no checksum. */

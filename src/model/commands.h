@@ -146,7 +146,8 @@
 	X(WORKER_SPARE, 146, "worker spare", cmd_name, cmd_member_name_type)                                           \
 	X(WORKERS_TIMEOUT, 147, "workers timeout", cmd_workers_timeout, cmd_workers_timeout_type)                      \
 	X(MEMBER_WITHHOLD, 148, "member withhold", cmd_member_withhold, cmd_member_withhold_type)                      \
-	X(REPLICAS_SET_ASIDE, 149, "replicas set aside", cmd_replicas_evict, cmd_replicas_evict_type)
+	X(REPLICAS_SET_ASIDE, 149, "replicas set aside", cmd_replicas_evict, cmd_replicas_evict_type)                  \
+	X(RECOVERY_REHOLD, 150, "partition held again", cmd_recovery_rehold, cmd_recovery_rehold_type)
 
 enum command_type {
 #define COMMAND_ENUM(name, number, text, tag, type) CMD_##name = (number),
@@ -155,7 +156,7 @@ enum command_type {
 };
 
 #define COMMAND_NARAD_MAX 37
-#define COMMAND_MAX 149 /* newest type this release applies: what a server reports as entry_types */
+#define COMMAND_MAX 150 /* newest type this release applies: what a server reports as entry_types */
 
 struct command_info {
 	unsigned type;                     /* enum command_type */

@@ -101,6 +101,17 @@ static const struct field recovery_resume_fields[] = {
 const struct record_type cmd_recovery_resume_type =
     RECORD_TYPE("recovered partition", cmd_recovery_resume, recovery_resume_fields);
 
+static const struct field recovery_rehold_fields[] = {
+	FIELD(STR, cmd_recovery_rehold, topic, "topic", 0),
+	FIELD(STR, cmd_recovery_rehold, expect_id, "expect_id", FIELD_OMITEMPTY),
+	FIELD(U32, cmd_recovery_rehold, partition, "partition", 0),
+	FIELD(U64, cmd_recovery_rehold, version, "version", 0),
+	FIELD(STR, cmd_recovery_rehold, member, "member", 0),
+	FIELD(BOOL, cmd_recovery_rehold, is_chosen, "is_chosen", FIELD_OMITEMPTY),
+};
+const struct record_type cmd_recovery_rehold_type =
+    RECORD_TYPE("partition held again", cmd_recovery_rehold, recovery_rehold_fields);
+
 static const struct field recovery_finish_fields[] = {
 	FIELD(U64, cmd_recovery_finish, evidence, "evidence", 0),
 };
@@ -112,5 +123,7 @@ static const struct field held_partition_fields[] = {
 	FIELD(U64, held_partition, epoch, "epoch", 0),
 	FIELD(STR_LIST, held_partition, in_sync, "in_sync", FIELD_OMITEMPTY),
 	FIELD(BOOL, held_partition, pinned, "pinned", FIELD_OMITEMPTY),
+	FIELD(STR, held_partition, late_member, "late_member", FIELD_OMITEMPTY),
+	FIELD(BOOL, held_partition, is_chosen, "is_chosen", FIELD_OMITEMPTY),
 };
 const struct record_type held_partition_type = RECORD_TYPE("held partition", held_partition, held_partition_fields);

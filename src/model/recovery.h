@@ -73,6 +73,15 @@ struct cmd_recovery_resume {
 	uint64_t epoch, leo;
 };
 
+/* Holds a partition in service again, because `member` has reported a log that it resumed without. */
+struct cmd_recovery_rehold {
+	struct str topic, expect_id;
+	uint32_t partition;
+	uint64_t version; /* of the assignment that the proposer saw */
+	struct str member;
+	bool is_chosen; /* Resume from that log even if it lacks records that the partition serves. */
+};
+
 struct cmd_recovery_finish {
 	uint64_t evidence; /* of the struct fsm_recovery that the proposer saw */
 };
@@ -83,11 +92,21 @@ struct held_partition {
 	uint64_t epoch;
 	struct str_list in_sync;
 	bool pinned;
+	struct str late_member; /* These two are from struct cmd_recovery_rehold. */
+	bool is_chosen;
 };
+
+static inline bool recovery_list_has(const struct str_list *list, struct str id)
+{
+	for (size_t i = 0; i < list->count; i++)
+		if (str_eq(list->items[i], id))
+			return true;
+	return false;
+}
 
 extern const struct record_type inventory_item_type, cmd_inventory_type, cmd_member_seen_type, cmd_recovery_begin_type;
 extern const struct record_type cmd_recovery_topic_type, cmd_recovery_resume_type, cmd_recovery_finish_type;
 extern const struct record_type held_partition_type, log_epoch_type, cmd_inventory_3_type;
-extern const struct record_type cmd_member_seen_4_type, cmd_recovery_hold_type;
+extern const struct record_type cmd_member_seen_4_type, cmd_recovery_hold_type, cmd_recovery_rehold_type;
 
 #endif /* MODEL_RECOVERY_H */

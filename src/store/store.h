@@ -67,7 +67,8 @@
 	X(X_CONDITIONS, "x_conditions")                                                                                \
 	X(X_MAINTENANCE, "x_maintenance")                                                                              \
 	X(X_PENDING, "x_pending")                                                                                      \
-	X(X_LOGINS, "x_logins")
+	X(X_LOGINS, "x_logins")                                                                                        \
+	X(X_RESUMED, "x_resumed")
 
 enum store_db {
 #define STORE_DB_ENUM(id, name) STORE_##id,

@@ -189,7 +189,11 @@ function faults.restore(c, id, port)
 	veena(c, "restore", c.dir .. "/backup", "--data", first.data)
 	for _, node in ipairs(c.nodes) do node:start(node == first and { "--bootstrap" } or nil):wait_ready() end
 	eventually(30000, "the recovery", function()
-		return veena(c, "recovery", "adopt") and veena(c, "recovery", "finish")
+		veena(c, "recovery", "adopt")
+		-- The former primary may still have writes that it never confirmed. No other log can be at risk.
+		local report = datanodes.get(c, "/v1/recovery")
+		for _, log in ipairs(report.deletable) do assert.is_true(not log.at_risk or log.member == id) end
+		return veena(c, "recovery", "finish", report.at_risk > 0 and "--accept-data-loss" or nil)
 	end)
 end
 

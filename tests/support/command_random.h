@@ -515,6 +515,30 @@ static inline void dice_add_early_handover(struct command_dice *d, struct entry_
 	}
 }
 
+/* So does a rehold. The partition resumes in the same entry, because the hold could not end otherwise. */
+static inline void dice_add_rehold(struct command_dice *d, struct entry_builder *b)
+{
+	const struct str name = STR_LIT("late"), id = STR_LIT("dddddddddddddddd"), owner = STR_LIT("l1");
+	const struct cmd_member_register m = { .id = owner, .addr = STR_LIT("h:1"), .session = id };
+	struct fsm_topic topic;
+	struct fsm_owner now;
+	if (fsm_get_topic(d->txn, name, &topic) != 0) {
+		entry_builder_add(
+		    b, CMD_BROKER_REGISTER,
+		    &(struct cmd_broker_register){ .member = &m, .features = BROKER_PROTOCOL_3, .lease_ms = 1 });
+		entry_builder_add(b, CMD_TOPIC_CREATE, &(struct topic){ .name = name, .id = id, .partitions = 1 });
+		entry_builder_add(b, CMD_PARTITION_PLACE,
+		                  &(struct cmd_partition_place){ .topic = name, .expect_id = id, .owner_id = owner });
+		return;
+	}
+	fsm_topic_owner(&topic, 0, &now);
+	entry_builder_add(b, CMD_RECOVERY_BEGIN, &(struct cmd_recovery_begin){ .predecessor = STR_LIT("") });
+	entry_builder_add(b, CMD_RECOVERY_REHOLD,
+	                  &(struct cmd_recovery_rehold){ name, id, 0, now.version, .member = owner });
+	entry_builder_add(b, CMD_RECOVERY_RESUME,
+	                  &(struct cmd_recovery_resume){ name, id, 0, .replicas = { &owner, 1 } });
+}
+
 /* Adds one command of the type to an entry: mostly one that the state does not refuse, if a few draws find any, since
  * most names are free at a time and few partitions have copies. */
 static inline void dice_add(struct command_dice *d, enum command_type type, struct entry_builder *b)
@@ -523,6 +547,10 @@ static inline void dice_add(struct command_dice *d, enum command_type type, stru
 	size_t tries = dice_roll(d, 4) ? 16 : 1;
 	if (type == CMD_EARLY_HANDOVER) {
 		dice_add_early_handover(d, b);
+		return;
+	}
+	if (type == CMD_RECOVERY_REHOLD && tries > 1) {
+		dice_add_rehold(d, b);
 		return;
 	}
 	do {

@@ -180,7 +180,8 @@ static UNUSED void rig_noop(struct rig *r)
 
 static UNUSED void rig_migrate(struct rig *r)
 {
-	while (fsm_migrated_format(r->f) < FSM_FORMAT_NEWEST) {
+	const enum fsm_format newest = r->max_type ? fsm_format_of_type(r->max_type) : FSM_FORMAT_NEWEST;
+	while (fsm_migrated_format(r->f) < newest) {
 		const enum command_type type = fsm_formats[fsm_migrated_format(r->f) + 1].migrate_type;
 		assert_int_equal(rig_do(r, type, &(struct cmd_migrate){ FSM_MIGRATE_ROWS_MAX }), 0);
 	}

@@ -11,6 +11,32 @@
 
 static const char *const brokers[BROKERS] = { "b1", "b2", "b3", "b4" };
 
+static UNUSED int migrated_setup(void **state)
+{
+	rig_setup(state);
+	rig_migrate(*state);
+	return 0;
+}
+
+static UNUSED void restart_in_release(struct rig *r, enum fsm_format format)
+{
+	rig_close(r, true);
+	r->max_type = fsm_formats[format].last_type;
+	rig_open(r);
+}
+
+/* A hold in this rig follows fsm/recovery/legacy.h. */
+static UNUSED int legacy_setup(void **state)
+{
+	rig_setup(state);
+	restart_in_release(*state, FSM_FORMAT_4);
+	return 0;
+}
+
+#define MIGRATED_CASE(f) cmocka_unit_test_setup_teardown(f, migrated_setup, rig_teardown)
+#define LEGACY_CASE(f) cmocka_unit_test_setup_teardown(f, legacy_setup, rig_teardown)
+#define BOTH_CASES(f) LEGACY_CASE(f), MIGRATED_CASE(f)
+
 static UNUSED void start_session(struct rig *r, const char *id)
 {
 	char session[HEX64_SIZE];
@@ -102,6 +128,8 @@ static bool collect(void *arg, const struct difference *d)
 		entry_builder_add(&p->commands, CMD_RECOVERY_REPLICAS, d->raise);
 	if (d->resume)
 		entry_builder_add(&p->commands, CMD_RECOVERY_RESUME, d->resume);
+	if (d->rehold)
+		entry_builder_add(&p->commands, CMD_RECOVERY_REHOLD, d->rehold);
 	return true;
 }
 

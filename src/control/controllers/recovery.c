@@ -11,6 +11,7 @@
 struct batch {
 	struct passes *passes;
 	struct entry_builder commands;
+	bool awaits_brokers; /* A partition that was held again waits only for its own. */
 };
 
 static bool propose(struct batch *b)
@@ -24,7 +25,7 @@ static bool propose(struct batch *b)
 static bool add_if_agreed(void *arg, const struct difference *d)
 {
 	struct batch *b = arg;
-	if (d->kind == DIFFERENCE_AGREES)
+	if (d->kind == DIFFERENCE_AGREES && (d->is_held_again || !b->awaits_brokers))
 		entry_builder_add(&b->commands, CMD_RECOVERY_RESUME, d->resume);
 	return !reconcile_entry_is_full(&b->commands) || propose(b);
 }
@@ -58,11 +59,13 @@ void recovery_turn(struct passes *p, uint64_t now_ms)
 	const struct cluster_view *view = &p->lane.lv.view;
 	struct batch batch = { .passes = p };
 	const struct reconcile_options options = { .held_only = true, .visit = add_if_agreed, .arg = &batch };
-	if (!recovery_holds_partitions(p) || recovery_freezes_assignments(p) || expects_brokers(p, now_ms))
+	if (!recovery_holds_partitions(p) || recovery_freezes_assignments(p))
 		return;
+	batch.awaits_brokers = expects_brokers(p, now_ms);
 	for (size_t i = 0; i < view->members->count; i++)
-		if (fsm_recovery_waits_for(view->txn, &view->members->rows[i]))
-			return;
+		batch.awaits_brokers |= fsm_recovery_waits_for(view->txn, &view->members->rows[i]);
+	if (batch.awaits_brokers && !fsm_recovery_has_reheld(view->txn))
+		return;
 	const int rc = fsm_reconcile(view->txn, &options);
 	if (rc)
 		log_error("recovery.state", "code=%s", err_name(rc));

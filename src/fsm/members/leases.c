@@ -117,6 +117,12 @@ static int load_last_registration(struct apply *a, struct str id, raft_index *ou
 	return rc == ERR_NOTFOUND ? 0 : rc;
 }
 
+uint32_t broker_last_features(struct store_txn *txn, struct str id)
+{
+	struct str row;
+	return store_get(txn, STORE_X_BROKER, id, &row) == 0 && row.len == ROW_SIZE ? get_le32(row.p + 4) : 0;
+}
+
 /* What a restored state knows about a member may be older than the member's disk. Since the backup, the disk may have
  * been replaced, and a removed id may have come back. Such a broker must be able to report its data. */
 static int admit(struct apply *a, const struct cmd_broker_register *c, const struct member_row *row)

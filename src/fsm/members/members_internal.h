@@ -81,6 +81,8 @@ MUST_CHECK int brokers_on_conf_change(struct apply *a, const struct raft_conf *b
 /* Mark a stopped broker dead once it leads nothing, so that no watcher sees a partition with a dead leader. */
 MUST_CHECK int broker_finish_stop(struct apply *a, struct str id);
 MUST_CHECK int broker_start_lease(struct apply *a, struct str id, uint64_t lease_ms); /* of a new worker */
+/* The features of its last registration, also after a restore has ended that session. 0 if they are unknown. */
+uint32_t broker_last_features(struct store_txn *txn, struct str id);
 /* Record that this entry takes a leadership from the member. */
 MUST_CHECK int broker_note_revoked(struct apply *a, struct str id);
 

@@ -364,6 +364,6 @@ int place_store(struct apply *a, const struct place *before, const struct place 
 	if (!recovery_is_active(a))
 		return store_place(a, before, now);
 	struct place reviewed = *now;
-	const int rc = recovery_review(a, &reviewed, NULL);
+	const int rc = recovery_review(a, &reviewed);
 	return rc ? rc : store_place(a, before, &reviewed);
 }

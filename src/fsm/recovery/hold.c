@@ -5,7 +5,7 @@
 #include "base/mem.h"
 #include "base/slab.h"
 #include "fsm/members/members_internal.h"
-#include "fsm/recovery/recovery_internal.h"
+#include "fsm/recovery/legacy.h"
 #include "fsm/workers/workers_internal.h"
 
 #define KEY_HOLD STR_LIT("hold")
@@ -18,6 +18,8 @@
 #define ALL STR_LIT("all")
 #define STORE STR_LIT("store")
 #define HOLD_BYTES 9
+#define HOLD_RESTORED 1
+#define HOLD_SINCE_FORMAT_5 2
 
 static const struct str empty = { "", 0 };
 
@@ -78,7 +80,8 @@ int fsm_get_recovery(struct store_txn *txn, struct fsm_recovery *out)
 	if (row.len != HOLD_BYTES)
 		return ERR_CORRUPT;
 	out->index = get_le64(row.p);
-	out->restored = row.p[8] != 0;
+	out->restored = row.p[8] & HOLD_RESTORED;
+	out->is_legacy = !(row.p[8] & HOLD_SINCE_FORMAT_5);
 	out->keeps_all = out->restored || recovery_get_mark(txn, ALL, empty, &row) != ERR_NOTFOUND;
 	out->forked = recovery_get_mark(txn, FORKED, empty, &row) != ERR_NOTFOUND;
 	rc = get_noted_evidence(txn, &noted);
@@ -107,7 +110,7 @@ bool fsm_recovery_is_precaution(struct store_txn *txn)
 	struct str key;
 	return fsm_get_recovery(txn, &hold) == 0 && hold.index && !hold.keeps_all && !hold.rolled_back &&
 	       recovery_find_prefix(txn, STORE_X_RECOVERY, PREDECESSOR, &key) == ERR_NOTFOUND &&
-	       inventory_find_at_risk(txn, empty, empty) == ERR_NOTFOUND;
+	       inventory_find_at_risk(txn, &hold, empty, empty) == ERR_NOTFOUND;
 }
 
 bool recovery_has_reviewed(struct store_txn *txn, struct str member)
@@ -230,6 +233,8 @@ int recovery_on_topic_deleted(struct apply *a, const struct topic *topic)
 	int rc = fsm_get_recovery(a->txn, &hold);
 	if (rc == 0)
 		rc = tombstone_add(a, topic);
+	if (rc == 0 && hold.index)
+		rc = recovery_delete_prefix(a, STORE_X_RESUMED, key_pair(key, topic->name, empty));
 	if (rc == 0)
 		rc = recovery_delete_prefix(a, hold.index ? STORE_X_HELD : STORE_X_INVENTORY,
 		                            key_pair(key, topic->name, empty));
@@ -243,7 +248,7 @@ int recovery_on_unclean_disabled(struct apply *a, struct str topic)
 	uint8_t key[STORE_KEY_MAX];
 	struct fsm_recovery hold;
 	const int rc = fsm_get_recovery(a->txn, &hold);
-	if (rc || !hold.index || format_of(a) < FSM_FORMAT_4)
+	if (rc || !hold.index || format_of(a) != FSM_FORMAT_4)
 		return rc;
 	return fsm_put(a, STORE_X_RECOVERY, recovery_topic_key(key, UNCLEAN, topic, empty), empty, 0);
 }
@@ -255,7 +260,9 @@ int recovery_on_id_replaced(struct apply *a, const struct topic *topic, struct s
 		return recovery_on_topic_deleted(a, topic);
 	int rc = recovery_delete_prefix(a, STORE_X_HELD, key_pair(key, topic->name, empty));
 	if (rc == 0)
-		rc = inventory_unaccount(a, topic);
+		rc = recovery_delete_prefix(a, STORE_X_RESUMED, key_pair(key, topic->name, empty));
+	if (rc == 0)
+		rc = legacy_unaccount(a, topic);
 	if (rc == 0)
 		rc = fsm_del(a, STORE_X_RECOVERY, recovery_topic_key(key, REPLACED, topic->name, id));
 	return rc ? rc
@@ -283,8 +290,9 @@ static int end_sessions(struct apply *a)
 
 static int clear_marks(struct apply *a)
 {
-	const struct str kinds[] = { MARK_REPORTED, MARK_AHEAD, MARK_AGAIN, DELETED, REPLACED, EVIDENCE, ALL };
-	int rc = 0;
+	const struct str kinds[] = { MARK_REPORTED, MARK_AHEAD, MARK_AGAIN, MARK_OUTDATED, MARK_REHELD, DELETED,
+		                     REPLACED,      EVIDENCE,   ALL };
+	int rc = recovery_delete_prefix(a, STORE_X_RESUMED, empty);
 	for (size_t i = 0; rc == 0 && i < ARRAY_LEN(kinds); i++)
 		rc = recovery_delete_prefix(a, STORE_X_RECOVERY, kinds[i]);
 	return rc;
@@ -323,7 +331,9 @@ int fsm_recovery_begin(struct apply *a, const void *command)
 {
 	const struct cmd_recovery_begin *c = command;
 	uint8_t key[STORE_KEY_MAX];
-	char row[HOLD_BYTES] = { [8] = (char)c->restored };
+	const bool is_legacy = format_of(a) < FSM_FORMAT_5;
+	char row[HOLD_BYTES] = { [8] = (char)((c->restored ? HOLD_RESTORED : 0) |
+		                              (is_legacy ? 0 : HOLD_SINCE_FORMAT_5)) };
 	struct fsm_recovery hold;
 	if (c->predecessor.len && !rule_incarnation(c->predecessor))
 		return FSM_INVALID;
@@ -338,7 +348,17 @@ int fsm_recovery_begin(struct apply *a, const void *command)
 		return rc;
 	put_le64(row, a->index);
 	rc = fsm_put(a, STORE_X_RECOVERY, KEY_HOLD, (struct str){ row, sizeof(row) }, 0);
-	return rc == 0 && c->restored ? distrust_state(a, hold.rolled_back) : rc;
+	if (rc == 0 && c->restored)
+		return distrust_state(a, hold.rolled_back);
+	return rc || is_legacy ? rc : inventory_on_hold(a);
+}
+
+/* A rehold may have asked for an inventory from after `since`, and an earlier one must not satisfy it. */
+static bool has_later_request(struct apply *a, struct str id, uint64_t since)
+{
+	struct str mark;
+	return format_of(a) >= FSM_FORMAT_5 && recovery_get_mark(a->txn, MARK_AGAIN, id, &mark) == 0 &&
+	       mark.len == sizeof(since) && get_le64(mark.p) > since;
 }
 
 static int ask_all_for_reports(struct apply *a, uint64_t since)
@@ -351,7 +371,7 @@ static int ask_all_for_reports(struct apply *a, uint64_t since)
 		struct member_row row;
 		id = arena_str(a->arena, id);
 		rc = member_row_load(a, id, &row);
-		if (rc == 0 && row.session.len && row.kind != FSM_KIND_WORKER)
+		if (rc == 0 && row.session.len && row.kind != FSM_KIND_WORKER && !has_later_request(a, id, since))
 			rc = recovery_put_mark(a, MARK_AGAIN, id, (struct str){ bytes, sizeof(bytes) });
 		if (rc)
 			return rc;

@@ -4,13 +4,16 @@
 
 #include "fsm/members/members_internal.h"
 #include "fsm/partitions/partitions_internal.h"
-#include "fsm/recovery/recovery_internal.h"
+#include "fsm/recovery/legacy.h"
 #include "fsm/serving/serving_internal.h"
 
 #define ROW_HEADER 25
 #define ROW_ACCOUNTED 1u
 #define ROW_UNREPLICATED 2u
 #define ROW_EPOCHS 4u
+#define ROW_NATIVE 8u
+#define ROW_WAS_IN_SYNC 16u
+#define ROW_UNREAD 32u
 #define EPOCH_MAX (1ull << 52) /* leaves room to count on in clients that parse numbers as doubles */
 
 const char *fsm_inventory_item_fault(const struct inventory_item *item)
@@ -66,6 +69,9 @@ static int decode_value(struct str value, struct inventory_row *out)
 	}
 	out->leader_epoch = get_le64(value.p + 16);
 	out->accounted = flags & ROW_ACCOUNTED;
+	out->origin = (struct report_origin){ .is_native = flags & ROW_NATIVE,
+		                              .was_in_sync = flags & ROW_WAS_IN_SYNC,
+		                              .is_unread = flags & ROW_UNREAD };
 	out->session = rest;
 	return 0;
 }
@@ -74,9 +80,12 @@ int inventory_put(struct apply *a, const struct inventory_row *row)
 {
 	uint8_t key[STORE_KEY_MAX];
 	const struct fsm_log *log = &row->log;
-	uint8_t head[ROW_HEADER] = { [24] = (uint8_t)((row->accounted ? ROW_ACCOUNTED : 0) |
-		                                      (log->unreplicated ? ROW_UNREPLICATED : 0) |
-		                                      (log->epochs.len ? ROW_EPOCHS : 0)) };
+	uint8_t head[ROW_HEADER] = {
+		[24] = (uint8_t)((row->accounted ? ROW_ACCOUNTED : 0) | (row->origin.is_native ? ROW_NATIVE : 0) |
+		                 (row->origin.was_in_sync ? ROW_WAS_IN_SYNC : 0) |
+		                 (row->origin.is_unread ? ROW_UNREAD : 0) | (log->unreplicated ? ROW_UNREPLICATED : 0) |
+		                 (log->epochs.len ? ROW_EPOCHS : 0))
+	};
 	put_le64(head, log->end.epoch);
 	put_le64(head + 8, log->end.leo);
 	put_le64(head + 16, row->leader_epoch);
@@ -99,14 +108,7 @@ int inventory_get_any(struct store_txn *txn, struct inventory_row *row)
 	return rc ? rc : decode_value(value, row);
 }
 
-/* An iterator over the rows under a prefix that stays valid across writes. */
-struct row_iter {
-	struct str prefix;
-	size_t len; /* of the last key */
-	char key[STORE_KEY_MAX];
-};
-
-static int next_row(struct store_txn *txn, struct row_iter *it, struct inventory_row *out)
+int inventory_next(struct store_txn *txn, struct row_iter *it, struct inventory_row *out)
 {
 	struct str key, value;
 	const struct str from = it->len ? (struct str){ it->key, it->len } : it->prefix;
@@ -147,7 +149,8 @@ int fsm_get_log_end(struct store_txn *txn, struct str topic, struct str topic_id
 	return rc == 0 && row.leader_epoch != leader_epoch ? ERR_NOTFOUND : rc;
 }
 
-int inventory_list(struct store_txn *txn, struct str topic, struct buf *out, struct buf *missing)
+int inventory_list(struct store_txn *txn, const struct fsm_recovery *hold, struct str topic, struct buf *out,
+                   struct buf *missing)
 {
 	uint8_t prefix[STORE_KEY_MAX];
 	struct row_iter it = { .prefix = key_pair(prefix, topic, STR_LIT("")) };
@@ -155,13 +158,13 @@ int inventory_list(struct store_txn *txn, struct str topic, struct buf *out, str
 	int rc;
 	buf_clear(out);
 	buf_clear(missing);
-	while ((rc = next_row(txn, &it, &row)) == 0) {
+	while ((rc = inventory_next(txn, &it, &row)) == 0) {
 		rc = check_session(txn, &row);
 		if (rc == 0)
 			buf_put(out, &row, sizeof(row));
 		else if (rc != ERR_NOTFOUND)
 			return rc;
-		else if (inventory_is_at_risk(&row) && fsm_member_has_reported(txn, row.member))
+		else if (fsm_member_has_reported(txn, row.member) && inventory_is_at_risk(txn, hold, &row))
 			buf_put(missing, &row, sizeof(row));
 	}
 	return rc == ERR_NOTFOUND ? 0 : rc;
@@ -175,7 +178,7 @@ int inventory_load_partition(struct apply *a, struct str topic, struct str id, u
 	struct row_iter it = { .prefix = key_of(prefix, &row) };
 	struct buf rows = { 0 };
 	int rc;
-	while ((rc = next_row(a->txn, &it, &row)) == 0) {
+	while ((rc = inventory_next(a->txn, &it, &row)) == 0) {
 		row.topic = topic;
 		row.topic_id = id;
 		row.member = arena_str(a->arena, row.member);
@@ -189,14 +192,14 @@ int inventory_load_partition(struct apply *a, struct str topic, struct str id, u
 	return rc == ERR_NOTFOUND ? 0 : rc;
 }
 
-int inventory_find_at_risk(struct store_txn *txn, struct str topic, struct str member)
+int inventory_find_at_risk(struct store_txn *txn, const struct fsm_recovery *hold, struct str topic, struct str member)
 {
 	uint8_t prefix[STORE_KEY_MAX];
 	struct row_iter it = { .prefix = topic.len ? key_pair(prefix, topic, STR_LIT("")) : STR_LIT("") };
 	struct inventory_row row;
 	int rc;
-	while ((rc = next_row(txn, &it, &row)) == 0)
-		if (inventory_is_at_risk(&row) && (!member.len || str_eq(row.member, member)) &&
+	while ((rc = inventory_next(txn, &it, &row)) == 0)
+		if ((!member.len || str_eq(row.member, member)) && inventory_is_at_risk(txn, hold, &row) &&
 		    !fsm_topic_was_deleted(txn, row.topic, row.topic_id))
 			return 0;
 	return rc;
@@ -213,13 +216,6 @@ int inventory_find_beyond(struct store_txn *txn, const struct topic *topic)
 }
 
 /* ---- writing ---- */
-
-struct relevance {
-	bool in_service; /* the partition exists and is not held */
-	bool assigned;   /* it also names the member */
-	bool electing;   /* it also has no leader, in the reported leader epoch */
-	struct fsm_replicas set;
-};
 
 static int get_relevance(struct store_txn *txn, const struct inventory_row *row, struct relevance *out)
 {
@@ -240,53 +236,42 @@ static int get_relevance(struct store_txn *txn, const struct inventory_row *row,
 	return 0;
 }
 
-/* Compares two reports of one member. Equal ends are enough unless the epochs can show another writer. */
-static bool adds_nothing(const struct fsm_log *log, const struct fsm_log *old, struct log_context context)
+/* Records the circumstances of a report on a partition in service. Repeating a report must not clear its risk, so a
+ * member whose log was at risk has not got the new one from this cluster either. */
+static int note_origin(struct apply *a, const struct incoming_report *in)
 {
-	const bool has_epochs = !context.legacy && log->epochs.len > 0 && old->epochs.len > 0;
-	return (!has_epochs && fsm_log_end_cmp(log->end, old->end) == 0) || log_is_superseded(log, old, context);
+	const struct inventory_row *old = in->old;
+	struct inventory_row *row = in->row;
+	struct fsm_broker broker;
+	const int rc = fsm_get_broker(a->txn, row->member, &broker);
+	const bool was_at_risk = old && inventory_is_at_risk(a->txn, in->hold, old);
+	const bool adds_nothing = old && !was_at_risk && fsm_log_end_cmp(row->log.end, old->log.end) <= 0;
+	const bool is_arriving =
+	    (in->hold->restored || in->command->from_predecessor) && !recovery_has_reviewed(a->txn, row->member);
+	row->origin = (struct report_origin){
+		.is_native = !is_arriving && !was_at_risk,
+		.was_in_sync = adds_nothing && old->origin.was_in_sync,
+		.is_unread = (broker.features & BROKER_QUORUM_ACKS) && !in->is.assigned &&
+		             (!adds_nothing || old->origin.is_unread),
+	};
+	return rc;
 }
 
-/* Did the member get this log from this cluster? Any other log of a partition in service needs proof that it is
- * superseded. `old` is the member's earlier report of the partition, or NULL. */
-static bool is_own_log(struct apply *a, const struct fsm_recovery *hold, const struct inventory_row *row,
-                       const struct inventory_row *old, const struct relevance *is, struct log_context context,
-                       bool from_predecessor)
-{
-	const uint64_t epoch = row->log.end.epoch;
-	const bool reviewed = recovery_has_reviewed(a->txn, row->member);
-	const bool was_at_risk = old && inventory_is_at_risk(old);
-	if (was_at_risk && !is->assigned && !context.legacy)
-		return false;
-	/* A member serves nothing before its first inventory, so until then such an epoch is from an earlier restore.
-	 */
-	if (hold->restored && reviewed && epoch > tokens_floor(a, hold) && epoch <= fsm_log_epoch(&is->set))
-		return true;
-	if (was_at_risk)
-		return false;
-	if (old && adds_nothing(&row->log, &old->log, context))
-		return true;
-	if (!recovery_has_resumed(hold, &is->set))
-		return reviewed || !(hold->restored || from_predecessor);
-	/* After a restore, each session may come with another snapshot of the disk. */
-	return is->assigned && (hold->restored ? fsm_member_has_reported(a->txn, row->member) : reviewed);
-}
-
-/* The report may prove other logs superseded, or may take the partition from its own member. A leader that has
+/* The report may change the resumed log, or may take the partition from its own member. A leader that has
  * yet to start can still read an unassigned log. */
-static int review_partition(struct apply *a, const struct inventory_row *row)
+static int review_partition(struct apply *a, const struct fsm_recovery *hold, const struct inventory_row *row)
 {
 	struct place before, now;
 	int rc = place_load(a, row->topic, row->partition, &before);
 	if (rc)
 		return rc == ERR_NOTFOUND ? 0 : rc;
 	now = before;
-	if (inventory_is_at_risk(row) && !place_roles(&now, row->member) &&
+	if (!place_roles(&now, row->member) && inventory_is_at_risk(a->txn, hold, row) &&
 	    (!now.owner.len ||
 	     fsm_get_condition(a->txn, REPLICA_UNCONFIRMED, now.owner, now.topic, now.partition, NULL)))
 		rc = former_record(a, &now, row->member, 0);
 	if (rc == 0)
-		rc = recovery_review(a, &now, NULL);
+		rc = recovery_review(a, &now);
 	if (rc || (replicas_equal(&now.set, &before.set) && now.target.len == before.target.len))
 		return rc;
 	return place_store(a, &before, &now);
@@ -300,44 +285,48 @@ static int note_epoch(struct apply *a, const struct inventory_row *row, const st
 	return rc ? rc : tokens_on_evidence(a, hold, epoch, !recovery_has_reviewed(a->txn, row->member));
 }
 
-/* A late report must replace neither the one that an election is waiting for, nor the last one of a replaced id. */
-static bool is_late(struct store_txn *txn, const struct inventory_row *row, const struct inventory_row *old,
-                    const struct relevance *is)
+/* A delayed report must not replace the one that an election is waiting for, the last one of a replaced id, or the one
+ * that followed a rehold. Only the last page of an inventory states when it was collected. */
+static bool is_late(struct store_txn *txn, const struct incoming_report *in, const struct risk_basis *basis)
 {
-	if (!str_eq(old->session, row->session))
+	const struct inventory_row *row = in->row;
+	if (!in->old || !str_eq(in->old->session, row->session))
 		return false;
-	if (is->assigned)
-		return !is->electing;
-	return fsm_log_end_cmp(row->log.end, old->log.end) < 0 &&
-	       fsm_topic_was_replaced(txn, row->topic, row->topic_id);
+	const bool is_older = fsm_log_end_cmp(row->log.end, in->old->log.end) < 0;
+	if (risk_is_outdated(txn, basis, row->member))
+		return is_older && in->command->index < basis->reheld;
+	if (in->is.assigned || basis->reheld)
+		return !in->is.electing;
+	return is_older && fsm_topic_was_replaced(txn, row->topic, row->topic_id);
 }
 
 static int store_report(struct apply *a, struct inventory_row *row, const struct fsm_recovery *hold,
-                        bool from_predecessor)
+                        const struct cmd_inventory *c)
 {
+	struct incoming_report in = { .hold = hold, .command = c, .row = row };
 	struct inventory_row old = *row;
-	struct relevance is;
-	int rc = get_relevance(a->txn, row, &is);
-	if (rc || !(hold->index || is.electing))
+	struct risk_basis basis = { 0 };
+	int rc = get_relevance(a->txn, row, &in.is);
+	if (rc || !(hold->index || in.is.electing))
 		return rc;
 	rc = inventory_get_any(a->txn, &old);
 	if (rc && rc != ERR_NOTFOUND)
 		return rc;
-	if (rc == 0 && is_late(a->txn, row, &old, &is))
-		return 0;
+	in.old = rc ? NULL : &old;
+	rc = in.old && hold->index ? risk_load(a->txn, hold, row, &basis) : 0;
+	if (rc || is_late(a->txn, &in, &basis))
+		return rc;
 	if (!hold->index || format_of(a) < FSM_FORMAT_3) {
-		row->accounted = is.assigned || old.accounted;
+		row->accounted = in.is.assigned || old.accounted;
 		return inventory_put(a, row);
 	}
-	const struct inventory_row *earlier = rc ? NULL : &old;
-	struct log_context context = { 0 };
-	if (is.in_service && (rc = recovery_log_context(a, hold, row->topic, &is.set, &context)) != 0)
-		return rc;
-	row->accounted = is.in_service && is_own_log(a, hold, row, earlier, &is, context, from_predecessor);
-	rc = note_epoch(a, row, hold);
+	if (in.is.in_service)
+		rc = hold->is_legacy ? legacy_account_report(a, &in) : note_origin(a, &in);
+	if (rc == 0)
+		rc = note_epoch(a, row, hold);
 	if (rc == 0)
 		rc = inventory_put(a, row);
-	return rc || !is.in_service ? rc : review_partition(a, row);
+	return rc || !in.is.in_service ? rc : review_partition(a, hold, row);
 }
 
 /* An inventory may be delayed or repeated, so only one that was collected after the replacement shows the final logs
@@ -356,7 +345,8 @@ static int note_reported_again(struct apply *a, const struct cmd_inventory *c)
 	const bool was_asked = !fsm_broker_is_known(&broker) || broker.lease.from > replaced;
 	if (rc || !(c->index ? c->index >= replaced : was_asked))
 		return rc;
-	return fsm_del(a, STORE_X_RECOVERY, key_pair(key, MARK_AGAIN, c->member));
+	rc = fsm_del(a, STORE_X_RECOVERY, key_pair(key, MARK_OUTDATED, c->member));
+	return rc ? rc : fsm_del(a, STORE_X_RECOVERY, key_pair(key, MARK_AGAIN, c->member));
 }
 
 int fsm_inventory(struct apply *a, const void *command)
@@ -386,7 +376,7 @@ int fsm_inventory(struct apply *a, const void *command)
 			.log = log_of_item(&items[i], epochs),
 			.leader_epoch = items[i].leader_epoch,
 		};
-		rc = store_report(a, &row, &hold, c->from_predecessor);
+		rc = store_report(a, &row, &hold, c);
 	}
 	if (rc == 0)
 		rc = recovery_note_evidence(a);
@@ -403,29 +393,12 @@ int inventory_account(struct apply *a, const struct cmd_recovery_resume *c, uint
 	struct row_iter it = { .prefix = key_of(prefix, &row) };
 	int rc;
 	*max_epoch = 0;
-	while ((rc = next_row(a->txn, &it, &row)) == 0) {
+	while ((rc = inventory_next(a->txn, &it, &row)) == 0) {
 		if (row.log.end.epoch > *max_epoch)
 			*max_epoch = row.log.end.epoch;
 		row.accounted = format_of(a) < FSM_FORMAT_3 &&
 		                fsm_log_end_cmp(row.log.end, (struct fsm_log_end){ c->epoch, c->leo }) <= 0;
 		row.leader_epoch = 0;
-		rc = inventory_put(a, &row);
-		if (rc)
-			return rc;
-	}
-	return rc == ERR_NOTFOUND ? 0 : rc;
-}
-
-int inventory_unaccount(struct apply *a, const struct topic *topic)
-{
-	uint8_t prefix[STORE_KEY_MAX];
-	struct row_iter it = { .prefix = key_pair(prefix, topic->name, STR_LIT("")) };
-	struct inventory_row row;
-	int rc;
-	while ((rc = next_row(a->txn, &it, &row)) == 0) {
-		if (!str_eq(row.topic_id, topic->id))
-			continue;
-		row.accounted = false;
 		rc = inventory_put(a, &row);
 		if (rc)
 			return rc;
@@ -448,12 +421,26 @@ int inventory_on_leader(struct apply *a, struct str topic, uint32_t partition)
 	return recovery_delete_prefix(a, STORE_X_INVENTORY, key_of(prefix, &row));
 }
 
+int inventory_on_hold(struct apply *a)
+{
+	struct row_iter it = { .prefix = STR_LIT("") };
+	struct inventory_row row;
+	int rc;
+	while ((rc = inventory_next(a->txn, &it, &row)) == 0) {
+		row.origin = (struct report_origin){ .is_native = true };
+		rc = inventory_put(a, &row);
+		if (rc)
+			return rc;
+	}
+	return rc == ERR_NOTFOUND ? 0 : rc;
+}
+
 int inventory_prune(struct apply *a)
 {
 	struct row_iter it = { .prefix = STR_LIT("") };
 	struct inventory_row row;
 	int rc;
-	while ((rc = next_row(a->txn, &it, &row)) == 0) {
+	while ((rc = inventory_next(a->txn, &it, &row)) == 0) {
 		struct relevance is = { 0 };
 		if (row.leader_epoch)
 			rc = get_relevance(a->txn, &row, &is);

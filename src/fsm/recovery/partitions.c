@@ -5,6 +5,7 @@
  * the hold therefore neither write to it nor truncate it. */
 #include <string.h>
 
+#include "base/fault.h"
 #include "fsm/partitions/partitions_internal.h"
 #include "fsm/recovery/recovery_internal.h"
 #include "fsm/serving/serving_internal.h"
@@ -81,8 +82,7 @@ int recovery_on_topic_grown(struct apply *a, const struct topic *topic, int64_t 
 	return rc;
 }
 
-/* Runs one step in an arena of its own, because an entry may cover every partition of the cluster. */
-static int run_step(struct apply *a, fsm_command_fn *step, const void *arg)
+int recovery_run_step(struct apply *a, fsm_command_fn *step, const void *arg)
 {
 	struct arena *outer = a->arena, scratch = { 0 };
 	a->arena = &scratch;
@@ -108,14 +108,16 @@ static void add_replica(struct fsm_replicas *set, struct str id, bool in_sync)
 
 /* ---- holding ---- */
 
-/* A backup that was taken during a hold already has the row. */
-static int remember(struct apply *a, const struct place *p, bool pinned)
+/* Adds the assignment to `held`, and stores it. A backup that was taken during a hold already has the row. */
+static int remember(struct apply *a, const struct place *p, struct held_partition held)
 {
 	uint8_t key[STORE_KEY_MAX];
 	struct str in_sync[FSM_REPLICAS_MAX];
-	struct held_partition held = { p->owner.len ? p->owner : empty, p->set.epoch, { in_sync, 0 }, pinned };
 	if (fsm_partition_is_held(a->txn, p->topic, p->partition))
 		return 0;
+	held.leader = p->owner.len ? p->owner : empty;
+	held.epoch = p->set.epoch;
+	held.in_sync = (struct str_list){ in_sync, 0 };
 	if (p->owner.len && format_of(a) >= FSM_FORMAT_3)
 		held.epoch = fsm_log_epoch(&p->set);
 	for (size_t i = 0; i < p->set.count; i++)
@@ -158,7 +160,7 @@ static int hold_topic(struct apply *a, const void *topic_name)
 		struct place before, now;
 		rc = load_place(a, name, p, &before);
 		if (rc == 0)
-			rc = remember(a, &before, packed.slots[p].pinned);
+			rc = remember(a, &before, (struct held_partition){ .pinned = packed.slots[p].pinned });
 		if (rc == 0)
 			rc = withdraw_leader(a, &before, &now);
 		a->places_follow = p + 1 < packed.count; /* Write the topic's packed list once. */
@@ -175,11 +177,27 @@ int recovery_hold_all(struct apply *a)
 	int rc;
 	while ((rc = store_find(a->txn, STORE_X_TOPIC, name, name.len > 0, &found, NULL)) == 0) {
 		name = (struct str){ memcpy(copy, found.p, found.len), found.len };
-		rc = run_step(a, hold_topic, &name);
+		rc = recovery_run_step(a, hold_topic, &name);
 		if (rc)
 			return rc;
 	}
 	return rc == ERR_NOTFOUND ? 0 : rc;
+}
+
+int recovery_hold_again(struct apply *a, const struct place *p, const struct cmd_recovery_rehold *c)
+{
+	struct held_partition held = { .late_member = c->member, .is_chosen = c->is_chosen };
+	struct packed packed;
+	struct place now;
+	int rc = packed_load(a, p->topic, &packed);
+	if (rc)
+		return rc;
+	held.pinned = packed.slots[p->partition].pinned;
+	rc = remember(a, p, held);
+	if (rc == 0)
+		rc = withdraw_leader(a, p, &now);
+	now.set.epoch = fsm_log_epoch(&p->set) + 1; /* This state is not stale, so the epoch needs no margin. */
+	return rc ? rc : place_store(a, p, &now);
 }
 
 /* ---- adopting a topic ---- */
@@ -293,14 +311,14 @@ static int adopt_topic(struct apply *a, const void *command)
 	if (rc == 0)
 		rc = c->exists ? change_topic(a, c, &old) : create_topic(a, c);
 	for (uint32_t p = str_eq(old.id, c->id) ? (uint32_t)old.partitions : 0; rc == 0 && p < c->partitions; p++)
-		rc = remember(a, &(struct place){ .topic = c->topic, .partition = p }, false);
+		rc = remember(a, &(struct place){ .topic = c->topic, .partition = p }, (struct held_partition){ 0 });
 	return rc;
 }
 
 int fsm_recovery_topic(struct apply *a, const void *command)
 {
 	const int rc = shard_refuse(a, ((const struct cmd_recovery_topic *)command)->topic);
-	return rc ? rc : run_step(a, adopt_topic, command);
+	return rc ? rc : recovery_run_step(a, adopt_topic, command);
 }
 
 /* ---- resuming ---- */
@@ -344,15 +362,15 @@ static uint64_t next_epoch(struct apply *a, const struct fsm_recovery *hold, uin
 	return reported > 0 || replicated ? reported + RECOVERY_EPOCH_MARGIN : 0;
 }
 
-/* Any member that reports a log may have been a replica since the backup. A log that looks superseded counts too: after
- * a crash, its reported end may be a lower bound. */
+/* Any member that reports a log may have been a replica since the backup. A log that looks like a prefix counts too:
+ * after a crash, its reported end may be a lower bound. */
 static int add_former_replicas(struct apply *a, const struct place *p, struct str topic_id)
 {
 	struct inventory_row *rows;
 	size_t count;
 	int rc = inventory_load_partition(a, p->topic, topic_id, p->partition, &rows, &count);
 	for (size_t i = 0; rc == 0 && i < count; i++)
-		if (!place_roles(p, rows[i].member))
+		if (!place_roles(p, rows[i].member) && !SIM_FAULT("resume-forgets-former"))
 			rc = former_record(a, p, rows[i].member, version_of(a));
 	return rc;
 }
@@ -377,7 +395,7 @@ static int store_resumed(struct apply *a, const struct cmd_recovery_resume *c, s
 	now->set.epoch = next_epoch(a, &hold, before.set.epoch, reported_epoch, extra.replicas > 1);
 	if (extra.replicas == 1)
 		now->set.count = 0;
-	rc = recovery_is_active(a) ? recovery_review(a, now, held) : 0;
+	rc = recovery_review_resumed(a, now, held, c->reported);
 	if (rc == 0)
 		rc = fsm_del(a, STORE_X_HELD, key_place(key, c->topic, c->partition));
 	if (rc == 0)
@@ -386,6 +404,26 @@ static int store_resumed(struct apply *a, const struct cmd_recovery_resume *c, s
 		rc = add_former_replicas(a, now, c->expect_id);
 	fsm_touch(a, FSM_DOMAIN_ASSIGNMENTS);
 	return rc == 0 && held->pinned && now->owner.len ? place_pin(a, c->topic, c->partition, true) : rc;
+}
+
+/* After a rehold, another leader must wait until the former one has stopped writing. */
+static int check_rehold(struct apply *a, const struct cmd_recovery_resume *c, const struct place *now,
+                        const struct held_partition *held)
+{
+	struct fsm_recovery hold;
+	struct risk_basis basis;
+	int rc = fsm_get_recovery(a->txn, &hold);
+	if (rc == 0)
+		rc = risk_load_place(a->txn, &hold, now, &basis);
+	if (rc)
+		return rc;
+	for (size_t i = 0; i < now->set.count && c->reported; i++)
+		if (now->set.items[i].in_sync && risk_is_outdated(a->txn, &basis, now->set.items[i].id))
+			return FSM_RECOVERY_CHANGED;
+	if (str_eq(now->owner, held->leader) || !rehold_may_be_writing(a->txn, &basis, held->leader))
+		return 0;
+	fsm_set_hint(a, held->leader);
+	return FSM_LEASE_ACTIVE;
 }
 
 static int resume(struct apply *a, const void *command)
@@ -401,6 +439,8 @@ static int resume(struct apply *a, const void *command)
 		rc = recovery_get_held(a->txn, c->topic, c->partition, a->arena, &held);
 	if (rc == 0)
 		rc = build_set(a, c, &now.set);
+	if (rc == 0 && held.late_member.len)
+		rc = check_rehold(a, c, &now, &held);
 	if (rc || is_judging(a))
 		return rc == ERR_NOTFOUND ? FSM_RECOVERY_CHANGED : rc;
 	return store_resumed(a, c, &now, &held);
@@ -408,5 +448,5 @@ static int resume(struct apply *a, const void *command)
 
 int fsm_recovery_resume(struct apply *a, const void *command)
 {
-	return run_step(a, resume, command);
+	return recovery_run_step(a, resume, command);
 }

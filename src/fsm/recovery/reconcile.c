@@ -1,14 +1,11 @@
-/* The comparison of metadata and inventories, one topic name at a time.
- *
- * The member with the best log (best_log.h) leads. The other logs are at risk unless it provably supersedes them
- * (logs.h). */
+/* The comparison of metadata and inventories, one topic name at a time. It finds the id and the partitions that each
+ * name should have, and leaves the assignment of each partition to survey.c. */
 #include "fsm/recovery/reconcile.h"
 
-#include <stdlib.h>
 #include <string.h>
 
 #include "base/fault.h"
-#include "fsm/recovery/recovery_internal.h"
+#include "fsm/recovery/survey.h"
 
 #define STOPPED 1 /* by the callback; errors are negative */
 
@@ -24,8 +21,7 @@ struct walk {
 	const struct reconcile_options *o;
 	struct arena arena; /* reset for each topic */
 	struct buf rows, missing;
-	bool forked;
-	bool unclean;      /* of the current topic */
+	struct fsm_recovery hold;
 	size_t partitions; /* visited so far */
 };
 
@@ -39,17 +35,6 @@ struct incarnation {
 	bool adopts;                     /* those partitions are planned, */
 	struct cmd_recovery_topic adopt; /* by this command, */
 	bool adopt_visited;              /* which goes with the first of them */
-};
-
-/* The assignment that is being planned for one partition. */
-struct plan {
-	struct held_partition held;
-	struct fsm_replicas set; /* the current members; a single owner is a set of one */
-	size_t wanted;
-	bool replicated;
-	struct str replicas[FSM_REPLICAS_MAX], in_sync[FSM_REPLICAS_MAX];
-	struct cmd_topic_replicas raise;
-	struct cmd_recovery_resume command;
 };
 
 const char *difference_name(enum difference_kind kind)
@@ -84,256 +69,32 @@ static struct rows take_group(struct rows *all, bool by_partition)
 
 /* ---- one partition ---- */
 
-static struct fsm_log_end usable_end(const struct reported_log *l)
-{
-	return (struct fsm_log_end){ l->has_epoch ? l->log.end.epoch : 0, l->log.end.leo };
-}
-
-static bool end_alike(const struct reported_log *a, const struct reported_log *b)
-{
-	return a->log.end.leo == b->log.end.leo &&
-	       (!a->has_epoch || !b->has_epoch || a->log.end.epoch == b->log.end.epoch);
-}
-
-static int newest_first(const void *left, const void *right)
-{
-	const struct reported_log *a = left, *b = right;
-	const int order = fsm_log_end_cmp(usable_end(b), usable_end(a));
-	if (order)
-		return order;
-	return a->assigned != b->assigned ? b->assigned - a->assigned : str_cmp(a->member, b->member);
-}
-
-/* The best log comes first. */
-static void sort_logs(struct difference *d)
-{
-	struct best_log best = { 0 };
-	size_t i = 0;
-	if (d->log_count == 0)
-		return;
-	qsort(d->logs, d->log_count, sizeof(*d->logs), newest_first);
-	for (size_t k = 0; k < d->log_count; k++)
-		best_log_add(&best, usable_end(&d->logs[k]), !d->logs[k].has_epoch);
-	while (fsm_log_end_cmp(usable_end(&d->logs[i]), best_log_end(&best, UINT64_MAX)) != 0)
-		i++;
-	const struct reported_log first = d->logs[i];
-	memmove(d->logs + 1, d->logs, i * sizeof(first));
-	d->logs[0] = first;
-}
-
-static const struct reported_log *find_log(const struct difference *d, struct str member)
-{
-	for (size_t i = 0; i < d->log_count; i++)
-		if (str_eq(d->logs[i].member, member))
-			return &d->logs[i];
-	return NULL;
-}
-
-static bool is_registered(struct store_txn *txn, struct str member)
-{
-	struct fsm_member_extra x;
-	return fsm_get_member_extra(txn, member, &x) == 0 && x.session.len > 0;
-}
-
-/* Is this a replicated log whose broker, as a new leader, first copies what the other replicas have in addition? */
-static bool is_quorum_replica(struct store_txn *txn, const struct reported_log *l)
-{
-	struct fsm_broker broker;
-	return l->has_epoch && !l->log.unreplicated && fsm_get_format(txn) >= FSM_FORMAT_4 &&
-	       fsm_get_broker(txn, l->member, &broker) == 0 && (broker.features & BROKER_QUORUM_ACKS);
-}
-
-/* Can this log stand for the restored leader's followers, although the backup does not assign it? Not while all the
- * assigned ones are silent: it may be from a replica that was removed before they joined, and would not read them. */
-static bool is_new_follower(struct store_txn *txn, const struct plan *p, const struct reported_log *l)
-{
-	bool is_compared = p->set.count == 1 || !p->replicated;
-	for (size_t i = 0; i < p->set.count; i++)
-		is_compared = is_compared || fsm_member_has_reported(txn, p->set.items[i].id);
-	return is_compared && is_quorum_replica(txn, l) && l->log.end.epoch == p->held.epoch;
-}
-
-static struct str choose_leader(const struct walk *w, const struct difference *d, const struct plan *p)
-{
-	const struct reported_log *best = d->logs;
-	struct str restored = p->held.leader;
-	if (w->o->leader.len)
-		return w->o->leader;
-	if (!fsm_replicas_find(&p->set, restored))
-		restored = p->set.count ? p->set.items[0].id : STR_LIT("");
-	if (d->log_count == 0)
-		return restored;
-	const struct reported_log *own = find_log(d, restored);
-	if (own)
-		return end_alike(own, best) ? restored : best->member;
-	if (restored.len == 0 || fsm_member_has_reported(w->txn, restored) || usable_end(best).epoch > p->held.epoch)
-		return best->member;
-	/* The restored leader has not reported, and no log proves that it was replaced. A follower takes over only if
-	 * the leader is down. Any other log may be left over from before the backup. */
-	const bool is_follower = best->assigned || is_new_follower(w->txn, p, best);
-	return is_follower && !is_registered(w->txn, restored) ? best->member : restored;
-}
-
-static bool is_in_sync(const struct walk *w, const struct difference *d, const struct plan *p, struct str member)
-{
-	const struct reported_log *log = find_log(d, member);
-	if (p->command.reported)
-		return log && log->log.end.epoch == p->command.epoch && log->log.end.leo == p->command.leo;
-	/* With no report to go by, the restored in-sync set is as good as the restored leader. */
-	return d->log_count == 0 && !w->o->leader.len && recovery_list_has(&p->held.in_sync, member) &&
-	       !fsm_member_has_reported(w->txn, member);
-}
-
-static void add_member(const struct walk *w, const struct difference *d, struct plan *p, struct str member)
-{
-	struct cmd_recovery_resume *c = &p->command;
-	const struct reported_log *log = find_log(d, member);
-	if ((log && !log->accounted && !SIM_FAULT("hold-assigns-over-log")) || member.len == 0 ||
-	    c->replicas.count == p->wanted || recovery_list_has(&c->replicas, member))
-		return;
-	if (c->replicas.count == 0 || is_in_sync(w, d, p, member))
-		p->in_sync[c->in_sync.count++] = member;
-	p->replicas[c->replicas.count++] = member;
-}
-
-static void account_logs(const struct walk *w, struct difference *d, const struct plan *p,
-                         const struct reported_log *by)
-{
-	for (size_t i = 0; i < d->log_count; i++) {
-		struct reported_log *log = &d->logs[i];
-		const struct log_context context = {
-			.replicated = p->replicated,
-			.forked = w->forked,
-			.unclean = w->unclean,
-			.legacy = fsm_get_format(w->txn) < FSM_FORMAT_4,
-			.in_sync = by && recovery_list_has(&p->held.in_sync, log->member) &&
-			           recovery_list_has(&p->held.in_sync, by->member),
-		};
-		log->accounted =
-		    log == by || log->log.end.leo == 0 || (by && log_is_superseded(&log->log, &by->log, context));
-	}
-}
-
-/* The replica count of a replicated partition with so many logs. */
-static uint32_t clamp_replicas(size_t logs)
-{
-	return logs < 2 ? 2 : logs < FSM_REPLICAS_MAX ? (uint32_t)logs : FSM_REPLICAS_MAX;
-}
-
-/* With `quorum_acks`, only a new leader can tell which replica has every acknowledged write. So a partition that has
- * gained replicas since the backup must resume with them. Returns their number, or 0. */
-static uint32_t count_gained_replicas(const struct walk *w, const struct difference *d, const struct plan *p)
-{
-	if (p->replicated || d->log_count == 0 || !is_quorum_replica(w->txn, d->logs))
-		return 0;
-	return clamp_replicas(d->log_count);
-}
-
-/* The members with the newest logs become the replicas, and the restored ones fill the remaining places. A member whose
- * log is at risk gets no place, because it would truncate that log. */
-static void plan_resume(const struct walk *w, struct difference *d, struct plan *p)
-{
-	const struct str leader = choose_leader(w, d, p);
-	const struct reported_log *log = find_log(d, leader);
-	const struct fsm_log_end end = log ? log->log.end : (struct fsm_log_end){ 0 };
-	p->command = (struct cmd_recovery_resume){
-		.topic = d->topic,
-		.expect_id = d->topic_id,
-		.partition = d->partition,
-		.replicas = { p->replicas, 0 },
-		.in_sync = { p->in_sync, 0 },
-		.reported = log != NULL,
-		.epoch = end.epoch,
-		.leo = end.leo,
-	};
-	const uint32_t gained = count_gained_replicas(w, d, p);
-	if (gained) {
-		p->raise = (struct cmd_topic_replicas){ d->topic, d->topic_id, .replicas = { gained, .set = true } };
-		d->raise = &p->raise;
-		p->wanted = gained;
-		p->replicated = true;
-	}
-	account_logs(w, d, p, log);
-	add_member(w, d, p, leader);
-	for (size_t i = 0; log && i < d->log_count; i++)
-		add_member(w, d, p, d->logs[i].member);
-	for (size_t i = 0; i < p->set.count; i++)
-		add_member(w, d, p, p->set.items[i].id);
-	for (size_t i = 0; i < d->log_count; i++)
-		d->logs[i].kept = recovery_list_has(&p->command.replicas, d->logs[i].member);
-	d->restored_leader = p->held.leader;
-	d->resume = &p->command;
-}
-
-static enum difference_kind classify_held(const struct plan *p)
-{
-	const struct cmd_recovery_resume *c = &p->command;
-	if (!c->reported)
-		return c->replicas.count ? DIFFERENCE_UNREPORTED : DIFFERENCE_AGREES;
-	for (size_t i = 0; i < c->replicas.count; i++)
-		if (p->raise.replicas.set || !fsm_replicas_find(&p->set, p->replicas[i]))
-			return DIFFERENCE_MOVED;
-	return str_eq(p->replicas[0], p->held.leader) ? DIFFERENCE_AGREES : DIFFERENCE_LEADER_CHANGED;
-}
-
-/* For a partition that is in service, or whose id was replaced. It differs only by logs that are at risk or that its
- * assignment does not name. Returns false if there are none. */
-static bool classify_served(struct difference *d)
-{
-	bool differs = false;
-	d->kind = DIFFERENCE_STALE;
-	for (size_t i = 0; i < d->log_count; i++) {
-		differs = differs || !d->logs[i].kept || !d->logs[i].accounted;
-		if (!d->logs[i].accounted)
-			d->kind = DIFFERENCE_DIVERGED;
-	}
-	return differs;
-}
-
-/* ERR_NOTFOUND: the partition is not held. Its members are loaded all the same. */
-static int load_assignment(struct walk *w, const struct fsm_topic *topic, uint32_t partition, struct plan *p)
-{
-	struct fsm_owner owner;
-	const int rc = fsm_get_replicas(w->txn, topic->name, partition, &p->set);
-	fsm_topic_owner(topic, partition, &owner);
-	if (p->set.count == 0 && owner.owner.len)
-		p->set.items[p->set.count++].id = owner.owner;
-	if (p->wanted < p->set.count)
-		p->wanted = p->set.count;
-	if (owner.target.len && p->set.count == 1)
-		p->set.items[p->set.count++].id = owner.target;
-	return rc ? rc : recovery_get_held(w->txn, topic->name, partition, &w->arena, &p->held);
-}
-
 static int visit_partition(struct walk *w, struct incarnation *t, uint32_t partition, struct rows rows)
 {
-	struct difference d = { t->unknown, t->name, t->id, partition, .log_count = rows.count };
-	struct plan p = { .wanted = t->adopt.replicas, .replicated = t->adopt.replicas > 1 };
 	const bool known = t->stored && partition < t->stored->partition_count;
-	const int rc = known ? load_assignment(w, t->stored, partition, &p) : ERR_NOTFOUND;
-	if (rc && rc != ERR_NOTFOUND)
+	struct partition_survey s = {
+		.txn = w->txn,
+		.arena = &w->arena,
+		.hold = &w->hold,
+		.options = w->o,
+		.difference = { t->unknown, t->name, t->id, .partition = partition },
+		.facts = { .replicas = t->adopt.replicas },
+	};
+	struct difference *d = &s.difference;
+	const int rc = survey_load(&s, known ? t->stored : NULL, rows.items, rows.count);
+	if (rc)
 		return rc;
-	d.logs = arena_alloc(&w->arena, (rows.count + 1) * sizeof(*d.logs));
-	for (size_t i = 0; i < rows.count; i++) {
-		const struct inventory_row *row = &rows.items[i];
-		const bool assigned = fsm_replicas_find(&p.set, row->member) != NULL;
-		const bool accounted =
-		    t->unknown == DIFFERENCE_STALE || row->log.end.leo == 0 || (known && row->accounted);
-		d.logs[i] = (struct reported_log){ row->member, row->log, log_has_epoch(&row->log, p.replicated),
-			                           assigned,    assigned, accounted };
-	}
-	sort_logs(&d);
-	if (rc == 0) {
-		plan_resume(w, &d, &p);
-		d.kind = t->contested ? DIFFERENCE_CONFLICT : classify_held(&p);
+	if (s.is_held) {
+		survey_plan_resume(&s);
+		d->kind = t->contested && !s.basis.reheld ? DIFFERENCE_CONFLICT : survey_classify_held(&s);
 	} else if (!known && t->adopts) {
-		plan_resume(w, &d, &p);
-		d.adopt = t->adopt_visited ? NULL : &t->adopt;
+		survey_plan_resume(&s);
+		d->adopt = t->adopt_visited ? NULL : &t->adopt;
 		t->adopt_visited = true;
-	} else if (known || t->unknown == DIFFERENCE_DIVERGED ? !classify_served(&d) : rows.count == 0) {
+	} else if (known || t->unknown == DIFFERENCE_DIVERGED ? !survey_classify_served(&s) : rows.count == 0) {
 		return 0;
 	}
-	return w->o->visit(w->o->arg, &d) ? 0 : STOPPED;
+	return w->o->visit(w->o->arg, d) ? 0 : STOPPED;
 }
 
 /* ---- one topic name ---- */
@@ -355,7 +116,7 @@ static uint32_t infer_replicas(struct rows rows)
 		const size_t count = take_group(&rows, true).count;
 		most = count > most ? count : most;
 	}
-	return most > 1 || (replicated && newest.epoch > 0) ? clamp_replicas(most) : 1;
+	return most > 1 || (replicated && newest.epoch > 0) ? resume_count_replicas(most) : 1;
 }
 
 static int visit_incarnation(struct walk *w, struct incarnation *t)
@@ -416,7 +177,6 @@ static int load_current(struct walk *w, struct str name, struct fsm_topic *store
 	int rc = fsm_get_topic(w->txn, name, stored);
 	if (rc == 0)
 		rc = fsm_get_topic_extra(w->txn, name, &w->arena, &extra);
-	w->unclean = (rc == 0 && extra.unclean) || recovery_was_unclean(w->txn, name);
 	if (rc)
 		return rc == ERR_NOTFOUND ? 0 : rc;
 	out->stored = stored;
@@ -452,7 +212,7 @@ static int visit_missing(struct walk *w)
 	const struct inventory_row *rows = (const void *)w->missing.data;
 	for (size_t i = 0; i < w->missing.len / sizeof(*rows); i++) {
 		const struct inventory_row *row = &rows[i];
-		struct reported_log log = { .member = row->member, .log = row->log };
+		struct reported_log log = { .member = row->member, .log = row->log, .at_risk = true };
 		const struct difference d = { DIFFERENCE_DIVERGED, row->topic,   row->topic_id,
 			                      row->partition,      .logs = &log, .log_count = 1 };
 		if (fsm_topic_was_deleted(w->txn, row->topic, row->topic_id) ||
@@ -480,7 +240,7 @@ static int visit_topic(struct walk *w, struct str name)
 	if (rc == 0 && w->o->skip_settled && is_settled(w->txn, &current))
 		return 0;
 	if (rc == 0)
-		rc = inventory_list(w->txn, name, &w->rows, &w->missing);
+		rc = inventory_list(w->txn, &w->hold, name, &w->rows, &w->missing);
 	if (rc == 0)
 		rc = visit_missing(w);
 	if (rc)
@@ -548,9 +308,8 @@ static int visit_all(struct walk *w)
 
 int fsm_reconcile(struct store_txn *txn, const struct reconcile_options *o)
 {
-	struct fsm_recovery hold;
-	int rc = fsm_get_recovery(txn, &hold);
-	struct walk w = { .txn = txn, .o = o, .forked = hold.forked };
+	struct walk w = { .txn = txn, .o = o };
+	int rc = fsm_get_recovery(txn, &w.hold);
 	if (rc == 0)
 		rc = o->topic.p ? visit_topic(&w, o->topic) : visit_all(&w);
 	arena_fini(&w.arena);

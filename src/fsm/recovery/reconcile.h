@@ -7,6 +7,7 @@
 #define FSM_RECOVERY_RECONCILE_H
 
 #include "fsm/members/members.h"
+#include "fsm/protocol/resume.h"
 #include "fsm/recovery/recovery.h"
 #include "model/entry.h"
 #include "model/recovery.h"
@@ -28,8 +29,9 @@ static inline bool reconcile_entry_is_full(const struct entry_builder *b)
 	X(NEW_PARTITION, "new_partition")                                                                              \
 	X(RECREATED, "recreated") /* the topic takes the id under which brokers store it */                            \
 	X(CONFLICT, "conflict")   /* the name has several ids, and an operator must choose */                          \
-	X(DIVERGED, "diverged")   /* the partition resumed without this log, which nothing supersedes */               \
-	X(STALE, "stale")         /* a superseded log, or one of a deleted topic */
+	X(DIVERGED, "diverged")   /* the partition resumed without this log, which is at risk */                       \
+	X(ADOPTING, "adopting")   /* the partition is held again, and waits for its brokers to report */               \
+	X(STALE, "stale")         /* a prefix of the resumed log, or a log of a deleted topic */
 
 enum difference_kind {
 #define DIFFERENCE_ENUM(id, name) DIFFERENCE_##id,
@@ -38,15 +40,6 @@ enum difference_kind {
 	    DIFFERENCE_COUNT
 };
 const char *difference_name(enum difference_kind kind);
-
-struct reported_log {
-	struct str member;
-	struct fsm_log log;
-	bool has_epoch; /* see log_has_epoch */
-	bool assigned;  /* the current assignment names the member */
-	bool kept;      /* the planned assignment does, or the current one if nothing is planned */
-	bool accounted; /* the partition is or will be served from this log, or from one that supersedes it */
-};
 
 /* One partition. Valid only during the callback. */
 struct difference {
@@ -60,6 +53,9 @@ struct difference {
 	const struct cmd_recovery_topic *adopt;
 	const struct cmd_topic_replicas *raise; /* for CMD_RECOVERY_REPLICAS */
 	const struct cmd_recovery_resume *resume;
+	const struct cmd_recovery_rehold *rehold;
+	bool is_held_again;
+	bool can_choose; /* An operator can have the partition resume from a log at risk, by naming its member. */
 };
 
 struct reconcile_options {
@@ -67,6 +63,7 @@ struct reconcile_options {
 	struct opt_u64 partition; /* only this partition */
 	struct str topic_id;      /* the id that wins a conflict */
 	struct str leader;        /* the leader to name, whatever was reported */
+	struct str chosen;        /* the member whose log at risk a partition in service is to resume from */
 	bool replace;             /* a single reported id wins over the id in the metadata */
 	bool held_only;           /* skip topics without held partitions */
 	bool skip_settled;        /* skip topics that have nothing to adopt or resume */
@@ -85,5 +82,7 @@ MUST_CHECK int fsm_reconcile(struct store_txn *txn, const struct reconcile_optio
 /* True if the member may store data and has not sent a complete inventory. Any such member blocks every held partition,
  * because any partition may have moved to it since the backup. */
 bool fsm_recovery_waits_for(struct store_txn *txn, const struct fsm_member *member);
+/* True if lifting the hold endangers no record of this member, although it has not reported. */
+bool fsm_recovery_can_end_without(struct store_txn *txn, const struct fsm_recovery *hold, struct str member);
 
 #endif /* FSM_RECOVERY_RECONCILE_H */

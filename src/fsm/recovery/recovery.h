@@ -11,7 +11,7 @@
 
 #include "base/entry.h"
 #include "codec/field.h"
-#include "fsm/recovery/logs.h"
+#include "fsm/protocol/logs.h"
 #include "store/store.h"
 
 /* A restore continues the index and the epochs from a clock that runs faster than any log grows. They then exceed every
@@ -38,6 +38,7 @@ struct fsm_recovery {
 	bool keeps_all;    /* false: only topic ids that this cluster never issued are held, as after a load */
 	bool rolled_back;  /* a broker has acted on an index that the log had not reached */
 	bool forked;       /* the restored state had been rolled back */
+	bool is_legacy;    /* the hold began before format 5; see legacy.h */
 	uint64_t evidence; /* registrations, reports and marks; more of them void a planned finish */
 	uint64_t held;     /* partitions */
 };
@@ -61,12 +62,15 @@ bool fsm_member_has_reported(struct store_txn *txn, struct str member);
 bool fsm_member_missed_restore(struct store_txn *txn, struct str member);
 /* Was the member removed, and has the state not been restored since? */
 bool fsm_member_is_given_up(struct store_txn *txn, struct str member);
-/* Has a topic id that the member served been replaced since then, or has an operator renewed the hold? */
+/* Has a topic id that the member served been replaced since then, or has an operator renewed the hold or held one of
+ * its partitions again? */
 bool fsm_member_must_report_again(struct store_txn *txn, struct str member);
 /* May the member store records of the partition that were not adopted? */
 bool fsm_recovery_protects_log(struct store_txn *txn, struct str topic, uint32_t partition, struct str member);
 /* The same for any partition. It reads every report. */
 bool fsm_recovery_needs_member(struct store_txn *txn, struct str member);
+/* Was any partition held again during this hold? */
+bool fsm_recovery_has_reheld(struct store_txn *txn);
 /* Does the hold only guard against data that no broker has shown? A load into a new cluster starts such a hold.
  * It reads every report. */
 bool fsm_recovery_is_precaution(struct store_txn *txn);

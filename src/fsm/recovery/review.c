@@ -1,147 +1,110 @@
-/* Protects the logs that are at risk during a hold.
- *
- * A reported log is accounted for once its partition is served from it, or from a log that provably supersedes it.
- * Until then it is at risk, and its member must not follow a leader or copy from an owner, because either would
- * overwrite it. Every change of an assignment and every report passes through recovery_review, which enforces that. */
+/* Enforces the rule of protocol/restore.h during a hold. Every change of an assignment and every report passes through
+ * recovery_review, and the commands that would endanger a log at risk are refused. */
 #include "base/fault.h"
 #include "fsm/members/members_internal.h"
 #include "fsm/partitions/partitions_internal.h"
+#include "fsm/recovery/legacy.h"
 #include "fsm/recovery/reconcile.h"
-#include "fsm/recovery/recovery_internal.h"
-#include "fsm/topics/topics_internal.h"
 #include "fsm/workers/workers.h"
 
 /* ---- one partition ---- */
 
 struct review {
+	struct risk_basis basis;
 	struct inventory_row *rows; /* in the arena */
 	size_t count;
-	struct log_context context;
-	bool is_restored;
-	const struct held_partition *held; /* NULL unless the partition is being resumed */
+	struct str owner_session;
 };
 
-static bool is_superseded(const struct review *r, const struct inventory_row *row)
+static int load_review(struct apply *a, const struct fsm_recovery *hold, const struct place *p, struct review *out)
 {
-	for (size_t i = 0; i < r->count; i++) {
-		const struct inventory_row *by = &r->rows[i];
-		struct log_context context = r->context;
-		context.in_sync = r->held && recovery_list_has(&r->held->in_sync, row->member) &&
-		                  recovery_list_has(&r->held->in_sync, by->member);
-		if (by->accounted && log_is_superseded(&row->log, &by->log, context))
-			return true;
-	}
-	return false;
-}
-
-static int set_accounted(struct apply *a, struct inventory_row *row, bool accounted)
-{
-	if (row->accounted == accounted)
-		return 0;
-	row->accounted = accounted;
-	return inventory_put(a, row);
-}
-
-static int exclude(struct apply *a, struct place *p, struct str member)
-{
-	if (!place_roles(p, member) || str_eq(p->owner, member) || SIM_FAULT("hold-assigns-over-log"))
-		return 0;
-	if (str_eq(p->target, member))
-		p->target = STR_LIT("");
-	replicas_drop(&p->set, member);
-	return broker_note_revoked(a, member);
-}
-
-static bool has_log_of(const struct review *r, struct str member, const struct inventory_row *owner)
-{
-	for (size_t i = 0; i < r->count; i++)
-		if (str_eq(r->rows[i].member, member))
-			return fsm_log_end_cmp(r->rows[i].log.end, owner->log.end) >= 0;
-	return false;
-}
-
-/* The partition is now served from another log, so the logs that it does not supersede are at risk again. */
-static int withdraw_proofs(struct apply *a, const struct review *r, const struct fsm_log *served)
-{
-	int rc = 0;
-	if (r->context.legacy || served->epochs.len == 0)
-		return 0;
-	for (size_t i = 0; rc == 0 && i < r->count; i++)
-		if (r->rows[i].log.epochs.len > 0 && !log_is_superseded(&r->rows[i].log, served, r->context))
-			rc = set_accounted(a, &r->rows[i], false);
-	return rc;
-}
-
-/* Placement takes a partition for empty, and starts all its replicas in sync. If the leader brings records, a follower
- * must copy them before it may lead. A resumption has already compared the logs. */
-static int adopt_owners_log(struct apply *a, const struct review *r, struct place *p, struct inventory_row *owner)
-{
-	for (size_t i = 0; i < p->set.count && !r->held && inventory_is_at_risk(owner); i++)
-		if (!has_log_of(r, p->set.items[i].id, owner))
-			replicas_set_in_sync(&p->set.items[i], false);
-	const int rc = inventory_is_at_risk(owner) ? withdraw_proofs(a, r, &owner->log) : 0;
-	return rc ? rc : set_accounted(a, owner, true);
-}
-
-/* With `quorum_acks`, the end that a crashed replica reports is a lower bound, and only a new leader reads the real
- * one. Nothing shows that the leader has read an unassigned log that was reported after the partition resumed. */
-static bool is_unread(struct apply *a, const struct review *r, const struct place *p, struct str member)
-{
-	struct fsm_broker b;
-	return r->is_restored && !r->held && !r->context.legacy && !place_roles(p, member) &&
-	       (fsm_get_broker(a->txn, member, &b) != 0 || (b.features & BROKER_QUORUM_ACKS));
-}
-
-int recovery_log_context(struct apply *a, const struct fsm_recovery *hold, struct str topic,
-                         const struct fsm_replicas *set, struct log_context *out)
-{
-	struct topic_extra extra;
-	const int rc = topic_extra_load(a, topic, &extra);
-	*out = (struct log_context){ .replicated = set->count > 0,
-		                     .forked = hold->forked,
-		                     .unclean = rc || extra.unclean || recovery_was_unclean(a->txn, topic),
-		                     .legacy = format_of(a) < FSM_FORMAT_4 };
-	return rc;
-}
-
-static int load_review(struct apply *a, const struct place *p, struct review *out)
-{
-	struct fsm_recovery hold;
+	struct resumed_log *resumed = &out->basis.facts.resumed;
+	struct member_row owner = member_row_default;
 	struct str record;
-	int rc = fsm_get_recovery(a->txn, &hold);
-	if (rc || !hold.index || (!out->held && fsm_partition_is_held(a->txn, p->topic, p->partition)))
-		return rc;
-	rc = recovery_log_context(a, &hold, p->topic, &p->set, &out->context);
+	int rc = store_get(a->txn, STORE_TOPICS, p->topic, &record);
+	if (rc == 0 && p->owner.len)
+		rc = member_row_load(a, p->owner, &owner);
 	if (rc == 0)
-		rc = store_get(a->txn, STORE_TOPICS, p->topic, &record);
+		rc = risk_load_place(a->txn, hold, p, &out->basis);
 	if (rc)
-		return rc == ERR_NOTFOUND ? 0 : rc;
-	out->is_restored = hold.restored;
+		return rc;
+	out->owner_session = owner.session;
+	/* Copy first: a write invalidates LMDB pointers. */
+	resumed->member = arena_str(a->arena, resumed->member);
+	resumed->log.epochs = arena_str(a->arena, resumed->log.epochs);
 	return inventory_load_partition(a, p->topic, arena_str(a->arena, fsm_topic_id(record)), p->partition,
 	                                &out->rows, &out->count);
 }
 
-int recovery_review(struct apply *a, struct place *p, const struct held_partition *held)
+static int apply_rule(struct apply *a, const struct review *r, struct place *p, bool *has_new_log)
 {
-	struct review r = { .held = held };
-	struct member_row owner;
-	int rc = p->owner.len ? load_review(a, p, &r) : 0;
-	if (rc || r.count == 0)
+	const struct restore_report *leader = NULL;
+	struct restore_review result;
+	*has_new_log = false;
+	/* An owner without a session serves nothing yet. It may never return, so its followers must stay. */
+	if (r->count == 0 || r->owner_session.len == 0)
+		return 0;
+	struct restore_report *reports = arena_alloc(a->arena, r->count * sizeof(*reports));
+	for (size_t i = 0; i < r->count; i++) {
+		reports[i] = risk_report_of(a->txn, &r->basis, &r->rows[i]);
+		if (str_eq(r->rows[i].member, p->owner) && str_eq(r->rows[i].session, r->owner_session))
+			leader = &reports[i];
+	}
+	restore_review(p, &r->basis.facts, reports, r->count, leader, &result);
+	int rc = result.has_new_log ? resumed_store(a, p, &result.facts.resumed, r->basis.reheld) : 0;
+	for (size_t i = 0; rc == 0 && i < r->count; i++)
+		if (place_roles(p, reports[i].member) && !place_roles(&result.now, reports[i].member))
+			rc = broker_note_revoked(a, reports[i].member);
+	*p = result.now;
+	*has_new_log = result.has_new_log;
+	return rc;
+}
+
+int recovery_review(struct apply *a, struct place *p)
+{
+	struct fsm_recovery hold;
+	struct review r;
+	bool has_new_log;
+	int rc = fsm_get_recovery(a->txn, &hold);
+	if (rc || !hold.index || p->owner.len == 0)
 		return rc;
-	rc = member_row_load(a, p->owner, &owner);
-	for (size_t i = 0; rc == 0 && i < r.count; i++)
-		if (str_eq(r.rows[i].member, p->owner) && str_eq(r.rows[i].session, owner.session))
-			rc = adopt_owners_log(a, &r, p, &r.rows[i]);
+	if (hold.is_legacy)
+		return legacy_review(a, p, NULL);
+	rc = load_review(a, &hold, p, &r);
+	if (rc || !r.basis.in_service)
+		return rc == ERR_NOTFOUND ? 0 : rc;
+	rc = apply_rule(a, &r, p, &has_new_log);
+	return rc == 0 && has_new_log ? recovery_note_evidence(a) : rc;
+}
+
+/* It notes no evidence, because a finish may follow in the same entry. */
+int recovery_review_resumed(struct apply *a, struct place *p, const struct held_partition *held, bool is_reported)
+{
+	struct fsm_recovery hold;
+	struct review r;
+	bool has_new_log;
+	int rc = fsm_get_recovery(a->txn, &hold);
+	if (rc == 0 && hold.is_legacy)
+		return recovery_is_active(a) ? legacy_review(a, p, held) : 0;
+	if (rc == 0)
+		rc = load_review(a, &hold, p, &r);
+	if (rc)
+		return rc;
+	struct resumed_log *resumed = &r.basis.facts.resumed;
+	*resumed = (struct resumed_log){ .member = p->owner,
+		                         .first_epoch = fsm_log_epoch(&p->set),
+		                         .replicated = p->set.count > 0,
+		                         .was_in_sync = recovery_list_has(&held->in_sync, p->owner) };
 	for (size_t i = 0; rc == 0 && i < r.count; i++) {
 		struct inventory_row *row = &r.rows[i];
-		if (!inventory_is_at_risk(row))
-			continue;
-		if (is_superseded(&r, row) && !is_unread(a, &r, p, row->member))
-			rc = set_accounted(a, row, true);
-		else if (owner.session.len) /* Otherwise the owner serves nothing yet, and may never return. */
-			rc = exclude(a, p, row->member);
+		if (is_reported && str_eq(row->member, p->owner))
+			resumed->log = row->log;
+		row->origin.was_in_sync = recovery_list_has(&held->in_sync, row->member);
+		rc = inventory_put(a, row);
 	}
-	return rc;
+	if (rc == 0)
+		rc = resumed_store(a, p, resumed, r.basis.reheld);
+	return rc ? rc : apply_rule(a, &r, p, &has_new_log);
 }
 
 bool recovery_is_active(struct apply *a)
@@ -169,7 +132,7 @@ bool fsm_recovery_protects_log(struct store_txn *txn, struct str topic, uint32_t
 		return true;
 	struct inventory_row row = { topic, fsm_topic_id(stored.record), member, .partition = partition };
 	const int rc = inventory_get_any(txn, &row);
-	if (rc != ERR_NOTFOUND && (rc || inventory_is_at_risk(&row)))
+	if (rc != ERR_NOTFOUND && (rc || inventory_is_at_risk(txn, &hold, &row)))
 		return true;
 	return recovery_has_resumed(&hold, &set) && !fsm_member_has_reported(txn, member);
 }
@@ -180,6 +143,19 @@ int recovery_check_receiver(struct apply *a, const struct place *p, struct str m
 		return 0;
 	fsm_set_hint(a, member);
 	return FSM_LOG_AT_RISK;
+}
+
+/* A broker with `protocol_3` names the cluster that its data belongs to. If its first registration comes after the
+ * hold, that starts another one, which protects its logs. With `quorum_acks`, a leader may need its records now. */
+bool fsm_recovery_can_end_without(struct store_txn *txn, const struct fsm_recovery *hold, struct str member)
+{
+	struct fsm_member_extra x;
+	if (hold->is_legacy || !hold->restored || hold->held > 0 || fsm_get_member_extra(txn, member, &x) != 0)
+		return false;
+	if (x.session.len || x.counts.owned || x.counts.follows || x.counts.coming)
+		return false;
+	const uint32_t features = broker_last_features(txn, member);
+	return (features & BROKER_PROTOCOL_3) && !(features & BROKER_QUORUM_ACKS);
 }
 
 bool fsm_recovery_needs_member(struct store_txn *txn, struct str member)
@@ -194,14 +170,17 @@ bool fsm_recovery_needs_member(struct store_txn *txn, struct str member)
 	const bool is_awaited = hold.restored || fsm_get_broker(txn, member, &broker) != 0 || broker.features;
 	return (is_awaited && fsm_recovery_waits_for(txn, &(struct fsm_member){ .id = member })) ||
 	       fsm_member_must_report_again(txn, member) ||
-	       inventory_find_at_risk(txn, STR_LIT(""), member) != ERR_NOTFOUND;
+	       inventory_find_at_risk(txn, &hold, STR_LIT(""), member) != ERR_NOTFOUND;
 }
 
 int recovery_check_name(struct apply *a, struct str topic)
 {
+	struct fsm_recovery hold;
 	if (!recovery_is_active(a))
 		return 0;
-	const int rc = inventory_find_at_risk(a->txn, topic, STR_LIT(""));
+	int rc = fsm_get_recovery(a->txn, &hold);
+	if (rc == 0)
+		rc = inventory_find_at_risk(a->txn, &hold, topic, STR_LIT(""));
 	if (rc == ERR_NOTFOUND)
 		return 0;
 	return rc ? rc : FSM_NAME_REPORTED;

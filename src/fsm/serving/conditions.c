@@ -123,7 +123,7 @@ int conditions_update_place(struct apply *a, const struct place *before, const s
 		rc = conditions_delete(a, REPLICA_FAILED, id, before);
 		if (rc == 0)
 			rc = conditions_delete(a, REPLICA_ACCUSES, id, before);
-		if (rc == 0)
+		if (rc == 0 && !SIM_FAULT("removal-forgets-former"))
 			rc = former_record(a, now, id, version_of(a));
 	}
 	if (rc == 0 && before->set.count && !now->set.count)

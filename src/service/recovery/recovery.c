@@ -20,7 +20,10 @@ struct recovery_body {
 };
 
 #define OPTION(kind, name) FIELD(kind, recovery_body, name, #name, FIELD_OMITEMPTY)
-static const struct field adopt_fields[] = { OPTION(STR, topic), OPTION(STR, topic_id), OPTION(BOOL, replace) };
+static const struct field adopt_fields[] = {
+	OPTION(STR, topic),         OPTION(STR, topic_id), OPTION(BOOL, replace),
+	OPTION(OPT_U64, partition), OPTION(STR, leader),
+};
 static const struct field release_fields[] = {
 	OPTION(STR, topic),
 	OPTION(STR, topic_id),
@@ -44,10 +47,12 @@ struct survey {
 	struct store_txn *txn; /* of the current step */
 	struct fsm_recovery hold;
 	struct json_list waiting, differences, deletable, witnesses;
+	struct json_list needed; /* those of `waiting` whose records a finish could lose */
 	uint64_t counts[DIFFERENCE_COUNT];
 	uint64_t at_risk;    /* logs that may hold records which the partition's leader lacks */
 	uint64_t unreported; /* those of `waiting` that have sent no inventory at all in their session */
-	uint64_t resumed;
+	uint64_t resumed, held_again;
+	uint64_t adoptable; /* diverged partitions that an adoption would hold again */
 	bool more;
 	bool partial; /* only the topics that this request changes are surveyed */
 	struct entry_builder commands;
@@ -90,7 +95,9 @@ static void end_log(struct json_writer *w, const struct reported_log *log)
 	json_field_str(w, "member", log->member);
 	json_field_u64(w, "epoch", log->log.end.epoch);
 	json_field_u64(w, "leo", log->log.end.leo);
-	json_field_bool(w, "at_risk", !log->accounted);
+	json_field_bool(w, "at_risk", log->at_risk);
+	if (log->at_risk)
+		json_field_u64(w, "at_risk_from", log->shared_end);
 	json_end_object(w);
 }
 
@@ -101,6 +108,10 @@ static void put_difference(struct json_writer *w, const struct difference *d)
 		json_field_str(w, "restored_leader", d->restored_leader);
 	if (d->resume && d->resume->replicas.count)
 		json_field_str(w, "leader", d->resume->replicas.items[0]);
+	if (d->rehold)
+		json_field_str(w, "leader", d->rehold->member);
+	if (d->can_choose)
+		json_field_bool(w, "can_choose", true);
 	json_key(w, "logs");
 	json_begin_array(w);
 	for (size_t i = 0; i < d->log_count; i++) {
@@ -111,12 +122,22 @@ static void put_difference(struct json_writer *w, const struct difference *d)
 	json_end_object(w);
 }
 
+static void plan_rehold(struct survey *s, const struct difference *d)
+{
+	s->more = reconcile_entry_is_full(&s->commands);
+	s->held_again += !s->more;
+	if (!s->more && !s->rq->dry_run)
+		entry_builder_add(&s->commands, CMD_RECOVERY_REHOLD, d->rehold);
+}
+
 static void plan_commands(struct survey *s, const struct difference *d)
 {
 	const enum svc_op op = s->rq->op;
 
+	if (d->rehold && op == SVC_RECOVERY_ADOPT)
+		plan_rehold(s, d);
 	if (!d->resume || s->hold.rolled_back || op == SVC_RECOVERY_GET ||
-	    (op == SVC_RECOVERY_ADOPT && d->kind == DIFFERENCE_CONFLICT))
+	    (op == SVC_RECOVERY_ADOPT && (d->kind == DIFFERENCE_CONFLICT || d->kind == DIFFERENCE_ADOPTING)))
 		return;
 	s->more = reconcile_entry_is_full(&s->commands);
 	s->resumed += !s->more;
@@ -134,7 +155,7 @@ static bool is_held(const struct survey *s, const struct difference *d, const st
 {
 	struct fsm_topic topic;
 
-	if (s->hold.keeps_all || !log->accounted)
+	if (s->hold.keeps_all || log->at_risk)
 		return true;
 	const bool is_current =
 	    fsm_get_topic(s->txn, d->topic, &topic) == 0 && str_eq(fsm_topic_id(topic.record), d->topic_id);
@@ -151,12 +172,13 @@ static bool visit(void *arg, const struct difference *d)
 	if (s->more && s->partial)
 		return false;
 	s->counts[d->kind]++;
+	s->adoptable += d->rehold != NULL;
 	if (d->kind != DIFFERENCE_AGREES && d->kind != DIFFERENCE_STALE && list_add(&s->differences, &w))
 		put_difference(&w, d);
 	for (size_t i = 0; i < d->log_count; i++) {
 		const struct reported_log *log = &d->logs[i];
 
-		s->at_risk += !log->accounted;
+		s->at_risk += log->at_risk;
 		if (!log->kept && is_held(s, d, log) && list_add(&s->deletable, &w)) {
 			begin_partition(&w, d);
 			end_log(&w, log);
@@ -176,8 +198,12 @@ static int list_waiting(struct svc *svc, struct store_txn *txn, struct survey *s
 		const bool unreported = fsm_recovery_waits_for(txn, m);
 		struct json_writer w;
 
+		if (!unreported && !fsm_member_must_report_again(txn, m->id))
+			continue;
+		if (list_add(&s->waiting, &w))
+			json_put_str(&w, m->id);
 		s->unreported += unreported;
-		if ((unreported || fsm_member_must_report_again(txn, m->id)) && list_add(&s->waiting, &w))
+		if (!fsm_recovery_can_end_without(txn, &s->hold, m->id) && list_add(&s->needed, &w))
 			json_put_str(&w, m->id);
 	}
 	return rc;
@@ -206,6 +232,7 @@ static void survey_fini(struct survey *s)
 {
 	buf_fini(&s->witnesses.items);
 	buf_fini(&s->waiting.items);
+	buf_fini(&s->needed.items);
 	buf_fini(&s->differences.items);
 	buf_fini(&s->deletable.items);
 	entry_builder_fini(&s->commands);
@@ -213,13 +240,14 @@ static void survey_fini(struct survey *s)
 }
 
 static int survey(struct svc *svc, struct store_txn *txn, const struct svc_request *rq, const struct recovery_body *b,
-                  struct survey *s)
+                  bool finds_late_logs, struct survey *s)
 {
 	struct reconcile_options options = {
 		.topic = b->topic,
 		.partition = b->partition,
 		.topic_id = b->topic_id,
-		.leader = b->leader,
+		.leader = rq->op == SVC_RECOVERY_ADOPT ? STR_LIT("") : b->leader,
+		.chosen = rq->op == SVC_RECOVERY_ADOPT ? b->leader : STR_LIT(""),
 		.replace = b->replace,
 		.keep_topics = rq->op == SVC_RECOVERY_FINISH,
 		.position = rq->op == SVC_RECOVERY_GET ? &s->position : NULL,
@@ -239,7 +267,7 @@ static int survey(struct svc *svc, struct store_txn *txn, const struct svc_reque
 		s->partial = !rq->dry_run && b->accept_data_loss && s->hold.held > RECONCILE_COMMANDS_MAX;
 	else
 		s->partial = !rq->dry_run && rq->op != SVC_RECOVERY_GET;
-	options.skip_settled = s->partial;
+	options.skip_settled = s->partial && !finds_late_logs;
 	rc = list_waiting(svc, txn, s);
 	return rc ? rc : fsm_reconcile(txn, &options);
 }
@@ -258,6 +286,7 @@ static void put_report(struct json_writer *w, const struct survey *s)
 		json_field_bool(w, "all_deletions", true);
 	json_field_u64(w, "held", s->hold.held);
 	put_list(w, "waiting_for", &s->waiting);
+	put_list(w, "members_at_risk", &s->needed);
 	json_key(w, "counts");
 	json_begin_object(w);
 	for (int kind = 0; kind < DIFFERENCE_COUNT; kind++)
@@ -270,6 +299,8 @@ static void put_report(struct json_writer *w, const struct survey *s)
 	json_field_u64(w, "deletable_count", s->deletable.count);
 	json_field_u64(w, "at_risk", s->at_risk);
 	json_field_u64(w, "resumed", s->resumed);
+	json_field_u64(w, "adoptable", s->adoptable);
+	json_field_u64(w, "held_again", s->held_again);
 	json_field_bool(w, "more", s->more);
 	json_end_object(w);
 }
@@ -285,7 +316,7 @@ static int continue_survey(struct svc_task *t, struct store_txn *txn, struct sur
 {
 	s->txn = txn;
 	if (s->position.len == 0)
-		return survey(t->svc, txn, &t->rq, &(struct recovery_body){ .topic = t->rq.topic }, s);
+		return survey(t->svc, txn, &t->rq, &(struct recovery_body){ .topic = t->rq.topic }, true, s);
 	return fsm_reconcile(txn, &(struct reconcile_options){ .position = &s->position, .visit = visit, .arg = s });
 }
 
@@ -338,6 +369,8 @@ static bool parse(struct svc_task *t, struct svc_answer *a)
 		return svc_bad_field(a, "topic", "topic is not a valid topic name");
 	if (!b->topic.p && (b->topic_id.p || b->partition.set || b->leader.p))
 		return svc_bad_field(a, "topic", "topic is required with topic_id, partition or leader");
+	if (t->rq.op == SVC_RECOVERY_ADOPT && b->leader.p && !b->partition.set)
+		return svc_bad_field(a, "partition", "partition is required with leader");
 	if (b->topic_id.len && !rule_incarnation(b->topic_id))
 		return svc_bad_field(a, "topic_id", "topic_id must be 16 hex digits");
 	if (b->leader.p && !rule_member_id(b->leader))
@@ -372,23 +405,30 @@ static bool refuse_unsafe(const struct recovery_write *w, raft_index index, stru
 	/* Any earlier report of a deleted topic may lack its last records. */
 	const bool undoes_delete = w->body.topic_id.p && fsm_topic_was_deleted(s->txn, w->body.topic, w->body.topic_id);
 	const uint64_t awaited = undoes_delete ? s->waiting.count : s->unreported;
+	const bool only_holds_again = s->held_again && !s->resumed; /* That endangers no log. */
 	const bool guarded = s->rq->op == SVC_RECOVERY_FINISH && !w->body.accept_data_loss;
 
 	if (s->rq->op != SVC_RECOVERY_FINISH && s->hold.rolled_back)
 		svc_fail_write(a, 409, "recovery_hold", "none", index,
 		               "the cluster was rolled back; stop it and run `veena recover`");
-	else if (s->rq->op == SVC_RECOVERY_ADOPT && awaited)
+	else if (s->rq->op == SVC_RECOVERY_ADOPT && awaited && !only_holds_again)
 		svc_fail_write(a, 409, "recovery_hold", "none", index,
 		               "%" PRIu64 " member(s) have not reported their inventory; wait for them, or use release",
 		               awaited);
+	else if (s->rq->op == SVC_RECOVERY_ADOPT && w->body.leader.p && (!s->adoptable || s->resumed))
+		svc_fail_write(a, 409, "recovery_hold", "none", index,
+		               "cannot adopt a log of " STR_FMT
+		               ": it must be listed as diverged, the partition must not be held, and its brokers must "
+		               "be running; see `veena recovery status`",
+		               STR_ARG(w->body.leader));
 	else if (guarded && s->hold.rolled_back)
 		svc_fail_write(a, 409, "data_loss", "none", index,
 		               "the cluster was rolled back; stop it and run `veena recover`, or set accept_data_loss");
-	else if (guarded && ((s->at_risk && !SIM_FAULT("finish-ignores-risk")) || s->waiting.count))
+	else if (guarded && ((s->at_risk && !SIM_FAULT("finish-ignores-risk")) || s->needed.count))
 		svc_fail_write(a, 409, "data_loss", "none", index,
 		               "%" PRIu64 " log(s) hold records that were not adopted, and %" PRIu64
 		               " member(s) have not reported; adopt their data, or set accept_data_loss",
-		               s->at_risk, s->waiting.count);
+		               s->at_risk, s->needed.count);
 	else
 		return false;
 	return true;
@@ -426,8 +466,13 @@ static enum svc_verdict check(struct svc_task *t, struct store_txn *txn, struct 
 	const raft_index index = fsm_reader_index(&t->svc->reader);
 
 	survey_fini(s);
-	int result = survey(t->svc, txn, &t->rq, &w->body, s);
+	int result = survey(t->svc, txn, &t->rq, &w->body, false, s);
 
+	/* Finding late logs takes a look at every report, so an adoption leaves that to its last request. */
+	if (result == 0 && t->rq.op == SVC_RECOVERY_ADOPT && s->partial && !s->more) {
+		survey_fini(s);
+		result = survey(t->svc, txn, &t->rq, &w->body, true, s);
+	}
 	if (result == 0)
 		result = check_names(txn, w);
 	if (result > 0)

@@ -1,5 +1,5 @@
-/* The proof that one log supersedes another. */
-#include "fsm/recovery/logs.h"
+/* The proof that one log supersedes another, in a hold that began before format 5. */
+#include "fsm/recovery/legacy.h"
 #include "tests/support/fsm_harness.h"
 
 #define RECORDS_MAX 40
@@ -15,8 +15,8 @@ struct model {
 	uint8_t bytes[INVENTORY_EPOCHS_MAX * LOG_EPOCH_BYTES];
 };
 
-static const struct log_context replicated = { .replicated = true }, single = { 0 };
-static const struct log_context forked = { .replicated = true, .forked = true };
+static const struct legacy_context replicated = { .replicated = true }, single = { 0 };
+static const struct legacy_context forked = { .replicated = true, .forked = true };
 
 /* The first `keep` records of `from`, and then `count` new ones. */
 static struct model extend(struct model from, size_t keep, uint64_t epoch, const char *writer, size_t count)
@@ -48,7 +48,7 @@ static struct fsm_log report(struct model *m)
 	return log_of_item(&item, m->bytes);
 }
 
-static bool proves(struct model log, struct model by, struct log_context context)
+static bool proves(struct model log, struct model by, struct legacy_context context)
 {
 	const struct fsm_log a = report(&log), b = report(&by);
 	return log_is_superseded(&a, &b, context);
@@ -93,7 +93,7 @@ static void test_only_an_election_supersedes_a_tail(void **state)
 	assert_true(proves(old, elected, replicated));
 	assert_true(proves(extend(old, 7, 2, "b2", 2), extend(old, 7, 3, "b3", 1), replicated));
 	assert_false(proves(old, elected, forked));
-	assert_false(proves(old, elected, (struct log_context){ .replicated = true, .unclean = true }));
+	assert_false(proves(old, elected, (struct legacy_context){ .replicated = true, .unclean = true }));
 	assert_false(proves(old, extend(old, 7, RESTORE, "b2", 9), replicated));
 	const struct model resumed = extend(old, 10, RESTORE, "b1", 2);
 	assert_true(proves(resumed, extend(old, 10, RESTORE + 1, "b2", 1), replicated));
@@ -118,12 +118,13 @@ static void test_older_brokers_prove_only_replicated_logs(void **state)
 	const struct fsm_log unstamped = { .end = { 0, 5 } }, restored = { .end = { RESTORE, 20 } };
 	assert_true(log_is_superseded(&shorter, &longer, replicated));
 	assert_true(log_is_superseded(&longer, &newer, replicated));
-	assert_false(log_is_superseded(&longer, &newer, (struct log_context){ .replicated = true, .unclean = true }));
+	assert_false(
+	    log_is_superseded(&longer, &newer, (struct legacy_context){ .replicated = true, .unclean = true }));
 	assert_false(log_is_superseded(&shorter, &restored, replicated));
 	assert_false(log_is_superseded(&shorter, &longer, single));
 	assert_false(log_is_superseded(&shorter, &longer, forked));
 	assert_false(log_is_superseded(&unstamped, &longer, replicated));
-	struct log_context in_sync = { .replicated = true, .in_sync = true };
+	struct legacy_context in_sync = { .replicated = true, .in_sync = true };
 	assert_true(log_is_superseded(&unstamped, &unstamped, in_sync));
 	assert_false(
 	    log_is_superseded(&unstamped, &longer, in_sync)); /* It may have been written after `replicas` fell. */
@@ -141,7 +142,7 @@ static void test_the_tail_of_an_older_broker_is_at_risk(void **state)
 			     tail = { .end = { 1, 6 } };
 	assert_true(log_is_superseded(&prefix, &newest, replicated));
 	assert_false(log_is_superseded(&tail, &newest, replicated));
-	assert_true(log_is_superseded(&tail, &newest, (struct log_context){ .replicated = true, .legacy = true }));
+	assert_true(log_is_superseded(&tail, &newest, (struct legacy_context){ .replicated = true, .legacy = true }));
 }
 
 static void test_inconsistent_epochs_are_invalid(void **state)

@@ -50,12 +50,12 @@ static void test_higher_epoch_beats_longer_log(void **state)
 	report(r, "b1", 1, 90);
 	report(r, "b2", 1, 50);
 	expect(r, "agrees");
-	report(r, "b3", 2, 60);
+	report_log(r, "b3", 55, 2, 60);
 	expect(r, "leader_changed");
-	report(r, "b4", 2, 60);
+	report_log(r, "b4", 55, 2, 60);
 	resolve(r, "moved");
-	assert_string_equal(assignment(r, "t", 0), "b3: b3* b4* b1");
-	expect(r, "stale");
+	assert_string_equal(assignment(r, "t", 0), "b3: b3* b4* b2");
+	expect(r, "diverged");
 	assert_int_equal(finish(r), 0);
 	assert_int_equal(rows(r, STORE_X_INVENTORY), 0);
 }
@@ -223,7 +223,14 @@ static void test_random_reports_elect_the_newest_log(void **state)
 		complete_all(r);
 		resolve(r, NULL);
 		const struct fsm_replicas set = set_of(r, "t", 0);
-		assert_true(set.count == 3 && set.items[0].in_sync && set.epoch > best.epoch);
+		assert_true(set.items[0].in_sync && set.epoch > best.epoch);
+		for (size_t i = 0; i < BROKERS; i++) {
+			const bool is_replica = fsm_replicas_find(&set, str_of(brokers[i])) != NULL;
+			if (ends[i].leo > 0 && (ends[i].epoch != best.epoch || ends[i].leo > best.leo))
+				assert_false(is_replica);
+			else if (ends[i].epoch > 0)
+				assert_true(is_replica || set.count == 3);
+		}
 		for (size_t i = 0; i < set.count; i++)
 			if (set.items[i].in_sync)
 				assert_int_equal(fsm_log_end_cmp(ends[set.items[i].id.p[1] - '1'], best), 0);
@@ -233,18 +240,18 @@ static void test_random_reports_elect_the_newest_log(void **state)
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
-		CASE(test_restore_advances_tokens_and_ends_sessions),
-		CASE(test_held_partitions_cannot_change),
-		CASE(test_higher_epoch_beats_longer_log),
-		CASE(test_moved_single_owner_keeps_its_pin),
-		CASE(test_quorum_acks_keep_gained_replicas),
-		CASE(test_restart_voids_report_and_plan),
-		CASE(test_release_without_reports_and_a_late_broker),
-		CASE(test_new_topics_and_partitions),
-		CASE(test_two_ids_need_an_operator),
-		CASE(test_leaderless_reports_outside_a_hold),
-		CASE(test_rollback_is_remembered),
-		CASE(test_random_reports_elect_the_newest_log),
+		BOTH_CASES(test_restore_advances_tokens_and_ends_sessions),
+		BOTH_CASES(test_held_partitions_cannot_change),
+		BOTH_CASES(test_higher_epoch_beats_longer_log),
+		BOTH_CASES(test_moved_single_owner_keeps_its_pin),
+		BOTH_CASES(test_quorum_acks_keep_gained_replicas),
+		BOTH_CASES(test_restart_voids_report_and_plan),
+		BOTH_CASES(test_release_without_reports_and_a_late_broker),
+		BOTH_CASES(test_new_topics_and_partitions),
+		BOTH_CASES(test_two_ids_need_an_operator),
+		BOTH_CASES(test_leaderless_reports_outside_a_hold),
+		BOTH_CASES(test_rollback_is_remembered),
+		BOTH_CASES(test_random_reports_elect_the_newest_log),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -29,6 +29,31 @@ static void test_a_clean_election_supersedes_the_tail_of_a_snapshot(void **state
 	expect(*state, "");
 }
 
+static void test_an_election_proves_no_prefix(void **state)
+{
+	return_with_old_tail(*state, false);
+	expect(*state, "diverged");
+	assert_string_equal(assignment(*state, "t", 0), "b1: b1*");
+}
+
+static void test_a_hold_that_spans_the_upgrade_keeps_its_logs(void **state)
+{
+	struct rig *r = *state;
+	restore_with(r, 2);
+	report_log(r, "b1", 5, 2, 7);
+	report_log(r, "b2", 5, 2, 7);
+	complete_all(r);
+	resolve(r, "agrees");
+	report_log(r, "b3", 5, 2, 9);
+	restart_in_release(r, FSM_FORMAT_NEWEST);
+	rig_migrate(r);
+	report_log(r, "b3", 5, 2, 9);
+	report_log(r, "b4", 0, 1, 9);
+	assert_string_equal(assignment(r, "t", 0), "b1: b1* b2*");
+	for (size_t i = 0; i < BROKERS; i++)
+		assert_int_equal(fsm_recovery_protects_log(rig_read(r), S("t"), 0, str_of(brokers[i])), i >= 2);
+}
+
 static void test_an_unclean_topic_keeps_the_tail_of_a_snapshot(void **state)
 {
 	return_with_old_tail(*state, true);
@@ -115,12 +140,14 @@ static void test_records_of_this_cluster_stay_at_risk_when_reported_again(void *
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
-		CASE(test_a_clean_election_supersedes_the_tail_of_a_snapshot),
-		CASE(test_an_unclean_topic_keeps_the_tail_of_a_snapshot),
-		CASE(test_a_hold_remembers_that_a_topic_was_unclean),
-		CASE(test_a_second_report_with_another_writer_is_at_risk),
-		CASE(test_a_leader_with_another_log_puts_its_follower_at_risk),
-		CASE(test_records_of_this_cluster_stay_at_risk_when_reported_again),
+		MIGRATED_CASE(test_an_election_proves_no_prefix),
+		LEGACY_CASE(test_a_hold_that_spans_the_upgrade_keeps_its_logs),
+		LEGACY_CASE(test_a_clean_election_supersedes_the_tail_of_a_snapshot),
+		BOTH_CASES(test_an_unclean_topic_keeps_the_tail_of_a_snapshot),
+		BOTH_CASES(test_a_hold_remembers_that_a_topic_was_unclean),
+		BOTH_CASES(test_a_second_report_with_another_writer_is_at_risk),
+		BOTH_CASES(test_a_leader_with_another_log_puts_its_follower_at_risk),
+		BOTH_CASES(test_records_of_this_cluster_stay_at_risk_when_reported_again),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }

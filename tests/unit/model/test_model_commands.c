@@ -171,6 +171,7 @@ static const struct {
 	  "set_aside{active? lifted? count? since_ms? until_ms? until? reason?} "
 	  "reason? reason_ms? restarted_ms? crashed_ms?}" },
 	{ 149, "replicas set aside", "topic partitions" },
+	{ 150, "partition held again", "topic expect_id? partition version member is_chosen?" },
 };
 
 static void describe(const struct record_type *t, struct buf *out)

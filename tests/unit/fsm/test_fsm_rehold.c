@@ -1,0 +1,155 @@
+/* A partition is held again, so that it can resume from the log of a late broker. */
+#include "tests/support/recovery_rig.h"
+
+static void register_broker(struct rig *r, const char *id, uint32_t features)
+{
+	char session[HEX64_SIZE];
+	hex64(session, r->index);
+	const struct cmd_member_register m = { str_of(id), S("h:1"), .session = str_of(session) };
+	const struct cmd_broker_register c = { .member = &m, .features = BROKER_LEASE | features, .lease_ms = 1000 };
+	assert_int_equal(rig_do(r, CMD_BROKER_REGISTER_4, &c), 0);
+}
+
+/* Ends an inventory that the member collected when its watch had reached `index`. */
+static void complete_at(struct rig *r, const char *member, raft_index index)
+{
+	const struct cmd_inventory c = { str_of(member), .complete = true, .index = index };
+	assert_int_equal(rig_do(r, CMD_INVENTORY_3, &c), 0);
+}
+
+/* The first five records have epoch 1. */
+static void send_inventory(struct rig *r, const char *member, uint64_t epoch, uint64_t leo)
+{
+	report_log(r, member, 5, epoch, leo);
+	complete_at(r, member, r->index);
+}
+
+/* The partition resumes on b1, and then b2 reports four more records. Returns the epoch in which b1 writes. */
+static uint64_t report_late(struct rig *r, uint32_t features)
+{
+	create(r, 1);
+	restore(r);
+	register_broker(r, "b1", features);
+	send_inventory(r, "b1", 1, 5);
+	resolve(r, NULL);
+	register_broker(r, "b2", features);
+	send_inventory(r, "b2", 2, 9);
+	const struct fsm_replicas set = set_of(r, "t", 0);
+	return fsm_log_epoch(&set);
+}
+
+static void hold_again(struct rig *r, const char *chosen)
+{
+	resolve_with(r, (struct reconcile_options){ .chosen = str_of(chosen) }, "diverged");
+	assert_string_equal(assignment(r, "t", 0), ": b1");
+	send_inventory(r, "b2", 2, 9);
+	expect(r, "adopting");
+}
+
+static void expect_no_rehold(struct rig *r)
+{
+	struct entry_builder b = plan(r, (struct reconcile_options){ 0 }, "diverged");
+	assert_int_equal(b.count, 0);
+	entry_builder_fini(&b);
+}
+
+static bool is_protected(struct rig *r, const char *member)
+{
+	return fsm_recovery_protects_log(rig_read(r), S("t"), 0, str_of(member));
+}
+
+static void test_a_late_log_with_every_record_is_adopted(void **state)
+{
+	struct rig *r = *state;
+	const uint64_t epoch = report_late(r, BROKER_PROTOCOL_3);
+	hold_again(r, "");
+	send_inventory(r, "b1", 1, 5);
+	resolve(r, "agrees");
+	assert_string_equal(assignment(r, "t", 0), "b2:");
+	assert_true(set_of(r, "t", 0).epoch > epoch);
+	expect(r, "stale");
+	assert_int_equal(finish(r), 0);
+	assert_int_equal(rows(r, STORE_X_RESUMED), 0);
+}
+
+static void test_records_written_since_the_restore_need_a_choice(void **state)
+{
+	struct rig *r = *state;
+	const uint64_t epoch = report_late(r, BROKER_PROTOCOL_3);
+	hold_again(r, "");
+	send_inventory(r, "b1", epoch, 6);
+	resolve(r, "agrees");
+	assert_string_equal(assignment(r, "t", 0), "b1:");
+	assert_true(is_protected(r, "b2"));
+	expect_no_rehold(r);
+
+	hold_again(r, "b2");
+	send_inventory(r, "b1", epoch, 6);
+	resolve(r, "agrees");
+	assert_string_equal(assignment(r, "t", 0), "b2:");
+	assert_true(is_protected(r, "b1"));
+	send_inventory(r, "b1", 1, 5); /* Its first inventory arrives once more. */
+	assert_true(is_protected(r, "b1"));
+}
+
+static void test_an_inventory_from_before_the_rehold_does_not_count(void **state)
+{
+	struct rig *r = *state;
+	report_late(r, BROKER_PROTOCOL_3);
+	const raft_index before = r->index;
+	hold_again(r, "");
+	report_log(r, "b1", 5, 1, 5);
+	complete_at(r, "b1", before);
+	expect(r, "adopting");
+}
+
+static void test_a_silent_leader_keeps_its_lease_and_its_log(void **state)
+{
+	struct rig *r = *state;
+	const struct reconcile_options release = { .leader = S("b2") };
+	struct fsm_broker b1;
+	report_late(r, BROKER_PROTOCOL_3);
+	hold_again(r, "b2");
+	struct entry_builder early = plan(r, release, "adopting");
+	assert_int_equal(rig_run(r, &early).refusal, FSM_LEASE_ACTIVE);
+	assert_int_equal(fsm_get_broker(rig_read(r), S("b1"), &b1), 0);
+	const struct cmd_broker_timeout timeout = { S("b1"), b1.lease.from, b1.longer.from, b1.lease.from };
+	assert_int_equal(rig_do(r, CMD_BROKER_TIMEOUT, &timeout), 0);
+	resolve_with(r, release, "adopting");
+	assert_string_equal(assignment(r, "t", 0), "b2:");
+	assert_true(is_protected(r, "b1"));
+}
+
+static void test_a_rehold_of_another_version_is_refused(void **state)
+{
+	struct rig *r = *state;
+	report_late(r, BROKER_PROTOCOL_3);
+	const struct cmd_recovery_rehold c = { S("t"), S(ID), 0, owner_at(r, "t", 0).version - 1, .member = S("b2") };
+	assert_int_equal(rig_do(r, CMD_RECOVERY_REHOLD, &c), FSM_RECOVERY_CHANGED);
+}
+
+static void test_older_brokers_are_not_held_again(void **state)
+{
+	report_late(*state, 0);
+	expect_no_rehold(*state);
+}
+
+static void test_brokers_with_quorum_acks_are_not_held_again(void **state)
+{
+	report_late(*state, BROKER_PROTOCOL_3 | BROKER_QUORUM_ACKS);
+	expect_no_rehold(*state);
+}
+
+int main(void)
+{
+	const struct CMUnitTest tests[] = {
+		MIGRATED_CASE(test_a_late_log_with_every_record_is_adopted),
+		MIGRATED_CASE(test_records_written_since_the_restore_need_a_choice),
+		MIGRATED_CASE(test_an_inventory_from_before_the_rehold_does_not_count),
+		MIGRATED_CASE(test_a_silent_leader_keeps_its_lease_and_its_log),
+		MIGRATED_CASE(test_a_rehold_of_another_version_is_refused),
+		MIGRATED_CASE(test_older_brokers_are_not_held_again),
+		MIGRATED_CASE(test_brokers_with_quorum_acks_are_not_held_again),
+	};
+	return cmocka_run_group_tests(tests, NULL, NULL);
+}

@@ -223,8 +223,34 @@ function Servers:rebuild(how)
   end)
 end
 
--- Lifts the recovery hold as an operator would, without accepting any loss.
+-- A correct broker that was deposed just before a restore can still have records that it never acknowledged. Returns
+-- the logs at risk that look like that: they share their start with the newest log, and end in an earlier epoch.
+local function find_deposed_logs(report)
+  local found = {}
+  for _, d in ipairs(report.differences) do
+    for _, log in ipairs(d.logs) do
+      if d.kind == "diverged" and (log.at_risk_from or 0) > 0 and log.epoch < d.logs[1].epoch then
+        local path = ("/v1/topics/%s/partitions/%d"):format(d.topic, d.partition)
+        table.insert(found, { path = path, topic = d.topic, topic_id = d.topic_id, member = log.member })
+      end
+    end
+  end
+  return found
+end
+
+-- The hold has kept the log's member out of the partition, and a paused rebalance does not replace it.
+local function restore_replica(self, log)
+  local wanted = self:call("GET", "/v1/topics/" .. log.topic .. "?consistency=strong").replicas or 1
+  local replicas = self:call("GET", log.path .. "?consistency=strong").replicas
+  if self.world.is_paused and replicas and #replicas < wanted then
+    self:call("POST", log.path .. "/replicas", { topic_id = log.topic_id, add = log.member })
+  end
+end
+
+-- Lifts the recovery hold as an operator would. It gives up only the tails of deposed leaders. If one of those had an
+-- acknowledged write, the check at the end of the scenario fails.
 function Servers:reconcile()
+  local deposed = {}
   self.world:wait("the recovery hold could not be lifted without data loss", function()
     local report, problem = self:try("GET", "/v1/recovery")
     if not report or not report.active then
@@ -232,13 +258,18 @@ function Servers:reconcile()
     elseif report.waiting_for[1] then
       return nil, "no inventory from " .. table.concat(report.waiting_for, ", ")
     end
+    deposed = find_deposed_logs(report)
+    local body = { accept_data_loss = #deposed > 0 and #deposed == report.at_risk }
     report, problem = self:try("POST", "/v1/recovery/adopt")
     if report then
-      report, problem = self:try("POST", "/v1/recovery/finish")
+      report, problem = self:try("POST", "/v1/recovery/finish", body)
     end
     return report and not report.active, problem
   end)
   self.world:note("the recovery hold is lifted")
+  for _, log in ipairs(deposed) do
+    restore_replica(self, log)
+  end
 end
 
 return servers

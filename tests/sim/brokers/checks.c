@@ -17,6 +17,8 @@ static struct fences {
 	const struct metadata *replaced_early[BROKERS_MAX]; /* Only its successor keeps it from acknowledging. */
 	/* The highest tokens that were used for a write, in the latest timeline that had one and in those before it. */
 	struct tokens latest, earlier;
+	broker_set held_leader; /* It led until the partition was held again. */
+	const struct metadata *held_at;
 	struct log_record newest; /* The last record of the highest epoch. */
 } fences[PARTITIONS_MAX];
 
@@ -35,6 +37,21 @@ static void note_deposed_leader(const struct metadata *before, int p, const stru
 		fences[p].deposed_step[was->leader] = now->step;
 	else
 		fences[p].fenced_at[was->leader] = now;
+}
+
+static void note_rehold(const struct metadata *before, int p)
+{
+	const struct metadata *now = fleet.metadata;
+	const struct assignment_state *was = &before->partitions[p], *a = &now->partitions[p];
+	struct fences *f = &fences[p];
+	if (now->timeline != before->timeline || !a->exists)
+		f->held_leader = 0;
+	else if (a->held && !was->held)
+		f->held_leader = set_of(was->leader);
+	else if (was->held && !a->held && (f->held_leader & ~set_of(a->leader)))
+		f->fenced_at[__builtin_ctz(f->held_leader)] = f->held_at;
+	if (a->held && !was->held)
+		f->held_at = now;
 }
 
 /* A leader that is not complete fences no predecessor, so all of them must have stopped writing. As in
@@ -172,6 +189,7 @@ void checks_on_entry(const struct metadata *before, const struct metadata *now, 
 	for (int p = 0; p < fleet.partition_count; p++) {
 		const struct assignment_state *was = &before->partitions[p], *a = &now->partitions[p];
 		note_deposed_leader(before, p, e);
+		note_rehold(before, p);
 		note_unclean_election(was, p, e);
 		if (before->rolled_back && now->rolled_back && a->leader != NOBODY &&
 		    (a->leader != was->leader || a->log_epoch != was->log_epoch))

@@ -69,7 +69,9 @@ void fault_crash(struct broker *b, uint64_t down_us)
 	broker_exit(b);
 	fault_begin_outage(b, DOWN, down_us);
 	for (int p = 0; p < fleet.partition_count; p++) {
-		const struct stored_partition *s = &b->disk.partitions[p];
+		struct stored_partition *s = &b->disk.partitions[p];
+		if (fleet.quorum_acks)
+			takeover_on_crash(s);
 		if (s->synced == s->log.end)
 			continue;
 		storage_damage(b, p, draw_surviving_end(s, p));
@@ -367,6 +369,11 @@ static const struct kind {
 	KIND(provoke_early_handover, 8),
 };
 
+static bool destroys_flushed_data(const struct kind *k)
+{
+	return str_starts(str_of(k->name), STR_LIT("disks_")) || k->inject == lose_last_replica || k->inject == resign;
+}
+
 static fault_fn *enabled[ARRAY_LEN(kinds)];
 static uint64_t enabled_count;
 
@@ -404,13 +411,14 @@ void faults_start(void)
 	if (fleet.quiet)
 		return;
 	for (size_t i = 0; i < ARRAY_LEN(kinds); i++)
-		if (plan_one_in(kinds[i].name, kinds[i].one_seed_in))
+		if (plan_one_in(kinds[i].name, kinds[i].one_seed_in) &&
+		    !(fleet.quorum_acks && destroys_flushed_data(&kinds[i])))
 			enabled[enabled_count++] = kinds[i].inject;
 	for (int i = 0; i < fleet.count; i++)
 		disks_take_snapshot(&fleet.brokers[i]);
 	interval_us = 300 * MS + plan_draw("fault interval", 1400 * MS);
 	admission_one_in = plan_one_in("admission races", 3) ? 3 : 0;
-	move_one_in = plan_one_in("move races", 4) ? 2 : 0;
+	move_one_in = !fleet.quorum_acks && plan_one_in("move races", 4) ? 2 : 0;
 	if (enabled_count > 0)
 		world_at(world_draw(SECOND), inject, 0, 0, NULL);
 }

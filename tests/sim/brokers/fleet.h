@@ -1,6 +1,7 @@
 /* The `brokers` scenario: brokers, disks and producers against the service. See docs/contributing/simulator.md.
  *
  *   session.c, replication.c, storage.c   a broker of any generation
+ *   takeover.c                            how it starts to lead if it has `quorum_acks`
  *   troubles.c                            the faults that it reports
  *   network.c                             requests to the servers, and messages between brokers
  *   metadata.c                            the committed state after each entry
@@ -23,6 +24,7 @@
 #include "base/arena.h"
 #include "base/mem.h"
 #include "fsm/members/brokers.h"
+#include "fsm/protocol/best_log.h"
 #include "tests/sim/sim.h"
 
 #define BROKERS_MAX 5
@@ -91,6 +93,7 @@ struct assignment_state {
 	uint64_t log_epoch;
 	int leader, target, min_in_sync, min_in_sync_wanted;
 	broker_set replicas, in_sync, eligible; /* A single owner is its own in-sync set, and has no `replicas`. */
+	broker_set former;
 	bool exists, held, replacing, unclean, write_without_lease;
 };
 
@@ -114,7 +117,7 @@ struct metadata {
 	unsigned pushed_policies, paused_policies; /* One bit for each kind. */
 	uint64_t policy_version;
 	broker_set members, serving, draining, cordoned, stopped, leased, longer_lease, modern, registered_now;
-	broker_set set_aside;
+	broker_set set_aside, has_session;
 	/* Since its last registration, the operator has admitted another disk for it; with accept_data_loss. */
 	broker_set admitted, admitted_with_loss;
 	broker_set stepping; /* A registration or `lost` has not reached all of their partitions yet. */
@@ -160,6 +163,7 @@ struct stored_partition {
 	bool present;
 	uint64_t frozen_move;
 	uint32_t synced;
+	uint32_t uncounted;  /* With `quorum_acks`, its reports omit this many records after a crash. */
 	uint32_t marked_end; /* at the clean stop */
 	struct record_log log;
 };
@@ -184,6 +188,7 @@ struct leadership {
 	bool confirmed;
 	uint32_t high_watermark, committed;
 	uint64_t version;
+	uint64_t released; /* The last version whose former replicas it has released. */
 	int min_in_sync;
 	broker_set in_sync, eligible, pending;
 	struct follower followers[BROKERS_MAX];
@@ -195,6 +200,11 @@ struct served_partition {
 	uint64_t epoch, inventory_epoch, assigned_us;
 	uint64_t followed_epoch, heard_us; /* A follower last heard from the leader of that epoch then. */
 	struct leadership lead;
+	struct takeover {
+		uint64_t epoch;
+		broker_set read;
+		bool is_asking, is_done;
+	} takeover;
 	enum resignation resigning;
 	uint64_t resigned_epoch, resume_index;
 	bool busy; /* A request about this partition is in flight. */
@@ -266,9 +276,10 @@ static inline bool suffers(const struct broker *b, enum outage outage)
 struct fleet {
 	int count, partition_count;
 	uint64_t delay_max_us, late_one_in, loss_one_in, write_one_in, sync_one_in;
-	bool calm;                       /* It is quiet, the commands are routine, and no loss is accepted. */
-	bool quiet;                      /* No broker or server fails, so that a long chain of events can complete. */
-	bool reports_highest_epoch;      /* Release 0.2.0 documented both this and the last record's epoch. */
+	bool calm;                  /* It is quiet, the commands are routine, and no loss is accepted. */
+	bool quiet;                 /* No broker or server fails, so that a long chain of events can complete. */
+	bool quorum_acks;           /* Every broker has this feature, and flushes each record. No disk loses data. */
+	bool reports_highest_epoch; /* Release 0.2.0 documented both this and the last record's epoch. */
 	const struct metadata *metadata; /* The latest. */
 	unsigned timeline;
 	char cluster[HEX64_SIZE];   /* The id of the cluster that responded last. */
@@ -314,7 +325,8 @@ static inline broker_set early_handover_brokers(void)
 /* session.c */
 void broker_init(int number, enum generation generation, bool beside);
 int broker_find(struct str name);
-void broker_exit(struct broker *b); /* It starts again once it is no longer DOWN. */
+broker_set broker_read_set(struct str object, const char *key); /* from a JSON list of names */
+void broker_exit(struct broker *b);                             /* It starts again once it is no longer DOWN. */
 void broker_stop(struct broker *b);
 void broker_leave_for_good(struct broker *b);
 bool broker_has_lease(const struct broker *b, int p);
@@ -326,11 +338,16 @@ void replication_serve(struct broker *b, int p, const struct assignment_state *a
 void replication_report(struct broker *b);
 void replication_resign(struct broker *b, int p);
 
+/* takeover.c */
+bool takeover_advance(struct broker *b, int p, uint64_t epoch); /* Returns true once the broker may lead. */
+void takeover_on_crash(struct stored_partition *s);
+
 /* troubles.c */
 void troubles_report(struct broker *b);
 
 /* storage.c */
 uint64_t log_last_epoch(const struct record_log *log);
+struct fsm_log_end log_end_of(const struct record_log *log);
 uint32_t log_common_end(const struct record_log *log, const struct log_record *records, uint32_t count);
 void storage_put_partition(int p, struct buf *out); /* Opens a JSON object that names the partition. */
 void storage_append(struct broker *b, int p, const struct log_record *records, uint32_t count);
@@ -372,7 +389,7 @@ struct message {
 	uint64_t epoch, registration, move_id;
 	uint32_t leo, last_id; /* of the follower */
 	uint64_t last_epoch;
-	bool wants_reply, diverged;
+	bool wants_reply, diverged, reaches_unassigned;
 	uint32_t common_end;
 	uint64_t common_epoch;
 	const struct log_record *records;
@@ -388,6 +405,7 @@ bool ledger_protects_reads(int p);
 void ledger_on_ack(const struct broker *b, int p, uint32_t end);
 void ledger_on_damage(const struct broker *b, int p);                 /* Call it before a fault destroys data. */
 void ledger_on_deletion(const struct broker *b, int p, uint32_t end); /* Call it before the protocol does. */
+void ledger_on_takeover(const struct broker *b, int p);
 void ledger_on_disaster(void);
 void ledger_verify_replicas(int p);
 void ledger_verify_end(int p);
@@ -448,7 +466,7 @@ fault_fn operator_create_topic, operator_alter_topic, operator_delete_topic, ope
     operator_set_replicas, operator_set_leader, operator_elect, operator_force_leader, operator_patch_member,
     operator_start_maintenance, operator_stop_maintenance, operator_decommission, operator_recommission,
     operator_declare_lost, operator_admit, operator_set_server, operator_remove_server, operator_transfer_leadership,
-    operator_change_settings, operator_adopt, operator_release, operator_finish, operator_hold;
+    operator_change_settings, operator_adopt, operator_choose_log, operator_release, operator_finish, operator_hold;
 void operator_hand_over(struct broker *b, int p); /* without accepting a loss */
 void operator_set_timeouts(int failover_s, int dead_s, int stall_s);
 void operator_create(int topic);

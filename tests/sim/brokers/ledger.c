@@ -16,9 +16,10 @@ static struct ledger {
 	/* The last permitted loss: its step, and the last record that any broker had accepted by then. */
 	uint64_t loss_step;
 	uint32_t loss_record_id;
-	broker_set lost_holders; /* They had the records of that loss, but were declared lost. */
 	/* The last step that declared the only complete replica lost. Its broker may still run. */
 	uint64_t abandoned_step;
+	uint64_t rehold_step; /* The step that last held the partition again in this cluster, or 0. */
+	bool is_log_chosen;   /* The operator named the log to resume from. */
 	bool deleted, was_replaced;
 	bool suspended; /* The servers lost their state, or gave the name another id, and have named no leader since. */
 	bool incomparable;    /* Some record has no epoch. */
@@ -67,6 +68,27 @@ static broker_set find_holders(int p)
 	return acked->end ? find_copies(p, &acked->records[acked->end - 1]) : all_brokers();
 }
 
+/* With `quorum_acks`, the broker whose log the next leader will start from. Otherwise NOBODY. */
+static int find_takeover_source(int p)
+{
+	const struct assignment_state *a = &fleet.metadata->partitions[p];
+	int best = NOBODY;
+	for (int i = 0; i < fleet.count && fleet.quorum_acks && a->replicas; i++)
+		if (set_has(a->replicas | a->former, i) &&
+		    (best == NOBODY || fsm_log_end_cmp(log_end_of(log_of(i, p)), log_end_of(log_of(best, p))) > 0))
+			best = i;
+	return best;
+}
+
+/* The brokers that must each have every acknowledged record. */
+static broker_set find_trusted(int p)
+{
+	const int source = find_takeover_source(p);
+	if (source != NOBODY)
+		return set_of(source);
+	return complete_replicas(&fleet.metadata->partitions[p]) & ~ledgers[p].damaged;
+}
+
 static bool is_request(const struct entry_effects *e, enum svc_op op)
 {
 	return e->call && e->call->request.op == op;
@@ -83,10 +105,6 @@ static void accept_loss(int p, broker_set survivors, const char *reason)
 		if (set_has(survivors, i) && ledger_count_stored(i, p) < kept)
 			kept = ledger_count_stored(i, p);
 	world_trace("%s keeps %u of %u acknowledged records: %s", partition_name(p), kept, l->acked.end, reason);
-	l->lost_holders = 0;
-	for (int i = 0; i < fleet.count; i++)
-		if (set_has(written_off, i) && ledger_count_stored(i, p) > kept)
-			l->lost_holders |= set_of(i);
 	l->acked.end = kept;
 	l->loss_step = fleet.metadata->step;
 	l->loss_record_id = fleet.last_record_id;
@@ -146,7 +164,7 @@ void ledger_on_damage(const struct broker *b, int p)
 void ledger_verify_replicas(int p)
 {
 	const struct ledger *l = &ledgers[p];
-	const broker_set trusted = complete_replicas(&fleet.metadata->partitions[p]) & ~l->damaged;
+	const broker_set trusted = find_trusted(p);
 	for (int i = 0; i < fleet.count && !l->suspended; i++)
 		if (set_has(trusted, i) && ledger_count_stored(i, p) < l->acked.end)
 			world_fail("lost record: %s may lead %s, but has %u of %u acknowledged records",
@@ -208,6 +226,12 @@ void ledger_on_ack(const struct broker *b, int p, uint32_t end)
 		strand(p, log, agreed, end);
 		return;
 	}
+	/* Nor can a rehold fence a leader that writes without a lease. */
+	if (b->process.view->step < l->rehold_step && !l->suspended &&
+	    b->process.view->partitions[p].write_without_lease) {
+		strand(p, log, agreed, end);
+		return;
+	}
 	if (agreed < l->acked.end)
 		world_fail("two writers: %s acknowledges a second record at offset %u of %s", b->name, agreed,
 		           partition_name(p));
@@ -241,6 +265,18 @@ static void adopt_log(int p, int leader)
 }
 
 /* ---- A partition in service ---- */
+
+/* The new leader may have read stranded records from a late broker. */
+void ledger_on_takeover(const struct broker *b, int p)
+{
+	const struct assignment_state *a = &fleet.metadata->partitions[p];
+	if (ledgers[p].suspended || a->leader != b->number || a->epoch != b->process.partitions[p].takeover.epoch)
+		return;
+	if (ledger_count_stored(b->number, p) < ledgers[p].acked.end)
+		world_fail("lost record: %s takes over %s without all acknowledged records", b->name,
+		           partition_name(p));
+	adopt_log(p, b->number);
+}
 
 /* After a loss the abandoned records may still look like the best log, until the new leader has acknowledged one. */
 static bool may_prefer_abandoned_log(const struct ledger *l)
@@ -314,8 +350,10 @@ static void check_dropped_replicas(const struct assignment_state *was, int p, br
 
 void ledger_on_disaster(void)
 {
-	for (int p = 0; p < fleet.partition_count; p++)
+	for (int p = 0; p < fleet.partition_count; p++) {
 		ledgers[p].suspended = true;
+		ledgers[p].rehold_step = 0;
+	}
 }
 
 static bool had_all_reported(uint64_t at_us)
@@ -331,7 +369,8 @@ static bool had_all_reported(uint64_t at_us)
 /* `release` and an accepted `finish` are unclean elections, unless the reports show which log is the newest. */
 static bool is_forced_to_resume(int p, const struct entry_effects *e)
 {
-	if (!is_request(e, SVC_RECOVERY_RELEASE) && !(is_request(e, SVC_RECOVERY_FINISH) && e->accepts_loss))
+	if (!is_request(e, SVC_RECOVERY_RELEASE) &&
+	    !(is_request(e, SVC_RECOVERY_FINISH) && e->accepts_loss && !fleet.calm))
 		return false;
 	return body_field(e->call->request.body, "leader").len || !had_all_reported(e->call->sent_us) ||
 	       ledgers[p].incomparable;
@@ -350,16 +389,43 @@ static bool is_unstamped_fork(int p, int leader, broker_set holders)
 	       log->records[common].epoch == 0;
 }
 
+static void note_rehold(const struct assignment_state *was, int p, const struct entry_effects *e)
+{
+	const struct assignment_state *a = &fleet.metadata->partitions[p];
+	if (!a->exists)
+		ledgers[p].rehold_step = 0;
+	if (!was->exists || was->held || !a->held || !is_request(e, SVC_RECOVERY_ADOPT))
+		return;
+	world_trace("%s is held again", partition_name(p));
+	ledgers[p].rehold_step = fleet.metadata->step;
+	ledgers[p].is_log_chosen = body_field(e->call->request.body, "leader").len > 0;
+}
+
+/* A rehold permits no loss. Only an operator may have it resume without records that a replica was serving, and those
+ * must stay on their disks. */
+static void check_end_of_rehold(int p, int leader, const struct entry_effects *e)
+{
+	const struct ledger *l = &ledgers[p];
+	const broker_set holders = find_holders(p), replicas = fleet.metadata->previous->partitions[p].replicas;
+	const bool by_operator = l->is_log_chosen || (e->call && !is_request(e, SVC_RECOVERY_ADOPT));
+	if (!by_operator && !set_has(holders, leader) && (holders & replicas & ~l->damaged) && !l->incomparable &&
+	    !may_prefer_abandoned_log(l))
+		world_fail("lost record: %s adopts the log of %s, which lacks records that were served",
+		           partition_name(p), fleet.brokers[leader].name);
+}
+
 static void check_resumption(int p, const struct entry_effects *e)
 {
 	struct ledger *l = &ledgers[p];
-	const broker_set intact = complete_replicas(&fleet.metadata->partitions[p]) & ~l->damaged;
+	const broker_set intact = find_trusted(p);
 	const broker_set holders = find_holders(p);
 	l->suspended = l->deleted = l->was_replaced = false;
 	if (!intact)
 		return; /* Its leader failed after it had reported. */
 	const int leader = __builtin_ctz(intact);
-	if (is_forced_to_resume(p, e)) {
+	if (l->rehold_step && holders) {
+		check_end_of_rehold(p, leader, e);
+	} else if (is_forced_to_resume(p, e)) {
 		accept_loss(p, intact, "the operator resumed it without all reports");
 		write_off(p, fleet.metadata->members, "the operator resumed it without all reports");
 	} else if (!holders) {
@@ -367,11 +433,6 @@ static void check_resumption(int p, const struct entry_effects *e)
 		accept_loss(p, intact, "every replica lost data or was given up");
 	} else if (is_unstamped_fork(p, leader, holders)) {
 		accept_loss(p, intact, "the logs forked in records that an older broker did not stamp");
-	} else if (!set_has(holders, leader) && set_has(l->lost_holders, leader) && may_prefer_abandoned_log(l) &&
-	           !fleet.metadata->partitions[p].unclean) {
-		/* No disk shows the unclean election that followed its loss. docs/reference/recovery.md states this
-		 * limit. */
-		accept_loss(p, intact, "the logs diverged in the previous loss");
 	} else if (!set_has(holders, leader) && (holders & expected & ~l->damaged) && !l->incomparable &&
 	           !may_prefer_abandoned_log(l) && l->stranded.end == 0) {
 		world_fail("lost record: %s resumes on %s, which has %u of %u acknowledged records", partition_name(p),
@@ -380,7 +441,8 @@ static void check_resumption(int p, const struct entry_effects *e)
 	adopt_log(p, leader);
 }
 
-/* Once the hold is lifted, whatever a member stores and no leader has may be deleted. */
+/* Once the hold is lifted, whatever a member stores and no leader has may be deleted. A member that has
+ * not registered yet gets a hold of its own, so its records stay stranded, and ledger_on_deletion() protects them. */
 static void check_finish(int p, const struct entry_effects *e)
 {
 	struct ledger *l = &ledgers[p];
@@ -389,14 +451,14 @@ static void check_finish(int p, const struct entry_effects *e)
 		strand(p, &l->acked, 0, l->acked.end);
 		l->acked.end = 0;
 	}
-	if (e->accepts_loss) {
+	if (e->accepts_loss && !fleet.calm) {
 		write_off(p, members, "the operator accepted the loss");
 		l->deleted |= l->was_replaced; /* Its leader may not know yet. */
 	}
 	for (const struct log_record *r = l->stranded.records; r < l->stranded.records + l->stranded.end; r++) {
 		/* A returning broker can be given the partition, and acknowledge its old records again. */
 		const bool is_adopted = r->offset < l->acked.end && l->acked.records[r->offset].id == r->id;
-		if (!is_adopted && (find_copies(p, r) & members & ~l->damaged))
+		if (!is_adopted && (find_copies(p, r) & fleet.metadata->has_session & ~l->damaged))
 			world_fail("lost record: the hold ends, although offset %u of %s was not adopted", r->offset,
 			           partition_name(p));
 	}
@@ -470,7 +532,14 @@ void ledger_on_entry(const struct metadata *before, const struct metadata *now, 
 		note_log_report(was, p, e);
 		note_deletion(before, p, e);
 		ledgers[p].suspended |= a->held;
-		if (!ledgers[p].suspended) {
+		note_rehold(was, p, e);
+		if (!ledgers[p].suspended && find_takeover_source(p) != NOBODY) {
+			/* No election can lose a record here, because the new leader reads every replica. */
+			if (e->accepts_loss && ((was->replicas | was->former) & ~(a->replicas | a->former)))
+				accept_loss(p, find_trusted(p), "the operator gave up a replica");
+			else if (!assigned_brokers(was))
+				check_new_leader(was, p, e);
+		} else if (!ledgers[p].suspended) {
 			check_dropped_replicas(was, p, holders[p], e);
 			check_damage_report(was, p, reporter);
 			check_new_leader(was, p, e);

@@ -5,6 +5,7 @@
 #include "fsm/partitions/assignments.h"
 #include "fsm/policies/policies.h"
 #include "fsm/recovery/recovery.h"
+#include "fsm/serving/former.h"
 #include "fsm/serving/withheld.h"
 #include "model/commands.h"
 #include "model/entry.h"
@@ -40,6 +41,7 @@ static void read_members(struct store_txn *txn, struct metadata *out)
 		out->draining |= m->draining ? self : 0;
 		out->cordoned |= extra.cordoned ? self : 0;
 		out->set_aside |= fsm_withholds(&m->observed, WITHHOLD_IN_SYNC) ? self : 0;
+		out->has_session |= extra.session.len ? self : 0;
 		out->registered_now |= broker.registration == out->index ? self : 0;
 		out->stopped |= broker.status == FSM_BROKER_STOPPED ? self : 0;
 		out->leased |= broker.lease.ms || broker.longer.ms ? self : 0;
@@ -77,6 +79,11 @@ static int find_partition(int topic, struct str topic_id, uint32_t number)
 	return fleet.partition_count++;
 }
 
+static void add_to_set(void *set, struct str member)
+{
+	*(broker_set *)set |= set_of(broker_find(member));
+}
+
 static void read_assignment(struct store_txn *txn, const struct fsm_topic *topic, int p, struct metadata *now)
 {
 	const struct partition_id *id = &fleet.partitions[p];
@@ -100,6 +107,8 @@ static void read_assignment(struct store_txn *txn, const struct fsm_topic *topic
 		out->in_sync |= set.items[i].in_sync ? self : 0;
 		out->eligible |= set.items[i].eligible ? self : 0;
 	}
+	require(fsm_each_former(txn, (struct fsm_former){ topic->name, .partition = id->number }, add_to_set,
+	                        &out->former));
 	if (out->version == now->previous->partitions[p].version)
 		return;
 	struct buf text = { 0 };

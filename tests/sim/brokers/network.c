@@ -180,7 +180,8 @@ static void deliver_message(uint64_t to, uint64_t run, void *arg)
 	const struct message *m = arg;
 	if (defer_if_paused(b, deliver_message, run, arg))
 		return;
-	if (b->run == run && !suffers(b, CUT_FROM_PEERS) && broker_assignment(b, m->partition))
+	if (b->run == run && !suffers(b, CUT_FROM_PEERS) &&
+	    (m->reaches_unassigned || broker_assignment(b, m->partition)))
 		m->receive(b, m);
 	mem_free(arg);
 }

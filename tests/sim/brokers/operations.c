@@ -97,7 +97,7 @@ static uint64_t favoured_count, interval_us, race_one_in;
 /* The commands that could destroy what a hold protects, and those whose conditions a broker's request can change. */
 static fault_fn *const destructive[] = {
 	operator_decommission, operator_move_here,    operator_move_here,   operator_declare_lost,
-	operator_adopt,        operator_create_topic, operator_alter_topic,
+	operator_adopt,        operator_create_topic, operator_alter_topic, operator_choose_log,
 };
 static fault_fn *const conditional[] = {
 	operator_set_replicas, operator_set_replicas, operator_set_replicas,

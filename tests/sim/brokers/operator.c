@@ -328,6 +328,12 @@ void operator_adopt(struct broker *b, int p)
 		          id_of(p));
 }
 
+void operator_choose_log(struct broker *b, int p)
+{
+	call_send(NULL, SVC_RECOVERY_ADOPT, -1, NULL, "{\"topic\":\"%s\",\"partition\":%u,\"leader\":\"%s\"}",
+	          topic_of(p), fleet.partitions[p].number, b->name);
+}
+
 void operator_release(struct broker *b, int p)
 {
 	if (one_in(2))
@@ -356,13 +362,33 @@ void operator_hold(struct broker *b, int p)
 }
 
 static unsigned refusals;
+static bool is_risk_real; /* Every log that the last status listed as at risk has a record that its leader lacks. */
 
-static void trace_status(struct broker *b, const struct call *c)
+static bool has_own_record(struct str item)
+{
+	const struct broker *b = &fleet.brokers[broker_find(body_field(item, "member"))];
+	for (int p = 0; p < fleet.partition_count; p++) {
+		if (!str_is(body_field(item, "topic_id"), id_of(p)) ||
+		    body_number(item, "partition") != fleet.partitions[p].number || assignment_of(p)->leader == NOBODY)
+			continue;
+		const struct record_log *log = &b->disk.partitions[p].log;
+		const struct broker *leader = &fleet.brokers[assignment_of(p)->leader];
+		return log_common_end(&leader->disk.partitions[p].log, log->records, log->end) < log->end;
+	}
+	return false;
+}
+
+static void on_status(struct broker *b, const struct call *c)
 {
 	const struct str deletable = body_field(c->body, "deletable");
 	(void)b;
-	for (size_t i = 0; body_item(deletable, i).len; i++)
-		world_trace("deletable " STR_FMT, STR_ARG(body_item(deletable, i)));
+	uint64_t real = 0;
+	for (size_t i = 0; body_item(deletable, i).len; i++) {
+		const struct str item = body_item(deletable, i);
+		world_trace("deletable " STR_FMT, STR_ARG(item));
+		real += body_flag(item, "at_risk") && has_own_record(item);
+	}
+	is_risk_real = real > 0 && real == body_number(c->body, "at_risk");
 }
 
 static void on_finished(struct broker *b, const struct call *c)
@@ -372,8 +398,8 @@ static void on_finished(struct broker *b, const struct call *c)
 	for (int i = 0; i < fleet.count; i++)
 		all_reported &= fleet.brokers[i].process.in_hold && !fleet.brokers[i].process.inventory_wanted;
 	refusals = all_reported && str_is(c->code, "data_loss") ? refusals + 1 : 0;
-	if (refusals == 1)
-		call_send(NULL, SVC_RECOVERY_GET, -1, trace_status, "%s", "");
+	if (refusals % REFUSALS_MAX == 1)
+		call_send(NULL, SVC_RECOVERY_GET, -1, on_status, "%s", "");
 }
 
 /* A name has several ids, and the operator chooses the oldest. */
@@ -387,7 +413,8 @@ static void resolve_conflict(void)
 	}
 }
 
-/* The documented procedure. It accepts a loss only in the end, when nothing else helps, and never in a calm run. */
+/* The documented procedure. It accepts a loss only in the end, when nothing else helps, and in a calm run only for
+ * the unacknowledged tail of a former leader. The ledger excuses no loss in such a run. */
 void operator_recover(void)
 {
 	for (int i = 0; i < fleet.count; i++)
@@ -401,7 +428,7 @@ void operator_recover(void)
 		call_send(NULL, SVC_RECOVERY_ADOPT, -1, NULL, "{}");
 	else
 		call_send(NULL, SVC_RECOVERY_FINISH, -1, on_finished, "{\"accept_data_loss\":%s}",
-		          json_bool(w.healing && !fleet.calm && refusals >= REFUSALS_MAX));
+		          json_bool(w.healing && (!fleet.calm || is_risk_real) && refusals >= REFUSALS_MAX));
 }
 
 /* ---- Once the faults stop ---- */

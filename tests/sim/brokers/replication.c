@@ -51,7 +51,8 @@ void replication_follow_view(struct broker *b, int p)
 	const struct assignment_state *a = broker_assignment(b, p);
 	struct served_partition *s = &b->process.partitions[p];
 	struct leadership *lead = &s->lead;
-	if (!a || !a->replicas || a->leader != b->number || a->epoch == s->resigned_epoch) {
+	if (!a || !a->replicas || a->leader != b->number || a->epoch == s->resigned_epoch ||
+	    (fleet.quorum_acks && !takeover_advance(b, p, a->epoch))) {
 		lead->since = 0;
 		return;
 	}
@@ -123,6 +124,16 @@ static void note_position(const struct broker *b, struct follower *f, uint32_t l
 	f->has_fetched = true;
 }
 
+/* With `quorum_acks`, one in-sync follower is enough. */
+static uint32_t furthest_follower(const struct broker *b, const struct leadership *lead)
+{
+	uint32_t end = 0;
+	for (int i = 0; i < fleet.count; i++)
+		if (i != b->number && set_has(lead->in_sync, i))
+			end = MAX(end, lead->followers[i].leo);
+	return end;
+}
+
 /* A record is committed once a consumer could read it, even if an earlier leader wrote it. */
 static void acknowledge(struct broker *b, int p)
 {
@@ -137,6 +148,8 @@ static void acknowledge(struct broker *b, int p)
 		if (i != b->number && (is_near || set_has(lead->in_sync | lead->pending, i)))
 			end = MIN(end, f->leo);
 	}
+	if (fleet.quorum_acks)
+		end = MAX(end, furthest_follower(b, lead));
 	if (end <= (ledger_protects_reads(p) ? lead->committed : lead->high_watermark))
 		return;
 	lead->committed = end;
@@ -232,9 +245,18 @@ struct sent_reports {
 	size_t count;
 	struct sent_report {
 		int partition;
-		uint64_t since;
+		uint64_t since, released;
 	} items[PARTITIONS_MAX * BROKERS_MAX];
 };
+
+/* Do the remaining replicas have everything that a former one has acknowledged? */
+static bool may_release(const struct broker *b, const struct leadership *lead)
+{
+	for (int i = 0; i < fleet.count; i++)
+		if (i != b->number && set_has(lead->in_sync, i) && lead->followers[i].leo < lead->high_watermark)
+			return false;
+	return fleet.quorum_acks;
+}
 
 static enum report_kind choose_report(const struct broker *b, int p, int replica)
 {
@@ -246,7 +268,9 @@ static enum report_kind choose_report(const struct broker *b, int p, int replica
 	                             (f->leo + NEAR < b->disk.partitions[p].log.end || !is_active(f) || one_in(16));
 	bool wanted;
 	if (replica == b->number)
-		wanted = !lead->confirmed || (due && (is_blocked(b, p) || (is_legacy(b) && one_in(8))));
+		wanted = !lead->confirmed ||
+		         (due && (is_blocked(b, p) || (may_release(b, lead) && lead->released < lead->version) ||
+		                  (is_legacy(b) && one_in(8))));
 	else if (is_legacy(b))
 		wanted = due && lead->confirmed && (set_has(lead->in_sync, replica) ? holds_up_writes : is_active(f));
 	else if (set_has(lead->in_sync, replica))
@@ -277,6 +301,8 @@ static void put_report(struct broker *b, int p, int replica, enum report_kind ki
 		buf_printf(out, ",\"version\":%" PRIu64, lead->version);
 	if (b->generation >= PROTOCOL_4 && replica != b->number)
 		buf_printf(out, ",\"lag_ms\":%" PRIu64, lag_us(f, stored->log.end) / MS);
+	if (replica == b->number && may_release(b, lead))
+		buf_puts(out, ",\"release\":true");
 	if (f->registration)
 		buf_printf(out, ",\"replica_registration\":%" PRIu64, f->registration);
 	buf_puts(out, kind == REPORT_REMOVAL ? ",\"in_sync\":false}" : "}");
@@ -289,15 +315,6 @@ static void put_report(struct broker *b, int p, int replica, enum report_kind ki
 	}
 }
 
-static broker_set read_set(struct str object, const char *key)
-{
-	const struct str names = body_field(object, key);
-	broker_set set = 0;
-	for (size_t i = 0; body_item(names, i).len; i++)
-		set |= set_of(broker_find(body_item(names, i)));
-	return set;
-}
-
 static void take_result(struct broker *b, const struct sent_report *sent, struct str result)
 {
 	struct served_partition *s = &b->process.partitions[sent->partition];
@@ -306,12 +323,14 @@ static void take_result(struct broker *b, const struct sent_report *sent, struct
 	if (lead->since != sent->since || body_number(result, "leader_epoch") != s->epoch)
 		return;
 	lead->confirmed |= accepted;
+	if (accepted && sent->released)
+		lead->released = sent->released;
 	if (!is_legacy(b)) {
-		adopt_state(lead, body_number(result, "version"), read_set(result, "in_sync"),
-		            read_set(result, "eligible"));
+		adopt_state(lead, body_number(result, "version"), broker_read_set(result, "in_sync"),
+		            broker_read_set(result, "eligible"));
 		lead->min_in_sync = (int)body_number(result, "min_in_sync");
 	} else if (accepted) {
-		lead->in_sync = read_set(result, "in_sync");
+		lead->in_sync = broker_read_set(result, "in_sync");
 		lead->pending = 0;
 	}
 }
@@ -341,7 +360,9 @@ void replication_report(struct broker *b)
 			if (kind == REPORT_NOTHING || !set_has(b->process.view->partitions[p].replicas, i))
 				continue;
 			put_report(b, p, i, kind, &body);
-			sent.items[sent.count++] = (struct sent_report){ p, since };
+			const struct leadership *lead = &b->process.partitions[p].lead;
+			const bool releases = i == b->number && may_release(b, lead);
+			sent.items[sent.count++] = (struct sent_report){ p, since, releases ? lead->version : 0 };
 		}
 	}
 	if (sent.count == 0)

@@ -89,6 +89,7 @@ static void form_fleet(enum generation oldest)
 		else
 			fleet.brokers[i].until_us[DOWN] = UINT64_MAX;
 	}
+	fleet.quorum_acks = brokers_since(PROTOCOL_4) == all_brokers() && plan_one_in("quorum_acks", 4);
 	if (!world_wait(has_formed, WAIT_MS) || !world_wait(create_topics, WAIT_MS))
 		world_fail("the fleet did not form");
 	operator_set_timeouts(plan_one_in("slow failover", 4) ? 3 : 1, plan_one_in("slow death", 2) ? 6 : 2,
@@ -277,7 +278,8 @@ static void run(void)
 	inject_faults(disaster);
 	heal();
 	is_drilling = true;
-	drills_run();
+	if (!fleet.quorum_acks) /* Its takeover waits for every replica, so it cannot serve while one is down. */
+		drills_run();
 	check_indexes();
 }
 
@@ -337,6 +339,10 @@ static const struct sim_known_fault faults[] = {
 	{ "late-start-replaces", 27 },
 	{ "new-disk-ignores-lease", 3000005 },
 	{ "new-disk-ignores-replicas", 17000021 },
+	{ "removal-forgets-former", 1 },
+	{ "resume-forgets-former", 1 },
+	{ "checkpoint-is-log-end", 1 },
+	{ "rehold-trusts-old-reports", 1 },
 };
 
 const struct sim_scenario brokers_scenario = {

@@ -18,6 +18,15 @@ int broker_find(struct str name)
 	return NOBODY;
 }
 
+broker_set broker_read_set(struct str object, const char *key)
+{
+	const struct str names = body_field(object, key);
+	broker_set set = 0;
+	for (size_t i = 0; body_item(names, i).len; i++)
+		set |= set_of(broker_find(body_item(names, i)));
+	return set;
+}
+
 static void start(struct broker *b)
 {
 	static const char *const releases[] = { " release 0.1.0", " release 0.2.0", " release 0.3.0", "" };
@@ -146,10 +155,11 @@ static void send_registration(struct broker *b)
 	struct buf extra = { 0 };
 	if (!is_legacy(b))
 		buf_printf(&extra,
-		           ",\"features\":[\"lease\",\"min_in_sync\",\"fencing\",\"log_ends\"%s%s%s],\"beside\":%s",
+		           ",\"features\":[\"lease\",\"min_in_sync\",\"fencing\",\"log_ends\"%s%s%s%s],\"beside\":%s",
 		           b->generation >= PROTOCOL_3 ? ",\"protocol_3\"" : "",
 		           b->generation >= PROTOCOL_3 && b->early_handover ? ",\"early_handover\"" : "",
-		           b->generation >= PROTOCOL_4 ? ",\"protocol_4\"" : "", json_bool(b->beside));
+		           b->generation >= PROTOCOL_4 ? ",\"protocol_4\"" : "",
+		           fleet.quorum_acks ? ",\"quorum_acks\"" : "", json_bool(b->beside));
 	if (b->generation >= PROTOCOL_4)
 		put_repeatable(b, &extra);
 	if (b->process.previous_session[0])

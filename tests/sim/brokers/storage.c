@@ -8,6 +8,11 @@ uint64_t log_last_epoch(const struct record_log *log)
 	return log->end ? log->records[log->end - 1].epoch : 0;
 }
 
+struct fsm_log_end log_end_of(const struct record_log *log)
+{
+	return (struct fsm_log_end){ log_last_epoch(log), log->end };
+}
+
 uint32_t log_common_end(const struct record_log *log, const struct log_record *records, uint32_t count)
 {
 	const uint32_t most = log->end < count ? log->end : count;
@@ -33,6 +38,9 @@ void storage_append(struct broker *b, int p, const struct log_record *records, u
 		world_fail("%s has more records than the simulator holds", partition_name(p));
 	for (uint32_t i = 0; i < count; i++)
 		log->records[log->end++] = records[i];
+	b->disk.partitions[p].uncounted = 0;
+	if (fleet.quorum_acks)
+		b->disk.partitions[p].synced = log->end;
 }
 
 static void cut_log(struct broker *b, int p, uint32_t end, const char *verb)
@@ -41,6 +49,7 @@ static void cut_log(struct broker *b, int p, uint32_t end, const char *verb)
 	if (end < s->log.end)
 		world_trace("%s %s %s from %u to %u", b->name, verb, partition_name(p), s->log.end, end);
 	s->log.end = s->synced = end;
+	s->uncounted = 0;
 }
 
 void storage_truncate(struct broker *b, int p, uint32_t end)
@@ -206,7 +215,7 @@ static void put_item(const struct broker *b, int p, uint64_t leader_epoch, struc
 	for (uint32_t i = 0; i < log->end && (fleet.reports_highest_epoch || b->generation >= PROTOCOL_3); i++)
 		epoch = log->records[i].epoch > epoch ? log->records[i].epoch : epoch;
 	storage_put_partition(p, out);
-	buf_printf(out, ",\"epoch\":%" PRIu64 ",\"leo\":%u", epoch, log->end);
+	buf_printf(out, ",\"epoch\":%" PRIu64 ",\"leo\":%u", epoch, log->end - b->disk.partitions[p].uncounted);
 	if (b->process.protocol_3)
 		put_history(log, out);
 	if (leader_epoch)

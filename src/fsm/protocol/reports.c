@@ -61,3 +61,34 @@ bool fsm_report_ends_eligibility(const struct fsm_replicas *set, int64_t min_in_
 	return fsm_replicas_any_eligible(set) && !fsm_replicas_below_minimum(set, min_in_sync, leader_features) &&
 	       !SIM_FAULT("eligible-not-cleared");
 }
+
+struct fsm_report_decision fsm_report_decide(const struct fsm_report_facts *f)
+{
+	const struct fsm_replica *replica = fsm_replicas_find(f->set, f->report->replica);
+	const int64_t in_sync = (int64_t)replicas_count_in_sync(f->set);
+	const bool removal = fsm_report_asks_removal(f->report);
+	struct fsm_replica_progress progress = f->progress;
+	progress.in_sync = replica && replica->in_sync;
+	progress.is_needed = in_sync - f->removed <= f->min_in_sync;
+	/* A follower that is set aside rejoins as soon as the partition needs it. */
+	progress.is_kept_out = f->is_set_aside && in_sync >= partition_set_aside_floor(f->min_in_sync);
+
+	struct fsm_report_decision d = {
+		.in_sync = str_eq(f->report->replica, f->leader) || (!removal && fsm_replica_is_in_sync(&progress)),
+		.incomplete = fsm_replica_lacks_records(&progress),
+		.add = !replica && !removal,
+	};
+	d.changes = d.add || d.in_sync != progress.in_sync;
+	/* These need an entry even if the in-sync set stays. A removal must void the admissions that are in flight, and
+	 * a replica must stop being eligible before it lacks a committed record, or as soon as it is known to. */
+	const bool needs_entry = removal || fsm_report_ends_eligibility(f->set, f->min_in_sync, f->leader_features) ||
+	                         (replica && replica->eligible && d.incomplete);
+	/* When a rack is silent, every leader reports its followers there. The controller evicts them far more cheaply,
+	 * topic by topic, and after the elections. */
+	if (d.changes && progress.in_sync && f->is_silent && !needs_entry && !f->is_first) {
+		d.evicts_silent = f->may_evict_silent;
+		d.changes = f->may_evict_silent;
+	}
+	d.proposes = d.changes || needs_entry || (f->is_first && f->first_needs_version);
+	return d;
+}

@@ -38,4 +38,29 @@ const char *fsm_report_check_fences(const struct replica_report *r, uint64_t ver
 /* The leader could commit with this in-sync set, but the log still lists eligible replicas. */
 bool fsm_report_ends_eligibility(const struct fsm_replicas *set, int64_t min_in_sync, uint32_t leader_features);
 
+/* A report that has passed the fences, with everything that its effect depends on. */
+struct fsm_report_facts {
+	const struct replica_report *report;
+	const struct fsm_replicas *set;
+	struct str leader;
+	uint32_t leader_features;
+	int64_t min_in_sync;
+	/* Its `in_sync`, `is_needed` and `is_kept_out` are ignored, and derived from the other facts. */
+	struct fsm_replica_progress progress;
+	int64_t removed;          /* The followers of this partition that earlier reports of the request remove. */
+	bool is_set_aside;        /* The follower's broker is set aside. */
+	bool is_silent;           /* The follower's broker is silent. */
+	bool may_evict_silent;    /* The request has not used up its evictions of silent followers. */
+	bool is_first;            /* The leader has sent no report in this epoch. */
+	bool first_needs_version; /* Such a report must raise the version even if it changes nothing. */
+};
+
+struct fsm_report_decision {
+	bool in_sync, incomplete, add; /* See struct cmd_replica_report. */
+	bool changes;                  /* The report changes the in-sync set, or adds a replica. */
+	bool proposes;                 /* It enters the log, which raises the version. */
+	bool evicts_silent;            /* It uses up one of the request's evictions. */
+};
+struct fsm_report_decision fsm_report_decide(const struct fsm_report_facts *f);
+
 #endif /* FSM_PROTOCOL_REPORTS_H */

@@ -104,15 +104,15 @@ bool svc_report_must_end_eligibility(const struct reported *at)
 }
 
 /* Earlier reports of the same request may have removed other followers. */
-static bool is_needed(const struct svc_reports *all, const struct reported *at, const struct svc_report *r)
+static int64_t count_removed(const struct svc_reports *all, const struct svc_report *r)
 {
-	int64_t in_sync = (int64_t)replicas_count_in_sync(&at->set);
+	int64_t removed = 0;
 
 	for (const struct svc_report *other = all->items; other < r; other++)
-		in_sync -= other->changes && !other->command.in_sync && !other->command.add &&
+		removed += other->changes && !other->command.in_sync && !other->command.add &&
 		           other->said->partition.value == r->said->partition.value &&
 		           str_eq(other->said->topic, r->said->topic);
-	return in_sync <= topic_min_in_sync(&at->topic->extra);
+	return removed;
 }
 
 /* An unassigned member is added only while the partition has too few replicas, so that one that was just replaced
@@ -128,12 +128,10 @@ static struct fsm_replica_progress note_progress(struct svc_task *t, const struc
                                                  const struct reported *at, const struct replica_report *r)
 {
 	const struct svc_shared *sh = t->svc->shared;
-	const struct fsm_replica *replica = fsm_replicas_find(&at->set, r->replica);
 	const struct fsm_member *m = fsm_members_find(members, r->replica);
 	const int64_t failover_ms = svc_setting(sh, FSM_SETTING_FAILOVER_AFTER_S) * 1000;
 	const uint64_t now_ms = clock_mono_ms();
 	const struct fsm_replica_progress progress = {
-		.in_sync = replica && replica->in_sync,
 		/* The log records the silence of registered brokers only. */
 		.alive = fsm_member_is_serving(m) && !at->follower_failed &&
 		         (m->registration || svc_control_silence_ms(m->id) < failover_ms),
@@ -154,13 +152,6 @@ static struct fsm_replica_progress note_progress(struct svc_task *t, const struc
 	return progress;
 }
 
-/* When a rack is silent, every leader reports its followers there. The controller evicts them far more cheaply, topic
- * by topic, and after the elections. */
-static bool leaves_to_controller(struct svc_reports *all, const struct fsm_member *follower)
-{
-	return follower && follower->broker_status == FSM_BROKER_SILENT && ++all->evictions > EVICTIONS_MAX;
-}
-
 /* The lag that a Redis agent reports is sampled. The agent of each release has at least one of these features. */
 static void note_wait(struct svc_task *t, const struct reported *at, const struct replica_report *r, uint64_t lag_ms)
 {
@@ -171,12 +162,10 @@ static void note_wait(struct svc_task *t, const struct reported *at, const struc
 	                                         lag_ms, .is_sampled = is_sampled });
 }
 
-/* A follower that is set aside rejoins as soon as the partition needs it. */
-static bool is_kept_out(const struct reported *at, const struct fsm_member *m)
+/* The first report of an overdue leader ends a fault, which the watchers of its routes must learn. */
+static bool must_raise_version(const struct svc_reports *all, const struct fsm_member *leader)
 {
-	return m && fsm_withholds(&m->observed, WITHHOLD_IN_SYNC) &&
-	       (int64_t)replicas_count_in_sync(&at->set) >=
-	           partition_set_aside_floor(topic_min_in_sync(&at->topic->extra));
+	return !all->can_confirm || !leader || leader->observed.overdue;
 }
 
 static void decide(struct svc_task *t, const struct fsm_members *members, const struct reported *at,
@@ -184,36 +173,47 @@ static void decide(struct svc_task *t, const struct fsm_members *members, const 
 {
 	const struct replica_report *said = r->said;
 	const struct fsm_replica *replica = fsm_replicas_find(&at->set, said->replica);
+	const struct fsm_member *follower = fsm_members_find(members, said->replica);
 	const bool removal = fsm_report_asks_removal(said);
+	struct svc_reports *all = t->data;
 
-	r->code = fsm_report_check_fences(said, at->owner.version, &at->set, at->features,
-	                                  fsm_members_find(members, said->replica));
+	r->code = fsm_report_check_fences(said, at->owner.version, &at->set, at->features, follower);
 	r->shows_state = r->code != NULL;
 	if (!r->code && !replica && !removal)
 		r->code = refuse_stranger(members, said->replica, (int64_t)at->set.count < at->topic->extra.replicas);
 	if (r->code)
 		return;
 
-	struct fsm_replica_progress progress = note_progress(t, members, at, said);
+	const struct fsm_replica_progress progress = note_progress(t, members, at, said);
+	const bool is_first = r->confirmation.index != 0;
+	const struct fsm_report_decision d = fsm_report_decide(&(struct fsm_report_facts){
+	    .report = said,
+	    .set = &at->set,
+	    .leader = at->owner.owner,
+	    .leader_features = at->features,
+	    .min_in_sync = topic_min_in_sync(&at->topic->extra),
+	    .progress = progress,
+	    /* Counting scans the request, and matters only for a slow follower. */
+	    .removed = fsm_replica_is_slow(&progress) ? count_removed(all, r) : 0,
+	    .is_set_aside = follower && fsm_withholds(&follower->observed, WITHHOLD_IN_SYNC),
+	    .is_silent = follower && follower->broker_status == FSM_BROKER_SILENT,
+	    .may_evict_silent = all->evictions < EVICTIONS_MAX,
+	    .is_first = is_first,
+	    .first_needs_version = is_first && must_raise_version(all, fsm_members_find(members, at->owner.owner)),
+	});
 
-	progress.is_needed = fsm_replica_is_slow(&progress) && is_needed(t->data, at, r);
-	progress.is_kept_out = !progress.in_sync && is_kept_out(at, fsm_members_find(members, said->replica));
 	r->command = (struct cmd_replica_report){
 		.at = { said->topic, said->topic_id, said->partition.value, at->owner.version },
 		.replica = said->replica,
-		.in_sync = str_eq(said->replica, at->owner.owner) || (!removal && fsm_replica_is_in_sync(&progress)),
-		.incomplete = fsm_replica_lacks_records(&progress),
-		.add = !replica && !removal,
+		.in_sync = d.in_sync,
+		.incomplete = d.incomplete,
+		.add = d.add,
 	};
-	if (progress.in_sync && progress.history.lag_ms)
+	r->changes = d.changes;
+	r->proposes = d.proposes;
+	all->evictions += d.evicts_silent;
+	if (replica && replica->in_sync && progress.history.lag_ms)
 		note_wait(t, at, said, progress.history.lag_ms);
-	r->changes = r->command.add || progress.in_sync != r->command.in_sync;
-	r->proposes =
-	    removal || svc_report_must_end_eligibility(at) || (replica && replica->eligible && r->command.incomplete);
-	if (r->changes && !r->proposes && !r->confirmation.index && progress.in_sync &&
-	    leaves_to_controller(t->data, fsm_members_find(members, said->replica)))
-		r->changes = false;
-	r->proposes |= r->changes;
 }
 
 /* A report that adds a replica must pass `allowed`. A refusal leaves the other reports of the request unaffected. */
@@ -256,14 +256,6 @@ static uint64_t released_version(const struct svc_reports *all, struct store_txn
 	return r->release.value ? r->version.value : 0;
 }
 
-/* The first report of an overdue leader ends a fault, which the watchers of its routes must learn. */
-static bool must_raise_version(const struct svc_task *t, const struct fsm_member *leader)
-{
-	const struct svc_reports *all = t->data;
-
-	return !all->can_confirm || !leader || leader->observed.overdue;
-}
-
 enum svc_verdict svc_report_evaluate(struct svc_task *t, struct store_txn *txn, const struct fsm_members *members,
                                      struct svc_report *r, struct svc_answer *a, int *rc)
 {
@@ -299,7 +291,5 @@ enum svc_verdict svc_report_evaluate(struct svc_task *t, struct store_txn *txn, 
 			                         since.index, released };
 	at.follower_failed = m && fsm_cannot_follow(txn, m->id, &m->observed, r->said->topic, partition);
 	decide(t, members, &at, r);
-	r->proposes |=
-	    is_first && svc_report_confirms(r) && must_raise_version(t, fsm_members_find(members, at.owner.owner));
 	return r->command.add ? check_allowed(t, txn, r, rc) : SVC_VERDICT_OK;
 }

@@ -330,6 +330,64 @@ static void test_lag_is_time(void **state)
 	assert_false(fsm_replica_is_in_sync(&c)); /* Joining needs the high watermark. */
 }
 
+static void check_report_decision(const struct fsm_report_facts *f)
+{
+	const struct fsm_report_decision d = fsm_report_decide(f);
+	const struct fsm_replica *r = fsm_replicas_find(f->set, f->report->replica);
+	const bool was_in_sync = r && r->in_sync, removal = fsm_report_asks_removal(f->report);
+	const struct place p = { .owner = f->leader, .set = *f->set };
+	const struct partition_facts facts = { .format = FSM_FORMAT_NEWEST,
+		                               .min_in_sync = f->min_in_sync,
+		                               .brokers = { { .features = FEATURES } } };
+	const struct partition_event e = { .kind = EVENT_REPORT,
+		                           .replica = f->report->replica,
+		                           .in_sync = d.in_sync,
+		                           .incomplete = d.incomplete,
+		                           .add = d.add };
+	struct partition_change change;
+	assert_int_equal(partition_apply(&p, &facts, &e, &change), 0);
+	const bool has_effect = !replicas_equal(&p.set, &change.now.set);
+	const bool needs_version = removal || (f->is_first && f->first_needs_version);
+	const bool may_defer = was_in_sync && !d.in_sync && f->is_silent && !f->may_evict_silent &&
+	                       !fsm_report_ends_eligibility(f->set, f->min_in_sync, FEATURES);
+	if (needs_version || !may_defer)
+		assert_int_equal(d.proposes, has_effect || needs_version);
+	if (d.in_sync && !was_in_sync)
+		assert_true(f->progress.alive && f->progress.leo >= f->progress.high_watermark && !removal);
+	assert_true(d.proposes || !d.changes);
+}
+
+static void test_a_report_is_proposed_if_it_has_an_effect(void **state)
+{
+	(void)state;
+	for (unsigned n = 0; n < 1u << 17; n++) {
+		const struct fsm_replicas set = { .epoch = 1,
+			                          .count = N,
+			                          .items = { fsm_replica_of(ids[0], FSM_REPLICA_IN_SYNC),
+			                                     fsm_replica_of(ids[1], n & 3),
+			                                     fsm_replica_of(ids[2], n >> 2 & 3) } };
+		const struct replica_report report = { .replica = ids[n >> 4 & 3], .in_sync = { .set = n >> 6 & 1 } };
+		check_report_decision(&(struct fsm_report_facts){
+		    .report = &report,
+		    .set = &set,
+		    .leader = ids[0],
+		    .leader_features = FEATURES,
+		    .min_in_sync = 1 + (n >> 7 & 1),
+		    .progress = { .alive = n >> 8 & 1,
+		                  .leo = n >> 9 & 3,
+		                  .leader_leo = 3,
+		                  .high_watermark = 1,
+		                  .lag = 1,
+		                  .history = { .watermark_exact = n >> 11 & 1 } },
+		    .is_set_aside = n >> 12 & 1,
+		    .is_silent = n >> 13 & 1,
+		    .may_evict_silent = n >> 14 & 1,
+		    .is_first = n >> 15 & 1,
+		    .first_needs_version = n >> 16 & 1,
+		});
+	}
+}
+
 int main(void)
 {
 	const struct CMUnitTest tests[] = {
@@ -337,6 +395,7 @@ int main(void)
 		cmocka_unit_test(test_restart_of_any_source_renews_its_move),
 		cmocka_unit_test(test_only_the_best_log_is_elected),
 		cmocka_unit_test(test_lag_is_time),
+		cmocka_unit_test(test_a_report_is_proposed_if_it_has_an_effect),
 	};
 	return cmocka_run_group_tests(tests, NULL, NULL);
 }

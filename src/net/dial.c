@@ -336,6 +336,11 @@ struct net_link *net_dial_link(const struct net_dial *d)
 	return d->state == DIAL_UP ? d->link : NULL;
 }
 
+bool net_dial_met_other_cluster(const struct net_dial *d)
+{
+	return d->exchange.refusal == NET_REFUSED_CLUSTER;
+}
+
 const char *net_dial_addr(const struct net_dial *d)
 {
 	return d->text;

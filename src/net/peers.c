@@ -52,6 +52,8 @@ static void on_dial_failed(void *arg, struct net_dial *d, bool is_news, bool ref
 	struct peer *p = arg;
 	if (net_is_misfit(why))
 		log_misfit(p->n, p->name, why);
+	if (why->code == ERR_IDENTITY && net_dial_met_other_cluster(d) && p->n->hooks.on_foreign_peer)
+		p->n->hooks.on_foreign_peer(p->n->hooks.arg, p->name);
 	if (!is_news)
 		return;
 	log_info("peer.down", "peer=%s addr=%s refused=%d reason=\"%s\"", p->name, net_dial_addr(d), refused, why->msg);

@@ -46,8 +46,8 @@ struct net_hello {
 	bool learner;                /* --learner: never to be promoted */
 	bool auth;                   /* its clients must say who they are */
 	bool guest;                  /* the dialler does not count the acceptor among the servers of its cluster */
-	bool founder;         /* not sent: this node runs with --bootstrap and wants net_hooks.on_other_cluster */
-	uint32_t entry_types; /* newest entry type it applies */
+	bool founder;                /* not sent: this node is or began alone, and wants net_hooks.on_other_cluster */
+	uint32_t entry_types;        /* newest entry type it applies */
 };
 
 /* One piece of a frame's body; `slab` (may be NULL: the bytes are copied) keeps `p` alive until it was sent. */
@@ -79,6 +79,8 @@ struct net_hooks {
 	/* Needed by a founder: an authenticated node dialled this one as a server of another cluster, and was refused.
 	 */
 	void (*on_other_cluster)(void *arg, const struct net_hello *from);
+	/* Optional: a dialled peer belongs to another cluster. It has not authenticated. Called after each attempt. */
+	void (*on_foreign_peer)(void *arg, const char *peer);
 };
 
 struct net_options {

@@ -59,6 +59,11 @@ static void on_partial(void *arg, const struct net_hello *from)
 		inbox_add(arg, NODE_EVENT_PARTIAL)->hello = *from;
 }
 
+static void on_foreign_peer(void *arg, const char *peer)
+{
+	memcpy(inbox_add(arg, NODE_EVENT_FOREIGN_PEER)->peer, peer, strnlen(peer, NET_NAME_MAX));
+}
+
 static void on_other_cluster(void *arg, const struct net_hello *from)
 {
 	inbox_add(arg, NODE_EVENT_OTHER_CLUSTER)->hello = *from;
@@ -77,6 +82,7 @@ struct net_hooks node_net_hooks(struct node *n)
 		                   .on_frame = on_frame,
 		                   .on_partial = on_partial,
 		                   .is_server = is_server,
+		                   .on_foreign_peer = on_foreign_peer,
 		                   .on_other_cluster = on_other_cluster };
 }
 
@@ -124,7 +130,7 @@ static void on_raft_frame(struct node *n, const struct node_event *ev)
 		log_debug("peer.for_another", "peer=%s",
 		          ev->hello.name); /* for whoever had this name and another disk */
 		/* The link was accepted before this node had a cluster id. */
-		if (n->o.bootstrap && n->self.minted && cluster_id != n->self.cluster_id)
+		if (node_founds_alone(&n->o) && n->self.minted && cluster_id != n->self.cluster_id)
 			node_identity_on_other_cluster(n, &ev->hello);
 		return;
 	}
@@ -163,6 +169,7 @@ static void on_up_event(struct node *n, const struct node_event *ev)
 {
 	node_links_on_up(n, ev);
 	node_join_on_up(n, ev);
+	node_identity_on_up(n, ev->peer);
 	if (node_links_is_probe(ev->peer))
 		return;
 	if (strcmp(ev->peer, ev->hello.name) != 0) {
@@ -190,6 +197,7 @@ static void on_event(struct node *n, const struct node_event *ev)
 	case NODE_EVENT_FRAME: on_frame_event(n, ev); break;
 	case NODE_EVENT_PARTIAL: raft_peer_sending(n->raft, ev->hello.incarnation); break;
 	case NODE_EVENT_OTHER_CLUSTER: node_identity_on_other_cluster(n, &ev->hello); break;
+	case NODE_EVENT_FOREIGN_PEER: node_identity_on_foreign_peer(n, ev->peer); break;
 	case NODE_EVENT_UP: on_up_event(n, ev); break;
 	case NODE_EVENT_DOWN: on_down_event(n, ev); break;
 	}

@@ -25,7 +25,9 @@ static void take_conf(struct node *n)
 	if (count == n->conf.count &&
 	    (count == 0 || memcmp(c->servers, n->conf.servers, count * sizeof(c->servers[0])) == 0))
 		return;
-	const bool first = n->conf.count == 0;
+	const bool changes_hello = n->conf.count <= 1 || count <= 1;
+	if (count > 1)
+		n->boot.founded = false;
 	if (c && n->office != 0) {
 		log_difference("raft peer added", c, &n->conf);
 		log_difference("raft peer removed", &n->conf, c);
@@ -35,7 +37,7 @@ static void take_conf(struct node *n)
 		n->conf = *c;
 	node_gate_recount(n);
 	node_links_refresh(n);
-	if (first || count == 0)
+	if (changes_hello)
 		node_announce(n);
 }
 

@@ -56,12 +56,12 @@ struct node_options {
 	uint32_t snapshot_interval_s; /* look every so often, default 120 */
 	uint32_t snapshots_kept;      /* default 2 */
 	uint32_t create_gate_s;       /* node_may_create, at the latest; default 60 */
-	uint32_t founder_wait_ms; /* an empty --bootstrap node listens this long for former peers before it serves */
-	uint32_t map_gib;         /* LMDB map, 0 = 1024 */
-	bool sync_fsm;            /* --sync fsm */
-	uint64_t room_reserve;    /* bytes of the disk that only deletes may use; 0 = the disk is not looked at */
-	bool scrub;               /* compare fsm.mdb with its own and the other servers' digests */
-	size_t segment_bytes;     /* 0 = default */
+	uint32_t founder_wait_ms;     /* a lone founder listens this long for former peers before it serves */
+	uint32_t map_gib;             /* LMDB map, 0 = 1024 */
+	bool sync_fsm;                /* --sync fsm */
+	uint64_t room_reserve;        /* bytes of the disk that only deletes may use; 0 = the disk is not looked at */
+	bool scrub;                   /* compare fsm.mdb with its own and the other servers' digests */
+	size_t segment_bytes;         /* 0 = default */
 	/* 0 = default; tests and the simulator use small ones: */
 	size_t append_bytes; /* payload in one append to a peer */
 	size_t log_slots;    /* writes with the log thread at a time, at most the default of 256 */
@@ -281,6 +281,7 @@ struct node_room {
 
 /* Faults of other servers that this node has observed. */
 enum node_alarm_kind {
+	NODE_ALARM_FOREIGN_PEER,  /* this node is alone, and its options name a server of another cluster */
 	NODE_ALARM_OTHER_CLUSTER, /* it takes this node for a server of the cluster `value` */
 	NODE_ALARM_REFUSED,       /* the process at its address has another cluster id, secret or certificate */
 	NODE_ALARM_ROLLED_BACK,   /* it lost entries up to `value`, which it had acknowledged */

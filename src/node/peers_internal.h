@@ -31,7 +31,14 @@ struct node_link {
 	uint64_t away_since_ms, away_ms; /* first and last of a run of frames from another address */
 };
 
-enum node_event_kind { NODE_EVENT_FRAME, NODE_EVENT_PARTIAL, NODE_EVENT_UP, NODE_EVENT_DOWN, NODE_EVENT_OTHER_CLUSTER };
+enum node_event_kind {
+	NODE_EVENT_FRAME,
+	NODE_EVENT_PARTIAL,
+	NODE_EVENT_UP,
+	NODE_EVENT_DOWN,
+	NODE_EVENT_OTHER_CLUSTER,
+	NODE_EVENT_FOREIGN_PEER,
+};
 
 /* What net told us since the last turn. Kept until raft was ticked: raft must know how late it is first. */
 struct node_event {
@@ -98,7 +105,7 @@ struct node_bootstrap {
 	struct node_candidate candidates[RAFT_SERVERS_MAX]; /* without this node */
 	size_t count;
 	uint64_t round;
-	bool founded;     /* this process chose the cluster id */
+	bool founded;     /* this process chose the cluster id, and has been alone since */
 	uint64_t next_ms; /* of the next round */
 	uint64_t next_nag_ms;
 };
@@ -110,6 +117,7 @@ void node_bootstrap_on_up(struct node *n);
 void node_bootstrap_on_probe(struct node *n, const struct node_event *ev);
 void node_bootstrap_on_reply(struct node *n, const struct node_event *ev);
 bool node_may_bootstrap(const struct node_options *o);
-bool node_is_founder(const struct node_options *o); /* the one server that forms a cluster with these options */
+bool node_founds_alone(const struct node_options *o); /* It needs no other server's consent to form a cluster. */
+bool node_is_founder(const struct node_options *o);   /* the one server that forms a cluster with these options */
 
 #endif /* NODE_PEERS_INTERNAL_H */

@@ -98,7 +98,7 @@ void node_status_publish(struct node *n)
 }
 
 /* What the options say never changes; the rest comes from whoever may read it. */
-static void put_hello(const struct node *n, uint64_t cluster_id, node_id incarnation, bool configured,
+static void put_hello(const struct node *n, uint64_t cluster_id, node_id incarnation, bool configured, uint32_t servers,
                       struct net_hello *out)
 {
 	memset(out, 0, sizeof(*out));
@@ -109,13 +109,13 @@ static void put_hello(const struct node *n, uint64_t cluster_id, node_id incarna
 	out->empty = !configured;
 	out->learner = n->o.learner;
 	out->auth = n->o.auth;
-	out->founder = n->o.bootstrap;
+	out->founder = servers == 1 || node_founds_alone(&n->o);
 	out->entry_types = n->o.max_entry_type;
 }
 
 void node_fill_hello(const struct node *n, struct net_hello *out)
 {
-	put_hello(n, n->self.cluster_id, n->self.incarnation, node_is_configured(n), out);
+	put_hello(n, n->self.cluster_id, n->self.incarnation, node_is_configured(n), n->conf.count, out);
 }
 
 /* ---- any thread ---- */
@@ -144,7 +144,7 @@ void node_self_hello(const struct node *n, struct net_hello *out)
 {
 	struct node_status s;
 	node_get_status(n, &s);
-	put_hello(n, s.cluster_id, s.incarnation, s.configured, out);
+	put_hello(n, s.cluster_id, s.incarnation, s.configured, s.conf.count, out);
 }
 
 bool node_is_leader(const struct node *n)

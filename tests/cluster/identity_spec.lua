@@ -97,6 +97,40 @@ describe("a wiped server that is started with --bootstrap", function()
 	end)
 end)
 
+describe("a server that is alone", function()
+	local function start_with(node, flags)
+		local peers = node.cluster.peers
+		node.cluster.peers = nil
+		node:start(flags)
+		node.cluster.peers = peers
+		return node
+	end
+
+	harness.case("stops when former peers dial it, if --peers names only itself", { auth = PASSWORD }, function(c)
+		local wiped = c:follower()
+		wiped:kill()
+		wiped:wipe()
+		start_with(wiped, { "--peers", wiped.id .. "@" .. wiped:cluster_addr() })
+		assert.equal(3, wait_stopped(wiped, "founded a second cluster"))
+	end)
+
+	harness.case("raises an alarm if --join or --peers names another cluster", { nodes = 2 }, function(c)
+		local other, lone = table.unpack(c.nodes)
+		for _, node in ipairs(c.nodes) do
+			node:kill()
+			node:wipe()
+		end
+		for _, node in ipairs(c.nodes) do bootstrap(node):wait_ready() end
+		for _, flags in ipairs { { "--join", other:cluster_addr() }, { "--peers", c.peers } } do
+			lone:stop()
+			start_with(lone, flags):wait_ready()
+			assert.matches(other:cluster_addr(), wait_alarm(lone, "other_cluster"), 1, true)
+		end
+		create(other, "unharmed")
+		assert.not_matches("other_cluster", other:get("/v1/status", 200).body)
+	end)
+end)
+
 describe("a data directory", function()
 	for how, command in pairs {
 		deleted = "rm -rf 'DIR'",

@@ -58,6 +58,11 @@ bool node_is_founder(const struct node_options *o)
 	return o->bootstrap || (node_may_bootstrap(o) && is_smallest(o));
 }
 
+bool node_founds_alone(const struct node_options *o)
+{
+	return o->bootstrap || (node_may_bootstrap(o) && initial_count(o) == 1);
+}
+
 static bool is_peer(const struct node_options *o, const char *name)
 {
 	for (size_t i = 0; i < o->peer_count; i++) {
@@ -233,7 +238,7 @@ void node_bootstrap_written(struct node *n)
 	struct node_bootstrap *b = &n->boot;
 	if (b->state != NODE_BOOT_WRITING)
 		return; /* the id of a cluster that told us of itself */
-	if (!n->o.bootstrap || n->o.founder_wait_ms == 0) {
+	if (!node_founds_alone(&n->o) || n->o.founder_wait_ms == 0) {
 		begin_cluster(n);
 		return;
 	}

@@ -117,7 +117,7 @@ static int check_fence(const struct node_dir *d, struct err *e)
 		return 0;
 	return err_set(e, ERR_IDENTITY,
 	               "%s holds a second cluster, bootstrapped in place of a server of an existing one; empty the "
-	               "directory and start with --peers or --join instead of --bootstrap. To keep the new cluster, "
+	               "directory and name the other servers with --peers or --join. To keep the new cluster, "
 	               "stop the old servers and delete the file " FENCE_NAME " in the directory",
 	               d->path);
 }

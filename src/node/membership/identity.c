@@ -1,7 +1,8 @@
 /* Detect data directories that were wiped, rolled back or copied.
  *
  *   directory                       evidence                                   result
- *   wiped, then --bootstrap         its former peers dial it                   it stops and refuses to restart
+ *   wiped, then started alone       its former peers dial it                   it stops and refuses to restart
+ *   used alone, then told to join   that server has another cluster id         it keeps serving
  *   rolled back on a follower       it rejects entries that it acknowledged    it catches up
  *   rolled back on a quorum         the leader contradicts committed entries   the server with the newer data stops
  *   copied, and both are running    one incarnation sends from two addresses   the copy is ignored and stops
@@ -20,8 +21,10 @@
 
 #define CHECK_MS 1000
 #define CONDITION_MS 5000 /* an alarm about a lasting condition outlives the last evidence by this long */
-#define EVENT_MS 600000   /* an alarm about a past event lasts long enough for monitoring to see it */
-#define OVERLAP_MS 1500   /* frames from two addresses that overlap for this long are not just late ones */
+#define PROBE_EVERY_MS 10000
+#define PROBE_MS 3000
+#define EVENT_MS 600000 /* an alarm about a past event lasts long enough for monitoring to see it */
+#define OVERLAP_MS 1500 /* frames from two addresses that overlap for this long are not just late ones */
 
 bool node_raise_alarm(struct node *n, enum node_alarm_kind kind, const char *server, int64_t value, uint64_t for_ms)
 {
@@ -68,9 +71,41 @@ void node_identity_on_other_cluster(struct node *n, const struct net_hello *from
 	b->fence = true;
 	node_log_put(n, b);
 	stop_serving(n,
-	             "%s counts this node as a server of cluster %016" PRIx64 ", but --bootstrap created a second "
-	             "cluster here; empty the data directory and start with --peers or --join instead",
+	             "%s counts this node as a server of cluster %016" PRIx64 ", but this node founded a second "
+	             "cluster; empty the data directory and name the other servers with --peers or --join",
 	             from->name, from->cluster_id);
+}
+
+/* The peer has not authenticated, and this node's data may be the wanted one, so this never stops the node. */
+void node_identity_on_foreign_peer(struct node *n, const char *link)
+{
+	const struct node_link *l = node_links_find(n, link);
+	if (n->conf.count != 1 || !l || !(l->option_addr[0] != '\0' || str_starts(str_of(link), STR_LIT("check/"))))
+		return;
+	if (node_raise_alarm(n, NODE_ALARM_FOREIGN_PEER, l->addr, 0, 2 * PROBE_EVERY_MS + PROBE_MS))
+		log_warn("peer.other_cluster", "peer=%s ours=%016" PRIx64, l->addr, n->self.cluster_id);
+}
+
+/* A server that leads itself never asks to join, so nothing else dials these addresses. Those of --peers have links. */
+static void probe_join_addresses(struct node *n)
+{
+	if (!n->net || n->conf.count != 1 || n->conf.servers[0].id != n->self.incarnation ||
+	    n->now < n->guard.next_probe_ms)
+		return;
+	n->guard.next_probe_ms = n->now + PROBE_EVERY_MS;
+	for (size_t i = 0; i < n->o.join_count && i < RAFT_SERVERS_MAX; i++) {
+		char name[RAFT_NAME_MAX + 1];
+		snprintf(name, sizeof(name), "check/%zu", i);
+		(void)node_links_hold(n, name, n->o.join[i], n->now + PROBE_MS);
+	}
+}
+
+/* Two links to one server replace each other, so a probe that has found no other cluster ends at once. */
+void node_identity_on_up(struct node *n, const char *link)
+{
+	struct node_link *l = node_links_find(n, link);
+	if (l && str_starts(str_of(link), STR_LIT("check/")))
+		l->keep_until_ms = n->now;
 }
 
 void node_identity_turn(struct node *n)
@@ -78,6 +113,7 @@ void node_identity_turn(struct node *n)
 	if (n->now < n->guard.next_ms)
 		return;
 	n->guard.next_ms = n->now + CHECK_MS;
+	probe_join_addresses(n);
 	for (size_t i = 0; i < n->link_count; i++) {
 		const struct node_link *l = &n->links[i];
 		const node_id expected = node_links_id(n, l->name);

@@ -5,13 +5,17 @@
 #include "node/node.h"
 
 struct node_identity_guard {
-	uint64_t next_ms; /* of the next check of the links */
+	uint64_t next_ms;       /* of the next check of the links */
+	uint64_t next_probe_ms; /* of the addresses in --join */
 };
 
 /* Raises an alarm about `server`, or extends it, for `for_ms`. Returns true if the alarm was not active before. */
 bool node_raise_alarm(struct node *n, enum node_alarm_kind kind, const char *server, int64_t value, uint64_t for_ms);
 
 void node_identity_turn(struct node *n);
+void node_identity_on_up(struct node *n, const char *link);
+/* This link leads to a server of another cluster. */
+void node_identity_on_foreign_peer(struct node *n, const char *link);
 /* An authenticated node of another cluster addressed this one as a server of that cluster. */
 void node_identity_on_other_cluster(struct node *n, const struct net_hello *from);
 /* Returns false for a frame that may come from a copy of a running server. The caller drops it. */

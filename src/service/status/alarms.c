@@ -320,6 +320,12 @@ static enum svc_alarm describe_peer_fault(enum node_alarm_kind kind, const struc
                                           struct buf *out)
 {
 	switch (kind) {
+	case NODE_ALARM_FOREIGN_PEER:
+		buf_printf(out,
+		           "%s is alone in its cluster, but --join or --peers names %s, which belongs to another; to "
+		           "join it, empty the data directory of %s, or else remove that address",
+		           self, a->server, self);
+		return SVC_ALARM_OTHER_CLUSTER;
 	case NODE_ALARM_OTHER_CLUSTER:
 		buf_printf(
 		    out, "%s counts %s as a server of cluster %016" PRIx64 "; stop the servers of the obsolete cluster",

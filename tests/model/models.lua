@@ -57,6 +57,15 @@ return {
 	-- The limit that docs/reference/protocol.md states for a log that misses one comparison and joins a later one.
 	{ "partition", "LEFTOVER N=3 EPOCHS=3 FAULTS=1 CHANGES=1", fails = true, full = true },
 
+	-- Why an election by logs waits for every replica, even if brokers flush before they confirm. A quorum of reports is
+	-- enough only until min_in_sync or the replica set changes, and no rule survives disks that lose flushed records.
+	{ "partition", "QUORUM N=3 MIN=2 EPOCHS=2 WRITES=1 FAULTS=0", full = true },
+	{ "partition", "QUORUM N=3 MIN=1 EPOCHS=2 WRITES=1 FAULTS=0 RAISES", fails = true, full = true },
+	{ "partition", "QUORUM N=3 MIN=2 EPOCHS=2 WRITES=1 FAULTS=0 CHANGES=1", fails = true, full = true },
+	{ "partition", "QUORUM N=3 MIN=2 EPOCHS=2 WRITES=1 FAULTS=1", fails = true, full = true },
+	{ "partition", "UNANIMOUS N=3 MIN=2 EPOCHS=2 WRITES=1 FAULTS=1", full = true },
+	{ "partition", "UNANIMOUS N=3 MIN=2 EPOCHS=2 WRITES=1 FAULTS=2", fails = true, full = true },
+
 	{ "partition", "EPOCHS=4 FAULTS=2", full = true },
 	{ "partition", "EPOCHS=3 FAULTS=1 WRITES=3", full = true },
 	{ "partition", "EPOCHS=3 FAULTS=1 CHANGES=1 RESTORES READS", full = true },

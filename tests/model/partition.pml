@@ -19,7 +19,18 @@
  * Bounds: N replicas, EPOCHS, WRITES, FAULTS (crashes and lost logs), CHANGES (removals of a replica), MIN in sync.
  * RESTORES and READS add those steps. Each NO_ option switches one rule off. OWN_EPOCH is Raft's rule, which commits
  * only through a record of the leader's epoch. With LEFTOVER, a removed replica keeps its log and takes part in later
- * comparisons, which breaks property 3. */
+ * comparisons, which breaks property 3.
+ *
+ * The remaining options try rules that veena does not have, for an election by logs while a replica is missing. Every
+ * broker flushes before it confirms, and a power cut stops them all without taking a record. FAULTS then counts the disks
+ * that return without flushed records, as after a file system's repair or from a snapshot.
+ *
+ *   QUORUM      All but min_in_sync - 1 replicas suffice. With RAISES, min_in_sync can rise by one.
+ *   UNANIMOUS   The most cautious rule: every replica was in sync at the power cut, and all but one report the same log.
+ *
+ * UNANIMOUS fails if only the missing replica has kept a record, which is a case that the README's guarantee covers. The
+ * reports are then the same as in a run in which that record was never written. No rule can tell the two runs apart, so
+ * any rule that elects in the harmless one loses a record in the other. */
 #ifndef N
 #define N 2
 #endif
@@ -51,6 +62,7 @@
 
 /* veena. `reported` has the replicas that have sent their log end for a comparison. */
 byte leader = 0, epoch = 1, replicas = ALL, in_sync = ALL, eligible, reported, changes;
+byte min_in_sync = MIN, had_power_cut, was_all_in_sync;
 
 /* What each broker has seen of it. Only a leader remembers the sets. `current` has those that know the newest version. */
 byte seen_leader[N] = NONE, seen_epoch[N], seen_in_sync[N], seen_eligible[N], current;
@@ -95,7 +107,7 @@ hidden byte i, j, k, offset, before;
 #else
 #define HAS_ELIGIBLE(b) seen_eligible[b]
 #endif
-#define MAY_COMMIT(b) (LEADS(b) && HAS_STARTED(b) && COUNT(seen_in_sync[b]) >= MIN && !HAS_ELIGIBLE(b))
+#define MAY_COMMIT(b) (LEADS(b) && HAS_STARTED(b) && COUNT(seen_in_sync[b]) >= min_in_sync && !HAS_ELIGIBLE(b))
 #ifdef NO_FIRST_FETCH
 #define MAY_APPEND(b) MAY_COMMIT(b)
 #else
@@ -121,7 +133,16 @@ hidden byte i, j, k, offset, before;
 #else
 #define HAS_STAND_IN(b) (COMPLETE & ~BIT(b))
 #endif
-#ifdef NO_ALL_REPORTS
+#define IS_BEATEN_BY(b, k) (HAS(reported, NEXT(b, k)) && IS_BETTER(NEXT(b, k), b))
+#define IS_BEST_REPORTED(b) (HAS(reported, b) && !IS_BEATEN_BY(b, 1) && !IS_BEATEN_BY(b, 2))
+#define AGREES(b) (!HAS(reported, b) || IS_BEST_REPORTED(b))
+#if defined(QUORUM)
+#define POWER_CUT
+#define MAY_COMPARE(b) (IS_BEST_REPORTED(b) && COUNT(replicas & ~reported) < min_in_sync)
+#elif defined(UNANIMOUS)
+#define POWER_CUT
+#define MAY_COMPARE(b) (was_all_in_sync && COUNT(reported) >= N - 1 && HAS(reported, b) && AGREES(0) && AGREES(1) && AGREES(2))
+#elif defined(NO_ALL_REPORTS)
 #define MAY_COMPARE(b) (HAS(reported, b) && !(HAS(reported, NEXT(b, 1)) && BEATS(NEXT(b, 1), b)))
 #else
 #define MAY_COMPARE(b) (reported == replicas && IS_BEST(b))
@@ -172,7 +193,7 @@ inline leave_in_sync(f) {
 	if
 	:: HAS(in_sync, f) ->
 		TAKE_FROM(in_sync, f);
-		if :: COUNT(in_sync) < MIN || leader == NONE || eligible -> ADD_TO(eligible, f) :: else fi
+		if :: COUNT(in_sync) < min_in_sync || leader == NONE || eligible -> ADD_TO(eligible, f) :: else fi
 	:: else
 	fi
 }
@@ -184,7 +205,7 @@ inline apply_report() {
 	:: report == REMOVAL -> leave_in_sync(report_about)
 	:: else
 	fi;
-	if :: COUNT(in_sync) >= MIN -> eligible = 0 :: else fi;
+	if :: COUNT(in_sync) >= min_in_sync -> eligible = 0 :: else fi;
 	drop_report(); store()
 }
 
@@ -286,7 +307,11 @@ inline register(b) {
 	:: d_step { LEADS(l) && !HAS(seen_in_sync[l], me) && HAS(fetched[l], me) && POSITION(l, me) >= high_watermark[l] -> \
 		ADD_TO(pending[l], me); send(ADMISSION, l, me) } \
 	:: d_step { LEADS(l) && HAS(seen_in_sync[l] | pending[l], me) -> send(REMOVAL, l, me) }
+#ifdef POWER_CUT
+#define MAY_FAIL false
+#else
 #define MAY_FAIL (IS_UP(me) && faults < FAULTS)
+#endif
 
 /* The whole search is too large for LEFTOVER, so it keeps to this outline. Brokers 0 and 1 each write a record that nobody
  * copies. Then a replica is removed, and a fault leads to a comparison of logs. */
@@ -373,6 +398,21 @@ active [N] proctype broker() provided (IS_SEARCHED) {
 	/* Without a complete replica, the logs are compared. A report counts only while its sender is up. */
 	:: d_step { IS_UP(me) && HAS(replicas, me) && leader == NONE && !COMPLETE && HAS(current, me) -> ADD_TO(reported, me) }
 	:: d_step { leader == NONE && !COMPLETE && !(down & reported) && MAY_COMPARE(me) && epoch < EPOCHS -> elect_by_log(me) }
+#ifdef POWER_CUT
+	:: d_step { !had_power_cut ->
+		had_power_cut = 1; was_all_in_sync = in_sync == ALL;
+		EACH(i, N) { stop_serving(i) };
+		down = ALL; lost = ALL }
+	:: d_step { !IS_UP(me) && faults < FAULTS && size[me] > 0 -> go_down(me, size[me] - 1, true); check() }
+	/* The missing replica may still count as complete. The rule on trial does not wait for it. */
+	:: d_step { leader == NONE && IS_UP(me) && HAS(replicas, me) && HAS(current, me) && down && !(COMPLETE & ~down) ->
+		ADD_TO(reported, me) }
+	:: d_step { leader == NONE && !(COMPLETE & ~down) && MAY_COMPARE(me) && epoch < EPOCHS ->
+		was_all_in_sync = 0; elect_by_log(me) }
+#endif
+#ifdef RAISES
+	:: d_step { min_in_sync == MIN -> min_in_sync++ }
+#endif
 #ifdef RESTORES
 	/* After a restore, all brokers stop and report. Those with the best log are in sync. */
 	:: d_step { !down && IS_BEST(me) && epoch < EPOCHS ->

@@ -5,6 +5,7 @@ local EXIT = require "veena.exit_codes"
 local api = require "veena.member.api"
 local clean_stop = require "veena.member.clean_stop"
 local client = require "veena.client"
+local damage = require "veena.member.damage"
 local descriptors = require "veena.member.descriptors"
 local faults = require "veena.member.faults"
 local inventory = require "veena.member.inventory"
@@ -37,6 +38,7 @@ local watchdog = require "veena.member.watchdog"
 ---@field fence? fun(p: member.Name)
 ---@field copy? fun(p: member.Partition, final: boolean): boolean?, integer?
 ---@field install? fun(p: member.Partition)
+---@field repair? fun(p: member.Partition): boolean?
 ---@field list fun(): string[]
 ---@field position fun(p: member.Name): integer, integer, member.History?
 ---@field drop fun(p: member.Name)
@@ -60,6 +62,7 @@ local watchdog = require "veena.member.watchdog"
 ---@field cluster { id: string?, index: integer?, reported_to: string? } the cluster that the data belongs to
 ---@field previous_session string? the session that stopped cleanly
 ---@field lost_logs table<string, boolean> the keys of logs whose loss veena has yet to learn of
+---@field damaged table<string, string> what is wrong with each damaged log, by key
 ---@field registering table? the body of the registration that has not succeeded yet
 ---@field session member.Session?
 ---@field view member.View
@@ -84,7 +87,7 @@ local watchdog = require "veena.member.watchdog"
 ---@field stopping boolean? set it to start a controlled shutdown
 
 local member = { log = api.log, has_lease = session.has_lease, key_of = view.key_of,
-  client_limit = descriptors.client_limit, fail = faults.fail_broker }
+  client_limit = descriptors.client_limit, fail = faults.fail_broker, damaged = damage.error }
 
 local OPTIONS = {
   { name = "id", kind = "text", value = "NAME", help = "The broker's stable name; required" },
@@ -181,7 +184,7 @@ function member.run(driver, args, file)
   client.current:password()
   local node = { id = o.id, driver = driver, options = o, partitions = {}, leaderless = {}, unassigned_since = {},
     schedule = schedule.new(), unchecked = queue.new(), watched = {}, unreported = queue.new(), contacts = {},
-    lost_logs = {}, tick_until = 0, changed = loop.signal(), report_due = loop.signal(),
+    lost_logs = {}, damaged = {}, tick_until = 0, changed = loop.signal(), report_due = loop.signal(),
     troubled = {}, faults_due = loop.signal(), prompted = loop.signal() }
   loop.on_terminate(function()
     node.stopping = true

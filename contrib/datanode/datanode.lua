@@ -72,10 +72,11 @@ local function serve_fetch(p, log, id)
   if fetch.record then -- Epochs alone cannot compare what a single owner wrote.
     is_same = fetch.record == log[fetch.ends]
   end
-  if is_same then
+  if is_same and not fetch.is_repair then
     p:fetched(id, fetch.ends, fetch.registration)
   end
   disk.send(id, p.key .. ".records", { epoch = p.epoch, for_end = fetch.ends, is_same = is_same, ends = ends, of = of,
+    is_repair = fetch.is_repair,
     records = is_same and table.move(log, fetch.ends + 1, math.min(#log, fetch.ends + RECORDS_MAX), 1, {}) or {} })
 end
 
@@ -106,6 +107,12 @@ function driver.commit(p, offset)
   producer.acknowledge(p, offset)
 end
 
+local function send_fetch(p, log, is_repair)
+  disk.send(p.assignment.owner_id, p.key .. "." .. disk.id .. ".fetch",
+    { epoch = p.epoch, by = disk.id, registration = p.registration, ends = #log, last = disk.epoch_of(log[#log]),
+      record = log[#log], is_repair = is_repair })
+end
+
 function driver.follow(p)
   disk.require_broker(p.assignment.owner_id)
   local log, reply = log_of(p), disk.receive(p.key .. ".records")
@@ -119,9 +126,27 @@ function driver.follow(p)
       disk.truncate(p.key, log, common < #log and common or 0) -- A leftover may differ within its last epoch.
     end
   end
-  disk.send(p.assignment.owner_id, p.key .. "." .. disk.id .. ".fetch",
-    { epoch = p.epoch, by = disk.id, registration = p.registration, ends = #log, last = disk.epoch_of(log[#log]),
-      record = log[#log] })
+  send_fetch(p, log)
+end
+
+-- Fetches the leader's whole log into memory. The damaged log stays until that copy is complete.
+---@param p member.Partition
+---@return boolean? done
+function driver.repair(p)
+  if p.role == "copy" then
+    return true -- A move copies everything to staging/, and `install` replaces the damaged leftover.
+  end
+  p.state.replacement = p.state.replacement or {}
+  local log, reply = p.state.replacement, disk.receive(p.key .. ".records")
+  if reply and reply.is_repair and reply.epoch == p.epoch and reply.for_end == #log and reply.is_same then
+    table.move(reply.records, 1, #reply.records, #log + 1, log)
+    if #reply.records < RECORDS_MAX then
+      disk.replace(p.key, log)
+      p.state.log, p.state.replacement = log, nil
+      return true
+    end
+  end
+  send_fetch(p, log, true)
 end
 
 function driver.copy(p, final)

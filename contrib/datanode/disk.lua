@@ -2,6 +2,7 @@
 -- acknowledged/ what a leader has confirmed to clients, and requests/ the messages from other brokers.
 
 local json = require "veena.json"
+local member = require "veena.member"
 local storage = require "veena.member.storage"
 local uv = require "luv"
 
@@ -35,11 +36,15 @@ local function text_of(records, count)
   return count > 0 and table.concat(records, "\n", 1, count) .. "\n" or ""
 end
 
--- Only a restart without the marker of a clean stop tells veena that records are gone.
-local function exit_if_shorter(key, log)
+-- Records have no checksums, so the data node notices only those that are missing or out of sequence.
+local function check_log(key, log)
   if #log < (written[key] or 0) then
-    io.stderr:write("datanode: the log of ", key, " has lost records\n")
-    os.exit(false)
+    error(member.damaged(("%s has %d of %d records"):format(log_path("live", key), #log, written[key])))
+  end
+  for i, record in ipairs(log) do
+    if tonumber(record:match("^%d+") or 0) ~= i then
+      error(member.damaged(("line %d of %s is out of sequence"):format(i, log_path("live", key))))
+    end
   end
 end
 
@@ -56,9 +61,6 @@ function disk.open()
 end
 
 function disk.flush()
-  for key in pairs(written) do
-    exit_if_shorter(key, read_log("live", key))
-  end
   for _, name in ipairs(storage.list(path("live", ""))) do
     storage.sync(path("live", name))
   end
@@ -89,7 +91,7 @@ end
 -- The response to a move's completion may have been lost, so a staged copy counts unless the live log is newer.
 local function newest_log(key)
   local live, staged = read_log("live", key), read_log("staging", key)
-  exit_if_shorter(key, live)
+  check_log(key, live)
   if #staged == 0 then
     return live, false
   end
@@ -118,10 +120,13 @@ function disk.open_log(key)
   return log
 end
 
--- After a failed write the file and `log` may differ, so the process must start over.
+-- A full disk can take a part of the records. If that cannot be undone, the process must start over.
 function disk.append(key, log, records)
-  local ok, problem = pcall(append, log_path("live", key), text_of(records, #records))
-  if not ok then
+  local name, size = log_path("live", key), disk.size(key)
+  local ok, problem = pcall(append, name, text_of(records, #records))
+  if not ok and pcall(storage.truncate, name, size) then
+    error(("cannot append to %s: %s"):format(name, problem), 0)
+  elseif not ok then
     io.stderr:write("datanode: cannot append to ", key, ": ", tostring(problem), "\n")
     os.exit(false)
   end
@@ -130,9 +135,22 @@ function disk.append(key, log, records)
 end
 
 function disk.truncate(key, log, count)
-  storage.write(log_path("live", key), text_of(log, count), true)
+  local name, size = log_path("live", key), #text_of(log, count)
+  if (disk.size(key) or 0) < size then
+    error(member.damaged(name .. " has lost records"))
+  end
+  append(name, "") -- This creates the file.
+  storage.truncate(name, size)
   table.move({}, 1, #log - count, count + 1, log)
   written[key] = count
+end
+
+-- Replaces a damaged log atomically.
+---@param key string
+---@param log string[]
+function disk.replace(key, log)
+  storage.write(log_path("live", key), text_of(log, #log))
+  written[key] = #log
 end
 
 function disk.log_end(key)

@@ -4,6 +4,7 @@
 -- or a report from the driver. The whole list is sent whenever it changes.
 
 local api = require "veena.member.api"
+local damage = require "veena.member.damage"
 local loop = require "veena.member.loop"
 local output = require "veena.output"
 
@@ -88,6 +89,10 @@ end
 ---@param ok boolean
 ---@param problem any
 function faults.finished(p, started, ok, problem)
+  damage.record(p.node, p.key, problem)
+  if p.node.damaged[p.key] then
+    p.node.troubled[p] = true
+  end
   if ok and not p.node.troubled[p] and not is_starting(p) and not unready_since(p) then
     return
   end
@@ -191,8 +196,9 @@ local function examine(p, period)
     -- A failed replica neither accuses nor succeeds its leader, so a leader that nothing can reach would stay.
     t.reported = not (t.doubtful and t.failing_since and is_leader_alone(p.assignment)) and failure or nil
   end
-  if t.declared or t.reported then
-    return "failed", t.declared or t.reported
+  local reason = p.node.damaged[p.key] or t.declared or t.reported
+  if reason then
+    return "failed", reason
   elseif is_starting(p) and seconds_since(t.began) >= period / 2 then
     return "starting", t.progress or ""
   elseif p.role == "follow" and t.accusation then

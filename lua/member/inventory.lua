@@ -1,9 +1,11 @@
 -- What the disk holds: reporting it so that veena can find the newest log, and deleting what veena has released.
 
 local api = require "veena.member.api"
+local damage = require "veena.member.damage"
 local loop = require "veena.member.loop"
 local moves = require "veena.member.moves"
 local session = require "veena.member.session"
+local storage = require "veena.member.storage"
 local view = require "veena.member.view"
 
 local ITEMS_MAX = 1000 -- per request
@@ -26,7 +28,12 @@ end
 
 local function item_of(node, name, leader_epoch)
   loop.pause()
-  local epoch, leo, history = node.driver.position(name)
+  local epoch, leo, history
+  if leader_epoch then -- An election must wait for a damaged log, which may be the best one.
+    epoch, leo, history = node.driver.position(name)
+  else
+    epoch, leo, history = damage.position_or_unknown(node, name)
+  end
   local item = { topic = name.topic, topic_id = name.topic_id, partition = name.partition, epoch = epoch, leo = leo,
     leader_epoch = leader_epoch }
   if history and node.session and node.session.protocol_3 then
@@ -95,6 +102,7 @@ local function report_leaderless(node, s)
   end
   for _, one in ipairs(due) do
     local ok, item = api.try("read the position of " .. one[1].key, item_of, node, table.unpack(one))
+    damage.record(node, one[1].key, item)
     items[#items + 1] = ok and item or nil
   end
   if #items > 0 and send(node, s, items) then
@@ -138,14 +146,20 @@ local function sweep_one(node, name)
   local key, since = name.key, node.unassigned_since
   local in_use = node.partitions[key] or view.names_us(node.view.assignments[key])
   since[key] = not in_use and (since[key] or loop.now()) or nil
-  if not since[key] or loop.now() - since[key] < node.options.keep_s then
+  local is_early = since[key] and loop.now() - since[key] < node.options.keep_s
+  if not since[key] or is_early and not storage.is_full(node.options.dir) then
     return
   end
   local confirmed = moves.confirm(node, name, true)
+  -- Deleting a topic is the operator's way out of a full disk, so that ends the wait.
+  if is_early and not (confirmed and confirmed.exists == false) then
+    return
+  end
   -- An assignment that arrived during the request has cleared `since`.
   if confirmed and confirmed.holds == false and since[key] and not node.stopping then
     node.dropping = key
     if api.try("delete " .. key, node.driver.drop, name) then
+      node.damaged[key] = nil
       api.log("%s: deleted, confirmed at index %d", key, confirmed.index)
     end
     node.dropping = nil

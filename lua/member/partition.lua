@@ -2,6 +2,7 @@
 
 local accusations = require "veena.member.accusations"
 local api = require "veena.member.api"
+local damage = require "veena.member.damage"
 local faults = require "veena.member.faults"
 local loop = require "veena.member.loop"
 local moves = require "veena.member.moves"
@@ -131,7 +132,13 @@ function Partition:read(fn, linearizable)
   if may_serve(self) and not committed then
     return nil, "the leader is still taking over"
   elseif may_serve(self) then
-    result = fn(committed --[[@as integer]])
+    local ok
+    ok, result = pcall(fn, committed)
+    if not ok and damage.record(self.node, self.key, result) then
+      return nil, tostring(result)
+    elseif not ok then
+      error(result, 0)
+    end
   end
   if not may_serve(self) or self.term ~= term then
     return nil, "the broker does not lead the partition, or has no lease"
@@ -174,6 +181,7 @@ Partition.release = replicas.release
 Partition.disconnected = accusations.disconnected
 Partition.freeze = moves.freeze
 Partition.fail = faults.fail
+Partition.report_damage = damage.report
 Partition.accuse = faults.accuse
 Partition.progress = faults.progress
 
@@ -186,17 +194,18 @@ function Partition:resign(data_lost)
   self:recheck()
   if data_lost then
     node.lost_logs[self.key] = true -- If the agent stops before veena knows, the next registration reports it.
+    node.damaged[self.key] = nil
   end
   repeat
     local a = node.view.assignments[self.key]
     if node.stopping then
       return
-    elseif not (view.names_us(a) and a.replicas) then
+    elseif not (view.names_us(a) and (a.replicas or data_lost and a.owner_id == node.id)) then
       break
     end
     local ok, code = api.request("resign " .. self.key, "POST", path,
       { body = { topic_id = self.topic_id, leader_epoch = self.epoch, data_lost = data_lost } })
-  until ok or code == "stale_epoch" or code == "recovery_hold" or loop.sleep(RETRY_S)
+  until ok or code == "stale_epoch" or code == "recovery_hold" or code == "not_replicated" or loop.sleep(RETRY_S)
   if data_lost then
     node.lost_logs[self.key] = nil
   end
@@ -312,7 +321,11 @@ function partition.step(p)
       return
     end
   end
-  p.waiting = steps[role](p)
+  if node.damaged[p.key] and (role == "follow" or role == "copy") then
+    damage.repair(p)
+  else
+    p.waiting = steps[role](p)
+  end
   p.settled = true
 end
 

@@ -76,7 +76,9 @@ function registration.send(node, path)
   end
   if response then
     clean_stop.remove(node)
-    storage.write(node.options.dir .. "/registration", tostring(response.registration or 0), true)
+    -- An outdated file only costs the next start one more request, so a full disk must not stop this one.
+    api.try("save the registration", storage.write, node.options.dir .. "/registration",
+      tostring(response.registration or 0), true)
     node.registering, node.previous_session = nil, nil
   end
   return response, code, message

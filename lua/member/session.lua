@@ -50,6 +50,9 @@ function session.open(node)
   if cluster and not (type(node.cluster) == "table" and type(node.cluster.id) == "string") then
     error(dir .. '/cluster is damaged; write {"id":"CLUSTER_ID"} to it, with the id that `veena status` shows', 0)
   end
+  if cluster then
+    storage.sync(dir) -- A killed process may not have flushed its last rename, and the spare will be overwritten.
+  end
   node.previous_session = clean_stop.read(node)
   node.view = view.new(node.cluster.id)
 end
@@ -63,7 +66,7 @@ function session.path(node, path)
 end
 
 local function write_cluster(node, cluster)
-  storage.write(node.options.dir .. "/cluster", json.encode(cluster))
+  storage.rewrite(node.options.dir .. "/cluster", json.encode(cluster))
   node.cluster = cluster
 end
 

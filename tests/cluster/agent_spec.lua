@@ -43,6 +43,30 @@ describe("an agent", function()
 		wait_for(c, "writing\nfenced t")
 	end)
 
+	for how, finds in pairs {
+		["a read"] = 'select(2, p:read(function() error(require("veena.member").damaged("bad sum")) end)):find("bad sum")',
+		report_damage = 'not p:report_damage("bad sum")',
+	} do
+		harness.case("keeps serving an only copy, and reports the damage from " .. how, ALONE, function(c)
+			agent(c, ([[
+				local function nothing() return {} end
+				return { follow = nothing, list = nothing, drop = nothing, position = function() return 0, 1 end,
+				  lead = function(p)
+				    if p.state.is_damaged then
+				      p:read(function() io.stderr:write("still serving\n") end)
+				    else
+				      p.state.is_damaged = %s
+				    end
+				    return 1
+				  end }]]):format(finds))
+			c.nodes[1]:post("/v1/topics", { name = "t" }, 201)
+			wait_for(c, "still serving")
+			eventually(30000, "health shows the damage", function()
+				return c.nodes[1]:get("/v1/health").body:find("damaged log: bad sum")
+			end)
+		end)
+	end
+
 	harness.case("fences a partition that it loses while a callback waits", ALONE, function(c)
 		agent(c, STUCK:format("veena.member.loop"))
 		c.nodes[1]:post("/v1/topics", { name = "t" }, 201)

@@ -357,7 +357,7 @@ return {
 	{ "hung-index", "withdraw a fault of the broker", "did not withdraw", REQUESTS, "if !timer.Stop()", "@ && !BROKEN" },
 	{ "many-faults", "claim no clean stop with over 1,000 lost logs", "without listing",
 		REGISTER, 'if r.Previous == "" ||', "if BROKEN { r.LostLogs = page(r.LostLogs, 0) }; @", rule = "marker" },
-	{ "damaged-record", "keep the records after a damaged one", LOST, LOG, 'is damaged", path, l.end())',
+	{ "damaged-record", "keep the records after a damaged one", LOST, LOG, "err = l.damagedAt(l.end(), errChecksum)",
 		"@; if BROKEN { err = io.EOF }" },
 	{ "damaged-record", "serve no damaged record", "never written|consumer", LOG, "if !ok {",
 		"if BROKEN { ok = json.Unmarshal(line[9:], &r) == nil }; @" },
@@ -446,7 +446,7 @@ return {
 	{ "many-moves", "delete only the confirmed partition", LOST, BROKER, "if err := os.Remove(b.path(p));",
 		'if BROKEN { os.Remove(filepath.Join(b.dir, p.String()+"0.log")) }; @' },
 	{ "keep-again", "keep data from its last unassignment on", "must keep data",
-		JOBS, "for sleep(ctx, j.m.config.Keep, nil) {",
+		JOBS, "for j.keepData(ctx) {",
 		"if BROKEN { j.m.config.Keep = atLeast(cached(clock()+j.m.config.Keep)-clock(), retryDelay) }; @" },
 	-- 28
 	{ "confirm", "keep the data without a confirmation", "had no confirmation",

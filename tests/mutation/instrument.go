@@ -13,7 +13,8 @@ import (
 )
 
 // The protocol code, under contrib/go.
-var sources = []string{"member/accuse.go", "member/clean_stop.go", "member/core.go", "member/disk.go", "member/jobs.go",
+var sources = []string{"member/accuse.go", "member/clean_stop.go", "member/core.go", "member/damage.go",
+	"member/disk.go", "member/jobs.go",
 	"member/leader.go", "member/member.go", "member/read.go", "member/register.go", "member/replicas.go",
 	"member/requests.go", "member/watch.go", "member/wire.go", "member/broker.go",
 	"cmd/example-broker/broker.go", "cmd/example-broker/server.go"}

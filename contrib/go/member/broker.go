@@ -54,8 +54,13 @@ type LoadReporter interface {
 var (
 	// ErrUnreachable from Fetch means that the leader cannot be reached. The library accuses the leader.
 	ErrUnreachable = errors.New("the leader is unreachable")
+	// ErrDamaged means that the broker cannot read a part of a log, and has kept the log. Any call may wrap it, and so
+	// may the function of a read or write. The replica then counts as failed until a [Repairer] has replaced it. A leader
+	// hands over to a complete replica, and keeps serving if there is none. If Lead returns it together with a positive
+	// log end, an unreplicated partition serves reads up to that offset, and takes no writes.
+	ErrDamaged = errors.New("damaged log")
 	// ErrDataLost means that the broker has discarded a damaged log, so the replica must give up its status. For an
-	// unreplicated partition, Lead is called again.
+	// unreplicated partition, veena records the loss and Lead is called again.
 	ErrDataLost = errors.New("the log was damaged")
 	// ErrDeclined from a write's function means that it has changed nothing, as when a compare-and-set does not match.
 	ErrDeclined = errors.New("the write was declined")
@@ -82,7 +87,8 @@ type Config struct {
 	// Dir is locked, and holds the file veena.json. It must be on the same volume as the data.
 	Dir  string
 	Tags map[string]string
-	// Keep is how long data that is no longer assigned stays on the disk. The default is 10 minutes.
+	// Keep is how long data that is no longer assigned stays on the disk. The default is 10 minutes. While the disk
+	// is full, a deleted topic's data goes as soon as veena confirms the deletion.
 	Keep time.Duration
 	// StartTimeout is how long [Broker.Lead] may take before the replica counts as failed. The default is 1 minute.
 	StartTimeout time.Duration

@@ -14,6 +14,9 @@ import (
 
 const identityFile = "veena.json"
 
+// File systems refuse writes a little before their last block is used.
+const fullBelowBytes = 1 << 20
+
 // identity is what the disk says about itself. It must share the fate of the data, also in a snapshot.
 type identity struct {
 	Member  string `json:"member"`
@@ -60,27 +63,71 @@ func loadIdentity(dir *os.File, member string) (identity, error) {
 	} else if err == nil && disk.Member != member {
 		err = fmt.Errorf("%s belongs to the member %s, not to %s", dir.Name(), disk.Member, member)
 	}
+	if err == nil {
+		err = dir.Sync() // A killed process may not have flushed its last rename, and the spare is about to be overwritten.
+	}
 	if err != nil {
 		return identity{}, err
 	}
 	return disk, saveIdentity(dir, disk)
 }
 
+// saveIdentity replaces the file atomically, and needs no free space while the identity fits in one block. It overwrites
+// a spare file and renames that into place. A second link keeps the previous file alive, as the next spare.
 func saveIdentity(dir *os.File, disk identity) error {
 	path := filepath.Join(dir.Name(), identityFile)
-	file, err := os.Create(path + ".new")
+	spare, previous := path+".new", path+".old"
+	text, err := json.Marshal(disk)
+	if err != nil {
+		return err
+	}
+	text = append(text, '\n')
+	recycle(path, previous, spare) // A crash may have interrupted the last save.
+	file, err := os.OpenFile(spare, os.O_WRONLY|os.O_CREATE, 0o666)
 	if err != nil {
 		return err
 	}
 	defer file.Close()
-	if err := json.NewEncoder(file).Encode(disk); err != nil {
+	if _, err := file.Write(text); err != nil {
+		return err
+	}
+	if err := file.Truncate(int64(len(text))); err != nil {
 		return err
 	}
 	if err := file.Sync(); err != nil {
 		return err
 	}
+	_ = os.Link(path, previous) // This fails at the first start, and on a file system without hard links.
 	if err := os.Rename(file.Name(), path); err != nil {
 		return err
 	}
+	if !recycle(path, previous, spare) {
+		_ = os.WriteFile(spare, text, 0o666) // Without a spare, the next save merely needs free space.
+	}
 	return dir.Sync()
+}
+
+// recycle makes the previous file the spare, unless it is still a link to the current one.
+func recycle(current, previous, spare string) bool {
+	old, err := os.Stat(previous)
+	if err != nil {
+		return false
+	}
+	if info, err := os.Stat(current); err != nil || os.SameFile(old, info) {
+		_ = os.Remove(previous) // If it stays, the next save tries again.
+		return false
+	}
+	return os.Rename(previous, spare) == nil
+}
+
+func isOutOfSpace(err error) bool {
+	return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT)
+}
+
+func isFull(dir string) bool {
+	var volume syscall.Statfs_t
+	if err := syscall.Statfs(dir, &volume); err != nil || volume.Blocks == 0 {
+		return false
+	}
+	return uint64(volume.Bavail)*uint64(volume.Bsize) < fullBelowBytes
 }

@@ -19,6 +19,7 @@ const (
 	slowStart   = time.Second
 	freezeLimit = 10 * time.Second
 	leaderCheck = 500 * time.Millisecond
+	spaceCheck  = 2 * time.Second
 )
 
 // runningJob is the goroutine that calls the broker for one partition in one term.
@@ -42,9 +43,9 @@ func (m *Member) startJob(ctx context.Context, a startJob) *runningJob {
 		case roleLead:
 			j.lead(ctx)
 		case roleFollow:
-			j.repeat(ctx, "follow", j.fetch)
+			j.repeat(ctx, "follow", j.repairFirst(j.fetch))
 		case roleCopy:
-			j.repeat(ctx, "move", j.copy)
+			j.repeat(ctx, "move", j.repairFirst(j.copy))
 		case roleReportEnd:
 			j.repeat(ctx, "report the log end of", j.reportEnd)
 		case roleDiscard:
@@ -57,6 +58,9 @@ func (m *Member) startJob(ctx context.Context, a startJob) *runningJob {
 
 // setFault tells the core only about changes, so a healthy fetch shares nothing with other partitions.
 func (j *runningJob) setFault(state string, reason error) {
+	if damage := j.m.damage.find(j.partition); damage != nil {
+		state, reason = stateFailed, damage
+	}
 	j.mu.Lock()
 	isNew := j.reported == nil || *j.reported != state
 	j.reported = &state
@@ -84,6 +88,7 @@ func (j *runningJob) repeat(ctx context.Context, verb string, step func(context.
 	defer j.m.logged.Delete(action)
 	for ctx.Err() == nil {
 		isDone, err := step(ctx)
+		j.m.damage.record(j.partition, err)
 		if ctx.Err() != nil && !errors.Is(err, ErrDataLost) {
 			break
 		} else if err != nil || hasFailed {
@@ -120,9 +125,13 @@ func (j *runningJob) repeat(ctx context.Context, verb string, step func(context.
 // outlasts the term. It ends with the process at the latest, whose restart is then unclean.
 func (j *runningJob) resign() {
 	ctx, epoch := context.Background(), j.term.leaderEpoch
-	for epoch != 0 {
+	j.m.damage.forget(j.partition)
+	for epoch != 0 || j.term.role == roleLead {
 		err := j.m.send(ctx, j.m.status.Load().session, j.partition.path("/resign"), nil,
 			object{"topic_id": j.partition.TopicID, "leader_epoch": epoch, "data_lost": true}, nil)
+		if code := client.Code(err); epoch == 0 && (code == "not_replicated" || code == "recovery_hold") {
+			return // Older servers do not record an owner's loss, and during a hold the inventory shows it.
+		}
 		if j.m.note("resign "+j.partition.String(), err) == nil {
 			return
 		}
@@ -199,15 +208,32 @@ func (j *runningJob) reportEnd(ctx context.Context) (bool, error) {
 	return true, nil
 }
 
+// keepData waits for Config.Keep, and returns false if ctx ends first. Deleting a topic is the operator's way out of a
+// full disk, so that ends the wait.
+func (j *runningJob) keepData(ctx context.Context) bool {
+	waiting, cancel := context.WithTimeout(ctx, j.m.config.Keep)
+	defer cancel()
+	for sleep(waiting, spaceCheck, nil) {
+		if !isFull(j.m.config.Dir) {
+			continue
+		}
+		if found, err := j.confirm(waiting); err == nil && found.Exists != nil && !*found.Exists {
+			break
+		}
+	}
+	return ctx.Err() == nil
+}
+
 // discard deletes the partition once veena confirms that it is not needed. An assignment cancels it.
 func (j *runningJob) discard(ctx context.Context) bool {
-	for sleep(ctx, j.m.config.Keep, nil) {
+	for j.keepData(ctx) {
 		// Only the cluster that the data belongs to may allow this, which need not be that of the session.
 		c, err := j.m.confirm(ctx, j.partition, j.m.status.Load().disk.query())
 		if j.m.note("confirm a deletion", err) != nil || *c.Holds || ctx.Err() != nil {
 			continue
 		}
 		if j.m.note("delete "+j.partition.String(), j.m.broker.Delete(j.partition)) == nil {
+			j.m.damage.forget(j.partition)
 			j.m.counters.deletions.Add(1)
 			j.m.info("deleted "+j.partition.String(), "deleted", "partition", j.partition.String())
 			return true
@@ -256,8 +282,12 @@ func (j *runningJob) startLeader(ctx context.Context) (bool, error) {
 	hung := time.AfterFunc(j.m.config.StartTimeout, func() { j.setFault(stateFailed, errors.New("the log does not open")) })
 	defer hung.Stop()
 	end, err := j.m.broker.Lead(ctx, j.partition)
+	var readOnly error
 	if err == nil {
 		err = j.checkEpoch()
+	} else if j.m.damage.record(j.partition, err) && end > 0 && j.term.leaderEpoch == 0 {
+		// Followers would truncate to the readable part, so only a single owner may serve it.
+		readOnly, err = err, nil
 	}
 	if err != nil {
 		return false, err
@@ -265,7 +295,7 @@ func (j *runningJob) startLeader(ctx context.Context) (bool, error) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	j.leader = j.m.newLeader(ctx, j.config.assignment, end, j.session.accepts("protocol_4"))
-	j.leader.confirm, j.leader.session = j.confirm, j.term.session
+	j.leader.confirm, j.leader.session, j.leader.readOnly = j.confirm, j.term.session, readOnly
 	j.m.remember(ctx, j.leader)
 	j.configureLeader()
 	return true, nil
@@ -273,8 +303,8 @@ func (j *runningJob) startLeader(ctx context.Context) (bool, error) {
 
 func (j *runningJob) lead(ctx context.Context) {
 	for j.leadOnce(ctx) {
+		j.resign()
 		if j.term.leaderEpoch != 0 {
-			j.resign()
 			return
 		} else if !sleep(ctx, retryDelay, nil) { // There is no other replica, so the owner goes on with what is left.
 			return
@@ -326,6 +356,7 @@ func (j *runningJob) superviseLeader(ctx context.Context) bool {
 	mustThaw := frozenFor != 0 && (frozenFor != l.replicas.assignment.MoveID || now-l.frozenAt > freezeLimit)
 	mustResign := l.lostData
 	l.mu.Unlock()
+	j.m.note("read "+j.partition.String(), j.m.damage.find(j.partition))
 	if j.m.note("write to "+j.partition.String(), failure) != nil {
 		j.setFault(stateFailed, failure)
 	} else {

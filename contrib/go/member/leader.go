@@ -25,6 +25,8 @@ type leadership struct {
 	lease     *atomic.Int64 // the broker's deadline
 	contacts  *contacts
 	counters  *counters
+	damage    *damagedLogs
+	readOnly  error // why the log's true end is unknown, or nil
 	done      <-chan struct{}
 	confirm   func(context.Context) (confirmation, error)
 	attention signal // wakes the goroutine that leads the partition
@@ -50,7 +52,7 @@ func (m *Member) newLeader(ctx context.Context, a assignment, end int64, protoco
 	id := m.config.ID
 	m.counters.leaderships.Add(1)
 	return &Leader{leadership: &leadership{partition: a.Partition, stamp: Stamp{a.LogEpoch, id, a.Replicas == nil},
-		start: end, lease: &m.lease, contacts: &m.contacts, counters: &m.counters, done: ctx.Done(),
+		start: end, lease: &m.lease, contacts: &m.contacts, counters: &m.counters, damage: &m.damage, done: ctx.Done(),
 		attention: newSignal(), writing: make(chan struct{}, 1), changed: make(chan struct{}),
 		replicas:  newReplicas(id, protocol4, clock(), a, end),
 		frozenFor: a.MoveID, frozenAt: clock()}} // The previous process may have promised a freeze.
@@ -130,6 +132,9 @@ func (l *Leader) await(ctx context.Context, isReady func() (bool, error)) error 
 }
 
 func (l *Leader) lockWrites(ctx context.Context) error {
+	if l.readOnly != nil {
+		return unavailable(l.readOnly)
+	}
 	select {
 	case l.writing <- struct{}{}:
 		return nil
@@ -164,6 +169,7 @@ func (l *Leader) appendRecords(ctx context.Context, write func() (int64, error))
 		return 0, err
 	}
 	end, err = write()
+	l.damage.record(l.partition, err)
 	l.update(func(now time.Duration) {
 		l.replicas.writeTime, l.writingSince = atLeast(l.replicas.writeTime, now-l.writingSince), 0
 		if errors.Is(err, ErrDeclined) {

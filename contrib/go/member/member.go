@@ -43,6 +43,7 @@ type Member struct {
 
 	contacts contacts
 	counters counters
+	damage   damagedLogs
 
 	lostLogs []Partition // since the clean stop
 

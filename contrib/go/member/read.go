@@ -7,7 +7,7 @@ import (
 
 // Read serves a client's read. It calls read with the high watermark: the records before it are committed, and are all
 // that a client may see. The result may be sent only if Read returns nil. Otherwise the error is that of the function,
-// [ErrNotLeader] or [ErrUnavailable].
+// [ErrNotLeader] or [ErrUnavailable]. If it is the function's [ErrDamaged], the intact records may still be sent.
 //
 // Read waits until a new leader has committed what its predecessors may have, and fails while the broker's lease has
 // run out, except on a topic with write_without_lease. A leader can be replaced before it learns of that, so the result
@@ -22,6 +22,9 @@ func (l *Leader) Read(ctx context.Context, read func(highWatermark int64) error)
 		return unavailable(err)
 	}
 	err = read(highWatermark)
+	if l.Ended() == nil && l.damage.record(l.partition, err) {
+		l.attention.notify()
+	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if ended := l.checkLease(); ended != nil { // The log may have been truncated while it was read.

@@ -74,7 +74,10 @@ func (m *Member) leave(ctx context.Context) error {
 		return nil // A start that has not registered keeps the marker that it found.
 	}
 	disk.CleanStop, disk.Logs = session, marks
-	if err := saveIdentity(m.dir, disk); err != nil {
+	if err := saveIdentity(m.dir, disk); isOutOfSpace(err) {
+		// The marks of many logs need new blocks. Without them, the next start counts as one after a crash.
+		m.note("write the marker of a clean stop", err)
+	} else if err != nil {
 		return err
 	}
 	// After dead_after_ms, veena has replaced this broker anyway.
@@ -193,7 +196,9 @@ func (m *Member) sendInventory(ctx context.Context, a sendInventory) error {
 	var items []inventoryItem
 	for _, p := range stored {
 		position, err := m.broker.Position(p)
-		if err != nil {
+		if m.damage.record(p, err) {
+			position = unknownPosition
+		} else if err != nil {
 			return fmt.Errorf("%s: %w", p, err)
 		}
 		if items = append(items, newInventoryItem(p, position)); len(items) == maxInventoryItems {

@@ -112,6 +112,7 @@ type fault struct {
 
 type confirmation struct {
 	Confirmed  bool       `json:"confirmed"`
+	Exists     *bool      `json:"exists"`
 	Holds      *bool      `json:"holds"`
 	As         string     `json:"as"`
 	Assignment assignment `json:"assignment"`

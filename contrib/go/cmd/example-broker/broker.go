@@ -24,6 +24,8 @@ type replica struct {
 	mu     sync.Mutex // guards the opening of the log
 	log    *partitionLog
 	source caller
+	// replacement is the unfinished copy that will replace a damaged log.
+	replacement *replica
 }
 
 func (b *broker) path(p member.Partition) string { return filepath.Join(b.dir, p.String()+".log") }
@@ -34,14 +36,20 @@ func (b *broker) open(p member.Partition) (r *replica, err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.log == nil {
+		b.dropReplacement(p, r) // A previous process may have left one.
 		r.log, err = openLog(b.path(p))
+	}
+	if err == nil {
+		err = r.log.checkIndexed()
 	}
 	return r, err
 }
 
 func (b *broker) Lead(_ context.Context, p member.Partition) (int64, error) {
 	r, err := b.open(p)
-	if err != nil {
+	if errors.Is(err, member.ErrDamaged) {
+		return r.log.position().End + 1, err // The damaged record counts, so that no consumer takes it for the end.
+	} else if err != nil {
 		return 0, err
 	}
 	r.source.close()
@@ -124,9 +132,12 @@ func (b *broker) Delete(p member.Partition) error {
 		r := value.(*replica)
 		r.mu.Lock()
 		defer r.mu.Unlock()
+		b.dropReplacement(p, r)
 		if r.source.close(); r.log != nil {
 			r.log.file.Close()
 		}
+	} else {
+		b.dropReplacement(p, &replica{})
 	}
 	if err := os.Remove(b.path(p)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err

@@ -11,6 +11,7 @@ import (
 	"os"
 	"path/filepath"
 	"sync"
+	"syscall"
 
 	"veena/member"
 )
@@ -24,10 +25,19 @@ type record struct {
 // A partitionLog is a file with one line per record: a CRC-32 in hex, a space and the record as JSON.
 type partitionLog struct {
 	mu     sync.RWMutex
+	path   string
 	file   *os.File
 	starts []int64 // the file position of each record, and of the end
 	runs   []member.Run
 	broken error // After a failed flush, the file's contents are unknown until the process restarts.
+	// damage is what kept openLog from indexing the rest of the file. The offsets of later records are unknown.
+	damage error
+}
+
+var errChecksum = errors.New("wrong checksum")
+
+func (l *partitionLog) damagedAt(offset int64, cause error) error {
+	return fmt.Errorf("%w: record %d of %s: %v", member.ErrDamaged, offset, l.path, cause)
 }
 
 func encodeLine(r record) []byte {
@@ -40,13 +50,14 @@ func decodeLine(line []byte) (r record, ok bool) {
 	return r, string(sum) == fmt.Sprintf("%08x", crc32.ChecksumIEEE(text)) && json.Unmarshal(text, &r) == nil
 }
 
-// openLog creates the file if needed. It drops a half-written last record, but refuses other damage.
+// openLog creates the file if needed. It drops a half-written last record. After any other damage it leaves the
+// file as it is, and the log can only be read, up to that record.
 func openLog(path string) (*partitionLog, error) {
 	file, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE, 0o666)
 	if err != nil {
 		return nil, err
 	}
-	l := &partitionLog{file: file, starts: []int64{0}}
+	l := &partitionLog{path: path, file: file, starts: []int64{0}}
 	for lines := bufio.NewReader(file); err == nil; {
 		var line []byte
 		if line, err = lines.ReadBytes('\n'); err != nil {
@@ -54,8 +65,15 @@ func openLog(path string) (*partitionLog, error) {
 		} else if r, ok := decodeLine(line); ok {
 			l.index(r, len(line))
 		} else {
-			err = fmt.Errorf("%s: record %d is damaged", path, l.end())
+			err = l.damagedAt(l.end(), errChecksum)
 		}
+	}
+	if errors.Is(err, syscall.EIO) {
+		err = l.damagedAt(l.end(), err)
+	}
+	if errors.Is(err, member.ErrDamaged) {
+		l.damage = err
+		return l, nil
 	}
 	if errors.Is(err, io.EOF) {
 		if err = l.truncate(l.end()); err == nil {
@@ -92,6 +110,26 @@ func (l *partitionLog) position() member.Position {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
 	return member.Position{End: l.end(), Runs: l.runs}
+}
+
+// checkIndexed returns an error unless position describes the whole file.
+func (l *partitionLog) checkIndexed() error {
+	l.mu.RLock()
+	defer l.mu.RUnlock()
+	return l.damage
+}
+
+// replaceWith renames another log's file over this one's, and takes over its records.
+func (l *partitionLog) replaceWith(other *partitionLog) error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if err := os.Rename(other.path, l.path); err != nil {
+		return err
+	}
+	l.file.Close()
+	l.file, l.starts, l.runs, l.damage = other.file, other.starts, other.runs, nil
+	l.broken = syncDir(filepath.Dir(l.path))
+	return nil
 }
 
 func (l *partitionLog) size() int64 {
@@ -142,19 +180,25 @@ func (l *partitionLog) truncate(end int64) error {
 	return l.broken
 }
 
-// read returns records from `from` up to `to`: at least one if there is any, and about maxBatchBytes at most.
+// read returns records from `from` up to `to`: at least one if there is any, and about maxBatchBytes at most. With
+// member.ErrDamaged, it returns those before the damaged one.
 func (l *partitionLog) read(from, to int64) ([]record, error) {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
+	if from >= l.end() {
+		return nil, l.damage
+	}
 	var records []record
 	for i := from; i < to && i < l.end() && l.starts[i]-l.starts[from] < maxBatchBytes; i++ {
 		line := make([]byte, l.starts[i+1]-l.starts[i])
-		if _, err := l.file.ReadAt(line, l.starts[i]); err != nil {
+		if _, err := l.file.ReadAt(line, l.starts[i]); errors.Is(err, io.EOF) || errors.Is(err, syscall.EIO) {
+			return records, l.damagedAt(i, err)
+		} else if err != nil {
 			return nil, err
 		}
 		r, ok := decodeLine(line)
 		if !ok {
-			return nil, fmt.Errorf("%s: record %d is damaged", l.file.Name(), i)
+			return records, l.damagedAt(i, errChecksum)
 		}
 		records = append(records, r)
 	}

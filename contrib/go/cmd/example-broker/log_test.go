@@ -9,7 +9,7 @@ import (
 	"veena/member"
 )
 
-// A file either opens with exactly its complete lines, or is refused and left as it is.
+// A file either opens with exactly its complete lines, or counts as damaged and is left as it is.
 func FuzzOpenLog(f *testing.F) {
 	line := encodeLine(record{member.Stamp{Epoch: 1, Writer: "b1"}, "a\n\"b\""})
 	two := bytes.Repeat(line, 2)
@@ -23,8 +23,10 @@ func FuzzOpenLog(f *testing.F) {
 			t.Fatal(err)
 		}
 		want := text
-		if l, err := openLog(path); err == nil {
-			defer l.file.Close()
+		l, err := openLog(path)
+		check(t, err)
+		defer l.file.Close()
+		if err := l.checkIndexed(); err == nil {
 			want = text[:bytes.LastIndexByte(text, '\n')+1]
 			if _, err := l.read(0, l.end()); err != nil || l.end() != int64(bytes.Count(text, []byte("\n"))) {
 				t.Fatal(l.end(), err)

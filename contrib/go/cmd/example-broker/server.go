@@ -44,7 +44,8 @@ func (s *server) serveConnection(conn *connection) {
 		}
 		follower = req.Follower
 		resp, err := s.handle(req)
-		if err != nil {
+		// The records before a damaged one are served. The next request starts at that one, and gets the error.
+		if err != nil && !(errors.Is(err, member.ErrDamaged) && len(resp.Records) > 0) {
 			resp = errorResponse(err)
 		}
 		if json.NewEncoder(conn).Encode(resp) != nil {
@@ -74,6 +75,7 @@ func (s *server) handle(req request) (resp response, err error) {
 		return consume(ctx, leader, log, req)
 	case req.Op == "fetch":
 		resp, err = fetch(leader, log, req)
+		s.member.ReportDamage(req.Partition, err)
 	case req.Op == "freeze":
 		resp.End, err = leader.Freeze(ctx, req.MoveID)
 	default:
@@ -97,11 +99,14 @@ func produce(ctx context.Context, leader *member.Leader, log *partitionLog, valu
 }
 
 func fetch(leader *member.Leader, log *partitionLog, req request) (response, error) {
+	if err := log.checkIndexed(); err != nil { // The other broker must not truncate to the readable part.
+		return response{}, err
+	}
 	own := log.position()
 	if epoch, end := own.EndOf(req.LastEpoch); epoch != req.LastEpoch || end < req.Offset {
 		return response{Diverged: true, Epoch: epoch, End: end}, nil
 	}
-	if req.Follower == "" { // The target of a move does not wait for new records.
+	if req.Follower == "" { // A move or a repair does not wait for new records.
 		records, err := log.read(req.Offset, own.End)
 		return response{End: own.End, Records: records}, err
 	}

@@ -15,6 +15,7 @@ local EXIT = require "veena.exit_codes"
 local changes = require "veena.commands.dry_run"
 local client = require "veena.client"
 local conditional = require "veena.commands.conditional"
+local elect_all = require "veena.commands.elect_all"
 local fanout = require "veena.commands.children_and_schemas"
 local http = require "veena.http"
 local json = require "veena.json"
@@ -386,14 +387,21 @@ end
 
 verb{
   name = "elect",
-  args = { "TOPIC/P" },
-  options = { changes.DRY_RUN },
+  args = { "[TOPIC/P]" },
+  options = {
+    { name = "all", kind = "flag", help = "Preview and elect every partition that waits for a leader" },
+    { name = "accept-data-loss", kind = "flag", help = "With --all, elect even where a missing replica may be ahead" },
+    changes.DRY_RUN,
+  },
   about = "Elect the best live replica of an offline partition",
   example = "veena elect orders/3 --dry-run",
   run = function(c, call)
-    local topic, partition = changes.split_partition(call.args[1])
-    if not partition then
-      client.fail(EXIT.USAGE, "elect: name a partition, such as orders/3")
+    if call.options.all and not call.args[1] then
+      return elect_all(c, call)
+    end
+    local topic, partition = changes.split_partition(call.args[1] or "")
+    if not partition or call.options.all then
+      client.fail(EXIT.USAGE, "elect: name a partition, such as orders/3, or use --all in its place")
     end
     local path = topic_path(topic, "partitions", partition)
     local row = c:call("GET", path)
@@ -405,6 +413,8 @@ verb{
       { topic_id = row.topic_id, accept_data_loss = true }, "electing a leader for " .. call.args[1], show_leader)
   end,
 }
+
+verb((require "veena.commands.accept_loss"))
 
 verb{
   name = "confirm",

@@ -147,7 +147,9 @@
 	X(WORKERS_TIMEOUT, 147, "workers timeout", cmd_workers_timeout, cmd_workers_timeout_type)                      \
 	X(MEMBER_WITHHOLD, 148, "member withhold", cmd_member_withhold, cmd_member_withhold_type)                      \
 	X(REPLICAS_SET_ASIDE, 149, "replicas set aside", cmd_replicas_evict, cmd_replicas_evict_type)                  \
-	X(RECOVERY_REHOLD, 150, "partition held again", cmd_recovery_rehold, cmd_recovery_rehold_type)
+	X(RECOVERY_REHOLD, 150, "partition held again", cmd_recovery_rehold, cmd_recovery_rehold_type)                 \
+	X(LOGS_LOST, 151, "logs lost", cmd_logs_lost, cmd_logs_lost_type)                                              \
+	X(LOSS_ACCEPT, 152, "loss accept", lost_log, lost_log_type)
 
 enum command_type {
 #define COMMAND_ENUM(name, number, text, tag, type) CMD_##name = (number),
@@ -156,7 +158,7 @@ enum command_type {
 };
 
 #define COMMAND_NARAD_MAX 37
-#define COMMAND_MAX 150 /* newest type this release applies: what a server reports as entry_types */
+#define COMMAND_MAX 152 /* newest type this release applies: what a server reports as entry_types */
 
 struct command_info {
 	unsigned type;                     /* enum command_type */

@@ -74,6 +74,12 @@ static const struct field lost_log_fields[] = {
 };
 const struct record_type lost_log_type = RECORD_TYPE("lost log", lost_log, lost_log_fields);
 
+static const struct field logs_lost_fields[] = {
+	FIELD(STR, cmd_logs_lost, member, "member", 0),
+	FIELD_SUB(RECORD_LIST, cmd_logs_lost, logs, "logs", 0, lost_log),
+};
+const struct record_type cmd_logs_lost_type = RECORD_TYPE("lost logs", cmd_logs_lost, logs_lost_fields);
+
 static const struct field broker_register_4_fields[] = {
 	FIELD_SUB(RECORD_PTR, cmd_broker_register, member, "member", 0, cmd_member_register),
 	FIELD(U32, cmd_broker_register, features, "features", 0),

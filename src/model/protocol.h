@@ -46,6 +46,15 @@ struct lost_log {
 };
 extern const struct record_type lost_log_type, cmd_broker_register_4_type;
 
+/* Record that these partitions have lost records with the member's logs. The Raft leader has selected them, so that
+ * rule can change without a new entry type. Only the topic's id is checked, because no later assignment undoes a loss.
+ */
+struct cmd_logs_lost {
+	struct str member;
+	struct record_list logs; /* of struct lost_log */
+};
+extern const struct record_type cmd_logs_lost_type;
+
 /* Register a broker. Without proof that it kept its data, it loses leadership and in-sync status. */
 struct cmd_broker_register {
 	const struct cmd_member_register *member;

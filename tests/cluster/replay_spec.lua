@@ -144,6 +144,7 @@ local function members(twice, node, sessions, register)
 	end
 	register("b1")
 	twice(PARTITION .. "elect", { "offline", 0 }, { topic_id = a.topic_id, accept_data_loss = true })
+	twice(PARTITION .. "accept-loss", { "offline", 0 }, { topic_id = a.topic_id })
 	twice("POST " .. path .. "/lost", { "b2" }, { accept_data_loss = true })
 end
 

@@ -17,7 +17,7 @@ return {
 	write_warnings = "warnings?:string[] affected_partitions?:uint{}",
 	planned = "intent|recovery",
 	intent = [[op topic? child? partition?:uint partitions?:uint children_detached?:string[] from? to? pin?:bool
-		unclean?:bool add? remove? id? cluster_addr? voter?:bool kind? version?:uint user?
+		unclean?:bool data_loss?:bool add? remove? id? cluster_addr? voter?:bool kind? version?:uint user?
 		topics_without_owner?:string[] remote? links?:string[] warnings?:string[] params?:any{}
 		replicas?:replica[] members?:string[] +policy_effects +loss]],
 
@@ -154,7 +154,7 @@ return {
 	topic_explanation = "index:uint partitions:explanation[]",
 	partition_explanation = "topic_explanation",
 	explanation = [[partition:uint state since?:uint code reason blocked_by?:blocker decision_id? next
-		last_change?:last_change violations?:violation[] ]],
+		records_lost_on? last_change?:last_change violations?:violation[] ]],
 	last_change = [[change at:uint index:uint message actor? policy?:policy_kind policy_version?:uint
 		layout_version?:uint goal?]],
 	violation = "goal message",

@@ -383,6 +383,18 @@ bool partition_has_stand_in(const struct place *p, const struct partition_facts 
 	return false;
 }
 
+/* If no replica is complete, as after a power cut, any that had caught up before may still have every record. */
+bool partition_depends_on(const struct place *p, struct str id)
+{
+	const struct fsm_replica *own = fsm_replicas_find(&p->set, id);
+	if (!own)
+		return str_eq(p->owner, id);
+	for (const struct fsm_replica *r = p->set.items; r < p->set.items + p->set.count; r++)
+		if (r != own && (fsm_replica_is_complete(own) ? fsm_replica_is_complete(r) : !r->coming))
+			return false;
+	return true;
+}
+
 /* The replica that is replaced stays until the new one is in sync, and while it leads. */
 static int on_add(const struct transition *t)
 {

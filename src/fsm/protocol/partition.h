@@ -108,6 +108,9 @@ int partition_check_early_handover(const struct place *p, const struct partition
 /* Does a member other than `id` have a complete replica that is not in doubt? It needs the faults. */
 bool partition_has_stand_in(const struct place *p, const struct partition_facts *facts, struct str id);
 
+/* Can committed records be gone from the partition because this member has lost its log? */
+bool partition_depends_on(const struct place *p, struct str id);
+
 /* Setting a broker aside leaves at least this many replicas in sync. */
 static inline int64_t partition_set_aside_floor(int64_t min_in_sync)
 {

@@ -53,4 +53,9 @@ MUST_CHECK int former_record(struct apply *a, const struct place *now, struct st
 /* Forgets the matching replicas that were removed up to this assignment version. */
 MUST_CHECK int former_release(struct apply *a, struct fsm_former filter, uint64_t version);
 
+/* losses.c */
+
+fsm_command_fn fsm_logs_lost, fsm_loss_accept;
+MUST_CHECK int losses_delete(struct apply *a, const struct place *p);
+
 #endif /* FSM_SERVING_SERVING_INTERNAL_H */

@@ -14,6 +14,7 @@
 #include "service/members/members.h"
 #include "service/members/refusals.h"
 #include "service/members/rollback.h"
+#include "service/partitions/losses.h"
 #include "service/write.h"
 
 #define SHUTDOWN_STALL_MS 8000 /* A shutdown fails if no leadership moves for this long. */
@@ -32,6 +33,7 @@ struct broker_write {
 	const struct svc_successor *successors;
 	bool legacy; /* The cluster still has 0.1.0 servers, so their entry types are used. */
 	enum command_type register_type;
+	struct cmd_logs_lost losses;
 	struct member_timing timing; /* The response must grant the lease that the entry records. */
 	struct fsm_broker broker;    /* As the entry is expected to leave it. */
 	uint32_t leads;              /* Leaderships that a shutdown still waits for. */
@@ -161,7 +163,12 @@ static enum svc_verdict plan_registration(struct svc_task *t, struct store_txn *
 		a->body.len -= strlen("}\n");
 		buf_printf(&a->body, ",\"registration\":%" PRIu64 "}\n", current);
 	}
-	return v;
+	if (v != SVC_VERDICT_OK)
+		return v;
+	/* A repeated request must not bring back a loss that an operator has accepted since. */
+	*rc =
+	    svc_losses_select(t, txn, member.id, is_running ? (struct record_list){ 0 } : body->lost_logs, &w->losses);
+	return *rc ? SVC_VERDICT_FAILED : SVC_VERDICT_OK;
 }
 
 static enum svc_verdict register_check(struct svc_task *t, struct store_txn *txn, struct svc_answer *a, int *rc)
@@ -192,6 +199,8 @@ static void register_build(struct svc_task *t, struct entry_builder *b)
 		entry_builder_add(b, CMD_MEMBER_REGISTER, &cmd);
 	else
 		entry_builder_add(b, w->register_type, &broker);
+	if (w->losses.logs.count)
+		entry_builder_add(b, CMD_LOGS_LOST, &w->losses);
 	svc_login_build(t, cmd.id, b);
 }
 

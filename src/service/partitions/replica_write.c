@@ -7,6 +7,7 @@
 #include "fsm/serving/serving.h"
 #include "service/members/members.h"
 #include "service/partitions/assignments.h"
+#include "service/partitions/losses.h"
 #include "service/topics/topics.h"
 #include "service/write.h"
 
@@ -20,6 +21,9 @@ struct replica_write {
 	const struct fsm_members *members; /* valid during a check */
 	struct cmd_leader_elect election;
 	struct cmd_replica_resign resignation;
+	struct cmd_logs_lost losses;
+	bool may_lose;     /* A replica that the election leaves out may have more acknowledged records. */
+	bool records_loss; /* The request reports lost records, so the partition need not be replicated. */
 	struct svc_topic_plan plan;
 	struct svc_copies *copies;
 };
@@ -57,15 +61,16 @@ static enum svc_verdict load(struct svc_task *t, struct store_txn *txn, struct s
 		return SVC_VERDICT_FAILED;
 	if (fsm_partition_is_held(txn, stored.name, c->partition))
 		return svc_write_refuse(t, FSM_RECOVERY_HOLD, "", a);
-	if (!stored.replicated)
+	fsm_topic_owner(&stored, c->partition, &c->owner);
+	if (!stored.replicated &&
+	    (stored.stateless || !w->records_loss || !str_eq(c->owner.owner, svc_session_member(t))))
 		return svc_write_refuse(t, stored.stateless ? FSM_STATELESS : FSM_NOT_REPLICATED, "", a);
-	if (c->set.count == 0)
+	if (stored.replicated && c->set.count == 0)
 		return svc_write_refuse(t, FSM_ASSIGNMENT_NOT_FOUND, "", a);
 	for (size_t i = 0; i < c->set.count; i++) {
 		c->set.items[i].id = arena_str(&t->arena, c->set.items[i].id);
 		c->set.items[i].replaces = arena_str(&t->arena, c->set.items[i].replaces);
 	}
-	fsm_topic_owner(&stored, c->partition, &c->owner);
 	c->owner.owner = arena_str(&t->arena, c->owner.owner);
 	c->owner.target = arena_str(&t->arena, c->owner.target);
 	w->copies = c;
@@ -165,8 +170,10 @@ static void leader_intents(struct svc_task *t, struct json_writer *w)
 	json_field_str(w, "from", wr->copies->owner.owner);
 	json_field_str(w, "to", wr->election.leader);
 	json_field_bool(w, "unclean", wr->election.unclean);
-	if (t->rq.op == SVC_LEADER_ELECT)
+	if (t->rq.op == SVC_LEADER_ELECT) {
+		json_field_bool(w, "data_loss", wr->may_lose);
 		fsm_write_replicas(w, &wr->copies->set);
+	}
 	json_end_object(w);
 }
 
@@ -221,6 +228,9 @@ static int choose_best(struct svc_task *t, struct store_txn *txn)
 		if (r->best || ((live & (1u << i)) && fsm_replica_is_complete(r)))
 			w->election = (struct cmd_leader_elect){ .leader = r->id, .unclean = r->best };
 	}
+	/* The choice loses nothing if the controller could have made it too. */
+	fsm_choose_best_replicas(w->members, &p.set, live, FSM_WAIT_FOR_ALL);
+	w->may_lose = w->election.unclean && !fsm_replicas_find(&p.set, w->election.leader)->best;
 	return rc;
 }
 
@@ -247,7 +257,7 @@ static enum svc_verdict elect_check(struct svc_task *t, struct store_txn *txn, s
 		return refuse_elect(
 		    t, "target_not_alive",
 		    "no live replica reported data; start one, or name a replica with `veena leader --unclean`", a);
-	if (w->election.unclean && !w->body.elect.accept_data_loss.value)
+	if (w->may_lose && !w->body.elect.accept_data_loss.value)
 		return refuse_elect(t, "data_loss",
 		                    "the best live replica may lack acknowledged records; start the other replicas, or "
 		                    "set accept_data_loss",
@@ -285,12 +295,22 @@ static enum svc_verdict resign_check(struct svc_task *t, struct store_txn *txn, 
 	const struct partition_resign *b = &w->body.resign;
 	enum svc_verdict v = svc_session_check(t, txn, svc_session_member(t), a, rc);
 
+	w->records_loss = b->data_lost.value && svc_write_entry_enabled(t, CMD_LOGS_LOST);
 	if (v == SVC_VERDICT_OK)
 		v = svc_write_require_entry(t, CMD_REPLICA_RESIGN, a);
 	if (v == SVC_VERDICT_OK)
 		v = load(t, txn, b->topic_id, a, rc);
 	if (v != SVC_VERDICT_OK)
 		return v;
+	if (w->records_loss) {
+		const struct lost_log log = { w->plan.topic.name, w->plan.topic.id, w->copies->partition };
+
+		*rc = svc_losses_select(t, txn, svc_session_member(t), (struct record_list){ &log, 1 }, &w->losses);
+		if (*rc != 0)
+			return SVC_VERDICT_FAILED;
+	}
+	if (w->copies->set.count == 0) /* A single owner has no status to give up. */
+		return SVC_VERDICT_OK;
 	/* Lost data stays lost in a newer epoch, in which the member may even have been elected. */
 	if (b->leader_epoch.value != w->copies->set.epoch && !b->data_lost.value)
 		return svc_write_refuse(t, FSM_STALE_EPOCH, "", a);
@@ -302,8 +322,11 @@ static void resign_build(struct svc_task *t, struct entry_builder *b)
 {
 	const struct replica_write *w = t->data;
 
-	svc_session_build(t, w->resignation.replica, b);
-	entry_builder_add(b, CMD_REPLICA_RESIGN, &w->resignation);
+	svc_session_build(t, svc_session_member(t), b);
+	if (w->copies->set.count)
+		entry_builder_add(b, CMD_REPLICA_RESIGN, &w->resignation);
+	if (w->losses.logs.count)
+		entry_builder_add(b, CMD_LOGS_LOST, &w->losses);
 }
 
 static void resign_answer(struct svc_task *t, raft_index index, struct svc_answer *a)

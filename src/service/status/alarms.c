@@ -35,6 +35,7 @@ const char *const svc_alarm_names[SVC_ALARM_COUNT] = {
 	[SVC_ALARM_CERTIFICATE_EXPIRED] = "certificate_expired",
 	[SVC_ALARM_CERTIFICATE_RELOAD_FAILED] = "certificate_reload_failed",
 	[SVC_ALARM_BROKER_FAULT] = "broker_fault",
+	[SVC_ALARM_RECORDS_LOST] = "records_lost",
 	[SVC_ALARM_LEADER_UNREACHABLE] = "leader_unreachable",
 	[SVC_ALARM_REPLICA_STALLED] = "replica_stalled",
 	[SVC_ALARM_LOAD_REPORT_MISSING] = "load_report_missing",

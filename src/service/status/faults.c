@@ -2,6 +2,7 @@
 #include <inttypes.h>
 
 #include "base/prom.h"
+#include "fsm/serving/losses.h"
 #include "fsm/serving/serving.h"
 #include "fsm/serving/withheld.h"
 #include "fsm/workers/names.h"
@@ -27,6 +28,20 @@ static void raise_finding(struct finding *f, enum svc_alarm code, const char *ad
 	buf_fini(&f->text);
 }
 
+/* Followers also accuse a leader that cannot read its log. Its own fault explains that better than the network. */
+static bool next_unexplained(struct store_txn *txn, struct fsm_place_iter *it, enum replica_condition condition,
+                             struct fsm_place *at)
+{
+	struct fsm_replicas set;
+
+	while (fsm_place_next(it, at) == 0)
+		if (condition != REPLICA_ACCUSES || fsm_get_replicas(txn, at->topic, at->partition, &set) != 0 ||
+		    set.count == 0 ||
+		    !fsm_get_condition(txn, REPLICA_FAILED, set.items[0].id, at->topic, at->partition, NULL))
+			return true;
+	return false;
+}
+
 static void find_condition(struct store_txn *txn, const struct fsm_member *m, enum replica_condition condition,
                            struct finding *f)
 {
@@ -36,8 +51,8 @@ static void find_condition(struct store_txn *txn, const struct fsm_member *m, en
 	struct fsm_place at;
 
 	if (fsm_has_reported(&m->observed, condition) && fsm_conditions_open(&it, txn, condition, m->id) == 0 &&
-	    fsm_place_next(&it, &at) == 0 && fsm_get_condition(txn, condition, m->id, at.topic, at.partition, &c) &&
-	    f->members++ == 0) {
+	    next_unexplained(txn, &it, condition, &at) &&
+	    fsm_get_condition(txn, condition, m->id, at.topic, at.partition, &c) && f->members++ == 0) {
 		buf_printf(&f->text, STR_FMT " cannot %s " STR_FMT "/%" PRIu32, STR_ARG(m->id),
 		           condition == REPLICA_ACCUSES ? "reach the leader of" : "serve", STR_ARG(at.topic),
 		           at.partition);
@@ -76,6 +91,31 @@ static void find_flapping_workers(struct store_txn *txn, struct finding *f)
 	}
 }
 
+static void raise_losses(struct store_txn *txn, svc_alarm_fn *fn, void *arg)
+{
+	struct fsm_place_iter it = { 0 };
+	struct fsm_place first, at;
+	struct buf text = { 0 };
+	struct str member;
+	size_t others = 0;
+
+	if (fsm_losses_open(&it, txn) == 0 && fsm_place_next(&it, &first) == 0 &&
+	    fsm_get_loss(txn, first.topic, first.partition, &member)) {
+		while (fsm_place_next(&it, &at) == 0)
+			others++;
+		buf_printf(&text,
+		           "the only complete replica of " STR_FMT "/%" PRIu32 ", on " STR_FMT ", has lost records",
+		           STR_ARG(first.topic), first.partition, STR_ARG(member));
+		if (others)
+			buf_printf(&text, " (and %zu other partition%s)", others, others == 1 ? "" : "s");
+		buf_printf(&text, "; once you have dealt with that, run `veena accept-loss " STR_FMT "`",
+		           STR_ARG(first.topic));
+		fn(arg, SVC_ALARM_RECORDS_LOST, buf_cstr(&text), 0);
+	}
+	fsm_place_close(&it);
+	buf_fini(&text);
+}
+
 void svc_fault_alarms(struct svc *s, struct store_txn *txn, const struct fsm_members *members, svc_alarm_fn *fn,
                       void *arg)
 {
@@ -104,6 +144,7 @@ void svc_fault_alarms(struct svc *s, struct store_txn *txn, const struct fsm_mem
 	/* Health lists this alarm for each server that raises it, and only the leader knows of waits. */
 	if (slow.members == 0 && svc_node_status(s, NULL)->role == RAFT_LEADER)
 		find_set_aside(members, &slow);
+	raise_losses(txn, fn, arg);
 	raise_finding(&failed, SVC_ALARM_BROKER_FAULT, "; see `veena members`", fn, arg);
 	raise_finding(&slow, SVC_ALARM_REPLICA_STALLED, "", fn, arg);
 	raise_finding(&unreachable, SVC_ALARM_LEADER_UNREACHABLE, "; check the network between the brokers", fn, arg);

@@ -11,6 +11,7 @@
 #include "fsm/members/drains.h"
 #include "fsm/partitions/assignments.h"
 #include "fsm/recovery/recovery.h"
+#include "fsm/serving/losses.h"
 #include "fsm/serving/serving.h"
 #include "fsm/serving/withheld.h"
 #include "service/members/remedy.h"
@@ -215,7 +216,7 @@ static void explain_missing_log_end(struct why *y)
 	why_set_next(
 	    y, POLICY_FAILOVER,
 	    "the best log is elected once every replica has reported its log end; start the missing brokers, or "
-	    "run `veena elect` to choose among the live ones");
+	    "run `veena elect --all` to choose among the live ones");
 }
 
 static void explain_leaderless(struct why *y)
@@ -433,6 +434,8 @@ static void put(const struct why *y, const char *state, struct json_writer *w)
 		fsm_write_fault(w, y->fault);
 		json_end_object(w);
 	}
+	if (y->lost_on.len)
+		json_field_str(w, "records_lost_on", y->lost_on);
 	if (y->word.id[0])
 		json_field_cstr(w, "decision_id", y->word.id);
 	json_field_cstr(w, "next", y->next);
@@ -447,6 +450,17 @@ static void explain_held(struct why *y)
 	y->code = "recovery_hold";
 	snprintf(y->reason, sizeof(y->reason), "the state was restored, and brokers may store a newer log");
 	snprintf(y->next, sizeof(y->next), "run `veena recovery status`");
+}
+
+static void explain_loss(struct why *y)
+{
+	y->code = "records_lost";
+	snprintf(y->reason, sizeof(y->reason),
+	         "the only complete replica, on " STR_FMT ", has lost records, and their offsets may be used again",
+	         STR_ARG(y->lost_on));
+	snprintf(y->next, sizeof(y->next),
+	         "recover the records from elsewhere if you can, then run `veena accept-loss " STR_FMT "/%" PRIu32 "`",
+	         STR_ARG(y->topic->name), y->partition);
 }
 
 static void explain_reversible_cause(struct why *y)
@@ -474,6 +488,8 @@ static int explain(struct why *y, struct json_writer *w)
 		return rc;
 	y->cause_text = y->cause.change ? svc_describe_cause(y->txn, &y->cause, &y->svc->arena) : NULL;
 	y->since_ms = fsm_time_of(y->svc->shared->fsm, fsm_index_of_version(y->txn, y->o.version));
+	if (!fsm_get_loss(y->txn, y->topic->name, y->partition, &y->lost_on))
+		y->lost_on = STR_LIT("");
 	if (y->topic->stateless)
 		why_explain_shard(y, fault);
 	else if (fsm_partition_is_held(y->txn, y->topic->name, y->partition))
@@ -486,6 +502,8 @@ static int explain(struct why *y, struct json_writer *w)
 		explain_leader_fault(y, fault);
 	else if (y->o.target.len == 0 && is_down(y, y->o.owner))
 		explain_dead_owner(y);
+	else if (y->lost_on.len)
+		explain_loss(y);
 	else if (moves.count == 0)
 		why_explain_placed(y);
 	else if (!explain_follower_fault(y))

@@ -26,6 +26,7 @@ struct why {
 	const char *code;
 	struct svc_last_word word; /* id "": no policy said anything of it */
 	char reason[700], next[400];
+	struct str lost_on; /* See fsm_get_loss. */
 	struct str blocker;
 	struct fsm_fault fault; /* the blocker's */
 	uint64_t since_ms;      /* Unix; 0 = not known */

@@ -69,7 +69,8 @@ function damage.position_or_unknown(node, name)
   elseif not damage.record(node, name.key, result) then
     error(result, 0)
   end
-  return 1, 2, { epochs = { { epoch = 1, start = 1 } }, unreplicated = true }
+  -- The writer keeps the damaged logs of two brokers from matching each other.
+  return 1, 2, { epochs = { { epoch = 1, start = 1, writer = node.id } }, unreplicated = true }
 end
 
 return damage

@@ -22,7 +22,10 @@ func (m *Member) ReportDamage(p Partition, err error) { m.damage.record(p, err) 
 
 // unknownPosition stands for a damaged log in an inventory. No real log starts epoch 1 at offset 1, so veena cannot take
 // this one for a prefix of another, and keeps it. See rule 31 of the protocol.
-var unknownPosition = Position{End: 2, Runs: []Run{{Stamp{Epoch: 1, Unreplicated: true}, 1}}}
+func unknownPosition(member string) Position {
+	// The writer keeps the damaged logs of two brokers from matching each other.
+	return Position{End: 2, Runs: []Run{{Stamp{Epoch: 1, Writer: member, Unreplicated: true}, 1}}}
+}
 
 // damagedLogs has the first error of each damaged log. A call that succeeds says nothing about the damaged record, so an
 // entry outlasts roles and sessions, until the log is replaced or deleted.

@@ -197,7 +197,7 @@ func (m *Member) sendInventory(ctx context.Context, a sendInventory) error {
 	for _, p := range stored {
 		position, err := m.broker.Position(p)
 		if m.damage.record(p, err) {
-			position = unknownPosition
+			position = unknownPosition(m.config.ID)
 		} else if err != nil {
 			return fmt.Errorf("%s: %w", p, err)
 		}

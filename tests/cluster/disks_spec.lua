@@ -1,0 +1,314 @@
+-- Both example brokers on disks that fill up, damage a log or lose one, and after a power cut.
+
+local harness = require "cluster.harness"
+local shell = require "cluster.shell"
+local proc = harness.proc
+
+local VEENA = os.getenv("VEENA") or "build/veena"
+local CLUSTER = { nodes = 1, alone = true, flags = { "--own-partitions", "off" } }
+local ISOLATE = "unshare --map-root-user --mount"
+
+local function eventually(what, condition) return harness.eventually(20000, what, condition) end
+
+local function read(path)
+	local file <close> = io.open(path, "rb")
+	return file and file:read("a")
+end
+
+local Fleet = {}
+Fleet.__index = Fleet
+
+function Fleet:start(id)
+	local url = "http://127.0.0.1:" .. self.node.http_port
+	local argv = { VEENA, "--url", url, "run", "contrib/datanode/datanode.lua", "--id", id, "--root", self.root }
+	if self.is_go then -- The server's port is free on every other loopback address.
+		argv = { VEENA:gsub("[^/]*$", "") .. "example-broker", "serve", "--id", id, "--dir", self.root .. "/" .. id,
+			"--url", url, "--listen", ("127.0.1.%s:%d"):format(id:sub(2), self.node.http_port) }
+	end
+	argv.out = ("%s/%s.out"):format(self.c.dir, id)
+	os.remove(argv.out)
+	self.pids[id] = self.c:spawn(argv)
+	eventually(id .. " registers", function() return (read(argv.out) or ""):find("registered"), read(argv.out) end)
+end
+
+function Fleet:stop(id, signal)
+	proc.kill(self.pids[id], signal or proc.SIGTERM)
+	local status = proc.wait(self.pids[id], 40000)
+	assert(signal or status == 0, read(("%s/%s.out"):format(self.c.dir, id)))
+end
+
+function Fleet:partition(topic) return self.node:get("/v1/topics/" .. topic .. "/partitions/0", 200).json end
+
+function Fleet:path(id, topic)
+	return ("%s/%s/%s%s-%s-0.log"):format(self.root, id, self.is_go and "" or "live/", topic, self.ids[topic])
+end
+
+function Fleet:count(id, topic) return select(2, (read(self:path(id, topic)) or ""):gsub("\n", "")) end
+
+-- Adds at least five records on these brokers. The data node writes by itself.
+function Fleet:write(topic, ...)
+	local before = self:count(..., topic)
+	if self.is_go then self.sh:ok(("seq 5 | example-broker produce %s 0"):format(topic)) end
+	for _, id in ipairs { ... } do
+		eventually(id .. " stores the records", function() return self:count(id, topic) >= before + 5 end)
+	end
+end
+
+function Fleet:create(topic, ...)
+	local body = { name = topic, partitions = 1, replicas = select("#", ...) }
+	self.ids[topic] = self.node:post("/v1/topics", body, 201).json.id
+	self:write(topic, ...)
+end
+
+-- Overwrites the first byte of the third record.
+function Fleet:damage(id, topic)
+	local file <close> = assert(io.open(self:path(id, topic), "r+b"))
+	assert(file:seek("set", #file:read("L") + #file:read("L")) and file:write("#"))
+end
+
+function Fleet:is_damaged(id, topic) return read(self:path(id, topic)):find("\n#") ~= nil end
+
+function Fleet:health() return self.node:get("/v1/health").body end
+
+function Fleet:wait_health(pattern)
+	eventually("health shows " .. pattern, function() return self:health():find(pattern), self:health() end)
+end
+
+function Fleet:wait_repaired(id, topic)
+	eventually(id .. " is repaired", function()
+		local health = self:health()
+		return not (self:is_damaged(id, topic) or health:find("broker_fault") or health:find('"code":"under_replicated"')),
+			health
+	end)
+end
+
+local function begin(c, is_go, brokers, root)
+	local f = setmetatable({ c = c, node = c.nodes[1], sh = shell(c), is_go = is_go, root = root or c.dir .. "/disks",
+		pids = {}, ids = {} }, Fleet)
+	f.node:patch("/v1/settings", { failover_after_s = 4 }, 200)
+	f.node:post("/v1/control/rebalance/pause", { reason = "test" }, 200)
+	for i = 1, brokers do f:start("b" .. i) end
+	return f
+end
+
+-- Returns the path of a small file system, which ends with the process that has mounted it.
+local function small_disk(c)
+	local dir = c.dir .. "/small"
+	local script = "mkdir $0 && mount -t tmpfs -o size=2m none $0 && touch $0/mounted && exec sleep 600"
+	local pid = c:spawn { "sh", "-c", ("exec %s sh -c '%s' %s"):format(ISOLATE, script, dir), out = dir .. ".out" }
+	local root = ("/proc/%d/root%s"):format(pid, dir)
+	eventually("the disk is mounted", function() return read(root .. "/mounted"), read(dir .. ".out") end)
+	return root
+end
+
+for _, name in ipairs { "the example broker", "the data node" } do
+	local is_go = name == "the example broker"
+
+	describe(name, function()
+		if os.execute(ISOLATE .. " mount -t tmpfs none /tmp 2>/dev/null") then
+			harness.case("restarts on a full disk, and deletes a topic at once", CLUSTER, function(c)
+				local f = begin(c, is_go, 1, small_disk(c))
+				f:create("kept", "b1")
+				f:create("big", "b1")
+				for _, signal in ipairs { proc.SIGKILL, false } do
+					f.sh:exits(1, ("cat /dev/zero >>%s/filler"):format(f.root), "No space")
+					f:stop("b1", signal)
+					f.sh:exits(1, ("cat /dev/zero >>%s/filler"):format(f.root), "No space")
+					f:start("b1")
+				end
+				f.sh:exits(1, ("cat /dev/zero >>%s/filler"):format(f.root), "No space")
+				f.ids.new = f.node:post("/v1/topics", { name = "new", partitions = 1, replicas = 1 }, 201).json.id
+				if is_go then
+					f.sh:ok("example-broker consume kept 0", "4\n5\n")
+					f.sh:start("echo waiting | example-broker produce new 0")
+				end
+				f:wait_health("b1 cannot serve[^}]*/small/b1/[^}]*o space left")
+				f.sh:ok("veena --yes topics delete big")
+				eventually("the log is deleted", function() return not read(f:path("b1", "big")) end)
+				f:write("new", "b1")
+			end)
+		else
+			pending("restarts on a full disk: this needs a user namespace")
+		end
+
+		harness.case("keeps a damaged log until it has a complete replacement", CLUSTER, function(c)
+			local f = begin(c, is_go, 2)
+			f:create("t", "b1", "b2")
+			f:stop("b1")
+			f:stop("b2")
+			local intact = read(f:path("b2", "t")):match(("[^\n]*\n"):rep(5))
+			f:damage("b1", "t")
+			f:start("b1")
+			f:wait_health("b1 cannot serve t/0: damaged log")
+			f:create("other", "b1")
+			assert.is_true(f:is_damaged("b1", "t"))
+			f:start("b2")
+			f:wait_repaired("b1", "t")
+			assert.equal(intact, read(f:path("b1", "t")):sub(1, #intact))
+			assert.not_matches("records_lost", f:health())
+		end)
+
+		harness.case("shows a lost only copy until the loss is accepted", CLUSTER, function(c)
+			local f = begin(c, is_go, 1)
+			f:create("t", "b1")
+			f:create("u", "b1")
+			f:stop("b1")
+			assert(os.remove(f:path("b1", "t")) and os.remove(f:path("b1", "u")))
+			f:start("b1")
+			f:write("t", "b1")
+			f:stop("b1")
+			f:start("b1")
+			f:wait_health("t/0, on b1, has lost records %(and 1 other partition%)")
+			eventually("why explains it", function() return f.sh:ok("veena why t/0"):find("accept%-loss t/0") end)
+			f.sh:ok("veena accept-loss t", "accepted the loss in t/0")
+			f.sh:ok("veena accept-loss t/0", "no loss")
+			f:wait_health("u/0, on b1, has lost records;")
+			f.sh:ok("veena --yes topics delete u")
+			assert.not_matches("records_lost", f:health())
+		end)
+
+		harness.case("reports its other logs after a restore, and keeps the damaged one", CLUSTER, function(c)
+			local f = begin(c, is_go, 2)
+			f:create("t", "b1", "b2")
+			f:create("other", "b1", "b2")
+			f.sh:ok("veena backup saved")
+			f:stop("b1")
+			f:damage("b1", "t")
+			f.node:kill()
+			f.node:wipe()
+			f.sh:ok("veena --yes restore saved --data " .. f.node.data)
+			f.node:start():wait_ready()
+			f:start("b1")
+			f:write("other", "b1", "b2")
+			f.sh:exits(1, "veena --yes recovery finish", "accept")
+			assert.is_true(f:is_damaged("b1", "t"))
+		end)
+	end)
+end
+
+describe("a leader that finds damage in a read", function()
+	harness.case("hands over, and is repaired", CLUSTER, function(c)
+		local f = begin(c, true, 2)
+		f:create("t", "b1", "b2")
+		f:damage("b1", "t")
+		eventually("a read reaches the damage", function()
+			f.sh:start("veena leader t/0 b1")()
+			f.sh:ok("example-broker consume t 0", "3\n4\n")
+			return read(c.dir .. "/b1.out"):find("repaired")
+		end)
+		f:wait_repaired("b1", "t")
+	end)
+
+	harness.case("keeps its intact follower while it cannot hand over", CLUSTER, function(c)
+		local f = begin(c, true, 2)
+		f:create("t", "b1", "b2")
+		f.node:post("/v1/control/failover/pause", { reason = "test" }, 200)
+		local leader = f:partition("t").owner_id
+		local follower = leader == "b1" and "b2" or "b1"
+		f:damage(leader, "t")
+		f.sh:exits(1, "example-broker consume --timeout 3s t 0")
+		f:wait_health(leader .. " cannot serve t/0: damaged log")
+		f.node:patch("/v1/topics/t", { replicas = 1, min_in_sync = 1 }, 409)
+		f.node:post("/v1/topics/t/partitions/0/replicas", { topic_id = f.ids.t, remove = follower }, 409)
+		f.node:post("/v1/control/failover/resume", {}, 200)
+		f:wait_repaired(leader, "t")
+	end)
+
+	harness.case("serves what it can if it has the only copy", CLUSTER, function(c)
+		local f = begin(c, true, 1)
+		f:create("t", "b1")
+		f:damage("b1", "t")
+		local damaged = read(f:path("b1", "t"))
+		local function expect(command, pattern)
+			eventually(command, function()
+				local out = f.sh:exits(1, command)
+				return out:find(pattern), out
+			end)
+		end
+		expect("example-broker consume --timeout 1s t 0", "1\n%d\n.*damaged log")
+		f.sh:ok("example-broker consume --from 3 t 0", "5\n")
+		f:wait_health("b1 cannot serve t/0: damaged log: record 2")
+		f:stop("b1", proc.SIGKILL)
+		f:start("b1")
+		expect("example-broker consume --timeout 1s t 0", "^1\n%d\n.*damaged log")
+		expect("echo more | example-broker produce --timeout 1s t 0", "takes no writes")
+		assert.equal(damaged, read(f:path("b1", "t")))
+	end)
+end)
+
+describe("a replicated partition", function()
+	harness.case("shows a loss if the other replica had fallen out of sync", CLUSTER, function(c)
+		local f = begin(c, true, 2)
+		f:create("t", "b1", "b2")
+		f.node:patch("/v1/topics/t", { min_in_sync = 1 }, 200)
+		f:stop("b2")
+		f:write("t", "b1")
+		f:stop("b1")
+		assert(os.remove(f:path("b1", "t")))
+		f:start("b1")
+		f:wait_health("t/0, on b1, has lost records")
+	end)
+end)
+
+describe("an owner that discards its log", function()
+	harness.case("has the loss recorded, which no other broker can do", CLUSTER, function(c)
+		local node = c.nodes[1]
+		local function register(id)
+			local r = node:post("/v1/cluster/members", { id = id, addr = "127.0.0.1:1" }, 201)
+			return { ["X-Veena-Session"] = id .. ":" .. r.json.session }
+		end
+		local owner = register("b1")
+		local id = node:post("/v1/topics", { name = "t", partitions = 1, replicas = 1 }, 201).json.id
+		local path, body = "/v1/topics/t/partitions/0/resign", { topic_id = id, leader_epoch = 0, data_lost = true }
+		node:post(path, body, 409, register("b2"))
+		node:post(path, { topic_id = id, leader_epoch = 0 }, 409, owner)
+		assert.not_matches("records_lost", node:get("/v1/health").body)
+		node:post(path, body, 200, owner)
+		assert.equal("b1", node:get("/v1/why/topics/t", 200).json.partitions[1].records_lost_on)
+	end)
+end)
+
+describe("veena elect --all", function()
+	local function prepare(c)
+		local f = begin(c, true, 3)
+		for _, topic in ipairs { "t", "u", "v" } do f:create(topic, "b1", "b2", "b3") end
+		return f, function()
+			f.node:kill()
+			for id in pairs(f.pids) do f:stop(id, proc.SIGKILL) end
+			f.node:start():wait_ready()
+			f:start("b1")
+			f:start("b2")
+		end
+	end
+
+	harness.case("needs --accept-data-loss while a replica is missing", CLUSTER, function(c)
+		local f, cut = prepare(c)
+		cut()
+		local out = f.sh:ok("veena elect --all --dry-run")
+		assert.equal(3, select(2, out:gsub("b3 +may lose records", "")), out)
+		f.sh:exits(1, "veena --yes elect --all", "--accept-data-loss")
+		assert.equal("leaderless", f:partition("t").state)
+		f.sh:ok("veena --yes elect --all --accept-data-loss", "elected 3 of 3")
+		f.sh:ok("example-broker consume v 0", "4\n5\n")
+		f.sh:ok("veena elect --all --json", '{"partitions":[]}')
+		f.sh:exits(2, "veena elect t/0 --all")
+	end)
+
+	harness.case("gets past a damaged replica, which is then repaired", CLUSTER, function(c)
+		local f, cut = prepare(c)
+		cut()
+		f:damage("b3", "t")
+		f:start("b3")
+		assert.matches("t/0 [^\n]*b3 +may lose records", f.sh:ok("veena --yes elect --all --accept-data-loss"))
+		f:wait_repaired("b3", "t")
+		assert.is_true(f:count("b3", "t") >= 5)
+	end)
+
+	harness.case("needs no flag once every replica has reported", CLUSTER, function(c)
+		local f, cut = prepare(c)
+		f.node:post("/v1/control/failover/pause", { reason = "test" }, 200)
+		cut()
+		f:start("b3")
+		assert.matches("loses nothing", f.sh:ok("veena elect --all", "elected 3 of 3"))
+	end)
+end)

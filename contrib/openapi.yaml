@@ -2507,6 +2507,35 @@ paths:
         "4XX": { $ref: "#/components/responses/error" }
         "5XX": { $ref: "#/components/responses/error" }
       tags: [topics]
+  "/v1/topics/{topic}/partitions/{partition}/accept-loss":
+    post:
+      operationId: loss_accept
+      summary: "Accept that a partition has lost records"
+      description: "Permission: admin. Any node forwards this request to the leader."
+      parameters:
+        - { name: topic, in: path, description: "Topic name", required: true, schema: { type: string } }
+        - name: partition
+          in: path
+          description: "Partition index"
+          required: true
+          schema: { type: integer, format: int64, maximum: 2147483647, minimum: 0 }
+        - { $ref: "#/components/parameters/idempotency_key" }
+      requestBody:
+        content: { application/json: { schema: { $ref: "#/components/schemas/loss_accept" } } }
+        required: true
+      responses:
+        "204":
+          description: Done
+          headers:
+            ETag: { $ref: "#/components/headers/ETag" }
+            Idempotency-Replayed: { $ref: "#/components/headers/Idempotency-Replayed" }
+            X-Veena-Applied: { $ref: "#/components/headers/X-Veena-Applied" }
+            X-Veena-Cluster: { $ref: "#/components/headers/X-Veena-Cluster" }
+            X-Veena-Index: { $ref: "#/components/headers/X-Veena-Index" }
+            X-Veena-Node: { $ref: "#/components/headers/X-Veena-Node" }
+        "4XX": { $ref: "#/components/responses/error" }
+        "5XX": { $ref: "#/components/responses/error" }
+      tags: [topics]
   "/v1/topics/{topic}/partitions/{partition}/elect":
     post:
       operationId: leader_elect
@@ -3887,6 +3916,7 @@ components:
         next: { type: string }
         partition: { type: integer, format: int64, minimum: 0 }
         reason: { type: string }
+        records_lost_on: { type: string }
         since: { type: integer, format: int64, minimum: 0 }
         state: { type: string }
         violations: { type: array, items: { $ref: "#/components/schemas/violation" } }
@@ -3952,6 +3982,7 @@ components:
         child: { type: string }
         children_detached: { type: array, items: { type: string } }
         cluster_addr: { type: string }
+        data_loss: { type: boolean }
         dropped_goals: { type: array, items: { type: string } }
         from: { type: string }
         id: { type: string }
@@ -4126,6 +4157,11 @@ components:
       type: object
       properties: { logins: { type: array, items: { $ref: "#/components/schemas/login" } } }
       required: [logins]
+    loss_accept:
+      type: object
+      additionalProperties: false
+      properties: { topic_id: { type: string, description: "Fail unless the topic has this id" } }
+      required: [topic_id]
     lost_log:
       type: object
       additionalProperties: false

@@ -30,7 +30,7 @@ end
 local function list_running(c)
   local running = {}
   for _, m in ipairs(c:call("GET", "/v1/cluster/members?consistency=leader").members) do
-    if m.status == "alive" and (m.broker_status or "active") == "active" and not m.fault then
+    if m.status == "alive" and (m.broker_status or "active") == "active" then
       running[m.id] = m
     end
   end
@@ -40,11 +40,12 @@ end
 -- After a power cut, a broker that stays down counts as running until its lease ends, and its partitions are not
 -- offline yet. So wait until each broker has either sent another heartbeat or been found silent.
 local function wait_for_brokers(c)
-  local before = list_running(c)
+  local started = term.monotonic()
   while true do
+    local waited_s = math.floor(term.monotonic() - started)
     local running, is_known = list_running(c), true
-    for id, m in pairs(running) do
-      if m.kind == "broker" and before[id] and before[id].last_heartbeat == m.last_heartbeat then
+    for _, m in pairs(running) do
+      if m.kind == "broker" and m.heartbeat_age_seconds >= waited_s then
         is_known = false
       end
     end
@@ -93,7 +94,7 @@ end
 local function plan(c)
   io.stderr:write("waiting for heartbeats, leases and log ends\n")
   local running = wait_for_brokers(c)
-  local reports_due = term.now() + REPORTS_S
+  local reports_due = term.monotonic() + REPORTS_S
   while true do
     local choices, must_wait = {}, false
     for _, a in ipairs((c:pages("/v1/assignments", { health = "offline", consistency = "leader" }, "assignments"))) do
@@ -101,7 +102,7 @@ local function plan(c)
       if choice and choice.code ~= "already_owner" then
         table.insert(choices, choice)
         must_wait = must_wait or choice.code == "lease_active"
-          or term.now() < reports_due and awaits_report(choice, a, running)
+          or term.monotonic() < reports_due and awaits_report(choice, a, running)
       end
     end
     if not must_wait then

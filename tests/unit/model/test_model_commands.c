@@ -172,8 +172,8 @@ static const struct {
 	  "reason? reason_ms? restarted_ms? crashed_ms?}" },
 	{ 149, "replicas set aside", "topic partitions" },
 	{ 150, "partition held again", "topic expect_id? partition version member is_chosen?" },
-	{ 151, "logs lost", "member logs" },
-	{ 152, "loss accept", "topic topic_id partition" },
+	{ 151, "logs lost", "member logs{topic topic_id? partition}" },
+	{ 152, "loss accept", "topic topic_id? partition" },
 };
 
 static void describe(const struct record_type *t, struct buf *out)

@@ -226,9 +226,10 @@ void ledger_on_ack(const struct broker *b, int p, uint32_t end)
 		strand(p, log, agreed, end);
 		return;
 	}
-	/* Nor can a rehold fence a leader that writes without a lease. */
-	if (b->process.view->step < l->rehold_step && !l->suspended &&
-	    b->process.view->partitions[p].write_without_lease) {
+	/* Nor can a rehold fence a leader that writes without a lease, or a rollback end a lease from before it. */
+	const struct metadata *view = b->process.view;
+	if ((view->step < l->rehold_step && !l->suspended && view->partitions[p].write_without_lease) ||
+	    (view->rolled_back && agreed < l->acked.end)) {
 		strand(p, log, agreed, end);
 		return;
 	}

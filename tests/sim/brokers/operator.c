@@ -373,6 +373,9 @@ static bool has_own_record(struct str item)
 			continue;
 		const struct record_log *log = &b->disk.partitions[p].log;
 		const struct broker *leader = &fleet.brokers[assignment_of(p)->leader];
+		/* With `quorum_acks`, no report can show that such a log has none. */
+		if (fleet.quorum_acks && log_last_epoch(log) < log_last_epoch(&leader->disk.partitions[p].log))
+			return true;
 		return log_common_end(&leader->disk.partitions[p].log, log->records, log->end) < log->end;
 	}
 	return false;

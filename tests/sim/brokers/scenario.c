@@ -133,13 +133,51 @@ static bool move_to_newcomer(void)
 	return false;
 }
 
+/* Make that broker the leader of a replicated partition, until it has acknowledged a write. */
+static bool hand_over_to_newcomer(void)
+{
+	const int p = fleet.metadata->first_partition[0];
+	if (p < 0)
+		return false;
+	const struct assignment_state *a = &fleet.metadata->partitions[p];
+	if (a->leader == newcomer)
+		return ledger_last_acked_id(p) > moved_record_id;
+	moved_record_id = fleet.last_record_id;
+	if (a->min_in_sync > 1)
+		call_send(NULL, SVC_TOPIC_ALTER, p, NULL, "{\"min_in_sync\":1}");
+	else if (set_has(a->in_sync, newcomer))
+		operator_hand_over(&fleet.brokers[newcomer], p);
+	else if (!set_has(a->replicas, newcomer))
+		call_send(NULL, SVC_REPLICAS_SET, p, NULL, "{\"topic_id\":\"%s\",\"add\":\"%s\"}",
+		          fleet.partitions[p].topic_id, fleet.brokers[newcomer].name);
+	return false;
+}
+
+/* It then writes alone, and crashes. With `quorum_acks`, its log has the most records but may look like a prefix. */
+static void hide_records_on_newcomer(void)
+{
+	if (!world_wait(hand_over_to_newcomer, 4000))
+		return;
+	world_pass(SECOND);
+	for (int i = 0; i < fleet.count; i++)
+		if (i != newcomer)
+			fault_begin_outage(&fleet.brokers[i], PAUSED, 3 * SECOND);
+	world_pass(2 * SECOND + world_draw(SECOND));
+	fault_crash(&fleet.brokers[newcomer], SECOND);
+}
+
+static bool hides_records(void)
+{
+	return fleet.quorum_acks && newcomer != NOBODY && plan_draw("hidden records", 4);
+}
+
 static void grow_fleet(void)
 {
 	for (int i = 0; i < fleet.count; i++)
 		if (!set_has(founders, i))
 			fault_begin_outage(&fleet.brokers[i], DOWN, 0);
 	operator_create(LATE_TOPIC);
-	if (newcomer != NOBODY)
+	if (newcomer != NOBODY && !hides_records())
 		world_wait(move_to_newcomer, 4000);
 }
 
@@ -187,6 +225,8 @@ static void inject_faults(enum disaster disaster)
 	if (!fleet.quiet)
 		strike_start();
 	world_pass(third_us);
+	if (hides_records())
+		hide_records_on_newcomer();
 	if (disaster != NO_DISASTER && !fleet.calm && plan_one_in("create on demand", 3))
 		world_at(0, create_on_demand, 0, 0, NULL);
 	if (disaster == RESTORE)
@@ -339,10 +379,10 @@ static const struct sim_known_fault faults[] = {
 	{ "late-start-replaces", 27 },
 	{ "new-disk-ignores-lease", 3000005 },
 	{ "new-disk-ignores-replicas", 17000021 },
-	{ "removal-forgets-former", 1 },
-	{ "resume-forgets-former", 1 },
-	{ "checkpoint-is-log-end", 1 },
-	{ "rehold-trusts-old-reports", 1 },
+	{ "removal-forgets-former", 356 },
+	{ "resume-forgets-former", 293 },
+	{ "checkpoint-is-log-end", 1116 },
+	{ "rehold-trusts-old-reports", 135 },
 };
 
 const struct sim_scenario brokers_scenario = {

@@ -79,8 +79,11 @@ bool takeover_advance(struct broker *b, int p, uint64_t epoch)
 		*t = (struct takeover){ .epoch = epoch, .read = set_of(b->number) };
 	if (!t->is_done && !t->is_asking) {
 		t->is_asking = true;
-		call_send(b, SVC_CONFIRM_PARTITION, p, on_listed, "%s", "")->request.id =
-		    str_of(fleet.partitions[p].topic_id);
+		struct call *c = call_send(b, SVC_CONFIRM_PARTITION, p, on_listed, "%s", "");
+		c->request.id = str_of(fleet.partitions[p].topic_id);
+		/* This deletes nothing, so it names the cluster that the broker serves, as the Lua library does. */
+		c->request.cluster = arena_str(&fleet.arena, str_of(b->process.cluster));
+		c->request.seen_index = 0;
 	}
 	return t->is_done;
 }

@@ -123,6 +123,13 @@ uint32_t broker_last_features(struct store_txn *txn, struct str id)
 	return store_get(txn, STORE_X_BROKER, id, &row) == 0 && row.len == ROW_SIZE ? get_le32(row.p + 4) : 0;
 }
 
+uint32_t broker_awaited_features(struct apply *a, struct str id)
+{
+	if (format_of(a) < FSM_FORMAT_5 || !fsm_member_missed_restore(a->txn, id))
+		return 0;
+	return broker_last_features(a->txn, id);
+}
+
 /* What a restored state knows about a member may be older than the member's disk. Since the backup, the disk may have
  * been replaced, and a removed id may have come back. Such a broker must be able to report its data. */
 static int admit(struct apply *a, const struct cmd_broker_register *c, const struct member_row *row)

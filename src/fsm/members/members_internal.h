@@ -83,6 +83,8 @@ MUST_CHECK int broker_finish_stop(struct apply *a, struct str id);
 MUST_CHECK int broker_start_lease(struct apply *a, struct str id, uint64_t lease_ms); /* of a new worker */
 /* The features of its last registration, also after a restore has ended that session. 0 if they are unknown. */
 uint32_t broker_last_features(struct store_txn *txn, struct str id);
+/* The same for a broker that has not registered since a restore, and otherwise 0. A release can make it a leader. */
+uint32_t broker_awaited_features(struct apply *a, struct str id);
 /* Record that this entry takes a leadership from the member. */
 MUST_CHECK int broker_note_revoked(struct apply *a, struct str id);
 

@@ -29,6 +29,11 @@ bool restore_is_extension(const struct restore_facts *facts, const struct fsm_lo
 	return log->end.leo > resumed->end.leo && log_is_prefix(resumed, log, context_of(facts, false));
 }
 
+bool restore_skips_log(const struct fsm_log *resumed, const struct fsm_log *log)
+{
+	return log->end.leo > 0 && !log->unreplicated && log->end.epoch < resumed->end.epoch;
+}
+
 uint64_t restore_shared_end(const struct restore_facts *facts, const struct restore_report *report)
 {
 	return log_shared_end(&report->log, &facts->resumed.log, context_of(facts, report->origin.was_in_sync));

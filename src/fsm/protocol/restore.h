@@ -38,7 +38,7 @@ struct report_origin {
 	bool is_native;   /* The member was already serving this cluster, so it did not bring the log from another. */
 	bool was_in_sync; /* The backup had the member in sync. */
 	/* With `quorum_acks`, the end that a crashed replica reports is only a lower bound, and a new leader reads the
-	 * real one. This report came too late for that. */
+	 * real one. This report came too late for that, or restore_skips_log applies. */
 	bool is_unread;
 };
 
@@ -56,6 +56,10 @@ uint64_t restore_shared_end(const struct restore_facts *facts, const struct rest
 bool restore_has_new_records(const struct restore_facts *facts, const struct fsm_log *log);
 /* Does the log have all records of the resumed log, and more? */
 bool restore_is_extension(const struct restore_facts *facts, const struct fsm_log *log);
+
+/* A new leader with `quorum_acks` copies nothing from a log that ends in an earlier epoch than its own. If the backup
+ * does not assign that log, an earlier restore may have resumed without the records after its reported end. */
+bool restore_skips_log(const struct fsm_log *resumed, const struct fsm_log *log);
 
 struct restore_review {
 	struct place now;           /* No follower or target has a log at risk. */

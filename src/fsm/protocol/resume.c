@@ -195,6 +195,8 @@ void resume_plan(const struct resume_facts *facts, struct reported_log *logs, si
 	for (size_t i = 0; i < count; i++) {
 		logs[i].shared_end = out->source ? shared_end(&c, &logs[i], out->source) : 0;
 		logs[i].at_risk = logs[i].shared_end < logs[i].log.end.leo;
+		if (out->source && logs[i].quorum_acks && !logs[i].assigned)
+			logs[i].at_risk |= restore_skips_log(&out->source->log, &logs[i].log);
 	}
 	if (leader.len)
 		add_replica(out, leader, true);

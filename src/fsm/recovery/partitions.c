@@ -369,9 +369,13 @@ static int add_former_replicas(struct apply *a, const struct place *p, struct st
 	struct inventory_row *rows;
 	size_t count;
 	int rc = inventory_load_partition(a, p->topic, topic_id, p->partition, &rows, &count);
-	for (size_t i = 0; rc == 0 && i < count; i++)
-		if (!place_roles(p, rows[i].member) && !SIM_FAULT("resume-forgets-former"))
-			rc = former_record(a, p, rows[i].member, version_of(a));
+	for (size_t i = 0; rc == 0 && i < count; i++) {
+		const struct str member = rows[i].member;
+		/* The leader must not wait for a member that was declared lost after it had reported. */
+		const bool is_removed = format_of(a) >= FSM_FORMAT_5 && fsm_get_tombstone(a->txn, member, NULL) == 0;
+		if (!place_roles(p, member) && !is_removed && !SIM_FAULT("resume-forgets-former"))
+			rc = former_record(a, p, member, version_of(a));
+	}
 	return rc;
 }
 

@@ -77,6 +77,21 @@ int recovery_review(struct apply *a, struct place *p)
 	return rc == 0 && has_new_log ? recovery_note_evidence(a) : rc;
 }
 
+/* Call it while the stored assignment is still that of the backup. */
+static int store_origin(struct apply *a, struct inventory_row *row, const struct held_partition *held,
+                        const struct fsm_log *resumed)
+{
+	struct fsm_replicas restored;
+	const int rc = fsm_get_replicas(a->txn, row->topic, row->partition, &restored);
+	if (rc)
+		return rc;
+	row->origin.was_in_sync = recovery_list_has(&held->in_sync, row->member);
+	if ((broker_last_features(a->txn, row->member) & BROKER_QUORUM_ACKS) &&
+	    !fsm_replicas_find(&restored, row->member))
+		row->origin.is_unread |= restore_skips_log(resumed, &row->log);
+	return inventory_put(a, row);
+}
+
 /* It notes no evidence, because a finish may follow in the same entry. */
 int recovery_review_resumed(struct apply *a, struct place *p, const struct held_partition *held, bool is_reported)
 {
@@ -95,13 +110,11 @@ int recovery_review_resumed(struct apply *a, struct place *p, const struct held_
 		                         .first_epoch = fsm_log_epoch(&p->set),
 		                         .replicated = p->set.count > 0,
 		                         .was_in_sync = recovery_list_has(&held->in_sync, p->owner) };
-	for (size_t i = 0; rc == 0 && i < r.count; i++) {
-		struct inventory_row *row = &r.rows[i];
-		if (is_reported && str_eq(row->member, p->owner))
-			resumed->log = row->log;
-		row->origin.was_in_sync = recovery_list_has(&held->in_sync, row->member);
-		rc = inventory_put(a, row);
-	}
+	for (size_t i = 0; is_reported && i < r.count; i++)
+		if (str_eq(r.rows[i].member, p->owner))
+			resumed->log = r.rows[i].log;
+	for (size_t i = 0; rc == 0 && i < r.count; i++)
+		rc = store_origin(a, &r.rows[i], held, &resumed->log);
 	if (rc == 0)
 		rc = resumed_store(a, p, resumed, r.basis.reheld);
 	return rc ? rc : apply_rule(a, &r, p, &has_new_log);

@@ -5,6 +5,7 @@
 
 #include <string.h>
 
+#include "fsm/members/members_internal.h"
 #include "fsm/serving/serving_internal.h"
 
 struct former_row {
@@ -85,8 +86,9 @@ int former_record(struct apply *a, const struct place *now, struct str member, u
 	struct fsm_broker b;
 	if (format_of(a) < FSM_FORMAT_4 || now->set.count == 0 || member.len > MEMBER_ID_MAX)
 		return 0;
-	const int rc = fsm_get_broker(a->txn, now->owner.len ? now->owner : member, &b);
-	if (rc || !(b.features & BROKER_QUORUM_ACKS))
+	const struct str leader = now->owner.len ? now->owner : member;
+	const int rc = fsm_get_broker(a->txn, leader, &b);
+	if (rc || !((b.features | broker_awaited_features(a, leader)) & BROKER_QUORUM_ACKS))
 		return rc;
 	struct str key = key_prefix(bytes, now->topic, now->partition);
 	memcpy(bytes + key.len, member.p, member.len);

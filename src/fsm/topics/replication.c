@@ -1,5 +1,6 @@
 /* The commands that change how a topic is replicated. */
 #include "fsm/members/maintenance.h"
+#include "fsm/members/members_internal.h"
 #include "fsm/partitions/partitions_internal.h"
 #include "fsm/recovery/recovery_internal.h"
 #include "fsm/serving/serving.h"
@@ -50,7 +51,7 @@ static int check_leaders_are_up(struct apply *a, const struct topic_state *t)
 			return rc;
 		const bool is_starting = format_of(a) >= FSM_FORMAT_4 && leader.len &&
 		                         fsm_get_condition(a->txn, REPLICA_UNCONFIRMED, leader, t->rec.name, p, NULL);
-		if (b.status != FSM_BROKER_ACTIVE || is_starting ||
+		if (b.status != FSM_BROKER_ACTIVE || is_starting || broker_awaited_features(a, leader) ||
 		    (leader.len && (fsm_replica_is_in_doubt(a->txn, leader, t->rec.name, p) ||
 		                    fsm_has_maintenance(a->txn, leader)))) {
 			fsm_set_hint(a, leader);

@@ -34,7 +34,7 @@ bool node_raise_alarm(struct node *n, enum node_alarm_kind kind, const char *ser
 		a->since_ms = n->now;
 	a->until_ms = n->now + for_ms;
 	a->value = value;
-	snprintf(a->server, sizeof(a->server), "%s", server);
+	snprintf(a->server, sizeof(a->server), "%.*s", (int)sizeof(a->server) - 1, server);
 	return is_new;
 }
 

@@ -293,9 +293,15 @@ static void strand_with_long_lease(struct broker *b, int p)
 /* Heartbeats wait in the log while the controller times out their leases. */
 static void delay_apply(struct broker *b, int p)
 {
+	static uint64_t since_us;
 	const uint64_t until_us = w.now_us + 1200 * MS + world_draw(1200 * MS);
 	(void)b;
 	(void)p;
+	/* Overlapping stalls must not add up to an outage that outlasts every wait. */
+	if (w.nodes[0].apply_stalled_until_us <= w.now_us)
+		since_us = w.now_us;
+	if (until_us > since_us + 10 * SECOND)
+		return;
 	world_trace("the servers' apply threads stall until %" PRIu64, until_us);
 	for (int i = 0; i < w.plan.nodes; i++)
 		w.nodes[i].apply_stalled_until_us = until_us;

@@ -4614,6 +4614,7 @@ components:
         at: { type: integer, format: int64 }
         author: { type: string }
         bytes: { type: integer, format: int64, minimum: 0 }
+        engine: { type: string }
         fault: { $ref: "#/components/schemas/fault" }
         kind: { $ref: "#/components/schemas/policy_kind" }
         note: { type: string }
@@ -4769,6 +4770,7 @@ components:
         at: { type: integer, format: int64 }
         author: { type: string }
         copy_of: { type: integer, format: int64, minimum: 0 }
+        engine: { type: string }
         lib: { type: array, items: { type: string } }
         note: { type: string }
         params: { type: object, additionalProperties: {} }

@@ -35,6 +35,17 @@ local GOALS = [[
 ---@field holds fun(self, p: layout.Partition, m: layout.Member): boolean
 ---@field permits fun(self, topic: string, m: layout.Member): boolean
 
+---@class layout.Placement
+---@field list_candidates fun(self): layout.Member[]
+---@field assign fun(self, partitions: integer[], candidates: layout.Member[]): veena.Owners, string
+
+---@class layout.Rebalance
+---@field goals { name: string }[]
+---@field repair_and_drain fun(self)
+---@field move_forbidden fun(self, goal: table)
+---@field improve fun(self, goal: table)
+---@field finish fun(self): veena.Intent[], string
+
 ---@class layout.Partition
 ---@field topic string
 ---@field partition integer
@@ -51,6 +62,19 @@ local GOALS = [[
 ---@field tags table<string, string?>
 ---@field labels table<string, string?>
 ---@field stats table<string, number?>
+---@field kind "broker"|"server"|"worker"
+---@field addr string
+---@field status "alive"|"dead"
+---@field status_since? integer
+---@field status_changes? integer
+---@field last_heartbeat integer
+---@field silent_s number
+---@field placeable boolean
+---@field cordoned? true
+---@field demoted? true
+---@field maintenance? { reason: string, author: string, since: integer, ["until"]: integer }
+---@field fault? string
+---@field fault_reason? string
 ---@field site? string
 ---@field pool string
 ---@field weight number
@@ -71,6 +95,10 @@ local MODULES = {
   engine = [[
 ---@field place fun(c: veena.Cluster, t: veena.Topic, ps: integer[], params: table?): veena.Owners, string
 ---@field plan fun(c: veena.Cluster, params: table?, options: { calm: boolean? }?): veena.Intent[], string
+---@field begin_placement fun(c: veena.Cluster, t: veena.Topic, params: table?): layout.Placement
+---@field begin_rebalance fun(c: veena.Cluster, params: table?): layout.Rebalance
+---@field with_shared_params fun(policy: table): veena.Policy
+---@field extend_layout fun(layout: table, ...: layout.Goal): veena.Policy
 ---@field check_params fun(params: table): boolean, string?
 ]],
   ["shipped.layout"] = [[

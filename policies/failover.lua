@@ -8,7 +8,8 @@
 -- An older broker may be unable to follow a newer one, so a lower `data_version` tag wins, except on a member that is
 -- draining or in maintenance.
 --
--- Among equally safe replicas, the layout's `leader_cost` comes before that count. No goal delays an election.
+-- Among equally safe replicas, the layout's `leader_cost` comes before that count. A goal cannot prevent an election:
+-- one that fails is skipped, although a hook that never returns delays the election until its budget is exhausted.
 --
 -- If no live replica is in sync, an eligible one takes over, and then a complete one that has a fault. Failing that,
 -- the partition waits until the core has compared the logs.

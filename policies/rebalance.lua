@@ -1,15 +1,13 @@
 --!veena 2
--- Repairs replica sets, empties draining members, and plans the moves that the goals of the layout ask for.
--- To add a rule, edit the layout instead of this file. Then placement and failover obey it too.
+-- Plans the moves and leadership transfers of one pass. The leader runs a pass after each change, and every 10 seconds.
+--
+-- To add a rule, edit the layout instead of this file, so that placement and failover obey it too. Edit this file to
+-- change when a step runs, for example to balance only at night.
 
-local has_engine, engine = pcall(require, "engine")
-if not has_engine then -- Older commands run this text too, and have a version of their own.
-  return (require "shipped.rebalance")
-end
+local engine = require "engine"
 
 local rebalance = {
   params = {
-    goals = { "constraints", "capacity", "sites", "load", "replicas", "topics", "leaders" }, -- reorders the layout's
     metric = "bytes",         -- the reported number that the load goal evens out
     extra_metrics = "",       -- further numbers to even out, separated by commas
     tolerance = 0.1,          -- balancing starts when two members differ by this fraction of the mean; it stops at half
@@ -17,14 +15,33 @@ local rebalance = {
     cooldown_s = 0,           -- a partition that moved this recently is not moved for balance
     replace_dead_after_s = 0, -- rebuild a replica that has been dead or stalled this long; 0 for never
     leaders = "balanced",     -- or "preferred", or "off"
+    -- Reorders or omits the layout's built-in goals. "constraints" stands for step 2 below, and must come first.
+    goals = { "constraints", "capacity", "sites", "load", "replicas", "topics", "leaders" },
   },
   check_params = engine.check_params,
-  check = { spread = 1 },     -- for `veena policy check`: counts differ by at most one where a move could help
+  check = { spread = 1 },     -- `veena policy check` verifies that counts differ by at most one where a move can help.
 }
 
--- Returns a list of intents, and the reason.
+-- Returns a list of intents, and the reason. Only max_moves moves can be in flight, so each step gets the move slots
+-- that the steps before it have left.
 function rebalance.plan(cluster)
-  return engine.plan(cluster, rebalance.params)
+  -- 1. Read the members, the goals of the layout and the moves in flight. Abort the moves that cannot finish.
+  local plan = engine.begin_rebalance(cluster, rebalance.params)
+
+  -- 2. Add missing replicas, return replicas to their pool, replace dead ones, and empty the draining members.
+  plan:repair_and_drain()
+
+  -- 3. Move the replicas that a goal forbids, wherever that goal is in the layout.
+  for _, goal in ipairs(plan.goals) do
+    plan:move_forbidden(goal)
+  end
+
+  -- 4. Lower each goal's cost, or even out what it balances, without undoing an earlier goal.
+  for _, goal in ipairs(plan.goals) do
+    plan:improve(goal)
+  end
+
+  return plan:finish()
 end
 
 return rebalance

@@ -120,7 +120,12 @@ local TYPES = [[
 ---@field id string
 ---@field addr string
 ---@field status "alive"|"dead"
----@field kind "broker"|"server"
+---@field kind "broker"|"server"|"worker"
+---@field alive boolean
+---@field eligible boolean alive, placeable and not draining
+---@field demoted? true
+---@field site? string
+---@field pool string
 ---@field draining boolean
 ---@field placeable boolean
 ---@field cordoned? true
@@ -147,6 +152,7 @@ local TYPES = [[
 ---@field partitions integer
 ---@field replicas integer
 ---@field unclean boolean
+---@field stateless? boolean
 ---@field replica_lag? integer
 ---@field min_in_sync? integer
 ---@field retention_ms integer

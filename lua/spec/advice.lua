@@ -55,7 +55,7 @@ end
 function advice.ignores_layout(kind, text)
   if not READS_LAYOUT[kind] then
     return nil
-  elseif veena.inspect(veena.policy{ source = text.source, name = text.name, lib = text.lib }).needs_v0_3 then
+  elseif veena.inspect(veena.policy{ source = text.source, lib = text.lib, engine = text.engine }).needs_v0_3 then
     return ("the %s policy uses internal modules of release 0.3.0, and so ignores the layout"):format(kind)
   end
   for _, word in ipairs{ "engine", "shipped." .. kind, READS_LAYOUT[kind] } do
@@ -64,6 +64,23 @@ function advice.ignores_layout(kind, text)
     end
   end
   return ("the %s policy does not call the engine, and so ignores the layout"):format(kind)
+end
+
+---Returns a warning for each module that has the name of one in the library of 0.3.0, and that nothing will load.
+---@param kind string
+---@param policy userdata
+---@return string[]
+function advice.unused_replacements(kind, policy)
+  local info, warnings = veena.inspect(policy), {}
+  for name in pairs(READS_LAYOUT[kind] and not info.needs_v0_3 and info.lib or {}) do
+    local probe = veena.policy{ source = "", lib = { [name] = "" }, engine = "unrecorded" }
+    if veena.inspect(probe).needs_v0_3 and not advice.mentions(info, "lib." .. name) then
+      table.insert(warnings, ("the %s policy runs on the current engine, which does not load lib.%s")
+        :format(kind, name))
+    end
+  end
+  table.sort(warnings)
+  return warnings
 end
 
 ---@class veena.Rules
@@ -213,6 +230,40 @@ function advice.missing_reports(c)
   end
   return ids[1] and ("%s%s no load report on this Raft leader, so the cluster may move more than is shown")
     :format(ids[1], ids[2] and (" and %d more have"):format(#ids - 1) or " has")
+end
+
+---Returns a warning for each rule that is still broken when a simulation has come to rest. Shared sites are left out,
+---because a fleet with few sites has them under any policy.
+---@param report table
+---@return string[]
+function advice.uncorrected(report)
+  local warnings = {}
+  for _, part in ipairs{ report, table.unpack(report.workers or {}) } do
+    for _, v in ipairs(part.converged and part.after.violations or {}) do
+      if v.goal ~= "sites" and not v.goal:find("^sites:") then
+        table.insert(warnings, ("the rule %s cannot be met for %d of the %s, such as %s"):format(v.goal, v.partitions,
+          part == report and "partitions" or "workers' shards", v.example))
+      end
+    end
+  end
+  return warnings
+end
+
+---Returns those warnings, and the ones that the policies have raised during the simulation.
+---@param policies table<string, userdata> by kind
+---@param report table
+---@return string[]
+function advice.after_simulation(policies, report)
+  local warnings, seen = advice.uncorrected(report), {}
+  for _, kind in ipairs{ "placement", "rebalance", "failover", "liveness" } do
+    for _, warning in ipairs(policies[kind] and veena.inspect(policies[kind]).warnings or {}) do
+      if not seen[warning] then
+        seen[warning] = true
+        table.insert(warnings, warning)
+      end
+    end
+  end
+  return warnings
 end
 
 return advice

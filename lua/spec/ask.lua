@@ -95,10 +95,13 @@ local function add_all(list, items)
   table.move(items, 1, #items, #list + 1, list)
 end
 
--- `text.active` is the text that a new one replaces.
+-- `text.active` is the text that a new one replaces. An error in a hook rejects a new layout, but the active one runs
+-- in a preview as it does on the leader.
 local function load(c, kind, text, warnings, changes, is_held_back)
-  return run(kind, overrides.apply, c, { kind = kind, text = { source = text.source, name = text.name, lib = text.lib },
-    active = text.active or text, params = changes, is_held_back = is_held_back }, warnings)
+  local source = { source = text.source, name = text.name, lib = text.lib, engine = text.engine,
+    tolerates_errors = not (text.active or changes) }
+  return run(kind, overrides.apply, c, { kind = kind, text = source, active = text.active or text,
+    params = changes, is_held_back = is_held_back }, warnings)
 end
 
 -- A broken policy of another kind must not block a push.
@@ -114,7 +117,11 @@ local function smoke_layout(veena, texts, c, policy, out)
     local args = samples[veena.kinds[kind].subject](c)
     if args then
       args.layout, args.placement = policy, placement
-      add_all(out.warnings, run("layout", veena.try, veena.shipped(kind), c, args).warnings)
+      local result = run("layout", veena.try, veena.shipped(kind), c, args)
+      add_all(out.warnings, result.warnings)
+      if kind == "placement" and tostring(result.reason):find("^the goal .* forbids every eligible member") then
+        table.insert(out.warnings, "a new topic without labels would not be placed: " .. result.reason)
+      end
     end
     out.warnings[#out.warnings + 1] = advice.ignores_layout(kind, texts[kind])
   end
@@ -180,9 +187,19 @@ local function without_repeats(veena, list)
   return distinct
 end
 
+local function uses_modules_of_format_5(text)
+  for _, word in ipairs{ '"rules.', "'rules.", ".begin_placement", ".begin_rebalance", ".with_shared_params",
+    ".extend_layout" } do
+    if advice.mentions(text, word) then
+      return true
+    end
+  end
+  return false
+end
+
 -- Runs the policies named in `kinds` once, and raises the first fault. Returns struct smoke of policy_write.c.
 local function smoke(veena, texts, c, kinds, changes, is_held_back)
-  local out, new, policy, settings = { warnings = {}, overrides = {} }, {}, nil, nil
+  local out, new, policy, settings = { warnings = {}, overrides = {}, engines = {} }, {}, nil, nil
   local has_layout = texts.layout.source ~= veena.inspect(veena.shipped("layout")).source
   for _, kind in ipairs(kinds) do
     local text, args = texts[kind], samples[veena.kinds[kind].subject](c)
@@ -204,12 +221,15 @@ local function smoke(veena, texts, c, kinds, changes, is_held_back)
       out.warnings[#out.warnings + 1] = advice.held_verdicts(c, policy)
       out.warnings[#out.warnings + 1] = advice.missing_verdicts(c, policy)
       -- An older leader would ignore `review`, and reject the built-in policy's parameter.
-      out.needs_format_5 = veena.fields(policy).use_review and advice.mentions(text, "review")
+      out.needs_format_5 = out.needs_format_5 or veena.fields(policy).use_review and advice.mentions(text, "review")
         or (info.overrides or ""):find('"set_aside_slow"', 1, true) ~= nil
     end
     add_all(out.warnings, advice.warnings(policy))
     out.warnings[#out.warnings + 1] = has_layout and text.active and advice.ignores_layout(kind, text) or nil
+    add_all(out.warnings, advice.unused_replacements(kind, policy))
     out.overrides[kind] = info.overrides
+    out.engines[kind] = info.engine ~= "unrecorded" and info.engine or nil
+    out.needs_format_5 = out.needs_format_5 or uses_modules_of_format_5(text)
     out.gated = out.gated or info.api > 1 or info.overrides ~= nil or text.source:find("[\"']shipped%.") ~= nil
     out.needs_format_4 = out.needs_format_4 or kind == "layout" or has_undeclared(veena, policy, info.overrides)
       or advice.mentions(text, '"engine"') or advice.mentions(text, "'engine'")
@@ -364,7 +384,8 @@ local function simulate(texts, c, kind, policy, scenario, groups)
   if not policies[kind] then
     error("simulate: only layout, placement, rebalance, liveness and failover can be simulated", 0)
   end
-  return run(kind, (require "veena.spec.preview"), policies, c, scenario, groups)
+  local report = run(kind, (require "veena.spec.preview"), policies, c, scenario, groups)
+  return report, advice.after_simulation(policies, report)
 end
 
 local TOKEN_MAX = 255 -- a page token is a topic name
@@ -432,14 +453,15 @@ local function list_groups(veena, c, args, settings)
   return groups
 end
 
-function ask.try(veena, texts, c, kind, args)
+function ask.try(veena, texts, c, kind, args, _, records_engine)
   check(args)
   if args.page_token then
     return view_page(veena, texts, c, args.page_token)
   end
   if args.source then
     local active = texts[kind] or {}
-    texts[kind] = { source = args.source, name = kind .. ".lua", lib = args.lib or active.lib, active = active }
+    texts[kind] = { source = args.source, name = kind .. ".lua", lib = args.lib or active.lib, active = active,
+      engine = not records_engine and "unrecorded" or nil }
   end
   local text = texts[kind] or error(("no %s policy is active; provide its source"):format(kind), 0)
   local passes = args.passes or 1
@@ -458,11 +480,12 @@ function ask.try(veena, texts, c, kind, args)
   local groups = list_groups(veena, c, args, settings)
   c = next(settings) and c:with{ settings = settings } or c
   if args.simulate then
-    local report = simulate(texts, c, kind, policy, args.simulate, groups)
+    local report, findings = simulate(texts, c, kind, policy, args.simulate, groups)
     warnings[#warnings + 1] = advice.missing_reports(c)
+    add_all(warnings, findings)
     return without_intents(veena, c, { simulation = report, warnings = warnings, ms = veena.now_ms() - began })
   end
-  local layout = kind == "layout" and policy or veena.policy(texts.layout)
+  local layout = kind == "layout" and policy or veena.policy(over(texts.layout, { tolerates_errors = true }, {}))
   if kind == "layout" then -- The active policy that the arguments call for runs under it.
     kind = args.topic and "placement" or args.assignment and "failover" or "rebalance"
     add_all(warnings, advice.warnings(policy))

@@ -273,9 +273,9 @@ end
 
 -- ---- the loop ----
 
--- On a large cluster, a goal examines one part in each pass. It has seen all of them after this many passes.
-local function count_parts(reason)
-  return tonumber(reason:match("^searching: goal .- examines one of (%d+) parts"))
+-- On a large cluster, each pass examines a part of the worklist, so these passes end by themselves.
+local function is_examining(reason)
+  return reason:find("^searching: %d+ partitions have yet to be examined") ~= nil
 end
 
 ---Ideal brokers finish a move at once, so the first pass that changes nothing is the last.
@@ -289,7 +289,7 @@ local function pace_ideal(run, limits, idle)
   end
   local reason = run.report.reason
   local waiting = reason:find("^waiting")
-  if idle > (count_parts(reason) or (waiting or reason:find("^searching")) and IDLE_PASSES_MAX or 0) then
+  if not is_examining(reason) and idle > ((waiting or reason:find("^searching")) and IDLE_PASSES_MAX or 0) then
     return nil
   end
   -- The steps grow while the policy waits, so that timers of up to several hours run out.
@@ -332,9 +332,7 @@ function Run:settle(limits)
   local stop = self.now_s + (limits.run_s or limits.limit_s or brokers and LIMIT_S or math.huge)
   local busy_at, idle = self.now_s, 0
   local function is_settled(idle_s)
-    local parts = count_parts(report.reason)
-    return self.now_s - busy_at >= math.max(idle_s, PASS_S * (parts or 0))
-      and (parts ~= nil or not report.reason:find("^searching"))
+    return self.now_s - busy_at >= idle_s and not report.reason:find("^searching")
   end
   self.deadline_ms = limits.deadline_ms or self.deadline_ms
   local decided = review(self)

@@ -26,7 +26,7 @@ local function sorted_keys(map)
 end
 
 local function without_params(text)
-  return { source = text.source, name = text.name, lib = text.lib }
+  return { source = text.source, name = text.name, lib = text.lib, engine = text.engine }
 end
 
 -- Returns the fleet settings and rules in a placement policy's source, and whether the other policies follow them.
@@ -36,7 +36,7 @@ local function read_source(text)
 end
 
 -- Returns the fleet settings that the change sets: by a parameter, or by a new value in the policy's text. A value that
--- only the replaced text followed becomes the setting, unless the new text follows it alone too.
+-- only the replaced text had goes away with it.
 local function list_settings(c, change, warnings)
   local loads, old, was_shared = pcall(function() return read_source(without_params(change.active)) end)
   local new, is_shared = read_source(change.text)
@@ -49,9 +49,11 @@ local function list_settings(c, change, warnings)
       settings[name] = value == veena.null and (new[name] or veena.fleet_defaults[name]) or value
     elseif new[name] ~= nil and new[name] ~= old[name] then
       settings[name] = new[name]
-    elseif is_own and (is_shared or new[name] == nil) and not change.is_held_back then
-      settings[name] = old[name]
-    elseif is_own and new[name] then
+    elseif is_own and new[name] == nil then
+      warn("the push drops the %s in the active policy's source; `veena settings set` makes it a setting", name)
+    elseif is_own and is_shared and not change.is_held_back then
+      settings[name] = new[name]
+    elseif is_own then
       warn(PLACEMENT_ONLY, name, name)
     elseif (new[name] or old[name]) and new[name] ~= now and not change.is_held_back then
       warn("%s stays %s, because it is a cluster setting; `veena settings set` changes it", name,

@@ -5,7 +5,7 @@ local spread = {}
 
 ---@type fun(cluster: table, topic: table, partitions: integer[], options: table?): table, string
 function spread.place(cluster, topic, partitions, options)
-  return require("engine.place")(cluster, topic, partitions,
+  return require("engine.place").run(cluster, topic, partitions,
     require("compat.options").translate("spread.place", options, { "start", "weight", "fits" }))
 end
 

@@ -1,14 +1,11 @@
 --!veena 2
--- Lists the partitions that break a rule, whether or not a plan can correct them. The core asks for one part of the
--- cluster after another.
+-- Lists the partitions that break a rule, whether or not a plan can correct them. The core repeats the call until
+-- the round has covered everything in the worklist that is not settled.
 
 local model = require "engine.model"
 local survey = require "engine.survey"
 
 local audit = {}
-
-local SCANNED = 4000 -- partitions in a part, times the rules that are checked on each
-local PART_BITS = 24 -- A part's number starts with its slice.
 
 local function forbidden_by(plan, goal, p, m)
   if goal == plan.goals[1] then
@@ -30,6 +27,7 @@ local function find_problem(plan, goal, p)
       return m.id .. " " .. problem
     end
   end
+  return plan.first_error and plan.errors.of_goal(goal, p)
 end
 
 local function is_rule(plan, goal)
@@ -48,7 +46,7 @@ local function check(plan, goal, list, report)
   local name, found = goal == plan.goals[1] and "allowed" or goal.name, 0
   for i, at in ipairs(list) do
     local p = (not goal.applies or goal.applies(plan, at.topic)) and model.find(plan, at.topic, at.partition)
-    local problem = p and find_problem(plan, goal, p)
+    local problem = at.hook_error or p and find_problem(plan, goal, p)
     if problem then
       found = found + 1
       report(name, name_of(at), problem, found == #list and (list.total or i) - i + 1 or 1)
@@ -63,18 +61,28 @@ local function report_sample(plan, name, list, problem)
   end
 end
 
-local function scan(plan, rules, slice, part, report)
-  local list, parts = survey.part(plan, #rules == 1 and rules[1].applies or nil, slice, part, SCANNED // #rules)
-  for _, goal in ipairs(rules) do
-    check(plan, goal, list, report)
+-- Reports the violations in this run's part of the worklist. An error in a hook counts as one.
+local function check_worklist(plan, is_reported, report)
+  local lists, seen = {}, {}
+  for _, item in ipairs(require("engine.worklist").read(plan).items) do
+    for _, at in ipairs(item.found) do
+      local goal = at.check.goal
+      local key = (at.hook_error or is_reported(plan, goal)) and name_of(at) .. " " .. goal.name
+      if key and not seen[key] then
+        seen[key], lists[goal] = true, lists[goal] or {}
+        table.insert(lists[goal], at)
+      end
+    end
   end
-  return parts
+  for _, goal in ipairs(plan.goals) do
+    check(plan, goal, lists[goal] or {}, report)
+  end
 end
 
 ---Reports the violations in one part, and tells the core which is the next.
 ---@type fun(plan: engine.Plan, number: integer)
 function audit.run(plan, number)
-  local cluster, scanned, slice, part = plan.cluster, {}, number >> PART_BITS, number & (1 << PART_BITS) - 1
+  local cluster = plan.cluster
   local function report(...) cluster:violation(...) end
   local totals = survey.read(plan)
   if number == 0 then
@@ -82,32 +90,38 @@ function audit.run(plan, number)
     report_sample(plan, "pools", totals.misplaced, "a replica is outside the topic's pool")
   end
   for _, goal in ipairs(plan.goals) do
-    if is_rule(plan, goal) and not goal.suspects then
-      scanned[#scanned + 1] = goal
-    elseif is_rule(plan, goal) and number == 0 then
+    if number == 0 and goal.suspects and is_rule(plan, goal) then
       check(plan, goal, goal.suspects(plan), report)
     end
   end
-  if scanned[1] and part + 1 < scan(plan, scanned, slice, part, report) then
-    return cluster:audited(number + 1)
+  if plan.has_hooks or plan.has_allowed then
+    check_worklist(plan, is_rule, report)
+    local pending, blocked = require("engine.worklist").finish(plan)
+    if pending + blocked > 0 then
+      return cluster:audited(number + 1)
+    end
   end
-  cluster:audited(scanned[1] and slice + 1 < survey.count_slices(plan) and slice + 1 << PART_BITS or nil)
+  cluster:audited(nil)
+end
+
+local function binds_only_targets(plan, goal)
+  return goal == plan.goals[1] and plan.has_allowed or goal.forbids_holder
 end
 
 ---Returns what a plan with nothing to do leaves wrong, as the end of its reason: shared sites, and a sample of what the
 ---rules for targets forbid.
 ---@type fun(plan: engine.Plan): string
 function audit.summarize(plan)
-  local rules, text, first = {}, "", {}
+  local has_rules, text, first = false, "", {}
   local shared = plan.options.subsite_tags == "" and survey.read(plan).shared.total or 0
-  for i, goal in ipairs(plan.goals) do
-    rules[#rules + 1] = (i == 1 and plan.has_allowed or goal.forbids_holder) and goal or nil
+  for _, goal in ipairs(plan.goals) do
+    has_rules = has_rules or binds_only_targets(plan, goal)
   end
   if shared > 0 then
     text = ("; %d partitions have two replicas in one %s"):format(shared, plan.options.site_tag)
   end
-  if rules[1] then
-    scan(plan, rules, plan.seed, plan.seed >> 8, function(name, partition, problem)
+  if has_rules then
+    check_worklist(plan, binds_only_targets, function(name, partition, problem)
       text = first[name] and text or ("%s; %s stays, although %s (rule %s)"):format(text, partition, problem, name)
       first[name] = true
     end)

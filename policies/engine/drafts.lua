@@ -211,6 +211,12 @@ function drafts.commit(plan, list)
   end
 end
 
+-- A hook that fails for one partition usually fails for its whole topic, which must not use up the work of the others.
+-- Each pass starts elsewhere in the topic, so the partitions that are skipped get their turn.
+local function should_skip_topic(plan, p)
+  return p.errors and not p.busy and plan.work < model.WORK * 0.75
+end
+
 ---Calls `visit` for the member's partitions until it returns true or there are enough drafts.
 ---@type fun(plan: engine.Plan, list: table, m: engine.Member, visit: fun(p: engine.Partition): any)
 function drafts.each_held(plan, list, m, visit)
@@ -220,11 +226,12 @@ function drafts.each_held(plan, list, m, visit)
       -- Most obstacles concern a whole topic, so a sample is spread over the topics.
       local quota = m.is_trial and m.singles + m.replicas > 3 * SAMPLE and SAMPLE // #holdings or math.huge
       for number in model.rotate(plan, (m.alive or entry.replicated) and entry or {}) do
-        if not drafts.wants_more(plan, list) or visit(model.partition(plan, entry.topic, number)) then
+        local p = drafts.wants_more(plan, list) and model.partition(plan, entry.topic, number)
+        if not p or visit(p) then
           return true
         end
         quota = quota - 1
-        if quota <= 0 then
+        if quota <= 0 or should_skip_topic(plan, p) then
           break
         end
       end
@@ -236,13 +243,15 @@ end
 ---Calls `visit` for the partitions in `listed` until there are enough drafts.
 ---@type fun(plan: engine.Plan, list: table, listed: table[], visit: fun(p: engine.Partition))
 function drafts.each_listed(plan, list, listed, visit)
+  local is_skipped = {}
   for at in model.rotate(plan, listed) do
     if not drafts.wants_more(plan, list) then
       return
     end
-    local p = model.find(plan, at.topic, at.partition)
+    local p = not is_skipped[at.topic] and model.find(plan, at.topic, at.partition)
     if p then
       visit(p)
+      is_skipped[at.topic] = should_skip_topic(plan, p)
     end
   end
 end

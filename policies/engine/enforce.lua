@@ -4,40 +4,17 @@
 local drafts = require "engine.drafts"
 local model = require "engine.model"
 local successor = require "engine.successor"
-local survey = require "engine.survey"
 
 local enforce = {}
 
-local SCANNED = 8000 -- partitions that the goals without `suspects` examine in one pass, together
-local PASS_S = 10
-
-local function count_scans(plan)
-  local count = 0
-  for _, goal in ipairs(plan.goals) do
-    local scans = (goal.is_hard and 1 or 0) + (goal.plan and 1 or 0) + (goal.transfers and 1 or 0)
-    count = count + (goal.has_hooks and not goal.suspects and scans or 0)
-  end
-  return count
-end
-
--- Lists the partitions to correct. A policy keeps no state, so the time selects the part of a large cluster.
-local function list_suspects(plan, is_suspect)
-  local goal, found = plan.goal, {}
+-- Returns lists of the partitions for which the current goal's `hook` may not be met, the most urgent list first.
+local function list_suspects(plan, hook)
+  local goal = plan.goal
   if goal.suspects then
-    goal.listed = goal.listed or goal.suspects(plan)
+    goal.listed = goal.listed or { goal.suspects(plan) }
     return goal.listed
   end
-  local tick, slices = math.floor(plan.now) // PASS_S, survey.count_slices(plan)
-  local part, parts = survey.part(plan, goal.applies, tick, tick // slices, SCANNED // math.max(2, count_scans(plan)))
-  if parts * slices > (plan.parts or 1) then
-    plan.parts, plan.scanning = parts * slices, goal.name
-  end
-  plan.work, plan.spent = 2 * model.WORK, plan.spent + 2 * model.WORK - plan.work
-  for at in model.rotate(plan, part) do
-    found[#found + 1] = is_suspect(model.partition(plan, at.topic, at.partition)) and at or nil
-  end
-  model.renew(plan)
-  return found
+  return require("engine.worklist").suspects(plan, goal, hook)
 end
 
 -- A dead member may return, so its replica is rebuilt only for a rule, and never during its maintenance.
@@ -59,7 +36,7 @@ local function correct(plan, cost, must_improve, problem)
     end
     return costly
   end
-  drafts.each_listed(plan, list, list_suspects(plan, function(p) return list_costly(p)[1] end), function(p)
+  local function draft_move(p)
     local movable = {}
     for _, item in ipairs(list_costly(p)) do
       if can_leave(p, item.member, must_improve) then
@@ -79,7 +56,10 @@ local function correct(plan, cost, must_improve, problem)
         return
       end
     end
-  end)
+  end
+  for _, suspects in ipairs(list_suspects(plan, must_improve and "cost" or "forbids")) do
+    drafts.each_listed(plan, list, suspects, draft_move)
+  end
   drafts.commit(plan, list)
 end
 
@@ -104,7 +84,7 @@ end
 function enforce.transfers(plan)
   local goal = plan.goal
   local function cost(p, m) return m and p.record.replicas and goal.leader_cost(plan, p, m) or 0 end
-  for at in model.rotate(plan, list_suspects(plan, function(p) return cost(p, p.leader) > 0 end)) do
+  local function transfer(at)
     local p = plan.slots > 0 and model.find(plan, at.topic, at.partition)
     local present = p and cost(p, p.leader) or 0
     if p and present > 0 then
@@ -124,6 +104,11 @@ function enforce.transfers(plan)
         model.note(plan, obstacle or successor.why_fixed(p) or "the lack of a better replica", "%s/%d: %s", p.topic,
           p.partition, reason)
       end
+    end
+  end
+  for _, suspects in ipairs(list_suspects(plan, "leader_cost")) do
+    for at in model.rotate(plan, suspects) do
+      transfer(at)
     end
   end
 end

@@ -162,7 +162,7 @@ end
 ---@type fun(cluster: table, role: string, params: table?, extra: table?): engine.Plan
 function goals.new_plan(cluster, role, params, extra)
   params, extra = params or {}, extra or {}
-  local pushed, overrides = cluster:layout()
+  local pushed, overrides, is_trial = cluster:layout()
   local layout = pushed or require "shipped.layout"
   local options = read_options(cluster, layout, overrides, params, role == "place")
   if extra.options then
@@ -172,6 +172,7 @@ function goals.new_plan(cluster, role, params, extra)
   end
   local plan = { cluster = cluster, options = options, extra = extra, role = role, is_pushed = pushed ~= nil,
     has_allowed = cluster.has_allowed, now = cluster.now, work = fleet.WORK, rules = {}, costs = {}, leader_costs = {} }
+  plan.is_trial = is_trial
   plan.goals = compile(plan, pushed and require("engine.hooks").list(plan, layout) or layout.goals(options), role)
   if type(params.goals) == "table" then
     apply_order(plan, params.goals)

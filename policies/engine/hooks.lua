@@ -95,18 +95,33 @@ function hooks.list(plan, layout)
   return list --[[@as table[] ]]
 end
 
-local function call(plan, hook, ...)
-  if not plan.is_pushed then
-    plan.work = plan.work - HOOK_WORK
-    return hook(plan, ...)
-  end
-  local spent, result = plan.cluster:call_layout(hook, plan, ...)
+local function call_built_in(plan, hook, ...)
+  plan.work = plan.work - HOOK_WORK
+  return hook(plan, ...), false
+end
+
+-- Returns the hook's result, or else the message of its error and true.
+local function call_protected(plan, hook, ...)
+  local spent, result, has_failed = plan.cluster:try_layout(hook, plan, ...)
   plan.work = plan.work - HOOK_WORK - spent
-  return result
+  return result, has_failed
+end
+
+local function call_unprotected(plan, hook)
+  local spent = plan.cluster:call_layout(hook, plan)
+  plan.work = plan.work - HOOK_WORK - spent
+end
+
+-- The other hooks depend on `prepare`, so an error there ends the run.
+local function choose_call(plan, name)
+  if not plan.is_pushed then
+    return call_built_in
+  end
+  return name == "prepare" and call_unprotected or call_protected
 end
 
 ---Calls `hook` through `run` while the replica on `from` is taken out of the partition and of the member's counters.
----@type fun(run: function, plan: engine.Plan, hook: function, p: engine.Partition, m: table, from: table?): any
+---@type fun(run: function, plan: engine.Plan, hook: function, p: engine.Partition, m: table, from: table?): ...
 function hooks.without_replica(run, plan, hook, p, m, from)
   if not from then
     return run(plan, hook, p, m)
@@ -117,17 +132,17 @@ function hooks.without_replica(run, plan, hook, p, m, from)
   end
   p.members, from[counter], change[p.topic] = others, from[counter] - 1, (change[p.topic] or 0) - 1
   from.load, from.bytes = load - p.load, bytes and bytes - p.bytes
-  local result = run(plan, hook, p, m, from)
+  local result, has_failed = run(plan, hook, p, m, from)
   p.members, from[counter], change[p.topic] = members, from[counter] + 1, change[p.topic] + 1
   from.load, from.bytes = load, bytes
-  return result
+  return result, has_failed
 end
 
 local function without_leader(run, plan, hook, p, m)
   model.count_leader(plan, p, p.leader, -1)
-  local result = run(plan, hook, p, m, p.leader)
+  local result, has_failed = run(plan, hook, p, m, p.leader)
   model.count_leader(plan, p, p.leader, 1)
-  return result
+  return result, has_failed
 end
 
 local function unchanged(run, ...)
@@ -160,19 +175,52 @@ local HOOKS = {
   { "together", unchanged, check_topics }, { "suspects", unchanged, check_partitions }, { "prepare", unchanged },
 }
 
-local function wrap(goal, hook, name, how, check, neutral)
-  return function(plan, p, a, b)
+-- `expected` is set if the hook has returned a wrong result. Otherwise `result` is the message of its error.
+local function describe_error(name, p, m, result, expected)
+  local partition = p and (" for %s/%d"):format(p.topic, p.partition) or ""
+  if expected then
+    local value = type(result) == "table" and "a table" or tostring(result)
+    local member = m and (" (member %s)"):format(m.id) or ""
+    return ("%s returned %s%s; expected %s%s"):format(name, value, partition, expected, member)
+  end
+  return ("%s failed%s%s: %s"):format(name, partition, m and " on " .. m.id or "", result)
+end
+
+local function wrap(plan, goal, hook, name, how, check, neutral)
+  local call = choose_call(plan, name)
+  if plan.is_trial then
+    call = require("engine.misuse").watch(call, goal, name)
+  end
+  return function(_, p, a, b)
     if p and goal.applies and not goal.applies(plan, p.topic) then
       return neutral
     end
     plan.called = goal
-    local result = how(call, plan, hook, p, a, b)
-    local expected = plan.is_pushed and check and check(result)
-    if expected then
-      fail(plan, goal, "%s returned %s%s; expected %s", name, type(result) == "table" and "a table" or tostring(result),
-        p and (" for %s/%d"):format(p.topic, p.partition) or "", expected)
+    local result, has_failed = how(call, plan, hook, p, a, b)
+    local expected = plan.is_pushed and not has_failed and check and check(result)
+    if not (has_failed or expected) then
+      return result
     end
-    return result
+    local member = name == "accepts" and b or a
+    local present = name == "leader_cost" and p.leader or b
+    plan.errors.add(plan, goal, describe_error(name, p, member, result, expected), p, member)
+    return plan.errors.substitute(name, member == present)
+  end
+end
+
+local function wrap_applies(plan, goal, hook)
+  local call, by_topic = choose_call(plan, "applies"), {}
+  goal.held_topics = {}
+  return function(_, name)
+    if by_topic[name] == nil then
+      plan.called = goal
+      local result, has_failed = call(plan, hook, model.topic(plan, name))
+      if has_failed then
+        plan.errors.hold_topic(plan, goal, ("applies failed for %s: %s"):format(name, result), name)
+      end
+      by_topic[name] = result and not has_failed or false
+    end
+    return by_topic[name]
   end
 end
 
@@ -189,16 +237,11 @@ function hooks.compile(plan, given)
     is_own = plan.is_pushed and not given.spreads }
   for _, row in ipairs(HOOKS) do
     local hook = given[row[1]]
-    goal[row[1]], goal.has_hooks = hook and wrap(goal, hook, table.unpack(row, 1, 4)), goal.has_hooks or hook ~= nil
-  end
-  local by_topic = {}
-  goal.applies = given.applies and function(_, name)
-    if by_topic[name] == nil then
-      plan.called = goal
-      by_topic[name] = call(plan, given.applies, model.topic(plan, name)) and true or false
+    if hook then
+      goal[row[1]], goal.has_hooks = wrap(plan, goal, hook, table.unpack(row, 1, 4)), true
     end
-    return by_topic[name]
   end
+  goal.applies = given.applies and wrap_applies(plan, goal, given.applies)
   if goal.together then
     require("engine.groups")(plan, goal)
   end
@@ -225,6 +268,23 @@ local function check_counter(plan, name, count)
   end
 end
 
+-- Gives the member the fields of its record. A label stands in for a missing tag, as it does for the site.
+local function expose_member(plan, m)
+  if m.labels then
+    local tags = {}
+    for _, source in ipairs{ m.labels, m.tags } do
+      for name, value in pairs(source) do
+        tags[name] = value
+      end
+    end
+    m.tags = tags
+  end
+  if m.maintenance then
+    m.maintenance = plan.cluster:member(m.id).maintenance
+  end
+  plan.cluster:expose(m)
+end
+
 ---Adds what hooks may use besides the engine's own fields.
 ---@type fun(plan: engine.Plan)
 function hooks.add_api(plan)
@@ -232,16 +292,19 @@ function hooks.add_api(plan)
   plan.permits = permits
   if plan.is_pushed then
     plan.count, plan.leads = check_counter(plan, "count", model.count), check_counter(plan, "leads", model.leads)
-  end
-  function plan.holds(_, p, m) return model.holds(p, m) end
-  for _, m in ipairs(plan.is_pushed and plan.members or {}) do
-    local tags = m.labels and {} -- A label stands in for a missing tag, as it does for the site.
-    for _, source in ipairs(tags and { m.labels, m.tags } or {}) do
-      for name, value in pairs(source) do
-        tags[name] = value
+    plan.errors, plan.selective_goals = require "engine.errors", {}
+    for _, goal in ipairs(plan.goals) do
+      if goal.applies then
+        table.insert(plan.selective_goals, goal)
       end
     end
-    m.tags, m.labels = tags or m.tags, m.labels or {}
+  end
+  function plan.holds(_, p, m) return model.holds(p, m) end
+  for _, m in ipairs(plan.members) do
+    if plan.is_pushed then
+      expose_member(plan, m)
+    end
+    m.labels = m.labels or {}
   end
 end
 

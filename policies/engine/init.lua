@@ -6,13 +6,25 @@
 
 local engine = {}
 
----Returns the members of each new partition, and the reason.
----@type fun(cluster: table, topic: table, partitions: integer[], params: table?): table, string
-function engine.place(cluster, topic, partitions, params)
-  return require("engine.place")(cluster, topic, partitions, params)
+---Starts a placement whose steps the caller runs, as placement.lua does.
+---@type fun(cluster: table, topic: table, params: table?): engine.Plan
+function engine.begin_placement(cluster, topic, params)
+  return require("engine.place").begin(cluster, topic, params)
 end
 
----Returns rebalance intents, and the reason. With `calm`, it only repairs partitions and empties draining members.
+---Starts a rebalance whose steps the caller runs, as rebalance.lua does.
+---@type fun(cluster: table, params: table?): engine.Plan
+function engine.begin_rebalance(cluster, params)
+  return require("engine.planner").begin(cluster, params)
+end
+
+---Runs all steps of a placement. Returns the members of each new partition, and the reason.
+---@type fun(cluster: table, topic: table, partitions: integer[], params: table?): table, string
+function engine.place(cluster, topic, partitions, params)
+  return require("engine.place").run(cluster, topic, partitions, params)
+end
+
+---Runs all steps of a rebalance, or with `calm` only repairs and drains. Returns the intents, and the reason.
 ---@type fun(cluster: table, params: table?, options: { calm: boolean? }?): table[], string
 function engine.plan(cluster, params, options)
   return require("engine.planner").run(cluster, params, options)
@@ -29,6 +41,37 @@ end
 function engine.ranking(cluster, params)
   local plan = require("engine.goals").new_plan(cluster, "elect", params)
   return plan and require("engine.successor").ranking(plan)
+end
+
+---Lets a placement policy accept the fleet settings and the built-in rules as parameters. Returns the policy.
+---@type fun(policy: table): table
+function engine.with_shared_params(policy)
+  return require("compat.params")(policy)
+end
+
+local function find_goal(goals, name)
+  for position, goal in ipairs(goals) do
+    if type(goal) == "table" and goal.name == name then
+      return position
+    end
+  end
+  error(("layout: before names the unknown goal '%s'"):format(name), 0)
+end
+
+---Returns a layout with more goals. Each goes before the goal that its field `before` names, by default "load".
+---@type fun(layout: table, ...: table): table
+function engine.extend_layout(layout, ...)
+  local added = table.pack(...)
+  local function list_goals(options)
+    local goals = layout.goals(options)
+    for i = 1, added.n do
+      local goal = added[i] or false -- A missing goal stays in the list, so that validation reports it.
+      local before = type(goal) == "table" and goal.before or "load"
+      table.insert(goals, find_goal(goals, before), goal)
+    end
+    return goals
+  end
+  return { params = layout.params, check_params = layout.check_params, goals = list_goals }
 end
 
 return engine

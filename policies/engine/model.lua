@@ -22,6 +22,7 @@ local model = {}
 
 model.WORK = require("engine.fleet").WORK
 model.DISK_FULL = 0.98 -- not even a repair fills a disk beyond this fraction
+model.FAILED_COST = 1e300 -- stands in for the result of a hook that has failed; see engine.errors
 model.IN_FLIGHT, model.UNREPORTED = "moves in flight", "missing load reports"
 
 local READ_WORK, CHECK_WORK, ALLOWED_WORK = 500, 120, 400
@@ -57,22 +58,28 @@ function model.charge(plan, work)
   plan.work = plan.work - work
 end
 
----Starts a new allowance of work. After a long search, frees what was only read, to stay within the memory budget.
+---Frees what was only read, to stay within the memory budget.
+---@type fun(plan: engine.Plan)
+function model.forget(plan)
+  local read, topics = plan.read, plan.topics
+  plan.read, plan.topics, plan.partitions, plan.holders = {}, {}, {}, {}
+  for _, p in ipairs(read) do
+    if p.busy then
+      plan.topics[p.topic], plan.partitions[p.topic] = topics[p.topic], plan.partitions[p.topic] or {}
+      plan.partitions[p.topic][p.partition], plan.read[#plan.read + 1] = p, p
+    end
+  end
+  for _, m in ipairs(plan.members) do
+    m.slice, m.holdings, m.held, m.light = nil, nil, nil, nil
+  end
+end
+
+---Starts a new allowance of work.
 ---@type fun(plan: engine.Plan)
 function model.renew(plan)
   plan.gave_up = plan.gave_up or plan.work <= 0 and plan.goal and plan.goal.name
   if plan.work < model.WORK * 0.75 then
-    local read, topics = plan.read, plan.topics
-    plan.read, plan.topics, plan.partitions, plan.holders = {}, {}, {}, {}
-    for _, p in ipairs(read) do
-      if p.busy then
-        plan.topics[p.topic], plan.partitions[p.topic] = topics[p.topic], plan.partitions[p.topic] or {}
-        plan.partitions[p.topic][p.partition], plan.read[#plan.read + 1] = p, p
-      end
-    end
-    for _, m in ipairs(plan.members) do
-      m.slice, m.holdings, m.held, m.light = nil, nil, nil, nil
-    end
+    model.forget(plan)
   end
   plan.work, plan.spent = model.WORK, plan.spent + model.WORK - plan.work
 end
@@ -321,7 +328,7 @@ function model.objection(plan, p, from, to, back)
     local goal = goals[i]
     if goal.cost and goal.cost(plan, p, to, from) > goal.cost(plan, p, from, from)
       or goal.accepts and not goal.accepts(plan, p, from, to, back) then
-      return goal.name
+      return p.errors and p.errors[to] or goal.name
     end
   end
   plan.work = plan.work - (plan.has_allowed and ALLOWED_WORK or 0)
@@ -331,8 +338,12 @@ function model.objection(plan, p, from, to, back)
     if goal.forbids(plan, p, to, from)
       and not (is_urgent and goal.soft and p.waives_soft_rules and has_space(to, p)) then
       p.met_soft_rule = p.met_soft_rule or goal.soft
-      return goal.name
+      return p.errors and p.errors[to] or goal.name
     end
+  end
+  local hook_error = plan.errors and plan.errors.find_for_move(plan, p, from, to)
+  if hook_error then
+    return hook_error
   end
   if to.unreported and not (is_urgent and (p.waives_reports or plan.is_blind or p.may_wait and to.is_awaited)) then
     p.met_unreported = true
@@ -348,9 +359,10 @@ function model.compare(plan, hook, p, a, b, from)
   local goals = hook == "cost" and plan.costs or plan.leader_costs
   for i = 1, #goals do
     local cost = goals[i][hook]
-    local difference = cost(plan, p, a, from) - (b and cost(plan, p, b, from) or 0)
-    if difference ~= 0 then
-      return difference
+    local x, y = cost(plan, p, a, from), b and cost(plan, p, b, from) or 0
+    -- A partition needs a leader, so a goal that fails for either replica has no say between the two.
+    if x ~= y and (hook == "cost" or x ~= model.FAILED_COST and y ~= model.FAILED_COST) then
+      return x - y
     end
   end
   return 0

@@ -43,7 +43,8 @@ end
 
 -- Applies what holds for every partition of the topic, and leaves the other rules in `plan.rules`. A member that is
 -- delayed or avoided is not eligible, but it is better than a missing replica. So is one that has gone silent.
-local function list_targets(plan, copies, pool)
+local function list_targets(plan)
+  local copies, pool = plan.copies, plan.pool
   local targets, unreported, max_disk = plan.eligible, {}, plan.limits_disks and plan.options.max_disk
   for i = 1, #targets do
     local m = targets[i]
@@ -110,6 +111,9 @@ local function evaluate(plan, p, m)
       found = found or {}
       found[i], found.is_own = cost, found.is_own or not costs[i].is_site
     end
+  end
+  if plan.errors and plan.errors.find(plan, p, m) then
+    return false
   end
   if p.avoids_parent and (m.has_zero_weight or is_beside_parent(plan, p, m)) then
     found = found or {}
@@ -425,7 +429,12 @@ end
 
 local function explain(plan, topic, owners, fewest, count)
   local goal, exclusion = plan.forbidden_by, ""
-  if goal then
+  if plan.first_error then
+    if not next(owners) then
+      return plan.first_error
+    end
+    exclusion = "; " .. plan.first_error
+  elseif goal then
     local is_core = goal == plan.goals[1]
     local rule = not is_core and "the goal " .. goal.name or plan.has_allowed and "`allowed`" or "the topic's pool"
     local why = is_core and plan.refusal or goal.problem and plan.forbidden.id .. " " .. goal.problem
@@ -440,14 +449,10 @@ local function explain(plan, topic, owners, fewest, count)
     .. (topic.parent and ", avoiding the owners of " .. topic.parent or "") .. exclusion
 end
 
----@type fun(cluster: table, topic: table, partitions: integer[], params: table?, extra: table?): table, string
-return function(cluster, topic, partitions, params, extra)
-  local plan, copies = goals.new_plan(cluster, "place", params, extra), math.max(topic.replicas or 1, 1)
-  local tag, size = plan.options.pool_tag, math.max(#partitions, topic.partitions or 0)
-  local pool = tag ~= "" and ((topic.labels or {})[tag] or "") or nil
-  plan.copies, plan.is_small = copies, copies > 1 and #partitions <= SMALL
-  plan.by_number = plan.options.start == "first" and copies == 1
-  local targets = list_targets(plan, copies, pool)
+local function assign(plan, partitions, targets)
+  local topic, copies, pool = plan.new_topic, plan.copies, plan.pool
+  local size = math.max(#partitions, topic.partitions or 0)
+  plan.is_small = copies > 1 and #partitions <= SMALL
   if not targets[1] then
     return {}, plan.why_empty or "no member is alive, placeable and not draining"
   elseif #partitions < size then
@@ -465,3 +470,26 @@ return function(cluster, topic, partitions, params, extra)
   end
   return owners, explain(plan, topic, owners, fewest, #targets)
 end
+
+local place = {}
+
+---@type fun(cluster: table, topic: table, params: table?, extra: table?): engine.Plan
+function place.begin(cluster, topic, params, extra)
+  local plan = goals.new_plan(cluster, "place", params, extra)
+  local tag = plan.options.pool_tag
+  plan.new_topic, plan.copies = topic, math.max(topic.replicas or 1, 1)
+  if tag ~= "" then
+    plan.pool = (topic.labels or {})[tag] or ""
+  end
+  plan.by_number = plan.options.start == "first" and plan.copies == 1
+  plan.list_candidates, plan.assign = list_targets, assign
+  return plan
+end
+
+---@type fun(cluster: table, topic: table, partitions: integer[], params: table?, extra: table?): table, string
+function place.run(cluster, topic, partitions, params, extra)
+  local plan = place.begin(cluster, topic, params, extra)
+  return assign(plan, partitions, list_targets(plan))
+end
+
+return place

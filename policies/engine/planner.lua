@@ -107,8 +107,7 @@ local function run_step(plan, goal, position, run, is_transfers)
   return false
 end
 
--- A hard goal is corrected first, wherever it is in the list, and only other rules can object.
-local function run_goals(plan)
+local function prepare_steps(plan)
   await_reports(plan)
   survey.set_slices(plan, plan.slots)
   model.renew(plan)
@@ -120,18 +119,33 @@ local function run_goals(plan)
     plan.is_early = true
     plan.waiting = plan.waiting or unsized.id .. " has just received a partition of unknown size"
   end
-  local is_over = run_step(plan, plan.goals[1], 1, require "engine.constraints")
-  for _, goal in ipairs(plan.goals) do
-    is_over = is_over or goal.is_hard and run_step(plan, goal, 1, require("engine.enforce").rule)
-  end
-  for position, goal in ipairs(plan.goals) do
-    is_over = is_over or goal.plan and run_step(plan, goal, position, goal.plan)
-      or goal.transfers and run_step(plan, goal, position, goal.transfers, true)
-    plan.keeps_sites = plan.keeps_sites or goal.is_site
+end
+
+-- ---- the steps that a policy calls; they do nothing once the plan `is_over` ----
+
+local function repair_and_drain(plan)
+  plan.is_over = plan.is_over or run_step(plan, plan.goals[1], 1, require "engine.constraints")
+end
+
+-- The goal plans from the first position, so that only other rules can object.
+local function move_forbidden(plan, goal)
+  if goal.is_hard and not plan.is_over then
+    plan.is_over = run_step(plan, goal, 1, require("engine.enforce").rule)
   end
 end
 
-local function explain(plan)
+local function improve(plan, goal)
+  local position = plan.positions[goal] or error("expected plan:improve(goal) with one of plan.goals", 2)
+  if goal.plan and not plan.is_over then
+    plan.is_over = run_step(plan, goal, position, goal.plan)
+  end
+  if goal.transfers and not plan.is_over then
+    plan.is_over = run_step(plan, goal, position, goal.transfers, true)
+  end
+  plan.keeps_sites = plan.keeps_sites or goal.is_site
+end
+
+local function explain(plan, unexamined)
   local so_far = plan.note and "; so far " .. plan.note or ""
   if #plan.intents > 0 then
     return ("%d moves to balance %d members"):format(#plan.intents, #plan.eligible)
@@ -145,27 +159,56 @@ local function explain(plan)
     return ("waiting: %s has yet to free or report disk space after recent moves%s"):format(plan.settling, so_far)
   elseif plan.gave_up then
     return ("searching: goal %s continues in the next pass%s"):format(plan.gave_up, so_far)
-  elseif plan.scanning then
-    return ("searching: goal %s examines one of %d parts in each pass%s"):format(plan.scanning, plan.parts, so_far)
+  elseif unexamined > 0 then
+    return ("searching: %d partitions have yet to be examined%s"):format(unexamined, so_far)
+  elseif plan.first_error and not plan.note then
+    return "blocked: " .. plan.first_error
   end
   return plan.note or plan.waiting and "waiting: " .. plan.waiting or plan.extra.calm and "no member is draining"
     or "balanced" .. require("engine.audit").summarize(plan)
 end
 
----@type fun(cluster: table, params: table?, extra: table?): table[], string
-function planner.run(cluster, params, extra)
+local function finish(plan)
+  if plan.is_audit then
+    return {}, "audit"
+  end
+  local unexamined = plan.batch and require("engine.worklist").finish(plan) or 0
+  return plan.intents, explain(plan, unexamined)
+end
+
+---The core audits the layout through the rebalance policy, which knows the parameters. Such a run plans nothing.
+---@type fun(cluster: table, params: table?, extra: table?): engine.Plan
+function planner.begin(cluster, params, extra)
   local plan, part = goals.new_plan(cluster, "plan", params, extra), cluster:audit_part()
   assert(planner.check_params(plan.options))
-  plan.is_audit = part ~= nil
+  plan.repair_and_drain, plan.move_forbidden = repair_and_drain, move_forbidden
+  plan.improve, plan.finish = improve, finish
+  plan.is_audit, plan.positions = part ~= nil, {}
+  for position, goal in ipairs(plan.goals) do
+    plan.positions[goal] = position
+  end
   disks.read(plan)
   flight.review(plan)
+  plan.is_over = plan.is_audit or not (plan.slots > 0 or plan.transfers > 0 or plan.is_pressing)
   if part then
     require("engine.audit").run(plan, part)
-    return {}, "audit"
-  elseif plan.slots > 0 or plan.transfers > 0 or plan.is_pressing then
-    run_goals(plan)
+  elseif not plan.is_over then
+    prepare_steps(plan)
   end
-  return plan.intents, explain(plan)
+  return plan
+end
+
+---@type fun(cluster: table, params: table?, extra: table?): table[], string
+function planner.run(cluster, params, extra)
+  local plan = planner.begin(cluster, params, extra)
+  repair_and_drain(plan)
+  for _, goal in ipairs(plan.goals) do
+    move_forbidden(plan, goal)
+  end
+  for _, goal in ipairs(plan.goals) do
+    improve(plan, goal)
+  end
+  return finish(plan)
 end
 
 return planner

@@ -19,6 +19,7 @@ function successor.objection(plan, p, to)
       return goal.name
     end
   end
+  return plan.errors and plan.errors.find(plan, p, to)
 end
 
 ---Returns the best successor of a live leader: an eligible member with an in-sync replica, of the lowest cost, that
@@ -53,7 +54,7 @@ end
 
 ---@type fun(plan: engine.Plan): engine.Ranking
 function successor.ranking(plan)
-  -- No goal delays an election, so the goals have no say once their work is used up. A trial may name any topic.
+  -- An election cannot wait, so the goals have no say once their work is used up. A trial may name any topic.
   local function read(a)
     return plan.work > -2 * model.WORK and model.topic(plan, a.topic or "")
       and model.partition(plan, a.topic, a.partition, a)

@@ -1,5 +1,5 @@
 --!veena 2
--- Reads the whole cluster: the totals that the core keeps, and slices and parts of what is too large for one pass.
+-- Reads the whole cluster: the totals that the core keeps, and slices of what is too large for one pass.
 
 local fleet = require "engine.fleet"
 local model = require "engine.model"
@@ -9,7 +9,6 @@ local survey = {}
 local SLICE = 4000      -- partitions of one member to read at a time
 local SLOT_TOPICS = 16  -- topics in a slice for each move slot
 local NOISE = 0.001     -- differences below this fraction of a disk are not worth a move
-local PART_TOPICS = 1000
 
 ---Divides the topics into slices. Few slots need few topics to choose from, so the slices are thinner then.
 ---@type fun(plan: engine.Plan, slots: integer)
@@ -71,34 +70,6 @@ function survey.read(plan)
     end
   end
   return plan.survey
-end
-
----Returns the number of slices for survey.part.
----@type fun(plan: engine.Plan): integer
-function survey.count_slices(plan)
-  return plan.cluster:overview().topics // PART_TOPICS + 1
-end
-
----Divides the partitions of a slice's topics, as far as `applies` accepts them, into parts of `size`. Returns those of
----one part, and the number of parts. `slice` and `part` count from 0, and wrap around.
----@type fun(plan: engine.Plan, applies: function?, slice: integer, part: integer, size: integer): table[], integer
-function survey.part(plan, applies, slice, part, size)
-  local slices, topics, total, list = survey.count_slices(plan), {}, 0, {}
-  for _, name in ipairs(plan.cluster:topic_names(slice % slices + 1, slices)) do
-    if not applies or applies(plan, name) then
-      topics[#topics + 1] = model.topic(plan, name)
-      total = total + topics[#topics].partitions
-    end
-  end
-  local parts = math.max(1, (total + size - 1) // size)
-  local first = part % parts * size
-  for _, topic in ipairs(topics) do
-    for number = math.max(first, 0), math.min(topic.partitions, first + size) - 1 do
-      list[#list + 1] = { topic = topic.name, partition = number }
-    end
-    first = first - topic.partitions
-  end
-  return list, parts
 end
 
 return survey

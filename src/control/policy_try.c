@@ -67,6 +67,8 @@ static LUA_JUMPS void push_text(lua_State *L, const struct policy_text *t)
 	lua_createtable(L, 0, 3);
 	lua_set_str(L, "source", t->text);
 	lua_set_str(L, "name", str_of(t->chunk));
+	if (t->engine != POLICY_ENGINE_UNDECIDED)
+		lua_set_str(L, "engine", str_of(policy_engine_name(t->engine)));
 	lua_newtable(L);
 	for (size_t i = 0; t->lib && i < t->lib->count; i++) {
 		lua_push_str(L, t->lib->items[i].key);
@@ -78,6 +80,14 @@ static LUA_JUMPS void push_text(lua_State *L, const struct policy_text *t)
 		lua_push_json(L, t->params);
 		lua_setfield(L, -2, "params");
 	}
+}
+
+/* Older commands reject the field `engine`, and lack modules that today's built-in policies require. */
+static void restrict_to_v0_4(struct policy_text *t, enum policy_kind kind)
+{
+	t->engine = POLICY_ENGINE_UNDECIDED;
+	if (str_eq(t->text, policy_shipped(kind)))
+		t->text = policy_shipped_v0_4(kind);
 }
 
 /* The texts by kind: those in force, and over them the ones that came with the question. */
@@ -94,13 +104,20 @@ static LUA_JUMPS void push_texts(lua_State *L, const struct asking *k)
 			t.text =
 			    str_of(arena_printf(&k->lane->lv.arena, "--!veena 2\nreturn (require \"shipped.%s\")\n",
 			                        policy_kinds[kind].name));
+		if (q->ask == SVC_ASK_SET && !q->records_engine)
+			t.engine = POLICY_ENGINE_UNRECORDED;
+		if (q->exports_v0_4)
+			restrict_to_v0_4(&t, (enum policy_kind)kind);
 		push_text(L, &t);
 		lua_setfield(L, -2, policy_kind_name((enum policy_kind)kind));
 	}
 	for (size_t i = 0; i < q->kinds.count; i++) {
 		const struct str kind = q->kinds.items[i].key;
 		const struct policy_text t = {
-			lua_pushfstring(L, "%s.lua", kind.p), q->kinds.items[i].value, &q->lib, { 0 }
+			lua_pushfstring(L, "%s.lua", kind.p),
+			q->kinds.items[i].value,
+			&q->lib,
+			.engine = q->records_engine ? POLICY_ENGINE_UNDECIDED : POLICY_ENGINE_UNRECORDED,
 		};
 		push_text(L, &t);
 		if (lua_getfield(L, -3, kind.p) == LUA_TNIL) { /* There is no active text for it to replace. */
@@ -113,7 +130,7 @@ static LUA_JUMPS void push_texts(lua_State *L, const struct asking *k)
 	}
 }
 
-/* ask[what](veena, texts, cluster, kind or list of kinds, args, is_held_back) */
+/* ask[what](veena, texts, cluster, kind or list of kinds, args, is_held_back, records_engine) */
 static LUA_JUMPS int run(lua_State *L)
 {
 	struct asking *k = lua_touserdata(L, 1);
@@ -147,7 +164,8 @@ static LUA_JUMPS int run(lua_State *L)
 	else
 		lua_newtable(L);
 	lua_pushboolean(L, q->is_held_back);
-	lua_call(L, 6, 1);
+	lua_pushboolean(L, q->records_engine);
+	lua_call(L, 7, 1);
 	buf_clear(&q->json);
 	struct json_writer w = { .out = &q->json };
 	lua_write_json(L, -1, &w);

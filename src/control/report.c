@@ -151,9 +151,9 @@ static void put_metrics(void *arg, struct buf *out)
 	buf_printf(out, "veena_moves_stalled_total %" PRIu64 "\n", atomic_load(&c->shared.stalled_aborts));
 }
 
-static const char *own_text(void *arg, enum policy_kind kind, struct buf *out)
+static const char *own_text(void *arg, enum policy_kind kind, bool as_v0_4, struct buf *out)
 {
-	const struct str shipped = policy_shipped(kind);
+	const struct str shipped = as_v0_4 ? policy_shipped_v0_4(kind) : policy_shipped(kind);
 	(void)arg;
 	if (policy_file_copy(kind, out))
 		return policy_source_name(POLICY_FILE);
@@ -161,6 +161,12 @@ static const char *own_text(void *arg, enum policy_kind kind, struct buf *out)
 		return NULL;
 	buf_put(out, shipped.p, shipped.len);
 	return policy_source_name(POLICY_SHIPPED);
+}
+
+static const char *engine_of(enum policy_kind kind, const struct policy_version *v)
+{
+	const struct policy_text text = { .text = v->source, .lib = &v->lib, .engine = policy_engine_find(v->engine) };
+	return policy_engine_name(v->source.p ? policy_engine_of(&text) : policy_file_engine(kind));
 }
 
 static bool has_file(void *arg, enum policy_kind kind)
@@ -234,6 +240,7 @@ void report_register(struct control *c)
 	    .faults = list_faults,
 	    .put_metrics = put_metrics,
 	    .own_text = own_text,
+	    .engine = engine_of,
 	    .has_file = has_file,
 	    .placement_defaults = policy_defaults_copy,
 	    .violations = copy_violations,

@@ -237,6 +237,7 @@ static void begin_term(struct passes *p, raft_term term, uint64_t now_ms)
 		atomic_store(&p->lane.shared->leaders_accused, 0);
 	} else {
 		audit_reset(p);
+		worklists_clear(&p->lane.lv.worklists);
 	}
 }
 
@@ -298,6 +299,7 @@ static void run_passes(struct passes *p, uint64_t now_ms)
 		minimums_turn(p);
 		recovery_turn(p, now_ms);
 		audit_turn(p, now_ms);
+		p->wanted[POLICY_REBALANCE] |= worklists_want_plan(&p->lane.lv.worklists);
 		trigger(p, ON_SECOND);
 	}
 	if (p->wanted[POLICY_REBALANCE])

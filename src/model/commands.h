@@ -149,7 +149,8 @@
 	X(REPLICAS_SET_ASIDE, 149, "replicas set aside", cmd_replicas_evict, cmd_replicas_evict_type)                  \
 	X(RECOVERY_REHOLD, 150, "partition held again", cmd_recovery_rehold, cmd_recovery_rehold_type)                 \
 	X(LOGS_LOST, 151, "logs lost", cmd_logs_lost, cmd_logs_lost_type)                                              \
-	X(LOSS_ACCEPT, 152, "loss accept", lost_log, lost_log_type)
+	X(LOSS_ACCEPT, 152, "loss accept", lost_log, lost_log_type)                                                    \
+	X(POLICY_PUSH_5, 153, "policy push", cmd_policy_push, cmd_policy_push_5_type)
 
 enum command_type {
 #define COMMAND_ENUM(name, number, text, tag, type) CMD_##name = (number),
@@ -158,7 +159,7 @@ enum command_type {
 };
 
 #define COMMAND_NARAD_MAX 37
-#define COMMAND_MAX 152 /* newest type this release applies: what a server reports as entry_types */
+#define COMMAND_MAX 153 /* newest type this release applies: what a server reports as entry_types */
 
 struct command_info {
 	unsigned type;                     /* enum command_type */
@@ -559,7 +560,8 @@ struct cmd_policy_push {
 	struct str_map lib;   /* texts by name */
 	struct str author, note;
 	struct str_map params; /* JSON overrides by kind; only in POLICY_PUSH_2, which also gates policy API 2 */
-	struct str_map settings, replaced_settings; /* as in struct policy_version; only in POLICY_PUSH_4 */
+	struct str_map settings, replaced_settings; /* as in struct policy_version; from POLICY_PUSH_4 on */
+	struct str_map engines;                     /* by kind; only in POLICY_PUSH_5 */
 };
 
 /* 87: a new version of a kind that is an older one, or the end of what was pushed */
@@ -602,8 +604,8 @@ extern const struct record_type cmd_migrate_type;
 extern const struct record_type cmd_policy_push_type, cmd_policy_push_2_type, cmd_policy_return_type,
     cmd_control_pause_type;
 extern const struct record_type cmd_partition_pin_type, cmd_setting_type;
-extern const struct record_type cmd_fleet_settings_type, cmd_policy_push_4_type, cmd_policy_return_4_type,
-    cmd_cause_type;
+extern const struct record_type cmd_fleet_settings_type, cmd_policy_push_4_type, cmd_policy_push_5_type,
+    cmd_policy_return_4_type, cmd_cause_type;
 extern const struct record_type cmd_topic_labels_type, cmd_member_cordon_type;
 extern const struct record_type cmd_topic_replicas_type, cmd_replicas_place_type, cmd_leader_change_type;
 extern const struct record_type cmd_in_sync_change_type, cmd_replicas_change_type;

@@ -49,6 +49,7 @@ static const struct field policy_version_fields[] = {
 	FIELD(STR, policy_version, params, "params", OMIT),
 	FIELD(STR_MAP, policy_version, settings, "settings", OMIT),
 	FIELD(STR_MAP, policy_version, replaced_settings, "replaced_settings", OMIT),
+	FIELD(STR, policy_version, engine, "engine", OMIT),
 };
 const struct record_type policy_version_type = RECORD_TYPE("policy version", policy_version, policy_version_fields);
 

@@ -67,6 +67,7 @@ struct policy_version {
 	struct str params; /* a JSON object of parameter overrides, or empty */
 	/* The fleet settings that this version stored, and the values that a rollback restores. */
 	struct str_map settings, replaced_settings;
+	struct str engine; /* the one that the push chose; empty before format 5 */
 };
 
 /* An operator's brake on a kind. */

@@ -69,6 +69,7 @@ end
 local ADD_GOAL = [[sed -i 's/^  -- Rules. Your own go here.*/  add{ name = "%s", %s }/' "$1"]]
 local EDIT_SITE_TAG = [[veena policy show placement | sed 's/site_tag = "rack"/site_tag = "zone"/' >edited.lua &&
 	veena policy push placement edited.lua]]
+local ADD_PARAM = [[sed 's/^  params = {/& %s,/']]
 local OFF_A1 = [[problem = "is a1", leader_cost = function(_, _, m) return m.id == "a1" and 1 or 0 end]]
 
 describe("the layout", function()
@@ -146,7 +147,7 @@ describe("the layout", function()
 		assert.matches("must stay in region eu", sh("veena why eu/0"))
 	end)
 
-	harness.case("that fails stops moves, but no failover", options(1, { alone = true }), function(c)
+	harness.case("that fails raises an alarm, and stops no failover", options(1, { alone = true }), function(c)
 		local sh, node = shell_of(c), c:leader()
 		register(c, "a1 b2")
 		sh("veena topics create t --partitions 2 --replicas 2")
@@ -179,13 +180,14 @@ describe("the layout", function()
 	harness.case("announces what a push drops, changes or ignores", options(1, { alone = true }), function(c)
 		local sh = shell_of(c)
 		register(c, "a1 b2")
-		sh("veena policy show placement >plain.lua; sed 's/max_per_broker = 0/max_per_broker = 5/' plain.lua >limit.lua")
+		sh("veena policy show placement >plain.lua; " .. ADD_PARAM:format("max_per_broker = 5")
+			.. " plain.lua >limit.lua")
 		assert.not_matches("warning", sh("veena policy push placement limit.lua"))
 		assert.matches("drops the goals: max_per_broker", sh("veena policy push placement plain.lua --dry-run"))
 		write(c.dir .. "/layout.lua", '--!veena 2\nreturn require("shipped.layout").with()')
 		assert.matches("drops the goals: max_per_broker", sh("veena policy push placement=plain.lua layout=layout.lua", 2))
 
-		write(c.dir .. "/editor", [[sed -i 's/max_disk = 0.85/max_disk = 0.5/' "$1"]])
+		write(c.dir .. "/editor", ADD_PARAM:format("max_disk = 0.5") .. ' -i "$1"')
 		assert.matches("the edit is saved in /.*changes the cluster setting max_disk to 0.5",
 			sh("veena policy edit placement --no-check --all", 2))
 		assert.matches("standard input cannot be edited", sh("veena policy edit placement -", 2))
@@ -230,7 +232,7 @@ describe("the layout", function()
 		sh("veena policy push placement mine.lua && veena topics create t --partitions 16 --replicas 2")
 		assert.same({ "zone", false }, { setting(c, "site_tag"), shares_zone(c, "t") })
 
-		sh("veena policy show placement 0 | sed 's/max_disk = 0.85/max_disk = 0.5/' >edited.lua")
+		sh("veena policy show placement 0 | " .. ADD_PARAM:format("max_disk = 0.5") .. " >edited.lua")
 		assert.matches("max_disk is now 0.5", sh("veena policy push placement edited.lua"))
 		sh("veena dump --all >before.jsonl && veena policy rollback placement")
 		assert.same({ "zone", 0.85 }, { setting(c, "site_tag"), setting(c, "max_disk") })
@@ -279,7 +281,7 @@ describe("the layout", function()
 		["a withdrawn source"] = EDIT_SITE_TAG,
 		["a replaced source"] = EDIT_SITE_TAG,
 	} or {}) do
-		harness.case(("takes its settings from %s of a release without a layout #extended"):format(name),
+		harness.case(("keeps the reach of a value in %s of a release without a layout #extended"):format(name),
 			options(1, { alone = true, start = false }), function(c)
 			local sh, node = shell_of(c), c.nodes[1]
 			node.program = release.pre_layout_tree .. "/build/veenad"
@@ -299,14 +301,15 @@ describe("the layout", function()
 			if name == "a replaced source" then
 				assert.matches("only placement follows the site_tag", sh("veena policy push placement edited.lua"))
 				write(c.dir .. "/mine.lua", 'return { place = require("lib.spread").place }')
-				assert.matches('site_tag is now "zone"', sh("veena policy push placement mine.lua"))
+				assert.matches("the push drops the site_tag", sh("veena policy push placement mine.lua"))
 				sh("veena policy rollback placement")
 			else
 				node:delete("/v1/policies/placement", 200)
 			end
 			sh("veena topics create u --partitions 16 --replicas 2")
-			assert.same({ "zone", false }, { setting(c, "site_tag"), shares_zone(c, "u") })
-			assert.is_nil(notice(c, "placement_only"))
+			assert.equal(is_edited and "rack" or "zone", setting(c, "site_tag"))
+			assert.equal(name == "a withdrawn source", shares_zone(c, "u"))
+			assert.equal(name == "a replaced source", notice(c, "placement_only") ~= nil)
 		end)
 	end
 end)

@@ -50,5 +50,10 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	source_warnings("policy", (struct str){ (const char *)data, size }, &warnings);
 	assert(utf8_valid(buf_cstr(&warnings), warnings.len));
 	buf_fini(&warnings);
+
+	struct str rest = { (const char *)data, size }, literal;
+	bool is_required;
+	while (source_next_string(&rest, &literal, &is_required))
+		assert(literal.p >= (const char *)data && literal.p + literal.len <= rest.p);
 	return 0;
 }

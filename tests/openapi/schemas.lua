@@ -129,12 +129,12 @@ return {
 	policy_list = "kinds:policy_kind[] policies:policy[] subjects?:string{} globals:string[] budgets:budget{}",
 	budget = "instructions:uint memory:uint wall_ms:uint",
 	policy_record = "kind:policy_kind version:uint source author? at?:int note?",
-	policy = "+policy_record sha256 bytes:uint state params?:any{} fault?:fault",
+	policy = "+policy_record sha256 bytes:uint engine? state params?:any{} fault?:fault",
 	fault = "message line:int at:uint count:uint traceback? logs?:string[]",
 	policy_change = "version:uint policies:policy_record[] warnings?:string[] params?:any{} +policy_effects",
 	policy_effects = "settings?:any{} dropped_goals?:string[]",
 	policy_history = "versions:policy_version[]",
-	policy_version = "version:uint source sha256? author at:int note copy_of?:uint lib:string[] params?:any{}",
+	policy_version = "version:uint source sha256? engine? author at:int note copy_of?:uint lib:string[] params?:any{}",
 	policy_try = [[source? lib?:string{} topic?:string|any{} partitions?:uint[] member?:string|any{}
 		assignment?:string|any{} old?:json_schema new?:json_schema request?:any{} passes?:uint view?:bool
 		page_token? params?:any{} show_params?:bool simulate?:scenario]],

@@ -2,9 +2,9 @@
 
 bool audit_is_supported(const struct policy_text *rebalance)
 {
-	return !policy_needs_v0_3(rebalance) &&
-	       (policy_mentions(rebalance, "engine") || policy_mentions(rebalance, "lib.balance") ||
-	        policy_mentions(rebalance, "shipped.rebalance"));
+	return policy_engine_of(rebalance) == POLICY_ENGINE_CURRENT &&
+	       (policy_names_module(rebalance, "engine") || policy_names_module(rebalance, "lib.balance") ||
+	        policy_names_module(rebalance, "shipped.rebalance"));
 }
 
 static LUA_JUMPS int run_audit(lua_State *L)

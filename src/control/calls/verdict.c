@@ -17,10 +17,12 @@ struct verdict_run {
 
 void verdict_push_member(lua_State *L, const struct cluster_view *view, const struct verdict *v)
 {
-	if (v->record.len > 0)
+	if (v->record.len > 0) {
 		lua_push_json(L, v->record);
-	else
+		view_complete_member(L, view);
+	} else {
 		cluster_view_push_member(L, view, v->member);
+	}
 }
 
 static LUA_JUMPS int run_verdicts(lua_State *L)

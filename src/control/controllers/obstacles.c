@@ -211,6 +211,7 @@ static struct view_obstacle try_drain(struct passes *p, const struct fsm_member 
 	view.obstacles = &reported;
 	view.audit = audit;
 	view.surveys = NULL;
+	view.worklists = NULL;
 	view.log = NULL;
 	if (view.settings[FSM_SETTING_MAX_MOVES] <= 0)
 		view.settings[FSM_SETTING_MAX_MOVES] = 1;

@@ -31,6 +31,7 @@ void lane_fini(struct lane *l)
 	arena_fini(&l->lv.arena);
 	buf_fini(&l->lv.log);
 	survey_cache_clear(&l->lv.surveys);
+	worklists_clear(&l->lv.worklists);
 	wake_fini(&l->wake);
 }
 
@@ -140,6 +141,7 @@ static bool open_view(struct lane *l, raft_term term, uint64_t now_ms)
 		.layout = policy_layout(l->policies),
 		.fleet = l->fleet,
 		.surveys = &lv->surveys,
+		.worklists = &lv->worklists,
 		.scratch = &lv->scratch,
 		.log = &lv->log,
 	};

@@ -12,6 +12,7 @@
 #include "control/calls/place.h"
 #include "control/lane/decisions.h"
 #include "control/view/survey.h"
+#include "control/view/worklist.h"
 #include "fsm/reader.h"
 #include "node/node.h"
 
@@ -72,6 +73,7 @@ struct lane_view {
 	struct arena arena;   /* lives until the next view is opened */
 	struct buf log;
 	struct survey_cache surveys;
+	struct worklists worklists;
 	struct node_status status;
 };
 

@@ -51,7 +51,9 @@ static bool note_fault(enum policy_kind k, enum policy_source s, const struct po
 	struct policy_fault_record *r = &faults.records[k][s];
 	if (r->mark != v->mark)
 		r->count = 0;
-	const bool is_new = r->count == 0 || r->fault.line != f->line || strcmp(r->fault.message, f->message) != 0;
+	/* The error of a hook names another partition in each pass, so for the layout the line identifies it. */
+	const bool is_same_error = (k == POLICY_LAYOUT && f->line > 0) || strcmp(r->fault.message, f->message) == 0;
+	const bool is_new = r->count == 0 || r->fault.line != f->line || !is_same_error;
 	r->kind = k;
 	r->source = s;
 	r->version = v->number;
@@ -152,7 +154,8 @@ static const char attempt_key;
 
 static struct policy_text text_of(const struct policy_held *v)
 {
-	return (struct policy_text){ v->chunk, { (const char *)v->text.data, v->text.len }, &v->lib, v->params };
+	const struct str source = { (const char *)v->text.data, v->text.len };
+	return (struct policy_text){ v->chunk, source, &v->lib, v->params, v->engine };
 }
 
 static LUA_JUMPS void policy_push_table(lua_State *L, const struct policy_text *t)
@@ -243,7 +246,7 @@ struct view_policy policy_placement(const struct policy_set *ps)
 	const struct str defaults = { (const char *)ps->defaults.data, ps->shares_defaults ? ps->defaults.len : 0 };
 	if (v->lacks_allowed || v == &ps->versions[POLICY_PLACEMENT][POLICY_SHIPPED])
 		return (struct view_policy){ .params = t.params, .defaults = defaults };
-	return (struct view_policy){ t.chunk, t.text, t.params, defaults, policy_modules_of(&t) };
+	return (struct view_policy){ t.chunk, t.text, t.params, defaults, .modules = policy_modules_of(&t) };
 }
 
 struct view_policy policy_layout(const struct policy_set *ps)
@@ -288,8 +291,10 @@ static int attempt_call(struct policy_set *ps, struct sandbox *sb, struct attemp
 	struct cluster_view *view = at->call->view;
 	struct buf *warnings = ps->trial ? &ps->trial->warnings : NULL;
 	sandbox_use_cache(sb, ps->codes);
+	ps->hook_fault.kind = SANDBOX_OK;
 	if (view) {
 		view->in_layout = false;
+		view->hook_fault = &ps->hook_fault;
 		cluster_view_attach(view, sb, warnings);
 	} else if (warnings)
 		sandbox_set_context(sb, &(struct sandbox_context){ (double)clock_wall_ms() / 1000, 0, NULL, warnings });
@@ -329,6 +334,10 @@ static int run_trial(struct policy_set *ps, const struct policy_call *call, stru
 	if (rc != 0) {
 		ps->trial->fault = *fault;
 		ps->trial->layout_failed = call->view && call->view->in_layout;
+	} else if (call->view && ps->hook_fault.kind != SANDBOX_OK && !call->view->layout.tolerates_errors) {
+		ps->trial->fault = *fault = ps->hook_fault;
+		ps->trial->layout_failed = true;
+		return ERR_INVALID;
 	}
 	return rc;
 }
@@ -446,6 +455,8 @@ static int run_version(struct policy_set *ps, struct policy_held *v, const struc
 	struct cluster_view *view = call->view;
 	if (!call->exhausted || !(*call->exhausted & layout_bit)) {
 		const int rc = try_version(ps, v, call, fault);
+		if (rc == 0 && ps->hook_fault.kind != SANDBOX_OK)
+			take_fault(ps, POLICY_LAYOUT, active_source(ps, POLICY_LAYOUT), &ps->hook_fault);
 		if (rc == 0 || !view || !view->in_layout)
 			return rc;
 		take_fault(ps, POLICY_LAYOUT, active_source(ps, POLICY_LAYOUT), fault);

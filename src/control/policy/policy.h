@@ -6,7 +6,8 @@
  * policies are never disabled, nor are those that validate requests: one client's input must not block the others.
  *
  * The layout runs inside the calls of other kinds. If it fails, so does the call, and no other version is tried, since
- * that could break a hard goal. Only an election goes ahead, with the built-in layout.
+ * that could break a hard goal. Only an election goes ahead, with the built-in layout. An error in a goal's hook
+ * costs only one choice: the call succeeds, and the error is recorded as a fault of the layout.
  *
  * `require "lib.NAME"` finds the modules that were pushed with the version, for a file those in --policy-dir/lib, else
  * the shipped ones. Thread: a struct policy_set belongs to one lane; what is said to be for any thread is copied under
@@ -30,18 +31,31 @@ enum policy_source { POLICY_PUSHED, POLICY_EARLIER, POLICY_FILE, POLICY_SHIPPED,
 
 const char *policy_source_name(enum policy_source s); /* "pushed", "pushed", "file", "shipped" */
 
+/* The library that `require` gives a policy. It is chosen once, when the policy is pushed or its file is loaded. */
+enum policy_engine {
+	POLICY_ENGINE_UNDECIDED,
+	POLICY_ENGINE_CURRENT,
+	POLICY_ENGINE_V0_3,
+	POLICY_ENGINE_UNRECORDED, /* The version was pushed before format 5; see engine_legacy.c. */
+};
+const char *policy_engine_name(enum policy_engine engine);
+enum policy_engine policy_engine_find(struct str name); /* POLICY_ENGINE_UNRECORDED for an empty or unknown name */
+
 /* A text and the modules that go with it. */
 struct policy_text {
 	const char *chunk; /* "placement.lua"; NULL: there is none */
 	struct str text;
 	const struct str_map *lib; /* NULL: none but those shipped */
 	struct str params;         /* JSON object of overrides, or empty */
+	enum policy_engine engine;
 };
 
 /* The modules that `text` may require; its `lib` is borrowed while a sandbox has them. */
 struct sandbox_modules policy_modules_of(const struct policy_text *text);
-/* Does the policy carry, or name, an internal module of the library of 0.3.0? It then runs with that library. */
-bool policy_needs_v0_3(const struct policy_text *text);
+/* Returns POLICY_ENGINE_CURRENT or POLICY_ENGINE_V0_3. It reads the source unless the text already has one of those. */
+enum policy_engine policy_engine_of(const struct policy_text *text);
+/* Does a string in the policy or its modules start with `prefix`? Comments do not count. */
+bool policy_names_module(const struct policy_text *text, const char *prefix);
 /* Do the values in a placement policy's source apply to the other policies too? Up to 0.3.0 only overrides did, and an
  * upgrade must not start moves, so this holds only for a policy that requires "engine", which no such release had. */
 bool policy_shares_params(const struct policy_text *text);
@@ -156,6 +170,8 @@ bool policy_file_copy(enum policy_kind k, struct buf *out);
 bool policy_has_file(enum policy_kind k);
 /* Of all files there, the same on servers whose files are the same; 0 = there are none. */
 uint64_t policy_files_digest(void);
-struct str policy_shipped(enum policy_kind k); /* p NULL: none is shipped */
+struct str policy_shipped(enum policy_kind k);      /* p NULL: none is shipped */
+struct str policy_shipped_v0_4(enum policy_kind k); /* the same policy, in a source that older releases can run */
+enum policy_engine policy_file_engine(enum policy_kind k); /* the current one if there is no file */
 
 #endif /* CONTROL_POLICY_POLICY_H */

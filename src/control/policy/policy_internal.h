@@ -16,15 +16,16 @@ struct policy_held {
 	bool present;
 	unsigned strikes; /* consecutive budget and load faults */
 	uint64_t disabled_until_ms;
-	bool lacks_allowed;    /* it was loaded, and has no such function */
-	struct str params;     /* in `arena` */
-	bool is_new;           /* of a file: nobody has seen whether it loads */
-	uint64_t number;       /* of a pushed one */
-	uint64_t mark;         /* tells its text from others: by it faults are kept */
-	struct buf text;       /* owned copy */
-	char chunk[64];        /* "placement.lua" */
-	struct arena arena;    /* of a pushed one: its modules */
-	struct str_map lib;    /* in it */
+	bool lacks_allowed; /* it was loaded, and has no such function */
+	struct str params;  /* in `arena` */
+	bool is_new;        /* of a file: nobody has seen whether it loads */
+	uint64_t number;    /* of a pushed one */
+	uint64_t mark;      /* tells its text from others: by it faults are kept */
+	struct buf text;    /* owned copy */
+	char chunk[64];     /* "placement.lua" */
+	struct arena arena; /* of a pushed one: its modules */
+	struct str_map lib; /* in it */
+	enum policy_engine engine;
 	struct timespec mtime; /* of the file this was read from */
 	off_t size;
 	bool unreadable; /* and said so */
@@ -47,14 +48,19 @@ struct policy_set {
 	struct sandbox *placement_sandbox;            /* the same, with the placement library precompiled */
 	struct sandbox *preloaded[POLICY_KIND_COUNT]; /* the same, for a shipped policy whose modules have run */
 	struct policy_stats stats[POLICY_KIND_COUNT];
-	size_t peak;            /* bytes */
-	struct buf defaults;    /* of the active placement policy; see struct view_policy */
-	bool shares_defaults;   /* see policy_shares_params */
-	uint64_t defaults_mark; /* of the version that they were read from */
+	size_t peak;                     /* bytes */
+	struct buf defaults;             /* of the active placement policy; see struct view_policy */
+	bool shares_defaults;            /* see policy_shares_params */
+	uint64_t defaults_mark;          /* of the version that they were read from */
+	struct sandbox_fault hook_fault; /* of the last run; see struct cluster_view */
 	struct policy_origin answered[POLICY_KIND_COUNT];
 };
 
 struct str policy_shipped_module(struct str name); /* lib.NAME; p NULL if there is none */
+struct str policy_v0_3_module(struct str name);    /* the same, in the library of 0.3.0 */
+bool policy_is_v0_3_internal(struct str name);     /* The current engine has no adapter for that module. */
+bool policy_legacy_needs_v0_3(const struct policy_text *text);
+bool policy_legacy_shares_params(const struct policy_text *text);
 /* Returns the sandbox in which this version starts fastest. The set owns it, and the caller renews it. */
 struct sandbox *policy_choose_sandbox(struct policy_set *ps, enum policy_kind k, struct policy_held *v);
 void policy_load_shipped(struct policy_set *ps, enum policy_kind k);

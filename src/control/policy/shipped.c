@@ -2,6 +2,7 @@
  *
  *   shipped.KIND       policies/KIND.lua
  *   engine, engine.X   policies/engine/init.lua, policies/engine/X.lua
+ *   rules.X            policies/rules/X.lua
  *   lib.schema_X       policies/schema/X.lua
  *   lib.X, compat.X    policies/compat/X.lua
  *
@@ -41,8 +42,14 @@ struct str policy_shipped(enum policy_kind k)
 	return find_file("", str_of(policy_kind_name(k)));
 }
 
+struct str policy_shipped_v0_4(enum policy_kind k)
+{
+	const struct str text = find_file("compat/v0_4/", str_of(policy_kind_name(k)));
+	return text.p ? text : policy_shipped(k);
+}
+
 /* The policies of 0.3.0 share that folder with its modules. */
-static struct str find_v0_3_module(struct str name)
+struct str policy_v0_3_module(struct str name)
 {
 	enum policy_kind unused;
 	if (policy_kind_find(name, &unused))
@@ -50,9 +57,14 @@ static struct str find_v0_3_module(struct str name)
 	return find_file("compat/v0_3/", name);
 }
 
+bool policy_is_v0_3_internal(struct str name)
+{
+	return policy_v0_3_module(name).p && !find_file("compat/", name).p;
+}
+
 struct str policy_shipped_module(struct str name)
 {
-	return strip(&name, "schema_") ? find_file("schema/", name) : find_v0_3_module(name);
+	return strip(&name, "schema_") ? find_file("schema/", name) : policy_v0_3_module(name);
 }
 
 static struct str find_source(const struct str_map *lib, struct str name, bool is_v0_3)
@@ -62,6 +74,8 @@ static struct str find_source(const struct str_map *lib, struct str name, bool i
 		return find_file("engine/", STR_LIT("init"));
 	if (strip(&name, "engine."))
 		return find_file("engine/", name);
+	if (strip(&name, "rules."))
+		return find_file("rules/", name);
 	if (strip(&name, "compat."))
 		return find_file("compat/", name);
 	if (strip(&name, "shipped.")) {
@@ -101,55 +115,8 @@ bool policy_mentions(const struct policy_text *text, const char *word)
 	return found;
 }
 
-/* Looks for "lib.NAME" in quotes, where NAME is a module of 0.3.0 without an adapter. */
-static bool names_internal_module(struct str source)
-{
-	const char *end = source.p + source.len;
-	for (const char *at = source.p; at < end && (at = memmem(at, (size_t)(end - at), "lib.", 4)) != NULL; at += 4) {
-		struct str name = { at + 4, 0 };
-		while (name.p + name.len < end && rule_policy_module((struct str){ name.p + name.len, 1 }))
-			name.len++;
-		if (at > source.p && strchr("\"'[", at[-1]) && find_v0_3_module(name).p &&
-		    !find_file("compat/", name).p)
-			return true;
-	}
-	return false;
-}
-
-static bool requires_engine(struct str source)
-{
-	const char *end = source.p + source.len;
-	for (const char *at = source.p; at < end && (at = memmem(at, (size_t)(end - at), "require", 7)) != NULL;) {
-		for (at += 7; at < end && memchr(" \t\r\n,(", *at, 6);)
-			at++;
-		const struct str rest = { at, (size_t)(end - at) };
-		if (str_starts(rest, STR_LIT("\"engine\"")) || str_starts(rest, STR_LIT("'engine'")))
-			return true;
-	}
-	return false;
-}
-
-bool policy_shares_params(const struct policy_text *text)
-{
-	bool shares = text->text.len > 0 && requires_engine(text->text);
-	for (size_t i = 0; !shares && text->lib && i < text->lib->count; i++)
-		shares = text->lib->items[i].value.len > 0 && requires_engine(text->lib->items[i].value);
-	return shares;
-}
-
-bool policy_needs_v0_3(const struct policy_text *text)
-{
-	bool needs = text->text.len > 0 && names_internal_module(text->text);
-	for (size_t i = 0; !needs && text->lib && i < text->lib->count; i++) {
-		const struct str_pair *module = &text->lib->items[i];
-		needs =
-		    find_v0_3_module(module->key).p || (module->value.len > 0 && names_internal_module(module->value));
-	}
-	return needs;
-}
-
 struct sandbox_modules policy_modules_of(const struct policy_text *text)
 {
-	return (struct sandbox_modules){ policy_needs_v0_3(text) ? find_v0_3 : find_module,
+	return (struct sandbox_modules){ policy_engine_of(text) == POLICY_ENGINE_V0_3 ? find_v0_3 : find_module,
 		                         (void *)(uintptr_t)text->lib };
 }

@@ -20,6 +20,7 @@ static struct {
 	pthread_mutex_t lock;
 	struct buf texts[POLICY_KIND_COUNT];
 	bool there[POLICY_KIND_COUNT];
+	enum policy_engine engines[POLICY_KIND_COUNT];
 	uint64_t lib; /* digest of the modules beside them */
 } files = { .lock = PTHREAD_MUTEX_INITIALIZER };
 
@@ -29,6 +30,7 @@ void policy_load_shipped(struct policy_set *ps, enum policy_kind k)
 	const struct str text = policy_shipped(k);
 	buf_put(&v->text, text.p ? text.p : "", text.len);
 	v->present = text.p != NULL;
+	v->engine = POLICY_ENGINE_CURRENT;
 }
 
 /* ---- files ---- */
@@ -59,6 +61,14 @@ bool policy_has_file(enum policy_kind k)
 	const bool there = files.there[k];
 	pthread_mutex_unlock(&files.lock);
 	return there;
+}
+
+enum policy_engine policy_file_engine(enum policy_kind k)
+{
+	pthread_mutex_lock(&files.lock);
+	const enum policy_engine engine = files.there[k] ? files.engines[k] : POLICY_ENGINE_CURRENT;
+	pthread_mutex_unlock(&files.lock);
+	return engine;
 }
 
 uint64_t policy_files_digest(void)
@@ -104,11 +114,21 @@ static void reset_history(struct policy_held *v)
 	v->lacks_allowed = false;
 }
 
+static void choose_file_engine(enum policy_kind k, struct policy_held *v)
+{
+	const struct policy_text text = { .text = { (const char *)v->text.data, v->text.len }, .lib = &v->lib };
+	v->engine = policy_engine_of(&text);
+	pthread_mutex_lock(&files.lock);
+	files.engines[k] = v->engine;
+	pthread_mutex_unlock(&files.lock);
+}
+
 /* It is one to be tried, as a text with these modules. */
 static void mark_file(struct policy_set *ps, enum policy_kind k)
 {
 	struct policy_held *v = &ps->versions[k][POLICY_FILE];
 	reset_history(v);
+	choose_file_engine(k, v);
 	v->is_new = true;
 	v->mark = v->present
 	              ? (fsm_hash((struct str){ (const char *)v->text.data, v->text.len }) ^ policy_lib_digest(ps)) | 1
@@ -246,6 +266,7 @@ static void take_pushed(struct policy_held *v, enum policy_kind k, enum policy_s
 			                    arena_str(&v->arena, p->lib.items[i].value) };
 	v->lib = (struct str_map){ lib, p->lib.count };
 	v->params = arena_str(&v->arena, p->params);
+	v->engine = policy_engine_find(p->engine);
 	v->present = true;
 	if (s == POLICY_PUSHED)
 		log_info("policy.loaded", "kind=%s source=pushed version=%" PRIu64 " bytes=%zu", policy_kind_name(k),

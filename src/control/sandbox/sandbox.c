@@ -15,6 +15,7 @@
 
 #define FIRST_GC_PAUSE 1000 /* percent of a new state's size; Lua's maximum */
 #define TRACEBACK_LEVELS 24
+#define TRACEBACK_WORK 300 /* instructions that take about as long as recording a traceback */
 #define FAULT_LOG_LINE_MAX 512
 
 const char *sandbox_fault_name(enum sandbox_fault_kind kind)
@@ -165,6 +166,29 @@ bool sandbox_try(lua_State *L, int nargs, int nresults, int handler)
 		budget_abort(sb, LIMIT_MEMORY);
 	sb->run.depth = depth;
 	return status == LUA_OK;
+}
+
+static LUA_JUMPS int on_traced_error(lua_State *L)
+{
+	sandbox_charge(L, TRACEBACK_WORK);
+	return on_error(L);
+}
+
+bool sandbox_pcall_traced(lua_State *L, int nargs, int nresults)
+{
+	const int handler = lua_gettop(L) - nargs;
+	lua_pushcfunction(L, on_traced_error);
+	lua_insert(L, handler);
+	const bool ok = sandbox_try(L, nargs, nresults, handler);
+	lua_remove(L, handler);
+	return ok;
+}
+
+void sandbox_describe_error(lua_State *L, const char *message, struct sandbox_fault *fault)
+{
+	*fault = sandbox_of(L)->run.fault;
+	fault->kind = SANDBOX_FAULT_RUNTIME;
+	copy_message(fault, message);
 }
 
 /* Calls the function and argument on top of the stack, with the message handler below them. */

@@ -114,6 +114,10 @@ LUA_JUMPS void sandbox_check_results(lua_State *L, int count);
 /* For host functions inside a run: a protected call, as pcall is for scripts. False: it raised, and left nothing. A
  * spent budget goes on up. */
 LUA_JUMPS bool sandbox_pcall(lua_State *L, int nargs, int nresults);
+/* Like sandbox_pcall, but an error leaves its message on the stack, and its location is kept for the function below. */
+LUA_JUMPS bool sandbox_pcall_traced(lua_State *L, int nargs, int nresults);
+/* Fills a runtime fault with the message, the run's last log lines, and the location of its last traced error. */
+void sandbox_describe_error(lua_State *L, const char *message, struct sandbox_fault *fault);
 /* For host functions: from now on `require` looks there, and each `arg` has its own globals and loaded modules. Returns
  * where it looked before. */
 struct sandbox_modules sandbox_use_modules(lua_State *L, const struct sandbox_modules *modules);

@@ -133,6 +133,20 @@ const char *source_find_name(struct str source, struct str name)
 	return assigned;
 }
 
+bool source_next_string(struct str *rest, struct str *text, bool *is_required)
+{
+	*is_required = false;
+	for (struct token t; (t = next_token(rest)).kind != TOKEN_END;) {
+		if (t.kind == TOKEN_STRING) {
+			*text = t.text;
+			return true;
+		}
+		if (t.kind == TOKEN_CODE && !is_code(t, "(") && !is_code(t, ","))
+			*is_required = is_code(t, "require");
+	}
+	return false;
+}
+
 /* ---- warnings ---- */
 
 static bool contains_any(struct str s, const char *const *parts)

@@ -14,6 +14,9 @@ int source_api(struct str source);
 const char *source_find_key(struct str source, struct str name);
 /* The first use of the variable `name` outside strings and comments, or NULL. */
 const char *source_find_name(struct str source, struct str name);
+/* Finds the next string literal outside comments, and advances `rest` past it. `is_required` is set if the string is
+ * the argument of `require`, also through pcall. Returns false at the end of the source. */
+bool source_next_string(struct str *rest, struct str *text, bool *is_required);
 /* Appends a line "chunk:line: message" for each place where API 1 source appears to expect API 2. */
 void source_warnings(const char *chunk, struct str source, struct buf *out);
 

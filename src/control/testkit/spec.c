@@ -73,6 +73,7 @@ static int cluster_gc(lua_State *L)
 	if (c->path)
 		unlink(c->path);
 	mem_free(c->path);
+	worklists_clear(&c->worklists);
 	arena_fini(&c->arena);
 	arena_fini(&c->scratch);
 	buf_fini(&c->log);
@@ -209,6 +210,7 @@ void spec_open_view(lua_State *L, struct spec_cluster *c)
 	c->view.servers = c->servers;
 	c->view.scratch = &c->scratch;
 	c->view.log = &c->log;
+	c->view.worklists = &c->worklists;
 	c->view.ages_from_records = true;
 }
 
@@ -226,6 +228,8 @@ void spec_push_borrowed(lua_State *L, struct fsm *fsm, const struct cluster_view
 	c->fsm = fsm;
 	c->is_borrowed = true;
 	c->view = *view;
+	worklists_copy(&c->worklists, view->worklists);
+	c->view.worklists = &c->worklists;
 	memcpy(c->servers, view->servers, view->server_count * sizeof(c->servers[0]));
 	c->view.servers = c->servers;
 	c->view.scratch = &c->scratch;

@@ -8,6 +8,7 @@
 #include "control/calls/allowed.h"
 #include "control/sandbox/sandbox.h"
 #include "control/view/view_load.h"
+#include "control/view/worklist.h"
 #include "fsm/fsm.h"
 #include "fsm/partitions/move_list.h"
 #include "fsm/reader.h"
@@ -37,6 +38,7 @@ struct spec_cluster {
 	struct arena step;  /* their strings */
 	struct view_server servers[SPEC_SERVERS_MAX];
 	struct cluster_view view;
+	struct worklists worklists;
 	const struct cluster_view *origin; /* during c:with: the cluster that is changed */
 	bool ignore_unknown;               /* skip unknown fields and settings: a server wrote the description */
 	bool follows;                      /* from another: records may be there already */
@@ -126,6 +128,8 @@ struct spec_policy {
 	struct buf params;   /* JSON overrides */
 	struct buf defaults; /* as in struct view_policy */
 	bool has_defaults;
+	bool tolerates_errors; /* as in struct view_policy */
+	enum policy_engine engine;
 	struct policy_trial trial;
 	struct policy_set *set; /* runs the trial */
 };

@@ -32,7 +32,8 @@ static struct policy_text text_of(const struct spec_policy *p)
 	return (struct policy_text){ p->chunk,
 		                     { (const char *)p->text.data, p->text.len },
 		                     &p->lib,
-		                     { (const char *)p->params.data, p->params.len } };
+		                     { (const char *)p->params.data, p->params.len },
+		                     p->engine };
 }
 
 /* lib = { racks = "return ..." }: the modules that are pushed with it. */
@@ -223,10 +224,12 @@ void spec_use_layout(lua_State *L, int policy, struct cluster_view *view)
 	view->layout = (struct view_policy){ 0 };
 	if (lua_isnil(L, policy))
 		return;
-	const struct policy_text t = text_of(luaL_checkudata(L, policy, SPEC_POLICY_TYPE));
+	const struct spec_policy *p = luaL_checkudata(L, policy, SPEC_POLICY_TYPE);
+	const struct policy_text t = text_of(p);
 	if (t.params.len > 0 || !str_eq(t.text, policy_shipped(POLICY_LAYOUT)))
-		view->layout = (struct view_policy){ t.chunk, t.text.p ? t.text : STR_LIT(""), t.params,
-			                             .modules = policy_modules_of(&t) };
+		view->layout =
+		    (struct view_policy){ t.chunk, t.text.p ? t.text : STR_LIT(""), t.params,
+			                  .modules = policy_modules_of(&t), .tolerates_errors = p->tolerates_errors };
 }
 
 /* Upvalues: policy, name of the function. Arguments: the function's, which begin with a cluster for all but one. */
@@ -272,6 +275,8 @@ static LUA_JUMPS int policy_index(lua_State *L)
 static void finish_loading(struct spec_policy *p)
 {
 	p->trial.text = text_of(p);
+	if (p->engine == POLICY_ENGINE_UNDECIDED)
+		p->engine = p->trial.text.engine = policy_engine_of(&p->trial.text);
 	p->set = policy_set_new_trial(&p->trial);
 	source_warnings(p->chunk, text_of(p).text, &p->trial.warnings);
 	for (size_t i = 0; i < p->lib.count; i++)
@@ -305,7 +310,7 @@ int spec_policy_new(lua_State *L)
 		return 1;
 	}
 	luaL_checktype(L, 1, LUA_TTABLE);
-	static const char *const fields[] = { "source", "name", "lib", "params", NULL };
+	static const char *const fields[] = { "source", "name", "lib", "params", "engine", "tolerates_errors", NULL };
 	spec_check_fields(L, 1, "a policy", fields);
 	lua_getfield(L, 1, "name");
 	snprintf(p->chunk, sizeof(p->chunk), "%.63s", luaL_optstring(L, -1, "policy"));
@@ -313,7 +318,11 @@ int spec_policy_new(lua_State *L)
 	size_t len;
 	const char *text = luaL_checklstring(L, -1, &len);
 	buf_put(&p->text, text, len);
-	lua_pop(L, 2);
+	if (lua_getfield(L, 1, "engine") != LUA_TNIL)
+		p->engine = policy_engine_find(str_of(luaL_checkstring(L, -1)));
+	lua_getfield(L, 1, "tolerates_errors");
+	p->tolerates_errors = lua_toboolean(L, -1);
+	lua_pop(L, 4);
 	read_lib(L, 1, p);
 	finish_loading(p);
 	return 1;
@@ -423,7 +432,8 @@ int spec_inspect(lua_State *L)
 	lua_createtable(L, 0, 3);
 	lua_set_integer(L, "api", only_api1 ? 1 : 2);
 	lua_set_str(L, "source", text_of(p).text);
-	lua_set_bool(L, "needs_v0_3", policy_needs_v0_3(&p->trial.text));
+	lua_set_bool(L, "needs_v0_3", policy_engine_of(&p->trial.text) == POLICY_ENGINE_V0_3);
+	lua_set_str(L, "engine", str_of(policy_engine_name(p->engine)));
 	lua_set_bool(L, "shares_params", policy_shares_params(&p->trial.text));
 	if (p->params.len > 0)
 		lua_set_str(L, "overrides", text_of(p).params);

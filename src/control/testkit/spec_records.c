@@ -158,7 +158,8 @@ static LUA_JUMPS void add_member(lua_State *L, struct spec_cluster *c)
 		                              "silent_s",    "stats",     "status_since", "status_changes",
 		                              "features",    "fault",     "fault_reason", "cordoned",
 		                              "maintenance", "evidence",  "last_resort",  "withheld",
-		                              NULL };
+		                              "alive",       "eligible",  "demoted",      "site",
+		                              "pool",        NULL };
 	if (lua_type(L, -1) == LUA_TSTRING) {
 		lua_newtable(L);
 		lua_pushvalue(L, -2);

@@ -40,6 +40,7 @@ static LUA_JUMPS struct spec_cluster *push_copy(lua_State *L, const struct spec_
 	c->view.reports = fsm_reports_copy(from->view.reports);
 	c->view.reports_ms = from->view.reports_ms;
 	c->view.replica_changes_held_back = from->view.replica_changes_held_back;
+	worklists_copy(&c->worklists, &from->worklists);
 	c->has_reporters = from->has_reporters;
 	c->ahead = from->ahead;
 	c->follows = true;

@@ -444,6 +444,20 @@ static LUA_JUMPS void push_violations(lua_State *L, const struct view_audit *aud
 	}
 }
 
+/* It starts from an empty worklist, so that it examines every partition. */
+static int audit_all(struct spec_policy *p, struct cluster_view view, struct view_audit *audit)
+{
+	struct worklists worklists = { 0 };
+	struct sandbox_fault fault;
+	int rc = 0;
+	view.worklists = &worklists;
+	*audit = (struct view_audit){ 0 };
+	while (rc == 0 && !audit->is_complete)
+		rc = audit_call(p->set, false, &view, audit, &fault);
+	worklists_clear(&worklists);
+	return rc;
+}
+
 int spec_audit(lua_State *L)
 {
 	enum { POLICIES = 1, CLUSTER, REBALANCE, PLACEMENT, LAYOUT, SHIPPED };
@@ -461,16 +475,14 @@ int spec_audit(lua_State *L)
 	struct spec_policy *shipped = lua_touserdata(L, SHIPPED);
 	struct spec_policy *p = lua_isnil(L, REBALANCE) ? shipped : luaL_checkudata(L, REBALANCE, SPEC_POLICY_TYPE);
 	struct view_audit *audit = lua_newuserdatauv(L, sizeof(*audit), 0);
-	struct sandbox_fault fault;
-	*audit = (struct view_audit){ 0 };
 	p = audit_is_supported(&p->trial.text) ? p : shipped;
-	while (!audit->is_complete) {
-		const int rc = audit_call(p->set, false, &view, audit, &fault);
+	while (audit_all(p, view, audit) != 0) {
 		spec_end_call(L, p);
-		if (rc != 0 && p == shipped)
+		if (p == shipped)
 			return luaL_error(L, "the state could not be read");
-		p = rc == 0 ? p : shipped;
+		p = shipped;
 	}
+	spec_end_call(L, p);
 	push_violations(L, audit);
 	return 1;
 }

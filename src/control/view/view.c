@@ -8,6 +8,7 @@
 void cluster_view_attach(struct cluster_view *v, struct sandbox *sb, struct buf *warnings)
 {
 	v->sb = sb;
+	v->is_trial = warnings != NULL;
 	sandbox_set_context(sb, &(struct sandbox_context){ v->now_s, v->index, v->log, warnings });
 }
 
@@ -134,6 +135,8 @@ void cluster_view_push_metatable(lua_State *L)
 	luaL_setfuncs(L, view_bulk_methods, 0);
 	luaL_setfuncs(L, view_layout_methods, 0);
 	luaL_setfuncs(L, view_audit_methods, 0);
+	luaL_setfuncs(L, view_field_methods, 0);
+	luaL_setfuncs(L, view_worklist_methods, 0);
 	lua_pushcclosure(L, view_index, 1);
 	lua_setfield(L, -2, "__index");
 	lua_pushcfunction(L, view_newindex);

@@ -61,6 +61,7 @@ struct view_policy {
 	struct str params;   /* the operator's overrides, as JSON */
 	struct str defaults; /* of a placement policy: what view_write_shared_params wrote, if the policy shares them */
 	struct sandbox_modules modules;
+	bool tolerates_errors; /* In a trial, an error in a hook of this layout is only a warning. */
 };
 
 /* What a rebalance policy has reported with cluster:blocked. */
@@ -104,6 +105,9 @@ struct cluster_view {
 	struct view_policy layout;                /* It has no text if it is the built-in one. */
 	bool in_layout;                           /* The layout's code is running, or has caused the run to fail. */
 	struct view_audit *audit;                 /* view_audit.h; receives the broken rules; may be NULL */
+	struct sandbox_fault *hook_fault;         /* during a run: receives the first error in a hook of the layout */
+	struct worklists *worklists;              /* worklist.h; NULL: no run remembers what it has examined */
+	bool is_trial; /* The run only tests or previews a policy, so it looks for likely mistakes. */
 	struct fsm_fleet fleet;
 	struct buf *obstacles;  /* of struct view_obstacle, one for each member; may be NULL */
 	struct str trial_drain; /* the member whose drain is only being predicted, or empty */
@@ -135,6 +139,8 @@ static inline const char *view_kind_name(const struct cluster_view *v, const str
 LUA_JUMPS void cluster_view_push_metatable(lua_State *L);        /* its __index has a table of methods as upvalue 1 */
 LUA_JUMPS struct cluster_view *cluster_view_check(lua_State *L); /* argument 1 of a method; its scratch is reset */
 LUA_JUMPS void cluster_view_push_member(lua_State *L, const struct cluster_view *v, struct str id); /* or nil */
+/* view_fields.c: adds the derived fields to the member's record on top of the stack. */
+LUA_JUMPS void view_complete_member(lua_State *L, const struct cluster_view *v);
 /* As cluster:assignment gives it; nil when there is none. */
 LUA_JUMPS void cluster_view_push_assignment(lua_State *L, const struct cluster_view *v, struct str topic, uint32_t p);
 LUA_JUMPS void cluster_view_push_topic(lua_State *L, const struct cluster_view *v, struct str name); /* or nil */

@@ -447,36 +447,8 @@ static LUA_JUMPS int view_holders(lua_State *L)
 	return 1;
 }
 
-/* topic_names(slice, slices) lists the topics of one slice, as holdings divides them. */
-static LUA_JUMPS int view_topic_names(lua_State *L)
-{
-	const struct cluster_view *v = cluster_view_check(L);
-	const lua_Integer slice = luaL_checkinteger(L, 2), slices = luaL_checkinteger(L, 3);
-	struct fsm_topic t = { .name = STR_LIT("") };
-	int rc;
-	luaL_argcheck(L, slice >= 1 && slice <= slices && slices <= UINT32_MAX, 2,
-	              "must be between 1 and the number of slices");
-	lua_newtable(L);
-	while ((rc = view_next_topic(v, STR_LIT(""), t.name, &t)) == 0) {
-		view_charge(v, L, 4);
-		if (survey_slice_of(fsm_hash(t.name), (uint64_t)slices) == (uint64_t)slice - 1) {
-			lua_push_str(L, t.name);
-			lua_rawseti(L, -2, (lua_Integer)lua_rawlen(L, -2) + 1);
-		}
-	}
-	view_check_read(L, rc);
-	return 1;
-}
-
 const luaL_Reg view_bulk_methods[] = {
-	{ "topic_names", view_topic_names },
-	{ "find", view_find },
-	{ "fleet", view_fleet },
-	{ "holdings", view_holdings },
-	{ "holders", view_holders },
-	{ "lightest", view_lightest },
-	{ "loads", view_loads },
-	{ "overview", view_overview },
-	{ "survey", view_survey },
-	{ NULL, NULL },
+	{ "find", view_find },         { "fleet", view_fleet },       { "holdings", view_holdings },
+	{ "holders", view_holders },   { "lightest", view_lightest }, { "loads", view_loads },
+	{ "overview", view_overview }, { "survey", view_survey },     { NULL, NULL },
 };

@@ -111,6 +111,7 @@ static LUA_JUMPS void push_member(lua_State *L, const struct cluster_view *v, co
 	view_member_fault(v, m->id, &fault);
 	view_set_fault(L, &fault);
 	evidence_set_withheld(L, v, m);
+	view_complete_member(L, v);
 }
 
 struct member_filter {

@@ -184,11 +184,11 @@ static bool are_params(const struct str_map *params, struct arena *arena)
 	return true;
 }
 
-static struct str params_of(const struct cmd_policy_push *c, struct str kind)
+static struct str value_of(const struct str_map *by_kind, struct str kind)
 {
-	for (size_t i = 0; i < c->params.count; i++) {
-		if (str_eq(c->params.items[i].key, kind))
-			return c->params.items[i].value;
+	for (size_t i = 0; i < by_kind->count; i++) {
+		if (str_eq(by_kind->items[i].key, kind))
+			return by_kind->items[i].value;
 	}
 	return (struct str){ 0 };
 }
@@ -213,7 +213,8 @@ int fsm_policy_push_4(struct apply *a, const void *command)
 			.version = c->version,
 			.source = c->kinds.items[i].value,
 			.lib = c->lib,
-			.params = params_of(c, c->kinds.items[i].key),
+			.params = value_of(&c->params, c->kinds.items[i].key),
+			.engine = value_of(&c->engines, c->kinds.items[i].key),
 			.author = c->author,
 			.note = c->note,
 			.at_ms = (int64_t)a->time_ms,

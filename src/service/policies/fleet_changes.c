@@ -1,7 +1,8 @@
 /* What a new version of the placement policy does to the fleet settings, which its parameters can also set.
  *
  * The version stores every setting that is not at its default, so that withdrawing the policy cannot drop one. It also
- * records the values that it replaced, and a rollback restores those. */
+ * records the values that it replaced, and a rollback restores those. A value that only the source of a withdrawn
+ * policy had goes away with it: as a setting it would bind the rebalance for the first time, and start moves. */
 #include "base/mem.h"
 #include "fsm/policies/policies.h"
 #include "service/fleet.h"
@@ -94,7 +95,7 @@ int svc_fleet_changes_of_rollback(struct store_txn *txn, uint64_t to, struct are
 		rc = fsm_get_policies(txn, POLICY_PLACEMENT, arena, &all, &count);
 	if (rc)
 		return rc;
-	after = to == 0 ? placed : before;
+	after = before;
 	for (size_t i = count; i > 0; i--) {
 		if (to == 0 ? i == count : all[i - 1].version > to)
 			undo(&all[i - 1], &after);

@@ -37,17 +37,28 @@ struct text {
 	struct str text;
 };
 
+/* An older command runs a built-in policy's source with its own modules, and so does an older server once that source
+ * has been edited and pushed. Both get the source of 0.4.0, which decides the same. A client that is not a `veena`
+ * command counts as format 2. */
+static bool needs_v0_4(struct store_txn *txn, const struct svc_request *rq)
+{
+	const bool is_older_command = rq->client_format != FSM_FORMAT_2 && rq->client_format < FSM_FORMAT_5;
+
+	return is_older_command || fsm_get_format(txn) < FSM_FORMAT_5;
+}
+
 /* What counts where nothing is pushed. */
-static void load_own(enum policy_kind kind, struct arena *arena, struct text *out)
+static void load_own(enum policy_kind kind, bool as_v0_4, struct arena *arena, struct text *out)
 {
 	struct buf own = { 0 };
 
-	out->source = svc_control_own_text(kind, &own);
+	out->source = svc_control_own_text(kind, as_v0_4, &own);
 	out->text = (struct str){ arena_dup(arena, own.data, own.len), own.len };
 	buf_fini(&own);
 }
 
-static int load(struct store_txn *txn, enum policy_kind kind, struct arena *arena, struct text *out)
+static int load(struct store_txn *txn, const struct svc_request *rq, enum policy_kind kind, struct arena *arena,
+                struct text *out)
 {
 	int rc = fsm_get_policy(txn, kind, 0, arena, &out->pushed);
 
@@ -58,7 +69,7 @@ static int load(struct store_txn *txn, enum policy_kind kind, struct arena *aren
 	out->source = "pushed";
 	out->text = out->pushed.source;
 	if (!out->text.p)
-		load_own(kind, arena, out);
+		load_own(kind, needs_v0_4(txn, rq), arena, out);
 	return 0;
 }
 
@@ -82,6 +93,15 @@ static void put_params(struct json_writer *w, const struct policy_version *v)
 	json_put_doc(w, v->params);
 }
 
+static void put_engine(struct json_writer *w, enum policy_kind kind, const struct policy_version *v)
+{
+	const bool has_engine = kind == POLICY_PLACEMENT || kind == POLICY_REBALANCE || kind == POLICY_FAILOVER;
+	const char *name = has_engine ? svc_control_engine(kind, v) : NULL;
+
+	if (name)
+		json_field_cstr(w, "engine", name);
+}
+
 static void put_policy(struct json_writer *w, enum policy_kind kind, const struct text *t,
                        const struct svc_policy_fault *fault)
 {
@@ -91,6 +111,7 @@ static void put_policy(struct json_writer *w, enum policy_kind kind, const struc
 	json_field_cstr(w, "source", t->source);
 	put_sha256(w, t->text);
 	json_field_u64(w, "bytes", t->text.len);
+	put_engine(w, kind, &t->pushed);
 	if (t->pushed.version) {
 		json_field_str(w, "author", t->pushed.author);
 		json_field_i64(w, "at", t->pushed.at_ms / 1000);
@@ -121,7 +142,6 @@ int svc_policy_list(struct svc *s, struct store_txn *txn, const struct svc_reque
 	const size_t count = svc_control_faults(faults);
 	struct json_writer w = { .out = &a->body };
 
-	(void)rq;
 	json_begin_object(&w);
 	json_key(&w, "kinds");
 	json_begin_array(&w);
@@ -132,7 +152,7 @@ int svc_policy_list(struct svc *s, struct store_txn *txn, const struct svc_reque
 	json_begin_array(&w);
 	for (int k = 0; k < POLICY_KIND_COUNT; k++) {
 		struct text t;
-		int rc = load(txn, (enum policy_kind)k, &s->arena, &t);
+		int rc = load(txn, rq, (enum policy_kind)k, &s->arena, &t);
 
 		if (rc)
 			return rc;
@@ -171,9 +191,9 @@ int svc_policy_get(struct svc *s, struct store_txn *txn, const struct svc_reques
 		rc = fsm_get_policy(txn, kind, (uint64_t)rq->version, &s->arena, &t.pushed);
 		t.text = rc ? (struct str){ NULL, 0 } : t.pushed.source;
 	} else if (rq->version == 0) {
-		load_own(kind, &s->arena, &t);
+		load_own(kind, needs_v0_4(txn, rq), &s->arena, &t);
 	} else {
-		rc = load(txn, kind, &s->arena, &t);
+		rc = load(txn, rq, kind, &s->arena, &t);
 	}
 	if (rc && rc != ERR_NOTFOUND)
 		return rc;
@@ -206,7 +226,7 @@ static bool reads_details(struct svc *s, struct store_txn *txn, enum policy_kind
 		return true;
 	t.text = t.pushed.source;
 	if (!t.text.p)
-		load_own(kind, &s->arena, &t);
+		load_own(kind, true, &s->arena, &t);
 	for (size_t i = 0; i < t.pushed.lib.count; i++) {
 		if (svc_view_policy_reads_details(t.pushed.lib.items[i].value))
 			return true;
@@ -273,8 +293,10 @@ int svc_policy_history(struct svc *s, struct store_txn *txn, const struct svc_re
 		json_begin_object(&w);
 		json_field_u64(&w, "version", v->version);
 		json_field_cstr(&w, "source", v->source.p ? "pushed" : "file");
-		if (v->source.p)
+		if (v->source.p) {
 			put_sha256(&w, v->source);
+			put_engine(&w, kind, v);
+		}
 		json_field_str(&w, "author", v->author);
 		json_field_i64(&w, "at", v->at_ms / 1000);
 		json_field_str(&w, "note", v->note);

@@ -29,6 +29,7 @@ const struct record_type policy_patch_type = RECORD_TYPE("policy parameters", po
 struct smoke {
 	struct str warnings;      /* JSON array */
 	struct str_map overrides; /* JSON objects by kind */
+	struct str_map engines;   /* by kind; empty if the version records none */
 	bool gated;               /* servers of 0.1.0 cannot run it */
 	bool needs_format_4, needs_format_5;
 	struct str settings;      /* JSON object: the fleet settings that a placement policy sets */
@@ -42,6 +43,7 @@ struct smoke {
 static const struct field smoke_fields[] = {
 	FIELD(JSON, smoke, warnings, "warnings", 0),
 	FIELD(STR_MAP, smoke, overrides, "overrides", 0),
+	FIELD(STR_MAP, smoke, engines, "engines", 0),
 	FIELD(BOOL, smoke, gated, "gated", 0),
 	FIELD(STR_MAP, smoke, kinds, "kinds", 0),
 	FIELD(STR_MAP, smoke, lib, "lib", 0),
@@ -265,6 +267,7 @@ static enum svc_verdict check_smoke(struct svc_task *t, struct svc_answer *a, in
 	w->tested_version = w->version;
 	q = svc_policy_call_init(&w->call, w->changes.p ? SVC_ASK_SET : SVC_ASK_SMOKE);
 	q->is_held_back = !svc_write_entry_enabled(t, CMD_POLICY_PUSH_4);
+	q->records_engine = svc_write_entry_enabled(t, CMD_POLICY_PUSH_5);
 	if (w->changes.p) {
 		(void)policy_kind_find(t->rq.kind, &q->kind); /* validated by parse */
 		q->args = arena_str(&q->arena, w->changes);
@@ -305,6 +308,7 @@ static struct cmd_policy_push push_command(const struct svc_task *t)
 		.kinds = w->changes.p ? w->smoke.kinds : p->kinds,
 		.lib = w->changes.p ? w->smoke.lib : p->lib,
 		.params = w->smoke.overrides,
+		.engines = w->smoke.engines,
 		.settings = w->fleet.stored,
 		.replaced_settings = w->fleet.replaced,
 		.author = svc_actor(&t->rq.principal),
@@ -314,6 +318,8 @@ static struct cmd_policy_push push_command(const struct svc_task *t)
 
 static unsigned push_type(const struct policy_write *w)
 {
+	if (w->smoke.engines.count > 0)
+		return CMD_POLICY_PUSH_5;
 	if (w->smoke.needs_format_4 || w->fleet.stored.count > 0)
 		return CMD_POLICY_PUSH_4;
 	return w->smoke.gated ? CMD_POLICY_PUSH_2 : CMD_POLICY_PUSH;
@@ -626,6 +632,9 @@ static enum svc_verdict try_check(struct svc_task *t, struct store_txn *txn, str
 	if (!w->call.answered) {
 		q = svc_policy_call_init(&w->call, SVC_ASK_TRY);
 		(void)policy_kind_find(t->rq.kind, &q->kind); /* parse saw to it */
+		q->records_engine = svc_write_entry_enabled(t, CMD_POLICY_PUSH_5);
+		q->exports_v0_4 =
+		    t->rq.client_format < FSM_FORMAT_5 && !t->rq.is_lua && str_contains(t->rq.body, "\"page_token\"");
 		if (t->rq.is_lua) {
 			const struct str_pair one = { t->rq.kind, t->rq.body.len ? t->rq.body : STR_LIT("") };
 

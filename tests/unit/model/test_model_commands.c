@@ -174,6 +174,7 @@ static const struct {
 	{ 150, "partition held again", "topic expect_id? partition version member is_chosen?" },
 	{ 151, "logs lost", "member logs{topic topic_id? partition}" },
 	{ 152, "loss accept", "topic topic_id? partition" },
+	{ 153, "policy push", "version kinds lib? author note? params? settings? replaced_settings? engines?" },
 };
 
 static void describe(const struct record_type *t, struct buf *out)

@@ -1,0 +1,81 @@
+--!veena 2
+-- Limits an error in a hook of a pushed layout to the choice that the hook was asked about.
+--
+-- That change is not made, and nothing moves away because of the error. An error in `together` holds the partition, and
+-- one in `applies` holds the topic. The core raises an alarm for the first error of a run.
+
+local model = require "engine.model"
+
+local errors = {}
+
+local ANY_MEMBER = "*"
+
+local function report(plan, message)
+  if not plan.first_error then
+    plan.first_error = message
+    plan.cluster:hook_failed(message)
+  end
+end
+
+---Records an error for a partition and a member. Without `m` it holds the partition, and without `p` nothing.
+---@type fun(plan: engine.Plan, goal: engine.Goal, problem: string, p: engine.Partition?, m: engine.Member?)
+function errors.add(plan, goal, problem, p, m)
+  local message = ("the goal %s: %s"):format(goal.name, problem)
+  report(plan, message)
+  if p then
+    p.errors, p.error_of = p.errors or {}, p.error_of or {}
+    p.errors[m or ANY_MEMBER], p.error_of[goal] = message, problem
+  end
+end
+
+---@type fun(plan: engine.Plan, goal: engine.Goal, problem: string, topic: string)
+function errors.hold_topic(plan, goal, problem, topic)
+  errors.add(plan, goal, problem)
+  goal.held_topics[topic] = problem
+end
+
+---Returns what stands in for the result of a failed hook. The present member may stay, and no other is chosen.
+---@type fun(hook: string, is_present: boolean): any
+function errors.substitute(hook, is_present)
+  if hook == "forbids" then
+    return not is_present
+  elseif hook == "cost" or hook == "leader_cost" then
+    return is_present and 0 or model.FAILED_COST
+  elseif hook == "accepts" then
+    return false
+  end
+  return {}
+end
+
+---Returns the error that the goal has had for the partition or its topic, or nil.
+---@type fun(goal: engine.Goal, p: engine.Partition): string?
+function errors.of_goal(goal, p)
+  return goal.held_topics and goal.held_topics[p.topic] or p.error_of and p.error_of[goal]
+end
+
+---Returns the error that keeps a replica or the leadership of the partition from going to `to`, or nil.
+---@type fun(plan: engine.Plan, p: engine.Partition, to: engine.Member): string?
+function errors.find(plan, p, to)
+  local goals = plan.selective_goals
+  for i = 1, #goals do
+    local goal = goals[i]
+    if not goal.applies(plan, p.topic) and goal.held_topics[p.topic] then
+      return ("the goal %s: %s"):format(goal.name, goal.held_topics[p.topic])
+    end
+  end
+  return p.errors and (p.errors[to] or p.errors[ANY_MEMBER])
+end
+
+---The same for a move. The costs of the current and later goals cannot object to it, so they may not have run yet.
+---@type fun(plan: engine.Plan, p: engine.Partition, from: engine.Member?, to: engine.Member): string?
+function errors.find_for_move(plan, p, from, to)
+  for i = from and plan.position or 1, #plan.goals do
+    local goal = plan.goals[i]
+    if goal.cost and goal.is_own then
+      goal.cost(plan, p, to, from)
+    end
+  end
+  return errors.find(plan, p, to)
+end
+
+return errors

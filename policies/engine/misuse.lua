@@ -1,0 +1,63 @@
+--!veena 2
+-- In a trial, warns about a hook that writes a field of the engine. Such a write silently changes what all other goals
+-- see. Comparing the fields is slow, so only the first calls of each hook are checked.
+
+local misuse = {}
+
+local CALLS_CHECKED = 8
+local MEMBERS_CHECKED = 32 -- for a hook that is not asked about one member
+
+local FIELDS = {
+  plan = { "cluster", "options", "now", "members", "eligible", "by_id", "goal", "goals", "rules", "costs", "slots",
+    "count", "leads", "topic", "topics", "partition", "partitions", "holders", "led", "bytes", "intents", "seed" },
+  partition = { "topic", "partition", "labels", "members", "leader", "counter", "stats", "bytes", "load", "pool",
+    "busy", "degraded", "record" },
+  member = { "id", "tags", "labels", "stats", "site", "pool", "weight", "alive", "draining", "eligible", "demoted",
+    "singles", "replicas", "leads", "load", "bytes", "capacity", "index", "size", "disk", "held", "moves", "placed",
+    "led", "change", "peak" },
+}
+
+local function take_snapshot(kind, object)
+  local snapshot, names = { kind = kind, object = object }, FIELDS[kind]
+  for i = 1, #names do
+    snapshot[i] = object[names[i]]
+  end
+  return snapshot
+end
+
+local function warn_about_changes(goal, hook_name, snapshot)
+  local names = FIELDS[snapshot.kind]
+  for i = 1, #names do
+    if snapshot[i] ~= snapshot.object[names[i]] then
+      veena.warn(("the goal %s: %s writes the %s's field '%s', which belongs to the engine; use a table of your own")
+        :format(goal.name, hook_name, snapshot.kind, names[i]))
+    end
+  end
+end
+
+---Returns a function that is used like `call`, and checks the first calls.
+---@type fun(call: function, goal: engine.Goal, hook_name: string): function
+function misuse.watch(call, goal, hook_name)
+  local calls = 0
+  return function(plan, hook, p, a, b)
+    calls = calls + 1
+    if calls > CALLS_CHECKED then
+      return call(plan, hook, p, a, b)
+    end
+    local snapshots = { take_snapshot("plan", plan) }
+    if p then
+      plan.cluster:expose(p)
+      table.insert(snapshots, take_snapshot("partition", p))
+    end
+    for _, m in ipairs(p and { a, b } or table.move(plan.members, 1, MEMBERS_CHECKED, 1, {})) do
+      table.insert(snapshots, take_snapshot("member", m))
+    end
+    local result, has_failed = call(plan, hook, p, a, b)
+    for _, snapshot in ipairs(snapshots) do
+      warn_about_changes(goal, hook_name, snapshot)
+    end
+    return result, has_failed
+  end
+end
+
+return misuse

@@ -1,0 +1,231 @@
+--!veena 2
+-- Runs the hooks on existing partitions, to find those that a goal without `suspects` would change.
+--
+-- One run can examine only a part of a large cluster. The core therefore keeps a list of *items*, each a range of one
+-- topic's partitions, which the rebalance and the audit share. src/control/view/worklist.h describes their states.
+
+local model = require "engine.model"
+
+local worklist = {}
+
+local STATES = { "changed", "open", "stale", "blocked", "settled" } -- in order of urgency
+local PENDING = { "changed", "open", "stale" }
+local EXAMINED = 8000 -- partitions in one run, times the checks on each
+local KEPT = 1000     -- partitions that may stay in memory afterwards
+local SKIP_COST = 2   -- An item to which no goal applies counts as this many partitions.
+
+-- ---- the checks ----
+
+local function on_any_replica(test)
+  return function(plan, goal, p)
+    for _, m in ipairs(p.members) do
+      if test(plan, goal, p, m) then
+        return true
+      end
+    end
+    return false
+  end
+end
+
+-- Each returns true if the goal is not met for the partition.
+local TESTS = {
+  allowed = on_any_replica(function(plan, _, p, m) return not plan.cluster:allowed(p.topic, p.partition, m.id) end),
+  forbids = on_any_replica(function(plan, goal, p, m) return (goal.forbids_holder or goal.forbids)(plan, p, m, m) end),
+  cost = on_any_replica(function(plan, goal, p, m) return goal.cost(plan, p, m, m) > 0 end),
+  leader_cost = function(plan, goal, p)
+    return p.leader and p.record.replicas and goal.leader_cost(plan, p, p.leader) > 0
+  end,
+}
+
+-- In a goal of a released policy, a cost may be meant only for targets.
+local function has_costs_to_check(goal)
+  local enforce = require "engine.enforce"
+  local run = goal.plan or goal.transfers
+  return not goal.is_released or goal.problem or run == enforce.moves or run == enforce.transfers
+end
+
+local function list_checks(plan)
+  local checks = {}
+  local function add(goal, hook, is_needed)
+    if is_needed then
+      table.insert(checks, { goal = goal, hook = hook })
+    end
+  end
+  add(plan.goals[1], "allowed", plan.has_allowed)
+  for _, goal in ipairs(plan.goals) do
+    if goal.has_hooks and not goal.suspects then
+      add(goal, "forbids", goal.is_hard or goal.forbids_holder)
+      add(goal, "cost", goal.cost and has_costs_to_check(goal))
+      add(goal, "leader_cost", goal.leader_cost and has_costs_to_check(goal))
+    end
+  end
+  return checks
+end
+
+-- Adds the item's partitions that fail the check to `item.found`. Returns false if the goal does not apply.
+local function run_check(plan, check, item)
+  local goal, test, planning = check.goal, TESTS[check.hook], plan.goal
+  if goal.applies and not goal.applies(plan, item.topic) and not goal.held_topics[item.topic] then
+    return false
+  end
+  plan.goal = planning and goal
+  for number = item.first, item.first + item.count - 1 do
+    local p = model.partition(plan, item.topic, number)
+    local is_unmet = test(plan, goal, p)
+    local hook_error = plan.first_error and plan.errors.of_goal(goal, p)
+    if is_unmet or hook_error then
+      table.insert(item.found,
+        { topic = item.topic, partition = number, check = check, is_unmet = is_unmet, hook_error = hook_error })
+    end
+    item.is_moving = item.is_moving or p.busy
+    if plan.work < -model.WORK and not plan.is_audit then
+      break -- A very slow hook must not exhaust the budget that repairs need too.
+    end
+  end
+  plan.goal = planning
+  return true
+end
+
+-- ---- one run's part of the list ----
+
+-- Examines items until about `limit` partitions are done, and returns that number. It always takes one item, so that
+-- urgent work cannot starve a queue.
+local function examine_queue(plan, batch, state, queue, limit)
+  local used, left = 0, queue.partitions
+  for _, item in ipairs(queue) do
+    local applies = false
+    item.state, item.found = state, {}
+    for _, check in ipairs(batch.checks) do
+      applies = run_check(plan, check, item) or applies
+    end
+    table.insert(batch.items, item)
+    used = used + (applies and item.count or math.min(item.count, SKIP_COST))
+    left = left - item.count
+    if used >= limit or plan.work <= 0 then
+      break
+    end
+  end
+  batch.left[state] = left
+  return used
+end
+
+local function examine(plan, batch)
+  local names, total = {}, 0
+  for i, check in ipairs(batch.checks) do
+    names[i] = check.goal.name
+  end
+  local queues = plan.cluster:worklist(table.concat(names, "\n"))
+  for _, state in ipairs(STATES) do
+    total = total + queues[state].partitions
+  end
+  local limit = EXAMINED // math.max(2, #batch.checks)
+  batch.is_whole = total <= limit
+  for _, state in ipairs(STATES) do
+    if state == "settled" and not batch.is_whole then
+      limit = limit // 2 -- This is the slow round, for hooks that read the time or the load.
+    end
+    limit = limit - examine_queue(plan, batch, state, queues[state], limit)
+  end
+  if batch.is_whole then -- A decision on a small cluster is then the same whatever earlier runs have found.
+    table.sort(batch.items, function(a, b) return a.position < b.position end)
+  end
+end
+
+-- Examining has its own allowance of work, so that the goal which asks first can still plan.
+local function with_own_work(plan, run, batch)
+  local work, allowance = plan.work, 2 * model.WORK * math.min(math.max(#batch.checks, 1), 2)
+  plan.work = allowance
+  run(plan, batch)
+  plan.work, plan.spent = work, plan.spent + allowance - plan.work
+end
+
+---Examines the most urgent items, once in a run. Each has the partitions that were `found`, with their `check`.
+---@type fun(plan: engine.Plan): { items: table[], checks: table[], left: table<string, integer>, is_whole: boolean? }
+function worklist.read(plan)
+  if not plan.batch then
+    plan.batch = { checks = list_checks(plan), items = {}, left = {} }
+    if plan.batch.checks[1] then
+      with_own_work(plan, examine, plan.batch)
+    end
+  end
+  return plan.batch
+end
+
+-- A released goal's own `plan` may turn out to need a check that list_checks has left out.
+local function find_check(plan, batch, goal, hook)
+  for _, check in ipairs(batch.checks) do
+    if check.goal == goal and check.hook == hook then
+      return check
+    end
+  end
+  local check = { goal = goal, hook = hook }
+  table.insert(batch.checks, check)
+  with_own_work(plan, #batch.checks == 1 and examine or function()
+    for _, item in ipairs(batch.items) do
+      run_check(plan, check, item)
+    end
+  end, batch)
+  return check
+end
+
+---Returns lists of the partitions for which a hook of the goal is not met. The most urgent list comes first.
+---@type fun(plan: engine.Plan, goal: engine.Goal, hook: string): table[][]
+function worklist.suspects(plan, goal, hook)
+  local batch, lists, state = worklist.read(plan), {}, nil
+  local check = find_check(plan, batch, goal, hook)
+  for _, item in ipairs(batch.items) do
+    if not state or item.state ~= state and not batch.is_whole then
+      state = item.state
+      table.insert(lists, {})
+    end
+    for _, at in ipairs(item.found) do
+      if at.check == check and at.is_unmet then
+        table.insert(lists[#lists], at)
+      end
+    end
+  end
+  if #plan.read > KEPT then
+    model.forget(plan)
+  end
+  return lists
+end
+
+-- ---- the results ----
+
+-- A cost without a `problem` is only a preference. It is at its best once the rebalance finds no cheaper member.
+local function has_violation(plan, item)
+  for _, at in ipairs(item.found) do
+    local goal, hook = at.check.goal, at.check.hook
+    if at.hook_error or hook == "allowed" or hook == "forbids" or goal.problem or plan.obstacles[goal.name] then
+      return true
+    end
+  end
+  return false
+end
+
+local function next_state(plan, item)
+  if not item.found[1] then
+    return item.is_moving and "open" or "settled" -- The move may yet be refused or aborted.
+  elseif plan.is_audit or plan.moving > 0 or plan.intents[1] then
+    -- This run does not show that no correction exists, so only an earlier conclusion can stand.
+    local is_concluded = item.state == "blocked" or item.state == "settled" and not has_violation(plan, item)
+    return is_concluded and item.state or "open"
+  end
+  return has_violation(plan, item) and "blocked" or "settled"
+end
+
+---Stores the state of each examined item. Returns the number of partitions that still need a look, and the number of
+---blocked ones that this run did not get to.
+---@type fun(plan: engine.Plan): integer, integer
+function worklist.finish(plan)
+  local batch, pending = plan.batch, 0
+  for _, item in ipairs(batch.items) do
+    plan.cluster:examined(item.position, next_state(plan, item))
+  end
+  for _, state in ipairs(PENDING) do
+    pending = pending + (batch.left[state] or 0)
+  end
+  return pending, batch.left.blocked or 0
+end
+
+return worklist

@@ -1,0 +1,207 @@
+/* Give a member the same fields in every policy, and warn in trials about a field that does not exist.
+ *
+ * The view's records get the fields that goals know, such as `alive` and `site`. The members that goals receive are the
+ * engine's own tables, so they look up the rest of the record when a hook first asks for it. */
+#include <lauxlib.h>
+#include <string.h>
+
+#include "control/sandbox/lua_value.h"
+#include "control/view/view_internal.h"
+#include "model/records.h"
+
+/* docs/reference/policies.md and goals.md describe these. The engine's tables lack only the first group. */
+#define RECORD_FIELDS                                                                                                  \
+	"addr cluster_addr kind status status_since status_changes last_heartbeat placeable build "                    \
+	"entry_types smoothed fault fault_reason withheld"
+#define MEMBER_FIELDS                                                                                                  \
+	RECORD_FIELDS " id tags labels stats site pool alive draining eligible demoted cordoned maintenance silent_s"
+#define GOAL_MEMBER_FIELDS MEMBER_FIELDS " weight singles replicas leads load bytes capacity standby"
+#define PARTITION_FIELDS "topic partition labels members leader counter stats bytes load"
+
+#define NAME_MAX_BYTES 32
+#define SUGGESTION_WORK 100
+
+enum { TABLE = 1, KEY }; /* the arguments of __index */
+
+static LUA_JUMPS int push_field(lua_State *L, int table, const char *name)
+{
+	table = lua_absindex(L, table);
+	lua_pushstring(L, name);
+	return lua_rawget(L, table);
+}
+
+/* Pushes table[map][key], or nil. Returns whether the value is true in Lua. */
+static LUA_JUMPS bool push_entry(lua_State *L, int table, const char *map, const char *key)
+{
+	if (push_field(L, table, map) == LUA_TTABLE)
+		push_field(L, -1, key);
+	else
+		lua_pushnil(L);
+	lua_remove(L, -2);
+	return lua_toboolean(L, -1);
+}
+
+/* ---- unknown fields ---- */
+
+/* The Levenshtein distance. `b` has at most NAME_MAX_BYTES. */
+static size_t count_edits(struct str a, struct str b)
+{
+	size_t row[NAME_MAX_BYTES + 1];
+	for (size_t k = 0; k <= NAME_MAX_BYTES; k++)
+		row[k] = k;
+	for (size_t i = 0; i < a.len; i++) {
+		size_t diagonal = row[0]++;
+		for (size_t k = 1; k <= b.len; k++) {
+			const size_t replaced = diagonal + (a.p[i] != b.p[k - 1]);
+			const size_t skipped = 1 + (row[k] < row[k - 1] ? row[k] : row[k - 1]);
+			diagonal = row[k];
+			row[k] = replaced < skipped ? replaced : skipped;
+		}
+	}
+	return row[b.len];
+}
+
+/* Returns what the author probably meant, or NULL: a tag, label or reported number of that name, or a similar field. */
+static LUA_JUMPS const char *suggest(lua_State *L, struct str key, const char *fields)
+{
+	static const char *const maps[] = { "tags", "labels", "stats", NULL };
+	for (const char *const *map = maps; *map; map++) {
+		if (push_entry(L, TABLE, *map, key.p))
+			return lua_pushfstring(L, "%s.%s", *map, key.p);
+	}
+	struct str nearest = { 0 };
+	size_t fewest = key.len > 4 ? 3 : 2;
+	for (const char *at = fields; *at; at += strspn(at, " ")) {
+		const struct str name = { at, strcspn(at, " ") };
+		const size_t edits = count_edits(name, key);
+		if (edits < fewest) {
+			fewest = edits;
+			nearest = name;
+		}
+		at += name.len;
+	}
+	return nearest.p ? lua_pushlstring(L, nearest.p, nearest.len) : NULL;
+}
+
+/* A policy may keep notes of its own in a record, which is a copy. There, only a name with a suggestion is reported. */
+static LUA_JUMPS void check_key(lua_State *L, const char *what, const char *fields, bool needs_suggestion)
+{
+	lua_Debug caller;
+	if (lua_type(L, KEY) != LUA_TSTRING)
+		return;
+	const struct str key = view_check_name(L, KEY);
+	if (key.len > NAME_MAX_BYTES || str_in_words(key, fields) || !lua_getstack(L, 1, &caller))
+		return;
+	lua_getinfo(L, "Sl", &caller);
+	if (str_starts(str_of(caller.short_src), STR_LIT("engine.")))
+		return;
+	/* Each name is looked at once in a run, so that a trial costs no more than the real call. */
+	luaL_getsubtable(L, LUA_REGISTRYINDEX, what);
+	if (push_field(L, -1, key.p) != LUA_TNIL)
+		return;
+	lua_pop(L, 1);
+	lua_set_bool(L, key.p, true);
+	sandbox_charge(L, SUGGESTION_WORK);
+	const char *meant = suggest(L, key, fields);
+	if (!meant && needs_suggestion)
+		return;
+	const char *hint = meant ? lua_pushfstring(L, "; did you mean '%s'?", meant) : "";
+	sandbox_warn(L, lua_pushfstring(L, "%s:%d: %s has no field '%s'%s", caller.short_src, caller.currentline, what,
+	                                key.p, hint));
+}
+
+/* Pops a function, and makes it the table's __index. A script could add __gc to a shared metatable, so each table gets
+ * a new one. */
+static LUA_JUMPS void set_index(lua_State *L, int table)
+{
+	lua_createtable(L, 0, 1);
+	lua_insert(L, -2);
+	lua_setfield(L, -2, "__index");
+	lua_setmetatable(L, table);
+}
+
+/* ---- the view's records ---- */
+
+static LUA_JUMPS int index_record(lua_State *L)
+{
+	luaL_checktype(L, TABLE, LUA_TTABLE);
+	check_key(L, "a member", MEMBER_FIELDS, true);
+	return 0;
+}
+
+void view_complete_member(lua_State *L, const struct cluster_view *v)
+{
+	const int record = lua_gettop(L);
+	const char *site_tag = v->fleet.values[FSM_FLEET_SITE_TAG];
+	luaL_checkstack(L, LUA_MINSTACK, NULL);
+	const bool is_alive =
+	    push_field(L, record, "status") == LUA_TSTRING && strcmp(lua_tostring(L, -1), MEMBER_ALIVE) == 0;
+	push_field(L, record, "placeable");
+	push_field(L, record, "draining");
+	const bool is_eligible = is_alive && lua_toboolean(L, -2) && !lua_toboolean(L, -1);
+	const bool is_demoted = push_entry(L, record, "withheld", "leadership");
+	if (push_entry(L, record, "tags", site_tag) || push_entry(L, record, "labels", site_tag))
+		lua_setfield(L, record, "site");
+	if (!push_entry(L, record, "tags", v->fleet.values[FSM_FLEET_POOL_TAG]))
+		lua_pushliteral(L, "");
+	lua_setfield(L, record, "pool");
+	lua_settop(L, record);
+	lua_set_bool(L, "alive", is_alive);
+	lua_set_bool(L, "eligible", is_eligible);
+	if (is_demoted)
+		lua_set_bool(L, "demoted", true);
+	if (v->sb && v->is_trial) {
+		lua_pushcfunction(L, index_record);
+		set_index(L, record);
+	}
+}
+
+/* ---- the engine's tables ---- */
+
+/* The upvalues are the view, the member's id, and its record once that has been read. */
+static LUA_JUMPS int index_member(lua_State *L)
+{
+	const struct cluster_view *v = lua_touserdata(L, lua_upvalueindex(1));
+	const int id = lua_upvalueindex(2), record = lua_upvalueindex(3);
+	if (!v->in_layout || !lua_istable(L, TABLE) || lua_type(L, KEY) != LUA_TSTRING)
+		return 0;
+	if (!str_in_words(view_check_name(L, KEY), RECORD_FIELDS)) {
+		if (v->is_trial)
+			check_key(L, "a member", GOAL_MEMBER_FIELDS, false);
+		return 0;
+	}
+	if (lua_isnil(L, record)) {
+		cluster_view_push_member(L, v, view_check_name(L, id));
+		lua_replace(L, record);
+	}
+	if (!lua_istable(L, record))
+		return 0;
+	push_field(L, record, lua_tostring(L, KEY));
+	return 1;
+}
+
+static LUA_JUMPS int index_partition(lua_State *L)
+{
+	const struct cluster_view *v = lua_touserdata(L, lua_upvalueindex(1));
+	if (v->in_layout && lua_istable(L, TABLE))
+		check_key(L, "a partition", PARTITION_FIELDS, false);
+	return 0;
+}
+
+/* expose(object) prepares a member or a partition of the engine for the hooks of a pushed layout. */
+static LUA_JUMPS int view_expose(lua_State *L)
+{
+	const int object = 2;
+	struct cluster_view *v = cluster_view_check(L);
+	luaL_checktype(L, object, LUA_TTABLE);
+	if (!v->sb || lua_getmetatable(L, object))
+		return 0;
+	lua_pushlightuserdata(L, v);
+	const bool is_member = push_field(L, object, "id") == LUA_TSTRING;
+	lua_pushnil(L);
+	lua_pushcclosure(L, is_member ? index_member : index_partition, 3);
+	set_index(L, object);
+	return 0;
+}
+
+const luaL_Reg view_field_methods[] = { { "expose", view_expose }, { NULL, NULL } };

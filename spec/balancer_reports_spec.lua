@@ -180,6 +180,8 @@ describe("moves in flight", function()
     c = c:apply(plan(c).intents):report{ { member = "b2", stats = { bytes = 700 * GB, capacity = 1000 * GB } },
       { topic = "t1", partition = 0, progress = { copied_bytes = 300 * GB, total_bytes = 400 * GB } } }
     assert.same({}, plan(c).intents)
+    local on_old_engine = veena.policy{ source = 'return (require "shipped.rebalance")', engine = "0.3.0" }
+    assert.same({}, veena.try(on_old_engine, c).intents)
   end)
 end)
 

@@ -22,7 +22,7 @@ local function copied(p)
   if not progress then
     return nil
   elseif progress.copied_bytes < progress.total_bytes then
-    return p.bytes * progress.copied_bytes / progress.total_bytes
+    return p.bytes * (progress.copied_bytes / progress.total_bytes) -- A product of two sizes would overflow.
   end
   local is_complete = progress.phase == "frozen" or progress.copied_bytes >= (stats and stats.bytes or math.huge)
   return is_complete and p.bytes or nil

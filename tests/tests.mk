@@ -144,7 +144,7 @@ EARLIER_TREES := $(addprefix $(OLD_DIR)/,$(filter-out $(OLD_COMMIT),$(foreach r,
 # Release 0.3.0 is the last without a layout policy. Some tests need its policy modules and its stored parameters.
 PRE_LAYOUT_TREE := $(addprefix $(OLD_DIR)/,$(call commit_of,$(word 3,$(RELEASES))))
 check-extended-build upgrade \
-	$(if $(SPEC),$(if $(findstring layout,$(SPEC))$(findstring old_policies,$(SPEC)),cluster),cluster): \
+	$(if $(SPEC),$(if $(strip $(foreach w,layout old_policies policy_review,$(findstring $w,$(SPEC)))),cluster),cluster): \
 	$(PRE_LAYOUT_TREE:%=%/build/veenad)
 RELEASE_SPECS := $(patsubst %,tests/cluster/%_spec.lua,release old_clients old_policies health corruption credentials)
 # The overrides let 0.1.0 build with newer compilers and either name of msgpack-c.

@@ -11,6 +11,7 @@ local layout_files = require "veena.layout_files"
 local live_state = require "veena.live_state"
 local output = require "veena.output"
 local plan = require "veena.dump.plan"
+local review = require "veena.commands.policy_review"
 
 local ALL = { name = "all", kind = "flag", help = "Include policies, their parameters, and users' grants" }
 local PROBLEMS_SHOWN = 20
@@ -93,6 +94,21 @@ local function preview(c, steps)
   return count
 end
 
+-- The review covers the new policies and settings, on the topics that the cluster has now.
+local function review_policies(c, call, steps, question)
+  local change = { restored = {}, settings = {} }
+  for _, step in ipairs(steps) do
+    if step.policy then
+      change.restored[step.policy] = step.restores
+    elseif step.path == "/v1/settings" then
+      for name, value in pairs(step.body) do
+        change.settings[name] = value
+      end
+    end
+  end
+  review.advise(c, call, change, question)
+end
+
 local function apply(c, name, steps)
   for i, step in ipairs(steps) do
     if step.method then
@@ -146,8 +162,10 @@ dump.load = {
         print("would " .. step.what)
       end
       preview(c, steps)
+      review_policies(c, call, steps)
       return options["exit-code"] and EXIT.DRIFT or 0
     else
+      review_policies(c, call, steps, "load it anyway?")
       local stopped = changes.is_interactive(call) and preview(c, steps) or 0
       if stopped > 0 then
         changes.confirm(call, ("%d of the partitions would reject writes; continue?"):format(stopped))

@@ -9,6 +9,7 @@ local files = require "veena.files"
 local http = require "veena.http"
 local json = require "veena.json"
 local output = require "veena.output"
+local review = require "veena.commands.policy_review"
 local spec = require "veena.spec"
 local term = require "veena.term"
 
@@ -44,7 +45,7 @@ end
 local function show_list(body)
   local rows, there, faults = {}, {}, {}
   for i, p in ipairs(body.policies) do
-    rows[i] = { p.kind, p.source, p.version > 0 and p.version or nil, p.state, p.author, when(p.at), p.note }
+    rows[i] = { p.kind, p.source, p.version > 0 and p.version or nil, p.state, p.author, when(p.at), p.engine, p.note }
     there[p.kind] = true
     if p.fault then
       local instead = ({ fallback = " (using the fallback)", disabled = " (disabled until its next retry)" })[p.state]
@@ -57,7 +58,7 @@ local function show_list(body)
       rows[#rows + 1] = { kind, "none" }
     end
   end
-  output.table({ "KIND", "SOURCE", "VERSION", "STATE", "BY", "AT", "NOTE" }, rows)
+  output.table({ "KIND", "SOURCE", "VERSION", "STATE", "BY", "AT", "ENGINE", "NOTE" }, rows)
   for _, line in ipairs(faults) do
     print(line)
   end
@@ -127,16 +128,33 @@ local function warn_if_refused(c)
   end
 end
 
+-- Returns the intent of a request's dry run, or nil if the request will be refused, and so report why.
+local function read_dry_run(c, method, path, body)
+  local result = c:call(method, client.path(path, { dry_run = "true" }), body)
+  return result.would and result.intents[1] or nil
+end
+
 -- A layout replaces the active one whole, so a rule that it lacks is gone.
-local function confirm_dropped_goals(c, call, path, body)
-  local is_layout = path == path_of("layout") or body.kinds and body.kinds.layout
-  local preview = is_layout and not (call.options["dry-run"] or call.global.yes)
-    and c:call("PUT", client.path(path, { dry_run = "true" }), body)
-  local dropped = preview and preview.intents[1] and preview.intents[1].dropped_goals
-  if dropped then
+local function confirm_dropped_goals(call, dropped)
+  if dropped and not (call.options["dry-run"] or call.global.yes) then
     io.stderr:write("this layout drops the goals: ", output.clean(table.concat(dropped, ", ")),
       "; `veena policy edit layout` adds to the active one\n")
     changes.confirm(call, "push it anyway?")
+  end
+end
+
+local function review_push(c, call, path, body)
+  local intent, candidates = read_dry_run(c, "PUT", path, body), {}
+  if not intent then
+    return
+  end
+  for kind, source in pairs(body.kinds or { [call.args[1]] = body.source }) do
+    candidates[kind] = { source = source, name = kind .. ".lua", lib = body.kinds and (body.lib or {}) }
+  end
+  local checks = changes.is_interactive(call) and not (call.options["no-check"] or call.global.json)
+  review.advise(c, call, { candidates = candidates, reported = intent.warnings, checks = checks }, "push it anyway?")
+  if candidates.layout then
+    confirm_dropped_goals(call, intent.dropped_goals)
   end
 end
 
@@ -161,7 +179,7 @@ local function push(c, call)
     client.fail(EXIT.USAGE, "push: specify KIND FILE, or several KIND=FILE and lib/NAME=FILE pairs")
   end
   body.note, body.expected_version = call.options.note, call.options.over
-  confirm_dropped_goals(c, call, path, body)
+  review_push(c, call, path, body)
   ask(c, call, "PUT", path, body, "the push", done)
 end
 
@@ -265,6 +283,18 @@ local function try_body(call)
     return fanout.with_document(body, fanout.read_document(o.new), "new")
   end
   return body
+end
+
+-- A file that is tried on the cluster as it is also gets the review that its push would get.
+local function try(c, call)
+  local kind, body, o = call.args[1], try_body(call), call.options
+  ask(c, call, "POST", path_of(kind, "try"), body, nil, function(answer)
+    show_try(kind, answer)
+  end)
+  if type(body) == "table" and body.source and not (body.topic or body.member or o.assignment or o.passes) then
+    local candidate = { source = body.source, name = kind .. ".lua", lib = body.lib }
+    review.advise(c, call, { candidates = { [kind] = candidate }, reported = call.value.warnings })
+  end
 end
 
 -- ---- decisions, why ----
@@ -436,7 +466,8 @@ return function(verb)
     name = "policy push",
     args = { KIND, "[FILE...]" },
     options = { NOTE, DRY_RUN,
-      { name = "over", kind = "integer", help = "Push only if this is still the newest version; 0 for none" } },
+      { name = "over", kind = "integer", help = "Push only if this is still the newest version; 0 for none" },
+      { name = "no-check", kind = "flag", help = "At a terminal, skip the test on random clusters" } },
     about = "Activate a policy on all servers",
     example = "veena policy push layout ssd.lua --note 'SSDs for payments'",
     run = push,
@@ -471,11 +502,7 @@ return function(verb)
     },
     about = "Preview a policy on the live cluster",
     example = "veena policy try rebalance my.lua --draining b7",
-    run = function(c, call)
-      ask(c, call, "POST", path_of(call.args[1], "try"), try_body(call), nil, function(answer)
-        show_try(call.args[1], answer)
-      end)
-    end,
+    run = try,
   }
 
   verb{
@@ -500,12 +527,16 @@ return function(verb)
       if not version and not call.options.file then
         version = version_before(c, kind)
       end
-      if not version then
-        ask(c, call, "DELETE", path_of(kind), nil, "the rollback", done)
-        return
+      local method, path, body = "DELETE", path_of(kind), nil
+      if version then
+        method, path, body = "POST", path_of(kind, "rollback"), { version = version, note = call.options.note }
       end
-      ask(c, call, "POST", path_of(kind, "rollback"), { version = version, note = call.options.note }, "the rollback",
-        done)
+      local intent = read_dry_run(c, method, path, body)
+      if intent then
+        review.advise(c, call, { restored = { [kind] = version or 0 }, settings = intent.settings },
+          "roll back anyway?")
+      end
+      ask(c, call, method, path, body, "the rollback", done)
     end,
   }
 

@@ -3,21 +3,13 @@
 -- The draft is a file that is removed only after the push, so no failure loses the edit.
 
 local EXIT = require "veena.exit_codes"
-local advice = require "veena.spec.advice"
 local changes = require "veena.commands.dry_run"
 local client = require "veena.client"
 local files = require "veena.files"
 local http = require "veena.http"
 local json = require "veena.json"
 local output = require "veena.output"
-local progress = require "veena.progress"
-local simulate = require "veena.commands.simulate"
-local spec = require "veena.spec"
-local term = require "veena.term"
-local verdicts = require "veena.commands.verdicts"
-
-local CLUSTERS = 30 -- random ones to check; `veena policy check` does more
-local REPORT_S, POLL_S = 75, 3 -- Brokers report their load at least every 60 s.
+local review = require "veena.commands.policy_review"
 
 local ADMISSION = [[
 --!veena 2
@@ -59,95 +51,25 @@ local function read_active(c, kind)
   return source, lib, newest and newest.version or 0
 end
 
--- The time that the user takes does not count towards --timeout.
-local function restart_clock(call)
-  if call.global.clock then
-    call.global.clock.deadline = nil
-  end
-end
-
 local function run_editor(call, path)
   io.stdout:flush()
   local ok, how, code = os.execute("${VISUAL:-${EDITOR:-vi}} " .. files.quoted(path))
-  restart_clock(call)
+  review.restart_clock(call)
   if not ok then
     client.fail(EXIT.FAILED, ("the editor ended with %s %d; set EDITOR to the one that you use"):format(
       how == "exit" and "status" or how, code))
   end
 end
 
--- Random clusters get the tags and labels of the real one, so that the policy's rules are reached.
-local function list_hints(cluster)
-  local function add(values, map)
-    for name, value in pairs(map) do
-      values[name] = values[name] or {}
-      if #values[name] < 4 and not values[name]["=" .. value] then
-        table.insert(values[name], value)
-        values[name]["=" .. value] = true
-      end
-    end
-  end
-  local hints = { tags = {}, labels = {} }
-  for _, m in ipairs(cluster:members()) do
-    add(hints.tags, m.tags)
-  end
-  for topic in cluster:topics() do
-    add(hints.labels, topic.labels)
-  end
-  return { tags = next(hints.tags) and hints.tags or nil, labels = next(hints.labels) and hints.labels or nil }
-end
-
-local function check(kind, policy, cluster)
-  progress.begin("checking", "clusters")
-  progress.show(0, CLUSTERS)
-  local r = spec.check({ [kind] = policy },
-    { clusters = CLUSTERS, hints = list_hints(cluster), may_be_uncalled = true, progress = progress.show })
-  progress.finish()
-  output.warnings(r.warnings)
-  if not r.ok then
-    client.fail(EXIT.FAILED, ("on a random cluster, it is not true that %s:\n%s\n--no-check skips this test"):format(
-      r.failures[1].about, r.failures[1].message))
-  end
-  print(("checked on %d random clusters"):format(r.ran))
-end
-
--- A new Raft leader has no load reports, and the rebalance plans little until they arrive.
-local function read_cluster(c, call, kind, candidate)
-  local cluster, policies, groups = simulate.prepare(c, { [kind] = candidate })
-  for poll = 1, simulate.KINDS[kind] and REPORT_S // POLL_S or 0 do
-    if cluster.leader_for_s >= REPORT_S or not advice.missing_reports(cluster) then
-      break
-    elseif poll == 1 then
-      io.stderr:write(("waiting up to %d s for load reports after the election\n"):format(REPORT_S))
-    end
-    term.sleep(POLL_S)
-    restart_clock(call)
-    cluster, policies, groups = simulate.prepare(c, { [kind] = candidate })
-  end
-  return cluster, policies, groups
-end
-
 -- Fails if the text must not be pushed. Returns the result of the push's dry run.
-local function review(c, call, body, lib)
+local function review_edit(c, call, body, lib)
   local kind = call.args[1]
   local result = c:call("PUT", client.path(path_of(kind), { dry_run = "true" }), body)
   if not result.would then
     client.fail(EXIT.FAILED, result.reasons[1].message)
   end
-  local cluster, policies, groups = read_cluster(c, call, kind,
-    { source = body.source, name = kind .. ".lua", lib = lib })
-  if kind ~= "schema" and not call.options["no-check"] then
-    simulate.try(check, kind, policies[kind], cluster)
-  end
-  if kind == "liveness" then
-    simulate.try(verdicts.preview, policies, cluster)
-  end
-  if simulate.KINDS[kind] then
-    simulate.preview(policies, cluster, call.options.all, groups)
-  else
-    print(("the %s policy moves no replica and changes no leader"):format(kind))
-  end
-  restart_clock(call)
+  review.require_sound(c, call, { candidates = { [kind] = { source = body.source, name = kind .. ".lua", lib = lib } },
+    reported = result.intents[1].warnings })
   return result.intents[1]
 end
 
@@ -170,7 +92,7 @@ local function edit(c, call, draft, source, lib)
       if body.source ~= source then
         files.show_difference({ kind .. ", active", source }, { draft.path, body.source })
         print("the edit is saved in " .. draft.path) -- Ctrl-C ends the process without a further message.
-        return review(c, call, body, lib)
+        return review_edit(c, call, body, lib)
       end
     end)
     if not is_valid and not asks_to_edit_again(call, result) then

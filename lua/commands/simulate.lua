@@ -123,7 +123,9 @@ end
 local function load_policy(cluster, kind, active, candidate, texts)
   active = active or spec.kinds[kind].name ~= "admission" and { source = spec.inspect(spec.shipped(kind)).source,
     name = kind .. ".lua" } or {}
-  local text, params = candidate or { source = active.source, name = active.name, lib = active.lib }, {}
+  local text = candidate
+    or { source = active.source, name = active.name, lib = active.lib, engine = active.engine, tolerates_errors = true }
+  local params = {}
   local declared = spec.params(spec.policy(text))
   for name, value in pairs(texts or {}) do
     params[name] = value == "" and spec.null or read_value(name, value, declared[name] or spec.fleet_defaults[name])
@@ -142,6 +144,14 @@ local function read_brokers(o)
 end
 
 -- ---- output ----
+
+-- Warnings go to standard error, so that they do not corrupt the output of --json.
+local function warn(warnings)
+  io.stdout:flush()
+  for _, text in ipairs(warnings) do
+    io.stderr:write("warning: ", output.clean(text), "\n")
+  end
+end
 
 local function percent(fraction)
   return ("%.0f%%"):format(100 * fraction)
@@ -300,6 +310,7 @@ local function show_verdicts(report, all)
   end
 end
 
+---@type fun(report: table, all: boolean?)
 local function show_moves(report, all)
   show_verdicts(report, all)
   show_list({ "MOVE", "FROM", "TO", "SIZE", "REASON" }, report.moves, all, function(m)
@@ -397,9 +408,29 @@ local function prepare(fleet, candidates, texts, max_moves, is_timed)
   return cluster, policies, load_groups(fleet, cluster)
 end
 
----@return table report, userdata cluster
+---As in a push, a candidate without modules keeps the active ones. A restored text without a source keeps that too.
+---@type fun(c: table, change: veena.PolicyChange): any, table<string, userdata>, table[]
+local function prepare_change(c, change)
+  local fleet = download(c)
+  for kind, text in pairs(change.candidates or {}) do
+    text.lib = text.lib or (fleet.policies[kind] or {}).lib
+  end
+  for kind, text in pairs(change.restored or {} --[[@as table<string, table>]]) do
+    fleet.policies[kind] = text.source and text or fleet.policies[kind] or {}
+    fleet.policies[kind].params = text.params and next(text.params) and spec.json(json.encode(text.params))
+  end
+  for name, value in pairs(change.settings or {}) do
+    if value == json.null then
+      value = spec.fleet_defaults[name]
+    end
+    fleet.state.settings[name] = value
+  end
+  return prepare(fleet, change.candidates or {}, {})
+end
+
+---@type fun(policies: table, cluster: table, scenario: table, groups: table[]): table, userdata
 local function run(policies, cluster, scenario, groups)
-  output.warnings{ advice.missing_reports(cluster) }
+  warn{ advice.missing_reports(cluster) }
   progress.begin("simulating", "changes")
   progress.show(0, 0)
   function scenario.progress(changes) progress.show(changes, 0) end
@@ -454,8 +485,8 @@ local function simulate(c, call)
   mark_arrays(r)
   output.answer(call, r, { method = "GET", body = call.global.json and json.encode(r) .. "\n" }, function()
     show(r, o.all)
-    output.warnings(spec.inspect(policies.rebalance).warnings)
   end)
+  warn(advice.after_simulation(policies, r))
   if o.out and r.converged then
     local changed = {}
     for kind, policy in pairs(policies) do
@@ -469,11 +500,12 @@ local function simulate(c, call)
 end
 
 return {
-  -- For `veena policy edit`.
+  -- For the review of a change of policies.
   KINDS = KINDS,
   try = try,
-  prepare = function(c, candidates) return prepare(download(c), candidates, {}) end,
-  preview = function(policies, cluster, all, groups) show_moves(run(policies, cluster, {}, groups), all) end,
+  prepare = prepare_change,
+  run_policies = run,
+  show_moves = show_moves,
 
   name = "simulate",
   args = { "[FILE...]" },

@@ -17,6 +17,7 @@ local spec = require "veena.spec"
 ---@field body any
 ---@field topic string? set if the request may stop writes to that topic
 ---@field policy string? the kind, if the request changes a policy
+---@field restores (table|integer)? that policy as it will be; see veena.PolicyChange
 
 ---@class veena.LoadPlan
 ---@field c table
@@ -288,6 +289,8 @@ function PLANNERS.policy(p, want, have)
   else
     return nil
   end
+  step.restores = step.method == "DELETE" and 0
+    or { source = body.source, name = want.name .. ".lua", lib = body.lib, params = want.params }
   add(p, want.name == "admission" and "access" or "policies", want, step)
   local result = probe(p, step.method, step.path .. "?dry_run=true", step.body)
   return result.error or not result.would and result.reasons[1].message or nil

@@ -47,9 +47,10 @@ end
 
 function Page:confirm(label, meanwhile)
 	self:press(label)
-	harness.eventually(5000, "the confirmation", function() return self.b:ask("GET", "/alert/text") end)
+	local question = harness.eventually(30000, "the confirmation", function() return self.b:ask("GET", "/alert/text") end)
 	if meanwhile then meanwhile() end
 	self.b:ask("POST", "/alert/accept", "{}")
+	return question
 end
 
 -- Presses the dialog's button once the preview has enabled it, and closes the dialog after the result.
@@ -184,7 +185,7 @@ local function change_policy(page, leader)
 	page:inspect("preview")
 	assert.same({}, versions())
 	page:fill("[name=note]", MARKUP)
-	page:confirm("Apply")
+	assert.matches("^Brokers: .*%d+ moves?, %d+ leader changes?\n", page:confirm("Apply"))
 	page:sees("Version 1 is active")
 	assert.same({ tolerance = 0.25 }, versions()[1].params)
 
@@ -208,7 +209,7 @@ local function change_policy(page, leader)
 	page:sees("'idle'")
 	assert.same({ "- tolerance = 0.3", '- return (require "shipped.rebalance")' }, page:texts("del"))
 	page:inspect("history")
-	page:confirm("Roll back")
+	assert.matches("^Brokers: .*Roll rebalance back to version 2", page:confirm("Roll back"))
 	page:sees("Version 4 is active")
 	assert.equal(2, versions()[1].copy_of)
 	page:sees("version 4", "table")

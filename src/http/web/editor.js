@@ -2,7 +2,7 @@
 
 import { ApiError, refreshAll, request, useNode, usePolicies } from "./api.js";
 import { h, redraw } from "./dom.js";
-import { simulationResult, trialResult } from "./preview.js";
+import { effectLines, simulationResult, trialResult } from "./preview.js";
 import { buildPath } from "./route.js";
 import { button, card, empty, muted, notice } from "./widgets.js";
 
@@ -90,6 +90,18 @@ export class Draft {
         return stamp === usePolicyStamp() ? render() : notice("warn", "A policy has changed. Run the preview again.");
       };
     });
+  }
+
+  /**
+   * Returns the question with the simulated effect of the change. A failed review must not prevent a repair.
+   * @param {string} question @param {() => Promise<object>} readChange returns the fields of a trial run
+   */
+  async withEffect(question, readChange) {
+    if (!SIMULATED.includes(this.kind)) return question;
+    const lines = await readChange()
+      .then((change) => this.trial({ ...change, simulate: { add: 0 } }))
+      .then(effectLines, (error) => [`Warning: the review failed: ${error.message}`]);
+    return `${lines.join("\n")}\n\n${question}`;
   }
 
   /**
@@ -197,8 +209,11 @@ export function changePanel(draft, { method, subject, version, change }) {
   const disabled = !draft.edits.size;
   const simulated = SIMULATED.includes(draft.kind);
   const [label, example] = SUBJECTS[subject] ?? [];
-  const apply = async () => draft.write(`Change the ${draft.kind} policy?`, draft.baseVersion, method, [],
-    { ...change(), note: draft.inputs.note });
+  const apply = async () => {
+    const fields = change();
+    const question = await draft.withEffect(`Change the ${draft.kind} policy?`, async () => fields);
+    return draft.write(question, draft.baseVersion, method, [], { ...fields, note: draft.inputs.note });
+  };
   const rebase = () => {
     draft.baseVersion = version;
     draft.clearResult();

@@ -199,15 +199,31 @@ function comparison(kind, versions) {
     selector("to", "to", String(to.version), options)));
 }
 
+/**
+ * Returns the fields with which a trial run uses a stored version in place of the active one.
+ * @param {string} kind @param {Api.Version} v @param {Api.Version} active
+ */
+async function readVersion(kind, v, active) {
+  const version = v.source === "pushed" ? v.version : 0;
+  /** @param {string} [lib] */
+  const read = async (lib) => (await request("GET", buildPath(["policies", kind], { version, lib }))).data;
+  const modules = await Promise.all((v.lib ?? []).map(async (name) => [name, await read(name)]));
+  const resets = Object.fromEntries(Object.keys(active.params ?? {}).map((name) => [name, null]));
+  return { source: await read(), lib: Object.fromEntries(modules), params: { ...resets, ...v.params } };
+}
+
 /** @param {string} kind @param {Api.Version[]} versions */
 function historyTab(kind, versions) {
   if (versions.length === 1) return card(null, empty("This policy has never been changed"));
   const draft = draftOf(kind, "history");
   const current = versions[0].version;
   /** @param {Api.Version} v */
-  const rollBack = (v) => draft.run(() => (v.source === "pushed"
-    ? draft.write(`Roll ${kind} back to version ${v.version}?`, current, "POST", ["rollback"], { version: v.version })
-    : draft.write(`Roll ${kind} back to the file or built-in policy?`, current, "DELETE", [])));
+  const rollBack = (v) => draft.run(async () => {
+    const target = v.source === "pushed" ? `version ${v.version}` : "the file or built-in policy";
+    const question = await draft.withEffect(`Roll ${kind} back to ${target}?`, () => readVersion(kind, v, versions[0]));
+    return v.source === "pushed" ? draft.write(question, current, "POST", ["rollback"], { version: v.version })
+      : draft.write(question, current, "DELETE", []);
+  });
   return [
     card(null, [draft.status(), table(versions, [
       { title: "Version", cell: (v) => link(hrefWith({ to: v.version, from: null }), versionName(v)) },
@@ -233,6 +249,7 @@ export function policyView(kind) {
       actionButton(usePauses().some((item) => item.kind === kind) && pauseAction(kind, Boolean(pause)))),
     usePolicies().data && failure(usePolicies(), "the policy's state"),
     pause && notice("info", `Paused by ${pause.author}: ${pause.reason}`),
+    policy?.engine === "0.3.0" && notice("warn", "This policy runs on the engine of 0.3.0, which ignores the layout."),
     policy?.fault && card("Fault", [notice("bad", policy.fault.message), codeBlock(policy.fault.traceback)]),
     tabs("tab", tab, { "": "Parameters", source: "Source", history: "History" }),
     loaded(useHistory(kind), "this policy", ({ versions }) => render(kind, [...versions, ORIGINAL])),

@@ -58,6 +58,23 @@ function violations({ before: { violations: before = [] }, after: { violations: 
 }
 
 /** @param {Api.Simulation} report */
+const countMoves = (report) => report.move_count ?? report.moves.length;
+
+/** @param {Api.Simulation & {topics: string[]}} group */
+const workerMoves = (group) => `Workers of ${group.topics.join(", ")}: ${plural(countMoves(group), "move")}`;
+
+/** Returns the effect of a change as lines of plain text, for a confirmation. @param {Api.Trial} trial */
+export function effectLines({ simulation: report, warnings = [] }) {
+  if (!report) return warnings;
+  const amount = `${plural(countMoves(report), "move")}, ${plural(report.leader_changes, "leader change")}`;
+  return [
+    `Brokers: ${report.converged ? "" : "at least "}${amount}`,
+    ...(report.workers ?? []).map(workerMoves),
+    ...warnings.map((text) => `Warning: ${text}`),
+  ];
+}
+
+/** @param {Api.Simulation} report */
 export function simulationResult(report) {
   const { before, after, unsized_moves: unsized, move_count: moves = report.moves.length } = report;
   const listed = report.moves.slice(0, INTENTS_SHOWN);
@@ -79,6 +96,7 @@ export function simulationResult(report) {
     chartPair("Leaders", bars(before, "leaders"), bars(after, "leaders")),
     chartPair("Data", bars(before, "bytes"), bars(after, "bytes"), bytes),
     moves > 0 && h("details", {}, h("summary", {}, plural(moves, "move")), intentTable(listed, moves - listed.length)),
+    (report.workers ?? []).map((group) => [h("h3", {}, workerMoves(group)), conclusion(group), violations(group)]),
   ];
 }
 

@@ -87,7 +87,7 @@ declare namespace Api {
     version: number; source: string; author?: string; at?: number; note?: string; params?: Params; lib?: string[];
   }
   interface Policy extends Version {
-    kind: string; state: string; sha256: string; fault?: { message: string; traceback?: string };
+    kind: string; state: string; sha256: string; engine?: string; fault?: { message: string; traceback?: string };
   }
   interface Policies { kinds: string[]; policies: Policy[]; subjects?: Record<string, string> }
   interface Trial {
@@ -102,6 +102,6 @@ declare namespace Api {
   interface Simulation {
     before: Score; after: Score; moves: Intent[]; move_count?: number; bytes: number; unsized_moves: number;
     leader_changes: number; converged: boolean; quorum: boolean; passes: number; reason: string;
-    refused: Record<string, number>;
+    refused: Record<string, number>; workers?: (Simulation & { topics: string[] })[];
   }
 }

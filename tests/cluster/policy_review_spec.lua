@@ -1,0 +1,150 @@
+-- The review that all policy commands share, an error in a hook on a real server, and the stored choice of the engine.
+
+local harness = require "cluster.harness"
+local release = require "cluster.release"
+local setup = require "cluster.stateless_setup"
+local shell = require "cluster.shell"
+
+local function options(starts)
+	return { nodes = 1, alone = true, auth = "secret-password", flags = { "--own-partitions", "off" }, start = starts }
+end
+
+local function layout(fields)
+	return ('--!veena 2\nreturn require("shipped.layout").with{ name = "mine", %s }\n'):format(fields)
+end
+
+-- The brokers send no heartbeats, and so complete no move.
+local function add_brokers(node)
+	node:patch("/v1/settings", { dead_after_s = 3600, failover_after_s = 3600 }, 200)
+	for i, disk in ipairs { "hdd", "ssd", "ssd" } do
+		node:post("/v1/cluster/members", { id = "b" .. i, addr = "127.0.0.1:1", tags = { disk = disk } }, 201)
+	end
+end
+
+describe("a change of the layout", function()
+	harness.case("has the same review in every command", options(), function(c)
+		local node, workers, sh = setup(c, 4)
+		add_brokers(node)
+		workers:add { "jobs" }
+		workers:settle(4)
+		sh:ok("veena topics create t --partitions 6 && veena control pause rebalance test")
+		sh:write("ssd.lua", layout 'forbids = function(_, _, m) return m.tags.disk ~= "ssd" end')
+		local warning = "the rule mine cannot be met for 4 of the workers' shards, such as jobs/0"
+		local function check(line, code)
+			assert.matches("\nmoves%s+2\n.*mine: 2 %-> 0", sh:exits(code or 0, line, warning))
+		end
+		local function withdraw()
+			assert.matches("^rolled layout back", sh:ok("veena policy rollback layout --file"))
+		end
+
+		check("veena policy try layout ssd.lua")
+		check("VISUAL=true TMPDIR=$PWD veena policy edit layout ssd.lua --no-check", 2)
+		check("veena policy push layout ssd.lua --dry-run")
+		local trial = node:post("/v1/policies/layout/try",
+			{ source = harness.read(c.dir .. "/ssd.lua"), simulate = { add = 0 } }, 200).json
+		assert.equal(2, #trial.simulation.moves)
+		assert.matches(warning, table.concat(trial.warnings), 1, true)
+		assert.same({}, node:get("/v1/policies/layout/history", 200).json.versions)
+
+		check("veena policy push layout ssd.lua && veena dump --all >all.jsonl")
+		withdraw()
+		check("veena policy rollback layout 1")
+		withdraw()
+		check("veena load --all all.jsonl --dry-run")
+		check("veena load --all all.jsonl")
+		sh:ok("veena policy show layout | cmp - ssd.lua")
+
+		assert.not_matches("moves", sh:ok("veena policy push layout ssd.lua 2>/dev/null"))
+		sh:ok("veena --json policy push layout ssd.lua >reply.json", warning)
+		assert.matches("^%b{}%s*$", harness.read(c.dir .. "/reply.json"))
+	end)
+
+	harness.case("succeeds in a script, and warns of its mistakes", options(), function(c)
+		local node, _, sh = setup(c, 1)
+		add_brokers(node)
+		sh:ok("veena topics create t --partitions 6")
+		sh:write("typo.lua", layout 'forbids = function(_, _, m) return m.disk ~= "ssd" end')
+		local out = sh:ok("veena policy push layout typo.lua", "layout is at version 1")
+		assert.matches("the rule mine cannot be met for 6 of the partitions", out)
+		assert.matches("a new topic without labels would not be placed", out)
+		assert.equal(1, select(2, out:gsub("did you mean 'tags.disk'", "")))
+	end)
+end)
+
+describe("a label that makes a hook fail", function()
+	harness.case("holds only its topic, and is named wherever an operator looks", options(), function(c)
+		local node, _, sh = setup(c, 1)
+		add_brokers(node)
+		sh:write("days.lua", layout "forbids = function(_, p) return tonumber(p.labels.days or 0) > 30 end")
+		sh:ok("veena topics create good --partitions 3 && veena topics create bad --partitions 3")
+		sh:ok("veena policy push layout days.lua && veena topics alter bad --labels days=week")
+		node:post("/v1/cluster/members/b1/decommission", {}, 204)
+		local function is_moving(topic)
+			return node:get("/v1/topics/" .. topic .. "/assignments", 200).body:find('"target_id":"b') ~= nil
+		end
+		harness.eventually(20000, "the other topic's move", function() return is_moving("good") end)
+		for _, path in ipairs { "/v1/health", "/v1/why/topics/bad/partitions/0", "/v1/cluster/members/b1", "/v1/policies" } do
+			harness.eventually(30000, path, function()
+				local body = node:get(path, 200).body
+				return body:find("mine.-forbids failed for bad/%d on b%d: layout.lua:2:"), body
+			end)
+		end
+		assert.is_false(is_moving("bad"))
+		sh:ok("veena topics create new --partitions 3 && veena policy set rebalance cooldown_s=1")
+		sh:ok("veena policy set placement start=first && veena simulate", "forbids failed for bad/")
+
+		sh:ok("veena topics alter bad --labels days=7")
+		harness.eventually(20000, "the held move", function() return is_moving("bad") end)
+	end)
+end)
+
+describe("the engine", function()
+	local COMMENTED = '--!veena 2\n-- This once used "lib.copies".\nreturn (require "shipped.placement")'
+
+	local function engine(node)
+		for _, policy in ipairs(node:get("/v1/policies", 200).json.policies) do
+			if policy.kind == "placement" then return policy.engine end
+		end
+	end
+
+	harness.case("is chosen by a push, and shown", options(), function(c)
+		local node, _, sh = setup(c, 1)
+		node:put("/v1/policies/placement", { source = COMMENTED }, 200)
+		assert.equal("current", engine(node))
+		node:put("/v1/policies/placement", { source = 'require "lib.copies" return (require "shipped.placement")' }, 200)
+		assert.matches("\nplacement[^\n]* 0%.3%.0", sh:ok("veena policy"))
+		sh:ok("veena policy rollback placement")
+		node:stop()
+		node:start()
+		assert.equal("current", engine(c:leader()))
+	end)
+
+	harness.case("of a file is chosen at each load", options(false), function(c)
+		local node, sh = c.nodes[1], shell(c)
+		sh:ok("mkdir policies")
+		sh:write("policies/placement.lua", 'require "lib.copies" return (require "shipped.placement")')
+		node:start { "--policy-dir", c.dir .. "/policies" }
+		harness.eventually(20000, "the first load", function() return engine(node) == "0.3.0" end)
+		sh:write("policies/placement.lua", COMMENTED)
+		harness.eventually(20000, "the second load", function() return engine(node) == "current" end)
+	end)
+
+	if not release.pre_layout_tree then return pending(release.missing) end
+	harness.case("of a stored policy survives an upgrade #extended", options(false), function(c)
+		local node = c.nodes[1]
+		node.program = release.pre_layout_tree .. "/build/veenad"
+		c:start()
+		node:put("/v1/policies/placement", { source = COMMENTED }, 200)
+		node:stop()
+		node.program = nil
+		node:start()
+		harness.eventually(20000, "the migration", function() return node:status().database.format == harness.FORMAT end)
+		assert.equal("0.3.0", engine(c:leader()))
+		node:patch("/v1/policies/placement", { params = { start = "first" } }, 200)
+		assert.equal("0.3.0", engine(node))
+		node:put("/v1/policies/placement", { source = COMMENTED }, 200)
+		assert.equal("current", engine(node))
+		node:post("/v1/policies/placement/rollback", { version = 1 }, 200)
+		assert.equal("0.3.0", engine(node))
+	end)
+end)

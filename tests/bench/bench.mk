@@ -40,6 +40,10 @@ bench-peers: deps-peers all $(BENCH_VEENAD) $(BENCH_PROGRAMS) $(B)/release/lib/p
 bench-fleet: all $(if $(filter etcd,$(or $(BUILDS),etcd)),deps-fleet) $(BENCH_VEENAD) $(OLD_VEENAD) $(B)/release/lib/proc.so $(B)/release/bench/fleet ## Benchmark the controller with simulated brokers (SIZES=100x100000 PART=rack)
 	@$(on_idle) $(call LUA_PATHS,release) $(OLD_ENV) BENCH=$(B)/release/bench VEENAD=$(BENCH_VEENAD) $(LUA) tests/bench/fleet.lua
 
+.PHONY: bench-rule
+bench-rule: all $(BENCH_VEENAD) $(B)/release/lib/proc.so $(B)/release/bench/fleet ## Benchmark a layout rule on one topic among many partitions (PARTITIONS=100000 COPY_S=2)
+	@$(on_idle) $(call LUA_PATHS,release) BENCH=$(B)/release/bench VEENAD=$(BENCH_VEENAD) $(LUA) tests/bench/rule.lua
+
 .PHONY: deps-fleet
 deps-fleet:
 	@command -v etcd >/dev/null || { echo "etcd is missing: run make deps-peers, or pass BUILDS='old new'" >&2; exit 2; }

@@ -21,6 +21,7 @@ type partition struct {
 	followers      []follower
 	isConfirmed    bool // veena has accepted a report of this epoch
 	hasEligible    bool
+	copyEnds       time.Time // zero unless a replica is being copied
 	*claims
 }
 
@@ -57,13 +58,31 @@ func (part *partition) update(change func()) {
 	before.count(-1)
 }
 
-// A follower whose broker is up has caught up at once.
-func (f follower) canJoin() bool { return !f.isInSync && f.isUp.Load() }
+// A follower whose broker is up has caught up at once, or after -copy-time if it is a new replica.
+func (part *partition) canJoin(f follower) bool {
+	return !f.isInSync && f.isUp.Load() && !(f.isComing && time.Now().Before(part.copyEnds))
+}
+
+func (p *process) timeCopy(part *partition, isCopying bool) {
+	if !isCopying {
+		part.copyEnds = time.Time{}
+	} else if part.copyEnds.IsZero() {
+		part.copyEnds = time.Now().Add(*copyTime)
+		time.AfterFunc(*copyTime, func() {
+			p.mu.Lock()
+			defer p.mu.Unlock()
+			if part.epoch != 0 {
+				p.checkDue(part)
+				p.wakeReporter()
+			}
+		})
+	}
+}
 
 func (p *process) checkDue(part *partition) {
 	isDue := !part.mayAcknowledge()
 	for _, f := range part.followers {
-		isDue = isDue || f.canJoin()
+		isDue = isDue || part.canJoin(f)
 	}
 	if isDue {
 		p.due[part], p.hadDue = true, true
@@ -152,6 +171,7 @@ func (p *process) takeAssignment(key []byte, isPut bool, line []byte) {
 				bytes.Contains(replica, []byte(`"in_sync":true`)), bytes.Contains(replica, []byte(`"coming":true`))})
 		}
 	})
+	p.timeCopy(part, *copyTime > 0 && bytes.Contains(line, []byte(`"coming":true`)))
 	p.checkDue(part)
 }
 
@@ -182,7 +202,7 @@ func (p *process) takeReports() (reports []report, body []byte) {
 		delete(p.due, part)
 		about := follower{broker: p.broker}
 		for _, f := range part.followers {
-			if part.isConfirmed && f.canJoin() {
+			if part.isConfirmed && part.canJoin(f) {
 				about = f
 			}
 		}

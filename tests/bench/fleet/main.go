@@ -1,5 +1,5 @@
 // Command fleet simulates the brokers of `make bench-fleet` and `make bench-controllers`. They follow
-// docs/reference/protocol.md, store nothing, copy instantly and get no writes.
+// docs/reference/protocol.md, store nothing, copy instantly by default and get no writes.
 //
 // It serves commands on loopback, as Commands.java does: GET /NAME/1/2 responds when the command has finished.
 package main
@@ -27,6 +27,7 @@ var (
 	commandPort   = flag.Int("port", 0, "serve commands on this `port`")
 	authorization = flag.String("authorization", "", "the `value` of the Authorization header")
 	reportsLoad   = flag.Bool("load", false, "send load reports")
+	copyTime      = flag.Duration("copy-time", 0, "how long a new replica takes to catch up")
 	minInSync     = flag.Int("min-in-sync", 2, "of the new topics")
 )
 

@@ -30,7 +30,7 @@ end
 local function list_running(c)
   local running = {}
   for _, m in ipairs(c:call("GET", "/v1/cluster/members?consistency=leader").members) do
-    if m.status == "alive" and (m.broker_status or "active") == "active" then
+    if m.status == "alive" and m.fault ~= "down" then
       running[m.id] = m
     end
   end
@@ -38,14 +38,15 @@ local function list_running(c)
 end
 
 -- After a power cut, a broker that stays down counts as running until its lease ends, and its partitions are not
--- offline yet. So wait until each broker has either sent another heartbeat or been found silent.
+-- offline yet. So wait until each broker has either sent another heartbeat or been found silent. For a broker beside
+-- a server, the list has only the server's heartbeat, but its followers' accusations show as a fault.
 local function wait_for_brokers(c)
   local started = term.monotonic()
   while true do
     local waited_s = math.floor(term.monotonic() - started)
     local running, is_known = list_running(c), true
     for _, m in pairs(running) do
-      if m.kind == "broker" and m.heartbeat_age_seconds >= waited_s then
+      if m.fault == "unresponsive" or (m.kind == "broker" and m.heartbeat_age_seconds >= waited_s) then
         is_known = false
       end
     end

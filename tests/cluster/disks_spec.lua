@@ -85,7 +85,7 @@ end
 local function begin(c, is_go, brokers, root)
 	local f = setmetatable({ c = c, node = c.nodes[1], sh = shell(c), is_go = is_go, root = root or c.dir .. "/disks",
 		pids = {}, ids = {} }, Fleet)
-	f.node:patch("/v1/settings", { failover_after_s = 4 }, 200)
+	f.node:patch("/v1/settings", { failover_after_s = 4, dead_after_s = 600 }, 200)
 	f.node:post("/v1/control/rebalance/pause", { reason = "test" }, 200)
 	for i = 1, brokers do f:start("b" .. i) end
 	return f

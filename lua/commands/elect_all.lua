@@ -140,7 +140,8 @@ local function elect(c, choice, accept_data_loss)
   elseif result.code == "already_owner" then -- The controller was faster.
     choice.elected, choice.leader = true, nil
   elseif result.code == "data_loss" then
-    choice.code, choice.error = result.code, "a missing replica may be ahead; start its broker, or add --accept-data-loss"
+    choice.code = result.code
+    choice.error = "a missing replica may be ahead; start its broker, or add --accept-data-loss"
   else
     choice.code, choice.error = result.code, result.message
   end

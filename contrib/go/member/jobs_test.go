@@ -4,8 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/http"
+	"net/http/httptest"
 	"sync/atomic"
 	"testing"
+
+	"veena/client"
 )
 
 type emptyBroker struct{ Broker }
@@ -21,6 +25,16 @@ func (l eventLog) Warn(message string, args ...any) { l <- fmt.Sprint(message, a
 func TestUnreplicatedLeaderSurvivesDeclinedWritesAndLostData(t *testing.T) {
 	m, leaders, logged, running := NewFake("b1").Member, make(chan *Leader), make(eventLog, 64), new(atomic.Int32)
 	m.broker, m.events, m.config.Logger = emptyBroker{}, make(chan any, 64), logged
+	resigned := make(chan string, 1)
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		resigned <- r.URL.Path
+		http.Error(w, `{"code":"not_replicated","error":"from an older server"}`, http.StatusConflict)
+	}))
+	defer server.Close()
+	var err error
+	if m.api, err = client.New(client.Config{URLs: []string{server.URL}}); err != nil {
+		t.Fatal(err)
+	}
 	m.config.WhileLeading = func(ctx context.Context, l *Leader) {
 		if running.Add(1) != 1 {
 			t.Error("two leaderships overlap")
@@ -46,6 +60,9 @@ func TestUnreplicatedLeaderSurvivesDeclinedWritesAndLostData(t *testing.T) {
 		}
 	}
 	second := <-leaders
+	if len(resigned) != 1 || <-resigned != p.path("/resign") {
+		t.Fatal("the loss was not reported")
+	}
 	if current, _ := m.Leader("t", 0); first.Ended() == nil || current != second {
 		t.Fatal("the first leadership goes on")
 	}

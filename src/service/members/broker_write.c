@@ -11,10 +11,10 @@
 #include "fsm/members/steps.h"
 #include "fsm/recovery/recovery.h"
 #include "service/auth/logins.h"
+#include "service/members/lost_logs.h"
 #include "service/members/members.h"
 #include "service/members/refusals.h"
 #include "service/members/rollback.h"
-#include "service/partitions/losses.h"
 #include "service/write.h"
 
 #define SHUTDOWN_STALL_MS 8000 /* A shutdown fails if no leadership moves for this long. */

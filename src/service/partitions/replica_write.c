@@ -5,9 +5,9 @@
 #include "fsm/partitions/progress.h"
 #include "fsm/recovery/recovery.h"
 #include "fsm/serving/serving.h"
+#include "service/members/lost_logs.h"
 #include "service/members/members.h"
 #include "service/partitions/assignments.h"
-#include "service/partitions/losses.h"
 #include "service/topics/topics.h"
 #include "service/write.h"
 

@@ -1,6 +1,6 @@
 /* Decide which of a broker's lost logs are a loss for their partitions. See fsm/serving/losses.h. */
-#ifndef SERVICE_PARTITIONS_LOSSES_H
-#define SERVICE_PARTITIONS_LOSSES_H
+#ifndef SERVICE_MEMBERS_LOST_LOGS_H
+#define SERVICE_MEMBERS_LOST_LOGS_H
 
 #include "service/write.h"
 
@@ -9,4 +9,4 @@
 MUST_CHECK int svc_losses_select(struct svc_task *t, struct store_txn *txn, struct str member, struct record_list logs,
                                  struct cmd_logs_lost *out);
 
-#endif /* SERVICE_PARTITIONS_LOSSES_H */
+#endif /* SERVICE_MEMBERS_LOST_LOGS_H */

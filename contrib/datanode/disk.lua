@@ -169,6 +169,12 @@ function disk.list()
       keys[#keys + 1] = name:match("^(.+)%.log$")
     end
   end
+  -- A log that has vanished must be reported as lost, not forgotten.
+  for key, count in pairs(written) do
+    if count > 0 and not disk.size(key) then
+      table.insert(keys, key)
+    end
+  end
   return keys
 end
 

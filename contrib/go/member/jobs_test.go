@@ -28,6 +28,7 @@ func TestUnreplicatedLeaderSurvivesDeclinedWritesAndLostData(t *testing.T) {
 	resigned := make(chan string, 1)
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		resigned <- r.URL.Path
+		w.Header().Set("X-Veena-Node", "n1")
 		http.Error(w, `{"code":"not_replicated","error":"from an older server"}`, http.StatusConflict)
 	}))
 	defer server.Close()

@@ -173,7 +173,7 @@ end
 -- What belongs together, by the first word of a command; a test checks that none is missing.
 local SECTIONS = {
   { "Status and history", "status health stats why watch log decisions" },
-  { "Topics", "topics assignments route children schemas confirm leader elect accept-loss" },
+  { "Topics", "topics assignments route children schemas confirm leader elect" },
   { "Members and servers", "members decommission forget moves servers transfer init compact" },
   { "Policies and settings", "policy simulate control settings" },
   { "Backup and migration", "backup restore recover recovery dump load snapshot barrier import export" },

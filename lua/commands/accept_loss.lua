@@ -1,4 +1,4 @@
--- `veena accept-loss`: end the alarm for partitions whose only complete replica has lost records.
+-- `veena topics accept-loss`: end the alarm for partitions whose only complete replica has lost records.
 
 local changes = require "veena.commands.dry_run"
 local http = require "veena.http"
@@ -30,9 +30,9 @@ local function run(c, call)
 end
 
 return {
-  name = "accept-loss",
+  name = "topics accept-loss",
   args = { "TOPIC[/P]" },
   about = "Accept that a partition has lost records",
-  example = "veena accept-loss orders/3",
+  example = "veena topics accept-loss orders/3",
   run = run,
 }

@@ -459,7 +459,8 @@ static void explain_loss(struct why *y)
 	         "the only complete replica, on " STR_FMT ", has lost records, and their offsets may be used again",
 	         STR_ARG(y->lost_on));
 	snprintf(y->next, sizeof(y->next),
-	         "recover the records from elsewhere if you can, then run `veena accept-loss " STR_FMT "/%" PRIu32 "`",
+	         "recover the records from elsewhere if you can, then run `veena topics accept-loss " STR_FMT
+	         "/%" PRIu32 "`",
 	         STR_ARG(y->topic->name), y->partition);
 }
 

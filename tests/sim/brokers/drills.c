@@ -291,14 +291,27 @@ static void run_drill(const struct drill *d)
 
 /* Only the crash of a follower beside a server tests whose heartbeats count, so such fleets get that drill more often.
  */
-void drills_run(void)
+static const struct drill *choose_drill(void)
 {
 	if (plan_one_in("has drill", 6))
-		run_drill(&drills[plan_draw("drill", ARRAY_LEN(drills))]);
-	else if (w.plan.partition_owners > 0 && plan_one_in("has follower drill", 3))
-		run_drill(&beside_drill);
-	else if (brokers_since(PROTOCOL_3) == all_brokers() && plan_one_in("has protocol_3 drill", 3))
-		run_drill(&protocol_3_drills[plan_draw("protocol_3 drill", ARRAY_LEN(protocol_3_drills))]);
-	else if (early_handover_brokers() == all_brokers() && plan_one_in("has early handover drill", 5))
-		run_drill(&early_handover_drills[plan_draw("early handover drill", ARRAY_LEN(early_handover_drills))]);
+		return &drills[plan_draw("drill", ARRAY_LEN(drills))];
+	if (w.plan.partition_owners > 0 && plan_one_in("has follower drill", 3))
+		return &beside_drill;
+	if (brokers_since(PROTOCOL_3) == all_brokers() && plan_one_in("has protocol_3 drill", 3))
+		return &protocol_3_drills[plan_draw("protocol_3 drill", ARRAY_LEN(protocol_3_drills))];
+	if (early_handover_brokers() == all_brokers() && plan_one_in("has early handover drill", 5))
+		return &early_handover_drills[plan_draw("early handover drill", ARRAY_LEN(early_handover_drills))];
+	return NULL;
+}
+
+bool drills_are_planned(void)
+{
+	return choose_drill() != NULL;
+}
+
+void drills_run(void)
+{
+	const struct drill *drill = choose_drill();
+	if (drill)
+		run_drill(drill);
 }

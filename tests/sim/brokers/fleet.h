@@ -478,6 +478,7 @@ fault_fn policies_push, policies_push_several, policies_set, policies_delete, po
     policies_resume;
 bool policies_repair(void); /* Returns true if nothing was left to do. */
 
+bool drills_are_planned(void);
 void drills_run(void);
 
 #endif /* SIM_BROKERS_FLEET_H */

@@ -89,7 +89,9 @@ static void form_fleet(enum generation oldest)
 		else
 			fleet.brokers[i].until_us[DOWN] = UINT64_MAX;
 	}
-	fleet.quorum_acks = brokers_since(PROTOCOL_4) == all_brokers() && plan_one_in("quorum_acks", 4);
+	/* Such a takeover waits for every replica, so it could not pass a drill. */
+	fleet.quorum_acks =
+	    brokers_since(PROTOCOL_4) == all_brokers() && !drills_are_planned() && plan_one_in("quorum_acks", 4);
 	if (!world_wait(has_formed, WAIT_MS) || !world_wait(create_topics, WAIT_MS))
 		world_fail("the fleet did not form");
 	operator_set_timeouts(plan_one_in("slow failover", 4) ? 3 : 1, plan_one_in("slow death", 2) ? 6 : 2,
@@ -140,11 +142,12 @@ static bool hand_over_to_newcomer(void)
 	if (p < 0)
 		return false;
 	const struct assignment_state *a = &fleet.metadata->partitions[p];
-	if (a->leader == newcomer)
+	if (a->leader == newcomer && a->min_in_sync == 1)
 		return ledger_last_acked_id(p) > moved_record_id;
 	moved_record_id = fleet.last_record_id;
-	if (a->min_in_sync > 1)
-		call_send(NULL, SVC_TOPIC_ALTER, p, NULL, "{\"min_in_sync\":1}");
+	/* With more replicas than the backup has, one of them gets no place after the restore. */
+	if (a->min_in_sync > 1 || set_size(a->replicas) < 4)
+		call_send(NULL, SVC_TOPIC_ALTER, p, NULL, "{\"replicas\":4,\"min_in_sync\":1}");
 	else if (set_has(a->in_sync, newcomer))
 		operator_hand_over(&fleet.brokers[newcomer], p);
 	else if (!set_has(a->replicas, newcomer))
@@ -318,70 +321,69 @@ static void run(void)
 	inject_faults(disaster);
 	heal();
 	is_drilling = true;
-	if (!fleet.quorum_acks) /* Its takeover waits for every replica, so it cannot serve while one is down. */
-		drills_run();
+	drills_run();
 	check_indexes();
 }
 
 static const struct sim_known_fault faults[] = {
 	{ "restart-keeps-status", 4000001 },
 	{ "restart-keeps-epoch", 1000026 },
-	{ "restart-unfenced", 3000026 },
-	{ "report-ignores-version", 3 },
-	{ "report-ignores-registration", 4000012 },
-	{ "admit-below-watermark", 4000011 },
+	{ "restart-unfenced", 6000026 },
+	{ "report-ignores-version", 10000003 },
+	{ "report-ignores-registration", 5000012 },
+	{ "admit-below-watermark", 7000011 },
 	{ "short-replica-stays", 36 },
 	{ "stalled-replica-stays", 27 },
 	{ "silent-follower-stays", 1 },
 	{ "removal-request-ignored", 1000004 },
 	{ "eligible-always", 1 },
 	{ "eligible-never", 1000039 },
-	{ "eligible-not-cleared", 18000011 },
-	{ "min-in-sync-undeclared", 26 },
-	{ "recovery-any-replica", 4000012 },
-	{ "recovery-without-all-reports", 11000001 },
-	{ "lease-ignored", 1000013 },
-	{ "lease-forgets-longer", 2000084 },
-	{ "lease-expiry-unchecked", 49000042 },
-	{ "lease-revocation-hidden", 14000011 },
-	{ "legacy-lease-ignored", 314 },
-	{ "lost-ignores-lease", 12000084 },
+	{ "eligible-not-cleared", 37000011 },
+	{ "min-in-sync-undeclared", 1000026 },
+	{ "recovery-any-replica", 6000012 },
+	{ "recovery-without-all-reports", 13000001 },
+	{ "lease-ignored", 7000013 },
+	{ "lease-forgets-longer", 3000084 },
+	{ "lease-expiry-unchecked", 50000042 },
+	{ "lease-revocation-hidden", 20000011 },
+	{ "legacy-lease-ignored", 2000314 },
+	{ "lost-ignores-lease", 15000084 },
 	{ "beside-uses-server-heartbeat", 7 },
 	{ "shutdown-keeps-in-sync", 7000001 },
-	{ "restore-keeps-leaders", 7000002 },
-	{ "recovery-does-not-wait", 3000003 },
+	{ "restore-keeps-leaders", 8000002 },
+	{ "recovery-does-not-wait", 5000003 },
 	{ "hold-confirms-deletions", 1000003 },
 	{ "confirm-ignores-replicas", 1 },
-	{ "confirm-ignores-fallback", 11 },
+	{ "confirm-ignores-fallback", 4000011 },
 	{ "stop-trusts-any-disk", 4000016 },
-	{ "store-changes-hands", 11000005 },
+	{ "store-changes-hands", 21000005 },
 	{ "single-owner-keeps-epoch", 2000005 },
-	{ "restore-repeats-tokens", 12000020 },
+	{ "restore-repeats-tokens", 26000020 },
 	{ "shorter-log-is-prefix", 135 },
-	{ "lost-checked-before-apply", 24000474 },
-	{ "removal-checked-before-apply", 3000199 },
-	{ "hold-assigns-over-log", 1000143 },
-	{ "hold-removes-reporter", 73 },
+	{ "lost-checked-before-apply", 29000474 },
+	{ "removal-checked-before-apply", 7000199 },
+	{ "hold-assigns-over-log", 2000143 },
+	{ "hold-removes-reporter", 4000073 },
 	{ "hold-forgets-replaced-id", 14000040 },
 	{ "finish-ignores-risk", 3000003 },
 	{ "rollback-grants-leases", 10 },
 	{ "handover-without-feature", 3 },
 	{ "handover-on-unclean-topic", 139 },
-	{ "unclean-ignores-earlier-lease", 6000205 },
+	{ "unclean-ignores-earlier-lease", 546 },
 	{ "accusation-ignores-epoch", 31 },
 	{ "one-accuser-deposes", 234 },
 	{ "broken-leader-stays", 101 },
 	{ "deaf-leader-stays", 9 },
 	{ "rollback-needs-session", 4000037 },
-	{ "append-before-fetches", 254 },
-	{ "marker-hides-lost-log", 4000019 },
-	{ "repeat-is-restart", 3000006 },
-	{ "late-start-replaces", 27 },
-	{ "new-disk-ignores-lease", 3000005 },
-	{ "new-disk-ignores-replicas", 17000021 },
-	{ "removal-forgets-former", 356 },
-	{ "resume-forgets-former", 293 },
-	{ "checkpoint-is-log-end", 1116 },
+	{ "append-before-fetches", 98 },
+	{ "marker-hides-lost-log", 5000019 },
+	{ "repeat-is-restart", 9000006 },
+	{ "late-start-replaces", 21000027 },
+	{ "new-disk-ignores-lease", 9000005 },
+	{ "new-disk-ignores-replicas", 18000021 },
+	{ "removal-forgets-former", 4000356 },
+	{ "resume-forgets-former", 8354 },
+	{ "checkpoint-is-log-end", 3546 },
 	{ "rehold-trusts-old-reports", 135 },
 };
 

@@ -248,11 +248,14 @@ static int note_origin(struct apply *a, const struct incoming_report *in)
 	const bool adds_nothing = old && !was_at_risk && fsm_log_end_cmp(row->log.end, old->log.end) <= 0;
 	const bool is_arriving =
 	    (in->hold->restored || in->command->from_predecessor) && !recovery_has_reviewed(a->txn, row->member);
+	/* A rebalance can add a late broker before it has reported. The leader has not read its log either. */
+	const struct fsm_replica *replica = fsm_replicas_find(&in->is.set, row->member);
+	const bool is_outsider = !in->is.assigned || (is_arriving && replica && replica->coming);
 	row->origin = (struct report_origin){
 		.is_native = !is_arriving && !was_at_risk,
 		.was_in_sync = adds_nothing && old->origin.was_in_sync,
-		.is_unread = (broker.features & BROKER_QUORUM_ACKS) && !in->is.assigned &&
-		             (!adds_nothing || old->origin.is_unread),
+		.is_unread =
+		    (broker.features & BROKER_QUORUM_ACKS) && is_outsider && (!adds_nothing || old->origin.is_unread),
 	};
 	return rc;
 }

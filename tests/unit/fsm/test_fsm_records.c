@@ -401,6 +401,23 @@ static void test_an_unassigned_checkpoint_of_an_earlier_epoch_is_at_risk(void **
 	expect(r, "diverged");
 }
 
+static void test_a_late_checkpoint_is_at_risk_although_its_member_was_added(void **state)
+{
+	struct rig *r = *state;
+	const struct cmd_member_register m = { S("b3"), S("h:1"), .session = S(ID) };
+	const struct cmd_broker_register c = { .member = &m, .features = BROKER_QUORUM_ACKS, .lease_ms = 1000 };
+	const struct inventory_item item = { S("t"), S(ID), 0, 1, .leo = 3 };
+	const struct cmd_inventory late = { S("b3"), { &item, 1 }, .from_predecessor = true };
+	create(r, 2);
+	assert_int_equal(rig_do(r, CMD_BROKER_REGISTER_4, &c), 0);
+	assert_int_equal(rig_do(r, CMD_RECOVERY_BEGIN, &(struct cmd_recovery_begin){ .predecessor = S(OTHER_ID) }), 0);
+	assert_int_equal(change_replicas(r, "b3", ""), 0);
+	report_log(r, "b1", 0, 1, 9);
+	assert_int_equal(rig_do(r, CMD_INVENTORY_3, &late), 0);
+	assert_string_equal(assignment(r, "t", 0), "b1: b1* b2*");
+	expect(r, "diverged");
+}
+
 static void test_an_election_between_steps_drops_no_replica(void **state)
 {
 	struct rig *r = *state;
@@ -826,6 +843,7 @@ int main(void)
 		MIGRATED_CASE(test_a_leader_that_missed_the_restore_may_need_its_followers),
 		MIGRATED_CASE(test_a_removed_member_is_not_a_former_replica),
 		MIGRATED_CASE(test_an_unassigned_checkpoint_of_an_earlier_epoch_is_at_risk),
+		MIGRATED_CASE(test_a_late_checkpoint_is_at_risk_although_its_member_was_added),
 		BOTH_CASES(test_an_election_between_steps_drops_no_replica),
 		BOTH_CASES(test_no_replica_is_given_up_for_a_faulty_one),
 		BOTH_CASES(test_forbidding_unclean_elections_voids_a_planned_one),

@@ -139,7 +139,7 @@ static void on_down(int node)
 
 static const struct sim_known_fault faults[] = {
 	{ "vote-not-persisted", 2 },       { "term-and-vote-in-two-writes", 9 },
-	{ "commit-older-term", 3 },        { "no-log-matching", 35 },
+	{ "commit-older-term", 3 },        { "no-log-matching", 60 },
 	{ "no-up-to-date-check", 6 },      { "apply-beyond-durable", 1 },
 	{ "applied-ahead-of-effects", 3 }, { "ack-before-sync", 5 },
 	{ "ack-before-durable", 5 },       { "stale-completion-taken", 35 },

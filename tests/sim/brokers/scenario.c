@@ -381,7 +381,7 @@ static const struct sim_known_fault faults[] = {
 	{ "late-start-replaces", 21000027 },
 	{ "new-disk-ignores-lease", 9000005 },
 	{ "new-disk-ignores-replicas", 18000021 },
-	{ "removal-forgets-former", 4000356 },
+	{ "removal-forgets-former", 10000356 },
 	{ "resume-forgets-former", 8354 },
 	{ "checkpoint-is-log-end", 3546 },
 	{ "rehold-trusts-old-reports", 135 },

@@ -85,7 +85,7 @@ static broker_set find_trusted(int p)
 {
 	const int source = find_takeover_source(p);
 	if (source != NOBODY)
-		return set_of(source);
+		return set_of(source) & ~ledgers[p].damaged;
 	return complete_replicas(&fleet.metadata->partitions[p]) & ~ledgers[p].damaged;
 }
 
@@ -538,6 +538,8 @@ void ledger_on_entry(const struct metadata *before, const struct metadata *now, 
 			/* No election can lose a record here, because the new leader reads every replica. */
 			if (e->accepts_loss && ((was->replicas | was->former) & ~(a->replicas | a->former)))
 				accept_loss(p, find_trusted(p), "the operator gave up a replica");
+			else if (e->accepts_loss && (reporter & was->replicas))
+				accept_loss(p, find_trusted(p), "the operator accepted a replica's new disk");
 			else if (!assigned_brokers(was))
 				check_new_leader(was, p, e);
 		} else if (!ledgers[p].suspended) {

@@ -141,7 +141,7 @@ static int report_cmp(struct str a, const char *b)
 
 /* Does the row say what the options say? An operator's cordon is not this server's word and stays as it is. What its
  * policy files are stands among the tags and changes while it runs. */
-static bool is_own_extra_set(const struct node *n, const struct fsm_member *m, uint64_t *policies)
+static bool is_own_extra_set(const struct node *n, const struct fsm_member *m, bool yields, uint64_t *policies)
 {
 	struct arena a = { 0 };
 	struct str_map stored;
@@ -156,7 +156,7 @@ static bool is_own_extra_set(const struct node *n, const struct fsm_member *m, u
 		at++;
 	}
 	arena_fini(&a);
-	return same && at == n->tags.count && m->offers == n->o.own_partitions;
+	return same && at == n->tags.count && m->offers == (n->o.own_partitions && !yields);
 }
 
 static struct node_reports *make_reports(const struct node *n, const struct fsm_members *members)
@@ -170,7 +170,8 @@ static struct node_reports *make_reports(const struct node *n, const struct fsm_
 		const bool broker = m->kind != FSM_KIND_SERVER && !imported;
 		if (!broker && report_cmp(m->id, n->o.id) == 0) {
 			r->own_row = true;
-			r->own_extra_set = is_own_extra_set(n, m, &r->policies) && !imported;
+			r->yields = n->o.yields_to_brokers && fsm_server_lacks_broker(members, m);
+			r->own_extra_set = is_own_extra_set(n, m, r->yields, &r->policies) && !imported;
 		}
 		if (imported || m->id.len > RAFT_NAME_MAX)
 			continue;

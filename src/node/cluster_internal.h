@@ -139,6 +139,7 @@ uint64_t node_join_turn(struct node *n); /* returns the next deadline */
 void node_join_on_up(struct node *n, const struct node_event *ev);
 void node_join_on_frame(struct node *n, const struct node_event *ev);
 void node_join_on_reply(struct node *n, const struct node_event *ev);
+void node_describe_wait(const struct node *n, char *out, size_t cap); /* waiting.c; without a configuration */
 void node_join_note_removed(struct node *n, const char *told_by);
 
 #endif /* NODE_CLUSTER_INTERNAL_H */

@@ -151,6 +151,7 @@ struct node_report {
 struct node_reports {
 	bool own_row;       /* this node has a member row */
 	bool own_extra_set; /* and it says what the options say */
+	bool yields;        /* node_options.yields_to_brokers applies now */
 	uint64_t policies;  /* and this of the policies' files: see node_set_policies */
 	size_t count;
 	size_t room;               /* of rows */

@@ -105,3 +105,13 @@ struct str node_gossip_get(struct node *n, node_id server, struct arena *a)
 	pthread_mutex_unlock(&t->lock);
 	return copy;
 }
+
+bool node_gossip_has_ceased(struct node *n, node_id server)
+{
+	struct node_gossip_table *t = n->gossip.received;
+	pthread_mutex_lock(&t->lock);
+	const struct report *r = find_slot(t, server);
+	const bool has_ceased = r->server == server && clock_mono_ms() >= r->until_ms;
+	pthread_mutex_unlock(&t->lock);
+	return has_ceased;
+}

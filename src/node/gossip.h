@@ -25,6 +25,7 @@ struct node_gossip {
 /* Any thread. */
 void node_gossip_publish(struct node *n, struct str report);
 struct str node_gossip_get(struct node *n, node_id server, struct arena *a); /* empty: no recent report */
+bool node_gossip_has_ceased(struct node *n, node_id server); /* It used to report, and no longer does. */
 
 /* The consensus thread. */
 void node_gossip_init(struct node_gossip *g);

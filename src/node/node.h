@@ -45,6 +45,7 @@ struct node_options {
 	bool learner;            /* --learner */
 	bool bootstrap;          /* --bootstrap or --dev: a cluster of this one node */
 	bool auth;               /* do clients have to say who they are; told to the others */
+	bool yields_to_brokers;  /* It takes no partitions while there are brokers and none is beside it. */
 	bool own_partitions;     /* may partitions be placed here */
 	const char *tags_json;   /* member tags, a JSON object; NULL = {} */
 	const char *build;       /* version text for the member record */
@@ -314,6 +315,7 @@ struct node_status {
 	uint64_t leader_since_ms; /* monotonic; 0 unless leader */
 	bool configured;          /* holds a Raft configuration */
 	bool stopping;            /* node_begin_stop was called */
+	char waiting[256];        /* Unless it is configured: what it waits for. Any caller may see this. */
 	char stopped[256];        /* why it stopped applying or lost its disk; "" = it did not */
 	bool wrong_identity;      /* it stopped because its data directory must not serve; a restart does not help */
 	struct node_alarm alarms[NODE_ALARM_COUNT];

@@ -41,6 +41,8 @@ static void fill(struct node *n, struct node_status *s)
 	s->apply_overdue = n->apply_overdue.is_overdue;
 	s->leader_since_ms = n->office ? n->office_since : 0;
 	s->configured = node_is_configured(n);
+	if (!s->configured)
+		node_describe_wait(n, s->waiting, sizeof(s->waiting));
 	s->stopping = atomic_load_explicit(&n->stop.asked, memory_order_relaxed);
 	memcpy(s->stopped, n->stopped, sizeof(s->stopped));
 	s->cluster_min_type = n->cluster_min_type;

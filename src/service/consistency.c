@@ -33,8 +33,8 @@ static bool is_stale(struct svc *s, const struct svc_request *rq, struct svc_ans
 bool svc_may_read_replica(struct svc *s, const struct svc_request *rq, struct svc_answer *a)
 {
 	if (!svc_node_status(s, NULL)->configured) {
-		svc_fail(a, 503, "not_ready", NULL,
-		         "this node is not part of a cluster yet: it has no Raft configuration");
+		svc_fail(a, 503, "not_ready", NULL, "this node is not part of a cluster yet: %s",
+		         svc_node_status(s, NULL)->waiting);
 		return false;
 	}
 	return !rq->has_max_age || !is_stale(s, rq, a);

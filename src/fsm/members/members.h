@@ -105,6 +105,8 @@ const struct fsm_member *fsm_members_find_any(const struct fsm_members *m, struc
 #define FSM_EACH_MEMBER(m, table) for (const struct fsm_member *(m) = NULL; ((m) = fsm_members_next(table, m)) != NULL;)
 const struct fsm_member *fsm_members_next(const struct fsm_members *table, const struct fsm_member *previous);
 size_t fsm_members_total(const struct fsm_members *table); /* the length of that walk */
+/* Is it a server with no broker beside it, in a cluster that has brokers? Nothing would store a partition on it. */
+bool fsm_server_lacks_broker(const struct fsm_members *table, const struct fsm_member *m);
 /* Why no partition may be given to it: 0, or FSM_MEMBER_NOT_FOUND, FSM_TARGET_NOT_ALIVE, FSM_TARGET_DRAINING,
  * FSM_TARGET_NOT_PLACEABLE of fsm/fsm.h. The one rule for requests, policies and the log. */
 int fsm_members_receiver(const struct fsm_members *m, struct str id);

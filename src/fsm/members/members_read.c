@@ -238,6 +238,17 @@ const struct fsm_member *fsm_members_next(const struct fsm_members *table, const
 	return table->workers && table->workers->count > 0 ? table->workers->rows : NULL;
 }
 
+bool fsm_server_lacks_broker(const struct fsm_members *table, const struct fsm_member *m)
+{
+	if (m->kind != FSM_KIND_SERVER || m->registration)
+		return false;
+	for (size_t i = 0; i < table->count; i++) {
+		if (table->rows[i].kind == FSM_KIND_BROKER)
+			return true;
+	}
+	return false;
+}
+
 size_t fsm_members_total(const struct fsm_members *table)
 {
 	return table->count + (table->workers ? table->workers->count : 0);

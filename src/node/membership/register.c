@@ -54,7 +54,7 @@ static struct wire_register own_record(struct node *n)
 		    (n->reports && n->reports->own_row &&
 		     (!n->reports->own_extra_set || n->reports->policies != policies)) ||
 		    (!(n->reports && n->reports->own_row) && (!n->o.own_partitions || n->tags.count > 0 || policies)),
-		.placeable = n->o.own_partitions,
+		.placeable = n->o.own_partitions && !(n->reports && n->reports->yields),
 		.tags = own_tags(n, policies),
 	};
 }

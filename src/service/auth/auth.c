@@ -356,7 +356,8 @@ static int begin_read(struct svc *s, struct store_txn **txn, struct svc_answer *
 	struct err e = { 0 };
 
 	if (!svc_node_status(s, NULL)->configured) {
-		fail_not_ready(a, "this node is not part of a cluster yet: it has no Raft configuration");
+		svc_fail_write(a, 503, "not_ready", "none", 0, "this node is not part of a cluster yet: %s",
+		               svc_node_status(s, NULL)->waiting);
 		return ERR_BUSY;
 	}
 	if (fsm_read(&s->reader, txn, &e) != 0) {

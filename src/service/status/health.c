@@ -47,7 +47,10 @@ bool svc_is_ready(struct svc *s, char *why, size_t cap)
 		text = "cannot apply committed entries; check its disk";
 	else if (s->shared->auth && fsm_domain_version(s->shared->fsm, FSM_DOMAIN_USERS) == 0)
 		text = "no users yet";
-	snprintf(why, cap, "%s", text);
+	if (text[0] != '\0' && !st->configured)
+		snprintf(why, cap, "%s: %s", text, st->waiting);
+	else
+		snprintf(why, cap, "%s", text);
 	return text[0] == '\0';
 }
 

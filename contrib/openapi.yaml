@@ -1235,6 +1235,10 @@ paths:
           in: query
           description: "Match the user or controller that made the change"
           schema: { type: string }
+        - name: bookkeeping
+          in: query
+          description: "Include heartbeats and reports; the default is true"
+          schema: { type: boolean }
         - name: since
           in: query
           description: "Start after this log index"
@@ -1287,6 +1291,35 @@ paths:
         "4XX": { $ref: "#/components/responses/error" }
         "5XX": { $ref: "#/components/responses/error" }
       tags: [logins]
+  "/v1/map":
+    get:
+      operationId: map
+      summary: "Get the members by site, with their replicas and load"
+      description: "Permission: observe or member."
+      parameters:
+        - name: topic
+          in: query
+          description: "Also count and list the replicas of this topic"
+          schema: { type: string }
+        - { $ref: "#/components/parameters/min_index" }
+        - { $ref: "#/components/parameters/max_age_ms" }
+        - { $ref: "#/components/parameters/consistency" }
+        - { $ref: "#/components/parameters/if_none_match" }
+      responses:
+        "200":
+          content: { application/json: { schema: { $ref: "#/components/schemas/cluster_map" } } }
+          description: OK
+          headers:
+            ETag: { $ref: "#/components/headers/ETag" }
+            X-Veena-Cluster: { $ref: "#/components/headers/X-Veena-Cluster" }
+            X-Veena-Contact-Ms: { $ref: "#/components/headers/X-Veena-Contact-Ms" }
+            X-Veena-Index: { $ref: "#/components/headers/X-Veena-Index" }
+            X-Veena-Leader: { $ref: "#/components/headers/X-Veena-Leader" }
+            X-Veena-Node: { $ref: "#/components/headers/X-Veena-Node" }
+        "304": { $ref: "#/components/responses/not_modified" }
+        "4XX": { $ref: "#/components/responses/error" }
+        "5XX": { $ref: "#/components/responses/error" }
+      tags: [map]
   "/v1/policies":
     get:
       operationId: policy_list
@@ -2148,9 +2181,9 @@ paths:
         content: { application/json: { schema: { $ref: "#/components/schemas/topic_create" } } }
         required: true
       responses:
-        "201":
-          content: { application/json: { schema: { $ref: "#/components/schemas/topic" } } }
-          description: "Created. A dry run returns 200 with the schema in x-dry-run instead."
+        "200":
+          content: { application/json: { schema: { $ref: "#/components/schemas/dry_run" } } }
+          description: "The result of a dry run"
           headers:
             ETag: { $ref: "#/components/headers/ETag" }
             Idempotency-Replayed: { $ref: "#/components/headers/Idempotency-Replayed" }
@@ -2158,7 +2191,16 @@ paths:
             X-Veena-Cluster: { $ref: "#/components/headers/X-Veena-Cluster" }
             X-Veena-Index: { $ref: "#/components/headers/X-Veena-Index" }
             X-Veena-Node: { $ref: "#/components/headers/X-Veena-Node" }
-          x-dry-run: { application/json: { schema: { $ref: "#/components/schemas/dry_run" } } }
+        "201":
+          content: { application/json: { schema: { $ref: "#/components/schemas/topic" } } }
+          description: Created
+          headers:
+            ETag: { $ref: "#/components/headers/ETag" }
+            Idempotency-Replayed: { $ref: "#/components/headers/Idempotency-Replayed" }
+            X-Veena-Applied: { $ref: "#/components/headers/X-Veena-Applied" }
+            X-Veena-Cluster: { $ref: "#/components/headers/X-Veena-Cluster" }
+            X-Veena-Index: { $ref: "#/components/headers/X-Veena-Index" }
+            X-Veena-Node: { $ref: "#/components/headers/X-Veena-Node" }
         "4XX": { $ref: "#/components/responses/error" }
         "5XX": { $ref: "#/components/responses/error" }
       tags: [topics]
@@ -2249,8 +2291,10 @@ paths:
         required: true
       responses:
         "200":
-          content: { application/json: { schema: { $ref: "#/components/schemas/topic" } } }
-          description: "OK. A dry run returns 200 with the schema in x-dry-run instead."
+          content:
+            application/json:
+              schema: { anyOf: [{ $ref: "#/components/schemas/topic" }, { $ref: "#/components/schemas/dry_run" }] }
+          description: "OK, or the result of a dry run"
           headers:
             ETag: { $ref: "#/components/headers/ETag" }
             Idempotency-Replayed: { $ref: "#/components/headers/Idempotency-Replayed" }
@@ -2258,7 +2302,6 @@ paths:
             X-Veena-Cluster: { $ref: "#/components/headers/X-Veena-Cluster" }
             X-Veena-Index: { $ref: "#/components/headers/X-Veena-Index" }
             X-Veena-Node: { $ref: "#/components/headers/X-Veena-Node" }
-          x-dry-run: { application/json: { schema: { $ref: "#/components/schemas/dry_run" } } }
         "4XX": { $ref: "#/components/responses/error" }
         "5XX": { $ref: "#/components/responses/error" }
       tags: [topics]
@@ -3474,24 +3517,47 @@ components:
     assignment:
       type: object
       properties:
-        affected_partitions: { type: object, additionalProperties: { type: integer, format: int64, minimum: 0 } }
+        affected_partitions:
+          type: object
+          additionalProperties: { type: integer, format: int64, minimum: 0 }
+          description: "How many partitions each kind of warning concerns"
+        condition:
+          allOf: [{ $ref: "#/components/schemas/condition" }]
+          description: "Its state as the CLI and the dashboard show it; only in the response to a read"
         fault:
           type: string
+          description: "Why the member or the partition's leader does not serve; absent if it does"
           enum: [down, server_down, unresponsive, failed, no_lease, starting, not_started, isolated]
-        fault_reason: { type: string }
-        leader_epoch: { type: integer, format: int64, minimum: 0 }
-        log_epoch: { type: integer, format: int64, minimum: 0 }
-        move_id: { type: integer, format: int64, minimum: 0 }
-        owner_id: { type: string }
-        partition: { type: integer, format: int64, minimum: 0 }
-        pinned: { type: boolean }
-        replicas: { type: array, items: { $ref: "#/components/schemas/replica" } }
-        state: { $ref: "#/components/schemas/partition_state" }
-        target_id: { type: string }
-        topic: { type: string }
-        topic_id: { type: string }
-        version: { type: integer, format: int64, minimum: 0 }
-        warnings: { type: array, items: { type: string } }
+        fault_reason: { type: string, description: "That fault in words, which may be the broker's own" }
+        leader_epoch:
+          type: integer
+          description: "Rises with each change of a replicated partition's leader"
+          format: int64
+          minimum: 0
+        log_epoch:
+          type: integer
+          description: "The epoch with which the owner stamps its records"
+          format: int64
+          minimum: 0
+        move_id: { type: integer, description: "Identifies that move", format: int64, minimum: 0 }
+        owner_id: { type: string, description: "The member that leads it; empty if there is none" }
+        partition: { type: integer, description: "The partition's number", format: int64, minimum: 0 }
+        pinned: { type: boolean, description: "Whether the rebalance leaves it alone" }
+        replicas:
+          type: array
+          description: "The replicas of a replicated partition, with the leader first"
+          items: { $ref: "#/components/schemas/replica" }
+        state:
+          allOf: [{ $ref: "#/components/schemas/partition_state" }]
+          description: "Whether it has an owner, and whether that owner is changing or marked dead"
+        target_id: { type: string, description: "The member to which an unreplicated partition is moving" }
+        topic: { type: string, description: "The topic's name" }
+        topic_id: { type: string, description: "The topic's id" }
+        version: { type: integer, description: "Rises with each change of the assignment", format: int64, minimum: 0 }
+        warnings:
+          type: array
+          description: "Only in the response to a change: what it takes out of service, or what takes effect later"
+          items: { type: string }
       required: [topic, topic_id, partition, state, owner_id, version]
     assignment_event:
       type: object
@@ -3525,8 +3591,9 @@ components:
       properties:
         fault:
           type: string
+          description: "Why the member or the partition's leader does not serve; absent if it does"
           enum: [down, server_down, unresponsive, failed, no_lease, starting, not_started, isolated]
-        fault_reason: { type: string }
+        fault_reason: { type: string, description: "That fault in words, which may be the broker's own" }
         member: { type: string }
         status: { type: string }
       required: [member, status]
@@ -3578,18 +3645,47 @@ components:
     cluster_health:
       type: object
       properties:
-        servers: { type: array, items: { $ref: "#/components/schemas/server_health" } }
-        cluster_id: { type: string }
-        leader: { type: string }
-        members: { $ref: "#/components/schemas/member_health" }
-        node: { type: string }
-        partitions: { $ref: "#/components/schemas/partition_health" }
-        quorum: { $ref: "#/components/schemas/quorum" }
-        reasons: { type: array, items: { $ref: "#/components/schemas/health_reason" } }
-        stale: { type: boolean }
-        status: { type: string, enum: [healthy, degraded, critical] }
-        without: { $ref: "#/components/schemas/stop_check" }
+        servers:
+          type: array
+          description: "Each server of the Raft configuration"
+          items: { $ref: "#/components/schemas/server_health" }
+        cluster_id: { type: string, description: "Its cluster; empty before it has joined one" }
+        leader: { type: string, description: "The Raft leader; empty if none is known" }
+        members:
+          allOf: [{ $ref: "#/components/schemas/member_health" }]
+          description: "How many members are up and down"
+        node: { type: string, description: "The responding server" }
+        partitions:
+          allOf: [{ $ref: "#/components/schemas/partition_health" }]
+          description: "How many partitions are in each unhealthy condition"
+        quorum: { allOf: [{ $ref: "#/components/schemas/quorum" }], description: "The state of the Raft voters" }
+        reasons:
+          type: array
+          description: "What is wrong, with likely causes first"
+          items: { $ref: "#/components/schemas/health_reason" }
+        stale: { type: boolean, description: "Whether the responding server is not in sync with a leader" }
+        status:
+          type: string
+          description: "The worst severity among the reasons. Notices leave the cluster healthy."
+          enum: [healthy, degraded, critical]
+        without:
+          allOf: [{ $ref: "#/components/schemas/stop_check" }]
+          description: "With the parameter without, whether that member can be stopped now"
       required: [status, node, cluster_id, leader, stale, reasons, quorum, servers, members, partitions]
+    cluster_map:
+      type: object
+      properties:
+        complete: { type: boolean, description: "Whether every partition is listed, as it is up to 512" }
+        members:
+          type: array
+          description: "Every server, broker and worker"
+          items: { $ref: "#/components/schemas/map_member" }
+        partitions:
+          type: array
+          description: "Every partition, or else those of the chosen topic if it has at most 512"
+          items: { $ref: "#/components/schemas/map_partition" }
+        site_tag: { type: string, description: "The tag whose value names a member's site" }
+      required: [site_tag, members, complete, partitions]
     cluster_stats:
       type: object
       properties: { members: { type: array, items: { $ref: "#/components/schemas/member_load" } } }
@@ -3602,6 +3698,15 @@ components:
         index: { type: integer, format: int64, minimum: 0 }
         node: { type: string }
       required: [node, index, bytes_before, bytes]
+    condition:
+      type: object
+      properties:
+        cause: { type: string, description: "Why it is in this state; absent if the level is ok" }
+        level: { type: string, description: "How serious the state is", enum: [ok, info, warning, error] }
+        state:
+          type: string
+          description: "One word for people. A member is up, starting, cordoned, maintenance, draining, avoided, delayed, demoted, set_aside, failing or down. A partition is online, moving, starting, under_replicated, below_min_in_sync, unplaced or offline. Later releases may add states."
+      required: [state, level]
     control:
       type: object
       properties: { control: { type: array, items: { $ref: "#/components/schemas/pause" } } }
@@ -3733,7 +3838,10 @@ components:
     dry_run:
       type: object
       properties:
-        affected_partitions: { type: object, additionalProperties: { type: integer, format: int64, minimum: 0 } }
+        affected_partitions:
+          type: object
+          additionalProperties: { type: integer, format: int64, minimum: 0 }
+          description: "How many partitions each kind of warning concerns"
         bytes: { type: integer, format: int64, minimum: 0 }
         dry_run: { type: boolean }
         inbound_moves: { type: integer, format: int64, minimum: 0 }
@@ -3743,7 +3851,10 @@ components:
         reasons: { type: array, items: { $ref: "#/components/schemas/reason" } }
         replicas: { type: integer, format: int64, minimum: 0 }
         voter: { type: boolean }
-        warnings: { type: array, items: { type: string } }
+        warnings:
+          type: array
+          description: "Only in the response to a change: what it takes out of service, or what takes effect later"
+          items: { type: string }
         would: { type: boolean }
         would_decommission: { type: boolean }
       required: [dry_run, would, intents, reasons]
@@ -3910,7 +4021,9 @@ components:
       type: object
       properties:
         blocked_by: { $ref: "#/components/schemas/blocker" }
+        blocker_condition: { $ref: "#/components/schemas/condition" }
         code: { type: string }
+        condition: { $ref: "#/components/schemas/condition" }
         decision_id: { type: string }
         last_change: { $ref: "#/components/schemas/last_change" }
         next: { type: string }
@@ -3966,10 +4079,14 @@ components:
     health_reason:
       type: object
       properties:
-        code: { type: string }
-        message: { type: string }
-        server: { type: string }
-        severity: { type: string, enum: [critical, degraded, notice] }
+        code: { type: string, description: "A stable name for this kind of problem" }
+        message: { type: string, description: "The problem in words" }
+        remedy: { type: string, description: "What to do about it" }
+        scope:
+          type: string
+          description: "The part of the cluster that it concerns: servers, brokers, workers, partitions or policies"
+        server: { type: string, description: "The server that it concerns or that reports it" }
+        severity: { type: string, description: "How it affects the status", enum: [critical, degraded, notice] }
       required: [code, severity, message]
     held_back:
       type: object
@@ -4069,33 +4186,72 @@ components:
     listed_topic:
       type: object
       properties:
-        name: { type: string }
-        affected_partitions: { type: object, additionalProperties: { type: integer, format: int64, minimum: 0 } }
-        attach_epoch: { type: string }
-        attach_offsets: { type: array, items: { type: integer, format: int64 } }
-        children: { type: array, items: { type: string } }
-        created_at: { type: integer, format: int64 }
-        fanout_delay_ms: { type: integer, format: int64 }
-        id: { type: string }
-        labels: { type: object, additionalProperties: { type: string } }
-        max_acked_ahead_per_partition: { type: integer, format: int64 }
-        max_in_flight_per_partition: { type: integer, format: int64 }
-        min_in_sync: { type: integer, format: int64 }
-        min_in_sync_wanted: { type: integer, format: int64 }
-        owner: { type: string }
-        parent: { type: string }
-        partition_counts: { $ref: "#/components/schemas/partition_counts" }
-        partitions: { type: integer, format: int64 }
-        remote: { $ref: "#/components/schemas/remote_link" }
-        replica_lag: { type: integer, format: int64 }
-        replicas: { type: integer, format: int64 }
-        retention_ms: { type: integer, format: int64 }
-        role: { type: string }
-        stateless: { type: boolean }
-        unclean: { type: boolean }
-        visibility_timeout_ms: { type: integer, format: int64 }
-        warnings: { type: array, items: { type: string } }
-        write_without_lease: { type: boolean }
+        name: { type: string, description: "The topic's name" }
+        affected_partitions:
+          type: object
+          additionalProperties: { type: integer, format: int64, minimum: 0 }
+          description: "How many partitions each kind of warning concerns"
+        attach_epoch: { type: string, description: "Identifies this attachment to the parent" }
+        attach_offsets:
+          type: array
+          description: "For each partition of the parent, the offset at which this child starts"
+          items: { type: integer, format: int64 }
+        children: { type: array, description: "The topics that receive a copy of each record", items: { type: string } }
+        created_at: { type: integer, description: "The time of creation, in Unix seconds", format: int64 }
+        fanout_delay_ms:
+          type: integer
+          description: "The delay before this child receives each record"
+          format: int64
+        id: { type: string, description: "Distinguishes this topic from an earlier one of the same name" }
+        labels:
+          type: object
+          additionalProperties: { type: string }
+          description: "Operators' labels, which policies can read"
+        max_acked_ahead_per_partition:
+          type: integer
+          description: "The limit on records that are acknowledged out of order"
+          format: int64
+        max_in_flight_per_partition:
+          type: integer
+          description: "The limit on records that are delivered and not yet acknowledged"
+          format: int64
+        min_in_sync:
+          type: integer
+          description: "How many replicas must be in sync for a write to be acknowledged"
+          format: int64
+        min_in_sync_wanted:
+          type: integer
+          description: "A higher min_in_sync that takes effect once enough replicas are in sync"
+          format: int64
+        owner: { type: string, description: "The user who may change and delete the topic" }
+        parent: { type: string, description: "The topic whose records this one receives" }
+        partition_counts:
+          allOf: [{ $ref: "#/components/schemas/partition_counts" }]
+          description: "With detail=true, how many of its partitions are unhealthy or moving"
+        partitions: { type: integer, description: "The number of partitions, which can only grow", format: int64 }
+        remote:
+          allOf: [{ $ref: "#/components/schemas/remote_link" }]
+          description: "The topic in another cluster that this child stands for"
+        replica_lag:
+          type: integer
+          description: "The most records by which an in-sync replica may lag, for brokers without a high watermark"
+          format: int64
+        replicas: { type: integer, description: "The wanted number of replicas of each partition", format: int64 }
+        retention_ms: { type: integer, description: "How long brokers keep a record; 0 means forever", format: int64 }
+        role: { type: string, description: "standalone, parent or child" }
+        stateless: { type: boolean, description: "Whether the partitions are shards that workers run" }
+        unclean:
+          type: boolean
+          description: "Whether a replica that is not in sync may become the leader, which can lose records"
+        visibility_timeout_ms:
+          type: integer
+          description: "How long a broker waits before it redelivers an unacknowledged record"
+          format: int64
+        warnings:
+          type: array
+          description: "Only in the response to a change: what it takes out of service, or what takes effect later"
+          items: { type: string }
+        write_without_lease: { type: boolean, description: "Whether a leader continues when it cannot renew its lease" }
       required:
         - name
         - partitions
@@ -4108,6 +4264,14 @@ components:
         - unclean
         - labels
     liveness: { type: string, enum: [unassigned, unknown, alive, dead] }
+    log_change:
+      type: object
+      properties:
+        bookkeeping: { type: boolean }
+        subject: { type: string }
+        text: { type: string }
+        time_ms: { type: integer, format: int64, minimum: 0 }
+      required: [subject, text, bookkeeping]
     log_command:
       type: object
       properties:
@@ -4120,6 +4284,7 @@ components:
       properties:
         servers: { type: array, items: { $ref: "#/components/schemas/server_role" } }
         actor: { type: string }
+        change: { $ref: "#/components/schemas/log_change" }
         commands: { type: array, items: { $ref: "#/components/schemas/log_command" } }
         index: { type: integer, format: int64, minimum: 0 }
         kind: { type: string }
@@ -4202,9 +4367,15 @@ components:
     maintenance_change:
       type: object
       properties:
-        affected_partitions: { type: object, additionalProperties: { type: integer, format: int64, minimum: 0 } }
+        affected_partitions:
+          type: object
+          additionalProperties: { type: integer, format: int64, minimum: 0 }
+          description: "How many partitions each kind of warning concerns"
         members: { type: array, items: { type: string } }
-        warnings: { type: array, items: { type: string } }
+        warnings:
+          type: array
+          description: "Only in the response to a change: what it takes out of service, or what takes effect later"
+          items: { type: string }
       required: [members]
     maintenance_list:
       type: object
@@ -4233,6 +4404,32 @@ components:
       additionalProperties: false
       properties: { members: { type: array, items: { type: string }, maxItems: 1000, minItems: 1 } }
       required: [members]
+    map_member:
+      type: object
+      properties:
+        arriving: { type: integer, format: int64, minimum: 0 }
+        chosen: { type: integer, format: int64, minimum: 0 }
+        condition: { $ref: "#/components/schemas/condition" }
+        id: { type: string }
+        kind: { type: string, enum: [server, broker, worker] }
+        leaders: { type: integer, format: int64, minimum: 0 }
+        leaving: { type: integer, format: int64, minimum: 0 }
+        replicas: { type: integer, format: int64, minimum: 0 }
+        site: { type: string }
+        stats: { type: object, additionalProperties: { type: number } }
+      required: [id, kind, site, condition, leaders, replicas]
+    map_partition:
+      type: object
+      properties:
+        condition: { $ref: "#/components/schemas/condition" }
+        leader: { type: string }
+        partition: { type: integer, format: int64, minimum: 0 }
+        replicas:
+          type: object
+          additionalProperties: { type: string, enum: [in_sync, behind, down, arriving, leaving] }
+        stats: { type: object, additionalProperties: { type: number } }
+        topic: { type: string }
+      required: [topic, partition, leader, condition, replicas]
     measure:
       type: object
       properties:
@@ -4243,41 +4440,88 @@ components:
     member:
       type: object
       properties:
-        addr: { type: string }
-        avoided: { type: boolean }
-        broker_status: { type: string, enum: [active, silent, stopped] }
-        cordoned: { type: boolean }
-        decommission_blocked: { type: array, items: { $ref: "#/components/schemas/reason" } }
-        delayed: { type: boolean }
-        drain: { $ref: "#/components/schemas/drain" }
-        draining: { type: boolean }
-        failures: { type: integer, format: int64, minimum: 0 }
+        addr: { type: string, description: "Its address as HOST:PORT" }
+        avoided: { type: boolean, description: "Whether it gets no new partitions for now, as after a stalled move" }
+        broker_status:
+          type: string
+          description: "The state of the broker that runs beside this server"
+          enum: [active, silent, stopped]
+        condition:
+          allOf: [{ $ref: "#/components/schemas/condition" }]
+          description: "Its state as the CLI and the dashboard show it"
+        cordoned: { type: boolean, description: "Whether an operator keeps new partitions off it" }
+        decommission_blocked:
+          type: array
+          description: "What its drain waits for"
+          items: { $ref: "#/components/schemas/reason" }
+        delayed: { type: boolean, description: "Whether it gets no new work for now because of those failures" }
+        drain: { allOf: [{ $ref: "#/components/schemas/drain" }], description: "The progress of its drain" }
+        draining: { type: boolean, description: "Whether its partitions are moving away so that it can be removed" }
+        failures: { type: integer, description: "How often it has failed recently", format: int64, minimum: 0 }
         fault:
           type: string
+          description: "Why the member or the partition's leader does not serve; absent if it does"
           enum: [down, server_down, unresponsive, failed, no_lease, starting, not_started, isolated]
-        fault_reason: { type: string }
-        features: { type: array, items: { type: string } }
-        heartbeat_age_seconds: { type: integer, format: int64, minimum: 0 }
-        id: { type: string }
-        inbound_moves: { type: integer, format: int64, minimum: 0 }
-        kind: { type: string, enum: [server, broker, worker] }
-        labels: { type: object, additionalProperties: { type: string } }
-        leader: { type: boolean }
-        liveness_reason: { type: string }
-        maintenance: { $ref: "#/components/schemas/maintenance" }
-        outbound_moves: { type: integer, format: int64, minimum: 0 }
-        owned_partitions: { type: integer, format: int64, minimum: 0 }
-        placeable: { type: boolean }
-        prompt: { type: integer, format: int64, minimum: 0 }
-        ready: { type: boolean }
-        replicas: { type: integer, format: int64, minimum: 0 }
-        status: { type: string, enum: [alive, dead] }
-        store_id: { type: string }
-        tags: { type: object, additionalProperties: { type: string } }
-        topics: { type: array, items: { type: string } }
-        unready_reason: { type: string }
-        voter: { type: boolean }
-        withheld: { $ref: "#/components/schemas/withheld" }
+        fault_reason: { type: string, description: "That fault in words, which may be the broker's own" }
+        features:
+          type: array
+          description: "The parts of the protocol that the broker has declared"
+          items: { type: string }
+        heartbeat_age_seconds:
+          type: integer
+          description: "The time since its last recorded heartbeat"
+          format: int64
+          minimum: 0
+        id: { type: string, description: "The member's id" }
+        inbound_moves: { type: integer, description: "How many partitions are moving to it", format: int64, minimum: 0 }
+        kind:
+          type: string
+          description: "A server runs veenad, a broker stores partitions, and a worker runs shards"
+          enum: [server, broker, worker]
+        labels:
+          type: object
+          additionalProperties: { type: string }
+          description: "What operators have recorded about it"
+        leader: { type: boolean, description: "Whether it is the Raft leader" }
+        liveness_reason:
+          type: string
+          description: "Why the liveness policy has marked it dead, or leaves it alone although it is suspect"
+        maintenance:
+          allOf: [{ $ref: "#/components/schemas/maintenance" }]
+          description: "The maintenance that it is in"
+        outbound_moves:
+          type: integer
+          description: "How many partitions are moving away from it"
+          format: int64
+          minimum: 0
+        owned_partitions: { type: integer, description: "How many partitions it leads", format: int64, minimum: 0 }
+        placeable: { type: boolean, description: "Whether it accepts new partitions" }
+        prompt:
+          type: integer
+          description: "The log index at which it was asked for a heartbeat that it has not sent yet"
+          format: int64
+          minimum: 0
+        ready: { type: boolean, description: "Whether a worker has started its first shards, or is a spare" }
+        replicas:
+          type: integer
+          description: "How many replicas it holds, including those that it leads"
+          format: int64
+          minimum: 0
+        status:
+          type: string
+          description: "Whether the liveness policy has marked it dead. A member that is down stays alive until then."
+          enum: [alive, dead]
+        store_id: { type: string, description: "Identifies a broker's disk" }
+        tags:
+          type: object
+          additionalProperties: { type: string }
+          description: "What the member reports about itself, such as its rack"
+        topics: { type: array, description: "The topics that a worker serves", items: { type: string } }
+        unready_reason: { type: string, description: "Why it is not ready" }
+        voter: { type: boolean, description: "Whether it votes in Raft" }
+        withheld:
+          allOf: [{ $ref: "#/components/schemas/withheld" }]
+          description: "What the liveness policy withholds from it, and until when"
       required:
         - id
         - addr
@@ -4338,8 +4582,12 @@ components:
     member_health:
       type: object
       properties:
-        alive: { type: integer, format: int64, minimum: 0 }
-        down: { type: integer, format: int64, minimum: 0 }
+        alive: { type: integer, description: "Members that serve", format: int64, minimum: 0 }
+        down:
+          type: integer
+          description: "Members that do not, whether or not they are marked dead"
+          format: int64
+          minimum: 0
       required: [alive, down]
     member_heartbeat:
       type: object
@@ -4379,30 +4627,59 @@ components:
     member_record:
       type: object
       properties:
-        addr: { type: string }
-        avoided: { type: boolean }
-        broker_status: { type: string, enum: [active, silent, stopped] }
-        cordoned: { type: boolean }
-        delayed: { type: boolean }
-        draining: { type: boolean }
-        failures: { type: integer, format: int64, minimum: 0 }
+        addr: { type: string, description: "Its address as HOST:PORT" }
+        avoided: { type: boolean, description: "Whether it gets no new partitions for now, as after a stalled move" }
+        broker_status:
+          type: string
+          description: "The state of the broker that runs beside this server"
+          enum: [active, silent, stopped]
+        cordoned: { type: boolean, description: "Whether an operator keeps new partitions off it" }
+        delayed: { type: boolean, description: "Whether it gets no new work for now because of those failures" }
+        draining: { type: boolean, description: "Whether its partitions are moving away so that it can be removed" }
+        failures: { type: integer, description: "How often it has failed recently", format: int64, minimum: 0 }
         fault:
           type: string
+          description: "Why the member or the partition's leader does not serve; absent if it does"
           enum: [down, server_down, unresponsive, failed, no_lease, starting, not_started, isolated]
-        fault_reason: { type: string }
-        features: { type: array, items: { type: string } }
-        id: { type: string }
-        kind: { type: string, enum: [server, broker, worker] }
-        labels: { type: object, additionalProperties: { type: string } }
-        liveness_reason: { type: string }
-        maintenance: { $ref: "#/components/schemas/maintenance" }
-        placeable: { type: boolean }
-        prompt: { type: integer, format: int64, minimum: 0 }
-        status: { type: string, enum: [alive, dead] }
-        store_id: { type: string }
-        tags: { type: object, additionalProperties: { type: string } }
-        topics: { type: array, items: { type: string } }
-        withheld: { $ref: "#/components/schemas/withheld" }
+        fault_reason: { type: string, description: "That fault in words, which may be the broker's own" }
+        features:
+          type: array
+          description: "The parts of the protocol that the broker has declared"
+          items: { type: string }
+        id: { type: string, description: "The member's id" }
+        kind:
+          type: string
+          description: "A server runs veenad, a broker stores partitions, and a worker runs shards"
+          enum: [server, broker, worker]
+        labels:
+          type: object
+          additionalProperties: { type: string }
+          description: "What operators have recorded about it"
+        liveness_reason:
+          type: string
+          description: "Why the liveness policy has marked it dead, or leaves it alone although it is suspect"
+        maintenance:
+          allOf: [{ $ref: "#/components/schemas/maintenance" }]
+          description: "The maintenance that it is in"
+        placeable: { type: boolean, description: "Whether it accepts new partitions" }
+        prompt:
+          type: integer
+          description: "The log index at which it was asked for a heartbeat that it has not sent yet"
+          format: int64
+          minimum: 0
+        status:
+          type: string
+          description: "Whether the liveness policy has marked it dead. A member that is down stays alive until then."
+          enum: [alive, dead]
+        store_id: { type: string, description: "Identifies a broker's disk" }
+        tags:
+          type: object
+          additionalProperties: { type: string }
+          description: "What the member reports about itself, such as its rack"
+        topics: { type: array, description: "The topics that a worker serves", items: { type: string } }
+        withheld:
+          allOf: [{ $ref: "#/components/schemas/withheld" }]
+          description: "What the liveness policy withholds from it, and until when"
       required: [id, addr, status, draining, kind, placeable, tags, labels]
     member_register:
       type: object
@@ -4547,9 +4824,19 @@ components:
     partition_health:
       type: object
       properties:
-        below_min_in_sync: { type: integer, format: int64, minimum: 0, nullable: true }
-        offline: { type: integer, format: int64, minimum: 0 }
-        under_replicated: { type: integer, format: int64, minimum: 0, nullable: true }
+        below_min_in_sync:
+          type: integer
+          description: "Partitions with too few in-sync replicas to take writes; null if not counted yet"
+          format: int64
+          minimum: 0
+          nullable: true
+        offline: { type: integer, description: "Partitions without a leader that serves", format: int64, minimum: 0 }
+        under_replicated:
+          type: integer
+          description: "Partitions with fewer in-sync replicas than the topic wants; null if not counted yet"
+          format: int64
+          minimum: 0
+          nullable: true
       required: [offline, under_replicated, below_min_in_sync]
     partition_load:
       type: object
@@ -4570,10 +4857,12 @@ components:
     partition_stat:
       type: object
       properties:
-        index: { type: integer, format: int64, minimum: 0 }
-        owner_liveness: { $ref: "#/components/schemas/liveness" }
-        owner_node: { type: string }
-        status: { type: string, enum: [owner_unavailable] }
+        index: { type: integer, description: "The partition's number", format: int64, minimum: 0 }
+        owner_liveness:
+          allOf: [{ $ref: "#/components/schemas/liveness" }]
+          description: "Whether that member is marked dead. A member that is down stays alive until then."
+        owner_node: { type: string, description: "The member that leads it" }
+        status: { type: string, description: "Present unless the owner is alive", enum: [owner_unavailable] }
       required: [index, owner_liveness]
     partition_state: { type: string, enum: [placed, unplaced, moving, leaderless, owner_dead] }
     pause:
@@ -4790,10 +5079,20 @@ components:
     quorum:
       type: object
       properties:
-        available: { type: boolean }
-        fault_tolerance: { type: integer, format: int64, minimum: 0 }
-        healthy_voters: { type: integer, format: int64, minimum: 0 }
-        voters: { type: integer, format: int64, minimum: 0 }
+        available:
+          type: boolean
+          description: "Whether the responding server belongs to a cluster that has a leader"
+        fault_tolerance:
+          type: integer
+          description: "How many more voters may fail without the loss of the quorum"
+          format: int64
+          minimum: 0
+        healthy_voters:
+          type: integer
+          description: "How many of them respond and are ready"
+          format: int64
+          minimum: 0
+        voters: { type: integer, description: "The number of voters", format: int64, minimum: 0 }
       required: [available, voters, healthy_voters, fault_tolerance]
     reason:
       type: object
@@ -4882,41 +5181,94 @@ components:
           type: object
           nullable: true
           properties:
-            addr: { type: string }
-            avoided: { type: boolean }
-            broker_status: { type: string, enum: [active, silent, stopped] }
-            cordoned: { type: boolean }
-            decommission_blocked: { type: array, items: { $ref: "#/components/schemas/reason" } }
-            delayed: { type: boolean }
-            drain: { $ref: "#/components/schemas/drain" }
-            draining: { type: boolean }
-            failures: { type: integer, format: int64, minimum: 0 }
+            addr: { type: string, description: "Its address as HOST:PORT" }
+            avoided:
+              type: boolean
+              description: "Whether it gets no new partitions for now, as after a stalled move"
+            broker_status:
+              type: string
+              description: "The state of the broker that runs beside this server"
+              enum: [active, silent, stopped]
+            condition:
+              allOf: [{ $ref: "#/components/schemas/condition" }]
+              description: "Its state as the CLI and the dashboard show it"
+            cordoned: { type: boolean, description: "Whether an operator keeps new partitions off it" }
+            decommission_blocked:
+              type: array
+              description: "What its drain waits for"
+              items: { $ref: "#/components/schemas/reason" }
+            delayed: { type: boolean, description: "Whether it gets no new work for now because of those failures" }
+            drain: { allOf: [{ $ref: "#/components/schemas/drain" }], description: "The progress of its drain" }
+            draining: { type: boolean, description: "Whether its partitions are moving away so that it can be removed" }
+            failures: { type: integer, description: "How often it has failed recently", format: int64, minimum: 0 }
             fault:
               type: string
+              description: "Why the member or the partition's leader does not serve; absent if it does"
               enum: [down, server_down, unresponsive, failed, no_lease, starting, not_started, isolated]
-            fault_reason: { type: string }
-            features: { type: array, items: { type: string } }
-            heartbeat_age_seconds: { type: integer, format: int64, minimum: 0 }
-            id: { type: string }
-            inbound_moves: { type: integer, format: int64, minimum: 0 }
-            kind: { type: string, enum: [server, broker, worker] }
-            labels: { type: object, additionalProperties: { type: string } }
-            leader: { type: boolean }
-            liveness_reason: { type: string }
-            maintenance: { $ref: "#/components/schemas/maintenance" }
-            outbound_moves: { type: integer, format: int64, minimum: 0 }
-            owned_partitions: { type: integer, format: int64, minimum: 0 }
-            placeable: { type: boolean }
-            prompt: { type: integer, format: int64, minimum: 0 }
-            ready: { type: boolean }
-            replicas: { type: integer, format: int64, minimum: 0 }
-            status: { type: string, enum: [alive, dead] }
-            store_id: { type: string }
-            tags: { type: object, additionalProperties: { type: string } }
-            topics: { type: array, items: { type: string } }
-            unready_reason: { type: string }
-            voter: { type: boolean }
-            withheld: { $ref: "#/components/schemas/withheld" }
+            fault_reason: { type: string, description: "That fault in words, which may be the broker's own" }
+            features:
+              type: array
+              description: "The parts of the protocol that the broker has declared"
+              items: { type: string }
+            heartbeat_age_seconds:
+              type: integer
+              description: "The time since its last recorded heartbeat"
+              format: int64
+              minimum: 0
+            id: { type: string, description: "The member's id" }
+            inbound_moves:
+              type: integer
+              description: "How many partitions are moving to it"
+              format: int64
+              minimum: 0
+            kind:
+              type: string
+              description: "A server runs veenad, a broker stores partitions, and a worker runs shards"
+              enum: [server, broker, worker]
+            labels:
+              type: object
+              additionalProperties: { type: string }
+              description: "What operators have recorded about it"
+            leader: { type: boolean, description: "Whether it is the Raft leader" }
+            liveness_reason:
+              type: string
+              description: "Why the liveness policy has marked it dead, or leaves it alone although it is suspect"
+            maintenance:
+              allOf: [{ $ref: "#/components/schemas/maintenance" }]
+              description: "The maintenance that it is in"
+            outbound_moves:
+              type: integer
+              description: "How many partitions are moving away from it"
+              format: int64
+              minimum: 0
+            owned_partitions: { type: integer, description: "How many partitions it leads", format: int64, minimum: 0 }
+            placeable: { type: boolean, description: "Whether it accepts new partitions" }
+            prompt:
+              type: integer
+              description: "The log index at which it was asked for a heartbeat that it has not sent yet"
+              format: int64
+              minimum: 0
+            ready: { type: boolean, description: "Whether a worker has started its first shards, or is a spare" }
+            replicas:
+              type: integer
+              description: "How many replicas it holds, including those that it leads"
+              format: int64
+              minimum: 0
+            status:
+              type: string
+              description: "Whether the liveness policy has marked it dead. A member that is down stays alive until then."
+              enum: [alive, dead]
+            store_id: { type: string, description: "Identifies a broker's disk" }
+            tags:
+              type: object
+              additionalProperties: { type: string }
+              description: "What the member reports about itself, such as its rack"
+            topics: { type: array, description: "The topics that a worker serves", items: { type: string } }
+            unready_reason: { type: string, description: "Why it is not ready" }
+            voter: { type: boolean, description: "Whether it votes in Raft" }
+            withheld:
+              allOf: [{ $ref: "#/components/schemas/withheld" }]
+              description: "What the liveness policy withholds from it, and until when"
           required:
             - id
             - addr
@@ -5105,15 +5457,21 @@ components:
     replica:
       type: object
       properties:
-        best: { type: boolean }
-        coming: { type: boolean }
-        eligible: { type: boolean }
-        id: { type: string }
-        in_sync: { type: boolean }
-        lagging: { type: boolean }
-        last_epoch: { type: integer, format: int64, minimum: 0 }
-        leo: { type: integer, format: int64, minimum: 0 }
-        replaces: { type: string }
+        best: { type: boolean, description: "Whether it has the best log of a partition that has no complete replica" }
+        coming: { type: boolean, description: "Whether it is new and has not been in sync yet" }
+        eligible:
+          type: boolean
+          description: "Whether it holds every acknowledged record although it is not in sync"
+        id: { type: string, description: "The member that holds it" }
+        in_sync: { type: boolean, description: "Whether it is in the in-sync set" }
+        lagging: { type: boolean, description: "Whether it was last reported below the high watermark" }
+        last_epoch: { type: integer, description: "The epoch of the last record in its log", format: int64, minimum: 0 }
+        leo:
+          type: integer
+          description: "Its last reported log end offset, which only the Raft leader knows"
+          format: int64
+          minimum: 0
+        replaces: { type: string, description: "The member whose replica is dropped once this one is in sync" }
       required: [id, in_sync]
     replica_fault:
       type: object
@@ -5190,17 +5548,18 @@ components:
     route:
       type: object
       properties:
-        addr: { type: string }
-        alive: { type: boolean }
-        epoch: { type: integer, format: int64, minimum: 0 }
+        addr: { type: string, description: "The leader's address as HOST:PORT; empty if it has none" }
+        alive: { type: boolean, description: "Whether the leader serves the partition now" }
+        epoch: { type: integer, description: "The leader's epoch", format: int64, minimum: 0 }
         fault:
           type: string
+          description: "Why the member or the partition's leader does not serve; absent if it does"
           enum: [down, server_down, unresponsive, failed, no_lease, starting, not_started, isolated]
-        fault_reason: { type: string }
-        leader: { type: string }
-        partition: { type: integer, format: int64, minimum: 0 }
-        token: { type: integer, format: int64, minimum: 0 }
-        version: { type: integer, format: int64, minimum: 0 }
+        fault_reason: { type: string, description: "That fault in words, which may be the broker's own" }
+        leader: { type: string, description: "The member to send requests to; empty if there is none" }
+        partition: { type: integer, description: "The partition's number", format: int64, minimum: 0 }
+        token: { type: integer, description: "The fencing token of a shard's current owner", format: int64, minimum: 0 }
+        version: { type: integer, description: "The version of the partition's assignment", format: int64, minimum: 0 }
       required: [partition, leader, addr, alive, epoch, version]
     routes_change:
       type: object
@@ -5279,10 +5638,10 @@ components:
     server_health:
       type: object
       properties:
-        http_addr: { type: string }
-        id: { type: string }
-        state: { type: string, enum: [healthy, behind, down, unknown] }
-        voter: { type: boolean }
+        http_addr: { type: string, description: "The address of its HTTP API" }
+        id: { type: string, description: "The server's id" }
+        state: { type: string, description: "Whether it responds and is ready", enum: [healthy, behind, down, unknown] }
+        voter: { type: boolean, description: "Whether it votes" }
       required: [id, voter, http_addr, state]
     server_list: { type: array, items: { $ref: "#/components/schemas/server" } }
     server_role:
@@ -5476,9 +5835,9 @@ components:
     stop_check:
       type: object
       properties:
-        id: { type: string }
-        reasons: { type: array, items: { $ref: "#/components/schemas/health_reason" } }
-        safe: { type: boolean }
+        id: { type: string, description: "The member" }
+        reasons: { type: array, description: "Why it cannot", items: { $ref: "#/components/schemas/health_reason" } }
+        safe: { type: boolean, description: "Whether it can be stopped now" }
       required: [id, safe, reasons]
     synced_event:
       type: object
@@ -5517,32 +5876,69 @@ components:
     topic:
       type: object
       properties:
-        name: { type: string }
-        affected_partitions: { type: object, additionalProperties: { type: integer, format: int64, minimum: 0 } }
-        attach_epoch: { type: string }
-        attach_offsets: { type: array, items: { type: integer, format: int64 } }
-        children: { type: array, items: { type: string } }
-        created_at: { type: integer, format: int64 }
-        fanout_delay_ms: { type: integer, format: int64 }
-        id: { type: string }
-        labels: { type: object, additionalProperties: { type: string } }
-        max_acked_ahead_per_partition: { type: integer, format: int64 }
-        max_in_flight_per_partition: { type: integer, format: int64 }
-        min_in_sync: { type: integer, format: int64 }
-        min_in_sync_wanted: { type: integer, format: int64 }
-        owner: { type: string }
-        parent: { type: string }
-        partitions: { type: integer, format: int64 }
-        remote: { $ref: "#/components/schemas/remote_link" }
-        replica_lag: { type: integer, format: int64 }
-        replicas: { type: integer, format: int64 }
-        retention_ms: { type: integer, format: int64 }
-        role: { type: string }
-        stateless: { type: boolean }
-        unclean: { type: boolean }
-        visibility_timeout_ms: { type: integer, format: int64 }
-        warnings: { type: array, items: { type: string } }
-        write_without_lease: { type: boolean }
+        name: { type: string, description: "The topic's name" }
+        affected_partitions:
+          type: object
+          additionalProperties: { type: integer, format: int64, minimum: 0 }
+          description: "How many partitions each kind of warning concerns"
+        attach_epoch: { type: string, description: "Identifies this attachment to the parent" }
+        attach_offsets:
+          type: array
+          description: "For each partition of the parent, the offset at which this child starts"
+          items: { type: integer, format: int64 }
+        children: { type: array, description: "The topics that receive a copy of each record", items: { type: string } }
+        created_at: { type: integer, description: "The time of creation, in Unix seconds", format: int64 }
+        fanout_delay_ms:
+          type: integer
+          description: "The delay before this child receives each record"
+          format: int64
+        id: { type: string, description: "Distinguishes this topic from an earlier one of the same name" }
+        labels:
+          type: object
+          additionalProperties: { type: string }
+          description: "Operators' labels, which policies can read"
+        max_acked_ahead_per_partition:
+          type: integer
+          description: "The limit on records that are acknowledged out of order"
+          format: int64
+        max_in_flight_per_partition:
+          type: integer
+          description: "The limit on records that are delivered and not yet acknowledged"
+          format: int64
+        min_in_sync:
+          type: integer
+          description: "How many replicas must be in sync for a write to be acknowledged"
+          format: int64
+        min_in_sync_wanted:
+          type: integer
+          description: "A higher min_in_sync that takes effect once enough replicas are in sync"
+          format: int64
+        owner: { type: string, description: "The user who may change and delete the topic" }
+        parent: { type: string, description: "The topic whose records this one receives" }
+        partitions: { type: integer, description: "The number of partitions, which can only grow", format: int64 }
+        remote:
+          allOf: [{ $ref: "#/components/schemas/remote_link" }]
+          description: "The topic in another cluster that this child stands for"
+        replica_lag:
+          type: integer
+          description: "The most records by which an in-sync replica may lag, for brokers without a high watermark"
+          format: int64
+        replicas: { type: integer, description: "The wanted number of replicas of each partition", format: int64 }
+        retention_ms: { type: integer, description: "How long brokers keep a record; 0 means forever", format: int64 }
+        role: { type: string, description: "standalone, parent or child" }
+        stateless: { type: boolean, description: "Whether the partitions are shards that workers run" }
+        unclean:
+          type: boolean
+          description: "Whether a replica that is not in sync may become the leader, which can lose records"
+        visibility_timeout_ms:
+          type: integer
+          description: "How long a broker waits before it redelivers an unacknowledged record"
+          format: int64
+        warnings:
+          type: array
+          description: "Only in the response to a change: what it takes out of service, or what takes effect later"
+          items: { type: string }
+        write_without_lease: { type: boolean, description: "Whether a leader continues when it cannot renew its lease" }
       required:
         - name
         - partitions
@@ -5665,36 +6061,80 @@ components:
     topic_detail:
       type: object
       properties:
-        name: { type: string }
-        affected_partitions: { type: object, additionalProperties: { type: integer, format: int64, minimum: 0 } }
-        attach_epoch: { type: string }
-        attach_offsets: { type: array, items: { type: integer, format: int64 } }
-        children: { type: array, items: { type: string } }
-        created_at: { type: integer, format: int64 }
-        fanout_delay_ms: { type: integer, format: int64 }
-        id: { type: string }
-        labels: { type: object, additionalProperties: { type: string } }
-        max_acked_ahead_per_partition: { type: integer, format: int64 }
-        max_in_flight_per_partition: { type: integer, format: int64 }
-        min_in_sync: { type: integer, format: int64 }
-        min_in_sync_wanted: { type: integer, format: int64 }
-        owner: { type: string }
-        parent: { type: string }
-        partial: { type: boolean }
-        partition_stats: { type: array, items: { $ref: "#/components/schemas/partition_stat" } }
-        partitions: { type: integer, format: int64 }
-        remote: { $ref: "#/components/schemas/remote_link" }
-        replica_lag: { type: integer, format: int64 }
-        replicas: { type: integer, format: int64 }
-        retention_ms: { type: integer, format: int64 }
-        role: { type: string }
-        schema: { $ref: "#/components/schemas/json_schema" }
-        schema_version: { type: integer, format: int64, minimum: 0 }
-        stateless: { type: boolean }
-        unclean: { type: boolean }
-        visibility_timeout_ms: { type: integer, format: int64 }
-        warnings: { type: array, items: { type: string } }
-        write_without_lease: { type: boolean }
+        name: { type: string, description: "The topic's name" }
+        affected_partitions:
+          type: object
+          additionalProperties: { type: integer, format: int64, minimum: 0 }
+          description: "How many partitions each kind of warning concerns"
+        attach_epoch: { type: string, description: "Identifies this attachment to the parent" }
+        attach_offsets:
+          type: array
+          description: "For each partition of the parent, the offset at which this child starts"
+          items: { type: integer, format: int64 }
+        children: { type: array, description: "The topics that receive a copy of each record", items: { type: string } }
+        created_at: { type: integer, description: "The time of creation, in Unix seconds", format: int64 }
+        fanout_delay_ms:
+          type: integer
+          description: "The delay before this child receives each record"
+          format: int64
+        id: { type: string, description: "Distinguishes this topic from an earlier one of the same name" }
+        labels:
+          type: object
+          additionalProperties: { type: string }
+          description: "Operators' labels, which policies can read"
+        max_acked_ahead_per_partition:
+          type: integer
+          description: "The limit on records that are acknowledged out of order"
+          format: int64
+        max_in_flight_per_partition:
+          type: integer
+          description: "The limit on records that are delivered and not yet acknowledged"
+          format: int64
+        min_in_sync:
+          type: integer
+          description: "How many replicas must be in sync for a write to be acknowledged"
+          format: int64
+        min_in_sync_wanted:
+          type: integer
+          description: "A higher min_in_sync that takes effect once enough replicas are in sync"
+          format: int64
+        owner: { type: string, description: "The user who may change and delete the topic" }
+        parent: { type: string, description: "The topic whose records this one receives" }
+        partial: { type: boolean, description: "Whether some partition has no live owner" }
+        partition_stats:
+          type: array
+          description: "The owner of each partition. The topic's assignments have the replicas and conditions."
+          items: { $ref: "#/components/schemas/partition_stat" }
+        partitions: { type: integer, description: "The number of partitions, which can only grow", format: int64 }
+        remote:
+          allOf: [{ $ref: "#/components/schemas/remote_link" }]
+          description: "The topic in another cluster that this child stands for"
+        replica_lag:
+          type: integer
+          description: "The most records by which an in-sync replica may lag, for brokers without a high watermark"
+          format: int64
+        replicas: { type: integer, description: "The wanted number of replicas of each partition", format: int64 }
+        retention_ms: { type: integer, description: "How long brokers keep a record; 0 means forever", format: int64 }
+        role: { type: string, description: "standalone, parent or child" }
+        schema: { allOf: [{ $ref: "#/components/schemas/json_schema" }], description: "That version's JSON Schema" }
+        schema_version:
+          type: integer
+          description: "The latest version of the schema; 0 if there is none"
+          format: int64
+          minimum: 0
+        stateless: { type: boolean, description: "Whether the partitions are shards that workers run" }
+        unclean:
+          type: boolean
+          description: "Whether a replica that is not in sync may become the leader, which can lose records"
+        visibility_timeout_ms:
+          type: integer
+          description: "How long a broker waits before it redelivers an unacknowledged record"
+          format: int64
+        warnings:
+          type: array
+          description: "Only in the response to a change: what it takes out of service, or what takes effect later"
+          items: { type: string }
+        write_without_lease: { type: boolean, description: "Whether a leader continues when it cannot renew its lease" }
       required:
         - name
         - partitions
@@ -5733,9 +6173,12 @@ components:
     topic_routes:
       type: object
       properties:
-        routes: { type: array, items: { $ref: "#/components/schemas/route" } }
-        topic: { type: string }
-        topic_id: { type: string }
+        routes:
+          type: array
+          description: "One route for each partition, in order"
+          items: { $ref: "#/components/schemas/route" }
+        topic: { type: string, description: "The topic's name" }
+        topic_id: { type: string, description: "The topic's id" }
       required: [topic, topic_id, routes]
     topic_stats:
       type: object
@@ -5833,34 +6276,71 @@ components:
     watched_topic:
       type: object
       properties:
-        name: { type: string }
-        affected_partitions: { type: object, additionalProperties: { type: integer, format: int64, minimum: 0 } }
-        attach_epoch: { type: string }
-        attach_offsets: { type: array, items: { type: integer, format: int64 } }
-        children: { type: array, items: { type: string } }
-        created_at: { type: integer, format: int64 }
-        fanout_delay_ms: { type: integer, format: int64 }
-        id: { type: string }
-        labels: { type: object, additionalProperties: { type: string } }
-        max_acked_ahead_per_partition: { type: integer, format: int64 }
-        max_in_flight_per_partition: { type: integer, format: int64 }
-        min_in_sync: { type: integer, format: int64 }
-        min_in_sync_wanted: { type: integer, format: int64 }
-        owner: { type: string }
-        parent: { type: string }
-        partitions: { type: integer, format: int64 }
-        remote: { $ref: "#/components/schemas/remote_link" }
-        replica_lag: { type: integer, format: int64 }
-        replicas: { type: integer, format: int64 }
-        retention_ms: { type: integer, format: int64 }
-        role: { type: string }
+        name: { type: string, description: "The topic's name" }
+        affected_partitions:
+          type: object
+          additionalProperties: { type: integer, format: int64, minimum: 0 }
+          description: "How many partitions each kind of warning concerns"
+        attach_epoch: { type: string, description: "Identifies this attachment to the parent" }
+        attach_offsets:
+          type: array
+          description: "For each partition of the parent, the offset at which this child starts"
+          items: { type: integer, format: int64 }
+        children: { type: array, description: "The topics that receive a copy of each record", items: { type: string } }
+        created_at: { type: integer, description: "The time of creation, in Unix seconds", format: int64 }
+        fanout_delay_ms:
+          type: integer
+          description: "The delay before this child receives each record"
+          format: int64
+        id: { type: string, description: "Distinguishes this topic from an earlier one of the same name" }
+        labels:
+          type: object
+          additionalProperties: { type: string }
+          description: "Operators' labels, which policies can read"
+        max_acked_ahead_per_partition:
+          type: integer
+          description: "The limit on records that are acknowledged out of order"
+          format: int64
+        max_in_flight_per_partition:
+          type: integer
+          description: "The limit on records that are delivered and not yet acknowledged"
+          format: int64
+        min_in_sync:
+          type: integer
+          description: "How many replicas must be in sync for a write to be acknowledged"
+          format: int64
+        min_in_sync_wanted:
+          type: integer
+          description: "A higher min_in_sync that takes effect once enough replicas are in sync"
+          format: int64
+        owner: { type: string, description: "The user who may change and delete the topic" }
+        parent: { type: string, description: "The topic whose records this one receives" }
+        partitions: { type: integer, description: "The number of partitions, which can only grow", format: int64 }
+        remote:
+          allOf: [{ $ref: "#/components/schemas/remote_link" }]
+          description: "The topic in another cluster that this child stands for"
+        replica_lag:
+          type: integer
+          description: "The most records by which an in-sync replica may lag, for brokers without a high watermark"
+          format: int64
+        replicas: { type: integer, description: "The wanted number of replicas of each partition", format: int64 }
+        retention_ms: { type: integer, description: "How long brokers keep a record; 0 means forever", format: int64 }
+        role: { type: string, description: "standalone, parent or child" }
         schema: { $ref: "#/components/schemas/json_schema" }
         schema_version: { type: integer, format: int64, minimum: 0 }
-        stateless: { type: boolean }
-        unclean: { type: boolean }
-        visibility_timeout_ms: { type: integer, format: int64 }
-        warnings: { type: array, items: { type: string } }
-        write_without_lease: { type: boolean }
+        stateless: { type: boolean, description: "Whether the partitions are shards that workers run" }
+        unclean:
+          type: boolean
+          description: "Whether a replica that is not in sync may become the leader, which can lose records"
+        visibility_timeout_ms:
+          type: integer
+          description: "How long a broker waits before it redelivers an unacknowledged record"
+          format: int64
+        warnings:
+          type: array
+          description: "Only in the response to a change: what it takes out of service, or what takes effect later"
+          items: { type: string }
+        write_without_lease: { type: boolean, description: "Whether a leader continues when it cannot renew its lease" }
       required:
         - name
         - partitions
@@ -5917,9 +6397,9 @@ components:
         accepts_states: { type: boolean }
         heartbeat_ms: { type: integer, format: int64, minimum: 0 }
         lease_ms: { type: integer, format: int64, minimum: 0 }
-        ready: { type: boolean }
+        ready: { type: boolean, description: "Whether a worker has started its first shards, or is a spare" }
         shards: { type: array, items: { $ref: "#/components/schemas/shard" } }
-        unready_reason: { type: string }
+        unready_reason: { type: string, description: "Why it is not ready" }
         version: { type: integer, format: int64, minimum: 0 }
       required: [version, heartbeat_ms, lease_ms, shards]
   securitySchemes: { basic: { type: http, scheme: basic }, bearer: { type: http, scheme: bearer } }

@@ -103,6 +103,7 @@ static fsm_command_fn *const commands[COMMAND_MAX + 1] = {
 	[CMD_POLICY_PUSH_5] = fsm_policy_push_4,
 	[CMD_POLICY_RETURN_4] = fsm_policy_return_4,
 	[CMD_CAUSE] = fsm_cause,
+	[CMD_SERVER_CHANGE] = fsm_cause,
 	[CMD_BROKER_RENEW] = fsm_broker_renew,
 	[CMD_MEMBER_STEP] = fsm_member_step,
 	[CMD_IDEM_AMEND] = fsm_idem_amend,

@@ -507,6 +507,12 @@ static const struct field cause_fields[] = {
 };
 const struct record_type cmd_cause_type = RECORD_TYPE("cause", cmd_cause, cause_fields);
 
+static const struct field server_change_fields[] = {
+	FIELD(STR, cmd_server_change, id, "id", 0),
+	FIELD(STR, cmd_server_change, action, "action", 0),
+};
+const struct record_type cmd_server_change_type = RECORD_TYPE("server change", cmd_server_change, server_change_fields);
+
 static const struct field cmd_control_pause_fields[] = {
 	FIELD(STR, cmd_control_pause, kind, "kind", 0),      FIELD(BOOL, cmd_control_pause, paused, "paused", 0),
 	FIELD(I64, cmd_control_pause, for_s, "for_s", OMIT), FIELD(STR, cmd_control_pause, reason, "reason", OMIT),

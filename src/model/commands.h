@@ -150,7 +150,8 @@
 	X(RECOVERY_REHOLD, 150, "partition held again", cmd_recovery_rehold, cmd_recovery_rehold_type)                 \
 	X(LOGS_LOST, 151, "logs lost", cmd_logs_lost, cmd_logs_lost_type)                                              \
 	X(LOSS_ACCEPT, 152, "loss accept", lost_log, lost_log_type)                                                    \
-	X(POLICY_PUSH_5, 153, "policy push", cmd_policy_push, cmd_policy_push_5_type)
+	X(POLICY_PUSH_5, 153, "policy push", cmd_policy_push, cmd_policy_push_5_type)                                  \
+	X(SERVER_CHANGE, 154, "server change", cmd_server_change, cmd_server_change_type)
 
 enum command_type {
 #define COMMAND_ENUM(name, number, text, tag, type) CMD_##name = (number),
@@ -159,7 +160,7 @@ enum command_type {
 };
 
 #define COMMAND_NARAD_MAX 37
-#define COMMAND_MAX 153 /* newest type this release applies: what a server reports as entry_types */
+#define COMMAND_MAX 154 /* newest type this release applies: what a server reports as entry_types */
 
 struct command_info {
 	unsigned type;                     /* enum command_type */
@@ -552,6 +553,12 @@ struct cmd_cause {
 	uint64_t version, layout_version; /* 0 for a file or the built-in policy */
 	struct str goal;
 };
+
+/* Records who has changed the Raft configuration, whose own entries have no actor. It changes nothing. */
+struct cmd_server_change {
+	struct str id, action;
+};
+extern const struct record_type cmd_server_change_type;
 
 /* 86: a new version of these policies, with the modules that they share */
 struct cmd_policy_push {

@@ -16,12 +16,13 @@ static const char *outcome_of(const struct svc_answer *a)
 }
 
 static void put_line(enum log_level level, const struct svc_request *rq, struct str target, const char *outcome,
-                     const struct svc_answer *a)
+                     struct str change, const struct svc_answer *a)
 {
 	log_write(level, "audit",
-	          "op=%s actor=\"%s\" target=\"%.*s\" peer=%s origin=%s outcome=%s status=%d code=%s index=%llu",
+	          "op=%s actor=\"%s\" target=\"%.*s\" peer=%s origin=%s outcome=%s status=%d code=%s index=%llu "
+	          "change=\"%.*s\"",
 	          svc_ops[rq->op].audit, rq->principal.name, STR_ARG(target), rq->peer[0] ? rq->peer : "-", rq->origin,
-	          outcome, a->status, a->code ? a->code : "-", (unsigned long long)a->index);
+	          outcome, a->status, a->code ? a->code : "-", (unsigned long long)a->index, STR_ARG(change));
 }
 
 void svc_audit(const struct svc_task *t, const struct svc_answer *a)
@@ -32,11 +33,12 @@ void svc_audit(const struct svc_task *t, const struct svc_answer *a)
 	const char *outcome = outcome_of(a);
 
 	put_line(strcmp(outcome, "denied") == 0 ? LOG_LEVEL_WARN : LOG_LEVEL_INFO, &t->rq,
-	         t->target.len ? t->target : svc_request_target(&t->rq), outcome, a);
+	         t->target.len ? t->target : svc_request_target(&t->rq), outcome,
+	         t->change.len ? t->change : STR_LIT(""), a);
 }
 
 void svc_audit_lost(const struct svc_request *rq, const struct svc_answer *a)
 {
 	if (svc_ops[rq->op].audit && !rq->dry_run)
-		put_line(LOG_LEVEL_WARN, rq, svc_request_target(rq), "unknown", a);
+		put_line(LOG_LEVEL_WARN, rq, svc_request_target(rq), "unknown", STR_LIT(""), a);
 }

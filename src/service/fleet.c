@@ -39,3 +39,12 @@ struct str svc_find_tag(struct str tags, struct str key, struct arena *arena)
 	}
 	return (struct str){ 0 };
 }
+
+struct str svc_member_group(const struct fsm_member *m, struct str key, struct arena *arena)
+{
+	struct str value = svc_find_tag(m->tags, key, arena);
+
+	if (!value.p)
+		value = svc_find_tag(m->labels, key, arena);
+	return value.p ? value : STR_LIT("");
+}

@@ -70,7 +70,11 @@ PARAM(health, "health", "Match partitions in this condition", TEXT(health),
       .error = "health must be offline, under_replicated or below_min_in_sync");
 PARAM(log_topic, "topic", "Match this topic", TEXT(topic), .valid = rule_stored_topic_name,
       .error = "topic must be 1 to 255 characters of A-Z a-z 0-9 . _ -");
+PARAM(map_topic, "topic", "Also count and list the replicas of this topic", TEXT(topic),
+      .valid = rule_stored_topic_name, .error = "topic must be 1 to 255 characters of A-Z a-z 0-9 . _ -");
 PARAM(log_actor, "actor", "Match the user or controller that made the change", TEXT(user));
+PARAM(bookkeeping, "bookkeeping", "Include heartbeats and reports; the default is true", FLAG(no_bookkeeping),
+      .negate = true);
 PARAM(decision_partition, "partition", "Match this partition of the topic", NUMBER(partition), .max = INT32_MAX,
       .needs = "topic", .error = "partition must be a number and requires topic");
 PARAM(move_detail, "detail", "Explain how to unblock each blocked move", FLAG(detail), .bare = true);

@@ -45,20 +45,19 @@ enum svc_grant {
 };
 
 enum svc_op_flag {
-	OP_LOCAL = 1 << 0,     /* reads this node's replica; accepts the consistency parameters */
-	OP_LEADER = 1 << 1,    /* a read that is forwarded to the leader */
-	OP_WRITE = 1 << 2,     /* forwarded to the leader, and every 5xx has an outcome; WRITE rows imply it */
-	OP_PAGE = 1 << 3,      /* a dashboard file */
-	OP_CONFIRM = 1 << 4,   /* a quorum confirms the read, and every failure is 503 not_confirmed */
-	OP_UNJOINED = 1 << 5,  /* works before the node has joined a cluster */
-	OP_NO_STORE = 1 << 6,  /* the handler gets no transaction; only with SVC_GRANT_NONE */
-	OP_IF_MATCH = 1 << 7,  /* a write that accepts If-Match and If-None-Match */
-	OP_IDEM_KEY = 1 << 8,  /* accepts Idempotency-Key */
-	OP_SESSION = 1 << 9,   /* reads X-Veena-Session */
-	OP_LUA = 1 << 10,      /* the body may be text/x-lua */
-	OP_PRIVATE = 1 << 11,  /* caches must not store the response */
-	OP_FORMAT = 1 << 12,   /* the response depends on X-Veena-Format */
-	OP_ONE_TYPE = 1 << 13, /* OpenAPI keeps the dry run out of the success type, on which generated clients rely */
+	OP_LOCAL = 1 << 0,    /* reads this node's replica; accepts the consistency parameters */
+	OP_LEADER = 1 << 1,   /* a read that is forwarded to the leader */
+	OP_WRITE = 1 << 2,    /* forwarded to the leader, and every 5xx has an outcome; WRITE rows imply it */
+	OP_PAGE = 1 << 3,     /* a dashboard file */
+	OP_CONFIRM = 1 << 4,  /* a quorum confirms the read, and every failure is 503 not_confirmed */
+	OP_UNJOINED = 1 << 5, /* works before the node has joined a cluster */
+	OP_NO_STORE = 1 << 6, /* the handler gets no transaction; only with SVC_GRANT_NONE */
+	OP_IF_MATCH = 1 << 7, /* a write that accepts If-Match and If-None-Match */
+	OP_IDEM_KEY = 1 << 8, /* accepts Idempotency-Key */
+	OP_SESSION = 1 << 9,  /* reads X-Veena-Session */
+	OP_LUA = 1 << 10,     /* the body may be text/x-lua */
+	OP_PRIVATE = 1 << 11, /* caches must not store the response */
+	OP_FORMAT = 1 << 12,  /* the response depends on X-Veena-Format */
 };
 
 enum svc_param_type { SVC_PARAM_TEXT, SVC_PARAM_NUMBER, SVC_PARAM_FLAG, SVC_PARAM_PAIR };

@@ -99,6 +99,7 @@ struct svc_request {
 	bool force;                /* delete it though it is in use */
 	bool allow_fewer_replicas; /* of a decommission */
 	bool no_nodes;             /* remotes: without what the servers hold of them */
+	bool no_bookkeeping;       /* the log: only changes and decisions */
 	bool dry_run;              /* a write: judge, change nothing */
 	bool has_since;
 	raft_index since;      /* entries of the log, or changes, behind this one */

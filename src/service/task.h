@@ -110,6 +110,7 @@ struct svc_task {
 	void *data;                   /* the operation's own state, usually in the arena */
 	svc_task_fn *cleanup;         /* optional; runs once when the task ends or the service is freed */
 	struct str target;            /* for the audit log, when the body and not the path names the resource */
+	struct str change;            /* for the audit log: the description of the last proposal */
 	struct str waiting_broker;    /* see svc_note_arrival */
 	struct svc_warning *warnings; /* see svc_write_warn; a write keeps those of its last check */
 	struct svc_task *login_next;  /* auth.c's own */

@@ -9,6 +9,7 @@
 #include "base/clock.h"
 #include "fsm/idem.h"
 #include "service/auth/auth.h"
+#include "service/describe/change.h"
 #include "service/idem.h"
 #include "store/store.h"
 
@@ -431,6 +432,8 @@ void svc_write_propose(struct svc_task *t)
 		svc_write_fail(t, 413, "too_large", "none", "the write does not fit into one log entry");
 		return;
 	}
+	if (svc_ops[t->rq.op].audit)
+		t->change = svc_describe_proposal(p.entry, &t->arena).text;
 	t->resume = on_proposed;
 	if (!node_propose(t->svc->shared->node, &p)) {
 		svc_write_fail(t, 503, "overloaded", "none",

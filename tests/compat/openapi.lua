@@ -18,17 +18,18 @@ local function set_of(list)
 	return set
 end
 
--- Merges allOf. Of alternatives, it keeps every property and the first type.
+-- Merges allOf. Of alternatives, it keeps every property, and the type and required fields of the first.
 local function flatten(doc, schema)
 	schema = resolve(doc, schema)
 	local flat = { properties = {}, required = set_of(schema.required), type = schema.type, enum = schema.enum,
 		items = schema.items, additionalProperties = schema.additionalProperties, source = schema }
 	for name, property in pairs(schema.properties or {}) do flat.properties[name] = property end
-	for _, part in ipairs(schema.allOf or schema.oneOf or schema.anyOf or {}) do
+	for i, part in ipairs(schema.allOf or schema.oneOf or schema.anyOf or {}) do
 		part = flatten(doc, part)
 		flat.type, flat.items = flat.type or part.type, flat.items or part.items
 		for name, property in pairs(part.properties) do flat.properties[name] = flat.properties[name] or property end
-		for name in pairs(schema.allOf and part.required or {}) do flat.required[name] = true end
+		for name in pairs((schema.allOf or i == 1) and part.required or {}) do flat.required[name] = true end
+		flat.enum = flat.enum or schema.allOf and part.enum
 	end
 	return flat
 end

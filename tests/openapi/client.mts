@@ -20,6 +20,12 @@ const created = ok(await api.POST("/v1/topics", {
   body: { name: topic, partitions: 4, replicas: 2, labels: { team: "a" } },
 }));
 const altered = ok(await api.PATCH("/v1/topics/{topic}", { params: { path: { topic } }, body: { labels: { team: null } } }));
+if ("dry_run" in created || "dry_run" in altered) throw new Error("a change was taken for a dry run");
+const query = { dry_run: true };
+const previews = [
+  ok(await api.POST("/v1/topics", { params: { query }, body: { name: "planned" } })),
+  ok(await api.PATCH("/v1/topics/{topic}", { params: { path: { topic }, query }, body: { partitions: 5 } })),
+];
 const { index } = ok(await api.POST("/v1/barrier", { body: {} }));
 const detail = ok(await api.GET("/v1/topics/{topic}", { params: { path: { topic }, query: { min_index: index } } }));
 const page = ok(await api.GET("/v1/assignments", { params: { query: { limit: 3, consistency: "strong" } } }));
@@ -37,6 +43,6 @@ console.log(JSON.stringify({
   replicas: page.assignments[0].replicas?.length,
   more: page.next_page_token !== "",
   holds: confirmed.holds,
-  would: trial?.would,
+  would: trial?.would && previews.every((preview) => "would" in preview && preview.would),
   code: invalid.error?.code,
 }));

@@ -1,7 +1,7 @@
 -- Usage: tables | generate.lua [--write]
 --
--- Generates contrib/openapi.yaml and docs/reference/routes.md from the compiled tables. Without --write, it fails if
--- either file is out of date.
+-- Generates contrib/openapi.yaml and the manual's tables of routes and health reasons from the compiled tables.
+-- Without --write, it fails if a file is out of date.
 package.path = "tests/?.lua;" .. package.path
 local yaml = require "openapi.yaml"
 local tables = assert(require "dkjson".decode(io.read("a")))
@@ -112,11 +112,7 @@ local function responses(op)
 		assert(name or status == "204", op.name .. " names no response schema")
 		add(status, STATUSES[status], status ~= "204" and (NOT_JSON[name] or json_content(name)) or nil)
 	end
-	if op.DRY_RUN and op.ONE_TYPE then
-		local success = map["200"] or map["201"]
-		success.description = success.description .. ". A dry run returns 200 with the schema in x-dry-run instead."
-		success["x-dry-run"] = json_content("dry_run")
-	elseif op.DRY_RUN and map["200"] then
+	if op.DRY_RUN and map["200"] then
 		add("200", "OK, or the result of a dry run", json_content(name .. "|dry_run"))
 	elseif op.DRY_RUN then
 		add("200", "The result of a dry run" .. (op.FORMAT and ", or of a change with warnings" or ""),
@@ -197,6 +193,8 @@ An admin has every permission. Routes that run on a replica also accept `If-None
 |---|---|
 %s
 ]]):format(table.concat(routes, "\n"), table.concat(rules, "\n"))
+
+for path, text in pairs(require "openapi.health"(tables.reasons)) do files[path] = text end
 
 for path, text in pairs(files) do
 	if arg[1] == "--write" then

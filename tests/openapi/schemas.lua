@@ -41,7 +41,9 @@ return {
 	-- Partitions
 	partition_state = "(placed,unplaced,moving,leaderless,owner_dead)",
 	assignment = [[topic topic_id partition:uint state:partition_state owner_id target_id? move_id?:uint pinned?:bool
-		version:uint log_epoch?:uint leader_epoch?:uint replicas?:replica[] +serving_fault +write_warnings]],
+		version:uint log_epoch?:uint leader_epoch?:uint replicas?:replica[] +serving_fault condition?:condition
+		+write_warnings]],
+	condition = "state level:(ok,info,warning,error) cause?",
 	serving_fault = [[fault?:(down,server_down,unresponsive,failed,no_lease,starting,not_started,isolated) fault_reason?]],
 	replica = "id in_sync:bool coming?:bool replaces? leo?:uint eligible?:bool lagging?:bool best?:bool last_epoch?:uint",
 	route = "partition:uint leader addr alive:bool +serving_fault epoch:uint version:uint token?:uint",
@@ -95,7 +97,7 @@ return {
 	maintenance_change = "members:string[] +write_warnings",
 	member = [[+member_record owned_partitions:uint outbound_moves:uint voter:bool leader:bool
 		heartbeat_age_seconds:uint replicas?:uint decommission_blocked?:reason[] inbound_moves?:uint drain?:drain
-		+worker_readiness]],
+		+worker_readiness condition?:condition]],
 	worker_readiness = "ready?:bool unready_reason?",
 	drain = "replicas_total:uint replicas_left:uint bytes_total?:uint bytes_left?:uint",
 	member_list = "members:member[]",
@@ -120,7 +122,9 @@ return {
 	snapshot = "node index:uint bytes:uint",
 	compaction = "node index:uint bytes_before:uint bytes:uint",
 	log_page = "entries:log_entry[] first_index:uint last_index:uint next_since?:uint",
-	log_entry = "index:uint term:uint kind time_ms?:uint actor? node? commands?:log_command[] servers?:server_role[]",
+	log_entry = [[index:uint term:uint kind time_ms?:uint actor? node? commands?:log_command[] servers?:server_role[]
+		change?:log_change]],
+	log_change = "subject text bookkeeping:bool time_ms?:uint",
 	log_command = "type:uint name args?:any{}",
 	setting = "name value:int",
 	fleet_setting = "name:(site_tag,subsite_tags,pool_tag,weight_tag,max_disk) value:string|number",
@@ -154,7 +158,8 @@ return {
 	topic_explanation = "index:uint partitions:explanation[]",
 	partition_explanation = "topic_explanation",
 	explanation = [[partition:uint state since?:uint code reason blocked_by?:blocker decision_id? next
-		records_lost_on? last_change?:last_change violations?:violation[] ]],
+		records_lost_on? last_change?:last_change violations?:violation[] condition?:condition
+		blocker_condition?:condition]],
 	last_change = [[change at:uint index:uint message actor? policy?:policy_kind policy_version?:uint
 		layout_version?:uint goal?]],
 	violation = "goal message",
@@ -218,9 +223,14 @@ return {
 	summary = [[members:uint down:string[] topics:uint partitions:uint unplaced:uint moving:uint copying:uint
 		groups?:member_group[] ]],
 	member_group = "name members:uint down:uint draining:uint leaders:uint replicas:uint",
+	cluster_map = "site_tag members:map_member[] complete:bool partitions:map_partition[]",
+	map_member = [[id kind:(server,broker,worker) site condition:condition leaders:uint replicas:uint arriving?:uint
+		leaving?:uint chosen?:uint stats?:number{}]],
+	map_partition = [[topic partition:uint leader condition:condition replicas:(in_sync,behind,down,arriving,leaving){}
+		stats?:number{}]],
 	cluster_health = [[status:(healthy,degraded,critical) node cluster_id leader stale:bool reasons:health_reason[]
 		quorum:quorum servers:server_health[] members:member_health partitions:partition_health without?:stop_check]],
-	health_reason = "code severity:(critical,degraded,notice) message server?",
+	health_reason = "code severity:(critical,degraded,notice) message server? scope? remedy?",
 	quorum = "available:bool voters:uint healthy_voters:uint fault_tolerance:uint",
 	server_health = "id voter:bool http_addr state:(healthy,behind,down,unknown)",
 	member_health = "alive:uint down:uint",

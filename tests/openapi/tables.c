@@ -6,6 +6,7 @@
 #include "model/policies.h"
 #include "model/rules.h"
 #include "service/errors.h"
+#include "service/status/reasons.h"
 
 static struct buf out;
 static struct json_writer w = { .out = &out };
@@ -127,7 +128,6 @@ static void put_operation(const struct svc_operation *op)
 	FLAG(SESSION);
 	FLAG(LUA);
 	FLAG(FORMAT);
-	FLAG(ONE_TYPE);
 	array("params");
 	for (size_t i = 0; op->params[i]; i++)
 		put_param(op->params[i]);
@@ -173,6 +173,21 @@ static void put_limits(void)
 	json_end_object(&w);
 }
 
+static void put_reasons(void)
+{
+	array("reasons");
+	for (const struct svc_reason_info *r = svc_reasons; r < svc_reasons + SVC_REASON_COUNT; r++) {
+		json_begin_object(&w);
+		text("code", r->code);
+		text("severity", svc_severity_names[r->severity]);
+		text("scope", r->scope);
+		text("remedy", r->remedy);
+		json_field_bool(&w, "alarm", r->is_alarm);
+		json_end_object(&w);
+	}
+	json_end_array(&w);
+}
+
 int main(void)
 {
 	json_begin_object(&w);
@@ -197,6 +212,7 @@ int main(void)
 	for (int k = 0; k < POLICY_KIND_COUNT; k++)
 		json_put_cstr(&w, policy_kind_name((enum policy_kind)k));
 	json_end_array(&w);
+	put_reasons();
 	put_limits();
 	json_end_object(&w);
 	return puts(buf_cstr(&out)) < 0;

@@ -1,4 +1,5 @@
 -- Turns the notation of schemas.lua, and the compiled field tables, into OpenAPI schemas.
+local descriptions = require "openapi.descriptions"
 local yaml = require "openapi.yaml"
 
 local SCALARS = {
@@ -27,6 +28,14 @@ local function add_field(object, name, schema, required)
 	if required then
 		object.required = object.required or {}
 		table.insert(object.required, name)
+	end
+end
+
+-- OpenAPI 3.0 ignores whatever stands beside a reference, so a described reference is wrapped.
+local function describe_fields(object, name)
+	for field, text in pairs(descriptions[name] or {}) do
+		local schema = assert(object.properties[field], ("descriptions.lua: %s has no field %s"):format(name, field))
+		object.properties[field] = merge(schema["$ref"] and { allOf = { schema } } or schema, { description = text })
 	end
 end
 
@@ -79,6 +88,7 @@ return function(tables)
 			local sign, name, optional, notation = word:match("^([+@]?)([%w_]+)(%??):?(.*)$")
 			if sign == "+" then
 				add_fields(object, defined[name])
+				describe_fields(object, name)
 			elseif sign == "@" then
 				add_record(object, name, tables.records[name], false)
 			else
@@ -94,7 +104,9 @@ return function(tables)
 		text = text:gsub("%s+|", "|")
 		if not text:find("[%s:@]") then return types.of(text) end
 		local object = add_fields({ type = "object", properties = {} }, text)
+		describe_fields(object, name)
 		for field, schema in pairs(object.properties) do
+			assert(schema.description or not descriptions[name], ("descriptions.lua lacks %s.%s"):format(name, field))
 			object.properties[field] = merge(schema, notes[name .. "." .. field])
 		end
 		return object

@@ -39,15 +39,8 @@ function* checkHeaders(declared, headers) {
   for (const name of undeclared) yield `undeclared header ${name}`;
 }
 
-function responseOf(op, request, status) {
-  const isDryRun = status === 200 && /[?&]dry_run=(true|1)\b/.test(request);
-  const extended = isDryRun && Object.values(op.responses).find((response) => response["x-dry-run"]);
-  if (extended) return { ...extended, content: extended["x-dry-run"] };
-  return resolve(op.responses[status] ?? op.responses[`${Math.floor(status / 100)}XX`]);
-}
-
-function* check(op, { request, status, headers, body, sent }) {
-  const response = responseOf(op, request, status);
+function* check(op, { status, headers, body, sent }) {
+  const response = resolve(op.responses[status] ?? op.responses[`${Math.floor(status / 100)}XX`]);
   if (!response) return yield "undeclared status";
   yield* checkHeaders(response.headers, headers);
   const type = headers["content-type"]?.split(";")[0];

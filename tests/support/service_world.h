@@ -137,6 +137,13 @@ void node_gossip_publish(struct node *n, struct str report)
 	(void)report;
 }
 
+bool node_gossip_has_ceased(struct node *n, node_id server)
+{
+	(void)n;
+	(void)server;
+	return false;
+}
+
 struct str node_gossip_get(struct node *n, node_id server, struct arena *a)
 {
 	(void)n;

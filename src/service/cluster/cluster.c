@@ -17,6 +17,7 @@
 #include "net/addr.h"
 #include "service/cluster/backup.h"
 #include "service/cluster/forget.h"
+#include "service/describe/change.h"
 #include "service/write.h"
 
 #define APPLY_WAIT_MS 3000 /* then the answer says X-Veena-Applied: no */
@@ -159,9 +160,10 @@ static void answer_would_change(struct svc_task *t)
 static void on_change_applied(struct svc_task *t, enum svc_wake why)
 {
 	const struct node_change *c = t->data;
-	struct svc_answer a = { .index = t->completion.index, .not_applied = why != SVC_WAKE_REACHED };
+	struct svc_answer a = { .index = t->want, .not_applied = svc_applied_index(t->svc) < t->want };
 	struct json_writer w = { .out = &a.body };
 
+	(void)why;
 	/* Older clients expect 204, which has no body for a warning. */
 	if (t->rq.op == SVC_SERVER_REMOVE && (!t->warnings || t->rq.client_format < FSM_FORMAT_3)) {
 		a.status = 204;
@@ -183,6 +185,39 @@ static void on_change_applied(struct svc_task *t, enum svc_wake why)
 	end(t, &a);
 }
 
+static const char *action_of(const struct node_change *c)
+{
+	if (c->kind == NODE_CHANGE_REMOVE)
+		return "remove";
+	return c->added ? "add" : "change the role or address of";
+}
+
+/* Names the actor in the log. The change stands whether or not this succeeds, as when the leader has removed itself. */
+static void record_actor(struct svc_task *t, enum svc_wake why)
+{
+	const struct node_change *c = t->data;
+	const struct cmd_server_change command = { str_of(c->id), str_of(action_of(c)) };
+	const struct entry_header header = { .actor = svc_actor(&t->rq.principal), .origin = str_of(t->rq.origin) };
+	struct node_proposal p = { .reply = svc_task_reply_to(t), .max_type = CMD_SERVER_CHANGE };
+	struct entry_builder b;
+	struct err e;
+
+	entry_builder_init(&b);
+	entry_builder_add(&b, CMD_SERVER_CHANGE, &command);
+	const bool is_built = c->changed && entry_builder_finish(&b, &header, &p.entry, &e) == 0;
+
+	entry_builder_fini(&b);
+	if (is_built)
+		t->change = svc_describe_proposal(p.entry, &t->arena).text;
+	if (!is_built || !node_propose(t->svc->shared->node, &p)) {
+		on_change_applied(t, why);
+		return;
+	}
+	t->resume = on_change_applied;
+	svc_task_expect(t);
+	svc_task_wait_expected(t, APPLY_WAIT_MS);
+}
+
 static void on_changed(struct svc_task *t, enum svc_wake why)
 {
 	const int code = t->completion.code;
@@ -195,7 +230,7 @@ static void on_changed(struct svc_task *t, enum svc_wake why)
 	else if (t->rq.dry_run)
 		answer_would_change(t);
 	else {
-		t->resume = on_change_applied;
+		t->resume = record_actor;
 		svc_task_wait_applied(t, t->completion.index, APPLY_WAIT_MS);
 	}
 }

@@ -1,17 +1,17 @@
 /* GET /v1/log: the committed entries that this node keeps, decoded, oldest first.
  *
  * An entry says who asked for what, when, and through which server; whether the state machine then refused it stands
- * nowhere in the log. Payload tables are frozen with the short names that Narad gave them; people read the long ones.
- * Secrets are left out by their tables (FIELD_SECRET), and so is the answer kept for an Idempotency-Key.
+ * nowhere in the log. Secrets are left out, and so is the answer kept for an Idempotency-Key.
  *
  * The log is read in pieces on the work pool. A page ends at its limit, or earlier, after so many bytes of answer or so
  * many entries passed over, so that no request holds its thread: next_since says where to go on. */
-#include <assert.h>
 #include <inttypes.h>
 #include <string.h>
 
 #include "base/mem.h"
 #include "model/entry.h"
+#include "service/describe/change.h"
+#include "service/describe/payload.h"
 #include "service/reads.h"
 
 #define PIECE_BYTES (1u << 20)
@@ -26,266 +26,39 @@ struct svc_log {
 	raft_index hi; /* applied here when it was asked */
 	raft_index first;
 	size_t shown, scanned;
-	struct arena scratch; /* of one entry */
+	struct arena scratch;     /* of one command */
+	struct arena description; /* of one entry */
 };
-
-/* ---- decoding a payload ---- */
-
-/* "short=long" of each key, by table; other keys are what they say. */
-static const struct {
-	const struct record_type *type;
-	const char *names;
-} long_names[] = {
-	{ &cmd_user_release_type, "u=username" },
-	{ &cmd_schema_put_type, "t=topic v=version s=schema" },
-	{ &cmd_create_link_type, "p=parent pi=parent_id e=epoch d=delay_ms o=offsets" },
-	{ &cmd_topic_create_with_type, "t=topic s=schema l=link" },
-	{ &cmd_topic_update_if_type, "t=topic x=expect_id" },
-	{ &cmd_topic_delete_if_type, "n=topic x=expect_id" },
-	{ &cmd_topic_name_type, "name=topic" },
-	{ &cmd_schema_put_if_type, "t=topic v=version s=schema x=expect_id" },
-	{ &cmd_child_attach_type, "p=parent c=child e=epoch d=delay_ms o=offsets" },
-	{ &cmd_child_detach_type, "p=parent c=child" },
-	{ &cmd_child_attach_if_type, "l=link pi=parent_id ci=child_id" },
-	{ &cmd_child_detach_if_type, "p=parent c=child pi=parent_id ci=child_id" },
-	{ &cmd_move_target_type, "t=topic p=partition g=target" },
-	{ &cmd_move_complete_type, "t=topic p=partition e=expected_owner g=target" },
-	{ &cmd_partition_place_type, "t=topic p=partition o=owner_id x=expect_id" },
-	{ &cmd_partition_prune_type, "t=topic p=partition" },
-	{ &cmd_member_dead_if_type, "h=observed" },
-	{ &cmd_user_password_type, "u=username t=updated_at_ms" },
-	{ &cmd_user_grants_type, "u=username g=grants t=updated_at_ms" },
-};
-
-static struct str long_name(const struct record_type *type, struct str key)
-{
-	const char *p = "";
-
-	for (size_t i = 0; type && i < ARRAY_LEN(long_names); i++) {
-		if (long_names[i].type == type)
-			p = long_names[i].names;
-	}
-	while (*p) {
-		const char *eq = strchr(p, '=');
-		size_t len = strcspn(eq + 1, " ");
-
-		if ((size_t)(eq - p) == key.len && memcmp(p, key.p, key.len) == 0)
-			return (struct str){ eq + 1, len };
-		p = eq + 1 + len;
-		p += strspn(p, " ");
-	}
-	return key;
-}
-
-#define DEPTH_MAX 16 /* deeper than any table */
-
-/* A walk over a payload: writes it (w set), or looks for a topic's name. */
-struct walk {
-	struct json_writer *w;
-	struct str topic; /* p NULL: none is looked for */
-	bool found;
-	bool names_topic; /* the key at hand does */
-	size_t depth;
-	struct {
-		const struct record_type *type; /* of the object at this depth; NULL: a map */
-		const struct record_type *sub;  /* of the objects below the key at hand */
-	} stack[DEPTH_MAX];
-};
-
-static void on_begin_object(void *arg, size_t count)
-{
-	struct walk *k = arg;
-	const struct record_type *type = k->stack[k->depth].sub;
-
-	(void)count;
-	assert(k->depth + 1 < DEPTH_MAX);
-	k->depth++;
-	k->stack[k->depth].type = type;
-	k->stack[k->depth].sub = NULL;
-	if (k->w)
-		json_begin_object(k->w);
-}
-
-static void on_end_object(void *arg)
-{
-	struct walk *k = arg;
-
-	k->depth--;
-	if (k->w)
-		json_end_object(k->w);
-}
-
-static void on_begin_array(void *arg, size_t count)
-{
-	(void)count;
-	if (((struct walk *)arg)->w)
-		json_begin_array(((struct walk *)arg)->w);
-}
-
-static void on_end_array(void *arg)
-{
-	if (((struct walk *)arg)->w)
-		json_end_array(((struct walk *)arg)->w);
-}
-
-/* A remote link's topic is one of another cluster. */
-static bool is_topic_key(const struct record_type *type, struct str key)
-{
-	if (type == &remote_link_type)
-		return false;
-	return str_is(key, "topic") || str_is(key, "parent") || str_is(key, "child") || str_is(key, "stub") ||
-	       (type == &topic_type && str_is(key, "name"));
-}
-
-static void on_key(void *arg, struct str key)
-{
-	struct walk *k = arg;
-	const struct record_type *type = k->stack[k->depth].type;
-	const struct field *f = type ? record_field(type, key) : NULL;
-	const struct str name = long_name(type, key);
-
-	k->stack[k->depth].sub = f ? f->sub : NULL;
-	k->names_topic = is_topic_key(type, name);
-	if (k->w)
-		json_key_str(k->w, name);
-}
-
-static void on_str(void *arg, struct str s)
-{
-	struct walk *k = arg;
-
-	if (k->names_topic && k->topic.p && str_eq(s, k->topic))
-		k->found = true;
-	if (k->w)
-		json_put_str(k->w, s);
-}
-
-/* What is no secret and kept as bytes is a schema's document. */
-static void on_bytes(void *arg, struct str bytes)
-{
-	struct walk *k = arg;
-
-	if (!k->w)
-		return;
-	if (utf8_valid(bytes.p, bytes.len))
-		json_put_str(k->w, bytes);
-	else
-		json_put_base64(k->w, bytes);
-}
-
-static void on_json(void *arg, struct str doc)
-{
-	if (((struct walk *)arg)->w)
-		json_put_doc(((struct walk *)arg)->w, doc);
-}
-
-static void on_bool(void *arg, bool v)
-{
-	if (((struct walk *)arg)->w)
-		json_put_bool(((struct walk *)arg)->w, v);
-}
-
-static void on_i64(void *arg, int64_t v)
-{
-	if (((struct walk *)arg)->w)
-		json_put_i64(((struct walk *)arg)->w, v);
-}
-
-static void on_u64(void *arg, uint64_t v)
-{
-	if (((struct walk *)arg)->w)
-		json_put_u64(((struct walk *)arg)->w, v);
-}
-
-static void on_null(void *arg)
-{
-	if (((struct walk *)arg)->w)
-		json_put_null(((struct walk *)arg)->w);
-}
-
-static void walk_payload(struct walk *k, const struct record_type *type, const void *rec)
-{
-	static const struct record_visitor visitor = {
-		.begin_object = on_begin_object,
-		.end_object = on_end_object,
-		.begin_array = on_begin_array,
-		.end_array = on_end_array,
-		.name = on_key,
-		.key = on_key,
-		.put_str = on_str,
-		.put_bytes = on_bytes,
-		.put_json = on_json,
-		.put_bool = on_bool,
-		.put_i64 = on_i64,
-		.put_u64 = on_u64,
-		.put_null = on_null,
-	};
-
-	k->stack[0].sub = type;
-	record_visit(type, rec, RECORD_PUBLIC, &visitor, k);
-}
 
 /* ---- entries ---- */
-
-union payload {
-	uint64_t align;
-	unsigned char bytes[COMMAND_PAYLOAD_SIZE];
-};
 
 /* Does any command of the entry name the topic? */
 static bool names_topic(struct svc_log *l, const struct entry_view *v, struct str topic)
 {
-	struct walk k = { .topic = topic };
 	const uint8_t *at = NULL;
 	struct entry_command c;
-	union payload payload;
 
-	while (!k.found && entry_next(v, &at, &c)) {
-		const struct command_info *info = command_info(c.type);
-
+	while (entry_next(v, &at, &c)) {
 		arena_reset(&l->scratch);
-		if (info && entry_command_read(&c, &l->scratch, &payload, NULL) == 0)
-			walk_payload(&k, info->payload, &payload);
+		if (svc_payload_names_topic(&c, topic, &l->scratch))
+			return true;
 	}
-	return k.found;
-}
-
-/* Format 2 nested a registration's fields in `member`, and a partition's in `at`. Readers written for 0.1.0 expect them
- * directly in `args`, so they appear in both places. */
-static void put_nested_fields(struct json_writer *w, const struct record_type *top, const struct record_type *type,
-                              const void *rec)
-{
-	for (const struct field *f = type->fields; f < type->fields + type->count; f++) {
-		const struct record_type one = { type->name, f, 1, type->size };
-		const void *nested = f->kind == FIELD_RECORD ? (const char *)rec + f->offset : NULL;
-
-		if (f->kind == FIELD_RECORD_PTR)
-			memcpy(&nested, (const char *)rec + f->offset, sizeof(nested));
-		if (nested && str_in_words(field_name(f), "member at"))
-			put_nested_fields(w, top, f->sub, nested);
-		else if (type != top && !record_field(top, field_name(f)))
-			record_write_json_fields(&one, rec, RECORD_PUBLIC, w);
-	}
+	return false;
 }
 
 static void put_command(struct svc_log *l, const struct entry_command *c)
 {
 	const struct command_info *info = command_info(c->type);
-	struct walk k = { .w = &l->w };
-	union payload payload;
 
 	json_begin_object(&l->w);
 	json_field_u64(&l->w, "type", c->type);
 	json_field_cstr(&l->w, "name", info ? info->name : "unknown to this release");
 	arena_reset(&l->scratch);
-	if (info && entry_command_read(c, &l->scratch, &payload, NULL) == 0) {
+	const struct str args = svc_payload_json(c, &l->scratch);
+
+	if (args.len > 0) {
 		json_key(&l->w, "args");
-		walk_payload(&k, info->payload, &payload);
-		if (c->type > CMD_MIGRATE) {
-			l->w.out->len--; /* Reopen `args`. */
-			put_nested_fields(&l->w, info->payload, info->payload, &payload);
-			json_end_object(&l->w);
-		}
+		json_put_raw(&l->w, args);
 	}
 	json_end_object(&l->w);
 }
@@ -327,9 +100,30 @@ static void put_servers(struct svc_log *l, const struct raft_conf *conf)
 	json_end_array(&l->w);
 }
 
-/* Passed over, or written. An entry of a newer release shows that it is one. */
-static void take_entry(struct svc_log *l, const struct entry *e, struct str topic, struct str actor)
+/* Raft's own entries have no timestamp. A command follows within a heartbeat, even after an outage. Only a new
+ * cluster's first entry is followed by another of Raft's. */
+static uint64_t time_after(struct fsm *fsm, raft_index index)
 {
+	return fsm_time_of(fsm, index == 1 ? index + 2 : index + 1);
+}
+
+static void put_change(struct json_writer *w, const struct svc_change *change, uint64_t time_ms)
+{
+	json_key(w, "change");
+	json_begin_object(w);
+	json_field_str(w, "subject", change->subject);
+	json_field_str(w, "text", change->text);
+	json_field_bool(w, "bookkeeping", change->is_bookkeeping);
+	if (time_ms)
+		json_field_u64(w, "time_ms", time_ms);
+	json_end_object(w);
+}
+
+/* Passed over, or written. An entry of a newer release shows that it is one. */
+static void take_entry(struct svc_task *t, const struct entry *e)
+{
+	const struct str topic = t->rq.topic, actor = t->rq.user;
+	struct svc_log *l = t->data;
 	struct entry_view v;
 	struct raft_conf conf;
 	const bool reads = e->kind == ENTRY_COMMAND && entry_decode(e->data, e->len, &v, NULL) == 0;
@@ -337,6 +131,11 @@ static void take_entry(struct svc_log *l, const struct entry *e, struct str topi
 	if (actor.p && !(reads && str_eq(v.header.actor, actor)))
 		return;
 	if (topic.p && !(reads && names_topic(l, &v, topic)))
+		return;
+	arena_reset(&l->description);
+	const struct svc_change change = svc_describe_entry(e, &l->description);
+
+	if (change.is_bookkeeping && t->rq.no_bookkeeping)
 		return;
 	json_begin_object(&l->w);
 	json_field_u64(&l->w, "index", e->index);
@@ -349,6 +148,7 @@ static void take_entry(struct svc_log *l, const struct entry *e, struct str topi
 		put_commands(l, &v);
 	else if (e->kind == ENTRY_CONFIG && raft_conf_decode(e->data, e->len, &conf, NULL) == 0)
 		put_servers(l, &conf);
+	put_change(&l->w, &change, reads ? v.header.time_ms : time_after(t->svc->shared->fsm, e->index));
 	json_end_object(&l->w);
 	l->shown++;
 }
@@ -362,6 +162,7 @@ static void cleanup(struct svc_task *t)
 	node_history_unref(l->history);
 	buf_fini(&l->body);
 	arena_fini(&l->scratch);
+	arena_fini(&l->description);
 }
 
 static void answer_page(struct svc_task *t)
@@ -419,7 +220,7 @@ static void on_piece(struct svc_task *t, enum svc_wake why)
 	}
 	l->at = h->lo;
 	for (size_t i = 0; i < h->count && !is_full(t); i++) {
-		take_entry(l, &h->entries[i], t->rq.topic, t->rq.user);
+		take_entry(t, &h->entries[i]);
 		l->scanned++;
 		l->at = h->entries[i].index + 1;
 	}

@@ -12,6 +12,7 @@
 #include "fsm/workers/workers.h"
 #include "model/records.h"
 #include "model/rules.h"
+#include "service/describe/condition.h"
 #include "service/fleet.h"
 #include "service/members/members.h"
 #include "service/members/remedy.h"
@@ -202,9 +203,22 @@ static struct fsm_member_counts count_moves(const struct fsm_moves *moves, struc
 	return n;
 }
 
-/* The age and the reported sizes are no part of the tag. */
+static int put_condition(struct svc *s, struct store_txn *txn, struct str id, struct json_writer *w)
+{
+	const struct fsm_members *members;
+	struct err e;
+	const int rc = fsm_reader_members(&s->reader, &members, &e);
+	const struct fsm_member *m = rc == 0 ? fsm_members_find_any(members, id) : NULL;
+
+	if (m)
+		svc_write_condition(w, "condition", svc_member_condition(s, txn, m));
+	return rc;
+}
+
+/* The age and the reported sizes are no part of the tag. A member that is only planned has no condition. */
 static int put_member(struct svc *s, struct store_txn *txn, struct svc_answer *a, const struct member *m,
-                      const struct fsm_member_extra *x, const struct fsm_moves *moves, struct svc_member_tag *tag)
+                      const struct fsm_member_extra *x, const struct fsm_moves *moves, bool is_stored,
+                      struct svc_member_tag *tag)
 {
 	const struct node_status *st = svc_node_status(s, NULL);
 	const struct fsm_member_counts counts = count_moves(moves, m->id, x->counts);
@@ -239,6 +253,8 @@ static int put_member(struct svc *s, struct store_txn *txn, struct svc_answer *a
 	fsm_write_readiness(&w, txn, x);
 	int rc = put_blocked(s, txn, m, &w);
 
+	if (rc == 0 && is_stored)
+		rc = put_condition(s, txn, m->id, &w);
 	tag->joined = svc_etag_fold(tag->joined, a, from);
 	if (rc == 0 && m->draining)
 		rc = put_drain(s, txn, m->id, fsm_member_replicas(&x->counts), &w);
@@ -264,7 +280,7 @@ int svc_put_member(struct svc *s, struct store_txn *txn, struct str id, struct s
 		rc = fsm_get_member_extra(txn, id, &x);
 	if (rc == 0)
 		rc = fsm_list_moves(txn, NULL, FSM_MOVES_MAX, &s->arena, &moves);
-	return rc == 0 ? put_member(s, txn, a, &m, &x, &moves, tag) : rc;
+	return rc == 0 ? put_member(s, txn, a, &m, &x, &moves, true, tag) : rc;
 }
 
 int svc_put_planned_member(struct svc *s, struct store_txn *txn, const struct member *m,
@@ -274,7 +290,7 @@ int svc_put_planned_member(struct svc *s, struct store_txn *txn, const struct me
 	struct fsm_moves moves;
 	const int rc = fsm_list_moves(txn, NULL, FSM_MOVES_MAX, &s->arena, &moves);
 
-	return rc ? rc : put_member(s, txn, a, m, x, &moves, &tag);
+	return rc ? rc : put_member(s, txn, a, m, x, &moves, false, &tag);
 }
 
 int svc_member_get(struct svc *s, struct store_txn *txn, const struct svc_request *rq, struct svc_answer *a)
@@ -326,7 +342,7 @@ static int put_members(struct svc *s, struct fsm_member_iter *it, struct store_t
 		if (any)
 			buf_putc(&a->body, ',');
 		any = true;
-		rc = put_member(s, txn, a, &m, &x, &moves, &tag);
+		rc = put_member(s, txn, a, &m, &x, &moves, true, &tag);
 		if (rc != 0)
 			return rc;
 	}

@@ -14,6 +14,7 @@
 #include "fsm/serving/serving.h"
 #include "model/records.h"
 #include "model/rules.h"
+#include "service/describe/condition.h"
 #include "service/partitions/assignments.h"
 #include "service/topics/topics.h"
 
@@ -48,28 +49,27 @@ static void fill_ends(struct svc *s, struct str id, uint32_t p, struct fsm_repli
 		fsm_progress_fill(s->shared->leos, st->term, id, p, set);
 }
 
-/* Rows of the partitions from..to-1, with commas between them. */
 /* The state "owner_dead" needs no fault beside it. */
-static void put_assignment(struct json_writer *w, struct store_txn *txn, const struct fsm_members *members,
-                           struct str topic, struct str id, uint32_t p, const struct fsm_owner *o,
-                           const struct fsm_replicas *set)
+static void put_assignment(struct json_writer *w, const struct svc_topic_facts *f, struct str id, uint32_t p,
+                           const struct fsm_owner *o, const struct fsm_replicas *set)
 {
-	const struct fsm_member *owner = fsm_members_find_any(members, o->owner);
+	const struct fsm_member *owner = fsm_members_find_any(f->members, o->owner);
 
 	json_begin_object(w);
-	fsm_write_assignment_fields(w, topic, id, p, o, fsm_assignment_state(o, owner && owner->alive), set);
+	fsm_write_assignment_fields(w, f->topic.name, id, p, o, fsm_assignment_state(o, owner && owner->alive), set);
 	if (owner && owner->alive)
-		fsm_write_fault(w, fsm_leader_fault(txn, members, o->owner, topic, p));
+		fsm_write_fault(w, fsm_leader_fault(f->txn, f->members, o->owner, f->topic.name, p));
+	svc_write_condition(w, "condition", svc_partition_condition(f, p, set));
 	json_end_object(w);
 }
 
+/* Rows of the partitions from..to-1, with commas between them. */
 static int put_rows(struct svc *s, struct store_txn *txn, const struct fsm_topic *t, uint32_t from, uint32_t to,
                     bool ends, struct buf *out)
 {
-	const struct fsm_members *members;
 	const struct str id = fsm_topic_id(t->record);
-	struct err e;
-	int rc = fsm_reader_members(&s->reader, &members, &e);
+	struct svc_topic_facts facts;
+	int rc = svc_topic_facts_read(s, txn, t, &facts);
 
 	for (uint32_t p = from; p < to && rc == 0; p++) {
 		struct json_writer w = { .out = out };
@@ -84,7 +84,7 @@ static int put_rows(struct svc *s, struct store_txn *txn, const struct fsm_topic
 		if (ends)
 			fill_ends(s, id, p, &set);
 		fsm_topic_owner(t, p, &o);
-		put_assignment(&w, txn, members, t->name, id, p, &o, &set);
+		put_assignment(&w, &facts, id, p, &o, &set);
 	}
 	return rc;
 }
@@ -365,6 +365,7 @@ static int put_page(struct svc *s, struct source *src, const struct svc_request 
                     struct svc_answer *a)
 {
 	char token[ROW_KEY_MAX + 1] = "";
+	struct svc_topic_facts facts = { 0 };
 	uint32_t shown = 0, seen = 0, p;
 	bool more = false;
 	int rc;
@@ -388,12 +389,14 @@ static int put_page(struct svc *s, struct source *src, const struct svc_request 
 			rc = matches(rq, src, &o, state, &set) ? match_health(src, p, &set) : ERR_NOTFOUND;
 		if (rc == ERR_NOTFOUND)
 			continue;
+		if (rc == 0 && facts.topic.record.p != src->topic.record.p)
+			rc = svc_topic_facts_read(s, src->txn, &src->topic, &facts);
 		if (rc != 0)
 			return rc;
 		if (shown++ > 0)
 			buf_putc(&a->body, ',');
 		fill_ends(s, src->id, p, &set);
-		put_assignment(&w, src->txn, members, src->topic.name, src->id, p, &o, &set);
+		put_assignment(&w, &facts, src->id, p, &o, &set);
 	}
 	if (rc != 0 && rc != ERR_NOTFOUND)
 		return rc;

@@ -9,55 +9,13 @@
 #include "fsm/recovery/recovery.h"
 #include "service/status/status.h"
 
-const char *const svc_alarm_names[SVC_ALARM_COUNT] = {
-	[SVC_ALARM_POLICY_FAULT] = "policy_fault",
-	[SVC_ALARM_UNPLACED] = "unplaced",
-	[SVC_ALARM_LEADERLESS] = "leaderless",
-	[SVC_ALARM_LOG_HELD] = "log_held",
-	[SVC_ALARM_SNAPSHOT_FAILED] = "snapshot_failed",
-	[SVC_ALARM_POLICY_FILES_DIFFER] = "policy_files_differ",
-	[SVC_ALARM_FLAGS_DIFFER] = "flags_differ",
-	[SVC_ALARM_STOPPED] = "stopped",
-	[SVC_ALARM_DISK_LOW] = "disk_low",
-	[SVC_ALARM_OTHER_CLUSTER] = "other_cluster",
-	[SVC_ALARM_SERVER_REFUSED] = "server_refused",
-	[SVC_ALARM_SERVER_ROLLED_BACK] = "server_rolled_back",
-	[SVC_ALARM_SERVER_AHEAD] = "server_ahead",
-	[SVC_ALARM_SERVER_DUPLICATE] = "server_duplicate",
-	[SVC_ALARM_RECOVERY_HOLD] = "recovery_hold",
-	[SVC_ALARM_ROLLED_BACK] = "rolled_back",
-	[SVC_ALARM_CLOCK_SKEW] = "clock_skew",
-	[SVC_ALARM_OFFLINE] = "offline",
-	[SVC_ALARM_UNDER_REPLICATED] = "under_replicated",
-	[SVC_ALARM_BELOW_MIN_IN_SYNC] = "below_min_in_sync",
-	[SVC_ALARM_DIGEST_MISMATCH] = "digest_mismatch",
-	[SVC_ALARM_CERTIFICATE_EXPIRING] = "certificate_expiring",
-	[SVC_ALARM_CERTIFICATE_EXPIRED] = "certificate_expired",
-	[SVC_ALARM_CERTIFICATE_RELOAD_FAILED] = "certificate_reload_failed",
-	[SVC_ALARM_BROKER_FAULT] = "broker_fault",
-	[SVC_ALARM_RECORDS_LOST] = "records_lost",
-	[SVC_ALARM_LEADER_UNREACHABLE] = "leader_unreachable",
-	[SVC_ALARM_REPLICA_STALLED] = "replica_stalled",
-	[SVC_ALARM_LOAD_REPORT_MISSING] = "load_report_missing",
-	[SVC_ALARM_BROKER_DISK_FULL] = "broker_disk_full",
-	[SVC_ALARM_FLAPPING] = "flapping",
-	[SVC_ALARM_LEADERS_ACCUSED] = "leaders_accused",
-	[SVC_ALARM_MOVE_STALLED] = "move_stalled",
-	[SVC_ALARM_MIN_IN_SYNC_PENDING] = "min_in_sync_pending",
-	[SVC_ALARM_TOKEN_EXPIRING] = "token_expiring",
-	[SVC_ALARM_REGISTRATION_REFUSED] = "registration_refused",
-	[SVC_ALARM_DISK_SLOW] = "disk_slow",
-	[SVC_ALARM_SHARD_FAILED] = "shard_failed",
-	[SVC_ALARM_HANDOVER_STUCK] = "handover_stuck",
-};
-
 /* Where the alarms go. */
 struct ear {
 	svc_alarm_fn *fn;
 	void *arg;
 };
 
-static void raise_alarm(const struct ear *to, enum svc_alarm code, const char *message, uint64_t since_ms)
+static void raise_alarm(const struct ear *to, enum svc_reason code, const char *message, uint64_t since_ms)
 {
 	to->fn(to->arg, code, message, since_ms);
 }
@@ -156,7 +114,7 @@ static void describe_first_behind(struct store_txn *txn, const struct fsm_member
 static int report_redundancy(const struct ear *to, struct store_txn *txn, const struct fsm_members *members)
 {
 	static const struct {
-		enum svc_alarm code;
+		enum svc_reason code;
 		const char *problem;
 	} conditions[FSM_HEALTH_COUNT] = {
 		[FSM_HEALTH_OFFLINE] = { SVC_ALARM_OFFLINE, "no owner that serves" },
@@ -317,8 +275,8 @@ static void tell_snapshot_fault(const struct ear *to, const struct node_status *
 
 /* ---- this node and its peers ---- */
 
-static enum svc_alarm describe_peer_fault(enum node_alarm_kind kind, const struct node_alarm *a, const char *self,
-                                          struct buf *out)
+static enum svc_reason describe_peer_fault(enum node_alarm_kind kind, const struct node_alarm *a, const char *self,
+                                           struct buf *out)
 {
 	switch (kind) {
 	case NODE_ALARM_FOREIGN_PEER:
@@ -394,7 +352,7 @@ static void report_node(const struct ear *to, const struct node_status *st)
 		if (clock_mono_ms() >= a->until_ms)
 			continue;
 		buf_clear(&text);
-		const enum svc_alarm code = describe_peer_fault((enum node_alarm_kind)kind, a, st->id, &text);
+		const enum svc_reason code = describe_peer_fault((enum node_alarm_kind)kind, a, st->id, &text);
 
 		raise_alarm(to, code, buf_cstr(&text), unix_ms(a->since_ms));
 	}

@@ -17,7 +17,7 @@ struct finding {
 	bool has_workers;
 };
 
-static void raise_finding(struct finding *f, enum svc_alarm code, const char *advice, svc_alarm_fn *fn, void *arg)
+static void raise_finding(struct finding *f, enum svc_reason code, const char *advice, svc_alarm_fn *fn, void *arg)
 {
 	if (f->members > 1)
 		buf_printf(&f->text, " (and %zu other %s%s)", f->members - 1, f->has_workers ? "member" : "broker",

@@ -87,7 +87,7 @@ static void check_unshared(struct store_txn *txn, const struct fsm_fleet *fleet,
 		if ((fsm_fleet_find(name, &s) && fleet->is_stored[s]) ||
 		    (is_pushed && placement.params.len > 0 && has_key(placement.params, name)))
 			continue;
-		fn(arg, "placement_only",
+		fn(arg, SVC_REASON_PLACEMENT_ONLY,
 		   arena_printf(arena,
 		                "only placement follows the " STR_FMT
 		                " in its source; `veena policy set placement " STR_FMT
@@ -109,7 +109,7 @@ void svc_check_layout(struct store_txn *txn, const struct fsm_members *members, 
 		const char *problem = svc_find_unused_tag(&fleet, s, members, arena);
 
 		if (problem)
-			fn(arg, "tag_unused", problem);
+			fn(arg, SVC_REASON_TAG_UNUSED, problem);
 	}
 	if (has_fleet)
 		check_unshared(txn, &fleet, arena, fn, arg);
@@ -117,7 +117,7 @@ void svc_check_layout(struct store_txn *txn, const struct fsm_members *members, 
 	for (const struct violation *v = all->goals; v < all->goals + all->count; v++) {
 		if (has_fleet && strcmp(v->goal, "sites") == 0 && !has_several_sites(&fleet, members, arena))
 			continue;
-		fn(arg, is_sites(v->goal) ? "sites_shared" : "rule_broken",
+		fn(arg, is_sites(v->goal) ? SVC_REASON_SITES_SHARED : SVC_REASON_RULE_BROKEN,
 		   arena_printf(arena, "%" PRIu64 " partition%s the rule %s, such as %s", v->partitions,
 		                v->partitions == 1 ? " breaks" : "s break", v->goal, v->example));
 	}

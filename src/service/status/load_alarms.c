@@ -29,7 +29,7 @@ static bool add_member(struct finding *f, struct str id)
 	return true;
 }
 
-static void raise_finding(struct finding *f, enum svc_alarm code, const char *problem, svc_alarm_fn *fn, void *arg)
+static void raise_finding(struct finding *f, enum svc_reason code, const char *problem, svc_alarm_fn *fn, void *arg)
 {
 	if (f->count > NAMES_SHOWN)
 		buf_printf(&f->names, " and %zu more", f->count - NAMES_SHOWN);

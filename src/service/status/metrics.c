@@ -215,7 +215,7 @@ static void put_stage(struct buf *out, const struct svc_shared *sh, size_t stage
 	prom_put_histogram(out, "veena_write_stage_seconds", labels, &sum);
 }
 
-static void count_alarm(void *arg, enum svc_alarm code, const char *message, uint64_t since_ms)
+static void count_alarm(void *arg, enum svc_reason code, const char *message, uint64_t since_ms)
 {
 	size_t *counts = arg;
 
@@ -226,12 +226,13 @@ static void count_alarm(void *arg, enum svc_alarm code, const char *message, uin
 
 static int put_alarms(struct buf *out, struct svc *s, struct store_txn *txn, const struct fsm_members *members)
 {
-	size_t counts[SVC_ALARM_COUNT] = { 0 };
+	size_t counts[SVC_REASON_COUNT] = { 0 };
 	int rc = svc_each_alarm(s, txn, members, count_alarm, counts);
 
 	prom_put_head(out, "veena_alarm", "gauge", "Active alarms by code.");
-	for (int i = 0; i < SVC_ALARM_COUNT; i++)
-		buf_printf(out, "veena_alarm{code=\"%s\"} %zu\n", svc_alarm_names[i], counts[i]);
+	for (int i = 0; i < SVC_REASON_COUNT; i++)
+		if (svc_reasons[i].is_alarm)
+			buf_printf(out, "veena_alarm{code=\"%s\"} %zu\n", svc_reasons[i].code, counts[i]);
 	return rc;
 }
 

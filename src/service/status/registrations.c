@@ -24,7 +24,7 @@ static void add_name(struct names *n, const struct fsm_member *m, bool with_addr
 		buf_printf(&n->text, " (" STR_FMT ")", STR_ARG(m->addr));
 }
 
-static void report(struct names *n, const char *code, const char *problem, svc_notice_fn *fn, void *arg)
+static void report(struct names *n, enum svc_reason code, const char *problem, svc_notice_fn *fn, void *arg)
 {
 	if (n->count > NAMES_SHOWN)
 		buf_printf(&n->text, " and %zu more", n->count - NAMES_SHOWN);
@@ -81,9 +81,10 @@ static void check_addresses(const struct fsm_members *members, struct arena *are
 		if ((i > 0 && compare_addrs(sorted[i - 1], sorted[i]) == 0) ||
 		    (i + 1 < n && compare_addrs(sorted[i], sorted[i + 1]) == 0))
 			add_name(&duplicates, sorted[i], true);
-	report(&duplicates, "duplicate_address", "registered with the same address; give each broker its own", fn, arg);
-	report(&wildcards, "wildcard_address", "registered with a wildcard address, which clients cannot connect to",
+	report(&duplicates, SVC_REASON_DUPLICATE_ADDRESS, "registered with the same address; give each broker its own",
 	       fn, arg);
+	report(&wildcards, SVC_REASON_WILDCARD_ADDRESS,
+	       "registered with a wildcard address, which clients cannot connect to", fn, arg);
 }
 
 static void check_sites(struct store_txn *txn, const struct fsm_members *members, struct arena *arena,
@@ -104,7 +105,7 @@ static void check_sites(struct store_txn *txn, const struct fsm_members *members
 			add_name(&missing, m, false);
 	}
 	missing.count = any ? missing.count : 0;
-	report(&missing, "site_missing",
+	report(&missing, SVC_REASON_SITE_MISSING,
 	       arena_printf(arena,
 	                    "no " STR_FMT
 	                    " tag, unlike the other members; add it, or run `veena members label ID " STR_FMT "=NAME`",
@@ -112,9 +113,22 @@ static void check_sites(struct store_txn *txn, const struct fsm_members *members
 	       fn, arg);
 }
 
+static void check_servers(const struct fsm_members *members, svc_notice_fn *fn, void *arg)
+{
+	struct names bare = { 0 };
+
+	for (const struct fsm_member *m = members->rows; m < members->rows + members->count; m++) {
+		if (m->placeable && m->alive && !m->draining && fsm_server_lacks_broker(members, m))
+			add_name(&bare, m, false);
+	}
+	report(&bare, SVC_REASON_SERVER_WITHOUT_BROKER,
+	       "gets partitions, but no broker beside it stores them; restart it with --own-partitions off", fn, arg);
+}
+
 void svc_check_registrations(struct store_txn *txn, const struct fsm_members *members, struct arena *arena,
                              svc_notice_fn *fn, void *arg)
 {
 	check_addresses(members, arena, fn, arg);
 	check_sites(txn, members, arena, fn, arg);
+	check_servers(members, fn, arg);
 }

@@ -54,12 +54,12 @@ static void put_policy_faults(struct json_writer *w)
 	json_end_array(w);
 }
 
-static void put_alarm(void *arg, enum svc_alarm code, const char *message, uint64_t since_ms)
+static void put_alarm(void *arg, enum svc_reason code, const char *message, uint64_t since_ms)
 {
 	struct json_writer *w = arg;
 
 	json_begin_object(w);
-	json_field_cstr(w, "code", svc_alarm_names[code]);
+	json_field_cstr(w, "code", svc_reasons[code].code);
 	json_field_cstr(w, "message", message);
 	json_field_u64(w, "since", since_ms / 1000);
 	json_end_object(w);

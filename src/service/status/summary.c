@@ -43,9 +43,9 @@ static void write_down(struct json_writer *w, const struct fsm_members *members)
 {
 	json_key(w, "down");
 	json_begin_array(w);
-	for (size_t i = 0; i < members->count; i++) {
-		if (fsm_member_fault(&members->rows[i]).cause)
-			json_put_str(w, members->rows[i].id);
+	FSM_EACH_MEMBER (m, members) {
+		if (fsm_member_fault(m).cause)
+			json_put_str(w, m->id);
 	}
 	json_end_array(w);
 }
@@ -81,27 +81,26 @@ static size_t write_group(struct json_writer *w, const struct group *rows, size_
 static int write_groups(struct json_writer *w, struct store_txn *txn, const struct fsm_members *members, struct str tag,
                         struct arena *arena)
 {
-	struct group *rows = arena_alloc(arena, (members->count + 1) * sizeof(*rows));
+	struct group *rows = arena_alloc(arena, (fsm_members_total(members) + 1) * sizeof(*rows));
+	size_t count = 0;
 
-	for (size_t i = 0; i < members->count; i++) {
-		const struct fsm_member *m = &members->rows[i];
-		const struct str value = svc_find_tag(m->tags, tag, arena);
+	FSM_EACH_MEMBER (m, members) {
 		struct fsm_member_extra x;
 		const int rc = fsm_get_member_extra(txn, m->id, &x);
 
 		if (rc != 0)
 			return rc;
-		rows[i] = (struct group){ .name = value.p ? value : STR_LIT(""),
-			                  .down = fsm_member_fault(m).cause != FSM_FAULT_NONE,
-			                  .draining = m->draining,
-			                  .leaders = x.counts.owned,
-			                  .replicas = (uint64_t)x.counts.owned + x.counts.follows };
+		rows[count++] = (struct group){ .name = svc_member_group(m, tag, arena),
+			                        .down = fsm_member_fault(m).cause != FSM_FAULT_NONE,
+			                        .draining = m->draining,
+			                        .leaders = x.counts.owned,
+			                        .replicas = (uint64_t)x.counts.owned + x.counts.follows };
 	}
-	qsort(rows, members->count, sizeof(*rows), compare_groups);
+	qsort(rows, count, sizeof(*rows), compare_groups);
 	json_key(w, "groups");
 	json_begin_array(w);
-	for (size_t i = 0; i < members->count;)
-		i += write_group(w, rows + i, members->count - i);
+	for (size_t i = 0; i < count;)
+		i += write_group(w, rows + i, count - i);
 	json_end_array(w);
 	return 0;
 }

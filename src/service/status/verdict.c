@@ -18,65 +18,16 @@
 #define REPORT_ALARMS_MAX 32
 #define NAMES_SHOWN 5
 
-enum severity { CRITICAL, DEGRADED, NOTICE, SEVERITY_COUNT };
-static const char *const severity_names[] = { "critical", "degraded", "notice" };
-
 enum server_state { HEALTHY, BEHIND, DOWN, UNKNOWN };
 static const char *const state_names[] = { "healthy", "behind", "down", "unknown" };
-
-static enum severity severity_of(enum svc_alarm code)
-{
-	switch (code) {
-	case SVC_ALARM_LEADERLESS:
-	case SVC_ALARM_OFFLINE:
-	case SVC_ALARM_BELOW_MIN_IN_SYNC:
-	case SVC_ALARM_DIGEST_MISMATCH:
-	case SVC_ALARM_OTHER_CLUSTER:
-	case SVC_ALARM_SERVER_AHEAD:
-	case SVC_ALARM_LEADERS_ACCUSED:
-	case SVC_ALARM_ROLLED_BACK: return CRITICAL;
-	/* Past events, and the differences that a rolling change of configuration causes, must not block a restart. */
-	case SVC_ALARM_SERVER_ROLLED_BACK:
-	case SVC_ALARM_SERVER_DUPLICATE:
-	case SVC_ALARM_REGISTRATION_REFUSED:
-	case SVC_ALARM_POLICY_FILES_DIFFER:
-	case SVC_ALARM_MIN_IN_SYNC_PENDING:
-	case SVC_ALARM_FLAGS_DIFFER: return NOTICE;
-	default: return DEGRADED;
-	}
-}
-
-/* Does every server derive this alarm from the replicated state? */
-static bool is_replicated(enum svc_alarm code)
-{
-	switch (code) {
-	case SVC_ALARM_UNPLACED:
-	case SVC_ALARM_LEADERLESS:
-	case SVC_ALARM_OFFLINE:
-	case SVC_ALARM_UNDER_REPLICATED:
-	case SVC_ALARM_BELOW_MIN_IN_SYNC:
-	case SVC_ALARM_BROKER_FAULT:
-	case SVC_ALARM_RECORDS_LOST:
-	case SVC_ALARM_LEADER_UNREACHABLE:
-	case SVC_ALARM_FLAPPING:
-	case SVC_ALARM_SHARD_FAILED:
-	case SVC_ALARM_HANDOVER_STUCK:
-	case SVC_ALARM_MIN_IN_SYNC_PENDING:
-	case SVC_ALARM_TOKEN_EXPIRING:
-	case SVC_ALARM_RECOVERY_HOLD:
-	case SVC_ALARM_ROLLED_BACK:
-	case SVC_ALARM_POLICY_FILES_DIFFER:
-	case SVC_ALARM_FLAGS_DIFFER: return true;
-	default: return false;
-	}
-}
 
 /* ---- the report that a server sends to the others ---- */
 
 struct reason {
 	struct str code, message;
 	uint32_t severity;
-	const char *server; /* NULL: the whole cluster. This field and the next are not sent. */
+	const char *server;                 /* NULL: the whole cluster. This field and the following are not sent. */
+	const struct svc_reason_info *info; /* NULL for a newer server's alarm, and for a risk of stopping a member */
 	struct reason *next;
 };
 static const struct field reason_fields[] = {
@@ -102,15 +53,15 @@ struct own_alarms {
 	size_t count;
 };
 
-static void collect_alarm(void *arg, enum svc_alarm code, const char *message, uint64_t since_ms)
+static void collect_alarm(void *arg, enum svc_reason code, const char *message, uint64_t since_ms)
 {
 	struct own_alarms *own = arg;
 
 	(void)since_ms;
-	if (!is_replicated(code) && own->count < REPORT_ALARMS_MAX)
-		own->items[own->count++] = (struct reason){ .code = str_of(svc_alarm_names[code]),
+	if (!svc_reasons[code].is_shared && own->count < REPORT_ALARMS_MAX)
+		own->items[own->count++] = (struct reason){ .code = str_of(svc_reasons[code].code),
 			                                    .message = arena_str(own->arena, str_of(message)),
-			                                    .severity = severity_of(code) };
+			                                    .severity = svc_reasons[code].severity };
 }
 
 static struct str own_problem(const struct node_status *st, const char *why_unready)
@@ -156,22 +107,23 @@ struct verdict {
 	enum server_state states[RAFT_SERVERS_MAX];
 	uint32_t voters, healthy_voters;
 	size_t members_down;
-	struct reason *reasons[SEVERITY_COUNT];
+	struct reason *reasons[SVC_SEVERITY_COUNT];
 };
 
 static void append_reason(struct verdict *v, const struct reason *r, const char *server)
 {
-	struct reason **end = &v->reasons[r->severity < SEVERITY_COUNT ? r->severity : DEGRADED];
+	struct reason **end = &v->reasons[r->severity < SVC_SEVERITY_COUNT ? r->severity : SVC_DEGRADED];
 
 	while (*end)
 		end = &(*end)->next;
 	*end = arena_dup(v->arena, r, sizeof(*r));
 	(*end)->server = server;
+	(*end)->info = svc_reason_find(r->code);
 	(*end)->next = NULL;
 }
 
-static void add_reason(struct verdict *v, enum severity severity, const char *code, const char *server,
-                       const char *message)
+static void add_with_severity(struct verdict *v, enum svc_severity severity, const char *code, const char *server,
+                              const char *message)
 {
 	const struct reason r = { .code = str_of(code),
 		                  .message = arena_str(v->arena, str_of(message)),
@@ -180,17 +132,22 @@ static void add_reason(struct verdict *v, enum severity severity, const char *co
 	append_reason(v, &r, server);
 }
 
-static void add_alarm(void *arg, enum svc_alarm code, const char *message, uint64_t since_ms)
+static void add_reason(struct verdict *v, enum svc_reason code, const char *server, const char *message)
+{
+	add_with_severity(v, svc_reasons[code].severity, svc_reasons[code].code, server, message);
+}
+
+static void add_alarm(void *arg, enum svc_reason code, const char *message, uint64_t since_ms)
 {
 	struct verdict *v = arg;
 
 	(void)since_ms;
-	add_reason(v, severity_of(code), svc_alarm_names[code], is_replicated(code) ? NULL : v->st.id, message);
+	add_reason(v, code, svc_reasons[code].is_shared ? NULL : v->st.id, message);
 }
 
-static void add_notice(void *arg, const char *code, const char *message)
+static void add_notice(void *arg, enum svc_reason code, const char *message)
 {
-	add_reason(arg, NOTICE, code, NULL, message);
+	add_reason(arg, code, NULL, message);
 }
 
 static enum server_state take_report(struct verdict *v, const char *name, const struct report *report)
@@ -201,7 +158,7 @@ static enum server_state take_report(struct verdict *v, const char *name, const 
 		append_reason(v, &alarms[i], name);
 	if (report->problem.len == 0)
 		return HEALTHY;
-	add_reason(v, DEGRADED, "server_behind", name,
+	add_reason(v, SVC_REASON_SERVER_BEHIND, name,
 	           arena_printf(v->arena, "%s is not ready: " STR_FMT, name, STR_ARG(report->problem)));
 	return BEHIND;
 }
@@ -209,7 +166,7 @@ static enum server_state take_report(struct verdict *v, const char *name, const 
 /* Release 0.1.0 sends no reports. Raft shows its progress only if it leads, or if this node does. */
 static enum server_state check_old_server(struct verdict *v, const char *name, const struct node_server_view *view)
 {
-	add_reason(v, NOTICE, "server_unknown", name,
+	add_reason(v, SVC_REASON_SERVER_UNKNOWN, name,
 	           arena_printf(v->arena, "%s runs an older release that does not report its health", name));
 	if (v->st.role == RAFT_LEADER && view->keeps_up_ms == 0)
 		return take_report(v, name, &(struct report){ .problem = STR_LIT("it lags behind the leader") });
@@ -233,7 +190,7 @@ static enum server_state check_server(struct verdict *v, uint32_t at)
 	if (bytes.len &&
 	    record_read_mp_extensible(&report_type, (const uint8_t *)bytes.p, bytes.len, v->arena, &report, &e) == 0)
 		return take_report(v, server->name, &report);
-	add_reason(v, DEGRADED, "server_down", server->name,
+	add_reason(v, SVC_REASON_SERVER_DOWN, server->name,
 	           arena_printf(v->arena, "%s at %s does not respond to %s", server->name, server->addr, v->st.id));
 	return DOWN;
 }
@@ -254,8 +211,12 @@ static void check_quorum(struct verdict *v)
 
 	v->has_quorum = is_member && v->st.leader[0] != '\0';
 	v->stale = !v->has_quorum || v->why_unready[0] != '\0';
-	if (!v->has_quorum)
-		add_reason(v, CRITICAL, "no_quorum", NULL,
+	if (!v->st.configured)
+		add_reason(v, SVC_REASON_NO_QUORUM, NULL,
+		           arena_printf(v->arena, "%s is not a member of a cluster, so writes fail: %s", v->st.id,
+		                        v->st.waiting));
+	else if (!v->has_quorum)
+		add_reason(v, SVC_REASON_NO_QUORUM, NULL,
 		           arena_printf(v->arena, "%s %s, so writes fail", v->st.id,
 		                        v->st.removed ? "was removed from the cluster"
 		                        : is_member   ? "has no leader"
@@ -267,10 +228,10 @@ static void check_quorum(struct verdict *v)
 		v->voters += server->voter;
 		v->healthy_voters += server->voter && v->states[i] == HEALTHY;
 		if (server->staged)
-			add_reason(v, DEGRADED, "server_joining", server->name, describe_joining(v, server->name));
+			add_reason(v, SVC_REASON_SERVER_JOINING, server->name, describe_joining(v, server->name));
 	}
 	if (is_member && v->voters < 3)
-		add_reason(v, NOTICE, "few_voters", NULL, "a cluster needs three voters to tolerate a server failure");
+		add_reason(v, SVC_REASON_FEW_VOTERS, NULL, "a cluster needs three voters to tolerate a server failure");
 }
 
 /* Returns the position in the Raft configuration, or -1. */
@@ -324,7 +285,7 @@ static void check_members(struct verdict *v, struct store_txn *txn)
 			buf_printf(&names, "%s" STR_FMT, names.len ? ", " : "", STR_ARG(m->id));
 	}
 	if (listed > 0)
-		add_reason(v, DEGRADED, "members_down", NULL,
+		add_reason(v, SVC_REASON_MEMBERS_DOWN, NULL,
 		           arena_printf(v->arena, "%zu member%s down: %s%s; %s", listed, listed == 1 ? " is" : "s are",
 		                        buf_cstr(&names), listed > NAMES_SHOWN ? ", ..." : "", describe_cause(v, txn)));
 	buf_fini(&names);
@@ -350,7 +311,7 @@ static void check_expired_workers(struct verdict *v, struct store_txn *txn)
 			buf_printf(&names, "%s" STR_FMT, names.len ? ", " : "", STR_ARG(name.login.member));
 	}
 	if (count > 0)
-		add_notice(v, "workers_expired",
+		add_notice(v, SVC_REASON_WORKERS_EXPIRED,
 		           arena_printf(v->arena, "workers have lost their leases and have not returned: %s%s%s",
 		                        buf_cstr(&names), count > NAMES_SHOWN ? ", ..." : "", cause));
 	buf_fini(&names);
@@ -363,7 +324,8 @@ static void check_starts(struct verdict *v, struct store_txn *txn)
 	const char *text = svc_describe_starts(txn, v->arena, &are_planned);
 
 	if (text)
-		add_reason(v, are_planned ? NOTICE : DEGRADED, "shards_starting", NULL, text);
+		add_with_severity(v, are_planned ? SVC_NOTICE : SVC_DEGRADED,
+		                  svc_reasons[SVC_REASON_SHARDS_STARTING].code, NULL, text);
 }
 
 static void check_maintenance(struct verdict *v)
@@ -373,7 +335,7 @@ static void check_maintenance(struct verdict *v)
 	svc_describe_maintenance(v->members, (struct str_list){ 0 }, &text);
 	if (text.len > 0) {
 		buf_puts(&text, "; see `veena members maintenance`");
-		add_notice(v, "maintenance", buf_cstr(&text));
+		add_notice(v, SVC_REASON_MAINTENANCE, buf_cstr(&text));
 	}
 	buf_fini(&text);
 }
@@ -388,7 +350,7 @@ static void check_pauses(struct verdict *v, struct store_txn *txn)
 		const char *name = policy_kind_name(kinds[i]);
 
 		if (fsm_get_pause(txn, kinds[i], fsm_steady_ms(v->svc->shared->fsm), v->arena, &p) == 0)
-			add_notice(v, "policy_paused",
+			add_notice(v, SVC_REASON_POLICY_PAUSED,
 			           arena_printf(v->arena, "the %s policy is paused; run `veena control resume %s`",
 			                        name, name));
 	}
@@ -405,15 +367,14 @@ static void check_server_stop(struct verdict *v, uint32_t at)
 		left += i != at && servers[i].voter && v->states[i] == HEALTHY &&
 		        !fsm_in_maintenance(fsm_members_find(v->members, str_of(servers[i].name)));
 	if (left < majority(v))
-		add_reason(v, CRITICAL, "quorum_at_risk", NULL,
-		           arena_printf(v->arena,
-		                        "a quorum needs %" PRIu32 " healthy voter%s, and %" PRIu32 " would remain",
-		                        majority(v), majority(v) == 1 ? "" : "s", left));
+		add_with_severity(
+		    v, SVC_CRITICAL, "quorum_at_risk", NULL,
+		    arena_printf(v->arena, "a quorum needs %" PRIu32 " healthy voter%s, and %" PRIu32 " would remain",
+		                 majority(v), majority(v) == 1 ? "" : "s", left));
 	/* A promotion changes the size of the quorum. */
 	for (uint32_t i = 0; i < v->st.conf.count; i++) {
 		if (servers[i].staged && v->states[i] != DOWN)
-			add_reason(v, DEGRADED, "server_joining", servers[i].name,
-			           describe_joining(v, servers[i].name));
+			add_reason(v, SVC_REASON_SERVER_JOINING, servers[i].name, describe_joining(v, servers[i].name));
 	}
 }
 
@@ -429,41 +390,37 @@ static int check_stop(struct verdict *v, struct store_txn *txn, struct str id)
 
 	memset(v->reasons, 0, sizeof(v->reasons));
 	if (v->stale)
-		add_reason(v, CRITICAL, "stale", NULL,
-		           arena_printf(v->arena, "%s is not in sync with a leader", v->st.id));
+		add_with_severity(v, SVC_CRITICAL, "stale", NULL,
+		                  arena_printf(v->arena, "%s is not in sync with a leader", v->st.id));
 	if (at >= 0 && v->st.conf.servers[at].voter)
 		check_server_stop(v, (uint32_t)at);
 	for (unsigned i = 0; i < STOP_RISK_COUNT; i++) {
 		if (impact[i].count > 0)
-			add_reason(v, CRITICAL, svc_stop_risk_code(i), NULL,
-			           svc_describe_stop_risk(i, &impact[i], v->arena));
+			add_with_severity(v, SVC_CRITICAL, svc_stop_risk_code(i), NULL,
+			                  svc_describe_stop_risk(i, &impact[i], v->arena));
 	}
 	return rc;
 }
 
 /* ---- the response ---- */
 
-/* These name a faulty part, and explain most other reasons. Each can also be the cause of those after it. */
-static const char *const causes[] = { "disk_slow",       "server_down",        "members_down", "broker_fault",
-	                              "replica_stalled", "leader_unreachable", "move_stalled", "shard_failed" };
-
-static size_t rank_of(const struct reason *r)
+static unsigned rank_of(const struct reason *r)
 {
-	size_t rank = 0;
-
-	while (rank < ARRAY_LEN(causes) && !str_is(r->code, causes[rank]))
-		rank++;
-	return rank;
+	return r->info && r->info->rank ? r->info->rank : SVC_REASON_COUNT;
 }
 
-static void put_reason(struct json_writer *w, const struct reason *r, enum severity severity)
+static void put_reason(struct json_writer *w, const struct reason *r, enum svc_severity severity)
 {
 	json_begin_object(w);
 	json_field_str(w, "code", r->code);
-	json_field_cstr(w, "severity", severity_names[severity]);
+	json_field_cstr(w, "severity", svc_severity_names[severity]);
 	json_field_str(w, "message", r->message);
 	if (r->server)
 		json_field_cstr(w, "server", r->server);
+	if (r->info) {
+		json_field_cstr(w, "scope", r->info->scope);
+		json_field_cstr(w, "remedy", r->info->remedy);
+	}
 	json_end_object(w);
 }
 
@@ -472,8 +429,8 @@ static void put_reasons(struct json_writer *w, const struct verdict *v)
 {
 	json_key(w, "reasons");
 	json_begin_array(w);
-	for (size_t rank = 0; rank <= ARRAY_LEN(causes); rank++)
-		for (enum severity severity = 0; severity < SEVERITY_COUNT; severity++)
+	for (unsigned rank = 1; rank <= SVC_REASON_COUNT; rank++)
+		for (enum svc_severity severity = 0; severity < SVC_SEVERITY_COUNT; severity++)
 			for (const struct reason *r = v->reasons[severity]; r; r = r->next)
 				if (rank_of(r) == rank)
 					put_reason(w, r, severity);
@@ -538,7 +495,7 @@ static int put_without(struct json_writer *w, struct verdict *v, struct store_tx
 	json_key(w, "without");
 	json_begin_object(w);
 	json_field_str(w, "id", id);
-	json_field_bool(w, "safe", !v->reasons[CRITICAL] && !v->reasons[DEGRADED]);
+	json_field_bool(w, "safe", !v->reasons[SVC_CRITICAL] && !v->reasons[SVC_DEGRADED]);
 	put_reasons(w, v);
 	json_end_object(w);
 	return rc;
@@ -569,14 +526,17 @@ int svc_health_get(struct svc *s, struct store_txn *txn, const struct svc_reques
 	check_maintenance(&v);
 	check_pauses(&v, txn);
 	if (svc_hold_is_precaution(s, txn))
-		add_notice(&v, "deletions_held",
+		add_notice(&v, SVC_REASON_DELETIONS_HELD,
 		           "brokers keep any data of unknown topic ids, and none has reported any; see `veena recovery "
 		           "status`");
 	rc = svc_each_alarm(s, txn, v.members, add_alarm, &v);
 	if (v.st.cluster_id != 0)
 		hex64(cluster_id, v.st.cluster_id);
 	json_begin_object(&w);
-	json_field_cstr(&w, "status", v.reasons[CRITICAL] ? "critical" : v.reasons[DEGRADED] ? "degraded" : "healthy");
+	json_field_cstr(&w, "status",
+	                v.reasons[SVC_CRITICAL]   ? "critical"
+	                : v.reasons[SVC_DEGRADED] ? "degraded"
+	                                          : "healthy");
 	json_field_cstr(&w, "node", v.st.id);
 	json_field_cstr(&w, "cluster_id", cluster_id);
 	json_field_cstr(&w, "leader", v.st.leader);

@@ -14,6 +14,7 @@
 #include "fsm/serving/losses.h"
 #include "fsm/serving/serving.h"
 #include "fsm/serving/withheld.h"
+#include "service/describe/condition.h"
 #include "service/members/remedy.h"
 #include "service/partitions/assignments.h"
 #include "service/partitions/moves.h"
@@ -361,12 +362,12 @@ static bool explain_copies(struct why *y)
 		         STR_ARG(id));
 		return true;
 	}
-	if (y->set.count == 0 || (int64_t)y->set.count >= y->copies_wanted)
+	if (y->set.count == 0 || (int64_t)y->set.count >= y->facts->options.replicas)
 		return false;
 	y->code = "copies_missing";
 	ask(y, POLICY_REBALANCE);
 	snprintf(y->reason, sizeof(y->reason), "the partition has %zu of %" PRId64 " replicas", y->set.count,
-	         y->copies_wanted);
+	         y->facts->options.replicas);
 	why_set_next(y, POLICY_REBALANCE,
 	             somebody_receives(y, true) ? "the rebalance adds a replica, if max_moves and the layout allow one"
 	                                        : "start or uncordon another member, and a replica will be added");
@@ -382,6 +383,8 @@ static void explain_cause(struct why *y)
 		if (kind >= POLICY_KIND_COUNT || !why_find_decision(y, (enum policy_kind)kind, y->cause.index) ||
 		    !y->word.reason[0])
 			snprintf(y->reason, sizeof(y->reason), "%s", y->cause_text);
+		else if (kind == POLICY_FAILOVER) /* The old leader may have recovered since. */
+			snprintf(y->reason, sizeof(y->reason), "at its last change of leader: %.400s", y->word.reason);
 	} else if (!why_find_decision(y, POLICY_PLACEMENT, fsm_index_of_version(y->txn, y->o.version))) {
 		snprintf(y->reason, sizeof(y->reason), "the cause of its last change was not recorded");
 	}
@@ -419,9 +422,12 @@ void why_explain_placed(struct why *y)
 
 static void put(const struct why *y, const char *state, struct json_writer *w)
 {
+	const struct fsm_member *blocker = fsm_members_find_any(y->facts->members, y->blocker);
+
 	json_begin_object(w);
 	json_field_u64(w, "partition", y->partition);
 	json_field_cstr(w, "state", state);
+	svc_write_condition(w, "condition", svc_partition_condition(y->facts, y->partition, &y->set));
 	if (y->since_ms)
 		json_field_u64(w, "since", y->since_ms / 1000);
 	json_field_cstr(w, "code", y->code);
@@ -439,6 +445,8 @@ static void put(const struct why *y, const char *state, struct json_writer *w)
 	if (y->word.id[0])
 		json_field_cstr(w, "decision_id", y->word.id);
 	json_field_cstr(w, "next", y->next);
+	if (blocker)
+		svc_write_condition(w, "blocker_condition", svc_member_condition(y->svc, y->txn, blocker));
 	if (y->cause_text)
 		svc_put_cause(w, &y->cause, y->cause_text);
 	svc_put_violations(w, y->layout, y->partition, &y->set, &y->svc->arena);
@@ -519,8 +527,7 @@ int svc_why_get(struct svc *s, struct store_txn *txn, const struct svc_request *
 {
 	struct json_writer w = { .out = &a->body };
 	const struct fsm_members *members;
-	struct topic_extra extra = { 0 };
-	struct arena scratch = { 0 };
+	struct svc_topic_facts facts;
 	struct fsm_topic t;
 	struct err e;
 	int rc = fsm_get_topic(txn, rq->topic, &t);
@@ -536,10 +543,7 @@ int svc_why_get(struct svc *s, struct store_txn *txn, const struct svc_request *
 		         t.partition_count - 1);
 		return 0;
 	}
-	if (t.replicated) {
-		rc = fsm_get_topic_extra(txn, t.name, &scratch, &extra);
-		arena_fini(&scratch);
-	}
+	rc = svc_topic_facts_read(s, txn, &t, &facts);
 	members = t.stateless ? members->workers : members;
 	struct svc_layout_facts layout = { .members = members };
 
@@ -555,7 +559,7 @@ int svc_why_get(struct svc *s, struct store_txn *txn, const struct svc_request *
 			         .members = members,
 			         .topic = &t,
 			         .partition = p,
-			         .copies_wanted = extra.replicas,
+			         .facts = &facts,
 			         .layout = &layout };
 
 		if (rq->partition < 0 || rq->partition == (int64_t)p)

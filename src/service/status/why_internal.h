@@ -16,7 +16,7 @@ struct why {
 	uint32_t partition;
 	struct fsm_owner o;
 	struct fsm_replicas set;
-	int64_t copies_wanted; /* by the topic */
+	const struct svc_topic_facts *facts;
 	const struct svc_layout_facts *layout;
 	struct fsm_cause cause;
 	const char *cause_text;   /* NULL if the cause is not known */

@@ -175,6 +175,7 @@ static const struct {
 	{ 151, "logs lost", "member logs{topic topic_id? partition}" },
 	{ 152, "loss accept", "topic topic_id? partition" },
 	{ 153, "policy push", "version kinds lib? author note? params? settings? replaced_settings? engines?" },
+	{ 154, "server change", "id action" },
 };
 
 static void describe(const struct record_type *t, struct buf *out)

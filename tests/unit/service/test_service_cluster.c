@@ -122,8 +122,9 @@ static void test_server_is_added(void **state)
 	assert_int_equal(a.count, 0);
 	add_member("n3", true);
 	turn();
+	commit_one(); /* The entry that names the actor. */
 	assert_answer(&a, 201, "");
-	assert_int_equal(a.index, world.index);
+	assert_int_equal(a.index, world.index - 1);
 	assert_string_equal(
 	    a.body, "{\"id\":\"n4\",\"cluster_addr\":\"node4.example:7943\",\"voter\":false,\"staged\":true}\n");
 }

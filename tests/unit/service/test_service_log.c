@@ -315,9 +315,12 @@ static void test_other_kinds(void **state)
 	e[4].len = 20;
 	read_log(NULL, true, 1, 100);
 	answer_history(0, 512);
-	assert_holds(&a, "{\"index\":2,\"term\":2,\"kind\":\"noop\"},");
-	assert_holds(&a, "\"kind\":\"config\",\"servers\":[{\"id\":\"n1\",\"cluster_addr\":\"a:1\",\"voter\":true}]},");
-	assert_holds(&a, "{\"index\":4,\"term\":2,\"kind\":\"command\"}]");
+	assert_holds(
+	    &a, "{\"index\":2,\"term\":2,\"kind\":\"noop\",\"change\":{\"subject\":\"\",\"text\":\"leader elected");
+	assert_holds(
+	    &a, "\"kind\":\"config\",\"servers\":[{\"id\":\"n1\",\"cluster_addr\":\"a:1\",\"voter\":true}],\"change\"");
+	assert_holds(&a, "{\"index\":4,\"term\":2,\"kind\":\"command\",\"change\":{\"subject\":\"\",\"text\":\"a "
+	                 "change of a newer release");
 	buf_fini(&bytes);
 }
 

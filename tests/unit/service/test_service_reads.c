@@ -182,7 +182,7 @@ static void test_assignments_of_a_topic(void **state)
 
 	snprintf(want, sizeof(want),
 	         "\"partition\":0,\"state\":\"moving\",\"owner_id\":\"n1\",\"target_id\":\"n2\","
-	         "\"move_id\":%d,\"version\":%d}",
+	         "\"move_id\":%d,\"version\":%d,\"condition\":{\"state\":\"moving\"",
 	         (int)placed + 1, (int)placed + 1);
 	assert_holds(&a, want);
 	assert_holds(&a, "\"partition\":1,\"state\":\"owner_dead\",\"owner_id\":\"dead1\"");

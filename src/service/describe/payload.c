@@ -1,0 +1,257 @@
+/* The payload tables are frozen with the short names that Narad gave them. They also mark the secrets (FIELD_SECRET).
+ */
+#include "service/describe/payload.h"
+
+#include <assert.h>
+#include <string.h>
+
+#include "base/mem.h"
+
+union payload {
+	uint64_t align;
+	unsigned char bytes[COMMAND_PAYLOAD_SIZE];
+};
+
+/* "short=long" of each key, by table; other keys are what they say. */
+static const struct {
+	const struct record_type *type;
+	const char *names;
+} long_names[] = {
+	{ &cmd_user_release_type, "u=username" },
+	{ &cmd_schema_put_type, "t=topic v=version s=schema" },
+	{ &cmd_create_link_type, "p=parent pi=parent_id e=epoch d=delay_ms o=offsets" },
+	{ &cmd_topic_create_with_type, "t=topic s=schema l=link" },
+	{ &cmd_topic_update_if_type, "t=topic x=expect_id" },
+	{ &cmd_topic_delete_if_type, "n=topic x=expect_id" },
+	{ &cmd_topic_name_type, "name=topic" },
+	{ &cmd_schema_put_if_type, "t=topic v=version s=schema x=expect_id" },
+	{ &cmd_child_attach_type, "p=parent c=child e=epoch d=delay_ms o=offsets" },
+	{ &cmd_child_detach_type, "p=parent c=child" },
+	{ &cmd_child_attach_if_type, "l=link pi=parent_id ci=child_id" },
+	{ &cmd_child_detach_if_type, "p=parent c=child pi=parent_id ci=child_id" },
+	{ &cmd_move_target_type, "t=topic p=partition g=target" },
+	{ &cmd_move_complete_type, "t=topic p=partition e=expected_owner g=target" },
+	{ &cmd_partition_place_type, "t=topic p=partition o=owner_id x=expect_id" },
+	{ &cmd_partition_prune_type, "t=topic p=partition" },
+	{ &cmd_member_dead_if_type, "h=observed" },
+	{ &cmd_user_password_type, "u=username t=updated_at_ms" },
+	{ &cmd_user_grants_type, "u=username g=grants t=updated_at_ms" },
+};
+
+static struct str long_name(const struct record_type *type, struct str key)
+{
+	const char *p = "";
+
+	for (size_t i = 0; type && i < ARRAY_LEN(long_names); i++) {
+		if (long_names[i].type == type)
+			p = long_names[i].names;
+	}
+	while (*p) {
+		const char *eq = strchr(p, '=');
+		size_t len = strcspn(eq + 1, " ");
+
+		if ((size_t)(eq - p) == key.len && memcmp(p, key.p, key.len) == 0)
+			return (struct str){ eq + 1, len };
+		p = eq + 1 + len;
+		p += strspn(p, " ");
+	}
+	return key;
+}
+
+#define DEPTH_MAX 16 /* deeper than any table */
+
+/* A walk over a payload: writes it (w set), or looks for a topic's name. */
+struct walk {
+	struct json_writer *w;
+	struct str topic; /* p NULL: none is looked for */
+	bool found;
+	bool names_topic; /* the key at hand does */
+	size_t depth;
+	struct {
+		const struct record_type *type; /* of the object at this depth; NULL: a map */
+		const struct record_type *sub;  /* of the objects below the key at hand */
+	} stack[DEPTH_MAX];
+};
+
+static void on_begin_object(void *arg, size_t count)
+{
+	struct walk *k = arg;
+	const struct record_type *type = k->stack[k->depth].sub;
+
+	(void)count;
+	assert(k->depth + 1 < DEPTH_MAX);
+	k->depth++;
+	k->stack[k->depth].type = type;
+	k->stack[k->depth].sub = NULL;
+	if (k->w)
+		json_begin_object(k->w);
+}
+
+static void on_end_object(void *arg)
+{
+	struct walk *k = arg;
+
+	k->depth--;
+	if (k->w)
+		json_end_object(k->w);
+}
+
+static void on_begin_array(void *arg, size_t count)
+{
+	(void)count;
+	if (((struct walk *)arg)->w)
+		json_begin_array(((struct walk *)arg)->w);
+}
+
+static void on_end_array(void *arg)
+{
+	if (((struct walk *)arg)->w)
+		json_end_array(((struct walk *)arg)->w);
+}
+
+/* A remote link's topic is one of another cluster. */
+static bool is_topic_key(const struct record_type *type, struct str key)
+{
+	if (type == &remote_link_type)
+		return false;
+	return str_is(key, "topic") || str_is(key, "parent") || str_is(key, "child") || str_is(key, "stub") ||
+	       (type == &topic_type && str_is(key, "name"));
+}
+
+static void on_key(void *arg, struct str key)
+{
+	struct walk *k = arg;
+	const struct record_type *type = k->stack[k->depth].type;
+	const struct field *f = type ? record_field(type, key) : NULL;
+	const struct str name = long_name(type, key);
+
+	k->stack[k->depth].sub = f ? f->sub : NULL;
+	k->names_topic = is_topic_key(type, name);
+	if (k->w)
+		json_key_str(k->w, name);
+}
+
+static void on_str(void *arg, struct str s)
+{
+	struct walk *k = arg;
+
+	if (k->names_topic && k->topic.p && str_eq(s, k->topic))
+		k->found = true;
+	if (k->w)
+		json_put_str(k->w, s);
+}
+
+/* What is no secret and kept as bytes is a schema's document. */
+static void on_bytes(void *arg, struct str bytes)
+{
+	struct walk *k = arg;
+
+	if (!k->w)
+		return;
+	if (utf8_valid(bytes.p, bytes.len))
+		json_put_str(k->w, bytes);
+	else
+		json_put_base64(k->w, bytes);
+}
+
+static void on_json(void *arg, struct str doc)
+{
+	if (((struct walk *)arg)->w)
+		json_put_doc(((struct walk *)arg)->w, doc);
+}
+
+static void on_bool(void *arg, bool v)
+{
+	if (((struct walk *)arg)->w)
+		json_put_bool(((struct walk *)arg)->w, v);
+}
+
+static void on_i64(void *arg, int64_t v)
+{
+	if (((struct walk *)arg)->w)
+		json_put_i64(((struct walk *)arg)->w, v);
+}
+
+static void on_u64(void *arg, uint64_t v)
+{
+	if (((struct walk *)arg)->w)
+		json_put_u64(((struct walk *)arg)->w, v);
+}
+
+static void on_null(void *arg)
+{
+	if (((struct walk *)arg)->w)
+		json_put_null(((struct walk *)arg)->w);
+}
+
+static void walk_payload(struct walk *k, const struct record_type *type, const void *rec)
+{
+	static const struct record_visitor visitor = {
+		.begin_object = on_begin_object,
+		.end_object = on_end_object,
+		.begin_array = on_begin_array,
+		.end_array = on_end_array,
+		.name = on_key,
+		.key = on_key,
+		.put_str = on_str,
+		.put_bytes = on_bytes,
+		.put_json = on_json,
+		.put_bool = on_bool,
+		.put_i64 = on_i64,
+		.put_u64 = on_u64,
+		.put_null = on_null,
+	};
+
+	k->stack[0].sub = type;
+	record_visit(type, rec, RECORD_PUBLIC, &visitor, k);
+}
+
+/* Format 2 nested a registration's fields in `member`, and a partition's in `at`. Readers written for 0.1.0 expect them
+ * directly in `args`, so they appear in both places. */
+static void put_nested_fields(struct json_writer *w, const struct record_type *top, const struct record_type *type,
+                              const void *rec)
+{
+	for (const struct field *f = type->fields; f < type->fields + type->count; f++) {
+		const struct record_type one = { type->name, f, 1, type->size };
+		const void *nested = f->kind == FIELD_RECORD ? (const char *)rec + f->offset : NULL;
+
+		if (f->kind == FIELD_RECORD_PTR)
+			memcpy(&nested, (const char *)rec + f->offset, sizeof(nested));
+		if (nested && str_in_words(field_name(f), "member at"))
+			put_nested_fields(w, top, f->sub, nested);
+		else if (type != top && !record_field(top, field_name(f)))
+			record_write_json_fields(&one, rec, RECORD_PUBLIC, w);
+	}
+}
+
+struct str svc_payload_json(const struct entry_command *c, struct arena *arena)
+{
+	const struct command_info *info = command_info(c->type);
+	struct buf json = { 0 };
+	struct json_writer w = { .out = &json };
+	union payload payload;
+
+	if (!info || entry_command_read(c, arena, &payload, NULL) != 0)
+		return STR_LIT("");
+	walk_payload(&(struct walk){ .w = &w }, info->payload, &payload);
+	if (c->type > CMD_MIGRATE) {
+		json.len--; /* Reopen the object. */
+		put_nested_fields(&w, info->payload, info->payload, &payload);
+		json_end_object(&w);
+	}
+	const struct str kept = arena_str(arena, (struct str){ (const char *)json.data, json.len });
+
+	buf_fini(&json);
+	return kept;
+}
+
+bool svc_payload_names_topic(const struct entry_command *c, struct str topic, struct arena *arena)
+{
+	const struct command_info *info = command_info(c->type);
+	struct walk k = { .topic = topic };
+	union payload payload;
+
+	if (info && entry_command_read(c, arena, &payload, NULL) == 0)
+		walk_payload(&k, info->payload, &payload);
+	return k.found;
+}

@@ -1,0 +1,105 @@
+/* Descriptions of log entries: the table is complete, and users' text stays text. */
+#include <setjmp.h>
+#include <stdarg.h>
+#include <stddef.h>
+#include <stdint.h>
+#include <string.h>
+
+#include <cmocka.h>
+
+#include "base/mem.h"
+#include "base/rand.h"
+#include "service/describe/change.h"
+#include "service/describe/template.h"
+
+#define ARGS "{\"a\":{\"b\":\"[{c}]\\\"\",\"gone\":null},\"c\":0,\"no\":false,\"ms\":5400000,\"list\":[\"x\",\"y\"]}"
+
+static void test_every_command_has_a_row(void **state)
+{
+	(void)state;
+	for (unsigned type = 1; type <= COMMAND_MAX; type++) {
+		if (command_info(type) && !svc_command_is_described(type))
+			fail_msg("changes.def has no row for the command \"%s\"", command_info(type)->name);
+	}
+}
+
+static void test_templates(void **state)
+{
+	static const char *const cases[][2] = {
+		{ "is {a.b}.", "is [{c}]\"." },
+		{ "{a:keys} and {list}", "b, gone and x, y" },
+		{ "{a.gone}", "(removed)" },
+		{ "{ms:ms} {ms:s} {c:ms}", "90m 1500h forever" },
+		{ "[c={c}][ no={no}][ {c} {missing.field}][{list:if}!]", "c=0!" },
+	};
+	struct arena arena = { 0 };
+	struct buf out = { 0 };
+
+	(void)state;
+	for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
+		buf_clear(&out);
+		svc_template_fill(cases[i][0], STR_LIT(ARGS), &arena, &out);
+		assert_string_equal(buf_cstr(&out), cases[i][1]);
+	}
+	buf_fini(&out);
+	arena_fini(&arena);
+}
+
+/* Templates are constants, so random ones only have to stay within bounds, which the sanitizers check too. */
+static void test_malformed_templates(void **state)
+{
+	static const char alphabet[] = "{{}}[]:.abcs";
+	struct arena arena = { 0 };
+	struct buf out = { 0 };
+	struct rand rand;
+
+	(void)state;
+	rand_seed(&rand, 1);
+	for (int round = 0; round < 20000; round++) {
+		char template[13] = "";
+
+		for (size_t i = 0; i < sizeof(template) - 1; i++)
+			template[i] = alphabet[rand_below(&rand, sizeof(alphabet) - 1)];
+		buf_clear(&out);
+		svc_template_fill(template, (struct str){ ARGS, rand_below(&rand, sizeof(ARGS)) }, &arena, &out);
+		assert_in_range(out.len, 0, 4 * sizeof(ARGS));
+	}
+	buf_fini(&out);
+	arena_fini(&arena);
+}
+
+static void test_a_long_entry_is_summarised(void **state)
+{
+	struct arena arena = { 0 };
+	struct entry_builder b;
+	struct slab *entry;
+	struct err e;
+
+	(void)state;
+	entry_builder_init(&b);
+	for (uint32_t p = 0; p < 100; p++)
+		entry_builder_add(
+		    &b, CMD_PARTITION_PIN,
+		    &(struct cmd_partition_pin){ .topic = STR_LIT("t"), .partition = p, .pinned = p != 1 });
+	assert_int_equal(entry_builder_finish(&b, &(struct entry_header){ 0 }, &entry, &e), 0);
+	const struct svc_change change = svc_describe_proposal(entry, &arena);
+
+	assert_true(str_is(change.subject, "t/0"));
+	assert_true(str_is(change.text, "pin t/0; unpin t/1; pin t/2; and 97 more"));
+	assert_false(change.is_bookkeeping);
+	slab_unref(entry);
+	entry_builder_fini(&b);
+	arena_fini(&arena);
+}
+
+int main(void)
+{
+	const struct CMUnitTest tests[] = {
+		cmocka_unit_test(test_every_command_has_a_row),
+		cmocka_unit_test(test_templates),
+		cmocka_unit_test(test_malformed_templates),
+		cmocka_unit_test(test_a_long_entry_is_summarised),
+	};
+
+	return cmocka_run_group_tests(tests, NULL, NULL);
+}

@@ -3,88 +3,11 @@
 
 local browser = require "cluster.browser"
 local harness = require "cluster.harness"
+local Page = require "cluster.dashboard_page"
 
-local SHOTS = os.getenv("SHOTS")
 local BROKERS, TOPICS = 12, 52
 local MARKUP = "<img src=x> & <b>text</b>"
 local GIB = 1 << 30
-
--- ---- the page ----
-
-local Page = {}
-Page.__index = Page
-
--- Waits until an element's text, with its white space collapsed, contains `text`.
-function Page:sees(text, selector)
-	self.b:wait(text, [[const [text, selector] = arguments;
-		return document.querySelector(selector)?.innerText.replace(/\s+/g, " ").includes(text)]], text, selector or "body")
-end
-
-function Page:lacks(text)
-	assert.is_nil(self.b:run("return document.body.innerText"):find(text, 1, true), text)
-end
-
-function Page:loaded()
-	self.b:wait("all data", "return !document.querySelector('[aria-busy]')")
-end
-
-function Page:go(route, text)
-	self.b:run("location.hash = arguments[0]", "#/" .. route)
-	self:sees(text)
-end
-
-function Page:texts(selector)
-	return self.b:run("return [...document.querySelectorAll(arguments[0])].map((e) => e.innerText)", selector)
-end
-
--- Focuses a link or button and presses Enter.
-function Page:press(label)
-	self.b:wait(label, [[const found = [...document.querySelectorAll("main a, main button:enabled")]
-		.find((e) => [e.innerText, e.ariaLabel].includes(arguments[0]));
-		found?.focus(); return Boolean(found)]], label)
-	self.b:type(browser.ENTER)
-end
-
-function Page:confirm(label, meanwhile)
-	self:press(label)
-	local question = harness.eventually(30000, "the confirmation", function() return self.b:ask("GET", "/alert/text") end)
-	if meanwhile then meanwhile() end
-	self.b:ask("POST", "/alert/accept", "{}")
-	return question
-end
-
--- Presses the dialog's button once the preview has enabled it, and closes the dialog after the result.
-function Page:act(title, result)
-	self.b:wait(title, [[const found = document.querySelector("dialog .primary:enabled");
-		found?.focus(); return found?.innerText === arguments[0];]], title)
-	self.b:type(browser.ENTER)
-	self:sees(result, "dialog .good")
-	self.b:type(browser.ESCAPE)
-	self.b:wait("the dialog closes", "return !document.querySelector('dialog').open")
-end
-
-function Page:fill(selector, text)
-	self.b:wait(selector, "const e = document.querySelector(arguments[0]); e?.focus(); e?.select(); return !!e", selector)
-	self.b:devtools("Input.insertText", { text = text })
-end
-
--- Checks what every view must satisfy.
-function Page:inspect(name)
-	self:loaded()
-	assert.same({}, self.b:run([[return [...document.querySelectorAll("main img"),
-		...document.body.innerText.matchAll(/undefined|NaN|\[object/g)].map(String)]]))
-	self.b:look { width = 390 }
-	assert.same({}, self.b:run([[return [...document.querySelectorAll("html, .card")]
-		.filter((e) => e.scrollWidth > e.clientWidth).map((e) => e.innerText.slice(0, 40))]]), name .. " overflows")
-	assert.same({}, self.b:run([[return [...document.querySelectorAll("td button")]
-		.filter((e) => e.getBoundingClientRect().right > e.closest(".scroll").getBoundingClientRect().right)
-		.map((e) => e.innerText)]]), name .. " hides a button")
-	if SHOTS then
-		self.b:shot(("%s/%s-narrow.png"):format(SHOTS, name), { width = 390, dark = true })
-		self.b:shot(("%s/%s.png"):format(SHOTS, name), { width = 1200 })
-	end
-	self.b:look { width = 1200 }
-end
 
 -- ---- the cluster ----
 
@@ -125,7 +48,7 @@ end
 -- ---- the steps, which share one cluster and one browser ----
 
 local function browse_members(page)
-	page.b:type(browser.TAB:rep(3) .. browser.ENTER) -- the logo, Overview, Members
+	page.b:type(browser.TAB:rep(4) .. browser.ENTER) -- the logo, Overview, Map, Members
 	page:sees("230.0 GiB 23%")
 	assert.same({ "rack r1", "rack r2", "rack r3", "No rack" }, page:texts("h2"))
 	local first_rack = ".members .card:first-child td a"
@@ -166,10 +89,11 @@ local function browse_topics(page)
 	page:press(page:texts("td a")[1])
 	page:sees("logs/59")
 	page:go("log?topic=logs", "admin")
-	page:sees("admin logs Create topic", "tbody tr:only-child")
-	page:go("log", "Heartbeats are hidden")
+	page:sees("admin logs create topic: logs with partitions=60", "tbody tr:only-child")
+	page:go("log", "events-50")
 	page:sees("admin", "tbody tr:nth-child(40)")
-	page:lacks("roker heartbeat")
+	page:lacks("heartbeat")
+	page:go("log?show=all", "heartbeat of broker-1")
 end
 
 local function change_policy(page, leader)
@@ -180,8 +104,9 @@ local function change_policy(page, leader)
 	page:fill("[name=add]", "3")
 	page:press("Simulate")
 	page:sees("Replicas before 20 to 21 per member")
-	assert.same({ true, false }, page.b:run([[return [...document.querySelectorAll("svg")].slice(0, 2)
-		.map((svg) => [...svg.children].slice(-3).every((bar) => bar.getAttribute("height") === "0"))]]))
+	page:sees("↑", "figure:nth-child(1) .leaving")
+	page:sees("↓", "figure:nth-child(2) [data-member=new-1] .arriving")
+	assert.same({}, page:texts("figure:nth-child(1) [data-member=new-1] .cell"))
 	page:inspect("preview")
 	assert.same({}, versions())
 	page:fill("[name=note]", MARKUP)
@@ -235,7 +160,7 @@ local function preview_placement(page, c)
 		:format(os.getenv("VEENA") or "build/veena", c:leader().http_port, path)))
 	local _, input = next(page.b:ask("POST", "/element", { using = "css selector", value = "[type=file]" }))
 	page.b:ask("POST", "/element/" .. input .. "/value", { text = path })
-	page:sees("new-1", ".axis")
+	page:sees("new-1", ".maps")
 end
 
 -- For every pair of short texts, the diff must reproduce both.
@@ -349,23 +274,25 @@ local function operate_moves(page, leader)
 end
 
 local function read_log(page, leader, sessions)
+	local a = leader:get("/v1/assignments?owner=broker-3", 200).json.assignments[1]
+	local starting = { topic = a.topic, topic_id = a.topic_id, partition = a.partition, state = "starting" }
 	for i = 1, 2 * TOPICS do
-		leader:post("/v1/cluster/members/broker-3/faults", { sequence = i, broker = i % 2 == 1 and "disk" or nil }, 200,
-			sessions["broker-3"])
+		leader:post("/v1/cluster/members/broker-3/faults", { sequence = i, replicas = i % 2 == 1 and { starting } or nil },
+			200, sessions["broker-3"])
 	end
 	for _, node in ipairs(leader.cluster.nodes) do node:post("/v1/barrier", "{}", 200) end
-	page:go("log", "updates from and about brokers")
-	page:sees("admin broker-2 Cordon member")
+	page:go("log", "admin broker-2 cordon broker-2")
+	page:lacks("reports the state")
 	page:inspect("log")
 	page:fill("[aria-label^='Exact user']", "nobody")
 	page:sees("No changes")
 	page:fill("[aria-label^='Exact user']", "admin")
-	page:sees("liveness Pause policy: network work")
-	page:sees("rebalance Change policy")
+	page:sees("liveness pause liveness")
+	page:sees("rebalance policy push: rebalance")
 end
 
 local function lack_replicas(page, leader, sessions)
-	for i, state in ipairs { "degraded", "below minimum" } do
+	for i, state in ipairs { "under replicated", "below min in sync" } do
 		local name = "short" .. i
 		leader:post("/v1/topics", { name = name, partitions = 1, replicas = 2, min_in_sync = i }, 201)
 		local a = leader:get("/v1/topics/" .. name .. "/partitions/0", 200).json
@@ -413,7 +340,7 @@ local function lose_quorum(page, survivor, url)
 	page:sees("Topics 52 Partitions 222")
 	page:sees("Cannot show decisions")
 	page:inspect("no-quorum")
-	page:go("members", "unreachable")
+	page:go("members", "server down")
 	page:go("topics/shop.orders", "shop.orders/11")
 	survivor:kill()
 	page:sees("Disconnected")

@@ -1,6 +1,5 @@
 // Build elements and update the page. Strings become text nodes or attribute values, and are never parsed as markup.
 
-const SVG_TAGS = new Set(["svg", "rect", "title"]);
 const HANDLERS = ["onclick", "oninput", "onchange"];
 
 /** @typedef {(event: {target: HTMLInputElement}) => unknown} Handler */
@@ -15,6 +14,15 @@ function append(parent, child) {
   else parent.append(child instanceof Node ? child : child === false ? "" : String(child ?? ""));
 }
 
+/**
+ * The content security policy forbids the attribute `style`, but not the property.
+ * @param {Element} element @param {string} name @param {string} value
+ */
+function setAttribute(element, name, value) {
+  if (name === "style" && element instanceof HTMLElement) element.style.cssText = value;
+  else element.setAttribute(name, value);
+}
+
 /** @param {Element} element */
 const isField = (element) => element.matches("input:not([type=file], [type=checkbox]), select, textarea");
 
@@ -24,13 +32,11 @@ const isField = (element) => element.matches("input:not([type=file], [type=check
  * @param {Child[]} children
  */
 export function h(tag, attributes, ...children) {
-  const element = SVG_TAGS.has(tag)
-    ? document.createElementNS("http://www.w3.org/2000/svg", tag)
-    : document.createElement(tag);
+  const element = document.createElement(tag);
   append(element, children);
   for (const [name, value] of Object.entries(attributes)) {
     if (HANDLERS.includes(name) || (name === "value" && isField(element))) Reflect.set(element, name, value);
-    else if ((value ?? false) !== false) element.setAttribute(name, value === true ? "" : String(value));
+    else if ((value ?? false) !== false) setAttribute(element, name, value === true ? "" : String(value));
   }
   return element;
 }
@@ -42,7 +48,7 @@ function updateElement(old, next) {
     if (!next.hasAttribute(name) && name !== "open") old.removeAttribute(name);
   }
   for (const { name, value } of next.attributes) {
-    if (old.getAttribute(name) !== value) old.setAttribute(name, value);
+    if (old.getAttribute(name) !== value) setAttribute(old, name, value);
   }
   for (const name of HANDLERS) Reflect.set(old, name, Reflect.get(next, name));
   updateChildren(old, next);

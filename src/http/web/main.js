@@ -6,6 +6,7 @@ import { renderDialog } from "./dialog.js";
 import { byId, h, show } from "./dom.js";
 import { count } from "./format.js";
 import { logView } from "./log.js";
+import { mapView } from "./map.js";
 import { membersView, memberView } from "./members.js";
 import { movesView } from "./moves.js";
 import { overviewView } from "./overview.js";
@@ -22,6 +23,7 @@ const STALE_AFTER_MS = 5000;
 /** @type {{path: string, title: string, views: ((...args: string[]) => Child)[]}[]} views by number of arguments */
 const SECTIONS = [
   { path: "", title: "Overview", views: [overviewView] },
+  { path: "map", title: "Map", views: [mapView] },
   { path: "members", title: "Members", views: [membersView, memberView] },
   { path: "topics", title: "Topics", views: [topicsView, topicView, partitionView] },
   { path: "partitions", title: "Partitions", views: [partitionsView] },

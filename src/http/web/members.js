@@ -1,7 +1,7 @@
 // The members grouped by rack, and one member with its replicas.
 
 import { cordon, drain, maintenance } from "./actions.js";
-import { use, useHealth, useSiteTag } from "./api.js";
+import { use, useSiteTag } from "./api.js";
 import { recentDecisions } from "./decisions.js";
 import { actionButton } from "./dialog.js";
 import { h } from "./dom.js";
@@ -10,8 +10,8 @@ import { drainProgress } from "./moves.js";
 import { partitionList } from "./partitions.js";
 import { currentQuery, href, hrefWith } from "./route.js";
 import {
-  badge, bar, card, empty, facts, failure, heading, inline, link, loaded, memberLink, muted, notice, pairs, searchBox,
-  selector, sortRows, table,
+  badge, bar, card, conditionBadge, empty, facts, failure, heading, inline, link, loaded, memberLink, muted, notice,
+  pairs, searchBox, selector, sortRows, table,
 } from "./widgets.js";
 
 const ROWS_SHOWN = 120; // Shared by the groups, each of which links to its full list.
@@ -20,46 +20,32 @@ const DISK_WARNING = 0.85;
 const UNGROUPED = "(none)";
 
 /** @param {Api.Member} m */
-const isDown = (m) => m.status !== "alive" || (m.broker_status ?? "active") !== "active" || Boolean(m.fault);
-
-/** @param {Api.Member} m */
-function statusText({ status, broker_status: broker = "active", fault }) {
-  if (status !== "alive") return status;
-  if (broker !== "active") return `broker ${broker}`;
-  return fault === "down" ? "silent" : fault ? "not serving" : status;
-}
-
-/** Without a quorum, no leader marks a stopped server dead. @param {Api.Member} m */
-const isUnreachable = (m) => useHealth().data?.servers.some(({ id, state }) => id === m.id && state === "down");
+const isDown = (m) => m.condition?.level === "error";
 
 /** Problems sort first. @param {Api.Member} m */
-const rank = (m) => (isDown(m) ? 0 : m.draining || m.maintenance ? 1 : 2);
+const rank = (m) => ["error", "warning", "info", "ok"].indexOf(m.condition?.level ?? "warning");
 
 /** @param {Api.Member} m */
 function maintenanceBadge(m) {
   /** @type {import("./api.js").Resource<{members: {id: string, leads: number}[]}>} */
   const { data } = use(["cluster", "maintenance"]);
   const leads = isDown(m) ? undefined : data?.members.find(({ id }) => id === m.id)?.leads;
-  return [badge("info", "maintenance"), leads !== undefined && badge(leads ? "warn" : "good", leads ? "handing over" : "ready")];
-}
-
-/** @param {Api.Member} m */
-function restrictionBadge({ withheld, delayed, avoided, cordoned, placeable, maintenance: grant }) {
-  if (withheld?.leadership) return badge("warn", withheld.in_sync ? "set aside" : "demoted");
-  if (delayed || avoided) return badge("warn", delayed ? "delayed" : "avoided");
-  return cordoned ? badge("plain", "cordoned") : !placeable && !grant && badge("plain", "not placeable");
+  return leads !== undefined && badge(leads ? "warn" : "good", leads ? "handing over" : "ready");
 }
 
 /** @param {Api.Member} m */
 const drainBadge = ({ drain: d, decommission_blocked: blocked }) => (blocked?.length ? badge("bad", "drain blocked")
-  : badge("warn", d?.replicas_total ? `draining ${percent(1 - d.replicas_left / d.replicas_total)}` : "draining"));
+  : d && d.replicas_total > 0 && muted(`${percent(1 - d.replicas_left / d.replicas_total)} drained`));
+
+/** A more serious condition does not hide what an operator has set. @param {Api.Member} m */
+const operatorBadges = ({ condition, draining, maintenance: grant, cordoned }) =>
+  Object.entries({ draining, maintenance: grant, cordoned })
+    .map(([state, isSet]) => isSet && state !== condition?.state && badge("plain", state));
 
 /** @param {Api.Member} m */
-const statusBadges = (m) => inline(
-  !isDown(m) && isUnreachable(m) ? badge("bad", "unreachable") :
-    badge(isDown(m) ? "bad" : "good", statusText(m)),
-  m.ready === false && badge("warn", "not ready"),
-  m.draining && drainBadge(m), m.maintenance && maintenanceBadge(m), restrictionBadge(m));
+const statusBadges = (m) => inline(conditionBadge(m.condition), operatorBadges(m),
+  m.ready === false && badge("warn", "not ready"), m.draining && drainBadge(m), m.maintenance && maintenanceBadge(m),
+  !m.placeable && m.condition?.level === "ok" && badge("plain", "not placeable"));
 
 /** As in placement, a label stands in for a missing tag. @param {Api.Member} m @param {string} tag */
 const groupOf = (m, tag) => [m.tags, m.labels].find((map) => Object.hasOwn(map, tag))?.[tag] ?? "";
@@ -106,7 +92,8 @@ function groupMembers(members, tag) {
   const groups = new Map();
   for (const m of [...members].sort((a, b) => rank(a) - rank(b) || natural(a.id, b.id))) {
     const name = groupOf(m, tag);
-    const text = [m.id, m.addr, m.status, ...Object.entries(m.tags).map((pair) => pair.join("="))].join(" ");
+    const text = [m.id, m.addr, m.status, m.condition?.state, ...Object.entries(m.tags).map((pair) => pair.join("="))]
+      .join(" ");
     if (!text.toLowerCase().includes(q.trim().toLowerCase()) || (only && only !== `${tag}=${name}`)) continue;
     if (!groups.has(name)) groups.set(name, []);
     groups.get(name)?.push(m);
@@ -156,6 +143,7 @@ const describeGrant = ({ author, reason, until }) =>
 /** @param {Api.Member} m */
 function memberDetails(m) {
   const load = useLoad();
+  const { topic } = currentQuery();
   const stats = load.byMember.get(m.id);
   const custom = Object.entries(stats ?? {}).filter(([name]) => !["bytes", "capacity", "age_s"].includes(name));
   return [
@@ -165,11 +153,12 @@ function memberDetails(m) {
     card(null, facts({
       Status: statusBadges(m), Kind: m.kind, Address: m.addr || undefined, Topics: m.topics?.join(", "),
       Heartbeat: ago(m.heartbeat_age_seconds * 1000), "Not ready": m.unready_reason,
-      Fault: m.fault_reason, "Recent failures": m.failures ? count(m.failures) : undefined,
+      Cause: m.condition?.cause, "Recent failures": m.failures ? count(m.failures) : undefined,
       Leaders: count(m.owned_partitions), Replicas: count(m.replicas), Data: bytes(stats?.bytes), Disk: diskBar(stats),
       Tags: pairs(m.tags), Labels: pairs(m.labels), Load: custom.length > 0 && pairs(Object.fromEntries(custom)),
     })),
-    card(m.kind === "worker" ? "Shards" : "Replicas", partitionList({ member: m.id })),
+    card(m.kind === "worker" ? "Shards" : "Replicas", partitionList({ member: m.id, prefix: topic }),
+      topic && link(hrefWith({ topic: null, after: null }), `Only topics that start with ${topic}; show all`)),
     recentDecisions({ member: m.id }),
   ];
 }

@@ -7,14 +7,11 @@ import { count, natural, plural, UNKNOWN, words } from "./format.js";
 import { FILTERS } from "./partitions.js";
 import { href } from "./route.js";
 import { FIRST_TOPIC_HINT, topicsView } from "./topics.js";
-import { badge, bar, card, empty, failure, inline, link, loaded, memberLink, muted, prose, table } from "./widgets.js";
+import {
+  badge, bar, card, empty, failure, HEALTH_TONES, inline, link, loaded, memberLink, muted, prose, table,
+} from "./widgets.js";
 
 const GROUPS_SHOWN = 8;
-
-/** @type {Record<string, Tone>} */
-const TONES = {
-  healthy: "good", degraded: "warn", critical: "bad", notice: "info", behind: "warn", down: "bad", unknown: "plain",
-};
 
 /** @param {Api.Health["reasons"][0]} reason */
 function detailsUrl({ code, server }) {
@@ -36,14 +33,14 @@ function notices() {
 
 /** @param {Api.Health} health */
 function verdict({ status, quorum, reasons }) {
-  return h("section", { class: `card verdict ${TONES[status]}` },
+  return h("section", { class: `card verdict ${HEALTH_TONES[status]}` },
     h("div", { class: "card-head" }, h("h1", {}, `Cluster is ${status}`), muted(quorum.available
       ? `${quorum.healthy_voters} of ${plural(quorum.voters, "voter")} healthy, `
         + `tolerates ${plural(quorum.fault_tolerance, "server failure")}`
       : "No quorum")),
     h("ul", {}, [...reasons, ...notices()].map((reason) => {
       const url = detailsUrl(reason);
-      return h("li", {}, badge(TONES[reason.severity], words(reason.code)), h("span", {}, prose(reason.message)),
+      return h("li", {}, badge(HEALTH_TONES[reason.severity], words(reason.code)), h("span", {}, prose(reason.message)),
         url && h("a", { href: url, "aria-label": `Details: ${words(reason.code)}` }, "Details"));
     })));
 }
@@ -95,7 +92,7 @@ function serverTable({ servers, leader }) {
   return table([...servers].sort((a, b) => natural(a.id, b.id)), [
     { title: "Server", cell: (s) => memberLink(s.id) },
     { title: "Role", cell: (s) => (s.id === leader ? h("b", {}, "leader") : s.voter ? "voter" : "learner") },
-    { title: "State", cell: (s) => badge(TONES[s.state], s.state) },
+    { title: "State", cell: (s) => badge(HEALTH_TONES[s.state], s.state) },
     { title: "Lag", style: "number", cell: (s) => count(leader ? details.get(s.id)?.lag : null) },
     { title: "Version", style: "wide", cell: (s) => details.get(s.id)?.build || UNKNOWN },
   ]);

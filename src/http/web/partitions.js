@@ -3,14 +3,13 @@
 import { use, usePage, useSummary } from "./api.js";
 import { recentDecisions } from "./decisions.js";
 import { h } from "./dom.js";
-import { count, UNKNOWN, words } from "./format.js";
+import { count, UNKNOWN } from "./format.js";
 import { currentQuery, href } from "./route.js";
 import {
-  badge, card, facts, heading, inline, link, loaded, memberLink, muted, pager, partitionLink, prose, table, tabs, time,
-  topicLink,
+  badge, card, conditionBadge, facts, heading, inline, link, loaded, memberLink, muted, pager, partitionLink, prose,
+  table, tabs, time, topicLink,
 } from "./widgets.js";
 
-const TOPIC_POLL_MS = 30000; // A page of partitions can need one request per row.
 export const TOPIC_GRANT = "a grant on its name";
 export const FILTERS = {
   "": "All", offline: "Offline", under_replicated: "Under-replicated", below_min_in_sync: "Below minimum",
@@ -39,28 +38,8 @@ function replicaBadge(replica) {
   return tone === "good" ? badge("plain", memberLink(replica.id)) : badge(tone, [memberLink(replica.id), ` ${text}`]);
 }
 
-/** The topic's settings. A name sorts first among those that start with it. @param {string} name */
-function useTopic(name) {
-  /** @type {import("./api.js").Resource<{topics: Api.Topic[]}>} */
-  const list = use(["topics"], { prefix: name, limit: 1 }, { pollMs: TOPIC_POLL_MS });
-  return list.data?.topics.find((topic) => topic.name === name);
-}
-
-/** @param {Api.Assignment} a @returns {[Tone, string]} */
-function partitionState(a) {
-  const behind = replicasOf(a).filter((replica) => !replica.in_sync);
-  if (a.state === "unplaced") return ["warn", "unplaced"];
-  if (!a.owner_id || a.state === "owner_dead" || a.fault || isKnownDown(a.owner_id)) return ["bad", "offline"];
-  const topic = a.replicas && useTopic(a.topic);
-  const inSync = replicasOf(a).length - behind.length;
-  if (inSync < (topic?.min_in_sync ?? 1)) return ["bad", "below minimum"];
-  if (inSync < (topic?.replicas ?? 1) || behind.some((replica) => !replica.coming)) return ["warn", "degraded"];
-  if (behind.length) return ["info", "moving"];
-  return a.replicas && !topic ? ["plain", "unknown"] : ["good", "online"];
-}
-
 /** @param {Api.Assignment} a */
-const stateBadges = (a) => inline(badge(...partitionState(a)), a.pinned && badge("plain", "pinned"));
+const stateBadges = (a) => inline(conditionBadge(a.condition), a.pinned && badge("plain", "pinned"));
 
 /** @returns {import("./widgets.js").Column<Api.Assignment>[]} */
 export const partitionColumns = () => [
@@ -95,7 +74,7 @@ export function partitionsView() {
 /** @param {{partitions: Api.Why[]}} response */
 const explanation = ({ partitions: [why] }) => h("div", { class: "stacked" }, facts({
   Reason: why.reason ? prose(why.reason) : muted("The current leader has recorded no decision for this partition"),
-  "Waiting for": why.blocked_by && inline(memberLink(why.blocked_by.member), muted(words(why.blocked_by.status))),
+  "Waiting for": why.blocked_by && inline(memberLink(why.blocked_by.member), conditionBadge(why.blocker_condition)),
   Next: prose(why.next),
   Since: time(why.since),
   "Last change": why.last_change?.message,

@@ -1,43 +1,13 @@
-// Show a simulation as before-and-after charts, and a trial run as its intents.
+// Show a simulation with the map before and after, and a trial run as its intents.
 
+import { use, useSiteTag } from "./api.js";
 import { intentTable } from "./decisions.js";
 import { h } from "./dom.js";
-import { bytes, count, natural, plural, words } from "./format.js";
-import { codeBlock, facts, muted, notice } from "./widgets.js";
+import { bytes, count, plural, words } from "./format.js";
+import { placementMaps, simulationMaps } from "./preview-map.js";
+import { codeBlock, facts, loaded, notice } from "./widgets.js";
 
-const LABELS_MAX = 24;
 const INTENTS_SHOWN = 100;
-
-/** @typedef {{id: string, value: number, state?: string}} Bar */
-
-/**
- * @param {string} title @param {Bar[]} bars
- * @param {{ids: string[], max: number, format: (n: number) => string}} axes shared by both charts of a pair
- */
-function chart(title, bars, { ids, max, format }) {
-  const byId = new Map(bars.map((item) => [item.id, item]));
-  const values = bars.filter(({ state = "up" }) => state === "up").map((item) => item.value);
-  const range = values.length ? `${format(Math.min(...values))} to ${format(Math.max(...values))} per member` : "none";
-  const box = { viewBox: `0 0 ${ids.length} 100`, preserveAspectRatio: "none" };
-  return h("figure", {},
-    h("figcaption", {}, h("b", {}, title), muted(range)),
-    h("svg", { ...box, role: "img", "aria-label": `${title}: ${range}` }, ids.map((id, i) => {
-      const { value = 0, state } = byId.get(id) ?? {};
-      const height = (100 * value) / max;
-      return h("rect", { x: i + 0.12, width: 0.76, y: 100 - height, height, class: state === "down" && "down" },
-        h("title", {}, `${id}: ${format(value)}${state ? `, ${state}` : ""}`));
-    })),
-    ids.length <= LABELS_MAX && h("div", { class: "axis" }, ids.map((id) => h("span", {}, id))));
-}
-
-/** @param {string} title @param {Bar[]} before @param {Bar[]} after @param {(n: number) => string} format */
-function chartPair(title, before, after, format = count) {
-  const all = [...before, ...after].filter((item) => item.value > 0 || item.state !== "cordoned");
-  const ids = [...new Set(all.map((item) => item.id))].sort(natural);
-  const axes = { ids, max: Math.max(...all.map((item) => item.value)), format };
-  return axes.max > 0 &&
-    h("div", { class: "charts" }, chart(`${title} before`, before, axes), chart(`${title} after`, after, axes));
-}
 
 /** @param {Api.Simulation} report */
 function conclusion({ quorum, converged, passes, reason }) {
@@ -80,8 +50,7 @@ export function simulationResult(report) {
   const listed = report.moves.slice(0, INTENTS_SHOWN);
   /** @param {"offline" | "under_replicated" | "site_violations"} key */
   const change = (key) => `${count(before[key])} → ${count(after[key])}`;
-  /** @param {Api.Score} score @param {"replicas" | "leaders" | "bytes"} key */
-  const bars = (score, key) => score.members.map((m) => ({ id: m.id, state: m.state, value: m[key] }));
+  const siteTag = useSiteTag();
   return [
     conclusion(report),
     Object.entries(report.refused).map(([code, n]) => notice("warn", `${plural(n, "intent")} refused: ${words(code)}`)),
@@ -92,23 +61,12 @@ export function simulationResult(report) {
       "Under-replicated": change("under_replicated"), "Rack violations": change("site_violations"),
     }),
     violations(report),
-    chartPair("Replicas", bars(before, "replicas"), bars(after, "replicas")),
-    chartPair("Leaders", bars(before, "leaders"), bars(after, "leaders")),
-    chartPair("Data", bars(before, "bytes"), bars(after, "bytes"), bytes),
+    simulationMaps(report, "broker", siteTag),
     moves > 0 && h("details", {}, h("summary", {}, plural(moves, "move")), intentTable(listed, moves - listed.length)),
-    (report.workers ?? []).map((group) => [h("h3", {}, workerMoves(group)), conclusion(group), violations(group)]),
+    (report.workers ?? []).map((group) => [
+      h("h3", {}, workerMoves(group)), conclusion(group), violations(group), simulationMaps(group, "worker", siteTag),
+    ]),
   ];
-}
-
-/** Compare the members that either placement uses. @param {Api.Trial[]} trials before and after */
-function placementCharts(...trials) {
-  const placed = trials.map(({ intents }) => intents.flatMap((intent) => intent.replicas ?? intent.to ?? []));
-  const [before, after] = placed.map((ids) => {
-    const totals = new Map(placed.flat().map((id) => [id, 0]));
-    for (const id of ids) totals.set(id, (totals.get(id) ?? 0) + 1);
-    return [...totals].map(([id, value]) => ({ id, value }));
-  });
-  return chartPair("New topic's replicas", before, after);
 }
 
 /** @param {Api.Trial} trial @param {Api.Trial} [active] the same placement by the active policy */
@@ -116,7 +74,7 @@ export function trialResult(trial, active) {
   const intents = [...trial.refused.map(({ intent, code }) => ({ ...intent, code })), ...trial.intents];
   return [
     notice("info", `Nothing was changed. Result: ${trial.reason || "no reason given"}`),
-    active && placementCharts(active, trial),
+    active && loaded(use(["map"]), "the map", (map) => placementMaps([active, trial], map)),
     intentTable(intents.slice(0, INTENTS_SHOWN), intents.length - INTENTS_SHOWN),
     trial.logs.length > 0 && codeBlock(trial.logs.join("\n")),
   ];

@@ -7,7 +7,19 @@ type Tone = "good" | "warn" | "bad" | "info" | "plain";
 declare namespace Api {
   type Stats = Record<string, number | undefined>;
   type Params = Record<string, unknown>;
-  type Condition = "offline" | "under_replicated" | "below_min_in_sync";
+  type Shortage = "offline" | "under_replicated" | "below_min_in_sync";
+  type ReplicaState = "in_sync" | "behind" | "down" | "arriving" | "leaving";
+
+  interface Condition { state: string; level: "ok" | "info" | "warning" | "error"; cause?: string }
+  interface MapMember {
+    id: string; kind: string; site: string; condition: Condition; leaders: number; replicas: number;
+    arriving?: number; leaving?: number; chosen?: number; stats?: Stats;
+  }
+  interface MapPartition {
+    topic: string; partition: number; leader: string; condition: Condition; replicas: Record<string, ReplicaState>;
+    stats?: Stats;
+  }
+  interface ClusterMap { site_tag: string; members: MapMember[]; complete: boolean; partitions: MapPartition[] }
 
   interface Health {
     status: "healthy" | "degraded" | "critical";
@@ -16,7 +28,7 @@ declare namespace Api {
     reasons: { code: string; severity: "critical" | "degraded" | "notice"; message: string; server?: string }[];
     quorum: { available: boolean; voters: number; healthy_voters: number; fault_tolerance: number };
     servers: { id: string; voter: boolean; http_addr: string; state: "healthy" | "behind" | "down" | "unknown" }[];
-    partitions: Record<Condition, number | null>;
+    partitions: Record<Shortage, number | null>;
   }
   interface Status {
     build: string; term: number; log_first: number; applied_index: number;
@@ -29,10 +41,8 @@ declare namespace Api {
   }
   interface Server { id: string; lag: number | null; build: string }
   interface Member {
-    id: string; addr: string; kind: string; status: string; broker_status?: string; topics?: string[];
-    fault?: string; fault_reason?: string; failures?: number; delayed?: boolean;
-    ready?: boolean; unready_reason?: string;
-    withheld?: { work: boolean; leadership: boolean; in_sync: boolean };
+    id: string; addr: string; kind: string; status: string; condition?: Condition; topics?: string[];
+    fault?: string; failures?: number; ready?: boolean; unready_reason?: string;
     draining: boolean; placeable: boolean; owned_partitions: number; replicas: number; heartbeat_age_seconds: number;
     tags: Record<string, string>; labels: Record<string, string>; decommission_blocked?: { message: string }[];
     cordoned?: boolean; avoided?: boolean; outbound_moves: number;
@@ -48,16 +58,16 @@ declare namespace Api {
     name: string; id?: string; partitions: number; replicas?: number; min_in_sync?: number; retention_ms?: number;
     min_in_sync_wanted?: number; stateless?: boolean;
     owner?: string; parent?: string; children?: string[]; labels?: Record<string, string>;
-    partition_counts: Record<Condition | "unplaced" | "moving", number>;
+    partition_counts: Record<Shortage | "unplaced" | "moving", number>;
   }
   interface Replica { id: string; in_sync: boolean; coming?: boolean; replaces?: string; leo?: number }
   interface Assignment {
     topic: string; partition: number; state: string; owner_id: string; target_id?: string; pinned?: boolean;
-    leader_epoch?: number; replicas?: Replica[]; fault?: string;
+    leader_epoch?: number; replicas?: Replica[]; condition?: Condition;
   }
   interface Why {
     partition: number; code: string; reason: string; next: string; since?: number; decision_id?: string;
-    blocked_by?: { member: string; status: string }; last_change?: { message: string };
+    blocked_by?: { member: string }; blocker_condition?: Condition; last_change?: { message: string };
     violations?: { goal: string; message: string }[];
   }
   interface Move {
@@ -69,7 +79,8 @@ declare namespace Api {
   }
   interface LogEntry {
     index: number; kind: string; time_ms?: number; actor?: string;
-    commands?: { name: string; args?: Params }[]; servers?: unknown[];
+    commands?: unknown[]; servers?: unknown[];
+    change: { subject: string; text: string; bookkeeping: boolean; time_ms?: number };
   }
 
   interface Intent {

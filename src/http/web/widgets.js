@@ -1,7 +1,7 @@
 // The building blocks that the views share.
 
 import { h } from "./dom.js";
-import { ago, count, natural, UNKNOWN } from "./format.js";
+import { ago, count, natural, UNKNOWN, words } from "./format.js";
 import { currentQuery, href, hrefWith, setFilter } from "./route.js";
 
 /** @param {string} url @param {Child} text */
@@ -19,6 +19,19 @@ export const partitionLink = ({ topic = "", partition = 0 }) =>
 
 /** @param {Tone} tone @param {Child} text */
 export const badge = (tone, text) => h("span", { class: `badge ${tone}` }, text);
+
+/** @type {Record<Api.Condition["level"], Tone>} */
+export const LEVEL_TONES = { ok: "good", info: "info", warning: "warn", error: "bad" };
+
+/** @type {Record<string, Tone>} of the cluster's status, a reason's severity and a server's state */
+export const HEALTH_TONES = {
+  healthy: "good", degraded: "warn", critical: "bad", notice: "info", behind: "warn", down: "bad", unknown: "plain",
+};
+
+/** During an upgrade, a leader of the last release sends no condition. @param {Api.Condition} [condition] */
+export const conditionBadge = (condition) => (condition
+  ? h("span", { class: `badge ${LEVEL_TONES[condition.level]}`, title: condition.cause }, words(condition.state))
+  : badge("plain", "unknown"));
 
 /** @param {Child[]} items */
 export const inline = (...items) => h("span", { class: "inline" }, items);

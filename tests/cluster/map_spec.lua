@@ -1,0 +1,140 @@
+-- The dashboard's map in Chromium: a small, a failing and a large cluster. SHOTS=DIRECTORY saves screenshots.
+
+local browser = require "cluster.browser"
+local fake_workers = require "cluster.fake_workers"
+local harness = require "cluster.harness"
+local Page = require "cluster.dashboard_page"
+
+local GIB = 1 << 30
+local RACKS = { "a", "b", "c" }
+local FLAGS = { "--own-partitions", "off", "--dead-after-s", "3600", "--election-ms", "1000" }
+
+-- Returns a function that sends a request in a broker's name.
+local function add_brokers(leader, count)
+	leader:patch("/v1/settings", { failover_after_s = 3600, max_partitions = 1000 }, 200)
+	leader:post("/v1/control/rebalance/pause", { reason = "keep the layout" }, 200)
+	local sessions = {}
+	for i = 1, count do
+		local id = "b" .. i
+		local member = { id = id, addr = "127.0.0.1:" .. 9000 + i, tags = { rack = RACKS[(i - 1) % #RACKS + 1] } }
+		sessions[id] = { ["X-Veena-Session"] = id .. ":" .. leader:post("/v1/cluster/members", member, 201).json.session }
+	end
+	return function(id, action, body)
+		return leader:post("/v1/cluster/members/" .. id .. "/" .. action, body, 200, sessions[id])
+	end
+end
+
+local function report_sizes(leader, as_broker, gib_by_topic)
+	local totals = {}
+	for _, a in ipairs(leader:get("/v1/assignments", 200).json.assignments) do
+		local bytes = (gib_by_topic[a.topic] + a.partition) * GIB
+		as_broker(a.owner_id, "stats", {
+			partitions = { { topic = a.topic, topic_id = a.topic_id, partition = a.partition, stats = { bytes = bytes } } },
+		})
+		for _, replica in ipairs(a.replicas) do totals[replica.id] = (totals[replica.id] or 0) + bytes end
+	end
+	for id, bytes in pairs(totals) do as_broker(id, "stats", { stats = { bytes = bytes, capacity = 1000 * GIB } }) end
+end
+
+local function open_map(b, node)
+	b:open(("http://%s@127.0.0.1:%d/#/map"):format(node.cluster.credentials, node.http_port))
+	return setmetatable({ b = b }, Page)
+end
+
+local function shows(page, count, selector)
+	page.b:wait(count .. " of " .. selector, "return document.querySelectorAll(arguments[0]).length === arguments[1]",
+		".sites " .. selector, count)
+end
+
+describe("the map", function()
+	for _, name in ipairs { "chromium", "chromedriver" } do
+		if not browser.find_program(name) then return pending("needs " .. name) end
+	end
+
+	harness.case("draws a small cluster in full, and follows a failure", { auth = "pw", flags = FLAGS }, function(c)
+		local leader = c:leader()
+		browser.with(c, function(b)
+			local page = open_map(b, c:follower())
+			page:sees("Nothing to draw yet")
+
+			local as_broker = add_brokers(leader, 9)
+			for _, topic in ipairs { { "orders", 9 }, { "clicks", 6 }, { "users", 6 }, { "mail", 3 } } do
+				leader:post("/v1/topics", { name = topic[1], partitions = topic[2], replicas = 3 }, 201)
+			end
+			report_sizes(leader, as_broker, { orders = 26, clicks = 45, users = 25, mail = 25 })
+			local fleet = fake_workers(leader)
+			for i, rack in ipairs(RACKS) do fleet:add({ "jobs" }, { rack = rack }, { name = "w" .. i }) end
+			leader:post("/v1/topics", { name = "jobs", partitions = 12, stateless = true }, 201)
+			fleet:settle(12)
+			fleet:run("all are ready", function()
+				return fleet.workers[1].ready and fleet.workers[2].ready and fleet.workers[3].ready
+			end)
+			shows(page, 24 * 3 + 12, ".cell.in_sync")
+			shows(page, 24 + 12, ".leads")
+			assert.same({ "rack a", "rack b", "rack c" }, page:texts("h2"))
+			page:inspect("map-small")
+			local widths = b:run([[return ["clicks/5", "mail/0"]
+				.map((name) => document.querySelector(`[title^="${name}"]`).offsetWidth)]])
+			assert.near(2, widths[1] / widths[2], 0.15)
+
+			local moved = leader:get("/v1/assignments?owner=b1&prefix=orders", 200).json.assignments[1]
+			leader:post("/v1/topics/orders/partitions/" .. moved.partition .. "/replicas",
+				{ topic_id = moved.topic_id, add = "b4", remove = "b1" }, 200)
+			as_broker("b5", "leave", { mode = "restart" })
+			page:sees("b5 down", "[data-member=b5]")
+			shows(page, leader:get("/v1/cluster/members/b5", 200).json.replicas, ".cell.down")
+			page:sees("×", "[data-member=b5] .cell")
+			page:sees("↑", "[data-member=b1] .leaving")
+			page:sees("↓", "[data-member=b4] .arriving")
+			page:sees("Cluster is degraded")
+			page:inspect("map-failing")
+
+			page:fill("[type=search]", "mail")
+			shows(page, 9, ".chosen")
+			page:inspect("map-topic")
+			page:fill("[type=search]", "<b>")
+			page:sees("No topic has this name")
+			shows(page, 1, ".arriving")
+			b:run("document.querySelector('.sites .arriving').click()")
+			page:sees("Partition orders/" .. moved.partition)
+			page:sees("b4 copies the partition")
+			assert.same({}, b:complaints())
+		end)
+	end)
+
+	harness.case("summarises a thousand brokers", { nodes = 1, auth = "pw", flags = FLAGS }, function(c)
+		local leader = c:leader()
+		local as_broker = add_brokers(leader, 1000)
+		for i = 1, os.getenv("SCALE") == "full" and 100 or 1 do
+			leader:post("/v1/topics", { name = "wide" .. i, partitions = 1000, replicas = 3 }, 201)
+		end
+		leader:post("/v1/topics", { name = "orders", partitions = 12, replicas = 3 }, 201)
+		for i = 1, 1000 do
+			as_broker("b" .. i, "stats", { stats = { bytes = (300 + i * i % 401) * GIB, capacity = 1000 * GIB } })
+		end
+		for i = 302, 320, 3 do as_broker("b" .. i, "leave", { mode = "restart" }) end
+		local map = leader:get("/v1/map?topic=wide1", 200)
+		assert.same({ false, {} }, { map.json.complete, map.json.partitions })
+		assert(#map.body < 250 * 1000, "the size follows the members")
+		local holders = 0
+		for _, m in ipairs(leader:get("/v1/map?topic=orders", 200).json.members) do
+			holders = holders + (m.chosen and 1 or 0)
+		end
+		browser.with(c, function(b)
+			local page = open_map(b, leader)
+			shows(page, 1000, ".member-tile")
+			shows(page, 7, ".member-tile.bad")
+			page:sees("rack b 7 down")
+			page:inspect("map-large")
+			page:fill("[type=search]", "orders")
+			shows(page, holders, ".chosen")
+			page:inspect("map-large-topic")
+			for _, url in ipairs(b:run("return performance.getEntriesByType('resource').map((e) => e.name)")) do
+				assert.not_matches("assignments", url)
+			end
+			b:run("document.querySelector('.chosen').click()")
+			page:press("Explain")
+			page:sees("Partition orders/")
+		end)
+	end)
+end)

@@ -137,14 +137,12 @@ run: deps-build ## Install dependencies, build, and start a single node
 	@echo
 	@echo "veena runs on http://127.0.0.1:7942 until Ctrl-C; its data is in ./veena-data. In another terminal try:"
 	@echo
-	@echo "  build/veena status"
-	@echo "  build/veena topics create orders --partitions 3"
-	@echo "  build/veena assignments"
-	@echo "  curl -s http://127.0.0.1:7942/v1/topics/orders"
+	@echo "  build/veena topics create jobs --stateless --partitions 6"
+	@echo "  build/veena worker --topic jobs -- sh -c 'echo running shard \$$SHARD_NUMBER; exec sleep 3600'"
 	@echo
-	@echo "or open http://127.0.0.1:7942/ in a browser."
+	@echo "Start a second worker, and see the shards move at http://127.0.0.1:7942/#/map"
 	@echo
-	@exec $(B)/veenad --dev
+	@if [ -t 2 ]; then export VEENA_LOG_LEVEL=$${VEENA_LOG_LEVEL:-warn}; fi; exec $(B)/veenad --dev
 
 # ---- generated sources ----
 

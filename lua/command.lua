@@ -68,6 +68,9 @@ end
 function command.run(flags, words, session)
   if flags.version then
     words = { "version" }
+  elseif flags.help and not words[1] then
+    help.print_summary()
+    return 0
   elseif flags.help or words[1] == "help" then
     local found = help.print({ table.unpack(words, words[1] == "help" and 2 or 1) })
     return (found or flags.help) and 0 or EXIT.USAGE

@@ -243,6 +243,17 @@ function help.print_first()
   end
 end
 
+---Prints `veena --help`, which fits on a screen of 24 lines: the first commands and the groups.
+function help.print_summary()
+  print("usage: veena [--url URL] [--json] [--yes] COMMAND\n")
+  help.print_first()
+  print()
+  for _, section in ipairs(SECTIONS) do
+    print_beside(("%-11s"):format(section[1]:match("^%a+")), section[2])
+  end
+  print("`veena help COMMAND` explains one. `veena help` lists all commands and options.")
+end
+
 local function print_all()
   print("usage: veena [options] COMMAND\n")
   help.print_first()

@@ -77,7 +77,7 @@ local CREATE_FIELDS = { table.unpack(TOPIC_FIELDS) }
 table.insert(CREATE_FIELDS, stateless_field)
 CREATE_FIELDS[1] = {
   name = "partitions", short = "p", kind = "integer",
-  help = "3 to max_partitions, or from 1 with --replicas or --stateless; default: default_partitions, or the parent's",
+  help = "1 to max_partitions; default: default_partitions, or the parent's",
 }
 table.insert(CREATE_FIELDS, 3, {
   name = "visibility-timeout-ms", kind = "integer", help = "Time before an unacknowledged record is redelivered",
@@ -149,17 +149,19 @@ local function show_copies(copies)
   return #out > 0 and table.concat(out, " ") or nil
 end
 
--- The replicas of each partition as cells, by partition number. A topic's record names only the leaders.
-local function replica_cells(c, t)
-  local answer = (t.replicas or 1) > 1 and c:send("GET", topic_path(t.name, "assignments"))
-  if not answer or answer.status ~= 200 then
-    return nil
+-- A partition's condition as one cell, such as "offline: b1 is down".
+local function condition_cell(assignment)
+  local condition = assignment.condition
+  return condition and condition.state .. (condition.cause and ": " .. condition.cause or "")
+end
+
+-- The assignment of each partition, by partition number. A topic's record names only the leaders.
+local function read_assignments(c, t)
+  local answer, assignments = c:send("GET", topic_path(t.name, "assignments")), {}
+  for _, a in ipairs(answer.status == 200 and json.decode(answer.body).assignments or {}) do
+    assignments[a.partition] = a
   end
-  local cells = {}
-  for _, a in ipairs(json.decode(answer.body).assignments) do
-    cells[a.partition] = show_copies(a.replicas)
-  end
-  return cells
+  return assignments
 end
 
 -- A topic's record names only the owners of its shards. The routes show whether they run, and where.
@@ -189,17 +191,23 @@ local function show_topic(t, c)
     { "labels", fanout.show_labels(t.labels) }, created,
   })
   if t.partition_stats and #t.partition_stats > 0 then
-    local rows, cells = {}, replica_cells(c, t)
-    for i, p in ipairs(t.partition_stats) do
-      rows[i] = { p.index, p.owner_node, p.owner_liveness or (p.owner_node and "alive"), cells and cells[p.index] }
+    local titles, rows, assignments = { "PARTITION", "OWNER", "LIVENESS" }, {}, read_assignments(c, t)
+    if t.stateless then
+      titles[4], titles[5] = "STATE", "ADDR"
+    elseif (t.replicas or 1) > 1 then
+      titles[4] = "REPLICAS"
     end
-    print()
+    table.insert(titles, "CONDITION")
+    for i, p in ipairs(t.partition_stats) do
+      local a = assignments[p.index] or {}
+      rows[i] = { p.index, p.owner_node, p.owner_liveness or (p.owner_node and "alive"), show_copies(a.replicas) }
+      rows[i][#titles] = condition_cell(a)
+    end
     if t.stateless then
       add_shard_cells(c, t, rows)
-      output.table({ "PARTITION", "OWNER", "LIVENESS", "STATE", "ADDR" }, rows)
-    else
-      output.table({ "PARTITION", "OWNER", "LIVENESS", cells and "REPLICAS" }, rows)
     end
+    print()
+    output.table(titles, rows, { 3 })
   end
 end
 
@@ -268,8 +276,18 @@ verb{
   run = function(c, call)
     local record = fields(call, names_of(CREATE_FIELDS))
     record.name = call.args[1]
+    -- The API keeps Narad's minimum of three partitions unless the request names the replicas.
+    if (record.partitions == 1 or record.partitions == 2) and not record.stateless then
+      record.replicas = record.replicas or 1
+    end
     write_topic(c, call, "POST", "/v1/topics", record, function(t, answer)
       print(("created %s with %d partition%s"):format(t.name, t.partitions, t.partitions == 1 and "" or "s"))
+      io.stdout:flush() -- Scripts compare the standard output, so the remark goes after it, to standard error.
+      if (t.replicas or 1) > 1 then
+        io.stderr:write(("each partition has %d replicas\n"):format(t.replicas))
+      elseif not t.stateless then
+        io.stderr:write("each partition has 1 replica, so it cannot fail over; --replicas adds more\n")
+      end
       local waiting = count_waiting(c, t.name, answer.headers["x-veena-index"])
       if waiting > 0 then
         print(("%d partitions have no owner yet; run `veena why %s`"):format(waiting, t.name))
@@ -471,15 +489,18 @@ local function each_assignment_page(c, query, take)
 end
 
 local function show_assignments(assignments, widths)
-  local rows, has_faults = {}, nil
+  local rows, has_problems = {}, false
   for i, a in ipairs(assignments) do
     rows[i] = { a.topic, a.partition, a.state, a.owner_id, target_of(a), show_copies(a.replicas), a.version,
-      a.pinned and "pinned", a.fault }
-    has_faults = has_faults or a.fault
+      a.pinned and "pinned", a.fault, a.condition and a.condition.state }
+    local level = a.condition and a.condition.level
+    has_problems = has_problems or a.fault or level == "warning" or level == "error"
   end
-  local titles = { "TOPIC", "PARTITION", "STATE", "OWNER", "TARGET", "COPIES", "VERSION", "PIN",
-    has_faults and "FAULT" }
-  return output.table(titles, rows, nil, widths)
+  local titles = { "TOPIC", "PARTITION", "STATE", "OWNER", "TARGET", "COPIES", "VERSION", "PIN" }
+  if has_problems then
+    titles[9], titles[10] = "FAULT", "CONDITION"
+  end
+  return output.table(titles, rows, has_problems and { 9, 8, 7 } or nil, widths)
 end
 
 -- A mistyped id matches nothing. That is only a warning, because scripts wait for a removed member's empty list.

@@ -4,6 +4,7 @@ local changes = require "veena.commands.dry_run"
 local client = require "veena.client"
 local http = require "veena.http"
 local json = require "veena.json"
+local legacy = require "veena.commands.log_legacy"
 local options = require "veena.options"
 local output = require "veena.output"
 local term = require "veena.term"
@@ -70,100 +71,62 @@ local function show_added(s, answer)
   end
 end
 
+local RECORD_WAIT_S = 15
+local RECORD_POLL_S = 0.1
+
+-- Drains the member of a removed server, which removes its record, unless it holds data or has a broker beside it.
+---@return string? remark what remains to be done
+local function remove_member_record(c, id)
+  local path = "/v1/cluster/members/" .. http.escape(id)
+  local deadline = term.monotonic() + RECORD_WAIT_S
+  while term.monotonic() < deadline do
+    local ok, m = pcall(c.call, c, "GET", client.path(path, { consistency = "leader" }))
+    if not ok and (type(m) ~= "table" or m.interrupted) then
+      error(m, 0)
+    elseif not ok and m.code == "member_not_found" then
+      return nil
+    elseif ok and (m.replicas or m.owned_partitions) > 0 then
+      return ("it owns %d partitions: `veena decommission %s` moves them, `veena members lost %s` discards them")
+        :format(m.replicas or m.owned_partitions, id, id)
+    elseif ok and m.broker_status then
+      break
+    elseif ok and not m.draining then
+      local is_started, failure = pcall(c.call, c, "POST", path .. "/decommission", {})
+      if not is_started and not client.is_transient(failure) then
+        break
+      end
+    end
+    term.sleep(RECORD_POLL_S)
+  end
+  return ("its member record remains; `veena decommission %s --wait` removes it"):format(id)
+end
+
 -- ---- the log ----
 
 local LOG_SHOWN = 50 -- entries, the newest
 local FOLLOW_EVERY_S = 0.5
 local NO_LIMIT = 1 << 40
 
--- What one command is about: `orders`, `orders/3`, `n1`, `orders -> orders-eu`, `placement`.
-local function subject(args)
-  local topic = args.topic
-  if type(topic) == "table" then
-    topic = topic.name
-  end
-  if args.parent then
-    return ("%s -> %s"):format(args.parent, args.child or args.stub or "?")
-  elseif topic and args.partition then
-    return ("%s/%d"):format(topic, args.partition)
-  elseif args.kinds then -- of policies
-    local kinds = {}
-    for kind in pairs(args.kinds) do
-      kinds[#kinds + 1] = kind
-    end
-    table.sort(kinds)
-    return table.concat(kinds, ", ")
-  elseif args.members then -- of maintenance
-    return table.concat(args.members, ", ")
-  elseif type(args.member) == "table" then -- a broker's registration
-    return subject(args.member)
-  elseif args.paused == false then
-    return args.kind .. " resumed"
-  end
-  return topic or args.id or args.username or args.name or args.kind
-end
-
--- How a command guards itself is no news to who reads the log.
-local GUARDS = { "^compare%-and%-set ", "^insert%-only ", " with schema and link$", " that releases its topics$",
-  " from an observed heartbeat$" }
-
--- "move: orders/3 to n2", "drain of n2 taken back"
-local function tell(command)
-  local what, args = command.name, command.args
-  for _, guard in ipairs(GUARDS) do
-    what = what:gsub(guard, "")
-  end
-  if not args then
-    return what
-  elseif args.cordoned == false or args.draining == false then
-    return ("%s %s cancelled"):format(args.id, args.draining == false and "drain" or "cordon")
-  end
-  local about, to = subject(args), args.target or args.owner_id or args.leader or args.value
-  to = type(to) ~= "table" and to ~= "" and to
-  return what .. (about and ": " .. about or "") .. (to and " to " .. to or "")
-end
-
-local function describe(entry)
-  if entry.kind == "noop" then
-    return ("leader elected for term %d"):format(entry.term)
-  elseif entry.kind == "config" then
-    local names = {}
-    for i, s in ipairs(entry.servers or {}) do
-      names[i] = s.voter and s.id or s.id .. " (learner)"
-    end
-    return "servers: " .. table.concat(names, ", ")
-  end
-  local first = entry.commands and entry.commands[1]
-  if not first then
-    return "entry from a newer release"
-  end
-  return tell(first) .. (#entry.commands > 1 and (" (+%d)"):format(#entry.commands - 1) or "")
-end
-
 local function show_log(entries, widths)
   local rows = {}
   for i, e in ipairs(entries) do
-    rows[i] = { e.index, e.time_ms and os.date("!%m-%d %H:%M:%S", e.time_ms // 1000), e.node, e.actor, describe(e) }
+    local change = e.change or { text = legacy.describe(e), time_ms = e.time_ms }
+    local time = change.time_ms and os.date("!%m-%d %H:%M:%S", change.time_ms // 1000)
+    rows[i] = { e.index, time, e.node, e.actor, change.text }
   end
   return output.table({ "INDEX", "TIME (UTC)", "NODE", "ACTOR", "WHAT" }, rows, { 3, 2 }, widths)
 end
 
--- Servers say every few seconds that they are alive: one that says nothing new is left out.
-local function new_sieve()
-  local said = {}
+-- Programs that read the JSON get all but the heartbeats, and can filter by `change.bookkeeping` themselves.
+local function new_filter(call)
+  local is_no_heartbeat = legacy.new_heartbeat_filter()
   return function(entry)
-    local c = #(entry.commands or {}) == 1 and entry.commands[1]
-    local last = entry.commands and entry.commands[#entry.commands]
-    if last and (last.name == "member heartbeat" or last.name == "broker heartbeat") then
-      return false
-    elseif not c or c.name ~= "member join" or not c.args then
+    if call.options.all then
       return true
+    elseif entry.change and not call.global.json then
+      return not entry.change.bookkeeping
     end
-    local m = c.args
-    local text = table.concat({ m.addr, m.cluster_addr, m.build or "", m.entry_types or "" }, " ")
-    local is_new = said[m.id] ~= text
-    said[m.id] = text
-    return is_new
+    return is_no_heartbeat(entry)
   end
 end
 
@@ -228,7 +191,7 @@ local function run_log(c, call, topic)
   if limit < 1 or (since and since < 0) then
     client.fail(2, "log: --limit must be at least 1, and --since at least 0")
   end
-  local passes = call.options.all and function() return true end or new_sieve()
+  local passes = new_filter(call)
   if call.options.follow then
     return follow_log(c, call, { topic = topic, since = since }, limit, passes)
   elseif call.global.json and not is_period then -- one answer as it came: next_since says how to go on
@@ -243,7 +206,7 @@ end
 local LOG_OPTIONS = {
   { name = "since", kind = "text", help = "Start after this index, or this long ago (1h); default: the newest" },
   { name = "follow", short = "f", kind = "flag", help = "Keep printing new entries until Ctrl-C" },
-  { name = "all", kind = "flag", help = "Include heartbeats" },
+  { name = "all", kind = "flag", help = "Include bookkeeping, such as heartbeats and replica reports" },
   { name = "limit", kind = "integer", help = ("Maximum number of entries; default %d"):format(LOG_SHOWN) },
 }
 
@@ -282,7 +245,7 @@ return function(verb, kit)
     name = "servers remove",
     args = { "ID" },
     options = { DRY_RUN },
-    about = "Remove a server from the Raft cluster",
+    about = "Remove a server, and its member record if it holds no data",
     example = "veena servers remove n4",
     run = function(c, call)
       local id = call.args[1]
@@ -295,14 +258,11 @@ return function(verb, kit)
       end
       asks(c, call, "DELETE", path, nil, "removing " .. id, function()
         print("removed " .. id)
-        local ok, m = pcall(c.call, c, "GET", "/v1/cluster/members/" .. http.escape(id))
-        if ok and m.owned_partitions > 0 then
-          print(("it owns %d partitions: `veena decommission %s` moves them, `veena members lost %s` discards them")
-            :format(m.owned_partitions, id, id))
-        elseif ok then
-          print(("its member record remains; stop the server, then run `veena members lost %s`"):format(id))
-        end
       end)
+      local remark = not call.options["dry-run"] and remove_member_record(c, id)
+      if remark then
+        (call.global.json and io.stderr or io.stdout):write(remark, "\n")
+      end
     end,
   }
 

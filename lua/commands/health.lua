@@ -10,12 +10,17 @@ local term = require "veena.term"
 local WAIT_MS = 300000
 local NODE_TIMEOUT_MS = 5000
 local POLL_S = 0.25
+local SCOPES = { "servers", "brokers", "workers", "partitions", "policies" }
 
 ---@class veena.HealthReason
 ---@field code string
 ---@field severity "critical"|"degraded"|"notice"
 ---@field message string
 ---@field server? string
+---@field scope? string
+---@field remedy? string
+
+---@alias veena.HealthFilter { codes: table<string, true>, scopes: table<string, true> } what does not fail the check
 
 -- Like pcall, but for the client's errors only.
 ---@return table? result
@@ -62,13 +67,21 @@ local function poll(node)
   return try(fetch, node, {}) -- It may have caught up between the two requests.
 end
 
+-- A reason without a scope, as older servers send it, counts in every scope.
+---@param ignored veena.HealthFilter
+---@param reason veena.HealthReason
+---@return boolean
+local function is_ignored(ignored, reason)
+  return ignored.codes[reason.code] or ignored.scopes[reason.scope] or false
+end
+
 -- Returns the reasons that make the command fail.
----@param ignored table<string, true>
+---@param ignored veena.HealthFilter
 ---@return veena.HealthReason[]
 local function obstacles(health, ignored)
   local found = {}
   for _, reason in ipairs((health.without or health).reasons) do
-    if reason.severity ~= "notice" and not ignored[reason.code] then
+    if reason.severity ~= "notice" and not is_ignored(ignored, reason) then
       found[#found + 1] = reason
     end
   end
@@ -87,7 +100,10 @@ local function survey(nodes)
     if failure and is_permanent(failure) then
       error(failure, 0)
     end
-    last_failure = failure or last_failure
+    -- A server that responds can say what it waits for, which explains more than a refused connection.
+    if failure and not (last_failure and last_failure.answer) then
+      last_failure = failure
+    end
     if health and (not best or best.stale and not health.stale) then
       best, best_node = health, node
     end
@@ -138,7 +154,7 @@ local function describe(reason)
   return ("%s%s (%s)"):format(unnamed and reason.server .. ": " or "", reason.message, reason.code)
 end
 
----@param ignored table<string, true>
+---@param ignored veena.HealthFilter
 local function show(health, ignored)
   local q, p = health.quorum, health.partitions
   local facts = {
@@ -147,13 +163,16 @@ local function show(health, ignored)
     { "voters", ("%d of %d healthy, fault tolerance %d"):format(q.healthy_voters, q.voters, q.fault_tolerance) },
     { "members", ("%d alive, %d down"):format(health.members.alive, health.members.down) },
     { "partitions", p.offline .. " offline, " .. (p.under_replicated == json.null
-      and "replicas not counted until the upgrade is complete"
+      and (health.stale and "replicas not counted yet" or "replicas not counted until the upgrade is complete")
       or ("%d under-replicated, %d below min_in_sync"):format(p.under_replicated, p.below_min_in_sync)) },
   }
   for _, reason in ipairs(health.reasons) do
-    facts[#facts + 1] = { ignored[reason.code] and "ignored" or reason.severity:upper(), describe(reason) }
+    facts[#facts + 1] = { is_ignored(ignored, reason) and "ignored" or reason.severity:upper(), describe(reason) }
   end
   local first = obstacles({ reasons = health.reasons }, ignored)[1]
+  if first and first.remedy then
+    facts[#facts + 1] = { "next", first.remedy }
+  end
   if first then
     facts[#facts + 1] = { "see", "docs/operations/troubleshooting.md#" .. first.code }
   end
@@ -161,7 +180,7 @@ local function show(health, ignored)
     facts[#facts + 1] = { health.without.id, #obstacles(health, ignored) == 0 and "can be stopped now"
       or "must not be stopped now" }
     for _, reason in ipairs(health.without.reasons) do
-      facts[#facts + 1] = { ignored[reason.code] and "ignored" or "because", describe(reason) }
+      facts[#facts + 1] = { is_ignored(ignored, reason) and "ignored" or "because", describe(reason) }
     end
   end
   output.facts(facts)
@@ -184,22 +203,44 @@ local function wait(nodes, without, ignored, timeout_ms)
       return health or error(failure, 0)
     end
     local cause = obstacle or { code = "unreachable", message = assert(failure).message }
-    if reported ~= cause.code then
-      reported = cause.code
+    -- While a cluster forms, the message changes with the peer that it waits for.
+    local news = (cause.code == "unreachable" or cause.code == "no_quorum") and cause.message or cause.code
+    if reported ~= news then
+      reported = news
       io.stderr:write("waiting: ", output.clean(describe(cause)), "\n")
     end
     term.sleep(POLL_S)
   end
 end
 
+---@param lists? string[] each with commas
+---@return table<string, true>
+local function set_of(lists)
+  local set = {}
+  for word in table.concat(lists or {}, ","):gmatch("[^,%s]+") do
+    set[word] = true
+  end
+  return set
+end
+
+---@return veena.HealthFilter
+local function read_filter(options)
+  local wanted, others = set_of(options.scope), set_of(SCOPES)
+  for scope in pairs(wanted) do
+    if not others[scope] then
+      client.fail(EXIT.USAGE, ("health: unknown scope %q; the scopes are %s"):format(scope, table.concat(SCOPES, ", ")))
+    end
+    others[scope] = nil
+  end
+  -- Every reason against stopping a member counts, whatever its scope.
+  return { codes = set_of(options.ignore), scopes = next(wanted) and not options.without and others or {} }
+end
+
 ---@param c table
 ---@param call table
 ---@return integer? status
 local function run(c, call)
-  local nodes, ignored, timeout_ms = {}, {}, call.global.timeout
-  for code in table.concat(call.options.ignore or {}, ","):gmatch("[^,%s]+") do
-    ignored[code] = true
-  end
+  local nodes, ignored, timeout_ms = {}, read_filter(call.options), call.global.timeout
   -- Each request has its own time limit, so that a hung node leaves time for the others.
   local limit_ms = math.min(NODE_TIMEOUT_MS, (timeout_ms or 0) > 0 and timeout_ms // #c.urls + 1 or NODE_TIMEOUT_MS)
   c:password() -- Prompt once for all nodes.
@@ -220,6 +261,7 @@ return {
     { name = "wait", kind = "flag", help = "Repeat until the check passes, for 5m or --timeout" },
     { name = "without", kind = "text", help = "Check instead whether this server or broker can be stopped now" },
     { name = "ignore", kind = "list", help = "Reason codes that do not fail the check" },
+    { name = "scope", kind = "list", help = "Fail only for reasons in these scopes: " .. table.concat(SCOPES, ", ") },
   },
   about = "Check the cluster's health; exit 1 unless it is healthy",
   example = "veena health --wait --without n2",

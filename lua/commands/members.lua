@@ -5,6 +5,7 @@ local client = require "veena.client"
 local fanout = require "veena.commands.children_and_schemas"
 local format_bytes = require "veena.format_bytes"
 local http = require "veena.http"
+local json = require "veena.json"
 local output = require "veena.output"
 local progress = require "veena.progress"
 local selector = require "veena.selector"
@@ -17,15 +18,23 @@ local function path_of(id, action)
   return MEMBERS .. "/" .. http.escape(id) .. (action and "/" .. action or "")
 end
 
+local function is_removed(c, id)
+  local answer = c:send("GET", client.path(path_of(id), { consistency = "leader" }))
+  return answer.status == 404 and json.decode(answer.body).removed == true
+end
+
 local function row(m)
   return {
     m.id, m.kind, m.status, output.yes_no(m.placeable), output.yes_no(m.draining), m.owned_partitions,
     m.leader and "leader" or m.voter and "voter" or nil,
     m.heartbeat_age_seconds and output.age_s(m.heartbeat_age_seconds), m.addr, m.replicas,
+    m.condition and m.condition.state,
   }
 end
-local TITLES = { "ID", "KIND", "STATUS", "PLACEABLE", "DRAINING", "OWNED", "RAFT", "HEARD", "ADDR", "REPLICAS" }
-local SPARE = { 5, 4 } -- columns that can be missed where there is little room
+local TITLES = {
+  "ID", "KIND", "STATUS", "PLACEABLE", "DRAINING", "OWNED", "RAFT", "HEARD", "ADDR", "REPLICAS", "CONDITION",
+}
+local SPARE = { 5, 4, 3, 9 } -- columns that can be missed where there is little room
 
 local function describe_drain(m)
   local d = m.drain
@@ -36,15 +45,23 @@ end
 
 local MEASURES = { delay = "delayed", avoid = "avoided", demote = "demoted", set_aside = "set aside" }
 
-local function show_verdicts(m)
+-- Prints the cause of a member's condition, and when each measure of the liveness policy ends.
+local function show_condition(m)
+  local condition = m.condition or { state = "down", cause = m.fault_reason } -- Older servers send only the fault.
+  local state = condition.state:gsub("_", " ")
+  local is_shown = condition.level == "info" or condition.state == "draining"
   for _, measure in ipairs(m.withheld and m.withheld.measures or {}) do
     if measure["until"] then
+      is_shown = is_shown or MEASURES[measure.name] == state
       print(("%s is %s until %s: %s"):format(m.id, MEASURES[measure.name] or measure.name,
         os.date("!%Y-%m-%d %H:%M:%S UTC", measure["until"]), output.clean(measure.reason)))
     end
   end
-  if m.liveness_reason then
-    print(("%s is %s: %s"):format(m.id, m.status == "dead" and "dead" or "suspect", output.clean(m.liveness_reason)))
+  if condition.cause and not is_shown then
+    print(("%s is %s: %s"):format(m.id, state, output.clean(condition.cause)))
+  end
+  if m.liveness_reason and not (condition.cause or ""):find(m.liveness_reason, 1, true) then
+    print(("%s is suspect: %s"):format(m.id, output.clean(m.liveness_reason)))
   end
 end
 
@@ -52,17 +69,10 @@ local function show_blocked(m)
   if m.maintenance then
     print(("%s is in maintenance until %s"):format(m.id, os.date("!%Y-%m-%d %H:%M:%S UTC", m.maintenance["until"])))
   end
-  if m.fault then
-    print(("%s does not serve: %s (%s)"):format(m.id, output.clean(m.fault_reason), m.fault))
-  elseif m.delayed then
-    print(("%s gets no new work for now; recent failures: %d"):format(m.id, m.failures or 0))
-  elseif m.avoided then
-    print(("%s is avoided because a move to it stalled; `veena members uncordon %s` ends that"):format(m.id, m.id))
-  end
+  show_condition(m)
   if m.unready_reason then
     print(("%s is not ready: %s"):format(m.id, output.clean(m.unready_reason)))
   end
-  show_verdicts(m)
   if m.drain and m.drain.replicas_left > 0 then
     print(describe_drain(m))
   end
@@ -72,13 +82,12 @@ local function show_blocked(m)
 end
 
 local function show_list(body)
-  local rows, has_followers = {}, false
+  local rows = {}
   for i, m in ipairs(body.members) do
     rows[i] = row(m)
-    has_followers = has_followers or (m.replicas or 0) > m.owned_partitions
   end
   table.sort(rows, function(a, b) return output.natural_less(a[1], b[1]) end)
-  output.table(has_followers and TITLES or { table.unpack(TITLES, 1, #TITLES - 1) }, rows, SPARE)
+  output.table(TITLES, rows, SPARE)
   for _, m in ipairs(body.members) do
     show_blocked(m)
   end
@@ -297,6 +306,13 @@ return function(verb, kit)
       local id = call.args[1]
       local path, accepts = path_of(id, "lost"), call.options["accept-data-loss"]
       local body = { accept_data_loss = accepts, if_nothing_lost = not accepts, reason = call.options.reason }
+      -- Scripts repeat this command after `servers remove`, which may have removed the member already.
+      if not call.options["dry-run"] and is_removed(c, id) then
+        local nothing = { id = id, unplaced = 0, replicas_dropped = 0, moves_ended = 0, leaders_lost = 0 }
+        return output.answer(call, nothing, { method = "POST", body = json.encode(nothing) .. "\n" }, function()
+          print(id .. " has already been removed")
+        end)
+      end
       -- What would be refused is no question.
       if not call.options["dry-run"] and (accepts or c:call("POST", path .. "?dry_run=true", body).would) then
         kit.confirm(call, (accepts and "declare %q lost and discard every partition that has no other replica?"

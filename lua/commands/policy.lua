@@ -349,6 +349,10 @@ local function ranges(numbers)
   return table.concat(parts, ", ")
 end
 
+local function describe_blocker(blocker, condition)
+  return ("%s (%s)"):format(blocker.member, condition and condition.state or blocker.status)
+end
+
 -- Partitions of which the same is said are said once: a topic has many, and few stories.
 local function show_why(topic)
   return function(body)
@@ -357,8 +361,9 @@ local function show_why(topic)
       -- The server names only a member that blocks. What keeps a rule broken is in the rebalance's reason.
       local hint = p.code == "placed" and p.violations and p.violations[1] and "see `veena policy try rebalance`" or nil
       local facts = {
-        { "state", p.state }, { "since", when(p.since) }, { "why", p.reason ~= "" and p.reason or p.code },
-        { "blocked by", p.blocked_by and ("%s (%s)"):format(p.blocked_by.member, p.blocked_by.status) or hint },
+        { "state", p.state }, { "condition", p.condition and p.condition.state }, { "since", when(p.since) },
+        { "why", p.reason ~= "" and p.reason or p.code },
+        { "blocked by", p.blocked_by and describe_blocker(p.blocked_by, p.blocker_condition) or hint },
         { "next", p.next }, { "cause", p.last_change and p.last_change.message },
       }
       for _, v in ipairs(p.violations or {}) do

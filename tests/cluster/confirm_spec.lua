@@ -28,6 +28,7 @@ describe("the leader's confirmation", function()
 			local owner = ask("orders/partitions/1?member=" .. row.owner_id .. "&id=" .. made.id)
 			assert.are.equal("owner", owner.as)
 			assert.is_true(owner.exists and owner.holds and owner.confirmed)
+			row.condition = nil -- That is for people, and no part of a confirmation.
 			assert.are.same(row, owner.assignment)
 			assert.are.equal("alive", owner.owner_status)
 			local no = ask("orders/partitions/1?member=" .. other)

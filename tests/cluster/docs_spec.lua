@@ -124,7 +124,14 @@ describe("the commands in", function()
 			assert(read("README.md"):find("`veena " .. command .. "`", 1, true), command)
 			run(c, { command = "veena " .. command })
 		end
-		for command in read("Makefile"):gmatch('@echo "  ([^"]+)"') do run(c, { command = command }) end
+
+		-- The next step that `make run` suggests does something visible.
+		local create, work = read("Makefile"):gsub("\\%$%$", "$"):match('@echo "  ([^"]+)"%s+@echo "  ([^"]+)"')
+		run(c, { command = create })
+		local worker = spawn(c, "exec " .. translate(c, work), c.dir .. "/worker.log")
+		harness.eventually(20000, work, function() return read(c.dir .. "/worker.log"):find("running shard 5") end)
+		proc.kill(worker, proc.SIGTERM)
+		assert.equal(0, proc.wait(worker, 60000))
 
 		-- Another fleet reports the busy port, and a directory without a fleet is kept.
 		run(c, { command = "! FLEET=other contrib/go/fleet start 2>why && grep -q 'port is in use' why" })

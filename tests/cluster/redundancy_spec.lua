@@ -60,7 +60,7 @@ describe("redundancy", function()
 		expect(node, 3, 0, 0)
 		assert.matches("b1, which is not heartbeating", veena(node, "why", "single/0"))
 		assert.matches("broker register: b1", veena(node, "log"))
-		assert.not_matches("broker heartbeat", veena(node, "log"))
+		assert.not_matches("heartbeat of", veena(node, "log"))
 		assert.matches("broker heartbeat", veena(node, "log", "--all"))
 	end)
 

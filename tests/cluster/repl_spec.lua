@@ -238,7 +238,7 @@ describe("the REPL", function()
 		assert.are.equal("42\n", shell(("printf 'x = 6\\nx * 7\\n' | %s --url %s repl"):format(VEENA, url)))
 		assert.are.equal("2\n", shell(("%s --url %s -e '1 + 1'"):format(VEENA, url)))
 		assert.are.equal("created a with 3 partitions\n",
-			shell(("%s --url %s -e 'topics.create(\"a\", { partitions = 3 })'"):format(VEENA, url)))
+			shell(("%s --url %s -e 'topics.create(\"a\", { partitions = 3 })' 2>&1 | head -n 1"):format(VEENA, url)))
 		-- What is shown is there to go on with, and in a script too.
 		for _, chunk in ipairs { "topics()[1].name", "topics.list()[1].name", 'topics.get("a").name',
 			"topic(topics.list{ prefix = \"a\" }[1].name).name" } do

@@ -50,6 +50,8 @@ describe("a topic with replicas", function()
 		assert.are.equal(2, after.leader_epoch)
 		assert.are.equal(new, after.owner_id)
 		assert.are.equal(new .. "* " .. old, ids(after.replicas))
+		after.condition = { state = "under_replicated", level = "warning",
+			cause = "the replica on " .. old .. " is not in sync" } -- Only a read has this.
 		assert.are.same(after, row(follower, 0))
 		assert.are.equal("stale_epoch", lead(old, 1, 409, { unclean = true }).code)
 		assert.are.equal(3, lead(old, 2, 200, { unclean = true }).leader_epoch)

@@ -1,0 +1,165 @@
+-- Every view gives the same account of the cluster, and the defaults and messages serve a newcomer.
+
+local fake_workers = require "cluster.fake_workers"
+local harness = require "cluster.harness"
+local shell = require "cluster.shell"
+local eventually = harness.eventually
+
+local WITH_BROKERS = { nodes = 1, flags = { "--own-partitions", "off", "--dead-after-s", "3600" } }
+local PASSWORD = "correct horse"
+
+-- Returns a function that sends a request in the broker's name.
+local function add_broker(node, id)
+	local member = { id = id, addr = "127.0.0.1:" .. 9000 + tonumber(id:sub(2)), tags = { rack = id } }
+	local session = { ["X-Veena-Session"] = id .. ":" .. node:post("/v1/cluster/members", member, 201).json.session }
+	return function(action, body) return node:post("/v1/cluster/members/" .. id .. "/" .. action, body, 200, session) end
+end
+
+local function find(list, field, value)
+	for _, item in ipairs(list) do
+		if item[field] == value then return item end
+	end
+end
+
+local function health_reason(node, code) return find(node:get("/v1/health", 200).json.reasons, "code", code) end
+
+describe("all views", function()
+	harness.case("call a silent broker down and its partition offline before it is dead", WITH_BROKERS, function(c)
+		local node, sh = c:leader(), shell(c)
+		node:patch("/v1/settings", { failover_after_s = 3600 }, 200)
+		add_broker(node, "b1")
+		sh:ok("veena topics create t --partitions 1", "created t with 1 partition\neach partition has 1 replica")
+		sh:ok("veena topics get t", "online")
+		node:patch("/v1/settings", { failover_after_s = 2 }, 200)
+		eventually(20000, "b1 is down", function() return health_reason(node, "members_down") end)
+
+		local offline = { state = "offline", level = "error", cause = "b1 is down" }
+		local map, member = node:get("/v1/map", 200).json, node:get("/v1/cluster/members/b1", 200).json
+		assert.same({ "alive", "down" }, { member.status, member.condition.state })
+		assert.equal("down", find(map.members, "id", "b1").condition.state)
+		assert.same(offline, map.partitions[1].condition)
+		assert.same(offline, node:get("/v1/assignments", 200).json.assignments[1].condition)
+		assert.same(offline, node:get("/v1/why/topics/t", 200).json.partitions[1].condition)
+		sh:ok("veena members", "b1 is down: it sends no heartbeats")
+		sh:ok("veena topics get t", "offline: b1 is down")
+		sh:ok("veena assignments", "offline")
+		sh:ok("veena why t/0", "b1 (down)")
+		node:get("/v1/map?topic=missing", 404)
+	end)
+
+	harness.case("show a failing worker, which does not fail a check of the servers", WITH_BROKERS, function(c)
+		local node, sh = c:leader(), shell(c)
+		node:patch("/v1/settings", { failover_after_s = 3600 }, 200)
+		node:post("/v1/topics", { name = "jobs", partitions = 1, stateless = true }, 201)
+		local fleet = fake_workers(node)
+		local worker = fleet:add({ "jobs" }, { rack = "a" }, { reports_states = true })
+		fleet:settle(1)
+		worker:report("failed", nil, "no database")
+		sh:ok("veena members", worker.id .. " is failing: jobs/0 has failed on it: no database")
+		assert.equal(1, find(node:get("/v1/summary?group_by=rack", 200).json.groups, "name", "a").members)
+
+		local reason = health_reason(node, "shard_failed")
+		assert.same({ "workers", "Read the named worker's log." }, { reason.scope, reason.remedy })
+		sh:exits(1, "veena health", reason.remedy)
+		sh:exits(1, "veena health --scope servers,workers")
+		sh:ok("veena health --wait --scope servers", "ignored")
+		sh:exits(2, "veena health --scope sever", "servers, brokers")
+	end)
+end)
+
+describe("the log", function()
+	harness.case("shows who set which values, without secrets or bookkeeping", { nodes = 1, auth = PASSWORD }, function(c)
+		local node, sh = c:leader(), shell(c)
+		local veena = ("VEENA_USER=admin VEENA_PASSWORD='%s' veena "):format(PASSWORD)
+		local b1 = add_broker(node, "b1")
+		node:post("/v1/topics", { name = "clicks", partitions = 4, replicas = 2 }, 201)
+		node:patch("/v1/topics/clicks", { retention_ms = 7200000, labels = { team = 'a "b" {c}' } }, 200)
+		node:patch("/v1/settings", { max_moves = 0, site_tag = "zone" }, 200)
+		node:post("/v1/users", { username = "ann", password = "never-shown", grants = { { action = "observe" } } }, 201)
+		local token = node:post("/v1/tokens", { username = "ann" }, 201).json.token
+		node:post("/v1/control/rebalance/pause", { reason = "night", for_s = 5400 }, 200)
+		b1("faults", { sequence = 1, broker = "disk full" })
+		b1("faults", { sequence = 2 })
+
+		local out = sh:ok(veena .. "log")
+		for _, text in ipairs {
+			"create topic: clicks with partitions=4", "replicas=2", "retention=2h", "set max_moves=0", "set site_tag=zone",
+			"create user ann with the grants action=observe", "pause rebalance for 90m (night)",
+		} do
+			assert.matches("admin [^\n]*" .. text:gsub("%p", "%%%0"), out)
+			eventually(5000, text .. " in the audit log", function() return node:log():find(text, 1, true) end)
+		end
+		assert.matches('team=a "b" {c}', out, 1, true)
+		assert.matches("b1 cannot serve: disk full", out)
+		assert.matches("%d:%d%d[^\n]*leader elected", out)
+		for _, text in ipairs { "session", "heartbeat of", "migrate", "reports" } do assert.not_matches(text, out) end
+		local all = sh:ok(veena .. "log --all --limit 1000", "b1 reports the state") .. node:log()
+		for _, secret in ipairs { "never-shown", token, "$2" } do assert.not_matches(secret, all, 1, true) end
+	end)
+end)
+
+describe("a server", function()
+	harness.case("is removed by one command, and the log names who did it", { nodes = 4 }, function(c)
+		local leader, sh = c:leader(), shell(c)
+		local gone = c:follower()
+		local veena = ("veena --url 127.0.0.1:%d --yes "):format(leader.http_port)
+		assert.equal("removed " .. gone.id .. "\n", sh:ok(veena .. "servers remove " .. gone.id))
+		leader:get("/v1/cluster/members/" .. gone.id, 404)
+		assert.matches("anonymous +remove server " .. gone.id, sh:ok(veena .. "log"))
+		sh:ok(veena .. "members lost " .. gone.id, "already been removed")
+		sh:exits(1, veena .. "members lost n9", "member_not_found")
+	end)
+
+	harness.case("names the peer that it waits for, and no address", { start = false, joiners = 1, auth = PASSWORD },
+		function(c)
+			local n1, n2, n3, n4 = table.unpack(c.nodes)
+			local sh = shell(c)
+			local function waits(node, text)
+				eventually(10000, text, function()
+					local body = node:get("/readyz", 503).body
+					return body:find(text, 1, true) and not body:find("127.0.0.1", 1, true), body
+				end)
+			end
+			waits(n4:start(), "the server in --join refuses or closes the connection")
+			n4:kill()
+			n1:start()
+			n2:start()
+			waits(n1, "known: n3 refuses or closes the connection")
+			sh:exits(1, "VEENA_USER=admin VEENA_PASSWORD=x veena --url $N1,$N2,$N3 health", "n3 refuses")
+			sh:write("other-secret", ("s"):rep(40))
+			sh:ok("chmod 600 other-secret")
+			c.auth_flags = { "--auth", "off", "--cluster-secret-file", c.dir .. "/other-secret" }
+			n3:start()
+			waits(n1, "n3 has another cluster secret")
+			waits(n3, "n1 has another cluster secret")
+			assert.matches("another cluster secret", health_reason(n3, "no_quorum").message)
+		end)
+
+	harness.case("with --dev leaves partitions to brokers", { nodes = 1, alone = true, flags = { "--dev" } }, function(c)
+		local node = c:leader()
+		node:post("/v1/topics", { name = "before" }, 201)
+		add_broker(node, "b1")
+		eventually(5000, "n1 yields", function() return not node:get("/v1/cluster/members/n1", 200).json.placeable end)
+		node:post("/v1/topics", { name = "after" }, 201)
+		for _, a in ipairs(node:get("/v1/assignments", 200).json.assignments) do
+			assert.equal(a.topic == "after" and "b1" or "n1", a.owner_id)
+		end
+	end)
+
+	harness.case("without --dev keeps taking partitions, with a notice", { nodes = 1 }, function(c)
+		local node = c:leader()
+		assert.is_nil(health_reason(node, "server_without_broker"))
+		add_broker(node, "b1")
+		assert.equal("notice", health_reason(node, "server_without_broker").severity)
+		assert.is_true(node:get("/v1/cluster/members/n1", 200).json.placeable)
+	end)
+end)
+
+describe("veena --help", function()
+	harness.case("fits on a screen, and veena help has the whole list", { nodes = 1, start = false }, function(c)
+		local sh = shell(c)
+		local out = sh:ok("veena --help", "decommission")
+		assert(select(2, out:gsub("\n", "")) < 24 and not out:find(("[^\n]"):rep(81)), out)
+		sh:ok("veena help", "servers remove ID")
+	end)
+end)

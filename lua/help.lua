@@ -176,10 +176,10 @@ local SECTIONS = {
   { "Topics", "topics assignments route children schemas confirm leader elect" },
   { "Members and servers", "members decommission forget moves servers transfer init compact" },
   { "Policies and settings", "policy simulate control settings" },
-  { "Backup and migration", "backup restore recover recovery dump load snapshot barrier import export" },
+  { "Backup and migration", "backup restore recover recovery dump load snapshot import export" },
   { "Users and remotes", "users tokens logins remotes" },
   { "Connection", "contexts whoami" },
-  { "Scripting", "run agent worker conformance repl version completion" },
+  { "Scripting", "run agent worker conformance barrier repl version completion" },
 }
 help.SECTIONS = SECTIONS
 

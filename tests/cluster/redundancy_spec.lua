@@ -61,7 +61,7 @@ describe("redundancy", function()
 		assert.matches("b1, which is not heartbeating", veena(node, "why", "single/0"))
 		assert.matches("broker register: b1", veena(node, "log"))
 		assert.not_matches("heartbeat of", veena(node, "log"))
-		assert.matches("broker heartbeat", veena(node, "log", "--all"))
+		assert.matches("heartbeat of b1", veena(node, "log", "--all"))
 	end)
 
 	harness.case("that a dead broker takes away is counted and listed", options(), function(c)

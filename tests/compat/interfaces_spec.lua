@@ -39,7 +39,7 @@ local function read_log_events(tree)
 		local event, format = arguments:gsub('^%([^",]+,', "("):match('^%(%s*"([^"]+)",(.*)')
 		if event and not event:find("=") then
 			events[event] = "event"
-			for key, value in format:gsub('"%s*PRI([udi])%d+', "%1"):gmatch('[" ]([%l_]+)=([^ ]*)') do
+			for key, value in format:gsub('"%s*PRI([udi])%d+', "%1"):gmatch('[" ]([%l_]+)=(%S*)') do
 				local name, kind = event .. " " .. key, value:find('^%%[lz]*[du]"?,?$') and "number" or "text"
 				events[name] = events[name] == "number" and "number" or kind
 			end

@@ -35,7 +35,6 @@ return {
 	{ "src/fsm/partitions/assignments.h", "clang-analyzer-core.UndefinedBinaryOperatorResult",
 		"in shard_place, only place_load returns ERR_NOTFOUND, and it fills the place" },
 	{ "src/fsm/partitions/commands.c", "clang-analyzer-core.CallAndMessage", "only a loaded partition can be stale" },
-	{ "src/fsm/recovery/reconcile.c", "clang-analyzer-core.NullDereference", NEVER_NULL },
 	{ "src/fsm/topics/topic_state.c", "-Wanalyzer-null-dereference", NEVER_NULL },
 	{ "src/fsm/topics/topic_state.c", "clang-analyzer-core.CallAndMessage", FILLED },
 	{ "src/http/wire.c", "clang-analyzer-core.UndefinedBinaryOperatorResult", "open_head sets the count, or fails", 2 },

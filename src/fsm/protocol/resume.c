@@ -100,6 +100,19 @@ static bool is_new_follower(const struct resume_facts *facts, const struct repor
 	return is_compared && is_quorum_replica(l) && l->log.end.epoch == facts->held.epoch;
 }
 
+/* A log that has every record of a follower is as good a successor as that follower, whichever member stores it. With
+ * `quorum_acks`, a report does not show all of a follower's records. */
+static bool covers_follower(const struct choice *c, const struct reported_log *log)
+{
+	for (size_t i = 0; i < c->count; i++) {
+		const struct reported_log *follower = &c->logs[i];
+		const bool is_comparable = follower->assigned && !follower->quorum_acks;
+		if (is_comparable && shared_end(c, follower, log) == follower->log.end.leo)
+			return true;
+	}
+	return false;
+}
+
 /* A partition that was held again has been serving the newest log of its replicas. Consumers may have read those
  * records, so only an operator replaces that log with one that lacks any of them. */
 static const struct reported_log *find_best(const struct choice *c)
@@ -137,7 +150,7 @@ static struct str choose_leader(const struct choice *c)
 		return best->member;
 	/* The restored leader has not reported, and no log proves that it was replaced. A follower takes over only if
 	 * the leader is down. Any other log may be left over from before the backup. */
-	const bool is_follower = best->assigned || is_new_follower(facts, best);
+	const bool is_follower = best->assigned || covers_follower(c, best) || is_new_follower(facts, best);
 	return is_follower && !restored->is_up ? best->member : restored->id;
 }
 

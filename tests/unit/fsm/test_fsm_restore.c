@@ -171,6 +171,32 @@ static void test_only_a_choice_makes_a_rehold_drop_served_records(void **state)
 	enumerate(check_rehold, 2);
 }
 
+/* The leader b1 is down without a report. b2 is its follower, and the assignment does not name b3. */
+static void check_dead_leader(const struct sample *const *disks, unsigned is_rehold)
+{
+	struct resume_facts facts = held_on(2);
+	struct reported_log logs[2];
+	struct resume_plan plan;
+	facts.held.epoch = EPOCHS;
+	facts.held.late_member = str_of(is_rehold ? "b3" : "");
+	facts.members[0] = (struct resume_member){ S("b1"), .is_outdated = is_rehold };
+	for (size_t i = 1; i < MEMBERS; i++)
+		logs[i - 1] = (struct reported_log){ str_of(names[i]), disks[i]->log,
+			                             log_has_epoch(&disks[i]->log, true), .assigned = i == 1 };
+	resume_sort_logs(logs, ARRAY_LEN(logs));
+	resume_plan(&facts, logs, ARRAY_LEN(logs), &plan);
+	if (is_rehold || is_prefix(disks[1], disks[2]))
+		assert_non_null(plan.source);
+	if (plan.source)
+		assert_true(is_prefix(disks[1], disks[number_of(plan.source->member)]));
+}
+
+static void test_a_longer_log_does_not_leave_a_partition_with_its_dead_leader(void **state)
+{
+	(void)state;
+	enumerate(check_dead_leader, 2);
+}
+
 /* ---- In service ---- */
 
 /* The partition resumed from disks[2]. Its leader now reports disks[0], and a follower or target disks[1]. */
@@ -250,6 +276,7 @@ int main(void)
 	const struct CMUnitTest tests[] = {
 		cmocka_unit_test(test_the_best_or_named_log_leads_and_only_prefixes_follow),
 		cmocka_unit_test(test_only_a_choice_makes_a_rehold_drop_served_records),
+		cmocka_unit_test(test_a_longer_log_does_not_leave_a_partition_with_its_dead_leader),
 		cmocka_unit_test(test_a_review_drops_exactly_the_logs_at_risk),
 		cmocka_unit_test(test_an_unproven_prefix_is_at_risk),
 		cmocka_unit_test(test_only_epochs_of_this_cluster_continue_the_resumed_log),

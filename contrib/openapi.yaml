@@ -3808,6 +3808,7 @@ components:
     difference:
       type: object
       properties:
+        absent_member: { type: string }
         can_choose: { type: boolean }
         kind: { type: string }
         leader: { type: string }

@@ -77,12 +77,14 @@ local function show_plan(report)
   end
 end
 
--- Returns the command that serves a diverged log instead of the current one, or nil if no log can be chosen.
-local function choice_command(report)
+-- Returns the command that serves a diverged log, with its cost, or nil if no log can be chosen. The cost matters
+-- because the log may be a deposed leader's, which lacks everything that was acknowledged since the election.
+local function describe_choice(report)
   for _, d in ipairs(report.differences) do
     for _, log in ipairs(d.logs) do
       if d.can_choose and log.at_risk then
-        return ("veena recovery adopt %s/%d --leader %s"):format(d.topic, d.partition, log.member)
+        return ("`veena recovery adopt %s/%d --leader %s`, which stops serving the current records from offset %d on")
+          :format(d.topic, d.partition, log.member, log.at_risk_from)
       end
     end
   end
@@ -93,15 +95,27 @@ local function last_step(report)
     return "run `veena recovery finish`"
   end
   local step = "save the logs at risk, then give them up with `veena recovery finish --accept-data-loss`"
-  local choice = choice_command(report)
+  local choice = describe_choice(report)
   if choice then
-    return ("%s; or serve one instead of the current log, as with `%s`"):format(step, choice)
+    return ("%s; or serve one instead, as with %s"):format(step, choice)
   end
   return step
 end
 
+-- Returns the step for a diverged log that cannot be served while a broker is down, or nil if there is no such log.
+local function absent_member_step(report)
+  for _, d in ipairs(report.differences) do
+    if d.absent_member then
+      return ("start %s, so that `veena recovery adopt` can serve the diverged log of %s/%d; if it is gone for good, "
+        .. "run `veena members lost %s --accept-data-loss`")
+        :format(d.absent_member, d.topic, d.partition, d.absent_member)
+    end
+  end
+end
+
 local function next_step(report)
   local counts, reason = report.counts, reason_of(report)
+  local absent_step = absent_member_step(report)
   if reason == "rollback" then
     return "stop the servers and run `veena recover`; if they were never reset, stop or correct the witnesses, and "
       .. "run `veena recovery finish --accept-data-loss`"
@@ -116,6 +130,8 @@ local function next_step(report)
     return "run `veena recovery adopt`"
   elseif counts.conflict then
     return "choose an id with `veena recovery adopt TOPIC --id ID`"
+  elseif absent_step then
+    return absent_step
   elseif reason == "operator" and counts.stale then
     return (#report.waiting_for > 0 and "wait for those members; then " or "")
       .. "undo a delete with `veena recovery adopt TOPIC --id ID`, or run `veena recovery finish`"
@@ -190,6 +206,22 @@ local function run(c, call, action, body)
   if held_again > 0 then
     await_adoption(c, call, math.max(call.value.held - held_again, 0))
   end
+end
+
+-- The usual hint for `data_loss` is to accept the loss, but another command can often still save the records.
+local function finish(c, call, body)
+  local ok, failure = pcall(run, c, call, "finish", body)
+  if ok then
+    return
+  end
+  if type(failure) == "table" and failure.code == "data_loss" then
+    local has_report, report = pcall(c.call, c, "GET", "/v1/recovery")
+    if has_report and report.active and report.reason ~= "rollback" then
+      failure.message = ("%d log(s) are at risk, and %d member(s) have not reported (data_loss); %s")
+        :format(report.at_risk, #members_at_risk(report), next_step(report))
+    end
+  end
+  error(failure, 0)
 end
 
 -- Older servers reject `all_deletions`, and so does a cluster whose upgrade is not finished.
@@ -310,7 +342,7 @@ return function(verb, kit)
       if not call.options["dry-run"] then
         kit.confirm(call, "Lift the hold, so that brokers may delete data again?")
       end
-      run(c, call, "finish", body)
+      finish(c, call, body)
     end,
   }
 

@@ -180,7 +180,7 @@ for _, name in ipairs { "the example broker", "the data node" } do
 			f.node:start():wait_ready()
 			f:start("b1")
 			f:write("other", "b1", "b2")
-			f.sh:exits(1, "veena --yes recovery finish", "accept")
+			f.sh:exits(1, "veena --yes recovery finish", "data_loss")
 			assert.is_true(f:is_damaged("b1", "t"))
 		end)
 	end)

@@ -56,6 +56,7 @@ struct difference {
 	const struct cmd_recovery_rehold *rehold;
 	bool is_held_again;
 	bool can_choose; /* An operator can have the partition resume from a log at risk, by naming its member. */
+	struct str absent_member; /* A rehold would be possible, but this broker is not running. */
 };
 
 struct reconcile_options {

@@ -209,7 +209,8 @@ bool inventory_is_at_risk(struct store_txn *txn, const struct fsm_recovery *hold
 
 /* ---- rehold.c ---- */
 
-/* Can a partition of this member be held again? */
+/* Can a partition be held again if a broker has these features, or those of this member's session? */
+bool rehold_accepts_features(uint32_t features);
 bool rehold_is_supported(struct store_txn *txn, struct str member);
 /* Does the member have a lease, without having shown that it knows of the partition's rehold? */
 bool rehold_may_be_writing(struct store_txn *txn, const struct risk_basis *basis, struct str member);

@@ -11,11 +11,15 @@
 
 /* Only a broker with `protocol_3` states when it collected an inventory. A leader with `quorum_acks` starts from the
  * newest replica that it can reach, and would overwrite the very log that it was chosen for. */
+bool rehold_accepts_features(uint32_t features)
+{
+	return (features & BROKER_PROTOCOL_3) && !(features & BROKER_QUORUM_ACKS);
+}
+
 bool rehold_is_supported(struct store_txn *txn, struct str member)
 {
 	struct fsm_broker b;
-	return fsm_get_broker(txn, member, &b) == 0 && (b.features & BROKER_PROTOCOL_3) &&
-	       !(b.features & BROKER_QUORUM_ACKS);
+	return fsm_get_broker(txn, member, &b) == 0 && rehold_accepts_features(b.features);
 }
 
 bool rehold_may_be_writing(struct store_txn *txn, const struct risk_basis *basis, struct str member)

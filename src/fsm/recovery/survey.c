@@ -1,6 +1,8 @@
 /* Load one partition and its reports for the pure rules, and turn their result into commands. */
 #include "fsm/recovery/survey.h"
 
+#include "fsm/members/members_internal.h"
+
 /* ---- Loading ---- */
 
 static bool is_registered(struct store_txn *txn, struct str member)
@@ -144,12 +146,20 @@ static bool can_report_again(struct store_txn *txn, struct str member)
 	       b.status == FSM_BROKER_ACTIVE;
 }
 
-static bool can_rehold(const struct partition_survey *s)
+/* Returns a member that a rehold for this log needs and that cannot report, or an empty string. */
+static struct str find_blocker(const struct partition_survey *s, const struct reported_log *log)
 {
 	for (size_t i = 0; i < s->facts.member_count; i++)
 		if (!can_report_again(s->txn, s->facts.members[i].id))
-			return false;
-	return s->basis.in_service && !s->hold->is_legacy && s->owner.owner.len > 0;
+			return s->facts.members[i].id;
+	return can_report_again(s->txn, log->member) ? STR_LIT("") : log->member;
+}
+
+/* Could this member take part in a rehold if it were started? */
+static bool may_return(struct store_txn *txn, struct str member)
+{
+	return rehold_accepts_features(broker_last_features(txn, member)) &&
+	       fsm_get_tombstone(txn, member, NULL) == ERR_NOTFOUND;
 }
 
 /* Might the log have every record that the partition serves? Only new reports can confirm that. */
@@ -168,7 +178,12 @@ static void plan_rehold(struct partition_survey *s)
 	const struct str chosen = s->options->chosen;
 	for (size_t i = 0; i < s->current_logs && !d->rehold; i++) {
 		const struct reported_log *log = &d->logs[i];
-		if (!log->at_risk || !can_report_again(s->txn, log->member))
+		if (!log->at_risk || !rehold_is_supported(s->txn, log->member))
+			continue;
+		const struct str blocker = find_blocker(s, log);
+		if (blocker.len && may_return(s->txn, blocker))
+			d->absent_member = blocker;
+		if (blocker.len || s->owner.owner.len == 0)
 			continue;
 		d->can_choose = true;
 		if (chosen.len ? !str_eq(chosen, log->member) : !may_have_all_records(s, log))
@@ -195,7 +210,7 @@ bool survey_classify_served(struct partition_survey *s)
 		if (d->logs[i].at_risk)
 			d->kind = DIFFERENCE_DIVERGED;
 	}
-	if (d->kind == DIFFERENCE_DIVERGED && can_rehold(s))
+	if (d->kind == DIFFERENCE_DIVERGED && s->basis.in_service && !s->hold->is_legacy)
 		plan_rehold(s);
 	return differs;
 }

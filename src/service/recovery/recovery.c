@@ -112,6 +112,8 @@ static void put_difference(struct json_writer *w, const struct difference *d)
 		json_field_str(w, "leader", d->rehold->member);
 	if (d->can_choose)
 		json_field_bool(w, "can_choose", true);
+	if (d->absent_member.len && !d->rehold)
+		json_field_str(w, "absent_member", d->absent_member);
 	json_key(w, "logs");
 	json_begin_array(w);
 	for (size_t i = 0; i < d->log_count; i++) {
@@ -405,7 +407,7 @@ static bool refuse_unsafe(const struct recovery_write *w, raft_index index, stru
 	/* Any earlier report of a deleted topic may lack its last records. */
 	const bool undoes_delete = w->body.topic_id.p && fsm_topic_was_deleted(s->txn, w->body.topic, w->body.topic_id);
 	const uint64_t awaited = undoes_delete ? s->waiting.count : s->unreported;
-	const bool only_holds_again = s->held_again && !s->resumed; /* That endangers no log. */
+	const bool only_holds_again = !s->resumed && (s->held_again || w->body.leader.p); /* That endangers no log. */
 	const bool guarded = s->rq->op == SVC_RECOVERY_FINISH && !w->body.accept_data_loss;
 
 	if (s->rq->op != SVC_RECOVERY_FINISH && s->hold.rolled_back)
@@ -419,7 +421,7 @@ static bool refuse_unsafe(const struct recovery_write *w, raft_index index, stru
 		svc_fail_write(a, 409, "recovery_hold", "none", index,
 		               "cannot adopt a log of " STR_FMT
 		               ": it must be listed as diverged, the partition must not be held, and its brokers must "
-		               "be running; see `veena recovery status`",
+		               "be running and support it; see docs/reference/recovery.md#holding-a-partition-again",
 		               STR_ARG(w->body.leader));
 	else if (guarded && s->hold.rolled_back)
 		svc_fail_write(a, 409, "data_loss", "none", index,

@@ -239,9 +239,14 @@ end
 
 -- The traceback and log of a policy's fault, as indented lines to append to its message.
 function output.fault_details(fault)
-  local lines = { "" }
+  local lines, is_below_policy = { "" }, false
   for line in (type(fault.traceback) == "string" and fault.traceback or ""):gmatch("[^\n\t]+") do
-    lines[#lines + 1] = output.clean(line)
+    -- How the engine came to call a hook does not help its author.
+    local is_engine = line:find("^engine%.[%l_]+:%d")
+    if not (is_engine and is_below_policy) then
+      lines[#lines + 1] = output.clean(line)
+    end
+    is_below_policy = is_below_policy or not is_engine and line:find("^%S+:%d") ~= nil
   end
   for _, line in ipairs(type(fault.logs) == "table" and fault.logs or {}) do
     lines[#lines + 1] = "log: " .. output.clean(line)

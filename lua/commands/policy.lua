@@ -199,13 +199,13 @@ end
 
 -- A value is JSON, unless the parameter is a string: zone=1 must stay "1".
 local function set_params(c, call)
-  local path, params = path_of(call.args[1]), {}
+  local path, texts, params = path_of(call.args[1]), {}, {}
   for i = 2, #call.args do
     local name, text = call.args[i]:match("^([^=]+)=(.*)$")
     if not name then
       client.fail(EXIT.USAGE, ("policy set: expected NAME=VALUE, not %q"):format(call.args[i]))
     end
-    params[name] = text
+    texts[name], params[name] = text, text
   end
   local current = next(params) and c:call("PATCH", path, { params = {} }).params
   for name, text in pairs(params) do
@@ -216,8 +216,12 @@ local function set_params(c, call)
       params[name] = value
     end
   end
-  ask(c, call, "PATCH", path, { params = params, note = call.options.note, expected_version = call.options.over },
-    "the change", show_params)
+  local body = { params = params, note = call.options.note, expected_version = call.options.over }
+  local intent = next(params) and read_dry_run(c, "PATCH", path, body)
+  if intent then
+    review.advise(c, call, { params = { [call.args[1]] = texts }, reported = intent.warnings }, "change it anyway?")
+  end
+  ask(c, call, "PATCH", path, body, "the change", show_params)
 end
 
 local function intent_text(intent)

@@ -1,5 +1,5 @@
--- The review of a change of policies, which `policy edit`, `push`, `try`, `rollback` and `load` share. It simulates the
--- change on a copy of the cluster, for brokers and workers, and names the rules that would stay broken.
+-- The review of a change of policies, which `policy edit`, `push`, `set`, `try`, `rollback` and `load` share. It
+-- simulates the change on a copy of the cluster, for brokers and workers, and names the rules that would stay broken.
 
 local EXIT = require "veena.exit_codes"
 local advice = require "veena.spec.advice"
@@ -22,6 +22,7 @@ local ADVISORY_S = 5 -- for the download, and again for the simulation, so that 
 ---@class veena.PolicyChange
 ---@field candidates? table<string, table> new sources by kind, which keep the active parameters
 ---@field restored? table<string, table|integer> by kind: a text with its own parameters, or the number of a version
+---@field params? table<string, table<string, string>> new parameters by kind, as the user has typed them
 ---@field settings? table<string, any> the cluster settings that change too
 ---@field reported? string[] warnings that the command shows anyway
 ---@field checks? boolean whether to test the candidates on random clusters too
@@ -78,12 +79,17 @@ local function check_candidates(change, policies, cluster)
 end
 
 local function changes_kind(change, kind)
-  return (change.candidates or {})[kind] or (change.restored or {})[kind]
+  return (change.candidates or {})[kind] or (change.restored or {})[kind] or (change.params or {})[kind]
 end
 
 local function can_move_replicas(change)
   for _, kind in ipairs(simulate.KINDS) do
     if changes_kind(change, kind) then
+      return true
+    end
+  end
+  for name in pairs(change.settings or {}) do
+    if spec.fleet_defaults[name] then
       return true
     end
   end
@@ -197,18 +203,22 @@ local function show_effect(c, call, change)
     end
   end
   local cluster, policies, groups = simulate.prepare(c, change)
-  local report = simulate.run_policies(policies, cluster, { deadline_ms = spec.now_ms() + 1000 * ADVISORY_S }, groups)
+  local deadline_ms = spec.now_ms() + 1000 * ADVISORY_S
+  local report = simulate.run_policies(policies, cluster, { deadline_ms = deadline_ms }, groups)
   if has_effect(report) and not call.global.json then
     show_on_stderr(report)
   end
   show_warnings(change, policies, report)
+  if not report.converged then
+    warn("the review ended before the cluster came to rest, so more may move; `veena simulate` has no time limit")
+  end
   if change.checks then
     if changes_kind(change, "liveness") then
       simulate.try(verdicts.preview, policies, cluster)
     end
     check_candidates(change, policies, cluster)
   end
-  return advice.uncorrected(report)[1] == nil
+  return report.converged and advice.uncorrected(report)[1] == nil
 end
 
 ---Shows the effect of a change, if it has one. Scripts rely on these commands, so every problem is only a warning. At a

@@ -425,7 +425,7 @@ local function prepare_change(c, change)
     end
     fleet.state.settings[name] = value
   end
-  return prepare(fleet, change.candidates or {}, {})
+  return prepare(fleet, change.candidates or {}, change.params or {})
 end
 
 ---@type fun(policies: table, cluster: table, scenario: table, groups: table[]): table, userdata

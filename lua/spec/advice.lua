@@ -257,8 +257,10 @@ function advice.after_simulation(policies, report)
   local warnings, seen = advice.uncorrected(report), {}
   for _, kind in ipairs{ "placement", "rebalance", "failover", "liveness" } do
     for _, warning in ipairs(policies[kind] and veena.inspect(policies[kind]).warnings or {}) do
-      if not seen[warning] then
-        seen[warning] = true
+      -- A hook that fails names another partition in each pass, and one example is enough.
+      local key = warning:match("^(the goal .-) for ") or warning
+      if not seen[key] then
+        seen[key] = true
         table.insert(warnings, warning)
       end
     end

@@ -502,7 +502,8 @@ function ask.try(veena, texts, c, kind, args, _, records_engine)
   }
   local trial = { kind = kind, policy = policy, placement = placement, layout = layout, args = args, topic = topic }
   run_passes(veena, trial, c, out)
-  if kind == "rebalance" and not (args.topic or args.member) then
+  if kind == "rebalance" and groups[1] and not (args.topic or args.member) then
+    trial.layout = workers.tolerate_errors(layout)
     for _, group in ipairs(groups) do
       local reason = out.reason
       run_passes(veena, trial, group, out)

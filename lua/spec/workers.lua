@@ -42,6 +42,16 @@ function workers.find_group(groups, topic, member)
   end
 end
 
+---Returns the layout as the leader runs it, where an error in a hook costs one choice. A push accepts a hook that fails
+---only for workers, so a preview must show the effect of that push instead of failing.
+---@param layout userdata
+---@return userdata
+function workers.tolerate_errors(layout)
+  local info = veena.inspect(layout)
+  return veena.policy{ source = info.source, name = info.name, lib = info.lib, tolerates_errors = true,
+    params = info.overrides and veena.json(info.overrides) }
+end
+
 ---A rule that no worker meets moves nothing at first, so its push would be silent until the next deploy.
 ---@param policies table<string, userdata> by kind
 ---@param groups table[]
@@ -108,9 +118,13 @@ function workers.simulate(policies, brokers, groups, scenario)
   scenario.fail = share_selectors(scenario.fail, brokers, groups, scenarios)
   local report, final = veena.simulate(policies, brokers, scenario)
   if groups[1] and report.quorum then
+    local tolerant = {}
+    for kind, policy in pairs(policies) do
+      tolerant[kind] = kind == "layout" and workers.tolerate_errors(policy) or policy
+    end
     report.workers = {}
     for i, group in ipairs(groups) do
-      report.workers[i] = veena.simulate(policies, group, scenarios[i])
+      report.workers[i] = veena.simulate(tolerant, group, scenarios[i])
       report.workers[i].topics = workers.topics(group)
     end
   end

@@ -59,6 +59,43 @@ describe("a change of the layout", function()
 		assert.matches("^%b{}%s*$", harness.read(c.dir .. "/reply.json"))
 	end)
 
+	harness.case("shows its effect on brokers although a hook fails for workers", options(), function(c)
+		local node, workers, sh = setup(c, 4)
+		add_brokers(node)
+		workers:add { "jobs" }
+		workers:settle(4)
+		sh:ok("veena topics create t --partitions 6")
+		sh:write("ssd.lua", layout 'forbids = function(_, _, m) return m.tags.disk:lower() ~= "ssd" end')
+		for _, command in ipairs { "policy try layout", "simulate", "policy push --dry-run layout" } do
+			assert.matches("\nmoves%s+2\n", sh:ok(("veena %s ssd.lua"):format(command), "forbids failed for jobs/0"))
+		end
+		local trial = node:post("/v1/policies/layout/try",
+			{ source = harness.read(c.dir .. "/ssd.lua"), simulate = { add = 0 } }, 200).json
+		assert.equal(2, #trial.simulation.moves)
+		assert.matches("forbids failed for jobs/0", table.concat(trial.warnings))
+
+		sh:write("typo.lua", layout "forbids = function(_, _, m) return m.tags.dsik:lower() end")
+		assert.not_matches("engine%.", sh:exits(1, "veena policy push layout typo.lua", "layout.lua:2: in function"))
+	end)
+
+	harness.case("is reviewed if it comes from a parameter, or from a setting in a dump", options(), function(c)
+		local node, _, sh = setup(c, 1)
+		add_brokers(node)
+		sh:ok("veena topics create t --partitions 6 && veena control pause rebalance test")
+		sh:ok("veena policy set layout max_per_broker=1", "the rule max_per_broker cannot be met")
+		assert.not_matches("cannot be met", sh:ok("veena policy set layout max_per_broker="))
+		sh:ok("veena settings set pool_tag=disk && veena dump >pools.jsonl && veena policy set placement pool_tag=")
+		sh:ok("veena load pools.jsonl", "the rule pools cannot be met for 6")
+	end)
+
+	harness.case("that never comes to rest is reported", options(), function(c)
+		local node, _, sh = setup(c, 1)
+		add_brokers(node)
+		sh:ok("veena topics create t --partitions 3")
+		sh:write("restless.lua", layout "forbids = function(_, _, m, from) return m == from end")
+		sh:ok("veena policy push layout restless.lua --dry-run", "the review ended before the cluster came to rest")
+	end)
+
 	harness.case("succeeds in a script, and warns of its mistakes", options(), function(c)
 		local node, _, sh = setup(c, 1)
 		add_brokers(node)

@@ -432,6 +432,7 @@ int spec_inspect(lua_State *L)
 	lua_createtable(L, 0, 3);
 	lua_set_integer(L, "api", only_api1 ? 1 : 2);
 	lua_set_str(L, "source", text_of(p).text);
+	lua_set_str(L, "name", str_of(p->chunk));
 	lua_set_bool(L, "needs_v0_3", policy_engine_of(&p->trial.text) == POLICY_ENGINE_V0_3);
 	lua_set_str(L, "engine", str_of(policy_engine_name(p->engine)));
 	lua_set_bool(L, "shares_params", policy_shares_params(&p->trial.text));

@@ -133,6 +133,22 @@ describe("a label that makes a hook fail", function()
 		sh:ok("veena topics alter bad --labels days=7")
 		harness.eventually(20000, "the held move", function() return is_moving("bad") end)
 	end)
+
+	for kind, cost in pairs { error = "tonumber(p.labels.n or 0) + 0", ["wrong result"] = "tonumber(p.labels.n or 0)" } do
+		harness.case("is logged once for all partitions: " .. kind, options(), function(c)
+			local node, _, sh = setup(c, 1)
+			add_brokers(node)
+			node:put("/v1/policies/layout", { source = layout(("cost = function(_, p) return %s end"):format(cost)) }, 200)
+			for i = 1, 3 do
+				sh:ok(("veena topics create t%d --partitions 3 --labels n=many"):format(i))
+				harness.eventually(20000, "the error", function()
+					return node:get("/v1/why/topics/t" .. i, 200).body:find("the goal mine")
+				end)
+			end
+			harness.eventually(20000, "the log line", function() return node:log():find("policy%.fault") end)
+			assert.equal(1, select(2, node:log():gsub("policy%.fault", "")))
+		end)
+	end
 end)
 
 describe("the engine", function()

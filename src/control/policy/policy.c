@@ -43,6 +43,18 @@ void policy_forget_fault(enum policy_kind k, enum policy_source s, uint64_t mark
 	pthread_mutex_unlock(&faults.lock);
 }
 
+/* The error of a hook can name another partition in each pass. Its line identifies it, or for a wrong result, which has
+ * no line, the text before the partition. */
+static bool is_same_fault(enum policy_kind k, const struct sandbox_fault *a, const struct sandbox_fault *b)
+{
+	if (a->line != b->line)
+		return false;
+	if (k == POLICY_LAYOUT && a->line > 0)
+		return true;
+	const char *partition = k == POLICY_LAYOUT ? strstr(a->message, " for ") : NULL;
+	return strncmp(a->message, b->message, partition ? (size_t)(partition - a->message) : sizeof(a->message)) == 0;
+}
+
 /* True when this is worth a line in the log: a fault that was not the last one seen there. */
 static bool note_fault(enum policy_kind k, enum policy_source s, const struct policy_held *v,
                        const struct sandbox_fault *f)
@@ -51,9 +63,7 @@ static bool note_fault(enum policy_kind k, enum policy_source s, const struct po
 	struct policy_fault_record *r = &faults.records[k][s];
 	if (r->mark != v->mark)
 		r->count = 0;
-	/* The error of a hook names another partition in each pass, so for the layout the line identifies it. */
-	const bool is_same_error = (k == POLICY_LAYOUT && f->line > 0) || strcmp(r->fault.message, f->message) == 0;
-	const bool is_new = r->count == 0 || r->fault.line != f->line || !is_same_error;
+	const bool is_new = r->count == 0 || !is_same_fault(k, &r->fault, f);
 	r->kind = k;
 	r->source = s;
 	r->version = v->number;

@@ -64,6 +64,21 @@ describe("an error in a hook", function()
       local _, final = veena.simulate({ layout = policy }, BASE, { drain = { "a1" } })
       assert.same({ 0, BASE:counts("a2").replicas }, { final:counts("a1").replicas, final:counts("a2").replicas })
     end)
+
+    it("for the only target of a repair is listed for each partition: " .. hook, function()
+      local policy = layout(("%s = function(_, _, m) assert(m.id ~= 'c') return %s end"):format(hook, result))
+      local c = veena.cluster{ members = { "a", "b", "c" }, topics = { { name = "t", partitions = 4, replicas = 3 } } }
+      local after = veena.simulate({ layout = policy }, c).after
+      assert.equal(4, after.violations[1].partitions)
+      assert.matches(hook .. " failed for t/%d on c", after.violations[1].example)
+    end)
+
+    it("for replicas prevents no transfer of leadership: " .. hook, function()
+      local policy = layout(hook .. " = function() error 'typo' end",
+        "{ name = 'lead', leader_cost = function(_, _, m) return m.id == 'a1' and 1 or 0 end }")
+      local report, final = veena.simulate({ layout = policy }, BASE)
+      assert.same({ {}, 0 }, { report.moves, final:counts("a1").leads })
+    end)
   end
 
   it("for a large topic does not use up the work of a drain", function()
@@ -151,6 +166,15 @@ describe("a member", function()
       assert.same({ expected }, list_warnings(statement))
     end)
   end
+
+  it("has no field `disk` that would hide a mistake for the tag", function()
+    local c = veena.cluster{
+      members = { { id = "a", tags = { disk = "ssd" }, stats = { bytes = 10, capacity = 100 } } },
+      topics = { { name = "t", partitions = 1 } },
+      assignments = { { topic = "t", partition = 0, owner_id = "a", stats = { bytes = 10 } } } }
+    local r = veena.try(layout "forbids = function(_, _, m) return m.disk == 'hdd' end", c, {})
+    assert.matches("did you mean 'tags.disk'", r.warnings[1])
+  end)
 
   it("causes none for a field that is merely unset, or for the documented methods", function()
     assert.same({}, list_warnings[[local _ = { m.fault, m.maintenance, m.capacity, p.stats, plan:count(m, p.topic),

@@ -79,6 +79,37 @@ local function check_worklist(plan, is_reported, report)
   end
 end
 
+-- Returns the error of one of the goal's hooks for a member that could take a replica of the partition, or nil.
+local function find_target_error(plan, goal, p)
+  for _, m in ipairs(plan.eligible) do
+    if plan.work <= 0 or plan.errors.of_goal(goal, p) then
+      break
+    end
+    for _, hook in ipairs{ "forbids", "cost" } do
+      if goal[hook] and not model.holds(p, m) then
+        goal[hook](plan, p, m)
+      end
+    end
+  end
+  return plan.errors.of_goal(goal, p)
+end
+
+-- The other checks ask only about existing replicas, and so would not explain why a missing one is not added.
+local function check_repairs(plan, lacking, report)
+  for _, at in ipairs(lacking) do
+    local p = plan.work > 0 and model.find(plan, at.topic, at.partition)
+    for _, goal in ipairs(plan.goals) do
+      if p and not p.busy and goal.is_own and goal.has_hooks and not find_problem(plan, goal, p) then
+        local problem = find_target_error(plan, goal, p)
+        if problem then
+          report(goal.name, name_of(at), problem, 1)
+        end
+      end
+    end
+  end
+  model.renew(plan)
+end
+
 ---Reports the violations in one part, and tells the core which is the next.
 ---@type fun(plan: engine.Plan, number: integer)
 function audit.run(plan, number)
@@ -96,6 +127,9 @@ function audit.run(plan, number)
   end
   if plan.has_hooks or plan.has_allowed then
     check_worklist(plan, is_rule, report)
+    if number == 0 and plan.errors then
+      check_repairs(plan, totals.lacking, report)
+    end
     local pending, blocked = require("engine.worklist").finish(plan)
     if pending + blocked > 0 then
       return cluster:audited(number + 1)

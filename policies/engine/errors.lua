@@ -18,13 +18,14 @@ local function report(plan, message)
 end
 
 ---Records an error for a partition and a member. Without `m` it holds the partition, and without `p` nothing.
----@type fun(plan: engine.Plan, goal: engine.Goal, problem: string, p: engine.Partition?, m: engine.Member?)
-function errors.add(plan, goal, problem, p, m)
+---@type fun(plan: engine.Plan, goal: engine.Goal, problem: string, p: table?, m: engine.Member?, hook: string?)
+function errors.add(plan, goal, problem, p, m, hook)
   local message = ("the goal %s: %s"):format(goal.name, problem)
   report(plan, message)
   if p then
-    p.errors, p.error_of = p.errors or {}, p.error_of or {}
-    p.errors[m or ANY_MEMBER], p.error_of[goal] = message, problem
+    local field = hook == "leader_cost" and "leader_errors" or "errors"
+    p[field], p.error_of = p[field] or {}, p.error_of or {}
+    p[field][m or ANY_MEMBER], p.error_of[goal] = message, problem
   end
 end
 
@@ -53,9 +54,7 @@ function errors.of_goal(goal, p)
   return goal.held_topics and goal.held_topics[p.topic] or p.error_of and p.error_of[goal]
 end
 
----Returns the error that keeps a replica or the leadership of the partition from going to `to`, or nil.
----@type fun(plan: engine.Plan, p: engine.Partition, to: engine.Member): string?
-function errors.find(plan, p, to)
+local function find_for_topic(plan, p)
   local goals = plan.selective_goals
   for i = 1, #goals do
     local goal = goals[i]
@@ -63,7 +62,19 @@ function errors.find(plan, p, to)
       return ("the goal %s: %s"):format(goal.name, goal.held_topics[p.topic])
     end
   end
-  return p.errors and (p.errors[to] or p.errors[ANY_MEMBER])
+  return nil
+end
+
+---Returns the error that keeps the partition's leadership from going to `to`, or nil. Hooks for replicas have no say.
+---@type fun(plan: engine.Plan, p: engine.Partition, to: engine.Member): string?
+function errors.find_for_transfer(plan, p, to)
+  return find_for_topic(plan, p) or p.leader_errors and p.leader_errors[to]
+end
+
+---Returns the error that keeps a replica of the partition from going to `to`, or nil.
+---@type fun(plan: engine.Plan, p: engine.Partition, to: engine.Member): string?
+function errors.find(plan, p, to)
+  return find_for_topic(plan, p) or p.errors and (p.errors[to] or p.errors[ANY_MEMBER])
 end
 
 ---The same for a move. The costs of the current and later goals cannot object to it, so they may not have run yet.

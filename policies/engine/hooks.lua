@@ -203,7 +203,7 @@ local function wrap(plan, goal, hook, name, how, check, neutral)
     end
     local member = name == "accepts" and b or a
     local present = name == "leader_cost" and p.leader or b
-    plan.errors.add(plan, goal, describe_error(name, p, member, result, expected), p, member)
+    plan.errors.add(plan, goal, describe_error(name, p, member, result, expected), p, member, name)
     return plan.errors.substitute(name, member == present)
   end
 end

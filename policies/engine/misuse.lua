@@ -13,8 +13,8 @@ local FIELDS = {
   partition = { "topic", "partition", "labels", "members", "leader", "counter", "stats", "bytes", "load", "pool",
     "busy", "degraded", "record" },
   member = { "id", "tags", "labels", "stats", "site", "pool", "weight", "alive", "draining", "eligible", "demoted",
-    "singles", "replicas", "leads", "load", "bytes", "capacity", "index", "size", "disk", "held", "moves", "placed",
-    "led", "change", "peak" },
+    "singles", "replicas", "leads", "load", "bytes", "capacity", "index", "size", "disk_bytes", "held", "moves",
+    "placed", "led", "change", "peak" },
 }
 
 local function take_snapshot(kind, object)

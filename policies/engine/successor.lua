@@ -16,10 +16,10 @@ function successor.objection(plan, p, to)
     plan.work = plan.work - 30
     if goal.leader_cost and goal.leader_cost(plan, p, to) > goal.leader_cost(plan, p, p.leader)
       or goal.keeps_leader and goal.keeps_leader(plan, p, to) then
-      return goal.name
+      return p.leader_errors and p.leader_errors[to] or goal.name
     end
   end
-  return plan.errors and plan.errors.find(plan, p, to)
+  return plan.errors and plan.errors.find_for_transfer(plan, p, to)
 end
 
 ---Returns the best successor of a live leader: an eligible member with an in-sync replica, of the lowest cost, that

@@ -22,19 +22,19 @@ function survey.set_slices(plan, slots)
   plan.slice = plan.seed % plan.slices + 1
 end
 
--- Sets each member's `disk` and returns the mean, or nil if no capacity is known. An unreported disk is assumed to be
--- as full as the others, within the range of their sizes, so that a missing report causes no moves.
+-- Sets each member's `disk_bytes` and returns the mean, or nil if no capacity is known. An unreported disk is assumed
+-- to be as full as the others, within the range of their sizes, so that a missing report causes no moves.
 local function estimate_disks(pool)
   local least, most, total, load, mean = math.huge, 0, 0, 0, 0
   for _, m in ipairs(pool) do
     if (m.capacity or 0) > 0 then
-      m.disk, total, load = m.capacity, total + m.capacity, load + m.load
-      least, most = math.min(least, m.disk), math.max(most, m.disk)
+      m.disk_bytes, total, load = m.capacity, total + m.capacity, load + m.load
+      least, most = math.min(least, m.disk_bytes), math.max(most, m.disk_bytes)
     end
   end
   for _, m in ipairs(total > 0 and pool or {}) do
-    m.disk = m.disk or math.max(least, math.min(most, total * m.load / math.max(load, 1)))
-    mean = mean + m.disk / #pool
+    m.disk_bytes = m.disk_bytes or math.max(least, math.min(most, total * m.load / math.max(load, 1)))
+    mean = mean + m.disk_bytes / #pool
   end
   return total > 0 and mean or nil
 end
@@ -43,7 +43,7 @@ end
 local function set_sizes(plan, pool)
   local capacity = plan.options.metric == "bytes" and plan.survey.mean > 0 and estimate_disks(pool)
   for _, m in ipairs(capacity and not plan.weighted and pool or {}) do
-    m.size = m.disk / capacity
+    m.size = m.disk_bytes / capacity
   end
   pool.noise = (capacity or 0) * NOISE
   pool.mean = fleet.mean(pool, "load", "size")

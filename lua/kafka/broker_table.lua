@@ -21,8 +21,8 @@ end
 local IDS = set_of "id broker_id brokerid node_id nodeid"
 local LOOSE_IDS = set_of "broker node"
 local RACKS = set_of "rack broker_rack rack_id rackid rack_name"
-local SITES = set_of "zone az availability_zone site dc datacenter data_center"
-local NEVER_RACKS = set_of "host hostname name address addr ip endpoint port state endpoint_type"
+local SITES = set_of "zone az availability_zone availabilityzone site dc datacenter data_center"
+local NEVER_RACKS = set_of "host hostname host_name name address addr ip ip_address endpoint port state endpoint_type"
 
 local function column_name(title)
   return (title:lower():gsub("[%s.-]+", "_"))
@@ -75,6 +75,9 @@ end
 -- Where spaces separate the columns, "Broker ID" must become one word of the same length.
 local function join_titles(line)
   line = line:lower()
+  if line:find("%S  +%S") then -- Only wider gaps elsewhere show that these are not two columns.
+    line = line:gsub("(%f[%w]id%f[%W].*rack) id%f[%W]", "%1_id"):gsub("rack name%f[%W]", "rack_name")
+  end
   for _, title in ipairs{ "broker id", "node id", "availability zone", "data center", "endpoint type" } do
     line = line:gsub("%f[%w]" .. title .. "%f[%W]", (title:gsub(" ", "_")))
   end
@@ -148,13 +151,13 @@ local function read_row(row, header)
   return broker
 end
 
--- Skips blank lines, comments, and rules such as `|---|---|`.
+-- Skips blank lines, comments, rules such as `|---|---|`, and the count of rows below a query's result.
 local function list_rows(content)
   local rows = {}
   for number, line in ipairs(text.lines((content:gsub("\u{A0}", " ")))) do
     if #line > LINE_MAX then
       text.fail(number, "the line is longer than %d bytes", LINE_MAX)
-    elseif line:find("%w") and not line:find("^%s*#") then
+    elseif line:find("%w") and not line:find("^%s*#") and not line:find("^%(%d+ rows?%)") then
       table.insert(rows, { line = line, number = number })
     end
   end
@@ -180,6 +183,21 @@ local function is_aligned(header, rows)
   return header.separators == BLANKS and header.line:find("%S  +%S") ~= nil
 end
 
+-- A list of ids and hosts looks like one of ids and racks. Three brokers often do have a rack each.
+local function warn_about_hosts(brokers, warn)
+  local is_seen = {}
+  for _, broker in ipairs(brokers) do
+    if not broker.rack or is_seen[broker.rack] then
+      return
+    end
+    is_seen[broker.rack] = true
+  end
+  if #brokers > 3 or brokers[1] and brokers[1].rack:find("[.:]") then
+    warn("every broker has a rack of its own, such as '%s'; add the header `id host` if these are hosts, " ..
+      "or `id rack` if they are racks", brokers[1].rack)
+  end
+end
+
 ---@param content string
 ---@param warn veena.Warn
 ---@return table<string, string>[] brokers each with its `id` and its tags
@@ -195,6 +213,9 @@ return function(content, warn)
   end
   for i, row in ipairs(rows) do
     brokers[i] = header and read_row(row, header) or read_plain_row(row)
+  end
+  if not header then
+    warn_about_hosts(brokers, warn)
   end
   return brokers
 end

@@ -29,12 +29,12 @@ end
 
 -- During a reassignment, `Replicas` has both the old and the new ones. The partition is read as it will be.
 local function read_described_partition(line, number)
-  local topic, partition, replicas = line:match("Topic:%s*(%S+)%s+Partition:%s*(%d+)%s.-Replicas:%s*(%d[%d, ]*)")
+  local topic, partition, replicas = line:match("Topic:%s*(%S+)%s+Partition:%s*(%d+)%s.-Replicas:%s*(%d[%d,; ]*)")
   if not (topic and math.tointeger(tonumber(partition))) then
     text.fail(number, "expected `Topic:`, `Partition:` and `Replicas:` on one line")
   end
   local row, is_leaving = { topic = topic, partition = tonumber(partition), replicas = {} }, {}
-  for id in (line:match("Removing Replicas:([%d, ]*)") or ""):gmatch("%d+") do
+  for id in (line:match("Removing Replicas:([%d,; ]*)") or ""):gmatch("%d+") do
     is_leaving[id] = true
   end
   for id in replicas:gmatch("%d+") do

@@ -56,6 +56,8 @@ describe("Kafka's files:", function()
 			{ "id,location", "$,Rack $ disk=ssd # new" },
 			{ "Broker ID Rack Host", "$ 'Rack $' k$" },
 			{ "ID    HOST PORT  RACK   STATE    ENDPOINT_TYPE", "$     kaf$ 9092  Rack $ unfenced broker" },
+			{ "Broker ID   Rack ID", "$           Rack $" },
+			{ "BrokerId,AvailabilityZone,Host Name", "$,Rack $,k$" },
 			{ "# id and rack", '$ "Rack $" disk=ssd' },
 			{ "", "$;Rack $" },
 			{ "", "k$:9092 (id: $ rack: Rack $) -> (\n\tFetch(1): 0 to 9\n)" },
@@ -75,6 +77,12 @@ describe("Kafka's files:", function()
 		assert_refused(c, { members = "id rack host\n1 k1" }, "has 2 columns, but the header has 3")
 		assert_refused(c, { members = '1,"a' }, "a quote is not closed")
 		assert.matches("3 of 3 brokers have no rack", select(2, simulate(c, { members = "id,host\n1,a\n2,b\n3,c" })))
+		for _, members in ipairs { "1 k1:9092\n2 k2:9092\n3 k3:9092", "1 k1\n2 k2\n3 k3\n4 k4" } do
+			assert.matches("every broker has a rack of its own", select(2, simulate(c, { members = members })))
+		end
+		for _, members in ipairs { "1 a\n2 b\n3 c", "id | rack\n1 | a\n2 | b\n3 | c\n4 | d\n(4 rows)" } do
+			assert.equal("", select(2, simulate(c, { members = members })))
+		end
 		local report, warnings = simulate(c, { members = "id,rack,state\n1,a,\n2,null,fenced\n3,b," })
 		assert.matches("broker 2 is fenced.*1 of 3 brokers have no rack", warnings)
 		assert.equal("cordoned", column(report, "state")[2])
@@ -83,6 +91,7 @@ describe("Kafka's files:", function()
 	case("the output of kafka-topics --describe gives a reassignment", function(c)
 		for _, from in ipairs {
 			DESCRIBE,
+			(DESCRIBE:gsub(",", ";")),
 			"$ kafka-topics.sh --describe\r\n" .. DESCRIBE:gsub("\t", "    "):gsub("\n", "\r\n\r\n"),
 			"\255\254" .. DESCRIBE:gsub(".", "%0\0"),
 			(DESCRIBE:gsub("1,3\tIsr: 3,1", "1,3,2\tIsr: 3,2\tAdding Replicas: 1\tRemoving Replicas: 2")),

@@ -188,8 +188,12 @@ local function without_repeats(veena, list)
 end
 
 local function uses_modules_of_format_5(text)
-  for _, word in ipairs{ '"rules.', "'rules.", ".begin_placement", ".begin_rebalance", ".with_shared_params",
-    ".extend_layout" } do
+  for _, word in ipairs{ "rules.keep_apart", "rules.leader_site", "rules.max_per_broker" } do
+    if advice.mentions(text, '"' .. word) or advice.mentions(text, "'" .. word) then
+      return true
+    end
+  end
+  for _, word in ipairs{ ".begin_placement", ".begin_rebalance", ".with_shared_params", ".extend_layout" } do
     if advice.mentions(text, word) then
       return true
     end

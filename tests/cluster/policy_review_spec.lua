@@ -96,6 +96,18 @@ describe("a change of the layout", function()
 		sh:ok("veena policy push layout restless.lua --dry-run", "the review ended before the cluster came to rest")
 	end)
 
+	harness.case("waits for the end of an upgrade only if it needs a new module", options(false), function(c)
+		local node = c.nodes[1]
+		node:start { "--max-entry-type", "143" }
+		harness.eventually(20000, "the push", function()
+			local source = layout 'accepts = function(_, p) return p.topic ~= "rules.audit" end'
+			local response = node:put("/v1/policies/layout", { source = source })
+			return response.status == 200, response.body
+		end)
+		local source = layout 'accepts = function() return require "rules.leader_site" ~= nil end'
+		assert.equal("held_back", node:put("/v1/policies/layout", { source = source }).json.code)
+	end)
+
 	harness.case("succeeds in a script, and warns of its mistakes", options(), function(c)
 		local node, _, sh = setup(c, 1)
 		add_brokers(node)

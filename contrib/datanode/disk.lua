@@ -145,11 +145,30 @@ function disk.truncate(key, log, count)
   written[key] = count
 end
 
--- Replaces a damaged log atomically.
+local function has_records_of(log, damaged)
+  for _, record in ipairs(damaged) do
+    local sequence = record:match("^(%d+) ")
+    if sequence and log[tonumber(sequence)] ~= record then
+      return false
+    end
+  end
+  return true
+end
+
+-- Replaces a damaged log atomically. After an election that accepted a loss, that log can have the only copy of
+-- acknowledged records, and is then kept under another name.
 ---@param key string
 ---@param log string[]
 function disk.replace(key, log)
-  storage.write(log_path("live", key), text_of(log, #log))
+  local name = log_path("live", key)
+  storage.write(name .. ".repair", text_of(log, #log))
+  if not has_records_of(log, read_log("live", key)) then
+    local saved = ("%s.damaged-%d"):format(name, os.time())
+    assert(uv.fs_link(name, saved))
+    io.stderr:write("datanode: kept ", saved, ", which may have records that the leader lacks\n")
+  end
+  assert(os.rename(name .. ".repair", name))
+  storage.sync(path("live", ""))
   written[key] = #log
 end
 
@@ -181,6 +200,7 @@ end
 function disk.delete(key)
   disk.release(key)
   os.remove(log_path("live", key))
+  os.remove(log_path("live", key) .. ".repair")
   os.remove(log_path("staging", key))
 end
 

@@ -12,7 +12,8 @@ type Repairer interface {
 	// Repair copies a part of the source's log to a new place, with requests for which the source does not call
 	// [Leader.Fetched]. Once the copy has reached the source's log end, it flushes the copy, replaces the damaged log
 	// atomically and returns true. Until then it leaves that log as it is. It is called in a loop, in place of Fetch and
-	// Copy, and the source can change between calls.
+	// Copy, and the source can change between calls. The source may have been elected with a loss, so save a damaged log
+	// that has records which the copy lacks.
 	Repair(ctx context.Context, from Source) (isDone bool, err error)
 }
 

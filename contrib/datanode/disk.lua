@@ -20,8 +20,13 @@ end
 
 local function append(name, text)
   local file <close> = assert(io.open(name, "ab"))
-  assert(file:write(text))
-  assert(file:flush())
+  local ok, problem = file:write(text)
+  if ok then
+    ok, problem = file:flush()
+  end
+  if not ok then
+    error(("cannot append to %s: %s"):format(name, problem), 0)
+  end
 end
 
 local function read_log(folder, key)
@@ -125,7 +130,7 @@ function disk.append(key, log, records)
   local name, size = log_path("live", key), disk.size(key)
   local ok, problem = pcall(append, name, text_of(records, #records))
   if not ok and pcall(storage.truncate, name, size) then
-    error(("cannot append to %s: %s"):format(name, problem), 0)
+    error(problem, 0)
   elseif not ok then
     io.stderr:write("datanode: cannot append to ", key, ": ", tostring(problem), "\n")
     os.exit(false)
@@ -226,19 +231,40 @@ function disk.require_broker(id)
   end
 end
 
+-- A network does not fail when a disk is full, so a message that does not fit waits beside the receiver's disk.
+local function overflow_path(id, name)
+  return ("%s/%s+%s"):format(disk.root, id, name)
+end
+
 -- A message replaces the previous one of the same name.
 function disk.send(to, name, message)
-  storage.write(path("requests", name, to), json.encode(message), true)
+  local inbox, overflow, bytes = path("requests", name, to), overflow_path(to, name), json.encode(message)
+  local ok, problem = pcall(storage.write, inbox, bytes, true)
+  if ok then
+    os.remove(overflow)
+  elseif storage.is_full(path("requests", "", to)) and pcall(storage.write, overflow, bytes, true) then
+    os.remove(inbox)
+  else
+    error(problem, 0)
+  end
+end
+
+local function find_message(id, name)
+  for _, file in ipairs{ path("requests", name, id), overflow_path(id, name) } do
+    local bytes = storage.read(file)
+    if bytes then
+      return json.decode(bytes), file
+    end
+  end
 end
 
 function disk.peek(id, name)
-  local bytes = storage.read(path("requests", name, id))
-  return bytes and json.decode(bytes)
+  return (find_message(id, name))
 end
 
 function disk.receive(name)
-  local message = disk.peek(disk.id, name)
-  return message and os.remove(path("requests", name)) and message
+  local message, file = find_message(disk.id, name)
+  return message and file and os.remove(file) and message
 end
 
 return disk

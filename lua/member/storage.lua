@@ -29,7 +29,11 @@ end
 ---@param volatile boolean? skip the flush
 function storage.write(path, bytes, volatile)
   local function check(result, problem)
-    return result or error(("cannot write %s: %s"):format(path, problem), 0)
+    if not result then
+      os.remove(path .. ".new") -- The part that was written would keep a full disk full.
+      error(("cannot write %s: %s"):format(path, problem), 0)
+    end
+    return result
   end
   local file <close> = check(io.open(path .. ".new", "wb"))
   check(file:write(bytes))

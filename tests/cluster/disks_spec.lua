@@ -127,6 +127,22 @@ for _, name in ipairs { "the example broker", "the data node" } do
 				eventually("the log is deleted", function() return not read(f:path("b1", "big")) end)
 				f:write("new", "b1")
 			end)
+
+			harness.case("is the only one to fail when its disk is full, and can be emptied", CLUSTER, function(c)
+				local f = begin(c, is_go, 0)
+				f.sh:ok(("mkdir -p %s && ln -s %s %s/b1"):format(f.root, small_disk(c), f.root))
+				f:start("b1")
+				f:create("single", "b1")
+				f:start("b2")
+				f.sh:exits(1, ("cat /dev/zero >>%s/b1/filler"):format(f.root), "No space")
+				f.ids.t = f.node:post("/v1/topics", { name = "t", partitions = 1, replicas = 2 }, 201).json.id
+				f:write("t", "b2")
+				f:wait_health("b1 cannot serve[^}]*/b1/[^}]*o space left")
+				assert.not_matches("b2 cannot serve", f:health())
+				f.sh:ok("veena moves set single/0 b2")
+				eventually("the move completes", function() return f:partition("single").owner_id == "b2" end)
+				assert.is_true(f:count("b2", "single") >= f:count("b1", "single"))
+			end)
 		else
 			pending("restarts on a full disk: this needs a user namespace")
 		end

@@ -86,7 +86,10 @@ function driver.lead(p)
     serve_fetch(p, log, replica.id)
   end
   local request = a.move_id and disk.peek(disk.id, p.key .. ".freeze")
-  if request and p:freeze(request.move_id) then
+  local damage = request and disk.find_damage(p.key) -- The target would copy a damaged file as it is.
+  if damage then
+    p:report_damage(damage)
+  elseif request and p:freeze(request.move_id) then
     request.size = disk.size(p.key)
     disk.send(disk.id, p.key .. ".frozen", request)
   end

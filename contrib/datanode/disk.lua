@@ -42,13 +42,17 @@ local function text_of(records, count)
 end
 
 -- Records have no checksums, so the data node notices only those that are missing or out of sequence.
-local function check_log(key, log)
+---@param key string
+---@param log string[]? the live log's records, if the caller has read them
+---@return string? reason
+function disk.find_damage(key, log)
+  log = log or read_log("live", key)
   if #log < (written[key] or 0) then
-    error(member.damaged(("%s has %d of %d records"):format(log_path("live", key), #log, written[key])))
+    return ("%s has %d of %d records"):format(log_path("live", key), #log, written[key])
   end
   for i, record in ipairs(log) do
     if tonumber(record:match("^%d+") or 0) ~= i then
-      error(member.damaged(("line %d of %s is out of sequence"):format(i, log_path("live", key))))
+      return ("line %d of %s is out of sequence"):format(i, log_path("live", key))
     end
   end
 end
@@ -96,8 +100,10 @@ end
 -- The response to a move's completion may have been lost, so a staged copy counts unless the live log is newer.
 local function newest_log(key)
   local live, staged = read_log("live", key), read_log("staging", key)
-  check_log(key, live)
-  if #staged == 0 then
+  local damage = disk.find_damage(key, live)
+  if damage then
+    error(member.damaged(damage))
+  elseif #staged == 0 then
     return live, false
   end
   local live_epoch, _, history = position_of(live)

@@ -28,10 +28,10 @@ end
 -- On the source: makes `may_write` false until the move has ended.
 ---@param p member.Partition
 ---@param move_id any from the target's assignment
----@return boolean frozen false if this broker does not know the move
+---@return boolean frozen false if this broker does not know the move, or where its log ends
 function moves.freeze(p, move_id)
   local known = p.role == "lead" and p.assignment.move_id
-  if not known or tostring(known) ~= tostring(move_id) then
+  if not known or tostring(known) ~= tostring(move_id) or p.is_read_only then
     return false
   elseif not (p.frozen and p.frozen.move_id == known) then
     p.frozen = { move_id = known, deadline = loop.now() + FREEZE_S }

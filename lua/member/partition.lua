@@ -34,6 +34,7 @@ local partition = {}
 ---@field lead table? the leader's state of replication
 ---@field leo integer? what `lead` last returned in this term
 ---@field is_in_order boolean? the log has no epoch above this term's
+---@field is_read_only boolean? the log is damaged and its end is unknown, so it takes no writes and cannot move
 ---@field frozen table? the move for which writes are frozen
 ---@field move table the target's progress
 ---@field resigned string? the term that the broker gave up
@@ -125,7 +126,7 @@ function Partition:read(fn, linearizable)
   end
   local lead, result = self.lead, nil
   local committed = lead and lead.start and lead.acked >= lead.start and lead.acked or not lead and self.leo
-  if linearizable and committed and not lead then
+  if linearizable and committed and not lead and not self.is_read_only then
     -- Without replicas the driver acknowledges by itself, also between two calls of `lead`.
     committed = select(2, self.node.driver.position(self))
   end
@@ -194,7 +195,7 @@ function Partition:resign(data_lost)
   self:recheck()
   if data_lost then
     node.lost_logs[self.key] = true -- If the agent stops before veena knows, the next registration reports it.
-    node.damaged[self.key] = nil
+    node.damaged[self.key], self.is_read_only = nil, nil
   end
   repeat
     local a = node.view.assignments[self.key]
@@ -213,8 +214,14 @@ end
 
 -- Every comparison of logs relies on the order of their epochs.
 local function check_epoch(p)
-  local epoch = p.node.driver.position(p)
-  if epoch > p.log_epoch then
+  local ok, epoch = pcall(p.node.driver.position, p)
+  -- Followers would truncate to the readable part of a damaged log, so only a single owner may serve it.
+  p.is_read_only = not ok and damage.record(p.node, p.key, epoch) and not p.lead
+  if p.is_read_only then
+    return
+  elseif not ok then
+    error(epoch, 0)
+  elseif epoch > p.log_epoch then
     error(("the log has records of epoch %d, but the assignment has epoch %d; see rule 19 of the protocol")
       :format(epoch, p.log_epoch), 0)
   end
@@ -244,7 +251,7 @@ function steps.lead(p)
     p:recheck()
   end
   p.busy_since = loop.now()
-  if must_check_epoch(p) then
+  if must_check_epoch(p) and not p.is_read_only then
     check_epoch(p)
   end
   local leo = driver.lead(p)
@@ -293,7 +300,7 @@ end
 local function start_term(p, a, role, term)
   local node = p.node
   p.role, p.term, p.state, p.move, p.settled, p.refused = role, term, {}, {}, false, true
-  p.leo, p.is_in_order = nil, nil
+  p.leo, p.is_in_order, p.is_read_only = nil, nil, nil
   p.epoch, p.registration = a and a.leader_epoch or 0, node.session and node.session.registration
   p.lead = role == "lead" and a.replicas and replicas.new_lead() or nil
   if role == "lead" and a.move_id then

@@ -67,6 +67,19 @@ describe("an agent", function()
 		end)
 	end
 
+	harness.case("serves reads but no writes from an only copy whose end is unknown", ALONE, function(c)
+		agent(c, [[
+			local function nothing() return {} end
+			return { protocol_4 = true, follow = nothing, list = nothing, drop = nothing,
+			  position = function() error(require("veena.member").damaged("bad sum")) end,
+			  lead = function(p)
+			    p:read(function(to) io.stderr:write(("reads to %d, writes %s\n"):format(to, p:may_write())) end, true)
+			    return 3
+			  end }]])
+		c.nodes[1]:post("/v1/topics", { name = "t" }, 201)
+		wait_for(c, "reads to 3, writes false")
+	end)
+
 	harness.case("fences a partition that it loses while a callback waits", ALONE, function(c)
 		agent(c, STUCK:format("veena.member.loop"))
 		c.nodes[1]:post("/v1/topics", { name = "t" }, 201)

@@ -179,6 +179,16 @@ for _, name in ipairs { "the example broker", "the data node" } do
 			assert.equal(damaged, (f.sh:ok(("cat %s.damaged-*"):format(f:path("b1", "t")))))
 		end)
 
+		harness.case("does not move a damaged only copy", CLUSTER, function(c)
+			local f = begin(c, is_go, 1)
+			f:create("t", "b1")
+			f:start("b2")
+			f:damage("b1", "t")
+			f.sh:ok("veena moves set t/0 b2")
+			f:wait_health("b1 cannot serve t/0: damaged log")
+			assert.equal("b1", f:partition("t").owner_id)
+		end)
+
 		harness.case("shows a lost only copy until the loss is accepted", CLUSTER, function(c)
 			local f = begin(c, is_go, 1)
 			f:create("t", "b1")

@@ -11,6 +11,7 @@ local faults = require "veena.member.faults"
 local inventory = require "veena.member.inventory"
 local load = require "veena.member.load"
 local loop = require "veena.member.loop"
+local only_copies = require "veena.member.only_copies"
 local options = require "veena.options"
 local partitions = require "veena.member.partitions"
 local queue = require "veena.member.queue"
@@ -63,6 +64,7 @@ local watchdog = require "veena.member.watchdog"
 ---@field previous_session string? the session that stopped cleanly
 ---@field lost_logs table<string, boolean> the keys of logs whose loss veena has yet to learn of
 ---@field damaged table<string, string> what is wrong with each damaged log, by key
+---@field only_copies member.OnlyCopies
 ---@field registering table? the body of the registration that has not succeeded yet
 ---@field session member.Session?
 ---@field view member.View
@@ -106,7 +108,7 @@ local STOP_TIMEOUT_S = 30
 local TASKS = {
   { session.run, "urgent" }, { view.run, "urgent" }, { partitions.follow_lease, "urgent" },
   { partitions.run, "normal" }, { replicas.run, "normal" }, { inventory.run, "normal" }, { load.run, "normal" },
-  { faults.run, "normal" }, { partitions.dispatch, "bulk" }, { inventory.sweep, "bulk" },
+  { faults.run, "normal" }, { partitions.dispatch, "bulk" }, { inventory.sweep, "bulk" }, { only_copies.run, "bulk" },
 }
 
 local function require_that(condition, format, ...)
@@ -139,6 +141,7 @@ end
 local function serve(node)
   storage.lock(node.options.dir)
   session.open(node)
+  only_copies.load(node)
   if node.driver.open then
     node.driver.open(node)
   end
@@ -185,7 +188,7 @@ function member.run(driver, args, file)
   local node = { id = o.id, driver = driver, options = o, partitions = {}, leaderless = {}, unassigned_since = {},
     schedule = schedule.new(), unchecked = queue.new(), watched = {}, unreported = queue.new(), contacts = {},
     lost_logs = {}, damaged = {}, tick_until = 0, changed = loop.signal(), report_due = loop.signal(),
-    troubled = {}, faults_due = loop.signal(), prompted = loop.signal() }
+    troubled = {}, faults_due = loop.signal(), prompted = loop.signal(), only_copies = { keys = {} } }
   loop.on_terminate(function()
     node.stopping = true
     node.changed:notify()

@@ -4,6 +4,7 @@ local api = require "veena.member.api"
 local damage = require "veena.member.damage"
 local loop = require "veena.member.loop"
 local moves = require "veena.member.moves"
+local only_copies = require "veena.member.only_copies"
 local session = require "veena.member.session"
 local storage = require "veena.member.storage"
 local view = require "veena.member.view"
@@ -160,6 +161,7 @@ local function sweep_one(node, name)
     node.dropping = key
     if api.try("delete " .. key, node.driver.drop, name) then
       node.damaged[key] = nil
+      only_copies.set(node, key, nil)
       api.log("%s: deleted, confirmed at index %d", key, confirmed.index)
     end
     node.dropping = nil

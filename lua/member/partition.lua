@@ -6,6 +6,7 @@ local damage = require "veena.member.damage"
 local faults = require "veena.member.faults"
 local loop = require "veena.member.loop"
 local moves = require "veena.member.moves"
+local only_copies = require "veena.member.only_copies"
 local replicas = require "veena.member.replicas"
 local session = require "veena.member.session"
 local view = require "veena.member.view"
@@ -209,21 +210,25 @@ function Partition:resign(data_lost)
   until ok or code == "stale_epoch" or code == "recovery_hold" or code == "not_replicated" or loop.sleep(RETRY_S)
   if data_lost then
     node.lost_logs[self.key] = nil
+    only_copies.set(node, self.key, nil)
   end
 end
 
--- Every comparison of logs relies on the order of their epochs.
-local function check_epoch(p)
-  local ok, epoch = pcall(p.node.driver.position, p)
+-- Runs before a leader's first write.
+local function check_log(p)
+  local ok, epoch, leo = pcall(p.node.driver.position, p)
   -- Followers would truncate to the readable part of a damaged log, so only a single owner may serve it.
   p.is_read_only = not ok and damage.record(p.node, p.key, epoch) and not p.lead
   if p.is_read_only then
     return
   elseif not ok then
     error(epoch, 0)
-  elseif epoch > p.log_epoch then
+  elseif epoch > p.log_epoch then -- Every comparison of logs relies on the order of their epochs.
     error(("the log has records of epoch %d, but the assignment has epoch %d; see rule 19 of the protocol")
       :format(epoch, p.log_epoch), 0)
+  elseif leo == 0 and not p.lead and p.node.only_copies.keys[p.key] then
+    api.log("%s: the log had records, and is now empty", p.key)
+    p:resign(true)
   end
   p.is_in_order = true
 end
@@ -252,10 +257,13 @@ function steps.lead(p)
   end
   p.busy_since = loop.now()
   if must_check_epoch(p) and not p.is_read_only then
-    check_epoch(p)
+    check_log(p)
   end
   local leo = driver.lead(p)
   p.leo = leo
+  if p.is_in_order and not lead and leo and leo ~= 0 then
+    only_copies.set(p.node, p.key, true)
+  end
   if lead and lead.leo then
     lead.unready_since = not leo and (lead.unready_since or p.busy_since) or nil
   end

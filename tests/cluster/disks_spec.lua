@@ -208,6 +208,21 @@ for _, name in ipairs { "the example broker", "the data node" } do
 			assert.not_matches("records_lost", f:health())
 		end)
 
+		harness.case("shows an only copy that is missing or empty after a crash", CLUSTER, function(c)
+			local f = begin(c, is_go, 1)
+			f.ids.unused = f.node:post("/v1/topics", { name = "unused", partitions = 1, replicas = 1 }, 201).json.id
+			local list = f.root .. (is_go and "/b1/veena.only-copies" or "/b1/only_copies")
+			for _, topic in ipairs { "intact", "t", "u" } do
+				f:create(topic, "b1")
+				eventually("the log is listed", function() return (read(list) or ""):find(f.ids[topic]) end)
+			end
+			f:stop("b1", proc.SIGKILL)
+			f.sh:ok(("rm %s && truncate -s 0 %s"):format(f:path("b1", "t"), f:path("b1", "u")))
+			f:start("b1")
+			for topic in pairs(f.ids) do f:write(topic, "b1") end
+			f:wait_health("t/0, on b1, [^}]*lost records %(and 1 other partition%)")
+		end)
+
 		harness.case("reports its other logs after a restore, and keeps the damaged one", CLUSTER, function(c)
 			local f = begin(c, is_go, 2)
 			f:create("t", "b1", "b2")

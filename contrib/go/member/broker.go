@@ -84,7 +84,7 @@ type Config struct {
 	ID string
 	// Addr is the host and port at which clients and other brokers reach this one.
 	Addr string
-	// Dir is locked, and holds the file veena.json. It must be on the same volume as the data.
+	// Dir is locked, and holds the files veena.*. It must be on the same volume as the data.
 	Dir  string
 	Tags map[string]string
 	// Keep is how long data that is no longer assigned stays on the disk. The default is 10 minutes. While the disk

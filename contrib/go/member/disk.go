@@ -72,16 +72,16 @@ func loadIdentity(dir *os.File, member string) (identity, error) {
 	return disk, saveIdentity(dir, disk)
 }
 
-// saveIdentity replaces the file atomically, and needs no free space while the identity fits in one block. It overwrites
-// a spare file and renames that into place. A second link keeps the previous file alive, as the next spare.
 func saveIdentity(dir *os.File, disk identity) error {
-	path := filepath.Join(dir.Name(), identityFile)
+	text, _ := json.Marshal(disk) // Strings and integers cannot fail.
+	return replaceFile(dir, identityFile, append(text, '\n'))
+}
+
+// replaceFile is atomic and durable, and needs no free space while the text fits in one block. It overwrites a spare
+// file and renames that into place. A second link keeps the previous file alive, as the next spare.
+func replaceFile(dir *os.File, name string, text []byte) error {
+	path := filepath.Join(dir.Name(), name)
 	spare, previous := path+".new", path+".old"
-	text, err := json.Marshal(disk)
-	if err != nil {
-		return err
-	}
-	text = append(text, '\n')
 	recycle(path, previous, spare) // A crash may have interrupted the last save.
 	file, err := os.OpenFile(spare, os.O_WRONLY|os.O_CREATE, 0o666)
 	if err != nil {

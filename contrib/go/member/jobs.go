@@ -126,6 +126,7 @@ func (j *runningJob) repeat(ctx context.Context, verb string, step func(context.
 func (j *runningJob) resign() {
 	ctx, epoch := context.Background(), j.term.leaderEpoch
 	j.m.damage.forget(j.partition)
+	defer j.m.onlyCopies.remove(j.partition)
 	for epoch != 0 || j.term.role == roleLead {
 		err := j.m.send(ctx, j.m.status.Load().session, j.partition.path("/resign"), nil,
 			object{"topic_id": j.partition.TopicID, "leader_epoch": epoch, "data_lost": true}, nil)
@@ -234,6 +235,7 @@ func (j *runningJob) discard(ctx context.Context) bool {
 		}
 		if j.m.note("delete "+j.partition.String(), j.m.broker.Delete(j.partition)) == nil {
 			j.m.damage.forget(j.partition)
+			j.m.onlyCopies.remove(j.partition)
 			j.m.counters.deletions.Add(1)
 			j.m.info("deleted "+j.partition.String(), "deleted", "partition", j.partition.String())
 			return true
@@ -291,6 +293,9 @@ func (j *runningJob) startLeader(ctx context.Context) (bool, error) {
 	}
 	if err != nil {
 		return false, err
+	}
+	if end == 0 && j.term.leaderEpoch == 0 && j.m.onlyCopies.has(j.partition) {
+		return false, fmt.Errorf("%w: it had records, and is now empty", ErrDataLost)
 	}
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -355,6 +360,9 @@ func (j *runningJob) superviseLeader(ctx context.Context) bool {
 	}
 	mustThaw := frozenFor != 0 && (frozenFor != l.replicas.assignment.MoveID || now-l.frozenAt > freezeLimit)
 	mustResign := l.lostData
+	if l.stamp.Unreplicated && l.replicas.end > 0 {
+		j.m.onlyCopies.add(j.partition)
+	}
 	l.mu.Unlock()
 	j.m.note("read "+j.partition.String(), j.m.damage.find(j.partition))
 	if j.m.note("write to "+j.partition.String(), failure) != nil {

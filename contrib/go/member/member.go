@@ -45,7 +45,8 @@ type Member struct {
 	counters counters
 	damage   damagedLogs
 
-	lostLogs []Partition // since the clean stop
+	lostLogs   []Partition // since the clean stop
+	onlyCopies onlyCopies
 
 	leadersMu sync.Mutex // only for changes of leaders
 
@@ -174,6 +175,9 @@ func (m *Member) run(ctx context.Context) error {
 	if err := binary.Read(rand.Reader, binary.BigEndian, &m.core.nextSession); err != nil {
 		return err
 	}
+
+	stopSaving := m.keepOnlyCopies()
+	defer stopSaving()
 
 	// Requests and jobs go on after ctx has ended, until the shutdown is complete.
 	work, cancel := context.WithCancel(context.Background())

@@ -9,6 +9,7 @@ local output = require "veena.output"
 local term = require "veena.term"
 
 local POLL_S = 0.5
+local DETECTION_S = 2 -- The Raft leader gets this long to log the end of a lease.
 local REPORTS_S = 10 -- A running broker that has not reported a log by then probably cannot read it.
 
 ---@class elect.Choice
@@ -39,14 +40,17 @@ end
 
 -- After a power cut, a broker that stays down counts as running until its lease ends, and its partitions are not
 -- offline yet. So wait until each broker has either sent another heartbeat or been found silent. For a broker beside
--- a server, the list has only the server's heartbeat, but its followers' accusations show as a fault.
+-- a server, the list has only the server's heartbeat, so it takes a whole lease to know.
 local function wait_for_brokers(c)
+  local silent_after_s = c:call("GET", "/v1/settings").failover_after_s + DETECTION_S
   local started = term.monotonic()
   while true do
     local waited_s = math.floor(term.monotonic() - started)
     local running, is_known = list_running(c), true
     for _, m in pairs(running) do
       if m.fault == "unresponsive" or (m.kind == "broker" and m.heartbeat_age_seconds >= waited_s) then
+        is_known = false
+      elseif m.kind == "server" and m.broker_status == "active" and waited_s < silent_after_s then
         is_known = false
       end
     end

@@ -25,6 +25,7 @@ function Fleet:start(id)
 		argv = { VEENA:gsub("[^/]*$", "") .. "example-broker", "serve", "--id", id, "--dir", self.root .. "/" .. id,
 			"--url", url, "--listen", ("127.0.1.%s:%d"):format(id:sub(2), self.node.http_port) }
 	end
+	if id == self.node.id then table.insert(argv, "--beside") end
 	argv.out = ("%s/%s.out"):format(self.c.dir, id)
 	os.remove(argv.out)
 	self.pids[id] = self.c:spawn(argv)
@@ -349,6 +350,16 @@ describe("veena elect --all", function()
 		f.sh:ok("example-broker consume v 0", "4\n5\n")
 		f.sh:ok("veena elect --all --json", '{"partitions":[]}')
 		f.sh:exits(2, "veena elect t/0 --all")
+	end)
+
+	harness.case("waits for the lease of a broker beside a server", { nodes = 1, alone = true }, function(c)
+		local f = begin(c, false, 1)
+		f:start(f.node.id)
+		f:create("t", f.node.id, "b1")
+		f:stop(f.node.id, proc.SIGKILL)
+		f:stop("b1", proc.SIGKILL)
+		f:start("b1")
+		f.sh:ok("veena --yes elect --all --accept-data-loss", "elected 1 of 1")
 	end)
 
 	harness.case("gets past a damaged replica, which is then repaired", CLUSTER, function(c)

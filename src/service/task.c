@@ -30,6 +30,7 @@ struct svc_task *svc_task_new(struct svc *s)
 	t->write = NULL;
 	t->data = NULL;
 	t->target = STR_LIT("");
+	t->change = STR_LIT("");
 	s->outstanding++;
 	return t;
 }

@@ -89,6 +89,12 @@ describe("the log", function()
 			assert.matches("admin [^\n]*" .. text:gsub("%p", "%%%0"), out)
 			eventually(5000, text .. " in the audit log", function() return node:log():find(text, 1, true) end)
 		end
+		-- A rejected request proposes nothing, and must not inherit the change of an earlier request.
+		node:post("/v1/recovery/release", { topic = "missing" }, 404)
+		local rejected = eventually(5000, "the audit line", function()
+			return node:log():match("op=recovery%.release[^\n]*\n")
+		end)
+		assert.matches('change=""', rejected, 1, true)
 		assert.matches('team=a "b" {c}', out, 1, true)
 		assert.matches("b1 cannot serve: disk full", out)
 		assert.matches("%d:%d%d[^\n]*leader elected", out)

@@ -246,11 +246,16 @@ static int note_origin(struct apply *a, const struct incoming_report *in)
 	const int rc = fsm_get_broker(a->txn, row->member, &broker);
 	const bool was_at_risk = old && inventory_is_at_risk(a->txn, in->hold, old);
 	const bool adds_nothing = old && !was_at_risk && fsm_log_end_cmp(row->log.end, old->log.end) <= 0;
-	const bool is_arriving =
-	    (in->hold->restored || in->command->from_predecessor) && !recovery_has_reviewed(a->txn, row->member);
-	/* A rebalance can add a late broker before it has reported. The leader has not read its log either. */
 	const struct fsm_replica *replica = fsm_replicas_find(&in->is.set, row->member);
-	const bool is_outsider = !in->is.assigned || (is_arriving && replica && replica->coming);
+	const bool is_joining = replica && replica->coming;
+	/* A broker names its former cluster until a heartbeat shows it that the hold has ended. If another hold begins
+	 * before that, the replicas that it has been serving must not be taken for late logs. */
+	const bool was_serving =
+	    in->is.assigned && !is_joining && broker.registration && broker.registration < in->hold->index;
+	const bool is_foreign = in->hold->restored || (in->command->from_predecessor && !was_serving);
+	const bool is_arriving = is_foreign && !recovery_has_reviewed(a->txn, row->member);
+	/* A rebalance can add a late broker before it has reported. The leader has not read its log either. */
+	const bool is_outsider = !in->is.assigned || (is_arriving && is_joining);
 	row->origin = (struct report_origin){
 		.is_native = !is_arriving && !was_at_risk,
 		.was_in_sync = adds_nothing && old->origin.was_in_sync,

@@ -418,6 +418,21 @@ static void test_a_late_checkpoint_is_at_risk_although_its_member_was_added(void
 	expect(r, "diverged");
 }
 
+/* Both followers still name the predecessor, but only b3 has registered since the hold began. */
+static void test_a_new_hold_keeps_the_followers_that_were_serving(void **state)
+{
+	struct rig *r = *state;
+	const struct inventory_item item = { S("t"), S(ID), 0, 1, .leo = 3 };
+	create_fleet(r, 3);
+	assert_int_equal(rig_do(r, CMD_RECOVERY_BEGIN, &(struct cmd_recovery_begin){ .predecessor = S(OTHER_ID) }), 0);
+	restart(r, "b3");
+	for (size_t i = 1; i < 3; i++) {
+		const struct cmd_inventory c = { str_of(brokers[i]), { &item, 1 }, .from_predecessor = true };
+		assert_int_equal(rig_do(r, CMD_INVENTORY_3, &c), 0);
+	}
+	assert_string_equal(assignment(r, "t", 0), "b1: b1* b2*");
+}
+
 static void test_an_election_between_steps_drops_no_replica(void **state)
 {
 	struct rig *r = *state;
@@ -844,6 +859,7 @@ int main(void)
 		MIGRATED_CASE(test_a_removed_member_is_not_a_former_replica),
 		MIGRATED_CASE(test_an_unassigned_checkpoint_of_an_earlier_epoch_is_at_risk),
 		MIGRATED_CASE(test_a_late_checkpoint_is_at_risk_although_its_member_was_added),
+		MIGRATED_CASE(test_a_new_hold_keeps_the_followers_that_were_serving),
 		BOTH_CASES(test_an_election_between_steps_drops_no_replica),
 		BOTH_CASES(test_no_replica_is_given_up_for_a_faulty_one),
 		BOTH_CASES(test_forbidding_unclean_elections_voids_a_planned_one),

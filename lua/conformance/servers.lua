@@ -150,9 +150,9 @@ function Servers:create(failover_s)
   self:call("PATCH", "/v1/settings", { failover_after_s = failover_s, dead_after_s = 4 * failover_s,
     replica_stall_s = self.world.options.failover_s })
   -- The scenarios slow brokers down on purpose, and then expect them to keep their roles. An older server
-  -- sets no broker aside, and lacks the parameter.
+  -- sets no broker aside, and lacks the parameter or holds the change back.
   if self:call("POST", "/v1/policies/liveness/try", { show_params = true }).params.set_aside_slow then
-    self:call("PATCH", "/v1/policies/liveness", { params = { set_aside_slow = false } })
+    self:call("PATCH", "/v1/policies/liveness", { params = { set_aside_slow = false } }, "held_back")
   end
   self:call("POST", "/v1/users", { username = "broker", password = self.password,
     grants = { { action = "member", patterns = { "b*" } } } }, "user_exists")

@@ -62,7 +62,7 @@ end
 describe("the conformance tester", function()
 	harness.case("passes the Go example", NO_CLUSTER, function(c)
 		expect_pass(c, EXAMPLE, { "register", "shutdown", "marker", "new-epoch", "truncate", "accuse", "freeze",
-			"inventory" })
+			"inventory", "old-servers" })
 	end)
 
 	harness.case("injects an adapter's live fault, which may fail", NO_CLUSTER, function(c)

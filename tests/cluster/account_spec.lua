@@ -90,9 +90,10 @@ describe("the log", function()
 			eventually(5000, text .. " in the audit log", function() return node:log():find(text, 1, true) end)
 		end
 		-- A rejected request proposes nothing, and must not inherit the change of an earlier request.
-		node:post("/v1/recovery/release", { topic = "missing" }, 404)
+		node:post("/v1/topics", { name = "twice", partitions = 4 }, 201)
+		node:post("/v1/topics", { name = "twice", partitions = 4 }, 409)
 		local rejected = eventually(5000, "the audit line", function()
-			return node:log():match("op=recovery%.release[^\n]*\n")
+			return node:log():match('target="twice"[^\n]*outcome=rejected[^\n]*\n')
 		end)
 		assert.matches('change=""', rejected, 1, true)
 		assert.matches('team=a "b" {c}', out, 1, true)

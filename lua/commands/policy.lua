@@ -370,6 +370,9 @@ local function show_why(topic)
         { "blocked by", p.blocked_by and describe_blocker(p.blocked_by, p.blocker_condition) or hint },
         { "next", p.next }, { "cause", p.last_change and p.last_change.message },
       }
+      if p.records_lost_on and p.code ~= "records_lost" then
+        facts[#facts + 1] = { "loss", ("the only complete replica, on %s, has lost records"):format(p.records_lost_on) }
+      end
       for _, v in ipairs(p.violations or {}) do
         facts[#facts + 1] = { "breaks", ("%s: %s"):format(v.goal, v.message) }
       end

@@ -323,6 +323,8 @@ describe("an owner that discards its log", function()
 		assert.not_matches("records_lost", node:get("/v1/health").body)
 		node:post(path, body, 200, owner)
 		assert.equal("b1", node:get("/v1/why/topics/t", 200).json.partitions[1].records_lost_on)
+		node:post("/v1/cluster/members/b1/leave", { mode = "restart" }, 200, owner)
+		shell(c):ok("veena why t", "on b1, has lost records")
 	end)
 end)
 

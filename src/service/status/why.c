@@ -214,10 +214,10 @@ static void explain_missing_log_end(struct why *y)
 			y->blocker = y->set.items[i].id;
 	}
 	snprintf(y->reason, sizeof(y->reason), "no replica is known to hold every acknowledged record");
-	why_set_next(
-	    y, POLICY_FAILOVER,
-	    "the best log is elected once every replica has reported its log end; start the missing brokers, or "
-	    "run `veena elect --all` to choose among the live ones");
+	why_set_next(y, POLICY_FAILOVER,
+	             "the best log is elected once every replica has reported its log end; start or repair the member "
+	             "that blocks it, or "
+	             "run `veena elect --all` to choose among the live ones");
 }
 
 static void explain_leaderless(struct why *y)

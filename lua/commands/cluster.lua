@@ -73,13 +73,48 @@ end
 
 local RECORD_WAIT_S = 15
 local RECORD_POLL_S = 0.1
+local PROBE_MS = 5000
+
+-- Returns the id and the cluster of the server at a URL, or an empty table if it does not respond.
+---@param url string
+---@return { id: string?, cluster_id: string? }
+local function identify(c, url)
+  local probe = client.new(setmetatable({ url = url, timeout = PROBE_MS, clock = false }, { __index = c.global }))
+  local ok, status = pcall(probe.call, probe, "GET", "/v1/status")
+  if not ok and (type(status) ~= "table" or status.interrupted) then
+    error(status, 0)
+  end
+  return ok and status or {}
+end
+
+-- A removed server no longer reaches the leader, so the rest of its removal must go through another one.
+---@param id string the server to remove
+---@return table? client
+local function connect_to_another(c, id)
+  local current = identify(c, c.urls[c.at])
+  local urls = { c.urls[c.at], table.unpack(c.urls) }
+  if current.id == id then
+    for _, server in ipairs((c:call("GET", SERVERS))) do
+      if (server.http_addr or "") ~= "" then
+        table.insert(urls, c:peer(server.http_addr).urls[1])
+      end
+    end
+  end
+  for _, url in ipairs(urls) do
+    local other = identify(c, url)
+    if other.id and other.id ~= id and other.cluster_id == (current.cluster_id or other.cluster_id) then
+      return client.new(setmetatable({ url = url }, { __index = c.global }))
+    end
+  end
+end
 
 -- Drains the member of a removed server, which removes its record, unless it holds data or has a broker beside it.
+---@param c? table a client of another server, if one is reachable
 ---@return string? remark what remains to be done
 local function remove_member_record(c, id)
   local path = "/v1/cluster/members/" .. http.escape(id)
   local deadline = term.monotonic() + RECORD_WAIT_S
-  while term.monotonic() < deadline do
+  while c and term.monotonic() < deadline do
     local ok, m = pcall(c.call, c, "GET", client.path(path, { consistency = "leader" }))
     if not ok and (type(m) ~= "table" or m.interrupted) then
       error(m, 0)
@@ -256,10 +291,11 @@ return function(verb, kit)
         end
         kit.confirm(call, ("remove server %q from the cluster?"):format(id))
       end
+      local another = not call.options["dry-run"] and connect_to_another(c, id) or nil
       asks(c, call, "DELETE", path, nil, "removing " .. id, function()
         print("removed " .. id)
       end)
-      local remark = not call.options["dry-run"] and remove_member_record(c, id)
+      local remark = not call.options["dry-run"] and remove_member_record(another, id)
       if remark then
         (call.global.json and io.stderr or io.stdout):write(remark, "\n")
       end

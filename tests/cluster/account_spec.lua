@@ -117,6 +117,19 @@ describe("a server", function()
 		sh:exits(1, veena .. "members lost n9", "member_not_found")
 	end)
 
+	for _, role in ipairs { "leader", "follower" } do
+		harness.case("is removed by a command that it receives itself, as the " .. role, { nodes = 4 }, function(c)
+			local gone = c[role](c)
+			local other = c.nodes[gone == c.nodes[1] and 2 or 1]
+			eventually(10000, "all have registered", function()
+				return #gone:get("/v1/cluster/members", 200).json.members == 4
+			end)
+			local out = shell(c):ok(("veena --url 127.0.0.1:%d --yes servers remove %s"):format(gone.http_port, gone.id))
+			assert.equal("removed " .. gone.id .. "\n", out)
+			eventually(10000, "the record is gone", function() return other:get("/v1/cluster/members/" .. gone.id, 404) end)
+		end)
+	end
+
 	harness.case("names the peer that it waits for, and no address", { start = false, joiners = 1, auth = PASSWORD },
 		function(c)
 			local n1, n2, n3, n4 = table.unpack(c.nodes)

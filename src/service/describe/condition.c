@@ -40,6 +40,9 @@ static bool is_silent_server(struct svc *s, const struct fsm_member *m)
 {
 	const struct node_status *st = svc_node_status(s, NULL);
 
+	/* A removed server gets no reports, which says nothing about the others. */
+	if (st->removed)
+		return false;
 	for (uint32_t i = 0; m->kind == FSM_KIND_SERVER && i < st->conf.count; i++) {
 		const struct raft_server *server = &st->conf.servers[i];
 

@@ -94,6 +94,20 @@ local function cell(text, width, is_last)
   return is_last and text or text .. (" "):rep(math.min(width, ALIGNED_MAX) - n)
 end
 
+-- Splits off the first line of at most `width` columns, between words where there are any.
+---@param text string
+---@param width integer
+---@return string line, string rest
+local function break_line(text, width)
+  local cut = #text
+  if length(text) > width then
+    local head = text:sub(1, (utf8.offset(text, width + 2) or #text + 1) - 1)
+    cut = (head:match("^.*() ") or utf8.offset(text, width + 1) or #text + 1) - 1
+    cut = cut > 0 and cut or width
+  end
+  return text:sub(1, cut), (text:sub(cut + 1):gsub("^ ", ""))
+end
+
 -- Escapes all control characters, so that a note, a reason or a name stays on its line.
 local function clean(value)
   return terminal.escape((tostring(value):gsub("%c", terminal.hex)), terminal.hex)
@@ -101,8 +115,23 @@ end
 
 output.clean = clean
 
+-- Prints the rest of a wrapped cell below the last column.
+---@param rest string already escaped
+---@param widths integer[]
+local function print_continuation(rest, widths)
+  local indent = 0
+  for k = 1, #widths - 1 do
+    indent = indent + widths[k] + 2
+  end
+  while rest ~= "" do
+    local line
+    line, rest = break_line(rest, widths[#widths])
+    terminal.print_trusted((" "):rep(indent) .. line)
+  end
+end
+
 -- Rows are lists of values in the order of `titles`; nil shows as "-". `spare`: numbers of columns that can be missed
--- where there is little room.
+-- where there is little room. With `spare.wrap`, a long last column continues on further lines instead of being cut.
 -- To continue a table without its titles, pass the result of the previous call as `continued`.
 function output.table(titles, rows, spare, continued)
   local widths, cells = {}, {}
@@ -120,17 +149,22 @@ function output.table(titles, rows, spare, continued)
   local wanted = table.move(widths, 1, #widths, 1, {})
   local shown
   shown, widths = fit_columns(widths, titles, term.width() or math.huge, spare or {})
+  local wraps = spare and spare.wrap and shown[#shown] == #titles
   table.insert(cells, 1, titles)
   for r = (continued or output.no_headers) and 2 or 1, #cells do
-    local row, line = cells[r], {}
+    local row, line, rest = cells[r], {}, ""
+    if wraps and r > 1 then
+      row[#titles], rest = break_line(row[#titles], widths[#widths])
+    end
     for k, width in ipairs(widths) do
       local text = r == 1 and clean(row[shown[k]]) or row[shown[k]]
       line[k] = paint(cell(text, width, k == #widths), r == 1 and TITLE or COLOURS[text])
     end
     -- Without the frontier, the pattern takes quadratic time on padding.
     terminal.print_trusted((table.concat(line, "  "):gsub("%f[%s]%s+$", "")))
+    print_continuation(rest, widths)
   end
-  if #shown < #titles then
+  if #shown < #titles and not continued then
     print(("(%d more column%s; use --json)"):format(#titles - #shown, #titles - #shown == 1 and "" or "s"))
   end
   return wanted
@@ -147,15 +181,10 @@ function output.beside(left, text, room)
   end
   local width = math.max(room - #left, LEAST)
   repeat
-    local cut = #text
-    if length(text) > width then
-      local head = text:sub(1, (utf8.offset(text, width + 2) or #text + 1) - 1)
-      cut = (head:match("^.*() ") or utf8.offset(text, width + 1) or #text + 1) - 1
-      cut = cut > 0 and cut or width
-    end
+    local line, rest = break_line(text, width)
     local label = clean(left):gsub("^%u[%u ]*%u", function(word) return paint(word, COLOURS[word]) end)
-    terminal.print_trusted(label .. terminal.escape(text:sub(1, cut)))
-    left, text = (" "):rep(#left), text:sub(cut + 1):gsub("^ ", "")
+    terminal.print_trusted(label .. terminal.escape(line))
+    left, text = (" "):rep(#left), rest
   until text == ""
 end
 

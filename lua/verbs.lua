@@ -207,7 +207,7 @@ local function show_topic(t, c)
       add_shard_cells(c, t, rows)
     end
     print()
-    output.table(titles, rows, { 3 })
+    output.table(titles, rows, { 3, wrap = true })
   end
 end
 

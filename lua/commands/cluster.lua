@@ -149,7 +149,7 @@ local function show_log(entries, widths)
     local time = change.time_ms and os.date("!%m-%d %H:%M:%S", change.time_ms // 1000)
     rows[i] = { e.index, time, e.node, e.actor, change.text }
   end
-  return output.table({ "INDEX", "TIME (UTC)", "NODE", "ACTOR", "WHAT" }, rows, { 3, 2 }, widths)
+  return output.table({ "INDEX", "TIME (UTC)", "NODE", "ACTOR", "WHAT" }, rows, { 3, wrap = true }, widths)
 end
 
 -- Programs that read the JSON get all but the heartbeats, and can filter by `change.bookkeeping` themselves.

@@ -257,14 +257,31 @@ verb{
   end,
 }
 
--- How many partitions a topic has that nobody owns, once the write at `index` is there.
+-- Returns how many partitions have no owner after the write at `index`, and the fewest replicas among the others.
 local function count_waiting(c, name, index)
   local ok, body = pcall(c.call, c, "GET", client.path(topic_path(name, "assignments"), { min_index = index }))
-  local waiting = 0
+  local waiting, fewest = 0, math.huge
   for _, a in ipairs(ok and body.assignments or {}) do
     waiting = waiting + (a.state == "unplaced" and 1 or 0)
+    if a.replicas and a.replicas[1] then
+      fewest = math.min(fewest, #a.replicas)
+    end
   end
-  return waiting
+  return waiting, fewest
+end
+
+---@param t table a new topic
+---@param waiting integer its partitions without an owner
+---@param fewest number the fewest replicas that a placed partition has
+---@return string
+local function describe_replicas(t, waiting, fewest)
+  local wanted, has = t.replicas or 1, waiting > 0 and "will have" or "has"
+  if fewest < wanted then
+    return ("only %d of %d replicas could be placed; run `veena why %s`"):format(fewest, wanted, t.name)
+  elseif wanted > 1 then
+    return ("each partition %s %d replicas"):format(has, wanted)
+  end
+  return ("each partition %s 1 replica, so it cannot fail over; --replicas adds more"):format(has)
 end
 
 verb{
@@ -283,12 +300,10 @@ verb{
     write_topic(c, call, "POST", "/v1/topics", record, function(t, answer)
       print(("created %s with %d partition%s"):format(t.name, t.partitions, t.partitions == 1 and "" or "s"))
       io.stdout:flush() -- Scripts compare the standard output, so the remark goes after it, to standard error.
-      if (t.replicas or 1) > 1 then
-        io.stderr:write(("each partition has %d replicas\n"):format(t.replicas))
-      elseif not t.stateless then
-        io.stderr:write("each partition has 1 replica, so it cannot fail over; --replicas adds more\n")
+      local waiting, fewest = count_waiting(c, t.name, answer.headers["x-veena-index"])
+      if not t.stateless then
+        io.stderr:write(describe_replicas(t, waiting, fewest), "\n")
       end
-      local waiting = count_waiting(c, t.name, answer.headers["x-veena-index"])
       if waiting > 0 then
         print(("%d partitions have no owner yet; run `veena why %s`"):format(waiting, t.name))
       end

@@ -54,6 +54,8 @@ describe("all views", function()
 		local fleet = fake_workers(node)
 		local worker = fleet:add({ "jobs" }, { rack = "a" }, { reports_states = true })
 		fleet:settle(1)
+		local shard = node:get("/v1/map", 200).json.partitions[1]
+		assert.same({ "starting", "arriving" }, { shard.condition.state, shard.replicas[worker.id] })
 		worker:report("failed", nil, "no database")
 		sh:ok("veena members", worker.id .. " is failing: jobs/0 has failed on it: no database")
 		assert.equal(1, find(node:get("/v1/summary?group_by=rack", 200).json.groups, "name", "a").members)

@@ -56,6 +56,9 @@ describe("the map", function()
 		browser.with(c, function(b)
 			local page = open_map(b, c:follower())
 			page:sees("Nothing to draw yet")
+			leader:post("/v1/topics", { name = "early", partitions = 2, stateless = true }, 201)
+			page:sees("2 partitions without a member. Explain early/0")
+			leader:delete("/v1/topics/early", 204)
 
 			local as_broker = add_brokers(leader, 9)
 			for _, topic in ipairs { { "orders", 9 }, { "clicks", 6 }, { "users", 6 }, { "mail", 3 } } do

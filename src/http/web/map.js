@@ -2,7 +2,7 @@
 
 import { use, useHealth } from "./api.js";
 import { h } from "./dom.js";
-import { natural, words } from "./format.js";
+import { natural, plural, words } from "./format.js";
 import { currentQuery, href, setFilter } from "./route.js";
 import { legend, topology } from "./topology.js";
 import {
@@ -52,11 +52,21 @@ function nodesOf(map, metric, topic) {
 /** @param {Api.MapMember} m */
 const isIdleServer = (m) => m.kind === "server" && !m.replicas && !m.arriving;
 
+/** A partition without a member has no place on the map, but must not go unnoticed. @param {Api.ClusterMap} map */
+function unplacedNotice({ partitions }) {
+  const unplaced = partitions.filter((p) => p.condition.state === "unplaced");
+  if (unplaced.length === 0) return null;
+  const { topic, partition } = unplaced[0];
+  return h("p", { class: "notice warn" }, inline(`${plural(unplaced.length, "partition")} without a member.`,
+    link(href(["topics", topic, partition]), `Explain ${topic}/${partition}`)));
+}
+
 /** @param {Api.ClusterMap} map @param {string} metric @param {string} [topic] */
 function drawMap(map, metric, topic) {
   const nodes = nodesOf(map, metric, topic).filter((node) => !isIdleServer(node));
   const servers = map.members.filter(isIdleServer).sort((a, b) => natural(a.id, b.id));
   return [
+    unplacedNotice(map),
     nodes.length ? topology(nodes, { siteTag: map.site_tag || "site", metric, topic })
       : card(null, empty("Nothing to draw yet. Create a topic, or start a broker or a worker.")),
     h("div", { class: "map-foot" }, nodes.length > 0 && legend(nodes, metric),

@@ -177,7 +177,8 @@ export function topology(nodes, options) {
   const sites = [...new Set(nodes.map((node) => node.site))].sort((a, b) => Number(!a) - Number(!b) || natural(a, b));
   return h("div", { class: asTiles ? "sites tiled" : "sites" }, sites.map((site) => {
     const members = sorted.filter((node) => node.site === site);
-    const title = site ? `${options.siteTag} ${site}` : `No ${options.siteTag}`;
+    const untagged = sites.length > 1 ? `No ${options.siteTag}` : "All members";
+    const title = site ? `${options.siteTag} ${site}` : untagged;
     return drawSite(title, members, h(asTiles ? "div" : "ul", { class: "nodes" }, members.map(draw)));
   }));
 }

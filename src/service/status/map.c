@@ -132,7 +132,9 @@ static int write_members(struct map *map, struct str site_tag)
 static const char *replica_state(const struct svc_topic_facts *f, uint32_t partition,
                                  const struct fsm_replicas *holders, const struct fsm_replica *r)
 {
-	if (fsm_replica_fault(f->txn, fsm_members_find_any(f->members, r->id), f->topic.name, partition).cause)
+	const struct fsm_member *m = fsm_members_find_any(f->members, r->id);
+
+	if (fsm_replica_fault(f->txn, m, f->topic.name, partition).cause)
 		return "down";
 	if (fsm_replica_is_moving(r))
 		return "arriving";
@@ -140,6 +142,9 @@ static const char *replica_state(const struct svc_topic_facts *f, uint32_t parti
 		if (str_eq(holders->items[i].replaces, r->id))
 			return "leaving";
 	}
+	/* A shard has arrived only once it runs. */
+	if (f->topic.stateless && fsm_own_fault(f->txn, m, f->topic.name, partition).cause == FSM_FAULT_STARTING)
+		return "arriving";
 	return r->in_sync ? "in_sync" : "behind";
 }
 

@@ -178,6 +178,10 @@ describe("a server", function()
 		for _, a in ipairs(node:get("/v1/assignments", 200).json.assignments) do
 			assert.equal(a.topic == "after" and "b1" or "n1", a.owner_id)
 		end
+		assert.matches("n1: still owns partitions", health_reason(node, "server_without_broker").message)
+		node:post("/v1/cluster/members", { id = "n1", addr = "127.0.0.1:9000", beside = true }, 201)
+		eventually(10000, "n1 is placeable", function() return node:get("/v1/cluster/members/n1", 200).json.placeable end)
+		assert.is_nil(health_reason(node, "server_without_broker"))
 	end)
 
 	harness.case("without --dev keeps taking partitions, with a notice", { nodes = 1 }, function(c)

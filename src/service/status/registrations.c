@@ -113,16 +113,24 @@ static void check_sites(struct store_txn *txn, const struct fsm_members *members
 	       fn, arg);
 }
 
-static void check_servers(const struct fsm_members *members, svc_notice_fn *fn, void *arg)
+static void check_servers(struct store_txn *txn, const struct fsm_members *members, svc_notice_fn *fn, void *arg)
 {
-	struct names bare = { 0 };
+	struct names bare = { 0 }, stranded = { 0 };
 
 	for (const struct fsm_member *m = members->rows; m < members->rows + members->count; m++) {
-		if (m->placeable && m->alive && !m->draining && fsm_server_lacks_broker(members, m))
+		struct fsm_member_counts counts;
+
+		if (!m->alive || m->draining || !fsm_server_lacks_broker(members, m))
+			continue;
+		if (m->placeable)
 			add_name(&bare, m, false);
+		else if (!m->offers && fsm_get_member_counts(txn, m->id, &counts) == 0 && counts.owned > 0)
+			add_name(&stranded, m, false);
 	}
 	report(&bare, SVC_REASON_SERVER_WITHOUT_BROKER,
 	       "gets partitions, but no broker beside it stores them; restart it with --own-partitions off", fn, arg);
+	report(&stranded, SVC_REASON_SERVER_WITHOUT_BROKER,
+	       "still owns partitions, but no broker beside it stores them; see `veena assignments`", fn, arg);
 }
 
 void svc_check_registrations(struct store_txn *txn, const struct fsm_members *members, struct arena *arena,
@@ -130,5 +138,5 @@ void svc_check_registrations(struct store_txn *txn, const struct fsm_members *me
 {
 	check_addresses(members, arena, fn, arg);
 	check_sites(txn, members, arena, fn, arg);
-	check_servers(members, fn, arg);
+	check_servers(txn, members, fn, arg);
 }

@@ -71,7 +71,7 @@ end
 -- What is wrong is red, what waits for somebody yellow, titles are bold: on a terminal, unless NO_COLOR says no.
 local COLOURS = {
   dead = 31, unreachable = 31, owner_dead = 31, leaderless = 31, unplaced = 31, STOPPED = 31, ALARM = 31,
-  down = 31, offline = 31, below_min_in_sync = 31, failing = 33, under_replicated = 33,
+  DOWN = 31, down = 31, offline = 31, below_min_in_sync = 31, failing = 33, under_replicated = 33,
   draining = 33, paused = 33, fallback = 33, PAUSED = 33, ["HELD BACK"] = 33, DEGRADED = 33, CRITICAL = 31,
 }
 local TITLE = 1

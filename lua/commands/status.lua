@@ -41,7 +41,8 @@ end
 -- `rows`: the members, if there is something to say of one.
 ---@param s table the body of GET /v1/status
 ---@param rows table[]
-local function status_facts(s, rows)
+---@param down string[] the members that are down, whether or not they are marked dead
+local function status_facts(s, rows, down)
   local stopped = s.stopped and s.stopped ~= "" and s.stopped or nil
   local members = s.members
   local dead, draining = troubled(rows)
@@ -59,6 +60,9 @@ local function status_facts(s, rows)
   if stopped then
     table.insert(facts, 3, { "STOPPED", stopped })
   end
+  if down[1] then
+    table.insert(facts, { "DOWN", table.concat(down, " ") .. "; see `veena members`" })
+  end
   for _, fact in ipairs(held_back(s)) do
     facts[#facts + 1] = fact
   end
@@ -69,6 +73,14 @@ local function status_facts(s, rows)
     facts[#facts + 1] = { "ALARM", ("%s: %s"):format(alarm.code, alarm.message) }
   end
   return facts
+end
+
+-- An older server, or one that has not joined a cluster, has no summary.
+---@param s table the body of GET /v1/status
+---@return string[]
+local function read_down(c, s)
+  local answer = s.members.alive > 0 and c:exchange("GET", "/v1/summary")
+  return answer and answer.status == 200 and json.decode(answer.body).down or {}
 end
 
 -- Policies run on the leader alone, so their faults are alarms there.
@@ -143,7 +155,7 @@ return {
         add_alarms_of_leader(c, s)
       end
       local all_well = s.members.dead == 0 and s.members.draining == 0
-      output.facts(status_facts(s, all_well and {} or c:call("GET", "/v1/cluster/members").members))
+      output.facts(status_facts(s, all_well and {} or c:call("GET", "/v1/cluster/members").members, read_down(c, s)))
     end)
   end,
 }

@@ -54,6 +54,11 @@ static bool is_silent_server(struct svc *s, const struct fsm_member *m)
 	return false;
 }
 
+bool svc_member_is_down(struct svc *s, const struct fsm_member *m)
+{
+	return fsm_member_fault(m).cause != FSM_FAULT_NONE || is_silent_server(s, m);
+}
+
 static const char *describe_absence(const struct fsm_member *m, struct arena *arena)
 {
 	const struct str verdict = m->observed.liveness.reason;

@@ -22,6 +22,8 @@ struct svc_condition {
 };
 
 struct svc_condition svc_member_condition(struct svc *s, struct store_txn *txn, const struct fsm_member *m);
+/* Is that condition "down"? For views that only count. */
+bool svc_member_is_down(struct svc *s, const struct fsm_member *m);
 
 /* What the conditions of one topic's partitions have in common. */
 struct svc_topic_facts {

@@ -2,7 +2,7 @@
 #include <stdlib.h>
 
 #include "fsm/partitions/assignments.h"
-#include "fsm/serving/serving.h"
+#include "service/describe/condition.h"
 #include "service/fleet.h"
 #include "service/members/members.h"
 
@@ -39,12 +39,12 @@ static int write_totals(struct json_writer *w, struct store_txn *txn)
 	return 0;
 }
 
-static void write_down(struct json_writer *w, const struct fsm_members *members)
+static void write_down(struct json_writer *w, struct svc *s, const struct fsm_members *members)
 {
 	json_key(w, "down");
 	json_begin_array(w);
 	FSM_EACH_MEMBER (m, members) {
-		if (fsm_member_fault(m).cause)
+		if (svc_member_is_down(s, m))
 			json_put_str(w, m->id);
 	}
 	json_end_array(w);
@@ -78,9 +78,10 @@ static size_t write_group(struct json_writer *w, const struct group *rows, size_
 	return sum.members;
 }
 
-static int write_groups(struct json_writer *w, struct store_txn *txn, const struct fsm_members *members, struct str tag,
-                        struct arena *arena)
+static int write_groups(struct json_writer *w, struct svc *s, struct store_txn *txn, const struct fsm_members *members,
+                        struct str tag)
 {
+	struct arena *arena = &s->arena;
 	struct group *rows = arena_alloc(arena, (fsm_members_total(members) + 1) * sizeof(*rows));
 	size_t count = 0;
 
@@ -91,7 +92,7 @@ static int write_groups(struct json_writer *w, struct store_txn *txn, const stru
 		if (rc != 0)
 			return rc;
 		rows[count++] = (struct group){ .name = svc_member_group(m, tag, arena),
-			                        .down = fsm_member_fault(m).cause != FSM_FAULT_NONE,
+			                        .down = svc_member_is_down(s, m),
 			                        .draining = m->draining,
 			                        .leaders = x.counts.owned,
 			                        .replicas = (uint64_t)x.counts.owned + x.counts.follows };
@@ -116,10 +117,10 @@ int svc_summary_get(struct svc *s, struct store_txn *txn, const struct svc_reque
 		return rc;
 	json_begin_object(&w);
 	json_field_u64(&w, "members", fsm_members_total(members));
-	write_down(&w, members);
+	write_down(&w, s, members);
 	rc = write_totals(&w, txn);
 	if (rc == 0 && rq->tag_key.p)
-		rc = write_groups(&w, txn, members, rq->tag_key, &s->arena);
+		rc = write_groups(&w, s, txn, members, rq->tag_key);
 	json_end_object(&w);
 	svc_answer_json(a, 200);
 	return rc;

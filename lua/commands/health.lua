@@ -171,7 +171,7 @@ local function show(health, ignored)
   end
   local first = obstacles({ reasons = health.reasons }, ignored)[1]
   if first and first.remedy then
-    facts[#facts + 1] = { "next", first.remedy }
+    facts[#facts + 1] = { "next", ("%s: %s"):format(first.code, first.remedy) }
   end
   if first then
     facts[#facts + 1] = { "see", "docs/operations/troubleshooting.md#" .. first.code }

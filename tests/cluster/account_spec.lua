@@ -76,7 +76,7 @@ describe("all views", function()
 
 		local reason = health_reason(node, "shard_failed")
 		assert.same({ "workers", "Read the named worker's log." }, { reason.scope, reason.remedy })
-		sh:exits(1, "veena health", reason.remedy)
+		sh:exits(1, "veena health", "shard_failed: " .. reason.remedy)
 		sh:exits(1, "veena health --scope servers,workers")
 		sh:ok("veena health --wait --scope servers", "ignored")
 		sh:exits(2, "veena health --scope sever", "servers, brokers")

@@ -127,6 +127,8 @@ describe("the log", function()
 		assert.matches('team=a "b" {c}', out, 1, true)
 		assert.matches("b1 cannot serve: disk full", out)
 		assert.matches("%d:%d%d[^\n]*leader elected", out)
+		local entries = node:get("/v1/log", 200).json.entries
+		assert.equal(find(entries, "kind", "command").time_ms, find(entries, "kind", "noop").change.time_ms)
 		for _, text in ipairs { "session", "heartbeat of", "migrate", "reports" } do assert.not_matches(text, out) end
 		local all = sh:ok(veena .. "log --all --limit 1000", "b1 reports the state") .. node:log()
 		for _, secret in ipairs { "never-shown", token, "$2" } do assert.not_matches(secret, all, 1, true) end

@@ -100,11 +100,17 @@ static void put_servers(struct svc_log *l, const struct raft_conf *conf)
 	json_end_array(&l->w);
 }
 
-/* Raft's own entries have no timestamp. A command follows within a heartbeat, even after an outage. Only a new
- * cluster's first entry is followed by another of Raft's. */
-static uint64_t time_after(struct fsm *fsm, raft_index index)
+/* Raft's own entries have no timestamp, so they take that of the next command, which follows within a heartbeat even
+ * after an outage. `e` is one of the entries of `piece`. The last ones of a piece get the state machine's estimate. */
+static uint64_t time_after(struct fsm *fsm, const struct node_history *piece, const struct entry *e)
 {
-	return fsm_time_of(fsm, index == 1 ? index + 2 : index + 1);
+	struct entry_view view;
+
+	for (const struct entry *next = e + 1; next < piece->entries + piece->count; next++) {
+		if (next->kind == ENTRY_COMMAND && entry_decode(next->data, next->len, &view, NULL) == 0)
+			return view.header.time_ms;
+	}
+	return fsm_time_of(fsm, e->index + 1);
 }
 
 static void put_change(struct json_writer *w, const struct svc_change *change, uint64_t time_ms)
@@ -148,7 +154,7 @@ static void take_entry(struct svc_task *t, const struct entry *e)
 		put_commands(l, &v);
 	else if (e->kind == ENTRY_CONFIG && raft_conf_decode(e->data, e->len, &conf, NULL) == 0)
 		put_servers(l, &conf);
-	put_change(&l->w, &change, reads ? v.header.time_ms : time_after(t->svc->shared->fsm, e->index));
+	put_change(&l->w, &change, reads ? v.header.time_ms : time_after(t->svc->shared->fsm, l->history, e));
 	json_end_object(&l->w);
 	l->shown++;
 }

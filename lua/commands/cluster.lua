@@ -165,13 +165,25 @@ local function new_filter(call)
   end
 end
 
+-- Older servers cannot leave out the bookkeeping.
+---@param query table
+---@return table
+local function read_page(c, query)
+  local ok, page = pcall(c.call, c, "GET", client.path("/v1/log", query))
+  if not ok and query.bookkeeping == false and type(page) == "table" and page.answer and page.answer.status == 400 then
+    query.bookkeeping = nil
+    return read_page(c, query)
+  end
+  return ok and page or error(page, 0)
+end
+
 -- From `since` (nil: the oldest kept) until `limit` entries were found; without `since` all, and the newest of them.
 local function read_log(c, query, limit, passes)
   local entries = {}
   local newest = not query.since
   query.limit = 1000
   repeat
-    local page = c:call("GET", client.path("/v1/log", query))
+    local page = read_page(c, query)
     for _, entry in ipairs(page.entries) do
       if passes(entry) then
         entries[#entries + 1] = entry
@@ -234,7 +246,11 @@ local function run_log(c, call, topic)
     io.write(answer.body)
     return
   end
-  local entries = json.array(read_log(c, { topic = topic, since = since }, limit, passes))
+  local query = { topic = topic, since = since }
+  if not call.options.all and not call.global.json then
+    query.bookkeeping = false -- After a day, nearly all entries are heartbeats.
+  end
+  local entries = json.array(read_log(c, query, limit, passes))
   output.pages(call, entries, call.global.json and { json.encode{ entries = entries }, "\n" }, show_log)
 end
 

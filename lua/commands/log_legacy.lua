@@ -1,6 +1,11 @@
 -- What `veena log` needs for servers that do not describe their entries, and for the released form of its JSON output.
 
+local json = require "veena.json"
+
 local legacy = {}
+
+-- Without these, an uncordon would read like a cordon, and a resume like a pause.
+local SHOWN_ARGS = { "partition", "target", "owner_id", "leader", "value", "cordoned", "draining", "paused" }
 
 ---Returns a filter that rejects heartbeats. A server's heartbeat is stored as a join that says nothing new.
 ---@return fun(entry: table): boolean
@@ -31,7 +36,13 @@ function legacy.describe(entry)
       local args = command.args or {}
       local topic = type(args.topic) == "table" and args.topic.name or args.topic
       local subject = topic or args.id or args.username or args.name or args.kind
-      return command.name .. (subject and ": " .. subject or "")
+      local words = { command.name .. (subject and ": " .. subject or "") }
+      for _, name in ipairs(SHOWN_ARGS) do
+        if args[name] ~= nil and args[name] ~= json.null and type(args[name]) ~= "table" then
+          table.insert(words, ("%s=%s"):format(name, args[name]))
+        end
+      end
+      return table.concat(words, " ")
     end
   end
   return entry.kind == "noop" and "leader elected" or entry.kind

@@ -135,6 +135,15 @@ describe("the log", function()
 	end)
 end)
 
+describe("the log of an older server", function()
+	it("tells a change from its reversal", function()
+		local environment = setmetatable({ require = function() return { null = {} } end }, { __index = _G })
+		local legacy = assert(loadfile("lua/commands/log_legacy.lua", "t", environment))()
+		local uncordon = { name = "member cordon", args = { id = "b1", cordoned = false } }
+		assert.equal("member cordon: b1 cordoned=false", legacy.describe { commands = { uncordon } })
+	end)
+end)
+
 describe("a server", function()
 	harness.case("is removed by one command, and the log names who did it", { nodes = 4 }, function(c)
 		local leader, sh = c:leader(), shell(c)

@@ -32,7 +32,7 @@ static const char *describe_link_failure(const struct node_link *l)
 	case ERR_NOTFOUND:
 	case ERR_BUSY: return "has a host name that does not resolve";
 	case ERR_TIMEOUT: return "does not respond; check its address and the firewall of its Raft port";
-	default: return "refuses or closes the connection; check that it runs and that its Raft port is open";
+	default: return "refuses or closes the connection; check that it runs, its Raft port and its TLS flags";
 	}
 	if (!node_links_is_probe(l->name) && l->heard.name[0] && strcmp(l->heard.name, l->name) != 0)
 		return "responds under another id; correct --peers";
@@ -75,6 +75,8 @@ static void put_silent_peer(const struct node *n, struct buf *out)
 		buf_printf(out, "%s is reachable, but %s; check that the other servers can reach %s on its Raft port",
 		           l->name, l->heard.empty ? "has no cluster yet either" : "no leader has admitted this server",
 		           n->o.id);
+		if (!l->heard.empty)
+			buf_puts(out, ", and that no other server has this id");
 		return;
 	}
 	buf_puts(out, "it is still starting");

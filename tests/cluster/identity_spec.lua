@@ -193,7 +193,12 @@ describe("a data directory", function()
 		original:start():wait_ready()
 		twin.id = original.id
 		assert.equal(3, wait_stopped(twin:start(), "is a copy of the server running at " .. original:cluster_addr()))
-		assert.matches(original.id, wait_alarm(leader, "server_duplicate"))
+		-- The first server to notice stops the copy, so the other may never raise the alarm. Health has those of both.
+		assert.matches("directory of " .. original.id, harness.eventually(5000, "health reports the copy", function()
+			for _, reason in ipairs(leader:get("/v1/health", 200).json.reasons) do
+				if reason.code == "server_duplicate" then return reason.message end
+			end
+		end))
 		assert.equal(original:cluster_addr(), c:server(original.id).cluster_addr)
 		create(original, "orders")
 		c:settle()

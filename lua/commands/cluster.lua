@@ -91,6 +91,7 @@ end
 ---@param id string the server to remove
 ---@return table? client
 local function connect_to_another(c, id)
+  c:password() -- Prompt once for all the clients below.
   local current = identify(c, c.urls[c.at])
   local urls = { c.urls[c.at], table.unpack(c.urls) }
   if current.id == id then

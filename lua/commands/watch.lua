@@ -22,6 +22,7 @@ local SHOWN = {
   end,
   members = function(r)
     return r.status .. (r.draining and ", draining" or "") .. (r.placeable and "" or ", not placeable")
+      .. (r.fault and ", down: " .. r.fault_reason or "")
   end,
   servers = function(r)
     return (r.voter and "voter" or "learner") .. " at " .. r.cluster_addr

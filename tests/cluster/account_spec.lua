@@ -45,6 +45,8 @@ describe("all views", function()
 		sh:ok("veena assignments", "offline")
 		assert.matches("DOWN +b1;", sh:ok("veena status"))
 		sh:ok("veena why t/0", "b1 (down)")
+		local _, watched = sh:start("exec veena watch members --initial")
+		eventually(10000, "the watch", function() return harness.read(watched):find("down: it sends no heartbeats") end)
 		node:get("/v1/map?topic=missing", 404)
 	end)
 

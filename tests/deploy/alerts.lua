@@ -95,15 +95,11 @@ end
 
 -- Every alarm that the manual calls critical pages, by its own series or by that of the unhealthy partitions.
 local health, critical = read("docs/reference/health.md"), 0
-for codes in health:gmatch("\n| ([^|\n]*) | critical |") do
-	for code in codes:gmatch("`([%w_]+)`") do
-		if health:match("\n## Alarms\n.-\n## "):find("`" .. code .. "`", 1, true) then
-			critical = critical + 1
-			add({ [('veena_alarm{code="%s"'):format(code)] = 1, [('veena_partitions_unhealthy{health="%s"'):format(code)] = 1 },
-				LAYOUTS[1], { { expr = 'group(ALERTS{alertstate="firing",severity="page"})',
-					exp_samples = { { labels = "{}", value = 1 } } } })
-		end
-	end
+for code in health:gmatch("\n| %[`([%w_]+)`[^|]*| critical | %l+ | yes |") do
+	critical = critical + 1
+	add({ [('veena_alarm{code="%s"'):format(code)] = 1, [('veena_partitions_unhealthy{health="%s"'):format(code)] = 1 },
+		LAYOUTS[1], { { expr = 'group(ALERTS{alertstate="firing",severity="page"})',
+			exp_samples = { { labels = "{}", value = 1 } } } })
 end
 assert(critical >= 7, "the table of health reasons was not understood")
 

@@ -432,7 +432,7 @@ void svc_write_propose(struct svc_task *t)
 		svc_write_fail(t, 413, "too_large", "none", "the write does not fit into one log entry");
 		return;
 	}
-	if (svc_ops[t->rq.op].audit)
+	if (svc_ops[t->rq.op].audit && log_enabled(LOG_LEVEL_INFO))
 		t->change = svc_describe_proposal(p.entry, &t->arena).text;
 	t->resume = on_proposed;
 	if (!node_propose(t->svc->shared->node, &p)) {

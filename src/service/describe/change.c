@@ -6,7 +6,6 @@
 
 #include "base/mem.h"
 #include "raft/raft.h"
-#include "service/describe/payload.h"
 #include "service/describe/template.h"
 
 #define SHOWN_PER_TYPE 3
@@ -31,10 +30,11 @@ static const struct row rows[] = {
 
 static const struct row unknown_row = { ROLE_CHANGE, "", NULL, "", "a change of a newer release" };
 
-static const struct row *find_row(unsigned type, struct str args)
+/* Without an input, returns the row that has no condition. */
+static const struct row *find_row(unsigned type, struct svc_template_input *in)
 {
-	for (const struct row *row = rows; args.len > 0 && row < rows + ARRAY_LEN(rows); row++) {
-		if (strchr(row->types, (int)type) && (!row->when || svc_template_field_is_set(row->when, args)))
+	for (const struct row *row = rows; row < rows + ARRAY_LEN(rows); row++) {
+		if (strchr(row->types, (int)type) && (!row->when || (in && svc_template_field_is_set(row->when, in))))
 			return row;
 	}
 	return &unknown_row;
@@ -42,7 +42,7 @@ static const struct row *find_row(unsigned type, struct str args)
 
 bool svc_command_is_described(unsigned type)
 {
-	return find_row(type, STR_LIT("{}")) != &unknown_row;
+	return find_row(type, NULL) != &unknown_row;
 }
 
 /* Moves the text into the arena, cut at a character boundary if it is too long. */
@@ -66,15 +66,15 @@ struct summary {
 	size_t omitted;
 };
 
-static void add_command(struct summary *summary, const struct row *row, struct str args, struct arena *arena)
+static void add_command(struct summary *summary, const struct row *row, struct svc_template_input *in)
 {
 	if (!row->text[0])
 		return;
 	if (summary->text.len == 0)
-		svc_template_fill(row->subject, args, arena, &summary->subject);
+		svc_template_fill(row->subject, in, &summary->subject);
 	else
 		buf_puts(&summary->text, "; ");
-	svc_template_fill(row->text, args, arena, &summary->text);
+	svc_template_fill(row->text, in, &summary->text);
 }
 
 static struct svc_change describe_commands(const void *bytes, size_t len, struct arena *arena)
@@ -82,6 +82,7 @@ static struct svc_change describe_commands(const void *bytes, size_t len, struct
 	struct svc_change change = { STR_LIT(""), STR_LIT("bookkeeping"), true };
 	struct summary summaries[ROLE_BOOKKEEPING + 1] = { 0 };
 	uint8_t shown[UINT8_MAX + 1] = { 0 }, roles[UINT8_MAX + 1] = { 0 };
+	struct svc_template_input in = { .arena = arena };
 	const uint8_t *at = NULL;
 	struct entry_command c;
 	struct entry_view view;
@@ -96,13 +97,16 @@ static struct svc_change describe_commands(const void *bytes, size_t len, struct
 			summaries[roles[c.type]].omitted++;
 			continue;
 		}
-		const struct str args = svc_payload_json(&c, arena);
-		const struct row *row = find_row(c.type, args);
+		const struct row *row = svc_payload_read(&c, arena, &in.payload) ? find_row(c.type, &in) : &unknown_row;
 
 		shown[c.type] += !is_setting;
 		roles[c.type] = (uint8_t)row->role;
-		add_command(&summaries[row->role], row, args, arena);
+		if (row->role == ROLE_DETAIL && summaries[ROLE_CHANGE].text.len > 0)
+			shown[c.type] = SHOWN_PER_TYPE;
+		else
+			add_command(&summaries[row->role], row, &in);
 	}
+	buf_fini(&in.scratch);
 	/* The most important role that occurs describes the entry. */
 	for (int role = ROLE_BOOKKEEPING; role >= ROLE_CHANGE; role--) {
 		struct summary *summary = &summaries[role];

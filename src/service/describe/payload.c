@@ -7,11 +7,6 @@
 
 #include "base/mem.h"
 
-union payload {
-	uint64_t align;
-	unsigned char bytes[COMMAND_PAYLOAD_SIZE];
-};
-
 /* "short=long" of each key, by table; other keys are what they say. */
 static const struct {
 	const struct record_type *type;
@@ -38,7 +33,8 @@ static const struct {
 	{ &cmd_user_grants_type, "u=username g=grants t=updated_at_ms" },
 };
 
-static struct str long_name(const struct record_type *type, struct str key)
+/* Returns the other half of the pair that has this key, or the key itself. */
+static struct str translate(const struct record_type *type, struct str key, bool to_long)
 {
 	const char *p = "";
 
@@ -49,9 +45,10 @@ static struct str long_name(const struct record_type *type, struct str key)
 	while (*p) {
 		const char *eq = strchr(p, '=');
 		size_t len = strcspn(eq + 1, " ");
+		const struct str short_name = { p, (size_t)(eq - p) }, long_name = { eq + 1, len };
 
-		if ((size_t)(eq - p) == key.len && memcmp(p, key.p, key.len) == 0)
-			return (struct str){ eq + 1, len };
+		if (str_eq(key, to_long ? short_name : long_name))
+			return to_long ? long_name : short_name;
 		p = eq + 1 + len;
 		p += strspn(p, " ");
 	}
@@ -123,7 +120,7 @@ static void on_key(void *arg, struct str key)
 	struct walk *k = arg;
 	const struct record_type *type = k->stack[k->depth].type;
 	const struct field *f = type ? record_field(type, key) : NULL;
-	const struct str name = long_name(type, key);
+	const struct str name = translate(type, key, true);
 
 	k->stack[k->depth].sub = f ? f->sub : NULL;
 	k->names_topic = is_topic_key(type, name);
@@ -206,6 +203,21 @@ static void walk_payload(struct walk *k, const struct record_type *type, const v
 	record_visit(type, rec, RECORD_PUBLIC, &visitor, k);
 }
 
+/* Returns the record in a field, or NULL if it has none. */
+static const void *nested_record(const struct field *f, const void *rec)
+{
+	const void *nested = f->kind == FIELD_RECORD ? (const char *)rec + f->offset : NULL;
+
+	if (f->kind == FIELD_RECORD_PTR)
+		memcpy(&nested, (const char *)rec + f->offset, sizeof(nested));
+	return nested;
+}
+
+static bool is_flattened(const struct field *f)
+{
+	return str_is(field_name(f), "member") || str_is(field_name(f), "at");
+}
+
 /* Format 2 nested a registration's fields in `member`, and a partition's in `at`. Readers written for 0.1.0 expect them
  * directly in `args`, so they appear in both places. */
 static void put_nested_fields(struct json_writer *w, const struct record_type *top, const struct record_type *type,
@@ -213,30 +225,66 @@ static void put_nested_fields(struct json_writer *w, const struct record_type *t
 {
 	for (const struct field *f = type->fields; f < type->fields + type->count; f++) {
 		const struct record_type one = { type->name, f, 1, type->size };
-		const void *nested = f->kind == FIELD_RECORD ? (const char *)rec + f->offset : NULL;
+		const void *nested = nested_record(f, rec);
 
-		if (f->kind == FIELD_RECORD_PTR)
-			memcpy(&nested, (const char *)rec + f->offset, sizeof(nested));
-		if (nested && str_in_words(field_name(f), "member at"))
+		if (nested && is_flattened(f))
 			put_nested_fields(w, top, f->sub, nested);
 		else if (type != top && !record_field(top, field_name(f)))
 			record_write_json_fields(&one, rec, RECORD_PUBLIC, w);
 	}
 }
 
-struct str svc_payload_json(const struct entry_command *c, struct arena *arena)
+static struct str find_field(const struct record_type *type, const void *rec, struct str path, struct buf *scratch)
+{
+	if (!rec)
+		return STR_LIT("");
+	const char *dot = memchr(path.p, '.', path.len);
+	const struct str name = { path.p, dot ? (size_t)(dot - path.p) : path.len };
+	const struct field *f = record_field(type, name);
+
+	if (!f)
+		f = record_field(type, translate(type, name, false));
+	if (!f && is_flattened(type->fields))
+		return find_field(type->fields->sub, nested_record(type->fields, rec), path, scratch);
+	if (!f || (f->flags & FIELD_SECRET))
+		return STR_LIT("");
+	if (dot)
+		return find_field(f->sub, nested_record(f, rec), (struct str){ dot + 1, path.len - name.len - 1 },
+		                  scratch);
+	const struct record_type one = { type->name, f, 1, type->size };
+	const size_t key_len = f->name_len + strlen("\"\":");
+
+	buf_clear(scratch);
+	record_write_json_fields(&one, rec, RECORD_PUBLIC, &(struct json_writer){ .out = scratch });
+	return scratch->len ? (struct str){ (const char *)scratch->data + key_len, scratch->len - key_len }
+	                    : STR_LIT("");
+}
+
+struct str svc_payload_field(const struct svc_payload *payload, struct str path, struct buf *scratch)
+{
+	return find_field(payload->type, payload->record, path, scratch);
+}
+
+bool svc_payload_read(const struct entry_command *c, struct arena *arena, struct svc_payload *out)
 {
 	const struct command_info *info = command_info(c->type);
+
+	out->type = info ? info->payload : NULL;
+	return info && entry_command_read(c, arena, out->record, NULL) == 0;
+}
+
+struct str svc_payload_json(const struct entry_command *c, struct arena *arena)
+{
 	struct buf json = { 0 };
 	struct json_writer w = { .out = &json };
-	union payload payload;
+	struct svc_payload payload;
 
-	if (!info || entry_command_read(c, arena, &payload, NULL) != 0)
+	if (!svc_payload_read(c, arena, &payload))
 		return STR_LIT("");
-	walk_payload(&(struct walk){ .w = &w }, info->payload, &payload);
+	walk_payload(&(struct walk){ .w = &w }, payload.type, payload.record);
 	if (c->type > CMD_MIGRATE) {
 		json.len--; /* Reopen the object. */
-		put_nested_fields(&w, info->payload, info->payload, &payload);
+		put_nested_fields(&w, payload.type, payload.type, payload.record);
 		json_end_object(&w);
 	}
 	const struct str kept = arena_str(arena, (struct str){ (const char *)json.data, json.len });
@@ -247,11 +295,10 @@ struct str svc_payload_json(const struct entry_command *c, struct arena *arena)
 
 bool svc_payload_names_topic(const struct entry_command *c, struct str topic, struct arena *arena)
 {
-	const struct command_info *info = command_info(c->type);
 	struct walk k = { .topic = topic };
-	union payload payload;
+	struct svc_payload payload;
 
-	if (info && entry_command_read(c, arena, &payload, NULL) == 0)
-		walk_payload(&k, info->payload, &payload);
+	if (svc_payload_read(c, arena, &payload))
+		walk_payload(&k, payload.type, payload.record);
 	return k.found;
 }

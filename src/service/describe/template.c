@@ -1,6 +1,5 @@
 #include "service/describe/template.h"
 
-#include <inttypes.h>
 #include <string.h>
 
 #include "base/mem.h"
@@ -27,38 +26,16 @@ static struct str take_until(struct str *rest, char separator)
 	return head;
 }
 
-static struct str find_field(struct str json, struct str name)
-{
-	struct json_reader r;
-
-	json_reader_init(&r, json, JSON_DEPTH_MAX);
-	if (json_next(&r) != JSON_OBJECT)
-		return STR_LIT("");
-	while (json_next(&r) == JSON_KEY) {
-		const bool matches = str_eq(r.token, name);
-		const struct str value = next_value(&r, json);
-
-		if (matches)
-			return value;
-	}
-	return STR_LIT("");
-}
-
-static struct str find_path(struct str json, struct str path)
-{
-	while (path.len > 0)
-		json = find_field(json, take_until(&path, '.'));
-	return json;
-}
-
 static bool is_set(struct str value)
 {
-	return value.len > 0 && !str_in_words(value, "null false \"\" [] {}");
+	const bool is_empty = value.len == 2 && strchr("\"[{", value.p[0]);
+
+	return value.len > 0 && !is_empty && !str_is(value, "null") && !str_is(value, "false");
 }
 
-bool svc_template_field_is_set(const char *path, struct str json)
+bool svc_template_field_is_set(const char *path, struct svc_template_input *in)
 {
-	return is_set(find_path(json, str_of(path)));
+	return is_set(svc_payload_field(&in->payload, str_of(path), &in->scratch));
 }
 
 static void put_duration(struct str number, uint64_t unit_ms, struct buf *out)
@@ -76,7 +53,8 @@ static void put_duration(struct str number, uint64_t unit_ms, struct buf *out)
 	}
 	while (i + 1 < ARRAY_LEN(units) && count * unit_ms % units[i].ms != 0)
 		i++;
-	buf_printf(out, "%" PRIu64 "%s", count * unit_ms / units[i].ms, units[i].name);
+	buf_put_u64(out, count * unit_ms / units[i].ms);
+	buf_puts(out, units[i].name);
 }
 
 static void put_value(struct str json, bool only_keys, struct arena *arena, struct buf *out)
@@ -113,7 +91,7 @@ static void put_value(struct str json, bool only_keys, struct arena *arena, stru
 }
 
 /* Fills a part that has no brackets. Returns whether all its fields are set. */
-static bool fill_part(struct str part, struct str json, struct arena *arena, struct buf *out)
+static bool fill_part(struct str part, struct svc_template_input *in, struct buf *out)
 {
 	bool all_set = true;
 
@@ -125,24 +103,24 @@ static bool fill_part(struct str part, struct str json, struct arena *arena, str
 		buf_put(out, literal.p, literal.len);
 		if (path.len == 0)
 			break;
-		const struct str value = find_path(json, path);
+		const struct str value = svc_payload_field(&in->payload, path, &in->scratch);
 
 		all_set = all_set && is_set(value) && !(str_is(format, "if") && str_is(value, "0"));
 		if (str_is(format, "ms") || str_is(format, "s"))
 			put_duration(value, str_is(format, "s") ? 1000 : 1, out);
 		else if (!str_is(format, "if"))
-			put_value(value, str_is(format, "keys"), arena, out);
+			put_value(value, str_is(format, "keys"), in->arena, out);
 	}
 	return all_set;
 }
 
-void svc_template_fill(const char *template, struct str json, struct arena *arena, struct buf *out)
+void svc_template_fill(const char *template, struct svc_template_input *in, struct buf *out)
 {
 	for (struct str rest = str_of(template); rest.len > 0;) {
-		fill_part(take_until(&rest, '['), json, arena, out);
+		fill_part(take_until(&rest, '['), in, out);
 		const size_t before = out->len;
 
-		if (!fill_part(take_until(&rest, ']'), json, arena, out))
+		if (!fill_part(take_until(&rest, ']'), in, out))
 			out->len = before;
 	}
 }

@@ -1,4 +1,4 @@
-/* Fill the templates of changes.def with the fields of a JSON object.
+/* Fill the templates of changes.def with the fields of a command.
  *
  *   {a.b}      The field b of the object a. Lists are separated by commas, and objects are shown as key=value.
  *   {a:ms}     A duration in milliseconds; {a:s} is one in seconds. 0 is "forever".
@@ -11,11 +11,16 @@
 #ifndef SERVICE_DESCRIBE_TEMPLATE_H
 #define SERVICE_DESCRIBE_TEMPLATE_H
 
-#include "base/arena.h"
-#include "base/buf.h"
+#include "service/describe/payload.h"
 
-void svc_template_fill(const char *template, struct str json, struct arena *arena, struct buf *out);
+struct svc_template_input {
+	struct svc_payload payload;
+	struct arena *arena;
+	struct buf scratch; /* The caller frees it. */
+};
+
+void svc_template_fill(const char *template, struct svc_template_input *in, struct buf *out);
 /* A field is set unless it is absent, null, false or empty. */
-bool svc_template_field_is_set(const char *path, struct str json);
+bool svc_template_field_is_set(const char *path, struct svc_template_input *in);
 
 #endif /* SERVICE_DESCRIBE_TEMPLATE_H */

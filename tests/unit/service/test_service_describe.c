@@ -12,7 +12,18 @@
 #include "service/describe/change.h"
 #include "service/describe/template.h"
 
-#define ARGS "{\"a\":{\"b\":\"[{c}]\\\"\",\"gone\":null},\"c\":0,\"no\":false,\"ms\":5400000,\"list\":[\"x\",\"y\"]}"
+/* The topic has the short name "t" in this payload. */
+static struct svc_template_input sample_input(struct arena *arena)
+{
+	static const struct str children[] = { { "x", 1 }, { "y", 1 } };
+	const struct cmd_topic_update_if command = {
+		.topic = { .name = STR_LIT("[{c}]\""), .retention_ms = 5400000, .children = { children, 2 } },
+	};
+	struct svc_template_input in = { .payload.type = &cmd_topic_update_if_type, .arena = arena };
+
+	memcpy(in.payload.record, &command, sizeof(command));
+	return in;
+}
 
 static void test_every_command_has_a_row(void **state)
 {
@@ -26,30 +37,33 @@ static void test_every_command_has_a_row(void **state)
 static void test_templates(void **state)
 {
 	static const char *const cases[][2] = {
-		{ "is {a.b}.", "is [{c}]\"." },
-		{ "{a:keys} and {list}", "b, gone and x, y" },
-		{ "{a.gone}", "(removed)" },
-		{ "{ms:ms} {ms:s} {c:ms}", "90m 1500h forever" },
-		{ "[c={c}][ no={no}][ {c} {missing.field}][{list:if}!]", "c=0!" },
+		{ "is {topic.name}.", "is [{c}]\"." },
+		{ "{topic.children}", "x, y" },
+		{ "{t.retention_ms:ms} {t.retention_ms:s} {t.partitions:ms}", "90m 1500h forever" },
+		{ "[p={t.partitions}][{t.partitions:if}?][ id={expect_id}][ {t.remote.name}][{t.children:if}!]",
+		  "p=0!" },
 	};
 	struct arena arena = { 0 };
+	struct svc_template_input in = sample_input(&arena);
 	struct buf out = { 0 };
 
 	(void)state;
 	for (size_t i = 0; i < ARRAY_LEN(cases); i++) {
 		buf_clear(&out);
-		svc_template_fill(cases[i][0], STR_LIT(ARGS), &arena, &out);
+		svc_template_fill(cases[i][0], &in, &out);
 		assert_string_equal(buf_cstr(&out), cases[i][1]);
 	}
 	buf_fini(&out);
+	buf_fini(&in.scratch);
 	arena_fini(&arena);
 }
 
 /* Templates are constants, so random ones only have to stay within bounds, which the sanitizers check too. */
 static void test_malformed_templates(void **state)
 {
-	static const char alphabet[] = "{{}}[]:.abcs";
+	static const char alphabet[] = "{{}}[]:.ttxs";
 	struct arena arena = { 0 };
+	struct svc_template_input in = sample_input(&arena);
 	struct buf out = { 0 };
 	struct rand rand;
 
@@ -61,10 +75,11 @@ static void test_malformed_templates(void **state)
 		for (size_t i = 0; i < sizeof(template) - 1; i++)
 			template[i] = alphabet[rand_below(&rand, sizeof(alphabet) - 1)];
 		buf_clear(&out);
-		svc_template_fill(template, (struct str){ ARGS, rand_below(&rand, sizeof(ARGS)) }, &arena, &out);
-		assert_in_range(out.len, 0, 4 * sizeof(ARGS));
+		svc_template_fill(template, &in, &out);
+		assert_in_range(out.len, 0, 1000);
 	}
 	buf_fini(&out);
+	buf_fini(&in.scratch);
 	arena_fini(&arena);
 }
 

@@ -55,12 +55,13 @@ static void note_rehold(const struct metadata *before, int p)
 }
 
 /* A leader that is not complete fences no predecessor, so all of them must have stopped writing. As in
- * note_deposed_leader, this covers only the cluster's own leases: a backup has no record of later ones. */
+ * note_deposed_leader, this covers only the cluster's own leases: a backup has no record of later ones.
+ * The target of a move is not elected. It continues the log of the owner, which has fenced its predecessors. */
 static void note_unclean_election(const struct assignment_state *was, int p, const struct entry_effects *e)
 {
 	struct fences *f = &fences[p];
 	const int leader = fleet.metadata->partitions[p].leader;
-	if (leader == NOBODY || set_has(complete_replicas(was), leader) ||
+	if (leader == NOBODY || set_has(complete_replicas(was) | set_of(was->target), leader) ||
 	    !(was->unclean || (e->call && !e->call->from)))
 		return;
 	for (int i = 0; i < fleet.count; i++)

@@ -13,6 +13,7 @@ static struct ledger {
 	 */
 	broker_set was_incomplete;
 	broker_set reported; /* The cluster has their log ends, from their current sessions, for its next election. */
+	broker_set unheard;  /* The operator released the partition without their reports, and it is not placed yet. */
 	/* The last permitted loss: its step, and the last record that any broker had accepted by then. */
 	uint64_t loss_step;
 	uint32_t loss_record_id;
@@ -285,6 +286,15 @@ static bool may_prefer_abandoned_log(const struct ledger *l)
 	return l->loss_step && l->last_acked_id <= l->loss_record_id;
 }
 
+/* The best log is the one with the highest epoch. If the rival has no record from after the last loss, that can be
+ * a branch which was abandoned then, although it has fewer of the records that the ledger still lists. */
+static bool is_newer_abandoned_log(int p, int leader, int rival)
+{
+	const struct record_log *log = log_of(leader, p);
+	return log_last_epoch(log) > log_last_epoch(log_of(rival, p)) && ledger_count_stored(leader, p) < log->end &&
+	       log->records[log->end - 1].id <= ledgers[p].loss_record_id;
+}
+
 /* The loss of some records is no licence to lose more. */
 static void check_best_remaining(int p, int leader, broker_set rivals)
 {
@@ -294,7 +304,7 @@ static void check_best_remaining(int p, int leader, broker_set rivals)
 		return;
 	for (int i = 0; i < fleet.count; i++)
 		if (set_has(rivals & ~l->damaged & ~written_off, i) &&
-		    ledger_count_stored(i, p) > ledger_count_stored(leader, p))
+		    ledger_count_stored(i, p) > ledger_count_stored(leader, p) && !is_newer_abandoned_log(p, leader, i))
 			world_fail("lost record: %s leads %s with %u acknowledged records, although %s has %u",
 			           fleet.brokers[leader].name, partition_name(p), ledger_count_stored(leader, p),
 			           fleet.brokers[i].name, ledger_count_stored(i, p));
@@ -354,17 +364,19 @@ void ledger_on_disaster(void)
 	for (int p = 0; p < fleet.partition_count; p++) {
 		ledgers[p].suspended = true;
 		ledgers[p].rehold_step = 0;
+		ledgers[p].unheard = 0;
 	}
 }
 
-static bool had_all_reported(uint64_t at_us)
+static broker_set find_unreported(uint64_t at_us)
 {
+	broker_set unreported = 0;
 	for (int i = 0; i < fleet.count; i++) {
 		const uint64_t accepted_us = fleet.brokers[i].process.inventory_accepted_us;
 		if (set_has(fleet.metadata->members, i) && (!accepted_us || accepted_us > at_us))
-			return false;
+			unreported |= set_of(i);
 	}
-	return true;
+	return unreported;
 }
 
 /* `release` and an accepted `finish` are unclean elections, unless the reports show which log is the newest. */
@@ -373,8 +385,18 @@ static bool is_forced_to_resume(int p, const struct entry_effects *e)
 	if (!is_request(e, SVC_RECOVERY_RELEASE) &&
 	    !(is_request(e, SVC_RECOVERY_FINISH) && e->accepts_loss && !fleet.calm))
 		return false;
-	return body_field(e->call->request.body, "leader").len || !had_all_reported(e->call->sent_us) ||
+	return body_field(e->call->request.body, "leader").len || find_unreported(e->call->sent_us) ||
 	       ledgers[p].incomparable;
+}
+
+/* If a partition has no replica left and no reported log, `release` names no leader. A later entry places it. */
+static void note_unplaced_release(const struct assignment_state *was, int p, const struct entry_effects *e)
+{
+	const struct assignment_state *a = &fleet.metadata->partitions[p];
+	if (!a->exists || a->held)
+		ledgers[p].unheard = 0;
+	else if (was->held && !assigned_brokers(a) && is_forced_to_resume(p, e))
+		ledgers[p].unheard = find_unreported(e->call->sent_us);
 }
 
 /* Before protocol_3, unreplicated records have no epoch. If they follow replicated ones, a broker reports the epoch of
@@ -420,6 +442,8 @@ static void check_resumption(int p, const struct entry_effects *e)
 	struct ledger *l = &ledgers[p];
 	const broker_set intact = find_trusted(p);
 	const broker_set holders = find_holders(p);
+	const broker_set awaited = expected & ~l->unheard;
+	l->unheard = 0;
 	l->suspended = l->deleted = l->was_replaced = false;
 	if (!intact)
 		return; /* Its leader failed after it had reported. */
@@ -430,11 +454,11 @@ static void check_resumption(int p, const struct entry_effects *e)
 		accept_loss(p, intact, "the operator resumed it without all reports");
 		write_off(p, fleet.metadata->members, "the operator resumed it without all reports");
 	} else if (!holders) {
-		check_best_remaining(p, leader, expected);
+		check_best_remaining(p, leader, awaited);
 		accept_loss(p, intact, "every replica lost data or was given up");
 	} else if (is_unstamped_fork(p, leader, holders)) {
 		accept_loss(p, intact, "the logs forked in records that an older broker did not stamp");
-	} else if (!set_has(holders, leader) && (holders & expected & ~l->damaged) && !l->incomparable &&
+	} else if (!set_has(holders, leader) && (holders & awaited & ~l->damaged) && !l->incomparable &&
 	           !may_prefer_abandoned_log(l) && l->stranded.end == 0) {
 		world_fail("lost record: %s resumes on %s, which has %u of %u acknowledged records", partition_name(p),
 		           fleet.brokers[leader].name, ledger_count_stored(leader, p), l->acked.end);
@@ -534,6 +558,7 @@ void ledger_on_entry(const struct metadata *before, const struct metadata *now, 
 		note_deletion(before, p, e);
 		ledgers[p].suspended |= a->held;
 		note_rehold(was, p, e);
+		note_unplaced_release(was, p, e);
 		if (!ledgers[p].suspended && find_takeover_source(p) != NOBODY) {
 			/* No election can lose a record here, because the new leader reads every replica. */
 			if (e->accepts_loss && ((was->replicas | was->former) & ~(a->replicas | a->former)))

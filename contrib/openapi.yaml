@@ -5678,6 +5678,10 @@ components:
     settings:
       type: object
       properties:
+        affected_partitions:
+          type: object
+          additionalProperties: { type: integer, format: int64, minimum: 0 }
+          description: "How many partitions each kind of warning concerns"
         dead_after_s: { type: integer, format: int64 }
         default_partitions: { type: integer, format: int64 }
         failover_after_s: { type: integer, format: int64 }
@@ -5693,6 +5697,10 @@ components:
         replica_stall_s: { type: integer, format: int64 }
         site_tag: { type: string }
         subsite_tags: { type: string }
+        warnings:
+          type: array
+          description: "Only in the response to a change: what it takes out of service, or what takes effect later"
+          items: { type: string }
         weight_tag: { type: string }
     settings_patch:
       type: object

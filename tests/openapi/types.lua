@@ -133,5 +133,6 @@ return function(tables)
 		return { ["$ref"] = "#/components/schemas/" .. text }
 	end
 
+	add_fields(defined.settings, "+write_warnings")
 	return types
 end

@@ -324,4 +324,19 @@ function client:each_page(path, query, take)
   until not query.page_token
 end
 
+-- Like pcall, but for the client's errors only.
+---@param fn function
+---@param ... any
+---@return table? result
+---@return table? failure
+function client.try(fn, ...)
+  local ok, result = pcall(fn, ...)
+  if ok then
+    return result
+  elseif type(result) ~= "table" or result.interrupted then
+    error(result, 0)
+  end
+  return nil, result
+end
+
 return client

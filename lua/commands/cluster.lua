@@ -80,11 +80,7 @@ local PROBE_MS = 5000
 ---@return { id: string?, cluster_id: string? }
 local function identify(c, url)
   local probe = client.new(setmetatable({ url = url, timeout = PROBE_MS, clock = false }, { __index = c.global }))
-  local ok, status = pcall(probe.call, probe, "GET", "/v1/status")
-  if not ok and (type(status) ~= "table" or status.interrupted) then
-    error(status, 0)
-  end
-  return ok and status or {}
+  return client.try(probe.call, probe, "GET", "/v1/status") or {}
 end
 
 -- A removed server no longer reaches the leader, so the rest of its removal must go through another one.
@@ -116,17 +112,15 @@ local function remove_member_record(c, id)
   local path = "/v1/cluster/members/" .. http.escape(id)
   local deadline = term.monotonic() + RECORD_WAIT_S
   while c and term.monotonic() < deadline do
-    local ok, m = pcall(c.call, c, "GET", client.path(path, { consistency = "leader" }))
-    if not ok and (type(m) ~= "table" or m.interrupted) then
-      error(m, 0)
-    elseif not ok and m.code == "member_not_found" then
+    local m, read_failure = client.try(c.call, c, "GET", client.path(path, { consistency = "leader" }))
+    if read_failure and read_failure.code == "member_not_found" then
       return nil
-    elseif ok and (m.replicas or m.owned_partitions) > 0 then
+    elseif m and (m.replicas or m.owned_partitions) > 0 then
       return ("it owns %d partitions: `veena decommission %s` moves them, `veena members lost %s` discards them")
         :format(m.replicas or m.owned_partitions, id, id)
-    elseif ok and m.broker_status then
+    elseif m and m.broker_status then
       break
-    elseif ok and not m.draining then
+    elseif m and not m.draining then
       local is_started, failure = pcall(c.call, c, "POST", path .. "/decommission", {})
       if not is_started and not client.is_transient(failure) then
         break

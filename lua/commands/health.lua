@@ -22,23 +22,10 @@ local SCOPES = { "servers", "brokers", "workers", "partitions", "policies" }
 
 ---@alias veena.HealthFilter { codes: table<string, true>, scopes: table<string, true> } what does not fail the check
 
--- Like pcall, but for the client's errors only.
----@return table? result
----@return table? failure
-local function try(fn, ...)
-  local ok, result = pcall(fn, ...)
-  if ok then
-    return result
-  elseif type(result) ~= "table" or result.interrupted then
-    error(result, 0)
-  end
-  return nil, result
-end
-
 ---@param query { without: string?, consistency: string? }
 ---@return table health the body of GET /v1/health
 local function fetch(node, query)
-  local health, failure = try(node.call, node, "GET", client.path("/v1/health", query))
+  local health, failure = client.try(node.call, node, "GET", client.path("/v1/health", query))
   if failure and failure.answer and failure.answer.status == 404 and failure.code ~= "member_not_found" then
     return legacy.fetch(node, query)
   end
@@ -56,7 +43,7 @@ end
 ---@return table? health
 ---@return table? failure
 local function poll(node)
-  local health, failure = try(fetch, node, {})
+  local health, failure = client.try(fetch, node, {})
   if not failure or not failure.answer or not is_permanent(failure) then
     return health, failure
   end
@@ -64,7 +51,7 @@ local function poll(node)
   if readiness and readiness.status == 503 then
     return nil, { exit = EXIT.FAILED, message = ("%s is not ready: %s"):format(node.urls[1], failure.message) }
   end
-  return try(fetch, node, {}) -- It may have caught up between the two requests.
+  return client.try(fetch, node, {}) -- It may have caught up between the two requests.
 end
 
 -- A reason without a scope, as older servers send it, counts in every scope.
@@ -128,7 +115,7 @@ local function check(nodes, without)
   -- A strong read proves that there is a quorum now, and sees a broker that stopped a moment ago.
   local confirmed, failure
   if not health.stale and not veto then
-    confirmed, failure = try(fetch, node, { without = without, consistency = "strong" })
+    confirmed, failure = client.try(fetch, node, { without = without, consistency = "strong" })
   end
   if failure and is_permanent(failure) then
     error(failure, 0)
@@ -192,7 +179,7 @@ local function wait(nodes, without, ignored, timeout_ms)
   local deadline = timeout_ms > 0 and term.monotonic() + timeout_ms / 1000 or math.huge
   local reported
   while true do
-    local health, failure = try(check, nodes, without)
+    local health, failure = client.try(check, nodes, without)
     local obstacle = health and obstacles(health, ignored)[1]
     if health and not obstacle then
       return health

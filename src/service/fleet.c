@@ -40,11 +40,16 @@ struct str svc_find_tag(struct str tags, struct str key, struct arena *arena)
 	return (struct str){ 0 };
 }
 
+struct str svc_find_member_tag(const struct fsm_member *m, struct str name, bool or_label, struct arena *arena)
+{
+	const struct str value = svc_find_tag(m->tags, name, arena);
+
+	return value.p || !or_label ? value : svc_find_tag(m->labels, name, arena);
+}
+
 struct str svc_member_group(const struct fsm_member *m, struct str key, struct arena *arena)
 {
-	struct str value = svc_find_tag(m->tags, key, arena);
+	const struct str value = svc_find_member_tag(m, key, true, arena);
 
-	if (!value.p)
-		value = svc_find_tag(m->labels, key, arena);
 	return value.p ? value : STR_LIT("");
 }

@@ -62,11 +62,11 @@ struct walk {
 	struct json_writer *w;
 	struct str topic; /* p NULL: none is looked for */
 	bool found;
-	bool names_topic; /* the key at hand does */
+	bool names_topic; /* the current key names a topic */
 	size_t depth;
 	struct {
 		const struct record_type *type; /* of the object at this depth; NULL: a map */
-		const struct record_type *sub;  /* of the objects below the key at hand */
+		const struct record_type *sub;  /* of the objects below the current key */
 	} stack[DEPTH_MAX];
 };
 

@@ -3,6 +3,7 @@
  * Every member comes with its counters. Partitions are listed only while they are few: all those of a small cluster,
  * or else those of the chosen topic. */
 #include "base/clock.h"
+#include "fsm/members/drains.h"
 #include "fsm/partitions/move_list.h"
 #include "fsm/serving/serving.h"
 #include "service/describe/condition.h"
@@ -22,8 +23,8 @@ struct map {
 	struct store_txn *txn;
 	struct json_writer w;
 	const struct fsm_members *members;
-	struct tally
-	    *tallies; /* One for each member in the order of FSM_EACH_MEMBER, and a last one for unknown ids. */
+	/* One for each member in the order of FSM_EACH_MEMBER, and a last one for unknown ids. */
+	struct tally *tallies;
 	int64_t now_ms;
 };
 
@@ -104,7 +105,7 @@ static int write_member(struct map *map, const struct fsm_member *m, struct str 
 	json_field_str(w, "site", svc_member_group(m, site_tag, &map->svc->arena));
 	svc_write_condition(w, "condition", svc_member_condition(map->svc, map->txn, m));
 	json_field_u64(w, "leaders", counts.owned);
-	json_field_u64(w, "replicas", (uint64_t)counts.owned + counts.follows);
+	json_field_u64(w, "replicas", fsm_member_replicas(&counts));
 	write_count(w, "arriving", tally->arriving);
 	write_count(w, "leaving", tally->leaving);
 	write_count(w, "chosen", tally->chosen);

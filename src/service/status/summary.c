@@ -1,6 +1,7 @@
 /* GET /v1/summary: totals for the cluster and for each group of members. It reads counters, never partitions. */
 #include <stdlib.h>
 
+#include "fsm/members/drains.h"
 #include "fsm/partitions/assignments.h"
 #include "service/describe/condition.h"
 #include "service/fleet.h"
@@ -95,7 +96,7 @@ static int write_groups(struct json_writer *w, struct svc *s, struct store_txn *
 			                        .down = svc_member_is_down(s, m),
 			                        .draining = m->draining,
 			                        .leaders = x.counts.owned,
-			                        .replicas = (uint64_t)x.counts.owned + x.counts.follows };
+			                        .replicas = fsm_member_replicas(&x.counts) };
 	}
 	qsort(rows, count, sizeof(*rows), compare_groups);
 	json_key(w, "groups");

@@ -120,7 +120,8 @@ void node_links_refresh(struct node *n)
 		return;
 	for (uint32_t i = 0; i < n->conf.count; i++) {
 		const struct raft_server *s = &n->conf.servers[i];
-		if (s->id == n->self.incarnation)
+		/* After the loss of a disk, older configurations have this name with another incarnation. */
+		if (strcmp(s->name, n->o.id) == 0)
 			continue;
 		struct node_link *l = link_add(n, s->name);
 		if (!l || strcmp(l->conf_addr, s->addr) == 0)

@@ -140,6 +140,23 @@ describe("backup", function()
 		for _, node in ipairs(c.nodes) do must_hold(node, acknowledged) end
 	end)
 
+	-- It receives a snapshot whose configuration has its name with the lost disk.
+	harness.case("begins a cluster whose first server can lose its disk and rejoin", {}, function(c)
+		local first = c.nodes[1]
+		must(c, "--url", url_of(c:leader()), "backup", c.dir .. "/backup")
+		for _, node in ipairs(c.nodes) do node:kill() end
+		first:wipe()
+		must(c, "restore", c.dir .. "/backup", "--data", first.data)
+		begin_anew(c, first)
+		c:settle()
+		first:stop()
+		first:wipe()
+		c:leader()
+		first:start():wait_ready()
+		must(c, "--url", url_of(first), "health", "--wait", "--scope", "servers", "--timeout", "30s")
+		assert.is_nil(first:log():find("this node's own id", 1, true))
+	end)
+
 	-- An image that was changed and given the right hash again can fail while its records are counted.
 	it("that breaks off while it is counted is shown as far as it was", function()
 		local path = os.tmpname()

@@ -53,7 +53,8 @@ end
 
 local function run_editor(call, path)
   io.stdout:flush()
-  local ok, how, code = os.execute("${VISUAL:-${EDITOR:-vi}} " .. files.quoted(path))
+  -- As in git, the variable is a shell command, so it may quote a path that has spaces.
+  local ok, how, code = os.execute(([[set -- %s; eval "${VISUAL:-${EDITOR:-vi}}" '"$1"']]):format(files.quoted(path)))
   review.restart_clock(call)
   if not ok then
     client.fail(EXIT.FAILED, ("the editor ended with %s %d; set EDITOR to the one that you use"):format(

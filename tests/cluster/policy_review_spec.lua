@@ -38,7 +38,8 @@ describe("a change of the layout", function()
 		end
 
 		check("veena policy try layout ssd.lua")
-		check("VISUAL=true TMPDIR=$PWD veena policy edit layout ssd.lua --no-check", 2)
+		sh:ok("ln -s /bin/sh 'my editor'")
+		check([[VISUAL='"./my editor" -c :' TMPDIR=$PWD veena policy edit layout ssd.lua --no-check]], 2)
 		check("veena policy push layout ssd.lua --dry-run")
 		local trial = node:post("/v1/policies/layout/try",
 			{ source = harness.read(c.dir .. "/ssd.lua"), simulate = { add = 0 } }, 200).json

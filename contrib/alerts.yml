@@ -16,13 +16,12 @@ groups:
           summary: "{{ or $labels.cluster $labels.job \"veena\" }}: no server can be scraped"
           runbook: "docs/operations/troubleshooting.md#no_quorum"
       # A pod that is gone or Pending is no longer a target, so it has no `up` series. Such a server shows as fewer
-      # targets than there are servers, and than there were before.
+      # targets than there are servers, so Prometheus must scrape every server.
       - alert: VeenaServerDown
         expr: >-
           up == 0 and on (cluster, job, namespace) last_over_time(veena_raft_has_leader[1d])
           or count by (cluster, job, namespace) (up)
             < max by (cluster, job, namespace) (veena_raft_voters + veena_raft_nonvoters)
-            < max_over_time(count by (cluster, job, namespace) (up)[1d:5m])
         for: 5m
         labels: { severity: page }
         annotations:

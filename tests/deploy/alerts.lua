@@ -18,7 +18,9 @@ local CASES = {
 	{ up = 0, veena_raft_has_leader = GONE, fires = { VeenaServerDown = "page" } },
 	{ up = GONE, veena_raft_has_leader = GONE, veena_raft_voters = GONE, fires = { VeenaServerDown = "page" } },
 	{ up = GONE, veena_raft_has_leader = GONE, all = { veena_raft_voters = "3+0x5 2+0x1500" }, fires = {} }, -- removed
-	{ all = { veena_raft_voters = 5 }, fires = {} }, -- Some servers were never scraped.
+	{ all = { veena_raft_voters = 5 }, fires = { VeenaServerDown = "page" } }, -- Some servers were never scraped.
+	{ up = GONE, veena_raft_has_leader = GONE, veena_raft_voters = GONE, at = "1490m",
+		fires = { VeenaServerDown = "page" } },
 	{ all = { up = GONE, veena_raft_has_leader = GONE }, fires = { VeenaAllServersDown = "page" } },
 	{ veena_metastore_apply_stopped = 1, fires = { VeenaNodeStopped = "page" } },
 	{ veena_disk_low = 1, ['veena_alarm{code="disk_low"'] = 1, fires = { VeenaDiskLow = "page" } },

@@ -140,6 +140,7 @@ dump.load = {
   name = "load",
   args = { "FILE" },
   options = { ALL, changes.DRY_RUN, { name = "topic", kind = "text", help = "Load only this topic and its schemas" },
+    { name = "allow-grown", kind = "flag", help = "Accept a topic that has more partitions than the file gives it" },
     { name = "exit-code", kind = "flag", help = "Do a dry run, and exit with 5 if it finds changes" } },
   about = "Create and alter topics and settings to match a dump; deletes no topic",
   example = "veena load cluster.jsonl --dry-run",
@@ -153,7 +154,8 @@ dump.load = {
     elseif #entries == 0 then
       io.stderr:write("veena: warning: ", output.clean(name), " is empty\n")
     end
-    local steps, problems, fills_empty_cluster = plan(c, entries, options.all)
+    local steps, problems, fills_empty_cluster = plan(c, entries,
+      { all = options.all, allows_grown = options["allow-grown"] })
     fail_on_problems(EXIT.FAILED, name, problems)
     if #steps == 0 then
       print("nothing to do")

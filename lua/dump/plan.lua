@@ -27,6 +27,7 @@ local spec = require "veena.spec"
 ---@field policy_versions table<string, integer>
 ---@field settings table<string, integer> as they will be; empty if the user may not read them
 ---@field folded table<string, string> topic names by their lower case
+---@field allows_grown boolean? a topic may have more partitions than its line
 ---@field largest_topic integer partitions
 ---@field phases table<string, veena.LoadStep[]>
 
@@ -120,7 +121,7 @@ local function check_topic(p, have, body)
   local partitions, limit = tonumber(body.partitions) or 0, p.settings.max_partitions
   p.largest_topic = math.max(p.largest_topic, partitions)
   if partitions > 0 and partitions < (have.partitions or 0) then
-    return ("partitions cannot shrink from %d to %d"):format(have.partitions, partitions)
+    return ("partitions cannot shrink from %d to %d; --allow-grown keeps them"):format(have.partitions, partitions)
   elseif limit and partitions > limit and not p.wanted["setting max_partitions"] then
     return ("partitions: %d exceeds the setting max_partitions (%d)"):format(partitions, limit)
   elseif after.min_in_sync < 1 or after.min_in_sync > after.replicas then
@@ -147,6 +148,10 @@ function PLANNERS.topic(p, want, have)
       end
       body[field] = field == "labels" and merge_patch(base.labels, want.labels) or want[field]
     end
+  end
+  if p.allows_grown and have and math.type(body.partitions) == "integer" and body.partitions > 0
+    and body.partitions < have.partitions then
+    body.partitions = nil
   end
   if not have then
     body.replicas = want.replicas -- Even the default allows fewer than three partitions.
@@ -362,15 +367,15 @@ end
 
 ---@param c table
 ---@param wanted veena.DumpEntry[] sorted
----@param all boolean?
+---@param options { all: boolean?, allows_grown: boolean? }
 ---@return veena.LoadStep[] steps
 ---@return veena.DumpProblem[] problems
 ---@return boolean fills_empty_cluster
-return function(c, wanted, all)
-  local entries, ids, versions = cluster.read(c, all)
+return function(c, wanted, options)
+  local entries, ids, versions = cluster.read(c, options.all)
   ---@type veena.LoadPlan
   local p = { c = c, current = {}, wanted = {}, topic_ids = ids, policy_versions = versions, settings = {}, folded = {},
-    largest_topic = 0, phases = {} }
+    largest_topic = 0, phases = {}, allows_grown = options.allows_grown }
   local settings, status = probe(p, "GET", "/v1/settings")
   p.settings = status == 200 and settings or {}
   for _, phase in ipairs(PHASES) do

@@ -43,6 +43,23 @@ describe("load", function()
 		node:get(old, 503)
 	end)
 
+	harness.case("keeps the partitions of a grown topic with --allow-grown", OPTIONS, function(c)
+		local node = c.nodes[1]
+		local function load(exit, partitions, ...)
+			local line = '{"kind":"topic","name":"t","labels":{"team":"a"},"partitions":%s}'
+			return veena(c, exit, "load", write(c, "f", line:format(partitions)), ...)
+		end
+		node:post("/v1/topics", { name = "t", partitions = 8 }, 201)
+		assert.matches("cannot shrink", load(1, 4))
+		assert.matches("team", load(0, 4, "--allow-grown"))
+		assert.matches("nothing to do", load(0, 4, "--allow-grown", "--exit-code"))
+		assert.equal(8, node:get("/v1/topics/t", 200).json.partitions)
+		load(1, -4, "--allow-grown")
+		load(1, '"4"', "--allow-grown")
+		load(0, 9, "--allow-grown")
+		assert.equal(9, node:get("/v1/topics/t", 200).json.partitions)
+	end)
+
 	harness.case("does not keep a drained member that cannot report", OPTIONS, function(c)
 		veena(c, 0, "load", write(c, "f", '{"kind":"topic","name":"t","partitions":3}'))
 		veena(c, 0, "control", "pause", "rebalance", "b1 stays empty")

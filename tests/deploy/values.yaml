@@ -3,6 +3,7 @@ backup: {schedule: "0 0 29 2 *"}
 users:
   - {name: broker, existingSecret: broker-login, grants: ["member:broker-*", "produce:*", "consume:*"]}
 load:
+  - {kind: topic, name: orders, partitions: 3, replicas: 3, min_in_sync: 2}
   - {kind: setting, name: max_moves, value: 7}
   - kind: policy
     name: admission

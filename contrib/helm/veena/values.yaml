@@ -9,7 +9,7 @@ replicas: 3
 # Further options of veenad, such as ["--log-level=debug"].
 args: []
 
-# An upgrade first checks the configuration, and that its rollout keeps the quorum. To repair a broken cluster, give this
+# An upgrade first checks the configuration, and that its rollout keeps the quorum. To override that, give this
 # a new value, such as the time. Only the upgrade that changes it skips the checks, and `users` and `load`.
 skipChecks: ""
 
@@ -18,6 +18,7 @@ skipChecks: ""
 users: []
 # The lines of a dump, which each installation and upgrade loads: topics, schemas, settings and policies.
 # For example, {kind: topic, name: orders, replicas: 3} or {kind: policy, name: placement, source: "..."}.
+# A topic that has grown beyond its `partitions` stays as large.
 load: []
 
 storage:
@@ -76,10 +77,12 @@ clusterDomain: cluster.local
 
 credentials:
   # A Secret with the keys `admin` (the password) and `secret` (at least 32 bytes). Empty generates one, once.
+  # Required with `helm template` and Argo CD, which would generate a new one each time.
   existingSecret: ""
 
 tls:
   # A Secret with tls.crt, tls.key and ca.crt, as cert-manager writes it. Empty generates a CA and a certificate, once.
+  # Required with `helm template` and Argo CD, which would generate new ones each time.
   existingSecret: ""
   # Change this number to renew the generated certificate.
   generation: 1
@@ -98,7 +101,7 @@ backup:
   className: ""
 
 restore:
-  # A file on the backup volume. `helm install` then starts the cluster from it; an upgrade cannot change it.
+  # A file on the backup volume. If no server has data, the cluster starts from it. It never replaces existing data.
   file: ""
 
 prometheus:

@@ -36,7 +36,7 @@ app.kubernetes.io/component: server
 app.kubernetes.io/component: server
 {{- end }}
 
-{{/* The annotations of a job that is a hook, given its events and weight. Newer Helm prints its log if it fails. */}}
+{{/* The annotations of a hook, given its events and weight. Newer Helm prints the log of a job that fails. */}}
 {{- define "veena.hook" -}}
 helm.sh/hook: {{ first . | quote }}
 helm.sh/hook-weight: {{ last . | quote }}
@@ -60,12 +60,28 @@ helm.sh/hook-output-log-policy: hook-failed
 {{ .Values.storage.size }}/{{ .Values.storage.className }}
 {{- end }}
 
+{{/* Pre-upgrade hooks pass a context with a secretSuffix, which selects the copies of veena.nextSecret. */}}
 {{- define "veena.credentialsSecret" -}}
-{{ .Values.credentials.existingSecret | default (printf "%s-credentials" (include "veena.name" .)) }}
+{{ .Values.credentials.existingSecret | default (printf "%s-credentials%s" (include "veena.name" .) (.secretSuffix | default "")) }}
 {{- end }}
 
 {{- define "veena.tlsSecret" -}}
-{{ .Values.tls.existingSecret | default (printf "%s-tls" (include "veena.name" .)) }}
+{{ .Values.tls.existingSecret | default (printf "%s-tls%s" (include "veena.name" .) (.secretSuffix | default "")) }}
+{{- end }}
+
+{{/* Helm updates a generated Secret only after the pre-upgrade hooks. They get this temporary copy of its new .data, or
+an expired certificate would fail the check of the upgrade that renews it. */}}
+{{- define "veena.nextSecret" -}}
+{{- if .root.Release.IsUpgrade }}
+---
+apiVersion: v1
+kind: Secret
+metadata:
+  name: {{ .name }}-next
+  labels: {{- include "veena.labels" .root | nindent 4 }}
+  annotations: {{- include "veena.hook" (list "pre-upgrade" -3) | nindent 4 }}
+data: {{ toJson .data }}
+{{- end }}
 {{- end }}
 
 {{- define "veena.backupClaim" -}}
@@ -145,7 +161,15 @@ securityContext:
 {{- toJson $names -}}
 {{- end }}
 
-{{/* The spec of a job that runs .script as admin, with the claim .claim or the source .volume at /mnt. */}}
+{{/* A shell script, given the root and the names of its parts in files/. They can call `probe`. */}}
+{{- define "veena.script" -}}
+{{- $files := (first .).Files -}}
+probe() { [ -z "$VEENA_URL" ] || veena -e '
+{{ $files.Get "files/probe.lua" | replace "'" `'"'"'` }}'; }
+{{ range rest . }}{{ $files.Get (printf "files/%s" .) | replace "\r" "" }}{{ end }}
+{{- end }}
+
+{{/* The spec of a job that runs .script with .args as admin, with the claim .claim or the source .volume at /mnt. */}}
 {{- define "veena.job" -}}
 {{- $root := .root -}}
 {{- $volume := .claim | empty | ternary .volume (dict "persistentVolumeClaim" (dict "claimName" .claim)) -}}
@@ -157,7 +181,11 @@ backoffLimit: {{ .retries | default 0 }}
 activeDeadlineSeconds: 1800
 template:
   metadata:
-    labels: {{- include "veena.labels" $root | nindent 6 }}
+    labels:
+      {{- include "veena.labels" $root | nindent 6 }}
+      {{- with .component }}
+      app.kubernetes.io/component: {{ . }}
+      {{- end }}
   spec:
     {{- include "veena.pod" $root | nindent 4 }}
     restartPolicy: Never
@@ -165,6 +193,9 @@ template:
       - name: veena
         {{- include "veena.container" $root | nindent 8 }}
         command: [sh, -ec, {{ toJson .script }}]
+        {{- with .args }}
+        args: {{ prepend . "sh" | toJson }}
+        {{- end }}
         env:
           - {name: VEENA_URL, value: {{ join "," $urls | quote }}}
           {{- include "veena.login" $root | nindent 10 }}

@@ -78,8 +78,26 @@ spec:
         - {weight: 100, podAffinityTerm: {topologyKey: kubernetes.io/hostname, labelSelector: {{ toJson $selector }}}}
         - {weight: 50, podAffinityTerm: {topologyKey: topology.kubernetes.io/zone, labelSelector: {{ toJson $selector }}}}
     {{- end }}
-  {{- with .Values.initContainers }}
-  initContainers: {{ toJson . }}
+  {{- if or .Values.initContainers .Values.restore.file }}
+  initContainers:
+    {{- range .Values.initContainers }}
+    - {{ toJson . }}
+    {{- end }}
+    {{- if .Values.restore.file }}
+    - name: veena-restore
+      {{- include "veena.container" . | nindent 6 }}
+      command: [sh, -ec, {{ include "veena.script" (list . "receive-backup") | toJson }}]
+      env:
+        - {name: VEENA_ID, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
+        - {name: VEENA_CACERT, value: /etc/veena/tls/ca.crt}
+        # Clearing restore.file deletes the ConfigMap while pods of this template may still have to start.
+        - name: VEENA_URL
+          valueFrom: {configMapKeyRef: {name: {{ include "veena.name" . }}-restore, key: other-servers, optional: true}}
+      resources: {{ toJson .Values.resources }}
+      volumeMounts:
+        - {name: tls, mountPath: /etc/veena/tls, readOnly: true}
+        - {name: data, mountPath: /data}
+    {{- end }}
   {{- end }}
   containers:
     - name: veena

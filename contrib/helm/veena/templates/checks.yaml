@@ -1,18 +1,18 @@
-{{- /* Hooks that refuse an upgrade before it changes anything. They are left out of an upgrade that continues a failed
-installation, which has objects but no servers. */}}
+{{- /* Checks that refuse an upgrade before it changes the servers. */}}
 {{- $name := include "veena.name" . }}
 {{- $set := lookup "apps/v1" "StatefulSet" .Release.Namespace $name }}
 {{- $before := dig "metadata" "annotations" dict $set }}
-{{- $hasServers := or $set (lookup "v1" "Pod" .Release.Namespace (printf "%s-0" $name)) }}
-{{- $hasObjects := or (lookup "v1" "Service" .Release.Namespace $name)
-  (lookup "v1" "PersistentVolumeClaim" .Release.Namespace (printf "data-%s-0" $name)) }}
+{{- if and .Values.restore.file (dig "status" "readyReplicas" 0 $set) (ne .Values.restore.file (get $before "veena/restored-from")) }}
+{{- fail "an upgrade cannot restore a running cluster; see docs/operations/kubernetes.md#restore, or clear restore.file" }}
+{{- end }}
 {{- with get $before "veena/storage" }}
 {{- if ne . (include "veena.storage" $) }}
 {{- fail "Kubernetes cannot change the volumes of a StatefulSet; see docs/operations/kubernetes.md#larger-volumes" }}
 {{- end }}
 {{- end }}
-{{- if and .Release.IsUpgrade (or $hasServers (not $hasObjects)) (not (include "veena.skipsChecks" .)) }}
-{{- $server := include "veena.server" . | fromYaml }}
+{{- if and .Release.IsUpgrade (not (include "veena.skipsChecks" .)) }}
+{{- $next := dict "Release" .Release "Values" .Values "secretSuffix" "-next" }}
+{{- $server := include "veena.server" $next | fromYaml }}
 apiVersion: batch/v1
 kind: Job
 metadata:
@@ -45,10 +45,10 @@ is ready. So it keeps the quorum if the last server can be spared. Fewer than th
 runs after a scale-down has removed its servers. */}}
 {{- $count := min .Values.replicas (dig "spec" "replicas" .Values.replicas $set) }}
 {{- if and (ge $count 3) (ne (get $before "veena/pod-template") (include "veena.serverPodHash" .)) }}
-{{- $script := printf `veena health --wait --timeout 20s --without %s-%d --ignore only_replica,no_failover || {
-  echo "This upgrade restarts the servers, which could end the quorum. To override, see skipChecks in values.yaml." >&2
+{{- $script := printf `%sveena health --wait --timeout 20s --without %s-%d --ignore only_replica,no_failover || {
+  echo "This upgrade restarts the servers, which could end the quorum. If it is the repair, add --set skipChecks=$(date +%%s)." >&2
   exit 1
-}` $name (sub $count 1) }}
+}` (include "veena.script" (list . "skip-if-down")) $name (sub $count 1) }}
 ---
 apiVersion: batch/v1
 kind: Job
@@ -56,6 +56,6 @@ metadata:
   name: {{ $name }}-check-quorum
   labels: {{- include "veena.labels" . | nindent 4 }}
   annotations: {{- include "veena.hook" (list "pre-upgrade" 1) | nindent 4 }}
-spec: {{- include "veena.job" (dict "root" . "script" $script) | nindent 2 }}
+spec: {{- include "veena.job" (dict "root" $next "script" $script) | nindent 2 }}
 {{- end }}
 {{- end }}

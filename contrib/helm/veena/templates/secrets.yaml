@@ -2,6 +2,8 @@
 {{- $name := include "veena.name" . }}
 {{- if not .Values.credentials.existingSecret }}
 {{- $old := (lookup "v1" "Secret" .Release.Namespace (printf "%s-credentials" $name)).data | default dict }}
+{{- $data := dict "admin" ($old.admin | default (randAlphaNum 32 | b64enc))
+  "secret" ($old.secret | default (randAlphaNum 48 | b64enc)) }}
 ---
 apiVersion: v1
 kind: Secret
@@ -9,9 +11,8 @@ metadata:
   name: {{ $name }}-credentials
   labels: {{- include "veena.labels" . | nindent 4 }}
   annotations: {helm.sh/resource-policy: keep}
-data:
-  admin: {{ $old.admin | default (randAlphaNum 32 | b64enc) | quote }}
-  secret: {{ $old.secret | default (randAlphaNum 48 | b64enc) | quote }}
+data: {{ toJson $data }}
+{{- include "veena.nextSecret" (dict "root" . "name" (printf "%s-credentials" $name) "data" $data) }}
 {{- end }}
 
 {{- if not .Values.tls.existingSecret }}
@@ -55,4 +56,5 @@ metadata:
   labels: {{- include "veena.labels" . | nindent 4 }}
   annotations: {helm.sh/resource-policy: keep, veena/issued-for: {{ quote $request }}}
 data: {{ toJson $data }}
+{{- include "veena.nextSecret" (dict "root" . "name" (printf "%s-tls" $name) "data" $data) }}
 {{- end }}

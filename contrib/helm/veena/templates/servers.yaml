@@ -5,7 +5,7 @@ kind: Service
 metadata:
   name: {{ $name }}
   labels: {{- include "veena.labels" . | nindent 4 }}
-  annotations: {{ merge (dict "veena/restored-from" .Values.restore.file) ($service.annotations | default dict) | toJson }}
+  annotations: {{ $service.annotations | default dict | toJson }}
 spec:
   type: {{ $service.type | default "ClusterIP" }}
   {{- with $service.loadBalancerSourceRanges }}
